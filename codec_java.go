@@ -4,9 +4,11 @@ package lateral
 
 import (
 	"errors"
+	"fmt"
 	"unicode/utf8"
 
 	"lateral/cache"
+	"lateral/internal/collection"
 	"lateral/internal/jcs"
 )
 
@@ -34,8 +36,8 @@ func (j *javaTypes) Decode(s string) (any, error) { return j.read(cache.Value{By
 
 func (*javaTypes) read(v cache.Value) (any, error) {
 	switch {
-	case v.Form == cache.FormHash:
-		return nil, errors.New("a hash of a client of the Redis protocol has no counterpart in Java")
+	case collection.KindOf(&v) != collection.None:
+		return nil, fmt.Errorf("a %s of a client of the Redis protocol has no counterpart in Java", collection.KindOf(&v))
 	case v.Form == cache.FormBytes && utf8.ValidString(v.Bytes):
 		return v.Bytes, nil
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/collection"
 	"lateral/internal/jcs"
 	"lateral/internal/node"
 )
@@ -121,6 +122,9 @@ func (r *Region[V]) Take(ctx context.Context, key string) (v V, ok bool, err err
 func (r *Region[V]) now() int64 { return r.ms + time.Since(r.base).Milliseconds() }
 
 func (r *Region[V]) value(e cache.Element) (v V, ok bool, err error) {
+	if e.Value.Form == cache.FormCollection {
+		e.Value = collection.Export(e.Value)
+	}
 	if r.text {
 		*any(&v).(*string) = e.Value.Bytes
 		if e.Value.Form == cache.FormJava {

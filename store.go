@@ -6,6 +6,7 @@ import (
 	"context"
 
 	"lateral/cache"
+	"lateral/internal/collection"
 	"lateral/internal/node"
 )
 
@@ -14,6 +15,8 @@ import (
 type Store struct {
 	n *node.Node
 	b *node.Region
+
+	unencoded bool
 }
 
 // Store returns a region of a node. One that no ccf file declares is made from
@@ -24,8 +27,13 @@ func (n *Node) Store(name string) (*Store, error) {
 		return nil, err
 	}
 	b.Fronted()
-	return &Store{n.n, b}, nil
+	return &Store{n: n.n, b: b}, nil
 }
+
+// Unencoded returns the same store for callers that pass values on without reading their bytes.
+// A value of cache.FormCollection, which a large hash then has too, comes without Bytes: that
+// takes constant time, whatever its size. cache.Value.Encoded gives them.
+func (s *Store) Unencoded() *Store { return &Store{n: s.n, b: s.b, unencoded: true} }
 
 // Name returns the region's name.
 func (s *Store) Name() string { return s.b.Name() }
@@ -61,7 +69,14 @@ func (s *Store) Gone() (expired, evicted uint64) { return s.b.Gone() }
 
 // Get looks in memory only, at a time that Now has told lately: a caller that asks for many
 // keys reads the clock once.
-func (s *Store) Get(now int64, key string) (cache.Element, bool) { return s.b.Get(now, key) }
+func (s *Store) Get(now int64, key string) (cache.Element, bool) {
+	if s.unencoded {
+		return s.b.Get(now, key)
+	}
+	e, ok := s.b.Get(now, key)
+	e.Value = collection.Export(e.Value)
+	return e, ok
+}
 
 // Removals returns a number that grows when the key is removed, here or by a peer, also if it
 // is not in memory. A removal of another key may count, too.
@@ -74,7 +89,10 @@ func (s *Store) Warm(keys []string) { s.b.Warm(keys) }
 // Do carries out a command on the region, without waiting for acknowledgements.
 func (s *Store) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	c.Region, c.Acks = s.b.Name(), cache.NoAcks
-	return s.b.Do(ctx, &c)
+	if s.unencoded {
+		return s.b.Do(ctx, &c)
+	}
+	return exported(s.b.Do(ctx, &c))
 }
 
 // Put stores a value under a key that it follows in one string, which is kept, with the
@@ -103,7 +121,13 @@ func (s *Store) Sample(from uint64, n int) (keys []string) {
 }
 
 // Watch opens a queue of the region's events.
-func (s *Store) Watch(room int) (cache.Watcher, error) { return s.n.WatchRegion(s.b.Name(), room) }
+func (s *Store) Watch(room int) (cache.Watcher, error) {
+	w, err := s.n.WatchRegion(s.b.Name(), room)
+	if s.unencoded && err == nil {
+		return w, nil
+	}
+	return exporting(w, err)
+}
 
 // Await waits until what was written on this node before is acknowledged as
 // the region's settings say.

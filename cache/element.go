@@ -12,10 +12,11 @@ type Form uint8
 
 // The forms of a value. Wire numbers: only append to this list.
 const (
-	FormBytes     Form = iota // plain bytes; text is UTF-8
-	FormJava                  // a Java object stream that has no simpler form
-	FormHash                  // fields with their own versions (package fields), which replicas merge one by one
-	FormByteArray             // plain bytes that are a byte[] in Java instead of a String
+	FormBytes      Form = iota // plain bytes; text is UTF-8
+	FormJava                   // a Java object stream that has no simpler form
+	FormHash                   // fields with their own versions (package fields), which replicas merge one by one
+	FormByteArray              // plain bytes that are a byte[] in Java instead of a String
+	FormCollection             // a set, a sorted set, a list or a very large hash, as Redis clients write them
 )
 
 // A Value is the value of an element: immutable bytes, or a Go value with the codec that
@@ -24,6 +25,38 @@ type Value struct {
 	Bytes string // immutable, hence a string
 	Held  any    // the Go value, nil if only the bytes are known
 	Form  Form
+}
+
+// collection is what a value of FormCollection holds inside a node, in place of its bytes.
+type collection interface {
+	Size() int
+	Checksum() uint64
+	Encode() string
+}
+
+func (v *Value) collection() collection {
+	if v.Form != FormCollection {
+		return nil
+	}
+	c, _ := v.Held.(collection)
+	return c
+}
+
+// Size returns the length of the value's bytes; for a collection that is not encoded, an upper
+// bound of it.
+func (v *Value) Size() int {
+	if c := v.collection(); c != nil {
+		return c.Size()
+	}
+	return len(v.Bytes)
+}
+
+// Encoded returns the value with its bytes, which a collection gets only on demand.
+func (v *Value) Encoded() Value {
+	if c := v.collection(); c != nil {
+		return Value{Bytes: c.Encode(), Form: FormCollection}
+	}
+	return *v
 }
 
 // Attributes are the rights and the lifetime of an element (JCS: engine.ElementAttributes).
@@ -140,8 +173,15 @@ func (e *Element) PlainAttr() *Attributes {
 }
 
 // Version returns the stamp by which replicas compare their contents: that of the element,
-// combined with its lifetime if that was set later. It changes if either does.
-func (e *Element) Version() Stamp { return VersionOf(e.Stamp, e.Attr, e.State) }
+// combined with its lifetime if that was set later, and with the members of a collection. It
+// changes if any of these does.
+func (e *Element) Version() Stamp {
+	s := VersionOf(e.Stamp, e.Attr, e.State)
+	if c := e.Value.collection(); c != nil {
+		s.Node ^= NodeID(c.Checksum())
+	}
+	return s
+}
 
 // VersionOf is Element.Version for its parts.
 func VersionOf(s Stamp, a *Attributes, state State) Stamp {

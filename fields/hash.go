@@ -114,6 +114,37 @@ func (h *Hash) Renew() {
 	}
 }
 
+// Clone returns a hash that can be changed without changing h.
+func (h *Hash) Clone() Hash { return Hash{h.floor, slices.Clone(h.fields), h.live} }
+
+// A Version is the last write or removal of a field.
+type Version struct {
+	Name, Value string
+	Stamp       cache.Stamp
+	Removed     bool
+}
+
+// Versions returns all that replicas merge: the floor, and the fields with the removed ones.
+func (h *Hash) Versions() (floor cache.Stamp, versions []Version) {
+	for _, f := range h.fields {
+		versions = append(versions, Version{f.name, f.value, f.stamp, f.gone})
+	}
+	return h.floor, versions
+}
+
+// FromVersions is the inverse of Versions, for up to MaxFields versions in any order. Of
+// several versions of a field the newest counts.
+func FromVersions(floor cache.Stamp, versions []Version) Hash {
+	h := Hash{floor: floor, fields: make([]field, len(versions))}
+	for i, v := range versions {
+		h.fields[i] = field{v.Name, v.Value, v.Stamp, v.Removed}
+	}
+	slices.SortFunc(h.fields, func(a, b field) int { return cmp.Or(strings.Compare(a.name, b.name), b.stamp.Compare(a.stamp)) })
+	h.fields = slices.CompactFunc(h.fields, func(a, b field) bool { return a.name == b.name })
+	h.forget(floor)
+	return h
+}
+
 // forget drops what a hash need not remember: everything at or below the
 // floor, and removals that are old, as seen from the newest of its stamps, or
 // too many.

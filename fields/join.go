@@ -9,6 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
+	"lateral/internal/valuecodec"
 )
 
 // Merge is the region.Join of regions that hold hashes. What is no hash – a text, or
@@ -125,7 +126,7 @@ func markOf(v cache.Value) cache.NodeID { return cache.NodeID(xxh3.HashString(v.
 
 // markOfWhole is markOf for what is no hash: when it was written is a part of what it is.
 func markOfWhole(e *cache.Element) cache.NodeID {
-	b := appendStamp(make([]byte, 0, stampSize), e.Written())
+	b := valuecodec.AppendStamp(make([]byte, 0, valuecodec.StampSize), e.Written())
 	return cache.NodeID(xxh3.HashSeed(b, xxh3.HashString(e.Value.Bytes)) | 1)
 }
 

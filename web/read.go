@@ -89,6 +89,8 @@ func (f *Front) text(v cache.Value) (Reading, error) {
 	switch {
 	case !read.OK && v.Form == cache.FormHash:
 		return read, fmt.Errorf("%w: the value is a hash of fields", errNoText)
+	case !read.OK && v.Form == cache.FormCollection:
+		return read, fmt.Errorf("%w: the value is a collection of a Redis client", errNoText)
 	case !read.OK:
 		return read, fmt.Errorf("%w: %s is written as a stream of Java's only", errNoText, what)
 	case !utf8.ValidString(read.Text):

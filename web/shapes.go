@@ -134,7 +134,7 @@ func (k Key) key() (string, error) {
 	return keyOf(text, group), errors.Join(err, err2)
 }
 
-var formNames = map[cache.Form]string{cache.FormBytes: "bytes", cache.FormJava: "java", cache.FormHash: "hash", cache.FormByteArray: "byte-array"}
+var formNames = map[cache.Form]string{cache.FormBytes: "bytes", cache.FormJava: "java", cache.FormHash: "hash", cache.FormCollection: "collection", cache.FormByteArray: "byte-array"}
 
 func formOf(name string) cache.Form {
 	for f, n := range formNames {

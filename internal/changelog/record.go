@@ -212,11 +212,10 @@ func Decode(s string, owner cache.NodeID, attr *cache.Attributes) (c cache.Chang
 	return cache.Change{}, 0, "", fmt.Errorf("%w: operation %d is none of put, remove, remove-all, remove-group, remove-tag", ErrRecord, c.Op)
 }
 
-// Plain converts records for readers that support neither separate lifetimes nor
-// Attributes.Written: the lifetime then counts from the stamp. Records without either are
-// returned unchanged.
-func Plain(records []byte, owner cache.NodeID) []byte {
-	if !anyLife(records) {
+// Convert returns records as convert changes them, for readers of earlier versions. If none has
+// a separate lifetime, Attributes.Written or a form, they are returned unchanged.
+func Convert(records []byte, owner cache.NodeID, convert func(c *cache.Change, region uint64)) []byte {
+	if allPlain(records) {
 		return records
 	}
 	out := make([]byte, 0, len(records))
@@ -226,21 +225,21 @@ func Plain(records []byte, owner cache.NodeID) []byte {
 			return records
 		}
 		rest = more
-		c.Element.Attr = c.Element.PlainAttr()
+		convert(&c, region)
 		out = Append(out, &c, region, owner)
 	}
 	return out
 }
 
-func anyLife(records []byte) bool {
+func allPlain(records []byte) bool {
 	for len(records) > 0 {
 		n, w := uvarint(records)
-		if records[w]&opLife != 0 {
-			return true
+		if records[w]&opLife != 0 || records[w+1]&flagForm != 0 {
+			return false
 		}
 		records = records[w+int(n):]
 	}
-	return false
+	return true
 }
 
 // A decoder reads fields from a string; bad is set by the first that is missing or invalid.

@@ -178,6 +178,7 @@ func (w *writer) note(n *note, all floors, byStamp bool) error {
 		}
 		return errors.Join(err, w.leave(e, all))
 	case there && old.State == cache.Live && e.Stamp == old.Stamp && e.State == cache.Live && (e.LaterLife(&old) || e.Accessed > old.Accessed && !e.Attr.Eternal && e.Attr.MaxIdle > 0):
+	case there && remerged(e, &old):
 	case !newer: // the record is newer: nothing is written
 		return nil
 	}

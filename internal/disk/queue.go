@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"lateral/cache"
+	"lateral/internal/collection"
 )
 
 // A kind says what a note does.
@@ -45,6 +46,12 @@ func (d *Disk) Note(c cache.Change) {
 		return // the next store starts empty
 	}
 	d.seq++
+	if members, ok := c.Element.Value.Held.(*collection.Collection); ok {
+		d.queue.forget(cache.Stamp{Time: members.Purged()})
+		if members.Size() > cache.MaxValue && members.Len() == 0 {
+			c.Element.Value = cache.Value{} // too large for a record: a removal of the key
+		}
+	}
 	if k, ok := floorOf(&c); ok {
 		d.noteFloorLocked(k, &c.Element)
 	} else {
@@ -79,7 +86,10 @@ func (d *Disk) noteLocked(n *note) {
 		return
 	}
 	if old != nil {
-		if n = merge(old, n, d.c.ByStamp); n == old {
+		if !remerged(&n.e, &old.e) {
+			n = merge(old, n, d.c.ByStamp)
+		}
+		if n == old {
 			return
 		}
 		d.queued -= weight(old)
@@ -124,7 +134,7 @@ func (d *Disk) Last() int {
 // batch fail.
 func storable(key string) bool { return key != "" && len(key) <= bbolt.MaxKeySize }
 
-func weight(n *note) int64 { return int64(len(n.e.Key) + len(n.e.Value.Bytes)) }
+func weight(n *note) int64 { return int64(len(n.e.Key) + n.e.Value.Size()) }
 
 // maybeLocked reports whether a version of the key may be on disk, or is being written.
 func (d *Disk) maybeLocked(key string) bool {

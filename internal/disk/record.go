@@ -27,10 +27,12 @@ func checksum(key string, body []byte) uint64 {
 func encode(e *cache.Element) []byte {
 	c := cache.Change{Op: cache.Put, Element: *e}
 	if e.State != cache.Live {
-		c.Op = cache.Remove
-		c.Element.Value = cache.Value{}
+		c.Op, c.Element.Value = cache.Remove, cache.Value{}
 	}
-	b := make([]byte, sumBytes, sumBytes+len(e.Key)+len(e.Value.Bytes)+64)
+	if isCollection(e) { // an empty one, too: its tombstones say what was removed
+		c.Element.Value = e.Value.Encoded()
+	}
+	b := make([]byte, sumBytes, sumBytes+len(e.Key)+len(c.Element.Value.Bytes)+64)
 	b = changelog.Append(b, &c, 0, 0)
 	binary.BigEndian.PutUint64(b, checksum(e.Key, b[sumBytes:]))
 	return b
@@ -58,7 +60,7 @@ func decode(key string, b []byte, attr *cache.Attributes) (e cache.Element, sum 
 	} else if c.Op == cache.Remove {
 		e.State = cache.Tombstone
 	}
-	if e.State != cache.Live && e.Value != (cache.Value{}) {
+	if e.State != cache.Live && e.Value != (cache.Value{}) && !isCollection(&e) {
 		return e, 0, fmt.Errorf("%w: a tombstone has a value", ErrHarmed)
 	}
 	return e, sum, nil
@@ -93,3 +95,9 @@ func (t *totals) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, t.bytes)
 	return binary.BigEndian.AppendUint64(b, t.sum)
 }
+
+func isCollection(e *cache.Element) bool { return e.Value.Form == cache.FormCollection }
+
+// remerged reports whether e is old with a late change merged in, which leaves the stamp of a
+// collection as it is. The region notes them in order, so the later note has more.
+func remerged(e, old *cache.Element) bool { return isCollection(e) && e.Stamp == old.Stamp }

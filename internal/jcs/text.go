@@ -220,6 +220,8 @@ func TypeOf(v cache.Value) string {
 		return "bytes"
 	case cache.FormHash:
 		return "hash"
+	case cache.FormCollection:
+		return "collection"
 	}
 	j, err := look(v)
 	if err != nil {

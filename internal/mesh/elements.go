@@ -5,6 +5,7 @@ package mesh
 import (
 	"lateral/cache"
 	"lateral/internal/changelog"
+	"lateral/internal/collection"
 )
 
 // sendElements sends the current state of elements. Evicted ones are skipped. An expired one
@@ -43,14 +44,17 @@ func (s *syncer) sendElements(r Region, keys []string) error {
 		case e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now):
 			continue
 		}
-		if len(p) > empty && len(p)+len(c.Element.Key)+len(e.Value.Bytes) > syncFrameSize {
-			if err := flush(); err != nil {
-				return err
+		for part := range collection.Parts(c.Element.Value) {
+			c.Element.Value = part
+			if len(p) > empty && len(p)+len(c.Element.Key)+part.Size() > syncFrameSize {
+				if err := flush(); err != nil {
+					return err
+				}
+				p = appendText(nil, r.Name())
 			}
-			p = appendText(nil, r.Name())
+			p = s.l.record(p, &c)
+			n++
 		}
-		p = s.l.record(p, &c)
-		n++
 	}
 	if len(p) == empty {
 		return nil

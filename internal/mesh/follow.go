@@ -164,8 +164,8 @@ func (l *link) changes(cur *changelog.Cursor, names *int, buf []byte) ([]byte, *
 		}
 		buf = appendFrame(buf, frameNames, p)
 	}
-	if l.peerHello.Version < lifeVersion {
-		records = changelog.Plain(records, l.m.c.Log.Owner())
+	if l.peerHello.Version < collectionVersion {
+		buf, records = l.downgradeLog(buf, records)
 	}
 	buf = appendHeader(buf, frameChanges, 8+len(records))
 	return records, cur, binary.BigEndian.AppendUint64(buf, first), nil

@@ -77,7 +77,8 @@ func (m *Mesh) Had(s cache.Stamp) bool {
 // Single reports whether this node is the only member and no other is expected.
 func (m *Mesh) Single() bool { return m.frontier.Alone() }
 
-// Plain reports whether a linked peer does not support lifetimes apart from the value.
+// Plain reports whether a linked peer supports neither collections nor lifetimes apart from
+// the value.
 func (m *Mesh) Plain() bool { return m.plain.Load() > 0 }
 
 func guarded(t uint64) uint64 {

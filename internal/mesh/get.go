@@ -46,7 +46,7 @@ func replyOf(r Region, now int64, key string) (c cache.Change, ok bool) {
 	if e.State == cache.Tombstone {
 		c.Op = cache.Remove
 	}
-	return c, ok
+	return c, ok && e.Value.Size() <= cache.MaxValue
 }
 
 // gets are the pending requests to peers.

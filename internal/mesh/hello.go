@@ -70,15 +70,14 @@ func (p *peer) sharedRegions() map[string]string {
 
 // Version of the protocol. A node can talk to all versions up to its own; unknown fields of a
 // hello are ignored.
-const Version = 6
+const Version = 7
 
 // leaseVersion is the first version with leases and holds.
 const leaseVersion = 2
 
-// lifeVersion is the first version with lifetimes apart from values
-// (cache.Attributes.LifeFrom), and with the write time of an element that won against a later
-// write (Attributes.Written). Older versions are sent the resulting lifetime.
-const lifeVersion = 6
+// collectionVersion is the first version that is sent collections, lifetimes apart from values
+// (cache.Attributes.LifeFrom) and Attributes.Written; see compat.go.
+const collectionVersion = 7
 
 // id is a NodeID in JSON: a JSON number cannot hold 64 bits.
 type id cache.NodeID

@@ -50,20 +50,6 @@ func isLoopback(addr string) bool {
 	return err == nil && ap.Addr().Unmap().IsLoopback()
 }
 
-// record appends an element for the peer, with the attributes that its version supports. A
-// peer without Attributes.Written is sent a removal with its original version: the later one
-// would delete everything written in between, first there and then on all members.
-func (l *link) record(b []byte, c *cache.Change) []byte {
-	if l.peerHello.Version < lifeVersion {
-		plain := *c
-		if plain.Element.Attr = c.Element.PlainAttr(); c.Op == cache.Remove {
-			plain.Element.Stamp = c.Element.Written()
-		}
-		c = &plain
-	}
-	return changelog.Append(b, c, 0, 0)
-}
-
 // undo makes the peer remove an element that it still holds and that was removed here
 // (region.undone). If the queue is full, the next sync repeats it.
 func (l *link) undo(region, key string, s cache.Stamp) {

@@ -208,10 +208,9 @@ func (p *peer) link() *link {
 	return p.active
 }
 
-// plain returns 1 for a link whose peer does not support lifetimes apart from the value,
-// otherwise 0.
+// plain returns 1 for a link whose peer is older than collectionVersion, otherwise 0.
 func (l *link) plain() int64 {
-	if l != nil && l.peerHello.Version < lifeVersion {
+	if l != nil && l.peerHello.Version < collectionVersion {
 		return 1
 	}
 	return 0

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// A peer older than lifeVersion cannot read a record with a lifetime apart from the value, or
+// A peer older than collectionVersion cannot read a record with a lifetime apart from the value, or
 // with Attributes.Written: its answers come without them.
 func TestAnswerToOldPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -23,9 +23,9 @@ func TestAnswerToOldPeer(t *testing.T) {
 		a.state.mu.Lock()
 		a.state.keepLocked(cache.Element{Key: "k", Attr: &attr, Stamp: cache.StampAt(now, 1), Accessed: now})
 		a.state.mu.Unlock()
-		for host, version := range map[int]int{3: lifeVersion - 1, 4: lifeVersion} {
+		for host, version := range map[int]int{3: collectionVersion - 1, 4: collectionVersion} {
 			want := attr
-			if version < lifeVersion {
+			if version < collectionVersion {
 				want.MaxLife, want.LifeFrom, want.Written = 61*time.Second, 0, cache.Stamp{}
 			}
 			c, in := greet(t, n, host, a, func(h *hello) { h.Version = version })
@@ -46,7 +46,7 @@ func TestAnswerToOldPeer(t *testing.T) {
 func TestRemovalToOldPeer(t *testing.T) {
 	removed, won := cache.StampAt(5, 1), cache.StampAt(9, 2)
 	c := cache.Change{Op: cache.Remove, Element: cache.Element{Key: "k", Attr: &cache.Attributes{Written: removed}, Stamp: won, State: cache.Tombstone}}
-	for version, want := range map[int]cache.Stamp{lifeVersion - 1: removed, lifeVersion: won} {
+	for version, want := range map[int]cache.Stamp{collectionVersion - 1: removed, collectionVersion: won} {
 		l := &link{peerHello: hello{Version: version}}
 		got, _, _, err := changelog.Decode(string(l.record(nil, &c)), 0, nil)
 		if err != nil || got.Element.Stamp != want || got.Element.Written() != removed {

@@ -66,7 +66,7 @@ func (b *Region) Do(ctx context.Context, c *cache.Command) (rep cache.Reply, err
 }
 
 // WatchRegion opens a queue of at most room events of a region.
-func (n *Node) WatchRegion(name string, room int) (cache.Watcher, error) {
+func (n *Node) WatchRegion(name string, room int) (*region.Watcher, error) {
 	if room < 1 || room > region.MaxWatch {
 		return nil, fmt.Errorf("watch region %s: room for %d events; it has to be 1 to %d", name, room, region.MaxWatch)
 	}

@@ -159,7 +159,7 @@ func (b *Region) diskReasons(key string) (why []string) {
 	for _, d := range b.disks {
 		switch e, state := d.Look(key); state {
 		case cache.KnownLive:
-			why = append(why, fmt.Sprintf("disk %s has the value of %s (%d bytes): a get that finds nothing in memory is answered with it, unless a removal is newer", d.name, e.Stamp, len(e.Value.Bytes)))
+			why = append(why, fmt.Sprintf("disk %s has the value of %s (%d bytes): a get that finds nothing in memory is answered with it, unless a removal is newer", d.name, e.Stamp, e.Value.Size()))
 		case cache.KnownExpired:
 			why = append(why, fmt.Sprintf("disk %s has a value of %s that is over its lifetime: it is not served", d.name, e.Stamp))
 		case cache.KnownTombstone:

@@ -8,6 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
+	"lateral/internal/collection"
 	"lateral/internal/region"
 )
 
@@ -74,6 +75,9 @@ func (n *Node) rewrite(b *Region, els []cache.Element, now int64, at *cache.Stam
 				h.Renew()
 				e.Value = h.Value()
 			}
+		}
+		if c, ok := e.Value.Held.(*collection.Collection); ok {
+			e.Value = c.Copy().Commit(collection.Empty(c.Kind()), *at, 0).Collect().Value()
 		}
 		if e.Attr != nil && (e.Attr.LifeFrom != 0 || !e.Attr.Written.IsZero()) {
 			a := *e.Attr

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/collection"
 )
 
 func check(c *cache.Command) error {
@@ -17,6 +18,10 @@ func check(c *cache.Command) error {
 		return tooLarge("value", len(c.Value.Bytes), cache.MaxValue)
 	case len(c.Pattern) > cache.MaxKey:
 		return tooLarge("pattern", len(c.Pattern), cache.MaxKey)
+	case isCollection(&c.Value):
+		if err := decodeCollection(c); err != nil {
+			return err
+		}
 	}
 	switch c.Op {
 	case cache.Put, cache.PutIfAbsent, cache.Update:
@@ -37,6 +42,31 @@ func check(c *cache.Command) error {
 		return checkKey(c.Key)
 	case cache.RemoveTag:
 		return cache.CheckTag(c.Key)
+	}
+	return nil
+}
+
+// decodeCollection brings a command's collection into the shape that it is applied in, before
+// any lock is taken: an Edit for a write of this node, a Delta for a foreign one, and a
+// Collection for Expire.
+func decodeCollection(c *cache.Command) error {
+	if edit, ok := c.Value.Held.(*collection.Edit); ok {
+		return edit.Check()
+	}
+	d, err := collection.DeltaOf(c.Value, c.Stamp)
+	switch {
+	case err != nil:
+		return err
+	case c.Op == cache.Expire:
+		c.Value = d.Collect().Value()
+	case !foreign(c):
+		edit := d.Collect().Copy()
+		c.Value = edit.Value()
+		return edit.Check()
+	case c.Stamp.Before(d.Newest()):
+		return fmt.Errorf("%w: a member is newer than its element", collection.ErrEncoding)
+	default:
+		c.Value = cache.Value{Held: d, Form: cache.FormCollection}
 	}
 	return nil
 }

@@ -82,7 +82,7 @@ func (r *Region) Keep(before func(bytes int) bool) (kept int) {
 		if !ok || h.State != cache.Live {
 			continue
 		}
-		if !before(len(key) + len(h.Value.Bytes)) {
+		if !before(len(key) + h.Value.Size()) {
 			break
 		}
 		r.mem.lock(hash)

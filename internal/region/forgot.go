@@ -24,7 +24,7 @@ func (r *Region) Forgot() uint64 {
 	if r.mode != Replicate {
 		return 0
 	}
-	f := r.forgot.Load()
+	f := max(r.forgot.Load(), min(r.memberRemoved.Load(), r.stable()))
 	if _, dead, _ := r.mem.size(); dead > 0 || r.floors.count.Load() > 0 {
 		f = max(f, r.stable())
 	}

@@ -2,7 +2,10 @@
 
 package region
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/collection"
+)
 
 // A Join merges two versions of a key where the larger stamp alone would lose
 // what the older one has: values whose form is cache.FormHash, whose fields
@@ -50,7 +53,7 @@ func (r *Region) joinPut(now int64, c *cache.Command, prev *held, found bool) {
 // joinInto makes a command store the join of what is here with what arrives, unless
 // that leaves things as the stamps alone would.
 func (r *Region) joinInto(now int64, c *cache.Command, prev *held, arrived cache.Element) bool {
-	if !fromPeer(c.Origin) || prev.under != nil || !prev.shared || prev.Stamp == arrived.Stamp {
+	if !fromPeer(c.Origin) || prev.under != nil || !prev.shared || prev.Stamp == arrived.Stamp || isCollection(&prev.Value) && arrived.Value.Form != cache.FormHash {
 		return false
 	}
 	older, newer := prev.trace(prev.live(now)), arrived
@@ -74,7 +77,7 @@ func (r *Region) joinInto(now int64, c *cache.Command, prev *held, arrived cache
 // joinOwn gives a hash that is written here anew what its fields must be newer
 // than, so that peers drop what they hold of an older one.
 func (r *Region) joinOwn(h, prev *held, found, live bool) {
-	if !found || !r.joins(&h.Element) || live && prev.Value.Form == cache.FormHash {
+	if !found || !r.joins(&h.Element) || live && collection.KindOf(&prev.Value) == collection.Hash {
 		return
 	}
 	if e, same := r.s.Join(prev.trace(false), h.Element); !same && e.Value.Form == cache.FormHash {

@@ -66,7 +66,7 @@ func Describe(k *cache.Known, now int64, e *cache.Element) {
 		k.State = cache.KnownForgotten
 		return
 	}
-	k.State, k.Bytes, k.Accessed = cache.KnownLive, len(e.Value.Bytes), e.Accessed
+	k.State, k.Bytes, k.Accessed = cache.KnownLive, e.Value.Size(), e.Accessed
 	a := e.Attr
 	if k.Eternal = a.Eternal; k.Eternal {
 		return

@@ -15,7 +15,7 @@ func (r *Region) relive(now int64, c *cache.Command, h, prev *held, hash uint64,
 		put.Origin = cache.LocalOnly
 	}
 	h.covers = prev.covers || r.mode == Replicate && prev.Attr != nil && r.end(&prev.Element) > r.end(&h.Element)
-	r.tellPut(&put, h, h.known())
+	r.tellPut(&put, h, h.known(), h.unchanged())
 	if r.mode == Replicate {
 		r.redigest(prev, h)
 	}
@@ -28,7 +28,7 @@ func (r *Region) relive(now int64, c *cache.Command, h, prev *held, hash uint64,
 // element held here. done is whether nothing else of the put is news, stored
 // whether the lifetime was.
 func (r *Region) arriveLife(now int64, c *cache.Command, prev *held, found bool, hash uint64) (done, stored bool) {
-	if r.mode != Replicate || !fromPeer(c.Origin) || !found || prev.State != cache.Live || !prev.shared || prev.under != nil || c.Attr == nil {
+	if r.mode != Replicate || !fromPeer(c.Origin) || !found || prev.State != cache.Live || !prev.shared || prev.under != nil || c.Attr == nil || isCollection(&prev.Value) {
 		return false, false
 	}
 	came := cache.Element{Key: c.Key, Attr: c.Attr, Stamp: c.Stamp}

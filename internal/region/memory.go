@@ -2,7 +2,10 @@
 
 package region
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/collection"
+)
 
 // A memory is where a region keeps its elements. Writers hold the lock of a
 // key (lock, unlock) from the look at what is there to the change; readers
@@ -128,6 +131,30 @@ func (h *held) common() cache.Element {
 		return cache.Element{Key: h.Key, Attr: u.attr, Stamp: u.stamp, State: u.state}
 	}
 	return h.Element
+}
+
+func isCollection(v *cache.Value) bool { return v.Form == cache.FormCollection }
+
+// collection returns the collection of a live element or a tombstone, nil if it has none.
+func (h *held) collection() *collection.Collection {
+	c, _ := h.Value.Held.(*collection.Collection)
+	return c
+}
+
+// unchanged returns what peers need of a shared collection whose members stay, else nil.
+func (h *held) unchanged() *collection.Delta {
+	if c := h.collection(); c != nil && h.shared {
+		return c.Unchanged()
+	}
+	return nil
+}
+
+// began returns the stamp of the oldest write that the element may have anything of.
+func (h *held) began() cache.Stamp {
+	if c := h.collection(); c != nil {
+		return c.Born()
+	}
+	return h.Stamp
 }
 
 func (h *held) live(now int64) bool {

@@ -38,6 +38,15 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (cache.Repl
 	if conflicts(c, &prev, was) {
 		return cache.Reply{Conflict: true, Found: was, Element: prev.Element, Stamp: prev.Stamp}, false
 	}
+	if isCollection(&c.Value) && !foreign(c) {
+		if rep, done := r.editCollection(now, c, &prev, found, hash); done {
+			return rep, true
+		}
+	} else if foreign(c) && (isCollection(&c.Value) || isCollection(&prev.Value)) {
+		if rep, done := r.mergeCollection(now, c, &prev, found, hash); done {
+			return rep, true
+		}
+	}
 	if r.crossed(now, c, &prev, was) {
 		return cache.Reply{Stamp: prev.Stamp}, false
 	}
@@ -93,7 +102,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (cache.Repl
 		}
 	}
 	r.countOverwrite(c, &prev, was)
-	sent := r.tellPut(c, &h, r.replaced(&prev, was))
+	sent := r.tellPut(c, &h, r.replaced(&prev, was), nil)
 	if r.mode == Replicate {
 		r.relate(c, &h, &prev, sent)
 		r.redigest(&prev, &h)

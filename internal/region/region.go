@@ -131,12 +131,13 @@ type Region struct {
 	holds    heldKeys
 	refusals refusals
 
-	undue   atomic.Uint64 // time of the newest removal that was forgotten before all had it, see undone
-	forgot  atomic.Uint64 // see Forgot
-	unseen  atomic.Uint64 // see Unseen
-	pushed  atomic.Bool   // capacity pushed out what peers may keep, see Lacks
-	doubted atomic.Uint64 // see Doubts
-	struck  atomic.Bool   // a removal found something that peers may hold, see Struck
+	undue         atomic.Uint64 // time of the newest removal that was forgotten before all had it, see undone
+	forgot        atomic.Uint64 // see Forgot
+	memberRemoved atomic.Uint64 // when a collection last got a tombstone
+	unseen        atomic.Uint64 // see Unseen
+	pushed        atomic.Bool   // capacity pushed out what peers may keep, see Lacks
+	doubted       atomic.Uint64 // see Doubts
+	struck        atomic.Bool   // a removal found something that peers may hold, see Struck
 
 	merger atomic.Pointer[Merger]
 

@@ -19,6 +19,10 @@ func (r *Region) joinRemoval(now int64, c *cache.Command, prev *held, was, found
 }
 
 func (r *Region) remove(now int64, c *cache.Command) cache.Reply {
+	if foreign(c) && isCollection(&c.Value) { // not the key was removed, but the members that it names
+		c.Op, c.Attr = cache.Put, nil
+		return r.put(now, c)
+	}
 	if !foreign(c) {
 		defer r.clock.End(r.clock.Begin())
 	}
@@ -46,6 +50,11 @@ func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	if c.Hash != 0 && r.filter && rep.Found && valueHash(&prev.Value) == c.Hash {
 		r.count.filtered.Add(1)
 		return cache.Reply{Stamp: prev.Stamp}
+	}
+	if foreign(c) && isCollection(&prev.Value) {
+		if rep, done := r.mergeCollection(now, c, &prev, found, hash); done {
+			return rep
+		}
 	}
 	if joined, ok := r.joinRemoval(now, c, &prev, was, found, hash); ok {
 		return joined
@@ -113,7 +122,17 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 			r.count.stale.Add(1)
 			return cache.Reply{Stamp: s}
 		}
-		n = r.sweepOut(judge)
+		var newer []string
+		n = r.sweepOut(func(h *held) verdict {
+			v := judge(h)
+			if c := h.collection(); v == stays && c != nil && in(op, name, h.Key, h.Attr) {
+				newer = append(newer, h.Key)
+			}
+			return v
+		})
+		for _, key := range newer {
+			r.cutCollection(now, key, s)
+		}
 		r.strikes(c.Origin, n > 0)
 	}
 	if foreign(c) {

@@ -61,6 +61,15 @@ func (e *entry) element() cache.Element {
 	return el
 }
 
+// size counts the bytes of key and value.
+func (e *entry) size() int64 {
+	if e.form != cache.FormCollection {
+		return int64(len(e.data))
+	}
+	v := e.element().Value
+	return int64(int(e.keyLen) + v.Size())
+}
+
 func (e *entry) version() held {
 	return held{Element: e.element(), shared: e.shared, under: e.under(), covers: e.mark}
 }

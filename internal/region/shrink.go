@@ -17,7 +17,7 @@ func (r *Region) Shrink(now int64) int {
 	horizon := max(now-r.remembered(), cache.Stamp{Time: r.stable()}.UnixMilli())
 	idle := r.s.UseShrinker && r.mode != Replicate && r.s.MaxMemoryIdle >= 0
 	left := r.s.MaxPerShrink
-	var again, over []string
+	var again, over, purgeable []string
 	n := r.mem.sweep(func(h *held) verdict {
 		if u := h.under; u != nil && past(u.state, u.attr, u.stamp, now, horizon) {
 			r.undigest(h)
@@ -42,6 +42,7 @@ func (r *Region) Shrink(now int64) int {
 			r.tellDisks(cache.Remove, h.Key, h.Stamp)
 			r.hearGone(cache.Expired, h)
 			if r.outlived(now, h) {
+				r.stripped(h)
 				return strips
 			}
 		case idle && left != 0 && now-h.Accessed > r.s.MaxMemoryIdle.Milliseconds():
@@ -49,6 +50,9 @@ func (r *Region) Shrink(now int64) int {
 			r.spool(h)
 			r.hearGone(cache.Evicted, h)
 		default:
+			if c := h.collection(); c != nil && c.RemovedBytes() > 0 {
+				purgeable = append(purgeable, h.Key)
+			}
 			if r.mode == Replicate && len(again) < maxRenewed && !r.renewal(now, h).IsZero() {
 				again = append(again, h.Key)
 			}
@@ -61,6 +65,9 @@ func (r *Region) Shrink(now int64) int {
 		r.expire(now, key, hashOf(key, r.seed))
 	}
 	n += len(over)
+	for _, key := range purgeable {
+		r.purgeCollection(now, key)
+	}
 	if r.mode == Replicate {
 		r.expireFloors(max(now-r.remembered(), r.floorsUpTo()))
 	}

@@ -29,7 +29,7 @@ func (r *Region) removes(c *cache.Command, prev *held) bool {
 
 func (r *Region) removesMany(s cache.Stamp, op cache.Op, name string) (found bool) {
 	r.mem.each(func(h held) bool {
-		found = h.State == cache.Live && h.shared && in(op, name, h.Key, h.Attr) && h.Stamp.Before(s)
+		found = h.State == cache.Live && h.shared && in(op, name, h.Key, h.Attr) && h.began().Before(s)
 		return !found
 	})
 	if found {
@@ -161,7 +161,7 @@ func (r *Region) renew(now int64, keys []string) {
 			if s := r.renewal(now, &old); !s.IsZero() {
 				h := old
 				h.Stamp, h.Attr = s, ownAttr(h.Attr)
-				r.tellPut(&cache.Command{Op: cache.Put, Key: key}, &h, old.Stamp)
+				r.tellPut(&cache.Command{Op: cache.Put, Key: key}, &h, old.Stamp, h.unchanged())
 				r.redigest(&old, &h)
 				r.mem.store(h, hash, now)
 			}

@@ -131,7 +131,7 @@ func (t *table) outdone(key string, hash uint64, s cache.Stamp) bool {
 }
 
 func (t *table) store(h held, hash uint64, now int64) {
-	size := int64(len(h.Key) + len(h.Value.Bytes))
+	size := int64(len(h.Key) + h.Value.Size())
 	if isLive(h.State) && (t.maxObjects == 0 || t.maxBytes > 0 && size > t.maxBytes) {
 		t.drop(h.Key, hash) // what would never fit need not push out everything else first
 		t.gone(h)
@@ -179,7 +179,7 @@ func (t *table) counted(s cache.State) (n, bytes *atomic.Int64) {
 func (t *table) recount(e *entry, fresh bool, state cache.State, size int64) {
 	n, bytes := t.counted(state)
 	if !fresh && isLive(e.state) == isLive(state) {
-		if d := size - int64(len(e.data)); d != 0 { // the counters are shared by all shards
+		if d := size - e.size(); d != 0 { // the counters are shared by all shards
 			bytes.Add(d)
 		}
 		if e.state == pushedOut {
@@ -237,7 +237,7 @@ func (t *table) uncount(e *entry) {
 	}
 	n, bytes := t.counted(e.state)
 	n.Add(-1)
-	bytes.Add(-int64(len(e.data)))
+	bytes.Add(-e.size())
 }
 
 // Tombstones that cannot be purged, as a member is away, are remembered up to
@@ -328,6 +328,7 @@ func (t *table) strip(s *shard, e *entry, slot uint32, state cache.State) {
 	if u := e.under(); u != nil {
 		e.attr = u.attr
 	}
+	e.form = cache.FormBytes
 	e.data, e.held, e.state, e.shared, e.mark = strings.Clone(e.key()), nil, state, true, false
 	s.rerank(t.policy, e, slot, was)
 }

@@ -2,11 +2,14 @@
 
 package region
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/collection"
+)
 
 // tellPut lets the auxiliaries know of a put. It reports what peers were sent:
-// the value, if any lateral took it.
-func (r *Region) tellPut(c *cache.Command, h *held, replaced cache.Stamp) Sending {
+// the value, if any lateral took it. Of a collection they are sent the delta, if there is one.
+func (r *Region) tellPut(c *cache.Command, h *held, replaced cache.Stamp, delta *collection.Delta) Sending {
 	sent := Nothing
 	for i := range r.s.Auxiliaries {
 		b := &r.s.Auxiliaries[i]
@@ -14,17 +17,27 @@ func (r *Region) tellPut(c *cache.Command, h *held, replaced cache.Stamp) Sendin
 		if b.Kind == cache.Disk && r.own(c.Origin, h.Attr) {
 			continue // see supersede
 		}
+		if h.State == cache.Tombstone && b.Kind != cache.Lateral { // an emptied collection
+			what = Fanout(c.Origin, b.Kind, cache.Remove, h.Attr, b.Gates)
+		}
 		switch what {
 		case TheValue:
 			ch := cache.Change{Op: cache.Put, Region: r.s.Name, Element: h.Element, Replaced: replaced, More: c.More}
 			if b.Kind == cache.RemoteTier { // which knows no lifetime apart, and keeps of one version that which was used last
 				ch.Element.Attr, ch.Element.Accessed = h.PlainAttr(), max(h.Accessed, h.LifeBegan())
 			}
-			b.Aux.Note(ch)
+			if b.Kind == cache.Lateral && isCollection(&h.Value) {
+				noteCollection(b.Aux, ch, delta)
+			} else {
+				b.Aux.Note(ch)
+			}
 		case TheRemoval:
 			ch := r.removal(cache.Remove, h.Key, h.Stamp)
 			if ch.More = c.More; c.Op != cache.Update {
 				ch.Hash = valueHash(&h.Value)
+			}
+			if b.Kind == cache.Disk {
+				ch.Element.Value = h.Value
 			}
 			b.Aux.Note(ch)
 		default:
@@ -37,6 +50,19 @@ func (r *Region) tellPut(c *cache.Command, h *held, replaced cache.Stamp) Sendin
 		}
 	}
 	return sent
+}
+
+// noteCollection encodes a change of a collection for peers: the delta, or without one all of it.
+func noteCollection(peers cache.Auxiliary, ch cache.Change, delta *collection.Delta) {
+	if delta != nil {
+		ch.Element.Value = delta.Value()
+		peers.Note(ch)
+		return
+	}
+	for part := range collection.Parts(ch.Element.Value) {
+		ch.Element.Value, ch.Replaced = part.Encoded(), cache.Stamp{}
+		peers.Note(ch)
+	}
 }
 
 // tellRemove lets the auxiliaries know of a removal.

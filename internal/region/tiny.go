@@ -67,7 +67,7 @@ func (k *kept) version() held {
 	return h
 }
 
-func (k *kept) bytes() int64 { return int64(len(k.Key) + len(k.Value.Bytes)) }
+func (k *kept) bytes() int64 { return int64(len(k.Key) + k.Value.Size()) }
 
 func stripe(hash uint64) int { return int(hash>>32) & (manyShards - 1) }
 

@@ -105,7 +105,7 @@ func (t *Tier) noteLocked(e cache.Element) {
 		return
 	}
 	t.weighLocked(&old, -1)
-	if e.State == cache.Live && (len(e.Value.Bytes) > t.s.c.MaxValue || t.values >= t.s.c.MaxQueued || t.bytes+weight(&e) > t.s.c.MaxQueuedBytes) {
+	if e.State == cache.Live && (e.Value.Size() > t.s.c.MaxValue || t.values >= t.s.c.MaxQueued || t.bytes+weight(&e) > t.s.c.MaxQueuedBytes) {
 		t.count.lost++
 		e = void(e)
 	}
@@ -113,7 +113,9 @@ func (t *Tier) noteLocked(e cache.Element) {
 		t.wipeLocked(e.Stamp)
 		return
 	}
-	e.Value.Held = nil
+	if e.Value.Form != cache.FormCollection { // which is encoded when it is written
+		e.Value.Held = nil
+	}
 	t.queue.notes[e.Key] = e
 	t.weighLocked(&e, 1)
 	t.ownLocked(e.Key)
@@ -133,7 +135,7 @@ func void(e cache.Element) cache.Element {
 	return cache.Element{Key: e.Key, Stamp: e.Stamp, State: cache.Tombstone}
 }
 
-func weight(e *cache.Element) int64 { return int64(len(e.Key) + len(e.Value.Bytes)) }
+func weight(e *cache.Element) int64 { return int64(len(e.Key) + e.Value.Size()) }
 
 // wipeLocked replaces the queue, which has become too long, by the removal of everything up to
 // its newest stamp, or to s. When the server is back the region is empty on it.

@@ -124,7 +124,7 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 func (t *Tier) adding(cl valkey.Client, e *cache.Element, now int64) []valkey.Completed {
 	k := t.key(e.Key)
 	return []valkey.Completed{
-		cl.B().Hset().Key(k).FieldValue().FieldValue(fieldOf(e), e.Value.Bytes).Build(),
+		cl.B().Hset().Key(k).FieldValue().FieldValue(fieldOf(e), e.Value.Encoded().Bytes).Build(),
 		t.expiring(cl, k, e, now),
 		cl.B().Hkeys().Key(k).Build(),
 	}

@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"maps"
 	"slices"
 
 	"lateral/cache"
@@ -32,6 +33,15 @@ func (c *client) get(p place) (e cache.Element, ok bool) {
 func (c *client) do(p place, cmd cache.Command) (cache.Reply, error) {
 	c.writes(p.r)
 	cmd.Key, cmd.Caller, cmd.More = p.name, c.caller, c.more(p.r)
+	if cmd.Value.Form == cache.FormCollection {
+		c.f.waiters.written(p) // they are served when this client has released the gate
+	}
+	if len(c.fetched) > 0 && cmd.Op != cache.Expire {
+		delete(c.fetched, p) // later commands of a transaction must not find it
+		if cmd.Op == cache.RemoveAll {
+			maps.DeleteFunc(c.fetched, func(at place, _ cache.Element) bool { return at.r == p.r })
+		}
+	}
 	if c.script != nil {
 		return c.script.do(p, cmd)
 	}
@@ -84,7 +94,7 @@ func (c *client) fetch(cmd *command, args [][]byte) bool {
 			c.fetched = map[place]cache.Element{}
 		}
 		c.fetched[p] = rep.Element
-		if c.fetchedBytes += len(rep.Element.Value.Bytes); c.fetchedBytes > c.f.c.AnswerLimit {
+		if c.fetchedBytes += rep.Element.Value.Size(); c.fetchedBytes > c.f.c.AnswerLimit {
 			return false
 		}
 	}
@@ -94,7 +104,7 @@ func (c *client) fetch(cmd *command, args [][]byte) bool {
 // finish waits for the acknowledgements of what was written. If they do not come, the answer,
 // which begins at the given byte of the output, is replaced by an error.
 func (c *client) finish(from int) {
-	if len(c.fetched) > 0 {
+	if c.fetchedBytes > 0 || len(c.fetched) > 0 {
 		clear(c.fetched)
 		c.fetchedBytes = 0
 	}

@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -37,7 +38,7 @@ type client struct {
 	outside atomic.Int64 // second since which it has been unauthenticated, plus one; 0: it is authenticated
 	name    label
 	lib     [2]label                                // name, version
-	blocked atomic.Pointer[context.CancelCauseFunc] // ends its WAIT
+	blocked atomic.Pointer[context.CancelCauseFunc] // ends the command that blocks
 	waits   atomic.Bool                             // for others, by a WAIT or a pause: it does not count as idle
 	looks   atomic.Bool                             // it may only read
 	listens atomic.Bool                             // it has subscribed or redirects to itself: it is never closed as idle
@@ -67,7 +68,10 @@ type client struct {
 	heardBytes int // of their names
 	track      trackState
 
+	early bytes.Buffer // requests that arrived while it was blocked
+
 	// Of the current command.
+	waiter       *waiter                 // it is about to block
 	fetched      map[place]cache.Element // elements that were not in memory, from disks, remote tiers or peers
 	fetchedBytes int                     // of its values
 	wrote        []*region               // regions with Acks that were written to
@@ -238,16 +242,13 @@ func (c *client) fail(err error) {
 
 // hints say what to do instead of Redis commands that are not supported.
 var hints = []struct{ names, hint string }{
-	{"lpush rpush lpop rpop lrem ltrim lset linsert blpop brpop lmove rpoplpush lpushx rpushx lpos", "lists are not kept by a mesh without a coordinator; use a Redis for queues"},
-	{"sadd spop smove sinterstore sunionstore sdiffstore", "sets are not supported; a hash whose fields are the members merges between nodes"},
-	{"zadd zincrby zpopmin zpopmax zrangestore zunionstore zinterstore", "sorted sets are not supported; use a Redis for rankings"},
-	{"xadd xread xgroup xreadgroup xack", "streams are not supported; use a log or a Redis"},
-	{"setbit getbit bitcount bitop bitpos bitfield pfadd pfcount pfmerge geoadd geopos geosearch", "this type is not supported"},
+	{"xgroup xreadgroup xack xpending xclaim xautoclaim xinfo xsetid", "streams have no consumer groups; read them with XREAD"},
+	{"pfadd pfcount pfmerge geoadd geopos geosearch", "this type is not supported"},
 	{"hexpire hpexpire hexpireat hpexpireat httl hpttl hexpiretime hpexpiretime hpersist hgetex hsetex", "a field has no lifetime of its own; give the hash one with EXPIRE, or each field a key"},
 	{"fcall function", "functions are not supported; scripts are (EVAL)"},
 	{"ssubscribe sunsubscribe spublish cluster readonly readwrite asking", "this is no Redis Cluster; every node of the mesh answers for every key: connect without cluster mode"},
 	{"replicaof slaveof psync sync replconf", "nodes of the mesh find each other; there is nothing to replicate by hand"},
-	{"save bgsave bgrewriteaof shutdown debug monitor module acl swapdb move migrate dump restore sort", "lateral has no such thing"},
+	{"save bgsave bgrewriteaof shutdown debug monitor module acl swapdb migrate dump restore", "lateral has no such thing"},
 }
 
 // hint returns what to do instead of a Redis command that is not supported.

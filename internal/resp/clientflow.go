@@ -148,7 +148,7 @@ func (c *client) blocking(ctx context.Context) (_ context.Context, done func()) 
 	return ctx, func() { c.blocked.Store(nil); cancel(nil); c.used() }
 }
 
-// unblock is CLIENT UNBLOCK id [TIMEOUT|ERROR]. WAIT is the only blocking command.
+// unblock is CLIENT UNBLOCK id [TIMEOUT|ERROR].
 func (c *client) unblock(args [][]byte) {
 	why := context.Canceled
 	switch {

@@ -159,7 +159,7 @@ func (c *client) getKeys(args [][]byte) {
 		return
 	}
 	keys := slices.Collect(cmd.keys(args))
-	if cmd.first == 0 {
+	if cmd.first == 0 && cmd.flags&moreKeys == 0 {
 		c.out.Error("ERR The command has no key arguments")
 		return
 	}

@@ -2,6 +2,8 @@
 
 package resp
 
+import "lateral/internal/collection"
+
 func newTable() (t table, category map[string]string) {
 	t, category = make(table, 128), map[string]string{}
 	for _, g := range groups {
@@ -21,7 +23,9 @@ type group struct {
 }
 
 var groups = []group{
-	{"Strings", "string", stringCommands}, {"Keys", "keyspace", keyCommands}, {"Hashes", "hash", hashCommands}, {"Types that are not kept", "", absentCommands}, {"Values of Java's", "", javaCommands},
+	{"Strings", "string", stringCommands}, {"Keys", "keyspace", keyCommands}, {"Hashes", "hash", hashCommands},
+	{"Sets", "set", setCommands}, {"Sorted sets", "sortedset", sortedSetCommands}, {"Lists", "list", listCommands}, {"Bitmaps", "bitmap", bitmapCommands}, {"Streams", "stream", streamCommands},
+	{"Values of Java's", "", javaCommands},
 	{"Transactions and scripts", "transaction", txCommands}, {"Messages", "pubsub", messageCommands}, {"Connection and service", "", serviceCommands},
 }
 
@@ -36,7 +40,7 @@ var stringCommands = []command{
 	{"GETEX", -2, modify, 1, 1, 1, "key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]", "the text of a key, whose lifetime it changes", (*client).runGetEX},
 	{"MGET", -2, look, 1, -1, 1, "key [key …]", "the texts of several keys", (*client).runMGet},
 	{"MSET", -3, write | alone, 1, -1, 2, "key value [key value …]", "stores several texts, at once on this node; peers hear of them one by one", (*client).runMSet},
-	{"MSETNX", -3, write | reads | alone, 1, -1, 2, "key value [key value …]", "the same if none of them is there", (*client).runMSetNX},
+	{"MSETNX", -3, atomically, 1, -1, 2, "key value [key value …]", "the same if none of them is there", (*client).runMSetNX},
 	{"APPEND", 3, modify, 1, 1, 1, "key value", "adds to the end of a text", (*client).runAppend},
 	{"STRLEN", 2, look, 1, 1, 1, "key", "the length of a text", (*client).runStrlen},
 	{"GETRANGE", 4, look, 1, 1, 1, "key start end", "a part of a text", (*client).runGetRange},
@@ -54,7 +58,7 @@ var keyCommands = []command{
 	{"UNLINK", -2, modify, 1, -1, 1, "key [key …]", "the same", (*client).runDel},
 	{"EXISTS", -2, look, 1, -1, 1, "key [key …]", "how many of the keys are there", (*client).runExists},
 	{"TOUCH", -2, look, 1, -1, 1, "key [key …]", "the same; what is there has been used", (*client).runExists},
-	{"TYPE", 2, look, 1, 1, 1, "key", "string, hash or none", (*client).runType},
+	{"TYPE", 2, look, 1, 1, 1, "key", "the type of a value", (*client).runType},
 	{"EXPIRE", -3, modify, 1, 1, 1, "key seconds [NX|XX|GT|LT]", "gives a key a lifetime", (*client).runExpire},
 	{"PEXPIRE", -3, modify, 1, 1, 1, "key milliseconds [NX|XX|GT|LT]", "the same in milliseconds", (*client).runPExpire},
 	{"EXPIREAT", -3, modify, 1, 1, 1, "key unix-seconds [NX|XX|GT|LT]", "the same up to a time", (*client).runExpireAt},
@@ -64,8 +68,11 @@ var keyCommands = []command{
 	{"EXPIRETIME", 2, look, 1, 1, 1, "key", "when it expires", (*client).runExpireTime},
 	{"PEXPIRETIME", 2, look, 1, 1, 1, "key", "the same in milliseconds", (*client).runPExpireTime},
 	{"PERSIST", 2, modify, 1, 1, 1, "key", "takes a lifetime back; the region's own remains", (*client).runPersist},
-	{"RENAME", 3, write | reads | alone, 1, 2, 1, "key new", "moves a value; peers hear of a write and a removal", (*client).runRename},
-	{"RENAMENX", 3, write | reads | alone, 1, 2, 1, "key new", "the same if nothing is there", (*client).runRenameNX},
+	{"RENAME", 3, atomically, 1, 2, 1, "key new", "moves a value; peers hear of a write and a removal", (*client).runRename},
+	{"RENAMENX", 3, atomically, 1, 2, 1, "key new", "the same if nothing is there", (*client).runRenameNX},
+	{"COPY", -3, atomically, 1, 2, 1, "source destination [DB n] [REPLACE]", "copies a value with its lifetime", (*client).runCopy},
+	{"MOVE", 3, atomically, 1, 1, 1, "key database", "moves a key to another database", (*client).runMove},
+	{"OBJECT", -2, readonly | reads | gated | parent | moreKeys, 0, 0, 0, "ENCODING|IDLETIME|REFCOUNT|FREQ key", "how a value is held", (*client).runObject},
 	{"KEYS", 2, readonly | gated | long, 0, 0, 0, "pattern", "the keys that this node holds, in memory or on disk", (*client).runKeys},
 	{"SCAN", -2, readonly | gated | long, 0, 0, 0, "cursor [MATCH pattern] [COUNT n] [TYPE type]", "the same in pieces; each piece looks at the whole region", (*client).runScan},
 	{"RANDOMKEY", 1, readonly | gated | long, 0, 0, 0, "", "any key", (*client).runRandomKey},
@@ -80,17 +87,17 @@ var hashCommands = []command{
 	{"HSETNX", 4, modify, 1, 1, 1, "key field value", "writes a field that is not there", (*client).runHSetNX},
 	{"HGET", 3, look, 1, 1, 1, "key field", "the value of a field", (*client).runHGet},
 	{"HMGET", -3, look, 1, 1, 1, "key field [field …]", "the values of fields", (*client).runHMGet},
-	{"HGETALL", 2, look, 1, 1, 1, "key", "all fields and values, by name", (*client).runHGetAll},
+	{"HGETALL", 2, look, 1, 1, 1, "key", "all fields and values", (*client).runHGetAll},
 	{"HKEYS", 2, look, 1, 1, 1, "key", "all fields", (*client).runHKeys},
 	{"HVALS", 2, look, 1, 1, 1, "key", "all values", (*client).runHVals},
 	{"HLEN", 2, look, 1, 1, 1, "key", "how many fields there are", (*client).runHLen},
 	{"HEXISTS", 3, look, 1, 1, 1, "key field", "whether a field is there", (*client).runHExists},
 	{"HSTRLEN", 3, look, 1, 1, 1, "key field", "the length of a value", (*client).runHStrlen},
-	{"HDEL", -3, modify, 1, 1, 1, "key field [field …]", "removes fields", (*client).runHDel},
+	{"HDEL", -3, modify, 1, 1, 1, "key field [field …]", "removes fields", removeMembers(collection.Hash)},
 	{"HINCRBY", 4, modify, 1, 1, 1, "key field n", "adds to a field", (*client).runHIncrBy},
 	{"HINCRBYFLOAT", 4, modify, 1, 1, 1, "key field x", "the same with a point", (*client).runHIncrByFloat},
-	{"HSCAN", -3, look, 1, 1, 1, "key cursor [MATCH pattern] [COUNT n] [NOVALUES]", "all fields and values, in one piece", (*client).runHScan},
-	{"HRANDFIELD", -2, readonly | reads | gated, 1, 1, 1, "key [count [WITHVALUES]]", "any fields", (*client).runHRandField},
+	{"HSCAN", -3, look, 1, 1, 1, "key cursor [MATCH pattern] [COUNT n] [NOVALUES]", "all fields and values, in pieces", scanMembers(collection.Hash, "novalues")},
+	{"HRANDFIELD", -2, readonly | reads | gated, 1, 1, 1, "key [count [WITHVALUES]]", "any fields", randomMembers(collection.Hash, "withvalues")},
 }
 
 var javaCommands = []command{
@@ -105,9 +112,9 @@ var txCommands = []command{
 	{"DISCARD", 1, txControl, 0, 0, 0, "", "ends it", (*client).runDiscard},
 	{"WATCH", -2, txControl | gated, 1, -1, 1, "key [key …]", "lets EXEC fail if a key changes, by a peer too", (*client).runWatch},
 	{"UNWATCH", 1, 0, 0, 0, 0, "", "forgets what is watched", (*client).runUnwatch},
-	{"EVAL", -3, write | reads | alone | scripted, -2, 0, 1, "script numkeys [key …] [arg …]", "runs a script; see Scripts", (*client).runEval},
+	{"EVAL", -3, atomically | scripted, -2, 0, 1, "script numkeys [key …] [arg …]", "runs a script; see Scripts", (*client).runEval},
 	{"EVAL_RO", -3, readonly | reads | alone | scripted, -2, 0, 1, "script numkeys [key …] [arg …]", "the same, where it writes nothing", (*client).runEvalRO},
-	{"EVALSHA", -3, write | reads | alone | scripted, -2, 0, 1, "sha1 numkeys [key …] [arg …]", "runs a script that was sent before", (*client).runEvalSHA},
+	{"EVALSHA", -3, atomically | scripted, -2, 0, 1, "sha1 numkeys [key …] [arg …]", "runs a script that was sent before", (*client).runEvalSHA},
 	{"EVALSHA_RO", -3, readonly | reads | alone | scripted, -2, 0, 1, "sha1 numkeys [key …] [arg …]", "the same, where it writes nothing", (*client).runEvalSHARO},
 	{"SCRIPT", -2, parent, 0, 0, 0, "LOAD|EXISTS|FLUSH|KILL …", "remembers scripts, and ends the one that runs", (*client).runScript},
 }

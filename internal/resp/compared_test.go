@@ -26,6 +26,11 @@ func requests() (out [][]string) {
 	for _, shape := range append(slices.Clone(shapes), messageShapes...) {
 		out = append(out, strings.Fields(shape))
 	}
+	for _, shapes := range typeShapes {
+		for _, shape := range splitShapes(shapes) {
+			out = append(out, strings.Fields(shape))
+		}
+	}
 	for _, p := range pipelines {
 		for line := range strings.SplitSeq(p, "|") {
 			out = append(out, strings.Fields(line))

@@ -103,7 +103,11 @@ func (c *client) end() {
 // converse reads requests and answers them until the connection ends.
 func (c *client) converse() {
 	for {
-		if err := c.in.Fill(c.conn); err != nil {
+		var from io.Reader = c.conn
+		if c.early.Len() > 0 {
+			from = &c.early
+		}
+		if err := c.in.Fill(from); err != nil {
 			if errors.Is(err, io.EOF) { // the client may have closed only its sending side
 				c.output.drain()
 			}

@@ -99,5 +99,15 @@ func (c *client) carryOut(cmd *command, args [][]byte) {
 	if cmd.flags&txControl == 0 {
 		c.track.settle()
 	}
+	if cmd.flags&(write|alone|txControl) != 0 && c.f.waiters.due.Load() {
+		c.serveWaiters()
+	}
+	if c.waiter != nil {
+		if c.silence == speaks {
+			c.flush() // the answers to earlier requests
+			from = 0
+		}
+		c.awaitRead()
+	}
 	c.finish(from)
 }

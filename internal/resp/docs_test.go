@@ -66,7 +66,7 @@ func TestTable(t *testing.T) {
 				t.Errorf("row %s is not whole", c.name)
 			}
 			seen[c.name] = true
-			if (c.first == 0) != (c.step == 0) || c.flags&(reads|tracked) != 0 && c.first == 0 {
+			if c.flags&moreKeys == 0 && ((c.first == 0) != (c.step == 0) || c.flags&(reads|tracked) != 0 && c.first == 0) {
 				t.Errorf("%s: keys from %d by %d", c.name, c.first, c.step)
 			}
 			if c.flags&write != 0 && c.flags&(gated|alone) == 0 || c.flags&readonly != 0 && c.flags&write != 0 {

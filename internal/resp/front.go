@@ -38,6 +38,7 @@ type Front struct {
 	options       options
 	tracking      tracking
 	watchers      regionWatchers
+	waiters       waiters
 	loops         loops
 	count         counts
 	unread        atomic.Int64                     // bytes pending for all clients together

@@ -28,12 +28,15 @@ var intended = []struct {
 	what string
 	is   func(args []string, theirs, ours string) bool
 }{
-	{"fields of a hash come sorted by name, keys of `KEYS` and `SCAN` in another order; `HSCAN` answers with all at once", func(args []string, theirs, ours string) bool {
+	{"fields of hashes, members of sets and keys come in another order", func(args []string, theirs, ours string) bool {
 		switch args[0] {
-		case "HGETALL", "HKEYS", "HVALS", "HSCAN", "HRANDFIELD", "KEYS", "SCAN":
+		case "HGETALL", "HKEYS", "HVALS", "HSCAN", "HRANDFIELD", "KEYS", "SCAN", "SMEMBERS", "SSCAN", "SPOP", "SRANDMEMBER", "SUNION", "SINTER", "SDIFF", "ZRANDMEMBER":
 			return sorted(theirs) == sorted(ours)
 		}
 		return false
+	}},
+	{"`ZRANK` takes `WITHSCORE`, as in Redis 7.2", func(args []string, theirs, ours string) bool {
+		return strings.HasSuffix(args[0], "RANK") && len(args) == 4 && strings.HasPrefix(theirs, "-ERR wrong number") && ours == "-ERR syntax error"
 	}},
 	{"what is left of a lifetime is read a moment later", func(args []string, theirs, ours string) bool {
 		switch args[0] {
@@ -155,7 +158,7 @@ func told(answer string) string {
 func keySpecs(answer string) string {
 	var out []string
 	for _, m := range keySpec.FindAllStringSubmatch(answer, -1) {
-		out = append(out, m[1]+" "+m[2])
+		out = append(out, strings.Replace(m[1], "rank #3", "rank #-3", 1)+" "+m[2]) // WITHSCORE came with 7.2
 	}
 	return fmt.Sprintf("%d;%s", strings.Count(answer, "nil"), strings.Join(out, ";"))
 }

@@ -3,10 +3,11 @@
 package resp
 
 import (
+	"slices"
 	"strings"
 
 	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/collection"
 	"lateral/internal/resp/wire"
 )
 
@@ -38,13 +39,32 @@ func (c *client) runExists(args [][]byte) {
 }
 
 func (c *client) runType(args [][]byte) {
-	switch e, ok := c.get(c.at(args[1])); {
-	case !ok:
+	if e, ok := c.get(c.at(args[1])); ok {
+		c.out.Simple(collection.KindOf(&e.Value).String())
+	} else {
 		c.out.Simple("none")
-	case !isText(&e):
-		c.out.Simple("hash")
+	}
+}
+
+// runObject answers with the names that Redis has for the general form of each type. Reads are
+// recorded only where a policy or an idle time needs them, so IDLETIME counts from the last write.
+func (c *client) runObject(args [][]byte) {
+	what := strings.ToLower(text(args[1]))
+	if len(args) != 3 || !slices.Contains(c.f.table["OBJECT"].subcommands(), what) {
+		c.otherwise(args)
+		return
+	}
+	switch e, ok := c.get(c.at(args[2])); {
+	case !ok:
+		c.out.Null()
+	case what == "encoding":
+		c.out.Bulk([...]string{"raw", "hashtable", "hashtable", "skiplist", "quicklist", "stream"}[collection.KindOf(&e.Value)])
+	case what == "idletime":
+		c.out.Int(max(c.now-e.Stamp.UnixMilli(), 0) / 1000)
+	case what == "refcount":
+		c.out.Int(1)
 	default:
-		c.out.Simple("string")
+		c.out.Error("ERR An LFU maxmemory policy is not selected, access frequency not tracked.")
 	}
 }
 
@@ -191,42 +211,6 @@ func (c *client) flushRegions(args [][]byte, regions []*region) {
 			c.fail(err)
 			return
 		}
-	}
-	c.out.OK()
-}
-
-func (c *client) runRename(args [][]byte)   { c.rename(args, false) }
-func (c *client) runRenameNX(args [][]byte) { c.rename(args, true) }
-
-// rename moves a value with its lifetime.
-func (c *client) rename(args [][]byte, onlyNew bool) {
-	from, to := c.at(args[1]).keep(), c.at(args[2]).keep()
-	e, ok := c.get(from)
-	if !ok {
-		c.out.Error("ERR no such key")
-		return
-	}
-	done := true
-	if _, there := c.get(to); onlyNew && there {
-		done = false
-	} else if from != to {
-		val := e.Value
-		if h, err := fields.Decode(val.Bytes, e.Stamp); val.Form == cache.FormHash && err == nil {
-			h.Renew()
-			val = h.Value()
-		}
-		_, err := c.do(to, cache.Command{Op: cache.Put, Value: val, Attr: from.r.rest(&e)})
-		if err == nil {
-			_, err = c.do(from, cache.Command{Op: cache.Remove})
-		}
-		if err != nil {
-			c.fail(err)
-			return
-		}
-	}
-	if onlyNew {
-		c.out.IntOf(done)
-		return
 	}
 	c.out.OK()
 }

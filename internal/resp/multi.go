@@ -163,7 +163,10 @@ func (p place) state() (s state) {
 		s.removals = p.r.Removals(p.name) // read before the element: a removal between them counts
 	}
 	e, _ := p.r.Get(p.r.Now(), p.name)
-	if s.stamp = e.Stamp; !s.stamp.IsZero() {
+	if s.stamp = e.Stamp; e.Value.Form == cache.FormCollection {
+		s.stamp = e.Version() // a late change by a peer leaves the stamp as it is
+	}
+	if !s.stamp.IsZero() {
 		s.removals = 0
 	}
 	return s

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/collection"
 )
 
 // Classes of notifications (Redis: notify-keyspace-events). Those of unsupported types are
@@ -113,10 +114,8 @@ func (f *Front) notifyOf(r *region, classes, name, class, event string) {
 func eventName(e *cache.Event) (class, name string) {
 	switch e.Kind {
 	case cache.Written:
-		if e.Element.Value.Form == cache.FormHash {
-			return "h", "hset"
-		}
-		return "$", "set"
+		kind := collection.KindOf(&e.Element.Value)
+		return "$hszlt"[kind : kind+1], [...]string{"set", "hset", "sadd", "zadd", "lset", "xadd"}[kind]
 	case cache.Expired:
 		return "x", "expired"
 	case cache.Evicted:

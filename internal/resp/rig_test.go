@@ -99,7 +99,13 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 		t.Fatal(err)
 	}
 	c := resp.Config{Map: m, Mesh: n.Channels(), Service: "web", Version: "test", Logger: log,
-		Open: func(name string) (resp.Region, error) { return n.Store(name) }}
+		Open: func(name string) (resp.Region, error) {
+			store, err := n.Store(name)
+			if err != nil {
+				return nil, err
+			}
+			return store.Unencoded(), nil
+		}}
 	for _, e := range edit {
 		e(&c)
 	}

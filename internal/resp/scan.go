@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/collection"
 	"lateral/internal/resp/wire"
 )
 
@@ -41,10 +42,7 @@ func (c *client) runKeys(args [][]byte) {
 			}
 		}
 	}
-	c.out.Array(len(found))
-	for _, k := range found {
-		c.out.Bulk(k)
-	}
+	c.writeWords(found)
 }
 
 func (c *client) runDBSize(args [][]byte) {
@@ -123,10 +121,7 @@ func (c *client) runScan(args [][]byte) {
 	}
 	c.out.Array(2)
 	c.out.Bulk(strconv.FormatUint(cursor, 10))
-	c.out.Array(len(found))
-	for _, k := range found {
-		c.out.Bulk(k)
-	}
+	c.writeWords(found)
 }
 
 func (c *client) fits(o *scanOptions, r *region, name, key string) bool {
@@ -144,7 +139,7 @@ func (c *client) fits(o *scanOptions, r *region, name, key string) bool {
 			e = rep.Elements[i]
 		}
 	}
-	return ok && isText(&e) == (o.kind == "string") && (o.kind == "string" || o.kind == "hash")
+	return ok && collection.KindOf(&e.Value).String() == o.kind
 }
 
 // sampled is among how many keys RANDOMKEY chooses. In a region with no more keys all are

@@ -46,6 +46,7 @@ func New(c Config) (*Front, error) {
 	f.failed = f.count.failed
 	f.subs.init()
 	f.scripts.init()
+	f.waiters.init()
 	f.tracking.init(f)
 	f.watchers.init(f)
 	f.loops.init(f)

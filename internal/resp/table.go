@@ -4,6 +4,7 @@ package resp
 
 import (
 	"iter"
+	"slices"
 	"strings"
 
 	"lateral/internal/resp/wire"
@@ -24,7 +25,7 @@ type command struct {
 }
 
 // A flag says how a command is carried out.
-type flag uint16
+type flag uint32
 
 const (
 	readonly  flag = 1 << iota // changes nothing
@@ -40,12 +41,15 @@ const (
 	long                       // looks at a whole region, or more
 	scripted                   // runs a script, which takes the gate itself
 	parent                     // has subcommands, whose names begin args
+	moreKeys                   // has keys whose positions depend on other arguments, see otherKeys
 )
 
 const (
 	look   = readonly | reads | tracked | gated
 	modify = write | reads | gated
 	blind  = write | gated // does not read the old value
+
+	atomically = write | reads | alone
 )
 
 // subcommands are the names of those that a command has.
@@ -68,24 +72,51 @@ func (cmd *command) touches() bool { return cmd.flags&(gated|alone) != 0 }
 // keys yields the positions of the keys among the words of a request.
 func (cmd *command) keys(args [][]byte) iter.Seq[int] {
 	return func(yield func(int) bool) {
-		if cmd.first == 0 {
-			return
-		}
 		first, last := cmd.first, cmd.last
 		switch {
-		case first < 0: // after the argument with their number, which is present
-			first = 1 - first
-			n, _ := wire.ParseInt(args[first-1])
-			last = first + int(min(max(n, 0), int64(len(args)))) - 1
+		case first < 0:
+			first, last = countedKeys(args, -first)
 		case last < 0:
 			last += len(args)
 		}
-		for i := first; i <= last && i < len(args); i += cmd.step {
+		for i := first; i > 0 && i <= last && i < len(args); i += cmd.step {
 			if !yield(i) {
 				return
 			}
 		}
+		if cmd.flags&moreKeys != 0 {
+			for i, last := cmd.otherKeys(args); i > 0 && i <= last && i < len(args) && yield(i); {
+				i++
+			}
+		}
 	}
+}
+
+// countedKeys returns the positions of the keys that follow their number.
+func countedKeys(args [][]byte, at int) (first, last int) {
+	n, _ := wire.ParseInt(args[at])
+	return at + 1, at + int(min(max(n, 0), int64(len(args))))
+}
+
+// otherKeys returns the positions of the keys that the table cannot describe; 0 is none.
+func (cmd *command) otherKeys(args [][]byte) (first, last int) {
+	switch cmd.name {
+	case "OBJECT":
+		return 2, 2
+	case "XREAD":
+		first = 1 + slices.IndexFunc(args, func(a []byte) bool { return isWord(a, "streams") })
+		return first, first + (len(args)-first)/2 - 1
+	case "SORT":
+		for i := 2; i < len(args); i++ {
+			if isWord(args[i], "store") {
+				first, i = i+1, i+1
+			} else if isWord(args[i], "by") || isWord(args[i], "get") {
+				i++
+			}
+		}
+		return first, first
+	}
+	return countedKeys(args, 2)
 }
 
 // changes reports whether a command has an effect on other nodes.

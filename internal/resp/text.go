@@ -68,7 +68,9 @@ func short(s string) string {
 func hasFields(value string) bool { return fields.Count(value) > 0 }
 
 // isText reports whether a value is what Redis calls a string.
-func isText(e *cache.Element) bool { return e.Value.Form != cache.FormHash }
+func isText(e *cache.Element) bool {
+	return e.Value.Form != cache.FormHash && e.Value.Form != cache.FormCollection
+}
 
 // isWord compares an argument with a word in lower case.
 func isWord(arg []byte, word string) bool {

@@ -14,6 +14,8 @@ const (
 	errType    = "WRONGTYPE Operation against a key holding the wrong kind of value"
 	errSyntax  = "ERR syntax error"
 	errInteger = "ERR value is not an integer or out of range"
+	errNoKey   = "ERR no such key"
+	errNumKeys = "ERR numkeys should be greater than 0"
 	errFloat   = "ERR value is not a valid float"
 )
 
@@ -72,13 +74,13 @@ func (c *client) update(p place, decide func(e cache.Element, found bool) change
 	return errBusy
 }
 
-// rest returns attributes with which another key expires when e does.
-func (r *region) rest(e *cache.Element) *cache.Attributes {
+// rest returns attributes with which a key of a region expires when e does.
+func (r *region) rest(e *cache.Element, in *region) *cache.Attributes {
 	at, ok := until(e)
 	if !ok || !r.hasOwnLife(e) {
 		return nil
 	}
-	return r.lasting(r.Now(), at)
+	return in.lasting(r.Now(), at)
 }
 
 // until returns when an element expires if it is not read, in ms since 1970; ok is false if it

@@ -125,4 +125,5 @@ func (e *regionWatchers) handOn(one *regionWatcher) {
 	}
 	e.f.tracking.heard(one.r, events)
 	e.f.notify(one.r, events)
+	e.f.waiters.heard(one.r, events)
 }

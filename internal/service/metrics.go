@@ -38,7 +38,7 @@ func (v *service) openRegion(name string) (resp.Region, error) {
 	if err != nil {
 		return nil, err
 	}
-	return timedRegion{s, v.calls.Front("resp", name)}, nil
+	return timedRegion{s.Unencoded(), v.calls.Front("resp", name)}, nil
 }
 
 // Get looks in memory. A miss is not measured here, as Do may follow.

@@ -5,6 +5,7 @@ package wire
 import (
 	"math"
 	"strconv"
+	"strings"
 )
 
 // A Writer appends replies to a buffer in the protocol version that the client has chosen. The
@@ -129,20 +130,24 @@ func (w *Writer) Push(n int) {
 	w.head('*', int64(n))
 }
 
+// FormatDouble writes a number as Redis does since 7.2: with the fewest digits that identify it.
+func FormatDouble(f float64) string {
+	switch size := math.Abs(f); {
+	case math.IsInf(f, 0) || math.IsNaN(f):
+		return strings.ToLower(strings.TrimPrefix(strconv.FormatFloat(f, 'f', 0, 64), "+"))
+	case size == 0 || size >= 1e-6 && size < 1e19:
+		return strconv.FormatFloat(f, 'f', -1, 64)
+	}
+	return strings.Replace(strconv.FormatFloat(f, 'e', -1, 64), "e-0", "e-", 1)
+}
+
 // Double writes a floating-point number.
 func (w *Writer) Double(f float64) {
-	s := strconv.FormatFloat(f, 'g', 17, 64)
-	switch {
-	case math.IsInf(f, 1):
-		s = "inf"
-	case math.IsInf(f, -1):
-		s = "-inf"
-	}
 	if !w.Three {
-		w.Bulk(s)
+		w.Bulk(FormatDouble(f))
 		return
 	}
-	w.B = append(append(append(w.B, ','), s...), '\r', '\n')
+	w.B = append(append(append(w.B, ','), FormatDouble(f)...), '\r', '\n')
 }
 
 // Bool writes a truth value.

@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lateral
+
+import (
+	"context"
+
+	"lateral/cache"
+	"lateral/internal/collection"
+	"lateral/internal/region"
+)
+
+// Inside a node a collection is a tree. Programs get bytes, as for every other value.
+
+func exported(rep cache.Reply, err error) (cache.Reply, error) {
+	rep.Element.Value = collection.Export(rep.Element.Value)
+	for i := range rep.Elements {
+		rep.Elements[i].Value = collection.Export(rep.Elements[i].Value)
+	}
+	return rep, err
+}
+
+type exportingWatcher struct{ *region.Watcher }
+
+func exporting(w *region.Watcher, err error) (cache.Watcher, error) {
+	if err != nil {
+		return nil, err
+	}
+	return exportingWatcher{w}, nil
+}
+
+func (w exportingWatcher) Next(ctx context.Context) ([]cache.Event, error) {
+	events, err := w.Watcher.Next(ctx)
+	for i := range events {
+		events[i].Element.Value = collection.Export(events[i].Element.Value)
+	}
+	return events, err
+}

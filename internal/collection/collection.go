@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"iter"
+	"slices"
+
+	"lateral/cache"
+)
+
+// A Collection is one version of a hash, a set, a sorted set or a list. It is immutable.
+type Collection struct {
+	header
+	byName   *node
+	byScore  *node // of a sorted set
+	bytes    int   // of the members
+	checksum uint64
+	removed  [2]generation // the young one first
+	purged   uint64        // see Purged
+}
+
+// A generation is a group of tombstones that are purged together.
+type generation struct {
+	members *node
+	bytes   int
+	until   uint64 // the time (cache.Stamp.Time) at which the last of them arrived
+}
+
+var empty = [...]Collection{{}, {header: header{kind: Hash}}, {header: header{kind: Set}}, {header: header{kind: SortedSet}}, {header: header{kind: List}}, {header: header{kind: Stream}}}
+
+// Empty returns a collection without members.
+func Empty(k Kind) *Collection { return &empty[k] }
+
+// Len counts the members.
+func (c *Collection) Len() int { return c.byName.len() }
+
+// Get returns the value of a member.
+func (c *Collection) Get(name string) (value string, ok bool) {
+	if m := c.byName.find(c.kind.key(name), name); m != nil {
+		return m.Value, true
+	}
+	return "", false
+}
+
+// Has reports whether a name is a member.
+func (c *Collection) Has(name string) bool { return c.byName.find(c.kind.key(name), name) != nil }
+
+// ranked is the tree that gives ranks: by score, by position, or else in hash order.
+func (c *Collection) ranked() *node {
+	if c.kind == SortedSet {
+		return c.byScore
+	}
+	return c.byName
+}
+
+// At returns the member of a rank from 0 to Len()-1.
+func (c *Collection) At(rank int) *Member { return c.ranked().at(rank).member }
+
+// All yields the members by rank.
+func (c *Collection) All() iter.Seq[*Member] { return c.ranked().all }
+
+// Range yields the members of the ranks [from, to), with reverse the last one first.
+func (c *Collection) Range(from, to int, reverse bool) iter.Seq[*Member] {
+	return func(yield func(*Member) bool) { c.ranked().walk(from, to, reverse, yield) }
+}
+
+// Search returns the rank of the first member for which reached is true, as sort.Search does.
+func (c *Collection) Search(reached func(*Member) bool) int {
+	return c.ranked().search(func(n *node) bool { return reached(n.member) })
+}
+
+// Scan returns about n members from a cursor on, and the next cursor, 0 at the end. A member
+// that is there from the first call to the last is returned exactly once.
+func (c *Collection) Scan(cursor uint64, n int) (found []*Member, next uint64) {
+	from := c.byName.search(func(n *node) bool { return n.key >= cursor })
+	for rank := from; rank < c.Len(); rank++ {
+		at := c.byName.at(rank)
+		if len(found) >= n && at.key != cursor {
+			return found, at.key
+		}
+		found, cursor = append(found, at.member), at.key
+	}
+	return found, 0
+}
+
+// Value returns the collection as a region holds it.
+func (c *Collection) Value() cache.Value { return cache.Value{Held: c, Form: cache.FormCollection} }
+
+// Size is at least the length of the encoding.
+func (c *Collection) Size() int {
+	return headerSize + c.bytes + c.removed[0].bytes + c.removed[1].bytes
+}
+
+// Checksum covers the versions of all members. It leaves out tombstones, which replicas purge
+// at different times.
+func (c *Collection) Checksum() uint64 { return c.checksum }
+
+// Encode returns the encoding of the whole collection.
+func (c *Collection) Encode() string { return c.Whole().Encode() }
+
+// Whole returns the delta that has all members and tombstones.
+func (c *Collection) Whole() *Delta {
+	d := &Delta{header: c.header, written: slices.AppendSeq(make([]*Member, 0, c.Len()), c.byName.all)}
+	for _, g := range c.removed {
+		d.removed = slices.AppendSeq(d.removed, g.members.all)
+	}
+	return d
+}
+
+// Unchanged returns the delta without members, which goes with a new lifetime.
+func (c *Collection) Unchanged() *Delta { return &Delta{header: c.header} }

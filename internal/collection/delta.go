@@ -1,0 +1,187 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"iter"
+	"math"
+	"unsafe"
+
+	"lateral/cache"
+	"lateral/internal/valuecodec"
+)
+
+// A header is what a collection and each of its deltas say about the key as a whole.
+type header struct {
+	kind      Kind
+	floor     cache.Stamp
+	born      cache.Stamp
+	lifeFloor uint64
+}
+
+const headerSize = 1 + 16 + 16 + binary.MaxVarintLen64
+
+// Kind returns the type of the collection.
+func (h *header) Kind() Kind { return h.kind }
+
+// Floor returns the last known removal or replacement of the whole key.
+func (h *header) Floor() cache.Stamp { return h.floor }
+
+// Born returns the stamp of the write that created the collection. No member is older.
+func (h *header) Born() cache.Stamp { return h.born }
+
+// LifeFloor returns the time up to which lifetimes are void: they were set for a predecessor of
+// the collection, or were taken back.
+func (h *header) LifeFloor() uint64 { return max(h.lifeFloor, h.floor.Time) }
+
+// A Delta is some or all members and tombstones of a collection.
+type Delta struct {
+	header
+	written, removed []*Member
+}
+
+// Removes reports whether the delta has tombstones.
+func (d *Delta) Removes() bool { return len(d.removed) > 0 }
+
+// Newest returns the largest stamp in the delta.
+func (d *Delta) Newest() cache.Stamp {
+	newest := d.floor
+	for m := range d.members {
+		if newest.Before(m.stamp) {
+			newest = m.stamp
+		}
+	}
+	return newest
+}
+
+func (d *Delta) members(yield func(m *Member, removed bool) bool) {
+	for i, list := range [...][]*Member{d.written, d.removed} {
+		for _, m := range list {
+			if !yield(m, i == 1) {
+				return
+			}
+		}
+	}
+}
+
+func (d *Delta) add(m *Member, removed bool) {
+	if removed {
+		d.removed = append(d.removed, m)
+	} else {
+		d.written = append(d.written, m)
+	}
+}
+
+// split yields deltas of at most limit bytes, or of one member, that have the same effect
+// together. A merge of two replicas can be larger than any one value may be.
+func (d *Delta) split(limit int) iter.Seq[*Delta] {
+	return func(yield func(*Delta) bool) {
+		part, size := &Delta{header: d.header}, headerSize
+		for m, removed := range d.members {
+			if size > headerSize && size+m.size() > limit {
+				if !yield(part) {
+					return
+				}
+				part, size = &Delta{header: d.header}, headerSize
+			}
+			part.add(m, removed)
+			size += m.size()
+		}
+		yield(part)
+	}
+}
+
+// Parts yields a value as it is, or in parts if it is a collection that exceeds cache.MaxValue.
+func Parts(v cache.Value) iter.Seq[cache.Value] {
+	return func(yield func(cache.Value) bool) {
+		c, ok := v.Held.(*Collection)
+		if !ok || c.Size() <= cache.MaxValue {
+			yield(v)
+			return
+		}
+		for part := range c.Whole().split(cache.MaxValue) {
+			if !yield(part.Value()) {
+				return
+			}
+		}
+	}
+}
+
+const (
+	flagRemoved = 1 << iota
+	flagSameStamp
+)
+
+// Value returns the encoded delta.
+func (d *Delta) Value() cache.Value {
+	return cache.Value{Bytes: d.Encode(), Form: cache.FormCollection}
+}
+
+// Encode returns the bytes that the package comment describes.
+func (d *Delta) Encode() string {
+	size := headerSize
+	for m := range d.members {
+		size += m.size()
+	}
+	b := append(make([]byte, 0, size), byte(d.kind))
+	b = binary.AppendUvarint(valuecodec.AppendStamp(valuecodec.AppendStamp(b, d.floor), d.born), d.lifeFloor)
+	var last cache.Stamp
+	for m, removed := range d.members {
+		var flags byte
+		if removed {
+			flags = flagRemoved
+		}
+		if m.stamp == last {
+			b = append(b, flags|flagSameStamp)
+		} else {
+			b = valuecodec.AppendStamp(append(b, flags), m.stamp)
+		}
+		if b, last = valuecodec.AppendText(b, m.Name), m.stamp; !removed {
+			b = valuecodec.AppendText(b, m.Value)
+		}
+	}
+	return unsafe.String(unsafe.SliceData(b), len(b))
+}
+
+// ErrEncoding is wrapped by the errors of Decode.
+var ErrEncoding = errors.New("not a collection")
+
+// maxDecoded bounds the memory that a value from a peer can claim: an encoded member takes as
+// little as 2 bytes. Parts and MaxBytes keep valid values below it.
+const maxDecoded = cache.MaxValue / memberOverhead
+
+// Decode is the inverse of Encode. The delta does not refer to s.
+func Decode(s string) (*Delta, error) {
+	r := valuecodec.Reader{Rest: s}
+	d := &Delta{header: header{kind: Kind(r.Byte()), floor: r.Stamp(), born: r.Stamp(), lifeFloor: r.Uvarint()}}
+	if d.kind == None || d.kind > Stream {
+		r.Fail("unknown kind")
+	}
+	var stamp cache.Stamp
+	for r.Rest != "" {
+		flags := r.Byte()
+		if flags&flagSameStamp == 0 {
+			stamp = r.Stamp()
+		}
+		name, value, removed := r.Text(), "", flags&flagRemoved != 0
+		if !removed {
+			value = r.Text()
+		}
+		switch {
+		case flags > flagRemoved|flagSameStamp:
+			r.Fail("unknown flags")
+		case !removed && d.kind == SortedSet && (len(value) != 8 || math.IsNaN(ParseScore(value))), d.kind == Set && value != "":
+			r.Fail("invalid score")
+		case len(d.written)+len(d.removed) == maxDecoded:
+			r.Fail("too many members")
+		}
+		d.add(newMember(name, value, stamp), removed)
+	}
+	if r.Bad != "" {
+		return nil, fmt.Errorf("%w: %s", ErrEncoding, r.Bad)
+	}
+	return d, nil
+}

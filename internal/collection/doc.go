@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package collection holds sets, sorted sets, lists, streams and large hashes: values whose members
+// have versions of their own, so that a write costs by what it changes and replicas merge
+// member by member (a delta-state CRDT).
+//
+// A Collection is immutable, like every value of a region. A write shares all but O(log n)
+// tree nodes with its predecessor, so readers, watchers and the disk's queue keep snapshots
+// without locks. A command describes its changes in an Edit; the region gives them a version,
+// which makes them a Delta, merges that into the collection and appends it to the log. Peers
+// merge the same Delta. A whole collection is sent and stored as a Delta, too.
+//
+// # Merge
+//
+// Of each member the write or removal with the larger stamp stays. The removal or replacement
+// of the whole key becomes the collection's floor: nothing at or below it is a member. A hash
+// is an object rather than an index, so a floor also takes the fields that were written into it
+// later by nodes that had not received the removal, as in package fields.
+//
+// The name of a list item is its position, which is unique among all nodes (list.go). The value
+// of a member of a sorted set is its score (Score).
+//
+// A removed member leaves a tombstone until all nodes have it; see Collection.Purge.
+//
+// # Encoding
+//
+// The bytes of a cache.Value of the form cache.FormCollection. A text is its length (uvarint)
+// and its bytes; a stamp is two big-endian uint64, time and writer.
+//
+//	byte     kind: 1 hash, 2 set, 3 sorted set, 4 list, 5 stream
+//	stamp    floor
+//	stamp    first write of the collection
+//	uvarint  time up to which lifetimes are void
+//	members up to the end, in any order:
+//	  byte   1: removed, 2: has the stamp of the member before it
+//	  stamp  unless 2
+//	  text   name
+//	  text   value, unless 1
+package collection

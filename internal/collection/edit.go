@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"fmt"
+	"slices"
+
+	"lateral/cache"
+	"lateral/fields"
+)
+
+// MaxBytes bounds a collection, in which a member counts with its name, its value and 25
+// bytes: it has to fit into one record on disk.
+const MaxBytes = cache.MaxValue - headerSize
+
+// An Edit is the changes that one command makes. It is the Value of a Put, and is used once.
+type Edit struct {
+	base     *Collection
+	flat     *fields.Hash // the base, if that is a hash in flat form
+	replaces bool
+	changes  []change
+	index    map[string]int // into changes, once there are many
+	len      int
+	bytes    int
+	ends     [2]uint64 // of a list: the last positions given out, see Push
+	first    [1]change // saves most edits an allocation
+}
+
+type change struct {
+	*Member
+	removed bool
+}
+
+// Edit begins changes to the collection.
+func (c *Collection) Edit() *Edit {
+	e := &Edit{base: c, len: c.Len(), bytes: c.bytes}
+	e.changes = e.first[:0]
+	return e
+}
+
+// Replace begins a collection that takes the place of whatever the key holds.
+func Replace(k Kind) *Edit {
+	e := Empty(k).Edit()
+	e.replaces = true
+	return e
+}
+
+// Copy begins a replacement that has the members of the collection.
+func (c *Collection) Copy() *Edit {
+	e := Replace(c.kind)
+	for m := range c.byName.all {
+		e.Set(m.Name, m.Value)
+	}
+	return e
+}
+
+// Value returns the edit as the value of a Put.
+func (e *Edit) Value() cache.Value { return cache.Value{Held: e, Form: cache.FormCollection} }
+
+// Kind returns the type of the collection.
+func (e *Edit) Kind() Kind { return e.base.kind }
+
+// Replaces reports whether the edit was begun by Replace or Copy.
+func (e *Edit) Replaces() bool { return e.replaces }
+
+// Changed reports whether the edit has any changes.
+func (e *Edit) Changed() bool { return len(e.changes) > 0 }
+
+// Len counts the members, with the changes so far.
+func (e *Edit) Len() int { return e.len }
+
+// TooLarge reports whether the collection would grow beyond MaxBytes.
+func (e *Edit) TooLarge() bool { return e.bytes > max(MaxBytes, e.base.bytes) }
+
+// Check returns cache.ErrTooLarge if the result, or the change itself, is too large.
+func (e *Edit) Check() error {
+	size := 0
+	for _, ch := range e.changes {
+		size += ch.size()
+	}
+	if size > MaxBytes || e.TooLarge() {
+		return fmt.Errorf("%w: a %s of more than %d MiB", cache.ErrTooLarge, e.Kind(), cache.MaxValue>>20)
+	}
+	return nil
+}
+
+// fewChanges is the number up to which a linear search beats a map.
+const fewChanges = 8
+
+// pending returns the index of a member's change, or -1.
+func (e *Edit) pending(name string) int {
+	if len(e.changes) <= fewChanges {
+		return slices.IndexFunc(e.changes, func(ch change) bool { return ch.Name == name })
+	}
+	if e.index == nil {
+		e.index = map[string]int{}
+	}
+	for i := len(e.index); i < len(e.changes); i++ {
+		e.index[e.changes[i].Name] = i
+	}
+	if i, ok := e.index[name]; ok {
+		return i
+	}
+	return -1
+}
+
+// Get returns the value of a member, with the changes so far.
+func (e *Edit) Get(name string) (value string, ok bool) {
+	switch i := e.pending(name); {
+	case i >= 0:
+		return e.changes[i].Value, !e.changes[i].removed
+	case e.flat != nil:
+		return e.flat.Get(name)
+	}
+	return e.base.Get(name)
+}
+
+// Set writes a member and reports whether it is new. It copies name and value.
+func (e *Edit) Set(name, value string) (added bool) {
+	added = !e.uncount(name)
+	m := newMember(name, value, cache.Stamp{})
+	e.len, e.bytes = e.len+1, e.bytes+m.size()
+	e.record(change{Member: m})
+	return added
+}
+
+// Remove removes a member and reports whether it was there.
+func (e *Edit) Remove(name string) (found bool) {
+	if found = e.uncount(name); found {
+		e.record(change{newMember(name, "", cache.Stamp{}), true})
+	}
+	return found
+}
+
+func (e *Edit) uncount(name string) (found bool) {
+	old, found := e.Get(name)
+	if found {
+		e.len, e.bytes = e.len-1, e.bytes-len(name)-len(old)-memberOverhead
+	}
+	return found
+}
+
+func (e *Edit) record(ch change) {
+	if i := e.pending(ch.Name); i >= 0 {
+		e.changes[i] = ch
+	} else {
+		e.changes = append(e.changes, ch)
+	}
+}
+
+// Commit gives the changes their stamp. onto is the collection that they will be merged into.
+// Lifetimes that were set up to lifeFloor become void.
+func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeFloor uint64) *Delta {
+	d := onto.Unchanged()
+	d.lifeFloor = max(d.lifeFloor, lifeFloor)
+	if e.replaces {
+		d.floor = cache.Stamp{Time: s.Time - 1, Node: 1<<64 - 1}
+	}
+	if e.replaces || onto.Len() == 0 {
+		d.born = s
+	}
+	for _, ch := range e.changes {
+		ch.stamp = s
+		d.add(ch.Member, ch.removed)
+	}
+	return d
+}

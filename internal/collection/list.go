@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"encoding/binary"
+	"math/rand/v2"
+
+	"lateral/cache"
+)
+
+// The name of a list item is its position: a fraction in base 256, so that there is room
+// between any two. Its first eight bytes count pushes outwards from the middle. Its last eight
+// are random: items that two nodes push at once both stay, and the removal of an item never
+// hits a later one at the same place.
+
+// An End is the head or the tail of a list.
+type End uint8
+
+// The ends.
+const (
+	Head End = iota
+	Tail
+)
+
+// Push adds an item at an end of a list.
+func (e *Edit) Push(end End, value string) {
+	if e.ends == [2]uint64{} {
+		e.ends = [2]uint64{1 << 63, 1 << 63}
+		if items := e.base.byName; items != nil {
+			e.ends = [2]uint64{items.at(0).key, items.at(items.size - 1).key}
+		}
+	}
+	if end == Head {
+		e.ends[Head]--
+	} else {
+		e.ends[Tail]++
+	}
+	e.addItem(binary.BigEndian.AppendUint64(make([]byte, 0, 16), e.ends[end]), value)
+}
+
+// Insert adds an item before the one that had a rank when the edit began.
+func (e *Edit) Insert(rank int, value string) {
+	switch rank {
+	case 0:
+		e.Push(Head, value)
+	case e.base.Len():
+		e.Push(Tail, value)
+	default:
+		e.addItem(between(e.base.At(rank-1).Name, e.base.At(rank).Name), value)
+	}
+}
+
+func (e *Edit) addItem(place []byte, value string) {
+	// A position never ends in a zero byte, before which there would be no room.
+	m := newMember(string(binary.BigEndian.AppendUint64(place, rand.Uint64()|1)), value, cache.Stamp{})
+	e.len, e.bytes = e.len+1, e.bytes+m.size()
+	e.changes = append(e.changes, change{Member: m})
+}
+
+// between returns bytes that sort after a and before b, whatever is appended to them.
+func between(a, b string) (place []byte) {
+	for i := 0; ; i++ {
+		low, high := 0, 256
+		if i < len(a) {
+			low = int(a[i])
+		}
+		if i < len(b) {
+			high = int(b[i])
+		}
+		if high-low > 1 {
+			return append(place, byte((low+high)/2))
+		}
+		if place = append(place, byte(low)); low < high {
+			b = "" // place is before b from here on
+		}
+	}
+}

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"encoding/binary"
+	"math"
+	"math/bits"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"lateral/cache"
+)
+
+// A Kind is the type of a collection.
+type Kind uint8
+
+// The kinds. Wire numbers: only append to this list.
+const (
+	None Kind = iota // a value that is no collection
+	Hash
+	Set
+	SortedSet
+	List
+	Stream
+)
+
+// String returns the name that Redis's TYPE has for the kind.
+func (k Kind) String() string {
+	return [...]string{"string", "hash", "set", "zset", "list", "stream"}[k]
+}
+
+// key places a name in a tree. Hash order gives scans a cursor that stays valid while members
+// come and go, and on every node. It has 53 bits for clients that keep it in a double.
+func (k Kind) key(name string) uint64 {
+	if k == List || k == Stream {
+		return prefix(name)
+	}
+	return xxh3.HashString(name) >> 11
+}
+
+// prefix returns the first eight bytes as a number that sorts as they do.
+func prefix(s string) uint64 {
+	var b [8]byte
+	copy(b[:], s)
+	return binary.BigEndian.Uint64(b[:])
+}
+
+// A Member is a field of a hash, a member of a set or an item of a list. It must not be changed.
+type Member struct {
+	Name, Value string
+	stamp       cache.Stamp
+}
+
+// newMember copies name and value into one allocation: they are parts of a request or a frame.
+func newMember(name, value string, s cache.Stamp) *Member {
+	var b strings.Builder
+	b.Grow(len(name) + len(value))
+	b.WriteString(name)
+	b.WriteString(value)
+	both := b.String()
+	return &Member{both[:len(name)], both[len(name):], s}
+}
+
+// memberOverhead is the most that the encoding adds to a name and a value.
+const memberOverhead = 1 + 16 + 4 + 4
+
+func (m *Member) size() int { return len(m.Name) + len(m.Value) + memberOverhead }
+
+// checksum identifies a version of a member.
+func (m *Member) checksum() uint64 {
+	const odd = 0x9e3779b97f4a7c15
+	hi, lo := bits.Mul64(xxh3.HashString(m.Name)^m.stamp.Time*odd, (uint64(m.stamp.Node)<<1|1)*odd)
+	return hi ^ lo
+}
+
+// Score returns the value of a member of a sorted set: eight bytes that sort as the numbers do.
+func Score(f float64) string {
+	var b [8]byte
+	binary.BigEndian.PutUint64(b[:], scoreKey(f))
+	return string(b[:])
+}
+
+func scoreKey(f float64) uint64 {
+	if f < 0 {
+		return ^math.Float64bits(f)
+	}
+	return math.Float64bits(f) | 1<<63 // the same for -0 and 0
+}
+
+// ParseScore is the inverse of Score. A member of a plain set counts as 1, as in Redis.
+func ParseScore(value string) float64 {
+	key := prefix(value)
+	switch {
+	case value == "":
+		return 1
+	case key>>63 == 0:
+		return math.Float64frombits(^key)
+	}
+	return math.Float64frombits(key &^ (1 << 63))
+}

@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import "lateral/cache"
+
+// Merge returns the collection with a delta of its kind applied. now is the time of the
+// node's clock (cache.Stamp.Time); tombstones are kept until that is stable. With 0 none are
+// kept, for regions without replicas.
+func (c *Collection) Merge(d *Delta, now uint64) *Collection {
+	next := *c.Cut(d.floor)
+	next.lifeFloor = max(next.lifeFloor, d.lifeFloor)
+	if d.endedBy(next.floor) {
+		return &next
+	}
+	if next.Len() == 0 || len(d.written) > 0 && d.born.Before(next.born) {
+		next.born = d.born
+	}
+	o := newOwner()
+	for m, removed := range d.members {
+		key := next.kind.key(m.Name)
+		old := next.byName.find(key, m.Name)
+		switch {
+		case next.outdates(key, m, old):
+		case removed:
+			next.remove(o, key, old)
+			if now != 0 {
+				next.removed[0].add(o, key, m, now)
+			}
+		default:
+			next.put(o, key, m, old)
+		}
+	}
+	return &next
+}
+
+// endedBy reports whether a removal of the key takes all members, whatever their stamps.
+func (h *header) endedBy(floor cache.Stamp) bool { return h.kind == Hash && !floor.Before(h.born) }
+
+// outdates reports whether the collection has this version of a member, or a newer one.
+func (c *Collection) outdates(key uint64, m, old *Member) bool {
+	if old != nil {
+		return !old.stamp.Before(m.stamp)
+	}
+	for _, g := range c.removed {
+		if g.until < m.stamp.Time {
+			continue // all of its tombstones are older: the usual case
+		}
+		if gone := g.members.find(key, m.Name); gone != nil {
+			return !gone.stamp.Before(m.stamp) || !c.floor.Before(m.stamp)
+		}
+	}
+	return !c.floor.Before(m.stamp)
+}
+
+func (c *Collection) put(o owner, key uint64, m, old *Member) {
+	c.unindex(o, old)
+	c.byName = o.put(c.byName, key, m)
+	if c.kind == SortedSet {
+		c.byScore = o.put(c.byScore, prefix(m.Value), m)
+	}
+	c.bytes += m.size()
+	c.checksum += m.checksum()
+}
+
+func (c *Collection) remove(o owner, key uint64, old *Member) {
+	if old != nil {
+		c.unindex(o, old)
+		c.byName = o.remove(c.byName, key, old.Name)
+	}
+}
+
+// unindex takes a member, or nil, out of everything but byName.
+func (c *Collection) unindex(o owner, old *Member) {
+	if old == nil {
+		return
+	}
+	if c.kind == SortedSet {
+		c.byScore = o.remove(c.byScore, prefix(old.Value), old.Name)
+	}
+	c.bytes -= old.size()
+	c.checksum -= old.checksum()
+}
+
+func (g *generation) add(o owner, key uint64, m *Member, now uint64) {
+	before := g.members.len()
+	if g.members = o.put(g.members, key, m); g.members.len() > before {
+		g.bytes += m.size()
+	}
+	g.until = max(g.until, now, m.stamp.Time)
+}
+
+// Cut returns what is left after a removal of the whole key with the given stamp.
+func (c *Collection) Cut(floor cache.Stamp) *Collection {
+	if !c.floor.Before(floor) {
+		return c
+	}
+	next := &Collection{header: c.header, purged: c.purged}
+	switch {
+	case floor.Before(c.born):
+		*next = *c
+	case !c.endedBy(floor):
+		next.removed = c.removed
+		o := newOwner()
+		for m := range c.byName.all {
+			if floor.Before(m.stamp) {
+				next.put(o, c.kind.key(m.Name), m, nil)
+			}
+		}
+	}
+	next.floor = floor
+	return next
+}
+
+// Purge returns the collection without the tombstones that all nodes have: those that arrived
+// up to the stable time. Of the others it keeps at least the newest keep bytes, and about twice
+// that at most. It takes constant time.
+func (c *Collection) Purge(stable uint64, keep int) *Collection {
+	young, old := c.removed[0], c.removed[1]
+	if old.until > stable && young.bytes <= keep {
+		return c
+	}
+	next := *c
+	next.removed, next.purged = [2]generation{1: young}, max(c.purged, old.until)
+	if young.until <= stable {
+		next.removed[1], next.purged = generation{}, max(next.purged, young.until)
+	}
+	return &next
+}
+
+// Purged returns the time up to which this replica may have dropped tombstones. An older copy,
+// such as one on the disk of a node that was stopped, would bring members back.
+func (c *Collection) Purged() uint64 { return c.purged }
+
+// RemovedBytes is the size of the tombstones.
+func (c *Collection) RemovedBytes() int { return c.removed[0].bytes + c.removed[1].bytes }

@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/fields"
+)
+
+// fill adds n members by a command that takes a member, or a value and a member.
+func (c *conn) fill(command, key string, n int) {
+	args := []string{command, key}
+	for i := range n {
+		if args = append(args, strconv.Itoa(i)); command == "HSET" || command == "ZADD" {
+			args = append(args, strconv.Itoa(i))
+		}
+	}
+	c.expect(fmt.Sprint("#", n), args...)
+}
+
+func TestWriteCostsTheLogTheSameAtAnySize(t *testing.T) {
+	s := newSite(t, 2)
+	c, peer := s.client(0, "2"), s.client(1, "2")
+	logged := func() int { return s.nodes[0].Status().Endpoints[0].Log.Bytes }
+	for command, length := range map[string]string{"HSET": "HLEN", "ZADD": "ZCARD"} {
+		var costs []int
+		for i, n := range []int{100, 70_000} {
+			key := fmt.Sprint(command, i)
+			c.fill(command, key, n)
+			before := logged()
+			c.expect("#1", command, key, "-1", "new")
+			c.expect("#1", "EXPIRE", key, "1000")
+			costs = append(costs, logged()-before)
+			peer.until(fmt.Sprint("#", n+1), length, key)
+		}
+		if costs[1] > costs[0]+2 || costs[1] <= 0 || costs[0] > 200 { // the time of access is a varint
+			t.Errorf("%s and EXPIRE log %v bytes", command, costs)
+		}
+	}
+}
+
+func TestScanOfMembersThatAreRemovedMeanwhile(t *testing.T) {
+	c := newSite(t, 1).client(0, "2")
+	c.fill("SADD", "s", 1000)
+	calls := 0
+	for cursor := "0"; cursor != "0" || calls == 0; calls++ {
+		words := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(c.do("SSCAN", "s", cursor, "COUNT", "100")))
+		cursor = words[0]
+		c.expect(fmt.Sprint("#", len(words)-1), append([]string{"SREM", "s"}, words[1:]...)...)
+	}
+	if c.expect("#0", "DBSIZE"); calls != 10 {
+		t.Errorf("%d calls", calls)
+	}
+}
+
+func TestGoProgramsReadAndWriteALargeHash(t *testing.T) {
+	s := newSite(t, 2)
+	s.client(0, "2").fill("HSET", "h", 200)
+	rep, _ := s.nodes[0].Do(t.Context(), cache.Command{Op: cache.Get, Region: "Rep", Key: "h"})
+	h, err := fields.Decode(rep.Element.Value.Bytes, rep.Element.Stamp)
+	if err != nil || h.Len() != 200 || rep.Element.Value.Form != cache.FormHash {
+		t.Fatalf("%d fields, form %d: %v", h.Len(), rep.Element.Value.Form, err)
+	}
+	h.Set("by", "Go")
+	h.Remove("7", true)
+	if _, err := s.nodes[0].Do(t.Context(), cache.Command{Op: cache.Put, Region: "Rep", Key: "h", Value: h.Value(), Seen: &rep.Element.Stamp}); err != nil {
+		t.Fatal(err)
+	}
+	s.client(1, "2").until("[Go nil 8]", "HMGET", "h", "by", "7", "8")
+}
+
+func TestMoveAndCopyBetweenDatabases(t *testing.T) {
+	s := newSite(t, 2)
+	c, peer := s.client(0, "0"), s.client(1, "2")
+	c.words("ZADD z 1 a")
+	c.words("EXPIRE z 1000")
+	c.expect("#1", "COPY", "z", "copy", "DB", "2")
+	c.expect("#1", "MOVE", "z", "2")
+	c.expect("#0", "DBSIZE")
+	peer.until("[a 2]", "ZUNION", "2", "z", "copy", "WITHSCORES")
+	peer.expect("#1", "PERSIST", "z")
+}

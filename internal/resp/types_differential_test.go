@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// typeWords are the placeholders of typeShapes. Keys mostly have the type that a command wants.
+var typeWords = map[string]string{
+	"$S": "s1 s1 s2 s2 s3 z1", "$Z": "z1 z1 z1 z2 z2 z3 s1", "$L": "l1 l1 l1 l2 l3 s1", "$X": "x1 x1 x1 x2 l1", "$H": "h1 h1 h2", "$B": "b1 b1 b2 l1",
+	"$K": "s1 z1 l1 x1 h1 b1 none", "$M": "a b c d e 1 2 10", "$N": "0 1 2 3 -1 -2 -3 9 -9 100 x", "$I": "0 1 2 3 -1 -2 -9 9 17",
+	"$F": "0 1 2 2.5 -1.25 1e3 inf -inf 7 nan", "$R": "0 1 (1 2.5 (2.5 -inf +inf +inf (inf x", "$LEX": "- + [a (a [c (d [ x",
+	"$END": "LEFT RIGHT left UP", "$MM": "MIN MAX", "$OPT": "NX XX GT LT CH INCR", "$AGG": "SUM MIN MAX", "$ID": "1 2-1 3 3-5 9 0",
+	"$UNIT": "BYTE BIT", "$BIT": "0 1 1 2", "$OP": "AND OR XOR NOT", "$T": "u1 u4 i4 u8 i8 i16 u63 i64", "$AT": "0 3 #1 17",
+	"$OVER": "WRAP SAT FAIL", "$V": "0 1 -1 7 200 -200 70000 4611686018427387904 -4611686018427387904",
+}
+
+var typeShapes = map[string]string{
+	"sets": `SADD $S $M $M $M|SADD $S $M|SREM $S $M $M|SCARD $S|SMEMBERS $S|SISMEMBER $S $M|SMISMEMBER $S $M $M|SRANDMEMBER $S 100|SPOP $S 100|SPOP $S 0|SPOP $S -1|SPOP none
+SMOVE $S $S $M|SSCAN $S 0 COUNT 100|SSCAN $S 0 COUNT 100 MATCH 1*|SUNION $S $S|SINTER $S $S|SDIFF $S $S $S|SUNIONSTORE $S $S $S|SINTERSTORE $S $S $S|SDIFFSTORE $S $S $S|SINTERCARD 2 $S $S LIMIT $N|SINTERCARD $N $S`,
+	"sorted sets": `ZADD $Z $F $M $F $M|ZADD $Z $OPT $F $M|ZADD $Z $OPT $OPT $F $M|ZADD $Z $OPT $F $M $F $M|ZINCRBY $Z $F $M|ZREM $Z $M $M|ZCARD $Z|ZSCORE $Z $M|ZMSCORE $Z $M $M|ZRANK $Z $M|ZREVRANK $Z $M|ZCOUNT $Z $R $R
+ZRANGE $Z $N $N WITHSCORES|ZRANGE $Z $N $N REV|ZRANGE $Z $R $R BYSCORE LIMIT $N $N|ZRANGE $Z $R $R BYSCORE REV LIMIT $I $I|ZRANGE $Z 0 1 LIMIT 0 $I|ZREVRANGE $Z $N $N|ZRANGEBYSCORE $Z $R $R WITHSCORES|ZREVRANGEBYSCORE $Z $R $R|ZRANGESTORE $Z $Z $I $I
+ZREMRANGEBYRANK $Z $N $N|ZREMRANGEBYSCORE $Z $R $R|ZPOPMIN $Z|ZPOPMAX $Z $N|ZMPOP 2 $Z $Z $MM COUNT $N|BZPOPMIN $Z $Z 1|BZPOPMAX $Z $N|BZMPOP 1 2 $Z $Z $MM|ZRANDMEMBER $Z 100 WITHSCORES|ZSCAN $Z 0
+ZUNION 2 $Z $Z WEIGHTS 2 0.5 AGGREGATE $AGG WITHSCORES|ZINTER 2 $Z $Z AGGREGATE $AGG WITHSCORES|ZDIFF 2 $Z $Z WITHSCORES|ZUNIONSTORE $Z $N $Z $Z|ZINTERSTORE $Z 2 $Z $Z WEIGHTS 1 2|ZDIFFSTORE $Z 2 $Z $Z|ZINTERCARD 2 $Z $Z LIMIT $N
+ZADD lex 0 $M 0 $M|ZLEXCOUNT lex $LEX $LEX|ZRANGEBYLEX lex $LEX $LEX LIMIT $I $I|ZREVRANGEBYLEX lex $LEX $LEX|ZREMRANGEBYLEX lex $LEX $LEX|ZRANGE lex $LEX $LEX BYLEX WITHSCORES`,
+	"lists": `LPUSH $L $M $M|RPUSH $L $M $M $M|LPUSHX $L $M|RPUSHX $L $M|LPOP $L|RPOP $L $N|LMPOP $N $L $L $END|LMPOP 2 $L $L $END COUNT $N|LMOVE $L $L $END $END|RPOPLPUSH $L $L|BLPOP $L $L 1|BRPOP $L $N|BLMPOP 1 1 $L $END COUNT 2
+BLMOVE $L $L $END $END 1|BRPOPLPUSH $L $L 1|LLEN $L|LRANGE $L $N $N|LRANGE $L 0 -1|LINDEX $L $N|LPOS $L $M|LPOS $L $M RANK $N COUNT $N|LPOS $L $M RANK $I MAXLEN $N|LSET $L $N $M|LINSERT $L BEFORE $M $M|LINSERT $L AFTER $M $M|LREM $L $N $M|LTRIM $L $N $N`,
+	"bitmaps": `SETBIT $B $N $BIT|GETBIT $B $N|GET $B|BITCOUNT $B|BITCOUNT b1 $I $I|BITCOUNT b1 $I $I $UNIT|BITPOS $B $BIT|BITPOS $B $BIT $I|BITPOS $B $BIT $I $I $UNIT|BITOP $OP b2 $B|BITOP $OP b2 $B $B
+BITFIELD $B OVERFLOW $OVER SET $T $AT $V GET $T $AT|BITFIELD $B OVERFLOW $OVER INCRBY $T $AT $V|BITFIELD_RO $B GET $T $AT|BITFIELD $B GET u64 0|BITFIELD_RO $B SET u1 0 1`,
+	"streams": `XADD $X $ID f $M|XADD $X 9-* f $M g $M|XADD $X NOMKSTREAM MAXLEN $N 9-* f $M|XADD $X MINID $ID 9-* f $M|XTRIM $X MAXLEN = $N|XTRIM $X MINID $ID|XDEL $X $ID $ID|XLEN $X|XRANGE $X - +|XRANGE $X $ID $ID COUNT $N
+XREVRANGE $X + (2-1 COUNT $I|XREAD COUNT $N STREAMS $X $X $ID $ID|XREAD STREAMS $X $|TYPE $X`,
+	"keys": `COPY $K $K|COPY $K $K REPLACE|MOVE $K x|RENAME $K $K|RENAMENX $K $K|TYPE $K|DEL $K|SET $K $M|EXPIRE $K 1000|PERSIST $K|EXPIRE $K 2000 NX|EXISTS $K|SCAN 0 COUNT 100 TYPE zset|OBJECT REFCOUNT none|OBJECT NOSUCH $K
+SADD $K $M|SPOP $K 100|RPUSH $K $M|LPOP $K 100|ZADD $K 1 $M|HSET $K $M $M|HDEL $K $M|HLEN $K|HGET $K $M|HGETALL $K|HINCRBY $K $M 1|LRANGE $K 0 -1
+SORT $K|SORT $K ALPHA DESC LIMIT $I $I|SORT_RO $K BY w_* GET # GET o_*->f|SORT $K ALPHA GET w_* STORE $K`,
+}
+
+func splitShapes(s string) []string {
+	return strings.FieldsFunc(s, func(r rune) bool { return r == '|' || r == '\n' })
+}
+
+// Random requests on values of all types are answered as Redis answers them, and a second node
+// then holds the same.
+func TestTypesAsRedis(t *testing.T) {
+	theirs, s := dial(t, redis(t)), newSite(t, 2)
+	setUp := "FLUSHDB|SADD s1 a b 1|ZADD z1 1 a 2 b 2 c 7 1|ZADD lex 0 a 0 c 0 d|RPUSH l1 a b a 10 2|XADD x1 1-1 f v|SET b1 lateral|MSET w_a 3 w_b -1|HSET o_a f A|HSET h1"
+	for i := range 70 {
+		setUp += fmt.Sprintf(" %d %d", i, i)
+	}
+	for name, shapes := range typeShapes {
+		t.Run(name, rapid.MakeCheck(func(rt *rapid.T) {
+			db, proto := rapid.SampledFrom([]string{"0", "2"}).Draw(rt, "database"), rapid.SampledFrom([]string{"2", "3"}).Draw(rt, "protocol")
+			ours := s.client(0, db)
+			defer ours.Close()
+			for _, line := range splitShapes("HELLO " + proto + "|" + setUp) {
+				theirs.words(line)
+				ours.words(line)
+			}
+			for range rapid.IntRange(1, 40).Draw(rt, "requests") {
+				args := strings.Fields(rapid.SampledFrom(splitShapes(shapes)).Draw(rt, "command"))
+				for i, word := range args {
+					if choices := typeWords[word]; choices != "" {
+						args[i] = rapid.SampledFrom(strings.Fields(choices)).Draw(rt, word)
+					}
+				}
+				if a, b := theirs.withoutBlocking(args), ours.withoutBlocking(args); !alike(args, a, b) {
+					rt.Fatalf("%q:\nRedis says   %s\nlateral says %s", args, a, b)
+				}
+			}
+			if db == "2" {
+				ours.expect("#1", "WAIT", "1", "0")
+				if a, b := s.contents(0), s.contents(1); !maps.Equal(a, b) {
+					rt.Fatalf("the writer has %v\nits peer has   %v", a, b)
+				}
+			}
+		}))
+	}
+}
+
+// withoutBlocking sends a blocking command within a transaction.
+func (c *conn) withoutBlocking(args []string) string {
+	if args[0][0] != 'B' || args[0][1] == 'I' {
+		return c.do(args...)
+	}
+	c.do("MULTI")
+	c.do(args...)
+	return c.do("EXEC")
+}
+
+// contents returns value and end of all keys of the replicated region on a node.
+func (s *site) contents(node int) map[string]string {
+	c, all := s.client(node, "2"), map[string]string{}
+	defer c.Close()
+	reads := map[string]string{"string": "GET %s", "hash": "HGETALL %s", "set": "SMEMBERS %s", "zset": "ZRANGE %s 0 -1 WITHSCORES", "list": "LRANGE %s 0 -1", "stream": "XRANGE %s - +"}
+	for key := range strings.FieldsSeq(sorted(c.do("KEYS", "*"))) {
+		all[key] = c.words(fmt.Sprintf(reads[c.do("TYPE", key)], key)) + " " + c.do("PEXPIRETIME", key)
+	}
+	return all
+}
