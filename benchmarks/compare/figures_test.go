@@ -85,7 +85,7 @@ func TestReport(t *testing.T) {
 		}
 	}
 	// Where Lateral is behind it is in bold, and notes cannot break a table.
-	for _, want := range []string{"| **50 (×0.5)** | 100 |", "| never | 2 |", `a \| b`, "](benchmarks/join.svg)"} {
+	for _, want := range []string{"| **50** | 100 |", "| never | 2 |", `a \| b`, "](benchmarks/join.svg)"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("no %q in\n%s", want, page)
 		}
@@ -134,7 +134,7 @@ func TestWriteFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	text, _ := os.ReadFile(page)
-	if s := string(text); !strings.HasPrefix(s, "before\n"+beginMark+"- machine") || !strings.HasSuffix(s, endMark+"after\n") || strings.Contains(s, "WAS") {
+	if s := string(text); !strings.HasPrefix(s, "before\n"+beginMark+"\n| | | Lateral") || !strings.HasSuffix(s, endMark+"after\n") || strings.Contains(s, "WAS") {
 		t.Error(s)
 	}
 	for _, name := range []string{"docs/benchmarks/join.svg", "benchmarks/results/compare.txt", "benchmarks/results/compare.json"} {

@@ -25,20 +25,20 @@ func version(name string, args ...string) string {
 	return "?"
 }
 
-// titles of the plots; a row's name alone does not say what it goes on from.
+// titles name the plots, and the rows of the page.
 var titles = map[string]string{
-	"all-100":  "1 writer, 100 bytes: puts that are at the other node, too",
-	"all8-100": "8 writers, 100 bytes: puts that are at the other node, too",
-	"fresh":    "From the put's begin until the other node is given it, median",
-	"fresh99":  "From the put's begin until the other node is given it, 99 %",
-	"stale":    "Puts after whose return the other node was still given the old value",
-	"gets":     "Gets of what is in memory, one thread",
-	"memory":   "Live memory per element of 100 bytes",
-	"join":     "From a node's start until it has all elements",
-	"heal":     "From the end of the partition until both agree",
-	"diverged": "Keys that are different at the two nodes in the end",
-	"acks":     "Acknowledged puts of one writer",
-	"acklost":  "Acknowledged puts that the kill lost",
+	"all-100":  "Writes delivered, 1 writer",
+	"all8-100": "Writes delivered, 8 writers",
+	"fresh":    "Write visible on the peer, p50",
+	"fresh99":  "Write visible on the peer, p99",
+	"stale":    "Writes followed by a stale read",
+	"gets":     "Local reads, 1 thread",
+	"memory":   "Memory per 100-byte element",
+	"join":     "Filling a new node",
+	"heal":     "Convergence after a partition",
+	"diverged": "Left different by a partition",
+	"acks":     "Acknowledged writes, 1 writer",
+	"acklost":  "Acknowledged, lost by kill -9",
 }
 
 // again writes the page and the plots anew from the results of an earlier run.
@@ -58,57 +58,45 @@ func again() error {
 	return r.writeFiles(dir)
 }
 
-// markdown is the tables of the page, with its plots.
+// markdown returns the summary for the manual: the measures that have a plot. The text report
+// has all of them.
 func (r *report) markdown() string {
 	var b strings.Builder
-	for _, line := range r.head() {
-		b.WriteString("- " + line + "\n")
-	}
 	whole, part := r.kinds()
-	drawn := r.plots()
-	for _, s := range sections(r.Settings) {
-		fmt.Fprintf(&b, "\n### %s\n\n%s\n", s.title, s.about)
-		for _, es := range [][]*engine{whole, part} {
-			if len(es) > 0 {
-				b.WriteString("\n" + r.markdownTable(s, es))
-			}
-		}
-		for _, w := range s.rows {
-			if _, ok := drawn[w.plot]; ok {
-				fmt.Fprintf(&b, "\n![%s](benchmarks/%s.svg)\n", titles[w.plot], w.plot)
-			}
+	for _, es := range [][]*engine{whole, part} {
+		if len(es) > 0 {
+			b.WriteString("\n" + r.markdownTable(es))
 		}
 	}
-	b.WriteString("\n### Settings\n\nBeyond defaults, each system's documented best for the task:\n\n")
-	for _, e := range append(whole, part...) {
-		fmt.Fprintf(&b, "- **%s**: %s. Acknowledged means: %s.\n", e.name, e.about, e.says)
-	}
-	if len(r.Notes) > 0 {
-		b.WriteString("\nNotes of the run:\n\n")
-		for _, n := range r.Notes {
-			fmt.Fprintf(&b, "- %s\n", strings.ReplaceAll(n, "|", "\\|"))
-		}
+	b.WriteString("\n")
+	for _, line := range append([]string{r.head()[0]}, r.Notes...) {
+		fmt.Fprintf(&b, "- %s\n", strings.ReplaceAll(line, "|", "\\|"))
 	}
 	return b.String() + "\n"
 }
 
-func (r *report) markdownTable(s section, es []*engine) string {
+func (r *report) markdownTable(es []*engine) string {
 	var b strings.Builder
 	b.WriteString("| | ")
 	for _, e := range es {
 		b.WriteString("| " + e.name + " ")
 	}
 	b.WriteString("|\n|---|---" + strings.Repeat("|---", len(es)) + "|\n")
-	for _, w := range s.rows {
-		fmt.Fprintf(&b, "| %s | %s ", w.name, w.unit)
-		for _, e := range es {
-			text := r.said(w, e)
-			if q := r.ratio(w, e); w.ratio && finite(q) && q < 1 {
-				text = "**" + text + "**" // where Lateral is behind
+	for _, s := range sections(r.Settings) {
+		for _, w := range s.rows {
+			if w.plot == "" || len(r.Figures[w.id]) == 0 {
+				continue
 			}
-			b.WriteString("| " + text + " ")
+			fmt.Fprintf(&b, "| [%s](benchmarks/%s.svg) | %s ", titles[w.plot], w.plot, w.unit)
+			for _, e := range es {
+				text := plot.Number(median(r.Figures[w.id][e.short]))
+				if q := r.ratio(w, e); w.ratio && finite(q) && q < 1 {
+					text = "**" + text + "**" // where Lateral is behind
+				}
+				b.WriteString("| " + text + " ")
+			}
+			b.WriteString("|\n")
 		}
-		b.WriteString("|\n")
 	}
 	return b.String()
 }
