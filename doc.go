@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package lateral is the front door for Go: it opens a node of a clustered
-// cache that assembles itself.
+// Package lateral embeds a node of the Lateral clustered cache in a Go program.
 //
 // A node reads the cache.ccf files of a service, finds the other services of
 // the cluster by multicast (or static lists, DNS, and what the others know),
@@ -10,11 +9,10 @@
 //	n, err := lateral.Open(ctx, lateral.Config{Service: "groupware", Files: []string{"cache.ccf"}})
 //	if err != nil { … }
 //	defer n.Close()
-//	users, err := lateral.In[string](n, "User", lateral.Text)
+//	users, err := lateral.In(n, "User", lateral.Text)
 //	users.Put(ctx, "424242:3", "anna")
 //
-// This package is the only one that knows all the others, and it owns every
-// long-lived goroutine: they start in Open and have ended when Close returns.
+// All goroutines of a node start in Open and have ended when Close returns.
 //
 // # The path of a miss
 //
@@ -23,13 +21,13 @@
 // caller per key; what is found is kept in memory and not sent on. GetOrLoad
 // then asks the source, by one loader per key.
 //
-// In a region of sessions, which is one whose values travel and that has Acks,
+// In a session region, which is a replicated region with Acks,
 // a miss asks every linked peer, whatever AllowGet says, and takes the newest
 // answer. docs/coherence.md says what sessions are promised.
 //
 // # Invalidated regions
 //
-// Where only removals travel, a value is right as long as every removal
+// In an invalidated region, a value is right as long as every removal
 // arrives and none is overtaken by an older value. So the source is changed
 // first and the key removed after (Update); what was read before a removal is
 // not kept after it (fill tickets, GetOrLoad); what comes from a lagging

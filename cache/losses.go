@@ -16,7 +16,8 @@ const (
 	// LossRefused: a change by a Java node was not accepted; it is held there, and not here.
 	LossRefused = "refused"
 	// LossClass: a bridge has forwarded a value with a class that is not part of Java. Nodes
-	// without a class of that name cannot read it.
+	// without a class of that name cannot read it, and do not report that. Such values are
+	// counted and not held back, because both sides may well have the class.
 	LossClass = "class"
 )
 

@@ -12,6 +12,8 @@ import (
 
 // Limits of tags. Every version of an element has its tags, in messages and in memory, and
 // each is looked up when the element arrives.
+//
+// Tags do not count towards MaxBytes: they are part of attributes, which elements share.
 const (
 	MaxTags      = 16                     // of an element
 	MaxTag       = 255                    // bytes of one

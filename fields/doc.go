@@ -52,6 +52,9 @@
 // write costs as much as the hash is long: it is meant for sessions and
 // objects of up to some hundred fields.
 //
+// Fields have no lifetimes. The expiry of a field would be no event of the region, so watchers
+// and client-side caches would keep the field forever.
+//
 // # Example
 //
 //	01 01                            version 1, one field with a value

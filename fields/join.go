@@ -122,6 +122,9 @@ func Join(older, newer cache.Element) (value cache.Value, mark cache.NodeID, sam
 	return value, markOf(value), false
 }
 
+// markOf derives a writer from the content of a merge that equals neither of its versions. The
+// merge gets a version just above the larger one, so equal merges on different nodes have equal
+// versions and the digests still agree.
 func markOf(v cache.Value) cache.NodeID { return cache.NodeID(xxh3.HashString(v.Bytes) | 1) }
 
 // markOfWhole is markOf for what is no hash: when it was written is a part of what it is.

@@ -18,6 +18,10 @@ import (
 
 // TestEngine has Docker's engine build the image and docker-compose run
 // compose.yaml, in namespaces of their own.
+//
+// It is not part of CI. As root, with dockerd and docker-compose in the PATH:
+//
+//	LATERAL_FULL=1 LATERAL_ENGINE=1 go test ./packaging -run TestEngine
 func TestEngine(t *testing.T) {
 	if os.Getenv("LATERAL_ENGINE") != "1" || os.Getuid() != 0 {
 		lab.Missing(t, "engine", "needs LATERAL_ENGINE=1 and root, and starts a dockerd")

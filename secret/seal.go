@@ -89,6 +89,8 @@ func (s *seal) append(buf, text []byte, now time.Time) []byte {
 	buf = append(buf, nonce[:]...)
 	at := len(buf)
 	buf = append(buf, text...)
+	// CTR and HMAC rather than an AEAD: all nodes share one key, and random 96-bit nonces are safe
+	// for only 2^32 packets, which a large cluster sends within years.
 	cipher.NewCTR(s.names, nonce[:]).XORKeyStream(buf[at:], buf[at:])
 	return append(buf, s.sum(buf[start:])...)
 }

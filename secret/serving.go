@@ -56,6 +56,7 @@ func (c *Certificate) Run(ctx context.Context, log *slog.Logger) error {
 // Config returns the configuration for listeners. Some clients do not support TLS 1.3; for 1.2
 // Go offers only ciphers with forward secrecy.
 func (c *Certificate) Config(protocols ...string) *tls.Config {
+	// Links require TLS 1.3; clients are other programs, which may have only 1.2.
 	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: protocols,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &c.shown.Load().cert, nil }}
 }

@@ -38,7 +38,8 @@ type Listing struct {
 	Total  int      `json:"total"` // number of matching keys; Keys has the first of them
 }
 
-// A Listed key has a readable name, and an ID for requests about it.
+// A Listed key has a readable name, and an ID for requests about it. A name would not do in a
+// URL: browsers normalise dots in paths, and a key need not be UTF-8.
 type Listed struct {
 	ID   string `json:"id"`
 	Name Name   `json:"name"`

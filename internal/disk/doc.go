@@ -43,4 +43,14 @@
 //
 // Not protected against: other processes that write these files with valid checksums. Only their
 // owner can read the files.
+//
+// # Choice of store
+//
+// Compared with pebble (benchmarks/results/disk.txt), bbolt reads ten times as fast, loses
+// nothing on kill -9 and adds one module instead of 31. It writes 3 to 15 times slower and takes
+// twice the space, which a cache can afford. Keys beyond its limit of 32 KiB stay in memory:
+// hashing them would break the key order on which prefixes, groups and listing rely.
+//
+// Elements that are only on disk are not in a region's digest, and a get does not bring them
+// back into a replicated region's memory. Disks differ between nodes, so digests would too.
 package disk

@@ -67,4 +67,7 @@
 // it is missing.
 //
 // Exit codes: 0 all is well, 1 warnings, 2 failures.
+//
+// Every check needs a trap in test/doctor, which breaks a network namespace in that way and then
+// runs the remedy exactly as printed. A check without a trap fails the tests.
 package doctor

@@ -158,7 +158,7 @@
 // than half of them, counting those without a link, must agree. The node then removes the
 // element and waits until more than half have applied the removal. A member votes for one
 // attempt per key until the time given in the take is over or the vote is given back.
-// docs/coherence.md ("Sessions") has the proof.
+// The proof is at Region.contend in package node.
 //
 // # Sync
 //
@@ -232,6 +232,8 @@
 // runs from the moment of the request by the clock of the holder; the granter counts it from
 // the moment of the grant, and 2 % longer, so that each clock may be 1 % off. Clock readings
 // of different nodes are never compared. A lease belongs to one link and ends with it.
+//
+// Leases have their own frames: waiting for the next heartbeat would use half of a 2 s lease.
 //
 // A lease is queued in the stream behind everything that a caller on the granter's side is
 // waiting for: removals in a strict region, and holds. So to wait for a member means to wait

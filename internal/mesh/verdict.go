@@ -16,6 +16,10 @@ import (
 // two members of a group must have a link, and both ends must report it; a pair of which
 // neither end has reported counts as missing. A link between two nodes that were both asked is
 // listed once, as seen by the one that dialled.
+//
+// Members that share no region are linked too: deleting tombstones and strict leases both rely
+// on every member knowing all others, and to a third member a link that is missing on purpose
+// would look broken.
 func Verdict(nodes ...cache.Status) cache.MeshStatus {
 	v := &verdict{members: map[string]cache.Member{}, rows: map[string]cache.Row{}, groups: map[string][]string{},
 		links: map[pair]cache.LinkStatus{}, processes: map[string]bool{}, judged: map[pair]bool{},

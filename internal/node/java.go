@@ -168,7 +168,7 @@ func (j *javaSide) watch(ctx context.Context, g *errgroup.Group) {
 
 // shunned reports whether Java nodes of JCS 2 or later know of us and do not
 // dial. That is what they do with a port at which they once had a connection,
-// whatever became of it (jcs-protocol.md section 4).
+// whatever became of it.
 func (j *javaSide) shunned() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -228,6 +228,8 @@ func (j *javaSide) status(st *cache.EndpointStatus) {
 // AskJava asks every Java node that shares a region what it holds in memory and on disk, which
 // no other call does but a Get or a Touch that misses, where the ccf lets misses ask
 // (AllowGet, PutOnlyMode). See package lateral.
+//
+// It ignores those two settings, as getKeySet of JCS does: they limit the cost of a miss.
 func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
 	if n.closed.Load() {
 		return nil, cache.ErrClosed

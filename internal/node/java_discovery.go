@@ -21,7 +21,7 @@ import (
 
 // also says to Java nodes what discovery says to Lateral's: PASSIVE with the
 // regions at once and on every change, and REQUEST with names, which they
-// answer at once (jcs-protocol.md section 5).
+// answer at once.
 func (j *javaSide) also(k discovery.Kind) (front, alone [][]byte) {
 	var names []string
 	for _, r := range j.e.regions() {

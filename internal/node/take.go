@@ -156,9 +156,13 @@ func (b *Region) takeOut(c *cache.Command, e cache.Element, o cache.Origin) (rem
 }
 
 // contend gets the votes of more than half, removes the element and waits until more than half
-// have applied that, all within AckTimeout. Votes bind twice as long: a taker that gets one
-// after it was this taker's began after this one has succeeded or given up (docs/coherence.md,
-// "Sessions").
+// have applied that, all within AckTimeout. Votes bind twice as long.
+//
+// Two takers cannot both win. Let T be the timeout, and suppose that a and b have won. Their
+// majorities share a member, which voted for a first, say. That vote was never given back, so it
+// bound until at least 2T after a began. As b got the vote later and took less than T, b began
+// more than T after a, when a had already won and a majority had applied its removal. One of
+// those voted for b; but a member that has applied a removal does not vote for what it removed.
 func (b *Region) contend(ctx context.Context, c *cache.Command, e cache.Element) (won bool, err error) {
 	m, err := b.electorate()
 	if err != nil {

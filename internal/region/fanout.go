@@ -37,6 +37,9 @@ const (
 // what it was, what is an auxiliary of this kind told? What came from a lateral
 // or a remote never goes out to laterals or remotes again; a disk still takes it.
 // Every removal goes to every auxiliary that the origin allows.
+//
+// With IsLateral=false a plain put is not sent, not even as a removal: a put is how a cache is
+// filled after a miss, and two nodes that load one key would invalidate each other forever.
 func Fanout(o cache.Origin, k cache.Kind, op cache.Op, a *cache.Attributes, g Gates) Sending {
 	put := op == cache.Put || op == cache.PutIfAbsent || op == cache.Update
 	if !put && op != cache.Remove && op != cache.RemoveAll && op != cache.RemoveGroup && op != cache.RemoveTag {

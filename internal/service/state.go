@@ -57,6 +57,9 @@ const (
 // A stateLog logs changes of the state of a service as a whole, one line for
 // each: docs/operations.md lists them. Changes of links and members are logged
 // where they happen.
+//
+// "Mesh complete" and "ready" are conclusions from a Status. The service polls for them, so that
+// embedded and simulated nodes do not pay for it.
 type stateLog struct {
 	log *slog.Logger
 

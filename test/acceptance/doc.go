@@ -1,8 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package acceptance holds the tests of the page that Lateral implements: real
+// Package acceptance tests Lateral as it is deployed: real
 // processes of the built binary, started from stock Open-Xchange files on
 // hosts made of network namespaces, observed with the tools that an operator
-// has. Each test names the rows of the checklist that it stands for (design:
-// ox-cluster.md 5.3). They need root, iproute2 and Linux, and say so otherwise.
+// has. They need root, iproute2 and Linux, and say so otherwise.
+//
+// TestFaults and TestPartitionUnderLoad run replicated regions through partitions, packet loss,
+// resets, kills and wrong clocks, and then compare every element with what the clients were
+// answered. All hosts share one monotonic clock, and at most one process is killed per round;
+// invalidated regions, takes and handovers under faults are left to package sim. For a long run:
+//
+//	LATERAL_FULL=1 LATERAL_FAULTS=2h LATERAL_SEED=4 go test -v -run TestFaults -timeout 3h
 package acceptance

@@ -144,7 +144,7 @@ func (s *site) complete(nodes, links int) {
 	}
 }
 
-// links is how many a complete mesh of n hosts has (ox-cluster.md 5.2).
+// links is how many a complete mesh of n hosts has.
 func links(n int) int { return n*(2*n-1) + n*(n-1)/2 }
 
 // agree compares what `lateral mesh` says of a host's links with the sockets

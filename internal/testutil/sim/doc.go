@@ -67,4 +67,16 @@
 //
 // TLS, multicast (every node lists the others; discovery by datagrams
 // has its own tests), bandwidth, and processes that stop without their host.
+//
+// # Running it
+//
+//	LATERAL_SCHEDULES=100000 go test -run TestSchedules  # one process per core
+//	LATERAL_SEED=4711 go test -run TestSchedules         # repeat one schedule
+//	LATERAL_MUTANTS=all go test -run TestMutants         # remove each rule in turn
+//	go test -run TestStories -update                     # rewrite testdata/*.story
+//
+// LATERAL_FLAVOUR selects schedules of one kind (make.go). A mutant is a build without one rule,
+// which some schedule must detect. Schedules rarely hit the races that the rules for deleting
+// tombstones guard against, so TestProven checks those mutants with the model in package
+// converge.
 package sim

@@ -13,7 +13,7 @@ import (
 
 // A mutant is the heart without one of its rules.
 type mutant struct {
-	rule    string // as docs/coherence.md has it
+	rule    string // what the edits take away
 	flavour string // of the schedules that are to catch it; "": all
 	edits   []edit
 }
