@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"log"
+	"math"
+	"os/exec"
+	"strings"
+	"time"
+
+	"lateral/benchmarks/internal/measure"
+)
+
+// collect runs the workloads. A server that fails one is left out of that one only.
+func (r *results) collect(ctx context.Context, dir string, todo []workload) error {
+	var servers []*server
+	for _, sp := range r.specs {
+		s, err := start(ctx, dir, sp)
+		if err != nil {
+			return err
+		}
+		defer s.stop()
+		servers = append(servers, s)
+	}
+	var errs []error
+	for _, w := range todo {
+		began := time.Now()
+		err := r.interleave(ctx, servers, w)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		errs, r.tests = append(errs, err), append(r.tests, w.name)
+		log.Printf("%s: %.1f s, load %s", w.name, time.Since(began).Seconds(), measure.Load())
+	}
+	return errors.Join(errs...)
+}
+
+func (r *results) interleave(ctx context.Context, servers []*server, w workload) error {
+	errs := make([]error, len(servers))
+	each := func(step func(*server) error) {
+		for i, s := range servers {
+			if errs[i] != nil {
+				continue
+			}
+			if err := step(s); err != nil {
+				errs[i] = fmt.Errorf("%s of %s: %w", w.name, s, err)
+			}
+		}
+	}
+	if w.effect == steady {
+		each(func(s *server) error { return s.reset(ctx, w.data, max(*keys, 600)) }) // LRANGE reads up to 600
+	}
+	for range *rounds {
+		for _, depth := range r.depths {
+			each(func(s *server) error {
+				m, err := s.run(ctx, w, depth)
+				if err == nil {
+					r.add(trial{s.spec, w.name, depth}, m)
+				}
+				return err
+			})
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// run runs redis-benchmark once. That program exits with an error at the first error reply.
+func (s *server) run(ctx context.Context, w workload, depth int) (sample, error) {
+	ctx, cancel := context.WithTimeout(ctx, *timeout)
+	defer cancel()
+	n := w.requests(depth)
+	if w.effect != steady {
+		if err := s.reset(ctx, w.data, n+*clients*depth+1); err != nil {
+			return sample{}, err
+		}
+	}
+	args := strings.Fields(fmt.Sprintf("--csv -c %d -d %d -r %d -n %d -P %d -s", *clients, *size, *keys, n, depth))
+	cmd := exec.CommandContext(ctx, *client, append(append(args, s.socket(0)), w.args()...)...)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	before := s.cpu()
+	out, err := cmd.Output()
+	if err != nil {
+		return sample{}, fmt.Errorf("%s: %w: %s", *client, cmp.Or(ctx.Err(), err), strings.TrimSpace(stderr.String()))
+	}
+	if err := s.settle(ctx); err != nil {
+		return sample{}, err
+	}
+	m, err := parseSample(string(out))
+	m.cpu = (s.cpu() - before).Seconds() * 1e6 / float64(n)
+	if w.effect == drains && s.conns[0].Do(ctx, "EXISTS", w.data.command[1]).Val() != int64(1) {
+		return sample{}, errors.New("the key ran empty during the run")
+	}
+	return m, err
+}
+
+// parseSample reads redis-benchmark's last line: test, rps, avg, min, p50, p95, p99, max.
+func parseSample(out string) (m sample, err error) {
+	out = strings.TrimSpace(out)
+	row, err := csv.NewReader(strings.NewReader(out[strings.LastIndexByte(out, '\n')+1:])).Read()
+	if err != nil || len(row) != 8 {
+		return m, fmt.Errorf("unexpected output of redis-benchmark: %q", out)
+	}
+	if _, err := fmt.Sscan(row[1]+" "+row[6], &m.rate, &m.p99); err != nil {
+		return m, fmt.Errorf("unexpected output of redis-benchmark: %q: %w", out, err)
+	}
+	return m, nil
+}
+
+// printMemory measures each server in fresh processes: one that has run before
+// reuses memory that it has freed, and appears to need less.
+func printMemory(ctx context.Context, dir string, specs []spec) error {
+	rows := [][]string{{fmt.Sprintf("%d keys of 16 + %d bytes", *memory, *size), "Resident bytes per key, first process", "× the smaller server"}}
+	least := map[int]float64{1: math.NaN(), 2: math.NaN()}
+	for _, sp := range specs {
+		bytes, err := bytesPerKey(ctx, dir, sp)
+		if err != nil {
+			return fmt.Errorf("memory of %s: %w", sp, err)
+		}
+		ratio := ""
+		if best := least[sp.nodes()]; sp.role != rival {
+			ratio = measure.Fixed(bytes/best, 2)
+		} else if math.IsNaN(best) || bytes < best {
+			least[sp.nodes()] = bytes
+		}
+		rows = append(rows, []string{sp.String(), measure.Fixed(bytes, 0), ratio})
+	}
+	fmt.Print(measure.Table(rows))
+	return nil
+}
+
+func bytesPerKey(ctx context.Context, dir string, sp spec) (float64, error) {
+	s, err := start(ctx, dir, sp)
+	if err != nil {
+		return 0, err
+	}
+	defer s.stop()
+	pid := s.processes[0].Cmd.Process.Pid
+	before := measure.Resident(pid)
+	if err := s.reset(ctx, values, *memory); err != nil {
+		return 0, err
+	}
+	grown := measure.Resident(pid) - before
+	n, err := s.conns[0].DBSize(ctx).Result()
+	if err == nil && n < int64(*memory) {
+		err = fmt.Errorf("only %d of %d keys were kept", n, *memory)
+	}
+	return float64(grown) / float64(*memory), err
+}

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A workload is one command and the data that it runs on.
+type workload struct {
+	name string
+	// command is empty for a test built into redis-benchmark. LRANGE is spelled out,
+	// because the built-in test runs LPUSH first, which would count as its CPU time.
+	command string
+	cost    int // divides the number of requests
+	data    dataset
+	effect  effect
+}
+
+// An effect is what a run does to the size of its data.
+type effect int
+
+const (
+	steady effect = iota // filled once
+	grows                // cleared before each run
+	drains               // filled before each run, so that no pop finds it empty
+)
+
+// A dataset is filled by a command that takes many items. The names of keys and
+// members are those that redis-benchmark uses.
+type dataset struct {
+	command []any
+	item    func(i int, value string) []any
+}
+
+func numbered(prefix string, i int) string { return fmt.Sprintf("%s:%012d", prefix, i) }
+
+var (
+	nothing  dataset
+	values   = dataset{[]any{"MSET"}, func(i int, v string) []any { return []any{numbered("key", i), v} }}
+	counters = dataset{[]any{"MSET"}, func(i int, _ string) []any { return []any{numbered("counter", i), 1} }}
+	list     = dataset{[]any{"RPUSH", "mylist"}, func(_ int, v string) []any { return []any{v} }}
+	set      = dataset{[]any{"SADD", "myset"}, func(i int, _ string) []any { return []any{numbered("element", i)} }}
+	hash     = dataset{[]any{"HSET", "myhash"}, func(i int, v string) []any { return []any{numbered("element", i), v} }}
+	zset     = dataset{[]any{"ZADD", "myzset"}, func(i int, _ string) []any { return []any{i, numbered("element", i)} }}
+)
+
+// workloads are redis-benchmark's default list, SET with EX, and MGET of ten keys.
+var workloads = []workload{
+	{"ping_inline", "", 1, nothing, steady},
+	{"ping_mbulk", "", 1, nothing, steady},
+	{"set", "", 1, values, steady},
+	{"set_ex", "SET key:__rand_int__ VALUE EX 3600", 1, values, steady},
+	{"get", "", 1, values, steady},
+	{"incr", "", 1, counters, steady},
+	{"mset", "", 8, values, steady},
+	{"mget", "MGET" + strings.Repeat(" key:__rand_int__", 10), 8, values, steady},
+	{"lpush", "", 2, nothing, grows},
+	{"rpush", "", 2, nothing, grows},
+	{"lpop", "", 2, list, drains},
+	{"rpop", "", 2, list, drains},
+	{"sadd", "", 2, set, steady},
+	{"hset", "", 2, hash, steady},
+	{"spop", "", 2, set, drains},
+	{"zadd", "", 4, zset, steady},
+	{"zpopmin", "", 2, zset, drains},
+	{"lrange_100", "LRANGE mylist 0 99", 25, list, steady},
+	{"lrange_300", "LRANGE mylist 0 299", 75, list, steady},
+	{"lrange_500", "LRANGE mylist 0 499", 125, list, steady},
+	{"lrange_600", "LRANGE mylist 0 599", 150, list, steady},
+	{"xadd", "XADD mystream * myfield VALUE", 4, nothing, grows},
+}
+
+func workloadNames() (names []string) {
+	for _, w := range workloads {
+		names = append(names, w.name)
+	}
+	return names
+}
+
+func chooseWorkloads(text string) ([]workload, error) {
+	names, err := subset("tests", text, append(workloadNames(), "all", "none")...)
+	return slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool {
+		return !slices.Contains(names, w.name) && !slices.Contains(names, "all")
+	}), err
+}
+
+// requests is the length of a run: a whole number of pipelines for each client.
+func (w workload) requests(depth int) int {
+	cost, batch := w.cost, *clients*depth
+	if depth == 1 {
+		cost = max(cost, 8)
+	}
+	return max(1, *requests/cost/batch) * batch
+}
+
+// args are redis-benchmark's last arguments.
+func (w workload) args() []string {
+	if w.command == "" {
+		return []string{"-t", w.name}
+	}
+	return strings.Fields(strings.ReplaceAll(w.command, "VALUE", strings.Repeat("x", *size)))
+}
+
+// reset replaces the server's data by n items.
+func (s *server) reset(ctx context.Context, d dataset, n int) error {
+	if err := s.conns[0].Do(ctx, "FLUSHALL", "SYNC").Err(); err != nil {
+		return fmt.Errorf("FLUSHALL: %w", err)
+	}
+	value := strings.Repeat("x", *size)
+	for i := 0; d.item != nil && i < n; {
+		args := slices.Clone(d.command)
+		for end := min(n, i+500); i < end; i++ {
+			args = append(args, d.item(i, value)...)
+		}
+		if err := s.conns[0].Do(ctx, args...).Err(); err != nil {
+			return fmt.Errorf("%s at item %d: %w", args[0], i, err)
+		}
+	}
+	return s.settle(ctx)
+}
