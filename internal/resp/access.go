@@ -32,7 +32,7 @@ func (c *client) get(p place) (e cache.Element, ok bool) {
 // do carries out a write command.
 func (c *client) do(p place, cmd cache.Command) (cache.Reply, error) {
 	c.writes(p.r)
-	cmd.Key, cmd.Caller, cmd.More = p.name, c.caller, c.more(p.r)
+	cmd.Key, cmd.Caller, cmd.More = p.name, cmd.Caller|c.caller, c.more(p.r)
 	if cmd.Value.Form == cache.FormCollection {
 		c.f.waiters.written(p) // they are served when this client has released the gate
 	}

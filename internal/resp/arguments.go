@@ -70,6 +70,9 @@ func (c *client) whichEnd(arg []byte, head, tail string) (collection.End, bool) 
 // parseScore reads a number as C's strtod does, but for NaN and what is out of range.
 func parseScore(s string) (float64, bool) {
 	f, err := strconv.ParseFloat(s, 64)
+	if err != nil && strings.ContainsAny(s, "xX") { // Go wants an exponent after hexadecimal digits
+		f, err = strconv.ParseFloat(s+"p0", 64)
+	}
 	return f, err == nil && !math.IsNaN(f) && !strings.Contains(s, "_")
 }
 

@@ -35,7 +35,7 @@ func (c *client) editBitmap(key []byte, bits int64, f func(b []byte)) bool {
 		copy(b, old)
 		f(b)
 		ch.value, bad = alike(&e, found, text(b))
-		ch.do, ch.attr = bad == "" && text(b) != old, p.r.keepLife(&e, found)
+		ch.do, ch.attr, ch.event = bad == "" && text(b) != old, p.r.keepLife(&e, found), "setbit"
 		return ch
 	})
 	if err != nil {
@@ -196,5 +196,5 @@ func (c *client) runBitOp(args [][]byte) {
 			result[i] = op(result[i], b)
 		}
 	}
-	c.storeValue(args[2], cache.Value{Bytes: text(result)}, len(result))
+	c.storeValue(args[2], "", cache.Value{Bytes: text(result)}, len(result))
 }

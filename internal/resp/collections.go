@@ -47,7 +47,7 @@ func (c *client) membersOfAll(keys [][]byte, kinds ...collection.Kind) (all []*c
 
 // edit changes the collection of a key. f may be called several times, see update, and returns
 // a Redis error or "". If edit returns false it has answered with an error.
-func (c *client) edit(key []byte, kind collection.Kind, f func(e *collection.Edit) (bad string)) bool {
+func (c *client) edit(key []byte, kind collection.Kind, event string, f func(e *collection.Edit) (bad string)) bool {
 	p := c.at(key)
 	var bad string
 	err := c.update(p, func(old cache.Element, found bool) change {
@@ -59,9 +59,9 @@ func (c *client) edit(key []byte, kind collection.Kind, f func(e *collection.Edi
 		case bad != "" || !e.Changed():
 			return change{}
 		case e.Len() == 0 && (!p.r.traced || old.Value.Form != cache.FormCollection):
-			return change{do: found, remove: true}
+			return change{do: found, remove: true, event: event}
 		}
-		return change{do: true, value: e.Value(), attr: p.r.keepLife(&old, found)}
+		return change{do: true, value: e.Value(), attr: p.r.keepLife(&old, found), event: event}
 	})
 	if err != nil {
 		c.fail(err)
@@ -85,21 +85,23 @@ func beginEdit(old *cache.Element, found bool, kind collection.Kind) (e *collect
 }
 
 // editCounting is edit for commands that answer with the number that f returns.
-func (c *client) editCounting(key []byte, kind collection.Kind, f func(e *collection.Edit) int) {
+func (c *client) editCounting(key []byte, kind collection.Kind, event string, f func(e *collection.Edit) int) {
 	n := 0
-	if c.edit(key, kind, func(e *collection.Edit) string { n = f(e); return "" }) {
+	if c.edit(key, kind, event, func(e *collection.Edit) string { n = f(e); return "" }) {
 		c.out.Int(int64(n))
 	}
 }
 
 // store replaces a key by a new collection, or removes it if that is empty, and answers with the
 // number of members.
-func (c *client) store(key []byte, e *collection.Edit) { c.storeValue(key, e.Value(), e.Len()) }
+func (c *client) store(key []byte, event string, e *collection.Edit) {
+	c.storeValue(key, event, e.Value(), e.Len())
+}
 
-func (c *client) storeValue(key []byte, v cache.Value, length int) {
+func (c *client) storeValue(key []byte, event string, v cache.Value, length int) {
 	cmd := cache.Command{Op: cache.Remove}
 	if length > 0 {
-		cmd = cache.Command{Op: cache.Put, Value: v}
+		cmd = cache.Command{Op: cache.Put, Value: v, Caller: c.causing(event)}
 	}
 	if _, err := c.do(c.at(key).keep(), cmd); err != nil {
 		c.fail(err)
@@ -118,9 +120,9 @@ func cardinality(kind collection.Kind) func(*client, [][]byte) {
 }
 
 // removeMembers returns HDEL, SREM or ZREM.
-func removeMembers(kind collection.Kind) func(*client, [][]byte) {
+func removeMembers(kind collection.Kind, event string) func(*client, [][]byte) {
 	return func(c *client, args [][]byte) {
-		c.editCounting(args[1], kind, func(e *collection.Edit) (n int) {
+		c.editCounting(args[1], kind, event, func(e *collection.Edit) (n int) {
 			for _, name := range args[2:] {
 				if e.Remove(text(name)) {
 					n++
@@ -141,7 +143,7 @@ func removeRanks(e *collection.Edit, from, to int) int {
 
 // pop removes up to n members from an end of a list or a sorted set, the outermost first.
 func (c *client) pop(key []byte, kind collection.Kind, end collection.End, n int) (popped []*collection.Member, found, ok bool) {
-	ok = c.edit(key, kind, func(e *collection.Edit) string {
+	ok = c.edit(key, kind, popEvent(kind, end), func(e *collection.Edit) string {
 		all := e.Base()
 		popped, found = popped[:0], all.Len() > 0
 		for i := range min(n, all.Len()) {

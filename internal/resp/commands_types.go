@@ -6,7 +6,7 @@ import "lateral/internal/collection"
 
 var setCommands = []command{
 	{"SADD", -3, modify, 1, 1, 1, "key member [member …]", "adds members", (*client).runSAdd},
-	{"SREM", -3, modify, 1, 1, 1, "key member [member …]", "removes members", removeMembers(collection.Set)},
+	{"SREM", -3, modify, 1, 1, 1, "key member [member …]", "removes members", removeMembers(collection.Set, "srem")},
 	{"SCARD", 2, look, 1, 1, 1, "key", "the number of members", cardinality(collection.Set)},
 	{"SMEMBERS", 2, look, 1, 1, 1, "key", "all members", (*client).runSMembers},
 	{"SISMEMBER", 3, look, 1, 1, 1, "key member", "whether a member is there", (*client).runSIsMember},
@@ -27,7 +27,7 @@ var setCommands = []command{
 var sortedSetCommands = []command{
 	{"ZADD", -4, modify, 1, 1, 1, "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member …]", "adds members or changes their scores", (*client).runZAdd},
 	{"ZINCRBY", 4, modify, 1, 1, 1, "key x member", "adds to a score", (*client).runZIncrBy},
-	{"ZREM", -3, modify, 1, 1, 1, "key member [member …]", "removes members", removeMembers(collection.SortedSet)},
+	{"ZREM", -3, modify, 1, 1, 1, "key member [member …]", "removes members", removeMembers(collection.SortedSet, "zrem")},
 	{"ZCARD", 2, look, 1, 1, 1, "key", "the number of members", cardinality(collection.SortedSet)},
 	{"ZSCORE", 3, look, 1, 1, 1, "key member", "the score of a member", (*client).runZScore},
 	{"ZMSCORE", -3, look, 1, 1, 1, "key member [member …]", "the scores of members", (*client).runZMScore},

@@ -11,8 +11,9 @@ import (
 
 const errSameKey = "ERR source and destination objects are the same"
 
-// copyTo writes an element, with its lifetime, under another key, and with move removes its own.
-func (c *client) copyTo(e *cache.Element, from, to place, move bool) bool {
+// copyTo writes an element, with its lifetime, under another key. verb is copy, or rename or move,
+// which then remove it: a write that fails loses nothing.
+func (c *client) copyTo(e *cache.Element, from, to place, verb string) bool {
 	value := e.Value
 	if !isText(e) {
 		all, ok := c.membersOf(e, true, collection.KindOf(&value))
@@ -21,9 +22,9 @@ func (c *client) copyTo(e *cache.Element, from, to place, move bool) bool {
 		}
 		value = all.Copy().Value() // its members are written now, and merge with nothing older
 	}
-	_, err := c.do(to.keep(), cache.Command{Op: cache.Put, Value: value, Attr: from.r.rest(e, to.r)})
-	if err == nil && move {
-		_, err = c.do(from.keep(), cache.Command{Op: cache.Remove})
+	_, err := c.do(to.keep(), cache.Command{Op: cache.Put, Value: value, Attr: from.r.rest(e, to.r), Caller: c.causing(verb + "_to")})
+	if err == nil && verb != "copy" {
+		_, err = c.do(from.keep(), cache.Command{Op: cache.Remove, Caller: c.causing(verb + "_from")})
 	}
 	if err != nil {
 		c.fail(err)
@@ -32,25 +33,25 @@ func (c *client) copyTo(e *cache.Element, from, to place, move bool) bool {
 }
 
 // copyIf answers whether it has copied a key: if that exists, and the other may be replaced.
-func (c *client) copyIf(from, to place, replace, move bool) {
+func (c *client) copyIf(from, to place, replace bool, verb string) {
 	e, found := c.get(from)
 	if _, taken := c.get(to); !found || taken && !replace {
 		c.out.Int(0)
-	} else if c.copyTo(&e, from, to, move) {
+	} else if c.copyTo(&e, from, to, verb) {
 		c.out.Int(1)
 	}
 }
 
 func (c *client) runRename(args [][]byte) {
 	from, to := c.at(args[1]), c.at(args[2])
-	if e, found := c.get(from); c.require(found, errNoKey) && (from == to || c.copyTo(&e, from, to, true)) {
+	if e, found := c.get(from); c.require(found, errNoKey) && (from == to || c.copyTo(&e, from, to, "rename")) {
 		c.out.OK()
 	}
 }
 
 func (c *client) runRenameNX(args [][]byte) {
 	if _, found := c.get(c.at(args[1])); c.require(found, errNoKey) {
-		c.copyIf(c.at(args[1]), c.at(args[2]), false, true)
+		c.copyIf(c.at(args[1]), c.at(args[2]), false, "rename")
 	}
 }
 
@@ -65,13 +66,13 @@ func (c *client) runCopy(args [][]byte) {
 		}
 	}
 	if ok && c.require(from != to, errSameKey) {
-		c.copyIf(from, to, replace, false)
+		c.copyIf(from, to, replace, "copy")
 	}
 }
 
 func (c *client) runMove(args [][]byte) {
 	if to, ok := c.inDatabase(args[2], args[1]); ok && c.require(c.at(args[1]) != to, errSameKey) {
-		c.copyIf(c.at(args[1]), to, false, true)
+		c.copyIf(c.at(args[1]), to, false, "move")
 	}
 }
 

@@ -46,7 +46,7 @@ func (c *client) add(key []byte, n int64) {
 		if sum, bad = plus(textOf(&e), found, n, errInteger); bad != "" {
 			return change{}
 		}
-		ch := change{do: true, attr: p.r.keepLife(&e, found)}
+		ch := change{do: true, attr: p.r.keepLife(&e, found), event: "incrby"}
 		ch.value, bad = alike(&e, found, strconv.FormatInt(sum, 10))
 		ch.do = bad == ""
 		return ch
@@ -87,7 +87,7 @@ func (c *client) runIncrByFloat(args [][]byte) {
 		if sum, bad = plusFloat(textOf(&e), found, n, errFloat); bad != "" {
 			return change{}
 		}
-		ch := change{do: true, attr: p.r.keepLife(&e, found)}
+		ch := change{do: true, attr: p.r.keepLife(&e, found), event: "incrbyfloat"}
 		ch.value, bad = alike(&e, found, sum)
 		sum = textOf(&cache.Element{Value: ch.value}) // 3 is 3.0 in a Double
 		ch.do = bad == ""

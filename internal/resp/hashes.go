@@ -60,7 +60,7 @@ func (c *client) hset(args [][]byte) (added int, ok bool) {
 		c.out.Error(wrongNumber(string(args[0])))
 		return 0, false
 	}
-	ok = c.edit(args[1], collection.Hash, func(e *collection.Edit) string {
+	ok = c.edit(args[1], collection.Hash, "hset", func(e *collection.Edit) string {
 		before := e.Len()
 		for i := 2; i < len(args); i += 2 {
 			e.Set(text(args[i]), text(args[i+1]))
@@ -84,7 +84,7 @@ func (c *client) runHMSet(args [][]byte) {
 }
 
 func (c *client) runHSetNX(args [][]byte) {
-	c.editCounting(args[1], collection.Hash, func(e *collection.Edit) int {
+	c.editCounting(args[1], collection.Hash, "hset", func(e *collection.Edit) int {
 		if _, has := e.Get(text(args[2])); has {
 			return 0
 		}
@@ -165,7 +165,7 @@ func (c *client) runHStrlen(args [][]byte) {
 func (c *client) runHIncrBy(args [][]byte) {
 	n, ok := c.integer(args[3])
 	var sum int64
-	ok = ok && c.edit(args[1], collection.Hash, func(e *collection.Edit) (bad string) {
+	ok = ok && c.edit(args[1], collection.Hash, "hincrby", func(e *collection.Edit) (bad string) {
 		old, has := e.Get(text(args[2]))
 		sum, bad = plus(old, has, n, "ERR hash value is not an integer")
 		e.Set(text(args[2]), strconv.FormatInt(sum, 10))
@@ -182,7 +182,7 @@ func (c *client) runHIncrByFloat(args [][]byte) {
 		return
 	}
 	var sum string
-	ok = c.edit(args[1], collection.Hash, func(e *collection.Edit) (bad string) {
+	ok = c.edit(args[1], collection.Hash, "hincrbyfloat", func(e *collection.Edit) (bad string) {
 		old, has := e.Get(text(args[2]))
 		sum, bad = plusFloat(old, has, n, "ERR hash value is not a float")
 		e.Set(text(args[2]), sum)

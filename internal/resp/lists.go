@@ -13,7 +13,7 @@ import (
 // pushTo returns LPUSH or RPUSH, or with existing LPUSHX or RPUSHX.
 func pushTo(end collection.End, existing bool) func(*client, [][]byte) {
 	return func(c *client, args [][]byte) {
-		c.editCounting(args[1], collection.List, func(e *collection.Edit) int {
+		c.editCounting(args[1], collection.List, pushEvent(end), func(e *collection.Edit) int {
 			if !existing || e.Len() > 0 {
 				for _, value := range args[2:] {
 					e.Push(end, text(value))
@@ -63,7 +63,7 @@ func (c *client) runLIndex(args [][]byte) {
 }
 
 func (c *client) runLSet(args [][]byte) {
-	ok := c.edit(args[1], collection.List, func(e *collection.Edit) string {
+	ok := c.edit(args[1], collection.List, "lset", func(e *collection.Edit) string {
 		if e.Len() == 0 {
 			return errNoKey
 		}
@@ -100,7 +100,7 @@ func (c *client) runLInsert(args [][]byte) {
 	if !ok {
 		return
 	}
-	c.editCounting(args[1], collection.List, func(e *collection.Edit) int {
+	c.editCounting(args[1], collection.List, "linsert", func(e *collection.Edit) int {
 		if e.Len() == 0 {
 			return 0
 		}
@@ -120,7 +120,7 @@ func (c *client) runLRem(args [][]byte) {
 	if !ok {
 		return
 	}
-	c.editCounting(args[1], collection.List, func(e *collection.Edit) (n int) {
+	c.editCounting(args[1], collection.List, "lrem", func(e *collection.Edit) (n int) {
 		for _, m := range occurrences(e.Base(), args[3], e.Len(), count < 0) {
 			e.Remove(m.Name)
 			if n++; int64(n) == max(count, -count) {
@@ -133,7 +133,7 @@ func (c *client) runLRem(args [][]byte) {
 
 func (c *client) runLTrim(args [][]byte) {
 	start, stop, ok := c.integers(args[2], args[3])
-	ok = ok && c.edit(args[1], collection.List, func(e *collection.Edit) string {
+	ok = ok && c.edit(args[1], collection.List, "ltrim", func(e *collection.Edit) string {
 		from, to := span(start, stop, e.Len())
 		removeRanks(e, to, e.Len())
 		removeRanks(e, 0, from)

@@ -127,12 +127,16 @@ func TestNotificationsOfOwnAndOthersChanges(t *testing.T) {
 	}
 	b.do("SET", "k", "v")
 	next(told("set", "k"))
+	b.do("RENAME", "k", "l")
+	next(told("rename_to", "l"))
+	next(told("rename_from", "k"))
 	a.do("HSET", "h", "f", "v")
 	next(told("hset", "h"))
 	a.do("DEL", "h")
 	next(told("del", "h"))
 	b.do("SET", "gone", "v", "PX", "1")
 	next(told("set", "gone"))
+	next(told("expire", "gone"))
 	b.until("nil", "GET", "gone")
 	next(told("expired", "gone"))
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 )
 
 // Classes of notifications (Redis: notify-keyspace-events). Those of unsupported types are
@@ -80,8 +79,10 @@ func (f *Front) notify(r *region, events []cache.Event) {
 		if e := &events[i]; e.Kind == cache.Written && !e.Found {
 			f.notifyOf(r, classes, e.Element.Key, "n", "new")
 		}
-		if class, name := eventName(&events[i]); name != "" {
-			f.notifyOf(r, classes, events[i].Element.Key, class, name)
+		for _, e := range f.eventsOf(&events[i]) {
+			if e.name != "" {
+				f.notifyOf(r, classes, events[i].Element.Key, e.class, e.name)
+			}
 		}
 	}
 }
@@ -107,23 +108,4 @@ func (f *Front) notifyOf(r *region, classes, name, class, event string) {
 			f.subs.publish("__keyevent@"+db+"__:"+event, key)
 		}
 	}
-}
-
-// eventName returns the name and class of an event in Redis. Changes by peers do not say which
-// command made them, so for consistency local ones are reported without it too.
-func eventName(e *cache.Event) (class, name string) {
-	switch e.Kind {
-	case cache.Written:
-		kind := collection.KindOf(&e.Element.Value)
-		return "$hszlt"[kind : kind+1], [...]string{"set", "hset", "sadd", "zadd", "lset", "xadd"}[kind]
-	case cache.Expired:
-		return "x", "expired"
-	case cache.Evicted:
-		return "e", "evicted"
-	case cache.Removed:
-		if e.Op == cache.Remove && e.Found && !cache.IsPrefix(e.Element.Key) {
-			return "g", "del"
-		}
-	}
-	return "", ""
 }

@@ -163,8 +163,8 @@ func (c *client) moveItem(source, destination []byte, from, to collection.End) b
 	if from == collection.Tail {
 		m = list.At(list.Len() - 1)
 	}
-	if c.edit(destination, collection.List, func(e *collection.Edit) string { e.Push(to, m.Value); return "" }) &&
-		c.edit(source, collection.List, func(e *collection.Edit) string { e.Remove(m.Name); return "" }) {
+	if c.edit(destination, collection.List, pushEvent(to), func(e *collection.Edit) string { e.Push(to, m.Value); return "" }) &&
+		c.edit(source, collection.List, popEvent(collection.List, from), func(e *collection.Edit) string { e.Remove(m.Name); return "" }) {
 		c.out.Bulk(m.Value)
 	}
 	return true

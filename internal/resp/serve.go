@@ -35,7 +35,7 @@ func New(c Config) (*Front, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	f := &Front{c: c, databases: map[int]*database{}, clients: map[uint64]*client{}, started: time.Now(), nonce: uint64(rand.Uint32())}
+	f := &Front{c: c, databases: map[int]*database{}, clients: map[uint64]*client{}, started: time.Now(), nonce: rand.Uint64() & callerMask >> 32}
 	f.table, f.category = newTable()
 	classes, ok := parseNotify(c.Notify)
 	if !ok {

@@ -5,13 +5,14 @@ package resp
 import (
 	"iter"
 	"slices"
+	"strings"
 
 	"lateral/internal/collection"
 )
 
 func (c *client) runSAdd(args [][]byte) {
 	again := c.at(args[1]).r.traced
-	c.editCounting(args[1], collection.Set, func(e *collection.Edit) int {
+	c.editCounting(args[1], collection.Set, "sadd", func(e *collection.Edit) int {
 		before := e.Len()
 		for _, name := range args[2:] {
 			addMember(e, text(name), "", again)
@@ -54,7 +55,7 @@ func (c *client) runSMIsMember(args [][]byte) {
 func (c *client) runSPop(args [][]byte) {
 	n, ok := c.optionalCount(args)
 	var picked []*collection.Member
-	ok = ok && c.edit(args[1], collection.Set, func(e *collection.Edit) string {
+	ok = ok && c.edit(args[1], collection.Set, "spop", func(e *collection.Edit) string {
 		picked = pick(e.Base(), n)
 		for _, m := range picked {
 			e.Remove(m.Name)
@@ -77,8 +78,8 @@ func (c *client) runSMove(args [][]byte) {
 	}
 	name, to := text(args[3]), c.at(args[2])
 	if ok && from.Has(name) && c.at(args[1]) != to {
-		ok = c.edit(args[2], collection.Set, func(e *collection.Edit) string { addMember(e, name, "", to.r.traced); return "" }) &&
-			c.edit(args[1], collection.Set, func(e *collection.Edit) string { e.Remove(name); return "" })
+		ok = c.edit(args[2], collection.Set, "sadd", func(e *collection.Edit) string { addMember(e, name, "", to.r.traced); return "" }) &&
+			c.edit(args[1], collection.Set, "srem", func(e *collection.Edit) string { e.Remove(name); return "" })
 	}
 	if ok {
 		c.out.IntOf(from.Has(name))
@@ -98,11 +99,22 @@ const (
 func (op setOperation) of(sets []*collection.Collection) iter.Seq[*collection.Member] {
 	return func(yield func(*collection.Member) bool) {
 		sources, seen := sets, map[string]bool{}
+		var larger []*collection.Collection
 		switch op {
 		case intersection:
 			sources = []*collection.Collection{slices.MinFunc(sets, func(a, b *collection.Collection) int { return a.Len() - b.Len() })}
 		case difference:
 			sources = sets[:1]
+			// Looking each member up in each of many small sets would cost the product.
+			for _, s := range sets[1:] {
+				if s.Len() >= sets[0].Len() {
+					larger = append(larger, s)
+					continue
+				}
+				for m := range s.All() {
+					seen[m.Name] = true
+				}
+			}
 		}
 		for _, source := range sources {
 			for m := range source.All() {
@@ -113,7 +125,7 @@ func (op setOperation) of(sets []*collection.Collection) iter.Seq[*collection.Me
 				case intersection:
 					skip = slices.ContainsFunc(sets, func(s *collection.Collection) bool { return s != source && !s.Has(m.Name) })
 				case difference:
-					skip = slices.ContainsFunc(sets[1:], func(s *collection.Collection) bool { return s.Has(m.Name) })
+					skip = seen[m.Name] || slices.ContainsFunc(larger, func(s *collection.Collection) bool { return s.Has(m.Name) })
 				}
 				if !skip && !yield(m) {
 					return
@@ -137,7 +149,7 @@ func (op setOperation) storeSets(c *client, args [][]byte) {
 		for m := range op.of(sets) {
 			result.Set(m.Name, "")
 		}
-		c.store(args[1], result)
+		c.store(args[1], strings.ToLower(text(args[0])), result)
 	}
 }
 

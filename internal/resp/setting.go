@@ -123,10 +123,10 @@ const maxLife = math.MaxInt64 / 1_000_000
 // retime changes when an element expires; with persist to the region's default.
 func (r *region) retime(e *cache.Element, at int64, persist bool) change {
 	now := r.Now()
-	ch := change{do: true, expire: true}
+	ch := change{do: true, expire: true, event: "expire"}
 	switch {
 	case persist:
-		ch.attr = nil
+		ch.event = "persist"
 		ch.do = r.hasOwnLife(e)
 	case at <= now:
 		return change{do: true, remove: true}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"lateral/cache"
 	"lateral/internal/collection"
 )
 
@@ -92,7 +93,7 @@ func (c *client) storeSortResult(items []sortItem, o *sortOptions) {
 		value, _ := c.lookUp(o.get[i%len(o.get)], items[i/len(o.get)].text)
 		list.Push(collection.Tail, value)
 	}
-	c.store(o.store, list)
+	c.store(o.store, "sortstore", list)
 }
 
 func (c *client) sorted(all *collection.Collection, o *sortOptions) (items []sortItem, ok bool) {
@@ -141,9 +142,12 @@ func (c *client) lookUp(pattern []byte, member string) (value string, ok bool) {
 	switch kind := collection.KindOf(&e.Value); {
 	case found && field == "" && kind == collection.None:
 		return textOf(&e), true
+	case found && field != "" && e.Value.Form == cache.FormHash:
+		return hash{flat: e.Value.Bytes}.get([]byte(field))
 	case found && field != "" && kind == collection.Hash:
-		large, _ := e.Value.Held.(*collection.Collection)
-		return hash{e.Value.Bytes, large}.get([]byte(field))
+		if all, err := collection.Of(e.Value, e.Stamp); err == nil {
+			return all.Get(field)
+		}
 	}
 	return "", false
 }

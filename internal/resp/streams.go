@@ -78,7 +78,7 @@ func (t *trimming) trim(e *collection.Edit, added int) int {
 func (c *client) runXTrim(args [][]byte) {
 	var t trimming
 	if rest, ok := t.parse(c, args[2:]); ok && c.require(len(rest) == 0 && t.given && !t.existing, errSyntax) {
-		c.editCounting(args[1], collection.Stream, func(e *collection.Edit) int { return t.trim(e, 0) })
+		c.editCounting(args[1], collection.Stream, "xtrim", func(e *collection.Edit) int { return t.trim(e, 0) })
 	}
 }
 
@@ -92,10 +92,11 @@ func (c *client) runXAdd(args [][]byte) {
 	asked, anyID := collection.ID{Time: uint64(c.now)}, text(rest[0]) == "*"
 	if !anyID {
 		asked, ok = c.streamID(given, 0)
-		ok = ok && c.require(anySeq || asked != collection.ID{}, "ERR The ID specified in XADD must be greater than 0-0")
+		ok = ok && c.require(!anySeq || !strings.Contains(given, "-"), errStreamID) &&
+			c.require(anySeq || asked != collection.ID{}, "ERR The ID specified in XADD must be greater than 0-0")
 	}
 	var id collection.ID
-	ok = ok && c.edit(args[1], collection.Stream, func(e *collection.Edit) (bad string) {
+	ok = ok && c.edit(args[1], collection.Stream, "xadd", func(e *collection.Edit) (bad string) {
 		if id = (collection.ID{}); t.existing && e.Len() == 0 {
 			return ""
 		}
@@ -140,7 +141,7 @@ func (c *client) runXDel(args [][]byte) {
 			return
 		}
 	}
-	c.editCounting(args[1], collection.Stream, func(e *collection.Edit) int {
+	c.editCounting(args[1], collection.Stream, "xdel", func(e *collection.Edit) int {
 		stream := e.Base()
 		for _, id := range ids {
 			removeRanks(e, stream.Seek(id, false), stream.Seek(id, true))
@@ -173,6 +174,8 @@ func (c *client) runXRange(args [][]byte) {
 		return
 	}
 	high, highOpen, ok := c.streamBound(last, math.MaxUint64)
+	ok = ok && c.require(!lowOpen || low != collection.MaxID, "ERR invalid start ID for the interval") &&
+		c.require(!highOpen || high != collection.ID{}, "ERR invalid end ID for the interval")
 	count := int64(math.MaxInt64)
 	for i := 4; ok && i < len(args); i += 2 {
 		if ok = c.require(i+1 < len(args) && isWord(args[i], "count"), errSyntax); ok {
@@ -227,9 +230,14 @@ func (c *client) runXRead(args [][]byte) {
 	streams, ok := c.membersOfAll(r.keys, collection.Stream)
 	after := make([]collection.ID, len(streams))
 	for i := 0; ok && i < len(streams); i++ {
-		if given := text(args[1+len(streams)+i]); given == "$" {
-			after[i] = streams[i].LastID()
-		} else {
+		switch given, stream := text(args[1+len(streams)+i]), streams[i]; {
+		case given == "$", given == "+" && stream.Entries() == 0:
+			after[i] = stream.LastID()
+		case given == "+": // the last entry
+			if stream.Entries() > 1 {
+				after[i], _ = stream.At(stream.Len() - 2).Entry()
+			}
+		default:
 			after[i], ok = c.streamID(given, 0)
 		}
 	}

@@ -98,7 +98,7 @@ func (c *client) set(p place, val cache.Value, o setting, name string) {
 		case o.timed && at <= now:
 			ch = change{do: found, remove: true}
 		case o.timed:
-			ch.attr = p.r.lasting(now, at)
+			ch.attr, ch.event = p.r.lasting(now, at), setAndExpire
 		}
 		return ch
 	})
@@ -238,7 +238,7 @@ func (c *client) runMSetNX(args [][]byte) {
 }
 
 func (c *client) runAppend(args [][]byte) {
-	c.rewrite(c.at(args[1]), true, func(old string) (string, string) {
+	c.rewrite(c.at(args[1]), "append", true, func(old string) (string, string) {
 		if len(old)+len(args[2]) > wire.MaxBulk {
 			return "", errTooLong
 		}
@@ -250,7 +250,7 @@ const errTooLong = "ERR string exceeds maximum allowed size (64 MiB)"
 
 // rewrite computes a new string from the old one, stores it if write is true, and answers with
 // its length.
-func (c *client) rewrite(p place, write bool, next func(old string) (text, bad string)) {
+func (c *client) rewrite(p place, event string, write bool, next func(old string) (text, bad string)) {
 	var bad string
 	n := 0
 	err := c.update(p, func(e cache.Element, found bool) change {
@@ -263,7 +263,7 @@ func (c *client) rewrite(p place, write bool, next func(old string) (text, bad s
 			n = len(s)
 			return change{}
 		}
-		ch := change{do: true, attr: p.r.keepLife(&e, found)}
+		ch := change{do: true, attr: p.r.keepLife(&e, found), event: event}
 		ch.value, bad = alike(&e, found, s)
 		ch.do = bad == ""
 		n = len(s)
@@ -289,7 +289,7 @@ func (c *client) runSetRange(args [][]byte) {
 		c.out.Error("ERR offset is out of range")
 		return
 	}
-	c.rewrite(c.at(args[1]), len(args[3]) > 0, func(old string) (string, string) {
+	c.rewrite(c.at(args[1]), "setrange", len(args[3]) > 0, func(old string) (string, string) {
 		v := args[3]
 		if len(v) == 0 {
 			return old, ""

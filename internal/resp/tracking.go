@@ -222,7 +222,7 @@ const invalidated = "__redis__:invalidate"
 // nil is all.
 func (t *tracking) invalidate(c *client, keys []string, caller uint64) {
 	m, ok := t.modes[c]
-	if !ok || m.noloop && caller == c.caller && caller != 0 {
+	if !ok || m.noloop && caller&callerMask == c.caller && caller != 0 {
 		return
 	}
 	to := c

@@ -15,7 +15,7 @@ import (
 var typeWords = map[string]string{
 	"$S": "s1 s1 s2 s2 s3 z1", "$Z": "z1 z1 z1 z2 z2 z3 s1", "$L": "l1 l1 l1 l2 l3 s1", "$X": "x1 x1 x1 x2 l1", "$H": "h1 h1 h2", "$B": "b1 b1 b2 l1",
 	"$K": "s1 z1 l1 x1 h1 b1 none", "$M": "a b c d e 1 2 10", "$N": "0 1 2 3 -1 -2 -3 9 -9 100 x", "$I": "0 1 2 3 -1 -2 -9 9 17",
-	"$F": "0 1 2 2.5 -1.25 1e3 inf -inf 7 nan", "$R": "0 1 (1 2.5 (2.5 -inf +inf +inf (inf x", "$LEX": "- + [a (a [c (d [ x",
+	"$F": "0 1 2 2.5 -1.25 1e3 inf -inf 7 nan 0x1F", "$R": "0 1 (1 2.5 (2.5 -inf +inf +inf (inf x", "$LEX": "- + [a (a [c (d [ x",
 	"$END": "LEFT RIGHT left UP", "$MM": "MIN MAX", "$OPT": "NX XX GT LT CH INCR", "$AGG": "SUM MIN MAX", "$ID": "1 2-1 3 3-5 9 0",
 	"$UNIT": "BYTE BIT", "$BIT": "0 1 1 2", "$OP": "AND OR XOR NOT", "$T": "u1 u4 i4 u8 i8 i16 u63 i64", "$AT": "0 3 #1 17",
 	"$OVER": "WRAP SAT FAIL", "$V": "0 1 -1 7 200 -200 70000 4611686018427387904 -4611686018427387904",
@@ -33,7 +33,8 @@ ZADD lex 0 $M 0 $M|ZLEXCOUNT lex $LEX $LEX|ZRANGEBYLEX lex $LEX $LEX LIMIT $I $I
 BLMOVE $L $L $END $END 1|BRPOPLPUSH $L $L 1|LLEN $L|LRANGE $L $N $N|LRANGE $L 0 -1|LINDEX $L $N|LPOS $L $M|LPOS $L $M RANK $N COUNT $N|LPOS $L $M RANK $I MAXLEN $N|LSET $L $N $M|LINSERT $L BEFORE $M $M|LINSERT $L AFTER $M $M|LREM $L $N $M|LTRIM $L $N $N`,
 	"bitmaps": `SETBIT $B $N $BIT|GETBIT $B $N|GET $B|BITCOUNT $B|BITCOUNT b1 $I $I|BITCOUNT b1 $I $I $UNIT|BITPOS $B $BIT|BITPOS $B $BIT $I|BITPOS $B $BIT $I $I $UNIT|BITOP $OP b2 $B|BITOP $OP b2 $B $B
 BITFIELD $B OVERFLOW $OVER SET $T $AT $V GET $T $AT|BITFIELD $B OVERFLOW $OVER INCRBY $T $AT $V|BITFIELD_RO $B GET $T $AT|BITFIELD $B GET u64 0|BITFIELD_RO $B SET u1 0 1`,
-	"streams": `XADD $X $ID f $M|XADD $X 9-* f $M g $M|XADD $X NOMKSTREAM MAXLEN $N 9-* f $M|XADD $X MINID $ID 9-* f $M|XTRIM $X MAXLEN = $N|XTRIM $X MINID $ID|XDEL $X $ID $ID|XLEN $X|XRANGE $X - +|XRANGE $X $ID $ID COUNT $N
+	"lcs": `APPEND $B $M|APPEND $B $END|APPEND $B $OPT|LCS $B $B|LCS b1 b2 LEN|LCS b1 b2 IDX|LCS b2 b1 IDX MINMATCHLEN $N WITHMATCHLEN|LCS b1 b2 LEN IDX|LCS b1 b2 $M`,
+	"streams": `XADD $X 9-1-* f v|XRANGE $X - (0-0|XADD $X $ID f $M|XADD $X 9-* f $M g $M|XADD $X NOMKSTREAM MAXLEN $N 9-* f $M|XADD $X MINID $ID 9-* f $M|XTRIM $X MAXLEN = $N|XTRIM $X MINID $ID|XDEL $X $ID $ID|XLEN $X|XRANGE $X - +|XRANGE $X $ID $ID COUNT $N
 XREVRANGE $X + (2-1 COUNT $I|XREAD COUNT $N STREAMS $X $X $ID $ID|XREAD STREAMS $X $|TYPE $X`,
 	"keys": `COPY $K $K|COPY $K $K REPLACE|MOVE $K x|RENAME $K $K|RENAMENX $K $K|TYPE $K|DEL $K|SET $K $M|EXPIRE $K 1000|PERSIST $K|EXPIRE $K 2000 NX|EXISTS $K|SCAN 0 COUNT 100 TYPE zset|OBJECT REFCOUNT none|OBJECT NOSUCH $K
 SADD $K $M|SPOP $K 100|RPUSH $K $M|LPOP $K 100|ZADD $K 1 $M|HSET $K $M $M|HDEL $K $M|HLEN $K|HGET $K $M|HGETALL $K|HINCRBY $K $M 1|LRANGE $K 0 -1

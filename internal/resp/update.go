@@ -23,6 +23,10 @@ const (
 // written in between.
 const maxTries = 1000
 
+// optimisticTries is the number of conflicts after which a command excludes the other clients.
+// A slow one, such as LREM on a long list, would never win against a stream of quick ones.
+const optimisticTries = 4
+
 var errBusy = errors.New("the key is being written by others all the time; try again")
 
 // A change is the result of an update: nothing, a put, or a removal.
@@ -32,6 +36,7 @@ type change struct {
 	value  cache.Value
 	attr   *cache.Attributes // nil: the region's own
 	expire bool              // only the lifetime in attr is set; the value stays
+	event  string            // its keyspace event; "": set or del
 }
 
 // update reads a key, calls decide with it, and carries out the change that decide returns,
@@ -45,7 +50,18 @@ func (c *client) update(p place, decide func(e cache.Element, found bool) change
 	if len(c.fetched) > 0 { // an element that was fetched is not what the write will find in memory
 		_, here = p.r.Get(c.now, p.name)
 	}
-	for range maxTries {
+	exclusive := false
+	defer func() {
+		if exclusive {
+			c.f.gate.Unlock()
+			c.enter()
+		}
+	}()
+	for try := range maxTries {
+		if try == optimisticTries && c.inside {
+			c.lock()
+			exclusive = true
+		}
 		ch := decide(e, found)
 		if !ch.do {
 			return nil
@@ -54,7 +70,7 @@ func (c *client) update(p place, decide func(e cache.Element, found bool) change
 		if here {
 			seen = e.Stamp
 		}
-		cmd := cache.Command{Op: cache.Put, Value: ch.value, Attr: ch.attr, Seen: &seen}
+		cmd := cache.Command{Op: cache.Put, Value: ch.value, Attr: ch.attr, Seen: &seen, Caller: c.causing(ch.event)}
 		switch {
 		case ch.remove:
 			cmd.Op = cache.Remove

@@ -86,7 +86,7 @@ func (unit rangeUnit) runCount(c *client, args [][]byte) {
 // runRemove is ZREMRANGEBYRANK, ZREMRANGEBYSCORE or ZREMRANGEBYLEX.
 func (unit rangeUnit) runRemove(c *client, args [][]byte) {
 	if selected, ok := c.selection(unit, args[2], args[3], false); ok {
-		c.editCounting(args[1], collection.SortedSet, func(e *collection.Edit) int {
+		c.editCounting(args[1], collection.SortedSet, strings.ToLower(text(args[0])), func(e *collection.Edit) int {
 			from, to := selected(e.Base())
 			return removeRanks(e, from, to)
 		})
@@ -154,7 +154,7 @@ func (z zrange) run(c *client, args [][]byte) {
 		from, to = from+skip, from+skip+n
 	}
 	if z.store {
-		c.storeSortedSet(destination, set.Range(from, to, false))
+		c.storeSortedSet(destination, "zrangestore", set.Range(from, to, false))
 		return
 	}
 	c.writeMembers(collection.SortedSet, to-from, set.Range(from, to, z.reverse), z.withScores)

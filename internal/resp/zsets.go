@@ -48,6 +48,13 @@ func (o *zaddOptions) take(arg []byte) bool {
 	return false
 }
 
+func (o *zaddOptions) event() string {
+	if o.incr {
+		return "zincr"
+	}
+	return "zadd"
+}
+
 func (c *client) runZAdd(args [][]byte)    { c.zadd(args, zaddOptions{}) }
 func (c *client) runZIncrBy(args [][]byte) { c.zadd(args, zaddOptions{incr: true}) }
 
@@ -57,7 +64,7 @@ func (c *client) zadd(args [][]byte, o zaddOptions) {
 	var counted int64
 	var score float64
 	var applied bool
-	ok := c.valid(bad) && c.edit(args[1], collection.SortedSet, func(e *collection.Edit) string {
+	ok := c.valid(bad) && c.edit(args[1], collection.SortedSet, o.event(), func(e *collection.Edit) string {
 		counted, applied = 0, false
 		for i := 0; i < len(pairs); i += 2 {
 			name := text(pairs[i+1])
@@ -164,16 +171,16 @@ func (op setOperation) runSorted(c *client, args [][]byte) {
 // storeSorted is ZUNIONSTORE, ZINTERSTORE or ZDIFFSTORE.
 func (op setOperation) storeSorted(c *client, args [][]byte) {
 	if result, _, ok := c.combineSorted(op, args, 2); ok {
-		c.storeSortedSet(args[1], slices.Values(result))
+		c.storeSortedSet(args[1], strings.ToLower(text(args[0])), slices.Values(result))
 	}
 }
 
-func (c *client) storeSortedSet(key []byte, members iter.Seq[*collection.Member]) {
+func (c *client) storeSortedSet(key []byte, event string, members iter.Seq[*collection.Member]) {
 	result := collection.Replace(collection.SortedSet)
 	for m := range members {
 		result.Set(m.Name, m.Value)
 	}
-	c.store(key, result)
+	c.store(key, event, result)
 }
 
 func (c *client) runZInterCard(args [][]byte) {
@@ -227,6 +234,12 @@ func (c *client) combineSorted(op setOperation, args [][]byte, at int) (result [
 	}
 	if !ok {
 		return nil, false, false
+	}
+	if op == difference {
+		for m := range op.of(sets) { // a member of a set has no score, and counts as 1
+			result = append(result, &collection.Member{Name: m.Name, Value: cmp.Or(m.Value, collection.Score(1))})
+		}
+		return result, scores, true
 	}
 	total := map[string]float64{}
 	add := func(name, value string, weight float64) {
