@@ -68,8 +68,12 @@ func (m Mapping) from() string {
 func ParseMap(text string) (Map, error) {
 	var m Map
 	seen := map[string]bool{}
-	for part := range strings.SplitSeq(text, ",") {
-		from, name, ok := strings.Cut(strings.TrimSpace(part), "=")
+	for _, part := range splitMap(text) {
+		from, name, ok := strings.Cut(part, "=")
+		from, name = strings.TrimSpace(from), strings.TrimSpace(name)
+		if err := checkMapEntry(from, name); err != nil {
+			return nil, fmt.Errorf("map %.80q: %w", text, err)
+		}
 		if !ok || name == "" || len(name) > cache.MaxRegion {
 			return nil, fmt.Errorf("map %.80q: %.40q is not NUMBER=REGION or PREFIX*=REGION", text, part)
 		}
