@@ -23,6 +23,10 @@ func (r *reader) readAuxiliaries() {
 			names = append(names, p.name)
 		}
 	}
+	if r.builtin != (Pos{}) {
+		defined[builtinName] = entry{}
+		r.builtinEndpoint()
+	}
 	for _, name := range names {
 		e := defined[name]
 		if len(r.c.Auxiliaries) == maxAuxiliaries {
@@ -61,16 +65,13 @@ func (r *reader) readAuxiliaries() {
 	r.checkObserved()
 }
 
-// used returns the first line that names each auxiliary.
+// used returns the declaration of the first region that uses each auxiliary.
 func (r *reader) used() map[string]entry {
 	used := map[string]entry{}
-	for i, e := range r.sheet.entries {
-		if p := r.spots[i].part; p != partDefault && p != partRegion {
-			continue
-		}
-		for _, name := range readList(e.value) {
+	for _, b := range r.c.blocks {
+		for _, name := range readList(b.value) {
 			if _, ok := used[name]; !ok {
-				used[name] = e
+				used[name] = entry{b.head, b.value, b.pos}
 			}
 		}
 	}

@@ -30,6 +30,27 @@ type block struct {
 	scopes []scope
 	quiet  bool // one finding tells of the whole block that it is not needed
 	set    map[*key]setting
+
+	// native marks a region with a Mode and the built-in endpoint. They have no
+	// equivalent in JCS, so its quirks do not apply to their keys.
+	native  bool
+	implied map[*key]setting // follows from other keys; overrides set and is not inherited
+}
+
+func (b *block) imply(k *key, v any, pos Pos) {
+	if b.implied == nil {
+		b.implied = map[*key]setting{}
+	}
+	b.implied[k] = setting{v, fmt.Sprint(v), pos}
+}
+
+// get returns the value of a key unless it has its default.
+func (b *block) get(k *key) (setting, bool) {
+	if st, ok := b.implied[k]; ok {
+		return st, true
+	}
+	st, ok := b.set[k]
+	return st, ok
 }
 
 // A setting is one value with its text and place.
@@ -179,7 +200,7 @@ func (b *block) names() []string {
 // or else the default of the block's generation.
 func look[T any](b *block, s scope, name string) T {
 	k := must(s, name)
-	if st, ok := b.set[k]; ok {
+	if st, ok := b.get(k); ok {
 		return st.v.(T)
 	}
 	sp := k.spelled(b.gen)

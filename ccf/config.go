@@ -77,6 +77,10 @@ type Region struct {
 	Name        string   `json:"name"`
 	Auxiliaries []string `json:"auxiliaries"` // in lookup order; empty: memory only
 
+	// Mode is ModeLocal, ModeInvalidate, ModeReplicate, or "" where JCS's keys decide.
+	// ModeReplicate overrides AllowPut and IssueRemoveOnPut of the region's endpoints.
+	Mode string `json:"mode,omitempty"`
+
 	MaxObjects int           `json:"max_objects"` // elements in memory; 0 keeps none there
 	MaxBytes   int64         `json:"max_bytes"`   // of keys and values in memory; 0 is no limit
 	Acks       int           `json:"acks"`        // peers that must hold a value before its put returns; -1: all linked, -3: those that are linked, if any

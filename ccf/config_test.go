@@ -275,7 +275,7 @@ func TestSeveralFiles(t *testing.T) {
 			t.Errorf("%s %s; want %s… naming %s", f.Severity, f, want[i], places[i])
 		}
 	}
-	if _, err := Parse(Source{Name: "b", Data: []byte("jcs.region.s=\n")}, Source{Name: "a", Data: []byte(base(g13))}); err == nil || !strings.HasPrefix(err.Error(), "b: jcs.default: missing") {
+	if _, err := Parse(Source{Name: "b", Data: []byte("jcs.region.s=\n")}, Source{Name: "a", Data: []byte(base(g13))}); err != nil {
 		t.Errorf("a first file without jcs.default: %v", err)
 	}
 }
@@ -313,10 +313,10 @@ func TestErrorsTogether(t *testing.T) {
 		Source{Name: "c", Data: []byte("\x7fELF\x00\x00")})
 	var errs Errors
 	var f Finding
-	if !errors.As(err, &errs) || !errors.As(err, &f) || len(errs) != 6 || len(c.Regions) != 2 {
+	if !errors.As(err, &errs) || !errors.As(err, &f) || len(errs) != 5 || len(c.Regions) != 2 {
 		t.Errorf("%d regions, errors:\n%v", len(c.Regions), err)
 	}
-	for _, want := range []string{"a: jcs.default: missing", "b:1: ", "b:2: ", "c:1: a NUL byte"} {
+	for _, want := range []string{"a:6: ", "b:1: ", "b:2: ", "c:1: a NUL byte"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("missing %q", want)
 		}

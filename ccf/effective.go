@@ -32,7 +32,7 @@ func (c *Config) Effective() []Setting {
 func (b *block) effective(s scope) []Setting {
 	var list []Setting
 	for _, k := range byScope[s] {
-		st, written := b.set[k]
+		st, written := b.get(k)
 		sp := k.spelled(b.gen)
 		if sp == nil && written { // came from jcs.default of another generation
 			sp = &k.spell[0]

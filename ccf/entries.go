@@ -54,6 +54,8 @@ func (s *sheet) put(e entry) {
 	s.entries = append(s.entries, e)
 }
 
+func (s *sheet) has(key string) bool { _, ok := s.index[key]; return ok }
+
 func (s *sheet) get(key string) (entry, bool) {
 	i, ok := s.index[key]
 	if !ok {

@@ -106,8 +106,8 @@ func checkWiring(fs *findings, x, y Service) {
 		if r.Attr.Lateral != q.Attr.Lateral {
 			differs(fmt.Sprintf("IsLateral is %t here and %t there", r.Attr.Lateral, q.Attr.Lateral), "one sends values, the other does not")
 		}
-		if a.Lateral.IssueRemoveOnPut != b.Lateral.IssueRemoveOnPut {
-			differs(fmt.Sprintf("IssueRemoveOnPut of its auxiliary is %t here and %t there", a.Lateral.IssueRemoveOnPut, b.Lateral.IssueRemoveOnPut),
+		if here, there := a.Lateral.IssueRemoveOnPut && r.Mode != ModeReplicate, b.Lateral.IssueRemoveOnPut && q.Mode != ModeReplicate; here != there {
+			differs(fmt.Sprintf("IssueRemoveOnPut of its auxiliary is %t here and %t there", here, there),
 				"a put invalidates in one direction and replicates in the other")
 		}
 		if g, h := a.Lateral.meets(), b.Lateral.meets(); g != h {

@@ -17,6 +17,9 @@ type reader struct {
 	gen   gen             // of the files as a whole
 	lots  map[string]*lot // by prefix
 	spots []spot          // of the sheet's entries
+
+	laterals []string // names of the lateral auxiliaries that the files define
+	builtin  Pos      // the first Mode that needs the built-in endpoint
 }
 
 func (r *reader) say(s Severity, e entry, saw, why, do string) {
@@ -48,6 +51,9 @@ func (r *reader) sort() {
 	for i, e := range r.sheet.entries {
 		p := place(e.key)
 		r.spots[i] = p
+		if p.part == partAuxiliary && r.isLateral(p.name) {
+			r.laterals = append(r.laterals, p.name)
+		}
 		switch p.part {
 		case partOther, partDefault, partRegion, partHidden, partAuxiliary:
 			continue

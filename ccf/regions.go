@@ -14,11 +14,7 @@ import (
 
 // readDefault reads jcs.default and its attributes.
 func (r *reader) readDefault() {
-	e, ok := r.sheet.get("jcs.default")
-	if !ok && len(r.c.Files) > 0 && !r.sheet.headless {
-		r.fs.add(Error, Pos{File: r.c.Files[0]}, "jcs.default", "missing", "regions that are not declared have no settings: JCS 1.3 fails on them",
-			"add jcs.default=LTCP with your auxiliary's name, or jcs.default= for memory only; the first file of a service must have it")
-	}
+	e, _ := r.sheet.get("jcs.default")
 	r.c.Default = r.region("jcs.default", "", e, nil, nil)
 }
 
@@ -27,13 +23,15 @@ func (r *reader) readRegions() {
 	declared := map[string]entry{}
 	base := r.c.blocks // of the default: cacheattributes, elementattributes
 	for _, prefix := range []string{"jcs.system.", "jcs.region."} {
-		for i, e := range r.sheet.entries {
-			p := r.spots[i]
-			if p.part != partRegion || !strings.HasPrefix(e.key, prefix) {
+		for i, p := range r.spots {
+			e, ok := r.declaration(i)
+			if !ok || !strings.HasPrefix(e.key, prefix) {
 				continue
 			}
 			if first, twice := declared[p.name]; twice {
-				r.say(Warning, e, "the region is declared at "+first.pos.String()+" too", "the first one counts", "remove one of the two lines")
+				if p.part == partRegion {
+					r.say(Warning, e, "the region is declared at "+first.pos.String()+" too", "the first one counts", "remove one of the two lines")
+				}
 				continue
 			}
 			declared[p.name] = e
@@ -94,15 +92,21 @@ func (r *reader) dotted(declared map[string]entry) {
 // region reads one region, or jcs.default if base and elements are nil, and
 // leaves its blocks.
 func (r *reader) region(prefix, name string, e entry, base, elements *block) Region {
-	b := r.attributes(prefix+".cacheattributes", scopeCache, base)
-	el := r.attributes(prefix+".elementattributes", scopeElement, elements)
-	b.head, b.value, b.pos = prefix, javaTrim(e.value), e.pos
+	native := r.hasMode(prefix, e)
+	b := r.attributes(prefix+".cacheattributes", scopeCache, base, native)
+	el := r.attributes(prefix+".elementattributes", scopeElement, elements, native)
+	if !native {
+		delete(b.set, must(scopeCache, "Mode"))
+	}
+	auxiliaries := r.applyMode(b, el, readList(e.value))
+	b.head, b.value, b.pos = prefix, strings.Join(auxiliaries, ","), e.pos
 	b.doc = must(scopeTop, "jcs.region.NAME").doc
 	if base == nil {
 		b.doc = must(scopeTop, "jcs.default").doc
 	}
 	g := Region{
-		Name: name, Auxiliaries: readList(e.value), Where: e.pos,
+		Name: name, Auxiliaries: auxiliaries, Where: e.pos,
+		Mode:             b.text(scopeCache, "Mode"),
 		MaxObjects:       b.num(scopeCache, "MaxObjects"),
 		MaxBytes:         look[int64](b, scopeCache, "MaxBytes"),
 		Acks:             b.num(scopeCache, "Acks"),
@@ -142,9 +146,9 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 
 // attributes reads one lot of a region on top of those of jcs.default. With a
 // class line JCS 1.3 to 3 start from a fresh object instead.
-func (r *reader) attributes(prefix string, s scope, base *block) *block {
+func (r *reader) attributes(prefix string, s scope, base *block, native bool) *block {
 	l := r.lots[prefix]
-	b := &block{prefix: prefix, scopes: []scope{s}, gen: r.classGen(l), set: map[*key]setting{}}
+	b := &block{prefix: prefix, scopes: []scope{s}, gen: r.classGen(l), native: native, set: map[*key]setting{}}
 	fresh := l != nil && l.class != nil && b.gen != g4
 	if base != nil && !fresh {
 		maps.Copy(b.set, base.set)
@@ -246,7 +250,7 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 			r.fs.add(Warning, st.pos, b.prefix+"."+c.name, fmt.Sprint(c.n), fmt.Sprintf("less than %d makes no sense and counts as %d", c.low, c.low), "write what is meant")
 		}
 	}
-	if _, ok := b.set[must(scopeCache, "MaxObjects")]; !ok && g.RespMap != "" {
+	if _, ok := b.get(must(scopeCache, "MaxObjects")); !ok && g.RespMap != "" {
 		if st := b.set[must(scopeCache, "RespMap")]; r.isHere(b, st) {
 			r.fs.add(Warning, st.pos, b.prefix, "RespMap without MaxObjects", fmt.Sprintf("of what clients write only %d elements are kept, the others are evicted", g.MaxObjects), "add "+b.prefix+".MaxObjects=1000000, or as many as there is memory for")
 		}

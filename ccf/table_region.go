@@ -38,7 +38,8 @@ var memoryPolicies = []struct {
 
 // cacheKeys: JCS engine.CompositeCacheAttributes.
 var cacheKeys = []*key{
-	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements kept in memory; 0 keeps none there."),
+	mine(scopeCache, "Mode", tWord, "", "How the region is shared with peers. This line alone declares a region.").of(ModeReplicate, ModeInvalidate, ModeLocal).shown(ModeReplicate),
+	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. With a Mode the default is 100000."),
 	mine(scopeCache, "MaxBytes", tSize, "0", "Bytes of keys and values kept in memory, such as 64M; 0 is no limit."),
 	mine(scopeCache, "Acks", tAcks, "0", "How many peers must hold a value before its put returns: 0, a number, all that are linked (and at least one), or those that are linked, if any (linked); fewer is an error of the put. Only where values travel."),
 	mine(scopeCache, "AckTimeout", tTime, "250ms", "How long a put waits for these.").least(1),

@@ -25,6 +25,7 @@ import (
 
 // commands is the command line. The order is that of the help.
 type commands struct {
+	Init   initCmd    `cmd:"" help:"Write a cache.ccf to start with."`
 	Run    runCmd     `cmd:"" help:"Run one service in the foreground."`
 	Mesh   meshCmd    `cmd:"" help:"Show every link of every service on this host, and what is missing."`
 	Ready  readyCmd   `cmd:"" help:"Tell whether the services of this host may be given work."`

@@ -137,8 +137,9 @@ func (b *Region) bind(c *ccf.Region, s *region.Settings, mode region.Mode) {
 
 // gates are the settings of a region and an endpoint that decide what passes between them.
 func (e *endpoint) gates(c *ccf.Region) region.Gates {
+	replicate := c.Mode == ccf.ModeReplicate
 	return region.Gates{UseLateral: c.UseLateral, UseRemote: c.UseRemote, UseDisk: c.UseDisk, DiskUpdate: c.DiskUpdate,
-		AllowPut: e.c.AllowPut, IssueRemoveOnPut: e.c.IssueRemoveOnPut, AllowGet: e.c.AllowGet, PutOnlyMode: e.c.PutOnlyMode,
+		AllowPut: e.c.AllowPut || replicate, IssueRemoveOnPut: e.c.IssueRemoveOnPut && !replicate, AllowGet: e.c.AllowGet, PutOnlyMode: e.c.PutOnlyMode,
 		Receive: e.c.Receive, FilterRemoveByHashCode: e.c.FilterRemoveByHashCode}
 }
 

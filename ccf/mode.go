@@ -1,0 +1,190 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ccf
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+)
+
+// The values of Region.Mode.
+const (
+	ModeLocal      = "local"      // nothing is sent to peers
+	ModeInvalidate = "invalidate" // updates and removals drop the peers' copies
+	ModeReplicate  = "replicate"  // every peer holds every value
+)
+
+const (
+	// modeMaxObjects replaces JCS's default of 100, which evicts almost at once.
+	modeMaxObjects = 100_000
+
+	// The built-in endpoint serves regions with a Mode when the files define no
+	// lateral auxiliary. Its port is below Linux's ephemeral range (32768 to
+	// 60999), so no outgoing connection can occupy it.
+	builtinName = "LTCP"
+	builtinPort = 7462
+)
+
+// modeLine returns the Mode line of jcs.default or jcs.region.NAME.
+func (r *reader) modeLine(prefix string) (entry, bool) {
+	if l := r.lots[prefix+".cacheattributes"]; l != nil {
+		for _, e := range l.lines {
+			if strings.EqualFold(place(e.key).attr, "Mode") {
+				return e, true
+			}
+		}
+	}
+	return entry{}, false
+}
+
+// declaration returns the declaration of a region that the i-th line is or
+// implies. With a Mode, its own or that of jcs.default, a region needs no
+// jcs.region.NAME line, and has the auxiliaries of jcs.default.
+func (r *reader) declaration(i int) (entry, bool) {
+	e, p := r.sheet.entries[i], r.spots[i]
+	if p.part == partRegion || !p.ofRegion() {
+		return e, p.part == partRegion
+	}
+	key := p.prefix[:strings.LastIndexByte(p.prefix, '.')]
+	if r.sheet.has(key) || !strings.EqualFold(p.attr, "Mode") && r.c.Default.Mode == "" {
+		return entry{}, false
+	}
+	def, _ := r.sheet.get("jcs.default")
+	return entry{key, def.value, e.pos}, true
+}
+
+// hasMode reports whether a Mode applies to a region. That of jcs.default does
+// not override what the region's own JCS keys say: a region that is declared
+// as memory only must not reach the network because of another line.
+func (r *reader) hasMode(prefix string, declared entry) bool {
+	if _, own := r.modeLine(prefix); own || r.c.Default.Mode == "" {
+		return own
+	}
+	if r.sheet.has(prefix) && slices.ContainsFunc(readList(declared.value), r.isLateral) == (r.c.Default.Mode == ModeLocal) {
+		return false
+	}
+	for _, group := range []string{".cacheattributes", ".elementattributes"} {
+		if l := r.lots[prefix+group]; l != nil && slices.ContainsFunc(l.lines, func(e entry) bool {
+			attr := place(e.key).attr
+			return strings.EqualFold(attr, "IsLateral") || strings.EqualFold(attr, "UseLateral")
+		}) {
+			return false
+		}
+	}
+	return true
+}
+
+// isLateral reports whether a name is that of a lateral auxiliary, the
+// built-in one included.
+func (r *reader) isLateral(name string) bool {
+	e, defined := r.sheet.get("jcs.auxiliary." + name)
+	if !defined {
+		return name == builtinName
+	}
+	m := findMaker(genOf(javaTrim(e.value)))
+	return m != nil && m.kind == cache.Lateral
+}
+
+// applyMode translates a region's Mode into JCS's keys and returns the
+// region's auxiliaries. AllowPut and IssueRemoveOnPut belong to the endpoint,
+// which other regions share, so the node overrides them by Region.Mode.
+func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
+	st, ok := b.set[must(scopeCache, "Mode")]
+	if !ok {
+		return auxiliaries
+	}
+	mode := st.v.(string)
+	line := entry{b.prefix + ".Mode", mode, st.pos}
+	if !b.written(scopeCache, "MaxObjects") {
+		b.imply(must(scopeCache, "MaxObjects"), int64(modeMaxObjects), Pos{})
+	}
+	r.modeLifetime(line, el)
+	if mode == ModeLocal {
+		return slices.DeleteFunc(auxiliaries, r.isLateral)
+	}
+	r.override(line, b, must(scopeCache, "UseLateral"), true)
+	r.override(line, el, must(scopeElement, "IsLateral"), mode == ModeReplicate)
+	if mode == ModeReplicate && b.bool(scopeCache, "Strict") {
+		r.say(Error, line, "Mode=replicate with Strict=true", "only an invalidated region can be strict", "write Mode=invalidate, or remove Strict")
+	}
+	if !slices.ContainsFunc(auxiliaries, r.isLateral) {
+		auxiliaries = append(auxiliaries, r.modeEndpoint(line)...)
+	}
+	if slices.Contains(auxiliaries, builtinName) && !r.sheet.has("jcs.auxiliary."+builtinName) && r.builtin == (Pos{}) {
+		r.builtin = st.pos
+	}
+	return auxiliaries
+}
+
+// override gives a key the value that a Mode requires.
+func (r *reader) override(mode entry, b *block, k *key, value bool) {
+	if st, ok := b.set[k]; ok && st.v != value && r.isHere(b, st) {
+		r.fs.add(Warning, st.pos, b.prefix+"."+k.name(), fmt.Sprintf("%v contradicts Mode=%s at %s", st.v, mode.value, mode.pos), "Mode takes precedence", "remove one of the two lines")
+	}
+	b.imply(k, value, mode.pos)
+}
+
+// modeLifetime makes a lifetime effective without IsEternal=false, and points
+// out one that comes from a jcs.default written for other regions.
+func (r *reader) modeLifetime(mode entry, el *block) {
+	eternal := must(scopeElement, "IsEternal")
+	if st, ok := el.set[eternal]; ok && r.isHere(el, st) {
+		return
+	}
+	var inherited []string
+	for _, name := range []string{"MaxLifeSeconds", "IdleTime"} {
+		switch st, ok := el.set[must(scopeElement, name)]; {
+		case !ok || st.v.(time.Duration) <= 0:
+		case r.isHere(el, st):
+			el.set[eternal] = setting{false, "false", st.pos}
+		default:
+			inherited = append(inherited, fmt.Sprintf("%s at %s", r.lifetime(el, name), st.pos))
+		}
+	}
+	if len(inherited) > 0 && !el.bool(scopeElement, "IsEternal") && r.c.Default.Mode == "" {
+		r.say(Warning, mode, "the region inherits a lifetime from jcs.default: "+strings.Join(inherited, ", "), "its elements expire after that time",
+			"add "+el.prefix+".IsEternal=true to keep them, or =false to confirm it")
+	}
+}
+
+// modeEndpoint chooses the lateral auxiliary for a region that names none:
+// that of jcs.default, else the only one defined, else the built-in one.
+func (r *reader) modeEndpoint(mode entry) []string {
+	def, _ := r.sheet.get("jcs.default")
+	for _, name := range readList(def.value) {
+		if r.isLateral(name) {
+			return []string{name}
+		}
+	}
+	switch {
+	case len(r.laterals) == 1:
+		return r.laterals
+	case len(r.laterals) > 1:
+		r.say(Error, mode, "several lateral auxiliaries are defined: "+printable(strings.Join(r.laterals, ", ")), "it is unclear which one the region uses",
+			"name it, as in "+printable(strings.TrimSuffix(mode.key, ".cacheattributes.Mode")+"="+r.laterals[0]))
+	case r.isLateral(builtinName):
+		return []string{builtinName}
+	default:
+		r.say(Error, mode, builtinName+" is defined, but not as a lateral auxiliary", "the region has no endpoint", "correct or rename jcs.auxiliary."+builtinName)
+	}
+	return nil
+}
+
+// builtinEndpoint reads the attributes of the built-in endpoint.
+func (r *reader) builtinEndpoint() {
+	const head = "jcs.auxiliary." + builtinName
+	class := r.gen.root() + "auxiliary.lateral.socket.tcp.LateralTCPCacheFactory"
+	b := &block{prefix: head + ".attributes", scopes: []scope{scopeLateral}, gen: r.gen, native: true, set: map[*key]setting{}, pos: r.builtin}
+	r.fill(b, r.lots[b.prefix])
+	if !b.written(scopeLateral, "TcpListenerPort") {
+		b.imply(must(scopeLateral, "TcpListenerPort"), int64(builtinPort), Pos{})
+	}
+	a := Auxiliary{Name: builtinName, Kind: cache.Lateral, Factory: class, Generation: r.gen.String(), Where: r.builtin, Lateral: r.lateral(b)}
+	r.c.blocks = append(r.c.blocks, b)
+	r.serializer(&a, entry{key: head}, r.gen)
+	r.c.Auxiliaries = append(r.c.Auxiliaries, a)
+}
