@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"lateral/benchmarks/internal/meter"
 	"lateral/benchmarks/internal/peer"
 )
 
@@ -35,6 +36,9 @@ func holding(e *engine, s settings, work string) (figures, error) {
 	f := figures{}
 	if err := p.fillUp(s, f); err != nil {
 		return nil, err
+	}
+	if *brief {
+		return f, nil
 	}
 	f["join"], f["lacks"] = unknown, unknown
 	if !e.replicates {
@@ -72,11 +76,11 @@ func (p *pair) fillUp(s settings, f figures) error {
 		if err != nil {
 			return 0, 0, err
 		}
-		at := p.a
+		at := p.a.Cmd
 		if p.e.redis {
-			at = &process{&peer.Process{Cmd: p.server}}
+			at = p.server
 		}
-		return float64(n[0]), float64(at.resident()), nil
+		return float64(n[0]), float64(meter.Resident(at.Process.Pid)), nil
 	}
 	heap0, rss0, err := use()
 	if err != nil {
@@ -205,7 +209,7 @@ func splitting(e *engine, s settings, work string) (figures, error) {
 			return nil, err
 		}
 	}
-	for _, x := range []*process{p.a, p.b} {
+	for _, x := range []*peer.Process{p.a, p.b} {
 		if _, err := x.Ask(ordinary, "prime %d 100", s.SplitKeys); err != nil {
 			return nil, err
 		}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"lateral/benchmarks/internal/meter"
 	"lateral/internal/testutil/lab"
 )
 
@@ -55,12 +56,12 @@ func run(t *testing.T, args ...string) report {
 func (r *report) wants(t *testing.T, e string, want map[string]float64) {
 	t.Helper()
 	for id, v := range want {
-		if got := median(r.Figures[id][e]); got != v {
+		if got := meter.Median(r.Figures[id][e]); got != v {
 			t.Errorf("%s of %s is %v, want %v", id, e, got, v)
 		}
 	}
 	for _, id := range []string{"put1-100", "all8-1024", "get1", "fresh50"} {
-		if got := median(r.Figures[id][e]); !finite(got) || got <= 0 {
+		if got := meter.Median(r.Figures[id][e]); !finite(got) || got <= 0 {
 			t.Errorf("%s of %s is %v", id, e, got)
 		}
 	}
@@ -80,14 +81,14 @@ func TestSmoke(t *testing.T) {
 	for _, e := range []string{"lateral", "lateral-invalidate", "lateral-strict", "redis"} {
 		r.wants(t, e, nothingLost)
 		r.wants(t, e, map[string]float64{"diverged": 0, "splitlost": 0})
-		if got := median(r.Figures["heal"][e]); !finite(got) {
+		if got := meter.Median(r.Figures["heal"][e]); !finite(got) {
 			t.Errorf("%s never healed", e)
 		}
 	}
 	r.wants(t, "lateral", map[string]float64{"acklost": 0, "lacks": 0})
 	r.wants(t, "lateral-strict", map[string]float64{"stale": 0})
 	// While B is cut off from the server its reads and writes fail; Lateral's do not.
-	if redis, us := median(r.Figures["splitlongest"]["redis"]), median(r.Figures["splitlongest"]["lateral"]); redis < 500 || us > redis {
+	if redis, us := meter.Median(r.Figures["splitlongest"]["redis"]), meter.Median(r.Figures["splitlongest"]["lateral"]); redis < 500 || us > redis {
 		t.Errorf("with B cut off for a second the longest put took %v ms with Redis and %v ms with Lateral: was there a partition?", redis, us)
 	}
 }

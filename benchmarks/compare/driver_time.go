@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"lateral/benchmarks/internal/meter"
 )
 
 // The questions whose answers are times; see protocol.go.
@@ -73,7 +75,7 @@ func (d *driver) poll(n int, most time.Duration, drops bool) (string, error) {
 		v, ok, err := d.m.get(key)
 		for err == nil && old(v, ok, drops) && time.Now().Before(giveUp) && time.Now().Before(end) {
 			stale = asked
-			time.Sleep(20 * time.Microsecond)
+			meter.Pause(20 * time.Microsecond)
 			asked = time.Now().UnixNano()
 			v, ok, err = d.m.get(key)
 		}

@@ -90,6 +90,9 @@ func TestReport(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, page)
 		}
 	}
+	if got, want := r.summary(), "p99 | µs | – | – | 50 (×0.5) | 100 |"; !strings.Contains(got, want) {
+		t.Errorf("no %q in\n%s", want, got)
+	}
 	if svg := r.plots()["join"]; !strings.Contains(svg, "never") || !strings.Contains(svg, "not offered") {
 		t.Error(svg)
 	}
@@ -109,6 +112,19 @@ func TestReport(t *testing.T) {
 				t.Errorf("plot %s has no title", w.plot)
 			}
 		}
+	}
+}
+
+func TestMerge(t *testing.T) {
+	r := &report{Settings: full, Figures: map[string]map[string][]cell{"get1": {"jcs13": {1}, "lateral": {2, 3}}, "join": {"lateral": {4}}}}
+	newer := &report{Settings: tiny, Figures: map[string]map[string][]cell{"get1": {"lateral": {5}}}}
+	if r.merge(newer) == nil {
+		t.Error("a run with other settings was merged")
+	}
+	newer.Settings = full
+	err := r.merge(newer)
+	if got := fmt.Sprint(r.Figures); err != nil || len(r.Notes) != 1 || got != "map[get1:map[jcs13:[1] lateral:[5]] join:map[lateral:[4]]]" {
+		t.Errorf("figures %s, notes %q, error %v", got, r.Notes, err)
 	}
 }
 

@@ -8,6 +8,7 @@
 //
 //	go run ./benchmarks/compare              all of it, within a quarter of an hour; writes the page
 //	go run ./benchmarks/compare -smoke       tiny counts, tells only that it works; writes nothing
+//	go run ./benchmarks/compare -brief -only jcs13,ispn-replicated,lateral
 //	go run ./benchmarks/compare split fail   parts of: hold fail split rounds; writes nothing but to standard output
 //	go run ./benchmarks/compare -only lateral,lateral-invalidate,redis rounds
 //
@@ -65,6 +66,8 @@ var (
 	smoke  = flag.Bool("smoke", false, "tiny counts: only whether it works")
 	only   = flag.String("only", "", "systems, by their short names, separated by commas")
 	asJSON = flag.Bool("json", false, "print the report as JSON, not as text")
+	brief  = flag.Bool("brief", false, "only freshness, reads and memory, as Markdown")
+	update = flag.Bool("update", false, "replace the figures that this run measures in the stored results and the page")
 	keep   = flag.Bool("keep", false, "keep logs of the processes, and say where")
 	write  = flag.Bool("write", false, "write results, plots and tables even if it is not the whole run")
 
@@ -91,7 +94,7 @@ func main() {
 	err := error(nil)
 	switch {
 	case *page:
-		err = again()
+		err = again(nil)
 	case *serve != "":
 		err = serveGo(*serve, flag.Args(), os.Stdin, os.Stdout)
 	case *split != "":
@@ -131,6 +134,9 @@ func wantedParts() ([]string, error) {
 		if !slices.Contains(parts, p) {
 			return nil, fmt.Errorf("there is no part %q; there are %s", p, strings.Join(parts, " "))
 		}
+	}
+	if *brief && flag.NArg() == 0 {
+		return []string{"hold", "rounds"}, nil
 	}
 	return slices.DeleteFunc(slices.Clone(parts), func(p string) bool { return flag.NArg() > 0 && !slices.Contains(flag.Args(), p) }), nil
 }

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"lateral"
+	"lateral/benchmarks/internal/meter"
 )
 
 var background = context.Background()
@@ -69,13 +69,7 @@ func (m *lateralMember) bulk(keys, values []string) error {
 
 func (m *lateralMember) acked(key, value string) error { return m.r.PutAcks(background, key, value, 1) }
 
-func (m *lateralMember) heap() (int64, error) {
-	runtime.GC()
-	runtime.GC()
-	var s runtime.MemStats
-	runtime.ReadMemStats(&s)
-	return int64(s.HeapAlloc), nil
-}
+func (m *lateralMember) heap() (int64, error) { return meter.LiveHeap(), nil }
 
 func (m *lateralMember) close() { m.n.Close() }
 

@@ -5,25 +5,15 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
+	"slices"
 	"strings"
 
+	"lateral/benchmarks/internal/meter"
 	"lateral/internal/plot"
 )
-
-var versionNumber = regexp.MustCompile(`\d+\.\d+[.\d]*`)
-
-// version is the number in what a program says of itself, "?" if there is none.
-func version(name string, args ...string) string {
-	out, err := exec.Command(name, args...).CombinedOutput()
-	if n := versionNumber.Find(out); err == nil && n != nil {
-		return string(n)
-	}
-	return "?"
-}
 
 // titles name the plots, and the rows of the page.
 var titles = map[string]string{
@@ -41,8 +31,8 @@ var titles = map[string]string{
 	"acklost":  "Acknowledged, lost by kill -9",
 }
 
-// again writes the page and the plots anew from the results of an earlier run.
-func again() error {
+// again writes page and plots from the stored results, updated by a newer run if there is one.
+func again(newer *report) error {
 	dir, err := moduleDir()
 	if err != nil {
 		return err
@@ -55,7 +45,36 @@ func again() error {
 	if err := json.Unmarshal(text, &r); err != nil {
 		return fmt.Errorf("compare.json: %w", err)
 	}
+	if newer != nil {
+		if err := r.merge(newer); err != nil {
+			return err
+		}
+	}
 	return r.writeFiles(dir)
+}
+
+// merge takes the figures of a partial run, and notes where they come from.
+func (r *report) merge(newer *report) error {
+	if len(newer.Notes) > 0 {
+		return fmt.Errorf("nothing was written, as the run is incomplete: %s", newer.Notes[0])
+	}
+	if newer.Settings.Hold != r.Settings.Hold || newer.Settings.Partition != r.Settings.Partition {
+		return fmt.Errorf("nothing was written: the stored results have -hold %d -partition %v", r.Settings.Hold, r.Settings.Partition)
+	}
+	for id, byEngine := range newer.Figures {
+		if r.Figures[id] == nil {
+			r.Figures[id] = map[string][]cell{}
+		}
+		maps.Copy(r.Figures[id], byEngine)
+	}
+	note := fmt.Sprintf("the figures of `%s` are from a separate run", newer.Command)
+	if newer.Machine != r.Machine {
+		note += " on " + newer.Machine
+	}
+	if !slices.Contains(r.Notes, note) {
+		r.Notes = append(r.Notes, note)
+	}
+	return nil
 }
 
 // markdown returns the summary for the manual: the measures that have a plot. The text report
@@ -75,6 +94,32 @@ func (r *report) markdown() string {
 	return b.String() + "\n"
 }
 
+// summary is one table of the rows that -brief measures.
+func (r *report) summary() string {
+	whole, part := r.kinds()
+	es := append(whole, part...)
+	table := [][]string{{"", "unit"}}
+	for _, e := range es {
+		table[0] = append(table[0], e.name)
+	}
+	for _, w := range []row{
+		{"get1", "reads, 1 thread", "gets/s", true, true, ""},
+		{"get2", "reads, 2 threads", "gets/s", true, true, ""},
+		{"fresh50", "put seen at the peer, p50", "µs", false, true, ""},
+		{"fresh99", "put seen at the peer, p99", "µs", false, true, ""},
+		{"unseen", "not seen within 5 s", "puts", false, false, ""},
+		{"mem", "live heap per element", "bytes", false, true, ""},
+		{"rss", "resident set per element", "bytes", false, true, ""},
+	} {
+		line := []string{w.name, w.unit}
+		for _, e := range es {
+			line = append(line, r.said(w, e))
+		}
+		table = append(table, line)
+	}
+	return "- " + strings.Join(append(r.head(), r.Notes...), "\n- ") + "\n\n" + meter.Table(table)
+}
+
 func (r *report) markdownTable(es []*engine) string {
 	var b strings.Builder
 	b.WriteString("| | ")
@@ -89,7 +134,7 @@ func (r *report) markdownTable(es []*engine) string {
 			}
 			fmt.Fprintf(&b, "| [%s](benchmarks/%s.svg) | %s ", titles[w.plot], w.plot, w.unit)
 			for _, e := range es {
-				text := plot.Number(median(r.Figures[w.id][e.short]))
+				text := plot.Number(meter.Median(r.Figures[w.id][e.short]))
 				if q := r.ratio(w, e); w.ratio && finite(q) && q < 1 {
 					text = "**" + text + "**" // where Lateral is behind
 				}
@@ -112,7 +157,7 @@ func (r *report) plots() map[string]string {
 			}
 			c := plot.Bars{Title: titles[w.plot], Unit: w.unit, Log: w.ratio || w.id == "heal"}
 			for _, e := range append(whole, part...) {
-				v := median(r.Figures[w.id][e.short])
+				v := meter.Median(r.Figures[w.id][e.short])
 				bar := plot.Bar{Label: e.name, Value: v, Ours: e.lateral()}
 				if v != v {
 					bar.Note = "not offered, or not measured"

@@ -23,7 +23,7 @@ type pair struct {
 	ports  []int
 	heapMB int
 	aof    bool // the server keeps what it acknowledged, for about a second
-	a, b   *process
+	a, b   *peer.Process
 	server *exec.Cmd
 	log    string
 }
@@ -71,7 +71,7 @@ func (p *pair) startBoth() (err error) {
 }
 
 // start starts A or B, anew if need be.
-func (p *pair) start(role string) (*process, error) {
+func (p *pair) start(role string) (*peer.Process, error) {
 	dir := filepath.Join(p.dir, role)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -138,7 +138,7 @@ func (p *pair) killServer() {
 }
 
 func (p *pair) end() {
-	for _, x := range []*process{p.a, p.b} {
+	for _, x := range []*peer.Process{p.a, p.b} {
 		if x != nil {
 			x.End()
 		}

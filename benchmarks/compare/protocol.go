@@ -3,11 +3,7 @@
 package main
 
 import (
-	"os"
 	"os/exec"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"time"
 
 	"lateral/benchmarks/internal/peer"
@@ -36,30 +32,7 @@ import (
 // ordinary is how long a question may take that has no time of its own.
 const ordinary = time.Minute
 
-// A process is one of the two.
-type process struct{ *peer.Process }
-
-func launch(name string, cmd *exec.Cmd, log string) (*process, error) {
+func launch(name string, cmd *exec.Cmd, log string) (*peer.Process, error) {
 	cmd.SysProcAttr = child()
-	p, err := peer.Launch(name, cmd, log)
-	if err != nil {
-		return nil, err
-	}
-	return &process{p}, nil
-}
-
-// resident is the memory of the process that is in RAM, in bytes; 0 where the
-// system does not tell.
-func (p *process) resident() int64 {
-	text, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(p.Cmd.Process.Pid), "status"))
-	if err != nil {
-		return 0
-	}
-	for line := range strings.Lines(string(text)) {
-		if v, ok := strings.CutPrefix(line, "VmRSS:"); ok {
-			kb, _ := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(v), " kB"), 10, 64)
-			return kb << 10
-		}
-	}
-	return 0
+	return peer.Launch(name, cmd, log)
 }

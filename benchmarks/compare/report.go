@@ -6,12 +6,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
-	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
+	"lateral/benchmarks/internal/meter"
 	"lateral/internal/plot"
 )
 
@@ -109,23 +108,10 @@ func sections(s settings) []section {
 	}
 }
 
-// median of the rounds; unknown if one of them is.
-func median(cs []cell) float64 {
-	if len(cs) == 0 || slices.ContainsFunc(cs, func(c cell) bool { return math.IsNaN(float64(c)) }) {
-		return unknown
-	}
-	s := slices.Sorted(slices.Values(cs))
-	n := len(s)
-	if a, b := float64(s[(n-1)/2]), float64(s[n/2]); a != b {
-		return (a + b) / 2
-	}
-	return float64(s[n/2])
-}
-
 // said is a median in words, with the ratio to ours where that has a meaning:
 // over 1 is in Lateral's favour.
 func (r *report) said(w row, e *engine) string {
-	v := median(r.Figures[w.id][e.short])
+	v := meter.Median(r.Figures[w.id][e.short])
 	text := plot.Number(v)
 	if q := r.ratio(w, e); w.ratio && finite(q) && q > 0 {
 		text += fmt.Sprintf(" (×%s)", plot.Number(q))
@@ -134,7 +120,7 @@ func (r *report) said(w row, e *engine) string {
 }
 
 func (r *report) ratio(w row, e *engine) float64 {
-	us, them := median(r.Figures[w.id][e.ours().short]), median(r.Figures[w.id][e.short])
+	us, them := meter.Median(r.Figures[w.id][e.ours().short]), meter.Median(r.Figures[w.id][e.short])
 	switch {
 	case e.lateral() || !finite(us) || !finite(them):
 		return unknown
@@ -240,27 +226,4 @@ func (r *report) textTable(s section, es []*engine) string {
 		b.WriteString(strings.TrimRight(text, " ") + "\n")
 	}
 	return b.String()
-}
-
-// machine is the line that every result carries.
-func machine() string {
-	cpu := "?"
-	if b, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		for l := range strings.Lines(string(b)) {
-			if name, v, ok := strings.Cut(l, ":"); ok && strings.TrimSpace(name) == "model name" {
-				cpu = strings.TrimSpace(v)
-				break
-			}
-		}
-	}
-	return fmt.Sprintf("%s, %d cores, %s/%s, %s; java %s; redis %s", cpu, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), version("java", "-version"), version("redis-server", "--version"))
-}
-
-// load is the load average of the last minute, "?" where the system has none.
-func load() string {
-	b, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return "?"
-	}
-	return strings.Fields(string(b))[0]
 }

@@ -38,6 +38,9 @@ func round(e *engine, s settings, work string) (figures, error) {
 	if err := p.reads(s, f); err != nil {
 		return nil, err
 	}
+	if *brief {
+		return f, nil
+	}
 	if _, err := p.burst(s, "warm", 8, 100); err != nil {
 		return nil, err
 	}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"lateral/benchmarks/internal/meter"
 )
 
 // A report is a whole run. Figures are by row and engine, one for each round.
@@ -61,8 +63,9 @@ func runInside(work string) error {
 	if err != nil {
 		return err
 	}
-	r := &report{Machine: machine(), Date: time.Now().UTC().Format("2006-01-02 15:04 UTC"), Command: "go run ./benchmarks/compare " + strings.Join(os.Args[3:], " "),
-		Settings: chosen(), Private: privateNetwork(), Engines: shorts(es), Figures: map[string]map[string][]cell{}, Loads: []string{load()}}
+	machine := fmt.Sprintf("%s; java %s; redis %s", meter.Machine(), meter.Version("java", "-version"), meter.Version("redis-server", "--version"))
+	r := &report{Machine: machine, Date: time.Now().UTC().Format("2006-01-02 15:04 UTC"), Command: "go run ./benchmarks/compare " + strings.Join(os.Args[3:], " "),
+		Settings: chosen(), Private: privateNetwork(), Engines: shorts(es), Figures: map[string]map[string][]cell{}, Loads: []string{meter.Load()}}
 	r.Command = strings.TrimSpace(r.Command)
 	if r.Private {
 		if err := loopbackUp(); err != nil {
@@ -89,7 +92,7 @@ func runInside(work string) error {
 			r.interleaved(es, work, began, r.Settings.Rounds)
 			continue
 		}
-		r.Loads = append(r.Loads, load())
+		r.Loads = append(r.Loads, meter.Load())
 	}
 	r.Took = time.Since(began).Seconds()
 	return r.publish(len(todo) == len(parts) && len(es) == len(engines))
@@ -124,7 +127,7 @@ func (r *report) interleaved(es []*engine, work string, began time.Time, rounds 
 		r.each(fmt.Sprintf("round %d", r.Rounds+1), es, work, round)
 		r.longest = max(r.longest, time.Since(at))
 		r.Rounds++
-		r.Loads = append(r.Loads, load())
+		r.Loads = append(r.Loads, meter.Load())
 	}
 }
 
@@ -197,10 +200,15 @@ func (r *report) publish(whole bool) error {
 		if err := enc.Encode(r); err != nil {
 			return err
 		}
+	} else if *brief {
+		fmt.Print(r.summary())
 	} else {
 		fmt.Print(r.text())
 	}
-	if *smoke || !whole && !*write {
+	if *update && !*smoke {
+		return again(r)
+	}
+	if *smoke || *brief || !whole && !*write {
 		return nil
 	}
 	dir, err := moduleDir()

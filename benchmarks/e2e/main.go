@@ -29,6 +29,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/benchmarks/internal/meter"
 	"lateral/cache"
 	"lateral/ccf"
 )
@@ -55,7 +56,7 @@ func main() {
 		servePeer()
 		return
 	}
-	fmt.Println(machine())
+	fmt.Println(meter.Header())
 	runs := []struct {
 		name string
 		run  func()
@@ -65,19 +66,6 @@ func main() {
 			r.run()
 		}
 	}
-}
-
-// machine is the line that every result carries.
-func machine() string {
-	cpu := "?"
-	if b, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		for line := range strings.Lines(string(b)) {
-			if v, ok := strings.CutPrefix(line, "model name\t: "); ok {
-				cpu = strings.TrimSpace(v)
-			}
-		}
-	}
-	return fmt.Sprintf("machine: %s, %d cores, %s/%s, %s, %s", cpu, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format("2006-01-02"))
 }
 
 // config is a replicated region on loopback multicast.

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/benchmarks/internal/meter"
 )
 
 // ours is Lateral as a system to compare. It reads JCS 1.3's cache.ccf, with
@@ -269,7 +270,7 @@ func (d *driver) poll(puts int, max time.Duration) (string, error) {
 		giveUp := time.Now().Add(5 * time.Second)
 		v, ok, err := d.r.Get(background, key)
 		for ; !ok && err == nil && time.Now().Before(giveUp) && time.Now().Before(end); v, ok, err = d.r.Get(background, key) {
-			time.Sleep(50 * time.Microsecond)
+			meter.Pause(50 * time.Microsecond)
 		}
 		if err != nil {
 			return "", err

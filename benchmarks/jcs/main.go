@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"slices"
 	"time"
+
+	"lateral/benchmarks/internal/meter"
 )
 
 var (
@@ -84,12 +86,12 @@ func compare() error {
 	if err != nil {
 		return err
 	}
-	before := load() // building is load, too, but ours
+	before := meter.Load() // building is load, too, but ours
 	systems, err := build(work)
 	if err != nil {
 		return err
 	}
-	r := &report{Machine: machine(), Java: javaVersion(), Date: today(), Loads: []string{before}, Rounds: *rounds, Settings: map[string]string{}}
+	r := &report{Machine: meter.Machine(), Java: javaVersion(), Date: today(), Loads: []string{before}, Rounds: *rounds, Settings: map[string]string{}}
 	for _, s := range systems {
 		r.Systems = append(r.Systems, s.name)
 		r.Settings[s.name] = s.ccf("b", 1110, 1111)
@@ -159,7 +161,7 @@ func (r *report) run(systems []*system, ms []measure, work string) error {
 				fmt.Fprintf(os.Stderr, "round %d of %d, %s, %s: %v\n", round+1, *rounds, m.name, s.name, time.Since(began).Round(time.Second/10))
 			}
 		}
-		r.Loads = append(r.Loads, load())
+		r.Loads = append(r.Loads, meter.Load())
 	}
 	for i, m := range ms {
 		r.Tables = append(r.Tables, tabulate(m, figures[i]))

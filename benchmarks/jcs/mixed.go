@@ -10,10 +10,11 @@ import (
 	"os"
 	"os/exec"
 	"slices"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"lateral/benchmarks/internal/meter"
 )
 
 // A pairing is a writer and a reader of one generation's protocol.
@@ -51,7 +52,7 @@ func mix() error {
 	if err != nil {
 		return err
 	}
-	loads := []string{load()}
+	loads := []string{meter.Load()}
 	pairs, err := pairings(work)
 	if err != nil {
 		return err
@@ -65,7 +66,7 @@ func mix() error {
 			}
 			fmt.Fprintf(os.Stderr, "round %d of %d, %s, %s: %v\n", round+1, *rounds, p.g.name, p.name, time.Since(began).Round(time.Second/10))
 		}
-		loads = append(loads, load())
+		loads = append(loads, meter.Load())
 	}
 	for i := range out {
 		out[i].sum()
@@ -78,7 +79,7 @@ func mix() error {
 	if *asJSON {
 		e := json.NewEncoder(os.Stdout)
 		e.SetIndent("", "  ")
-		return e.Encode(map[string]any{"machine": machine(), "java": javaVersion(), "date": today(), "loads": loads, "pairs": out})
+		return e.Encode(map[string]any{"machine": meter.Machine(), "java": javaVersion(), "date": today(), "loads": loads, "pairs": out})
 	}
 	return printMixtures(os.Stdout, out, loads)
 }
@@ -115,13 +116,13 @@ func (m *mixture) add(p pairing, work string) error {
 		return err
 	}
 	defer pr.end()
-	before := [2]time.Duration{pr.a.cpu(), pr.b.cpu()}
+	before := [2]time.Duration{meter.CPU(pr.a.Cmd.Process.Pid), meter.CPU(pr.b.Cmd.Process.Pid)}
 	xs, err := throughput(pr)
 	if err != nil {
 		return err
 	}
 	each := func(p *process, before time.Duration, n float64) number {
-		return number((p.cpu() - before).Seconds() * 1e6 / max(n, 1))
+		return number((meter.CPU(p.Cmd.Process.Pid) - before).Seconds() * 1e6 / max(n, 1))
 	}
 	arrived := float64(*puts) - xs[3]
 	ms, after, err := miss(p, work)
@@ -201,22 +202,9 @@ func miss(p pairing, work string) (ms float64, after int64, err error) {
 	return float64(got[0]) / 1e6, hit[1], nil
 }
 
-// cpu is what the process has used, in ticks of 10 ms; 0 where the system does
-// not say.
-func (p *process) cpu() time.Duration {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Cmd.Process.Pid))
-	if err != nil {
-		return 0
-	}
-	f := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
-	user, _ := strconv.ParseInt(f[11], 10, 64)
-	system, _ := strconv.ParseInt(f[12], 10, 64)
-	return time.Duration(user+system) * 10 * time.Millisecond
-}
-
 func printMixtures(w io.Writer, list []mixture, loads []string) error {
 	fmt.Fprintf(w, "Lateral and Apache JCS in one cluster, two processes on loopback, each pairing in turn\nmachine: %s\njava: %s\ndate: %s\nload average: %s before, %s after each round\n",
-		machine(), javaVersion(), today(), loads[0], strings.Join(loads[1:], ", "))
+		meter.Machine(), javaVersion(), today(), loads[0], strings.Join(loads[1:], ", "))
 	fmt.Fprintf(w, "medians of %d rounds [lowest … highest]: %d puts of %d bytes over %d keys in one burst; rate 0: some never arrived\n", *rounds, *puts, *size, *keys)
 	fmt.Fprintf(w, "seen: put → seen by a polling reader, %d puts at %d/s\n", *samples, *rate)
 	fmt.Fprintf(w, "miss: a get of what neither has, at the caller, after a hit (but 2.2.1: the first get of its JVM); answered after: rounds in which the next get, of what the other has, was answered\n\n")

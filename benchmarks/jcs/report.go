@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"os/exec"
-	"runtime"
 	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"lateral/benchmarks/internal/meter"
 )
 
 // A figure is what the rounds said of one row for one system.
@@ -61,14 +61,7 @@ type report struct {
 }
 
 // median is the middle one, or the mean of the two in the middle.
-func median(xs []number) number {
-	s := slices.Sorted(slices.Values(xs))
-	n := len(s)
-	if n == 0 {
-		return number(math.NaN())
-	}
-	return (s[(n-1)/2] + s[n/2]) / 2
-}
+func median(xs []number) number { return number(meter.Median(xs)) }
 
 // tabulate makes a table of figures by row and system.
 func tabulate(m measure, rounds [][][]number) table { // [row][system][round]
@@ -168,29 +161,6 @@ func (n number) times() string {
 	default:
 		return fmt.Sprintf("×%.2f", f)
 	}
-}
-
-// machine is the line that every result carries.
-func machine() string {
-	cpu := "?"
-	if b, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		for l := range strings.Lines(string(b)) {
-			if name, v, ok := strings.Cut(l, ":"); ok && strings.TrimSpace(name) == "model name" {
-				cpu = strings.TrimSpace(v)
-				break
-			}
-		}
-	}
-	return fmt.Sprintf("%s, %d cores, %s/%s, %s", cpu, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version())
-}
-
-// load is the load average of the last minute, "?" where the system has none.
-func load() string {
-	b, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return "?"
-	}
-	return strings.Fields(string(b))[0]
 }
 
 func javaVersion() string {

@@ -19,11 +19,11 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
-	"runtime"
 	"strings"
 	"time"
 
 	"lateral"
+	"lateral/benchmarks/internal/meter"
 	"lateral/cache"
 	"lateral/ccf"
 )
@@ -44,23 +44,11 @@ func main() {
 		servePeer()
 		return
 	}
-	fmt.Println(machine())
+	fmt.Println(meter.Header())
 	join()
 	for _, d := range []int{0, 1, 100, 2000, 100_000} {
 		difference(d)
 	}
-}
-
-func machine() string {
-	cpu := "?"
-	if b, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		for line := range strings.Lines(string(b)) {
-			if v, ok := strings.CutPrefix(line, "model name\t: "); ok {
-				cpu = strings.TrimSpace(v)
-			}
-		}
-	}
-	return fmt.Sprintf("machine: %s, %d cores, %s/%s, %s, %s", cpu, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format("2006-01-02"))
 }
 
 // config is a replicated region; its nodes meet by multicast on loopback.

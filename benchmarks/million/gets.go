@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/benchmarks/internal/meter"
 )
 
 // latencies times gets of two goroutines, alone, with a writer whose values are the
@@ -49,7 +50,7 @@ func latencies(r *lateral.Region[string], value string) {
 		if with.clean {
 			all.Go(func() {
 				for ; !stop.Load(); collections++ {
-					heap()
+					meter.LiveHeap()
 				}
 			})
 		}

@@ -3,33 +3,32 @@
 //go:build unix
 
 // Command million measures one node that holds millions of elements: memory for
-// each, what the garbage collector does to gets while two goroutines read and
+// each, the garbage collector's share of the CPU, what it does to gets while two goroutines read and
 // one writes, and how long the node takes to leave its memory to the disk tier and to
 // have it back in a new process.
 //
+//	go run ./benchmarks/million -parts gc -regions lru,replicated
 //	go run ./benchmarks/million -elements 1000000
 //	go run ./benchmarks/million                     ten million: 3 GB of memory and as much disk
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log"
-	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"runtime/pprof"
 	"strings"
 	"time"
 
 	"lateral"
-	"lateral/ccf"
+	"lateral/benchmarks/internal/meter"
+	"lateral/benchmarks/internal/solo"
 )
-
-const region = "Million"
 
 var (
 	elements = flag.Int("elements", 10_000_000, "elements of the region")
@@ -37,55 +36,75 @@ var (
 	watch    = flag.Duration("watch", 10*time.Second, "how long gets are timed, in each of three ways")
 	dir      = flag.String("dir", "", "where the disk tier is to be; empty: a temporary directory")
 	prof     = flag.String("memprofile", "", "write a profile of the full region's memory")
-	parts    = flag.String("parts", "gets disk", "memory and gets; the disk tier")
-	step     = flag.String("step", "", "internal: gets, fill or restart")
+	parts    = flag.String("parts", "gc gets disk", "gc: memory and the collector's share of the CPU; gets: their latency; disk: shutdown and restart")
+	kinds    = flag.String("regions", "lru", "for gc and gets, some of lru, tinylfu, replicated")
+	cycles   = flag.Int("cycles", 2, "collections over which the collector's share is measured")
+	step     = flag.String("step", "", "internal: gc, gets, fill or restart")
 )
 
 func main() {
 	flag.Parse()
 	log.SetFlags(0)
 	switch *step {
+	case "":
+		if err := run(); err != nil {
+			log.Fatal(err)
+		}
+	case "gc":
+		collector()
 	case "gets":
 		fill(false)
-		return
 	case "fill":
 		fill(true)
-		return
 	case "restart":
 		restart()
-		return
+	default:
+		log.Fatalf("-parts: %q is not one of gc, gets, disk", *step)
 	}
-	fmt.Println(machine())
+}
+
+// run starts a fresh process for each step, so that none inherits a heap.
+func run() error {
+	if *elements < 1 || *cycles < 1 {
+		return errors.New("-elements and -cycles must be positive")
+	}
+	fmt.Println(meter.Header())
 	if *dir == "" {
 		d, err := os.MkdirTemp("", "million")
 		if err != nil {
-			log.Fatal(err)
+			return err
 		}
 		defer os.RemoveAll(d)
 		*dir = d
 	}
-	for _, s := range strings.Fields(strings.ReplaceAll(*parts, "disk", "fill restart")) {
-		cmd := exec.Command(os.Args[0], "-step", s, "-dir", *dir, "-elements", fmt.Sprint(*elements), "-size", fmt.Sprint(*size),
-			"-watch", watch.String(), "-memprofile", *prof)
-		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-		if err := cmd.Run(); err != nil {
-			log.Printf("%s: %v", s, err)
-			return
+	for _, s := range words(strings.ReplaceAll(*parts, "disk", "fill restart")) {
+		regions := words(*kinds)
+		switch s {
+		case "gc":
+			fmt.Print("\n", collectorHeader())
+		case "fill", "restart":
+			regions = []string{"lru"}
 		}
+		for _, kind := range regions {
+			cmd := exec.Command(os.Args[0], "-step", s, "-regions", kind, "-dir", *dir, "-elements", fmt.Sprint(*elements), "-size", fmt.Sprint(*size),
+				"-cycles", fmt.Sprint(*cycles), "-watch", watch.String(), "-memprofile", *prof)
+			cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+			if err := cmd.Run(); err != nil {
+				return fmt.Errorf("%s: %w", s, err)
+			}
+		}
+		fmt.Println()
 	}
+	return nil
 }
 
-// config is a region of this node alone, with room for all in memory and on disk.
-func config(disk bool) *ccf.Config {
-	auxiliary := ""
+func words(list string) []string { return strings.Fields(strings.ReplaceAll(list, ",", " ")) }
+
+// open makes a region with room for all elements in memory and, if wanted, on disk.
+func open(disk bool) (*lateral.Node, *lateral.Region[string]) {
+	extra := ""
 	if disk {
-		auxiliary = "DC"
-	}
-	c, err := ccf.Parse(ccf.Source{Name: "million.ccf", Data: fmt.Appendf(nil, `jcs.default=
-jcs.region.Million=%s
-jcs.region.Million.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
-jcs.region.Million.cacheattributes.MaxObjects=%d
-jcs.region.Million.cacheattributes.MemoryCacheName=org.apache.jcs.engine.memory.lru.LRUMemoryCache
+		extra = fmt.Sprintf(`jcs.region.%s=DC
 jcs.auxiliary.DC=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheFactory
 jcs.auxiliary.DC.attributes=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheAttributes
 jcs.auxiliary.DC.attributes.DiskPath=%s
@@ -93,20 +112,9 @@ jcs.auxiliary.DC.attributes.MaxKeySize=%d
 jcs.auxiliary.DC.attributes.MaxPurgatorySize=1000000
 jcs.auxiliary.DC.attributes.MaxDiskBytes=%d
 jcs.auxiliary.DC.attributes.ShutdownSpoolTimeLimit=3600
-`, auxiliary, *elements+1000, *dir, 2**elements, int64(*elements)*int64(*size+200))})
-	if err != nil {
-		log.Fatal(err)
+`, solo.Region, *dir, 2**elements, int64(*elements)*int64(*size+200))
 	}
-	return c
-}
-
-func open(disk bool) (*lateral.Node, *lateral.Region[string]) {
-	n, err := lateral.Open(context.Background(), lateral.Config{Service: "million", Host: "bench", CCF: config(disk),
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))})
-	if err != nil {
-		log.Fatal(err)
-	}
-	r, err := lateral.In(n, region, lateral.Text)
+	n, r, err := solo.Open(*kinds, *elements+1000, extra)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -117,7 +125,7 @@ func open(disk bool) (*lateral.Node, *lateral.Region[string]) {
 func key(i int) string { return fmt.Sprintf("key:%08d", i) }
 
 func fill(disk bool) {
-	before := heap()
+	before := meter.LiveHeap()
 	n, r := open(disk)
 	value, began := strings.Repeat("v", *size), time.Now()
 	for i := range *elements {
@@ -128,7 +136,7 @@ func fill(disk bool) {
 	took := time.Since(began)
 	fmt.Printf("fill: %d elements of %d bytes in %v, %.0f per second\n", *elements, *size, took.Round(time.Millisecond), float64(*elements)/took.Seconds())
 	began = time.Now()
-	used := heap() - before
+	used := meter.LiveHeap() - before
 	mark := time.Since(began)
 	each := float64(used) / float64(*elements)
 	fmt.Printf("memory: %.2f GiB of heap, %.1f bytes for each element, %.1f of them beside key and value; resident %.2f GiB; two full collections took %v\n",
@@ -146,13 +154,13 @@ func fill(disk bool) {
 }
 
 func restart() {
-	before := heap()
+	before := meter.LiveHeap()
 	began := time.Now()
 	n, r := open(true)
 	opened := time.Since(began)
 	live := func() int {
 		for _, st := range n.Status().Regions {
-			if st.Region == region {
+			if st.Region == solo.Region {
 				return st.Elements
 			}
 		}
@@ -166,32 +174,11 @@ func restart() {
 			found++
 		}
 	}
-	fmt.Printf("restart: %d of 10,000 keys asked for are there; heap %.2f GiB, resident %.2f GiB\n", found, float64(heap()-before)/(1<<30), resident())
+	fmt.Printf("restart: %d of 10,000 keys asked for are there; heap %.2f GiB, resident %.2f GiB\n", found, float64(meter.LiveHeap()-before)/(1<<30), resident())
 }
 
-// heap is what the heap holds after what is not needed is gone.
-func heap() int64 {
-	runtime.GC()
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
-
-func resident() float64 {
-	b, err := os.ReadFile("/proc/self/status")
-	if err != nil {
-		return 0
-	}
-	for line := range strings.Lines(string(b)) {
-		if v, ok := strings.CutPrefix(line, "VmRSS:"); ok {
-			var kb int64
-			fmt.Sscan(v, &kb)
-			return float64(kb) / (1 << 20)
-		}
-	}
-	return 0
-}
+// resident is in GiB.
+func resident() float64 { return float64(meter.Resident(os.Getpid())) / (1 << 30) }
 
 func onDisk() (n int64) {
 	filepath.Walk(*dir, func(_ string, i os.FileInfo, err error) error {
@@ -215,20 +202,4 @@ func profile() {
 	if err := pprof.WriteHeapProfile(f); err != nil {
 		log.Fatal(err)
 	}
-}
-
-func machine() string {
-	cpu, load := "?", "?"
-	if b, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		for line := range strings.Lines(string(b)) {
-			if v, ok := strings.CutPrefix(line, "model name\t: "); ok {
-				cpu = strings.TrimSpace(v)
-			}
-		}
-	}
-	if b, err := os.ReadFile("/proc/loadavg"); err == nil {
-		load, _, _ = strings.Cut(string(b), " ")
-	}
-	return fmt.Sprintf("machine: %s, %d cores, %s/%s, %s, %s; load average before %s", cpu, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH,
-		runtime.Version(), time.Now().UTC().Format("2006-01-02"), load)
 }

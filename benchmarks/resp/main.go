@@ -34,7 +34,7 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/benchmarks/internal/measure"
+	"lateral/benchmarks/internal/meter"
 )
 
 var (
@@ -102,7 +102,7 @@ func run() error {
 			return fmt.Errorf("build: %w\n%s", err, out)
 		}
 	}
-	fmt.Printf("%s\n%d clients, %d-byte values, %d keys, medians of %d rounds\n\n", measure.Header(), *clients, *size, *keys, *rounds)
+	fmt.Printf("%s\n%d clients, %d-byte values, %d keys, medians of %d rounds\n\n", meter.Header(), *clients, *size, *keys, *rounds)
 	if len(todo) > 0 {
 		r := &results{specs: specs, depths: steps, samples: map[trial]samples{}}
 		err = r.collect(ctx, dir, todo)

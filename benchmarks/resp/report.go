@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/benchmarks/internal/measure"
+	"lateral/benchmarks/internal/meter"
 )
 
 // A trial is what each round repeats.
@@ -35,7 +35,7 @@ func (r *results) add(t trial, m sample) {
 }
 
 func (s samples) median() sample {
-	return sample{measure.Median(s.rate), measure.Median(s.cpu), measure.Median(s.p99)}
+	return sample{meter.Median(s.rate), meter.Median(s.cpu), meter.Median(s.p99)}
 }
 
 // reference is the fastest server of a role that is comparable with t's; NaN if there is none.
@@ -116,13 +116,13 @@ func (r *results) table(specs []spec, columns []column) string {
 			for _, c := range columns {
 				row = append(row, r.byDepth(func(depth int) string {
 					t := trial{s, test, depth}
-					return measure.Fixed(c.value(t, r.samples[t].median()), c.decimals)
+					return meter.Fixed(c.value(t, r.samples[t].median()), c.decimals)
 				}))
 			}
 			rows = append(rows, row)
 		}
 	}
-	return measure.Table(rows)
+	return meter.Table(rows)
 }
 
 func (r *results) byDepth(text func(depth int) string) string {

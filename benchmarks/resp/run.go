@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/benchmarks/internal/measure"
+	"lateral/benchmarks/internal/meter"
 )
 
 // collect runs the workloads. A server that fails one is left out of that one only.
@@ -36,7 +36,7 @@ func (r *results) collect(ctx context.Context, dir string, todo []workload) erro
 			return ctx.Err()
 		}
 		errs, r.tests = append(errs, err), append(r.tests, w.name)
-		log.Printf("%s: %.1f s, load %s", w.name, time.Since(began).Seconds(), measure.Load())
+		log.Printf("%s: %.1f s, load %s", w.name, time.Since(began).Seconds(), meter.Load())
 	}
 	return errors.Join(errs...)
 }
@@ -125,13 +125,13 @@ func printMemory(ctx context.Context, dir string, specs []spec) error {
 		}
 		ratio := ""
 		if best := least[sp.nodes()]; sp.role != rival {
-			ratio = measure.Fixed(bytes/best, 2)
+			ratio = meter.Fixed(bytes/best, 2)
 		} else if math.IsNaN(best) || bytes < best {
 			least[sp.nodes()] = bytes
 		}
-		rows = append(rows, []string{sp.String(), measure.Fixed(bytes, 0), ratio})
+		rows = append(rows, []string{sp.String(), meter.Fixed(bytes, 0), ratio})
 	}
-	fmt.Print(measure.Table(rows))
+	fmt.Print(meter.Table(rows))
 	return nil
 }
 
@@ -142,11 +142,11 @@ func bytesPerKey(ctx context.Context, dir string, sp spec) (float64, error) {
 	}
 	defer s.stop()
 	pid := s.processes[0].Cmd.Process.Pid
-	before := measure.Resident(pid)
+	before := meter.Resident(pid)
 	if err := s.reset(ctx, values, *memory); err != nil {
 		return 0, err
 	}
-	grown := measure.Resident(pid) - before
+	grown := meter.Resident(pid) - before
 	n, err := s.conns[0].DBSize(ctx).Result()
 	if err == nil && n < int64(*memory) {
 		err = fmt.Errorf("only %d of %d keys were kept", n, *memory)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"lateral/benchmarks/internal/measure"
+	"lateral/benchmarks/internal/meter"
 	"lateral/benchmarks/internal/peer"
 )
 
@@ -135,7 +135,7 @@ func (s *server) settle(ctx context.Context) error {
 
 func (s *server) cpu() (used time.Duration) {
 	for _, p := range s.processes {
-		used += measure.CPU(p.Cmd.Process.Pid)
+		used += meter.CPU(p.Cmd.Process.Pid)
 	}
 	return used
 }

@@ -9,7 +9,7 @@ import (
 	"os/exec"
 	"slices"
 
-	"lateral/benchmarks/internal/measure"
+	"lateral/benchmarks/internal/meter"
 )
 
 // A role is a server's part in the comparison.
@@ -101,7 +101,7 @@ func rivals(names, kinds []string) ([]spec, error) {
 			log.Printf("%s is left out: it is not in PATH; give its path with -%s", r.binary, r.flag)
 			continue
 		}
-		product := r.product + " " + measure.Version(r.binary, "--version")
+		product := r.product + " " + meter.Version(r.binary, "--version")
 		if slices.Contains(kinds, local) || slices.Contains(kinds, alone) {
 			all = append(all, spec{product, r.binary, rival, alone, 0})
 		}

@@ -25,6 +25,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"lateral/benchmarks/internal/meter"
 )
 
 var (
@@ -53,7 +55,7 @@ func main() {
 		}
 		return
 	}
-	fmt.Println(machine())
+	fmt.Println(meter.Header())
 	fmt.Println(head)
 	for _, mode := range strings.Fields(*modes) {
 		for _, n := range strings.Fields(*sizes) {
@@ -166,19 +168,4 @@ func files(n int) error {
 		return fmt.Errorf("it takes %d open files, and %d are allowed: raise ulimit -Hn, or see -net memory", n, l.Cur)
 	}
 	return syscall.Setrlimit(syscall.RLIMIT_NOFILE, &l)
-}
-
-func machine() string {
-	cpu, load := "?", "?"
-	if b, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		for line := range strings.Lines(string(b)) {
-			if v, ok := strings.CutPrefix(line, "model name\t: "); ok {
-				cpu = strings.TrimSpace(v)
-			}
-		}
-	}
-	if b, err := os.ReadFile("/proc/loadavg"); err == nil {
-		load = strings.Join(strings.Fields(string(b))[:1], "")
-	}
-	return fmt.Sprintf("machine: %s, %d cores, %s/%s, %s, %s; load average before %s", cpu, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format("2006-01-02"), load)
 }

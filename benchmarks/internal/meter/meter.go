@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package measure has what the benchmark commands share: the description of the
+// Package meter has what the benchmark commands share: the description of the
 // machine, a process's CPU time and memory, medians and Markdown tables.
-package measure
+package meter
 
 import (
 	"fmt"

@@ -2,7 +2,7 @@
 
 //go:build !linux
 
-package measure
+package meter
 
 import "time"
 
