@@ -20,7 +20,8 @@ type Known struct {
 	Stamp Stamp      `json:"stamp"` // of the version that this node has in common with peers; "-" is none
 
 	Bytes    int           `json:"bytes,omitempty"`
-	Accessed int64         `json:"accessed_ms,omitempty"` // last access known here; ms since 1970
+	Checksum uint64        `json:"checksum,omitempty,string"` // of the members of a collection, which can differ under one stamp
+	Accessed int64         `json:"accessed_ms,omitempty"`     // last access known here; ms since 1970
 	Eternal  bool          `json:"eternal,omitempty"`
 	MaxLife  time.Duration `json:"max_life_ns,omitempty"`
 	MaxIdle  time.Duration `json:"max_idle_ns,omitempty"`

@@ -92,11 +92,11 @@ func (e *Edit) Base() *Collection {
 }
 
 // Flat returns the result of the edit in flat form, if it is a small hash that was flat or is
-// new. With always, any size that fits the form counts as small. replaced is the version that
+// new, and is not emptied. With always, any size that fits the form counts as small. replaced is the version that
 // the key has; traced is whether removed fields leave tombstones.
 func (e *Edit) Flat(replaced cache.Stamp, always, traced bool) (v cache.Value, ok bool) {
 	small := e.len <= maxFlatFields && e.bytes <= maxFlatBytes || always && e.len <= fields.MaxFields
-	if e.Kind() != Hash || e.base.Len() > 0 || !small {
+	if e.Kind() != Hash || e.base.Len() > 0 || !small || e.len == 0 {
 		return v, false
 	}
 	var h fields.Hash

@@ -24,11 +24,11 @@ type Entry struct {
 // older. mine has the elements that seem to exist only in this replica; an entry remains there
 // only if the other replica lacks it or has an older version. If both have a key with the same
 // stamp, the lifetimes differ (cache.Element.Version): each side then requests the other's
-// version, and the merge takes the later lifetime. Collections go both ways whatever their
-// stamps, since the older one may have members that the newer lacks.
+// version, and the merge takes the later lifetime. Collections and hashes go both ways
+// whatever their stamps, since the older one may have members that the newer lacks.
 func Settle(r Replica, mine map[string]cache.Stamp, theirs Entry) (want bool) {
 	e, ok := r.Shared(theirs.Key)
-	if ok && e.Value.Form == cache.FormCollection {
+	if ok && (e.Value.Form == cache.FormCollection || e.Value.Form == cache.FormHash) {
 		return true
 	}
 	if s, ok := mine[theirs.Key]; ok {

@@ -115,6 +115,10 @@ func lacking(key string, now, before []known) (without []int) {
 	}
 	for i, t := range now {
 		k, old := t.of[key], past[i].of[key]
+		if k.Stamp == old.Stamp && k.Checksum == old.Checksum && slices.ContainsFunc(now, func(o known) bool { return otherMembers(k, o.of[key]) }) {
+			without = append(without, i)
+			continue
+		}
 		if !k.Newest().Before(top) || k.Newest() != old.Newest() || k.State != old.State {
 			continue
 		}
@@ -123,6 +127,12 @@ func lacking(key string, now, before []known) (without []int) {
 		}
 	}
 	return without
+}
+
+// otherMembers reports whether two copies of a collection have one stamp and different members.
+// Either may lack a change.
+func otherMembers(a, b cache.Known) bool {
+	return a.Stamp == b.Stamp && a.Checksum != b.Checksum && a.Checksum != 0 && b.Checksum != 0
 }
 
 // outdoes reports whether a member holds something of a key, at least as new as top, that the

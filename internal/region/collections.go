@@ -34,7 +34,7 @@ func (r *Region) editCollection(now int64, c *cache.Command, prev *held, found b
 		}
 	}
 	if !continues {
-		if onto = edit.Base(); found && onto.Len() == 0 {
+		if onto = edit.Base(); found && onto.Len() == 0 && (!was || collection.KindOf(&prev.Value) != edit.Kind()) {
 			onto = onto.Cut(prev.Written())
 		}
 	}
@@ -66,7 +66,7 @@ func (r *Region) collectionAttr(e *cache.Element, written bool) *cache.Attribute
 	switch regions := a.Eternal == r.attr.Eternal && (a.Eternal || max(a.MaxLife, 0) == max(r.attr.MaxLife, 0) && max(a.MaxIdle, 0) == max(r.attr.MaxIdle, 0)); {
 	case a.LifeFrom == cache.OwnLife:
 		return a
-	case regions && (written || a.LifeFrom == 0):
+	case regions && (written || a.LifeFrom == 0 || e.Value.Form == cache.FormHash):
 		return r.withRegionLife(a)
 	case a.LifeFrom == 0:
 		return a.WithLife(e)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/collection"
 )
 
 // Known returns what the region knows of a key, or of a floor by its name. It
@@ -67,6 +68,9 @@ func Describe(k *cache.Known, now int64, e *cache.Element) {
 		return
 	}
 	k.State, k.Bytes, k.Accessed = cache.KnownLive, e.Value.Size(), e.Accessed
+	if c, ok := e.Value.Held.(*collection.Collection); ok {
+		k.Checksum = c.Checksum()
+	}
 	a := e.Attr
 	if k.Eternal = a.Eternal; k.Eternal {
 		return

@@ -58,7 +58,7 @@ func (c *client) edit(key []byte, kind collection.Kind, event string, f func(e *
 		switch {
 		case bad != "" || !e.Changed():
 			return change{}
-		case e.Len() == 0 && (!p.r.traced || old.Value.Form != cache.FormCollection):
+		case e.Len() == 0 && !p.r.traced:
 			return change{do: found, remove: true, event: event}
 		}
 		return change{do: true, value: e.Value(), attr: p.r.keepLife(&old, found), event: event}

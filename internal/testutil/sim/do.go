@@ -99,6 +99,9 @@ func (c *cluster) do(o *Op) {
 	case "field":
 		c.writeField(o)
 		return
+	case "add", "drop":
+		c.editMember(o)
+		return
 	case "lock":
 		c.lock(o)
 		return
@@ -302,7 +305,7 @@ func (s Step) session() bool {
 // isOp reports whether a step is an application's.
 func (s Step) isOp() bool {
 	switch s.Verb {
-	case "put", "touch", "field", "remove", "clear", "get", "take", "update", "change", "load", "lock", "unlock":
+	case "put", "touch", "field", "add", "drop", "remove", "clear", "get", "take", "update", "change", "load", "lock", "unlock":
 		return true
 	}
 	return false

@@ -30,6 +30,7 @@
 //     newer one.
 //   - Lifetimes: an element ends when the last lifetime that was set for it is
 //     over, and not before. Fields of a hash are judged one by one.
+//   - Sets, sorted sets, lists and large hashes: no loss and no resurrection of any member.
 //   - Locks (SET NX PX and a script that compares and deletes): a node gives a lock
 //     to one client at a time, a release takes no lock away that its node knows to be
 //     another client's, and nothing finds a lock after its lifetime.

@@ -48,7 +48,7 @@ func (l *life) sightOf(region, key string) *sight {
 // noteLive judges a value seen on a node: it must not be older than what the
 // node was seen to hold, or to have removed, before the look began.
 func (c *cluster) noteLive(l *life, region, key string, at cache.Stamp, before sight, began time.Duration) {
-	if isHash(key) {
+	if isHash(key) || isCollection(key) {
 		return // what is held is joined of several writes: see judgeFields
 	}
 	s := l.sightOf(region, key)
@@ -261,6 +261,8 @@ func (c *cluster) judgeHeld(l *life, region string) {
 		delete(held, key)
 		if isHash(key) {
 			c.judgeFields(l, region, key, e)
+		} else if isCollection(key) {
+			c.judgeMembers(l, region, key, e)
 		} else if ok {
 			c.judgeValue(l, region, key, e, must)
 			c.judgeLife(l, region, key, &e)
@@ -384,7 +386,7 @@ func (o *Op) removes() bool { return o.Verb == "remove" || o.Verb == "clear" || 
 func (c *cluster) keys(region string) (out []string) {
 	known := map[string]bool{}
 	for _, o := range c.ops {
-		if (o.puts() || o.Verb == "field" || o.removes() && !o.many()) && o.region() == region && !known[o.key()] {
+		if (o.puts() || o.Verb == "field" || o.Verb == "add" || o.removes() && !o.many()) && o.region() == region && !known[o.key()] {
 			known[o.key()] = true
 			out = append(out, o.key())
 		}

@@ -35,6 +35,7 @@ var flavours = []struct {
 	{"lifetimes", 16, (*maker).lifetimes},
 	{"locks", 8, (*maker).locks},
 	{"disks", 2, (*maker).disks},
+	{"members", 16, (*maker).members},
 	{"everything", 4, (*maker).everything},
 }
 
@@ -247,13 +248,17 @@ func (m *maker) gaps() {
 		m.hastyGoodbye()
 	}
 	for range 1 + m.IntN(3) {
-		at, n := m.time(), m.node()
-		for i := range 10 + m.IntN(8) {
-			m.next++
-			m.add(at+time.Duration(i)*time.Microsecond, "put", n, "Rep", fmt.Sprint("big", i), fmt.Sprintf("v%d*%d", m.next, 6000+m.IntN(4000)))
-		}
+		m.overflow(m.time(), m.node())
 	}
 	m.faults(1+m.IntN(5), false)
+}
+
+// overflow has a node write more than its log holds.
+func (m *maker) overflow(at time.Duration, n int) {
+	for i := range 10 + m.IntN(8) {
+		m.next++
+		m.add(at+time.Duration(i)*time.Microsecond, "put", n, "Rep", fmt.Sprint("big", i), fmt.Sprintf("v%d*%d", m.next, 6000+m.IntN(4000)))
+	}
 }
 
 // hastyGoodbye is a node that shuts down while its connections are full, and

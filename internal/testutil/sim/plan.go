@@ -69,6 +69,8 @@ func DefaultSettings() Settings {
 //	put N R K V [acks=K] [life=TIME]   V*n is V followed by n bytes
 //	touch N R K TIME        gives K a lifetime, as EXPIRE does; 0s ends that, as PERSIST does
 //	field N R K F V         writes one field of a hash, as HSET does; its K begins with "hash"
+//	add N R K TYPE M        adds a member to a set, zset, list or hash; its K begins with "c:"
+//	drop N R K TYPE M       removes it; of a list the first item
 //	lock N R K HOLDER LIFE D  SET NX PX, D between reading and writing; its K begins with "lock"
 //	unlock N R K HOLDER D   removes K if its value is HOLDER, D after it was read
 //	remove N R K            a K that ends in ":" is a prefix, "g/" is the group g
@@ -93,7 +95,7 @@ func (s Step) String() string { return strings.Join(append([]string{s.Verb}, s.A
 
 // arity is how many words a verb needs, and how many it may have.
 var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, "stop": {1, 1}, "block": {2, 2}, "part": {2, 2},
-	"heal": {0, 2}, "reset": {2, 2}, "delay": {3, 3}, "slow": {2, 2}, "skew": {2, 2}, "put": {4, 6}, "touch": {4, 4}, "field": {5, 5}, "lock": {6, 6}, "unlock": {5, 5}, "remove": {3, 3}, "clear": {2, 2},
+	"heal": {0, 2}, "reset": {2, 2}, "delay": {3, 3}, "slow": {2, 2}, "skew": {2, 2}, "put": {4, 6}, "touch": {4, 4}, "field": {5, 5}, "add": {5, 5}, "drop": {5, 5}, "lock": {6, 6}, "unlock": {5, 5}, "remove": {3, 3}, "clear": {2, 2},
 	"get": {3, 3}, "take": {3, 3}, "update": {5, 5}, "change": {5, 5}, "load": {5, 5}, "look": {0, 0}, "show": {1, 1}, "equal": {1, 1}, "wait": {1, 1}, "own": {1, 1}, "spread": {0, 0}, "disk": {1, 1}, "wipe": {1, 1}, "behind": {2, 2}}
 
 func parseStep(words []string) (Step, error) {

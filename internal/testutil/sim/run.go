@@ -93,9 +93,12 @@ func (c *cluster) calm() {
 // one node what a removal had made room for on another, and where a lifetime was
 // set for a value that was removed and written again meanwhile, or two nodes gave the
 // same lock to two clients and one of these was over before the nodes heard of each other.
+// Flat hashes, and values of different types, get versions that depend on the order of arrival.
 func (p *Plan) quiet() time.Duration {
 	q := p.Set.LinkTimeout + 15*time.Second
-	if slices.Contains(p.Set.Regions, "Top") || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool { return slices.Contains([]string{"crash", "exit", "stop", "touch", "lock"}, s.Verb) }) {
+	if slices.Contains(p.Set.Regions, "Top") || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool {
+		return slices.Contains([]string{"crash", "exit", "stop", "touch", "lock"}, s.Verb) || slices.Contains(s.Args, "hash") || slices.Contains(s.Args, "c:any")
+	}) {
 		q += 2 * 90 * time.Second
 	}
 	return q
@@ -196,9 +199,9 @@ func unlike(a, b []cache.Element) string {
 			return fmt.Sprintf("%s is missing at the first", cache.KeyText(b[i].Key))
 		case i >= len(b):
 			return fmt.Sprintf("%s is missing at the other", cache.KeyText(a[i].Key))
-		case a[i].Key != b[i].Key || a[i].Stamp != b[i].Stamp || a[i].Value.Bytes != b[i].Value.Bytes:
-			return fmt.Sprintf("%s=%.20q %s, %s=%.20q %s", cache.KeyText(a[i].Key), a[i].Value.Bytes, a[i].Stamp,
-				cache.KeyText(b[i].Key), b[i].Value.Bytes, b[i].Stamp)
+		case a[i].Key != b[i].Key || a[i].Stamp != b[i].Stamp || visible(&a[i]) != visible(&b[i]):
+			return fmt.Sprintf("%s=%.20q %s, %s=%.20q %s", cache.KeyText(a[i].Key), visible(&a[i]), a[i].Stamp,
+				cache.KeyText(b[i].Key), visible(&b[i]), b[i].Stamp)
 		case a[i].Version() != b[i].Version():
 			return fmt.Sprintf("%s has lifetimes of %+v and %+v", cache.KeyText(a[i].Key), *a[i].Attr, *b[i].Attr)
 		}

@@ -35,7 +35,7 @@ func TestSchedules(t *testing.T) {
 		if err != nil || to < from {
 			t.Fatalf("%s=%s: want a number or two, as in 4711 or 1-99: %v", seedEnv, text, err)
 		}
-		children(t, build(t), orders{From: from, Count: to - from + 1, Traces: !many}, func(r report) { tellSchedule(t, r) })
+		children(t, build(t), orders{From: from, Count: to - from + 1, Traces: !many, Flavour: os.Getenv(flavourEnv)}, func(r report) { tellSchedule(t, r) })
 		return
 	}
 	if text := os.Getenv(schedulesEnv); text != "" {

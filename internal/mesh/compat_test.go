@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/fields"
 	"lateral/internal/changelog"
+	"lateral/internal/collection"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -66,5 +68,26 @@ func nextReply(t *testing.T, in *input) []byte {
 		if ft == frameReply {
 			return p[8:]
 		}
+	}
+}
+
+func TestCollectionsToOldPeer(t *testing.T) {
+	old, floor, written := &link{peerHello: hello{Version: collectionVersion - 1}}, cache.StampAt(5, 1), cache.StampAt(9, 1)
+	sent := func(kind collection.Kind) cache.Change {
+		base := collection.Empty(kind).Cut(floor)
+		e := base.Edit()
+		e.Set("name", "")
+		c := cache.Change{Op: cache.Put, Element: cache.Element{Key: "k", Attr: &cache.DefaultAttributes, Stamp: written, Value: e.Commit(base, written, 0).Collect().Value()}}
+		got, _, _, err := changelog.Decode(string(old.record(nil, &c)), 0, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return got
+	}
+	if e := sent(collection.Hash).Element; e.Value.Form != cache.FormHash || fields.Count(e.Value.Bytes) != 1 || !written.Before(e.Stamp) {
+		t.Errorf("a hash is sent as %+v", e)
+	}
+	if c := sent(collection.Set); c.Op != cache.Remove || c.Element.Stamp != floor {
+		t.Errorf("a set is sent as %+v", c)
 	}
 }

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/collection"
+)
+
+// Collections that several nodes write to at once. A key "c:TYPE" has that type; "c:any" is
+// written as all types and given lifetimes, and only has to converge.
+
+var kinds = map[string]collection.Kind{"set": collection.Set, "zset": collection.SortedSet, "list": collection.List, "hash": collection.Hash}
+
+func isCollection(key string) bool { return strings.HasPrefix(key, "c:") }
+
+func (m *maker) members() {
+	m.p.Set.Regions = []string{"Rep"}
+	types := slices.Sorted(maps.Keys(kinds))
+	for range 1 + m.IntN(3) {
+		kind, mixed, removals := types[m.IntN(len(types))], m.chance(15), 2*m.IntN(2)
+		key, others := "c:"+kind, 0
+		if mixed {
+			key, others = "c:any", 10
+		}
+		for range 4 + m.IntN(12) {
+			at := m.time()
+			for range 1 + m.pick(50, 30, 20) {
+				if at += m.between(0, 3*time.Millisecond); mixed && m.chance(20) {
+					kind = types[m.IntN(len(types))]
+				}
+				switch n, name := m.node(), fewKeys[m.IntN(3)]; m.pick(50, 35, 2*removals, removals, removals, others, others) {
+				case 0:
+					m.add(at, "add", n, "Rep", key, kind, name)
+				case 1:
+					m.add(at, "drop", n, "Rep", key, kind, name)
+				case 2:
+					m.add(at, "remove", n, "Rep", key)
+				case 3:
+					m.add(at, "remove", n, "Rep", "c:")
+				case 4:
+					m.add(at, "clear", n, "Rep")
+				case 5:
+					m.add(at, "put", n, "Rep", key, name)
+				default:
+					m.add(at, "touch", n, "Rep", key, []time.Duration{0, time.Second, time.Hour}[m.IntN(3)])
+				}
+			}
+		}
+	}
+	for range m.IntN(3) {
+		m.overflow(m.time(), m.node())
+	}
+	m.faults(m.IntN(6), true)
+}
+
+// editMember does what SADD, ZADD, RPUSH and HSET do, or SREM, ZREM, LPOP and HDEL.
+func (c *cluster) editMember(o *Op) {
+	store, err := o.life.node.Store(o.region())
+	if o.err = err; err != nil {
+		return
+	}
+	kind := kinds[o.Args[3]]
+	old, found := store.Unencoded().Get(store.Now(), o.key())
+	e := collection.Empty(kind).Edit()
+	if found && collection.KindOf(&old.Value) != kind {
+		return
+	} else if found {
+		if e, o.err = collection.EditOf(old.Value, old.Stamp); o.err != nil {
+			return
+		}
+	}
+	switch o.value = o.Args[4]; {
+	case kind == collection.List && o.Verb == "add":
+		o.value = o.At.String()
+		e.Push(collection.Tail, o.value)
+	case kind == collection.List && found:
+		o.value = e.Base().At(0).Value
+		e.Remove(e.Base().At(0).Name)
+	case o.Verb == "drop":
+		e.Remove(o.value)
+	case kind == collection.Set:
+		e.Set(o.value, "")
+	default:
+		e.Set(o.value, o.score())
+	}
+	for i := 0; kind == collection.Hash && o.Verb == "add" && o.value == "a" && e.Len() <= 64; i++ {
+		e.Set(fmt.Sprint("filler", i), "") // so that it outgrows the flat form
+	}
+	if e.Changed() {
+		var rep cache.Reply
+		if rep, o.err = store.Do(c.ctx(), cache.Command{Op: cache.Put, Key: o.key(), Value: e.Value(), Seen: &old.Stamp}); !rep.Conflict {
+			o.stamp = rep.Stamp
+		}
+	}
+}
+
+// score identifies the op as a score, and as the value of a field.
+func (o *Op) score() string { return collection.Score(float64(o.At)) }
+
+// membersOf returns the members of an element; an item of a list is named by its value.
+func membersOf(e *cache.Element) (names []string, values map[string]string) {
+	values = map[string]string{}
+	if all, err := collection.Of(e.Value, e.Stamp); err == nil {
+		for m := range all.All() {
+			name := m.Name
+			if all.Kind() == collection.List {
+				name = m.Value
+			}
+			names, values[name] = append(names, name), m.Value
+		}
+	}
+	return names, values
+}
+
+// visible is what clients can see of a value: replicas purge tombstones at different times.
+func visible(e *cache.Element) string {
+	if isCollection(e.Key) && collection.KindOf(&e.Value) != collection.None {
+		return fmt.Sprint(membersOf(e))
+	}
+	return e.Value.Bytes
+}
+
+// judgeMembers wants each member to be as the newest change that had to survive left it, or as
+// a newer one did.
+func (c *cluster) judgeMembers(l *life, region, key string, e cache.Element) {
+	_, held := membersOf(&e)
+	for _, add := range c.ops {
+		if key == "c:any" || add.Verb != "add" || add.key() != key || add.stamp.IsZero() {
+			continue
+		}
+		value, there := held[add.value]
+		changes := slices.DeleteFunc(slices.Clone(c.ops), func(o *Op) bool {
+			return o.stamp.IsZero() || !covers(o.key(), key) || !o.removes() && o.value != add.value
+		})
+		explains := func(o *Op) bool {
+			if there != (o.Verb == "add") || there && (key == "c:zset" || key == "c:hash") && value != o.score() {
+				return false
+			}
+			return !slices.ContainsFunc(changes, func(later *Op) bool {
+				if key == "c:hash" && slices.ContainsFunc(changes, (*Op).removes) && (!later.removes() || later.many()) {
+					return false // it may have changed a hash that was removed; and a flat one is cleared whole or not at all
+				}
+				// A removal is not promised to hold against a node that the remover had never met.
+				return o.stamp.Before(later.stamp) && c.sure(later) && !slices.ContainsFunc(changes, func(removal *Op) bool {
+					return there && removal.Verb != "add" && !removal.stamp.Before(later.stamp) && o.life != removal.life && !c.hadMet(o.life, removal.life, removal.ret)
+				})
+			})
+		}
+		switch {
+		case slices.ContainsFunc(changes, explains):
+		case there:
+			c.breaksLocked("no resurrection: %s holds a version of %s of %s that was replaced or removed", l, add.value, key)
+		case c.sure(add) && (key != "c:hash" || !slices.ContainsFunc(changes, (*Op).removes)): // these take later fields, too
+			c.breaksLocked("no loss: %s has no %s of %s; there was %s", l, add.value, key, add)
+		}
+	}
+}
