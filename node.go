@@ -162,3 +162,6 @@ func Incomplete(st cache.MeshStatus, nodes int) error { return node.Incomplete(s
 func ProbeRemote(ctx context.Context, c *ccf.Remote) (masters []string, err error) {
 	return node.ProbeRemote(ctx, c)
 }
+
+// HasRegion reports whether a region exists on this node, without creating it.
+func (n *Node) HasRegion(name string) bool { return n.n.HasRegion(name) }

@@ -44,16 +44,26 @@ type Config struct {
 	Auxiliaries []Auxiliary `json:"auxiliaries"` // in the order of the files
 	Findings    []Finding   `json:"findings"`    // warnings and notes; errors are what Parse returns
 
+	// OnDemand are regions that no file declares and that do not have the settings of Default.
+	// A node creates one when it is first named, locally or by a peer. Parse leaves it empty.
+	OnDemand []Region `json:"-"`
+
 	errs   Errors
 	blocks []*block // every group of attributes, as written and as it counts
 }
 
-// Region returns the settings of a region. One that no file declares has
+// DatabasePrefix and a number name the region of a RESP database that is not mapped to
+// another. A peer cannot make a node create such a region from jcs.default.
+const DatabasePrefix = "RespDB"
+
+// Region returns the settings of a region. One that is neither in Regions nor in OnDemand has
 // those of jcs.default, and false.
 func (c *Config) Region(name string) (Region, bool) {
-	for _, r := range c.Regions {
-		if r.Name == name {
-			return r, true
+	for _, list := range [][]Region{c.Regions, c.OnDemand} {
+		for _, r := range list {
+			if r.Name == name {
+				return r, true
+			}
 		}
 	}
 	r := c.Default

@@ -27,6 +27,11 @@ func (m *Mesh) adopt(l *link) error {
 	if err := m.counts(l); err != nil {
 		return err
 	}
+	for _, r := range l.peerHello.Regions {
+		if m.c.Offered != nil && m.c.Offered(r.Name) {
+			l.moreDue.Store(true)
+		}
+	}
 	if m.c.Linking != nil {
 		m.c.Linking(l.peerHello.forgot(), p.meeting(old))
 	}

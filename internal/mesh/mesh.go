@@ -185,6 +185,10 @@ type Config struct {
 	Regions   func() []Region                  // the regions of this endpoint
 	Region    func(name string) (Region, bool) // creates one from jcs.default if that assigns it to this endpoint
 
+	// Offered is called with each region of a peer's hello before the link is used, and reports
+	// whether it has created the region. It may be nil.
+	Offered func(region string) bool
+
 	Started time.Time // the time from which leases are counted, the same for all endpoints of a process; zero: now
 
 	Heartbeat   time.Duration // 1 s

@@ -28,7 +28,7 @@ func (e *endpoint) regions() (out []mesh.Region) {
 // jcs.default binds new ones here.
 func (e *endpoint) region(name string) (mesh.Region, bool) {
 	settings, declared := e.n.ccf.Region(name)
-	if !slices.Contains(settings.Auxiliaries, e.name) || !declared && (name == "" || len(name) > cache.MaxRegion) {
+	if !slices.Contains(settings.Auxiliaries, e.name) || !declared && (name == "" || len(name) > cache.MaxRegion || e.n.foreignDatabase(name)) {
 		return nil, false
 	}
 	b, err := e.n.regions.get(name)
@@ -36,6 +36,15 @@ func (e *endpoint) region(name string) (mesh.Region, bool) {
 		return nil, false
 	}
 	return b, true
+}
+
+// offered creates an on-demand region that a peer has, so that a starting node is not ready
+// before it holds the region's elements.
+func (e *endpoint) offered(name string) (created bool) {
+	if e.n.onDemand(name) {
+		_, created = e.region(name)
+	}
+	return created
 }
 
 // advertise is the host that peers are told to dial: without it they take the

@@ -19,11 +19,15 @@ import (
 func (n *Node) Ready() error {
 	why := n.separated()
 	for _, b := range n.regions.all() {
+		if n.regions.wasReady.Load() && n.onDemand(b.Name()) {
+			continue // a client's first SELECT must not take the node out of a load balancer
+		}
 		if w := n.unready(b); w != "" {
 			why = append(why, "region "+b.Name()+": "+w)
 		}
 	}
 	if len(why) == 0 {
+		n.regions.wasReady.Store(true)
 		return nil
 	}
 	return fmt.Errorf("%w: %s", cache.ErrNotReady, strings.Join(why, "; "))

@@ -26,6 +26,8 @@ type regions struct {
 	// yet noticed which links have gone meanwhile.
 	awake atomic.Int64
 
+	wasReady atomic.Bool // Ready has returned nil
+
 	watched chan struct{} // has room for one: see expire
 }
 
@@ -76,6 +78,20 @@ func (rs *regions) get(name string) (*Region, error) {
 
 // Region returns a region. One that no ccf file declares is made from jcs.default.
 func (n *Node) Region(name string) (*Region, error) { return n.regions.get(name) }
+
+// HasRegion reports whether a region has been created.
+func (n *Node) HasRegion(name string) bool { return (*n.regions.byName.Load())[name] != nil }
+
+// onDemand reports whether a region is one of ccf.Config.OnDemand.
+func (n *Node) onDemand(name string) bool {
+	return slices.ContainsFunc(n.ccf.OnDemand, func(r ccf.Region) bool { return r.Name == name })
+}
+
+// foreignDatabase reports whether an undeclared region is a peer's RESP database that this
+// node does not use. With the size and lifetime of jcs.default it would be a poor replica.
+func (n *Node) foreignDatabase(name string) bool {
+	return strings.HasPrefix(name, ccf.DatabasePrefix) && !n.HasRegion(name)
+}
 
 // Attributes returns those that a region gives elements put without their own.
 func (n *Node) Attributes(region string) (cache.Attributes, error) {

@@ -73,6 +73,11 @@ type Config struct {
 	Mesh Mesh // nil: messages stay on this node
 	Map  Map
 
+	// OnDemand names the regions of further databases, which are opened when first used. Exists
+	// reports whether the node has such a region already, because a peer uses it.
+	OnDemand map[int]string
+	Exists   func(region string) bool
+
 	Door    *secret.Door // checks passwords; nil: no authentication
 	Service string       // for INFO
 	Version string

@@ -64,7 +64,7 @@ type client struct {
 	execing    bool     // EXEC or a script is carried out
 	script     *running // that script
 	subs       int      // channels and patterns
-	heard      [2]map[string]bool
+	heard      [subscriptionKinds]map[string]bool
 	heardBytes int // of their names
 	track      trackState
 
@@ -246,7 +246,7 @@ var hints = []struct{ names, hint string }{
 	{"pfadd pfcount pfmerge geoadd geopos geosearch", "this type is not supported"},
 	{"hexpire hpexpire hexpireat hpexpireat httl hpttl hexpiretime hpexpiretime hpersist hgetex hsetex", "a field has no lifetime of its own; give the hash one with EXPIRE, or each field a key"},
 	{"fcall function", "functions are not supported; scripts are (EVAL)"},
-	{"ssubscribe sunsubscribe spublish cluster readonly readwrite asking", "this is no Redis Cluster; every node of the mesh answers for every key: connect without cluster mode"},
+	{"cluster readonly readwrite asking", "this is no Redis Cluster; every node of the mesh answers for every key: connect without cluster mode"},
 	{"replicaof slaveof psync sync replconf", "nodes of the mesh find each other; there is nothing to replicate by hand"},
 	{"save bgsave bgrewriteaof shutdown debug monitor module acl swapdb migrate dump restore", "lateral has no such thing"},
 }

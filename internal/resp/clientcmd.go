@@ -103,8 +103,8 @@ func (c *client) line(own bool) string {
 	if c.tx.open {
 		queued = len(c.tx.queued)
 	}
-	return fmt.Sprintf("%s db=%d sub=%d psub=%d multi=%d user=%s redir=%d resp=%d %s", s,
-		c.db.index, len(c.heard[0]), len(c.heard[1]), queued, c.user(), c.redir(), proto, libs)
+	return fmt.Sprintf("%s db=%d sub=%d psub=%d ssub=%d multi=%d user=%s redir=%d resp=%d %s", s,
+		c.db.index, len(c.heard[byChannel]), len(c.heard[byPattern]), len(c.heard[byShardChannel]), queued, c.user(), c.redir(), proto, libs)
 }
 
 // ofType selects the clients of a Redis client type. There are no replicas.

@@ -25,8 +25,8 @@ type group struct {
 var groups = []group{
 	{"Strings", "string", stringCommands}, {"Keys", "keyspace", keyCommands}, {"Hashes", "hash", hashCommands},
 	{"Sets", "set", setCommands}, {"Sorted sets", "sortedset", sortedSetCommands}, {"Lists", "list", listCommands}, {"Bitmaps", "bitmap", bitmapCommands}, {"Streams", "stream", streamCommands},
-	{"Values of Java's", "", javaCommands},
-	{"Transactions and scripts", "transaction", txCommands}, {"Messages", "pubsub", messageCommands}, {"Connection and service", "", serviceCommands},
+	{"Java values", "", javaCommands},
+	{"Transactions and scripts", "transaction", txCommands}, {"Pub/sub", "pubsub", messageCommands}, {"Connection and service", "", serviceCommands},
 }
 
 var stringCommands = []command{
@@ -102,7 +102,7 @@ var hashCommands = []command{
 }
 
 var javaCommands = []command{
-	{"LATERAL.SET", -4, modify, 1, 1, 1, "key type value [NX|XX] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]", "stores a value of a type; see Values of Java's", (*client).runJavaSet},
+	{"LATERAL.SET", -4, modify, 1, 1, 1, "key type value [NX|XX] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]", "stores a value of a type; see Java values", (*client).runJavaSet},
 	{"LATERAL.TYPE", 2, look, 1, 1, 1, "key", "the type of a value, or the name of its class", (*client).runJavaType},
 	{"LATERAL.TREE", 2, look, 1, 1, 1, "key", "any value, for people", (*client).runJavaTree},
 }
@@ -126,7 +126,10 @@ var messageCommands = []command{
 	{"UNSUBSCRIBE", -1, listening | noMulti, 0, 0, 0, "[channel …]", "listens no longer", (*client).runUnsubscribe},
 	{"PSUBSCRIBE", -2, listening | noMulti, 0, 0, 0, "pattern [pattern …]", "listens to all channels that match", (*client).runPSubscribe},
 	{"PUNSUBSCRIBE", -1, listening | noMulti, 0, 0, 0, "[pattern …]", "listens no longer", (*client).runPUnsubscribe},
-	{"PUBSUB", -2, parent, 0, 0, 0, "CHANNELS|NUMSUB|NUMPAT …", "who listens, on all linked nodes", (*client).runPubSub},
+	{"SPUBLISH", 3, 0, 1, 1, 1, "channel message", "PUBLISH on a shard channel", (*client).runSPublish},
+	{"SSUBSCRIBE", -2, listening | noMulti, 1, -1, 1, "channel [channel …]", "subscribes to shard channels", (*client).runSSubscribe},
+	{"SUNSUBSCRIBE", -1, listening | noMulti, 1, -1, 1, "[channel …]", "unsubscribes from shard channels", (*client).runSUnsubscribe},
+	{"PUBSUB", -2, parent, 0, 0, 0, "CHANNELS|NUMSUB|NUMPAT|SHARDCHANNELS|SHARDNUMSUB …", "who listens, on all linked nodes", (*client).runPubSub},
 }
 
 var serviceCommands = []command{

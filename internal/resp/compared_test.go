@@ -110,8 +110,10 @@ func TestDifferencesInDocs(t *testing.T) {
 	for _, d := range intended {
 		fmt.Fprintf(&b, "- %s%s.\n", strings.ToUpper(d.what[:1]), d.what[1:])
 	}
+	var names []string
 	for _, n := range notCompared {
-		fmt.Fprintf(&b, "- Not compared: `%s`, which %s.\n", n.name, n.why)
+		names = append(names, "`"+n.name+"`")
 	}
+	fmt.Fprintf(&b, "- Not compared: %s.\n", strings.Join(names, ", "))
 	resp.InDocs(t, "differences", b.String())
 }

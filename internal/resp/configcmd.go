@@ -21,7 +21,10 @@ var settable = map[string][2]int{"maxclients": {1, 1 << 20}, "timeout": {0, 1 <<
 // reported as off.
 func (f *Front) config() map[string]string {
 	databases := 0
-	for i := range f.databases {
+	for i := range f.databases() {
+		databases = max(databases, i+1)
+	}
+	for i := range f.c.OnDemand {
 		databases = max(databases, i+1)
 	}
 	m := map[string]string{

@@ -43,7 +43,7 @@ func (c *client) runReset(args [][]byte) {
 	c.tx = transaction{}
 	c.f.subs.leave(c)
 	c.trackOff()
-	c.db, c.lost = c.f.databases[0], ""
+	c.db, c.lost = c.f.databases()[0], ""
 	c.name.set("")
 	c.listens.Store(false)
 	c.silence = speaks

@@ -53,7 +53,7 @@ func newClient(ctx context.Context, f *Front, id uint64, conn net.Conn) *client 
 	if sock != nil {
 		conn = sock
 	}
-	c := &client{f: f, id: id, conn: conn, sock: sock, from: hostOf(conn), db: f.databases[0], authed: f.c.Door == nil, born: f.second.Load(), caller: f.nonce<<32 | id}
+	c := &client{f: f, id: id, conn: conn, sock: sock, from: hostOf(conn), db: f.databases()[0], authed: f.c.Door == nil, born: f.second.Load(), caller: f.nonce<<32 | id}
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	c.active.Store(c.born)
 	c.mark(c.authed)
@@ -66,7 +66,7 @@ func newClient(ctx context.Context, f *Front, id uint64, conn net.Conn) *client 
 // grip prepares a connection for an event loop. It returns nil if the connection is not a
 // plain socket, or if most requests would block because of the region's settings.
 func (f *Front) grip(conn net.Conn) *sock {
-	if r := f.databases[0].base; r.acks || r.waits || r.asks {
+	if r := f.databases()[0].base; r.acks || r.waits || r.asks {
 		return nil
 	}
 	return grip(conn)

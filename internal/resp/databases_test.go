@@ -3,6 +3,7 @@
 package resp_test
 
 import (
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
@@ -122,4 +123,39 @@ func TestEvictionIsTold(t *testing.T) {
 			t.Errorf("%d lines in the log", got)
 		}
 	})
+}
+
+// TestOnDemandDatabase: the region of a database exists from its first use on any node, also on
+// a node that joins later, and FLUSHALL clears it from a node where it was never selected.
+func TestOnDemandDatabase(t *testing.T) {
+	s := newSite(t, 2)
+	a, b := s.client(0, "0"), s.client(1, "0")
+	a.expect("[databases 10]", "CONFIG", "GET", "databases")
+	a.do("INFO", "keyspace")
+	if s.nodes[0].HasRegion("RespDB9") {
+		t.Error("an unused database has a region")
+	}
+	a.expect("OK", "SELECT", "9")
+	a.expect("OK", "SET", "k", "v")
+	a.expect("#1", "WAIT", "1", "20000")
+
+	s.add(3)
+	if err := errors.Join(s.nodes[2].WaitComplete(t.Context(), 3), s.nodes[2].WaitReady(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	s.client(2, "9").expect("v", "GET", "k")
+
+	b.expect("nil", "GET", "k")
+	b.do("FLUSHALL")
+	a.until("nil", "GET", "k")
+}
+
+// TestOnDemandNotifications: a subscriber receives the first event of a database that only a
+// client of another node selects.
+func TestOnDemandNotifications(t *testing.T) {
+	s := newSite(t, 2, func(c *resp.Config) { c.Notify = "E$" })
+	subscriber := s.client(0, "0")
+	subscriber.do("SUBSCRIBE", "__keyevent@9__:set")
+	s.client(1, "9").expect("OK", "SET", "k", "v")
+	subscriber.next("[message __keyevent@9__:set k]")
 }

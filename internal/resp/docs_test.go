@@ -37,23 +37,24 @@ func InDocs(t *testing.T, mark, text string) {
 		return
 	}
 	if want != string(b) {
-		t.Errorf("what %s says of %s is not what the code has: run go test ./resp -rewrite and read the difference", DocsPath, mark)
+		t.Errorf("what %s says of %s is not what the code has: run go test ./internal/resp -rewrite and read the difference", DocsPath, mark)
 	}
 }
 
 // The documentation has the current table of commands.
 func TestTableInDocs(t *testing.T) {
-	var sections []string
+	table := "| Group | Commands |\n|---|---|\n"
 	for _, g := range groups {
-		var b strings.Builder
-		fmt.Fprintf(&b, "### %s\n\n| command | what it does |\n|---|---|\n", g.name)
+		var names []string
 		for _, c := range g.commands {
-			call := strings.TrimSpace(c.name + " " + c.args)
-			fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(call, "|", `\|`), c.does)
+			names = append(names, c.name)
+			if sub := c.subcommands(); sub != nil {
+				names = append(names, "("+strings.Join(sub, ", ")+")")
+			}
 		}
-		sections = append(sections, b.String())
+		table += fmt.Sprintf("| %s | %s |\n", g.name, strings.Join(names, " "))
 	}
-	InDocs(t, "commands", strings.Join(sections, "\n"))
+	InDocs(t, "commands", table)
 }
 
 // Rows of the table are complete, and their keys are at the positions that the usage text has.

@@ -12,12 +12,12 @@ import (
 
 // A Front serves RESP clients. Run must be running.
 type Front struct {
-	c         Config
-	regions   []*region
-	databases map[int]*database
-	table     table
-	category  map[string]string // of commands, in ACLs
-	prefixes  []prefix          // longest first
+	c        Config
+	keyspace atomic.Pointer[keyspace]
+	opening  sync.Mutex // held to replace keyspace and to start watching regions
+	table    table
+	category map[string]string // of commands, in ACLs
+	prefixes []prefix          // longest first
 
 	// gate is held by every command that touches data: shared, or exclusively by one that is
 	// atomic over several keys. Lock order: a client's mu, gate, the region's locks, the lock

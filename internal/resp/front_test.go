@@ -254,7 +254,7 @@ func TestReader(t *testing.T) {
 	c.expect("-WRONGPASS invalid username-password pair or user is disabled.", "AUTH", "look")
 	c.expect("OK", "AUTH", "reader", "look")
 	c.expect("v", "GET", "k")
-	for _, ask := range []string{"SET k w", "DEL k", "GETEX k EX 1", "FLUSHALL", "EVAL x 0", "PUBLISH a b", "CONFIG SET timeout 1", "CONFIG RESETSTAT", "CLIENT KILL ID 1", "MSET k w", "HSET h f v", "SCRIPT FLUSH"} {
+	for _, ask := range []string{"SET k w", "DEL k", "GETEX k EX 1", "FLUSHALL", "EVAL x 0", "PUBLISH a b", "SPUBLISH a b", "CONFIG SET timeout 1", "CONFIG RESETSTAT", "CLIENT KILL ID 1", "MSET k w", "HSET h f v", "SCRIPT FLUSH"} {
 		if got := c.do(strings.Fields(ask)...); !strings.HasPrefix(got, "-NOPERM") {
 			t.Errorf("%s: %s", ask, got)
 		}

@@ -43,7 +43,7 @@ func (f *Front) Status() *cache.RespStatus {
 	st.Tracking, st.TrackedKeys, st.TrackedPairs = len(f.tracking.modes), len(f.tracking.keys), f.tracking.pairs
 	f.tracking.mu.Unlock()
 	f.subs.mu.RLock()
-	st.Channels, st.Patterns = len(f.subs.channels), len(f.subs.patterns)
+	st.Channels, st.Patterns = len(f.subs.names[byChannel]), len(f.subs.names[byPattern])
 	f.subs.mu.RUnlock()
 	return st
 }
@@ -86,6 +86,7 @@ var infoSections = []struct {
 		line("os", runtime.GOOS+" "+runtime.GOARCH)
 		line("process_id", os.Getpid())
 		line("run_id", f.c.Node)
+		line("server_time_usec", time.Now().UnixMicro())
 		line("uptime_in_seconds", up)
 		line("uptime_in_days", up/86400)
 	}},
@@ -106,8 +107,12 @@ var infoSections = []struct {
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
 		line("used_memory", m.HeapAlloc)
+		line("used_memory_human", megabytes(m.HeapAlloc))
 		line("used_memory_rss", m.Sys)
+		line("used_memory_peak", m.HeapSys) // the runtime's estimate of the largest heap so far
+		line("used_memory_peak_human", megabytes(m.HeapSys))
 		line("maxmemory", 0)
+		line("maxmemory_human", "0B")
 		line("maxmemory_policy", "noeviction")
 	}},
 	{"Persistence", func(f *Front, line func(string, any)) {
@@ -123,7 +128,7 @@ var infoSections = []struct {
 		line("total_net_output_bytes", st.Out)
 		line("rejected_connections", st.Refused)
 		var expired, evicted uint64
-		for _, r := range f.regions {
+		for _, r := range f.regions() {
 			e, o := r.Gone()
 			expired, evicted = expired+e, evicted+o
 		}
@@ -152,8 +157,9 @@ var infoSections = []struct {
 	}},
 	{"Cluster", func(f *Front, line func(string, any)) { line("cluster_enabled", 0) }},
 	{"Keyspace", func(f *Front, line func(string, any)) {
+		f.openUsed()
 		var all []*database
-		for _, d := range f.databases {
+		for _, d := range f.databases() {
 			all = append(all, d)
 		}
 		slices.SortFunc(all, func(a, b *database) int { return cmp.Compare(a.index, b.index) })
@@ -169,6 +175,8 @@ var infoSections = []struct {
 		}
 	}},
 }
+
+func megabytes(n uint64) string { return fmt.Sprintf("%.2fM", float64(n)/(1<<20)) }
 
 func total(counts map[string]uint64) (n uint64) {
 	for _, v := range counts {

@@ -38,7 +38,7 @@ var intended = []struct {
 	{"`ZRANK` takes `WITHSCORE`, as in Redis 7.2", func(args []string, theirs, ours string) bool {
 		return strings.HasSuffix(args[0], "RANK") && len(args) == 4 && strings.HasPrefix(theirs, "-ERR wrong number") && ours == "-ERR syntax error"
 	}},
-	{"what is left of a lifetime is read a moment later", func(args []string, theirs, ours string) bool {
+	{"remaining TTLs differ by timing", func(args []string, theirs, ours string) bool {
 		switch args[0] {
 		case "TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME":
 			var a, b int
@@ -47,7 +47,7 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"sums of numbers with a point (`INCRBYFLOAT`) may differ in the last digits, where C's long double rounds otherwise", func(args []string, theirs, ours string) bool {
+	{"`INCRBYFLOAT` may round the last digits differently from C's long double", func(args []string, theirs, ours string) bool {
 		if args[0] != "INCRBYFLOAT" && args[0] != "HINCRBYFLOAT" || strings.HasPrefix(ours, "-E") {
 			return false
 		}
@@ -55,21 +55,21 @@ var intended = []struct {
 		n, _ := fmt.Sscanf(theirs+" "+ours, "%g %g", &a, &b)
 		return n == 2 && max(a-b, b-a) <= 1e-9*max(1, a, -a)
 	}},
-	{"`RANDOMKEY` answers with any key, `HRANDFIELD` with any field", func(args []string, theirs, ours string) bool {
+	{"`RANDOMKEY` and `HRANDFIELD` choose differently", func(args []string, theirs, ours string) bool {
 		return (args[0] == "RANDOMKEY" || args[0] == "HRANDFIELD" && len(args) == 2) && !strings.HasPrefix(theirs, "-") && !strings.HasPrefix(ours, "-") && theirs != "nil" && ours != "nil"
 	}},
-	{"Redis counts keys that it has not noticed to be over their time in `DBSIZE`; so does Lateral, but not the same ones, nor what is only on disk, which `KEYS` and `SCAN` do list; `SCAN` of a region with a disk returns keys that are written meanwhile again", func(args []string, theirs, ours string) bool {
+	{"`DBSIZE` may count expired keys and omits keys that are only on disk; with a disk, `SCAN` may repeat keys", func(args []string, theirs, ours string) bool {
 		var a, b int
 		n, _ := fmt.Sscanf(theirs+" "+ours, "#%d #%d", &a, &b)
 		return args[0] == "DBSIZE" && n == 2 && b <= a
 	}},
-	{"`HELLO` says another version, and connections have other numbers", func(args []string, theirs, ours string) bool {
+	{"`HELLO` reports another version and connection ID", func(args []string, theirs, ours string) bool {
 		return args[0] == "HELLO" && strings.Contains(theirs, "server redis") && strings.Contains(ours, "server redis")
 	}},
-	{"an error for an unknown command says what to do instead", func(args []string, theirs, ours string) bool {
+	{"the error for an unknown command suggests an alternative", func(args []string, theirs, ours string) bool {
 		return strings.HasPrefix(theirs, "-ERR unknown command") && strings.HasPrefix(ours, theirs[:len(theirs)-1])
 	}},
-	{"what is wrong in a script is described in other words", func(args []string, theirs, ours string) bool {
+	{"script errors are worded differently", func(args []string, theirs, ours string) bool {
 		for _, wrong := range []string{"-ERR Error compiling script (new function): user_script", "-ERR user_script:1: "} {
 			if strings.HasPrefix(theirs, wrong) && strings.HasPrefix(ours, wrong) {
 				return true
@@ -77,14 +77,14 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"`INFO` tells less; what it names Redis does, too, but for `lateral_…`, `protocol_errors` and `client_output_buffer_limit_disconnections`", func(args []string, theirs, ours string) bool {
+	{"`INFO` has fewer fields, plus `lateral_…`, `protocol_errors` and `client_output_buffer_limit_disconnections`", func(args []string, theirs, ours string) bool {
 		return args[0] == "INFO" && namesIn(infoName, ours, theirs, "lateral_", "protocol_errors", "client_output_buffer_limit_disconnections")
 	}},
-	{"`CLIENT LIST` and `CLIENT INFO` tell less, of other clients still less", func(args []string, theirs, ours string) bool {
+	{"`CLIENT LIST` and `CLIENT INFO` have fewer fields", func(args []string, theirs, ours string) bool {
 		return args[0] == "CLIENT" && (args[1] == "INFO" || args[1] == "LIST") && namesIn(clientName, ours, theirs, "lib-name", "lib-ver") &&
 			strings.Count(ours, "\n") == strings.Count(theirs, "\n") && told(ours) == told(theirs)
 	}},
-	{"`TIME` is read a moment later, `CLIENT ID` numbers other clients", func(args []string, theirs, ours string) bool {
+	{"`TIME` and `CLIENT ID` return other values", func(args []string, theirs, ours string) bool {
 		var a, b, x int
 		switch strings.Join(args, " ") {
 		case "TIME":
@@ -96,7 +96,7 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"`COMMAND` tells of this table, also of the commands that begin with LATERAL: name, arity and keys as Redis does, of the rest little", func(args []string, theirs, ours string) bool {
+	{"`COMMAND` reports little beyond name, arity and keys", func(args []string, theirs, ours string) bool {
 		if args[0] != "COMMAND" || len(args) == 1 {
 			return false
 		}
@@ -116,12 +116,12 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"in a transaction nothing can be subscribed to", func(args []string, theirs, ours string) bool {
+	{"a transaction cannot subscribe", func(args []string, theirs, ours string) bool {
 		return strings.HasSuffix(args[0], "SUBSCRIBE") && theirs == "QUEUED" && ours == "-ERR Command not allowed inside a transaction"
 	}},
-	{"a subscriber reads what it publishes itself after the answers to what it has sent with it; channels and patterns come in any order", func(args []string, theirs, ours string) bool {
+	{"a subscriber receives its own messages after the replies of the same batch; channel lists are in another order", func(args []string, theirs, ours string) bool {
 		switch args[0] {
-		case "PUBLISH", "UNSUBSCRIBE", "PUNSUBSCRIBE", "PUBSUB":
+		case "PUBLISH", "SPUBLISH", "SUNSUBSCRIBE", "UNSUBSCRIBE", "PUNSUBSCRIBE", "PUBSUB":
 			return sorted(theirs) == sorted(ours)
 		}
 		return false

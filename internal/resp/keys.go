@@ -199,7 +199,10 @@ func (c *client) runPersist(args [][]byte) {
 // database, and their region may be another database's too: they stay.
 func (c *client) runFlushDB(args [][]byte) { c.flushRegions(args, []*region{c.db.base}) }
 
-func (c *client) runFlushAll(args [][]byte) { c.flushRegions(args, c.f.regions) }
+func (c *client) runFlushAll(args [][]byte) {
+	c.f.openUsed()
+	c.flushRegions(args, c.f.regions())
+}
 
 func (c *client) flushRegions(args [][]byte, regions []*region) {
 	if len(args) > 2 || len(args) == 2 && !isWord(args[1], "async") && !isWord(args[1], "sync") {

@@ -9,7 +9,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/jcs"
-	"lateral/internal/resp/wire"
 )
 
 // place is a region and a key in it.
@@ -30,16 +29,6 @@ func (c *client) at(key []byte) place {
 		r = c.f.where(c.db, s)
 	}
 	return place{r, nameOf(s)}
-}
-
-// selectDB selects a database; false: there is none with that number.
-func (c *client) selectDB(arg []byte) bool {
-	n, ok := wire.ParseInt(arg)
-	if !ok || n < 0 || n >= MaxDatabase || c.f.databases[int(n)] == nil {
-		return false
-	}
-	c.db, c.lost = c.f.databases[int(n)], ""
-	return true
 }
 
 // A Map says which region a key is in.
@@ -92,12 +81,6 @@ func ParseMap(text string) (Map, error) {
 		m = append(m, one)
 	}
 	return m, nil
-}
-
-type database struct {
-	index   int
-	base    *region
-	regions []*region // base and those of the prefixes
 }
 
 type prefix struct {

@@ -287,3 +287,19 @@ func TestFilledBesideRemoval(t *testing.T) {
 	a.expect("OK", "SET", "row", "new") // without WATCH: the origin of the value is unknown
 	a.expect("new", "GET", "row")
 }
+
+// Shard channels span the mesh, apart from ordinary channels of the same name.
+func TestShardChannels(t *testing.T) {
+	s := newSite(t, 2)
+	shard, all, p := s.client(0, "0"), s.client(0, "0"), s.client(1, "0")
+	shard.expect("[ssubscribe news #1]", "SSUBSCRIBE", "news")
+	all.do("PSUBSCRIBE", "*")
+	p.expect("[news #1]", "PUBSUB", "SHARDNUMSUB", "news")
+	p.expect("[news #0]", "PUBSUB", "NUMSUB", "news")
+	for _, message := range []string{"one", "two"} {
+		p.do("SPUBLISH", "news", "shard-"+message)
+		p.do("PUBLISH", "news", message)
+		shard.next("[smessage news shard-" + message + "]")
+		all.next("[pmessage * news " + message + "]")
+	}
+}

@@ -96,7 +96,7 @@ func (f *Front) notifyOf(r *region, classes, name, class, event string) {
 	if !ok {
 		return
 	}
-	for _, d := range f.databases {
+	for _, d := range f.databases() {
 		if !f.belongs(d, r, key) {
 			continue
 		}

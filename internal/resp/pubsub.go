@@ -14,31 +14,61 @@ import (
 	"lateral/internal/resp/wire"
 )
 
-// subscribers has the clients of this node by channel and pattern.
+// The kinds of subscriptions. Shard channels are a namespace of their own that patterns do not
+// match; the whole mesh is one shard.
+const (
+	byChannel = iota
+	byPattern
+	byShardChannel
+	subscriptionKinds
+)
+
+// kindPrefix precedes "subscribe", "unsubscribe" and "message" in replies.
+var kindPrefix = [subscriptionKinds]string{"", "p", "s"}
+
+// subscribers has the clients of this node by kind and name of their subscriptions.
 type subscribers struct {
-	mu       sync.RWMutex // guards both
-	channels map[string]map[*client]bool
-	patterns map[string]map[*client]bool
+	mu    sync.RWMutex
+	names [subscriptionKinds]map[string]map[*client]bool
 }
 
 func (s *subscribers) init() {
-	s.channels, s.patterns = map[string]map[*client]bool{}, map[string]map[*client]bool{}
+	for kind := range s.names {
+		s.names[kind] = map[string]map[*client]bool{}
+	}
 }
 
-// publish sends a message to the subscribers of this node and returns how many there are.
-func (s *subscribers) publish(channel, message string) (n int) {
+// receive delivers a message of another node.
+func (s *subscribers) receive(channel, message string) {
+	if name, ok := strings.CutPrefix(channel, shardMark); ok {
+		s.deliver(byShardChannel, name, message)
+	} else {
+		s.publish(channel, message)
+	}
+}
+
+// publish is deliver for an ordinary channel.
+func (s *subscribers) publish(channel, message string) int {
+	return s.deliver(byChannel, channel, message)
+}
+
+// deliver sends a message to the subscribers of this node and returns how many there are.
+func (s *subscribers) deliver(kind int, channel, message string) (n int) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	for c := range s.channels[channel] {
+	for c := range s.names[kind][channel] {
 		c.pushes.add(func(w *wire.Writer) {
 			w.Push(3)
-			w.Bulk("message")
+			w.Bulk(kindPrefix[kind] + "message")
 			w.Bulk(channel)
 			w.Bulk(message)
 		})
 		n++
 	}
-	for pattern, clients := range s.patterns {
+	if kind == byShardChannel {
+		return n
+	}
+	for pattern, clients := range s.names[byPattern] {
 		if !matches(pattern, channel) {
 			continue
 		}
@@ -60,57 +90,46 @@ func (s *subscribers) publish(channel, message string) (n int) {
 func (s *subscribers) hears(c *client, channel string) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.channels[channel][c]
+	return s.names[byChannel][channel][c]
 }
 
-func (s *subscribers) of(pattern bool) map[string]map[*client]bool {
-	if pattern {
-		return s.patterns
-	}
-	return s.channels
-}
-
-func (s *subscribers) add(c *client, pattern bool, name string) {
+func (s *subscribers) add(c *client, kind int, name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m := s.of(pattern)
+	m := s.names[kind]
 	if m[name] == nil {
 		m[name] = map[*client]bool{}
 	}
 	m[name][c] = true
 }
 
-func (s *subscribers) remove(c *client, pattern bool, name string) {
+func (s *subscribers) remove(c *client, kind int, name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m := s.of(pattern)
+	m := s.names[kind]
 	if delete(m[name], c); len(m[name]) == 0 {
 		delete(m, name)
 	}
 	if len(m) == 0 { // a large map does not shrink otherwise
-		if pattern {
-			s.patterns = map[string]map[*client]bool{}
-		} else {
-			s.channels = map[string]map[*client]bool{}
-		}
+		s.names[kind] = map[string]map[*client]bool{}
 	}
 }
 
 func (s *subscribers) leave(c *client) {
-	for i, names := range c.heard {
+	for kind, names := range c.heard {
 		for name := range names {
-			s.remove(c, i == 1, name)
+			s.remove(c, kind, name)
 		}
 	}
-	c.heard, c.subs, c.heardBytes = [2]map[string]bool{}, 0, 0
+	c.heard, c.subs, c.heardBytes = [subscriptionKinds]map[string]bool{}, 0, 0
 }
 
-var subscribeWords = [2][2]string{{"subscribe", "unsubscribe"}, {"psubscribe", "punsubscribe"}}
-
-func (c *client) runSubscribe(args [][]byte)    { c.subscribe(args, 0) }
-func (c *client) runPSubscribe(args [][]byte)   { c.subscribe(args, 1) }
-func (c *client) runUnsubscribe(args [][]byte)  { c.unsubscribe(args, 0) }
-func (c *client) runPUnsubscribe(args [][]byte) { c.unsubscribe(args, 1) }
+func (c *client) runSubscribe(args [][]byte)    { c.subscribe(args, byChannel) }
+func (c *client) runPSubscribe(args [][]byte)   { c.subscribe(args, byPattern) }
+func (c *client) runSSubscribe(args [][]byte)   { c.subscribe(args, byShardChannel) }
+func (c *client) runUnsubscribe(args [][]byte)  { c.unsubscribe(args, byChannel) }
+func (c *client) runPUnsubscribe(args [][]byte) { c.unsubscribe(args, byPattern) }
+func (c *client) runSUnsubscribe(args [][]byte) { c.unsubscribe(args, byShardChannel) }
 
 func (c *client) subscribe(args [][]byte, kind int) {
 	if c.subs+len(args)-1 > maxHeard || c.heardBytes+sizeOf(args[1:]) > maxHeardBytes {
@@ -126,9 +145,10 @@ func (c *client) subscribe(args [][]byte, kind int) {
 			c.heard[kind][name] = true
 			c.subs++
 			c.heardBytes += len(name)
-			c.f.subs.add(c, kind == 1, name)
+			c.f.openNotified(name)
+			c.f.subs.add(c, kind, name)
 		}
-		c.confirm(subscribeWords[kind][0], name, true)
+		c.confirm(kind, "subscribe", name, true)
 	}
 	c.listens.Store(true)
 }
@@ -149,33 +169,43 @@ func (c *client) unsubscribe(args [][]byte, kind int) {
 			delete(c.heard[kind], name)
 			c.subs--
 			c.heardBytes -= len(name)
-			c.f.subs.remove(c, kind == 1, name)
+			c.f.subs.remove(c, kind, name)
 		}
-		c.confirm(subscribeWords[kind][1], name, true)
+		c.confirm(kind, "unsubscribe", name, true)
 	}
 	if len(names) == 0 {
-		c.confirm(subscribeWords[kind][1], "", false)
+		c.confirm(kind, "unsubscribe", "", false)
 	}
 	c.listens.Store(c.subs > 0)
 }
 
-// confirm answers with the number of the client's subscriptions.
-func (c *client) confirm(word, name string, named bool) {
+// confirm answers with the number of the client's subscriptions; shard channels count apart.
+func (c *client) confirm(kind int, word, name string, named bool) {
 	c.out.Push(3)
-	c.out.Bulk(word)
+	c.out.Bulk(kindPrefix[kind] + word)
 	if named {
 		c.out.Bulk(name)
 	} else {
 		c.out.Null()
 	}
-	c.out.Int(int64(c.subs))
+	n := len(c.heard[byShardChannel])
+	if kind != byShardChannel {
+		n = c.subs - n
+	}
+	c.out.Int(int64(n))
 }
 
 // reserved is the prefix of channels on which nodes send each other queries.
 const reserved = "\x00lateral:"
 
-func (c *client) runPublish(args [][]byte) {
-	if len(args[1])+len(args[2]) > maxMessage {
+// shardMark precedes the name of a shard channel between nodes.
+const shardMark = reserved + "shard:"
+
+func (c *client) runPublish(args [][]byte)  { c.publish(args, byChannel, "") }
+func (c *client) runSPublish(args [][]byte) { c.publish(args, byShardChannel, shardMark) }
+
+func (c *client) publish(args [][]byte, kind int, mark string) {
+	if len(mark)+len(args[1])+len(args[2]) > maxMessage {
 		c.over("a channel and its message have at most %d MiB together", maxMessage>>20)
 		return
 	}
@@ -184,9 +214,9 @@ func (c *client) runPublish(args [][]byte) {
 		c.refuse("ERR channels that begin with " + reserved[1:] + " are those of the nodes")
 		return
 	}
-	n := c.f.subs.publish(channel, message)
+	n := c.f.subs.deliver(kind, channel, message)
 	if c.f.c.Mesh != nil {
-		c.f.c.Mesh.Publish(channel, message)
+		c.f.c.Mesh.Publish(mark+channel, message)
 	}
 	c.out.Int(int64(n))
 }
@@ -202,7 +232,7 @@ type listing struct {
 
 // A listingQuery asks for one of the parts of a listing.
 type listingQuery struct {
-	What    string // channels, numsub, numpat
+	What    string // channels, numsub, numpat, shardchannels, shardnumsub
 	Pattern []byte // of channels
 	Of      [][]byte
 }
@@ -211,20 +241,25 @@ type listingQuery struct {
 func (s *subscribers) list(q *listingQuery) (l listing) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	switch q.What {
+	channels := s.names[byChannel]
+	what, shard := strings.CutPrefix(q.What, "shard")
+	if shard {
+		channels = s.names[byShardChannel]
+	}
+	switch what {
 	case "channels":
-		for name := range s.channels {
+		for name := range channels {
 			if matches(string(q.Pattern), name) {
 				l.Names = append(l.Names, []byte(name))
 			}
 		}
 	case "numpat":
-		for name := range s.patterns {
+		for name := range s.names[byPattern] {
 			l.Patterns = append(l.Patterns, []byte(name))
 		}
 	case "numsub":
 		for _, name := range q.Of {
-			l.Counts = append(l.Counts, int64(len(s.channels[string(name)])))
+			l.Counts = append(l.Counts, int64(len(channels[string(name)])))
 		}
 	}
 	return l
@@ -291,9 +326,9 @@ func (c *client) listed(q listingQuery) (all listing, ok bool) {
 // runPubSub reports the subscribers of all linked nodes: libraries use it to count the members
 // of their own cluster.
 func (c *client) runPubSub(args [][]byte) {
-	switch {
-	case isWord(args[1], "channels") && len(args) <= 3:
-		q := listingQuery{What: "channels", Pattern: []byte("*")}
+	switch what := strings.ToLower(string(args[1])); {
+	case (what == "channels" || what == "shardchannels") && len(args) <= 3:
+		q := listingQuery{What: what, Pattern: []byte("*")}
 		if len(args) == 3 {
 			q.Pattern = args[2]
 		}
@@ -303,10 +338,10 @@ func (c *client) runPubSub(args [][]byte) {
 				c.out.Bytes(n)
 			}
 		}
-	case isWord(args[1], "numsub"):
+	case what == "numsub" || what == "shardnumsub":
 		l, ok := listing{}, true
 		if len(args) > 2 {
-			l, ok = c.listed(listingQuery{What: "numsub", Of: args[2:]})
+			l, ok = c.listed(listingQuery{What: what, Of: args[2:]})
 		}
 		if ok {
 			c.out.Array(2 * (len(args) - 2))
@@ -315,7 +350,7 @@ func (c *client) runPubSub(args [][]byte) {
 				c.out.Int(l.Counts[i])
 			}
 		}
-	case isWord(args[1], "numpat") && len(args) == 2:
+	case what == "numpat" && len(args) == 2:
 		if l, ok := c.listed(listingQuery{What: "numpat"}); ok {
 			c.out.Int(int64(len(l.Patterns)))
 		}

@@ -87,6 +87,9 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	late, _ := cfg.Region("Rep")
+	late.Name = "RespDB9"
+	cfg.OnDemand = []ccf.Region{late}
 	log := slog.New(slog.DiscardHandler)
 	n, err := lateral.Open(context.Background(), lateral.Config{Service: "web", Host: fmt.Sprint("h", i), CCF: cfg,
 		Network: s.net.Host(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})).Edge(), Logger: log})
@@ -98,7 +101,7 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := resp.Config{Map: m, Mesh: n.Channels(), Service: "web", Version: "test", Logger: log,
+	c := resp.Config{Map: m, OnDemand: map[int]string{9: late.Name}, Exists: n.HasRegion, Mesh: n.Channels(), Service: "web", Version: "test", Logger: log,
 		Open: func(name string) (resp.Region, error) {
 			store, err := n.Store(name)
 			if err != nil {

@@ -42,7 +42,7 @@ func (c *client) mayNot(cmd *command, args [][]byte) bool {
 	if !c.looks.Load() {
 		return false
 	}
-	if cmd.flags&write != 0 || cmd.name == "PUBLISH" || cmd.name == "SCRIPT" {
+	if cmd.changes() || cmd.name == "SCRIPT" {
 		return true
 	}
 	return cmd.name == "CONFIG" && len(args) > 1 && !isWord(args[1], "get") || cmd.name == "CLIENT" && len(args) > 1 && (isWord(args[1], "kill") || isWord(args[1], "pause") || isWord(args[1], "unpause") || isWord(args[1], "unblock"))

@@ -12,12 +12,10 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/sleep"
 
 	"golang.org/x/sync/errgroup"
@@ -35,7 +33,7 @@ func New(c Config) (*Front, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	f := &Front{c: c, databases: map[int]*database{}, clients: map[uint64]*client{}, started: time.Now(), nonce: rand.Uint64() & callerMask >> 32}
+	f := &Front{c: c, clients: map[uint64]*client{}, started: time.Now(), nonce: rand.Uint64() & callerMask >> 32}
 	f.table, f.category = newTable()
 	classes, ok := parseNotify(c.Notify)
 	if !ok {
@@ -50,43 +48,8 @@ func New(c Config) (*Front, error) {
 	f.tracking.init(f)
 	f.watchers.init(f)
 	f.loops.init(f)
-	if len(c.Map) == 0 {
-		return nil, errors.New("no region is mapped to a database; map one, as in 0=SessionCache")
-	}
-	byName := map[string]*region{}
-	for _, m := range c.Map {
-		r := byName[m.Region]
-		if r == nil {
-			in, err := c.Open(m.Region)
-			if err != nil {
-				return nil, fmt.Errorf("database %s: %w", m.from(), err)
-			}
-			r = &region{Region: in, number: len(f.regions), acks: in.Acks(), asks: in.Asks(), waits: in.Waits(), own: in.Attributes(), traced: in.Mode() == "replicate"}
-			kept := *r.own
-			kept.LifeFrom = cache.OwnLife
-			r.kept = &kept
-			byName[m.Region] = r
-			f.regions = append(f.regions, r)
-		}
-		if m.Prefix != "" {
-			f.prefixes = append(f.prefixes, prefix{m.Prefix, r})
-			continue
-		}
-		f.databases[m.Database] = &database{index: m.Database, base: r}
-	}
-	if f.databases[0] == nil {
-		return nil, errors.New("database 0, which every client starts with, is mapped to no region; add 0=REGION")
-	}
-	slices.SortFunc(f.prefixes, func(a, b prefix) int {
-		return cmp.Or(cmp.Compare(len(b.text), len(a.text)), strings.Compare(a.text, b.text))
-	})
-	for _, d := range f.databases {
-		d.regions = []*region{d.base}
-		for _, p := range f.prefixes {
-			if !slices.Contains(d.regions, p.region) {
-				d.regions = append(d.regions, p.region)
-			}
-		}
+	if err := f.openMapped(); err != nil {
+		return nil, err
 	}
 	return f, nil
 }
@@ -114,7 +77,7 @@ func (f *Front) Run(ctx context.Context, listeners ...net.Listener) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	if f.c.Mesh != nil {
-		stop := f.c.Mesh.Hear(func(channel, message string) { f.subs.publish(channel, message) })
+		stop := f.c.Mesh.Hear(f.subs.receive)
 		defer stop()
 		f.c.Mesh.Answer(f.subs.answer)
 		defer f.c.Mesh.Answer(nil)
@@ -220,7 +183,7 @@ const maxOutside = 10
 
 // warnFull logs once for each region that it evicts elements.
 func (f *Front) warnFull() {
-	for _, r := range f.regions {
+	for _, r := range f.regions() {
 		if _, evicted := r.Gone(); evicted > 0 && !r.full {
 			r.full = true
 			f.c.Logger.Warn("region of RESP clients is full and evicts elements", "region", r.Name(), "evicted", evicted)
@@ -241,6 +204,7 @@ func (f *Front) tend(ctx context.Context) error {
 		}
 		now := int64(time.Since(f.started) / time.Second)
 		f.second.Store(now)
+		f.openUsed()
 		f.warnFull()
 		idle := int64(f.options.idle(f.c.IdleTimeout) / time.Second)
 		for _, c := range f.all() {

@@ -120,13 +120,15 @@ func (cmd *command) otherKeys(args [][]byte) (first, last int) {
 }
 
 // changes reports whether a command has an effect on other nodes.
-func (cmd *command) changes() bool { return cmd.flags&write != 0 || cmd.name == "PUBLISH" }
+func (cmd *command) changes() bool {
+	return cmd.flags&write != 0 || cmd.name == "PUBLISH" || cmd.name == "SPUBLISH"
+}
 
 // inScripts reports whether scripts may call a command: those that read and write, and some
 // that need no connection.
 func (cmd *command) inScripts() bool {
 	switch cmd.name {
-	case "PING", "ECHO", "TIME", "PUBLISH", "SELECT":
+	case "PING", "ECHO", "TIME", "PUBLISH", "SPUBLISH", "SELECT":
 		return true
 	}
 	return cmd.touches() && cmd.flags&(txControl|scripted) == 0

@@ -5,6 +5,7 @@ package resp
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -25,7 +26,6 @@ type regionWatchers struct {
 	open chan *regionWatcher // opened, run has not started their goroutines yet
 
 	all atomic.Pointer[[]*regionWatcher] // by number of the region; nil: no region is watched
-	mu  sync.Mutex                       // of listen
 }
 
 // A regionWatcher has the events of one region.
@@ -46,17 +46,28 @@ type watcher interface {
 // keys are told to clear their caches.
 const watcherRoom = 1 << 16
 
-func (e *regionWatchers) init(f *Front) { e.f, e.open = f, make(chan *regionWatcher, len(f.c.Map)) }
+func (e *regionWatchers) init(f *Front) {
+	e.f, e.open = f, make(chan *regionWatcher, len(f.c.Map)+len(f.c.OnDemand))
+}
 
 // listen starts to watch all regions. Every change that begins after it returns is reported.
 func (e *regionWatchers) listen() error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
 	if e.all.Load() != nil {
 		return nil
 	}
+	e.f.opening.Lock()
+	defer e.f.opening.Unlock()
+	return e.extend(e.f.regions())
+}
+
+// extend watches those of the regions that are not watched yet. Front.opening must be held.
+func (e *regionWatchers) extend(regions []*region) error {
 	var all []*regionWatcher
-	for _, r := range e.f.regions {
+	if old := e.all.Load(); old != nil {
+		all = slices.Clone(*old)
+	}
+	watched := len(all)
+	for _, r := range regions[watched:] {
 		in, err := r.Watch(watcherRoom)
 		w, ok := in.(watcher)
 		if err == nil && !ok {
@@ -64,14 +75,14 @@ func (e *regionWatchers) listen() error {
 			err = fmt.Errorf("region %s: its watcher does not support waiting", r.Name())
 		}
 		if err != nil {
-			for _, one := range all {
+			for _, one := range all[watched:] {
 				one.w.Close()
 			}
 			return err
 		}
 		all = append(all, &regionWatcher{r: r, w: w})
 	}
-	for _, one := range all {
+	for _, one := range all[watched:] {
 		e.open <- one
 	}
 	e.all.Store(&all)

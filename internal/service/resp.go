@@ -93,24 +93,15 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 }
 
 func (v *service) openRESP(auth *secret.Door) (*resp.Front, error) {
-	text := v.options.RespMap
-	if text == "" {
-		text = respMap(v.config)
-	}
-	if text == "" {
-		return nil, fmt.Errorf("--resp: no region is mapped to database 0, which clients start with: say which, as in --resp-map 0=%s, or set RespMap=0 among its cacheattributes in the ccf", exampleRegion(v.config))
-	}
-	m, err := resp.ParseMap(text)
-	if err != nil {
-		return nil, err
-	}
+	m := v.databases.mapped
 	v.warnUndeclaredRegions(m)
 	v.warnSmallRegions(m)
 	notify, err := v.notifications()
 	if err != nil {
 		return nil, err
 	}
-	return resp.New(resp.Config{Map: m, Door: auth, Service: v.options.Service, Version: lateral.Version, Node: v.node.Status().Node,
+	return resp.New(resp.Config{Map: m, OnDemand: v.databases.onDemand, Exists: v.node.HasRegion,
+		Door: auth, Service: v.options.Service, Version: lateral.Version, Node: v.node.Status().Node,
 		MaxClients: v.options.RespMaxClients, IdleTimeout: v.options.RespIdle, Logger: v.log, Mesh: v.node.Channels(), Notify: notify, Notified: v.saveNotifications,
 		Open: func(name string) (resp.Region, error) { return v.openRegion(name) }})
 }
@@ -211,11 +202,4 @@ func respMap(c *ccf.Config) string {
 		}
 	}
 	return strings.Join(parts, ",")
-}
-
-func exampleRegion(c *ccf.Config) string {
-	if len(c.Regions) > 0 {
-		return c.Regions[0].Name
-	}
-	return "REGION"
 }

@@ -101,6 +101,11 @@ func (o *Options) open(stderr *console.Screen) (v *service, lns sockets, err err
 	if v.config, err = ccf.Load(v.files...); err != nil {
 		return nil, lns, err
 	}
+	if len(o.Resp) > 0 {
+		if v.databases, err = planDatabases(v.config, o.RespMap); err != nil {
+			return nil, lns, err
+		}
+	}
 	var regions []string
 	for _, r := range v.config.Regions {
 		regions = append(regions, r.Name)

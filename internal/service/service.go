@@ -70,6 +70,7 @@ type service struct {
 	node        *lateral.Node
 	calls       *metrics.Calls
 	http        *listeners
+	databases   databases
 	resp        atomic.Pointer[resp.Front]
 	wasComplete atomic.Bool // the mesh was complete once; see reasons
 }

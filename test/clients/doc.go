@@ -7,7 +7,7 @@
 // There is nothing here but tests, and a small program per language in a
 // folder of its own: php, python, node, java, go (a module of its own, so that
 // who uses the library does not get its clients). The pages of sessions are
-// those of docs/sessions.md, from which the tests take them word for word.
+// those of docs/frameworks.md, from which the tests take them word for word.
 // What a machine may lack is asked for by lab.Missing, in LATERAL_REQUIRE as
 // redis, php, python, npm, java, lab; the source of phpredis, whose own tests of
 // sessions are run, is deb-src.

@@ -46,7 +46,7 @@ func TestMain(m *testing.M) {
 // all reports whether what takes long is asked for.
 func all() bool { return os.Getenv("LATERAL_CLIENTS") == "all" }
 
-// A site is two hosts with a service each, as docs/sessions.md has them, and a
+// A site is two hosts with a service each, as docs/frameworks.md has them, and a
 // third without one, from which browsers come.
 type site struct {
 	*lab.Lab
@@ -76,7 +76,7 @@ func (s *site) start(h *lab.Host) {
 	s.t.Helper()
 	words := strings.Fields(strings.TrimSuffix(strings.TrimSpace(snippet(s.t, "run")), "&"))
 	if words[0] != "lateral" {
-		s.t.Fatalf("docs/sessions.md runs %q", words)
+		s.t.Fatalf("docs/frameworks.md runs %q", words)
 	}
 	s.services[h] = h.Start(binary, append(words[1:], "--runtime-dir", filepath.Join(h.Dir, "run"), "--resp", socket(h))...)
 }
@@ -108,10 +108,10 @@ func (s *site) output(cmd *exec.Cmd) string {
 // of a host: network namespaces do not part files.
 func socket(h *lab.Host) string { return filepath.Join(h.Dir, "resp.sock") }
 
-// snippet is the block of docs/sessions.md behind a mark.
+// snippet is the block of docs/frameworks.md behind a mark.
 func snippet(t *testing.T, mark string) string {
 	t.Helper()
-	doc, err := os.ReadFile("../../docs/sessions.md")
+	doc, err := os.ReadFile("../../docs/frameworks.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func snippet(t *testing.T, mark string) string {
 	_, rest, ok2 := strings.Cut(rest, "\n")
 	text, _, ok3 := strings.Cut(rest, "```\n")
 	if !ok || !ok2 || !ok3 {
-		t.Fatalf("docs/sessions.md has no block %s", mark)
+		t.Fatalf("docs/frameworks.md has no block %s", mark)
 	}
 	return text
 }

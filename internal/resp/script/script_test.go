@@ -148,3 +148,31 @@ func FuzzValues(f *testing.F) {
 		reply(l, in, 0)
 	})
 }
+
+// BenchmarkRun measures the interpreter alone: commands are answered by a constant.
+func BenchmarkRun(b *testing.B) {
+	for _, c := range []struct{ name, text, want string }{
+		{"empty", `return 1`, ":1\r\n"},
+		{"limiter", `local n = redis.call("incr", KEYS[1]) if n == 1 then redis.call("expire", KEYS[1], ARGV[1]) end return n`, ":1\r\n"},
+		{"json", `return cjson.decode(cjson.encode({tags = {"a", "b"}, ttl = ARGV[1] + 0})).ttl`, ":60\r\n"},
+		{"loop1000", `local n = 0 for i = 1, 1000 do n = n + i end return n`, ":500500\r\n"},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			s, err := Compile([]byte(c.text))
+			if err != nil {
+				b.Fatal(err)
+			}
+			keys, args := [][]byte{[]byte("key")}, [][]byte{[]byte("60")}
+			var w wire.Writer
+			b.ReportAllocs()
+			for b.Loop() {
+				w.B = w.B[:0]
+				r := s.Prepare(b.Context(), host(":1\r\n"), keys, args)
+				r.Do(&w, time.Minute)
+			}
+			if string(w.B) != c.want {
+				b.Errorf("%q, want %q", w.B, c.want)
+			}
+		})
+	}
+}

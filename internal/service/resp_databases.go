@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/resp"
+)
+
+const (
+	defaultDatabases = 16        // as in Redis
+	databaseObjects  = 1_000_000 // MaxObjects of a database's region that no file declares
+)
+
+// databases says which region each RESP database and key prefix is.
+type databases struct {
+	mapped   resp.Map
+	onDemand map[int]string
+}
+
+// planDatabases gives each of the first sixteen databases that neither the flag nor the ccf
+// maps a region of its own, and adds the settings of those regions to c. It must run before
+// the node opens, as a peer may name such a region at once.
+func planDatabases(c *ccf.Config, flag string) (d databases, err error) {
+	if text := cmp.Or(flag, respMap(c)); text != "" {
+		if d.mapped, err = resp.ParseMap(text); err != nil {
+			return d, err
+		}
+	}
+	d.onDemand = map[int]string{}
+	settings := databaseRegion(c, d.mapped)
+	for index := range defaultDatabases {
+		if slices.ContainsFunc(d.mapped, func(m resp.Mapping) bool { return m.Prefix == "" && m.Database == index }) {
+			continue
+		}
+		settings.Name = ccf.DatabasePrefix + strconv.Itoa(index)
+		if _, declared := c.Region(settings.Name); !declared {
+			if index > 0 {
+				c.OnDemand, d.onDemand[index] = append(c.OnDemand, settings), settings.Name
+				continue
+			}
+			c.Regions = append(c.Regions, settings) // every client starts in database 0
+		}
+		d.mapped = append(d.mapped, resp.Mapping{Database: index, Region: settings.Name})
+	}
+	return d, nil
+}
+
+// databaseRegion returns settings that suit a framework's cache. They are not those of
+// jcs.default, which often has 100 objects, a short lifetime or invalidation. The region is
+// replicated over the first endpoint of a mapped region, else of any region.
+func databaseRegion(c *ccf.Config, mapped resp.Map) ccf.Region {
+	r := ccf.Region{MaxObjects: databaseObjects, UseLateral: true, Attr: cache.Attributes{Eternal: true, Lateral: true},
+		MaxMemoryIdle: -1, MaxSpoolPerRun: -1, AckTimeout: c.Default.AckTimeout, Where: c.Default.Where}
+	var preferred []ccf.Region
+	for _, m := range mapped {
+		region, _ := c.Region(m.Region)
+		preferred = append(preferred, region)
+	}
+	for _, region := range slices.Concat(preferred, []ccf.Region{c.Default}, c.Regions) {
+		for _, name := range region.Auxiliaries {
+			if a, _ := c.Auxiliary(name); a.Lateral != nil && !a.Lateral.ListenOnly {
+				r.Mode, r.Auxiliaries = ccf.ModeReplicate, []string{name}
+				return r
+			}
+		}
+	}
+	return r
+}

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"slices"
+	"testing"
+
+	"lateral/ccf"
+	"lateral/internal/resp"
+)
+
+func TestPlanDatabases(t *testing.T) {
+	c, err := ccf.Parse(ccf.Source{Name: "test.ccf", Data: []byte(`jcs.default.cacheattributes.Mode=invalidate
+jcs.default.cacheattributes.MaxObjects=100
+jcs.default.elementattributes.MaxLifeSeconds=5
+jcs.region.Users.cacheattributes.Mode=invalidate
+jcs.region.Users.cacheattributes.RespMap=1,user:*
+jcs.region.RespDB2.cacheattributes.Mode=local
+`)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d, err := planDatabases(c, "")
+	want := resp.Map{{Database: 1, Region: "Users"}, {Prefix: "user:", Region: "Users"}, {Region: "RespDB0"}, {Database: 2, Region: "RespDB2"}}
+	if err != nil || !slices.Equal(d.mapped, want) || len(d.onDemand) != 13 || d.onDemand[15] != "RespDB15" {
+		t.Fatalf("%+v, %v", d, err)
+	}
+	for _, name := range []string{"RespDB0", "RespDB15"} {
+		if r, _ := c.Region(name); r.Mode != ccf.ModeReplicate || len(r.Auxiliaries) != 1 || r.MaxObjects != databaseObjects || !r.Attr.Eternal {
+			t.Errorf("%s does not suit a cache: %+v", name, r)
+		}
+	}
+	if r, _ := c.Region("RespDB2"); r.Mode != ccf.ModeLocal {
+		t.Errorf("the declaration of RespDB2 is ignored: %+v", r)
+	}
+}
