@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A mutant is the heart without one of its rules.
+// A mutant is the core without one of its rules.
 type mutant struct {
 	rule    string // what the edits take away
 	flavour string // of the schedules that are to catch it; "": all
@@ -92,7 +92,7 @@ var mutants = []mutant{
 		"to.AllowGet, to.PutOnlyMode = true, false", ""),
 }
 
-// A proof is tests of another room that notice what schedules hardly find.
+// A proof is tests of another package that notice what schedules hardly find.
 type proof struct{ pkg, tests string }
 
 // model visits every order of what may happen to a few nodes and one key.
@@ -152,16 +152,23 @@ func TestMutantsApply(t *testing.T) {
 	}
 }
 
-// TestProven builds the rooms without each of the rules of removals in turn and
+// TestProven builds the packages without each of the rules of removals in turn and
 // wants their own tests to notice.
 func TestProven(t *testing.T) {
 	which := wanted(t, len(proven))
+	var all []mutant
+	for _, p := range proven {
+		all = append(all, p.mutant)
+	}
+	edits := schemata(t, all)
 	for _, p := range proven {
 		if which != "all" && !strings.Contains(p.rule, which) {
 			continue
 		}
 		t.Run(p.rule, func(t *testing.T) {
-			cmd := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-count=1", "-failfast", "-overlay", overlay(t, t.TempDir(), p.edits),
+			t.Setenv(activeEnv, p.rule)
+			t.Setenv("LATERAL_EXHAUSTIVE", "1")
+			cmd := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-count=1", "-failfast", "-overlay", overlay(t, t.TempDir(), edits(p.mutant)),
 				"-run", p.by.tests, "./"+p.by.pkg)
 			cmd.Dir = module(t)
 			out, err := cmd.CombinedOutput()
@@ -181,7 +188,7 @@ func wanted(t *testing.T, n int) string {
 		which = "all"
 	}
 	if which == "" {
-		t.Skipf("it builds the program %d times: run it with %s=all", n, mutantsEnv)
+		t.Skipf("it builds and runs %d mutants: run it with %s=all", n, mutantsEnv)
 	}
 	return which
 }
@@ -189,16 +196,19 @@ func wanted(t *testing.T, n int) string {
 // mutantsEnv has TestMutants and TestProven run: "all", or a part of a rule's words.
 const mutantsEnv = "LATERAL_MUTANTS"
 
-// TestMutants builds the heart without each of its rules in turn and wants a
+// TestMutants builds the core without each of its rules in turn and wants a
 // schedule to notice.
 func TestMutants(t *testing.T) {
 	which := wanted(t, len(mutants))
+	edits := schemata(t, mutants)
+	dir := t.TempDir() // one for all: go does not link a binary again that is up to date
 	for _, m := range mutants {
 		if which != "all" && !strings.Contains(m.rule, which) {
 			continue
 		}
 		t.Run(m.rule, func(t *testing.T) {
-			binary := build(t, slices.Clone(m.edits)...)
+			t.Setenv(activeEnv, m.rule)
+			binary := buildIn(t, dir, edits(m))
 			began, ran, caught := time.Now(), 0, report{}
 			o := orders{From: 1, Count: 1_000_000, Stop: true, Flavour: m.flavour, Until: began.Add(mutantTime)}
 			children(t, binary, o, func(r report) {

@@ -8,7 +8,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -133,9 +135,11 @@ func module(t testing.TB) string {
 	return dir
 }
 
+var askGoroot = sync.OnceValues(exec.Command("go", "env", "GOROOT").Output)
+
 // goroot is where the sources of the Go that builds us are.
 func goroot(t testing.TB) string {
-	out, err := exec.Command("go", "env", "GOROOT").Output()
+	out, err := askGoroot()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,11 +192,13 @@ func overlay(t testing.TB, dir string, edits []edit) string {
 }
 
 // build makes the test binary of this package with the runtime that draws from
-// the seed, and with more edits.
-func build(t testing.TB, edits ...edit) (binary string) {
-	dir := t.TempDir()
+// the seed.
+func build(t testing.TB) (binary string) { return buildIn(t, t.TempDir(), nil) }
+
+// buildIn is build into a given directory, with more edits.
+func buildIn(t testing.TB, dir string, edits []edit) (binary string) {
 	binary = filepath.Join(dir, "sim.test")
-	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-tags", "simseed", "-overlay", overlay(t, dir, append(edits, seeding...)), "-o", binary, ".")
+	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-tags", "simseed", "-overlay", overlay(t, dir, slices.Concat(edits, seeding)), "-o", binary, ".")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}
