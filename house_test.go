@@ -10,42 +10,45 @@ import (
 	"io/fs"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// rooms says which other rooms of this module a room may import, and why it
+// importRules says which other packages of this module a package may import, and why it
 // must not import more. The root package and cmd may import all.
-var rooms = map[string]struct {
+var importRules = map[string]struct {
 	may []string
 	why string
 }{
-	"cache":                     {nil, "the nouns must not know who uses them"},
+	"cache":                     {nil, "the shared types depend on nothing"},
 	"internal/host":             {nil, "a machine has interfaces and sockets whether or not there is a cache on it"},
 	"ccf":                       {[]string{"cache"}, "configuration is read before anything else exists"},
 	"ccf/stock":                 {[]string{"ccf", "cache"}, "it only holds files"},
-	"internal/node":             {[]string{"beacon", "cache", "ccf", "fields", "secret", "internal/changelog", "internal/converge", "internal/discovery", "internal/disk", "internal/host", "internal/jcs", "internal/jcs/link", "internal/mesh", "internal/region", "internal/remote", "internal/collection"}, "it puts the parts together, and knows no listener of the program"},
-	"internal/region":           {[]string{"cache", "internal/collection"}, "the heart must run without sockets, files and clocks"},
+	"internal/node":             {[]string{"beacon", "cache", "ccf", "fields", "secret", "internal/changelog", "internal/converge", "internal/discovery", "internal/disk", "internal/host", "internal/jcs", "internal/jcs/link", "internal/mesh", "internal/region", "internal/remote", "internal/collection", "internal/netconn"}, "it puts the parts together, and knows no listener of the program"},
+	"internal/region":           {[]string{"cache", "internal/collection"}, "the core must run without sockets, files and clocks"},
 	"fields":                    {[]string{"cache", "internal/valuecodec"}, "merging two hashes needs no region"},
 	"internal/collection":       {[]string{"cache", "fields", "internal/valuecodec"}, "merging two collections needs no region"},
 	"internal/valuecodec":       {[]string{"cache"}, "it encodes stamps and texts"},
-	"internal/changelog":        {[]string{"cache"}, "the log must not know who reads it"},
+	"internal/changelog":        {[]string{"cache"}, "the log does not depend on its readers"},
 	"internal/disk":             {[]string{"cache", "internal/changelog", "internal/sleep", "internal/collection"}, "a record on disk is one of the log's; what is behind it is a region, and it knows none"},
-	"internal/remote":           {[]string{"cache", "internal/sleep"}, "what is on a server is a key, a value and a stamp; what is behind it is a region, and it knows none"},
+	"internal/remote":           {[]string{"cache", "internal/sleep"}, "what is on a server is a key, a value and a version; what is behind it is a region, and it knows none"},
 	"internal/converge":         {[]string{"cache"}, "comparing two views needs neither"},
 	"internal/jcs":              {[]string{"cache", "javaser"}, "what Java nodes say can be read without a node"},
-	"internal/jcs/link":         {[]string{"cache", "internal/changelog", "javaser", "internal/jcs", "internal/sleep"}, "Java nodes are linked with without knowing the mesh"},
+	"internal/jcs/link":         {[]string{"cache", "internal/changelog", "javaser", "internal/jcs", "internal/sleep", "internal/netconn"}, "Java nodes are linked with without knowing the mesh"},
 	"javaser":                   {nil, "Java's streams exist without JCS and without a cache"},
 	"metrics":                   {[]string{"cache"}, "it renders what a node says of itself and nothing else"},
+	"internal/netconn":          {nil, "every listener uses it"},
+	"packaging/module":          {nil, "it copies the source, and is no part of it"},
 	"internal/sleep":            {nil, "time passes everywhere"},
-	"internal/mesh":             {[]string{"cache", "internal/changelog", "internal/converge", "internal/sleep", "internal/collection"}, "the protocol is handed regions and a directory; it finds neither by itself"},
+	"internal/mesh":             {[]string{"cache", "internal/changelog", "internal/converge", "internal/sleep", "internal/collection", "internal/netconn"}, "the protocol is handed regions and a directory; it finds neither by itself"},
 	"beacon":                    {[]string{"internal/host"}, "bytes on multicast, without knowing what they say"},
-	"secret":                    {[]string{"cache"}, "keys and certificates must not know what they protect"},
+	"secret":                    {[]string{"cache", "internal/netconn"}, "keys and certificates must not know what they protect"},
 	"internal/discovery":        {[]string{"cache", "beacon", "internal/jcs", "secret", "internal/sleep"}, "members are found without knowing what links will do"},
-	"internal/resp":             {[]string{"cache", "fields", "internal/jcs", "internal/resp/script", "internal/resp/wire", "secret", "internal/sleep", "internal/collection"}, "a front is handed regions by a small interface, and a door; of values it knows fields and Java's, and nothing else"},
+	"internal/resp":             {[]string{"cache", "fields", "internal/jcs", "internal/resp/script", "internal/resp/wire", "secret", "internal/sleep", "internal/collection", "internal/netconn"}, "a listener is handed regions by a small interface, and an authenticator; of values it knows fields and Java's, and nothing else"},
 	"internal/resp/script":      {[]string{"internal/resp/wire"}, "a script asks for commands and knows none"},
 	"internal/resp/wire":        {nil, "a codec knows no command"},
-	"web":                       {[]string{"cache", "secret"}, "a front is handed Do, Status and a door and knows nothing else"},
+	"web":                       {[]string{"cache", "secret", "internal/netconn"}, "a listener is handed Do, Status and an authenticator and knows nothing else"},
 	"internal/doctor":           {[]string{"internal/host", "beacon", "ccf", "cache", "internal/sleep"}, "checks that need a protocol are lent to it by internal/cli/doctor"},
 	"internal/console":          {[]string{"ccf", "web"}, "it prints errors of files and of requests, and knows no command"},
 	"internal/ccffiles":         {[]string{"ccf", "internal/console"}, "files are found without running or asking a service"},
@@ -74,7 +77,7 @@ var rooms = map[string]struct {
 	"internal/plot":             {nil, "a picture is numbers and words"},
 }
 
-// never lists imports that shipped code of any room must not have.
+// never lists imports that shipped code of any package must not have.
 var never = map[string]string{
 	"testing":          "test code must not ship",
 	"math/rand":        "math/rand/v2 needs no seeding and is faster",
@@ -117,30 +120,26 @@ func packages(t *testing.T) []pkg {
 	return all
 }
 
-// TestDirection keeps the direction of imports: each room may be read, and
+// TestDirection keeps the direction of imports: each package may be read, and
 // tested, without those above it.
 func TestDirection(t *testing.T) {
 	for _, p := range packages(t) {
-		room := strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, "lateral"), "/")
-		rule, ruled := rooms[room]
-		free := room == "" || strings.HasPrefix(room, "cmd/") || strings.HasPrefix(room, "benchmarks/") || strings.HasPrefix(room, "examples/") || strings.HasSuffix(room, "test")
+		dir := strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, "lateral"), "/")
+		rule, ruled := importRules[dir]
+		free := dir == "" || strings.HasPrefix(dir, "cmd/") || strings.HasPrefix(dir, "benchmarks/") || strings.HasPrefix(dir, "examples/") || strings.HasSuffix(dir, "test")
 		if !ruled && !free {
-			t.Errorf("room %s has no rule: say in house_test.go what it may import, and why no more", room)
+			t.Errorf("package %s has no rule: say in house_test.go what it may import, and why no more", dir)
 		}
 		for _, imp := range p.Imports {
-			if why, bad := never[imp]; bad && !free && excepted[[2]string{room, imp}] == "" && !strings.HasPrefix(room, "internal/") {
+			if why, bad := never[imp]; bad && !free && excepted[[2]string{dir, imp}] == "" && !strings.HasPrefix(dir, "internal/") {
 				t.Errorf("%s imports %s: %s", p.ImportPath, imp, why)
 			}
 			other, own := strings.CutPrefix(imp, "lateral/")
 			if !own || !ruled {
 				continue
 			}
-			allowed := false
-			for _, m := range rule.may {
-				allowed = allowed || m == other
-			}
-			if !allowed {
-				t.Errorf("%s imports %s, but may import only %v of this module: %s", room, other, rule.may, rule.why)
+			if !slices.Contains(rule.may, other) {
+				t.Errorf("%s imports %s, but may import only %v of this module: %s", dir, other, rule.may, rule.why)
 			}
 		}
 	}
@@ -187,17 +186,17 @@ func sources(t *testing.T, visit func(path string, f *ast.File, fset *token.File
 	}
 }
 
-// TestHouse keeps what a newcomer relies on: every file carries its licence in
+// TestSourceFiles keeps what a newcomer relies on: every file carries its licence in
 // one line, files are short enough to be read, functions fit a screen or two, and
-// nothing runs because a room was imported.
-func TestHouse(t *testing.T) {
+// nothing runs because a package was imported.
+func TestSourceFiles(t *testing.T) {
 	sources(t, func(path string, f *ast.File, fset *token.FileSet) {
 		if len(f.Comments) == 0 || !strings.Contains(f.Comments[0].Text(), "SPDX-License-Identifier: Apache-2.0") &&
 			!strings.Contains(f.Comments[0].List[0].Text, "SPDX-License-Identifier: Apache-2.0") {
 			t.Errorf("%s: the first comment is not the SPDX line", path)
 		}
 		if n := fset.Position(f.End()).Line; n > 700 {
-			t.Errorf("%s: %d lines; 400 is a question, 700 a no", path, n)
+			t.Errorf("%s: %d lines; the limit is 700, the aim 400", path, n)
 		}
 		if strings.HasSuffix(path, "_test.go") {
 			return
@@ -208,7 +207,7 @@ func TestHouse(t *testing.T) {
 				continue
 			}
 			if fn.Recv == nil && fn.Name.Name == "init" {
-				t.Errorf("%s: init runs in every program that imports the room: do it where it is needed", path)
+				t.Errorf("%s: init runs in every program that imports the package: do it where it is needed", path)
 			}
 			if n := fset.Position(fn.End()).Line - fset.Position(fn.Pos()).Line; n > 90 {
 				t.Errorf("%s: %s has %d lines; a function fits a screen", path, fn.Name.Name, n)
@@ -217,7 +216,7 @@ func TestHouse(t *testing.T) {
 	})
 }
 
-// TestPackageComments wants each room's one sentence.
+// TestPackageComments requires a comment for each package.
 func TestPackageComments(t *testing.T) {
 	documented := map[string]bool{}
 	sources(t, func(path string, f *ast.File, _ *token.FileSet) {

@@ -92,7 +92,7 @@ func (d *Door) Run(ctx context.Context, log *slog.Logger) error {
 // ones from one host the right one is refused too, for a minute: otherwise each answer would
 // be one more guess.
 func (d *Door) Enter(addr, word string) (Rights, error) {
-	host, now := hostOf(addr), d.now()
+	host, now := networkOf(addr), d.now()
 	if !d.guesses.allowed(host, now) {
 		return Nothing, ErrGuesses
 	}

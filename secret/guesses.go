@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"lateral/internal/netconn"
 )
 
 // Limits of wrong passwords.
@@ -57,15 +59,11 @@ func (g *guesses) turnLocked(now time.Time) {
 	}
 }
 
-// hostOf returns the network for which the attempts of an address are counted: the address
+// networkOf returns the network for which the attempts of an address are counted: the address
 // itself, or its 64-bit network, of which an IPv6 host can use all addresses. All clients of
 // unix sockets count as one.
-func hostOf(addr string) netip.Prefix {
-	a, err := netip.ParseAddrPort(addr)
-	if err != nil {
-		return netip.Prefix{}
-	}
-	ip := a.Addr().Unmap().WithZone("")
+func networkOf(addr string) netip.Prefix {
+	ip := netconn.IP(addr)
 	bits := 64
 	if ip.Is4() {
 		bits = 32

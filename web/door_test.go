@@ -17,11 +17,11 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"lateral/internal/netconn"
 	"lateral/secret"
 )
 
@@ -222,10 +222,8 @@ func TestLimit(t *testing.T) {
 		}
 		return out, c.(*counted)
 	}
-	other := &counted{Conn: absent{}, of: ln, host: "10.0.0.1"}
-	if !ln.take(other) {
-		t.Fatal("no place for the first")
-	}
+	other := &counted{Conn: absent{}, of: ln}
+	ln.conns.Add(other, netconn.IP("10.0.0.1:1"), ln.limits)
 	_, a := dial()
 	out, b := dial()
 	letIn((&http.Request{}).WithContext(withConn(t.Context(), a)))
@@ -234,22 +232,22 @@ func TestLimit(t *testing.T) {
 	if _, err := out.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
 		t.Errorf("a third connection of one address: %v", err)
 	}
-	if want := []*counted{other, a, c}; !slices.Equal(ln.conns, want) {
-		t.Errorf("there are %v, want %v", ln.conns, want)
+	if ln.conns.Len() != 3 || ln.conns.Oldest() != other {
+		t.Error("the connection of another address was closed")
 	}
 	letIn((&http.Request{}).WithContext(withConn(t.Context(), c)))
-	if next := (&counted{Conn: absent{}, of: ln, host: a.host}); ln.take(next) {
+	if next := (&counted{Conn: absent{}, of: ln}); ln.conns.Add(next, netconn.RemoteIP(a), ln.limits) != next {
 		t.Error("an authenticated connection was closed")
 	}
-	third := &counted{Conn: absent{}, of: ln, host: "10.0.0.2"}
-	if !ln.take(third) || slices.Contains(ln.conns, other) {
+	third := &counted{Conn: absent{}, of: ln}
+	if ln.conns.Add(third, netconn.IP("10.0.0.2:1"), ln.limits) != other {
 		t.Error("an older unauthenticated connection blocks a newer one")
 	}
 	for _, x := range []*counted{a, b, c, third, third} {
 		x.Close()
 	}
-	if len(ln.conns) != 0 {
-		t.Errorf("%d places are not given back", len(ln.conns))
+	if ln.conns.Len() != 0 {
+		t.Errorf("%d places are not given back", ln.conns.Len())
 	}
 }
 

@@ -39,6 +39,8 @@ func (c *completionCmd) Run(s *console.Streams) error {
 // scripts pass the words typed so far to lateral complete, so no script
 // contains a copy of the command table. Each line of the answer is a candidate,
 // a tab and its meaning; the line ":files" asks the shell for file names.
+// A generator of static scripts such as king would need a shell command in a tag
+// for every value that running services supply, such as the names of regions.
 var scripts = map[string]string{
 	// bash splits --flag=value into three words, and replaces only the last one by a
 	// candidate; lateral complete takes that into account.

@@ -41,7 +41,9 @@ func epoch() time.Time {
 	return time.Now().UTC()
 }
 
-// page is a manual page in the macros of man(7).
+// page is a manual page in the macros of man(7). The generators for kong do not
+// serve: mango-kong omits the help of arguments, and king takes descriptions from
+// struct tags of its own, so the texts of --help would be written twice.
 type page struct{ strings.Builder }
 
 func manual(m *kong.Application, date time.Time) string {

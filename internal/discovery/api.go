@@ -13,6 +13,10 @@ import (
 	"sync"
 	"time"
 
+	"sync/atomic"
+
+	"golang.org/x/time/rate"
+
 	"lateral/cache"
 )
 
@@ -31,6 +35,9 @@ type Discoverer struct {
 	wake    chan struct{} // capacity 1: a packet may be due earlier
 	again   chan struct{} // capacity 1: DNS is to be queried again
 
+	logLimit *rate.Limiter // of log lines that unauthenticated senders can cause
+	unlogged atomic.Int64
+
 	mu    sync.Mutex // guards what follows; nothing blocks under it
 	table *table
 	pace  pace
@@ -38,8 +45,8 @@ type Discoverer struct {
 	seq   uint32 // of the last packet sent
 	said  bool   // an announcement was sent, so a goodbye is due
 	rand  *rand.Rand
-	limit logLimiter
 
+	foreigners map[netip.Addr]string // the cluster last logged for each sender
 	listening  []*listening
 	unresolved map[string]error // DNS names whose last lookup brought no address
 }
@@ -65,11 +72,12 @@ func New(c Config) *Discoverer {
 	t := newTable(c.Self, c.AnnounceInterval, c.MemberTimeout)
 	t.plant(c.Static)
 	return &Discoverer{
-		cfg:     c,
-		changed: make(chan struct{}, 1),
-		wake:    make(chan struct{}, 1),
-		again:   make(chan struct{}, 1),
-		table:   t,
+		logLimit: rate.NewLimiter(rate.Every(complainEvery), 1),
+		cfg:      c,
+		changed:  make(chan struct{}, 1),
+		wake:     make(chan struct{}, 1),
+		again:    make(chan struct{}, 1),
+		table:    t,
 
 		unresolved: map[string]error{},
 		pace:       pace{interval: c.AnnounceInterval},
@@ -237,7 +245,7 @@ func (d *Discoverer) Heard() Counts {
 func (d *Discoverer) Foreigners() map[netip.Addr]string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return maps.Clone(d.limit.foreigners)
+	return maps.Clone(d.foreigners)
 }
 
 // do applies a change to the table, logs its notes and signals Changed if necessary.

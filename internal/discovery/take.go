@@ -3,7 +3,6 @@
 package discovery
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"net/netip"
@@ -16,13 +15,6 @@ const (
 	complainEvery = 10 * time.Second // the shortest time between two log lines about received packets
 	maxForeigners = 256              // senders of other clusters that are remembered as logged
 )
-
-// A logLimiter keeps unauthenticated senders from filling the log.
-type logLimiter struct {
-	next       time.Time
-	skipped    int
-	foreigners map[netip.Addr]string // cluster last logged
-}
 
 // take processes one datagram.
 func (d *Discoverer) take(from beacon.Source, b []byte) {
@@ -79,31 +71,23 @@ func (d *Discoverer) take(from beacon.Source, b []byte) {
 
 // noteForeignLocked logs another cluster in this group, once for each sender.
 func (d *Discoverer) noteForeignLocked(from beacon.Source, p Packet) {
-	g := &d.limit
 	addr := from.Addr.Addr()
-	if g.foreigners == nil {
-		g.foreigners = map[netip.Addr]string{}
+	if d.foreigners == nil {
+		d.foreigners = map[netip.Addr]string{}
 	}
-	if last, known := g.foreigners[addr]; known && last == p.Cluster || !known && len(g.foreigners) >= maxForeigners {
+	if last, known := d.foreigners[addr]; known && last == p.Cluster || !known && len(d.foreigners) >= maxForeigners {
 		return
 	}
-	g.foreigners[addr] = p.Cluster
+	d.foreigners[addr] = p.Cluster
 	d.table.note(slog.LevelInfo, "another cluster shares the group; it is ignored", "cluster", p.Cluster, "ours", d.cfg.Self.Cluster,
 		"from", from.Addr, "host", p.Host, "service", p.Service)
 }
 
 // complain logs a warning. If another was logged just before, it only counts the new one.
 func (d *Discoverer) complain(text string, args ...any) {
-	now := time.Now()
-	d.mu.Lock()
-	g := &d.limit
-	if now.Before(g.next) {
-		g.skipped++
-		d.mu.Unlock()
+	if !d.logLimit.Allow() {
+		d.unlogged.Add(1)
 		return
 	}
-	skipped := g.skipped
-	g.next, g.skipped = now.Add(complainEvery), 0
-	d.mu.Unlock()
-	d.cfg.Log.Log(context.Background(), slog.LevelWarn, "discover: "+text, append(args, "unlogged", skipped)...)
+	d.cfg.Log.Warn("discover: "+text, append(args, "unlogged", d.unlogged.Swap(0))...)
 }

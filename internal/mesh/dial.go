@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/netconn"
 )
 
 // dialAny tries addresses in turn until one leads to an adopted link with member id, or with
@@ -155,7 +156,7 @@ func (m *Mesh) introduce(conn net.Conn, number uint64) (*link, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := m.check(h); errors.Is(err, errSelf) && h.reachedBehind(hostOf(conn)) {
+	if err := m.check(h); errors.Is(err, errSelf) && h.reachedBehind(netconn.RemoteIP(conn)) {
 		return nil, errBehind
 	} else if err != nil {
 		if !errors.Is(err, errSelf) {

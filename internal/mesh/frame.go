@@ -9,12 +9,11 @@ import (
 	"io"
 
 	"lateral/internal/changelog"
+	"lateral/internal/netconn"
 )
 
-// Magic opens every connection of this protocol. A Java object stream starts with AC ED 00 05,
-// a JCS 3 frame with a length that is far smaller, TLS with 16 03: four bytes tell them apart
-// on one port.
-const Magic = "LTR1"
+// Magic opens every connection of this protocol.
+const Magic = netconn.Magic
 
 // Limits of the protocol, each checked before anything is allocated.
 const (

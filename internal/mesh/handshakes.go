@@ -7,9 +7,10 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // maxHalfOpen bounds the connections that have not sent a hello. Beyond it the oldest is
@@ -24,76 +25,6 @@ const maxFromOne = 64
 
 // errCrowded ends a connection that was closed in favour of a newer one.
 var errCrowded = errors.New("too many connections are opened without a hello; the oldest make room")
-
-// halfOpen are the connections that have not become links yet.
-type halfOpen struct {
-	mu     sync.Mutex            // guards what follows
-	silent []net.Conn            // no hello yet, oldest first
-	heard  map[net.Conn]struct{} // hello received; waiting for the previous link to end
-}
-
-// add registers a connection, closing the oldest one without a hello if there are too many. It
-// returns false if all of them have sent their hello.
-func (s *halfOpen) add(c net.Conn) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	first, n := -1, 0
-	for i, o := range s.silent {
-		if hostOf(o) == hostOf(c) {
-			if n++; n == 1 {
-				first = i
-			}
-		}
-	}
-	if n >= maxFromOne {
-		s.silent[first].Close()
-		s.silent = slices.Delete(s.silent, first, first+1)
-	}
-	if len(s.silent)+len(s.heard) >= maxHalfOpen {
-		if len(s.silent) == 0 {
-			return false
-		}
-		s.silent[0].Close()
-		s.silent = slices.Delete(s.silent, 0, 1)
-	}
-	s.silent = append(s.silent, c)
-	return true
-}
-
-// known records that a connection has sent its hello, so that it is not closed for others any
-// more. It returns false if it is not registered, or has sent one before.
-func (s *halfOpen) known(c net.Conn) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	i := slices.Index(s.silent, c)
-	if i >= 0 {
-		s.silent = slices.Delete(s.silent, i, i+1)
-		if s.heard == nil {
-			s.heard = map[net.Conn]struct{}{}
-		}
-		s.heard[c] = struct{}{}
-	}
-	return i >= 0
-}
-
-// remove drops a connection that has become a link or is closed.
-func (s *halfOpen) remove(c net.Conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.heard, c)
-	if i := slices.Index(s.silent, c); i >= 0 {
-		s.silent = slices.Delete(s.silent, i, i+1)
-	}
-}
-
-// hostOf returns the remote address of a connection without its port.
-func hostOf(c net.Conn) string {
-	host, _, err := net.SplitHostPort(c.RemoteAddr().String())
-	if err != nil {
-		return c.RemoteAddr().String()
-	}
-	return host
-}
 
 // Limits on TLS handshakes. One costs the listener about half a millisecond of CPU, whether or
 // not the client is a member.
@@ -124,33 +55,16 @@ var (
 type handshakes struct {
 	mu       sync.Mutex // guards what follows
 	diallers map[netip.Addr]*dialler
-	unknown  bucket
+	unknown  *rate.Limiter
+	latest   time.Time // of begin; a limiter that is given an earlier time would refill twice
 }
 
 // A dialler is the record of an address.
 type dialler struct {
-	bucket
-	proven bool // a member has authenticated from there
+	limit  *rate.Limiter
+	at     time.Time // of its last handshake
+	proven bool      // a member has authenticated from there
 }
-
-// A bucket is a leaky bucket: taken drains at a constant rate.
-type bucket struct {
-	taken float64
-	at    time.Time // the time for which taken is valid
-}
-
-// take adds one, unless that would exceed most.
-func (b *bucket) take(now time.Time, most, rate float64) bool {
-	b.taken = max(0, b.taken-rate*max(0, now.Sub(b.at).Seconds()))
-	b.at = now
-	if b.taken+1 > most {
-		return false
-	}
-	b.taken++
-	return true
-}
-
-func (b *bucket) giveBack() { b.taken = max(0, b.taken-1) }
 
 // begin admits a handshake from an address, or returns why not. The caller calls proven after
 // a successful authentication, which takes the handshake off the limits. Clients on the same
@@ -163,10 +77,14 @@ func (h *handshakes) begin(a netip.Addr, now time.Time) (proven func(), err erro
 	defer h.mu.Unlock()
 	d := h.diallerLocked(a)
 	known := d.proven
+	if now.After(h.latest) {
+		h.latest = now
+	}
+	d.at = h.latest
 	switch {
-	case !d.take(now, maxHandshakes, handshakeRate):
+	case !d.limit.AllowN(h.latest, 1):
 		return nil, errEager
-	case !known && !h.unknown.take(now, maxUnknown, unknownRate):
+	case !known && !h.unknown.AllowN(h.latest, 1):
 		return nil, errFlood
 	}
 	return func() {
@@ -174,9 +92,9 @@ func (h *handshakes) begin(a netip.Addr, now time.Time) (proven func(), err erro
 		defer h.mu.Unlock()
 		d := h.diallerLocked(a)
 		d.proven = true
-		d.giveBack()
+		d.limit.AllowN(h.latest, -1) // returns the token, which a used Reservation cannot
 		if !known {
-			h.unknown.giveBack()
+			h.unknown.AllowN(h.latest, -1)
 		}
 	}, nil
 }
@@ -190,6 +108,7 @@ func (h *handshakes) diallerLocked(a netip.Addr) *dialler {
 	}
 	if h.diallers == nil {
 		h.diallers = map[netip.Addr]*dialler{}
+		h.unknown = rate.NewLimiter(unknownRate, maxUnknown)
 	}
 	if len(h.diallers) >= maxDiallers {
 		var worst netip.Addr
@@ -200,18 +119,9 @@ func (h *handshakes) diallerLocked(a netip.Addr) *dialler {
 		}
 		delete(h.diallers, worst)
 	}
-	d := &dialler{}
+	d := &dialler{limit: rate.NewLimiter(handshakeRate, maxHandshakes)}
 	h.diallers[a] = d
 	return d
-}
-
-// addrOf returns the remote address of a connection, or the zero Addr if it has none.
-func addrOf(c net.Conn) netip.Addr {
-	a, err := netip.ParseAddrPort(c.RemoteAddr().String())
-	if err != nil {
-		return netip.Addr{}
-	}
-	return a.Addr().Unmap().WithZone("")
 }
 
 // denied is the TLS alert access_denied (RFC 8446, section 6).

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"lateral/internal/netconn"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -90,7 +91,7 @@ func (g *costly) Server(_ context.Context, raw net.Conn) (net.Conn, error) {
 	if _, err := io.ReadFull(raw, make([]byte, 4)); err != nil {
 		return nil, err
 	}
-	if addrOf(raw) != g.member {
+	if netconn.RemoteIP(raw) != g.member {
 		return nil, errors.New("it uses another secret")
 	}
 	return raw, nil

@@ -200,10 +200,9 @@ func (m *Mesh) identityOn(conn net.Conn) identity {
 
 // reachedBehind reports whether the address at which a member was dialled is not one of its
 // own.
-func (i *identity) reachedBehind(host string) bool {
+func (i *identity) reachedBehind(dialled netip.Addr) bool {
 	own, err := netip.ParseAddr(cmp.Or(i.Local, i.Advertise))
-	dialled, err2 := netip.ParseAddr(host)
-	return err == nil && err2 == nil && own.Unmap() != dialled.Unmap() && !dialled.IsLoopback()
+	return err == nil && dialled.IsValid() && own.Unmap().WithZone("") != dialled && !dialled.IsLoopback()
 }
 
 // dialable returns the addresses at which others may reach a member: the one where it was

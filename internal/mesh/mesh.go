@@ -18,6 +18,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/converge"
+	"lateral/internal/netconn"
 )
 
 // Logged returns the number of the last change in this endpoint's log.
@@ -294,9 +295,9 @@ type Mesh struct {
 	samples    samples
 	leases     leases
 	counters   counters
-	strange    halfOpen      // connections without a hello yet
-	eager      handshakes    // limits TLS handshakes per address
-	often      *rate.Limiter // of log lines that unauthenticated peers can cause
+	halfOpen   netconn.Set[net.Conn] // connections that are not links yet; kept after their hello
+	eager      handshakes            // limits TLS handshakes per address
+	often      *rate.Limiter         // of log lines that unauthenticated peers can cause
 	group      *errgroup.Group
 	work       context.Context // of group; set by Run
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/netconn"
 	"lateral/internal/sleep"
 )
 
@@ -44,7 +45,7 @@ func (m *Mesh) prove(ctx context.Context, conn net.Conn, head [len(Magic)]byte) 
 	case !isTLS:
 		return nil, nil
 	}
-	proven, err := m.eager.begin(addrOf(conn), time.Now())
+	proven, err := m.eager.begin(netconn.RemoteIP(conn), time.Now())
 	if err != nil {
 		deny(conn)
 		return nil, unproven{err}
@@ -128,9 +129,12 @@ func (m *Mesh) accept(ctx context.Context) error {
 			wait = min(2*wait, time.Second)
 			continue
 		}
-		if !m.strange.add(conn) {
+		drop := m.halfOpen.Add(conn, netconn.RemoteIP(conn), netconn.Limits{Total: maxHalfOpen, PerIP: maxFromOne})
+		if drop != nil {
+			drop.Close()
+		}
+		if drop == conn {
 			m.counters.refused.Add(1)
-			conn.Close()
 			continue
 		}
 		m.group.Go(func() error { m.serve(ctx, conn); return nil })
@@ -143,7 +147,7 @@ func (m *Mesh) serve(ctx context.Context, conn net.Conn) {
 	undo := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
 	l, err := m.welcome(ctx, conn)
 	undo()
-	m.strange.remove(conn)
+	m.halfOpen.Remove(conn)
 	if err != nil {
 		m.refused(conn, err)
 		conn.Close()
@@ -168,7 +172,7 @@ func (m *Mesh) refused(conn net.Conn, err error) {
 	}
 	m.counters.refused.Add(1)
 	if un := (unproven{}); errors.As(err, &un) && m.c.Refuse != nil {
-		if a := addrOf(conn); a.IsValid() {
+		if a := netconn.RemoteIP(conn); a.IsValid() {
 			m.c.Refuse(a, un.error)
 		}
 	}
@@ -248,7 +252,7 @@ func (m *Mesh) welcome(ctx context.Context, conn net.Conn) (_ *link, e error) {
 		}
 		return nil, err
 	}
-	if !m.strange.known(raw) {
+	if !m.halfOpen.Keep(raw) {
 		return nil, errCrowded
 	}
 	conn.SetDeadline(time.Time{})
@@ -283,7 +287,7 @@ func (m *Mesh) asked(conn net.Conn, head [len(Magic)]byte) (opening []byte, is b
 // of its connections itself.
 func (m *Mesh) other(ctx context.Context, conn net.Conn, head []byte) error {
 	conn.SetDeadline(time.Time{})
-	m.strange.remove(conn)
+	m.halfOpen.Remove(conn)
 	m.c.Other(ctx, conn, head)
 	return nil
 }

@@ -141,11 +141,7 @@ func TestDrip(t *testing.T) {
 	})
 }
 
-func waiting(s *station) int {
-	s.strange.mu.Lock()
-	defer s.strange.mu.Unlock()
-	return len(s.strange.silent) + len(s.strange.heard)
-}
+func waiting(s *station) int { return s.halfOpen.Len() }
 
 // However many connections send nothing, and are reopened as soon as they are closed, real
 // peers are linked at once.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/netip"
 	"slices"
 	"sync"
 	"syscall"
@@ -14,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/host"
+	"lateral/internal/netconn"
 )
 
 const (
@@ -145,7 +145,7 @@ func (e *endpoint) dialOne(ctx, measuring context.Context, d *cache.SurveyedDial
 		return
 	}
 	defer conn.Close()
-	d.Local = hostOf(conn.LocalAddr())
+	d.Local = netconn.IP(conn.LocalAddr().String()).String()
 	if d.ID != "" && e.mayDial(measuring, d.Addr) == nil {
 		e.measure(measuring, conn, d)
 	}
@@ -162,15 +162,6 @@ func dialFailure(err error) cache.DialFailure {
 		return cache.DialUnreachable
 	}
 	return cache.DialFailed
-}
-
-// hostOf is an address without its port.
-func hostOf(a net.Addr) string {
-	ap, err := netip.ParseAddrPort(a.String())
-	if err != nil {
-		return a.String()
-	}
-	return ap.Addr().Unmap().String()
 }
 
 const (

@@ -9,6 +9,7 @@ import (
 	"net"
 	"strings"
 
+	"lateral/internal/netconn"
 	"lateral/internal/resp/wire"
 )
 
@@ -53,7 +54,7 @@ func newClient(ctx context.Context, f *Front, id uint64, conn net.Conn) *client 
 	if sock != nil {
 		conn = sock
 	}
-	c := &client{f: f, id: id, conn: conn, sock: sock, from: hostOf(conn), db: f.databases()[0], authed: f.c.Door == nil, born: f.second.Load(), caller: f.nonce<<32 | id}
+	c := &client{f: f, id: id, conn: conn, sock: sock, from: netconn.RemoteIP(conn), db: f.databases()[0], authed: f.c.Door == nil, born: f.second.Load(), caller: f.nonce<<32 | id}
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	c.active.Store(c.born)
 	c.mark(c.authed)
@@ -75,7 +76,7 @@ func (f *Front) grip(conn net.Conn) *sock {
 func (f *Front) leave(c *client) {
 	f.mu.Lock()
 	delete(f.clients, c.id)
-	f.removeUnauthenticatedLocked(c)
+	f.unauthenticated.Remove(c)
 	f.mu.Unlock()
 	f.subs.leave(c)
 	f.tracking.leave(c)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/netconn"
 )
 
 // A Front serves RESP clients. Run must be running.
@@ -29,7 +30,7 @@ type Front struct {
 
 	mu              sync.Mutex // guards the fields below; always taken last
 	clients         map[uint64]*client
-	unauthenticated unauthenticated
+	unauthenticated netconn.Set[*client]
 	lastID          uint64
 
 	paused        atomic.Pointer[pause] // nil: no pause

@@ -20,7 +20,7 @@ func (c *client) let(in bool) {
 	if in != c.authed {
 		c.f.mu.Lock()
 		if in {
-			c.f.removeUnauthenticatedLocked(c)
+			c.f.unauthenticated.Remove(c)
 		} else {
 			c.f.addUnauthenticatedLocked(c)
 		}

@@ -144,11 +144,11 @@ func (f *Front) admit(ctx context.Context, conn net.Conn) *client {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.clients) >= f.options.clients(f.c.MaxClients) {
-		if len(f.unauthenticated) == 0 {
+		if f.unauthenticated.Len() == 0 {
 			f.count.refused.Add(1)
 			return nil
 		}
-		f.disconnectUnauthenticatedLocked(f.unauthenticated[0])
+		f.disconnectUnauthenticatedLocked(f.unauthenticated.Oldest())
 	}
 	f.count.connections.Add(1)
 	f.lastID++

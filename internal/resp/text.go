@@ -5,8 +5,6 @@ package resp
 import (
 	"math"
 	"math/big"
-	"net"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -162,15 +160,6 @@ func timeout(arg []byte) (d time.Duration, bad string) {
 
 func wrongNumber(name string) string {
 	return "ERR wrong number of arguments for '" + strings.ToLower(name) + "' command"
-}
-
-// hostOf is the remote address of a connection; the zero Addr for unix sockets.
-func hostOf(c net.Conn) netip.Addr {
-	a, err := netip.ParseAddrPort(c.RemoteAddr().String())
-	if err != nil {
-		return netip.Addr{}
-	}
-	return a.Addr().Unmap().WithZone("")
 }
 
 func printableName(s string) bool {

@@ -5,8 +5,8 @@ package resp
 import (
 	"crypto/tls"
 	"net"
-	"net/netip"
-	"slices"
+
+	"lateral/internal/netconn"
 )
 
 // Limits for clients that have not authenticated. A normal client sends its password in its
@@ -20,52 +20,20 @@ const (
 	maxUnauthenticatedOfOne = 512
 )
 
-// unauthenticated has the clients that have not authenticated, oldest first.
-type unauthenticated []*client
-
-// toDisconnect returns the client to disconnect before another of an address is added; nil: there
-// is room.
-func (s unauthenticated) toDisconnect(from netip.Addr) *client {
-	var first *client
-	n := 0
-	for _, c := range s {
-		if c.from == from {
-			if n++; n == 1 {
-				first = c
-			}
-		}
-	}
-	switch {
-	case n >= maxUnauthenticatedOfOne:
-		return first
-	case len(s) >= maxUnauthenticated:
-		return s[0]
-	}
-	return nil
-}
-
 // addUnauthenticatedLocked adds an unauthenticated client, and disconnects an older one if there are too
 // many.
 func (f *Front) addUnauthenticatedLocked(c *client) {
-	if old := f.unauthenticated.toDisconnect(c.from); old != nil {
+	if old := f.unauthenticated.Add(c, c.from, netconn.Limits{Total: maxUnauthenticated, PerIP: maxUnauthenticatedOfOne}); old != nil {
 		f.disconnectUnauthenticatedLocked(old)
 	}
-	f.unauthenticated = append(f.unauthenticated, c)
 }
 
 // disconnectUnauthenticatedLocked disconnects an unauthenticated client.
 func (f *Front) disconnectUnauthenticatedLocked(c *client) {
 	f.count.refused.Add(1)
 	cut(c.conn)
-	f.removeUnauthenticatedLocked(c)
+	f.unauthenticated.Remove(c)
 	delete(f.clients, c.id)
-}
-
-// removeUnauthenticatedLocked removes a client from the unauthenticated ones.
-func (f *Front) removeUnauthenticatedLocked(c *client) {
-	if i := slices.Index(f.unauthenticated, c); i >= 0 {
-		f.unauthenticated = slices.Delete(f.unauthenticated, i, i+1)
-	}
 }
 
 // cut closes a connection at once: the close notification of TLS would block if the client

@@ -14,6 +14,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/jcs"
+	"lateral/internal/netconn"
 	"lateral/internal/sleep"
 )
 
@@ -90,7 +91,7 @@ func (p *peer) connect(ctx context.Context) error {
 	p.l.counters.dialled.Add(1)
 	p.mu.Lock()
 	p.gen = g
-	p.conn, p.since, p.why, p.at = conn, time.Now(), "", addrOf(conn.RemoteAddr().String())
+	p.conn, p.since, p.why, p.at = conn, time.Now(), "", netconn.RemoteIP(conn)
 	p.mu.Unlock()
 	p.l.c.Logger.Info("jcs: connected to a Java node", "addr", p.addr, "generation", g.Family)
 	s := &session{peer: p, g: g, conn: conn, w: jcs.NewWriter(g, p.l.c.Serializer), look: firstLook, listening: listening}
@@ -182,7 +183,7 @@ type magicReader struct {
 
 func (r *magicReader) Read(b []byte) (int, error) {
 	n, err := r.conn.Read(b)
-	if n >= 1 && b[0] == Magic[0] && n <= len(Magic) && string(b[:n]) == Magic[:n] {
+	if n >= 1 && n <= len(netconn.Magic) && string(b[:n]) == netconn.Magic[:n] {
 		r.magic = true
 		return 0, io.EOF
 	}

@@ -30,9 +30,6 @@ const (
 	messageTime = 2 * time.Minute        // the largest message at 0.8 MB/s
 )
 
-// Magic is a Lateral node's answer to a probe.
-const Magic = "LTR1"
-
 // A Region is what this package uses of a region of this endpoint.
 type Region interface {
 	Name() string

@@ -15,6 +15,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/jcs"
+	"lateral/internal/netconn"
 	"lateral/javaser"
 )
 
@@ -425,7 +426,7 @@ func TestProbe(t *testing.T) {
 		if err := r.Probe(ctx, l.addr()); err != ErrJava {
 			t.Errorf("while it is connected: %v", err)
 		}
-		io.WriteString(c, Magic) // Lateral by now
+		io.WriteString(c, netconn.Magic) // Lateral by now
 		await(t, "it is Lateral's", func() bool { return !r.Java(l.addr()) })
 	}
 	r := newRig(t, nil)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/jcs"
+	"lateral/internal/netconn"
 )
 
 // The first bytes on a connection can end the listener of a Java node for all its peers. JCS
@@ -191,7 +192,7 @@ func (l *Links) Probe(ctx context.Context, addr string) error {
 	if java != nil && java.connected() {
 		return ErrJava
 	}
-	if d, _ := l.mayOpen(addrOf(addr), tried); d > 0 {
+	if d, _ := l.mayOpen(netconn.IP(addr), tried); d > 0 {
 		return errOpening
 	}
 	conn, closed, err := dialFunc(l.c.Dial).ask(ctx, addr)

@@ -16,6 +16,7 @@ import (
 
 	"lateral/internal/changelog"
 	"lateral/internal/jcs"
+	"lateral/internal/netconn"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -82,7 +83,7 @@ var (
 	java3   = func(c net.Conn, _ string) { io.Copy(io.Discard, c); c.Close() }
 	lateral = func(c net.Conn, _ string) {
 		io.ReadFull(c, make([]byte, len(Question)-4))
-		io.WriteString(c, Magic)
+		io.WriteString(c, netconn.Magic)
 		c.Close()
 	}
 	hangsUp = func(c net.Conn, _ string) { c.Close() } // with bytes unread: a node with a secret that does not know the question

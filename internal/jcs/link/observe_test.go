@@ -16,6 +16,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/jcs"
+	"lateral/internal/netconn"
 )
 
 // newObserver returns a rig with ListenOnly, and writes its log to log.
@@ -97,7 +98,7 @@ func TestObserverIsNoMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	io.WriteString(c, Magic)
+	io.WriteString(c, netconn.Magic)
 	if b, err := io.ReadAll(c); err != nil || len(b) > 0 {
 		t.Errorf("% x, %v", b, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/jcs"
+	"lateral/internal/netconn"
 	"lateral/internal/sleep"
 )
 
@@ -53,7 +54,7 @@ func (l *Links) came(from netip.Addr) {
 	}
 	if !extended {
 		for addr := range l.unmet {
-			if l.peers[addr] == nil && addrOf(addr) == from {
+			if l.peers[addr] == nil && netconn.IP(addr) == from {
 				unmet = append(unmet, addr)
 			}
 		}
@@ -161,16 +162,10 @@ func (p *peer) heardAfter(t time.Time) bool {
 
 // host returns the address where the peer was last reached, or is to be dialled.
 func (p *peer) host() netip.Addr {
-	if a := addrOf(p.addr); a.IsValid() {
+	if a := netconn.IP(p.addr); a.IsValid() {
 		return a
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.at
-}
-
-// addrOf returns the IP address in "host:port", or the zero Addr if the host is a name.
-func addrOf(addr string) netip.Addr {
-	a, _ := netip.ParseAddrPort(addr)
-	return a.Addr().Unmap()
 }

@@ -12,6 +12,7 @@ import (
 
 	"lateral/internal/changelog"
 	"lateral/internal/jcs"
+	"lateral/internal/netconn"
 )
 
 // A distant Lateral node is not taken for a Java node, which never answers.
@@ -28,7 +29,7 @@ func TestProbeFarAway(t *testing.T) {
 				theirs.Read(make([]byte, 4096))
 				time.Sleep(away)
 				if lateral {
-					io.WriteString(theirs, Magic)
+					io.WriteString(theirs, netconn.Magic)
 				}
 			}()
 			if err := l.Probe(t.Context(), "10.0.0.1:1110"); (err == nil) != lateral || l.Java("10.0.0.1:1110") == lateral {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"lateral/internal/jcs"
+	"lateral/internal/netconn"
 	"lateral/internal/sleep"
 	"lateral/javaser"
 )
@@ -104,7 +105,7 @@ func (in *inbound) run(head []byte) error {
 			return err
 		}
 	}
-	if in.l.c.ListenOnly && string(head) == Magic {
+	if in.l.c.ListenOnly && string(head) == netconn.Magic {
 		return errObserver
 	}
 	if len(head) < 4 || !jcs.Opens([4]byte(head)) {
@@ -112,7 +113,7 @@ func (in *inbound) run(head []byte) error {
 	}
 	r := jcs.NewReader(pace, head, in.l.c.Serializer)
 	if !r.Framed() {
-		in.greeting = time.AfterFunc(greetTime, func() { in.l.came(addrOf(in.conn.RemoteAddr().String())) })
+		in.greeting = time.AfterFunc(greetTime, func() { in.l.came(netconn.RemoteIP(in.conn)) })
 		defer in.greeting.Stop()
 		pace.began = time.Time{} // JCS opens a stream at once, and sends its first message later
 	}
@@ -175,7 +176,7 @@ func (in *inbound) take(m *jcs.Message, framed bool) error {
 		if in.probed = true; in.greeting != nil {
 			in.greeting.Stop()
 		}
-		_, err := io.WriteString(in.conn, Magic)
+		_, err := io.WriteString(in.conn, netconn.Magic)
 		return err
 	}
 	if in.probed {

@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package netconn has what all listeners need before they know their client: its
+// address, the first bytes of a Lateral node, and a limit on open connections.
+package netconn
+
+import (
+	"net"
+	"net/netip"
+)
+
+// Magic opens every connection of the mesh, and is a node's answer to a probe. A
+// Java object stream starts with AC ED 00 05, a JCS 3 frame with a far smaller
+// length, TLS with 16 03: four bytes tell them apart on one port.
+const Magic = "LTR1"
+
+// IP returns the address in "host:port" in one form per host: IPv4 is not mapped
+// and IPv6 has no zone. It returns the zero Addr for names and unix sockets.
+func IP(addr string) netip.Addr {
+	a, _ := netip.ParseAddrPort(addr)
+	return a.Addr().Unmap().WithZone("")
+}
+
+// RemoteIP returns the IP of the other end of a connection.
+func RemoteIP(c net.Conn) netip.Addr { return IP(c.RemoteAddr().String()) }
