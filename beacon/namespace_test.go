@@ -23,6 +23,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"lateral/internal/testutil/lab"
 )
 
 // These tests need interfaces of their own. Each runs again in a child process of the test
@@ -43,6 +45,7 @@ func init() {
 // inNamespace reports whether the caller is the child and should continue.
 func inNamespace(t *testing.T) bool {
 	t.Helper()
+	lab.Long(t)
 	if os.Getenv(namespaceEnv) != "" {
 		ip(t, "link set lo up")
 		return true

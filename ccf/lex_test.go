@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // entriesOf lexes a text; bad says whether a line was refused.
@@ -116,6 +118,7 @@ public class Dump {
 // TestLexerAgainstJava feeds thousands of small nasty files to the lexer and
 // to java.util.Properties.
 func TestLexerAgainstJava(t *testing.T) {
+	lab.Long(t)
 	java, err := exec.LookPath("java")
 	if err != nil || testing.Short() {
 		t.Skip("skipped: no java in PATH, or -short: the lexer is not compared with java.util.Properties")

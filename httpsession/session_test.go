@@ -17,6 +17,7 @@ import (
 
 	"lateral/cache"
 	"lateral/httpsession"
+	"lateral/internal/testutil/lab"
 	"lateral/lateraltest"
 )
 
@@ -211,6 +212,7 @@ func TestFixation(t *testing.T) {
 // Sessions end after the idle time unless they are used on any node, and after their maximum
 // lifetime in any case.
 func TestLifetimes(t *testing.T) {
+	lab.Heavy(t) // thirteen hours of heartbeats
 	run(t, 2, func(s *site) {
 		s.expect(0, "/login?user=anna", "")
 		for i := range 35 { // 11 h 40 min

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"lateral/internal/testutil/hostile"
+	"lateral/internal/testutil/lab"
 )
 
 // malformed are streams that are damaged, or too large, in one place; whole
@@ -129,6 +130,7 @@ func TestChained(t *testing.T) {
 // looking at them costs what arrived, however much Java would make of it. What
 // is cut is refused.
 func TestHostile(t *testing.T) {
+	lab.Heavy(t)
 	for _, c := range hostile.Cases() {
 		var v Value
 		var err error

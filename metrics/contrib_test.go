@@ -84,6 +84,7 @@ func alarmNames(t *testing.T) (names []string) {
 
 // TestAlarms: Prometheus evaluates the rules on given series; each one fires.
 func TestAlarms(t *testing.T) {
+	lab.Long(t)
 	text := read(t, alarmsTest)
 	for _, name := range alarmNames(t) {
 		if !strings.Contains(text, name+`"`) && !strings.Contains(text, "alertname: "+name+"\n") {

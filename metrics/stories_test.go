@@ -21,6 +21,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/jcs"
 	"lateral/internal/mesh"
+	"lateral/internal/testutil/lab"
 	"lateral/secret"
 )
 
@@ -222,6 +223,7 @@ var stories = map[string]func(w *watch, dir string){
 
 // TestAlarmsOnMoreFaults is TestAlarmsOnFaults with files made for the fault.
 func TestAlarmsOnMoreFaults(t *testing.T) {
+	lab.Long(t)
 	for name, tell := range stories {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

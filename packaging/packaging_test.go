@@ -166,6 +166,7 @@ const worst = 1.6
 
 // TestUnit has systemd judge the unit.
 func TestUnit(t *testing.T) {
+	lab.Long(t)
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		lab.Missing(t, "systemd", "needs systemd-analyze")
 	}

@@ -71,6 +71,7 @@ var nothingLost = map[string]float64{"lost1-100": 0, "lost8-100": 0, "lost8-1024
 
 // The harness runs, all parts of it, with what is driven from Go.
 func TestSmoke(t *testing.T) {
+	lab.Long(t)
 	if _, err := exec.LookPath("redis-server"); err != nil {
 		lab.Missing(t, "redis", "needs redis-server in PATH")
 	}

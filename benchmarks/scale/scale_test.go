@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"lateral/internal/testutil/lab"
 )
 
 // counts is what a cluster of some size costs each node, in numbers that do
@@ -129,9 +131,7 @@ func TestScale(t *testing.T) {
 		figures(t, strings.Fields(s))
 		return
 	}
-	if testing.Short() {
-		t.Skip("it takes 10 s")
-	}
+	lab.Heavy(t)
 	var at []counts
 	for _, n := range []int{10, 50, 100} {
 		at = append(at, count(t, replicate, n, false))

@@ -80,6 +80,7 @@ words=(${=2}); [[ $2 == *" " ]] && words+=(""); CURRENT=${#words}; _lateral`},
 // TestShells: each shell loads its script and offers the candidates of the
 // program.
 func TestShells(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	self, err := os.Executable()
 	if err != nil {

@@ -21,6 +21,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"runtime"
+
 	"lateral/ccf/stock"
 	"lateral/internal/cli/loopback"
 	"lateral/internal/testutil/program"
@@ -45,12 +47,30 @@ func TestScripts(t *testing.T) {
 			e.Setenv("ROOT", repository)
 			e.Setenv("NOTIFY_SOCKET", "")
 			e.Setenv("GORACE", "atexit_sleep_ms=0") // else each command takes a second to end
-			return nil
+			return lockScript(e)
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"status": status, "stock": stockFiles, "signal": signalTo, "systemd": systemd, "json": jsonHas, "snippet": snippet, "console": consoleBlock, "answers": answers, "ask": askHTTP, "logged": logged, "logs": logs, "redis": redisServer,
 		},
 	})
+}
+
+// lockScript waits until no other test run on this machine is in the same script,
+// whose addresses and cluster name are fixed. The lock is an abstract socket: like
+// the addresses it belongs to the network namespace, and it ends with the process.
+func lockScript(e *testscript.Env) error {
+	if runtime.GOOS != "linux" {
+		return nil // those scripts are skipped
+	}
+	for deadline := time.Now().Add(5 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		lock, err := net.Listen("unix", "@lateral-test-"+filepath.Base(e.WorkDir))
+		if err == nil {
+			e.Defer(func() { lock.Close() })
+		}
+		if !errors.Is(err, syscall.EADDRINUSE) || time.Now().After(deadline) {
+			return err
+		}
+	}
 }
 
 // TestScriptsApart: scripts run in parallel with the ports of the stock files,

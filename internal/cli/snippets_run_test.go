@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"lateral/internal/testutil/lab"
 )
 
 // find returns the block of a page that has a script's name.
@@ -129,6 +131,7 @@ func (b block) compare(out string) error {
 
 // TestGoSnippets compiles and vets the blocks of Go.
 func TestGoSnippets(t *testing.T) {
+	lab.Long(t)
 	dir := t.TempDir()
 	n := 0
 	for _, page := range pages() {
@@ -168,7 +171,7 @@ func TestGoSnippets(t *testing.T) {
 	}
 	cmd := exec.Command("go", "vet", "./...")
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GOFLAGS=-mod=mod", "GOWORK=off")
+	cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -mod=mod", "GOWORK=off")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

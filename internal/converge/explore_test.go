@@ -14,6 +14,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // steps yields every possible next state, with a description of the step.
@@ -276,6 +277,8 @@ func TestEveryOrder(t *testing.T) {
 	}
 	if full {
 		small = append(small, large...)
+	} else if !lab.Exhaustive() {
+		small = small[:2]
 	}
 	for _, s := range small {
 		t.Run(s.String(), func(t *testing.T) {
@@ -291,7 +294,7 @@ func TestEveryOrder(t *testing.T) {
 
 // Random orders of many more events.
 func TestAnyOrder(t *testing.T) {
-	walks := uint64(300)
+	walks := lab.Count[uint64](10, 300)
 	if full {
 		walks = 100_000
 	}

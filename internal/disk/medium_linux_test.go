@@ -32,6 +32,7 @@ func attach(t *testing.T, image string) (dir string) {
 // if the file system has no journal, which would write more than is synced, and the file was
 // compacted a moment before.
 func TestPowerLoss(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	for name, options := range map[string]string{"with a journal": "has_journal", "without": "^has_journal"} {
 		t.Run(name, func(t *testing.T) {

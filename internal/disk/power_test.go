@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // times is how often a trial is repeated: a few times, or LATERAL_DISK_TRIALS.
@@ -138,6 +139,7 @@ func checkKey(t *testing.T, d *Disk, key string, acked int, removed func(int) bo
 // TestHarm changes bytes of a closed file, or truncates it, at seeded places: nothing wrong is
 // served, nothing that was removed comes back, and the disk continues to work.
 func TestHarm(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	base := config(t)
 	base.ByStamp = true

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // TestQueueIsFull: values are dropped and counted, removals are not; and no key that was
@@ -52,6 +53,7 @@ func TestQueueIsFull(t *testing.T) {
 
 // TestTooManyRemovals: removals beyond the limit make everything older void.
 func TestTooManyRemovals(t *testing.T) {
+	lab.Heavy(t)
 	t.Parallel()
 	for _, byStamp := range []bool{false, true} {
 		c := config(t)

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // TestRemovalsEvictNothing: tombstones have their own limits, by number and by bytes, and what
@@ -75,6 +76,7 @@ func TestRemovalsEvictNothing(t *testing.T) {
 
 // TestFloorsEvictNothing: the same for range tombstones, however many there are.
 func TestFloorsEvictNothing(t *testing.T) {
+	lab.Heavy(t)
 	t.Parallel()
 	c := config(t)
 	c.ByStamp, c.unsynced = true, true

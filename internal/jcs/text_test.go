@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/testutil/hostile"
+	"lateral/internal/testutil/lab"
 	"lateral/javaser"
 )
 
@@ -101,6 +102,7 @@ func TestTextOfOthers(t *testing.T) {
 
 // TestTextIsBounded: a short stream does not expand to an unlimited text.
 func TestTextIsBounded(t *testing.T) {
+	lab.Heavy(t)
 	long := &javaser.String{S: strings.Repeat("x", 100_000)}
 	var list []javaser.Value
 	for range 1000 {

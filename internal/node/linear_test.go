@@ -17,9 +17,10 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
-var histories = flag.Int("histories", 20, "fault schedules that TestLinearizable runs")
+var histories = flag.Int("histories", lab.Count(5, 20), "fault schedules that TestLinearizable runs")
 
 // A call is one operation of a history, on one of two keys.
 type call struct {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"lateral/internal/testutil/lab"
 )
 
 // floating is an address that no host has for itself.
@@ -65,7 +67,7 @@ func TestFloatingAddress(t *testing.T) {
 // TestSeedInTurn: a configured address that leads each dialler to another member at
 // each dial, itself among them, joins all.
 func TestSeedInTurn(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range lab.Count[uint64](2, 8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inBubble(t, func(c *cluster) {
 				rnd := rand.New(rand.NewPCG(seed, 2))

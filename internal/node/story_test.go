@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // Services that start at the same instant form one mesh, a hundred times.
 func TestSameInstant(t *testing.T) {
 	names := []string{"1/groupware", "2/groupware", "1/admindaemon", "2/admindaemon"}
-	for seed := range uint64(100) {
+	for seed := range lab.Count[uint64](6, 100) {
 		inBubble(t, func(c *cluster) {
 			c.net.Seed(seed)
 			rnd := rand.New(rand.NewPCG(seed, 2))

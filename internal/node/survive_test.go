@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // ledger is what callers were told of their keys: each key has one writer, which writes it
@@ -66,9 +67,10 @@ func state(i int) string {
 // survivor finds, right after, a write at least as new as the last of the key
 // that was acknowledged before.
 func TestAckedWritesSurvive(t *testing.T) {
+	seeds := lab.Count(3, 25)
 	for _, k := range []int{1, 2} {
 		acked := 0
-		for seed := range uint64(25) {
+		for seed := range uint64(seeds) {
 			inBubble(t, func(c *cluster) {
 				n := k + 2
 				c.sessionNodes(n, attribute("Rep", fmt.Sprint("Acks=", k)))
@@ -110,7 +112,7 @@ func TestAckedWritesSurvive(t *testing.T) {
 				acked += len(before)
 			})
 		}
-		if acked < 25*(k+2) {
+		if acked < seeds*(k+2) {
 			t.Errorf("K=%d: only %d keys were acknowledged at all", k, acked)
 		}
 	}

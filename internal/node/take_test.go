@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // ways lets every way between n hosts take a time of its own, at most that.
@@ -57,7 +58,7 @@ func (c *cluster) takers(rnd *rand.Rand, n int, key string) (winners int64, refu
 
 // Of all callers that take an element at once, exactly one gets it, whatever the delays.
 func TestTakeOnce(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range lab.Count[uint64](3, 20) {
 		inBubble(t, func(c *cluster) {
 			const n = 3
 			c.sessionNodes(n, sessionRegion)
@@ -85,8 +86,9 @@ func TestTakeOnce(t *testing.T) {
 
 // While nodes are killed and links are cut there may be none, never two.
 func TestTakeAmongFaults(t *testing.T) {
+	seeds := lab.Count[uint64](10, 60)
 	wins := int64(0)
-	for seed := range uint64(60) {
+	for seed := range seeds {
 		inBubble(t, func(c *cluster) {
 			const n = 3
 			c.sessionNodes(n, sessionRegion)
@@ -121,8 +123,8 @@ func TestTakeAmongFaults(t *testing.T) {
 			}
 		})
 	}
-	if wins < 50 {
-		t.Errorf("%d of 60 were taken at all", wins)
+	if wins < lab.Count[int64](1, 50) {
+		t.Errorf("%d of %d were taken at all", wins, seeds)
 	}
 }
 

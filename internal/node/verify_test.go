@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 func (c *cluster) verify(name string, repair bool) cache.RegionVerdict {
@@ -114,7 +115,7 @@ func TestVerifyWhileWriting(t *testing.T) {
 		c.net.SetDelay(hostAddr(2), hostAddr(3), 400*time.Millisecond)
 		stop := storm(c, 8*time.Millisecond)
 		unlike := 0
-		for i := range 40 {
+		for i := range lab.Count(6, 40) {
 			v := c.verify(fmt.Sprint(1+i%3), false)
 			if v.Verdict != cache.Equal {
 				stop()
@@ -127,7 +128,7 @@ func TestVerifyWhileWriting(t *testing.T) {
 		}
 		stop()
 		if unlike == 0 {
-			t.Errorf("%d of 40 looks saw different digests: nothing was tested", unlike)
+			t.Error("no comparison saw different digests: nothing was tested")
 		}
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 const benchKeys = 1 << 16
@@ -189,7 +190,7 @@ func BenchmarkOverhead(b *testing.B) {
 // An element of a replicated region costs at most 120 bytes beside its key and
 // value, as measured by what the heap grows by, size classes included.
 func TestOverhead(t *testing.T) {
-	if testing.Short() || raceEnabled {
+	if !lab.Exhaustive() || raceEnabled {
 		t.Skip("a million elements")
 	}
 	if got := overhead(t, 1_000_000, -1); got > 120 {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // interleave runs every order in which actors with so many steps each can take
@@ -116,7 +117,7 @@ func TestStaleFillLocally(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			loaders := 1
-			if name == "remove" && !testing.Short() && !raceEnabled {
+			if name == "remove" && lab.Exhaustive() && !raceEnabled {
 				loaders = 2
 			}
 			for _, m := range []Mode{Local, Invalidate, Replicate} {
@@ -194,7 +195,7 @@ func TestStaleFillAcrossNodes(t *testing.T) {
 				}}
 		}
 		steps := []int{3, 3, 3, 3}
-		if testing.Short() || raceEnabled {
+		if !lab.Exhaustive() || raceEnabled {
 			steps = steps[:3]
 		}
 		stale := 0
@@ -411,7 +412,7 @@ func TestRemovalOfManyWaitsForFill(t *testing.T) {
 // it, and is rejected.
 func TestFillsMeetRemovalOfMany(t *testing.T) {
 	rounds := 3000
-	if raceEnabled || testing.Short() {
+	if raceEnabled || !lab.Exhaustive() {
 		rounds = 500
 	}
 	for _, policy := range []string{"", "lru"} {

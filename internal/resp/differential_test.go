@@ -23,6 +23,7 @@ import (
 // if LATERAL_REQUIRE names redis.
 func redis(t *testing.T) string {
 	t.Helper()
+	lab.Long(t)
 	bin, err := exec.LookPath("redis-server")
 	if err != nil {
 		lab.Missing(t, "redis", "needs redis-server to compare with: apt-get install redis-server")

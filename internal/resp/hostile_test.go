@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"lateral/internal/resp"
+	"lateral/internal/testutil/lab"
 )
 
 var costs = flag.String("costs", "", "write what each attack costs, at full size, to this file (benchmarks/results/hostile-resp.txt)")
@@ -115,6 +116,7 @@ type cost struct {
 // limit, refusals are counted, nothing is left when the client has gone, and others are served
 // all the time.
 func TestHostile(t *testing.T) {
+	lab.Long(t)
 	scale := 1
 	if *costs != "" {
 		scale = 50

@@ -28,6 +28,9 @@ func TestMain(m *testing.M) {
 	if os.Getenv(clockOff) != "" {
 		os.Exit(shifted())
 	}
+	if !lab.Full() {
+		os.Exit(m.Run()) // the tests that need the program are skipped
+	}
 	dir, err := os.MkdirTemp("", "lateral-acceptance-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

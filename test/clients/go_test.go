@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // programs are those of the module test/clients/go.
@@ -20,6 +22,7 @@ var programs struct {
 // needGo builds them, once.
 func needGo(t *testing.T) (dir string) {
 	t.Helper()
+	lab.Long(t)
 	for _, f := range []string{"go/go.mod", "go/go.sum"} {
 		source(t, f)
 	}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"lateral/internal/testutil/lab"
 )
 
 // inside is set in the environment of the test binary that runs within.
@@ -42,6 +44,7 @@ func Inside(t *testing.T, commands ...string) bool {
 	if os.Getenv(inside) != "" {
 		t.Fatalf("a namespace within the namespace of %s", os.Getenv(inside))
 	}
+	lab.Long(t) // results depend on the kernel and on installed tools
 	unshare := command(t)
 	self, err := os.Executable()
 	if err != nil {

@@ -24,6 +24,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/jcs"
 	"lateral/internal/testutil/hostile"
+	"lateral/internal/testutil/lab"
 	"lateral/javaser"
 )
 
@@ -88,6 +89,7 @@ func attacks(t *testing.T) (out []attack) {
 // refused, counted and logged, or stored as the value that it is, at a cost in proportion to
 // its size; afterwards the node must answer as before.
 func TestHostile(t *testing.T) {
+	lab.Heavy(t)
 	var lines lockedText
 	r := newRig(t, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&lines, nil)); c.Log = nil })
 	r.often.SetLimit(1e9)
@@ -219,6 +221,7 @@ func write(t *testing.T, all []cost) {
 // TestHostileHash repeatedly requests the hash of a value that has 2^60 elements when
 // expanded: each request must cost no more than the value's stream.
 func TestHostileHash(t *testing.T) {
+	lab.Heavy(t)
 	r := newRig(t, nil)
 	d := r.dialler(jcs.JCS3)
 	for _, s := range []*hostile.Stream{hostile.SetBomb(60), hostile.Shared(2000, 1<<20)} {

@@ -31,3 +31,26 @@ func Missing(t testing.TB, what, reason string) {
 	}
 	t.Skip(reason)
 }
+
+// Exhaustive reports whether tests are to run all their seeds and sizes: with
+// LATERAL_FULL or LATERAL_EXHAUSTIVE. CI runs those once, without the race detector.
+func Exhaustive() bool {
+	return os.Getenv("LATERAL_FULL") != "" || os.Getenv("LATERAL_EXHAUSTIVE") != ""
+}
+
+// Count returns all in an exhaustive run, and else few.
+func Count[T any](few, all T) T {
+	if Exhaustive() {
+		return all
+	}
+	return few
+}
+
+// Heavy skips a test that computes for seconds and has no smaller form, unless the
+// run is exhaustive.
+func Heavy(t testing.TB) {
+	t.Helper()
+	if !Exhaustive() {
+		t.Skip("computes for long: run it with LATERAL_EXHAUSTIVE=1")
+	}
+}

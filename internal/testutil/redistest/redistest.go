@@ -49,6 +49,7 @@ func Start(t testing.TB, args ...string) *Server {
 // Start starts it again after Kill.
 func (s *Server) Start() {
 	s.t.Helper()
+	lab.Long(s.t)
 	bin, err := exec.LookPath("redis-server")
 	if err != nil {
 		lab.Missing(s.t, "redis", "needs redis-server and redis-cli: apt-get install redis-server")
