@@ -100,10 +100,11 @@ func TestOutsideTheCheckout(t *testing.T) {
 	tree, app := filepath.Join(dir, "tree"), t.TempDir()
 	// Other modules come from this machine's module cache, which must not keep the test's module.
 	sh(".", "go mod download")
-	t.Setenv("GOPROXY", fileURL(sh(".", "go env GOMODCACHE")+"/cache/download"))
+	modules := sh(".", "go env GOMODCACHE")
+	t.Setenv("GOPROXY", fileURL(modules+"/cache/download"))
 	t.Setenv("GOSUMDB", "off")
 	t.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -trimpath -modcacherw")
-	t.Setenv("GIT_ALLOW_PROTOCOL", "file")
+	t.Setenv("GIT_ALLOW_PROTOCOL", "file:https") // go asks for https, which the configuration turns into the tree
 	t.Setenv("GIT_CONFIG_GLOBAL", filepath.Join(dir, "gitconfig"))
 	must(t, source{"gitconfig": fmt.Appendf(nil, "[user]\nname=test\nemail=test@git.invalid\n[url %q]\ninsteadOf=https://%s\ninsteadOf=https://%s\n",
 		tree, path, strings.TrimSuffix(path, ".git"))}.write(dir))
@@ -120,7 +121,11 @@ func TestOutsideTheCheckout(t *testing.T) {
 			t.Errorf("after %s: %s", get, got)
 		}
 	}
-	for _, system := range []string{"linux", "darwin", "windows"} { // no imported package or embedded file is missing
-		sh(tree, "GOOS="+system+" go list -deps ./... ./cmd/lateral ./lateraltest")
+	t.Setenv("GOMODCACHE", modules)
+	for _, target := range []string{"GOOS=linux GOARCH=arm64", "GOOS=darwin", "GOOS=windows"} {
+		list := target + " go list -deps -f '{{.GoFiles}} {{.SFiles}} {{.EmbedFiles}}' ./cmd/lateral ./lateraltest | sort"
+		if got, want := sh(tree, list), sh("../..", list); got != want || !strings.Contains(got, "region.go") {
+			t.Errorf("%s: the tree has other files than the checkout:\n%s", target, got)
+		}
 	}
 }

@@ -32,6 +32,7 @@ type source map[string][]byte
 type listed struct {
 	ImportPath                                string
 	GoFiles, IgnoredGoFiles, EmbedFiles, Deps []string
+	SFiles, HFiles, IgnoredOtherFiles         []string // assembly, for all architectures
 	Module                                    struct{ Dir string }
 }
 
@@ -46,7 +47,7 @@ func renamedSource(path string) (source, error) {
 	root := packages[0].Module.Dir
 	names := []string{"LICENSE", "go.mod", "go.sum"}
 	for _, p := range packages {
-		for _, name := range slices.Concat(p.GoFiles, p.IgnoredGoFiles, p.EmbedFiles) {
+		for _, name := range slices.Concat(p.GoFiles, p.IgnoredGoFiles, p.EmbedFiles, p.SFiles, p.HFiles, p.IgnoredOtherFiles) {
 			if !strings.HasSuffix(name, "_test.go") {
 				names = append(names, strings.TrimPrefix(p.ImportPath+"/"+name, ownPath+"/"))
 			}
@@ -72,7 +73,7 @@ func renamedSource(path string) (source, error) {
 
 // shippedPackages lists the public packages and those of this module that they import.
 func shippedPackages() ([]listed, error) {
-	list := exec.Command("go", "list", "-json=ImportPath,GoFiles,IgnoredGoFiles,EmbedFiles,Deps,Module", ownPath+"/...")
+	list := exec.Command("go", "list", "-json=ImportPath,GoFiles,IgnoredGoFiles,EmbedFiles,Deps,SFiles,HFiles,IgnoredOtherFiles,Module", ownPath+"/...")
 	list.Stderr = os.Stderr
 	out, err := list.Output()
 	if err != nil {
