@@ -3,13 +3,16 @@
 package resp_test
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"lateral/cache"
 	"lateral/fields"
+	"lateral/internal/resp"
 )
 
 // fill adds n members by a command that takes a member, or a value and a member.
@@ -84,4 +87,50 @@ func TestMoveAndCopyBetweenDatabases(t *testing.T) {
 	c.expect("#0", "DBSIZE")
 	peer.until("[a 2]", "ZUNION", "2", "z", "copy", "WITHSCORES")
 	peer.expect("#1", "PERSIST", "z")
+}
+
+// In a contended region every conditional removal loses against another client, unless those are
+// excluded.
+type contended struct {
+	resp.Region
+	front *atomic.Pointer[resp.Front]
+}
+
+func (r contended) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	if c.Op == cache.Remove && !r.front.Load().Exclusive() {
+		c.Seen = &cache.Stamp{}
+	}
+	return r.Region.Do(ctx, c)
+}
+
+func TestSlowWriteIsNotStarvedByQuickOnes(t *testing.T) {
+	var front atomic.Pointer[resp.Front]
+	s := newSite(t, 1, func(c *resp.Config) {
+		open := c.Open
+		c.Open = func(name string) (resp.Region, error) {
+			r, err := open(name)
+			return contended{r, &front}, err
+		}
+	})
+	front.Store(s.fronts[0])
+	c := s.client(0, "0")
+	c.expect("#2", "RPUSH", "l", "x", "x")
+	c.expect("#2", "LREM", "l", "0", "x")
+	c.expect("#0", "EXISTS", "l")
+}
+
+// Redis 7.0, which the other tests compare with, does not have the ID +.
+func TestReadOfTheLastEntry(t *testing.T) {
+	c := newSite(t, 1).client(0, "0")
+	c.expect("nil", "XREAD", "STREAMS", "x", "+")
+	for _, id := range []string{"1-1", "2-0"} {
+		c.expect(id, "XADD", "x", id, "f", "v")
+		c.expect("[[x [["+id+" [f v]]]]]", "XREAD", "STREAMS", "x", "+")
+	}
+}
+
+func TestLCSRefusesLongStrings(t *testing.T) {
+	c := newSite(t, 1).client(0, "0")
+	c.expect("OK", "SET", "k", strings.Repeat("x", 12000))
+	c.expect("-ERR the strings are too long for LCS: the product of their lengths must be below 134217728", "LCS", "k", "k")
 }

@@ -24,3 +24,12 @@ func Rows() (out []Row) {
 	}
 	return out
 }
+
+// Exclusive reports whether a client holds the gate exclusively.
+func (f *Front) Exclusive() bool {
+	shared := f.gate.TryRLock()
+	if shared {
+		f.gate.RUnlock()
+	}
+	return !shared
+}

@@ -24,6 +24,7 @@ type transaction struct {
 // the source then counts as a change, though it finds nothing here.
 type state struct {
 	stamp    cache.Stamp // zero: there was nothing
+	life     uint64      // version of its lifetime, which EXPIRE changes apart from the value
 	removals uint64      // of a key that was absent, in an invalidated region
 }
 
@@ -168,6 +169,9 @@ func (p place) state() (s state) {
 	}
 	if !s.stamp.IsZero() {
 		s.removals = 0
+	}
+	if e.Attr != nil {
+		s.life = e.Attr.LifeFrom
 	}
 	return s
 }

@@ -19,6 +19,7 @@ import (
 var scenes = []struct{ what, lines string }{
 	{"connection", `a INFO|a INFO server|a INFO nosuch|a TIME|a TIME extra|a CLIENT ID|a CLIENT INFO|a CLIENT LIST|a CLIENT LIST TYPE pubsub|a CLIENT LIST TYPE nosuch|a CLIENT LIST ID 999999|a CLIENT LIST ID x|a CLIENT LIST WHAT|a CLIENT INFO extra|a CLIENT ID extra
 a CLIENT SETNAME anna|a CLIENT INFO|a CLIENT GETNAME|a COMMAND COUNT|a COMMAND LIST|a COMMAND DOCS get|a COMMAND INFO get nosuch|a COMMAND INFO|a COMMAND LIST FILTERBY PATTERN get*|a COMMAND LIST FILTERBY PATTERN client*|a COMMAND LIST FILTERBY ACLCAT read|a COMMAND LIST FILTERBY ACLCAT write|a COMMAND LIST FILTERBY ACLCAT string|a COMMAND LIST FILTERBY ACLCAT hash|a COMMAND LIST FILTERBY ACLCAT keyspace|a COMMAND LIST FILTERBY ACLCAT pubsub|a COMMAND LIST FILTERBY ACLCAT scripting|a COMMAND LIST FILTERBY ACLCAT transaction|a COMMAND LIST FILTERBY MODULE x|a COMMAND LIST FILTERBY x y|a COMMAND LIST FILTERBY|a COMMAND NOSUCH|a WAIT 0 10|a CONFIG GET maxclients|a CONFIG SET timeout 0|a CONFIG SET timeout x|a CONFIG SET timeout 1 timeout 2|a CONFIG HELP extra`},
+	{"watched lifetimes", `a SET k v|a WATCH k|b EXPIRE k 100|a MULTI|a EXEC|a WATCH k|b PERSIST k|a MULTI|a EXEC|a WATCH k|b PERSIST k|a MULTI|a EXEC|a SADD s m|a WATCH s|b EXPIRE s 100|a MULTI|a EXEC`},
 	{"quit", `a SET k v|a QUIT`},
 	{"quit in a transaction", `a MULTI|a SET k v|a QUIT|b GET k`},
 	{"quit of a subscriber", `a SUBSCRIBE x|a QUIT`},
@@ -35,6 +36,11 @@ a CLIENT SETNAME anna|a CLIENT INFO|a CLIENT GETNAME|a COMMAND COUNT|a COMMAND L
 	{"tracking by choice", `b HELLO 3|b CLIENT TRACKING on OPTIN|b GET k|b CLIENT CACHING yes|b GET l|*a SET k v|*a SET l v|b CLIENT CACHING no|b CLIENT TRACKING on OPTOUT|b CLIENT CACHING perhaps`},
 	{"tracking without a loop", `b HELLO 3|b CLIENT TRACKING on NOLOOP|b GET k|b SET k v|b GET k|*a SET k w|*a FLUSHALL`},
 	{"notifications", `a CONFIG SET notify-keyspace-events KEA|b PSUBSCRIBE __key*__:*|*a SET k v|*a HSET h f v|*a DEL k|a CONFIG SET notify-keyspace-events ""|*a SET k v`},
+	{"names of events", `a CONFIG SET notify-keyspace-events EA|b PSUBSCRIBE __key*__:*
+a SET k 1 EX 100|a PERSIST k|a EXPIRE k 100|a GETEX k PERSIST|a DECR k|a INCRBYFLOAT k 1|a APPEND k 1|a SETRANGE k 0 2|a SETBIT k 0 1|a COPY k c|a BITOP NOT c k|a EXPIRE k -1
+a HSETNX h f 1|a HINCRBY h f 1|a HINCRBYFLOAT h g 1|a HDEL h f|a HDEL h g|a SADD s 1 2|a SUNIONSTORE d s|a SINTERSTORE d s|a SDIFFSTORE d s|a SDIFFSTORE d s s|a SORT s STORE d|a SREM s 1|a SPOP s
+a ZADD z 0 a 0 b 0 c 0 d 0 e 0 f|a ZREMRANGEBYLEX z - [a|a ZINCRBY z 1 b|a ZRANGESTORE d z 0 1|a ZUNIONSTORE d 1 z|a ZINTERSTORE d 1 z|a ZDIFFSTORE d 1 z|a ZREMRANGEBYSCORE z 1 1|a ZREMRANGEBYRANK z 0 0|a ZREM z d|a ZPOPMIN z|a BZPOPMAX z 0
+a LPUSH l a b c|a RPUSH l d|a EXPIRE l 100|a LSET l 0 x|a LINSERT l AFTER x y|a LREM l 0 y|a LTRIM l 0 2|a LPOP l|a RPOP l|a RPOPLPUSH l m|a XADD x 1 f v|a XADD x 2 f v|a XDEL x 1|a XTRIM x MAXLEN 0|a CONFIG SET notify-keyspace-events ""`},
 	{"notifications asked for", `a CONFIG SET notify-keyspace-events gKE|a CONFIG GET notify-keyspace-events|a CONFIG SET notify-keyspace-events ?|a CONFIG SET notify-keyspace-events ""`},
 }
 
