@@ -91,6 +91,13 @@ func (c *client) setInfo(args [][]byte) {
 func (c *client) line(own bool) string {
 	now := c.f.second.Load()
 	s := fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=%d flags=N", c.id, c.addr(), c.laddr(), &c.name, now-c.born, now-c.active.Load())
+	cmd := c.tally.last.Load()
+	if own {
+		cmd = c.tally.cmd
+	}
+	if cmd != nil {
+		s += " cmd=" + strings.ToLower(cmd.name)
+	}
 	libs := fmt.Sprintf("lib-name=%s lib-ver=%s", &c.lib[0], &c.lib[1])
 	if !own {
 		return s + " " + libs
@@ -156,7 +163,7 @@ func (c *client) list(args [][]byte) {
 	c.out.Verbatim(b.String())
 }
 
-// kill closes connections: CLIENT KILL addr, or ID, TYPE, USER, ADDR, LADDR, SKIPME.
+// kill closes connections: CLIENT KILL addr, or ID, TYPE, USER, ADDR, LADDR, MAXAGE, SKIPME.
 func (c *client) kill(args [][]byte) {
 	if len(args) == 3 {
 		for _, o := range c.f.all() {
@@ -210,6 +217,15 @@ func parseKill(args [][]byte) (fits []func(o *client) bool, skip bool, bad strin
 				return nil, false, fmt.Sprintf("ERR No such user '%.64s'", v)
 			}
 			fits = append(fits, func(o *client) bool { return o.user() == v })
+		case isWord(args[i], "maxage"):
+			age, ok := wire.ParseInt(args[i+1])
+			if !ok {
+				return nil, false, "ERR maxage is not an integer or out of range"
+			}
+			if age < 1 {
+				return nil, false, "ERR maxage should be greater than 0"
+			}
+			fits = append(fits, func(o *client) bool { return o.f.second.Load()-o.born >= age })
 		case isWord(args[i], "addr"):
 			fits = append(fits, func(o *client) bool { return o.addr() == v })
 		case isWord(args[i], "laddr"):

@@ -142,8 +142,9 @@ var serviceCommands = []command{
 	{"RESET", 1, noAuth | listening | txControl, 0, 0, 0, "", "makes the connection as new", (*client).runReset},
 	{"CLIENT", -2, parent, 0, 0, 0, "ID|INFO|LIST|KILL|SETNAME|GETNAME|SETINFO|TRACKING|CACHING|TRACKINGINFO|GETREDIR|REPLY|PAUSE|UNPAUSE|UNBLOCK|NO-EVICT|NO-TOUCH …", "about connections; see Client-side caching. PAUSE has clients of this node wait", (*client).runClient},
 	{"COMMAND", -1, parent, 0, 0, 0, "[COUNT|LIST|INFO|DOCS|GETKEYS …]", "this table", (*client).runCommand},
-	{"CONFIG", -2, parent, 0, 0, 0, "GET|SET|RESETSTAT …", "SET changes maxclients, timeout and notify-keyspace-events", (*client).runConfig},
+	{"CONFIG", -2, parent, 0, 0, 0, "GET|SET|RESETSTAT …", "SET changes maxclients, timeout, tracking-table-max-keys and notify-keyspace-events", (*client).runConfig},
 	{"INFO", -1, 0, 0, 0, 0, "[section …]", "server, clients, stats, keyspace", (*client).runInfo},
+	{"MEMORY", -2, readonly | reads | gated | parent | moreKeys, 0, 0, 0, "USAGE key [SAMPLES n]", "the bytes of a key and its encoded value, without indexes", (*client).runMemory},
 	{"TIME", 1, 0, 0, 0, 0, "", "the clock of this host", (*client).runTime},
 	{"WAIT", 3, 0, 0, 0, 0, "numreplicas timeout", "how many peers hold what this client has written", (*client).runWait},
 }

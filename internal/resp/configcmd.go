@@ -15,7 +15,7 @@ import (
 
 // settable has the options that CONFIG SET changes, with their minimum and maximum; 0 and 0:
 // not a number.
-var settable = map[string][2]int{"maxclients": {1, 1 << 20}, "timeout": {0, 1 << 30}, "notify-keyspace-events": {}}
+var settable = map[string][2]int{"maxclients": {1, 1 << 20}, "timeout": {0, 1 << 30}, "tracking-table-max-keys": {1, 1_000_000}, "notify-keyspace-events": {}}
 
 // config returns the options that clients ask for. The options of Redis persistence are
 // reported as off.
@@ -32,7 +32,7 @@ func (f *Front) config() map[string]string {
 		"notify-keyspace-events": showNotify(f.options.notify()), "databases": strconv.Itoa(databases),
 		"maxmemory": "0", "maxmemory-policy": "noeviction", "save": "", "appendonly": "no", "appendfsync": "everysec",
 		"proto-max-bulk-len": strconv.Itoa(wire.MaxBulk), "tcp-keepalive": "15", "cluster-enabled": "no",
-		"tracking-table-max-keys":    strconv.Itoa(f.c.TrackedKeys),
+		"tracking-table-max-keys":    strconv.Itoa(f.options.number("tracking-table-max-keys", f.c.TrackedKeys)),
 		"client-output-buffer-limit": fmt.Sprintf("normal 0 0 0 slave 0 0 0 pubsub %d 0 0", f.c.PushLimit),
 		"lua-time-limit":             strconv.Itoa(int(f.c.ScriptTime / time.Millisecond)), "slowlog-log-slower-than": "-1", "latency-monitor-threshold": "0",
 	}
@@ -107,6 +107,9 @@ func (c *client) configSet(pairs [][]byte) (bad string) {
 			}
 		}
 		next[name] = value
+	}
+	if n, err := strconv.Atoi(next["tracking-table-max-keys"]); err == nil {
+		c.f.tracking.resize(n)
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -111,6 +111,7 @@ var infoSections = []struct {
 		line("used_memory_rss", m.Sys)
 		line("used_memory_peak", m.HeapSys) // the runtime's estimate of the largest heap so far
 		line("used_memory_peak_human", megabytes(m.HeapSys))
+		line("number_of_cached_scripts", f.scripts.len())
 		line("maxmemory", 0)
 		line("maxmemory_human", "0B")
 		line("maxmemory_policy", "noeviction")
@@ -144,6 +145,7 @@ var infoSections = []struct {
 		line("lateral_requests_over_limits", st.Over)
 		line("tracking_total_keys", st.TrackedKeys)
 		line("tracking_total_items", st.TrackedPairs)
+		line("tracking_total_prefixes", f.tracking.prefixes())
 	}},
 	{"Replication", func(f *Front, line func(string, any)) {
 		line("role", "master")

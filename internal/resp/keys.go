@@ -68,6 +68,27 @@ func (c *client) runObject(args [][]byte) {
 	}
 }
 
+// runMemory is MEMORY USAGE. Sizes are known, so SAMPLES has no effect.
+func (c *client) runMemory(args [][]byte) {
+	if len(args) < 3 || !isWord(args[1], "usage") {
+		c.otherwise(args)
+		return
+	}
+	if len(args) > 3 {
+		if !c.require(len(args) == 5 && isWord(args[3], "samples"), errSyntax) {
+			return
+		}
+		if n, ok := c.integer(args[4]); !ok || !c.require(n >= 0, errSyntax) {
+			return
+		}
+	}
+	if e, ok := c.get(c.at(args[2])); ok {
+		c.out.Int(int64(len(args[2]) + e.Value.Size()))
+	} else {
+		c.out.Null()
+	}
+}
+
 // expire is EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT.
 func (c *client) expire(args [][]byte, unit int64, absolute bool) {
 	when, bad := parseWhen(args[3:])

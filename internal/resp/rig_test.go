@@ -216,7 +216,7 @@ func (c *conn) read() (string, error) {
 	line = strings.TrimSuffix(line, "\r\n")
 	rest := line[1:]
 	switch line[0] {
-	case '+', ',', '#':
+	case '+', ',', '#', '(':
 		return rest, nil
 	case ':':
 		return "#" + rest, nil

@@ -33,6 +33,7 @@ a CLIENT SETNAME anna|a CLIENT INFO|a CLIENT GETNAME|a COMMAND COUNT|a COMMAND L
 	{"killed", `a CLIENT KILL TYPE nosuch|a CLIENT KILL|a CLIENT KILL TYPE replica|a CLIENT KILL USER nosuch|a CLIENT KILL USER default ID 999999|a CLIENT KILL TYPE pubsub|a CLIENT KILL TYPE normal ID 999999|b PING|b SUBSCRIBE x|a CLIENT KILL TYPE pubsub SKIPME yes`},
 	{"tracking", `b HELLO 3|b CLIENT TRACKING on|b GET k|b GET k|*a SET k v|*a SET k w|b MGET k l|*a DEL k|*a SET l v|b CLIENT TRACKINGINFO|b CLIENT TRACKING off|b GET k|*a SET k v`},
 	{"tracking of prefixes", `b HELLO 3|b CLIENT TRACKING on BCAST PREFIX u: PREFIX v:|*a SET u:1 v|*a SET w:1 v|*a SET v:1 v|b CLIENT TRACKING on|b CLIENT TRACKING on BCAST PREFIX u:1|a CLIENT TRACKING on BCAST PREFIX FOOBAR PREFIX FOO|b CLIENT GETREDIR`},
+	{"tracking of prefixes after keys", `a CLIENT TRACKING on|b HELLO 3|b CLIENT TRACKING on|b GET k|b CLIENT TRACKING off|b CLIENT TRACKING on BCAST PREFIX u:|a SET k v`},
 	{"tracking by choice", `b HELLO 3|b CLIENT TRACKING on OPTIN|b GET k|b CLIENT CACHING yes|b GET l|*a SET k v|*a SET l v|b CLIENT CACHING no|b CLIENT TRACKING on OPTOUT|b CLIENT CACHING perhaps`},
 	{"tracking without a loop", `b HELLO 3|b CLIENT TRACKING on NOLOOP|b GET k|b SET k v|b GET k|*a SET k w|*a FLUSHALL`},
 	{"notifications", `a CONFIG SET notify-keyspace-events KEA|b PSUBSCRIBE __key*__:*|*a SET k v|*a HSET h f v|*a DEL k|a CONFIG SET notify-keyspace-events ""|*a SET k v`},

@@ -75,6 +75,12 @@ func (s *scripts) load(text []byte, loaded bool) (*script.Script, error) {
 	return sc, nil
 }
 
+func (s *scripts) len() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.bySum)
+}
+
 func (s *scripts) flush() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,7 +167,7 @@ func (r *running) Log(level int, text string) {
 func (r *running) Call(args [][]byte) []byte {
 	c := r.c
 	outer := c.out
-	c.out = wire.Writer{B: r.out[:0], Failed: c.f.failed}
+	c.out = wire.Writer{B: r.out[:0], Three: r.run.RESP3(), Failed: c.f.failed}
 	defer func() { r.out, c.out = c.out.B, outer }()
 	cmd := c.f.table.lookup(args[0])
 	switch {

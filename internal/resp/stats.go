@@ -51,6 +51,8 @@ type tally struct {
 	of               *atomic.Int64 // its counter; nil: there was no request yet
 	commands         int64         // such requests in a row
 	hits, misses, in int64         // in: what has been counted of the bytes read
+
+	last atomic.Pointer[command] // cmd as of the last flush, for CLIENT LIST
 }
 
 // request counts a request, cmd nil if it is unknown.
@@ -68,6 +70,9 @@ func (t *tally) request(n *counts, cmd *command) {
 func (t *tally) flush(n *counts, in int64) {
 	if t.commands > 0 {
 		t.of.Add(t.commands)
+	}
+	if t.last.Load() != t.cmd {
+		t.last.Store(t.cmd)
 	}
 	if t.hits > 0 {
 		n.hits.Add(t.hits)

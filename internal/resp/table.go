@@ -101,7 +101,7 @@ func countedKeys(args [][]byte, at int) (first, last int) {
 // otherKeys returns the positions of the keys that the table cannot describe; 0 is none.
 func (cmd *command) otherKeys(args [][]byte) (first, last int) {
 	switch cmd.name {
-	case "OBJECT":
+	case "OBJECT", "MEMORY":
 		return 2, 2
 	case "XREAD":
 		first = 1 + slices.IndexFunc(args, func(a []byte) bool { return isWord(a, "streams") })
@@ -128,7 +128,7 @@ func (cmd *command) changes() bool {
 // that need no connection.
 func (cmd *command) inScripts() bool {
 	switch cmd.name {
-	case "PING", "ECHO", "TIME", "PUBLISH", "SPUBLISH", "SELECT":
+	case "PING", "ECHO", "TIME", "PUBLISH", "SPUBLISH", "SELECT", "WAIT":
 		return true
 	}
 	return cmd.touches() && cmd.flags&(txControl|scripted) == 0

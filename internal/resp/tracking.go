@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"sync"
@@ -18,6 +19,7 @@ type tracking struct {
 
 	mu     sync.Mutex         // guards the fields below
 	keys   map[place][]uint64 // by id: the keys that a client read must not keep it in memory when it has gone
+	limit  int                // of keys, by CONFIG SET; 0: Config.TrackedKeys
 	pairs  int                // in keys
 	bytes  int                // of the names in keys
 	ids    map[uint64]*client // of modes
@@ -94,9 +96,28 @@ func (t *tracking) remember(c *client, p place) {
 	t.pairs++
 }
 
+// resize sets the limit of keys, and invalidates those beyond it.
+func (t *tracking) resize(limit int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.limit = limit
+	for p := range t.keys {
+		if len(t.keys) <= limit {
+			break
+		}
+		t.tell(p, 0)
+	}
+}
+
+func (t *tracking) prefixes() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.prefix)
+}
+
 // room reports whether one more key may be recorded.
 func (t *tracking) room(name string, known bool) bool {
-	n := t.f.c.TrackedKeys
+	n := cmp.Or(t.limit, t.f.c.TrackedKeys)
 	return t.pairs < trackedPairs*n && (known || len(t.keys) < n && t.bytes+len(name) <= max(trackedBytes*n, cache.MaxKey))
 }
 
@@ -167,7 +188,7 @@ func (t *tracking) tell(p place, caller uint64) {
 	t.bytes -= len(p.name)
 	if key, ok := keyOf(p.name); ok {
 		for _, id := range has {
-			if c := t.ids[id]; c != nil {
+			if c := t.ids[id]; c != nil && !t.modes[c].bcast { // it may have changed its mode since
 				t.invalidate(c, []string{key}, caller)
 			}
 		}

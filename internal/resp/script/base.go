@@ -30,7 +30,8 @@ var libraries = map[string]library{
 		}
 	}},
 	"table":    {lua.OpenTable, map[string]lua.LGFunction{"concat": join}, nil},
-	"math":     {lua.OpenMath, nil, nil},
+	"math":     {lua.OpenMath, nil, openRandom},
+	"os":       {nil, map[string]lua.LGFunction{"clock": clock}, nil},
 	"bit":      {nil, bitFuncs, nil},
 	"cjson":    {nil, jsonFuncs, func(_ *lua.LState, t *lua.LTable) { t.RawSetString("null", jsonNull) }},
 	"cmsgpack": {nil, packFuncs, nil},
@@ -56,6 +57,7 @@ func (r *Run) open() {
 			"collectgarbage": func(l *lua.LState) int { l.Push(lua.LNumber(0)); return 1 }} {
 			l.SetGlobal(name, l.NewFunction(f))
 		}
+		acceptStrings("_G", l.G.Global)
 	}
 	for name, f := range map[string]lua.LGFunction{concatName: concat, boundName: loopBound} {
 		if all || names[name] {
@@ -78,6 +80,7 @@ func (r *Run) open() {
 		if lib.more != nil {
 			lib.more(l, t)
 		}
+		acceptStrings(name, t)
 	}
 	if !all && !names["string"] { // otherwise ("x").y is nil instead of an error
 		meta := l.CreateTable(0, 1)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package script runs the Lua scripts of Redis clients. It knows no commands: each call of a
-// script is passed to a function, which answers in RESP2.
+// script is passed to a function, which answers in RESP.
 //
 // Lua is 5.1, as in Redis, by github.com/yuin/gopher-lua. Scripts have the functions of the
 // base, string, table and math libraries that do not reach outside the script, and redis,

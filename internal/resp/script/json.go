@@ -108,7 +108,7 @@ func encodeTable(b *strings.Builder, t *lua.LTable, depth int) (err error) {
 	}
 	b.WriteByte('{')
 	first := true
-	t.ForEach(func(k, v lua.LValue) {
+	inOrder(t, func(k, v lua.LValue) {
 		if err != nil {
 			return
 		}

@@ -149,3 +149,9 @@ func made(l *lua.LState, n int) {
 		}
 	}
 }
+
+// clock is os.clock: the seconds since the run began.
+func clock(l *lua.LState) int {
+	l.Push(lua.LNumber(time.Since(l.Context().(*meter).begun).Seconds()))
+	return 1
+}

@@ -92,14 +92,18 @@ func toNumber(l *lua.LState) int {
 const boundName = "\x00bound"
 
 func loopBound(l *lua.LState) int {
-	v := l.Get(1)
+	l.Push(numeric(l.Get(1)))
+	return 1
+}
+
+// numeric converts a string that is a number, and returns other values as they are.
+func numeric(v lua.LValue) lua.LValue {
 	if s, ok := v.(lua.LString); ok {
 		if n, ok := numberOf(string(s)); ok {
-			v = n
+			return n
 		}
 	}
-	l.Push(v)
-	return 1
+	return v
 }
 
 // conversion matches the beginning of a conversion in a format, up to its letter.
@@ -170,4 +174,29 @@ func converted(l *lua.LState, arg int, letter byte, m []string) string {
 		return s + room
 	}
 	return room + s
+}
+
+// integerArguments has, by library and function, the position from which on all arguments are
+// integers. Lua accepts strings there, such as those of ARGV; gopher-lua does not.
+var integerArguments = map[string]map[string]int{
+	"_G":       {"unpack": 2, "tonumber": 2},
+	"string":   {"sub": 2, "rep": 2, "byte": 2, "char": 1, "find": 3, "match": 3, "gsub": 4},
+	"table":    {"concat": 3, "remove": 2},
+	"bit":      {"tohex": 2},
+	"cmsgpack": {"unpack_one": 2, "unpack_limit": 2},
+	"struct":   {"unpack": 3},
+}
+
+// acceptStrings makes the functions of a library convert their integerArguments.
+func acceptStrings(library string, t *lua.LTable) {
+	for name, first := range integerArguments[library] {
+		f := t.RawGetString(name).(*lua.LFunction)
+		strict := f.GFunction
+		f.GFunction = func(l *lua.LState) int {
+			for i := first; i <= l.GetTop(); i++ {
+				l.Replace(i, numeric(l.Get(i)))
+			}
+			return strict(l)
+		}
+	}
 }

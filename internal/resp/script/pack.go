@@ -106,7 +106,7 @@ func pack(b []byte, v lua.LValue, depth int) (_ []byte, err error) {
 			return b, nil
 		}
 		b = head(b, 0x80, 15, [3]byte{0, 0xde, 0xdf}, n)
-		v.ForEach(func(k, one lua.LValue) {
+		inOrder(v, func(k, one lua.LValue) {
 			if err == nil {
 				b, err = pack(b, k, depth+1)
 			}
@@ -153,6 +153,9 @@ type unpacker struct {
 	b []byte
 }
 
+// packWidths has, by first byte, the size of the number or length that follows.
+var packWidths = [256]int{0xc4: 1, 0xc5: 2, 0xc6: 4, 0xca: 4, 0xcb: 8, 0xcc: 1, 0xcd: 2, 0xce: 4, 0xcf: 8, 0xd0: 1, 0xd1: 2, 0xd2: 4, 0xd3: 8, 0xd9: 1, 0xda: 2, 0xdb: 4, 0xdc: 2, 0xdd: 4, 0xde: 2, 0xdf: 4}
+
 var errPack = failure("Missing bytes in input.")
 
 // number reads n bytes as a number.
@@ -189,7 +192,7 @@ func (u *unpacker) value(depth int) (lua.LValue, error) {
 	case c == 0xc2, c == 0xc3:
 		return lua.LBool(c == 0xc3), nil
 	}
-	width := map[byte]int{0xc4: 1, 0xc5: 2, 0xc6: 4, 0xca: 4, 0xcb: 8, 0xcc: 1, 0xcd: 2, 0xce: 4, 0xcf: 8, 0xd0: 1, 0xd1: 2, 0xd2: 4, 0xd3: 8, 0xd9: 1, 0xda: 2, 0xdb: 4, 0xdc: 2, 0xdd: 4, 0xde: 2, 0xdf: 4}[c]
+	width := packWidths[c]
 	if width == 0 {
 		return nil, failure("Bad data format in input.")
 	}
@@ -223,13 +226,13 @@ func (u *unpacker) text(n uint64) (lua.LValue, error) {
 
 func (u *unpacker) table(n uint64, pairs bool, depth int) (lua.LValue, error) {
 	t := u.l.NewTable()
-	for range n {
+	for i := range n {
 		v, err := u.value(depth + 1)
 		if err != nil {
 			return nil, err
 		}
 		if !pairs {
-			t.Append(v)
+			t.RawSetInt(int(i)+1, v) // a nil keeps its place
 			continue
 		}
 		one, err := u.value(depth + 1)

@@ -27,6 +27,9 @@ var apis = map[string]lua.LGFunction{
 	},
 	"status_reply": func(l *lua.LState) int { return table(l, "ok", l.CheckString(1)) },
 	"sha1hex": func(l *lua.LState) int {
+		if l.GetTop() != 1 {
+			raise(l, "ERR wrong number of arguments")
+		}
 		l.Push(lua.LString(Sum([]byte(l.CheckString(1)))))
 		return 1
 	},
@@ -34,12 +37,6 @@ var apis = map[string]lua.LGFunction{
 	"set_repl":           func(l *lua.LState) int { return 0 },
 	"breakpoint":         func(l *lua.LState) int { l.Push(lua.LFalse); return 1 },
 	"debug":              func(l *lua.LState) int { return 0 },
-	"setresp": func(l *lua.LState) int {
-		if l.CheckInt(1) != 2 {
-			l.RaiseError("RESP version must be 2.")
-		}
-		return 0
-	},
 }
 
 // redis makes the table of that name. Functions that need the host are made when they are
@@ -55,6 +52,8 @@ func (r *Run) redis() *lua.LTable {
 			l.Push(lua.LNumber(n))
 		} else if f := apis[name]; f != nil {
 			l.Push(l.NewFunction(f))
+		} else if name == "setresp" {
+			l.Push(l.NewFunction(r.setResp))
 		} else if name == "log" {
 			l.Push(l.NewFunction(r.log))
 		} else {
@@ -149,7 +148,7 @@ func (r *Run) ask(l *lua.LState, args [][]byte) (lua.LValue, error) {
 // maxDepth limits the nesting of replies and of what scripts return.
 const maxDepth = 64
 
-// reply converts a RESP2 reply to a Lua value, and returns the bytes after it.
+// reply converts a reply to a Lua value, and returns the bytes after it.
 func reply(l *lua.LState, b []byte, depth int) (v lua.LValue, rest []byte, err error) {
 	bad := fmt.Errorf("invalid reply: %.40q", b)
 	end := bytes.Index(b, []byte("\r\n"))
@@ -164,6 +163,11 @@ func reply(l *lua.LState, b []byte, depth int) (v lua.LValue, rest []byte, err e
 	}
 	n, ok := wire.ParseInt(text)
 	switch {
+	case kind == '_':
+		return lua.LNil, rest, nil
+	case kind == ',':
+		f, _ := numberOf(string(text))
+		return typed(l, "double", f), rest, nil
 	case !ok:
 		return nil, nil, bad
 	case kind == ':':
@@ -175,23 +179,27 @@ func reply(l *lua.LState, b []byte, depth int) (v lua.LValue, rest []byte, err e
 			return nil, nil, bad
 		}
 		return lua.LString(rest[:n]), rest[n+2:], nil
+	case kind == '%':
+		return keyedReply(l, "map", n, rest, depth)
+	case kind == '~':
+		return keyedReply(l, "set", n, rest, depth)
 	case kind != '*' || n > int64(len(rest)):
 		return nil, nil, bad
 	}
 	t := l.CreateTable(int(min(n, 1024)), 0)
-	for range n {
+	for i := range int(n) {
 		var one lua.LValue
 		if one, rest, err = reply(l, rest, depth+1); err != nil {
 			return nil, nil, err
 		}
-		t.Append(one)
+		t.RawSetInt(i+1, one)
 	}
 	return t, rest, nil
 }
 
 // write writes the return value of a script. It returns false if that is too deep or too long;
 // left is how many bytes may still be written.
-func write(w *wire.Writer, v lua.LValue, depth int, left *int) bool {
+func (r *Run) write(w *wire.Writer, v lua.LValue, depth int, left *int) bool {
 	from := len(w.B)
 	defer func() { *left -= len(w.B) - from }()
 	if depth > maxDepth || *left < 0 {
@@ -203,11 +211,14 @@ func write(w *wire.Writer, v lua.LValue, depth int, left *int) bool {
 	case lua.LString:
 		w.Bulk(string(v))
 	case lua.LBool:
-		if v {
+		switch {
+		case r.three:
+			w.Bool(bool(v))
+		case bool(v):
 			w.Int(1)
-			return true
+		default:
+			w.Null()
 		}
-		w.Null()
 	case *lua.LTable:
 		if s, ok := v.RawGetString("err").(lua.LString); ok {
 			w.Error(strings.TrimPrefix(string(s), "-"))
@@ -217,14 +228,12 @@ func write(w *wire.Writer, v lua.LValue, depth int, left *int) bool {
 			w.Simple(strings.NewReplacer("\r", " ", "\n", " ").Replace(string(s)))
 			return true
 		}
-		n := 0
-		for v.RawGetInt(n+1) != lua.LNil {
-			n++
+		if writeScalar(w, v) {
+			return true
 		}
-		w.Array(n)
-		for i := range n {
+		for _, item := range writeHeader(w, v) {
 			more := *left - (len(w.B) - from)
-			if !write(w, v.RawGetInt(i+1), depth+1, &more) {
+			if !r.write(w, item, depth+1, &more) {
 				return false
 			}
 		}

@@ -154,7 +154,7 @@ func located(err error) string {
 
 // A Host carries out the commands of a script, in the goroutine that runs it.
 type Host interface {
-	// Call carries out a command and returns its answer in RESP2, which is valid
+	// Call carries out a command and returns its answer (see Run.RESP3), which is valid
 	// until the next call.
 	Call(args [][]byte) []byte
 	Log(level int, text string)
@@ -169,6 +169,7 @@ type Run struct {
 	l     *lua.LState
 	host  Host
 	meter *meter
+	three bool // see RESP3
 }
 
 // Prepare makes a state for one run of a script.
@@ -206,7 +207,7 @@ func (r *Run) Do(w *wire.Writer, most time.Duration) {
 	default:
 		v := r.l.Get(-1)
 		from := len(w.B)
-		if left := MaxString; !write(w, v, 0, &left) {
+		if left := MaxString; !r.write(w, v, 0, &left) {
 			w.B = w.B[:from]
 			w.Error("ERR the script returned too much, or a table within itself")
 		}

@@ -56,7 +56,7 @@ func TestLimits(t *testing.T) {
 		`return ` + strings.Repeat("{", 5000) + strings.Repeat("}", 5000):                  "too many syntax levels|Error compiling",
 		strings.Repeat("do ", 5000) + strings.Repeat("end ", 5000):                         "too many syntax levels",
 		`print("x")`:                              "nonexistent global variable 'print'",
-		`return os.time()`:                        "nonexistent global variable 'os'",
+		`return os.time()`:                        "attempt to call",
 		`return dofile("/etc/passwd")`:            "nonexistent global variable 'dofile'",
 		`return _G["\000concat"]("a", {})`:        "attempt to concatenate a table value",
 		`return #string.format("%999999999d", 1)`: "",
