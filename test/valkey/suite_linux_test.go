@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package valkey
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"lateral/internal/cli"
+	"lateral/internal/testutil/program"
+)
+
+func TestMain(m *testing.M) { program.Main(m, cli.Main) }
+
+var units = strings.Fields(`type/string type/incr type/hash type/set type/zset type/list type/list-2 type/list-3
+	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort`)
+
+// deniedTags are the suite's own marks of tests that need more than a server's commands.
+const deniedTags = "-needs:debug -needs:repl -needs:save -needs:config-maxmemory"
+
+// outcome matches the line that the suite prints for a test, and the explanation of a failure.
+var outcome = regexp.MustCompile(`(?m)^\[(ok|err|skip|ignore)\]: (.*?)(?: \(\d+ ms\)| in tests/\S+\n(.*))?$`)
+
+// TestSuite runs each unit against a service of its own. With -v it prints the counts.
+func TestSuite(t *testing.T) {
+	suite := os.Getenv("LATERAL_VALKEY")
+	if suite == "" {
+		t.Skip("set LATERAL_VALKEY to the directory of Valkey's runtest, at commit 55bbbe09")
+	}
+	differences, counts := readDifferences(t), &tally{n: map[string]int{}}
+	t.Cleanup(func() { t.Log(counts) })
+	for i, unit := range units {
+		t.Run(filepath.Base(unit), func(t *testing.T) {
+			t.Parallel()
+			listed := differences.of(filepath.Base(unit))
+			out := runUnit(t, suite, i, listed)
+			for _, m := range outcome.FindAllStringSubmatch(out, -1) {
+				switch status, name, d := m[1], m[2], listed.find(m[2]); {
+				case status == "ignore":
+					counts.add("left out by the suite's tags (tests or blocks)")
+				case d != nil && status == "ok":
+					t.Errorf("%s passes, and is listed under %q", name, d.reason)
+				case d != nil:
+					d.used = true
+					counts.add(d.reason)
+				case status == "ok":
+					counts.add("passed")
+				default:
+					t.Errorf("%s: %.400s", name, m[3])
+				}
+			}
+			if !strings.Contains(out, "done]: unit/"+unit) {
+				t.Fatalf("the unit did not reach its end:\n%s", out[max(len(out)-1500, 0):])
+			}
+			for _, d := range listed {
+				if !d.used && d.unit != "*" {
+					t.Errorf("no failed or skipped test matches %s", d.pattern)
+				}
+			}
+		})
+	}
+}
+
+// runUnit returns the output of the suite for units[i].
+func runUnit(t *testing.T, suite string, i int, listed differences) string {
+	// The suite finds units relative to its directory tests.
+	shim, err := filepath.Rel(resolved(t, filepath.Join(suite, "tests")), resolved(t, "testdata"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), "sh", "runtest", "--host", "127.0.0.1", "--port", startService(t), "--baseport", strconv.Itoa(21111+32*i),
+		"--durable", "--ignore-encoding", "--ignore-digest", "--dont-pre-clean", "--dont-clean", "--timeout", "500", "--tags", deniedTags,
+		"--single", shim+"/shim", "--single", "unit/"+units[i])
+	for _, d := range listed {
+		if d.skip {
+			cmd.Args = append(cmd.Args, "--skiptest", "/"+d.pattern.String())
+		}
+	}
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = suite, append(os.Environ(), "TERM=dumb"), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	out, err := cmd.CombinedOutput()
+	if len(out) == 0 { // listed failures make it exit with 1
+		t.Fatalf("runtest printed nothing: %v", err)
+	}
+	return string(out)
+}
+
+func resolved(t *testing.T, path string) string {
+	path, err := filepath.Abs(path)
+	if err == nil {
+		path, err = filepath.EvalSymlinks(path)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// startService returns the port of a new service.
+func startService(t *testing.T) (port string) {
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	free.Close()
+	addr := free.Addr().(*net.TCPAddr)
+	var log strings.Builder
+	cmd := exec.CommandContext(t.Context(), "lateral", "run", "--service", "suite", "--config", "testdata/cache.ccf", "--runtime-dir", t.TempDir()+"/run", "--resp", addr.String())
+	cmd.Stderr, cmd.SysProcAttr = &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan struct{})
+	go func() { cmd.Wait(); close(ended) }()
+	t.Cleanup(func() { <-ended })
+	for deadline := time.After(time.Minute); ; {
+		select {
+		case <-ended:
+			t.Fatalf("the service has ended:\n%s", &log)
+		case <-deadline:
+			t.Fatalf("the service does not listen on %s", addr)
+		case <-time.After(20 * time.Millisecond):
+		}
+		if conn, err := net.DialTCP("tcp", nil, addr); err == nil {
+			conn.Close()
+			return fmt.Sprint(addr.Port)
+		}
+	}
+}
