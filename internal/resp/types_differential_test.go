@@ -7,6 +7,7 @@ import (
 	"maps"
 	"strings"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 )
@@ -56,6 +57,7 @@ func TestTypesAsRedis(t *testing.T) {
 	for name, shapes := range typeShapes {
 		t.Run(name, rapid.MakeCheck(func(rt *rapid.T) {
 			db, proto := rapid.SampledFrom([]string{"0", "2"}).Draw(rt, "database"), rapid.SampledFrom([]string{"2", "3"}).Draw(rt, "protocol")
+			theirs.SetDeadline(time.Now().Add(time.Minute)) // per check, however many there are
 			ours := s.client(0, db)
 			defer ours.Close()
 			for _, line := range splitShapes("HELLO " + proto + "|" + setUp) {
