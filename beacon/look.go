@@ -181,9 +181,9 @@ func (b *Beacon) reportLocked(now time.Time, list []choice) {
 		}
 		p.logged = state
 		if s.Ready() {
-			b.cfg.Log.Info("beacon: sends and hears", "interface", s.Interface, "group", b.cfg.Group, "source", s.Addr, "note", s.Reason)
+			b.cfg.Log.Info("discovery: multicast active", "interface", s.Interface, "group", b.cfg.Group, "source", s.Addr, "note", s.Reason)
 		} else {
-			b.cfg.Log.Warn("beacon: can't send or hear", "interface", s.Interface, "group", b.cfg.Group, "error", s.Reason)
+			b.cfg.Log.Warn("discovery: multicast unavailable", "interface", s.Interface, "group", b.cfg.Group, "error", s.Reason)
 		}
 	}
 	if len(b.cfg.Interfaces) > 0 {

@@ -159,7 +159,7 @@ type Change struct {
 var (
 	ErrNoRegion = errors.New("no such region")
 	ErrKey      = errors.New("bad key")
-	ErrNoMember = errors.New("no silent member is called")
+	ErrNoMember = errors.New("no unreachable member is called")
 	ErrTooLarge = errors.New("too large")
 	ErrClosed   = errors.New("node is closed")
 	// ErrStopping: the node hands its sessions over before it stops, and accepts no new ones;

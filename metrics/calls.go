@@ -29,9 +29,9 @@ var (
 	callLabels = []string{"front", "region"}
 
 	gets = prometheus.HistogramOpts{Name: prefix + "get_duration_seconds", Buckets: callBounds,
-		Help: "How long gets of clients took in the node, by front and region; of RESP one in 64 that found something in memory is timed, and one in 64 that went beyond."}
+		Help: "Duration of client gets in the node, by protocol (front) and region. RESP is sampled: one in 64 hits and one in 64 misses."}
 	puts = prometheus.HistogramOpts{Name: prefix + "put_duration_seconds", Buckets: callBounds,
-		Help: "How long puts of clients took in the node, by front and region, acknowledgements over HTTP included; of RESP one in 64 is timed."}
+		Help: "Duration of client puts in the node, by protocol (front) and region; over HTTP including acknowledgements. RESP is sampled: one in 64."}
 )
 
 func callFamilies() []Family {

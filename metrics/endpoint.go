@@ -66,7 +66,7 @@ var endpointFamilies = []family[endpoint]{
 	gauge("log_limit_bytes", "Most bytes of the change log; a peer that is farther behind is brought up by syncs.", sum, func(e *endpoint) float64 { return float64(e.Log.Limit) }),
 	gauge("log_changes", "Changes that the log still holds.", sum, func(e *endpoint) float64 { return float64(e.Log.Next - e.Log.First) }),
 	count("log_appended_changes_total", "Changes of this node, appended to the log.", func(e *endpoint) uint64 { return max(e.Log.Next, 1) - 1 }),
-	tally("log_fallen_cursors_total", "fallen_cursors", "How often a peer was so far behind that the log no longer held what it lacks, and had to be synced."),
+	tally("log_fallen_cursors_total", "fallen_cursors", "Times a peer fell behind the start of the change log and needed a sync."),
 
 	gauge("frontier_known", "1 if the time is known up to which all changes are replicated to all members.", least, func(e *endpoint) float64 {
 		if e.Stable.Known || e.Stable.Holder == "" {
@@ -87,8 +87,8 @@ var endpointFamilies = []family[endpoint]{
 	tally("links_refused_clock_total", "refused_clock", "Links refused because the peer's clock is ahead by more than MaxClockSkew."),
 	tally("links_duplicate_total", "duplicate_links", "Second links between the same two, of which one was kept."),
 	tally("links_resumed_total", "resumes", "Links that resumed where the last one had ended."),
-	tally("link_gaps_total", "gaps", "Links that began after changes which the log no longer held: what was missed came by a sync, invalidated regions started empty."),
-	tally("protocol_errors_total", "protocol_errors", "Links and connections ended because of what the other side sent."),
+	tally("link_gaps_total", "gaps", "Links that could not resume from the log: replicated regions were synced, invalidated regions cleared."),
+	tally("protocol_errors_total", "protocol_errors", "Links and connections closed because of invalid input."),
 	tally("frames_received_total", "frames_in", "Frames received from peers."),
 	tally("received_bytes_total", "bytes_in", "Bytes received from peers."),
 	tally("sent_bytes_total", "bytes_out", "Bytes sent to peers."),
@@ -108,7 +108,7 @@ var endpointFamilies = []family[endpoint]{
 	tally("discovery_packets_failed_total", "packets_failed", "Announcements that could not be sent on some interface."),
 	tally("discovery_packets_own_total", "packets_own", "Datagrams received that this endpoint had sent."),
 	tally("discovery_packets_foreign_total", "packets_foreign", "Datagrams of another cluster."),
-	tally("discovery_packets_alien_total", "packets_alien", "Datagrams without a section of ours: of Java nodes, or of something else altogether."),
+	tally("discovery_packets_alien_total", "packets_alien", "Datagrams without a Lateral section: from Java nodes or other programs."),
 	tally("discovery_packets_undecodable_total", "packets_undecodable", "Datagrams that could not be decoded."),
 	tally("discovery_packets_unproven_total", "packets_unproven", "Datagrams refused: sealed with another secret, forged, replayed or too old, or one side has no secret."),
 }
@@ -127,7 +127,7 @@ func observing(of func(o *cache.Observed) int64) func(e *endpoint) float64 {
 var javaFamilies = []family[endpoint]{
 	tally("jcs_connections_dialled_total", "jcs_dialled", "Connections to Java nodes that were begun."),
 	tally("jcs_connections_accepted_total", "jcs_accepted", "Connections of Java nodes that were accepted."),
-	tally("jcs_connections_refused_total", "jcs_refused", "Connections of Java nodes that were refused, or ended because of what they sent."),
+	tally("jcs_connections_refused_total", "jcs_refused", "Connections of Java nodes that were refused, or closed because of invalid input."),
 	tally("jcs_messages_received_total", "jcs_messages_in", "Messages received from Java nodes."),
 	tally("jcs_messages_sent_total", "jcs_messages_out", "Messages sent to Java nodes."),
 	tally("jcs_received_bytes_total", "jcs_bytes_in", "Bytes received from Java nodes."),

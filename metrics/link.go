@@ -29,7 +29,7 @@ func peerOf(l *cache.LinkStatus) string {
 func (l *link) native() bool { return l.Protocol == "mesh" }
 
 var linkInfos = []info[link]{
-	{name: "link_info", help: "What a link is; always 1.", labels: []string{"protocol", "direction"}, of: func(l *link) []string { return []string{l.Protocol, l.Direction} }},
+	{name: "link_info", help: "Protocol and direction of a link; always 1.", labels: []string{"protocol", "direction"}, of: func(l *link) []string { return []string{l.Protocol, l.Direction} }},
 }
 
 var linkFamilies = []family[link]{
@@ -71,7 +71,7 @@ func largest(a, b float64) float64 {
 }
 
 var propagation = Family{Name: prefix + "link_propagation_seconds", Kind: Histogram, Labels: []string{"endpoint", "peer"},
-	Help: "How long changes took until the peer had applied them and said so; one per 100 ms is timed, and heartbeats where nothing is written."}
+	Help: "Time until the peer acknowledged a change. One change per 100 ms is sampled; on an idle link, heartbeats."}
 
 var propagationDesc = prometheus.NewDesc(propagation.Name, propagation.Help, propagation.Labels, nil)
 

@@ -18,7 +18,7 @@ import (
 	"lateral/cache"
 )
 
-var update = flag.Bool("update", false, "write the golden list of names, and the table in docs/metrics.md")
+var update = flag.Bool("update", false, "write the golden list of names")
 
 // TestLint: Prometheus' own linter accepts names, units and help texts.
 func TestLint(t *testing.T) {

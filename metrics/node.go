@@ -24,7 +24,7 @@ var nodeInfos = []info[view]{
 var nodeFamilies = []family[view]{
 	gauge("start_time_seconds", "When the node started, in seconds since 1970.", most, func(v *view) float64 { return unix(v.Started) }),
 	gauge("config_warnings", "Remarks on the ccf files (lateral config check).", sum, func(v *view) float64 { return float64(len(v.Warnings)) }),
-	yes("ready", "1 if the node may be given work, as GET /readyz says.", func(v *view) bool { return len(v.reasons) == 0 }),
+	yes("ready", "1 if the node is ready for traffic (GET /readyz).", func(v *view) bool { return len(v.reasons) == 0 }),
 	yes("mesh_complete", "1 if every link between all members that are known is up, at both ends.", func(v *view) bool { return v.mesh.Complete }),
 	gauge("mesh_links_expected", "Links that members of the same groups should have, of all members.", sum, func(v *view) float64 { return float64(v.mesh.Expected) }),
 	gauge("mesh_links_present", "Links of mesh_links_expected that are up at both ends.", sum, func(v *view) float64 { return float64(v.mesh.Present) }),

@@ -55,7 +55,7 @@ var regionFamilies = []family[region]{
 	count("region_shrunk_total", "Elements taken by the shrinker, over their lifetime or idle.", func(r *region) uint64 { return r.Stats.Shrunk }),
 
 	count("region_received_changes_total", "Changes of peers that were applied.", func(r *region) uint64 { return r.Stats.Received }),
-	count("region_stale_changes_total", "Changes of peers that were older than what was held.", func(r *region) uint64 { return r.Stats.Stale }),
+	count("region_stale_changes_total", "Changes from peers ignored because a newer version was stored.", func(r *region) uint64 { return r.Stats.Stale }),
 	count("region_overwrites_total", "Concurrent overwrites: two nodes wrote a key, neither knowing of the other.", func(r *region) uint64 { return r.Stats.Overwrites }),
 	count("region_filtered_removals_total", "Removals skipped because the value was equal (FilterRemoveByHashCode).", func(r *region) uint64 { return r.Stats.Filtered }),
 	count("region_skewed_changes_total", "Changes of peers refused because their clock is too far ahead.", func(r *region) uint64 { return r.Stats.Skewed }),

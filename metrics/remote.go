@@ -30,7 +30,7 @@ var remoteInfos = []info[remote]{
 }
 
 var remoteFamilies = []family[remote]{
-	yes("remote_works", "1 if every invalidation by the region's remote tier arrives; else the region does as WhenLinkDown says.", func(r *remote) bool { return r.Works }),
+	yes("remote_works", "1 if invalidations from the remote tier are arriving; otherwise WhenLinkDown applies.", func(r *remote) bool { return r.Works }),
 	gauge("remote_masters", "Masters of the remote tier whose invalidations arrive.", largest, func(r *remote) float64 { return float64(len(r.Tracked)) }),
 	gauge("remote_missing_seconds", "For how long invalidations may have been missing; 0 if none are.", largest, func(r *remote) float64 { return r.Missing.Seconds() }),
 	gauge("remote_queued", "Changes that wait to be written to the remote tier.", sum, func(r *remote) float64 { return float64(r.Queued) }),
@@ -47,6 +47,6 @@ var remoteFamilies = []family[remote]{
 	count("remote_invalidations_total", "Invalidated keys reported by the remote tier.", func(r *remote) uint64 { return r.Invalidations }),
 	count("remote_kept_total", "Invalidated keys of which memory had the current version.", func(r *remote) uint64 { return r.Kept }),
 	count("remote_dropped_total", "Invalidated keys that were dropped from memory.", func(r *remote) uint64 { return r.Dropped }),
-	count("remote_gaps_total", "How often invalidations may have been missed, so that what was found before is not believed.", func(r *remote) uint64 { return r.Gaps }),
+	count("remote_gaps_total", "Times invalidations may have been missed, so that cached copies were dropped or compared.", func(r *remote) uint64 { return r.Gaps }),
 	count("remote_odd_total", "Answers of the remote tier that are no version of an element.", func(r *remote) uint64 { return r.Odd }),
 }

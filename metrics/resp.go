@@ -39,10 +39,10 @@ type named struct {
 
 var (
 	respCommands = []family[named]{
-		count("resp_commands_total", "Requests of RESP clients, by command, in lower case; those that are no command of ours are unknown. What is queued in a transaction counts when it is sent.", of),
+		count("resp_commands_total", "RESP requests by lower-case command, or unknown. Commands in a transaction count when they are queued.", of),
 	}
 	respErrors = []family[named]{
-		count("resp_errors_total", "Errors that RESP clients were answered with, by their first word.", of),
+		count("resp_errors_total", "RESP error replies, by error code.", of),
 	}
 )
 

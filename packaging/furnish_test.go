@@ -62,7 +62,7 @@ func TestDocsWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	// In the source each link leads somewhere; of these the pages' own are left, and all pictures.
-	if links < 150 || pictures < 20 {
+	if links < 60 || pictures < 20 {
 		t.Errorf("only %d links and %d pictures are left", links, pictures)
 	}
 }

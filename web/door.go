@@ -91,6 +91,6 @@ func open(r *http.Request) bool {
 func turnAway(w http.ResponseWriter, status int, saw, more string) {
 	w.Header().Set("WWW-Authenticate", "Bearer")
 	w.Header().Set("Connection", "close")
-	refuse(w, &Failure{Status: status, Code: "no_entry", Saw: saw + more, Why: "this front lets in who knows its token",
+	refuse(w, &Failure{Status: status, Code: "no_entry", Saw: saw + more, Why: "this listener requires a token",
 		Do: "send it as Authorization: Bearer TOKEN; it is in the file of --http-token-file or --http-read-token-file"})
 }

@@ -18,7 +18,7 @@ func guard(h http.Handler, alone func(*http.Request) bool) http.Handler {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		if alone(r) && !localName(r.Host) {
 			refuse(w, &Failure{Status: http.StatusMisdirectedRequest, Code: "bad_host", Saw: "a request for host " + r.Host,
-				Why: "this front is for this machine alone; another name may be a trick on a browser", Do: "use http://localhost or http://127.0.0.1"})
+				Why: "this listener is for this machine alone; another host name may be DNS rebinding", Do: "use http://localhost or http://127.0.0.1"})
 			return
 		}
 		if err := cross.Check(r); err != nil {

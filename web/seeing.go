@@ -40,7 +40,7 @@ func (f *Front) verify(w http.ResponseWriter, r *http.Request) {
 
 func (f *Front) survey(w http.ResponseWriter, r *http.Request) {
 	if f.Survey == nil {
-		fail(w, fmt.Errorf("%w: this front makes no surveys", ErrRequest))
+		fail(w, fmt.Errorf("%w: this listener does not offer surveys", ErrRequest))
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), verifyTimeout)

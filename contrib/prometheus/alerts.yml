@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# Alarms for Lateral. What each means and what to do: docs/metrics.md.
+# Alerts for Lateral. What each means and what to do: docs/metrics.md.
 # Tried with: promtool test rules contrib/prometheus/alerts_test.yml
-# The job is called lateral; severity: critical wakes somebody, warning is for
+# The job is called lateral; severity: critical pages, warning is for
 # the day, info is for a dashboard.
 groups:
   - name: lateral
@@ -20,7 +20,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is not ready for five minutes"
+          summary: "{{ $labels.instance }} has not been ready for five minutes"
           description: "GET /readyz names the reasons; lateral_unready_reasons counts them."
 
       - alert: LateralMeshIncomplete
@@ -37,7 +37,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}"
-          description: "It is linked, but does not acknowledge changes: it is overloaded, or the network loses."
+          description: "It is linked, but does not acknowledge changes: it is overloaded, or the network drops packets."
 
       - alert: LateralPropagationSlow
         expr: >-
@@ -52,15 +52,15 @@ groups:
         expr: increase(lateral_log_fallen_cursors_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "A peer of {{ $labels.instance }} was farther behind than the log reaches"
-          description: "It was brought up by syncs, and its invalidated regions started empty. A larger LogBytes bridges longer breaks."
+          summary: "A peer of {{ $labels.instance }} fell behind the start of the change log"
+          description: "It was resynced, and its invalidated regions were cleared. A larger LogBytes covers longer outages."
 
       - alert: LateralRegionEmptied
         expr: increase(lateral_region_gaps_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} was emptied"
-          description: "A link may have missed removals, so nothing that was held may be served."
+          description: "A link may have missed removals, so all cached copies were dropped."
 
       - alert: LateralStale
         expr: lateral_region_staleness_seconds > 0.8 * lateral_region_staleness_bound_seconds
@@ -76,7 +76,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} is not served from memory"
-          description: "A link is down for longer than StaleMax, so what it should bring is not relied upon: every get goes to the source."
+          description: "A link has been down for longer than StaleMax: every get goes to the source."
 
       - alert: LateralFrontierStuck
         expr: lateral_frontier_age_seconds > 300 or lateral_frontier_known == 0
@@ -84,7 +84,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.endpoint }} of {{ $labels.instance }} waits for a member"
-          description: "Removals cannot be forgotten until it is back, or given up. lateral stats says for whom it waits."
+          description: "Tombstones are kept until it is back or removed (lateral forget). lateral stats names it."
 
       - alert: LateralClockSkew
         expr: abs(lateral_link_clock_skew_seconds) > 0.25
@@ -99,7 +99,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses a peer whose clock is wrong"
-          description: "It has no link before the clock is right. lateral mesh says whose it is."
+          description: "It gets no link until its clock is corrected. lateral mesh names it."
 
       - alert: LateralStrictUnserved
         expr: lateral_endpoint_leases_missing > 0
@@ -107,7 +107,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Strict regions of {{ $labels.instance }} are not served from memory"
-          description: "{{ $value }} members give no lease. lateral mesh says who and why."
+          description: "{{ $value }} members grant no lease. lateral mesh names them and the cause."
 
       - alert: LateralReplicaFull
         expr: rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode="replicate"}
@@ -115,14 +115,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} is over capacity"
-          description: "Elements whose values travel (sessions) are evicted. Raise MaxObjects, or shorten lifetimes."
+          description: "Replicated elements, such as sessions, are evicted. Raise MaxObjects, or shorten lifetimes."
 
       - alert: LateralDiskFails
         expr: lateral_disk_works == 0 or increase(lateral_disk_harmed_total[1h]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "the disk tier of {{ $labels.region }} of {{ $labels.instance }} does not work, or a file of it was harmed"
+          summary: "The disk tier of {{ $labels.region }} of {{ $labels.instance }} does not work, or its file was corrupt"
           description: "The region goes on in memory. lateral stats says why: full, read-only, in use by another process."
 
       - alert: LateralDiskBehind
@@ -131,23 +131,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} evicts faster than its disk writes"
-          description: "What does not get there is as if evicted. Raise MaxObjects or MaxPurgatorySize, or use a faster disk."
+          description: "Evicted elements are lost. Raise MaxObjects or MaxPurgatorySize, or use a faster disk."
 
       - alert: LateralRemoteAway
         expr: lateral_remote_works == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.region }} of {{ $labels.instance }} hears nothing of its remote tier"
-          description: "The region does as WhenLinkDown says, and what it writes waits. lateral stats says why."
+          summary: "{{ $labels.region }} of {{ $labels.instance }} gets no invalidations from its remote tier"
+          description: "WhenLinkDown applies, and writes are queued. lateral stats says why."
 
       - alert: LateralRemoteBehind
         expr: rate(lateral_remote_lost_total[15m]) > 0 or lateral_remote_lag_seconds > 10 and lateral_remote_works == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.region }} of {{ $labels.instance }} writes faster than its remote tier takes"
-          description: "Values are left out, or come late: other nodes read what is older. Is the server slow, full, or its user without rights?"
+          summary: "{{ $labels.region }} of {{ $labels.instance }} writes faster than its remote tier accepts"
+          description: "Writes are dropped or late, so other nodes read older values. Check the server's load, memory and ACL."
 
       - alert: LateralStrangers
         expr: lateral_endpoint_strangers > 0
@@ -155,14 +155,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $value }} neighbours"
-          description: "Their secret is another, or they are none of ours. lateral doctor names them."
+          description: "They have a different secret, or do not belong to this cluster. lateral doctor names them."
 
       - alert: LateralProtocolErrors
         expr: increase(lateral_protocol_errors_total[10m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} ends connections because of what they send"
-          description: "Something else speaks to its port, or a peer has a fault. The log says who."
+          summary: "{{ $labels.instance }} closes connections because of invalid input"
+          description: "Another program connects to its port, or a peer is faulty. The log has the address."
 
       - alert: LateralJavaNodeDown
         expr: lateral_java_nodes_down > 0
@@ -170,7 +170,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no connection to {{ $value }} Java nodes"
-          description: "They hear nothing of changes here. lateral mesh says why."
+          description: "They receive no changes from this node. lateral mesh says why."
 
       - alert: LateralJavaDisagree
         expr: lateral_jcs_observed_crossed_keys > 0
@@ -178,19 +178,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Java nodes that {{ $labels.instance }} observes hold different values of {{ $value }} keys"
-          description: "Their writes crossed, and JCS keeps what arrives last. lateral verify names keys and nodes; who writes such a key again mends it."
+          description: "They wrote concurrently, and JCS keeps the last write to arrive. lateral verify names keys and nodes; writing a key again repairs it."
 
       - alert: LateralJavaUntold
         expr: increase(lateral_jcs_messages_untold_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} holds what Java nodes cannot be told"
-          description: "They keep what they had of these keys. lateral stats says why, and names region, class and the last key."
+          summary: "{{ $labels.instance }} has changes that cannot be sent to Java nodes"
+          description: "They keep their old values of these keys. lateral stats says why, and names region, class and the last key."
 
       - alert: LateralOpen
         expr: lateral_endpoint_open == 1
         for: 1h
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.endpoint }} of {{ $labels.instance }} takes part with anybody"
+          summary: "{{ $labels.endpoint }} of {{ $labels.instance }} accepts unauthenticated peers"
           description: "There is no cluster secret; lateral keygen makes one (docs/security.md)."

@@ -28,31 +28,31 @@ type commands struct {
 	Init   initCmd    `cmd:"" help:"Write a cache.ccf to start with."`
 	Run    runCmd     `cmd:"" help:"Run one service in the foreground."`
 	Mesh   meshCmd    `cmd:"" help:"Show every link of every service on this host, and what is missing."`
-	Ready  readyCmd   `cmd:"" help:"Tell whether the services of this host may be given work."`
+	Ready  readyCmd   `cmd:"" help:"Check whether local services are ready for traffic."`
 	Verify verifyCmd  `cmd:"" help:"Compare the replicas of regions on all members."`
-	Why    whyCmd     `cmd:"" help:"Tell what every member knows of a key, and why."`
+	Why    whyCmd     `cmd:"" help:"Explain the state of a key on every member."`
 	Stats  statsCmd   `cmd:"" help:"Show regions and endpoints: sizes, hits, lag."`
-	Top    topCmd     `cmd:"" help:"Show regions and links as they are, again and again."`
+	Top    topCmd     `cmd:"" help:"Show regions and links, refreshed continuously."`
 	Get    getCmd     `cmd:"" help:"Print the value of a key."`
-	Touch  touchCmd   `cmd:"" help:"Note an access to a key, which keeps it from idling out."`
+	Touch  touchCmd   `cmd:"" help:"Reset the idle time of a key."`
 	Take   takeCmd    `cmd:"" help:"Print the value of a key and remove it, for one caller only."`
 	Put    putCmd     `cmd:"" help:"Store a value."`
 	Rm     rmCmd      `cmd:"" help:"Remove a key, a prefix or a group."`
 	Keys   keysCmd    `cmd:"" help:"List the keys of a region."`
 	Clear  clearCmd   `cmd:"" help:"Remove everything from a region."`
-	Forget forgetCmd  `cmd:"" help:"List members of whom nothing is heard, or have one forgotten."`
+	Forget forgetCmd  `cmd:"" help:"List unreachable members, or remove one from the cluster."`
 	Config configCmd  `cmd:"" help:"Check, show and explain cache.ccf files."`
-	Ports  portsCmd   `cmd:"" help:"List the ports that files ask for, for firewalls."`
+	Ports  portsCmd   `cmd:"" help:"List the configured ports, for firewalls."`
 	Doctor doctor.Cmd `cmd:"" help:"Check this host: interfaces, routes, multicast, ports, name, files."`
-	Keygen keygenCmd  `cmd:"" help:"Make a cluster secret, or replace one step by step."`
-	Demo   demo.Cmd   `cmd:"" help:"Run two hosts with three caches each on loopback and show what they do."`
+	Keygen keygenCmd  `cmd:"" help:"Create or rotate a cluster secret."`
+	Demo   demo.Cmd   `cmd:"" help:"Run and demonstrate a four-process cluster on loopback."`
 
 	Bench bench.Cmd `cmd:"" help:"Measure a cluster: throughput, propagation, recovery, what a failure loses."`
 
-	Loglevel loglevelCmd `cmd:"" help:"Show or change how much running services log."`
+	Loglevel loglevelCmd `cmd:"" help:"Show or change the log level of running services."`
 
-	Completion completionCmd `cmd:"" help:"Print what makes a shell complete commands, flags and names."`
-	Complete   completeCmd   `cmd:"" hidden:"" help:"Answer such a shell."`
+	Completion completionCmd `cmd:"" help:"Print a shell completion script."`
+	Complete   completeCmd   `cmd:"" hidden:"" help:"Print completions for the completion script."`
 	Man        manCmd        `cmd:"" help:"Print the manual page."`
 	Version    versionCmd    `cmd:"" help:"Print the version."`
 }

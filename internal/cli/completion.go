@@ -20,9 +20,8 @@ type completionCmd struct {
 }
 
 func (*completionCmd) Help() string {
-	return `Prints what makes the shell complete commands, flags and their values, and the
-names of the services and regions of this host. The packages of Lateral have
-installed it for all users.
+	return `The script completes commands, flags, their values, and the names of local
+services and regions. The .deb and .rpm packages install it for all users.
 
 Examples:
 

@@ -13,20 +13,20 @@ import (
 )
 
 type forgetCmd struct {
-	Member  string `arg:"" optional:"" help:"HOST/SERVICE, HOST/SERVICE.ENDPOINT or the id of one incarnation."`
-	Service string `placeholder:"NAME" help:"Ask this service only; default all of this host."`
+	Member  string `arg:"" optional:"" help:"HOST/SERVICE, HOST/SERVICE.ENDPOINT or a member id."`
+	Service string `placeholder:"NAME" help:"This service only; default all on this host."`
 	JSON    bool   `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
 
 func (*forgetCmd) Help() string {
-	return `A service that was killed, on a machine that never comes back, goes on counting:
-it might be cut off and alive. Removals are remembered for its sake, and strict
-regions are not served. Without MEMBER this lists who is silent. With it you
-vouch that its process has ended; all members hear of that.
+	return `An unreachable member may still be running behind a partition, so tombstones
+are kept for it and strict regions bypass memory. Without MEMBER, lists the
+unreachable members. With MEMBER, declares to the whole cluster that its process
+has ended. If it is in fact alive, it rejoins as a new member.
 
-It is not needed for a service that stops, or is started again on the same host
-and port. One that lives all the same joins again as a new member. Exit status: 0 done, or none is silent; 1 some are; 2 it could not be done.
+Not needed after a clean shutdown, or a restart on the same host and port.
+Exit status: 0 done or none is unreachable, 1 some are unreachable, 2 error.
 
 Examples:
 
@@ -94,20 +94,20 @@ func (c *forgetCmd) ask(ctx context.Context) ([]silence, error) {
 
 func (c *forgetCmd) show(out *console.Screen, list []silence) {
 	if len(list) == 0 {
-		out.Printf("nobody is silent\n")
+		out.Printf("no unreachable members\n")
 		return
 	}
-	t := &console.Table{Head: []string{"service", "endpoint", "member", "id", "what waits for it"}}
+	t := &console.Table{Head: []string{"service", "endpoint", "member", "id", "effect"}}
 	if c.Member != "" {
 		t.Head[4] = "forgotten"
 	}
 	for _, x := range list {
-		text := "removals are remembered"
+		text := "tombstones are kept"
 		switch {
 		case c.Member != "":
 			text = fmt.Sprintf("%d elements dropped", x.Dropped)
 		case x.Strict:
-			text += ", strict regions are not served"
+			text += ", strict regions bypass memory"
 		}
 		t.Add(x.Service, x.Endpoint, console.OrDash(x.Name), x.ID, text)
 	}

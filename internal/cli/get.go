@@ -22,15 +22,15 @@ type getCmd struct {
 	Local  bool   `help:"Look in this service only, do not ask peers." xor:"whom"`
 	Tree   bool   `help:"Print a value that Java wrote as a tree." xor:"how"`
 	Raw    bool   `help:"Print the bytes of a value that Java wrote, instead of its text." xor:"how"`
-	Token  string `placeholder:"TOKEN" help:"See that write of the key, or a newer one; put and rm print it with --json." xor:"whom"`
+	Token  string `placeholder:"TOKEN" help:"Return this write or a newer one; put and rm print the token with --json." xor:"whom"`
 	inspect.Selector
 }
 
 func (*getCmd) Help() string {
-	return `Prints the value and nothing else; with --json its lifetimes and tags, too.
-Numbers, booleans, dates, lists, sets and maps of Java's are printed as lateral
-put --as takes them; an object that only Java knows as its bytes, or with --tree
-as a picture. Exit status: 0 found, 1 not there, 2 it could not be asked.
+	return `Prints only the value; --json adds lifetimes and tags. Java numbers, booleans,
+dates, lists, sets and maps are printed in the form that lateral put --as
+accepts, other Java objects as bytes or, with --tree, as a tree.
+Exit status: 0 found, 1 not found, 2 error.
 
 Examples:
 
@@ -44,7 +44,7 @@ Examples:
 func (c *getCmd) Run(ctx context.Context, s *console.Streams) error {
 	t, err := cache.ParseToken(c.Token)
 	if err != nil {
-		return &console.Problem{Saw: err.Error(), Do: "copy it from what put or rm print with --json", Err: err}
+		return &console.Problem{Saw: err.Error(), Do: "copy it from the output of put --json or rm --json", Err: err}
 	}
 	rep, err := c.Do(ctx, cache.Command{Op: cache.Get, Region: c.Region, Key: keyOf(c.Key, c.Group), Origin: origin(c.Local), Token: t})
 	if err != nil {
@@ -109,10 +109,10 @@ type takeCmd struct {
 }
 
 func (*takeCmd) Help() string {
-	return `Adopts a session: of all who take a key at once, on whatever node, one is printed
-the value and the others nothing, and it is removed everywhere. More than half of
-the nodes that hold the region have to agree. Exit status: 0 it is yours, 1 it is
-not there or another takes it, 2 they could not agree, and nobody has it.
+	return `Removes the key on all nodes and prints its value. Of concurrent callers, at most
+one gets it. A majority of the nodes that hold the region must agree.
+Exit status: 0 taken, 1 not found or taken by another caller, 2 no majority
+(the key may have been removed) or another error.
 
 Examples:
 
@@ -137,9 +137,8 @@ type touchCmd struct {
 }
 
 func (*touchCmd) Help() string {
-	return `Counts as an access: where the region has a longest idle time (IdleTime), it
-begins anew, and peers hear of it within an eighth of that. Exit status: 0 it is
-there, 1 it is not, 2 it could not be asked.
+	return `Counts as an access: the key's idle time (IdleTime) restarts, on peers within an
+eighth of that time. Exit status: 0 found, 1 not found, 2 error.
 
 Examples:
 

@@ -14,21 +14,19 @@ import (
 
 type keygenCmd struct {
 	File string `arg:"" optional:"" default:"cluster.secret" help:"File of the cluster's secrets."`
-	Add  bool   `xor:"step" help:"Add a new secret behind those of the file: valid, not sent with yet."`
-	Turn bool   `xor:"step" help:"Send with the last secret of the file from now on; the others stay valid."`
-	Drop bool   `xor:"step" help:"Leave only the secret that is sent with."`
+	Add  bool   `xor:"step" help:"Add a new secret: accepted, but not yet active."`
+	Turn bool   `xor:"step" help:"Make the newest secret the active one; older ones stay valid."`
+	Drop bool   `xor:"step" help:"Remove all secrets but the active one."`
 	Show bool   `xor:"step" help:"Print the fingerprints of the file's secrets."`
 }
 
 func (*keygenCmd) Help() string {
-	return `Writes a fresh secret of 256 bits to FILE, which only its owner may read; a file
-that is there is not overwritten. Every node of the cluster gets a copy, and
-ClusterSecretFile=FILE in its cache.ccf. Running nodes read the file again by
-themselves when it changes.
+	return `Writes a new 256-bit secret to FILE, readable by its owner only. An existing file
+is not overwritten. Copy it to every node and set ClusterSecretFile=FILE in
+cache.ccf. Running nodes reload the file when it changes.
 
-A secret is replaced in three steps; after each the file is copied to all nodes,
-in any order, before the next (docs/security.md). No link is lost but, in the
-last step, for a redial.
+Rotate a secret in three steps (--add, --turn, --drop), and copy the file to all
+nodes after each (docs/security.md). The last step reconnects the links.
 
 Examples:
 
@@ -42,7 +40,7 @@ func (c *keygenCmd) Run(s *console.Streams) error {
 	if !c.Add && !c.Turn && !c.Drop && !c.Show {
 		k, err := secret.Create(c.File, time.Now())
 		if errors.Is(err, fs.ErrExist) {
-			return &console.Problem{Saw: c.File + " is there already", Why: "nodes that use it would be cut off from the cluster", Do: "name another file; or replace the secret step by step, with --add, --turn and --drop", Err: err}
+			return &console.Problem{Saw: c.File + " already exists", Why: "nodes that use it would be cut off from the cluster", Do: "name another file; or replace the secret step by step, with --add, --turn and --drop", Err: err}
 		}
 		if err != nil {
 			return err
@@ -66,14 +64,14 @@ func (c *keygenCmd) Run(s *console.Streams) error {
 	case c.Add:
 		list = append(list, secret.New())
 	case last == 0:
-		return &console.Problem{Saw: c.File + " has one secret", Why: "there is none to turn to, or to drop", Do: "begin with: lateral keygen --add " + c.File}
+		return &console.Problem{Saw: c.File + " has one secret", Why: "there is no other secret to activate or drop", Do: "begin with: lateral keygen --add " + c.File}
 	case c.Turn:
 		list = append([]secret.Secret{list[last]}, list[:last]...)
 	default:
 		list = list[:1]
 	}
 	if err := secret.Replace(c.File, list, time.Now()); err != nil {
-		return fmt.Errorf("%s stays as it was: %w", c.File, err)
+		return fmt.Errorf("%s is unchanged: %w", c.File, err)
 	}
 	printSecrets(s.Out, c.File, list)
 	return nil

@@ -21,20 +21,19 @@ type keysCmd struct {
 	Region  string `arg:"" help:"Region."`
 	Pattern string `placeholder:"RE" help:"Regular expression that the whole key must match."`
 	Group   string `placeholder:"GROUP" help:"Only keys of this group, without its name." xor:"what"`
-	Java    bool   `help:"Ask every Java node, too, and show who holds what." xor:"what"`
+	Java    bool   `help:"Also query every Java node, and show which nodes hold each key." xor:"what"`
 	Values  bool   `help:"With --java: the values, too."`
 	inspect.Selector
 }
 
 func (*keysCmd) Help() string {
-	return `One key to a line, sorted; a key of a group as group/key. The keys are those
-that this service holds, in memory or on disk. A pattern that begins with a text
-reads only those on disk that begin so; any other reads all of its disk.
+	return `Prints the keys that this service has in memory or on disk, sorted, one per line;
+keys of a group as group/key. A pattern without a literal prefix reads the whole
+disk file.
 
-With --java every Java node that shares the region is asked as well, which
-nothing else does: one key to a line, with who holds it. What they answer is not
-kept; with --values it counts as an access there. A node that could not be asked
-is named, and then the exit status is 2; JCS 1.3 has no question for its keys.
+--java also queries the Java nodes that share the region. Their answers are not
+cached; with --values the query counts as an access there. If a node does not
+answer, it is named and the exit status is 2. JCS before 1.3.3 cannot list keys.
 
 Examples:
 

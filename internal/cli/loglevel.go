@@ -13,14 +13,14 @@ import (
 
 type loglevelCmd struct {
 	Level   string `arg:"" optional:"" help:"debug, info, warn or error."`
-	Service string `placeholder:"NAME" help:"This service only; default all of this host."`
+	Service string `placeholder:"NAME" help:"This service only; default all on this host."`
 	JSON    bool   `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
 
 func (*loglevelCmd) Help() string {
-	return `Changes it at once, until the service ends or reads its files again (SIGHUP),
-which brings back what --log-level says.
+	return `The change lasts until the service stops or reloads (SIGHUP), which restores the
+level of --log-level.
 
 Examples:
 

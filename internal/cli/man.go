@@ -18,8 +18,8 @@ import (
 type manCmd struct{}
 
 func (*manCmd) Help() string {
-	return `Writes lateral(1), made of the same table as --help, for man(1) to read. The
-packages of Lateral have it installed. Its date is that of SOURCE_DATE_EPOCH.
+	return `Prints lateral(1), generated from the same texts as --help and dated by
+SOURCE_DATE_EPOCH. The .deb and .rpm packages install it.
 
 Examples:
 
@@ -61,21 +61,21 @@ func manual(m *kong.Application, date time.Time) string {
 	}
 	p.macro("SH", "EXIT STATUS")
 	p.terms([][2]string{
-		{"0", "Yes: it was done, or all is well."},
-		{"1", "No: a mesh that is incomplete, a key that is not there, warnings."},
-		{"2", "It could not be done; standard error says what was seen, why it matters and what to do."},
+		{"0", "Success."},
+		{"1", "Negative result: incomplete mesh, key not found, warnings."},
+		{"2", "Error; standard error has the cause and the remedy."},
 	})
 	p.macro("SH", "ENVIRONMENT")
 	p.terms([][2]string{
 		{"LATERAL_RUNTIME_DIR", "Directory of the services' sockets, in place of /run/lateral for root, $XDG_RUNTIME_DIR/lateral for others."},
-		{"NO_COLOR", "If it is set and not empty, nothing is coloured. Without a terminal nothing is either."},
+		{"NO_COLOR", "Disables colours if set and not empty. Colours are used only on a terminal."},
 	})
 	p.macro("SH", "FILES")
 	p.terms([][2]string{
 		{"/etc/lateral/NAME/*.ccf", "Configuration of the service lateral@NAME of systemd; cache.ccf is read first. lateral config reference prints every key."},
 		{"/etc/lateral/NAME/flags", "LATERAL_FLAGS=…: further flags of its lateral run."},
-		{"/run/lateral/NAME.sock", "By which commands ask a running service: who may open it may do everything."},
-		{"/usr/share/doc/lateral/docs", "The documentation: begin with README.md."},
+		{"/run/lateral/NAME.sock", "Control socket of a running service; it grants full access."},
+		{"/usr/share/doc/lateral/docs", "The manual; README.md in the directory above lists its pages."},
 	})
 	p.macro("SH", "SEE ALSO")
 	p.text("systemctl(1), ip(8), ss(8)")

@@ -13,18 +13,17 @@ import (
 )
 
 type meshCmd struct {
-	Wait    time.Duration `placeholder:"DUR" help:"Wait that long for it to be complete, showing progress."`
-	Nodes   int           `placeholder:"N" help:"Complete means also: at least N processes are known."`
+	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for a complete mesh, showing progress."`
+	Nodes   int           `placeholder:"N" help:"Also require at least N known processes."`
 	Service string        `placeholder:"NAME" help:"Ask this service only."`
 	JSON    bool          `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
 
 func (*meshCmd) Help() string {
-	return `Asks every service of this host and lays together what they know, which is the
-links of all members. Exit status: 0 every link that should be there is there
-(and, with --nodes, so are the nodes), 1 something is missing, 2 no service
-could be asked.
+	return `Queries the services on this host, which know the links of all members.
+Exit status: 0 every expected link is up (and --nodes is met), 1 something is
+missing, 2 no service answered.
 
 Examples:
 

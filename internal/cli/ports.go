@@ -18,8 +18,8 @@ type portsCmd struct {
 }
 
 func (*portsCmd) Help() string {
-	return `Lists what each service listens on. Between the hosts of a cluster a firewall
-must let pass: TCP to each listener, from any port; UDP to each group, its port.
+	return `Lists the ports of each service. Between cluster hosts a firewall must allow TCP
+to each listener from any source port, and UDP to each group and its port.
 
 Examples:
 

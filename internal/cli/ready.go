@@ -15,17 +15,17 @@ import (
 )
 
 type readyCmd struct {
-	Wait    time.Duration `placeholder:"DUR" help:"Wait that long for it."`
-	Service string        `placeholder:"NAME" help:"Ask this service only; default all of this host."`
+	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for readiness."`
+	Service string        `placeholder:"NAME" help:"This service only; default all on this host."`
 	JSON    bool          `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
 
 func (*readyCmd) Help() string {
-	return `The same as GET /readyz of each service, for probes and start scripts: a service
-is ready once its regions hold what its peers held, and with lateral run
---ready-nodes once the mesh was complete. Exit status: 0 all are ready, 1 one is
-not and why is printed, 2 none could be asked.
+	return `Equivalent to GET /readyz, for probes and start scripts. A service is ready once
+its peers have filled its regions. A complete mesh is required only with lateral
+run --ready-nodes. Exit status: 0 all are ready, 1 one is not (the reason is
+printed), 2 no service answered.
 
 Examples:
 

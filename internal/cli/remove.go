@@ -45,13 +45,13 @@ type rmCmd struct {
 	Key    string `arg:"" optional:"" help:"Key; one that ends in ':' removes every key that starts with it."`
 	Group  string `placeholder:"GROUP" help:"Group of the key; without a key the whole group."`
 	Local  bool   `help:"Remove it from this service only."`
-	Acks   string `placeholder:"K" help:"How many peers must have it before the command returns: 0, a number, all, or linked; in place of the region's."`
+	Acks   string `placeholder:"K" help:"How many peers must have it before the command returns: 0, a number, all, or linked. Overrides the region's Acks."`
 	inspect.Selector
 }
 
 func (*rmCmd) Help() string {
-	return `Peers are told whether or not the key was here: they may have it. Exit status 0
-unless it could not be done.
+	return `The removal is sent to peers even if this service does not have the key.
+Exit status: 0 unless there is an error.
 
 Examples:
 
@@ -68,7 +68,7 @@ func (c *rmCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	switch {
 	case c.Key == "" && c.Group == "":
-		return &console.Problem{Saw: "neither a key nor --group is given", Why: "an empty key could be taken for everything",
+		return &console.Problem{Saw: "neither a key nor --group is given", Why: "an empty key could be mistaken for the whole region",
 			Do: "lateral clear " + c.Region + " removes everything"}
 	case c.Key == "":
 		cmd.Op, cmd.Key = cache.RemoveGroup, c.Group

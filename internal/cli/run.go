@@ -18,15 +18,14 @@ type runCmd struct {
 }
 
 func (*runCmd) Help() string {
-	return `Runs until SIGTERM or SIGINT, which let peers catch up for a second, say
-goodbye and end with exit status 0. Where there are sessions (regions with Acks)
-no new ones are taken from then on, and peers are handed those there are, for
-DrainTimeout at most; what could not be handed over is said, and the exit status
-is 1. A second signal ends it at once. SIGHUP reads the files again and says, key
-by key, what has changed and whether it can be applied without a restart.
-systemd is told of readiness, reloads, the end (Type=notify-reload), and, as
-long as the state of the service can be seen, that it lives (WatchdogSec=); its
-journal gets each line with its priority (journalctl -p warning).
+	return `On SIGTERM or SIGINT the service gives peers a second to catch up, leaves the
+cluster and exits with status 0. Session regions (those with Acks) reject new
+writes and are handed over to peers for up to DrainTimeout; if that fails, the
+exit status is 1. A second signal stops it at once. SIGHUP reloads the files and
+logs each changed key and whether it needs a restart.
+
+Under systemd it supports Type=notify-reload, WatchdogSec= and journal
+priorities (journalctl -p warning).
 
 Examples:
 

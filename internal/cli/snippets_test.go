@@ -30,7 +30,7 @@ package cli
 //	properties  a cache.ccf, whole or in part (a part has no jcs.default): no error, no warning
 //	json        is JSON
 //	text        is to be looked at, or with <!-- doctor: TRAP --> above it what
-//	            the doctor says of a trap: TestTraps compares
+//	            the doctor says of a trap: test/doctor compares
 //
 // With <!-- client: NAME --> above it a block of any language is one that the
 // tests of clients use word for word.

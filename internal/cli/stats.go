@@ -20,11 +20,10 @@ type statsCmd struct {
 }
 
 func (*statsCmd) Help() string {
-	return `Per service: its regions with what they hold and what happened in them, and its
-endpoints with how far each peer is behind, and what did not pass to or from Java
-nodes. Of an observer (ListenOnly) also what
-each Java node said, per region, how often, and how many keys they disagree on. JSON is the Status of each service,
-the same as GET /v1/status.
+	return `Shows each service's regions with sizes and counters, its endpoints with the lag
+of each peer, and changes that could not be exchanged with Java nodes. An observer
+(ListenOnly) adds each Java node's traffic and the number of conflicting keys.
+--json prints the same as GET /v1/status.
 
 Examples:
 
@@ -55,7 +54,7 @@ func (c *statsCmd) Run(ctx context.Context, s *console.Streams) error {
 		list = append(list, h.Status)
 	}
 	if !found {
-		return &console.Problem{Saw: "no service has a region " + c.Region, Do: "lateral stats lists the regions there are"}
+		return &console.Problem{Saw: "no service has a region " + c.Region, Do: "lateral stats lists the regions"}
 	}
 	if c.JSON {
 		return s.Out.JSON(list)
@@ -72,7 +71,7 @@ func (c *statsCmd) Run(ctx context.Context, s *console.Streams) error {
 // printStats prints the status of a service.
 func printStats(s *console.Screen, st cache.Status) {
 	s.Printf("%s  pid %d, version %s, up %s\n", s.Paint(console.Bold, st.Host+"/"+st.Service), st.PID, st.Version, st.Now.Sub(st.Started).Round(time.Second))
-	t := &console.Table{Head: []string{"region", "mode", "elements", "bytes", "hits", "misses", "puts", "removes", "evicted", "expired", "received", "stale", "synced"},
+	t := &console.Table{Head: []string{"region", "mode", "elements", "bytes", "hits", "misses", "puts", "removes", "evicted", "expired", "received", "outdated", "synced"},
 		Right: map[int]bool{2: true, 3: true, 4: true, 5: true, 6: true, 7: true, 8: true, 9: true, 10: true, 11: true, 12: true}}
 	java := javaRegions(&st)
 	for _, r := range st.Regions {
@@ -86,7 +85,7 @@ func printStats(s *console.Screen, st cache.Status) {
 	s.Table("  ", t)
 	printEvents(s, st.Regions)
 	if len(java) > 0 {
-		s.Printf("  with jcs-…: Java nodes share the region. They have no versions and no authentication; what arrives last counts at each of them\n")
+		s.Printf("  with jcs-…: Java nodes share the region. They have no versions and no authentication; on each, the last write to arrive wins\n")
 	}
 	printDisks(s, st.Regions)
 	printRemotes(s, st.Regions)
@@ -96,7 +95,7 @@ func printStats(s *console.Screen, st cache.Status) {
 		s.Printf("    %s\n", inspect.StableText(e.Stable))
 		for _, l := range e.Leases {
 			if l.Why != "" {
-				s.Printf("    %s: no lease from %s: %s\n", s.Paint(console.Yellow, "strict regions are not served"), inspect.LeaseName(l), l.Why)
+				s.Printf("    %s: no lease from %s: %s\n", s.Paint(console.Yellow, "strict regions bypass memory"), inspect.LeaseName(l), l.Why)
 			}
 		}
 		printObserved(s, &e, st.Now)
@@ -111,13 +110,13 @@ func printStats(s *console.Screen, st cache.Status) {
 		s.Table("    ", t)
 	}
 	if len(st.Warnings) > 0 {
-		s.Printf("  %s\n", s.Paint(console.Yellow, fmt.Sprintf("remarks on its files: %d, see lateral config check", len(st.Warnings))))
+		s.Printf("  %s\n", s.Paint(console.Yellow, fmt.Sprintf("configuration messages: %d (lateral config check)", len(st.Warnings))))
 	}
 }
 
 // printDisks prints the disk tiers of regions, if there are any.
 func printDisks(s *console.Screen, regions []cache.RegionStatus) {
-	t := &console.Table{Head: []string{"region", "on disk", "elements", "bytes", "file", "hits", "misses", "written", "evicted", "lost", "waiting", "what happened"}}
+	t := &console.Table{Head: []string{"region", "on disk", "elements", "bytes", "file", "hits", "misses", "written", "evicted", "lost", "waiting", "events"}}
 	t.Right = map[int]bool{}
 	for i := 2; i <= 10; i++ {
 		t.Right[i] = true
@@ -134,9 +133,9 @@ func printDisks(s *console.Screen, regions []cache.RegionStatus) {
 
 // lossNames explain each kind of loss.
 var lossNames = map[string]string{
-	cache.LossUntold:  "not told: held where it was written, and not by these Java nodes",
-	cache.LossRefused: "not taken: held by the Java node that wrote it, and not here",
-	cache.LossClass:   "class: passed on by the bridge; Java nodes whose application has not the class, under this very name, cannot read it",
+	cache.LossUntold:  "not sent: stored where it was written, but not on these Java nodes",
+	cache.LossRefused: "rejected: stored on the Java node that wrote it, but not here",
+	cache.LossClass:   "class: relayed by the bridge; Java nodes without a class of this name cannot read it",
 }
 
 // maxLosses bounds the losses of each kind that are printed. The JSON has all.
@@ -150,12 +149,12 @@ func printLosses(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 		for _, r := range e.Relayed {
 			ways = append(ways, fmt.Sprintf("%s → %s %d", r.From, r.To, r.Changes))
 		}
-		s.Printf("    bridge: changes passed on: %s\n", strings.Join(ways, ", "))
+		s.Printf("    bridge: changes relayed: %s\n", strings.Join(ways, ", "))
 	}
 	if len(e.JavaLosses) == 0 {
 		return
 	}
-	s.Printf("    %s\n", s.Paint(console.Yellow, "did not pass between Java nodes and others, or not for all to read"))
+	s.Printf("    %s\n", s.Paint(console.Yellow, "not exchanged with Java nodes, or not readable by all"))
 	t := &console.Table{Head: []string{"what", "way", "region", "count", "class", "why", "last key", "last"}, Right: map[int]bool{3: true}}
 	shown, more := map[string]int{}, 0
 	for _, l := range e.JavaLosses {
@@ -182,7 +181,7 @@ func printObserved(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	if o == nil {
 		return
 	}
-	s.Printf("    observes (ListenOnly): it is announced, and tells and asks Java nodes nothing\n")
+	s.Printf("    observes (ListenOnly): announces itself, but sends no changes or queries\n")
 	t := &console.Table{Head: []string{"node", "generation", "region", "puts", "removes", "clears", "gets", "value bytes", "per second", "last"},
 		Right: map[int]bool{3: true, 4: true, 5: true, 6: true, 7: true, 8: true, 9: true}}
 	for _, n := range o.Nodes {
@@ -195,7 +194,7 @@ func printObserved(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 		}
 	}
 	if len(t.Rows) == 0 {
-		s.Printf("    nobody has said anything to it yet\n")
+		s.Printf("    nothing received yet\n")
 	} else {
 		s.Table("    ", t)
 	}
@@ -206,7 +205,7 @@ func printObserved(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	s.Printf("    %s", s.Paint(c, fmt.Sprintf("%d of %d keys are crossed", o.Crossed, o.Keys)))
 	s.Printf(", %d were written a moment ago, %d in turn; lateral verify names them\n", o.Unsettled, o.InTurn)
 	if o.Forgotten > 0 {
-		s.Printf("    %d keys were forgotten to make room for others\n", o.Forgotten)
+		s.Printf("    %d keys are no longer tracked (limit reached)\n", o.Forgotten)
 	}
 }
 
@@ -234,7 +233,7 @@ func javaRegions(st *cache.Status) map[string][]string {
 
 // printRemotes prints the remote tiers of regions, if there are any.
 func printRemotes(s *console.Screen, regions []cache.RegionStatus) {
-	t := &console.Table{Head: []string{"region", "remote tier", "server", "hits", "misses", "written", "removed", "told of", "dropped", "lost", "waiting", "for", "what happened"}}
+	t := &console.Table{Head: []string{"region", "remote tier", "server", "hits", "misses", "written", "removed", "invalidated", "dropped", "lost", "waiting", "for", "events"}}
 	t.Right = map[int]bool{}
 	for i := 3; i <= 11; i++ {
 		t.Right[i] = true
@@ -251,7 +250,7 @@ func printRemotes(s *console.Screen, regions []cache.RegionStatus) {
 
 // printEvents prints the rare events of each region.
 func printEvents(s *console.Screen, regions []cache.RegionStatus) {
-	t := &console.Table{Head: []string{"region", "stale at most", "now", "what happened"}}
+	t := &console.Table{Head: []string{"region", "max staleness", "current", "events"}}
 	for _, r := range regions {
 		parts := inspect.RegionEvents(r.Stats)
 		if len(parts) == 0 && r.StaleMost == 0 {

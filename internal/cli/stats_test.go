@@ -26,16 +26,16 @@ func TestLosses(t *testing.T) {
 	printLosses((&console.Screen{Writer: &b}), &e, now)
 	out := b.String()
 	for _, want := range []string{
-		"    bridge: changes passed on: jcs-1.3 → jcs-3 12, jcs-3 → jcs-1.3 3\n",
+		"    bridge: changes relayed: jcs-1.3 → jcs-3 12, jcs-3 → jcs-1.3 3\n",
 		"untold  lateral → jcs-3  User        4  -                a key that is not UTF-8              k�[2J     1m0s ago\n",
 		"class   jcs-1.3 → jcs-3  User        3  com.example.C0   only who has this class can read it  k         0s ago\n",
-		"      and 5 more: --json\n", "      not told: ", "      class: ",
+		"      and 5 more: --json\n", "      not sent: ", "      class: ",
 	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in\n%s", want, out)
 		}
 	}
-	if strings.Contains(out, "not taken") || strings.Contains(out, "C20") {
+	if strings.Contains(out, "rejected") || strings.Contains(out, "C20") {
 		t.Error(out)
 	}
 	b.Reset()

@@ -62,7 +62,7 @@ func usage(err error) error {
 			}
 		}
 	}
-	do := command + " --help shows what there is, with examples"
+	do := command + " --help shows usage and examples"
 	if m := unitless.FindStringSubmatch(text); m != nil {
 		text, do = m[1]+": "+m[2]+" has no unit", "write "+m[2]+"s for seconds, or ms, m or h"
 	}

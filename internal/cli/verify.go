@@ -16,20 +16,18 @@ import (
 
 type verifyCmd struct {
 	Region string `arg:"" optional:"" help:"This region only."`
-	Repair bool   `help:"Bring together what differs, by a sync with every member, and verify again."`
+	Repair bool   `help:"Repair differences by a sync with every member, and verify again."`
 	inspect.Selector
 }
 
 func (*verifyCmd) Help() string {
-	return `Compares what all members hold of each region whose values travel. Writers go on
-meanwhile: equal means that nothing is missing anywhere of what was written before
-the command. What differs is shown key by key, with who holds what. A member that
-cannot be asked is named, and then the answer is never "equal". Exit status: 0
-all are equal, 1 something differs, 2 it cannot be told.
+	return `Compares the replicated regions of all members while writes continue. "Equal"
+means that every member has every write made before the command. Differences are
+listed by key and member. If a member does not answer, the result is never
+"equal". Exit status: 0 equal, 1 different, 2 unknown or not applicable.
 
-On an observer (ListenOnly) it names the keys to which Java nodes gave different
-values at the same time, so that each probably holds another; who only listens
-can prove that something differs, but not that nothing does.
+On an observer (ListenOnly) it lists the keys that Java nodes wrote concurrently
+with different values. An observer can detect conflicts, but not prove equality.
 
 Examples:
 
@@ -88,7 +86,7 @@ func (c *verifyCmd) clients(ctx context.Context) ([]*web.Client, error) {
 
 func printVerification(s *console.Screen, v *cache.Verification) {
 	if len(v.Regions) == 0 {
-		s.Printf("there is no region whose values travel: nothing to compare\n")
+		s.Printf("no region is replicated: nothing to compare\n")
 	}
 	for i := range v.Regions {
 		printVerdict(s, &v.Regions[i])
@@ -119,9 +117,13 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 		if r.More {
 			n = "at least " + n
 		}
-		s.Printf("%s: %s\n", name, s.Paint(console.Red, fmt.Sprintf("different in %s elements; %d of %d members were asked, at %s", n, asked, len(r.Members), r.At.Format(time.RFC3339Nano))))
+		s.Printf("%s: %s\n", name, s.Paint(console.Red, fmt.Sprintf("different in %s elements; %d of %d members answered, at %s", n, asked, len(r.Members), r.At.Format(time.RFC3339Nano))))
 	default:
-		s.Printf("%s: %s\n", name, s.Paint(console.Yellow, fmt.Sprintf("cannot be told: %d of %d members were asked", asked, len(r.Members))))
+		text := "not applicable"
+		if len(r.Members) > 0 {
+			text = fmt.Sprintf("unknown: %d of %d members answered", asked, len(r.Members))
+		}
+		s.Printf("%s: %s\n", name, s.Paint(console.Yellow, text))
 	}
 	for _, why := range r.Why {
 		s.Printf("  %s\n", why)
@@ -129,7 +131,7 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 	if len(r.Differences) == 0 {
 		return
 	}
-	t := &console.Table{Head: []string{"key", "member", "holds", "stamp", "writer"}}
+	t := &console.Table{Head: []string{"key", "member", "holds", "version", "writer"}}
 	for _, d := range r.Differences {
 		key := d.String()
 		for _, h := range d.Held {
@@ -147,7 +149,7 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 	if r.Total > len(r.Differences) {
 		s.Printf("  and %d more\n", r.Total-len(r.Differences))
 	}
-	s.Hint("do", "lateral verify "+r.Region+" --repair brings them together; lateral why "+r.Region+" KEY tells more of one")
+	s.Hint("do", "lateral verify "+r.Region+" --repair repairs them; lateral why "+r.Region+" KEY explains one key")
 }
 
 func writerText(h cache.Holding) string {
@@ -160,8 +162,8 @@ func writerText(h cache.Holding) string {
 // crossedMeans and inTurnMeans say in words what an observer has found.
 const (
 	// crossedMeans and inTurnMeans explain the findings of an observer.
-	crossedMeans = "crossed: the writes met on the way, and JCS keeps what arrives last: each node is likely to hold the other's value, until somebody writes the key again"
-	inTurnMeans  = "in-turn: one wrote after the other, so both hold the later value, if the later writer reaches the other; an observer cannot hear that"
+	crossedMeans = "crossed: concurrent writes. JCS keeps the last to arrive, so each node probably holds the other's value until the key is written again"
+	inTurnMeans  = "in-turn: sequential writes. Both hold the later value if it was delivered, which an observer cannot check"
 )
 
 // printDisputes prints the keys to which Java nodes gave different values.
@@ -170,7 +172,7 @@ func printDisputes(s *console.Screen, r *cache.RegionVerdict) {
 	if r.Total > 0 {
 		found = s.Paint(console.Red, fmt.Sprintf("%d keys crossed", r.Total))
 	}
-	s.Printf("region %s: %s, %d in turn, of what %d nodes said (observed), at %s\n", r.Region, found, r.InTurn, len(r.Members), r.At.Format(time.RFC3339Nano))
+	s.Printf("region %s: %s, %d in turn, in the traffic of %d nodes (observed), at %s\n", r.Region, found, r.InTurn, len(r.Members), r.At.Format(time.RFC3339Nano))
 	for _, m := range r.Members {
 		s.Printf("  heard %s, id %s\n", m.Name, m.ID)
 	}
@@ -202,6 +204,6 @@ func printDisputes(s *console.Screen, r *cache.RegionVerdict) {
 	}
 	if r.InTurn > 0 {
 		s.Printf("  %s\n", inTurnMeans)
-		s.Hint("do", "where that is in doubt: lateral doctor looks for Java nodes that are deaf")
+		s.Hint("do", "if in doubt: lateral doctor finds Java nodes without a working listener")
 	}
 }

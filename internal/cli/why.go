@@ -19,10 +19,10 @@ type whyCmd struct {
 }
 
 func (*whyCmd) Help() string {
-	return `What this service and every linked peer knows of one key: the value, removal or
-nothing that it holds, its stamp and who wrote it, how old it is and how long it
-has left, what was refused, what disks and remote tiers have, and which rules decide. Values are not shown and no
-access is noted. Exit status: 0 it was told, 2 it could not be asked.
+	return `Shows the state of a key on this service, its connected peers, its disks and
+remote tiers: version, writer, age, remaining lifetime, rejected changes, and the
+rules that decide what a get returns. It shows no values and does not count as an
+access. Exit status: 0 success, 2 error.
 
 Examples:
 
@@ -51,7 +51,7 @@ func (c *whyCmd) Run(ctx context.Context, s *console.Streams) error {
 
 func printExplanation(s *console.Screen, x *cache.Explanation) {
 	s.Printf("%s in region %s (%s)\n", s.Paint(console.Bold, x.KeyName.String()), x.Region, x.Mode)
-	t := &console.Table{Head: []string{"member", "holds", "stamp", "writer", "age", "left", "last access", "bytes"}, Right: map[int]bool{7: true}}
+	t := &console.Table{Head: []string{"member", "holds", "version", "writer", "age", "left", "last access", "bytes"}, Right: map[int]bool{7: true}}
 	for _, h := range x.Held {
 		if h.Err != "" {
 			t.Add(h.Member, console.Cell{Text: h.Err, Color: console.Yellow}, "", "", "", "", "", "")
@@ -70,7 +70,7 @@ func printExplanation(s *console.Screen, x *cache.Explanation) {
 			state += ", under " + h.Floor
 		}
 		if !h.Hidden.IsZero() {
-			state += ", behind a value of its own"
+			state += ", hidden by a local value"
 		}
 		t.Add(h.Member, state, h.Newest().String(), writerText(h), age, left, access, bytes)
 	}

@@ -156,7 +156,7 @@ func TestRouteRemedies(t *testing.T) {
 	expect(t, examine(t, page, alone), "multicast-route", Warning, "may serve other programs", "Interface=eth0")
 
 	r = examine(t, Options{Groups: []Group{group("10.0.2.255:6780")}}, m)
-	expect(t, r, "multicast-route", Failure, "10.0.2.255 is no multicast address")
+	expect(t, r, "multicast-route", Failure, "10.0.2.255 is not a multicast address")
 }
 
 // With the interface named no route is needed, but a JCS node would miss it.
@@ -301,7 +301,7 @@ func TestPorts(t *testing.T) {
 	expect(t, examine(t, page, answer(host.ErrHidden)), "listener-ports", Failure, "another user", "as root")
 	expect(t, examine(t, page, answer(errors.New("no /proc"))), "listener-ports", Warning, "no /proc")
 	o.Ports = []Port{{Addr: netip.MustParseAddr("10.0.7.7"), Port: 1, At: "f:1"}}
-	expect(t, examine(t, o, m), "listener-ports", Failure, "10.0.7.7 is no address of this machine", "f:1")
+	expect(t, examine(t, o, m), "listener-ports", Failure, "10.0.7.7 is not an address of this machine", "f:1")
 	m.share = func(netip.AddrPort) error { return errors.New("address already in use") }
 	expect(t, examine(t, page, answer(host.ErrHidden)), "udp-port", Failure, "6780 can't be bound", "another user", "as root", "SO_REUSEADDR")
 }
@@ -313,9 +313,9 @@ func TestHostname(t *testing.T) {
 		severity Severity
 		texts    []string
 	}{
-		{"127.0.1.1", Warning, []string{"oxgw01 leads to 127.0.1.1 only (/etc/hosts:2)", "dial themselves",
+		{"127.0.1.1", Warning, []string{"oxgw01 resolves to 127.0.1.1 only (/etc/hosts:2)", "dial themselves",
 			"replace line 2 of /etc/hosts (127.0.1.1 oxgw01.example.org oxgw01) by:\n    10.0.2.11 oxgw01.example.org oxgw01"}},
-		{"", Warning, []string{"leads nowhere: no such host"}},
+		{"", Warning, []string{"does not resolve: no such host"}},
 		{"192.0.2.99", Warning, []string{"192.0.2.99, which this machine does not have"}},
 		{"127.0.0.1 192.0.2.99", Warning, []string{"this machine does not have", "replace line 2"}},
 		{"127.0.1.1 10.0.2.11", Ok, []string{"127.0.1.1, 10.0.2.11"}},

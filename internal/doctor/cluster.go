@@ -194,14 +194,14 @@ func (g *groupView) members() (all []Finding) {
 			for _, x := range m.Interfaces {
 				if x.Reason != "" {
 					all = append(all, Finding{Check: checkMembers, Severity: Warning, Saw: fmt.Sprintf("%s on %s: %s", label(m), x.Name, x.Reason),
-						Why: "it does not send or hear there as it should", Do: "on " + m.Host + ": lateral doctor"})
+						Why: "it cannot send or receive announcements there", Do: "on " + m.Host + ": lateral doctor"})
 				}
 			}
 			continue
 		}
 		f := Finding{Check: checkMembers, Severity: Failure, Saw: fmt.Sprintf("%s could not be asked: %s", label(m), m.Why),
-			Why: "what it hears and reaches is not known; the table has what others say of it",
-			Do:  "on " + cmp.Or(m.Host, m.Addr) + ": lateral doctor, and see that the service runs"}
+			Why: "its own results are missing; the table shows those of the other members",
+			Do:  "on " + cmp.Or(m.Host, m.Addr) + ": lateral doctor, and check that the service runs"}
 		if g.narrowed(m) {
 			f.Because = checkMTU
 		}
@@ -247,8 +247,8 @@ func (g *groupView) regions() (all []Finding) {
 		if len(words) > 1 {
 			slices.Sort(words)
 			all = append(all, Finding{Check: checkRegions, Severity: Warning, Saw: fmt.Sprintf("region %s is %s", name, strings.Join(words, ", and ")),
-				Why: "they do not keep each other's copies as either of them promises",
-				Do:  "give it the same settings in all files (IsLateral, IssueRemoveOnPut and the auxiliary): lateral config show prints those of a host,\nand lateral doctor, where it is not as most have it, a command: " + fewest(modes[name])})
+				Why: "members treat this region differently, so copies can be wrong",
+				Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary): lateral config show prints those of a host,\nand lateral doctor prints a fix on the members that differ: " + fewest(modes[name])})
 		}
 		if holders == asked {
 			everywhere++

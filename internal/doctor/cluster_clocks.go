@@ -60,8 +60,8 @@ func (g *groupView) clocks() (all []Finding) {
 
 func clockFinding(saw, host string) Finding {
 	return Finding{Check: checkClocks, Severity: Warning, Saw: saw,
-		Why: "of two writes the later one wins, by their clocks; a peer that is ahead by more than MaxClockSkew (500 ms) gets no link",
-		Do:  fmt.Sprintf("on %s, have it set by NTP, by one of:\n    chronyc makestep\n    timedatectl set-ntp true\nand see that it stays so: chronyc tracking, or timedatectl timesync-status", host)}
+		Why: "timestamps decide between writes; a peer that is ahead by more than MaxClockSkew (500 ms) gets no link",
+		Do:  fmt.Sprintf("on %s, set it by NTP with one of:\n    chronyc makestep\n    timedatectl set-ntp true\nand check that it stays in sync: chronyc tracking, or timedatectl timesync-status", host)}
 }
 
 func aheadOf(d time.Duration) string {

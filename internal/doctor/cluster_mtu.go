@@ -46,14 +46,14 @@ func (g *groupView) mtus() (all []Finding) {
 		if p.mtu == usual {
 			continue
 		}
-		saw := fmt.Sprintf("%s of %s takes and sends packets of up to %d bytes (MTU), others in %s have %d", p.name, p.host, p.mtu, g.where, usual)
+		saw := fmt.Sprintf("%s of %s has an MTU of %d, others in %s have %d", p.name, p.host, p.mtu, g.where, usual)
 		f := Finding{Check: checkMTU, Severity: Warning, Saw: saw,
-			Why: "hosts of one network must agree: what is larger than the other end takes is lost without a word, so that links come up and then stall",
-			Do:  fmt.Sprintf("on %s, or give all hosts and switches of this network the other one:\n    ip link set dev %s mtu %d\nlateral doctor there says how to keep it", p.host, p.name, usual)}
+			Why: "hosts of one network need the same MTU: larger packets are dropped silently, so links come up and then stall",
+			Do:  fmt.Sprintf("on %s, or give all hosts and switches of this network the other one:\n    ip link set dev %s mtu %d\nlateral doctor there says how to make it permanent", p.host, p.name, usual)}
 		all = append(all, f)
 	}
 	if len(all) == 0 && len(ports) > 1 {
-		all = append(all, Finding{Check: checkMTU, Saw: fmt.Sprintf("interfaces by which members hear each other have one MTU, %d", usual)})
+		all = append(all, Finding{Check: checkMTU, Saw: fmt.Sprintf("the interfaces between members have the same MTU, %d", usual)})
 	}
 	return all
 }

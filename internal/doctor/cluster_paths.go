@@ -39,7 +39,7 @@ func (g *groupView) multicast() []Finding {
 			case a.Host == b.Host && len(on) == 0:
 				all = append(all, Finding{Check: checkMulticast, Severity: Warning, Saw: fmt.Sprintf("%s does not hear %s on the same host", label(b), label(a)),
 					Why: "services of one host find each other by the same packets as others do; one drops them, or they use different interfaces",
-					Do:  "on " + b.Host + ": lateral doctor; see that both have the same Interface"})
+					Do:  "on " + b.Host + ": lateral doctor; check that both have the same Interface"})
 			case a.Host != b.Host:
 				far = append(far, way{a, b, on, len(on) == 0})
 				if len(on) == 0 {
@@ -84,7 +84,7 @@ func (g *groupView) mute(far []way, said map[*cache.Surveyed]bool) (all []Findin
 			continue
 		}
 		said[a] = true
-		all = append(all, g.follows(Finding{Check: checkMulticast, Severity: Failure, Saw: fmt.Sprintf("nobody on another host hears %s", label(a)),
+		all = append(all, g.follows(Finding{Check: checkMulticast, Severity: Failure, Saw: fmt.Sprintf("no other host hears %s", label(a)),
 			Why: "its packets do not leave " + a.Host + ": no route, another interface, or its own packet filter; else its switch port drops them",
 			Do:  "on " + a.Host + ": lateral doctor"}, a))
 	}
@@ -101,12 +101,12 @@ func (g *groupView) deaf(far []way, said map[*cache.Surveyed]bool) (all []Findin
 			continue
 		}
 		if said[b] {
-			all = append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: label(b) + " hears nobody on another host either",
+			all = append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: label(b) + " hears no other host either",
 				Why: "it uses another interface or network than the others, or its link is broken", Do: "on " + b.Host + ": lateral doctor"})
 			continue
 		}
 		said[b] = true
-		all = append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: fmt.Sprintf("%s hears nobody on another host", label(b)),
+		all = append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: fmt.Sprintf("%s hears no other host", label(b)),
 			Why: "packets come to " + b.Host + " and are dropped there (packet filter, rp_filter), or its switch port does not get them (IGMP snooping)",
 			Do:  "on " + b.Host + ": lateral doctor"})
 	}
@@ -118,7 +118,7 @@ func (g *groupView) unheard(p way, far []way) Finding {
 	back := "the other direction is not known"
 	for _, q := range far {
 		if q.from == p.to && q.to == p.from {
-			back = "the other direction is well"
+			back = "the other direction works"
 			if q.lost {
 				back = "nor the other way round"
 			}
@@ -129,7 +129,7 @@ func (g *groupView) unheard(p way, far []way) Finding {
 		why = "something between the two drops"
 	}
 	f := Finding{Check: checkMulticast, Severity: Warning, Saw: fmt.Sprintf("%s does not hear %s by multicast; %s", label(p.to), label(p.from), back),
-		Why: why + " what goes in that direction: most often a packet filter on " + p.to.Host,
+		Why: why + " packets in that direction: most often a packet filter on " + p.to.Host,
 		Do:  fmt.Sprintf("on %s: lateral doctor; see what drops UDP from there: nft list ruleset; iptables -S", p.to.Host)}
 	if addr, err := netip.ParseAddr(g.addrOf(p.from)); err == nil {
 		group := netip.MustParseAddrPort(g.Group)
@@ -175,20 +175,20 @@ func (g *groupView) tcp() []Finding {
 func (g *groupView) undialled(a, b *cache.Surveyed, other, d *cache.SurveyedDial) Finding {
 	f := Finding{Check: checkTCP, Severity: Warning, Saw: fmt.Sprintf("%s can't connect to %s at %s: %s", label(a), label(b), d.Addr, d.Why)}
 	if other != nil {
-		f.Why = fmt.Sprintf("it can at %s, so there is a link; but that address is announced for nothing", other.Addr)
+		f.Why = fmt.Sprintf("it can at %s, so there is a link; but the announced address is unusable", other.Addr)
 		f.Do = "on " + b.Host + ": name the interface that members are to use (attribute Interface), or AdvertiseHost"
 		return f
 	}
 	back, backDown := reaches(b, a)
 	switch {
 	case linked(a, b) && back != nil:
-		f.Saw += "; the other direction is well"
+		f.Saw += "; the other direction works"
 		f.Why = "one direction is enough for a link; but when it breaks, only one side can bring it back"
 	case linked(a, b):
 		f.Why = "there is a link now; when it breaks it may not come back"
 	default:
 		f.Severity = Failure
-		f.Why = "there is no link between them: what one writes the other does not learn"
+		f.Why = "there is no link, so changes are not delivered between them"
 	}
 	if backDown != nil {
 		f.Saw += "; nor the other way round"
@@ -201,7 +201,7 @@ func (g *groupView) undialled(a, b *cache.Surveyed, other, d *cache.SurveyedDial
 		if ab {
 			lost = label(b)
 		}
-		f.Why += fmt.Sprintf(". Of multicast only what %s sends is lost between them: a connection needs both ways, so look for what drops its packets", lost)
+		f.Why += fmt.Sprintf(". Only the multicast from %s is lost between them: a connection needs both directions, so look for what drops its packets", lost)
 	}
 	return g.follows(f, b)
 }
@@ -216,7 +216,7 @@ func (g *groupView) hearsAtAll(b, a *cache.Surveyed) bool {
 func (g *groupView) letIn(a, b *cache.Surveyed, d *cache.SurveyedDial) string {
 	switch d.How {
 	case cache.DialRefused:
-		return fmt.Sprintf("nothing listens at %s, or a packet filter on %s refuses: there, lateral doctor, and see that the service runs", d.Addr, b.Host)
+		return fmt.Sprintf("nothing listens at %s, or a packet filter on %s refuses: there, lateral doctor, and check that the service runs", d.Addr, b.Host)
 	case cache.DialUnreachable:
 		return fmt.Sprintf("on %s, see the route: ip route get %s", a.Host, hostOf(d.Addr))
 	}

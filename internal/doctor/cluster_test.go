@@ -88,20 +88,20 @@ func TestCluster(t *testing.T) {
 		want   []string // all that is printed as bad: check, and words of what was seen or is to be done
 	}{
 		{"well", func(cache.Survey) {}, 0, nil},
-		{"one way of one pair", func(s cache.Survey) { deafen(s, 2, 1) }, 1, []string{"multicast h2/s does not hear h1/s by multicast; the other direction is well|iptables -I INPUT -s 10.0.0.1 -p udp --dport 6780 -j ACCEPT"}},
-		{"deaf", func(s cache.Survey) { deafen(s, 3, 1, 2) }, 2, []string{"multicast h3/s hears nobody on another host|on h3: lateral doctor"}},
-		{"mute", func(s cache.Survey) { deafen(s, 1, 2); deafen(s, 3, 2) }, 2, []string{"multicast nobody on another host hears h2/s|on h2: lateral doctor"}},
-		{"mute and deaf", func(s cache.Survey) { deafen(s, 1, 2); deafen(s, 3, 2); deafen(s, 2, 1, 3) }, 2, []string{"multicast nobody on another host hears h2/s|on h2", "multicast h2/s hears nobody on another host either|on h2"}},
+		{"one way of one pair", func(s cache.Survey) { deafen(s, 2, 1) }, 1, []string{"multicast h2/s does not hear h1/s by multicast; the other direction works|iptables -I INPUT -s 10.0.0.1 -p udp --dport 6780 -j ACCEPT"}},
+		{"deaf", func(s cache.Survey) { deafen(s, 3, 1, 2) }, 2, []string{"multicast h3/s hears no other host|on h3: lateral doctor"}},
+		{"mute", func(s cache.Survey) { deafen(s, 1, 2); deafen(s, 3, 2) }, 2, []string{"multicast no other host hears h2/s|on h2: lateral doctor"}},
+		{"mute and deaf", func(s cache.Survey) { deafen(s, 1, 2); deafen(s, 3, 2); deafen(s, 2, 1, 3) }, 2, []string{"multicast no other host hears h2/s|on h2", "multicast h2/s hears no other host either|on h2"}},
 		{"no multicast at all", func(s cache.Survey) { deafen(s, 1, 2, 3); deafen(s, 2, 1, 3); deafen(s, 3, 1, 2) }, 2, []string{"multicast no host hears another by multicast in 224.0.0.1:6780|list members in TcpServers"}},
 		{"two services of a host", func(s cache.Survey) { s.Members[1].Host = "h1"; deafen(s, 2, 1) }, 1, []string{"multicast h1/s does not hear h1/s on the same host|same Interface"}},
-		{"TCP one way", func(s cache.Survey) { cut(s, 1, 3, cache.DialSilent) }, 1, []string{"tcp h1/s can't connect to h3/s at 10.0.0.3:57462: silent; the other direction is well|iptables -I INPUT -s 10.0.0.1 -p tcp --dport 57462 -j ACCEPT"}},
+		{"TCP one way", func(s cache.Survey) { cut(s, 1, 3, cache.DialSilent) }, 1, []string{"tcp h1/s can't connect to h3/s at 10.0.0.3:57462: silent; the other direction works|iptables -I INPUT -s 10.0.0.1 -p tcp --dport 57462 -j ACCEPT"}},
 		{"TCP both ways", func(s cache.Survey) {
 			cut(s, 1, 3, cache.DialSilent)
 			cut(s, 3, 1, cache.DialUnreachable)
 			unlink(s, 1, 3)
 			deafen(s, 3, 1)
 		}, 2, []string{
-			"multicast h3/s does not hear h1/s by multicast; the other direction is well|on h3",
+			"multicast h3/s does not hear h1/s by multicast; the other direction works|on h3",
 			"tcp h1/s can't connect to h3/s at 10.0.0.3:57462: silent; nor the other way round|iptables",
 			"tcp h3/s can't connect to h1/s at 10.0.0.1:57462: unreachable; nor the other way round|ip route get 10.0.0.1"}},
 		{"one address of two", func(s cache.Survey) {
@@ -121,30 +121,30 @@ func TestCluster(t *testing.T) {
 		{"clocks", func(s cache.Survey) {
 			s.Members[0].Skew["2"], s.Members[1].Skew["1"] = 300*time.Millisecond, -300*time.Millisecond
 		}, 1, []string{"clocks the clock of h2 is 300ms ahead of that of h1|NTP"}},
-		{"one clock of three", func(s cache.Survey) { slow(s, 3, 300*time.Millisecond) }, 1, []string{"clocks the clock of h3 is 300ms behind those of 2 other hosts|on h3, have it set by NTP, by one of:\n    chronyc makestep"}},
+		{"one clock of three", func(s cache.Survey) { slow(s, 3, 300*time.Millisecond) }, 1, []string{"clocks the clock of h3 is 300ms behind those of 2 other hosts|on h3, set it by NTP with one of:\n    chronyc makestep"}},
 		{"one clock of three that the others refuse", func(s cache.Survey) {
 			slow(s, 3, 2*time.Second)
 			s.Members[0].Skew, s.Members[1].Skew = map[string]time.Duration{"2": 0}, map[string]time.Duration{"1": 0}
 		}, 1, []string{"clocks the clock of h3 is 2s behind those of 2 other hosts|on h3"}},
 		{"one MTU of three", func(s cache.Survey) { s.Members[1].Interfaces[0].MTU = 4000 }, 1,
-			[]string{"mtu eth0 of h2 takes and sends packets of up to 4000 bytes (MTU), others in 224.0.0.1:6780 have 1500|on h2, or give all hosts and switches of this network the other one:\n    ip link set dev eth0 mtu 1500"}},
+			[]string{"mtu eth0 of h2 has an MTU of 4000, others in 224.0.0.1:6780 have 1500|on h2, or give all hosts and switches of this network the other one:\n    ip link set dev eth0 mtu 1500"}},
 		{"a way that loses large packets", func(s cache.Survey) { narrow(s, 1, 2) }, 1,
-			[]string{"mtu from h1 to h2 packets of 1400 bytes arrive, and none of 1420 or more, which both ends take|on each:\n    ip link set dev eth0 mtu 1400"}},
+			[]string{"mtu from h1 to h2 packets of 1400 bytes arrive, and none of 1420 or more, though both ends allow them|on each host of this network:\n    ip link set dev eth0 mtu 1400"}},
 		{"both ways between two", func(s cache.Survey) { narrow(s, 3, 1); narrow(s, 1, 3) }, 1,
-			[]string{"mtu between h1 and h3 packets of 1400 bytes arrive, and none of 1420 or more, which both ends take|mtu 1400"}},
+			[]string{"mtu between h1 and h3 packets of 1400 bytes arrive, and none of 1420 or more, though both ends allow them|mtu 1400"}},
 		{"a switch port that loses large packets", func(s cache.Survey) {
 			narrow(s, 1, 3)
 			narrow(s, 3, 2)
 			s.Members[2].Interfaces[0].Name = "ens3"
-		}, 1, []string{"mtu between h3 and all others packets of 1400 bytes arrive, and none of 1420 or more, which both ends take|" +
+		}, 1, []string{"mtu between h3 and all others packets of 1400 bytes arrive, and none of 1420 or more, though both ends allow them|" +
 			"    ip link set dev eth0 mtu 1400   # on h1\n    ip link set dev eth0 mtu 1400   # on h2\n    ip link set dev ens3 mtu 1400   # on h3\n"}},
 		{"a member whose answer was lost", func(s cache.Survey) {
 			narrow(s, 1, 3)
 			m := &s.Members[2]
 			m.Asked, m.Why, m.Heard, m.Reached, m.Interfaces = "", "its link ended while it was asked", nil, nil, nil
-		}, 1, []string{"mtu from h1 to h3 packets of 1400 bytes arrive, and none of 1420 or more, which both ends take|mtu 1400"}},
+		}, 1, []string{"mtu from h1 to h3 packets of 1400 bytes arrive, and none of 1420 or more, though both ends allow them|mtu 1400"}},
 		{"a network that loses large packets", func(s cache.Survey) { narrow(s, 1, 2); narrow(s, 3, 2); narrow(s, 1, 3); s.Group = "" }, 1,
-			[]string{"mtu between all hosts packets of 1400 bytes arrive, and none of 1420 or more, which both ends take|mtu 1400"}},
+			[]string{"mtu between all hosts packets of 1400 bytes arrive, and none of 1420 or more, though both ends allow them|mtu 1400"}},
 		{"regions", func(s cache.Survey) { s.Members[2].Regions["User"] = "replicate" }, 1, []string{"regions region User is invalidate on h1/s, h2/s, and replicate on h3/s|config show"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -199,7 +199,7 @@ func TestClusterForms(t *testing.T) {
 	}
 	r = Cluster([]cache.Survey{s})
 	r.Write(&many, false)
-	if n := r.Count(Warning) + r.Count(Failure); n > maxPairs+5 || !strings.Contains(many.String(), "more pairs") && !strings.Contains(many.String(), "nobody on another host hears") {
+	if n := r.Count(Warning) + r.Count(Failure); n > maxPairs+5 || !strings.Contains(many.String(), "more pairs") && !strings.Contains(many.String(), "no other host hears") {
 		t.Errorf("%d findings:\n%s", n, &many)
 	}
 }
@@ -233,7 +233,7 @@ func TestClusterSilent(t *testing.T) {
 	}
 	s := surveyOf(2)
 	deafen(s, 2, 1)
-	expect(t, Cluster([]cache.Survey{s}), "multicast", Warning, "h2/s does not hear h1/s by multicast; the other direction is well", "something between the two drops")
+	expect(t, Cluster([]cache.Survey{s}), "multicast", Warning, "h2/s does not hear h1/s by multicast; the other direction works", "something between the two drops")
 }
 
 func TestWriteTable(t *testing.T) {
@@ -256,25 +256,25 @@ func TestWriteTable(t *testing.T) {
   2  h2/s      10.0.0.2 port 57462  asked by way of h3/s.A
   3  h3?[2J/s  10.0.0.3 port 57462
 
-multicast: the interface on which a column's member hears a row's
+multicast: interface on which packets from row arrive at column
        1    2    3
   1    ·   NO eth0
   2 eth0    · eth0
   3 eth0 eth0    ·
 
-TCP: whether a row's member can connect to a column's
+TCP: connection from row to column
       1   2   3
   1   ·   ?  ok
   2  ok   ·  ok
   3  NO  ok   ·
 
-packets: bytes of the largest that get from a row's member to a column's (≤: larger ones are lost)
+packets: largest size in bytes from row to column (≤: larger ones are lost)
         1     2     3
   1     ·     ?  1500
   2  1500     · ≤1400
   3     ?  1500     ·
 
-clocks: how far a row's member sees that of a column's ahead of its own
+clocks: how far column is ahead of row
          1      2      3
   1      ·  <10ms -300ms
   2  <10ms      ·      ?

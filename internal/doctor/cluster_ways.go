@@ -48,7 +48,7 @@ func (g *groupView) ways() (all []Finding) {
 	}
 	if len(bad) == 0 {
 		if len(tried) > 0 {
-			all = append(all, Finding{Check: checkMTU, Saw: fmt.Sprintf("packets as large as hosts send, %d bytes, arrive (%s)", full, plural(ways, "direction"))})
+			all = append(all, Finding{Check: checkMTU, Saw: fmt.Sprintf("full-size packets, %d bytes, arrive (%s)", full, plural(ways, "direction"))})
 		}
 		return all
 	}
@@ -99,10 +99,10 @@ func (g *groupView) narrow(where string, list []*stretch) Finding {
 		s.fits, s.lost = min(s.fits, x.fits), min(s.lost, x.lost)
 	}
 	return Finding{Check: checkMTU, Severity: Warning,
-		Saw: fmt.Sprintf("%s packets of %d bytes arrive, and none of %d or more, which both ends take", where, s.fits, s.lost),
+		Saw: fmt.Sprintf("%s packets of %d bytes arrive, and none of %d or more, though both ends allow them", where, s.fits, s.lost),
 		Why: whyLost,
-		Do: "give the switch or tunnel the MTU that the hosts have; or all hosts of this network the smaller one, on each:\n" + g.lower(s.fits) +
-			"lateral doctor there, as root, says how to keep it"}
+		Do: "raise the MTU of the switch or tunnel, or set the smaller one on each host of this network:\n" + g.lower(s.fits) +
+			"lateral doctor there, as root, says how to make it permanent"}
 }
 
 // narrowed reports whether packets to a member are lost, as its answers may be.

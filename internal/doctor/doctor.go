@@ -147,7 +147,7 @@ func await(ctx context.Context, result <-chan []Finding) []Finding {
 			Severity: Warning,
 			Saw:      fmt.Sprintf("the check did not end in time (%v)", context.Cause(ctx)),
 			Why:      "so nothing is known about it",
-			Do:       "try again; if it stays so, something that it asks (resolver, service) does not answer",
+			Do:       "try again; if it persists, the resolver or a service is not answering",
 		}}
 	}
 }

@@ -20,21 +20,21 @@ func (s *scene) hostname(ctx context.Context) []Finding {
 	}
 	id, err := ask(ctx)
 	f := Finding{Severity: Warning, About: []string{id.Hostname}}
-	const javas = "Lateral announces the address its packets leave from, but JCS and much other software announces what the host's own name leads to"
+	const javas = "Lateral announces the source address of its packets, but JCS and other software announce the address of the hostname"
 	switch {
 	case err != nil:
 		f.Saw = err.Error()
-		f.Why, f.Do = javas, "see that /etc/hosts can be read"
+		f.Why, f.Do = javas, "check that /etc/hosts can be read"
 	case len(id.Addrs) == 0:
-		f.Saw = fmt.Sprintf("the hostname %s leads nowhere: %s", id.Hostname, id.Error)
+		f.Saw = fmt.Sprintf("the hostname %s does not resolve: %s", id.Hostname, id.Error)
 		f.Why = javas
 		s.hostsRemedy(&f, id)
 	case id.Loopback():
-		f.Saw = fmt.Sprintf("the hostname %s leads to %s only%s", id.Hostname, addresses(id.Addrs), lines(id))
+		f.Saw = fmt.Sprintf("the hostname %s resolves to %s only%s", id.Hostname, addresses(id.Addrs), lines(id))
 		f.Why = javas + ": other hosts would dial themselves"
 		s.hostsRemedy(&f, id)
 	case s.foreign(id):
-		f.Saw = fmt.Sprintf("the hostname %s leads to %s, which this machine does not have", id.Hostname, addresses(id.Addrs))
+		f.Saw = fmt.Sprintf("the hostname %s resolves to %s, which this machine does not have", id.Hostname, addresses(id.Addrs))
 		f.Why = javas
 		for _, name := range s.candidates() { // whose it may have been
 			if i, ok := s.find(name); ok && !s.addressed(i) {
@@ -44,7 +44,7 @@ func (s *scene) hostname(ctx context.Context) []Finding {
 		s.hostsRemedy(&f, id)
 	default:
 		f.Severity = Ok
-		f.Saw = fmt.Sprintf("%s leads to %s", id.Hostname, addresses(id.Addrs))
+		f.Saw = fmt.Sprintf("%s resolves to %s", id.Hostname, addresses(id.Addrs))
 	}
 	return []Finding{f}
 }

@@ -16,7 +16,7 @@ import (
 func (s *scene) inbound(ctx context.Context) []Finding {
 	fs, all := s.filters()
 	if !all || fs.unseen {
-		return []Finding{{Saw: "which rules the packet filter has is not seen: as root, lateral doctor tells whether they keep members out"}}
+		return []Finding{{Saw: "the packet filter's rules are not readable: as root, lateral doctor checks whether they block members"}}
 	}
 	var out []Finding
 	for _, p := range s.Ports {
@@ -25,20 +25,20 @@ func (s *scene) inbound(ctx context.Context) []Finding {
 		}
 		dev := s.entry(p.Service)
 		where, v := fs.judged(knock{dev: dev, proto: "tcp", port: p.Port})
-		f := Finding{About: []string{fmt.Sprintf("tcp/%d", p.Port)}, Saw: fmt.Sprintf("nothing in the packet filter is seen to keep TCP port %d closed", p.Port)}
+		f := Finding{About: []string{fmt.Sprintf("tcp/%d", p.Port)}, Saw: fmt.Sprintf("no packet filter rule is known to block TCP port %d", p.Port)}
 		switch v {
 		case unsure:
-			f.Saw = fmt.Sprintf("whether the packet filter (%s) lets TCP port %d in depends on what is not known here, such as the source", where, p.Port)
+			f.Saw = fmt.Sprintf("whether the packet filter (%s) allows TCP port %d depends on conditions such as the source", where, p.Port)
 		case dropped:
 			f.Severity = Warning
-			f.Saw = fmt.Sprintf("the packet filter (%s) keeps other hosts from TCP port %d%s", where, p.Port, at(p.At))
+			f.Saw = fmt.Sprintf("the packet filter (%s) blocks other hosts from TCP port %d%s", where, p.Port, at(p.At))
 			f.Why = "members can't connect to this host; a link comes up only where this host can connect to them"
 			for _, from := range s.members(ctx, p.Service) {
 				f.Run = append(f.Run, fs.open(traffic{dev: from.dev, from: from.net, proto: "tcp", port: p.Port})...)
 			}
-			f.Do = "let TCP in from the members, and from nowhere else; lateral ports lists all that a host needs"
+			f.Do = "allow TCP from the members only; lateral ports lists the ports"
 			if len(f.Run) > 0 {
-				f.Do = "lateral ports lists all that a host needs; members in other networks need the same with theirs; " + fs.keep(f.Run)
+				f.Do = "lateral ports lists all ports; add a rule for each other network with members; " + fs.keep(f.Run)
 			}
 		}
 		out = append(out, f)

@@ -16,13 +16,13 @@ import (
 // interfaces checks those that would be used.
 func (s *scene) interfaces(context.Context) []Finding {
 	if s.ifsErr != nil {
-		return []Finding{{Severity: Failure, Saw: s.ifsErr.Error(), Why: "without interfaces nobody can be reached",
+		return []Finding{{Severity: Failure, Saw: s.ifsErr.Error(), Why: "without interfaces no peer can be reached",
 			Do: "find out why this process may not ask the system for them (sandbox, seccomp)"}}
 	}
 	names := s.candidates()
 	if len(names) == 0 {
 		return []Finding{{Severity: Warning, Saw: "there is no interface but loopback",
-			Why: "services of this host find each other, but nobody outside is reached",
+			Why: "services of this host find each other, but no other host is reachable",
 			Do:  "start the network, or give this container one", Details: s.list()}}
 	}
 	var all []Finding
@@ -79,14 +79,14 @@ func (s *scene) examine(name string) Finding {
 	switch {
 	case !ok:
 		f.Saw = fmt.Sprintf("there is no interface %s", name)
-		f.Why = "the configuration names it, so nothing is sent or heard until it comes"
+		f.Why = "the configuration names it, so discovery waits until it exists"
 		f.Do = "correct the name; this machine has " + s.names()
 		f.Run = s.rename(name)
 	case !i.Up:
 		f.Saw = fmt.Sprintf("interface %s is down", name)
 		f.Why = "no packet leaves or enters through it, and its routes are gone"
 		f.Run = append([]string{"ip link set dev " + name + " up"}, s.routesBack(name)...)
-		f.Do = "or, with all that is configured for it: " + s.bringUp(name)
+		f.Do = "or, with its full configuration: " + s.bringUp(name)
 		if i.Loopback {
 			f.Why = "services of this host can't reach each other by it"
 		}
@@ -96,7 +96,7 @@ func (s *scene) examine(name string) Finding {
 		f.Do = "plug in the cable, or look at the switch port or the virtual network behind it"
 	case !i.Multicast && !i.Loopback:
 		f.Saw = fmt.Sprintf("interface %s has its multicast flag off", name)
-		f.Why = "the kernel then takes no part in groups on it, so discovery neither sends nor hears there"
+		f.Why = "the kernel joins no groups on it, so discovery does not work there"
 		f.Run = []string{"ip link set dev " + name + " multicast on"}
 		f.Do = s.keepMulticast(name)
 	case s.bridgeOf(name) != "":
@@ -121,7 +121,7 @@ func (s *scene) examine(name string) Finding {
 	case !s.addressed(i):
 		f.Saw = fmt.Sprintf("interface %s has no address of the family its groups need", name)
 		f.Why = "peers dial the address that packets come from"
-		f.Do = "give it one; the routes are gone with the last:\n    " + strings.Join(append([]string{"ip addr add ADDRESS/LENGTH dev " + name}, s.routesBack(name)...), "\n    ")
+		f.Do = "add one, and the routes that were removed with the last:\n    " + strings.Join(append([]string{"ip addr add ADDRESS/LENGTH dev " + name}, s.routesBack(name)...), "\n    ")
 	default:
 		f.Severity, f.Saw = Ok, describe(i)
 	}

@@ -109,7 +109,7 @@ func (n *JavaNode) old() bool { return n.Generation == "jcs-1.3" }
 // nodes lists them, and names those that do not write to a service that waits
 // for them.
 func (j JCS) nodes(nodes []JavaNode) []Finding {
-	f := Finding{Saw: fmt.Sprintf("heard %s; JCS has no versions (what arrives last counts at each node), no acknowledgements and no authentication", plural(len(nodes), "Java node"))}
+	f := Finding{Saw: fmt.Sprintf("heard %s; JCS has no versions (the last write to arrive wins), no acknowledgements and no authentication", plural(len(nodes), "Java node"))}
 	all := []Finding{}
 	for _, n := range nodes {
 		line := fmt.Sprintf("%s port %d, %s, regions %s", n.Source, n.Port, n.Generation, list(n.Regions))
@@ -121,11 +121,11 @@ func (j JCS) nodes(nodes []JavaNode) []Finding {
 			continue
 		}
 		w := Finding{Severity: Warning, About: n.about(),
-			Saw: fmt.Sprintf("%s has told service %s nothing in the %s since it was first heard: it has not connected, or has had nothing to tell", n.name(), n.Service, n.Last.Sub(n.First).Round(time.Second)),
-			Why: "Java nodes write to whom they have dialled, and to nobody else; a connection on which nothing was written yet cannot be told from any other",
-			Do:  "if something is written there: see in its log what it says of that address; a firewall may be in the way"}
+			Saw: fmt.Sprintf("%s has sent service %s nothing in the %s since it was first heard: it has not connected, or has had no changes", n.name(), n.Service, n.Last.Sub(n.First).Round(time.Second)),
+			Why: "Java nodes write only to peers that they have dialled; a connection cannot be identified before its first message",
+			Do:  "if it has writes: search its log for that address; a firewall may block it"}
 		if n.Generation == "jcs-2" {
-			w.Do = "JCS 2 finds no nodes by discovery: list this node in its TcpServers, in its cache.ccf, and start the Java process anew"
+			w.Do = "JCS 2 finds no nodes by discovery: list this node in its TcpServers, in its cache.ccf, and restart the Java process"
 			if n.Ours.IsValid() {
 				w.Do += fmt.Sprintf("; for its lateral auxiliary AUX:\n    jcs.auxiliary.AUX.attributes.TcpServers=%s", n.Ours)
 			}
@@ -175,22 +175,22 @@ func (j JCS) addresses(nodes []JavaNode) []Finding {
 		case a.IsLoopback() && !n.Source.IsLoopback():
 			f := Finding{Severity: Failure, About: n.about(),
 				Saw: fmt.Sprintf("%s announces %s, a loopback address", n.name(), n.Host),
-				Why: "nodes of JCS 1.3 dial the host that is written there, and so themselves: nobody on another host writes to it",
-				Do:  "on that host, let its own name lead to its network address in /etc/hosts (lateral doctor run there names the line), and start the Java process anew"}
+				Why: "JCS 1.3 nodes dial the announced address, that is, themselves: no other host writes to it",
+				Do:  "on that host, let its own name resolve to its network address in /etc/hosts (lateral doctor run there names the line), and restart the Java process"}
 			if j.Has(n.Source) {
-				f.Do = "let this host's own name lead to its network address (see hostname), and start the Java process anew"
+				f.Do = "let this host's own name resolve to its network address (see hostname), and restart the Java process"
 			}
 			all = append(all, f)
 		default:
 			all = append(all, Finding{Severity: Warning, About: n.about(),
 				Saw: fmt.Sprintf("%s announces %s, and its datagrams come from %s", n.name(), n.Host, n.Source),
-				Why: "nodes of JCS 1.3 dial the host that is written there: if that is another interface of its machine (of containers, say), or an old address, they do not reach it",
-				Do: fmt.Sprintf("try from another host: nc -vz %s %d\nif that fails, let the name of its host lead to %s, take the other interface down, or list the nodes in TcpServers",
+				Why: "JCS 1.3 nodes dial the announced address: if that is obsolete or belongs to another interface (a container network, say), they do not reach it",
+				Do: fmt.Sprintf("try from another host: nc -vz %s %d\nif that fails, let the name of its host resolve to %s, take the other interface down, or list the nodes in TcpServers",
 					n.Host, n.Port, n.Source)})
 		}
 	}
 	if len(all) == 0 {
-		return []Finding{{Saw: fmt.Sprintf("%s can be dialled where others are told to", plural(good, "Java node"))}}
+		return []Finding{{Saw: fmt.Sprintf("%s can be dialled at the announced addresses", plural(good, "Java node"))}}
 	}
 	return all
 }
@@ -218,9 +218,9 @@ func (j JCS) regions(nodes []JavaNode) []Finding {
 			}
 		}
 		f := Finding{Severity: Warning, About: []string{of[0].Group},
-			Why: "what one node puts into a region, or removes from it, does not reach a node that has not got it",
-			Do: "compare the cache.ccf of these nodes. A region that no file declares is made when it is first used, and then this may pass by itself: look again in a minute.\n" +
-				"Where it is to be, declare it, with the node's lateral auxiliary in place of AUX, and start the Java process anew:"}
+			Why: "changes of a region do not reach nodes that lack the region",
+			Do: "compare the cache.ccf of these nodes. An undeclared region is created on first use, so check again in a minute.\n" +
+				"Where it is needed, declare it, with the node's lateral auxiliary in place of AUX, and restart the Java process:"}
 		for _, r := range sorted(have) {
 			if len(have[r]) < len(of) {
 				f.Details = append(f.Details, fmt.Sprintf("region %s: on %s; not on %s", r, list(have[r]), list(without(of, have[r]))))

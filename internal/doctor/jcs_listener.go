@@ -43,7 +43,7 @@ func (j JCS) listeners(nodes []JavaNode) []Finding {
 		}
 	}
 	if len(out) == 0 && fine > 0 {
-		return []Finding{{Saw: fmt.Sprintf("%s of this host listen where they say", plural(fine, "Java node"))}}
+		return []Finding{{Saw: fmt.Sprintf("%s of this host listen on their announced ports", plural(fine, "Java node"))}}
 	}
 	return out
 }
@@ -73,8 +73,8 @@ func twice(nodes []JavaNode) (out []listenerFinding) {
 		done[n.Dialled] = true
 		f := Finding{Severity: Failure, About: n.about(),
 			Saw: fmt.Sprintf("%d Java processes announce that they listen at %s", len(rivals), n.Dialled),
-			Why: "only one of them can: the others are deaf, since JCS goes on without its listener, and what is written to them ends with the one",
-			Do: fmt.Sprintf("on %s: ss -ltnp 'sport = :%d' shows which process has the port\ngive the others a TcpListenerPort of their own in their cache.ccf, and start them anew",
+			Why: "only one of them can: JCS keeps running without its listener, so the others receive nothing",
+			Do: fmt.Sprintf("on %s: ss -ltnp 'sport = :%d' shows which process has the port\ngive the others a TcpListenerPort of their own in their cache.ccf, and restart them",
 				n.Dialled.Addr(), n.Dialled.Port())}
 		for _, r := range rivals {
 			f.Details = append(f.Details, fmt.Sprintf("%s, id %s, regions %s, last heard %s", r.Generation, r.ID, list(r.Regions), r.Last.Format(time.TimeOnly)))
@@ -98,17 +98,17 @@ func (j JCS) listener(n JavaNode) Finding {
 		if !strings.Contains(n.Down, "refused") {
 			return Finding{}
 		}
-		return Finding{Severity: Failure, About: n.about(), Saw: fmt.Sprintf("%s announces %s, where nobody listens: %s", n.name(), n.Dialled, n.Down),
-			Why: "it is deaf: JCS goes on without its listener when it cannot open the port, and nothing that others write reaches it",
-			Do: fmt.Sprintf("run lateral doctor on %s, which names who has the port; its log has the error of LateralTCPListener\nmend that, and start the Java process anew",
+		return Finding{Severity: Failure, About: n.about(), Saw: fmt.Sprintf("%s announces %s, where nothing listens: %s", n.name(), n.Dialled, n.Down),
+			Why: "JCS keeps running when it cannot open its port, but receives no changes",
+			Do: fmt.Sprintf("run lateral doctor on %s to see which process has the port; the Java log has the error of LateralTCPListener\nfix that, and restart the Java process",
 				n.Dialled.Addr())}
 	}
 	owners, err := j.Owners("tcp", n.Dialled.Addr(), n.Dialled.Port())
 	switch {
 	case errors.Is(err, host.ErrFree):
-		return Finding{Severity: Failure, About: n.about(), Saw: fmt.Sprintf("%s announces port %d of this host, where nobody listens", n.name(), n.Dialled.Port()),
-			Why: "it is deaf: JCS goes on without its listener when it cannot open the port, and nothing that others write reaches it",
-			Do:  "look in its log for the error of LateralTCPListener, and start the Java process anew"}
+		return Finding{Severity: Failure, About: n.about(), Saw: fmt.Sprintf("%s announces port %d of this host, where nothing listens", n.name(), n.Dialled.Port()),
+			Why: "JCS keeps running when it cannot open its port, but receives no changes",
+			Do:  "look in its log for the error of LateralTCPListener, and restart the Java process"}
 	case err != nil && !errors.Is(err, host.ErrHidden) || len(owners) == 0:
 		return Finding{}
 	}
@@ -124,7 +124,7 @@ func (j JCS) listener(n JavaNode) Finding {
 	}
 	return Finding{Severity: Failure, About: n.about(),
 		Saw: fmt.Sprintf("%s announces port %d of this host, which %s holds, and that takes no part in discovery (UDP port %d)", n.name(), n.Dialled.Port(), processes(owners), group.Port()),
-		Why: "the node is deaf: its port was taken when it started, JCS goes on without its listener, and what others write to it ends with that process",
-		Do: "give the Java process another TcpListenerPort, and start the Java process anew; or, if what holds the port is not needed, stop that before" +
+		Why: "its port was taken when it started: JCS keeps running without a listener, and changes meant for it go to that process",
+		Do: "give the Java process another TcpListenerPort, and restart the Java process; or, if what holds the port is not needed, stop that before" +
 			ended(stop(owners, func(path string) string { text, _ := smallFile(path); return text }))}
 }

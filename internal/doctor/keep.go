@@ -18,7 +18,7 @@ func (s *scene) keepRoute(net netip.Prefix, dev string) string {
 		if net.Addr().Is6() {
 			family, route = "ipv6", fmt.Sprintf(`"%s table=255"`, net) // 255 is local
 		}
-		return fmt.Sprintf("to keep it, with NetworkManager:\n    nmcli connection modify %s +%s.routes %s", connection(dev), family, route)
+		return fmt.Sprintf("to make it permanent, with NetworkManager:\n    nmcli connection modify %s +%s.routes %s", connection(dev), family, route)
 	case networkd:
 		how := "Scope=link"
 		if net.Addr().Is6() { // where the kernel has its own, which come first
@@ -27,13 +27,13 @@ func (s *scene) keepRoute(net netip.Prefix, dev string) string {
 		return s.keepInNetworkd(dev, "multicast.conf", fmt.Sprintf("[Route]\n    Destination=%s\n    %s", net, how))
 	}
 	if net.Addr().Is6() {
-		return fmt.Sprintf("to keep it, in /etc/network/interfaces below \"iface %s inet6 …\":\n    post-up ip -6 route add %s dev %s table local", dev, net, dev)
+		return fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet6 …\":\n    post-up ip -6 route add %s dev %s table local", dev, net, dev)
 	}
 	to := "-net " + net.String()
 	if net.IsSingleIP() { // which route refuses as a network
 		to = "-host " + net.Addr().String()
 	}
-	return fmt.Sprintf("to keep it, in /etc/network/interfaces below \"iface %s inet …\":\n    post-up route add %s dev %s", dev, to, dev)
+	return fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet …\":\n    post-up route add %s dev %s", dev, to, dev)
 }
 
 // connection is what NetworkManager calls the settings of an interface.
@@ -50,21 +50,21 @@ func (s *scene) keepInNetworkd(dev, name, text string) string {
 		file = s.tools.file(i.Index)
 	}
 	if file == "" {
-		return fmt.Sprintf("to keep it, with systemd-networkd, in the .network file that matches %s:\n    %s", dev, text)
+		return fmt.Sprintf("to make it permanent, with systemd-networkd, in the .network file that matches %s:\n    %s", dev, text)
 	}
-	return fmt.Sprintf("to keep it, with systemd-networkd, in /etc/systemd/network/%s.d/%s:\n    %s", filepath.Base(file), name, text)
+	return fmt.Sprintf("to make it permanent, with systemd-networkd, in /etc/systemd/network/%s.d/%s:\n    %s", filepath.Base(file), name, text)
 }
 
 // keepMulticast says how the multicast flag stays on.
 func (s *scene) keepMulticast(dev string) string {
-	const who = "find out who switched it off, as it is on by default; "
+	const who = "find out what switched it off, as it is on by default; "
 	switch s.tools.network {
 	case networkd:
 		return who + s.keepInNetworkd(dev, "flag.conf", "[Link]\n    Multicast=yes")
 	case netManager:
 		return who + fmt.Sprintf("NetworkManager leaves it alone; to set it at each start, an executable file\n/etc/NetworkManager/dispatcher.d/50-multicast with:\n    #!/bin/sh\n    ip link set dev %s multicast on", dev)
 	}
-	return who + fmt.Sprintf("to keep it, in /etc/network/interfaces below \"iface %s inet …\":\n    post-up ip link set dev %s multicast on", dev, dev)
+	return who + fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet …\":\n    post-up ip link set dev %s multicast on", dev, dev)
 }
 
 // keepMTU says how an MTU stays.
@@ -74,11 +74,11 @@ func (s *scene) keepMTU(dev string, mtu int) string {
 	}
 	switch s.tools.network {
 	case netManager:
-		return fmt.Sprintf("to keep it, with NetworkManager:\n    nmcli connection modify %s 802-3-ethernet.mtu %d", connection(dev), mtu)
+		return fmt.Sprintf("to make it permanent, with NetworkManager:\n    nmcli connection modify %s 802-3-ethernet.mtu %d", connection(dev), mtu)
 	case networkd:
 		return s.keepInNetworkd(dev, "mtu.conf", fmt.Sprintf("[Link]\n    MTUBytes=%d", mtu))
 	}
-	return fmt.Sprintf("to keep it, in /etc/network/interfaces below \"iface %s inet …\":\n    mtu %d", dev, mtu)
+	return fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet …\":\n    mtu %d", dev, mtu)
 }
 
 // sysctlFile is read at start by every system that has /etc/sysctl.d.
@@ -86,7 +86,7 @@ const sysctlFile = "/etc/sysctl.d/60-lateral.conf"
 
 // keepSysctl says how a kernel setting stays.
 func keepSysctl(name, value string) string {
-	return fmt.Sprintf("to keep it, in %s:\n    %s = %s", sysctlFile, name, value)
+	return fmt.Sprintf("to make it permanent, in %s:\n    %s = %s", sysctlFile, name, value)
 }
 
 // keep says how what opens a packet filter stays.
@@ -98,7 +98,7 @@ func (f filters) keep(commands []string) string {
 	case f.manager == "ufw":
 		return "ufw keeps it"
 	case nft:
-		return "to keep it, write the same rule into /etc/nftables.conf, before the one that drops"
+		return "to make it permanent, write the same rule into /etc/nftables.conf, before the one that drops"
 	}
-	return "to keep it, with the package iptables-persistent:\n    iptables-save >/etc/iptables/rules.v4; ip6tables-save >/etc/iptables/rules.v6"
+	return "to make it permanent, with the package iptables-persistent:\n    iptables-save >/etc/iptables/rules.v4; ip6tables-save >/etc/iptables/rules.v6"
 }

@@ -33,11 +33,11 @@ func (s *scene) reverse(context.Context) []Finding {
 func (s *scene) reverseOn(dev string, own []netip.Prefix) Finding {
 	name, here := s.kernel("ipv4", dev, "rp_filter")
 	_, everywhere := s.kernel("ipv4", "all", "rp_filter")
-	f := Finding{About: []string{dev}, Saw: fmt.Sprintf("%s takes packets by whatever way it would answer them (rp_filter %s)", dev, max(here, everywhere))}
+	f := Finding{About: []string{dev}, Saw: fmt.Sprintf("%s has no strict reverse path filter (rp_filter %s)", dev, max(here, everywhere))}
 	if max(here, everywhere) != "1" { // the kernel takes the larger of the two, and 2 is loose
 		return f
 	}
-	f.Saw = dev + " is strict about sources (rp_filter 1), and its networks are answered through it"
+	f.Saw = dev + " has a strict reverse path filter (rp_filter 1), and its networks are routed through it"
 	for _, p := range own {
 		if !p.Addr().Is4() || p.IsSingleIP() {
 			continue
@@ -51,9 +51,9 @@ func (s *scene) reverseOn(dev string, own []netip.Prefix) Finding {
 			continue
 		}
 		return Finding{Severity: Failure, About: []string{dev}, Run: []string{"sysctl -w " + name + "=2"},
-			Saw: fmt.Sprintf("what members in %s send is dropped when it comes in by %s: their answer would leave by %s, and rp_filter is 1", p.Masked(), dev, rt.Interface),
-			Why: "so nobody is heard here, though packets arrive (tcpdump shows them)",
-			Do:  "better still, have one interface in one network only\n" + keepSysctl(name, "2")}
+			Saw: fmt.Sprintf("packets from %s are dropped when they arrive on %s: the route back uses %s, and rp_filter is 1", p.Masked(), dev, rt.Interface),
+			Why: "no member is discovered, though packets arrive (tcpdump shows them)",
+			Do:  "better still, connect only one interface to each network\n" + keepSysctl(name, "2")}
 	}
 	return f
 }
@@ -105,7 +105,7 @@ func (s *scene) usedBy(g Group) []string {
 // the kernel says to the switches (IGMP).
 func (s *scene) memberships(context.Context) []Finding {
 	if s.joinErr != nil {
-		return []Finding{{Severity: Warning, Saw: s.joinErr.Error(), Why: "so it is not known which groups this host has joined", Do: "look with: ip maddr show"}}
+		return []Finding{{Severity: Warning, Saw: s.joinErr.Error(), Why: "so it is not known which groups this host has joined", Do: "check with: ip maddr show"}}
 	}
 	var all []Finding
 	for _, g := range s.groups() {
@@ -166,16 +166,16 @@ func (s *scene) membership(g netip.Addr, dev string, users int) Finding {
 		f.Do = keepSysctl(name, "0")
 	case users == 0 && len(s.OwnPIDs) > 0 && s.running(g):
 		f.Severity = Failure
-		f.Saw = fmt.Sprintf("a service runs, and nobody has joined %s on %s", g, dev)
+		f.Saw = fmt.Sprintf("a service runs, but no socket has joined %s on %s", g, dev)
 		f.Why = "so its interface, and the switch, may throw the group's packets away"
 		f.Do = "look into the service's log for why it can't join; then restart it"
 	case users == 0:
-		f.Saw = fmt.Sprintf("%s is not joined on %s yet: nobody runs here who would", g, dev)
+		f.Saw = fmt.Sprintf("%s is not joined on %s yet: no service runs here", g, dev)
 	default:
 		f.Saw = fmt.Sprintf("%s is joined on %s", g, dev)
 	}
 	if g.Is4() && linkNet.Contains(g) {
-		f.Details = append(f.Details, "switches pass "+g.String()+" on to everybody, whoever has joined it (RFC 4541, section 2.1.2)")
+		f.Details = append(f.Details, "switches pass "+g.String()+" on to all ports, regardless of membership (RFC 4541, section 2.1.2)")
 	} else if q := s.querier(dev); q != "" && g.Is4() {
 		f.Details = append(f.Details, q)
 	}
@@ -191,10 +191,10 @@ func (s *scene) querier(dev string) string {
 			continue
 		}
 		if v := f[len(f)-1]; v == "V1" || v == "V2" {
-			return fmt.Sprintf("somebody on %s asks for groups by IGMP version %s, and is answered by it", dev, v[1:])
+			return fmt.Sprintf("a querier on %s uses IGMP version %s, and this host answers in that version", dev, v[1:])
 		}
 	}
-	return fmt.Sprintf("on %s IGMP version 3 is spoken; whether a switch or router there asks for groups is not known", dev)
+	return fmt.Sprintf("%s uses IGMP version 3; whether the network has a querier is not known", dev)
 }
 
 // snooping checks bridges of this host, such as those of virtual machines and containers: one
@@ -214,11 +214,11 @@ func (s *scene) snooping(context.Context) []Finding {
 			switch {
 			case s.says(at+"multicast_snooping") != "1":
 			case s.says(at+"multicast_querier") == "1":
-				all = append(all, Finding{About: []string{g.String(), dev}, Saw: fmt.Sprintf("bridge %s snoops, and asks for groups itself", bridge)})
+				all = append(all, Finding{About: []string{g.String(), dev}, Saw: fmt.Sprintf("bridge %s snoops, and is a querier", bridge)})
 			default:
 				all = append(all, Finding{Severity: Warning, About: []string{g.String(), dev},
-					Saw: fmt.Sprintf("bridge %s snoops (multicast_snooping 1) and does not ask for groups itself (multicast_querier 0)", bridge),
-					Why: fmt.Sprintf("unless somebody else in its network asks, it stops passing %s on after about four minutes", g),
+					Saw: fmt.Sprintf("bridge %s snoops (multicast_snooping 1) and is not a querier (multicast_querier 0)", bridge),
+					Why: fmt.Sprintf("without another querier in its network, it stops forwarding %s after about four minutes", g),
 					Run: []string{"ip link set dev " + bridge + " type bridge mcast_querier 1"}, Do: s.keepQuerier(bridge)})
 			}
 		}
@@ -229,9 +229,9 @@ func (s *scene) snooping(context.Context) []Finding {
 func (s *scene) keepQuerier(bridge string) string {
 	switch s.tools.network {
 	case netManager:
-		return fmt.Sprintf("to keep it, with NetworkManager:\n    nmcli connection modify %s bridge.multicast-querier yes", connection(bridge))
+		return fmt.Sprintf("to make it permanent, with NetworkManager:\n    nmcli connection modify %s bridge.multicast-querier yes", connection(bridge))
 	case networkd:
-		return fmt.Sprintf("to keep it, with systemd-networkd, in the .netdev file of %s:\n    [Bridge]\n    MulticastQuerier=yes", bridge)
+		return fmt.Sprintf("to make it permanent, with systemd-networkd, in the .netdev file of %s:\n    [Bridge]\n    MulticastQuerier=yes", bridge)
 	}
-	return fmt.Sprintf("to keep it, in /etc/network/interfaces below \"iface %s inet …\":\n    post-up ip link set dev %s type bridge mcast_querier 1", bridge, bridge)
+	return fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet …\":\n    post-up ip link set dev %s type bridge mcast_querier 1", bridge, bridge)
 }

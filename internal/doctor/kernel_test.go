@@ -32,13 +32,13 @@ func TestReversePath(t *testing.T) {
 		m := twice().withFiles(map[string]string{"/proc/sys/net/ipv4/conf/all/rp_filter": c.all, "/proc/sys/net/ipv4/conf/eth1/rp_filter": c.dev})
 		texts := []string{"eth1"}
 		if c.severity == Failure {
-			texts = []string{"in by eth1", "leave by eth0", "sysctl -w net.ipv4.conf.eth1.rp_filter=2", "/etc/sysctl.d/60-lateral.conf"}
+			texts = []string{"arrive on eth1", "route back uses eth0", "sysctl -w net.ipv4.conf.eth1.rp_filter=2", "/etc/sysctl.d/60-lateral.conf"}
 		}
 		expect(t, examine(t, o, m), "rp-filter", c.severity, texts...)
 	}
 	m := twice().withFiles(map[string]string{"/proc/sys/net/ipv4/conf/eth1/rp_filter": "1"})
 	m.ifs[3].Addrs = []netip.Prefix{netip.MustParsePrefix("10.0.9.11/24")} // a network of its own
-	expect(t, examine(t, o, m.withRoutes(append(m.table, route("10.0.9.0/24", "eth1"))...)), "rp-filter", Ok, "is strict")
+	expect(t, examine(t, o, m.withRoutes(append(m.table, route("10.0.9.0/24", "eth1"))...)), "rp-filter", Ok, "has a strict")
 
 	// sysctl takes dots in a name for slashes unless there are slashes.
 	m = twice().withFiles(map[string]string{"/proc/sys/net/ipv4/conf/eth1.7/rp_filter": "1"})
@@ -55,12 +55,12 @@ func TestMemberships(t *testing.T) {
 	o.OwnPIDs = []int{7}
 	o.Groups[0].Running = true
 	m.filesOf = func(int) (uint64, error) { return 65536, nil }
-	expect(t, examine(t, o, m), "memberships", Failure, "nobody has joined 239.1.2.3 on eth0")
+	expect(t, examine(t, o, m), "memberships", Failure, "no socket has joined 239.1.2.3 on eth0")
 	m.joined = []host.Membership{{Interface: "eth1", Group: netip.MustParseAddr("239.1.2.3"), Users: 1}}
-	expect(t, examine(t, o, m), "memberships", Failure, "nobody has joined")
+	expect(t, examine(t, o, m), "memberships", Failure, "no socket has joined")
 	m.joined[0].Interface = "eth0"
 	m = m.withFiles(map[string]string{"/proc/net/igmp": "Idx\tDevice    : Count Querier\tGroup    Users Timer\tReporter\n1\tlo        :     1      V3\n3\teth0      :     1      V2\n"})
-	expect(t, examine(t, o, m), "memberships", Ok, "239.1.2.3 is joined on eth0", "asks for groups by IGMP version 2")
+	expect(t, examine(t, o, m), "memberships", Ok, "239.1.2.3 is joined on eth0", "uses IGMP version 2")
 	m = m.withFiles(map[string]string{"/proc/sys/net/ipv4/conf/all/force_igmp_version": "1"})
 	expect(t, examine(t, o, m), "memberships", Warning, "IGMP version 1", "sysctl -w net.ipv4.conf.all.force_igmp_version=0")
 	m.joinErr = host.ErrHidden

@@ -12,7 +12,7 @@ import (
 // enoughFiles is what a mesh of 300 links needs with clients beside it.
 const enoughFiles = 1024
 
-const whyFiles = "every link and every client is one; below %d a large cluster or a busy front runs out"
+const whyFiles = "every link and client needs one; below %d a large cluster or a busy service runs out"
 
 // files checks how many sockets services may open: those that run, else one
 // started from here. The Go runtime raises the soft limit to the hard one, so
@@ -30,11 +30,11 @@ func (s *scene) files(context.Context) []Finding {
 	case errors.Is(err, errors.ErrUnsupported):
 		return nil
 	case err != nil:
-		return []Finding{{Severity: Warning, Saw: err.Error(), Why: "so it is not known how many links are possible", Do: "look with: ulimit -Hn"}}
+		return []Finding{{Severity: Warning, Saw: err.Error(), Why: "so it is not known how many links are possible", Do: "check with: ulimit -Hn"}}
 	case hard < enoughFiles:
 		return []Finding{{Severity: Warning, Saw: fmt.Sprintf("a process may open no more than %d files", hard),
 			Why: fmt.Sprintf(whyFiles, enoughFiles), Run: []string{"ulimit -Hn 65536"},
-			Do: "the command counts for what its shell starts; to keep it, in the systemd unit of the service:\n    [Service]\n    LimitNOFILE=65536"}}
+			Do: "the command affects only processes of its shell; to make it permanent, in the systemd unit of the service:\n    [Service]\n    LimitNOFILE=65536"}}
 	}
 	return []Finding{{Saw: fmt.Sprintf("a process may open %d files", hard)}}
 }
@@ -45,13 +45,13 @@ func (s *scene) filesOfOne(pid int) []Finding {
 	case errors.Is(err, errors.ErrUnsupported):
 		return nil
 	case errors.Is(err, fs.ErrPermission):
-		return []Finding{{Saw: fmt.Sprintf("how many files process %d may open is not seen: as root, lateral doctor tells", pid)}}
+		return []Finding{{Saw: fmt.Sprintf("the file limit of process %d is not readable: run lateral doctor as root", pid)}}
 	case err != nil:
 		return nil // it has just ended
 	case hard < enoughFiles:
 		return []Finding{{Severity: Warning, Saw: fmt.Sprintf("the service of process %d may open no more than %d files", pid, hard),
 			Why: fmt.Sprintf(whyFiles, enoughFiles), Run: []string{fmt.Sprintf("prlimit --pid %d --nofile=65536:65536", pid)},
-			Do: "to keep it, in the systemd unit of the service:\n    [Service]\n    LimitNOFILE=65536"}}
+			Do: "to make it permanent, in the systemd unit of the service:\n    [Service]\n    LimitNOFILE=65536"}}
 	}
 	return []Finding{{Saw: fmt.Sprintf("the service of process %d may open %d files", pid, hard)}}
 }
@@ -80,7 +80,7 @@ func (s *scene) disks(context.Context) []Finding {
 		switch {
 		case err != nil:
 			f.Severity, f.Saw = Warning, err.Error()
-			f.Why, f.Do = "so it is not known whether there is room for "+p.For, "look with: df -h "+p.Path
+			f.Why, f.Do = "so it is not known whether there is room for "+p.For, "check with: df -h "+p.Path
 		case d.readOnly:
 			f.Severity, f.Saw = Failure, what+" is read-only"+at(p.At)
 			f.Why, f.Do = "nothing can be written there", "find out why it was mounted so (dmesg shows errors of the disk), or name another directory"
@@ -91,7 +91,7 @@ func (s *scene) disks(context.Context) []Finding {
 			if d.free >= p.Need {
 				f.Saw = fmt.Sprintf("%s has room for %d files%s", what, d.files, at(p.At))
 			}
-			f.Why = "no service starts without it, and what is kept there is cut short"
+			f.Why = "services cannot start without free space, and files there may be truncated"
 			f.Do = "see what fills it: du -xah " + d.mount + " | sort -h | tail"
 			if d.inMemory {
 				f.Run = []string{fmt.Sprintf("mount -o remount,size=%dM %s", (d.size+p.Need)>>20+16, d.mount)}

@@ -90,14 +90,14 @@ func (s *scene) loopOn(ctx context.Context, g netip.Addr, dev string) Finding {
 	}
 	f.Severity = Failure
 	f.Saw = fmt.Sprintf("%s on %s: %v", g, dev, err)
-	f.Why = "services of this host find each other this way, and what drops this drops the neighbours' packets too"
-	f.Do = "that lets discovery's packets through this host's packet filter until it is loaded anew; " + filters.keep(f.Run)
+	f.Why = "local services find each other this way, and the same rule drops packets from other hosts"
+	f.Do = "that allows discovery until the packet filter is reloaded; " + filters.keep(f.Run)
 	if !all {
-		f.Do += "\nas root, lateral doctor sees which rules there are, and names commands that fit"
+		f.Do += "\nas root, lateral doctor reads the rules and prints matching commands"
 	}
 	if !errors.Is(err, errLost) && !barred {
 		f.Run = nil
-		f.Do = "see that the interface is up, has an address and can multicast: ip addr show dev " + dev
+		f.Do = "check that the interface is up, has an address and can multicast: ip addr show dev " + dev
 	}
 	return f
 }

@@ -32,8 +32,8 @@ func (s *scene) neighbours(ctx context.Context) []Finding {
 		if !n.ThisHost && n.Addr.Addr().IsLoopback() {
 			all = append(all, Finding{Severity: Warning, About: []string{n.Name},
 				Saw: fmt.Sprintf("%s announces %s, a loopback address%s", n.Name, n.Addr, from(n)),
-				Why: "whoever dials it reaches itself; JCS 1.3 does so when a host's own name leads to 127.x",
-				Do:  "on that host, correct AdvertiseHost; of a Java node, let the name of its host lead to its network address in /etc/hosts"})
+				Why: "peers that dial it reach themselves; JCS 1.3 announces it when the hostname resolves to 127.x",
+				Do:  "on that host, correct AdvertiseHost; of a Java node, let the name of its host resolve to its network address in /etc/hosts"})
 		}
 	}
 	f := Finding{Saw: fmt.Sprintf("heard %s on other hosts and %d on this one", plural(far, "member"), near)}
@@ -50,14 +50,14 @@ func (s *scene) neighbours(ctx context.Context) []Finding {
 	return slices.Concat([]Finding{f}, refused, all)
 }
 
-const listenLonger = "\nWho has another secret or cluster name does not answer, but announces itself now and then: lateral doctor --listen 15s"
+const listenLonger = "\nMembers with another secret or cluster name do not answer; to wait for their announcements: lateral doctor --listen 15s"
 
 // lonely returns the finding that no node on another host was heard.
 func (s *scene) lonely(f *Finding, heard []Neighbour, near int) {
 	f.Severity = Warning
 	f.Saw = fmt.Sprintf("no member on another host was heard (%d on this one)", near)
 	f.Why = "if there are others, their packets don't arrive here"
-	f.Do = "run lateral doctor on the other hosts too; see that they run, use the same group and port,\nand that the switch or virtual network between the hosts passes multicast" + listenLonger
+	f.Do = "run lateral doctor on the other hosts too; check that they run, use the same group and port,\nand that the switch or virtual network between the hosts passes multicast" + listenLonger
 	if how := s.inContainer(); how != "" && !slices.ContainsFunc(heard, func(n Neighbour) bool { return n.Cluster != "" }) {
 		f.Saw += "; this is a container (" + how + ") in a network of its own"
 		f.Why = "multicast does not leave a container's bridge"
@@ -77,8 +77,8 @@ func (s *scene) lonely(f *Finding, heard []Neighbour, near int) {
 	switch len(clusters) {
 	case 0:
 	case 1:
-		f.Why = "members of one cluster have one name (attribute ClusterName); of others nothing is taken, and nothing is given"
-		f.Do = "if they are meant to be one cluster; else all is well"
+		f.Why = "members must have the same ClusterName; nothing is exchanged with other clusters"
+		f.Do = "only if they are meant to be one cluster"
 	default:
 		f.Run = nil
 		f.Why = "members of one cluster have one name (attribute ClusterName)"
@@ -112,10 +112,10 @@ func (s *scene) refused(heard []Neighbour) (all []Finding) {
 		if n.Refused == "" {
 			continue
 		}
-		f := Finding{Severity: Warning, About: []string{n.HeardFrom.String()}, Saw: fmt.Sprintf("%s is not believed: %s", n.HeardFrom, n.Refused),
-			Why: "a member that is missing, or somebody who should not be there", Do: n.Fix}
+		f := Finding{Severity: Warning, About: []string{n.HeardFrom.String()}, Saw: fmt.Sprintf("%s is rejected: %s", n.HeardFrom, n.Refused),
+			Why: "either a misconfigured member or an unauthorized host", Do: n.Fix}
 		if f.Do == "" {
-			f.Do = "if it is a member, see that both have the same settings"
+			f.Do = "if it is a member, check that both have the same settings"
 		}
 		all = append(all, f)
 	}

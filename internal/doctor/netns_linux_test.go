@@ -119,7 +119,7 @@ func TestNoRoute(t *testing.T) {
 	}
 	r := run(t, "224.0.0.1:6780")
 	expect(t, r, "interfaces", Ok, "v0 10.0.2.11/24")
-	expect(t, r, "multicast-route", Failure, "no route for 224.0.0.1", "ip route add 224.0.0.0/8 dev v0", "to keep it")
+	expect(t, r, "multicast-route", Failure, "no route for 224.0.0.1", "ip route add 224.0.0.0/8 dev v0", "to make it permanent")
 	expect(t, r, "multicast-loop", Ok, "on lo")
 	if r.ExitCode != 2 {
 		t.Errorf("exit %d", r.ExitCode)

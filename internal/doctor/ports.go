@@ -34,7 +34,7 @@ func (s *scene) port(p Port) Finding {
 	if a := p.Addr; a.IsValid() && !a.IsUnspecified() && !a.IsLoopback() && s.ifsErr == nil &&
 		!slices.ContainsFunc(s.ifs, func(i host.Interface) bool { return i.Has(a) }) {
 		f.Severity = Failure
-		f.Saw = fmt.Sprintf("%s: %s is no address of this machine%s", what, a, at(p.At))
+		f.Saw = fmt.Sprintf("%s: %s is not an address of this machine%s", what, a, at(p.At))
 		f.Why = "a service can't listen on it and refuses to start"
 		f.Do = "correct the address, or leave it out to listen on all"
 		if p.Free != "" {
@@ -51,7 +51,7 @@ func (s *scene) port(p Port) Finding {
 	case err != nil && !errors.Is(err, host.ErrHidden):
 		f.Severity, f.Saw = Warning, fmt.Sprintf("%s: %v", what, err)
 		f.Why = "so it is not known whether it is free"
-		f.Do = "look with: ss -ltnp"
+		f.Do = "check with: ss -ltnp"
 	case len(others) == 0 && len(owners) > 0:
 		f.Saw = fmt.Sprintf("%s is held by our own %s", what, processes(owners))
 	default:
@@ -127,7 +127,7 @@ func (s *scene) shareOne(g Group) Finding {
 	port := g.Addr.Port()
 	f := Finding{About: []string{g.Addr.Addr().String(), fmt.Sprintf("udp/%d", port)}}
 	owners, ownErr := s.owners("udp", netip.Addr{}, port)
-	who := "nobody uses it yet"
+	who := "not in use yet"
 	if len(owners) > 0 {
 		who = "used by " + processes(owners)
 	} else if errors.Is(ownErr, host.ErrHidden) {
@@ -140,7 +140,7 @@ func (s *scene) shareOne(g Group) Finding {
 	}
 	f.Severity = Failure
 	f.Saw = fmt.Sprintf("UDP port %d can't be bound beside the others (%s): %v%s", port, who, err, at(g.At))
-	f.Why = "every service of this host must listen on this same port to discover others; who holds it does not share it (SO_REUSEADDR)"
+	f.Why = "all services of this host use this port for discovery, but its holder does not share it (SO_REUSEADDR)"
 	f.Do = "choose another UdpDiscoveryPort on all hosts; or, if what holds it is not needed, stop it" +
 		ended(s.stop(slices.DeleteFunc(slices.Clone(owners), func(o host.Process) bool { return slices.Contains(s.OwnPIDs, o.PID) })))
 	if errors.Is(ownErr, host.ErrHidden) {

@@ -54,15 +54,15 @@ func (s *scene) peerName(ctx context.Context, p Peer) Finding {
 	loops := !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return !a.IsLoopback() })
 	switch {
 	case err != nil:
-		f.Saw = fmt.Sprintf("the name %s leads nowhere: %v%s", p.Host, host.LookupError(err), at(p.At))
-		f.Why = "the peer of that name is never dialled; it is asked for again at each dial"
+		f.Saw = fmt.Sprintf("the name %s does not resolve: %v%s", p.Host, host.LookupError(err), at(p.At))
+		f.Why = "that peer cannot be dialled; the name is resolved again at each attempt"
 		f.Do = fmt.Sprintf("correct the name, or its DNS record, or add to %s, with its address:\n    ADDRESS %s", hostsFile, p.Host)
 	case loops && p.Host != "localhost":
-		f.Saw = fmt.Sprintf("the name %s leads to %s%s", p.Host, addresses(addrs), at(p.At))
+		f.Saw = fmt.Sprintf("the name %s resolves to %s%s", p.Host, addresses(addrs), at(p.At))
 		f.Why = "this host would dial itself in place of the peer"
 		f.Do = fmt.Sprintf("in %s, give the name the peer's network address:\n    ADDRESS %s", hostsFile, p.Host)
 	default:
-		return Finding{About: f.About, Saw: fmt.Sprintf("%s leads to %s", p.Host, addresses(addrs))}
+		return Finding{About: f.About, Saw: fmt.Sprintf("%s resolves to %s", p.Host, addresses(addrs))}
 	}
 	return f
 }
@@ -136,10 +136,10 @@ func (s *scene) knock(ctx context.Context, d door) Finding {
 	f.Severity = Warning
 	what := d.whose + " at " + d.addr
 	timeout := errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
-	f.Why = "if it can't dial this host either there is no link with it, and nothing travels"
+	f.Why = "if it can't dial this host either, there is no link and no change is delivered"
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		f.Saw = fmt.Sprintf("%s refuses TCP: nobody listens there%s", what, at(d.at))
+		f.Saw = fmt.Sprintf("%s refuses TCP: nothing listens there%s", what, at(d.at))
 		f.Do = "start the service there, or correct the port; on that host: lateral doctor"
 	case timeout, errors.Is(err, os.ErrPermission):
 		f.Saw = fmt.Sprintf("%s does not answer TCP from this host%s", what, at(d.at))
@@ -147,14 +147,14 @@ func (s *scene) knock(ctx context.Context, d door) Finding {
 		f.Do = "on that host, let TCP in: lateral doctor there prints the command; lateral doctor --cluster, with services running, tells in which direction it fails"
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
 		f.Saw = fmt.Sprintf("%s can't be reached: %v%s", what, cause(err), at(d.at))
-		f.Do = "see that the host is up, and the route to it: ip route get " + hostOf(d.addr)
+		f.Do = "check that the host is up, and the route to it: ip route get " + hostOf(d.addr)
 	default:
 		f.Saw = fmt.Sprintf("%s: %v%s", what, cause(err), at(d.at))
-		f.Do = "see that the address is right and the host is up"
+		f.Do = "check that the address is right and the host is up"
 	}
 	if a, err := netip.ParseAddrPort(d.addr); err == nil && d.from.IsValid() && d.from != a.Addr() {
-		f.Why = fmt.Sprintf("it announces that address, and its packets come from %s: who dials it does not dial, so there is a link with it only where it has dialled", d.from)
-		f.Run, f.Do = nil, "on that host: correct AdvertiseHost, or leave it out (lateral doctor there names the line), or see that the address leads there"
+		f.Why = fmt.Sprintf("it announces that address, but its packets come from %s: it cannot be dialled, so it has only the links that it opens itself", d.from)
+		f.Run, f.Do = nil, "on that host: correct AdvertiseHost, or leave it out (lateral doctor there names the line), or check that the address leads there"
 	}
 	return f
 }
@@ -173,7 +173,7 @@ func (s *scene) openOut(d door) []string {
 // it: where they differ so do the MTUs of one network, and what is too large
 // for one of its hosts or switches is lost without a word.
 func (s *scene) fits(ctx context.Context, d door, packet int) Finding {
-	f := Finding{About: []string{d.addr}, Saw: fmt.Sprintf("%s at %s takes TCP connections", d.whose, d.addr)}
+	f := Finding{About: []string{d.addr}, Saw: fmt.Sprintf("%s at %s accepts TCP connections", d.whose, d.addr)}
 	a, err := netip.ParseAddrPort(d.addr)
 	if err != nil || packet == 0 {
 		return f
@@ -190,8 +190,8 @@ func (s *scene) fits(ctx context.Context, d door, packet int) Finding {
 		return f
 	}
 	return Finding{Severity: Warning, About: f.About,
-		Saw: fmt.Sprintf("%s at %s takes packets of %d bytes, and %s here sends up to %d (MTU)", d.whose, d.addr, packet, i.Name, i.MTU),
-		Why: "hosts of one network must agree: what is larger than a host or switch on the way takes is lost without a word, so that links come up and then stall",
+		Saw: fmt.Sprintf("%s at %s accepts packets of %d bytes, and %s here sends up to %d (MTU)", d.whose, d.addr, packet, i.Name, i.MTU),
+		Why: "hosts of one network need the same MTU: larger packets are dropped silently, so links come up and then stall",
 		Run: s.setMTU(i.Name, packet), Do: s.keepMTU(i.Name, packet) + "\nor give all hosts and switches of this network the larger MTU"}
 }
 

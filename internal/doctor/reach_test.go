@@ -31,10 +31,10 @@ func TestPeers(t *testing.T) {
 		severity Severity
 		texts    []string
 	}{
-		{nil, 1500, Ok, []string{"10.0.2.13:57462 takes TCP connections"}},
-		{nil, 1420, Warning, []string{"takes packets of 1420 bytes, and eth0 here sends up to 1500", "ip link set dev eth0 mtu 1420", "to keep it"}},
+		{nil, 1500, Ok, []string{"10.0.2.13:57462 accepts TCP connections"}},
+		{nil, 1420, Warning, []string{"accepts packets of 1420 bytes, and eth0 here sends up to 1500", "ip link set dev eth0 mtu 1420", "to make it permanent"}},
 		{nil, 9000, Ok, nil},
-		{failing(syscall.ECONNREFUSED), 0, Warning, []string{"refuses TCP: nobody listens there (cache.ccf:9)"}},
+		{failing(syscall.ECONNREFUSED), 0, Warning, []string{"refuses TCP: nothing listens there (cache.ccf:9)"}},
 		{failing(syscall.EHOSTUNREACH), 0, Warning, []string{"can't be reached: no route to host", "ip route get 10.0.2.13"}},
 		{context.DeadlineExceeded, 0, Warning, []string{"does not answer TCP", "doctor --cluster"}},
 		{failing(syscall.EPERM), 0, Warning, []string{"does not answer TCP"}},
@@ -90,9 +90,9 @@ func TestPeersBarred(t *testing.T) {
 	}
 	m.tools.filters = func() (filters, bool) { return filters{}, false }
 	r := examine(t, o, m)
-	expect(t, r, "packet-filter", Ok, "as root, lateral doctor tells")
+	expect(t, r, "packet-filter", Ok, "as root")
 	m.tools.filters = func() (filters, bool) { return filters{manager: "firewalld", unseen: true}, true }
-	expect(t, examine(t, o, m), "packet-filter", Ok, "as root, lateral doctor tells")
+	expect(t, examine(t, o, m), "packet-filter", Ok, "as root")
 	for _, f := range r.Findings {
 		if f.Check == "peers" && len(f.Run) > 0 {
 			t.Errorf("without knowing any rule: %q", f.Run)
@@ -121,9 +121,9 @@ func TestPeerNames(t *testing.T) {
 		want  Severity
 		texts []string
 	}{
-		{"10.0.2.12", nil, Ok, []string{"gw02 leads to 10.0.2.12"}},
-		{"127.0.1.1", nil, Warning, []string{"gw02 leads to 127.0.1.1 (cache.ccf:9)", "dial itself", "ADDRESS gw02"}},
-		{"", &net.DNSError{Err: "no such host", Name: "gw02", IsNotFound: true}, Warning, []string{"gw02 leads nowhere: there is no such name (cache.ccf:9)"}},
+		{"10.0.2.12", nil, Ok, []string{"gw02 resolves to 10.0.2.12"}},
+		{"127.0.1.1", nil, Warning, []string{"gw02 resolves to 127.0.1.1 (cache.ccf:9)", "dial itself", "ADDRESS gw02"}},
+		{"", &net.DNSError{Err: "no such host", Name: "gw02", IsNotFound: true}, Warning, []string{"gw02 does not resolve: there is no such name (cache.ccf:9)"}},
 		{"", &net.DNSError{Err: "i/o timeout", Name: "gw02", Server: "10.0.0.53:53"}, Warning, []string{"the name server 10.0.0.53:53 gives no answer"}},
 	} {
 		o := page
@@ -185,7 +185,7 @@ func TestFilesOfServices(t *testing.T) {
 	}{
 		{65536, nil, Ok, []string{"process 3706 may open 65536"}},
 		{256, nil, Warning, []string{"no more than 256", "prlimit --pid 3706 --nofile=65536:65536", "LimitNOFILE"}},
-		{0, fs.ErrPermission, Ok, []string{"as root, lateral doctor tells"}},
+		{0, fs.ErrPermission, Ok, []string{"as root"}},
 	} {
 		m := gateway()
 		m.filesOf = func(int) (uint64, error) { return c.hard, c.err }
@@ -206,7 +206,7 @@ func TestNoMembers(t *testing.T) {
 	}{
 		{[]Neighbour{other}, []string{`10.0.2.12 announces a cluster "test"`, "meant to be one cluster"}, 1},
 		{[]Neighbour{other, third}, []string{`"test"`, `"prod"`, "if one of them is meant", "test, prod"}, 0},
-		{[]Neighbour{strange}, []string{"10.0.2.14 is not believed: it uses another secret", "scp it"}, 0},
+		{[]Neighbour{strange}, []string{"10.0.2.14 is rejected: it uses another secret", "scp it"}, 0},
 		{[]Neighbour{mate, other}, nil, 0},
 	} {
 		o := page

@@ -31,7 +31,7 @@ func (s *scene) routes(context.Context) []Finding {
 	for _, g := range s.groups() {
 		if !g.IsMulticast() {
 			all = append(all, Finding{Severity: Failure, About: []string{g.String()},
-				Saw: fmt.Sprintf("%s is no multicast address%s", g, at(s.places(g))),
+				Saw: fmt.Sprintf("%s is not a multicast address%s", g, at(s.places(g))),
 				Why: "discovery needs a group that several members can join",
 				Do:  "choose one of 224.0.0.0/4, such as 224.0.0.1 (one segment) or 239.1.2.3"})
 			continue
@@ -81,7 +81,7 @@ func (s *scene) routeOf(g netip.Addr) Finding {
 		f.Do = "look at its cable, or at the route if another interface was meant"
 	case linkNet.Contains(g) && s.ttl(g) > 1:
 		f.Severity = Warning
-		f.Saw += fmt.Sprintf("; UdpTTL is %d, and no router passes %s on whatever it is (RFC 5771, section 4)", s.ttl(g), g)
+		f.Saw += fmt.Sprintf("; UdpTTL is %d, but routers never forward %s (RFC 5771, section 4)", s.ttl(g), g)
 		f.Why = "members behind a router are not found, though the setting looks as if they were"
 		f.Run = s.set(g, "UdpTTL", "1")
 		f.Do = "if all members are on one network segment; else choose a group such as 239.1.2.3 on all hosts, or list members in TcpServers"
@@ -144,7 +144,7 @@ func (s *scene) missing(g netip.Addr) Finding {
 	dev := s.device(g)
 	f := Finding{Severity: Failure, About: []string{g.String(), dev}, Details: s.rows(g)}
 	f.Saw = fmt.Sprintf("there is no route for %s%s", g, at(s.places(g)))
-	f.Why = "so nothing is announced outside this host and nobody finds it"
+	f.Why = "announcements do not leave this host, so other hosts cannot find it"
 	if s.onlySix(g) {
 		f.Why, f.Run = "IPv4 packets need an IPv4 address, which no interface of this host has: a route would not help", s.set(g, "UdpDiscoveryAddr", sixGroup.String())
 		f.Do = fmt.Sprintf("give all members of the cluster an IPv6 group: attribute UdpDiscoveryAddr=%s", sixGroup)

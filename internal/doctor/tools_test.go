@@ -42,7 +42,7 @@ func TestKeepRoute(t *testing.T) {
 		m := gateway().withRoutes()
 		m.tools = findTools(t.Context(), rootWith(t, c.files))
 		m.tools.filters = nil
-		expect(t, examine(t, page, m), "multicast-route", Failure, "to keep it", c.want)
+		expect(t, examine(t, page, m), "multicast-route", Failure, "to make it permanent", c.want)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // whyLost is what comes of it, whichever check finds it.
-const whyLost = "a switch or tunnel on the way loses what is larger without a word: links come up, and end after LinkTimeout whenever much is to be said"
+const whyLost = "a switch or tunnel silently drops larger packets: links come up, then end after LinkTimeout whenever much data is sent"
 
 // onTheWay finds what lies between this host and a member of its network, such
 // as a switch, and loses packets of the size that both have: their MTUs agree,
@@ -35,7 +35,7 @@ func (s *scene) onTheWay(ctx context.Context, d door, to netip.Addr, dev string,
 	fit := slices.Max(answered)
 	return &Finding{Severity: Warning, About: []string{d.addr},
 		Saw: fmt.Sprintf("%s at %s answers packets of %d bytes (ICMP echo) and none of %d, the MTU of %s here", d.whose, d.addr, fit, mtu, dev),
-		Why: whyLost + " (or a firewall keeps large echoes back)",
+		Why: whyLost + " (or a firewall blocks large pings)",
 		Run: s.setMTU(dev, fit), Do: s.keepMTU(dev, fit) + "\non all hosts of this network; or give the switch the larger MTU"}
 }
 

@@ -66,14 +66,14 @@ func (p *Locator) Services(name string) ([]*web.Client, error) {
 // user of the services may open.
 func (p *Locator) NoService(system string) error {
 	out := &console.Problem{Saw: "no service runs: there is no live socket in " + p.Dir(), Err: ErrNoService,
-		Why: "a service is asked through its socket there, as the user who runs it, or root",
+		Why: "commands reach a service through its socket there, as the service's user or root",
 		Do:  "start one with lateral run, or name its directory with --runtime-dir"}
 	if p.RuntimeDir != "" || os.Getenv("LATERAL_RUNTIME_DIR") != "" || p.Dir() == system {
 		return out
 	}
 	if st, err := os.Stat(system); err == nil && st.IsDir() {
 		out.Saw = "no service of this user runs: there is no live socket in " + p.Dir()
-		out.Why = "services of the system have theirs in " + system + ", which only root may ask, and the user that they run as"
+		out.Why = "system services have their sockets in " + system + ", which only root and the services' user may open"
 		out.Do = "ask as root (sudo lateral …), or start a service of your own with lateral run"
 	}
 	return out
@@ -157,7 +157,7 @@ func (o *Selector) Pick(ctx context.Context, region string) (*web.Client, error)
 			saw += "; did you mean " + near + "?"
 		}
 		return nil, &console.Problem{Saw: saw, Why: "there are: " + strings.Join(regions, ", "),
-			Do: "check the spelling, or name the service that shall make it from jcs.default with --service (" + Names(cs) + ")"}
+			Do: "check the spelling, or name the service that should create it from jcs.default with --service (" + Names(cs) + ")"}
 	}
 	return nil, &console.Problem{Saw: fmt.Sprintf("region %s is in several services: %s", region, Names(has)),
 		Why: "each holds elements of its own", Do: "choose one with --service"}

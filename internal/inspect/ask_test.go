@@ -19,9 +19,9 @@ func TestNoService(t *testing.T) {
 	for _, c := range []struct {
 		asked, system, want string
 	}{
-		{"", system, "services of the system have theirs in " + system},
-		{"", filepath.Join(system, "none"), "as the user who runs it"},
-		{"/elsewhere", system, "as the user who runs it"},
+		{"", system, "system services have their sockets in " + system},
+		{"", filepath.Join(system, "none"), "as the service's user"},
+		{"/elsewhere", system, "as the service's user"},
 	} {
 		p := &Locator{RuntimeDir: c.asked}
 		if why := console.ProblemOf(p.NoService(c.system)).Why; !strings.Contains(why, c.want) {
@@ -29,7 +29,7 @@ func TestNoService(t *testing.T) {
 		}
 	}
 	os.Setenv("LATERAL_RUNTIME_DIR", "/elsewhere") // t.Setenv above puts it back
-	if why := console.ProblemOf((&Locator{}).NoService(system)).Why; !strings.Contains(why, "as the user who runs it") {
+	if why := console.ProblemOf((&Locator{}).NoService(system)).Why; !strings.Contains(why, "as the service's user") {
 		t.Error(why)
 	}
 }

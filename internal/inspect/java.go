@@ -29,8 +29,8 @@ func lossNotes(n *cache.Status, e *cache.EndpointStatus) (notes []string) {
 		if sum == 0 {
 			continue
 		}
-		what := map[string]string{cache.LossUntold: "changes that Java nodes could not be told", cache.LossRefused: "messages of Java nodes that were not taken",
-			cache.LossClass: "values passed on with a class of the application's own"}[kind]
+		what := map[string]string{cache.LossUntold: "changes that could not be sent to Java nodes", cache.LossRefused: "rejected messages from Java nodes",
+			cache.LossClass: "relayed values with an application class"}[kind]
 		detail := top.Why
 		if top.Class != "" {
 			detail = console.Printable(top.Class) + ", " + detail
@@ -74,11 +74,11 @@ func javaLimits(nodes []cache.Status) (notes []string) {
 		parts = append(parts, g)
 	}
 	slices.Sort(parts)
-	return append(notes, "Java nodes ("+strings.Join(parts, ", ")+"): no versions, so what arrives last counts at each of them; no acknowledgements, so their lag is what the network has taken; no authentication")
+	return append(notes, "Java nodes ("+strings.Join(parts, ", ")+"): no versions, so on each the last write to arrive wins; no acknowledgements, so their lag counts only undelivered bytes; no authentication")
 }
 
 func observerNote(n *cache.Status, e *cache.EndpointStatus) string {
-	note := fmt.Sprintf("%s/%s %s is an observer (ListenOnly): no member of the mesh, and links with Java nodes are theirs alone", n.Host, n.Service, e.Endpoint)
+	note := fmt.Sprintf("%s/%s %s is an observer (ListenOnly): not a member of the mesh; only Java nodes open connections to it", n.Host, n.Service, e.Endpoint)
 	if o := e.Observed; o != nil && o.Crossed > 0 {
 		note += fmt.Sprintf("; the nodes disagree on %d of %d keys: lateral verify --service %s", o.Crossed, o.Keys, n.Service)
 	}

@@ -13,22 +13,13 @@ import (
 )
 
 // printReplicated prints for each endpoint of this host up to which time all
-// members have all changes. In the first seconds of several endpoints it prints
-// one line for all that do not know it yet.
+// members have all changes. It leaves out endpoints that only await the first
+// progress report of a connected peer, which needs no action.
 func printReplicated(s *console.Screen, list []Replicated) {
-	fresh := 0
 	for _, e := range list {
-		if e.Stable.Holder != "" && !e.Stable.Known {
-			fresh++
-		}
-	}
-	for _, e := range list {
-		if fresh < 2 || e.Stable.Holder == "" || e.Stable.Known {
+		if e.Stable.Known || !e.Stable.Linked || e.Stable.Holder == "" {
 			s.Printf("%s: %s\n", e.Name, StableText(e.Stable))
 		}
-	}
-	if fresh > 1 {
-		s.Printf("%d endpoints remember removals until every member has said that it has them, as is usual in the first seconds (lateral stats: who is waited for)\n", fresh)
 	}
 }
 
@@ -68,7 +59,7 @@ func Print(s *console.Screen, r *Report) {
 }
 
 func printLinks(s *console.Screen, links []cache.LinkStatus) {
-	t := &console.Table{Head: []string{"from", "to", "dir", "local", "remote", "pid", "protocol", "lag", "takes (p50, p99, max)"}}
+	t := &console.Table{Head: []string{"from", "to", "dir", "local", "remote", "pid", "protocol", "lag", "latency (p50, p99, max)"}}
 	for _, l := range links {
 		t.Add(PartyName(l.From), PartyName(l.To), l.Direction, l.Local, l.Remote, pidText(l.To.PID), l.Protocol, LagText(l.Lag), TravelText(l.Travel.Minute))
 	}

@@ -16,15 +16,15 @@ import (
 // fault.
 func DiskEvents(d cache.DiskStatus) (parts []string) {
 	if !d.Works {
-		parts = append(parts, "it does not work, the region goes on in memory: "+d.Why)
+		parts = append(parts, "failed, the region continues in memory: "+d.Why)
 	} else if d.Fault != "" {
-		parts = append(parts, "it works again; last fault: "+d.Fault)
+		parts = append(parts, "recovered; last fault: "+d.Fault)
 	}
 	for _, c := range []struct {
 		n    uint64
 		what string
-	}{{d.Lost, "values did not get there"}, {d.Wiped, "times emptied, by more removals than could wait"}, {d.Harmed, "harmed files put aside"},
-		{d.Unproven, "files of an earlier life not believed"}, {d.Restored, "elements restored"}} {
+	}{{d.Lost, "values not written"}, {d.Wiped, "times cleared by a queue overflow"}, {d.Harmed, "corrupt files quarantined"},
+		{d.Unproven, "files of an earlier run not restored"}, {d.Restored, "elements restored"}} {
 		if c.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", c.n, c.what))
 		}
@@ -63,12 +63,12 @@ func RemoteEvents(d cache.RemoteStatus) (parts []string) {
 		parts = append(parts, fmt.Sprintf("invalidations are missing for %s: %s", d.Missing.Round(time.Millisecond), d.Why))
 	}
 	if d.Refuses != "" {
-		parts = append(parts, "the server refuses writes, which wait: "+d.Refuses)
+		parts = append(parts, "the server refuses writes, which are queued: "+d.Refuses)
 	}
 	for _, c := range []struct {
 		n    uint64
 		what string
-	}{{d.Lost, "values did not get there"}, {d.Wiped, "times emptied there, by more removals than could wait"}, {d.Odd, "odd answers"}} {
+	}{{d.Lost, "values not written"}, {d.Wiped, "times cleared on the server by a queue overflow"}, {d.Odd, "odd answers"}} {
 		if c.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", c.n, c.what))
 		}
@@ -117,8 +117,8 @@ func RegionEvents(x cache.Stats) (parts []string) {
 		n         uint64
 		one, many string
 	}{{x.Overwrites, "concurrent overwrite", "concurrent overwrites"}, {x.RejectedFills, "fill rejected", "fills rejected"}, {x.Gaps, "gap", "gaps"},
-		{x.GapDrops, "element dropped by that", "elements dropped by that"}, {x.Skewed, "refused for clock skew", "refused for clock skew"},
-		{x.Bypassed, "get past memory", "gets past memory"}, {x.SyncRounds, "sync", "syncs"}} {
+		{x.GapDrops, "element dropped as a result", "elements dropped as a result"}, {x.Skewed, "refused for clock skew", "refused for clock skew"},
+		{x.Bypassed, "get bypassed memory", "gets bypassed memory"}, {x.SyncRounds, "sync", "syncs"}} {
 		switch c.n {
 		case 0:
 		case 1:

@@ -99,7 +99,7 @@ func unserved(st cache.Status) (notes []string) {
 	for _, e := range st.Endpoints {
 		for _, l := range e.Leases {
 			if l.Why != "" {
-				notes = append(notes, fmt.Sprintf("%s/%s %s serves no strict region: no lease from %s: %s", st.Host, st.Service, e.Endpoint, LeaseName(l), l.Why))
+				notes = append(notes, fmt.Sprintf("%s/%s %s: strict regions bypass memory: no lease from %s: %s", st.Host, st.Service, e.Endpoint, LeaseName(l), l.Why))
 			}
 		}
 	}
@@ -119,11 +119,11 @@ func (r *Report) Summary() string {
 func (r *Report) hint() string {
 	switch {
 	case r.Complete && r.Nodes == 1 && r.Expected == 0:
-		return "one node alone is complete; if there should be others, lateral doctor says why none is found"
+		return "only this node is known. If there should be others: lateral doctor"
 	case r.Complete:
 		return ""
 	}
-	return "lateral doctor says what is wrong, and what to do: here, and on the host that is missing"
+	return "to find the cause, run lateral doctor here and on the missing host"
 }
 
 // nodesText is the number of processes that are known.

@@ -41,11 +41,11 @@ func StableText(s cache.StableStatus) string {
 	case s.Holder == "":
 		return "no other member is known"
 	case !s.Known:
-		return "removals are remembered until every member has said that it has them: " + s.Holder + " has said nothing yet, as is usual in the first seconds"
+		return "waiting for the first progress report of " + s.Holder + " (normal just after start)"
 	case !s.Linked:
-		return fmt.Sprintf("every member has all changes up to %s ago: removals since then are remembered for %s, which is not linked (gone for good? lateral forget)", msText(s.Millis), s.Holder)
+		return fmt.Sprintf("tombstones of the last %s are kept for %s, which is unreachable (gone for good? lateral forget)", msText(s.Millis), s.Holder)
 	}
-	return fmt.Sprintf("every member has all changes up to %s ago, last %s", msText(s.Millis), s.Holder)
+	return fmt.Sprintf("replicated to all members up to %s ago (slowest: %s)", msText(s.Millis), s.Holder)
 }
 
 func msText(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }

@@ -33,7 +33,7 @@ func (m *Mesh) WaitAcks(ctx context.Context, region string, change uint64, want 
 		case have >= need:
 			return nil
 		case of < need:
-			return fmt.Errorf("%w: stored here, but of %d peers wanted only %d that hold region %s are linked", cache.ErrNotReplicated, need, of, region)
+			return fmt.Errorf("%w: stored locally; replicas required: %d, connected: %d (region %s)", cache.ErrNotReplicated, need, of, region)
 		}
 		select {
 		case <-news:

@@ -276,7 +276,7 @@ func appendJSON(b []byte, t frameType, v any) []byte {
 
 func decodeJSON(t frameType, p []byte, v any) error {
 	if err := json.Unmarshal(p, v); err != nil {
-		return fmt.Errorf("%w: a %s frame that is no JSON of ours: %.200v", ErrProtocol, t, err)
+		return fmt.Errorf("%w: a %s frame with invalid JSON: %.200v", ErrProtocol, t, err)
 	}
 	return nil
 }

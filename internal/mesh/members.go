@@ -211,7 +211,7 @@ func (m *Mesh) dropDeadMembers() (dropped int) {
 	m.recountLocked()
 	s.mu.Unlock()
 	m.ackers.wake()
-	m.c.Logger.Info("a member ended without a clean shutdown; emptying invalidated regions", "dropped", dropped)
+	m.c.Logger.Info("a peer did not shut down cleanly; emptying invalidated regions", "dropped", dropped)
 	return dropped
 }
 

@@ -104,9 +104,9 @@ const maxKept = 1 << 20
 func (l *link) readError(err error) error {
 	switch {
 	case errors.Is(err, io.EOF):
-		return errors.New("the peer closed the connection without a goodbye: its process has ended, or a firewall cut it")
+		return errors.New("the peer closed the connection without a clean shutdown: its process has ended, or a firewall cut it")
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("nothing was heard for %v: the process is stopped or the network drops packets", l.m.c.LinkTimeout)
+		return fmt.Errorf("nothing was received for %v: the process is stopped or the network drops packets", l.m.c.LinkTimeout)
 	}
 	return cause(err)
 }

@@ -25,7 +25,7 @@ func (u unproven) Unwrap() error { return u.error }
 
 // Refusals of peers where only one side uses TLS.
 var (
-	errNoTLS = errors.New("it does not prove that it is a member: this cluster has a secret; give the node the same ClusterSecretFile")
+	errNoTLS = errors.New("it does not authenticate as a member: this cluster has a secret; give the node the same ClusterSecretFile")
 	errTLS   = errors.New("it has a cluster secret (it opens with TLS), and this node has none: set ClusterSecretFile")
 )
 

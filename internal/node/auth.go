@@ -82,11 +82,11 @@ func (s *authenticator) logStart() {
 	case st.Open != "":
 		log.Warn(st.Open)
 	case st.CertFile != "" && len(st.Secrets) == 0 && s.e.c.UdpDiscoveryEnabled:
-		log.Warn("links are proven by certificates (TLS 1.3), but announcements are plain: they show names, and who is on the segment can forge them; set ClusterSecretFile as well", "cert", st.CertFile)
+		log.Warn("links are authenticated by certificates (TLS 1.3), but announcements are plain: they show names, and any host on the segment can forge them; set ClusterSecretFile as well", "cert", st.CertFile)
 	case st.CertFile != "":
-		log.Info("links are proven by certificates (TLS 1.3)", "cert", st.CertFile, "announcements_sealed_with", st.Secrets)
+		log.Info("links are authenticated by certificates (TLS 1.3)", "cert", st.CertFile, "announcements_sealed_with", st.Secrets)
 	case len(st.Secrets) > 0:
-		log.Info("links are proven (TLS 1.3) and announcements sealed with the cluster secret", "fingerprints", st.Secrets)
+		log.Info("links are authenticated (TLS 1.3) and announcements sealed with the cluster secret", "fingerprints", st.Secrets)
 	}
 	if st.Java != "" {
 		log.Warn(st.Java)
@@ -107,10 +107,10 @@ func (s *authenticator) status() (st cache.Security) {
 	switch a, ok := s.listens(); {
 	case c.ListenOnly: // nothing of the cluster can be read or changed through it
 	case s.guard == nil && ok && !a.IP.IsLoopback():
-		st.Open = fmt.Sprintf("no cluster secret: whoever reaches TCP %s can join, and read, change and remove everything in this endpoint's regions; "+
-			"what travels can be read on the way. Make a secret, give its file to all nodes and set ClusterSecretFile", a)
+		st.Open = fmt.Sprintf("no cluster secret: anyone who reaches TCP %s can join, and read, change and remove everything in this endpoint's regions; "+
+			"traffic is not encrypted. Create a secret, copy its file to all nodes and set ClusterSecretFile", a)
 	case s.guard != nil && c.AllowUnauthenticatedJCS:
-		st.Java = "Java nodes prove nothing and are spoken to all the same, in the clear (AllowUnauthenticatedJCS), from " + s.javaFrom()
+		st.Java = "Java nodes are accepted without authentication or encryption (AllowUnauthenticatedJCS), from " + s.javaFrom()
 	}
 	return st
 }
@@ -139,7 +139,7 @@ func (s *authenticator) listens() (*net.TCPAddr, bool) {
 
 func (s *authenticator) javaFrom() string {
 	if len(s.e.c.AllowJCSFrom) == 0 {
-		return "anywhere: whoever reaches this node can act as one; limit it with AllowJCSFrom"
+		return "anywhere: any host that reaches this node can act as one; limit it with AllowJCSFrom"
 	}
 	return fmt.Sprint(s.e.c.AllowJCSFrom)
 }

@@ -176,7 +176,7 @@ func (b *Region) doubt(d *regionDisk, forgot uint64) {
 	d.life.Store(nil)
 	d.unproven.Add(1)
 	d.Wipe()
-	b.n.log.Warn("what was restored from disk may have been removed since, as a peer has removals that it does not remember any more: it is dropped",
+	b.n.log.Warn("elements restored from disk dropped: they may have been removed while this node was down",
 		"region", b.Name(), "auxiliary", d.name, "dropped", b.DropOlder(max(life.Until, life.Latest)))
 }
 
@@ -188,7 +188,7 @@ func (b *Region) doubtMore(unseen uint64) {
 	}
 	for _, d := range b.disks {
 		d.Wipe()
-		b.n.log.Warn("a peer had no room any more for changes that this node has missed: what is on disk may be older than these, and is dropped",
+		b.n.log.Warn("disk cache cleared: it may be older than changes missed while offline",
 			"region", b.Name(), "auxiliary", d.name)
 	}
 }

@@ -328,11 +328,11 @@ func TestWhyTellsOfDisk(t *testing.T) {
 		if got := why("k0"); !strings.HasPrefix(got, "disk DC has the value of 2") || !strings.Contains(got, "(5 bytes)") {
 			t.Error(got)
 		}
-		if got := why("nobody"); got != "disk DC has nothing of the key" {
+		if got := why("nobody"); got != "disk DC does not have the key" {
 			t.Error(got)
 		}
 		c.remove("1", "Both", "k0")
-		if got := why("k0"); !strings.HasPrefix(got, "disk DC knows of the removal at ") {
+		if got := why("k0"); !strings.HasPrefix(got, "disk DC has a removal at ") {
 			t.Error(got)
 		}
 		if after := c.disk("1", "Both"); after.Hits != before.Hits || after.Misses != before.Misses {

@@ -52,7 +52,7 @@ func (n *Node) Explain(ctx context.Context, region, key string) (cache.Explanati
 		out.Held = []cache.Holding{{Member: n.host + "/" + n.service, Own: true, Known: b.Known(n.now(), key)}}
 	}
 	out.Remote = <-tiers
-	out.Why = append(append(reasons(&out), b.diskReasons(key)...), tierReasons(out.Remote)...)
+	out.Why = slices.Concat(reasons(&out), b.capacityReasons(&out.Held[0].Known), b.diskReasons(key), tierReasons(out.Remote))
 	return out, nil
 }
 
@@ -62,16 +62,16 @@ func reasons(x *cache.Explanation) (why []string) {
 	own := &x.Held[0].Known
 	switch {
 	case !own.Hidden.IsZero():
-		say("this node answers with a value of its own (%s), which was put here alone: peers do not see it, and hold what is shown as theirs", own.Hidden)
+		say("found: a local-only value (%s), which peers do not see", own.Hidden)
 	case own.Bypassed && own.Strict:
-		say("this node does not look in memory now: the region is strict, and a lease from some member is missing")
+		say("memory is bypassed: the region is strict and a lease is missing")
 	case own.Bypassed:
-		say("this node does not look in memory now: a link is down, and WhenLinkDown=%s", own.Outage)
+		say("memory is bypassed: a link is down, and WhenLinkDown=%s", own.Outage)
 	default:
 		say("%s", ownReason(own))
 	}
 	if own.Held {
-		say("the key is held: an Update changes its source, and nothing of it is kept until that has ended")
+		say("locked by a running Update; not cached until it ends")
 	}
 	if x.Mode == "invalidate" {
 		why = append(why, invalidReasons(own)...)
@@ -94,29 +94,29 @@ func reasons(x *cache.Explanation) (why []string) {
 func ownReason(k *cache.Known) string {
 	switch {
 	case k.FloorAt.Compare(k.Stamp) > 0:
-		return fmt.Sprintf("this node says no: %s at %s is newer than what it may have held", k.Floor, k.FloorAt)
+		return fmt.Sprintf("not found: %s at %s is newer than any copy", k.Floor, k.FloorAt)
 	case k.State == cache.KnownTombstone:
-		return "this node says no, and asks nobody in a region of sessions: it knows of the removal"
+		return "not found: the key was removed"
 	case k.State == cache.KnownForgotten:
-		return "this node says no: it was asked to forget its copy, and a newer write brings the key back"
+		return "not found here: removed locally. The next write restores it"
 	case k.State == cache.KnownExpired:
-		return "this node says no: what it holds is over its lifetime, and is cleared away at the next pass or get"
+		return "not found: expired"
 	case k.State == cache.KnownAbsent:
-		return "this node holds nothing: the key was never put, or was removed so long ago that every member has forgotten it, or capacity pushed it out, or it expired"
+		return "not in memory: never stored, removed, evicted or expired"
 	case k.Left > 0:
-		return fmt.Sprintf("this node answers with its copy, which lives for another %s if nobody reads it", k.Left.Round(time.Millisecond))
+		return fmt.Sprintf("found in memory; expires in %s (an access resets only the idle time)", k.Left.Round(time.Millisecond))
 	}
-	return "this node answers with its copy"
+	return "found in memory"
 }
 
 func invalidReasons(k *cache.Known) (why []string) {
-	why = append(why, "values of this region do not travel, removals do: each node holds what it loaded itself, and its stamp is its own")
+	why = append(why, "invalidated region: each node caches its own copy, with its own version")
 	if k.Invalid > 0 {
-		why = append(why, fmt.Sprintf("this key, or one that shares its counter, was last invalidated at %s: what was read from the source before that is not kept",
+		why = append(why, fmt.Sprintf("last invalidated at %s (or a key with the same hash): loads that began earlier are not cached",
 			time.UnixMilli(k.Invalid).UTC().Format(time.RFC3339Nano)))
 	}
 	if k.Strict && !k.Bypassed {
-		why = append(why, fmt.Sprintf("the region is strict: memory is served for another %s without news of all members", time.Duration(k.Lease)*time.Millisecond))
+		why = append(why, fmt.Sprintf("the region is strict: its leases last another %s", time.Duration(k.Lease)*time.Millisecond))
 	}
 	return why
 }
@@ -139,19 +139,38 @@ func replicaReasons(x *cache.Explanation) (why []string) {
 		}
 	}
 	if newest.IsZero() {
-		return []string{"no member that could be asked knows of the key"}
+		return []string{"no member that answered has the key"}
 	}
-	why = append(why, fmt.Sprintf("%s is the newest that is known, and the larger stamp wins: %d of %d members have it", newest, holders, len(x.Held)))
+	why = append(why, fmt.Sprintf("%s is the newest known version: %d of %d members have it", newest, holders, len(x.Held)))
 	if lack != "" {
-		why = append(why, "it is on its way to the others, or they may forget it, or it is missing there:"+lack)
+		why = append(why, "not (yet) on:"+lack+" (in transit, or missing: verify the region)")
 	}
 	own := &x.Held[0].Known
 	if newest.Time <= own.Stable {
-		why = append(why, "every member is known to have had all changes up to then: removals so old are no longer remembered")
+		why = append(why, "replicated to all members up to this version: no tombstones that old are kept")
 	} else if own.Removed() {
-		why = append(why, fmt.Sprintf("the removal is remembered until every member has it, %s at most", time.Duration(own.Retention)*time.Millisecond))
+		why = append(why, fmt.Sprintf("tombstone kept until all members have it (at most %s)", retentionText(own.Retention)))
 	}
 	return why
+}
+
+// retentionText prints long times in days: 90 days, not 2160h0m0s.
+func retentionText(millis int64) string {
+	const day = 24 * time.Hour
+	d := time.Duration(millis) * time.Millisecond
+	if d < 2*day {
+		return d.String()
+	}
+	return fmt.Sprintf("%d days", (d+day-1)/day)
+}
+
+// capacityReasons points to eviction as a likely cause when a key is absent.
+func (b *Region) capacityReasons(own *cache.Known) []string {
+	s := b.Status()
+	if own.State != cache.KnownAbsent || s.Stats.Evictions == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the region has been full: %d evicted since the start (MaxObjects=%d)", s.Stats.Evictions, s.MaxObjects)}
 }
 
 // diskReasons says what the disks of a region have of a key, beside memory.
@@ -163,9 +182,9 @@ func (b *Region) diskReasons(key string) (why []string) {
 		case cache.KnownExpired:
 			why = append(why, fmt.Sprintf("disk %s has a value of %s that is over its lifetime: it is not served", d.name, e.Stamp))
 		case cache.KnownTombstone:
-			why = append(why, fmt.Sprintf("disk %s knows of the removal at %s", d.name, e.Stamp))
+			why = append(why, fmt.Sprintf("disk %s has a removal at %s", d.name, e.Stamp))
 		default:
-			why = append(why, fmt.Sprintf("disk %s has nothing of the key", d.name))
+			why = append(why, fmt.Sprintf("disk %s does not have the key", d.name))
 		}
 	}
 	return why
@@ -216,9 +235,9 @@ func tierReasons(tiers []cache.TierHolding) (why []string) {
 		case h.State == cache.KnownExpired:
 			why = append(why, fmt.Sprintf("%s has a value of %s that is over its lifetime: it is not served", where, h.Stamp))
 		case h.State == cache.KnownTombstone:
-			why = append(why, fmt.Sprintf("%s knows of a removal at %s or later: what it has is not served", where, h.Stamp))
+			why = append(why, fmt.Sprintf("%s has a removal at %s or later: its value is not served", where, h.Stamp))
 		default:
-			why = append(why, fmt.Sprintf("%s has nothing of the key", where))
+			why = append(why, fmt.Sprintf("%s does not have the key", where))
 		}
 	}
 	return why

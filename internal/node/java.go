@@ -158,7 +158,7 @@ func (j *javaSide) watch(ctx context.Context, g *errgroup.Group) {
 		}
 		ln, err := j.e.n.network.Listen(j.e.c.TcpListenerHost, 0)
 		if err != nil {
-			j.e.n.log.Warn("no port for Java nodes that do not dial ours again", "endpoint", j.e.name, "error", err)
+			j.e.n.log.Warn("cannot open a fresh port for Java nodes that do not reconnect", "endpoint", j.e.name, "error", err)
 			continue
 		}
 		j.move(ln)
@@ -201,7 +201,7 @@ func (j *javaSide) move(ln net.Listener) {
 		j.port = a.Port
 	}
 	j.mu.Unlock()
-	j.e.n.log.Info("Java nodes know of this node and do not dial it: they still believe in a connection of its former life; a fresh port is announced to them",
+	j.e.n.log.Info("Java nodes do not reconnect after this node's restart: a fresh port is announced to them",
 		"endpoint", j.e.name, "port", j.port)
 	j.e.disc.Announce()
 }
@@ -242,7 +242,7 @@ func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, 
 		return nil, err
 	}
 	if b.observed != "" {
-		return nil, fmt.Errorf("%w: endpoint %s listens to the cluster of region %s (ListenOnly) and asks nobody; ask on one of that cluster's own nodes",
+		return nil, fmt.Errorf("%w: endpoint %s only observes the cluster of region %s (ListenOnly); ask on one of that cluster's own nodes",
 			cache.ErrObserved, b.observed, c.Region)
 	}
 	out := []cache.JavaHeld{}

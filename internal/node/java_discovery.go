@@ -136,7 +136,7 @@ func dialAddr(source netip.Addr, loopback bool, p *jcs.Packet) (addr string, ip 
 		return "", ip, errors.New("it announces port 0")
 	}
 	if ip.IsLoopback() && !loopback {
-		return "", ip, fmt.Errorf("it announces %s, which means another host to everybody", ip)
+		return "", ip, fmt.Errorf("it announces %s, which is not reachable from other hosts", ip)
 	}
 	return net.JoinHostPort(ip.String(), strconv.Itoa(p.Port)), ip, nil
 }

@@ -26,7 +26,7 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 	var gone []cache.SilentMember
 	for _, e := range n.endpoints {
 		for _, s := range e.mesh.Forget(member) {
-			n.log.Warn("a member is forgotten: somebody vouched that its process has ended",
+			n.log.Warn("member removed by operator",
 				"member", s.Name, "id", s.ID, "endpoint", e.name, "dropped", s.Dropped)
 			gone = append(gone, s)
 		}

@@ -99,7 +99,7 @@ func remoteConfig(c *ccf.Remote) (rc remote.Config, cert *secret.Certificate, er
 			return rc, nil, err
 		}
 		if rc.TLS.RootCAs = x509.NewCertPool(); !rc.TLS.RootCAs.AppendCertsFromPEM(pem) {
-			return rc, nil, fmt.Errorf("%s: no certificate (PEM) in it, so no server could be believed; write the authority's", c.CAFile)
+			return rc, nil, fmt.Errorf("%s: no certificate (PEM) in it, so no server can be verified; name the CA's certificate", c.CAFile)
 		}
 	} else if system, err := x509.SystemCertPool(); err != nil || system.Equal(x509.NewCertPool()) {
 		if rc.TLS.RootCAs, err = publicRoots(); err != nil {
@@ -171,7 +171,7 @@ func (n *Node) endRemotes() {
 				ctx, cancel := context.WithTimeout(n.remotes.life, max(t.s.c.DrainTimeout, time.Millisecond))
 				defer cancel()
 				if err := t.Flush(ctx); err != nil {
-					n.log.Warn("not everything is on the remote tier: what waited is lost there", "region", b.Name(), "auxiliary", t.name, "waiting", t.Status().Queued)
+					n.log.Warn("queued writes did not reach the remote tier", "region", b.Name(), "auxiliary", t.name, "waiting", t.Status().Queued)
 				}
 			})
 		}
@@ -282,7 +282,7 @@ func (h tierView) Merge(e cache.Element) {
 
 func (h tierView) apply(c cache.Command) {
 	if _, err := h.b.Apply(h.b.n.now(), c); err != nil {
-		h.b.n.log.Debug("what the remote tier told of cannot be", "region", h.b.Name(), "error", err)
+		h.b.n.log.Debug("a change from the remote tier cannot be applied", "region", h.b.Name(), "error", err)
 	}
 }
 

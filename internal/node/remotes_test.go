@@ -117,7 +117,7 @@ func TestWhyTellsOfRemote(t *testing.T) {
 	if h, _ := why("Short", "k"); h.State != cache.KnownLive || h.MaxLife != 1000*time.Second || h.Left <= 900*time.Second || h.Left > 1000*time.Second {
 		t.Errorf("%+v", h)
 	}
-	if h, line := why("Near", "nobody"); h.State != cache.KnownAbsent || !strings.HasSuffix(line, "has nothing of the key") {
+	if h, line := why("Near", "nobody"); h.State != cache.KnownAbsent || !strings.HasSuffix(line, "does not have the key") {
 		t.Errorf("%+v, %s", h, line)
 	}
 	if after := c.remote("1", "Near"); after.Hits != before.Hits || after.Misses != before.Misses {
@@ -125,7 +125,7 @@ func TestWhyTellsOfRemote(t *testing.T) {
 	}
 	c.remove("1", "Near", "k")
 	c.soon("the removal is there", func() bool { return c.remote("1", "Near").Queued == 0 })
-	if h, line := why("Near", "k"); h.State != cache.KnownTombstone || !strings.Contains(line, "knows of a removal at 2") {
+	if h, line := why("Near", "k"); h.State != cache.KnownTombstone || !strings.Contains(line, "has a removal at 2") {
 		t.Errorf("%+v, %s", h, line)
 	}
 	srv.Stop() // it takes connections, and does not answer
@@ -378,7 +378,7 @@ func (s *silence) pass(from, to net.Conn) {
 }
 
 // TestRemoteStaleBound: the worst case. The connection falls silent, which is not noticed at
-// once, and the value changes on the server at that moment. What docs/remote.md says holds:
+// once, and the value changes on the server at that moment. What docs/disk.md says holds:
 // after LinkTimeout plus StaleMax the old value is not served, and until then the region may
 // serve it.
 func TestRemoteStaleBound(t *testing.T) {

@@ -57,7 +57,7 @@ func (n *Node) rewind() {
 	for b, els := range taken {
 		n.rewrite(b, els, now, &at)
 	}
-	n.log.Warn("the clock was ahead, and is right again: what was written meanwhile is dated anew", "ahead", time.Duration(by)*time.Millisecond, "elements", count)
+	n.log.Warn("the clock was ahead and has been corrected: writes of that period get new versions", "ahead", time.Duration(by)*time.Millisecond, "elements", count)
 	for _, e := range n.endpoints {
 		e.mesh.Rejoin(limit)
 	}

@@ -90,7 +90,7 @@ func TestSecured(t *testing.T) {
 		if notes := strings.Join(c.nodes["1/groupware"].Mesh().Notes, "\n"); !strings.Contains(notes, "refused: neighbour 10.0.0.3 uses another secret") {
 			t.Errorf("notes: %s", notes)
 		}
-		if open := c.nodes["4/groupware"].Mesh().Notes; !strings.Contains(strings.Join(open, "\n"), "no cluster secret: whoever reaches TCP") {
+		if open := c.nodes["4/groupware"].Mesh().Notes; !strings.Contains(strings.Join(open, "\n"), "no cluster secret: anyone who reaches TCP") {
 			t.Errorf("a node without: %q", open)
 		}
 		c.close()
@@ -112,7 +112,7 @@ func TestSecuredStatic(t *testing.T) {
 		c.start("3/groupware")
 		time.Sleep(10 * time.Second)
 		want := map[string][]string{
-			"1/groupware": {"neighbour 10.0.0.2 uses another secret, fingerprint " + theirs.Fingerprint(), "neighbour 10.0.0.3 does not prove that it is a member"},
+			"1/groupware": {"neighbour 10.0.0.2 uses another secret, fingerprint " + theirs.Fingerprint(), "neighbour 10.0.0.3 does not authenticate as a member"},
 			"3/groupware": {"neighbour 10.0.0.1 has a cluster secret (it opens with TLS), and this node has none"},
 		}
 		for name, lines := range want {

@@ -33,7 +33,7 @@ func (n *Node) strictOf(c *ccf.Region, mode region.Mode, endpoints []*endpoint) 
 		return nil, nil
 	}
 	if mode == region.Replicate {
-		return nil, fmt.Errorf("region %s: Strict=true, but its values travel to the peers, which then hold copies that no lease covers: "+
+		return nil, fmt.Errorf("region %s: Strict=true, but it is replicated, and no lease covers the peers' copies: "+
 			"set IsLateral=false in its elementattributes, or remove Strict", c.Name)
 	}
 	s := &strict{started: n.started}

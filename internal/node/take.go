@@ -127,7 +127,7 @@ func (b *Region) takeOnce(ctx context.Context, c *cache.Command) (e cache.Elemen
 	}
 	switch common, _ := b.Common(b.n.now(), c.Key); {
 	case b.Region.Mode() == region.Invalidate:
-		return cache.Element{}, false, fmt.Errorf("%w: values of region %s do not travel, so nodes cannot agree on who takes one", cache.ErrNotReplicated, b.Name())
+		return cache.Element{}, false, fmt.Errorf("%w: region %s is not replicated, so nodes cannot agree on a take", cache.ErrNotReplicated, b.Name())
 	case b.Region.Mode() == region.Local, held && common.Stamp.Compare(e.Stamp) < 0: // no other node has this version
 		_, err = b.takeOut(c, e, cache.LocalOnly)
 	case common.Stamp.Compare(e.Stamp) > 0:
@@ -185,7 +185,7 @@ func (b *Region) contend(ctx context.Context, c *cache.Command, e cache.Element)
 	}
 	err = m.WaitAcks(ctx, b.Name(), m.Logged(), max(b.wanted(c.Acks, t.Of-1), cache.Acks(t.Need()-1)))
 	if err == nil && time.Since(began) >= most {
-		err = fmt.Errorf("%w: too late: others may have been told yes", cache.ErrNotReplicated)
+		err = fmt.Errorf("%w: too late: the votes may have expired", cache.ErrNotReplicated)
 	}
 	if err != nil {
 		return false, fmt.Errorf("region %s, key %q is removed, and this node does not have it: %w", b.Name(), c.Key, err)

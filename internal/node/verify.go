@@ -75,7 +75,7 @@ func (e *endpoint) verifyObserved(b *Region) cache.RegionVerdict {
 		v.Verdict = cache.Different
 		return v
 	}
-	v.Why = append(v.Why, fmt.Sprintf("no writes of different values crossed in what %d nodes said since this node listens; "+
-		"what they hold cannot be told without asking them, which an observer does not", len(v.Members)))
+	v.Why = append(v.Why, fmt.Sprintf("no conflicting writes were observed from %d nodes; "+
+		"their contents are unknown, because an observer sends no queries", len(v.Members)))
 	return v
 }

@@ -239,6 +239,20 @@ func TestVerifyMany(t *testing.T) {
 	})
 }
 
+// An absent key is explained by eviction only once the region has evicted something.
+func TestExplainEviction(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		three(c, "jcs.region.Loc.cacheattributes.MaxObjects=2", "jcs.region.Loc.cacheattributes.MemoryCacheName=org.apache.jcs.engine.memory.lru.LRUMemoryCache")
+		for i, key := range []string{"a", "b", "c"} {
+			c.put("1", "Loc", key, "v")
+			x, err := c.nodes["1"].Explain(c.t.Context(), "Loc", "absent")
+			if full := strings.Contains(strings.Join(x.Why, "; "), "(MaxObjects=2)"); err != nil || full != (i == 2) {
+				t.Errorf("after %d puts: %q, %v", i+1, x.Why, err)
+			}
+		}
+	})
+}
+
 // What each member knows of a key, and why, is told by each of them.
 func TestExplain(t *testing.T) {
 	inBubble(t, func(c *cluster) {
@@ -258,25 +272,25 @@ func TestExplain(t *testing.T) {
 			}
 		}
 		c.local("2", "Rep", "k1", "mine")
-		if x := explain("2", "Rep", "k1", "a value of its own"); x.Held[0].Hidden.IsZero() || x.Held[0].Stamp != x.Held[1].Stamp {
+		if x := explain("2", "Rep", "k1", "a local-only value"); x.Held[0].Hidden.IsZero() || x.Held[0].Stamp != x.Held[1].Stamp {
 			t.Errorf("%+v", x.Held)
 		}
 		c.remove("2", "Rep", "k2")
 		time.Sleep(10 * time.Millisecond)
-		explain("3", "Rep", "k2", "is remembered until every member has it")
+		explain("3", "Rep", "k2", "tombstone kept until all members have it")
 		c.put("1", "Rep", "p:x", "v")
 		c.remove("1", "Rep", "p:")
 		time.Sleep(10 * time.Millisecond)
 		explain("3", "Rep", "p:y", "(removal of prefix p:)")
-		explain("3", "Rep", "never", "no member that could be asked knows of the key")
+		explain("3", "Rep", "never", "no member that answered has the key")
 		now := time.Now().UnixMilli()
 		c.plant("2", cache.Put, "k3", "old", cache.StampAt(now-60_000, 9))
-		explain("1", "Rep", "k3", "what is held here is newer: the larger stamp wins")
+		explain("1", "Rep", "k3", "a newer version is stored here")
 		c.plant("2", cache.Put, "k4", "far", cache.StampAt(now+120_000, 9))
 		explain("1", "Rep", "k4", "its clock is further ahead")
 		c.put("1", "Inv", "k", "v")
 		time.Sleep(10 * time.Millisecond)
-		explain("1", "Inv", "k", "values of this region do not travel")
+		explain("1", "Inv", "k", "each node caches its own copy")
 		c.net.Partition(hostAddr(1), hostAddr(2))
 		explain("1", "Rep", "k1", "h2/s2.LTCP could not be asked")
 		c.net.HealAll()

@@ -52,10 +52,10 @@ func (f *refusals) last(hash uint64) *cache.Refused {
 // Why a peer's change is not taken.
 const (
 	whySkewed  = "its clock is further ahead than MaxAhead: following it would make its writes win for as long"
-	whyOlder   = "what is held here is newer: the larger stamp wins"
-	whyOverAge = "it is older than the longest life of the region: its removal may be forgotten by now"
+	whyOlder   = "a newer version is stored here"
+	whyOverAge = "it is older than the region's longest lifetime: its tombstone may be gone"
 	whyFloor   = "a newer removal of many means it"
-	whyUndone  = "it was here and is not any more: its removal was forgotten for want of room while a member was away"
+	whyUndone  = "it was removed here, and its tombstone was dropped over the limit while a member was unreachable"
 )
 
 // refuse notes why a peer's change was not taken, if it was worth a word.

@@ -78,13 +78,13 @@ func remedy(a, b linkEnd, refused []cache.Stranger) string {
 			return fmt.Sprintf("%s runs, but does not hear this group's multicast, or is not heard: lateral doctor on %s and here", inspect.PartyName(e.Party), e.host())
 		}
 		if !e.known && !e.alive {
-			return fmt.Sprintf("see whether a service listens at %s (there: lateral mesh, lateral ports); if that address is of the past, take it out of TcpServers", cmp.Or(e.Addr, inspect.PartyName(e.Party)))
+			return fmt.Sprintf("check that a service listens at %s (there: lateral mesh, lateral ports); if the address is obsolete, remove it from TcpServers", cmp.Or(e.Addr, inspect.PartyName(e.Party)))
 		}
 	}
 	lonely := func(e linkEnd) bool { return e.links == 0 && !e.alive }
 	switch {
 	case lonely(a) && lonely(b):
-		return fmt.Sprintf("nobody is linked with either: see first whether %s and %s run and have a network (on each: lateral mesh, lateral doctor)", inspect.PartyName(a.Party), inspect.PartyName(b.Party))
+		return fmt.Sprintf("no member is linked with either: check that %s and %s are running and have a network (on each: lateral mesh, lateral doctor)", inspect.PartyName(a.Party), inspect.PartyName(b.Party))
 	case lonely(a):
 		return restartRemedy(a)
 	case lonely(b):
@@ -94,11 +94,11 @@ func remedy(a, b linkEnd, refused []cache.Stranger) string {
 	if b.alive && !a.alive {
 		to = a
 	}
-	return fmt.Sprintf("both run, so look at the way between %s and %s: is TCP %s let through? On each: lateral doctor", a.host(), b.host(), cmp.Or(to.Addr, "of the listener"))
+	return fmt.Sprintf("both run, so check the network between %s and %s: is TCP %s allowed? On each: lateral doctor", a.host(), b.host(), cmp.Or(to.Addr, "of the listener"))
 }
 
 func restartRemedy(e linkEnd) string {
-	return fmt.Sprintf("nobody is linked with %s/%s: see on %s whether it runs (lateral mesh); if not, start it with lateral run --service %s, if so, lateral doctor. It links by itself",
+	return fmt.Sprintf("no member is linked with %s/%s: check on %s whether it runs (lateral mesh); if not, start it with lateral run --service %s, if so, lateral doctor. It reconnects automatically",
 		e.host(), e.Service, e.host(), e.Service)
 }
 

@@ -114,11 +114,11 @@ func TestViewMissing(t *testing.T) {
 		drawn string
 		says  string
 	}{
-		{"killed", "a", "ac bc ca cb", "sum usm mms", "nobody is linked with hc/s: see on hc"},
+		{"killed", "a", "ac bc ca cb", "sum usm mms", "no member is linked with hc/s: check on hc"},
 		{"killed, its neighbour here", "ab", "ac bc ca cb", "sum usm mms", "start it with lateral run --service s"},
-		{"one way", "ab", "ab", "smu msu uus", "both run, so look at the way between ha and hb"},
-		{"one pair", "a", "bc cb", "suu usm ums", "is TCP 10.0.0.3:1 let through?"},
-		{"cut off from all", "a", "ab ba ac ca bc cb", "smm msm mms", "nobody is linked with"},
+		{"one way", "ab", "ab", "smu msu uus", "both run, so check the network between ha and hb"},
+		{"one pair", "a", "bc cb", "suu usm ums", "is TCP 10.0.0.3:1 allowed?"},
+		{"cut off from all", "a", "ab ba ac ca bc cb", "smm msm mms", "no member is linked with"},
 	} {
 		l := newLittle("abc")
 		for _, cut := range strings.Fields(c.cuts) {
@@ -153,10 +153,10 @@ func TestRemedy(t *testing.T) {
 		says    string
 	}{
 		{linkEnd{Party: p("b", "10.0.0.2:1"), known: true}, []cache.Stranger{{Addr: "10.0.0.2:5", Why: "it has another secret"}}, "b was refused here: it has another secret"},
-		{linkEnd{Party: p("b", "10.0.0.2:1"), known: true}, []cache.Stranger{{Addr: "10.0.0.3:5"}}, "nobody is linked with b/s"},
-		{linkEnd{Party: cache.Party{Addr: "10.0.0.9:57461"}}, nil, "see whether a service listens at 10.0.0.9:57461"},
+		{linkEnd{Party: p("b", "10.0.0.2:1"), known: true}, []cache.Stranger{{Addr: "10.0.0.3:5"}}, "no member is linked with b/s"},
+		{linkEnd{Party: cache.Party{Addr: "10.0.0.9:57461"}}, nil, "check that a service listens at 10.0.0.9:57461"},
 		{linkEnd{Party: p("b", ""), processLinked: true}, nil, "b/s E runs, but does not hear this group's multicast"},
-		{linkEnd{Party: p("b", "10.0.0.2:1"), known: true, links: 2}, nil, "is TCP 10.0.0.2:1 let through?"},
+		{linkEnd{Party: p("b", "10.0.0.2:1"), known: true, links: 2}, nil, "is TCP 10.0.0.2:1 allowed?"},
 	} {
 		for _, got := range []string{remedy(here, c.other, c.refused), remedy(c.other, here, c.refused)} {
 			if !strings.Contains(got, c.says) {

@@ -30,7 +30,7 @@ func (o *Options) listenHTTP() (*listeners, error) {
 		ln, err := net.Listen("tcp", addr)
 		if err != nil {
 			e.close()
-			return nil, &console.Problem{Saw: "--http " + addr + ": " + err.Error(), Why: "nobody could reach the interface there", Do: "give --http HOST:PORT, an address of this host whose port no other process has", Err: err}
+			return nil, &console.Problem{Saw: "--http " + addr + ": " + err.Error(), Why: "the HTTP API would be unreachable", Do: "give --http HOST:PORT, an address of this host whose port no other process has", Err: err}
 		}
 		e.lns = append(e.lns, ln)
 	}

@@ -33,7 +33,7 @@ func openListeners(flag string, addrs []string, all, reads, cert, key string) (l
 		word = "password"
 	}
 	if len(addrs) == 0 && all+reads+cert+key != "" {
-		return nil, &console.Problem{Saw: "files for " + flag + ", which is not there", Why: "they would protect nothing", Do: "say where to listen, with " + flag + " ADDR", Err: errListener}
+		return nil, &console.Problem{Saw: "files for " + flag + ", which is not set", Why: "they would protect nothing", Do: "say where to listen, with " + flag + " ADDR", Err: errListener}
 	}
 	if (cert == "") != (key == "") {
 		return nil, &console.Problem{Saw: "one of " + flag + "-cert and " + flag + "-key", Why: "TLS needs both", Do: "name the other file, too", Err: errListener}
@@ -41,7 +41,7 @@ func openListeners(flag string, addrs []string, all, reads, cert, key string) (l
 	if all == "" && reads == "" {
 		for _, addr := range addrs {
 			if !localOnly(addr) {
-				return nil, &console.Problem{Saw: flag + " " + addr + " without a " + word, Why: "other hosts can connect there and read and change everything; TLS alone proves nobody",
+				return nil, &console.Problem{Saw: flag + " " + addr + " without a " + word, Why: "other hosts can connect there and read and change everything; TLS alone does not authenticate clients",
 					Do: "choose a loopback address or a socket, or a " + word + " with " + flag + "-" + word + "-file", Err: errListener}
 			}
 		}
@@ -56,12 +56,12 @@ func openListeners(flag string, addrs []string, all, reads, cert, key string) (l
 	return l, nil
 }
 
-var errListener = errors.New("a front cannot be opened so")
+var errListener = errors.New("the listener cannot be opened with these settings")
 
 // warnPlaintext warns if credentials cross a network without TLS.
 func (l *listeners) warnPlaintext(log *slog.Logger, flag, addr string) {
 	if l.cert == nil && !localOnly(addr) {
-		log.Warn(flag + " " + addr + " has no TLS: its password or token, keys and values can be read on the way; name a certificate with " + flag + "-cert and " + flag + "-key")
+		log.Warn(flag + " " + addr + " has no TLS: its password or token, keys and values can be read in transit; name a certificate with " + flag + "-cert and " + flag + "-key")
 	}
 }
 

@@ -55,7 +55,7 @@ func (v *service) reload() {
 		} else {
 			v.log.Error("reload: " + err.Error())
 		}
-		v.log.Error("reload: nothing of the files is applied, the service goes on with those it has")
+		v.log.Error("reload: not applied, the current configuration stays in effect")
 		return
 	}
 	for _, f := range newFindings(v.config.Findings, now.Findings) {

@@ -75,7 +75,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen) error {
 		err = e
 	}
 	if err == nil && errors.Is(closed, cache.ErrNotReplicated) {
-		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "what no peer holds is gone with this service",
+		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "sessions that no peer holds are lost",
 			Do: "stop one service at a time, with lateral mesh complete before the next; or give them longer with DrainTimeout"})
 		v.log.Info("stopped")
 		return Reported{closed}
@@ -157,15 +157,15 @@ func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan erro
 	for {
 		select {
 		case <-ctx.Done():
-			v.log.Info("stopping: peers may catch up, then goodbye")
+			v.log.Info("shutting down: waiting for peers to catch up")
 			return nil
 		case <-v.node.Done():
 			return nil // Close returns the reason
 		case err := <-http:
 			http <- nil // run receives once more
-			return fmt.Errorf("the interface of service %s failed: %w", v.options.Service, err)
+			return fmt.Errorf("the HTTP API of service %s failed: %w", v.options.Service, err)
 		case err := <-resp:
-			return fmt.Errorf("the RESP front of service %s failed: %w", v.options.Service, err)
+			return fmt.Errorf("the RESP listener of service %s failed: %w", v.options.Service, err)
 		case <-hup:
 			v.notify(daemon.SdNotifyReloading + "\n" + daemon.SdNotifyMonotonicUsec())
 			v.reload()

@@ -22,7 +22,7 @@ type Options struct {
 	Service  string   `required:"" placeholder:"NAME" help:"Name of this service in the cluster, and of its socket."`
 	Config   []string `required:"" placeholder:"FILE" sep:"none" help:"A cache.ccf, or a directory: all *.ccf in it, cache.ccf first. The first file has jcs.default."`
 	Host     string   `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
-	Log      string   `enum:"text,json" default:"text" help:"Form of the log on standard error: text or json."`
+	Log      string   `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
 	LogLevel string   `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
 	httpOptions
 	respOptions
@@ -40,10 +40,10 @@ type readyOptions struct {
 // httpOptions are those of the HTTP API by TCP. It offers what the service's
 // socket does, except profiles and the log level.
 type httpOptions struct {
-	HTTP              []string `name:"http" placeholder:"ADDR" sep:"none" help:"Serve the HTTP interface and the dashboard at HOST:PORT, too. May be repeated. Beyond loopback it wants a token."`
-	HTTPTokenFile     string   `name:"http-token-file" placeholder:"FILE" help:"Private file whose first line is the bearer token that opens everything."`
-	HTTPReadTokenFile string   `name:"http-read-token-file" placeholder:"FILE" help:"Private file whose first line is a token that reads and changes nothing, for monitors."`
-	HTTPCert          string   `name:"http-cert" placeholder:"FILE" help:"Certificate (PEM, with its chain) of the HTTP front: TLS. Read again when it changes."`
+	HTTP              []string `name:"http" placeholder:"ADDR" sep:"none" help:"Also serve the HTTP API and the dashboard at HOST:PORT. May be repeated. Requires a token beyond loopback."`
+	HTTPTokenFile     string   `name:"http-token-file" placeholder:"FILE" help:"Private file whose first line is the bearer token for full access."`
+	HTTPReadTokenFile string   `name:"http-read-token-file" placeholder:"FILE" help:"Private file whose first line is a read-only token, for monitoring."`
+	HTTPCert          string   `name:"http-cert" placeholder:"FILE" help:"TLS certificate (PEM, with its chain) for --http. Reloaded when it changes."`
 	HTTPKey           string   `name:"http-key" placeholder:"FILE" help:"Its key, a private file."`
 }
 
@@ -52,12 +52,12 @@ type respOptions struct {
 	Resp                 []string      `placeholder:"ADDR" sep:"none" help:"Serve clients of the Redis protocol at HOST:PORT, or at the path of a unix socket. May be repeated."`
 	RespMap              string        `placeholder:"MAP" help:"Which region a database or a key prefix is: 0=SessionCache,1=User,sess:*=SessionCache. Default: RespMap of the regions in the ccf."`
 	RespNotify           string        `placeholder:"CLASSES" help:"Keyspace notifications from the start on, as in Redis' notify-keyspace-events: Egx for expired and removed keys. Default: RespNotify of the regions in the ccf, else what CONFIG SET chose before the last restart."`
-	RespPasswordFile     string        `placeholder:"FILE" help:"Private file whose first line RESP clients must AUTH with. Wanted beyond loopback."`
-	RespReadPasswordFile string        `placeholder:"FILE" help:"Private file with the password of the user reader, who changes nothing."`
-	RespCert             string        `placeholder:"FILE" help:"Certificate (PEM, with its chain) of the RESP front: TLS on TCP. Read again when it changes."`
+	RespPasswordFile     string        `placeholder:"FILE" help:"Private file whose first line RESP clients must AUTH with. Required beyond loopback."`
+	RespReadPasswordFile string        `placeholder:"FILE" help:"Private file with the password of the read-only user 'reader'."`
+	RespCert             string        `placeholder:"FILE" help:"TLS certificate (PEM, with its chain) for --resp over TCP. Reloaded when it changes."`
 	RespKey              string        `placeholder:"FILE" help:"Its key, a private file."`
-	RespMaxClients       int           `default:"10000" placeholder:"N" help:"Most RESP clients at once."`
-	RespIdle             time.Duration `placeholder:"DUR" help:"Close RESP connections that are idle for so long; default never."`
+	RespMaxClients       int           `default:"10000" placeholder:"N" help:"Maximum number of RESP clients."`
+	RespIdle             time.Duration `placeholder:"DUR" help:"Close RESP connections after this idle time; default never."`
 }
 
 // A service is a running node and all that serves it to others.

@@ -76,9 +76,9 @@ say is "$(prop a ActiveState)" "$(prop a SubState)", enabled "$(systemctl is-ena
 lateral doctor >/run/doctor || true
 grep -A4 '✗ multicast-route' /run/doctor
 route=$(sed -n 's/^ *run: \(ip route add .*\)/\1/p' /run/doctor | head -1)
-file=$(sed -n 's/.*to keep it, with systemd-networkd, in \(.*\):$/\1/p' /run/doctor | head -1)
+file=$(sed -n 's/.*to make it permanent, with systemd-networkd, in \(.*\):$/\1/p' /run/doctor | head -1)
 mkdir -p "$(dirname "$file")"
-sed -n '/to keep it, with systemd-networkd/,/or name/s/^ \{27,\}//p' /run/doctor >"$file"
+sed -n '/to make it permanent, with systemd-networkd/,/or name/s/^ \{27,\}//p' /run/doctor >"$file"
 networkctl reload
 networkctl reconfigure eth0
 routed() { kept=$(ip route | grep '^224.0.0.0/8 dev eth0 proto static'); } # networkd takes it away and sets it again, once or twice

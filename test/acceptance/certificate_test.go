@@ -61,7 +61,7 @@ func (a *authority) sign(c *x509.Certificate, public any) *x509.Certificate {
 	return c
 }
 
-// give writes the three files of a host, with a certificate that is good until
+// give writes the three files of a host, with a certificate that is valid only until
 // then.
 func (a *authority) give(h *lab.Host, until time.Time) {
 	a.t.Helper()
@@ -106,9 +106,9 @@ func TestExpiredCertificate(t *testing.T) {
 	ca.give(late, time.Now().Add(10*time.Second))
 	first := s.run(one, "groupware")
 	s.run(s.Hosts[1], "groupware")
-	s.run(late, "groupware").WaitLine("announcements are plain: they show names, and who is on the segment can forge them", 10*time.Second)
+	s.run(late, "groupware").WaitLine("announcements are plain: they show names, and any host on the segment can forge them", 10*time.Second)
 	s.whole(3, s.Hosts...)
-	s.told(late, "is good until")
+	s.told(late, "is valid only until")
 	lab.Eventually(t, 20*time.Second, func() error {
 		if st, _ := s.mesh(late); !strings.Contains(strings.Join(st.Notes, "\n"), "has expired, at") || !st.Complete {
 			return fmt.Errorf("complete %v, %q", st.Complete, st.Notes)
@@ -165,7 +165,7 @@ func TestExpiredByClock(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.WaitLine("links are proven", 10*time.Second)
+		p.WaitLine("links are authenticated", 10*time.Second)
 		for i, h := range s.Hosts {
 			why := "neighbour " + s.Hosts[1-i].Addr.String() + ": its certificate is good from"
 			s.told(h, why)

@@ -26,7 +26,7 @@ import (
 // large is no reason to make room for it.
 func TestWithoutSecret(t *testing.T) {
 	t.Parallel()
-	const open = "no cluster secret: whoever reaches TCP"
+	const open = "no cluster secret: anyone who reaches TCP"
 	s := newSite(t, lab.Options{Hosts: 2})
 	h, evil := s.Hosts[0], s.Hosts[1]
 	p := s.run(h, "groupware")
@@ -98,7 +98,7 @@ func TestJavaUnderSecret(t *testing.T) {
 		p := s.run(h, "groupware")
 		p.WaitLine("msg=started", 10*time.Second)
 		if allowed {
-			p.WaitLine("Java nodes prove nothing and are spoken to all the same", time.Second)
+			p.WaitLine("Java nodes are accepted without authentication", time.Second)
 		}
 		for from, may := range map[*lab.Host]bool{s.Hosts[1]: false, h: allowed} {
 			to := "127.0.0.1:57462"

@@ -317,7 +317,7 @@ func (s *site) computes(members []*lab.Host, evil *lab.Host, victim *lab.Proc) {
 			}
 		})
 	}
-	s.told(members[0], "neighbour "+evil.Addr.String()+" opens connections faster than it proves anything")
+	s.told(members[0], "neighbour "+evil.Addr.String()+" opens connections faster than it authenticates")
 	p := s.run(members[1], "groupware")
 	s.whole(2, members...)
 	s.must(members[1], "put", "--service", "groupware", "SessionCache", "k", "during")

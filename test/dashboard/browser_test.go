@@ -224,7 +224,7 @@ func missed(t *testing.T, l *live, p *tab, d *door) {
 	p.wait(judged + `.includes("Mesh incomplete 11 of 18 links")`)
 	p.wait(`document.querySelectorAll("#grids td.missing").length === 14`)
 	states(t, p, map[string]int{"self": 9, "up": 22, "missing": 14}, victim)
-	p.wait(`document.querySelectorAll("#missing li").length === 7 && [...document.querySelectorAll("#missing .card")].every(c => c.textContent.includes("What to do: nobody is linked with ` + victim + `"))`)
+	p.wait(`document.querySelectorAll("#missing li").length === 7 && [...document.querySelectorAll("#missing .card")].every(c => c.textContent.includes("What to do: no member is linked with ` + victim + `"))`)
 	p.wait(`document.querySelector("#announce").textContent.includes("missing")`)
 	p.wait(`document.querySelectorAll("#history li").length > 0 && document.title.startsWith("✗")`)
 	clean(t, p, d)

@@ -80,7 +80,7 @@ func TestDashboardOneWay(t *testing.T) {
 	if err := p.eval(`document.querySelector("#missing").innerText`, &card); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"nothing was heard", "the way between oxgw02 and oxgw03", "is TCP 10.77.0."} {
+	for _, want := range []string{"nothing was received", "the network between oxgw02 and oxgw03", "is TCP 10.77.0."} {
 		if !strings.Contains(card, want) {
 			t.Errorf("what is missing does not say %q:\n%s", want, card)
 		}

@@ -128,7 +128,7 @@ func TestClusterDoctor(t *testing.T) {
 	_, out := m.survey(0, 0, "")
 	for _, want := range []string{
 		"224.0.0.1:6780\n", "  1  oxgw01/groupware  10.77.0.1 port 57462\n",
-		"  1    · eth0 eth0\n  2 eth0    · eth0\n  3 eth0 eth0    ·\n", "  1   ·  ok  ok\n  2  ok   ·  ok\n  3  ok  ok   ·\n", "  1    · 1500 1500\n  2 1500    · 1500\n  3 1500 1500    ·\n", "packets as large as hosts send, 1500 bytes, arrive (6 directions)",
+		"  1    · eth0 eth0\n  2 eth0    · eth0\n  3 eth0 eth0    ·\n", "  1   ·  ok  ok\n  2  ok   ·  ok\n  3  ok  ok   ·\n", "  1    · 1500 1500\n  2 1500    · 1500\n  3 1500 1500    ·\n", "full-size packets, 1500 bytes, arrive (6 directions)",
 		"every member hears every other in 224.0.0.1:6780", "every member can connect to every other (6 directions)", "0 failures, 0 warnings"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("healthy: no %q in\n%s", want, out)
@@ -145,8 +145,8 @@ func TestClusterDoctor(t *testing.T) {
 	m.shell(2, tcp)
 	r, table := m.survey(0, 1, "--json")
 	said, remedies := bad(r, "iptables ")
-	want := []string{"multicast: oxgw02/groupware does not hear oxgw01/groupware by multicast; the other direction is well",
-		"tcp: oxgw01/groupware can't connect to oxgw03/groupware at 10.77.0.3:57462: i/o timeout; the other direction is well"}
+	want := []string{"multicast: oxgw02/groupware does not hear oxgw01/groupware by multicast; the other direction works",
+		"tcp: oxgw01/groupware can't connect to oxgw03/groupware at 10.77.0.3:57462: i/o timeout; the other direction works"}
 	if !slices.Equal(said, want) || len(remedies) != 2 || !strings.Contains(table, "  1    ·   NO eth0\n  2 eth0    · eth0\n") || !strings.Contains(table, "  1   ·  ok  NO\n  2  ok   ·  ok\n  3  ok  ok   ·\n") {
 		t.Fatalf("the doctor says %q, remedies %q, want %q\n%s", said, remedies, want, table)
 	}
@@ -183,7 +183,7 @@ func (m *members) otherwise() {
 		for i := range said {
 			said[i] = offBys.ReplaceAllString(said[i], "300ms $1")
 		}
-		want := []string{"mtu: eth0 of oxgw02 takes and sends packets of up to 4000 bytes (MTU), others in 224.0.0.1:6780 have 1500", "clocks: the clock of oxgw03 is 300ms behind those of 2 other hosts",
+		want := []string{"mtu: eth0 of oxgw02 has an MTU of 4000, others in 224.0.0.1:6780 have 1500", "clocks: the clock of oxgw03 is 300ms behind those of 2 other hosts",
 			"regions: region Differs is invalidate on oxgw02/groupware, and replicate on oxgw01/groupware, oxgw03/groupware"}
 		if !slices.Equal(said, want) || !clockMatrix.MatchString(table) {
 			return fmt.Errorf("the doctor says %q, want %q\n%s", said, want, table)
@@ -228,7 +228,7 @@ func (m *members) narrow() {
 	m.lab.Hosts[2].SwitchMTU(1400)
 	r, table := m.survey(0, 1, "--json")
 	said, remedies := bad(r, "ip link ")
-	want := []string{"mtu: between oxgw03 and all others packets of 1400 bytes arrive, and none of 1420 or more, which both ends take"}
+	want := []string{"mtu: between oxgw03 and all others packets of 1400 bytes arrive, and none of 1420 or more, though both ends allow them"}
 	if !slices.Equal(said, want) || len(remedies) != 1 || !strings.Contains(table, "  1     ·  1500 ≤1400\n  2  1500     · ≤1400\n  3 ≤1400 ≤1400     ·\n") {
 		m.t.Fatalf("the doctor says %q, remedies %q, want %q\n%s", said, remedies, want, table)
 	}
@@ -257,9 +257,9 @@ func (m *members) cut() {
 	m.missing(0)
 	r, _ := m.survey(0, 2, "--json")
 	said, _ := bad(r)
-	for _, want := range []string{"multicast: oxgw03/groupware does not hear oxgw01/groupware by multicast; the other direction is well",
+	for _, want := range []string{"multicast: oxgw03/groupware does not hear oxgw01/groupware by multicast; the other direction works",
 		"tcp: oxgw01/groupware can't connect to oxgw03/groupware at 10.77.0.3:57462: i/o timeout; nor the other way round"} {
-		if !slices.Contains(said, want) || !strings.Contains(text(r), "only what oxgw01/groupware sends is lost between them") {
+		if !slices.Contains(said, want) || !strings.Contains(text(r), "Only the multicast from oxgw01/groupware is lost between them") {
 			t.Errorf("cut one way: the doctor says %q, not %q\n%s", said, want, text(r))
 		}
 	}

@@ -16,11 +16,10 @@ import (
 	"lateral/internal/doctor"
 )
 
-var rewrite = flag.Bool("update", false, "write what the doctor prints into docs/troubleshooting.md")
+var rewrite = flag.Bool("update", false, "write what the doctor prints into testdata/findings.txt and docs/troubleshooting.md")
 
-// A trapPage is docs/troubleshooting.md: behind a mark <!-- doctor: NAME --> it
-// has a block with the doctor's output for that trap. With -update the blocks
-// are written.
+// A trapPage collects the doctor's output by trap, to compare it with the blocks
+// behind marks <!-- doctor: NAME -->. With -update the blocks are written.
 type trapPage struct {
 	mu   sync.Mutex        // guards said
 	said map[string]string // trap → finding
@@ -43,11 +42,23 @@ const (
 
 var trapBlocks = regexp.MustCompile("(?s)<!-- doctor: ([^\n]*) -->\n```text\n(.*?)```\n")
 
-// compare expects the output for every trap that was tried on the page, and no
-// blocks without a trap.
+// compare expects the output for every trap that was tried in the golden file, and
+// checks the examples that the manual shows.
 func (p *trapPage) compare(t *testing.T) {
 	t.Helper()
-	path := filepath.Join("..", "..", "docs", "troubleshooting.md")
+	golden := filepath.Join("testdata", "findings.txt")
+	there := p.compareFile(t, golden)
+	for name := range p.said {
+		if !there[name] {
+			t.Errorf("%s has no block <!-- doctor: %s -->", golden, name)
+		}
+	}
+	p.compareFile(t, filepath.Join("..", "..", "docs", "troubleshooting.md"))
+}
+
+// compareFile checks the blocks of a file and returns their names.
+func (p *trapPage) compareFile(t *testing.T, path string) map[string]bool {
+	t.Helper()
 	pageLock.Lock()
 	defer pageLock.Unlock()
 	b, err := os.ReadFile(path)
@@ -61,24 +72,20 @@ func (p *trapPage) compare(t *testing.T) {
 		said, ok := p.said[m[1]]
 		switch {
 		case !ok && !slices.ContainsFunc(traps, func(x trap) bool { return x.name == m[1] }) && m[1] != clusterBlock && m[1] != otherwiseBlock && m[1] != narrowBlock:
-			t.Errorf("docs/troubleshooting.md has %q, which is no trap", m[1])
+			t.Errorf("%s has %q, which is no trap", path, m[1])
 		case ok && said != m[2] && !*rewrite:
-			t.Errorf("docs/troubleshooting.md, %s, has\n%sand the doctor says\n%s(go test -run 'Traps|ClusterDoctor' -update writes it)", m[1], m[2], said)
+			t.Errorf("%s, %s, has\n%sand the doctor says\n%s(go test -run 'Traps|ClusterDoctor' -update writes it)", path, m[1], m[2], said)
 		case ok:
 			return fmt.Sprintf("<!-- doctor: %s -->\n```text\n%s```\n", m[1], said)
 		}
 		return block
 	})
-	for name := range p.said {
-		if !there[name] {
-			t.Errorf("docs/troubleshooting.md has no block <!-- doctor: %s -->", name)
-		}
-	}
 	if *rewrite && text != string(b) {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+	return there
 }
 
 // printed is a finding as the doctor prints it, without tables.

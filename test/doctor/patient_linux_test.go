@@ -234,7 +234,7 @@ func (p *patient) judge(bin string, r doctor.Report) (run []string, said []docto
 // it returns what the doctor prints for root.
 func (p *patient) remedy(bin string, f doctor.Finding) (run []string, err error) {
 	x := p.trap
-	if x.anew && !strings.Contains(f.Do, "anew") {
+	if x.anew && !strings.Contains(f.Do, "restart") {
 		err = fmt.Errorf("nothing says that the service is to be started anew: %s", f.Do)
 	}
 	switch {

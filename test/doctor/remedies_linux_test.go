@@ -204,7 +204,7 @@ func TestLoggedRemedies(t *testing.T) {
 					remedy, _, _ = strings.Cut(remedy, `"`)
 					remedy = strings.Replace(remedy, "IFACE", "eth0", 1)
 					p.shell(bin, remedy)
-					service.WaitLine(`msg="beacon: sends and hears" endpoint=A interface=eth0`, 20*time.Second)
+					service.WaitLine(`msg="discovery: multicast active" endpoint=A interface=eth0`, 20*time.Second)
 					return []string{remedy}
 				})
 			})

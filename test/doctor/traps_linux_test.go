@@ -144,10 +144,10 @@ func with(lines ...string) string {
 
 const dropRoute = "ip route del 224.0.0.0/8"
 
-// traps are those of docs/troubleshooting.md, in its order.
+// traps are those of testdata/findings.txt, in its order.
 var traps = []trap{
 	{name: "all is well"},
-	{name: "no multicast route", setUp: []string{dropRoute}, check: "multicast-route", texts: []string{"there is no route for 224.0.0.1", "to keep it"}},
+	{name: "no multicast route", setUp: []string{dropRoute}, check: "multicast-route", texts: []string{"there is no route for 224.0.0.1", "to make it permanent"}},
 	{name: "route too narrow", ccf: with("UdpDiscoveryAddr=228.5.6.7", "UdpDiscoveryPort=6789"), check: "multicast-route",
 		texts: []string{"no route for 228.5.6.7", `"224.0.0.0/8 dev eth0" does not cover it`}},
 	{name: "route forbidden", setUp: []string{dropRoute, "ip route add prohibit 224.0.0.0/4"}, check: "multicast-route", texts: []string{"forbids it"}},
@@ -174,12 +174,12 @@ var traps = []trap{
 	{name: "IPv6 switched off", ccf: with("UdpDiscoveryAddr=ff05::7", "UdpDiscoveryPort=6791", "Interface=eth0"), setUp: []string{"sysctl -wq net.ipv6.conf.eth0.disable_ipv6=1"},
 		check: "interfaces", texts: []string{"IPv6 is switched off on interface eth0", "/etc/sysctl.d"}, mend: fillIn("sysctl -w ")},
 	{name: "no IPv6 multicast route", ccf: with("UdpDiscoveryAddr=ff05::7", "UdpDiscoveryPort=6791"), setUp: []string{"ip -6 route del ff00::/8 dev eth0 table local"},
-		check: "multicast-route", texts: []string{"there is no route for ff05::7", "to keep it"}},
+		check: "multicast-route", texts: []string{"there is no route for ff05::7", "to make it permanent"}},
 	{name: "TTL that counts for nothing", ccf: with("UdpTTL=8"), check: "multicast-route", texts: []string{"UdpTTL is 8", "239.1.2.3"}},
 	{name: "two services apart", setUp: []string{"mkdir two", "sed s/57462/57461/ groupware/cache.ccf >two/cache.ccf", "echo jcs.auxiliary.A.attributes.Interface=lo >>two/cache.ccf"}, flags: "--config @DIR/two",
 		check: "interfaces-alike", texts: []string{"two uses lo for 224.0.0.1:6780", "don't hear each other"}},
 	{name: "strict about sources", ccf: with("Interface=eth1"), setUp: []string{"ip link add eth1 link eth0 type macvlan mode bridge", "ip addr add 10.77.0.2@N/24 dev eth1", "ip link set eth1 up",
-		"sysctl -wq net.ipv4.conf.eth1.rp_filter=1 net.ipv4.conf.all.rp_filter=0"}, check: "rp-filter", texts: []string{"is dropped when it comes in by eth1", "/etc/sysctl.d"}},
+		"sysctl -wq net.ipv4.conf.eth1.rp_filter=1 net.ipv4.conf.all.rp_filter=0"}, check: "rp-filter", texts: []string{"are dropped when they arrive on eth1", "/etc/sysctl.d"}},
 	{name: "snooping bridge", ccf: with("UdpDiscoveryAddr=239.1.2.3", "UdpDiscoveryPort=6793", "Interface=br0"), setUp: []string{"ip link add br0 type bridge mcast_snooping 1 mcast_querier 0",
 		"ip addr flush dev eth0", "ip link set eth0 master br0", "ip addr add @ADDR/24 dev br0", "ip link set br0 up",
 		"for i in $(seq 100); do ip link show br0 | grep -q LOWER_UP && break; sleep 0.05; done"},
@@ -197,29 +197,29 @@ var traps = []trap{
 	{name: "nft keeps TCP out", setUp: []string{"nft add table inet fw", "nft add chain inet fw in '{ type filter hook input priority 0; policy drop; }'",
 		"nft add rule inet fw in iifname lo accept", "nft add rule inet fw in ct state vmap '{ established : accept, related : accept, invalid : drop }'",
 		"nft add rule inet fw in icmp type echo-request accept", "nft add rule inet fw in meta l4proto icmpv6 accept", "nft add rule inet fw in udp dport 6780 accept"},
-		check: "packet-filter", texts: []string{"chain in of table inet fw", "keeps other hosts from TCP port 57462", "/etc/nftables.conf"}},
+		check: "packet-filter", texts: []string{"chain in of table inet fw", "blocks other hosts from TCP port 57462", "/etc/nftables.conf"}},
 	{name: "iptables keeps TCP out", setUp: []string{"iptables -A INPUT -i eth0 -p tcp --syn -j DROP"}, check: "packet-filter", texts: []string{"iptables, chain INPUT", "iptables-save"}},
 	{name: "hostname is loopback", setUp: []string{"printf '127.0.0.1 localhost\\n127.0.1.1 %s.example.org %s\\n' $(hostname) $(hostname) >hosts", "mount --bind hosts /etc/hosts"},
 		check: "hostname", texts: []string{"127.0.1.1 only (/etc/hosts:2)"}},
-	{name: "hostname unknown", setUp: []string{"echo 127.0.0.1 localhost >hosts", "mount --bind hosts /etc/hosts"}, check: "hostname", texts: []string{"leads nowhere"}},
-	{name: "hostname is another's", setUp: []string{"printf '127.0.0.1 localhost\\n10.9.9.9 %s\\n' $(hostname) >hosts", "mount --bind hosts /etc/hosts"}, check: "hostname", texts: []string{"leads to 10.9.9.9, which this machine does not have"}},
-	{name: "address of another machine", ccf: with("TcpListenerHost=10.9.9.9"), check: "listener-ports", texts: []string{"10.9.9.9 is no address of this machine"}},
+	{name: "hostname unknown", setUp: []string{"echo 127.0.0.1 localhost >hosts", "mount --bind hosts /etc/hosts"}, check: "hostname", texts: []string{"does not resolve"}},
+	{name: "hostname is another's", setUp: []string{"printf '127.0.0.1 localhost\\n10.9.9.9 %s\\n' $(hostname) >hosts", "mount --bind hosts /etc/hosts"}, check: "hostname", texts: []string{"resolves to 10.9.9.9, which this machine does not have"}},
+	{name: "address of another machine", ccf: with("TcpListenerHost=10.9.9.9"), check: "listener-ports", texts: []string{"10.9.9.9 is not an address of this machine"}},
 	{name: "TCP port taken", setUp: []string{"@HOLD tcp4 :57462"}, check: "listener-ports", texts: []string{"TCP port 57462", "is taken by"}, mend: fillIn("kill ")},
 	{name: "TCP port taken, seen by nobody", user: true, setUp: []string{"@HOLD tcp4 :57462"}, check: "listener-ports", texts: []string{"a process of another user", "as root, lateral doctor tells"}, mend: fillIn("kill ")},
 	{name: "UDP port not shared", setUp: []string{"@HOLD udp4 :6780"}, check: "udp-port", texts: []string{"can't be bound beside the others"}, also: []string{"neighbours"}, mend: fillIn("kill ")},
 	{name: "TcpServers beside discovery", ccf: with("TcpServers=@HELPER:57462"), check: "config", texts: []string{"TcpServers beside UdpDiscoveryEnabled=true"}},
-	{name: "peer's name unknown", ccf: with("UdpDiscoveryEnabled=false", "TcpServers=gw:57462"), check: "peer-names", texts: []string{"the name gw leads nowhere"}, mend: fillIn("ADDRESS gw")},
+	{name: "peer's name unknown", ccf: with("UdpDiscoveryEnabled=false", "TcpServers=gw:57462"), check: "peer-names", texts: []string{"the name gw does not resolve"}, mend: fillIn("ADDRESS gw")},
 	{name: "peer's name is this host", ccf: with("UdpDiscoveryEnabled=false", "TcpServers=gw:57462"), setUp: []string{"printf '127.0.0.1 localhost\\n127.0.1.1 gw\\n@ADDR %s\\n' $(hostname) >hosts", "mount --bind hosts /etc/hosts"},
-		check: "peer-names", texts: []string{"the name gw leads to 127.0.1.1", "dial itself"}, mend: fillIn("ADDRESS gw")},
+		check: "peer-names", texts: []string{"the name gw resolves to 127.0.1.1", "dial itself"}, mend: fillIn("ADDRESS gw")},
 	{name: "peer's name leads elsewhere now", ccf: with("UdpDiscoveryEnabled=false", "TcpServers=gw:57472"), setUp: []string{"cp /etc/hosts hosts", "echo @HELPER gw >>hosts", "mount --bind hosts /etc/hosts"}, runs: true, anew: true,
 		then:  []string{"lateral mesh --wait 20s --nodes 2", "sed 's/.* gw$/10.77.0.250 gw/' /etc/hosts >new && cat new >/etc/hosts"},
-		check: "peer-address-changed", texts: []string{"the name gw leads to 10.77.0.250, and the link of groupware with the peer of that name is with @HELPER", "start groupware anew"}},
+		check: "peer-address-changed", texts: []string{"the name gw resolves to 10.77.0.250, and the link of groupware with the peer of that name is with @HELPER", "restart groupware"}},
 	{name: "advertised loopback", ccf: with("AdvertiseHost=127.0.0.1"), check: "advertised", texts: []string{"which is loopback"}},
 	{name: "another cluster's name", ccf: with("ClusterName=test", "UdpDiscoveryPort=6795"), flags: "--listen 5s", check: "neighbours", texts: []string{`announces a cluster "default"`}},
 	{name: "secret for all to read", setUp: []string{"chmod 644 cluster.secret"}, check: "security", texts: []string{"its mode is 0644"}},
-	{name: "another secret", ccf: with("UdpDiscoveryPort=6797"), flags: "--listen 5s", setUp: []string{"rm cluster.secret", "lateral keygen cluster.secret"}, check: "neighbours", texts: []string{"is not believed", "fingerprint", "scp"}, mend: fillIn("scp")},
-	{name: "packets larger than others take", ccf: with("UdpDiscoveryAddr=228.5.6.7", "UdpDiscoveryPort=6789", "Interface=eth0"), setUp: []string{"ip link set eth0 mtu 4000"}, check: "peers", texts: []string{"takes packets of 1500 bytes"}},
-	{name: "a switch that loses large packets", setUp: []string{"@SWITCH 1400"}, check: "peers", texts: []string{"answers packets of 1400 bytes (ICMP echo) and none of 1500", "to keep it", "on all hosts of this network"}},
+	{name: "another secret", ccf: with("UdpDiscoveryPort=6797"), flags: "--listen 5s", setUp: []string{"rm cluster.secret", "lateral keygen cluster.secret"}, check: "neighbours", texts: []string{"is rejected", "fingerprint", "scp"}, mend: fillIn("scp")},
+	{name: "packets larger than others take", ccf: with("UdpDiscoveryAddr=228.5.6.7", "UdpDiscoveryPort=6789", "Interface=eth0"), setUp: []string{"ip link set eth0 mtu 4000"}, check: "peers", texts: []string{"accepts packets of 1500 bytes"}},
+	{name: "a switch that loses large packets", setUp: []string{"@SWITCH 1400"}, check: "peers", texts: []string{"answers packets of 1400 bytes (ICMP echo) and none of 1500", "to make it permanent", "on all hosts of this network"}},
 	{name: "few files", env: "ulimit -n 256;", check: "file-limit", texts: []string{"no more than 256 files"}},
 	{name: "few files for a service", env: "ulimit -n 256;", runs: true, check: "file-limit", texts: []string{"no more than 256 files"}},
 	{name: "disk full", setUp: []string{"mkdir -p run", "mount -t tmpfs -o size=64k none run", "chmod 700 run"}, check: "disk-space", texts: []string{"has 64 KiB free"}},
@@ -228,7 +228,7 @@ var traps = []trap{
 jcs.auxiliary.DC=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheFactory
 jcs.auxiliary.DC.attributes=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheAttributes
 jcs.auxiliary.DC.attributes.DiskPath=@DIR/spool
-`, setUp: []string{"mkdir spool", "mount -t tmpfs -o size=64m none spool"}, check: "disk-tier", texts: []string{"DiskPath of DC", "64.0 MiB free", "make room"}},
+`, setUp: []string{"mkdir spool", "mount -t tmpfs -o size=64m none spool"}, check: "disk-tier", texts: []string{"DiskPath of DC", "64.0 MiB free", "free some space"}},
 	{name: "remote server somewhere else", ccf: plainCCF + `jcs.region.Shared=A,VC
 jcs.auxiliary.VC=lateral.remote.ValkeyCacheFactory
 jcs.auxiliary.VC.attributes.FailoverServers=127.0.0.1:6390
@@ -239,12 +239,12 @@ jcs.auxiliary.VC.attributes.FailoverServers=127.0.0.1:6390
 	{name: "a clock that is off", ccf: with("UdpDiscoveryPort=6799"), setUp: clockIs("-300ms"), runs: true, check: "clock", texts: []string{"ahead of this host's", "makestep"}},
 	{name: "a clock that is wrong", ccf: with("UdpDiscoveryPort=6801"), setUp: clockIs("-5s"), runs: true, check: "clock", texts: []string{"no link of", "ahead of this node's clock"}},
 	{name: "regions differ", ccf: with("UdpDiscoveryPort=6803") + "jcs.region.Differs=A\njcs.region.Differs.elementattributes.IsLateral=false\n", runs: true, anew: true, check: "regions",
-		texts: []string{"region Differs is invalidate in groupware, and replicate in oxgw01/helper", "start the services anew"}},
+		texts: []string{"region Differs is invalidate in groupware, and replicate in oxgw01/helper", "restart the services"}},
 	{name: "regions of two services differ", ccf: with("UdpDiscoveryPort=6803") + "jcs.region.Differs=A\n", setUp: []string{"mkdir two", "sed 's/=57462/=57461/' groupware/cache.ccf >two/cache.ccf",
 		"echo jcs.region.Differs.elementattributes.IsLateral=false >>two/cache.ccf"}, flags: "--config @DIR/two", check: "config", texts: []string{"IsLateral is true here and false there", "wire the region alike"}},
 	{name: "a member that has gone for good", ccf: with("UdpDiscoveryPort=6805", "AnnounceInterval=1s"), setUp: []string{"mkdir two", "sed 's/=57462/=57461/' groupware/cache.ccf >two/cache.ccf"}, runs: true,
 		then:  []string{"@TWO", "lateral mesh --wait 20s --nodes 3", "kill -9 @PID", "for i in $(seq 200); do lateral mesh | grep -q 'last heard' && break; sleep 0.1; done"},
-		check: "links", texts: []string{"1 of 3 links are up", "if @SELF/two has ended for good"}, mend: fillIn("lateral forget ")},
+		check: "links", texts: []string{"1 of 3 links are up", "if @SELF/two is gone for good"}, mend: fillIn("lateral forget ")},
 }
 
 // clockIs sets the clock of a host's services wrong. A stand-in for chronyc

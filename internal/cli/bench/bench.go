@@ -24,7 +24,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 	var page *os.File // created first, so that no measurement is lost if that fails
 	if c.HTML != "" {
 		if page, err = os.Create(c.HTML); err != nil {
-			return &console.Problem{Saw: "--html: " + err.Error(), Do: "name a file in a directory that is there", Err: err}
+			return &console.Problem{Saw: "--html: " + err.Error(), Do: "name a file in an existing directory", Err: err}
 		}
 		defer func() { err = errors.Join(err, page.Close()) }()
 	}
@@ -68,7 +68,7 @@ func (b *measurement) all(ctx context.Context) error {
 		case len(b.Part) > 0 && !slices.Contains(b.Part, part):
 			continue
 		case b.Region != "" && kills(part):
-			b.report.Left = append(b.report.Left, part+": it kills a service, and these are not ours")
+			b.report.Left = append(b.report.Left, part+": it kills a service, and bench did not start these")
 			continue
 		case len(b.cluster.members) < 2 && part != "throughput":
 			b.report.Left = append(b.report.Left, part+": no other service of this host has the region")

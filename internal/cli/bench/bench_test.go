@@ -68,7 +68,7 @@ func TestBenchInterrupted(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, text.String())
 		}
 	}
-	if strings.Contains(text.String(), "lost that must not") {
+	if strings.Contains(text.String(), "lost that should have") {
 		t.Errorf("nothing was lost:\n%s", text.String())
 	}
 }
@@ -99,8 +99,8 @@ func TestBenchLost(t *testing.T) {
 		Failover: []failoverRun{{Acks: "1", Acknowledged: 7, Lost: 1, MustBeNone: true}}}
 	var text strings.Builder
 	printReport((&console.Screen{Writer: &text}), &b.report)
-	for _, want := range []string{"2 of 3", "1 of 7 acknowledged puts lost", "something was lost that must not be"} {
-		if !strings.Contains(text.String(), want) || want != "something was lost that must not be" && !strings.Contains(b.report.page(), want) {
+	for _, want := range []string{"2 of 3", "1 of 7 acknowledged puts lost", "data was lost that should have survived"} {
+		if !strings.Contains(text.String(), want) || want != "data was lost that should have survived" && !strings.Contains(b.report.page(), want) {
 			t.Errorf("no %q in\n%s", want, text.String())
 		}
 	}

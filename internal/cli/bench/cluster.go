@@ -66,10 +66,10 @@ func (c *Cmd) running(ctx context.Context) (*cluster, error) {
 		}
 	}
 	if len(b.members) == 0 {
-		return nil, &console.Problem{Saw: "no service has a region " + c.Region, Do: "lateral stats lists the regions there are; without --region a cluster is started"}
+		return nil, &console.Problem{Saw: "no service has a region " + c.Region, Do: "lateral stats lists the regions; without --region a cluster is started"}
 	}
 	if c.Service != "" && b.members[0].Service != c.Service {
-		return nil, &console.Problem{Saw: fmt.Sprintf("service %s has no region %s, or does not run", c.Service, c.Region), Do: "choose of: " + inspect.Names(b.members)}
+		return nil, &console.Problem{Saw: fmt.Sprintf("service %s has no region %s, or does not run", c.Service, c.Region), Do: "choose one of: " + inspect.Names(b.members)}
 	}
 	return b, nil
 }
@@ -153,10 +153,10 @@ func (b *cluster) complete(ctx context.Context) error {
 		return &console.Problem{Saw: "interrupted before the cluster was complete: nothing was measured", Err: ctx.Err()}
 	}
 	if gone := b.ended(); gone != "" {
-		return &console.Problem{Saw: gone, Do: "lateral run with its cache.ccf says more; lateral doctor looks at this machine"}
+		return &console.Problem{Saw: gone, Do: "run lateral run with its cache.ccf for details; lateral doctor checks this machine"}
 	}
 	if !ok {
-		return &console.Problem{Saw: fmt.Sprintf("the cluster was not complete after %s: %s", loopback.Round(t), r.Summary()), Do: "lateral doctor looks at this machine"}
+		return &console.Problem{Saw: fmt.Sprintf("the cluster was not complete after %s: %s", loopback.Round(t), r.Summary()), Do: "lateral doctor checks this machine"}
 	}
 	return nil
 }
@@ -216,7 +216,7 @@ func (b *cluster) close() error {
 		defer cancel()
 		_, err := b.members[0].Do(ctx, cache.Command{Op: cache.Remove, Region: b.region, Key: b.prefix})
 		if err != nil {
-			err = &console.Problem{Saw: "the keys that were put are left: " + err.Error(), Do: fmt.Sprintf("lateral rm %s %s", b.region, b.prefix), Err: err}
+			err = &console.Problem{Saw: "the benchmark's keys could not be removed: " + err.Error(), Do: fmt.Sprintf("lateral rm %s %s", b.region, b.prefix), Err: err}
 		}
 		return err
 	}

@@ -14,13 +14,13 @@ import (
 
 type Cmd struct {
 	Part     []string      `arg:"" optional:"" help:"throughput, propagation, recovery, failover; default all that are possible."`
-	Region   string        `placeholder:"REGION" help:"Measure this region of the services that run on this host, instead of a cluster of its own."`
+	Region   string        `placeholder:"REGION" help:"Measure this region of the running local services instead of starting a cluster."`
 	Service  string        `placeholder:"NAME" help:"With --region: the service that writes; default the first that has it."`
-	Nodes    int           `default:"3" help:"Services of its own cluster, 2 to 16."`
+	Nodes    int           `default:"3" help:"Number of services to start, 2 to 16."`
 	Duration time.Duration `default:"5s" help:"Time for each part."`
-	Size     int           `default:"100" help:"Bytes of a value."`
+	Size     int           `default:"100" help:"Value size in bytes."`
 	Keys     int           `default:"10000" help:"Different keys."`
-	Writers  int           `default:"4" help:"Writers at a time, for throughput and failover."`
+	Writers  int           `default:"4" help:"Concurrent writers, for throughput and failover."`
 	Rate     int           `default:"200" help:"Puts per second for propagation and recovery."`
 	HTML     string        `name:"html" placeholder:"FILE" help:"Write a page with plots, too."`
 	JSON     bool          `name:"json" help:"Print JSON."`
@@ -28,26 +28,20 @@ type Cmd struct {
 }
 
 func (*Cmd) Help() string {
-	return `Starts a cluster of its own on loopback, from one replicated region, measures it
-and ends it; or, with --region, measures that region of the services that run on
-this host, under keys of its own that it removes at the end. Nothing that was
-not started here is killed.
+	return `Starts a cluster with one replicated region on loopback, measures it and stops
+it. With --region it measures the services that run on this host instead, using
+keys that it removes afterwards. It kills only processes that it started.
 
-  throughput   puts by several writers through a service's socket, until every
-               other service holds them; which keys lack their last value
-  propagation  puts at a steady rate: until the first and until the last of the
-               other services has it (fan-out). In a region that invalidates:
-               until the old value is gone
-  recovery     a service is killed (kill -9) while another is written to, and
-               started anew: until it holds all that was written before and
-               meanwhile
-  failover     the service that is written to is killed: which writes that it had
-               acknowledged no survivor holds, with and without --acks 1 of put.
-               With acks it must be none
+  throughput   puts by several writers, until every other service has them
+  propagation  time until the first and the last peer has a put; in an
+               invalidated region, until the old value is gone
+  recovery     time until a killed and restarted service has caught up
+  failover     acknowledged writes that are lost when the writing service is
+               killed, with and without --acks 1. With acks there must be none
 
-Ctrl-C gives what was measured so far. It measures this machine, too: HTTP by
-each service's socket, and all services on the same cores. Exit status: 0 all was
-measured and nothing was lost that must not be, 1 not so, 2 it could not be done.
+Ctrl-C prints the results so far. Figures include an HTTP request over the
+service's socket, and all services share this machine's cores. Exit status:
+0 success, 1 incomplete or data was lost, 2 error.
 
 Examples:
 
@@ -64,11 +58,11 @@ var parts = []string{"throughput", "propagation", "recovery", "failover"}
 func (c *Cmd) check() error {
 	for _, p := range c.Part {
 		if !slices.Contains(parts, p) {
-			return &console.Problem{Saw: "there is no part " + p, Do: "choose of: " + strings.Join(parts, ", ")}
+			return &console.Problem{Saw: "there is no part " + p, Do: "choose one of: " + strings.Join(parts, ", ")}
 		}
 		if c.Region != "" && kills(p) {
 			return &console.Problem{Saw: p + " kills a service, and --region names one that runs", Why: "others may depend on it",
-				Do: "leave --region away: a cluster is started for it"}
+				Do: "omit --region to measure a temporary cluster"}
 		}
 	}
 	for _, x := range []struct {

@@ -135,9 +135,9 @@ func (r *report) rows() (rows []figure) {
 	}
 	if t := r.Recovery; t != nil {
 		add("recovery", "kill -9 noticed", "after %.1f ms", 1000*t.Noticed)
-		add("recovery", "mesh complete again", "%.0f ms after its new start", 1000*t.Complete)
+		add("recovery", "mesh complete again", "%.0f ms after its restart", 1000*t.Complete)
 		if t.Whole > 0 {
-			add("recovery", fmt.Sprintf("holds all %d elements", t.Elements), "%.0f ms after its new start", 1000*t.Whole)
+			add("recovery", fmt.Sprintf("holds all %d elements", t.Elements), "%.0f ms after its restart", 1000*t.Whole)
 		} else {
 			add("recovery", fmt.Sprintf("of %d elements", t.Elements), "%d were missing", t.Missing)
 		}
@@ -182,7 +182,7 @@ func printReport(s *console.Screen, r *report) {
 		s.Printf("%s %s\n", s.Paint(console.Yellow, "left out:"), l)
 	}
 	if !r.OK && !r.Interrupted {
-		s.Printf("%s\n", s.Paint(console.Red, "something was lost that must not be"))
+		s.Printf("%s\n", s.Paint(console.Red, "data was lost that should have survived"))
 	}
 }
 

@@ -24,8 +24,8 @@ import (
 )
 
 type Cmd struct {
-	Once bool `help:"End when all is shown; exit status 0 only if all of it was observed."`
-	Keep bool `help:"Keep the files and logs of the services, and say where they are."`
+	Once bool `help:"Exit after the last step; exit status 0 only if every step succeeded."`
+	Keep bool `help:"Keep the services' files and logs, and print their location."`
 	JSON bool `name:"json" help:"Print JSON; implies --once."`
 }
 
@@ -82,7 +82,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 	if !d.report.OK {
 		return console.No
 	}
-	d.say("%s\n", d.s.Out.Paint(console.Green, "all of it was observed"))
+	d.say("%s\n", d.s.Out.Paint(console.Green, "every step succeeded"))
 	if !c.Once && !c.JSON {
 		d.watch(ctx)
 	}
@@ -108,7 +108,7 @@ func (d *demo) logs() {
 // watch shows the mesh until the user ends the demo.
 func (d *demo) watch(ctx context.Context) {
 	var how strings.Builder
-	how.WriteString("\nThe services keep running; Ctrl-C ends them. Ask them from another terminal:\n\n")
+	how.WriteString("\nThe services keep running; Ctrl-C stops them. Query them from another terminal:\n\n")
 	for _, h := range d.Hosts {
 		fmt.Fprintf(&how, "  lateral mesh --runtime-dir %s\n", h.Runtime)
 	}

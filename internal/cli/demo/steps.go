@@ -112,7 +112,7 @@ func (d *demo) update(ctx context.Context) step {
 	}
 	for _, p := range d.Procs {
 		if !p.Holds(ctx, region, key, "v1") {
-			return failed(name, "%s does not hold v1, though a plain put is nobody else's business", p.Name())
+			return failed(name, "%s does not hold v1, though a plain put should not affect peers", p.Name())
 		}
 	}
 	writer := d.Procs[1] // an admindaemon changes users

@@ -22,9 +22,9 @@ import (
 // the default of MaxClockSkew.
 const clockOff = 250 * time.Millisecond
 
-const whyClocks = "of two writes the later one wins, by their clocks; a peer that is ahead by more than MaxClockSkew (500 ms) gets no link"
+const whyClocks = "timestamps decide between writes; a peer that is ahead by more than MaxClockSkew (500 ms) gets no link"
 
-const doClocks = "see that all hosts keep their clocks by NTP, with the same servers: timedatectl timesync-status, or chronyc tracking"
+const doClocks = "check that all hosts use the same NTP servers: timedatectl timesync-status, or chronyc tracking"
 
 // clocks compares the clock of this host with those of linked peers, and
 // reports the links that were refused because of clocks. If this clock differs
@@ -45,12 +45,12 @@ func clocks(running []cache.Status) doctor.Check {
 		switch {
 		case len(off) > 1 && len(off) == len(skews):
 			all = append(all, doctor.Finding{Severity: doctor.Warning, About: off, Run: setClock(), Why: whyClocks, Do: doClocks,
-				Saw: fmt.Sprintf("this host's clock is off by those of all %d other hosts: that of %s is %s it", len(off), off[0], aheadOf(skews[off[0]]))})
+				Saw: fmt.Sprintf("this host's clock differs from those of all %d other hosts: that of %s is %s it", len(off), off[0], aheadOf(skews[off[0]]))})
 		case len(off) > 0 && len(off) < len(skews):
 			for _, host := range off {
 				all = append(all, doctor.Finding{Severity: doctor.Warning, About: []string{host}, Why: whyClocks,
 					Saw: fmt.Sprintf("the clock of %s is %s this host's, with which %d of %d other hosts agree", host, aheadOf(skews[host]), len(skews)-len(off), len(skews)),
-					Do:  "on " + host + ", have it set: chronyc makestep, or timedatectl set-ntp true\n" + doClocks})
+					Do:  "on " + host + ", set the clock: chronyc makestep, or timedatectl set-ntp true\n" + doClocks})
 			}
 		case len(off) > 0:
 			all = append(all, doctor.Finding{Severity: doctor.Warning, About: off, Run: setClock(), Why: whyClocks, Do: doClocks,
@@ -99,7 +99,7 @@ func refusedClocks(running []cache.Status) (all []doctor.Finding) {
 		}
 		all = append(all, doctor.Finding{Severity: doctor.Failure, About: []string{m.From.Addr, m.To.Addr}, Run: setClock(),
 			Saw: fmt.Sprintf("no link of %s with %s: %s", inspect.PartyName(m.From), inspect.PartyName(m.To), saw), Why: whyClocks,
-			Do: doClocks + "\nand start a service anew that wrote while its clock was ahead"})
+			Do: doClocks + "\nand restart services that wrote while their clock was ahead"})
 	}
 	return all
 }

@@ -31,9 +31,9 @@ import (
 
 type Cmd struct {
 	Config  []string      `placeholder:"FILE" sep:"none" help:"A cache.ccf or a directory; files of one directory are one service. Default: the files of the running services."`
-	Timeout time.Duration `default:"3s" help:"Longest time for the checks, which run at once."`
-	Listen  time.Duration `default:"1500ms" help:"Longest time to listen for members, where no service runs that has heard them. They announce themselves every 10 s."`
-	Cluster bool          `help:"Have all members send, listen and connect at one time, by way of a running service, and print who hears and reaches whom."`
+	Timeout time.Duration `default:"3s" help:"Timeout for the checks, which run concurrently."`
+	Listen  time.Duration `default:"1500ms" help:"How long to listen for members if no running service knows them. They announce themselves every 10 s."`
+	Cluster bool          `help:"Test multicast and TCP between all members, through a running service."`
 	JSON    bool          `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
@@ -42,27 +42,20 @@ type Cmd struct {
 const dialTime = 1500 * time.Millisecond
 
 func (*Cmd) Help() string {
-	return `Looks at what a cluster needs of a host: interfaces, the multicast route of each
-configured group, whether multicast comes back on the interfaces used, what the
-kernel and bridges do to it, other members heard and whether they can be
-connected to, ports and who has them, packet filters, what the host's name and
-those of peers lead to, open files, disk space, the directories of the disk
-tier, the servers of remote tiers, the cluster secret and who was
-refused for want of it, Java nodes of JCS (where they have others dial them,
-whether they listen there, whether their regions are the same), and the files
-themselves. Each finding has what was seen, why it matters and what to do: a line
-"run:" is a command that mends it at once, "do:" what is left, and how to keep it.
-What only follows from something else is not shown. Only interfaces that the
-configuration uses are used.
+	return `Checks what a cluster needs from this host: interfaces, multicast routes and
+delivery, reachability of members, ports, packet filter, name resolution, file
+limits, disk space, disk and remote tiers, the cluster secret, Java nodes and the
+configuration. It changes nothing and uses only the configured interfaces.
 
-With --cluster all members of the cluster send, listen and connect to each other at
-one time, asked by a service of this host, and a table shows who hears and reaches
-whom, in which direction, how large packets may be, and how far their clocks are
-apart. It takes some seconds and a few packets; members that cannot be asked are
-named.
+Each finding has an observation, its consequence ("why:") and a remedy: "run:" is
+a command that fixes it now, "do:" has manual steps and how to make the fix
+permanent. Findings that only follow from another are hidden.
 
-All but a little works without root; what root would see is said where it is
-missing. Exit status: 0 all is well, 1 warnings, 2 failures.
+With --cluster all members test each other, which takes a few seconds. Tables show
+multicast, TCP, maximum packet size and clock offset for each pair and direction.
+
+Most checks work without root; the others say so.
+Exit status: 0 no problems, 1 warnings, 2 failures.
 
 Examples:
 
@@ -253,9 +246,9 @@ func runningFiles(running []cache.Status) (out []ccffiles.Set, unseen []doctor.F
 			dir, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", st.PID))
 			if err != nil {
 				unseen = append(unseen, doctor.Finding{Severity: doctor.Warning,
-					Saw: fmt.Sprintf("service %s was given %s, in a directory of its own that cannot be seen (%v)", st.Service, strings.Join(st.Files, ", "), err),
-					Why: "what its files ask of this host is not checked",
-					Do:  "lateral doctor --config FILE, with the file's whole path; or start the service with whole paths"})
+					Saw: fmt.Sprintf("service %s was given %s, relative to a working directory that is not accessible (%v)", st.Service, strings.Join(st.Files, ", "), err),
+					Why: "its configuration is not checked against this host",
+					Do:  "lateral doctor --config FILE, with an absolute path; or start the service with absolute paths"})
 				files = nil
 				break
 			}

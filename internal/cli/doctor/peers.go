@@ -40,7 +40,7 @@ func checkAdvertised(ctx context.Context, a ccf.Auxiliary, ifs []host.Interface)
 	place := ccffiles.Position(a, "AdvertiseHost")
 	addrs, err := host.SystemLookup(ctx, name)
 	f := doctor.Finding{Severity: doctor.Warning, About: []string{name}, Saw: fmt.Sprintf("%s: peers are told to dial %s", place, name),
-		Why: "they would dial nobody, or themselves, and no link comes of it",
+		Why: "they would dial a wrong address or themselves, so no link comes up",
 		Do:  "correct it, or leave the line out: then peers dial the address that packets come from"}
 	if c := commentOut(a, "AdvertiseHost"); c != "" {
 		f.Run = []string{c}
@@ -54,13 +54,13 @@ func checkAdvertised(ctx context.Context, a ccf.Auxiliary, ifs []host.Interface)
 	listens, _ := netip.ParseAddr(a.Lateral.TcpListenerHost)
 	switch {
 	case err != nil:
-		f.Saw += ", which leads nowhere on this host"
+		f.Saw += ", which does not resolve on this host"
 	case own, listens.IsLoopback(): // a cluster on loopback alone
 		return doctor.Finding{About: f.About, Saw: f.Saw + ", an address of this host"}
 	case !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return !a.IsLoopback() }):
 		f.Saw += ", which is loopback (" + strings.Join(texts, ", ") + ")"
 	default:
-		return doctor.Finding{About: f.About, Saw: f.Saw + " (" + strings.Join(texts, ", ") + "), which this machine does not have: right if addresses are translated on the way"}
+		return doctor.Finding{About: f.About, Saw: f.Saw + " (" + strings.Join(texts, ", ") + "), which this machine does not have: correct only behind NAT"}
 	}
 	return f
 }
@@ -95,7 +95,7 @@ func peersMoved(running []cache.Status, services []ccf.Service, lookup host.Look
 			}
 		}
 		if len(out) == 0 && fine > 0 {
-			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d peers are linked where their names lead", fine)})
+			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d peers are linked at the addresses of their names", fine)})
 		}
 		return out
 	}}
@@ -125,9 +125,9 @@ func peerMoved(ctx context.Context, st cache.Status, a ccf.Auxiliary, peer strin
 		now = append(now, x.String())
 	}
 	f.Severity = doctor.Warning
-	f.Saw = fmt.Sprintf("the name %s leads to %s, and the link of %s with the peer of that name is with %s (%s)", name, strings.Join(now, ", "), st.Service, in, ccffiles.Position(a, "TcpServers"))
-	f.Why = "a name is looked up when it is dialled, and as long as this link is up it is not: whoever listens at the new address is not dialled from here"
-	f.Do = fmt.Sprintf("if the peer has moved, stop what is left of it at %s, or start %s anew; if it has not, correct the name, in DNS or in %s", in, st.Service, host.HostsFile)
+	f.Saw = fmt.Sprintf("the name %s resolves to %s, and the link of %s with the peer of that name is with %s (%s)", name, strings.Join(now, ", "), st.Service, in, ccffiles.Position(a, "TcpServers"))
+	f.Why = "names are resolved only when dialling: the new address is not dialled while this link is up"
+	f.Do = fmt.Sprintf("if the peer has moved, stop its old process at %s, or restart %s; otherwise correct the name, in DNS or in %s", in, st.Service, host.HostsFile)
 	return f
 }
 

@@ -25,8 +25,8 @@ const maxMissing = 8
 func noService(why error) doctor.Check {
 	return doctor.Check{Name: "services", Run: func(context.Context) []doctor.Finding {
 		p := console.ProblemOf(why)
-		return []doctor.Finding{{Saw: "groups, ports, members and the secret are not looked at: no files are named, and " + p.Saw,
-			Details: []string{"lateral doctor --config FILE looks at them, whether a service runs or not", p.Why}}}
+		return []doctor.Finding{{Saw: "groups, ports, members and the secret are not checked: no files are named, and " + p.Saw,
+			Details: []string{"lateral doctor --config FILE checks them, even without a running service", p.Why}}}
 	}}
 }
 
@@ -41,10 +41,10 @@ func links(running []cache.Status) doctor.Check {
 				return []doctor.Finding{f}
 			}
 			f.Severity = doctor.Warning
-			f.Why = "what one end of a missing link writes the other does not learn"
-			f.Do = "lateral doctor --cluster tells who hears and reaches whom, in which direction"
+			f.Why = "changes are not delivered between the ends of a missing link"
+			f.Do = "lateral doctor --cluster tests each pair of members in both directions"
 			for _, name := range silent(running, v) {
-				f.Do += fmt.Sprintf("\nif %s has ended for good, as its machine was destroyed, say so:\n    lateral forget %s", name, quoted(name))
+				f.Do += fmt.Sprintf("\nif %s is gone for good, remove it:\n    lateral forget %s", name, quoted(name))
 			}
 			for i, m := range v.Missing {
 				if i == maxMissing {
@@ -115,8 +115,8 @@ func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
 func unlike(service, region, mine, theirs string, who []string, services []ccf.Service) doctor.Finding {
 	f := doctor.Finding{Severity: doctor.Warning, About: []string{region},
 		Saw: fmt.Sprintf("region %s is %s in %s, and %s in %s", region, mine, service, theirs, strings.Join(who, ", ")),
-		Why: "they do not keep each other's copies as either of them promises",
-		Do:  "give it the same settings in all files (IsLateral, IssueRemoveOnPut and the auxiliary), and start the services anew whose files have changed"}
+		Why: "members treat this region differently, so copies can be wrong",
+		Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary), and restart the services whose files changed"}
 	for _, v := range services {
 		for _, r := range v.Config.Regions {
 			if v.Name != service || r.Name != region {
@@ -125,7 +125,7 @@ func unlike(service, region, mine, theirs string, who []string, services []ccf.S
 			if r.Attr.Lateral != (theirs == "replicate") {
 				if c := setBelow("jcs.region."+r.Name, r.Where, "elementattributes.IsLateral", fmt.Sprint(theirs == "replicate")); c != "" {
 					f.Run = []string{c}
-					f.Do = "the command has this host do as they do; which is right you know: " + f.Do
+					f.Do = "the command adopts the peers' setting; check that it is the right one: " + f.Do
 				}
 			}
 		}

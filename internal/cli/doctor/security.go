@@ -39,12 +39,12 @@ func security(running []cache.Status, services []ccf.Service) doctor.Check {
 			for _, e := range st.Endpoints {
 				for _, s := range e.Security.Strangers {
 					out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s was refused by %s %s, %d times", s, st.Service, e.Endpoint, s.Count),
-						Why: "a member that is missing, or somebody who should not be there", Do: "if it is a member: give it the file of ClusterSecretFile that the others have (lateral keygen --show compares fingerprints), or a certificate of the same authority that is not over, and check its clock"})
+						Why: "either a misconfigured member or an unauthorized host", Do: "if it is a member: give it the same ClusterSecretFile (lateral keygen --show prints fingerprints) or a valid certificate of the same CA, and check its clock"})
 				}
 			}
 		}
 		if len(out) == 0 && proven > 0 {
-			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d endpoints prove who takes part; nobody was refused", proven)})
+			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d endpoints authenticate their peers; none was refused", proven)})
 		}
 		return out
 	}}
@@ -83,17 +83,17 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 	if l.ClusterSecretFile != "" {
 		if _, err := user.Read(l.ClusterSecretFile); err != nil {
 			return &doctor.Finding{Severity: doctor.Failure, Saw: at + err.Error(), Why: "the service does not start with it",
-				Do: "what the message says; lateral keygen makes such a file", Run: makePrivate(l.ClusterSecretFile, err)}
+				Do: "follow the message; lateral keygen creates a secret file", Run: makePrivate(l.ClusterSecretFile, err)}
 		}
 	}
 	if l.CertFile != "" {
 		p, err := user.OpenPKI(l.CertFile, l.KeyFile, l.CAFile, nil)
 		if err == nil && time.Until(p.Ends()) < 7*24*time.Hour {
-			return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s is good until %s only", ccffiles.Position(a, "CertFile"), l.CertFile, p.Ends().UTC().Format(time.RFC3339)),
-				Why: "from then on no new links are made with this node", Do: "put a new certificate and its key in their place; they are read again by themselves"}
+			return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s is valid only until %s", ccffiles.Position(a, "CertFile"), l.CertFile, p.Ends().UTC().Format(time.RFC3339)),
+				Why: "from then on no new links are made with this node", Do: "replace the certificate and its key; they are reloaded automatically"}
 		}
 		if err != nil {
-			return &doctor.Finding{Severity: doctor.Failure, Saw: ccffiles.Position(a, "CertFile").String() + ": " + err.Error(), Why: "the service does not start with it", Do: "what the message says", Run: makePrivate(l.KeyFile, err)}
+			return &doctor.Finding{Severity: doctor.Failure, Saw: ccffiles.Position(a, "CertFile").String() + ": " + err.Error(), Why: "the service does not start with it", Do: "follow the message", Run: makePrivate(l.KeyFile, err)}
 		}
 	}
 	host, err := netip.ParseAddr(l.TcpListenerHost)
@@ -101,5 +101,5 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 		return nil
 	}
 	return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%sno cluster secret for %s, which listens on TCP port %d beyond loopback", at, a.Name, l.TcpListenerPort),
-		Why: "whoever reaches the port can join, and read, change and remove everything in its regions", Do: "run lateral keygen, copy the file to all nodes, and set ClusterSecretFile in their cache.ccf"}
+		Why: "anyone who reaches the port can join, and read, change and remove everything in its regions", Do: "run lateral keygen, copy the file to all nodes, and set ClusterSecretFile in their cache.ccf"}
 }

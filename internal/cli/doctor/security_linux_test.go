@@ -56,7 +56,7 @@ func TestCertificatesJudged(t *testing.T) {
 		text  string
 	}{
 		{30 * day, 0o600, doctor.Ok, ""},
-		{6 * day, 0o600, doctor.Warning, "node.pem is good until "},
+		{6 * day, 0o600, doctor.Warning, "node.pem is valid only until "},
 		{-time.Minute, 0o600, doctor.Failure, "node.pem: "},
 		{30 * day, 0o640, doctor.Failure, "chmod 600 "},
 	} {

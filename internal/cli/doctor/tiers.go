@@ -26,7 +26,7 @@ func diskTier(running []cache.Status, services []ccf.Service) doctor.Check {
 				for _, d := range r.Disks {
 					if !d.Works {
 						out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("region %s of %s has no disk: %s", r.Region, st.Service, d.Why),
-							Why: "it goes on in memory: what does not fit there is gone, and nothing outlives a restart", Do: "see to " + d.Path + "; it is tried again every 5 s"})
+							Why: "it continues in memory: evicted elements are lost, and nothing survives a restart", Do: "check " + d.Path + "; it is tried again every 5 s"})
 					}
 				}
 			}
@@ -58,14 +58,14 @@ func checkDisk(service string, a ccf.Auxiliary) doctor.Finding {
 			Do: "make it a directory that the service may write: install -d -m 700 -o USER " + d.Path}
 	}
 	free, known := freeBytes(dir)
-	if known && d.MaxBytes > 0 && free < uint64(2*d.MaxBytes) {
+	if known && d.MaxBytes > 0 && free < uint64(3*d.MaxBytes) {
 		f := doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s free", what, console.Bytes(int64(free))),
-			Why: fmt.Sprintf("a region may take %s there (twice MaxDiskBytes); on a disk that is full it starts empty again and again", console.Bytes(2*d.MaxBytes)),
-			Do:  "see what fills it: du -xah " + quoted(dir) + " | sort -h | tail\nor write a MaxDiskBytes of which the disk has twice the room"}
-		if fits := free / 4 >> 20; fits > 0 { // half of the space is left to others, or to a second region
+			Why: fmt.Sprintf("a region may take %s there (three times MaxDiskBytes); on a full disk its file is discarded repeatedly", console.Bytes(3*d.MaxBytes)),
+			Do:  "see what fills it: du -xah " + quoted(dir) + " | sort -h | tail\nor set MaxDiskBytes to at most a third of the free space"}
+		if fits := free / 4 >> 20; fits > 0 { // leaves a quarter of the space free
 			if c := setBelow("jcs.auxiliary."+a.Name, a.Where, "attributes.MaxDiskBytes", fmt.Sprintf("%dM", fits)); c != "" {
 				f.Run = []string{c}
-				f.Do = "the command has regions take less, from the service's next start on; better, make room: du -xah " + quoted(dir) + " | sort -h | tail"
+				f.Do = "the command lowers the limit from the next start; better, free some space: du -xah " + quoted(dir) + " | sort -h | tail"
 			}
 		}
 		return f
@@ -92,8 +92,8 @@ func remoteTier(running []cache.Status, services []ccf.Service) doctor.Check {
 			for _, r := range st.Regions {
 				for _, d := range r.Remotes {
 					if !d.Works {
-						out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("region %s of %s hears nothing of %s for %s: %s", r.Region, st.Service, d.Name, d.Missing.Round(time.Second), d.Why),
-							Why: "what is in memory may be stale: the region does as WhenLinkDown says", Do: "see to " + d.Servers + "; it is tried again every second"})
+						out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("region %s of %s has had no invalidations from %s for %s: %s", r.Region, st.Service, d.Name, d.Missing.Round(time.Second), d.Why),
+							Why: "memory may be stale: WhenLinkDown applies", Do: "check " + d.Servers + "; it is tried again every second"})
 					}
 				}
 			}
@@ -115,9 +115,9 @@ func checkRemote(ctx context.Context, service string, a ccf.Auxiliary) doctor.Fi
 	what := fmt.Sprintf("server of %s in %s, %s", a.Name, service, strings.Join(c.Servers, ","))
 	masters, err := lateral.ProbeRemote(ctx, c)
 	if err != nil {
-		return doctor.Finding{Severity: doctor.Warning, Saw: what + ": " + err.Error(), Why: "its regions go on without, and what they have in memory is believed for StaleMax only", Do: remedyOf(err.Error(), a)}
+		return doctor.Finding{Severity: doctor.Warning, Saw: what + ": " + err.Error(), Why: "its regions continue without it, and serve from memory only for StaleMax", Do: remedyOf(err.Error(), a)}
 	}
-	return doctor.Finding{Saw: what + ": it tells of changes, " + strings.Join(masters, ", ")}
+	return doctor.Finding{Saw: what + ": it sends invalidations, " + strings.Join(masters, ", ")}
 }
 
 // remedyOf is the remedy for an error of a server.
@@ -125,15 +125,15 @@ func remedyOf(answer string, a ccf.Auxiliary) string {
 	c := a.Remote
 	switch {
 	case strings.Contains(answer, "NOAUTH"), strings.Contains(answer, "WRONGPASS"):
-		return "write UserName and PasswordFile as the server's ACL has them: redis-cli ACL LIST"
+		return "set UserName and PasswordFile to match the server's ACL: redis-cli ACL LIST"
 	case strings.Contains(answer, "NOPERM"):
-		return "give the user what docs/remote.md lists: redis-cli ACL SETUSER " + c.UserName + " …"
+		return "grant the permissions listed in docs/disk.md: redis-cli ACL SETUSER " + c.UserName + " …"
 	case strings.Contains(answer, "tls:"), strings.Contains(answer, "x509:"), strings.Contains(answer, "first record does not look like"):
 		return "compare UseTLS, CAFile and CertFile with the server's tls-port and tls-ca-cert-file"
 	case strings.Contains(answer, "unknown command"), strings.Contains(answer, "ClientOption.DisableCache"):
 		return "use a server with RESP3 and CLIENT TRACKING: Valkey, or Redis 6 and later"
 	}
-	text := "start it, or write where it is: FailoverServers"
+	text := "start it, or correct FailoverServers"
 	if line := setBelow("jcs.auxiliary."+a.Name, a.Where, "attributes.FailoverServers", "SERVER:6379"); line != "" {
 		text += ", with its address, and its port, in place of SERVER:6379:\n    " + line
 	}

@@ -85,7 +85,7 @@ func (s *Site) choosePorts() error {
 		busy, err := s.claimPorts(shift)
 		if err != nil {
 			if shift == 0 {
-				s.notes = append(s.notes, "the page's ports are not free here: "+busy)
+				s.notes = append(s.notes, "the usual ports are not free here: "+busy)
 			}
 			continue
 		}
@@ -93,12 +93,12 @@ func (s *Site) choosePorts() error {
 			h.shift += shift
 		}
 		if shift > 0 {
-			s.notes = append(s.notes, fmt.Sprintf("ports are those of the page plus %d", shift))
+			s.notes = append(s.notes, fmt.Sprintf("ports are the usual ones plus %d", shift))
 		}
 		return nil
 	}
 	return &console.Problem{Saw: "no free TCP ports for two hosts on loopback", Why: "57461, 57462 and 58849 are taken, and so are thirty others of each",
-		Do: "ss -tlnp shows who has them"}
+		Do: "ss -tlnp shows which processes use them"}
 }
 
 func assignable(addr string) bool {

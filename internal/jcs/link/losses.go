@@ -89,7 +89,7 @@ func why(err error) (text, class string) {
 	case errors.As(err, &denied):
 		return "JCS refuses the class", denied.Class
 	case errors.Is(err, errNoTags):
-		return "a tag was removed, and JCS has none: Java nodes keep what had it", ""
+		return "a tag was removed, and JCS has none: Java nodes keep the tagged elements", ""
 	case errors.Is(err, jcs.ErrForm):
 		return "a hash of Redis's fields, which Java has not", ""
 	case errors.Is(err, jcs.ErrKey):
@@ -97,7 +97,7 @@ func why(err error) (text, class string) {
 	case errors.Is(err, cache.ErrTooLarge), errors.Is(err, javaser.ErrLimit):
 		return "larger, or deeper, than a message may be", ""
 	case errors.Is(err, javaser.ErrForgotten):
-		return "it refers to what had to be forgotten of a stream that JCS 2 never resets", ""
+		return "it refers to an object that is no longer kept from a JCS 2 stream, which is never reset", ""
 	case errors.Is(err, jcs.ErrProtocol), errors.Is(err, javaser.ErrFormat):
 		return "no message that JCS sends", ""
 	}

@@ -146,7 +146,7 @@ func (l *Links) startLocked(p *peer) {
 }
 
 // Withdrawn records that the Java node at addr has left.
-func (l *Links) Withdrawn(addr string) { l.drop(addr, "it said goodbye") }
+func (l *Links) Withdrawn(addr string) { l.drop(addr, "it shut down") }
 
 // Expire drops Java nodes that have no connection and sent no datagram for the given time.
 func (l *Links) Expire(silence time.Duration) {

@@ -31,4 +31,4 @@ show Ses
 crash 2
 crash 3
 put 1 Ses anna more
-	not replicated: stored here, but of 1 peers wanted only 0 that hold region Ses are linked
+	not replicated: stored locally; replicas required: 1, connected: 0 (region Ses)
