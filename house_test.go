@@ -23,7 +23,8 @@ var importRules = map[string]struct {
 }{
 	"cache":                     {nil, "the shared types depend on nothing"},
 	"internal/host":             {nil, "a machine has interfaces and sockets whether or not there is a cache on it"},
-	"ccf":                       {[]string{"cache"}, "configuration is read before anything else exists"},
+	"ccf":                       {[]string{"cache", "internal/textenc"}, "configuration is read before anything else exists"},
+	"internal/textenc":          {nil, "an encoding is independent of the file format"},
 	"ccf/stock":                 {[]string{"ccf", "cache"}, "it only holds files"},
 	"internal/node":             {[]string{"beacon", "cache", "ccf", "fields", "secret", "internal/changelog", "internal/converge", "internal/discovery", "internal/disk", "internal/host", "internal/jcs", "internal/jcs/link", "internal/mesh", "internal/region", "internal/remote", "internal/collection", "internal/netconn"}, "it puts the parts together, and knows no listener of the program"},
 	"internal/region":           {[]string{"cache", "internal/collection"}, "the core must run without sockets, files and clocks"},
@@ -43,7 +44,7 @@ var importRules = map[string]struct {
 	"internal/sleep":            {nil, "time passes everywhere"},
 	"internal/mesh":             {[]string{"cache", "internal/changelog", "internal/converge", "internal/sleep", "internal/collection", "internal/netconn"}, "the protocol is handed regions and a directory; it finds neither by itself"},
 	"beacon":                    {[]string{"internal/host"}, "bytes on multicast, without knowing what they say"},
-	"secret":                    {[]string{"cache", "internal/netconn"}, "keys and certificates must not know what they protect"},
+	"secret":                    {[]string{"cache", "internal/netconn", "internal/textenc"}, "keys and certificates must not know what they protect"},
 	"internal/discovery":        {[]string{"cache", "beacon", "internal/jcs", "secret", "internal/sleep"}, "members are found without knowing what links will do"},
 	"internal/resp":             {[]string{"cache", "fields", "internal/jcs", "internal/resp/script", "internal/resp/wire", "secret", "internal/sleep", "internal/collection", "internal/netconn"}, "a listener is handed regions by a small interface, and an authenticator; of values it knows fields and Java's, and nothing else"},
 	"internal/resp/script":      {[]string{"internal/resp/wire"}, "a script asks for commands and knows none"},

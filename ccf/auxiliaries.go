@@ -3,6 +3,7 @@
 package ccf
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -47,8 +48,7 @@ func (r *reader) readAuxiliaries() {
 	}
 	for _, name := range slices.Sorted(maps.Keys(used)) {
 		if _, ok := defined[name]; !ok {
-			r.say(Error, used[name], "auxiliary "+printable(name)+" is not defined", "JCS runs the region without it",
-				meant(name, names, "add jcs.auxiliary."+printable(name)+"="+r.gen.root()+"auxiliary.lateral.socket.tcp.LateralTCPCacheFactory"))
+			r.undefined(name, used[name], names)
 		}
 	}
 	for i, e := range r.sheet.entries {
@@ -56,13 +56,60 @@ func (r *reader) readAuxiliaries() {
 		if p.part < partAttributes || p.part > partMatcher || r.fs.full() {
 			continue
 		}
-		if _, ok := defined[p.name]; !ok {
-			r.say(Warning, e, "auxiliary "+printable(p.name)+" is not defined", "nothing reads the line", meant(p.name, names, "add jcs.auxiliary."+printable(p.name)+"=…, or remove the line"))
+		_, reported := used[p.name]
+		if _, ok := defined[p.name]; ok || reported {
+			continue
 		}
+		if r.modes && p.name == builtinName && len(r.laterals) == 0 {
+			continue // the built-in endpoint, while all regions are local
+		}
+		r.fs.warnOnce("auxiliary "+p.name, e, "auxiliary "+printable(p.name)+" is not defined", "nothing reads the line", meant(p.name, names, "remove the line"))
 	}
-	r.checkListeners()
+	r.pruneLists(r.shareListeners())
 	r.checkRemotes()
 	r.checkObserved()
+}
+
+// undefined reports a name in a region's list that no line defines. The advice
+// names no factory: a guess could turn a local cache into a network listener.
+func (r *reader) undefined(name string, e entry, defined []string) {
+	if r.fs.full() {
+		return
+	}
+	do := meant(name, defined, "remove "+printable(name)+" from the list, or restore its jcs.auxiliary."+printable(name)+" line")
+	if len(splitList(name)) > 1 {
+		do = "separate the names by commas"
+	}
+	r.badValue(e, trouble{"auxiliary " + printable(name) + " is not defined", "regions run without that auxiliary, as in JCS", do, Warning})
+}
+
+// pruneLists leaves in each region's list the auxiliaries that exist, after
+// replacing those that were merged into another.
+func (r *reader) pruneLists(merged map[string]string) {
+	prune := func(names []string) (kept []string) {
+		for _, name := range names {
+			name = cmp.Or(merged[name], name)
+			if _, ok := r.c.Auxiliary(name); ok && !slices.Contains(kept, name) {
+				kept = append(kept, name)
+			}
+		}
+		return kept
+	}
+	r.c.Default.Auxiliaries = prune(r.c.Default.Auxiliaries)
+	for i := range r.c.Regions {
+		r.c.Regions[i].Auxiliaries = prune(r.c.Regions[i].Auxiliaries)
+	}
+	for _, b := range r.c.blocks {
+		if !slices.Contains(b.scopes, scopeCache) {
+			continue
+		}
+		named := readList(b.value)
+		kept := prune(named)
+		b.value = strings.Join(kept, ",")
+		if b.native && slices.ContainsFunc(named, r.isLateral) && !slices.ContainsFunc(kept, r.isLateral) && b.written(scopeCache, "Mode") {
+			r.fs.add(Error, b.pos, b.head, "the region's lateral auxiliary cannot be used", "its Mode needs one", "fix the warning about that auxiliary")
+		}
+	}
 }
 
 // used returns the declaration of the first region that uses each auxiliary.
@@ -87,19 +134,23 @@ func (r *reader) auxiliary(name string, e entry) {
 		m, g = &valkeyMaker, r.gen
 	}
 	if m == nil {
-		r.say(Error, e, fmt.Sprintf("%q is not the factory of an auxiliary that Lateral knows", printable(class)), "its regions would run without it",
-			meant(class, factories(g), "write "+r.gen.root()+"auxiliary.lateral.socket.tcp.LateralTCPCacheFactory"))
+		do := "remove " + printable(name) + " from the regions that name it"
+		if near := Nearest(class, factories(g)); near != "" && distance(class, near) <= 3 {
+			do = "did you mean " + near + "?"
+		}
+		r.badValue(e, trouble{quote(class) + " is not the factory of an auxiliary that Lateral knows", "its regions run without it", do, Warning})
 		return
 	}
 	a := Auxiliary{Name: name, Kind: m.kind, Factory: class, Generation: g.String(), Where: e.pos}
 	l := r.lots[e.key+".attributes"]
-	if m != &valkeyMaker {
-		r.checkAttributesClass(e, l, g, m)
+	if m != &valkeyMaker && !r.checkAttributesClass(e, l, g, m) {
+		return
 	}
 	b := &block{prefix: e.key + ".attributes", scopes: m.scopes, gen: g, quiet: m.kind != cache.Lateral && !m.kept() && m != &valkeyMaker, set: map[*key]setting{},
-		head: e.key, value: class, pos: e.pos, doc: must(scopeTop, "jcs.auxiliary.NAME").doc}
+		native: m == &valkeyMaker, head: e.key, value: class, pos: e.pos, doc: must(scopeTop, "jcs.auxiliary.NAME").doc}
 	r.fill(b, l)
 	switch {
+	case b.dropped:
 	case m.kind == cache.Lateral:
 		a.Lateral = r.lateral(b)
 	case m.kept():
@@ -107,15 +158,18 @@ func (r *reader) auxiliary(name string, e entry) {
 	case m == &valkeyMaker:
 		a.Remote = r.remote(b)
 	default:
-		reason := otherDiskReason
+		reason, do := otherDiskReason, "use the indexed disk cache (docs/disk.md), or remove it"
 		if m.kind == cache.RemoteTier {
-			reason = remoteReason
+			reason, do = remoteReason, "use a Valkey or Redis server (docs/disk.md), or remove it"
 		}
-		r.say(Warning, e, "a "+strings.SplitN(below, ".", 3)[1]+" auxiliary", reason, "see docs for the release that has it")
+		r.say(Warning, e, "a "+strings.SplitN(below, ".", 3)[1]+" auxiliary", reason, do)
 		a.Other = map[string]string{}
 		for k, st := range b.set {
 			a.Other[k.name()] = st.text
 		}
+	}
+	if b.dropped {
+		return
 	}
 	r.c.blocks = append(r.c.blocks, b)
 	r.serializer(&a, e, g)
@@ -152,22 +206,27 @@ func factories(g gen) []string {
 	return list
 }
 
-// checkAttributesClass: without the right class JCS 1.3 to 3 leave the
-// auxiliary out, JCS 4 knows it by itself.
-func (r *reader) checkAttributesClass(e entry, l *lot, g gen, m *maker) {
+// checkAttributesClass reports whether the auxiliary is usable. JCS 1.3 to 3
+// skip one without the right attributes class; JCS 4 needs
+// no such line.
+func (r *reader) checkAttributesClass(e entry, l *lot, g gen, m *maker) bool {
 	want := g.root() + "auxiliary." + m.attrs
-	severity, why := Error, "JCS "+g.String()+" leaves the auxiliary out, and its regions run without it"
+	why := "JCS " + g.String() + " leaves the auxiliary out, and so does Lateral: its regions run without it"
 	if g == g4 {
-		severity, why = Warning, "JCS 4 needs none, but cannot use a wrong one"
+		why = "the line is ignored"
 	}
 	switch {
 	case l == nil || l.class == nil:
-		if g != g4 {
-			r.say(severity, entry{e.key + ".attributes", "", e.pos}, "missing", why, "add "+e.key+".attributes="+want)
+		if g == g4 {
+			return true
 		}
+		r.say(Warning, entry{e.key + ".attributes", "", e.pos}, "missing", why, "if the auxiliary is wanted, add "+printable(e.key)+".attributes="+want)
 	case javaTrim(l.class.value) != want:
-		r.say(severity, *l.class, fmt.Sprintf("%q is not the class of these attributes", printable(l.class.value)), why, "write "+want)
+		r.badValue(*l.class, trouble{quote(l.class.value) + " is not the class of these attributes", why, "if the auxiliary is wanted, write " + want, Warning})
+	default:
+		return true
 	}
+	return g == g4
 }
 
 // serializer reads the serializer of an auxiliary, if it has one.
@@ -196,7 +255,7 @@ func (r *reader) serializer(a *Auxiliary, e entry, g gen) {
 		a.Key, a.Cipher = b.text(scopeSerializer, "PreSharedKey"), b.text(scopeSerializer, "AesCipherTransformation")
 		r.c.blocks = append(r.c.blocks, b)
 	default:
-		r.say(Warning, *l.class, fmt.Sprintf("%q is not a serializer of JCS", printable(class)), serializerReason, "write "+g.root()+"utils.serialization.StandardSerializer")
+		r.say(Warning, *l.class, fmt.Sprintf("%s is not a serializer of JCS", quote(class)), serializerReason, "write "+g.root()+"utils.serialization.StandardSerializer")
 	}
 	if a.Kind == cache.Lateral && g&g13to2 != 0 {
 		r.say(Note, *l.class, "a serializer for LTCP", "JCS "+g.String()+" does not use it there", "")
@@ -204,17 +263,33 @@ func (r *reader) serializer(a *Auxiliary, e entry, g gen) {
 	a.Serializer = class
 }
 
-// checkListeners: two auxiliaries of one service cannot listen on one port.
-func (r *reader) checkListeners() {
-	for i, a := range r.c.Auxiliaries {
-		for _, b := range r.c.Auxiliaries[:i] {
-			if sameListener(a.Lateral, b.Lateral) {
-				r.say(Error, entry{key: "jcs.auxiliary." + a.Name + ".attributes.TcpListenerPort", pos: a.Lateral.Where["TcpListenerPort"]},
-					fmt.Sprintf("port %d, which %s has too, at %s", a.Lateral.TcpListenerPort, printable(b.Name), b.Lateral.Where["TcpListenerPort"]),
-					"one of the two cannot listen", "give each auxiliary its own port")
-			}
+// shareListeners handles auxiliaries of one service with the same port. JCS has
+// one listener for both, so the later one is merged into the earlier, unless
+// that would change what may connect. It returns later name → earlier name.
+func (r *reader) shareListeners() map[string]string {
+	merged := map[string]string{}
+	var kept []Auxiliary
+	for _, a := range r.c.Auxiliaries {
+		i := slices.IndexFunc(kept, func(b Auxiliary) bool { return sameListener(a.Lateral, b.Lateral) })
+		if i < 0 {
+			kept = append(kept, a)
+			continue
 		}
+		b := kept[i]
+		e := entry{key: a.key("TcpListenerPort"), pos: a.at("TcpListenerPort")}
+		saw := fmt.Sprintf("port %d, which %s has too, at %s", a.Lateral.TcpListenerPort, printable(b.Name), b.at("TcpListenerPort"))
+		if x, y := a.Lateral, b.Lateral; x.Secured() || y.Secured() || x.ListenOnly != y.ListenOnly || x.meets() != y.meets() ||
+			x.TcpListenerHost != y.TcpListenerHost || a.Key != b.Key {
+			r.say(Error, e, saw, "they differ in group, address or security, so they cannot share a listener", "give each auxiliary its own port")
+			kept = append(kept, a)
+			continue
+		}
+		r.say(Warning, e, saw, "its regions use "+printable(b.Name)+", with the peers and settings of that", "name "+printable(b.Name)+" in those regions, and set their Mode where it differs")
+		merged[a.Name] = b.Name
+		r.c.blocks = slices.DeleteFunc(r.c.blocks, func(k *block) bool { return k.head == "jcs.auxiliary."+a.Name })
 	}
+	r.c.Auxiliaries = kept
+	return merged
 }
 
 // sameListener reports whether two endpoints of one host want the same socket.

@@ -35,6 +35,14 @@ type block struct {
 	// equivalent in JCS, so its quirks do not apply to their keys.
 	native  bool
 	implied map[*key]setting // follows from other keys; overrides set and is not inherited
+	failed  []*key           // written with an unusable value, which has been reported
+	dropped bool             // JCS cannot construct this auxiliary, and runs without it
+}
+
+// adjust records the value that applies in place of the written one.
+func (b *block) adjust(s scope, name string, v any) {
+	k := must(s, name)
+	b.imply(k, v, b.set[k].pos)
 }
 
 func (b *block) imply(k *key, v any, pos Pos) {
@@ -70,10 +78,6 @@ func (r *reader) fill(b *block, l *lot) {
 	before := map[*key]entry{}
 	for _, e := range l.lines {
 		attr := place(e.key).attr
-		if r.fs.full() {
-			r.fs.dropped++
-			continue
-		}
 		k, sp := r.find(b, e, attr, exact)
 		if k == nil {
 			continue
@@ -87,29 +91,47 @@ func (r *reader) fill(b *block, l *lot) {
 	}
 }
 
-// store reads the value of one line and says what is to be said about it.
+// store reads the value of one line and reports its problems.
 func (r *reader) store(b *block, k *key, sp *spelling, strict bool, e entry) {
 	if k.idle != "" && !b.quiet {
 		r.say(Note, e, "accepted, not needed", k.idle, "leave it for JCS, or remove it")
 	}
-	if sp.typ == tServers {
-		peers, said := readServers(b.gen, e.value)
-		for _, t := range said {
-			r.say(t.severity, e, t.saw, t.why, t.do)
+	own := b.native || sp.gens == 0 || k.own&b.gen != 0 && sp.typ == tList
+	if own && r.sheet.incomplete[e.pos] && e.pos.Line > 0 {
+		// An empty ClusterSecretFile, for one, would turn authentication off.
+		r.say(Error, e, "part of the value is missing", notGuessed, "write the whole value in this line")
+	}
+	var v any
+	var bad *trouble
+	switch {
+	case sp.typ == tServers:
+		v = r.servers(b, k, e)
+	case own:
+		if v, bad = readOwn(k, sp, e.value); bad != nil {
+			r.say(bad.severity, e, bad.saw, bad.why, bad.do)
 		}
-		b.set[k] = setting{peers, e.value, e.pos}
+	default:
+		if v, bad = readValue(k, sp, b.gen, strict, e.value); bad == nil {
+			break
+		}
+		if k.secret {
+			bad.saw = "blanks at the end of the value"
+		}
+		if sp.typ == tAddr {
+			bad.severity, bad.why = Warning, noDiscovery
+		}
+		r.badValue(e, *bad)
+	}
+	if v == nil {
+		b.failed = append(b.failed, k)
 		return
 	}
-	v, bad := readValue(k, sp, b.gen, strict, e.value)
-	if bad != nil {
-		if k.secret {
-			bad.saw = "a value that cannot be used as it is"
+	if text, ok := v.(string); ok && sp.typ == tString && !k.secret && k.idle == "" {
+		if saw, _ := typingError(text); saw != "" {
+			r.badValue(e, trouble{why: "it is read as " + quote(text), severity: Warning})
 		}
-		r.say(bad.severity, e, bad.saw, bad.why, bad.do)
 	}
-	if v != nil {
-		b.set[k] = setting{v, e.value, e.pos}
-	}
+	b.set[k] = setting{v, e.value, e.pos}
 }
 
 // find returns the key that a line of the block sets, or says why it sets none.
@@ -118,6 +140,9 @@ func (r *reader) find(b *block, e entry, attr string, exact bool) (*key, *spelli
 		r.say(Warning, e, "a dot within the attribute's name", "JCS ignores the line without a word",
 			meant(attr[strings.LastIndexByte(attr, '.')+1:], b.names(), "remove the line"))
 		return nil, nil
+	}
+	if k, sp := b.findOwn(attr); k != nil {
+		return k, sp
 	}
 	same := func(name string) bool {
 		return name == attr || !exact && attr != "" && len(name) == len(attr) && name[1:] == attr[1:] && strings.EqualFold(name[:1], attr[:1])
@@ -132,7 +157,12 @@ func (r *reader) find(b *block, e entry, attr string, exact bool) (*key, *spelli
 				}
 				return k, sp
 			}
-			for _, sp := range k.spell {
+			for i, sp := range k.aliases {
+				if sp.gens&b.gen != 0 && same(sp.name) {
+					return k, &k.aliases[i]
+				}
+			}
+			for _, sp := range slices.Concat(k.spell, k.aliases) {
 				if same(sp.name) {
 					elsewhere, theirs = k, sp
 				}
@@ -143,15 +173,41 @@ func (r *reader) find(b *block, e entry, attr string, exact bool) (*key, *spelli
 	if exact && b.gen == g4 {
 		ignored = "JCS 4 ignores the line without a word"
 	}
+	if b.native {
+		ignored = "the line is ignored"
+	}
 	switch {
+	case r.fs.full():
+		r.fs.dropped++
 	case elsewhere == nil:
-		r.say(Warning, e, "unknown attribute", ignored, meant(attr, b.names(), "remove the line, or see lateral config reference"))
+		r.fs.warnOnce("attribute "+attr, e, "unknown attribute", ignored, meant(attr, b.names(), "remove the line, or see lateral config reference"))
 	case elsewhere.spelled(b.gen) == nil:
-		r.say(Warning, e, "an attribute of JCS "+theirs.gens.String(), ignored, "remove the line")
+		r.fs.warnOnce("attribute "+attr, e, "an attribute of JCS "+theirs.gens.String(), ignored, "remove the line")
 	default:
 		sp := elsewhere.spelled(b.gen)
-		r.say(Warning, e, fmt.Sprintf("the spelling of JCS %s, in a file of JCS %s", theirs.gens, b.gen), ignored+": the default, "+orNone(sp.def)+", counts",
+		r.fs.warnOnce("attribute "+attr, e, fmt.Sprintf("the spelling of JCS %s, in a file of JCS %s", theirs.gens, b.gen), ignored+": the default, "+orNone(sp.def)+", counts",
 			"write "+sp.name+"="+respell(e.value, &theirs, sp))
+	}
+	return nil, nil
+}
+
+// findOwn looks a name up in any case and in the spelling of any generation. It
+// serves native blocks, and Lateral's switches, which are unsafe to ignore.
+func (b *block) findOwn(attr string) (*key, *spelling) {
+	for _, s := range b.scopes {
+		for _, k := range byScope[s] {
+			if !b.native && (k.spell[0].gens != 0 || k.spell[0].typ != tBool) {
+				continue
+			}
+			if sp := k.spelled(b.gen); sp != nil && strings.EqualFold(sp.name, attr) {
+				return k, sp
+			}
+			for i, sp := range k.spell {
+				if strings.EqualFold(sp.name, attr) {
+					return k, &k.spell[i]
+				}
+			}
+		}
 	}
 	return nil, nil
 }

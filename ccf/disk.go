@@ -4,7 +4,6 @@ package ccf
 
 import (
 	"fmt"
-	"path/filepath"
 	"slices"
 
 	"lateral/cache"
@@ -19,7 +18,7 @@ func (m *maker) kept() bool {
 func (r *reader) disk(b *block) *Disk {
 	const s = scopeDisk
 	own := b.scopes[1] // of the kind
-	d := &Disk{Path: b.text(s, "DiskPath"), MaxElements: b.num(own, "MaxKeySize"), MaxBytes: look[int64](b, s, "MaxDiskBytes"), MaxPurgatorySize: b.num(s, "MaxPurgatorySize"),
+	d := &Disk{Path: r.path(b, s, "DiskPath"), MaxElements: b.num(own, "MaxKeySize"), MaxBytes: look[int64](b, s, "MaxDiskBytes"), MaxPurgatorySize: b.num(s, "MaxPurgatorySize"),
 		ShutdownSpoolTimeLimit: b.time(s, "ShutdownSpoolTimeLimit"), OptimizeAtRemoveCount: -1, OptimizeOnShutdown: true, Restore: b.text(s, "Restore")}
 	if own == scopeIndexed {
 		d.OptimizeAtRemoveCount, d.OptimizeOnShutdown = b.num(own, "OptimizeAtRemoveCount"), b.bool(own, "OptimizeOnShutdown")
@@ -32,15 +31,14 @@ func (r *reader) disk(b *block) *Disk {
 		}
 		r.fs.add(sev, pos, b.prefix+"."+name, saw, why, do)
 	}
-	switch {
-	case d.Path == "":
-		say(Error, "DiskPath", "missing", "there is nowhere to keep anything", "add "+b.prefix+".DiskPath=/var/cache/lateral")
-	case !filepath.IsAbs(d.Path):
-		d.Path = filepath.Join(filepath.Dir(b.set[must(s, "DiskPath")].pos.File), d.Path)
+	if d.Path == "" {
+		say(Warning, "DiskPath", "missing", "its regions run without a disk, as in JCS", "add "+b.prefix+".DiskPath=/var/cache/lateral")
+		b.dropped = true
 	}
 	if d.MaxPurgatorySize < 1 {
 		say(Warning, "MaxPurgatorySize", fmt.Sprint(d.MaxPurgatorySize), "nothing could wait to be written; it counts as 1", "write 5000, JCS's default")
 		d.MaxPurgatorySize = 1
+		b.adjust(s, "MaxPurgatorySize", int64(1))
 	}
 	if d.MaxElements == 0 {
 		say(Warning, "DiskPath", "MaxKeySize=0", "nothing is kept on disk", "write how many elements, or -1 for no limit but MaxDiskBytes")

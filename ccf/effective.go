@@ -2,6 +2,13 @@
 
 package ccf
 
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
 // A Setting is one key as it counts.
 type Setting struct {
 	Key    string `json:"key"`
@@ -45,7 +52,7 @@ func (b *block) effective(s scope) []Setting {
 			e.Key = b.prefix + "." + sp.name
 		}
 		if written {
-			e.Value = st.text
+			e.Value = format(sp.typ, st.v)
 		}
 		if k.secret && e.Value != "" {
 			e.Value = notShown
@@ -56,4 +63,57 @@ func (b *block) effective(s scope) []Setting {
 		list = append(list, e)
 	}
 	return list
+}
+
+// format writes a value in the one form that its type has, which is also that
+// of the defaults in the table.
+func format(t typ, v any) string {
+	switch v := v.(type) {
+	case []string:
+		return strings.Join(v, ",")
+	case time.Duration:
+		return formatDuration(t, v)
+	case int64:
+		if t == tSize {
+			return formatSize(v)
+		}
+		for word, n := range ackWords {
+			if t == tAcks && n == v {
+				return word
+			}
+		}
+	}
+	return fmt.Sprint(v)
+}
+
+func formatDuration(t typ, d time.Duration) string {
+	seconds := strconv.FormatFloat(d.Seconds(), 'f', -1, 64)
+	switch {
+	case d < 0:
+		return "-1"
+	case t == tSeconds:
+		return seconds
+	case t == tMillis:
+		return fmt.Sprint(d.Milliseconds())
+	case t == tISO && d > 0 && d%time.Hour == 0:
+		return fmt.Sprintf("PT%dH", d/time.Hour)
+	case t == tISO && d > 0 && d%time.Minute == 0:
+		return fmt.Sprintf("PT%dM", d/time.Minute)
+	case t == tISO:
+		return "PT" + seconds + "S"
+	case d < time.Second:
+		return d.String()
+	}
+	return seconds + "s"
+}
+
+func formatSize(n int64) string {
+	unit := ""
+	for _, u := range "KMGT" {
+		if n == 0 || n%1024 != 0 {
+			break
+		}
+		n, unit = n/1024, string(u)
+	}
+	return fmt.Sprint(n, unit)
 }

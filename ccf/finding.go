@@ -88,31 +88,99 @@ func (e Errors) Unwrap() []error {
 	return errs
 }
 
-// findings collects what there is to say. It keeps at most maxFindings, so
-// that a file of garbage is answered with a page and not with a book.
+// findings collects the findings of a service: one for each cause, and at most
+// maxFindings.
 type findings struct {
 	list    []Finding
+	notes   int
 	dropped int
+
+	explained map[Pos]int    // line → index of the finding that names its root cause
+	causes    map[string]int // file and cause → index of the first finding
+	repeats   map[int][]int  // index → further lines with that cause
 }
 
-func (fs *findings) add(s Severity, p Pos, key, saw, why, do string) {
-	if len(fs.list) >= maxFindings {
+// add records a finding and returns its index, or -1 if it is dropped. On an
+// explained line it only raises the severity of the explanation.
+func (fs *findings) add(s Severity, p Pos, key, saw, why, do string) int {
+	if i, ok := fs.explained[p]; ok {
+		fs.list[i].Severity = min(fs.list[i].Severity, s)
+		return i
+	}
+	f := Finding{p.File, p.Line, key, s, saw, why, do}
+	if s == Note {
+		if fs.notes++; fs.notes > maxFindings/2 { // leave room for warnings
+			return -1
+		}
+	}
+	if fs.full() {
 		fs.dropped++
+		if last := len(fs.list) - 1; s == Error && fs.list[last].Severity != Error {
+			fs.list[last] = f // the limit must not hide that the file is refused
+			delete(fs.repeats, last)
+		}
+		return -1
+	}
+	fs.list = append(fs.list, f)
+	return len(fs.list) - 1
+}
+
+// warnOnce adds a warning for the first line of a file with a given cause, and
+// attaches the numbers of further lines to it.
+func (fs *findings) warnOnce(cause string, e entry, saw, why, do string) int {
+	if i, ok := fs.explained[e.pos]; ok {
+		return i
+	}
+	if fs.causes == nil {
+		fs.causes, fs.repeats = map[string]int{}, map[int][]int{}
+	}
+	cause = e.pos.File + "\x00" + cause
+	i, ok := fs.causes[cause]
+	if ok {
+		fs.repeats[i] = append(fs.repeats[i], e.pos.Line)
+	} else if i = fs.add(Warning, e.pos, e.key, saw, why, do); i >= 0 {
+		fs.causes[cause] = i
+	}
+	return i
+}
+
+// explain marks finding i as the root cause of whatever else is wrong in a line.
+func (fs *findings) explain(p Pos, i int) {
+	if i < 0 || p.Line == 0 {
 		return
 	}
-	fs.list = append(fs.list, Finding{p.File, p.Line, key, s, saw, why, do})
+	if fs.explained == nil {
+		fs.explained = map[Pos]int{}
+	}
+	fs.explained[p] = i
 }
 
-// full reports whether nothing more is kept: suggestions need not be sought.
+// full reports whether further warnings are dropped, so that the search for
+// suggestions can be skipped.
 func (fs *findings) full() bool { return len(fs.list) >= maxFindings }
 
-// split sorts the findings by file (in the order given) and line, and parts
+// alsoIn lists the first few of some line numbers.
+func alsoIn(lines []int) string {
+	const most = 5
+	if len(lines) == 1 {
+		return fmt.Sprintf(" (also line %d)", lines[0])
+	}
+	text := strings.ReplaceAll(strings.Trim(fmt.Sprint(lines[:min(len(lines), most)]), "[]"), " ", ", ")
+	if len(lines) > most {
+		text += fmt.Sprintf(" and %d more", len(lines)-most)
+	}
+	return " (also lines " + text + ")"
+}
+
+// split sorts the findings by file (in the order given) and line, and separates
 // errors from the rest.
 func (fs *findings) split(files []string) (errs Errors, rest []Finding) {
+	for i, lines := range fs.repeats {
+		fs.list[i].Saw += alsoIn(lines)
+	}
 	if fs.dropped > 0 {
-		fs.list = append(fs.list, Finding{Severity: Error,
-			Saw: fmt.Sprintf("%d more findings are not shown", fs.dropped),
-			Why: "this does not look like a cache.ccf", Do: "mend the first ones and check again"})
+		fs.list = append(fs.list, Finding{Severity: Warning, Saw: "more findings are not shown",
+			Why: fmt.Sprintf("the limit is %d", maxFindings), Do: "fix the first ones and check again"})
 	}
 	sortFindings(fs.list, files)
 	for _, f := range fs.list {

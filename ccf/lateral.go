@@ -4,6 +4,7 @@ package ccf
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 )
@@ -54,6 +55,8 @@ func (r *reader) lateral(b *block) *Lateral {
 			l.Interface, l.Where["Interface"] = only, l.Where["UdpDiscoveryInterface"]
 		}
 	}
+	r.checkNames(b, l)
+	r.checkGroup(b, l)
 	r.security(b, l)
 	r.checkWays(b, l)
 	r.checkObserver(b, l)
@@ -65,6 +68,9 @@ func (r *reader) lateral(b *block) *Lateral {
 // where the block is.
 func (r *reader) tell(b *block, sev Severity, name, saw, why, do string) {
 	k := must(scopeLateral, name)
+	if sev != Error && slices.Contains(b.failed, k) {
+		return
+	}
 	pos := b.pos
 	if st, ok := b.set[k]; ok {
 		pos = st.pos
@@ -86,8 +92,10 @@ func (r *reader) precedence(b *block) {
 	}
 	k := must(scopeLateral, "UdpDiscoveryEnabled")
 	if !b.written(scopeLateral, "UdpDiscoveryEnabled") {
-		r.tell(b, Note, "TcpServers", "peers are listed, and UdpDiscoveryEnabled is not written", "discovery is off here, while JCS's default is on",
-			"write "+b.prefix+".UdpDiscoveryEnabled=false to have JCS nodes do the same, or =true for both")
+		if !b.native {
+			r.tell(b, Note, "TcpServers", "peers are listed, and UdpDiscoveryEnabled is not written", "discovery is off here, while JCS's default is on",
+				"write "+b.prefix+".UdpDiscoveryEnabled=false to have JCS nodes do the same, or =true for both")
+		}
 		b.set[k] = setting{false, "false", servers.pos}
 		return
 	}
@@ -100,18 +108,11 @@ func (r *reader) precedence(b *block) {
 // checkWays looks at how this endpoint finds peers and is found.
 func (r *reader) checkWays(b *block, l *Lateral) {
 	if l.UdpDiscoveryEnabled {
-		if !l.UdpDiscoveryAddr.IsMulticast() {
-			r.tell(b, Error, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String()+" is not a multicast address", "no one can join it",
-				"choose one from 224.0.0.0 to 239.255.255.255, such as 239.1.2.3, or ff02::/16")
-		}
 		if l.UdpDiscoveryAddr.IsLinkLocalMulticast() {
 			r.tell(b, Note, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String(), "routers never pass it on: nodes must be on one network segment",
 				"choose a 239.x.x.x address and UdpTTL to reach further")
 		}
-		if l.UdpDiscoveryPort == 0 {
-			r.tell(b, Error, "UdpDiscoveryPort", "port 0", "nodes would never meet", "write the port that all services of the cluster share")
-		}
-	} else if len(l.TcpServers)+len(l.DnsPeers) == 0 {
+	} else if len(l.TcpServers)+len(l.DnsPeers) == 0 && len(b.failed) == 0 {
 		r.tell(b, Warning, "UdpDiscoveryEnabled", "no discovery, no TcpServers, no DnsPeers", "this endpoint finds no peer; one that knows it may still connect",
 			"enable discovery or list peers")
 	}
@@ -133,7 +134,7 @@ func (r *reader) checkWays(b *block, l *Lateral) {
 	}
 	for _, p := range l.DnsPeers {
 		if _, bad := readServer(g4, p); bad != nil && !strings.HasPrefix(p, "_") {
-			r.tell(b, Error, "DnsPeers", fmt.Sprintf("%q", printable(p)), "it is neither name:port nor an SRV record", "write name:port, or _lateral._tcp.name")
+			r.tell(b, Error, "DnsPeers", quote(p), "it is neither name:port nor an SRV record", "write name:port, or _lateral._tcp.name")
 		}
 	}
 }
@@ -157,5 +158,53 @@ func (r *reader) checkTimes(b *block, l *Lateral) {
 	if l.ZombieQueueMaxSize < 0 {
 		r.tell(b, Warning, "ZombieQueueMaxSize", fmt.Sprint(l.ZombieQueueMaxSize), "it counts as 0: a JCS peer that is down gets nothing afterwards", "write 0 or more")
 		l.ZombieQueueMaxSize = 0
+		b.adjust(scopeLateral, "ZombieQueueMaxSize", int64(0))
+	}
+}
+
+const noDiscovery = "discovery is off, so only listed peers are found"
+
+// checkGroup turns discovery off if its group is unusable. JCS logs the failure
+// and runs on.
+func (r *reader) checkGroup(b *block, l *Lateral) {
+	severity := Warning
+	if b.native {
+		severity = Error
+	}
+	addr := must(scopeLateral, "UdpDiscoveryAddr")
+	switch {
+	case !l.UdpDiscoveryEnabled:
+		return
+	case slices.Contains(b.failed, addr):
+	case !l.UdpDiscoveryAddr.IsMulticast():
+		r.tell(b, severity, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String()+" is not a multicast address", noDiscovery,
+			"choose one from 224.0.0.0 to 239.255.255.255, such as 239.1.2.3, or ff02::/16")
+	case l.UdpDiscoveryPort == 0:
+		r.tell(b, severity, "UdpDiscoveryPort", "port 0", noDiscovery, "write the port that all services of the cluster share")
+	default:
+		return
+	}
+	l.UdpDiscoveryEnabled, b.failed = false, append(b.failed, addr)
+	b.adjust(scopeLateral, "UdpDiscoveryEnabled", false)
+}
+
+// maxClusterName is what an announcement can carry, in bytes.
+const maxClusterName = 128
+
+// checkNames checks what the endpoint binds to and announces.
+func (r *reader) checkNames(b *block, l *Lateral) {
+	const do = "write the address or host name alone; the port is TcpListenerPort"
+	l.TcpListenerHost = javaTrim(l.TcpListenerHost)
+	b.adjust(scopeLateral, "TcpListenerHost", l.TcpListenerHost)
+	if p := hostProblem(l.TcpListenerHost); p != "" {
+		r.tell(b, Error, "TcpListenerHost", quote(l.TcpListenerHost)+" "+p, "the listener cannot be opened", do)
+	}
+	if p := hostProblem(l.AdvertiseHost); p != "" {
+		r.tell(b, Error, "AdvertiseHost", quote(l.AdvertiseHost)+" "+p, "peers cannot dial it", do)
+	} else if a, _ := netip.ParseAddr(l.AdvertiseHost); a.IsUnspecified() || a.IsMulticast() {
+		r.tell(b, Error, "AdvertiseHost", a.String()+" is not the address of a host", "peers cannot dial it", "remove the line, or write the address at which peers reach this host")
+	}
+	if len(l.ClusterName) > maxClusterName {
+		r.tell(b, Error, "ClusterName", fmt.Sprintf("a name of %d bytes", len(l.ClusterName)), "it cannot be announced", fmt.Sprintf("use at most %d bytes", maxClusterName))
 	}
 }

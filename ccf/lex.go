@@ -21,7 +21,8 @@ type entry struct {
 type lexer struct {
 	data []byte
 	pos  int
-	line int // of data[pos], from 1
+	line int    // of data[pos], from 1
+	text []byte // the logical line of the last entry
 	bad  func(line int, saw, why, do string)
 }
 
@@ -40,6 +41,7 @@ func (l *lexer) next() (entry, bool) {
 				"it is not read: no setting is that long", "look for a stray \\ at a line's end, or for binary data")
 			continue
 		}
+		l.text = text
 		key, value := split(text)
 		k, kok := unescape(key)
 		v, vok := unescape(value)
@@ -235,3 +237,6 @@ func printable(s string) string {
 	q := strconv.Quote(s)
 	return q[1 : len(q)-1]
 }
+
+// quote is printable in double quotes.
+func quote(s string) string { return `"` + printable(s) + `"` }

@@ -3,10 +3,11 @@
 package ccf
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"os"
+
+	"lateral/internal/textenc"
 )
 
 // Limits. A cache.ccf of Open-Xchange has 300 lines of 80 characters.
@@ -45,8 +46,8 @@ func (o Options) Load(paths ...string) (*Config, error) {
 			fs.add(Error, Pos{File: p}, "", err.Error(), "what it says about regions and peers is not known",
 				"name an existing, readable cache.ccf")
 		}
-		if len(data) > 0 && !bytes.HasSuffix(data, []byte("\n")) {
-			fs.add(Note, Pos{p, 1 + bytes.Count(data, []byte("\n"))}, "", "the last line does not end",
+		if text, _ := textenc.Decode(data); len(text) > 0 && !isEOL(text[len(text)-1]) {
+			fs.add(Note, Pos{p, lineAt(text)}, "", "the last line does not end",
 				"the file may have been cut off when it was written or copied: what came after counts as not said", "compare it with where it comes from; end the line if this is all of it")
 		}
 		files = append(files, Source{p, data, err != nil})

@@ -18,8 +18,10 @@ type reader struct {
 	lots  map[string]*lot // by prefix
 	spots []spot          // of the sheet's entries
 
-	laterals []string // names of the lateral auxiliaries that the files define
-	builtin  Pos      // the first Mode that needs the built-in endpoint
+	modes    bool              // some line sets a Mode
+	mapped   map[string]string // RespMap item → region
+	laterals []string          // names of the lateral auxiliaries that the files define
+	builtin  Pos               // the first Mode that needs the built-in endpoint
 }
 
 func (r *reader) say(s Severity, e entry, saw, why, do string) {
@@ -27,7 +29,7 @@ func (r *reader) say(s Severity, e entry, saw, why, do string) {
 }
 
 func (o Options) parse(fs *findings, files []Source) (*Config, error) {
-	r := &reader{fs: fs, sheet: o.read(fs, files), c: &Config{}, lots: map[string]*lot{}}
+	r := &reader{fs: fs, sheet: o.read(fs, files), c: &Config{}, lots: map[string]*lot{}, mapped: map[string]string{}}
 	for _, f := range files {
 		r.c.Files = append(r.c.Files, f.Name)
 	}
@@ -37,7 +39,9 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	r.readRegions()
 	r.readAuxiliaries()
 	r.readPools()
-	r.strays()
+	if r.checkSkeleton() {
+		r.strays()
+	}
 	r.c.errs, r.c.Findings = fs.split(r.c.Files)
 	if len(r.c.errs) > 0 {
 		return r.c, r.c.errs
@@ -51,6 +55,7 @@ func (r *reader) sort() {
 	for i, e := range r.sheet.entries {
 		p := place(e.key)
 		r.spots[i] = p
+		r.modes = r.modes || p.part == partCache && strings.EqualFold(p.attr, "Mode")
 		if p.part == partAuxiliary && r.isLateral(p.name) {
 			r.laterals = append(r.laterals, p.name)
 		}
@@ -73,7 +78,6 @@ func (r *reader) sort() {
 
 // generation tells which JCS the files are for, by the package of the class
 // names: those of auxiliaries first, since they are what must be spoken.
-// Files without a class name are read as those of JCS 1.3.
 func (r *reader) generation() gen {
 	var found gen
 	var first entry
@@ -96,9 +100,75 @@ func (r *reader) generation() gen {
 		}
 	}
 	if found == 0 {
-		return g13
+		return r.generationBySpelling()
 	}
 	return found
+}
+
+// generationBySpelling returns, for files without class names, the oldest
+// generation that understands most of the region attributes.
+func (r *reader) generationBySpelling() gen {
+	if r.modes {
+		return g13 // regions with a Mode accept every spelling
+	}
+	best, most := g13, 0
+	for _, v := range generations {
+		n := 0
+		for i, p := range r.spots {
+			if p.part != partCache && p.part != partElement {
+				continue
+			}
+			_, isISO := parseISO(javaTrim(r.sheet.entries[i].value))
+			for _, k := range slices.Concat(cacheKeys, elementKeys) {
+				matches := func(sp spelling) bool {
+					return sp.gens&v.gen != 0 && strings.EqualFold(sp.name, p.attr) && isISO == (sp.typ == tISO)
+				}
+				if slices.ContainsFunc(k.spell, matches) || slices.ContainsFunc(k.aliases, matches) {
+					n++
+				}
+			}
+		}
+		if n > most {
+			best, most = v.gen, n
+		}
+	}
+	return best
+}
+
+// checkSkeleton reports files without settings or without jcs.default. It
+// returns false if they are no cache configuration at all.
+func (r *reader) checkSkeleton() bool {
+	if len(r.c.Files) == 0 || r.sheet.headless {
+		return true
+	}
+	whole := Pos{File: r.c.Files[0]}
+	switch {
+	case len(r.spots) == 0:
+		r.fs.add(Warning, whole, "", "nothing is set in this file", "all regions are memory only, with 100 elements", "check that it is the right file, and that its lines are not commented out")
+	case !slices.ContainsFunc(r.spots, func(p spot) bool { return p.part != partOther }):
+		r.say(Error, r.sheet.entries[0], "no key in this file starts with jcs.default, jcs.region or jcs.auxiliary", "this is not a cache.ccf", "name the right file; keys are case-sensitive and have no quotes")
+		return false
+	case !r.sheet.has("jcs.default") && !r.modes:
+		r.fs.add(Warning, whole, "jcs.default", "missing", "regions that are not declared are memory only", "add the line jcs.default= to confirm that")
+	}
+	return true
+}
+
+// unknownKey reports a key outside JCS's namespaces, once for each prefix.
+func (r *reader) unknownKey(e entry) {
+	start := head(e.key)
+	do := meant(start, heads, "remove the line, or see lateral config reference")
+	name, inJCS := strings.CutPrefix(start, "jcs.")
+	switch {
+	case strings.HasPrefix(e.key, "//") || strings.HasPrefix(e.key, ";"):
+		start, do = "comment", "start a comment with #"
+	case !inJCS || slices.Contains(heads, start) || Nearest(start, heads) != "":
+	case strings.HasSuffix(javaTrim(e.value), "Factory") || segment(e.key, 2) == "attributes":
+		do = "did you mean jcs.auxiliary." + printable(name) + "?"
+	case e.key == start || strings.HasSuffix(segment(e.key, 2), "attributes"):
+		start, do = "region", "did you mean jcs.region."+printable(name)+"?"
+	}
+	r.fs.warnOnce("key "+start, e, "unknown key", "nothing reads it", do)
 }
 
 // classGen is the generation of one class line, or of the files.
@@ -166,7 +236,7 @@ func (r *reader) strays() {
 			r.say(Warning, e, `a region's key with "attributes" in it`, "JCS does not see a region there, and reads no attribute from it",
 				"choose another name, or write .cacheattributes.X or .elementattributes.X")
 		case p.part == partOther && !r.sheet.named[e.key] && strings.Trim(e.key, " ") != "":
-			r.say(Warning, e, "unknown key", "nothing reads it", meant(head(e.key), heads, "remove the line, or see lateral config reference"))
+			r.unknownKey(e)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (r *reader) readRegions() {
 			}
 			continue
 		}
-		r.say(Warning, e, fmt.Sprintf("region %s is not declared", printable(p.name)), "nothing reads the line",
+		r.fs.warnOnce("region "+p.name, e, fmt.Sprintf("region %s is not declared", printable(p.name)), "nothing reads the line",
 			meant(p.name, names, "declare it with jcs.region."+printable(p.name)+"=…, or remove the line"))
 	}
 }
@@ -78,14 +78,18 @@ func (r *reader) dotted(declared map[string]entry) {
 				}
 			}
 		}
-		if _, ok := declared[base]; !ok && group == "" {
+		if _, ok := declared[base]; !ok && group == "" || g.Mode != "" {
 			continue
 		}
 		do := "choose a name without a dot, or remove the line"
 		if group != "" {
 			do = "did you mean jcs.region." + printable(base) + "." + group + "." + attr + "?"
 		}
-		r.say(Warning, declared[g.Name], fmt.Sprintf("this declares a region called %s", printable(g.Name)), "JCS reads every such key as a region", do)
+		e := declared[g.Name]
+		at := r.fs.add(Warning, e.pos, e.key, "this declares a region called "+printable(g.Name), "JCS reads every such key as a region", do)
+		if group != "" {
+			r.fs.explain(e.pos, at) // its value is no list of auxiliaries
+		}
 	}
 }
 
@@ -98,7 +102,10 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 	if !native {
 		delete(b.set, must(scopeCache, "Mode"))
 	}
-	auxiliaries := r.applyMode(b, el, readList(e.value))
+	auxiliaries := readList(e.value)
+	if native {
+		auxiliaries = r.applyMode(b, el, splitList(e.value))
+	}
 	b.head, b.value, b.pos = prefix, strings.Join(auxiliaries, ","), e.pos
 	b.doc = must(scopeTop, "jcs.region.NAME").doc
 	if base == nil {
@@ -149,12 +156,12 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 func (r *reader) attributes(prefix string, s scope, base *block, native bool) *block {
 	l := r.lots[prefix]
 	b := &block{prefix: prefix, scopes: []scope{s}, gen: r.classGen(l), native: native, set: map[*key]setting{}}
-	fresh := l != nil && l.class != nil && b.gen != g4
+	fresh := l != nil && l.class != nil && r.checkClass(*l.class, s) && b.gen != g4
 	if base != nil && !fresh {
 		maps.Copy(b.set, base.set)
 	}
-	if l != nil && l.class != nil {
-		r.checkClass(*l.class, s)
+	if mode := must(scopeCache, "Mode"); fresh && base != nil && base.set[mode].v != nil {
+		b.set[mode] = base.set[mode] // the class line resets JCS's attributes only
 	}
 	r.fill(b, l)
 	if base == nil || !fresh {
@@ -174,8 +181,9 @@ func (r *reader) attributes(prefix string, s scope, base *block, native bool) *b
 	return b
 }
 
-// checkClass warns of a class line that JCS could not make an object of.
-func (r *reader) checkClass(e entry, s scope) {
+// checkClass warns of a class line that JCS cannot instantiate, and reports
+// whether it is valid.
+func (r *reader) checkClass(e entry, s scope) bool {
 	want := "engine.CompositeCacheAttributes"
 	if s == scopeElement {
 		want = "engine.ElementAttributes"
@@ -185,8 +193,9 @@ func (r *reader) checkClass(e entry, s scope) {
 		g = r.gen
 	}
 	if below != want {
-		r.say(Warning, e, fmt.Sprintf("%q is not the class of these attributes", printable(e.value)), "JCS cannot make one and takes the default", "write "+g.root()+want)
+		r.badValue(e, trouble{fmt.Sprintf("%s is not the class of these attributes", quote(e.value)), "the line is ignored, as in JCS", "write " + g.root() + want, Warning})
 	}
+	return below == want
 }
 
 // lifetime reads a time to live in the unit of the region's own.
@@ -215,9 +224,10 @@ func (r *reader) policy(b *block, st setting) string {
 		return m.policy
 	}
 	if !inherited {
-		r.say(Warning, e, fmt.Sprintf("%q is not a memory cache of JCS %s", printable(name), b.gen), "JCS goes on with LRU, and so does Lateral",
-			"write "+b.gen.root()+"engine.memory.lru.LRUMemoryCache")
+		r.badValue(e, trouble{fmt.Sprintf("%s is not a memory cache of JCS %s", quote(name), b.gen), "JCS goes on with LRU, and so does Lateral",
+			"write " + b.gen.root() + "engine.memory.lru.LRUMemoryCache", Warning})
 	}
+	b.adjust(scopeCache, "MemoryCacheName", b.gen.root()+"engine.memory.lru.LRUMemoryCache")
 	return "lru"
 }
 
@@ -256,13 +266,17 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 		}
 	}
 	g.MaxObjects, g.SpoolChunk = max(g.MaxObjects, 0), max(g.SpoolChunk, 1)
+	b.adjust(scopeCache, "MaxObjects", int64(g.MaxObjects))
+	b.adjust(scopeCache, "SpoolChunkSize", int64(g.SpoolChunk))
+	r.checkRespMap(g, b)
 	if st, ok := b.set[must(scopeCache, "Lease")]; ok && g.Lease > maxLease {
 		if r.isHere(b, st) {
 			r.fs.add(Warning, st.pos, b.prefix+".Lease", st.text, "a removal would wait that long for a member that has died; it counts as "+maxLease.String(), "write less")
 		}
 		g.Lease = maxLease
+		b.adjust(scopeCache, "Lease", maxLease)
 	}
 	if st, ok := b.set[must(scopeCache, "ShrinkerIntervalSeconds")]; ok && g.UseShrinker && g.ShrinkerInterval <= 0 && r.isHere(b, st) {
-		r.fs.add(Error, st.pos, b.prefix, fmt.Sprintf("the shrinker runs every %q", printable(st.text)), "it would never rest", "write at least 1 second")
+		r.fs.add(Error, st.pos, b.prefix, fmt.Sprintf("the shrinker runs every %s", quote(st.text)), "it would never rest", "write at least 1 second")
 	}
 }

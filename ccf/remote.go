@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -26,9 +25,7 @@ func (r *reader) remote(b *block) *Remote {
 		c.Where[k.name()] = st.pos
 	}
 	for name, to := range map[string]*string{"PasswordFile": &c.PasswordFile, "SentinelPasswordFile": &c.SentinelPasswordFile, "CAFile": &c.CAFile, "CertFile": &c.CertFile, "KeyFile": &c.KeyFile} {
-		if *to = b.text(s, name); *to != "" && !filepath.IsAbs(*to) {
-			*to = filepath.Join(filepath.Dir(c.Where[name].File), *to)
-		}
+		*to = r.path(b, s, name)
 	}
 	say := func(sev Severity, name, saw, why, do string) {
 		pos, ok := c.Where[name]
@@ -45,7 +42,7 @@ func (r *reader) remote(b *block) *Remote {
 		say(Error, "CertFile", "one of CertFile and KeyFile", "a node is proven with both or with neither", "write the other one, or remove this one")
 	}
 	if c.KeyPrefix == "" || len(c.KeyPrefix) > 64 || strings.Trim(c.KeyPrefix, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") != "" {
-		say(Error, "KeyPrefix", fmt.Sprintf("%q", printable(c.KeyPrefix)), "keys are PREFIX:REGION:KEY, and must be told apart", "write 1 to 64 letters, digits, dots, dashes or underscores")
+		say(Error, "KeyPrefix", quote(c.KeyPrefix), "keys are PREFIX:REGION:KEY, and must be told apart", "write 1 to 64 letters, digits, dots, dashes or underscores")
 	}
 	if c.Database < 0 || c.Database > 1<<15 {
 		say(Error, "Database", fmt.Sprint(c.Database), "no server has that", "write 0, and choose a KeyPrefix")
@@ -58,6 +55,10 @@ func (r *reader) remote(b *block) *Remote {
 	if c.WriteThrough && c.GetOnly {
 		say(Warning, "WriteThrough", "WriteThrough with GetOnly", "nothing is written", "remove one of the two lines")
 		c.WriteThrough = false
+	}
+	for name, v := range map[string]any{"UseTLS": c.UseTLS, "WriteThrough": c.WriteThrough, "GetTimeoutMillis": c.GetTimeout,
+		"LinkTimeout": c.LinkTimeout, "ZombieQueueMaxSize": int64(c.ZombieQueueMaxSize)} {
+		b.adjust(s, name, v)
 	}
 	return c
 }
@@ -75,7 +76,7 @@ func (r *reader) remoteServers(b *block, c *Remote, say sayer) {
 		host, port, err := net.SplitHostPort(text)
 		n, perr := strconv.ParseUint(port, 10, 16)
 		if err != nil || perr != nil || n == 0 || host == "" {
-			say(Error, "FailoverServers", fmt.Sprintf("%q", printable(text)), "it is not host:port", "write such as 10.0.0.5:6379")
+			say(Error, "FailoverServers", quote(text), "it is not host:port", "write such as 10.0.0.5:6379")
 			continue
 		}
 		c.Servers = append(c.Servers, text)

@@ -5,7 +5,6 @@ package ccf
 import (
 	"fmt"
 	"net/netip"
-	"path/filepath"
 	"strings"
 )
 
@@ -17,10 +16,7 @@ func (r *reader) security(b *block, l *Lateral) {
 		name string
 		to   *string
 	}{{"ClusterSecretFile", &l.ClusterSecretFile}, {"CertFile", &l.CertFile}, {"KeyFile", &l.KeyFile}, {"CAFile", &l.CAFile}} {
-		*f.to = b.text(s, f.name)
-		if *f.to != "" && !filepath.IsAbs(*f.to) {
-			*f.to = filepath.Join(filepath.Dir(l.Where[f.name].File), *f.to)
-		}
+		*f.to = r.path(b, s, f.name)
 		switch {
 		case f.name == "ClusterSecretFile":
 		case *f.to == "":
@@ -40,7 +36,7 @@ func (r *reader) security(b *block, l *Lateral) {
 			p, err = a.Prefix(a.BitLen())
 		}
 		if err != nil {
-			r.tell(b, Error, "AllowJCSFrom", fmt.Sprintf("%q is neither an address nor a network", printable(text)), "names could be made to mean anybody",
+			r.tell(b, Error, "AllowJCSFrom", fmt.Sprintf("%s is neither an address nor a network", quote(text)), "names could be made to mean anybody",
 				"write addresses such as 127.0.0.1, or networks such as 10.0.0.0/24")
 			continue
 		}

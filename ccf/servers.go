@@ -6,9 +6,33 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
 )
+
+// servers reads TcpServers. A list that makes JCS give up the auxiliary drops
+// it here too, with a warning.
+func (r *reader) servers(b *block, k *key, e entry) []string {
+	g, raw := b.gen, e.value
+	if b.native {
+		g, raw = g4, strings.Join(splitList(raw), ",")
+	}
+	peers, said := readServers(g, raw)
+	for _, t := range said {
+		b.failed = append(b.failed, k)
+		switch {
+		case b.native || strings.Count(raw, ",") >= maxServers:
+			r.say(Error, e, t.saw, "", t.do)
+			continue
+		case t.severity == Error:
+			t.why += "; its regions run without this auxiliary, as in JCS " + g.String()
+			t.severity, b.dropped = Warning, true
+		}
+		r.badValue(e, t)
+	}
+	return peers
+}
 
 // readServers takes a TcpServers list apart as generation g does and returns
 // the peers that it would reach, as host:port (IPv6 in brackets), with what is
@@ -24,7 +48,7 @@ func readServers(g gen, raw string) (peers []string, said []trouble) {
 	if trail := strings.TrimRight(raw, " \t\f"); trail != raw {
 		t := trouble{"a blank at the end of the line", "JCS 1.3 never reaches the last peer of the list", "remove the blank", Warning}
 		if g != g13 {
-			t.why = fmt.Sprintf("JCS %s cannot read the port, and every region of this auxiliary loses its peers", g)
+			t.why = "the last port cannot be read"
 			t.severity = Error
 		}
 		said = append(said, t)
@@ -59,10 +83,16 @@ func readServers(g gen, raw string) (peers []string, said []trouble) {
 // only lose that one peer.
 func readServer(g gen, item string) (string, *trouble) {
 	lost := func(why, do string) (string, *trouble) {
-		return "", &trouble{fmt.Sprintf("peer %q", printable(item)), why, do, Warning}
+		return "", &trouble{fmt.Sprintf("peer %s", quote(item)), why, do, Warning}
 	}
 	if javaTrim(item) != item {
 		return lost(fmt.Sprintf("JCS %s makes the blank part of the host, and never reaches it", g), "remove the blanks around the comma")
+	}
+	if strings.Contains(item, "://") {
+		return lost("a URL is not a peer address, so it is never dialled", "write host:port without a scheme")
+	}
+	if strings.ContainsAny(item, "; \t|") {
+		return lost("JCS splits the list at commas only, so this is never dialled", "separate peers by commas, without blanks")
 	}
 	cut := strings.LastIndexByte(item, ':')
 	if g&g13to2 != 0 {
@@ -76,18 +106,37 @@ func readServer(g gen, item string) (string, *trouble) {
 	if cut <= 0 || err != nil || port == 0 {
 		peer, t := lost("it is not host:port", "write host:port with a port from 1 to 65535")
 		if g != g13 {
-			t.why, t.severity = fmt.Sprintf("it is not host:port, and for JCS %s every region of this auxiliary loses its peers", g), Error
+			t.severity = Error
 		}
 		return peer, t
 	}
 	host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
 	if strings.ContainsRune(host, ':') {
 		if _, err := netip.ParseAddr(host); err != nil {
-			return lost(fmt.Sprintf("%q is not an IPv6 address", printable(host)), "write [address]:port")
+			return lost(fmt.Sprintf("%s is not an IPv6 address", quote(host)), "write [address]:port")
 		}
 	}
 	if host == "" || strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return lost("no host has such a name", "write host:port")
 	}
 	return net.JoinHostPort(host, strconv.FormatUint(port, 10)), nil
+}
+
+var hostName = regexp.MustCompile(`^[\w.-]{1,253}$`)
+
+// hostProblem says why a text is neither an IP address nor a host name, or
+// returns "".
+func hostProblem(host string) string {
+	if _, err := netip.ParseAddr(host); err == nil || host == "" || hostName.MatchString(host) {
+		return ""
+	}
+	switch _, _, err := net.SplitHostPort(host); {
+	case strings.Contains(host, "://"):
+		return "is a URL"
+	case strings.Contains(host, "/"):
+		return "has a network mask"
+	case err == nil:
+		return "has a port"
+	}
+	return "is not one address or host name"
 }

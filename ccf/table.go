@@ -87,10 +87,11 @@ const (
 	tTime    // Lateral's own: Go's 10s, ISO-8601, or a number of milliseconds
 	tSize    // Lateral's own: bytes, with K, M or G
 	tAcks    // Lateral's own: a number of peers, all, or linked
+	tRespMap // databases and key prefixes
 )
 
 var typTexts = [...]string{"text", "number", "number", "true or false", "class", "word", "port", "IP address", "list",
-	"host:port list", "seconds", "milliseconds", "ISO-8601 duration", "duration", "size", "number of peers"}
+	"host:port list", "seconds", "milliseconds", "ISO-8601 duration", "duration", "size", "number of peers", "list"}
 
 func (t typ) String() string { return typTexts[t] }
 
@@ -151,15 +152,16 @@ type spelling struct {
 
 // A key is one row of the table: all there is to know about one setting.
 type key struct {
-	scope  scope
-	spell  []spelling // the first gives the key its name
-	own    gen        // generations of which the key is not, but where Lateral honours the first spelling
-	doc    string
-	idle   string   // why the key is accepted and not needed; "" if it is honoured
-	words  []string // of tWord
-	secret bool     // never shown
-	like   string   // what the reference shows in place of an empty default
-	low    int64    // tTime (ms) and tSize (bytes): the least that makes sense
+	scope   scope
+	spell   []spelling // the first gives the key its name
+	own     gen        // generations of which the key is not, but where Lateral honours the first spelling
+	aliases []spelling // further setters of JCS for the same attribute
+	doc     string
+	idle    string   // why the key is accepted and not needed; "" if it is honoured
+	words   []string // of tWord
+	secret  bool     // never shown
+	like    string   // what the reference shows in place of an empty default
+	low     int64    // tTime (ms) and tSize (bytes): the least that makes sense
 }
 
 func (k *key) name() string { return k.spell[0].name }
@@ -192,6 +194,12 @@ func mine(s scope, name string, t typ, def, doc string) *key {
 // or adds how other generations write the key.
 func (k *key) or(gens gen, name string, t typ, def string) *key {
 	k.spell = append(k.spell, spelling{gens, name, t, def})
+	return k
+}
+
+// alias adds a second name that some generations accept.
+func (k *key) alias(gens gen, name string) *key {
+	k.aliases = append(k.aliases, spelling{gens, name, k.spell[0].typ, k.spell[0].def})
 	return k
 }
 

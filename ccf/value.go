@@ -29,16 +29,15 @@ func javaTrim(s string) string { return strings.TrimFunc(s, func(r rune) bool { 
 // fails the whole configuration there.
 func readValue(k *key, sp *spelling, g gen, strict bool, raw string) (any, *trouble) {
 	text := javaTrim(raw)
-	own := sp.gens == 0
+	if sp.gens == 0 {
+		return readOwn(k, sp, raw)
+	}
 	switch sp.typ {
 	case tInt, tLong, tPort:
 		return readNumber(sp.typ, strict, text)
 	case tBool:
-		return readBool(g, own, text)
+		return readBool(g, text)
 	case tWord:
-		if own {
-			return readOwnWord(k, text)
-		}
 		return readWord(k, sp, g, raw)
 	case tAddr:
 		return readAddr(raw)
@@ -56,15 +55,13 @@ func readValue(k *key, sp *spelling, g gen, strict bool, raw string) (any, *trou
 		return times(n.(int64), unit), nil
 	case tISO:
 		return readISO(k, text, strict)
-	case tTime, tSize, tAcks:
-		return readOwn(k, sp, text)
 	case tClass:
 		return text, nil
 	}
-	if text != raw && !own && (g != g4 || !strict) {
-		return raw, &trouble{fmt.Sprintf("%q, with blanks at its end", printable(raw)), "JCS takes them as part of the value", "remove the blanks", Warning}
+	if text != raw && (g != g4 || !strict) {
+		return raw, &trouble{fmt.Sprintf("%s, with blanks at its end", quote(raw)), "JCS takes them as part of the value", "remove the blanks", Warning}
 	}
-	if own || strict {
+	if strict {
 		return text, nil
 	}
 	return raw, nil
@@ -89,8 +86,8 @@ func readNumber(t typ, strict bool, text string) (any, *trouble) {
 	}
 	n, err := strconv.ParseInt(text, 10, bits)
 	if err != nil {
-		bad := &trouble{saw: fmt.Sprintf("%q is not a whole number of %d bits", printable(text), bits),
-			why: "JCS warns and goes on with the default", do: "write digits only", severity: Warning}
+		bad := &trouble{saw: fmt.Sprintf("%s is not a whole number of %d bits", quote(text), bits),
+			why: "JCS warns and goes on with the default", do: "write digits only, without separators or a unit", severity: Warning}
 		if strict {
 			bad.why, bad.severity = "JCS 4 stops with an exception", Error
 		}
@@ -102,16 +99,16 @@ func readNumber(t typ, strict bool, text string) (any, *trouble) {
 	return n, nil
 }
 
-func readBool(g gen, own bool, text string) (any, *trouble) {
+func readBool(g gen, text string) (any, *trouble) {
 	switch {
 	case strings.EqualFold(text, "true"):
 		return true, nil
 	case strings.EqualFold(text, "false"):
 		return false, nil
-	case g == g4 && !own:
-		return false, &trouble{fmt.Sprintf("%q is neither true nor false", printable(text)), "JCS 4 takes it for false", "write true or false", Warning}
+	case g == g4:
+		return false, &trouble{fmt.Sprintf("%s is neither true nor false", quote(text)), "JCS 4 takes it for false", "write true or false", Warning}
 	}
-	return nil, &trouble{fmt.Sprintf("%q is neither true nor false", printable(text)), "JCS warns and goes on with the default", "write true or false", Warning}
+	return nil, &trouble{fmt.Sprintf("%s is neither true nor false", quote(text)), "JCS warns and goes on with the default", "write true or false", Warning}
 }
 
 // readWord knows how each generation compares its words.
@@ -130,6 +127,9 @@ func readWord(k *key, sp *spelling, g gen, raw string) (any, *trouble) {
 	case k.name() == "EventQueueType" && g == g13 && strings.Contains(raw, "."):
 		return javaTrim(raw), nil // a class
 	}
+	if g != g13 && (k.name() == "DiskUsagePatternName" || k.name() == "DiskLimitTypeName") {
+		raw = javaTrim(raw)
+	}
 	exact := g != g13 && !(sp.name == "whenBlockedPolicy" && g == g2) || sp.name == "whenBlockedPolicy" && g == g13
 	for _, w := range words {
 		if raw == w || !exact && upper == w {
@@ -146,17 +146,7 @@ func readWord(k *key, sp *spelling, g gen, raw string) (any, *trouble) {
 			why = fmt.Sprintf("JCS %s wants exactly %s, and goes on with the default, %s", g, w, sp.def)
 		}
 	}
-	return nil, &trouble{fmt.Sprintf("%q", printable(raw)), why, do, Warning}
-}
-
-// readOwnWord reads the words of Lateral's own keys, in any case.
-func readOwnWord(k *key, text string) (any, *trouble) {
-	for _, w := range k.words {
-		if strings.EqualFold(text, w) {
-			return w, nil
-		}
-	}
-	return nil, &trouble{fmt.Sprintf("%q", printable(text)), "a guess could be far from what was meant", "write " + strings.Join(k.words, " or "), Error}
+	return nil, &trouble{quote(raw), why, do, Warning}
 }
 
 // blocked tells of the two policies of JCS 2 and 3 that are not what they say.
@@ -185,7 +175,7 @@ func blockedWords(g gen) []string {
 func readAddr(raw string) (any, *trouble) {
 	a, err := netip.ParseAddr(raw)
 	if err != nil {
-		return nil, &trouble{fmt.Sprintf("%q is not an IP address", printable(raw)), "a discovery group has no name", "write a multicast address such as 239.1.2.3, with no blanks after it", Error}
+		return nil, &trouble{fmt.Sprintf("%s is not an IP address", quote(raw)), "a discovery group has no name", "write a multicast address such as 239.1.2.3, with no blanks after it", Error}
 	}
 	return a.Unmap(), nil
 }
@@ -253,68 +243,9 @@ func readISO(k *key, text string, strict bool) (any, *trouble) {
 	if d, ok := parseISO(text); ok {
 		return d, nil
 	}
-	bad := &trouble{fmt.Sprintf("%q is not a duration", printable(text)), "JCS warns and goes on with the default", "write it as PT30S, PT10M or PT1H", Warning}
+	bad := &trouble{fmt.Sprintf("%s is not a duration", quote(text)), "JCS warns and goes on with the default", "write it as PT30S, PT10M or PT1H", Warning}
 	if strict {
 		bad.why, bad.severity = "JCS 4 stops with an exception", Error
 	}
 	return nil, bad
-}
-
-// readOwn reads the types that only Lateral's own keys have, and holds them
-// to the least that makes sense.
-func readOwn(k *key, sp *spelling, text string) (any, *trouble) {
-	bad := func(do string) (any, *trouble) {
-		return nil, &trouble{fmt.Sprintf("%q is not a %s", printable(text), sp.typ), "a guess could be far from what was meant", do, Error}
-	}
-	if sp.typ == tSize {
-		n, ok := parseSize(text)
-		if !ok {
-			return bad("write a number of bytes, or 64M or 1G")
-		}
-		if n < k.low {
-			return bad(fmt.Sprintf("write at least %d", k.low))
-		}
-		return n, nil
-	}
-	if sp.typ == tAcks {
-		if strings.EqualFold(text, "all") {
-			return int64(-1), nil
-		}
-		if strings.EqualFold(text, "linked") {
-			return int64(-3), nil
-		}
-		n, err := strconv.ParseInt(text, 10, 16)
-		if err != nil || n < 0 {
-			return bad("write 0, 1, 2 …, all or linked")
-		}
-		return n, nil
-	}
-	d, err := time.ParseDuration(text)
-	if err != nil {
-		var ok bool
-		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
-			d = times(n, time.Millisecond)
-		} else if d, ok = parseISO(text); !ok {
-			return bad("write it as 10s, 500ms or PT10S")
-		}
-	}
-	if d < times(k.low, time.Millisecond) {
-		return bad(fmt.Sprintf("write at least %dms", k.low))
-	}
-	return d, nil
-}
-
-func parseSize(text string) (int64, bool) {
-	num := strings.TrimRight(strings.ToUpper(text), "IB")
-	shift := 0
-	if len(num) > 0 {
-		if i := strings.IndexByte("KMGT", num[len(num)-1]); i >= 0 {
-			shift, num = 10*(i+1), num[:len(num)-1]
-		}
-	}
-	n, err := strconv.ParseInt(javaTrim(num), 10, 64)
-	if err != nil || n < 0 || n > math.MaxInt64>>shift {
-		return 0, false
-	}
-	return n << shift, true
 }

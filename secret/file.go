@@ -95,7 +95,7 @@ func (u User) Read(path string) ([]Secret, error) {
 		return nil, err
 	}
 	if !st.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s: %w: it is a %s", path, ErrFile, st.Mode().Type())
+		return nil, notRegular(path, st)
 	}
 	if err := u.private(path, st); err != nil {
 		return nil, err
@@ -109,4 +109,11 @@ func (u User) Read(path string) ([]Secret, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return list, nil
+}
+
+func notRegular(path string, st fs.FileInfo) error {
+	if st.IsDir() {
+		return fmt.Errorf("%s: %w: it is a directory; name the file in it", path, ErrFile)
+	}
+	return fmt.Errorf("%s: %w: it is a pipe, socket or device; name a regular file", path, ErrFile)
 }

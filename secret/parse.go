@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"lateral/internal/textenc"
 )
 
 // The limits of a file.
@@ -30,10 +32,8 @@ func Parse(text []byte) ([]Secret, error) {
 		return nil, fmt.Errorf("%w: it has more than %d bytes", ErrFile, maxFile)
 	}
 	var out []Secret
-	n := 0
-	for line := range strings.Lines(string(text)) {
-		n++
-		line = strings.TrimSpace(line)
+	for i, line := range textLines(text) {
+		n := i + 1
 		if line == "" || line[0] == '#' {
 			continue
 		}
@@ -55,6 +55,16 @@ func Parse(text []byte) ([]Secret, error) {
 		return nil, fmt.Errorf("%w: there is no secret in it", ErrFile)
 	}
 	return out, nil
+}
+
+// textLines returns the trimmed lines of a file, whatever its encoding and line ends.
+func textLines(data []byte) []string {
+	data, _ = textenc.Decode(data)
+	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data)), "\n")
+	for i, line := range lines {
+		lines[i] = textenc.Trim(line)
+	}
+	return lines
 }
 
 func parseLine(line string) (s Secret, err error) {

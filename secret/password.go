@@ -27,21 +27,26 @@ func ReadPassword(path string) (string, error) {
 		return "", err
 	}
 	if !st.Mode().IsRegular() {
-		return "", fmt.Errorf("%s: %w: it is a %s", path, ErrFile, st.Mode().Type())
+		return "", notRegular(path, st)
 	}
 	if err := Me().private(path, st); err != nil {
 		return "", err
 	}
-	text, err := io.ReadAll(io.LimitReader(f, maxPassword+1))
+	text, err := io.ReadAll(io.LimitReader(f, maxFile))
 	if err != nil {
 		return "", err
 	}
-	line, _, _ := strings.Cut(string(text), "\n")
-	if line = strings.TrimSpace(line); line == "" {
+	lines := textLines(text)
+	switch line := lines[0]; {
+	case line == "":
 		return "", fmt.Errorf("%s: its first line is empty, and must have the password", path)
+	case len(line) > maxPassword:
+		return "", fmt.Errorf("%s: its first line has more than %d bytes, which is too long for a password", path, maxPassword)
+	case strings.ContainsRune(line, 0):
+		return "", fmt.Errorf("%s: its first line has a NUL byte; save the file as UTF-8 text", path)
+	case strings.HasPrefix(line, "# "), line[0] == '#' && strings.Join(lines[1:], "") != "":
+		// A password may begin with #, so the line can be neither skipped nor trusted.
+		return "", fmt.Errorf("%s: its first line looks like a comment; leave only the password in the file", path)
 	}
-	if len(line) > maxPassword {
-		return "", fmt.Errorf("%s: its first line has more than %d bytes, so it is no password file", path, maxPassword)
-	}
-	return line, nil
+	return lines[0], nil
 }

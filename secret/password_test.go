@@ -24,6 +24,12 @@ func TestReadPassword(t *testing.T) {
 		{"no newline", "staple", 0o400, "staple", false},
 		{"group may read", "staple", 0o640, "", true},
 		{"all may read", "staple", 0o604, "", true},
+		{"byte order mark", "\ufeffstaple\r\n", 0o600, "staple", false},
+		{"UTF-16", "\xff\xfea\x00\xe4\x00\r\x00\n\x00", 0o600, "aä", false},
+		{"UTF-16 big-endian, unmarked", "\x00a\x00b", 0o600, "ab", false},
+		{"CR", "staple\rsecond\r", 0o600, "staple", false},
+		{"comment", "# for redis\nstaple\n", 0o600, "", false},
+		{"begins with #", "#staple\n", 0o600, "#staple", false},
 		{"empty", "\nstaple\n", 0o600, "", false},
 		{"another file", strings.Repeat("staple", 1000), 0o600, "", false},
 	} {
@@ -44,5 +50,15 @@ func TestReadPassword(t *testing.T) {
 	}
 	if _, err := secret.ReadPassword(t.TempDir()); !errors.Is(err, secret.ErrFile) {
 		t.Errorf("a directory: %v", err)
+	}
+}
+
+func TestSecretEncodings(t *testing.T) {
+	s := secret.New()
+	text := "# comment\r" + s.Text() + "\r\n"
+	for _, data := range []string{text, "\ufeff" + text, "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"} {
+		if got, err := secret.Parse([]byte(data)); err != nil || got[0] != s {
+			t.Errorf("%.8q: %v, %v", data, got, err)
+		}
 	}
 }

@@ -1,0 +1,181 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ccf
+
+import (
+	"fmt"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral/internal/textenc"
+)
+
+const notGuessed = "Lateral does not guess what was meant"
+
+// readOwn reads a value that JCS never sees. Every usual spelling is accepted,
+// and anything else is an error.
+func readOwn(k *key, sp *spelling, raw string) (any, *trouble) {
+	switch sp.typ {
+	case tString, tClass:
+		if decoded := asUTF8(raw); textenc.Trim(decoded) != javaTrim(decoded) {
+			return textenc.Trim(decoded), nil
+		}
+		return javaTrim(raw), nil
+	case tList:
+		return splitList(raw), nil
+	case tRespMap:
+		return readRespMap(raw)
+	}
+	text := strings.TrimRight(unquote(inlineComment.ReplaceAllString(asUTF8(raw), "")), ";,"+quotes)
+	lower := strings.ToLower(text)
+	switch sp.typ {
+	case tBool:
+		switch lower {
+		case "true", "yes", "on", "1", "y", "t", "enabled", "enable":
+			return true, nil
+		case "false", "no", "off", "0", "n", "f", "disabled", "disable":
+			return false, nil
+		}
+		return refuse(text, "is neither true nor false", "write true or false")
+	case tWord:
+		for _, w := range k.words {
+			if strings.EqualFold(text, w) || k.name() == "Mode" && lower == w+"d" {
+				return w, nil
+			}
+		}
+		return refuse(text, "is not a valid value", "write "+strings.Join(k.words, " or "))
+	case tAddr:
+		return readAddr(text)
+	case tInt, tLong, tPort:
+		n, bad := readNumber(sp.typ, false, text)
+		if bad != nil && bad.severity != Error {
+			bad.why, bad.severity = notGuessed, Error
+		}
+		return n, bad
+	case tSize:
+		return readSize(k, text)
+	case tAcks:
+		if n, ok := ackWords[lower]; ok {
+			return n, nil
+		}
+		if n, err := strconv.ParseUint(text, 10, 15); err == nil {
+			return int64(n), nil
+		}
+		return refuse(text, "is not a number of peers", "write 0, 1, 2 …, all or linked")
+	}
+	return readDuration(k, sp, text)
+}
+
+var ackWords = map[string]int64{"all": -1, "linked": -3}
+
+func refuse(text, what, do string) (any, *trouble) {
+	return nil, &trouble{quote(text) + " " + what, notGuessed, do, Error}
+}
+
+func unquote(s string) string { return textenc.Trim(strings.Trim(textenc.Trim(s), quotes)) }
+
+// splitList splits at commas, semicolons and blanks, and drops quotes.
+func splitList(raw string) []string {
+	list := strings.FieldsFunc(hashComment.ReplaceAllString(" "+asUTF8(raw), ""), func(r rune) bool {
+		return textenc.Blank(r) || strings.ContainsRune(",;"+quotes, r)
+	})
+	if len(list) == 0 {
+		return nil
+	}
+	return list
+}
+
+// leastBareMillis is the smallest number without a unit that is read as
+// milliseconds. A smaller one more likely means seconds.
+const leastBareMillis = 100
+
+func readDuration(k *key, sp *spelling, text string) (any, *trouble) {
+	var remark *trouble
+	d, ok := parseDuration(text)
+	n, err := strconv.ParseInt(text, 10, 64)
+	switch {
+	case err != nil && !ok:
+		return refuse(text, "is not a duration", "write it as 10s, 500ms, 5m, 2h or 7d")
+	case err != nil:
+	case sp.typ == tSeconds:
+		d = times(n, time.Second)
+	case sp.typ == tMillis || n <= 0:
+		d = times(n, time.Millisecond)
+	default:
+		do := fmt.Sprintf("write %ds for seconds or %dms for milliseconds", n, n)
+		if n < leastBareMillis || n < k.low || sp.typ == tISO {
+			return refuse(text, "has no unit", do)
+		}
+		d = times(n, time.Millisecond)
+		remark = &trouble{quote(text) + " has no unit", "it is read as milliseconds", do, Warning}
+	}
+	if sp.typ == tTime && d < times(k.low, time.Millisecond) {
+		return nil, &trouble{quote(text) + " is too short", "", fmt.Sprintf("write at least %dms", k.low), Error}
+	}
+	return max(d, -1), remark
+}
+
+var (
+	durationPart  = regexp.MustCompile(`^(\d+(?:\.\d+)?)[\s\pZ]*([a-z]+)[\s\pZ]*`)
+	durationUnits = map[string]time.Duration{
+		"ms": time.Millisecond, "msec": time.Millisecond, "milli": time.Millisecond, "millisecond": time.Millisecond,
+		"s": time.Second, "sec": time.Second, "second": time.Second,
+		"m": time.Minute, "min": time.Minute, "minute": time.Minute,
+		"h": time.Hour, "hr": time.Hour, "hour": time.Hour,
+		"d": 24 * time.Hour, "day": 24 * time.Hour,
+	}
+)
+
+// parseDuration reads Go's form, ISO-8601, and units in words ("2 hours").
+func parseDuration(text string) (time.Duration, bool) {
+	text = strings.ToLower(text)
+	if d, err := time.ParseDuration(text); err == nil {
+		return d, true
+	}
+	if d, ok := parseISO(text); ok {
+		return d, true
+	}
+	total := 0.0
+	for rest := text; rest != ""; {
+		m := durationPart.FindStringSubmatch(rest)
+		if m == nil {
+			return 0, false
+		}
+		unit, ok := durationUnits[m[2]]
+		if !ok {
+			unit, ok = durationUnits[strings.TrimSuffix(m[2], "s")]
+		}
+		n, err := strconv.ParseFloat(m[1], 64)
+		if total += n * float64(unit); !ok || err != nil || total >= math.MaxInt64 {
+			return 0, false
+		}
+		rest = rest[len(m[0]):]
+	}
+	return time.Duration(math.Round(total)), text != ""
+}
+
+// size allows two decimals at most: 1.024M might have a thousands separator.
+var size = regexp.MustCompile(`^\+?(\d+(\.\d\d?)?)[\s\pZ]*(?:([KMGT])I?)?(B|BYTES?)?$`)
+
+func readSize(k *key, text string) (any, *trouble) {
+	m := size.FindStringSubmatch(strings.ToUpper(text))
+	if m == nil || m[2] != "" && m[3] == "" {
+		return refuse(text, "is not a size", "write it as 512K, 64M or 1.5G, without thousands separators")
+	}
+	n, err := strconv.ParseFloat(m[1], 64)
+	n = math.Ldexp(n, 10*strings.Index(" KMGT", m[3]))
+	switch {
+	case err != nil || n > math.MaxInt64:
+		return refuse(text, "is too large", "write it as 64M or 1G")
+	case n == math.MaxInt64: // rounded up, so the conversion would overflow
+		return int64(math.MaxInt64), nil
+	case int64(n) < k.low:
+		return nil, &trouble{quote(text) + " is too small", "", "write at least " + formatSize(k.low), Error}
+	case n > 0 && n <= 4096 && m[3]+m[4] == "":
+		return int64(n), &trouble{quote(text) + " has no unit", "it is read as bytes", "write " + m[1] + "M for megabytes or " + m[1] + "B for bytes", Warning}
+	}
+	return int64(n), nil
+}

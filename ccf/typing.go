@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ccf
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"lateral/internal/textenc"
+)
+
+// This file recognises typing and pasting errors, so that a finding names the
+// cause instead of its effect.
+
+const quotes = `"'“”„‘’`
+
+var (
+	inlineComment = regexp.MustCompile(`[\s\pZ](#|//|[;!] \pL+( |$)).*`)
+	hashComment   = regexp.MustCompile(`[\s\pZ](#|//).*`) // in lists, where ; separates
+)
+
+// asUTF8 decodes a text again that was read as ISO-8859-1, if its bytes are
+// valid UTF-8.
+func asUTF8(s string) string {
+	raw := make([]byte, 0, len(s))
+	for _, r := range s {
+		if r > unicode.MaxLatin1 {
+			return s
+		}
+		raw = append(raw, byte(r))
+	}
+	if !utf8.Valid(raw) {
+		return s
+	}
+	return string(raw)
+}
+
+// javaEscapes lists the non-ASCII characters of s with their \uXXXX form.
+func javaEscapes(s string) string {
+	var list []string
+	for i, r := range s {
+		if r > unicode.MaxASCII && len(list) < 5 && !strings.ContainsRune(s[:i], r) {
+			text := printable(string(r)) + " as "
+			for _, u := range utf16.AppendRune(nil, r) {
+				text += fmt.Sprintf(`\u%04x`, u)
+			}
+			list = append(list, text)
+		}
+	}
+	return strings.Join(list, ", ")
+}
+
+// pasted names a character that word processors and web pages put in place of
+// an ASCII one, or returns "".
+func pasted(s string) string {
+	for _, r := range asUTF8(s) {
+		switch {
+		case r <= unicode.MaxASCII:
+		case r == '\u00a0':
+			return "an invisible non-breaking space (U+00A0)"
+		case textenc.Blank(r):
+			return fmt.Sprintf("an invisible character (%U)", r)
+		case strings.ContainsRune(quotes, r), r >= 0x91 && r <= 0x94: // Windows-1252
+			return "a curly quote"
+		case unicode.Is(unicode.Pd, r), r == '−', r == 0x96, r == 0x97:
+			return "a typographic dash"
+		}
+	}
+	return ""
+}
+
+// typingError returns a likely mistake in a value and its remedy, or "". It
+// never quotes the value, which may be a secret.
+func typingError(value string) (saw, do string) {
+	text := javaTrim(value)
+	switch {
+	case inlineComment.MatchString(" "+text) && !strings.HasPrefix(text, "//"):
+		return "a comment after the value is part of the value", "put the comment on a line of its own"
+	case pasted(text) != "":
+		return pasted(text) + " in the value", "type the value again in plain ASCII, without quotes"
+	case strings.Trim(text, quotes) != text:
+		return "the quotes are part of the value", "remove the quotes"
+	case strings.ContainsAny(text, "\t\n\r\f"):
+		return "a tab or line break in the value", `remove it; a backslash starts an escape such as \t, so write / in paths`
+	case strings.HasSuffix(text, ";"):
+		return "the semicolon at the end is part of the value", "remove the semicolon"
+	}
+	return "", ""
+}
+
+// badValue reports a value that cannot be used as it was meant. A typing error
+// in it replaces the symptom; the consequence stays.
+func (r *reader) badValue(e entry, t trouble) {
+	saw, do := typingError(e.value)
+	if saw == "" {
+		r.say(t.severity, e, t.saw, t.why, t.do)
+		return
+	}
+	r.fs.explain(e.pos, r.fs.warnOnce(saw+t.why+t.severity.String(), e, saw, t.why, do))
+	if t.severity == Error {
+		r.say(Error, e, saw, t.why, do)
+	}
+}
