@@ -19,7 +19,7 @@ func (r *reader) readAuxiliaries() {
 	defined := map[string]entry{}
 	var names []string
 	for i, e := range r.sheet.entries {
-		if p := r.spots[i]; p.part == partAuxiliary {
+		if p := r.paths[i]; p.part == partAuxiliary {
 			defined[p.name] = e
 			names = append(names, p.name)
 		}
@@ -28,13 +28,15 @@ func (r *reader) readAuxiliaries() {
 		defined[builtinName] = entry{}
 		r.builtinEndpoint()
 	}
+	read := len(r.c.Auxiliaries)
 	for _, name := range names {
 		e := defined[name]
-		if len(r.c.Auxiliaries) == maxAuxiliaries {
-			r.say(Error, e, fmt.Sprintf("more than %d auxiliaries", maxAuxiliaries), "each listens and connects for itself", "let regions share one")
+		if read == maxAuxiliaries {
+			r.say(Error, e, fmt.Sprintf("more than %d auxiliaries", maxAuxiliaries), "each has its own listener and links", "let regions share one")
 			break
 		}
 		if _, ok := used[name]; ok {
+			read++
 			r.auxiliary(name, e)
 			continue
 		}
@@ -52,7 +54,7 @@ func (r *reader) readAuxiliaries() {
 		}
 	}
 	for i, e := range r.sheet.entries {
-		p := r.spots[i]
+		p := r.paths[i]
 		if p.part < partAttributes || p.part > partMatcher || r.fs.full() {
 			continue
 		}
@@ -80,7 +82,7 @@ func (r *reader) undefined(name string, e entry, defined []string) {
 	if len(splitList(name)) > 1 {
 		do = "separate the names by commas"
 	}
-	r.badValue(e, trouble{"auxiliary " + printable(name) + " is not defined", "regions run without that auxiliary, as in JCS", do, Warning})
+	r.badValue(e, problem{"auxiliary " + printable(name) + " is not defined", "regions run without that auxiliary, as in JCS", do, Warning})
 }
 
 // pruneLists leaves in each region's list the auxiliaries that exist, after
@@ -138,11 +140,11 @@ func (r *reader) auxiliary(name string, e entry) {
 		if near := Nearest(class, factories(g)); near != "" && distance(class, near) <= 3 {
 			do = "did you mean " + near + "?"
 		}
-		r.badValue(e, trouble{quote(class) + " is not the factory of an auxiliary that Lateral knows", "its regions run without it", do, Warning})
+		r.badValue(e, problem{quote(class) + " is not the factory of an auxiliary that Lateral knows", "its regions run without it", do, Warning})
 		return
 	}
 	a := Auxiliary{Name: name, Kind: m.kind, Factory: class, Generation: g.String(), Where: e.pos}
-	l := r.lots[e.key+".attributes"]
+	l := r.groups[e.key+".attributes"]
 	if m != &valkeyMaker && !r.checkAttributesClass(e, l, g, m) {
 		return
 	}
@@ -174,7 +176,7 @@ func (r *reader) auxiliary(name string, e entry) {
 	r.c.blocks = append(r.c.blocks, b)
 	r.serializer(&a, e, g)
 	for part, name := range map[string]string{"cacheeventlogger": "jcs.auxiliary.NAME.cacheeventlogger", "keymatcher": "jcs.auxiliary.NAME.keymatcher"} {
-		if l := r.lots[e.key+"."+part]; l != nil && l.class != nil {
+		if l := r.groups[e.key+"."+part]; l != nil && l.class != nil {
 			r.say(Note, *l.class, "accepted, not needed", must(scopeTop, name).idle, "leave it for JCS, or remove it")
 		}
 	}
@@ -209,7 +211,7 @@ func factories(g gen) []string {
 // checkAttributesClass reports whether the auxiliary is usable. JCS 1.3 to 3
 // skip one without the right attributes class; JCS 4 needs
 // no such line.
-func (r *reader) checkAttributesClass(e entry, l *lot, g gen, m *maker) bool {
+func (r *reader) checkAttributesClass(e entry, l *lineGroup, g gen, m *maker) bool {
 	want := g.root() + "auxiliary." + m.attrs
 	why := "JCS " + g.String() + " leaves the auxiliary out, and so does Lateral: its regions run without it"
 	if g == g4 {
@@ -222,7 +224,7 @@ func (r *reader) checkAttributesClass(e entry, l *lot, g gen, m *maker) bool {
 		}
 		r.say(Warning, entry{e.key + ".attributes", "", e.pos}, "missing", why, "if the auxiliary is wanted, add "+printable(e.key)+".attributes="+want)
 	case javaTrim(l.class.value) != want:
-		r.badValue(*l.class, trouble{quote(l.class.value) + " is not the class of these attributes", why, "if the auxiliary is wanted, write " + want, Warning})
+		r.badValue(*l.class, problem{quote(l.class.value) + " is not the class of these attributes", why, "if the auxiliary is wanted, write " + want, Warning})
 	default:
 		return true
 	}
@@ -231,7 +233,7 @@ func (r *reader) checkAttributesClass(e entry, l *lot, g gen, m *maker) bool {
 
 // serializer reads the serializer of an auxiliary, if it has one.
 func (r *reader) serializer(a *Auxiliary, e entry, g gen) {
-	l := r.lots[e.key+".serializer"]
+	l := r.groups[e.key+".serializer"]
 	if l == nil || l.class == nil {
 		if l != nil {
 			r.say(Warning, l.lines[0], "attributes of a serializer without its class", "nothing reads the line", "add "+e.key+".serializer="+g.root()+"utils.serialization.StandardSerializer")
@@ -250,7 +252,7 @@ func (r *reader) serializer(a *Auxiliary, e entry, g gen) {
 	case "utils.serialization.EncryptingSerializer":
 		r.fill(b, l)
 		if !b.written(scopeSerializer, "PreSharedKey") {
-			r.say(Error, *l.class, "an EncryptingSerializer without a PreSharedKey", "JCS cannot make it", "add "+b.prefix+".PreSharedKey=…")
+			r.say(Error, *l.class, "an EncryptingSerializer without a PreSharedKey", "JCS cannot instantiate it", "add "+b.prefix+".PreSharedKey=…")
 		}
 		a.Key, a.Cipher = b.text(scopeSerializer, "PreSharedKey"), b.text(scopeSerializer, "AesCipherTransformation")
 		r.c.blocks = append(r.c.blocks, b)

@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-// A lot is the lines of one prefix, as the files have them: the attributes of
+// A lineGroup is the lines of one prefix, as the files have them: the attributes of
 // one region, auxiliary or pool.
-type lot struct {
-	spot  spot // of the first line
-	class *entry
-	lines []entry // without the class line; attr of each by place
+type lineGroup struct {
+	keyPath keyPath // of the first line
+	class   *entry
+	lines   []entry // without the class line; attr of each by place
 }
 
-// A block is a lot as it counts: the value of each key that is written, here
+// A block holds the effective values of a lineGroup: the value of each key that is written, here
 // or in the defaults it starts from.
 type block struct {
 	prefix string
@@ -28,7 +28,7 @@ type block struct {
 	pos    Pos
 	gen    gen
 	scopes []scope
-	quiet  bool // one finding tells of the whole block that it is not needed
+	quiet  bool // the whole block is reported as unused, not each key
 	set    map[*key]setting
 
 	// native marks a region with a Mode and the built-in endpoint. They have no
@@ -68,8 +68,8 @@ type setting struct {
 	pos  Pos
 }
 
-// fill reads the lines of a lot into the block.
-func (r *reader) fill(b *block, l *lot) {
+// fill reads the lines of a lineGroup into the block.
+func (r *reader) fill(b *block, l *lineGroup) {
 	if l == nil {
 		return
 	}
@@ -84,7 +84,7 @@ func (r *reader) fill(b *block, l *lot) {
 		}
 		if first, twice := before[k]; twice {
 			r.say(Warning, e, fmt.Sprintf("the same attribute as %s at %s", printable(first.key), first.pos),
-				"JCS takes either of them, by chance; here the last one counts", "remove one of the two lines")
+				"JCS uses either of them; here the last one applies", "remove one of the two lines")
 		}
 		before[k] = e
 		r.store(b, k, sp, strict, e)
@@ -102,7 +102,7 @@ func (r *reader) store(b *block, k *key, sp *spelling, strict bool, e entry) {
 		r.say(Error, e, "part of the value is missing", notGuessed, "write the whole value in this line")
 	}
 	var v any
-	var bad *trouble
+	var bad *problem
 	switch {
 	case sp.typ == tServers:
 		v = r.servers(b, k, e)
@@ -128,7 +128,7 @@ func (r *reader) store(b *block, k *key, sp *spelling, strict bool, e entry) {
 	}
 	if text, ok := v.(string); ok && sp.typ == tString && !k.secret && k.idle == "" {
 		if saw, _ := typingError(text); saw != "" {
-			r.badValue(e, trouble{why: "it is read as " + quote(text), severity: Warning})
+			r.badValue(e, problem{why: "it is read as " + quote(text), severity: Warning})
 		}
 	}
 	b.set[k] = setting{v, e.value, e.pos}
@@ -137,7 +137,7 @@ func (r *reader) store(b *block, k *key, sp *spelling, strict bool, e entry) {
 // find returns the key that a line of the block sets, or says why it sets none.
 func (r *reader) find(b *block, e entry, attr string, exact bool) (*key, *spelling) {
 	if strings.Contains(attr, ".") && !slices.Contains(b.scopes, scopeServer) {
-		r.say(Warning, e, "a dot within the attribute's name", "JCS ignores the line without a word",
+		r.say(Warning, e, "a dot within the attribute's name", "JCS silently ignores the line",
 			meant(attr[strings.LastIndexByte(attr, '.')+1:], b.names(), "remove the line"))
 		return nil, nil
 	}
@@ -171,7 +171,7 @@ func (r *reader) find(b *block, e entry, attr string, exact bool) (*key, *spelli
 	}
 	ignored := "JCS " + b.gen.String() + " ignores the line with a warning"
 	if exact && b.gen == g4 {
-		ignored = "JCS 4 ignores the line without a word"
+		ignored = "JCS 4 silently ignores the line"
 	}
 	if b.native {
 		ignored = "the line is ignored"
@@ -185,7 +185,7 @@ func (r *reader) find(b *block, e entry, attr string, exact bool) (*key, *spelli
 		r.fs.warnOnce("attribute "+attr, e, "an attribute of JCS "+theirs.gens.String(), ignored, "remove the line")
 	default:
 		sp := elsewhere.spelled(b.gen)
-		r.fs.warnOnce("attribute "+attr, e, fmt.Sprintf("the spelling of JCS %s, in a file of JCS %s", theirs.gens, b.gen), ignored+": the default, "+orNone(sp.def)+", counts",
+		r.fs.warnOnce("attribute "+attr, e, fmt.Sprintf("the spelling of JCS %s, in a file of JCS %s", theirs.gens, b.gen), ignored+": the default, "+orNone(sp.def)+", applies",
 			"write "+sp.name+"="+respell(e.value, &theirs, sp))
 	}
 	return nil, nil

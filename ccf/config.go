@@ -10,12 +10,12 @@ import (
 	"lateral/cache"
 )
 
-// A Source is one cache.ccf as it lies on disk, or as a test writes it.
+// A Source is the content of one cache.ccf.
 type Source struct {
-	Name string // how findings call it
+	Name string // the file name in findings
 	Data []byte
 
-	lost bool // Load could not read it, and has said so
+	lost bool // Load could not read it, and has reported that
 }
 
 // A Pos is a place in a file. The zero Pos means: not written anywhere.
@@ -35,7 +35,7 @@ func (p Pos) String() string {
 	return p.File + ":" + strconv.Itoa(p.Line)
 }
 
-// A Config is what the files of one service say, checked. It is not changed
+// A Config is the validated configuration of one service. It is not changed
 // after Parse and may be read by many goroutines at once.
 type Config struct {
 	Files       []string    `json:"files"`
@@ -49,7 +49,7 @@ type Config struct {
 	OnDemand []Region `json:"-"`
 
 	errs   Errors
-	blocks []*block // every group of attributes, as written and as it counts
+	blocks []*block // every group of attributes, with its effective values
 }
 
 // DatabasePrefix and a number name the region of a RESP database that is not mapped to
@@ -215,8 +215,8 @@ type Lateral struct {
 	MemberTimeout     time.Duration `json:"member_timeout_ns"`
 	DrainTimeout      time.Duration `json:"drain_timeout_ns"` // of sessions, when the node stops
 
-	// Which nodes may join. Paths are relative to nothing but the process's directory: those
-	// of a file have been joined with its own.
+	// Which nodes may join. Relative paths have been joined with the
+	// directory of the ccf.
 	ClusterSecretFile       string         `json:"cluster_secret_file"`
 	CertFile                string         `json:"cert_file"`
 	KeyFile                 string         `json:"key_file"`

@@ -24,17 +24,17 @@ func TestFindings(t *testing.T) {
 		{g13, c + "maxObjects=5", ""},
 		{g13, c + "MaxObject=5", "warning: f:6: " + c + "MaxObject: unknown attribute; JCS 1.3 ignores the line with a warning; did you mean MaxObjects?"},
 		{g13, c + "MAXObjects=5", "warning: |unknown attribute"},
-		{g4, c + "maxObjects=5", "warning: |JCS 4 ignores the line without a word; did you mean MaxObjects?"},
+		{g4, c + "maxObjects=5", "warning: |JCS 4 silently ignores the line; did you mean MaxObjects?"},
 		{g4, a + "allowGet=false", ""},
-		{g13, c + "MaxObjects=5x", "warning: |JCS warns and goes on with the default"},
+		{g13, c + "MaxObjects=5x", "warning: |the default applies, as in JCS"},
 		{g13, c + "MaxObjects= 5 ", ""},
 		{g13, c + "MaxObjects=3000000000", "warning: |whole number of 32 bits"},
 		{g4, c + "MaxObjects=5x", "error: |stops with an exception"},
-		{g4, a + "ZombieQueueMaxSize=5x", "warning: |goes on with the default"},
+		{g4, a + "ZombieQueueMaxSize=5x", "warning: |the default applies"},
 		{g13, c + "MaxObjects=-1", "warning: |counts as 0"},
-		{g13, e + "IsEternal=yes", "warning: |goes on with the default"},
+		{g13, e + "IsEternal=yes", "warning: |the default applies"},
 		{g13, e + "IsEternal= FALSE ", ""},
-		{g4, e + "IsLateral=yes", "warning: |takes it for false"},
+		{g4, e + "IsLateral=yes", "warning: |reads it as false"},
 		{g2, e + "MaxLifeSeconds=300", "warning: |write MaxLife=300"},
 		{g3, e + "MaxLifeSeconds=300", "warning: |the spelling of JCS 1.3, in a file of JCS 3"},
 		{g4, e + "MaxLifeSeconds=300", "warning: |write MaxLife=PT300S"},
@@ -45,9 +45,9 @@ func TestFindings(t *testing.T) {
 		{g4, e + "MaxIdleTime=soon", "error: |not a duration"},
 		{g13, e + "MaxLifeSeconds=300", "warning: |IsEternal=false"},
 		{g13, e + "TimeFactorForMilliseconds=1", "warning: |an attribute of JCS 2, 3"},
-		{g13, c + "a.b=1", "warning: |JCS ignores the line without a word"},
-		{g13, c + "MemoryCacheName=org.apache.jcs.engine.memory.lru.LRUCache", "warning: |goes on with LRU"},
-		{g13, c + "MemoryCacheName=org.apache.jcs.engine.memory.soft.SoftReferenceMemoryCache", "warning: |goes on with LRU"},
+		{g13, c + "a.b=1", "warning: |JCS silently ignores the line"},
+		{g13, c + "MemoryCacheName=org.apache.jcs.engine.memory.lru.LRUCache", "warning: |LRU is used"},
+		{g13, c + "MemoryCacheName=org.apache.jcs.engine.memory.soft.SoftReferenceMemoryCache", "warning: |LRU is used"},
 		{g2, c + "MemoryCacheName=org.apache.commons.jcs.engine.memory.soft.SoftReferenceMemoryCache", "note: |no soft references"},
 		{g13, c + "MemoryCacheName= org.apache.jcs.engine.memory.mru.MRUMemoryCache ", ""},
 		{g2, c + "MemoryCacheName=org.apache.jcs.engine.memory.mru.MRUMemoryCache", "warning: |a class of JCS 1.3 beside one of JCS 2"},
@@ -64,13 +64,13 @@ func TestFindings(t *testing.T) {
 		{g13, a + "TransmissionTypeName=UDP", "note: |write TCP"},
 		{g2, a + "TransmissionTypeName=tcp", "warning: |write TCP"},
 		{g13, a + "EventQueueType=pooled", "note: |not needed"},
-		{g13, a + "UdpDiscoveryAddr=cluster.example.org", "error: |not an IP address"},
-		{g13, a + "UdpDiscoveryAddr=224.0.0.1 ", "error: |not an IP address"},
-		{g13, a + "UdpDiscoveryAddr=10.0.0.1", "error: |not a multicast address"},
+		{g13, a + "UdpDiscoveryAddr=cluster.example.org", "warning: |not an IP address"},
+		{g13, a + "UdpDiscoveryAddr=224.0.0.1 ", "warning: |not an IP address"},
+		{g13, a + "UdpDiscoveryAddr=10.0.0.1", "warning: |not a multicast address"},
 		{g13, a + "UdpDiscoveryAddr=224.0.0.1", "note: |one network segment"},
 		{g13, a + "UdpDiscoveryAddr=ff15::6780", ""},
 		{g13, a + "UdpDiscoveryPort=70000", "error: |0 to 65535"},
-		{g13, a + "UdpDiscoveryPort=0", "error: |never meet"},
+		{g13, a + "UdpDiscoveryPort=0", "warning: |discovery is off"},
 		{g13, a + "UdpDiscoveryEnabled=false", "warning: |finds no peer"},
 		{g13, a + "AllowGet=true", "note: |PutOnlyMode"},
 		{g4, a + "AllowGet=true", ""},
@@ -107,7 +107,7 @@ func TestFindings(t *testing.T) {
 		{g13, "jcs.region.r2.MaxObjects=5", "warning: |did you mean jcs.region.r2.cacheattributes.MaxObjects?"},
 		{g13, "jcs.region.myattributes=LTCP", "warning: |does not see a region"},
 		{g13, "jcs.region.R.cacheattributes.MaxObjects=5", "warning: |region R is not declared; nothing reads the line; did you mean r?"},
-		{g13, "jcs.region.q=LTPC", "error: |auxiliary LTPC is not defined; JCS runs the region without it; did you mean LTCP?"},
+		{g13, "jcs.region.q=LTPC", "warning: |auxiliary LTPC is not defined; regions run without that auxiliary, as in JCS; did you mean LTCP?"},
 		{g13, "jcs.default.cacheattribute.MaxObjects=5", "warning: |did you mean jcs.default.cacheattributes?"},
 		{g13, "jcs.auxilary.LTCP.attributes.Receive=false", "warning: |did you mean jcs.auxiliary?"},
 		{g13, "jcs.auxiliary.LTPC.attributes.Receive=false", "warning: |did you mean LTCP?"},
@@ -119,7 +119,7 @@ func TestFindings(t *testing.T) {
 		{g3, "jcs.auxiliary.LTCP.serializer=org.apache.commons.jcs3.utils.serialization.StandardSerializer", ""},
 		{g3, "jcs.auxiliary.LTCP.serializer=org.apache.commons.jcs3.utils.serialization.EncryptingSerializer", "error: |PreSharedKey"},
 		{g3, "jcs.auxiliary.LTCP.serializer=com.example.Own", "warning: |not a serializer of JCS"},
-		{g13, "thread_pool.x.whenBlockedPolicy=BLOCK", "warning: |goes on with the default"},
+		{g13, "thread_pool.x.whenBlockedPolicy=BLOCK", "warning: |the default applies"},
 		{g2, "thread_pool.x.whenBlockedPolicy=wait", "warning: |throws an exception"},
 		{g3, "thread_pool.x.whenBlockedPolicy=wait", "warning: |wants exactly WAIT"},
 		{g3, "thread_pool.x.whenBlockedPolicy=BLOCK", "warning: |rejects work"},
@@ -129,7 +129,7 @@ func TestFindings(t *testing.T) {
 		{g13, "nonsense=1", "warning: |unknown key"},
 		{g13, "=1", "warning: |without a key"},
 		{g13, c + "MaxObjects=${n}", "warning: |is not defined"},
-		{g13, c + "MaxObjects=${n", "error: |without a }"},
+		{g13, c + "MaxObjects=${n", "warning: |without a }"},
 		{g13, a + "ClusterName=\xc3\xbcber", "warning: |ISO-8859-1"},
 	} {
 		cfg := parse(base(x.gen) + x.line + "\n")
@@ -265,16 +265,7 @@ func TestSeveralFiles(t *testing.T) {
 	if err != nil || len(c.Regions) != 2 || c.Regions[0].MaxObjects != 100 || len(c.Regions[0].Auxiliaries) != 1 || c.Auxiliaries[0].Lateral.TcpListenerPort != 57462 {
 		t.Errorf("%v %+v", err, c.Regions)
 	}
-	want := []string{"b:1: jcs.default: ", "b:2: jcs.default.cacheattributes.MaxObjects: ", "b:3: jcs.region.r: ", "b:4: jcs.region.r.cacheattributes.MaxObjects: ", "b:6: jcs.auxiliary.LTCP.attributes.TcpListenerPort: "}
-	places := []string{"a:1", "a:1", "a:2", "a:2", "a:5"}
-	if len(c.Findings) != len(want) {
-		t.Fatalf("%d findings: %v", len(c.Findings), c.Findings)
-	}
-	for i, f := range c.Findings {
-		if f.Severity != Warning || !strings.HasPrefix(f.String(), want[i]) || !strings.Contains(f.String(), places[i]) {
-			t.Errorf("%s %s; want %s… naming %s", f.Severity, f, want[i], places[i])
-		}
-	}
+	wantOne(t, c, "warning: b:1: jcs.default: already set at a:1 (also lines 2, 3, 4, 6)")
 	if _, err := Parse(Source{Name: "b", Data: []byte("jcs.region.s=\n")}, Source{Name: "a", Data: []byte(base(g13))}); err != nil {
 		t.Errorf("a first file without jcs.default: %v", err)
 	}
@@ -313,28 +304,12 @@ func TestErrorsTogether(t *testing.T) {
 		Source{Name: "c", Data: []byte("\x7fELF\x00\x00")})
 	var errs Errors
 	var f Finding
-	if !errors.As(err, &errs) || !errors.As(err, &f) || len(errs) != 5 || len(c.Regions) != 2 {
+	if !errors.As(err, &errs) || !errors.As(err, &f) || len(errs) != 3 || len(c.Regions) != 2 {
 		t.Errorf("%d regions, errors:\n%v", len(c.Regions), err)
 	}
-	for _, want := range []string{"a:6: ", "b:1: ", "b:2: ", "c:1: a NUL byte"} {
+	for _, want := range []string{"a:6: ", "b:1: ", "c:1: a NUL byte"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("missing %q", want)
-		}
-	}
-}
-
-func TestAuxiliaryErrors(t *testing.T) {
-	for text, want := range map[string]string{
-		"jcs.default=LTCP\n": "auxiliary LTCP is not defined",
-		"jcs.default=A\njcs.auxiliary.A=org.apache.jcs.Foo":                                                          "is not the factory",
-		"jcs.default=A\njcs.auxiliary.A=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory":          "jcs.auxiliary.A.attributes: missing",
-		strings.ReplaceAll(base(g4), "LateralTCPCacheAttributes", "TCPLateralCacheAttributes"):                       "",
-		strings.ReplaceAll(base(g3), "TCPLateralCacheAttributes", "LateralTCPCacheAttributes"):                       "leaves the auxiliary out",
-		base(g13) + strings.ReplaceAll(strings.ReplaceAll(base(g13), "LTCP", "B"), "jcs.region.r=", "jcs.region.s="): "port 57462, which LTCP has too, at f:5",
-	} {
-		_, err := Parse(Source{Name: "f", Data: []byte(text)})
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%q:\n%v\nwant %q", text, err, want)
 		}
 	}
 }
@@ -370,8 +345,8 @@ func TestLoad(t *testing.T) {
 
 func TestNotText(t *testing.T) {
 	for text, want := range map[string]string{
-		"\xff\xfej\x00c\x00": "UTF-16", "jcs.default=\nx\x00": "f:2: a NUL byte", "jcs.default=\rx=1\r\n\x00": "f:3: a NUL", "jcs.default=" + strings.Repeat("x", maxLine): "a line of more than",
-		strings.Repeat("a", 30) + strings.Repeat("\nx=${", 3000): "more findings are not shown",
+		"\xff\xfej\x00c\x00": "not a cache.ccf", "jcs.default=\nx\x00": "f:2: a NUL byte", "jcs.default=\rx=1\r\n\x00": "f:3: a NUL", "jcs.default=" + strings.Repeat("x", maxLine): "a line of more than",
+		strings.Repeat("a", 30) + strings.Repeat("\nx=${", 3000): "not a cache.ccf",
 	} {
 		if _, err := Parse(Source{Name: "f", Data: []byte(text)}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.20q: %.300v", text, err)

@@ -36,7 +36,7 @@ func (r *reader) disk(b *block) *Disk {
 		b.dropped = true
 	}
 	if d.MaxPurgatorySize < 1 {
-		say(Warning, "MaxPurgatorySize", fmt.Sprint(d.MaxPurgatorySize), "nothing could wait to be written; it counts as 1", "write 5000, JCS's default")
+		say(Warning, "MaxPurgatorySize", fmt.Sprint(d.MaxPurgatorySize), "the write queue needs room; it counts as 1", "write 5000, JCS's default")
 		d.MaxPurgatorySize = 1
 		b.adjust(s, "MaxPurgatorySize", int64(1))
 	}

@@ -50,7 +50,7 @@ func TestDiskMeans(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	for lines, finding := range map[string]string{
-		"":                                 "error",
+		"":                                 "warning",
 		"DiskPath=/d\nMaxKeySize=0":        "warning",
 		"DiskPath=/d\nMaxPurgatorySize=-1": "warning",
 	} {

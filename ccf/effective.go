@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A Setting is one key as it counts.
+// A Setting is one key with its effective value.
 type Setting struct {
 	Key    string `json:"key"`
 	Value  string `json:"value"`

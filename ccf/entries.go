@@ -28,7 +28,7 @@ type sheet struct {
 	headless bool // the first file could not be read
 }
 
-// read lays the files of a service on top of each other and undoes ${}.
+// read merges the files of a service and expands ${}.
 func (o Options) read(fs *findings, files []Source) *sheet {
 	s := &sheet{fs: fs, index: map[string]int{}, named: map[string]bool{}, incomplete: map[Pos]bool{}}
 	for i, f := range files {
@@ -95,7 +95,7 @@ func (s *sheet) decode(f Source) ([]entry, bool) {
 		}
 		s.checkText(e)
 		if i, twice := at[e.key]; twice {
-			s.fs.add(Warning, e.pos, e.key, "written before, at "+list[i].pos.String(), "the last one counts", "remove one of the two lines")
+			s.fs.add(Warning, e.pos, e.key, "written before, at "+list[i].pos.String(), "the last one applies", "remove one of the two lines")
 			list[i] = e
 			continue
 		}
@@ -245,7 +245,7 @@ func currentUser() user.User {
 	return user.User{}
 }
 
-// expand undoes ${} in all values. Every value is looked up as written, so
+// expand replaces ${} in all values. Every value is looked up as written, so
 // nothing is replaced twice whatever the order.
 func (s *sheet) expand(overrides map[string]string) {
 	raw := slices.Clone(s.entries)

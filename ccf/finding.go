@@ -14,7 +14,7 @@ type Severity uint8
 
 // The severities, worst first.
 const (
-	Error   Severity = iota // the file cannot mean what it says: refuse to start
+	Error   Severity = iota // the service refuses to start
 	Warning                 // the file works, but not as it reads
 	Note                    // worth knowing
 )
@@ -33,7 +33,7 @@ func (s Severity) String() string {
 // MarshalText makes the severity a word in JSON.
 func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// A Finding is one thing to be said about one line of a file: what is there,
+// A Finding is a diagnostic for one line of a file: what was found,
 // why it matters, what to do.
 type Finding struct {
 	File     string   `json:"file"`
@@ -66,8 +66,8 @@ func (f Finding) String() string {
 // Error makes a Finding an error of its own.
 func (f Finding) Error() string { return f.String() }
 
-// Errors are all that is wrong with all files of a service: one edit of the
-// files mends them all. Each is of severity Error.
+// Errors lists the errors in all files of a service, so that one edit can
+// fix them all. Each is of severity Error.
 type Errors []Finding
 
 // Error prints one finding to a line.

@@ -17,6 +17,9 @@ func FuzzParse(f *testing.F) {
 	for _, c := range lexCases {
 		f.Add([]byte(c.text), []byte(nil), "jcs.region.a", c.text)
 	}
+	for _, x := range realFiles {
+		f.Add([]byte(x.text), []byte(nil), "x", "")
+	}
 	p := base(g13)
 	for _, s := range []string{
 		"\x00", "\xff\xfe", "\xef\xbb\xbf", "jcs.region.", "jcs.region.=", "jcs.default.", "jcs.default.cacheattributes", "jcs.auxiliary.", "jcs.auxiliary.=x\njcs.default=,",

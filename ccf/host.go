@@ -95,10 +95,10 @@ func checkWiring(fs *findings, x, y Service) {
 		b, theirs := x.Config.lateralOf(q)
 		switch {
 		case mine != theirs && mine:
-			differs("the region has peers here, and none there", "what changes here never reaches that service, nor the other way round")
+			differs("the region has peers here, and none there", "the two services exchange no changes")
 			continue
 		case mine != theirs:
-			differs("the region has no peers here, and some there", "what changes there never reaches this service, nor the other way round")
+			differs("the region has no peers here, and some there", "the two services exchange no changes")
 			continue
 		case !mine:
 			continue

@@ -58,7 +58,7 @@ func TestStockHost(t *testing.T) {
 			typos++
 		}
 	}
-	if typos != 3 {
+	if typos != 1 {
 		t.Errorf("%d warnings about MailAccountr", typos)
 	}
 	user, _ := g.Region("User")
@@ -92,7 +92,7 @@ func TestCheckHost(t *testing.T) {
 		{inAdmin("TcpListenerPort=57461", "TcpListenerPort=57462"), ccf.Error, "jcs.auxiliary.LTCP.attributes.TcpListenerPort", "port 57462, which service groupware has too, at groupware/cache.ccf:280"},
 		{inAdmin("# jcs.auxiliary.LTCP.attributes.TcpServers", "jcs.auxiliary.LTCP.attributes.TcpServers"), ccf.Warning, "jcs.auxiliary.LTCP.attributes.TcpServers", "both are used"},
 		{inAdmin("UdpDiscoveryAddr=224.0.0.1", "UdpDiscoveryAddr=239.1.2.3"), ccf.Warning, "jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr", "service groupware has group 224.0.0.1 on that port"},
-		{inAdmin("UdpDiscoveryAddr=224.0.0.1", "UdpDiscoveryAddr=10.0.0.1"), ccf.Error, "jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr", "not a multicast address"},
+		{inAdmin("UdpDiscoveryAddr=224.0.0.1", "UdpDiscoveryAddr=10.0.0.1"), ccf.Warning, "jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr", "not a multicast address"},
 		{same, ccf.Note, "jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr", "one network segment"},
 		{inAdmin("UdpDiscoveryPort=6780", "UdpDiscoveryPort=6781"), ccf.Warning, "jcs.region.User", "its peers meet at 224.0.0.1:6781 here and at 224.0.0.1:6780 there"},
 		{inAdmin("UdpDiscoveryEnabled=true", "UdpDiscoveryEnabled=false"), ccf.Warning, "jcs.region.User", "listed peers"},

@@ -50,7 +50,7 @@ func (r *reader) lateral(b *block) *Lateral {
 	}
 	if only := b.list(s, "UdpDiscoveryInterface"); len(only) > 0 {
 		if len(l.Interface) > 0 && !slices.Equal(l.Interface, only) {
-			r.tell(b, Warning, "UdpDiscoveryInterface", "Interface says something else, at "+l.Where["Interface"].String(), "Interface counts", "remove one of the two lines")
+			r.tell(b, Warning, "UdpDiscoveryInterface", "Interface says something else, at "+l.Where["Interface"].String(), "Interface takes precedence", "remove one of the two lines")
 		} else {
 			l.Interface, l.Where["Interface"] = only, l.Where["UdpDiscoveryInterface"]
 		}
@@ -58,14 +58,14 @@ func (r *reader) lateral(b *block) *Lateral {
 	r.checkNames(b, l)
 	r.checkGroup(b, l)
 	r.security(b, l)
-	r.checkWays(b, l)
+	r.checkPeers(b, l)
 	r.checkObserver(b, l)
 	r.checkTimes(b, l)
 	return l
 }
 
-// tell says something about a key of the block, where it is written, or else
-// where the block is.
+// tell reports a finding at the line of a key, or at the block's declaration
+// if the key is not written.
 func (r *reader) tell(b *block, sev Severity, name, saw, why, do string) {
 	k := must(scopeLateral, name)
 	if sev != Error && slices.Contains(b.failed, k) {
@@ -105,8 +105,8 @@ func (r *reader) precedence(b *block) {
 	}
 }
 
-// checkWays looks at how this endpoint finds peers and is found.
-func (r *reader) checkWays(b *block, l *Lateral) {
+// checkPeers checks how this endpoint finds peers and is found.
+func (r *reader) checkPeers(b *block, l *Lateral) {
 	if l.UdpDiscoveryEnabled {
 		if l.UdpDiscoveryAddr.IsLinkLocalMulticast() {
 			r.tell(b, Note, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String(), "routers never pass it on: nodes must be on one network segment",
@@ -127,7 +127,7 @@ func (r *reader) checkWays(b *block, l *Lateral) {
 		r.tell(b, Note, "AllowGet", "AllowGet=true with PutOnlyMode=true", "peers are not asked: PutOnlyMode forbids it", "add "+b.prefix+".PutOnlyMode=false to ask them")
 	}
 	if w := b.text(scopeLateral, "TransmissionTypeName"); w != "TCP" && b.written(scopeLateral, "TransmissionTypeName") {
-		r.tell(b, Note, "TransmissionTypeName", w, "this factory speaks TCP whatever it says", "write TCP")
+		r.tell(b, Note, "TransmissionTypeName", w, "this factory always uses TCP", "write TCP")
 	}
 	if slices.Contains(l.Interface, "*") && len(l.Interface) > 1 {
 		r.tell(b, Warning, "Interface", strings.Join(l.Interface, ","), "* is every interface already", "write * alone, or the names alone")
@@ -139,7 +139,7 @@ func (r *reader) checkWays(b *block, l *Lateral) {
 	}
 }
 
-// checkTimes looks at what must be positive and in order.
+// checkTimes checks that timeouts are positive and consistent.
 func (r *reader) checkTimes(b *block, l *Lateral) {
 	if l.LinkTimeout <= l.HeartbeatInterval {
 		r.tell(b, Error, "LinkTimeout", fmt.Sprintf("%s, with a heartbeat every %s", l.LinkTimeout, l.HeartbeatInterval),
@@ -150,10 +150,10 @@ func (r *reader) checkTimes(b *block, l *Lateral) {
 			"members would be forgotten between two announcements", "make MemberTimeout several times AnnounceInterval")
 	}
 	if l.SocketTimeOut <= 0 {
-		r.tell(b, Warning, "SocketTimeOut", "no timeout", "a get would wait for ever on a silent peer", "write 1000, or what a caller can wait")
+		r.tell(b, Warning, "SocketTimeOut", "no timeout", "a get would wait forever on a silent peer", "write 1000, or what a caller can wait")
 	}
 	if l.OpenTimeOut <= 0 {
-		r.tell(b, Warning, "OpenTimeOut", "no timeout", "a dial would wait for ever on a silent host", "write 2000")
+		r.tell(b, Warning, "OpenTimeOut", "no timeout", "a dial would wait forever on a silent host", "write 2000")
 	}
 	if l.ZombieQueueMaxSize < 0 {
 		r.tell(b, Warning, "ZombieQueueMaxSize", fmt.Sprint(l.ZombieQueueMaxSize), "it counts as 0: a JCS peer that is down gets nothing afterwards", "write 0 or more")

@@ -200,7 +200,7 @@ func unescape(b []byte) (string, bool) {
 
 var (
 	errUnclosed = errors.New("${ without a }")
-	errTooLong  = errors.New("a value that ${} blows up beyond all measure")
+	errTooLong  = errors.New("the value exceeds 64 KiB after ${} is expanded")
 )
 
 // substitute replaces every ${name} of a value by what lookup says, once: what

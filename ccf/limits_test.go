@@ -20,12 +20,12 @@ func TestLimits(t *testing.T) {
 	}
 	factory := g13.root() + "auxiliary.lateral.socket.tcp.LateralTCPCacheFactory"
 	for text, want := range map[string]string{
-		base(g13) + many(maxRegions+1, "jcs.region.n#=\n"):                                                         "more than 10000 regions",
-		base(g13) + many(maxAuxiliaries+1, "jcs.region.n#=a#\njcs.auxiliary.a#="+factory+"\n"):                     "more than 100 auxiliaries",
-		base(g13) + "jcs.auxiliary.LTCP.attributes.TcpServers=" + many(maxServers+1, "h:1,") + "\n":                "1002 peers",
-		many(maxFile/20, "jcs.region.n#.cacheattributes.x=\n"):                                                     "more than 4194304 bytes",
-		base(g13) + many(20_000, "jcs.region.n#.cacheattributes.x=\nu#=${x}\njcs.auxiliary.LTCP.attributes.q#=\n"): "more findings are not shown",
-		base(g13) + "x=" + strings.Repeat("y", maxLine-2) + "\nz=${x}${x}\n":                                       "blows up",
+		base(g13) + many(maxRegions+1, "jcs.region.n#=\n"):                                                                                                      "more than 10000 regions",
+		base(g13) + many(maxAuxiliaries+1, "jcs.region.n#=a#\njcs.auxiliary.a#="+factory+"\n"):                                                                  "more than 100 auxiliaries",
+		base(g13) + "jcs.auxiliary.LTCP.attributes.TcpServers=" + many(maxServers+1, "h:1,") + "\n":                                                             "1002 peers",
+		many(maxFile/20, "jcs.region.n#.cacheattributes.x=\n"):                                                                                                  "more than 4194304 bytes",
+		base(g13) + many(1000, "jcs.region.n#.cacheattributes.x=\nu#=${x}\njcs.auxiliary.LTCP.attributes.q#=\n") + "jcs.auxiliary.LTCP.attributes.Bridge=maybe": "neither true nor false",
+		base(g13) + "x=" + strings.Repeat("y", maxLine-2) + "\nz=${x}${x}\n":                                                                                    "exceeds 64 KiB",
 	} {
 		c, err := Parse(Source{Name: "f", Data: []byte(text)})
 		if err == nil || !strings.Contains(err.Error(), want) || len(c.Findings)+len(c.errs) > maxFindings+1 {

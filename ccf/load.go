@@ -14,23 +14,23 @@ import (
 const (
 	maxFile     = 4 << 20  // bytes of one file
 	maxLine     = 64 << 10 // bytes of one logical line: 2,000 peers fit
-	maxFindings = 500      // told about one service
+	maxFindings = 500      // reported for one service
 
 	maxRegions     = 10_000 // each costs memory and is compared with peers
 	maxServers     = 1000   // of a peer list: a mesh is meant for some hundred endpoints
 	maxAuxiliaries = 100    // each is a listener, a log and a mesh of its own
 )
 
-// Options are what a file cannot say itself.
+// Options are settings from outside the files.
 type Options struct {
 	// Overrides stand for Java's system properties: those that start with
 	// "jcs" replace or add keys, and ${name} looks here first.
 	Overrides map[string]string
 }
 
-// Load reads the files of one service, the first of which must define
-// jcs.default, and checks them. The error is an Errors with every complaint
-// about every file; the Config is there as far as it goes even then.
+// Load reads the files of one service, of which only the first may set
+// jcs.default, and checks them. The error is an Errors with every error
+// about every file; a partial Config is returned even then.
 func Load(paths ...string) (*Config, error) { return Options{}.Load(paths...) }
 
 // Parse is Load for files that are already in memory.
@@ -43,12 +43,12 @@ func (o Options) Load(paths ...string) (*Config, error) {
 	for _, p := range paths {
 		data, err := readFile(p)
 		if err != nil {
-			fs.add(Error, Pos{File: p}, "", err.Error(), "what it says about regions and peers is not known",
+			fs.add(Error, Pos{File: p}, "", err.Error(), "the configuration is incomplete without it",
 				"name an existing, readable cache.ccf")
 		}
 		if text, _ := textenc.Decode(data); len(text) > 0 && !isEOL(text[len(text)-1]) {
 			fs.add(Note, Pos{p, lineAt(text)}, "", "the last line does not end",
-				"the file may have been cut off when it was written or copied: what came after counts as not said", "compare it with where it comes from; end the line if this is all of it")
+				"the file may be truncated", "compare it with the original; if it is complete, add a newline")
 		}
 		files = append(files, Source{p, data, err != nil})
 	}

@@ -31,7 +31,7 @@ const (
 
 // modeLine returns the Mode line of jcs.default or jcs.region.NAME.
 func (r *reader) modeLine(prefix string) (entry, bool) {
-	if l := r.lots[prefix+".cacheattributes"]; l != nil {
+	if l := r.groups[prefix+".cacheattributes"]; l != nil {
 		for _, e := range l.lines {
 			if strings.EqualFold(place(e.key).attr, "Mode") {
 				return e, true
@@ -45,7 +45,7 @@ func (r *reader) modeLine(prefix string) (entry, bool) {
 // implies. With a Mode, its own or that of jcs.default, a region needs no
 // jcs.region.NAME line, and has the auxiliaries of jcs.default.
 func (r *reader) declaration(i int) (entry, bool) {
-	e, p := r.sheet.entries[i], r.spots[i]
+	e, p := r.sheet.entries[i], r.paths[i]
 	if p.part == partRegion || !p.ofRegion() {
 		return e, p.part == partRegion
 	}
@@ -68,7 +68,7 @@ func (r *reader) hasMode(prefix string, declared entry) bool {
 		return false
 	}
 	for _, group := range []string{".cacheattributes", ".elementattributes"} {
-		if l := r.lots[prefix+group]; l != nil && slices.ContainsFunc(l.lines, func(e entry) bool {
+		if l := r.groups[prefix+group]; l != nil && slices.ContainsFunc(l.lines, func(e entry) bool {
 			attr := place(e.key).attr
 			return strings.EqualFold(attr, "IsLateral") || strings.EqualFold(attr, "UseLateral")
 		}) {
@@ -179,7 +179,8 @@ func (r *reader) builtinEndpoint() {
 	const head = "jcs.auxiliary." + builtinName
 	class := r.gen.root() + "auxiliary.lateral.socket.tcp.LateralTCPCacheFactory"
 	b := &block{prefix: head + ".attributes", scopes: []scope{scopeLateral}, gen: r.gen, native: true, set: map[*key]setting{}, pos: r.builtin}
-	r.fill(b, r.lots[b.prefix])
+	r.fill(b, r.groups[b.prefix])
+	r.checkUnusedEndpoint()
 	if !b.written(scopeLateral, "TcpListenerPort") {
 		b.imply(must(scopeLateral, "TcpListenerPort"), int64(builtinPort), Pos{})
 	}
@@ -187,4 +188,18 @@ func (r *reader) builtinEndpoint() {
 	r.c.blocks = append(r.c.blocks, b)
 	r.serializer(&a, entry{key: head}, r.gen)
 	r.c.Auxiliaries = append(r.c.Auxiliaries, a)
+}
+
+// checkUnusedEndpoint refuses to open the built-in endpoint when the files try to
+// configure another one: a typing error must not drop its secret or address.
+func (r *reader) checkUnusedEndpoint() {
+	for i, p := range r.paths {
+		attr := strings.ToLower(p.attr)
+		if p.part == partAttributes && p.name != builtinName && !r.isLateral(p.name) && (strings.HasPrefix(attr, "tcp") || strings.HasPrefix(attr, "cluster")) {
+			e := r.sheet.entries[i]
+			r.fs.explain(e.pos, r.fs.add(Error, e.pos, e.key, printable(p.name)+" is not a lateral auxiliary",
+				"regions with a Mode would use the built-in endpoint without this setting", "write jcs.auxiliary."+builtinName+".attributes."+printable(p.attr)))
+			return
+		}
+	}
 }

@@ -7,23 +7,23 @@ import (
 	"strings"
 )
 
-// checkObserver looks at what contradicts ListenOnly: an observer is announced
-// to be written to, and says and asks nothing else.
+// checkObserver reports settings that contradict ListenOnly: an observer sends
+// announcements and nothing else.
 func (r *reader) checkObserver(b *block, l *Lateral) {
 	if !l.ListenOnly {
 		return
 	}
 	if l.Bridge {
-		r.tell(b, Error, "ListenOnly", "ListenOnly=true with Bridge=true", "a bridge tells Java nodes what others said, and an observer tells them nothing",
+		r.tell(b, Error, "ListenOnly", "ListenOnly=true with Bridge=true", "a bridge sends changes to Java nodes, and an observer sends none",
 			"remove one of the two lines: let another node be the bridge")
 	}
 	if !l.Receive {
-		r.tell(b, Error, "ListenOnly", "ListenOnly=true with Receive=false", "an observer hears what is written to its port, and without a listener there is none",
+		r.tell(b, Error, "ListenOnly", "ListenOnly=true with Receive=false", "an observer needs a listener to receive changes",
 			"remove "+b.prefix+".Receive=false")
 	}
 	if l.Secured() && !l.AllowUnauthenticatedJCS {
-		r.tell(b, Error, "ListenOnly", "ListenOnly=true with a cluster secret", "it hears Java nodes, which prove nothing and are refused where there is a secret",
-			"add "+b.prefix+".AllowUnauthenticatedJCS=true, or remove the secret from this endpoint: nobody can change anything through it")
+		r.tell(b, Error, "ListenOnly", "ListenOnly=true with a cluster secret", "Java nodes cannot authenticate, so all would be refused",
+			"add "+b.prefix+".AllowUnauthenticatedJCS=true, or remove the secret from this endpoint, which sends no changes")
 	}
 	if l.IssueRemoveOnPut {
 		r.tell(b, Note, "IssueRemoveOnPut", "IssueRemoveOnPut=true beside ListenOnly=true", "an observer puts nothing", "leave it as the Java nodes have it, or remove it")
@@ -33,17 +33,16 @@ func (r *reader) checkObserver(b *block, l *Lateral) {
 		if len(l.TcpServers) == 0 {
 			name = "DnsPeers"
 		}
-		r.tell(b, Warning, name, "peers are listed beside ListenOnly=true", "an observer dials nobody: who is to be heard has to write to it",
+		r.tell(b, Warning, name, "peers are listed beside ListenOnly=true", "an observer only accepts connections",
 			"list this node in the TcpServers of the Java nodes, or enable discovery; and remove the line here")
 	}
 	if !l.UdpDiscoveryEnabled {
-		r.tell(b, Warning, "ListenOnly", "ListenOnly=true without discovery", "nobody is told of this node: only who lists it in TcpServers writes to it",
+		r.tell(b, Warning, "ListenOnly", "ListenOnly=true without discovery", "only nodes that list this one in TcpServers send to it",
 			"list it there, or write "+b.prefix+".UdpDiscoveryEnabled=true")
 	}
 }
 
-// checkObserved: what is observed must not be mixed with what comes in or goes
-// out another way.
+// checkObserved: an observed region must have no other endpoint.
 func (r *reader) checkObserved() {
 	for _, g := range append([]Region{r.c.Default}, r.c.Regions...) {
 		var observer string
@@ -66,6 +65,6 @@ func (r *reader) checkObserved() {
 			key = "jcs.default"
 		}
 		r.say(Error, entry{key: key, pos: g.Where}, fmt.Sprintf("%s, which only listens, beside %s", printable(observer), strings.Join(others, ", ")),
-			"what peers of the others wrote would be taken for what the observed cluster holds", "name one of them, or declare the region in another service")
+			"changes from other peers would mix with the observed cluster's data", "name one of them, or declare the region in another service")
 	}
 }

@@ -17,7 +17,7 @@ const notGuessed = "Lateral does not guess what was meant"
 
 // readOwn reads a value that JCS never sees. Every usual spelling is accepted,
 // and anything else is an error.
-func readOwn(k *key, sp *spelling, raw string) (any, *trouble) {
+func readOwn(k *key, sp *spelling, raw string) (any, *problem) {
 	switch sp.typ {
 	case tString, tClass:
 		if decoded := asUTF8(raw); textenc.Trim(decoded) != javaTrim(decoded) {
@@ -71,8 +71,8 @@ func readOwn(k *key, sp *spelling, raw string) (any, *trouble) {
 
 var ackWords = map[string]int64{"all": -1, "linked": -3}
 
-func refuse(text, what, do string) (any, *trouble) {
-	return nil, &trouble{quote(text) + " " + what, notGuessed, do, Error}
+func refuse(text, what, do string) (any, *problem) {
+	return nil, &problem{quote(text) + " " + what, notGuessed, do, Error}
 }
 
 func unquote(s string) string { return textenc.Trim(strings.Trim(textenc.Trim(s), quotes)) }
@@ -92,8 +92,8 @@ func splitList(raw string) []string {
 // milliseconds. A smaller one more likely means seconds.
 const leastBareMillis = 100
 
-func readDuration(k *key, sp *spelling, text string) (any, *trouble) {
-	var remark *trouble
+func readDuration(k *key, sp *spelling, text string) (any, *problem) {
+	var remark *problem
 	d, ok := parseDuration(text)
 	n, err := strconv.ParseInt(text, 10, 64)
 	switch {
@@ -110,10 +110,10 @@ func readDuration(k *key, sp *spelling, text string) (any, *trouble) {
 			return refuse(text, "has no unit", do)
 		}
 		d = times(n, time.Millisecond)
-		remark = &trouble{quote(text) + " has no unit", "it is read as milliseconds", do, Warning}
+		remark = &problem{quote(text) + " has no unit", "it is read as milliseconds", do, Warning}
 	}
 	if sp.typ == tTime && d < times(k.low, time.Millisecond) {
-		return nil, &trouble{quote(text) + " is too short", "", fmt.Sprintf("write at least %dms", k.low), Error}
+		return nil, &problem{quote(text) + " is too short", "", fmt.Sprintf("write at least %dms", k.low), Error}
 	}
 	return max(d, -1), remark
 }
@@ -160,7 +160,7 @@ func parseDuration(text string) (time.Duration, bool) {
 // size allows two decimals at most: 1.024M might have a thousands separator.
 var size = regexp.MustCompile(`^\+?(\d+(\.\d\d?)?)[\s\pZ]*(?:([KMGT])I?)?(B|BYTES?)?$`)
 
-func readSize(k *key, text string) (any, *trouble) {
+func readSize(k *key, text string) (any, *problem) {
 	m := size.FindStringSubmatch(strings.ToUpper(text))
 	if m == nil || m[2] != "" && m[3] == "" {
 		return refuse(text, "is not a size", "write it as 512K, 64M or 1.5G, without thousands separators")
@@ -173,9 +173,9 @@ func readSize(k *key, text string) (any, *trouble) {
 	case n == math.MaxInt64: // rounded up, so the conversion would overflow
 		return int64(math.MaxInt64), nil
 	case int64(n) < k.low:
-		return nil, &trouble{quote(text) + " is too small", "", "write at least " + formatSize(k.low), Error}
+		return nil, &problem{quote(text) + " is too small", "", "write at least " + formatSize(k.low), Error}
 	case n > 0 && n <= 4096 && m[3]+m[4] == "":
-		return int64(n), &trouble{quote(text) + " has no unit", "it is read as bytes", "write " + m[1] + "M for megabytes or " + m[1] + "B for bytes", Warning}
+		return int64(n), &problem{quote(text) + " has no unit", "it is read as bytes", "write " + m[1] + "M for megabytes or " + m[1] + "B for bytes", Warning}
 	}
 	return int64(n), nil
 }

@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// A reader makes a Config of a sheet. What it has to say goes through say.
+// A reader makes a Config of a sheet. It reports findings through say.
 type reader struct {
-	fs    *findings
-	sheet *sheet
-	c     *Config
-	gen   gen             // of the files as a whole
-	lots  map[string]*lot // by prefix
-	spots []spot          // of the sheet's entries
+	fs     *findings
+	sheet  *sheet
+	c      *Config
+	gen    gen                   // of the files as a whole
+	groups map[string]*lineGroup // by prefix
+	paths  []keyPath             // of the sheet's entries
 
 	modes    bool              // some line sets a Mode
 	mapped   map[string]string // RespMap item → region
@@ -29,7 +29,7 @@ func (r *reader) say(s Severity, e entry, saw, why, do string) {
 }
 
 func (o Options) parse(fs *findings, files []Source) (*Config, error) {
-	r := &reader{fs: fs, sheet: o.read(fs, files), c: &Config{}, lots: map[string]*lot{}, mapped: map[string]string{}}
+	r := &reader{fs: fs, sheet: o.read(fs, files), c: &Config{}, groups: map[string]*lineGroup{}, mapped: map[string]string{}}
 	for _, f := range files {
 		r.c.Files = append(r.c.Files, f.Name)
 	}
@@ -49,12 +49,12 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	return r.c, nil
 }
 
-// sort puts each line of attributes into the lot it belongs to.
+// sort puts each line of attributes into the lineGroup it belongs to.
 func (r *reader) sort() {
-	r.spots = make([]spot, len(r.sheet.entries))
+	r.paths = make([]keyPath, len(r.sheet.entries))
 	for i, e := range r.sheet.entries {
 		p := place(e.key)
-		r.spots[i] = p
+		r.paths[i] = p
 		r.modes = r.modes || p.part == partCache && strings.EqualFold(p.attr, "Mode")
 		if p.part == partAuxiliary && r.isLateral(p.name) {
 			r.laterals = append(r.laterals, p.name)
@@ -63,10 +63,10 @@ func (r *reader) sort() {
 		case partOther, partDefault, partRegion, partHidden, partAuxiliary:
 			continue
 		}
-		l := r.lots[p.prefix]
+		l := r.groups[p.prefix]
 		if l == nil {
-			l = &lot{spot: p}
-			r.lots[p.prefix] = l
+			l = &lineGroup{keyPath: p}
+			r.groups[p.prefix] = l
 		}
 		if p.attr == "" {
 			l.class = &r.sheet.entries[i]
@@ -77,13 +77,13 @@ func (r *reader) sort() {
 }
 
 // generation tells which JCS the files are for, by the package of the class
-// names: those of auxiliaries first, since they are what must be spoken.
+// names: those of auxiliaries first, since they determine the wire format.
 func (r *reader) generation() gen {
 	var found gen
 	var first entry
 	for _, parts := range [][]part{{partAuxiliary}, {partAttributes}, {partCache, partElement}} {
 		for i, e := range r.sheet.entries {
-			p := r.spots[i]
+			p := r.paths[i]
 			class := p.attr == "" || p.attr == "MemoryCacheName"
 			if !class || !slices.Contains(parts, p.part) {
 				continue
@@ -114,7 +114,7 @@ func (r *reader) generationBySpelling() gen {
 	best, most := g13, 0
 	for _, v := range generations {
 		n := 0
-		for i, p := range r.spots {
+		for i, p := range r.paths {
 			if p.part != partCache && p.part != partElement {
 				continue
 			}
@@ -143,9 +143,9 @@ func (r *reader) checkSkeleton() bool {
 	}
 	whole := Pos{File: r.c.Files[0]}
 	switch {
-	case len(r.spots) == 0:
+	case len(r.paths) == 0:
 		r.fs.add(Warning, whole, "", "nothing is set in this file", "all regions are memory only, with 100 elements", "check that it is the right file, and that its lines are not commented out")
-	case !slices.ContainsFunc(r.spots, func(p spot) bool { return p.part != partOther }):
+	case !slices.ContainsFunc(r.paths, func(p keyPath) bool { return p.part != partOther }):
 		r.say(Error, r.sheet.entries[0], "no key in this file starts with jcs.default, jcs.region or jcs.auxiliary", "this is not a cache.ccf", "name the right file; keys are case-sensitive and have no quotes")
 		return false
 	case !r.sheet.has("jcs.default") && !r.modes:
@@ -172,7 +172,7 @@ func (r *reader) unknownKey(e entry) {
 }
 
 // classGen is the generation of one class line, or of the files.
-func (r *reader) classGen(l *lot) gen {
+func (r *reader) classGen(l *lineGroup) gen {
 	if l != nil && l.class != nil {
 		if g, _ := genOf(javaTrim(l.class.value)); g != 0 {
 			return g
@@ -182,12 +182,12 @@ func (r *reader) classGen(l *lot) gen {
 }
 
 // readPools checks thread and scheduler pools, the remote server's keys and
-// the lots of auxiliaries that no peer needs. One note tells of each lot.
+// their attributes. One note reports each lineGroup.
 func (r *reader) readPools() {
-	for _, prefix := range slices.Sorted(maps.Keys(r.lots)) {
-		l := r.lots[prefix]
+	for _, prefix := range slices.Sorted(maps.Keys(r.groups)) {
+		l := r.groups[prefix]
 		b := &block{prefix: prefix, gen: r.gen, quiet: true, set: map[*key]setting{}}
-		switch l.spot.part {
+		switch l.keyPath.part {
 		case partPool:
 			b.scopes, b.doc = []scope{scopePool}, poolReason
 		case partScheduler:
@@ -220,10 +220,10 @@ func (r *reader) checkPool(b *block) {
 	}
 }
 
-// strays tells of lines that nothing reads.
+// strays reports lines that nothing reads.
 func (r *reader) strays() {
 	for i, e := range r.sheet.entries {
-		p := r.spots[i]
+		p := r.paths[i]
 		if r.fs.full() {
 			r.fs.dropped++
 			continue

@@ -24,20 +24,20 @@ const (
 	partServer                 // keys of the remote cache server
 )
 
-// A spot is where a key belongs: attribute attr of part of name. The group of
+// A keyPath is where a key belongs: attribute attr of part of name. The group of
 // all attributes that belong together share prefix.
-type spot struct {
+type keyPath struct {
 	part   part
 	name   string // of the region, auxiliary or pool; "" is jcs.default
 	prefix string
 	attr   string // "" is the class line, or the declaration
 }
 
-func (p spot) isDefault() bool {
+func (p keyPath) isDefault() bool {
 	return (p.part == partCache || p.part == partElement) && p.prefix[:len("jcs.d")] == "jcs.d"
 }
 
-func (p spot) ofRegion() bool {
+func (p keyPath) ofRegion() bool {
 	return !p.isDefault() && (p.part == partRegion || p.part == partCache || p.part == partElement)
 }
 
@@ -53,20 +53,20 @@ var auxParts = []struct {
 // place says where a key belongs, going by its text alone, as JCS does: in
 // JCS 1.3 to 4 every jcs.region.… without "attributes" declares a region,
 // whatever dots it has (CompositeCacheConfigurator.parseRegions).
-func place(key string) spot {
+func place(key string) keyPath {
 	if rest, ok := strings.CutPrefix(key, "jcs.default"); ok && (rest == "" || rest[0] == '.') {
 		if rest == "" {
-			return spot{part: partDefault, prefix: key}
+			return keyPath{part: partDefault, prefix: key}
 		}
-		return regionSpot(key, "jcs.default", 0)
+		return regionPath(key, "jcs.default", 0)
 	}
 	for _, p := range []string{"jcs.region.", "jcs.system."} {
 		if strings.HasPrefix(key, p) {
-			return regionSpot(key, p, len(p))
+			return regionPath(key, p, len(p))
 		}
 	}
 	if rest, ok := strings.CutPrefix(key, "jcs.auxiliary."); ok {
-		return auxSpot(key, rest)
+		return auxPath(key, rest)
 	}
 	for _, p := range []struct {
 		text string
@@ -74,20 +74,20 @@ func place(key string) spot {
 	}{{"thread_pool.", partPool}, {"scheduler_pool.", partScheduler}} {
 		if rest, ok := strings.CutPrefix(key, p.text); ok {
 			if name, attr, ok := strings.Cut(rest, "."); ok {
-				return spot{p.part, name, p.text + name, attr}
+				return keyPath{p.part, name, p.text + name, attr}
 			}
 		}
 	}
 	if k := byName(scopeServer, key); k != nil {
-		return spot{part: partServer, attr: key}
+		return keyPath{part: partServer, attr: key}
 	}
 	if attr, ok := strings.CutPrefix(key, "jcs.remotecache.serverattributes."); ok {
-		return spot{part: partServer, prefix: "jcs.remotecache.serverattributes", attr: attr}
+		return keyPath{part: partServer, prefix: "jcs.remotecache.serverattributes", attr: attr}
 	}
-	return spot{part: partOther}
+	return keyPath{part: partOther}
 }
 
-func regionSpot(key, prefix string, from int) spot {
+func regionPath(key, prefix string, from int) keyPath {
 	for _, a := range []struct {
 		text string
 		part part
@@ -107,34 +107,34 @@ func regionSpot(key, prefix string, from int) spot {
 			continue
 		}
 		if end == len(key) {
-			return spot{a.part, name, key, ""}
+			return keyPath{a.part, name, key, ""}
 		}
 		if key[end] == '.' {
-			return spot{a.part, name, key[:end], key[end+1:]}
+			return keyPath{a.part, name, key[:end], key[end+1:]}
 		}
 	}
 	if from == 0 || strings.Contains(key, "attributes") {
-		return spot{part: partHidden, prefix: prefix}
+		return keyPath{part: partHidden, prefix: prefix}
 	}
-	return spot{part: partRegion, name: key[from:], prefix: key}
+	return keyPath{part: partRegion, name: key[from:], prefix: key}
 }
 
-func auxSpot(key, rest string) spot {
+func auxPath(key, rest string) keyPath {
 	for i := 0; i < len(rest); i++ {
 		for _, a := range auxParts {
 			tail, ok := strings.CutPrefix(rest[i:], a.text)
 			if !ok || tail != "" && tail[0] != '.' {
 				continue
 			}
-			s := spot{a.part, rest[:i], strings.TrimSuffix(key, tail), strings.TrimPrefix(tail, ".")}
+			s := keyPath{a.part, rest[:i], strings.TrimSuffix(key, tail), strings.TrimPrefix(tail, ".")}
 			if a.part != partAttributes && s.attr != "" {
 				s.attr, ok = strings.CutPrefix(s.attr, "attributes.")
 				if !ok {
-					return spot{part: partOther}
+					return keyPath{part: partOther}
 				}
 			}
 			return s
 		}
 	}
-	return spot{part: partAuxiliary, name: rest, prefix: key}
+	return keyPath{part: partAuxiliary, name: rest, prefix: key}
 }

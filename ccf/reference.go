@@ -65,6 +65,7 @@ const referenceHead = `# cache.ccf: every key that Lateral reads, with its defau
 # it says so. Which generation a file speaks is told by its class names:
 # org.apache.jcs is 1.3, org.apache.commons.jcs 2, .jcs3 3 and .jcs4 4.
 #
+# Attributes of jcs.default can also be set for jcs.region.NAME.
 # A line that starts with "#" is not set by default, or not needed.
 `
 

@@ -23,20 +23,20 @@ func (r *reader) readRegions() {
 	declared := map[string]entry{}
 	base := r.c.blocks // of the default: cacheattributes, elementattributes
 	for _, prefix := range []string{"jcs.system.", "jcs.region."} {
-		for i, p := range r.spots {
+		for i, p := range r.paths {
 			e, ok := r.declaration(i)
 			if !ok || !strings.HasPrefix(e.key, prefix) {
 				continue
 			}
 			if first, twice := declared[p.name]; twice {
 				if p.part == partRegion {
-					r.say(Warning, e, "the region is declared at "+first.pos.String()+" too", "the first one counts", "remove one of the two lines")
+					r.say(Warning, e, "the region is declared at "+first.pos.String()+" too", "the first one applies", "remove one of the two lines")
 				}
 				continue
 			}
 			declared[p.name] = e
 			if len(r.c.Regions) == maxRegions {
-				r.say(Error, e, fmt.Sprintf("more than %d regions", maxRegions), "no service has that many", "look for a list that repeats itself")
+				r.say(Error, e, fmt.Sprintf("more than %d regions", maxRegions), "that is the limit", "use fewer regions")
 				return
 			}
 			r.c.Regions = append(r.c.Regions, r.region(e.key, p.name, e, base[0], base[1]))
@@ -45,7 +45,7 @@ func (r *reader) readRegions() {
 	r.dotted(declared)
 	names := slices.Sorted(maps.Keys(declared))
 	for i, e := range r.sheet.entries {
-		p := r.spots[i]
+		p := r.paths[i]
 		if !p.ofRegion() || p.part == partRegion || r.fs.full() {
 			continue
 		}
@@ -151,10 +151,10 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 	return g
 }
 
-// attributes reads one lot of a region on top of those of jcs.default. With a
+// attributes reads one lineGroup of a region on top of those of jcs.default. With a
 // class line JCS 1.3 to 3 start from a fresh object instead.
 func (r *reader) attributes(prefix string, s scope, base *block, native bool) *block {
-	l := r.lots[prefix]
+	l := r.groups[prefix]
 	b := &block{prefix: prefix, scopes: []scope{s}, gen: r.classGen(l), native: native, set: map[*key]setting{}}
 	fresh := l != nil && l.class != nil && r.checkClass(*l.class, s) && b.gen != g4
 	if base != nil && !fresh {
@@ -193,7 +193,7 @@ func (r *reader) checkClass(e entry, s scope) bool {
 		g = r.gen
 	}
 	if below != want {
-		r.badValue(e, trouble{fmt.Sprintf("%s is not the class of these attributes", quote(e.value)), "the line is ignored, as in JCS", "write " + g.root() + want, Warning})
+		r.badValue(e, problem{fmt.Sprintf("%s is not the class of these attributes", quote(e.value)), "the line is ignored, as in JCS", "write " + g.root() + want, Warning})
 	}
 	return below == want
 }
@@ -224,7 +224,7 @@ func (r *reader) policy(b *block, st setting) string {
 		return m.policy
 	}
 	if !inherited {
-		r.badValue(e, trouble{fmt.Sprintf("%s is not a memory cache of JCS %s", quote(name), b.gen), "JCS goes on with LRU, and so does Lateral",
+		r.badValue(e, problem{fmt.Sprintf("%s is not a memory cache of JCS %s", quote(name), b.gen), "LRU is used, as in JCS",
 			"write " + b.gen.root() + "engine.memory.lru.LRUMemoryCache", Warning})
 	}
 	b.adjust(scopeCache, "MemoryCacheName", b.gen.root()+"engine.memory.lru.LRUMemoryCache")
@@ -232,16 +232,16 @@ func (r *reader) policy(b *block, st setting) string {
 }
 
 // isHere reports whether a setting is written in the block itself rather than
-// in jcs.default: what is wrong there is told there.
+// in jcs.default: problems there are reported once, there.
 func (r *reader) isHere(b *block, st setting) bool {
-	l := r.lots[b.prefix]
+	l := r.groups[b.prefix]
 	return l != nil && slices.ContainsFunc(l.lines, func(e entry) bool { return e.pos == st.pos })
 }
 
 // maxLease is the longest lease of a strict region.
 const maxLease = time.Minute
 
-// checkRegion tells of settings that contradict each other.
+// checkRegion reports settings that contradict each other.
 func (r *reader) checkRegion(g *Region, b, el *block) {
 	if g.Attr.Eternal {
 		for _, name := range []string{"MaxLifeSeconds", "IdleTime"} {
@@ -257,12 +257,12 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 		low  int
 	}{{g.MaxObjects, "MaxObjects", 0}, {g.SpoolChunk, "SpoolChunkSize", 1}} {
 		if st, ok := b.set[must(scopeCache, c.name)]; ok && c.n < c.low && r.isHere(b, st) {
-			r.fs.add(Warning, st.pos, b.prefix+"."+c.name, fmt.Sprint(c.n), fmt.Sprintf("less than %d makes no sense and counts as %d", c.low, c.low), "write what is meant")
+			r.fs.add(Warning, st.pos, b.prefix+"."+c.name, fmt.Sprint(c.n), fmt.Sprintf("less than %d is invalid and counts as %d", c.low, c.low), "write a positive number")
 		}
 	}
 	if _, ok := b.get(must(scopeCache, "MaxObjects")); !ok && g.RespMap != "" {
 		if st := b.set[must(scopeCache, "RespMap")]; r.isHere(b, st) {
-			r.fs.add(Warning, st.pos, b.prefix, "RespMap without MaxObjects", fmt.Sprintf("of what clients write only %d elements are kept, the others are evicted", g.MaxObjects), "add "+b.prefix+".MaxObjects=1000000, or as many as there is memory for")
+			r.fs.add(Warning, st.pos, b.prefix, "RespMap without MaxObjects", fmt.Sprintf("only %d elements are kept; the rest are evicted", g.MaxObjects), "add "+b.prefix+".MaxObjects=1000000, or as many as there is memory for")
 		}
 	}
 	g.MaxObjects, g.SpoolChunk = max(g.MaxObjects, 0), max(g.SpoolChunk, 1)
@@ -277,6 +277,6 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 		b.adjust(scopeCache, "Lease", maxLease)
 	}
 	if st, ok := b.set[must(scopeCache, "ShrinkerIntervalSeconds")]; ok && g.UseShrinker && g.ShrinkerInterval <= 0 && r.isHere(b, st) {
-		r.fs.add(Error, st.pos, b.prefix, fmt.Sprintf("the shrinker runs every %s", quote(st.text)), "it would never rest", "write at least 1 second")
+		r.fs.add(Error, st.pos, b.prefix, fmt.Sprintf("the shrinker runs every %s", quote(st.text)), "it would run continuously", "write at least 1 second")
 	}
 }

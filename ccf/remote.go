@@ -39,17 +39,17 @@ func (r *reader) remote(b *block) *Remote {
 		c.UseTLS = true
 	}
 	if (c.CertFile == "") != (c.KeyFile == "") {
-		say(Error, "CertFile", "one of CertFile and KeyFile", "a node is proven with both or with neither", "write the other one, or remove this one")
+		say(Error, "CertFile", "one of CertFile and KeyFile", "a client certificate needs both", "write the other one, or remove this one")
 	}
 	if c.KeyPrefix == "" || len(c.KeyPrefix) > 64 || strings.Trim(c.KeyPrefix, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") != "" {
-		say(Error, "KeyPrefix", quote(c.KeyPrefix), "keys are PREFIX:REGION:KEY, and must be told apart", "write 1 to 64 letters, digits, dots, dashes or underscores")
+		say(Error, "KeyPrefix", quote(c.KeyPrefix), "keys are PREFIX:REGION:KEY, which must be unambiguous", "write 1 to 64 letters, digits, dots, dashes or underscores")
 	}
 	if c.Database < 0 || c.Database > 1<<15 {
-		say(Error, "Database", fmt.Sprint(c.Database), "no server has that", "write 0, and choose a KeyPrefix")
+		say(Error, "Database", fmt.Sprint(c.Database), "it is out of range", "write 0, and choose a KeyPrefix")
 	}
 	r.remoteTimes(c, say)
 	if c.ZombieQueueMaxSize < 1 {
-		say(Warning, "ZombieQueueMaxSize", fmt.Sprint(c.ZombieQueueMaxSize), "nothing could wait to be written; it counts as 1", "write 50000, the default")
+		say(Warning, "ZombieQueueMaxSize", fmt.Sprint(c.ZombieQueueMaxSize), "the write queue needs room; it counts as 1", "write 50000, the default")
 		c.ZombieQueueMaxSize = 1
 	}
 	if c.WriteThrough && c.GetOnly {
@@ -63,12 +63,12 @@ func (r *reader) remote(b *block) *Remote {
 	return c
 }
 
-type sayer func(sev Severity, name, saw, why, do string)
+type reporter func(sev Severity, name, saw, why, do string)
 
-func (r *reader) remoteServers(b *block, c *Remote, say sayer) {
+func (r *reader) remoteServers(b *block, c *Remote, say reporter) {
 	list := b.list(scopeValkey, "FailoverServers")
 	if len(list) > maxRemotes {
-		say(Error, "FailoverServers", fmt.Sprintf("%d servers", len(list)), "some nodes of a Cluster are enough: they tell of the others", "list a few")
+		say(Error, "FailoverServers", fmt.Sprintf("%d servers", len(list)), "some nodes of a Cluster are enough: the rest are discovered", "list a few")
 		list = nil
 	}
 	beyond := ""
@@ -76,7 +76,7 @@ func (r *reader) remoteServers(b *block, c *Remote, say sayer) {
 		host, port, err := net.SplitHostPort(text)
 		n, perr := strconv.ParseUint(port, 10, 16)
 		if err != nil || perr != nil || n == 0 || host == "" {
-			say(Error, "FailoverServers", quote(text), "it is not host:port", "write such as 10.0.0.5:6379")
+			say(Error, "FailoverServers", quote(text), "it is not host:port", "write an address such as 10.0.0.5:6379")
 			continue
 		}
 		c.Servers = append(c.Servers, text)
@@ -85,24 +85,24 @@ func (r *reader) remoteServers(b *block, c *Remote, say sayer) {
 		}
 	}
 	if len(list) == 0 {
-		say(Error, "FailoverServers", "missing", "there is no server to keep anything on", "add "+b.prefix+".FailoverServers=host:6379")
+		say(Error, "FailoverServers", "missing", "the remote tier needs a server", "add "+b.prefix+".FailoverServers=host:6379")
 	}
 	if beyond != "" && !c.UseTLS && c.CAFile+c.CertFile == "" {
-		what := "whoever is on the way reads and changes what passes"
+		what := "traffic can be read and changed in transit"
 		if b.text(scopeValkey, "PasswordFile") != "" {
-			what += ", the password among it"
+			what += ", including the password"
 		}
-		say(Warning, "UseTLS", "no TLS with "+printable(beyond), what, "add "+b.prefix+".UseTLS=true, where the server has it")
+		say(Warning, "UseTLS", "no TLS with "+printable(beyond), what, "add "+b.prefix+".UseTLS=true, if the server supports it")
 	}
 }
 
-func (r *reader) remoteTimes(c *Remote, say sayer) {
+func (r *reader) remoteTimes(c *Remote, say reporter) {
 	if c.GetTimeout <= 0 {
-		say(Warning, "GetTimeoutMillis", c.GetTimeout.String(), "a get would wait for a dead server for ever; a second counts", "write a time in milliseconds")
+		say(Warning, "GetTimeoutMillis", c.GetTimeout.String(), "a get would wait for a dead server forever; 1s is used", "write a time in milliseconds")
 		c.GetTimeout = time.Second
 	}
 	if c.HeartbeatInterval*2 > c.LinkTimeout {
-		say(Warning, "LinkTimeout", c.LinkTimeout.String()+" with a HeartbeatInterval of "+c.HeartbeatInterval.String(), "one sign of life that is late would count as the end; twice the interval counts", "write a longer one")
+		say(Warning, "LinkTimeout", c.LinkTimeout.String()+" with a HeartbeatInterval of "+c.HeartbeatInterval.String(), "one late heartbeat would close the connection; twice the interval is used", "write a longer one")
 		c.LinkTimeout = 2 * c.HeartbeatInterval
 	}
 }

@@ -9,9 +9,9 @@ import (
 )
 
 // readRespMap returns the databases and prefixes of a RespMap, joined by commas.
-func readRespMap(raw string) (any, *trouble) {
+func readRespMap(raw string) (any, *problem) {
 	var list []string
-	var remark *trouble
+	var remark *problem
 	for part := range strings.SplitSeq(hashComment.ReplaceAllString(" "+asUTF8(raw), ""), ",") {
 		items := splitList(part)
 		for i, item := range items {
@@ -22,7 +22,7 @@ func readRespMap(raw string) (any, *trouble) {
 				if !isPrefix(whole) || i > 0 || strings.Contains(whole, ";") {
 					return refuse(item, "is neither a database (0 to 65535) nor a key prefix that ends in *", "write a list such as 0,session:*")
 				}
-				items, remark = []string{whole}, &trouble{quote(whole) + " contains a blank", "it is read as one prefix", "if several are meant, end each with *", Warning}
+				items, remark = []string{whole}, &problem{quote(whole) + " contains a blank", "it is read as one prefix", "if several are meant, end each with *", Warning}
 				break
 			}
 		}

@@ -26,7 +26,7 @@ func (r *reader) security(b *block, l *Lateral) {
 		}
 	}
 	if len(have) > 0 && len(lack) > 0 {
-		r.tell(b, Error, have[0], strings.Join(have, " and ")+" without "+strings.Join(lack, " and "), "links are proven with all three or not at all",
+		r.tell(b, Error, have[0], strings.Join(have, " and ")+" without "+strings.Join(lack, " and "), "certificate authentication needs all three",
 			"write the missing ones, or rely on ClusterSecretFile alone")
 	}
 	l.AllowUnauthenticatedJCS = b.bool(s, "AllowUnauthenticatedJCS")
@@ -36,20 +36,20 @@ func (r *reader) security(b *block, l *Lateral) {
 			p, err = a.Prefix(a.BitLen())
 		}
 		if err != nil {
-			r.tell(b, Error, "AllowJCSFrom", fmt.Sprintf("%s is neither an address nor a network", quote(text)), "names could be made to mean anybody",
+			r.tell(b, Error, "AllowJCSFrom", fmt.Sprintf("%s is neither an address nor a network", quote(text)), "host names can be spoofed",
 				"write addresses such as 127.0.0.1, or networks such as 10.0.0.0/24")
 			continue
 		}
 		l.AllowJCSFrom = append(l.AllowJCSFrom, p.Masked())
 	}
 	if len(l.AllowJCSFrom) > 0 && !l.AllowUnauthenticatedJCS {
-		r.tell(b, Warning, "AllowJCSFrom", "AllowJCSFrom without AllowUnauthenticatedJCS=true", "with a cluster secret no Java node is spoken to",
+		r.tell(b, Warning, "AllowJCSFrom", "AllowJCSFrom without AllowUnauthenticatedJCS=true", "with a cluster secret all Java nodes are refused",
 			"add "+b.prefix+".AllowUnauthenticatedJCS=true, or remove the line")
 	}
 	if l.AllowUnauthenticatedJCS && !l.Secured() {
-		r.tell(b, Note, "AllowUnauthenticatedJCS", "AllowUnauthenticatedJCS without a secret", "anybody is spoken to anyway", "add "+b.prefix+".ClusterSecretFile=…")
+		r.tell(b, Note, "AllowUnauthenticatedJCS", "AllowUnauthenticatedJCS without a secret", "all nodes are accepted anyway", "add "+b.prefix+".ClusterSecretFile=…")
 	}
 }
 
-// Secured reports whether links are proven, by whatever means.
+// Secured reports whether links are authenticated, by a secret or certificates.
 func (l *Lateral) Secured() bool { return l.ClusterSecretFile != "" || l.CertFile != "" }

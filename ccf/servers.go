@@ -35,18 +35,18 @@ func (r *reader) servers(b *block, k *key, e entry) []string {
 }
 
 // readServers takes a TcpServers list apart as generation g does and returns
-// the peers that it would reach, as host:port (IPv6 in brackets), with what is
-// to be said about the others.
+// the peers that it would reach, as host:port (IPv6 in brackets), and the
+// problems of the others.
 //
 // JCS 1.3 and 2 split at commas only, so a blank becomes part of the host or
 // port, and take the host up to the first colon. JCS 3 and 4 drop blanks
 // around commas, but not at the end of the line, and take it up to the last.
-func readServers(g gen, raw string) (peers []string, said []trouble) {
+func readServers(g gen, raw string) (peers []string, said []problem) {
 	if javaTrim(raw) == "" {
 		return nil, nil
 	}
 	if trail := strings.TrimRight(raw, " \t\f"); trail != raw {
-		t := trouble{"a blank at the end of the line", "JCS 1.3 never reaches the last peer of the list", "remove the blank", Warning}
+		t := problem{"a blank at the end of the line", "JCS 1.3 never reaches the last peer of the list", "remove the blank", Warning}
 		if g != g13 {
 			t.why = "the last port cannot be read"
 			t.severity = Error
@@ -55,7 +55,7 @@ func readServers(g gen, raw string) (peers []string, said []trouble) {
 	}
 	list := strings.Split(raw, ",")
 	if len(list) > maxServers {
-		said = append(said, trouble{fmt.Sprintf("%d peers", len(list)), "a mesh is meant for some hundred", "list a few: members tell each other of the rest", Error})
+		said = append(said, problem{fmt.Sprintf("%d peers", len(list)), "the limit is 1000", "list a few: the rest are found through them", Error})
 		list = list[:maxServers]
 	}
 	for i, item := range list {
@@ -66,7 +66,7 @@ func readServers(g gen, raw string) (peers []string, said []trouble) {
 			continue
 		}
 		if last := i == len(list)-1; last && g&g13to2 != 0 && strings.TrimRight(item, " \t\f") != item {
-			continue // told above
+			continue // reported above
 		}
 		peer, bad := readServer(g, item)
 		if bad != nil {
@@ -81,9 +81,9 @@ func readServers(g gen, raw string) (peers []string, said []trouble) {
 // readServer returns one peer as host:port. What no generation can read as a
 // port makes JCS 2 and later give up the whole auxiliary; 1.3 and a bad host
 // only lose that one peer.
-func readServer(g gen, item string) (string, *trouble) {
-	lost := func(why, do string) (string, *trouble) {
-		return "", &trouble{fmt.Sprintf("peer %s", quote(item)), why, do, Warning}
+func readServer(g gen, item string) (string, *problem) {
+	lost := func(why, do string) (string, *problem) {
+		return "", &problem{fmt.Sprintf("peer %s", quote(item)), why, do, Warning}
 	}
 	if javaTrim(item) != item {
 		return lost(fmt.Sprintf("JCS %s makes the blank part of the host, and never reaches it", g), "remove the blanks around the comma")
@@ -99,7 +99,7 @@ func readServer(g gen, item string) (string, *trouble) {
 		cut = strings.IndexByte(item, ':')
 	}
 	if cut >= 0 && strings.Count(item, ":") > 1 && g&g13to2 != 0 {
-		return lost(fmt.Sprintf("JCS %s reads the host up to the first colon: it knows no IPv6", g), "write a host name or an IPv4 address")
+		return lost(fmt.Sprintf("JCS %s reads the host up to the first colon: it does not support IPv6", g), "write a host name or an IPv4 address")
 	}
 	host, text := item[:max(cut, 0)], item[cut+1:]
 	port, err := strconv.ParseUint(text, 10, 16)
@@ -117,7 +117,7 @@ func readServer(g gen, item string) (string, *trouble) {
 		}
 	}
 	if host == "" || strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return lost("no host has such a name", "write host:port")
+		return lost("the host name is invalid", "write host:port")
 	}
 	return net.JoinHostPort(host, strconv.FormatUint(port, 10)), nil
 }

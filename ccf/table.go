@@ -122,11 +122,11 @@ const (
 // scopeTexts give each scope the prefix it is shown under in the reference,
 // and its heading.
 var scopeTexts = [...]struct{ prefix, title string }{
-	scopeTop:              {"", "The skeleton"},
-	scopeCache:            {"jcs.default.cacheattributes.", "What a region holds (also jcs.region.NAME.cacheattributes)"},
-	scopeElement:          {"jcs.default.elementattributes.", "How long an element lives and where it may go (also jcs.region.NAME.elementattributes)"},
-	scopeLateral:          {"jcs.auxiliary.LTCP.attributes.", "Peers: the lateral TCP auxiliary"},
-	scopeDisk:             {"jcs.auxiliary.DC.attributes.", "Disk: what all kinds have"},
+	scopeTop:              {"", "Declarations"},
+	scopeCache:            {"jcs.default.cacheattributes.", "Regions"},
+	scopeElement:          {"jcs.default.elementattributes.", "Elements"},
+	scopeLateral:          {"jcs.auxiliary.LTCP.attributes.", "Peers"},
+	scopeDisk:             {"jcs.auxiliary.DC.attributes.", "Disk"},
 	scopeIndexed:          {"jcs.auxiliary.DC.attributes.", "Indexed disk"},
 	scopeBlock:            {"jcs.auxiliary.DC.attributes.", "Block disk"},
 	scopeFile:             {"jcs.auxiliary.DC.attributes.", "File disk (JCS 1.3.3.3 and later 1.3)"},
@@ -150,7 +150,7 @@ type spelling struct {
 	def  string // "" is empty, or none
 }
 
-// A key is one row of the table: all there is to know about one setting.
+// A key is one row of the table: the definition of one setting.
 type key struct {
 	scope   scope
 	spell   []spelling // the first gives the key its name
@@ -161,7 +161,7 @@ type key struct {
 	words   []string // of tWord
 	secret  bool     // never shown
 	like    string   // what the reference shows in place of an empty default
-	low     int64    // tTime (ms) and tSize (bytes): the least that makes sense
+	low     int64    // tTime (ms) and tSize (bytes): the minimum
 }
 
 func (k *key) name() string { return k.spell[0].name }

@@ -90,6 +90,9 @@ func TestEveryAttribute(t *testing.T) {
 				continue
 			}
 			for _, sp := range k.spell {
+				if slices.ContainsFunc(k.aliases, func(a spelling) bool { return a.name == sp.name && a.gens&v.gen != 0 }) {
+					continue // TestRealFiles
+				}
 				text := prefix + sp.name + "=" + other(k, sp, v.gen) + "\n"
 				c := parse(base(v.gen) + text)
 				checkAttribute(t, v.gen, k, sp, plain, c, text)
@@ -226,7 +229,7 @@ func TestTable(t *testing.T) {
 				if sp.gens&v.gen == 0 && k.own&v.gen == 0 {
 					continue
 				}
-				if got, bad := readValue(k, &sp, v.gen, false, sp.def); got == nil || bad != nil {
+				if got, bad := readValue(k, &sp, v.gen, false, sp.def); got == nil || bad != nil || format(sp.typ, got) != sp.def {
 					t.Errorf("%s: default %q of JCS %s: %+v", k.name(), sp.def, v.text, bad)
 				}
 			}

@@ -94,7 +94,7 @@ func typingError(value string) (saw, do string) {
 
 // badValue reports a value that cannot be used as it was meant. A typing error
 // in it replaces the symptom; the consequence stays.
-func (r *reader) badValue(e entry, t trouble) {
+func (r *reader) badValue(e entry, t problem) {
 	saw, do := typingError(e.value)
 	if saw == "" {
 		r.say(t.severity, e, t.saw, t.why, t.do)

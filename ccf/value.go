@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// A trouble is what is wrong with a value, and what stands there in its place.
-type trouble struct {
+// A problem is a problem with a value, its consequence and its remedy.
+type problem struct {
 	saw, why, do string
 	severity     Severity
 }
@@ -23,11 +23,11 @@ func javaTrim(s string) string { return strings.TrimFunc(s, func(r rune) bool { 
 
 // readValue turns the text of a key into its value as generation g does: an
 // int64, bool, time.Duration, string, []string or netip.Addr. A nil value
-// leaves the default. The trouble is nil if there is nothing to say.
+// leaves the default. The problem is nil if there is nothing to say.
 //
 // Of record types (JCS 4 but for auxiliaries) strict is true: a bad number
 // fails the whole configuration there.
-func readValue(k *key, sp *spelling, g gen, strict bool, raw string) (any, *trouble) {
+func readValue(k *key, sp *spelling, g gen, strict bool, raw string) (any, *problem) {
 	text := javaTrim(raw)
 	if sp.gens == 0 {
 		return readOwn(k, sp, raw)
@@ -59,7 +59,7 @@ func readValue(k *key, sp *spelling, g gen, strict bool, raw string) (any, *trou
 		return text, nil
 	}
 	if text != raw && (g != g4 || !strict) {
-		return raw, &trouble{fmt.Sprintf("%s, with blanks at its end", quote(raw)), "JCS takes them as part of the value", "remove the blanks", Warning}
+		return raw, &problem{fmt.Sprintf("%s, with blanks at its end", quote(raw)), "JCS takes them as part of the value", "remove the blanks", Warning}
 	}
 	if strict {
 		return text, nil
@@ -68,7 +68,7 @@ func readValue(k *key, sp *spelling, g gen, strict bool, raw string) (any, *trou
 }
 
 // times multiplies without overflow; anything below 0 is -1, which is "off"
-// or "for ever" wherever it occurs.
+// or "forever" wherever it occurs.
 func times(n int64, unit time.Duration) time.Duration {
 	switch {
 	case n < 0:
@@ -79,40 +79,40 @@ func times(n int64, unit time.Duration) time.Duration {
 	return time.Duration(n) * unit
 }
 
-func readNumber(t typ, strict bool, text string) (any, *trouble) {
+func readNumber(t typ, strict bool, text string) (any, *problem) {
 	bits := 32
 	if t == tLong {
 		bits = 64
 	}
 	n, err := strconv.ParseInt(text, 10, bits)
 	if err != nil {
-		bad := &trouble{saw: fmt.Sprintf("%s is not a whole number of %d bits", quote(text), bits),
-			why: "JCS warns and goes on with the default", do: "write digits only, without separators or a unit", severity: Warning}
+		bad := &problem{saw: fmt.Sprintf("%s is not a whole number of %d bits", quote(text), bits),
+			why: "the default applies, as in JCS", do: "write digits only, without separators or a unit", severity: Warning}
 		if strict {
 			bad.why, bad.severity = "JCS 4 stops with an exception", Error
 		}
 		return nil, bad
 	}
 	if t == tPort && (n < 0 || n > math.MaxUint16) {
-		return nil, &trouble{fmt.Sprintf("port %d", n), "there are 0 to 65535", "choose a free port below 32768", Error}
+		return nil, &problem{fmt.Sprintf("port %d", n), "ports range from 0 to 65535", "choose a free port below 32768", Error}
 	}
 	return n, nil
 }
 
-func readBool(g gen, text string) (any, *trouble) {
+func readBool(g gen, text string) (any, *problem) {
 	switch {
 	case strings.EqualFold(text, "true"):
 		return true, nil
 	case strings.EqualFold(text, "false"):
 		return false, nil
 	case g == g4:
-		return false, &trouble{fmt.Sprintf("%s is neither true nor false", quote(text)), "JCS 4 takes it for false", "write true or false", Warning}
+		return false, &problem{fmt.Sprintf("%s is neither true nor false", quote(text)), "JCS 4 reads it as false", "write true or false", Warning}
 	}
-	return nil, &trouble{fmt.Sprintf("%s is neither true nor false", quote(text)), "JCS warns and goes on with the default", "write true or false", Warning}
+	return nil, &problem{fmt.Sprintf("%s is neither true nor false", quote(text)), "the default applies, as in JCS", "write true or false", Warning}
 }
 
 // readWord knows how each generation compares its words.
-func readWord(k *key, sp *spelling, g gen, raw string) (any, *trouble) {
+func readWord(k *key, sp *spelling, g gen, raw string) (any, *problem) {
 	words := k.words
 	upper := strings.ToUpper(javaTrim(raw))
 	switch {
@@ -140,24 +140,24 @@ func readWord(k *key, sp *spelling, g gen, raw string) (any, *trouble) {
 	if sp.name == "TransmissionTypeName" {
 		do = "write TCP"
 	}
-	why := "JCS goes on with the default, " + sp.def
+	why := "the default applies: " + sp.def
 	for _, w := range words {
 		if upper == w {
-			why = fmt.Sprintf("JCS %s wants exactly %s, and goes on with the default, %s", g, w, sp.def)
+			why = fmt.Sprintf("JCS %s wants exactly %s, so the default applies: %s", g, w, sp.def)
 		}
 	}
-	return nil, &trouble{quote(raw), why, do, Warning}
+	return nil, &problem{quote(raw), why, do, Warning}
 }
 
-// blocked tells of the two policies of JCS 2 and 3 that are not what they say.
-func blocked(sp *spelling, g gen, word string) *trouble {
+// blocked reports the two policies of JCS 2 and 3 that are not what they say.
+func blocked(sp *spelling, g gen, word string) *problem {
 	switch {
 	case sp.name != "whenBlockedPolicy" || g&g2to3 == 0:
 		return nil
 	case word == "WAIT":
-		return &trouble{word, "JCS " + g.String() + " throws an exception", "write RUN", Warning}
+		return &problem{word, "JCS " + g.String() + " throws an exception", "write RUN", Warning}
 	case word == "BLOCK":
-		return &trouble{word, "JCS " + g.String() + " rejects work when the queue is full, as with ABORT", "write RUN", Warning}
+		return &problem{word, "JCS " + g.String() + " rejects work when the queue is full, as with ABORT", "write RUN", Warning}
 	}
 	return nil
 }
@@ -172,10 +172,10 @@ func blockedWords(g gen) []string {
 	return []string{"ABORT", "BLOCK", "RUN", "WAIT", "DISCARDOLDEST"}
 }
 
-func readAddr(raw string) (any, *trouble) {
+func readAddr(raw string) (any, *problem) {
 	a, err := netip.ParseAddr(raw)
 	if err != nil {
-		return nil, &trouble{fmt.Sprintf("%s is not an IP address", quote(raw)), "a discovery group has no name", "write a multicast address such as 239.1.2.3, with no blanks after it", Error}
+		return nil, &problem{fmt.Sprintf("%s is not an IP address", quote(raw)), "a discovery group has no name", "write a multicast address such as 239.1.2.3, with no blanks after it", Error}
 	}
 	return a.Unmap(), nil
 }
@@ -231,11 +231,11 @@ func parseISO(s string) (time.Duration, bool) {
 
 // readISO reads a duration as JCS 4 does: a plain number is milliseconds,
 // even of a key that meant seconds before.
-func readISO(k *key, text string, strict bool) (any, *trouble) {
+func readISO(k *key, text string, strict bool) (any, *problem) {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		d := times(n, time.Millisecond)
 		if n > 0 && k.spell[0].typ == tSeconds {
-			return d, &trouble{fmt.Sprintf("%s without a unit", text), fmt.Sprintf("JCS 4 takes it for milliseconds: %s, not %s as JCS 1.3 to 3 would", d, times(n, time.Second)),
+			return d, &problem{fmt.Sprintf("%s without a unit", text), fmt.Sprintf("JCS 4 reads it as milliseconds: %s, not %s as JCS 1.3 to 3 would", d, times(n, time.Second)),
 				fmt.Sprintf("write PT%sS for seconds", text), Warning}
 		}
 		return d, nil
@@ -243,7 +243,7 @@ func readISO(k *key, text string, strict bool) (any, *trouble) {
 	if d, ok := parseISO(text); ok {
 		return d, nil
 	}
-	bad := &trouble{fmt.Sprintf("%s is not a duration", quote(text)), "JCS warns and goes on with the default", "write it as PT30S, PT10M or PT1H", Warning}
+	bad := &problem{fmt.Sprintf("%s is not a duration", quote(text)), "the default applies, as in JCS", "write it as PT30S, PT10M or PT1H", Warning}
 	if strict {
 		bad.why, bad.severity = "JCS 4 stops with an exception", Error
 	}

@@ -47,7 +47,7 @@
 // are TLS 1.3 only; both sides present such a certificate and check the other's. The dialler sends
 // the fingerprint of its secret in the clear (as server name), so that a listener with several
 // secrets answers with the same one, and one without it can report the reason. Sessions are not
-// resumed: each link is authenticated anew.
+// resumed: each link is authenticated again.
 //
 // # APIs
 //

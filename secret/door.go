@@ -68,7 +68,7 @@ func (d *Door) Reload() error {
 		*f.sum, *f.any = sha256.Sum256([]byte(word)), true
 	}
 	if w.hasAll && w.hasReads && w.all == w.reads {
-		return errors.New(d.reads + " and " + d.all + " have the same word: read-only clients would have full access")
+		return errors.New(d.reads + " and " + d.all + " have the same password: read-only clients would have full access")
 	}
 	d.words.Store(w)
 	return nil

@@ -18,7 +18,7 @@ func Create(path string, now time.Time) (Secret, error) {
 	s := New()
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		return s, fmt.Errorf("%s is there already and is not overwritten: nodes that use it would be cut off from the cluster: %w", path, err)
+		return s, fmt.Errorf("%s already exists and is not overwritten: nodes that use it would be cut off from the cluster: %w", path, err)
 	}
 	if err != nil {
 		return s, err

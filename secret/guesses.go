@@ -23,7 +23,7 @@ const (
 )
 
 // ErrGuesses is wrapped while no password of a host is checked, until the minute is over.
-var ErrGuesses = errors.New("too many wrong words from this address")
+var ErrGuesses = errors.New("too many wrong passwords from this address")
 
 // guesses counts the wrong passwords of the current window by host. The zero value is ready to
 // use.

@@ -44,7 +44,7 @@ func (u User) private(path string, st fs.FileInfo) error {
 			named, alone = u.listed(path)
 		}
 		if !alone {
-			return fmt.Errorf("%s: %w: its mode is %04o. Whoever reads it can come in; run: %s", path, ErrLoose, m, u.own(path, owner, "chmod 600 "+path))
+			return fmt.Errorf("%s: %w: its mode is %04o. Anyone who can read it has access; run: %s", path, ErrLoose, m, u.own(path, owner, "chmod 600 "+path))
 		}
 	}
 	switch {
@@ -82,7 +82,7 @@ func (u User) unreadable(path string, err error) error {
 	if o := UserOf(path); o != Owner {
 		owner = o
 	}
-	return fmt.Errorf("%w: the process runs as user %d, and what is secret is read by its owner alone; run: %s", err, u, u.own(path, owner, ""))
+	return fmt.Errorf("%w: the process runs as user %d, and a secret file is readable only by its owner; run: %s", err, u, u.own(path, owner, ""))
 }
 
 // unchanged refuses a file that others than the user or root could have changed.

@@ -122,7 +122,7 @@ func (p *PKI) Run(ctx context.Context, log *slog.Logger) error {
 // check checks a member's certificate. The member also sends intermediate authorities.
 func (n *tlsMaterial) check(shown []*x509.Certificate, role x509.ExtKeyUsage, now time.Time) error {
 	if len(shown) == 0 {
-		return errors.New("it shows no certificate")
+		return errors.New("it presents no certificate")
 	}
 	between := x509.NewCertPool()
 	for _, c := range shown[1:] {

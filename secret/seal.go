@@ -49,8 +49,8 @@ var (
 	ErrForged   = errors.New("it forges packets: they claim this cluster's secret, and their seal is not made with it")
 	ErrAge      = errors.New("its time is not ours")
 	ErrReplayed = errors.New("it repeats packets that were heard before")
-	ErrShort    = errors.New("it is cut")
-	ErrFull     = errors.New("too many packets are remembered against replay")
+	ErrShort    = errors.New("the packet is truncated")
+	ErrFull     = errors.New("the replay cache is full")
 )
 
 // Other refuses a party that uses a secret which this node does not have.
@@ -128,9 +128,9 @@ func (r *Ring) Open(b []byte, via string) ([]byte, error) {
 		now := r.now()
 		switch d := sent.Sub(now); {
 		case d > MaxAge:
-			return nil, fmt.Errorf("%w: it is %v ahead, at most %v are believed: check the clocks of both", ErrAge, d.Round(time.Second), MaxAge)
+			return nil, fmt.Errorf("%w: it is %v ahead, at most %v is accepted: check the clocks of both", ErrAge, d.Round(time.Second), MaxAge)
 		case -d > MaxAge:
-			return nil, fmt.Errorf("%w: it is %v old, at most %v are believed: a recorded packet is sent again, or the clocks differ", ErrAge, (-d).Round(time.Second), MaxAge)
+			return nil, fmt.Errorf("%w: it is %v old, at most %v is accepted: a recorded packet is sent again, or the clocks differ", ErrAge, (-d).Round(time.Second), MaxAge)
 		}
 		return text, r.heard.add([nonceSize]byte(b[nonceAt:textAt]), via, now)
 	}

@@ -58,7 +58,7 @@ func (s Secret) Fingerprint() string {
 	return hex.EncodeToString(s.derive(forFingerprint, fingerprintSize))
 }
 
-// Format prints the fingerprint, for every verb.
+// Format prints the fingerprint, forevery verb.
 func (s Secret) Format(f fmt.State, _ rune) { fmt.Fprint(f, "secret ", s.Fingerprint()) }
 
 // LogValue prints the fingerprint in logs.

@@ -32,7 +32,7 @@ func TestStrangers(t *testing.T) {
 		}
 	}
 	if l := s.List(day.Add(2 * strangerTime)); len(l) > 0 {
-		t.Errorf("%d are listed for ever", len(l))
+		t.Errorf("%d are listed forever", len(l))
 	}
 }
 

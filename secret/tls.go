@@ -28,7 +28,7 @@ func base(verify func(tls.ConnectionState) error) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		NextProtos:             []string{protocol},
-		SessionTicketsDisabled: true, // each link is authenticated anew
+		SessionTicketsDisabled: true, // each link is authenticated again
 		ClientAuth:             tls.RequireAnyClientCert,
 		InsecureSkipVerify:     true,
 		VerifyConnection:       verify,

@@ -3,16 +3,20 @@
 package cli
 
 import (
+	"errors"
+	"io/fs"
+	"slices"
 	"strings"
 
 	"lateral/ccf"
 	"lateral/internal/ccffiles"
 	"lateral/internal/console"
+	"lateral/secret"
 )
 
 type configCmd struct {
 	Check     checkCmd     `cmd:"" help:"Check the files of all services of a host, together."`
-	Show      showCmd      `cmd:"" help:"Print every setting as it counts, and where it comes from."`
+	Show      showCmd      `cmd:"" help:"Print the effective value of every setting, and its source."`
 	Reference referenceCmd `cmd:"" help:"Print every key with its default and meaning."`
 }
 
@@ -27,7 +31,8 @@ func (*configCmd) Help() string {
 // hostFiles are arguments that name the files of all services of a host.
 type hostFiles struct {
 	Paths   []string `arg:"" optional:"" name:"file" help:"Files (those of one directory are one service), or directories: of a service, or of services."`
-	Service []string `placeholder:"NAME=FILE,…" sep:"none" help:"The files of one service, where directories do not tell."`
+	Service []string `placeholder:"NAME=FILE,…" sep:"none" help:"The files of one service, if they are in several directories."`
+	ccffiles.Properties
 }
 
 // sets returns the files by service.
@@ -79,7 +84,7 @@ func (c *checkCmd) Run(s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	l := check(list)
+	l := c.check(list)
 	if c.JSON {
 		if err := s.Out.JSON(l); err != nil {
 			return err
@@ -96,12 +101,14 @@ func (c *checkCmd) Run(s *console.Streams) error {
 	return nil
 }
 
-func check(list []ccffiles.Set) lint {
+func (c *checkCmd) check(list []ccffiles.Set) lint {
 	l := lint{Services: []lintService{}, Findings: []ccf.Finding{}}
 	for _, s := range list {
 		l.Services = append(l.Services, lintService{s.Service, s.Files})
 	}
-	l.Findings = append(l.Findings, ccf.CheckHost(ccffiles.Load(list)...)...)
+	services := c.LoadSets(list)
+	l.Findings = append(l.Findings, ccf.CheckHost(services...)...)
+	l.Findings = append(l.Findings, checkSecrets(services)...)
 	for _, f := range l.Findings {
 		switch f.Severity {
 		case ccf.Error:
@@ -113,6 +120,32 @@ func check(list []ccffiles.Set) lint {
 		}
 	}
 	return l
+}
+
+// checkSecrets reads the cluster secrets that the files name. An unreadable one
+// is only a warning: the check may run on another host, or as another user.
+func checkSecrets(services []ccf.Service) (list []ccf.Finding) {
+	seen := map[string]bool{"": true}
+	for _, v := range services {
+		for _, a := range v.Config.Auxiliaries {
+			if a.Lateral == nil || seen[a.Lateral.ClusterSecretFile] {
+				continue
+			}
+			seen[a.Lateral.ClusterSecretFile] = true
+			_, err := secret.Owner.Read(a.Lateral.ClusterSecretFile)
+			if err == nil {
+				continue
+			}
+			at := ccffiles.Position(a, "ClusterSecretFile")
+			f := ccf.Finding{File: at.File, Line: at.Line, Key: "jcs.auxiliary." + a.Name + ".attributes.ClusterSecretFile", Severity: ccf.Error,
+				Saw: err.Error(), Why: "the service does not start without a usable secret", Do: "use the file that lateral keygen wrote for this cluster"}
+			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+				f.Severity = ccf.Warning
+			}
+			list = append(list, f)
+		}
+	}
+	return list
 }
 
 func printLint(s *console.Screen, l lint) {
@@ -134,13 +167,14 @@ func printLint(s *console.Screen, l lint) {
 }
 
 type showCmd struct {
-	Paths   []string `arg:"" name:"file" help:"The files of one service in the order in which it reads them, or its directory."`
-	Written bool     `help:"Only what is written in a file, not the defaults."`
-	JSON    bool     `name:"json" help:"Print JSON."`
+	Paths []string `arg:"" name:"file" help:"The files of one service in the order in which it reads them, or its directory."`
+	ccffiles.Properties
+	Written bool `help:"Only what is written in a file, not the defaults."`
+	JSON    bool `name:"json" help:"Print JSON."`
 }
 
 func (*showCmd) Help() string {
-	return `Prints KEY=VALUE and, as a comment, the place that it comes from: file and line,
+	return `Prints each effective value as KEY=VALUE, followed by its source: file and line,
 or "default". Secrets are not shown. Exit status 2 if there is an error in a
 file; what could be read is printed even then.
 
@@ -156,7 +190,7 @@ func (c *showCmd) Run(s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	cfg, err := ccf.Load(files...)
+	cfg, err := c.Load(files...)
 	list := []ccf.Setting{}
 	for _, e := range cfg.Effective() {
 		if !c.Written || e.Source != "default" {
@@ -174,5 +208,8 @@ func (c *showCmd) Run(s *console.Streams) error {
 		t.Add(e.Key+"="+strings.ReplaceAll(e.Value, "\n", `\n`), console.Cell{Text: "# " + e.Source, Color: console.Faint})
 	}
 	s.Out.Table("", t)
+	if n := len(slices.DeleteFunc(cfg.Findings, func(f ccf.Finding) bool { return f.Severity == ccf.Note })); n > 0 && err == nil {
+		s.Err.Printf("%s: see lateral config check\n", console.Count(n, "warning"))
+	}
 	return err
 }

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	_ "embed"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,8 +18,7 @@ type referenceCmd struct {
 }
 
 func (*referenceCmd) Help() string {
-	return `Prints every key that is known with its default and meaning, as a cache.ccf that
-can be read. It comes from the table that the parser uses.
+	return `Prints every key with its default and meaning, as a valid cache.ccf.
 
 Examples:
 
@@ -39,67 +39,68 @@ func (c *referenceCmd) Run(s *console.Streams) error {
 	return ccf.WriteReference(s.Out)
 }
 
-const configurationHead = `# Configuration: every key of cache.ccf
-
-Made by ${lateral config reference --markdown} of the table that the parser uses; ${lateral config reference} prints the same as a file, and
-${lateral config show FILE} what counts in yours and where it comes from. Values are checked when a service starts, and ${lateral config check} before.
-
-The format is Java's .properties. NAME and LTCP stand for the names of a region and of an auxiliary. **own**: a key of Lateral's, which JCS ignores.
-Names are those of JCS 1.3; what other generations call a key is said with it, and a file is read as that of the generation that its class names tell
-(org.apache.jcs is 1.3, org.apache.commons.jcs 2, .jcs3 3, .jcs4 4).
-`
+//go:embed config_reference.txt
+var configurationHead string
 
 // configuration is the reference as docs/configuration.md.
 func configuration(list []ccf.KeyDoc) string {
+	var scopes []string
+	used, ignored := map[string][]ccf.KeyDoc{}, map[string][]string{}
+	for _, k := range list {
+		if !slices.Contains(scopes, k.Scope) {
+			scopes = append(scopes, k.Scope)
+		}
+		if k.Status == "honoured" {
+			used[k.Scope] = append(used[k.Scope], k)
+		} else {
+			ignored[k.Scope] = append(ignored[k.Scope], "`"+k.Name+"`")
+		}
+	}
 	var b strings.Builder
-	b.WriteString(strings.ReplaceAll(strings.ReplaceAll(configurationHead, "${", "`"), "}", "`"))
-	place := map[string]int{} // heading → position
-	for _, k := range list {
-		if _, seen := place[k.Scope]; !seen {
-			place[k.Scope] = len(place)
+	b.WriteString(configurationHead)
+	var names []string
+	for _, scope := range scopes {
+		if len(used[scope]) > 0 {
+			writeKeys(&b, used[scope])
+			names = append(names, ignored[scope]...)
 		}
 	}
-	list = slices.Clone(list)
-	slices.SortStableFunc(list, func(a, b ccf.KeyDoc) int { return place[a.Scope] - place[b.Scope] })
-	scope := ""
-	for _, k := range list {
-		if k.Scope != scope {
-			scope = k.Scope
-			fmt.Fprintf(&b, "\n## %s\n\n", scope)
-			if before := strings.TrimSuffix(k.Key, k.Name); before != "" && before != k.Key {
-				fmt.Fprintf(&b, "Each begins with `%s`.\n\n", before)
-			}
-			b.WriteString("| key | default | meaning |\n|---|---|---|\n")
-		}
-		def := "–"
-		if k.Default != "" {
-			def = "`" + k.Default + "`"
-		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", k.Name, def, cellText(meaning(k)))
-	}
+	slices.Sort(names)
+	fmt.Fprintf(&b, "\n## Accepted and ignored\n\nAll keys of thread and scheduler pools, of the file and JDBC disk caches, and of JCS's remote cache and its server. Also %s.\n\n"+
+		"`lateral config reference` lists each with its reason; with `--markdown` it generates this page.\n", strings.Join(slices.Compact(names), ", "))
 	return b.String()
 }
 
+// writeKeys writes the table of one scope.
+func writeKeys(b *strings.Builder, keys []ccf.KeyDoc) {
+	fmt.Fprintf(b, "\n## %s\n\n", keys[0].Scope)
+	prefix := strings.TrimSuffix(keys[0].Key, keys[0].Name)
+	if rest, ok := strings.CutPrefix(prefix, "jcs.default"); ok {
+		prefix += "` or `jcs.region.NAME" + rest
+	}
+	if prefix != "" {
+		fmt.Fprintf(b, "Prefix: `%s`\n\n", prefix)
+	}
+	b.WriteString("| key | default | meaning |\n|---|---|---|\n")
+	for _, k := range keys {
+		name := "`" + k.Name + "`"
+		if k.Own {
+			name = "**" + name + "**"
+		}
+		fmt.Fprintf(b, "| %s | %s | %s |\n", name, k.Default, cellText(meaning(k)))
+	}
+}
+
 // meaning is the description of a key with its values and its names in other
-// versions of JCS.
+// generations of JCS.
 func meaning(k ccf.KeyDoc) string {
 	text := k.Doc
-	if k.Own {
-		text = "**own** " + text
-	}
-	if len(k.Words) > 0 {
+	if len(k.Words) > 0 && !strings.Contains(text, k.Words[0]) {
 		text += " One of " + strings.Join(k.Words, ", ") + "."
 	}
-	if why, idle := strings.CutPrefix(k.Status, "accepted, not needed: "); idle {
-		text += " Accepted, not needed: " + why
-	}
 	for _, sp := range k.Spelled {
-		if sp.Name != k.Name || sp.Type != k.Type {
-			text += fmt.Sprintf(" JCS %s: `%s` (%s)", strings.Join(sp.Generations, ", "), sp.Name, sp.Type)
-			if sp.Default != "" {
-				text += ", default `" + sp.Default + "`"
-			}
-			text += "."
+		if sp.Name != k.Name {
+			text += fmt.Sprintf(" JCS %s: `%s`.", strings.Join(sp.Generations, ", "), sp.Name)
 		}
 	}
 	return text

@@ -45,7 +45,7 @@ func (c *portsCmd) Run(s *console.Streams) error {
 	}
 	uses, errs := []portUse{}, ccf.Errors(nil)
 	for _, set := range list {
-		cfg, err := ccf.Load(set.Files...)
+		cfg, err := c.Load(set.Files...)
 		if e := (ccf.Errors)(nil); errors.As(err, &e) {
 			errs = append(errs, e...)
 		}

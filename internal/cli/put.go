@@ -7,12 +7,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"strings"
 	"time"
+
+	"golang.org/x/term"
 
 	"lateral/cache"
 	"lateral/internal/console"
 	"lateral/internal/inspect"
 	"lateral/internal/jcs"
+	"lateral/internal/textenc"
 	"lateral/web"
 )
 
@@ -21,21 +26,24 @@ type putCmd struct {
 	Key      string        `arg:"" help:"Key."`
 	Value    *string       `arg:"" optional:"" help:"Value; standard input if it is left out."`
 	Group    string        `placeholder:"GROUP" help:"Group of the key."`
-	Update   bool          `xor:"how" help:"The value has changed at its source: peers drop what they hold of it."`
-	IfAbsent bool          `xor:"how" help:"Only if nothing is there. Exit status 1 if something was."`
-	Local    bool          `help:"Tell no peer."`
-	As       string        `placeholder:"TYPE" enum:",string,int,long,short,byte,double,float,boolean,char,date,instant,duration,bytes,list,set,map" default:"" help:"What the value is in Java, if not a String: int, long, short, byte, double, float, boolean, char, date or instant (RFC 3339), duration, bytes; list, set or map (JSON)."`
-	Acks     string        `placeholder:"K" help:"How many peers must hold it before the command returns: 0, a number, all, or linked; in place of the region's."`
-	MaxLife  time.Duration `placeholder:"DUR" help:"Lifetime, in place of the region's."`
-	MaxIdle  time.Duration `placeholder:"DUR" help:"Time without access after which it expires, in place of the region's."`
+	Update   bool          `xor:"how" help:"The value has changed at its source: peers drop their copies."`
+	IfAbsent bool          `xor:"how" help:"Only if the key is absent. Exit status 1 if it exists."`
+	Local    bool          `help:"Do not send the change to peers."`
+	As       string        `placeholder:"TYPE" enum:",string,int,long,short,byte,double,float,boolean,char,date,instant,duration,bytes,list,set,map" default:"" help:"Java type of the value, if not a String: int, long, short, byte, double, float, boolean, char, date or instant (RFC 3339), duration, bytes; list, set or map (JSON)."`
+	Acks     string        `placeholder:"K" help:"How many peers must hold it before the command returns: 0, a number, all, or linked. Default: the region's."`
+	MaxLife  time.Duration `placeholder:"DUR" help:"Lifetime. Default: the region's."`
+	MaxIdle  time.Duration `placeholder:"DUR" help:"Time without access after which it expires. Default: the region's."`
 	Tag      []string      `placeholder:"TAG" sep:"none" help:"Tag of the value, by which lateral clear --tag removes it; may be repeated."`
 	inspect.Selector
 }
 
 func (*putCmd) Help() string {
-	return `What peers hear of it is a matter of the region: in one that replicates they
-get the value; in one that invalidates a put of a new value is nobody else's
-business, and --update makes them drop the old one.
+	return `In a replicated region every peer receives the value. In an invalidated region
+it stays on this node, and --update makes peers drop their copies.
+
+Standard input is stored byte for byte, including the newline that echo adds:
+use printf %s. With --as, white space around numbers, dates and JSON is ignored.
+Write -- before a value that begins with a dash.
 
 Examples:
 
@@ -66,7 +74,7 @@ func (c *putCmd) Run(ctx context.Context, s *console.Streams) error {
 	if cmd.Acks, err = acks(c.Acks); err != nil {
 		return err
 	}
-	if cmd.Value.Bytes, err = c.value(s.In); err != nil {
+	if cmd.Value.Bytes, err = c.value(s); err != nil {
 		return err
 	}
 	if c.As != "" {
@@ -94,11 +102,14 @@ func acks(text string) (cache.Acks, error) {
 	return cache.ParseAcks(text)
 }
 
-func (c *putCmd) value(in io.Reader) (string, error) {
+func (c *putCmd) value(s *console.Streams) (string, error) {
 	if c.Value != nil {
 		return *c.Value, nil
 	}
-	b, err := io.ReadAll(io.LimitReader(in, cache.MaxValue+1))
+	if f, ok := s.In.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		s.Err.Printf("reading the value from the terminal; end it with Ctrl-D\n")
+	}
+	b, err := io.ReadAll(io.LimitReader(s.In, cache.MaxValue+1))
 	if err != nil {
 		return "", fmt.Errorf("the value on standard input: %w", err)
 	}
@@ -111,9 +122,19 @@ func (c *putCmd) value(in io.Reader) (string, error) {
 
 // javaValue parses the text of a value of a Java type.
 func javaValue(kind, text string) (cache.Value, error) {
+	switch kind {
+	case "string", "bytes":
+	case "char": // may itself be white space
+		if line := strings.TrimRight(text, "\r\n"); line != "" {
+			text = line
+		}
+	default:
+		decoded, _ := textenc.Decode([]byte(text))
+		text = textenc.Trim(string(decoded))
+	}
 	v, err := jcs.Parse(kind, text)
 	if errors.Is(err, jcs.ErrText) {
-		err = &console.Problem{Saw: err.Error(), Why: "Java would read something else", Do: "write the value as its type has it: lateral put --help", Err: err}
+		err = &console.Problem{Saw: err.Error(), Why: "Java would read something else", Do: "see lateral put --help for the format of each type", Err: err}
 	}
 	return v, err
 }

@@ -36,6 +36,7 @@ var foreignWords = map[string][]string{
 }
 
 var (
+	negative   = regexp.MustCompile(`^unknown flag -[\d.]`)
 	unitless   = regexp.MustCompile(`^(.*?): expected duration but got "([^"]*)": time: missing unit`)
 	unexpected = regexp.MustCompile(`^(unknown flag|unexpected argument) ([^ ,]+)`)
 )
@@ -63,6 +64,9 @@ func usage(err error) error {
 		}
 	}
 	do := command + " --help shows usage and examples"
+	if negative.MatchString(text) {
+		do = "write -- before an argument that begins with a dash, after all flags: lateral put REGION KEY -- -5"
+	}
 	if m := unitless.FindStringSubmatch(text); m != nil {
 		text, do = m[1]+": "+m[2]+" has no unit", "write "+m[2]+"s for seconds, or ms, m or h"
 	}

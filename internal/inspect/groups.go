@@ -24,10 +24,14 @@ type Group struct {
 
 // groups counts the links of each group separately.
 func groups(nodes []cache.Status) []Group {
-	type name struct{ cluster, group, observer string } // an observer is no member of the group that it listens to
+	type name struct{ cluster, group, part string } // an observer is no member of the group that it listens to
+	meshes := staticMeshes(nodes)
 	of := func(e *cache.EndpointStatus) name {
 		if e.ListenOnly {
 			return name{e.Cluster, e.Group, e.ID}
+		}
+		if e.Group == "" {
+			return name{e.Cluster, "", meshes[e.ID]}
 		}
 		return name{e.Cluster, e.Group, ""}
 	}

@@ -61,12 +61,16 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 		}
 	}
 	notes := append(r.Notes, javaLimits(nodes)...)
-	r.MeshStatus = mesh.Verdict(nodes...)
+	expected := expectIsolated(nodes)
+	r.MeshStatus = mesh.Verdict(expected...)
 	r.Notes = append(r.Notes, notes...)
-	r.Groups = groups(nodes)
+	r.Groups = groups(expected)
 	if r.Nodes < wanted {
 		r.Complete = false
 		r.Notes = append(r.Notes, fmt.Sprintf("%d of %d nodes are known", r.Nodes, wanted))
+	} else if n := countIsolated(nodes); r.Complete && max(r.Nodes-n, 1) < wanted {
+		r.Complete = false
+		r.Notes = append(r.Notes, fmt.Sprintf("%d of %d nodes have no peer: compare ClusterName, the discovery group and TcpServers", n, r.Nodes))
 	}
 	for _, n := range nodes {
 		for _, why := range n.Unready() {

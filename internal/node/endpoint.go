@@ -176,7 +176,13 @@ func (e *endpoint) run(ctx context.Context) error {
 	if e.runConn != nil {
 		g.Go(func() error { return e.runConn(found) })
 	}
-	g.Go(func() error { return e.disc.Run(found) })
+	g.Go(func() error {
+		err := e.disc.Run(found)
+		if err != nil {
+			e.n.log.Error("discovery stopped", "endpoint", e.name, "error", err)
+		}
+		return err
+	})
 	g.Go(func() error { return e.auth.run(ctx) })
 	e.auth.logStart()
 	if e.java != nil {

@@ -5,6 +5,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/zeebo/xxh3"
 
@@ -64,6 +66,9 @@ func (machine) Multicast(c beacon.Config) (beacon.Conn, func(context.Context) er
 // portError explains a listener that could not be opened: the port, where it is configured,
 // and the process that has it.
 func portError(l *ccf.Lateral, err error) error {
+	if dns := (*net.DNSError)(nil); errors.As(err, &dns) || errors.Is(err, syscall.EADDRNOTAVAIL) {
+		return fmt.Errorf("%s: TcpListenerHost %s is not an address of this host: %w", l.Where["TcpListenerHost"], l.TcpListenerHost, err)
+	}
 	addr := netip.IPv4Unspecified()
 	if a, perr := netip.ParseAddr(l.TcpListenerHost); perr == nil {
 		addr = a

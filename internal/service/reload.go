@@ -45,7 +45,7 @@ func (v *service) reload() {
 	files, err := ccffiles.Expand(v.options.Config)
 	var now *ccf.Config
 	if err == nil {
-		now, err = ccf.Load(files...)
+		now, err = v.options.Load(files...)
 	}
 	if err != nil {
 		if list := (ccf.Errors)(nil); errors.As(err, &list) {

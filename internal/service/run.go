@@ -98,7 +98,7 @@ func (o *Options) open(stderr *console.Screen) (v *service, lns sockets, err err
 	if v.files, err = ccffiles.Expand(o.Config); err != nil {
 		return nil, lns, err
 	}
-	if v.config, err = ccf.Load(v.files...); err != nil {
+	if v.config, err = o.Load(v.files...); err != nil {
 		return nil, lns, err
 	}
 	if len(o.Resp) > 0 {

@@ -12,6 +12,7 @@ import (
 
 	"lateral"
 	"lateral/ccf"
+	"lateral/internal/ccffiles"
 	"lateral/internal/resp"
 	"lateral/metrics"
 )
@@ -24,6 +25,7 @@ type Options struct {
 	Host     string   `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
 	Log      string   `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
 	LogLevel string   `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
+	ccffiles.Properties
 	httpOptions
 	respOptions
 	readyOptions

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package inspect
+
+import (
+	"cmp"
+	"slices"
+
+	"lateral/cache"
+)
+
+// isolated reports whether an endpoint knows no peer, of Lateral or Java.
+func isolated(e cache.EndpointStatus) bool {
+	return !e.ListenOnly && len(e.Members) == 1 && len(e.Links) == 0 && len(e.JavaDown) == 0
+}
+
+// countIsolated returns the number of nodes whose endpoints are all isolated.
+func countIsolated(nodes []cache.Status) (n int) {
+	for _, st := range nodes {
+		if len(st.Endpoints) > 0 && !slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return !isolated(e) }) {
+			n++
+		}
+	}
+	return n
+}
+
+// expectIsolated returns the statuses with each isolated endpoint without
+// discovery expecting a link to its namesakes in the other services. Otherwise a
+// typing error in a peer list would pass as a complete mesh with no links.
+func expectIsolated(nodes []cache.Status) []cache.Status {
+	const why = "neither lists the other, and discovery is off: see TcpServers and lateral config check; separate clusters need different values of ClusterName"
+	out := slices.Clone(nodes)
+	for i, st := range nodes {
+		out[i].Endpoints = slices.Clone(st.Endpoints)
+		for j, e := range st.Endpoints {
+			if e.Group != "" || !isolated(e) {
+				continue
+			}
+			row := cache.Row{ID: e.ID, Down: map[string]string{}}
+			others := namesakes(nodes, e)
+			for _, m := range others {
+				row.Down[m.ID] = why
+			}
+			e.Members, e.Matrix = slices.Concat(e.Members, others), append(slices.Clip(e.Matrix), row)
+			out[i].Endpoints[j] = e
+		}
+	}
+	return out
+}
+
+// namesakes returns the other endpoints with the cluster and name of e that do
+// not know it.
+func namesakes(nodes []cache.Status, e cache.EndpointStatus) (list []cache.Member) {
+	for _, st := range nodes {
+		for _, o := range st.Endpoints {
+			if self := memberIndex(o.Members, o.ID); self >= 0 && memberIndex(o.Members, e.ID) < 0 && !o.ListenOnly && o.Cluster == e.Cluster && o.Endpoint == e.Endpoint {
+				list = append(list, o.Members[self])
+			}
+		}
+	}
+	return list
+}
+
+func memberIndex(members []cache.Member, id string) int {
+	return slices.IndexFunc(members, func(m cache.Member) bool { return m.ID == id })
+}
+
+// staticMeshes labels the endpoints without discovery: those that know a common
+// member, directly or through others, have the same label.
+func staticMeshes(nodes []cache.Status) map[string]string {
+	label := map[string]string{}
+	for _, st := range nodes {
+		for _, e := range st.Endpoints {
+			if e.Group != "" || e.ListenOnly {
+				continue
+			}
+			joined := map[string]bool{}
+			for _, m := range e.Members {
+				key := cmp.Or(m.ID, m.Addr)
+				joined[label[key]], label[key] = true, e.ID
+			}
+			for key, old := range label {
+				if joined[old] {
+					label[key] = e.ID
+				}
+			}
+		}
+	}
+	return label
+}
