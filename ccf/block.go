@@ -118,7 +118,7 @@ func (r *reader) store(b *block, k *key, sp *spelling, strict bool, e entry) {
 			bad.saw = "blanks at the end of the value"
 		}
 		if sp.typ == tAddr {
-			bad.severity, bad.why = Warning, noDiscovery
+			bad.severity, bad.why = Warning, b.withoutGroup()
 		}
 		r.badValue(e, *bad)
 	}

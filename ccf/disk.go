@@ -32,7 +32,7 @@ func (r *reader) disk(b *block) *Disk {
 		r.fs.add(sev, pos, b.prefix+"."+name, saw, why, do)
 	}
 	if d.Path == "" {
-		say(Warning, "DiskPath", "missing", "its regions run without a disk, as in JCS", "add "+b.prefix+".DiskPath=/var/cache/lateral")
+		say(Warning, "DiskPath", "missing", "its regions run without a disk", "add "+b.prefix+".DiskPath=/var/cache/lateral")
 		b.dropped = true
 	}
 	if d.MaxPurgatorySize < 1 {

@@ -162,10 +162,16 @@ func (r *reader) checkTimes(b *block, l *Lateral) {
 	}
 }
 
-const noDiscovery = "discovery is off, so only listed peers are found"
+// withoutGroup is the consequence of an unusable discovery group.
+func (b *block) withoutGroup() string {
+	if b.gen == g13 || b.native {
+		return "discovery is off, so only listed peers are found"
+	}
+	return "with discovery enabled, its regions run without this auxiliary"
+}
 
 // checkGroup turns discovery off if its group is unusable. JCS logs the failure
-// and runs on.
+// and runs on, from JCS 2 on without the auxiliary.
 func (r *reader) checkGroup(b *block, l *Lateral) {
 	severity := Warning
 	if b.native {
@@ -177,14 +183,15 @@ func (r *reader) checkGroup(b *block, l *Lateral) {
 		return
 	case slices.Contains(b.failed, addr):
 	case !l.UdpDiscoveryAddr.IsMulticast():
-		r.tell(b, severity, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String()+" is not a multicast address", noDiscovery,
+		r.tell(b, severity, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String()+" is not a multicast address", b.withoutGroup(),
 			"choose one from 224.0.0.0 to 239.255.255.255, such as 239.1.2.3, or ff02::/16")
 	case l.UdpDiscoveryPort == 0:
-		r.tell(b, severity, "UdpDiscoveryPort", "port 0", noDiscovery, "write the port that all services of the cluster share")
+		r.tell(b, severity, "UdpDiscoveryPort", "port 0", b.withoutGroup(), "write the port that all services of the cluster share")
 	default:
 		return
 	}
 	l.UdpDiscoveryEnabled, b.failed = false, append(b.failed, addr)
+	b.dropped = b.gen != g13
 	b.adjust(scopeLateral, "UdpDiscoveryEnabled", false)
 }
 

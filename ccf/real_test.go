@@ -43,6 +43,7 @@ var realFiles = []struct{ text, shown, finding string }{
 	{base(g3) + ofPeers + "TcpServers=a:1 ", "jcs.default=", "warning|remove the blank"},
 	{base(g3) + ofPeers + "TcpListenerHost=10.0.0.1 ", "Host=10.0.0.1", "warning|blanks"},
 	{base(g3) + ofPeers + "TcpListenerHost=0.0.0.0:1110", "", "error|has a port"},
+	{base(g3) + ofPeers + "UdpDiscoveryAddr=127.0.0.1", "jcs.default=", "warning|without this auxiliary"},
 	{base(g2) + ofRegion + "DiskUsagePattern=UPDATE", "Name=UPDATE", ""},
 	{diskFile(g3, "indexed", diskAttr+"DiskPath=/d\n"+diskAttr+"DiskLimitType=SIZE"), "Name=SIZE", ""},
 	{diskFile(g3, "indexed", diskAttr+"DiskPath=${catalina.base}/x"), "Path=/x", `warning|go to "/x"|-D catalina.base`},

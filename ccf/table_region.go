@@ -60,7 +60,7 @@ var cacheKeys = []*key{
 		or(g4, "MaxMemoryIdleTime", tISO, "PT2H"),
 	row(scopeCache, gAll, "MaxSpoolPerRun", tInt, "-1", "Elements per run; -1 is no limit."),
 	row(scopeCache, gAll, "SpoolChunkSize", tInt, "2", "Elements evicted at once above MaxObjects."),
-	row(scopeCache, g13to3, "DiskUsagePatternName", tWord, "SWAP", "SWAP writes to disk on eviction, UPDATE on every put. Also DiskUsagePattern from JCS 2 on.").
+	row(scopeCache, g13to3, "DiskUsagePatternName", tWord, "SWAP", "SWAP writes to disk on eviction, UPDATE on every put. Also DiskUsagePattern in JCS 2 and 3.").
 		or(g4, "DiskUsagePattern", tWord, "SWAP").alias(g2to3, "DiskUsagePattern").of("SWAP", "UPDATE"),
 	row(scopeCache, g13to3, "UseLateral", tBool, "true", "false sends no puts to peers."),
 	row(scopeCache, g13to3, "UseRemote", tBool, "true", "false skips the remote tier."),

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"unicode/utf8"
 )
 
 // maxPassword is the maximum number of bytes in the line; a longer one means that it is
@@ -42,8 +43,8 @@ func ReadPassword(path string) (string, error) {
 		return "", fmt.Errorf("%s: its first line is empty, and must have the password", path)
 	case len(line) > maxPassword:
 		return "", fmt.Errorf("%s: its first line has more than %d bytes, which is too long for a password", path, maxPassword)
-	case strings.ContainsRune(line, 0):
-		return "", fmt.Errorf("%s: its first line has a NUL byte; save the file as UTF-8 text", path)
+	case strings.ContainsRune(line, 0), !utf8.ValidString(line):
+		return "", fmt.Errorf("%s: its first line is not UTF-8 text, which clients send; save the file as UTF-8", path)
 	case strings.HasPrefix(line, "# "), line[0] == '#' && strings.Join(lines[1:], "") != "":
 		// A password may begin with #, so the line can be neither skipped nor trusted.
 		return "", fmt.Errorf("%s: its first line looks like a comment; leave only the password in the file", path)

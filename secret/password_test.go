@@ -27,6 +27,7 @@ func TestReadPassword(t *testing.T) {
 		{"byte order mark", "\ufeffstaple\r\n", 0o600, "staple", false},
 		{"UTF-16", "\xff\xfea\x00\xe4\x00\r\x00\n\x00", 0o600, "aä", false},
 		{"UTF-16 big-endian, unmarked", "\x00a\x00b", 0o600, "ab", false},
+		{"Windows-1252", "st\xe4ple", 0o600, "", false},
 		{"CR", "staple\rsecond\r", 0o600, "staple", false},
 		{"comment", "# for redis\nstaple\n", 0o600, "", false},
 		{"begins with #", "#staple\n", 0o600, "#staple", false},

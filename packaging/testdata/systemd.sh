@@ -153,7 +153,7 @@ systemctl stop lateral@b
 say stopped "$(prop b Result) $(prop b ExecMainStatus)" and the other one "$(prop a ActiveState)", sockets "$(ls /run/lateral | tr '\n' ' ')"
 grep -c 'discover: member left.*/b' /run/far.log >/dev/null && say goodbye
 systemctl start lateral@b
-printf 'jcs.region.R=NOTHERE\n' >>/etc/lateral/b/cache.ccf
+printf 'jcs.region.R.cacheattributes.Mode=NOTHERE\n' >>/etc/lateral/b/cache.ccf
 systemctl restart lateral@b && say started with a broken file
 say "broken: $(journalctl -u lateral@b -p err -o cat --no-pager | grep -c 'cache.ccf:.*NOTHERE.*do=')"
 dpkg -r lateral
