@@ -29,7 +29,12 @@ func (r *reader) servers(b *block, k *key, e entry) []string {
 			t.why += "; its regions run without this auxiliary, as in JCS " + g.String()
 			t.severity, b.dropped = Warning, true
 		}
-		r.badValue(e, t)
+		// The node recognises an unreadable list by the word "peer" at the start.
+		if saw, do := typingError(e.value); saw != "" {
+			r.fs.explain(e.pos, r.fs.add(t.severity, e.pos, e.key, "peer list: "+saw, t.why, do))
+		} else {
+			r.say(t.severity, e, t.saw, t.why, t.do)
+		}
 	}
 	return peers
 }

@@ -115,7 +115,7 @@ func (k *keys) check(shown []*x509.Certificate, role x509.ExtKeyUsage, now time.
 	if f, ok := strings.CutPrefix(leaf.Issuer.CommonName, authorityName); ok && isFingerprint(f) {
 		return nil, &Other{f}
 	}
-	return nil, fmt.Errorf("its certificate is from %.64q, not derived from a cluster secret: it uses CertFile, or is not a Lateral node", leaf.Issuer.CommonName)
+	return nil, fmt.Errorf("its certificate is from %.64q, not derived from a cluster secret: it has CertFile, or is not a Lateral node", leaf.Issuer.CommonName)
 }
 
 // invalid returns an error that says what is wrong with a certificate.
