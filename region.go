@@ -82,6 +82,13 @@ func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err erro
 			return r.value(e)
 		}
 	}
+	if value, ok := r.b.GetEternal(key); ok {
+		if r.text && value.Form == cache.FormBytes {
+			*any(&v).(*string) = value.Bytes
+			return v, true, nil
+		}
+		return r.value(cache.Element{Key: key, Value: value})
+	}
 	e, ok := r.b.Get(r.now(), key)
 	if !ok {
 		if e, ok, err = r.b.Find(ctx, key); !ok || err != nil {

@@ -50,7 +50,8 @@
 // A hash has at most MaxFields fields, names and values are at most as long as
 // cache.MaxKey and cache.MaxValue, all of it together fits into one value. A
 // write costs as much as the hash is long: it is meant for sessions and
-// objects of up to some hundred fields.
+// objects of up to some hundred fields. Nodes hold larger hashes of Redis clients as
+// trees, and hand them to Go programs in this form as long as they fit it.
 //
 // Fields have no lifetimes. The expiry of a field would be no event of the region, so watchers
 // and client-side caches would keep the field forever.

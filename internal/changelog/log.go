@@ -44,6 +44,7 @@ type Log struct {
 	room    int        // bytes allocated for chunks, which the limit applies to
 	numbers map[string]uint64
 	names   []string
+	last    uint64        // the region of the last change, which mostly is that of the next
 	wake    chan struct{} // closed and replaced when there are new changes for waiting cursors
 	waiting int           // cursors that wait on wake
 	quiet   bool          // changes were appended without waking them
@@ -79,12 +80,7 @@ func (l *Log) Owner() cache.NodeID { return l.owner }
 func (l *Log) Append(c *cache.Change) uint64 {
 	need := len(c.Element.Key) + len(c.Element.Value.Bytes) + len(tagsOf(c)) + fixed
 	l.mu.Lock()
-	region, ok := l.numbers[c.Region]
-	if !ok {
-		region = uint64(len(l.names))
-		l.names = append(l.names, c.Region)
-		l.numbers[c.Region] = region
-	}
+	region := l.number(c.Region)
 	k := l.chunk(need)
 	before := len(k.buf)
 	k.buf = Append(k.buf, c, region, l.owner)
@@ -98,6 +94,19 @@ func (l *Log) Append(c *cache.Change) uint64 {
 	}
 	l.tell()
 	return seq
+}
+
+// number returns the number of a region, and gives it one if it is new.
+func (l *Log) number(region string) uint64 {
+	if len(l.names) > 0 && l.names[l.last] == region {
+		return l.last
+	}
+	var known bool
+	if l.last, known = l.numbers[region]; !known {
+		l.last = uint64(len(l.names))
+		l.names, l.numbers[region] = append(l.names, region), l.last
+	}
+	return l.last
 }
 
 // Tell wakes the readers of changes that were to be followed by more.

@@ -300,8 +300,8 @@ func (d *decoder) change(owner cache.NodeID, attr *cache.Attributes) (c cache.Ch
 	if attr != nil && *attr == a {
 		e.Attr = attr
 	} else {
-		a.Tags = strings.Clone(a.Tags) // attributes are kept longer than the record
-		e.Attr = &a
+		e.Attr = new(a)                     // a copy, so that a is not allocated for every record
+		e.Attr.Tags = strings.Clone(a.Tags) // attributes are kept longer than the record
 	}
 	return c, region
 }

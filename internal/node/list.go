@@ -22,7 +22,7 @@ func (b *Region) perform(now int64, c *cache.Command) (cache.Reply, error) {
 	if c.Op == cache.Keys || c.Op == cache.GetMatching {
 		return b.list(now, c)
 	}
-	return b.Apply(now, *c)
+	return b.ApplyOwned(now, c)
 }
 
 // What is only on disk is listed with what is in memory: a get finds it. Elements go from one

@@ -12,9 +12,13 @@ import (
 // only: a miss is taken to the auxiliaries by the caller. An error means that nothing was
 // changed and nothing sent; callers branch on cache.ErrKey and cache.ErrTooLarge, which come
 // wrapped.
-func (r *Region) Apply(now int64, c cache.Command) (cache.Reply, error) {
-	if err := check(&c); err != nil {
-		return cache.Reply{}, r.refused(&c, err)
+func (r *Region) Apply(now int64, c cache.Command) (cache.Reply, error) { return r.ApplyOwned(now, &c) }
+
+// ApplyOwned is Apply without a copy of the command, whose value it may change, and of a command
+// with a stamp also the rest.
+func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
+	if err := check(c); err != nil {
+		return cache.Reply{}, r.refused(c, err)
 	}
 	switch c.Op {
 	case cache.Get:
@@ -24,24 +28,24 @@ func (r *Region) Apply(now int64, c cache.Command) (cache.Reply, error) {
 		e, ok := r.Get(now, c.Key)
 		return cache.Reply{Found: ok, Stamp: e.Stamp}, nil
 	case cache.Put, cache.PutIfAbsent, cache.Update:
-		return r.put(now, &c), nil
+		return r.put(now, c), nil
 	case cache.Remove:
 		if cache.IsPrefix(c.Key) {
-			return r.removeMany(now, &c, cache.Remove, c.Key), nil
+			return r.removeMany(now, c, cache.Remove, c.Key), nil
 		}
-		return r.remove(now, &c), nil
+		return r.remove(now, c), nil
 	case cache.RemoveAll:
-		return r.removeMany(now, &c, cache.RemoveAll, ""), nil
+		return r.removeMany(now, c, cache.RemoveAll, ""), nil
 	case cache.RemoveGroup:
-		return r.removeMany(now, &c, cache.RemoveGroup, c.Key), nil
+		return r.removeMany(now, c, cache.RemoveGroup, c.Key), nil
 	case cache.RemoveTag:
-		return r.removeMany(now, &c, cache.RemoveTag, c.Key), nil
+		return r.removeMany(now, c, cache.RemoveTag, c.Key), nil
 	case cache.Keys, cache.GetMatching:
 		return r.matching(now, c.Op, c.Pattern)
 	case cache.Merge:
-		return r.merge(now, &c)
+		return r.merge(now, c)
 	case cache.Expire:
-		return r.setLife(now, &c), nil
+		return r.setLife(now, c), nil
 	}
 	return cache.Reply{}, fmt.Errorf("region %s: unknown operation %d", r.s.Name, c.Op)
 }

@@ -28,13 +28,13 @@ func check(c *cache.Command) error {
 		if cache.IsPrefix(c.Key) {
 			return fmt.Errorf("%w %q: it ends in %q, which stands for a prefix", cache.ErrKey, c.Key, cache.Separator)
 		}
-		return errors.Join(cache.CheckTags(tagsOf(c)), checkKey(c.Key))
+		return checkKeyAndTags(c)
 	case cache.Remove:
 		// The removal of a prefix becomes a floor, which has to travel as a key.
 		if n := len(cache.FloorKey(cache.Remove, c.Key)); cache.IsPrefix(c.Key) && n > cache.MaxKey {
 			return tooLarge("prefix", len(c.Key), cache.MaxKey-(n-len(c.Key)))
 		}
-		return errors.Join(cache.CheckTags(tagsOf(c)), checkKey(c.Key))
+		return checkKeyAndTags(c)
 	case cache.RemoveGroup:
 		if len(c.Key) > cache.MaxGroup {
 			return tooLarge("group name", len(c.Key), cache.MaxGroup)
@@ -73,6 +73,13 @@ func decodeCollection(c *cache.Command) error {
 
 func tooLarge(what string, has, may int) error {
 	return fmt.Errorf("%w: a %s of %d bytes, at most %d are allowed", cache.ErrTooLarge, what, has, may)
+}
+
+func checkKeyAndTags(c *cache.Command) error {
+	if tags := tagsOf(c); tags != "" {
+		return errors.Join(cache.CheckTags(tags), checkKey(c.Key))
+	}
+	return checkKey(c.Key)
 }
 
 func checkKey(key string) error {

@@ -63,10 +63,10 @@ func (r *Region) editCollection(now int64, c *cache.Command, prev *held, found b
 // collection moves with every write. The region's own lifetime does start again with a write.
 func (r *Region) collectionAttr(e *cache.Element, written bool) *cache.Attributes {
 	a := e.Attr
-	switch regions := a.Eternal == r.attr.Eternal && (a.Eternal || max(a.MaxLife, 0) == max(r.attr.MaxLife, 0) && max(a.MaxIdle, 0) == max(r.attr.MaxIdle, 0)); {
+	switch {
 	case a.LifeFrom == cache.OwnLife:
 		return a
-	case regions && (written || a.LifeFrom == 0 || e.Value.Form == cache.FormHash):
+	case sameLife(a, r.attr) && (written || a.LifeFrom == 0 || e.Value.Form == cache.FormHash):
 		return r.withRegionLife(a)
 	case a.LifeFrom == 0:
 		return a.WithLife(e)

@@ -33,6 +33,9 @@ func (r *Region) arriveLife(now int64, c *cache.Command, prev *held, found bool,
 	}
 	came := cache.Element{Key: c.Key, Attr: c.Attr, Stamp: c.Stamp}
 	order := c.Stamp.Compare(prev.Stamp)
+	if order > 0 && restarts(c.Attr, prev.Attr) || order < 0 && restarts(prev.Attr, c.Attr) {
+		return false, false
+	}
 	if order > 0 {
 		if prev.live(now) {
 			c.Attr = came.JoinLife(&prev.Element)
@@ -50,4 +53,14 @@ func (r *Region) arriveLife(now int64, c *cache.Command, prev *held, found bool,
 		r.expireHeld(now, &h, hash)
 	}
 	return true, true
+}
+
+// restarts reports whether a write has started the same lifetime again that an older one came
+// with, the region's. The older one then has none to give.
+func restarts(newer, older *cache.Attributes) bool {
+	return newer.LifeFrom == cache.OwnLife && older.LifeFrom == 0 && sameLife(newer, older)
+}
+
+func sameLife(a, b *cache.Attributes) bool {
+	return a.Eternal == b.Eternal && (a.Eternal || max(a.MaxLife, 0) == max(b.MaxLife, 0) && max(a.MaxIdle, 0) == max(b.MaxIdle, 0))
 }

@@ -60,6 +60,9 @@ func (r *Region) openMemory() (err error) {
 	case "mru":
 		p = byMRU
 	}
-	r.mem = newTable(p, shardsFor(r.s.MaxObjects), r.s.MaxObjects, r.s.MaxBytes, r.seed, r.evicted)
+	t := newTable(p, shardsFor(r.s.MaxObjects), r.s.MaxObjects, r.s.MaxBytes, r.seed, r.evicted)
+	if r.mem = t; p == byAccess && len(r.s.Auxiliaries) == 0 || p == byStamp && len(r.s.Auxiliaries) == 1 {
+		r.simple = t
+	}
 	return nil
 }

@@ -4,7 +4,7 @@ package region
 
 import "lateral/cache"
 
-func (r *Region) put(now int64, c *cache.Command) cache.Reply {
+func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	logged := !foreign(c) && r.mode != Local
 	var turn uint64
 	if logged {
@@ -12,7 +12,10 @@ func (r *Region) put(now int64, c *cache.Command) cache.Reply {
 	}
 	hash := hashOf(c.Key, r.seed)
 	r.mem.lock(hash)
-	rep, stored := r.putLocked(now, c, hash)
+	var stored bool
+	if rep.Stamp, stored = r.replace(now, c, hash); !stored {
+		rep, stored = r.putLocked(now, c, hash)
+	}
 	if logged {
 		r.clock.End(turn)
 	}

@@ -20,6 +20,23 @@ func (r *Region) Get(now int64, key string) (cache.Element, bool) {
 	return e, ok
 }
 
+// GetEternal is Get for a replicated element without a lifetime, whose read needs no clock:
+// reading that takes as long as the lookup. After false the caller has to try Get.
+func (r *Region) GetEternal(key string) (v cache.Value, ok bool) {
+	if r.simple == nil || r.mode != Replicate || !r.attr.Eternal {
+		return v, false
+	}
+	hash := hashOf(key, r.seed)
+	s := r.simple.shard(hash)
+	s.rlock()
+	if e, _ := s.find(key, uint32(hash)); e != nil && e.state == cache.Live && e.attr.Eternal && e.under() == nil {
+		v, ok = cache.Value{Bytes: e.data[e.keyLen:], Held: e.held, Form: e.form}, true
+		s.hits.Add(1)
+	}
+	s.mu.RUnlock()
+	return v, ok
+}
+
 // Peek is Get for a caller that has counted its miss already: it notes no access.
 func (r *Region) Peek(now int64, key string) (cache.Element, bool) {
 	e, _ := r.Lookup(key)

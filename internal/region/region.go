@@ -122,6 +122,7 @@ type Region struct {
 	digest Digest
 	seed   uint64
 	mem    memory
+	simple *table // mem, if the region writes to nothing or only replicates to one endpoint: see replace
 	floors floors
 	count  counts
 

@@ -196,7 +196,7 @@ func (t *table) recount(e *entry, fresh bool, state cache.State, size int64) {
 
 // fill makes the entry hold h, but for its access and rank.
 func (e *entry) fill(h *held) {
-	e.data, e.keyLen = h.join(), uint32(len(h.Key))
+	e.data, e.keyLen = joined(h.Key, h.Value.Bytes, h.whole), uint32(len(h.Key))
 	e.held, e.form = h.Value.Held, h.Value.Form
 	e.attr, e.stamp, e.state, e.shared, e.mark = h.Attr, h.Stamp, h.State, h.shared, h.covers
 	if u := h.under; u != nil {
@@ -206,15 +206,14 @@ func (e *entry) fill(h *held) {
 	}
 }
 
-// join puts key and value into one string: one allocation. A key alone is
+// joined puts key and value into one string: one allocation. A key alone is
 // copied, too: it may be a part of something large that it would keep alive.
-func (h *held) join() string {
-	key, value := h.Key, h.Value.Bytes
+func joined(key, value, whole string) string {
 	switch {
 	case value == "":
 		return strings.Clone(key)
-	case len(h.whole) == len(key)+len(value) && h.whole[:len(key)] == key && unsafe.StringData(h.whole[len(key):]) == unsafe.StringData(value):
-		return h.whole
+	case len(whole) == len(key)+len(value) && whole[:len(key)] == key && unsafe.StringData(whole[len(key):]) == unsafe.StringData(value):
+		return whole
 	}
 	return key + value
 }

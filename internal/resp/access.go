@@ -76,6 +76,9 @@ func looksBack(args [][]byte) bool {
 // allow it. It runs before the command, which holds the gate and must not wait. It returns
 // false if the values exceed what one request may hold in memory.
 func (c *client) fetch(cmd *command, args [][]byte) bool {
+	if !c.db.base.asks && len(c.f.prefixes) == 0 {
+		return true
+	}
 	for i := range cmd.keys(args) {
 		p := c.at(args[i])
 		if !p.r.asks || cmd.name == "SET" && !looksBack(args) {

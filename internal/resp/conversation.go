@@ -189,7 +189,7 @@ func (c *client) ahead() (more bool, err error) {
 			break // the next request may be read with other limits
 		}
 		if len(args) > 1 {
-			if cmd := c.f.table.lookup(args[0]); cmd != nil && cmd.first == 1 {
+			if cmd := c.lookup(args[0]); cmd != nil && cmd.first == 1 {
 				if p := c.at(args[1]); p.r == c.db.base {
 					c.keys = append(c.keys, p.name)
 				}

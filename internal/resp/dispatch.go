@@ -9,7 +9,7 @@ import (
 
 // request carries out one request.
 func (c *client) request(args [][]byte) {
-	cmd := c.f.table.lookup(args[0])
+	cmd := c.lookup(args[0])
 	c.tally.request(&c.f.count, cmd)
 	switch {
 	case (cmd == nil || !cmd.takes(len(args))) && foreign(args):
@@ -36,6 +36,14 @@ func (c *client) request(args [][]byte) {
 	default:
 		c.carryOut(cmd, args)
 	}
+}
+
+// lookup finds a command. A pipeline mostly repeats one, which spares the table.
+func (c *client) lookup(name []byte) *command {
+	if last := c.tally.cmd; last != nil && isWord(name, last.name) {
+		return last
+	}
+	return c.f.table.lookup(name)
 }
 
 // fullName is that of a command with its subcommand, as Redis has it in errors.

@@ -24,6 +24,7 @@ func (c *client) bulkOf(p place) {
 func (c *client) runMGet(args [][]byte) {
 	from := len(c.out.B)
 	c.out.Array(len(args) - 1)
+	c.warmKeys(args[1:], 1)
 	for _, a := range args[1:] {
 		if e, ok := c.get(c.at(a)); ok && isText(&e) {
 			c.out.Bulk(textOf(&e))
@@ -34,6 +35,15 @@ func (c *client) runMGet(args [][]byte) {
 			return
 		}
 	}
+}
+
+// warmKeys prefetches the first keys of a command, which are step arguments apart.
+func (c *client) warmKeys(args [][]byte, step int) {
+	c.keys = c.keys[:0]
+	for i := 0; i < len(args) && len(c.keys) < 32; i += step {
+		c.keys = append(c.keys, text(args[i]))
+	}
+	c.db.base.Warm(c.keys)
 }
 
 func (c *client) runStrlen(args [][]byte) {
@@ -208,6 +218,7 @@ func (c *client) runMSet(args [][]byte) {
 		c.out.Error(wrongNumber("mset"))
 		return
 	}
+	c.warmKeys(args[1:], 2)
 	for i := 1; i < len(args); i += 2 {
 		if err := c.put(c.at(args[i]), args[i+1], nil); err != nil {
 			c.fail(err)

@@ -70,7 +70,7 @@ func isText(e *cache.Element) bool {
 	return e.Value.Form != cache.FormHash && e.Value.Form != cache.FormCollection
 }
 
-// isWord compares an argument with a word in lower case.
+// isWord compares an argument with a word, in any case.
 func isWord(arg []byte, word string) bool {
 	return len(arg) == len(word) && strings.EqualFold(text(arg), word)
 }

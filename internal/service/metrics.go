@@ -6,6 +6,8 @@ import (
 	"context"
 	"net/http"
 
+	"lateral"
+
 	"lateral/cache"
 	"lateral/internal/mesh"
 	"lateral/internal/resp"
@@ -28,7 +30,7 @@ func (v *service) respStatus() *cache.RespStatus {
 
 // A timedRegion measures the duration of a sample of gets and puts.
 type timedRegion struct {
-	resp.Region
+	*lateral.Store
 	front *metrics.Front
 }
 
@@ -44,7 +46,7 @@ func (v *service) openRegion(name string) (resp.Region, error) {
 // Get looks in memory. A miss is not measured here, as Do may follow.
 func (t timedRegion) Get(now int64, key string) (cache.Element, bool) {
 	since := t.front.Get.Sample()
-	e, ok := t.Region.Get(now, key)
+	e, ok := t.Store.Get(now, key)
 	if ok {
 		t.front.Get.End(since)
 	}
@@ -53,11 +55,11 @@ func (t timedRegion) Get(now int64, key string) (cache.Element, bool) {
 
 func (t timedRegion) Put(ctx context.Context, whole string, keyLen int, attr *cache.Attributes, caller uint64, more bool) error {
 	since := t.front.Put.Sample()
-	err := t.Region.Put(ctx, whole, keyLen, attr, caller, more)
+	err := t.Store.Put(ctx, whole, keyLen, attr, caller, more)
 	t.front.Put.End(since)
 	return err
 }
 
 func (t timedRegion) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
-	return t.front.Sampled(ctx, c, t.Region.Do)
+	return t.front.Sampled(ctx, c, t.Store.Do)
 }

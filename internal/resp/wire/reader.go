@@ -104,6 +104,9 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 		if p.buf[p.r] != '*' {
 			return p.inline()
 		}
+		if args := p.complete(); args != nil {
+			return args, true, nil
+		}
 	}
 	if p.left < 0 {
 		if ok, err := p.head(); !ok || err != nil {
@@ -124,6 +127,40 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 		p.ends = nil
 	}
 	return p.args[first:len(p.args):len(p.args)], true, nil
+}
+
+// complete reads a small, well-formed request that has arrived whole, as nearly all do, without
+// the state that continuing later takes. It returns nil for any other.
+func (p *Reader) complete() [][]byte {
+	n, b := length(p.buf[p.r:p.w], '*')
+	if n <= 0 || n > argsKept || p.Stranger {
+		return nil
+	}
+	args := p.args
+	for range n {
+		var size int
+		if size, b = length(b, '$'); size < 0 || len(b) < size+2 {
+			return nil
+		}
+		args, b = append(args, b[:size:size]), b[size+2:]
+	}
+	p.args, p.r = args, p.w-len(b)
+	return args[len(args)-n : len(args) : len(args)]
+}
+
+// length reads a line of a mark and up to four digits; -1 is anything else.
+func length(b []byte, mark byte) (n int, rest []byte) {
+	if len(b) < 4 || b[0] != mark {
+		return -1, nil
+	}
+	i := 1
+	for ; i < min(len(b)-2, 5) && b[i]-'0' <= 9; i++ {
+		n = n*10 + int(b[i]-'0')
+	}
+	if i == 1 || b[i] != '\r' || b[1] == '0' && i > 2 {
+		return -1, nil
+	}
+	return n, b[i+2:]
 }
 
 func (p *Reader) take(n int) {
