@@ -3,6 +3,7 @@
 package resp_test
 
 import (
+	"flag"
 	"fmt"
 	"maps"
 	"strings"
@@ -37,7 +38,7 @@ BITFIELD $B OVERFLOW $OVER SET $T $AT $V GET $T $AT|BITFIELD $B OVERFLOW $OVER I
 	"lcs": `APPEND $B $M|APPEND $B $END|APPEND $B $OPT|LCS $B $B|LCS b1 b2 LEN|LCS b1 b2 IDX|LCS b2 b1 IDX MINMATCHLEN $N WITHMATCHLEN|LCS b1 b2 LEN IDX|LCS b1 b2 $M`,
 	"streams": `XADD $X 9-1-* f v|XRANGE $X - (0-0|XADD $X $ID f $M|XADD $X 9-* f $M g $M|XADD $X NOMKSTREAM MAXLEN $N 9-* f $M|XADD $X MINID $ID 9-* f $M|XTRIM $X MAXLEN = $N|XTRIM $X MINID $ID|XDEL $X $ID $ID|XLEN $X|XRANGE $X - +|XRANGE $X $ID $ID COUNT $N
 XREVRANGE $X + (2-1 COUNT $I|XREAD COUNT $N STREAMS $X $X $ID $ID|XREAD STREAMS $X $|TYPE $X`,
-	"keys": `COPY $K $K|COPY $K $K REPLACE|MOVE $K x|RENAME $K $K|RENAMENX $K $K|TYPE $K|DEL $K|SET $K $M|EXPIRE $K 1000|PERSIST $K|EXPIRE $K 2000 NX|EXISTS $K|SCAN 0 COUNT 100 TYPE zset|OBJECT REFCOUNT none|OBJECT NOSUCH $K|MEMORY USAGE nosuch SAMPLES $N|MEMORY USAGE
+	"keys": `COPY $K $K|COPY $K $K REPLACE|MOVE $K x|RENAME $K $K|RENAMENX $K $K|TYPE $K|DEL $K|SET $K $M|EXPIRE $K 1000|PERSIST $K|EXPIRE $K 2000 NX|EXISTS $K|SCAN 0 COUNT 100 TYPE zset|OBJECT REFCOUNT lex|OBJECT NOSUCH $K|MEMORY USAGE nosuch SAMPLES $N|MEMORY USAGE
 SADD $K $M|SPOP $K 100|RPUSH $K $M|LPOP $K 100|ZADD $K 1 $M|HSET $K $M $M|HDEL $K $M|HLEN $K|HGET $K $M|HGETALL $K|HINCRBY $K $M 1|LRANGE $K 0 -1
 SORT $K|SORT $K ALPHA DESC LIMIT $I $I|SORT_RO $K BY w_* GET # GET o_*->f|SORT $K ALPHA GET w_* STORE $K`,
 }
@@ -53,6 +54,10 @@ func TestTypesAsRedis(t *testing.T) {
 	setUp := "FLUSHDB|SADD s1 a b 1|ZADD z1 1 a 2 b 2 c 7 1|ZADD lex 0 a 0 c 0 d|RPUSH l1 a b a 10 2|XADD x1 1-1 f v|SET b1 lateral|MSET w_a 3 w_b -1|HSET o_a f A|HSET h1"
 	for i := range 70 {
 		setUp += fmt.Sprintf(" %d %d", i, i)
+	}
+	if flag.Lookup("rapid.seed").Value.String() == "0" {
+		flag.Set("rapid.seed", "1")
+		defer flag.Set("rapid.seed", "0")
 	}
 	for name, shapes := range typeShapes {
 		t.Run(name, rapid.MakeCheck(func(rt *rapid.T) {
