@@ -7,7 +7,6 @@ package clients
 import (
 	"fmt"
 	"os/exec"
-	"slices"
 	"strings"
 	"testing"
 
@@ -84,52 +83,15 @@ func TestRedisCLI(t *testing.T) {
 	}
 }
 
-// tests are those of redis-benchmark 7.0, by the names that -t takes and those that it prints.
-var benchmarks = []struct {
-	t      string
-	prints []string
-	not    string // why it cannot run: the word of the command that is not there
-}{
-	{"ping_inline", []string{"PING_INLINE"}, ""},
-	{"ping_mbulk", []string{"PING_MBULK"}, ""},
-	{"set", []string{"SET"}, ""},
-	{"get", []string{"GET"}, ""},
-	{"incr", []string{"INCR"}, ""},
-	{"hset", []string{"HSET"}, ""},
-	{"mset", []string{"MSET (10 keys)"}, ""},
-	{"lpush", nil, "LPUSH"},
-	{"rpush", nil, "RPUSH"},
-	{"lpop", nil, "LPOP"},
-	{"rpop", nil, "RPOP"},
-	{"lrange", nil, "LPUSH"},
-	{"sadd", nil, "SADD"},
-	{"spop", nil, "SPOP"},
-	{"zadd", nil, "ZADD"},
-	{"zpopmin", nil, "ZPOPMIN"},
-}
-
-// redis-benchmark: every test that it has either runs, or ends with an error
-// that says which command is missing.
+// redis-benchmark runs its whole default list.
 func TestRedisBenchmark(t *testing.T) {
 	t.Parallel()
 	tool(t, "redis", "redis-benchmark", installCLI)
 	s := newSite(t)
-	for _, b := range benchmarks {
-		out, err := exec.Command("redis-benchmark", "-s", socket(s.a), "-t", b.t, "-n", "500", "-c", "10", "-P", "4", "-r", "100", "--csv").CombinedOutput()
-		if b.not != "" {
-			if err == nil || !strings.Contains(string(out), "unknown command '"+b.not+"'") {
-				t.Errorf("-t %s: %v\n%s\nwant the error of %s", b.t, err, out, b.not)
-			}
-			continue
-		}
-		var ran []string
-		for line := range strings.Lines(string(out)) {
-			if name, _, ok := strings.Cut(strings.Trim(line, "\"\n"), `","`); ok && name != "test" {
-				ran = append(ran, name)
-			}
-		}
-		if err != nil || !slices.Equal(ran, b.prints) {
-			t.Errorf("-t %s ran %q, want %q: %v\n%s", b.t, ran, b.prints, err, out)
+	out := s.output(exec.Command("redis-benchmark", "-s", socket(s.a), "-n", "500", "-c", "10", "-P", "4", "-r", "100", "--csv"))
+	for name := range strings.FieldsSeq("PING_INLINE PING_MBULK SET GET INCR LPUSH RPUSH LPOP RPOP SADD HSET SPOP ZADD ZPOPMIN LRANGE_600 MSET") {
+		if !strings.Contains(out, "\n\""+name) {
+			t.Errorf("%s did not run:\n%s", name, out)
 		}
 	}
 	// A benchmark with random keys and fields has changed the other host too.

@@ -22,13 +22,9 @@ import (
 // phpLeft are the tests of phpredis' class Redis that do not pass, by what they
 // use.
 var phpLeft = []struct{ why, tests string }{
-	{"lists", "RenameNx Type lPop rPop blockingPop llen lPopx ltrim Lindex lrem lSet lrange RpopLpush BRpopLpush DifferentTypeList MultiExec Pipeline SerializerPHP SerializerIGBinary SerializerJSON RawCommand Eval NullArray Scan"},
-	{"SORT", "SortPrefix SortAsc SortDesc"},
-	{"sets", "sAdd scard srem sMove sPop sPopWithCount sRandMember SRandMemberWithCount sismember smembers sMisMember sInter sInterStore sUnionStore sDiffStore DifferentTypeSet SScan"},
-	{"sorted sets", "ZAddFirstArg ZX ZRangeScoreArg ZRangeByLex ZLexCount ZRemRangeByLex BZPop ZPop DifferentTypeSortedSet ZScan"},
-	{"streams", "XAdd XRange XGroup XAck XRead XReadGroup XPending XDel XTrim XClaim XInfo XInfoEmptyStream"},
-	{"bits, places, counts of what is different", "Bitsets BitPos GeoAdd GeoRadius GeoRadiusByMember NestedNullArray PFCommands"},
-	{"DUMP, OBJECT, SLOWLOG, SWAPDB, ACL", "DumpRestore Object Slowlog SwapDB Acl"},
+	{"consumer groups, XINFO", "XGroup XAck XReadGroup XPending XClaim XInfo XInfoEmptyStream"},
+	{"GEO, HyperLogLog", "GeoAdd GeoRadius GeoRadiusByMember NestedNullArray PFCommands"},
+	{"DUMP, SLOWLOG, SWAPDB, ACL", "DumpRestore Slowlog SwapDB Acl"},
 	{"INFO says nothing of dumps", "Info"},
 	{"WAIT counts peers, where INFO tells of no replicas", "Wait"},
 }
@@ -111,7 +107,7 @@ func TestSuitePHPRedis(t *testing.T) {
 	t.Parallel()
 	needPHP(t)
 	r := &phpRun{program: source(t, "php/suite.php"), dir: phpSuite(t), of: map[string][]string{}}
-	r.s = newSite(t, databases()...)
+	r.s = newSite(t)
 	isSession := func(name string) bool { return strings.HasPrefix(name, "testSession_") }
 	names := r.names()
 	var group sync.WaitGroup

@@ -6,7 +6,6 @@ package clients
 
 import (
 	"encoding/json"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,7 +16,6 @@ import (
 
 // A suite is a client's own tests, run from a copy of its module against a
 // service: go-redis's specs of a single server, valkey-go's end-to-end tests.
-// Counts are in docs/resp.md, "Clients".
 func (s *site) suite(module, add string) (bin, dir string) {
 	s.t.Helper()
 	list := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", module)
@@ -35,14 +33,6 @@ func (s *site) suite(module, add string) (bin, dir string) {
 	build.Dir = dir
 	s.output(build)
 	return bin, dir
-}
-
-// databases are regions for those besides 0 and 1 that suites select.
-func databases() (lines []string) {
-	for db := 2; db < 16; db++ {
-		lines = append(lines, region(fmt.Sprint("Db", db), db))
-	}
-	return lines
 }
 
 // A spec of go-redis that fails is either of a command that is not there, or
@@ -68,7 +58,7 @@ func TestSuiteGoRedis(t *testing.T) {
 	if !all() {
 		t.Skip("needs LATERAL_CLIENTS=all: minutes of compiling")
 	}
-	s := newSite(t, databases()...)
+	s := newSite(t)
 	bin, dir := s.suite("github.com/redis/go-redis/v9", "")
 	report := filepath.Join(t.TempDir(), "report.json")
 	args := []string{"RE_CLUSTER=true", "REDIS_VERSION=7.0", bin, "-test.run=^TestGinkgoSuite$", "-ginkgo.skip=Cluster|Ring |Sentinel", "-ginkgo.json-report=" + report}
