@@ -61,6 +61,7 @@ var importRules = map[string]struct {
 	"internal/cli/loopback":     {[]string{"cache", "ccf/stock", "internal/console", "internal/inspect", "web"}, "it runs the program as processes"},
 	"internal/inspect":          {[]string{"cache", "ccf", "internal/console", "internal/mesh", "web"}, "it knows running services by their sockets alone, and neither their nodes nor the commands that print its reports"},
 	"test/clients":              {nil, "it has only tests"},
+	"test/drivers":              {nil, "it has only tests"},
 	"test/acceptance":           {nil, "it sees the program from outside"},
 	"test/dashboard":            {nil, "it has only tests"},
 	"test/doctor":               {nil, "it has only tests"},

@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package drivers
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/redistest"
+)
+
+var languages = []struct {
+	name     string
+	prepare  func(t *testing.T) (argv []string)
+	mostUsed []string
+}{
+	{"python", preparePython, []string{"django", "django-redis", "flask-limiter", "redis-py-lock"}},
+	{"node", prepareNode, []string{"keyv", "rate-limit-redis", "rate-limiter-flexible", "socket.io"}},
+	{"php", preparePHP, []string{"laravel-cache", "symfony-redis-tags"}},
+	{"ruby", prepareRuby, nil},
+	{"java", prepareJava, nil},
+	{"go", prepareGo, nil},
+}
+
+func all() bool { return os.Getenv("LATERAL_DRIVERS") == "all" }
+
+func TestDrivers(t *testing.T) {
+	lab.Long(t)
+	binary := filepath.Join(t.TempDir(), "lateral")
+	run(t, "go", "build", "-o", binary, "lateral/cmd/lateral")
+	for _, l := range languages {
+		names := l.mostUsed
+		if all() {
+			names = nil
+		} else if names == nil {
+			continue
+		}
+		t.Run(l.name, func(t *testing.T) {
+			t.Parallel()
+			reference := strconv.Itoa(redistest.Start(t).Port)
+			argv := l.prepare(t)
+			want := observations(run(t, slices.Concat(argv, []string{reference, reference}, names)...))
+			got := observations(run(t, slices.Concat(argv, startServices(t, binary), names)...))
+			if len(want) < max(1, len(names)) {
+				t.Fatalf("only %d drivers ran", len(want))
+			}
+			for _, name := range slices.Sorted(maps.Keys(want)) {
+				t.Run(name, func(t *testing.T) {
+					if reason, skipped := strings.CutPrefix(want[name], "SKIP "); skipped {
+						lab.Missing(t, l.name, reason)
+					}
+					if got[name] != want[name] || !strings.HasSuffix(got[name], "\nok\n") {
+						t.Errorf("redis-server:\n%s\nLateral:\n%s", want[name], got[name])
+					}
+				})
+			}
+		})
+	}
+}
+
+// observations groups a program's output by driver.
+func observations(output string) map[string]string {
+	byDriver := map[string]string{}
+	for line := range strings.Lines(output) {
+		if name, text, ok := strings.Cut(line, "\t"); ok {
+			byDriver[name] += text
+		}
+	}
+	return byDriver
+}
+
+// loopback is added to the documented ccf. Acks on the cache lets a scenario read on one node
+// right after writing on the other; the timeouts allow for a loaded machine.
+const loopback = `jcs.region.Cache.cacheattributes.Acks=linked
+jcs.region.Cache.cacheattributes.AckTimeout=20s
+jcs.region.Sessions.cacheattributes.AckTimeout=20s
+jcs.auxiliary.LTCP.attributes.LinkTimeout=1m
+jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false
+jcs.auxiliary.LTCP.attributes.TcpListenerHost=127.0.0.1
+jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d
+jcs.auxiliary.LTCP.attributes.TcpServers=127.0.0.1:%d
+`
+
+// startServices starts two linked services and returns their RESP ports.
+func startServices(t *testing.T, binary string) (ports []string) {
+	_, block, ok := strings.Cut(read(t, "../../docs/frameworks.md"), "<!-- client: sessions.ccf -->\n```properties\n")
+	if !ok {
+		t.Fatal("docs/frameworks.md has no sessions.ccf")
+	}
+	block, _, _ = strings.Cut(block, "```")
+	dir, mesh := t.TempDir(), []int{lab.Port(t), lab.Port(t)}
+	sockets := filepath.Join(dir, "run")
+	for i, name := range []string{"a", "b"} {
+		file, port := filepath.Join(dir, name+".ccf"), strconv.Itoa(lab.Port(t))
+		write(t, file, block+fmt.Sprintf(loopback, mesh[i], mesh[1-i]))
+		cmd, log := command(t.Context(), binary, "run", "--service", name, "--config", file, "--runtime-dir", sockets, "--resp", "127.0.0.1:"+port)
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() {
+			if cmd.Wait(); t.Failed() {
+				t.Logf("service %s:\n%s", name, log)
+			}
+		})
+		ports = append(ports, port)
+	}
+	run(t, binary, "mesh", "--wait", "60s", "--nodes", "2", "--runtime-dir", sockets)
+	return ports
+}
+
+func command(ctx context.Context, argv ...string) (cmd *exec.Cmd, stderr *strings.Builder) {
+	cmd, stderr = exec.CommandContext(ctx, argv[0], argv[1:]...), &strings.Builder{}
+	cmd.Stderr, cmd.SysProcAttr = stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	return cmd, stderr
+}
+
+// run returns the standard output of a command, which must succeed.
+func run(t *testing.T, argv ...string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
+	defer cancel()
+	cmd, stderr := command(ctx, argv...)
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s%s", cmd, err, out, stderr)
+	}
+	return string(out)
+}
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,46 @@
+<?php
+// SPDX-License-Identifier: Apache-2.0
+// Drivers without a Debian package. Each is read from $LATERAL_DRIVERS_SOURCES/NAME, a checkout
+// of the GitHub repository OWNER/NAME.
+
+function checkout(string $repository, string $commit): string
+{
+    $root = getenv('LATERAL_DRIVERS_SOURCES');
+    $path = "$root/" . basename($repository);
+    return $root && is_dir($path) ? $path : throw new Missing("needs $repository at $commit in LATERAL_DRIVERS_SOURCES");
+}
+
+$drivers['magento-cache'] = function () {
+    require_once checkout('colinmollenhour/credis', '418f703') . '/Client.php';
+    $zend = checkout('magento/magento-zend-cache', '815ef45') . '/library/Zend';
+    foreach (['Cache', 'Cache/Backend', 'Cache/Backend/Interface', 'Cache/Backend/ExtendedInterface'] as $class) {
+        require_once "$zend/$class.php";
+    }
+    require_once checkout('colinmollenhour/Cm_Cache_Backend_Redis', '1910c45') . '/Cm/Cache/Backend/Redis.php';
+    foreach ([true, false] as $lua) {
+        [$a, $b] = both(fn ($port) => new Cm_Cache_Backend_Redis(['server' => HOST, 'port' => $port, 'database' => 1, 'use_lua' => $lua]));
+        $a->save('A', 'anna', ['people', 'staff'], 600);
+        $b->save('B', 'bob', ['people']);
+        check('loaded', $b->load('anna'), 'A');
+        check('all tags', $b->getIdsMatchingTags(['people', 'staff']), ['anna']);
+        $b->clean(Zend_Cache::CLEANING_MODE_MATCHING_ANY_TAG, ['staff']);
+        check('cleaned by tag', [$a->load('anna'), $a->load('bob')], [false, 'B']);
+        $a->clean(Zend_Cache::CLEANING_MODE_OLD);
+        check('collected', $b->getIdsMatchingAnyTags(['people']), ['bob']);
+        $a->clean();
+        check('cleaned', $b->load('bob'), false);
+    }
+};
+
+$drivers['wordpress'] = function () {
+    $dropIn = checkout('rhubarbgroup/redis-cache', 'e3c18ba') . '/includes/object-cache.php';
+    [$a, $b] = both(fn ($port) => function (...$call) use ($dropIn, $port) {
+        $argv = [PHP_BINARY, __DIR__ . '/wordpress_request.php', $dropIn, $port, json_encode($call)];
+        return json_decode(shell_exec(implode(' ', array_map('escapeshellarg', $argv))));
+    });
+    check('add', [$a('add', 'k', 'post', 'posts'), $b('add', 'k', 'other', 'posts')], [true, false]);
+    $b('set', 'k', 'user', 'users', 600);
+    $b('flush_group', 'posts');
+    check('group flushed', [$a('get', 'k', 'posts'), $a('get', 'k', 'users')], [false, 'user']);
+    check('flushed', [$a('flush'), $b('get', 'k', 'users')], [true, false]);
+};
