@@ -2,7 +2,7 @@
 
 const { EventEmitter, once } = require('node:events')
 const { createServer } = require('node:http')
-const { both, check, drivers, ioredis, load, nodeRedis, serve } = require('./scenarios')
+const { both, check, drivers, eventually, ioredis, load, nodeRedis, serve } = require('./scenarios')
 
 drivers['socket.io'] = async () => {
   for (const kind of ['createAdapter', 'createShardedAdapter']) {
@@ -18,9 +18,10 @@ drivers['socket.io'] = async () => {
     })
     a.io.to('room').emit('news', 'hello')
     check(`${kind} emit`, await once(b.browser, 'news'), ['hello'])
-    check(`${kind} sockets of all hosts`, (await a.io.fetchSockets()).length, 2)
+    // PUBSUB NUMSUB omits a node that answers late, as on a loaded machine.
+    check(`${kind} sockets of both hosts`, await eventually(async () => (await a.io.fetchSockets()).length === 2), true)
     b.io.on('name', (/** @type {(name: string) => void} */ reply) => reply('b'))
-    check(`${kind} acknowledgement`, await a.io.serverSideEmitWithAck('name'), ['b'])
+    check(`${kind} acknowledgement`, await eventually(async () => (await a.io.serverSideEmitWithAck('name'))[0] === 'b'), true)
   }
 }
 

@@ -44,3 +44,13 @@ $drivers['wordpress'] = function () {
     check('group flushed', [$a('get', 'k', 'posts'), $a('get', 'k', 'users')], [false, 'user']);
     check('flushed', [$a('flush'), $b('get', 'k', 'users')], [true, false]);
 };
+
+// Debian has Laravel 8; later versions keep tags in sorted sets. The same scenarios run in a
+// second process, because the class names are the same.
+$drivers['laravel-12'] = function () {
+    $argv = ['env', 'LARAVEL_SOURCE=' . checkout('laravel/framework', 'v12.67.0') . '/src', PHP_BINARY, '-d', 'auto_prepend_file=' . __DIR__ . '/laravel_source.php',
+        __DIR__ . '/main.php', ...PORTS, 'laravel-cache', 'laravel-throttle', 'laravel-sessions'];
+    exec(implode(' ', array_map('escapeshellarg', $argv)), $lines);
+    array_map('say', $lines);
+    check('passed', count(preg_grep('/\tok$/', $lines)), 3);
+};
