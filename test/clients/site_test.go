@@ -7,6 +7,7 @@ package clients
 import (
 	"flag"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -60,7 +61,7 @@ type site struct {
 // added to the page's ccf.
 func newSite(t *testing.T, lines ...string) *site {
 	t.Helper()
-	l := lab.New(t, lab.Options{Hosts: 3})
+	l := lab.New(t, lab.Options{Hosts: 3, Route: netip.MustParsePrefix("224.0.0.0/4")})
 	s := &site{Lab: l, t: t, a: l.Hosts[0], b: l.Hosts[1], browser: l.Hosts[2], services: map[*lab.Host]*lab.Proc{}}
 	for _, h := range []*lab.Host{s.a, s.b} {
 		write(t, filepath.Join(h.Dir, "sessions.ccf"), snippet(t, "sessions.ccf")+strings.Join(lines, "\n")+"\n")
