@@ -35,7 +35,6 @@ say user "$(getent passwd lateral | cut -d: -f1,6,7)"
 say knows "$(systemctl list-unit-files --no-legend 'lateral@.service' | tr -s ' ')"
 lateral keygen /etc/lateral/secret
 chgrp lateral /etc/lateral/secret
-chmod 640 /etc/lateral/secret
 for service in a b far; do
 	mkdir -p /etc/lateral/$service
 	cat >/etc/lateral/$service/cache.ccf <<END
@@ -58,6 +57,7 @@ jcs.auxiliary.DISK.attributes=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskC
 jcs.auxiliary.DISK.attributes.DiskPath=/var/lib/lateral/a
 END
 lateral config check /etc/lateral/a
+chmod 640 /etc/lateral/secret
 systemctl start lateral@missing
 say "without files: $(prop missing ActiveState), $(prop missing ConditionResult)"
 
