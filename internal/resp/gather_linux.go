@@ -9,7 +9,7 @@ import (
 
 // gathered has the writes of a loop's clients that have not been sent to peers. Waking the
 // goroutines that send costs as much as two SETs, and each frame costs a peer as much as ten
-// (benchmarks/results/resp.txt). So writes are sent together: those of one poll and, if writes
+// (benchmarks/resp). So writes are sent together: those of one poll and, if writes
 // are so frequent that the delay does not matter, all within gatherTime.
 type gathered struct {
 	of    []*region
