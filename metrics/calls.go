@@ -18,6 +18,9 @@ import (
 // nanoseconds, and reading the clock twice a tenth of that.
 const sampleOne = 64
 
+// SampleRate is the number of calls that one chosen by Timer.Sample stands for.
+const SampleRate = sampleOne
+
 // callBounds, in seconds, range from a get in memory to a call that waits for peers.
 var callBounds = []float64{1e-6, 2.5e-6, 5e-6, 1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4, 1e-3, 2.5e-3, 5e-3, 1e-2, 2.5e-2, 5e-2, 0.1, 0.25, 0.5, 1, 5}
 

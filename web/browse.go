@@ -12,11 +12,11 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"lateral/cache"
+	"lateral/internal/history"
 )
 
 // Limits of what a page shows.
@@ -94,18 +94,14 @@ func keyOfID(id string) (string, error) {
 
 func (b *board) keys(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	limit := defaultKeys
-	if q.Has("limit") {
-		n, err := strconv.Atoi(q.Get("limit"))
-		if err != nil || n < 1 || n > maxKeys {
-			fail(w, fmt.Errorf("%w: limit %.40q is not a number from 1 to %d", ErrRequest, q.Get("limit"), maxKeys))
-			return
-		}
-		limit = n
+	limit, err := number(q, "limit", defaultKeys, 1, maxKeys)
+	if err != nil {
+		fail(w, err)
+		return
 	}
 	region := q.Get("region")
 	var rep cache.Reply
-	err := b.front.known(region)
+	err = b.front.known(region)
 	if err == nil {
 		rep, err = b.front.Do(r.Context(), cache.Command{Op: cache.Keys, Origin: cache.LocalOnly, Region: region, Pattern: q.Get("pattern")})
 	}
@@ -115,7 +111,7 @@ func (b *board) keys(w http.ResponseWriter, r *http.Request) {
 	}
 	slices.Sort(rep.Keys)
 	out := Listing{Region: region, Keys: []Listed{}, Total: len(rep.Keys)}
-	for _, k := range rep.Keys[:min(limit, len(rep.Keys))] {
+	for _, k := range rep.Keys[:min(int(limit), len(rep.Keys))] {
 		out.Keys = append(out.Keys, Listed{idOf(k), nameOf(k, maxText)})
 	}
 	answer(w, http.StatusOK, out)
@@ -123,8 +119,11 @@ func (b *board) keys(w http.ResponseWriter, r *http.Request) {
 
 // target reads which element a request refers to.
 func (b *board) target(q url.Values) (region, key string, err error) {
-	region = q.Get("region")
-	if key, err = keyOfID(q.Get("id")); err == nil {
+	region, id := q.Get("region"), q.Get("id")
+	if q.Has("key") { // typed by the user: a key that is gone is in no listing
+		id = idOf(cache.PlainKey(q.Get("key")))
+	}
+	if key, err = keyOfID(id); err == nil {
 		err = b.front.known(region)
 	}
 	return region, key, err
@@ -215,20 +214,23 @@ func (b *board) why(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	answer(w, http.StatusOK, e)
+	answer(w, http.StatusOK, struct {
+		cache.Explanation
+		Do string `json:"do"`
+	}{e, history.Remedy(&e)})
 }
 
 // An Action is a change that the page requests, after its user confirmed it.
 type Action struct {
-	Do     string `json:"do"` // remove, clear, verify, repair
+	Do     string `json:"do"` // remove, clear, verify, repair, diagnose
 	Region string `json:"region"`
 	ID     string `json:"id,omitempty"` // of the key to remove
 }
 
 func (b *board) act(w http.ResponseWriter, r *http.Request) {
 	if !b.writes(r) || r.Header.Get(actionHeader) == "" {
-		refuse(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: "an action where nothing may be changed",
-			Why: "this way to the service only shows", Do: "use the command line on its host"})
+		refuse(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: "an action without write access",
+			Why: "this connection is read-only", Do: "use the command line on its host"})
 		return
 	}
 	var a Action
@@ -258,6 +260,13 @@ func (b *board) perform(r *http.Request, a *Action) (any, error) {
 		ctx, cancel := context.WithTimeout(r.Context(), verifyTimeout)
 		defer cancel()
 		return b.front.Verify(ctx, a.Region, a.Do == "repair")
+	case "diagnose":
+		if b.Diagnose == nil {
+			return nil, fmt.Errorf("%w: this program offers no diagnosis", ErrRequest)
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), verifyTimeout)
+		defer cancel()
+		return b.Diagnose(ctx)
 	case "remove":
 		key, err := keyOfID(a.ID)
 		if err == nil && cache.IsPrefix(key) {
@@ -269,7 +278,7 @@ func (b *board) perform(r *http.Request, a *Action) (any, error) {
 		c.Op, c.Key = cache.Remove, key
 	case "clear":
 	default:
-		return nil, fmt.Errorf("%w: action %.40q, where there are remove, clear, verify and repair", ErrRequest, a.Do)
+		return nil, fmt.Errorf("%w: action %.40q, where there are remove, clear, verify, repair and diagnose", ErrRequest, a.Do)
 	}
 	rep, err := b.front.Do(r.Context(), c)
 	return DoneOf(c.Op, &rep), err

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/history"
 )
 
 // A Dashboard is the web page for people, with the functions that it needs beside those of
@@ -30,6 +31,11 @@ type Dashboard struct {
 	Tree func(v cache.Value) (text string, ok bool)
 	// Writes reports whether a request may change something. nil: none may.
 	Writes func(r *http.Request) bool
+	// History is lateral.Node.History. nil: the page has no overview, plots or memory analysis.
+	History *history.Monitor
+	// Diagnose returns what lateral doctor --cluster prints; it may be nil. It makes all
+	// members send and dial, so it is offered only where Writes allows actions.
+	Diagnose func(ctx context.Context) (string, error)
 
 	mu      sync.Mutex // guards the fields below
 	frame   *frame     // the last
@@ -88,6 +94,11 @@ func (f *Front) dashboard(m *http.ServeMux) {
 	m.HandleFunc("GET /dashboard/element", b.element)
 	m.HandleFunc("GET /dashboard/why", b.why)
 	m.HandleFunc("POST /dashboard/act", b.act)
+	if b.History != nil {
+		m.HandleFunc("GET /dashboard/health", b.health)
+		m.HandleFunc("GET /dashboard/timeline", b.timeline)
+		m.HandleFunc("GET /dashboard/usage", b.usage)
+	}
 }
 
 // page serves one file of the page.

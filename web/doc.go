@@ -43,7 +43,10 @@
 //	                                               of the regions named with feed=REGION, of all with feed alone
 //	GET    /dashboard/keys                         Listing; region, pattern, limit
 //	GET    /dashboard/element                      Shown; region, id (of Listing); does not count as an access
-//	GET    /dashboard/why                          cache.Explanation; region, id
+//	GET    /dashboard/why                          cache.Explanation and a remedy; region, id or key
+//	GET    /dashboard/health                       the four answers of the overview, with findings
+//	GET    /dashboard/timeline                     charts and events; span (seconds), end (Unix time), member, region, overview
+//	GET    /dashboard/usage                        largest regions, prefixes and keys, hottest keys; region
 //	POST   /dashboard/act                          Action, with the header Lateral-Action: Done or cache.Verification
 //
 // And only on the socket:

@@ -31,6 +31,9 @@ type Hello struct {
 	Writes bool     `json:"writes"` // this reader may change something
 	Feed   []string `json:"feed"`   // the regions whose changes follow
 	More   int      `json:"more"`   // regions that were asked for beyond the limit
+
+	History  bool `json:"history,omitempty"`  // the node records a history
+	Diagnose bool `json:"diagnose,omitempty"` // the action diagnose exists
 }
 
 // events streams a View each second, and the changes of the regions that are asked for with
@@ -38,12 +41,12 @@ type Hello struct {
 func (b *board) events(w http.ResponseWriter, r *http.Request) {
 	if !b.enter() {
 		w.Header().Set("Retry-After", "5")
-		refuse(w, &Failure{Status: http.StatusServiceUnavailable, Code: "busy", Saw: fmt.Sprintf("%d dashboards look at this service already", maxStreams),
-			Why: "each costs memory and a connection", Do: "close one, or look at another service"})
+		refuse(w, &Failure{Status: http.StatusServiceUnavailable, Code: "busy", Saw: fmt.Sprintf("%d dashboards are already connected to this service", maxStreams),
+			Why: "each costs memory and a connection", Do: "close one, or use the dashboard of another service"})
 		return
 	}
 	defer b.leave()
-	hello := Hello{Writes: b.writes(r), Feed: []string{}}
+	hello := Hello{Writes: b.writes(r), Feed: []string{}, History: b.History != nil, Diagnose: b.Diagnose != nil}
 	if q := r.URL.Query(); q.Has("feed") {
 		var err error
 		if hello.Feed, hello.More, err = b.wanted(q["feed"]); err != nil {

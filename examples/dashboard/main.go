@@ -77,9 +77,10 @@ func run(ctx context.Context, name, page string, ready func(url string)) error {
 	url := "http://" + ln.Addr().String() + "/"
 	front := &web.Front{Do: n.Do, Status: n.Status, Attributes: n.Attributes, Verify: n.Verify, Explain: n.Explain,
 		Dashboard: &web.Dashboard{
-			Look:   func(context.Context) web.View { return web.NodeView(n.Status(), n.Mesh()) },
-			Watch:  n.WatchRegion,
-			Writes: func(*http.Request) bool { return true }, // on loopback
+			Look:    func(context.Context) web.View { return web.NodeView(n.Status(), n.Mesh()) },
+			History: n.History(),
+			Watch:   n.WatchRegion,
+			Writes:  func(*http.Request) bool { return true }, // on loopback
 		}}
 	go func() { // what the program is there for
 		for tick := time.NewTicker(time.Second); ; {

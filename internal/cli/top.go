@@ -14,23 +14,25 @@ import (
 	"lateral/internal/console"
 	"lateral/internal/inspect"
 	"lateral/internal/mesh"
+	"lateral/web"
 )
 
 type topCmd struct {
 	Sort     string        `enum:"region,elements,bytes,gets,hits,puts,removes,evicted,received,stale" default:"gets" placeholder:"COLUMN" help:"Sort regions by region, elements, bytes, gets, hits, puts, removes, evicted, received or stale."`
-	Interval time.Duration `default:"2s" placeholder:"DUR" help:"Time between two looks."`
-	N        int           `short:"n" placeholder:"N" help:"Print N looks, one after the other, and end; where there is no terminal that is what is done, once by default."`
+	Interval time.Duration `default:"2s" placeholder:"DUR" help:"Time between updates."`
+	N        int           `short:"n" placeholder:"N" help:"Print N reports and exit. Without a terminal the default is 1."`
 	Service  string        `placeholder:"NAME" help:"This service only; default all of this host."`
 	inspect.Locator
+
+	hour *hour
 }
 
 func (*topCmd) Help() string {
-	return `Shows the regions of the services of this host, with what happens in them per
-second, their links, and the keys on which Java nodes disagree that a service
-listens to (ListenOnly), and refreshes it. Keys: r e b g h p d v c s sort by the
-column with that letter, q ends it. A narrow window has fewer columns. With -n,
-or where the output is no terminal, each look is a text of its own, and tells of
-the interval before it.
+	return `Shows the dashboard's overview of the cluster (mesh, agreement, loss and speed,
+each with its last hour), then the regions and links of the local services, and
+conflicting keys of observed Java nodes (ListenOnly). Keys: r e b g h p d v c s
+sort by a column, q quits. A narrow window has fewer columns. With -n, or if the
+output is not a terminal, it prints one report per interval.
 
 Examples:
 
@@ -82,13 +84,22 @@ func (c *topCmd) look(ctx context.Context) (*look, error) {
 		return nil, err
 	}
 	l := &look{}
+	var best *web.Client // the service that reaches the most members
+	most := -1
 	for _, h := range inspect.Ask(ctx, cs) {
-		h.Client.Close()
+		defer h.Client.Close()
 		if h.Err != nil {
 			l.silent = append(l.silent, h.Client.Service)
 			continue
 		}
 		l.nodes = append(l.nodes, h.Status)
+		if n := linkCount(&h.Status); n > most {
+			best, most = h.Client, n
+		}
+	}
+	if best != nil {
+		c.hour = c.hour.refreshed(ctx, best)
+		l.hour = c.hour
 	}
 	l.mesh = mesh.Verdict(l.nodes...)
 	return l, nil

@@ -63,6 +63,7 @@ func (f *frame) draw(now, before *look) []byte {
 	var b bytes.Buffer
 	s := &console.Screen{Writer: &b, Colours: f.colours, Width: f.width}
 	f.summary(s, now)
+	f.hour(s, now.hour)
 	s.Printf("\n")
 	rows := rowsOf(now, before)
 	f.by.order(rows)
@@ -99,7 +100,7 @@ func (f *frame) summary(s *console.Screen, now *look) {
 	c := console.Green
 	text := fmt.Sprintf("%s  services here: %d, %s", at.Format("15:04:05"), len(now.nodes), r.Summary())
 	if len(now.silent) > 0 {
-		text += ", silent: " + strings.Join(now.silent, ", ")
+		text += ", not answering: " + strings.Join(now.silent, ", ")
 	}
 	if len(unready) > 0 {
 		text += ", not ready: " + strings.Join(unready, ", ")
@@ -145,7 +146,7 @@ func (f *frame) regions(s *console.Screen, rows []topRow) {
 var linkRanks = []int{2, 0, 0, 3, 1, 4}
 
 func (f *frame) links(now *look) *console.Table {
-	t := &console.Table{Head: []string{"service", "peer", "lag", "behind", "takes (p50, p99, max)", "clock skew"}}
+	t := &console.Table{Head: []string{"service", "peer", "lag", "behind", "latency (p50, p99, max)", "clock skew"}}
 	for _, n := range now.nodes {
 		for _, e := range n.Endpoints {
 			for _, l := range e.Links {

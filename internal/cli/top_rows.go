@@ -18,6 +18,7 @@ type look struct {
 	nodes  []cache.Status
 	silent []string // services that did not answer
 	mesh   cache.MeshStatus
+	hour   *hour // nil if no service answered
 }
 
 // A topRow is a region of a service with its rates per second.

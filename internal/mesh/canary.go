@@ -154,6 +154,7 @@ type canary struct {
 	slices [minuteSlices]spread
 	at     [minuteSlices]int64 // the slice of time that each one covers
 	heard  time.Time           // when a change was last timed
+	last   time.Duration       // the latest measurement
 }
 
 func (c *canary) note(d time.Duration, change bool) {
@@ -172,6 +173,7 @@ func (c *canary) note(d time.Duration, change bool) {
 	}
 	c.slices[i].add(d)
 	c.all.add(d)
+	c.last = d
 }
 
 func (c *canary) status() cache.Propagation {

@@ -52,6 +52,8 @@ type inspectRequest struct {
 	Words  []byte   `json:"words,omitempty"`
 	Keys   [][]byte `json:"keys,omitempty"`
 	Of     id       `json:"of,omitzero"`
+
+	History json.RawMessage `json:"history,omitempty"`
 }
 
 type inspectResponse struct {
@@ -63,7 +65,8 @@ type inspectResponse struct {
 	More     bool          `json:"more,omitempty"` // there are more keys than a frame holds
 	Known    []cache.Known `json:"known,omitempty"`
 
-	Survey *cache.Surveyed `json:"survey,omitempty"`
+	Survey  *cache.Surveyed `json:"survey,omitempty"`
+	History json.RawMessage `json:"history,omitempty"`
 }
 
 // A Knower is a Region that can tell what it knows of a key.

@@ -20,6 +20,10 @@ func (m *Mesh) see(ctx context.Context, q *inspectRequest) (*inspectResponse, er
 		defer cancel()
 		return &inspectResponse{}, m.delivered(ctx)
 	}
+	if q.Kind == lookHistory && m.c.History != nil {
+		a, err := m.c.History(q.History)
+		return &inspectResponse{History: a}, err
+	}
 	if q.Kind == lookSurvey {
 		s, err := m.surveyed(ctx, cache.NodeID(q.Of))
 		return &inspectResponse{Survey: s}, err

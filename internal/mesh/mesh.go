@@ -214,6 +214,8 @@ type Config struct {
 	// Survey sends, listens and dials for a while, and returns which members this endpoint
 	// receives from and reaches; see Mesh.Survey. nil: surveys are refused.
 	Survey func(ctx context.Context) cache.Surveyed
+	// History answers LinkVitals.Ask of a peer; both are JSON. nil: such requests are refused.
+	History func(request []byte) ([]byte, error)
 	// Linking is called after the handshake and before the link is used, with what the peer
 	// has no trace of any more in each region, and with the kind of meeting; it may write to a
 	// disk. It may be nil.

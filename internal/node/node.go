@@ -57,6 +57,7 @@ type Node struct {
 	endpoints     []*endpoint
 	disks         disks
 	remotes       remotes
+	recording     recording
 
 	stopping atomic.Bool // sessions are being handed over
 	closed   atomic.Bool
@@ -163,6 +164,7 @@ func (n *Node) start(ctx context.Context) {
 	go func() {
 		n.err = g.Wait()
 		n.closed.Store(true)
+		n.recording.wait()
 		n.endRemotes()
 		n.keepOnDisk()
 		close(n.done)

@@ -94,14 +94,11 @@ func (e *endpoint) discovery() string {
 
 // Status returns the region as people and machines see it.
 func (b *Region) Status() cache.RegionStatus {
-	st := b.Region.Status()
-	st.Disks, st.Remotes = b.diskStatus(), b.remoteStatus()
+	st := b.Counters()
 	if b.outage != nil {
-		st.Stats.Bypassed = b.outage.bypassed.Load()
 		st.StaleMost, st.StaleNow = b.stale()
 	}
 	if s := b.strict; s != nil {
-		st.Strict, st.Stats.Unleased = true, s.unleased.Load()
 		if l := s.take(); s.good(l) {
 			st.Lease = time.Duration(min(l, lease(mesh.MaxLease)+lease(time.Since(s.started)))) - time.Since(s.started)
 		}

@@ -12,6 +12,9 @@ import (
 
 // Get returns a live element from memory.
 func (r *Region) Get(now int64, key string) (cache.Element, bool) {
+	if s := r.sampler.Load(); s != nil {
+		s.note(key)
+	}
 	hash := hashOf(key, r.seed)
 	e, ok, over := r.mem.get(key, hash, now)
 	if over {
@@ -23,7 +26,7 @@ func (r *Region) Get(now int64, key string) (cache.Element, bool) {
 // GetEternal is Get for a replicated element without a lifetime, whose read needs no clock:
 // reading that takes as long as the lookup. After false the caller has to try Get.
 func (r *Region) GetEternal(key string) (v cache.Value, ok bool) {
-	if r.simple == nil || r.mode != Replicate || !r.attr.Eternal {
+	if r.simple == nil || r.mode != Replicate || !r.attr.Eternal || r.sampler.Load() != nil {
 		return v, false
 	}
 	hash := hashOf(key, r.seed)

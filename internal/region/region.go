@@ -121,6 +121,9 @@ type Region struct {
 	clock  *cache.Clock
 	digest Digest
 	seed   uint64
+
+	sampler atomic.Pointer[readSampler] // nil unless SampleReads runs; beside the fields that Get reads anyway
+
 	mem    memory
 	simple *table // mem, if the region writes to nothing or only replicates to one endpoint: see replace
 	floors floors

@@ -5,6 +5,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/fields"
+	"lateral/internal/doctor"
 	"lateral/internal/inspect"
 	"lateral/internal/jcs"
 	"lateral/web"
@@ -33,8 +35,15 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 			}
 			return v
 		},
-		Watch: n.WatchRegion,
-		Tree:  valueTree,
+		Watch:   n.WatchRegion,
+		Tree:    valueTree,
+		History: n.History(),
+		Diagnose: func(ctx context.Context) (string, error) {
+			var text strings.Builder
+			r := doctor.Cluster(n.Survey(ctx))
+			err := errors.Join(doctor.WriteTable(&text, r.Surveys), r.Write(&text, false))
+			return text.String(), err
+		},
 		// Access to the socket gives all rights.
 		Writes: func(*http.Request) bool { return true },
 	}

@@ -5,9 +5,9 @@ package service
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"lateral"
-
 	"lateral/cache"
 	"lateral/internal/mesh"
 	"lateral/internal/resp"
@@ -31,7 +31,15 @@ func (v *service) respStatus() *cache.RespStatus {
 // A timedRegion measures the duration of a sample of gets and puts.
 type timedRegion struct {
 	*lateral.Store
-	front *metrics.Front
+	front   *metrics.Front
+	history *lateral.History
+}
+
+// record adds a call to the history if metrics.Timer.Sample chose it.
+func (t timedRegion) record(since time.Time) {
+	if !since.IsZero() {
+		t.history.Observe(time.Since(since), metrics.SampleRate)
+	}
 }
 
 // openRegion opens a region for the RESP API.
@@ -40,7 +48,7 @@ func (v *service) openRegion(name string) (resp.Region, error) {
 	if err != nil {
 		return nil, err
 	}
-	return timedRegion{s.Unencoded(), v.calls.Front("resp", name)}, nil
+	return timedRegion{s.Unencoded(), v.calls.Front("resp", name), v.node.History()}, nil
 }
 
 // Get looks in memory. A miss is not measured here, as Do may follow.
@@ -49,6 +57,7 @@ func (t timedRegion) Get(now int64, key string) (cache.Element, bool) {
 	e, ok := t.Store.Get(now, key)
 	if ok {
 		t.front.Get.End(since)
+		t.record(since)
 	}
 	return e, ok
 }
@@ -57,9 +66,11 @@ func (t timedRegion) Put(ctx context.Context, whole string, keyLen int, attr *ca
 	since := t.front.Put.Sample()
 	err := t.Store.Put(ctx, whole, keyLen, attr, caller, more)
 	t.front.Put.End(since)
+	t.record(since)
 	return err
 }
 
 func (t timedRegion) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	defer t.record(t.front.Get.Sample())
 	return t.front.Sampled(ctx, c, t.Store.Do)
 }

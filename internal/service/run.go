@@ -135,6 +135,7 @@ func (o *Options) open(stderr *console.Screen) (v *service, lns sockets, err err
 		lns.view.Close()
 		return nil, lns, err
 	}
+	v.recordHistory()
 	return v, lns, nil
 }
 
@@ -169,6 +170,7 @@ func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan erro
 		case <-hup:
 			v.notify(daemon.SdNotifyReloading + "\n" + daemon.SdNotifyMonotonicUsec())
 			v.reload()
+			v.node.History().Mark("reread its configuration")
 			v.notify(daemon.SdNotifyReady)
 		}
 	}

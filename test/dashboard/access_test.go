@@ -73,10 +73,16 @@ func (a axe) say(t *testing.T, p *tab, what, expression string) {
 	}
 }
 
+// loaded is true when a view is shown with its content.
+func loaded(view string) string {
+	content := map[string]string{"overview": ".tile[class*=level] .plot", "history": ".plot", "memory": ".ranking li"}[view]
+	return `document.querySelector("#` + view + `:not([hidden]) ` + content + `")`
+}
+
 // views has it judge every view, with what they show.
-func (a axe) views(t *testing.T, p *tab, how string) {
+func (a axe) views(t *testing.T, p *tab, how string, more ...string) {
 	t.Helper()
-	for _, view := range []string{"mesh", "regions", "changes", "keys"} {
+	for _, view := range append([]string{"mesh", "regions", "changes", "keys"}, more...) {
 		p.run(`location.hash = "#` + view + `"`)
 		if view == "keys" {
 			list(p, "SessionCache", "starts", "4c1f0")
@@ -84,7 +90,7 @@ func (a axe) views(t *testing.T, p *tab, how string) {
 			p.run(`document.querySelector("#keys-list button").click()`)
 			p.wait(`document.querySelector("#element pre")`)
 		}
-		p.wait(`!document.querySelector("#` + view + `").hidden`)
+		p.wait(loaded(view))
 		a.judge(t, p, view+", "+how)
 	}
 }
@@ -98,9 +104,9 @@ func (l *live) accessible(t *testing.T, p *tab, d *door) {
 				continue // neither colours nor layout are others than before
 			}
 			p.open(d.url(), width, 900, dark, width < 500)
-			p.wait(judged + `.includes("Mesh incomplete")`)
+			p.wait(judged + `.includes(" links")`) // complete again once the killed member has timed out
 			a.bring(p)
-			a.views(t, p, fmt.Sprintf("dark %v, %d px", dark, width))
+			a.views(t, p, fmt.Sprintf("dark %v, %d px", dark, width), "overview", "history", "memory")
 		}
 	}
 	clean(t, p, d)
@@ -157,9 +163,6 @@ func (l *live) accessibleSecured(t *testing.T, p *tab) {
 			p.run(`(b => { b.focus(); b.click() })(` + button + `)`)
 			p.wait(`document.querySelector("#confirm").open && document.activeElement.closest("#confirm")`)
 			a.dialog(t, p, "dialog of "+button+", "+how)
-			if strings.Contains(button, "#clear") && x.dark {
-				l.picture(p, "secured-clear-phone.png")
-			}
 			press(p, "Escape", 27)
 			p.wait(`!document.querySelector("#confirm").open && document.activeElement === ` + button) // the focus is back on the button
 		}

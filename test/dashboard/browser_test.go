@@ -33,7 +33,7 @@ func TestDashboardInBrowser(t *testing.T) {
 	l.fill()
 	d := l.showcase()
 	p := b.tab()
-	p.open(d.url(), 1280, 900, false, false)
+	p.open(d.url()+"#mesh", 1280, 900, false, false)
 	for _, step := range []struct {
 		name string
 		do   func(*testing.T, *live, *tab, *door)
@@ -119,9 +119,8 @@ func complete(t *testing.T, l *live, p *tab, d *door) {
 	p.wait(`document.querySelectorAll("#grids td").length === 45`)
 	states(t, p, map[string]int{"self": 9, "up": 36}, "")
 	p.wait(`[...document.querySelectorAll("#banners p")].some(b => b.textContent.includes("No cluster secret"))`)
-	p.wait(`document.querySelectorAll("#hosts tbody tr").length === 6 && document.querySelector("#hosts tbody").textContent.includes("answers")`)
+	p.wait(`document.querySelectorAll("#hosts tbody tr").length === 6 && document.querySelector("#hosts tbody").textContent.includes("running")`)
 	clean(t, p, d)
-	l.picture(p, "mesh.png")
 }
 
 func regionsView(t *testing.T, l *live, p *tab, d *door) {
@@ -132,7 +131,6 @@ func regionsView(t *testing.T, l *live, p *tab, d *door) {
 	p.run(`[...document.querySelectorAll("#regions-table th button")].find(b => b.textContent === "Elements").click()`)
 	p.wait(`document.querySelector("#regions-table th[aria-sort=descending]").textContent === "Elements" && document.querySelector("#regions-table tbody tr").textContent.includes("SessionCache")`)
 	clean(t, p, d)
-	l.picture(p, "regions.png")
 }
 
 // list asks for keys.
@@ -163,8 +161,12 @@ func hostileKeys(t *testing.T, l *live, p *tab, d *door) {
 		}
 	}
 	list(p, "SessionCache", "has", "�")
+	p.run(`location.hash = "#memory"`)
+	p.wait(`document.querySelector("#top-largest").textContent.includes("<svg onload")`)
+	p.run(`document.querySelector("#top-largest button").click()`)
+	p.wait(`!document.querySelector("#keys").hidden && document.querySelector("#element pre")`)
 	var found int
-	if err := p.eval(`document.querySelectorAll("img, main script, svg, iframe, textarea").length + (window.caught ? 100 : 0)`, &found); err != nil || found != 0 {
+	if err := p.eval(`document.querySelectorAll("img, main script, svg:not(.area > svg), iframe, textarea").length + (window.caught ? 100 : 0)`, &found); err != nil || found != 0 {
 		t.Errorf("%d elements are made of keys and values, %v", found, err)
 	}
 	clean(t, p, d)
@@ -180,7 +182,6 @@ func javaAndWhy(t *testing.T, l *live, p *tab, d *door) {
 	p.wait(`document.querySelectorAll("#element table tbody tr").length === 3 && document.querySelector("#element ul li")`)
 	p.wait(`![...document.querySelectorAll("#element button")].some(b => b.textContent.startsWith("Remove")) && document.querySelector("#keys-actions").hidden`)
 	clean(t, p, d)
-	l.picture(p, "keys.png")
 }
 
 func followed(t *testing.T, l *live, p *tab, d *door) {
@@ -199,9 +200,10 @@ func followed(t *testing.T, l *live, p *tab, d *door) {
 // keyboard: the first Tab leads to the skip link, and what has the focus shows it.
 func keyboard(t *testing.T, l *live, p *tab, d *door) {
 	p.open(d.url(), 1280, 900, false, false)
+	defer p.run(`location.hash = "#mesh"`)
 	p.wait(judged + `.includes("Mesh complete")`)
 	var seen []string
-	for range 5 {
+	for range 8 {
 		press(p, "Tab", 9)
 		var at string
 		if err := p.eval(`document.activeElement.textContent + "|" + getComputedStyle(document.activeElement).outlineStyle`, &at); err != nil {
@@ -209,7 +211,7 @@ func keyboard(t *testing.T, l *live, p *tab, d *door) {
 		}
 		seen = append(seen, at)
 	}
-	want := []string{"Skip to content|solid", "Mesh|solid", "Regions|solid", "Keys|solid", "Changes|solid"}
+	want := []string{"Skip to content|solid", "Overview|solid", "History|solid", "Memory|solid", "Mesh|solid", "Regions|solid", "Keys|solid", "Changes|solid"}
 	if !slices.Equal(seen, want) {
 		t.Errorf("Tab leads to %q, want %q", seen, want)
 	}
@@ -226,16 +228,15 @@ func missed(t *testing.T, l *live, p *tab, d *door) {
 	states(t, p, map[string]int{"self": 9, "up": 22, "missing": 14}, victim)
 	p.wait(`document.querySelectorAll("#missing li").length === 7 && [...document.querySelectorAll("#missing .card")].every(c => c.textContent.includes("What to do: no member is linked with ` + victim + `"))`)
 	p.wait(`document.querySelector("#announce").textContent.includes("missing")`)
-	p.wait(`document.querySelectorAll("#history li").length > 0 && document.title.startsWith("✗")`)
+	p.wait(`document.querySelectorAll("#mesh-log li").length > 0 && document.title.startsWith("✗")`)
 	clean(t, p, d)
 }
 
 func killed(t *testing.T, l *live, p *tab, d *door) {
 	missed(t, l, p, d)
-	l.picture(p, "missing.png")
+	p.save("mesh.png")
 	t.Run("accessible", func(t *testing.T) { l.accessible(t, p, d) })
 	t.Run("phone", func(t *testing.T) { fits(t, p, d) })
-	l.looks(p, d)
 }
 
 // fits wants no view to be wider than a phone, nor than what reflow is judged
@@ -243,8 +244,8 @@ func killed(t *testing.T, l *live, p *tab, d *door) {
 func fits(t *testing.T, p *tab, d *door) {
 	for _, width := range []int{390, 320} {
 		p.open(fmt.Sprintf("%sdashboard/?%d", d.url(), width), width, 844, false, true)
-		p.wait(judged + `.includes("Mesh incomplete")`)
-		for _, view := range []string{"mesh", "regions", "keys", "changes"} {
+		p.wait(judged + `.includes(" links")`) // complete again once the killed member has timed out
+		for _, view := range []string{"overview", "history", "memory", "mesh", "regions", "keys", "changes"} {
 			p.run(`location.hash = "#` + view + `"`)
 			switch view {
 			case "keys":
@@ -258,7 +259,7 @@ func fits(t *testing.T, p *tab, d *door) {
 				p.run(`document.querySelector("#feed-go").click()`)
 				p.wait(`document.querySelector("#feed-said").textContent.startsWith("Following")`)
 			}
-			p.wait(`!document.querySelector("#` + view + `").hidden`)
+			p.wait(loaded(view))
 			within(t, p, width, view)
 		}
 	}
@@ -287,14 +288,13 @@ func lostConnection(t *testing.T, l *live, p *tab, d *door) {
 			l.start(q)
 		}
 	}
-	p.open(d.url(), 1280, 900, false, false)
+	p.open(d.url()+"#mesh", 1280, 900, false, false)
 	p.wait(judged + `.includes("Mesh complete")`)
 	clean(t, p, d)
 	d.shut()
 	p.wait(judged + `.includes("Connection lost") && !document.body.innerText.includes("complete") && document.body.classList.contains("stale")`)
 	p.run(`location.hash = "#regions"`)
 	p.wait(`!document.querySelector("#regions").hidden && ` + judged + `.includes("Connection lost") && document.title.startsWith("✗")`)
-	l.picture(p, "lost.png")
 	d.open()
 	p.wait(judged + `.includes("Mesh complete") && !document.body.classList.contains("stale")`)
 	p.noted() // the browser complains of attempts that failed
@@ -339,6 +339,8 @@ func actions(t *testing.T, l *live, p *tab, _ *door) {
 	p.wait(`document.querySelector("#confirm").open && document.querySelector("#confirm-yes").disabled`) // until its name is typed
 	p.run(`(() => { const i = document.querySelector("#confirm-type input"); i.value = "SessionCache"; i.dispatchEvent(new Event("input")); document.querySelector("#confirm-yes").click() })()`)
 	p.wait(`document.querySelector("#keys-said").textContent.includes("47 elements of SessionCache were removed")`)
+	p.run(`location.hash = "#overview"; document.querySelector("#doctor:not([hidden]) button").click()`)
+	p.wait(`document.querySelector("#doctor pre").textContent.includes("oxgw03")`)
 	clean(t, p, d)
 }
 
@@ -350,7 +352,7 @@ func TestDashboardSecured(t *testing.T) {
 	l := newLive(t, 80, 3, true)
 	d := l.showcase()
 	p := b.tab()
-	p.open(d.url(), 1280, 900, false, false)
+	p.open(d.url()+"#mesh", 1280, 900, false, false)
 	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 processes")`)
 	states(t, p, map[string]int{"self": 9, "up": 36}, "")
 	missed(t, l, p, d)
@@ -362,13 +364,6 @@ func TestDashboardSecured(t *testing.T) {
 	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 processes")`)
 	p.wait(`document.querySelectorAll("#hosts tbody tr").length === 6 && !document.querySelector("#banners").textContent.includes("No cluster secret")`)
 	clean(t, p, d)
-	l.picture(p, "secured.png")
-	if *pictures {
-		p.open(d.url()+"dashboard/?secured#mesh", 390, 844, true, true)
-		p.wait(judged + `.includes("Mesh complete")`)
-		l.picture(p, "secured-phone.png")
-		clean(t, p, d)
-	}
 	l.fill()
 	t.Run("accessible", func(t *testing.T) {
 		b.t, l.t = t, t

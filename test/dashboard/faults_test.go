@@ -32,38 +32,26 @@ jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d
 const static = "jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false\njcs.auxiliary.LTCP.attributes.TcpServers="
 
 // serveOn runs a service on a host of the lab and returns its socket.
-func serveOn(t *testing.T, h *lab.Host, port int, more string) (socket string) {
+func serveOn(t *testing.T, h *lab.Host, port int, more string) (socket string, p *lab.Proc) {
 	t.Helper()
 	file := filepath.Join(h.Dir, "cache.ccf")
 	if err := os.WriteFile(file, []byte(fmt.Sprintf(apart, port)+more), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	dir := filepath.Join(h.Dir, "run")
-	p := h.Start("lateral", "run", "--service", "groupware", "--host", h.Name, "--config", file, "--runtime-dir", dir)
+	p = h.Start("lateral", "run", "--service", "groupware", "--host", h.Name, "--config", file, "--runtime-dir", dir)
 	p.WaitLine("msg=started", loopback.ReachTimeout)
-	return filepath.Join(dir, "groupware.sock")
+	return filepath.Join(dir, "groupware.sock"), p
 }
 
 func showSocket(t *testing.T, socket string) *door {
 	return newDoor(t, web.Showcase(socket, slog.New(slog.NewTextHandler(io.Discard, nil))))
 }
 
-// TestDashboardOneWay: packets are lost in one direction between two of three
-// hosts. The page of the third names the missing link, and shows when it is
-// back.
-func TestDashboardOneWay(t *testing.T) {
-	t.Parallel()
-	b := chromium(t)
-	net := lab.New(t, lab.Options{Hosts: 3})
-	var sockets []string
-	for _, h := range net.Hosts {
-		sockets = append(sockets, serveOn(t, h, 57462, "jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr=224.0.0.1\njcs.auxiliary.LTCP.attributes.UdpDiscoveryPort=6780\n"))
-	}
-	d := showSocket(t, sockets[0])
-	p := b.tab()
-	p.open(d.url(), 1280, 900, false, false)
-	p.wait(judged + `.includes("Mesh complete 3 of 3 links, 3 processes")`)
-	net.Block(net.Hosts[1], net.Hosts[2])
+// oneWay checks the matrix while packets from the second host to the third are lost.
+func oneWay(t *testing.T, p *tab) {
+	p.run(`location.hash = "#mesh"`)
+	defer p.run(`location.hash = "#overview"`)
 	p.wait(judged + `.includes("Mesh incomplete 2 of 3 links")`)
 	p.wait(`document.querySelectorAll("#missing li").length === 1`)
 	var cells []string
@@ -80,15 +68,13 @@ func TestDashboardOneWay(t *testing.T) {
 	if err := p.eval(`document.querySelector("#missing").innerText`, &card); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"nothing was received", "the network between oxgw02 and oxgw03", "is TCP 10.77.0."} {
+	// The cause is that of either end: one times out and closes, and its FIN reaches the other.
+	p.wait(`/nothing was received|closed|does not answer/.test(document.querySelector("#missing").innerText)`)
+	for _, want := range []string{"the network between oxgw02 and oxgw03", "is TCP 10.77.0."} {
 		if !strings.Contains(card, want) {
 			t.Errorf("what is missing does not say %q:\n%s", want, card)
 		}
 	}
-	clean(t, p, d)
-	net.Heal()
-	p.wait(judged + `.includes("Mesh complete 3 of 3 links, 3 processes")`)
-	clean(t, p, d)
 }
 
 // TestDashboardJCS: a real Java node is shown with its generation, its value
@@ -105,12 +91,12 @@ func TestDashboardJCS(t *testing.T) {
 	// By address: JCS 1.3 announces itself every 30 s only, and redials as seldom.
 	java := net.Hosts[1].Addr.String() + ":57461"
 	ask, kill := startJava(t, net.Hosts[1], fmt.Sprintf(apart, 57461)+static+net.Hosts[0].Addr.String()+":57462\njcs.auxiliary.LTCP.attributes.TransmissionTypeName=TCP\n")
-	socket := serveOn(t, net.Hosts[0], 57462, static+java+"\n")
+	socket, _ := serveOn(t, net.Hosts[0], 57462, static+java+"\n")
 	ask("open alpha") // which has it listen, and dial
 
 	d := showSocket(t, socket)
 	p := b.tab()
-	p.open(d.url(), 1280, 900, false, false)
+	p.open(d.url()+"#mesh", 1280, 900, false, false)
 	p.wait(`["jcs-1.3", "out", "` + net.Hosts[1].Addr.String() + `"].every(w => document.querySelector("#java").innerText.includes(w))`)
 	// JCS sends by a queue, and what it is told to put before it has dialled us goes nowhere.
 	if _, ok := loopback.Until(t.Context(), 20*time.Second, 10*time.Millisecond, func() (found bool) {
@@ -128,7 +114,7 @@ func TestDashboardJCS(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	p.run(`location.hash = "#mesh"`)
-	p.wait(`["untold", "lateral → jcs-1.3", "alpha", "a tag was removed", "news"].every(w => document.querySelector("#java-losses").innerText.includes(w))`)
+	p.wait(`["not sent", "lateral → jcs-1.3", "alpha", "a tag was removed", "news"].every(w => document.querySelector("#java-losses").innerText.includes(w))`)
 	p.wait(`document.querySelector("#java-disputes").hidden`)
 	clean(t, p, d)
 	kill()

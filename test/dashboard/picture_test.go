@@ -14,7 +14,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -56,33 +55,22 @@ func small(t *testing.T, from []byte) []byte {
 
 var pictures = flag.Bool("pictures", false, "write pictures of the dashboard to docs/dashboard")
 
-// picture keeps a picture if it is asked for.
-func (l *live) picture(p *tab, name string) {
-	if !*pictures || l.secured != strings.HasPrefix(name, "secured") {
+// save writes a screenshot for the manual, if -pictures is set.
+func (p *tab) save(name string) {
+	if !*pictures {
 		return
 	}
-	p.run(`document.activeElement.blur(); scrollTo(0, 0)`) // no focus, and at the top
+	p.run(`document.activeElement.blur(); scrollTo(0, 0)`)
 	if err := os.WriteFile(filepath.Join(repository, "docs", "dashboard", name), small(p.t, p.picture()), 0o644); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-// looks keeps pictures of the same in the dark and on a phone.
-func (l *live) looks(p *tab, d *door) {
-	if !*pictures {
-		return
-	}
-	for _, x := range []struct {
-		name, view    string
-		width, height int
-		dark          bool
-	}{{"missing-dark.png", "mesh", 1280, 900, true}, {"missing-phone.png", "mesh", 390, 844, false}, {"regions-phone.png", "regions", 390, 844, true}, {"keys-phone.png", "keys", 390, 844, false}} {
-		p.open(d.url()+"dashboard/?"+x.name+"#"+x.view, x.width, x.height, x.dark, x.width < 500)
-		p.wait(judged + `.includes("Mesh incomplete")`)
-		if x.view == "keys" {
-			list(p, "SessionCache", "starts", "4c1f0")
-			p.wait(`document.querySelectorAll("#keys-list button").length === 10`)
-		}
-		l.picture(p, x.name)
+// saveAs is save for another page or screen, once an expression is true.
+func (p *tab) saveAs(name, url string, width, height int, dark bool, ready string) {
+	if *pictures {
+		p.open(url, width, height, dark, width < 500)
+		p.wait(ready)
+		p.save(name)
 	}
 }

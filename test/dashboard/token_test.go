@@ -61,7 +61,7 @@ func TestDashboardSignIn(t *testing.T) {
 		p.run(`document.querySelector("#token input").value = "` + token + `"; document.querySelector("#token button").click()`)
 	}
 	looked := judged + `.length > 0 && document.querySelectorAll("#hosts tbody tr").length === 1`
-	p.open(url, 1280, 900, false, false)
+	p.open(url+"#mesh", 1280, 900, false, false)
 	sign("wrong")
 	sign("token-that-reads")
 	p.wait(looked)
@@ -69,7 +69,7 @@ func TestDashboardSignIn(t *testing.T) {
 	p.run(`sessionStorage.clear()`)
 	p.do("Page.navigate", map[string]any{"url": "about:blank"})
 	p.wait(`location.href === "about:blank"`)
-	p.open(url, 1280, 900, false, false)
+	p.open(url+"#mesh", 1280, 900, false, false)
 	sign("token-that-opens")
 	p.wait(looked)
 	p.wait(`!document.querySelector("#keys-actions").hidden`)

@@ -1,23 +1,36 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, mark, fill, clock, line } from './dom.js'
+import { $, el, put, mark, fill, clock, line, announce } from './dom.js'
 import { Stream } from './stream.js'
 import * as mesh from './mesh.js'
 import * as regions from './regions.js'
 import * as keys from './keys.js'
 import * as feed from './feed.js'
+import * as overview from './overview.js'
+import * as history from './history.js'
+import * as memory from './memory.js'
 
-const views = ['mesh', 'regions', 'keys', 'changes']
-let last // View
-let spoken = ''
+/** The views that need the node's history. Each makes requests only while it is visible. */
+const recorded = new Map(Object.entries({ overview, history, memory }))
+const allViews = [...recorded.keys(), 'mesh', 'regions', 'keys', 'changes']
+let views = allViews
+let current = ''
+let connected = false
+/** @type {View | undefined} */
+let last
 
-const stream = new Stream('events', heard, lost)
+const stream = new Stream('events', received, lost)
 
-function heard(event, data) {
+/** @param {ServerEvent} e */
+function received({ event, data }) {
   switch (event) {
     case 'hello':
+      views = allViews.filter(name => data.history || !recorded.has(name))
       keys.allow(data.writes)
+      overview.allow(data)
       feed.begin(data)
+      connected = true
+      route(false)
       break
     case 'feed':
       feed.add(data)
@@ -26,41 +39,46 @@ function heard(event, data) {
       last = data
       document.body.classList.remove('stale')
       judge(data)
-      draw()
+      draw(data)
       feed.alive()
   }
 }
 
-function lost(why, wait) {
-  verdict('lost', 'Connection lost', (last ? 'what you see is of ' + clock(last.now) + ' and may be wrong' : 'nothing was seen yet') + ': ' + why + '. Trying again.')
+/** @param {string} why */
+function lost(why) {
+  verdict('lost', 'Connection lost', why + '. Reconnecting.' + (last ? ` Showing the state of ${clock(last.now)}.` : '') +
+    (last && last.nodes > 1 && views.includes('history') ? ' The dashboards of the other members have the history, too.' : ''))
   document.body.classList.toggle('stale', Boolean(last))
+  disconnect()
   feed.lost()
 }
 
-// draw shows the last view, whether or not it is still true.
-function draw() {
-  const v = last
+function disconnect() {
+  connected = false
+  recorded.get(current)?.stop()
+}
+
+/** @param {View} v */
+function draw(v) {
   put($('#who'), v.host + '/' + v.service + (v.version ? ', ' + v.version : ''))
   banners(v.warnings)
   mesh.note(v)
   regions.learn(v.regions)
   keys.learn(v.regions)
   feed.learn(v.regions)
-  switch (current()) {
-    case 'mesh': mesh.show(v); break
-    case 'regions': regions.show()
-  }
+  for (const view of recorded.values()) view.learn(v)
+  if (current === 'mesh') mesh.show(v)
+  if (current === 'regions') regions.show()
 }
 
-// judge says whether the mesh is complete; only the service says so, and only
-// of now.
+/** Shows whether the mesh is complete. Only a current view may say so. @param {View} v */
 function judge(v) {
   const nodes = v.nodes + (v.nodes === 1 ? ' process' : ' processes')
   if (!v.complete) {
     const n = v.expected - v.present
     verdict('bad', 'Mesh incomplete', `${v.present} of ${v.expected} links, ${nodes}` + (n > 0 ? `, ${n} missing` : '; see the notes'))
   } else if (v.expected === 0) {
-    verdict('wait', 'Alone', 'no other member is known, so there is nothing to link with')
+    verdict('wait', 'Single node', 'no other member is known')
   } else {
     verdict('good', 'Mesh complete', `${v.present} of ${v.expected} links, ${nodes}`)
   }
@@ -68,6 +86,7 @@ function judge(v) {
 
 const signs = { good: '✓ ', bad: '✗ ', lost: '⚠ ', wait: '' }
 
+/** @param {keyof typeof signs} state @param {string} word @param {string} text */
 function verdict(state, word, text) {
   const box = $('#verdict')
   mark(box, 'data-state', state)
@@ -79,53 +98,61 @@ function verdict(state, word, text) {
 
 const kinds = { secret: 'No cluster secret', loopback: 'No cluster secret', note: 'Note' }
 
-let known // warnings that were said aloud
+/** The warnings that were announced. @type {Set<string> | undefined} */
+let known
 
+/** @param {Warning[]} warnings */
 function banners(warnings) {
   // One line for all endpoints that only this machine reaches.
   const local = warnings.filter(w => w.kind === 'loopback')
   const shown = warnings.filter(w => w.kind !== 'loopback')
-  if (local.length) shown.push({ kind: 'loopback', text: 'whoever is on this machine can take part; nobody else reaches it' })
+  if (local.length) shown.push({ kind: 'loopback', text: 'any process on this machine can join; other hosts cannot connect' })
+  /** @param {Warning} w */
   const key = w => w.kind + w.text.replace(/\(\d+ times\)/, '')
   fill($('#banners'), shown, key, w => el('p', { class: 'banner ' + w.kind }, el('strong', {}, kinds[w.kind] + ': '), el('span')),
     (p, w) => put($('span', p), line(w.text)))
+  $('#notes').hidden = shown.length === 0
+  put($('#notes summary'), (shown.some(w => w.kind !== 'note') ? 'No cluster secret · ' : '') + shown.length + (shown.length === 1 ? ' note' : ' notes'))
   const now = new Set(shown.map(w => key(w).replace(/\d+/g, '')))
   const fresh = shown.filter(w => known && !known.has(key(w).replace(/\d+/g, '')))
   known = now
   if (fresh.length) announce(fresh.map(w => kinds[w.kind] + ': ' + line(w.text)).join('; '))
 }
 
-export function announce(text) {
-  if (text === spoken) return
-  spoken = text
-  put($('#announce'), text)
-}
-
-const current = () => views.includes(location.hash.slice(1)) ? location.hash.slice(1) : 'mesh'
-
+/** Shows the view that the URL names. @param {boolean} focus */
 function route(focus) {
-  if (location.hash === '#main') return
-  const now = current()
-  for (const name of views) {
-    $('#' + name).hidden = name !== now
+  const wanted = location.hash === '#main' ? current : location.hash.slice(1).split('?')[0]
+  const before = current
+  current = views.includes(wanted) ? wanted : views[0]
+  for (const name of allViews) {
+    $('#' + name).hidden = name !== current
     const link = $(`nav a[href="#${name}"]`)
-    if (name === now) link.setAttribute('aria-current', 'page')
+    link.hidden = !views.includes(name)
+    if (name === current) link.setAttribute('aria-current', 'page')
     else link.removeAttribute('aria-current')
   }
-  if (last) draw()
-  if (focus) $(`#${now}-h`).focus({ preventScroll: true })
+  recorded.get(before)?.stop()
+  if (connected) recorded.get(current)?.start()
+  if (last) draw(last)
+  if (current === before) return
+  $('#notes').toggleAttribute('open', current === 'mesh')
+  if (focus) $(`#${current}-h`).focus({ preventScroll: true })
   window.scrollTo(0, 0)
 }
 
 addEventListener('hashchange', () => route(true))
-// A page that nobody sees costs the service nothing.
+// A hidden tab costs the service nothing.
 document.addEventListener('visibilitychange', () => {
-  if (document.hidden) return stream.stop()
-  verdict('wait', 'Connecting …', last ? 'what you see is of ' + clock(last.now) : '')
+  if (document.hidden) {
+    stream.stop()
+    disconnect()
+    return
+  }
+  verdict('wait', 'Connecting …', last ? 'showing the state of ' + clock(last.now) : '')
   stream.start()
 })
-mesh.init(announce)
-regions.init(region => { keys.choose(region); location.hash = '#keys' })
+for (const view of recorded.values()) view.init()
+regions.init(keys.choose)
 keys.init()
 feed.init(query => stream.start(query))
 route(false)

@@ -1,45 +1,80 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Keys, values and names come from anybody: they become text nodes here, and
-// nothing else. The page's policy forbids markup made of text.
+// Keys, values and names are untrusted: they only ever become text nodes. The page's
+// Content Security Policy forbids making markup from strings.
 
-export const $ = (selector, root = document) => root.querySelector(selector)
+/** Finds an element that must exist. @param {string} selector @param {ParentNode} root */
+export function $(selector, root = document) {
+  const e = root.querySelector(selector)
+  if (!(e instanceof HTMLElement)) throw new Error('no element ' + selector)
+  return e
+}
 
-// el makes an element. Properties that start with "on" are listeners, "class"
-// and those with a dash are attributes.
+/** Finds an input or a select of a form. @param {string} form @param {string} name */
+export const field = (form, name) => /** @type {HTMLInputElement | HTMLSelectElement} */ ($(`${form} [name=${name}]`))
+
+/** Sets the options of a select; '' is shown as "all". @param {HTMLElement} select @param {string[]} names */
+export const offer = (select, names) => fill(select, [...new Set(names)], n => n, n => el('option', { value: n }, line(n) || 'all'))
+
+/** Has screen readers say a text. @param {string} text */
+export const announce = text => put($('#announce'), text)
+
+/** The children that fill has made, by parent and key. @type {WeakMap<Element, Map<unknown, HTMLElement>>} */
+const filled = new WeakMap()
+
+/**
+ * Makes an element. Functions, named on…, are listeners; other properties are attributes.
+ * @param {string} tag
+ * @param {Record<string, string | boolean | undefined | EventListener>} props
+ * @param {...(Node | string | false)} children
+ */
 export function el(tag, props = {}, ...children) {
   const e = document.createElement(tag)
   for (const [name, v] of Object.entries(props)) {
     if (v === undefined || v === false) continue
-    if (name.startsWith('on')) e.addEventListener(name.slice(2), v)
+    if (typeof v === 'function') e.addEventListener(name.slice(2), v)
     else e.setAttribute(name, v === true ? '' : v)
   }
-  e.append(...children.filter(c => c || c === 0))
+  e.append(...children.filter(c => c !== false))
   return e
 }
 
-// put changes a text only if it is another: what is read aloud, or selected,
-// stays.
+/**
+ * Sets a text only if it differs, which preserves selections and keeps screen readers quiet.
+ * @param {Node} node
+ * @param {string} text
+ */
 export function put(node, text) {
   if (node.textContent !== text) node.textContent = text
 }
 
+/** @param {Element} node @param {string} name @param {string} value */
 export function mark(node, name, value) {
   if (node.getAttribute(name) !== value) node.setAttribute(name, value)
 }
 
-// fill keeps one child for each item, by key, in order; update gets the child
-// of an item each time. Children stay the same elements, and keep the focus.
+/**
+ * Keeps one child for each item, in order. Children are reused by key, and keep the focus.
+ * @template T
+ * @param {Element} parent
+ * @param {T[]} items
+ * @param {(item: T) => unknown} key
+ * @param {(item: T) => HTMLElement} make
+ * @param {(child: HTMLElement, item: T) => void} [update]
+ */
 export function fill(parent, items, key, make, update) {
-  const old = parent.kept ?? new Map()
+  const old = filled.get(parent) ?? new Map()
   const kept = new Map()
+  // Obsolete children go first: moving the others past them would take their focus.
+  const wanted = new Set(items.map(key))
+  for (const [k, node] of old) if (!wanted.has(k)) node.remove()
   let at = parent.firstElementChild
   for (const item of items) {
     const k = key(item)
     let node = old.get(k)
     if (!node || kept.has(k)) node = make(item)
     kept.set(k, node)
-    if (node === at) at = at.nextElementSibling
+    if (at && node === at) at = at.nextElementSibling
     else parent.insertBefore(node, at)
     update?.(node, item)
   }
@@ -48,10 +83,10 @@ export function fill(parent, items, key, make, update) {
     at.remove()
     at = next
   }
-  parent.kept = kept
+  filled.set(parent, kept)
 }
 
-// cells makes a row whose first cell is its head.
+/** Makes a row whose first cell is its header. @param {number} n @param {number[]} numbers */
 export function cells(n, numbers = []) {
   const row = el('tr', {}, el('th', { scope: 'row' }))
   for (let i = 1; i < n; i++) row.append(el('td', numbers.includes(i) ? { class: 'number' } : {}))
@@ -59,19 +94,23 @@ export function cells(n, numbers = []) {
 }
 
 const hidden = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb]/g
-const code = c => '⟨U+' + c.codePointAt(0).toString(16).toUpperCase().padStart(4, '0') + '⟩'
+/** @param {string} c */
+const code = c => '⟨U+' + c.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0') + '⟩'
 
-// visible shows characters that cannot be seen, or turn the text around them.
+/** Escapes invisible and bidirectional control characters. @param {string} text */
 export const visible = text => text.replace(hidden, code)
 
-// line is visible in one line.
+/** Like visible, for a single line. @param {string} text */
 export const line = text => visible(text).replace(/[\t\n]/g, code)
 
+/** @param {Name} n */
 export const nameOf = n => (n.group ? line(n.group) + ' / ' : '') + (n.key === '' ? '(empty)' : line(n.key)) + (n.cut ? ' …' : '')
 
 const whole = new Intl.NumberFormat('en')
+/** @param {number} n */
 export const number = n => whole.format(n)
 
+/** @param {number} n */
 export function bytes(n) {
   if (n < 1024) return number(n) + ' B'
   const units = ['KiB', 'MiB', 'GiB', 'TiB']
@@ -80,6 +119,7 @@ export function bytes(n) {
   return n.toFixed(1) + ' ' + units[i]
 }
 
+/** @param {number} ms */
 export function millis(ms) {
   if (ms < 1000) return Math.round(ms) + ' ms'
   if (ms < 60e3) return (ms / 1000).toFixed(1) + ' s'
@@ -88,5 +128,8 @@ export function millis(ms) {
   return Math.floor(ms / 86400e3) + ' d ' + Math.floor(ms % 86400e3 / 3600e3) + ' h'
 }
 
-export const clock = t => new Date(t).toLocaleTimeString('en-GB')
+const timeOfDay = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' })
+/** @param {string | number} t */
+export const clock = t => timeOfDay.format(new Date(t))
+/** @param {string} t */
 export const date = t => new Date(t).toISOString().replace('T', ' ').replace('Z', ' UTC')

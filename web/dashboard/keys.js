@@ -1,50 +1,64 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, fill, visible, line, nameOf, bytes, number, date, millis } from './dom.js'
-import { get, act, confirmed } from './ask.js'
+import { $, el, put, field, offer, visible, line, nameOf, bytes, number, date, millis } from './dom.js'
+import { get, act, confirmed, message } from './ask.js'
+import { explain } from './why.js'
 
 let writes = false
-let asked = 0 // of several questions only the answer to the last is shown
+let asked = 0 // only the answer to the latest request is shown
 
-const form = () => $('#keys-form')
-const region = () => form().elements.region.value
+/** @param {string} name */
+const input = name => field('#keys-form', name)
+const region = () => input('region').value
+/** @param {string} text */
 const say = text => put($('#keys-said'), text)
 
 export function init() {
-  form().addEventListener('submit', e => { e.preventDefault(); list() })
-  form().elements.region.addEventListener('change', forget)
+  $('#keys-form').addEventListener('submit', e => { e.preventDefault(); list() })
+  input('region').addEventListener('change', forget)
   $('#verify').onclick = verify
   $('#clear').onclick = clear
 }
 
+/** @param {boolean} yes */
 export function allow(yes) {
   writes = yes
   $('#keys-actions').hidden = !yes
 }
 
-// learn offers the regions of the service that answers.
+/** Offers the regions of this service. @param {RegionView[]} list */
 export function learn(list) {
-  fill(form().elements.region, list.filter(r => r.here), r => r.region, r => el('option', { value: r.region }, line(r.region)))
+  offer(input('region'), list.filter(r => r.here).map(r => r.region))
 }
 
-// choose opens a region.
-export function choose(name) {
-  form().elements.region.value = name
-  form().elements.text.value = ''
+/** Lists the keys of a region. @param {string} name */
+export function choose(name, prefix = '') {
+  input('region').value = name
+  input('text').value = prefix
+  input('how').value = 'starts'
+  location.hash = '#keys'
   list()
 }
 
+/** Shows one key. @param {string} where @param {Listed} k */
+export function open(where, k) {
+  input('region').value = where
+  location.hash = '#keys'
+  forget()
+  show(where, k)
+}
+
 function forget() {
-  fill($('#keys-list'), [], k => k)
+  $('#keys-list').replaceChildren()
   $('#element').hidden = true
   say('')
 }
 
-// literal makes a pattern that means a text itself.
+/** Escapes a text for a regular expression. @param {string} text */
 const literal = text => text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')
 
 function pattern() {
-  const { how, text } = form().elements
+  const [how, text] = [input('how'), input('text')]
   switch (how.value) {
     case 'pattern': return text.value
     case 'is': return literal(text.value)
@@ -57,28 +71,29 @@ async function list() {
   const mine = ++asked
   const where = region()
   forget()
-  say('Asking …')
+  say('Loading …')
   try {
-    const found = await get('keys', { region: where, pattern: pattern(), limit: form().elements.limit.value })
+    const found = await get('keys', { region: where, pattern: pattern(), limit: input('limit').value })
     if (mine !== asked) return
-    fill($('#keys-list'), found.keys, k => k.id, k => el('li', {}, el('button', { type: 'button', class: 'key', onclick: e => show(where, k, e.currentTarget) }, nameOf(k.name))))
+    $('#keys-list').replaceChildren(...found.keys.map(k => el('li', {}, el('button', { type: 'button', class: 'key', onclick: e => show(where, k, e.currentTarget) }, nameOf(k.name)))))
     say(found.total === 0 ? `This service holds no such key in ${where}.`
-      : found.keys.length < found.total ? `The first ${number(found.keys.length)} of ${number(found.total)} keys that this service holds.` : found.total === 1 ? '1 key that this service holds.' : `${number(found.total)} keys that this service holds.`)
+      : found.keys.length < found.total ? `The first ${number(found.keys.length)} of ${number(found.total)} keys in this service.` : found.total === 1 ? '1 key in this service.' : `${number(found.total)} keys in this service.`)
   } catch (err) {
-    if (mine === asked) say(err.message)
+    if (mine === asked) say(message(err))
   }
 }
 
+/** @param {string} where @param {Listed} k @param {EventTarget | null} [button] */
 async function show(where, k, button) {
   const mine = ++asked
   for (const b of document.querySelectorAll('#keys-list [aria-current]')) b.removeAttribute('aria-current')
-  button.setAttribute('aria-current', 'true')
+  if (button instanceof Element) button.setAttribute('aria-current', 'true')
   const box = $('#element')
   const title = el('h3', { tabindex: '-1' }, el('bdi', {}, nameOf(k.name)))
   const why = el('div', { 'aria-live': 'polite' })
-  const tools = el('p', { class: 'tools' }, el('button', { type: 'button', onclick: () => explain(where, k, why) }, 'Why?'),
+  const tools = el('p', { class: 'tools' }, el('button', { type: 'button', onclick: () => explain({ region: where, id: k.id }, why) }, 'Why?'),
     writes && el('button', { type: 'button', class: 'danger', onclick: () => remove(where, k) }, 'Remove …'))
-  const body = el('div', {}, 'Asking …')
+  const body = el('div', {}, 'Loading …')
   box.replaceChildren(title, body, tools, why)
   box.hidden = false
   title.focus()
@@ -86,75 +101,66 @@ async function show(where, k, button) {
     const e = await get('element', { region: where, id: k.id })
     if (mine === asked) body.replaceChildren(...element(e))
   } catch (err) {
-    if (mine === asked) body.replaceChildren(el('p', { class: 'bad' }, err.message))
+    if (mine === asked) body.replaceChildren(el('p', { class: 'bad' }, message(err)))
   }
 }
 
+/** @param {number} s */
 const life = s => s < 0 ? 'unlimited' : millis(s * 1000)
-const kinds = { text: 'text', tree: 'as a tree', hex: 'bytes' }
+const kinds = { text: 'as text', tree: 'as a tree', hex: 'as bytes' }
 
-// element shows an element.
+/** @param {Shown} e */
 function element(e) {
-  const facts = [['Value', `${bytes(e.bytes)}, ${e.form}, shown ${kinds[e.kind] === 'text' ? 'as text' : kinds[e.kind]}${e.cut ? ' (only its start)' : ''}`],
-    ['Written', date(e.written)], ['Last access', date(e.accessed)], ['Stamp', e.stamp],
-    ['Lifetime', e.eternal ? 'eternal' : `${life(e.max_life_s)}, idle ${life(e.max_idle_s)}`], ['Travels', e.lateral ? 'yes' : 'no'],
-    e.tags?.length && ['Tags', e.tags.join(', ')], e.name.binary && ['Key', 'is no text: what cannot be shown is replaced']].filter(Boolean)
+  const facts = [['Value', `${bytes(e.bytes)}, ${e.form}, shown ${kinds[e.kind]}${e.cut ? ' (truncated)' : ''}`],
+    ['Written', date(e.written)], ['Last access', date(e.accessed)], ['Version', e.stamp],
+    ['Lifetime', e.eternal ? 'eternal' : `${life(e.max_life_s)}, idle ${life(e.max_idle_s)}`], ['Replicated', e.lateral ? 'yes' : 'no']]
+  if (e.tags?.length) facts.push(['Tags', e.tags.join(', ')])
+  if (e.name.binary) facts.push(['Key', 'not UTF-8: invalid bytes are replaced'])
   return [el('pre', { role: 'region', tabindex: '0', 'aria-label': 'Value' }, visible(e.text)),
     el('dl', {}, ...facts.flatMap(([name, text]) => [el('dt', {}, name), el('dd', {}, line(text))]))]
 }
 
-async function explain(where, k, box) {
-  box.replaceChildren('Asking all members …')
-  try {
-    const x = await get('why', { region: where, id: k.id })
-    const head = ['Member', 'State', 'Stamp', 'Writer', 'Remarks']
-    box.replaceChildren(el('h4', {}, 'Why it is what it is'), el('ul', {}, ...x.why.map(w => el('li', {}, line(w)))),
-      el('div', { class: 'scroll', role: 'region', tabindex: '0', 'aria-label': 'What members know' },
-        el('table', {}, el('caption', { class: 'unseen' }, 'What members know of the key'), el('thead', {}, el('tr', {}, ...head.map(h => el('th', { scope: 'col' }, h)))),
-          el('tbody', {}, ...x.held.map(h => el('tr', {}, el('th', { scope: 'row' }, line(h.member) + (h.own ? ' (this)' : '')),
-            ...[h.state, h.stamp, h.writer ?? '', remarks(h)].map(t => el('td', {}, line(t ?? '')))))))))
-  } catch (err) {
-    box.replaceChildren(el('p', { class: 'bad' }, err.message))
-  }
-}
-
-const remarks = h => [h.error, h.floor, h.refused && `refused ${h.refused.stamp}: ${h.refused.why}`, h.left_ns && 'expires in ' + millis(h.left_ns / 1e6),
-  h.bypassed && 'memory is not looked at now', h.held && 'kept out of memory while its source changes'].filter(Boolean).join('; ')
-
-async function perform(action, told) {
+/**
+ * @template {keyof Results} A
+ * @param {{do: A, region: string, id?: string}} action
+ * @param {(result: Results[A]) => string} describe
+ */
+async function perform(action, describe) {
   say('Working …')
   try {
-    say(told(await act(action)))
+    say(describe(await act(action)))
   } catch (err) {
-    say(err.message)
+    say(message(err))
   }
 }
 
+/** @param {string} where @param {Listed} k */
 async function remove(where, k) {
   const name = nameOf(k.name)
-  if (!await confirmed('Remove a key?', `${name} of region ${line(where)} is removed on every member of the cluster.`, 'Remove')) return
-  await perform({ do: 'remove', region: where, id: k.id }, d => d.found ? `${name} was removed.` : `${name} was not there any more.`)
+  if (!await confirmed('Remove a key?', `${name} of region ${line(where)} will be removed on every member of the cluster.`, 'Remove')) return
+  await perform({ do: 'remove', region: where, id: k.id }, d => d.found ? `${name} was removed.` : `${name} no longer existed.`)
   $('#element').hidden = true
-  form().elements.text.focus()
+  input('text').focus()
 }
 
 async function clear() {
   const where = region()
-  if (!await confirmed('Clear a region?', `Everything in region ${line(where)} is removed, on every member of the cluster.`, 'Clear', where)) return
-  await perform({ do: 'clear', region: where }, d => `${number(d.count)} elements of ${where} were removed here, and all of it on the other members.`)
-  fill($('#keys-list'), [], k => k)
+  if (!await confirmed('Clear a region?', `Everything in region ${line(where)} will be removed on every member of the cluster.`, 'Clear', where)) return
+  await perform({ do: 'clear', region: where }, d => `${number(d.count)} elements of ${where} were removed here, and the other members clear it too.`)
+  $('#keys-list').replaceChildren()
   $('#element').hidden = true
 }
 
 async function verify() {
   const where = region()
-  if (!await confirmed('Compare replicas?', `All members compare what they hold of region ${line(where)}. Nothing is changed; it costs some traffic.`, 'Compare')) return
-  await perform({ do: 'verify', region: where }, told)
+  if (!await confirmed('Compare replicas?', `All members compare their replicas of region ${line(where)}. Nothing is changed; it costs some traffic.`, 'Compare')) return
+  await perform({ do: 'verify', region: where }, verdicts)
 }
 
-function told(v) {
+/** @param {Verification} v */
+function verdicts(v) {
   return v.regions.map(r => {
-    const keys = (r.differences ?? []).slice(0, 5).map(d => `${line(d.key)} is lacked by ${d.lacked.join(', ')}`).join('; ')
+    const keys = (r.differences ?? []).slice(0, 5).map(d => `${line(d.key)} is missing on ${d.lacked.join(', ')}`).join('; ')
     return `${r.region}: ${r.verdict}` + (r.total ? `, ${r.more ? 'at least ' : ''}${r.total} keys differ: ${keys}` : '') + (r.why?.length ? ` (${r.why.join('; ')})` : '')
-  }).join(' · ') || 'values of this region do not travel: there is nothing to compare'
+  }).join(' · ') || 'not applicable: the region is not replicated'
 }

@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, mark, fill, cells, millis, number, clock, date, line } from './dom.js'
+import { $, el, put, mark, fill, cells, millis, number, clock, date, line, announce } from './dom.js'
 
 const longest = 50 // lines of history
-let announce
-let before // what was seen last: link → state
+/** The previous state of each service and missing link. @type {Map<string, string> | undefined} */
+let before
+/** @type {{at: string, text: string}[]} */
 const history = []
 
-export function init(say) { announce = say }
-
-// note keeps, and says aloud, what has changed.
+/** Logs and announces what has changed. @param {View} v */
 export function note(v) {
   const now = new Map()
   for (const s of v.hosts.flatMap(h => h.services.map(s => ({ ...s, host: h.name })))) now.set(`${s.host}/${s.name}${s.pid ? ' pid ' + s.pid : ''}`, 'known')
@@ -18,10 +17,10 @@ export function note(v) {
     const lines = []
     for (const [what, state] of now) {
       if (before.get(what) === state) continue
-      lines.push(state === 'known' ? what + ' has come' : what + ' is ' + state)
+      lines.push(state === 'known' ? what + ' joined' : what + ' is ' + state)
     }
     for (const [what, state] of before) {
-      if (!now.has(what)) lines.push(state === 'known' ? what + ' has left' : what + ' is no longer missing')
+      if (!now.has(what)) lines.push(state === 'known' ? what + ' left' : what + ' is no longer missing')
     }
     if (lines.length) {
       history.unshift(...lines.map(text => ({ at: v.now, text })))
@@ -32,22 +31,24 @@ export function note(v) {
   before = now
 }
 
+/** @param {View} v */
 export function show(v) {
   missing(v.missing)
   fill($('#grids'), v.grids, g => g.cluster + '|' + g.group, grid, update)
   java(v)
   hosts(v)
   fill($('#stable'), v.stable.map(text => ({ name: text.split(': ')[0], text })), s => s.name, () => el('li'), (li, s) => put(li, line(s.text)))
-  if (history.length) fill($('#history'), history, h => h, h => el('li', {}, el('time', { datetime: h.at }, clock(h.at)), ' ' + line(h.text)))
+  if (history.length) fill($('#mesh-log'), history, h => h, h => el('li', {}, el('time', { datetime: h.at }, clock(h.at)), ' ' + line(h.text)))
 }
 
-// missing shows links by what to do about them.
+/** Groups missing links by their remedy. @param {MissingView[]} list */
 function missing(list) {
+  /** @type {Map<string, MissingView[]>} */
   const byRemedy = new Map()
   for (const m of list) byRemedy.set(m.remedy, [...byRemedy.get(m.remedy) ?? [], m])
   fill($('#missing'), [...byRemedy], ([remedy]) => remedy,
-    ([remedy]) => el('div', { class: 'card bad' }, el('h3'), el('p', {}, el('strong', {}, 'Why: '), el('span')), el('p', {}, el('strong', {}, 'What to do: '), line(remedy)),
-      el('details', {}, el('summary', {}, 'Which'), el('ul'))),
+    ([remedy]) => el('div', { class: 'card bad' }, el('h3'), el('p', {}, el('strong', {}, 'Cause: '), el('span')), el('p', {}, el('strong', {}, 'What to do: '), line(remedy)),
+      el('details', {}, el('summary', {}, 'Links'), el('ul'))),
     (card, [, links]) => {
       put($('h3', card), links.length === 1 ? '1 link is missing' : links.length + ' links are missing')
       const causes = new Set(links.map(m => line(m.reason)))
@@ -60,45 +61,49 @@ function missing(list) {
 let grids = 0
 
 // grid makes a matrix; its cells are filled by update.
-function grid(g) {
+function grid() {
   const id = 'grid-' + grids++
   return el('div', {}, el('h3', { id }), el('p', { class: 'grid-sum' }),
     el('div', { class: 'scroll', role: 'region', tabindex: '0', 'aria-labelledby': id },
       el('table', { class: 'grid' }, el('caption', { class: 'unseen' }), el('thead', {}, el('tr')), el('tbody'))))
 }
 
+/** @param {HTMLElement} box @param {Grid} g */
 function update(box, g) {
-  const where = (g.group ? 'Group ' + g.group : 'Listed peers') + ', cluster ' + g.cluster
+  const where = (g.group ? 'Group ' + g.group : 'Static peers') + ', cluster ' + g.cluster
   put($('h3', box), where)
   const sum = $('.grid-sum', box)
-  put(sum, `${g.present} of ${g.expected} links, ${g.members.length} members` + (g.rows ? '' : ': too many to be drawn'))
+  put(sum, `${g.present} of ${g.expected} links, ${g.members.length} members` + (g.rows ? '' : ': too many for a matrix'))
   mark(sum, 'class', 'grid-sum ' + (g.present < g.expected ? 'bad' : 'up'))
   put($('caption', box), `Links: ${where}. A row sends to a column.`)
+  /** @param {GridMember} m @param {number} i */
   const label = (m, i) => g.members.findIndex(o => o.name === m.name) === i && !g.members.some((o, j) => j !== i && o.name === m.name) ? m.name : `${m.name} ${m.pid ? 'pid ' + m.pid : m.addr ?? ''}`
-  const members = g.members.map((m, i) => ({ ...m, i, label: label(m, i) }))
-  fill($('thead tr', box), [{ label: '' }, ...members], m => m.label + '|' + m.i,
+  $('.scroll', box).hidden = !g.rows
+  const members = (g.rows ? g.members : []).map((m, i) => ({ ...m, i, label: label(m, i) }))
+  fill($('thead tr', box), [{ label: '', i: -1 }, ...members], m => m.label + '|' + m.i,
     m => m.label ? el('th', { scope: 'col', title: m.label }, String(m.i + 1), ' ', columnName(m.label, members.length)) : el('th', { scope: 'col' }, 'from \\ to'))
-  fill($('tbody', box), g.rows ? members : [], m => m.label + '|' + g.members.length, m => {
+  fill($('tbody', box), members, m => m.label + '|' + g.members.length, m => {
     const tr = cells(members.length + 1)
-    tr.firstChild.append(el('span', { class: 'n' }, String(m.i + 1)), ' ', el('bdi', {}, ...broken(m.name)), el('small', {}, el('span', { class: 'addr' }), el('span')))
+    tr.children[0].append(el('span', { class: 'n' }, String(m.i + 1)), ' ', el('bdi', {}, ...broken(m.name)), el('small', {}, el('span', { class: 'addr' }), el('span')))
     return tr
   }, (tr, m) => {
     put($('.n', tr), String(m.i + 1))
     put($('.addr', tr), ` ${m.addr ?? ''} · `)
-    put($('.addr + span', tr), `${m.stale ? 'silent · ' : ''}${m.up} of ${m.want}`)
-    g.rows[m.i].forEach((c, j) => cell(tr.children[j + 1], c))
+    put($('.addr + span', tr), `${m.stale ? 'unreachable · ' : ''}${m.up} of ${m.want}`)
+    g.rows?.[m.i].forEach((c, j) => cell(tr.children[j + 1], c))
   })
 }
 
-// columnName is seen where there is room, and read aloud always.
+/** Visible where there is room, and always to screen readers. @param {string} label @param {number} members */
 const columnName = (label, members) => el('small', { class: members > 10 ? 'unseen' : 'wide' }, ...broken(label))
 
-// broken is a name that may be broken behind its host.
+/** Allows a line break after the host. @param {string} name */
 function broken(name) {
   const [host, ...rest] = line(name).split('/')
   return rest.length ? [host + '/', el('wbr'), rest.join('/')] : [host]
 }
 
+/** @param {Element} td @param {Cell} c */
 function cell(td, c) {
   const [sign, word] = { self: ['·', 'itself'], up: ['✓', 'linked'], missing: ['✗', 'missing'], none: ['–', 'not needed'] }[c.state] ?? ['?', c.state]
   if (!td.firstChild) td.append(el('span', { 'aria-hidden': 'true', class: 'sign' }), el('span', { class: 'unseen' }), el('span', { class: 'lag' }), el('small'))
@@ -110,17 +115,27 @@ function cell(td, c) {
   put(td.children[3], c.protocol ? ' ' + c.protocol : '')
 }
 
+/** @param {View} v */
 function java(v) {
   $('#java').hidden = !v.java.length && !v.losses.length && !v.disputes.length
   table($('#java-links'), 'Java nodes', ['From', 'To', 'Protocol', 'Direction', 'Lag'], v.java, l => l.from + '|' + l.to + '|' + l.direction,
     l => [l.from, l.to, l.protocol, l.direction, millis(l.lag_ms) + (l.changes ? `, ${l.changes} changes` : '')])
-  table($('#java-disputes'), 'Keys that Java nodes hold different values of', ['Key', 'Region', 'Observed by', 'Nodes and hashes of values, last writer first', 'Apart', 'Last'], v.disputes,
+  table($('#java-disputes'), 'Keys with conflicting values on Java nodes', ['Key', 'Region', 'Observed by', 'Nodes and hashes of values, last writer first', 'Interval', 'Last'], v.disputes,
     d => d.service + '|' + d.region + '|' + d.key, d => [d.key, d.region, d.service, d.nodes.join(', '), millis(d.gap_ms), clock(d.last)])
-  table($('#java-losses'), 'What Java nodes were not told, or cannot all read', ['Service', 'What', 'Way', 'Region', 'Times', 'Class', 'Why', 'Last key', 'Last'], v.losses,
-    l => [l.service, l.kind, l.way, l.region, l.class, l.why].join('|'), l => [l.service, l.kind, l.way, l.region || '–', number(l.count), l.class || '–', l.why, l.key || '–', clock(l.last)])
+  table($('#java-losses'), 'Changes not exchanged with Java nodes, or unreadable for some', ['Service', 'What', 'Direction', 'Region', 'Count', 'Class', 'Why', 'Last key', 'Last'], v.losses,
+    l => [l.service, l.kind, l.way, l.region, l.class, l.why].join('|'), l => [l.service, l.kind === 'untold' ? 'not sent' : l.kind, l.way, l.region || '–', number(l.count), l.class || '–', l.why, l.key || '–', clock(l.last)])
 }
 
-// table shows a list as one; of an empty list there is none.
+/**
+ * Shows a list as a table, or nothing if it is empty.
+ * @template T
+ * @param {HTMLElement} box
+ * @param {string} name
+ * @param {string[]} heads
+ * @param {T[]} list
+ * @param {(row: T) => string} key
+ * @param {(row: T) => string[]} texts
+ */
 function table(box, name, heads, list, key, texts) {
   box.hidden = !list.length
   if (!list.length) return
@@ -132,23 +147,25 @@ function table(box, name, heads, list, key, texts) {
   fill($('tbody', box), list, key, () => cells(heads.length), (tr, row) => texts(row).forEach((text, i) => put(tr.children[i], line(text))))
 }
 
+/** @param {View} v */
 function hosts(v) {
   const list = v.hosts.flatMap(h => h.services.map(s => ({ ...s, host: h.name })))
   fill($('#hosts tbody'), list, s => s.host + '|' + s.name + '|' + (s.pid ?? ''), () => cells(5), (tr, s) => {
     const [word, kind] = state(s, v.now)
-    const process = [s.pid && 'pid ' + s.pid, s.started && 'up ' + millis(new Date(v.now) - new Date(s.started)), s.version].filter(Boolean).join(', ')
-    ;[`${s.host}/${s.name}`, word, `${s.up} of ${s.want}`, process || 'not known', s.endpoints.join(', ')].forEach((text, i) => put(tr.children[i], line(text)))
+    const process = [s.pid && 'pid ' + s.pid, s.started && 'up ' + millis(Date.parse(v.now) - Date.parse(s.started)), s.version].filter(Boolean).join(', ')
+    ;[`${s.host}/${s.name}`, word, `${s.up} of ${s.want}`, process || 'unknown', s.endpoints.join(', ')].forEach((text, i) => put(tr.children[i], line(text)))
     mark(tr.children[1], 'class', kind)
     mark(tr.children[2], 'class', s.up < s.want ? 'bad' : 'up')
     if (s.started) mark(tr.children[3], 'title', 'since ' + date(s.started))
   })
 }
 
+/** @param {ServiceView} s @param {string} now */
 function state(s, now) {
   if (s.error) return ['does not answer: ' + s.error, 'bad']
   if (s.unready?.length) return ['not ready: ' + s.unready.join('; '), 'bad']
-  if (s.asked) return ['answers', 'up']
-  if (s.stale) return ['silent' + (s.heard ? ' for ' + millis(new Date(now) - new Date(s.heard)) : ''), 'bad']
+  if (s.asked) return ['running', 'up']
+  if (s.stale) return ['unreachable' + (s.heard ? ' for ' + millis(Date.parse(now) - Date.parse(s.heard)) : ''), 'bad']
   if (s.want > 0 && s.up === 0) return ['no link', 'bad']
-  return s.up > 0 ? ['linked', 'up'] : ['heard of', '']
+  return s.up > 0 ? ['linked', 'up'] : ['discovered', '']
 }

@@ -1,11 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, mark, fill, number, bytes, millis, line } from './dom.js'
+import { $, el, put, mark, fill, field, number, bytes, millis, line } from './dom.js'
 
+/** @param {RegionView} r */
 const ratio = r => r.gets ? r.hits / r.gets : -1
+/** @param {RegionView} r */
 const lag = r => r.lag_ms * 1e6 + r.changes
 
-// Each column: head, text, order, and whether it is a number.
+/**
+ * @type {[head: string, text: (r: RegionView) => string, order: (r: RegionView) => string | number, numeric?: boolean][]}
+ */
 const columns = [
   ['Region', r => r.region, r => r.region],
   ['Service', r => r.service, r => r.service],
@@ -18,22 +22,27 @@ const columns = [
   ['Expired', r => number(r.expired), r => r.expired, true],
   ['On disk', r => r.disks ? number(r.on_disk ?? 0) + ', ' + bytes(r.disk_bytes ?? 0) : '–', r => r.disks ? r.on_disk ?? 0 : -1, true],
   ['Lag', r => millis(r.lag_ms) + (r.changes ? `, ${number(r.changes)} changes` : ''), lag, true],
-  ['Stale', r => stale(r), r => r.stale_now_ns ?? 0, true],
+  ['Staleness', r => stale(r), r => r.stale_now_ns ?? 0, true],
   ['Remarks', r => r.trouble ?? '', r => r.trouble ?? ''],
 ]
 
+/** @param {RegionView} r */
 function stale(r) {
   if (!r.stale_most_ns) return r.mode === 'invalidate' ? 'bypassed' : '–'
   return millis((r.stale_now_ns ?? 0) / 1e6) + ' ≤ ' + millis(r.stale_most_ns / 1e6)
 }
 
+/** @type {RegionView[]} */
 let all = []
 let by = 0
 let down = false
+/** @type {(region: string) => void} */
 let open
 
+/** @param {RegionView[]} list */
 export function learn(list) { all = list }
 
+/** @param {(region: string) => void} browse */
 export function init(browse) {
   open = browse
   const head = $('#regions-table thead tr')
@@ -46,6 +55,7 @@ export function init(browse) {
   $('#regions-filter').addEventListener('submit', e => e.preventDefault())
 }
 
+/** @param {number} i */
 function sort(i) {
   down = i === by ? !down : Boolean(columns[i][3])
   if (i === by && !all.length) down = false // at the start
@@ -59,10 +69,10 @@ function sort(i) {
 }
 
 export function show() {
-  const form = $('#regions-filter')
-  const name = form.elements.name.value.toLowerCase()
+  const used = field('#regions-filter', 'used').matches(':checked')
+  const name = field('#regions-filter', 'name').value.toLowerCase()
   const order = columns[by][2]
-  const list = all.filter(r => r.region.toLowerCase().includes(name) && (!form.elements.used.checked || r.elements || r.gets || r.evictions || r.unready || r.trouble))
+  const list = all.filter(r => r.region.toLowerCase().includes(name) && (!used || r.elements || r.gets || r.evictions || r.unready || r.trouble))
   list.sort((a, b) => {
     const [x, y] = [order(a), order(b)]
     return (x < y ? -1 : x > y ? 1 : 0) * (down ? -1 : 1) || a.region.localeCompare(b.region) || a.service.localeCompare(b.service)
@@ -71,9 +81,10 @@ export function show() {
     columns.forEach(([, text], i) => i > 0 && put(tr.children[i], line(text(r))))
     mark(tr.children[3], 'class', r.unready ? 'bad' : 'up')
   })
-  put($('#regions-count'), `${list.length} of ${all.length} regions of the services of this host. Lag: of the peer that is furthest behind. Stale: now, and at most whatever link fails.`)
+  put($('#regions-count'), `${list.length} of ${all.length} regions on this host. Lag is that of the slowest peer. Staleness: current ≤ maximum if a link fails.`)
 }
 
+/** @param {RegionView} r */
 function row(r) {
   const name = r.here ? el('button', { type: 'button', class: 'link', title: 'List its keys', onclick: () => open(r.region) }, line(r.region)) : line(r.region)
   return el('tr', {}, el('th', { scope: 'row' }, name), ...columns.slice(1).map(c => el('td', c[3] ? { class: 'number' } : {})))

@@ -13,6 +13,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/console"
 	"lateral/internal/doctor"
+	"lateral/internal/history"
 	"lateral/internal/inspect"
 	"lateral/internal/mesh"
 )
@@ -41,8 +42,8 @@ func links(running []cache.Status) doctor.Check {
 				return []doctor.Finding{f}
 			}
 			f.Severity = doctor.Warning
-			f.Why = "changes are not delivered between the ends of a missing link"
-			f.Do = "lateral doctor --cluster tests each pair of members in both directions"
+			f.Why = history.LinkWhy
+			f.Do = history.LinkDo
 			for _, name := range silent(running, v) {
 				f.Do += fmt.Sprintf("\nif %s is gone for good, remove it:\n    lateral forget %s", name, quoted(name))
 			}

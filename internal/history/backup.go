@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+)
+
+// Each node copies the history of the member that follows it by name. The copy is shown while
+// that member is gone, and returns to it when it has restarted.
+
+const (
+	backupEvery = 30 * time.Second
+	maxCopies   = 4
+)
+
+// A backup is a copy of a member's history, at the coarse resolutions.
+type backup struct {
+	store   *store
+	journal journal
+}
+
+// backUp updates the copy of the next member that keeps a history.
+func (m *Monitor) backUp(ctx context.Context) {
+	peers := slices.DeleteFunc(m.peers(), func(p peer) bool { return p.Peer == m.name })
+	next := max(slices.IndexFunc(peers, func(p peer) bool { return p.Peer > m.name }), 0)
+	for _, p := range slices.Concat(peers[next:], peers[:next]) {
+		if err := m.copyFrom(ctx, p, p.Peer); !keepsNoHistory(err) {
+			return // after another error, the next round continues where this one ended
+		}
+	}
+}
+
+// restore fetches the history of this service's previous process, and reports whether there
+// is no need to try again.
+func (m *Monitor) restore(ctx context.Context) bool {
+	peers := m.peers()
+	probe := &query{From: m.source.Now().Unix() - day, Step: 1, Points: 1, Metrics: []metric{up}, Member: m.name}
+	newest, holder, answered := int64(0), -1, len(peers) > 0
+	for i, a := range askAll(ctx, peers, request{Query: probe}) {
+		answered = answered && a.err != errNoAnswer
+		for _, r := range a.Reports {
+			if r.Copy > newest {
+				newest, holder = r.Copy, i
+			}
+		}
+	}
+	if holder < 0 {
+		return answered
+	}
+	return m.copyFrom(ctx, peers[holder], m.name) == nil
+}
+
+// copyFrom asks a peer for what the local copy of a member lacks: the day at the lower
+// resolution, then the last hour at the higher one.
+func (m *Monitor) copyFrom(ctx context.Context, p peer, member string) error {
+	now := m.source.Now().Unix() - settle
+	low, high := coarse[1].step, coarse[0].step
+	from := (now - day) / low * low
+	m.mu.Lock()
+	if c := m.copies[member]; c != nil {
+		from = max(from, c.store.end)
+	}
+	m.mu.Unlock()
+	for _, part := range []struct{ step, end int64 }{{low, now - high*coarse[0].slots}, {high, now}} {
+		q := &query{From: from, Step: part.step, Points: int((part.end - from) / part.step), Member: member}
+		if q.Points < 1 {
+			continue
+		}
+		a := p.ask(ctx, request{Query: q})
+		if a.err != nil {
+			return a.err
+		}
+		if len(a.Reports) > 0 {
+			m.keep(q, &a.Reports[0])
+		}
+		from = q.time(q.Points)
+	}
+	return nil
+}
+
+func (m *Monitor) keep(q *query, r *report) {
+	t := r.table(q.Points)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := m.copies[q.Member]
+	if c == nil {
+		if len(m.copies) == maxCopies {
+			others := slices.DeleteFunc(slices.Collect(maps.Keys(m.copies)), func(name string) bool { return name == m.name })
+			delete(m.copies, slices.MinFunc(others, func(a, b string) int { return int(m.copies[a].store.end - m.copies[b].store.end) }))
+		}
+		c = &backup{store: newStore(0, 100)}
+		m.copies[q.Member] = c
+	}
+	values := map[key]float32{}
+	for i, recorded := range t.total(up, q.Points) {
+		if recorded == 0 {
+			continue
+		}
+		for k, row := range t {
+			values[k] = row[i]
+		}
+		c.store.add(q.time(i), q.Step, values)
+	}
+	for _, e := range observedBy(q.Member, r.Events) {
+		c.journal.update(e)
+	}
+}

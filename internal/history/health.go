@@ -1,0 +1,223 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"lateral/cache"
+)
+
+// Health is the present state of the cluster.
+type Health struct {
+	Now      int64     `json:"now"` // Unix time
+	Tiles    []Tile    `json:"tiles"`
+	Findings []Finding `json:"findings"` // the worst first
+	Notes    []string  `json:"notes"`    // members that are not included, and why
+}
+
+// A Tile answers the question of one topic.
+type Tile struct {
+	Topic    string `json:"topic"`
+	Title    string `json:"title"`
+	Level    Level  `json:"level"`
+	Headline string `json:"headline"`
+	Detail   string `json:"detail"`
+}
+
+// A pulse is the present state of one member.
+type pulse struct {
+	Findings    []Finding     `json:"findings,omitempty"`
+	Delay       time.Duration `json:"delay,omitempty"`  // of its slowest link
+	Behind      time.Duration `json:"behind,omitempty"` // age of the stable time
+	Unconfirmed bool          `json:"unconfirmed,omitempty"`
+}
+
+// A peerPulse is the latest answer of a peer.
+type peerPulse struct {
+	answer
+	name   string
+	at     time.Time
+	asking bool
+}
+
+const (
+	// pulseWait is how long Health waits for peers. Later answers count for the next call, so
+	// a slow member does not delay the news about itself.
+	pulseWait = 100 * time.Millisecond
+	// A peer is asked at most every pulseEvery plus pulsePerPeer for each member.
+	pulseEvery   = 200 * time.Millisecond
+	pulsePerPeer = 4 * time.Millisecond
+	// routineAfter is the time in seconds after which eviction from a region that only caches
+	// is normal operation.
+	routineAfter = 300
+)
+
+// pulse reads the links now, and takes the conditions of counters from the latest samples.
+func (m *Monitor) pulse(endpoints []Endpoint) (p pulse) {
+	for e, l := range links(endpoints) {
+		if !e.stalled(l) {
+			p.Delay = max(p.Delay, l.Delay)
+		}
+		age := time.Duration(e.Stable.Millis) * time.Millisecond
+		p.Behind = max(p.Behind, age)
+		p.Unconfirmed = p.Unconfirmed || l.Down != "" || !e.Stable.Known || age > behindBeats*e.Heartbeat
+	}
+	now := m.source.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, f := range append(linkFindings(m.name, endpoints), m.replicas.findings()...) {
+		p.Findings = append(p.Findings, m.journal.observe(now, f))
+	}
+	for _, f := range m.journal {
+		if f.ongoing(now) && (advice[f.Kind].topic == TopicLoss || f.Kind == kindRequests) {
+			if f.Kind == kindEvicting && f.Level == Warning && f.Until-f.Since > routineAfter {
+				f.Level = OK
+			}
+			p.Findings = append(p.Findings, f)
+		}
+	}
+	return p
+}
+
+// pollPulses asks the peers whenever Health wants it, with one open request to each at most.
+func (m *Monitor) pollPulses(ctx context.Context) {
+	var rounds sync.WaitGroup
+	defer rounds.Wait()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case done := <-m.refresh:
+			rounds.Go(func() {
+				defer close(done)
+				m.askPulses(ctx)
+			})
+		}
+	}
+}
+
+func (m *Monitor) askPulses(ctx context.Context) {
+	peers := m.peers()
+	var all sync.WaitGroup
+	defer all.Wait()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	before := m.pulses
+	m.pulses = make(map[cache.NodeID]*peerPulse, len(peers))
+	for _, p := range peers {
+		s := cmp.Or(before[p.Node], &peerPulse{name: p.Peer})
+		m.pulses[p.Node] = s
+		pause := pulseEvery + time.Duration(len(peers))*pulsePerPeer
+		if keepsNoHistory(s.err) {
+			pause = backupEvery
+		} else if time.Since(s.at) > 2*askTimeout {
+			s.answer = answer{err: errNoAnswer}
+		}
+		if s.asking || time.Since(s.at) < pause {
+			continue
+		}
+		s.asking = true
+		all.Go(func() {
+			a := p.ask(ctx, request{Pulse: true})
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			s.answer, s.at, s.asking = a, time.Now(), false
+		})
+	}
+}
+
+// Health merges the present state of this node and of all members that are linked with it.
+func (m *Monitor) Health(ctx context.Context) Health {
+	m.mu.Lock()
+	wait := pulseWait
+	if time.Since(m.watched) > 2*askTimeout { // there are no recent answers to fall back on
+		wait = askTimeout / 2
+	}
+	m.watched = time.Now()
+	m.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	done := make(chan struct{})
+	select {
+	case m.refresh <- done:
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	case <-m.ended:
+	case <-ctx.Done():
+	}
+	sum := m.pulse(m.source.Endpoints())
+	findings, absent := observedBy(m.name, sum.Findings), absences{}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(m.pulses)) {
+		p := m.pulses[id]
+		absent.add(p.name, p.err)
+		findings = append(findings, observedBy(p.name, p.Pulse.Findings)...)
+		sum.Delay, sum.Behind, sum.Unconfirmed = max(sum.Delay, p.Pulse.Delay), max(sum.Behind, p.Pulse.Behind), sum.Unconfirmed || p.Pulse.Unconfirmed
+	}
+	sum.Findings = mergeFindings(findings)
+	slices.SortFunc(sum.Findings, func(a, b Finding) int {
+		return cmp.Or(cmp.Compare(b.Level, a.Level), cmp.Compare(len(b.Members), len(a.Members)), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Kind, b.Kind))
+	})
+	return Health{Now: m.source.Now().Unix(), Tiles: tiles(&sum, 1+len(m.pulses), m.replicas), Findings: sum.Findings, Notes: absent.notes()}
+}
+
+func tiles(sum *pulse, members int, replicas comparison) []Tile {
+	mesh := Tile{TopicMesh, "Mesh", OK, "All links up", count(members, "member")}
+	agreement := Tile{TopicAgreement, "Agreement", OK, "In sync", "replicated to all members up to " + Seconds.Format(sum.Behind.Seconds()) + " ago"}
+	loss := Tile{TopicLoss, "Loss", OK, "Nothing lost", "no evictions, no dropped changes"}
+	speed := Tile{TopicSpeed, "Speed", OK, "Nothing slow", "slowest link: " + Seconds.Format(sum.Delay.Seconds())}
+	if members == 1 {
+		mesh.Headline, mesh.Detail = "Single node", "no other Lateral member is linked"
+		agreement.Headline, agreement.Detail, speed.Detail = "No replicas", "nothing to compare", "no links to measure"
+	}
+	if sum.Unconfirmed {
+		agreement.Level, agreement.Headline, agreement.Detail = Warning, advice[kindBehind].headline, "waiting for all members to confirm the latest changes"
+	} else {
+		agreement.Detail += replicas.summary()
+	}
+	out := []Tile{mesh, agreement, loss, speed}
+	for i := range out {
+		t := &out[i]
+		of := slices.DeleteFunc(slices.Clone(sum.Findings), func(f Finding) bool { return f.Topic != t.Topic })
+		if len(of) > 0 {
+			t.Level, t.Headline, t.Detail = of[0].Level, advice[of[0].Kind].headline, of[0].Saw
+		}
+		if len(of) > 1 {
+			t.Detail += fmt.Sprintf(", and %d more", len(of)-1)
+		}
+	}
+	return out
+}
+
+// absences are the members that did not contribute, by reason.
+type absences map[string][]string
+
+func (a absences) add(member string, err error) {
+	if err != nil {
+		a[err.Error()] = append(a[err.Error()], member)
+	}
+}
+
+func (a absences) notes() []string {
+	const named = 5
+	notes := []string{}
+	for _, why := range slices.Sorted(maps.Keys(a)) {
+		names := slices.Compact(slices.Sorted(slices.Values(a[why])))
+		if more := len(names) - named; more > 0 {
+			names = append(names[:named], fmt.Sprintf("and %d more", more))
+		}
+		notes = append(notes, "No data from "+strings.Join(names, ", ")+": "+why)
+	}
+	return notes
+}

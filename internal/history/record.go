@@ -1,0 +1,201 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"fmt"
+	"math/bits"
+	"runtime/metrics"
+	"strconv"
+	"time"
+
+	"lateral/cache"
+)
+
+// A recorder turns counters into the values of one interval.
+type recorder struct {
+	apis map[string]func() uint64
+
+	// As of the previous sample.
+	at      time.Time
+	totals  map[key]uint64
+	regions map[string]regionTotals
+	times   map[linkID]cache.Histogram
+	peers   map[string]bool // whether it was linked
+
+	seconds  float32 // length of the interval
+	values   map[key]float32
+	findings []Finding
+}
+
+type linkID struct {
+	endpoint string
+	node     cache.NodeID
+}
+
+type regionTotals struct{ gets, hits, writes, evicted, dropped, skewed, unstored, conflicts, tierErrors uint64 }
+
+func newRecorder() recorder {
+	return recorder{apis: map[string]func() uint64{}, totals: map[key]uint64{}, regions: map[string]regionTotals{}, values: map[key]float32{}}
+}
+
+// maxLate is how many seconds a late sample fills. A longer pause of the process is a gap.
+const maxLate = 5
+
+// record takes one sample.
+func (m *Monitor) record() {
+	now, endpoints, regions := m.source.Now(), m.source.Endpoints(), m.source.Regions()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := &m.recorder
+	previous := r.at
+	if now.Unix() == previous.Unix() {
+		return
+	}
+	clear(r.values)
+	r.at, r.seconds, r.findings = now, float32(now.Sub(previous).Seconds()), linkFindings(m.name, endpoints)
+	r.values[key{metric: up}], r.values[key{metric: process}] = 1, processBytes()
+	for _, region := range regions {
+		st := region.Counters()
+		r.region(&st)
+	}
+	r.mesh(endpoints)
+	for api, total := range r.apis {
+		r.counter(key{requests, api}, total())
+	}
+	var counts [buckets]float32
+	for i := range counts {
+		counts[i] = r.counter(bucketKey(latency, i), m.latency[i].Load())
+	}
+	if p99 := quantile(&counts, 0.99); p99 >= slowAfter.Seconds() {
+		r.findings = append(r.findings, Finding{Kind: kindRequests, Subject: m.name, Level: Warning, Saw: "requests to " + m.name + " take " + Seconds.Format(p99) + " (p99)"})
+	}
+	if previous.IsZero() { // the first sample is only the baseline of the counters
+		return
+	}
+	for at := max(previous.Unix(), now.Unix()-maxLate); at < now.Unix(); at++ {
+		m.store.add(at, 1, r.values)
+	}
+	for _, f := range r.findings[:min(len(r.findings), maxEvents/2)] { // more would displace each other every second
+		m.journal.observe(now, f)
+	}
+}
+
+// rate adds the growth of a counter to a series, and returns it per second.
+func (r *recorder) rate(k key, total, before uint64) float32 {
+	if total <= before {
+		return 0
+	}
+	v := float32(total-before) / r.seconds
+	r.values[k] += v
+	return v
+}
+
+func (r *recorder) counter(k key, total uint64) float32 {
+	before := r.totals[k]
+	r.totals[k] = total
+	return r.rate(k, total, before)
+}
+
+func totalsOf(st *cache.RegionStatus) regionTotals {
+	s := &st.Stats
+	t := regionTotals{gets: s.Hits + s.Misses + s.Expired + s.Bypassed + s.Unleased, hits: s.Hits, writes: s.Puts + s.Removes,
+		dropped: s.GapDrops, skewed: s.Skewed, conflicts: s.Overwrites}
+	if len(st.Disks)+len(st.Remotes) == 0 { // otherwise the next tier has what memory evicts
+		t.evicted = s.Evictions
+	}
+	for _, d := range st.Disks {
+		t.evicted, t.unstored, t.tierErrors = t.evicted+d.Evicted, t.unstored+d.Lost, t.tierErrors+d.Failures+d.Harmed
+	}
+	for _, d := range st.Remotes {
+		t.unstored, t.tierErrors = t.unstored+d.Lost, t.tierErrors+d.Failures
+	}
+	return t
+}
+
+func (r *recorder) region(st *cache.RegionStatus) {
+	name := st.Region
+	is, was := totalsOf(st), r.regions[name]
+	r.regions[name] = is
+	r.values[key{size, name}] = float32(st.Bytes)
+	r.rate(key{gets, name}, is.gets, was.gets)
+	r.rate(key{hits, name}, is.hits, was.hits)
+	r.rate(key{writes, name}, is.writes, was.writes)
+	r.rate(key{faults, "conflicting writes"}, is.conflicts, was.conflicts)
+	r.rate(key{faults, "disk or remote errors"}, is.tierErrors, was.tierErrors)
+	found := func(kind string, level Level, saw, cause string) {
+		r.findings = append(r.findings, Finding{Kind: kind, Subject: name, Level: level, Saw: "region " + name + " " + saw, Cause: cause})
+	}
+	if r.rate(key{lost, name}, is.evicted, was.evicted) > 0 {
+		level := Warning
+		if st.Mode == "replicate" { // there may be no source to load the element from again
+			level = Failure
+		}
+		found(kindEvicting, level, "is evicting", fmt.Sprintf("it holds %d elements (MaxObjects=%d) in %s", st.Elements, st.MaxObjects, Bytes.Format(float64(st.Bytes))))
+	}
+	if r.rate(key{lost, name}, is.dropped, was.dropped) > 0 {
+		found(kindDropped, Warning, "was cleared", "")
+	}
+	if r.rate(key{lost, name}, is.skewed, was.skewed) > 0 {
+		found(kindSkewed, Failure, "rejects changes of a peer", "")
+	}
+	if r.rate(key{lost, name}, is.unstored, was.unstored) > 0 {
+		found(kindTier, Failure, "cannot write to its disk or remote tier", "")
+	}
+}
+
+func (r *recorder) mesh(endpoints []Endpoint) {
+	raise := func(k key, v float64) { r.values[k] = max(r.values[k], float32(v)) }
+	var refused, malformed, bytes int64
+	for _, e := range endpoints {
+		refused, malformed, bytes = refused+e.Refused, malformed+e.ProtocolErrors, bytes+e.BytesOut
+		raise(key{metric: behind}, float64(e.Stable.Millis)/1000)
+	}
+	r.counter(key{faults, "refused connections"}, uint64(refused))
+	r.counter(key{faults, "protocol errors"}, uint64(malformed))
+	r.counter(key{metric: sent}, uint64(bytes))
+	times, peers := make(map[linkID]cache.Histogram, len(r.times)), make(map[string]bool, len(r.peers))
+	for e, l := range links(endpoints) {
+		peers[l.Peer] = peers[l.Peer] || r.peers[l.Peer] || l.Down == ""
+		if l.Down != "" || e.stalled(l) {
+			raise(key{down, l.Peer}, 1)
+			continue
+		}
+		raise(key{delay, l.Peer}, l.Delay.Seconds())
+		id := linkID{e.Name, l.Node}
+		times[id] = l.Times
+		if before, ok := r.times[id]; ok {
+			first := bits.Len64(uint64(cache.TravelBounds[0].Microseconds())) - 1
+			for i := range len(l.Times.Under) + 1 {
+				r.rate(bucketKey(roundTrip, first+i), bucketCount(l.Times, i), bucketCount(before, i))
+			}
+		}
+	}
+	for name, linked := range r.peers {
+		if _, known := peers[name]; linked && !known {
+			r.findings = append(r.findings, Finding{Kind: kindLeft, Subject: name, Saw: name + " left"})
+		}
+	}
+	r.times, r.peers = times, peers
+}
+
+func bucketKey(m metric, i int) key { return key{m, strconv.Itoa(i)} }
+
+// bucketCount returns one bucket of a cumulative histogram.
+func bucketCount(h cache.Histogram, i int) uint64 {
+	n := h.Count
+	if i < len(h.Under) {
+		n = h.Under[i]
+	}
+	if i > 0 {
+		n -= h.Under[i-1]
+	}
+	return n
+}
+
+// processBytes is the memory that the Go runtime has mapped and not released.
+func processBytes() float32 {
+	s := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(s)
+	return float32(s[0].Value.Uint64() - s[1].Value.Uint64())
+}

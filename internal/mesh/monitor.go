@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"strings"
+	"time"
+
+	"lateral/cache"
+)
+
+// lookHistory is the kind of inspection request that Config.History answers.
+const lookHistory = "history"
+
+// Vitals is the part of Status that is cheap enough to be read several times a second: its
+// cost is linear in the number of peers, and independent of the number of regions.
+type Vitals struct {
+	Heartbeat time.Duration
+	Stable    cache.StableStatus
+	Links     []LinkVitals
+
+	Refused, ProtocolErrors, BytesOut int64
+}
+
+// LinkVitals describes a link, or a member to which there should be one.
+type LinkVitals struct {
+	Peer    string // host/service, or an address
+	Node    cache.NodeID
+	Down    string        // why there is no link; if set, the fields below are not
+	Silence time.Duration // since the peer's last heartbeat
+	Delay   time.Duration // the last round trip, or the age of the oldest unacknowledged change
+	Times   cache.Histogram
+	// Ask calls Config.History at the peer. The error is errors.ErrUnsupported if the peer's
+	// version does not know the request.
+	Ask func(ctx context.Context, request []byte) ([]byte, error)
+}
+
+// Vitals returns the state of this endpoint's own links.
+func (m *Mesh) Vitals() Vitals {
+	v := Vitals{Heartbeat: m.c.Heartbeat, Stable: m.stableStatus(),
+		Refused: m.counters.refused.Load(), ProtocolErrors: m.counters.bad.Load(), BytesOut: m.counters.bytesOut.Load()}
+	up := map[cache.NodeID]bool{m.me(): true}
+	for _, p := range m.linked() {
+		if l := p.link(); l != nil {
+			up[p.id] = true
+			v.Links = append(v.Links, l.vitals())
+		}
+	}
+	reasons := m.reasons()
+	for _, p := range m.c.Directory.Peers() {
+		if up[p.ID] {
+			continue
+		}
+		why, name := reasons[p.ID.String()], p.Host+"/"+p.Service
+		for _, a := range p.Addrs {
+			why = cmp.Or(why, reasons[a])
+		}
+		if p.Service == "" {
+			name = strings.Join(p.Addrs, ", ")
+		}
+		if why != "" { // otherwise the first attempt is still under way
+			v.Links = append(v.Links, LinkVitals{Peer: name, Node: p.Node, Down: why})
+		}
+	}
+	return v
+}
+
+func (l *link) vitals() LinkVitals {
+	h := &l.peerHello
+	v := LinkVitals{Peer: h.Host + "/" + h.Service, Node: cache.NodeID(h.Node), Silence: time.Since(l.since), Ask: l.askHistory}
+	l.mu.Lock()
+	received := l.echo.received
+	l.mu.Unlock()
+	if !received.IsZero() {
+		v.Silence = l.m.c.Now().Sub(received)
+	}
+	c := &l.peer.canary
+	c.mu.Lock()
+	v.Delay, v.Times = c.last, c.all.times()
+	c.mu.Unlock()
+	if h.Receive {
+		acked, pending := l.peer.acked.Load(), 0
+		l.m.samples.between(acked, math.MaxUint64, func(at time.Time) {
+			pending++
+			v.Delay = max(v.Delay, time.Since(at))
+		})
+		if pending == maxSamples { // the oldest samples are overwritten, so the log must be read
+			v.Delay = max(v.Delay, time.Duration(l.m.c.Log.Lag(acked, l.m.c.Now().UnixMilli()).Millis)*time.Millisecond)
+		}
+	}
+	if v.Delay > time.Since(l.since) { // catching up after an outage is not slowness
+		v.Delay = 0
+	}
+	return v
+}
+
+func (l *link) askHistory(ctx context.Context, request []byte) ([]byte, error) {
+	a, err := l.inspect(ctx, inspectRequest{Kind: lookHistory, History: request})
+	switch {
+	case err == nil:
+		return a.History, nil
+	// Earlier versions look up the region of a request before its kind, and refuse the empty name.
+	case errors.Is(err, errTooOld), strings.HasPrefix(err.Error(), "it has no region"):
+		return nil, errors.ErrUnsupported
+	}
+	return nil, err
+}

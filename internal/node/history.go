@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/history"
+)
+
+// recording is the node's history, once it was asked for.
+type recording struct {
+	monitor atomic.Pointer[history.Monitor]
+	mu      sync.Mutex // orders the start and the wait for the end
+	running sync.WaitGroup
+}
+
+// History returns the node's monitor. The first call starts it.
+func (n *Node) History() *history.Monitor {
+	r := &n.recording
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.monitor.Load() == nil {
+		m := history.New(n.host+"/"+n.service, n.version, monitored{n})
+		r.monitor.Store(m)
+		r.running.Go(func() { m.Run(n.life) })
+	}
+	return r.monitor.Load()
+}
+
+func (r *recording) wait() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.running.Wait()
+}
+
+// answer answers a peer. An empty answer means that nothing is recorded.
+func (r *recording) answer(request []byte) ([]byte, error) {
+	if m := r.monitor.Load(); m != nil {
+		return m.Answer(request)
+	}
+	return nil, nil
+}
+
+// monitored is a node as a history.Source.
+type monitored struct{ *Node }
+
+func (n monitored) Now() time.Time { return n.wall() }
+
+func (n monitored) Endpoints() (out []history.Endpoint) {
+	for _, e := range n.endpoints {
+		if e.c.ListenOnly {
+			continue
+		}
+		v := e.mesh.Vitals()
+		h := history.Endpoint{Name: e.name, Heartbeat: v.Heartbeat, Stable: v.Stable, Refused: v.Refused, ProtocolErrors: v.ProtocolErrors, BytesOut: v.BytesOut}
+		h.Apart, _ = e.apart()
+		for _, l := range v.Links {
+			h.Links = append(h.Links, history.Link(l))
+		}
+		out = append(out, h)
+	}
+	return out
+}
+
+func (n monitored) Regions() (out []history.Region) {
+	for _, b := range n.regions.all() {
+		out = append(out, b)
+	}
+	return out
+}
+
+// Counters is Status without what has to be computed from all links.
+func (b *Region) Counters() cache.RegionStatus {
+	st := b.Region.Status()
+	st.Disks, st.Remotes = b.diskStatus(), b.remoteStatus()
+	if b.outage != nil {
+		st.Stats.Bypassed = b.outage.bypassed.Load()
+	}
+	if b.strict != nil {
+		st.Strict, st.Stats.Unleased = true, b.strict.unleased.Load()
+	}
+	return st
+}
+
+// Checksum returns 64 bits of the digest, "" unless the region is replicated.
+func (b *Region) Checksum() string {
+	if b.digest == nil {
+		return ""
+	}
+	return strconv.FormatUint(b.digest.Root()[0], 36)
+}

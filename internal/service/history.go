@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+)
+
+// recordHistory starts the node's history, with the requests of the RESP API.
+func (v *service) recordHistory() {
+	v.node.History().CountRequests("RESP", func() (total uint64) {
+		if st := v.respStatus(); st != nil {
+			for _, n := range st.Commands {
+				total += n
+			}
+		}
+		return total
+	})
+}
+
+// recordHTTP counts and times the commands of the HTTP API.
+func (v *service) recordHTTP(do cache.Do) cache.Do {
+	var total atomic.Uint64
+	h := v.node.History()
+	h.CountRequests("HTTP", total.Load)
+	return func(ctx context.Context, c cache.Command) (cache.Reply, error) {
+		total.Add(1)
+		since := time.Now()
+		rep, err := do(ctx, c)
+		if c.Op != cache.Keys && c.Op != cache.GetMatching { // browsing keys must not raise an alert
+			h.Observe(time.Since(since), 1)
+		}
+		return rep, err
+	}
+}

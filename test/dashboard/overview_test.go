@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package dashboard
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/sleep"
+	"lateral/internal/testutil/lab"
+	"lateral/web"
+)
+
+var later = flag.Duration("later", 0, "how long TestDashboardFaults waits before it looks for the faults in the plots")
+
+const shop = `jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr=224.0.0.1
+jcs.auxiliary.LTCP.attributes.UdpDiscoveryPort=6780
+jcs.default.cacheattributes.MaxObjects=1000
+jcs.region.Sessions=LTCP
+jcs.region.Catalog=LTCP
+jcs.region.Carts=LTCP
+jcs.region.Carts.cacheattributes.MaxObjects=20
+`
+
+// traffic reads and writes at a service until ctx ends. Errors are expected: it may be killed.
+func traffic(ctx context.Context, socket string) {
+	c := web.NewClient("groupware", socket)
+	defer c.Close()
+	for i := 0; ctx.Err() == nil; i++ {
+		key := fmt.Sprint([]string{"product:", "price:", "stock:"}[i%3], i*i%211)
+		c.Do(ctx, cache.Command{Op: cache.Put, Region: "Sessions", Key: fmt.Sprintf("session:%04x", i%800*77), Value: cache.Value{Bytes: strings.Repeat("s", 200+i%300)}})
+		c.Do(ctx, cache.Command{Op: cache.Get, Region: "Catalog", Key: "product:0"})
+		if rep, _ := c.Do(ctx, cache.Command{Op: cache.Get, Region: "Catalog", Key: key}); !rep.Found {
+			c.Do(ctx, cache.Command{Op: cache.Put, Region: "Catalog", Key: key, Value: cache.Value{Bytes: strings.Repeat("c", i*37%4000>>(i%3))}})
+		}
+		sleep.For(ctx, time.Duration(200+80*math.Sin(float64(i)/150))*time.Millisecond)
+	}
+}
+
+func tile(topic, headline string) string {
+	return fmt.Sprintf(`/%s/.test(document.querySelector("#tile-%s .headline").textContent)`, headline, topic)
+}
+
+// plotted is true if the line of a label rises above the middle of its chart.
+func plotted(chart, label string) string {
+	return fmt.Sprintf(`[...document.querySelectorAll("#charts [data-chart=%s] .series bdi")].some((b, i) => b.textContent === %q &&
+		b.closest(".plot").querySelectorAll(".stroke")[i].getBBox().y <= 50)`, chart, label)
+}
+
+// TestDashboardFaults causes four faults on three hosts, sees each on the first page, and finds
+// them again in the plots of another member after the first is killed. The times are logged;
+// TestFaults of package history asserts them in virtual time.
+func TestDashboardFaults(t *testing.T) {
+	t.Parallel()
+	b := chromium(t)
+	net := lab.New(t, lab.Options{Hosts: 3})
+	ctx, stop := context.WithCancel(t.Context())
+	var load sync.WaitGroup
+	defer load.Wait()
+	defer stop()
+	started := time.Now()
+	var sockets [3]string
+	var procs [3]*lab.Proc
+	for i, h := range net.Hosts {
+		sockets[i], procs[i] = serveOn(t, h, 57462, shop)
+		load.Go(func() { traffic(ctx, sockets[i]) })
+	}
+	d, p := showSocket(t, sockets[0]), b.tab()
+	p.open(d.url(), 1280, 900, false, false)
+	var hold time.Duration
+	if *pictures {
+		hold = 8 * time.Second // apart and wide enough to be seen
+	}
+	fault := func(name, visible string, cause func()) {
+		sleep.For(ctx, hold)
+		p.wait(tile("mesh", "All links up") + "&&" + tile("speed", "Nothing slow"))
+		cause()
+		began := time.Now()
+		p.wait(visible)
+		t.Logf("%s: visible after %v", name, time.Since(began).Round(10*time.Millisecond))
+		sleep.For(ctx, hold)
+	}
+	fault("slow peer", tile("speed", "Slow peer"), func() { net.Hosts[1].Wire(lab.Wire{Delay: 200 * time.Millisecond}) })
+	p.wait(`document.querySelector("#recent [data-topic=speed] small")?.textContent`) // it has lasted for a sample
+	net.Heal()
+	fault("one-way partition", tile("mesh", "Link stalled|Links missing"), func() { net.Block(net.Hosts[1], net.Hosts[2]) })
+	oneWay(t, p)
+	net.Heal()
+	c := web.NewClient("groupware", sockets[1])
+	defer c.Close()
+	evict := func() {
+		for i := range 60 {
+			if _, err := c.Do(ctx, cache.Command{Op: cache.Put, Region: "Carts", Key: fmt.Sprint("cart:", i), Value: cache.Value{Bytes: "3 items"}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	fault("eviction", tile("loss", "Evicting"), evict)
+	p.run(`document.querySelector("#tile-loss .why").click()`)
+	p.wait(`document.querySelector("#findings").innerText.includes("raise MaxObjects or MaxBytes of Carts")`)
+	fault("killed service", tile("mesh", "Links missing"), procs[2].Kill)
+	p.wait(`document.querySelector("#tile-mesh .series").textContent.includes("oxgw03/groupware 2")`)
+	p.save("overview.png")
+	p.saveAs("overview-phone.png", d.url(), 390, 844, false, `document.querySelectorAll(".tile[class*=level] .plot").length === 4`)
+	p.run(`(f => { f.elements.region.value = "Carts"; f.elements.key.value = "cart:0"; f.requestSubmit() })(document.querySelector("#why-form"))`)
+	p.wait(`document.querySelector("#why-answer").textContent.includes("may have been evicted") && document.querySelector("#doctor").hidden`)
+	serveOn(t, net.Hosts[2], 57462, shop)
+	procs[1].Signal(syscall.SIGHUP)
+	p.wait(tile("mesh", "All links up"))
+	p.saveAs("memory.png", d.url()+"dashboard/#memory", 1280, 640, false, `document.querySelector("#top-hottest li")`)
+	clean(t, p, d)
+	p.do("Page.navigate", object{"url": "about:blank"})
+	sleep.For(ctx, *later)
+
+	procs[0].Kill()
+	p.noted()
+	d = showSocket(t, sockets[1])
+	p.open(fmt.Sprintf("%sdashboard/#history?span=%.0f", d.url(), time.Since(started).Seconds()+10), 1280, 900, true, false)
+	for _, line := range [][2]string{{"mesh", "oxgw03/groupware"}, {"loss", "Carts"}, {"speed", "oxgw01/groupware"}} {
+		p.wait(plotted(line[0], line[1]))
+	}
+	p.wait(`["oxgw02/groupware reread its configuration", "oxgw03/groupware started"].every(e => document.querySelector("#events").textContent.includes(e))`)
+	p.save("history.png")
+	zooms(t, p)
+	clean(t, p, d)
+	top := net.Hosts[1].Run("lateral", "top", "--interval", "50ms", "--runtime-dir", filepath.Dir(sockets[1]))
+	if t.Log("\n" + top); !strings.Contains(top, "✗ Links missing") || !strings.Contains(top, "█") {
+		t.Error("top does not show the fault")
+	}
+}
+
+// zooms moves the common cursor and zooms by keyboard and mouse. The period survives a reload.
+func zooms(t *testing.T, p *tab) {
+	p.run(`document.querySelector("#spans [value='900']").click()`)
+	p.wait(`document.querySelector("#spans [value='900']").ariaPressed === "true"`)
+	p.run(`document.querySelector("#charts .area").focus()`)
+	press(p, "End", 35)
+	press(p, "ArrowLeft", 37)
+	p.wait(`[...document.querySelectorAll("#charts .area")].every(a => a.ariaValueNow < 179) && document.activeElement.innerText.includes("oxgw03/groupware: ")`)
+	press(p, "+", 187)
+	p.wait(`location.hash.includes("span=225") && document.querySelector("#period").textContent.includes(" 1 s per point")`)
+	var box struct{ X, Y, Width float64 }
+	if err := p.eval(`document.activeElement.getBoundingClientRect().toJSON()`, &box); err != nil {
+		t.Fatal(err)
+	}
+	for i, kind := range []string{"mousePressed", "mouseMoved", "mouseReleased"} {
+		p.do("Input.dispatchMouseEvent", object{"type": kind, "button": "left", "clickCount": 1, "x": box.X + box.Width*(0.5+0.1*float64(i)), "y": box.Y + 20})
+	}
+	var url string
+	p.wait(`location.hash.includes("span=45&")`)
+	if err := p.eval(`location.href.replace("#", "?reloaded#")`, &url); err != nil {
+		t.Fatal(err)
+	}
+	p.open(url, 1280, 900, true, false)
+	p.wait(`document.querySelector("#charts .area")?.ariaValueMax === "44"`)
+}

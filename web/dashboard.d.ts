@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// The JSON that the dashboard receives. The Go types of the same names, in packages web,
+// cache and internal/history, document the fields.
+
+interface Hello { writes: boolean, feed: string[], more: number, history?: boolean, diagnose?: boolean }
+interface View {
+  now: string, host: string, service: string, version: string, complete: boolean, expected: number, present: number, nodes: number
+  warnings: Warning[], grids: Grid[], missing: MissingView[], java: JavaView[], losses: LossView[], disputes: DisputeView[]
+  hosts: { name: string, services: ServiceView[] }[], regions: RegionView[], stable: string[]
+}
+interface Warning { kind: 'secret' | 'loopback' | 'note', text: string }
+interface Grid { cluster: string, group: string, expected: number, present: number, members: GridMember[], rows?: Cell[][] }
+interface GridMember { name: string, addr?: string, pid?: number, stale?: boolean, up: number, want: number }
+interface Cell { state: 'self' | 'up' | 'missing' | 'none', protocol?: string, lag_ms?: number, most?: boolean, changes?: number }
+interface MissingView { from: string, to: string, reason: string, remedy: string }
+interface JavaView { from: string, to: string, protocol: string, direction: string, changes: number, lag_ms: number }
+interface LossView { service: string, kind: string, way: string, region?: string, class?: string, why: string, count: number, key?: string, last: string }
+interface DisputeView { service: string, region: string, key: string, nodes: string[], gap_ms: number, last: string }
+interface ServiceView {
+  name: string, pid?: number, endpoints: string[], up: number, want: number, heard?: string, stale?: boolean, asked?: boolean
+  version?: string, started?: string, unready?: string[], error?: string
+}
+interface RegionView {
+  region: string, service: string, here?: boolean, mode: string, elements: number, max_objects: number, bytes: number, hits: number, gets: number
+  evictions: number, expired: number, disks?: number, on_disk?: number, disk_bytes?: number, lag_ms: number, changes: number
+  stale_most_ns?: number, stale_now_ns?: number, unready?: string, trouble?: string
+}
+
+interface Name { key: string, group?: string, binary?: boolean, cut?: boolean }
+interface Listed { id: string, name: Name }
+interface Shown {
+  name: Name, kind: 'text' | 'tree' | 'hex', text: string, cut?: boolean, bytes: number, form: string, written: string, accessed: string
+  stamp: string, eternal: boolean, max_life_s: number, max_idle_s: number, lateral: boolean, tags?: string[]
+}
+interface Holding {
+  member: string, own?: boolean, state: string, stamp: string, writer?: string, error?: string, floor?: string
+  refused?: { stamp: string, why: string }, left_ns?: number, bypassed?: boolean, held?: boolean
+}
+interface Verification {
+  regions: { region: string, verdict: string, total?: number, more?: boolean, why?: string[], differences?: { key: string, lacked: string[] }[] }[]
+}
+interface Change { at: string, region: string, name: Name, kind: string, op?: string, peer?: boolean, bytes?: number }
+interface Batch { events: Change[], missed?: number }
+
+type Level = 0 | 1 | 2
+type Unit = 'count' | 'rate' | 'ratio' | 'seconds' | 'bytes'
+interface Finding {
+  kind: string, subject: string, level: Level, saw: string, cause?: string, since: number, until: number
+  topic?: string, why?: string, do?: string, members: string[]
+}
+interface Tile { topic: string, title: string, level: Level, headline: string, detail: string }
+interface Health { now: number, tiles: Tile[], findings: Finding[], notes: string[] }
+interface Line { label: string, values: number[] }
+interface Chart { id: string, title: string, unit: Unit, floor: number, lines: Line[] }
+interface Timeline { from: number, step: number, points: number, charts: Chart[], events: Finding[], members: string[], notes: string[] }
+interface Share extends Listed { region: string, value: number, elements: number }
+
+/** The answers to GET requests, by path. */
+interface Answers {
+  keys: { keys: Listed[], total: number }
+  element: Shown
+  why: { held: Holding[], why: string[], do: string }
+  health: Health
+  timeline: Timeline
+  usage: { regions: Share[], prefixes: Share[], largest: Share[], hottest: Share[], scanned: number, elements: number }
+}
+
+/** The results of actions, by name. */
+interface Results { remove: { found: boolean }, clear: { count: number }, verify: Verification, diagnose: string }
+
+type ServerEvent = { event: 'hello', data: Hello } | { event: 'view', data: View } | { event: 'feed', data: Batch }

@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { $, put, field, offer, clock } from './dom.js'
+import { get } from './ask.js'
+import { Plots } from './plot.js'
+import { Poll, timelinePause } from './poll.js'
+import { showFindings, showNotes } from './findings.js'
+import { format } from './units.js'
+
+const maxEvents = 200
+
+/** The selection lives in the URL, so that it survives a reload and can be shared. @returns {Record<string, string>} */
+const selection = () => ({ span: '3600', ...Object.fromEntries(new URLSearchParams(location.hash.split('?')[1])) })
+
+/** @param {Record<string, string>} changes '' removes a parameter */
+function select(changes) {
+  location.hash = '#history?' + new URLSearchParams(Object.entries({ ...selection(), ...changes }).filter(([, v]) => v))
+}
+
+const plots = new Plots(() => $('#charts'), (span, end) => select({ span: String(span), end: String(end) }))
+const poll = new Poll(() => get('timeline', selection()), show, error => put($('#history-said'), error))
+/** @type {string[]} */
+let regions = []
+let end = 0 // of what is shown
+
+export const start = () => { poll.start() }
+export const stop = () => poll.stop()
+
+/** @param {View} v */
+export function learn(v) { regions = v.regions.map(r => r.region) }
+
+export function init() {
+  for (const b of $('#spans').querySelectorAll('button')) b.onclick = () => select({ span: b.value, end: '' })
+  for (const b of $('#pan').querySelectorAll('button')) b.onclick = () => select({ end: String(Math.round(end + Number(b.value) * Number(selection().span))) })
+  for (const name of ['member', 'region']) {
+    const choice = field('#history-form', name)
+    choice.onchange = () => select({ [name]: choice.value })
+  }
+}
+
+/** @param {Timeline} t */
+function show(t) {
+  const s = selection()
+  end = t.from + t.points * t.step
+  for (const b of $('#spans').querySelectorAll('button')) b.setAttribute('aria-pressed', String(!s.end && b.value === s.span))
+  for (const [name, names] of Object.entries({ member: t.members, region: regions })) {
+    const choice = field('#history-form', name)
+    offer(choice, ['', ...names, s[name] ?? ''])
+    if (choice.value !== (s[name] ?? '')) choice.value = s[name] ?? ''
+  }
+  put($('#period'), `${clock(t.from * 1000)} to ${s.end ? clock(end * 1000) : 'now'}, ${format(t.step, 'seconds')} per point`)
+  plots.show(t)
+  showNotes($('#history-notes'), t.notes)
+  put($('#events-h'), 'Events' + (t.events.length > maxEvents ? ` (the latest ${maxEvents} of ${t.events.length})` : ''))
+  showFindings($('#events'), t.events.slice(-maxEvents).reverse(), false)
+  return timelinePause(t)
+}

@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { $, el, put, field, offer, nameOf, line, number, clock } from './dom.js'
+import { get, message } from './ask.js'
+import { format } from './units.js'
+import * as keys from './keys.js'
+
+let request = 0 // only the answer to the latest request is shown
+
+const region = () => field('#memory-form', 'region')
+
+export function init() {
+  $('#memory-form').onsubmit = e => { e.preventDefault(); start() }
+  region().onchange = start
+}
+
+/** @param {View} v */
+export const learn = v => offer(region(), ['', ...v.regions.filter(r => r.here).map(r => r.region)])
+
+export function stop() { request++ }
+
+export async function start() {
+  const mine = ++request
+  put($('#memory-said'), 'Sampling reads for a second …')
+  try {
+    const u = await get('usage', { region: region().value })
+    if (mine !== request) return
+    rank($('#top-regions'), u.regions, 'bytes', s => { region().value = s.region; start() })
+    rank($('#top-prefixes'), u.prefixes, 'bytes', s => keys.choose(s.region, s.name.key.endsWith(')') ? '' : s.name.key)) // "(other)" is no prefix
+    rank($('#top-largest'), u.largest, 'bytes', s => keys.open(s.region, s))
+    rank($('#top-hottest'), u.hottest, 'rate', s => keys.open(s.region, s))
+    put($('#memory-said'), `This service at ${clock(Date.now())}: ${number(u.elements)} elements` +
+      (u.scanned < u.elements ? `, of which ${number(u.scanned)} were scanned; prefixes are extrapolated, and larger keys may exist.` : '.') + ' Sizes are those of keys and values.')
+  } catch (err) {
+    if (mine === request) put($('#memory-said'), message(err))
+  }
+}
+
+/** @param {HTMLElement} list @param {Share[]} shares @param {Unit} unit @param {(s: Share) => void} open */
+function rank(list, shares, unit, open) {
+  list.replaceChildren(...shares.map(s => {
+    const bar = el('i')
+    bar.style.width = 100 * s.value / shares[0].value + '%'
+    const about = [s.id && line(s.region), s.elements && number(s.elements) + (s.elements === 1 ? ' element' : ' elements')].filter(Boolean).join(', ')
+    return el('li', {}, el('span', {}, el('button', { type: 'button', class: 'link', onclick: () => open(s) }, s.id ? nameOf(s.name) : line(s.region)), ' ', el('small', {}, about)),
+      el('b', {}, format(Math.round(s.value), unit)), bar)
+  }))
+  if (!shares.length) list.append(el('li', {}, unit === 'rate' ? 'No key stood out in the sample.' : 'No elements.'))
+}

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { $, el, put, mark, line, field, offer, announce } from './dom.js'
+import { get, act, message } from './ask.js'
+import { Plots } from './plot.js'
+import { Poll, timelinePause } from './poll.js'
+import { showFindings, showNotes, signs } from './findings.js'
+import { explain } from './why.js'
+
+const hour = 3600
+const healthPause = 250 // ms: a fault is to be visible within two seconds
+const maxFindings = 12 // of a topic
+const maxEvents = 8
+
+/** @type {View | undefined} */
+let view
+let span = hour // shorter while there is less history
+let headlines = ''
+
+const plots = new Plots(chart => document.getElementById('tile-' + chart.id) ?? $('#load'), (span, end) => { location.hash = `#history?span=${span}&end=${end}` })
+const health = new Poll(() => get('health', {}), showHealth, error => { if (error) unknown(error) })
+const timeline = new Poll(() => get('timeline', { span: String(span), overview: '' }), showTimeline, error => put($('#overview-said'), error))
+
+export function start() {
+  span = hour
+  health.start()
+  timeline.start()
+}
+
+export function stop() {
+  health.stop()
+  timeline.stop()
+  unknown('')
+}
+
+/** @param {View} v */
+export function learn(v) {
+  view = v
+  offer(field('#why-form', 'region'), v.regions.filter(r => r.here).map(r => r.region))
+}
+
+/** @param {Hello} hello */
+export function allow(hello) { $('#doctor').hidden = !hello.writes || !hello.diagnose }
+
+export function init() {
+  for (const tile of $('#tiles').children) {
+    tile.append(el('p', { class: 'headline' }), el('p', { class: 'detail' }),
+      el('button', { type: 'button', class: 'why', hidden: true, 'aria-label': 'Why? ' + tile.textContent, onclick: () => why(tile.id.replace('tile-', '')) }, 'Why?'))
+  }
+  $('#why-form').onsubmit = e => {
+    e.preventDefault()
+    explain({ region: field('#why-form', 'region').value, key: field('#why-form', 'key').value }, $('#why-answer'))
+  }
+  $('#doctor button').onclick = async () => {
+    const out = $('#doctor pre')
+    out.hidden = false
+    put(out, 'Testing all members; this takes a few seconds …')
+    put(out, await act({ do: 'diagnose' }).catch(message))
+  }
+}
+
+/** Opens the worst finding of a topic. Without one, the cause is in the mesh. @param {string} topic */
+function why(topic) {
+  const box = document.querySelector(`#findings [data-topic=${topic}]`) ?? document.querySelector('#findings [data-topic=mesh]')
+  if (!box) {
+    location.hash = '#mesh'
+    return
+  }
+  box.setAttribute('open', '')
+  $('summary', box).focus()
+  box.scrollIntoView({ block: 'nearest' })
+}
+
+/** A tile must not stay green without news. @param {string} reason */
+function unknown(reason) {
+  for (const tile of $('#tiles').children) {
+    mark(tile, 'class', 'tile')
+    put($('.headline', tile), 'Unknown')
+    put($('.detail', tile), reason)
+  }
+}
+
+/** @param {Health} h */
+function showHealth(h) {
+  // The matrix also has links between members that report no health.
+  /** @type {Tile[]} */
+  const tiles = h.tiles.map(t => t.topic === 'mesh' && t.level === 0 && view && !view.complete
+    ? { ...t, level: 2, headline: 'Incomplete', detail: `${view.present} of ${view.expected} links` } : t)
+  for (const t of tiles) {
+    const box = $('#tile-' + t.topic)
+    mark(box, 'class', 'tile level' + t.level)
+    put($('.headline', box), signs[t.level] + ' ' + t.headline)
+    put($('.detail', box), line(t.detail))
+    $('.why', box).hidden = t.level === 0
+  }
+  const now = tiles.map(t => `${t.title}: ${t.headline}`).join('. ')
+  if (headlines && now !== headlines) announce(now)
+  headlines = now
+  const listed = tiles.flatMap(t => h.findings.filter(f => f.topic === t.topic).slice(0, maxFindings))
+  $('#now').hidden = listed.length === 0
+  put($('#now h3'), 'Current findings' + (listed.length < h.findings.length ? ` (${listed.length} of ${h.findings.length})` : ''))
+  showFindings($('#findings'), listed, true)
+  showNotes($('#overview-notes'), h.notes)
+  return healthPause
+}
+
+/** @param {Timeline} t */
+function showTimeline(t) {
+  const first = t.charts[0].lines[0].values.findIndex(v => v >= 0)
+  const recorded = first < 0 ? 0 : (t.points - first) * t.step
+  const before = span
+  span = [120, 300, 900, 1800].find(s => recorded < s) ?? hour
+  if (span < before) return 0
+  plots.show(t)
+  showFindings($('#recent'), t.events.slice(-maxEvents).reverse(), false)
+  return timelinePause(t)
+}

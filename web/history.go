@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"lateral/internal/history"
+)
+
+func (b *board) health(w http.ResponseWriter, r *http.Request) {
+	answer(w, http.StatusOK, b.History.Health(r.Context()))
+}
+
+func (b *board) timeline(w http.ResponseWriter, r *http.Request) {
+	q := r.URL.Query()
+	s := history.Selection{Member: q.Get("member"), Region: q.Get("region"), Overview: q.Has("overview")}
+	var t history.Timeline
+	var err error
+	if s.Span, err = number(q, "span", 3600, history.MinSpan, history.MaxSpan); err == nil {
+		s.End, err = number(q, "end", 0, 0, math.MaxInt64)
+	}
+	if err == nil && len(s.Member)+len(s.Region) > maxName {
+		err = fmt.Errorf("%w: member and region have more than %d bytes", ErrRequest, maxName)
+	}
+	if err == nil {
+		t, err = b.History.Timeline(r.Context(), s)
+	}
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	answer(w, http.StatusOK, t)
+}
+
+// maxName bounds names that are forwarded to all members, and keys in rankings.
+const maxName = 1024
+
+// number reads an optional parameter.
+func number(q url.Values, name string, preset, least, most int64) (int64, error) {
+	if !q.Has(name) {
+		return preset, nil
+	}
+	n, err := strconv.ParseInt(q.Get(name), 10, 64)
+	if err != nil || n < least || n > most {
+		return 0, fmt.Errorf("%w: %s %.40q is not a number from %d to %d", ErrRequest, name, q.Get(name), least, most)
+	}
+	return n, nil
+}
+
+// A share is a history.Share with its key in readable form.
+type share struct {
+	Listed
+	Region   string  `json:"region"`
+	Value    float64 `json:"value"`
+	Elements int     `json:"elements"`
+}
+
+func shares(list []history.Share) []share {
+	out := make([]share, len(list))
+	for i, s := range list {
+		out[i] = share{Listed{idOf(s.Key), nameOf(s.Key, maxName)}, s.Region, s.Value, s.Elements}
+	}
+	return out
+}
+
+// usage names keys of this node only: access to one service gives none to the keys of others.
+func (b *board) usage(w http.ResponseWriter, r *http.Request) {
+	var u history.Usage
+	var err error
+	region := r.URL.Query().Get("region")
+	if region != "" {
+		err = b.front.known(region)
+	}
+	if err == nil {
+		u, err = b.History.Usage(r.Context(), region)
+	}
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	answer(w, http.StatusOK, map[string]any{"regions": shares(u.Regions), "prefixes": shares(u.Prefixes), "largest": shares(u.Largest), "hottest": shares(u.Hottest),
+		"scanned": u.Scanned, "elements": u.Elements})
+}
+
+// Dashboard decodes the answer to a GET of a path below /dashboard/, such as "health". These
+// paths are not a stable interface.
+func (c *Client) Dashboard(ctx context.Context, path string, into any) error {
+	return c.ask(ctx, http.MethodGet, "/dashboard/"+path, nil, into)
+}

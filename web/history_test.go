@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/history"
+	"lateral/secret"
+)
+
+// unlinked is a node without peers.
+type unlinked struct{ history.Source }
+
+func (unlinked) Now() time.Time                { return time.Now() }
+func (unlinked) Endpoints() []history.Endpoint { return nil }
+
+func TestHistoryRequests(t *testing.T) {
+	f := newNode().board(true)
+	f.Dashboard.History = history.New("a", "1", unlinked{})
+	f.Dashboard.Diagnose = func(context.Context) (string, error) { return "report", nil }
+	h := f.Handler()
+	for path, want := range map[string]string{
+		"timeline?span=60": `"step":1,"points":60`, "timeline?end=9223372036854775807": `"step":10,"points":360`,
+		"timeline?span=1h": "not a number from 10 to 86400", "timeline?end=-1": "not a number", "usage?region=Unknown": "no_region",
+	} {
+		if w := ask(h, "GET", "/dashboard/"+path, ""); !strings.Contains(w.Body.String(), want) {
+			t.Errorf("%s: %.200s, want %s", path, w.Body, want)
+		}
+	}
+	for _, path := range []string{"health", "timeline", "usage"} {
+		if w := ask(f.entered(new(secret.Door)), "GET", "/dashboard/"+path, ""); w.Code != http.StatusUnauthorized {
+			t.Errorf("%s without a token: %d", path, w.Code)
+		}
+	}
+	for readOnly, want := range map[string]int{"": http.StatusOK, "true": http.StatusForbidden} {
+		if w := ask(h, "POST", "/dashboard/act", `{"do":"diagnose"}`, actionHeader+": x", readOnlyHeader+": "+readOnly); w.Code != want {
+			t.Errorf("diagnose, read-only %q: %d", readOnly, w.Code)
+		}
+	}
+}
