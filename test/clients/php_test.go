@@ -25,6 +25,8 @@ var phpLeft = []struct{ why, tests string }{
 	{"consumer groups, XINFO", "XGroup XAck XReadGroup XPending XClaim XInfo XInfoEmptyStream"},
 	{"GEO, HyperLogLog", "GeoAdd GeoRadius GeoRadiusByMember NestedNullArray PFCommands"},
 	{"DUMP, SLOWLOG, SWAPDB, ACL", "DumpRestore Slowlog SwapDB Acl"},
+	{"needs a value of 256 MiB", "Bitsets"},
+	{"OBJECT ENCODING has one answer for each type", "Object"},
 	{"INFO says nothing of dumps", "Info"},
 	{"WAIT counts peers, where INFO tells of no replicas", "Wait"},
 }
