@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cache
+
+import "errors"
+
+// Errors of regions with Mode=exact.
+var (
+	// ErrNoMajority: the command was not carried out and never will be; it is safe to repeat.
+	ErrNoMajority = errors.New("no majority")
+	// ErrInDoubt: the command was sent to the leader and no answer came. It takes effect once
+	// or not at all, possibly later.
+	ErrInDoubt = errors.New("outcome unknown")
+	// ErrFull: the write would exceed MaxObjects or MaxBytes; an exact region never evicts.
+	ErrFull = errors.New("region is full")
+)
+
+// ExactStatus is the Raft group of a region with Mode=exact, as one member sees it.
+type ExactStatus struct {
+	Group   string        `json:"group,omitempty"`  // "" until this member has joined one
+	Leader  string        `json:"leader,omitempty"` // host/service
+	Term    uint64        `json:"term"`
+	Applied uint64        `json:"applied"` // index of the last log entry applied here
+	Members []ExactMember `json:"members"`
+	// How many more voters, and how many hosts, can fail at once without the loss of the
+	// majority.
+	SurvivesVoters int `json:"survives_voters"`
+	SurvivesHosts  int `json:"survives_hosts"`
+
+	Problem  string   `json:"problem,omitempty"` // why commands are refused here
+	Joining  bool     `json:"joining,omitempty"` // Problem is expected to end within seconds
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// An ExactMember is a process that holds an exact region.
+type ExactMember struct {
+	Name      string `json:"name"` // host/service
+	Role      string `json:"role"` // leader, voter, learner, outside
+	Reachable bool   `json:"reachable"`
+	Lag       uint64 `json:"lag"` // committed log entries that it lacks, according to the leader
+}

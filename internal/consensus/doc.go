@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package consensus runs a self-assembling Raft group in memory, on go.etcd.io/raft.
+//
+// A member (member.go) is deterministic: it is driven by ticks, messages and requests, and has no
+// goroutine, socket or clock of its own. Group runs one on real time; the tests run many in a
+// simulator.
+//
+// # A request
+//
+//  1. Its origin sends it to the leader, with the term and a number that is new for each attempt.
+//  2. When its whole log is applied, the leader executes all queued requests of its term on a
+//     scratch copy of the state, and proposes their effects as one entry. Requests need not be
+//     deterministic: by log matching the entry commits on top of that state or not at all.
+//  3. The entry has the replies of the requests that wrote, so origins find them when they apply
+//     it, even if the leader has failed. The leader sends the other replies after the commit,
+//     which proves that they were not read from a stale state.
+//  4. An origin that applies an entry of a later term knows that its unanswered requests had no
+//     effect, and sends them again. If it skips entries by a snapshot it cannot know that.
+//
+// The transport may lose, delay and reorder messages, but must not duplicate them.
+//
+// # Identity
+//
+// Nothing is on disk, so a member that loses its state takes a new id, and Raft sees a crash
+// without a restart. The upper 48 bits of an id are the Addr of the process.
+//
+// # The group's clock
+//
+// Each entry has a time. A leader continues from the last entry of its predecessor by its own
+// monotonic clock, counted from when it applied that entry. So the clock never runs faster than
+// real time, and only the first leader reads a wall clock.
+//
+// founding.go has the rules for the first group and for recovery, voters.go those for membership.
+package consensus

@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+)
+
+// found starts the first group when at least Founders processes are linked, none of them is in a
+// group, and all have announced the same set of ids. That set is the initial Raft configuration,
+// and its hash names the group. An id enters one group only, so of two attempts by the same
+// processes at most one gets a majority; the other is abandoned, as it has no data.
+//
+// Processes without a disk cannot tell a first start from a restart during a partition. A second
+// group therefore forms if Founders empty processes see each other and no member of the first.
+// That is impossible if Founders is the number of all processes. See also rival.
+func (m *member) found() {
+	ids, view := m.founders(), uint64(0)
+	if ids != nil {
+		view = xxh3.Hash(appendNumbers(nil, ids...)) | 1
+	}
+	if view != m.view {
+		m.view, m.viewSince = view, m.ticks
+	}
+	if view != 0 && !slices.ContainsFunc(ids, func(id uint64) bool { return m.peer(id).View != view }) {
+		m.start(view, ids)
+	}
+}
+
+// founders returns the sorted ids with which a group may be founded now, or nil.
+func (m *member) founders() (ids []uint64) {
+	need := m.Founders
+	for _, p := range m.peers {
+		if m.reachable(p) && p.group == 0 {
+			ids, need = append(ids, p.id), max(need, p.Founders)
+		}
+	}
+	if len(ids) < need || len(ids) <= len(m.linked) || !m.complete {
+		return nil
+	}
+	return ids
+}
+
+// rival returns a member of another working group. No request is accepted while there is one.
+func (m *member) rival() *peer {
+	return m.find(func(p *peer) bool {
+		return p.group != m.group && m.group != 0 && p.Leader != 0 && !slices.Contains(m.replaces, p.group)
+	})
+}
+
+// reset makes this a new, empty member.
+func (m *member) reset() {
+	m.renew()
+	must(m.Machine.Restore(nil))
+}
+
+func (m *member) renew() {
+	m.failSent("this member has left its group")
+	m.requests.queue, m.requests.proposed = nil, proposal{}
+	m.id = uint64(m.Addr)<<incarnationBits | uint64(uint16(m.id+1))
+	m.replica = replica{served: m.served}
+}
+
+// maxReplaces bounds the predecessors that a group remembers.
+const maxReplaces = 32
+
+// recoverable returns what a recovery at this member may lose, or why it is refused.
+func (m *member) recoverable() (risk string, err error) {
+	if p := m.rival(); p != nil {
+		return fmt.Sprintf("everything in the group of %s is lost, its locks too", p.name()), nil
+	}
+	if m.leader != 0 || m.find(func(p *peer) bool { return p.Leader != 0 }) != nil {
+		return "", errors.New("the group has a leader; there is nothing to recover")
+	}
+	if m.ticks-m.served <= patienceTicks {
+		return "", errors.New("an election may be under way; try again in two seconds")
+	}
+	term, index := m.last()
+	if p := m.find(func(p *peer) bool {
+		return p.HasData && (!m.hasData || p.group == m.group && cmp.Or(cmp.Compare(p.LastTerm, term), cmp.Compare(p.LastIndex, index)) > 0)
+	}); p != nil {
+		return "", fmt.Errorf("%s has newer data than this member; recover there", p.name())
+	}
+	const split = "; if unreachable members still run and have a majority, both sides grant the same locks until they meet, and then their side is discarded"
+	if !m.hasData {
+		return "the region starts empty" + split, nil
+	}
+	return fmt.Sprintf("writes after log entry %d that only %s received are lost, locks too%s", index, m.missingVoters(), split), nil
+}
+
+// recover founds a group of this member alone, with its data. Members of the groups that it
+// replaces drop theirs and join.
+func (m *member) recover() {
+	m.failSent("the group was recovered")
+	for _, e := range m.unapplied() { // the lost leader may have committed and answered them
+		if isBatch(e) {
+			if now, _ := m.applyBatch(e); now > m.now() {
+				m.setClock(now)
+			}
+		}
+	}
+	ended := slices.Clone(m.replaces)
+	end := func(group uint64) {
+		if group != 0 && !slices.Contains(ended, group) {
+			ended = append(ended, group)
+		}
+	}
+	for _, p := range m.peers {
+		end(p.group)
+	}
+	end(m.group)
+	clock, hasData := m.clock, m.hasData
+	m.renew()
+	m.clock, m.hasData, m.replaces = clock, hasData, ended[max(0, len(ended)-maxReplaces):]
+	m.start(m.rand.Uint64()|1, []uint64{m.id})
+	m.raft.Campaign()
+}

@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"encoding/binary"
+	"math"
+
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+	"google.golang.org/protobuf/proto"
+)
+
+// storage is the log. It makes snapshots on demand and keeps none.
+type storage struct {
+	*raft.MemoryStorage
+	m            *member
+	captured     map[uint64]func([]byte) []byte // by index, until the messages are sent
+	snapshotSent int                            // tick
+	mark         uint64                         // the next compaction drops entries up to here
+	sinceMark    int                            // bytes
+}
+
+// Snapshot returns the header only. The state is encoded with the message, outside the member's
+// goroutine, where it does not delay heartbeats.
+func (s *storage) Snapshot() (*pb.Snapshot, error) {
+	now, state := s.m.now(), s.m.Machine.Snapshot()
+	if s.captured == nil {
+		s.captured = map[uint64]func([]byte) []byte{}
+	}
+	s.captured[s.m.applied] = func(b []byte) []byte { return state(binary.AppendUvarint(b, uint64(now))) }
+	return s.m.snapshotHeader(), nil
+}
+
+func (m *member) snapshotHeader() *pb.Snapshot {
+	return &pb.Snapshot{Metadata: &pb.SnapshotMetadata{Index: new(m.applied), Term: new(m.appliedTerm), ConfState: proto.CloneOf(m.conf)}}
+}
+
+func (m *member) restore(s *pb.Snapshot) {
+	r := reader{rest: s.GetData()}
+	if now := r.number(); now != 0 {
+		m.setClock(int64(now))
+		m.hasData = true
+	}
+	must(r.err)
+	must(m.Machine.Restore(r.rest))
+	meta := s.GetMetadata()
+	m.applied, m.appliedTerm, m.conf = meta.GetIndex(), meta.GetTerm(), meta.GetConfState()
+	must(m.log.ApplySnapshot(m.snapshotHeader()))
+	m.log.mark = 0
+	m.failSent("this member fell behind and was sent a snapshot")
+}
+
+// restoring returns the members that the leader has sent a snapshot and that have not confirmed it.
+func (m *member) restoring() (ids []uint64) {
+	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if p.State == tracker.StateSnapshot {
+			ids = append(ids, id)
+		}
+	})
+	return ids
+}
+
+func (m *member) retrySnapshots() {
+	if m.ticks-m.log.snapshotSent == snapshotTicks {
+		for _, id := range m.restoring() {
+			m.raft.ReportSnapshot(id, raft.SnapshotFailure)
+		}
+	}
+}
+
+// last returns the term and the index of the last entry.
+func (m *member) last() (term, index uint64) {
+	if m.raft != nil {
+		index, _ = m.log.LastIndex()
+		term, _ = m.log.Term(index)
+	}
+	return term, index
+}
+
+func (m *member) unapplied() []*pb.Entry {
+	_, last := m.last()
+	if last == m.applied {
+		return nil
+	}
+	entries, err := m.log.Entries(m.applied+1, last+1, math.MaxUint64)
+	must(err)
+	return entries
+}
+
+func isBatch(e *pb.Entry) bool { return e.GetType() == pb.EntryNormal && len(e.GetData()) > 0 }
+
+// entryOverhead is about the memory of an entry without its data.
+const entryOverhead = 160
+
+func (m *member) apply(e *pb.Entry) {
+	if e.GetTerm() > m.appliedTerm {
+		m.repeatSent()
+	}
+	m.applied, m.appliedTerm = e.GetIndex(), e.GetTerm()
+	m.log.sinceMark += len(e.GetData()) + entryOverhead
+	switch {
+	case e.GetType() == pb.EntryConfChange:
+		change := &pb.ConfChange{}
+		must(proto.Unmarshal(e.GetData(), change))
+		m.conf = m.raft.ApplyConfChange(change)
+		m.reviewDue = true
+	case isBatch(e):
+		now, replies := m.applyBatch(e)
+		m.answer(replies)
+		if own := m.requests.proposed; own.index == m.applied && own.term == m.appliedTerm {
+			m.requests.proposed = proposal{}
+			m.reply(own.reads)
+		} else {
+			m.setClock(now)
+		}
+	}
+}
+
+func (m *member) applyBatch(e *pb.Entry) (now int64, replies []item) {
+	r := reader{rest: e.GetData()}
+	now, replies = int64(r.number()), r.items()
+	must(r.err)
+	must(m.Machine.Apply(r.rest))
+	return now, replies
+}
+
+// compact drops old entries. It keeps more while a snapshot is under way, whose receiver needs
+// all entries after it.
+func (m *member) compact() {
+	s := m.log
+	if s.sinceMark < m.keepLog || s.sinceMark < 64*m.keepLog && len(m.restoring()) > 0 {
+		return
+	}
+	if s.mark != 0 {
+		must(s.Compact(s.mark))
+	}
+	s.mark, s.sinceMark = m.applied, 0
+}

@@ -1,0 +1,293 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"lateral/cache"
+)
+
+// A Machine is the replicated state. Times are those of the group's clock, in ms.
+type Machine interface {
+	// Begin starts a batch on a scratch copy of the state.
+	Begin(now int64) Batch
+	// Due reports whether a batch without requests would have effects.
+	Due(now int64) bool
+	Apply(effects []byte) error
+	// Snapshot captures the state. The result appends it, and may be called by any goroutine.
+	Snapshot() func([]byte) []byte
+	// Restore replaces the state by a snapshot; without bytes it empties it.
+	Restore(snapshot []byte) error
+}
+
+// A Batch executes requests in order, each on the result of the earlier ones.
+type Batch interface {
+	Execute(request []byte) (reply []byte, wrote bool)
+	Effects() []byte
+}
+
+// An Addr identifies a process.
+type Addr uint64
+
+const incarnationBits = 16
+
+// AddrOf returns the address of a node.
+func AddrOf(node cache.NodeID) Addr { return addrOf(uint64(node)) }
+
+func addrOf(id uint64) Addr { return Addr(id >> incarnationBits) }
+
+// Config describes a member.
+type Config struct {
+	Addr          Addr
+	Host, Service string
+	Founders      int // processes that the first group needs
+	Machine       Machine
+	Wall          func() int64 // ms since 1970
+	// Peers returns the linked processes that take part, and whether every process that
+	// discovery has found is linked.
+	Peers func() (linked []Addr, complete bool)
+}
+
+// environment is what differs between Group and the simulator.
+type environment struct {
+	send      func(to Addr, m *message)
+	monotonic func() time.Duration
+	rand      *rand.Rand
+	keepLog   int // bytes of applied entries kept for members that lag
+}
+
+const tickInterval = 50 * time.Millisecond
+
+// Timeouts count ticks, so a process that was paused does not take all others for dead.
+const (
+	leaderTicks   = 6   // of silence, after which a follower would vote for another member
+	quorumTicks   = 10  // in which a leader must hear from a majority
+	beaconTicks   = 8   // between beacons
+	reachTicks    = 20  // of silence, after which a peer is unreachable
+	settleTicks   = 20  // for which founders must have seen the same peers
+	patienceTicks = 30  // without a leader, after which requests are refused at once
+	replaceTicks  = 40  // of silence, after which a voter is replaced
+	snapshotTicks = 60  // after which a snapshot is sent again
+	abandonTicks  = 60  // without a leader, after which a group without data is given up
+	requestTicks  = 100 // after which a request fails
+	dropTicks     = 300 // of silence, after which a learner is removed
+)
+
+// A member is one process's part in the group. It is not safe for concurrent use.
+type member struct {
+	Config
+	environment
+	id        uint64
+	ticks     int
+	preferred bool // as leader
+	leaving   bool
+
+	peers     []*peer // ordered by address
+	linked    []Addr
+	complete  bool
+	announced beacon
+	requests  requests
+
+	replica
+}
+
+// replica is what a member loses with its id.
+type replica struct {
+	view      uint64 // see beacon.View
+	viewSince int
+
+	group    uint64
+	replaces []uint64
+	raft     *raft.RawNode // nil outside a group
+	log      *storage
+	conf     *pb.ConfState
+	hasData  bool // a batch has been in the log
+
+	leader, term         uint64
+	applied, appliedTerm uint64
+	clock                groupClock
+
+	leaderHeard int // tick
+	served      int // last tick at which requests could be sent
+	campaignAt  int
+	reviewDue   bool // the leader has to look at the membership
+	transferAt  int  // earliest tick of the next transfer of leadership
+}
+
+// groupClock is the group's time minus the monotonic time; 0 before the first entry.
+type groupClock time.Duration
+
+func (c groupClock) at(monotonic time.Duration) int64 {
+	if c == 0 {
+		return 0
+	}
+	return (time.Duration(c) + monotonic).Milliseconds()
+}
+
+func (m *member) now() int64 { return m.clock.at(m.monotonic()) }
+
+func (m *member) setClock(ms int64) {
+	m.clock = groupClock(time.Duration(ms)*time.Millisecond - m.monotonic())
+}
+
+func newMember(c Config, env environment) *member {
+	return &member{Config: c, environment: env, id: uint64(c.Addr)<<incarnationBits | 1}
+}
+
+// must stops the member at a violated invariant, as package raft does; see Group.Run.
+func must(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+var quiet = func() raft.Logger {
+	l := slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)
+	l.SetOutput(io.Discard) // skips formatting
+	return &raft.DefaultLogger{Logger: l}
+}()
+
+// start enters a group. Without voters the member waits for the leader's snapshot.
+func (m *member) start(group uint64, voters []uint64) {
+	m.group, m.view, m.conf = group, 0, &pb.ConfState{Voters: voters}
+	m.log = &storage{MemoryStorage: raft.NewMemoryStorage(), m: m}
+	if len(voters) > 0 {
+		m.applied, m.appliedTerm, m.term = 1, 1, 1
+		must(m.log.ApplySnapshot(m.snapshotHeader()))
+		must(m.log.SetHardState(&pb.HardState{Term: new(m.term), Commit: new(m.applied)}))
+	}
+	var err error
+	m.raft, err = raft.NewRawNode(&raft.Config{ID: m.id, Storage: m.log, Applied: m.applied, Logger: quiet,
+		ElectionTick: quorumTicks, HeartbeatTick: 1, CheckQuorum: true, PreVote: true, StepDownOnRemoval: true,
+		DisableProposalForwarding: true, MaxSizePerMsg: batchBytes, MaxInflightMsgs: 256, MaxInflightBytes: 1 << 20})
+	must(err)
+	m.leaderHeard, m.served, m.campaignAt = m.ticks, m.ticks, m.ticks+1+m.rand.IntN(leaderTicks)
+}
+
+func (m *member) leads() bool { return m.leader == m.id }
+
+func (m *member) tick() {
+	m.ticks++
+	m.linked, m.complete = m.Peers()
+	switch {
+	case m.raft == nil:
+		m.found()
+	case m.leads():
+		m.raft.Tick()
+		m.postponeElection()
+		m.retrySnapshots()
+		m.reviewDue = true
+	case !m.hasData && m.ticks-m.leaderHeard > abandonTicks:
+		m.reset()
+	default:
+		m.elect()
+	}
+	m.announce()
+	m.expireRequests()
+}
+
+// elect is the election timer. That of package raft cannot be seeded, so only leaders tick it.
+func (m *member) elect() {
+	if m.leader != 0 && m.ticks-m.leaderHeard >= leaderTicks {
+		m.raft.ForgetLeader()
+	}
+	if m.ticks >= m.campaignAt {
+		m.raft.Campaign() // without effect on a learner
+		slow := min((m.ticks-m.leaderHeard)/8, quorumTicks)
+		m.campaignAt = m.ticks + 1 + slow + m.rand.IntN(4+slow)
+	}
+}
+
+func (m *member) postponeElection() {
+	m.leaderHeard, m.campaignAt = m.ticks, m.ticks+leaderTicks+1+m.rand.IntN(4)
+}
+
+func (m *member) receive(msg *message) {
+	if msg.kind == kindBeacon {
+		m.hear(msg.from, msg.group, msg.beacon)
+		return
+	}
+	if msg.to != m.id {
+		return
+	}
+	if m.raft == nil && msg.kind == kindRaft {
+		m.start(msg.group, nil)
+	}
+	if m.raft == nil || msg.group != m.group {
+		return
+	}
+	switch msg.kind {
+	case kindRaft:
+		m.raft.Step(msg.raft) // fails only for answers of members that were removed
+		if t := msg.raft.GetType(); (t == pb.MsgApp || t == pb.MsgHeartbeat) && msg.raft.GetTerm() >= m.term {
+			m.postponeElection()
+		}
+	case kindRequests:
+		m.requests.queue = append(m.requests.queue, msg.items...)
+	case kindReplies:
+		m.answer(msg.items)
+	case kindBusy:
+		if msg.from == m.leader {
+			m.postponeElection()
+		}
+	}
+}
+
+func (m *member) post(to uint64, msg *message) {
+	msg.from, msg.to, msg.group = m.id, to, m.group
+	if to == m.id {
+		m.receive(msg)
+	} else {
+		m.send(addrOf(to), msg)
+	}
+}
+
+// advance does the work that ticks, messages and requests have caused.
+func (m *member) advance() {
+	for {
+		for m.raft != nil && m.raft.HasReady() {
+			m.handle(m.raft.Ready())
+		}
+		m.forward()
+		if !m.lead() {
+			return
+		}
+	}
+}
+
+func (m *member) handle(rd raft.Ready) {
+	if rd.SoftState != nil {
+		m.leader = rd.Lead
+	}
+	if !raft.IsEmptyHardState(rd.HardState) {
+		m.term = rd.GetTerm()
+	}
+	if !raft.IsEmptySnap(rd.Snapshot) {
+		m.restore(rd.Snapshot)
+	}
+	must(m.log.Append(rd.Entries))
+	for _, e := range rd.Entries {
+		m.hasData = m.hasData || isBatch(e)
+	}
+	for _, out := range rd.Messages {
+		msg := &message{kind: kindRaft, raft: out}
+		if out.GetType() == pb.MsgSnap {
+			msg.state = m.log.captured[out.GetSnapshot().GetMetadata().GetIndex()]
+			m.log.snapshotSent = m.ticks
+		}
+		m.post(out.GetTo(), msg)
+	}
+	m.log.captured = nil
+	for _, e := range rd.CommittedEntries {
+		m.apply(e)
+	}
+	m.raft.Advance(rd)
+	m.compact()
+}

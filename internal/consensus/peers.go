@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"cmp"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
+)
+
+// A beacon is what a member tells all linked peers, regularly and when its standing changes.
+type beacon struct {
+	standing
+	Tick      int               `json:"tick"` // orders the beacons of a process
+	Host      string            `json:"host"`
+	Service   string            `json:"service"`
+	Founders  int               `json:"founders"`
+	Replaces  []uint64          `json:"replaces,omitempty"` // groups that recoveries have ended
+	LastTerm  uint64            `json:"last_term"`
+	LastIndex uint64            `json:"last_index"`
+	Lags      map[uint64]uint64 `json:"lags,omitempty"` // from the leader
+}
+
+type standing struct {
+	// View is the hash of the ids with which the member is ready to found a group, or 0.
+	View      uint64 `json:"view,omitempty"`
+	Leader    uint64 `json:"leader,omitempty"`
+	Links     int    `json:"links"`
+	HasData   bool   `json:"has_data,omitempty"`
+	Preferred bool   `json:"preferred,omitempty"`
+	Leaving   bool   `json:"leaving,omitempty"`
+}
+
+// A peer is a process as its last beacon describes it. A member is among its own peers.
+type peer struct {
+	*beacon
+	id, group uint64
+	heard     int // tick
+}
+
+func (p *peer) name() string { return p.Host + "/" + p.Service }
+
+func (m *member) announce() {
+	now := standing{Leader: m.leader, Links: len(m.linked), HasData: m.hasData, Preferred: m.preferred, Leaving: m.leaving}
+	if m.ticks-m.viewSince >= settleTicks {
+		now.View = m.view
+	}
+	if now == m.announced.standing && m.ticks-m.announced.Tick < beaconTicks && m.peer(m.id) != nil {
+		return
+	}
+	b := &beacon{standing: now, Tick: m.ticks, Host: m.Host, Service: m.Service, Founders: m.Founders, Replaces: m.replaces}
+	if b.LastTerm, b.LastIndex = m.last(); m.leads() {
+		b.Lags = m.lags()
+	}
+	m.announced = *b
+	m.hear(m.id, m.group, b)
+	msg := &message{kind: kindBeacon, from: m.id, group: m.group, beacon: b}
+	for _, to := range m.linked {
+		m.send(to, msg)
+	}
+	m.peers = slices.DeleteFunc(m.peers, func(p *peer) bool { return m.ticks-p.heard > dropTicks && !m.inGroup(p.id) })
+}
+
+// lags returns how many committed entries the members lack, for those that lack any.
+func (m *member) lags() (lags map[uint64]uint64) {
+	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if p.Match < m.applied {
+			if lags == nil {
+				lags = map[uint64]uint64{}
+			}
+			lags[id] = m.applied - p.Match
+		}
+	})
+	return lags
+}
+
+func (m *member) hear(id, group uint64, b *beacon) {
+	p := &peer{b, id, group, m.ticks}
+	switch i, known := m.search(addrOf(id)); {
+	case !known:
+		m.peers = slices.Insert(m.peers, i, p)
+	case m.peers[i].Tick < b.Tick:
+		m.peers[i] = p
+	}
+	switch {
+	case m.raft == nil:
+	case group == m.group && len(m.replaces) == 0:
+		m.replaces = b.Replaces
+	case slices.Contains(b.Replaces, m.group):
+		m.reset()
+	}
+}
+
+func (m *member) search(a Addr) (int, bool) {
+	return slices.BinarySearchFunc(m.peers, a, func(p *peer, a Addr) int { return cmp.Compare(addrOf(p.id), a) })
+}
+
+// peer returns nil for an id that is unknown or that its process has given up.
+func (m *member) peer(id uint64) *peer {
+	if i, ok := m.search(addrOf(id)); ok && m.peers[i].id == id {
+		return m.peers[i]
+	}
+	return nil
+}
+
+func (m *member) heardWithin(p *peer, ticks int) bool { return p != nil && m.ticks-p.heard <= ticks }
+
+func (m *member) reachable(p *peer) bool {
+	return m.heardWithin(p, reachTicks) && (p.id == m.id || slices.Contains(m.linked, addrOf(p.id)))
+}
+
+// find returns the first reachable other peer that matches, or nil.
+func (m *member) find(matches func(*peer) bool) *peer {
+	for _, p := range m.peers {
+		if matches(p) && m.reachable(p) && p.id != m.id {
+			return p
+		}
+	}
+	return nil
+}
+
+func (m *member) votes(id uint64) bool { return slices.Contains(m.conf.GetVoters(), id) }
+
+func (m *member) inGroup(id uint64) bool {
+	return m.votes(id) || slices.Contains(m.conf.GetLearners(), id)
+}

@@ -1,0 +1,202 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"lateral/cache"
+)
+
+// A call is a request at its origin.
+type call struct {
+	request  []byte
+	done     func(reply []byte, err error) // nil once it is answered
+	gone     <-chan struct{}               // closed if the caller no longer waits
+	deadline int                           // tick
+	attempt  uint64
+}
+
+type requests struct {
+	unsent, sent []*call // sent is ordered by attempt, and all of it is of appliedTerm
+	attempts     uint64
+
+	// Of the leader.
+	queue    []item
+	proposed proposal
+}
+
+// A proposal is the batch that awaits its commit.
+type proposal struct {
+	term, index uint64
+	reads       []item // replies that are not in the entry
+}
+
+// batchBytes is the size at which a batch takes no more requests.
+const batchBytes = 128 << 10
+
+func (m *member) submit(c *call) {
+	c.deadline = m.ticks + requestTicks
+	m.requests.unsent = append(m.requests.unsent, c)
+}
+
+func (c *call) finish(reply []byte, err error) {
+	if done := c.done; done != nil {
+		c.done, c.request = nil, nil
+		done(reply, err)
+	}
+}
+
+func (c *call) finished() bool { return c.done == nil }
+
+func (m *member) serves() bool { return m.leader != 0 && m.appliedTerm == m.term && m.rival() == nil }
+
+// forward sends requests to the leader, or refuses them if none is to be expected soon.
+func (m *member) forward() {
+	r := &m.requests
+	if !m.serves() {
+		if len(r.unsent) > 0 && m.ticks-m.served > patienceTicks && !m.joining() {
+			m.refuse(len(r.unsent))
+		}
+		return
+	}
+	m.served = m.ticks
+	var items []item
+	size := 0
+	for i, c := range r.unsent {
+		select {
+		case <-c.gone:
+		default:
+			r.attempts++
+			c.attempt = r.attempts
+			r.sent = append(r.sent, c)
+			items = append(items, item{m.id, m.term, c.attempt, c.request})
+			size += len(c.request)
+		}
+		if size >= batchBytes || i == len(r.unsent)-1 {
+			m.post(m.leader, &message{kind: kindRequests, items: items})
+			items, size = nil, 0
+		}
+	}
+	clear(r.unsent)
+	r.unsent = r.unsent[:0]
+}
+
+// refuse fails the n oldest unsent requests.
+func (m *member) refuse(n int) {
+	err := fmt.Errorf("%w: %s", cache.ErrNoMajority, cmp.Or(m.problem(), "the election took too long"))
+	for _, c := range m.requests.unsent[:n] {
+		c.finish(nil, err)
+	}
+	m.requests.unsent = slices.Delete(m.requests.unsent, 0, n)
+}
+
+func (m *member) expireRequests() {
+	r := &m.requests
+	if n, _ := slices.BinarySearchFunc(r.unsent, m.ticks, func(c *call, t int) int { return c.deadline - t }); n > 0 {
+		m.refuse(n)
+	}
+	if len(r.sent) > 0 && m.ticks-m.served > patienceTicks {
+		m.failSent(m.problem())
+	}
+	for _, c := range r.sent {
+		if c.deadline < m.ticks {
+			c.finish(nil, fmt.Errorf("%w: the leader did not answer within %v", cache.ErrInDoubt, requestTicks*tickInterval))
+		}
+	}
+	r.sent = slices.DeleteFunc(r.sent, (*call).finished)
+}
+
+func (m *member) failSent(why string) {
+	for _, c := range m.requests.sent {
+		c.finish(nil, fmt.Errorf("%w: %s", cache.ErrInDoubt, why))
+	}
+	m.requests.sent = nil
+}
+
+// repeatSent is called when the term of the sent requests can have no more entries.
+func (m *member) repeatSent() {
+	r := &m.requests
+	r.unsent, r.sent = append(r.sent, r.unsent...), nil
+}
+
+func (m *member) answer(replies []item) {
+	r := &m.requests
+	for _, reply := range replies {
+		if reply.origin != m.id {
+			continue
+		}
+		if i, ok := slices.BinarySearchFunc(r.sent, reply.attempt, func(c *call, n uint64) int { return cmp.Compare(c.attempt, n) }); ok {
+			r.sent[i].finish(reply.data, nil)
+		}
+	}
+	r.sent = slices.DeleteFunc(r.sent, (*call).finished)
+}
+
+// reply sends replies to their origins.
+func (m *member) reply(replies []item) {
+	slices.SortFunc(replies, func(a, b item) int { return cmp.Compare(a.origin, b.origin) })
+	from := 0
+	for i, r := range replies {
+		if i == len(replies)-1 || replies[i+1].origin != r.origin {
+			m.post(r.origin, &message{kind: kindReplies, items: replies[from : i+1]})
+			from = i + 1
+		}
+	}
+}
+
+// lead proposes the next entry, if there is one, and reports whether it has.
+func (m *member) lead() bool {
+	r := &m.requests
+	if !m.leads() {
+		r.queue = nil // the origins repeat them in the next term
+		return false
+	}
+	if _, last := m.last(); last != m.applied {
+		return false
+	}
+	if m.raft.BasicStatus().LeadTransferee != 0 {
+		return false
+	}
+	due := false
+	if m.reviewDue {
+		if m.reviewDue = false; m.review() {
+			return true
+		}
+		due = m.Machine.Due(m.now())
+	}
+	r.queue = slices.DeleteFunc(r.queue, func(q item) bool { return q.term != m.term })
+	if len(r.queue) == 0 && !due {
+		return false
+	}
+	m.execute()
+	return true
+}
+
+func (m *member) execute() {
+	if m.clock == 0 {
+		m.setClock(m.Wall())
+	}
+	r, now := &m.requests, m.now()
+	batch := m.Machine.Begin(now)
+	var reads, writes []item
+	size := 0
+	for _, q := range r.queue {
+		var wrote bool
+		if q.data, wrote = batch.Execute(q.data); wrote {
+			writes = append(writes, q)
+		} else {
+			reads = append(reads, q)
+		}
+		if size += len(q.data); size+len(batch.Effects()) >= batchBytes || m.now()-now >= tickInterval.Milliseconds() {
+			break
+		}
+	}
+	r.queue = slices.Delete(r.queue, 0, len(reads)+len(writes))
+	r.proposed = proposal{m.term, m.applied + 1, reads}
+	entry := binary.AppendUvarint(make([]byte, 0, 16+itemsSize(writes)+len(batch.Effects())), uint64(now))
+	must(m.raft.Propose(append(appendItems(entry, writes), batch.Effects()...)))
+}

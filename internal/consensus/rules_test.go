@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+)
+
+// counted starts all processes and counts to 1.
+func counted(t *testing.T, w *world) *world {
+	t.Helper()
+	w.startAll()
+	w.run(3 * time.Second)
+	w.expect(t, 0, opIncr, 1)
+	w.run(time.Second)
+	return w
+}
+
+func (w *world) expect(t *testing.T, slot int, op, want uint64) {
+	t.Helper()
+	if got, err := w.do(slot, op); got != want || err != nil {
+		t.Fatalf("slot %d answers %d, %v; want %d", slot, got, err, want)
+	}
+}
+
+func (w *world) refuses(t *testing.T, slot int, reason string) {
+	t.Helper()
+	began := w.now
+	if _, err := w.do(slot, opIncr); !errors.Is(err, cache.ErrNoMajority) || !strings.Contains(err.Error(), reason) || w.now-began > tickInterval {
+		t.Fatalf("slot %d: %v after %v; want %q at once", slot, err, w.now-began, reason)
+	}
+}
+
+func TestPartitionAtStart(t *testing.T) {
+	w := newWorld(1, 5, 3)
+	w.unlinked = true
+	w.isolate(3, 4)
+	counted(t, w).refuses(t, 4, "2 of the 3 processes")
+	w.isolate()
+	w.run(time.Second)
+	w.expect(t, 4, opIncr, 2)
+}
+
+func TestNoFoundingBesideAnUnlinkedMember(t *testing.T) {
+	w := newWorld(1, 1, 1)
+	w.startAll()
+	w.procs[0].Peers = func() ([]Addr, bool) { return nil, false }
+	w.run(5 * time.Second)
+	w.refuses(t, 0, "has no link")
+}
+
+func TestFoundersAgreeOnTheirSet(t *testing.T) {
+	w := counted(t, newWorld(1, 4, 3))
+	w.unlinked = true
+	w.isolate(0)
+	w.cut[0][1], w.cut[1][0] = false, false // only one of the three new processes sees the survivor
+	clear(w.procs[1:])
+	w.run(time.Second)
+	w.startAll()
+	w.run(10 * time.Second)
+	if got, err := w.do(3, opRead); err == nil {
+		t.Fatalf("a second group answers %d", got)
+	}
+}
+
+func TestMajorityRestartsAndRecovery(t *testing.T) {
+	w := counted(t, newWorld(1, 3, 3))
+	if _, err := w.procs[0].recoverable(); err == nil {
+		t.Fatal("a working group can be recovered")
+	}
+	w.unlinked = true
+	w.isolate(0)
+	w.start(1)
+	w.start(2)
+	w.run(time.Minute)
+	w.refuses(t, 0, "missing: h1/s1, h2/s2")
+	w.refuses(t, 1, "2 of the 3 processes")
+	w.isolate()
+	w.run(time.Minute)
+	w.refuses(t, 1, "the group of h0/s0 has no leader")
+	if _, err := w.procs[1].recoverable(); err == nil || !strings.Contains(err.Error(), "h0/s0 has newer data") {
+		t.Fatalf("recovery at an empty member: %v", err)
+	}
+	if risk, err := w.procs[0].recoverable(); err != nil || !strings.Contains(risk, "only h1/s1, h2/s2 received") {
+		t.Fatal(risk, err)
+	}
+	w.procs[0].recover()
+	w.run(time.Second)
+	w.expect(t, 2, opIncr, 2)
+}
+
+func TestRecoveryOfTwoLosesNothing(t *testing.T) {
+	w := counted(t, newWorld(1, 2, 2))
+	l := w.leader()
+	other := w.procs[1-l.slot]
+	_, before := other.last()
+	w.submit(l, input{op: opIncr}, func(uint64, error) { w.procs[l.slot] = nil })
+	for last := before; last == before; _, last = other.last() {
+		w.run(time.Microsecond)
+	}
+	w.cut[l.slot][other.slot] = true // the commit is not announced
+	w.run(3 * time.Second)
+	other.recover()
+	w.expect(t, other.slot, opRead, 2)
+}
+
+func TestTwoGroupsStopWhenTheyMeet(t *testing.T) {
+	w := newWorld(1, 6, 3)
+	w.unlinked = true
+	w.isolate(0, 1, 2)
+	counted(t, w).expect(t, 5, opIncr, 1)
+	w.expect(t, 5, opIncr, 2)
+	w.isolate()
+	w.run(3 * time.Second)
+	w.refuses(t, 0, "two groups")
+	w.refuses(t, 5, "two groups")
+	w.procs[5].recover()
+	w.run(2 * time.Second)
+	w.expect(t, 0, opRead, 2)
+}
+
+func TestFailoverWithinASecond(t *testing.T) {
+	for seed := range uint64(100) {
+		w := counted(t, newWorld(seed, 3, 3))
+		slot, began := w.leader().slot, w.now
+		w.isolate(slot)
+		if w.expect(t, (slot+1)%3, opIncr, 2); w.now-began > time.Second {
+			t.Errorf("seed %d: %v of simulated time", seed, w.now-began)
+		}
+	}
+}
+
+func TestVoters(t *testing.T) {
+	for _, c := range []struct{ processes, hosts, voters, survives int }{{1, 1, 1, 0}, {2, 2, 2, 0}, {4, 2, 3, 0}, {9, 3, 3, 1}, {4, 4, 3, 1}, {6, 6, 5, 2}, {9, 9, 7, 3}} {
+		for seed := range uint64(3) {
+			w := newWorld(seed, c.processes, c.processes)
+			w.hosts = c.hosts
+			counted(t, w)
+			for range 2 {
+				l := w.leader()
+				if st := l.status(); len(l.conf.GetVoters()) != c.voters || st.SurvivesHosts != c.survives {
+					t.Fatalf("%+v: %+v", c, st)
+				}
+				if c.survives > 0 { // a learner takes the place
+					w.procs[l.slot] = nil
+					w.run(4 * time.Second)
+				}
+			}
+		}
+	}
+}
+
+func TestNewcomerLearnsBeforeItVotes(t *testing.T) {
+	w := counted(t, newWorld(1, 1, 1))
+	w.procs = append(w.procs, nil)
+	w.start(1)
+	w.procs[1].send = func(to Addr, m *message) {
+		if m.kind == kindBeacon {
+			w.send(w.procs[1], to, m)
+		}
+	}
+	w.run(2 * time.Second)
+	w.expect(t, 0, opIncr, 2)
+}
+
+func TestRollingRestart(t *testing.T) {
+	for seed := range uint64(20) {
+		n := 2 + int(seed%2)
+		w := counted(t, newWorld(seed, n, n))
+		for slot, p := range slices.Clone(w.procs) {
+			w.leave(p)
+			w.start(slot)
+			w.expect(t, slot, opIncr, uint64(slot+2))
+		}
+	}
+}
+
+func TestPreferredMemberLeads(t *testing.T) {
+	w := counted(t, newWorld(1, 4, 4))
+	for _, p := range w.procs {
+		p.preferred = true
+		if w.run(2 * time.Second); w.leader() != p {
+			t.Fatalf("slot %d: %+v", p.slot, p.status())
+		}
+		p.preferred = false
+	}
+}

@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"flag"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+)
+
+var (
+	schedules = flag.Uint64("schedules", 300, "number of simulated schedules")
+	firstSeed = flag.Uint64("seed", 0, "seed of the first")
+)
+
+// schedule runs clients and random faults, from before the founding on, then ends the faults.
+func schedule(seed uint64) *world {
+	n := []int{3, 3, 3, 3, 2, 4, 4, 5}[seed%8]
+	w := newWorld(seed, n, n)
+	w.hosts, w.keepLog = max(2, n-w.rand.IntN(2)), 100<<w.rand.IntN(9)
+	w.startAll()
+	stopped := false
+	for range 4 {
+		w.client(&stopped)
+	}
+	w.run(time.Second + w.upTo(time.Second))
+	for range 7 {
+		w.disturb()
+		w.run(w.upTo(time.Second))
+	}
+	stopped, w.lossy = true, 0
+	w.isolate()
+	w.startAll()
+	w.until(30*time.Second, func() bool { return w.allServe() || w.majorityLost() })
+	for try := 0; !w.majorityLost(); try++ {
+		if _, err := w.do(w.rand.IntN(n), opRead); err == nil && w.allServe() {
+			break
+		} else if try == 5 {
+			w.fault("no service after the faults have ended: %v", err)
+			break
+		}
+		w.run(2 * time.Second)
+	}
+	if !w.linearizable() {
+		w.fault("the history is not linearizable")
+	}
+	return w
+}
+
+func (w *world) client(stopped *bool) {
+	continued := false
+	next := func() {
+		if !continued && !*stopped {
+			continued = true
+			w.after(w.upTo(300*time.Millisecond), func() { w.client(stopped) })
+		}
+	}
+	if p := w.procs[w.rand.IntN(len(w.procs))]; p != nil {
+		w.submit(p, input{op: w.rand.Uint64N(ops)}, func(uint64, error) { next() })
+	}
+	w.after(700*time.Millisecond, next)
+}
+
+func (w *world) disturb() {
+	slot := w.rand.IntN(len(w.procs))
+	if l := w.leader(); l != nil && w.rand.IntN(2) == 0 {
+		slot = l.slot
+	}
+	p := w.procs[slot]
+	if p == nil {
+		w.start(slot)
+		return
+	}
+	// With the last copy of the data gone a new, empty group is correct.
+	mayEnd := func() bool {
+		return !p.hasData || slices.ContainsFunc(w.procs, func(o *process) bool { return o != nil && o != p && o.hasData })
+	}
+	switch kind := w.rand.IntN(12); kind {
+	case 0, 1:
+		if p.leaving = kind == 1; p.leaving {
+			w.until(time.Second, p.left)
+		}
+		if p.leaving = false; mayEnd() {
+			if w.procs[slot] = nil; w.rand.IntN(4) > 0 {
+				w.start(slot)
+			}
+		}
+	case 2, 3:
+		p.paused = w.now + w.upTo(1500*time.Millisecond)
+	case 4, 5:
+		w.unlinked = w.rand.IntN(2) == 0
+		w.isolate([]int{slot, w.rand.IntN(len(w.procs))}[:kind-3]...)
+	case 6:
+		w.cut[slot][w.rand.IntN(len(w.procs))] = true
+	case 7, 8:
+		w.lossy = w.rand.Float64() / 4
+	case 9:
+		p.skew, p.preferred = w.rand.Int64N(2e7)-1e7, !p.preferred
+	default:
+		w.isolate()
+	}
+}
+
+// majorityLost reports whether some member with data has a configuration of which half has ended.
+func (w *world) majorityLost() bool {
+	return slices.ContainsFunc(w.procs, func(p *process) bool {
+		alive := 0
+		for _, o := range w.procs {
+			if p.votes(o.id) {
+				alive++
+			}
+		}
+		return p.hasData && alive <= len(p.conf.GetVoters())/2
+	})
+}
+
+func TestSchedules(t *testing.T) {
+	var answered, lost uint64
+	for seed := *firstSeed; seed < *firstSeed+*schedules; seed++ {
+		w := schedule(seed)
+		if len(w.faults) > 0 {
+			for _, p := range w.procs {
+				t.Logf("%+v", p.status())
+			}
+			t.Fatalf("-seed %d: %s", seed, w.faults[0])
+		}
+		for _, op := range w.history {
+			if op.Output != nil {
+				answered++
+			}
+		}
+		if w.majorityLost() {
+			lost++
+		}
+	}
+	t.Logf("%d schedules, %d requests carried out, %d schedules lost their majority", *schedules, answered, lost)
+	if *schedules >= 100 && (answered < 20**schedules || lost > *schedules/3) {
+		t.Error("the schedules do too little to show anything")
+	}
+}
+
+func TestSeedRepeats(t *testing.T) {
+	for seed := range uint64(8) {
+		if !reflect.DeepEqual(schedule(seed).history, schedule(seed).history) {
+			t.Errorf("seed %d gives two histories", seed)
+		}
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	f.Add((&message{kind: kindRequests, items: []item{{1, 2, 3, []byte("x")}}}).append(nil))
+	f.Add((&message{kind: kindBeacon, beacon: &beacon{Host: "h"}}).append(nil))
+	f.Add([]byte{kindRaft, 1, 2, 3, 2, 8, 3})
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if m, err := decode(b); err == nil {
+			if again, err := decode(m.append(nil)); err != nil || !reflect.DeepEqual(m.items, again.items) {
+				t.Errorf("%+v became %+v, %v", m, again, err)
+			}
+		}
+	})
+}

@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+)
+
+// joining reports whether this member is about to found a group or to be taken into one.
+func (m *member) joining() bool {
+	switch {
+	case m.applied > 1 || m.rival() != nil:
+		return false
+	case m.raft != nil:
+		return m.ticks-m.leaderHeard <= patienceTicks
+	}
+	return m.view != 0 || m.ticks <= settleTicks || m.find(func(p *peer) bool { return p.Leader != 0 }) != nil
+}
+
+// problem says why requests cannot be sent, "" if they can.
+func (m *member) problem() string {
+	if m.serves() {
+		return ""
+	}
+	if p := m.rival(); p != nil {
+		return fmt.Sprintf("two groups were founded apart, and %s is in the other; recover the region on the side that is to stay, and raise Founders", p.name())
+	}
+	if p := m.find(func(p *peer) bool { return p.Leader != 0 }); p != nil || m.leader != 0 {
+		return "this member has not reached the leader or not caught up with it"
+	}
+	if voters := m.conf.GetVoters(); len(voters) > 0 {
+		if up, _ := m.reachableVoters(); up <= len(voters)/2 {
+			return fmt.Sprintf("%d of %d voters are reachable, %d are needed; missing: %s; if their processes have ended, recover the region", up, len(voters), len(voters)/2+1, m.missingVoters())
+		}
+		return "a leader is being elected"
+	}
+	switch p := m.find(func(p *peer) bool { return p.HasData }); {
+	case p != nil:
+		return fmt.Sprintf("the group of %s has no leader; if most of its voters have ended, recover the region there", p.name())
+	case len(m.linked)+1 < m.Founders:
+		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(m.linked)+1, m.Founders)
+	case !m.complete:
+		return "the group is not founded while a discovered member has no link"
+	}
+	return "the group is founded when all its processes are linked with each other"
+}
+
+func (m *member) nameOf(id uint64) string {
+	if i, ok := m.search(addrOf(id)); ok {
+		return m.peers[i].name()
+	}
+	return cache.NodeID(id).String()
+}
+
+func (m *member) missingVoters() string {
+	var names []string
+	for _, id := range m.conf.GetVoters() {
+		if !m.reachable(m.peer(id)) {
+			names = append(names, m.nameOf(id))
+		}
+	}
+	slices.Sort(names)
+	return cmp.Or(strings.Join(names, ", "), "other members")
+}
+
+func (m *member) reachableVoters() (n int, byHost map[string]int) {
+	byHost = map[string]int{}
+	for _, id := range m.conf.GetVoters() {
+		if p := m.peer(id); m.reachable(p) {
+			byHost[p.Host]++
+			n++
+		}
+	}
+	return n, byHost
+}
+
+func (m *member) status() cache.ExactStatus {
+	st := cache.ExactStatus{Term: m.term, Applied: m.applied, Problem: m.problem(), Joining: m.joining(), Members: m.memberStatus()}
+	if m.group != 0 {
+		st.Group = cache.NodeID(m.group).String()
+	}
+	if m.leader != 0 {
+		st.Leader = m.nameOf(m.leader)
+	}
+	up, byHost := m.reachableVoters()
+	spare := max(0, up-len(m.conf.GetVoters())/2-1)
+	st.SurvivesVoters = spare
+	for _, n := range slices.Backward(slices.Sorted(maps.Values(byHost))) {
+		if spare -= n; spare >= 0 {
+			st.SurvivesHosts++
+		}
+	}
+	if st.Problem == "" && st.SurvivesHosts == 0 {
+		st.Warnings = append(st.Warnings, "the loss of one host can stop the region; it takes running processes on three hosts to survive that")
+	}
+	if n := len(m.linked) + 1; n > m.Founders {
+		st.Warnings = append(st.Warnings, fmt.Sprintf("%d of the %d processes would found a second group if they started cut off from the others; Founders=%d rules that out", m.Founders, n, n))
+	}
+	if p := m.find(func(p *peer) bool { return p.Founders != m.Founders }); p != nil {
+		st.Warnings = append(st.Warnings, fmt.Sprintf("Founders is %d here and %d at %s; the larger counts", m.Founders, p.Founders, p.name()))
+	}
+	return st
+}
+
+func (m *member) memberStatus() []cache.ExactMember {
+	ids := slices.Concat(m.conf.GetVoters(), m.conf.GetLearners())
+	for _, p := range m.peers {
+		if m.reachable(p) && !m.inGroup(p.id) {
+			ids = append(ids, p.id)
+		}
+	}
+	all := make([]cache.ExactMember, len(ids))
+	for i, id := range ids {
+		all[i] = cache.ExactMember{Name: m.nameOf(id), Role: "outside", Reachable: m.reachable(m.peer(id))}
+		switch {
+		case id == m.leader:
+			all[i].Role = "leader"
+		case m.votes(id):
+			all[i].Role = "voter"
+		case m.inGroup(id):
+			all[i].Role = "learner"
+		}
+		if leader := m.peer(m.leader); leader != nil {
+			all[i].Lag = leader.Lags[id]
+		}
+	}
+	slices.SortStableFunc(all, func(a, b cache.ExactMember) int { return cmp.Compare(a.Name, b.Name) })
+	return all
+}
