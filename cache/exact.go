@@ -13,6 +13,8 @@ var (
 	ErrInDoubt = errors.New("outcome unknown")
 	// ErrFull: the write would exceed MaxObjects or MaxBytes; an exact region never evicts.
 	ErrFull = errors.New("region is full")
+	// ErrNotRecovered: a recovery is not needed, or would lose less at another member.
+	ErrNotRecovered = errors.New("not recovered")
 )
 
 // ExactStatus is the Raft group of a region with Mode=exact, as one member sees it.

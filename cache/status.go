@@ -270,6 +270,8 @@ type RegionStatus struct {
 	Disks   []DiskStatus   `json:"disks,omitempty"`   // in the order in which they are asked
 	Remotes []RemoteStatus `json:"remotes,omitempty"` // in the order in which they are asked
 
+	Exact *ExactStatus `json:"exact,omitempty"` // of a region with Mode=exact
+
 	Strict bool          `json:"strict,omitempty"`   // served under leases only
 	Lease  time.Duration `json:"lease_ns,omitempty"` // for how long it may be served if no lease is renewed; 0: it may not
 }

@@ -101,6 +101,9 @@ type Region struct {
 	RespMap      string        `json:"resp_map,omitempty"`
 	RespNotify   string        `json:"resp_notify,omitempty"`
 
+	Founders   int  `json:"founders,omitempty"` // of an exact region
+	LocalReads bool `json:"local_reads,omitempty"`
+
 	Strict bool          `json:"strict"`   // removals wait until no node serves the old value
 	Lease  time.Duration `json:"lease_ns"` // 100 ms to a minute
 

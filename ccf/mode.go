@@ -16,6 +16,7 @@ const (
 	ModeLocal      = "local"      // nothing is sent to peers
 	ModeInvalidate = "invalidate" // updates and removals drop the peers' copies
 	ModeReplicate  = "replicate"  // every peer holds every value
+	ModeExact      = "exact"      // a majority decides every command, in one order
 )
 
 const (
@@ -107,7 +108,7 @@ func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
 		return slices.DeleteFunc(auxiliaries, r.isLateral)
 	}
 	r.override(line, b, must(scopeCache, "UseLateral"), true)
-	r.override(line, el, must(scopeElement, "IsLateral"), mode == ModeReplicate)
+	r.override(line, el, must(scopeElement, "IsLateral"), mode != ModeInvalidate)
 	if mode == ModeReplicate && b.bool(scopeCache, "Strict") {
 		r.say(Error, line, "Mode=replicate with Strict=true", "only an invalidated region can be strict", "write Mode=invalidate, or remove Strict")
 	}

@@ -38,6 +38,7 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	r.readDefault()
 	r.readRegions()
 	r.readAuxiliaries()
+	r.checkExactEndpoints()
 	r.readPools()
 	if r.checkSkeleton() {
 		r.strays()

@@ -38,7 +38,7 @@ var memoryPolicies = []struct {
 
 // cacheKeys: JCS engine.CompositeCacheAttributes.
 var cacheKeys = []*key{
-	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(ModeReplicate, ModeInvalidate, ModeLocal).shown(ModeReplicate),
+	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(ModeReplicate, ModeInvalidate, ModeLocal, ModeExact).shown(ModeReplicate),
 	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. With a Mode the default is 100000."),
 	mine(scopeCache, "MaxBytes", tSize, "0", "Bytes of keys and values in memory; 0 is no limit. Tags (at most 16 of 255 bytes) are not counted."),
 	mine(scopeCache, "Acks", tAcks, "0", "Peers that must hold a replicated value before a put succeeds: a number, all (every linked peer, at least one) or linked (possibly none)."),
@@ -46,6 +46,8 @@ var cacheKeys = []*key{
 	mine(scopeCache, "WhenLinkDown", tWord, "serve",
 		"Invalidated region with a link down: keep serving, miss on every get, or empty it once. After StaleMax every get misses.").of("serve", "bypass", "drop"),
 	mine(scopeCache, "StaleMax", tTime, "10s", "How long it may serve stale values, in addition to LinkTimeout.").least(0),
+	mine(scopeCache, "Founders", tInt, "3", "Mode=exact: how many processes must meet to found the group. The number of all processes is safest."),
+	mine(scopeCache, "LocalReads", tBool, "false", "Mode=exact: reads use this process's copy, which may be stale, and need no majority."),
 	mine(scopeCache, "Strict", tBool, "false",
 		"A removal returns only when no node serves the old value. Invalidated regions only; the same on all nodes."),
 	mine(scopeCache, "Lease", tTime, "2s", "How long a strict region is served without contact, and a removal may wait: 100ms to 1m. The shortest of an endpoint applies.").least(100),

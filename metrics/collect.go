@@ -26,6 +26,7 @@ var levels = struct {
 	region   *level[region]
 	disk     *level[disk]
 	remote   *level[remote]
+	exact    *level[exact]
 	link     *level[link]
 }{
 	newLevel(nil, nodeInfos, nodeFamilies),
@@ -34,6 +35,7 @@ var levels = struct {
 	newLevel([]string{"region"}, regionInfos, regionFamilies),
 	newLevel([]string{"region", "auxiliary"}, diskInfos, diskFamilies),
 	newLevel([]string{"region", "auxiliary"}, remoteInfos, remoteFamilies),
+	newLevel([]string{"region"}, nil, exactFamilies),
 	newLevel([]string{"endpoint", "peer"}, linkInfos, linkFamilies),
 }
 
@@ -46,6 +48,7 @@ func Families() (out []Family) {
 	out = append(out, levels.region.list()...)
 	out = append(out, levels.disk.list()...)
 	out = append(out, levels.remote.list()...)
+	out = append(out, levels.exact.list()...)
 	out = append(out, levels.endpoint.list()...)
 	out = append(out, levels.link.list()...)
 	return append(out, propagation)
@@ -75,6 +78,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	levels.region.describe(out)
 	levels.disk.describe(out)
 	levels.remote.describe(out)
+	levels.exact.describe(out)
 	levels.link.describe(out)
 	out <- propagationDesc
 }
@@ -95,6 +99,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	levels.endpoint.collect(out, endpoints)
 	levels.region.collect(out, regions)
 	levels.disk.collect(out, rows(disksOf(&st), func(d *disk) []string { return []string{c.regionName(d.region), d.Name} }))
+	levels.exact.collect(out, rows(exactsOf(&st), func(x *exact) []string { return []string{c.regionName(x.region)} }))
 	levels.remote.collect(out, rows(remotesOf(&st), func(r *remote) []string { return []string{c.regionName(r.region), r.Name} }))
 	levels.link.collect(out, peers)
 	propagate(out, peers)

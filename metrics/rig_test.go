@@ -36,6 +36,7 @@ func full() cache.Status {
 				Strict: true, Lease: 3 * time.Second, Stats: cache.Stats{Hits: 1, Misses: 2, Expired: 3, Bypassed: 4, Unleased: 5}},
 			{Region: "SessionCache", Mode: "replicate", Policy: "LRU", Ready: true, Tombstones: 9,
 				Disks:   []cache.DiskStatus{{Name: "DC", Works: true, Elements: 3, MaxElements: 5000, MaxBytes: 1 << 30, Lost: 2}},
+				Exact:   &cache.ExactStatus{Members: []cache.ExactMember{{Role: "leader", Reachable: true}, {Role: "voter", Lag: 9}, {Role: "learner", Reachable: true, Lag: 4}}},
 				Remotes: []cache.RemoteStatus{{Name: "VC", Works: true, Tracked: []string{"a", "b"}, Lag: 2 * time.Second, Kept: 4}}}}}
 	for _, key := range tallies {
 		st.Endpoints[0].Counters[key] = 1

@@ -25,6 +25,10 @@ func (f *Front) Admin() http.Handler {
 		m.HandleFunc("GET /v1/loglevel", f.level)
 		m.HandleFunc("PUT /v1/loglevel", f.setLevel)
 	}
+	if f.Recover != nil {
+		m.HandleFunc("GET /v1/recover", f.recoverRegion)
+		m.HandleFunc("POST /v1/recover", f.recoverRegion)
+	}
 	if f.Members != nil {
 		m.HandleFunc("GET /v1/silent", f.silent)
 		m.HandleFunc("POST /v1/forget", f.forget)

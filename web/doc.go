@@ -52,6 +52,7 @@
 // And only on the socket:
 //
 //	GET    /v1/silent                              []cache.SilentMember
+//	GET    /v1/recover?region=R                    Recovery: what recovering an exact region may lose; POST recovers it
 //	POST   /v1/forget                              []cache.SilentMember: body is an id, host/service or host/service.endpoint
 //	GET    /v1/loglevel                            LogLevel
 //	PUT    /v1/loglevel                            LogLevel: body is debug, info, warn or error

@@ -25,6 +25,8 @@ type Front struct {
 	Verify func(ctx context.Context, region string, repair bool) (cache.Verification, error)
 	// Survey tests the connections between all members of the node's groups.
 	Survey func(ctx context.Context) []cache.Survey
+	// Recover is lateral.Node.Recover; nil: exact regions cannot be recovered here.
+	Recover func(ctx context.Context, region string, confirm bool) (risk string, err error)
 	// Explain returns what all linked members have under a key.
 	Explain func(ctx context.Context, region, key string) (cache.Explanation, error)
 	// AskJava asks Java nodes what they hold; nil: there are none. See lateral.Node.

@@ -47,6 +47,8 @@ type commands struct {
 	Keygen keygenCmd  `cmd:"" help:"Create or rotate a cluster secret."`
 	Demo   demo.Cmd   `cmd:"" help:"Run and demonstrate a four-process cluster on loopback."`
 
+	Recover recoverCmd `cmd:"" help:"Let an exact region go on after the loss of its majority."`
+
 	Bench bench.Cmd `cmd:"" help:"Measure a cluster: throughput, propagation, recovery, what a failure loses."`
 
 	Loglevel loglevelCmd `cmd:"" help:"Show or change the log level of running services."`

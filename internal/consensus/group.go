@@ -262,7 +262,9 @@ func (g *Group) Recover(ctx context.Context, confirm bool) (risk string, err err
 	text, err := g.await(ctx, func(done func([]byte, error)) event {
 		return event{run: func() {
 			risk, err := g.m.recoverable()
-			if err == nil && confirm {
+			if err != nil {
+				err = fmt.Errorf("%w: %w", cache.ErrNotRecovered, err)
+			} else if confirm {
 				g.log.Warn("recovering exact region", "risk", risk)
 				g.m.recover()
 			}

@@ -225,6 +225,9 @@ func (m *member) receive(msg *message) {
 	}
 	switch msg.kind {
 	case kindRaft:
+		if msg.raft.GetType() == pb.MsgTimeoutNow {
+			m.advance() // Raft ignores the handover while a change of the membership is not applied
+		}
 		m.raft.Step(msg.raft) // fails only for answers of members that were removed
 		if t := msg.raft.GetType(); (t == pb.MsgApp || t == pb.MsgHeartbeat) && msg.raft.GetTerm() >= m.term {
 			m.postponeElection()

@@ -191,3 +191,16 @@ func TestPreferredMemberLeads(t *testing.T) {
 		p.preferred = false
 	}
 }
+
+// Under its old id the member would be told to commit entries that it no longer has.
+func TestAbandoningMemberReturnsAsANewOne(t *testing.T) {
+	w := newWorld(1, 3, 3)
+	w.startAll()
+	w.run(3 * time.Second)
+	slot := (w.leader().slot + 1) % 3
+	w.isolate(slot)
+	w.run(5 * time.Second)
+	w.isolate()
+	w.run(2 * time.Second)
+	w.expect(t, slot, opIncr, 1)
+}

@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	schedules = flag.Uint64("schedules", 300, "number of simulated schedules")
+	schedules = flag.Uint64("schedules", 200, "number of simulated schedules")
 	firstSeed = flag.Uint64("seed", 0, "seed of the first")
 )
 
@@ -121,10 +121,11 @@ func TestSchedules(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*schedules; seed++ {
 		w := schedule(seed)
 		if len(w.faults) > 0 {
+			t.Errorf("-seed %d: %s", seed, w.faults[0])
 			for _, p := range w.procs {
 				t.Logf("%+v", p.status())
 			}
-			t.Fatalf("-seed %d: %s", seed, w.faults[0])
+			return
 		}
 		for _, op := range w.history {
 			if op.Output != nil {

@@ -21,6 +21,7 @@ type Report struct {
 	Services   []Service    `json:"services"`               // that were asked
 	Groups     []Group      `json:"groups"`
 	Replicated []Replicated `json:"seen"` // of each endpoint of this host
+	Exact      []Exact      `json:"exact,omitempty"`
 }
 
 // A Service is a service of this host that was asked.
@@ -65,6 +66,7 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r.MeshStatus = mesh.Verdict(expected...)
 	r.Notes = append(r.Notes, notes...)
 	r.Groups = groups(expected)
+	r.addExact(nodes)
 	if r.Nodes < wanted {
 		r.Complete = false
 		r.Notes = append(r.Notes, fmt.Sprintf("%d of %d nodes are known", r.Nodes, wanted))

@@ -74,6 +74,7 @@
 //	39 replay    uint64 next: the whole log follows; up to that change the receiver applies only removals, and only in invalidated regions
 //	40 look      uint64 number of the request; JSON: kind (sum, find, keys, settle), region, and the parameters
 //	41 saw       uint64 number; JSON: error; or sum, elements, sketch (sum), keys (find), known (keys), nothing (settle)
+//	42 exact     part of a message of an exact region, only to peers whose hello names it (exact.go)
 //
 // Limits are checked before anything is allocated: a record of the largest value (changes,
 // reply, elements), 256 KiB (hello, names), 1 MiB (row, message), 4 MiB (cells, which, look,

@@ -78,12 +78,13 @@ const (
 	frameReplay                        // the whole log follows; values come by a sync
 	frameLook                          // inspection request (JSON)
 	frameSaw                           // inspection response (JSON)
+	frameExact                         // a message of an exact region, or a part of one
 )
 
 var frameTexts = [...]string{"?", "hello", "resume", "names", "changes", "ack", "beat", "row", "gap", "get", "reply",
 	"root", "same", "cells", "on", "keys", "want", "elements", "next", "which", "goaway", "shares", "round", "end", "ended", "touches", "take", "vote",
 	"ask", "lease", "hold", "held", "release",
-	"fill", "share", "later", "message", "reckon", "front", "replay", "look", "saw"}
+	"fill", "share", "later", "message", "reckon", "front", "replay", "look", "saw", "exact"}
 
 func (t frameType) String() string {
 	if int(t) < len(frameTexts) {
@@ -105,7 +106,7 @@ func (t frameType) limit() int {
 		return maxSketch
 	case frameKeys, frameWant:
 		return maxKeys
-	case frameMessage:
+	case frameMessage, frameExact:
 		return maxMessage
 	case frameGet, frameTouches, frameTake, frameHold:
 		return maxGet

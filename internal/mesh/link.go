@@ -129,6 +129,9 @@ type link struct {
 	holdDue   atomic.Bool
 	toldHolds map[uint64]bool // owned by the write loop: this node's locks that the peer has been sent
 
+	exactParts []byte        // owned by the read loop: the message that is arriving in parts
+	exactTurn  chan struct{} // held while one is sent
+
 	syncWaiting atomic.Int64 // bytes in syncIn
 	syncHeard   atomic.Int64 // ns since 1970 when elements last arrived in a sync
 
@@ -168,7 +171,7 @@ const (
 
 func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *input) *link {
 	return &link{m: m, conn: conn, out: out, own: *own, peerHello: *peer, since: time.Now(), in: in,
-		held: map[uint64]func(){}, toldHolds: map[uint64]bool{},
+		held: map[uint64]func(){}, toldHolds: map[uint64]bool{}, exactTurn: make(chan struct{}, 1),
 		done: make(chan struct{}), poke: make(chan struct{}, 1), resumeAt: make(chan resume, 1),
 		bulk: make(chan []byte, 1), syncIn: make(chan syncFrame, maxSyncWaiting), syncPoke: make(chan struct{}, 1), stop: func() {}}
 }

@@ -208,6 +208,9 @@ type Config struct {
 	// Message is called with messages that peers publish to the clients of this node; it must
 	// not block. nil: messages are dropped.
 	Message func(channel, message string)
+	// Exact names the exact regions. ExactMessage is handed their messages; it must not block.
+	Exact        []string
+	ExactMessage func(region string, from cache.NodeID, message []byte) error
 
 	Logger *slog.Logger
 

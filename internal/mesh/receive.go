@@ -158,6 +158,8 @@ func (l *link) handle(t frameType, p []byte) error {
 		return l.takeSaw(s, p)
 	case frameMessage:
 		return l.takeMessage(s)
+	case frameExact:
+		return l.takeExact(s)
 	case frameTouches:
 		return l.takeTouches(s)
 	case frameElements:

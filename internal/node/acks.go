@@ -56,6 +56,9 @@ func (b *Region) Await(ctx context.Context) error {
 // Acked waits until what was written on this node before is acknowledged by want peers
 // that hold the region's values, or ctx ends, and returns how many have it.
 func (b *Region) Acked(ctx context.Context, want int) (have int) {
+	if b.exact != nil {
+		return b.exact.acked()
+	}
 	if b.digest == nil {
 		return 0
 	}

@@ -31,6 +31,9 @@ func (b *Region) Do(ctx context.Context, c *cache.Command) (rep cache.Reply, err
 	if err := b.refuses(c); err != nil {
 		return rep, err
 	}
+	if b.exact != nil {
+		return b.exact.do(ctx, *c)
+	}
 	if c.Op == cache.Take {
 		e, found, err := b.take(ctx, c)
 		return cache.Reply{Found: found, Element: e, Stamp: e.Stamp}, err

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/ccf"
 	"lateral/internal/discovery"
 	"lateral/internal/mesh"
 )
@@ -28,7 +29,7 @@ func (e *endpoint) regions() (out []mesh.Region) {
 // jcs.default binds new ones here.
 func (e *endpoint) region(name string) (mesh.Region, bool) {
 	settings, declared := e.n.ccf.Region(name)
-	if !slices.Contains(settings.Auxiliaries, e.name) || !declared && (name == "" || len(name) > cache.MaxRegion || e.n.foreignDatabase(name)) {
+	if settings.Mode == ccf.ModeExact || !slices.Contains(settings.Auxiliaries, e.name) || !declared && (name == "" || len(name) > cache.MaxRegion || e.n.foreignDatabase(name)) {
 		return nil, false
 	}
 	b, err := e.n.regions.get(name)

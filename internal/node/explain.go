@@ -39,6 +39,9 @@ func (n *Node) Explain(ctx context.Context, region, key string) (cache.Explanati
 		return out, fmt.Errorf("%w: %.100q", cache.ErrNoRegion, region)
 	}
 	b := n.regions.all()[i]
+	if b.exact != nil {
+		return out, b.exact.unsupported("explaining a key")
+	}
 	out.Mode = b.Mode().String()
 	tiers := b.lookTiers(ctx, key)
 	for _, e := range b.endpoints {

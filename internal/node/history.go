@@ -77,6 +77,9 @@ func (n monitored) Regions() (out []history.Region) {
 // Counters is Status without what has to be computed from all links.
 func (b *Region) Counters() cache.RegionStatus {
 	st := b.Region.Status()
+	if b.exact != nil {
+		b.exact.describe(&st)
+	}
 	st.Disks, st.Remotes = b.diskStatus(), b.remoteStatus()
 	if b.outage != nil {
 		st.Stats.Bypassed = b.outage.bypassed.Load()

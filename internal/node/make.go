@@ -23,6 +23,9 @@ const defaultShrink = 30 * time.Second
 // makeRegion makes a region as the ccf describes it: its endpoints decide on its mode,
 // the mode on what it writes to and asks (bind).
 func (n *Node) makeRegion(c ccf.Region) (*Region, error) {
+	if c.Mode == ccf.ModeExact {
+		return n.makeExact(&c)
+	}
 	s := region.Settings{Name: c.Name, MaxObjects: c.MaxObjects, MaxBytes: c.MaxBytes, Policy: c.Policy, Attr: c.Attr,
 		UseShrinker: c.UseShrinker, MaxMemoryIdle: c.MaxMemoryIdle, MaxPerShrink: c.MaxSpoolPerRun, Join: fields.Merge}
 	b := &Region{n: n, attr: &s.Attr, useRemote: c.UseRemote, acks: cache.Acks(c.Acks), ackTimeout: c.AckTimeout, shrink: defaultShrink, flights: flights{failed: n.loaderFailed}}

@@ -17,6 +17,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/consensus"
 )
 
 // Config is what a node is opened from. Its fields are those of lateral.Config, and
@@ -161,6 +162,7 @@ func (n *Node) start(ctx context.Context) {
 	}
 	g.Go(func() error { return n.regions.housekeep(ctx) })
 	g.Go(func() error { return n.regions.expire(ctx) })
+	g.Go(func() error { n.eachExact(ctx, (*consensus.Group).Run); return nil })
 	go func() {
 		n.err = g.Wait()
 		n.closed.Store(true)
@@ -175,6 +177,7 @@ func (n *Node) start(ctx context.Context) {
 func (n *Node) Close() error {
 	var left []leftover
 	if !n.stopping.Swap(true) {
+		n.leaveExact()
 		left = n.drain()
 		n.stop()
 	}

@@ -51,6 +51,10 @@ func (b *Region) bypassAt(now int64) bool {
 // Find asks the region's auxiliaries for a key that memory does not have, by one
 // goroutine for all callers that ask at once, and keeps what it finds.
 func (b *Region) Find(ctx context.Context, key string) (cache.Element, bool, error) {
+	if b.exact != nil {
+		rep, err := b.exact.do(ctx, cache.Command{Op: cache.Get, Key: key})
+		return rep.Element, rep.Found, err
+	}
 	if !b.Asks() || b.removed(key) {
 		return cache.Element{}, false, nil
 	}

@@ -54,6 +54,9 @@ func (n *Node) WaitReady(ctx context.Context) error {
 
 // unready says why a region is not ready at one of its endpoints.
 func (n *Node) unready(b *Region) string {
+	if b.exact != nil {
+		return b.exact.unready()
+	}
 	for _, e := range b.endpoints {
 		if why := e.mesh.Unready(b); why != "" {
 			return why

@@ -30,8 +30,9 @@ type Region struct {
 	acks       cache.Acks // NoAcks, AllAcks or a number
 	ackTimeout time.Duration
 
-	strict  *strict // nil without Strict
-	outage  *outage // nil where a link that is down makes no difference
+	exact   *exactRegion // nil in other modes
+	strict  *strict      // nil without Strict
+	outage  *outage      // nil where a link that is down makes no difference
 	flights flights
 	votes   votes
 	absence atomic.Pointer[absence] // the last, if it may matter still
@@ -50,7 +51,12 @@ type Region struct {
 }
 
 // Mode returns how the region is kept coherent: local, invalidate, replicate.
-func (b *Region) Mode() mesh.Mode { return b.Region.Mode() }
+func (b *Region) Mode() mesh.Mode {
+	if b.exact != nil {
+		return exactMode{}
+	}
+	return b.Region.Mode()
+}
 
 // writes reports whether an operation changes a region.
 func writes(op cache.Op) bool {

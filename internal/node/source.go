@@ -17,6 +17,9 @@ func (b *Region) Load(ctx context.Context, key string, from func(context.Context
 	if b.n.closed.Load() {
 		return cache.Element{}, cache.ErrClosed
 	}
+	if b.exact != nil {
+		return cache.Element{}, b.exact.unsupported("GetOrLoad")
+	}
 	k := b.flightKey(key, true)
 	t := k.t
 	e, _, err := b.flights.join(ctx, b.n.done, k, b.peek(key), func(ctx context.Context) (cache.Element, bool, error) {

@@ -18,6 +18,9 @@ func (n *Node) Verify(ctx context.Context, region string, repair bool) (cache.Ve
 		if region == "" && b.digest == nil && b.observed == "" || region != "" && b.Name() != region {
 			continue
 		}
+		if b.exact != nil {
+			return out, b.exact.unsupported("comparing replicas")
+		}
 		for _, e := range b.endpoints {
 			out.Regions = append(out.Regions, e.verify(ctx, b, repair))
 		}

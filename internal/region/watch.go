@@ -132,6 +132,14 @@ func (r *Region) Doubt() {
 	}
 }
 
+// Notify passes on an event of elements that are held outside this package.
+func (r *Region) Notify(e cache.Event) {
+	if e.Kind == cache.Expired {
+		r.watchers.expired.Add(1)
+	}
+	r.hear(e)
+}
+
 // Watched reports whether there are watchers, so that no event is built without.
 func (r *Region) Watched() bool { return r.watchers.all.Load() != nil }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/exact"
 	"lateral/secret"
 )
 
@@ -72,6 +73,8 @@ type Config struct {
 	Open func(region string) (Region, error)
 	Mesh Mesh // nil: messages stay on this node
 	Map  Map
+	// Exact returns the replicated state of a region whose Mode is exact.
+	Exact func(region string) *exact.Region
 
 	// OnDemand names the regions of further databases, which are opened when first used. Exists
 	// reports whether the node has such a region already, because a peer uses it.

@@ -33,6 +33,10 @@ func (c *client) block(r blockingRead) bool {
 	if !r.blocks || c.execing {
 		return false
 	}
+	if c.f.executor != nil {
+		c.f.executor.block(r)
+		return true
+	}
 	if err := c.f.watchers.listen(); err != nil {
 		c.fail(err)
 		return true

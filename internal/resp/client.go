@@ -68,7 +68,8 @@ type client struct {
 	heardBytes int // of their names
 	track      trackState
 
-	early bytes.Buffer // requests that arrived while it was blocked
+	forwarded forwarded
+	early     bytes.Buffer // requests that arrived while it was blocked
 
 	// Of the current command.
 	waiter       *waiter                 // it is about to block
@@ -234,8 +235,15 @@ func (c *client) fail(err error) {
 		c.f.count.over.Add(1)
 	}
 	code := "ERR "
-	if errors.Is(err, cache.ErrObserved) {
+	switch {
+	case errors.Is(err, cache.ErrObserved):
 		code = "READONLY " // as a replica of Redis answers
+	case errors.Is(err, cache.ErrNoMajority):
+		code = "CLUSTERDOWN " // clients may repeat the command
+	case errors.Is(err, cache.ErrInDoubt):
+		code = "INDOUBT " // unknown to clients, so they do not
+	case errors.Is(err, cache.ErrFull):
+		code = "OOM "
 	}
 	c.out.Error(code + err.Error())
 }

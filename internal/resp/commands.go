@@ -33,6 +33,7 @@ var stringCommands = []command{
 	{"GET", 2, look, 1, 1, 1, "key", "the text of a key", (*client).runGet},
 	{"SET", -3, modify, 1, 1, 1, "key value [NX|XX] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]", "stores a text; NX and XX are decided on this node", (*client).runSet},
 	{"SETNX", 3, modify, 1, 1, 1, "key value", "stores a text where nothing is", (*client).runSetNX},
+	{"LATERAL.FENCE", 3, readonly | gated, 1, 1, 1, "key value", "in an exact region, the fencing token of a lock that holds this value", (*client).runFence},
 	{"SETEX", 4, blind, 1, 1, 1, "key seconds value", "stores a text with a lifetime", (*client).runSetEX},
 	{"PSETEX", 4, blind, 1, 1, 1, "key milliseconds value", "the same in milliseconds", (*client).runPSetEX},
 	{"GETSET", 3, modify, 1, 1, 1, "key value", "stores a text and answers with the old one", (*client).runGetSet},

@@ -16,6 +16,7 @@ import (
 var notCompared = []struct{ name, why string }{
 	{"CLIENT SETINFO", "came with Redis 7.2, and Debian's is 7.0"},
 	{"CLIENT NO-TOUCH", "came with Redis 7.2"},
+	{"LATERAL.FENCE", "Redis has not: TestExact"},
 	{"LATERAL.SET", "Redis has not: TestJavaValues"},
 	{"LATERAL.TYPE", "Redis has not: TestJavaValues"},
 	{"LATERAL.TREE", "Redis has not: TestJavaObjects"},

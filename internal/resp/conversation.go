@@ -151,6 +151,7 @@ func (c *client) answer() bool {
 				break
 			}
 		}
+		c.sendForwarded()
 		if c.loop != nil {
 			c.loop.tellMany()
 		}

@@ -82,5 +82,5 @@ func (c *client) inDatabase(index, key []byte) (place, bool) {
 	defer func() { c.db, c.lost = db, lost }()
 	_, ok := c.integer(index)
 	ok = ok && c.require(c.selectDB(index), "ERR DB index is out of range")
-	return c.at(key), ok
+	return c.at(key), ok && c.require(c.at(key).r.exact == nil, "ERR "+errCrossRegion.Error())
 }

@@ -12,6 +12,7 @@ func (c *client) request(args [][]byte) {
 	cmd := c.lookup(args[0])
 	c.tally.request(&c.f.count, cmd)
 	switch {
+	case c.f.hasExact && c.forward(cmd, args):
 	case (cmd == nil || !cmd.takes(len(args))) && foreign(args):
 		c.turnAway()
 	case cmd == nil:

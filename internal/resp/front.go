@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/exact"
 	"lateral/internal/netconn"
 )
 
@@ -19,6 +20,8 @@ type Front struct {
 	table    table
 	category map[string]string // of commands, in ACLs
 	prefixes []prefix          // longest first
+	hasExact bool              // a mapped region is exact
+	executor *executor         // whose private Front this is, or nil
 
 	// gate is held by every command that touches data: shared, or exclusively by one that is
 	// atomic over several keys. Lock order: a client's mu, gate, the region's locks, the lock
@@ -54,6 +57,7 @@ type Front struct {
 // region is a region with the state that the listener keeps for it.
 type region struct {
 	Region
+	exact      *exact.Region // nil in other modes
 	number     int
 	acks, asks bool
 	waits      bool

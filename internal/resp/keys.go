@@ -102,10 +102,7 @@ func (c *client) expire(args [][]byte, unit int64, absolute bool) {
 		return
 	}
 	p := c.at(args[1])
-	if absolute {
-		n = p.r.fromWall(n, unit)
-	}
-	at, bad := moment(n, unit, absolute, p.r.Now(), "ERR invalid expire time in '"+strings.ToLower(string(args[0]))+"' command")
+	at, bad := p.r.moment(n, unit, absolute, "ERR invalid expire time in '"+strings.ToLower(string(args[0]))+"' command")
 	if bad != "" {
 		c.out.Error(bad)
 		return

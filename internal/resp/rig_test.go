@@ -20,6 +20,7 @@ import (
 
 	"lateral"
 	"lateral/ccf"
+	"lateral/internal/exact"
 	"lateral/internal/resp"
 	"lateral/internal/testutil/memnet"
 )
@@ -109,6 +110,7 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 			}
 			return store.Unencoded(), nil
 		}}
+	c.Exact = func(name string) *exact.Region { store, _ := n.Store(name); return store.Exact() }
 	for _, e := range edit {
 		e(&c)
 	}

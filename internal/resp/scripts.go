@@ -185,6 +185,8 @@ func (r *running) Call(args [][]byte) []byte {
 		c.out.Error("ERR Write commands are not allowed from read-only scripts.")
 	case c.mayNot(cmd, args):
 		c.out.Error("NOPERM this user has no permissions to run the '" + strings.ToLower(cmd.name) + "' command")
+	case c.f.hasExact && c.reachOf(cmd, args).exact != nil:
+		c.fail(errCrossRegion)
 	case c.lost != "" && cmd.touches():
 		c.out.Error(c.lost)
 	default:

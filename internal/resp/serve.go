@@ -51,6 +51,7 @@ func New(c Config) (*Front, error) {
 	if err := f.openMapped(); err != nil {
 		return nil, err
 	}
+	f.openExact()
 	return f, nil
 }
 

@@ -79,10 +79,7 @@ func (o *setting) deadline(r *region, name string) (at int64, bad string) {
 	if n <= 0 {
 		return 0, invalid
 	}
-	if o.absolute {
-		n = r.fromWall(n, o.unit)
-	}
-	return moment(n, o.unit, o.absolute, r.Now(), invalid)
+	return r.moment(n, o.unit, o.absolute, invalid)
 }
 
 // ahead returns by how many ms the clock for lifetimes is ahead of the machine's, which
@@ -94,12 +91,12 @@ func (r *region) ahead() int64 {
 	return 0
 }
 
-// fromWall converts a time that a client gives, in a unit, to the clock for lifetimes.
-func (r *region) fromWall(n, unit int64) int64 {
-	if ahead := r.ahead(); ahead > 0 && n < math.MaxInt64/unit-ahead {
-		return n + (ahead+unit-1)/unit
+// moment converts a time that a client gives, in a unit, to the clock for lifetimes.
+func (r *region) moment(n, unit int64, absolute bool, invalid string) (at int64, bad string) {
+	if at, bad = moment(n, unit, absolute, r.Now(), invalid); absolute && at > 0 && at < math.MaxInt64/2 {
+		at = max(1, at+r.ahead())
 	}
-	return n
+	return at, bad
 }
 
 // moment converts a number in a unit to ms since 1970.

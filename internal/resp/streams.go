@@ -233,6 +233,7 @@ func (c *client) runXRead(args [][]byte) {
 		switch given, stream := text(args[1+len(streams)+i]), streams[i]; {
 		case given == "$", given == "+" && stream.Entries() == 0:
 			after[i] = stream.LastID()
+			args[1+len(streams)+i] = []byte(after[i].String()) // in an exact region the command is repeated
 		case given == "+": // the last entry
 			if stream.Entries() > 1 {
 				after[i], _ = stream.At(stream.Len() - 2).Entry()

@@ -49,8 +49,13 @@ func splitShapes(s string) []string {
 
 // Random requests on values of all types are answered as Redis answers them, and a second node
 // then holds the same.
-func TestTypesAsRedis(t *testing.T) {
-	theirs, s := dial(t, redis(t)), newSite(t, 2)
+func TestTypesAsRedis(t *testing.T) { typesAsRedis(t, dial(t, redis(t)), newSite(t, 2), "0", "2") }
+
+func TestExactTypesAsRedis(t *testing.T) {
+	typesAsRedis(t, dial(t, redis(t)), exactSite(t, 2, "0=X,2=X"), "0")
+}
+
+func typesAsRedis(t *testing.T, theirs *conn, s *site, databases ...string) {
 	setUp := "FLUSHDB|SADD s1 a b 1|ZADD z1 1 a 2 b 2 c 7 1|ZADD lex 0 a 0 c 0 d|RPUSH l1 a b a 10 2|XADD x1 1-1 f v|SET b1 lateral|MSET w_a 3 w_b -1|HSET o_a f A|HSET h1"
 	for i := range 70 {
 		setUp += fmt.Sprintf(" %d %d", i, i)
@@ -61,7 +66,7 @@ func TestTypesAsRedis(t *testing.T) {
 	}
 	for name, shapes := range typeShapes {
 		t.Run(name, rapid.MakeCheck(func(rt *rapid.T) {
-			db, proto := rapid.SampledFrom([]string{"0", "2"}).Draw(rt, "database"), rapid.SampledFrom([]string{"2", "3"}).Draw(rt, "protocol")
+			db, proto := rapid.SampledFrom(databases).Draw(rt, "database"), rapid.SampledFrom([]string{"2", "3"}).Draw(rt, "protocol")
 			theirs.SetDeadline(time.Now().Add(time.Minute)) // per check, however many there are
 			ours := s.client(0, db)
 			defer ours.Close()

@@ -108,7 +108,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	if len(running) > 0 {
 		o.Checks = append(o.Checks, clocks(running), regionsAlike(running, services), peersMoved(running, services, host.SystemLookup))
-		o.Last = append(o.Last, links(running), c.health())
+		o.Last = append(o.Last, links(running), exactRegions(running), c.health())
 	}
 	if len(o.Groups) > 0 {
 		o.Checks = append(o.Checks, javaNodes(running, services).Checks()...)

@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bytes"
+	"context"
+	_ "embed"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"lateral/benchmarks/internal/peer"
+)
+
+const members = 3
+
+var value = strings.Repeat("v", 100)
+
+// A cluster is the processes of one system. The first ports are for clients, the others for peers.
+type cluster struct {
+	dir       string
+	ports     []int
+	processes []*peer.Process
+	err       error
+}
+
+func newCluster() (c *cluster, err error) {
+	c = &cluster{}
+	if c.ports, err = peer.FreePorts(2 * members); err == nil {
+		c.dir, err = os.MkdirTemp(*parent, "exact")
+	}
+	return c, err
+}
+
+func (c *cluster) addr(i int) string { return fmt.Sprint("127.0.0.1:", c.ports[i]) }
+
+func (c *cluster) tail() string { return peer.Tail(filepath.Join(c.dir, "log")) }
+
+func (c *cluster) write(name, text string) {
+	c.err = errors.Join(c.err, os.WriteFile(filepath.Join(c.dir, name), []byte(text), 0o600))
+}
+
+func (c *cluster) launch(program, format string, args ...any) *peer.Process {
+	p, err := peer.Launch(program, exec.Command(program, strings.Fields(fmt.Sprintf(format, args...))...), filepath.Join(c.dir, "log"))
+	if c.err = errors.Join(c.err, err); err == nil {
+		c.processes = append(c.processes, p)
+	}
+	return p
+}
+
+func (c *cluster) stop() {
+	for _, p := range c.processes {
+		p.End()
+	}
+}
+
+func startLateral(c *cluster) measure {
+	for i := range members {
+		c.write(fmt.Sprint(i, ".ccf"), fmt.Sprintf(`jcs.region.X.cacheattributes.Mode=exact
+jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false
+jcs.auxiliary.LTCP.attributes.TcpListenerHost=127.0.0.1
+jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d
+jcs.auxiliary.LTCP.attributes.TcpServers=%s
+`, c.ports[members+i], c.addr(members+(i+1)%members)))
+		c.launch(*lateral, "run --service n%[1]d --config %[2]s/%[1]d.ccf --runtime-dir %[2]s/run --resp %[3]s --resp-map 0=X", i, c.dir, c.addr(i))
+	}
+	return drive(func(id int) client { return respClient(c.addr(id%members), id, false) })
+}
+
+func startRedis(c *cluster) measure {
+	for i, role := range []string{"", fmt.Sprint("replicaof 127.0.0.1 ", c.ports[0])} {
+		c.write(fmt.Sprint(i, ".conf"), fmt.Sprintf("bind 127.0.0.1\nport %d\ndir %s\nlogfile log\nsave \"\"\nrepl-diskless-sync-delay 0\n%s\n", c.ports[i], c.dir, role))
+		c.launch(*redisPath, "%s/%d.conf", c.dir, i)
+	}
+	return drive(func(id int) client { return respClient(c.addr(0), id, true) })
+}
+
+func respClient(addr string, id int, wait bool) client {
+	ctx, conn := context.Background(), redis.NewClient(&redis.Options{Addr: addr, Protocol: 2, MaxRetries: -1})
+	do := func(args ...any) error {
+		p := conn.Pipeline()
+		if p.Do(ctx, args...); wait {
+			p.Do(ctx, "WAIT", 1, 0)
+		}
+		_, err := p.Exec(ctx)
+		return err
+	}
+	return func(workload string) error {
+		key := fmt.Sprint(workload, id)
+		if workload == "set" {
+			return do("SET", key, value)
+		}
+		return errors.Join(do("SET", key, value, "NX", "EX", 60), do("DEL", key))
+	}
+}
+
+func startEtcd(c *cluster) measure {
+	for i := range members {
+		c.launch(*etcd, "--name n%[1]d --data-dir %[2]s/%[1]d --listen-client-urls http://%[3]s --advertise-client-urls http://%[3]s --listen-peer-urls http://%[4]s "+
+			"--initial-advertise-peer-urls http://%[4]s --initial-cluster n0=http://%[5]s,n1=http://%[6]s,n2=http://%[7]s", i, c.dir, c.addr(i), c.addr(members+i), c.addr(3), c.addr(4), c.addr(5))
+	}
+	return drive(func(id int) client { return etcdClient(c.addr(id%members), id) })
+}
+
+// etcdClient speaks gRPC without etcd's client module. Its lock is a put and a delete, which is
+// less work than etcd's own lock.
+func etcdClient(addr string, id int) client {
+	var h2c http.Protocols
+	h2c.SetUnencryptedHTTP2(true)
+	conn := http.Client{Transport: &http.Transport{Protocols: &h2c}, Timeout: 10 * time.Second}
+	call := func(method string, fields ...string) error {
+		var message []byte
+		for i, f := range fields {
+			message = protowire.AppendString(protowire.AppendTag(message, protowire.Number(i+1), protowire.BytesType), f)
+		}
+		framed := slices.Concat(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message)
+		r, err := conn.Post("http://"+addr+"/etcdserverpb.KV/"+method, "application/grpc", bytes.NewReader(framed))
+		if err != nil {
+			return err
+		}
+		defer r.Body.Close()
+		if _, err = io.Copy(io.Discard, r.Body); err == nil && r.Trailer.Get("Grpc-Status") != "0" {
+			err = fmt.Errorf("%s: %v %v", method, r.Header, r.Trailer)
+		}
+		return err
+	}
+	return func(workload string) error {
+		key := fmt.Sprint(workload, id)
+		if err := call("Put", key, value); err != nil || workload == "set" {
+			return err
+		}
+		return call("DeleteRange", key)
+	}
+}
+
+//go:embed CP.java
+var javaSource string
+
+func startHazelcast(c *cluster) measure {
+	c.write("CP.java", javaSource)
+	var driver *peer.Process
+	for _, port := range append(c.ports[:members:members], 0) {
+		driver = c.launch("java", "-cp %s %s/CP.java %d %s,%s,%s", *hazelcast, c.dir, port, c.addr(0), c.addr(1), c.addr(2))
+	}
+	return func(workload string, clients int) (result, error) {
+		return driver.Ask(*duration+2*time.Minute, "%s %d %d", workload, clients, duration.Nanoseconds())
+	}
+}

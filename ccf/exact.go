@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ccf
+
+import "fmt"
+
+// MaxExactBytes is the default and the largest MaxBytes of an exact region, which a new member
+// receives as one snapshot.
+const MaxExactBytes = 512 << 20
+
+// readExact reads and checks the keys of Mode=exact.
+func (r *reader) readExact(g *Region, b *block) {
+	without := []string{"Founders", "LocalReads"}
+	if g.Mode == ModeExact {
+		without = []string{"Acks", "AckTimeout", "Strict", "Lease", "WhenLinkDown", "StaleMax"}
+	}
+	for _, name := range without {
+		if st, ok := b.set[must(scopeCache, name)]; ok && r.isHere(b, st) && g.Name != "" {
+			r.fs.add(Warning, st.pos, b.prefix+"."+name, name+" does not apply to this region's Mode", "nothing reads the line", "remove it; Founders and LocalReads are the keys of Mode=exact")
+		}
+	}
+	if g.Mode != ModeExact {
+		return
+	}
+	g.Founders, g.LocalReads, g.Acks, g.Strict = b.num(scopeCache, "Founders"), b.bool(scopeCache, "LocalReads"), 0, false
+	line := entry{b.prefix + ".Mode", g.Mode, b.set[must(scopeCache, "Mode")].pos}
+	switch {
+	case g.Name == "":
+		r.say(Error, line, "Mode=exact for all regions", "each exact region is a group of its own, formed at the start", "set it per region, as in jcs.region.Locks.cacheattributes.Mode=exact")
+	case len(g.Auxiliaries) > 1:
+		r.say(Error, line, "Mode=exact with the auxiliaries "+printable(b.value), "an exact region has one lateral auxiliary, no disk and no remote tier", "name only that in "+printable(b.head)+"=")
+	case g.MaxBytes > MaxExactBytes:
+		r.say(Error, line, fmt.Sprintf("Mode=exact with MaxBytes=%d", g.MaxBytes), "an exact region holds at most 512M", "write less, or use several regions")
+	case g.Founders < 1:
+		r.say(Error, line, fmt.Sprint("Mode=exact with Founders=", g.Founders), "a group has at least one founder", "write the number of processes that hold the region")
+	case g.Founders == 1:
+		r.say(Note, line, "Founders=1", "each process that starts without a link founds its own group and grants the same locks", "use it only where one process holds the region")
+	case g.Founders == 2:
+		r.say(Note, line, "Founders=2", "of two processes neither can go on when the other fails", "run a third on any other host; it needs only this region")
+	default:
+		r.say(Note, line, "Mode=exact", fmt.Sprintf("commands are refused until %d processes with this region have met; on three hosts it survives the loss of one, on two it may not", g.Founders),
+			"set Founders to the number of processes, if that is another")
+	}
+}
+
+// checkExactEndpoints refuses endpoints over which members could not all link with each other.
+func (r *reader) checkExactEndpoints() {
+	for _, g := range r.c.Regions {
+		if g.Mode != ModeExact || len(g.Auxiliaries) != 1 {
+			continue
+		}
+		if a, _ := r.c.Auxiliary(g.Auxiliaries[0]); a.Lateral != nil && (a.Lateral.ListenOnly || !a.Lateral.Receive) {
+			r.fs.add(Error, g.Where, "jcs.region."+g.Name, "Mode=exact on an endpoint with ListenOnly=true or Receive=false", "every member of an exact region sends and receives", "use another lateral auxiliary")
+		}
+	}
+}

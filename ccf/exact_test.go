@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ccf
+
+import "testing"
+
+func TestExact(t *testing.T) {
+	const key = "\njcs.region.x.cacheattributes."
+	for text, finding := range map[string]string{
+		key + "Mode=Exact" + key + "Founders=5":                         "",
+		key + "Mode=exact" + key + "Strict=true":                        "warning|Strict does not apply",
+		key + "Mode=replicate" + key + "Founders=2":                     "warning|Founders does not apply",
+		key + "Mode=exact" + key + "MaxBytes=1G":                        "error|at most 512M",
+		key + "Mode=exact\njcs.auxiliary.LTCP.attributes.Receive=false": "error|Receive=false",
+		"jcs.default.cacheattributes.Mode=exact":                        "error|set it per region",
+	} {
+		c, _ := Parse(Source{Name: "x.ccf", Data: []byte(text)})
+		wantOne(t, c, finding)
+	}
+	for _, bad := range []string{"0", "-1", "three", ""} {
+		c, err := Parse(Source{Name: "x.ccf", Data: []byte(key + "Mode=exact" + key + "Founders=" + bad)})
+		if err == nil && c.Regions[0].Founders < 3 {
+			t.Errorf("Founders=%s counts as %d", bad, c.Regions[0].Founders)
+		}
+	}
+}

@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lateral_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/lateraltest"
+)
+
+type exactCluster struct {
+	*lateraltest.Cluster
+	t *testing.T
+}
+
+// inExactCluster runs a test on three nodes and simulated time.
+func inExactCluster(t *testing.T, more string, test func(t *testing.T, c exactCluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := exactCluster{lateraltest.New(t, 3, ccf.Source{Name: "x.ccf", Data: []byte("jcs.region.X.cacheattributes.Mode=exact\n" + more)}), t}
+		time.Sleep(3 * time.Second)
+		test(t, c)
+	})
+}
+
+func (c exactCluster) at(i int) *lateral.Region[string] {
+	return lateraltest.In(c.Cluster, i%3, "X", lateral.Text)
+}
+
+func (c exactCluster) leader() int { return int(c.at(0).Stats().Exact.Leader[len("host")] - '0') }
+
+func (c exactCluster) is(err, want error) {
+	c.t.Helper()
+	if !errors.Is(err, want) {
+		c.t.Fatalf("got %v, want %v", err, want)
+	}
+}
+
+func (c exactCluster) holds(i int, key, want string) {
+	c.t.Helper()
+	if got, _, err := c.at(i).Get(c.t.Context(), key); got != want || err != nil {
+		c.t.Fatalf("node %d has %.20q, %v; want %.20q", i%3, got, err, want)
+	}
+}
+
+func TestExactLockOutlastsTheLeader(t *testing.T) {
+	inExactCluster(t, "", func(t *testing.T, c exactCluster) {
+		ctx, l, began := t.Context(), c.leader(), time.Now()
+		first, err := c.at(l+1).Lock(ctx, "k", time.Second)
+		c.is(err, nil)
+		c.is(first.Extend(ctx, 3*time.Second), nil)
+		c.Partition(l)
+		second, err := c.at(l+2).Lock(ctx, "k", time.Minute)
+		c.is(err, nil)
+		if held := time.Since(began); held < 3*time.Second || held > 3200*time.Millisecond || second.Fence() <= first.Fence() {
+			t.Errorf("held for %v; tokens %d, %d", held, first.Fence(), second.Fence())
+		}
+		c.is(first.Extend(ctx, time.Second), lateral.ErrLockLost)
+		c.is(first.Unlock(ctx), lateral.ErrLockLost)
+		c.is(second.Unlock(ctx), nil)
+		_, _, err = c.at(l).Get(ctx, "k")
+		c.is(err, cache.ErrNoMajority)
+	})
+}
+
+func TestExactCommands(t *testing.T) {
+	inExactCluster(t, "jcs.region.X.elementattributes.IdleTime=2\njcs.region.X.cacheattributes.MaxBytes=1000", func(t *testing.T, c exactCluster) {
+		ctx := t.Context()
+		var all sync.WaitGroup
+		for i := range 12 {
+			all.Go(func() {
+				c.at(i).Modify(ctx, "n", func(old string, _ bool) (string, error) { return old + "i", nil })
+			})
+		}
+		all.Wait()
+		c.is(errors.Join(c.at(0).Put(ctx, "a:1", "v"), c.at(0).Put(ctx, "idle", "v"), c.at(0).Put(ctx, "once", "v"), c.at(1).PutTagged(ctx, "b", "v", "tag"), c.at(2).Remove(ctx, "a:")), nil)
+		c.is(c.at(0).Put(ctx, "big", strings.Repeat("x", 1000)), cache.ErrFull)
+		c.is(c.at(0).Put(ctx, "", "v"), cache.ErrKey)
+		for i, want := range []string{"v", ""} {
+			if got, _, err := c.at(i).Take(ctx, "once"); got != want || err != nil {
+				t.Error(i, got, err)
+			}
+		}
+		n, err := c.at(0).RemoveTag(ctx, "tag")
+		if keys := slices.Sorted(c.at(0).Keys()); n != 1 || err != nil || fmt.Sprint(keys) != "[idle n]" {
+			t.Error(n, err, keys)
+		}
+		for i := range 3 {
+			time.Sleep(time.Second)
+			c.holds(i, "n", "iiiiiiiiiiii")
+		}
+		if n := c.at(1).Len(); n != 1 {
+			t.Errorf("%d elements after the idle time", n)
+		}
+		_, err = c.at(0).GetOrLoad(ctx, "n", nil)
+		c.is(err, errors.ErrUnsupported)
+		_, _, err = lateraltest.In(c.Cluster, 0, "Other", lateral.Text).TryLock(ctx, "k", time.Second)
+		c.is(err, errors.ErrUnsupported)
+	})
+}
+
+func TestExactRestartsAndRecovery(t *testing.T) {
+	inExactCluster(t, "jcs.region.X.cacheattributes.LocalReads=true", func(t *testing.T, c exactCluster) {
+		ctx, value := t.Context(), strings.Repeat("0123456789", 150_000) // several frames
+		c.is(c.at(0).Put(ctx, "k", value), nil)
+		for i := range 3 {
+			c.is(c.Stop(i), nil)
+			c.is(c.Restart(i).WaitReady(ctx), nil)
+			c.holds(i, "k", value)
+		}
+		time.Sleep(time.Second)
+		_, err := c.Node(0).Recover(ctx, "X", true)
+		c.is(err, cache.ErrNotRecovered)
+		c.Kill(1)
+		c.Kill(2)
+		c.Restart(1)
+		c.Restart(2)
+		time.Sleep(5 * time.Second)
+		c.holds(0, "k", value)
+		_, _, err = c.at(1).Get(ctx, "k") // it has no copy, which is not a miss
+		c.is(err, cache.ErrNoMajority)
+		for _, confirm := range []bool{false, true} {
+			c.is(c.at(0).Put(ctx, "new", "v"), cache.ErrNoMajority)
+			_, err = c.Node(0).Recover(ctx, "X", confirm)
+			c.is(err, nil)
+		}
+		time.Sleep(time.Second)
+		c.is(c.at(1).Put(ctx, "new", "v"), nil)
+		c.holds(2, "k", value)
+	})
+}

@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"context"
+
+	"lateral/cache"
+	"lateral/internal/doctor"
+	"lateral/internal/inspect"
+)
+
+// exactRegions reports the groups of running exact regions.
+func exactRegions(running []cache.Status) doctor.Check {
+	return doctor.Check{Name: "exact", Run: func(context.Context) (out []doctor.Finding) {
+		for _, x := range inspect.ExactRegions(running) {
+			f := doctor.Finding{Saw: x.Summary(), Details: append([]string{x.Roles()}, x.Warnings...)}
+			switch {
+			case x.Problem != "":
+				f.Severity, f.Why = doctor.Warning, "every command needs a majority of the voters"
+				f.Do = "restore the missing members or links; if most voters have ended:\n    lateral recover " + quoted(x.Region)
+			case len(x.Warnings) > 0:
+				f.Severity, f.Why = doctor.Warning, "a failure can stop the region or split it"
+				f.Do = "hold the region on at least three hosts, with the same settings and Founders set to the number of processes"
+			}
+			out = append(out, f)
+		}
+		return out
+	}}
+}

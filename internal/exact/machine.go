@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package exact
+
+import (
+	"errors"
+	"unsafe"
+
+	"lateral/cache"
+	"lateral/internal/changelog"
+	"lateral/internal/consensus"
+)
+
+// machine and batch are a Region and a Tx as package consensus uses them.
+type (
+	machine struct{ *Region }
+	batch   struct{ *Tx }
+)
+
+// text views bytes that are never changed.
+func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// expireBytes bounds the effects of expiry at the start of a batch.
+const expireBytes = 64 << 10
+
+func (m machine) Begin(now int64) consensus.Batch {
+	tx := &Tx{r: m.Region, state: m.clone(), now: now, effects: make([]byte, 0, 512)}
+	for e := tx.state.expired(now); e != nil && len(tx.effects) < expireBytes; e = tx.state.expired(now) {
+		tx.expire(e)
+	}
+	return batch{tx}
+}
+
+func (m machine) Due(now int64) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.state.expired(now) != nil
+}
+
+func (m machine) Apply(effects []byte) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.state.apply(text(effects), m.c.Attr, m.notifyLocked)
+}
+
+func (m machine) Snapshot() func([]byte) []byte { return m.clone().appendSnapshot }
+
+func (m machine) Restore(snapshot []byte) error {
+	s := newState()
+	var effects string
+	s.last, effects, _ = changelog.Uvarint(text(snapshot))
+	if err := s.apply(effects, m.c.Attr, nil); err != nil {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.state = s
+	m.notifyLocked(cache.Event{Kind: cache.Missed})
+	return nil
+}
+
+// The last byte of a request says what it is, that of a reply whether it is an error.
+const (
+	requestCommand = iota
+	requestHandler
+)
+
+var errNoHandler = errors.New("the leader does not serve RESP; one that does takes over")
+
+func (b batch) Execute(request []byte) (reply []byte, wrote bool) {
+	before, err := len(b.effects), errEncoding
+	switch last, handler := len(request)-1, b.r.handler.Load(); {
+	case last < 0:
+	case request[last] == requestCommand:
+		err = b.Atomically(func() { reply = b.command(text(request[:last])) })
+	case handler == nil:
+		err = errNoHandler
+	default:
+		reply, err = (*handler)(b.Tx, request[:last]), nil
+	}
+	return appendOutcome(reply, err), len(b.effects) > before
+}
+
+func (b batch) command(request string) []byte {
+	c, err := decodeCommand(request)
+	var rep cache.Reply
+	if err == nil {
+		rep, err = b.Do(c)
+	}
+	if err != nil {
+		b.Abort(err)
+	}
+	return encodeReply(&rep)
+}
+
+func (b batch) Effects() []byte { return b.effects }

@@ -1,0 +1,197 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package exact holds a region with Mode=exact: the state that a group of package consensus
+// replicates. The leader executes commands in a Tx, which records their effects; every member,
+// the leader too, changes its copy only by applying committed effects. Nothing is evicted, and
+// elements expire by effects as well.
+package exact
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/consensus"
+	"lateral/internal/sleep"
+)
+
+// Config describes a region. The limits and attributes of the leader count.
+type Config struct {
+	Name       string
+	MaxObjects int   // < 0 is unbounded
+	MaxBytes   int64 // of keys and values
+	Attr       *cache.Attributes
+	LocalReads bool
+
+	Check  func(cache.Command) error // the limits of keys and values
+	Notify func(cache.Event)         // of committed changes; must not block or call back
+
+	Group     consensus.Config // without Machine
+	Transport consensus.Transport
+	Log       *slog.Logger
+}
+
+// A Handler executes a request of Region.Call on the leader, within Tx.Atomically.
+type Handler func(tx *Tx, request []byte) (reply []byte)
+
+// A Region is one member's part of an exact region. Its methods may be called concurrently.
+type Region struct {
+	Group *consensus.Group
+
+	c            Config
+	handler      atomic.Pointer[Handler]
+	hits, misses atomic.Uint64
+
+	mu      sync.Mutex // guards the fields below
+	state   *state
+	stats   cache.Stats
+	waiters map[string][]chan struct{}
+}
+
+// New returns an empty region. Its Group must be run.
+func New(c Config) *Region {
+	r := &Region{c: c, state: newState(), waiters: map[string][]chan struct{}{}}
+	c.Group.Machine = machine{r}
+	r.Group = consensus.New(c.Group, c.Transport, c.Log)
+	return r
+}
+
+func (r *Region) clone() *state {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.state.clone()
+}
+
+// Local returns this member's copy, which may be stale, for reading.
+func (r *Region) Local() *Tx { return &Tx{r: r, state: r.clone(), now: r.Group.Now(), local: true} }
+
+// ReadsLocally reports whether reads are to use Local: the settings say so, and there is a copy.
+func (r *Region) ReadsLocally() bool { return r.c.LocalReads && r.Group.Now() != 0 }
+
+// Do carries out a command.
+func (r *Region) Do(ctx context.Context, c *cache.Command) (rep cache.Reply, err error) {
+	switch reads := c.Op == cache.Get || c.Op == cache.Keys || c.Op == cache.GetMatching; {
+	case reads && (c.Origin == cache.LocalOnly || r.ReadsLocally() && c.Token.IsZero()):
+		rep, err = r.Local().Do(*c)
+	case c.Origin != cache.Application:
+		err = fmt.Errorf("%w: region %s is exact: a %s cannot be limited to one node", errors.ErrUnsupported, r.c.Name, c.Op)
+	case c.SeenAttr != nil:
+		err = fmt.Errorf("%w: SeenAttr in the exact region %s", errors.ErrUnsupported, r.c.Name)
+	default:
+		rep, err = r.send(ctx, c)
+	}
+	if c.Op == cache.Get && err == nil {
+		r.Count(uint64(bit(rep.Found)), uint64(bit(!rep.Found)))
+	}
+	return rep, err
+}
+
+func (r *Region) send(ctx context.Context, c *cache.Command) (cache.Reply, error) {
+	if err := r.c.Check(*c); err != nil {
+		return cache.Reply{}, err
+	}
+	reply, err := r.request(ctx, append(encodeCommand(c), requestCommand))
+	if err != nil {
+		return cache.Reply{}, err
+	}
+	return decodeReply(string(reply))
+}
+
+func (r *Region) request(ctx context.Context, request []byte) (reply []byte, err error) {
+	if len(request) > MaxWrite {
+		err = errTooLarge
+	} else if reply, err = r.Group.Do(ctx, request); err == nil {
+		reply, err = splitOutcome(reply)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("region %s: %w", r.c.Name, err)
+	}
+	return reply, nil
+}
+
+// Handle sets the handler. Members without one, such as Go programs that embed a node, pass the
+// leadership to a member with one.
+func (r *Region) Handle(h Handler) {
+	r.handler.Store(&h)
+	r.Group.Prefer()
+}
+
+// Call has the leader's handler execute a request, which it keeps. The reply must not be changed.
+func (r *Region) Call(ctx context.Context, request []byte) (reply []byte, err error) {
+	request = append(request, requestHandler)
+	for range 100 {
+		if reply, err = r.request(ctx, request); !errors.Is(err, errNoHandler) {
+			break
+		}
+		sleep.For(ctx, 50*time.Millisecond)
+	}
+	return reply, err
+}
+
+// Changes returns a channel that receives when this member has applied a change to one of the
+// keys, until stop is called.
+func (r *Region) Changes(keys ...string) (changed <-chan struct{}, stop func()) {
+	ch := make(chan struct{}, 1)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, key := range keys {
+		r.waiters[key] = append(r.waiters[key], ch)
+	}
+	return ch, func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		for _, key := range keys {
+			if r.waiters[key] = slices.DeleteFunc(r.waiters[key], func(c chan struct{}) bool { return c == ch }); len(r.waiters[key]) == 0 {
+				delete(r.waiters, key)
+			}
+		}
+	}
+}
+
+func (r *Region) notifyLocked(e cache.Event) {
+	switch e.Kind {
+	case cache.Written:
+		r.stats.Puts++
+	case cache.Removed:
+		r.stats.Removes++
+	case cache.Expired:
+		r.stats.Expired++
+	}
+	r.c.Notify(e)
+	wake(r.waiters[e.Element.Key])
+	if e.Kind == cache.Missed || e.Kind == cache.Removed && (e.Op != cache.Remove || cache.IsPrefix(e.Element.Key)) {
+		for _, waiters := range r.waiters {
+			wake(waiters)
+		}
+	}
+}
+
+func wake(waiters []chan struct{}) {
+	for _, ch := range waiters {
+		select {
+		case ch <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Count adds to the counters of reads.
+func (r *Region) Count(hits, misses uint64) {
+	r.hits.Add(hits)
+	r.misses.Add(misses)
+}
+
+// Describe fills in size, counters and group. Writes of all members count.
+func (r *Region) Describe(st *cache.RegionStatus) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	st.Elements, st.Bytes, st.Stats, st.Exact = r.state.byHash.Len(), r.state.bytes, r.stats, new(r.Group.Status())
+	st.Stats.Hits, st.Stats.Misses = r.hits.Load(), r.misses.Load()
+	st.Mode, st.Policy, st.MaxObjects = "exact", "none", r.c.MaxObjects
+}

@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"context"
+	"slices"
+
+	"lateral/cache"
+)
+
+// Messages of exact regions (package consensus) are opaque here, and are sent only to peers whose
+// hello names the region. An exact frame has a byte from this list, the region, and the message or
+// a part of it. Whole messages may come between the parts of another.
+const (
+	exactWhole = iota
+	exactFirst
+	exactMiddle
+	exactLast
+)
+
+const (
+	exactPart = 512 << 10
+	maxExact  = 1<<31 - 1 - maxMessage // a snapshot of the largest region
+)
+
+// An ExactLink is the link to a peer that holds an exact region.
+type ExactLink struct {
+	Node   cache.NodeID
+	l      *link
+	region string
+}
+
+// ExactLinks returns the links to the peers of an exact region.
+func (m *Mesh) ExactLinks(region string) (links []ExactLink) {
+	for _, p := range m.linked() {
+		if l := p.link(); l != nil && slices.Contains(l.peerHello.Exact, region) {
+			links = append(links, ExactLink{cache.NodeID(l.peerHello.Node), l, region})
+		}
+	}
+	return links
+}
+
+// Inexact names the linked peers that hold a region in another mode.
+func (m *Mesh) Inexact(region string) (names []string) {
+	for _, p := range m.linked() {
+		if p.sharedRegions()[region] != "" {
+			names = append(names, p.name())
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// AllLinked reports whether there is a link to every live member that discovery knows.
+func (m *Mesh) AllLinked() bool {
+	linked := m.linked()
+	return !slices.ContainsFunc(m.c.Directory.Peers(), func(p Peer) bool {
+		return p.ID != 0 && p.ID != m.me() && !p.Stale && p.Receive && !slices.ContainsFunc(linked, func(o *peer) bool { return o.id == p.ID }) &&
+			!m.absent(&trace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, "")
+	})
+}
+
+func (x ExactLink) frame(kind byte, data []byte) []byte {
+	b := make([]byte, headerSize, headerSize+3+len(x.region)+len(data))
+	b = append(appendText(append(b, kind), x.region), data...)
+	appendHeader(b[:0], frameExact, len(b)-headerSize)
+	return b
+}
+
+// Send queues a message, unless it is too large or the queue is full.
+func (x ExactLink) Send(message []byte) bool {
+	return len(message) <= exactPart && x.l.queueFrame(x.frame(exactWhole, message))
+}
+
+// Stream sends a message in parts, between which other frames pass.
+func (x ExactLink) Stream(ctx context.Context, message []byte) {
+	select {
+	case x.l.exactTurn <- struct{}{}:
+		defer func() { <-x.l.exactTurn }()
+	case <-ctx.Done():
+		return
+	}
+	kind := byte(exactFirst)
+	for part := range slices.Chunk(message, exactPart) {
+		if !x.sendPart(ctx, kind, part) {
+			return
+		}
+		kind = exactMiddle
+	}
+	x.sendPart(ctx, exactLast, nil)
+}
+
+func (x ExactLink) sendPart(ctx context.Context, kind byte, part []byte) bool {
+	select {
+	case x.l.bulk <- x.frame(kind, part):
+		x.l.wake()
+		return true
+	case <-x.l.done:
+	case <-ctx.Done():
+	}
+	return false
+}
+
+func (l *link) takeExact(s *scan) error {
+	kind, region := s.byte(), s.text(cache.MaxRegion)
+	if s.bad || kind > exactLast || !slices.Contains(l.m.c.Exact, region) || len(l.exactParts) > maxExact {
+		return protocolErrorf("an exact frame that is malformed, too long, or for a region that is not exact here")
+	}
+	var message []byte
+	switch kind {
+	case exactWhole:
+		message = []byte(s.s)
+	case exactFirst:
+		l.exactParts = []byte(s.s)
+		return nil
+	case exactMiddle:
+		l.exactParts = append(l.exactParts, s.s...)
+		return nil
+	case exactLast:
+		message, l.exactParts = l.exactParts, nil
+	}
+	if err := l.m.c.ExactMessage(region, cache.NodeID(l.peerHello.Node), message); err != nil {
+		return protocolErrorf("exact region %s: %v", region, err)
+	}
+	return nil
+}

@@ -1,0 +1,199 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/consensus"
+	"lateral/internal/exact"
+	"lateral/internal/mesh"
+	"lateral/internal/region"
+)
+
+// The elements of an exact region are in package exact. Its region.Region stays empty and has no
+// endpoints: it checks commands and serves watchers, and every read of it is a miss that Find
+// answers. So hits in other regions pay nothing, and the mesh's log and syncs never see it.
+type exactRegion struct {
+	*exact.Region
+	name  string
+	e     *endpoint
+	links atomic.Pointer[[]mesh.ExactLink]
+}
+
+func (n *Node) makeExact(c *ccf.Region) (b *Region, err error) {
+	x := &exactRegion{name: c.Name}
+	for _, e := range n.endpoints {
+		if slices.Contains(e.exactNames(), c.Name) {
+			x.e = e
+		}
+	}
+	if x.e == nil {
+		return nil, fmt.Errorf("%w: an exact region must be declared by name and have an endpoint, and %s is not", cache.ErrNoRegion, c.Name)
+	}
+	x.links.Store(new([]mesh.ExactLink))
+	b = &Region{n: n, attr: &c.Attr, acks: cache.NoAcks, shrink: defaultShrink, flights: flights{failed: n.loaderFailed}, exact: x}
+	if b.Region, err = region.New(region.Settings{Name: c.Name, Attr: c.Attr}, &n.clock, nil); err != nil {
+		return nil, err
+	}
+	x.Region = exact.New(exact.Config{Name: c.Name, MaxObjects: c.MaxObjects, MaxBytes: cmp.Or(c.MaxBytes, ccf.MaxExactBytes), Attr: b.attr, LocalReads: c.LocalReads,
+		Check: b.Check, Notify: b.Notify, Transport: x, Log: n.log.With("region", c.Name),
+		Group: consensus.Config{Addr: consensus.AddrOf(n.clock.Node), Host: n.host, Service: n.service, Founders: c.Founders,
+			Wall: func() int64 { return n.now() - n.Ahead() }, Peers: x.peers}})
+	return b, nil
+}
+
+func (e *endpoint) exactNames() (names []string) {
+	for _, r := range e.n.ccf.Regions {
+		if r.Mode == ccf.ModeExact && slices.Contains(r.Auxiliaries, e.name) {
+			names = append(names, r.Name)
+		}
+	}
+	return names
+}
+
+func (e *endpoint) receiveExact(name string, from cache.NodeID, message []byte) error {
+	return (*e.n.regions.byName.Load())[name].exact.Group.Receive(consensus.AddrOf(from), message)
+}
+
+func (x *exactRegion) peers() (linked []consensus.Addr, complete bool) {
+	links := x.e.mesh.ExactLinks(x.name)
+	x.links.Store(&links)
+	for _, l := range links {
+		linked = append(linked, consensus.AddrOf(l.Node))
+	}
+	return linked, x.Group.Status().Group != "" || x.e.mesh.AllLinked() // only founders need to know
+}
+
+func (x *exactRegion) link(to consensus.Addr) (mesh.ExactLink, bool) {
+	for _, l := range *x.links.Load() {
+		if consensus.AddrOf(l.Node) == to {
+			return l, true
+		}
+	}
+	return mesh.ExactLink{}, false
+}
+
+// Send and Stream are those of consensus.Transport.
+func (x *exactRegion) Send(to consensus.Addr, message []byte) bool {
+	l, ok := x.link(to)
+	return !ok || l.Send(message)
+}
+
+func (x *exactRegion) Stream(ctx context.Context, to consensus.Addr, message []byte) {
+	if l, ok := x.link(to); ok {
+		l.Stream(ctx, message)
+	}
+}
+
+// eachExact calls f for all exact regions at once, and waits.
+func (n *Node) eachExact(ctx context.Context, f func(*consensus.Group, context.Context)) {
+	var all sync.WaitGroup
+	for _, b := range n.regions.all() {
+		if b.exact != nil {
+			all.Go(func() { f(b.exact.Group, ctx) })
+		}
+	}
+	all.Wait()
+}
+
+// leaveTime bounds how long a node that stops waits for its votes to be handed over.
+const leaveTime = 5 * time.Second
+
+func (n *Node) leaveExact() {
+	ctx, cancel := context.WithTimeout(context.Background(), leaveTime)
+	defer cancel()
+	n.eachExact(ctx, (*consensus.Group).Leave)
+}
+
+// Exact returns the replicated state of a region with Mode=exact, else nil.
+func (b *Region) Exact() *exact.Region {
+	if b.exact == nil {
+		return nil
+	}
+	return b.exact.Region
+}
+
+// Recover lets an exact region go on without a majority. See package lateral.
+func (n *Node) Recover(ctx context.Context, name string, confirm bool) (risk string, err error) {
+	b := (*n.regions.byName.Load())[name]
+	if b == nil || b.exact == nil {
+		return "", fmt.Errorf("%w: %.100q with Mode=exact", cache.ErrNoRegion, name)
+	}
+	return b.exact.Group.Recover(ctx, confirm)
+}
+
+type exactMode struct{}
+
+func (exactMode) String() string { return ccf.ModeExact }
+
+// Asks reports whether a miss in memory may be found elsewhere.
+func (b *Region) Asks() bool { return b.exact != nil || b.Region.Asks() }
+
+// Len counts the elements in this node's memory.
+func (b *Region) Len() int {
+	if b.exact != nil {
+		return b.exact.Local().Len()
+	}
+	return b.Region.Len()
+}
+
+// Scan returns about n keys in this node's memory from a cursor on, and the next cursor.
+func (b *Region) Scan(now int64, from uint64, n int) (keys []string, next uint64) {
+	if b.exact != nil {
+		return b.exact.Local().Scan(from, n)
+	}
+	return b.Region.Scan(now, from, n)
+}
+
+func (x *exactRegion) do(ctx context.Context, c cache.Command) (rep cache.Reply, err error) {
+	if c.Op == cache.Get {
+		if c.Token, err = tokenOf(ctx, c.Token); err != nil {
+			return rep, err
+		}
+	}
+	return x.Do(ctx, &c)
+}
+
+// unsupported is the error of what compares or fills the copies of single members.
+func (x *exactRegion) unsupported(what string) error {
+	return fmt.Errorf("%w: %s in region %s, which has Mode=exact", errors.ErrUnsupported, what, x.name)
+}
+
+// unready holds a node back only while it is joining. Waiting for other processes would block
+// those that are started one after the other.
+func (x *exactRegion) unready() string {
+	if st := x.Group.Status(); st.Joining {
+		return st.Problem
+	}
+	return ""
+}
+
+// acked returns how many other members hold every answered write, at least.
+func (x *exactRegion) acked() int {
+	voters := 0
+	for _, m := range x.Group.Status().Members {
+		if m.Role == "leader" || m.Role == "voter" {
+			voters++
+		}
+	}
+	return voters / 2
+}
+
+func (x *exactRegion) describe(st *cache.RegionStatus) {
+	x.Describe(st)
+	st.Auxiliaries = []string{x.e.name}
+	if names := x.e.mesh.Inexact(x.name); len(names) > 0 {
+		st.Exact.Warnings = append(slices.Clip(st.Exact.Warnings), "the region has another mode, and other contents, at "+strings.Join(names, ", "))
+	}
+}

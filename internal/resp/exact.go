@@ -1,0 +1,353 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/exact"
+	"lateral/internal/valuecodec"
+)
+
+// Commands on the keys of an exact region are not carried out here. Those that a client has
+// pipelined are sent to the region's leader together (exact_leader.go), and are answered before
+// any other command of that client runs.
+
+var errCrossRegion = errors.New("a command, transaction or script that uses an exact region must have all its keys in that region, and a script must name one in KEYS")
+
+// forwarded is what a client is about to send to a leader.
+type forwarded struct {
+	to    *region
+	units []unit
+	bytes int
+}
+
+// maxForwarded bounds the bytes of several commands that are sent together.
+const maxForwarded = 256 << 10
+
+// localCopy is an exact region for local reads, and for listings of a database of several regions.
+type localCopy struct {
+	Region
+	x *exact.Region
+}
+
+func (l localCopy) Get(_ int64, key string) (cache.Element, bool) { return l.x.Local().Get(key) }
+func (l localCopy) Ahead() int64                                  { return l.Now() - l.Region.Now() }
+
+func (l localCopy) Now() int64 {
+	if now := l.x.Group.Now(); now != 0 {
+		return now
+	}
+	return l.Region.Now()
+}
+
+// openExact prepares the mapped regions that are exact.
+func (f *Front) openExact() {
+	for _, r := range f.regions() {
+		if r.Mode() == "exact" {
+			r.exact = f.c.Exact(r.Name())
+			r.exact.Handle(newExecutor(f, r).handle)
+			r.Region, r.asks, f.hasExact = localCopy{r.Region, r.exact}, false, true
+		}
+	}
+}
+
+// A reach is the regions that some commands use.
+type reach struct {
+	exact *region
+	other bool
+}
+
+func (s *reach) add(r *region) {
+	if s.exact == nil && r.exact != nil {
+		s.exact = r
+	}
+	s.other = s.other || r != s.exact
+}
+
+func (s *reach) addCommand(c *client, cmd *command, args [][]byte) {
+	keyless := true
+	for i := range cmd.keys(args) {
+		keyless = false
+		s.add(c.at(args[i]).r)
+	}
+	switch {
+	case cmd.name == "FLUSHALL", cmd.name == "MOVE", cmd.name == "SELECT",
+		cmd.name == "COPY" && slices.ContainsFunc(args[3:], func(a []byte) bool { return isWord(a, "db") }):
+		s.other = true
+	case !keyless || !cmd.touches():
+	case len(c.db.regions) == 1 || cmd.flags&(write|scripted) != 0:
+		s.add(c.db.base)
+	default:
+		s.other = true
+	}
+}
+
+func (c *client) reachOf(cmd *command, args [][]byte) (s reach) {
+	if cmd.name != "EXEC" {
+		s.addCommand(c, cmd, args)
+		return s
+	}
+	for p := range c.tx.watched {
+		s.add(p.r)
+	}
+	db, lost := c.db, c.lost
+	for _, q := range c.tx.queued {
+		if s.addCommand(c, q.cmd, q.args); q.cmd.name == "SELECT" {
+			c.selectDB(q.args[1])
+		}
+	}
+	c.db, c.lost = db, lost
+	return s
+}
+
+// runsNow reports whether request would carry out a command on keys, rather than refuse or queue it.
+func (c *client) runsNow(cmd *command, args [][]byte) bool {
+	switch {
+	case cmd == nil || !c.authed || !cmd.takes(len(args)) || c.mayNot(cmd, args):
+		return false
+	case c.tx.open:
+		return cmd.name == "EXEC" && !c.tx.failed
+	}
+	return cmd.touches() && c.lost == "" && (c.subs == 0 || c.out.Three)
+}
+
+// forward takes a request if it is for an exact region.
+func (c *client) forward(cmd *command, args [][]byte) (taken bool) {
+	var s reach
+	if c.runsNow(cmd, args) {
+		s = c.reachOf(cmd, args)
+	}
+	if s.exact == nil || cmd.flags&(readonly|scripted) == readonly && !s.other && cmd.name != "LATERAL.FENCE" && s.exact.exact.ReadsLocally() {
+		c.sendForwarded()
+		return c.ending
+	}
+	if c.f.paused.Load() != nil {
+		c.stand(cmd)
+	}
+	size := sizeOf(args)
+	if s.other || cmd.flags&txControl != 0 || s.exact != c.forwarded.to || c.forwarded.bytes+size > maxForwarded {
+		c.sendForwarded()
+	}
+	switch {
+	case c.ending:
+	case cmd.name == "EXEC":
+		c.forwardExec(s)
+	case s.other:
+		c.fail(errCrossRegion)
+	case cmd.name == "WATCH":
+		c.forwardWatch(s.exact, args)
+	default:
+		c.forwarded = forwarded{s.exact, append(c.forwarded.units, unit{commands: [][][]byte{c.prepare(cmd, args)}}), c.forwarded.bytes + size}
+		if c.track.settle(); c.silence != speaks {
+			c.sendForwarded()
+		}
+	}
+	return true
+}
+
+// prepare returns a command as the leader needs it: a script with its text.
+func (c *client) prepare(cmd *command, args [][]byte) [][]byte {
+	if c.track.on {
+		c.track.before(c, cmd, args)
+	}
+	if cmd.flags&scripted == 0 {
+		return args
+	}
+	if suffix, bySum := strings.CutPrefix(cmd.name, "EVALSHA"); !bySum {
+		c.f.scripts.load(args[1], false) // for a later EVALSHA; the leader reports any error
+	} else if sc := c.f.scripts.get(args[1]); sc != nil {
+		return append([][]byte{[]byte("EVAL" + suffix), sc.Text}, args[2:]...)
+	}
+	return args
+}
+
+func (c *client) forwardExec(s reach) {
+	tx, u := c.tx, unit{multi: true}
+	c.tx = transaction{}
+	defer c.track.forget()
+	if s.other {
+		c.out.Error("EXECABORT " + errCrossRegion.Error())
+		return
+	}
+	for _, q := range tx.queued {
+		if !runsOnLeader(q.cmd) {
+			c.out.Error("EXECABORT " + q.cmd.name + " cannot be part of a transaction in an exact region")
+			return
+		}
+		u.commands = append(u.commands, c.prepare(q.cmd, q.args))
+	}
+	for p, was := range tx.watched {
+		u.watched = append(u.watched, watchedKey{p.name, was.stamp})
+	}
+	c.sendUnits(s.exact, []unit{u})
+}
+
+// forwardWatch records the versions that the leader has.
+func (c *client) forwardWatch(r *region, args [][]byte) {
+	fresh := [][]byte{args[0]}
+	for _, key := range args[1:] {
+		if _, has := c.tx.watched[c.at(key)]; !has {
+			fresh = append(fresh, key)
+		}
+	}
+	from := len(c.out.B)
+	if c.runWatch(args); c.out.B[from] == '-' || len(fresh) == 1 {
+		return
+	}
+	reply, err := c.callLeader(r, []unit{{commands: [][][]byte{fresh}}})
+	versions := valuecodec.Reader{Rest: readOutcome(&reply).answer}
+	for _, key := range fresh[1:] {
+		was := state{stamp: versions.Stamp()}
+		if err != nil {
+			was.stamp.Time = 1 // no key has it, so EXEC fails
+		}
+		c.tx.watched[c.at(key).keep()] = was
+	}
+	if err != nil {
+		c.out.B = c.out.B[:from]
+		c.fail(err)
+	}
+}
+
+func (c *client) sendForwarded() {
+	if f := c.forwarded; len(f.units) > 0 {
+		c.sendUnits(f.to, f.units)
+		clear(f.units)
+		c.forwarded = forwarded{units: f.units[:0]}
+	}
+}
+
+// settings encodes the protocol, the rights, and which keys are those of r.
+func (c *client) settings(b []byte, r *region) []byte {
+	b = appendBool(appendBool(appendBool(b, c.out.Three), c.looks.Load()), c.db.base == r)
+	for _, p := range c.f.prefixes {
+		b = appendBool(valuecodec.AppendText(b, p.text), p.region == r)
+	}
+	return b
+}
+
+func (c *client) callLeader(r *region, units []unit) (valuecodec.Reader, error) {
+	c.mayWait()
+	c.writes(r)
+	var space [128]byte
+	request := valuecodec.AppendText(make([]byte, 0, c.forwarded.bytes+16*len(units)+32), text(c.settings(space[:0], r)))
+	for i := range units {
+		request = units[i].append(request)
+	}
+	reply, err := r.exact.Call(c.ctx, request)
+	return valuecodec.Reader{Rest: text(reply)}, err
+}
+
+// sendUnits has the leader carry out units, and answers them.
+func (c *client) sendUnits(r *region, units []unit) {
+	for len(units) > 0 && !c.ending {
+		reply, err := c.callLeader(r, units)
+		if err != nil {
+			for range units {
+				c.fail(err)
+			}
+			return
+		}
+		for ; reply.Rest != "" && len(units) > 0; units = units[1:] {
+			if o := readOutcome(&reply); len(o.retry) > 0 {
+				c.retryBlocked(r, &o)
+			} else {
+				c.deliver(r, &o)
+			}
+		}
+		if len(c.out.B) >= flushAt && c.silence == speaks && !c.flush() {
+			c.ending = true
+		}
+	}
+}
+
+func (c *client) deliver(r *region, o *outcome) {
+	from := len(c.out.B)
+	for _, args := range o.publish {
+		if cmd := c.f.table.fitting(args); cmd != nil && publishes(cmd) {
+			cmd.run(c, args)
+		}
+	}
+	if c.out.B = c.out.B[:from]; strings.HasPrefix(o.answer, "-") {
+		c.out.Error(strings.TrimSuffix(o.answer[1:], "\r\n"))
+	} else {
+		c.out.B = append(c.out.B, o.answer...)
+	}
+	r.exact.Count(o.hits, o.misses)
+	c.tally.hits, c.tally.misses = c.tally.hits+int64(o.hits), c.tally.misses+int64(o.misses)
+}
+
+// retryBlocked repeats a blocking command whenever one of its keys changes. The leader knows
+// nothing of blocked clients, so they survive its loss.
+func (c *client) retryBlocked(r *region, blocked *outcome) {
+	var names []string
+	if cmd := c.f.table.fitting(blocked.retry); cmd != nil {
+		for i := range cmd.keys(blocked.retry) {
+			names = append(names, c.at(blocked.retry[i]).name)
+		}
+	}
+	changed, unwatch := r.exact.Changes(names...)
+	defer unwatch()
+	if c.silence == speaks {
+		c.flush() // the answers to earlier requests
+	}
+	ctx, done := c.blocking(c.ctx)
+	defer done()
+	if blocked.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(blocked.timeout))
+		defer cancel()
+	}
+	hungUp, stop := c.watchConnection()
+	defer stop()
+	for ctx.Err() == nil && !closed(hungUp) {
+		reply, err := c.callLeader(r, []unit{{commands: [][][]byte{blocked.retry}}})
+		if err != nil {
+			c.fail(err)
+			return
+		}
+		if o := readOutcome(&reply); len(o.retry) == 0 {
+			c.deliver(r, &o)
+			return
+		}
+		// Invalidations may be pushed meanwhile, unless later reads are tracked already.
+		pushes := len(c.forwarded.units) <= 1
+		if pushes {
+			c.mu.Unlock()
+		}
+		select {
+		case <-changed:
+		case <-hungUp:
+		case <-ctx.Done():
+		}
+		if pushes {
+			c.mu.Lock()
+		}
+	}
+	switch {
+	case closed(hungUp):
+		c.ending = true
+	case context.Cause(ctx) == errUnblocked:
+		c.out.Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
+	default:
+		c.out.NullArray()
+	}
+}
+
+// runFence answers with the fencing token of a key, if it holds the given text.
+func (c *client) runFence(args [][]byte) {
+	if !c.require(c.f.executor != nil, "ERR only regions with Mode=exact have fencing tokens") {
+		return
+	}
+	if e, ok := c.get(c.at(args[1])); ok && isText(&e) && textOf(&e) == text(args[2]) {
+		c.out.Int(exact.Fence(e.Stamp))
+	} else {
+		c.out.Null()
+	}
+}

@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"lateral/internal/resp"
+	"lateral/internal/testutil/memnet"
+)
+
+// exactSite has the exact regions X, Small and Near beside those of other sites.
+func exactSite(t *testing.T, nodes int, mapping string) *site {
+	s := &site{t: t, net: memnet.New(), more: fmt.Sprintf(`jcs.default.cacheattributes.Founders=%d
+jcs.region.X.cacheattributes.Mode=exact
+jcs.region.Small.cacheattributes.Mode=exact
+jcs.region.Small.cacheattributes.MaxObjects=2
+jcs.region.Near.cacheattributes.Mode=exact
+jcs.region.Near.cacheattributes.LocalReads=true
+`, nodes)}
+	for i := range nodes {
+		s.add(i+1, func(c *resp.Config) { c.Map, _ = resp.ParseMap(mapping); c.ScriptTime = 800 * time.Millisecond })
+	}
+	for i := range nodes {
+		for _, db := range []string{"0", "2"} {
+			s.client(i, db).until("#0", "DEL", "ready")
+		}
+	}
+	return s
+}
+
+// dialogue sends the requests as one pipeline. Each line is "request -> start of the answer",
+// with _ for a blank within a word.
+func (c *conn) dialogue(lines ...string) {
+	c.t.Helper()
+	var all strings.Builder
+	for _, line := range lines {
+		request, _, _ := strings.Cut(line, " -> ")
+		words := strings.Fields(request)
+		fmt.Fprintf(&all, "*%d\r\n", len(words))
+		for _, w := range words {
+			fmt.Fprintf(&all, "$%d\r\n%s\r\n", len(w), strings.ReplaceAll(w, "_", " "))
+		}
+	}
+	io.WriteString(c, all.String())
+	for _, line := range lines {
+		_, want, _ := strings.Cut(line, " -> ")
+		if got := c.answer(); got != want && !(want[0] == '-' && strings.HasPrefix(got, want)) {
+			c.t.Errorf("%s: got %s", line, got)
+		}
+	}
+}
+
+func TestExact(t *testing.T) {
+	t.Parallel()
+	s := exactSite(t, 3, "0=X,1=Rep,2=Small,3=Near,x:*=X,rep:*=Rep")
+	const cross = "a command, transaction or script that uses an exact region"
+	for name, test := range map[string]func(t *testing.T, a, b *conn){
+		"no two clients get one number, lock or item": func(t *testing.T, a, _ *conn) {
+			var seen sync.Map
+			var clients sync.WaitGroup
+			for i := range 6 {
+				c := dial(t, s.socks[i%3])
+				clients.Go(func() {
+					for round := range 30 {
+						n := c.do("INCR", "n")
+						c.do("RPUSH", "q", "item"+n)
+						got := []string{n, c.do("LPOP", "q")}
+						if lock := fmt.Sprint("lock", round); c.do("SET", lock, "me", "NX") == "OK" {
+							got = append(got, lock)
+						}
+						for _, v := range got {
+							if _, twice := seen.LoadOrStore(v, true); twice || v == "nil" {
+								t.Errorf("got %s", v)
+							}
+						}
+					}
+				})
+			}
+			clients.Wait()
+			a.dialogue("GET n -> 180", "LLEN q -> #0")
+		},
+		"pipelines keep their order": func(t *testing.T, a, _ *conn) {
+			a.dialogue("SET p 1 -> OK", "PING -> PONG", "INCR p -> #2", "GET -> -ERR wrong", "SET rep:p 7 -> OK", "BLPOP none 0.01 -> nil", "LPOP p -> -WRONGTYPE",
+				"SELECT 1 -> OK", "GET p -> nil", "INCR x:p -> #1", "SELECT 0 -> OK", "MGET p x:p -> [2 1]", "WAIT 1 0 -> #1")
+		},
+		"WATCH sees other hosts": func(t *testing.T, a, b *conn) {
+			a.dialogue("SET w 1 -> OK", "WATCH w none -> OK", "MULTI -> OK", "INCR w -> QUEUED", "EXEC -> [#2]", "WATCH w -> OK")
+			b.dialogue("SET w 2 -> OK")
+			a.dialogue("WATCH w -> OK", "MULTI -> OK", "INCR w -> QUEUED", "EXEC -> nil", "GET w -> 2")
+		},
+		"regions do not mix": func(t *testing.T, a, _ *conn) {
+			a.dialogue("MSET m 1 rep:m 1 -> -ERR "+cross, "MULTI -> OK", "SET m 1 -> QUEUED", "SET rep:m 1 -> QUEUED", "EXEC -> -EXECABORT "+cross,
+				"EVAL redis.call('set','m',1)redis.pcall('get','rep:m') 0 -> -ERR "+cross, "MOVE m 1 -> -ERR "+cross,
+				"SELECT 1 -> OK", "EVAL return_redis.pcall('get','x:m') 0 -> -ERR "+cross, "SET m 1 -> OK", "MOVE m 0 -> -ERR "+cross,
+				"MULTI -> OK", "SELECT 0 -> QUEUED", "SET m 1 -> QUEUED", "EXEC -> -EXECABORT "+cross, "SELECT 0 -> OK", "GET m -> nil", "GET rep:m -> nil")
+		},
+		"a full region takes the transaction back": func(t *testing.T, a, _ *conn) {
+			a.dialogue("SELECT 2 -> OK", "SET a 1 -> OK", "MSET a 2 b 2 c 2 -> -OOM", "MGET a b -> [1 nil]", "SET b 3 -> OK", "SET a 4 -> OK")
+		},
+		"an endless script writes nothing": func(t *testing.T, a, _ *conn) {
+			a.dialogue("EVAL redis.call('set','e',1)while_true_do_end 0 -> -ERR scripts in an exact region may run", "GET e -> nil")
+		},
+		"scripts publish after the commit": func(t *testing.T, a, b *conn) {
+			b.do("SUBSCRIBE", "ch")
+			sum := a.do("SCRIPT", "LOAD", "redis.call('publish','ch',ARGV[1]) return redis.call('incr',ARGV[1])")
+			a.dialogue("EVALSHA "+sum+" 0 rep:s -> -ERR "+cross, "EVALSHA "+sum+" 0 s -> #1")
+			if got := b.answer(); got != "[message ch s]" {
+				t.Error(got)
+			}
+		},
+		"blocked reads are served from other hosts": func(t *testing.T, a, b *conn) {
+			for _, c := range [][3]string{{"BLPOP jobs 0", "RPUSH jobs j", "[jobs j]"}, {"XREAD BLOCK 0 STREAMS log $", "XADD log 1-1 f v", "[[log [[1-1 [f v]]]]]"}} {
+				io.WriteString(a, "GET none\r\n"+c[0]+"\r\n")
+				a.answer() // it is sent when the second command blocks
+				b.words(c[1])
+				if got := a.answer(); got != c[2] {
+					t.Errorf("%s: %s", c[0], got)
+				}
+			}
+		},
+		"fencing tokens grow": func(t *testing.T, a, b *conn) {
+			a.dialogue("SET f a NX EX 60 -> OK", "LATERAL.FENCE f b -> nil", "LATERAL.FENCE rep:f a -> -ERR only")
+			token := a.do("LATERAL.FENCE", "f", "a")
+			a.dialogue("EXPIRE f 90 -> #1", "LATERAL.FENCE f a -> "+token, "PEXPIRE f 1 -> #1")
+			b.until("OK", "SET", "f", "b", "NX")
+			first, _ := strconv.ParseInt(token[1:], 10, 54)
+			if second, err := strconv.ParseInt(b.do("LATERAL.FENCE", "f", "b")[1:], 10, 54); err != nil || first == 0 || second <= first {
+				t.Error(first, second, err)
+			}
+		},
+		"large values": func(t *testing.T, a, b *conn) {
+			value := strings.Repeat("0123456789", 200_000)
+			if a.do("SET", "big", value) != "OK" || a.do("GET", "big") != value || b.do("GET", "big") != value {
+				t.Error("the value differs")
+			}
+			a.dialogue("SETRANGE big 17000000 x -> -ERR too large", "STRLEN big -> #2000000")
+		},
+		"local reads see own writes": func(t *testing.T, a, _ *conn) {
+			a.do("SELECT", "3")
+			a.until("OK", "SET", "k", "1")
+			a.dialogue("SET k 2 EX 1000 -> OK", "GET k -> 2", "SADD s a -> #1", "SCARD s -> #1")
+		},
+		"client caches are invalidated": func(t *testing.T, a, b *conn) {
+			a.do("HELLO", "3")
+			a.dialogue("CLIENT TRACKING on -> OK", "GET cached -> nil")
+			b.dialogue("SET cached 1 -> OK")
+			if got := a.answer(); got != ">invalidate [cached]<" {
+				t.Error(got)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) { test(t, dial(t, s.socks[0]), dial(t, s.socks[1])) })
+	}
+}

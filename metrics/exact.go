@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package metrics
+
+import "lateral/cache"
+
+// An exact is the group of a region with Mode=exact.
+type exact struct {
+	region string
+	*cache.ExactStatus
+	voters, missing, lag float64
+	leads                bool
+}
+
+func exactsOf(st *cache.Status) (out []exact) {
+	for i := range st.Regions {
+		x := exact{region: st.Regions[i].Region, ExactStatus: st.Regions[i].Exact}
+		if x.ExactStatus == nil {
+			continue
+		}
+		for _, m := range x.Members {
+			if m.Reachable {
+				x.lag = max(x.lag, float64(m.Lag))
+			}
+			if m.Role == "leader" || m.Role == "voter" {
+				if x.voters++; !m.Reachable {
+					x.missing++
+				}
+			}
+		}
+		x.leads = x.Leader == st.Host+"/"+st.Service
+		out = append(out, x)
+	}
+	return out
+}
+
+var exactFamilies = []family[exact]{
+	yes("exact_available", "1 if the exact region accepts commands here.", func(x *exact) bool { return x.Problem == "" }),
+	yes("exact_leader", "1 if this service leads it.", func(x *exact) bool { return x.leads }),
+	gauge("exact_term", "Its Raft term, which grows with each election.", largest, func(x *exact) float64 { return float64(x.Term) }),
+	gauge("exact_voters", "Its voters.", largest, func(x *exact) float64 { return x.voters }),
+	gauge("exact_voters_missing", "Its unreachable voters.", largest, func(x *exact) float64 { return x.missing }),
+	gauge("exact_spare_hosts", "Hosts whose loss it survives.", largest, func(x *exact) float64 { return float64(x.SurvivesHosts) }),
+	gauge("exact_lag_entries", "Log entries that its slowest reachable member lacks.", largest, func(x *exact) float64 { return x.lag }),
+}

@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package exact
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+	"github.com/redis/go-redis/v9"
+
+	"lateral/internal/testutil/lab"
+)
+
+// The operations, two on each object.
+const (
+	opIncr = iota
+	opGet
+	opLock
+	opUnlock
+	opPush
+	opPop
+	opMulti // increments two keys
+	opMGet
+	ops
+)
+
+type input struct {
+	op int
+	id string
+}
+
+type state struct {
+	n    int
+	text string
+}
+
+func (s state) step(in input) (_ state, out string) {
+	switch in.op {
+	case opIncr, opMulti:
+		s.n++
+	case opLock:
+		return state{text: cmp.Or(s.text, in.id)}, s.text
+	case opUnlock:
+		return state{}, s.text
+	case opPush:
+		s.text += in.id + " "
+		return s, fmt.Sprint(strings.Count(s.text, " "))
+	case opPop:
+		out, s.text, _ = strings.Cut(s.text, " ")
+		return s, out
+	}
+	if in.op >= opMulti {
+		return s, fmt.Sprint([]int{s.n, s.n})
+	}
+	return s, fmt.Sprint(s.n)
+}
+
+var model = porcupine.Model{
+	Init: func() any { return state{} },
+	Step: func(s, in, out any) (bool, any) {
+		next, want := s.(state).step(in.(input))
+		return out == nil || out == want, next
+	},
+	Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
+		parts := make([][]porcupine.Operation, ops/2)
+		for _, op := range history {
+			object := op.Input.(input).op / 2
+			parts[object] = append(parts[object], op)
+		}
+		return parts
+	},
+}
+
+func perform(ctx context.Context, r *redis.Client, prefix string, in input) (string, error) {
+	key := fmt.Sprint(prefix, in.op/2)
+	if in.op == opMulti {
+		tx := r.TxPipeline()
+		a, b := tx.Incr(ctx, key), tx.Incr(ctx, key+"b")
+		_, err := tx.Exec(ctx)
+		return fmt.Sprint([]int64{a.Val(), b.Val()}), err
+	}
+	out, err := r.Do(ctx, [][]any{opIncr: {"INCR", key}, opGet: {"GET", key}, opLock: {"SET", key, in.id, "NX", "GET", "EX", 600},
+		opUnlock: {"EVAL", "local v = redis.call('get', KEYS[1]) redis.call('del', KEYS[1]) return v", 1, key},
+		opPush:   {"RPUSH", key, in.id}, opPop: {"BLPOP", key, 0.005}, opMGet: {"MGET", key, key + "b"}}[in.op]...).Result()
+	if errors.Is(err, redis.Nil) {
+		return "", nil
+	}
+	if err == nil && in.op == opPop {
+		out = out.([]any)[1]
+	}
+	return fmt.Sprint(out), err
+}
+
+// A round is the history of all clients across one fault, on keys of its own.
+type round struct {
+	prefix   string
+	began    time.Time
+	answered atomic.Int64
+	stop     atomic.Bool
+
+	mu      sync.Mutex
+	history []porcupine.Operation
+}
+
+func (c *cluster) connect(i int) *redis.Client {
+	return redis.NewClient(&redis.Options{Network: "unix", Addr: c.path(i, "resp"), MaxRetries: -1, ReadTimeout: 20 * time.Second})
+}
+
+func (r *round) client(ctx context.Context, conn *redis.Client, id int) {
+	defer conn.Close()
+	pace := time.NewTicker(20 * time.Millisecond)
+	defer pace.Stop()
+	for n, failed := 0, false; !r.stop.Load(); n++ {
+		<-pace.C
+		in := input{rand.IntN(ops), fmt.Sprint(id, ".", n)}
+		if failed { // writes without an answer make the check exponential
+			in.op = opGet
+		}
+		op := porcupine.Operation{ClientId: id, Input: in, Call: int64(time.Since(r.began)), Return: math.MaxInt64}
+		out, err := perform(ctx, conn, r.prefix, in)
+		if failed = err != nil; !failed {
+			op.Output, op.Return = out, int64(time.Since(r.began))
+			r.answered.Add(1)
+		} else if in.op == opGet || redis.HasErrorPrefix(err, "CLUSTERDOWN") {
+			continue
+		}
+		r.mu.Lock()
+		r.history = append(r.history, op)
+		r.mu.Unlock()
+	}
+}
+
+func (r *round) await(t *testing.T, answers int64) {
+	want := r.answered.Load() + answers
+	lab.Eventually(t, time.Minute, func() error {
+		if r.answered.Load() < want {
+			return errors.New("commands do not go on")
+		}
+		return nil
+	})
+}
+
+// longestGap returns the longest time in which no client got an answer.
+func (r *round) longestGap() (gap time.Duration) {
+	slices.SortFunc(r.history, func(a, b porcupine.Operation) int { return cmp.Compare(a.Return, b.Return) })
+	for i := 1; i < len(r.history) && r.history[i].Output != nil; i++ {
+		gap = max(gap, time.Duration(r.history[i].Return-r.history[i-1].Return))
+	}
+	return gap.Round(time.Millisecond)
+}
+
+// TestFaults hits the leader with each fault, and in the remaining time any host with any.
+func TestFaults(t *testing.T) {
+	least, err := time.ParseDuration(cmp.Or(os.Getenv("LATERAL_EXACT_TIME"), "0s"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, ctx := newCluster(t, 4), t.Context()
+	heal := func(int) { c.Heal() }
+	faults := []struct {
+		name       string
+		begin, end func(host int)
+	}{
+		{"kill -9", func(i int) { c.procs[i].Kill() }, c.start},
+		{"pause", func(i int) { c.procs[i].Stop() }, func(i int) { c.procs[i].Cont() }},
+		{"cable out", func(i int) { c.Hosts[i].CableOut() }, heal},
+		{"stop", func(i int) { c.procs[i].Signal(syscall.SIGTERM); c.procs[i].Wait(time.Minute) }, c.start},
+		{"clock step", func(i int) { c.write(i, "clock", []string{"1h", "-1h"}[rand.IntN(2)]) }, func(i int) { c.write(i, "clock", "0s") }},
+		{"one-way partition", func(i int) { c.Block(c.Hosts[i], c.Hosts[(i+1)%4]); c.Block(c.Hosts[(i+2)%4], c.Hosts[i]) }, heal},
+	}
+	for n, began := 0, time.Now(); n < len(faults) || time.Since(began) < least; n++ {
+		r, host, fault, answers := &round{prefix: fmt.Sprint(n, "/"), began: time.Now()}, c.whole(), faults[n%len(faults)], int64(200)
+		if n >= len(faults) {
+			fault, answers = faults[rand.IntN(len(faults))], 20<<rand.IntN(8)
+			host = []int{host, rand.IntN(4)}[rand.IntN(2)]
+		}
+		conn := c.connect(host)
+		if got, err := conn.Incr(ctx, "rounds").Result(); got != int64(n+1) || conn.MSet(ctx, r.prefix+"0", 0, r.prefix+"3", 0, r.prefix+"3b", 0).Err() != nil {
+			t.Fatalf("round %d is counted as %d: %v", n+1, got, err)
+		}
+		conn.Close()
+		var clients sync.WaitGroup
+		t.Cleanup(func() { r.stop.Store(true) })
+		for id := range 8 {
+			clients.Go(func() { r.client(ctx, c.connect(id%4), id) })
+		}
+		r.await(t, 50)
+		fault.begin(host)
+		r.await(t, answers)
+		fault.end(host)
+		c.whole()
+		r.await(t, 100)
+		r.stop.Store(true)
+		clients.Wait()
+		if result := porcupine.CheckOperationsTimeout(model, r.history, time.Minute); result != porcupine.Ok {
+			t.Fatalf("%s: the history is %s: %v", fault.name, result, r.history)
+		}
+		t.Logf("%s: %d answers, %d in doubt, longest gap %v", fault.name, r.answered.Load(), len(r.history)-int(r.answered.Load()), r.longestGap())
+		r.history = nil
+	}
+}
