@@ -81,6 +81,9 @@ func typesAsRedis(t *testing.T, theirs *conn, s *site, databases ...string) {
 						args[i] = rapid.SampledFrom(strings.Fields(choices)).Draw(rt, word)
 					}
 				}
+				if len(databases) == 1 && (args[0] == "MOVE" || args[0] == "COPY" && strings.Contains(strings.ToUpper(strings.Join(args, " ")), " DB")) {
+					continue // an exact region refuses them before it reads the number
+				}
 				if a, b := theirs.withoutBlocking(args), ours.withoutBlocking(args); !alike(args, a, b) {
 					rt.Fatalf("%q:\nRedis says   %s\nlateral says %s", args, a, b)
 				}
