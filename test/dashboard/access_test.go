@@ -103,10 +103,14 @@ func (l *live) accessible(t *testing.T, p *tab, d *door) {
 			if dark && width < 500 {
 				continue // neither colours nor layout are others than before
 			}
-			p.open(d.url(), width, 900, dark, width < 500)
-			p.wait(judged + `.includes(" links")`) // complete again once the killed member has timed out
-			a.bring(p)
-			a.views(t, p, fmt.Sprintf("dark %v, %d px", dark, width), "overview", "history", "memory")
+			t.Run(fmt.Sprintf("dark=%v,%d", dark, width), func(t *testing.T) {
+				defer func(outer *testing.T) { p.t = outer }(p.t)
+				p.t = t
+				p.open(d.url(), width, 900, dark, width < 500)
+				p.wait(judged + `.includes(" links")`) // complete again once the killed member has timed out
+				a.bring(p)
+				a.views(t, p, fmt.Sprintf("dark %v, %d px", dark, width), "overview", "history", "memory")
+			})
 		}
 	}
 	clean(t, p, d)

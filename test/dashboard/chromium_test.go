@@ -151,7 +151,11 @@ func (b *browser) call(session, method string, params any) (json.RawMessage, err
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	timeout := 30 * time.Second
+	if method == "Runtime.evaluate" {
+		timeout = 2 * time.Minute // axe-core on a busy machine
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	select {
 	case a := <-to:
