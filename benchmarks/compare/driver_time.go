@@ -37,7 +37,9 @@ func (d *driver) ready(n int, most time.Duration) (string, error) {
 		_, ok, err := d.m.get(key)
 		for !ok && err == nil && time.Now().Before(end) {
 			time.Sleep(200 * time.Microsecond)
-			_, ok, err = d.m.get(key)
+			if err = d.m.hold(key, "old:0 "); err == nil { // an invalidation by seed may have arrived since
+				_, ok, err = d.m.get(key)
+			}
 		}
 		if err != nil {
 			return "", err

@@ -53,6 +53,7 @@ func (f *Front) openExact() {
 			r.exact = f.c.Exact(r.Name())
 			r.exact.Handle(newExecutor(f, r).handle)
 			r.Region, r.asks, f.hasExact = localCopy{r.Region, r.exact}, false, true
+			f.scripts.keepText = true
 		}
 	}
 }

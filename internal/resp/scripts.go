@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,8 @@ const (
 
 // scripts are those that clients have sent, by the hash of their text.
 type scripts struct {
-	running atomic.Pointer[running]
+	running  atomic.Pointer[running]
+	keepText bool // the leaders of exact regions are sent the text
 
 	mu    sync.Mutex // guards the fields below
 	bySum map[string]remembered
@@ -51,6 +53,9 @@ func (s *scripts) load(text []byte, loaded bool) (*script.Script, error) {
 		var err error
 		if sc, err = script.Compile(text); err != nil {
 			return nil, err
+		}
+		if s.keepText {
+			sc.Text = bytes.Clone(text)
 		}
 	}
 	s.mu.Lock()

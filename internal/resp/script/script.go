@@ -40,9 +40,9 @@ var setLimits = sync.OnceFunc(func() { lua.MaxArrayIndex = 1 << 22 })
 // A Script is a compiled script.
 type Script struct {
 	Sum      string // its name for EVALSHA
-	Text     []byte
-	Bytes    int  // estimated memory
-	ReadOnly bool // declared by the script
+	Text     []byte // set by callers that pass the script on
+	Bytes    int    // estimated memory
+	ReadOnly bool   // declared by the script
 	proto    *lua.FunctionProto
 	names    map[string]bool // the identifiers in its text
 }
@@ -80,7 +80,7 @@ func Compile(text []byte) (s *Script, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("ERR Error compiling script (new function): %s", located(err))
 	}
-	s = &Script{Sum: Sum(text), Text: append([]byte(nil), text...), Bytes: 1024 + len(text) + clip(proto), ReadOnly: readonly, proto: proto, names: names}
+	s = &Script{Sum: Sum(text), Bytes: 1024 + len(text) + clip(proto), ReadOnly: readonly, proto: proto, names: names}
 	for name := range names {
 		s.Bytes += len(name) + 64
 	}

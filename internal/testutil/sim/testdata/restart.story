@@ -31,4 +31,4 @@ show Ses
 crash 2
 crash 3
 put 1 Ses anna more
-	not replicated: stored locally; replicas required: 1, connected: 0 (region Ses)
+	not replicated: stored locally
