@@ -92,7 +92,7 @@ say "linked $(lateral mesh --json | tr -d ' \n' | grep -o '"complete":[a-z]*' | 
 # Interface down: networkctl up, which asks networkd by the bus.
 ip link set eth0 down
 lateral doctor >/run/doctor || true
-up=$(sed -n 's/.*with all that is configured for it: //p' /run/doctor | head -1)
+up=$(sed -n 's/.*with its full configuration: //p' /run/doctor | head -1)
 say down, do "$up"
 $up
 wait_for 20 routed
@@ -116,7 +116,7 @@ say the other host has "$(lateral get SessionCache k --runtime-dir /run/far)"
 # Reload; the journal with its priorities.
 systemctl reload lateral@a
 wait_for 20 logged a 'reload: done'
-say warnings: "$(journalctl -u lateral@b -p warning -o cat --no-pager | grep -q 'beacon: no route' && echo some), $(journalctl -u lateral@b -p warning -o cat --no-pager | grep -c 'level=\(INFO\|DEBUG\)') that are none, $(journalctl -u lateral@a -o cat --no-pager | grep -c '^<[0-9]>') with a number"
+say warnings: "$(journalctl -u lateral@b -p warning -o cat --no-pager | grep -q 'no route to' && echo some), $(journalctl -u lateral@b -p warning -o cat --no-pager | grep -c 'level=\(INFO\|DEBUG\)') that are none, $(journalctl -u lateral@a -o cat --no-pager | grep -c '^<[0-9]>') with a number"
 
 # Killed, and stuck: systemd starts it again.
 kill -9 "$pid"

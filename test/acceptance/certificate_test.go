@@ -108,7 +108,7 @@ func TestExpiredCertificate(t *testing.T) {
 	s.run(s.Hosts[1], "groupware")
 	s.run(late, "groupware").WaitLine("announcements are plain: they show names, and any host on the segment can forge them", 10*time.Second)
 	s.whole(3, s.Hosts...)
-	s.told(late, "is valid only until")
+	s.told(late, "is good until")
 	lab.Eventually(t, 20*time.Second, func() error {
 		if st, _ := s.mesh(late); !strings.Contains(strings.Join(st.Notes, "\n"), "has expired, at") || !st.Complete {
 			return fmt.Errorf("complete %v, %q", st.Complete, st.Notes)
