@@ -44,6 +44,8 @@
 // and after peers:
 //
 //	links             all links of the mesh are up
+//	exact             exact regions have a majority, and survive a failure
+//	health            no loss or slowness has lasted for ten seconds
 //
 // Cluster judges what all members say that they could hear and reach at one
 // time: there the direction shows in which something is lost, and which sizes
