@@ -148,6 +148,7 @@ func TestHostile(t *testing.T) {
 				}
 				a.conns = nil
 				synctest.Wait()
+				other.expect("OK", "SCRIPT", "FLUSH") // scripts are meant to outlive their connection
 				if k.left = held() - before; k.left > 2<<20 && k.left > k.held/8 {
 					t.Errorf("%s: %d bytes are left when they have gone, of %d", at.name, k.left, k.held)
 				}
