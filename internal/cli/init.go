@@ -52,7 +52,8 @@ func (c *initCmd) Run(s *console.Streams) error {
 
 // createFile writes a file that does not exist yet. It leaves no partial file.
 func createFile(path, text string) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { // #nosec G301 -- the service may run as another user
+	// #nosec G301 -- the service may run as another user
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644) // #nosec G302 -- likewise, and the file holds no secret
