@@ -148,10 +148,11 @@ func TestTrackingModes(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.next(">invalidate [p:1]<")
-		c.do("SET", "gone", "v", "PX", "1")
-		c.do("GET", "gone")
+		all := fresh("BCAST", "PREFIX", "gone") // a read might come after the expiry
+		w.do("SET", "gone", "v", "PX", "1")
+		all.next(">invalidate [gone]<")
 		w.until("nil", "GET", "gone")
-		c.next(">invalidate [gone]<")
+		all.next(">invalidate [gone]<")
 		c.expect("OK", "CLIENT", "TRACKING", "OFF")
 		c.do("GET", "k")
 		w.do("SET", "k", "v")
