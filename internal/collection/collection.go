@@ -9,7 +9,7 @@ import (
 	"lateral/cache"
 )
 
-// A Collection is one version of a hash, a set, a sorted set or a list. It is immutable.
+// A Collection is one version of a hash, a set, a sorted set or a list. Only Apply changes it.
 type Collection struct {
 	header
 	byName   *node
@@ -18,6 +18,7 @@ type Collection struct {
 	checksum uint64
 	removed  [2]generation // the young one first
 	purged   uint64        // see Purged
+	owner    owner
 }
 
 // A generation is a group of tombstones that are purged together.
@@ -67,13 +68,13 @@ func (c *Collection) Range(from, to int, reverse bool) iter.Seq[*Member] {
 
 // Search returns the rank of the first member for which reached is true, as sort.Search does.
 func (c *Collection) Search(reached func(*Member) bool) int {
-	return c.ranked().search(func(n *node) bool { return reached(n.member) })
+	return c.ranked().search(func(n item) bool { return reached(n.member) })
 }
 
 // Scan returns about n members from a cursor on, and the next cursor, 0 at the end. A member
 // that is there from the first call to the last is returned exactly once.
 func (c *Collection) Scan(cursor uint64, n int) (found []*Member, next uint64) {
-	from := c.byName.search(func(n *node) bool { return n.key >= cursor })
+	from := c.byName.search(func(n item) bool { return n.key >= cursor })
 	for rank := from; rank < c.Len(); rank++ {
 		at := c.byName.at(rank)
 		if len(found) >= n && at.key != cursor {

@@ -36,8 +36,49 @@ func balanced(n *node) bool {
 	if n == nil {
 		return true
 	}
-	l, r := n.left.len()+1, n.right.len()+1
-	return n.size == l+r-1 && l <= maxSkew*r && r <= maxSkew*l && balanced(n.left) && balanced(n.right)
+	for i, c := range n.children {
+		if c.size != c.node.size || n.items[i] != c.node.items[0] || len(c.node.items) < minItems || !balanced(c.node) {
+			return false
+		}
+	}
+	return len(n.items) < maxItems && n.size == cmp.Or(sizeOf(n.children), len(n.items))
+}
+
+// The tree grows to three levels and shrinks to nothing, in place between snapshots.
+func TestTreeAgainstASlice(t *testing.T) {
+	rnd, o := rand.New(rand.NewPCG(3, 4)), newOwner()
+	var root, snapshot *node
+	var model, snapped []*Member
+	key := func(name string) uint64 { return prefix(name[:2]) } // with many ties
+	for step := 0; step < 4000 || root != nil; step++ {
+		m := newMember(strconv.Itoa(1000+rnd.IntN(9000)), "", at(step))
+		i, found := slices.BinarySearchFunc(model, m.Name, func(m *Member, name string) int { return cmp.Compare(m.Name, name) })
+		if (root.find(key(m.Name), m.Name) != nil) != found || root.search(func(it item) bool { return it.member.Name >= m.Name }) != i {
+			t.Fatalf("step %d: %s is not sought at rank %d", step, m.Name, i)
+		}
+		switch {
+		case step >= 4000 && step%4 != 0:
+			i = rnd.IntN(len(model))
+			name := root.at(i).member.Name
+			root, model = o.remove(root, key(name), name), slices.Delete(model, i, i+1)
+		case found:
+			root, model[i] = o.put(root, key(m.Name), m), m
+		default:
+			root, model = o.put(root, key(m.Name), m), slices.Insert(model, i, m)
+		}
+		if step%50 != 0 {
+			continue
+		}
+		back := slices.Collect((&Collection{byName: root}).Range(i/2, i, true))
+		slices.Reverse(back)
+		if !balanced(root) || !slices.Equal(slices.Collect(root.all), model) || !slices.Equal(back, model[i/2:i]) {
+			t.Fatalf("step %d: the tree differs from the slice", step)
+		}
+		if !slices.Equal(slices.Collect(snapshot.all), snapped) {
+			t.Fatalf("step %d: a snapshot has changed", step)
+		}
+		snapshot, snapped, o = root, slices.Clone(model), newOwner()
+	}
 }
 
 func TestSortedSetAgainstAMap(t *testing.T) {

@@ -41,7 +41,10 @@ func (h *header) LifeFloor() uint64 { return max(h.lifeFloor, h.floor.Time) }
 type Delta struct {
 	header
 	written, removed []*Member
+	first            [3]*Member // saves most deltas the allocations of these
 }
+
+func (d *Delta) begin(h header) { d.header, d.written, d.removed = h, d.first[:0:2], d.first[2:2] }
 
 // Removes reports whether the delta has tombstones.
 func (d *Delta) Removes() bool { return len(d.removed) > 0 }
@@ -156,7 +159,8 @@ const maxDecoded = cache.MaxValue / memberOverhead
 // Decode is the inverse of Encode. The delta does not refer to s.
 func Decode(s string) (*Delta, error) {
 	r := valuecodec.Reader{Rest: s}
-	d := &Delta{header: header{kind: Kind(r.Byte()), floor: r.Stamp(), born: r.Stamp(), lifeFloor: r.Uvarint()}}
+	d := new(Delta)
+	d.begin(header{kind: Kind(r.Byte()), floor: r.Stamp(), born: r.Stamp(), lifeFloor: r.Uvarint()})
 	if d.kind == None || d.kind > Stream {
 		r.Fail("unknown kind")
 	}

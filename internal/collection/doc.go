@@ -4,9 +4,11 @@
 // have versions of their own, so that a write costs by what it changes and replicas merge
 // member by member (a delta-state CRDT).
 //
-// A Collection is immutable, like every value of a region. A write shares all but O(log n)
-// tree nodes with its predecessor, so readers, watchers and the disk's queue keep snapshots
-// without locks. A command describes its changes in an Edit; the region gives them a version,
+// A Collection that a reader has seen is immutable, like every value of a region. The next write
+// copies O(log n) tree nodes, so readers, watchers and the disk's queue keep snapshots without
+// locks; further writes change the copies in place.
+//
+// A command describes its changes in an Edit; the region gives them a version,
 // which makes them a Delta, merges that into the collection and appends it to the log. Peers
 // merge the same Delta. A whole collection is sent and stored as a Delta, too.
 //

@@ -24,7 +24,8 @@ type Edit struct {
 	len      int
 	bytes    int
 	ends     [2]uint64 // of a list: the last positions given out, see Push
-	first    [1]change // saves most edits an allocation
+	delta    Delta
+	first    [2]change // saves most edits an allocation
 }
 
 type change struct {
@@ -34,9 +35,14 @@ type change struct {
 
 // Edit begins changes to the collection.
 func (c *Collection) Edit() *Edit {
-	e := &Edit{base: c, len: c.Len(), bytes: c.bytes}
-	e.changes = e.first[:0]
+	e := new(Edit)
+	e.Begin(c)
 	return e
+}
+
+// Begin is Collection.Edit without an allocation, for a zero Edit.
+func (e *Edit) Begin(c *Collection) {
+	e.base, e.len, e.bytes, e.changes = c, c.Len(), c.bytes, e.first[:0]
 }
 
 // Replace begins a collection that takes the place of whatever the key holds.
@@ -150,9 +156,10 @@ func (e *Edit) record(ch change) {
 }
 
 // Commit gives the changes their stamp. onto is the collection that they will be merged into.
-// Lifetimes that were set up to lifeFloor become void.
+// Lifetimes that were set up to lifeFloor become void. The delta is a part of the edit.
 func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeFloor uint64) *Delta {
-	d := onto.Unchanged()
+	d := &e.delta
+	d.begin(onto.header)
 	d.lifeFloor = max(d.lifeFloor, lifeFloor)
 	if e.replaces {
 		d.floor = cache.Stamp{Time: s.Time - 1, Node: 1<<64 - 1}

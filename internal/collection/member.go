@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"math"
 	"math/bits"
-	"strings"
+	"unsafe"
 
 	"github.com/zeebo/xxh3"
 
@@ -42,6 +42,9 @@ func (k Kind) key(name string) uint64 {
 
 // prefix returns the first eight bytes as a number that sorts as they do.
 func prefix(s string) uint64 {
+	if len(s) >= 8 {
+		return binary.BigEndian.Uint64([]byte(s[:8]))
+	}
 	var b [8]byte
 	copy(b[:], s)
 	return binary.BigEndian.Uint64(b[:])
@@ -53,14 +56,33 @@ type Member struct {
 	stamp       cache.Stamp
 }
 
-// newMember copies name and value into one allocation: they are parts of a request or a frame.
-func newMember(name, value string, s cache.Stamp) *Member {
-	var b strings.Builder
-	b.Grow(len(name) + len(value))
-	b.WriteString(name)
-	b.WriteString(value)
-	both := b.String()
-	return &Member{both[:len(name)], both[len(name):], s}
+// newMember copies name and value, which are parts of a request or a frame. Short ones share
+// the member's allocation, which also saves a cache miss when they are compared.
+func newMember(name, value string, s cache.Stamp) (m *Member) {
+	var b []byte
+	switch size := len(name) + len(value); {
+	case size <= 16:
+		m, b = withBytes[[16]byte]()
+	case size <= 32:
+		m, b = withBytes[[32]byte]()
+	case size <= 64:
+		m, b = withBytes[[64]byte]()
+	case size <= 128:
+		m, b = withBytes[[128]byte]()
+	default:
+		m, b = new(Member), make([]byte, size)
+	}
+	both := unsafe.String(&b[0], copy(b, name)+copy(b[len(name):], value))
+	m.Name, m.Value, m.stamp = both[:len(name)], both[len(name):], s
+	return m
+}
+
+func withBytes[Array any]() (*Member, []byte) {
+	p := new(struct {
+		Member
+		bytes Array
+	})
+	return &p.Member, unsafe.Slice((*byte)(unsafe.Pointer(&p.bytes)), unsafe.Sizeof(p.bytes))
 }
 
 // memberOverhead is the most that the encoding adds to a name and a value.

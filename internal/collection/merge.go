@@ -8,30 +8,51 @@ import "lateral/cache"
 // node's clock (cache.Stamp.Time); tombstones are kept until that is stable. With 0 none are
 // kept, for regions without replicas.
 func (c *Collection) Merge(d *Delta, now uint64) *Collection {
-	next := *c.Cut(d.floor)
-	next.lifeFloor = max(next.lifeFloor, d.lifeFloor)
-	if d.endedBy(next.floor) {
-		return &next
+	next := c.Fork()
+	next.Apply(d, now)
+	return next
+}
+
+// Fork returns a copy for Apply, in constant time. The original must not be changed afterwards.
+func (c *Collection) Fork() *Collection {
+	next := *c
+	next.owner = newOwner()
+	return &next
+}
+
+// Apply is Merge in place, for a result of Fork that no reader has seen.
+func (c *Collection) Apply(d *Delta, now uint64) {
+	o := c.owner
+	if c.floor.Before(d.floor) {
+		*c = *c.Cut(d.floor)
+		c.owner = o
 	}
-	if next.Len() == 0 || len(d.written) > 0 && d.born.Before(next.born) {
-		next.born = d.born
+	c.lifeFloor = max(c.lifeFloor, d.lifeFloor)
+	if d.endedBy(c.floor) {
+		return
 	}
-	o := newOwner()
+	if c.Len() == 0 || len(d.written) > 0 && d.born.Before(c.born) {
+		c.born = d.born
+	}
 	for m, removed := range d.members {
-		key := next.kind.key(m.Name)
-		old := next.byName.find(key, m.Name)
+		key := c.kind.key(m.Name)
+		old := c.byName.find(key, m.Name)
 		switch {
-		case next.outdates(key, m, old):
+		case c.outdates(key, m, old):
 		case removed:
-			next.remove(o, key, old)
+			c.remove(o, key, old)
 			if now != 0 {
-				next.removed[0].add(o, key, m, now)
+				c.removed[0].add(o, key, m, now)
 			}
 		default:
-			next.put(o, key, m, old)
+			c.put(o, key, m, old)
 		}
 	}
-	return &next
+}
+
+// Continues reports whether a delta changes nothing but members, and cannot remove all of them.
+func (c *Collection) Continues(d *Delta) bool {
+	return c.header == d.header && len(d.removed) < c.Len()
 }
 
 // endedBy reports whether a removal of the key takes all members, whatever their stamps.

@@ -5,8 +5,9 @@ package collection
 import (
 	"cmp"
 	"encoding/binary"
-	"fmt"
 	"math"
+	"strconv"
+	"unsafe"
 
 	"lateral/internal/valuecodec"
 )
@@ -22,7 +23,9 @@ type ID struct{ Time, Seq uint64 }
 var MaxID = ID{math.MaxUint64, math.MaxUint64}
 
 // String returns the ID as Redis writes it.
-func (id ID) String() string { return fmt.Sprintf("%d-%d", id.Time, id.Seq) }
+func (id ID) String() string {
+	return string(strconv.AppendUint(append(strconv.AppendUint(make([]byte, 0, 41), id.Time, 10), '-'), id.Seq, 10))
+}
 
 // Compare orders IDs.
 func (id ID) Compare(o ID) int {
@@ -65,9 +68,9 @@ func (e *Edit) Append(id ID, words [][]byte) {
 	if e.Set("", string(name)); len(words) == 0 {
 		return
 	}
-	var value []byte
+	value := make([]byte, 0, 256)
 	for _, w := range words {
-		value = valuecodec.AppendText(value, string(w))
+		value = append(binary.AppendUvarint(value, uint64(len(w))), w...)
 	}
-	e.addItem(name, string(value))
+	e.addItem(name, unsafe.String(&value[0], len(value)))
 }

@@ -3,22 +3,38 @@
 package collection
 
 import (
-	"cmp"
 	"math/rand/v2"
+	"slices"
+	"sort"
 	"strings"
 )
 
-// A node is the root of a persistent weight-balanced tree, ordered by key and then by the
-// member's name. The sizes that keep it balanced also give ranks. nil is the empty tree.
+// A node is the root of a copy-on-write B+ tree, ordered by key and then by the member's name.
+// The sizes of subtrees give ranks. nil is the empty tree.
 type node struct {
-	left, right *node
-	member      *Member
-	key         uint64 // decides nearly every comparison without loading the member
-	size        int
-	owner       owner
+	items    []item  // in an inner node, the first of each child
+	children []child // nil in a leaf
+	size     int
+	owner    owner
 }
 
-// An owner is one merge. It changes the nodes that it has made in place, since no reader has
+type item struct {
+	key    uint64 // decides nearly every comparison without loading the member
+	member *Member
+}
+
+type child struct {
+	node *node
+	size int // that of the node, whose load would be a cache miss
+}
+
+// A node other than the root has at least minItems and fewer than maxItems.
+const (
+	minItems = 8
+	maxItems = 32
+)
+
+// An owner is one writer. It changes the nodes that it has made in place, since no reader has
 // seen them yet, and copies all others.
 type owner uint64
 
@@ -28,9 +44,7 @@ func (o owner) own(n *node) *node {
 	if n.owner == o {
 		return n
 	}
-	c := *n
-	c.owner = o
-	return &c
+	return &node{append(make([]item, 0, len(n.items)+1), n.items...), slices.Clone(n.children), n.size, o}
 }
 
 func (n *node) len() int {
@@ -40,145 +54,194 @@ func (n *node) len() int {
 	return n.size
 }
 
-// side is negative if a member belongs to the left of n, positive if to the right.
-func (n *node) side(key uint64, name string) int {
-	if key != n.key {
-		return cmp.Compare(key, n.key)
+// seek returns the index of the child that a member belongs in, or its index in a leaf. A linear
+// scan mispredicts one branch, and its cache lines are loaded in parallel.
+func (n *node) seek(key uint64, name string) (i int, found bool) {
+	items := n.items
+	if last := len(items) - 1; last > 0 && items[last-1].key < key { // the tail of a list
+		i = last
 	}
-	return strings.Compare(name, n.member.Name)
+	for i < len(items) && items[i].key < key {
+		i++
+	}
+	ties := i
+	for ties < len(items) && items[ties].key == key {
+		ties++
+	}
+	for i < ties {
+		switch middle := (i + ties) / 2; strings.Compare(items[middle].member.Name, name) {
+		case 0:
+			return middle, true
+		case -1:
+			i = middle + 1
+		default:
+			ties = middle
+		}
+	}
+	if n.children != nil && i > 0 {
+		i--
+	}
+	return i, false
 }
 
 func (n *node) find(key uint64, name string) *Member {
 	for n != nil {
-		switch side := n.side(key, name); {
-		case side < 0:
-			n = n.left
-		case side > 0:
-			n = n.right
-		default:
-			return n.member
+		i, found := n.seek(key, name)
+		if found {
+			return n.items[i].member
 		}
+		if n.children == nil {
+			break
+		}
+		n = n.children[i].node
 	}
 	return nil
 }
 
-// search returns the rank of the first node for which reached is true, as sort.Search does.
-func (n *node) search(reached func(*node) bool) (rank int) {
+// search returns the rank of the first item for which reached is true, as sort.Search does.
+func (n *node) search(reached func(item) bool) (rank int) {
 	for n != nil {
-		if reached(n) {
-			n = n.left
-		} else {
-			rank, n = rank+n.left.len()+1, n.right
+		i := sort.Search(len(n.items), func(i int) bool { return reached(n.items[i]) })
+		if i == 0 || n.children == nil {
+			return rank + i
 		}
+		rank, n = rank+sizeOf(n.children[:i-1]), n.children[i-1].node
 	}
-	return rank
+	return 0
 }
 
-// at returns the node of a rank, which must exist.
-func (n *node) at(rank int) *node {
-	for {
-		switch left := n.left.len(); {
-		case rank < left:
-			n = n.left
-		case rank > left:
-			rank, n = rank-left-1, n.right
-		default:
-			return n
-		}
+func sizeOf(children []child) (size int) {
+	for _, c := range children {
+		size += c.size
 	}
+	return size
+}
+
+// at returns the item of a rank, which must exist.
+func (n *node) at(rank int) item {
+	for n.children != nil && rank > 0 {
+		i := len(n.children) - 1
+		if before := n.size - n.children[i].size; rank >= before {
+			rank -= before
+		} else {
+			for i = 0; rank >= n.children[i].size; i++ {
+				rank -= n.children[i].size
+			}
+		}
+		n = n.children[i].node
+	}
+	return n.items[rank]
 }
 
 // walk yields the members of the ranks [from, to) and reports whether yield wants more.
 func (n *node) walk(from, to int, reverse bool, yield func(*Member) bool) bool {
-	if n == nil || to <= 0 || from >= n.size {
+	if n == nil {
 		return true
 	}
-	rank := n.left.len()
-	skip := rank < from || rank >= to
-	if reverse {
-		return n.right.walk(from-rank-1, to-rank-1, true, yield) && (skip || yield(n.member)) && n.left.walk(from, to, true, yield)
+	passed := 0
+	for i := range n.items {
+		first, size := passed, 1
+		if reverse {
+			i = len(n.items) - 1 - i
+		}
+		if n.children != nil {
+			size = n.children[i].size
+		}
+		if passed += size; reverse {
+			first = n.size - passed
+		}
+		switch {
+		case first >= to || first+size <= from:
+		case n.children == nil:
+			if !yield(n.items[i].member) {
+				return false
+			}
+		case !n.children[i].node.walk(from-first, to-first, reverse, yield):
+			return false
+		}
 	}
-	return n.left.walk(from, to, false, yield) && (skip || yield(n.member)) && n.right.walk(from-rank-1, to-rank-1, false, yield)
+	return true
 }
 
 func (n *node) all(yield func(*Member) bool) { n.walk(0, n.len(), false, yield) }
 
-// put adds a member, or replaces the one with its key and name.
-func (o owner) put(n *node, key uint64, m *Member) *node {
-	if n == nil {
-		return &node{member: m, key: key, size: 1, owner: o}
+// put adds a member, or replaces the one with its key and name, and returns the new root.
+func (o owner) put(root *node, key uint64, m *Member) *node {
+	if root == nil {
+		return &node{items: []item{{key, m}}, size: 1, owner: o}
 	}
-	n = o.own(n)
-	// The size of the other child follows from the sum; loading it would be a cache miss.
-	switch side := n.side(key, m.Name); {
-	case side < 0:
-		right := n.size - 1 - n.left.len()
-		n.left = o.put(n.left, key, m)
-		return o.balance(n, n.left.size, right)
-	case side > 0:
-		left := n.size - 1 - n.right.len()
-		n.right = o.put(n.right, key, m)
-		return o.balance(n, left, n.right.size)
-	}
-	n.member = m
-	return n
+	return o.newRoot(o.write(root, key, m.Name, m))
 }
 
-// remove takes out a member, which must exist.
-func (o owner) remove(n *node, key uint64, name string) *node {
-	side := n.side(key, name)
-	if side == 0 && (n.left == nil || n.right == nil) {
-		return cmp.Or(n.left, n.right)
-	}
-	n = o.own(n)
-	if side < 0 {
-		n.left = o.remove(n.left, key, name)
-		return o.balance(n, n.left.len(), n.size-2-n.left.len())
-	}
-	if side == 0 {
-		next := n.right.at(0)
-		n.key, n.member = next.key, next.member
-		key, name = next.key, next.member.Name
-	}
-	n.right = o.remove(n.right, key, name)
-	return o.balance(n, n.size-2-n.right.len(), n.right.len())
+// remove takes out a member, which must exist, and returns the new root.
+func (o owner) remove(root *node, key uint64, name string) *node {
+	return o.newRoot(o.write(root, key, name, nil))
 }
 
-// No subtree weighs more than maxSkew times its sibling, where the weight is the size plus one.
-// A rotation is double if the inner grandchild weighs at least doubleAt times the outer one.
-const (
-	maxSkew  = 3
-	doubleAt = 2
-)
-
-// balance repairs an owned node whose children now have the given sizes.
-func (o owner) balance(n *node, left, right int) *node {
-	n.size = left + right + 1
+func (o owner) newRoot(n *node) *node {
 	switch {
-	case right+1 > maxSkew*(left+1):
-		if r := n.right; r.left.len()+1 >= doubleAt*(r.right.len()+1) {
-			n.right = o.rotateRight(o.own(r))
-		}
-		return o.rotateLeft(n)
-	case left+1 > maxSkew*(right+1):
-		if l := n.left; l.right.len()+1 >= doubleAt*(l.left.len()+1) {
-			n.left = o.rotateLeft(o.own(l))
-		}
-		return o.rotateRight(n)
+	case n.size == 0:
+		return nil
+	case len(n.children) == 1:
+		return n.children[0].node
+	case len(n.items) >= maxItems:
+		n = &node{[]item{n.items[0]}, []child{{n, n.size}}, n.size, o}
+		n.split(0)
 	}
 	return n
 }
 
-func (o owner) rotateLeft(n *node) *node {
-	top := o.own(n.right)
-	n.right, top.left = top.left, n
-	top.size, n.size = n.size, n.left.len()+n.right.len()+1
-	return top
+// write stores a member below n, or with nil removes it. The caller rebalances the result.
+func (o owner) write(n *node, key uint64, name string, m *Member) *node {
+	n = o.own(n)
+	switch i, found := n.seek(key, name); {
+	case n.children != nil:
+		below := o.write(n.children[i].node, key, name, m)
+		n.size += below.size - n.children[i].size
+		if n.link(i, below); len(below.items) < minItems {
+			i = min(i, len(n.items)-2)
+			n.join(i)
+		}
+		if len(n.children[i].node.items) >= maxItems {
+			n.split(i)
+		}
+	case m == nil:
+		n.items, n.size = slices.Delete(n.items, i, i+1), n.size-1
+	case found:
+		n.items[i].member = m
+	default:
+		n.items, n.size = slices.Insert(n.items, i, item{key, m}), n.size+1
+	}
+	return n
 }
 
-func (o owner) rotateRight(n *node) *node {
-	top := o.own(n.left)
-	n.left, top.right = top.right, n
-	top.size, n.size = n.size, n.left.len()+n.right.len()+1
-	return top
+func (n *node) link(i int, below *node) {
+	n.items[i], n.children[i] = below.items[0], child{below, below.size}
+}
+
+// split halves a child. Both nodes are owned.
+func (n *node) split(i int) {
+	left := n.children[i].node
+	right := &node{items: takeHalf(&left.items), owner: n.owner}
+	if right.size = len(right.items); left.children != nil {
+		right.children = takeHalf(&left.children)
+		right.size = sizeOf(right.children)
+	}
+	left.size -= right.size
+	n.link(i, left)
+	n.items, n.children = slices.Insert(n.items, i+1, right.items[0]), slices.Insert(n.children, i+1, child{right, right.size})
+}
+
+func takeHalf[T any](s *[]T) []T {
+	upper := append(make([]T, 0, maxItems), (*s)[len(*s)/2:]...)
+	*s = slices.Delete(*s, len(*s)/2, len(*s))
+	return upper
+}
+
+// join makes one child of children i and i+1 of an owned node.
+func (n *node) join(i int) {
+	left, right := n.owner.own(n.children[i].node), n.children[i+1].node
+	left.items, left.children, left.size = append(left.items, right.items...), append(left.children, right.children...), left.size+right.size
+	n.link(i, left)
+	n.items, n.children = slices.Delete(n.items, i+1, i+2), slices.Delete(n.children, i+1, i+2)
 }
