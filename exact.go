@@ -131,7 +131,3 @@ func (r *Region[V]) Modify(ctx context.Context, key string, fn func(old V, found
 func (n *Node) Recover(ctx context.Context, region string, confirm bool) (risk string, err error) {
 	return n.n.Recover(ctx, region, confirm)
 }
-
-// Exact returns the replicated state of a region with Mode=exact, else nil. It is for the
-// listeners of this module; its type is not part of the stable API.
-func (s *Store) Exact() *exact.Region { return s.b.Exact() }

@@ -12,6 +12,7 @@ import (
 	"lateral/internal/collection"
 	"lateral/internal/jcs"
 	"lateral/internal/node"
+	"lateral/internal/region"
 )
 
 // A Region is a named cache of values of one type, on one node. It may be used
@@ -39,6 +40,8 @@ type Region[V any] struct {
 	java  *javaTypes // the codec, if it is Java
 	base  time.Time
 	ms    int64
+
+	timeless bool // most reads need no clock
 }
 
 // In returns a region of a node. One that no ccf file declares is made from
@@ -50,7 +53,7 @@ func In[V any](n *Node, name string, codec Codec[V]) (*Region[V], error) {
 	}
 	_, isText := any(codec).(text)
 	java, _ := any(codec).(*javaTypes)
-	return &Region[V]{n: n.n, b: b, codec: codec, text: isText, java: java, base: time.Now(), ms: n.n.Now()}, nil
+	return &Region[V]{n: n.n, b: b, codec: codec, text: isText, java: java, base: time.Now(), ms: n.n.Now(), timeless: b.Timeless() && b.Direct()}, nil
 }
 
 // SetMerge has concurrent writes to a key of a replicated region merged instead
@@ -82,14 +85,22 @@ func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err erro
 			return r.value(e)
 		}
 	}
-	if value, ok := r.b.GetEternal(key); ok {
-		if r.text && value.Form == cache.FormBytes {
-			*any(&v).(*string) = value.Bytes
-			return v, true, nil
-		}
-		return r.value(cache.Element{Key: key, Value: value})
+	var now int64
+	if !r.timeless {
+		now = r.now()
 	}
-	e, ok := r.b.Get(r.now(), key)
+	bytes, held, result := r.b.Read(now, key)
+	if result == region.Hit && r.text {
+		*any(&v).(*string) = bytes
+		return v, true, nil
+	}
+	if v, ok = held.(V); ok {
+		return v, true, nil
+	}
+	e := cache.Element{Key: key, Value: cache.Value{Bytes: bytes}}
+	if ok = result == region.Hit; result == region.UseGet {
+		e, ok = r.b.Get(r.now(), key)
+	}
 	if !ok {
 		if e, ok, err = r.b.Find(ctx, key); !ok || err != nil {
 			return v, false, err

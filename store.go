@@ -19,6 +19,8 @@ type Store struct {
 	unencoded bool
 }
 
+func init() { node.OfStore = func(s any) *node.Region { return s.(*Store).b } }
+
 // Store returns a region of a node. One that no ccf file declares is made from
 // jcs.default.
 func (n *Node) Store(name string) (*Store, error) {

@@ -9,7 +9,7 @@ import (
 	"lateral/cache"
 )
 
-// A Collection is one version of a hash, a set, a sorted set or a list. Only Apply changes it.
+// A Collection is one version of a hash, a set, a sorted set or a list. Only Apply and Purge change it.
 type Collection struct {
 	header
 	byName   *node

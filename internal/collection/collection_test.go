@@ -24,6 +24,12 @@ func apply(c *Collection, s cache.Stamp, f func(e *Edit)) (*Collection, *Delta) 
 	return c.Merge(d, s.Time), d
 }
 
+func purged(c *Collection, stable uint64, keep int) *Collection {
+	c = c.Fork()
+	c.Purge(stable, keep)
+	return c
+}
+
 func contents(c *Collection) map[string]string {
 	all := map[string]string{}
 	for m := range c.All() {
@@ -157,7 +163,7 @@ func TestMergeInAnyOrder(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got = got.Merge(d, 1).Purge(0, 1<<20)
+			got = purged(got.Merge(d, 1), 0, 1<<20)
 		}
 		if !maps.Equal(contents(got), contents(want)) || got.Checksum() != want.Checksum() {
 			t.Fatalf("seed %d: %q, want %q", seed, contents(got), contents(want))
@@ -178,14 +184,14 @@ func TestRemovalOfTheKeyEndsAHashButNotASet(t *testing.T) {
 func TestTombstonesStayUntilStableOrTooMany(t *testing.T) {
 	c, added := apply(Empty(Set), at(1), func(e *Edit) { e.Set("a", "") })
 	c, _ = apply(c, at(5), func(e *Edit) { e.Remove("a") })
-	if c.Purge(4, 1000).Purge(4, 1000).Merge(added, 6).Has("a") {
+	if purged(purged(c, 4, 1000), 4, 1000).Merge(added, 6).Has("a") {
 		t.Error("purged before it was stable")
 	}
-	if p := c.Purge(5, 1000); p.RemovedBytes() != 0 || p.Purged() != 5 {
+	if p := purged(c, 5, 1000); p.RemovedBytes() != 0 || p.Purged() != 5 {
 		t.Errorf("%d bytes are left, purged up to %d", p.RemovedBytes(), p.Purged())
 	}
 	for i := 6; i < 1000; i++ {
-		c, _ = apply(c.Purge(0, 1000), at(i), func(e *Edit) { e.Set(strconv.Itoa(i), ""); e.Remove(strconv.Itoa(i - 1)) })
+		c, _ = apply(purged(c, 0, 1000), at(i), func(e *Edit) { e.Set(strconv.Itoa(i), ""); e.Remove(strconv.Itoa(i - 1)) })
 	}
 	if n := c.RemovedBytes(); n < 1000 || n > 2100 {
 		t.Errorf("%d bytes of tombstones", n)

@@ -123,13 +123,18 @@ func (d *Delta) Value() cache.Value {
 	return cache.Value{Bytes: d.Encode(), Form: cache.FormCollection}
 }
 
-// Encode returns the bytes that the package comment describes.
-func (d *Delta) Encode() string {
+// Size is at least the length of the encoding.
+func (d *Delta) Size() int {
 	size := headerSize
 	for m := range d.members {
 		size += m.size()
 	}
-	b := append(make([]byte, 0, size), byte(d.kind))
+	return size
+}
+
+// Encode returns the bytes that the package comment describes.
+func (d *Delta) Encode() string {
+	b := append(make([]byte, 0, d.Size()), byte(d.kind))
 	b = binary.AppendUvarint(valuecodec.AppendStamp(valuecodec.AppendStamp(b, d.floor), d.born), d.lifeFloor)
 	var last cache.Stamp
 	for m, removed := range d.members {

@@ -79,13 +79,17 @@ func (e *Edit) Len() int { return e.len }
 // TooLarge reports whether the collection would grow beyond MaxBytes.
 func (e *Edit) TooLarge() bool { return e.bytes > max(MaxBytes, e.base.bytes) }
 
-// Check returns cache.ErrTooLarge if the result, or the change itself, is too large.
-func (e *Edit) Check() error {
-	size := 0
+// Size returns the size of the changes.
+func (e *Edit) Size() (size int) {
 	for _, ch := range e.changes {
 		size += ch.size()
 	}
-	if size > MaxBytes || e.TooLarge() {
+	return size
+}
+
+// Check returns cache.ErrTooLarge if the result, or the change itself, is too large.
+func (e *Edit) Check() error {
+	if e.Size() > MaxBytes || e.TooLarge() {
 		return fmt.Errorf("%w: a %s of more than %d MiB", cache.ErrTooLarge, e.Kind(), cache.MaxValue>>20)
 	}
 	return nil

@@ -133,20 +133,18 @@ func (c *Collection) Cut(floor cache.Stamp) *Collection {
 	return next
 }
 
-// Purge returns the collection without the tombstones that all nodes have: those that arrived
-// up to the stable time. Of the others it keeps at least the newest keep bytes, and about twice
-// that at most. It takes constant time.
-func (c *Collection) Purge(stable uint64, keep int) *Collection {
+// Purge drops the tombstones that all nodes have, in place like Apply: those that arrived up to
+// the stable time. Of the others it keeps at least the newest keep bytes, and about twice that at
+// most. It takes constant time.
+func (c *Collection) Purge(stable uint64, keep int) {
 	young, old := c.removed[0], c.removed[1]
 	if old.until > stable && young.bytes <= keep {
-		return c
+		return
 	}
-	next := *c
-	next.removed, next.purged = [2]generation{1: young}, max(c.purged, old.until)
+	c.removed, c.purged = [2]generation{1: young}, max(c.purged, old.until)
 	if young.until <= stable {
-		next.removed[1], next.purged = generation{}, max(next.purged, young.until)
+		c.removed[1], c.purged = generation{}, max(c.purged, young.until)
 	}
-	return &next
 }
 
 // Purged returns the time up to which this replica may have dropped tombstones. An older copy,

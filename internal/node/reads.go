@@ -226,3 +226,11 @@ func (b *Region) outlived(t cache.Token) bool {
 	age := time.Duration(b.n.now()-t.UnixMilli()) * time.Millisecond
 	return !b.attr.Eternal && (b.attr.MaxLife > 0 && age > b.attr.MaxLife || b.attr.MaxIdle > 0 && age > b.attr.MaxIdle)
 }
+
+// Read is region.Region.Read, if the region's memory may be looked at now.
+func (b *Region) Read(now int64, key string) (bytes string, held any, result region.Lookup) {
+	if b.strict != nil || b.outage != nil && b.bypassAt(now) {
+		return "", nil, region.UseGet
+	}
+	return b.Region.Read(now, key)
+}

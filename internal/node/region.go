@@ -98,3 +98,16 @@ func (b *Region) Strict() bool { return b.strict != nil }
 
 // Fronted notes that a listener serves the region, which logs evictions by itself.
 func (b *Region) Fronted() { b.fronted.Store(true) }
+
+// Direct reports whether callers may use the region's memory without this type's checks, apart
+// from Writable.
+func (b *Region) Direct() bool { return b.strict == nil && b.outage == nil && b.exact == nil }
+
+// Writable reports whether Do would accept a write of the application.
+func (b *Region) Writable() bool {
+	return !b.n.closed.Load() && b.observed == "" && !(b.session && b.n.stopping.Load())
+}
+
+// OfStore returns the region of a *lateral.Store. Package lateral sets it, which keeps internal
+// types out of its API.
+var OfStore func(store any) *Region

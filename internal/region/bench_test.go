@@ -187,13 +187,13 @@ func BenchmarkOverhead(b *testing.B) {
 	}
 }
 
-// An element of a replicated region costs at most 120 bytes beside its key and
+// An element of a replicated region costs at most 110 bytes beside its key and
 // value, as measured by what the heap grows by, size classes included.
 func TestOverhead(t *testing.T) {
 	if !lab.Exhaustive() || raceEnabled {
 		t.Skip("a million elements")
 	}
-	if got := overhead(t, 1_000_000, -1); got > 120 {
+	if got := overhead(t, 1_000_000, -1); got > 110 {
 		t.Errorf("%.1f bytes per element", got)
 	} else {
 		t.Logf("%.1f bytes per element", got)
@@ -216,13 +216,12 @@ func TestAllocations(t *testing.T) {
 			r.Apply(base+1, cache.Command{Op: cache.Put, Key: keys[i%1000], Value: value})
 			i++
 		})
-		if whole := strings.Clone(keys[7] + value.Bytes); c.name != "tinylfu" {
-			put := cache.Command{Op: cache.Put, Key: whole[:len(keys[7])], Value: text(whole[len(keys[7]):]), Whole: whole}
-			if n := testing.AllocsPerRun(999, func() { r.Apply(base+1, put) }); n != 0 {
-				t.Errorf("%s: %.1f allocations per put of what is whole", c.name, n)
-			}
+		whole := strings.Clone(keys[7] + value.Bytes)
+		put := cache.Command{Op: cache.Put, Key: whole[:len(keys[7])], Value: text(whole[len(keys[7]):]), Whole: whole}
+		if n := testing.AllocsPerRun(999, func() { r.Apply(base+1, put) }); n != 0 {
+			t.Errorf("%s: %.1f allocations per put of what is whole", c.name, n)
 		}
-		if n > 1 && c.name != "tinylfu" { // otter has nodes of its own
+		if n > 1 {
 			t.Errorf("%s: %.1f allocations per put", c.name, n)
 		}
 	}

@@ -82,26 +82,34 @@ func (r *Region) withRegionLife(a *cache.Attributes) *cache.Attributes {
 
 // mergeDelta merges a delta that arrives at a time of the clock, and purges tombstones.
 func (r *Region) mergeDelta(onto *collection.Collection, d *collection.Delta, at uint64) *collection.Collection {
+	next := onto.Fork()
+	r.applyDelta(next, d, at)
+	return next
+}
+
+// applyDelta is mergeDelta in place.
+func (r *Region) applyDelta(c *collection.Collection, d *collection.Delta, at uint64) {
 	if r.mode != Replicate {
-		return onto.Merge(d, 0)
+		c.Apply(d, 0)
+		return
 	}
 	if d.Removes() {
 		raise(&r.memberRemoved, at)
 	}
-	return r.purge(onto).Merge(d, at)
+	r.purge(c)
+	c.Apply(d, at)
 }
 
-func (r *Region) purge(c *collection.Collection) *collection.Collection {
+func (r *Region) purge(c *collection.Collection) {
 	if c.RemovedBytes() == 0 {
-		return c
+		return
 	}
 	keep := keepRemoved
 	if c.RemovedBytes() > keepRemovedAlone && r.s.Alone != nil && r.s.Alone() {
 		keep = keepRemovedAlone
 	}
-	c = c.Purge(r.stable(), keep)
+	c.Purge(r.stable(), keep)
 	r.Forget(c.Purged())
-	return c
 }
 
 // storeCollection stores next as the value of h, and notifies auxiliaries and watchers. Peers
@@ -158,7 +166,9 @@ func (r *Region) purgeCollection(now int64, key string) {
 	r.mem.lock(hash)
 	defer r.mem.unlock(hash)
 	if h, _ := r.mem.peek(key, hash); h.collection() != nil && h.State == cache.Live {
-		h.Value = r.purge(h.collection()).Value()
+		next := h.collection().Fork()
+		r.purge(next)
+		h.Value = next.Value()
 		r.mem.store(h, hash, now)
 	}
 }

@@ -109,7 +109,7 @@ func TestForgot(t *testing.T) {
 	g.now += 10
 	pushed := g.remove("k2").Stamp
 	g.now += 10
-	g.mem.(*table).maxDead = 0
+	g.mem.maxDead = 0
 	g.put("a", "v") // the bound of the tombstones pushes it out
 	if g.Forgot() != pushed.Time {
 		t.Errorf("%d, want %d", g.Forgot(), pushed.Time)

@@ -2,7 +2,11 @@
 
 package region
 
-import "lateral/cache"
+import (
+	"math"
+
+	"lateral/cache"
+)
 
 // evict takes the smallest of all until the table is within its bounds.
 func (t *table) evict() {
@@ -12,7 +16,6 @@ func (t *table) evict() {
 	t.evicting.Lock()
 	defer t.evicting.Unlock()
 	for t.full() && t.evictFrom(cache.Live) {
-		t.evictions.Add(1)
 	}
 	for t.overburdened() && t.evictFrom(cache.Tombstone) {
 	}
@@ -20,17 +23,27 @@ func (t *table) evict() {
 
 // evictFrom takes the smallest element, or tombstone; false if there is none.
 func (t *table) evictFrom(state cache.State) bool {
+	if t.policy == byFrequency && isLive(state) {
+		return t.evictCold()
+	}
 	s := t.lockSmallest(state)
 	if s == nil {
 		return false
 	}
 	defer s.mu.Unlock()
-	slot := s.heapOf(state).slots[0]
+	t.evictSlot(s, s.heapOf(state).slots[0])
+	return true
+}
+
+func (t *table) evictSlot(s *shard, slot uint32) {
 	e := s.at(slot)
+	if isLive(e.state) {
+		t.evictions.Add(1)
+	}
 	switch {
 	case e.state == pushedOut:
 		t.forget(s, e, slot)
-	case t.gone(e.version()) && isLive(state) && t.dead.Load() < t.maxDead/2: // tombstones go first
+	case t.gone(e.version()) && isLive(e.state) && t.dead.Load() < t.maxDead/2: // tombstones go first
 		t.strip(s, e, slot, pushedOut)
 		e.shared, e.attr = false, &cache.DefaultAttributes
 		t.traces.Add(1)
@@ -38,9 +51,9 @@ func (t *table) evictFrom(state cache.State) bool {
 	default:
 		t.forget(s, e, slot)
 	}
-	return true
 }
 
+// reap drops the tombstones up to a time, and reports each.
 func (t *table) reap(upTo uint64, dropped func(h *held)) (n int) {
 	if t.dead.Load() == 0 {
 		return 0
@@ -79,15 +92,19 @@ func (t *table) reap(upTo uint64, dropped func(h *held)) (n int) {
 // smallest of all, locked; nil if all are empty. Only evict ever holds two
 // shards, one at a time, so their order does not matter.
 func (t *table) lockSmallest(state cache.State) *shard {
-	s := &t.shards[0]
+	first, least, second := 0, uint64(math.MaxUint64), uint64(math.MaxUint64)
 	for i := range t.shards {
-		if u := &t.shards[i]; u.heapOf(state).least.Load() < s.heapOf(state).least.Load() {
-			s = u
+		bound := t.shards[i].heapOf(state).least.Load()
+		if second = min(second, max(bound, least)); bound < least {
+			first, least = i, bound
 		}
 	}
+	s := &t.shards[first]
 	s.mu.Lock()
 	h := s.heapOf(state)
-	s.settle(t.policy, h)
+	if s.settle(t.policy, h); h.least.Load() < second {
+		return s
+	}
 	for i := range t.shards {
 		// What a shard says is a lower bound. Ties matter between replicas only.
 		u, least := &t.shards[i], h.least.Load()

@@ -174,7 +174,7 @@ func TestDigestFollows(t *testing.T) {
 			UseShrinker: true, MaxMemoryIdle: 2 * second, MaxPerShrink: -1,
 		}
 		g := open(t, rapid.SampledFrom([]Mode{Replicate, Replicate, Invalidate, Local}).Draw(t, "mode"), s)
-		if tab, ok := g.mem.(*table); ok && rapid.Bool().Draw(t, "many shards") {
+		if tab := g.mem; rapid.Bool().Draw(t, "many shards") {
 			g.mem = newTable(tab.policy, manyShards, tab.maxObjects, tab.maxBytes, g.seed, g.evicted)
 		}
 		attrs := []*cache.Attributes{nil, {Lateral: true, MaxLife: 3 * second}, {Lateral: true, MaxIdle: 2 * second}, {Eternal: true},

@@ -7,48 +7,6 @@ import (
 	"lateral/internal/collection"
 )
 
-// A memory is where a region keeps its elements. Writers hold the lock of a
-// key (lock, unlock) from the look at what is there to the change; readers
-// use get, which takes what it needs by itself.
-type memory interface {
-	// get returns a live element and notes the access. An element over its
-	// lifetime is not returned: over is true then, and the caller drops it.
-	get(key string, hash uint64, now int64) (e cache.Element, found, over bool)
-
-	lock(hash uint64)
-	unlock(hash uint64)
-
-	// peek returns what is there, in any state, without noting an access.
-	peek(key string, hash uint64) (e held, found bool)
-	store(h held, hash uint64, now int64)
-	drop(key string, hash uint64)
-
-	// outdone reports whether a version that is newer than s was here and was
-	// pushed out, as far as that is remembered.
-	outdone(key string, hash uint64, s cache.Stamp) bool
-
-	// evict brings the memory back to its bounds; no lock may be held.
-	evict()
-	// each offers every element in turn until yield returns false. Writers
-	// may be kept out meanwhile, readers are not.
-	each(yield func(h held) bool)
-	// sweep offers every element in turn, under its lock, and does as judge
-	// says. Of what stays, judge may clear h.under. It returns how many went.
-	sweep(judge func(h *held) verdict) int
-	// due calls over with the elements that are over their lifetime. It looks only
-	// where one may be.
-	due(now int64, over func(key string))
-
-	// reap drops the tombstones from up to a time, of which it tells.
-	reap(upTo uint64, dropped func(h *held)) int
-	// clear drops everything and tells of each.
-	clear(dropped func(h *held))
-
-	// size counts live elements, others (tombstones), and bytes of keys and values.
-	size() (live, dead int, bytes int64)
-	stats(s *cache.Stats)
-}
-
 // A verdict is what becomes of an element.
 type verdict uint8
 
@@ -76,8 +34,6 @@ type aside struct {
 	stamp cache.Stamp
 	attr  *cache.Attributes
 	state cache.State // Tombstone, or Forgotten for a value
-
-	held any // of the element that hides it; table.store has no other room
 }
 
 // known returns the version that peers hold too, zero if there is none.

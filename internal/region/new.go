@@ -24,6 +24,7 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 	}
 	r := &Region{s: s, clock: clock, digest: digest, seed: rand.Uint64(), interned: map[cache.Attributes]*cache.Attributes{}}
 	r.attr = r.intern(&s.Attr)
+	r.kept = r.withRegionLife(r.attr)
 	var laterals []Gates
 	for _, b := range s.Auxiliaries {
 		if b.Kind == cache.Lateral {
@@ -40,19 +41,16 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 	if r.mode == Invalidate && r.Asks() {
 		r.invalid.counters() // what was removed before the first ticket counts for Quiet
 	}
-	if err := r.openMemory(); err != nil {
-		return nil, fmt.Errorf("region %s: %w", s.Name, err)
-	}
+	r.openMemory()
 	r.tellTouches()
 	return r, nil
 }
 
-func (r *Region) openMemory() (err error) {
+func (r *Region) openMemory() {
 	p := byAccess
 	switch r.policyName() {
 	case "tinylfu":
-		r.mem, err = newTiny(r.s.MaxObjects, r.seed, r.evicted)
-		return err
+		p = byFrequency
 	case "stamp":
 		p = byStamp
 	case "fifo":
@@ -60,9 +58,7 @@ func (r *Region) openMemory() (err error) {
 	case "mru":
 		p = byMRU
 	}
-	t := newTable(p, shardsFor(r.s.MaxObjects), r.s.MaxObjects, r.s.MaxBytes, r.seed, r.evicted)
-	if r.mem = t; p == byAccess && len(r.s.Auxiliaries) == 0 || p == byStamp && len(r.s.Auxiliaries) == 1 {
-		r.simple = t
-	}
-	return nil
+	r.mem = newTable(p, shardsFor(r.s.MaxObjects), r.s.MaxObjects, r.s.MaxBytes, r.seed, r.evicted)
+	r.simple = (p == byAccess || p == byFrequency) && len(r.s.Auxiliaries) == 0 || p == byStamp && len(r.s.Auxiliaries) == 1
+	r.timeless = r.attr.Eternal && (p == byStamp || p == byFrequency && !r.s.UseShrinker)
 }

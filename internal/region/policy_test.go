@@ -73,7 +73,7 @@ func TestPolicyOfManyShards(t *testing.T) {
 	const n = 3 * fewObjects / 2
 	for policy, hot := range map[string]bool{"lru": true, "fifo": false} {
 		g := open(t, Local, Settings{MaxObjects: n, Policy: policy})
-		if len(g.mem.(*table).shards) != manyShards {
+		if len(g.mem.shards) != manyShards {
 			t.Fatal("one shard")
 		}
 		var script []string

@@ -4,10 +4,8 @@
 
 package region
 
-import "unsafe"
-
 // prefetch has the processor bring the cache line of an address, without
 // waiting for it.
 //
 //go:noescape
-func prefetch(p unsafe.Pointer)
+func prefetch(p uintptr)

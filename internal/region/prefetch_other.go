@@ -4,6 +4,4 @@
 
 package region
 
-import "unsafe"
-
-func prefetch(unsafe.Pointer) {}
+func prefetch(uintptr) {}

@@ -5,23 +5,21 @@ package region
 import "lateral/cache"
 
 func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
-	logged := !foreign(c) && r.mode != Local
-	var turn uint64
-	if logged {
-		turn = r.clock.Begin()
-	}
 	hash := hashOf(c.Key, r.seed)
 	r.mem.lock(hash)
 	var stored bool
-	if rep.Stamp, stored = r.replace(now, c, hash); !stored {
+	switch rep.Stamp, stored = r.putInPlace(now, c, hash); {
+	case stored:
+	case foreign(c) || r.mode == Local:
 		rep, stored = r.putLocked(now, c, hash)
-	}
-	if logged {
+	default:
+		turn := r.clock.Begin()
+		rep, stored = r.putLocked(now, c, hash)
 		r.clock.End(turn)
 	}
 	if stored {
 		r.invalid.add(hash, now)
-		r.countPut(c.Origin)
+		r.countPut(c.Origin, hash)
 	}
 	r.mem.unlock(hash)
 	if stored {
@@ -130,12 +128,13 @@ func (r *Region) relate(c *cache.Command, h, prev *held, sent Sending) {
 	}
 }
 
-func (r *Region) countPut(o cache.Origin) {
+// countPut needs the lock of the key.
+func (r *Region) countPut(o cache.Origin, hash uint64) {
 	switch {
 	case fromPeer(o):
 		r.count.received.Add(1)
 	case o == cache.Application || o == cache.LocalOnly:
-		r.count.puts.Add(1)
+		r.mem.shard(hash).puts++
 	}
 }
 

@@ -4,41 +4,11 @@ package region
 
 import (
 	"math"
+	"math/bits"
 	"sync/atomic"
 
 	"lateral/cache"
 )
-
-// remove takes an entry out of index and heap and gives its slot back.
-func (s *shard) remove(slot uint32) {
-	e := s.at(slot)
-	mask := uint32(len(s.index) - 1)
-	i := e.hash & mask
-	for s.index[i] != cell(e.hash, slot, mask) {
-		i = (i + 1) & mask
-	}
-	// Backward shift: move up whatever probing would no longer reach.
-	for j := (i + 1) & mask; s.index[j] != 0; j = (j + 1) & mask {
-		home := s.at(s.index[j]&mask-1).hash & mask
-		if (j-home)&mask >= (j-i)&mask {
-			s.index[i] = s.index[j]
-			i = j
-		}
-	}
-	s.index[i] = 0
-	s.unrank(s.heapOf(e.state), int(e.pos))
-	*e = entry{}
-	s.free = append(s.free, slot)
-}
-
-// clear empties the shard and gives its memory back.
-func (s *shard) clear() {
-	s.index, s.chunks, s.free, s.used, s.graves = nil, nil, nil, 0, graves{}
-	for _, h := range [...]*evictHeap{&s.live, &s.dead} {
-		h.slots, h.ranks = nil, nil
-		h.noteLeast()
-	}
-}
 
 // The order of eviction is a min-heap that is kept lazily. What an entry is
 // ordered by (its stamp, its last access) only ever grows, so the rank noted
@@ -51,10 +21,11 @@ func (s *shard) clear() {
 type policy uint8
 
 const (
-	byStamp   policy = iota // oldest version first: every replicated region
-	byArrival               // first in, first out; a put again is an arrival (JCS: FIFO)
-	byAccess                // least recently used first (JCS: LRU)
-	byMRU                   // most recently read first (JCS: MRU)
+	byStamp     policy = iota // oldest version first: every replicated region
+	byArrival                 // first in, first out; a put again is an arrival (JCS: FIFO)
+	byAccess                  // least recently used first (JCS: LRU)
+	byMRU                     // most recently read first (JCS: MRU)
+	byFrequency               // see tinylfu.go
 )
 
 // order is the present place of an entry; by arrival, that of one just put.
@@ -86,6 +57,9 @@ type evictHeap struct {
 	least atomic.Uint64 // ranks[0], for choosing among shards; MaxUint64 if empty
 }
 
+// unranked is the place of a slot that is in no heap.
+const unranked = math.MaxUint32
+
 // heapOf returns the heap that an entry of a state belongs to.
 func (s *shard) heapOf(state cache.State) *evictHeap {
 	if state == cache.Live {
@@ -97,13 +71,15 @@ func (s *shard) heapOf(state cache.State) *evictHeap {
 // before orders two slots by rank. Stamps of two writers may have one time:
 // the smaller writer's is first then, so that all replicas evict alike.
 func (s *shard) before(a uint32, rank uint64, b uint32, than uint64) bool {
-	return rank < than || rank == than && s.at(a).place().Node < s.at(b).place().Node
+	return rank < than || rank == than && s.writerBefore(a, b)
 }
+
+func (s *shard) writerBefore(a, b uint32) bool { return s.at(a).place().Node < s.at(b).place().Node }
 
 // set puts a slot at a place of the heap.
 func (s *shard) set(h *evictHeap, i int, slot uint32, rank uint64) {
 	h.slots[i], h.ranks[i] = slot, rank
-	s.at(slot).pos = uint32(i)
+	s.pos[slot] = uint32(i)
 }
 
 func (s *shard) up(h *evictHeap, i int) {
@@ -119,60 +95,63 @@ func (s *shard) up(h *evictHeap, i int) {
 	s.set(h, i, slot, rank)
 }
 
+// down moves the hole to a leaf and sifts up from there: the entry is mostly among the newest, so
+// that saves a comparison at each level.
 func (s *shard) down(h *evictHeap, i int) {
-	slot, rank := h.slots[i], h.ranks[i]
-	for {
-		c := 2*i + 1
-		if c >= len(h.slots) {
-			break
+	slots, ranks := h.slots, h.ranks
+	slot, rank := slots[i], ranks[i]
+	for c := 2*i + 1; c < len(ranks); i, c = c, 2*c+1 {
+		if c+1 < len(ranks) {
+			_, right := bits.Sub64(ranks[c+1], ranks[c], 0) // a branch would be mispredicted
+			if ranks[c] == ranks[c+1] && s.writerBefore(slots[c+1], slots[c]) {
+				right = 1
+			}
+			c += int(right)
 		}
-		if c+1 < len(h.slots) && s.before(h.slots[c+1], h.ranks[c+1], h.slots[c], h.ranks[c]) {
-			c++
-		}
-		if !s.before(h.slots[c], h.ranks[c], slot, rank) {
-			break
-		}
-		s.set(h, i, h.slots[c], h.ranks[c])
-		i = c
+		slots[i], ranks[i], s.pos[slots[c]] = slots[c], ranks[c], uint32(i)
 	}
-	s.set(h, i, slot, rank)
+	slots[i], ranks[i] = slot, rank
+	s.up(h, i)
 }
 
 // rank puts an entry into the heap of its state.
 func (s *shard) rank(p policy, e *entry, slot uint32) {
-	h := s.heapOf(e.state)
-	h.slots = append(h.slots, slot)
-	h.ranks = append(h.ranks, p.order(e))
+	if p == byFrequency && isLive(e.state) {
+		s.admit(e, slot)
+	} else {
+		s.push(s.heapOf(e.state), slot, p.order(e))
+	}
+}
+
+func (s *shard) push(h *evictHeap, slot uint32, rank uint64) {
+	h.slots, h.ranks = append(h.slots, slot), append(h.ranks, rank)
 	s.up(h, len(h.slots)-1)
 	h.noteLeast()
 }
 
-// unrank takes the entry at a place out of a heap.
-func (s *shard) unrank(h *evictHeap, pos int) {
-	last := len(h.slots) - 1
-	slot, rank := h.slots[last], h.ranks[last]
-	h.slots, h.ranks = h.slots[:last], h.ranks[:last]
-	if pos < last {
-		s.set(h, pos, slot, rank)
+// unrank takes a slot out of its heap, if it is in one.
+func (s *shard) unrank(h *evictHeap, slot uint32) {
+	if s.pos[slot] == unranked {
+		return
+	}
+	pos, last := int(s.pos[slot]), len(h.slots)-1
+	s.pos[slot], h.slots[pos], h.ranks[pos] = unranked, h.slots[last], h.ranks[last]
+	if h.slots, h.ranks = h.slots[:last], h.ranks[:last]; pos < last {
 		s.down(h, pos)
-		s.up(h, pos)
 	}
 	h.noteLeast()
 }
 
 // rerank moves an entry whose order may have fallen, or whose state was another.
 func (s *shard) rerank(p policy, e *entry, slot uint32, was cache.State) {
-	h := s.heapOf(e.state)
-	if old := s.heapOf(was); old != h {
-		s.unrank(old, int(e.pos))
+	if h, old := s.heapOf(e.state), s.heapOf(was); old != h {
+		s.unrank(old, slot)
 		s.rank(p, e, slot)
-		return
+	} else if p != byFrequency {
+		h.ranks[s.pos[slot]] = p.order(e)
+		s.down(h, int(s.pos[slot]))
+		h.noteLeast()
 	}
-	pos := int(e.pos)
-	h.ranks[pos] = p.order(e)
-	s.down(h, pos)
-	s.up(h, pos)
-	h.noteLeast()
 }
 
 // settle brings the top of a heap up to date.

@@ -11,33 +11,60 @@ import (
 )
 
 // Get returns a live element from memory.
-func (r *Region) Get(now int64, key string) (cache.Element, bool) {
+func (r *Region) Get(now int64, key string) (el cache.Element, ok bool) {
 	if s := r.sampler.Load(); s != nil {
 		s.note(key)
 	}
-	hash := hashOf(key, r.seed)
-	e, ok, over := r.mem.get(key, hash, now)
-	if over {
+	t, hash := r.mem, hashOf(key, r.seed)
+	s := t.shard(hash)
+	t.rlock(s)
+	e, over := t.hit(s, key, hash, now)
+	if e != nil {
+		e.load(&el)
+	}
+	if t.runlock(s); over {
 		r.expire(now, key, hash)
 	}
-	return e, ok
+	return el, e != nil
 }
 
-// GetEternal is Get for a replicated element without a lifetime, whose read needs no clock:
-// reading that takes as long as the lookup. After false the caller has to try Get.
-func (r *Region) GetEternal(key string) (v cache.Value, ok bool) {
-	if r.simple == nil || r.mode != Replicate || !r.attr.Eternal || r.sampler.Load() != nil {
-		return v, false
+// A Lookup is the result of Read.
+type Lookup uint8
+
+// The results.
+const (
+	UseGet Lookup = iota // nothing was counted
+	Hit
+	Miss
+)
+
+// Timeless reports whether Read may be called with the time 0. Reading the clock takes as long
+// as the lookup.
+func (r *Region) Timeless() bool { return r.timeless }
+
+// Read is Get for a value of cache.FormBytes, which it returns in registers.
+func (r *Region) Read(now int64, key string) (bytes string, held any, result Lookup) {
+	t := r.mem
+	if r.sampler.Load() != nil || t.policy == byMRU {
+		return "", nil, UseGet
 	}
 	hash := hashOf(key, r.seed)
-	s := r.simple.shard(hash)
-	s.rlock()
-	if e, _ := s.find(key, uint32(hash)); e != nil && e.state == cache.Live && e.attr.Eternal && e.under() == nil {
-		v, ok = cache.Value{Bytes: e.data[e.keyLen:], Held: e.held, Form: e.form}, true
-		s.hits.Add(1)
+	s := t.shard(hash)
+	if !s.mu.TryRLock() {
+		s.rlock()
+	}
+	switch e, _ := s.find(key, uint32(hash)); {
+	case e == nil || e.state != cache.Live:
+		s.misses.Add(1)
+		result = Miss
+	case e.form == cache.FormBytes && (e.attr.Eternal || now != 0 && !e.expired(now)):
+		if s.hits.Add(1); t.policy != byStamp || !e.attr.Eternal {
+			t.touch(s, e, now)
+		}
+		bytes, held, result = e.bytes(), e.share(), Hit
 	}
 	s.mu.RUnlock()
-	return v, ok
+	return bytes, held, result
 }
 
 // Peek is Get for a caller that has counted its miss already: it notes no access.

@@ -47,5 +47,3 @@ func (s *shard) dug(x grave) bool {
 	e := s.at(x.slot)
 	return e.attr != nil && (e.state == cache.Tombstone && e.shared || e.state == pushedOut) && e.stamp.Time == x.time
 }
-
-func (t *tiny) reap(uint64, func(h *held)) int { return 0 } // values do not travel, so there are none

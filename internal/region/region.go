@@ -118,16 +118,18 @@ type Region struct {
 	spills bool // what memory has no room for goes to a disk
 	filter bool // FilterRemoveByHashCode of its lateral
 	attr   *cache.Attributes
+	kept   *cache.Attributes // attr with cache.OwnLife
 	clock  *cache.Clock
 	digest Digest
 	seed   uint64
 
 	sampler atomic.Pointer[readSampler] // nil unless SampleReads runs; beside the fields that Get reads anyway
 
-	mem    memory
-	simple *table // mem, if the region writes to nothing or only replicates to one endpoint: see replace
-	floors floors
-	count  counts
+	mem      *table
+	simple   bool // the region writes to nothing, or only replicates to one endpoint: see inplace.go
+	timeless bool // a read of an eternal element needs no clock
+	floors   floors
+	count    counts
 
 	invalid  invalidations
 	versions versions
@@ -151,7 +153,7 @@ type Region struct {
 
 // counts are the part of cache.Stats that the region keeps itself.
 type counts struct {
-	puts, removes, auxHits, shrunk, received, stale, overwrites, filtered, gapDrops, fills, rejected, skewed, gaps atomic.Uint64
+	removes, auxHits, shrunk, received, stale, overwrites, filtered, gapDrops, fills, rejected, skewed, gaps atomic.Uint64
 }
 
 // policyName is what really decides: LHMLRU keeps the order of LRU in another
@@ -163,7 +165,7 @@ func (r *Region) policyName() string {
 	case r.s.Policy != "":
 		return r.s.Policy
 	case r.s.MaxBytes > 0 || r.s.MaxObjects == 0:
-		return "lru" // otter bounds a number or a weight, not both
+		return "lru" // admission compares elements, not bytes
 	}
 	return "tinylfu"
 }
@@ -193,7 +195,7 @@ func (r *Region) Status() cache.RegionStatus {
 func (r *Region) Stats() cache.Stats {
 	c := &r.count
 	s := cache.Stats{
-		Puts: c.puts.Load(), Removes: c.removes.Load(), AuxHits: c.auxHits.Load(), Shrunk: c.shrunk.Load(),
+		Removes: c.removes.Load(), AuxHits: c.auxHits.Load(), Shrunk: c.shrunk.Load(),
 		Received: c.received.Load(), Stale: c.stale.Load(), Overwrites: c.overwrites.Load(),
 		Filtered: c.filtered.Load(), GapDrops: c.gapDrops.Load(),
 		Fills: c.fills.Load(), RejectedFills: c.rejected.Load(), Skewed: c.skewed.Load(), Gaps: c.gaps.Load(),

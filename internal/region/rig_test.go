@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -189,20 +188,7 @@ func (g *rig) audit() error {
 	if got := g.digest.Load(); got != want {
 		return fmt.Errorf("digest %x, but what is there sums up to %x", got, want)
 	}
-	if t, ok := g.mem.(*table); ok {
-		return t.audit()
-	}
-	return g.mem.(*tiny).audit()
-}
-
-func (t *tiny) audit() error {
-	var n int
-	var bytes int64
-	t.each(func(h held) bool { n++; bytes += int64(len(h.Key) + len(h.Value.Bytes)); return true })
-	if live, dead, b := t.size(); live != n || dead != 0 || b != bytes {
-		return fmt.Errorf("size says %d live, %d dead, %d bytes; there are %d of %d bytes", live, dead, b, n, bytes)
-	}
-	return nil
+	return g.mem.audit()
 }
 
 // audit checks index, heap, slots and counters against each other.
@@ -210,13 +196,17 @@ func (t *table) audit() error {
 	var n, dead, traces, bytes, deadBytes int64
 	for i := range t.shards {
 		s := &t.shards[i]
-		for _, slot := range append(slices.Clone(s.live.slots), s.dead.slots...) {
+		outside := 0
+		for slot := range s.used {
 			e := s.at(slot)
-			h, pos := s.heapOf(e.state), int(e.pos)
+			if e.attr == nil {
+				continue
+			}
+			h, pos := s.heapOf(e.state), int(s.pos[slot])
 			if isLive(e.state) {
-				n, bytes = n+1, bytes+int64(len(e.data))
+				n, bytes = n+1, bytes+e.size()
 			} else {
-				dead, deadBytes = dead+1, deadBytes+int64(len(e.data))
+				dead, deadBytes = dead+1, deadBytes+e.size()
 				if e.state == pushedOut {
 					traces++
 				}
@@ -224,11 +214,13 @@ func (t *table) audit() error {
 			switch f, at := s.find(e.key(), e.hash); {
 			case f != e || at != slot:
 				return fmt.Errorf("the index does not lead to %q", e.key())
+			case t.policy == byFrequency && s.pos[slot] == unranked:
+				outside++
 			case pos >= len(h.slots) || h.slots[pos] != slot:
 				return fmt.Errorf("%q is not at %d in its heap", e.key(), pos)
 			case pos > 0 && s.before(slot, h.ranks[pos], h.slots[(pos-1)/2], h.ranks[(pos-1)/2]):
 				return fmt.Errorf("%q is smaller than its parent in the heap", e.key())
-			case t.policy.order(e) < h.ranks[pos]:
+			case t.policy != byFrequency && t.policy.order(e) < h.ranks[pos]:
 				return fmt.Errorf("%q has rank %d, which is no lower bound of %d", e.key(), h.ranks[pos], t.policy.order(e))
 			}
 		}
@@ -238,7 +230,7 @@ func (t *table) audit() error {
 				cells++
 			}
 		}
-		if cells != s.count() || len(s.live.ranks)+len(s.dead.ranks) != s.count() || int(s.used) != s.count()+len(s.free) {
+		if cells != s.count() || len(s.live.ranks)+len(s.dead.ranks)+outside != s.count() {
 			return fmt.Errorf("%d cells, %d in the heaps, %d slots of which %d free", cells, s.count(), s.used, len(s.free))
 		}
 	}

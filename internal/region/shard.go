@@ -6,105 +6,49 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/zeebo/xxh3"
+	"lateral/internal/collection"
 
-	"lateral/cache"
+	"github.com/zeebo/xxh3"
 )
 
-func isLive(s cache.State) bool { return s == cache.Live }
-
-// An entry is an element as memory holds it: 80 bytes. Key and value lie in
-// one string, so that an element that arrives by wire costs one allocation.
-type entry struct {
-	data     string // key, then the bytes of the value
-	held     any
-	attr     *cache.Attributes
-	stamp    cache.Stamp
-	accessed uint64 // milliseconds << 16 | tick; written by readers, so atomically
-	pos      uint32 // in the heap
-	keyLen   uint32
-	hash     uint32
-	state    cache.State
-	form     cache.Form
-	shared   bool // counts in the digest: peers hold it too
-	mark     bool // byMRU: read since it was put; else see held.covers
+// A chunk is the entries that are allocated at once, so that growth never copies. With the
+// runtime's header of 8 bytes it fills the size class of 8 KiB, and each entry has its own cache line.
+type chunk struct {
+	_       [56]byte
+	entries [chunkSize]entry
 }
 
-func (e *entry) key() string { return e.data[:e.keyLen] }
-
-// under returns the version that the entry hides, nil if none. It lies where
-// the Go value is held, because hardly any entry has one.
-func (e *entry) under() *aside {
-	u, _ := e.held.(*aside)
-	return u
-}
-
-func (e *entry) place() cache.Stamp {
-	if u := e.under(); u != nil {
-		return u.stamp
-	}
-	return e.stamp
-}
-
-func (e *entry) element() cache.Element {
-	el := cache.Element{
-		Key:      e.key(),
-		Value:    cache.Value{Bytes: e.data[e.keyLen:], Held: e.held, Form: e.form},
-		Attr:     e.attr,
-		Stamp:    e.stamp,
-		Accessed: int64(atomic.LoadUint64(&e.accessed) >> tickBits),
-		State:    e.state,
-	}
-	if u := e.under(); u != nil {
-		el.Value.Held = u.held
-	}
-	return el
-}
-
-// size counts the bytes of key and value.
-func (e *entry) size() int64 {
-	if e.form != cache.FormCollection {
-		return int64(len(e.data))
-	}
-	v := e.element().Value
-	return int64(int(e.keyLen) + v.Size())
-}
-
-func (e *entry) version() held {
-	return held{Element: e.element(), shared: e.shared, under: e.under(), covers: e.mark}
-}
-
-// tickBits order accesses within one millisecond.
-const tickBits = 16
-
-// chunkSize is how many entries are allocated at once: growth then never
-// copies, and wastes at most one chunk per shard. 102 entries and the header
-// that the runtime adds just fit 8 KiB, a size class.
-const chunkSize = 102
+const chunkSize = 127
 
 // A shard is a part of a table under one lock: an open-addressing index over
 // entries in chunks, and two heaps of them in the order of eviction.
 type shard struct {
-	gate   sync.Mutex // see spin.go; taken before mu
-	mu     sync.RWMutex
+	gate         sync.Mutex // see spin.go; taken before mu
+	mu           sync.RWMutex
+	hits, misses atomic.Uint64 // in the cache line that the lock has made exclusive
+	tick         atomic.Uint64 // last access time handed out
+	puts         uint64
+
 	index  []uint32 // cells, see cell; linear probing; a power of two long
-	chunks []*[chunkSize]entry
+	chunks []*chunk
+	layout atomic.Pointer[layout]
 	free   []uint32  // slots given back
 	used   uint32    // slots ever taken
+	pos    []uint32  // by slot: its place in a heap; apart from the entries, which sifting would load
 	live   evictHeap // of elements
 	dead   evictHeap // of tombstones, and of what else has no value
 	graves graves
+	lfu    frequencies
 
-	tick atomic.Uint64 // last access time handed out
-	ends int64         // ms: no element is over its lifetime before that; 0 is not known; guarded by mu
-
-	hits, misses, expired atomic.Uint64 // here, so that readers of different shards do not share a cache line
-	_                     [64]byte
+	ends    int64 // ms: no element is over its lifetime before that; 0 is not known; guarded by mu
+	expired atomic.Uint64
+	edit    *collection.Edit // reused by Region.Edit
+	_       [64]byte
 }
 
 func hashOf(key string, seed uint64) uint64 { return xxh3.HashStringSeed(key, seed) }
 
-func (s *shard) at(slot uint32) *entry { return &s.chunks[slot/chunkSize][slot%chunkSize] }
+func (s *shard) at(slot uint32) *entry { return &s.chunks[slot/chunkSize].entries[slot%chunkSize] }
 
 // cell is what the index holds: slot+1 in as many low bits as the index is
 // long, since there are always fewer slots than cells, and above them what is
@@ -134,7 +78,7 @@ func (s *shard) find(key string, hash uint32) (*entry, uint32) {
 
 // insert takes a slot for a key that is not there yet. The caller fills it.
 func (s *shard) insert(hash uint32) (*entry, uint32) {
-	if s.count()+1 > len(s.index)/8*7 {
+	if s.count()+1 > len(s.index)/8*5 {
 		s.grow()
 	}
 	var slot uint32
@@ -142,9 +86,10 @@ func (s *shard) insert(hash uint32) (*entry, uint32) {
 		slot, s.free = s.free[n-1], s.free[:n-1]
 	} else {
 		slot = s.used
-		s.used++
+		s.used, s.pos = s.used+1, append(s.pos, unranked)
 		if int(slot/chunkSize) == len(s.chunks) {
-			s.chunks = append(s.chunks, new([chunkSize]entry))
+			s.chunks = append(s.chunks, new(chunk))
+			s.layout.Store(&layout{s.index, s.chunks})
 		}
 	}
 	e := s.at(slot)
@@ -164,15 +109,18 @@ func (s *shard) place(slot, hash uint32) {
 
 func (s *shard) grow() {
 	s.index = make([]uint32, max(8, 2*len(s.index)))
-	for _, h := range [...]*evictHeap{&s.live, &s.dead} {
-		for _, slot := range h.slots {
-			s.place(slot, s.at(slot).hash)
+	for slot := range s.used {
+		if e := s.at(slot); e.attr != nil {
+			s.place(slot, e.hash)
 		}
 	}
+	s.layout.Store(&layout{s.index, s.chunks})
 }
 
 // count returns the number of entries, in any state.
-func (s *shard) count() int { return len(s.live.slots) + len(s.dead.slots) }
+func (s *shard) count() int { return int(s.used) - len(s.free) }
+
+func (s *shard) elements() int { return s.count() - len(s.dead.slots) }
 
 // access returns a time of access larger than those before it.
 func (s *shard) access(now int64) uint64 {
@@ -182,4 +130,37 @@ func (s *shard) access(now int64) uint64 {
 		return t
 	}
 	return s.tick.Add(1)
+}
+
+// remove takes an entry out of index and heap and gives its slot back.
+func (s *shard) remove(slot uint32) {
+	e := s.at(slot)
+	mask := uint32(len(s.index) - 1)
+	i := e.hash & mask
+	for s.index[i] != cell(e.hash, slot, mask) {
+		i = (i + 1) & mask
+	}
+	// Backward shift: move up whatever probing would no longer reach.
+	for j := (i + 1) & mask; s.index[j] != 0; j = (j + 1) & mask {
+		home := s.at(s.index[j]&mask-1).hash & mask
+		if (j-home)&mask >= (j-i)&mask {
+			s.index[i] = s.index[j]
+			i = j
+		}
+	}
+	s.index[i] = 0
+	s.unrank(s.heapOf(e.state), slot)
+	*e = entry{}
+	s.free = append(s.free, slot)
+}
+
+// clear empties the shard and gives its memory back.
+func (s *shard) clear() {
+	s.index, s.chunks, s.free, s.used, s.graves = nil, nil, nil, 0, graves{}
+	s.pos, s.lfu = nil, frequencies{}
+	s.layout.Store(nil)
+	for _, h := range [...]*evictHeap{&s.live, &s.dead} {
+		h.slots, h.ranks = nil, nil
+		h.noteLeast()
+	}
 }

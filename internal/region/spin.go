@@ -15,7 +15,7 @@ const (
 )
 
 func (s *shard) rlock() {
-	if s.mu.TryRLock() || persist(s.mu.TryRLock) {
+	if persist(s.mu.TryRLock) {
 		return
 	}
 	s.gate.Lock()

@@ -75,7 +75,7 @@ func TestGravesAreBounded(t *testing.T) {
 		g.put("k", "v")
 		g.remove("k")
 	}
-	if n := len(g.mem.(*table).shard(hashOf("k", g.seed)).graves.list); n > 2+minGraves+1 {
+	if n := len(g.mem.shard(hashOf("k", g.seed)).graves.list); n > 2+minGraves+1 {
 		t.Errorf("%d graves of one tombstone", n)
 	}
 }
@@ -87,7 +87,7 @@ func TestForgottenRemovalHolds(t *testing.T) {
 	for _, known := range []bool{false, true} {
 		stable, had := uint64(0), at(100, 0)
 		g := open(t, Replicate, Settings{MaxObjects: 3, Stable: func() uint64 { return stable }, Had: func(s cache.Stamp) bool { return s.Before(had) }})
-		g.mem.(*table).maxDead = 2
+		g.mem.maxDead = 2
 		g.arrives("k", "v", at(1, 2))
 		g.arrives("lives", "v", at(1, 3))
 		g.now += 200

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"unsafe"
 
 	"lateral/cache"
 )
@@ -27,9 +26,8 @@ const (
 	fewObjects = 4096
 )
 
-// table is the memory of replicated regions and of the JCS policies: sharded,
-// compact, bounded by number and bytes, evicting in the exact order of its
-// policy.
+// A table is the memory of a region: sharded, and bounded by number and bytes. A writer holds the
+// lock of its key from peek to store or drop; all other methods lock by themselves.
 type table struct {
 	policy     policy
 	maxObjects int   // < 0: unbounded
@@ -39,6 +37,7 @@ type table struct {
 	gone       gone
 	told       func(key string, at int64) // of the first access in each eighth of an idle time; nil: they are not needed
 	evicting   sync.Mutex                 // one at a time, else two that see one too many take two
+	nextShard  int                        // of evictCold; guarded by evicting
 
 	shards    []shard
 	elements  atomic.Int64 // Live
@@ -72,36 +71,60 @@ func (t *table) shard(hash uint64) *shard { return &t.shards[int(hash>>32)&(len(
 func (t *table) lock(hash uint64)   { t.shard(hash).lock() }
 func (t *table) unlock(hash uint64) { t.shard(hash).unlock() }
 
-func (t *table) get(key string, hash uint64, now int64) (el cache.Element, found, over bool) {
-	s := t.shard(hash)
+// rlock locks a shard for hit. With byMRU a read changes the heap.
+func (t *table) rlock(s *shard) {
 	if t.policy == byMRU {
 		s.lock()
-		defer s.unlock()
-	} else {
+	} else if !s.mu.TryRLock() {
 		s.rlock()
-		defer s.mu.RUnlock()
 	}
-	e, _ := s.find(key, uint32(hash))
-	if e == nil || e.state != cache.Live {
+}
+
+func (t *table) runlock(s *shard) {
+	if t.policy == byMRU {
+		s.unlock()
+	} else {
+		s.mu.RUnlock()
+	}
+}
+
+// hit returns the live entry of a key and counts the access. If it has expired, over is true and
+// the caller drops it.
+func (t *table) hit(s *shard, key string, hash uint64, now int64) (e *entry, over bool) {
+	if e, _ = s.find(key, uint32(hash)); e == nil || e.state != cache.Live {
 		s.misses.Add(1)
-		return el, false, false
+		return nil, false
 	}
-	if !e.attr.Eternal && e.attr.Expired(e.stamp.UnixMilli(), int64(atomic.LoadUint64(&e.accessed)>>tickBits), now) {
+	if !e.attr.Eternal && e.expired(now) {
 		s.expired.Add(1)
-		return el, false, true
+		return nil, true
 	}
 	s.hits.Add(1)
 	t.touch(s, e, now)
-	return e.element(), true, false
+	return e, false
+}
+
+// written records a write as an access. Replicas share the time of the last one.
+func (t *table) written(s *shard, e *entry, accessed, now int64) {
+	switch t.policy {
+	case byStamp:
+		e.accessed = uint64(accessed) << tickBits
+	case byFrequency:
+		e.accessed = uint64(accessed)<<tickBits | usedRecently | min(e.uses()+1, maxUses)
+	default:
+		e.accessed = s.access(now)
+	}
 }
 
 // touch notes an access, where anything depends on it.
 func (t *table) touch(s *shard, e *entry, now int64) {
 	switch {
+	case t.policy == byFrequency:
+		e.use(now)
 	case t.policy == byMRU:
-		e.mark = true
-		atomic.StoreUint64(&e.accessed, s.access(now))
-		s.rerank(t.policy, e, 0, e.state)
+		_, slot := s.find(e.key(), e.hash)
+		e.mark, e.accessed = true, s.access(now)
+		s.rerank(t.policy, e, slot, e.state)
 	case t.policy == byAccess:
 		atomic.StoreUint64(&e.accessed, s.access(now))
 	case !e.attr.Eternal && e.attr.MaxIdle > 0:
@@ -114,6 +137,7 @@ func (t *table) touch(s *shard, e *entry, now int64) {
 	}
 }
 
+// peek returns what is held, in any state, without counting an access.
 func (t *table) peek(key string, hash uint64) (held, bool) {
 	e, _ := t.shard(hash).find(key, uint32(hash))
 	if e == nil || e.state == pushedOut {
@@ -122,6 +146,7 @@ func (t *table) peek(key string, hash uint64) (held, bool) {
 	return e.version(), true
 }
 
+// outdone reports whether a version newer than s is known to have been evicted.
 func (t *table) outdone(key string, hash uint64, s cache.Stamp) bool {
 	if t.traces.Load() == 0 {
 		return false
@@ -141,16 +166,15 @@ func (t *table) store(h held, hash uint64, now int64) {
 	e, slot := s.find(h.Key, uint32(hash))
 	fresh := e == nil
 	if fresh {
+		if t.policy == byFrequency && t.maxObjects > 0 {
+			t.makeRoom(s)
+		}
 		e, slot = s.insert(uint32(hash))
 	}
 	was, writer := e.state, e.place().Node
 	t.recount(e, fresh, h.State, size)
 	e.fill(&h)
-	accessed := uint64(h.Accessed) << tickBits
-	if t.policy != byStamp {
-		accessed = s.access(now)
-	}
-	atomic.StoreUint64(&e.accessed, accessed)
+	t.written(s, e, h.Accessed, now)
 	if s.ends != 0 && isLive(h.State) {
 		if at, ok := h.Ends(); ok {
 			s.ends = min(s.ends, at)
@@ -162,7 +186,7 @@ func (t *table) store(h held, hash uint64, now int64) {
 	switch {
 	case fresh:
 		s.rank(t.policy, e, slot)
-	case t.policy == byArrival || e.place().Node != writer || isLive(was) != isLive(h.State) || t.policy.order(e) < s.heapOf(h.State).ranks[e.pos]:
+	case t.policy == byArrival || t.policy == byFrequency || e.place().Node != writer || isLive(was) != isLive(h.State) || t.policy.order(e) < s.heapOf(h.State).ranks[s.pos[slot]]:
 		s.rerank(t.policy, e, slot, was)
 	}
 }
@@ -192,30 +216,6 @@ func (t *table) recount(e *entry, fresh bool, state cache.State, size int64) {
 	}
 	n.Add(1)
 	bytes.Add(size)
-}
-
-// fill makes the entry hold h, but for its access and rank.
-func (e *entry) fill(h *held) {
-	e.data, e.keyLen = joined(h.Key, h.Value.Bytes, h.whole), uint32(len(h.Key))
-	e.held, e.form = h.Value.Held, h.Value.Form
-	e.attr, e.stamp, e.state, e.shared, e.mark = h.Attr, h.Stamp, h.State, h.shared, h.covers
-	if u := h.under; u != nil {
-		hides := *u
-		hides.held = h.Value.Held
-		e.held = &hides
-	}
-}
-
-// joined puts key and value into one string: one allocation. A key alone is
-// copied, too: it may be a part of something large that it would keep alive.
-func joined(key, value, whole string) string {
-	switch {
-	case value == "":
-		return strings.Clone(key)
-	case len(whole) == len(key)+len(value) && whole[:len(key)] == key && unsafe.StringData(whole[len(key):]) == unsafe.StringData(value):
-		return whole
-	}
-	return key + value
 }
 
 func (t *table) drop(key string, hash uint64) {
@@ -257,6 +257,7 @@ func (t *table) full() bool {
 		t.maxBytes > 0 && t.bytes.Load() > t.maxBytes
 }
 
+// each yields every element. Writers of one shard at a time wait.
 func (t *table) each(yield func(h held) bool) {
 	for i := range t.shards {
 		if !t.shards[i].each(yield) {
@@ -276,6 +277,8 @@ func (s *shard) each(yield func(h held) bool) bool {
 	return true
 }
 
+// sweep applies the verdict of judge to every element, under its lock, and counts the dropped
+// ones. judge may clear h.under of an element that it keeps.
 func (t *table) sweep(judge func(h *held) verdict) int {
 	n := 0
 	for i := range t.shards {
@@ -307,7 +310,7 @@ func (t *table) sweepShard(s *shard, judge func(h *held) verdict) (n int) {
 			}
 		case stays:
 			if u := e.under(); u != nil && h.under == nil {
-				e.held = u.held
+				e.extra.under = nil
 				s.rerank(t.policy, e, slot, e.state)
 			}
 		}
@@ -328,7 +331,8 @@ func (t *table) strip(s *shard, e *entry, slot uint32, state cache.State) {
 		e.attr = u.attr
 	}
 	e.form = cache.FormBytes
-	e.data, e.held, e.state, e.shared, e.mark = strings.Clone(e.key()), nil, state, true, false
+	e.setData(strings.Clone(e.key()))
+	e.extra, e.state, e.shared, e.mark = nil, state, true, false
 	s.rerank(t.policy, e, slot, was)
 }
 
@@ -343,6 +347,9 @@ func (t *table) size() (live, dead int, bytes int64) {
 func (t *table) stats(st *cache.Stats) {
 	for i := range t.shards {
 		s := &t.shards[i]
+		s.mu.RLock()
+		st.Puts += s.puts
+		s.mu.RUnlock()
 		st.Hits += s.hits.Load()
 		st.Misses += s.misses.Load()
 		st.Expired += s.expired.Load()
@@ -350,6 +357,7 @@ func (t *table) stats(st *cache.Stats) {
 	st.Evictions = t.evictions.Load()
 }
 
+// due calls over with the expired elements. It skips shards that can have none.
 func (t *table) due(now int64, over func(key string)) {
 	for i := range t.shards {
 		t.shards[i].due(now, over)
@@ -363,12 +371,12 @@ func (s *shard) due(now int64, over func(key string)) {
 		return
 	}
 	next := int64(math.MaxInt64)
-	for _, slot := range s.live.slots {
+	for slot := range s.used {
 		e := s.at(slot)
-		if e.attr.Eternal {
+		if e.attr == nil || e.attr.Eternal || !isLive(e.state) {
 			continue
 		}
-		el := e.element()
+		el := e.version()
 		if at, ok := el.Ends(); ok && at <= now {
 			over(el.Key)
 		} else if ok {

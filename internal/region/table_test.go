@@ -275,3 +275,11 @@ func TestHeapLearnsOfWriters(t *testing.T) {
 	put("a", cache.Stamp{Time: 6, Node: 9})
 	put("b", cache.Stamp{Time: 6, Node: 1})
 }
+
+func (t *table) get(key string, hash uint64, now int64) (el cache.Element, found, over bool) {
+	e, over := t.hit(t.shard(hash), key, hash, now)
+	if e != nil {
+		e.load(&el)
+	}
+	return el, e != nil, over
+}

@@ -355,59 +355,6 @@ func TestQuiet(t *testing.T) {
 	}
 }
 
-// heldUp is a memory whose next store waits.
-type heldUp struct {
-	memory
-	storing, release chan struct{}
-	locked           chan struct{} // told of each lock that is asked for meanwhile
-}
-
-func (m *heldUp) store(h held, hash uint64, now int64) {
-	close(m.storing)
-	<-m.release
-	m.memory.store(h, hash, now)
-}
-
-func (m *heldUp) lock(hash uint64) {
-	select {
-	case <-m.storing:
-		select {
-		case m.locked <- struct{}{}:
-		default:
-		}
-	default:
-	}
-	m.memory.lock(hash)
-}
-
-// A removal of everything waits for a fill that has found its ticket valid and
-// is not in memory yet, where a sweep would miss it.
-func TestRemovalOfManyWaitsForFill(t *testing.T) {
-	for name, remove := range map[string]func(g *rig){
-		"all": func(g *rig) { g.do(cache.Command{Op: cache.RemoveAll}) },
-		"gap": func(g *rig) { g.DropAll(g.now) },
-	} {
-		g := open(t, Local, Settings{MaxObjects: 10}) // tinylfu: the others sweep under the lock that a fill holds
-		m := &heldUp{memory: g.mem, storing: make(chan struct{}), release: make(chan struct{}), locked: make(chan struct{}, 1)}
-		g.mem = m
-		ticket := g.Ticket("k")
-		var wg sync.WaitGroup
-		wg.Go(func() { g.fill("k", "stale", ticket) })
-		<-m.storing
-		over := make(chan struct{})
-		wg.Go(func() { remove(g); close(over) })
-		select {
-		case <-m.locked: // it waits
-		case <-over: // it does not
-		}
-		close(m.release)
-		wg.Wait()
-		if _, ok := m.memory.peek("k", hashOf("k", g.seed)); ok {
-			t.Errorf("%s: a stale value is held", name)
-		}
-	}
-}
-
 // A fill that meets a removal of everything is before it, and goes, or after
 // it, and is rejected.
 func TestFillsMeetRemovalOfMany(t *testing.T) {

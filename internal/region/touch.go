@@ -15,8 +15,7 @@ const touchesPerIdle = 8
 
 // tellTouches has peers that hold the region's values hear of accesses.
 func (r *Region) tellTouches() {
-	t, ok := r.mem.(*table)
-	if r.mode != Replicate || !ok {
+	if r.mode != Replicate {
 		return
 	}
 	var tell []cache.Toucher
@@ -28,7 +27,7 @@ func (r *Region) tellTouches() {
 	if len(tell) == 0 {
 		return
 	}
-	t.told = func(key string, at int64) {
+	r.mem.told = func(key string, at int64) {
 		for _, to := range tell {
 			to.Touch(r.s.Name, key, at)
 		}
@@ -41,12 +40,11 @@ func (r *Region) tellTouches() {
 // idle for too long lives on if it was in use elsewhere. It reports whether it
 // was news.
 func (r *Region) Touched(now int64, key string, at int64) bool {
-	t, ok := r.mem.(*table)
-	if r.mode != Replicate || !ok {
+	if r.mode != Replicate {
 		return false
 	}
 	hash := hashOf(key, r.seed)
-	s := t.shard(hash)
+	s := r.mem.shard(hash)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	e, _ := s.find(key, uint32(hash))

@@ -7,68 +7,61 @@ import "unsafe"
 // WarmAtOnce is how many keys Warm looks at, at most.
 const WarmAtOnce = 32
 
-// Warm has the processor fetch what is needed to look keys up, of all of them at the same
-// time. A key's place in the index, its entry and its bytes are mostly in no cache of the
-// processor, and each is known only when the one before has come: three waits for memory,
-// which are most of what a lookup takes. A caller that is about to look for many keys waits
-// three times for all of them. It changes nothing, and what changes meanwhile costs a wait.
+// A layout is the arrays of a shard, published whenever one of them grows.
+type layout struct {
+	index  []uint32
+	chunks []*chunk
+}
+
+// Warm prefetches what lookups of some keys need. A key's cell in the index, its entry and its
+// bytes are three dependent cache misses, which are most of a lookup; here those of all keys
+// overlap.
+//
+// It takes no locks, which would cost as much as it saves. Its racy reads are of single words,
+// for which the memory model promises some written value, and only choose what to prefetch.
+//
+//go:norace
 func (r *Region) Warm(keys []string) {
-	t, ok := r.mem.(*table)
-	if !ok || len(keys) < 2 {
-		return
+	var all [WarmAtOnce]struct {
+		l    *layout
+		e    *entry
+		hash uint32
 	}
-	keys = keys[:min(len(keys), WarmAtOnce)]
-	var hashes [WarmAtOnce]uint64
-	for i, key := range keys {
-		hashes[i] = hashOf(key, r.seed)
-		t.look(hashes[i], func(s *shard, hash uint32) {
-			prefetch(unsafe.Pointer(&s.index[hash&uint32(len(s.index)-1)]))
-		})
-	}
-	for _, h := range hashes[:len(keys)] {
-		t.look(h, func(s *shard, hash uint32) {
-			if e := s.likely(hash); e != nil {
-				prefetch(unsafe.Pointer(e))
-				prefetch(unsafe.Pointer(&e.pos))
-			}
-		})
-	}
-	for _, h := range hashes[:len(keys)] {
-		t.look(h, func(s *shard, hash uint32) {
-			if e := s.likely(hash); e != nil {
-				data := unsafe.Pointer(unsafe.StringData(e.data))
-				prefetch(data)
-				if len(e.data) > 64 {
-					prefetch(unsafe.Add(data, 64))
-				}
-				if ranks := s.heapOf(e.state).ranks; int(e.pos) < len(ranks) {
-					prefetch(unsafe.Pointer(&ranks[e.pos]))
-				}
-			}
-		})
-	}
-}
-
-// look reads a shard that is not being written to.
-func (t *table) look(hash uint64, at func(s *shard, hash uint32)) {
-	s := t.shard(hash)
-	if s.mu.TryRLock() {
-		if len(s.index) > 0 {
-			at(s, uint32(hash))
+	n := 0
+	for _, key := range keys[:min(len(keys), WarmAtOnce)] {
+		hash := hashOf(key, r.seed)
+		if l := r.mem.shard(hash).layout.Load(); l != nil {
+			prefetch(uintptr(unsafe.Pointer(&l.index[int(hash)&(len(l.index)-1)])))
+			all[n].l, all[n].hash = l, uint32(hash)
+			n++
 		}
-		s.mu.RUnlock()
+	}
+	for i := range n {
+		if all[i].e = all[i].l.likely(all[i].hash); all[i].e != nil {
+			prefetch(uintptr(unsafe.Pointer(all[i].e)))
+		}
+	}
+	for i := range n {
+		if e := all[i].e; e != nil {
+			if prefetch(uintptr(unsafe.Pointer(e.data))); e.dataLen > 64 {
+				prefetch(uintptr(unsafe.Pointer(e.data)) + 64)
+			}
+		}
 	}
 }
 
-// likely returns the entry that find would compare first, nil if none.
-func (s *shard) likely(hash uint32) *entry {
-	mask := uint32(len(s.index) - 1)
-	for i := hash & mask; ; i = (i + 1) & mask {
-		switch c := s.index[i]; {
+// likely returns the entry that find would compare first, or nil.
+//
+//go:norace
+func (l *layout) likely(hash uint32) *entry {
+	mask := uint32(len(l.index) - 1)
+	for i := range uint32(32) {
+		switch c := l.index[(hash+i)&mask]; {
 		case c == 0:
 			return nil
-		case (c^hash)&^mask == 0:
-			return s.at(c&mask - 1)
+		case (c^hash)&^mask == 0 && int((c&mask-1)/chunkSize) < len(l.chunks):
+			return &l.chunks[(c&mask-1)/chunkSize].entries[(c&mask-1)%chunkSize]
 		}
 	}
+	return nil
 }

@@ -15,7 +15,7 @@ import (
 // not there.
 func TestWarmLooksWhereFindDoes(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
-	tab := g.mem.(*table)
+	tab := g.mem
 	var keys []string
 	other := 0
 	for i := range 5000 {
@@ -28,7 +28,7 @@ func TestWarmLooksWhereFindDoes(t *testing.T) {
 	for _, key := range keys {
 		hash := hashOf(key, g.seed)
 		e, _ := tab.shard(hash).find(key, uint32(hash))
-		if likely := tab.shard(hash).likely(uint32(hash)); e != nil && likely != e {
+		if likely := tab.shard(hash).layout.Load().likely(uint32(hash)); e != nil && likely != e {
 			other++ // the upper bits of two hashes are the same
 		} else if e == nil && likely != nil && likely.key() == key {
 			t.Errorf("%s is not there, and would be fetched", key)

@@ -75,6 +75,8 @@ type Config struct {
 	Map  Map
 	// Exact returns the replicated state of a region whose Mode is exact.
 	Exact func(region string) *exact.Region
+	// Memory returns the memory of a result of Open. Both it and its result may be nil.
+	Memory func(Region) *Memory
 
 	// OnDemand names the regions of further databases, which are opened when first used. Exists
 	// reports whether the node has such a region already, because a peer uses it.

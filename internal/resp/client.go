@@ -79,9 +79,11 @@ type client struct {
 	written      []*region               // every region that this client has written to, for WAIT
 	changed      []*region               // regions written to since the last answers were sent, if regions are watched
 
-	tally  tally
-	pushes pushes
-	output output
+	sample   sample
+	lastLife lifetime
+	tally    tally
+	pushes   pushes
+	output   output
 }
 
 // awaitScript is called when a client finds the gate locked. If a slow script holds it, the

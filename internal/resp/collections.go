@@ -46,9 +46,17 @@ func (c *client) membersOfAll(keys [][]byte, kinds ...collection.Kind) (all []*c
 }
 
 // edit changes the collection of a key. f may be called several times, see update, and returns
-// a Redis error or "". If edit returns false it has answered with an error.
+// a Redis error or "". It may run under a lock of the region, so it must not read other keys or
+// keep the edit's base. If edit returns false it has answered with an error.
 func (c *client) edit(key []byte, kind collection.Kind, event string, f func(e *collection.Edit) (bad string)) bool {
 	p := c.at(key)
+	if m := c.memoryToWrite(p.r); m != nil && m.Edit(c.now, p.name, kind, c.loop != nil, func(e *collection.Edit) bool { return f(e) == "" }) {
+		if c.tally.hits++; c.f.waiters.count.Load() > 0 {
+			c.f.waiters.written(p.keep())
+		}
+		c.wroteMemory(p.r)
+		return true
+	}
 	var bad string
 	err := c.update(p, func(old cache.Element, found bool) change {
 		var e *collection.Edit

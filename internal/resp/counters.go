@@ -38,6 +38,15 @@ func (c *client) add(key []byte, n int64) {
 	p := c.at(key)
 	var sum int64
 	var bad string
+	if m := c.memoryToWrite(p.r); m != nil && m.Count(c.now, p.name, c.loop != nil, func(old string) (int64, bool) {
+		sum, bad = plus(old, true, n, errInteger)
+		return sum, bad == ""
+	}) {
+		c.tally.hits++
+		c.wroteMemory(p.r)
+		c.out.Int(sum)
+		return
+	}
 	err := c.update(p, func(e cache.Element, found bool) change {
 		if bad = ""; found && !isText(&e) {
 			bad = errType

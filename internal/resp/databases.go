@@ -71,7 +71,9 @@ func (f *Front) openRegion(k *keyspace, name string) (*region, error) {
 	r := &region{Region: in, number: len(k.regions), acks: in.Acks(), asks: in.Asks(), waits: in.Waits(), own: in.Attributes(), traced: in.Mode() == "replicate"}
 	kept := *r.own
 	kept.LifeFrom = cache.OwnLife
-	r.kept = &kept
+	if r.kept = &kept; f.c.Memory != nil {
+		r.memory = f.c.Memory(in)
+	}
 	k.regions = append(k.regions, r)
 	return r, nil
 }

@@ -58,6 +58,7 @@ type Front struct {
 type region struct {
 	Region
 	exact      *exact.Region // nil in other modes
+	memory     *Memory       // may be nil
 	number     int
 	acks, asks bool
 	waits      bool

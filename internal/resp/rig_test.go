@@ -21,6 +21,7 @@ import (
 	"lateral"
 	"lateral/ccf"
 	"lateral/internal/exact"
+	"lateral/internal/node"
 	"lateral/internal/resp"
 	"lateral/internal/testutil/memnet"
 )
@@ -110,7 +111,14 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 			}
 			return store.Unencoded(), nil
 		}}
-	c.Exact = func(name string) *exact.Region { store, _ := n.Store(name); return store.Exact() }
+	c.Exact = func(name string) *exact.Region { store, _ := n.Store(name); return node.OfStore(store).Exact() }
+	c.Memory = func(r resp.Region) *resp.Memory {
+		if store, ok := r.(*lateral.Store); ok && node.OfStore(store).Direct() {
+			b := node.OfStore(store)
+			return &resp.Memory{Region: b.Region, Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
+		}
+		return nil
+	}
 	for _, e := range edit {
 		e(&c)
 	}

@@ -3,6 +3,8 @@
 package resp
 
 import (
+	"strings"
+
 	"lateral/cache"
 	"lateral/internal/resp/wire"
 )
@@ -11,6 +13,9 @@ func (c *client) runGet(args [][]byte) { c.bulkOf(c.at(args[1])) }
 
 // bulkOf answers with the text of a key.
 func (c *client) bulkOf(p place) {
+	if c.answerFromMemory(p) {
+		return
+	}
 	switch e, ok := c.get(p); {
 	case !ok:
 		c.out.Null()
@@ -26,10 +31,9 @@ func (c *client) runMGet(args [][]byte) {
 	c.out.Array(len(args) - 1)
 	c.warmKeys(args[1:], 1)
 	for _, a := range args[1:] {
-		if e, ok := c.get(c.at(a)); ok && isText(&e) {
-			c.out.Bulk(textOf(&e))
-		} else {
-			c.out.Null()
+		if p := c.at(a); !c.answerFromMemory(p) {
+			e, ok := c.get(p)
+			c.bulkOrNull(textOf(&e), ok && isText(&e))
 		}
 		if c.tooLong(from) {
 			return
@@ -61,21 +65,33 @@ func (c *client) put(p place, value []byte, attr *cache.Attributes) error {
 		_, err := c.do(p.keep(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: string(value)}, Attr: attr})
 		return err
 	}
-	b := make([]byte, len(p.name)+len(value))
-	n := copy(b, p.name)
-	copy(b[n:], value)
+	whole := p.name + text(value) // unlike make, this does not clear the memory first
+	if len(value) == 0 {
+		whole = strings.Clone(whole)
+	}
+	if m := c.memoryToWrite(p.r); m != nil && m.Replace(c.now, whole, len(p.name), attr, c.loop != nil) {
+		c.wroteMemory(p.r)
+		return nil
+	}
 	c.writes(p.r)
-	return p.r.Put(c.ctx, text(b), n, attr, c.caller, c.more(p.r))
+	caller := c.caller
+	if attr != nil {
+		caller |= c.causing(setAndExpire)
+	}
+	return p.r.Put(c.ctx, whole, len(p.name), attr, caller, c.more(p.r))
 }
 
 func (c *client) runSet(args [][]byte) {
 	p := c.at(args[1])
-	if len(args) == 3 {
-		if err := c.put(p, args[2], nil); err != nil {
-			c.fail(err)
-			return
-		}
-		c.out.OK()
+	switch {
+	case len(args) == 3:
+		c.okUnless(c.put(p, args[2], nil))
+		return
+	case len(args) == 5 && isWord(args[3], "EX"):
+		c.setFor(p, args[2], args[4], seconds, "set")
+		return
+	case len(args) == 5 && isWord(args[3], "PX"):
+		c.setFor(p, args[2], args[4], millis, "set")
 		return
 	}
 	o, bad := parseSet(args[3:], setOptions)
@@ -84,6 +100,34 @@ func (c *client) runSet(args [][]byte) {
 		return
 	}
 	c.set(p, cache.Value{Bytes: string(args[2])}, o, "set")
+}
+
+func (c *client) okUnless(err error) {
+	if err != nil {
+		c.fail(err)
+	} else {
+		c.out.OK()
+	}
+}
+
+// A lifetime is a result of region.lasting. A client mostly repeats one.
+type lifetime struct {
+	r    *region
+	ms   int64
+	attr *cache.Attributes
+}
+
+// setFor is set with nothing but a lifetime, which needs neither the old value nor the clock.
+func (c *client) setFor(p place, value, life []byte, unit int64, name string) {
+	n, _ := wire.ParseInt(life)
+	if n <= 0 || n > maxLife/seconds || c.execing {
+		c.set(p, cache.Value{Bytes: string(value)}, setting{timed: true, unit: unit, time: life}, name)
+		return
+	}
+	if c.lastLife.r != p.r || c.lastLife.ms != n*unit {
+		c.lastLife = lifetime{p.r, n * unit, p.r.lasting(0, n*unit)}
+	}
+	c.okUnless(c.put(p, value, c.lastLife.attr))
 }
 
 // set is SET with options, and the commands that are short for it; name is for errors.
@@ -145,11 +189,11 @@ func (c *client) runSetNX(args [][]byte) {
 }
 
 func (c *client) runSetEX(args [][]byte) {
-	c.set(c.at(args[1]), cache.Value{Bytes: string(args[3])}, setting{timed: true, unit: seconds, time: args[2]}, "setex")
+	c.setFor(c.at(args[1]), args[3], args[2], seconds, "setex")
 }
 
 func (c *client) runPSetEX(args [][]byte) {
-	c.set(c.at(args[1]), cache.Value{Bytes: string(args[3])}, setting{timed: true, unit: millis, time: args[2]}, "psetex")
+	c.setFor(c.at(args[1]), args[3], args[2], millis, "psetex")
 }
 
 func (c *client) runGetSet(args [][]byte) {

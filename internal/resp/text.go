@@ -72,7 +72,7 @@ func isText(e *cache.Element) bool {
 
 // isWord compares an argument with a word, in any case.
 func isWord(arg []byte, word string) bool {
-	return len(arg) == len(word) && strings.EqualFold(text(arg), word)
+	return len(arg) == len(word) && (text(arg) == word || strings.EqualFold(text(arg), word))
 }
 
 func parseFloat(s string) (*big.Float, bool) {

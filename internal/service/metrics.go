@@ -10,6 +10,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/mesh"
+	"lateral/internal/node"
 	"lateral/internal/resp"
 	"lateral/metrics"
 )
@@ -73,4 +74,21 @@ func (t timedRegion) Put(ctx context.Context, whole string, keyLen int, attr *ca
 func (t timedRegion) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	defer t.record(t.front.Get.Sample())
 	return t.front.Sampled(ctx, c, t.Store.Do)
+}
+
+// directMemory returns the memory of a result of openRegion, with the same timers.
+func directMemory(r resp.Region) *resp.Memory {
+	t := r.(timedRegion)
+	b := node.OfStore(t.Store)
+	if !b.Direct() {
+		return nil
+	}
+	return &resp.Memory{Region: b.Region, Writable: b.Writable, SampleRate: metrics.SampleRate, Timed: func(since time.Time, wrote bool) {
+		if wrote {
+			t.front.Put.End(since)
+		} else {
+			t.front.Get.End(since)
+		}
+		t.record(since)
+	}}
 }

@@ -19,6 +19,7 @@ import (
 	"lateral"
 	"lateral/ccf"
 	"lateral/internal/exact"
+	"lateral/internal/node"
 	"lateral/internal/resp"
 	"lateral/secret"
 )
@@ -104,7 +105,7 @@ func (v *service) openRESP(auth *secret.Door) (*resp.Front, error) {
 	return resp.New(resp.Config{Map: m, OnDemand: v.databases.onDemand, Exists: v.node.HasRegion,
 		Door: auth, Service: v.options.Service, Version: lateral.Version, Node: v.node.Status().Node,
 		MaxClients: v.options.RespMaxClients, IdleTimeout: v.options.RespIdle, Logger: v.log, Mesh: v.node.Channels(), Notify: notify, Notified: v.saveNotifications,
-		Exact: v.exactRegion, Open: func(name string) (resp.Region, error) { return v.openRegion(name) }})
+		Exact: v.exactRegion, Memory: directMemory, Open: func(name string) (resp.Region, error) { return v.openRegion(name) }})
 }
 
 // notificationsFile keeps the classes of keyspace notifications that CONFIG SET
@@ -207,5 +208,5 @@ func respMap(c *ccf.Config) string {
 
 func (v *service) exactRegion(name string) *exact.Region {
 	s, _ := v.node.Store(name) // it has been opened
-	return s.Exact()
+	return node.OfStore(s).Exact()
 }

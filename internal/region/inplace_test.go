@@ -1,0 +1,110 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/collection"
+)
+
+// A region that may change entries in place behaves as one that may not.
+func TestInPlaceAsPut(t *testing.T) {
+	taken := map[string]int{}
+	for seed := range uint64(300) {
+		got, want := playWrites(t, seed, taken), playWrites(t, seed, nil)
+		for step := range got {
+			if got[step] != want[step] {
+				t.Fatalf("seed %d, step %d:\n%q, want\n%q", seed, step, got[step], want[step])
+			}
+		}
+	}
+	if min(taken["Replace"], taken["Count"], taken["Edit"]) < 50 {
+		t.Errorf("too little was done in place: %v", taken)
+	}
+}
+
+// playWrites returns what can be observed after each of some random writes. With a nil map they
+// take the general path.
+func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string) {
+	rnd, g := rand.New(rand.NewPCG(seed, 0)), &rig{t: t, now: base}
+	s := Settings{Name: "test", MaxObjects: 3, MaxBytes: 500, Attr: cache.DefaultAttributes}
+	if seed%4 != 0 {
+		s.Auxiliaries = []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}
+	}
+	g.Region, _ = New(s, &cache.Clock{Node: 2}, &g.digest)
+	g.simple = g.simple && taken != nil
+	limited := *g.attr
+	limited.Eternal, limited.MaxLife, limited.LifeFrom = false, 300*time.Millisecond, cache.StampAt(base, 0).Time
+	attrs := []*cache.Attributes{nil, {Lateral: true, MaxLife: 30 * time.Millisecond}, {Lateral: true, MaxIdle: 20 * time.Millisecond}, {Eternal: true}, g.kept, g.kept, &limited}
+	for step := range 80 {
+		g.now += rnd.Int64N(8)
+		c := cache.Command{Op: cache.Put, Key: fmt.Sprint(rnd.IntN(4)), Value: text(strings.Repeat("v", rnd.IntN(7)*rnd.IntN(90))), Attr: attrs[(int(seed)+step/20)%len(attrs)]}
+		old, live := g.Peek(g.now, c.Key)
+		before, known := old.Value.Encoded(), []cache.Stamp{old.Stamp, old.Stamp, {}}[rnd.IntN(3)]
+		set, isSet := old.Value.Held.(*collection.Collection)
+		if !isSet || !live {
+			set = collection.Empty(collection.Set)
+		}
+		add, remove, edit := fmt.Sprint(rnd.IntN(4)), fmt.Sprint(rnd.IntN(6)), set.Edit()
+		change := func(e *collection.Edit) bool { e.Set(add, ""); e.Remove(remove); return true }
+		name, direct := "Replace", func() bool { return g.Replace(g.now, c.Key+c.Value.Bytes, 1, c.Attr, false) }
+		if seed%3 == 0 && rnd.IntN(10) > 0 && change(edit) {
+			name, c.Value, direct = "Edit", edit.Value(), func() bool { return g.Edit(g.now, c.Key, collection.Set, false, change) }
+		} else if live && rnd.IntN(3) == 0 {
+			name, c.Value, c.Attr = "Count", text("7"), old.Attr
+			direct = func() bool { return g.Count(g.now, c.Key, false, func(string) (int64, bool) { return 7, true }) }
+		}
+		kind := rnd.IntN(16)
+		switch kind {
+		case 0:
+			c = cache.Command{Op: cache.Remove, Key: c.Key}
+		case 1:
+			c.Origin = cache.LocalOnly
+		case 2:
+			c.Seen = &known
+		case 3, 4, 5, 6, 7:
+			c.Origin, c.Stamp, c.Replaced = cache.FromLateral, cache.StampAt(g.now-rnd.Int64N(30), cache.NodeID(1+2*rnd.IntN(2))), known
+			if name == "Edit" {
+				c.Value = edit.Commit(set, c.Stamp, 0).Value()
+			}
+		}
+		var rep cache.Reply
+		if kind <= 9 {
+			rep, _ = g.Apply(g.now, c)
+		} else if direct() {
+			taken[name]++
+		} else {
+			g.do(c)
+		}
+		if old.Value.Encoded().Bytes != before.Bytes {
+			t.Fatalf("seed %d, step %d: a value has changed in the hands of a reader", seed, step)
+		}
+		h, _, _ := g.lookup(c.Key)
+		st := g.Status()
+		st.Stats.Hits = 0 // Count and Edit include the read
+		trace = append(trace, fmt.Sprint(rep.Stamp, rep.Conflict, h.Value.Encoded().Bytes, h.Attr, h.Version(), h.Accessed, h.shared, h.covers, g.digest.Load(), g.peers.take(), st))
+	}
+	g.mustAudit()
+	return trace
+}
+
+func TestEditCopiesNothingBetweenReads(t *testing.T) {
+	r, all := benchRegion(t, Local, Settings{MaxObjects: -1}), collection.Replace(collection.Hash)
+	for i := range 1000 {
+		all.Set(fmt.Sprint(i), "old")
+	}
+	r.Apply(base, cache.Command{Op: cache.Put, Key: "h", Value: all.Value()})
+	n := testing.AllocsPerRun(100, func() {
+		r.Edit(base, "h", collection.Hash, false, func(e *collection.Edit) bool { return !e.Set("7", "new") })
+	})
+	h, _, _ := r.lookup("h")
+	if v, _ := h.collection().Get("7"); v != "new" || n > 1 && !raceEnabled {
+		t.Errorf("%q after %v allocations, want one for the member", v, n)
+	}
+}
