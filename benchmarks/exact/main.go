@@ -21,6 +21,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"lateral/benchmarks/internal/meter"
 )
 
 var (
@@ -29,7 +31,9 @@ var (
 	etcd      = flag.String("etcd", "etcd", "the program")
 	hazelcast = flag.String("hazelcast", "", "the jar of a version whose open edition has the CP subsystem")
 	parent    = flag.String("dir", "/dev/shm", "directory for temporary files")
-	duration  = flag.Duration("time", 5*time.Second, "of each measurement, and of the warm-up before it")
+	duration  = flag.Duration("time", time.Second, "of each measurement")
+	rounds    = flag.Int("rounds", 5, "interleaved rounds, whose medians are reported; one more warms up")
+	many      = flag.Int("clients", 48, "concurrent clients; a single one is measured too")
 )
 
 // A result has operations per second, and the median and 99th percentile in µs.
@@ -38,39 +42,70 @@ type result []int64
 // A measure runs a workload, set or lock, for -time.
 type measure func(workload string, clients int) (result, error)
 
+type system struct {
+	name, program string
+	start         func(*cluster) measure
+}
+
 func main() {
 	flag.Parse()
-	fmt.Println("| System | Workload | Clients | Per second | p50 µs | p99 µs |\n|---|---|---|---|---|---|")
-	if err := errors.Join(run("Lateral", *lateral, startLateral), run("Redis, WAIT 1", *redisPath, startRedis),
-		run("etcd", *etcd, startEtcd), run("Hazelcast CP", *hazelcast, startHazelcast)); err != nil {
+	all := []system{{"Lateral", *lateral, startLateral}, {"Redis, WAIT 1", *redisPath, startRedis}, {"etcd", *etcd, startEtcd}, {"Hazelcast CP", *hazelcast, startHazelcast}}
+	if err := run(slices.DeleteFunc(all, func(s system) bool { return s.program == "" })); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(name, program string, start func(*cluster) measure) error {
-	if program == "" {
-		return nil
+func run(systems []system) error {
+	var measures []measure
+	rows := [][]string{{"Workload", "Clients"}}
+	for _, s := range systems {
+		c, err := newCluster()
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(c.dir)
+		defer c.stop()
+		m := s.start(c)
+		for i := 0; i < *rounds*3 && c.err == nil; i++ { // a JVM compiles for that long
+			if _, c.err = m("set", *many); s.program != *hazelcast {
+				break
+			}
+		}
+		if c.err != nil {
+			return fmt.Errorf("%s: %w\n%s", s.name, c.err, c.tail())
+		}
+		measures, rows[0] = append(measures, m), append(rows[0], s.name)
 	}
-	c, err := newCluster()
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(c.dir)
-	defer c.stop()
-	m := start(c)
 	for _, workload := range []string{"set", "lock"} {
-		for _, clients := range []int{1, 48} {
-			var r result
-			for i := 0; i < 2 && c.err == nil; i++ {
-				r, c.err = m(workload, clients)
+		for _, clients := range []int{1, *many} {
+			cells, err := interleave(measures, workload, clients)
+			if err != nil {
+				return err
 			}
-			if c.err != nil {
-				return fmt.Errorf("%s: %w\n%s", name, c.err, c.tail())
-			}
-			fmt.Printf("| %s | %s | %d | %d | %d | %d |\n", name, workload, clients, r[0], r[1], r[2])
+			rows = append(rows, append([]string{workload, fmt.Sprint(clients)}, cells...))
 		}
 	}
+	fmt.Printf("%s\noperations per second (p50 / p99 in ms)\n\n%s", meter.Header(), meter.Table(rows))
 	return nil
+}
+
+func interleave(measures []measure, workload string, clients int) (cells []string, err error) {
+	samples := make([][3][]float64, len(measures))
+	for range 1 + *rounds {
+		for i, m := range measures {
+			r, err := m(workload, clients)
+			if err != nil {
+				return nil, err
+			}
+			for j := range samples[i] {
+				samples[i][j] = append(samples[i][j], float64(r[j]))
+			}
+		}
+	}
+	for _, s := range samples {
+		cells = append(cells, fmt.Sprintf("%.0f (%.2f / %.1f)", meter.Median(s[0][1:]), meter.Median(s[1][1:])/1e3, meter.Median(s[2][1:])/1e3))
+	}
+	return cells, nil
 }
 
 // A client performs one operation of a workload.
