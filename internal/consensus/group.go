@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"runtime"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -98,6 +99,9 @@ func (g *Group) Run(ctx context.Context) {
 		case <-ticker.C:
 			ticked = true
 		case <-g.wake:
+			// Clients that are about to add a request go first. Waiting longer for a fuller batch
+			// does not raise the throughput.
+			runtime.Gosched()
 		}
 		g.mu.Lock()
 		events, g.inbox, g.pending = g.inbox, events[:0], 0

@@ -117,6 +117,7 @@ type replica struct {
 	leaderHeard int // tick
 	served      int // last tick at which requests could be sent
 	campaignAt  int
+	lastAck     ack
 	reviewDue   bool // the leader has to look at the membership
 	transferAt  int  // earliest tick of the next transfer of leadership
 }
@@ -231,6 +232,7 @@ func (m *member) receive(msg *message) {
 		m.raft.Step(msg.raft) // fails only for answers of members that were removed
 		if t := msg.raft.GetType(); (t == pb.MsgApp || t == pb.MsgHeartbeat) && msg.raft.GetTerm() >= m.term {
 			m.postponeElection()
+			m.requests.gathering = false
 		}
 	case kindRequests:
 		m.requests.queue = append(m.requests.queue, msg.items...)
@@ -280,6 +282,9 @@ func (m *member) handle(rd raft.Ready) {
 		m.hasData = m.hasData || isBatch(e)
 	}
 	for _, out := range rd.Messages {
+		if m.repeatsAck(out) {
+			continue
+		}
 		msg := &message{kind: kindRaft, raft: out}
 		if out.GetType() == pb.MsgSnap {
 			msg.state = m.log.captured[out.GetSnapshot().GetMetadata().GetIndex()]
@@ -293,4 +298,20 @@ func (m *member) handle(rd raft.Ready) {
 	}
 	m.raft.Advance(rd)
 	m.compact()
+}
+
+type ack struct {
+	term, index uint64
+	tick        int
+}
+
+// repeatsAck reports whether a message was already sent in this tick. Raft answers each notice of a
+// commit with its last acknowledgement, which is a quarter of all messages.
+func (m *member) repeatsAck(out *pb.Message) bool {
+	if out.GetType() != pb.MsgAppResp || out.GetReject() {
+		return false
+	}
+	last := m.lastAck
+	m.lastAck = ack{out.GetTerm(), out.GetIndex(), m.ticks}
+	return m.lastAck == last
 }

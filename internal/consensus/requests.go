@@ -23,6 +23,9 @@ type call struct {
 type requests struct {
 	unsent, sent []*call // sent is ordered by attempt, and all of it is of appliedTerm
 	attempts     uint64
+	// gathering holds further requests back until the leader's next entry or heartbeat. They could
+	// not be executed before that entry is acknowledged, and share a packet with the acknowledgement.
+	gathering bool
 
 	// Of the leader.
 	queue    []item
@@ -63,7 +66,10 @@ func (m *member) forward() {
 		}
 		return
 	}
-	m.served = m.ticks
+	if m.served = m.ticks; len(r.unsent) == 0 || r.gathering && len(r.sent) > 0 && !m.leads() {
+		return
+	}
+	r.gathering = true
 	var items []item
 	size := 0
 	for i, c := range r.unsent {
