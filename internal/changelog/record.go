@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -55,11 +56,12 @@ const fixed = binary.MaxVarintLen32 + 2 + 8 + 8 + 8 + 8 + 8 + 8 + 8 + binary.Max
 func Append(b []byte, c *cache.Change, region uint64, owner cache.NodeID) []byte {
 	e := &c.Element
 	flags, tags := flagsOf(c, owner), tagsOf(c)
-	// The length comes first and is not known yet: leave room for the longest one that this
-	// record could need, encode the rest, then close the gap.
+	// The length comes first and is not known yet: leave the room that it likely needs, and move
+	// the rest afterwards if that was wrong.
+	const usual = 20 // bytes of framing
 	start := len(b)
-	hole := uvarintLen(uint64(len(e.Key) + len(e.Value.Bytes) + len(tags) + fixed))
-	b = append(b, make([]byte, hole)...)
+	hole := uvarintLen(uint64(len(e.Key) + len(e.Value.Bytes) + len(tags) + usual))
+	b = slices.Grow(b, hole)[:start+hole]
 	op := byte(c.Op)
 	if !c.Replaced.IsZero() {
 		if op |= opReplaced; c.Replaced.Node == e.Stamp.Node {
@@ -112,9 +114,8 @@ func Append(b []byte, c *cache.Change, region uint64, owner cache.NodeID) []byte
 	b = append(b, e.Key...)
 	b = append(b, e.Value.Bytes...)
 	body := uint64(len(b) - start - hole)
-	if n := uvarintLen(body); n < hole {
-		copy(b[start+n:], b[start+hole:])
-		b = b[:len(b)-hole+n]
+	if n := uvarintLen(body); n != hole {
+		b = slices.Replace(b, start, start+hole, make([]byte, n)...)
 	}
 	binary.PutUvarint(b[start:], body)
 	return b

@@ -134,7 +134,13 @@ func (d *Delta) Size() int {
 
 // Encode returns the bytes that the package comment describes.
 func (d *Delta) Encode() string {
-	b := append(make([]byte, 0, d.Size()), byte(d.kind))
+	b := d.Append(make([]byte, 0, d.Size()))
+	return unsafe.String(&b[0], len(b))
+}
+
+// Append appends the encoding.
+func (d *Delta) Append(b []byte) []byte {
+	b = append(b, byte(d.kind))
 	b = binary.AppendUvarint(valuecodec.AppendStamp(valuecodec.AppendStamp(b, d.floor), d.born), d.lifeFloor)
 	var last cache.Stamp
 	for m, removed := range d.members {
@@ -151,7 +157,7 @@ func (d *Delta) Encode() string {
 			b = valuecodec.AppendText(b, m.Value)
 		}
 	}
-	return unsafe.String(unsafe.SliceData(b), len(b))
+	return b
 }
 
 // ErrEncoding is wrapped by the errors of Decode.

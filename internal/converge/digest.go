@@ -72,11 +72,20 @@ func (d *Digest) Replace(key string, old, now cache.Stamp) {
 	k := d.keyed(key)
 	h, g := stamped(k, old), stamped(k, now)
 	b := &d.buckets[bucketOf(k)]
+	v, w := word(h.Hi, 0), word(g.Hi, 0)
+	var out, in [tables]*atomic.Uint64
+	mv, mw := mix(v>>checkBits, spread[1]), mix(w>>checkBits, spread[1])
+	for t := range tables { // loads miss the cache in parallel, atomic additions one after the other
+		out[t], in[t] = &d.cells[at(mv, t, KeptLevel)], &d.cells[at(mw, t, KeptLevel)]
+		out[t].Load()
+		in[t].Load()
+	}
 	b[0].Add(g.Hi - h.Hi)
 	b[1].Add(g.Lo - h.Lo)
-	v, w := word(h.Hi, 0), word(g.Hi, 0)
-	d.cell(v, -v)
-	d.cell(w, w)
+	for t := range tables {
+		out[t].Add(-v)
+		in[t].Add(w)
+	}
 }
 
 func (d *Digest) note(key string, s cache.Stamp, sign uint64) {

@@ -76,8 +76,13 @@ func (m *Mesh) rowChanged() {
 
 // Note appends a change to the log, from which every link sends it.
 func (m *Mesh) Note(c cache.Change) {
+	m.Append(&c)
+}
+
+// Append is Note without a copy of the change, of which it keeps nothing.
+func (m *Mesh) Append(c *cache.Change) {
 	m.samples.take(m.c.Log.Next)
-	m.c.Log.Append(&c)
+	m.c.Log.Append(c)
 }
 
 // Tell sends changes that were noted with more to follow (cache.Change.More).

@@ -11,6 +11,8 @@ import (
 	"os"
 	"sync/atomic"
 	"time"
+
+	"lateral/internal/netconn"
 )
 
 // input reads a connection on which something must arrive at least every timeout. Its buffer
@@ -19,6 +21,7 @@ import (
 type input struct {
 	*bufio.Reader
 	conn    net.Conn
+	raw     io.Reader
 	timeout atomic.Int64 // ns; 0: another goroutine has set a deadline
 	filled  bool         // the last reads filled the buffer
 	calm    int          // frames in a row since then
@@ -34,6 +37,7 @@ const (
 
 func newInput(conn net.Conn) *input {
 	in := &input{conn: conn}
+	in.raw, _ = netconn.Raw(conn)
 	in.Reader = bufio.NewReaderSize(readFunc(in.readConn), smallInput)
 	return in
 }
@@ -67,7 +71,7 @@ func (in *input) readConn(p []byte) (int, error) {
 			in.conn.SetReadDeadline(time.Now().Add(farewellTime))
 		}
 	}
-	n, err := in.conn.Read(p)
+	n, err := in.raw.Read(p)
 	in.filled = in.filled || n == len(p) && n >= smallInput/2
 	return n, err
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/internal/changelog"
+	"lateral/internal/netconn"
 )
 
 // write is the loop that sends. It takes small frames first, then changes, then one frame of a
@@ -18,6 +19,7 @@ func (l *link) write(ctx context.Context) error {
 	beat := time.AfterFunc(l.m.c.Heartbeat, func() { l.beatDue.Store(true); l.wake() })
 	defer beat.Stop()
 	l.beaten = time.Now()
+	_, out := netconn.Raw(l.conn)
 	var (
 		cur   *changelog.Cursor
 		names int
@@ -59,7 +61,7 @@ func (l *link) write(ctx context.Context) error {
 			continue
 		}
 		pieces := append(net.Buffers(space[:0]), buf, records, lease, frame, front)
-		n, err := pieces.WriteTo(l.conn)
+		n, err := out.WriteBuffers(pieces)
 		l.m.counters.bytesOut.Add(n)
 		if err != nil {
 			return cause(err)

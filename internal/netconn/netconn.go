@@ -23,3 +23,12 @@ func IP(addr string) netip.Addr {
 
 // RemoteIP returns the IP of the other end of a connection.
 func RemoteIP(c net.Conn) netip.Addr { return IP(c.RemoteAddr().String()) }
+
+// A BuffersWriter writes several buffers completely, and may consume the slice. See Raw.
+type BuffersWriter interface {
+	WriteBuffers(net.Buffers) (int64, error)
+}
+
+type ordinary struct{ conn net.Conn }
+
+func (o ordinary) WriteBuffers(b net.Buffers) (int64, error) { return b.WriteTo(o.conn) }

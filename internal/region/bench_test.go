@@ -23,6 +23,7 @@ type quiet struct{ ear }
 func (*quiet) Add(string, cache.Stamp)                  {}
 func (*quiet) Remove(string, cache.Stamp)               {}
 func (*quiet) Replace(string, cache.Stamp, cache.Stamp) {}
+func (*quiet) Append(*cache.Change)                     {}
 func (*quiet) Note(cache.Change)                        {}
 
 func benchRegion(t rapid.TB, m Mode, s Settings) *Region {

@@ -5,6 +5,7 @@ package region
 import (
 	"cmp"
 	"strconv"
+	"unsafe"
 
 	"lateral/cache"
 	"lateral/internal/collection"
@@ -25,6 +26,23 @@ type update struct {
 	hash, turn uint64
 	now        int64
 	more       bool // see cache.Command.More
+}
+
+// A changeLog is an auxiliary that copies what it needs of a change, the bytes included.
+type changeLog interface{ Append(*cache.Change) }
+
+// scratch has what an update would otherwise allocate.
+type scratch struct {
+	change  cache.Change
+	edit    collection.Edit
+	encoded [512]byte
+}
+
+func (s *shard) reused() *scratch {
+	if s.scratch == nil {
+		s.scratch = new(scratch)
+	}
+	return s.scratch
 }
 
 // begin locks the entry of a key, if it can be changed in place. end must follow then.
@@ -85,8 +103,12 @@ func (u *update) nextStamp() cache.Stamp {
 
 func (u *update) send(replaced cache.Stamp, value string) {
 	if r, e := u.r, u.e; e.shared {
-		r.s.Auxiliaries[0].Aux.Note(cache.Change{Op: cache.Put, Region: r.s.Name, Replaced: replaced, More: u.more,
-			Element: cache.Element{Key: e.key(), Value: cache.Value{Bytes: value, Form: e.form}, Attr: e.attr, Stamp: e.stamp, Accessed: u.now}})
+		c := &u.s.reused().change
+		el := &c.Element
+		c.Op, c.Region, c.Replaced, c.More = cache.Put, r.s.Name, replaced, u.more
+		el.Key, el.Value.Bytes, el.Value.Form, el.Attr, el.Stamp, el.Accessed = e.key(), value, e.form, e.attr, e.stamp, u.now
+		r.log.Append(c)
+		el.Key, el.Value.Bytes = "", ""
 		r.clock.End(u.turn)
 	}
 }
@@ -159,10 +181,7 @@ func (r *Region) Edit(now int64, key string, kind collection.Kind, more bool, f 
 	if c.Kind() != kind || !u.keepsLife() {
 		return u.end(false)
 	}
-	if u.s.edit == nil {
-		u.s.edit = new(collection.Edit)
-	}
-	edit := u.s.edit
+	edit := &u.s.reused().edit
 	edit.Begin(c)
 	if done = f(edit) && edit.Len() > 0 && u.fits(len(key)+c.Size()+edit.Size()); done {
 		u.s.hits.Add(1)
@@ -172,7 +191,8 @@ func (r *Region) Edit(now int64, key string, kind collection.Kind, more bool, f 
 		old, stamp := u.e.stamp, u.nextStamp()
 		delta := edit.Commit(c, stamp, 0)
 		if u.merge(delta, stamp, stamp.Time, now); u.e.shared {
-			u.send(old, delta.Encode())
+			b := delta.Append(u.s.scratch.encoded[:0])
+			u.send(old, unsafe.String(&b[0], len(b)))
 		}
 	} else if done {
 		r.mem.touch(u.s, u.e, now)

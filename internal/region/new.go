@@ -60,5 +60,8 @@ func (r *Region) openMemory() {
 	}
 	r.mem = newTable(p, shardsFor(r.s.MaxObjects), r.s.MaxObjects, r.s.MaxBytes, r.seed, r.evicted)
 	r.simple = (p == byAccess || p == byFrequency) && len(r.s.Auxiliaries) == 0 || p == byStamp && len(r.s.Auxiliaries) == 1
+	if r.simple && p == byStamp {
+		r.log, r.simple = r.s.Auxiliaries[0].Aux.(changeLog)
+	}
 	r.timeless = r.attr.Eternal && (p == byStamp || p == byFrequency && !r.s.UseShrinker)
 }

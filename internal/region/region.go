@@ -126,8 +126,9 @@ type Region struct {
 	sampler atomic.Pointer[readSampler] // nil unless SampleReads runs; beside the fields that Get reads anyway
 
 	mem      *table
-	simple   bool // the region writes to nothing, or only replicates to one endpoint: see inplace.go
-	timeless bool // a read of an eternal element needs no clock
+	simple   bool      // the region writes to nothing, or only replicates to one endpoint: see inplace.go
+	log      changeLog // that endpoint
+	timeless bool      // a read of an eternal element needs no clock
 	floors   floors
 	count    counts
 

@@ -43,6 +43,12 @@ type ear struct {
 	void []cache.Element // what a disk was told that memory has something newer of
 }
 
+func (a *ear) Append(c *cache.Change) {
+	own := *c
+	own.Element.Value.Bytes = strings.Clone(own.Element.Value.Bytes)
+	a.Note(own)
+}
+
 func (a *ear) Note(c cache.Change) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -6,8 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/internal/collection"
-
 	"github.com/zeebo/xxh3"
 )
 
@@ -42,7 +40,7 @@ type shard struct {
 
 	ends    int64 // ms: no element is over its lifetime before that; 0 is not known; guarded by mu
 	expired atomic.Uint64
-	edit    *collection.Edit // reused by Region.Edit
+	scratch *scratch
 	_       [64]byte
 }
 

@@ -37,14 +37,16 @@ type loops struct {
 // it.
 type loop struct {
 	of      *loops
-	file    *os.File // the instance, watched by Go's own poller: waiting for it blocks no thread
+	file    *os.File // outer, watched by Go's own poller: waiting for it blocks no thread
 	raw     syscall.RawConn
 	ep      int
+	outer   int             // an instance that watches only ep; see mute
 	clients map[int]*client // by descriptor
 
 	events [maxBatch]unix.EpollEvent
 	at, n  int // not handled yet: events[at:n]
-	busy   int // polls so far
+	busy   int // polls since the last empty one
+	muted  bool
 
 	gathered gathered
 }
@@ -70,14 +72,17 @@ func newLoop(of *loops) (*loop, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("epoll_create1", err)
 	}
-	if err := unix.SetNonblock(ep, true); err != nil {
+	outer, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	if err != nil {
 		unix.Close(ep)
-		return nil, os.NewSyscallError("fcntl", err)
+		return nil, os.NewSyscallError("epoll_create1", err)
 	}
-	l := &loop{of: of, file: os.NewFile(uintptr(ep), "epoll"), ep: ep, clients: map[int]*client{}}
-	if l.raw, err = l.file.SyscallConn(); err != nil {
+	failed := errors.Join(unix.SetNonblock(outer, true), unix.EpollCtl(outer, unix.EPOLL_CTL_ADD, ep, &unix.EpollEvent{Events: unix.EPOLLIN}))
+	l := &loop{of: of, file: os.NewFile(uintptr(outer), "epoll"), ep: ep, outer: outer, clients: map[int]*client{}}
+	if l.raw, err = l.file.SyscallConn(); err != nil || failed != nil {
 		l.file.Close()
-		return nil, err
+		unix.Close(ep)
+		return nil, errors.Join(failed, err)
 	}
 	return l, nil
 }
@@ -114,6 +119,9 @@ func (ls *loops) close() {
 		l.file.Close()
 	}
 	ls.wg.Wait()
+	for _, l := range ls.all {
+		unix.Close(l.ep)
+	}
 }
 
 // The loop yields the processor after every busyPolls polls, so that other goroutines run,
@@ -122,6 +130,7 @@ const busyPolls = 16
 
 // run serves the clients that can be read from.
 func (l *loop) run() {
+	poll := l.poll
 	for {
 		for l.at < l.n {
 			fd := int(l.events[l.at].Fd)
@@ -135,7 +144,7 @@ func (l *loop) run() {
 			runtime.Gosched()
 		}
 		l.at, l.n = 0, 0
-		switch err := l.raw.Read(l.poll); {
+		switch err := l.raw.Read(poll); {
 		case errors.Is(err, os.ErrDeadlineExceeded): // the deadline of gathered writes
 		case err != nil:
 			l.end()
@@ -150,8 +159,29 @@ func (l *loop) poll(uintptr) bool {
 	if err != 0 {
 		return err != unix.EINTR
 	}
-	l.n = int(n)
+	if l.n = int(n); n == 0 {
+		l.busy = 0
+		l.mute(false)
+	} else if l.busy+l.n >= muteFrom {
+		l.mute(true)
+	}
 	return n > 0
+}
+
+// muteFrom is the number of sockets or polls in a row from which muting pays for its two calls.
+const muteFrom = 8
+
+// mute hides a busy loop from Go's poller. Otherwise each request would wake an idle thread that
+// finds nothing to do, which takes a tenth of the CPU time. Unmuting reports what is ready.
+func (l *loop) mute(muted bool) {
+	if muted == l.muted {
+		return
+	}
+	event := unix.EpollEvent{Events: unix.EPOLLIN}
+	if l.muted = muted; muted {
+		event.Events = 0
+	}
+	unix.EpollCtl(l.outer, unix.EPOLL_CTL_MOD, l.ep, &event) // allocates nothing, and both are open during a poll
 }
 
 func (l *loop) client(fd int) *client {
@@ -213,7 +243,7 @@ func (l *loop) drop(c *client) {
 	l.of.mu.Lock()
 	defer l.of.mu.Unlock()
 	delete(l.clients, c.sock.fd)
-	unix.EpollCtl(l.ep, unix.EPOLL_CTL_DEL, c.sock.fd, nil) // fails if the instance is closed
+	unix.EpollCtl(l.ep, unix.EPOLL_CTL_DEL, c.sock.fd, nil)
 }
 
 func (l *loop) leave(c *client) {

@@ -12,6 +12,8 @@ import (
 	"time"
 	"unsafe"
 
+	"lateral/internal/netconn"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -23,6 +25,7 @@ import (
 type sock struct {
 	fd            int
 	local, remote net.Addr
+	reader        io.Reader // of waits; one goroutine reads at a time
 
 	mu       sync.Mutex // guards the fields below
 	waits    net.Conn
@@ -147,11 +150,14 @@ func (s *sock) Write(b []byte) (int, error) {
 }
 
 func (s *sock) Read(b []byte) (int, error) {
-	w, err := s.waiting()
-	if err != nil {
-		return 0, err
+	if s.reader == nil {
+		w, err := s.waiting()
+		if err != nil {
+			return 0, err
+		}
+		s.reader, _ = netconn.Raw(w)
 	}
-	return w.Read(b)
+	return s.reader.Read(b)
 }
 
 // waiting returns the connection by a descriptor that is registered with Go's poller.

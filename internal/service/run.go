@@ -28,6 +28,7 @@ import (
 // Run runs a service until ctx ends or the service fails. Its log goes to
 // stderr.
 func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
+	paceGC()
 	err := o.run(ctx, stderr)
 	if r := (Reported{}); err == nil || errors.As(err, &r) || o.forPeople() {
 		return err
