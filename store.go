@@ -13,13 +13,14 @@ import (
 // A Store is a region as a front needs it that reads before it writes, scans
 // and watches (package resp). Its methods may be called by many goroutines.
 type Store struct {
+	handle
 	n *node.Node
 	b *node.Region
 
 	unencoded bool
 }
 
-func init() { node.OfStore = func(s any) *node.Region { return s.(*Store).b } }
+type handle = node.Handle
 
 // Store returns a region of a node. One that no ccf file declares is made from
 // jcs.default.
@@ -29,13 +30,13 @@ func (n *Node) Store(name string) (*Store, error) {
 		return nil, err
 	}
 	b.Fronted()
-	return &Store{n: n.n, b: b}, nil
+	return &Store{handle: b.Handle(), n: n.n, b: b}, nil
 }
 
 // Unencoded returns the same store for callers that pass values on without reading their bytes.
 // A value of cache.FormCollection, which a large hash then has too, comes without Bytes: that
 // takes constant time, whatever its size. cache.Value.Encoded gives them.
-func (s *Store) Unencoded() *Store { return &Store{n: s.n, b: s.b, unencoded: true} }
+func (s *Store) Unencoded() *Store { return &Store{handle: s.handle, n: s.n, b: s.b, unencoded: true} }
 
 // Name returns the region's name.
 func (s *Store) Name() string { return s.b.Name() }

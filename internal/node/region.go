@@ -108,6 +108,14 @@ func (b *Region) Writable() bool {
 	return !b.n.closed.Load() && b.observed == "" && !(b.session && b.n.stopping.Load())
 }
 
-// OfStore returns the region of a *lateral.Store. Package lateral sets it, which keeps internal
-// types out of its API.
-var OfStore func(store any) *Region
+// A Handle, embedded in lateral.Store, gives this module access to the region without adding to
+// the public API.
+type Handle struct{ b *Region }
+
+func (h Handle) region() *Region { return h.b }
+
+// Handle returns the region's handle.
+func (b *Region) Handle() Handle { return Handle{b} }
+
+// OfStore returns the region of a lateral.Store.
+func OfStore(s interface{ region() *Region }) *Region { return s.region() }

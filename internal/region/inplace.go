@@ -11,7 +11,8 @@ import (
 	"lateral/internal/collection"
 )
 
-// Most writes change a live element that their writer knew, and keep its attributes. None of the
+// Most writes add a key, or change a live element that their writer knew and keep its attributes.
+// None of the
 // rules for merges, lifetimes and tombstones applies then, so the entry is changed in place, with
 // one lookup and no copy of a command or an element. In any other case the functions here return
 // false, having changed nothing, and the caller takes the general path (putLocked).
@@ -45,24 +46,27 @@ func (s *shard) reused() *scratch {
 	return s.scratch
 }
 
-// begin locks the entry of a key, if it can be changed in place. end must follow then.
-func (u *update) begin(r *Region, now int64, key string, form cache.Form, more bool) bool {
-	if !r.simple || r.Watched() {
+// begin locks the shard of a key, if the region allows changes in place. end must follow then.
+func (u *update) begin(r *Region, now int64, key string, more bool) bool {
+	if !r.simple {
 		return false
 	}
 	u.r, u.now, u.more, u.hash = r, now, more, hashOf(key, r.seed)
 	u.s = r.mem.shard(u.hash)
-	if u.s.lock(); u.find(key, form) {
-		return true
+	if u.s.lock(); r.Watched() {
+		u.s.unlock()
+		return false
 	}
-	u.s.unlock()
-	return false
+	u.e, u.slot = u.s.find(key, uint32(u.hash))
+	return true
 }
 
-func (u *update) find(key string, form cache.Form) bool {
-	e, slot := u.s.find(key, uint32(u.hash))
-	u.e, u.slot = e, slot
-	return e != nil && e.state == cache.Live && e.form == form && e.under() == nil && e.shared == (u.r.mode == Replicate) && !u.r.Watched() &&
+func (u *update) absent() bool { return u.e == nil || u.e.state == pushedOut }
+
+// holds reports whether the entry is a live value of a form, with nothing special about it.
+func (u *update) holds(form cache.Form) bool {
+	e := u.e
+	return e != nil && e.state == cache.Live && e.form == form && e.under() == nil && e.shared == (u.r.mode == Replicate) &&
 		(e.attr.Lateral || !e.shared) && e.attr.Written.IsZero() && (e.attr.LifeFrom == 0 || !u.r.plain()) && (e.attr.Eternal || !e.expired(u.now))
 }
 
@@ -71,9 +75,8 @@ func (u *update) end(stored bool) bool {
 		u.r.invalid.add(u.hash, u.now)
 		u.s.puts++
 	}
-	if u.s.unlock(); u.r.mem.maxBytes > 0 {
-		u.r.mem.evict()
-	}
+	u.s.unlock()
+	u.r.mem.evict()
 	return stored
 }
 
@@ -95,7 +98,7 @@ func (u *update) keepsLife() bool {
 
 // nextStamp begins a write of this node, which send ends.
 func (u *update) nextStamp() cache.Stamp {
-	if u.e.shared {
+	if u.r.mode == Replicate {
 		u.turn = u.r.clock.Begin()
 	}
 	return u.r.clock.Next(u.now)
@@ -140,32 +143,64 @@ func (u *update) setBytes(whole string, held any, stamp cache.Stamp, accessed in
 	u.restamp(stamp, accessed, grown, 0, 0)
 }
 
-func (u *update) write(whole string, held any) bool {
-	if !u.fits(len(whole)) {
-		return false
-	}
+func (u *update) overwrite(whole string, held any) {
 	old := u.e.stamp
 	u.setBytes(whole, held, u.nextStamp(), u.now)
 	u.send(old, whole[u.e.keyLen:])
-	return true
 }
 
-// Replace is a Put of bytes by the application. whole is the key and the value, and is kept.
-func (r *Region) Replace(now int64, whole string, keyLen int, attr *cache.Attributes, more bool) bool {
+// takes reports whether put may be called.
+func (u *update) takes(key string, size int, a *cache.Attributes) bool {
+	if !u.absent() {
+		return u.fits(size) && u.holds(cache.FormBytes) && u.has(a)
+	}
+	return u.fits(size) && u.r.s.MaxObjects != 0 && len(key) <= cache.MaxKey && !cache.IsPrefix(key) && checkKey(key) == nil &&
+		(a == nil || a.Lateral == u.r.attr.Lateral && a.LifeFrom == 0 && a.Written.IsZero() && a.Tags == "")
+}
+
+func (u *update) put(whole string, keyLen int, value any, attr *cache.Attributes) {
+	if !u.absent() {
+		u.overwrite(whole, value)
+		return
+	}
+	var h held
+	h.Key, h.Value.Bytes, h.Value.Held, h.whole = whole[:keyLen], whole[keyLen:], value, whole
+	h.Attr, h.Stamp, h.Accessed, h.shared = u.r.attributes(attr), u.nextStamp(), u.now, u.r.mode == Replicate
+	if u.e = u.r.mem.storeAt(u.s, u.e, u.slot, &h, u.hash, u.now); h.shared {
+		u.r.digest.Add(h.Key, h.Stamp)
+	}
+	u.send(cache.Stamp{}, h.Value.Bytes)
+}
+
+// PutBytes is a Put by the application. whole is the key and the value, and is kept.
+func (r *Region) PutBytes(now int64, whole string, keyLen int, attr *cache.Attributes, more bool) bool {
 	var u update
-	return u.begin(r, now, whole[:keyLen], cache.FormBytes, more) && u.end(u.has(attr) && u.write(whole, nil))
+	if !u.begin(r, now, whole[:keyLen], more) {
+		return false
+	}
+	if !u.takes(whole[:keyLen], len(whole), attr) {
+		return u.end(false)
+	}
+	u.put(whole, keyLen, nil, attr)
+	return u.end(true)
 }
 
 // Count replaces a text by the decimal number that next makes of it, and keeps its lifetime.
 func (r *Region) Count(now int64, key string, more bool, next func(old string) (n int64, ok bool)) bool {
 	var u update
-	if !u.begin(r, now, key, cache.FormBytes, more) {
+	var digits [20]byte
+	if !u.begin(r, now, key, more) {
 		return false
 	}
-	var digits [20]byte
+	if !u.holds(cache.FormBytes) || !u.fits(len(key)+len(digits)) || !u.keepsLife() && (u.e.attr != r.attr || r.plain()) {
+		return u.end(false)
+	}
 	n, ok := next(u.e.bytes())
-	if ok = ok && u.keepsLife() && u.write(key+string(strconv.AppendInt(digits[:0], n, 10)), nil); ok {
-		u.s.hits.Add(1)
+	if ok {
+		if u.s.hits.Add(1); u.e.attr == r.attr {
+			u.e.attr = r.kept
+		}
+		u.overwrite(key+string(strconv.AppendInt(digits[:0], n, 10)), nil)
 	}
 	return u.end(ok)
 }
@@ -174,14 +209,13 @@ func (r *Region) Count(now int64, key string, more bool, next func(old string) (
 // and must keep neither the edit nor its base.
 func (r *Region) Edit(now int64, key string, kind collection.Kind, more bool, f func(*collection.Edit) bool) (done bool) {
 	var u update
-	if !u.begin(r, now, key, cache.FormCollection, more) {
+	if !u.begin(r, now, key, more) {
 		return false
 	}
-	c := u.collection()
-	if c.Kind() != kind || !u.keepsLife() {
+	if !u.holds(cache.FormCollection) || u.collection().Kind() != kind || !u.keepsLife() {
 		return u.end(false)
 	}
-	edit := &u.s.reused().edit
+	c, edit := u.collection(), &u.s.reused().edit
 	edit.Begin(c)
 	if done = f(edit) && edit.Len() > 0 && u.fits(len(key)+c.Size()+edit.Size()); done {
 		u.s.hits.Add(1)
@@ -218,16 +252,22 @@ func (u *update) merge(d *collection.Delta, stamp cache.Stamp, arrived uint64, a
 
 // putInPlace is putLocked for these cases.
 func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cache.Stamp, ok bool) {
-	u := update{r: r, s: r.mem.shard(hash), hash: hash, now: now, more: c.More}
-	switch {
-	case !r.simple || c.Op != cache.Put || !u.find(c.Key, c.Value.Form) || !u.has(c.Attr) || c.Seen != nil && *c.Seen != u.e.stamp:
+	if !r.simple || c.Op != cache.Put || r.Watched() {
 		return stamp, false
-	case foreign(c):
-		ok = u.receive(c)
-	default:
-		ok = c.Origin == cache.Application && c.Value.Form == cache.FormBytes && u.write(joined(c.Key, c.Value.Bytes, c.Whole), c.Value.Held)
 	}
-	return u.e.stamp, ok
+	u := update{r: r, s: r.mem.shard(hash), hash: hash, now: now, more: c.More}
+	if u.e, u.slot = u.s.find(c.Key, uint32(hash)); !u.absent() {
+		stamp = u.e.stamp
+	}
+	switch {
+	case c.Seen != nil && *c.Seen != stamp:
+	case foreign(c):
+		return c.Stamp, u.holds(c.Value.Form) && u.has(c.Attr) && u.receive(c)
+	case c.Origin == cache.Application && c.Value.Form == cache.FormBytes && u.takes(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr):
+		u.put(joined(c.Key, c.Value.Bytes, c.Whole), len(c.Key), c.Value.Held, c.Attr)
+		return u.e.stamp, true
+	}
+	return stamp, false
 }
 
 // receive applies a peer's put that follows the version held here.

@@ -24,7 +24,7 @@ func TestInPlaceAsPut(t *testing.T) {
 			}
 		}
 	}
-	if min(taken["Replace"], taken["Count"], taken["Edit"]) < 50 {
+	if min(taken["PutBytes"], taken["Count"], taken["Edit"]) < 50 {
 		t.Errorf("too little was done in place: %v", taken)
 	}
 }
@@ -53,11 +53,13 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 		}
 		add, remove, edit := fmt.Sprint(rnd.IntN(4)), fmt.Sprint(rnd.IntN(6)), set.Edit()
 		change := func(e *collection.Edit) bool { e.Set(add, ""); e.Remove(remove); return true }
-		name, direct := "Replace", func() bool { return g.Replace(g.now, c.Key+c.Value.Bytes, 1, c.Attr, false) }
+		name, direct := "PutBytes", func() bool { return g.PutBytes(g.now, c.Key+c.Value.Bytes, 1, c.Attr, false) }
 		if seed%3 == 0 && rnd.IntN(10) > 0 && change(edit) {
 			name, c.Value, direct = "Edit", edit.Value(), func() bool { return g.Edit(g.now, c.Key, collection.Set, false, change) }
 		} else if live && rnd.IntN(3) == 0 {
-			name, c.Value, c.Attr = "Count", text("7"), old.Attr
+			if name, c.Value, c.Attr = "Count", text("7"), old.Attr; *c.Attr == *g.attr {
+				c.Attr = g.kept
+			}
 			direct = func() bool { return g.Count(g.now, c.Key, false, func(string) (int64, bool) { return 7, true }) }
 		}
 		kind := rnd.IntN(16)

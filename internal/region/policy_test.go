@@ -253,3 +253,30 @@ func TestSpool(t *testing.T) {
 	g.put("d", "4")
 	g.told("", "put d=4", "put d=4")
 }
+
+// The window grows where recency counts, and old popularity wears off.
+func TestFrequencyAdapts(t *testing.T) {
+	r, rnd := benchRegion(t, Local, Settings{MaxObjects: 200}), rand.New(rand.NewPCG(1, 2))
+	for _, phase := range []struct {
+		name    string
+		key     func(i int) int
+		percent int
+	}{
+		{"popular keys", func(int) int { return rnd.IntN(200) }, 99},
+		{"a loop over others", func(i int) int { return 1000 + i%300 }, 55},
+		{"recent keys", func(i int) int { return 10_000 + i/3 - rnd.IntN(100) }, 62},
+	} {
+		hits := 0
+		for i := range 30_000 {
+			key := fmt.Sprint(phase.key(i))
+			if _, _, result := r.Read(0, key); result == Miss {
+				r.PutBytes(base, key, len(key), nil, false)
+			} else if i >= 20_000 {
+				hits++
+			}
+		}
+		if err := r.mem.audit(); hits/100 < phase.percent || err != nil {
+			t.Errorf("%s: %d %% hits, want %d: %v", phase.name, hits/100, phase.percent, err)
+		}
+	}
+}

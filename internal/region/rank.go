@@ -55,6 +55,9 @@ type evictHeap struct {
 	slots []uint32      // the first is next to be evicted
 	ranks []uint64      // of these: lower bounds of order(), as of when the heap last looked
 	least atomic.Uint64 // ranks[0], for choosing among shards; MaxUint64 if empty
+	// ordered is set by the first eviction. Until then slots are in any order and least is 0: a
+	// table within its bounds need not sift.
+	ordered bool
 }
 
 // unranked is the place of a slot that is in no heap.
@@ -84,7 +87,7 @@ func (s *shard) set(h *evictHeap, i int, slot uint32, rank uint64) {
 
 func (s *shard) up(h *evictHeap, i int) {
 	slot, rank := h.slots[i], h.ranks[i]
-	for i > 0 {
+	for i > 0 && h.ordered {
 		parent := (i - 1) / 2
 		if !s.before(slot, rank, h.slots[parent], h.ranks[parent]) {
 			break
@@ -100,7 +103,7 @@ func (s *shard) up(h *evictHeap, i int) {
 func (s *shard) down(h *evictHeap, i int) {
 	slots, ranks := h.slots, h.ranks
 	slot, rank := slots[i], ranks[i]
-	for c := 2*i + 1; c < len(ranks); i, c = c, 2*c+1 {
+	for c := 2*i + 1; c < len(ranks) && h.ordered; i, c = c, 2*c+1 {
 		if c+1 < len(ranks) {
 			_, right := bits.Sub64(ranks[c+1], ranks[c], 0) // a branch would be mispredicted
 			if ranks[c] == ranks[c+1] && s.writerBefore(slots[c+1], slots[c]) {
@@ -156,6 +159,12 @@ func (s *shard) rerank(p policy, e *entry, slot uint32, was cache.State) {
 
 // settle brings the top of a heap up to date.
 func (s *shard) settle(p policy, h *evictHeap) {
+	if !h.ordered {
+		h.ordered = true
+		for i := range h.slots {
+			s.up(h, i)
+		}
+	}
 	for len(h.slots) > 0 && p != byArrival {
 		o := p.order(s.at(h.slots[0]))
 		if o <= h.ranks[0] {
@@ -169,7 +178,9 @@ func (s *shard) settle(p policy, h *evictHeap) {
 
 func (h *evictHeap) noteLeast() {
 	least := uint64(math.MaxUint64)
-	if len(h.ranks) > 0 {
+	if !h.ordered {
+		least = 0
+	} else if len(h.ranks) > 0 {
 		least = h.ranks[0]
 	}
 	if h.least.Load() != least {

@@ -224,7 +224,7 @@ func (t *table) audit() error {
 				outside++
 			case pos >= len(h.slots) || h.slots[pos] != slot:
 				return fmt.Errorf("%q is not at %d in its heap", e.key(), pos)
-			case pos > 0 && s.before(slot, h.ranks[pos], h.slots[(pos-1)/2], h.ranks[(pos-1)/2]):
+			case pos > 0 && h.ordered && s.before(slot, h.ranks[pos], h.slots[(pos-1)/2], h.ranks[(pos-1)/2]):
 				return fmt.Errorf("%q is smaller than its parent in the heap", e.key())
 			case t.policy != byFrequency && t.policy.order(e) < h.ranks[pos]:
 				return fmt.Errorf("%q has rank %d, which is no lower bound of %d", e.key(), h.ranks[pos], t.policy.order(e))

@@ -50,12 +50,7 @@ type table struct {
 
 // newTable makes a table of so many shards, a power of two; see shardsFor.
 func newTable(p policy, shards, maxObjects int, maxBytes int64, seed uint64, g gone) *table {
-	t := &table{policy: p, maxObjects: maxObjects, maxBytes: maxBytes, maxDead: maxTombstones, seed: seed, gone: g, shards: make([]shard, shards)}
-	for i := range t.shards {
-		t.shards[i].live.noteLeast()
-		t.shards[i].dead.noteLeast()
-	}
-	return t
+	return &table{policy: p, maxObjects: maxObjects, maxBytes: maxBytes, maxDead: maxTombstones, seed: seed, gone: g, shards: make([]shard, shards)}
 }
 
 func shardsFor(maxObjects int) int {
@@ -164,7 +159,12 @@ func (t *table) store(h held, hash uint64, now int64) {
 	}
 	s := t.shard(hash)
 	e, slot := s.find(h.Key, uint32(hash))
-	fresh := e == nil
+	t.storeAt(s, e, slot, &h, hash, now)
+}
+
+// storeAt is store for an element that fits, with the result of find.
+func (t *table) storeAt(s *shard, e *entry, slot uint32, h *held, hash uint64, now int64) *entry {
+	fresh, size := e == nil, int64(len(h.Key)+h.Value.Size())
 	if fresh {
 		if t.policy == byFrequency && t.maxObjects > 0 {
 			t.makeRoom(s)
@@ -173,7 +173,7 @@ func (t *table) store(h held, hash uint64, now int64) {
 	}
 	was, writer := e.state, e.place().Node
 	t.recount(e, fresh, h.State, size)
-	e.fill(&h)
+	e.fill(h)
 	t.written(s, e, h.Accessed, now)
 	if s.ends != 0 && isLive(h.State) {
 		if at, ok := h.Ends(); ok {
@@ -189,6 +189,7 @@ func (t *table) store(h held, hash uint64, now int64) {
 	case t.policy == byArrival || t.policy == byFrequency || e.place().Node != writer || isLive(was) != isLive(h.State) || t.policy.order(e) < s.heapOf(h.State).ranks[s.pos[slot]]:
 		s.rerank(t.policy, e, slot, was)
 	}
+	return e
 }
 
 // counted returns the counters of a state.

@@ -23,8 +23,8 @@ const (
 const (
 	agingPeriod    = 30 // accesses per element, after which all counters are halved
 	ghostsPerEntry = 3
-	handSteps      = 3 // elements that one eviction looks at
-	epochs = 16 // in as many evictions as the shard has elements
+	handSteps      = 3  // elements that one eviction looks at
+	epochs         = 16 // in as many evictions as the shard has elements
 )
 
 // frequencies is the state of the policy in a shard.
@@ -78,7 +78,7 @@ func (s *shard) admit(e *entry, slot uint32) {
 		}
 	}
 	e.accessed = e.accessed&^(1<<tickBits-1) | uint64(min(uses+1, maxUses))
-	f.arrivals++
+	f.arrivals, s.live.ordered = f.arrivals+1, true
 	for s.push(&s.live, slot, f.arrivals); len(s.live.slots) > s.windowSize(); {
 		s.unrank(&s.live, s.live.slots[0])
 	}
@@ -123,7 +123,7 @@ func (s *shard) findColdest() (slot uint32, found bool) {
 			f.hand = 0
 		}
 		if outside(f.hand) {
-if !found || s.at(f.hand).uses() < s.at(f.coldest).uses() {
+			if !found || s.at(f.hand).uses() < s.at(f.coldest).uses() {
 				f.coldest, found = f.hand, true
 			}
 			steps--

@@ -69,7 +69,7 @@ func (c *client) put(p place, value []byte, attr *cache.Attributes) error {
 	if len(value) == 0 {
 		whole = strings.Clone(whole)
 	}
-	if m := c.memoryToWrite(p.r); m != nil && m.Replace(c.now, whole, len(p.name), attr, c.loop != nil) {
+	if m := c.memoryToWrite(p.r); m != nil && m.PutBytes(c.now, whole, len(p.name), attr, c.loop != nil) {
 		c.wroteMemory(p.r)
 		return nil
 	}
