@@ -146,10 +146,6 @@ func Named(args []string) ([]Set, error) {
 	return out, nil
 }
 
-// Load reads the files of services. Their errors are in the findings of
-// ccf.CheckHost.
-func Load(list []Set) []ccf.Service { return Properties{}.LoadSets(list) }
-
 // Properties is the flag that stands for Java's system properties.
 type Properties struct {
 	Define map[string]string `short:"D" mapsep:"none" placeholder:"NAME=VALUE" help:"Define a variable of the ccf, or override a jcs.* key, as java -D does. May be repeated."`
@@ -160,7 +156,7 @@ func (p Properties) Load(files ...string) (*ccf.Config, error) {
 	return ccf.Options{Overrides: p.Define}.Load(files...)
 }
 
-// LoadSets is the function Load with properties.
+// LoadSets reads the files of services.
 func (p Properties) LoadSets(list []Set) []ccf.Service {
 	var out []ccf.Service
 	for _, s := range list {

@@ -35,6 +35,7 @@ type Cmd struct {
 	Listen  time.Duration `default:"1500ms" help:"How long to listen for members if no running service knows them. They announce themselves every 10 s."`
 	Cluster bool          `help:"Test multicast and TCP between all members, through a running service."`
 	JSON    bool          `name:"json" help:"Print JSON."`
+	ccffiles.Properties
 	inspect.Locator
 }
 
@@ -78,7 +79,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	if len(c.Config) == 0 {
 		list, o.Config = runningFiles(running)
 	}
-	services := ccffiles.Load(list)
+	services := c.LoadSets(list)
 	for _, f := range ccf.CheckHost(services...) {
 		if f.Severity != ccf.Note {
 			o.Config = append(o.Config, fileFinding(f, services))
