@@ -15,7 +15,7 @@ import (
 
 var decodes = regexp.MustCompile(`^(Decode|Parse|Open|decode|parse)([A-Z]|$)`)
 
-// notFromOthers are rooms whose functions have such names and read what no other node has
+// notFromOthers are packages whose functions have such names and read what no other node has
 // sent.
 var notFromOthers = map[string]string{
 	"internal/testutil/lab": "it reads what tests have captured",
@@ -33,20 +33,20 @@ func TestDecoders(t *testing.T) {
 	if !ok {
 		t.Fatal("there is no table")
 	}
-	fuzz := map[string][]string{}     // room → targets
+	fuzz := map[string][]string{}     // package → targets
 	limits := map[string][]*limiter{} // file → declarations of constants that are limits
-	readers := map[string]string{}    // room → a function that decodes
+	readers := map[string]string{}    // package → a function that decodes
 	sources(t, func(path string, f *ast.File, _ *token.FileSet) {
-		room := filepath.ToSlash(filepath.Dir(path))
+		pkg := filepath.ToSlash(filepath.Dir(path))
 		test := strings.HasSuffix(path, "_test.go")
 		for _, d := range f.Decls {
 			switch d := d.(type) {
 			case *ast.FuncDecl:
 				if test && strings.HasPrefix(d.Name.Name, "Fuzz") {
-					fuzz[room] = append(fuzz[room], d.Name.Name)
+					fuzz[pkg] = append(fuzz[pkg], d.Name.Name)
 				}
 				if !test && decodes.MatchString(d.Name.Name) && takesBytes(d) {
-					readers[room] = d.Name.Name
+					readers[pkg] = d.Name.Name
 				}
 			case *ast.GenDecl:
 				if l := limiterOf(d); l != nil {
@@ -61,36 +61,36 @@ func TestDecoders(t *testing.T) {
 		if len(cells) != 6 || strings.Contains(cells[2], "package") || strings.Contains(cells[2], "---") {
 			continue
 		}
-		room := strings.TrimSpace(cells[2])
-		listed[room] = true
+		pkg := strings.TrimSpace(cells[2])
+		listed[pkg] = true
 		for _, file := range strings.Fields(cells[4]) {
-			all := limits[room+"/"+file]
+			all := limits[pkg+"/"+file]
 			if len(all) != 1 {
-				t.Errorf("%s/%s has its limits (constants max…) in %d places, and not in one block: %v", room, file, len(all), all)
+				t.Errorf("%s/%s has its limits (constants max…) in %d places, and not in one block: %v", pkg, file, len(all), all)
 			}
 			for _, l := range all {
 				for _, name := range l.bare {
-					t.Errorf("%s/%s: no comment says why %s is what it is", room, file, name)
+					t.Errorf("%s/%s: no comment says why %s is what it is", pkg, file, name)
 				}
 			}
 		}
 		targets := strings.Fields(cells[3])
 		for _, target := range targets {
-			if !slices.Contains(fuzz[room], target) {
-				t.Errorf("%s has no %s", room, target)
+			if !slices.Contains(fuzz[pkg], target) {
+				t.Errorf("%s has no %s", pkg, target)
 			}
 		}
-		if len(targets) != len(fuzz[room]) {
-			t.Errorf("%s has %v, the table says %v", room, fuzz[room], targets)
+		if len(targets) != len(fuzz[pkg]) {
+			t.Errorf("%s has %v, the table says %v", pkg, fuzz[pkg], targets)
 		}
 	}
-	for room, name := range readers {
-		if notFromOthers[room] == "" && !listed[room] {
-			t.Errorf("%s: %s reads bytes, and the room is not in the table of decoders in docs/security.md: give it limits and a fuzz target", room, name)
+	for pkg, name := range readers {
+		if notFromOthers[pkg] == "" && !listed[pkg] {
+			t.Errorf("%s: %s reads bytes, and the package is not in the table of decoders in docs/security.md: give it limits and a fuzz target", pkg, name)
 		}
 	}
 	if len(listed) < 13 {
-		t.Errorf("the table has only %d rooms", len(listed))
+		t.Errorf("the table has only %d packages", len(listed))
 	}
 }
 

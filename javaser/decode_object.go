@@ -138,7 +138,7 @@ func (d *Decoder) object() Value {
 	}
 	if c.Flags&Externalizable != 0 {
 		if c.Flags&BlockData == 0 {
-			d.failf("class %.64q writes itself without blocks (protocol version 1): nobody but the class can read it", c.Name)
+			d.failf("class %.64q writes itself without blocks (protocol version 1): only the class can read it", c.Name)
 			return nil
 		}
 		o.Parts = []Part{{Class: c, Custom: d.custom()}}

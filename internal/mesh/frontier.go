@@ -189,7 +189,7 @@ func (l *link) takeFront(s *scan) error {
 		l.m.c.Clock.Observe(l.m.c.Now().UnixMilli(), cache.Stamp{Time: t})
 		l.m.frontier.Heard(l.peer.id, t)
 	}
-	if s, ok := l.m.c.Directory.(*Suspicion); ok && t != 0 { // the first on a link follows everything that the peer's log had for this node
+	if s, ok := l.m.c.Directory.(*OutageTracker); ok && t != 0 { // the first on a link follows everything that the peer's log had for this node
 		s.caughtUp(l.peer.id)
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 	"lateral/cache"
 )
 
-// A Suspicion is a Directory that records since when its endpoint may have missed changes of
+// An OutageTracker is a Directory that records since when its endpoint may have missed changes of
 // its peers. An outage begins when a peer loses its link without a goodbye, and ends when a
 // new link has delivered everything that the peer had changed (caughtUp). For a peer that
 // discovery has dropped it ends after Settle, because the mesh then empties invalidated
@@ -18,7 +18,7 @@ import (
 //
 // The fields are set before it is passed to New. Since takes a lock only once each time an
 // outage ends by Settle.
-type Suspicion struct {
+type OutageTracker struct {
 	Directory
 	// Settle is how long the mesh may take to notice that discovery has dropped a peer.
 	Settle time.Duration
@@ -37,7 +37,7 @@ type suspect struct{ since, until time.Time }
 func (s *suspect) over(now time.Time) bool { return !s.until.IsZero() && !now.Before(s.until) }
 
 // Since returns when the oldest current outage began; ok is false if there is none.
-func (s *Suspicion) Since() (since time.Time, ok bool) {
+func (s *OutageTracker) Since() (since time.Time, ok bool) {
 	p := s.state.Load()
 	if p != nil && p.over(time.Now()) {
 		s.mu.Lock()
@@ -53,10 +53,10 @@ func (s *Suspicion) Since() (since time.Time, ok bool) {
 
 // Losses counts links that ended without a goodbye. It may be one too high for a moment while
 // a goodbye is being processed.
-func (s *Suspicion) Losses() uint64 { return s.losses.Load() }
+func (s *OutageTracker) Losses() uint64 { return s.losses.Load() }
 
 // Linked records that a link came up or went down.
-func (s *Suspicion) Linked(id cache.NodeID, up bool) {
+func (s *OutageTracker) Linked(id cache.NodeID, up bool) {
 	s.mu.Lock()
 	d, missed := s.missed[id]
 	switch {
@@ -77,7 +77,7 @@ func (s *Suspicion) Linked(id cache.NodeID, up bool) {
 
 // caughtUp ends the outage of a peer that has now sent everything it had changed. A new link
 // alone is not enough: it may go silent before it has delivered anything.
-func (s *Suspicion) caughtUp(id cache.NodeID) {
+func (s *OutageTracker) caughtUp(id cache.NodeID) {
 	if s.state.Load() == nil {
 		return
 	}
@@ -91,7 +91,7 @@ func (s *Suspicion) caughtUp(id cache.NodeID) {
 
 // Left handles a goodbye, right after the end of the peer's link. Discovery may have dropped
 // the peer in between because of its datagram.
-func (s *Suspicion) Left(id cache.NodeID) {
+func (s *OutageTracker) Left(id cache.NodeID) {
 	s.mu.Lock()
 	if _, missed := s.missed[id]; missed {
 		delete(s.missed, id)
@@ -104,7 +104,7 @@ func (s *Suspicion) Left(id cache.NodeID) {
 
 // Peers returns the peers that discovery reports. The outage of a peer that is not among them
 // ends after Settle, by which time the mesh has noticed, too.
-func (s *Suspicion) Peers() []Peer {
+func (s *OutageTracker) Peers() []Peer {
 	peers := s.Directory.Peers()
 	if s.state.Load() == nil {
 		return peers
@@ -125,7 +125,7 @@ func (s *Suspicion) Peers() []Peer {
 }
 
 // note and sum are called with mu held.
-func (s *Suspicion) note(id cache.NodeID, d suspect) {
+func (s *OutageTracker) note(id cache.NodeID, d suspect) {
 	if s.missed == nil {
 		s.missed = map[cache.NodeID]suspect{}
 	}
@@ -134,7 +134,7 @@ func (s *Suspicion) note(id cache.NodeID, d suspect) {
 }
 
 // sum drops the outages that are over and publishes a summary of the others.
-func (s *Suspicion) sum() {
+func (s *OutageTracker) sum() {
 	now := time.Now()
 	var all *suspect
 	for id, d := range s.missed {

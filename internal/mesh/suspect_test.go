@@ -32,7 +32,7 @@ func TestSuspicion(t *testing.T) {
 
 func testSuspicion(t *testing.T) {
 	r := &roll{peers: []Peer{{ID: 1}, {ID: 2}}}
-	s := &Suspicion{Directory: r, Settle: time.Second}
+	s := &OutageTracker{Directory: r, Settle: time.Second}
 	began := time.Now()
 	expect := func(what string, ok bool, after time.Duration, losses uint64) {
 		t.Helper()

@@ -36,7 +36,7 @@ type endpoint struct {
 	conn     beacon.Conn    // nil without discovery
 	runConn  func(context.Context) error
 	disc     *discovery.Discoverer
-	doubt    *mesh.Suspicion // since when something may have been missed
+	doubt    *mesh.OutageTracker // since when something may have been missed
 	mesh     *mesh.Mesh
 	java     *javaSide // nil: Java nodes are not spoken to
 	prober   link.Prober
@@ -79,7 +79,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 		dc.Static, dc.DNS = nil, nil // it does not dial
 	}
 	e.disc = discovery.New(dc)
-	e.doubt = &mesh.Suspicion{Directory: directory{e.disc, e}, Settle: e.c.HeartbeatInterval}
+	e.doubt = &mesh.OutageTracker{Directory: directory{e.disc, e}, Settle: e.c.HeartbeatInterval}
 	mc := e.meshConfig(id)
 	e.mesh = mesh.New(mc)
 	if e.java != nil {

@@ -91,7 +91,7 @@ const compareEvery = 10 * time.Second
 // comparison brings elements here, the second takes them to peers that could not get them
 // while this node had no room.
 func (b *Region) compare() {
-	due := b.Struck() || b.again
+	due := b.ResyncDue() || b.again
 	b.again = time.Since(b.compared) >= compareEvery && b.Lacks()
 	if b.again {
 		b.compared = time.Now()

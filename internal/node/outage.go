@@ -10,7 +10,7 @@ import (
 	"lateral/internal/region"
 )
 
-// A doubt tells whether removals may be missing: *mesh.Suspicion those of peers,
+// A doubt tells whether removals may be missing: *mesh.OutageTracker those of peers,
 // *remote.Server those of a remote tier.
 type doubt interface {
 	Since() (since time.Time, ok bool)

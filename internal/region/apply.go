@@ -79,7 +79,7 @@ func (r *Region) merge(now int64, c *cache.Command) (cache.Reply, error) {
 		}
 		return r.removeMany(now, c, op, name), nil
 	default:
-		return cache.Reply{}, fmt.Errorf("merge in region %s: elements of state %d do not travel", r.s.Name, c.State)
+		return cache.Reply{}, fmt.Errorf("merge in region %s: elements of state %d are not replicated", r.s.Name, c.State)
 	}
 	if err := check(c); err != nil {
 		return cache.Reply{}, fmt.Errorf("merge in region %s: %w", r.s.Name, err)

@@ -124,9 +124,9 @@ func TestUpdate(t *testing.T) {
 		want := map[Mode]string{Local: "", Invalidate: "remove k", Replicate: "put k=1"}[g.Mode()]
 		g.told(want, "", "put k=1")
 		g.see("k", "1")
-		stays := cache.DefaultAttributes
-		stays.Lateral = false
-		g.do(cache.Command{Op: cache.Update, Key: "k", Value: text("2"), Attr: &stays})
+		keep := cache.DefaultAttributes
+		keep.Lateral = false
+		g.do(cache.Command{Op: cache.Update, Key: "k", Value: text("2"), Attr: &keep})
 		g.told(g.unlessLocal("remove k"), "", "put k=2")
 		g.see("k", "2")
 		if e, shared := g.shares()["k"]; shared != (g.Mode() == Replicate) || shared && e.State != cache.Tombstone {

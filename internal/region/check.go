@@ -114,7 +114,7 @@ func (r *Region) admit(now int64, c *cache.Command, prev *held) verdict {
 	}
 	followed := r.clock.Observe(now, c.Stamp) && (c.Attr == nil || r.clock.Observe(now, cache.Stamp{Time: c.Attr.LifeFrom}))
 	if followed && c.Stamp.Compare(has) > 0 && !(peer && r.overAge(now, c)) {
-		if v := r.floors.covers(c.Key, tagsOf(c), c.Stamp); v == stays || v == strips && peer {
+		if v := r.floors.covers(c.Key, tagsOf(c), c.Stamp); v == keep || v == tombstone && peer {
 			return v
 		}
 	}
@@ -125,5 +125,5 @@ func (r *Region) admit(now int64, c *cache.Command, prev *held) verdict {
 		}
 		r.refuse(now, c, has, followed)
 	}
-	return goes
+	return drop
 }

@@ -104,11 +104,11 @@ func (r *Region) purge(c *collection.Collection) {
 	if c.RemovedBytes() == 0 {
 		return
 	}
-	keep := keepRemoved
+	limit := keepRemoved
 	if c.RemovedBytes() > keepRemovedAlone && r.s.Alone != nil && r.s.Alone() {
-		keep = keepRemovedAlone
+		limit = keepRemovedAlone
 	}
-	c.Purge(r.stable(), keep)
+	c.Purge(r.stable(), limit)
 	r.Forget(c.Purged())
 }
 
@@ -125,11 +125,11 @@ func (r *Region) storeCollection(now int64, c *cache.Command, h *held, next *col
 		r.relate(&put, h, prev, sent)
 		r.redigest(prev, h)
 	}
-	r.hearOver(prev, found, was)
+	r.notifyExpired(prev, found, was)
 	if h.State == cache.Live {
 		r.mem.store(*h, hash, now)
 		r.supersede(&put, h)
-		r.hearWritten(&put, h, hash, was)
+		r.notifyWritten(&put, h, hash, was)
 		return
 	}
 	if h.known().IsZero() {
@@ -137,7 +137,7 @@ func (r *Region) storeCollection(now int64, c *cache.Command, h *held, next *col
 	} else {
 		r.mem.store(*h, hash, now)
 	}
-	r.hearRemoved(&put, cache.Remove, h.Key, h.Stamp, was)
+	r.notifyRemoved(&put, cache.Remove, h.Key, h.Stamp, was)
 }
 
 // cutCollection applies a removal of many keys to a collection that was written after it.

@@ -33,12 +33,12 @@ func (r *Region) mergeCollection(now int64, c *cache.Command, prev *held, found 
 		here = cache.Element{}
 	}
 	if here.Attr == nil && !c.Replaced.IsZero() {
-		r.struck.Store(true) // a change of a collection that is not here: a sync brings the rest
+		r.resyncDue.Store(true) // a change of a collection that is not here: a sync brings the rest
 	}
 	h, next := r.joinCollections(now, &here, &came)
 	next = next.Cut(floor)
 	if c.Origin == cache.FromSync && here.Attr != nil && isCollection(&here.Value) != isCollection(&came.Value) && !r.plain() {
-		r.struck.Store(true) // the sync may have gone one way only, and the result is news to the peer
+		r.resyncDue.Store(true) // the sync may have gone one way only, and the result is news to the peer
 	}
 	if text, ok := survivor(&here, &came, next); ok {
 		c.Op, c.Value, c.Attr, c.Stamp = cache.Put, text.Value, text.Attr, text.Stamp
@@ -64,7 +64,7 @@ func (r *Region) loadCollection(now int64, c *cache.Command, prev *held, found b
 	if !ok {
 		return rep, false
 	}
-	if r.admit(now, c, prev) != stays {
+	if r.admit(now, c, prev) != keep {
 		return cache.Reply{Stamp: prev.Stamp}, true
 	}
 	next := collection.Empty(d.Kind())
@@ -111,7 +111,7 @@ func (r *Region) admitCollection(now int64, c *cache.Command, here *cache.Elemen
 	case !followed:
 		r.count.skewed.Add(1)
 	case r.overAge(now, c), !floor.Before(c.Stamp), !mergeable && !here.Written().Before(c.Stamp):
-	case r.mem.outdone(c.Key, hash, c.Stamp):
+	case r.mem.evictedNewer(c.Key, hash, c.Stamp):
 	case r.undone(c, here.Attr != nil):
 		rep.Gone = next(c.Stamp)
 	default:

@@ -95,13 +95,13 @@ func TestConcurrentChangesOfASet(t *testing.T) {
 func TestChangeOfAnEvictedCollectionAsksForASync(t *testing.T) {
 	a, b := replicas(t, Settings{MaxObjects: 1})
 	a.editSet("x")
-	if exchangeLogs(a, b); b.Struck() {
+	if exchangeLogs(a, b); b.ResyncDue() {
 		t.Error("a new collection needs no sync")
 	}
 	b.put("other", "v")
 	a.now++
 	a.editSet("y")
-	if exchangeLogs(a, b); !b.Struck() || a.digest.Load() == b.digest.Load() {
+	if exchangeLogs(a, b); !b.ResyncDue() || a.digest.Load() == b.digest.Load() {
 		t.Error("a part of the set passes for all of it")
 	}
 }

@@ -169,16 +169,16 @@ func TestFromDisk(t *testing.T) {
 		g.remove("k")
 		if m == Replicate {
 			e := cache.Element{Key: "k", Attr: &cache.DefaultAttributes, Stamp: at(-1000, 2)}
-			if g.believes(&e) {
+			if g.isCurrent(&e) {
 				t.Error("older than its removal, and believed")
 			}
 			g.do(cache.Command{Op: cache.Remove, Key: "p:"})
 			e.Key = "p:1"
-			if g.believes(&e) {
+			if g.isCurrent(&e) {
 				t.Error("removed with its prefix, and believed")
 			}
 			e.Key = "other"
-			if !g.believes(&e) {
+			if !g.isCurrent(&e) {
 				t.Error("not believed")
 			}
 		}

@@ -10,14 +10,14 @@ import (
 
 // evict takes the smallest of all until the table is within its bounds.
 func (t *table) evict() {
-	if !t.full() && !t.overburdened() {
+	if !t.full() && !t.tooManyTombstones() {
 		return
 	}
 	t.evicting.Lock()
 	defer t.evicting.Unlock()
 	for t.full() && t.evictFrom(cache.Live) {
 	}
-	for t.overburdened() && t.evictFrom(cache.Tombstone) {
+	for t.tooManyTombstones() && t.evictFrom(cache.Tombstone) {
 	}
 }
 
@@ -47,7 +47,7 @@ func (t *table) evictSlot(s *shard, slot uint32) {
 		t.strip(s, e, slot, pushedOut)
 		e.shared, e.attr = false, &cache.DefaultAttributes
 		t.traces.Add(1)
-		s.bury(e.stamp.Time, e.stamp.Time, slot)
+		s.indexTombstone(e.stamp.Time, e.stamp.Time, slot)
 	default:
 		t.forget(s, e, slot)
 	}
@@ -61,10 +61,10 @@ func (t *table) reap(upTo uint64, dropped func(h *held)) (n int) {
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.Lock()
-		g := &s.graves
+		g := &s.purgeQueue
 		for ; g.next < len(g.list) && g.list[g.next].until <= upTo; g.next++ {
 			x := g.list[g.next]
-			if !s.dug(x) {
+			if !s.holdsTombstone(x) {
 				continue
 			}
 			e := s.at(x.slot)
@@ -78,8 +78,8 @@ func (t *table) reap(upTo uint64, dropped func(h *held)) (n int) {
 			n++
 		}
 		if g.next == len(g.list) {
-			*g = graves{list: g.list[:0]}
-			if cap(g.list) > 4*minGraves {
+			*g = purgeQueue{list: g.list[:0]}
+			if cap(g.list) > 4*minPurgeQueue {
 				g.list = nil
 			}
 		}

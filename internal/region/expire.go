@@ -32,5 +32,5 @@ func (r *Region) expireHeld(now int64, h *held, hash uint64) {
 		r.mem.drop(h.Key, hash)
 	}
 	r.tellDisks(cache.Remove, h.Key, h.Stamp)
-	r.hearGone(cache.Expired, h)
+	r.notifyGone(cache.Expired, h)
 }

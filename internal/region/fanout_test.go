@@ -158,8 +158,8 @@ func TestModeOf(t *testing.T) {
 	value := Gates{UseLateral: true, AllowPut: true}
 	removes := Gates{UseLateral: true, AllowPut: true, IssueRemoveOnPut: true}
 	lateral := cache.DefaultAttributes
-	stays := lateral
-	stays.Lateral = false
+	keep := lateral
+	keep.Lateral = false
 	for _, c := range []struct {
 		a        cache.Attributes
 		laterals []Gates
@@ -170,10 +170,10 @@ func TestModeOf(t *testing.T) {
 		{lateral, []Gates{removes}, Invalidate},
 		{lateral, []Gates{{UseLateral: true}}, Invalidate}, // AllowPut=false
 		{lateral, []Gates{{AllowPut: true}}, Invalidate},   // UseLateral=false: removals travel all the same
-		{stays, []Gates{value}, Invalidate},                // IsLateral=false
+		{keep, []Gates{value}, Invalidate},                 // IsLateral=false
 		{lateral, []Gates{removes, value}, Replicate},      // one that takes values decides
 		{lateral, []Gates{value, {}}, Replicate},           // whatever its place
-		{stays, []Gates{removes, {UseLateral: true}}, Invalidate},
+		{keep, []Gates{removes, {UseLateral: true}}, Invalidate},
 	} {
 		if got := ModeOf(&c.a, c.laterals); got != c.want {
 			t.Errorf("ModeOf(Lateral=%v, %+v) = %s, want %s", c.a.Lateral, c.laterals, got, c.want)

@@ -29,7 +29,7 @@ func (r *Region) Fetch(ctx context.Context, key string) (e cache.Element, from c
 			continue
 		}
 		var ferr error
-		if e, ok, ferr = b.Aux.Fetch(ctx, r.s.Name, key); ok && (b.Kind == cache.Lateral || r.believes(&e)) {
+		if e, ok, ferr = b.Aux.Fetch(ctx, r.s.Name, key); ok && (b.Kind == cache.Lateral || r.isCurrent(&e)) {
 			return e, found[b.Kind], true, nil
 		}
 		if ferr != nil {
@@ -41,10 +41,9 @@ func (r *Region) Fetch(ctx context.Context, key string) (e cache.Element, from c
 
 var found = map[cache.Kind]cache.Origin{cache.Disk: cache.FromDisk, cache.RemoteTier: cache.FromRemote, cache.Lateral: cache.FromLateral}
 
-// believes reports whether what was found on disk or at a remote tier is not older than what the
-// region knows of. The disk has been told all of that; but removals of many
-// that capacity or their number caused only memory knows.
-func (r *Region) believes(e *cache.Element) bool {
+// isCurrent reports whether an element from a disk or a remote tier is not older than what the
+// region knows. Some floors exist only in memory.
+func (r *Region) isCurrent(e *cache.Element) bool {
 	if r.mode != Replicate {
 		return true
 	}
@@ -56,7 +55,7 @@ func (r *Region) believes(e *cache.Element) bool {
 	if e.Attr != nil {
 		tags = e.Attr.Tags
 	}
-	return !(ok && e.Stamp.Before(h.Stamp)) && r.floors.covers(e.Key, tags, e.Stamp) == stays
+	return !(ok && e.Stamp.Before(h.Stamp)) && r.floors.covers(e.Key, tags, e.Stamp) == keep
 }
 
 // Keep hands the disks what memory holds, whatever their pattern: before the node ends (JCS:

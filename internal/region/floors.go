@@ -11,16 +11,14 @@ import (
 	"lateral/cache"
 )
 
-// floors are the removals of many at once: of everything, of a group, of a
-// prefix, of what has a tag. Each is one stamp, and only what is newer is visible, so that an
-// older put that arrives later resurrects nothing. Merging two floors keeps
-// the larger stamp; a floor below that of the whole region says nothing and is
-// not kept. Both rules commute, so replicas agree on their floors.
+// floors are the range tombstones: removals of everything, a group, a prefix or a tag. Each is one
+// stamp, and only newer elements are visible, so an older put that arrives later resurrects
+// nothing. A merge keeps the larger stamp, and a floor below that of the whole region is dropped.
+// Both rules commute, so replicas agree.
 //
-// Below the floor of the whole region nothing is kept at all. Below that of a
-// group, a prefix or a tag a tombstone with the element's own stamp is: if it made
-// room in a bounded region, what was pushed out before would depend on the
-// order in which things arrived, and replicas would differ.
+// An element below the floor of the whole region is dropped. One below another floor becomes a
+// tombstone with its own stamp; otherwise what a bounded region evicts would depend on the order of
+// arrival.
 type floors struct {
 	mu       sync.RWMutex
 	all      cache.Stamp            // guarded by mu
@@ -103,19 +101,18 @@ func (f *floors) set(op cache.Op, name string, s cache.Stamp) {
 	}
 }
 
-// prune drops the floors, but for that of the whole region, for which goes is
-// true.
-func (f *floors) prune(goes func(s cache.Stamp) bool, d Digest) {
+// prune drops the floors that match, except that of the whole region.
+func (f *floors) prune(drop func(s cache.Stamp) bool, d Digest) {
 	for op, named := range map[cache.Op]map[string]cache.Stamp{cache.RemoveGroup: f.groups, cache.RemoveTag: f.tags} {
 		for name, s := range named {
-			if goes(s) {
+			if drop(s) {
 				delete(named, name)
 				d.Remove(cache.FloorKey(op, name), s)
 			}
 		}
 	}
 	for name, s := range f.prefixes {
-		if goes(s) {
+		if drop(s) {
 			delete(f.prefixes, name)
 			if f.lengths[len(name)]--; f.lengths[len(name)] == 0 {
 				delete(f.lengths, len(name))
@@ -136,17 +133,17 @@ func (f *floors) recount() {
 // covers says what becomes of an element written at s; tags are joined.
 func (f *floors) covers(key, tags string, s cache.Stamp) verdict {
 	if f.count.Load() == 0 {
-		return stays
+		return keep
 	}
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	switch {
 	case s.Compare(f.all) <= 0:
-		return goes
+		return drop
 	case f.coversKey(key, s) || f.coversTags(tags, s):
-		return strips
+		return tombstone
 	}
-	return stays
+	return keep
 }
 
 func (f *floors) coversKey(key string, s cache.Stamp) bool {
@@ -174,10 +171,9 @@ func (f *floors) coversTags(tags string, s cache.Stamp) bool {
 	return false
 }
 
-// Covering returns the floors of groups, prefixes and tags that cover a key with
-// tags at a stamp. The tombstone that such a floor left of an element has that element's
-// own stamp, so a digest does not tell the two apart: it must never travel
-// without a floor that removes the element wherever it is.
+// Covering returns the floors of groups, prefixes and tags that cover a key at a stamp. The
+// tombstone that such a floor leaves has the stamp of its element, so a digest cannot tell the two
+// apart: it must be sent together with the floor.
 func (r *Region) Covering(key, tags string, s cache.Stamp) []cache.Element {
 	return r.floors.covering(key, tags, s)
 }

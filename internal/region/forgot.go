@@ -16,10 +16,9 @@ func (r *Region) stable() uint64 {
 	return r.s.Stable()
 }
 
-// Forgot returns the time (of stamps) of the newest removal, or value that replaced another,
-// that this node, or the one it has its elements from, may have purged or is about to forget;
-// 0: none. It is told to peers that come back with elements from a disk: what is older may
-// have been removed, or replaced.
+// Forgot returns the version time of the newest removal or overwrite whose record this node, or the
+// node that filled it, may have purged; 0 if none. Older elements on the disk of a returning peer
+// may be obsolete.
 func (r *Region) Forgot() uint64 {
 	if r.mode != Replicate {
 		return 0
@@ -34,9 +33,9 @@ func (r *Region) Forgot() uint64 {
 // Forget notes a removal that is not remembered any more, here or at a peer.
 func (r *Region) Forget(time uint64) { raise(&r.forgot, time) }
 
-// Unseen returns the time (of stamps) of the newest version that capacity pushed out, or whose life
-// was over, before every member had it; 0: none. No sync brings it to those any more: what they have on
-// their disks, beyond what memory holds, may be older.
+// Unseen returns the version time of the newest element that was evicted or expired before all
+// members had it; 0 if none. No sync delivers it any more, so their disks may hold an older
+// version.
 func (r *Region) Unseen() uint64 { return r.unseen.Load() }
 
 // Doubts has no disk be given, up to the end of the node, what memory holds now and has no room

@@ -53,18 +53,17 @@ func (r *Region) Held(key string) bool {
 	return false
 }
 
-// Hold drops a key, or a prefix, without telling any peer, and keeps what is
-// loaded of it out of memory until Release: its source is about to change.
-// Holds of one key add up. What a caller puts there himself stays.
+// Hold drops a key or a prefix on this node, and rejects fills of it until Release, because its
+// source is about to change. Holds add up. Puts are not affected.
 func (r *Region) Hold(now int64, key string) {
 	r.holds.add(key, 1) // a fill that has not seen this is in memory before what follows
 	if cache.IsPrefix(key) {
 		r.invalidateAll(now)
 		r.sweepOut(func(h *held) verdict {
 			if in(cache.Remove, key, h.Key, nil) {
-				return goes
+				return drop
 			}
-			return stays
+			return keep
 		})
 	} else {
 		hash := hashOf(key, r.seed)

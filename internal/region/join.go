@@ -60,7 +60,7 @@ func (r *Region) joinInto(now int64, c *cache.Command, prev *held, arrived cache
 	if newer.Stamp.Before(older.Stamp) {
 		older, newer = newer, older
 	}
-	if !r.joins(&newer) || r.floors.covers(c.Key, tagsOf(c), arrived.Written()) != stays {
+	if !r.joins(&newer) || r.floors.covers(c.Key, tagsOf(c), arrived.Written()) != keep {
 		return false
 	}
 	e, same := r.s.Join(older, newer)
@@ -85,10 +85,9 @@ func (r *Region) joinOwn(h, prev *held, found, live bool) {
 	}
 }
 
-// crossed reports whether a caller writes fields of a hash that a peer has just
-// removed, and cannot know of it yet. Both happen at once then, and the write is
-// taken for the earlier: else what remains of an object that the caller has just
-// seen whole is one field.
+// crossed reports whether a caller writes fields of a hash that a peer has just removed, and cannot
+// know that yet. The write counts as the earlier of the two; otherwise a single field of the object
+// would remain.
 func (r *Region) crossed(now int64, c *cache.Command, prev *held, was bool) bool {
 	return c.Seen != nil && c.Value.Form == cache.FormHash && !was && prev.State == cache.Tombstone && prev.shared && prev.under == nil &&
 		!foreign(c) && r.s.Unanswered != nil && prev.Written().Node != r.clock.Node &&
@@ -98,9 +97,9 @@ func (r *Region) crossed(now int64, c *cache.Command, prev *held, was bool) bool
 // joinedAway carries out what a join made a removal.
 func (r *Region) joinedAway(now int64, c *cache.Command, prev *held, was, found bool, hash uint64) cache.Reply {
 	r.clock.Observe(now, c.Stamp)
-	r.strikes(c.Origin, was && prev.shared)
+	r.noteLateRemoval(c.Origin, was && prev.shared)
 	r.leave(now, c.Key, hash, c.Origin, c.Stamp, prev, found, c.Attr)
 	r.tellDisks(cache.Remove, c.Key, c.Stamp)
-	r.hearRemoved(c, cache.Remove, c.Key, c.Stamp, was)
+	r.notifyRemoved(c, cache.Remove, c.Key, c.Stamp, was)
 	return cache.Reply{Found: was, Stamp: c.Stamp}
 }

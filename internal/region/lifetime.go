@@ -7,9 +7,9 @@ import "lateral/cache"
 // plain reports whether a member knows no lifetime apart from the value.
 func (r *Region) plain() bool { return r.s.Plain != nil && r.s.Plain() }
 
-// relive stores an element whose lifetime was set, and tells of it. Where
-// values do not travel lifetimes do not either: each node has its own.
-func (r *Region) relive(now int64, c *cache.Command, h, prev *held, hash uint64, was bool) {
+// storeLifetime stores and publishes an element with a new lifetime. Peers get it only in a
+// replicated region.
+func (r *Region) storeLifetime(now int64, c *cache.Command, h, prev *held, hash uint64, was bool) {
 	put := cache.Command{Op: cache.Put, Origin: c.Origin, Key: h.Key, Caller: c.Caller, More: c.More}
 	if !h.shared && !foreign(c) {
 		put.Origin = cache.LocalOnly
@@ -21,13 +21,13 @@ func (r *Region) relive(now int64, c *cache.Command, h, prev *held, hash uint64,
 	}
 	r.mem.store(*h, hash, now)
 	r.supersede(&put, h)
-	r.hearWritten(&put, h, hash, was)
+	r.notifyWritten(&put, h, hash, was)
 }
 
-// arriveLife merges the lifetime that a peer's put brings with that of the
+// mergeLifetime merges the lifetime that a peer's put brings with that of the
 // element held here. done is whether nothing else of the put is news, stored
 // whether the lifetime was.
-func (r *Region) arriveLife(now int64, c *cache.Command, prev *held, found bool, hash uint64) (done, stored bool) {
+func (r *Region) mergeLifetime(now int64, c *cache.Command, prev *held, found bool, hash uint64) (done, stored bool) {
 	if r.mode != Replicate || !fromPeer(c.Origin) || !found || prev.State != cache.Live || !prev.shared || prev.under != nil || c.Attr == nil || isCollection(&prev.Value) {
 		return false, false
 	}
@@ -48,7 +48,7 @@ func (r *Region) arriveLife(now int64, c *cache.Command, prev *held, found bool,
 	}
 	h := *prev
 	h.Attr = prev.Attr.WithLife(&came)
-	r.relive(now, c, &h, prev, hash, prev.live(now))
+	r.storeLifetime(now, c, &h, prev, hash, prev.live(now))
 	if !h.live(now) {
 		r.expireHeld(now, &h, hash)
 	}

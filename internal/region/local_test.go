@@ -168,19 +168,19 @@ func TestLocalValueHides(t *testing.T) {
 // IsLateral=false in a region whose values travel is local, too.
 func TestNotLateral(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
-	stays := cache.DefaultAttributes
-	stays.Lateral = false
+	keep := cache.DefaultAttributes
+	keep.Lateral = false
 	g.put("k", "1")
 	digest := g.digest.Load()
-	g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("2"), Attr: &stays})
+	g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("2"), Attr: &keep})
 	g.see("k", "2")
 	if g.peers.take() != "put k=1" || g.digest.Load() != digest {
 		t.Error("it travelled")
 	}
 	// From this node's own disk an older one does not replace it.
-	g.do(cache.Command{Op: cache.Put, Origin: cache.FromDisk, Key: "k", Value: text("0"), Attr: &stays, Stamp: at(0, 1)})
+	g.do(cache.Command{Op: cache.Put, Origin: cache.FromDisk, Key: "k", Value: text("0"), Attr: &keep, Stamp: at(0, 1)})
 	g.see("k", "2")
-	g.do(cache.Command{Op: cache.Put, Origin: cache.FromDisk, Key: "d", Value: text("0"), Attr: &stays, Stamp: at(0, 1)})
+	g.do(cache.Command{Op: cache.Put, Origin: cache.FromDisk, Key: "d", Value: text("0"), Attr: &keep, Stamp: at(0, 1)})
 	if _, ok := g.shares()["d"]; ok {
 		t.Error("what came from disk and does not travel is in the digest")
 	}

@@ -17,11 +17,11 @@ func (r *Region) DropIf(gone func(cache.Stamp) bool) (n int) {
 			h.under = nil
 		}
 		if h.State != cache.Live || !h.shared || !gone(h.Stamp) {
-			return stays
+			return keep
 		}
 		r.undigest(h)
-		r.hearGone(cache.Evicted, h)
-		return goes
+		r.notifyGone(cache.Evicted, h)
+		return drop
 	})
 }
 
@@ -31,17 +31,16 @@ func (r *Region) DropOlder(time uint64) (n int) {
 	return r.DropIf(func(s cache.Stamp) bool { return s.Time <= time })
 }
 
-// TakeAfter takes out what was written, removed, or given a lifetime, after a time (of
-// stamps), sends nothing, and returns it in the order of its stamps. It is for a node whose
-// clock was ahead: nothing that is written for as long would win over that.
+// TakeAfter takes out all changes after a version time, without sending anything, and returns them
+// by stamp. It is for a node whose clock was ahead: they would beat all writes until then.
 func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
 	r.mem.sweep(func(h *held) verdict {
 		if h.Stamp.Time <= time && h.LifeTime() <= time || r.mode == Replicate && !h.shared {
-			return stays
+			return keep
 		}
 		r.undigest(h)
 		els = append(els, h.Element)
-		return goes
+		return drop
 	})
 	els = append(els, r.floors.takeAfter(time, r.digest)...)
 	for _, a := range []*atomic.Uint64{&r.forgot, &r.unseen, &r.undue} {

@@ -11,10 +11,10 @@ import (
 type verdict uint8
 
 const (
-	stays  verdict = iota
-	goes           // without a trace
-	strips         // leaves a tombstone with the stamp that peers know
-	bares          // leaves what it hid (held.under)
+	keep      verdict = iota
+	drop              // without a trace
+	tombstone         // leaves a tombstone with the stamp that peers know
+	uncover           // leaves what it hid (held.under)
 )
 
 // held is an element with what this node knows of its peers' copies.

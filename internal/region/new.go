@@ -35,7 +35,7 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 	}
 	r.mode = ModeOf(&s.Attr, laterals)
 	if r.mode == Replicate && digest == nil {
-		return nil, fmt.Errorf("region %s: values travel, so replicas must be comparable; hand New a digest", s.Name)
+		return nil, fmt.Errorf("region %s: a replicated region needs a digest", s.Name)
 	}
 	r.versions.seed, r.versions.retention = r.seed, s.Retention
 	if r.mode == Invalidate && r.Asks() {

@@ -14,9 +14,9 @@ import (
 func TestOutlivedLeavesTombstone(t *testing.T) {
 	long, short := cache.Attributes{MaxLife: time.Hour}, cache.Attributes{MaxLife: 5 * second}
 	for name, c := range map[string]struct {
-		before func(g *rig)
-		seen   bool
-		graves int
+		before     func(g *rig)
+		seen       bool
+		purgeQueue int
 	}{
 		"over nothing":            {func(*rig) {}, false, 0},
 		"over one of its kind":    {func(g *rig) { g.putFor("k", short) }, false, 0},
@@ -43,8 +43,8 @@ func TestOutlivedLeavesTombstone(t *testing.T) {
 				} else {
 					g.Shrink(g.now)
 				}
-				if st := g.Status(); st.Tombstones != c.graves || st.Elements != 0 {
-					t.Errorf("%d tombstones, want %d; %d elements", st.Tombstones, c.graves, st.Elements)
+				if st := g.Status(); st.Tombstones != c.purgeQueue || st.Elements != 0 {
+					t.Errorf("%d tombstones, want %d; %d elements", st.Tombstones, c.purgeQueue, st.Elements)
 				}
 				g.mustAudit()
 				stable = cache.StampAt(g.now, 0).Time
@@ -56,7 +56,7 @@ func TestOutlivedLeavesTombstone(t *testing.T) {
 				if g.Status().Tombstones != 0 {
 					t.Error("it is not forgotten when all have it")
 				}
-				if covers := c.graves > 0 || c.seen; (g.Forgot() >= written) != covers {
+				if covers := c.purgeQueue > 0 || c.seen; (g.Forgot() >= written) != covers {
 					t.Errorf("what is forgotten is said to be from before %d, this one is of %d", g.Forgot(), written)
 				}
 				g.mustAudit()
@@ -71,7 +71,7 @@ func TestArrivesOver(t *testing.T) {
 		Attr: &cache.Attributes{MaxLife: 5 * second, Lateral: true, Spool: true}}
 	g.do(over)
 	g.told("", "remove k", "") // an older one may be there
-	if st := g.Status(); st.Tombstones != 0 || g.Struck() {
+	if st := g.Status(); st.Tombstones != 0 || g.ResyncDue() {
 		t.Errorf("what is over and finds nothing is remembered: %+v", st)
 	}
 	g.arrives("k", "old", at(-10_000, 3))
@@ -80,14 +80,14 @@ func TestArrivesOver(t *testing.T) {
 	g.do(over)
 	g.see("k", "")
 	g.told("", "remove k", "")
-	if st := g.Status(); st.Tombstones != 1 || !g.Struck() {
+	if st := g.Status(); st.Tombstones != 1 || !g.ResyncDue() {
 		t.Errorf("%+v", st)
 	}
 	g.arrives("k", "old", at(-10_000, 3))
 	g.see("k", "")
 	over.Key, over.Attr = "idle", &cache.Attributes{MaxIdle: 5 * second, Lateral: true}
 	g.arrives("idle", "old", at(-10_000, 3))
-	if g.do(over); g.Struck() { // it may be in use elsewhere
+	if g.do(over); g.ResyncDue() { // it may be in use elsewhere
 		t.Error("what is idle removes")
 	}
 	g.mustAudit()

@@ -14,11 +14,9 @@ import "lateral/cache"
 // ours may stay as it is. It must not block: a link waits for it.
 type Merger func(key string, ours, theirs cache.Element) (v cache.Value, ok bool)
 
-// SetMerger has concurrent overwrites in a replicated region merged. The one
-// whose write wins merges, when it hears of the other, and writes the result as
-// any value; so all nodes come to the same. It is to be set on all nodes; where
-// the winner is gone before it has heard of the other write, it wins as it is.
-// nil is none.
+// SetMerger sets the function that merges concurrent overwrites in a replicated region, or nil. It
+// must be set on all nodes. The winning writer merges when it receives the other write, and puts
+// the result. If it stops before that, its value stays unmerged.
 func (r *Region) SetMerger(m Merger) {
 	if m == nil {
 		r.merger.Store(nil)

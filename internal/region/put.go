@@ -56,7 +56,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (cache.Repl
 		if c.Op == cache.Remove {
 			return r.joinedAway(now, c, &prev, was, found, hash), true
 		}
-		if done, stored := r.arriveLife(now, c, &prev, found, hash); done {
+		if done, stored := r.mergeLifetime(now, c, &prev, found, hash); done {
 			return cache.Reply{Stamp: prev.Stamp}, stored
 		}
 		if r.undone(c, found) {
@@ -64,16 +64,16 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (cache.Repl
 			r.refuse(now, c, cache.Stamp{}, true)
 			return cache.Reply{Gone: next(c.Stamp)}, false
 		}
-		if !found && fromPeer(c.Origin) && r.mem.outdone(c.Key, hash, c.Stamp) {
+		if !found && fromPeer(c.Origin) && r.mem.evictedNewer(c.Key, hash, c.Stamp) {
 			r.count.stale.Add(1)
 			return cache.Reply{}, false
 		}
 		switch r.admit(now, c, &prev) {
-		case goes:
+		case drop:
 			return r.lost(c, &prev, was), false
-		case strips:
+		case tombstone:
 			r.leave(now, c.Key, hash, c.Origin, c.Stamp, &prev, found, c.Attr)
-			r.hearRemoved(c, cache.Remove, c.Key, c.Stamp, was)
+			r.notifyRemoved(c, cache.Remove, c.Key, c.Stamp, was)
 			return cache.Reply{Stamp: c.Stamp}, true
 		}
 	}
@@ -99,7 +99,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (cache.Repl
 		case now > r.end(&h.Element):
 			// Also of what is not here: the version that it replaced there may yet come,
 			// by the log of another peer, and live longer.
-			return r.arriveOver(now, c, &prev, was, hash), true
+			return r.receiveExpired(now, c, &prev, was, hash), true
 		}
 	}
 	r.countOverwrite(c, &prev, was)
@@ -108,10 +108,10 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (cache.Repl
 		r.relate(c, &h, &prev, sent)
 		r.redigest(&prev, &h)
 	}
-	r.hearOver(&prev, found, was)
+	r.notifyExpired(&prev, found, was)
 	r.mem.store(h, hash, now)
 	r.supersede(c, &h)
-	r.hearWritten(c, &h, hash, was)
+	r.notifyWritten(c, &h, hash, was)
 	return cache.Reply{Stamp: h.Stamp}, true
 }
 

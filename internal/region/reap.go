@@ -4,43 +4,41 @@ package region
 
 import "lateral/cache"
 
-// A grave is a tombstone as its shard remembers it, so that those that have
-// done their work are found without looking at everything.
-type grave struct {
+// purgeRef locates a tombstone, so that purging needs no scan.
+type purgeRef struct {
 	time  uint64 // of its stamp
 	until uint64 // what must be stable before it goes
 	slot  uint32
 }
 
-// graves are those of a shard, about in the order in which they go. Some are
-// empty by now: something else is in that slot.
-type graves struct {
-	list []grave
+// purgeQueue has the tombstones of a shard, roughly in the order of purging. A reference is stale
+// if its slot has been reused.
+type purgeQueue struct {
+	list []purgeRef
 	next int // those before it are done with
 }
 
-// minGraves is up to how many may be empty before they are looked through.
-const minGraves = 64
+// minPurgeQueue is the length up to which stale references are not removed.
+const minPurgeQueue = 64
 
-// bury notes a tombstone. What empty graves take is bounded by the number of
-// entries.
-func (s *shard) bury(time, until uint64, slot uint32) {
-	g := &s.graves
-	g.list = append(g.list, grave{time, until, slot})
-	if len(g.list) <= 2*s.count()+minGraves {
+// indexTombstone queues a tombstone. Stale references are bounded by the number of entries.
+func (s *shard) indexTombstone(time, until uint64, slot uint32) {
+	g := &s.purgeQueue
+	g.list = append(g.list, purgeRef{time, until, slot})
+	if len(g.list) <= 2*s.count()+minPurgeQueue {
 		return
 	}
 	kept := g.list[:0]
 	for _, x := range g.list[g.next:] {
-		if s.dug(x) {
+		if s.holdsTombstone(x) {
 			kept = append(kept, x)
 		}
 	}
 	g.list, g.next = kept, 0
 }
 
-// dug reports whether the tombstone of a grave is still there.
-func (s *shard) dug(x grave) bool {
+// holdsTombstone reports whether a reference is still valid.
+func (s *shard) holdsTombstone(x purgeRef) bool {
 	if x.slot >= s.used {
 		return false
 	}

@@ -28,9 +28,8 @@ type Settings struct {
 	// that or DefaultRetention, whichever is longer.
 	Retention time.Duration
 
-	// Owns reports whether this node sees to it that what a node wrote lives on
-	// if it is eternal: one of them writes it anew when half of the Retention
-	// has passed. nil is true for its own.
+	// Owns reports whether this node rewrites the eternal elements of a writer after half of the
+	// Retention. With nil it rewrites its own.
 	Owns func(writer cache.NodeID) bool
 
 	// Stable returns up to which time (cache.Stamp.Time) every node that holds
@@ -103,7 +102,7 @@ type Binding struct {
 }
 
 // A Digest sums up what a replicated region holds. Its methods may be called
-// by many goroutines at once. The room converge has one.
+// by many goroutines at once. Package converge has one.
 type Digest interface {
 	Add(key string, s cache.Stamp)
 	Remove(key string, s cache.Stamp)
@@ -144,7 +143,7 @@ type Region struct {
 	unseen        atomic.Uint64 // see Unseen
 	pushed        atomic.Bool   // capacity pushed out what peers may keep, see Lacks
 	doubted       atomic.Uint64 // see Doubts
-	struck        atomic.Bool   // a removal found something that peers may hold, see Struck
+	resyncDue     atomic.Bool   // see ResyncDue
 
 	merger atomic.Pointer[Merger]
 

@@ -64,28 +64,28 @@ func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	case !foreign(c):
 		rep.Stamp, trace = r.clock.Next(now), ownAttr(trace)
 		r.count.removes.Add(1)
-	case r.mode == Replicate && !found && r.mem.outdone(c.Key, hash, c.Stamp):
+	case r.mode == Replicate && !found && r.mem.evictedNewer(c.Key, hash, c.Stamp):
 		r.count.stale.Add(1) // a tombstone in place of the trace would let versions between the two in
 		return cache.Reply{}
 	case r.late(c) && !r.removes(c, &prev):
 		r.tellDisksLate(cache.Remove, c.Key, c.Stamp)
 		return cache.Reply{Stamp: prev.Stamp}
-	case r.mode == Replicate && r.admit(now, c, &prev) == goes:
+	case r.mode == Replicate && r.admit(now, c, &prev) == drop:
 		return cache.Reply{Stamp: prev.Stamp}
 	default:
 		r.clock.Observe(now, c.Stamp)
 		r.count.received.Add(1)
-		r.strikes(c.Origin, was && prev.shared)
+		r.noteLateRemoval(c.Origin, was && prev.shared)
 	}
-	r.hearOver(&prev, found, was)
+	r.notifyExpired(&prev, found, was)
 	r.leave(now, c.Key, hash, c.Origin, rep.Stamp, &prev, found, trace)
 	r.tellRemove(c, cache.Remove, c.Key, rep.Stamp)
-	r.hearRemoved(c, cache.Remove, c.Key, rep.Stamp, was)
+	r.notifyRemoved(c, cache.Remove, c.Key, rep.Stamp, was)
 	return rep
 }
 
-// removeMany removes everything, a group, a prefix or what has a tag. Where values travel the
-// removal is a floor; elsewhere what is held goes and nothing remains.
+// removeMany removes everything, a group, a prefix or a tag. In a replicated region it leaves a
+// floor.
 func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name string) cache.Reply {
 	s := c.Stamp
 	switch {
@@ -107,9 +107,9 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 	case r.mode != Replicate:
 		n = r.sweepOut(func(h *held) verdict {
 			if in(op, name, h.Key, h.Attr) {
-				return goes
+				return drop
 			}
-			return stays
+			return keep
 		})
 	case c.Origin == cache.LocalOnly:
 		n = r.forgetMany(now, op, name)
@@ -125,7 +125,7 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 		var newer []string
 		n = r.sweepOut(func(h *held) verdict {
 			v := judge(h)
-			if c := h.collection(); v == stays && c != nil && in(op, name, h.Key, h.Attr) {
+			if c := h.collection(); v == keep && c != nil && in(op, name, h.Key, h.Attr) {
 				newer = append(newer, h.Key)
 			}
 			return v
@@ -133,13 +133,13 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 		for _, key := range newer {
 			r.cutCollection(now, key, s)
 		}
-		r.strikes(c.Origin, n > 0)
+		r.noteLateRemoval(c.Origin, n > 0)
 	}
 	if foreign(c) {
 		r.count.received.Add(1)
 	}
 	r.tellRemove(c, op, name, s)
-	r.hearRemoved(c, op, name, s, n > 0)
+	r.notifyRemoved(c, op, name, s, n > 0)
 	return cache.Reply{Count: n, Found: n > 0, Stamp: s}
 }
 
@@ -147,13 +147,13 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 func (r *Region) sweepOut(judge func(h *held) verdict) (n int) {
 	r.mem.sweep(func(h *held) verdict {
 		v := judge(h)
-		if v != stays && h.State == cache.Live {
+		if v != keep && h.State == cache.Live {
 			n++
 		}
 		switch v {
-		case goes:
+		case drop:
 			r.undigest(h)
-		case strips:
+		case tombstone:
 			r.stripped(h)
 		}
 		return v
@@ -200,11 +200,11 @@ func (r *Region) raise(op cache.Op, name string, s cache.Stamp) (judge func(h *h
 		case op == cache.RemoveTag:
 			return untag(h, name, s)
 		case at.Compare(s) > 0 || !in(op, name, h.Key, nil) || h.State == cache.Tombstone && op != cache.RemoveAll:
-			return stays
+			return keep
 		case op == cache.RemoveAll || h.known().IsZero():
-			return goes
+			return drop
 		}
-		return strips
+		return tombstone
 	}
 }
 
@@ -218,13 +218,13 @@ func untag(h *held, tag string, floor cache.Stamp) verdict {
 	u := h.under
 	switch {
 	case u != nil && has(u.attr, u.stamp, u.state):
-		return strips // what hides it goes, too: a cache may forget
+		return tombstone // what hides it goes, too: a cache may forget
 	case !has(h.Attr, h.Stamp, h.State):
-		return stays
+		return keep
 	case u != nil:
-		return bares
+		return uncover
 	case !h.shared:
-		return goes
+		return drop
 	}
-	return strips
+	return tombstone
 }

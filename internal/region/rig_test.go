@@ -244,7 +244,7 @@ func (t *table) audit() error {
 		return fmt.Errorf("counted %d and %d dead (%d and %d bytes), there are %d and %d (%d and %d)",
 			t.elements.Load(), t.dead.Load(), t.bytes.Load(), t.deadBytes.Load(), n, dead, bytes, deadBytes)
 	}
-	if t.full() && n > 0 || t.overburdened() {
+	if t.full() && n > 0 || t.tooManyTombstones() {
 		return fmt.Errorf("over its bounds: %d elements, %d bytes", n, bytes)
 	}
 	return nil

@@ -52,11 +52,10 @@ func (r *Region) Since(now, from int64, n int, yield func(at int64, key string))
 	return int64(found[len(found)-1].at) + 1
 }
 
-// Beside reports whether an element that was found on disk is there to be got: memory
-// has nothing of its key, nor knows better.
+// Beside reports whether an element on disk is valid and its key is not in memory.
 func (r *Region) Beside(e *cache.Element) bool {
 	_, _, known := r.lookup(e.Key)
-	return !known && r.believes(e)
+	return !known && r.isCurrent(e)
 }
 
 // gather finds about n live keys, the first from a place on.

@@ -50,14 +50,14 @@ func (r *Region) setLifeLocked(now int64, c *cache.Command, hash uint64) cache.R
 		return rep
 	}
 	own := cache.Command{Origin: c.Origin, Caller: c.Caller, More: c.More}
-	r.relive(now, &own, &h, &prev, hash, was)
+	r.storeLifetime(now, &own, &h, &prev, hash, was)
 	return cache.Reply{Found: true, Stamp: h.Stamp}
 }
 
 // elsewhere is the element that a command has found on a disk or at another
 // node, and that memory had no room for.
 func (r *Region) elsewhere(c *cache.Command) (h held) {
-	if c.SeenAttr == nil || r.floors.covers(c.Key, c.SeenAttr.Tags, c.Stamp) != stays {
+	if c.SeenAttr == nil || r.floors.covers(c.Key, c.SeenAttr.Tags, c.Stamp) != keep {
 		return h
 	}
 	return held{Element: cache.Element{Key: c.Key, Value: c.Value, Attr: c.SeenAttr, Stamp: c.Stamp, Accessed: c.Accessed},

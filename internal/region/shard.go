@@ -27,16 +27,16 @@ type shard struct {
 	tick         atomic.Uint64 // last access time handed out
 	puts         uint64
 
-	index  []uint32 // cells, see cell; linear probing; a power of two long
-	chunks []*chunk
-	layout atomic.Pointer[layout]
-	free   []uint32  // slots given back
-	used   uint32    // slots ever taken
-	pos    []uint32  // by slot: its place in a heap; apart from the entries, which sifting would load
-	live   evictHeap // of elements
-	dead   evictHeap // of tombstones, and of what else has no value
-	graves graves
-	lfu    frequencies
+	index      []uint32 // cells, see cell; linear probing; a power of two long
+	chunks     []*chunk
+	layout     atomic.Pointer[layout]
+	free       []uint32  // slots given back
+	used       uint32    // slots ever taken
+	pos        []uint32  // by slot: its place in a heap; apart from the entries, which sifting would load
+	live       evictHeap // of elements
+	dead       evictHeap // of tombstones, and of what else has no value
+	purgeQueue purgeQueue
+	lfu        frequencies
 
 	ends    int64 // ms: no element is over its lifetime before that; 0 is not known; guarded by mu
 	expired atomic.Uint64
@@ -154,7 +154,7 @@ func (s *shard) remove(slot uint32) {
 
 // clear empties the shard and gives its memory back.
 func (s *shard) clear() {
-	s.index, s.chunks, s.free, s.used, s.graves = nil, nil, nil, 0, graves{}
+	s.index, s.chunks, s.free, s.used, s.purgeQueue = nil, nil, nil, 0, purgeQueue{}
 	s.pos, s.lfu = nil, frequencies{}
 	s.layout.Store(nil)
 	for _, h := range [...]*evictHeap{&s.live, &s.dead} {

@@ -4,14 +4,10 @@ package region
 
 import "lateral/cache"
 
-// Shrink is one pass of housekeeping: it drops elements over their lifetime, writes eternal
-// ones anew whose half is over (of a replicated region), drops tombstones and floors beyond
-// the retention and, where the shrinker is on and values do not travel, elements that were not
-// used for MaxMemoryIdle (JCS: ShrinkerThread.shrink, which spools these to a disk). No peer
-// is told.
-//
-// In a replicated region idle elements stay: a copy that one node drops would
-// come back from its peers with the next sync. It returns how many went.
+// Shrink is one pass of housekeeping, and returns how many entries it dropped: expired elements,
+// tombstones and floors beyond the retention, and with the shrinker elements idle for MaxMemoryIdle
+// (JCS: ShrinkerThread.shrink, which spools these). A replicated region keeps idle elements, which
+// the next sync would bring back, and rewrites eternal ones after half of the retention.
 func (r *Region) Shrink(now int64) int {
 	oldest := now - r.s.Retention.Milliseconds()
 	horizon := max(now-r.remembered(), cache.Stamp{Time: r.stable()}.UnixMilli())
@@ -26,29 +22,29 @@ func (r *Region) Shrink(now int64) int {
 		switch {
 		case h.State != cache.Live:
 			if !past(h.State, h.Attr, h.Stamp, now, horizon) {
-				return stays
+				return keep
 			}
 			if h.State == cache.Tombstone {
 				r.Forget(h.Stamp.Time)
 			}
 		case !h.live(now) || r.mode == Replicate && h.shared && h.Stamp.UnixMilli() < oldest:
 			if h.under != nil {
-				return stays // its place in the digest is not over yet
+				return keep // its place in the digest is not over yet
 			}
 			if h.Attr.LifeFrom > cache.OwnLife && r.mode == Replicate && !h.live(now) {
 				over = append(over, h.Key) // its tombstone may have a stamp of its own, see ending
-				return stays
+				return keep
 			}
 			r.tellDisks(cache.Remove, h.Key, h.Stamp)
-			r.hearGone(cache.Expired, h)
+			r.notifyGone(cache.Expired, h)
 			if r.outlived(now, h) {
 				r.stripped(h)
-				return strips
+				return tombstone
 			}
 		case idle && left != 0 && now-h.Accessed > r.s.MaxMemoryIdle.Milliseconds():
 			left--
 			r.spool(h)
-			r.hearGone(cache.Evicted, h)
+			r.notifyGone(cache.Evicted, h)
 		default:
 			if c := h.collection(); c != nil && c.RemovedBytes() > 0 {
 				purgeable = append(purgeable, h.Key)
@@ -56,10 +52,10 @@ func (r *Region) Shrink(now int64) int {
 			if r.mode == Replicate && len(again) < maxRenewed && !r.renewal(now, h).IsZero() {
 				again = append(again, h.Key)
 			}
-			return stays
+			return keep
 		}
 		r.undigest(h)
-		return goes
+		return drop
 	})
 	for _, key := range over {
 		r.expire(now, key, hashOf(key, r.seed))
@@ -78,9 +74,8 @@ func (r *Region) Shrink(now int64) int {
 	return n
 }
 
-// ExpireDue drops elements that are over their lifetime, for regions whose
-// watchers are to hear of that soon, and reports whether this is one. Without
-// watchers reads and Shrink are soon enough. One caller at a time.
+// ExpireDue drops expired elements if the region is watched, and reports whether it is. Otherwise
+// reads and Shrink are soon enough. One caller at a time.
 func (r *Region) ExpireDue(now int64) (watched bool) {
 	if !r.Watched() {
 		return false

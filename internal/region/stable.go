@@ -10,17 +10,16 @@ import (
 // written with a stamp.
 func (r *Region) Everywhere(s cache.Stamp) bool { return s.Time <= r.stable() }
 
-// late reports whether a peer's removal is one that every node should have by
-// now. If it removes nothing here it says nothing new, and is not remembered
-// again. Else it is of a node that was not counted when it removed, as it had
-// not met the others yet: it counts, and is remembered until all have what is
-// known now.
+// late reports whether a peer's removal is at or below the stable time, so that all known members
+// should have it. If it deletes nothing here it is a duplicate and leaves no tombstone. Otherwise
+// its writer had not joined when the stable time was computed, and its tombstone is kept until the
+// present is stable.
 func (r *Region) late(c *cache.Command) bool { return fromPeer(c.Origin) && c.Stamp.Time <= r.stable() }
 
 // removes reports whether a late removal finds something.
 func (r *Region) removes(c *cache.Command, prev *held) bool {
 	if prev.State == cache.Live && prev.shared && prev.Stamp.Before(c.Stamp) {
-		r.struck.Store(true)
+		r.resyncDue.Store(true)
 		return true
 	}
 	r.count.stale.Add(1)
@@ -33,24 +32,23 @@ func (r *Region) removesMany(s cache.Stamp, op cache.Op, name string) (found boo
 		return !found
 	})
 	if found {
-		r.struck.Store(true)
+		r.resyncDue.Store(true)
 	} else {
 		r.count.stale.Add(1)
 	}
 	return found
 }
 
-// strikes notes a removal that a sync brought, not the log, and that found something.
-func (r *Region) strikes(o cache.Origin, found bool) {
+// noteLateRemoval notes a removal that a sync brought, not the log, and that found something.
+func (r *Region) noteLateRemoval(o cache.Origin, found bool) {
 	if found && o == cache.FromSync {
-		r.struck.Store(true)
+		r.resyncDue.Store(true)
 	}
 }
 
-// Struck reports, once, whether a removal that comes late, or by a sync, has
-// found something. Then peers may have got the same from this node after they
-// had forgotten the removal, and have to be compared with.
-func (r *Region) Struck() bool { return r.struck.Load() && r.struck.Swap(false) }
+// ResyncDue reports, once, whether replicas have to be compared: for example, a late removal has
+// deleted an element that this node may have sent to peers after they purged the tombstone.
+func (r *Region) ResyncDue() bool { return r.resyncDue.Load() && r.resyncDue.Swap(false) }
 
 // floorsUpTo is the time (ms) from before which floors go, of what is stable.
 func (r *Region) floorsUpTo() int64 {
@@ -98,12 +96,10 @@ func (r *Region) recordEvicted(h *held) {
 	}
 }
 
-// undone reports whether a peer sends something that was removed here, by a
-// removal that was forgotten before every member had it: a bound of the
-// tombstones pushed it out while a member was away. It was so if this node has had
-// the element, and has no trace of it. The peer is told to remove it, by a
-// tombstone that is just newer: nothing that this node holds has to go, and
-// nothing that it has never had.
+// undone reports whether a peer sends an element that was removed here, and whose tombstone was
+// evicted while a member was unreachable. That is so if this node once had the element and has no
+// trace of it. The peer then gets a tombstone with the next larger stamp, which deletes no other
+// version.
 func (r *Region) undone(c *cache.Command, found bool) bool {
 	at := r.undue.Load()
 	return !found && fromPeer(c.Origin) && r.mode == Replicate && c.Stamp.Time <= at && at > r.stable() && (r.s.Had == nil || r.s.Had(c.Stamp))
@@ -115,14 +111,12 @@ func (r *Region) full(more int64) bool {
 	return r.s.MaxObjects >= 0 && live >= r.s.MaxObjects || r.s.MaxBytes > 0 && bytes+more > r.s.MaxBytes
 }
 
-// Lacks reports, once, whether a bounded replicated region may lack what peers
-// hold: capacity pushed something out, and there is room now. A removal that
-// arrived earlier elsewhere may have made room there in time. The caller has the
-// replicas compared.
+// Lacks reports, once, whether a bounded replicated region has evicted and has room again. A peer
+// that received a removal earlier may not have evicted, so the caller compares the replicas.
 func (r *Region) Lacks() bool { return r.pushed.Load() && !r.full(0) && r.pushed.Swap(false) }
 
-// remembered is how long removals are: longer than any value lives by more than
-// the clocks of members may differ.
+// remembered is how long tombstones are kept at most: the longest lifetime plus more than the
+// permitted clock skew.
 func (r *Region) remembered() int64 { return (r.s.Retention + r.s.Retention/50).Milliseconds() }
 
 // overAge reports whether a peer sends what is over the longest life.
@@ -149,10 +143,10 @@ func (r *Region) renewal(now int64, h *held) cache.Stamp {
 	return s
 }
 
-// maxRenewed is how many elements one pass of housekeeping writes anew.
+// maxRenewed is how many elements one pass of housekeeping rewrites.
 const maxRenewed = 10_000
 
-// renew writes eternal elements anew, if they still are to be.
+// renew rewrites the elements whose renewal is still due.
 func (r *Region) renew(now int64, keys []string) {
 	for _, key := range keys {
 		hash := hashOf(key, r.seed)

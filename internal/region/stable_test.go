@@ -21,7 +21,7 @@ func TestSettle(t *testing.T) {
 			g.remove(key)
 			g.now++
 			if i%3 == 0 {
-				g.put(key, "again") // an empty grave
+				g.put(key, "again") // an empty purgeRef
 			}
 		}
 		g.do(cache.Command{Op: cache.RemoveGroup, Key: "g"})
@@ -68,14 +68,14 @@ func TestSettle(t *testing.T) {
 	}
 }
 
-// The graves of a shard are bounded by what it holds.
+// The purgeQueue of a shard are bounded by what it holds.
 func TestGravesAreBounded(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	for range 10_000 {
 		g.put("k", "v")
 		g.remove("k")
 	}
-	if n := len(g.mem.shard(hashOf("k", g.seed)).graves.list); n > 2+minGraves+1 {
+	if n := len(g.mem.shard(hashOf("k", g.seed)).purgeQueue.list); n > 2+minPurgeQueue+1 {
 		t.Errorf("%d graves of one tombstone", n)
 	}
 }

@@ -141,8 +141,8 @@ func (t *table) peek(key string, hash uint64) (held, bool) {
 	return e.version(), true
 }
 
-// outdone reports whether a version newer than s is known to have been evicted.
-func (t *table) outdone(key string, hash uint64, s cache.Stamp) bool {
+// evictedNewer reports whether a version newer than s is known to have been evicted.
+func (t *table) evictedNewer(key string, hash uint64, s cache.Stamp) bool {
 	if t.traces.Load() == 0 {
 		return false
 	}
@@ -181,7 +181,7 @@ func (t *table) storeAt(s *shard, e *entry, slot uint32, h *held, hash uint64, n
 		}
 	}
 	if h.State == cache.Tombstone && h.shared {
-		s.bury(h.Stamp.Time, max(h.until, h.Stamp.Time), slot)
+		s.indexTombstone(h.Stamp.Time, max(h.until, h.Stamp.Time), slot)
 	}
 	switch {
 	case fresh:
@@ -248,7 +248,7 @@ const (
 	maxTombstoneBytes = 16 << 20
 )
 
-func (t *table) overburdened() bool {
+func (t *table) tooManyTombstones() bool {
 	return t.dead.Load() > t.maxDead || t.deadBytes.Load() > maxTombstoneBytes
 }
 
@@ -299,17 +299,17 @@ func (t *table) sweepShard(s *shard, judge func(h *held) verdict) (n int) {
 		}
 		h = e.version()
 		switch judge(&h) {
-		case goes:
+		case drop:
 			t.forget(s, e, slot)
 			n++
-		case strips:
+		case tombstone:
 			t.strip(s, e, slot, cache.Tombstone)
-			s.bury(e.stamp.Time, e.stamp.Time, slot)
-		case bares:
+			s.indexTombstone(e.stamp.Time, e.stamp.Time, slot)
+		case uncover:
 			if t.strip(s, e, slot, e.under().state); e.state == cache.Tombstone {
-				s.bury(e.stamp.Time, e.stamp.Time, slot)
+				s.indexTombstone(e.stamp.Time, e.stamp.Time, slot)
 			}
-		case stays:
+		case keep:
 			if u := e.under(); u != nil && h.under == nil {
 				e.extra.under = nil
 				s.rerank(t.policy, e, slot, e.state)
@@ -338,7 +338,7 @@ func (t *table) strip(s *shard, e *entry, slot uint32, state cache.State) {
 }
 
 func (t *table) clear(dropped func(h *held)) {
-	t.sweep(func(h *held) verdict { dropped(h); return goes })
+	t.sweep(func(h *held) verdict { dropped(h); return drop })
 }
 
 func (t *table) size() (live, dead int, bytes int64) {

@@ -164,9 +164,9 @@ func TestTableAgainstMap(t *testing.T) {
 				}
 				n := tab.sweep(func(h *held) verdict {
 					if goaway(h.Key) {
-						return goes
+						return drop
 					}
-					return stays
+					return keep
 				})
 				if n != want {
 					t.Fatalf("swept %d, the model %d", n, want)
@@ -182,9 +182,9 @@ func TestTableAgainstMap(t *testing.T) {
 				}
 				tab.sweep(func(h *held) verdict {
 					if h.Key == k {
-						return strips
+						return tombstone
 					}
-					return stays
+					return keep
 				})
 				m.evict()
 				tab.evict()

@@ -91,9 +91,8 @@ func (r *Region) own(o cache.Origin, a *cache.Attributes) bool {
 	return r.mode == Replicate && (o == cache.LocalOnly || !a.Lateral)
 }
 
-// supersede has the disks that were not told of a new value forget what they
-// have of older ones: these must not come back when memory lets go of the new
-// one, or the node ends. It is called once memory holds the new one.
+// supersede makes disks that were not sent a new value drop older versions, which would come back
+// after an eviction or a restart. It is called after the store.
 func (r *Region) supersede(c *cache.Command, h *held) {
 	for i := range r.s.Auxiliaries {
 		b := &r.s.Auxiliaries[i]
@@ -116,7 +115,7 @@ func (r *Region) tellDisks(op cache.Op, key string, s cache.Stamp) {
 	}
 }
 
-// tellDisksLate lets the disks know of a removal that is news only to perhaps to them.
+// tellDisksLate sends the disks a removal that memory has no use for.
 func (r *Region) tellDisksLate(op cache.Op, key string, s cache.Stamp) {
 	r.Forget(s.Time)
 	for i := range r.s.Auxiliaries {
@@ -174,7 +173,7 @@ func (r *Region) undigest(h *held) {
 }
 
 // stripped keeps the digest in step when an element becomes a tombstone with
-// the stamp that peers know (strips).
+// the stamp that peers know (tombstone).
 func (r *Region) stripped(h *held) {
 	if old, now := h.digested(), h.known(); old != now {
 		r.digest.Replace(h.Key, old, now)

@@ -87,7 +87,7 @@ func (r *Region) Removals(key string) uint64 {
 func (r *Region) invalidateAll(now int64) {
 	r.invalid.epochAt.Store(now)
 	r.invalid.epoch.Add(1)
-	for i := range uint64(manyShards) { // all locks of either memory
+	for i := range uint64(manyShards) {
 		r.mem.lock(i << 32)
 		r.mem.unlock(i << 32)
 	}

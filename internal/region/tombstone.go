@@ -4,10 +4,9 @@ package region
 
 import "lateral/cache"
 
-// An element that replaced one with a longer life, such as "set for five seconds" over
-// one for ever, may reach its end while some member still has the older one: that would
-// take its place again, on all. So it leaves a tombstone, as a removal does, which
-// goes when every member has it. What has the life of all others leaves nothing.
+// If an element replaces one with a longer lifetime and then expires, a member that missed it still
+// holds the older one, which a sync would copy back. Such an element therefore leaves a tombstone
+// until all members have it.
 
 // covers reports whether what peers had instead of an element may outlive it.
 func (r *Region) covers(h, prev *held) bool {
@@ -46,23 +45,21 @@ func (r *Region) outlived(now int64, h *held) bool {
 	return false
 }
 
-// arriveOver takes in an element that is over its lifetime when it comes: it removes what was
-// there. The node that wrote it may have dropped it without a trace, and have taken from here
-// what it replaced: all are compared.
-func (r *Region) arriveOver(now int64, c *cache.Command, prev *held, was bool, hash uint64) cache.Reply {
+// receiveExpired applies an element that arrives expired as a removal. Its writer may have dropped
+// it without a tombstone and fetched the older version from here, so a resync follows.
+func (r *Region) receiveExpired(now int64, c *cache.Command, prev *held, was bool, hash uint64) cache.Reply {
 	if was && prev.shared {
-		r.struck.Store(true)
+		r.resyncDue.Store(true)
 	}
 	r.leave(now, c.Key, hash, c.Origin, c.Stamp, prev, true, c.Attr)
 	r.tellDisks(cache.Remove, c.Key, c.Stamp)
-	r.hearRemoved(c, cache.Remove, c.Key, c.Stamp, was)
+	r.notifyRemoved(c, cache.Remove, c.Key, c.Stamp, was)
 	return cache.Reply{Stamp: c.Stamp}
 }
 
-// leave puts in place of an element what its removal leaves behind: nothing
-// where values do not travel; else a tombstone, or, where only this node is to
-// forget it, the place it has in the digest. Of the attributes it keeps the tags,
-// which say what floor left it (see Covering), and Written.
+// leave replaces a removed element by a tombstone, or after a LocalOnly removal by its place in the
+// digest. A region that is not replicated keeps nothing. The tombstone has the tags (see Covering)
+// and Written.
 func (r *Region) leave(now int64, key string, hash uint64, o cache.Origin, s cache.Stamp, prev *held, found bool, of *cache.Attributes) {
 	h := held{Element: cache.Element{Key: key, Attr: r.attr, Stamp: s, Accessed: now, State: cache.Tombstone}, shared: true}
 	if of != nil && (of.Tags != "" || !of.Written.IsZero()) {
@@ -100,7 +97,7 @@ func (r *Region) evicted(h held) (trace bool) {
 	if h.Stamp.Time > max(r.doubted.Load(), r.unseen.Load()) { // else it comes late, and what replaced it may have come and gone
 		r.spool(&h)
 	}
-	r.hearGone(cache.Evicted, &h)
+	r.notifyGone(cache.Evicted, &h)
 	r.recordEvicted(&h)
 	if r.mode == Replicate && h.State == cache.Live && !h.known().IsZero() && !r.pushed.Load() {
 		r.pushed.Store(true)

@@ -8,12 +8,11 @@ import (
 	"lateral/cache"
 )
 
-// touchesPerIdle is how often peers hear of an element that is in constant
-// use, within its longest idle time: of the first access in each eighth. They
-// believe it idle for an eighth longer than it is, at most.
+// touchesPerIdle is how often per idle time peers are sent an access to an element in constant use.
+// They overestimate its idleness by an eighth at most.
 const touchesPerIdle = 8
 
-// tellTouches has peers that hold the region's values hear of accesses.
+// tellTouches sends accesses to the peers that replicate the region.
 func (r *Region) tellTouches() {
 	if r.mode != Replicate {
 		return
@@ -34,11 +33,8 @@ func (r *Region) tellTouches() {
 	}
 }
 
-// Touched merges an access that a peer saw: of two the later counts. It
-// creates nothing, and brings nothing back: a removal, a newer local value and
-// an absolute lifetime do not look at accesses. What this node already thinks
-// idle for too long lives on if it was in use elsewhere. It reports whether it
-// was news.
+// Touched merges a peer's access, and reports whether it is later than the known one. It can
+// prolong an element that is idle here, but affects no removal, local value or absolute lifetime.
 func (r *Region) Touched(now int64, key string, at int64) bool {
 	if r.mode != Replicate {
 		return false

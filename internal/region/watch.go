@@ -128,7 +128,7 @@ func (r *Region) Gone() (expired, evicted uint64) {
 // Doubt tells the watchers that what they know of the region may be wrong.
 func (r *Region) Doubt() {
 	if r.Watched() {
-		r.hear(cache.Event{Kind: cache.Missed})
+		r.notify(cache.Event{Kind: cache.Missed})
 	}
 }
 
@@ -137,15 +137,14 @@ func (r *Region) Notify(e cache.Event) {
 	if e.Kind == cache.Expired {
 		r.watchers.expired.Add(1)
 	}
-	r.hear(e)
+	r.notify(e)
 }
 
 // Watched reports whether there are watchers, so that no event is built without.
 func (r *Region) Watched() bool { return r.watchers.all.Load() != nil }
 
-// hear tells the watchers. It is called under the element's lock, after the
-// element can be read.
-func (r *Region) hear(e cache.Event) {
+// notify sends an event to the watchers. It is called under the element's lock, after the store.
+func (r *Region) notify(e cache.Event) {
 	if p := r.watchers.all.Load(); p != nil {
 		for _, w := range *p {
 			w.add(&e)
@@ -153,9 +152,9 @@ func (r *Region) hear(e cache.Event) {
 	}
 }
 
-// hearWritten tells of a put. The element is taken from memory, whose strings
+// notifyWritten tells of a put. The element is taken from memory, whose strings
 // are its own: those of the command may be parts of a large frame.
-func (r *Region) hearWritten(c *cache.Command, h *held, hash uint64, found bool) {
+func (r *Region) notifyWritten(c *cache.Command, h *held, hash uint64, found bool) {
 	if !r.Watched() {
 		return
 	}
@@ -163,26 +162,25 @@ func (r *Region) hearWritten(c *cache.Command, h *held, hash uint64, found bool)
 	if kept, ok := r.mem.peek(c.Key, hash); ok {
 		e = kept.Element
 	}
-	r.hear(cache.Event{Kind: cache.Written, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
+	r.notify(cache.Event{Kind: cache.Written, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
 }
 
-func (r *Region) hearRemoved(c *cache.Command, op cache.Op, key string, s cache.Stamp, found bool) {
+func (r *Region) notifyRemoved(c *cache.Command, op cache.Op, key string, s cache.Stamp, found bool) {
 	if r.Watched() {
-		r.hear(cache.Event{Kind: cache.Removed, Op: op, Element: cache.Element{Key: strings.Clone(key), Stamp: s, State: cache.Tombstone},
+		r.notify(cache.Event{Kind: cache.Removed, Op: op, Element: cache.Element{Key: strings.Clone(key), Stamp: s, State: cache.Tombstone},
 			Found: found, Origin: c.Origin, Caller: c.Caller})
 	}
 }
 
-// hearOver tells of a value that was over its lifetime, and that a write or a
-// removal found before anything else noticed.
-func (r *Region) hearOver(prev *held, found, was bool) {
+// notifyExpired reports an expiry that a write or a removal was the first to notice.
+func (r *Region) notifyExpired(prev *held, found, was bool) {
 	if found && !was {
-		r.hearGone(cache.Expired, prev)
+		r.notifyGone(cache.Expired, prev)
 	}
 }
 
-// hearGone tells of a value that left memory unasked.
-func (r *Region) hearGone(kind cache.EventKind, h *held) {
+// notifyGone reports an eviction or an expiry.
+func (r *Region) notifyGone(kind cache.EventKind, h *held) {
 	if h.State != cache.Live {
 		return
 	}
@@ -192,6 +190,6 @@ func (r *Region) hearGone(kind cache.EventKind, h *held) {
 		r.watchers.evicted.Add(1)
 	}
 	if r.Watched() {
-		r.hear(cache.Event{Kind: kind, Element: cache.Element{Key: h.Key, Stamp: h.Stamp}})
+		r.notify(cache.Event{Kind: kind, Element: cache.Element{Key: h.Key, Stamp: h.Stamp}})
 	}
 }

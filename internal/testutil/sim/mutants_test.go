@@ -35,7 +35,7 @@ var mutants = []mutant{
 	one("a removal of many leaves a floor", "replicated", "internal/region/remove.go",
 		"	if !r.floors.raise(op, name, s, r.digest) {\n		return nil\n	}\n", ""),
 	one("what a floor covers is not admitted", "replicated", "internal/region/check.go",
-		"if v := r.floors.covers(c.Key, tagsOf(c), c.Stamp); v == stays || v == strips && peer {", "if v := stays; v == stays {"),
+		"if v := r.floors.covers(c.Key, tagsOf(c), c.Stamp); v == keep || v == tombstone && peer {", "if v := stays; v == keep {"),
 	{"a sync at the first meeting", "", []edit{
 		{"internal/mesh/follow.go", "	l.m.frontier.Gap(l.peer.id)\n	l.syncShared()\n	return nil\n}\n\n// skip", "	return nil\n}\n\n// skip"},
 		{"internal/mesh/frontier.go", "if l.m.frontier.Wants(l.peer.id, t.asked) {", "if false {"}}},
@@ -130,7 +130,7 @@ var proven = []struct {
 	{one("tombstones have a bound of their own", "bounded", "internal/region/table.go",
 		"	return t.maxObjects >= 0 && t.elements.Load() >", "	return t.maxObjects >= 0 && t.elements.Load()+t.dead.Load() >"), proof{"internal/region", "^TestBoundOfTombstones$"}},
 	{one("what replaced an older version and was pushed out keeps that out", "bounded", "internal/region/put.go",
-		"r.mem.outdone(c.Key, hash, c.Stamp)", "r.mem.outdone(c.Key, hash, cache.Stamp{Time: 1 << 63})"), proof{"internal/region", "^TestBoundOfBytes$"}},
+		"r.mem.evictedNewer(c.Key, hash, c.Stamp)", "r.mem.evictedNewer(c.Key, hash, cache.Stamp{Time: 1 << 63})"), proof{"internal/region", "^TestBoundOfBytes$"}},
 	{one("what peers answer with has not ended while others were waited for", "locks", "internal/node/reads.go",
 		"e.Attr.Expired(e.Stamp.UnixMilli(), b.n.now(), b.n.now())", "false"), proof{"internal/node", "^TestMissWaitsPastLifetime$"}},
 	{one("of two writes of one instant each keeps its lifetime", "locks", "cache/element.go",
