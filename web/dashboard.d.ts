@@ -24,7 +24,11 @@ interface ServiceView {
 interface RegionView {
   region: string, service: string, here?: boolean, mode: string, elements: number, max_objects: number, bytes: number, hits: number, gets: number
   evictions: number, expired: number, disks?: number, on_disk?: number, disk_bytes?: number, lag_ms: number, changes: number
-  stale_most_ns?: number, stale_now_ns?: number, unready?: string, trouble?: string
+  stale_most_ns?: number, stale_now_ns?: number, unready?: string, trouble?: string, exact?: ExactStatus
+}
+interface ExactStatus {
+  members: { name: string, role: string, reachable: boolean, lag: number }[]
+  group?: string, survives_voters: number, survives_hosts: number, problem?: string, warnings?: string[]
 }
 
 interface Name { key: string, group?: string, binary?: boolean, cut?: boolean }

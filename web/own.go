@@ -51,7 +51,7 @@ func NodeRegion(st *cache.Status, r *cache.RegionStatus) RegionView {
 	x := r.Stats
 	v := RegionView{Region: r.Region, Service: st.Host + "/" + st.Service, Here: true, Mode: r.Mode, Elements: r.Elements, MaxObjects: r.MaxObjects, Bytes: r.Bytes,
 		Hits: x.Hits + x.AuxHits, Gets: x.Hits + x.AuxHits + x.Misses + x.Expired, Evictions: x.Evictions, Expired: x.Expired + x.Shrunk,
-		StaleMost: r.StaleMost, StaleNow: r.StaleNow, Unready: r.Unready}
+		StaleMost: r.StaleMost, StaleNow: r.StaleNow, Unready: r.Unready, Exact: r.Exact}
 	for _, d := range r.Disks {
 		v.Disks++
 		v.OnDisk += d.Elements

@@ -2,7 +2,11 @@
 
 package web
 
-import "time"
+import (
+	"time"
+
+	"lateral/cache"
+)
 
 // MaxGrid is the largest number of members of a group that is drawn as a matrix; of a larger
 // one the totals and the missing links are shown.
@@ -144,4 +148,6 @@ type RegionView struct {
 	StaleNow   time.Duration `json:"stale_now_ns,omitempty"`
 	Unready    string        `json:"unready,omitempty"`
 	Trouble    string        `json:"trouble,omitempty"` // counters of events that should be rare
+
+	Exact *cache.ExactStatus `json:"exact,omitempty"`
 }

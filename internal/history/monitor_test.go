@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -151,4 +152,14 @@ func FuzzExchange(f *testing.F) {
 			t.Error(err, bad)
 		}
 	})
+}
+
+func TestExactRegionWithoutMajority(t *testing.T) {
+	r := recorder{regions: map[string]regionTotals{}, values: map[key]float32{}}
+	r.region(&cache.RegionStatus{Region: "Starting", Exact: &cache.ExactStatus{Problem: "founding", Joining: true}})
+	r.region(&cache.RegionStatus{Region: "Locks", Exact: &cache.ExactStatus{Problem: "1 of 3 voters"}})
+	got := mergeFindings(observedBy("a", r.findings))
+	if len(got) != 1 || got[0].Topic != TopicMesh || got[0].Level != Failure || !strings.HasSuffix(got[0].Do, "recover Locks") {
+		t.Errorf("%+v", got)
+	}
 }

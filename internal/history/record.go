@@ -126,6 +126,9 @@ func (r *recorder) region(st *cache.RegionStatus) {
 	found := func(kind string, level Level, saw, cause string) {
 		r.findings = append(r.findings, Finding{Kind: kind, Subject: name, Level: level, Saw: "region " + name + " " + saw, Cause: cause})
 	}
+	if x := st.Exact; x != nil && x.Problem != "" && !x.Joining {
+		found(kindRefusing, Failure, "refuses commands", x.Problem)
+	}
 	if r.rate(key{lost, name}, is.evicted, was.evicted) > 0 {
 		level := Warning
 		if st.Mode == "replicate" { // there may be no source to load the element from again

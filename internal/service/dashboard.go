@@ -6,17 +6,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 
 	"lateral"
 	"lateral/cache"
-	"lateral/fields"
 	"lateral/internal/doctor"
 	"lateral/internal/inspect"
-	"lateral/internal/jcs"
 	"lateral/web"
 )
 
@@ -47,34 +44,6 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 		// Access to the socket gives all rights.
 		Writes: func(*http.Request) bool { return true },
 	}
-}
-
-// maxHashFields bounds the fields of a hash that are shown.
-const maxHashFields = 1000
-
-// valueTree is a structured value as text.
-func valueTree(v cache.Value) (text string, ok bool) {
-	switch v.Form {
-	case cache.FormJava:
-		return jcs.Tree(v), true
-	case cache.FormHash:
-		h, err := fields.Decode(v.Bytes, cache.Stamp{})
-		if err != nil {
-			return "not readable: " + err.Error(), true
-		}
-		var b strings.Builder
-		fmt.Fprintf(&b, "hash of %d fields\n", h.Len())
-		n := 0
-		for name, value := range h.All() {
-			if n++; n > maxHashFields {
-				b.WriteString("  …\n")
-				break
-			}
-			fmt.Fprintf(&b, "  %q: %q\n", name, value)
-		}
-		return b.String(), true
-	}
-	return "", false
 }
 
 // newView makes the content of the dashboard of the answers of services. The

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
+	"lateral/internal/collection"
 	"lateral/internal/inspect"
 	"lateral/internal/jcs"
 	"lateral/web"
@@ -222,6 +223,8 @@ func TestTreeOf(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	scores := collection.Replace(collection.SortedSet)
+	scores.Set("anna", collection.Score(1.5))
 	for _, c := range []struct {
 		v    cache.Value
 		text string
@@ -229,6 +232,7 @@ func TestTreeOf(t *testing.T) {
 	}{
 		{h.Value(), "hash of 1 fields\n  \"name\": \"<b>anna\\n\"\n", true},
 		{cache.Value{Bytes: "\xff", Form: cache.FormHash}, "not readable: ", true},
+		{scores.Commit(scores.Base(), cache.StampAt(1, 1), 0).Value(), "zset of 1 member\n  \"anna\": 1.5\n", true},
 		{number, "4711 (Integer)", true},
 		{cache.Value{Bytes: "\xac", Form: cache.FormJava}, "not readable: ", true},
 		{cache.Value{Bytes: "plain"}, "", false},

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { $, el, put, mark, fill, cells, millis, number, clock, date, line, announce } from './dom.js'
+import * as exact from './exact.js'
 
 const longest = 50 // lines of history
 /** The previous state of each service and missing link. @type {Map<string, string> | undefined} */
@@ -35,6 +36,7 @@ export function note(v) {
 export function show(v) {
   missing(v.missing)
   fill($('#grids'), v.grids, g => g.cluster + '|' + g.group, grid, update)
+  exact.show(v.regions)
   java(v)
   hosts(v)
   fill($('#stable'), v.stable.map(text => ({ name: text.split(': ')[0], text })), s => s.name, () => el('li'), (li, s) => put(li, line(s.text)))
