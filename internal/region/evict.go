@@ -8,7 +8,7 @@ import (
 	"lateral/cache"
 )
 
-// evict takes the smallest of all until the table is within its bounds.
+// evict evicts until the table is within its bounds.
 func (t *table) evict() {
 	if !t.full() && !t.tooManyTombstones() {
 		return
@@ -21,7 +21,7 @@ func (t *table) evict() {
 	}
 }
 
-// evictFrom takes the smallest element, or tombstone; false if there is none.
+// evictFrom evicts an element or a tombstone; false if there is none.
 func (t *table) evictFrom(state cache.State) bool {
 	if t.policy == byFrequency && isLive(state) {
 		return t.evictCold()

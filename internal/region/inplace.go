@@ -12,10 +12,9 @@ import (
 )
 
 // Most writes add a key, or change a live element that their writer knew and keep its attributes.
-// None of the
-// rules for merges, lifetimes and tombstones applies then, so the entry is changed in place, with
-// one lookup and no copy of a command or an element. In any other case the functions here return
-// false, having changed nothing, and the caller takes the general path (putLocked).
+// None of the rules for merges, lifetimes and tombstones applies then, so the entry is written in
+// place, with one lookup and no copy of a command or an element. In any other case the functions
+// here return false, having changed nothing, and the caller takes the general path (putLocked).
 // TestInPlaceAsPut compares the two.
 
 // An update is an entry whose shard is locked.
@@ -207,21 +206,20 @@ func (r *Region) Count(now int64, key string, more bool, next func(old string) (
 
 // Edit changes a collection as f says, unless that returns false. f runs under the shard's lock,
 // and must keep neither the edit nor its base.
-func (r *Region) Edit(now int64, key string, kind collection.Kind, more bool, f func(*collection.Edit) bool) (done bool) {
+func (r *Region) Edit(now int64, key string, kind collection.Kind, more bool, f func(*collection.Edit) bool) (done, changed bool) {
 	var u update
 	if !u.begin(r, now, key, more) {
-		return false
+		return false, false
 	}
 	if !u.holds(cache.FormCollection) || u.collection().Kind() != kind || !u.keepsLife() {
-		return u.end(false)
+		return false, u.end(false)
 	}
 	c, edit := u.collection(), &u.s.reused().edit
 	edit.Begin(c)
 	if done = f(edit) && edit.Len() > 0 && u.fits(len(key)+c.Size()+edit.Size()); done {
 		u.s.hits.Add(1)
 	}
-	stored := done && edit.Changed()
-	if stored {
+	if changed = done && edit.Changed(); changed {
 		old, stamp := u.e.stamp, u.nextStamp()
 		delta := edit.Commit(c, stamp, 0)
 		if u.merge(delta, stamp, stamp.Time, now); u.e.shared {
@@ -232,8 +230,7 @@ func (r *Region) Edit(now int64, key string, kind collection.Kind, more bool, f 
 		r.mem.touch(u.s, u.e, now)
 	}
 	*edit = collection.Edit{}
-	u.end(stored)
-	return done
+	return done, u.end(changed)
 }
 
 func (u *update) collection() *collection.Collection { return u.e.extra.held.(*collection.Collection) }

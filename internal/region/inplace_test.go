@@ -11,12 +11,13 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/collection"
+	"lateral/internal/testutil/lab"
 )
 
 // A region that may change entries in place behaves as one that may not.
 func TestInPlaceAsPut(t *testing.T) {
 	taken := map[string]int{}
-	for seed := range uint64(300) {
+	for seed := range lab.Count[uint64](100, 600) {
 		got, want := playWrites(t, seed, taken), playWrites(t, seed, nil)
 		for step := range got {
 			if got[step] != want[step] {
@@ -36,6 +37,8 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 	s := Settings{Name: "test", MaxObjects: 3, MaxBytes: 500, Attr: cache.DefaultAttributes}
 	if seed%4 != 0 {
 		s.Auxiliaries = []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}
+	} else if seed%8 == 0 { // W-TinyLFU, whose evictions depend on the random hash
+		s.MaxObjects, s.MaxBytes = -1, 0
 	}
 	g.Region, _ = New(s, &cache.Clock{Node: 2}, &g.digest)
 	g.simple = g.simple && taken != nil
@@ -55,7 +58,7 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 		change := func(e *collection.Edit) bool { e.Set(add, ""); e.Remove(remove); return true }
 		name, direct := "PutBytes", func() bool { return g.PutBytes(g.now, c.Key+c.Value.Bytes, 1, c.Attr, false) }
 		if seed%3 == 0 && rnd.IntN(10) > 0 && change(edit) {
-			name, c.Value, direct = "Edit", edit.Value(), func() bool { return g.Edit(g.now, c.Key, collection.Set, false, change) }
+			name, c.Value, direct = "Edit", edit.Value(), func() bool { done, _ := g.Edit(g.now, c.Key, collection.Set, false, change); return done }
 		} else if live && rnd.IntN(3) == 0 {
 			if name, c.Value, c.Attr = "Count", text("7"), old.Attr; *c.Attr == *g.attr {
 				c.Attr = g.kept
@@ -83,6 +86,16 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 			taken[name]++
 		} else {
 			g.do(c)
+		}
+		again := func(e *collection.Edit) bool { e.Set(remove, ""); return true }
+		if name == "Edit" && kind > 12 { // with no read in between
+			if done, _ := g.Edit(g.now, c.Key, collection.Set, false, again); !done {
+				if h, _, _ := g.lookup(c.Key); h.collection() != nil && h.live(g.now) {
+					edit = h.collection().Edit()
+					again(edit)
+					g.do(cache.Command{Op: cache.Put, Key: c.Key, Value: edit.Value(), Attr: h.Attr})
+				}
+			}
 		}
 		if old.Value.Encoded().Bytes != before.Bytes {
 			t.Fatalf("seed %d, step %d: a value has changed in the hands of a reader", seed, step)

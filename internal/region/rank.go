@@ -36,7 +36,7 @@ func (p policy) order(e *entry) uint64 {
 	case byMRU:
 		// JCS MRUMemoryCache: a put goes to the front of the list, a read
 		// element to its end, eviction takes the end. A read lowers the
-		// order, so table.get re-ranks eagerly for this policy.
+		// order, so table.touch re-ranks eagerly for this policy.
 		a := atomic.LoadUint64(&e.accessed)
 		if e.mark {
 			return math.MaxInt64 - a

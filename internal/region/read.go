@@ -145,6 +145,8 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 	})
 	slices.Sort(rep.Keys)
 	slices.SortFunc(rep.Elements, func(a, b cache.Element) int { return cmp.Compare(a.Key, b.Key) })
+	rep.Keys = slices.Compact(rep.Keys) // see table.pause
+	rep.Elements = slices.CompactFunc(rep.Elements, func(a, b cache.Element) bool { return a.Key == b.Key })
 	rep.Count = len(rep.Keys) + len(rep.Elements)
 	return rep, nil
 }

@@ -33,7 +33,7 @@ type shard struct {
 	free       []uint32  // slots given back
 	used       uint32    // slots ever taken
 	pos        []uint32  // by slot: its place in a heap; apart from the entries, which sifting would load
-	live       evictHeap // of elements
+	live       evictHeap // of elements; with byFrequency, of those in the window
 	dead       evictHeap // of tombstones, and of what else has no value
 	purgeQueue purgeQueue
 	lfu        frequencies

@@ -27,7 +27,7 @@ const (
 )
 
 // A table is the memory of a region: sharded, and bounded by number and bytes. A writer holds the
-// lock of its key from peek to store or drop; all other methods lock by themselves.
+// lock of its key from peek to store or drop. Methods that are given a shard need its lock.
 type table struct {
 	policy     policy
 	maxObjects int   // < 0: unbounded
@@ -261,16 +261,28 @@ func (t *table) full() bool {
 // each yields every element. Writers of one shard at a time wait.
 func (t *table) each(yield func(h held) bool) {
 	for i := range t.shards {
-		if !t.shards[i].each(yield) {
+		if !t.eachIn(&t.shards[i], yield) {
 			return
 		}
 	}
 }
 
-func (s *shard) each(yield func(h held) bool) bool {
+// pause lets others have the lock during a long pass. A key that is removed and put again meanwhile
+// may come twice, which the comparison of replicas could not bear.
+func (t *table) pause(lock sync.Locker, slot uint32) {
+	if slot%1024 == 1023 && t.policy != byStamp {
+		lock.Unlock()
+		lock.Lock()
+	}
+}
+
+func (t *table) eachIn(s *shard, yield func(h held) bool) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for slot := range s.used { // in the order of memory, not of the heap
+		if t.pause(s.mu.RLocker(), slot); slot >= s.used {
+			break
+		}
 		if e := s.at(slot); e.attr != nil && e.state != pushedOut && !yield(e.version()) {
 			return false
 		}
@@ -293,6 +305,9 @@ func (t *table) sweepShard(s *shard, judge func(h *held) verdict) (n int) {
 	defer s.mu.Unlock()
 	var h held // here, since judge makes it escape
 	for slot := range s.used {
+		if t.pause(&s.mu, slot); slot >= s.used {
+			break
+		}
 		e := s.at(slot)
 		if e.attr == nil || e.state == pushedOut { // a free slot, or a trace
 			continue

@@ -171,5 +171,5 @@ func (t *table) evictCold() bool {
 			return true
 		}
 	}
-	return t.full()
+	return t.elements.Load() > int64(t.maxObjects) && t.maxObjects >= 0 // a shard has grown behind the search
 }

@@ -46,19 +46,20 @@ type client struct {
 	batch [][][]byte // the requests that are being carried out
 	keys  []string   // their keys
 
-	mu      sync.Mutex // held from the first request read to the last answer written; guards the fields below
-	in      wire.Reader
-	out     wire.Writer
-	ctx     context.Context
-	cancel  context.CancelFunc
-	loop    eventLoop // the loop whose goroutine carries out the requests; nil: the client has its own, which may block
-	inside  bool      // it holds the gate, shared
-	now     int64     // ms, when it last entered the gate: all reads until it blocks use one time
-	db      *database
-	lost    string // why no database is selected, as a Redis error; "": db is selected
-	authed  bool
-	ending  bool // close when the answers are written
-	silence silence
+	mu       sync.Mutex // held from the first request read to the last answer written; guards the fields below
+	in       wire.Reader
+	out      wire.Writer
+	ctx      context.Context
+	cancel   context.CancelFunc
+	loop     eventLoop // the loop whose goroutine carries out the requests; nil: the client has its own, which may block
+	inside   bool      // it holds the gate, shared
+	now      int64     // ms, when it last entered the gate or began a run of writes
+	repeated *command  // the last of the batch that held the gate; a run of one command shares now
+	db       *database
+	lost     string // why no database is selected, as a Redis error; "": db is selected
+	authed   bool
+	ending   bool // close when the answers are written
+	silence  silence
 
 	tx         transaction
 	execing    bool     // EXEC or a script is carried out

@@ -50,11 +50,8 @@ func (c *client) membersOfAll(keys [][]byte, kinds ...collection.Kind) (all []*c
 // keep the edit's base. If edit returns false it has answered with an error.
 func (c *client) edit(key []byte, kind collection.Kind, event string, f func(e *collection.Edit) (bad string)) bool {
 	p := c.at(key)
-	if m := c.memoryToWrite(p.r); m != nil && m.Edit(c.now, p.name, kind, c.loop != nil, func(e *collection.Edit) bool { return f(e) == "" }) {
-		if c.tally.hits++; c.f.waiters.count.Load() > 0 {
-			c.f.waiters.written(p.keep())
-		}
-		c.wroteMemory(p.r)
+	scans := event == "lrem" || event == "linsert" // too slow to run under a lock
+	if !scans && c.editInMemory(p, kind, f) {
 		return true
 	}
 	var bad string

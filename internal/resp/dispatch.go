@@ -93,6 +93,10 @@ func (c *client) carryOut(cmd *command, args [][]byte) {
 		c.exit()
 		cmd.run(c, args)
 	case cmd.flags&gated != 0:
+		if c.inside && cmd != c.repeated && cmd.flags&write != 0 { // the commands before may have been slow
+			c.now = c.db.base.Now()
+		}
+		c.repeated = cmd
 		c.enter()
 		cmd.run(c, args)
 	case cmd.flags&alone != 0:

@@ -153,15 +153,17 @@ func (l *loop) run() {
 	}
 }
 
-// poll asks epoll which sockets can be read; false: none yet.
+// poll asks epoll which sockets can be read; false: wait for one.
 func (l *loop) poll(uintptr) bool {
 	n, _, err := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(l.ep), uintptr(unsafe.Pointer(&l.events)), maxBatch, 0, 0, 0)
 	if err != 0 {
-		return err != unix.EINTR
+		return true
 	}
 	if l.n = int(n); n == 0 {
-		l.busy = 0
-		l.mute(false)
+		if l.busy = 0; l.muted {
+			l.mute(false)
+			return true // poll again: the kernel need not report what arrived just before
+		}
 	} else if l.busy+l.n >= muteFrom {
 		l.mute(true)
 	}
@@ -172,7 +174,7 @@ func (l *loop) poll(uintptr) bool {
 const muteFrom = 8
 
 // mute hides a busy loop from Go's poller. Otherwise each request would wake an idle thread that
-// finds nothing to do, which takes a tenth of the CPU time. Unmuting reports what is ready.
+// finds nothing to do, which takes a tenth of the CPU time.
 func (l *loop) mute(muted bool) {
 	if muted == l.muted {
 		return

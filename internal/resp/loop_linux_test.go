@@ -194,3 +194,21 @@ func TestLoopManyClients(t *testing.T) {
 		}
 	}
 }
+
+// A request that arrives while a busy loop turns idle is answered.
+func TestLoopAfterBursts(t *testing.T) {
+	s := newSite(t, 1)
+	clients := make([]*conn, 16)
+	for i := range clients {
+		clients[i] = s.client(0, "0")
+	}
+	for range 500 {
+		for _, c := range clients {
+			c.send("PING")
+		}
+		for _, c := range clients {
+			c.next("PONG")
+		}
+		clients[0].expect("PONG", "PING")
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"lateral/internal/collection"
 	core "lateral/internal/region"
 )
 
@@ -89,4 +90,21 @@ func (c *client) wroteMemory(r *region) {
 	c.sample.end(r.memory, true)
 	c.writes(r)
 	c.more(r)
+}
+
+func (c *client) editInMemory(p place, kind collection.Kind, f func(*collection.Edit) (bad string)) bool {
+	m := c.memoryToWrite(p.r)
+	if m == nil {
+		return false
+	}
+	done, changed := m.Edit(c.now, p.name, kind, c.loop != nil, func(e *collection.Edit) bool { return f(e) == "" })
+	if done {
+		c.tally.hits++
+	}
+	if changed {
+		if c.wroteMemory(p.r); c.f.waiters.count.Load() > 0 {
+			c.f.waiters.written(p.keep())
+		}
+	}
+	return done
 }

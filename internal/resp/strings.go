@@ -117,7 +117,7 @@ type lifetime struct {
 	attr *cache.Attributes
 }
 
-// setFor is set with nothing but a lifetime, which needs neither the old value nor the clock.
+// setFor is set with nothing but a lifetime, which does not need the old value.
 func (c *client) setFor(p place, value, life []byte, unit int64, name string) {
 	n, _ := wire.ParseInt(life)
 	if n <= 0 || n > maxLife/seconds || c.execing {

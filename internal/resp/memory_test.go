@@ -1,0 +1,11 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import "testing"
+
+func TestUnchangedCollectionNeedsNoAcks(t *testing.T) {
+	c := newSite(t, 1).client(0, "3")
+	c.do("SADD", "s", "a") // stored, though no peer acknowledges it
+	c.dialogue("SCARD s -> #1", "SREM s missing -> #0")
+}
