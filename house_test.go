@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -168,6 +169,11 @@ func TestDaemonOnly(t *testing.T) {
 	}
 }
 
+var (
+	parsed    sync.Map // by path
+	positions = token.NewFileSet()
+)
+
 // sources offers every Go file of the module.
 func sources(t *testing.T, visit func(path string, f *ast.File, fset *token.FileSet)) {
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
@@ -180,12 +186,14 @@ func sources(t *testing.T, visit func(path string, f *ast.File, fset *token.File
 		if d.IsDir() || !strings.HasSuffix(path, ".go") {
 			return nil
 		}
-		fset := token.NewFileSet()
-		f, err := parser.ParseFile(fset, path, nil, parser.ParseComments)
-		if err != nil {
-			return err
+		f, ok := parsed.Load(path)
+		if !ok {
+			if f, err = parser.ParseFile(positions, path, nil, parser.ParseComments|parser.SkipObjectResolution); err != nil {
+				return err
+			}
+			parsed.Store(path, f)
 		}
-		visit(path, f, fset)
+		visit(path, f.(*ast.File), positions)
 		return nil
 	})
 	if err != nil {

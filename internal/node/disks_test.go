@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // onDisk are the lines of regions with a disk: Kept of this node alone, Both
@@ -92,6 +93,7 @@ func TestDiskOfOneNode(t *testing.T) {
 // At its end a node waits for the disk as often as it must, by number and by bytes:
 // what it leaves there is more than may wait at once.
 func TestAllIsLeftOnDisk(t *testing.T) {
+	lab.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := newCluster(t), t.TempDir()
 		c.cut = map[string]func(){}

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // cachers are clients that cache by themselves: programs that answer lines.
@@ -35,6 +37,7 @@ func goDriver(client string) func(t *testing.T) func(db string) *exec.Cmd {
 // A client keeps a value on one host, and drops it when it is written on the
 // other: in database 0 by a write there, in 1 by a removal.
 func TestCaching(t *testing.T) {
+	lab.Long(t)
 	for _, c := range cachers {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

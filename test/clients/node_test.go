@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // node is where test/clients/node is, with its modules.
@@ -49,6 +51,7 @@ func needNode(t *testing.T) (dir string) {
 
 // node-redis, in both protocols, with client-side caching in RESP3.
 func TestNodeRedis(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	dir := needNode(t)
 	s := newSite(t)

@@ -54,6 +54,7 @@ var distances = []struct {
 // a request. That must neither replace what was saved by the older value, nor
 // bring back a session that was ended.
 func TestOverlappingRequests(t *testing.T) {
+	lab.Long(t)
 	for _, d := range distances {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()

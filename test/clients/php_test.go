@@ -106,6 +106,7 @@ func (r *phpRun) try(name string) {
 // phpredis' own tests: those of sessions and their locks all pass, and of its
 // class Redis those that are not of what is not here.
 func TestSuitePHPRedis(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	needPHP(t)
 	r := &phpRun{program: source(t, "php/suite.php"), dir: phpSuite(t), of: map[string][]string{}}

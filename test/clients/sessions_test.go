@@ -42,6 +42,7 @@ var webs = []struct {
 // of the first, web server and Lateral both, ends everywhere at once, and is
 // known to the first again when it is back.
 func TestSessions(t *testing.T) {
+	lab.Long(t)
 	for _, w := range webs {
 		t.Run(w.name, func(t *testing.T) {
 			t.Parallel()
@@ -243,6 +244,7 @@ func flat(text string) string {
 // workers take them: phpredis locks it, and none of the counts is lost. A host
 // that dies in the middle of a request keeps the lock for lock_expire at most.
 func TestPHPLocking(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	command := phpWeb(t)
 	s := newSite(t)

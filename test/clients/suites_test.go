@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // A suite is a client's own tests, run from a copy of its module against a
@@ -55,6 +57,7 @@ var notThere = regexp.MustCompile(`unknown (sub)?command`)
 // go-redis's own specs: what is not of a missing command or an intended
 // difference passes.
 func TestSuiteGoRedis(t *testing.T) {
+	lab.Long(t)
 	if !all() {
 		t.Skip("needs LATERAL_CLIENTS=all: minutes of compiling")
 	}
@@ -144,6 +147,7 @@ func TestOnLateral(t *testing.T) {
 
 // valkey-go's own end-to-end tests, with some thousand keys cached each.
 func TestSuiteValkeyGo(t *testing.T) {
+	lab.Long(t)
 	if !all() {
 		t.Skip("needs LATERAL_CLIENTS=all: minutes of compiling")
 	}

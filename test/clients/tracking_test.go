@@ -51,6 +51,7 @@ var tracked = []string{
 // A client on one host is told of each change on the other. The figures of
 // benchmarks/results/clients.txt are what this logs with LATERAL_CLIENTS=all.
 func TestInvalidations(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	bin := filepath.Join(needGo(t), "tracking")
 	n := "500"
@@ -76,6 +77,7 @@ func TestInvalidations(t *testing.T) {
 // was written last. Where removals travel, no value that a client serves is
 // stale for longer than StaleMax and the time in which a dead link is noticed.
 func TestInvalidationsWithFlaps(t *testing.T) {
+	lab.Long(t)
 	for _, k := range kinds {
 		t.Run(k.name, func(t *testing.T) {
 			t.Parallel()

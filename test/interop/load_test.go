@@ -6,7 +6,6 @@ package interop
 
 import (
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"syscall"
@@ -16,27 +15,18 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// puts is how many go each way. -short is for machines with less time.
-func puts(t *testing.T) int {
-	if testing.Short() {
-		return 10_000
-	}
-	return 100_000
-}
-
 const padding = 100 // bytes of each value
 
-// TestLoad: so many puts each way, and none is lost. Java to Java is measured
-// beside it, where JCS may lose some; times are reported, not judged.
+// TestLoad sends a burst each way, and none of it is lost. benchmarks/jcs has the rates.
 func TestLoad(t *testing.T) {
 	needJava(t)
-	for _, g := range generations { // one after the other: they are measured
+	for _, g := range generations {
 		t.Run("JCS "+g.name, func(t *testing.T) { load(t, g) })
 	}
 }
 
 func load(t *testing.T, g generation) {
-	n := puts(t)
+	n := lab.Count(20_000, 100_000)
 	j, l := pair(t, g, ".SocketTimeOut=30000") // within which JCS 3 has to be able to write, else it drops what waits: this is no test of how busy a machine is
 	began, cpu := time.Now(), ownCPU()
 	j.ask("fill alpha in %d %d", n, padding)
@@ -59,7 +49,6 @@ func load(t *testing.T, g generation) {
 	if c := l.Status().Endpoints[0].Counters; c["jcs_gaps"]+c["jcs_untold"]+c["jcs_skipped"]+c["jcs_unapplied"] > 0 {
 		t.Errorf("%v", c)
 	}
-	javaToJava(t, g, n)
 }
 
 // arrives waits for n to be there, for as long as there are more and more.
@@ -72,27 +61,6 @@ func arrives(t *testing.T, what string, n int, have func() int) {
 			last = max(last, now)
 			return more
 		})
-	}
-}
-
-func javaToJava(t *testing.T, g generation, n int) {
-	t.Helper()
-	a, b := lab.Port(t), lab.Port(t)
-	to := start(t, node{g: g, port: b, peers: []int{a}})
-	from := start(t, node{g: g, port: a, peers: []int{b}})
-	reaches(t, "Java to Java", 0, javaPuts(from), javaHas(to))
-	before, cpu, began := size(t, to), javaCPU(t, to), time.Now()
-	from.ask("fill alpha in %d %d", n, padding)
-	last, arrived := 0, time.Now()
-	for time.Since(arrived) < 2*time.Second && last < n {
-		if now := size(t, to) - before; now != last {
-			last, arrived = now, time.Now()
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	report(t, "JCS "+g.name+" → JCS "+g.name, last, arrived.Sub(began), javaCPU(t, to)-cpu)
-	if last < n {
-		t.Logf("of %d puts %d never arrived", n, n-last)
 	}
 }
 
@@ -116,17 +84,4 @@ func ownCPU() time.Duration {
 	var u syscall.Rusage
 	syscall.Getrusage(syscall.RUSAGE_SELF, &u)
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
-// javaCPU is what a Java node has used, in ticks of 10 ms.
-func javaCPU(t *testing.T, j *jvm) time.Duration {
-	t.Helper()
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", j.cmd.Process.Pid))
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
-	u, _ := strconv.ParseInt(f[11], 10, 64)
-	s, _ := strconv.ParseInt(f[12], 10, 64)
-	return time.Duration(u+s) * 10 * time.Millisecond
 }
