@@ -115,6 +115,7 @@ func TestOverlappingRequests(t *testing.T) {
 // with the cookie. Only where the log-out arrives between the look and the write
 // such a hash comes into being, as on a single Redis.
 func TestSessionHashEndedDuringSave(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	jedis.need(t)
 	s := newSite(t, patient...)

@@ -86,6 +86,42 @@ var model = porcupine.Model{
 	},
 }
 
+// check rejects early the orders of pushes that later pops rule out, and does not tell apart items
+// that no pop returned. Otherwise the search is exponential in the length of the queue.
+func check(history []porcupine.Operation) porcupine.CheckResult {
+	pops := map[any]porcupine.Operation{}
+	for _, op := range history {
+		if op.Input.(input).op == opPop {
+			pops[op.Output] = op
+		}
+	}
+	pruned := model
+	pruned.Step = func(s, in, out any) (bool, any) {
+		if push := in.(input); push.op == opPush {
+			pop, popped := pops[push.id]
+			if !popped {
+				return model.Step(s, input{opPush, "unseen"}, out)
+			}
+			for ahead := range strings.FieldsSeq(s.(state).text) {
+				if pops[ahead].Call > pop.Return {
+					return false, s
+				}
+			}
+		}
+		return model.Step(s, in, out)
+	}
+	return porcupine.CheckOperationsTimeout(pruned, history, time.Minute)
+}
+
+func TestCheckOfQueues(t *testing.T) {
+	for first, want := range map[string]porcupine.CheckResult{"a": porcupine.Ok, "b": porcupine.Illegal, "": porcupine.Illegal} {
+		if got := check([]porcupine.Operation{{Input: input{opPush, "a"}, Call: 1, Output: "1", Return: 2},
+			{Input: input{opPush, "b"}, Call: 3, Output: "2", Return: 4}, {Input: input{op: opPop}, Call: 5, Output: first, Return: 6}}); got != want {
+			t.Errorf("%q first: %s", first, got)
+		}
+	}
+}
+
 func perform(ctx context.Context, r *redis.Client, prefix string, in input) (string, error) {
 	key := fmt.Sprint(prefix, in.op/2)
 	if in.op == opMulti {
@@ -207,7 +243,7 @@ func TestFaults(t *testing.T) {
 		r.await(t, 100)
 		r.stop.Store(true)
 		clients.Wait()
-		if result := porcupine.CheckOperationsTimeout(model, r.history, time.Minute); result != porcupine.Ok {
+		if result := check(r.history); result != porcupine.Ok {
 			t.Fatalf("%s: the history is %s: %v", fault.name, result, r.history)
 		}
 		t.Logf("%s: %d answers, %d in doubt, longest gap %v", fault.name, r.answered.Load(), len(r.history)-int(r.answered.Load()), r.longestGap())
