@@ -47,7 +47,7 @@ func TestStarved(t *testing.T) {
 }
 
 func starved(t *testing.T, wrap []string, starve func(p *program) (end func())) {
-	g, n := generations[2], puts(t)
+	g, n := generations[2], 100_000
 	a, b := lab.Port(t), lab.Port(t)
 	p := runProgram(t, node{g: g, port: a, peers: []int{b}}, wrap...)
 	j := start(t, node{g: g, port: b, peers: []int{a}})
