@@ -77,7 +77,7 @@ func (r *Region[V]) SetMerge(merge func(key string, ours, theirs V) V) {
 // comment), as long as ctx lets it. An error says that they could not be
 // asked, or that what is held does not decode.
 func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err error) {
-	if r.b.Digest() != nil {
+	if r.b.Digest() != nil && node.HasToken(ctx) {
 		if e, asked, ok, err := r.b.Current(ctx, key); asked {
 			if !ok || err != nil {
 				return v, false, err
@@ -206,6 +206,9 @@ func (r *Region[V]) Replace(ctx context.Context, key string, v V) error {
 }
 
 func (r *Region[V]) write(ctx context.Context, op cache.Op, key string, v V, acks cache.Acks) error {
+	if r.text && op == cache.Put && acks == cache.RegionAcks && r.b.PutText(key, *any(&v).(*string)) {
+		return nil
+	}
 	val, err := r.encode(key, v)
 	if err != nil {
 		return err

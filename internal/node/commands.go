@@ -68,6 +68,13 @@ func (b *Region) Do(ctx context.Context, c *cache.Command) (rep cache.Reply, err
 	return cache.Reply{Found: found, Element: e}, err
 }
 
+// PutText is Do for a put that waits for nothing. After false the caller has to use Do.
+func (b *Region) PutText(key, value string) bool {
+	const small = 4 << 10 // copying more in vain would cost more than this saves
+	return b.InPlace() && b.acks == cache.NoAcks && b.Direct() && b.Writable() && value != "" && len(key)+len(value) <= small &&
+		b.PutBytes(b.n.now(), key+value, len(key), nil, false)
+}
+
 // WatchRegion opens a queue of at most room events of a region.
 func (n *Node) WatchRegion(name string, room int) (*region.Watcher, error) {
 	if room < 1 || room > region.MaxWatch {

@@ -155,6 +155,9 @@ func WithToken(ctx context.Context, token string) context.Context {
 	return context.WithValue(ctx, tokenKey{}, &tokenSaid{t, err})
 }
 
+// HasToken reports whether Current may have anything to do.
+func HasToken(ctx context.Context) bool { return ctx.Value(tokenKey{}) != nil }
+
 // tokenOf returns what a read is to see, the zero token if nothing.
 func tokenOf(ctx context.Context, own cache.Token) (cache.Token, error) {
 	if !own.IsZero() {

@@ -45,9 +45,12 @@ func (s *shard) reused() *scratch {
 	return s.scratch
 }
 
+// InPlace reports whether the region allows changes in place now.
+func (r *Region) InPlace() bool { return r.simple && !r.Watched() }
+
 // begin locks the shard of a key, if the region allows changes in place. end must follow then.
 func (u *update) begin(r *Region, now int64, key string, more bool) bool {
-	if !r.simple {
+	if !r.InPlace() {
 		return false
 	}
 	u.r, u.now, u.more, u.hash = r, now, more, hashOf(key, r.seed)
@@ -249,7 +252,7 @@ func (u *update) merge(d *collection.Delta, stamp cache.Stamp, arrived uint64, a
 
 // putInPlace is putLocked for these cases.
 func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cache.Stamp, ok bool) {
-	if !r.simple || c.Op != cache.Put || r.Watched() {
+	if !r.InPlace() || c.Op != cache.Put {
 		return stamp, false
 	}
 	u := update{r: r, s: r.mem.shard(hash), hash: hash, now: now, more: c.More}
