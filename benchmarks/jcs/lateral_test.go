@@ -72,18 +72,18 @@ func TestQuestions(t *testing.T) {
 		question string
 		want     string // regular expression
 	}{
-		{b, "reset one", "ok"},
-		{a, "fill one 250 100 20", "[0-9]+"},
-		{b, "arrived 250 20000 20000", "250 [0-9]+"},
-		{b, "check one 250 100", "100"},
-		{b, "check two 250 100", "0"},
-		{b, "check one 251 100", "99"}, // as if the last put had been lost
 		{b, "reset two", "ok"},
 		{b, "arrived 1 20 20000", "0 [0-9]{1,10}"}, // gives up when it is quiet, long before 20 s
+		{b, "reset one", "ok"},
+		{a, "fill one 250 100 20", "[0-9]+"},
+		{b, "arrived 250 20000 20000", "(2[5-9]|[3-9][0-9])[0-9] [0-9]+"}, // the first sync may bring some again
 		{a, "paced 1000 5 40", "ok"},
 		{a, "told", "([0-9]+ ){5}"},
 		{b, "poll 5 20000", "([0-9]+ ){5}"},
 		{b, "poll 6 1", "([0-9]+ ){5}-1 "}, // lat5 never was
+		{b, "check one 250 100", "100"},
+		{b, "check two 250 100", "0"},
+		{b, "check one 251 100", "99"}, // as if the last put had been lost
 		{a, "gets 2 100 20", "[0-9]+000 [0-9]+ 0"},
 		{a, "beat", "ok"},
 		{b, "await 1 20000", "yes"},

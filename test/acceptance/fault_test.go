@@ -33,13 +33,10 @@ func (s *site) eventually(h *lab.Host, within time.Duration, what string, ok fun
 	s.t.Logf("%s: %s after %v", h.Name, what, time.Since(began).Round(10*time.Millisecond))
 }
 
-// TestSameInstant starts everything at once, a hundred times (row 21): never
-// zero links, never two, and complete within seconds (row 22).
+// TestSameInstant starts everything at once, many times: never
+// zero links, never two, and complete within seconds.
 func TestSameInstant(t *testing.T) {
-	rounds := 100
-	if testing.Short() {
-		rounds = 5
-	}
+	rounds := lab.Count(20, 100)
 	s := newSite(t, lab.Options{Hosts: 2})
 	slowest := time.Duration(0)
 	for range rounds {

@@ -200,7 +200,7 @@ func launch(t *testing.T, n node, wrap ...string) *jvm {
 func launchIn(t *testing.T, g generation, dir string, wrap ...string) *jvm {
 	t.Helper()
 	path := strings.Join([]string{dir, filepath.Join(tools.dir, "classes"), filepath.Join(tools.dir, g.profile, "*")}, string(os.PathListSeparator))
-	args := append(append(wrap, "java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", path), strings.Fields(g.flags)...)
+	args := append(append(wrap, "java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", path), strings.Fields(g.flags)...)
 	args = append(args, "Driver", g.root)
 	j := &jvm{t: t, g: g, cmd: exec.Command(args[0], args[1:]...), lines: make(chan string)}
 	var err error

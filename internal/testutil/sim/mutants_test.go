@@ -35,7 +35,7 @@ var mutants = []mutant{
 	one("a removal of many leaves a floor", "replicated", "internal/region/remove.go",
 		"	if !r.floors.raise(op, name, s, r.digest) {\n		return nil\n	}\n", ""),
 	one("what a floor covers is not admitted", "replicated", "internal/region/check.go",
-		"if v := r.floors.covers(c.Key, tagsOf(c), c.Stamp); v == keep || v == tombstone && peer {", "if v := stays; v == keep {"),
+		"if v := r.floors.covers(c.Key, tagsOf(c), c.Stamp); v == keep || v == tombstone && peer {", "if v := keep; v == keep {"),
 	{"a sync at the first meeting", "", []edit{
 		{"internal/mesh/follow.go", "	l.m.frontier.Gap(l.peer.id)\n	l.syncShared()\n	return nil\n}\n\n// skip", "	return nil\n}\n\n// skip"},
 		{"internal/mesh/frontier.go", "if l.m.frontier.Wants(l.peer.id, t.asked) {", "if false {"}}},
