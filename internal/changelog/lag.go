@@ -16,6 +16,7 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 	var held []chunk // a copy: Append changes the ends of the originals
 	for i, k := range l.chunks {
 		if i+1 == len(l.chunks) || l.chunks[i+1].first > acked+1 {
+			k.lent++ // for good
 			held = append(held, *k)
 		}
 	}

@@ -39,6 +39,7 @@ type Log struct {
 
 	mu      sync.Mutex // guards the fields below
 	chunks  []*chunk   // oldest first
+	spare   [][]byte   // buffers of dropped chunks; new ones would be half of a write's garbage
 	next    uint64     // number of the next change; the first is 1
 	bytes   int        // of records
 	room    int        // bytes allocated for chunks, which the limit applies to
@@ -54,11 +55,12 @@ type Log struct {
 	long  chan struct{} // has room for one: see Long
 }
 
-// A chunk is only appended to; published bytes never change.
+// A chunk is only appended to; its bytes do not change while a reader has them.
 type chunk struct {
 	first uint64 // number of its first change
 	count uint64
 	buf   []byte
+	lent  int // readers that may still use buf
 }
 
 // New returns a log of the owner's changes that takes limit bytes of memory (0: DefaultLimit),
@@ -155,8 +157,7 @@ func (l *Log) chunk(n int) *chunk {
 	size := max(l.piece, n)
 	drop := 0
 	for l.room+size > l.limit && drop < len(l.chunks) {
-		l.bytes -= len(l.chunks[drop].buf)
-		l.room -= cap(l.chunks[drop].buf)
+		l.release(l.chunks[drop])
 		drop++
 	}
 	if l.room > l.keep() {
@@ -165,10 +166,23 @@ func (l *Log) chunk(n int) *chunk {
 		default:
 		}
 	}
-	k := &chunk{first: l.next, buf: make([]byte, 0, size)}
+	k := &chunk{first: l.next}
+	if last := len(l.spare) - 1; last >= 0 && size == l.piece {
+		k.buf, l.spare[last], l.spare = l.spare[last], nil, l.spare[:last]
+	} else {
+		k.buf = make([]byte, 0, size)
+	}
 	l.room += cap(k.buf)
 	l.chunks = append(append(make([]*chunk, 0, len(l.chunks)-drop+1), l.chunks[drop:]...), k)
 	return k
+}
+
+// release accounts for a chunk that is dropped.
+func (l *Log) release(k *chunk) {
+	l.bytes, l.room = l.bytes-len(k.buf), l.room-cap(k.buf)
+	if k.lent == 0 && cap(k.buf) == l.piece && len(l.spare)*l.piece < l.keep() {
+		l.spare = append(l.spare, k.buf[:0])
+	}
 }
 
 // Run wakes waiting cursors, if there are more than fewWaiting, until ctx ends: the writer's
@@ -233,8 +247,7 @@ func (l *Log) Trim(read uint64) (long bool) {
 	defer l.mu.Unlock()
 	drop := 0
 	for l.room > l.keep() && drop < len(l.chunks)-1 && l.chunks[drop+1].first <= read+1 {
-		l.bytes -= len(l.chunks[drop].buf)
-		l.room -= cap(l.chunks[drop].buf)
+		l.release(l.chunks[drop])
 		drop++
 	}
 	if drop > 0 {
@@ -252,11 +265,12 @@ func (l *Log) firstLocked() uint64 {
 
 // A Cursor is the position of one reader. It is not safe for concurrent use.
 type Cursor struct {
-	log *Log
-	seq uint64 // number of the next change to read
-	at  *chunk // the chunk in which seq was last found, nil if unknown
-	off int    // of seq in at.buf
-	nth uint64 // of seq in at
+	log      *Log
+	seq      uint64 // number of the next change to read
+	at       *chunk // the chunk in which seq was last found, nil if unknown
+	off      int    // of seq in at.buf
+	nth      uint64 // of seq in at
+	borrowed *chunk // of the last result of Read
 }
 
 // Cursor returns a cursor whose next change has the given number. ErrGap: the change is no
@@ -274,11 +288,15 @@ func (l *Log) Cursor(seq uint64) (*Cursor, error) {
 func (c *Cursor) Seq() uint64 { return c.seq }
 
 // Read returns the next records that are contiguous in memory, the number of the first and how
-// many there are: none if all are read. The bytes must not be changed. ErrGap: the cursor was
-// too slow.
+// many there are: none if all are read. The bytes must not be changed, and are valid until the
+// next Read. ErrGap: the cursor was too slow.
 func (c *Cursor) Read() (records []byte, first, count uint64, err error) {
 	c.log.mu.Lock()
 	defer c.log.mu.Unlock()
+	if c.borrowed != nil {
+		c.borrowed.lent--
+		c.borrowed = nil
+	}
 	if c.seq == c.log.next {
 		return nil, c.seq, 0, nil
 	}
@@ -287,6 +305,8 @@ func (c *Cursor) Read() (records []byte, first, count uint64, err error) {
 	}
 	records, first, count = c.at.buf[c.off:], c.seq, c.at.count-c.nth
 	c.off, c.nth, c.seq = len(c.at.buf), c.at.count, c.seq+count
+	c.borrowed = c.at
+	c.at.lent++
 	return records, first, count, nil
 }
 

@@ -428,3 +428,17 @@ func TestWhoWakes(t *testing.T) {
 		})
 	}
 }
+
+func TestRecordsOutliveTheirChunk(t *testing.T) {
+	l := New(1, 8*minChunk)
+	c := &cache.Change{Op: cache.Remove, Element: cache.Element{Key: "first"}}
+	cur, _ := l.Cursor(l.Append(c))
+	records, _, _, _ := cur.Read()
+	c.Element.Key = "later"
+	for range 10_000 {
+		l.Append(c)
+	}
+	if got, _, _, err := Decode(string(records), 1, nil); got.Element.Key != "first" || l.Status().First == 1 {
+		t.Errorf("a slow reader has %q: %v", got.Element.Key, err)
+	}
+}
