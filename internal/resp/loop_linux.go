@@ -153,7 +153,8 @@ func (l *loop) run() {
 	}
 }
 
-// poll asks epoll which sockets can be read; false: wait for one.
+// poll asks epoll which sockets can be read; false: wait for one. Spinning for 64 polls before
+// that does not make unpipelined clients faster.
 func (l *loop) poll(uintptr) bool {
 	n, _, err := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(l.ep), uintptr(unsafe.Pointer(&l.events)), maxBatch, 0, 0, 0)
 	if err != 0 {
