@@ -172,8 +172,12 @@ func TestKill(t *testing.T) {
 // onlyJava has the command line ask for what Java alone holds.
 func onlyJava(t *testing.T, g generation, a *process, j *jvm) {
 	t.Helper()
-	j.want("ok", "put alpha %s list:a,b", "s:only%20Java")
-	eventually(t, "the last put", func() bool { return a.has("only Java") })
+	// JCS discards its event queue once it has restored a link, so a put at that moment is
+	// repeated. The marker shows that no repetition is still under way.
+	reaches(t, "the last put", 6, func(marker string) {
+		j.want("ok", "put alpha %s list:a,b", "s:only%20Java")
+		javaPuts(j)(marker)
+	}, func(marker string) bool { return a.has(marker) && a.has("only Java") })
 	a.do(cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: "only Java"})
 	out, status := a.lateral("keys", "alpha", "--java", "--pattern", "only.*", "--values")
 	_, nodes := g.ports()
