@@ -51,8 +51,10 @@ func addLag(lag *cache.Lag, rec []byte, names []string, nowMs int64) {
 		at += 8
 	}
 	if rec[0]&opLife != 0 {
-		written = max(written, binary.BigEndian.Uint64(rec[at:]))
-		at += 8
+		life := binary.BigEndian.Uint64(rec[at:])
+		if written, at = max(written, life&^lifeWritten), at+8; life&lifeWritten != 0 {
+			at += 16
+		}
 	}
 	age := max(nowMs-cache.Stamp{Time: written}.UnixMilli(), 0)
 	lag.Bytes += uint64(len(rec))

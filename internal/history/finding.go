@@ -75,7 +75,7 @@ var advice = map[string]struct{ topic, headline, why, do string }{
 	kindDown:     {TopicMesh, "Links missing", LinkWhy, "check that NAME is running; it reconnects by itself. " + LinkDo},
 	kindStalled:  {TopicMesh, "Link stalled", "the process is paused or overloaded, or the network drops its packets; the link is closed after LinkTimeout", LinkDo},
 	kindApart:    {TopicMesh, "Isolated", LinkWhy, "run lateral doctor on NAME"},
-	kindRefusing: {TopicMesh, "No majority", "every command needs a majority of the voters", "start or reconnect the missing members. If their processes have ended: lateral recover NAME"},
+	kindRefusing: {TopicMesh, "Commands refused", "every command needs one group with a majority of its voters", "start or reconnect the missing members. If their processes have ended: lateral recover NAME"},
 	kindBehind: {TopicAgreement, "Not confirmed", "that member may serve stale values, and tombstones are kept until it has caught up",
 		"restore its links. If it is gone for good: lateral forget NAME"},
 	kindDiffer: {TopicAgreement, "Replicas differ", "clients get different answers from different members", "lateral verify NAME lists the keys; --repair resyncs them"},

@@ -156,8 +156,11 @@ func FuzzExchange(f *testing.F) {
 
 func TestExactRegionWithoutMajority(t *testing.T) {
 	r := recorder{regions: map[string]regionTotals{}, values: map[key]float32{}}
-	r.region(&cache.RegionStatus{Region: "Starting", Exact: &cache.ExactStatus{Problem: "founding", Joining: true}})
-	r.region(&cache.RegionStatus{Region: "Locks", Exact: &cache.ExactStatus{Problem: "1 of 3 voters"}})
+	r.region(&cache.RegionStatus{Region: "Electing", Exact: &cache.ExactStatus{Problem: "election"}})
+	for range 2 {
+		r.region(&cache.RegionStatus{Region: "Starting", Exact: &cache.ExactStatus{Problem: "founding", Joining: true}})
+		r.region(&cache.RegionStatus{Region: "Locks", Exact: &cache.ExactStatus{Problem: "1 of 3 voters"}})
+	}
 	got := mergeFindings(observedBy("a", r.findings))
 	if len(got) != 1 || got[0].Topic != TopicMesh || got[0].Level != Failure || !strings.HasSuffix(got[0].Do, "recover Locks") {
 		t.Errorf("%+v", got)

@@ -33,7 +33,11 @@ type linkID struct {
 	node     cache.NodeID
 }
 
-type regionTotals struct{ gets, hits, writes, evicted, dropped, skewed, unstored, conflicts, tierErrors uint64 }
+type regionTotals struct {
+	gets, hits, writes, evicted, dropped, skewed, unstored, conflicts, tierErrors uint64
+
+	refusing bool // an exact region cannot carry out commands
+}
 
 func newRecorder() recorder {
 	return recorder{apis: map[string]func() uint64{}, totals: map[key]uint64{}, regions: map[string]regionTotals{}, values: map[key]float32{}}
@@ -101,6 +105,7 @@ func totalsOf(st *cache.RegionStatus) regionTotals {
 	s := &st.Stats
 	t := regionTotals{gets: s.Hits + s.Misses + s.Expired + s.Bypassed + s.Unleased, hits: s.Hits, writes: s.Puts + s.Removes,
 		dropped: s.GapDrops, skewed: s.Skewed, conflicts: s.Overwrites}
+	t.refusing = st.Exact != nil && st.Exact.Problem != "" && !st.Exact.Joining
 	if len(st.Disks)+len(st.Remotes) == 0 { // otherwise the next tier has what memory evicts
 		t.evicted = s.Evictions
 	}
@@ -126,8 +131,8 @@ func (r *recorder) region(st *cache.RegionStatus) {
 	found := func(kind string, level Level, saw, cause string) {
 		r.findings = append(r.findings, Finding{Kind: kind, Subject: name, Level: level, Saw: "region " + name + " " + saw, Cause: cause})
 	}
-	if x := st.Exact; x != nil && x.Problem != "" && !x.Joining {
-		found(kindRefusing, Failure, "refuses commands", x.Problem)
+	if is.refusing && was.refusing { // an election is over before the second sample
+		found(kindRefusing, Failure, "refuses commands", st.Exact.Problem)
 	}
 	if r.rate(key{lost, name}, is.evicted, was.evicted) > 0 {
 		level := Warning

@@ -78,7 +78,14 @@ func (r *Region) gather(now int64, from uint64, n int, place func(key string, s 
 	})
 	all := len(found)
 	found = firstOf(found, n)
-	return found, len(found) < all || limit < 1<<64-1
+	more = len(found) < all || limit < 1<<64-1
+	slices.SortFunc(found, func(a, b scanned) int {
+		if a.at == b.at {
+			return cmp.Compare(a.key, b.key)
+		}
+		return cmp.Compare(a.at, b.at)
+	})
+	return slices.Compact(found), more // see table.pause
 }
 
 // maxScans bounds how many calls one scan of a region takes.
