@@ -445,6 +445,7 @@ func TestRecordsOutliveTheirChunk(t *testing.T) {
 
 func TestLagOfARecordWithWritten(t *testing.T) {
 	l := New(1, 0)
+	l.Append(&cache.Change{Op: cache.RemoveAll, Region: "First"}) // a misread number would be its 0
 	l.Append(&cache.Change{Op: cache.Remove, Region: "R", Element: cache.Element{Key: "k", Stamp: cache.StampAt(1000, 1), Attr: &cache.Attributes{Written: cache.StampAt(900, 2)}}})
 	if lag := l.Lag(0, 1500).Regions["R"]; lag.Changes != 1 || lag.Millis != 500 {
 		t.Errorf("%+v", lag)
