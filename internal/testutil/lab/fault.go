@@ -60,16 +60,13 @@ func (h *Host) SwitchMTU(bytes int) {
 // normalMTU is that of Ethernet, which the lab has.
 const normalMTU = 1500
 
-// settleWithin is ample: the kernel takes news of a carrier up to a second.
-const settleWithin = 5 * time.Second
-
 // settle waits until what was put up is up. The kernel is done with that later
 // than with the call: till then the bridge drops packets, and IPv6 addresses
 // are tentative. A link or cable that is down is left as it is.
 func (h *Host) settle() error {
 	var state string
 	var err error
-	for start := time.Now(); time.Since(start) < settleWithin; time.Sleep(time.Millisecond) {
+	for start := time.Now(); time.Since(start) < Patience; time.Sleep(time.Millisecond + time.Since(start)/10) {
 		var here, there bool
 		errThere := h.lab.bridge.doErr(func() (err error) {
 			there, state, err = linkState(h.port())
@@ -86,7 +83,7 @@ func (h *Host) settle() error {
 			return err
 		}
 	}
-	return fmt.Errorf("after %v %s", settleWithin, state)
+	return fmt.Errorf("after %v %s", Patience, state)
 }
 
 // linkState says whether an interface is set up, and what keeps it from

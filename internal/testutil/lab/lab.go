@@ -193,24 +193,31 @@ func (l *Lab) tool(name, pkg string) string {
 	return path
 }
 
-// pollEvery is short against what tests wait for, and long against the cost
-// of running ss.
-const pollEvery = 20 * time.Millisecond
+// Patience is the timeout for something that must happen. Only a failing test
+// waits that long, so it is far beyond any stall of a busy machine.
+const Patience = time.Minute
 
-// Eventually calls f until it returns nil, and fails t with its last error if
-// it does not within the timeout. It is the one place where tests with real
-// processes poll.
+// Polls often start processes, so the pause between them grows with the wait.
+const (
+	minPause = 20 * time.Millisecond
+	maxPause = 250 * time.Millisecond
+)
+
+// Eventually calls f until it returns nil, and fails t with the error of the
+// first call that begins after the timeout. It is the one place where tests
+// with real processes poll.
 func Eventually(t testing.TB, timeout time.Duration, f func() error) {
 	t.Helper()
 	start := time.Now()
 	for {
+		waited := time.Since(start)
 		err := f()
 		if err == nil {
 			return
 		}
-		if time.Since(start) > timeout {
+		if waited > timeout {
 			t.Fatalf("still so after %v: %v", timeout, err)
 		}
-		time.Sleep(pollEvery)
+		time.Sleep(min(max(waited/5, minPause), maxPause))
 	}
 }

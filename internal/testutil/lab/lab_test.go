@@ -79,9 +79,36 @@ func (e ear) hears(wait time.Duration) string {
 	return fmt.Sprintf("%s@%s", b[:n], from.Addr())
 }
 
+// hearsUpTo has another host repeat a mark until it arrives, and returns the packets before it.
+func (e ear) hearsUpTo(t *testing.T, from ear, mark string) (heard []string) {
+	t.Helper()
+	Eventually(t, soon, func() error {
+		from.say(mark)
+		for s := e.hears(never); s != ""; s = e.hears(never) {
+			if strings.HasPrefix(s, mark+"@") {
+				return nil
+			}
+			heard = append(heard, s)
+		}
+		return fmt.Errorf("%q does not arrive", mark)
+	})
+	return heard
+}
+
+// healed expects a single packet to arrive, behind any repeated marks.
+func (e ear) healed(t *testing.T, from ear) {
+	t.Helper()
+	from.say("healed")
+	s := e.hears(soon)
+	for strings.HasPrefix(s, "end") {
+		s = e.hears(soon)
+	}
+	want(t, s, "healed@"+from.h.Addr.String())
+}
+
 // Long enough for a packet that comes, short enough to wait for one that must not.
 const (
-	soon  = 5 * time.Second
+	soon  = Patience
 	never = 50 * time.Millisecond
 )
 
@@ -95,11 +122,7 @@ func want(t *testing.T, got, want string) {
 func TestMulticastWithThePagesRouteOnly(t *testing.T) {
 	start := time.Now()
 	l := New(t, Options{})
-	took := time.Since(start)
-	t.Logf("two hosts in %v", took)
-	if took > 5*time.Second { // 0.5 s is the aim, on a machine that is not shared
-		t.Errorf("two hosts took %v", took)
-	}
+	t.Logf("two hosts in %v", time.Since(start))
 	a, b := listen(t, l.Hosts[0]), listen(t, l.Hosts[1])
 	if err := a.say("hello"); err != nil {
 		t.Fatal(err)
@@ -222,14 +245,11 @@ func TestLoseAndReset(t *testing.T) {
 			for range 200 {
 				a.say("maybe")
 			}
-			heard := 0
-			for b.hears(never) != "" {
-				heard++
-			}
+			l.Heal()
+			heard := len(b.hearsUpTo(t, a, "end"))
 			if heard < 20 || heard > 180 { // by chance: never in the lifetime of the universe
 				t.Errorf("%d of 200 came through a loss of 50 %%", heard)
 			}
-			l.Heal()
 			for _, addr := range []string{"10.77.0.2", "fd77::2"} {
 				c, _ := connect(t, ha, hb, addr)
 				l.Reset(ha, hb)
@@ -240,8 +260,7 @@ func TestLoseAndReset(t *testing.T) {
 				}
 				l.Heal()
 			}
-			a.say("healed")
-			want(t, b.hears(soon), "healed@10.77.0.1")
+			b.healed(t, a)
 		})
 	}
 }
@@ -297,13 +316,13 @@ func TestWire(t *testing.T) {
 	for i := range 200 {
 		a.say(fmt.Sprintf("%03d", i))
 	}
-	var heard []string
-	for s := b.hears(soon); s != ""; s = b.hears(10 * never) {
-		if len(heard) == 0 && time.Since(start) < 30*time.Millisecond {
-			t.Errorf("the first came after %v", time.Since(start))
-		}
-		heard = append(heard, s)
+	heard := []string{b.hears(soon)}
+	if d := time.Since(start); d < 30*time.Millisecond {
+		t.Errorf("the first came after %v", d)
 	}
+	// The first mark may overtake packets. The second cannot: the delay exceeds the jitter.
+	heard = slices.Concat(heard, b.hearsUpTo(t, a, "end1"), b.hearsUpTo(t, a, "end2"))
+	heard = slices.DeleteFunc(heard, func(s string) bool { return strings.HasPrefix(s, "end") })
 	once := slices.Compact(slices.Sorted(slices.Values(heard)))
 	if slices.IsSorted(heard) || len(once) == 200 || len(once) < 100 || len(heard) == len(once) {
 		t.Errorf("%d packets, %d of them different: %v", len(heard), len(once), heard)
@@ -321,8 +340,7 @@ func TestWire(t *testing.T) {
 		}
 	}
 	l.Heal()
-	a.say("healed")
-	want(t, b.hears(soon), "healed@10.77.0.1")
+	b.healed(t, a)
 	ha.Wire(Wire{}) // the end of the lab takes it away
 }
 

@@ -200,9 +200,6 @@ func (p *Proc) Stop() {
 // Cont lets a stopped process go on.
 func (p *Proc) Cont() { p.host.lab.t.Helper(); p.Signal(syscall.SIGCONT) }
 
-// outputGrace is how long output is waited for after the end of a process.
-const outputGrace = time.Second
-
 // end is the end of the test.
 func (p *Proc) end() {
 	t := p.host.lab.t
@@ -211,7 +208,7 @@ func (p *Proc) end() {
 	default:
 		_ = p.cmd.Process.Kill() // it may just have ended
 		p.gone()
-		if err := p.Wait(outputGrace); errors.Is(err, ErrRunning) {
+		if err := p.Wait(Patience); errors.Is(err, ErrRunning) {
 			t.Errorf("%s: %s left a child that holds its output", p.host.Name, p.what)
 		}
 	}

@@ -109,13 +109,20 @@ func TestNothingIsLeft(t *testing.T) {
 		pids = append(pids, p.PID, child)
 	})
 	for _, pid := range pids {
-		Eventually(t, soon, func() error { // an orphan is reaped by init when that comes to it
-			if err := unix.Kill(pid, 0); err == unix.ESRCH || strings.HasSuffix(stat(t, pid), "Z") {
-				return nil
-			}
-			return fmt.Errorf("pid %d is left", pid)
-		})
+		ended(t, pid)
 	}
+}
+
+// ended waits until a process is gone or a zombie: init may be slow to reap an orphan.
+func ended(t *testing.T, pid int) {
+	t.Helper()
+	Eventually(t, soon, func() error {
+		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+		if err != nil || strings.Contains(string(b), ") Z ") {
+			return nil
+		}
+		return fmt.Errorf("pid %d is left", pid)
+	})
 }
 
 // A test binary that is killed has no time to clean up.
@@ -137,11 +144,5 @@ func TestNothingIsLeftOfAKilledTest(t *testing.T) {
 	var pid int
 	fmt.Sscanf(p.WaitLine("started", soon), "started %d", &pid)
 	p.Kill()
-	Eventually(t, soon, func() error {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil || strings.Contains(string(b), ") Z ") {
-			return nil
-		}
-		return fmt.Errorf("pid %d is left", pid)
-	})
+	ended(t, pid)
 }
