@@ -5,11 +5,13 @@ package main
 import (
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"lateral/benchmarks/internal/meter"
@@ -230,20 +232,32 @@ func splitting(e *engine, s settings, work string) (figures, error) {
 	}
 	qa := p.a.Tell("write A %d 100 %d 100 %d 0", s.SplitKeys, s.Partition.Milliseconds(), every)
 	qb := p.b.Tell("write B %d 100 %d 100 %d %d", s.SplitKeys, s.Partition.Milliseconds(), every, from)
+	var na, nb []int64
+	written := sync.OnceValue(func() error {
+		var errA, errB error
+		na, errA = p.a.Numbers(qa, s.Heal+ordinary)
+		nb, errB = p.b.Numbers(qb, s.Heal+ordinary)
+		return errors.Join(errA, errB)
+	})
 	time.Sleep(s.Partition)
+	if e.lateral() && !e.strict { // its puts wait for no peer: all of them must end within the partition
+		if err := written(); err != nil {
+			return nil, err
+		}
+	}
+	cutUntil := time.Now().UnixNano()
 	if err := e.heal(); err != nil {
 		return nil, err
 	}
 	healed = true
 	at := time.Now()
 	f := figures{"splitputs": unknown, "splitlongest": never, "spliterrors": unknown, "heal": never, "diverged": unknown, "splitlost": unknown}
-	na, err := p.a.Numbers(qa, s.Heal+ordinary)
-	if err != nil {
+	if err := written(); err != nil {
 		return f, err
 	}
-	nb, err := p.b.Numbers(qb, s.Heal+ordinary)
-	if err != nil {
-		return f, err
+	f["splitserved"] = 0 // 1 if a put at B succeeded while it was cut off
+	if first := nb[3]; first >= 0 && first < cutUntil {
+		f["splitserved"] = 1
 	}
 	f["splitputs"], f["spliterrors"] = float64(na[0]+nb[0])/s.Partition.Seconds(), float64(na[1]+nb[1])
 	f["splitlongest"] = float64(max(na[2], nb[2])) / 1e6

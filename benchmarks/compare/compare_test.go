@@ -85,13 +85,15 @@ func TestSmoke(t *testing.T) {
 		if got := meter.Median(r.Figures["heal"][e]); !finite(got) {
 			t.Errorf("%s never healed", e)
 		}
+		if got := meter.Median(r.Figures["splitlongest"][e]); !finite(got) || got <= 0 {
+			t.Errorf("splitlongest of %s is %v", e, got)
+		}
 	}
 	r.wants(t, "lateral", map[string]float64{"acklost": 0, "lacks": 0})
 	r.wants(t, "lateral-strict", map[string]float64{"stale": 0})
 	// While B is cut off from the server its reads and writes fail; Lateral's do not.
-	if redis, us := meter.Median(r.Figures["splitlongest"]["redis"]), meter.Median(r.Figures["splitlongest"]["lateral"]); redis < 500 || us > redis {
-		t.Errorf("with B cut off for a second the longest put took %v ms with Redis and %v ms with Lateral: was there a partition?", redis, us)
-	}
+	r.wants(t, "redis", map[string]float64{"splitserved": 0})
+	r.wants(t, "lateral", map[string]float64{"splitserved": 1, "spliterrors": 0})
 }
 
 // … and with Java: one of each library that nothing else here runs, or with

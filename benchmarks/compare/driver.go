@@ -23,6 +23,7 @@ type member interface {
 	hold(key, value string) error // read from its source: kept here, not sent
 	bulk(keys, values []string) error
 	acked(key, value string) error // a put with the strongest acknowledgement there is
+	flush() error                  // waits until earlier puts cannot drop what the peer holds from now on
 	heap() (int64, error)
 	close()
 }
@@ -153,7 +154,7 @@ func (d *driver) fill(run string, writers, keys, size int, most time.Duration, p
 	began := time.Now()
 	end := began.Add(most)
 	err := threads(writers, func(t int) error {
-		for j := 0; j < puts/writers && time.Now().Before(end); j++ {
+		for j := 0; j < puts/writers && (j == 0 || time.Now().Before(end)); j++ {
 			head := run + ":" + strconv.Itoa(j) + " "
 			if err := d.m.put(names[t+writers*(j%per)], head+pad[min(size, len(head)):]); err != nil {
 				return err

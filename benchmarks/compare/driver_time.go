@@ -14,7 +14,8 @@ import (
 
 // The questions whose answers are times; see protocol.go.
 
-// seed puts at a steady rate: a burst is too much for some.
+// seed puts at a steady rate: a burst is too much for some. It waits for its
+// invalidations, which poll would take for those of later puts.
 func (d *driver) seed(n, size, rate int) (string, error) {
 	next := time.Now()
 	for i := range n {
@@ -24,7 +25,7 @@ func (d *driver) seed(n, size, rate int) (string, error) {
 			return "", err
 		}
 	}
-	return "ok", nil
+	return "ok", d.m.flush()
 }
 
 func (d *driver) ready(n int, most time.Duration) (string, error) {
@@ -37,7 +38,7 @@ func (d *driver) ready(n int, most time.Duration) (string, error) {
 		_, ok, err := d.m.get(key)
 		for !ok && err == nil && time.Now().Before(end) {
 			time.Sleep(200 * time.Microsecond)
-			if err = d.m.hold(key, "old:0 "); err == nil { // an invalidation by seed may have arrived since
+			if err = d.m.hold(key, "old:0 "); err == nil { // a strict region may have had no lease yet
 				_, ok, err = d.m.get(key)
 			}
 		}
@@ -120,7 +121,7 @@ func (d *driver) gets(readers, keys int, most time.Duration) (string, error) {
 
 func (d *driver) read(names []string, end time.Time, me int) (n, lost int64, err error) {
 	x := uint32(0x9E3779B9 + me)
-	for time.Now().Before(end) {
+	for n == 0 || time.Now().Before(end) {
 		for range 100 {
 			x ^= x << 13
 			x ^= x >> 17
@@ -149,8 +150,9 @@ func (d *driver) write(run string, keys, rate int, most time.Duration, size, eve
 	}
 	var puts, errors int
 	var longest time.Duration
+	first := int64(-1)
 	end := time.Now().Add(most)
-	for i := 0; time.Now().Before(end); i++ {
+	for i := 0; i == 0 || time.Now().Before(end); i++ {
 		x ^= x << 13
 		x ^= x >> 17
 		x ^= x << 5
@@ -160,10 +162,12 @@ func (d *driver) write(run string, keys, rate int, most time.Duration, size, eve
 			errors++
 		} else {
 			d.last[k] = i
-			puts++
+			if puts++; puts == 1 {
+				first = time.Now().UnixNano()
+			}
 		}
 		longest = max(longest, time.Since(at))
 		time.Sleep(time.Second / time.Duration(rate))
 	}
-	return fmt.Sprint(puts, errors, longest.Nanoseconds())
+	return fmt.Sprint(puts, errors, longest.Nanoseconds(), first)
 }

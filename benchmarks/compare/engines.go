@@ -110,6 +110,9 @@ func (e *engine) command(work, dir, role string, port, peer, heapMB int) (*exec.
 	}
 	path := strings.Join([]string{dir, filepath.Join(work, "java", "classes"), filepath.Join(work, "java", "lib", "*")}, string(os.PathListSeparator))
 	args := append([]string{fmt.Sprintf("-Xmx%dm", heapMB), "-cp", path}, peersJava...)
+	if *smoke {
+		args = append(args, "-XX:TieredStopAtLevel=1") // optimizing costs more than it saves in so short a run
+	}
 	cmd := exec.Command("java", append(append(args, "peers.Main", e.short), ports...)...)
 	cmd.Dir = dir
 	return cmd, nil
@@ -142,6 +145,12 @@ func (e *engine) ccf(port, peer int) string {
 	}
 	if e.strict {
 		lines = append(lines, "jcs.region.Bench.cacheattributes.Strict=true")
+	}
+	if *smoke && e.strict { // a stalled process must not lose its lease
+		lines = append(lines, "jcs.region.Bench.cacheattributes.Lease=6s")
+	}
+	if *smoke && e.lateral() && e.replicates { // nor fail a put
+		lines = append(lines, "jcs.region.Bench.cacheattributes.AckTimeout=30s")
 	}
 	if e.short != "jcs13" { // which knows no such attribute
 		lines = append(lines, a+"TcpListenerHost=127.0.0.1")

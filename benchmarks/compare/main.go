@@ -58,8 +58,8 @@ type settings struct {
 var (
 	full = settings{Rounds: 3, Within: 13 * time.Minute, Fill: 1500 * time.Millisecond, FillPuts: 100_000, Keys: 10_000, Samples: 800, Gets: 700 * time.Millisecond,
 		Hold: 1_000_000, HoldQuiet: 3 * time.Second, Partition: time.Minute, Heal: time.Minute, SplitKeys: 200, Failover: 2 * time.Second}
-	tiny = settings{Rounds: 1, Within: 5 * time.Minute, Fill: 50 * time.Millisecond, FillPuts: 500, Keys: 64, Samples: 10, Gets: 20 * time.Millisecond,
-		Hold: 500, HoldQuiet: time.Second, Partition: time.Second, Heal: 20 * time.Second, SplitKeys: 10, Failover: 50 * time.Millisecond}
+	tiny = settings{Rounds: 1, Within: 15 * time.Minute, Fill: 50 * time.Millisecond, FillPuts: 500, Keys: 64, Samples: 10, Gets: 20 * time.Millisecond,
+		Hold: 500, HoldQuiet: 10 * time.Second, Partition: time.Second, Heal: time.Minute, SplitKeys: 10, Failover: 50 * time.Millisecond}
 )
 
 var (

@@ -69,6 +69,13 @@ func (m *lateralMember) bulk(keys, values []string) error {
 
 func (m *lateralMember) acked(key, value string) error { return m.r.PutAcks(background, key, value, 1) }
 
+func (m *lateralMember) flush() error {
+	if err := m.n.WaitComplete(background, 2); err != nil { // Barrier ignores a peer without a link
+		return err
+	}
+	return m.n.Barrier(background)
+}
+
 func (m *lateralMember) heap() (int64, error) { return meter.LiveHeap(), nil }
 
 func (m *lateralMember) close() { m.n.Close() }
@@ -122,6 +129,9 @@ func (m *redisMember) bulk(keys, values []string) error {
 }
 
 func (m *redisMember) acked(key, value string) error { return m.put(key, value) }
+
+// flush has nothing to wait for: after a late invalidation the peer reads the same value again.
+func (m *redisMember) flush() error { return nil }
 
 // heap is what the server uses, which has the data.
 func (m *redisMember) heap() (int64, error) {

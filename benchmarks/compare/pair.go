@@ -148,7 +148,7 @@ func (p *pair) end() {
 
 // linked puts until B is seen to follow A: JCS tells a new peer nothing for a while.
 func (p *pair) linked() error {
-	if !p.e.replicates {
+	if !p.e.replicates && !p.e.lateral() {
 		return nil // each reads from the source, or is ready when it says so
 	}
 	for giveUp := time.Now().Add(ordinary); time.Now().Before(giveUp); {

@@ -23,7 +23,7 @@ import (
 //	poll N MAX DROPS                         read until they are not old    → of each: last time an old one was asked for and had, first time not (-1: never)
 //	gets THREADS KEYS MS                     read random keys               → reads, ns, misses
 //	heap                                     collect garbage                → bytes in use
-//	write RUN KEYS RATE MS SIZE EVERY FROM   put random keys of FROM, FROM+EVERY, … → puts, errors, ns of the longest
+//	write RUN KEYS RATE MS SIZE EVERY FROM   put random keys of FROM, FROM+EVERY, … → puts, errors, ns of the longest, wall clock after the first (-1: none)
 //	last                                     what write has put             → the last of each key, -1 for none
 //	dump KEYS                                what can be read               → RUN:NUMBER of each key, - for none
 //	acked FILE SIZE                          put until killed, acknowledged; their number is in FILE → ok

@@ -161,6 +161,11 @@ func (p *pair) reads(s settings, f figures) error {
 	if _, err := p.a.Ask(ordinary, "bulk %d 100", s.Keys); err != nil {
 		return err
 	}
+	if p.e.replicates {
+		if _, err := p.b.Ask(2*ordinary, "settle bulk 1 %d %d %d 0 %d", s.Keys, s.HoldQuiet.Milliseconds(), ordinary.Milliseconds(), s.Keys); err != nil {
+			return err
+		}
+	}
 	if _, err := p.b.Ask(ordinary, "prime %d 100", s.Keys); err != nil {
 		return err
 	}

@@ -305,7 +305,7 @@ func (d *driver) gets(threads, keys int, ms time.Duration) (string, error) {
 
 func (d *driver) read(names []string, end time.Time, me int) (n, lost int) {
 	x := uint32(0x9E3779B9 + me)
-	for time.Now().Before(end) {
+	for n == 0 || time.Now().Before(end) {
 		for range 1000 {
 			x ^= x << 13
 			x ^= x >> 17

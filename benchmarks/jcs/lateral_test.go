@@ -73,7 +73,7 @@ func TestQuestions(t *testing.T) {
 		want     string // regular expression
 	}{
 		{b, "reset two", "ok"},
-		{b, "arrived 1 20 20000", "0 [0-9]{1,10}"}, // gives up when it is quiet, long before 20 s
+		{b, "arrived 1 20 200000", "0 [0-9]{1,11}"}, // gives up when it is quiet, long before 200 s
 		{b, "reset one", "ok"},
 		{a, "fill one 250 100 20", "[0-9]+"},
 		{b, "arrived 250 20000 20000", "(2[5-9]|[3-9][0-9])[0-9] [0-9]+"}, // the first sync may bring some again

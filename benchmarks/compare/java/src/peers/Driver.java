@@ -143,7 +143,7 @@ final class Driver {
         long end = began + ms * MS;
         long[] n = threads(threads, t -> {
             int j = 0;
-            for (; j < max / threads && System.nanoTime() < end; j++) {
+            for (; j < max / threads && (j == 0 || System.nanoTime() < end); j++) {
                 String head = run + ":" + j + " ";
                 cache.put(names[t + threads * (j % per)], head + pad.substring(Math.min(size, head.length())));
             }
@@ -315,7 +315,7 @@ final class Driver {
         int x = 0x9E3779B9 + me;
         long n = 0;
         long bytes = 0;
-        while (System.nanoTime() < end) {
+        while (n == 0 || System.nanoTime() < end) {
             for (int i = 0; i < 100; i++) {
                 x ^= x << 13;
                 x ^= x >>> 17;
@@ -347,9 +347,10 @@ final class Driver {
         int puts = 0;
         int errors = 0;
         long longest = 0;
+        long first = -1;
         long began = System.nanoTime();
         long end = began + ms * MS;
-        for (int i = 0; System.nanoTime() < end; i++) {
+        for (int i = 0; i == 0 || System.nanoTime() < end; i++) {
             x ^= x << 13;
             x ^= x >>> 17;
             x ^= x << 5;
@@ -358,14 +359,16 @@ final class Driver {
             try {
                 cache.put(key(k), padded(run + ":" + i, size));
                 last[k] = i;
-                puts++;
+                if (++puts == 1) {
+                    first = wall();
+                }
             } catch (Exception e) {
                 errors++;
             }
             longest = Math.max(longest, System.nanoTime() - at);
             LockSupport.parkNanos(1_000_000_000L / rate);
         }
-        return puts + " " + errors + " " + longest;
+        return puts + " " + errors + " " + longest + " " + first;
     }
 
     private String last() {

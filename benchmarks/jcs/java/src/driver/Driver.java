@@ -206,7 +206,7 @@ public final class Driver {
         long n = 0;
         long lost = 0;
         long bytes = 0;
-        while (System.nanoTime() < end) {
+        while (n == 0 || System.nanoTime() < end) {
             for (int i = 0; i < 1000; i++) {
                 x ^= x << 13;
                 x ^= x >>> 17;
