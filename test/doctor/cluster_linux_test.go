@@ -36,7 +36,7 @@ func newMembers(t *testing.T, n int) *members {
 	for _, h := range l.Hosts {
 		p := &patient{t: t, h: h, fill: strings.NewReplacer("@DIR", h.Dir)}
 		m.hosts = append(m.hosts, p)
-		p.write("cache.ccf", with("LinkTimeout=1500ms", "HeartbeatInterval=300ms")+"jcs.region.Differs=A\n")
+		p.write("cache.ccf", with("HeartbeatInterval=300ms")+"jcs.region.Differs=A\n")
 		must(t, os.Mkdir(filepath.Join(h.Dir, "bin"), 0o755))
 		for _, c := range clockIs("0s") {
 			p.shell(m.bin, c)
@@ -64,7 +64,7 @@ func (m *members) start(host int) {
 
 func (m *members) anew(host int) {
 	m.procs[host].Signal(syscall.SIGTERM)
-	must(m.t, m.procs[host].Wait(20*time.Second))
+	must(m.t, m.procs[host].Wait(lab.Patience))
 	m.start(host)
 	m.whole()
 }
@@ -73,34 +73,43 @@ func (m *members) anew(host int) {
 func (m *members) whole() {
 	m.t.Helper()
 	for i := range m.hosts {
-		m.shell(i, fmt.Sprintf("lateral mesh --wait 20s --nodes %d", len(m.hosts)))
+		m.shell(i, fmt.Sprintf("lateral mesh --wait 1m --nodes %d", len(m.hosts)))
 	}
 }
 
 func (m *members) shell(host int, line string) { m.t.Helper(); m.hosts[host].shell(m.bin, line) }
 
-// survey is lateral doctor --cluster, as JSON and as people see it, on a host.
-func (m *members) survey(host, exit int, flags string) (r doctor.Report, out string) {
+// survey repeats lateral doctor --cluster on a host until its exit status (-1 is any) and
+// its output are right: a member that stalls misses the doctor's probes. With --json,
+// right gets the report and its tables, else the output as people see it.
+func (m *members) survey(host, exit int, flags string, right func(r doctor.Report, out string) error) {
 	m.t.Helper()
-	b, err := m.hosts[host].command(m.bin, "exec lateral doctor --cluster --runtime-dir run "+flags).Output()
-	got := 0
-	if e := (*exec.ExitError)(nil); errors.As(err, &e) {
-		got = e.ExitCode()
-	} else if err != nil {
-		m.t.Fatal(err)
-	}
-	if flags == "--json" {
-		must(m.t, json.Unmarshal(b, &r))
-		var text strings.Builder
-		must(m.t, doctor.WriteTable(&text, r.Surveys))
-		out = text.String()
-	} else {
-		out = string(b)
-	}
-	if exit >= 0 && got != exit {
-		m.t.Errorf("exit %d, want %d:\n%s", got, exit, b)
-	}
-	return r, out
+	lab.Eventually(m.t, lab.Patience, func() error {
+		cmd := m.hosts[host].command(m.bin, "exec lateral doctor --cluster --runtime-dir run "+flags)
+		b, err := cmd.Output()
+		if e := (*exec.ExitError)(nil); !errors.As(err, &e) {
+			must(m.t, err)
+		}
+		if got := cmd.ProcessState.ExitCode(); exit >= 0 && got != exit {
+			return fmt.Errorf("exit %d, want %d:\n%s", got, exit, b)
+		}
+		var r doctor.Report
+		if flags != "--json" {
+			return right(r, string(b))
+		}
+		if err := json.Unmarshal(b, &r); err != nil {
+			return fmt.Errorf("%w in %q", err, b)
+		}
+		var table strings.Builder
+		must(m.t, doctor.WriteTable(&table, r.Surveys))
+		return right(r, table.String())
+	})
+}
+
+// healthy waits for a survey without findings.
+func (m *members) healthy(host int) {
+	m.t.Helper()
+	m.survey(host, 0, "--json", func(doctor.Report, string) error { return nil })
 }
 
 // bad returns what is printed as bad, each with the lines of its remedy that
@@ -125,15 +134,17 @@ func bad(r doctor.Report, begins ...string) (said []string, remedies []string) {
 func TestClusterDoctor(t *testing.T) {
 	t.Parallel()
 	m := newMembers(t, 3)
-	_, out := m.survey(0, 0, "")
-	for _, want := range []string{
-		"224.0.0.1:6780\n", "  1  oxgw01/groupware  10.77.0.1 port 57462\n",
-		"  1    · eth0 eth0\n  2 eth0    · eth0\n  3 eth0 eth0    ·\n", "  1   ·  ok  ok\n  2  ok   ·  ok\n  3  ok  ok   ·\n", "  1    · 1500 1500\n  2 1500    · 1500\n  3 1500 1500    ·\n", "full-size packets, 1500 bytes, arrive (6 directions)",
-		"every member hears every other in 224.0.0.1:6780", "every member can connect to every other (6 directions)", "0 failures, 0 warnings"} {
-		if !strings.Contains(out, want) {
-			t.Errorf("healthy: no %q in\n%s", want, out)
+	m.survey(0, 0, "", func(_ doctor.Report, out string) error {
+		for _, want := range []string{
+			"224.0.0.1:6780\n", "  1  oxgw01/groupware  10.77.0.1 port 57462\n",
+			"  1    · eth0 eth0\n  2 eth0    · eth0\n  3 eth0 eth0    ·\n", "  1   ·  ok  ok\n  2  ok   ·  ok\n  3  ok  ok   ·\n", "  1    · 1500 1500\n  2 1500    · 1500\n  3 1500 1500    ·\n", "full-size packets, 1500 bytes, arrive (6 directions)",
+			"every member hears every other in 224.0.0.1:6780", "every member can connect to every other (6 directions)", "0 failures, 0 warnings"} {
+			if !strings.Contains(out, want) {
+				return fmt.Errorf("healthy: no %q in\n%s", want, out)
+			}
 		}
-	}
+		return nil
+	})
 	for i, p := range m.procs { // to be measured is no reason to complain
 		if out := strings.Join(p.Lines(), "\n"); strings.Contains(out, "connection refused") {
 			t.Errorf("host %d logs\n%s", i+1, out)
@@ -143,18 +154,21 @@ func TestClusterDoctor(t *testing.T) {
 	const multicast, tcp = "iptables -A INPUT -s 10.77.0.1 -p udp -j DROP", "iptables -A INPUT -s 10.77.0.1 -p tcp --syn --dport 57462 -j DROP"
 	m.shell(1, multicast)
 	m.shell(2, tcp)
-	r, table := m.survey(0, 1, "--json")
-	said, remedies := bad(r, "iptables ")
-	want := []string{"multicast: oxgw02/groupware does not hear oxgw01/groupware by multicast; the other direction works",
-		"tcp: oxgw01/groupware can't connect to oxgw03/groupware at 10.77.0.3:57462: i/o timeout; the other direction works"}
-	if !slices.Equal(said, want) || len(remedies) != 2 || !strings.Contains(table, "  1    ·   NO eth0\n  2 eth0    · eth0\n") || !strings.Contains(table, "  1   ·  ok  NO\n  2  ok   ·  ok\n  3  ok  ok   ·\n") {
-		t.Fatalf("the doctor says %q, remedies %q, want %q\n%s", said, remedies, want, table)
-	}
-	pg := &trapPage{said: map[string]string{clusterBlock: clockText.ReplaceAllString(clockNoise.ReplaceAllString(table, "<10ms")+text(r), "differ by 1ms at most")}}
+	var said, remedies []string
+	pg := &trapPage{said: map[string]string{}}
+	m.survey(0, 1, "--json", func(r doctor.Report, table string) error {
+		said, remedies = bad(r, "iptables ")
+		want := []string{"multicast: oxgw02/groupware does not hear oxgw01/groupware by multicast; the other direction works",
+			"tcp: oxgw01/groupware can't connect to oxgw03/groupware at 10.77.0.3:57462: i/o timeout; the other direction works"}
+		if !slices.Equal(said, want) || len(remedies) != 2 || !strings.Contains(table, "  1    ·   NO eth0\n  2 eth0    · eth0\n") || !strings.Contains(table, "  1   ·  ok  NO\n  2  ok   ·  ok\n  3  ok  ok   ·\n") {
+			return fmt.Errorf("the doctor says %q, remedies %q, want %q\n%s", said, remedies, want, table)
+		}
+		return pg.offer(clusterBlock, clockText.ReplaceAllString(clockNoise.ReplaceAllString(table, "<10ms")+text(r), "differ by 1ms at most"))
+	})
 	pg.compare(t)
 	m.shell(1, remedies[0])
 	m.shell(2, remedies[1])
-	m.survey(2, 0, "--json")
+	m.healthy(2)
 	m.otherwise()
 	m.narrow()
 	m.cut()
@@ -176,8 +190,7 @@ func (m *members) otherwise() {
 	m.shell(2, "echo -300ms >clock")
 	var remedies []string
 	pg := &trapPage{said: map[string]string{}}
-	lab.Eventually(m.t, 20*time.Second, func() error { // beats tell of clocks, and interfaces are looked at now and then
-		r, table := m.survey(0, -1, "--json")
+	m.survey(0, -1, "--json", func(r doctor.Report, table string) error { // beats tell of clocks, and interfaces are looked at now and then
 		var said []string
 		said, remedies = bad(r, "ip link ", "chronyc ")
 		for i := range said {
@@ -190,26 +203,23 @@ func (m *members) otherwise() {
 		}
 		r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Severity == doctor.Ok })
 		whole := table[strings.Index(table, "clocks: "):] + text(r)
-		pg.said[otherwiseBlock] = beforeSum.ReplaceAllString(aboutOff.ReplaceAllString(offBys.ReplaceAllString(whole, "300ms $1"), "${1}300ms"), "")
-		return nil
+		return pg.offer(otherwiseBlock, beforeSum.ReplaceAllString(aboutOff.ReplaceAllString(offBys.ReplaceAllString(whole, "300ms $1"), "${1}300ms"), ""))
 	})
 	pg.compare(m.t)
 	m.shell(1, remedies[0])
 	m.shell(2, remedies[1])
 	// Of the region the doctor on the host that was named has a command.
-	r := m.hosts[1].look(m.bin, "")
-	i := slices.IndexFunc(r.Findings, func(f doctor.Finding) bool { return f.Check == "regions" && len(f.Run) == 1 })
-	if i < 0 {
-		m.t.Fatalf("no command for the region:\n%s", text(r))
-	}
-	m.shell(1, r.Findings[i].Run[0])
-	m.anew(1)
-	lab.Eventually(m.t, 20*time.Second, func() error {
-		if r, _ := m.survey(2, -1, "--json"); r.ExitCode != 0 {
-			return errors.New(text(r))
+	m.hosts[1].eventually(m.bin, func(r doctor.Report) error {
+		i := slices.IndexFunc(r.Findings, func(f doctor.Finding) bool { return f.Check == "regions" && len(f.Run) == 1 })
+		if i < 0 {
+			return fmt.Errorf("no command for the region:\n%s", text(r))
 		}
+		remedies = r.Findings[i].Run
 		return nil
 	})
+	m.shell(1, remedies[0])
+	m.anew(1)
+	m.healthy(2)
 }
 
 var (
@@ -226,21 +236,23 @@ var clockMatrix = regexp.MustCompile(`(?s)clocks: .*  1 +· +<10ms +-(29|30).ms\
 func (m *members) narrow() {
 	m.t.Helper()
 	m.lab.Hosts[2].SwitchMTU(1400)
-	r, table := m.survey(0, 1, "--json")
-	said, remedies := bad(r, "ip link ")
-	want := []string{"mtu: between oxgw03 and all others packets of 1400 bytes arrive, and none of 1420 or more, though both ends allow them"}
-	if !slices.Equal(said, want) || len(remedies) != 1 || !strings.Contains(table, "  1     ·  1500 ≤1400\n  2  1500     · ≤1400\n  3 ≤1400 ≤1400     ·\n") {
-		m.t.Fatalf("the doctor says %q, remedies %q, want %q\n%s", said, remedies, want, table)
-	}
-	r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Severity == doctor.Ok })
-	begin, end := strings.Index(table, "packets: "), strings.Index(table, "clocks: ")
-	pg := &trapPage{said: map[string]string{narrowBlock: beforeSum.ReplaceAllString(table[begin:end]+text(r), "")}}
+	var said, remedies []string
+	pg := &trapPage{said: map[string]string{}}
+	m.survey(0, 1, "--json", func(r doctor.Report, table string) error {
+		said, remedies = bad(r, "ip link ")
+		want := []string{"mtu: between oxgw03 and all others packets of 1400 bytes arrive, and none of 1420 or more, though both ends allow them"}
+		if !slices.Equal(said, want) || len(remedies) != 1 || !strings.Contains(table, "  1     ·  1500 ≤1400\n  2  1500     · ≤1400\n  3 ≤1400 ≤1400     ·\n") {
+			return fmt.Errorf("the doctor says %q, remedies %q, want %q\n%s", said, remedies, want, table)
+		}
+		r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Severity == doctor.Ok })
+		begin, end := strings.Index(table, "packets: "), strings.Index(table, "clocks: ")
+		return pg.offer(narrowBlock, beforeSum.ReplaceAllString(table[begin:end]+text(r), ""))
+	})
 	pg.compare(m.t)
 	for i := range m.hosts {
 		m.shell(i, remedies[0])
 	}
-	lab.Eventually(m.t, 20*time.Second, func() error { // interfaces are looked at now and then
-		r, table := m.survey(1, -1, "--json")
+	m.survey(1, -1, "--json", func(r doctor.Report, table string) error { // interfaces are looked at now and then
 		if r.ExitCode != 0 || strings.Count(table, " 1400") < 6 {
 			return errors.New(table + text(r))
 		}
@@ -252,37 +264,42 @@ func (m *members) narrow() {
 // kills one: a member that is reached over another only, and one that is not
 // reached at all.
 func (m *members) cut() {
-	t := m.t
 	m.lab.Block(m.lab.Hosts[0], m.lab.Hosts[2])
 	m.missing(0)
-	r, _ := m.survey(0, 2, "--json")
-	said, _ := bad(r)
-	for _, want := range []string{"multicast: oxgw03/groupware does not hear oxgw01/groupware by multicast; the other direction works",
-		"tcp: oxgw01/groupware can't connect to oxgw03/groupware at 10.77.0.3:57462: i/o timeout; nor the other way round"} {
-		if !slices.Contains(said, want) || !strings.Contains(text(r), "Only the multicast from oxgw01/groupware is lost between them") {
-			t.Errorf("cut one way: the doctor says %q, not %q\n%s", said, want, text(r))
+	m.survey(0, 2, "--json", func(r doctor.Report, _ string) error {
+		said, _ := bad(r)
+		for _, want := range []string{"multicast: oxgw03/groupware does not hear oxgw01/groupware by multicast; the other direction works",
+			"tcp: oxgw01/groupware can't connect to oxgw03/groupware at 10.77.0.3:57462: i/o timeout; nor the other way round"} {
+			if !slices.Contains(said, want) || !strings.Contains(text(r), "Only the multicast from oxgw01/groupware is lost between them") {
+				return fmt.Errorf("cut one way: the doctor says %q, not %q\n%s", said, want, text(r))
+			}
 		}
-	}
+		return nil
+	})
 	m.lab.Partition(m.lab.Hosts[0], m.lab.Hosts[2])
-	r, table := m.survey(0, 2, "--json")
-	said, _ = bad(r)
-	for _, want := range []string{"multicast: oxgw03/groupware does not hear oxgw01/groupware by multicast; nor the other way round",
-		"tcp: oxgw03/groupware can't connect to oxgw01/groupware at 10.77.0.1:57462: i/o timeout; nor the other way round"} {
-		if !slices.Contains(said, want) || !strings.Contains(table, "asked by way of oxgw02/groupware") {
-			t.Errorf("cut off: the doctor says %q, not %q\n%s", said, want, table)
+	m.survey(0, 2, "--json", func(r doctor.Report, table string) error {
+		said, _ := bad(r)
+		for _, want := range []string{"multicast: oxgw03/groupware does not hear oxgw01/groupware by multicast; nor the other way round",
+			"tcp: oxgw03/groupware can't connect to oxgw01/groupware at 10.77.0.1:57462: i/o timeout; nor the other way round"} {
+			if !slices.Contains(said, want) || !strings.Contains(table, "asked by way of oxgw02/groupware") {
+				return fmt.Errorf("cut off: the doctor says %q, not %q\n%s", said, want, table)
+			}
 		}
-	}
+		return nil
+	})
 	m.procs[2].Kill()
-	r, table = m.survey(1, 2, "--json")
-	said, _ = bad(r)
-	if len(said) == 0 || !strings.HasPrefix(said[0], "members: oxgw03/groupware could not be asked: ") || !strings.Contains(table, "not asked: ") {
-		t.Errorf("killed: the doctor says %q\n%s", said, table)
-	}
+	m.survey(1, 2, "--json", func(r doctor.Report, table string) error {
+		said, _ := bad(r)
+		if len(said) == 0 || !strings.HasPrefix(said[0], "members: oxgw03/groupware could not be asked: ") || !strings.Contains(table, "not asked: ") {
+			return fmt.Errorf("killed: the doctor says %q\n%s", said, table)
+		}
+		return nil
+	})
 }
 
 // missing waits until a link of a host is.
 func (m *members) missing(host int) {
-	lab.Eventually(m.t, 20*time.Second, func() error {
+	lab.Eventually(m.t, lab.Patience, func() error {
 		out, _ := m.hosts[host].command(m.bin, "lateral mesh").CombinedOutput()
 		if !strings.Contains(string(out), "missing") {
 			return fmt.Errorf("the mesh is complete:\n%s", out)

@@ -7,11 +7,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"lateral/cache"
+	"lateral/internal/history"
 	"lateral/internal/testutil/lab"
+	"lateral/web"
 )
 
 // A region that keeps evicting is reported, with the setting to raise.
@@ -21,11 +26,27 @@ func TestLastingEviction(t *testing.T) {
 	file, dir := filepath.Join(h.Dir, "cache.ccf"), filepath.Join(h.Dir, "run")
 	must(t, os.WriteFile(file, []byte("jcs.region.R.cacheattributes.Mode=replicate\njcs.region.R.cacheattributes.MaxObjects=1\n"), 0o600))
 	h.Start("lateral", "run", "--service", "s", "--config", file, "--runtime-dir", dir).WaitLine("msg=started", time.Minute)
-	key := 0
+	c := web.NewClient("s", filepath.Join(dir, "s.sock"))
+	t.Cleanup(c.Close)
+	var writer sync.WaitGroup
+	t.Cleanup(writer.Wait)
+	writer.Go(func() { // also while the doctor runs, so that each second has an eviction
+		ctx, tick := t.Context(), time.Tick(100*time.Millisecond)
+		for key := 0; ctx.Err() == nil; key++ {
+			if _, err := c.Do(ctx, cache.Command{Op: cache.Put, Region: "R", Key: fmt.Sprint(key), Value: cache.Value{Bytes: "v"}}); err != nil && ctx.Err() == nil {
+				t.Errorf("put: %v", err)
+				return
+			}
+			<-tick
+		}
+	})
 	lab.Eventually(t, 2*time.Minute, func() error {
-		key++
-		if err := h.Command("lateral", "put", "R", fmt.Sprint(key), "v", "--runtime-dir", dir).Run(); err != nil {
+		var health history.Health // far cheaper to poll than the doctor
+		if err := c.Dashboard(t.Context(), "health", &health); err != nil {
 			return err
+		}
+		if !slices.ContainsFunc(health.Findings, func(f history.Finding) bool { return f.Until-f.Since >= 10 }) {
+			return fmt.Errorf("nothing has lasted 10 s: %+v", health.Findings)
 		}
 		out, _ := h.Command("lateral", "doctor", "--runtime-dir", dir).CombinedOutput()
 		if said := strings.Join(strings.Fields(string(out)), " "); !strings.Contains(said, "health region R is evicting") || !strings.Contains(said, "raise MaxObjects") {

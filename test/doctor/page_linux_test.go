@@ -42,11 +42,28 @@ const (
 
 var trapBlocks = regexp.MustCompile("(?s)<!-- doctor: ([^\n]*) -->\n```text\n(.*?)```\n")
 
+const golden = "testdata/findings.txt"
+
+// offer records a text, and returns an error if the golden file has another. Callers
+// then ask the doctor again: what it measures on a busy machine varies.
+func (p *trapPage) offer(name, text string) error {
+	p.say(name, text)
+	if *rewrite {
+		return nil
+	}
+	b, err := os.ReadFile(golden)
+	for _, m := range trapBlocks.FindAllStringSubmatch(string(b), -1) {
+		if m[1] == name && m[2] != text {
+			return fmt.Errorf("%s, %s, has\n%sand the doctor says\n%s(-update writes it)", golden, name, m[2], text)
+		}
+	}
+	return err
+}
+
 // compare expects the output for every trap that was tried in the golden file, and
 // checks the examples that the manual shows.
 func (p *trapPage) compare(t *testing.T) {
 	t.Helper()
-	golden := filepath.Join("testdata", "findings.txt")
 	there := p.compareFile(t, golden)
 	for name := range p.said {
 		if !there[name] {

@@ -100,7 +100,7 @@ func (p *patient) serve(bin string) {
 	p.t.Helper()
 	p.proc = p.start(bin, "-c", p.trap.env+" exec lateral run --service groupware --config groupware/cache.ccf --runtime-dir run")
 	p.service = p.proc.PID
-	p.proc.WaitLine("msg=started", 20*time.Second)
+	p.proc.WaitLine("msg=started", lab.Patience)
 	p.eventually(bin, func(r doctor.Report) error { // a link may be there before an announcement
 		for _, f := range r.Findings {
 			if f.Check == "neighbours" && f.Severity != doctor.Ok {
@@ -112,7 +112,7 @@ func (p *patient) serve(bin string) {
 	for _, c := range p.trap.then {
 		if c == "@TWO" {
 			two := p.start(bin, "run", "--service", "two", "--config", "two", "--runtime-dir", "run")
-			two.WaitLine("msg=started", 20*time.Second)
+			two.WaitLine("msg=started", lab.Patience)
 			p.held = two.PID
 			continue
 		}
@@ -123,14 +123,14 @@ func (p *patient) serve(bin string) {
 // end stops the service.
 func (p *patient) end() {
 	p.proc.Signal(syscall.SIGTERM)
-	must(p.t, p.proc.Wait(20*time.Second))
+	must(p.t, p.proc.Wait(lab.Patience))
 }
 
 // eventually repeats the check until the report is right: running services need
 // some time.
 func (p *patient) eventually(bin string, right func(r doctor.Report) error) {
 	p.t.Helper()
-	lab.Eventually(p.t, 20*time.Second, func() error { return right(p.look(bin, "")) })
+	lab.Eventually(p.t, lab.Patience, func() error { return right(p.look(bin, "")) })
 }
 
 // mayRaise reports whether this process may raise its limit of open files. In
@@ -146,7 +146,7 @@ func (p *patient) harm(bin, line string) {
 	p.t.Helper()
 	if name, what, ok := strings.Cut(line, " "); ok && name == "@HOLD" {
 		holder := p.h.Start(filepath.Join(bin, "hold"), strings.Fields(what)...)
-		holder.WaitLine("held", 10*time.Second)
+		holder.WaitLine("held", lab.Patience)
 		p.held = holder.PID
 		return
 	}
@@ -189,15 +189,13 @@ func (p *patient) network(line string) bool {
 func (p *patient) named(bin string) (run []string) {
 	p.t.Helper()
 	var said []doctor.Finding
-	lab.Eventually(p.t, 20*time.Second, func() (err error) {
+	lab.Eventually(p.t, lab.Patience, func() (err error) {
 		run, said, err = p.judge(bin, p.look(bin, p.trap.env))
-		return err
-	})
-	for _, f := range said {
-		if p.page != nil {
-			p.page.say(p.trap.name, p.plain(f))
+		if err != nil || p.page == nil {
+			return err
 		}
-	}
+		return p.page.offer(p.trap.name, p.plain(said[len(said)-1]))
+	})
 	return run
 }
 
@@ -289,7 +287,7 @@ var fingerprints = regexp.MustCompile("fingerprint [0-9a-f]{8}")
 // the neighbours have answered.
 func (p *patient) green(bin, before string) {
 	p.t.Helper()
-	lab.Eventually(p.t, 20*time.Second, func() error {
+	lab.Eventually(p.t, lab.Patience, func() error {
 		if r := p.look(bin, before); r.ExitCode != 0 {
 			return fmt.Errorf("exit %d:\n%s", r.ExitCode, text(r))
 		}

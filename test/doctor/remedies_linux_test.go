@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"lateral/internal/doctor"
 	"lateral/internal/testutil/lab"
@@ -42,11 +41,6 @@ const had = `ip -o addr | sed 's/^[0-9]*: \([^ ]*\) *\(inet6\? [^ ]*\).*/address
 for f in -4 -6; do ip $f -o route show table main; ip $f -o route show table local; done | sed 's/ linkdown//; s/ expires [^ ]*//; s/^/route /'
 for a in 10.8.0.1 10.9.0.1 172.18.0.2 8.8.8.8 198.51.100.7; do echo "way to $a:" $(ip route get $a 2>&1 | sed 's/ uid.*//;q'); done
 ss -Hltun | awk '{print "socket", $1, $5}' | sort -u`
-
-// open is which ports of the host are not kept closed to containers and the VPN: what is refused is
-// open to whatever listens there later.
-const opened = `for who in "vpn 10.8.0.6" "box 172.18.0.1"; do set -- $who; for port in 22 57462; do
-	ip netns exec $1 timeout 0.5 bash -c "exec 3<>/dev/tcp/$2/$port" 2>/dev/null; test $? = 124 || echo "TCP $port from $1"; done; done`
 
 // TestRemediesCostNothing: on hosts with a VPN and containers, every command that the
 // doctor prints for any of the traps leaves the host the addresses, routes and ways that it had, and opens no
@@ -146,7 +140,7 @@ func (p *patient) unharmed(bin string, mend func() []string) (run []string) {
 		return strings.Split(strings.TrimSpace(string(out)), "\n")
 	}
 	var before []string
-	lab.Eventually(p.t, 10*time.Second, func() error { // addresses of IPv6 come by and by
+	lab.Eventually(p.t, lab.Patience, func() error { // addresses of IPv6 come by and by
 		now := look(had)
 		defer func() { before = now }()
 		if !slices.Equal(now, before) {
@@ -154,7 +148,7 @@ func (p *patient) unharmed(bin string, mend func() []string) (run []string) {
 		}
 		return nil
 	})
-	closed := look(opened)
+	open := p.openPorts()
 	run = mend()
 	after := look(had)
 	for _, line := range before {
@@ -162,12 +156,26 @@ func (p *patient) unharmed(bin string, mend func() []string) (run []string) {
 			p.t.Errorf("after %q the host has no more: %s\nbut\n%s", run, line, strings.Join(after, "\n"))
 		}
 	}
-	for _, line := range look(opened) {
-		if !slices.Contains(closed, line) {
+	for _, line := range p.openPorts() {
+		if !slices.Contains(open, line) {
 			p.t.Errorf("after %q the host is open to %s", run, line)
 		}
 	}
 	return run
+}
+
+// The probe tells filtered ports from those that accept or refuse connections.
+func TestOpenPorts(t *testing.T) {
+	t.Parallel()
+	p := &patient{t: t, h: lab.New(t, lab.Options{Hosts: 1}).Hosts[0], fill: strings.NewReplacer()}
+	bin := binaries(t)
+	p.furnish(bin)
+	for _, c := range slices.Concat(crowd, []string{"@HOLD tcp4 :57462", "iptables -A INPUT -i tun0 -j DROP"}) {
+		p.harm(bin, c)
+	}
+	if got, want := p.openPorts(), []string{"TCP 22 from box", "TCP 57462 from box"}; !slices.Equal(got, want) {
+		t.Errorf("open: %q, want %q", got, want)
+	}
 }
 
 // TestLoggedRemedies: the command that a service logs if there is no route to
@@ -199,12 +207,12 @@ func TestLoggedRemedies(t *testing.T) {
 				p.unharmed(bin, func() []string {
 					service := p.start(bin, "run", "--service", "groupware", "--config", "groupware", "--runtime-dir", "run")
 					defer service.Kill()
-					line := service.WaitLine("remedy=", 20*time.Second)
+					line := service.WaitLine("remedy=", lab.Patience)
 					_, remedy, _ := strings.Cut(line, `remedy="`)
 					remedy, _, _ = strings.Cut(remedy, `"`)
 					remedy = strings.Replace(remedy, "IFACE", "eth0", 1)
 					p.shell(bin, remedy)
-					service.WaitLine(`msg="discovery: multicast active" endpoint=A interface=eth0`, 20*time.Second)
+					service.WaitLine(`msg="discovery: multicast active" endpoint=A interface=eth0`, lab.Patience)
 					return []string{remedy}
 				})
 			})

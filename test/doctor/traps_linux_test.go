@@ -59,7 +59,7 @@ func TestTraps(t *testing.T) {
 	p.shell(bin, "ip addr add 10.77.0.250/24 dev eth0")                  // it is found there, too
 	p.write("helper.ccf", helperCCF())
 	service := p.start(bin, "run", "--service", "helper", "--config", "helper.ccf", "--runtime-dir", "run")
-	service.WaitLine("msg=started", 20*time.Second)
+	service.WaitLine("msg=started", lab.Patience)
 
 	pg := &trapPage{said: map[string]string{}}
 	room := make(chan struct{}, 10) // at once: each doctor is a process
@@ -154,7 +154,7 @@ var traps = []trap{
 	{name: "route on loopback", setUp: []string{"ip route replace 224.0.0.0/8 dev lo"}, check: "multicast-route", texts: []string{"only services of this host"}},
 	{name: "route into a container network", setUp: []string{"ip link add docker0 type bridge", "ip addr add 172.17.0.1/16 dev docker0", "ip link set docker0 up",
 		"ip link add v0 type veth peer name v1", "ip link set v0 master docker0 up", "ip link set v1 up", "ip route replace 224.0.0.0/8 dev docker0",
-		"for i in $(seq 100); do ip link show docker0 | grep -q LOWER_UP && break; sleep 0.05; done"},
+		"for i in $(seq 1200); do ip link show docker0 | grep -q LOWER_UP && break; sleep 0.05; done"},
 		check: "multicast-route", texts: []string{"docker0", "network of containers"}},
 	{name: "interface down", setUp: []string{"ip link set eth0 down"}, check: "interfaces", texts: []string{"eth0 is down"}},
 	{name: "cable out", setUp: []string{"@CABLE out"}, check: "interfaces", texts: []string{"eth0 is up but has no carrier"}, mend: func(f doctor.Finding) []string {
@@ -167,7 +167,7 @@ var traps = []trap{
 	{name: "only IPv6 addresses", setUp: []string{"printf '::1 localhost\\n%s %s\\n' $(ip -6 -o addr show dev eth0 scope global | sed 's/.*inet6 //; s/\\/.*//') $(hostname) >hosts", "mount --bind hosts /etc/hosts",
 		"ip addr del @ADDR/24 dev eth0"}, check: "multicast-route", texts: []string{"IPv4 packets need an IPv4 address", "give all members of the cluster an IPv6 group"}},
 	{name: "port of a bridge", ccf: with("Interface=eth0"), setUp: []string{"ip link add br0 type bridge", "ip addr flush dev eth0", "ip link set eth0 master br0", "ip addr add @ADDR/24 dev br0", "ip link set br0 up",
-		"for i in $(seq 100); do ip link show br0 | grep -q LOWER_UP && break; sleep 0.05; done"}, check: "interfaces", texts: []string{"eth0 is a port of bridge br0"}},
+		"for i in $(seq 1200); do ip link show br0 | grep -q LOWER_UP && break; sleep 0.05; done"}, check: "interfaces", texts: []string{"eth0 is a port of bridge br0"}},
 	{name: "loopback down", setUp: []string{"ip link set lo down"}, check: "interfaces", texts: []string{"lo is down"}},
 	{name: "multicast flag off", setUp: []string{"ip link set eth0 multicast off"}, check: "interfaces", texts: []string{"multicast flag off"}},
 	{name: "interface misspelt", ccf: with("Interface=eth7"), check: "interfaces", texts: []string{"there is no interface eth7"}},
@@ -182,7 +182,7 @@ var traps = []trap{
 		"sysctl -wq net.ipv4.conf.eth1.rp_filter=1 net.ipv4.conf.all.rp_filter=0"}, check: "rp-filter", texts: []string{"are dropped when they arrive on eth1", "/etc/sysctl.d"}},
 	{name: "snooping bridge", ccf: with("UdpDiscoveryAddr=239.1.2.3", "UdpDiscoveryPort=6793", "Interface=br0"), setUp: []string{"ip link add br0 type bridge mcast_snooping 1 mcast_querier 0",
 		"ip addr flush dev eth0", "ip link set eth0 master br0", "ip addr add @ADDR/24 dev br0", "ip link set br0 up",
-		"for i in $(seq 100); do ip link show br0 | grep -q LOWER_UP && break; sleep 0.05; done"},
+		"for i in $(seq 1200); do ip link show br0 | grep -q LOWER_UP && break; sleep 0.05; done"},
 		check: "snooping", texts: []string{"bridge br0 snoops"}},
 	{name: "old IGMP", ccf: with("UdpDiscoveryAddr=239.1.2.3", "UdpDiscoveryPort=6793", "Interface=eth0"), setUp: []string{"sysctl -wq net.ipv4.conf.eth0.force_igmp_version=1"},
 		check: "memberships", texts: []string{"IGMP version 1"}},
@@ -212,7 +212,7 @@ var traps = []trap{
 	{name: "peer's name is this host", ccf: with("UdpDiscoveryEnabled=false", "TcpServers=gw:57462"), setUp: []string{"printf '127.0.0.1 localhost\\n127.0.1.1 gw\\n@ADDR %s\\n' $(hostname) >hosts", "mount --bind hosts /etc/hosts"},
 		check: "peer-names", texts: []string{"the name gw resolves to 127.0.1.1", "dial itself"}, mend: fillIn("ADDRESS gw")},
 	{name: "peer's name leads elsewhere now", ccf: with("UdpDiscoveryEnabled=false", "TcpServers=gw:57472"), setUp: []string{"cp /etc/hosts hosts", "echo @HELPER gw >>hosts", "mount --bind hosts /etc/hosts"}, runs: true, anew: true,
-		then:  []string{"lateral mesh --wait 20s --nodes 2", "sed 's/.* gw$/10.77.0.250 gw/' /etc/hosts >new && cat new >/etc/hosts"},
+		then:  []string{"lateral mesh --wait 1m --nodes 2", "sed 's/.* gw$/10.77.0.250 gw/' /etc/hosts >new && cat new >/etc/hosts"},
 		check: "peer-address-changed", texts: []string{"the name gw resolves to 10.77.0.250, and the link of groupware with the peer of that name is with @HELPER", "restart groupware"}},
 	{name: "advertised loopback", ccf: with("AdvertiseHost=127.0.0.1"), check: "advertised", texts: []string{"which is loopback"}},
 	{name: "another cluster's name", ccf: with("ClusterName=test", "UdpDiscoveryPort=6795"), flags: "--listen 5s", check: "neighbours", texts: []string{`announces a cluster "default"`}},
@@ -232,7 +232,7 @@ jcs.auxiliary.DC.attributes.DiskPath=@DIR/spool
 	{name: "remote server somewhere else", ccf: plainCCF + `jcs.region.Shared=A,VC
 jcs.auxiliary.VC=lateral.remote.ValkeyCacheFactory
 jcs.auxiliary.VC.attributes.FailoverServers=127.0.0.1:6390
-`, setUp: []string{"redis-server --port 6379 --save '' --daemonize yes >redis.log", "for i in $(seq 100); do redis-cli ping >ping 2>&1; grep -q PONG ping && break; sleep 0.05; done"}, check: "remote-tier",
+`, setUp: []string{"redis-server --port 6379 --save '' --daemonize yes >redis.log", "for i in $(seq 1200); do redis-cli ping >ping 2>&1; grep -q PONG ping && break; sleep 0.05; done"}, check: "remote-tier",
 		texts: []string{"server of VC in groupware, 127.0.0.1:6390", "connection refused", "in place of SERVER:6379"}, mend: fillIn("sed -i ")},
 	{name: "container on a bridge", setUp: []string{"touch /run/.containerenv", "iptables -A INPUT -s @HELPER -p udp -j DROP"}, check: "neighbours",
 		texts: []string{"this is a container (", "--network host"}, mend: fillIn("sed -i ")},
@@ -243,7 +243,7 @@ jcs.auxiliary.VC.attributes.FailoverServers=127.0.0.1:6390
 	{name: "regions of two services differ", ccf: with("UdpDiscoveryPort=6803") + "jcs.region.Differs=A\n", setUp: []string{"mkdir two", "sed 's/=57462/=57461/' groupware/cache.ccf >two/cache.ccf",
 		"echo jcs.region.Differs.elementattributes.IsLateral=false >>two/cache.ccf"}, flags: "--config @DIR/two", check: "config", texts: []string{"IsLateral is true here and false there", "wire the region alike"}},
 	{name: "a member that has gone for good", ccf: with("UdpDiscoveryPort=6805", "AnnounceInterval=1s"), setUp: []string{"mkdir two", "sed 's/=57462/=57461/' groupware/cache.ccf >two/cache.ccf"}, runs: true,
-		then:  []string{"@TWO", "lateral mesh --wait 20s --nodes 3", "kill -9 @PID", "for i in $(seq 200); do lateral mesh | grep -q 'last heard' && break; sleep 0.1; done"},
+		then:  []string{"@TWO", "lateral mesh --wait 1m --nodes 3", "kill -9 @PID", "for i in $(seq 200); do lateral mesh | grep -q 'last heard' && break; sleep 0.5; done"},
 		check: "links", texts: []string{"1 of 3 links are up", "if @SELF/two is gone for good"}, mend: fillIn("lateral forget ")},
 }
 
