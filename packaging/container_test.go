@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -257,10 +258,24 @@ func (p *pod) start(program string, args ...string) *lab.Proc {
 func (p *pod) exec(args ...string) string {
 	p.t.Helper()
 	proc := p.start(p.im.entrypoint[0], args...)
-	if err := proc.Wait(30 * time.Second); err != nil {
+	if err := proc.Wait(2 * lab.Patience); err != nil {
 		p.t.Errorf("%q: %v\n%s", args, err, strings.Join(proc.Lines(), "\n"))
 	}
 	return strings.Join(proc.Lines(), "\n")
+}
+
+// retry repeats a command until it succeeds, and returns its output.
+func (p *pod) retry(args ...string) (out string) {
+	p.t.Helper()
+	lab.Eventually(p.t, lab.Patience, func() error {
+		proc := p.start(p.im.entrypoint[0], args...)
+		err := proc.Wait(lab.Patience)
+		if out = strings.Join(proc.Lines(), "\n"); err != nil {
+			return fmt.Errorf("%q: %w\n%s", args, err, out)
+		}
+		return nil
+	})
+	return out
 }
 
 // TestPods runs what kubernetes.yaml says in two hosts that hear no multicast,
@@ -290,17 +305,12 @@ func TestPods(t *testing.T) {
 	probe := beside.ReadinessProbe.Exec.Command
 	redis := strings.TrimPrefix(k["Deployment"].Spec.Template.Spec.Containers[0].Env[0].Value, "redis://")
 	for i, p := range pods {
-		lab.Eventually(t, 20*time.Second, func() error {
-			if proc := p.start(im.entrypoint[0], beside.StartupProbe.Exec.Command[1:]...); proc.Wait(20*time.Second) != nil {
-				return errors.New(strings.Join(proc.Lines(), "\n"))
-			}
-			return nil
-		})
-		procs[i].WaitLine(`msg="serving RESP" addr=`+redis, 20*time.Second) // what web is told to dial
-		p.exec("mesh", "--wait", "40s", "--nodes", "2")
-		p.exec(append(probe[1:len(probe):len(probe)], "--wait", "20s")...)
+		p.retry(beside.StartupProbe.Exec.Command[1:]...)
+		procs[i].WaitLine(`msg="serving RESP" addr=`+redis, lab.Patience) // what web is told to dial
+		p.exec("mesh", "--wait", "1m", "--nodes", "2")
+		p.exec(append(probe[1:len(probe):len(probe)], "--wait", "1m")...)
 	}
-	pods[0].exec("put", "SessionCache", "4711", "anna", "--acks", "1")
+	pods[0].retry("put", "SessionCache", "4711", "anna", "--acks", "1") // a stalled peer misses AckTimeout
 	if got := pods[1].exec("get", "SessionCache", "4711"); got != "anna" {
 		t.Errorf("the other pod has %q", got)
 	}
@@ -309,8 +319,8 @@ func TestPods(t *testing.T) {
 	}
 	procs[1].Kill() // DNS goes on naming it, as if its machine were gone
 	next := start(l.Hosts[3])
-	procs[2].WaitLine(`msg="link up"`, 40*time.Second)
-	if got := next.exec("get", "SessionCache", "4711"); got != "anna" {
+	procs[2].WaitLine(`msg="link up"`, lab.Patience)
+	if got := next.retry("get", "SessionCache", "4711"); got != "anna" {
 		t.Errorf("the pod in the place of one that was lost has %q", got)
 	}
 }

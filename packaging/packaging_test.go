@@ -204,7 +204,8 @@ var help string
 // runHelp is what lateral run --help prints.
 func runHelp(t *testing.T) string {
 	if help == "" {
-		out, err := exec.Command("go", "run", "lateral/cmd/lateral", "run", "--help").Output()
+		dist, _ := versions(t)
+		out, err := exec.Command(filepath.Join(dist, "lateral-linux-amd64"), "run", "--help").Output()
 		if err != nil {
 			t.Fatal(err)
 		}

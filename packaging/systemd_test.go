@@ -45,7 +45,7 @@ func cgroup(t *testing.T) *os.File {
 	t.Cleanup(func() {
 		f.Close()
 		_ = os.WriteFile(dir+"/cgroup.kill", []byte("1"), 0)
-		lab.Eventually(t, 20*time.Second, func() error { return unplant(dir) })
+		lab.Eventually(t, lab.Patience, func() error { return unplant(dir) })
 	})
 	return f
 }
@@ -106,7 +106,7 @@ func TestSystemd(t *testing.T) {
 func boot(t *testing.T, script string, packages ...string) string {
 	t.Helper()
 	group := cgroup(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	dir := t.TempDir()
 	c := exec.CommandContext(ctx, "unshare", append([]string{"--mount", "--net", "--pid", "--uts", "--ipc", "--cgroup", "--fork", "--kill-child", "--propagation", "private",

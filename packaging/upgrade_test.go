@@ -47,15 +47,13 @@ func (s *station) run(program string) {
 
 // write puts sessions one after the other until ctx ends, through all restarts.
 func (s *station) write(ctx context.Context) {
+	tick := time.Tick(2 * time.Millisecond)
 	for i := 0; ctx.Err() == nil; i++ {
+		<-tick
 		key := fmt.Sprintf("%s.%d", s.host.Name, i)
 		_, err := s.client.Do(ctx, cache.Command{Op: cache.Put, Region: "SessionCache", Key: cache.PlainKey(key), Value: cache.Value{Bytes: key}, Acks: 1})
 		if err != nil {
-			select { // stopped, or alone for the moment: nothing was promised
-			case <-ctx.Done():
-			case <-time.After(5 * time.Millisecond):
-			}
-			continue
+			continue // stopped, or alone for the moment: nothing was promised
 		}
 		s.mu.Lock()
 		s.acked = append(s.acked, key)

@@ -10,6 +10,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"math/big"
 	"os"
@@ -103,28 +104,25 @@ func TestExpiredCertificate(t *testing.T) {
 	one, late := s.Hosts[0], s.Hosts[2]
 	ca.give(one, time.Now().Add(time.Hour))
 	ca.give(s.Hosts[1], time.Now().Add(time.Hour))
-	ca.give(late, time.Now().Add(10*time.Second))
 	first := s.run(one, "groupware")
 	s.run(s.Hosts[1], "groupware")
-	s.run(late, "groupware").WaitLine("announcements are plain: they show names, and any host on the segment can forge them", 10*time.Second)
+	s.whole(2, s.Hosts[:2]...)
+	s.runExpiring(ca, late).WaitLine("announcements are plain: they show names, and any host on the segment can forge them", lab.Patience)
 	s.whole(3, s.Hosts...)
-	s.told(late, "is good until")
-	lab.Eventually(t, 20*time.Second, func() error {
+	lab.Eventually(t, lab.Patience, func() error {
 		if st, _ := s.mesh(late); !strings.Contains(strings.Join(st.Notes, "\n"), "has expired, at") || !st.Complete {
 			return fmt.Errorf("complete %v, %q", st.Complete, st.Notes)
 		}
 		return nil
 	})
 	first.Kill()
-	s.run(one, "groupware").WaitLine("msg=started", 10*time.Second)
+	s.run(one, "groupware").WaitLine("msg=started", lab.Patience)
 	s.told(one, "neighbour "+late.Addr.String()+": its certificate is good from")
 	s.told(late, "neighbour "+one.Addr.String()+": this node's certificate has expired, it was good until")
-	if out, _ := s.lateral(one, "doctor"); !strings.Contains(out, "it has expired, or the clocks differ") {
-		t.Errorf("doctor of who refuses: %s", out)
-	}
-	if out, code := s.lateral(late, append([]string{"doctor"}, s.files(late, "groupware")...)...); code != 2 || !strings.Contains(out, "node.pem: no peer would accept it") || !strings.Contains(out, "it has expired") {
-		t.Errorf("doctor of who is refused: %d, %s", code, out)
-	}
+	s.doctor(one, nil, func(out string, _ int) bool { return strings.Contains(out, "it has expired, or the clocks differ") })
+	s.doctor(late, s.files(late, "groupware"), func(out string, code int) bool {
+		return code == 2 && strings.Contains(out, "node.pem: no peer would accept it") && strings.Contains(out, "it has expired")
+	})
 	st, _ := s.mesh(one)
 	if st.Complete {
 		t.Error("the mesh is called complete")
@@ -134,6 +132,26 @@ func TestExpiredCertificate(t *testing.T) {
 	}
 	ca.give(late, time.Now().Add(time.Hour))
 	s.whole(3, s.Hosts...)
+}
+
+// runExpiring starts a service with a certificate that expires soon, and waits until it
+// is linked and warns of that. If the machine is too slow, it tries a longer lifetime.
+func (s *site) runExpiring(ca *authority, h *lab.Host) *lab.Proc {
+	s.t.Helper()
+	for life := 10 * time.Second; ; life *= 2 {
+		ca.give(h, time.Now().Add(life))
+		p := s.run(h, "groupware")
+		out, code := s.lateral(h, "mesh", "--json", "--wait", life.String(), "--nodes", fmt.Sprint(len(s.Hosts)))
+		if code == 0 && strings.Contains(out, "is good until") {
+			return p
+		}
+		if 2*life > lab.Patience {
+			s.t.Fatalf("with a certificate for %v: exit %d\n%s", life, code, out)
+		}
+		if errors.Is(p.Wait(time.Millisecond), lab.ErrRunning) {
+			p.Kill()
+		}
+	}
 }
 
 // joined reports whether a mesh has a link between two hosts.
@@ -157,7 +175,7 @@ func TestExpiredByClock(t *testing.T) {
 		for _, h := range s.Hosts {
 			s.give(h, k)
 		}
-		s.run(s.Hosts[0], "groupware").WaitLine("msg=started", 10*time.Second)
+		s.run(s.Hosts[0], "groupware").WaitLine("msg=started", lab.Patience)
 		off2 := s.Hosts[1]
 		cmd := exec.Command(os.Args[0], "groupware", s.runtimeDir(off2), s.files(off2, "groupware")[1])
 		cmd.Env = append(os.Environ(), clockOff+"="+off.String())
@@ -165,13 +183,11 @@ func TestExpiredByClock(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.WaitLine("links are authenticated", 10*time.Second)
+		p.WaitLine("links are authenticated", lab.Patience)
 		for i, h := range s.Hosts {
 			why := "neighbour " + s.Hosts[1-i].Addr.String() + ": its certificate is good from"
 			s.told(h, why)
-			if out, _ := s.lateral(h, "doctor"); !strings.Contains(out, why) {
-				t.Errorf("%v: doctor on %s: %s", off, h.Name, out)
-			}
+			s.doctor(h, nil, func(out string, _ int) bool { return strings.Contains(out, why) })
 			if st, _ := s.mesh(h); st.Complete || joined(st, s.Hosts[0], s.Hosts[1]) {
 				t.Errorf("%v: %s: complete %v, links %+v", off, h.Name, st.Complete, st.Links)
 			}

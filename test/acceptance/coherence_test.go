@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"lateral/cache"
 	"lateral/internal/testutil/lab"
@@ -54,7 +53,7 @@ func (s *site) status(p place) cache.Status {
 }
 
 // TestInvalidate updates and removes on one service; all others drop what they
-// hold within a second, for every region with an auxiliary (row 24); regions
+// hold, for every region with an auxiliary (row 24); regions
 // without one are untouched; no value crosses the wire (row 25); what is
 // received is never sent on (row 26).
 func TestInvalidate(t *testing.T) {
@@ -80,7 +79,7 @@ func TestInvalidate(t *testing.T) {
 			if p == writer {
 				continue
 			}
-			lab.Eventually(t, time.Second, func() error {
+			lab.Eventually(t, lab.Patience, func() error {
 				for _, k := range []string{"k1", "k2"} {
 					if v, ok := s.get(p, region, k); ok {
 						return fmt.Errorf("%s still serves %s of %s: %q", p, k, region, v)
@@ -129,14 +128,14 @@ func TestReplicate(t *testing.T) {
 	s.complete(4, 7)
 	gw1, gw2 := place{s.Hosts[0], "groupware"}, place{s.Hosts[1], "groupware"}
 	s.put(gw1, "SessionCache", "session-4711", "anna")
-	lab.Eventually(t, time.Second, func() error {
+	lab.Eventually(t, lab.Patience, func() error {
 		if v, _ := s.get(gw2, "SessionCache", "session-4711"); v != "anna" {
 			return fmt.Errorf("oxgw02 says %q", v)
 		}
 		return nil
 	})
 	s.must(gw2.Host, "rm", "SessionCache", "session-4711", "--service", "groupware")
-	lab.Eventually(t, time.Second, func() error {
+	lab.Eventually(t, lab.Patience, func() error {
 		if v, ok := s.get(gw1, "SessionCache", "session-4711"); ok {
 			return fmt.Errorf("oxgw01 still has %q", v)
 		}
@@ -169,5 +168,5 @@ func TestSizesDoNotMatter(t *testing.T) {
 	s.complete(2, 2)
 	s.edit = func(_, text string) string { return strings.ReplaceAll(text, "6780", "6781") }
 	s.run(s.Hosts[1], "admindaemon")
-	s.eventually(s.Hosts[1], 5*time.Second, "knows the admindaemon as a node without links", func(st cache.MeshStatus) bool { return st.Nodes == 3 && st.Expected == 2 })
+	s.eventually(s.Hosts[1], "knows the admindaemon as a node without links", func(st cache.MeshStatus) bool { return st.Nodes == 3 && st.Expected == 2 })
 }

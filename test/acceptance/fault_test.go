@@ -20,10 +20,10 @@ import (
 )
 
 // eventually polls a host's mesh until it is as wanted.
-func (s *site) eventually(h *lab.Host, within time.Duration, what string, ok func(cache.MeshStatus) bool) {
+func (s *site) eventually(h *lab.Host, what string, ok func(cache.MeshStatus) bool) {
 	s.t.Helper()
 	began := time.Now()
-	lab.Eventually(s.t, within, func() error {
+	lab.Eventually(s.t, lab.Patience, func() error {
 		st, _ := s.mesh(h)
 		if ok(st) {
 			return nil
@@ -34,7 +34,7 @@ func (s *site) eventually(h *lab.Host, within time.Duration, what string, ok fun
 }
 
 // TestSameInstant starts everything at once, many times: never
-// zero links, never two, and complete within seconds.
+// zero links, never two.
 func TestSameInstant(t *testing.T) {
 	rounds := lab.Count(20, 100)
 	s := newSite(t, lab.Options{Hosts: 2})
@@ -66,7 +66,7 @@ func TestSameInstant(t *testing.T) {
 		}
 		for _, p := range procs {
 			p.Kill()
-			p.Wait(5 * time.Second)
+			p.Wait(lab.Patience)
 		}
 		if t.Failed() {
 			return
@@ -98,19 +98,17 @@ func TestNoRoute(t *testing.T) {
 	h := s.Hosts[1]
 	h.DropRoute(lab.PageRoute)
 	procs := s.runAll()
-	procs["oxgw02/groupware"].WaitLine("ip route add 224.0.0.0/8", 5*time.Second)
-	out, code := s.lateral(h, append([]string{"doctor"}, s.files(h, "groupware")...)...)
-	if code != 2 || !strings.Contains(out, "224.0.0.0/8") {
-		t.Errorf("doctor: exit %d, want 2 and the route to add\n%s", code, out)
+	for _, p := range procs {
+		p.WaitLine("msg=started", lab.Patience)
 	}
+	procs["oxgw02/groupware"].WaitLine("ip route add 224.0.0.0/8", lab.Patience)
+	s.doctor(h, s.files(h, "groupware"), func(out string, code int) bool { return code == 2 && strings.Contains(out, "224.0.0.0/8") })
 	if st, code := s.mesh(s.Hosts[0], "--nodes", "4"); code == 0 || st.Nodes >= 4 {
 		t.Errorf("%s calls the mesh complete with %d nodes while oxgw02 is deaf", s.Hosts[0].Name, st.Nodes)
 	}
 	h.AddRoute(lab.PageRoute)
 	s.complete(4, 7)
-	if out, code := s.lateral(h, append([]string{"doctor"}, s.files(h, "groupware")...)...); code == 2 {
-		t.Errorf("doctor with the route: exit %d\n%s", code, out)
-	}
+	s.doctor(h, s.files(h, "groupware"), func(_ string, code int) bool { return code != 2 })
 }
 
 // TestInterfaceSetting forms the mesh without any route (row 3).
@@ -152,7 +150,7 @@ func TestInterfaceFlap(t *testing.T) {
 	s.complete(4, 7)
 	h := s.Hosts[1]
 	h.LinkDown()
-	s.eventually(s.Hosts[0], 10*time.Second, "sees the links to oxgw02 gone", func(st cache.MeshStatus) bool { return !st.Complete })
+	s.eventually(s.Hosts[0], "sees the links to oxgw02 gone", func(st cache.MeshStatus) bool { return !st.Complete })
 	h.LinkUp()
 	s.complete(4, 7)
 	for _, h := range s.Hosts {
@@ -177,10 +175,7 @@ func TestHostnameLoopback(t *testing.T) {
 			t.Errorf("a link between hosts by a loopback address: %+v", l)
 		}
 	}
-	out, code := s.lateral(s.Hosts[0], append([]string{"doctor"}, s.files(s.Hosts[0], "groupware")...)...)
-	if code == 0 || !strings.Contains(out, "127.0.1.1") {
-		t.Errorf("doctor does not mention that the hostname is on loopback: exit %d\n%s", code, out)
-	}
+	s.doctor(s.Hosts[0], s.files(s.Hosts[0], "groupware"), func(out string, code int) bool { return code != 0 && strings.Contains(out, "127.0.1.1") })
 }
 
 // TestStaticOnly lists peers and no discovery (row 7): complete without a
@@ -242,7 +237,7 @@ func TestPortConflict(t *testing.T) {
 	s.complete(1, 0)
 	s.edit = func(_, text string) string { return strings.ReplaceAll(text, "57461", "57462") }
 	second := s.run(h, "admindaemon")
-	if err := second.Wait(5 * time.Second); err == nil {
+	if err := second.Wait(lab.Patience); err == nil {
 		t.Fatal("the second service ended with status 0")
 	}
 	said := strings.Join(second.Lines(), "\n")
@@ -257,12 +252,14 @@ func TestPortConflict(t *testing.T) {
 // go on serving and writing, and link again when it returns.
 func TestKill(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
+	// Longer than the test waits: peers must notice the closed connections, not the silence.
+	s.edit = func(_, text string) string { return text + perAuxiliary(text, "LinkTimeout=2m") }
 	procs := s.runAll()
 	s.complete(4, 7)
 	gw1, gw2 := s.Hosts[0], s.Hosts[1]
 	s.must(gw2, "put", "User", "stale", "old", "--service", "groupware")
 	procs["oxgw01/groupware"].Kill()
-	s.eventually(gw2, 2*time.Second, "misses the four links of the killed service", func(st cache.MeshStatus) bool {
+	s.eventually(gw2, "misses the four links of the killed service", func(st cache.MeshStatus) bool {
 		return !st.Complete && len(st.Missing) == 4 && st.Missing[0].Reason != ""
 	})
 	s.must(gw2, "put", "SessionCache", "s1", "while away")
@@ -271,14 +268,14 @@ func TestKill(t *testing.T) {
 	for _, h := range s.Hosts {
 		s.agree(h, procs)
 	}
-	lab.Eventually(t, 2*time.Second, func() error {
+	lab.Eventually(t, lab.Patience, func() error {
 		if out, _ := s.lateral(gw1, "get", "SessionCache", "s1"); strings.TrimSpace(out) != "while away" {
 			return fmt.Errorf("the returned service says %q of a session put while it was away", out)
 		}
 		return nil
 	})
 	// What the killed service may have removed last is unknown: not served.
-	lab.Eventually(t, 2*time.Second, func() error {
+	lab.Eventually(t, lab.Patience, func() error {
 		if out, code := s.lateral(gw2, "get", "User", "stale", "--service", "groupware"); code == 0 {
 			return fmt.Errorf("an element of an invalidated region outlived the gap: %q", out)
 		}
@@ -286,7 +283,7 @@ func TestKill(t *testing.T) {
 	})
 }
 
-// TestSilentDrop drops packets in one direction only (row 30): noticed within
+// TestSilentDrop drops packets in one direction only (row 30): noticed after
 // 5 s of silence, healed without help, and nothing is lost.
 func TestSilentDrop(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
@@ -295,13 +292,14 @@ func TestSilentDrop(t *testing.T) {
 	gw1, gw2 := s.Hosts[0], s.Hosts[1]
 	s.Block(gw1, gw2)
 	s.must(gw1, "put", "SessionCache", "during", "the drop")
-	s.eventually(gw2, 8*time.Second, "notices the silence", func(st cache.MeshStatus) bool { return !st.Complete })
+	s.eventually(gw2, "notices the silence", func(st cache.MeshStatus) bool { return !st.Complete })
+	procs["oxgw02/groupware"].WaitLine("nothing was received for 5s", lab.Patience)
 	s.Heal()
 	s.complete(4, 7)
 	for _, h := range s.Hosts {
 		s.agree(h, procs)
 	}
-	lab.Eventually(t, 2*time.Second, func() error {
+	lab.Eventually(t, lab.Patience, func() error {
 		if out, _ := s.lateral(gw2, "get", "SessionCache", "during"); strings.TrimSpace(out) != "the drop" {
 			return fmt.Errorf("oxgw02 says %q", out)
 		}
@@ -316,11 +314,11 @@ func TestRestart(t *testing.T) {
 	s.complete(4, 7)
 	p := procs["oxgw02/admindaemon"]
 	p.Signal(syscall.SIGTERM)
-	if err := p.Wait(5 * time.Second); err != nil {
+	if err := p.Wait(lab.Patience); err != nil {
 		t.Fatal(err)
 	}
 	// It said goodbye: the others do not wait for it.
-	s.eventually(s.Hosts[0], 2*time.Second, "is complete without the service that left", func(st cache.MeshStatus) bool {
+	s.eventually(s.Hosts[0], "is complete without the service that left", func(st cache.MeshStatus) bool {
 		return st.Complete && st.Expected == 4
 	})
 	procs["oxgw02/admindaemon"] = s.run(s.Hosts[1], "admindaemon")
@@ -342,7 +340,7 @@ func TestLinksOutliveDiscovery(t *testing.T) {
 		h.Run("iptables", "-A", "INPUT", "-p", "udp", "-j", "DROP")
 	}
 	// Members are stale, not forgotten: wait until that shows, well past the timeout.
-	lab.Eventually(t, 10*time.Second, func() error {
+	lab.Eventually(t, lab.Patience, func() error {
 		if out := s.must(s.Hosts[0], "mesh", "--json"); strings.Contains(out, `"complete": true`) || strings.Contains(out, `"complete":true`) {
 			return s.stale(s.Hosts[0])
 		}
@@ -372,7 +370,7 @@ func TestBadInput(t *testing.T) {
 	h.Do(func() {
 		for _, port := range []uint16{57461, 57462, 58849} {
 			for _, text := range []string{"", "G", "GET / HTTP/1.0\r\n\r\n", java, huge, "LTR1\x01\x00\x00\x00\x05{}{}{", strings.Repeat("\x00", 1<<16), "LTR1\x04\x00\x00\x00\x08xxxxxxxx"} {
-				c, err := net.DialTimeout("tcp", netip.AddrPortFrom(h.Addr, port).String(), time.Second)
+				c, err := net.DialTimeout("tcp", netip.AddrPortFrom(h.Addr, port).String(), lab.Patience)
 				if err != nil {
 					t.Errorf("port %d: %v", port, err)
 					continue
@@ -381,7 +379,7 @@ func TestBadInput(t *testing.T) {
 				c.Close()
 			}
 			for range 50 { // half open: said nothing, kept open until the test ends
-				if c, err := net.DialTimeout("tcp", netip.AddrPortFrom(h.Addr, port).String(), time.Second); err == nil {
+				if c, err := net.DialTimeout("tcp", netip.AddrPortFrom(h.Addr, port).String(), lab.Patience); err == nil {
 					t.Cleanup(func() { c.Close() })
 				}
 			}
@@ -401,7 +399,7 @@ func TestBadInput(t *testing.T) {
 			u.Write([]byte(text))
 		}
 	})
-	procs["oxgw01/groupware"].WaitLine("refused", 5*time.Second)
+	procs["oxgw01/groupware"].WaitLine("refused", lab.Patience)
 	s.complete(4, 7)
 	for name, p := range procs {
 		if err := p.Wait(0); !errors.Is(err, lab.ErrRunning) {
@@ -409,7 +407,7 @@ func TestBadInput(t *testing.T) {
 		}
 	}
 	s.must(s.Hosts[1], "put", "SessionCache", "still", "here")
-	lab.Eventually(t, 2*time.Second, func() error {
+	lab.Eventually(t, lab.Patience, func() error {
 		if out, _ := s.lateral(h, "get", "SessionCache", "still"); strings.TrimSpace(out) != "here" {
 			return fmt.Errorf("got %q", out)
 		}

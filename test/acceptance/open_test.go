@@ -30,12 +30,12 @@ func TestWithoutSecret(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	h, evil := s.Hosts[0], s.Hosts[1]
 	p := s.run(h, "groupware")
-	p.WaitLine(open, 10*time.Second)
-	p.WaitLine("msg=started", 10*time.Second)
+	p.WaitLine(open, lab.Patience)
+	p.WaitLine("msg=started", lab.Patience)
 	s.told(h, open)
-	if out, _ := s.lateral(h, append([]string{"doctor"}, s.files(h, "groupware")...)...); !strings.Contains(out, "no cluster secret for LTCP, which listens on TCP port 57462 beyond loopback") {
-		t.Errorf("doctor: %s", out)
-	}
+	s.doctor(h, s.files(h, "groupware"), func(out string, _ int) bool {
+		return strings.Contains(out, "no cluster secret for LTCP, which listens on TCP port 57462 beyond loopback")
+	})
 	socket := filepath.Join(s.runtimeDir(h), "groupware.sock")
 	if err := shows(t, socket, open); err != nil {
 		t.Errorf("dashboard: %v", err)
@@ -57,12 +57,12 @@ func TestWithoutSecret(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	p.WaitLine("a hello frame declares", 5*time.Second)
+	p.WaitLine("a hello frame declares", lab.Patience)
 }
 
 // shows waits for a text among the events of a dashboard.
 func shows(t *testing.T, socket, text string) error {
-	c := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	c := &http.Client{Timeout: lab.Patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", socket)
 	}}}
 	res, err := c.Get("http://localhost/dashboard/events")
@@ -96,9 +96,9 @@ func TestJavaUnderSecret(t *testing.T) {
 		h := s.Hosts[0]
 		s.give(h, secret.New())
 		p := s.run(h, "groupware")
-		p.WaitLine("msg=started", 10*time.Second)
+		p.WaitLine("msg=started", lab.Patience)
 		if allowed {
-			p.WaitLine("Java nodes are accepted without authentication", time.Second)
+			p.WaitLine("Java nodes are accepted without authentication", lab.Patience)
 		}
 		for from, may := range map[*lab.Host]bool{s.Hosts[1]: false, h: allowed} {
 			to := "127.0.0.1:57462"
@@ -111,7 +111,11 @@ func TestJavaUnderSecret(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.Write([]byte{0xac, 0xed, 0, 5})
-			c.SetReadDeadline(time.Now().Add(3 * time.Second)) // beyond OpenTimeOut
+			wait := lab.Patience
+			if may {
+				wait = 3 * time.Second // it stays open beyond OpenTimeOut
+			}
+			c.SetReadDeadline(time.Now().Add(wait))
 			_, err = io.Copy(io.Discard, c)
 			if spoken := os.IsTimeout(err); spoken != may {
 				t.Errorf("allowed %v: a Java node on %s is spoken to: %v (%v)", allowed, from.Name, spoken, err)

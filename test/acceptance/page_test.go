@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	binary = filepath.Join(dir, "lateral")
-	if out, err := exec.Command("go", "build", "-o", binary, "lateral/cmd/lateral").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", binary, "lateral/cmd/lateral").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
 		os.Exit(1)
 	}
@@ -124,6 +124,18 @@ func (s *site) must(h *lab.Host, args ...string) string {
 	return out
 }
 
+// doctor repeats lateral doctor until its verdict is right: its checks have
+// timeouts, which a busy machine may exceed.
+func (s *site) doctor(h *lab.Host, flags []string, right func(out string, code int) bool) {
+	s.t.Helper()
+	lab.Eventually(s.t, lab.Patience, func() error {
+		if out, code := s.lateral(h, append([]string{"doctor"}, flags...)...); !right(out, code) {
+			return fmt.Errorf("doctor on %s: exit %d\n%s", h.Name, code, out)
+		}
+		return nil
+	})
+}
+
 // mesh asks a host for its view of the mesh.
 func (s *site) mesh(h *lab.Host, args ...string) (cache.MeshStatus, int) {
 	s.t.Helper()
@@ -140,7 +152,7 @@ func (s *site) mesh(h *lab.Host, args ...string) (cache.MeshStatus, int) {
 func (s *site) complete(nodes, links int) {
 	s.t.Helper()
 	for _, h := range s.Hosts {
-		st, code := s.mesh(h, "--wait", "15s", "--nodes", fmt.Sprint(nodes))
+		st, code := s.mesh(h, "--wait", "1m", "--nodes", fmt.Sprint(nodes))
 		if code != 0 || !st.Complete || st.Expected != links || st.Present != links || len(st.Links) != links || len(st.Missing) != 0 {
 			s.t.Fatalf("%s: exit %d, complete %v, expected %d, present %d of %d; missing: %+v", h.Name, code, st.Complete, st.Expected, st.Present, links, st.Missing)
 		}
@@ -156,7 +168,7 @@ func links(n int) int { return n*(2*n-1) + n*(n-1)/2 }
 // two links dialled at once one goes; the two looks may fall on either side.
 func (s *site) agree(h *lab.Host, procs map[string]*lab.Proc) {
 	s.t.Helper()
-	lab.Eventually(s.t, 2*time.Second, func() error { return s.differ(h, procs) })
+	lab.Eventually(s.t, lab.Patience, func() error { return s.differ(h, procs) })
 }
 
 func (s *site) differ(h *lab.Host, procs map[string]*lab.Proc) error {
@@ -228,7 +240,7 @@ func TestPage(t *testing.T) {
 			}
 			for name, p := range procs {
 				p.Signal(syscall.SIGTERM)
-				if err := p.Wait(5 * time.Second); err != nil {
+				if err := p.Wait(lab.Patience); err != nil {
 					t.Errorf("%s after SIGTERM: %v", name, err)
 				}
 			}

@@ -38,7 +38,7 @@ func TestRollingSecret(t *testing.T) {
 		for j, h := range s.Hosts {
 			was := count(procs[j], "cluster secrets reloaded")
 			s.give(h, step...)
-			lab.Eventually(t, 10*time.Second, func() error {
+			lab.Eventually(t, lab.Patience, func() error {
 				if count(procs[j], "cluster secrets reloaded") == was {
 					return errors.New("the file is not read again")
 				}
@@ -55,7 +55,7 @@ func TestRollingSecret(t *testing.T) {
 	newest := stop()
 	for k, p := range procs {
 		var gaps []time.Duration
-		lab.Eventually(t, 10*time.Second, func() (err error) { // a link that is up may have been said on one side only
+		lab.Eventually(t, lab.Patience, func() (err error) { // a link that is up may have been said on one side only
 			gaps, err = outages(p)
 			return err
 		})
@@ -66,7 +66,7 @@ func TestRollingSecret(t *testing.T) {
 	}
 	for _, h := range s.Hosts {
 		c := s.client(h)
-		lab.Eventually(t, 10*time.Second, func() error {
+		lab.Eventually(t, lab.Patience, func() error {
 			for k, want := range newest {
 				rep, err := c.Do(t.Context(), cache.Command{Op: cache.Get, Region: "SessionCache", Key: k, Origin: cache.LocalOnly})
 				if err != nil || rep.Element.Value.Bytes != want {
@@ -78,7 +78,7 @@ func TestRollingSecret(t *testing.T) {
 	}
 	procs[0].Kill()
 	s.give(s.Hosts[0], old)
-	s.run(s.Hosts[0], "groupware").WaitLine("msg=started", 10*time.Second)
+	s.run(s.Hosts[0], "groupware").WaitLine("msg=started", lab.Patience)
 	s.told(s.Hosts[1], "uses another secret, fingerprint "+old.Fingerprint())
 }
 
@@ -91,7 +91,8 @@ func (s *site) write(h *lab.Host) (stop func() map[string]string) {
 	n, slowest := 0, time.Duration(0)
 	var all sync.WaitGroup
 	all.Go(func() {
-		for ; ctx.Err() == nil; n++ {
+		for tick := time.Tick(2 * time.Millisecond); ctx.Err() == nil; n++ {
+			<-tick
 			key, value, began := fmt.Sprint("k", n%500), fmt.Sprint("v", n), time.Now()
 			if _, err := c.Do(context.WithoutCancel(ctx), cache.Command{Op: cache.Put, Region: "SessionCache", Key: key, Value: cache.Value{Bytes: value}}); err != nil {
 				s.t.Errorf("put %d: %v", n, err)

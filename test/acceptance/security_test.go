@@ -70,7 +70,7 @@ func (s *site) whole(nodes int, hosts ...*lab.Host) (st cache.MeshStatus) {
 	s.t.Helper()
 	for _, h := range hosts {
 		var code int
-		if st, code = s.mesh(h, "--wait", "20s", "--nodes", fmt.Sprint(nodes)); code != 0 || st.Nodes != nodes {
+		if st, code = s.mesh(h, "--wait", "1m", "--nodes", fmt.Sprint(nodes)); code != 0 || st.Nodes != nodes {
 			s.t.Fatalf("%s: exit %d, %d nodes, missing %+v, %q", h.Name, code, st.Nodes, st.Missing, st.Notes)
 		}
 	}
@@ -80,7 +80,7 @@ func (s *site) whole(nodes int, hosts ...*lab.Host) (st cache.MeshStatus) {
 // told waits for a note of a host's mesh.
 func (s *site) told(h *lab.Host, text string) {
 	s.t.Helper()
-	lab.Eventually(s.t, 10*time.Second, func() error {
+	lab.Eventually(s.t, lab.Patience, func() error {
 		st, _ := s.mesh(h)
 		if all := strings.Join(st.Notes, "\n"); !strings.Contains(all, text) {
 			return fmt.Errorf("%s does not tell %q but %q", h.Name, text, all)
@@ -104,7 +104,7 @@ func TestNothingInClear(t *testing.T) {
 		s.runAll()
 		s.complete(4, 7)
 		s.must(s.Hosts[0], "put", "--service", "groupware", "SessionCache", "key-of-anna", "value-of-anna")
-		lab.Eventually(t, 5*time.Second, func() error {
+		lab.Eventually(t, lab.Patience, func() error {
 			if out, _ := s.lateral(s.Hosts[1], "get", "--service", "groupware", "SessionCache", "key-of-anna"); !strings.Contains(out, "value-of-anna") {
 				return errors.New(out)
 			}
@@ -143,19 +143,20 @@ func TestStrangers(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := s.run(evil, "groupware")
-	p.WaitLine("chmod 600 "+filepath.Join(evil.Dir, "etc", "cluster.secret"), 10*time.Second)
-	if err := p.Wait(10 * time.Second); err == nil {
+	p.WaitLine("chmod 600 "+filepath.Join(evil.Dir, "etc", "cluster.secret"), lab.Patience)
+	if err := p.Wait(lab.Patience); err == nil {
 		t.Error("it runs with a loose file")
 	}
 	if err := os.Chmod(loose, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	p = s.run(evil, "groupware")
+	p.WaitLine("msg=started", lab.Patience)
 	s.told(members[0], "neighbour "+evil.Addr.String()+" uses another secret, fingerprint "+theirs.Fingerprint())
 	s.told(evil, "uses another secret, fingerprint "+ours.Fingerprint())
-	if out, _ := s.lateral(members[0], "doctor"); !strings.Contains(out, "uses another secret, fingerprint "+theirs.Fingerprint()) {
-		t.Errorf("doctor: %s", out)
-	}
+	s.doctor(members[0], nil, func(out string, _ int) bool {
+		return strings.Contains(out, "uses another secret, fingerprint "+theirs.Fingerprint())
+	})
 	if st, _ := s.mesh(evil); st.Nodes != 1 || len(st.Links) > 0 {
 		t.Errorf("with another secret: %+v", st)
 	}
@@ -273,8 +274,8 @@ func TestFlood(t *testing.T) {
 		}
 	}
 	drip := dial()
-	drip.Write([]byte{0x16, 3, 1, 1, 0})
-	lab.Eventually(t, 10*time.Second, func() error {
+	drip.Write([]byte{0x16, 3, 1, 0x10, 0}) // more than the test will send
+	lab.Eventually(t, lab.Patience, func() error {
 		if _, err := drip.Write([]byte{1}); err == nil {
 			return errors.New("a byte at a time goes on")
 		}
@@ -300,6 +301,8 @@ func (s *site) computes(members []*lab.Host, evil *lab.Host, victim *lab.Proc) {
 	var all sync.WaitGroup
 	var begun, denied atomic.Int64
 	ring := secret.NewRing(nil, secret.New())
+	const enough = 1000 // denials
+	tick := time.Tick(5 * time.Millisecond)
 	for range 8 {
 		all.Go(func() {
 			for ctx.Err() == nil {
@@ -314,6 +317,9 @@ func (s *site) computes(members []*lab.Host, evil *lab.Host, victim *lab.Proc) {
 					denied.Add(1)
 				}
 				c.Close()
+				if denied.Load() >= enough {
+					<-tick // still many times the rate that is allowed
+				}
 			}
 		})
 	}
@@ -321,11 +327,11 @@ func (s *site) computes(members []*lab.Host, evil *lab.Host, victim *lab.Proc) {
 	p := s.run(members[1], "groupware")
 	s.whole(2, members...)
 	s.must(members[1], "put", "--service", "groupware", "SessionCache", "k", "during")
-	lab.Eventually(s.t, 10*time.Second, func() error {
+	lab.Eventually(s.t, lab.Patience, func() error {
 		if out, _ := s.lateral(members[0], "get", "--service", "groupware", "SessionCache", "k"); !strings.Contains(out, "during") {
 			return errors.New(out)
 		}
-		if denied.Load() < 1000 {
+		if denied.Load() < enough {
 			return fmt.Errorf("%d of %d were denied", denied.Load(), begun.Load())
 		}
 		return nil
@@ -357,7 +363,7 @@ func cpuOf(t *testing.T, p *lab.Proc) time.Duration {
 // ends waits for the other side to close, and returns what it said before.
 func ends(c net.Conn) (said []byte, err error) {
 	defer c.Close()
-	c.SetReadDeadline(time.Now().Add(10 * time.Second))
+	c.SetReadDeadline(time.Now().Add(lab.Patience))
 	if said, err = io.ReadAll(c); errors.Is(err, syscall.ECONNRESET) {
 		err = nil
 	}

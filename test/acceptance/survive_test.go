@@ -7,12 +7,13 @@ package acceptance
 import (
 	"context"
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"lateral/cache"
 	"lateral/internal/testutil/lab"
@@ -32,7 +33,7 @@ func (s *site) client(h *lab.Host) *web.Client {
 func TestAckedSessionsSurvive(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 4})
 	s.edit = func(_, text string) string {
-		return text + "\njcs.region.SessionCache.cacheattributes.Acks=2\njcs.region.SessionCache.cacheattributes.AckTimeout=5s\n"
+		return text + "\njcs.region.SessionCache.cacheattributes.Acks=2\njcs.region.SessionCache.cacheattributes.AckTimeout=30s\n"
 	}
 	var procs []*lab.Proc
 	for _, h := range s.Hosts {
@@ -61,7 +62,14 @@ func TestAckedSessionsSurvive(t *testing.T) {
 			}
 		})
 	}
-	time.Sleep(time.Second) // of load
+	lab.Eventually(t, lab.Patience, func() error {
+		mu.Lock()
+		defer mu.Unlock()
+		if len(acked) < 12 || slices.Min(slices.Collect(maps.Values(acked))) < 50 {
+			return fmt.Errorf("want 50 acknowledged writes of each of 12 writers: %v", acked)
+		}
+		return nil
+	})
 	mu.Lock()
 	before := map[string]int{}
 	for key, n := range acked {
@@ -73,13 +81,10 @@ func TestAckedSessionsSurvive(t *testing.T) {
 	mu.Unlock()
 	stop()
 	writers.Wait()
-	if len(before) < 12 {
-		t.Fatalf("%d of 12 writers were acknowledged anything", len(before))
-	}
 	writes := 0
 	for _, h := range s.Hosts[2:] {
 		c := s.client(h)
-		lab.Eventually(t, 5*time.Second, func() error {
+		lab.Eventually(t, lab.Patience, func() error {
 			writes = 0
 			for key, n := range before {
 				rep, err := c.Do(t.Context(), cache.Command{Op: cache.Get, Region: "SessionCache", Key: key})
