@@ -68,9 +68,9 @@ func (x ExactLink) frame(kind byte, data []byte) []byte {
 	return b
 }
 
-// Send queues a message, unless it is too large or the queue is full.
+// Send writes or queues a message, unless it is too large or the queue is full.
 func (x ExactLink) Send(message []byte) bool {
-	return len(message) <= exactPart && x.l.queueFrame(x.frame(exactWhole, message))
+	return len(message) <= exactPart && x.l.sendFrame(x.frame(exactWhole, message))
 }
 
 // Stream sends a message in parts, between which other frames pass.

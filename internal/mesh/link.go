@@ -129,6 +129,7 @@ type link struct {
 	holdDue   atomic.Bool
 	toldHolds map[uint64]bool // owned by the write loop: this node's locks that the peer has been sent
 
+	bypass     bypass
 	exactParts []byte        // owned by the read loop: the message that is arriving in parts
 	exactTurn  chan struct{} // held while one is sent
 

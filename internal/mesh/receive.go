@@ -79,6 +79,7 @@ func (in *input) readConn(p []byte) (int, error) {
 // read is the loop that applies what arrives. It returns the reason why the link ended.
 func (l *link) read() error {
 	l.in.timeout.Store(int64(l.m.c.LinkTimeout))
+	l.in.raw, _ = netconn.Raw(l.conn) // the hello has been read, so a netconn.Wrapper can be left out
 	var buf []byte
 	for {
 		t, p, err := readFrame(l.in, buf)

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
+	"sync"
 	"time"
 
 	"lateral/internal/changelog"
@@ -21,18 +22,19 @@ func (l *link) write(ctx context.Context) error {
 	l.beaten = time.Now()
 	_, out := netconn.Raw(l.conn)
 	var (
-		cur   *changelog.Cursor
-		names int
-		buf   = make([]byte, 0, 512)
-		space [5][]byte
-		lease []byte
-		front []byte
+		cur    *changelog.Cursor
+		names  int
+		buf    = make([]byte, 0, 512)
+		space  [5][]byte
+		lease  []byte
+		front  []byte
+		unsent []byte
 	)
 	for {
 		if cap(buf) > maxKept {
 			buf = nil
 		}
-		buf = l.small(buf[:0], beat)
+		buf, unsent = l.small(append(buf[:0], unsent...), beat), nil
 		if cur == nil {
 			cur, buf = l.position(buf)
 		}
@@ -54,8 +56,9 @@ func (l *link) write(ctx context.Context) error {
 			if l.farewellSent() {
 				return l.hangUp()
 			}
+			l.bypass.open(out)
 			l.idle(ctx, cur)
-			if ctx.Err() != nil {
+			if unsent = l.bypass.close(); ctx.Err() != nil {
 				return ctx.Err()
 			}
 			continue
@@ -67,6 +70,47 @@ func (l *link) write(ctx context.Context) error {
 			return cause(err)
 		}
 	}
+}
+
+// A bypass lets other goroutines write to a plain socket while the write loop is idle, which
+// spares waking it.
+type bypass struct {
+	mu     sync.Mutex        // guards the fields below
+	out    netconn.TryWriter // nil while the write loop has work
+	unsent []byte            // the rest of a frame
+}
+
+func (b *bypass) open(out netconn.BuffersWriter) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.out, _ = out.(netconn.TryWriter)
+}
+
+// close returns what has to be written first.
+func (b *bypass) close() (unsent []byte) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	unsent, b.unsent, b.out = b.unsent, nil, nil
+	return unsent
+}
+
+// sendFrame is queueFrame, but writes the frame itself if no other is before it.
+func (l *link) sendFrame(f []byte) bool {
+	b := &l.bypass
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	l.mu.Lock()
+	first := len(l.queue) == 0
+	l.mu.Unlock()
+	if b.out == nil || !first {
+		return l.queueFrame(f)
+	}
+	n := b.out.TryWrite(f)
+	if l.m.counters.bytesOut.Add(int64(n)); n < len(f) {
+		b.out, b.unsent = nil, f[n:]
+		l.wake()
+	}
+	return true
 }
 
 // small collects frames from the queue and the flags.

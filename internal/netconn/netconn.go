@@ -24,9 +24,21 @@ func IP(addr string) netip.Addr {
 // RemoteIP returns the IP of the other end of a connection.
 func RemoteIP(c net.Conn) netip.Addr { return IP(c.RemoteAddr().String()) }
 
+// A Wrapper is a connection that only treats the first bytes of another one specially.
+type Wrapper interface {
+	// Unwrap returns the other connection, or nil until those bytes have been read.
+	Unwrap() net.Conn
+}
+
 // A BuffersWriter writes several buffers completely, and may consume the slice. See Raw.
 type BuffersWriter interface {
 	WriteBuffers(net.Buffers) (int64, error)
+}
+
+// A TryWriter is a BuffersWriter that can also write without blocking.
+type TryWriter interface {
+	// TryWrite writes what the socket accepts at once. An error is left to the next write.
+	TryWrite(b []byte) (n int)
 }
 
 type ordinary struct{ conn net.Conn }

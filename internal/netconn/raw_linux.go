@@ -16,7 +16,11 @@ import (
 // Telling it wakes the monitor thread, and hands the processor to another thread if a call takes
 // 20 µs, as a write to a peer on the same host does.
 func Raw(conn net.Conn) (io.Reader, BuffersWriter) {
-	switch conn.(type) {
+	switch c := conn.(type) {
+case Wrapper:
+if inner := c.Unwrap(); inner != nil {
+return Raw(inner)
+}
 	case *net.TCPConn, *net.UnixConn:
 		if fd, err := conn.(syscall.Conn).SyscallConn(); err == nil {
 			return newVectored(fd, syscall.SYS_READV, "read"), newVectored(fd, syscall.SYS_WRITEV, "write")
@@ -33,6 +37,7 @@ type vectored struct {
 	fd      syscall.RawConn
 	attempt func(fd uintptr) (done bool)
 	vectors []syscall.Iovec
+	trying  bool
 	n       int
 	err     error
 }
@@ -49,7 +54,7 @@ func newVectored(conn syscall.RawConn, call uintptr, name string) *vectored {
 		} else if errno != syscall.EAGAIN {
 			v.err = os.NewSyscallError(name, errno)
 		}
-		return errno != syscall.EAGAIN
+		return errno != syscall.EAGAIN || v.trying
 	}
 	return v
 }
@@ -88,4 +93,11 @@ func (v *vectored) WriteBuffers(buffers net.Buffers) (written int64, err error) 
 		n, err = v.transfer(v.fd.Write, int(written), buffers...)
 	}
 	return written, err
+}
+
+func (v *vectored) TryWrite(b []byte) int {
+	v.trying = true
+	n, _ := v.transfer(v.fd.Write, 0, b)
+	v.trying = false
+	return n
 }

@@ -111,6 +111,14 @@ type probedConn struct {
 	begun bool // something was read
 }
 
+// Unwrap is that of netconn.Wrapper.
+func (v *probedConn) Unwrap() net.Conn {
+	if !v.begun {
+		return nil
+	}
+	return v.TCPConn
+}
+
 // Read is that of net.Conn.
 func (v *probedConn) Read(p []byte) (int, error) {
 	n, err := v.TCPConn.Read(p)
