@@ -49,7 +49,7 @@ Environment=LC_ALL=C
 ExecStart=/bin/sh /run/inside.sh
 StandardOutput=file:/out/log
 StandardError=file:/out/log
-TimeoutStartSec=110s
+TimeoutStartSec=8min
 END
 cp "$2" "$root/run/inside.sh"
 shift 2

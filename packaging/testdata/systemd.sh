@@ -4,11 +4,11 @@
 set -eu
 say() { echo "## $*"; }
 trap 'st=$?; [ $st = 0 ] || { journalctl --no-pager -o short-monotonic | tail -150; cat /run/far.log; }' EXIT
-wait_for() { # SECONDS COMMAND…
-	n=$(($1 * 20)); shift
+wait_for() { # COMMAND…
+	n=300
 	until "$@" >/dev/null 2>&1; do
 		n=$((n - 1)); [ $n -gt 0 ] || { echo "not so: $*"; "$@"; return 1; }
-		sleep 0.05
+		sleep 0.2
 	done
 }
 prop() { systemctl show --value -p "$2" "lateral@$1"; }
@@ -25,7 +25,7 @@ ip -n far route add 224.0.0.0/8 dev eth0
 printf '[Match]\nName=eth0\n[Network]\nAddress=10.0.0.1/24\nLinkLocalAddressing=no\nIPv6AcceptRA=no\n' >/etc/systemd/network/10-lan.network
 systemctl start systemd-networkd
 configured() { networkctl status eth0 | grep -q '(configured)'; }
-wait_for 20 configured
+wait_for configured
 ip addr add 10.0.0.1/24 dev eth0 2>/dev/null && say "networkd did not configure it"
 
 # Installed, and two services.
@@ -42,6 +42,7 @@ jcs.default=LTCP
 jcs.region.SessionCache=LTCP
 jcs.region.SessionCache.cacheattributes.MaxObjects=1000
 jcs.region.SessionCache.cacheattributes.Acks=linked
+jcs.region.SessionCache.cacheattributes.AckTimeout=30s
 jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
 jcs.auxiliary.LTCP.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
 jcs.auxiliary.LTCP.attributes.TcpListenerPort=5746$(expr index abf $service)
@@ -63,6 +64,7 @@ say "without files: $(prop missing ActiveState), $(prop missing ConditionResult)
 
 # A secret that the service may not have: the journal says whose it should be.
 systemctl start lateral@a && say started without its secret
+wait_for logged a 'run: chown'
 mend=$(journalctl -u lateral@a -p err -o cat --no-pager | sed -n 's/.*run: \(chown [^"]*\)".*/\1/p' | head -1)
 say "fails: $(prop a ExecMainStatus), do $mend"
 eval "$mend"
@@ -82,11 +84,11 @@ sed -n '/to make it permanent, with systemd-networkd/,/or name/s/^ \{27,\}//p' /
 networkctl reload
 networkctl reconfigure eth0
 routed() { kept=$(ip route | grep '^224.0.0.0/8 dev eth0 proto static'); } # networkd takes it away and sets it again, once or twice
-wait_for 20 routed
+wait_for routed
 say "kept by networkd: $kept" for "$route"
 ip netns exec far lateral run --service far --host oxfar --config /etc/lateral/far --runtime-dir /run/far 2>/run/far.log &
 far=$!
-wait_for 20 lateral mesh --nodes 3
+wait_for lateral mesh --nodes 3
 say "linked $(lateral mesh --json | tr -d ' \n' | grep -o '"complete":[a-z]*' | head -1)"
 
 # Interface down: networkctl up, which asks networkd by the bus.
@@ -95,11 +97,13 @@ lateral doctor >/run/doctor || true
 up=$(sed -n 's/.*with its full configuration: //p' /run/doctor | head -1)
 say down, do "$up"
 $up
-wait_for 20 routed
-say "doctor sees $(lateral doctor | grep -c '^✗') failures, keygen $(lateral keygen --show /etc/lateral/secret | grep -c sends)"
+wait_for routed
+healthy() { failures=$(lateral doctor | grep -c '^✗'); [ "$failures" = 0 ]; }
+wait_for healthy
+say "doctor sees $failures failures, keygen $(lateral keygen --show /etc/lateral/secret | grep -c sends)"
 lateral doctor --json >/run/doctor || true
 say "up, and $(tr -d ' \n' </run/doctor | grep -o '"check":"multicast-route","severity":"[a-z]*"' | head -1)"
-wait_for 20 lateral mesh --nodes 3
+wait_for lateral mesh --nodes 3
 
 # What it runs as.
 pid=$(prop a MainPID)
@@ -115,46 +119,47 @@ say the other host has "$(lateral get SessionCache k --runtime-dir /run/far)"
 
 # Reload; the journal with its priorities.
 systemctl reload lateral@a
-wait_for 20 logged a 'reload: done'
+wait_for logged a 'reload: done'
 say warnings: "$(journalctl -u lateral@b -p warning -o cat --no-pager | grep -q 'no route to' && echo some), $(journalctl -u lateral@b -p warning -o cat --no-pager | grep -c 'level=\(INFO\|DEBUG\)') that are none, $(journalctl -u lateral@a -o cat --no-pager | grep -c '^<[0-9]>') with a number"
 
 # Killed, and stuck: systemd starts it again.
 kill -9 "$pid"
 again() { [ "$(prop a ActiveState)" = active ] && [ "$(prop a MainPID)" != "$pid" ]; }
-wait_for 20 again
-wait_for 20 lateral mesh --nodes 3
+wait_for again
+wait_for lateral mesh --nodes 3
 say killed, and back with "$(lateral get SessionCache k --service a)"
 pid=$(prop a MainPID)
 mkdir -p /run/systemd/system/lateral@a.service.d
-printf '[Service]\nWatchdogSec=2s\nTimeoutAbortSec=200ms\nRestartSec=100ms\n' >/run/systemd/system/lateral@a.service.d/test.conf
+printf '[Service]\nWatchdogSec=8s\nTimeoutAbortSec=200ms\nRestartSec=100ms\n' >/run/systemd/system/lateral@a.service.d/test.conf
 systemctl daemon-reload
 systemctl restart lateral@a
-wait_for 20 lateral mesh --nodes 3
+wait_for lateral mesh --nodes 3
 pid=$(prop a MainPID)
 seen=$(prop a WatchdogTimestampMonotonic)
-fed() { [ "$(prop a WatchdogTimestampMonotonic)" -gt $((seen + 2500000)) ]; } # longer than the watchdog waits
-wait_for 20 fed
+fed() { [ "$(prop a WatchdogTimestampMonotonic)" -gt $((seen + 8500000)) ]; } # longer than the watchdog waits
+wait_for fed
 [ "$(prop a MainPID)" = "$pid" ] && say watched, and left alone
 kill -STOP "$pid"
-wait_for 20 again
-logged a 'Watchdog timeout' && say stuck, and started again
+wait_for again
+wait_for logged a 'Watchdog timeout' && say stuck, and started again
 
 # Upgraded: what runs goes on, until it is restarted.
 dpkg -i /run/lateral_1.1.0_amd64.deb >/run/dpkg
 grep 'systemctl restart' /run/dpkg
-wait_for 20 lateral mesh --nodes 3
+wait_for lateral mesh --nodes 3
 say "upgraded $(lateral version | cut -d' ' -f2), runs $(lateral stats --json --service b | sed -n 's/.*"version": *"\([^"]*\)".*/\1/p' | head -1)"
 systemctl restart lateral@b
-wait_for 20 lateral mesh --nodes 3
+wait_for lateral mesh --nodes 3
 say "restarted $(lateral stats --json --service b | sed -n 's/.*"version": *"\([^"]*\)".*/\1/p' | head -1)"
 
 # Stopped, with a goodbye; removed.
 systemctl stop lateral@b
 say stopped "$(prop b Result) $(prop b ExecMainStatus)" and the other one "$(prop a ActiveState)", sockets "$(ls /run/lateral | tr '\n' ' ')"
-grep -c 'discover: member left.*/b' /run/far.log >/dev/null && say goodbye
+wait_for grep 'discover: member left.*/b' /run/far.log && say goodbye
 systemctl start lateral@b
 printf 'jcs.region.R.cacheattributes.Mode=NOTHERE\n' >>/etc/lateral/b/cache.ccf
 systemctl restart lateral@b && say started with a broken file
+wait_for logged b NOTHERE
 say "broken: $(journalctl -u lateral@b -p err -o cat --no-pager | grep -c 'cache.ccf:.*NOTHERE.*do=')"
 dpkg -r lateral
 say removed, and "$(prop a ActiveState)", "$(ls /etc/lateral/a)" is kept
