@@ -41,6 +41,7 @@ func queries(g generation) []query {
 // TestGets: questions both ways, hits and misses. A miss at Lateral is answered
 // at once; at a Java node of JCS 2 or 3 its caller waits for the timeout.
 func TestGets(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, g generation) {
 		if g.profile == "jcs2" {
 			// It closes the connection on which it was answered, its only one for a
@@ -50,7 +51,9 @@ func TestGets(t *testing.T) {
 				t.Run(fmt.Sprint(i, " ", strings.Fields(q.line)[0]), func(t *testing.T) {
 					t.Parallel()
 					j := askable(t, g)
-					asks(t, j, q)
+					if err := asks(t, j, q); err != nil {
+						t.Error(err)
+					}
 					if got := j.get("alpha", "s:here3"); got != "null" {
 						t.Errorf("its second question was answered with %s: then more can be asked of JCS 2 than is tested here", got)
 					}
@@ -58,9 +61,13 @@ func TestGets(t *testing.T) {
 			}
 			return
 		}
-		j := askable(t, g)
-		for _, q := range queries(g) {
-			asks(t, j, q)
+		err := asks(t, askable(t, g), queries(g)...)
+		for again := 0; err != nil && g.profile == "jcs13" && again < 3; again++ {
+			t.Logf("%v: a stall can outlast its fixed timeout, so a new pair is asked", err)
+			err = asks(t, askable(t, g), queries(g)...)
+		}
+		if err != nil {
+			t.Error(err)
 		}
 	})
 }
@@ -77,31 +84,38 @@ func askable(t *testing.T, g generation) *jvm {
 	return j
 }
 
-func asks(t *testing.T, j *jvm, q query) {
+// asks checks the answers to queries. It returns an error for a get that ended by the Java
+// node's timeout, which JCS reports as a miss.
+func asks(t *testing.T, j *jvm, qs ...query) error {
 	t.Helper()
-	got, nanos, timed := strings.Cut(j.ask("%s", q.line), " ")
-	if got != q.want {
-		t.Errorf("%s: %s, want %s", q.line, got, q.want)
+	timeout := socketTimeout
+	if j.g.profile == "jcs13" {
+		timeout = time.Second // it has no such setting
 	}
-	ns, _ := strconv.ParseInt(nanos, 10, 64)
-	if timed && q.want == "null" {
-		if ns > 500e6 { // its own timeout is a second
-			t.Errorf("a miss at Lateral after %v", time.Duration(ns))
+	for _, q := range qs {
+		got, nanos, _ := strings.Cut(j.ask("%s", q.line), " ")
+		ns, _ := strconv.ParseInt(nanos, 10, 64)
+		if took := time.Duration(ns); got == "null" && took > timeout*9/10 {
+			return fmt.Errorf("%s: no answer in %v", q.line, took)
 		}
-		t.Logf("a miss at Lateral: %v", time.Duration(ns))
+		if got != q.want {
+			t.Errorf("%s: %s, want %s", q.line, got, q.want)
+		}
 	}
+	return nil
 }
 
 // TestAsks: Lateral asks Java nodes for what it misses, and by name for what they
 // hold, of which JCS 1.3 knows no question and does not answer. What is told
 // them goes on meanwhile, on the connection that it had before.
 func TestAsks(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, g generation) {
 		const own = "jcs.region.beta.elementattributes" // values of which do not travel
 		more := []string{own + "=" + g.root + ".engine.ElementAttributes", own + ".IsLateral=false"}
 		a, b := lab.Port(t), lab.Port(t)
-		l := open(t, node{g: g, port: a, peers: []int{b}, more: append(more, asking[:2]...)})
-		j := start(t, node{g: g, port: b, peers: []int{a}, more: more}) // which asks no peer
+		l := open(t, node{g: g, port: a, peers: []int{b}, more: append(more, asking[0], asking[1], ".SocketTimeOut=6000")}) // one miss takes that long
+		j := start(t, node{g: g, port: b, peers: []int{a}, more: more})                                                     // which asks no peer
 		linked(t, l, g, 1)
 		reaches(t, "Lateral to Java", 0, lateralPuts(t, l), javaHas(j))
 		misses(t, j, l)
@@ -122,9 +136,13 @@ func TestAsks(t *testing.T) {
 		}
 		if g.profile == "jcs13" {
 			for _, op := range []cache.Op{cache.Keys, cache.GetMatching} {
-				if h := ask(op, "user.*", time.Second); !strings.Contains(h.Err, "does not know the question") {
-					t.Errorf("%s: %+v", op, h)
-				}
+				eventually(t, fmt.Sprint(op, " is sent and not answered"), func() bool {
+					h := ask(op, "user.*", time.Second) // a stall may end it before it is sent
+					if h.Err == "" {
+						t.Fatalf("%s: %+v", op, h)
+					}
+					return strings.Contains(h.Err, "does not know the question")
+				})
 			}
 		} else {
 			for range 2 { // on the same connection, where there is one

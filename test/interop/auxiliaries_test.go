@@ -57,25 +57,24 @@ func TestTwoAuxiliaries(t *testing.T) {
 		reaches(t, "Lateral to Java", 1, lateralPuts(t, l), javaHas(j))
 		reaches(t, "Java to Lateral", 2, javaPuts(j), lateralHas(t, l))
 
-		beta := func(op cache.Op, value string) cache.Reply {
+		beta := func(op cache.Op, key, value string) cache.Reply {
 			t.Helper()
-			return do(t, l, cache.Command{Op: op, Region: "beta", Key: "k", Value: cache.Value{Bytes: value}}) // a get asks no peer: PutOnlyMode
+			return do(t, l, cache.Command{Op: op, Region: "beta", Key: key, Value: cache.Value{Bytes: value}}) // a get asks no peer: PutOnlyMode
 		}
 		// Each side drops what it holds when the other puts something else.
-		eventually(t, "Java drops what Lateral puts otherwise", func() bool {
-			j.want("ok", "put beta s:k s:java") // again, as JCS sends only to nodes that are linked already
-			beta(cache.Put, "lateral")
-			return j.get("beta", "s:k") == "null"
-		})
-		eventually(t, "Lateral drops what Java puts otherwise", func() bool {
-			beta(cache.Put, "lateral")
-			j.want("ok", "put beta s:k s:java")
-			return !beta(cache.Get, "").Found
-		})
+		reaches(t, "Java drops what Lateral puts otherwise", 3, func(key string) {
+			j.want("ok", "put beta s:%s s:java", key)
+			beta(cache.Put, key, "lateral")
+		}, func(key string) bool { return j.get("beta", "s:"+key) == "null" })
+		reaches(t, "Lateral drops what Java puts otherwise", 4, func(key string) {
+			beta(cache.Put, key, "lateral")
+			j.want("ok", "put beta s:%s s:java", key)
+		}, func(key string) bool { return !beta(cache.Get, key, "").Found })
 		// Removal of a key, and of all, in one is none in the other.
 		put(t, l, "k", "v")
 		eventually(t, "the put there", func() bool { return j.get("alpha", "s:k") == "s:v" })
-		other := j.get("beta", "s:k")
+		const other = "s:java"
+		j.want("ok", "put beta s:k %s", other)
 		do(t, l, cache.Command{Op: cache.Remove, Key: "k"})
 		eventually(t, "Java removes", func() bool { return j.get("alpha", "s:k") == "null" })
 		if got := j.get("beta", "s:k"); got != other {

@@ -38,7 +38,7 @@ func inside(t *testing.T) bool {
 	if err := exec.Command("unshare", "-n", "true").Run(); err != nil || os.Getuid() != 0 {
 		lab.Missing(t, "lab", "needs root and unshare, for a network of its own: multicast must not leave this machine")
 	}
-	args := []string{"-n", os.Args[0], "-test.run=^" + t.Name() + "$", "-test.v", "-test.timeout=5m", "-test.parallel=4"} // they wait more than they work
+	args := []string{"-n", os.Args[0], "-test.run=^" + t.Name() + "$", "-test.v", "-test.timeout=5m"}
 	if *remake {
 		args = append(args, "-remake")
 	}
@@ -144,6 +144,18 @@ func TestBridge(t *testing.T) {
 			}
 		}
 	}
+	// A round ends when a put of each node, and so all that it sent before, is on all nodes.
+	n := 100
+	round := func() (puts int64) {
+		for _, from := range jvms {
+			n++
+			reaches(t, "from JCS "+from.g.name+" to all", n, func(key string) { puts++; javaPuts(from)(key) }, func(key string) bool {
+				return !slices.ContainsFunc(jvms, func(j *jvm) bool { return !javaHas(j)(key) })
+			})
+		}
+		return puts
+	}
+	round()
 	e := l.Status().Endpoints[0]
 	c := e.Counters
 	if c["jcs_bridged"] < 48 || c["jcs_bridged_foreign"] != 6 || c["jcs_untold"]+c["jcs_unapplied"]+c["jcs_skipped"] > 0 {
@@ -160,12 +172,13 @@ func TestBridge(t *testing.T) {
 	if want := []string{"jcs-1.3 → jcs-2", "jcs-1.3 → jcs-3", "jcs-2 → jcs-1.3", "jcs-2 → jcs-3", "jcs-3 → jcs-1.3", "jcs-3 → jcs-2"}; !slices.Equal(ways, want) || len(e.Relayed) != len(want) {
 		t.Errorf("%v, %v", ways, e.Relayed)
 	}
-	// Nothing runs in circles: after a while of silence nothing was sent.
-	before := c["jcs_messages_out"]
-	time.Sleep(300 * time.Millisecond)
-	if after := l.Status().Endpoints[0].Counters["jcs_messages_out"]; after != before {
-		t.Errorf("%d messages became %d in silence", before, after)
-	}
+	// Nothing runs in circles. The counter may lag behind a delivery.
+	sent := func() int64 { return l.Status().Endpoints[0].Counters["jcs_messages_out"] }
+	eventually(t, "each put is sent to the two other nodes, and nothing else is sent", func() bool {
+		before := sent()
+		puts := round() + round()
+		return sent()-before == 2*puts
+	})
 }
 
 // crosses has one Java node say everything, and another of another generation

@@ -15,7 +15,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -34,22 +33,10 @@ type program struct {
 	in     *bufio.Reader
 }
 
-var builtProgram = sync.OnceValues(func() (string, error) {
-	path := filepath.Join(tools.dir, "lateral")
-	out, err := exec.Command("go", "build", "-o", path, "lateral/cmd/lateral").CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("%w\n%s", err, out)
-	}
-	return path, err
-})
-
 // runProgram starts it, and returns when it is linked with its Java node.
 func runProgram(t *testing.T, n node, wrap ...string) *program {
 	t.Helper()
-	path, err := builtProgram()
-	if err != nil {
-		t.Fatal(err)
-	}
+	path := needProgram(t)
 	p := &program{t: t, binary: path, dir: t.TempDir()}
 	n.more = append(n.more[:len(n.more):len(n.more)], ".TcpListenerHost=127.0.0.1")
 	file := filepath.Join(p.dir, "cache.ccf")
@@ -68,11 +55,12 @@ func runProgram(t *testing.T, n node, wrap ...string) *program {
 		cmd.Wait()
 	})
 	eventually(t, "the front answers", func() bool {
+		var err error
 		p.resp, err = net.Dial("unix", socket)
 		return err == nil
 	})
 	t.Cleanup(func() { p.resp.Close() })
-	p.resp.SetDeadline(time.Now().Add(2 * time.Minute))
+	p.resp.SetDeadline(time.Now().Add(5 * time.Minute))
 	p.in = bufio.NewReader(p.resp)
 	return p
 }
@@ -173,6 +161,7 @@ var typed = []struct{ kind, text, literal string }{
 // TestFronts: what Java puts is read by redis-cli's protocol and the command
 // line as a text, and what these write with a type is of that type to Java.
 func TestFronts(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, g generation) {
 		a, b := lab.Port(t), lab.Port(t)
 		p := runProgram(t, node{g: g, port: a, peers: []int{b}})

@@ -20,6 +20,7 @@ import (
 
 	"lateral/internal/jcs"
 	"lateral/javaser"
+	"lateral/test/interop/jdk"
 )
 
 var remake = flag.Bool("remake", false, "write the golden files of jcs and javaser anew, from what real Java nodes send")
@@ -58,7 +59,7 @@ func capture(t *testing.T, g generation) string {
 		t.Fatal(err)
 	}
 	classes := filepath.Join(tools.dir, "classes") + ":" + filepath.Join(tools.dir, g.profile, "*")
-	cmd := exec.Command("java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-Djdk.net.hosts.file="+hosts, "-cp", filepath.Join(work, "a")+":"+classes,
+	cmd := jdk.Java("-Djdk.net.hosts.file="+hosts, "-cp", filepath.Join(work, "a")+":"+classes,
 		"Capture", g.root, out, work, classes)
 	if said, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("JCS %s: %v\n%.3000s", g.name, err, said)
@@ -208,7 +209,7 @@ func TestJavaGoldens(t *testing.T) {
 	if *remake {
 		fresh = golden
 	}
-	if out, err := exec.Command("java", "../../javaser/testdata/Golden.java", fresh).CombinedOutput(); err != nil {
+	if out, err := jdk.Java("../../javaser/testdata/Golden.java", fresh).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	same(t, golden, fresh, func(_ string, b []byte) []byte { return b })

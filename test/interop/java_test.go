@@ -4,17 +4,20 @@ package interop
 
 import (
 	"bufio"
+	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"lateral/internal/testutil/lab"
+	"lateral/test/interop/jdk"
 )
 
 // A generation of JCS, as pom.xml names it.
@@ -76,25 +79,44 @@ func build() (err error) {
 	if err != nil {
 		return err
 	}
-	for _, f := range append(sources, "java/pom.xml") { // so that go test knows that a result depends on them
+	for _, f := range sources { // so that go test knows that a result depends on them
 		if _, err := os.ReadFile(f); err != nil {
 			return err
 		}
 	}
-	cmds := []*exec.Cmd{exec.Command("javac", append([]string{"-nowarn", "-d", filepath.Join(tools.dir, "classes")}, sources...)...)}
 	for _, g := range generations {
-		cmds = append(cmds, exec.Command("mvn", "-q", "-B", "-f", "java/pom.xml", "-P", g.profile, "dependency:copy-dependencies",
-			"-DoutputDirectory="+filepath.Join(tools.dir, g.profile)))
-	}
-	for _, c := range cmds {
-		if out, err := c.CombinedOutput(); err != nil {
-			return fmt.Errorf("%s: %w\n%s", strings.Join(c.Args, " "), err, out)
+		jars, err := jdk.Jars("java/pom.xml", g.profile)
+		if err != nil {
+			return err
+		}
+		if err := os.Symlink(jars, filepath.Join(tools.dir, g.profile)); err != nil {
+			return err
 		}
 	}
-	return nil
+	return jdk.Compile(filepath.Join(tools.dir, "classes"), sources...)
+}
+
+// needProgram builds the program once, beside what Java nodes need, and returns its path.
+func needProgram(t *testing.T) string {
+	t.Helper()
+	needJava(t)
+	path := filepath.Join(tools.dir, "lateral")
+	tools.program.Do(func() {
+		if _, err := os.Stat(path); err == nil {
+			return // by the process that runs this one in a namespace
+		}
+		if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", path, "lateral/cmd/lateral").CombinedOutput(); err != nil {
+			tools.programErr = fmt.Errorf("go build: %w\n%s", err, out)
+		}
+	})
+	if tools.programErr != nil {
+		t.Fatal(tools.programErr)
+	}
+	return path
 }
 
 func TestMain(m *testing.M) {
+	flag.Set("test.parallel", "4") // unless given: parallel tests mostly wait for timers
 	code := m.Run()
 	if tools.dir != "" && os.Getenv("LATERAL_INTEROP_INSIDE") == "" {
 		os.RemoveAll(tools.dir)
@@ -121,6 +143,10 @@ type node struct {
 
 const lateralFactory = ".auxiliary.lateral.socket.tcp.LateralTCPCacheFactory"
 
+// socketTimeout outlasts a stalled process. After it, a question counts as a miss, and JCS 3
+// drops what it could not write.
+const socketTimeout = 30 * time.Second
+
 // ccf is the same file for both.
 func (n node) ccf() string {
 	const a = "jcs.auxiliary.LTCP.attributes"
@@ -142,6 +168,7 @@ func (n node) ccf() string {
 		fmt.Sprintf("%s.TcpListenerPort=%d", a, n.port),
 		a + ".IssueRemoveOnPut=false",
 		a + ".EventQueueType=SINGLE",
+		fmt.Sprintf("%s.SocketTimeOut=%d", a, socketTimeout.Milliseconds()),
 	}
 	if len(servers) > 0 {
 		lines = append(lines, a+".TcpServers="+strings.Join(servers, ","), a+".UdpDiscoveryEnabled=false")
@@ -200,8 +227,7 @@ func launch(t *testing.T, n node, wrap ...string) *jvm {
 func launchIn(t *testing.T, g generation, dir string, wrap ...string) *jvm {
 	t.Helper()
 	path := strings.Join([]string{dir, filepath.Join(tools.dir, "classes"), filepath.Join(tools.dir, g.profile, "*")}, string(os.PathListSeparator))
-	args := append(append(wrap, "java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", path), strings.Fields(g.flags)...)
-	args = append(args, "Driver", g.root)
+	args := slices.Concat(wrap, jdk.Java("-cp", path).Args, strings.Fields(g.flags), []string{"Driver", g.root})
 	j := &jvm{t: t, g: g, cmd: exec.Command(args[0], args[1:]...), lines: make(chan string)}
 	var err error
 	if j.in, err = j.cmd.StdinPipe(); err != nil {
@@ -292,11 +318,14 @@ func (j *jvm) kill() {
 // eventually waits until f holds, which the network decides.
 func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	end := time.Now().Add(time.Minute) // JCS looks after a lost peer every 20 s
-	for !f() {
-		if time.Now().After(end) {
-			t.Fatalf("not within a minute: %s", what)
+	for began := time.Now(); !f(); pace(began) {
+		if time.Since(began) > 2*time.Minute { // JCS looks after a lost peer every 20 s, and announces itself every 30 s
+			t.Fatalf("not within two minutes: %s", what)
 		}
-		time.Sleep(5 * time.Millisecond)
 	}
+}
+
+// pace separates two polls: the longer a wait has lasted, the rarer they are.
+func pace(began time.Time) {
+	time.Sleep(min(2*time.Millisecond+time.Since(began)/10, 500*time.Millisecond))
 }

@@ -19,24 +19,6 @@ import (
 	"lateral/web"
 )
 
-// needProgram builds the program once, beside what Java nodes need.
-func needProgram(t *testing.T) {
-	t.Helper()
-	needJava(t)
-	path := filepath.Join(tools.dir, "lateral")
-	tools.program.Do(func() {
-		if _, err := os.Stat(path); err == nil {
-			return // by the process that runs this one in a namespace
-		}
-		if out, err := exec.Command("go", "build", "-o", path, "lateral/cmd/lateral").CombinedOutput(); err != nil {
-			tools.programErr = fmt.Errorf("go build: %w\n%s", err, out)
-		}
-	})
-	if tools.programErr != nil {
-		t.Fatal(tools.programErr)
-	}
-}
-
 // A process is lateral run.
 type process struct {
 	t      *testing.T

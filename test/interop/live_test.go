@@ -126,6 +126,7 @@ var values = map[string]any{
 // TestValues: what one side puts the other reads, and the same put by the
 // other is the same to the one.
 func TestValues(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, g generation) {
 		j, l := pair(t, g)
 		n := 0
@@ -182,6 +183,7 @@ func TestValues(t *testing.T) {
 
 // TestCommands: everything that can be said, both ways.
 func TestCommands(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, g generation) {
 		j, l := pair(t, g)
 		both := func(what string, here, there bool, key, literal string) {
@@ -291,6 +293,7 @@ func groups(t *testing.T, j *jvm, l *lateral.Node) {
 
 // TestRemoveOnPut: invalidation with Java's hashCode, both ways.
 func TestRemoveOnPut(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, g generation) {
 		j, l := pair(t, g, ".IssueRemoveOnPut=true", ".FilterRemoveByHashCode=true")
 		for n, literal := range []string{"s:same", "i:42", "l:9000000000", "l:-1", "d:2.5", "d:-0.0", "list:a,b", "nulls:a,,b", "map:k%3Dv", "t:86400000", "b:false"} {
@@ -392,13 +395,13 @@ func reaches(t *testing.T, what string, n int, put func(key string), has func(ke
 		i++
 		key := fmt.Sprintf("reach%d.%d", n, i) // JCS keeps nothing for nodes that are not connected yet
 		put(key)
-		for range 4 {
+		for range 3 {
 			if has(key) {
 				return true
 			}
-			time.Sleep(5 * time.Millisecond)
+			pace(began)
 		}
-		return false
+		return has(key)
 	})
 	t.Logf("%s: after %v", what, time.Since(began).Round(time.Millisecond))
 }

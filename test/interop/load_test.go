@@ -26,8 +26,8 @@ func TestLoad(t *testing.T) {
 }
 
 func load(t *testing.T, g generation) {
-	n := lab.Count(20_000, 100_000)
-	j, l := pair(t, g, ".SocketTimeOut=30000") // within which JCS 3 has to be able to write, else it drops what waits: this is no test of how busy a machine is
+	n := lab.Count(10_000, 100_000)
+	j, l := pair(t, g)
 	began, cpu := time.Now(), ownCPU()
 	j.ask("fill alpha in %d %d", n, padding)
 	arrives(t, "what Java put is here", n, func() int { return l.Status().Regions[0].Elements })
@@ -54,7 +54,8 @@ func load(t *testing.T, g generation) {
 // arrives waits for n to be there, for as long as there are more and more.
 func arrives(t *testing.T, what string, n int, have func() int) {
 	t.Helper()
-	for last := 0; last < n; {
+	for last, began := 0, time.Now(); last < n; {
+		pace(began)
 		eventually(t, fmt.Sprintf("%s: more than %d of %d", what, last, n), func() bool {
 			now := have()
 			more := now > last

@@ -92,12 +92,10 @@ func (w *watched) status() cache.EndpointStatus {
 // exactly the keys that they have come to disagree on, as the nodes themselves
 // say when they are asked.
 func TestObserver(t *testing.T) {
+	t.Parallel()
 	needJava(t)
 	w := &watched{Lab: lab.New(t, lab.Options{Hosts: 3}), t: t, pairs: map[generation][2]*jvm{}}
-	w.binary = filepath.Join(t.TempDir(), "lateral")
-	if out, err := exec.Command("go", "build", "-o", w.binary, "lateral/cmd/lateral").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	w.binary = needProgram(t)
 	h := w.Hosts[2]
 	seen := h.Capture(nil)
 	file := filepath.Join(h.Dir, "cache.ccf")
@@ -146,10 +144,8 @@ func (w *watched) heard(g generation) {
 			j.want("ok", "put beta s:%s s:v", g.profile)
 			continue
 		}
-		eventually(w.t, "the other Java node", func() bool {
-			j.want("ok", "put beta s:%s%d s:v", g.profile, i)
-			return w.pairs[g][1-i].get("beta", fmt.Sprintf("s:%s%d", g.profile, i)) == "s:v"
-		})
+		reaches(w.t, "the other Java node", i+1, func(k string) { j.want("ok", "put beta s:%s%s s:v", g.profile, k) },
+			func(k string) bool { return w.pairs[g][1-i].get("beta", "s:"+g.profile+k) == "s:v" })
 	}
 }
 

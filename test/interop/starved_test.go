@@ -50,7 +50,7 @@ func starved(t *testing.T, wrap []string, starve func(p *program) (end func())) 
 	g, n := generations[2], 100_000
 	a, b := lab.Port(t), lab.Port(t)
 	p := runProgram(t, node{g: g, port: a, peers: []int{b}}, wrap...)
-	j := start(t, node{g: g, port: b, peers: []int{a}})
+	j := start(t, node{g: g, port: b, peers: []int{a}, more: []string{".SocketTimeOut=1000"}})
 	p.linked(g)
 	reaches(t, "Java to Lateral", 1, javaPuts(j), func(k string) bool { return p.redis("GET", k) == "v" })
 	before := p.size()

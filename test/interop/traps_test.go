@@ -73,10 +73,7 @@ func TestJavaTraps(t *testing.T) {
 	needJava(t)
 	t.Parallel()
 	l := lab.New(t, lab.Options{Hosts: 1 + len(javaTraps)})
-	binary := filepath.Join(t.TempDir(), "lateral")
-	if out, err := exec.Command("go", "build", "-o", binary, "lateral/cmd/lateral").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	binary := needProgram(t)
 	helper := l.Hosts[0]
 	keys := filepath.Join(helper.Dir, "cluster.secret")
 	if _, err := secret.Create(keys, time.Now()); err != nil {
@@ -90,7 +87,7 @@ func TestJavaTraps(t *testing.T) {
 	file := filepath.Join(helper.Dir, "cache.ccf")
 	write(t, file, "jcs.default="+strings.Join(names, ",")+"\n"+text)
 	helper.Run("ip", "route", "replace", "224.0.0.0/8", "dev", "eth0")
-	helper.Start(binary, "run", "--service", "helper", "--config", file, "--runtime-dir", helper.Dir+"/run").WaitLine("msg=started", 20*time.Second)
+	helper.Start(binary, "run", "--service", "helper", "--config", file, "--runtime-dir", helper.Dir+"/run").WaitLine("msg=started", time.Minute)
 	for i, x := range javaTraps {
 		t.Run(x.check, func(t *testing.T) {
 			t.Parallel()
@@ -124,7 +121,7 @@ func (p *javaPatient) treat() {
 		j.open()
 	}
 	if p.runs {
-		p.h.Start(p.binary, "run", "--service", "web", "--config", "cache.ccf", "--runtime-dir", p.h.Dir+"/run").WaitLine("msg=started", 20*time.Second)
+		p.h.Start(p.binary, "run", "--service", "web", "--config", "cache.ccf", "--runtime-dir", p.h.Dir+"/run").WaitLine("msg=started", time.Minute)
 	}
 	var run, lines []string
 	p.until("the cause is named", func(r doctor.Report) (ok bool) {
@@ -148,8 +145,10 @@ func (p *javaPatient) treat() {
 	}
 	p.java[last].kill()
 	p.java[last] = launchIn(p.t, p.g, p.dirs[last], wrap(p.h)...).open()
-	p.java[last].want("ok", "put alpha s:key s:value")
-	p.until("all is well", func(r doctor.Report) bool { return r.ExitCode == 0 && slices.ContainsFunc(r.Findings, p.isNode) })
+	p.until("all is well", func(r doctor.Report) bool {
+		p.java[last].want("ok", "put alpha s:key s:value") // each time, as JCS sends only to nodes that are linked already
+		return r.ExitCode == 0 && slices.ContainsFunc(r.Findings, p.isNode)
+	})
 }
 
 // isNode: a Java node is heard, or it would be well that there is none.
@@ -184,7 +183,7 @@ func (p *javaPatient) take() *exec.Cmd {
 func (p *javaPatient) until(what string, right func(r doctor.Report) bool) {
 	p.t.Helper()
 	var out []byte
-	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); {
+	for began := time.Now(); time.Since(began) < 2*time.Minute; pace(began) {
 		args := []string{"doctor", "--json", "--runtime-dir", p.h.Dir + "/run"}
 		if !p.runs {
 			args = append(args, "--config", "cache.ccf")

@@ -64,7 +64,7 @@ public final class Capture {
             s.region(region, "LTCP");
         }
         s.write(dir);
-        Process p = new ProcessBuilder("java", "-Xmx128m", "-XX:TieredStopAtLevel=1", "-cp", dir + File.pathSeparator + classes, "Driver", root)
+        Process p = new ProcessBuilder("java", "-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", dir + File.pathSeparator + classes, "Driver", root)
             .redirectError(dir.resolve("log").toFile()).start();
         BufferedReader in = new BufferedReader(new InputStreamReader(p.getInputStream(), StandardCharsets.UTF_8));
         PrintStream to = new PrintStream(p.getOutputStream(), true, "UTF-8");
@@ -100,6 +100,9 @@ public final class Capture {
             s.auxiliary(name, listener, t.getValue().port());
             s.set(name, "IssueRemoveOnPut", Boolean.toString(name.equals("removals")));
             s.set(name, "PutOnlyMode", Boolean.toString(t.getValue().relays() == false));
+            if (!name.equals("miss")) { // which ends by its timeout
+                s.set(name, "SocketTimeOut", "30000");
+            }
             if (!name.equals("puts")) {
                 s.region(name, name);
             }
@@ -210,6 +213,7 @@ public final class Capture {
             ask("hit", 9, m);
         }
         Driver.call(driver.access("miss"), "get", "nowhere");
+        taps.get("miss").until("nowhere");
         note("miss.c2s", "GET miss s:nowhere");
         if (driver.old()) { // later ones do not answer
             note("miss.s2c", "null");

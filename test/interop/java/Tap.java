@@ -96,12 +96,32 @@ final class Tap {
         }
     }
 
-    /** Waits for a message that has this text as its last. */
+    /** Waits for the end of the first message that contains this text. */
     void until(String text) throws Exception {
-        await(text, b -> new String(b, StandardCharsets.ISO_8859_1).contains(text));
-        // What follows the value in the message comes with it, or in the same moment.
-        for (int n = -1; n != kept().length; Thread.sleep(100)) {
-            n = kept().length;
+        await(text, b -> {
+            int at = new String(b, StandardCharsets.ISO_8859_1).indexOf(text);
+            return at >= 0 && complete(b, at);
+        });
+    }
+
+    /** Whether all of the message at an offset has arrived, in an object stream or in frames. */
+    private static boolean complete(byte[] b, int offset) {
+        ByteArrayInputStream rest = new ByteArrayInputStream(b);
+        DataInputStream frames = new DataInputStream(rest);
+        try {
+            ObjectInputStream objects = b[0] == (byte) 0xac ? new ObjectInputStream(rest) : null;
+            while (b.length - rest.available() <= offset) {
+                if (objects != null) {
+                    objects.readObject();
+                } else {
+                    frames.readFully(new byte[frames.readInt()]);
+                }
+            }
+            return true;
+        } catch (IOException e) {
+            return false;
+        } catch (ClassNotFoundException e) {
+            throw new IllegalStateException(e);
         }
     }
 
