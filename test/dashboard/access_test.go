@@ -33,13 +33,55 @@ func readAxe(t *testing.T) axe {
 }
 
 // bring has it in the page that is open now.
-func (a axe) bring(p *tab) { p.t.Helper(); p.run(string(a) + "; true") }
+func (a axe) bring(p *tab) { p.t.Helper(); p.run(string(a) + ";" + contrastOnce) }
+
+// contrastOnce has a run of axe-core measure the contrast, which is most of its work, once for
+// texts in tables and lists that look alike: they and their ancestors have the same tag, class
+// and style, and overflow alike. Signs and single characters, which axe-core treats differently,
+// stand only for themselves. All other rules see every element.
+const contrastOnce = `{
+	const style = ["color", "background-color", "background-image", "opacity", "filter", "font-size", "font-weight", "text-shadow", "position", "visibility"]
+	const rule = axe.utils.getRule("color-contrast"), matches = rule.matches, run = axe.run
+	let looks, measured
+	const look = e => {
+		if (!looks.has(e)) {
+			const s = getComputedStyle(e)
+			looks.set(e, !e.parentElement ? "" :
+				[look(e.parentElement), e.tagName, e.getAttribute("class"), e.scrollWidth > e.clientWidth, style.map(p => s.getPropertyValue(p))].join())
+		}
+		return looks.get(e)
+	}
+	rule.matches = (e, ...more) => {
+		const key = e.closest("table, ul, ol") ? look(e) + "|" + (/\w.*\w/.test(e.textContent) || e.textContent) : e
+		if (measured.has(key) || !matches(e, ...more)) return false
+		measured.add(key)
+		return true
+	}
+	axe.run = (...args) => { looks = new Map(); measured = new Set(); return run(...args) }
+	true
+}`
+
+// TestContrastOnce: one pale text among many that look alike is found, whether its own colour
+// or the background of its row is the cause.
+func TestContrastOnce(t *testing.T) {
+	p := chromium(t).tab()
+	readAxe(t).bring(p)
+	rows := strings.Repeat(`<tr><td>plain`, 5)
+	p.run(fmt.Sprintf(`document.body.innerHTML = %q`, `<table>`+rows+`<tr><td style="color: #ccc">pale<tr style="background: #333"><td>dark`+rows+`</table>`))
+	var bad []string
+	if err := p.eval(`(`+axeOf+`)("table")`, &bad); err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.Join(bad, "\n"); !strings.Contains(got, ">pale<") || !strings.Contains(got, ">dark<") || strings.Contains(got, ">plain<") {
+		t.Errorf("axe-core says %q", bad)
+	}
+}
 
 // axeOf is what it says of an element and what is in it. Where it cannot tell a
 // contrast or whether an attribute may be there, that counts, but for signs
 // that are no text.
 const axeOf = `async at => {
-	const r = await axe.run(at, {resultTypes: ["violations", "incomplete"]})
+	const r = await axe.run(at, {resultTypes: ["violations", "incomplete"], selectors: false})
 	const untold = r.incomplete.filter(v => v.id === "color-contrast" || v.id.startsWith("aria-"))
 		.map(v => ({...v, nodes: v.nodes.filter(n => n.any[0]?.data?.messageKey !== "nonBmp")})).filter(v => v.nodes.length > 0)
 	return [...r.violations, ...untold].map(v => v.id + ": " + v.help + " – " + v.nodes.map(n => n.html + " " + (n.any[0]?.message ?? "")).slice(0, 3).join(" ; "))
@@ -125,7 +167,7 @@ var servedAt = regexp.MustCompile(`"serving HTTP" addr=(\S+)`)
 func (l *live) httpDoor() *door {
 	l.t.Helper()
 	d := &door{t: l.t}
-	if _, ok := loopback.Until(l.t.Context(), loopback.ReachTimeout, 10*time.Millisecond, func() bool {
+	if _, ok := loopback.Until(l.t.Context(), patience, 10*time.Millisecond, func() bool {
 		b, err := os.ReadFile(l.Procs[0].LogFile())
 		if m := servedAt.FindSubmatch(b); err == nil && m != nil {
 			d.addr = string(m[1])

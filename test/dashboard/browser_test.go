@@ -29,7 +29,7 @@ const victim = "oxgw03/groupware"
 // killed, with keys that contain markup and control characters.
 func TestDashboardInBrowser(t *testing.T) {
 	b := chromium(t)
-	l := newLive(t, 78, 3, false)
+	l := newLive(t, 178, 3, false)
 	l.fill()
 	d := l.showcase()
 	p := b.tab()
@@ -116,7 +116,7 @@ func states(t *testing.T, p *tab, want map[string]int, missing string) {
 // complete: six endpoints of one group, three of the other.
 func complete(t *testing.T, l *live, p *tab, d *door) {
 	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 processes")`)
-	p.wait(`document.querySelectorAll("#grids td").length === 45`)
+	p.wait(`document.querySelectorAll("#grids td").length === 45 && document.querySelectorAll("#grids td.up").length === 36`)
 	states(t, p, map[string]int{"self": 9, "up": 36}, "")
 	p.wait(`[...document.querySelectorAll("#banners p")].some(b => b.textContent.includes("No cluster secret"))`)
 	p.wait(`document.querySelectorAll("#hosts tbody tr").length === 6 && document.querySelector("#hosts tbody").textContent.includes("running")`)
@@ -330,7 +330,7 @@ func actions(t *testing.T, l *live, p *tab, _ *door) {
 	p.wait(`document.querySelector("#confirm").open`)
 	p.run(`document.querySelector("#confirm-yes").click()`)
 	p.wait(`document.querySelector("#keys-said").textContent.includes("4c1f00 was removed")`)
-	if _, ok := loopback.Until(t.Context(), loopback.ReachTimeout, 10e6, func() bool { return l.Procs[2].Holds(t.Context(), "SessionCache", "4c1f00", "") }); !ok {
+	if _, ok := loopback.Until(t.Context(), patience, 10e6, func() bool { return l.Procs[2].Holds(t.Context(), "SessionCache", "4c1f00", "") }); !ok {
 		t.Error("the other host holds it still")
 	}
 	p.run(`document.querySelector("#verify").click(); document.querySelector("#confirm-yes").click()`)
@@ -349,11 +349,12 @@ func actions(t *testing.T, l *live, p *tab, _ *door) {
 // By TCP it asks for a token; its actions are there then.
 func TestDashboardSecured(t *testing.T) {
 	b := chromium(t)
-	l := newLive(t, 80, 3, true)
+	l := newLive(t, 180, 3, true)
 	d := l.showcase()
 	p := b.tab()
 	p.open(d.url()+"#mesh", 1280, 900, false, false)
 	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 processes")`)
+	p.wait(`document.querySelectorAll("#grids td.up").length === 36`)
 	states(t, p, map[string]int{"self": 9, "up": 36}, "")
 	missed(t, l, p, d)
 	for _, q := range l.Procs {

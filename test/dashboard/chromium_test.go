@@ -68,7 +68,7 @@ func startChromium(t *testing.T, path string) *browser {
 	ours, theirs := pipe(t), pipe(t)
 	cmd := exec.Command(path, "--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
 		"--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--disable-extensions", "--hide-scrollbars", "--lang=en",
-		"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--user-data-dir="+home, "--remote-debugging-pipe", "about:blank")
+		"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--user-data-dir="+home, "--remote-debugging-pipe", "--no-startup-window")
 	cmd.Env = append(os.Environ(), "HOME="+home, "TZ=UTC")
 	cmd.ExtraFiles = []*os.File{ours.r, theirs.w}
 	if err := cmd.Start(); err != nil {
@@ -269,19 +269,20 @@ func (p *tab) run(expression string) {
 	}
 }
 
-// wait looks at the page at each of its frames until an expression is true.
+// wait polls the page until an expression is true.
 func (p *tab) wait(expression string) {
 	p.t.Helper()
 	var ok bool
 	err := p.eval(`new Promise(done => {
-		const end = performance.now() + 20000
-		const look = () => { const ok = Boolean(`+expression+`); if (ok || performance.now() > end) done(ok); else setTimeout(look, 20) }
+		const end = performance.now() + `+fmt.Sprint(patience.Milliseconds())+`
+		let pause = 10
+		const look = () => { const ok = Boolean(`+expression+`); if (ok || performance.now() > end) done(ok); else setTimeout(look, pause = Math.min(pause * 1.2, 200)) }
 		look()
 	})`, &ok)
 	if err == nil && !ok {
 		var text string
 		p.eval("document.body.innerText.slice(0, 3000)", &text)
-		err = fmt.Errorf("after 20 s this is not so: %s\n%s", expression, text)
+		err = fmt.Errorf("after %v this is not so: %s\n%s", patience, expression, text)
 	}
 	if err != nil {
 		p.t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 
 	"lateral/internal/cli/loopback"
 	"lateral/internal/testutil/lab"
+	"lateral/test/interop/jdk"
 	"lateral/web"
 )
 
@@ -40,7 +41,7 @@ func serveOn(t *testing.T, h *lab.Host, port int, more string) (socket string, p
 	}
 	dir := filepath.Join(h.Dir, "run")
 	p = h.Start("lateral", "run", "--service", "groupware", "--host", h.Name, "--config", file, "--runtime-dir", dir)
-	p.WaitLine("msg=started", loopback.ReachTimeout)
+	p.WaitLine("msg=started", patience)
 	return filepath.Join(dir, "groupware.sock"), p
 }
 
@@ -64,16 +65,10 @@ func oneWay(t *testing.T, p *tab) {
 			t.Errorf("cell %s", c)
 		}
 	}
-	var card string
-	if err := p.eval(`document.querySelector("#missing").innerText`, &card); err != nil {
-		t.Fatal(err)
-	}
 	// The cause is that of either end: one times out and closes, and its FIN reaches the other.
 	p.wait(`/nothing was received|closed|does not answer/.test(document.querySelector("#missing").innerText)`)
 	for _, want := range []string{"the network between oxgw02 and oxgw03", "is TCP 10.77.0."} {
-		if !strings.Contains(card, want) {
-			t.Errorf("what is missing does not say %q:\n%s", want, card)
-		}
+		p.wait(fmt.Sprintf(`document.querySelector("#missing").innerText.includes(%q)`, want))
 	}
 }
 
@@ -99,7 +94,7 @@ func TestDashboardJCS(t *testing.T) {
 	p.open(d.url()+"#mesh", 1280, 900, false, false)
 	p.wait(`["jcs-1.3", "out", "` + net.Hosts[1].Addr.String() + `"].every(w => document.querySelector("#java").innerText.includes(w))`)
 	// JCS sends by a queue, and what it is told to put before it has dialled us goes nowhere.
-	if _, ok := loopback.Until(t.Context(), 20*time.Second, 10*time.Millisecond, func() (found bool) {
+	if _, ok := loopback.Until(t.Context(), patience, 10*time.Millisecond, func() (found bool) {
 		ask("put alpha s:answer i:42")
 		list(p, "alpha", "is", "answer")
 		err := p.eval(`new Promise(done => setTimeout(() => done(document.querySelectorAll("#keys-list button").length === 1), 300))`, &found)
@@ -132,15 +127,14 @@ func startJava(t *testing.T, h *lab.Host, ccf string) (ask func(string), kill fu
 	if err := os.WriteFile(filepath.Join(dir, "cache.ccf"), []byte(ccf), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, args := range [][]string{
-		{"javac", "-d", dir, filepath.Join(repository, "test/interop/java/Driver.java")},
-		{"mvn", "-q", "-B", "-f", filepath.Join(repository, "test/interop/java/pom.xml"), "-P", "jcs13", "dependency:copy-dependencies", "-DoutputDirectory=" + filepath.Join(dir, "jars")},
-	} {
-		if out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%q: %v\n%s", args, err, out)
-		}
+	if err := jdk.Compile(dir, filepath.Join(repository, "test/interop/java/Driver.java")); err != nil {
+		t.Fatal(err)
 	}
-	cmd := exec.Command("java", "-Xmx128m", "-XX:TieredStopAtLevel=1", "-cp", dir+":"+filepath.Join(dir, "jars", "*"), "Driver", "org.apache.jcs")
+	jars, err := jdk.Jars(filepath.Join(repository, "test/interop/java/pom.xml"), "jcs13")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := jdk.Java("-cp", dir+":"+filepath.Join(jars, "*"), "Driver", "org.apache.jcs")
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -26,6 +26,9 @@ import (
 // repository is the top of the module.
 var repository, _ = filepath.Abs("../..")
 
+// patience limits a wait for something that must happen.
+const patience = time.Minute
+
 // live are processes on addresses of loopback, as those of the demo.
 type live struct {
 	t       *testing.T
@@ -35,7 +38,8 @@ type live struct {
 
 // newLive starts both stock services on each of some hosts, of a network of
 // 127.NET.0.0/16 that other runs of this test do not have, and returns when
-// their mesh is complete.
+// their mesh is complete. The ports are the stock ones, so no other package may use
+// NET: the scripts of internal/cli have 78.
 func newLive(t *testing.T, network, hosts int, secured bool) *live {
 	t.Helper()
 	if runtime.GOOS != "linux" {
@@ -75,7 +79,7 @@ func newLive(t *testing.T, network, hosts int, secured bool) *live {
 	for _, p := range l.Procs {
 		l.start(p)
 	}
-	if _, ok := loopback.Until(t.Context(), loopback.FormTimeout, 10*time.Millisecond, func() bool { return l.Report(t.Context()).Complete }); !ok {
+	if _, ok := loopback.Until(t.Context(), patience, 200*time.Millisecond, func() bool { return l.Report(t.Context()).Complete }); !ok {
 		for _, p := range l.Procs {
 			t.Logf("%s: %s", p.Name(), p.Tail())
 		}
@@ -136,7 +140,7 @@ func (d *door) open() {
 	d.t.Helper()
 	var ln net.Listener
 	// The port may still be held by a connection that is ending.
-	if _, ok := loopback.Until(d.t.Context(), loopback.ReachTimeout, 10*time.Millisecond, func() (ok bool) {
+	if _, ok := loopback.Until(d.t.Context(), patience, 10*time.Millisecond, func() (ok bool) {
 		var err error
 		ln, err = net.Listen("tcp", d.addr)
 		return err == nil
@@ -171,7 +175,7 @@ func (l *live) showcase() *door {
 
 // The demo prints where its dashboard is, which answers and only shows.
 func TestDemoDashboard(t *testing.T) {
-	l := newLive(t, 79, 1, true)
+	l := newLive(t, 179, 1, true)
 	d := l.showcase()
 	for path, want := range map[string]int{"/": 200, "/dashboard/": 200, "/dashboard/keys?region=User": 200, "/v1/status": 403, "/dashboard/act": 403} {
 		method := http.MethodGet

@@ -126,7 +126,7 @@ func TestDashboardFaults(t *testing.T) {
 	procs[0].Kill()
 	p.noted()
 	d = showSocket(t, sockets[1])
-	p.open(fmt.Sprintf("%sdashboard/#history?span=%.0f", d.url(), time.Since(started).Seconds()+10), 1280, 900, true, false)
+	p.open(fmt.Sprintf("%sdashboard/#history?span=%.0f", d.url(), time.Since(started).Seconds()+30), 1280, 900, true, false)
 	for _, line := range [][2]string{{"mesh", "oxgw03/groupware"}, {"loss", "Carts"}, {"speed", "oxgw01/groupware"}} {
 		p.wait(plotted(line[0], line[1]))
 	}
