@@ -18,14 +18,15 @@ func TestAcknowledged(t *testing.T) {
 	t.Parallel()
 	bin := filepath.Join(needGo(t), "acks")
 	s := newSite(t, region("One", 4, ".cacheattributes.Acks=1"),
-		"jcs.auxiliary.LTCP.attributes.LinkTimeout=5m") // it is not noticed for as long as this takes
+		"jcs.region.Sessions.cacheattributes.AckTimeout=250ms", // a stall outlasts it, so writes that must succeed are repeated
+		"jcs.auxiliary.LTCP.attributes.LinkTimeout=5m")         // it is not noticed for as long as this takes
 	began := time.Now()
 	say := func(what string) { t.Logf("%5.1f s: %s", time.Since(began).Seconds(), what) }
 	var ds []*driver
 	var answers []chan string
 	for _, db := range []string{"0", "4"} { // Acks=linked, Acks=1
 		d := s.drive(s.a, s.a.Command(bin, db, socket(s.b)))
-		d.want("100 stored, 0 refused", "set before 100")
+		d.until("100 stored, 0 refused", "set before 100")
 		d.want("0", "missing")
 		answer := make(chan string, 1)
 		go func() { answer <- d.ask("set during 40000") }()
@@ -53,7 +54,7 @@ func TestAcknowledged(t *testing.T) {
 			}
 			return nil
 		})
-		d.want("50 stored, 0 refused", "set after 50")
+		d.until("50 stored, 0 refused", "set after 50")
 		d.want("0", "missing")
 	}
 	say("all of it is there")

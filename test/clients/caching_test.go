@@ -69,9 +69,12 @@ func TestCaching(t *testing.T) {
 					}
 					return hits
 				}
-				if before, after := kept(), kept(); after != before+1 {
-					t.Errorf("database %s: the last value is not kept: hits %d, then %d", db, before, after)
-				}
+				eventually(t, func() error { // an invalidation may still be under way
+					if before, after := kept(), kept(); after != before+1 {
+						return fmt.Errorf("database %s: the last value is not kept: hits %d, then %d", db, before, after)
+					}
+					return nil
+				})
 			}
 		})
 	}

@@ -12,7 +12,9 @@
 // redis, php, python, npm, java, lab; the source of phpredis, whose own tests of
 // sessions are run, is deb-src.
 //
-// LATERAL_BROWSERS is how many browsers TestOverlappingRequests has, 200 unless
-// set. LATERAL_CLIENTS=all adds what takes long: clients' own test suites, more
+// LATERAL_BROWSERS is how many browsers TestOverlappingRequests has: 80 unless
+// set, 200 with LATERAL_FULL.
+//
+// LATERAL_CLIENTS=all adds what takes long: clients' own test suites, more
 // flaps, the figures of benchmarks/results/clients.txt.
 package clients

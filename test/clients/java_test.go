@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/lab"
+	"lateral/test/interop/jdk"
 )
 
 // A profile is one of java/pom.xml, and the folder with its programs.
@@ -30,7 +31,8 @@ func (p *profile) need(t *testing.T) {
 	t.Helper()
 	const install = "install a JDK and Maven"
 	tool(t, "java", "java", install)
-	javac, mvn, pom := tool(t, "java", "javac", install), tool(t, "java", "mvn", install), source(t, "java/pom.xml")
+	tool(t, "java", "javac", install)
+	tool(t, "java", "mvn", install)
 	files, err := filepath.Glob("java/" + p.name + "/*.java")
 	if err != nil {
 		t.Fatal(err)
@@ -40,22 +42,17 @@ func (p *profile) need(t *testing.T) {
 	}
 	p.do(t, func() error {
 		dir := filepath.Join(filepath.Dir(binary), p.name)
-		jars := filepath.Join(dir, "jars")
-		p.path = filepath.Join(dir, "classes") + ":" + jars + "/*"
-		for _, cmd := range []*exec.Cmd{
-			exec.Command(mvn, "-q", "-B", "-f", pom, "-P", p.name, "dependency:copy-dependencies", "-DoutputDirectory="+jars),
-			exec.Command(javac, append([]string{"-proc:none", "-cp", jars + "/*", "-d", filepath.Join(dir, "classes")}, files...)...),
-		} {
-			if out, err := cmd.CombinedOutput(); err != nil {
-				return fmt.Errorf("%v: %w\n%s", cmd.Args, err, out)
-			}
+		jars, err := jdk.Jars("java/pom.xml", p.name)
+		if err != nil {
+			return err
 		}
-		return nil
+		p.path = dir + ":" + jars + "/*"
+		return jdk.Compile(dir, append([]string{"-cp", jars + "/*"}, files...)...)
 	})
 }
 
 func (p *profile) command(class string, args ...string) *exec.Cmd {
-	return exec.Command("java", append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", p.path, class}, args...)...)
+	return jdk.Java(append([]string{"-cp", p.path, class}, args...)...)
 }
 
 // javaWeb is Spring's sessions: 17 MB of jars, so only where all is asked for.

@@ -27,6 +27,7 @@ func needNode(t *testing.T) (dir string) {
 	tool(t, "npm", "node", "apt-get install nodejs npm")
 	npm := tool(t, "npm", "npm", "apt-get install nodejs npm")
 	files := []string{source(t, "node/package.json"), source(t, "node/app.js"), source(t, "node/client.js")}
+	sessions := snippet(t, "sessions.js")
 	node.do(t, func() error {
 		node.dir = filepath.Join(filepath.Dir(binary), "node")
 		if err := os.Mkdir(node.dir, 0o755); err != nil {
@@ -41,10 +42,10 @@ func needNode(t *testing.T) (dir string) {
 				return err
 			}
 		}
-		if out, err := exec.Command(npm, "install", "--prefix", node.dir, "--no-audit", "--no-fund", "--silent").CombinedOutput(); err != nil {
+		if out, err := exec.Command(npm, "install", "--prefix", node.dir, "--prefer-offline", "--no-audit", "--no-fund", "--silent").CombinedOutput(); err != nil {
 			return fmt.Errorf("npm install: %w\n%s", err, out)
 		}
-		return nil
+		return os.WriteFile(filepath.Join(node.dir, "sessions.js"), []byte(sessions), 0o644)
 	})
 	return node.dir
 }

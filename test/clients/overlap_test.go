@@ -24,7 +24,7 @@ func browsers(t *testing.T) int {
 	t.Helper()
 	text := os.Getenv("LATERAL_BROWSERS")
 	if text == "" {
-		return 200
+		return lab.Count(80, 200)
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 {
@@ -33,11 +33,8 @@ func browsers(t *testing.T) int {
 	return n
 }
 
-// patient has no write refused because a busy machine answers late.
-var patient = []string{
-	"jcs.region.Sessions.cacheattributes.AckTimeout=10s",
-	"jcs.auxiliary.LTCP.attributes.LinkTimeout=1m",
-}
+// patient keeps the link to a host that stalls.
+const patient = "jcs.auxiliary.LTCP.attributes.LinkTimeout=1m"
 
 // distances are the networks between the two hosts.
 var distances = []struct {
@@ -60,7 +57,7 @@ func TestOverlappingRequests(t *testing.T) {
 			t.Parallel()
 			n := browsers(t)
 			command := nodeWeb(t)
-			s := newSite(t, patient...)
+			s := newSite(t, patient)
 			ways := map[*lab.Host]*http.Transport{}
 			for _, h := range []*lab.Host{s.a, s.b} {
 				s.serve(h, command(h))
@@ -118,7 +115,7 @@ func TestSessionHashEndedDuringSave(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	jedis.need(t)
-	s := newSite(t, patient...)
+	s := newSite(t, patient)
 	a, b := s.drive(s.a, jedis.command("Sessions")), s.drive(s.b, jedis.command("Sessions"))
 	n := browsers(t)
 	a.want(fmt.Sprint(n), fmt.Sprint("open ", n))

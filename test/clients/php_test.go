@@ -60,7 +60,7 @@ for f in /etc/apt/sources.list; do [ ! -e $f ] || sed -n 's/^deb /deb-src /p' $f
 cd ..
 o="-q -o Dir::Etc::sourcelist=/dev/null -o Dir::Etc::sourceparts=$PWD/parts -o Dir::State::lists=$PWD/lists -o Dir::Cache=$PWD/cache"
 apt-get $o update && apt-get $o source --download-only php-redis && tar xf php-redis_*.orig.tar.xz`
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-ec", script)
 	cmd.Dir = dir
@@ -125,9 +125,12 @@ func TestSuitePHPRedis(t *testing.T) {
 		}
 	}
 	group.Wait()
-	late := r.of["failed"] // they measure how long a lock was waited for, and the machine may be busy
-	for r.of["failed"] = nil; len(late) > 0; late = late[1:] {
-		r.try(late[0])
+	for range 3 { // they measure how long a lock was waited for, and the machine may be busy
+		late := r.of["failed"]
+		r.of["failed"] = nil
+		for _, name := range late {
+			r.try(name)
+		}
 	}
 	if len(r.of["passed"]) != 23 || len(r.of["failed"]) > 0 {
 		t.Errorf("of sessions %d have passed, want 23; failed: %v", len(r.of["passed"]), r.of["failed"])

@@ -163,6 +163,7 @@ func listen(h *lab.Host) string { return net.JoinHostPort(h.Addr.String(), webPo
 func phpWeb(t *testing.T) func(h *lab.Host) *exec.Cmd {
 	needPHP(t)
 	ini, page := snippet(t, "php.ini"), source(t, "php/index.php")
+	ini = strings.ReplaceAll(ini, "timeout=2", "timeout=60") // a busy machine answers late
 	return func(h *lab.Host) *exec.Cmd {
 		write(t, filepath.Join(h.Dir, "php.ini"), ini)
 		cmd := exec.Command("php", "-c", "php.ini", "-S", listen(h), page)
@@ -205,7 +206,6 @@ func pythonWeb(t *testing.T) func(h *lab.Host) *exec.Cmd {
 
 func nodeWeb(t *testing.T) func(h *lab.Host) *exec.Cmd {
 	dir := needNode(t)
-	write(t, filepath.Join(dir, "sessions.js"), snippet(t, "sessions.js"))
 	return func(h *lab.Host) *exec.Cmd {
 		cmd := exec.Command("node", filepath.Join(dir, "app.js"), h.Addr.String(), webPort)
 		cmd.Env = append(os.Environ(), "SESSION_SECRET=of the test alone")

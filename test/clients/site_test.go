@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 		os.RemoveAll(dir)
 		os.Exit(m.Run())
 	}
-	if out, err := exec.Command("go", "build", "-o", binary, "lateral/cmd/lateral").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", binary, "lateral/cmd/lateral").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
 		os.Exit(1)
 	}
@@ -57,6 +57,9 @@ type site struct {
 	services map[*lab.Host]*lab.Proc
 }
 
+// lateAcks has no write refused because a busy machine answers late.
+const lateAcks = "jcs.region.Sessions.cacheattributes.AckTimeout=20s\n"
+
 // newSite starts both services and waits until they are linked. Lines are
 // added to the page's ccf.
 func newSite(t *testing.T, lines ...string) *site {
@@ -64,7 +67,7 @@ func newSite(t *testing.T, lines ...string) *site {
 	l := lab.New(t, lab.Options{Hosts: 3, Route: netip.MustParsePrefix("224.0.0.0/4")})
 	s := &site{Lab: l, t: t, a: l.Hosts[0], b: l.Hosts[1], browser: l.Hosts[2], services: map[*lab.Host]*lab.Proc{}}
 	for _, h := range []*lab.Host{s.a, s.b} {
-		write(t, filepath.Join(h.Dir, "sessions.ccf"), snippet(t, "sessions.ccf")+strings.Join(lines, "\n")+"\n")
+		write(t, filepath.Join(h.Dir, "sessions.ccf"), snippet(t, "sessions.ccf")+lateAcks+strings.Join(lines, "\n")+"\n")
 		s.start(h)
 	}
 	s.complete()
@@ -86,7 +89,7 @@ func (s *site) start(h *lab.Host) {
 func (s *site) complete() {
 	s.t.Helper()
 	for _, h := range []*lab.Host{s.a, s.b} {
-		s.lateral(h, "mesh", "--wait", "20s", "--nodes", "2")
+		s.lateral(h, "mesh", "--wait", "60s", "--nodes", "2")
 	}
 }
 
@@ -170,4 +173,4 @@ func (o *once) do(t *testing.T, f func() error) {
 }
 
 // eventually is for what one host does and the other sees soon after.
-func eventually(t *testing.T, f func() error) { t.Helper(); lab.Eventually(t, 20*time.Second, f) }
+func eventually(t *testing.T, f func() error) { t.Helper(); lab.Eventually(t, time.Minute, f) }

@@ -40,7 +40,7 @@ func all() bool { return os.Getenv("LATERAL_DRIVERS") == "all" }
 func TestDrivers(t *testing.T) {
 	lab.Long(t)
 	binary := filepath.Join(t.TempDir(), "lateral")
-	run(t, "go", "build", "-o", binary, "lateral/cmd/lateral")
+	run(t, "go", "build", "-ldflags=-s -w", "-o", binary, "lateral/cmd/lateral")
 	for _, l := range languages {
 		names := l.mostUsed
 		if all() {

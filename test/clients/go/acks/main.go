@@ -10,8 +10,8 @@
 //	#2 missing          #2 NUMBER of those stored that the other host does not have
 //	#3 late             #3 NUMBER of those refused that it does not have
 //
-// Some writers set at once; when 20 are answered it says "under way PREFIX", and
-// when 20 are refused it ends.
+// Some writers set at once; when 20 are stored it says "under way PREFIX", and
+// when 20 are refused as well it ends.
 package main
 
 import (
@@ -75,13 +75,13 @@ func (t *tester) answer(w []string) string {
 
 func (t *tester) set(prefix string, n int) string {
 	var group sync.WaitGroup
-	var answered, stored, refused int
+	var stored, refused int
 	other := ""
 	turns := make(chan int)
 	given := func() bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		return refused >= enough
+		return stored >= enough && refused >= enough
 	}
 	for range writers {
 		group.Go(func() {
@@ -97,14 +97,16 @@ func (t *tester) set(prefix string, n int) string {
 				default:
 					other = err.Error()
 				}
-				if answered++; answered == enough {
+				if err == nil && stored == enough {
 					fmt.Println("under way", prefix)
 				}
 				t.mu.Unlock()
 			}
 		})
 	}
+	tick := time.Tick(time.Millisecond) // so that the writes last until the caller cuts the link
 	for i := 0; i < n && !given(); i++ {
+		<-tick
 		turns <- i
 	}
 	close(turns)

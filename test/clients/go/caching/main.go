@@ -43,7 +43,7 @@ func main() {
 	var c cacher
 	switch os.Args[1] {
 	case "go-redis": // it caches database 0 only
-		c = &goRedis{redis.NewClient(&redis.Options{Addr: addr, DB: db, Protocol: 3,
+		c = &goRedis{redis.NewClient(&redis.Options{Addr: addr, DB: db, Protocol: 3, ReadTimeout: time.Minute,
 			ClientSideCacheConfig: &redis.ClientSideCacheConfig{MaxStaleness: time.Hour, DrainInterval: 10 * time.Millisecond}})}
 	case "valkey-go":
 		v, err := valkey.NewClient(valkey.ClientOption{InitAddress: []string{addr}, SelectDB: db, ForceSingleClient: true})

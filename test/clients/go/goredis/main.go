@@ -25,7 +25,7 @@ func main() {
 	log.SetFlags(log.Lshortfile)
 	for _, protocol := range []int{2, 3} {
 		open := func(addr string) *redis.Client {
-			o := &redis.Options{Addr: addr, Protocol: protocol}
+			o := &redis.Options{Addr: addr, Protocol: protocol, ReadTimeout: time.Minute}
 			if strings.Contains(addr, "/") {
 				o.Network = "unix"
 			}

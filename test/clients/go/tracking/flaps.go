@@ -75,8 +75,8 @@ func (f *flaps) serve(in io.Reader) {
 			f.writing.Unlock()
 		}
 	}()
-	go func() { // every key, some hundred times a second
-		for range time.Tick(5 * time.Millisecond) {
+	go func() { // every key, 40 times a second
+		for range time.Tick(25 * time.Millisecond) {
 			for i := range flapKeys {
 				f.read(i)
 			}
@@ -198,7 +198,7 @@ func (f *flaps) hold() {
 
 func (f *flaps) settle() string {
 	began := time.Now()
-	for {
+	for tick := time.Tick(5 * time.Millisecond); ; <-tick {
 		stale := []string{}
 		for i := range flapKeys {
 			if !f.read(i) {

@@ -10,7 +10,7 @@ import redis.clients.jedis.csc.*;
  */
 public class Driver {
     public static void main(String[] args) throws IOException {
-        var config = DefaultJedisClientConfig.builder().protocol(RedisProtocol.RESP3).database(Integer.parseInt(args[0])).build();
+        var config = DefaultJedisClientConfig.builder().timeoutMillis(60_000).protocol(RedisProtocol.RESP3).database(Integer.parseInt(args[0])).build();
         var client = RedisClient.builder()
                 .hostAndPort("127.0.0.1", 6379)
                 .clientConfig(config)

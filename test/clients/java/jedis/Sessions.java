@@ -12,7 +12,7 @@ import redis.clients.jedis.*;
  */
 public class Sessions {
     public static void main(String[] args) throws IOException {
-        try (var redis = new Jedis("127.0.0.1", 6379)) {
+        try (var redis = new Jedis("127.0.0.1", 6379, 60_000)) {
             redis.ping();
             System.out.println("ready");
             var in = new BufferedReader(new InputStreamReader(System.in));
