@@ -50,7 +50,7 @@ func TestScripts(t *testing.T) {
 			return lockScript(e)
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"status": status, "stock": stockFiles, "signal": signalTo, "systemd": systemd, "json": jsonHas, "snippet": snippet, "console": consoleBlock, "answers": answers, "ask": askHTTP, "logged": logged, "logs": logs, "redis": redisServer,
+			"status": status, "await": await, "bench": runBench, "stock": stockFiles, "signal": signalTo, "systemd": systemd, "json": jsonHas, "snippet": snippet, "console": consoleBlock, "answers": answers, "ask": askHTTP, "logged": logged, "logs": logs, "redis": redisServer,
 		},
 	})
 }
@@ -113,6 +113,34 @@ func status(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("exit status %d, want %d\n%s%s", got, want, ts.ReadFile("stdout"), ts.ReadFile("stderr"))
 	}
 }
+
+// await PATTERN COMMAND ARGS… repeats a command until its output matches, whatever its
+// exit status; with ! until it does not.
+func await(ts *testscript.TestScript, neg bool, args []string) {
+	pattern, err := regexp.Compile("(?m)" + args[0])
+	ts.Check(err)
+	if _, ok := loopback.Until(context.Background(), time.Minute, 100*time.Millisecond, func() bool {
+		err = ts.Exec(args[1], args[2:]...)
+		return pattern.MatchString(ts.ReadFile("stdout")) != neg
+	}); !ok {
+		ts.Fatalf("not within a minute; the last run ended with %v", err)
+	}
+}
+
+// bench ARGS… runs lateral bench briefly, and again for longer if a stall took all the time
+// of a part.
+func runBench(ts *testscript.TestScript, neg bool, args []string) {
+	for _, duration := range []string{"300ms", "2s", "8s"} {
+		err := ts.Exec("lateral", append([]string{"bench", "--duration", duration}, args...)...)
+		if !unmeasured.MatchString(ts.ReadFile("stdout") + ts.ReadFile("stderr")) {
+			ts.Check(err)
+			return
+		}
+	}
+	ts.Fatalf("nothing was measured")
+}
+
+var unmeasured = regexp.MustCompile(`raise --duration|"throughput": \{[^}]*"puts": 0\b`)
 
 // answers FILE compares the last output with the comments in a file.
 func answers(ts *testscript.TestScript, neg bool, args []string) {

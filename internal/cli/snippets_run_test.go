@@ -159,19 +159,16 @@ func TestGoSnippets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sum, err := os.ReadFile(filepath.Join(root, "go.sum"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := strings.Replace(string(mod), "module lateral", "module snippets", 1) + "\nrequire lateral v0.0.0\nreplace lateral => " + root + "\n"
-	for name, data := range map[string]string{"go.mod": text, "go.sum": string(sum)} {
+	// In a workspace, unlike behind a replace directive, the library comes from the build cache.
+	version := string(regexp.MustCompile(`(?m)^go .*\n`).Find(mod))
+	for name, data := range map[string]string{"go.mod": "module snippets\n" + version, "go.work": fmt.Sprintf("%suse .\nuse %q\n", version, root)} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(data), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	cmd := exec.Command("go", "vet", "./...")
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -mod=mod", "GOWORK=off")
+	cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -mod=readonly", "GOWORK="+filepath.Join(dir, "go.work"))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
