@@ -5,6 +5,7 @@ package mesh
 import (
 	"context"
 	"slices"
+	"unsafe"
 
 	"lateral/cache"
 )
@@ -110,7 +111,7 @@ func (l *link) takeExact(s *scan) error {
 	var message []byte
 	switch kind {
 	case exactWhole:
-		message = []byte(s.s)
+		message = unsafe.Slice(unsafe.StringData(s.s), len(s.s)) // a copy of the frame, which is only read
 	case exactFirst:
 		l.exactParts = []byte(s.s)
 		return nil

@@ -50,7 +50,7 @@ func (m *Mesh) prove(ctx context.Context, conn net.Conn, head [len(Magic)]byte) 
 		deny(conn)
 		return nil, unproven{err}
 	}
-	safe, err := m.c.Guard.Server(ctx, &begun{conn, head[:]})
+	safe, err := m.c.Guard.Server(ctx, &begun{netconn.UnderTLS(conn), head[:]})
 	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
 		return nil, err // possibly a lost connection or a port scan
 	}

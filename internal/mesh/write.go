@@ -22,19 +22,18 @@ func (l *link) write(ctx context.Context) error {
 	l.beaten = time.Now()
 	_, out := netconn.Raw(l.conn)
 	var (
-		cur    *changelog.Cursor
-		names  int
-		buf    = make([]byte, 0, 512)
-		space  [5][]byte
-		lease  []byte
-		front  []byte
-		unsent []byte
+		cur   *changelog.Cursor
+		names int
+		buf   = make([]byte, 0, 512)
+		space [5][]byte
+		lease []byte
+		front []byte
 	)
 	for {
 		if cap(buf) > maxKept {
 			buf = nil
 		}
-		buf, unsent = l.small(append(buf[:0], unsent...), beat), nil
+		buf = l.small(buf[:0], beat)
 		if cur == nil {
 			cur, buf = l.position(buf)
 		}
@@ -58,8 +57,11 @@ func (l *link) write(ctx context.Context) error {
 			}
 			l.bypass.open(out)
 			l.idle(ctx, cur)
-			if unsent = l.bypass.close(); ctx.Err() != nil {
+			if l.bypass.close(); ctx.Err() != nil {
 				return ctx.Err()
+			}
+			if _, err := out.WriteBuffers(nil); err != nil { // the rest of a frame of the bypass
+				return cause(err)
 			}
 			continue
 		}
@@ -72,12 +74,11 @@ func (l *link) write(ctx context.Context) error {
 	}
 }
 
-// A bypass lets other goroutines write to a plain socket while the write loop is idle, which
+// A bypass lets other goroutines write to the socket while the write loop is idle, which
 // spares waking it.
 type bypass struct {
-	mu     sync.Mutex        // guards the fields below
-	out    netconn.TryWriter // nil while the write loop has work
-	unsent []byte            // the rest of a frame
+	mu  sync.Mutex        // guards out
+	out netconn.TryWriter // nil while the write loop has work
 }
 
 func (b *bypass) open(out netconn.BuffersWriter) {
@@ -86,13 +87,7 @@ func (b *bypass) open(out netconn.BuffersWriter) {
 	b.out, _ = out.(netconn.TryWriter)
 }
 
-// close returns what has to be written first.
-func (b *bypass) close() (unsent []byte) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	unsent, b.unsent, b.out = b.unsent, nil, nil
-	return unsent
-}
+func (b *bypass) close() { b.open(nil) }
 
 // sendFrame is queueFrame, but writes the frame itself if no other is before it.
 func (l *link) sendFrame(f []byte) bool {
@@ -105,9 +100,8 @@ func (l *link) sendFrame(f []byte) bool {
 	if b.out == nil || !first {
 		return l.queueFrame(f)
 	}
-	n := b.out.TryWrite(f)
-	if l.m.counters.bytesOut.Add(int64(n)); n < len(f) {
-		b.out, b.unsent = nil, f[n:]
+	if l.m.counters.bytesOut.Add(int64(len(f))); !b.out.TryWrite(f) {
+		b.out = nil
 		l.wake()
 	}
 	return true

@@ -37,8 +37,9 @@ type BuffersWriter interface {
 
 // A TryWriter is a BuffersWriter that can also write without blocking.
 type TryWriter interface {
-	// TryWrite writes what the socket accepts at once. An error is left to the next write.
-	TryWrite(b []byte) (n int)
+	// TryWrite writes what the socket accepts at once. Unless that is all, the next call must be
+	// WriteBuffers, which writes the rest first or reports the error.
+	TryWrite(b []byte) (complete bool)
 }
 
 type ordinary struct{ conn net.Conn }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"syscall"
 	"unsafe"
 )
@@ -17,14 +18,17 @@ import (
 // 20 µs, as a write to a peer on the same host does.
 func Raw(conn net.Conn) (io.Reader, BuffersWriter) {
 	switch c := conn.(type) {
-case Wrapper:
-if inner := c.Unwrap(); inner != nil {
-return Raw(inner)
-}
+	case Wrapper:
+		if inner := c.Unwrap(); inner != nil {
+			return Raw(inner)
+		}
 	case *net.TCPConn, *net.UnixConn:
 		if fd, err := conn.(syscall.Conn).SyscallConn(); err == nil {
 			return newVectored(fd, syscall.SYS_READV, "read"), newVectored(fd, syscall.SYS_WRITEV, "write")
 		}
+	}
+	if c := corkableUnder(conn); c != nil {
+		return conn, &tlsWriter{tls: conn, c: c}
 	}
 	return conn, ordinary{conn}
 }
@@ -38,6 +42,7 @@ type vectored struct {
 	attempt func(fd uintptr) (done bool)
 	vectors []syscall.Iovec
 	trying  bool
+	unsent  []byte // of TryWrite
 	n       int
 	err     error
 }
@@ -89,15 +94,21 @@ func (v *vectored) Read(b []byte) (int, error) {
 }
 
 func (v *vectored) WriteBuffers(buffers net.Buffers) (written int64, err error) {
+	if unsent := v.unsent; unsent != nil {
+		v.unsent = nil
+		_, err = v.WriteBuffers(net.Buffers{unsent})
+	}
 	for n := 1; n > 0 && err == nil; written += int64(n) {
 		n, err = v.transfer(v.fd.Write, int(written), buffers...)
 	}
 	return written, err
 }
 
-func (v *vectored) TryWrite(b []byte) int {
+func (v *vectored) TryWrite(b []byte) (complete bool) {
 	v.trying = true
 	n, _ := v.transfer(v.fd.Write, 0, b)
-	v.trying = false
-	return n
+	if v.trying = false; n < len(b) {
+		v.unsent = slices.Clone(b[n:])
+	}
+	return n == len(b)
 }

@@ -11,3 +11,6 @@ import (
 
 // Raw returns a connection's reader and writer.
 func Raw(conn net.Conn) (io.Reader, BuffersWriter) { return conn, ordinary{conn} }
+
+// UnderTLS prepares a connection for a TLS layer.
+func UnderTLS(conn net.Conn) net.Conn { return conn }

@@ -4,16 +4,18 @@ package netconn
 
 import (
 	"bytes"
+	"crypto/tls"
 	"errors"
 	"io"
 	"math/rand/v2"
 	"net"
+	"net/http/httptest"
 	"os"
 	"testing"
 	"time"
 )
 
-func TestRawKeepsBytesAndErrors(t *testing.T) {
+func loopback(t *testing.T) (net.Conn, net.Conn) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Skip(err)
@@ -27,7 +29,42 @@ func TestRawKeepsBytesAndErrors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer to.Close()
+	t.Cleanup(func() { from.Close(); to.Close() })
+	return from, to
+}
+
+func TestTryWriteKeepsWhatDoesNotFit(t *testing.T) {
+	for _, secured := range []bool{false, true} {
+		from, to := loopback(t)
+		if _, w := Raw(from); w == (ordinary{from}) {
+			t.Skip("no raw system calls on this system")
+		}
+		if secured {
+			server := httptest.NewTLSServer(nil) // for its certificate
+			server.Close()
+			from, to = tls.Client(UnderTLS(from), &tls.Config{InsecureSkipVerify: true}), tls.Server(UnderTLS(to), server.TLS)
+			go to.(*tls.Conn).Handshake()
+			if err := from.(*tls.Conn).Handshake(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_, w := Raw(from)
+		var sent []byte
+		for piece, complete := make([]byte, 50_001), true; complete && len(sent) < 1<<28; sent = append(sent, piece...) {
+			rand.NewChaCha8([32]byte{byte(len(sent))}).Read(piece)
+			complete = w.(TryWriter).TryWrite(piece)
+		}
+		go w.WriteBuffers(net.Buffers{[]byte("the "), []byte("end")})
+		got := make([]byte, len(sent)+len("the end"))
+		to.SetReadDeadline(time.Now().Add(time.Minute))
+		if _, err := io.ReadFull(to, got); err != nil || !bytes.Equal(got, append(sent, "the end"...)) {
+			t.Errorf("TLS %t: other bytes arrived: %v", secured, err)
+		}
+	}
+}
+
+func TestRawKeepsBytesAndErrors(t *testing.T) {
+	from, to := loopback(t)
 	r, _ := Raw(to)
 	_, w := Raw(from)
 	to.SetReadDeadline(time.Now())

@@ -19,6 +19,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/netconn"
 	"lateral/secret"
 )
 
@@ -170,7 +171,7 @@ func (s *authenticator) client(ctx context.Context, raw net.Conn, err error) (ne
 	if err != nil || s.guard == nil {
 		return raw, err
 	}
-	safe, err := s.guard.Client(ctx, raw)
+	safe, err := s.guard.Client(ctx, netconn.UnderTLS(raw))
 	if err != nil {
 		if a, perr := netip.ParseAddrPort(raw.RemoteAddr().String()); perr == nil && !cutOff(err) {
 			s.mention(a.Addr(), err)
