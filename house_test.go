@@ -70,6 +70,7 @@ var importRules = map[string]struct {
 	"test/exact":                {nil, "it has only tests"},
 	"test/doctor":               {nil, "it has only tests"},
 	"test/interop":              {nil, "it has only tests"},
+	"test/interop/jdk":          {nil, "it only starts Java and Maven for tests"},
 	"test/valkey":               {nil, "it has only tests"},
 	"lateraltest":               {[]string{"cache", "ccf", "internal/testutil/memnet"}, "it runs whole nodes and looks at them as their users do"},
 	"httpsession":               {[]string{"cache", "fields"}, "it is one more program that embeds a node"},

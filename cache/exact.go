@@ -36,8 +36,9 @@ type ExactStatus struct {
 
 // An ExactMember is a process that holds an exact region.
 type ExactMember struct {
-	Name      string `json:"name"` // host/service
-	Role      string `json:"role"` // leader, voter, learner, outside
+	Name      string `json:"name"`              // host/service
+	Role      string `json:"role"`              // leader, voter, learner, outside
+	Witness   bool   `json:"witness,omitempty"` // it has no copy of the data
 	Reachable bool   `json:"reachable"`
 	Lag       uint64 `json:"lag"` // committed log entries that it lacks, according to the leader
 }

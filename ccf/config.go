@@ -103,6 +103,7 @@ type Region struct {
 
 	Founders   int  `json:"founders,omitempty"` // of an exact region
 	LocalReads bool `json:"local_reads,omitempty"`
+	Witness    bool `json:"witness,omitempty"`
 
 	Strict bool          `json:"strict"`   // removals wait until no node serves the old value
 	Lease  time.Duration `json:"lease_ns"` // 100 ms to a minute

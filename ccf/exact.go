@@ -10,19 +10,20 @@ const MaxExactBytes = 512 << 20
 
 // readExact reads and checks the keys of Mode=exact.
 func (r *reader) readExact(g *Region, b *block) {
-	without := []string{"Founders", "LocalReads"}
+	without := []string{"Founders", "LocalReads", "Witness"}
 	if g.Mode == ModeExact {
 		without = []string{"Acks", "AckTimeout", "Strict", "Lease", "WhenLinkDown", "StaleMax"}
 	}
 	for _, name := range without {
 		if st, ok := b.set[must(scopeCache, name)]; ok && r.isHere(b, st) && g.Name != "" {
-			r.fs.add(Warning, st.pos, b.prefix+"."+name, name+" does not apply to this region's Mode", "nothing reads the line", "remove it; Founders and LocalReads are the keys of Mode=exact")
+			r.fs.add(Warning, st.pos, b.prefix+"."+name, name+" does not apply to this region's Mode", "nothing reads the line", "remove it; Founders, LocalReads and Witness are the keys of Mode=exact")
 		}
 	}
 	if g.Mode != ModeExact {
 		return
 	}
 	g.Founders, g.LocalReads, g.Acks, g.Strict = b.num(scopeCache, "Founders"), b.bool(scopeCache, "LocalReads"), 0, false
+	g.Witness = b.bool(scopeCache, "Witness")
 	line := entry{b.prefix + ".Mode", g.Mode, b.set[must(scopeCache, "Mode")].pos}
 	switch {
 	case g.Name == "":
@@ -33,10 +34,12 @@ func (r *reader) readExact(g *Region, b *block) {
 		r.say(Error, line, fmt.Sprintf("Mode=exact with MaxBytes=%d", g.MaxBytes), "an exact region holds at most 512M", "write less, or use several regions")
 	case g.Founders < 1:
 		r.say(Error, line, fmt.Sprint("Mode=exact with Founders=", g.Founders), "a group has at least one founder", "write the number of processes that hold the region")
+	case g.Witness && g.Founders >= 3:
+		r.say(Note, line, "Witness=true", "this process votes, but has no copy of the region and refuses its commands", "set it on one process only, on a host of its own")
 	case g.Founders == 1:
 		r.say(Note, line, "Founders=1", "each process that starts without a link founds its own group and grants the same locks", "use it only where one process holds the region")
 	case g.Founders == 2:
-		r.say(Note, line, "Founders=2", "of two processes neither can go on when the other fails", "run a third on any other host; it needs only this region")
+		r.say(Note, line, "Founders=2", "of two processes neither can go on when the other fails", "run a third on any other host and set Founders=3; with Witness=true it holds no data")
 	default:
 		r.say(Note, line, "Mode=exact", fmt.Sprintf("commands are refused until %d processes with this region have met; on three hosts it survives the loss of one, on two it may not", g.Founders),
 			"set Founders to the number of processes, if that is another")

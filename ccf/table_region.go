@@ -48,6 +48,7 @@ var cacheKeys = []*key{
 	mine(scopeCache, "StaleMax", tTime, "10s", "How long it may serve stale values, in addition to LinkTimeout.").least(0),
 	mine(scopeCache, "Founders", tInt, "3", "Mode=exact: how many processes must meet to found the group. The number of all processes is safest."),
 	mine(scopeCache, "LocalReads", tBool, "false", "Mode=exact: reads use this process's copy, which may be stale, and need no majority."),
+	mine(scopeCache, "Witness", tBool, "false", "Mode=exact: this process only votes, and holds no copy. For a third process beside two hosts."),
 	mine(scopeCache, "Strict", tBool, "false",
 		"A removal returns only when no node serves the old value. Invalidated regions only; the same on all nodes."),
 	mine(scopeCache, "Lease", tTime, "2s", "How long a strict region is served without contact, and a removal may wait: 100ms to 1m. The shortest of an endpoint applies.").least(100),

@@ -94,7 +94,7 @@ func TestEveryAttribute(t *testing.T) {
 					continue // TestRealFiles
 				}
 				text := prefix + sp.name + "=" + other(k, sp, v.gen) + "\n"
-				if k.name() == "Founders" || k.name() == "LocalReads" {
+				if k.name() == "Founders" || k.name() == "LocalReads" || k.name() == "Witness" {
 					exact := base(v.gen) + prefix + "Mode=exact\n"
 					checkAttribute(t, v.gen, k, sp, parse(exact), parse(exact+text), text)
 					continue
@@ -201,7 +201,7 @@ func TestDefaults(t *testing.T) {
 		"ClusterSecretFile: CertFile: KeyFile: CAFile: AllowUnauthenticatedJCS:false AllowJCSFrom:[] Where:map[]}"; got != want {
 		t.Errorf("\n got %s\nwant %s", got, want)
 	}
-	if got, want := fmt.Sprintf("%+v", c.Default), "{Name: Auxiliaries:[LTCP] Mode: MaxObjects:100 MaxBytes:0 Acks:0 AckTimeout:250ms WhenLinkDown:serve StaleMax:10s RespMap: RespNotify: Founders:0 LocalReads:false Strict:false Lease:2s Policy: UseShrinker:false ShrinkerInterval:30s MaxMemoryIdle:2h0m0s "+
+	if got, want := fmt.Sprintf("%+v", c.Default), "{Name: Auxiliaries:[LTCP] Mode: MaxObjects:100 MaxBytes:0 Acks:0 AckTimeout:250ms WhenLinkDown:serve StaleMax:10s RespMap: RespNotify: Founders:0 LocalReads:false Witness:false Strict:false Lease:2s Policy: UseShrinker:false ShrinkerInterval:30s MaxMemoryIdle:2h0m0s "+
 		"MaxSpoolPerRun:-1 SpoolChunk:2 DiskUpdate:false UseLateral:true UseRemote:true UseDisk:true Attr:{Eternal:true Spool:true Lateral:true Remote:true "+
 		"MaxLife:-1ns MaxIdle:-1ns Size:0 Tags: LifeFrom:0 Written:-} Where:f:1}"; got != want {
 		t.Errorf("\n got %s\nwant %s", got, want)

@@ -27,7 +27,7 @@ interface RegionView {
   stale_most_ns?: number, stale_now_ns?: number, unready?: string, trouble?: string, exact?: ExactStatus
 }
 interface ExactStatus {
-  members: { name: string, role: string, reachable: boolean, lag: number }[]
+  members: { name: string, role: string, witness?: boolean, reachable: boolean, lag: number }[]
   group?: string, survives_voters: number, survives_hosts: number, problem?: string, warnings?: string[]
 }
 

@@ -6,8 +6,9 @@
 //	go build -o /tmp/lateral ./cmd/lateral
 //	go run ./benchmarks/exact -lateral /tmp/lateral -hazelcast hazelcast-5.3.8.jar
 //
-// Each client has one connection and one key, and waits for every answer. Clients of Lateral and
-// etcd are spread over three members. Redis gets the command and WAIT 1 0 in one pipeline. etcd's
+// Each client has one connection and one key, and waits for every answer. Those of Redis are all at
+// the primary, those of etcd are spread over three members, and Lateral is measured both ways.
+// Redis gets the command and WAIT 1 0 in one pipeline. etcd's
 // log is in -dir, which should be a tmpfs. Hazelcast is driven by its Java client, and its "set" is
 // that of an IAtomicReference: the open edition has no CP map. A "lock" is taken and released.
 package main
@@ -19,6 +20,8 @@ import (
 	"log"
 	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -33,7 +36,8 @@ var (
 	parent    = flag.String("dir", "/dev/shm", "directory for temporary files")
 	duration  = flag.Duration("time", time.Second, "of each measurement")
 	rounds    = flag.Int("rounds", 5, "interleaved rounds, whose medians are reported; one more warms up")
-	many      = flag.Int("clients", 48, "concurrent clients; a single one is measured too")
+	only      = flag.String("only", "", "a part of the names of the rows to measure, such as set/48")
+	crowds    = flag.String("clients", "1,48,384", "numbers of concurrent clients")
 )
 
 // A result has operations per second, and the median and 99th percentile in µs.
@@ -49,7 +53,8 @@ type system struct {
 
 func main() {
 	flag.Parse()
-	all := []system{{"Lateral", *lateral, startLateral}, {"Redis, WAIT 1", *redisPath, startRedis}, {"etcd", *etcd, startEtcd}, {"Hazelcast CP", *hazelcast, startHazelcast}}
+	all := []system{{"Lateral, at the leader", *lateral, startAtLeader}, {"Lateral, spread", *lateral, startSpread},
+		{"Redis, WAIT 1", *redisPath, startRedis}, {"etcd", *etcd, startEtcd}, {"Hazelcast CP", *hazelcast, startHazelcast}}
 	if err := run(slices.DeleteFunc(all, func(s system) bool { return s.program == "" })); err != nil {
 		log.Fatal(err)
 	}
@@ -67,7 +72,7 @@ func run(systems []system) error {
 		defer c.stop()
 		m := s.start(c)
 		for i := 0; i < *rounds*3 && c.err == nil; i++ { // a JVM compiles for that long
-			if _, c.err = m("set", *many); s.program != *hazelcast {
+			if _, c.err = m("set", 48); s.program != *hazelcast {
 				break
 			}
 		}
@@ -77,7 +82,14 @@ func run(systems []system) error {
 		measures, rows[0] = append(measures, m), append(rows[0], s.name)
 	}
 	for _, workload := range []string{"set", "lock"} {
-		for _, clients := range []int{1, *many} {
+		for number := range strings.SplitSeq(*crowds, ",") {
+			clients, err := strconv.Atoi(number)
+			if err != nil || clients < 1 {
+				return fmt.Errorf("-clients: %q is no positive number", number)
+			}
+			if !strings.Contains(fmt.Sprint(workload, "/", clients), *only) {
+				continue
+			}
 			cells, err := interleave(measures, workload, clients)
 			if err != nil {
 				return err

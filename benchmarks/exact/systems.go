@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -66,7 +67,7 @@ func (c *cluster) stop() {
 	}
 }
 
-func startLateral(c *cluster) measure {
+func startLateral(c *cluster) {
 	for i := range members {
 		c.write(fmt.Sprint(i, ".ccf"), fmt.Sprintf(`jcs.region.X.cacheattributes.Mode=exact
 jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false
@@ -76,7 +77,25 @@ jcs.auxiliary.LTCP.attributes.TcpServers=%s
 `, c.ports[members+i], c.addr(members+(i+1)%members)))
 		c.launch(*lateral, "run --service n%[1]d --config %[2]s/%[1]d.ccf --runtime-dir %[2]s/run --resp %[3]s --resp-map 0=X", i, c.dir, c.addr(i))
 	}
+}
+
+func startSpread(c *cluster) measure {
+	startLateral(c)
 	return drive(func(id int) client { return respClient(c.addr(id%members), id, false) })
+}
+
+func startAtLeader(c *cluster) measure {
+	startLateral(c)
+	var leader [][]byte
+	for try := 0; leader == nil; try++ {
+		if time.Sleep(time.Second); try == 30 {
+			c.err = errors.Join(c.err, errors.New("no leader was elected"))
+			return nil
+		}
+		out, _ := exec.Command(*lateral, "mesh", "--runtime-dir", filepath.Join(c.dir, "run")).Output()
+		leader = regexp.MustCompile(`leader \S+/n(\d)`).FindSubmatch(out)
+	}
+	return drive(func(id int) client { return respClient(c.addr(int(leader[1][0]-'0')), id, false) })
 }
 
 func startRedis(c *cluster) measure {

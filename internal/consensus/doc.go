@@ -13,8 +13,8 @@
 //     scratch copy of the state, and proposes their effects as one entry. Requests need not be
 //     deterministic: by log matching the entry commits on top of that state or not at all.
 //  3. The entry has the replies of the requests that wrote, so origins find them when they apply
-//     it, even if the leader has failed. The leader sends the other replies after the commit,
-//     which proves that they were not read from a stale state.
+//     it, even if the leader has failed. Other replies go with the entry too or, if they are large,
+//     after its commit, which proves that they were not read from a stale state.
 //  4. An origin that applies an entry of a later term knows that its unanswered requests had no
 //     effect, and sends them again. If it skips entries by a snapshot it cannot know that.
 //
@@ -31,5 +31,6 @@
 // monotonic clock, counted from when it applied that entry. So the clock never runs faster than
 // real time, and only the first leader reads a wall clock.
 //
-// founding.go has the rules for the first group and for recovery, voters.go those for membership.
+// founding.go has the rules for the first group and for recovery, voters.go those for membership,
+// witness.go those for a voter without data. traffic.go and drive.go spare messages and wake-ups.
 package consensus

@@ -40,7 +40,7 @@ func (m *member) founders() (ids []uint64) {
 			ids, need = append(ids, p.id), max(need, p.Founders)
 		}
 	}
-	if len(ids) < need || len(ids) <= len(m.linked) || !m.complete {
+	if len(ids) < need || len(ids) <= len(m.linked) || !m.complete || !slices.ContainsFunc(ids, m.hasCopy) {
 		return nil
 	}
 	return ids
@@ -71,10 +71,13 @@ const maxReplaces = 32
 
 // recoverable returns what a recovery at this member may lose, or why it is refused.
 func (m *member) recoverable() (risk string, err error) {
+	if m.Witness {
+		return "", ErrWitness
+	}
 	if p := m.rival(); p != nil {
 		return fmt.Sprintf("everything in the group of %s is lost, its locks too", p.name()), nil
 	}
-	if m.leader != 0 || m.find(func(p *peer) bool { return p.Leader != 0 }) != nil {
+	if m.executor() != 0 || m.find(func(p *peer) bool { return p.Leader != 0 }) != nil {
 		return "", errors.New("the group has a leader; there is nothing to recover")
 	}
 	if m.ticks-m.served <= patienceTicks {

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"runtime"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,17 +15,8 @@ import (
 	"lateral/cache"
 )
 
-// A Transport delivers messages to Group.Receive of other processes, at most once each.
-type Transport interface {
-	// Send copies a message without blocking. It returns false if that needs Stream.
-	Send(to Addr, message []byte) bool
-	// Stream sends a message of any size, and blocks until it is sent or lost.
-	Stream(ctx context.Context, to Addr, message []byte)
-}
-
 // A Group runs a member on real time. Its methods may be called concurrently.
 type Group struct {
-	transport Transport
 	log       *slog.Logger
 	started   time.Time
 	clock     atomic.Int64 // the member's groupClock
@@ -34,89 +24,66 @@ type Group struct {
 	busy      atomic.Pointer[[]message] // for keepAlive, replaced at each tick
 	wake      chan struct{}
 	left      chan struct{} // closed when Leave may return
+	closeLeft func()
 	done      chan struct{} // closed when the member has stopped
-	streaming sync.Map      // addresses to which a Raft message is being streamed
+
+	turn   sync.Mutex // guards the next three fields; taken before mu
+	m      *member
+	events []event // being handled
+	out    outbox
 
 	mu      sync.Mutex // guards the fields below
 	inbox   []event
 	pending int   // bytes of the messages in inbox
 	err     error // why the member has stopped
-
-	// Owned by Run.
-	m       *member
-	buf     []byte
-	streams sync.WaitGroup
-}
-
-// An event has one of its fields set.
-type event struct {
-	message *message
-	call    *call
-	run     func()
 }
 
 const (
-	keepLog    = 4 << 20
-	maxPending = 256 << 20 // beyond it messages are dropped
+	keepLog     = 4 << 20
+	loggedReads = 512
 )
 
 // New returns a member that is in no group yet. Run must be called.
 func New(c Config, t Transport, log *slog.Logger) *Group {
-	g := &Group{transport: t, log: log, started: time.Now(), wake: make(chan struct{}, 1), left: make(chan struct{}), done: make(chan struct{})}
-	g.m = newMember(c, environment{keepLog: keepLog, rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+	g := &Group{out: outbox{transport: t}, log: log, started: time.Now(), wake: make(chan struct{}, 1), left: make(chan struct{}), done: make(chan struct{})}
+	g.closeLeft = sync.OnceFunc(func() { close(g.left) })
+	g.m = newMember(c, environment{send: g.out.add, keepLog: keepLog, loggedReads: loggedReads, rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		monotonic: func() time.Duration { return time.Since(g.started) }})
 	g.status.Store(new(g.m.status()))
 	return g
 }
 
-// Run serves until ctx ends. A violated invariant stops this member, but not the process and its
-// other regions.
+// Run serves until ctx ends or the member fails.
 func (g *Group) Run(ctx context.Context) {
-	defer g.streams.Wait()
-	defer func() {
-		err := cache.ErrClosed
-		if v := recover(); v != nil {
-			err = fmt.Errorf("%w: this member has failed and needs a restart: %v", cache.ErrNoMajority, v)
-			g.log.Error("exact region failed", "error", err, "stack", string(debug.Stack()))
-		}
-		g.status.Store(&cache.ExactStatus{Problem: err.Error(), Members: []cache.ExactMember{}})
-		g.mu.Lock()
-		g.err, g.inbox = err, nil
-		g.mu.Unlock()
-		close(g.done)
-	}()
-	g.m.send = func(to Addr, msg *message) { g.send(ctx, to, msg) }
-	g.streams.Go(g.keepAlive)
-	ticker := time.NewTicker(tickInterval)
+	defer g.out.streams.Wait()
+	g.out.streams.Go(g.keepAlive)
+	ticker, held := time.NewTicker(tickInterval), time.NewTimer(holdTime)
 	defer ticker.Stop()
-	left := sync.OnceFunc(func() { close(g.left) })
-	var events []event
+	g.turn.Lock()
+	g.out.ctx, g.out.timer = ctx, held
+	g.turn.Unlock()
 	for {
-		ticked := false
+		tick, release := false, false
 		select {
-		case <-ctx.Done():
+		case <-g.done:
 			return
+		case <-ctx.Done():
 		case <-ticker.C:
-			ticked = true
+			tick = true
+		case <-held.C:
+			release = true
 		case <-g.wake:
-			// Clients that are about to add a request go first. Waiting longer for a fuller batch
-			// does not raise the throughput.
-			runtime.Gosched()
+			runtime.Gosched() // clients that are about to add a request go first
 		}
-		g.mu.Lock()
-		events, g.inbox, g.pending = g.inbox, events[:0], 0
-		g.mu.Unlock()
-		g.handle(events)
-		if ticked {
-			g.m.tick()
-			g.m.advance()
-			g.publish()
-			g.busy.Store(new(g.m.busyMessages()))
+		g.turn.Lock()
+		if ctx.Err() != nil {
+			g.stopLocked(cache.ErrClosed)
+		} else if release {
+			g.out.release()
 		}
-		g.clock.Store(int64(g.m.clock))
-		if g.m.leaving && g.m.left() {
-			left()
-		}
+		g.stepLocked(false, tick)
+		g.turn.Unlock()
+		g.Drive()
 	}
 }
 
@@ -137,7 +104,7 @@ func (g *Group) keepAlive() {
 			last, stalled = now, 0
 		} else if stalled < requestTicks {
 			for _, msg := range *now {
-				g.transport.Send(addrOf(msg.to), msg.append(nil))
+				g.out.transport.Send(addrOf(msg.to), appendToPacket(nil, &msg))
 			}
 		}
 	}
@@ -150,22 +117,6 @@ func (m *member) busyMessages() (all []message) {
 		}
 	}
 	return all
-}
-
-func (g *Group) handle(events []event) {
-	for _, e := range events {
-		switch {
-		case e.message != nil:
-			g.m.receive(e.message)
-		case e.call != nil:
-			g.m.submit(e.call)
-		default:
-			g.m.advance()
-			e.run()
-		}
-	}
-	clear(events)
-	g.m.advance()
 }
 
 // publish updates the status, and logs what has changed.
@@ -182,52 +133,20 @@ func (g *Group) publish() {
 	}
 }
 
-func (g *Group) send(ctx context.Context, to Addr, msg *message) {
-	var encoded []byte
-	if msg.state == nil {
-		if encoded = msg.append(g.buf[:0]); g.transport.Send(to, encoded) || msg.kind == kindBeacon {
-			g.buf = encoded
-			return
-		}
-		g.buf = nil
-	}
-	if msg.kind == kindRaft { // Raft repeats what is not confirmed, so copies would pile up
-		if _, busy := g.streaming.LoadOrStore(to, true); busy {
-			return
-		}
-	}
-	g.streams.Go(func() {
-		if encoded == nil {
-			encoded = msg.append(nil)
-		}
-		if g.transport.Stream(ctx, to, encoded); msg.kind == kindRaft {
-			g.streaming.Delete(to)
-		}
-	})
-}
-
-func (g *Group) enqueue(e event, size int) error {
-	g.mu.Lock()
-	err := g.err
-	if err == nil && (size == 0 || g.pending < maxPending) {
-		g.inbox, g.pending = append(g.inbox, e), g.pending+size
-	}
-	g.mu.Unlock()
-	select {
-	case g.wake <- struct{}{}:
-	default:
-	}
+// Receive takes a packet of another process and keeps its bytes. It does not block.
+func (g *Group) Receive(from Addr, packet []byte) error {
+	events, err := decodePacket(make([]event, 0, 8), from, packet)
+	g.enqueue(len(packet), events...)
+	g.Drive()
 	return err
 }
 
-// Receive takes a message of another process and keeps its bytes. It does not block.
-func (g *Group) Receive(from Addr, b []byte) error {
-	msg, err := decode(b)
-	if err != nil || addrOf(msg.from) != from {
-		return errMalformed
+// Submit is Do without waiting. Drive must follow, once for any number of requests. done is called
+// once, by any goroutine, and must not block.
+func (g *Group) Submit(request []byte, done func(reply []byte, err error)) {
+	if err := g.enqueue(0, event{call: &call{request: request, done: done}}); err != nil {
+		done(nil, err)
 	}
-	g.enqueue(event{message: msg}, len(b))
-	return nil
 }
 
 // Do has the leader execute a request, at most once, and returns the reply after the commit.
@@ -247,9 +166,10 @@ func (g *Group) await(ctx context.Context, begin func(done func([]byte, error)) 
 		err   error
 	}
 	answered := make(chan result, 1)
-	if err := g.enqueue(begin(func(reply []byte, err error) { answered <- result{reply, err} }), 0); err != nil {
+	if err := g.enqueue(0, begin(func(reply []byte, err error) { answered <- result{reply, err} })); err != nil {
 		return nil, err
 	}
+	g.poke()
 	select {
 	case r := <-answered:
 		return r.reply, r.err
@@ -279,11 +199,15 @@ func (g *Group) Recover(ctx context.Context, confirm bool) (risk string, err err
 }
 
 // Prefer makes this member lead rather than one that has not called it.
-func (g *Group) Prefer() { g.enqueue(event{run: func() { g.m.preferred = true }}, 0) }
+func (g *Group) Prefer() {
+	g.enqueue(0, event{run: func() { g.m.preferred = true }})
+	g.poke()
+}
 
 // Leave hands over leadership and vote, so that the end of this process is no failure.
 func (g *Group) Leave(ctx context.Context) {
-	g.enqueue(event{run: func() { g.m.leaving = true }}, 0)
+	g.enqueue(0, event{run: func() { g.m.leaving = true }})
+	g.poke()
 	select {
 	case <-g.left:
 	case <-g.done:

@@ -16,20 +16,31 @@ import (
 type storage struct {
 	*raft.MemoryStorage
 	m            *member
-	captured     map[uint64]func([]byte) []byte // by index, until the messages are sent
-	snapshotSent int                            // tick
-	mark         uint64                         // the next compaction drops entries up to here
-	sinceMark    int                            // bytes
+	captured     map[uint64]capture // by index, until the messages are sent
+	snapshotSent int                // tick
+	mark         uint64             // the next compaction drops entries up to here
+	sinceMark    int                // bytes
 }
+
+// A capture is the data of a snapshot.
+type capture struct {
+	now   int64
+	state func([]byte) []byte
+}
+
+func (c capture) appendClock(b []byte) []byte { return binary.AppendUvarint(b, uint64(c.now)) }
+func (c capture) append(b []byte) []byte      { return c.state(c.appendClock(b)) }
 
 // Snapshot returns the header only. The state is encoded with the message, outside the member's
 // goroutine, where it does not delay heartbeats.
 func (s *storage) Snapshot() (*pb.Snapshot, error) {
-	now, state := s.m.now(), s.m.Machine.Snapshot()
-	if s.captured == nil {
-		s.captured = map[uint64]func([]byte) []byte{}
+	if s.m.Witness && s.m.clock != 0 { // before the first batch every state is empty
+		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
-	s.captured[s.m.applied] = func(b []byte) []byte { return state(binary.AppendUvarint(b, uint64(now))) }
+	if s.captured == nil {
+		s.captured = map[uint64]capture{}
+	}
+	s.captured[s.m.applied] = capture{s.m.now(), s.m.Machine.Snapshot()}
 	return s.m.snapshotHeader(), nil
 }
 
@@ -48,7 +59,7 @@ func (m *member) restore(s *pb.Snapshot) {
 	meta := s.GetMetadata()
 	m.applied, m.appliedTerm, m.conf = meta.GetIndex(), meta.GetTerm(), meta.GetConfState()
 	must(m.log.ApplySnapshot(m.snapshotHeader()))
-	m.log.mark = 0
+	m.log.mark, m.log.sinceMark = 0, 0
 	m.failSent("this member fell behind and was sent a snapshot")
 }
 
@@ -130,7 +141,7 @@ func (m *member) applyBatch(e *pb.Entry) (now int64, replies []item) {
 // all entries after it.
 func (m *member) compact() {
 	s := m.log
-	if s.sinceMark < m.keepLog || s.sinceMark < 64*m.keepLog && len(m.restoring()) > 0 {
+	if s.sinceMark < m.keepLog || s.sinceMark < 64*m.keepLog && (len(m.restoring()) > 0 || m.keepsFor(s.mark)) {
 		return
 	}
 	if s.mark != 0 {

@@ -20,6 +20,8 @@ type Machine interface {
 	Begin(now int64) Batch
 	// Due reports whether a batch without requests would have effects.
 	Due(now int64) bool
+	// Slow reports whether the execution of a request may take long.
+	Slow(request []byte) bool
 	Apply(effects []byte) error
 	// Snapshot captures the state. The result appends it, and may be called by any goroutine.
 	Snapshot() func([]byte) []byte
@@ -30,7 +32,7 @@ type Machine interface {
 // A Batch executes requests in order, each on the result of the earlier ones.
 type Batch interface {
 	Execute(request []byte) (reply []byte, wrote bool)
-	Effects() []byte
+	Effects() []byte // valid until the next Begin
 }
 
 // An Addr identifies a process.
@@ -47,7 +49,8 @@ func addrOf(id uint64) Addr { return Addr(id >> incarnationBits) }
 type Config struct {
 	Addr          Addr
 	Host, Service string
-	Founders      int // processes that the first group needs
+	Founders      int  // processes that the first group needs
+	Witness       bool // see witness.go
 	Machine       Machine
 	Wall          func() int64 // ms since 1970
 	// Peers returns the linked processes that take part, and whether every process that
@@ -61,6 +64,8 @@ type environment struct {
 	monotonic func() time.Duration
 	rand      *rand.Rand
 	keepLog   int // bytes of applied entries kept for members that lag
+	// Replies of reads below this size go into the entry, which spares their origin a round trip.
+	loggedReads int
 }
 
 const tickInterval = 50 * time.Millisecond
@@ -88,6 +93,8 @@ type member struct {
 	ticks     int
 	preferred bool // as leader
 	leaving   bool
+	quickOnly bool // slow requests are not to be executed now
+	postponed bool // there was one
 
 	peers     []*peer // ordered by address
 	linked    []Addr
@@ -139,6 +146,9 @@ func (m *member) setClock(ms int64) {
 }
 
 func newMember(c Config, env environment) *member {
+	if c.Witness {
+		c.Machine = noState{}
+	}
 	return &member{Config: c, environment: env, id: uint64(c.Addr)<<incarnationBits | 1}
 }
 
@@ -185,7 +195,7 @@ func (m *member) tick() {
 		m.postponeElection()
 		m.retrySnapshots()
 		m.reviewDue = true
-	case !m.hasData && m.ticks-m.leaderHeard > abandonTicks:
+	case !m.hasData && m.ticks-m.leaderHeard > abandonTicks, m.outlived():
 		m.reset()
 	default:
 		m.elect()
@@ -282,15 +292,7 @@ func (m *member) handle(rd raft.Ready) {
 		m.hasData = m.hasData || isBatch(e)
 	}
 	for _, out := range rd.Messages {
-		if m.repeatsAck(out) {
-			continue
-		}
-		msg := &message{kind: kindRaft, raft: out}
-		if out.GetType() == pb.MsgSnap {
-			msg.state = m.log.captured[out.GetSnapshot().GetMetadata().GetIndex()]
-			m.log.snapshotSent = m.ticks
-		}
-		m.post(out.GetTo(), msg)
+		m.postRaft(out)
 	}
 	m.log.captured = nil
 	for _, e := range rd.CommittedEntries {
@@ -298,20 +300,4 @@ func (m *member) handle(rd raft.Ready) {
 	}
 	m.raft.Advance(rd)
 	m.compact()
-}
-
-type ack struct {
-	term, index uint64
-	tick        int
-}
-
-// repeatsAck reports whether a message was already sent in this tick. Raft answers each notice of a
-// commit with its last acknowledgement, which is a quarter of all messages.
-func (m *member) repeatsAck(out *pb.Message) bool {
-	if out.GetType() != pb.MsgAppResp || out.GetReject() {
-		return false
-	}
-	last := m.lastAck
-	m.lastAck = ack{out.GetTerm(), out.GetIndex(), m.ticks}
-	return m.lastAck == last
 }

@@ -28,6 +28,7 @@ type message struct {
 	raft   *pb.Message
 	state  func([]byte) []byte // appends the data of raft's snapshot
 	items  []item
+	lazy   bool // no request waits for it; not encoded
 }
 
 // An item is a request or its reply.

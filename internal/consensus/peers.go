@@ -17,6 +17,7 @@ type beacon struct {
 	Host      string            `json:"host"`
 	Service   string            `json:"service"`
 	Founders  int               `json:"founders"`
+	Witness   bool              `json:"witness,omitempty"`
 	Replaces  []uint64          `json:"replaces,omitempty"` // groups that recoveries have ended
 	LastTerm  uint64            `json:"last_term"`
 	LastIndex uint64            `json:"last_index"`
@@ -43,14 +44,14 @@ type peer struct {
 func (p *peer) name() string { return p.Host + "/" + p.Service }
 
 func (m *member) announce() {
-	now := standing{Leader: m.leader, Links: len(m.linked), HasData: m.hasData, Preferred: m.preferred, Leaving: m.leaving}
+	now := standing{Leader: m.executor(), Links: len(m.linked), HasData: m.hasData && !m.Witness, Preferred: m.preferred, Leaving: m.leaving}
 	if m.ticks-m.viewSince >= settleTicks {
 		now.View = m.view
 	}
 	if now == m.announced.standing && m.ticks-m.announced.Tick < beaconTicks && m.peer(m.id) != nil {
 		return
 	}
-	b := &beacon{standing: now, Tick: m.ticks, Host: m.Host, Service: m.Service, Founders: m.Founders, Replaces: m.replaces}
+	b := &beacon{standing: now, Tick: m.ticks, Host: m.Host, Service: m.Service, Founders: m.Founders, Witness: m.Witness, Replaces: m.replaces}
 	if b.LastTerm, b.LastIndex = m.last(); m.leads() {
 		b.Lags = m.lags()
 	}

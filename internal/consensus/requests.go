@@ -34,14 +34,19 @@ type requests struct {
 
 // A proposal is the batch that awaits its commit.
 type proposal struct {
-	term, index uint64
-	reads       []item // replies that are not in the entry
+	term, index       uint64
+	reads             []item   // replies that are not in the entry
+	awaited, deciding []uint64 // see traffic.go
 }
 
 // batchBytes is the size at which a batch takes no more requests.
 const batchBytes = 128 << 10
 
 func (m *member) submit(c *call) {
+	if m.Witness {
+		c.finish(nil, ErrWitness)
+		return
+	}
 	c.deadline = m.ticks + requestTicks
 	m.requests.unsent = append(m.requests.unsent, c)
 }
@@ -55,7 +60,9 @@ func (c *call) finish(reply []byte, err error) {
 
 func (c *call) finished() bool { return c.done == nil }
 
-func (m *member) serves() bool { return m.leader != 0 && m.appliedTerm == m.term && m.rival() == nil }
+func (m *member) serves() bool {
+	return m.executor() != 0 && m.appliedTerm == m.term && m.rival() == nil
+}
 
 // forward sends requests to the leader, or refuses them if none is to be expected soon.
 func (m *member) forward() {
@@ -69,8 +76,10 @@ func (m *member) forward() {
 	if m.served = m.ticks; len(r.unsent) == 0 || r.gathering && len(r.sent) > 0 && !m.leads() {
 		return
 	}
+	// Waiting for the next requests of clients that were just answered gains 5 % of throughput, and
+	// costs milliseconds when they do not come.
 	r.gathering = true
-	var items []item
+	items := make([]item, 0, len(r.unsent))
 	size := 0
 	for i, c := range r.unsent {
 		select {
@@ -172,10 +181,14 @@ func (m *member) lead() bool {
 		if m.reviewDue = false; m.review() {
 			return true
 		}
-		due = m.Machine.Due(m.now())
+		due = !m.Witness && m.Machine.Due(m.now())
 	}
-	r.queue = slices.DeleteFunc(r.queue, func(q item) bool { return q.term != m.term })
+	r.queue = slices.DeleteFunc(r.queue, func(q item) bool { return q.term != m.term || m.Witness })
 	if len(r.queue) == 0 && !due {
+		return false
+	}
+	if m.quickOnly && slices.ContainsFunc(r.queue, func(q item) bool { return m.Machine.Slow(q.data) }) {
+		m.postponed = true
 		return false
 	}
 	m.execute()
@@ -188,12 +201,13 @@ func (m *member) execute() {
 	}
 	r, now := &m.requests, m.now()
 	batch := m.Machine.Begin(now)
-	var reads, writes []item
+	var reads []item
+	logged := make([]item, 0, len(r.queue))
 	size := 0
 	for _, q := range r.queue {
 		var wrote bool
-		if q.data, wrote = batch.Execute(q.data); wrote {
-			writes = append(writes, q)
+		if q.data, wrote = batch.Execute(q.data); wrote || q.origin != m.id && len(q.data) < m.loggedReads {
+			logged = append(logged, q)
 		} else {
 			reads = append(reads, q)
 		}
@@ -201,8 +215,9 @@ func (m *member) execute() {
 			break
 		}
 	}
-	r.queue = slices.Delete(r.queue, 0, len(reads)+len(writes))
-	r.proposed = proposal{m.term, m.applied + 1, reads}
-	entry := binary.AppendUvarint(make([]byte, 0, 16+itemsSize(writes)+len(batch.Effects())), uint64(now))
-	must(m.raft.Propose(append(appendItems(entry, writes), batch.Effects()...)))
+	n := len(reads) + len(logged)
+	r.proposed = proposal{m.term, m.applied + 1, reads, m.awaited(r.queue[:n]), m.deciding()}
+	r.queue = slices.Delete(r.queue, 0, n)
+	entry := binary.AppendUvarint(make([]byte, 0, 16+itemsSize(logged)+len(batch.Effects())), uint64(now))
+	must(m.raft.Propose(append(appendItems(entry, logged), batch.Effects()...)))
 }

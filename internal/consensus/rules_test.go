@@ -95,19 +95,35 @@ func TestMajorityRestartsAndRecovery(t *testing.T) {
 	w.expect(t, 2, opIncr, 2)
 }
 
-func TestRecoveryOfTwoLosesNothing(t *testing.T) {
-	w := counted(t, newWorld(1, 2, 2))
-	l := w.leader()
-	other := w.procs[1-l.slot]
-	_, before := other.last()
-	w.submit(l, input{op: opIncr}, func(uint64, error) { w.procs[l.slot] = nil })
-	for last := before; last == before; _, last = other.last() {
-		w.run(time.Microsecond)
+// The first attempt only read, but the second may write.
+func TestLateReplyDoesNotAnswerTheNextAttempt(t *testing.T) {
+	w := counted(t, newWorld(1, 3, 3))
+	origin, c := w.procs[(w.leader().slot+1)%3], &call{done: func([]byte, error) {}}
+	origin.submit(c)
+	origin.forward()
+	late := item{origin: origin.id, attempt: c.attempt}
+	origin.repeatSent()
+	origin.forward()
+	if origin.answer([]item{late}); c.finished() {
+		t.Error("the late reply was accepted")
 	}
-	w.cut[l.slot][other.slot] = true // the commit is not announced
-	w.run(3 * time.Second)
-	other.recover()
-	w.expect(t, other.slot, opRead, 2)
+}
+
+func TestRecoveryKeepsWhatTheSurvivorReceived(t *testing.T) {
+	for _, n := range []int{2, 5} {
+		w := counted(t, newWorld(1, n, n))
+		l := w.leader()
+		other := w.procs[(l.slot+1)%n]
+		_, before := other.last()
+		w.submit(l, input{op: opIncr}, func(uint64, error) { clear(w.procs); w.procs[other.slot] = other })
+		for last := before; last == before; _, last = other.last() {
+			w.run(time.Microsecond)
+		}
+		w.cut[l.slot][other.slot] = true // the commit is not announced
+		w.run(3 * time.Second)
+		other.recover()
+		w.expect(t, other.slot, opRead, 2)
+	}
 }
 
 func TestTwoGroupsStopWhenTheyMeet(t *testing.T) {

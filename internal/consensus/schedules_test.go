@@ -20,6 +20,9 @@ func schedule(seed uint64) *world {
 	n := []int{3, 3, 3, 3, 2, 4, 4, 5}[seed%8]
 	w := newWorld(seed, n, n)
 	w.hosts, w.keepLog = max(2, n-w.rand.IntN(2)), 100<<w.rand.IntN(9)
+	if seed%3 == 0 {
+		w.witnesses = 1
+	}
 	w.startAll()
 	stopped := false
 	for range 4 {
@@ -35,7 +38,7 @@ func schedule(seed uint64) *world {
 	w.startAll()
 	w.until(30*time.Second, func() bool { return w.allServe() || w.majorityLost() })
 	for try := 0; !w.majorityLost(); try++ {
-		if _, err := w.do(w.rand.IntN(n), opRead); err == nil && w.allServe() {
+		if _, err := w.do(w.rand.IntN(n-w.witnesses), opRead); err == nil && w.allServe() {
 			break
 		} else if try == 5 {
 			w.fault("no service after the faults have ended: %v", err)
@@ -57,7 +60,7 @@ func (w *world) client(stopped *bool) {
 			w.after(w.upTo(300*time.Millisecond), func() { w.client(stopped) })
 		}
 	}
-	if p := w.procs[w.rand.IntN(len(w.procs))]; p != nil {
+	if p := w.procs[w.rand.IntN(len(w.procs)-w.witnesses)]; p != nil {
 		w.submit(p, input{op: w.rand.Uint64N(ops)}, func(uint64, error) { next() })
 	}
 	w.after(700*time.Millisecond, next)
@@ -75,7 +78,7 @@ func (w *world) disturb() {
 	}
 	// With the last copy of the data gone a new, empty group is correct.
 	mayEnd := func() bool {
-		return !p.hasData || slices.ContainsFunc(w.procs, func(o *process) bool { return o != nil && o != p && o.hasData })
+		return !p.hasData || slices.ContainsFunc(w.procs, func(o *process) bool { return o != nil && o != p && o.hasData && !o.Witness })
 	}
 	switch kind := w.rand.IntN(12); kind {
 	case 0, 1:
@@ -103,7 +106,8 @@ func (w *world) disturb() {
 	}
 }
 
-// majorityLost reports whether some member with data has a configuration of which half has ended.
+// majorityLost reports whether some member with data has a configuration of which half has ended,
+// or entries are left nowhere.
 func (w *world) majorityLost() bool {
 	return slices.ContainsFunc(w.procs, func(p *process) bool {
 		alive := 0
@@ -112,7 +116,17 @@ func (w *world) majorityLost() bool {
 				alive++
 			}
 		}
-		return p.hasData && alive <= len(p.conf.GetVoters())/2
+		return p.hasData && alive <= len(p.conf.GetVoters())/2 || p.Witness && p.raft != nil && w.noCopyReaches(p)
+	})
+}
+
+// noCopyReaches reports whether all copies end before the log of a witness begins.
+func (w *world) noCopyReaches(witness *process) bool {
+	first, _ := witness.log.FirstIndex()
+	term, _ := witness.log.Term(first - 1)
+	return witness.hasData && !slices.ContainsFunc(w.procs, func(p *process) bool {
+		lastTerm, last := p.last()
+		return !p.Witness && last+1 >= first && lastTerm >= term
 	})
 }
 
@@ -155,7 +169,11 @@ func FuzzDecode(f *testing.F) {
 	f.Add((&message{kind: kindBeacon, beacon: &beacon{Host: "h"}}).append(nil))
 	f.Add([]byte{kindRaft, 1, 2, 3, 2, 8, 3})
 	f.Fuzz(func(t *testing.T, b []byte) {
+		decodePacket(nil, 0, b)
 		if m, err := decode(b); err == nil {
+			if events, err := decodePacket(nil, addrOf(m.from), appendToPacket(appendToPacket(nil, m), m)); len(events) != 2 {
+				t.Errorf("a packet of two has %d: %v", len(events), err)
+			}
 			if again, err := decode(m.append(nil)); err != nil || !reflect.DeepEqual(m.items, again.items) {
 				t.Errorf("%+v became %+v, %v", m, again, err)
 			}

@@ -31,6 +31,9 @@ func (m *member) problem() string {
 	if p := m.rival(); p != nil {
 		return fmt.Sprintf("two groups were founded apart, and %s is in the other; recover the region on the side that is to stay, and raise Founders", p.name())
 	}
+	if m.isWitness(m.leader) {
+		return fmt.Sprintf("the witness %s leads, and no member with a copy has caught up with it; if that lasts and %s ended, recover the region", m.nameOf(m.leader), m.missingVoters())
+	}
 	if p := m.find(func(p *peer) bool { return p.Leader != 0 }); p != nil || m.leader != 0 {
 		return "this member has not reached the leader or not caught up with it"
 	}
@@ -45,6 +48,8 @@ func (m *member) problem() string {
 		return fmt.Sprintf("the group of %s has no leader; if most of its voters have ended, recover the region there", p.name())
 	case len(m.linked)+1 < m.Founders:
 		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(m.linked)+1, m.Founders)
+	case m.Witness && m.find(func(p *peer) bool { return !p.Witness }) == nil:
+		return "all linked processes are witnesses; set Witness=true on one only"
 	case !m.complete:
 		return "the group is not founded while a discovered member has no link"
 	}
@@ -97,7 +102,7 @@ func (m *member) status() cache.ExactStatus {
 		}
 	}
 	if st.Problem == "" && st.SurvivesHosts == 0 {
-		st.Warnings = append(st.Warnings, "the loss of one host can stop the region; it takes running processes on three hosts to survive that")
+		st.Warnings = append(st.Warnings, "the loss of one host can stop the region; it takes running processes on three hosts to survive that, of which one may have Witness=true and no data")
 	}
 	if n := len(m.linked) + 1; n > m.Founders {
 		st.Warnings = append(st.Warnings, fmt.Sprintf("%d of the %d processes would found a second group if they started cut off from the others; Founders=%d rules that out", m.Founders, n, n))
@@ -117,7 +122,7 @@ func (m *member) memberStatus() []cache.ExactMember {
 	}
 	all := make([]cache.ExactMember, len(ids))
 	for i, id := range ids {
-		all[i] = cache.ExactMember{Name: m.nameOf(id), Role: "outside", Reachable: m.reachable(m.peer(id))}
+		all[i] = cache.ExactMember{Name: m.nameOf(id), Role: "outside", Witness: m.isWitness(id), Reachable: m.reachable(m.peer(id))}
 		switch {
 		case id == m.leader:
 			all[i].Role = "leader"

@@ -39,7 +39,7 @@ func (m *member) review() bool {
 		switch p := m.peer(id); {
 		case p != nil && p.Leaving, !m.reachable(p) && (promote >= 0 || len(voters) > minVoters):
 			return m.change(pb.ConfChangeRemoveNode, id)
-		case promote < 0 && len(voters) > minVoters:
+		case promote < 0 && (len(voters) > minVoters || m.isWitness(id) && slices.ContainsFunc(wanted, m.isWitness)):
 			return m.change(pb.ConfChangeAddLearnerNode, id)
 		}
 	}
@@ -88,6 +88,7 @@ func (m *member) wantedVoters() []uint64 {
 	if len(fit) > 1 { // only the leader needs to be a preferred member
 		slices.SortStableFunc(fit[1:], func(a, b *peer) int { return m.rank(b)&rankVoter - m.rank(a)&rankVoter })
 	}
+	fit = lastAndOnlyWitness(fit)
 	var spread, others []uint64
 	for i, p := range fit {
 		if slices.ContainsFunc(fit[:i], func(o *peer) bool { return o.Host == p.Host }) {
@@ -105,11 +106,15 @@ func (m *member) restarted(p *peer) bool {
 	return m.find(func(o *peer) bool { return o.Host == p.Host && o.Service == p.Service }) != nil
 }
 
+// answers reports whether a member follows this leader. The predecessor of a witness counts as
+// reachable for a while, and must not be chosen as its successor.
+func (m *member) answers(id uint64) bool { return m.lags()[id] < m.applied }
+
 const rankVoter = 1
 
 // rank orders candidates for the leadership.
 func (m *member) rank(p *peer) (rank int) {
-	for _, has := range [...]bool{m.reachable(p), p.Preferred, p.id == m.id, m.votes(p.id)} {
+	for _, has := range [...]bool{!p.Witness, m.reachable(p), !m.Witness || m.answers(p.id), p.Preferred, p.id == m.id, m.votes(p.id)} {
 		if rank <<= 1; has {
 			rank |= 1
 		}
@@ -120,5 +125,5 @@ func (m *member) rank(p *peer) (rank int) {
 // left reports whether a leaving member has nothing more to wait for. A removed voter may never
 // learn of its removal, but then it stops hearing the leader.
 func (m *member) left() bool {
-	return !m.votes(m.id) || m.ticks-m.leaderHeard > quorumTicks || m.find(func(p *peer) bool { return !p.Leaving }) == nil
+	return !m.votes(m.id) || m.ticks-m.leaderHeard > quorumTicks || m.find(func(p *peer) bool { return !p.Leaving && !p.Witness }) == nil
 }

@@ -4,6 +4,7 @@ package consensus
 
 import (
 	"container/heap"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -18,16 +19,17 @@ import (
 
 // A world runs members on simulated time and a simulated network.
 type world struct {
-	rand     *rand.Rand
-	now      time.Duration
-	agenda   agenda
-	procs    []*process // by slot; nil: stopped
-	founders int
-	hosts    int
-	keepLog  int
-	cut      [9][9]bool // packets from one slot to another are dropped
-	unlinked bool       // cuts are known to the processes, as ended links
-	lossy    float64    // share of the messages that are lost, and of those that are late
+	rand      *rand.Rand
+	now       time.Duration
+	agenda    agenda
+	procs     []*process // by slot; nil: stopped
+	founders  int
+	witnesses int // in the last slots
+	hosts     int
+	keepLog   int
+	cut       [9][9]bool // packets from one slot to another are dropped
+	unlinked  bool       // cuts are known to the processes, as ended links
+	lossy     float64    // share of the messages that are lost, and of those that are late
 
 	history []porcupine.Operation
 	group   uint64 // the last that answered
@@ -119,7 +121,7 @@ func (w *world) start(slot int) {
 	p, born := &process{slot: slot}, w.now
 	var linked []Addr
 	p.member = newMember(Config{Addr: Addr(w.rand.Uint64()>>20<<4) + Addr(slot), Host: fmt.Sprint("h", slot%w.hosts), Service: fmt.Sprint("s", slot),
-		Founders: w.founders, Machine: &machine{w: w}, Wall: func() int64 { return 1e12 + w.now.Milliseconds() + p.skew },
+		Founders: w.founders, Witness: slot >= len(w.procs)-w.witnesses, Machine: &machine{w: w}, Wall: func() int64 { return 1e12 + w.now.Milliseconds() + p.skew },
 		Peers: func() ([]Addr, bool) {
 			linked = linked[:0]
 			for i, o := range w.procs {
@@ -128,7 +130,7 @@ func (w *world) start(slot int) {
 				}
 			}
 			return linked, true
-		}}, environment{rand: w.rand, keepLog: w.keepLog, monotonic: func() time.Duration { return w.now - born },
+		}}, environment{rand: w.rand, keepLog: w.keepLog, loggedReads: loggedReads * w.rand.IntN(2), monotonic: func() time.Duration { return w.now - born },
 		send: func(to Addr, m *message) { w.send(p, to, m) }})
 	w.procs[slot] = p
 	var tick func()
@@ -145,6 +147,9 @@ func (w *world) send(from *process, addr Addr, m *message) {
 		var err error
 		m, err = decode(m.append(nil))
 		must(err)
+		if to.Witness && from.isWitness(to.id) && m.to == to.id && len(m.raft.GetSnapshot().GetData()) > binary.MaxVarintLen64 {
+			w.fault("a witness is sent the state")
+		}
 	}
 	delay := w.upTo(4 * time.Millisecond)
 	if share := w.rand.Float64(); share < w.lossy || m.items != nil && share < 3*w.lossy {
@@ -285,7 +290,8 @@ func (m *machine) Effects() []byte {
 	return append(appendItems(appendNumbers(make([]byte, 0, 64), m.counter, m.holder, m.batches, m.ms, m.at), m.wrote), m.queue...)
 }
 
-func (m *machine) Due(int64) bool { return false }
+func (m *machine) Slow([]byte) bool { return false }
+func (m *machine) Due(int64) bool   { return false }
 
 func (m *machine) Snapshot() func([]byte) []byte {
 	state := m.Effects()

@@ -88,7 +88,7 @@ func decodeReply(s string) (cache.Reply, error) {
 }
 
 // kinds are the errors that keep their identity on the way. Wire numbers: only append.
-var kinds = []error{errNoHandler, cache.ErrFull, cache.ErrTooLarge}
+var kinds = []error{ErrNoHandler, cache.ErrFull, cache.ErrTooLarge}
 
 const (
 	outcomeOK = iota

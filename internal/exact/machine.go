@@ -20,11 +20,14 @@ type (
 // text views bytes that are never changed.
 func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
+// scratchBytes is the room for the effects of a batch that needs no allocation.
+const scratchBytes = 64 << 10
+
 // expireBytes bounds the effects of expiry at the start of a batch.
 const expireBytes = 64 << 10
 
 func (m machine) Begin(now int64) consensus.Batch {
-	tx := &Tx{r: m.Region, state: m.clone(), now: now, effects: make([]byte, 0, 512)}
+	tx := &Tx{r: m.Region, state: m.clone(), now: now, effects: m.scratch[:0]}
 	for e := tx.state.expired(now); e != nil && len(tx.effects) < expireBytes; e = tx.state.expired(now) {
 		tx.expire(e)
 	}
@@ -63,18 +66,31 @@ func (m machine) Restore(snapshot []byte) error {
 const (
 	requestCommand = iota
 	requestHandler
+	requestSlow // a flag
 )
 
-var errNoHandler = errors.New("the leader does not serve RESP; one that does takes over")
+func (machine) Slow(request []byte) bool {
+	return len(request) > 0 && request[len(request)-1]&requestSlow != 0
+}
+
+// slowBytes is the size from which any request counts as slow.
+const slowBytes = 64 << 10
+
+func appendKind(request []byte, kind byte, slow bool) []byte {
+	return append(request, kind|requestSlow*bit(slow || len(request) >= slowBytes))
+}
+
+// ErrNoHandler means that nothing was done, and that Call would repeat the request.
+var ErrNoHandler = errors.New("the leader does not serve RESP; one that does takes over")
 
 func (b batch) Execute(request []byte) (reply []byte, wrote bool) {
 	before, err := len(b.effects), errEncoding
 	switch last, handler := len(request)-1, b.r.handler.Load(); {
 	case last < 0:
-	case request[last] == requestCommand:
+	case request[last]&^requestSlow == requestCommand:
 		err = b.Atomically(func() { reply = b.command(text(request[:last])) })
 	case handler == nil:
-		err = errNoHandler
+		err = ErrNoHandler
 	default:
 		reply, err = (*handler)(b.Tx, request[:last]), nil
 	}

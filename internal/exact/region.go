@@ -47,6 +47,7 @@ type Region struct {
 	c            Config
 	handler      atomic.Pointer[Handler]
 	hits, misses atomic.Uint64
+	scratch      []byte // for the effects of the current batch
 
 	mu      sync.Mutex // guards the fields below
 	state   *state
@@ -56,7 +57,7 @@ type Region struct {
 
 // New returns an empty region. Its Group must be run.
 func New(c Config) *Region {
-	r := &Region{c: c, state: newState(), waiters: map[string][]chan struct{}{}}
+	r := &Region{c: c, scratch: make([]byte, scratchBytes), state: newState(), waiters: map[string][]chan struct{}{}}
 	c.Group.Machine = machine{r}
 	r.Group = consensus.New(c.Group, c.Transport, c.Log)
 	return r
@@ -72,7 +73,9 @@ func (r *Region) clone() *state {
 func (r *Region) Local() *Tx { return &Tx{r: r, state: r.clone(), now: r.Group.Now(), local: true} }
 
 // ReadsLocally reports whether reads are to use Local: the settings say so, and there is a copy.
-func (r *Region) ReadsLocally() bool { return r.c.LocalReads && r.Group.Now() != 0 }
+func (r *Region) ReadsLocally() bool {
+	return r.c.LocalReads && !r.c.Group.Witness && r.Group.Now() != 0
+}
 
 // Do carries out a command.
 func (r *Region) Do(ctx context.Context, c *cache.Command) (rep cache.Reply, err error) {
@@ -96,7 +99,7 @@ func (r *Region) send(ctx context.Context, c *cache.Command) (cache.Reply, error
 	if err := r.c.Check(*c); err != nil {
 		return cache.Reply{}, err
 	}
-	reply, err := r.request(ctx, append(encodeCommand(c), requestCommand))
+	reply, err := r.request(ctx, appendKind(encodeCommand(c), requestCommand, c.Op == cache.Keys || c.Op == cache.GetMatching))
 	if err != nil {
 		return cache.Reply{}, err
 	}
@@ -105,8 +108,24 @@ func (r *Region) send(ctx context.Context, c *cache.Command) (cache.Reply, error
 
 func (r *Region) request(ctx context.Context, request []byte) (reply []byte, err error) {
 	if len(request) > MaxWrite {
-		err = errTooLarge
-	} else if reply, err = r.Group.Do(ctx, request); err == nil {
+		return r.Result(nil, errTooLarge)
+	}
+	return r.Result(r.Group.Do(ctx, request))
+}
+
+// Submit is one attempt of Call without waiting; see consensus.Group.Submit. The arguments of
+// done are for Result.
+func (r *Region) Submit(request []byte, slow bool, done func([]byte, error)) {
+	if request = appendKind(request, requestHandler, slow); len(request) > MaxWrite {
+		done(nil, errTooLarge)
+	} else {
+		r.Group.Submit(request, done)
+	}
+}
+
+// Result decodes a reply of the group.
+func (r *Region) Result(reply []byte, err error) ([]byte, error) {
+	if err == nil {
 		reply, err = splitOutcome(reply)
 	}
 	if err != nil {
@@ -123,10 +142,11 @@ func (r *Region) Handle(h Handler) {
 }
 
 // Call has the leader's handler execute a request, which it keeps. The reply must not be changed.
-func (r *Region) Call(ctx context.Context, request []byte) (reply []byte, err error) {
-	request = append(request, requestHandler)
+// With slow the leader does not execute it in the goroutine of a link or an event loop.
+func (r *Region) Call(ctx context.Context, request []byte, slow bool) (reply []byte, err error) {
+	request = appendKind(request, requestHandler, slow)
 	for range 100 {
-		if reply, err = r.request(ctx, request); !errors.Is(err, errNoHandler) {
+		if reply, err = r.request(ctx, request); !errors.Is(err, ErrNoHandler) {
 			break
 		}
 		sleep.For(ctx, 50*time.Millisecond)

@@ -48,6 +48,9 @@ func (x *Exact) Roles() string {
 		if !m.Reachable {
 			state = "unreachable"
 		}
+		if m.Witness {
+			state = "witness, " + state
+		}
 		all = append(all, fmt.Sprintf("%s %s (%s)", m.Role, m.Name, state))
 	}
 	return strings.Join(all, ", ")

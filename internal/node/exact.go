@@ -48,7 +48,7 @@ func (n *Node) makeExact(c *ccf.Region) (b *Region, err error) {
 	}
 	x.Region = exact.New(exact.Config{Name: c.Name, MaxObjects: c.MaxObjects, MaxBytes: cmp.Or(c.MaxBytes, ccf.MaxExactBytes), Attr: b.attr, LocalReads: c.LocalReads,
 		Check: b.Check, Notify: b.Notify, Transport: x, Log: n.log.With("region", c.Name),
-		Group: consensus.Config{Addr: consensus.AddrOf(n.clock.Node), Host: n.host, Service: n.service, Founders: c.Founders,
+		Group: consensus.Config{Addr: consensus.AddrOf(n.clock.Node), Host: n.host, Service: n.service, Founders: c.Founders, Witness: c.Witness,
 			Wall: func() int64 { return n.now() - n.Ahead() }, Peers: x.peers}})
 	return b, nil
 }
@@ -72,7 +72,7 @@ func (x *exactRegion) peers() (linked []consensus.Addr, complete bool) {
 	for _, l := range links {
 		linked = append(linked, consensus.AddrOf(l.Node))
 	}
-	return linked, x.Group.Status().Group != "" || x.e.mesh.AllLinked() // only founders need to know
+	return linked, x.Group.Status().Problem == "" || x.e.mesh.AllLinked() // a working group need not know
 }
 
 func (x *exactRegion) link(to consensus.Addr) (mesh.ExactLink, bool) {

@@ -80,6 +80,7 @@ type client struct {
 	written      []*region               // every region that this client has written to, for WAIT
 	changed      []*region               // regions written to since the last answers were sent, if regions are watched
 
+	call     leaderCall
 	sample   sample
 	lastLife lifetime
 	tally    tally

@@ -151,7 +151,9 @@ func (c *client) answer() bool {
 				break
 			}
 		}
-		c.sendForwarded()
+		if more || err != nil || !c.leavesToLoop() {
+			c.sendForwarded()
+		}
 		if c.loop != nil {
 			c.loop.tellMany()
 		}

@@ -216,12 +216,26 @@ func (c *client) forwardWatch(r *region, args [][]byte) {
 	}
 }
 
+func (f *forwarded) reset() {
+	clear(f.units)
+	*f = forwarded{units: f.units[:0]}
+}
+
 func (c *client) sendForwarded() {
-	if f := c.forwarded; len(f.units) > 0 {
+	if f := &c.forwarded; len(f.units) > 0 {
 		c.sendUnits(f.to, f.units)
-		clear(f.units)
-		c.forwarded = forwarded{units: f.units[:0]}
+		f.reset()
 	}
+}
+
+// leavesToLoop reports whether the event loop is to send the forwarded commands after this turn.
+// That needs a client without pushes, which could overtake the answers.
+func (c *client) leavesToLoop() bool {
+	if len(c.forwarded.units) == 0 || c.ending || c.track.on || c.subs > 0 || c.in.Large() {
+		return false
+	}
+	c.writes(c.forwarded.to)
+	return c.loop != nil && c.output.empty() // otherwise flush might give up the loop
 }
 
 // settings encodes the protocol, the rights, and which keys are those of r.
@@ -233,15 +247,25 @@ func (c *client) settings(b []byte, r *region) []byte {
 	return b
 }
 
+// encodeUnits returns a request, and whether an event loop would not carry it out either.
+func (c *client) encodeUnits(r *region, units []unit) (request []byte, slow bool) {
+	var space [128]byte
+	request = valuecodec.AppendText(make([]byte, 0, c.forwarded.bytes+16*len(units)+32), text(c.settings(space[:0], r)))
+	for _, u := range units {
+		request = u.append(request)
+		slow = slow || slices.ContainsFunc(u.commands, func(args [][]byte) bool {
+			cmd := c.lookup(args[0])
+			return cmd == nil || cmd.flags&(long|scripted) != 0
+		})
+	}
+	return request, slow
+}
+
 func (c *client) callLeader(r *region, units []unit) (valuecodec.Reader, error) {
 	c.mayWait()
 	c.writes(r)
-	var space [128]byte
-	request := valuecodec.AppendText(make([]byte, 0, c.forwarded.bytes+16*len(units)+32), text(c.settings(space[:0], r)))
-	for i := range units {
-		request = units[i].append(request)
-	}
-	reply, err := r.exact.Call(c.ctx, request)
+	request, slow := c.encodeUnits(r, units)
+	reply, err := r.exact.Call(c.ctx, request, slow)
 	return valuecodec.Reader{Rest: text(reply)}, err
 }
 
@@ -249,23 +273,29 @@ func (c *client) callLeader(r *region, units []unit) (valuecodec.Reader, error) 
 func (c *client) sendUnits(r *region, units []unit) {
 	for len(units) > 0 && !c.ending {
 		reply, err := c.callLeader(r, units)
-		if err != nil {
-			for range units {
-				c.fail(err)
-			}
-			return
+		units = c.answerUnits(r, units, reply, err)
+	}
+}
+
+// answerUnits returns the units that the leader has not carried out.
+func (c *client) answerUnits(r *region, units []unit, reply valuecodec.Reader, err error) []unit {
+	if err != nil {
+		for range units {
+			c.fail(err)
 		}
-		for ; reply.Rest != "" && len(units) > 0; units = units[1:] {
-			if o := readOutcome(&reply); len(o.retry) > 0 {
-				c.retryBlocked(r, &o)
-			} else {
-				c.deliver(r, &o)
-			}
-		}
-		if len(c.out.B) >= flushAt && c.silence == speaks && !c.flush() {
-			c.ending = true
+		return nil
+	}
+	for ; reply.Rest != "" && len(units) > 0; units = units[1:] {
+		if o := readOutcome(&reply); len(o.retry) > 0 {
+			c.retryBlocked(r, &o)
+		} else {
+			c.deliver(r, &o)
 		}
 	}
+	if len(c.out.B) >= flushAt && c.silence == speaks && !c.flush() {
+		c.ending = true
+	}
+	return units
 }
 
 func (c *client) deliver(r *region, o *outcome) {
@@ -287,6 +317,7 @@ func (c *client) deliver(r *region, o *outcome) {
 // retryBlocked repeats a blocking command whenever one of its keys changes. The leader knows
 // nothing of blocked clients, so they survive its loss.
 func (c *client) retryBlocked(r *region, blocked *outcome) {
+	c.mayWait()
 	var names []string
 	if cmd := c.f.table.fitting(blocked.retry); cmd != nil {
 		for i := range cmd.keys(blocked.retry) {

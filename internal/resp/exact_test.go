@@ -5,6 +5,7 @@ package resp_test
 import (
 	"fmt"
 	"io"
+	"net"
 	"strconv"
 	"strings"
 	"sync"
@@ -90,6 +91,26 @@ func TestExact(t *testing.T) {
 			a.dialogue("SET p 1 -> OK", "PING -> PONG", "INCR p -> #2", "GET -> -ERR wrong", "SET rep:p 7 -> OK", "BLPOP none 0.01 -> nil", "LPOP p -> -WRONGTYPE",
 				"SELECT 1 -> OK", "GET p -> nil", "INCR x:p -> #1", "SELECT 0 -> OK", "MGET p x:p -> [2 1]", "WAIT 1 0 -> #1")
 		},
+		"requests that arrive during a call wait for it": func(t *testing.T, a, _ *conn) {
+			for range 200 {
+				io.WriteString(a, "INCR stream\r\n")
+			}
+			a.Conn.(*net.UnixConn).CloseWrite()
+			for n := range 200 {
+				if got := a.answer(); got != fmt.Sprint("#", n+1) {
+					t.Fatalf("answer %d is %s", n+1, got)
+				}
+			}
+		},
+		"clients that hang up during a call harm no other": func(t *testing.T, a, _ *conn) {
+			for range 50 {
+				c := dial(t, s.socks[0])
+				io.WriteString(c, "INCR gone\r\n")
+				c.Close()
+				a.dialogue("SET stays 1 -> OK")
+			}
+			a.until("50", "GET", "gone")
+		},
 		"WATCH sees other hosts": func(t *testing.T, a, b *conn) {
 			a.dialogue("SET w 1 -> OK", "WATCH w none -> OK", "MULTI -> OK", "INCR w -> QUEUED", "EXEC -> [#2]", "WATCH w -> OK")
 			b.dialogue("SET w 2 -> OK")
@@ -156,6 +177,12 @@ func TestExact(t *testing.T) {
 			}
 		},
 	} {
-		t.Run(name, func(t *testing.T) { test(t, dial(t, s.socks[0]), dial(t, s.socks[1])) })
+		t.Run(name, func(t *testing.T) {
+			if name == "client caches are invalidated" { // tracking changes how a node answers all its clients
+				test(t, dial(t, s.socks[2]), dial(t, s.socks[1]))
+			} else {
+				test(t, dial(t, s.socks[0]), dial(t, s.socks[1]))
+			}
+		})
 	}
 }

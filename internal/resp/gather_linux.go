@@ -62,6 +62,7 @@ func (l *loop) tellInTime() {
 
 // tell sends the recorded writes to peers.
 func (l *loop) tell() {
+	l.drive()
 	g := &l.gathered
 	if g.n == 0 {
 		return

@@ -48,7 +48,8 @@ type loop struct {
 	busy   int // polls since the last empty one
 	muted  bool
 
-	gathered gathered
+	gathered  gathered
+	submitted []*region // exact regions that have requests since the last drive
 }
 
 func (ls *loops) init(f *Front) { ls.f = f }
@@ -139,6 +140,7 @@ func (l *loop) run() {
 				return
 			}
 		}
+		l.drive()
 		l.tellInTime()
 		if l.busy++; l.busy%busyPolls == 0 {
 			runtime.Gosched()
@@ -196,8 +198,17 @@ func (l *loop) client(fd int) *client {
 // turn reads what a client has sent and answers it. It returns false if another goroutine runs
 // the loop by then.
 func (l *loop) turn(c *client) bool {
+	if c.call.begun {
+		switch l.resume(c) {
+		case callSent:
+			return true
+		case callReplied:
+			return l.serve(c, (*client).answerReplied)
+		}
+	}
 	switch err := c.in.Fill((*quick)(c.sock)); err {
 	case nil:
+		return l.serve(c, (*client).turn)
 	case errNotYet:
 		return true
 	default:
@@ -211,19 +222,24 @@ func (l *loop) turn(c *client) bool {
 		l.of.f.leave(c)
 		return false
 	}
+}
+
+func (l *loop) serve(c *client, turn func(*client) (ok bool)) (leads bool) {
 	if c.mu.TryLock() {
 		c.loop = l
 	} else { // pushed messages wait until the request is complete
 		l.pass(c)
 		c.mu.Lock()
 	}
-	ok := c.turn()
-	leads := c.loop == l
+	ok := turn(c)
+	leads = c.loop == l
 	c.loop = nil
 	c.mu.Unlock()
 	switch {
 	case leads && !ok:
 		l.leave(c)
+	case leads && len(c.forwarded.units) > 0:
+		l.submit(c)
 	case !leads && ok:
 		c.converse()
 		fallthrough
@@ -266,6 +282,7 @@ func (l *loop) end() {
 	}
 	l.of.mu.Unlock()
 	for _, c := range all {
+		c.call.abandon()
 		l.leave(c)
 	}
 }

@@ -8,8 +8,9 @@ import "net"
 
 // On other systems every client has its own goroutine.
 type (
-	loops struct{}
-	sock  struct{ net.Conn }
+	loops      struct{}
+	leaderCall struct{}
+	sock       struct{ net.Conn }
 )
 
 func grip(net.Conn) *sock { return nil }

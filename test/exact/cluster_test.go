@@ -32,11 +32,12 @@ type cluster struct {
 	procs []*lab.Proc
 }
 
-func newCluster(t *testing.T, hosts int) *cluster {
+func newCluster(t *testing.T, hosts int, witnesses ...int) *cluster {
 	lab.Long(t)
 	c := &cluster{lab.New(t, lab.Options{Hosts: hosts, Route: netip.MustParsePrefix("224.0.0.0/4")}), t, make([]*lab.Proc, hosts)}
 	for i := range hosts {
-		c.write(i, "x.ccf", fmt.Sprintf("jcs.region.X.cacheattributes.Mode=exact\njcs.region.X.cacheattributes.Founders=%d\n", hosts))
+		c.write(i, "x.ccf", fmt.Sprintf("jcs.region.X.cacheattributes.Mode=exact\njcs.region.X.cacheattributes.Founders=%d\njcs.region.X.cacheattributes.Witness=%t\n",
+			hosts, slices.Contains(witnesses, i)))
 		c.write(i, "clock", "0s")
 		c.start(i)
 	}
@@ -110,4 +111,17 @@ func TestTwoHosts(t *testing.T) {
 	c.start(0)
 	c.says(0, "take X key", 0, "kept")
 	c.says(1, "get X key", 1, "")
+}
+
+func TestTwoHostsAndAWitness(t *testing.T) {
+	c := newCluster(t, 3, 2)
+	c.says(0, "mesh", 0, "voter oxgw03/s (witness, lag")
+	c.says(2, "get X key", 2, "is a witness and has no data")
+	for _, value := range []string{"first", "second"} {
+		leader := c.whole()
+		c.says(leader, "put X key "+value, 0, "")
+		c.procs[leader].Kill()
+		c.says(1-leader, "get X key", 0, value)
+		c.start(leader)
+	}
 }

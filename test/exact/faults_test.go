@@ -122,6 +122,7 @@ func TestCheckOfQueues(t *testing.T) {
 	}
 }
 
+// perform lets only the clients 0 to 3 block, so that the others stay in the event loop.
 func perform(ctx context.Context, r *redis.Client, prefix string, in input) (string, error) {
 	key := fmt.Sprint(prefix, in.op/2)
 	if in.op == opMulti {
@@ -132,12 +133,12 @@ func perform(ctx context.Context, r *redis.Client, prefix string, in input) (str
 	}
 	out, err := r.Do(ctx, [][]any{opIncr: {"INCR", key}, opGet: {"GET", key}, opLock: {"SET", key, in.id, "NX", "GET", "EX", 600},
 		opUnlock: {"EVAL", "local v = redis.call('get', KEYS[1]) redis.call('del', KEYS[1]) return v", 1, key},
-		opPush:   {"RPUSH", key, in.id}, opPop: {"BLPOP", key, 0.005}, opMGet: {"MGET", key, key + "b"}}[in.op]...).Result()
+		opPush:   {"RPUSH", key, in.id}, opPop: [][]any{{"BLPOP", key, 0.005}, {"LPOP", key}}[(in.id[0]-'0')/4], opMGet: {"MGET", key, key + "b"}}[in.op]...).Result()
 	if errors.Is(err, redis.Nil) {
 		return "", nil
 	}
-	if err == nil && in.op == opPop {
-		out = out.([]any)[1]
+	if pair, ok := out.([]any); ok && in.op == opPop {
+		out = pair[1]
 	}
 	return fmt.Sprint(out), err
 }
@@ -226,9 +227,14 @@ func TestFaults(t *testing.T) {
 			host = []int{host, rand.IntN(4)}[rand.IntN(2)]
 		}
 		conn := c.connect(host)
-		if got, err := conn.Incr(ctx, "rounds").Result(); got != int64(n+1) || conn.MSet(ctx, r.prefix+"0", 0, r.prefix+"3", 0, r.prefix+"3b", 0).Err() != nil {
-			t.Fatalf("round %d is counted as %d: %v", n+1, got, err)
-		}
+		lab.Eventually(t, time.Minute, func() error { // idempotent, since a stall can cause an election
+			err := errors.Join(conn.SAdd(ctx, "rounds", n).Err(), conn.MSetNX(ctx, r.prefix+"0", 0, r.prefix+"3", 0, r.prefix+"3b", 0).Err())
+			got, countErr := conn.SCard(ctx, "rounds").Result()
+			if err = errors.Join(err, countErr); err == nil && got != int64(n+1) {
+				t.Fatalf("round %d is counted as %d", n+1, got)
+			}
+			return err
+		})
 		conn.Close()
 		var clients sync.WaitGroup
 		t.Cleanup(func() { r.stop.Store(true) })

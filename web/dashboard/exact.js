@@ -26,7 +26,7 @@ function update(box, g) {
   fill($('ul', box), g.warnings ?? [], text => text, text => el('li', {}, line(text)))
   fill($('tbody', box), g.members, m => m.name, () => cells(3), (tr, m) => {
     put(tr.children[0], line(m.name))
-    put(tr.children[1], m.role)
+    put(tr.children[1], m.witness ? m.role + ', witness' : m.role)
     put(tr.children[2], m.reachable ? 'lag ' + number(m.lag) : 'unreachable')
     mark(tr.children[2], 'class', m.reachable ? 'up' : 'bad')
   })

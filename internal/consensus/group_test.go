@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/cache"
+)
+
+// A trio is three groups whose packets arrive within Send.
+type trio struct {
+	members [3]*echo
+	packets atomic.Int64
+	cut     atomic.Bool
+	gate    chan struct{} // a slow request waits for it
+	stop    func()
+}
+
+// An echo is the transport and the machine of a group. It answers a request with itself.
+type echo struct {
+	noState
+	*Group
+	trio    *trio
+	addr    Addr
+	applied atomic.Int64
+}
+
+func (e *echo) Send(to Addr, packet []byte) bool {
+	if e.trio.packets.Add(1); !e.trio.cut.Load() {
+		must(e.trio.members[to-1].Receive(e.addr, bytes.Clone(packet)))
+	}
+	return true
+}
+
+func (e *echo) Stream(_ context.Context, to Addr, packet []byte) { e.Send(to, packet) }
+func (e *echo) Begin(int64) Batch                                { return e }
+func (e *echo) Due(int64) bool                                   { return false }
+func (e *echo) Effects() []byte                                  { return nil }
+func (e *echo) Apply([]byte) error                               { e.applied.Add(1); return nil }
+func (e *echo) Slow(request []byte) bool                         { return string(request) == "slow" }
+
+func (e *echo) Execute(request []byte) ([]byte, bool) {
+	if e.Slow(request) {
+		<-e.trio.gate
+	}
+	return request, true
+}
+
+func (e *echo) ask(request string) chan error {
+	result := make(chan error, 2)
+	e.Submit([]byte(request), func(_ []byte, err error) { result <- err })
+	e.Drive()
+	return result
+}
+
+// inTrio calls test between two ticks, with the two followers.
+func inTrio(t *testing.T, test func(t *testing.T, c *trio, a, b *echo)) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, stop := context.WithCancel(t.Context())
+		c := &trio{gate: make(chan struct{}), stop: stop}
+		for i := range Addr(3) {
+			e := &echo{trio: c, addr: i + 1}
+			e.Group = New(Config{Addr: e.addr, Host: fmt.Sprint(i), Founders: 3, Machine: e, Wall: func() int64 { return 1e12 },
+				Peers: func() ([]Addr, bool) { return []Addr{(i+1)%3 + 1, (i+2)%3 + 1}, true }}, e, slog.New(slog.DiscardHandler))
+			c.members[i] = e
+		}
+		for _, e := range c.members {
+			go e.Run(ctx)
+		}
+		time.Sleep(10*time.Second + time.Millisecond)
+		followers := slices.DeleteFunc(slices.Clone(c.members[:]), func(e *echo) bool { return e.Status().Leader == fmt.Sprint(e.addr-1, "/") })
+		test(t, c, followers[0], followers[1])
+	})
+}
+
+func TestWriteTakesThreePackets(t *testing.T) {
+	inTrio(t, func(t *testing.T, c *trio, a, b *echo) {
+		c.packets.Store(0)
+		for range 10 {
+			must(<-a.ask("x"))
+			synctest.Wait()
+		}
+		if n := c.packets.Load(); n != 30 {
+			t.Errorf("%d packets for 10 writes", n)
+		}
+		if time.Sleep(3 * holdTime); b.applied.Load() != 10 {
+			t.Errorf("the other follower has %d of 10 writes", b.applied.Load())
+		}
+	})
+}
+
+func TestSlowRequestDoesNotHoldTheLink(t *testing.T) {
+	inTrio(t, func(t *testing.T, c *trio, a, _ *echo) {
+		result := a.ask("slow") // would deadlock
+		close(c.gate)
+		if err := <-result; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestStopAnswersEveryRequestOnce(t *testing.T) {
+	inTrio(t, func(t *testing.T, c *trio, a, _ *echo) {
+		c.cut.Store(true)
+		sent, unsent := a.ask("x"), a.ask("y")
+		c.stop()
+		synctest.Wait()
+		for result, want := range map[chan error]error{sent: cache.ErrInDoubt, unsent: cache.ErrClosed, a.ask("z"): cache.ErrClosed} {
+			if err := <-result; !errors.Is(err, want) || len(result) > 0 {
+				t.Errorf("%v and %d more; want %v", err, len(result), want)
+			}
+		}
+	})
+}

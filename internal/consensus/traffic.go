@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"cmp"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+)
+
+// Among three voters package raft sends eight messages for an entry, and a follower learns of the
+// commit by the third in a row. This file reduces that to an append and its acknowledgement.
+
+// postRaft sends a message of package raft. Dropping or delaying one is always safe.
+func (m *member) postRaft(out *pb.Message) {
+	msg, to := &message{kind: kindRaft, raft: out}, out.GetTo()
+	switch own := &m.requests.proposed; out.GetType() {
+	case pb.MsgAppResp:
+		if m.repeatsAck(out) {
+			return
+		}
+	case pb.MsgApp:
+		if own.term != out.GetTerm() {
+			break
+		}
+		if slices.Contains(own.deciding, to) && out.GetIndex()+uint64(len(out.Entries)) == own.index {
+			if len(out.Entries) == 0 && out.GetCommit() == own.index { // the notice of a commit that it knows
+				return
+			}
+			out.Commit = new(own.index)
+		}
+		msg.lazy = !slices.Contains(own.awaited, to)
+	case pb.MsgSnap:
+		c := m.log.captured[out.GetSnapshot().GetMetadata().GetIndex()]
+		if msg.state = c.append; m.isWitness(to) {
+			msg.state = c.appendClock
+		}
+		m.log.snapshotSent = m.ticks
+	}
+	m.post(to, msg)
+}
+
+// deciding returns the members of which each is a majority together with the leader. An entry is
+// committed once a majority has accepted it in its own term (Raft paper, 5.4.2), and a follower
+// reads the commit index only of an append that it accepts. So the append can announce the commit.
+func (m *member) deciding() []uint64 {
+	if voters := m.conf.GetVoters(); len(voters) <= 3 && m.votes(m.id) {
+		return voters
+	}
+	return nil
+}
+
+// awaited returns the members that need the entry of some requests at once: their origins, and
+// the voters that are furthest ahead, up to a majority.
+func (m *member) awaited(requests []item) []uint64 {
+	ids, lacking := append(make([]uint64, 0, 4), m.id), len(m.conf.GetVoters())/2
+	for _, q := range requests {
+		if !slices.Contains(ids, q.origin) {
+			if ids = append(ids, q.origin); m.votes(q.origin) {
+				lacking--
+			}
+		}
+	}
+	if lacking <= 0 {
+		return ids
+	}
+	type voter struct{ id, match uint64 }
+	others := make([]voter, 0, maxVoters)
+	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if !p.IsLearner && !slices.Contains(ids, id) {
+			others = append(others, voter{id, p.Match})
+		}
+	})
+	slices.SortStableFunc(others, func(a, b voter) int { return cmp.Compare(b.match, a.match) })
+	for _, v := range others[:min(lacking, len(others))] {
+		ids = append(ids, v.id)
+	}
+	return ids
+}
+
+type ack struct {
+	term, index uint64
+	tick        int
+}
+
+// repeatsAck reports whether a message was already sent in this tick. Raft answers each notice of a
+// commit with its last acknowledgement, which is a quarter of all messages.
+func (m *member) repeatsAck(out *pb.Message) bool {
+	if out.GetType() != pb.MsgAppResp || out.GetReject() {
+		return false
+	}
+	last := m.lastAck
+	m.lastAck = ack{out.GetTerm(), out.GetIndex(), m.ticks}
+	return m.lastAck == last
+}
