@@ -34,7 +34,9 @@ func (r *reader) readExact(g *Region, b *block) {
 		r.say(Error, line, fmt.Sprintf("Mode=exact with MaxBytes=%d", g.MaxBytes), "an exact region holds at most 512M", "write less, or use several regions")
 	case g.Founders < 1:
 		r.say(Error, line, fmt.Sprint("Mode=exact with Founders=", g.Founders), "a group has at least one founder", "write the number of processes that hold the region")
-	case g.Witness && g.Founders >= 3:
+	case g.Witness && g.Founders < 3:
+		r.say(Error, line, fmt.Sprint("Witness=true with Founders=", g.Founders), "a witness is a third process, and counts among the founders", "set Founders to the number of all processes, in each of them")
+	case g.Witness:
 		r.say(Note, line, "Witness=true", "this process votes, but has no copy of the region and refuses its commands", "set it on one process only, on a host of its own")
 	case g.Founders == 1:
 		r.say(Note, line, "Founders=1", "each process that starts without a link founds its own group and grants the same locks", "use it only where one process holds the region")

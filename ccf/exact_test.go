@@ -10,6 +10,7 @@ func TestExact(t *testing.T) {
 		key + "Mode=Exact" + key + "Founders=5":                         "",
 		key + "Mode=exact" + key + "Strict=true":                        "warning|Strict does not apply",
 		key + "Mode=replicate" + key + "Witness=yes":                    "warning|Witness does not apply",
+		key + "Mode=exact" + key + "Witness=on" + key + "Founders=2":    "error|Witness=true with Founders=2",
 		key + "Mode=replicate" + key + "Founders=2":                     "warning|Founders does not apply",
 		key + "Mode=exact" + key + "MaxBytes=1G":                        "error|at most 512M",
 		key + "Mode=exact\njcs.auxiliary.LTCP.attributes.Receive=false": "error|Receive=false",

@@ -90,6 +90,12 @@ func (m *member) recoverable() (risk string, err error) {
 		return "", fmt.Errorf("%s has newer data than this member; recover there", p.name())
 	}
 	const split = "; if unreachable members still run and have a majority, both sides grant the same locks until they meet, and then their side is discarded"
+	if p := m.witnessAhead(); p != nil {
+		if up, _ := m.reachableVoters(); up > len(m.conf.GetVoters())/2 && p.FirstIndex <= m.applied+1 {
+			return "", fmt.Errorf("the witness %s is passing on newer writes; the region goes on by itself", p.name())
+		}
+		return fmt.Sprintf("the acknowledged writes after log entry %d are lost, locks too: the witness %s has reached entry %d and cannot pass them on%s", index, p.name(), p.LastIndex, split), nil
+	}
 	if !m.hasData {
 		return "the region starts empty" + split, nil
 	}

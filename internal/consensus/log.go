@@ -81,6 +81,14 @@ func (m *member) retrySnapshots() {
 	}
 }
 
+// first returns the index of the oldest entry.
+func (m *member) first() (index uint64) {
+	if m.raft != nil {
+		index, _ = m.log.FirstIndex()
+	}
+	return index
+}
+
 // last returns the term and the index of the last entry.
 func (m *member) last() (term, index uint64) {
 	if m.raft != nil {

@@ -39,6 +39,7 @@ var mutants = []struct{ rule, file, old, new string }{
 	{"a witness keeps entries for a voter that lags", "log.go", " || m.keepsFor(s.mark)", ""},
 	{"a witness is not sent the state", "traffic.go", "; m.isWitness(to)", "; false"},
 	{"a witness outlives no group", "member.go", ", m.outlived()", ""},
+	{"a witness waits for copies that are cut off", "witness.go", " || !m.restarted(p)", ""},
 	{"one witness votes", "voters.go", "fit = lastAndOnlyWitness(fit)", ""},
 	{"voters are spread over hosts", "voters.go", "return o.Host == p.Host })", "return false })"},
 }

@@ -46,6 +46,8 @@ func (m *member) problem() string {
 	switch p := m.find(func(p *peer) bool { return p.HasData }); {
 	case p != nil:
 		return fmt.Sprintf("the group of %s has no leader; if most of its voters have ended, recover the region there", p.name())
+	case m.raft == nil && m.find(func(p *peer) bool { return p.Witness && p.group != 0 }) != nil:
+		return "a witness knows of a group whose copies are unreachable; if their processes have ended, start them or recover the region"
 	case len(m.linked)+1 < m.Founders:
 		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(m.linked)+1, m.Founders)
 	case m.Witness && m.find(func(p *peer) bool { return !p.Witness }) == nil:

@@ -37,19 +37,24 @@ func (m *member) executor() uint64 {
 	return m.leader
 }
 
-// keepsFor reports whether a witness has to keep entries up to an index for a voter that lags.
+// keepsFor reports whether a witness has entries up to an index with which a voter can catch up.
 func (m *member) keepsFor(index uint64) bool {
-	return m.Witness && slices.ContainsFunc(m.peers, func(p *peer) bool { return !p.Witness && m.votes(p.id) && p.LastIndex < index })
+	return m.Witness && slices.ContainsFunc(m.peers, func(p *peer) bool {
+		return !p.Witness && m.votes(p.id) && p.LastIndex < index && p.LastIndex+1 >= m.first()
+	})
 }
 
-// outlived reports whether all others have restarted around a witness. Giving up its group then
-// is as safe as its own restart.
+// witnessAhead returns a reachable witness that has entries which this member lacks, or nil.
+func (m *member) witnessAhead() *peer {
+	_, last := m.last()
+	return m.find(func(p *peer) bool { return p.Witness && p.group == m.group && p.LastIndex > last })
+}
+
+// outlived reports whether all other members have restarted around a witness, so that no copy is left.
 func (m *member) outlived() bool {
-	return m.Witness && m.ticks-m.leaderHeard > abandonTicks && len(m.linked)+1 >= m.Founders && m.complete &&
-		!slices.ContainsFunc(m.linked, func(a Addr) bool {
-			i, known := m.search(a)
-			return !known || !m.reachable(m.peers[i]) || m.peers[i].group != 0 && !m.peers[i].Witness
-		})
+	return m.Witness && m.ticks-m.leaderHeard > abandonTicks && !slices.ContainsFunc(m.peers, func(p *peer) bool {
+		return !p.Witness && (p.group == m.group || m.inGroup(p.id)) && (m.reachable(p) || !m.restarted(p))
+	})
 }
 
 // lastAndOnlyWitness leaves at most one witness among candidates for voters, as the last: every

@@ -88,3 +88,26 @@ func TestWitnessVotesOnlyWhereNeeded(t *testing.T) {
 		}
 	}
 }
+
+func TestWitnessHoldsBackASecondGroup(t *testing.T) {
+	w := newWorld(1, 5, 3)
+	w.witnesses, w.unlinked = 1, true
+	counted(t, w).isolate(0, 1)
+	w.start(2)
+	w.start(3)
+	w.run(time.Minute)
+	w.refuses(t, 2, "a witness knows of a group")
+}
+
+func TestNoRecoveryWhileAWitnessCanHelp(t *testing.T) {
+	w, leader, other := twoAndAWitness(t, 1, keepLog)
+	w.isolate(other)
+	w.expect(t, leader, opIncr, 2)
+	w.procs[leader] = nil
+	w.run(3 * time.Second)
+	w.cut[2][other] = false // beacons arrive, but no election succeeds yet
+	w.run(time.Second)
+	if risk, err := w.procs[other].recoverable(); err == nil || !strings.Contains(err.Error(), "passing on newer writes") {
+		t.Fatal(risk, err)
+	}
+}

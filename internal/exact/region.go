@@ -80,6 +80,8 @@ func (r *Region) ReadsLocally() bool {
 // Do carries out a command.
 func (r *Region) Do(ctx context.Context, c *cache.Command) (rep cache.Reply, err error) {
 	switch reads := c.Op == cache.Get || c.Op == cache.Keys || c.Op == cache.GetMatching; {
+	case r.c.Group.Witness:
+		_, err = r.Result(nil, consensus.ErrWitness)
 	case reads && (c.Origin == cache.LocalOnly || r.ReadsLocally() && c.Token.IsZero()):
 		rep, err = r.Local().Do(*c)
 	case c.Origin != cache.Application:
@@ -99,11 +101,16 @@ func (r *Region) send(ctx context.Context, c *cache.Command) (cache.Reply, error
 	if err := r.c.Check(*c); err != nil {
 		return cache.Reply{}, err
 	}
-	reply, err := r.request(ctx, appendKind(encodeCommand(c), requestCommand, c.Op == cache.Keys || c.Op == cache.GetMatching))
+	reply, err := r.request(ctx, appendKind(encodeCommand(c), requestCommand, scans(c)))
 	if err != nil {
 		return cache.Reply{}, err
 	}
 	return decodeReply(string(reply))
+}
+
+// scans reports whether a command looks at every element.
+func scans(c *cache.Command) bool {
+	return c.Op == cache.Keys || c.Op == cache.GetMatching || c.Op == cache.RemoveGroup || c.Op == cache.RemoveTag || c.Op == cache.Remove && cache.IsPrefix(c.Key)
 }
 
 func (r *Region) request(ctx context.Context, request []byte) (reply []byte, err error) {

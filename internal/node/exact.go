@@ -72,7 +72,7 @@ func (x *exactRegion) peers() (linked []consensus.Addr, complete bool) {
 	for _, l := range links {
 		linked = append(linked, consensus.AddrOf(l.Node))
 	}
-	return linked, x.Group.Status().Problem == "" || x.e.mesh.AllLinked() // a working group need not know
+	return linked, x.Group.Status().Group != "" || x.e.mesh.AllLinked() // only founders need to know
 }
 
 func (x *exactRegion) link(to consensus.Addr) (mesh.ExactLink, bool) {
@@ -181,13 +181,15 @@ func (x *exactRegion) unready() string {
 
 // acked returns how many other members hold every answered write, at least.
 func (x *exactRegion) acked() int {
-	voters := 0
+	voters, copies := 0, 0
 	for _, m := range x.Group.Status().Members {
 		if m.Role == "leader" || m.Role == "voter" {
-			voters++
+			if voters++; !m.Witness {
+				copies++
+			}
 		}
 	}
-	return voters / 2
+	return max(min(voters/2, copies-1), 0)
 }
 
 func (x *exactRegion) describe(st *cache.RegionStatus) {

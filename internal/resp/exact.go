@@ -253,9 +253,9 @@ func (c *client) encodeUnits(r *region, units []unit) (request []byte, slow bool
 	request = valuecodec.AppendText(make([]byte, 0, c.forwarded.bytes+16*len(units)+32), text(c.settings(space[:0], r)))
 	for _, u := range units {
 		request = u.append(request)
-		slow = slow || slices.ContainsFunc(u.commands, func(args [][]byte) bool {
+		slow = slow || len(u.commands) > manyWords || slices.ContainsFunc(u.commands, func(args [][]byte) bool {
 			cmd := c.lookup(args[0])
-			return cmd == nil || cmd.flags&(long|scripted) != 0
+			return cmd == nil || cmd.flags&(long|scripted) != 0 || len(args) > manyWords
 		})
 	}
 	return request, slow
