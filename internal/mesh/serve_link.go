@@ -127,7 +127,7 @@ func (l *link) run(ctx context.Context) {
 	})
 	loops.Go(func() { l.serveSync(ctx) })
 	closed := make(chan struct{})
-	context.AfterFunc(ctx, func() { l.conn.Close(); close(closed) })
+	context.AfterFunc(ctx, func() { l.closeConn(); close(closed) })
 	l.end(l.read())
 	loops.Wait()
 	<-closed
@@ -140,3 +140,10 @@ func (l *link) run(ctx context.Context) {
 
 // serveLink runs an adopted link for as long as the mesh runs.
 func (m *Mesh) serveLink(l *link) { m.group.Go(func() error { l.run(m.work); return nil }) }
+
+// closeConn does not let TLS wait for seconds to send its last record to a peer that does not read.
+func (l *link) closeConn() {
+	l.bypass.close()
+	defer time.AfterFunc(100*time.Millisecond, func() { rawConn(l.conn).Close() }).Stop()
+	l.conn.Close()
+}
