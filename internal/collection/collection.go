@@ -16,6 +16,7 @@ type Collection struct {
 	byScore  *node // of a sorted set
 	bytes    int   // of the members
 	checksum uint64
+	newest   uint64        // no member has a later Stamp.Time
 	removed  [2]generation // the young one first
 	purged   uint64        // see Purged
 	owner    owner

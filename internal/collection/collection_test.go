@@ -66,11 +66,18 @@ func TestTreeAgainstASlice(t *testing.T) {
 		case step >= 4000 && step%4 != 0:
 			i = rnd.IntN(len(model))
 			name := root.at(i).member.Name
-			root, model = o.remove(root, key(name), name), slices.Delete(model, i, i+1)
+			o.remove(&root, key(name), name)
+			model = slices.Delete(model, i, i+1)
 		case found:
-			root, model[i] = o.put(root, key(m.Name), m), m
+			if o.put(&root, key(m.Name), m) != model[i] {
+				t.Fatalf("step %d: another member was replaced", step)
+			}
+			model[i] = m
 		default:
-			root, model = o.put(root, key(m.Name), m), slices.Insert(model, i, m)
+			if o.remove(&root, key(m.Name), m.Name) != nil || o.put(&root, key(m.Name), m) != nil {
+				t.Fatalf("step %d: an absent member was found", step)
+			}
+			model = slices.Insert(model, i, m)
 		}
 		if step%50 != 0 {
 			continue

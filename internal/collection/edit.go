@@ -143,6 +143,14 @@ func (e *Edit) Remove(name string) (found bool) {
 	return found
 }
 
+// RemoveAt removes the member that has a rank in the base, which the edit must not have changed.
+func (e *Edit) RemoveAt(rank int) *Member {
+	m := e.Base().At(rank)
+	e.len, e.bytes = e.len-1, e.bytes-m.size()
+	e.changes = append(e.changes, change{newMember(m.Name, "", cache.Stamp{}), true})
+	return m
+}
+
 func (e *Edit) uncount(name string) (found bool) {
 	old, found := e.Get(name)
 	if found {

@@ -36,16 +36,15 @@ func (c *Collection) Apply(d *Delta, now uint64) {
 	}
 	for m, removed := range d.members {
 		key := c.kind.key(m.Name)
-		old := c.byName.find(key, m.Name)
 		switch {
-		case c.outdates(key, m, old):
+		case c.outdates(key, m):
 		case removed:
-			c.remove(o, key, old)
+			c.unindex(o, o.remove(&c.byName, key, m.Name))
 			if now != 0 {
 				c.removed[0].add(o, key, m, now)
 			}
 		default:
-			c.put(o, key, m, old)
+			c.put(o, key, m)
 		}
 	}
 }
@@ -59,9 +58,11 @@ func (c *Collection) Continues(d *Delta) bool {
 func (h *header) endedBy(floor cache.Stamp) bool { return h.kind == Hash && !floor.Before(h.born) }
 
 // outdates reports whether the collection has this version of a member, or a newer one.
-func (c *Collection) outdates(key uint64, m, old *Member) bool {
-	if old != nil {
-		return !old.stamp.Before(m.stamp)
+func (c *Collection) outdates(key uint64, m *Member) bool {
+	if m.stamp.Time <= c.newest { // most writes are newer than all members, and need no lookup
+		if old := c.byName.find(key, m.Name); old != nil {
+			return !old.stamp.Before(m.stamp)
+		}
 	}
 	for _, g := range c.removed {
 		if g.until < m.stamp.Time {
@@ -74,21 +75,14 @@ func (c *Collection) outdates(key uint64, m, old *Member) bool {
 	return !c.floor.Before(m.stamp)
 }
 
-func (c *Collection) put(o owner, key uint64, m, old *Member) {
-	c.unindex(o, old)
-	c.byName = o.put(c.byName, key, m)
+func (c *Collection) put(o owner, key uint64, m *Member) {
+	c.unindex(o, o.put(&c.byName, key, m))
+	c.newest = max(c.newest, m.stamp.Time)
 	if c.kind == SortedSet {
-		c.byScore = o.put(c.byScore, prefix(m.Value), m)
+		o.put(&c.byScore, prefix(m.Value), m)
 	}
 	c.bytes += m.size()
 	c.checksum += m.checksum()
-}
-
-func (c *Collection) remove(o owner, key uint64, old *Member) {
-	if old != nil {
-		c.unindex(o, old)
-		c.byName = o.remove(c.byName, key, old.Name)
-	}
 }
 
 // unindex takes a member, or nil, out of everything but byName.
@@ -97,15 +91,14 @@ func (c *Collection) unindex(o owner, old *Member) {
 		return
 	}
 	if c.kind == SortedSet {
-		c.byScore = o.remove(c.byScore, prefix(old.Value), old.Name)
+		o.remove(&c.byScore, prefix(old.Value), old.Name)
 	}
 	c.bytes -= old.size()
 	c.checksum -= old.checksum()
 }
 
 func (g *generation) add(o owner, key uint64, m *Member, now uint64) {
-	before := g.members.len()
-	if g.members = o.put(g.members, key, m); g.members.len() > before {
+	if o.put(&g.members, key, m) == nil {
 		g.bytes += m.size()
 	}
 	g.until = max(g.until, now, m.stamp.Time)
@@ -125,7 +118,7 @@ func (c *Collection) Cut(floor cache.Stamp) *Collection {
 		o := newOwner()
 		for m := range c.byName.all {
 			if floor.Before(m.stamp) {
-				next.put(o, c.kind.key(m.Name), m, nil)
+				next.put(o, c.kind.key(m.Name), m)
 			}
 		}
 	}

@@ -3,6 +3,7 @@
 package collection
 
 import (
+	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"sort"
@@ -54,16 +55,36 @@ func (n *node) len() int {
 	return n.size
 }
 
-// seek returns the index of the child that a member belongs in, or its index in a leaf. A linear
-// scan mispredicts one branch, and its cache lines are loaded in parallel.
+// countBelow counts the items with a smaller key. It has no branches on hashed keys, which would be
+// mispredicted, and the loads of each round overlap.
+func countBelow(items []item, key uint64) int {
+	switch last := len(items) - 1; {
+	case last < 0 || key <= items[0].key: // the ends of a list
+		return 0
+	case items[last].key < key:
+		return len(items)
+	}
+	const stride = 4
+	from := 0
+	for i := stride - 1; i < len(items); i += stride {
+		from += stride * less(items[i].key, key)
+	}
+	n := from
+	for _, it := range items[from:min(from+stride-1, len(items))] {
+		n += less(it.key, key)
+	}
+	return n
+}
+
+func less(a, b uint64) int {
+	_, borrow := bits.Sub64(a, b, 0)
+	return int(borrow)
+}
+
+// seek returns the index of the child that a member belongs in, or its index in a leaf.
 func (n *node) seek(key uint64, name string) (i int, found bool) {
 	items := n.items
-	if last := len(items) - 1; last > 0 && items[last-1].key < key { // the tail of a list
-		i = last
-	}
-	for i < len(items) && items[i].key < key {
-		i++
-	}
+	i = countBelow(items, key)
 	ties := i
 	for ties < len(items) && items[ties].key == key {
 		ties++
@@ -165,17 +186,25 @@ func (n *node) walk(from, to int, reverse bool, yield func(*Member) bool) bool {
 
 func (n *node) all(yield func(*Member) bool) { n.walk(0, n.len(), false, yield) }
 
-// put adds a member, or replaces the one with its key and name, and returns the new root.
-func (o owner) put(root *node, key uint64, m *Member) *node {
-	if root == nil {
-		return &node{items: []item{{key, m}}, size: 1, owner: o}
+// put adds a member to a tree, or replaces and returns the one with its key and name.
+func (o owner) put(root **node, key uint64, m *Member) (old *Member) {
+	if *root == nil {
+		*root = &node{items: []item{{key, m}}, size: 1, owner: o}
+		return nil
 	}
-	return o.newRoot(o.write(root, key, m.Name, m))
+	n, old := o.write(*root, key, m.Name, m)
+	*root = o.newRoot(n)
+	return old
 }
 
-// remove takes out a member, which must exist, and returns the new root.
-func (o owner) remove(root *node, key uint64, name string) *node {
-	return o.newRoot(o.write(root, key, name, nil))
+// remove takes a member out of a tree and returns it, or nil.
+func (o owner) remove(root **node, key uint64, name string) *Member {
+	if *root == nil {
+		return nil
+	}
+	n, old := o.write(*root, key, name, nil)
+	*root = o.newRoot(n)
+	return old
 }
 
 func (o owner) newRoot(n *node) *node {
@@ -192,11 +221,12 @@ func (o owner) newRoot(n *node) *node {
 }
 
 // write stores a member below n, or with nil removes it. The caller rebalances the result.
-func (o owner) write(n *node, key uint64, name string, m *Member) *node {
+func (o owner) write(n *node, key uint64, name string, m *Member) (_ *node, old *Member) {
 	n = o.own(n)
 	switch i, found := n.seek(key, name); {
 	case n.children != nil:
-		below := o.write(n.children[i].node, key, name, m)
+		var below *node
+		below, old = o.write(n.children[i].node, key, name, m)
 		n.size += below.size - n.children[i].size
 		if n.link(i, below); len(below.items) < minItems {
 			i = min(i, len(n.items)-2)
@@ -205,14 +235,15 @@ func (o owner) write(n *node, key uint64, name string, m *Member) *node {
 		if len(n.children[i].node.items) >= maxItems {
 			n.split(i)
 		}
-	case m == nil:
+	case found && m == nil:
+		old = n.items[i].member
 		n.items, n.size = slices.Delete(n.items, i, i+1), n.size-1
 	case found:
-		n.items[i].member = m
-	default:
+		old, n.items[i].member = n.items[i].member, m
+	case m != nil:
 		n.items, n.size = slices.Insert(n.items, i, item{key, m}), n.size+1
 	}
-	return n
+	return n, old
 }
 
 func (n *node) link(i int, below *node) {

@@ -76,6 +76,7 @@ func (u *update) end(stored bool) bool {
 	if stored {
 		u.r.invalid.add(u.hash, u.now)
 		u.s.puts++
+		u.r.wrote(u.e.key())
 	}
 	u.s.unlock()
 	u.r.mem.evict()

@@ -42,6 +42,8 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 	}
 	g.Region, _ = New(s, &cache.Clock{Node: 2}, &g.digest)
 	g.simple = g.simple && taken != nil
+	written := ""
+	g.OnWrite(func(key string) { written += key })
 	limited := *g.attr
 	limited.Eternal, limited.MaxLife, limited.LifeFrom = false, 300*time.Millisecond, cache.StampAt(base, 0).Time
 	attrs := []*cache.Attributes{nil, {Lateral: true, MaxLife: 30 * time.Millisecond}, {Lateral: true, MaxIdle: 20 * time.Millisecond}, {Eternal: true}, g.kept, g.kept, &limited}
@@ -103,7 +105,7 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 		h, _, _ := g.lookup(c.Key)
 		st := g.Status()
 		st.Stats.Hits = 0 // Count and Edit include the read
-		trace = append(trace, fmt.Sprint(rep.Stamp, rep.Conflict, h.Value.Encoded().Bytes, h.Attr, h.Version(), h.Accessed, h.shared, h.covers, g.digest.Load(), g.peers.take(), st))
+		trace = append(trace, fmt.Sprint(rep.Stamp, rep.Conflict, h.Value.Encoded().Bytes, h.Attr, h.Version(), h.Accessed, h.shared, h.covers, g.digest.Load(), g.peers.take(), st, written))
 	}
 	g.mustAudit()
 	return trace
@@ -111,12 +113,16 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 
 func TestEditCopiesNothingBetweenReads(t *testing.T) {
 	r, all := benchRegion(t, Local, Settings{MaxObjects: -1}), collection.Replace(collection.Hash)
-	for i := range 1000 {
+	for i := range 3000 {
 		all.Set(fmt.Sprint(i), "old")
 	}
 	r.Apply(base, cache.Command{Op: cache.Put, Key: "h", Value: all.Value()})
 	n := testing.AllocsPerRun(100, func() {
 		r.Edit(base, "h", collection.Hash, false, func(e *collection.Edit) bool { return !e.Set("7", "new") })
+		r.WarmMembers("h", []string{"7", "absent"})
+		if !r.View(base, "h", collection.Hash, func(*collection.Collection) {}) || r.View(base, "h", collection.Set, nil) {
+			t.Fatal("View mistakes the kind")
+		}
 	})
 	h, _, _ := r.lookup("h")
 	if v, _ := h.collection().Get("7"); v != "new" || n > 1 && !raceEnabled {

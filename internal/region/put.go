@@ -10,6 +10,7 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	var stored bool
 	switch rep.Stamp, stored = r.putInPlace(now, c, hash); {
 	case stored:
+		r.wrote(c.Key)
 	case foreign(c) || r.mode == Local:
 		rep, stored = r.putLocked(now, c, hash)
 	default:

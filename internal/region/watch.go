@@ -16,8 +16,9 @@ import (
 type watchers struct {
 	expired, evicted atomic.Uint64 // values that left memory unasked, since the start
 
-	mu  sync.Mutex // of changes to all
-	all atomic.Pointer[[]*Watcher]
+	mu      sync.Mutex // of changes to all and onWrite
+	onWrite atomic.Pointer[func(key string)]
+	all     atomic.Pointer[[]*Watcher]
 }
 
 // A Watcher is a bounded queue of events; see cache.Watcher. One goroutine at a
@@ -140,6 +141,24 @@ func (r *Region) Notify(e cache.Event) {
 	r.notify(e)
 }
 
+// OnWrite has f called with the key of every later put, under its lock. f must not keep the key.
+// Unlike a watcher it allows changes in place.
+func (r *Region) OnWrite(f func(key string)) {
+	r.watchers.mu.Lock()
+	defer r.watchers.mu.Unlock()
+	all := f
+	if earlier := r.watchers.onWrite.Load(); earlier != nil {
+		all = func(key string) { (*earlier)(key); f(key) }
+	}
+	r.watchers.onWrite.Store(&all)
+}
+
+func (r *Region) wrote(key string) {
+	if f := r.watchers.onWrite.Load(); f != nil {
+		(*f)(key)
+	}
+}
+
 // Watched reports whether there are watchers, so that no event is built without.
 func (r *Region) Watched() bool { return r.watchers.all.Load() != nil }
 
@@ -155,7 +174,7 @@ func (r *Region) notify(e cache.Event) {
 // notifyWritten tells of a put. The element is taken from memory, whose strings
 // are its own: those of the command may be parts of a large frame.
 func (r *Region) notifyWritten(c *cache.Command, h *held, hash uint64, found bool) {
-	if !r.Watched() {
+	if r.wrote(h.Key); !r.Watched() {
 		return
 	}
 	e := h.Element

@@ -37,18 +37,33 @@ func (c *client) block(r blockingRead) bool {
 		c.f.executor.block(r)
 		return true
 	}
-	if err := c.f.watchers.listen(); err != nil {
-		c.fail(err)
-		return true
-	}
 	w := &waiter{blockingRead: r, served: make(chan struct{}),
 		agent: &client{f: c.f, ctx: c.ctx, db: c.db, caller: c.caller, written: c.written, out: wire.Writer{Three: c.out.Three, Failed: c.out.Failed}}}
 	for _, key := range r.keys {
-		w.places = append(w.places, c.at(key).keep())
+		p := c.at(key).keep()
+		if err := c.f.followWrites(p.r); err != nil {
+			c.fail(err)
+			return true
+		}
+		w.places = append(w.places, p)
 	}
 	c.waiter = w
 	c.f.waiters.add(w)
 	return true
+}
+
+// followWrites lets blocked reads learn of the writes of peers and other APIs to a region.
+func (f *Front) followWrites(r *region) error {
+	if r.memory == nil {
+		return f.watchers.listen()
+	}
+	r.followed.Do(func() {
+		r.memory.OnWrite(func(key string) {
+			f.waiters.written(place{r, key})
+			f.waiters.wakeIfDue()
+		})
+	})
+	return nil
 }
 
 // serveWaiters carries out the blocked reads of keys that were written.

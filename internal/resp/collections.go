@@ -19,6 +19,16 @@ func (c *client) members(key []byte, kinds ...collection.Kind) (*collection.Coll
 	return c.membersOf(&e, found, kinds...)
 }
 
+// view is members for a quick answer; see region.Region.View.
+func (c *client) view(key []byte, kind collection.Kind, f func(*collection.Collection)) {
+	if c.viewInMemory(key, kind, f) {
+		return
+	}
+	if all, ok := c.members(key, kind); ok {
+		f(all)
+	}
+}
+
 func (c *client) membersOf(e *cache.Element, found bool, kinds ...collection.Kind) (*collection.Collection, bool) {
 	if !found {
 		return collection.Empty(kinds[0]), true
@@ -118,9 +128,7 @@ func (c *client) storeValue(key []byte, event string, v cache.Value, length int)
 // cardinality returns SCARD, ZCARD or LLEN.
 func cardinality(kind collection.Kind) func(*client, [][]byte) {
 	return func(c *client, args [][]byte) {
-		if all, ok := c.members(args[1], kind); ok {
-			c.out.Int(int64(all.Len()))
-		}
+		c.view(args[1], kind, func(all *collection.Collection) { c.out.Int(int64(all.Len())) })
 	}
 }
 
@@ -155,9 +163,7 @@ func (c *client) pop(key []byte, kind collection.Kind, end collection.End, n int
 			if end == collection.Tail {
 				i = all.Len() - 1 - i
 			}
-			m := all.At(i)
-			e.Remove(m.Name)
-			popped = append(popped, m)
+			popped = append(popped, e.RemoveAt(i))
 		}
 		return ""
 	})

@@ -59,6 +59,7 @@ type region struct {
 	Region
 	exact      *exact.Region // nil in other modes
 	memory     *Memory       // may be nil
+	followed   sync.Once     // see followWrites
 	number     int
 	acks, asks bool
 	waits      bool

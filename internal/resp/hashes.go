@@ -94,7 +94,10 @@ func (c *client) runHSetNX(args [][]byte) {
 }
 
 func (c *client) runHGet(args [][]byte) {
-	if h, ok := c.hash(args[1]); ok {
+	value, found := "", false // it may be too long to copy under a lock
+	if c.viewInMemory(args[1], collection.Hash, func(h *collection.Collection) { value, found = h.Get(text(args[2])) }) {
+		c.bulkOrNull(value, found)
+	} else if h, ok := c.hash(args[1]); ok {
 		c.bulkOrNull(h.get(args[2]))
 	}
 }

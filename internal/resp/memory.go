@@ -76,6 +76,20 @@ func (c *client) answerFromMemory(p place) bool {
 	return result != core.UseGet
 }
 
+func (c *client) viewInMemory(key []byte, kind collection.Kind, f func(*collection.Collection)) bool {
+	p := c.at(key)
+	m := c.memory(p.r)
+	if m == nil {
+		return false
+	}
+	if c.sample.begin(m); !m.View(c.now, p.name, kind, f) {
+		return false
+	}
+	c.sample.end(m, false)
+	c.tally.hits++
+	return true
+}
+
 // memoryToWrite is memory for a write, after whose success wroteMemory must be called.
 func (c *client) memoryToWrite(r *region) *Memory {
 	m := c.memory(r)
@@ -102,9 +116,7 @@ func (c *client) editInMemory(p place, kind collection.Kind, f func(*collection.
 		c.tally.hits++
 	}
 	if changed {
-		if c.wroteMemory(p.r); c.f.waiters.count.Load() > 0 {
-			c.f.waiters.written(p.keep())
-		}
+		c.wroteMemory(p.r)
 	}
 	return done
 }

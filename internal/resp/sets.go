@@ -38,9 +38,7 @@ func (c *client) writeSet(members []*collection.Member) {
 }
 
 func (c *client) runSIsMember(args [][]byte) {
-	if set, ok := c.members(args[1], collection.Set); ok {
-		c.out.IntOf(set.Has(text(args[2])))
-	}
+	c.view(args[1], collection.Set, func(set *collection.Collection) { c.out.IntOf(set.Has(text(args[2]))) })
 }
 
 func (c *client) runSMIsMember(args [][]byte) {

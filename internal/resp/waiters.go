@@ -78,7 +78,7 @@ func (ws *waiters) written(p place) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if n := len(ws.ready); len(ws.byKey[p]) > 0 && (n == 0 || ws.ready[n-1] != p) {
-		ws.ready = append(ws.ready, p)
+		ws.ready = append(ws.ready, p.keep())
 		ws.due.Store(true)
 	}
 }
@@ -96,6 +96,10 @@ func (ws *waiters) heard(r *region, events []cache.Event) {
 			ws.mu.Unlock()
 		}
 	}
+	ws.wakeIfDue()
+}
+
+func (ws *waiters) wakeIfDue() {
 	if ws.due.Load() {
 		select {
 		case ws.wake <- struct{}{}:

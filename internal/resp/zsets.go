@@ -101,9 +101,7 @@ func (c *client) zadd(args [][]byte, o zaddOptions) {
 }
 
 func (c *client) runZScore(args [][]byte) {
-	if set, ok := c.members(args[1], collection.SortedSet); ok {
-		c.scoreOrNull(set.Get(text(args[2])))
-	}
+	c.view(args[1], collection.SortedSet, func(set *collection.Collection) { c.scoreOrNull(set.Get(text(args[2]))) })
 }
 
 func (c *client) runZMScore(args [][]byte) {
