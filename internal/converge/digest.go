@@ -36,6 +36,7 @@ func (s Sum) String() string {
 // during a write may include half of it.
 type Digest struct {
 	seed    uint64
+	root    atomic.Pointer[root] // nil after a write
 	buckets [Buckets][2]atomic.Uint64
 	cells   [tables << KeptLevel]atomic.Uint64 // the sketch
 }
@@ -86,6 +87,7 @@ func (d *Digest) Replace(key string, old, now cache.Stamp) {
 		out[t].Add(-v)
 		in[t].Add(w)
 	}
+	d.changed()
 }
 
 func (d *Digest) note(key string, s cache.Stamp, sign uint64) {
@@ -95,6 +97,13 @@ func (d *Digest) note(key string, s cache.Stamp, sign uint64) {
 	b[1].Add(h.Lo * sign)
 	w := word(h.Hi, 0)
 	d.cell(w, w*sign)
+	d.changed()
+}
+
+func (d *Digest) changed() {
+	if d.root.Load() != nil {
+		d.root.Store(nil)
+	}
 }
 
 // cell adds a value to the cells of a word.
@@ -105,8 +114,22 @@ func (d *Digest) cell(w, add uint64) {
 	}
 }
 
-// Root returns the sum of all buckets.
-func (d *Digest) Root() Sum { return d.Sum(All) }
+type root struct {
+	sum   Sum
+	ready bool
+}
+
+// Root returns the sum of all buckets. It is cached, as every status and sync of an idle region asks.
+func (d *Digest) Root() Sum {
+	if r := d.root.Load(); r != nil && r.ready {
+		return r.sum
+	}
+	begun := new(root) // a write during the pass removes it
+	d.root.Store(begun)
+	sum := d.Sum(All)
+	d.root.CompareAndSwap(begun, &root{sum, true})
+	return sum
+}
 
 // Sum returns the sum of the buckets of a range.
 func (d *Digest) Sum(g Range) (s Sum) {
