@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 var decodes = regexp.MustCompile(`^(Decode|Parse|Open|decode|parse)([A-Z]|$)`)
@@ -25,6 +27,7 @@ var notFromOthers = map[string]string{
 // TestDecoders: what reads bytes of others is in the table of docs/security.md,
 // with fuzz targets that there are, and limits in one block, each with a reason.
 func TestDecoders(t *testing.T) {
+	lab.Sequential(t)
 	doc, err := os.ReadFile("docs/security.md")
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // persons are words for people in places where comments tend to mean nodes, peers and
@@ -38,6 +40,7 @@ var personal = map[string]int{
 
 // TestComments: programs are no persons. "A peer that", not "who".
 func TestComments(t *testing.T) {
+	lab.Sequential(t)
 	found := map[string][]string{}
 	sources(t, func(file string, f *ast.File, fset *token.FileSet) {
 		dir := filepath.ToSlash(filepath.Dir(file))

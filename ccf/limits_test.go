@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // TestLimits: files as large as may be are read in reasonable time, and what
 // is beyond a limit is an Error that names it.
 func TestLimits(t *testing.T) {
+	lab.Sequential(t)
 	many := func(n int, line string) string {
 		var b strings.Builder
 		for i := range n {

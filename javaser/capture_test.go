@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"lateral/internal/testutil/lab"
 )
 
 func readHex(t testing.TB, path string) []byte {
@@ -143,6 +145,7 @@ func must[T any](v T, err error) T {
 
 // TestTruncated cuts streams at every byte.
 func TestTruncated(t *testing.T) {
+	lab.Sequential(t)
 	for _, path := range files(t, "testdata/java/*.hex") {
 		s := readHex(t, path)
 		if len(s) > 4<<10 || strings.HasSuffix(path, "stream.hex") || strings.HasSuffix(path, "exception.hex") {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // counted starts all processes and counts to 1.
@@ -142,6 +143,7 @@ func TestTwoGroupsStopWhenTheyMeet(t *testing.T) {
 }
 
 func TestFailoverWithinASecond(t *testing.T) {
+	lab.Sequential(t)
 	for seed := range uint64(100) {
 		w := counted(t, newWorld(seed, 3, 3))
 		slot, began := w.leader().slot, w.now

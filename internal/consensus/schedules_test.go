@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"lateral/internal/testutil/lab"
 )
 
 var (
@@ -131,6 +133,7 @@ func (w *world) noCopyReaches(witness *process) bool {
 }
 
 func TestSchedules(t *testing.T) {
+	lab.Sequential(t)
 	var answered, lost uint64
 	for seed := *firstSeed; seed < *firstSeed+*schedules; seed++ {
 		w := schedule(seed)

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -83,6 +84,7 @@ func anyKey(t *rapid.T) string { return fmt.Sprint("key", rapid.IntRange(0, 40).
 // The digest that is updated incrementally equals a recomputed one, and two replicas have
 // equal digests if and only if they hold the same elements.
 func TestIncrementalIsRecomputed(t *testing.T) {
+	lab.Sequential(t)
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := newReplica(), newReplica()
 		for range rapid.IntRange(0, 100).Draw(t, "steps") {
@@ -215,6 +217,7 @@ func TestKeptSketchIsMade(t *testing.T) {
 
 // How many elements a sketch can hold: the level for a sync is chosen by these numbers.
 func TestSketchHolds(t *testing.T) {
+	lab.Sequential(t)
 	for level, least := range map[int]int{6: 80, 8: 95, 11: 100, 14: 100} {
 		ok, runs := 0, 100
 		if level > KeptLevel {

@@ -139,7 +139,7 @@ func checkKey(t *testing.T, d *Disk, key string, acked int, removed func(int) bo
 // TestHarm changes bytes of a closed file, or truncates it, at seeded places: nothing wrong is
 // served, nothing that was removed comes back, and the disk continues to work.
 func TestHarm(t *testing.T) {
-	lab.Long(t)
+	lab.Heavy(t)
 	t.Parallel()
 	base := config(t)
 	base.ByStamp = true

@@ -100,7 +100,7 @@ func TestOutlivedByNothing(t *testing.T) {
 // What lies on a disk beyond memory, or is pushed out to it, is dropped when a peer had newer
 // versions that its memory has no room for any more; not while all changes arrive everywhere.
 func TestDiskBeyondWhatWasSeen(t *testing.T) {
-	lab.Long(t)
+	lab.Heavy(t)
 	for _, on := range []string{"disk", "memory"} {
 		for want, change := range map[string]func(c *cluster){
 			"new": func(c *cluster) { c.put("1", "Both", "k", "new") },

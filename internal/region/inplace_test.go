@@ -16,6 +16,7 @@ import (
 
 // A region that may change entries in place behaves as one that may not.
 func TestInPlaceAsPut(t *testing.T) {
+	lab.Sequential(t)
 	taken := map[string]int{}
 	for seed := range lab.Count[uint64](100, 600) {
 		got, want := playWrites(t, seed, taken), playWrites(t, seed, nil)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // play runs a script of puts (+a) and gets (?a), so many milliseconds apart,
@@ -113,6 +114,7 @@ func TestOldArrivalsStay(t *testing.T) {
 
 // The default policy keeps what is used often while a scan passes through.
 func TestScanResistance(t *testing.T) {
+	lab.Sequential(t)
 	hits := func(policy string) int {
 		g := open(t, Local, Settings{MaxObjects: 200, Policy: policy})
 		rng := rand.New(rand.NewPCG(1, 2))

@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // Every key that is there all the time comes once, whatever else is written.
 func TestScan(t *testing.T) {
+	lab.Sequential(t)
 	for _, m := range []Mode{Local, Replicate} {
 		for _, size := range []int{0, 1, 70, 5000} {
 			g := open(t, m, Settings{MaxObjects: -1})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // What every node has need not be remembered, and only that.
@@ -118,6 +119,7 @@ func TestForgottenRemovalHolds(t *testing.T) {
 
 // More removals of many than there is room for cost no element either.
 func TestForgottenFloors(t *testing.T) {
+	lab.Sequential(t)
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	g.arrives("p0:1", "v", at(1, 2))
 	g.put("lives", "v")

@@ -117,7 +117,7 @@ func TestOutsideTheCheckout(t *testing.T) {
 	for _, get := range commands {
 		t.Setenv("GOMODCACHE", t.TempDir())
 		sh(app, get)
-		if got := sh(app, "go build -ldflags='-s -w'; ./app"); !strings.HasSuffix(got, "read hello") {
+		if got := sh(app, "go build -gcflags='"+path+"/...=-N -l -dwarf=false' -ldflags='-s -w'; ./app"); !strings.HasSuffix(got, "read hello") {
 			t.Errorf("after %s: %s", get, got)
 		}
 	}

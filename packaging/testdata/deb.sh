@@ -15,6 +15,7 @@ start() {
 	pid=$!
 	lateral mesh --wait 20s --nodes 1 --runtime-dir /run/lateral >/dev/null
 }
+rm -f /var/lib/man-db/auto-update # its trigger reads all pages of the machine
 dpkg -i /run/lateral_1.0.0_amd64.deb >/run/dpkg 2>&1 || { cat /run/dpkg; exit 1; }
 say installed "$(lateral version)"
 say user "$(getent passwd lateral | cut -d: -f1,6,7)"

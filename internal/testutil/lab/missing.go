@@ -4,6 +4,8 @@ package lab
 
 import (
 	"os"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -52,5 +54,14 @@ func Heavy(t testing.TB) {
 	t.Helper()
 	if !Exhaustive() {
 		t.Skip("computes for long: run it with LATERAL_EXHAUSTIVE=1")
+	}
+}
+
+// Sequential skips a test that computes on one goroutine if the race detector is on, which could
+// find nothing there and takes ten times as long.
+func Sequential(t testing.TB) {
+	t.Helper()
+	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Skip("has one goroutine: run it without -race")
 	}
 }

@@ -216,7 +216,7 @@ func TestMutants(t *testing.T) {
 			t.Setenv(activeEnv, m.rule)
 			binary := buildIn(t, dir, edits(m))
 			began, ran, caught := time.Now(), 0, report{}
-			o := orders{From: 1, Count: 1_000_000, Stop: true, Flavour: m.flavour, Until: began.Add(mutantTime)}
+			o := orders{From: max(caughtAt[m.rule], 1), Count: 1_000_000, Stop: true, Flavour: m.flavour, Until: began.Add(mutantTime)}
 			children(t, binary, o, func(r report) {
 				ran += r.Ran
 				if len(r.Broken) > 0 && caught.Plan == "" {
@@ -234,3 +234,19 @@ func TestMutants(t *testing.T) {
 // mutantTime bounds the search for a schedule that catches a mutant; most take
 // a second.
 const mutantTime = 3 * time.Minute
+
+// caughtAt has seeds that are known to catch rare mutants. The search starts there, and goes on if
+// a change of the code has altered the schedule.
+var caughtAt = map[string]uint64{
+	"a peer that is gone without a goodbye is a gap":                           2302,
+	"what a peer answers is kept only after a quiet time":                      4039,
+	"while a link is down memory is bypassed after StaleMax":                   12241,
+	"an acknowledgement covers no change before a gap":                         5096,
+	"a key of a strict region is held by all members while its source changes": 536,
+	"a vote for one taker binds":                                               826,
+	"a taker needs more than half of all votes":                                11474,
+	"a node that stops hands its sessions over":                                2195,
+	"a disk hears of each removal":                                             767,
+	"an address is no identity":                                                848,
+	"a miss of a session asks the peers":                                       1333,
+}
