@@ -3,7 +3,6 @@
 package collection
 
 import (
-	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"sort"
@@ -55,36 +54,17 @@ func (n *node) len() int {
 	return n.size
 }
 
-// countBelow counts the items with a smaller key. It has no branches on hashed keys, which would be
-// mispredicted, and the loads of each round overlap.
-func countBelow(items []item, key uint64) int {
-	switch last := len(items) - 1; {
-	case last < 0 || key <= items[0].key: // the ends of a list
-		return 0
-	case items[last].key < key:
-		return len(items)
-	}
-	const stride = 4
-	from := 0
-	for i := stride - 1; i < len(items); i += stride {
-		from += stride * less(items[i].key, key)
-	}
-	n := from
-	for _, it := range items[from:min(from+stride-1, len(items))] {
-		n += less(it.key, key)
-	}
-	return n
-}
-
-func less(a, b uint64) int {
-	_, borrow := bits.Sub64(a, b, 0)
-	return int(borrow)
-}
-
-// seek returns the index of the child that a member belongs in, or its index in a leaf.
+// seek returns the index of the child that a member belongs in, or its index in a leaf. A linear
+// scan mispredicts one branch, and its cache lines are loaded in parallel. A search without branches
+// and prefetching the members of a pipeline together gain less than a tenth.
 func (n *node) seek(key uint64, name string) (i int, found bool) {
 	items := n.items
-	i = countBelow(items, key)
+	if last := len(items) - 1; last > 0 && items[last-1].key < key { // the tail of a list
+		i = last
+	}
+	for i < len(items) && items[i].key < key {
+		i++
+	}
 	ties := i
 	for ties < len(items) && items[ties].key == key {
 		ties++

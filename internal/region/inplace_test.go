@@ -114,13 +114,12 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 
 func TestEditCopiesNothingBetweenReads(t *testing.T) {
 	r, all := benchRegion(t, Local, Settings{MaxObjects: -1}), collection.Replace(collection.Hash)
-	for i := range 3000 {
+	for i := range 1000 {
 		all.Set(fmt.Sprint(i), "old")
 	}
 	r.Apply(base, cache.Command{Op: cache.Put, Key: "h", Value: all.Value()})
 	n := testing.AllocsPerRun(100, func() {
 		r.Edit(base, "h", collection.Hash, false, func(e *collection.Edit) bool { return !e.Set("7", "new") })
-		r.WarmMembers("h", []string{"7", "absent"})
 		if !r.View(base, "h", collection.Hash, func(*collection.Collection) {}) || r.View(base, "h", collection.Set, nil) {
 			t.Fatal("View mistakes the kind")
 		}

@@ -14,34 +14,20 @@ func (r *Region) View(now int64, key string, kind collection.Kind, f func(*colle
 	if !r.simple || r.sampler.Load() != nil {
 		return false
 	}
-	s, e, c := r.rlockCollection(key)
-	defer s.mu.RUnlock()
-	if c == nil || c.Kind() != kind || e.expired(now) {
+	hash := hashOf(key, r.seed)
+	s := r.mem.shard(hash)
+	r.mem.rlock(s)
+	defer r.mem.runlock(s)
+	e, _ := s.find(key, uint32(hash))
+	if e == nil || e.state != cache.Live || e.extra == nil || e.expired(now) {
+		return false
+	}
+	c, ok := e.extra.held.(*collection.Collection)
+	if !ok || c.Kind() != kind {
 		return false
 	}
 	s.hits.Add(1)
 	r.mem.touch(s, e, now)
 	f(c)
 	return true
-}
-
-// WarmMembers is Warm for members of the collection of a key.
-func (r *Region) WarmMembers(key string, names []string) {
-	s, _, c := r.rlockCollection(key)
-	defer s.mu.RUnlock()
-	if c != nil {
-		c.Warm(names)
-	}
-}
-
-// rlockCollection locks the shard of a key, also if that holds no collection.
-func (r *Region) rlockCollection(key string) (s *shard, e *entry, c *collection.Collection) {
-	hash := hashOf(key, r.seed)
-	if s = r.mem.shard(hash); !s.mu.TryRLock() {
-		s.rlock()
-	}
-	if e, _ = s.find(key, uint32(hash)); e != nil && e.state == cache.Live && e.form == cache.FormCollection && e.extra != nil {
-		c, _ = e.extra.held.(*collection.Collection)
-	}
-	return s, e, c
 }

@@ -2,11 +2,7 @@
 
 package region
 
-import (
-	"unsafe"
-
-	"lateral/internal/prefetch"
-)
+import "unsafe"
 
 // WarmAtOnce is how many keys Warm looks at, at most.
 const WarmAtOnce = 32
@@ -35,20 +31,20 @@ func (r *Region) Warm(keys []string) {
 	for _, key := range keys[:min(len(keys), WarmAtOnce)] {
 		hash := hashOf(key, r.seed)
 		if l := r.mem.shard(hash).layout.Load(); l != nil {
-			prefetch.Line(uintptr(unsafe.Pointer(&l.index[int(hash)&(len(l.index)-1)])))
+			prefetch(uintptr(unsafe.Pointer(&l.index[int(hash)&(len(l.index)-1)])))
 			all[n].l, all[n].hash = l, uint32(hash)
 			n++
 		}
 	}
 	for i := range n {
 		if all[i].e = all[i].l.likely(all[i].hash); all[i].e != nil {
-			prefetch.Line(uintptr(unsafe.Pointer(all[i].e)))
+			prefetch(uintptr(unsafe.Pointer(all[i].e)))
 		}
 	}
 	for i := range n {
 		if e := all[i].e; e != nil {
-			if prefetch.Line(uintptr(unsafe.Pointer(e.data))); e.dataLen > 64 {
-				prefetch.Line(uintptr(unsafe.Pointer(e.data)) + 64)
+			if prefetch(uintptr(unsafe.Pointer(e.data))); e.dataLen > 64 {
+				prefetch(uintptr(unsafe.Pointer(e.data)) + 64)
 			}
 		}
 	}

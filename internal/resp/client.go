@@ -45,7 +45,6 @@ type client struct {
 
 	batch [][][]byte // the requests that are being carried out
 	keys  []string   // their keys
-	names []string   // members of the first key that they name
 
 	mu       sync.Mutex // held from the first request read to the last answer written; guards the fields below
 	in       wire.Reader

@@ -5,11 +5,11 @@ package resp
 import "lateral/internal/collection"
 
 var setCommands = []command{
-	{"SADD", -3, modify | memberFirst, 1, 1, 1, "key member [member …]", "adds members", (*client).runSAdd},
-	{"SREM", -3, modify | memberFirst, 1, 1, 1, "key member [member …]", "removes members", removeMembers(collection.Set, "srem")},
+	{"SADD", -3, modify, 1, 1, 1, "key member [member …]", "adds members", (*client).runSAdd},
+	{"SREM", -3, modify, 1, 1, 1, "key member [member …]", "removes members", removeMembers(collection.Set, "srem")},
 	{"SCARD", 2, look, 1, 1, 1, "key", "the number of members", cardinality(collection.Set)},
 	{"SMEMBERS", 2, look, 1, 1, 1, "key", "all members", (*client).runSMembers},
-	{"SISMEMBER", 3, look | memberFirst, 1, 1, 1, "key member", "whether a member is there", (*client).runSIsMember},
+	{"SISMEMBER", 3, look, 1, 1, 1, "key member", "whether a member is there", (*client).runSIsMember},
 	{"SMISMEMBER", -3, look, 1, 1, 1, "key member [member …]", "whether each member is there", (*client).runSMIsMember},
 	{"SRANDMEMBER", -2, look, 1, 1, 1, "key [count]", "random members", randomMembers(collection.Set, "")},
 	{"SPOP", -2, modify, 1, 1, 1, "key [count]", "removes and returns random members", (*client).runSPop},
@@ -25,11 +25,11 @@ var setCommands = []command{
 }
 
 var sortedSetCommands = []command{
-	{"ZADD", -4, modify | memberLast, 1, 1, 1, "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member …]", "adds members or changes their scores", (*client).runZAdd},
-	{"ZINCRBY", 4, modify | memberLast, 1, 1, 1, "key x member", "adds to a score", (*client).runZIncrBy},
-	{"ZREM", -3, modify | memberFirst, 1, 1, 1, "key member [member …]", "removes members", removeMembers(collection.SortedSet, "zrem")},
+	{"ZADD", -4, modify, 1, 1, 1, "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member …]", "adds members or changes their scores", (*client).runZAdd},
+	{"ZINCRBY", 4, modify, 1, 1, 1, "key x member", "adds to a score", (*client).runZIncrBy},
+	{"ZREM", -3, modify, 1, 1, 1, "key member [member …]", "removes members", removeMembers(collection.SortedSet, "zrem")},
 	{"ZCARD", 2, look, 1, 1, 1, "key", "the number of members", cardinality(collection.SortedSet)},
-	{"ZSCORE", 3, look | memberFirst, 1, 1, 1, "key member", "the score of a member", (*client).runZScore},
+	{"ZSCORE", 3, look, 1, 1, 1, "key member", "the score of a member", (*client).runZScore},
 	{"ZMSCORE", -3, look, 1, 1, 1, "key member [member …]", "the scores of members", (*client).runZMScore},
 	{"ZRANK", -3, look, 1, 1, 1, "key member [WITHSCORE]", "the rank from the lowest score", rankFrom(collection.Head)},
 	{"ZREVRANK", -3, look, 1, 1, 1, "key member [WITHSCORE]", "the rank from the highest score", rankFrom(collection.Tail)},

@@ -164,7 +164,7 @@ func (c *client) answer() bool {
 		}
 	}
 	if c.in.Large() { // nothing may refer to its buffer any longer, which is reused
-		c.batch, c.keys, c.names = nil, nil, nil
+		c.batch, c.keys = nil, nil
 	}
 	if !c.flush() {
 		return false
@@ -180,7 +180,7 @@ func (c *client) answer() bool {
 // look one up. more is false if there are no others.
 func (c *client) ahead() (more bool, err error) {
 	c.batch = c.batch[:0]
-	c.keys, c.names, c.repeated = c.keys[:0], c.names[:0], nil
+	c.keys, c.repeated = c.keys[:0], nil
 	for len(c.batch) < maxBatch {
 		args, ok, err := c.in.Next()
 		if err != nil || !ok {
@@ -192,38 +192,20 @@ func (c *client) ahead() (more bool, err error) {
 			break // the next request may be read with other limits
 		}
 		if len(args) > 1 {
-			c.noteKeys(args)
+			if cmd := c.lookup(args[0]); cmd != nil && cmd.first == 1 {
+				if p := c.at(args[1]); p.r == c.db.base {
+					c.keys = append(c.keys, p.name)
+				}
+			}
 		}
 	}
 	c.warm()
 	return true, nil
 }
 
-// noteKeys records what a request will look up.
-func (c *client) noteKeys(args [][]byte) {
-	cmd := c.lookup(args[0])
-	if cmd == nil || cmd.first != 1 {
-		return
-	}
-	p := c.at(args[1])
-	if p.r != c.db.base {
-		return
-	}
-	if cmd.flags&(memberFirst|memberLast) == 0 || len(c.keys) == 0 || c.keys[0] != p.name || len(args) < 3 {
-		c.keys = append(c.keys, p.name)
-	} else if cmd.flags&memberFirst != 0 {
-		c.names = append(c.names, text(args[2]))
-	} else {
-		c.names = append(c.names, text(args[len(args)-1]))
-	}
-}
-
 func (c *client) warm() {
 	if len(c.keys) > 1 {
 		c.db.base.Warm(c.keys)
-	}
-	if m := c.db.base.memory; len(c.names) > 1 && m != nil {
-		m.WarmMembers(c.keys[0], c.names)
 	}
 }
 

@@ -60,12 +60,12 @@ func grip(conn net.Conn) *sock {
 // errNotYet reports that nothing has arrived.
 var errNotYet = errors.New("nothing to read yet")
 
-// quick reads from a sock without blocking.
+// quick reads from a sock without blocking. recvfrom and sendto spare the kernel's file layer.
 type quick sock
 
 func (q *quick) Read(b []byte) (int, error) {
 	for {
-		n, _, err := unix.RawSyscall(unix.SYS_READ, uintptr(q.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
+		n, _, err := unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(q.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0, 0, 0)
 		switch {
 		case err == unix.EINTR:
 		case err == unix.EAGAIN:
@@ -85,7 +85,7 @@ func (s *sock) try(b []byte) (n int, err error) { return try(s.fd, b) }
 
 func try(fd int, b []byte) (n int, err error) {
 	for n < len(b) {
-		m, _, err := unix.RawSyscall(unix.SYS_WRITE, uintptr(fd), uintptr(unsafe.Pointer(&b[n])), uintptr(len(b)-n))
+		m, _, err := unix.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(&b[n])), uintptr(len(b)-n), unix.MSG_NOSIGNAL, 0, 0)
 		switch {
 		case err == unix.EINTR:
 		case err == unix.EAGAIN:

@@ -2,8 +2,8 @@
 
 #include "textflag.h"
 
-// func Line(p uintptr)
-TEXT ·Line(SB), NOSPLIT, $0-8
+// func prefetch(p unsafe.Pointer)
+TEXT ·prefetch(SB), NOSPLIT, $0-8
 	MOVQ p+0(FP), AX
 	PREFETCHT0 (AX)
 	RET
