@@ -21,6 +21,7 @@ import (
 	"lateral/internal/inspect"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
+	"lateral/secret"
 )
 
 func TestMain(m *testing.M) { program.Main(m, cli.Main) }
@@ -35,9 +36,15 @@ type cluster struct {
 func newCluster(t *testing.T, hosts int, witnesses ...int) *cluster {
 	lab.Long(t)
 	c := &cluster{lab.New(t, lab.Options{Hosts: hosts, Route: netip.MustParsePrefix("224.0.0.0/4")}), t, make([]*lab.Proc, hosts)}
+	key := secret.New().Text()
 	for i := range hosts {
-		c.write(i, "x.ccf", fmt.Sprintf("jcs.region.X.cacheattributes.Mode=exact\njcs.region.X.cacheattributes.Founders=%d\njcs.region.X.cacheattributes.Witness=%t\n",
-			hosts, slices.Contains(witnesses, i)))
+		const region = "jcs.region.X.cacheattributes."
+		text := fmt.Sprintf("%sMode=exact\n%[1]sFounders=%d\n%[1]sWitness=%[3]t\n", region, hosts, slices.Contains(witnesses, i))
+		if len(witnesses) > 0 { // these clusters also cover TLS
+			c.write(i, "secret", key)
+			text += "jcs.auxiliary.LTCP.attributes.ClusterSecretFile=" + c.path(i, "secret")
+		}
+		c.write(i, "x.ccf", text)
 		c.write(i, "clock", "0s")
 		c.start(i)
 	}

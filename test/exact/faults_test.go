@@ -201,13 +201,23 @@ func (r *round) longestGap() (gap time.Duration) {
 	return gap.Round(time.Millisecond)
 }
 
-// TestFaults hits the leader with each fault, and in the remaining time any host with any.
-func TestFaults(t *testing.T) {
+func TestFaults(t *testing.T) { newCluster(t, 4).endure(4) }
+
+func TestFaultsWithAWitness(t *testing.T) {
+	if os.Getenv("LATERAL_EXACT_TIME") == "" {
+		t.Skip("runs with LATERAL_EXACT_TIME")
+	}
+	newCluster(t, 3, 2).endure(2)
+}
+
+// endure hits the leader with each fault, and in the remaining time any host with any. Clients use
+// the first hosts.
+func (c *cluster) endure(serving int) {
+	t, ctx, hosts := c.t, c.t.Context(), len(c.Hosts)
 	least, err := time.ParseDuration(cmp.Or(os.Getenv("LATERAL_EXACT_TIME"), "0s"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, ctx := newCluster(t, 4), t.Context()
 	heal := func(int) { c.Heal() }
 	faults := []struct {
 		name       string
@@ -218,15 +228,15 @@ func TestFaults(t *testing.T) {
 		{"cable out", func(i int) { c.Hosts[i].CableOut() }, heal},
 		{"stop", func(i int) { c.procs[i].Signal(syscall.SIGTERM); c.procs[i].Wait(time.Minute) }, c.start},
 		{"clock step", func(i int) { c.write(i, "clock", []string{"1h", "-1h"}[rand.IntN(2)]) }, func(i int) { c.write(i, "clock", "0s") }},
-		{"one-way partition", func(i int) { c.Block(c.Hosts[i], c.Hosts[(i+1)%4]); c.Block(c.Hosts[(i+2)%4], c.Hosts[i]) }, heal},
+		{"one-way partition", func(i int) { c.Block(c.Hosts[i], c.Hosts[(i+1)%hosts]); c.Block(c.Hosts[(i+2)%hosts], c.Hosts[i]) }, heal},
 	}
 	for n, began := 0, time.Now(); n < len(faults) || time.Since(began) < least; n++ {
 		r, host, fault, answers := &round{prefix: fmt.Sprint(n, "/"), began: time.Now()}, c.whole(), faults[n%len(faults)], int64(200)
 		if n >= len(faults) {
 			fault, answers = faults[rand.IntN(len(faults))], 20<<rand.IntN(8)
-			host = []int{host, rand.IntN(4)}[rand.IntN(2)]
+			host = []int{host, rand.IntN(hosts)}[rand.IntN(2)]
 		}
-		conn := c.connect(host)
+		conn := c.connect(host % serving)
 		lab.Eventually(t, time.Minute, func() error { // idempotent, since a stall can cause an election
 			err := errors.Join(conn.SAdd(ctx, "rounds", n).Err(), conn.MSetNX(ctx, r.prefix+"0", 0, r.prefix+"3", 0, r.prefix+"3b", 0).Err())
 			got, countErr := conn.SCard(ctx, "rounds").Result()
@@ -239,7 +249,7 @@ func TestFaults(t *testing.T) {
 		var clients sync.WaitGroup
 		t.Cleanup(func() { r.stop.Store(true) })
 		for id := range 8 {
-			clients.Go(func() { r.client(ctx, c.connect(id%4), id) })
+			clients.Go(func() { r.client(ctx, c.connect(id%serving), id) })
 		}
 		r.await(t, 50)
 		fault.begin(host)
