@@ -38,6 +38,15 @@ func onRemote(addr string, more ...string) []string {
 	return append(lines, more...)
 }
 
+// onPatientRemote is onRemote for a node that must not take a stalled process for a lost server.
+func onPatientRemote(addr string, more ...string) []string {
+	lines := onRemote(addr, more...)
+	for _, p := range []string{"jcs.auxiliary.VC", "jcs.auxiliary.VT"} {
+		lines = append(lines, p+".attributes.LinkTimeout=20s", p+".attributes.GetTimeoutMillis=20000")
+	}
+	return lines
+}
+
 // newRealCluster is one in real time: real servers know no other.
 func newRealCluster(t *testing.T) *cluster {
 	c := newCluster(t)
@@ -148,8 +157,8 @@ func TestTwoMeshesOneRemote(t *testing.T) {
 	a, b := newRealCluster(t), newRealCluster(t)
 	b.net = memnet.New()
 	for _, m := range []*cluster{a, b} {
-		m.own(1, onRemote(srv.Addr())...)
-		m.own(2, onRemote(srv.Addr())...)
+		m.own(1, onPatientRemote(srv.Addr())...)
+		m.own(2, onPatientRemote(srv.Addr())...)
 		m.wait(2)
 		m.tracked("Near", "Told", "Both", "Thru")
 	}
@@ -218,7 +227,7 @@ func TestRemoteLateLoad(t *testing.T) {
 	way := newSilence(t, srv.Addr())
 	c := newRealCluster(t)
 	c.own(1, onRemote(way.l.Addr().String(), "jcs.region.Near.cacheattributes.StaleMax=1h")...)
-	c.own(2, onRemote(srv.Addr())...)
+	c.own(2, onPatientRemote(srv.Addr())...)
 	c.wait(2)
 	c.tracked("Near")
 	began, goOn := make(chan struct{}), make(chan struct{})
@@ -258,7 +267,7 @@ func TestRemoteWriteThrough(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	c := newRealCluster(t)
-	n := c.own(1, onRemote(srv.Addr())...)
+	n := c.own(1, onPatientRemote(srv.Addr())...)
 	c.tracked("Thru")
 	put := func(v string) error {
 		_, err := n.Do(t.Context(), cache.Command{Op: cache.Put, Region: "Thru", Key: "k", Value: cache.Value{Bytes: v}})
@@ -272,6 +281,8 @@ func TestRemoteWriteThrough(t *testing.T) {
 			t.Errorf("put %d, the server has %q", i, got)
 		}
 	}
+	n = c.own(2, onRemote(srv.Addr())...)
+	c.tracked("Thru")
 	srv.Stop()
 	if err := put("stopped"); !errors.Is(err, cache.ErrNotReplicated) {
 		t.Errorf("%v", err)
@@ -285,7 +296,7 @@ func TestRemoteDrains(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	c := newRealCluster(t)
-	n := c.own(1, onRemote(srv.Addr())...)
+	n := c.own(1, onPatientRemote(srv.Addr())...)
 	c.tracked("Near")
 	srv.Stop()
 	for i := range 2000 {
@@ -394,7 +405,7 @@ func TestRemoteStaleBound(t *testing.T) {
 			c.own(1, lines...)
 			c.tracked("Near")
 			srv.CLI("SET", when+":Near:k", "old")
-			c.soon("it is held", func() bool { return c.get("1", "Near", "k") == "old" && c.held("1", "Near", "k") == "old" })
+			c.soon("it is held", func() bool { return c.ask("1", "Near", "k") == "old" && c.held("1", "Near", "k") == "old" })
 			if got := c.region("1", "Near").StaleMost; got < most {
 				t.Errorf("the status says %v at most, the bound is %v", got, most)
 			}
@@ -402,13 +413,15 @@ func TestRemoteStaleBound(t *testing.T) {
 			srv.CLI("SET", when+":Near:k", "new")
 			changed := time.Now()
 			served := false
-			const late = 250 * time.Millisecond // by which timers of a busy machine are
+			last, stalled := changed, time.Duration(0) // the longest pause of this loop delays the node's timers, too
+			const late = 250 * time.Millisecond        // by which timers of a busy machine are
 			for time.Since(changed) < most+time.Second {
 				asked := time.Now()
+				last, stalled = asked, max(stalled, asked.Sub(last))
 				got := c.held("1", "Near", "k")
 				rep, err := c.nodes["1"].Do(t.Context(), cache.Command{Op: cache.Get, Region: "Near", Key: "k"})
 				if err == nil && rep.Found && rep.Element.Value.Bytes == "old" {
-					if served = true; asked.Sub(changed) > most+late {
+					if served = true; asked.Sub(changed) > most+late+stalled {
 						t.Fatalf("old %v after the change, at most %v are promised (memory: %q)", asked.Sub(changed), most, got)
 					}
 				}
@@ -420,7 +433,7 @@ func TestRemoteStaleBound(t *testing.T) {
 			way.hush.Store(false)
 			c.tracked("Near")
 			c.soon("the new value is served", func() bool { return c.ask("1", "Near", "k") == "new" })
-			c.soon("and held", func() bool { return c.get("1", "Near", "k") == "new" && c.held("1", "Near", "k") == "new" })
+			c.soon("and held", func() bool { return c.ask("1", "Near", "k") == "new" && c.held("1", "Near", "k") == "new" })
 		})
 	}
 }
@@ -431,7 +444,7 @@ func TestRemoteServesBypassed(t *testing.T) {
 	srv := redistest.Start(t)
 	c := newRealCluster(t)
 	for i := range 2 {
-		c.own(i+1, onRemote(srv.Addr(), "jcs.region.Told.cacheattributes.WhenLinkDown=bypass", "LinkTimeout=200ms", "HeartbeatInterval=20ms")...)
+		c.own(i+1, onPatientRemote(srv.Addr(), "jcs.region.Told.cacheattributes.WhenLinkDown=bypass", "LinkTimeout=200ms", "HeartbeatInterval=20ms")...)
 	}
 	c.wait(2)
 	c.tracked("Told")

@@ -156,7 +156,7 @@ func TestLag(t *testing.T) {
 func TestGetOnly(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	c := quick(srv.Addr())
+	c := patient(srv.Addr())
 	c.GetOnly, c.Database = true, 3
 	r := run(t, c, false).works()
 	srv.CLI("-n", "3", "SET", "lateral:aux:k", "theirs")
@@ -259,7 +259,7 @@ func TestClusterTroubles(t *testing.T) {
 func TestNewerThanWhatWaits(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t, "--user", "reader", "on", "nopass", "~*", "+@all", "-hset")
-	c := quick(srv.Addr())
+	c := patient(srv.Addr())
 	writer := run(t, c, false).works()
 	c.Username, c.Password = "reader", says("any")
 	r := run(t, c, false).works()

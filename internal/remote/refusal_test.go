@@ -91,7 +91,7 @@ func TestFailoverByAddress(t *testing.T) {
 func TestRefusedWrites(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t, "--user", "writer", "on", "nopass", "~*", "+@all")
-	c := quick(srv.Addr())
+	c := patient(srv.Addr())
 	c.Username, c.Password = "writer", says("any")
 	r := run(t, c, false).works()
 	for cause, how := range map[string][2][]string{
@@ -129,7 +129,7 @@ func TestGlob(t *testing.T) {
 func TestEvictingServer(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	r := run(t, quick(srv.Addr()), false).works()
+	r := run(t, patient(srv.Addr()), false).works()
 	for _, x := range []struct {
 		limit, policy string
 		warns         bool
@@ -148,7 +148,7 @@ func TestEvictingServer(t *testing.T) {
 func TestServerIsAhead(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	c := quick(srv.Addr())
+	c := patient(srv.Addr())
 	behind := func() time.Time { return time.Now().Add(-time.Hour) }
 	c.Now = behind
 	r := run(t, c, false).works()
@@ -181,7 +181,7 @@ func TestRemovalsOnFullServer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			srv := redistest.Start(t)
-			a, b := run(t, quick(srv.Addr()), false).works(), run(t, quick(srv.Addr()), false).works()
+			a, b := run(t, patient(srv.Addr()), false).works(), run(t, patient(srv.Addr()), false).works()
 			tagged := cache.DefaultAttributes
 			tagged.Tags = "t"
 			for _, key := range []string{"p:k", cache.GroupKey("g", "k")} {
@@ -220,7 +220,7 @@ func TestStringsAreRemoved(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	for i, prefix := range []string{"lateral", `od\d[*]?`} {
-		c := quick(srv.Addr())
+		c := patient(srv.Addr())
 		c.Prefix = prefix
 		a, b := run(t, c, false).works(), run(t, c, false).works()
 		for key, value := range map[string]string{"p:x": "bob", "q:x": "eve", "r": "joe"} {

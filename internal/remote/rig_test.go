@@ -30,13 +30,16 @@ type memory struct {
 	drops  map[string]int
 	merged []cache.Element
 	gaps   int
+	inUse  string // a key that has always just been read
 	clock  cache.Clock
 }
 
 func (m *memory) Look(key string) (e cache.Element, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	e, ok = m.held[key]
+	if e, ok = m.held[key]; ok && key == m.inUse {
+		e.Accessed = time.Now().UnixMilli()
+	}
 	return e, ok
 }
 

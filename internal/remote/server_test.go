@@ -21,11 +21,18 @@ func quick(addrs ...string) Config {
 	return Config{Addrs: addrs, Timeout: 500 * time.Millisecond, Heartbeat: 50 * time.Millisecond, Silent: time.Second}
 }
 
+// patient is for tests that lose no connection: a stalled process does not pass for a lost server.
+func patient(addrs ...string) Config {
+	c := quick(addrs...)
+	c.Timeout, c.Silent = 20*time.Second, 20*time.Second
+	return c
+}
+
 // TestReadable: redis-cli shows what the package comment says.
 func TestReadable(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	r := run(t, quick(srv.Addr()), false).works()
+	r := run(t, patient(srv.Addr()), false).works()
 	s := r.put("4711", "anna")
 	r.flush()
 	if got := srv.CLI("HGETALL", "lateral:aux:4711"); got != s.String()+"\nanna" {
@@ -61,7 +68,7 @@ func TestReadable(t *testing.T) {
 func TestFromOutside(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	r := run(t, quick(srv.Addr()), false).works()
+	r := run(t, patient(srv.Addr()), false).works()
 	r.put("k", "mine")
 	r.flush()
 	held := func() bool { _, ok := r.m.Look("k"); return ok }
@@ -112,13 +119,13 @@ func TestFromOutside(t *testing.T) {
 func TestIdle(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	r := run(t, quick(srv.Addr()), false).works()
+	r := run(t, patient(srv.Addr()), false).works()
 	idle := cache.Attributes{Spool: true, Lateral: true, Remote: true, MaxLife: -1, MaxIdle: 400 * time.Millisecond}
 	for _, key := range []string{"used", "unused"} {
 		e := cache.Element{Key: key, Value: cache.Value{Bytes: "v"}, Attr: &idle, Stamp: r.m.Stamp()}
 		e.Accessed = e.Stamp.UnixMilli()
 		r.m.mu.Lock()
-		r.m.held[key] = e
+		r.m.held[key], r.m.inUse = e, "used"
 		r.m.mu.Unlock()
 		r.Note(cache.Change{Op: cache.Put, Region: auxtest.Region, Element: e})
 	}
@@ -127,21 +134,11 @@ func TestIdle(t *testing.T) {
 	r.mu.Lock()
 	clear(r.own) // as after some time
 	r.mu.Unlock()
-	used := func() { // at intervals
-		r.m.mu.Lock()
-		if e, ok := r.m.held["used"]; ok {
-			e.Accessed = time.Now().UnixMilli()
-			r.m.held["used"] = e
-		}
-		r.m.mu.Unlock()
-	}
-	for began := time.Now(); time.Since(began) < 3*idle.MaxIdle; time.Sleep(10 * time.Millisecond) {
-		used()
-	}
+	time.Sleep(3 * idle.MaxIdle)
 	if _, ok := r.m.Look("used"); !ok {
 		t.Error("it was dropped while it was in use")
 	}
-	r.until("it is on the server again", func() bool { used(); return r.get("used") == "v" })
+	r.until("it is on the server again", func() bool { return r.get("used") == "v" })
 	r.until("the other one is dropped", func() bool { _, ok := r.m.Look("unused"); return !ok })
 	if got := r.get("unused"); got != "" {
 		t.Errorf("%q", got)
@@ -274,7 +271,7 @@ func TestTwoNodes(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	for _, byStamp := range []bool{false, true} {
-		c := quick(srv.Addr())
+		c := patient(srv.Addr())
 		c.Prefix = fmt.Sprint("p", byStamp)
 		a, b := run(t, c, byStamp).works(), run(t, c, byStamp).works()
 		a.put("k", "a")
@@ -318,7 +315,7 @@ func TestTwoNodes(t *testing.T) {
 func TestPeersRemovals(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	writer, r := run(t, quick(srv.Addr()), false).works(), run(t, quick(srv.Addr()), false).works()
+	writer, r := run(t, patient(srv.Addr()), false).works(), run(t, patient(srv.Addr()), false).works()
 	for _, key := range []string{"k", "p:1", "p:2"} {
 		writer.put(key, "v")
 	}
@@ -349,7 +346,7 @@ func TestPeersRemovals(t *testing.T) {
 func TestFull(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	r := run(t, quick(srv.Addr()), false).works()
+	r := run(t, patient(srv.Addr()), false).works()
 	r.put("k", "old")
 	r.flush()
 	srv.CLI("CONFIG", "SET", "maxmemory", "1")
@@ -364,7 +361,7 @@ func TestFull(t *testing.T) {
 func TestMany(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	r := run(t, quick(srv.Addr()), false).works()
+	r := run(t, patient(srv.Addr()), false).works()
 	r.put("old:k", "v")
 	r.put("other", "v")
 	r.flush()

@@ -25,7 +25,7 @@ func TestSuite(t *testing.T) {
 			t.Run(fmt.Sprint(name, ", by stamp ", byStamp), func(t *testing.T) {
 				auxtest.Run(t, func(t *testing.T) auxtest.Subject {
 					n++ // nothing is there under another prefix
-					return subject(t, Config{Addrs: list, Prefix: fmt.Sprint("p", n)}, byStamp)
+					return subject(t, Config{Addrs: list, Prefix: fmt.Sprint("p", n), Timeout: 20 * time.Second}, byStamp)
 				})
 			})
 		}

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -87,7 +88,7 @@ func request(t *rapid.T) []string {
 			}
 			args := []string{lua.Text, "1", draw(key, "key"), draw(owner, "owner"), strings.Replace(draw(soon, "time"), "00", "00000", 1), rapid.SampledFrom([]string{"0", "1"}).Draw(t, "instead")}
 			if lua.Args == 3 && (len(args[4]) > 7 || args[4] == "x") { // Lua would calculate with it, with its own rules
-				args[4] = "1000"
+				args[4] = "1000000"
 			}
 			if n := len(args) - 3 + lua.Args; out[0] == "SCRIPT" {
 				out = append(out, lua.Text)
@@ -155,10 +156,17 @@ func TestAnswersAsRedisDoes(t *testing.T) {
 					ours.do("FLUSHALL")
 					theirs.do("SCRIPT", "FLUSH")
 					ours.do("SCRIPT", "FLUSH")
-					open := false
+					open, apart := false, 50
 					for range rapid.IntRange(1, 60).Draw(rt, "requests") {
 						args := request(rt)
 						switch args[0] {
+						case "EXPIRE":
+							// Between equal lifetimes, GT and LT depend on whether a server's clock has ticked.
+							if len(args) == 4 && (args[3] == "GT" || args[3] == "LT") && strings.HasSuffix(args[2], "00") {
+								seconds, _ := strconv.Atoi(args[2])
+								args[2] = strconv.Itoa(seconds + apart)
+								apart += 100
+							}
 						case "MULTI":
 							open = true
 						case "EXEC", "DISCARD", "RESET":
@@ -193,7 +201,7 @@ func TestAnswersAsRedisDoes(t *testing.T) {
 // varies reports whether the answer to a request may differ as intended, apart from its order.
 func varies(args []string) bool {
 	switch args[0] {
-	case "RANDOMKEY", "HRANDFIELD", "ZRANK", "ZREVRANK":
+	case "RANDOMKEY", "HRANDFIELD", "ZRANK", "ZREVRANK", "TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME":
 		return true
 	}
 	return false

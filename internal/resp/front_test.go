@@ -220,12 +220,13 @@ func TestLockScripts(t *testing.T) {
 	c.do("SET", "lock", "me")
 	c.expect("#0", "EVAL", extend, "1", "lock", "me", "5000", "0") // there is no expiry to extend
 	c.expect("#0", "EVAL", prolong, "1", "lock", "you", "100000")
+	began := time.Now()
 	c.expect("#1", "EVAL", prolong, "1", "lock", "me", "100000")
-	c.expect("#100", "TTL", "lock")
+	c.expectTTL("lock", 100, began)
 	c.expect("#1", "EVAL", extend, "1", "lock", "me", "100000", "0")
-	c.expect("#200", "TTL", "lock")
+	c.expectTTL("lock", 200, began)
 	c.expect("#1", "EVAL", extend, "1", "lock", "me", "50000", "1")
-	c.expect("#50", "TTL", "lock")
+	c.expectTTL("lock", 50, began)
 }
 
 // locked configures passwords.

@@ -5,6 +5,7 @@ package resp_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/jcs"
@@ -61,10 +62,11 @@ func TestJavaValues(t *testing.T) {
 
 	// LATERAL.SET has the options of SET, and refuses invalid values.
 	c.expect("nil", "LATERAL.SET", "k-int", "int", "8", "NX")
+	began := time.Now()
 	c.expect("7", "LATERAL.SET", "k-int", "int", "8", "XX", "GET", "EX", "100")
-	c.expect("#100", "TTL", "k-int")
+	c.expectTTL("k-int", 100, began)
 	c.expect("#9", "INCR", "k-int")
-	c.expect("#100", "TTL", "k-int")
+	c.expectTTL("k-int", 100, began)
 	c.expect("-ERR not the text of such a value: \"x\" is no int (invalid syntax)", "LATERAL.SET", "k-int", "int", "x")
 	if got := c.do("LATERAL.SET", "k-int", "person", "Ann"); !strings.HasPrefix(got, `-ERR not the text of such a value: there is no type "person"`) {
 		t.Error(got)

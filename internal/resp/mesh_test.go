@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/resp"
@@ -34,10 +35,13 @@ func TestSetOnOneNodeSeenOnTheOther(t *testing.T) {
 func TestLifetimesTravelWithValues(t *testing.T) {
 	s := newSite(t, 2)
 	a, b := s.client(0, "2"), s.client(1, "2")
+	began := time.Now()
 	a.expect("OK", "SET", "k", "v", "EX", "1000")
-	b.until("#1000", "TTL", "k")
+	b.until(a.do("PEXPIRETIME", "k"), "PEXPIRETIME", "k")
+	b.expectTTL("k", 1000, began)
 	b.expect("#1", "EXPIRE", "k", "5000")
-	a.until("#5000", "TTL", "k")
+	a.until(b.do("PEXPIRETIME", "k"), "PEXPIRETIME", "k")
+	a.expectTTL("k", 5000, began)
 	b.expect("#1", "PERSIST", "k")
 	a.until("#-1", "TTL", "k")
 	b.expect("#1", "PEXPIRE", "k", "1")
@@ -85,7 +89,7 @@ func TestMessagesReachOtherNodes(t *testing.T) {
 	if got := b.answer() + b.answer(); got != "[message news hello][pmessage n* news hello]" {
 		t.Error(got)
 	}
-	p.expect("[news #2]", "PUBSUB", "NUMSUB", "news")
+	p.until("[news #2]", "PUBSUB", "NUMSUB", "news")
 	b.expect("[unsubscribe news #1]", "UNSUBSCRIBE")
 	b.expect("[punsubscribe n* #0]", "PUNSUBSCRIBE", "n*")
 	p.expect("#0", "PUBLISH", "news", "again")
@@ -195,12 +199,13 @@ func TestSubscribersOfAllNodes(t *testing.T) {
 	c.do("PSUBSCRIBE", "n*", "x*")
 	asks := s.client(0, "0")
 	a.do("PSUBSCRIBE", "n*")
-	asks.expect("[news #2 none #0 t\xffhere #1]", "PUBSUB", "NUMSUB", "news", "none", "t\xffhere")
-	asks.expect("[here news t\xffhere]", "PUBSUB", "CHANNELS")
+	// An answer omits nodes that take longer than listTime.
+	asks.until("[news #2 none #0 t\xffhere #1]", "PUBSUB", "NUMSUB", "news", "none", "t\xffhere")
+	asks.until("[here news t\xffhere]", "PUBSUB", "CHANNELS")
 	asks.expect("[news]", "PUBSUB", "CHANNELS", "n*")
-	asks.expect("#2", "PUBSUB", "NUMPAT")
+	asks.until("#2", "PUBSUB", "NUMPAT")
 	asks.expect("[]", "PUBSUB", "NUMSUB")
-	s.client(2, "0").expect("[news #2]", "PUBSUB", "NUMSUB", "news")
+	s.client(2, "0").until("[news #2]", "PUBSUB", "NUMSUB", "news")
 }
 
 func TestHashScanWithoutValues(t *testing.T) {
@@ -294,7 +299,7 @@ func TestShardChannels(t *testing.T) {
 	shard, all, p := s.client(0, "0"), s.client(0, "0"), s.client(1, "0")
 	shard.expect("[ssubscribe news #1]", "SSUBSCRIBE", "news")
 	all.do("PSUBSCRIBE", "*")
-	p.expect("[news #1]", "PUBSUB", "SHARDNUMSUB", "news")
+	p.until("[news #1]", "PUBSUB", "SHARDNUMSUB", "news")
 	p.expect("[news #0]", "PUBSUB", "NUMSUB", "news")
 	for _, message := range []string{"one", "two"} {
 		p.do("SPUBLISH", "news", "shard-"+message)

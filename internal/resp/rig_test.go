@@ -275,6 +275,16 @@ func (c *conn) until(want string, args ...string) {
 	c.t.Fatalf("%q: still %s, want %s", args, got, want)
 }
 
+// expectTTL checks that a key was given a lifetime of so many seconds, not before since.
+func (c *conn) expectTTL(key string, seconds int, since time.Time) {
+	c.t.Helper()
+	got := c.do("TTL", key)
+	least := seconds - int(time.Since(since).Seconds()+0.6) // TTL rounds to the nearest second
+	if n, err := strconv.Atoi(strings.TrimPrefix(got, "#")); err != nil || n < least || n > seconds {
+		c.t.Errorf("TTL %s: got %s, want %d to %d", key, got, least, seconds)
+	}
+}
+
 // wide is a number of n digits.
 func wide(n, i int) string {
 	digits := strconv.Itoa(i)

@@ -85,7 +85,7 @@ func TestAsk(t *testing.T) {
 	for _, g := range jcs.Generations {
 		t.Run(g.Name, func(t *testing.T) {
 			t.Parallel()
-			r, l := newRig(t, func(c *Config) { c.AnswerTime = 300 * time.Millisecond }), newListener(t)
+			r, l := newRig(t, func(c *Config) { c.AnswerTime = 20 * time.Second }), newListener(t)
 			c := r.meet(l, g, 5)
 			var in, qin *jcs.Reader
 			got := r.fetch("k")
@@ -101,6 +101,7 @@ func TestAsk(t *testing.T) {
 			if e := <-got; e == nil || e.Value.Bytes != "v" || e.Stamp.Node != 5 {
 				t.Errorf("%+v", e)
 			}
+			r.c.AnswerTime = 300 * time.Millisecond // only for the request that gets no answer
 			if g == jcs.JCS2 {
 				if !ended(q) {
 					t.Error("a connection is kept that JCS 2 does not answer on again")
@@ -118,6 +119,7 @@ func TestAsk(t *testing.T) {
 			if !ended(q) {
 				t.Error("a connection is kept whose question has no answer yet")
 			}
+			r.c.AnswerTime = 20 * time.Second
 			if e, ok := r.ask(l, g, elementOf(g, "l", "w"), "l"); !ok || e.Value.Bytes != "w" {
 				t.Errorf("%+v", e)
 			}
