@@ -30,6 +30,13 @@ func (t *Tier) sweepsUp(ctx context.Context) {
 	}
 }
 
+// awaitsSweep reports whether a string of this key is removed, but may still be on the server.
+func (t *Tier) awaitsSweep(key string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.strings.means(key)
+}
+
 // sweepAll scans the keys of all masters, and reports whether it has completed.
 func (t *Tier) sweepAll(ctx context.Context) bool {
 	cl, err := t.s.data()

@@ -243,6 +243,9 @@ func (t *Tier) readString(ctx context.Context, key string) (e cache.Element, err
 	if err != nil {
 		return e, err
 	}
+	if t.awaitsSweep(key) { // the sweep may end between the server's answer and the second check
+		return e, nil
+	}
 	k := t.key(key)
 	res := cl.DoMulti(ctx, cl.B().Get().Key(k).Build(), cl.B().Pttl().Key(k).Build())
 	v, err := res[0].ToString()
@@ -254,13 +257,7 @@ func (t *Tier) readString(ctx context.Context, key string) (e cache.Element, err
 		return e, t.s.failed(err)
 	case lerr != nil:
 		return e, t.s.failed(lerr)
-	case len(v) > cache.MaxValue:
-		return e, nil
-	}
-	t.mu.Lock()
-	removed := t.strings.means(key)
-	t.mu.Unlock()
-	if removed {
+	case len(v) > cache.MaxValue, t.awaitsSweep(key):
 		return e, nil
 	}
 	s := t.c.Hear.Stamp()
