@@ -194,6 +194,7 @@ func (m *member) tick() {
 		m.raft.Tick()
 		m.postponeElection()
 		m.retrySnapshots()
+		m.handOver()
 		m.reviewDue = true
 	case !m.hasData && m.ticks-m.leaderHeard > abandonTicks, m.outlived():
 		m.reset()

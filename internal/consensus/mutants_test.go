@@ -40,6 +40,7 @@ var mutants = []struct{ rule, file, old, new string }{
 	{"a witness is not sent the state", "traffic.go", "; m.isWitness(to)", "; false"},
 	{"a witness outlives no group", "member.go", ", m.outlived()", ""},
 	{"a witness waits for copies that are cut off", "witness.go", " || !m.restarted(p)", ""},
+	{"a witness that cannot commit hands over", "member.go", "m.handOver()", ""},
 	{"one witness votes", "voters.go", "fit = lastAndOnlyWitness(fit)", ""},
 	{"voters are spread over hosts", "voters.go", "return o.Host == p.Host })", "return false })"},
 }

@@ -7,6 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
 )
 
 // A witness is an ordinary Raft member with an empty state machine. It keeps the end of the log,
@@ -35,6 +38,25 @@ func (m *member) executor() uint64 {
 		return 0
 	}
 	return m.leader
+}
+
+// handOver is for a leading witness that cannot commit, and so never gets to review: the majority
+// may need a voter that only a member with a copy can send a snapshot.
+func (m *member) handOver() {
+	_, last := m.last()
+	if !m.Witness || last == m.applied || m.ticks < m.transferAt {
+		return
+	}
+	var to uint64
+	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if !p.IsLearner && p.Match == last && m.hasCopy(id) && m.reachable(m.peer(id)) {
+			to = id
+		}
+	})
+	if to != 0 {
+		m.transferAt = m.ticks + 2*quorumTicks
+		m.raft.TransferLeader(to)
+	}
 }
 
 // keepsFor reports whether a witness has entries up to an index with which a voter can catch up.

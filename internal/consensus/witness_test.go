@@ -4,6 +4,7 @@ package consensus
 
 import (
 	"errors"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -110,4 +111,21 @@ func TestNoRecoveryWhileAWitnessCanHelp(t *testing.T) {
 	if risk, err := w.procs[other].recoverable(); err == nil || !strings.Contains(err.Error(), "passing on newer writes") {
 		t.Fatal(risk, err)
 	}
+}
+
+func TestWitnessHandsOverWithoutACommit(t *testing.T) {
+	w := newWorld(1, 5, 5)
+	w.witnesses, w.keepLog = 1, 10
+	leader := counted(t, w).leader().slot
+	behind, current := (leader+1)%4, (leader+2)%4
+	w.isolate(behind)
+	for n := range uint64(20) {
+		w.expect(t, leader, opIncr, n+2)
+	}
+	w.procs[leader], w.procs[(leader+3)%4] = nil, nil
+	w.run(tickInterval)
+	w.isolate()
+	w.procs[current].campaignAt = math.MaxInt // the witness wins
+	w.run(3 * time.Second)
+	w.expect(t, behind, opRead, 21)
 }
