@@ -98,6 +98,23 @@ func (m *member) last() (term, index uint64) {
 	return term, index
 }
 
+// learnCommits commits the entries that peers have applied and that are in this log, while there is
+// no leader to do so. Otherwise candidates could wait for the vote of a member that knows of its
+// demotion: it refuses them if its log is longer, and cannot be elected itself.
+func (m *member) learnCommits() {
+	for _, p := range m.peers {
+		st := m.raft.BasicStatus()
+		if st.Lead != 0 || p.group != m.group || p.Applied <= st.GetCommit() {
+			continue
+		}
+		if term, err := m.log.Term(p.Applied); err == nil && term == p.AppliedTerm {
+			// Package raft takes a commit index only from a leader's message.
+			m.raft.Step(&pb.Message{Type: new(pb.MsgApp), From: new(m.id), To: new(m.id), Term: new(st.GetTerm()), Index: new(p.Applied), LogTerm: new(term), Commit: new(p.Applied)})
+			m.raft.ForgetLeader()
+		}
+	}
+}
+
 func (m *member) unapplied() []*pb.Entry {
 	_, last := m.last()
 	if last == m.applied {

@@ -211,6 +211,7 @@ func (m *member) elect() {
 		m.raft.ForgetLeader()
 	}
 	if m.ticks >= m.campaignAt {
+		m.learnCommits()
 		m.raft.Campaign() // without effect on a learner
 		slow := min((m.ticks-m.leaderHeard)/8, quorumTicks)
 		m.campaignAt = m.ticks + 1 + slow + m.rand.IntN(4+slow)

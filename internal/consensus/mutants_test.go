@@ -27,6 +27,7 @@ var mutants = []struct{ rule, file, old, new string }{
 	{"an append announces its commit among three voters only", "traffic.go", "len(voters) <= 3", "len(voters) <= 5"},
 	{"an append announces its commit to voters only", "traffic.go", "slices.Contains(own.deciding, to)", "own.deciding != nil"},
 	{"a lost snapshot is sent again", "member.go", "m.retrySnapshots()", ""},
+	{"commits spread without a leader", "member.go", "m.learnCommits()", ""},
 	{"data is never abandoned", "member.go", "case !m.hasData && ", "case "},
 	{"an empty group is abandoned", "member.go", "case !m.hasData && ", "case false && "},
 	{"founding needs all founders", "founding.go", "len(ids) < need ||", "len(ids) <= need/2 ||"},

@@ -13,16 +13,18 @@ import (
 // A beacon is what a member tells all linked peers, regularly and when its standing changes.
 type beacon struct {
 	standing
-	Tick       int               `json:"tick"` // orders the beacons of a process
-	Host       string            `json:"host"`
-	Service    string            `json:"service"`
-	Founders   int               `json:"founders"`
-	Witness    bool              `json:"witness,omitempty"`
-	Replaces   []uint64          `json:"replaces,omitempty"` // groups that recoveries have ended
-	FirstIndex uint64            `json:"first_index"`
-	LastTerm   uint64            `json:"last_term"`
-	LastIndex  uint64            `json:"last_index"`
-	Lags       map[uint64]uint64 `json:"lags,omitempty"` // from the leader
+	Tick        int               `json:"tick"` // orders the beacons of a process
+	Host        string            `json:"host"`
+	Service     string            `json:"service"`
+	Founders    int               `json:"founders"`
+	Witness     bool              `json:"witness,omitempty"`
+	Replaces    []uint64          `json:"replaces,omitempty"` // groups that recoveries have ended
+	Applied     uint64            `json:"applied"`
+	AppliedTerm uint64            `json:"applied_term"`
+	FirstIndex  uint64            `json:"first_index"`
+	LastTerm    uint64            `json:"last_term"`
+	LastIndex   uint64            `json:"last_index"`
+	Lags        map[uint64]uint64 `json:"lags,omitempty"` // from the leader
 }
 
 type standing struct {
@@ -52,7 +54,8 @@ func (m *member) announce() {
 	if now == m.announced.standing && m.ticks-m.announced.Tick < beaconTicks && m.peer(m.id) != nil {
 		return
 	}
-	b := &beacon{standing: now, Tick: m.ticks, Host: m.Host, Service: m.Service, Founders: m.Founders, Witness: m.Witness, Replaces: m.replaces, FirstIndex: m.first()}
+	b := &beacon{standing: now, Tick: m.ticks, Host: m.Host, Service: m.Service, Founders: m.Founders, Witness: m.Witness, Replaces: m.replaces,
+		Applied: m.applied, AppliedTerm: m.appliedTerm, FirstIndex: m.first()}
 	if b.LastTerm, b.LastIndex = m.last(); m.leads() {
 		b.Lags = m.lags()
 	}

@@ -222,3 +222,21 @@ func TestAbandoningMemberReturnsAsANewOne(t *testing.T) {
 	w.run(2 * time.Second)
 	w.expect(t, slot, opIncr, 1)
 }
+
+func TestCommitsSpreadWithoutALeader(t *testing.T) {
+	w := counted(t, newWorld(1, 5, 5))
+	l := w.leader()
+	told, untold := w.procs[(l.slot+1)%5], w.procs[(l.slot+2)%5]
+	_, before := untold.last()
+	w.submit(l, input{op: opIncr}, func(uint64, error) {})
+	l.send = func(to Addr, m *message) {
+		if to != untold.Addr || m.raft.GetCommit() <= before {
+			w.send(l, to, m)
+		}
+	}
+	w.run(tickInterval)
+	w.isolate(told.slot, untold.slot)
+	if w.run(3 * time.Second); untold.applied != before+1 {
+		t.Errorf("entry %d is applied, and %d at its peer", untold.applied, told.applied)
+	}
+}
