@@ -28,9 +28,7 @@ func TestClockAhead(t *testing.T) {
 					for _, key := range []string{"changed", "removed", "kept"} {
 						c.put("2", "Rep", key, "old")
 					}
-					// Between two heartbeats. Known defect: a step at the instant of one can advance the
-					// peer's stamps too, and a removal made meanwhile is then lost.
-					time.Sleep(time.Second + 7*time.Millisecond)
+					time.Sleep(time.Second)
 					off.Store(int64(ahead))
 					time.Sleep(3 * time.Second)
 					if writes {
