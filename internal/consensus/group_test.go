@@ -17,7 +17,7 @@ import (
 	"lateral/cache"
 )
 
-// A trio is three groups whose packets arrive within Send.
+// A trio is a test cluster of three members. Send delivers packets synchronously.
 type trio struct {
 	members [3]*echo
 	packets atomic.Int64
