@@ -48,14 +48,15 @@ import (
 type Frontier struct {
 	stable atomic.Uint64
 
-	mu      sync.Mutex // guards the fields below
-	self    cache.NodeID
-	members map[cache.NodeID]*member // without self
-	gone    map[cache.NodeID]*departed
-	tick    uint64 // orders the rounds of syncs and the events that they must follow
-	version uint64 // of what Set returns
-	unmet   bool   // see Await
-	roll    *roll  // of some version
+	mu        sync.Mutex // guards the fields below
+	self      cache.NodeID
+	members   map[cache.NodeID]*member // without self
+	gone      map[cache.NodeID]*departed
+	tick      uint64 // orders the rounds of syncs and the events that they must follow
+	version   uint64 // of what Set returns
+	unmet     bool   // see Await
+	withdrawn bool   // see Withdraw
+	roll      *roll  // of some version
 }
 
 // A member is a node that counts.
@@ -155,8 +156,16 @@ func (f *Frontier) Died(id cache.NodeID) { f.change(id, f.died) }
 func (f *Frontier) Restart(self cache.NodeID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.self, f.members, f.unmet = self, map[cache.NodeID]*member{}, false
+	f.self, f.members, f.unmet, f.withdrawn = self, map[cache.NodeID]*member{}, false, false
 	f.version++
+}
+
+// Withdraw sets S to zero until Restart, for a node that will write at times which S has passed.
+func (f *Frontier) Withdraw() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.withdrawn = true
+	f.stable.Store(0)
 }
 
 // Vouched is Died for any id, member or not, of which an operator has declared that the

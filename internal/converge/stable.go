@@ -135,7 +135,7 @@ func (f *Frontier) everywhere() uint64 {
 
 // reach advances S.
 func (f *Frontier) reach(s uint64) {
-	if f.unmet || len(f.members) >= MaxMembers-1 {
+	if f.unmet || f.withdrawn || len(f.members) >= MaxMembers-1 {
 		return
 	}
 	f.stable.Store(max(s, f.stable.Load()))

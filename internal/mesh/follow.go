@@ -36,6 +36,9 @@ func (l *link) applyElements(s *scan) error {
 		if err != nil {
 			return errors.Join(ErrProtocol, err)
 		}
+		if err := l.m.versionAhead(&c.Element, now); err != nil {
+			return err
+		}
 		rest = more
 		n++
 		l.apply(now, r, &c, cache.FromSync)
@@ -282,7 +285,7 @@ func (l *link) applyBatch(seq uint64) error {
 			continue // received on the previous link
 		}
 		// A change from the future is not counted as read, so it is sent again later.
-		if err := l.m.ahead("the stamp of a change", max(c.Element.Stamp.UnixMilli(), c.Element.LifeBegan()), now); err != nil {
+		if err := l.m.versionAhead(&c.Element, now); err != nil {
 			return err
 		}
 		// replayed is kept per peer, not per link: the rest of a replay may arrive on another

@@ -184,9 +184,13 @@ func (l *link) takeFront(s *scan) error {
 	if err := s.err(frameFront); err != nil {
 		return err
 	}
+	now := l.m.c.Now().UnixMilli()
+	if l.m.beyondSkew(cache.Stamp{Time: max(t, f, everywhere)}.UnixMilli() - now) {
+		return nil // a stable time in the future would purge new tombstones; the next heartbeat judges the clock
+	}
 	l.m.frontier.Told(l.peer.id, f, everywhere)
 	if t != 0 && l.m.c.Clock != nil {
-		l.m.c.Clock.Observe(l.m.c.Now().UnixMilli(), cache.Stamp{Time: t})
+		l.m.c.Clock.Observe(now, cache.Stamp{Time: t})
 		l.m.frontier.Heard(l.peer.id, t)
 	}
 	if s, ok := l.m.c.Directory.(*OutageTracker); ok && t != 0 { // the first on a link follows everything that the peer's log had for this node

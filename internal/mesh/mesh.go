@@ -4,7 +4,6 @@ package mesh
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -107,24 +106,6 @@ func (a *ackers) wake() {
 		a.news = nil
 	}
 }
-
-// ahead returns an error if a peer's time (ms) is too far ahead of now, the local one.
-func (m *Mesh) ahead(what string, ms, now int64) error {
-	by := ms - now
-	if m.c.MaxSkew <= 0 || by <= m.c.MaxSkew.Milliseconds() {
-		return nil
-	}
-	m.counters.skewed.Add(1)
-	return errAhead{fmt.Errorf("%s is %v "+aheadOf+", at most %v is allowed (MaxClockSkew): whatever it writes would win over all others; set both clocks by NTP, and restart a service that wrote while its clock was ahead",
-		what, (time.Duration(by) * time.Millisecond).Round(time.Millisecond), m.c.MaxSkew)}
-}
-
-// errAhead refuses a peer because of its clock. The peer is sent the reason, as it cannot
-// detect that itself.
-type errAhead struct{ error }
-
-// aheadOf is the part of that text by which every version recognises it.
-const aheadOf = "ahead of this node's clock"
 
 // A Region is what the mesh uses of a region of this endpoint.
 type Region interface {
@@ -286,6 +267,7 @@ type Mesh struct {
 	joined   time.Time // when this id replaced an earlier one; zero: it is the first
 
 	agreed          atomic.Int64 // see ClockAgreed
+	allAhead        atomic.Bool  // see WithdrawStable
 	rejoining       atomic.Bool
 	restartPursuits chan struct{} // pursuits are to start over
 

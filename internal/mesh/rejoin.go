@@ -51,10 +51,21 @@ const rejoinPause = 10 * time.Second
 type Absence struct {
 	Heard uint64 // everything that any member wrote up to this version time is here
 	Acked uint64 // every change of this node up to this version time has reached some peer
+	// All says that every member rejoins. None may drop its elements to fetch them from the others.
+	All bool
 }
 
 // saysDead reports whether a peer refuses this node's id because it has stopped counting it.
 func (g *goaway) saysDead() bool { return strings.Contains(g.Reason, deadReason) }
+
+// WithdrawStable makes the stable time unknown until Rejoin has taken effect. It is ahead if
+// the clocks of all members were.
+func (m *Mesh) WithdrawStable(now uint64) {
+	if m.frontier.Stable() > now {
+		m.allAhead.Store(true)
+	}
+	m.frontier.Withdraw()
+}
 
 // Rejoin makes this node leave its mesh and join again with a new id, because the version
 // times that it announced are no longer valid. Everything it wrote after the given version
@@ -143,6 +154,7 @@ func (m *Mesh) flush(ctx context.Context) []*peer {
 
 func (m *Mesh) absence() (a Absence) {
 	a.Heard, _ = m.frontier.F()
+	a.All = m.allAhead.Swap(false)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if a.Acked = m.ackedLocked(); m.kept != 0 {

@@ -98,7 +98,7 @@ const doubtful = 30 * time.Second
 // took it for dead.
 func (e *endpoint) rejoined(id cache.NodeID, was mesh.Absence) {
 	for _, b := range e.bound() {
-		if b.digest != nil {
+		if b.digest != nil && !was.All {
 			b.absence.Store(&absence{was, time.Now()})
 		}
 	}

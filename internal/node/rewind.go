@@ -41,6 +41,12 @@ func (n *Node) rewind() {
 		return
 	}
 	limit, count := cache.StampAt(now, 0).Time, 0
+	for _, b := range n.regions.all() {
+		b.Forget(b.Forgot()) // which depends on the stable time
+	}
+	for _, e := range n.endpoints {
+		e.mesh.WithdrawStable(limit)
+	}
 	taken := map[*Region][]cache.Element{}
 	take := func() {
 		for _, b := range n.regions.all() {

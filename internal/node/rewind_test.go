@@ -81,3 +81,40 @@ func TestClockBehind(t *testing.T) {
 		c.expect("1", "Rep", "k", "v")
 	})
 }
+
+// TestAllClocksAhead: hosts with one time server jump together and stay linked, so their stable
+// time jumps too. After the correction no element is lost, and removals keep their tombstones.
+func TestAllClocksAhead(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		var off atomic.Int64
+		c.now = func(string) func() time.Time {
+			return func() time.Time { return time.Now().Add(time.Duration(off.Load())) }
+		}
+		c.own(1)
+		c.own(2)
+		c.within(5*time.Second, 2)
+		c.put("2", "Rep", "removed", "old")
+		c.put("2", "Rep", "kept", "old")
+		time.Sleep(1234 * time.Millisecond)
+		off.Store(int64(time.Minute))
+		time.Sleep(5 * time.Second)
+		c.put("1", "Rep", "added", "new")
+		time.Sleep(time.Second)
+		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.remove("1", "Rep", "removed")
+		off.Store(0)
+		id := c.own(3).Status().Endpoints[0].ID // its clock shows that the correction is right
+		time.Sleep(15 * time.Second)
+		c.net.HealAll()
+		c.within(15*time.Second, 3)
+		time.Sleep(3 * time.Second)
+		if c.nodes["3"].Status().Endpoints[0].ID != id {
+			t.Error("the node with the right clock had to rejoin")
+		}
+		for _, name := range []string{"1", "2", "3"} {
+			c.expect(name, "Rep", "removed", "")
+			c.expect(name, "Rep", "kept", "old")
+			c.expect(name, "Rep", "added", "new")
+		}
+	})
+}
