@@ -17,10 +17,11 @@ type trial struct {
 	depth int
 }
 
-// A sample is requests per second, µs of CPU time per request, and p99 latency in ms.
-type sample struct{ rate, cpu, p99 float64 }
+// A sample is requests per second, µs of CPU time per request, p99 latency in ms, and the
+// percentage of the run in which the client was on a core.
+type sample struct{ rate, cpu, p99, busy float64 }
 
-type samples struct{ rate, cpu, p99 []float64 }
+type samples struct{ rate, cpu, p99, busy []float64 }
 
 type results struct {
 	specs   []spec
@@ -31,22 +32,22 @@ type results struct {
 
 func (r *results) add(t trial, m sample) {
 	s := r.samples[t]
-	r.samples[t] = samples{append(s.rate, m.rate), append(s.cpu, m.cpu), append(s.p99, m.p99)}
+	r.samples[t] = samples{append(s.rate, m.rate), append(s.cpu, m.cpu), append(s.p99, m.p99), append(s.busy, m.busy)}
 }
 
 func (s samples) median() sample {
-	return sample{meter.Median(s.rate), meter.Median(s.cpu), meter.Median(s.p99)}
+	return sample{meter.Median(s.rate), meter.Median(s.cpu), meter.Median(s.p99), meter.Median(s.busy)}
 }
 
-// reference is the fastest server of a role that is comparable with t's; NaN if there is none.
-func (r *results) reference(t trial, of role) sample {
-	best, rate := samples{}.median(), 0.0
+// reference is the fastest server of a role that is comparable with t's, if there is one.
+func (r *results) reference(t trial, of role) samples {
+	best, rate := samples{}, 0.0
 	for _, s := range r.specs {
 		if s.role != of || s.nodes() != t.spec.nodes() || of == previous && (s.setup != t.spec.setup || s.procs != t.spec.procs) {
 			continue
 		}
-		if m := r.samples[trial{s, t.test, t.depth}].median(); m.rate > rate {
-			best, rate = m, m.rate
+		if m := r.samples[trial{s, t.test, t.depth}]; m.median().rate > rate {
+			best, rate = m, m.median().rate
 		}
 	}
 	return best
@@ -89,15 +90,25 @@ func (r *results) ratios() string {
 
 func (r *results) ratioColumns(name string, of role) []column {
 	return []column{
-		{"Rate × " + name, 2, func(t trial, m sample) float64 { return m.rate / r.reference(t, of).rate }},
-		{"CPU × " + name, 2, func(t trial, m sample) float64 { return m.cpu / r.reference(t, of).cpu }},
+		{"Rate × " + name, 2, func(t trial, _ sample) float64 { return ratio(r.samples[t].rate, r.reference(t, of).rate) }},
+		{"CPU × " + name, 2, func(t trial, _ sample) float64 { return ratio(r.samples[t].cpu, r.reference(t, of).cpu) }},
 	}
+}
+
+// ratio is the median of the ratios within each round, since the speed of a shared machine drifts.
+func ratio(a, b []float64) float64 {
+	all := make([]float64, min(len(a), len(b)))
+	for i := range all {
+		all[i] = a[i] / b[i]
+	}
+	return meter.Median(all)
 }
 
 // details has a row for each test and server.
 func (r *results) details() string {
 	return r.table(r.specs, []column{rateColumn, cpuColumn,
 		{"p99 ms", 2, func(_ trial, m sample) float64 { return m.p99 }},
+		{"Client busy, %", 0, func(_ trial, m sample) float64 { return m.busy }},
 		{"Range of rates, % of median", 0, func(t trial, m sample) float64 {
 			rates := append([]float64{m.rate}, r.samples[t].rate...)
 			return 100 * (slices.Max(rates) - slices.Min(rates)) / m.rate

@@ -84,8 +84,9 @@ func (s *server) run(ctx context.Context, w workload, depth int) (sample, error)
 	cmd := exec.CommandContext(ctx, *client, append(append(args, s.socket(0)), w.args()...)...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
-	before := s.cpu()
+	before, began := s.cpu(), time.Now()
 	out, err := cmd.Output()
+	took := time.Since(began)
 	if err != nil {
 		return sample{}, fmt.Errorf("%s: %w: %s", *client, cmp.Or(ctx.Err(), err), strings.TrimSpace(stderr.String()))
 	}
@@ -93,6 +94,7 @@ func (s *server) run(ctx context.Context, w workload, depth int) (sample, error)
 		return sample{}, err
 	}
 	m, err := parseSample(string(out))
+	m.busy = 100 * (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds() / took.Seconds()
 	m.cpu = (s.cpu() - before).Seconds() * 1e6 / float64(n)
 	if w.effect == drains && s.conns[0].Do(ctx, "EXISTS", w.data.command[1]).Val() != int64(1) {
 		return sample{}, errors.New("the key ran empty during the run")

@@ -29,8 +29,8 @@ const (
 	drains               // filled before each run, so that no pop finds it empty
 )
 
-// A dataset is filled by a command that takes many items. The names of keys and
-// members are those that redis-benchmark uses.
+// A dataset is filled by a command that takes many items; without one, each item is a command.
+// The names of keys and members are those that redis-benchmark uses.
 type dataset struct {
 	command []any
 	item    func(i int, value string) []any
@@ -45,10 +45,15 @@ var (
 	list     = dataset{[]any{"RPUSH", "mylist"}, func(_ int, v string) []any { return []any{v} }}
 	set      = dataset{[]any{"SADD", "myset"}, func(i int, _ string) []any { return []any{numbered("element", i)} }}
 	hash     = dataset{[]any{"HSET", "myhash"}, func(i int, v string) []any { return []any{numbered("element", i), v} }}
+	sessions = dataset{nil, func(i int, v string) []any {
+		return []any{"HSET", numbered("session", i), "user", i, "seen", i, "data", v}
+	}}
+	rankings = dataset{nil, func(i int, _ string) []any { return []any{"ZADD", numbered("ranking", i), 1, "a", 2, "b", 3, "c"} }}
 	zset     = dataset{[]any{"ZADD", "myzset"}, func(i int, _ string) []any { return []any{i, numbered("element", i)} }}
 )
 
-// workloads are redis-benchmark's default list, SET with EX, and MGET of ten keys.
+// workloads are redis-benchmark's default list, whose collections have one key each, SET with EX,
+// MGET of ten keys, and writes to many small collections.
 var workloads = []workload{
 	{"ping_inline", "", 1, nothing, steady},
 	{"ping_mbulk", "", 1, nothing, steady},
@@ -64,6 +69,8 @@ var workloads = []workload{
 	{"rpop", "", 2, list, drains},
 	{"sadd", "", 2, set, steady},
 	{"hset", "", 2, hash, steady},
+	{"hset_keys", "HSET session:__rand_int__ data VALUE", 2, sessions, steady},
+	{"zadd_keys", "ZADD ranking:__rand_int__ __rand_int__ a", 2, rankings, steady},
 	{"spop", "", 2, set, drains},
 	{"zadd", "", 4, zset, steady},
 	{"zpopmin", "", 2, zset, drains},
@@ -112,12 +119,19 @@ func (s *server) reset(ctx context.Context, d dataset, n int) error {
 	}
 	value := strings.Repeat("x", *size)
 	for i := 0; d.item != nil && i < n; {
-		args := slices.Clone(d.command)
+		args, pipe := slices.Clone(d.command), s.conns[0].Pipeline()
 		for end := min(n, i+500); i < end; i++ {
-			args = append(args, d.item(i, value)...)
+			if d.command == nil {
+				pipe.Do(ctx, d.item(i, value)...)
+			} else {
+				args = append(args, d.item(i, value)...)
+			}
 		}
-		if err := s.conns[0].Do(ctx, args...).Err(); err != nil {
-			return fmt.Errorf("%s at item %d: %w", args[0], i, err)
+		if d.command != nil {
+			pipe.Do(ctx, args...)
+		}
+		if _, err := pipe.Exec(ctx); err != nil {
+			return fmt.Errorf("filling, at item %d: %w", i, err)
 		}
 	}
 	return s.settle(ctx)
