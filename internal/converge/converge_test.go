@@ -359,7 +359,7 @@ func TestReplace(t *testing.T) {
 		t.Errorf("%v and %v", a.Root(), b.Root())
 	}
 	for i := range a.cells {
-		if a.cells[i].Load() != b.cells[i].Load() {
+		if a.cells[i] != b.cells[i] {
 			t.Fatalf("cell %d", i)
 		}
 	}

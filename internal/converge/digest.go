@@ -5,7 +5,7 @@ package converge
 import (
 	"encoding/hex"
 	"math/bits"
-	"sync/atomic"
+	"sync"
 
 	"github.com/zeebo/xxh3"
 
@@ -32,13 +32,31 @@ func (s Sum) String() string {
 	return hex.EncodeToString(b)
 }
 
-// A Digest summarises a replica. Its methods may be called concurrently; a sum that is read
-// during a write may include half of it.
+// A Digest summarises a replica. Its methods may be called concurrently.
+//
+// A write changes seven words in as many cache lines. So it is only queued, and a full queue or a
+// reader applies many writes at once, whose cache misses overlap and need no atomic operations.
 type Digest struct {
-	seed    uint64
-	root    atomic.Pointer[root] // nil after a write
-	buckets [Buckets][2]atomic.Uint64
-	cells   [tables << KeptLevel]atomic.Uint64 // the sketch
+	seed   uint64
+	queues [8]queue // by key, so that writers rarely meet
+
+	mu      sync.Mutex // guards the fields below; taken after that of a queue
+	root    Sum
+	buckets [Buckets]Sum
+	cells   [tables << KeptLevel]uint64 // the sketch
+}
+
+type queue struct {
+	mu     sync.Mutex
+	n      int
+	writes [24]write
+}
+
+// A write is what a change of one key adds to a digest.
+type write struct {
+	bucket  int
+	sum     Sum
+	out, in uint64 // words of the sketch, or 0
 }
 
 // New returns the digest of an empty replica. All members of a cluster must use the same seed.
@@ -63,79 +81,81 @@ func stamped(k xxh3.Uint128, s cache.Stamp) xxh3.Uint128 {
 }
 
 // Add adds an element to the digest.
-func (d *Digest) Add(key string, s cache.Stamp) { d.note(key, s, 1) }
+func (d *Digest) Add(key string, s cache.Stamp) {
+	k := d.keyed(key)
+	h := stamped(k, s)
+	d.enqueue(bucketOf(k), h.Hi, h.Lo, 0, word(h.Hi, 0))
+}
 
 // Remove removes an element that was added before.
-func (d *Digest) Remove(key string, s cache.Stamp) { d.note(key, s, ^uint64(0)) }
+func (d *Digest) Remove(key string, s cache.Stamp) {
+	k := d.keyed(key)
+	h := stamped(k, s)
+	d.enqueue(bucketOf(k), -h.Hi, -h.Lo, word(h.Hi, 0), 0)
+}
 
 // Replace removes one version of a key and adds another, faster than Remove and Add.
 func (d *Digest) Replace(key string, old, now cache.Stamp) {
 	k := d.keyed(key)
 	h, g := stamped(k, old), stamped(k, now)
-	b := &d.buckets[bucketOf(k)]
-	v, w := word(h.Hi, 0), word(g.Hi, 0)
-	var out, in [tables]*atomic.Uint64
-	mv, mw := mix(v>>checkBits, spread[1]), mix(w>>checkBits, spread[1])
-	for t := range tables { // loads miss the cache in parallel, atomic additions one after the other
-		out[t], in[t] = &d.cells[at(mv, t, KeptLevel)], &d.cells[at(mw, t, KeptLevel)]
-		out[t].Load()
-		in[t].Load()
+	d.enqueue(bucketOf(k), g.Hi-h.Hi, g.Lo-h.Lo, word(h.Hi, 0), word(g.Hi, 0))
+}
+
+func (d *Digest) enqueue(bucket int, hi, lo, out, in uint64) {
+	q := &d.queues[bucket%len(d.queues)]
+	q.mu.Lock()
+	w := &q.writes[q.n]
+	w.bucket, w.sum[0], w.sum[1], w.out, w.in = bucket, hi, lo, out, in
+	if q.n++; q.n == len(q.writes) {
+		d.apply(q)
 	}
-	b[0].Add(g.Hi - h.Hi)
-	b[1].Add(g.Lo - h.Lo)
-	for t := range tables {
-		out[t].Add(-v)
-		in[t].Add(w)
+	q.mu.Unlock()
+}
+
+// apply empties a locked queue.
+func (d *Digest) apply(q *queue) {
+	d.mu.Lock()
+	for i := range q.n {
+		w := &q.writes[i]
+		d.root.add(&w.sum)
+		d.buckets[w.bucket].add(&w.sum)
+		out, in := mix(w.out>>checkBits, spread[1]), mix(w.in>>checkBits, spread[1])
+		for t := range tables {
+			d.cells[at(out, t, KeptLevel)] -= w.out
+			d.cells[at(in, t, KeptLevel)] += w.in
+		}
 	}
-	d.changed()
+	q.n = 0
+	d.mu.Unlock()
 }
 
-func (d *Digest) note(key string, s cache.Stamp, sign uint64) {
-	k := d.keyed(key)
-	h, b := stamped(k, s), &d.buckets[bucketOf(k)]
-	b[0].Add(h.Hi * sign)
-	b[1].Add(h.Lo * sign)
-	w := word(h.Hi, 0)
-	d.cell(w, w*sign)
-	d.changed()
-}
+func (s *Sum) add(o *Sum) { s[0], s[1] = s[0]+o[0], s[1]+o[1] }
 
-func (d *Digest) changed() {
-	if d.root.Load() != nil {
-		d.root.Store(nil)
+// lock applies all queued writes and takes mu.
+func (d *Digest) lock() {
+	for i := range d.queues {
+		q := &d.queues[i]
+		if q.mu.Lock(); q.n > 0 {
+			d.apply(q)
+		}
+		q.mu.Unlock()
 	}
+	d.mu.Lock()
 }
 
-// cell adds a value to the cells of a word.
-func (d *Digest) cell(w, add uint64) {
-	m := mix(w>>checkBits, spread[1])
-	for t := range tables {
-		d.cells[at(m, t, KeptLevel)].Add(add)
-	}
-}
-
-type root struct {
-	sum   Sum
-	ready bool
-}
-
-// Root returns the sum of all buckets. It is cached, as every status and sync of an idle region asks.
+// Root returns the sum of all buckets.
 func (d *Digest) Root() Sum {
-	if r := d.root.Load(); r != nil && r.ready {
-		return r.sum
-	}
-	begun := new(root) // a write during the pass removes it
-	d.root.Store(begun)
-	sum := d.Sum(All)
-	d.root.CompareAndSwap(begun, &root{sum, true})
-	return sum
+	d.lock()
+	defer d.mu.Unlock()
+	return d.root
 }
 
 // Sum returns the sum of the buckets of a range.
 func (d *Digest) Sum(g Range) (s Sum) {
+	d.lock()
+	defer d.mu.Unlock()
 	for i := g.From; i < g.To; i++ {
-		s[0] += d.buckets[i][0].Load()
-		s[1] += d.buckets[i][1].Load()
+		s.add(&d.buckets[i])
 	}
 	return s
 }

@@ -139,8 +139,10 @@ func (k Sketch) single(i, level int) (w uint64, sign int64) {
 // Sketch returns the digest's sketch for a level of at most KeptLevel.
 func (d *Digest) Sketch(level int) Sketch {
 	k := make(Sketch, CellsOf(level))
+	d.lock()
+	defer d.mu.Unlock()
 	for i := range d.cells {
-		k[i>>(KeptLevel-level)] += d.cells[i].Load()
+		k[i>>(KeptLevel-level)] += d.cells[i]
 	}
 	return k
 }
