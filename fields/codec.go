@@ -5,6 +5,7 @@ package fields
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"lateral/cache"
 	"lateral/internal/valuecodec"
@@ -20,6 +21,17 @@ const (
 // Value encodes a hash. Fields that were written since it was decoded get the
 // stamp of the element that will hold it.
 func (h *Hash) Value() cache.Value {
+	h.prune()
+	return h.value()
+}
+
+// AppendValue appends the bytes of Value.
+func (h *Hash) AppendValue(b []byte) []byte {
+	h.prune()
+	return h.append(b)
+}
+
+func (h *Hash) prune() {
 	newest := h.floor
 	for i := range h.fields {
 		if s := h.fields[i].stamp; newest.Before(s) {
@@ -27,7 +39,6 @@ func (h *Hash) Value() cache.Value {
 		}
 	}
 	h.forget(newest)
-	return h.value()
 }
 
 func (h *Hash) value() cache.Value {
@@ -35,7 +46,10 @@ func (h *Hash) value() cache.Value {
 	for i := range h.fields {
 		size += len(h.fields[i].name) + len(h.fields[i].value) + valuecodec.StampSize + 8
 	}
-	b := make([]byte, 0, size)
+	return cache.Value{Bytes: string(h.append(make([]byte, 0, size))), Form: cache.FormHash}
+}
+
+func (h *Hash) append(b []byte) []byte {
 	b = append(b, version)
 	b = binary.AppendUvarint(b, uint64(h.live))
 	b = valuecodec.AppendStamp(b, h.floor)
@@ -58,18 +72,26 @@ func (h *Hash) value() cache.Value {
 			b = valuecodec.AppendText(b, f.value)
 		}
 	}
-	return cache.Value{Bytes: string(b), Form: cache.FormHash}
+	return b
 }
 
 // Decode takes the value of an element with the given stamp apart. Names and
 // values are parts of it. Errors wrap ErrHash.
-func Decode(value string, stamp cache.Stamp) (Hash, error) {
+func Decode(value string, stamp cache.Stamp) (Hash, error) { return decode(value, stamp, nil) }
+
+// Reset is Decode into the memory of h.
+func (h *Hash) Reset(value string, stamp cache.Stamp) (err error) {
+	*h, err = decode(value, stamp, h.fields[:0])
+	return err
+}
+
+func decode(value string, stamp cache.Stamp, room []field) (Hash, error) {
 	s := scan{valuecodec.Reader{Rest: value}}
 	h, n := s.head()
 	if s.Bad != "" {
 		return Hash{}, s.err()
 	}
-	h.fields = make([]field, 0, min(n, len(s.Rest)/2))
+	h.fields = slices.Grow(room, min(n, len(s.Rest)/2))
 	live := 0
 	for range n {
 		f := s.field(stamp)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -43,14 +44,23 @@ type field struct {
 	gone        bool
 }
 
-func byName(f field, name string) int { return strings.Compare(f.name, name) }
+// above reports whether the field has a value that is newer than a floor.
+func (f *field) above(floor cache.Stamp) bool {
+	return !f.gone && (f.stamp.IsZero() || floor.Time < f.stamp.Time)
+}
+
+// search returns the index that a name has, or would have.
+func (h *Hash) search(name string) (i int, found bool) {
+	i = sort.Search(len(h.fields), func(i int) bool { return h.fields[i].name >= name })
+	return i, i < len(h.fields) && h.fields[i].name == name
+}
 
 // Len counts the fields that have a value.
 func (h *Hash) Len() int { return h.live }
 
 // Get returns the value of a field.
 func (h *Hash) Get(name string) (value string, ok bool) {
-	i, ok := slices.BinarySearchFunc(h.fields, name, byName)
+	i, ok := h.search(name)
 	if !ok || h.fields[i].gone {
 		return "", false
 	}
@@ -71,7 +81,7 @@ func (h *Hash) All() iter.Seq2[string, string] {
 // Set writes a field and reports whether it had no value before. An error says
 // that the hash is full.
 func (h *Hash) Set(name, value string) (fresh bool, err error) {
-	i, ok := slices.BinarySearchFunc(h.fields, name, byName)
+	i, ok := h.search(name)
 	switch {
 	case ok:
 		fresh = h.fields[i].gone
@@ -91,7 +101,7 @@ func (h *Hash) Set(name, value string) (fresh bool, err error) {
 // Remove takes a field's value away and reports whether it had one. With
 // traced, which is for values that travel, older values are kept out.
 func (h *Hash) Remove(name string, traced bool) bool {
-	i, ok := slices.BinarySearchFunc(h.fields, name, byName)
+	i, ok := h.search(name)
 	if !ok || h.fields[i].gone {
 		return false
 	}
@@ -150,7 +160,13 @@ func FromVersions(floor cache.Stamp, versions []Version) Hash {
 // too many.
 func (h *Hash) forget(newest cache.Stamp) {
 	horizon := newest.UnixMilli() - keepRemoved.Milliseconds()
-	removed := 0
+	removed, current := 0, 0
+	for current < len(h.fields) && h.fields[current].above(h.floor) {
+		current++
+	}
+	if h.live = current; current == len(h.fields) { // as with most writes
+		return
+	}
 	h.fields = slices.DeleteFunc(h.fields, func(f field) bool {
 		if !f.stamp.IsZero() && (f.stamp.Compare(h.floor) <= 0 || f.gone && f.stamp.UnixMilli() < horizon) {
 			return true

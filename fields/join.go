@@ -89,6 +89,9 @@ func joinAttr(of, other *cache.Element) *cache.Attributes {
 // are no hash, which a peer may send, are left to the larger stamp. Where newer
 // was written into a hash that older had ended, older is what remains.
 func Join(older, newer cache.Element) (value cache.Value, mark cache.NodeID, same bool) {
+	if isHash(&older) && supersedes(&newer, &older) {
+		return newer.Value, 0, true
+	}
 	n, err := Decode(newer.Value.Bytes, newer.Stamp)
 	if err != nil {
 		return newer.Value, 0, true
@@ -139,6 +142,25 @@ func markOfWhole(e *cache.Element) cache.NodeID {
 // object, which no writer ever meant to leave.
 func (h *Hash) ended(floor cache.Stamp) bool {
 	return h.floor.Before(floor) && slices.ContainsFunc(h.fields, func(f field) bool { return !f.stamp.IsZero() && f.stamp.Compare(floor) <= 0 })
+}
+
+// supersedes recognises the usual case of Join without an allocation: newer has no removals, and a
+// version of each field of older that is no older.
+func supersedes(newer, older *cache.Element) bool {
+	n, o := scan{valuecodec.Reader{Rest: newer.Value.Bytes}}, scan{valuecodec.Reader{Rest: older.Value.Bytes}}
+	ours, count := n.head()
+	theirs, left := o.head()
+	old := o.field(older.Stamp)
+	for range count {
+		f := n.field(newer.Stamp)
+		if !f.above(ours.floor) {
+			return false
+		}
+		if left > 0 && f.name == old.name && !old.gone && !f.stamp.Before(old.stamp) {
+			left, old = left-1, o.field(older.Stamp)
+		}
+	}
+	return left == 0 && ours.floor == theirs.floor
 }
 
 // merge keeps of each field the version with the larger stamp.

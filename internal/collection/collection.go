@@ -18,14 +18,17 @@ type Collection struct {
 	checksum uint64
 	newest   uint64        // no member has a later Stamp.Time
 	removed  [2]generation // the young one first
+	forked   uint64        // newest as of Fork: later members are in no other collection
 	purged   uint64        // see Purged
 	owner    owner
+	finger   Finger
 }
 
 // A generation is a group of tombstones that are purged together.
 type generation struct {
 	members *node
 	bytes   int
+	newest  uint64 // the largest time of their stamps
 	until   uint64 // the time (cache.Stamp.Time) at which the last of them arrived
 }
 

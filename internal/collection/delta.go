@@ -42,6 +42,7 @@ type Delta struct {
 	header
 	written, removed []*Member
 	first            [3]*Member // saves most deltas the allocations of these
+	arena            *arena     // of its edit
 }
 
 func (d *Delta) begin(h header) { d.header, d.written, d.removed = h, d.first[:0:2], d.first[2:2] }
@@ -142,6 +143,11 @@ func (d *Delta) Encode() string {
 func (d *Delta) Append(b []byte) []byte {
 	b = append(b, byte(d.kind))
 	b = binary.AppendUvarint(valuecodec.AppendStamp(valuecodec.AppendStamp(b, d.floor), d.born), d.lifeFloor)
+	return d.AppendMembers(b)
+}
+
+// AppendMembers extends the encoding of a delta that has the same header.
+func (d *Delta) AppendMembers(b []byte) []byte {
 	var last cache.Stamp
 	for m, removed := range d.members {
 		var flags byte

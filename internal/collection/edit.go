@@ -4,7 +4,6 @@ package collection
 
 import (
 	"fmt"
-	"slices"
 
 	"lateral/cache"
 	"lateral/fields"
@@ -18,6 +17,7 @@ const MaxBytes = cache.MaxValue - headerSize
 type Edit struct {
 	base     *Collection
 	flat     *fields.Hash // the base, if that is a hash in flat form
+	arena    *arena       // of an edit in place, else nil
 	replaces bool
 	changes  []change
 	index    map[string]int // into changes, once there are many
@@ -35,15 +35,23 @@ type change struct {
 
 // Edit begins changes to the collection.
 func (c *Collection) Edit() *Edit {
-	e := new(Edit)
-	e.Begin(c)
+	e := &Edit{base: c, len: c.Len(), bytes: c.bytes}
+	e.changes = e.first[:0]
 	return e
 }
 
-// Begin is Collection.Edit without an allocation, for a zero Edit.
+// Begin reuses the edit for changes in place: to a result of Fork that no reader has seen. Its
+// delta may be applied only to that, and is valid until the next Begin.
 func (e *Edit) Begin(c *Collection) {
+	if e.arena == nil {
+		e.arena = new(arena)
+	}
 	e.base, e.len, e.bytes, e.changes = c, c.Len(), c.bytes, e.first[:0]
+	e.index, e.ends, e.arena.used, e.arena.filled = nil, [2]uint64{}, 0, 0
 }
+
+// End releases what a reused edit refers to.
+func (e *Edit) End() { *e = Edit{arena: e.arena} }
 
 // Replace begins a collection that takes the place of whatever the key holds.
 func Replace(k Kind) *Edit {
@@ -101,7 +109,12 @@ const fewChanges = 8
 // pending returns the index of a member's change, or -1.
 func (e *Edit) pending(name string) int {
 	if len(e.changes) <= fewChanges {
-		return slices.IndexFunc(e.changes, func(ch change) bool { return ch.Name == name })
+		for i, ch := range e.changes {
+			if ch.Name == name {
+				return i
+			}
+		}
+		return -1
 	}
 	if e.index == nil {
 		e.index = map[string]int{}
@@ -122,6 +135,8 @@ func (e *Edit) Get(name string) (value string, ok bool) {
 		return e.changes[i].Value, !e.changes[i].removed
 	case e.flat != nil:
 		return e.flat.Get(name)
+	case e.arena != nil:
+		return e.base.getPointing(name)
 	}
 	return e.base.Get(name)
 }
@@ -129,7 +144,7 @@ func (e *Edit) Get(name string) (value string, ok bool) {
 // Set writes a member and reports whether it is new. It copies name and value.
 func (e *Edit) Set(name, value string) (added bool) {
 	added = !e.uncount(name)
-	m := newMember(name, value, cache.Stamp{})
+	m := e.arena.member(name, value)
 	e.len, e.bytes = e.len+1, e.bytes+m.size()
 	e.record(change{Member: m})
 	return added
@@ -138,7 +153,7 @@ func (e *Edit) Set(name, value string) (added bool) {
 // Remove removes a member and reports whether it was there.
 func (e *Edit) Remove(name string) (found bool) {
 	if found = e.uncount(name); found {
-		e.record(change{newMember(name, "", cache.Stamp{}), true})
+		e.record(change{e.arena.member(name, ""), true})
 	}
 	return found
 }
@@ -147,7 +162,7 @@ func (e *Edit) Remove(name string) (found bool) {
 func (e *Edit) RemoveAt(rank int) *Member {
 	m := e.Base().At(rank)
 	e.len, e.bytes = e.len-1, e.bytes-m.size()
-	e.changes = append(e.changes, change{newMember(m.Name, "", cache.Stamp{}), true})
+	e.changes = append(e.changes, change{e.arena.member(m.Name, ""), true})
 	return m
 }
 
@@ -172,7 +187,7 @@ func (e *Edit) record(ch change) {
 func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeFloor uint64) *Delta {
 	d := &e.delta
 	d.begin(onto.header)
-	d.lifeFloor = max(d.lifeFloor, lifeFloor)
+	d.lifeFloor, d.arena = max(d.lifeFloor, lifeFloor), e.arena
 	if e.replaces {
 		d.floor = cache.Stamp{Time: s.Time - 1, Node: 1<<64 - 1}
 	}

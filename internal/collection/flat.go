@@ -76,11 +76,41 @@ func EditOf(v cache.Value, s cache.Stamp) (*Edit, error) {
 	}
 	h, err := fields.Decode(v.Bytes, s)
 	e := Empty(Hash).Edit()
-	e.flat, e.len = &h, h.Len()
+	e.beginFlat(&h)
+	return e, err
+}
+
+func (e *Edit) beginFlat(h *fields.Hash) {
+	e.flat, e.len = h, h.Len()
 	for name, value := range h.All() {
 		e.bytes += len(name) + len(value) + memberOverhead
 	}
-	return e, err
+}
+
+func (e *Edit) small() bool { return e.len <= maxFlatFields && e.bytes <= maxFlatBytes }
+
+// A FlatEditor is EditOf and Edit.Flat in memory that it reuses.
+type FlatEditor struct {
+	edit    Edit
+	hash    fields.Hash
+	encoded []byte
+}
+
+// Edit returns the bytes of a flat hash after the changes of f, nil if there are none. They are
+// valid until the next call. ok is false if f returns false, or the result is empty or not small.
+func (ed *FlatEditor) Edit(value string, s cache.Stamp, traced bool, f func(*Edit) bool) (result []byte, ok bool) {
+	if ed.hash.Reset(value, s) != nil || ed.hash.Len() == 0 {
+		return nil, false
+	}
+	e := &ed.edit
+	e.Begin(Empty(Hash))
+	e.beginFlat(&ed.hash)
+	if ok = f(e) && e.len > 0 && e.small() && e.applyFlat(&ed.hash, traced); ok && e.Changed() {
+		ed.encoded = ed.hash.AppendValue(ed.encoded[:0])
+		result = ed.encoded
+	}
+	e.End()
+	return result, ok
 }
 
 // Base returns the collection as it was when the edit began.
@@ -95,7 +125,7 @@ func (e *Edit) Base() *Collection {
 // new, and is not emptied. With always, any size that fits the form counts as small. replaced is the version that
 // the key has; traced is whether removed fields leave tombstones.
 func (e *Edit) Flat(replaced cache.Stamp, always, traced bool) (v cache.Value, ok bool) {
-	small := e.len <= maxFlatFields && e.bytes <= maxFlatBytes || always && e.len <= fields.MaxFields
+	small := e.small() || always && e.len <= fields.MaxFields
 	if e.Kind() != Hash || e.base.Len() > 0 || !small || e.len == 0 {
 		return v, false
 	}
@@ -105,15 +135,22 @@ func (e *Edit) Flat(replaced cache.Stamp, always, traced bool) (v cache.Value, o
 	} else if e.replaces {
 		h = fields.FromVersions(replaced, nil)
 	}
+	if !e.applyFlat(&h, traced) {
+		return v, false
+	}
+	v = h.Value()
+	return v, len(v.Bytes) <= cache.MaxValue
+}
+
+func (e *Edit) applyFlat(h *fields.Hash, traced bool) (fits bool) {
 	for _, ch := range e.changes {
 		if ch.removed {
 			h.Remove(ch.Name, traced)
 		} else if _, err := h.Set(ch.Name, ch.Value); err != nil {
-			return v, false
+			return false
 		}
 	}
-	v = h.Value()
-	return v, len(v.Bytes) <= cache.MaxValue
+	return true
 }
 
 func fromFlat(h *fields.Hash) *Delta {

@@ -5,6 +5,7 @@ package collection
 import (
 	"encoding/binary"
 	"math/rand/v2"
+	"unsafe"
 
 	"lateral/cache"
 )
@@ -53,7 +54,8 @@ func (e *Edit) Insert(rank int, value string) {
 
 func (e *Edit) addItem(place []byte, value string) {
 	// A position never ends in a zero byte, before which there would be no room.
-	m := newMember(string(binary.BigEndian.AppendUint64(place, rand.Uint64()|1)), value, cache.Stamp{})
+	name := binary.BigEndian.AppendUint64(place, rand.Uint64()|1)
+	m := newMember(unsafe.String(&name[0], len(name)), value, cache.Stamp{})
 	e.len, e.bytes = e.len+1, e.bytes+m.size()
 	e.changes = append(e.changes, change{Member: m})
 }

@@ -50,7 +50,7 @@ func prefix(s string) uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// A Member is a field of a hash, a member of a set or an item of a list. It must not be changed.
+// A Member is a field of a hash, a member of a set or an item of a list. Callers must not change it.
 type Member struct {
 	Name, Value string
 	stamp       cache.Stamp
@@ -69,12 +69,19 @@ func newMember(name, value string, s cache.Stamp) (m *Member) {
 		m, b = withBytes[[64]byte]()
 	case size <= 128:
 		m, b = withBytes[[128]byte]()
+	case size <= 160:
+		m, b = withBytes[[160]byte]()
 	default:
 		m, b = new(Member), make([]byte, size)
 	}
-	both := unsafe.String(&b[0], copy(b, name)+copy(b[len(name):], value))
-	m.Name, m.Value, m.stamp = both[:len(name)], both[len(name):], s
+	m.fill(b, name, value)
+	m.stamp = s
 	return m
+}
+
+func (m *Member) fill(b []byte, name, value string) {
+	both := unsafe.String(&b[0], copy(b, name)+copy(b[len(name):], value))
+	m.Name, m.Value = both[:len(name)], both[len(name):]
 }
 
 func withBytes[Array any]() (*Member, []byte) {

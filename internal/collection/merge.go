@@ -2,7 +2,12 @@
 
 package collection
 
-import "lateral/cache"
+import (
+	"slices"
+	"unsafe"
+
+	"lateral/cache"
+)
 
 // Merge returns the collection with a delta of its kind applied. now is the time of the
 // node's clock (cache.Stamp.Time); tombstones are kept until that is stable. With 0 none are
@@ -16,7 +21,7 @@ func (c *Collection) Merge(d *Delta, now uint64) *Collection {
 // Fork returns a copy for Apply, in constant time. The original must not be changed afterwards.
 func (c *Collection) Fork() *Collection {
 	next := *c
-	next.owner = newOwner()
+	next.owner, next.finger, next.forked = newOwner(), Finger{}, c.newest
 	return &next
 }
 
@@ -25,7 +30,7 @@ func (c *Collection) Apply(d *Delta, now uint64) {
 	o := c.owner
 	if c.floor.Before(d.floor) {
 		*c = *c.Cut(d.floor)
-		c.owner = o
+		c.owner, c.forked = o, c.newest
 	}
 	c.lifeFloor = max(c.lifeFloor, d.lifeFloor)
 	if d.endedBy(c.floor) {
@@ -34,24 +39,51 @@ func (c *Collection) Apply(d *Delta, now uint64) {
 	if c.Len() == 0 || len(d.written) > 0 && d.born.Before(c.born) {
 		c.born = d.born
 	}
-	for m, removed := range d.members {
-		key := c.kind.key(m.Name)
-		switch {
-		case c.outdates(key, m):
-		case removed:
-			c.unindex(o, o.remove(&c.byName, key, m.Name))
-			if now != 0 {
-				c.removed[0].add(o, key, m, now)
-			}
-		default:
-			c.put(o, key, m)
+	c.applyMembers(d, d.written, false, now)
+	c.applyMembers(d, d.removed, true, now)
+}
+
+func (c *Collection) applyMembers(d *Delta, members []*Member, removed bool, now uint64) {
+	if len(members) < 4 || !c.Cold() {
+		for _, m := range members {
+			c.applyMember(d, m, removed, now)
 		}
+		return
+	}
+	var names [WarmAtOnce]string
+	var fingers [WarmAtOnce]Finger
+	for some := range slices.Chunk(members, WarmAtOnce) {
+		for i, m := range some {
+			names[i] = m.Name
+		}
+		c.Warm(names[:len(some)], &fingers)
+		for i, m := range some {
+			c.finger = fingers[i]
+			c.applyMember(d, m, removed, now)
+		}
+	}
+}
+
+func (c *Collection) applyMember(d *Delta, m *Member, removed bool, now uint64) {
+	switch o, key := c.owner, c.kind.key(m.Name); {
+	case c.outdates(key, m):
+	case removed:
+		c.unindex(o, o.remove(&c.byName, key, m.Name))
+		if now != 0 {
+			c.removed[0].add(o, key, d.arena.lasting(m), now)
+		}
+	case d.arena == nil || !c.overwrite(m):
+		c.put(o, key, d.arena.lasting(m))
 	}
 }
 
 // Continues reports whether a delta changes nothing but members, and cannot remove all of them.
 func (c *Collection) Continues(d *Delta) bool {
-	return c.header == d.header && len(d.removed) < c.Len()
+	h := d.header
+	if h.floor.Before(c.floor) && c.floor.Before(c.born) { // replicas also record a removal of all keys
+		h.floor = c.floor
+	}
+	return c.header == h && len(d.removed) < c.Len()
 }
 
 // endedBy reports whether a removal of the key takes all members, whatever their stamps.
@@ -65,7 +97,7 @@ func (c *Collection) outdates(key uint64, m *Member) bool {
 		}
 	}
 	for _, g := range c.removed {
-		if g.until < m.stamp.Time {
+		if g.newest < m.stamp.Time {
 			continue // all of its tombstones are older: the usual case
 		}
 		if gone := g.members.find(key, m.Name); gone != nil {
@@ -76,7 +108,34 @@ func (c *Collection) outdates(key uint64, m *Member) bool {
 }
 
 func (c *Collection) put(o owner, key uint64, m *Member) {
-	c.unindex(o, o.put(&c.byName, key, m))
+	if at := c.pointed(m.Name); at != nil && c.finger.i > 0 { // the first of a leaf is also in its parent
+		c.unindex(o, at.member)
+		at.member = m
+	} else {
+		c.unindex(o, o.put(&c.byName, key, m))
+	}
+	c.index(o, m)
+}
+
+// MaxMutable is the length of the longest value whose bytes a change in place may reuse.
+const MaxMutable = 4 << 10
+
+// overwrite copies a member over its predecessor at the finger, if no reader has seen that.
+func (c *Collection) overwrite(m *Member) bool {
+	at := c.pointed(m.Name)
+	if at == nil || at.member.stamp.Time <= c.forked || len(at.member.Value) != len(m.Value) || len(m.Value) > MaxMutable {
+		return false
+	}
+	old := at.member
+	c.unindex(c.owner, old)
+	copy(unsafe.Slice(unsafe.StringData(old.Value), len(old.Value)), m.Value)
+	old.stamp = m.stamp
+	c.index(c.owner, old)
+	return true
+}
+
+// index adds a member to everything but byName.
+func (c *Collection) index(o owner, m *Member) {
 	c.newest = max(c.newest, m.stamp.Time)
 	if c.kind == SortedSet {
 		o.put(&c.byScore, prefix(m.Value), m)
@@ -101,7 +160,7 @@ func (g *generation) add(o owner, key uint64, m *Member, now uint64) {
 	if o.put(&g.members, key, m) == nil {
 		g.bytes += m.size()
 	}
-	g.until = max(g.until, now, m.stamp.Time)
+	g.newest, g.until = max(g.newest, m.stamp.Time), max(g.until, now, m.stamp.Time)
 }
 
 // Cut returns what is left after a removal of the whole key with the given stamp.

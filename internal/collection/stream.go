@@ -23,8 +23,11 @@ type ID struct{ Time, Seq uint64 }
 var MaxID = ID{math.MaxUint64, math.MaxUint64}
 
 // String returns the ID as Redis writes it.
-func (id ID) String() string {
-	return string(strconv.AppendUint(append(strconv.AppendUint(make([]byte, 0, 41), id.Time, 10), '-'), id.Seq, 10))
+func (id ID) String() string { return string(id.Append(make([]byte, 0, 41))) }
+
+// Append appends that text.
+func (id ID) Append(b []byte) []byte {
+	return strconv.AppendUint(append(strconv.AppendUint(b, id.Time, 10), '-'), id.Seq, 10)
 }
 
 // Compare orders IDs.
@@ -47,6 +50,12 @@ func (c *Collection) Entries() int { return c.Len() - c.Seek(ID{}, false) }
 
 // Seek returns the rank of the first entry with at least an ID, or with after a larger one.
 func (c *Collection) Seek(id ID, after bool) int {
+	if id == (ID{}) && !after { // each trim asks for the first entry
+		if c.Has("") {
+			return 1
+		}
+		return 0
+	}
 	return c.Search(func(m *Member) bool {
 		order := parseID(m.Name).Compare(id)
 		return m.Name != "" && (order > 0 || order == 0 && !after)

@@ -55,12 +55,11 @@ func (n *node) len() int {
 }
 
 // seek returns the index of the child that a member belongs in, or its index in a leaf. A linear
-// scan mispredicts one branch, and its cache lines are loaded in parallel. A search without branches
-// and prefetching the members of a pipeline together gain less than a tenth.
+// scan mispredicts one branch, and its cache lines are loaded in parallel.
 func (n *node) seek(key uint64, name string) (i int, found bool) {
 	items := n.items
-	if last := len(items) - 1; last > 0 && items[last-1].key < key { // the tail of a list
-		i = last
+	if last := len(items) - 1; last > 0 && (items[last-1].key < key || items[last-1].key == key && items[last-1].member.Name < name) {
+		i = last // the tail of a list or a stream
 	}
 	for i < len(items) && items[i].key < key {
 		i++
@@ -221,7 +220,9 @@ func (o owner) write(n *node, key uint64, name string, m *Member) (_ *node, old 
 	case found:
 		old, n.items[i].member = n.items[i].member, m
 	case m != nil:
-		n.items, n.size = slices.Insert(n.items, i, item{key, m}), n.size+1
+		n.items, n.size = append(n.items, item{}), n.size+1
+		copy(n.items[i+1:], n.items[i:])
+		n.items[i] = item{key, m}
 	}
 	return n, old
 }
@@ -253,6 +254,9 @@ func takeHalf[T any](s *[]T) []T {
 func (n *node) join(i int) {
 	left, right := n.owner.own(n.children[i].node), n.children[i+1].node
 	left.items, left.children, left.size = append(left.items, right.items...), append(left.children, right.children...), left.size+right.size
+	if right.owner == n.owner {
+		right.items = nil // a Finger may point at it
+	}
 	n.link(i, left)
 	n.items, n.children = slices.Delete(n.items, i+1, i+2), slices.Delete(n.children, i+1, i+2)
 }

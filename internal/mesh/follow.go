@@ -267,7 +267,9 @@ func (l *link) decode(rest string, seq uint64) (string, uint64, error) {
 		if err != nil {
 			return rest, seq, err
 		}
-		rest = more
+		if rest = more; c.Op == cache.Put {
+			l.lastAttr = c.Element.Attr
+		}
 		b.changes[b.n], b.regions[b.n], b.keys[b.n] = c, r, c.Element.Key
 	}
 	return rest, seq, nil

@@ -72,7 +72,7 @@ func (b *Region) Do(ctx context.Context, c *cache.Command) (rep cache.Reply, err
 func (b *Region) PutText(key, value string) bool {
 	const small = 4 << 10 // copying more in vain would cost more than this saves
 	return b.InPlace() && b.acks == cache.NoAcks && b.Direct() && b.Writable() && value != "" && len(key)+len(value) <= small &&
-		b.PutBytes(b.n.now(), key+value, len(key), nil, false)
+		b.PutBytes(b.n.now(), key, value, nil, false)
 }
 
 // WatchRegion opens a queue of at most room events of a region.

@@ -45,9 +45,8 @@ func (t *table) evictSlot(s *shard, slot uint32) {
 		t.forget(s, e, slot)
 	case t.gone(e.version()) && isLive(e.state) && t.dead.Load() < t.maxDead/2: // tombstones go first
 		t.strip(s, e, slot, pushedOut)
-		e.shared, e.attr = false, &cache.DefaultAttributes
 		t.traces.Add(1)
-		s.indexTombstone(e.stamp.Time, e.stamp.Time, slot)
+		s.indexTombstone(e.time, e.time, slot)
 	default:
 		t.forget(s, e, slot)
 	}

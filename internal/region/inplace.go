@@ -33,9 +33,10 @@ type changeLog interface{ Append(*cache.Change) }
 
 // scratch has what an update would otherwise allocate.
 type scratch struct {
-	change  cache.Change
-	edit    collection.Edit
-	encoded [512]byte
+	change cache.Change
+	digits [20]byte
+	editor Editor
+	flat   *collection.FlatEditor
 }
 
 func (s *shard) reused() *scratch {
@@ -112,7 +113,7 @@ func (u *update) send(replaced cache.Stamp, value string) {
 		c := &u.s.reused().change
 		el := &c.Element
 		c.Op, c.Region, c.Replaced, c.More = cache.Put, r.s.Name, replaced, u.more
-		el.Key, el.Value.Bytes, el.Value.Form, el.Attr, el.Stamp, el.Accessed = e.key(), value, e.form, e.attr, e.stamp, u.now
+		el.Key, el.Value.Bytes, el.Value.Form, el.Attr, el.Stamp, el.Accessed = e.key(), value, e.form, e.attr, e.stamp(), u.now
 		r.log.Append(c)
 		el.Key, el.Value.Bytes = "", ""
 		r.clock.End(u.turn)
@@ -121,12 +122,13 @@ func (u *update) send(replaced cache.Stamp, value string) {
 
 // restamp accounts for a new value. The checksums are those of a collection, before and after.
 func (u *update) restamp(stamp cache.Stamp, accessed int64, grown int, before, after uint64) {
-	t, e, old := u.r.mem, u.e, u.e.stamp
-	e.stamp = stamp
+	t, e, old := u.r.mem, u.e, u.e.stamp()
+	e.time = stamp.Time
 	if t.written(u.s, e, accessed, u.now); grown != 0 { // the counter is shared by all shards
 		t.bytes.Add(int64(grown))
 	}
 	if stamp.Node != old.Node {
+		e.traits = t.traits.withWriter(e.traits, stamp.Node)
 		u.s.rerank(t.policy, e, u.slot, cache.Live)
 	}
 	if e.shared {
@@ -139,17 +141,21 @@ func (u *update) restamp(stamp cache.Stamp, accessed int64, grown int, before, a
 	}
 }
 
-func (u *update) setBytes(whole string, held any, stamp cache.Stamp, accessed int64) {
-	grown := len(whole) - int(u.e.dataLen)
-	u.e.setData(whole)
-	u.e.setExtra(held, nil)
-	u.restamp(stamp, accessed, grown, 0, 0)
+// setBytes replaces the value. whole is that of cache.Command.
+func (u *update) setBytes(value, whole string, held any, stamp cache.Stamp, accessed int64) {
+	e, before := u.e, u.e.dataLen()
+	if e.setValue(value, whole); e.extra != nil {
+		e.extra.held = held
+	} else if held != nil {
+		e.traits = u.r.mem.traits.get(e.attr, e.writer, extra{held: held})
+	}
+	u.restamp(stamp, accessed, e.dataLen()-before, 0, 0)
 }
 
-func (u *update) overwrite(whole string, held any) {
-	old := u.e.stamp
-	u.setBytes(whole, held, u.nextStamp(), u.now)
-	u.send(old, whole[u.e.keyLen:])
+func (u *update) overwrite(value, whole string, held any) {
+	old := u.e.stamp()
+	u.setBytes(value, whole, held, u.nextStamp(), u.now)
+	u.send(old, u.e.bytes())
 }
 
 // takes reports whether put may be called.
@@ -161,91 +167,87 @@ func (u *update) takes(key string, size int, a *cache.Attributes) bool {
 		(a == nil || a.Lateral == u.r.attr.Lateral && a.LifeFrom == 0 && a.Written.IsZero() && a.Tags == "")
 }
 
-func (u *update) put(whole string, keyLen int, value any, attr *cache.Attributes) {
+func (u *update) put(key, value, whole string, object any, attr *cache.Attributes) {
 	if !u.absent() {
-		u.overwrite(whole, value)
+		u.overwrite(value, whole, object)
 		return
 	}
 	var h held
-	h.Key, h.Value.Bytes, h.Value.Held, h.whole = whole[:keyLen], whole[keyLen:], value, whole
+	private := whole == "" && value != "" && len(key)+len(value) <= maxPrivate
+	if private {
+		h.whole = privateCopy(key, value)
+	} else {
+		h.whole = joined(key, value, whole)
+	}
+	h.Key, h.Value.Bytes, h.Value.Held = h.whole[:len(key)], h.whole[len(key):], object
 	h.Attr, h.Stamp, h.Accessed, h.shared = u.r.attributes(attr), u.nextStamp(), u.now, u.r.mode == Replicate
 	if u.e = u.r.mem.storeAt(u.s, u.e, u.slot, &h, u.hash, u.now); h.shared {
 		u.r.digest.Add(h.Key, h.Stamp)
 	}
+	if private {
+		u.e.length |= privateBit
+	}
 	u.send(cache.Stamp{}, h.Value.Bytes)
 }
 
-// PutBytes is a Put by the application. whole is the key and the value, and is kept.
-func (r *Region) PutBytes(now int64, whole string, keyLen int, attr *cache.Attributes, more bool) bool {
+// PutBytes is a Put by the application. It copies key and value.
+func (r *Region) PutBytes(now int64, key, value string, attr *cache.Attributes, more bool) bool {
 	var u update
-	if !u.begin(r, now, whole[:keyLen], more) {
-		return false
+	var whole string
+	if len(value) > maxPrivate && r.InPlace() { // too long to copy under the lock
+		whole = key + value
+		value = whole[len(key):]
 	}
-	if !u.takes(whole[:keyLen], len(whole), attr) {
-		return u.end(false)
-	}
-	u.put(whole, keyLen, nil, attr)
-	return u.end(true)
-}
-
-// Count replaces a text by the decimal number that next makes of it, and keeps its lifetime.
-func (r *Region) Count(now int64, key string, more bool, next func(old string) (n int64, ok bool)) bool {
-	var u update
-	var digits [20]byte
 	if !u.begin(r, now, key, more) {
 		return false
 	}
-	if !u.holds(cache.FormBytes) || !u.fits(len(key)+len(digits)) || !u.keepsLife() && (u.e.attr != r.attr || r.plain()) {
+	if !u.takes(key, len(key)+len(value), attr) {
+		return u.end(false)
+	}
+	u.put(key, value, whole, nil, attr)
+	return u.end(true)
+}
+
+func (u *update) canRewrite() bool { return u.keepsLife() || u.e.attr == u.r.attr && !u.r.plain() }
+
+// rewrite stores bytes that were computed from the old ones, and keeps the lifetime.
+func (u *update) rewrite(value []byte) {
+	if u.s.hits.Add(1); u.e.attr == u.r.attr {
+		u.e.traits = u.r.mem.traits.get(u.r.kept, u.e.writer, extra{})
+	}
+	u.overwrite(unsafe.String(&value[0], len(value)), "", nil)
+}
+
+// Count replaces a text by the decimal number that next makes of it, and keeps its lifetime. next
+// must not keep the text.
+func (r *Region) Count(now int64, key string, more bool, next func(old string) (n int64, ok bool)) bool {
+	var u update
+	if !u.begin(r, now, key, more) {
+		return false
+	}
+	if !u.holds(cache.FormBytes) || !u.fits(len(key)+len("-9223372036854775808")) || !u.canRewrite() {
 		return u.end(false)
 	}
 	n, ok := next(u.e.bytes())
 	if ok {
-		if u.s.hits.Add(1); u.e.attr == r.attr {
-			u.e.attr = r.kept
-		}
-		u.overwrite(key+string(strconv.AppendInt(digits[:0], n, 10)), nil)
+		u.rewrite(strconv.AppendInt(u.s.reused().digits[:0], n, 10))
 	}
 	return u.end(ok)
 }
 
-// Edit changes a collection as f says, unless that returns false. f runs under the shard's lock,
-// and must keep neither the edit nor its base.
-func (r *Region) Edit(now int64, key string, kind collection.Kind, more bool, f func(*collection.Edit) bool) (done, changed bool) {
-	var u update
-	if !u.begin(r, now, key, more) {
-		return false, false
-	}
-	if !u.holds(cache.FormCollection) || u.collection().Kind() != kind || !u.keepsLife() {
-		return false, u.end(false)
-	}
-	c, edit := u.collection(), &u.s.reused().edit
-	edit.Begin(c)
-	if done = f(edit) && edit.Len() > 0 && u.fits(len(key)+c.Size()+edit.Size()); done {
-		u.s.hits.Add(1)
-	}
-	if changed = done && edit.Changed(); changed {
-		old, stamp := u.e.stamp, u.nextStamp()
-		delta := edit.Commit(c, stamp, 0)
-		if u.merge(delta, stamp, stamp.Time, now); u.e.shared {
-			b := delta.Append(u.s.scratch.encoded[:0])
-			u.send(old, unsafe.String(&b[0], len(b)))
-		}
-	} else if done {
-		r.mem.touch(u.s, u.e, now)
-	}
-	*edit = collection.Edit{}
-	return done, u.end(changed)
-}
-
 func (u *update) collection() *collection.Collection { return u.e.extra.held.(*collection.Collection) }
 
-func (u *update) merge(d *collection.Delta, stamp cache.Stamp, arrived uint64, accessed int64) {
-	c := u.collection()
-	if x := u.e.extra; !x.private.Load() {
-		c = c.Fork()
-		x.held = c
-		x.private.Store(true)
+// ownCollection returns the collection for a change in place.
+func (u *update) ownCollection() *collection.Collection {
+	if !u.e.private() {
+		u.e.extra.held = u.collection().Fork()
+		u.e.length |= privateBit
 	}
+	return u.collection()
+}
+
+func (u *update) merge(d *collection.Delta, stamp cache.Stamp, arrived uint64, accessed int64) {
+	c := u.ownCollection()
 	size, checksum := c.Size(), c.Checksum()
 	u.r.applyDelta(c, d, arrived)
 	u.restamp(stamp, accessed, c.Size()-size, checksum, c.Checksum())
@@ -258,15 +260,15 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 	}
 	u := update{r: r, s: r.mem.shard(hash), hash: hash, now: now, more: c.More}
 	if u.e, u.slot = u.s.find(c.Key, uint32(hash)); !u.absent() {
-		stamp = u.e.stamp
+		stamp = u.e.stamp()
 	}
 	switch {
 	case c.Seen != nil && *c.Seen != stamp:
 	case foreign(c):
 		return c.Stamp, u.holds(c.Value.Form) && u.has(c.Attr) && u.receive(c)
 	case c.Origin == cache.Application && c.Value.Form == cache.FormBytes && u.takes(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr):
-		u.put(joined(c.Key, c.Value.Bytes, c.Whole), len(c.Key), c.Value.Held, c.Attr)
-		return u.e.stamp, true
+		u.put(c.Key, c.Value.Bytes, c.Whole, c.Value.Held, c.Attr)
+		return u.e.stamp(), true
 	}
 	return stamp, false
 }
@@ -274,19 +276,30 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 // receive applies a peer's put that follows the version held here.
 func (u *update) receive(c *cache.Command) bool {
 	r, e, accessed := u.r, u.e, min(u.now, max(c.Accessed, c.Stamp.UnixMilli()))
-	if c.Origin != cache.FromLateral || !e.shared || c.Replaced != e.stamp || !e.stamp.Before(c.Stamp) ||
+	if c.Origin != cache.FromLateral || !e.shared || c.Replaced != e.stamp() || !e.stamp().Before(c.Stamp) ||
 		e.attr.Expired(c.Stamp.UnixMilli(), accessed, u.now) || r.overAge(u.now, c) {
 		return false
 	}
-	if e.form == cache.FormBytes && u.fits(len(c.Key)+len(c.Value.Bytes)) && r.clock.Observe(u.now, c.Stamp) {
-		u.setBytes(joined(c.Key, c.Value.Bytes, c.Whole), c.Value.Held, c.Stamp, accessed)
+	if u.replacedBy(c) && u.fits(len(c.Key)+len(c.Value.Bytes)) && r.clock.Observe(u.now, c.Stamp) {
+		u.setBytes(c.Value.Bytes, c.Whole, c.Value.Held, c.Stamp, accessed)
 		return true
 	}
 	d, ok := c.Value.Held.(*collection.Delta)
 	if !ok || !u.keepsLife() || !u.collection().Continues(d) || !u.fits(int(e.size())+d.Size()) ||
-		r.validLife(e.attr, u.collection()) != e.attr || d.Floor().Before(r.floors.over(c.Key, e.attr.Tags)) || !r.clock.Observe(u.now, c.Stamp) {
+		r.validLife(e.attr, u.collection()) != e.attr || u.collection().Floor().Before(r.floors.over(c.Key, e.attr.Tags)) || !r.clock.Observe(u.now, c.Stamp) {
 		return false
 	}
 	u.merge(d, c.Stamp, r.clock.Reached(u.now), max(accessed, e.lastAccess()))
 	return true
+}
+
+// replacedBy reports whether a newer value of the entry's form leaves nothing of it.
+func (u *update) replacedBy(c *cache.Command) bool {
+	e := u.e
+	if e.form != cache.FormHash || u.r.s.Join == nil {
+		return e.form == cache.FormBytes
+	}
+	_, same := u.r.s.Join(cache.Element{Key: c.Key, Value: cache.Value{Bytes: e.bytes(), Form: e.form}, Attr: e.attr, Stamp: e.stamp()},
+		cache.Element{Key: c.Key, Value: c.Value, Attr: e.attr, Stamp: c.Stamp})
+	return same
 }

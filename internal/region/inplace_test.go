@@ -59,7 +59,7 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 		}
 		add, remove, edit := fmt.Sprint(rnd.IntN(4)), fmt.Sprint(rnd.IntN(6)), set.Edit()
 		change := func(e *collection.Edit) bool { e.Set(add, ""); e.Remove(remove); return true }
-		name, direct := "PutBytes", func() bool { return g.PutBytes(g.now, c.Key+c.Value.Bytes, 1, c.Attr, false) }
+		name, direct := "PutBytes", func() bool { return g.PutBytes(g.now, c.Key, c.Value.Bytes, c.Attr, false) }
 		if seed%3 == 0 && rnd.IntN(10) > 0 && change(edit) {
 			name, c.Value, direct = "Edit", edit.Value(), func() bool { done, _ := g.Edit(g.now, c.Key, collection.Set, false, change); return done }
 		} else if live && rnd.IntN(3) == 0 {
@@ -72,6 +72,9 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 		switch kind {
 		case 0:
 			c = cache.Command{Op: cache.Remove, Key: c.Key}
+			if rnd.IntN(3) == 0 {
+				c.Op = cache.RemoveAll
+			}
 		case 1:
 			c.Origin = cache.LocalOnly
 		case 2:
@@ -125,7 +128,51 @@ func TestEditCopiesNothingBetweenReads(t *testing.T) {
 		}
 	})
 	h, _, _ := r.lookup("h")
-	if v, _ := h.collection().Get("7"); v != "new" || n > 1 && !raceEnabled {
-		t.Errorf("%q after %v allocations, want one for the member", v, n)
+	if v, _ := h.collection().Get("7"); v != "new" || n > 0 && !raceEnabled {
+		t.Errorf("%q after %v allocations, want none", v, n)
+	}
+}
+
+func TestBytesAreReusedUntilAReaderKeepsThem(t *testing.T) {
+	r, borrowed := benchRegion(t, Local, Settings{MaxObjects: -1}), ""
+	if n := testing.AllocsPerRun(100, func() {
+		r.PutBytes(base, "k", "first", nil, false)
+		r.Borrow(base, "k", func(string) {})
+	}); n > 0 && !raceEnabled {
+		t.Errorf("%v allocations", n)
+	}
+	for name, read := range map[string]func() string{
+		"Read": func() string { s, _, _ := r.Read(base, "k"); return s },
+		"Get":  func() string { e, _ := r.Get(base, "k"); return e.Value.Bytes },
+		"Peek": func() string { e, _ := r.Peek(base, "k"); return e.Value.Bytes },
+	} {
+		for _, size := range []int{1, 6, 7, 8, 31, 32, 47, 48, maxPrivate - 1, maxPrivate + 1, 0} {
+			old, next := strings.Repeat("a", size), strings.Repeat("b", size)
+			r.PutBytes(base, "k", old, nil, false)
+			kept := read()
+			r.PutBytes(base, "k", next, nil, false)
+			if r.Borrow(base, "k", func(s string) { borrowed = strings.Clone(s) }); kept != old || borrowed != next {
+				t.Errorf("%s of %d bytes has %.9q, the region %.9q", name, size, kept, borrowed)
+			}
+		}
+	}
+}
+
+// The writer of a collection does not record the removal of all keys that preceded it.
+func TestReplicaChangesInPlaceAfterRemoveAll(t *testing.T) {
+	g := &rig{t: t, now: base}
+	g.Region, _ = New(Settings{Name: "test", MaxObjects: -1, Attr: cache.DefaultAttributes, Auxiliaries: []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}}, &cache.Clock{Node: 2}, &g.digest)
+	g.do(cache.Command{Op: cache.RemoveAll})
+	set, last := collection.Empty(collection.Set), cache.Stamp{}
+	for i := range int64(3) {
+		edit := set.Edit()
+		edit.Set(fmt.Sprint(i), "")
+		d := edit.Commit(set, at(1+i, 1), 0)
+		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "s", Value: d.Value(), Attr: g.kept, Stamp: at(1+i, 1), Replaced: last})
+		set, last = set.Merge(d, 0), at(1+i, 1)
+	}
+	hash := hashOf("s", g.seed)
+	if e, _ := g.mem.shard(hash).find("s", uint32(hash)); !e.private() || e.share().(*collection.Collection).Checksum() != set.Checksum() {
+		t.Error("the replica has copied the set, or has another one")
 	}
 }

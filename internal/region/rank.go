@@ -5,6 +5,7 @@ package region
 import (
 	"math"
 	"math/bits"
+	"slices"
 	"sync/atomic"
 
 	"lateral/cache"
@@ -44,7 +45,7 @@ func (p policy) order(e *entry) uint64 {
 		return 1<<63 | a
 	}
 	if isLive(e.state) && e.attr.LifeFrom > cache.OwnLife && e.under() == nil { // what is prolonged is in use
-		return max(e.stamp.Time, e.attr.LifeFrom)
+		return max(e.time, e.attr.LifeFrom)
 	}
 	return e.place().Time
 }
@@ -54,10 +55,7 @@ func (p policy) order(e *entry) uint64 {
 type evictHeap struct {
 	slots []uint32      // the first is next to be evicted
 	ranks []uint64      // of these: lower bounds of order(), as of when the heap last looked
-	least atomic.Uint64 // ranks[0], for choosing among shards; MaxUint64 if empty
-	// ordered is set by the first eviction. Until then slots are in any order and least is 0: a
-	// table within its bounds need not sift.
-	ordered bool
+	least atomic.Uint64 // ranks[0], for choosing among shards; MaxUint64 if empty, 0 before rankAll
 }
 
 // unranked is the place of a slot that is in no heap.
@@ -87,7 +85,7 @@ func (s *shard) set(h *evictHeap, i int, slot uint32, rank uint64) {
 
 func (s *shard) up(h *evictHeap, i int) {
 	slot, rank := h.slots[i], h.ranks[i]
-	for i > 0 && h.ordered {
+	for i > 0 {
 		parent := (i - 1) / 2
 		if !s.before(slot, rank, h.slots[parent], h.ranks[parent]) {
 			break
@@ -103,7 +101,7 @@ func (s *shard) up(h *evictHeap, i int) {
 func (s *shard) down(h *evictHeap, i int) {
 	slots, ranks := h.slots, h.ranks
 	slot, rank := slots[i], ranks[i]
-	for c := 2*i + 1; c < len(ranks) && h.ordered; i, c = c, 2*c+1 {
+	for c := 2*i + 1; c < len(ranks); i, c = c, 2*c+1 {
 		if c+1 < len(ranks) {
 			_, right := bits.Sub64(ranks[c+1], ranks[c], 0) // a branch would be mispredicted
 			if ranks[c] == ranks[c+1] && s.writerBefore(slots[c+1], slots[c]) {
@@ -117,11 +115,30 @@ func (s *shard) down(h *evictHeap, i int) {
 	s.up(h, i)
 }
 
+// rankAll builds the heaps. They take 16 bytes an entry, so they wait for the first eviction.
+func (s *shard) rankAll(p policy) {
+	s.ranked, s.pos = true, slices.Repeat([]uint32{unranked}, int(s.used))
+	for slot := range s.used {
+		if e := s.at(slot); !e.free() && (p != byFrequency || !isLive(e.state)) {
+			s.push(s.heapOf(e.state), slot, p.order(e))
+		}
+	}
+}
+
+// ranksEarly reports whether the heaps are needed before that: entries do not hold their order of
+// arrival, which FIFO and the window of W-TinyLFU go by.
+func (t *table) ranksEarly() bool {
+	return t.policy == byArrival || t.policy == byFrequency && t.maxObjects >= 0 && t.elements.Load() >= int64(t.maxObjects/8*7)
+}
+
 // rank puts an entry into the heap of its state.
 func (s *shard) rank(p policy, e *entry, slot uint32) {
+	if !isLive(e.state) {
+		s.valueless++
+	}
 	if p == byFrequency && isLive(e.state) {
 		s.admit(e, slot)
-	} else {
+	} else if s.ranked {
 		s.push(s.heapOf(e.state), slot, p.order(e))
 	}
 }
@@ -134,7 +151,10 @@ func (s *shard) push(h *evictHeap, slot uint32, rank uint64) {
 
 // unrank takes a slot out of its heap, if it is in one.
 func (s *shard) unrank(h *evictHeap, slot uint32) {
-	if s.pos[slot] == unranked {
+	if h == &s.dead {
+		s.valueless--
+	}
+	if !s.ranked || s.pos[slot] == unranked {
 		return
 	}
 	pos, last := int(s.pos[slot]), len(h.slots)-1
@@ -150,7 +170,7 @@ func (s *shard) rerank(p policy, e *entry, slot uint32, was cache.State) {
 	if h, old := s.heapOf(e.state), s.heapOf(was); old != h {
 		s.unrank(old, slot)
 		s.rank(p, e, slot)
-	} else if p != byFrequency {
+	} else if s.ranked && p != byFrequency {
 		h.ranks[s.pos[slot]] = p.order(e)
 		s.down(h, int(s.pos[slot]))
 		h.noteLeast()
@@ -159,11 +179,8 @@ func (s *shard) rerank(p policy, e *entry, slot uint32, was cache.State) {
 
 // settle brings the top of a heap up to date.
 func (s *shard) settle(p policy, h *evictHeap) {
-	if !h.ordered {
-		h.ordered = true
-		for i := range h.slots {
-			s.up(h, i)
-		}
+	if !s.ranked {
+		s.rankAll(p)
 	}
 	for len(h.slots) > 0 && p != byArrival {
 		o := p.order(s.at(h.slots[0]))
@@ -178,9 +195,7 @@ func (s *shard) settle(p policy, h *evictHeap) {
 
 func (h *evictHeap) noteLeast() {
 	least := uint64(math.MaxUint64)
-	if !h.ordered {
-		least = 0
-	} else if len(h.ranks) > 0 {
+	if len(h.ranks) > 0 {
 		least = h.ranks[0]
 	}
 	if h.least.Load() != least {

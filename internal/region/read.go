@@ -44,6 +44,12 @@ func (r *Region) Timeless() bool { return r.timeless }
 
 // Read is Get for a value of cache.FormBytes, which it returns in registers.
 func (r *Region) Read(now int64, key string) (bytes string, held any, result Lookup) {
+	return r.Borrow(now, key, nil)
+}
+
+// Borrow is Read for a caller that copies the bytes, after which a write can still reuse their
+// memory. With a Hit they are passed to use, perhaps under the shard's lock, instead of returned.
+func (r *Region) Borrow(now int64, key string, use func(string)) (bytes string, held any, result Lookup) {
 	t := r.mem
 	if r.sampler.Load() != nil || t.policy == byMRU {
 		return "", nil, UseGet
@@ -61,9 +67,16 @@ func (r *Region) Read(now int64, key string) (bytes string, held any, result Loo
 		if s.hits.Add(1); t.policy != byStamp || !e.attr.Eternal {
 			t.touch(s, e, now)
 		}
+		if use != nil && e.private() {
+			use(e.bytes())
+			s.mu.RUnlock()
+			return "", nil, Hit
+		}
 		bytes, held, result = e.bytes(), e.share(), Hit
 	}
-	s.mu.RUnlock()
+	if s.mu.RUnlock(); use != nil && result == Hit {
+		use(bytes)
+	}
 	return bytes, held, result
 }
 

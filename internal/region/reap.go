@@ -43,5 +43,5 @@ func (s *shard) holdsTombstone(x purgeRef) bool {
 		return false
 	}
 	e := s.at(x.slot)
-	return e.attr != nil && (e.state == cache.Tombstone && e.shared || e.state == pushedOut) && e.stamp.Time == x.time
+	return !e.free() && (e.state == cache.Tombstone && e.shared || e.state == pushedOut) && e.time == x.time
 }

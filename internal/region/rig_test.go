@@ -202,13 +202,16 @@ func (t *table) audit() error {
 	var n, dead, traces, bytes, deadBytes int64
 	for i := range t.shards {
 		s := &t.shards[i]
-		outside := 0
+		outside, before := 0, n
 		for slot := range s.used {
 			e := s.at(slot)
-			if e.attr == nil {
+			if e.free() {
 				continue
 			}
-			h, pos := s.heapOf(e.state), int(s.pos[slot])
+			h, pos := s.heapOf(e.state), 0
+			if s.ranked {
+				pos = int(s.pos[slot])
+			}
 			if isLive(e.state) {
 				n, bytes = n+1, bytes+e.size()
 			} else {
@@ -220,11 +223,11 @@ func (t *table) audit() error {
 			switch f, at := s.find(e.key(), e.hash); {
 			case f != e || at != slot:
 				return fmt.Errorf("the index does not lead to %q", e.key())
-			case t.policy == byFrequency && s.pos[slot] == unranked:
+			case !s.ranked, t.policy == byFrequency && s.pos[slot] == unranked:
 				outside++
 			case pos >= len(h.slots) || h.slots[pos] != slot:
 				return fmt.Errorf("%q is not at %d in its heap", e.key(), pos)
-			case pos > 0 && h.ordered && s.before(slot, h.ranks[pos], h.slots[(pos-1)/2], h.ranks[(pos-1)/2]):
+			case pos > 0 && s.before(slot, h.ranks[pos], h.slots[(pos-1)/2], h.ranks[(pos-1)/2]):
 				return fmt.Errorf("%q is smaller than its parent in the heap", e.key())
 			case t.policy != byFrequency && t.policy.order(e) < h.ranks[pos]:
 				return fmt.Errorf("%q has rank %d, which is no lower bound of %d", e.key(), h.ranks[pos], t.policy.order(e))
@@ -236,7 +239,7 @@ func (t *table) audit() error {
 				cells++
 			}
 		}
-		if cells != s.count() || len(s.live.ranks)+len(s.dead.ranks)+outside != s.count() {
+		if cells != s.count() || int(n-before) != s.elements() || len(s.live.ranks)+len(s.dead.ranks)+outside != s.count() {
 			return fmt.Errorf("%d cells, %d in the heaps, %d slots of which %d free", cells, s.count(), s.used, len(s.free))
 		}
 	}

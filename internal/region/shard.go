@@ -10,13 +10,13 @@ import (
 )
 
 // A chunk is the entries that are allocated at once, so that growth never copies. With the
-// runtime's header of 8 bytes it fills the size class of 8 KiB, and each entry has its own cache line.
+// runtime's header of 8 bytes it fills the size class of 8 KiB.
 type chunk struct {
-	_       [56]byte
+	_       [8]byte // aligns the entries, so that fewer span two cache lines
 	entries [chunkSize]entry
 }
 
-const chunkSize = 127
+const chunkSize = 170
 
 // A shard is a part of a table under one lock: an open-addressing index over
 // entries in chunks, and two heaps of them in the order of eviction.
@@ -32,6 +32,8 @@ type shard struct {
 	layout     atomic.Pointer[layout]
 	free       []uint32  // slots given back
 	used       uint32    // slots ever taken
+	valueless  int       // entries that are not live
+	ranked     bool      // see rankAll
 	pos        []uint32  // by slot: its place in a heap; apart from the entries, which sifting would load
 	live       evictHeap // of elements; with byFrequency, of those in the window
 	dead       evictHeap // of tombstones, and of what else has no value
@@ -84,7 +86,9 @@ func (s *shard) insert(hash uint32) (*entry, uint32) {
 		slot, s.free = s.free[n-1], s.free[:n-1]
 	} else {
 		slot = s.used
-		s.used, s.pos = s.used+1, append(s.pos, unranked)
+		if s.used++; s.ranked {
+			s.pos = append(s.pos, unranked)
+		}
 		if int(slot/chunkSize) == len(s.chunks) {
 			s.chunks = append(s.chunks, new(chunk))
 			s.layout.Store(&layout{s.index, s.chunks})
@@ -108,7 +112,7 @@ func (s *shard) place(slot, hash uint32) {
 func (s *shard) grow() {
 	s.index = make([]uint32, max(8, 2*len(s.index)))
 	for slot := range s.used {
-		if e := s.at(slot); e.attr != nil {
+		if e := s.at(slot); !e.free() {
 			s.place(slot, e.hash)
 		}
 	}
@@ -118,7 +122,7 @@ func (s *shard) grow() {
 // count returns the number of entries, in any state.
 func (s *shard) count() int { return int(s.used) - len(s.free) }
 
-func (s *shard) elements() int { return s.count() - len(s.dead.slots) }
+func (s *shard) elements() int { return s.count() - s.valueless }
 
 // access returns a time of access larger than those before it.
 func (s *shard) access(now int64) uint64 {
@@ -155,10 +159,10 @@ func (s *shard) remove(slot uint32) {
 // clear empties the shard and gives its memory back.
 func (s *shard) clear() {
 	s.index, s.chunks, s.free, s.used, s.purgeQueue = nil, nil, nil, 0, purgeQueue{}
-	s.pos, s.lfu = nil, frequencies{}
+	s.ranked, s.pos, s.lfu = false, nil, frequencies{}
 	s.layout.Store(nil)
 	for _, h := range [...]*evictHeap{&s.live, &s.dead} {
 		h.slots, h.ranks = nil, nil
-		h.noteLeast()
+		h.least.Store(0)
 	}
 }

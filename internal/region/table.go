@@ -15,7 +15,7 @@ import (
 // an access falls into: on every node the same, and another for each element,
 // so that not all of them are told of at once.
 func (e *entry) eighth(access uint64) int64 {
-	return (int64(access>>tickBits) - e.stamp.UnixMilli()) / max(e.attr.MaxIdle.Milliseconds()/touchesPerIdle, 1)
+	return (int64(access>>tickBits) - e.stamp().UnixMilli()) / max(e.attr.MaxIdle.Milliseconds()/touchesPerIdle, 1)
 }
 
 const (
@@ -39,6 +39,7 @@ type table struct {
 	evicting   sync.Mutex                 // one at a time, else two that see one too many take two
 	nextShard  int                        // of evictCold; guarded by evicting
 
+	traits    traitCache
 	shards    []shard
 	elements  atomic.Int64 // Live
 	dead      atomic.Int64 // in any other state
@@ -147,7 +148,7 @@ func (t *table) evictedNewer(key string, hash uint64, s cache.Stamp) bool {
 		return false
 	}
 	e, _ := t.shard(hash).find(key, uint32(hash))
-	return e != nil && e.state == pushedOut && s.Before(e.stamp)
+	return e != nil && e.state == pushedOut && s.Before(e.stamp())
 }
 
 func (t *table) store(h held, hash uint64, now int64) {
@@ -169,11 +170,17 @@ func (t *table) storeAt(s *shard, e *entry, slot uint32, h *held, hash uint64, n
 		if t.policy == byFrequency && t.maxObjects > 0 {
 			t.makeRoom(s)
 		}
+		if !s.ranked && t.ranksEarly() {
+			s.rankAll(t.policy)
+		}
 		e, slot = s.insert(uint32(hash))
 	}
-	was, writer := e.state, e.place().Node
+	was, writer := e.state, cache.NodeID(0)
+	if !fresh {
+		writer = e.place().Node
+	}
 	t.recount(e, fresh, h.State, size)
-	e.fill(h)
+	e.fill(h, &t.traits)
 	t.written(s, e, h.Accessed, now)
 	if s.ends != 0 && isLive(h.State) {
 		if at, ok := h.Ends(); ok {
@@ -186,7 +193,7 @@ func (t *table) storeAt(s *shard, e *entry, slot uint32, h *held, hash uint64, n
 	switch {
 	case fresh:
 		s.rank(t.policy, e, slot)
-	case t.policy == byArrival || t.policy == byFrequency || e.place().Node != writer || isLive(was) != isLive(h.State) || t.policy.order(e) < s.heapOf(h.State).ranks[s.pos[slot]]:
+	case !s.ranked || t.policy == byArrival || t.policy == byFrequency || e.place().Node != writer || isLive(was) != isLive(h.State) || t.policy.order(e) < s.heapOf(h.State).ranks[s.pos[slot]]:
 		s.rerank(t.policy, e, slot, was)
 	}
 	return e
@@ -283,7 +290,7 @@ func (t *table) eachIn(s *shard, yield func(h held) bool) bool {
 		if t.pause(s.mu.RLocker(), slot); slot >= s.used {
 			break
 		}
-		if e := s.at(slot); e.attr != nil && e.state != pushedOut && !yield(e.version()) {
+		if e := s.at(slot); !e.free() && e.state != pushedOut && !yield(e.version()) {
 			return false
 		}
 	}
@@ -309,7 +316,7 @@ func (t *table) sweepShard(s *shard, judge func(h *held) verdict) (n int) {
 			break
 		}
 		e := s.at(slot)
-		if e.attr == nil || e.state == pushedOut { // a free slot, or a trace
+		if e.free() || e.state == pushedOut { // a free slot, or a trace
 			continue
 		}
 		h = e.version()
@@ -319,10 +326,10 @@ func (t *table) sweepShard(s *shard, judge func(h *held) verdict) (n int) {
 			n++
 		case tombstone:
 			t.strip(s, e, slot, cache.Tombstone)
-			s.indexTombstone(e.stamp.Time, e.stamp.Time, slot)
+			s.indexTombstone(e.time, e.time, slot)
 		case uncover:
 			if t.strip(s, e, slot, e.under().state); e.state == cache.Tombstone {
-				s.indexTombstone(e.stamp.Time, e.stamp.Time, slot)
+				s.indexTombstone(e.time, e.time, slot)
 			}
 		case keep:
 			if u := e.under(); u != nil && h.under == nil {
@@ -342,13 +349,16 @@ func (t *table) sweepShard(s *shard, judge func(h *held) verdict) (n int) {
 func (t *table) strip(s *shard, e *entry, slot uint32, state cache.State) {
 	was := e.state
 	t.recount(e, false, state, int64(e.keyLen))
-	e.stamp = e.place()
-	if u := e.under(); u != nil {
-		e.attr = u.attr
+	stamp, attr := e.place(), e.attr
+	if state == pushedOut {
+		attr = &cache.DefaultAttributes
+	} else if u := e.under(); u != nil {
+		attr = u.attr
 	}
+	e.time, e.traits = stamp.Time, t.traits.get(attr, stamp.Node, extra{})
 	e.form = cache.FormBytes
 	e.setData(strings.Clone(e.key()))
-	e.extra, e.state, e.shared, e.mark = nil, state, true, false
+	e.state, e.shared, e.mark = state, state != pushedOut, false
 	s.rerank(t.policy, e, slot, was)
 }
 
@@ -389,7 +399,7 @@ func (s *shard) due(now int64, over func(key string)) {
 	next := int64(math.MaxInt64)
 	for slot := range s.used {
 		e := s.at(slot)
-		if e.attr == nil || e.attr.Eternal || !isLive(e.state) {
+		if e.free() || e.attr.Eternal || !isLive(e.state) {
 			continue
 		}
 		el := e.version()

@@ -78,7 +78,9 @@ func (s *shard) admit(e *entry, slot uint32) {
 		}
 	}
 	e.accessed = e.accessed&^(1<<tickBits-1) | uint64(min(uses+1, maxUses))
-	f.arrivals, s.live.ordered = f.arrivals+1, true
+	if f.arrivals++; !s.ranked {
+		return
+	}
 	for s.push(&s.live, slot, f.arrivals); len(s.live.slots) > s.windowSize(); {
 		s.unrank(&s.live, s.live.slots[0])
 	}
@@ -87,6 +89,9 @@ func (s *shard) admit(e *entry, slot uint32) {
 // victim chooses the element to evict, and remembers its key. The shard must have one.
 func (s *shard) victim() uint32 {
 	f, side := &s.lfu, uint8(0)
+	if !s.ranked {
+		s.rankAll(byFrequency)
+	}
 	if f.ghosts == nil {
 		f.ghosts = make([]ghost, ghostsPerEntry*s.count())
 	}
@@ -116,7 +121,7 @@ func (s *shard) victim() uint32 {
 // next few at the hand.
 func (s *shard) findColdest() (slot uint32, found bool) {
 	f := &s.lfu
-	outside := func(slot uint32) bool { return s.pos[slot] == unranked && s.at(slot).attr != nil }
+	outside := func(slot uint32) bool { return s.pos[slot] == unranked && !s.at(slot).free() }
 	found = outside(f.coldest)
 	for steps := min(handSteps, s.elements()-len(s.live.slots)); steps > 0; {
 		if f.hand++; f.hand == s.used {

@@ -8,8 +8,8 @@ import (
 )
 
 // View is Get for a quick look at a collection, after which writes can still change it in place.
-// f runs under the shard's lock and must not keep the collection. If View returns false, it has
-// neither called f nor counted anything.
+// f runs under the shard's lock and must not keep the collection or its values. If View returns
+// false, it has neither called f nor counted anything.
 func (r *Region) View(now int64, key string, kind collection.Kind, f func(*collection.Collection)) bool {
 	if !r.simple || r.sampler.Load() != nil {
 		return false

@@ -2,7 +2,12 @@
 
 package region
 
-import "unsafe"
+import (
+	"unsafe"
+
+	"lateral/cache"
+	"lateral/internal/collection"
+)
 
 // WarmAtOnce is how many keys Warm looks at, at most.
 const WarmAtOnce = 32
@@ -39,12 +44,44 @@ func (r *Region) Warm(keys []string) {
 	for i := range n {
 		if all[i].e = all[i].l.likely(all[i].hash); all[i].e != nil {
 			prefetch(uintptr(unsafe.Pointer(all[i].e)))
+			prefetch(uintptr(unsafe.Pointer(&all[i].e.mark)))
 		}
 	}
+	var trees [WarmAtOnce]*traits
+	found := 0
 	for i := range n {
 		if e := all[i].e; e != nil {
-			if prefetch(uintptr(unsafe.Pointer(e.data))); e.dataLen > 64 {
-				prefetch(uintptr(unsafe.Pointer(e.data)) + 64)
+			for at, end := uintptr(0), uintptr(min(e.length&^privateBit, 256)); at < end; at += 64 {
+				prefetch(uintptr(unsafe.Pointer(e.data)) + at)
+			}
+			if t := e.traits; t != nil && e.form == cache.FormCollection {
+				prefetch(uintptr(unsafe.Pointer(t)))
+				trees[found] = t
+				found++
+			}
+		}
+	}
+	if found > 1 {
+		warmCollections(trees[:found])
+	}
+}
+
+// warmCollections continues Warm to the roots of trees. An extra that has held a collection never
+// holds another type, so its racy read cannot mix two.
+//
+//go:norace
+func warmCollections(all []*traits) {
+	for depth := range collection.RootDepth {
+		for _, t := range all {
+			if t.extra == nil {
+				continue
+			}
+			if c, _ := t.extra.held.(*collection.Collection); c != nil {
+				for _, p := range c.RootAddresses(depth) {
+					if p != 0 {
+						prefetch(p)
+					}
+				}
 			}
 		}
 	}

@@ -69,6 +69,13 @@ func (c *client) whichEnd(arg []byte, head, tail string) (collection.End, bool) 
 
 // parseScore reads a number as C's strtod does, but for NaN and what is out of range.
 func parseScore(s string) (float64, bool) {
+	n, digits := int64(0), 0
+	for ; digits < min(len(s), 15) && s[digits]-'0' <= 9; digits++ {
+		n = 10*n + int64(s[digits]-'0')
+	}
+	if digits == len(s) { // most scores are whole numbers, and exact up to 15 digits
+		return float64(n), s != ""
+	}
 	f, err := strconv.ParseFloat(s, 64)
 	if err != nil && strings.ContainsAny(s, "xX") { // Go wants an exponent after hexadecimal digits
 		f, err = strconv.ParseFloat(s+"p0", 64)

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/collection"
 	"lateral/internal/resp/wire"
 )
 
@@ -43,8 +44,11 @@ type client struct {
 	looks   atomic.Bool                             // it may only read
 	listens atomic.Bool                             // it has subscribed or redirects to itself: it is never closed as idle
 
-	batch [][][]byte // the requests that are being carried out
-	keys  []string   // their keys
+	batch   [][][]byte // the requests that are being carried out
+	pending [][][]byte // of batch, from the current request on
+	series  series
+	popped  [1]*collection.Member // saves a pop an allocation
+	keys    []string              // their keys
 
 	mu       sync.Mutex // held from the first request read to the last answer written; guards the fields below
 	in       wire.Reader

@@ -57,8 +57,11 @@ func (c *client) membersOfAll(keys [][]byte, kinds ...collection.Kind) (all []*c
 
 // edit changes the collection of a key. f may be called several times, see update, and returns
 // a Redis error or "". It may run under a lock of the region, so it must not read other keys or
-// keep the edit's base. If edit returns false it has answered with an error.
+// keep the edit's base or its values. If edit returns false the caller must not answer.
 func (c *client) edit(key []byte, kind collection.Kind, event string, f func(e *collection.Edit) (bad string)) bool {
+	if c.series.editor != nil {
+		return c.editInSeries(kind, f)
+	}
 	p := c.at(key)
 	scans := event == "lrem" || event == "linsert" // too slow to run under a lock
 	if !scans && c.editInMemory(p, kind, f) {
@@ -158,7 +161,7 @@ func removeRanks(e *collection.Edit, from, to int) int {
 func (c *client) pop(key []byte, kind collection.Kind, end collection.End, n int) (popped []*collection.Member, found, ok bool) {
 	ok = c.edit(key, kind, popEvent(kind, end), func(e *collection.Edit) string {
 		all := e.Base()
-		popped, found = popped[:0], all.Len() > 0
+		popped, found = c.popped[:0], all.Len() > 0
 		for i := range min(n, all.Len()) {
 			if end == collection.Tail {
 				i = all.Len() - 1 - i

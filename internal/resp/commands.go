@@ -84,8 +84,8 @@ var keyCommands = []command{
 }
 
 var hashCommands = []command{
-	{"HSET", -4, modify, 1, 1, 1, "key field value [field value …]", "writes fields; nodes merge them one by one", (*client).runHSet},
-	{"HMSET", -4, modify, 1, 1, 1, "key field value [field value …]", "the same, answered with OK", (*client).runHMSet},
+	{"HSET", -4, modify | oneEdit, 1, 1, 1, "key field value [field value …]", "writes fields; nodes merge them one by one", (*client).runHSet},
+	{"HMSET", -4, modify | oneEdit, 1, 1, 1, "key field value [field value …]", "the same, answered with OK", (*client).runHMSet},
 	{"HSETNX", 4, modify, 1, 1, 1, "key field value", "writes a field that is not there", (*client).runHSetNX},
 	{"HGET", 3, look, 1, 1, 1, "key field", "the value of a field", (*client).runHGet},
 	{"HMGET", -3, look, 1, 1, 1, "key field [field …]", "the values of fields", (*client).runHMGet},
@@ -95,8 +95,8 @@ var hashCommands = []command{
 	{"HLEN", 2, look, 1, 1, 1, "key", "how many fields there are", (*client).runHLen},
 	{"HEXISTS", 3, look, 1, 1, 1, "key field", "whether a field is there", (*client).runHExists},
 	{"HSTRLEN", 3, look, 1, 1, 1, "key field", "the length of a value", (*client).runHStrlen},
-	{"HDEL", -3, modify, 1, 1, 1, "key field [field …]", "removes fields", removeMembers(collection.Hash, "hdel")},
-	{"HINCRBY", 4, modify, 1, 1, 1, "key field n", "adds to a field", (*client).runHIncrBy},
+	{"HDEL", -3, modify | oneEdit, 1, 1, 1, "key field [field …]", "removes fields", removeMembers(collection.Hash, "hdel")},
+	{"HINCRBY", 4, modify | oneEdit, 1, 1, 1, "key field n", "adds to a field", (*client).runHIncrBy},
 	{"HINCRBYFLOAT", 4, modify, 1, 1, 1, "key field x", "the same with a point", (*client).runHIncrByFloat},
 	{"HSCAN", -3, look, 1, 1, 1, "key cursor [MATCH pattern] [COUNT n] [NOVALUES]", "all fields and values, in pieces", scanMembers(collection.Hash, "novalues")},
 	{"HRANDFIELD", -2, readonly | reads | gated, 1, 1, 1, "key [count [WITHVALUES]]", "any fields", randomMembers(collection.Hash, "withvalues")},

@@ -5,14 +5,14 @@ package resp
 import "lateral/internal/collection"
 
 var setCommands = []command{
-	{"SADD", -3, modify, 1, 1, 1, "key member [member …]", "adds members", (*client).runSAdd},
-	{"SREM", -3, modify, 1, 1, 1, "key member [member …]", "removes members", removeMembers(collection.Set, "srem")},
+	{"SADD", -3, modify | oneEdit, 1, 1, 1, "key member [member …]", "adds members", (*client).runSAdd},
+	{"SREM", -3, modify | oneEdit, 1, 1, 1, "key member [member …]", "removes members", removeMembers(collection.Set, "srem")},
 	{"SCARD", 2, look, 1, 1, 1, "key", "the number of members", cardinality(collection.Set)},
 	{"SMEMBERS", 2, look, 1, 1, 1, "key", "all members", (*client).runSMembers},
 	{"SISMEMBER", 3, look, 1, 1, 1, "key member", "whether a member is there", (*client).runSIsMember},
 	{"SMISMEMBER", -3, look, 1, 1, 1, "key member [member …]", "whether each member is there", (*client).runSMIsMember},
 	{"SRANDMEMBER", -2, look, 1, 1, 1, "key [count]", "random members", randomMembers(collection.Set, "")},
-	{"SPOP", -2, modify, 1, 1, 1, "key [count]", "removes and returns random members", (*client).runSPop},
+	{"SPOP", -2, modify | oneEdit, 1, 1, 1, "key [count]", "removes and returns random members", (*client).runSPop},
 	{"SMOVE", 4, atomically, 1, 2, 1, "source destination member", "moves a member", (*client).runSMove},
 	{"SSCAN", -3, look, 1, 1, 1, "key cursor [MATCH pattern] [COUNT n]", "the members, in pieces", scanMembers(collection.Set, "")},
 	{"SUNION", -2, look, 1, -1, 1, "key [key …]", "the union of sets", union.runSets},
@@ -25,9 +25,9 @@ var setCommands = []command{
 }
 
 var sortedSetCommands = []command{
-	{"ZADD", -4, modify, 1, 1, 1, "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member …]", "adds members or changes their scores", (*client).runZAdd},
-	{"ZINCRBY", 4, modify, 1, 1, 1, "key x member", "adds to a score", (*client).runZIncrBy},
-	{"ZREM", -3, modify, 1, 1, 1, "key member [member …]", "removes members", removeMembers(collection.SortedSet, "zrem")},
+	{"ZADD", -4, modify | oneEdit, 1, 1, 1, "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member …]", "adds members or changes their scores", (*client).runZAdd},
+	{"ZINCRBY", 4, modify | oneEdit, 1, 1, 1, "key x member", "adds to a score", (*client).runZIncrBy},
+	{"ZREM", -3, modify | oneEdit, 1, 1, 1, "key member [member …]", "removes members", removeMembers(collection.SortedSet, "zrem")},
 	{"ZCARD", 2, look, 1, 1, 1, "key", "the number of members", cardinality(collection.SortedSet)},
 	{"ZSCORE", 3, look, 1, 1, 1, "key member", "the score of a member", (*client).runZScore},
 	{"ZMSCORE", -3, look, 1, 1, 1, "key member [member …]", "the scores of members", (*client).runZMScore},
@@ -45,8 +45,8 @@ var sortedSetCommands = []command{
 	{"ZREMRANGEBYRANK", 4, modify, 1, 1, 1, "key start stop", "removes a range of ranks", ranks.runRemove},
 	{"ZREMRANGEBYSCORE", 4, modify, 1, 1, 1, "key min max", "removes a range of scores", scores.runRemove},
 	{"ZREMRANGEBYLEX", 4, modify, 1, 1, 1, "key min max", "removes a range of names", names.runRemove},
-	{"ZPOPMIN", -2, modify, 1, 1, 1, "key [count]", "takes the members with the lowest scores", popSorted(collection.Head)},
-	{"ZPOPMAX", -2, modify, 1, 1, 1, "key [count]", "takes the members with the highest scores", popSorted(collection.Tail)},
+	{"ZPOPMIN", -2, modify | oneEdit, 1, 1, 1, "key [count]", "takes the members with the lowest scores", popSorted(collection.Head)},
+	{"ZPOPMAX", -2, modify | oneEdit, 1, 1, 1, "key [count]", "takes the members with the highest scores", popSorted(collection.Tail)},
 	{"ZMPOP", -4, modify, -1, 0, 1, "numkeys key [key …] MIN|MAX [COUNT n]", "takes members from the first key that has some", popMany(collection.SortedSet, "min", "max", false)},
 	{"BZPOPMIN", -3, atomically, 1, -2, 1, "key [key …] seconds", "ZPOPMIN that waits", popBlocking(collection.SortedSet, collection.Head)},
 	{"BZPOPMAX", -3, atomically, 1, -2, 1, "key [key …] seconds", "ZPOPMAX that waits", popBlocking(collection.SortedSet, collection.Tail)},
@@ -63,12 +63,12 @@ var sortedSetCommands = []command{
 }
 
 var listCommands = []command{
-	{"LPUSH", -3, modify, 1, 1, 1, "key item [item …]", "adds items at the head", pushTo(collection.Head, false)},
-	{"RPUSH", -3, modify, 1, 1, 1, "key item [item …]", "adds items at the tail", pushTo(collection.Tail, false)},
+	{"LPUSH", -3, modify | oneEdit, 1, 1, 1, "key item [item …]", "adds items at the head", pushTo(collection.Head, false)},
+	{"RPUSH", -3, modify | oneEdit, 1, 1, 1, "key item [item …]", "adds items at the tail", pushTo(collection.Tail, false)},
 	{"LPUSHX", -3, modify, 1, 1, 1, "key item [item …]", "LPUSH if the list exists", pushTo(collection.Head, true)},
 	{"RPUSHX", -3, modify, 1, 1, 1, "key item [item …]", "RPUSH if the list exists", pushTo(collection.Tail, true)},
-	{"LPOP", -2, modify, 1, 1, 1, "key [count]", "takes items from the head", popList(collection.Head)},
-	{"RPOP", -2, modify, 1, 1, 1, "key [count]", "takes items from the tail", popList(collection.Tail)},
+	{"LPOP", -2, modify | oneEdit, 1, 1, 1, "key [count]", "takes items from the head", popList(collection.Head)},
+	{"RPOP", -2, modify | oneEdit, 1, 1, 1, "key [count]", "takes items from the tail", popList(collection.Tail)},
 	{"LMPOP", -4, modify, -1, 0, 1, "numkeys key [key …] LEFT|RIGHT [COUNT n]", "takes items from the first key that has some", popMany(collection.List, "left", "right", false)},
 	{"LMOVE", 5, atomically, 1, 2, 1, "source destination LEFT|RIGHT LEFT|RIGHT", "moves an item", (*client).runLMove},
 	{"RPOPLPUSH", 3, atomically, 1, 2, 1, "source destination", "LMOVE from tail to head", (*client).runLMove},
@@ -100,7 +100,7 @@ var bitmapCommands = []command{
 }
 
 var streamCommands = []command{
-	{"XADD", -5, modify, 1, 1, 1, "key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT n]] *|id field value [field value …]", "appends an entry", (*client).runXAdd},
+	{"XADD", -5, modify | oneEdit, 1, 1, 1, "key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT n]] *|id field value [field value …]", "appends an entry", (*client).runXAdd},
 	{"XTRIM", -4, modify, 1, 1, 1, "key MAXLEN|MINID [=|~] threshold [LIMIT n]", "removes the oldest entries", (*client).runXTrim},
 	{"XDEL", -3, modify, 1, 1, 1, "key id [id …]", "removes entries", (*client).runXDel},
 	{"XLEN", 2, look, 1, 1, 1, "key", "the number of entries", (*client).runXLen},

@@ -9,6 +9,7 @@ import (
 	"net"
 	"strings"
 
+	"lateral/internal/collection"
 	"lateral/internal/netconn"
 	"lateral/internal/resp/wire"
 )
@@ -136,8 +137,8 @@ func (c *client) answer() bool {
 	for more := true; more && !c.ending; {
 		var err error
 		more, err = c.ahead()
-		for _, args := range c.batch {
-			switch {
+		for c.pending = c.batch; len(c.pending) > 0; c.pending = c.pending[1:] {
+			switch args := c.pending[0]; {
 			case len(args) == 0:
 			case c.silence != speaks:
 				c.unheard(args)
@@ -151,6 +152,7 @@ func (c *client) answer() bool {
 				break
 			}
 		}
+		c.pending, c.popped[0] = nil, nil
 		if more || err != nil || !c.leavesToLoop() {
 			c.sendForwarded()
 		}
@@ -193,7 +195,7 @@ func (c *client) ahead() (more bool, err error) {
 		}
 		if len(args) > 1 {
 			if cmd := c.lookup(args[0]); cmd != nil && cmd.first == 1 {
-				if p := c.at(args[1]); p.r == c.db.base {
+				if p := c.at(args[1]); p.r == c.db.base && (cmd.flags&oneEdit == 0 || len(c.keys) == 0 || c.keys[len(c.keys)-1] != p.name) {
 					c.keys = append(c.keys, p.name)
 				}
 			}
@@ -210,4 +212,4 @@ func (c *client) warm() {
 }
 
 // maxBatch is how many requests are read before the first is carried out.
-const maxBatch = 32
+const maxBatch = collection.WarmAtOnce

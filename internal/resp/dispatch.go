@@ -97,8 +97,9 @@ func (c *client) carryOut(cmd *command, args [][]byte) {
 			c.now = c.db.base.Now()
 		}
 		c.repeated = cmd
-		c.enter()
-		cmd.run(c, args)
+		if c.enter(); cmd.flags&oneEdit == 0 || !c.runSeries(cmd, args) {
+			cmd.run(c, args)
+		}
 	case cmd.flags&alone != 0:
 		c.lock()
 		c.now = c.db.base.Now()

@@ -94,10 +94,21 @@ func (c *client) runHSetNX(args [][]byte) {
 }
 
 func (c *client) runHGet(args [][]byte) {
-	value, found := "", false // it may be too long to copy under a lock
-	if c.viewInMemory(args[1], collection.Hash, func(h *collection.Collection) { value, found = h.Get(text(args[2])) }) {
-		c.bulkOrNull(value, found)
-	} else if h, ok := c.hash(args[1]); ok {
+	var long string // is copied after the lock is released
+	viewed := c.viewInMemory(args[1], collection.Hash, func(h *collection.Collection) {
+		if value, found := h.Get(text(args[2])); len(value) > collection.MaxMutable {
+			long = value
+		} else {
+			c.bulkOrNull(value, found)
+		}
+	})
+	if long != "" {
+		c.out.Bulk(long)
+	}
+	if viewed {
+		return
+	}
+	if h, ok := c.hash(args[1]); ok {
 		c.bulkOrNull(h.get(args[2]))
 	}
 }

@@ -5,8 +5,10 @@ package resp
 import (
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"syscall"
 	"unsafe"
@@ -28,7 +30,7 @@ type loops struct {
 	all  []*loop
 	wg   sync.WaitGroup // of the goroutines of loops and of those that stayed with a client
 
-	mu    sync.Mutex // guards the fields below, and clients of every loop
+	mu    sync.Mutex // guards the fields below
 	next  int
 	ended bool
 }
@@ -36,11 +38,13 @@ type loops struct {
 // A loop is an epoll instance and the clients that it watches. One goroutine at a time runs
 // it.
 type loop struct {
-	of      *loops
-	file    *os.File // outer, watched by Go's own poller: waiting for it blocks no thread
-	raw     syscall.RawConn
-	ep      int
-	outer   int             // an instance that watches only ep; see mute
+	of    *loops
+	file  *os.File // outer, watched by Go's own poller: waiting for it blocks no thread
+	raw   syscall.RawConn
+	ep    int
+	outer int // an instance that watches only ep; see mute
+
+	mu      sync.Mutex      // guards clients; taken after that of loops
 	clients map[int]*client // by descriptor
 
 	events [maxBatch]unix.EpollEvent
@@ -101,6 +105,8 @@ func (ls *loops) add(c *client) bool {
 	}
 	l := ls.all[ls.next%len(ls.all)]
 	ls.next++
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.clients[c.sock.fd] = c
 	err := unix.EpollCtl(l.ep, unix.EPOLL_CTL_ADD, c.sock.fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(c.sock.fd)})
 	if err != nil {
@@ -190,8 +196,8 @@ func (l *loop) mute(muted bool) {
 }
 
 func (l *loop) client(fd int) *client {
-	l.of.mu.Lock()
-	defer l.of.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	return l.clients[fd]
 }
 
@@ -259,8 +265,8 @@ func (l *loop) pass(c *client) {
 
 // drop removes a client from the loop.
 func (l *loop) drop(c *client) {
-	l.of.mu.Lock()
-	defer l.of.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	delete(l.clients, c.sock.fd)
 	unix.EpollCtl(l.ep, unix.EPOLL_CTL_DEL, c.sock.fd, nil)
 }
@@ -276,11 +282,10 @@ func (l *loop) end() {
 	l.tell()
 	l.of.mu.Lock()
 	l.of.ended = true // no clients are added from now on
-	all := make([]*client, 0, len(l.clients))
-	for _, c := range l.clients {
-		all = append(all, c)
-	}
 	l.of.mu.Unlock()
+	l.mu.Lock()
+	all := slices.Collect(maps.Values(l.clients))
+	l.mu.Unlock()
 	for _, c := range all {
 		c.call.abandon()
 		l.leave(c)
@@ -291,7 +296,9 @@ func (ls *loops) watched() (clients, all int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for _, l := range ls.all {
+		l.mu.Lock()
 		clients += len(l.clients)
+		l.mu.Unlock()
 	}
 	return clients, len(ls.all)
 }

@@ -63,12 +63,11 @@ func (c *client) answerFromMemory(p place) bool {
 		return false
 	}
 	c.sample.begin(m)
-	value, _, result := m.Read(c.now, p.name)
+	_, _, result := m.Borrow(c.now, p.name, c.out.Bulk)
 	switch result {
 	case core.Hit:
 		c.sample.end(m, false)
 		c.tally.hits++
-		c.out.Bulk(value)
 	case core.Miss:
 		c.tally.misses++
 		c.out.Null()

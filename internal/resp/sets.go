@@ -4,6 +4,7 @@ package resp
 
 import (
 	"iter"
+	"math/rand/v2"
 	"slices"
 	"strings"
 
@@ -54,6 +55,10 @@ func (c *client) runSPop(args [][]byte) {
 	n, ok := c.optionalCount(args)
 	var picked []*collection.Member
 	ok = ok && c.edit(args[1], collection.Set, "spop", func(e *collection.Edit) string {
+		if n == 1 && e.Len() > 0 {
+			picked = append(c.popped[:0], e.RemoveAt(rand.IntN(e.Len())))
+			return ""
+		}
 		picked = pick(e.Base(), n)
 		for _, m := range picked {
 			e.Remove(m.Name)

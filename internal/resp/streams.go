@@ -68,6 +68,9 @@ func (t *trimming) parse(c *client, args [][]byte) (rest [][]byte, ok bool) {
 
 // trim removes the oldest entries, given that so many are about to be added, and counts them.
 func (t *trimming) trim(e *collection.Edit, added int) int {
+	if !t.given {
+		return 0
+	}
 	stream := e.Base()
 	entries := stream.Entries()
 	first := stream.Len() - entries
@@ -82,10 +85,12 @@ func (c *client) runXTrim(args [][]byte) {
 	}
 }
 
+var errXAddArguments = wrongNumber("xadd")
+
 func (c *client) runXAdd(args [][]byte) {
 	var t trimming
 	rest, ok := t.parse(c, args[2:])
-	if !ok || !c.require(len(rest) >= 3 && len(rest)%2 == 1, wrongNumber("xadd")) {
+	if !ok || !c.require(len(rest) >= 3 && len(rest)%2 == 1, errXAddArguments) {
 		return
 	}
 	given, anySeq := strings.CutSuffix(text(rest[0]), "-*")
@@ -109,7 +114,7 @@ func (c *client) runXAdd(args [][]byte) {
 		return bad
 	})
 	if ok {
-		c.bulkOrNull(id.String(), id != collection.ID{})
+		c.bulkOrNull(text(id.Append(make([]byte, 0, 41))), id != collection.ID{})
 	}
 }
 

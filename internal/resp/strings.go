@@ -65,11 +65,7 @@ func (c *client) put(p place, value []byte, attr *cache.Attributes) error {
 		_, err := c.do(p.keep(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: string(value)}, Attr: attr})
 		return err
 	}
-	whole := p.name + text(value) // unlike make, this does not clear the memory first
-	if len(value) == 0 {
-		whole = strings.Clone(whole)
-	}
-	if m := c.memoryToWrite(p.r); m != nil && m.PutBytes(c.now, whole, len(p.name), attr, c.loop != nil) {
+	if m := c.memoryToWrite(p.r); m != nil && m.PutBytes(c.now, p.name, text(value), attr, c.loop != nil) {
 		c.wroteMemory(p.r)
 		return nil
 	}
@@ -77,6 +73,10 @@ func (c *client) put(p place, value []byte, attr *cache.Attributes) error {
 	caller := c.caller
 	if attr != nil {
 		caller |= c.causing(setAndExpire)
+	}
+	whole := p.name + text(value) // unlike make, this does not clear the memory first
+	if len(value) == 0 {
+		whole = strings.Clone(whole)
 	}
 	return p.r.Put(c.ctx, whole, len(p.name), attr, caller, c.more(p.r))
 }

@@ -42,6 +42,7 @@ const (
 	scripted                   // runs a script, which takes the gate itself
 	parent                     // has subcommands, whose names begin args
 	moreKeys                   // has keys whose positions depend on other arguments, see otherKeys
+	oneEdit                    // touches data by one client.edit of its first argument, see series
 )
 
 const (

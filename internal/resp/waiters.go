@@ -70,6 +70,16 @@ func (ws *waiters) remove(w *waiter) {
 	}
 }
 
+// await reports whether a read is blocked on a key.
+func (ws *waiters) await(p place) bool {
+	if ws.count.Load() == 0 {
+		return false
+	}
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	return len(ws.byKey[p]) > 0
+}
+
 // written records the write of a key.
 func (ws *waiters) written(p place) {
 	if ws.count.Load() == 0 {

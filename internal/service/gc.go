@@ -12,6 +12,9 @@ import (
 
 // minHeadroom is how much garbage a small heap may gather between collections. With Go's default
 // a service that holds a few MiB collects dozens of times a second under load.
+//
+// Forcing the heap into huge pages (MADV_COLLAPSE) makes pipelined writes 7 % faster, but blocks
+// while the kernel compacts memory. That choice is left to the host's transparent_hugepage setting.
 const minHeadroom = 64 << 20
 
 // gcPercent is capped because it also scales the smallest heap that is collected, 4 MiB.

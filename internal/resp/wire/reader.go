@@ -24,7 +24,7 @@ const (
 
 	firstRoom       = 16 << 10          // of the buffer of a connection (Redis: PROTO_IOBUF_LEN)
 	keptRoom        = 256 << 10         // of the buffer between requests; a larger one is released
-	argsKept        = 1 << 10           // arguments for whose offsets memory is kept between requests
+	argsKept        = 4 << 10           // arguments for whose offsets memory is kept between requests
 	unauthenticated = "unauthenticated" // in error messages, as Redis has it
 )
 

@@ -143,11 +143,17 @@ func FormatDouble(f float64) string {
 
 // Double writes a floating-point number.
 func (w *Writer) Double(f float64) {
+	digits := make([]byte, 0, 32)
+	if f != 0 && math.Abs(f) < 1<<53 && f == float64(int64(f)) { // most scores
+		digits = strconv.AppendInt(digits, int64(f), 10)
+	} else {
+		digits = append(digits, FormatDouble(f)...)
+	}
 	if !w.Three {
-		w.Bulk(FormatDouble(f))
+		w.Bytes(digits)
 		return
 	}
-	w.B = append(append(append(w.B, ','), FormatDouble(f)...), '\r', '\n')
+	w.B = append(append(append(w.B, ','), digits...), '\r', '\n')
 }
 
 // Bool writes a truth value.

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+)
+
+// Edits in place, with fingers that go stale, have the result of edits that copy. They leave
+// snapshots alone, and a replica gets the same from their joint encoding.
+func TestEditsInPlace(t *testing.T) {
+	lab.Sequential(t)
+	for _, names := range []int{60, 2500} {
+		rnd, time := rand.New(rand.NewPCG(1, 2)), 1
+		model, _ := apply(Empty(SortedSet), at(time), func(e *Edit) {
+			for i := range names + 1 { // the last one stays
+				e.Set(strconv.Itoa(i), Score(0))
+			}
+		})
+		c, replica, snapshot, encoded := model.Fork(), model.Fork(), model, model.Encode()
+		var edit Edit
+		var fingers [WarmAtOnce]Finger
+		for round := range 400 {
+			some := make([]string, WarmAtOnce)
+			for i := range some {
+				some[i] = strconv.Itoa(rnd.IntN(names))
+			}
+			c.Warm(some, &fingers)
+			record := c.Unchanged().Append(nil)
+			for i, name := range some {
+				score, removes := Score(float64(rnd.IntN(50))), rnd.IntN(10) < 1+round/5%2*7
+				change := func(e *Edit) {
+					if !removes || !e.Remove(name) && i%8 == 0 {
+						e.Set(name, score)
+					}
+				}
+				time++
+				model, _ = apply(model, at(time), change)
+				c.Point(fingers[i])
+				edit.Begin(c)
+				change(&edit)
+				d := edit.Commit(c, at(time), 0)
+				c.Apply(d, uint64(time))
+				record = d.AppendMembers(record)
+			}
+			d, err := Decode(string(record))
+			if err != nil {
+				t.Fatal(err)
+			}
+			replica.Apply(d, uint64(time))
+			for _, got := range []*Collection{c, replica} {
+				if got.Checksum() != model.Checksum() || !balanced(got.byName) || !balanced(got.byScore) ||
+					!slices.EqualFunc(slices.Collect(got.All()), slices.Collect(model.All()), func(a, b *Member) bool { return *a == *b }) {
+					t.Fatalf("%d names, round %d: other members; replica: %v", names, round, got == replica)
+				}
+			}
+			if round%25 == 0 {
+				if snapshot.Encode() != encoded || c.Encode() != model.Encode() {
+					t.Fatalf("%d names, round %d: a snapshot or a tombstone has changed", names, round)
+				}
+				snapshot, encoded, c = c, c.Encode(), c.Fork()
+			}
+		}
+	}
+}

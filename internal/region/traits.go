@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"math/rand/v2"
+	"sync/atomic"
+	"unsafe"
+
+	"lateral/cache"
+)
+
+// traits are the parts of an entry that most entries have in common, so they are stored once.
+// They are immutable, unless they have an extra: then they belong to one entry.
+type traits struct {
+	attr   *cache.Attributes
+	writer cache.NodeID // of the entry's stamp
+	extra  *extra
+}
+
+// extra has what an entry of plain bytes does not need.
+type extra struct {
+	held  any
+	under *aside
+}
+
+// A traitCache has the traits that were used lately, in sets of four. A miss costs 24 bytes.
+type traitCache [64][4]atomic.Pointer[traits]
+
+func (c *traitCache) get(attr *cache.Attributes, writer cache.NodeID, x extra) *traits {
+	switch {
+	case x.held != nil || x.under != nil:
+		both := &struct {
+			traits
+			x extra
+		}{x: x}
+		both.traits = traits{attr, writer, &both.x}
+		return &both.traits
+	case attr.LifeFrom > cache.OwnLife: // no two elements have the same
+		return &traits{attr: attr, writer: writer}
+	}
+	hash := (uint64(uintptr(unsafe.Pointer(attr))) ^ uint64(writer)) * 0x9e3779b97f4a7c15
+	set := &c[hash>>58]
+	for i := range set {
+		if t := set[i].Load(); t != nil && t.attr == attr && t.writer == writer {
+			return t
+		}
+	}
+	t := &traits{attr: attr, writer: writer}
+	set[rand.IntN(len(set))].Store(t)
+	return t
+}
+
+func (c *traitCache) withWriter(t *traits, writer cache.NodeID) *traits {
+	if t.extra == nil {
+		return c.get(t.attr, writer, extra{})
+	}
+	t.writer = writer
+	return t
+}

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"io"
+	"math/rand/v2"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// A pipeline is answered as a script with its commands is, which changes nothing in place, and
+// the peer ends with the same members.
+func TestSeriesAsSingleCommands(t *testing.T) {
+	s, rnd, number := newSite(t, 2), rand.New(rand.NewPCG(1, 2)), regexp.MustCompile("#")
+	c, peer := s.client(0, "2"), s.client(1, "2")
+	for _, kind := range []struct {
+		fill, read string
+		writes     []string
+	}{
+		{"HSET", "HMGET @ 0 1 2 3 4 5 6 7", []string{"HSET @ # #", "HMSET @ # x # ##", "HSET @ # # #", "HDEL @ # #", "HINCRBY @ # #", "SADD @ #"}},
+		{"SADD", "SMISMEMBER @ 0 1 2 3 4 5 6 7", []string{"SADD @ #", "SREM @ # #", "ZPOPMIN @", "SPOP @ 0"}},
+		{"ZADD", "ZRANGE @ 0 20 WITHSCORES", []string{"ZADD @ # #", "ZADD @ GT CH # #", "ZINCRBY @ #.5 #", "ZREM @ #", "ZPOPMIN @", "ZPOPMAX @ #"}},
+		{"RPUSH", "LRANGE @ -20 -1", []string{"LPUSH @ #", "RPUSH @ # #", "LPOP @", "RPOP @ #"}},
+		{"", "XRANGE @ - +", []string{"XADD @ ##-* a #", "XADD @ MAXLEN # 7#-* b #"}},
+	} {
+		for _, size := range []int{3, 1100} {
+			if c.do("DEL", "series", "single"); kind.fill != "" {
+				c.fill(kind.fill, "series", size)
+				c.fill(kind.fill, "single", size)
+			}
+			for range 25 {
+				lines := number.ReplaceAllStringFunc(strings.Repeat(kind.writes[rnd.IntN(len(kind.writes))]+"\r\n", 1+rnd.IntN(9)),
+					func(string) string { return strconv.Itoa(rnd.IntN(8)) })
+				var want []string
+				for line := range strings.Lines(strings.ReplaceAll(lines, "@", "single")) {
+					want = append(want, c.do(append([]string{"EVAL", "return redis.pcall(unpack(ARGV))", "0"}, strings.Fields(line)...)...))
+				}
+				io.WriteString(c, strings.ReplaceAll(lines, "@", "series"))
+				for i := range want {
+					if got := c.answer(); got != want[i] {
+						t.Fatalf("answer %d to %q is %s, want %s", i, lines, got, want[i])
+					}
+				}
+			}
+			want, read := c.words(strings.ReplaceAll(kind.read, "@", "single")), strings.Fields(strings.ReplaceAll(kind.read, "@", "series"))
+			c.expect(want, read...)
+			peer.until(want, read...)
+		}
+	}
+}
+
+// Writes reuse the memory of values, of which no reader may see a part.
+func TestNoValueIsReadHalfWritten(t *testing.T) {
+	s := newSite(t, 2)
+	c, wg := s.client(0, "2"), sync.WaitGroup{}
+	c.fill("HSET", "large", 100)
+	for node := range 2 {
+		r := s.client(node, "2")
+		r.do("KEYS", "*") // it leaves the writer's event loop
+		wg.Go(func() {
+			for range 200 {
+				for _, read := range []string{"GET text", "HGET small f", "HGET large f"} {
+					if got := r.words(read); strings.Contains(got, "A") && strings.Contains(got, "B") {
+						t.Errorf("%s: %s", read, got)
+					}
+				}
+			}
+		})
+	}
+	pipelined(c, 3000, func(i int) string {
+		return []string{"SET text ", "HMSET small f ", "HMSET large f "}[i%3] + strings.Repeat("AB"[i%2:][:1], 900) + "\r\n"
+	}, c.do("SET", "text", ""))
+	wg.Wait()
+}
