@@ -11,7 +11,7 @@ import (
 )
 
 // Stable returns S: everything that was written up to then is replicated to all members; 0 if
-// no such time is known. It never decreases, and costs one atomic load.
+// no such time is known. Only Withdraw lowers it, and costs one atomic load.
 func (f *Frontier) Stable() uint64 { return f.stable.Load() }
 
 // F returns this node's F, and the version of the set (Set) over which it is computed.

@@ -58,13 +58,13 @@ type Absence struct {
 // saysDead reports whether a peer refuses this node's id because it has stopped counting it.
 func (g *goaway) saysDead() bool { return strings.Contains(g.Reason, deadReason) }
 
-// WithdrawStable makes the stable time unknown until Rejoin has taken effect. It is ahead if
-// the clocks of all members were.
+// WithdrawStable makes a stable time that is later than now unknown until Rejoin has taken
+// effect. It is later only if the clocks of all members were ahead.
 func (m *Mesh) WithdrawStable(now uint64) {
 	if m.frontier.Stable() > now {
 		m.allAhead.Store(true)
+		m.frontier.Withdraw()
 	}
-	m.frontier.Withdraw()
 }
 
 // Rejoin makes this node leave its mesh and join again with a new id, because the version
@@ -88,7 +88,11 @@ func (m *Mesh) rejoinAs(reason, msg string) {
 		return
 	}
 	m.group.Go(func() error {
-		defer m.rejoining.Store(false)
+		defer func() {
+			if m.rejoining.Store(false); m.allAhead.Load() && m.work.Err() == nil { // withdrawn meanwhile
+				m.rejoinAs(reason, msg)
+			}
+		}()
 		m.mu.Lock()
 		wait := time.Until(m.joined.Add(rejoinPause))
 		m.mu.Unlock()

@@ -42,7 +42,7 @@ func (n *Node) rewind() {
 	}
 	limit, count := cache.StampAt(now, 0).Time, 0
 	for _, b := range n.regions.all() {
-		b.Forget(b.Forgot()) // which depends on the stable time
+		b.RecordStable()
 	}
 	for _, e := range n.endpoints {
 		e.mesh.WithdrawStable(limit)

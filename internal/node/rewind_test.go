@@ -25,7 +25,7 @@ func TestClockAhead(t *testing.T) {
 					c.own(1)
 					c.own(2)
 					c.within(5*time.Second, 2)
-					for _, key := range []string{"changed", "removed", "kept"} {
+					for _, key := range []string{"changed", "removed", "hidden", "kept"} {
 						c.put("2", "Rep", key, "old")
 					}
 					time.Sleep(time.Second)
@@ -35,6 +35,8 @@ func TestClockAhead(t *testing.T) {
 						c.put("1", "Rep", "changed", "new")
 						c.put("1", "Rep", "added", "new")
 						c.remove("1", "Rep", "removed")
+						c.remove("1", "Rep", "hidden")
+						c.local("1", "Rep", "hidden", "loaded")
 					}
 					off.Store(0)
 					time.Sleep(3 * time.Second)
@@ -53,6 +55,7 @@ func TestClockAhead(t *testing.T) {
 						}
 					}
 					if writes { // nothing is left of the times that were wrong
+						c.expect("2", "Rep", "hidden", "")
 						c.put("2", "Rep", "changed", "newer")
 						time.Sleep(time.Second)
 						c.expect("1", "Rep", "changed", "newer")

@@ -33,6 +33,14 @@ func (r *Region) Forgot() uint64 {
 // Forget notes a removal that is not remembered any more, here or at a peer.
 func (r *Region) Forget(time uint64) { raise(&r.forgot, time) }
 
+// RecordStable keeps what follows from the stable time, which is about to be withdrawn.
+func (r *Region) RecordStable() {
+	r.Forget(r.Forgot())
+	if at := r.undue.Load(); at <= r.stable() {
+		r.undue.CompareAndSwap(at, 0)
+	}
+}
+
 // Unseen returns the version time of the newest element that was evicted or expired before all
 // members had it; 0 if none. No sync delivers it any more, so their disks may hold an older
 // version.

@@ -35,6 +35,11 @@ func (r *Region) DropOlder(time uint64) (n int) {
 // by stamp. It is for a node whose clock was ahead: they would beat all writes until then.
 func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
 	r.mem.sweep(func(h *held) verdict {
+		if u := h.under; u != nil && u.stamp.Time > time { // what peers hold is older, and obsolete
+			r.undigest(h)
+			els = append(els, cache.Element{Key: h.Key, Attr: u.attr, Stamp: u.stamp, State: cache.Tombstone})
+			return drop
+		}
 		if h.Stamp.Time <= time && h.LifeTime() <= time || r.mode == Replicate && !h.shared {
 			return keep
 		}

@@ -110,6 +110,10 @@ func TestForgottenRemovalHolds(t *testing.T) {
 		if !known {
 			g.see("k", "")
 		}
+		g.RecordStable()
+		if stable = 0; known == g.undone(&cache.Command{Origin: cache.FromSync, Stamp: at(1, 2)}, false) {
+			t.Errorf("all have the removal: %v; the verdict changes when the stable time is withdrawn", known)
+		}
 		g.arrives("new", "v", at(101, 2))
 		g.see("new", "v")
 		g.see("lives", "v")
