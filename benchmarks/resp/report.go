@@ -90,18 +90,9 @@ func (r *results) ratios() string {
 
 func (r *results) ratioColumns(name string, of role) []column {
 	return []column{
-		{"Rate × " + name, 2, func(t trial, _ sample) float64 { return ratio(r.samples[t].rate, r.reference(t, of).rate) }},
-		{"CPU × " + name, 2, func(t trial, _ sample) float64 { return ratio(r.samples[t].cpu, r.reference(t, of).cpu) }},
+		{"Rate × " + name, 2, func(t trial, _ sample) float64 { return meter.Ratio(r.samples[t].rate, r.reference(t, of).rate) }},
+		{"CPU × " + name, 2, func(t trial, _ sample) float64 { return meter.Ratio(r.samples[t].cpu, r.reference(t, of).cpu) }},
 	}
-}
-
-// ratio is the median of the ratios within each round, since the speed of a shared machine drifts.
-func ratio(a, b []float64) float64 {
-	all := make([]float64, min(len(a), len(b)))
-	for i := range all {
-		all[i] = a[i] / b[i]
-	}
-	return meter.Median(all)
 }
 
 // details has a row for each test and server.

@@ -13,7 +13,8 @@ import (
 // bytes: it has to fit into one record on disk.
 const MaxBytes = cache.MaxValue - headerSize
 
-// An Edit is the changes that one command makes. It is the Value of a Put, and is used once.
+// An Edit is the changes that one command makes. It is the Value of a Put, and is used once,
+// except with Begin.
 type Edit struct {
 	base     *Collection
 	flat     *fields.Hash // the base, if that is a hash in flat form
@@ -83,6 +84,9 @@ func (e *Edit) Changed() bool { return len(e.changes) > 0 }
 
 // Len counts the members, with the changes so far.
 func (e *Edit) Len() int { return e.len }
+
+// Freed returns by how many bytes the collection would shrink.
+func (e *Edit) Freed() int { return e.base.bytes - e.bytes }
 
 // TooLarge reports whether the collection would grow beyond MaxBytes.
 func (e *Edit) TooLarge() bool { return e.bytes > max(MaxBytes, e.base.bytes) }

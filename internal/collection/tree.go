@@ -55,7 +55,8 @@ func (n *node) len() int {
 }
 
 // seek returns the index of the child that a member belongs in, or its index in a leaf. A linear
-// scan mispredicts one branch, and its cache lines are loaded in parallel.
+// scan mispredicts one branch, and its cache lines are loaded in parallel. Neither floor nor one
+// allocation for a node and its items is faster.
 func (n *node) seek(key uint64, name string) (i int, found bool) {
 	items := n.items
 	if last := len(items) - 1; last > 0 && (items[last-1].key < key || items[last-1].key == key && items[last-1].member.Name < name) {

@@ -36,8 +36,12 @@ func (l *link) applyElements(s *scan) error {
 		if err != nil {
 			return errors.Join(ErrProtocol, err)
 		}
-		if err := l.m.versionAhead(&c.Element, now); err != nil {
-			return err
+		// The clock would follow such a version. One that is further ahead the region refuses,
+		// and it must not keep the link down for that long.
+		if e := &c.Element; max(e.Stamp.UnixMilli(), e.LifeBegan())-now <= cache.DefaultMaxAhead.Milliseconds() {
+			if err := l.m.versionAhead(e, now); err != nil {
+				return err
+			}
 		}
 		rest = more
 		n++
@@ -249,8 +253,7 @@ func (l *link) applyChanges(s *scan) error {
 		}
 	}
 	p.met.Store(true)
-	l.ackDue.Store(true)
-	l.wake()
+	l.acknowledge()
 	return nil
 }
 

@@ -90,7 +90,10 @@ func (b *bypass) open(out netconn.BuffersWriter) {
 func (b *bypass) close() { b.open(nil) }
 
 // sendFrame is queueFrame, but writes the frame itself if no other is before it.
-func (l *link) sendFrame(f []byte) bool {
+func (l *link) sendFrame(f []byte) bool { return l.tryFrame(f) || l.queueFrame(f) }
+
+// tryFrame sends a frame if the write loop is idle.
+func (l *link) tryFrame(f []byte) bool {
 	b := &l.bypass
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -98,13 +101,26 @@ func (l *link) sendFrame(f []byte) bool {
 	first := len(l.queue) == 0
 	l.mu.Unlock()
 	if b.out == nil || !first {
-		return l.queueFrame(f)
+		return false
 	}
 	if l.m.counters.bytesOut.Add(int64(len(f))); !b.out.TryWrite(f) {
 		b.out = nil
 		l.wake()
 	}
 	return true
+}
+
+// acknowledge is called by the read loop. While more has arrived, the write loop sends one
+// acknowledgement for several frames.
+func (l *link) acknowledge() {
+	if l.in.Buffered() > 0 || !l.tryFrame(l.appendAck(make([]byte, 0, headerSize+8))) {
+		l.ackDue.Store(true)
+		l.wake()
+	}
+}
+
+func (l *link) appendAck(buf []byte) []byte {
+	return binary.BigEndian.AppendUint64(appendHeader(buf, frameAck, 8), l.peer.received.Load())
 }
 
 // small collects frames from the queue and the flags.
@@ -133,7 +149,7 @@ func (l *link) small(buf []byte, beat *time.Timer) []byte {
 		buf = l.asks(buf)
 	}
 	if l.ackDue.Swap(false) {
-		buf = binary.BigEndian.AppendUint64(appendHeader(buf, frameAck, 8), l.peer.received.Load())
+		buf = l.appendAck(buf)
 	}
 	if l.beatDue.Swap(false) {
 		buf = l.beat(buf, beat)

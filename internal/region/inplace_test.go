@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/fields"
 	"lateral/internal/collection"
 	"lateral/internal/testutil/lab"
 )
@@ -174,5 +175,22 @@ func TestReplicaChangesInPlaceAfterRemoveAll(t *testing.T) {
 	hash := hashOf("s", g.seed)
 	if e, _ := g.mem.shard(hash).find("s", uint32(hash)); !e.private() || e.share().(*collection.Collection).Checksum() != set.Checksum() {
 		t.Error("the replica has copied the set, or has another one")
+	}
+}
+
+// A Go program may put a hash that it has not derived from the one that it replaces.
+func TestReplicaJoinsAHashThatFollowsItsOwn(t *testing.T) {
+	for name, floor := range map[string]cache.Stamp{"other": at(0, 1), "first": {}} {
+		g := &rig{t: t, now: base}
+		g.Region, _ = New(Settings{Name: "test", MaxObjects: -1, Attr: cache.DefaultAttributes, Join: fields.Merge,
+			Auxiliaries: []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}}, &cache.Clock{Node: 2}, &g.digest)
+		older, newer := fields.FromVersions(at(0, 1), []fields.Version{{Name: "first"}}), fields.FromVersions(floor, []fields.Version{{Name: name}})
+		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "h", Value: older.Value(), Stamp: at(1, 1)})
+		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "h", Value: newer.Value(), Stamp: at(2, 1), Replaced: at(1, 1)})
+		e, _ := g.Get(base, "h")
+		h, _ := fields.Decode(e.Value.Bytes, e.Stamp)
+		if floor, all := h.Versions(); floor != at(0, 1) || all[0].Name != "first" || all[len(all)-1].Name != name {
+			t.Errorf("after a write of %s: floor %v, fields %v", name, floor, all)
+		}
 	}
 }

@@ -48,7 +48,7 @@ func (r *Region) Read(now int64, key string) (bytes string, held any, result Loo
 }
 
 // Borrow is Read for a caller that copies the bytes, after which a write can still reuse their
-// memory. With a Hit they are passed to use, perhaps under the shard's lock, instead of returned.
+// memory. With a Hit they are passed to use, perhaps under the shard's lock; ignore those returned.
 func (r *Region) Borrow(now int64, key string, use func(string)) (bytes string, held any, result Lookup) {
 	t := r.mem
 	if r.sampler.Load() != nil || t.policy == byMRU {

@@ -26,6 +26,7 @@ type shard struct {
 	hits, misses atomic.Uint64 // in the cache line that the lock has made exclusive
 	tick         atomic.Uint64 // last access time handed out
 	puts         uint64
+	_            [64]byte // every read writes the fields above, and only reads those below
 
 	index      []uint32 // cells, see cell; linear probing; a power of two long
 	chunks     []*chunk

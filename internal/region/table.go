@@ -36,11 +36,11 @@ type table struct {
 	seed       uint64
 	gone       gone
 	told       func(key string, at int64) // of the first access in each eighth of an idle time; nil: they are not needed
-	evicting   sync.Mutex                 // one at a time, else two that see one too many take two
-	nextShard  int                        // of evictCold; guarded by evicting
+	shards     []shard
+	traits     traitCache // also keeps what every read needs out of the cache line of the counters
 
-	traits    traitCache
-	shards    []shard
+	evicting  sync.Mutex   // one at a time, else two that see one too many take two
+	nextShard int          // of evictCold; guarded by evicting
 	elements  atomic.Int64 // Live
 	dead      atomic.Int64 // in any other state
 	traces    atomic.Int64 // of these: pushedOut

@@ -29,7 +29,7 @@ const (
 	gatherFrom = 16
 	// gatherMost is how many writes are sent together, so that a peer can apply them while the
 	// next are carried out.
-	gatherMost = 128
+	gatherMost = 512
 )
 
 // hold records a write to a region, which is sent to peers with others.

@@ -85,7 +85,8 @@ func warmMembers(all *collection.Collection, cmd *command, requests [][][]byte, 
 }
 
 func (c *client) editInSeries(kind collection.Kind, f func(*collection.Edit) (bad string)) bool {
-	done := c.series.editor.Edit(kind, func(e *collection.Edit) bool { return f(e) == "" })
+	// What a pop removes is copied into its answer while the shard is locked.
+	done := c.series.editor.Edit(kind, func(e *collection.Edit) bool { return f(e) == "" && e.Freed() <= collection.MaxMutable })
 	if c.series.declined = !done; done {
 		c.tally.hits++
 	}

@@ -76,3 +76,13 @@ func TestNoValueIsReadHalfWritten(t *testing.T) {
 	}, c.do("SET", "text", ""))
 	wg.Wait()
 }
+
+func TestBlockedReadSeesEachWriteOfASeries(t *testing.T) {
+	s := newSite(t, 1)
+	writer, reader := s.client(0, "2"), s.client(0, "2")
+	writer.words("XADD x 1-1 f v")
+	reader.send("XREAD", "BLOCK", "0", "STREAMS", "x", "$")
+	writer.blocked(1)
+	io.WriteString(writer, "XADD x MAXLEN 1 2-1 f v\r\nXADD x MAXLEN 1 3-1 f v\r\n")
+	reader.reads("[[x [[2-1 [f v]]]]]")
+}

@@ -102,3 +102,12 @@ func Fixed(v float64, decimals int) string {
 	}
 	return fmt.Sprintf("%.*f", decimals, v)
 }
+
+// Ratio is the median of the ratios within each round, since the speed of a shared machine drifts.
+func Ratio(a, b []float64) float64 {
+	all := make([]float64, min(len(a), len(b)))
+	for i := range all {
+		all[i] = a[i] / b[i]
+	}
+	return Median(all)
+}
