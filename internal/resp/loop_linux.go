@@ -51,6 +51,7 @@ type loop struct {
 	at, n  int // not handled yet: events[at:n]
 	busy   int // polls since the last empty one
 	muted  bool
+	crowd  crowd
 
 	gathered  gathered
 	submitted []*region // exact regions that have requests since the last drive
@@ -67,6 +68,7 @@ func (ls *loops) open() {
 			ls.f.c.Logger.Warn("epoll failed: each RESP client has its own goroutine", "error", err)
 			break
 		}
+		l.crowd.mayPause = runtime.GOMAXPROCS(0) > 1
 		ls.all = append(ls.all, l)
 		ls.wg.Go(l.run)
 	}
@@ -169,6 +171,9 @@ func (l *loop) poll(uintptr) bool {
 		return true
 	}
 	if l.n = int(n); n == 0 {
+		if l.crowd.pause(l.muted) {
+			return true
+		}
 		if l.busy = 0; l.muted {
 			l.mute(false)
 			return true // poll again: the kernel need not report what arrived just before
@@ -204,7 +209,7 @@ func (l *loop) client(fd int) *client {
 // turn reads what a client has sent and answers it. It returns false if another goroutine runs
 // the loop by then.
 func (l *loop) turn(c *client) bool {
-	if c.call.begun {
+	if l.crowd.served(c.sock); c.call.begun {
 		switch l.resume(c) {
 		case callSent:
 			return true

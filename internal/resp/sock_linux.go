@@ -26,6 +26,7 @@ type sock struct {
 	fd            int
 	local, remote net.Addr
 	reader        io.Reader // of waits; one goroutine reads at a time
+	lastTurn      uint64    // see crowd
 
 	mu       sync.Mutex // guards the fields below
 	waits    net.Conn
