@@ -79,7 +79,7 @@ func run(systems []system) error {
 		if c.err != nil {
 			return fmt.Errorf("%s: %w\n%s", s.name, c.err, c.tail())
 		}
-		measures, rows[0] = append(measures, m), append(rows[0], s.name)
+		measures, rows[0] = append(measures, c.settling(m)), append(rows[0], s.name)
 	}
 	for _, workload := range []string{"set", "lock"} {
 		for number := range strings.SplitSeq(*crowds, ",") {

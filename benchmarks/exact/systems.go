@@ -22,6 +22,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"lateral/benchmarks/internal/meter"
 	"lateral/benchmarks/internal/peer"
 )
 
@@ -64,6 +65,27 @@ func (c *cluster) launch(program, format string, args ...any) *peer.Process {
 func (c *cluster) stop() {
 	for _, p := range c.processes {
 		p.End()
+	}
+}
+
+// settling waits after each measurement, for up to three seconds, until the processes use little
+// CPU time. A JVM that still compiles or collects would slow down the next system.
+func (c *cluster) settling(m measure) measure {
+	cpu := func() (used time.Duration) {
+		for _, p := range c.processes {
+			used += meter.CPU(p.Cmd.Process.Pid)
+		}
+		return used
+	}
+	return func(workload string, clients int) (result, error) {
+		r, err := m(workload, clients)
+		for range 60 {
+			before := cpu()
+			if time.Sleep(50 * time.Millisecond); cpu()-before < 10*time.Millisecond {
+				break
+			}
+		}
+		return r, err
 	}
 }
 
