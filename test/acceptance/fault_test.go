@@ -190,6 +190,8 @@ func TestStaticOnly(t *testing.T) {
 	}
 	udp := s.Hosts[1].Capture(func(p lab.Packet) bool { return p.Proto == lab.UDP })
 	procs := s.runAll()
+	// The first host expects an endpoint only once that has dialled it.
+	s.mesh(s.Hosts[1], "--wait", "1m", "--nodes", "4")
 	s.complete(4, 7)
 	for _, h := range s.Hosts {
 		s.agree(h, procs)
