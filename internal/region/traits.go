@@ -3,7 +3,6 @@
 package region
 
 import (
-	"math/rand/v2"
 	"sync/atomic"
 	"unsafe"
 
@@ -47,7 +46,11 @@ func (c *traitCache) get(attr *cache.Attributes, writer cache.NodeID, x extra) *
 		}
 	}
 	t := &traits{attr: attr, writer: writer}
-	set[rand.IntN(len(set))].Store(t)
+	// First in, first out. Misses depend on addresses, so a random choice would change what a
+	// seeded simulation draws next.
+	for i, older := 0, t; i < len(set) && older != nil; i++ {
+		older = set[i].Swap(older)
+	}
 	return t
 }
 
