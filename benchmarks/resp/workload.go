@@ -52,7 +52,7 @@ var (
 	zset     = dataset{[]any{"ZADD", "myzset"}, func(i int, _ string) []any { return []any{i, numbered("element", i)} }}
 )
 
-// workloads are redis-benchmark's default list, whose collections have one key each, SET with EX,
+// workloads are redis-benchmark's default list (one key for each collection), SET with EX,
 // MGET of ten keys, and writes to many small collections.
 var workloads = []workload{
 	{"ping_inline", "", 1, nothing, steady},

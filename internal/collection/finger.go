@@ -97,8 +97,8 @@ func (n *node) descend(keys []uint64, fingers *[WarmAtOnce]Finger) {
 	runtime.KeepAlive(loaded)
 }
 
-// floor returns the index of the last item up to a key, or 0. It has no branch on the keys,
-// whose misprediction would cancel the loads of the searches that follow.
+// floor returns the index of the last item up to a key, or 0. It has no branch on the keys:
+// a misprediction would cancel the loads of the searches that follow.
 func (n *node) floor(key uint64) (i int) {
 	items := n.items
 	for size := len(items); size > 1; size -= size / 2 {

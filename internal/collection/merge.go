@@ -117,7 +117,7 @@ func (c *Collection) put(o owner, key uint64, m *Member) {
 	c.index(o, m)
 }
 
-// MaxMutable is the length of the longest value whose bytes a change in place may reuse.
+// MaxMutable is the length of the longest value that may be overwritten in place.
 const MaxMutable = 4 << 10
 
 // overwrite copies a member over its predecessor at the finger, if no reader has seen that.

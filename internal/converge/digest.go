@@ -35,7 +35,7 @@ func (s Sum) String() string {
 // A Digest summarises a replica. Its methods may be called concurrently.
 //
 // A write changes seven words in as many cache lines. So it is only queued, and a full queue or a
-// reader applies many writes at once, whose cache misses overlap and need no atomic operations.
+// reader applies many writes at once, with overlapping cache misses and no atomic operations.
 type Digest struct {
 	seed   uint64
 	queues [8]queue // by key, so that writers rarely meet

@@ -36,8 +36,8 @@ func (l *link) applyElements(s *scan) error {
 		if err != nil {
 			return errors.Join(ErrProtocol, err)
 		}
-		// The clock would follow such a version. One that is further ahead the region refuses,
-		// and it must not keep the link down for that long.
+		// A version up to DefaultMaxAhead in the future would advance this node's clock, so it ends
+		// the link. The region rejects a later one, which must not keep the link down until then.
 		if e := &c.Element; max(e.Stamp.UnixMilli(), e.LifeBegan())-now <= cache.DefaultMaxAhead.Milliseconds() {
 			if err := l.m.versionAhead(e, now); err != nil {
 				return err

@@ -186,7 +186,7 @@ func (l *link) takeFront(s *scan) error {
 	}
 	now := l.m.c.Now().UnixMilli()
 	if l.m.beyondSkew(cache.Stamp{Time: max(t, f, everywhere)}.UnixMilli() - now) {
-		return nil // a stable time in the future would purge new tombstones; the next heartbeat judges the clock
+		return nil // a stable time in the future would purge new tombstones; heartbeat checks the skew
 	}
 	l.m.frontier.Told(l.peer.id, f, everywhere)
 	if t != 0 && l.m.c.Clock != nil {
