@@ -4,7 +4,10 @@ package exact
 
 import (
 	"bytes"
+	"fmt"
 	"log/slog"
+	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -39,11 +42,51 @@ func TestEffectsAndSnapshotsGiveTheLeadersState(t *testing.T) {
 		fence = Fence(rep.Stamp)
 	}
 	b.Do(cache.Command{Op: cache.Remove, Key: "lock"})
-	if m.Apply(b.Effects()) != nil || restored.Restore(m.Snapshot()(nil)) != nil || !bytes.Equal(restored.Snapshot()(nil), b.state.appendSnapshot(nil)) {
+	if m.Apply(b.Effects()) != nil || restored.Restore(m.Snapshot()(nil)) != nil || !bytes.Equal(restored.Snapshot()(nil), b.state.whole().appendSnapshot(nil)) {
 		t.Error("the states differ")
 	}
 	if restored.Due(2000) || !restored.Due(2001) || restored.state.get("list").Value.Held.(*collection.Collection).Len() != 2 {
 		t.Error("the list has lost items or its lifetime")
+	}
+}
+
+// Whatever a batch has read of its own writes, the applied state says the same.
+func TestBatchSeesWhatIsApplied(t *testing.T) {
+	keys := []string{"a:1", "a:2", "b:1", "c"}
+	view := func(tx *Tx) (text string) {
+		for _, key := range keys {
+			if e := tx.state.get(key); e != nil {
+				text += fmt.Sprint(key, e.Value.Bytes, e.Stamp, e.Attr.MaxLife)
+			}
+		}
+		return fmt.Sprint(text, tx.Len(), tx.state.bytes, tx.state.last)
+	}
+	random, m := rand.New(rand.NewPCG(1, 2)), newMachine()
+	for now := int64(1000); now < 3000; now++ {
+		before, b := m.Snapshot()(nil), m.Begin(now).(batch)
+		for range random.IntN(6) {
+			c := cache.Command{Key: keys[random.IntN(len(keys))], Value: cache.Value{Bytes: strings.Repeat("v", random.IntN(9))},
+				Attr: &cache.Attributes{MaxLife: time.Duration(1+random.IntN(9)) * time.Millisecond, MaxIdle: -1},
+				Op:   []cache.Op{cache.Put, cache.Put, cache.PutIfAbsent, cache.Expire, cache.Take, cache.Remove, cache.Keys}[random.IntN(7)]}
+			if c.Op == cache.Remove && random.IntN(4) == 0 {
+				c.Key = "a:"
+			}
+			b.Atomically(func() {
+				if rep, err := b.Do(c); err != nil || c.Op == cache.Keys && rep.Count != b.Len() {
+					t.Errorf("%+v: %d of %d keys, %v", c, rep.Count, b.Len(), err)
+				}
+				if random.IntN(10) == 0 {
+					b.Abort(cache.ErrFull)
+				}
+			})
+		}
+		if !bytes.Equal(before, m.Snapshot()(nil)) {
+			t.Fatal("an uncommitted batch has changed the state")
+		}
+		want := view(b.Tx)
+		if err := m.Apply(bytes.Clone(b.Effects())); err != nil || view(m.Local()) != want {
+			t.Fatalf("at %d: %v\n%s\n%s", now, err, view(m.Local()), want)
+		}
 	}
 }
 

@@ -27,9 +27,14 @@ const scratchBytes = 64 << 10
 const expireBytes = 64 << 10
 
 func (m machine) Begin(now int64) consensus.Batch {
-	tx := &Tx{r: m.Region, state: m.clone(), now: now, effects: m.scratch[:0]}
-	for e := tx.state.expired(now); e != nil && len(tx.effects) < expireBytes; e = tx.state.expired(now) {
-		tx.expire(e)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	tx := &Tx{r: m.Region, state: newDraft(m.state, &m.mu), now: now, effects: m.scratch[:0]}
+	for e := range m.state.byEnd.Scan {
+		if int64(e.order) > now || len(tx.effects) >= expireBytes {
+			break
+		}
+		tx.expire(e.Element)
 	}
 	return batch{tx}
 }
@@ -37,7 +42,8 @@ func (m machine) Begin(now int64) consensus.Batch {
 func (m machine) Due(now int64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.state.expired(now) != nil
+	first, ok := m.state.byEnd.Min()
+	return ok && int64(first.order) <= now
 }
 
 func (m machine) Apply(effects []byte) error {

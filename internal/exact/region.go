@@ -70,7 +70,9 @@ func (r *Region) clone() *state {
 }
 
 // Local returns this member's copy, which may be stale, for reading.
-func (r *Region) Local() *Tx { return &Tx{r: r, state: r.clone(), now: r.Group.Now(), local: true} }
+func (r *Region) Local() *Tx {
+	return &Tx{r: r, state: newDraft(r.clone(), nil), now: r.Group.Now(), local: true}
+}
 
 // ReadsLocally reports whether reads are to use Local: the settings say so, and there is a copy.
 func (r *Region) ReadsLocally() bool {

@@ -86,14 +86,6 @@ func endOf(e *cache.Element) (entry, bool) {
 	return entry{uint64(at), e.Key, e}, ok
 }
 
-// expired returns an element whose lifetime has ended, or nil.
-func (s *state) expired(now int64) *cache.Element {
-	if first, ok := s.byEnd.Min(); ok && int64(first.order) <= now {
-		return first.Element
-	}
-	return nil
-}
-
 // remove carries out any kind of removal, and counts the elements.
 func (s *state) remove(op cache.Op, name string) (n int) {
 	switch {

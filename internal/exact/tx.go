@@ -16,7 +16,7 @@ import (
 // become one log entry.
 type Tx struct {
 	r       *Region
-	state   *state
+	state   draft
 	now     int64
 	effects []byte
 	local   bool  // it is never committed
@@ -34,7 +34,7 @@ func (tx *Tx) Now() int64 { return tx.now }
 func (tx *Tx) Ahead() int64 { return tx.now - tx.r.c.Group.Wall() }
 
 // Len counts the elements.
-func (tx *Tx) Len() int { return tx.state.byHash.Len() }
+func (tx *Tx) Len() int { return tx.state.count }
 
 // Written returns the size of the writes so far.
 func (tx *Tx) Written() int { return len(tx.effects) }
@@ -55,10 +55,11 @@ func (tx *Tx) Atomically(f func()) (err error) {
 			tx.Abort(fmt.Errorf("internal error: %v", v))
 		}
 		if err, tx.aborted = tx.aborted, nil; err != nil && len(tx.effects) > tx.begun && !tx.local {
-			tx.state, tx.effects = tx.r.clone(), tx.effects[:tx.begun]
-			if err := tx.state.apply(string(tx.effects), tx.r.c.Attr, nil); err != nil {
+			before := tx.r.clone()
+			if err := before.apply(string(tx.effects[:tx.begun]), tx.r.c.Attr, nil); err != nil {
 				panic(err)
 			}
+			tx.state, tx.effects = newDraft(before, nil), tx.effects[:tx.begun]
 		}
 	}()
 	f()
@@ -97,7 +98,7 @@ func (tx *Tx) live(key string) *cache.Element {
 
 func (tx *Tx) expire(e *cache.Element) {
 	tx.effects = appendEffect(tx.effects, effectExpired, cache.Remove, cache.Element{Key: e.Key, Stamp: e.Stamp})
-	tx.state.set(e.Key, nil)
+	tx.state.replace(e, nil)
 }
 
 // Get returns a live element and counts as an access to it.
@@ -107,23 +108,23 @@ func (tx *Tx) Get(key string) (cache.Element, bool) {
 		return cache.Element{}, false
 	}
 	if !e.Attr.Eternal && e.Attr.MaxIdle > 0 && e.Accessed < tx.now && !tx.local {
-		tx.store(effectTouch, *e, cache.Value{})
+		tx.store(effectTouch, e, *e, cache.Value{})
 	}
 	return *e, true
 }
 
-// store writes an element; sent is the value of its effect.
-func (tx *Tx) store(kind uint64, e cache.Element, sent cache.Value) {
+// store writes an element over old, which may be nil; sent is the value of its effect.
+func (tx *Tx) store(kind uint64, old *cache.Element, e cache.Element, sent cache.Value) {
 	e.Accessed = tx.now
 	effect := e
 	effect.Value = sent
 	tx.effects = appendEffect(tx.effects, kind, cache.Put, effect)
-	tx.state.set(e.Key, &e)
+	tx.state.replace(old, &e)
 }
 
 // Scan returns about n keys from a cursor on, and the next cursor, 0 at the end.
 func (tx *Tx) Scan(from uint64, n int) (keys []string, next uint64) {
-	tx.state.byHash.Ascend(entry{order: from}, func(e entry) bool {
+	tx.state.whole().byHash.Ascend(entry{order: from}, func(e entry) bool {
 		if len(keys) >= max(n, 1) && e.order != from {
 			next = e.order
 			return false
@@ -149,7 +150,8 @@ func (tx *Tx) Do(c cache.Command) (rep cache.Reply, err error) {
 	case c.Op == cache.Keys, c.Op == cache.GetMatching:
 		return tx.matching(c.Op, c.Pattern)
 	case c.Op == cache.RemoveAll, c.Op == cache.RemoveGroup, c.Op == cache.RemoveTag, c.Op == cache.Remove && cache.IsPrefix(c.Key):
-		rep.Stamp, rep.Count = tx.remove(c.Op, c.Key)
+		rep.Stamp = tx.logRemoval(c.Op, c.Key)
+		rep.Count = tx.state.removeMany(c.Op, c.Key)
 		rep.Found = rep.Count > 0
 	default:
 		rep, err = tx.write(&c, tx.live(c.Key))
@@ -180,17 +182,17 @@ func (tx *Tx) write(c *cache.Command, old *cache.Element) (rep cache.Reply, err 
 		return cache.Reply{Stamp: e.Stamp}, tx.put(e, old)
 	case cache.Take:
 		if rep.Found {
-			tx.remove(cache.Remove, c.Key)
+			tx.remove(old)
 		}
 		return rep, nil
 	case cache.Remove:
 		if rep.Found {
-			rep.Stamp, _ = tx.remove(cache.Remove, c.Key)
+			rep.Stamp = tx.remove(old)
 		}
 	case cache.Expire:
 		if rep.Found {
 			rep.Element.Attr = old.Attr.WithLife(&cache.Element{Attr: attr, Stamp: tx.stamp()})
-			tx.store(effectLife, rep.Element, cache.Value{})
+			tx.store(effectLife, old, rep.Element, cache.Value{})
 		}
 	default:
 		return cache.Reply{}, fmt.Errorf("an exact region does not support %s", c.Op)
@@ -198,10 +200,15 @@ func (tx *Tx) write(c *cache.Command, old *cache.Element) (rep cache.Reply, err 
 	return cache.Reply{Found: rep.Found, Stamp: rep.Stamp}, nil
 }
 
-func (tx *Tx) remove(op cache.Op, name string) (cache.Stamp, int) {
+func (tx *Tx) logRemoval(op cache.Op, name string) cache.Stamp {
 	s := tx.stamp()
 	tx.effects = appendEffect(tx.effects, effectPlain, op, cache.Element{Key: name, Stamp: s})
-	return s, tx.state.remove(op, name)
+	return s
+}
+
+func (tx *Tx) remove(e *cache.Element) cache.Stamp {
+	tx.state.replace(e, nil)
+	return tx.logRemoval(cache.Remove, e.Key)
 }
 
 func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
@@ -217,9 +224,9 @@ func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
 	case grows > 0 && tx.state.bytes+grows > c.MaxBytes:
 		return tx.Abort(fmt.Errorf("%w: it may hold %d bytes (MaxBytes)", cache.ErrFull, c.MaxBytes))
 	case delta != nil:
-		tx.store(effectDelta, e, delta.Value())
+		tx.store(effectDelta, old, e, delta.Value())
 	default:
-		tx.store(effectPlain, e, e.Value)
+		tx.store(effectPlain, old, e, e.Value)
 	}
 	return nil
 }
@@ -251,7 +258,7 @@ func (tx *Tx) matching(op cache.Op, pattern string) (rep cache.Reply, err error)
 	if err != nil {
 		return rep, err
 	}
-	for e := range tx.state.byHash.Scan {
+	for e := range tx.state.whole().byHash.Scan {
 		switch {
 		case !tx.lives(e.Element) || !matches(e.key):
 		case op == cache.Keys:

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package exact
+
+import (
+	"sync"
+
+	"lateral/cache"
+)
+
+// A draft is a state with uncommitted changes. Writing to a clone would copy a path of each tree
+// twice per batch, once here and once when the batch is applied. So changes of single keys are kept
+// in a map over the committed state, which does not change during a batch, and only a command that
+// walks over the keys makes a clone.
+type draft struct {
+	base    *state
+	shared  *sync.Mutex               // guards base if that is the committed state, else nil
+	changed map[string]*cache.Element // nil: removed
+	count   int
+	bytes   int64
+	last    uint64
+}
+
+// newDraft is called with shared held, if there is one.
+func newDraft(base *state, shared *sync.Mutex) draft {
+	return draft{base: base, shared: shared, count: base.byHash.Len(), bytes: base.bytes, last: base.last}
+}
+
+func (d *draft) get(key string) *cache.Element {
+	if e, ok := d.changed[key]; ok {
+		return e
+	}
+	if d.shared != nil {
+		d.shared.Lock()
+		defer d.shared.Unlock()
+	}
+	return d.base.get(key)
+}
+
+// replace puts e in place of old, which is what get returns for its key. One of them may be nil.
+func (d *draft) replace(old, e *cache.Element) {
+	if d.changed == nil {
+		d.changed = map[string]*cache.Element{}
+	}
+	d.bytes += sizeOf(e) - sizeOf(old)
+	if e == nil {
+		d.changed[old.Key] = nil
+		d.count--
+		return
+	}
+	if d.changed[e.Key], d.last = e, max(d.last, e.Stamp.Time, e.Attr.LifeFrom); old == nil {
+		d.count++
+	}
+}
+
+// whole returns a private state with all changes.
+func (d *draft) whole() *state {
+	if d.shared != nil {
+		d.shared.Lock()
+		d.base = d.base.clone()
+		d.shared.Unlock()
+	}
+	for key, e := range d.changed {
+		d.base.set(key, e)
+	}
+	d.base.last, d.shared, d.changed = d.last, nil, nil
+	return d.base
+}
+
+// removeMany is state.remove.
+func (d *draft) removeMany(op cache.Op, name string) int {
+	n := d.whole().remove(op, name)
+	*d = newDraft(d.base, nil)
+	return n
+}
