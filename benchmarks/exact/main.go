@@ -6,7 +6,7 @@
 //	go build -o /tmp/lateral ./cmd/lateral
 //	go run ./benchmarks/exact -lateral /tmp/lateral -hazelcast hazelcast-5.3.8.jar
 //
-// Each client has one connection and one key, and waits for every answer. Those of Redis are all at
+// Each client has one connection and its own keys, and waits for every answer. Those of Redis are all at
 // the primary, those of etcd are spread over three members, and Lateral is measured both ways.
 // Redis gets the command and WAIT 1 0 in one pipeline. etcd's
 // log is in -dir, which should be a tmpfs. Hazelcast is driven by its Java client, and its "set" is
@@ -30,17 +30,21 @@ import (
 
 var (
 	lateral   = flag.String("lateral", "lateral", "the program; empty leaves it out, as for the next three")
+	baseline  = flag.String("baseline", "", "another build of it, to measure too")
 	redisPath = flag.String("redis", "redis-server", "the program")
 	etcd      = flag.String("etcd", "etcd", "the program")
 	hazelcast = flag.String("hazelcast", "", "the jar of a version whose open edition has the CP subsystem")
 	parent    = flag.String("dir", "/dev/shm", "directory for temporary files")
 	duration  = flag.Duration("time", time.Second, "of each measurement")
+	warmUp    = flag.Duration("warm-up", 10*time.Second, "of each system, while a JVM compiles and heaps grow to their size")
 	rounds    = flag.Int("rounds", 5, "interleaved rounds, whose medians are reported; one more warms up")
 	only      = flag.String("only", "", "a part of the names of the rows to measure, such as set/48")
+	keys      = flag.Int("keys", 1, "of each client of Lateral, Redis and etcd, used in turn")
 	crowds    = flag.String("clients", "1,48,384", "numbers of concurrent clients")
 )
 
-// A result has operations per second, and the median and 99th percentile in µs.
+// A result has operations per second, and in µs the median, the 99th percentile and the CPU time
+// of all servers for one.
 type result []int64
 
 // A measure runs a workload, set or lock, for -time.
@@ -53,8 +57,9 @@ type system struct {
 
 func main() {
 	flag.Parse()
-	all := []system{{"Lateral, at the leader", *lateral, startAtLeader}, {"Lateral, spread", *lateral, startSpread},
-		{"Redis, WAIT 1", *redisPath, startRedis}, {"etcd", *etcd, startEtcd}, {"Hazelcast CP", *hazelcast, startHazelcast}}
+	all := []system{{"Redis, WAIT 1", *redisPath, startRedis}, {"Lateral, at the leader", *lateral, startAtLeader}, {"Lateral, spread", *lateral, startSpread},
+		{"baseline, at the leader", *baseline, startAtLeader}, {"baseline, spread", *baseline, startSpread},
+		{"etcd", *etcd, startEtcd}, {"Hazelcast CP", *hazelcast, startHazelcast}}
 	if err := run(slices.DeleteFunc(all, func(s system) bool { return s.program == "" })); err != nil {
 		log.Fatal(err)
 	}
@@ -64,17 +69,15 @@ func run(systems []system) error {
 	var measures []measure
 	rows := [][]string{{"Workload", "Clients"}}
 	for _, s := range systems {
-		c, err := newCluster()
+		c, err := newCluster(s.program)
 		if err != nil {
 			return err
 		}
 		defer os.RemoveAll(c.dir)
 		defer c.stop()
 		m := s.start(c)
-		for i := 0; i < *rounds*3 && c.err == nil; i++ { // a JVM compiles for that long
-			if _, c.err = m("set", 48); s.program != *hazelcast {
-				break
-			}
+		for began := time.Now(); c.err == nil && time.Since(began) < *warmUp; {
+			_, c.err = m("set", 48)
 		}
 		if c.err != nil {
 			return fmt.Errorf("%s: %w\n%s", s.name, c.err, c.tail())
@@ -97,12 +100,12 @@ func run(systems []system) error {
 			rows = append(rows, append([]string{workload, fmt.Sprint(clients)}, cells...))
 		}
 	}
-	fmt.Printf("%s\noperations per second (p50 / p99 in ms)\n\n%s", meter.Header(), meter.Table(rows))
+	fmt.Printf("%s\noperations per second, ratio to the first column by round (p50 / p99 in ms; CPU time of the servers per operation in µs)\n\n%s", meter.Header(), meter.Table(rows))
 	return nil
 }
 
 func interleave(measures []measure, workload string, clients int) (cells []string, err error) {
-	samples := make([][3][]float64, len(measures))
+	samples := make([][4][]float64, len(measures))
 	for range 1 + *rounds {
 		for i, m := range measures {
 			r, err := m(workload, clients)
@@ -115,13 +118,14 @@ func interleave(measures []measure, workload string, clients int) (cells []strin
 		}
 	}
 	for _, s := range samples {
-		cells = append(cells, fmt.Sprintf("%.0f (%.2f / %.1f)", meter.Median(s[0][1:]), meter.Median(s[1][1:])/1e3, meter.Median(s[2][1:])/1e3))
+		cells = append(cells, fmt.Sprintf("%.0f, %.2f × (%.2f / %.1f; %.0f)", meter.Median(s[0][1:]), meter.Ratio(s[0][1:], samples[0][0][1:]),
+			meter.Median(s[1][1:])/1e3, meter.Median(s[2][1:])/1e3, meter.Median(s[3][1:])))
 	}
 	return cells, nil
 }
 
 // A client performs one operation of a workload.
-type client func(workload string) error
+type client func(workload, key string) error
 
 // drive measures with clients of this process.
 func drive(connect func(id int) client) measure {
@@ -129,7 +133,7 @@ func drive(connect func(id int) client) measure {
 	return func(workload string, clients int) (result, error) {
 		for len(all) < clients {
 			c, began := connect(len(all)), time.Now()
-			for err := c("set"); err != nil; err = c("set") {
+			for err := c("set", "ready"); err != nil; err = c("set", "ready") {
 				if time.Sleep(100 * time.Millisecond); time.Since(began) > 30*time.Second {
 					return nil, err
 				}
@@ -141,7 +145,7 @@ func drive(connect func(id int) client) measure {
 		for i := range clients {
 			running.Go(func() {
 				for at := began; at.Sub(began) < *duration && errs[i] == nil; at = time.Now() {
-					errs[i] = all[i](workload)
+					errs[i] = all[i](workload, fmt.Sprint(workload, i, "/", len(took[i])%*keys))
 					took[i] = append(took[i], time.Since(at).Microseconds())
 				}
 			})

@@ -32,14 +32,15 @@ var value = strings.Repeat("v", 100)
 
 // A cluster is the processes of one system. The first ports are for clients, the others for peers.
 type cluster struct {
+	program   string
 	dir       string
 	ports     []int
 	processes []*peer.Process
 	err       error
 }
 
-func newCluster() (c *cluster, err error) {
-	c = &cluster{}
+func newCluster(program string) (c *cluster, err error) {
+	c = &cluster{program: program}
 	if c.ports, err = peer.FreePorts(2 * members); err == nil {
 		c.dir, err = os.MkdirTemp(*parent, "exact")
 	}
@@ -78,14 +79,19 @@ func (c *cluster) settling(m measure) measure {
 		return used
 	}
 	return func(workload string, clients int) (result, error) {
+		before := cpu()
 		r, err := m(workload, clients)
+		if err != nil {
+			return nil, err
+		}
+		r = append(r, int64(float64((cpu()-before).Microseconds())/(float64(r[0])*duration.Seconds())))
 		for range 60 {
-			before := cpu()
+			before = cpu()
 			if time.Sleep(50 * time.Millisecond); cpu()-before < 10*time.Millisecond {
 				break
 			}
 		}
-		return r, err
+		return r, nil
 	}
 }
 
@@ -97,13 +103,13 @@ jcs.auxiliary.LTCP.attributes.TcpListenerHost=127.0.0.1
 jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d
 jcs.auxiliary.LTCP.attributes.TcpServers=%s
 `, c.ports[members+i], c.addr(members+(i+1)%members)))
-		c.launch(*lateral, "run --service n%[1]d --config %[2]s/%[1]d.ccf --runtime-dir %[2]s/run --resp %[3]s --resp-map 0=X", i, c.dir, c.addr(i))
+		c.launch(c.program, "run --service n%[1]d --config %[2]s/%[1]d.ccf --runtime-dir %[2]s/run --resp %[3]s --resp-map 0=X", i, c.dir, c.addr(i))
 	}
 }
 
 func startSpread(c *cluster) measure {
 	startLateral(c)
-	return drive(func(id int) client { return respClient(c.addr(id%members), id, false) })
+	return drive(func(id int) client { return respClient(c.addr(id%members), false) })
 }
 
 func startAtLeader(c *cluster) measure {
@@ -114,21 +120,21 @@ func startAtLeader(c *cluster) measure {
 			c.err = errors.Join(c.err, errors.New("no leader was elected"))
 			return nil
 		}
-		out, _ := exec.Command(*lateral, "mesh", "--runtime-dir", filepath.Join(c.dir, "run")).Output()
+		out, _ := exec.Command(c.program, "mesh", "--runtime-dir", filepath.Join(c.dir, "run")).Output()
 		leader = regexp.MustCompile(`leader \S+/n(\d)`).FindSubmatch(out)
 	}
-	return drive(func(id int) client { return respClient(c.addr(int(leader[1][0]-'0')), id, false) })
+	return drive(func(id int) client { return respClient(c.addr(int(leader[1][0]-'0')), false) })
 }
 
 func startRedis(c *cluster) measure {
 	for i, role := range []string{"", fmt.Sprint("replicaof 127.0.0.1 ", c.ports[0])} {
 		c.write(fmt.Sprint(i, ".conf"), fmt.Sprintf("bind 127.0.0.1\nport %d\ndir %s\nlogfile log\nsave \"\"\nrepl-diskless-sync-delay 0\n%s\n", c.ports[i], c.dir, role))
-		c.launch(*redisPath, "%s/%d.conf", c.dir, i)
+		c.launch(c.program, "%s/%d.conf", c.dir, i)
 	}
-	return drive(func(id int) client { return respClient(c.addr(0), id, true) })
+	return drive(func(id int) client { return respClient(c.addr(0), true) })
 }
 
-func respClient(addr string, id int, wait bool) client {
+func respClient(addr string, wait bool) client {
 	ctx, conn := context.Background(), redis.NewClient(&redis.Options{Addr: addr, Protocol: 2, MaxRetries: -1})
 	do := func(args ...any) error {
 		p := conn.Pipeline()
@@ -138,8 +144,7 @@ func respClient(addr string, id int, wait bool) client {
 		_, err := p.Exec(ctx)
 		return err
 	}
-	return func(workload string) error {
-		key := fmt.Sprint(workload, id)
+	return func(workload, key string) error {
 		if workload == "set" {
 			return do("SET", key, value)
 		}
@@ -149,15 +154,15 @@ func respClient(addr string, id int, wait bool) client {
 
 func startEtcd(c *cluster) measure {
 	for i := range members {
-		c.launch(*etcd, "--name n%[1]d --data-dir %[2]s/%[1]d --listen-client-urls http://%[3]s --advertise-client-urls http://%[3]s --listen-peer-urls http://%[4]s "+
+		c.launch(c.program, "--name n%[1]d --data-dir %[2]s/%[1]d --listen-client-urls http://%[3]s --advertise-client-urls http://%[3]s --listen-peer-urls http://%[4]s "+
 			"--initial-advertise-peer-urls http://%[4]s --initial-cluster n0=http://%[5]s,n1=http://%[6]s,n2=http://%[7]s", i, c.dir, c.addr(i), c.addr(members+i), c.addr(3), c.addr(4), c.addr(5))
 	}
-	return drive(func(id int) client { return etcdClient(c.addr(id%members), id) })
+	return drive(func(id int) client { return etcdClient(c.addr(id % members)) })
 }
 
 // etcdClient speaks gRPC without etcd's client module. Its lock is a put and a delete, which is
 // less work than etcd's own lock.
-func etcdClient(addr string, id int) client {
+func etcdClient(addr string) client {
 	var h2c http.Protocols
 	h2c.SetUnencryptedHTTP2(true)
 	conn := http.Client{Transport: &http.Transport{Protocols: &h2c}, Timeout: 10 * time.Second}
@@ -177,8 +182,7 @@ func etcdClient(addr string, id int) client {
 		}
 		return err
 	}
-	return func(workload string) error {
-		key := fmt.Sprint(workload, id)
+	return func(workload, key string) error {
 		if err := call("Put", key, value); err != nil || workload == "set" {
 			return err
 		}
