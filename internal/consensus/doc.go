@@ -32,5 +32,6 @@
 // real time, and only the first leader reads a wall clock.
 //
 // founding.go has the rules for the first group and for recovery, voters.go those for membership,
-// witness.go those for a voter without data. traffic.go and drive.go spare messages and wake-ups.
+// witness.go those for a voter without data. traffic.go, outbox.go and drive.go spare messages and
+// wake-ups.
 package consensus

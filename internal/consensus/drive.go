@@ -25,6 +25,7 @@ const (
 	maxPending  = 256 << 20 // bytes of queued messages beyond which others are dropped
 	inlineBytes = 256 << 10 // of queued messages beyond which only Run handles them
 	inlineSteps = 4         // after which a caller leaves the rest to Run
+	fewRequests = 16        // in a step; more keep the processor busy without Config.Expect
 )
 
 // enqueue must be followed by Drive or poke. size is that of messages.
@@ -86,7 +87,7 @@ func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 		return false
 	}
 	m := g.m
-	m.quickOnly, m.postponed = true, false
+	m.quickOnly, m.postponed, m.requests.moved = true, false, 0
 	for _, e := range g.events {
 		switch {
 		case e.message != nil:
@@ -109,6 +110,10 @@ func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 		m.quickOnly, m.postponed = false, false
 		m.advance()
 		g.out.flush()
+	}
+	// A goroutine in Do may have just been woken, and needs this processor.
+	if n := m.requests.moved; n > 0 && n <= fewRequests && m.Expect != nil && g.awaiting.Load() == 0 {
+		m.Expect()
 	}
 	g.clock.Store(int64(m.clock))
 	if m.leaving && m.left() {

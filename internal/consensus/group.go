@@ -20,6 +20,7 @@ type Group struct {
 	log       *slog.Logger
 	started   time.Time
 	clock     atomic.Int64 // the member's groupClock
+	awaiting  atomic.Int64 // goroutines in await
 	status    atomic.Pointer[cache.ExactStatus]
 	busy      atomic.Pointer[[]message] // for keepAlive, replaced at each tick
 	wake      chan struct{}
@@ -47,7 +48,7 @@ const (
 func New(c Config, t Transport, log *slog.Logger) *Group {
 	g := &Group{out: outbox{transport: t}, log: log, started: time.Now(), wake: make(chan struct{}, 1), left: make(chan struct{}), done: make(chan struct{})}
 	g.closeLeft = sync.OnceFunc(func() { close(g.left) })
-	g.m = newMember(c, environment{send: g.out.add, keepLog: keepLog, loggedReads: loggedReads, rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+	g.m = newMember(c, environment{send: g.out.add, hurry: g.out.hurry, keepLog: keepLog, loggedReads: loggedReads, rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		monotonic: func() time.Duration { return time.Since(g.started) }})
 	g.status.Store(new(g.m.status()))
 	return g
@@ -63,7 +64,7 @@ func (g *Group) Run(ctx context.Context) {
 	g.out.ctx, g.out.timer = ctx, held
 	g.turn.Unlock()
 	for {
-		tick, release := false, false
+		tick := false
 		select {
 		case <-g.done:
 			return
@@ -71,15 +72,12 @@ func (g *Group) Run(ctx context.Context) {
 		case <-ticker.C:
 			tick = true
 		case <-held.C:
-			release = true
 		case <-g.wake:
 			runtime.Gosched() // clients that are about to add a request go first
 		}
 		g.turn.Lock()
 		if ctx.Err() != nil {
 			g.stopLocked(cache.ErrClosed)
-		} else if release {
-			g.out.release()
 		}
 		g.stepLocked(false, tick)
 		g.turn.Unlock()
@@ -135,7 +133,8 @@ func (g *Group) publish() {
 
 // Receive takes a packet of another process and keeps its bytes. It does not block.
 func (g *Group) Receive(from Addr, packet []byte) error {
-	events, err := decodePacket(make([]event, 0, 8), from, packet)
+	var space [8]event
+	events, err := decodePacket(space[:0], from, packet)
 	g.enqueue(len(packet), events...)
 	g.Drive()
 	return err
@@ -166,6 +165,8 @@ func (g *Group) await(ctx context.Context, begin func(done func([]byte, error)) 
 		err   error
 	}
 	answered := make(chan result, 1)
+	g.awaiting.Add(1)
+	defer g.awaiting.Add(-1)
 	if err := g.enqueue(0, begin(func(reply []byte, err error) { answered <- result{reply, err} })); err != nil {
 		return nil, err
 	}

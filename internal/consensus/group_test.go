@@ -33,6 +33,7 @@ type echo struct {
 	trio    *trio
 	addr    Addr
 	applied atomic.Int64
+	expects atomic.Int64
 }
 
 func (e *echo) Send(to Addr, packet []byte) bool {
@@ -70,7 +71,7 @@ func inTrio(t *testing.T, test func(t *testing.T, c *trio, a, b *echo)) {
 		c := &trio{gate: make(chan struct{}), stop: stop}
 		for i := range Addr(3) {
 			e := &echo{trio: c, addr: i + 1}
-			e.Group = New(Config{Addr: e.addr, Host: fmt.Sprint(i), Founders: 3, Machine: e, Wall: func() int64 { return 1e12 },
+			e.Group = New(Config{Addr: e.addr, Host: fmt.Sprint(i), Founders: 3, Machine: e, Expect: func() { e.expects.Add(1) }, Wall: func() int64 { return 1e12 },
 				Peers: func() ([]Addr, bool) { return []Addr{(i+1)%3 + 1, (i+2)%3 + 1}, true }}, e, slog.New(slog.DiscardHandler))
 			c.members[i] = e
 		}
@@ -95,6 +96,22 @@ func TestWriteTakesThreePackets(t *testing.T) {
 		}
 		if time.Sleep(3 * holdTime); b.applied.Load() != 10 {
 			t.Errorf("the other follower has %d of 10 writes", b.applied.Load())
+		}
+	})
+}
+
+func TestExpectFollowsFewRequestsOnly(t *testing.T) {
+	inTrio(t, func(t *testing.T, c *trio, a, _ *echo) {
+		for range fewRequests + 1 {
+			a.Submit([]byte("x"), func([]byte, error) {})
+		}
+		a.Drive()
+		synctest.Wait()
+		if n := a.expects.Load(); n != 0 || a.applied.Load() != 1 {
+			t.Errorf("%d calls after heartbeats and a large batch; %d batches", n, a.applied.Load())
+		}
+		if must(<-a.ask("x")); a.expects.Load() == 0 {
+			t.Error("no call after a single request")
 		}
 	})
 }

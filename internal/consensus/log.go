@@ -154,9 +154,12 @@ func (m *member) apply(e *pb.Entry) {
 	}
 }
 
+// applyBatch returns replies that are valid until its next call.
 func (m *member) applyBatch(e *pb.Entry) (now int64, replies []item) {
 	r := reader{rest: e.GetData()}
-	now, replies = int64(r.number()), r.items()
+	clear(m.requests.applied)
+	now, replies = int64(r.number()), r.items(m.requests.applied[:0])
+	m.requests.applied = replies
 	must(r.err)
 	must(m.Machine.Apply(r.rest))
 	return now, replies

@@ -56,11 +56,15 @@ type Config struct {
 	// Peers returns the linked processes that take part, and whether every process that
 	// discovery has found is linked.
 	Peers func() (linked []Addr, complete bool)
+	// Expect, if not nil, is called when a few clients wait for each answer, so that the next packet
+	// or request is due within microseconds. It must not block.
+	Expect func()
 }
 
 // environment is what differs between Group and the simulator.
 type environment struct {
 	send      func(to Addr, m *message)
+	hurry     func() // sends what send has gathered, before the step ends
 	monotonic func() time.Duration
 	rand      *rand.Rand
 	keepLog   int // bytes of applied entries kept for members that lag
@@ -296,7 +300,10 @@ func (m *member) handle(rd raft.Ready) {
 	for _, out := range rd.Messages {
 		m.postRaft(out)
 	}
-	m.log.captured = nil
+	if m.log.captured = nil; len(rd.Entries) > 0 { // peers work on while this member applies
+		m.forward()
+		m.hurry()
+	}
 	for _, e := range rd.CommittedEntries {
 		m.apply(e)
 	}

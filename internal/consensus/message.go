@@ -6,9 +6,9 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
+	"slices"
 
 	pb "go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // Wire numbers: only append.
@@ -28,7 +28,10 @@ type message struct {
 	raft   *pb.Message
 	state  func([]byte) []byte // appends the data of raft's snapshot
 	items  []item
-	lazy   bool // no request waits for it; not encoded
+
+	// Not encoded.
+	lazy     bool // an append for which no request waits
+	extended bool // see extend
 }
 
 // An item is a request or its reply.
@@ -67,8 +70,7 @@ func (m *message) append(b []byte) []byte {
 		must(err)
 		return append(b, text...)
 	case kindRaft:
-		b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(appendNumbers(b, uint64(proto.Size(m.raft))), m.raft)
-		if must(err); m.state != nil {
+		if b = appendRaft(b, m.raft); m.state != nil {
 			b = m.state(b)
 		}
 		return b
@@ -88,12 +90,11 @@ func decode(b []byte) (*message, error) {
 		m.beacon = &beacon{}
 		err = json.Unmarshal(r.rest, m.beacon)
 	case kindRaft:
-		m.raft = &pb.Message{}
-		if err = proto.Unmarshal(r.bytes(), m.raft); m.raft.Snapshot != nil {
+		if m.raft, err = decodeRaft(r.bytes()); m.raft.Snapshot != nil {
 			m.raft.Snapshot.Data = r.rest
 		}
 	case kindRequests, kindReplies, kindBusy:
-		m.items = r.items()
+		m.items = r.items(nil)
 	default:
 		err = errMalformed
 	}
@@ -126,9 +127,10 @@ func (r *reader) bytes() (b []byte) {
 	return b
 }
 
-func (r *reader) items() []item {
+// items appends to a slice.
+func (r *reader) items(items []item) []item {
 	n := r.number()
-	items := make([]item, 0, min(n, 256))
+	items = slices.Grow(items, int(min(n, 256)))
 	for ; n > 0 && r.err == nil; n-- {
 		items = append(items, item{r.number(), r.number(), r.number(), r.bytes()})
 	}

@@ -48,8 +48,8 @@ type outbox struct {
 	transport Transport
 	ctx       context.Context // of Run
 	packets   []packet        // beyond its length are buffers for reuse
-	holding   bool            // timer runs
-	timer     *time.Timer     // release is due
+	timer     *time.Timer     // for a flush
+	due       time.Time       // of the timer
 	streams   sync.WaitGroup
 	streaming sync.Map // addresses to which a packet without items is being streamed
 }
@@ -57,13 +57,15 @@ type outbox struct {
 type packet struct {
 	to     Addr
 	data   []byte
+	held   *message // a lazy append that follows data, and may still be extended
+	size   int      // of its entries
 	urgent bool
-	aged   bool // it has been through a release
-	items  bool // it has requests or replies, which nothing repeats
+	since  time.Time // of the first flush that held it
+	items  bool      // it has requests or replies, which nothing repeats
 }
 
 const (
-	holdTime    = 2 * time.Millisecond // between releases; a lazy message waits for two at most
+	holdTime    = 4 * time.Millisecond // after which a flush sends a lazy message
 	packetBytes = 64 << 10             // from which a packet is sent at once
 )
 
@@ -78,39 +80,67 @@ func (o *outbox) add(to Addr, msg *message) {
 		o.packets = slices.Grow(o.packets, 1)[:i+1]
 	}
 	p := &o.packets[i]
-	*p = packet{to, appendToPacket(p.data, msg), p.urgent || !msg.lazy, p.aged, p.items || len(msg.items) > 0}
-	if len(p.data) >= packetBytes {
+	p.to, p.urgent, p.items = to, p.urgent || !msg.lazy, p.items || len(msg.items) > 0
+	if p.held == nil || !p.held.extend(msg) {
+		p.encodeHeld()
+		p.held = msg
+	}
+	for _, e := range msg.raft.GetEntries() {
+		p.size += len(e.Data)
+	}
+	if !msg.lazy {
+		p.encodeHeld()
+	}
+	if len(p.data)+p.size >= packetBytes {
 		o.send(i)
 	}
 }
 
-// flush sends the urgent packets.
-func (o *outbox) flush() {
-	for i, p := range slices.Backward(o.packets) {
-		if p.urgent {
-			o.send(i)
-		}
-	}
-	if len(o.packets) > 0 && !o.holding {
-		o.holding = true
-		o.timer.Reset(holdTime)
+func (p *packet) encodeHeld() {
+	if p.held != nil {
+		p.data, p.held, p.size = appendToPacket(p.data, p.held), nil, 0
 	}
 }
 
-// release makes the packets urgent that were there at the last release. Under load none gets so old.
-func (o *outbox) release() {
-	o.holding = false
-	for i := range o.packets {
-		p := &o.packets[i]
-		p.urgent, p.aged = p.aged, true
+// hurry sends the urgent packets.
+func (o *outbox) hurry() {
+	for i := len(o.packets) - 1; i >= 0; i-- {
+		if o.packets[i].urgent {
+			o.send(i)
+		}
+	}
+}
+
+// flush ends a step. The timer is set a little later than a held packet is due: under load another
+// step comes first and postpones it, so that no thread is woken.
+func (o *outbox) flush() {
+	if o.hurry(); len(o.packets) == 0 {
+		return
+	}
+	now := time.Now()
+	oldest := now
+	for i := len(o.packets) - 1; i >= 0; i-- {
+		switch p := &o.packets[i]; {
+		case p.since.IsZero():
+			p.since = now
+		case now.Sub(p.since) >= holdTime:
+			o.send(i)
+		case p.since.Before(oldest):
+			oldest = p.since
+		}
+	}
+	if due := oldest.Add(holdTime + holdTime/4); len(o.packets) > 0 && !due.Equal(o.due) {
+		o.due = due
+		o.timer.Reset(due.Sub(now))
 	}
 }
 
 func (o *outbox) send(i int) {
-	p, last := o.packets[i], len(o.packets)-1
+	p, last := &o.packets[i], len(o.packets)-1
+	p.encodeHeld()
 	var spare []byte
-	if !o.transport.Send(p.to, p.data) {
-		o.stream(p.to, p.items, func() []byte { return p.data })
+	if data := p.data; !o.transport.Send(p.to, data) {
+		o.stream(p.to, p.items, func() []byte { return data })
 	} else {
 		spare = p.data[:0]
 	}

@@ -26,10 +26,13 @@ type requests struct {
 	// gathering holds further requests back until the leader's next entry or heartbeat. They could
 	// not be executed before that entry is acknowledged, and share a packet with the acknowledgement.
 	gathering bool
+	moved     int    // the most requests that this step has sent, executed or applied at once
+	applied   []item // the replies in the last entry
 
 	// Of the leader.
 	queue    []item
 	proposed proposal
+	logged   []item // room for the replies of a batch
 }
 
 // A proposal is the batch that awaits its commit.
@@ -78,9 +81,11 @@ func (m *member) forward() {
 	}
 	// Waiting for the next requests of clients that were just answered gains 5 % of throughput, and
 	// costs milliseconds when they do not come.
-	r.gathering = true
-	items := make([]item, 0, len(r.unsent))
-	size := 0
+	r.gathering, r.moved = true, max(r.moved, len(r.sent)+len(r.unsent))
+	items, size := r.queue, 0
+	if !m.leads() {
+		items = make([]item, 0, len(r.unsent))
+	}
 	for i, c := range r.unsent {
 		select {
 		case <-c.gone:
@@ -91,7 +96,9 @@ func (m *member) forward() {
 			items = append(items, item{m.id, m.term, c.attempt, c.request})
 			size += len(c.request)
 		}
-		if size >= batchBytes || i == len(r.unsent)-1 {
+		if m.leads() {
+			r.queue = items
+		} else if size >= batchBytes || i == len(r.unsent)-1 {
 			m.post(m.leader, &message{kind: kindRequests, items: items})
 			items, size = nil, 0
 		}
@@ -140,6 +147,7 @@ func (m *member) repeatSent() {
 
 func (m *member) answer(replies []item) {
 	r := &m.requests
+	r.moved = max(r.moved, len(replies))
 	for _, reply := range replies {
 		if reply.origin != m.id {
 			continue
@@ -202,8 +210,7 @@ func (m *member) execute() {
 	r, now := &m.requests, m.now()
 	batch := m.Machine.Begin(now)
 	var reads []item
-	logged := make([]item, 0, len(r.queue))
-	size := 0
+	logged, size := r.logged, 0
 	for _, q := range r.queue {
 		var wrote bool
 		if q.data, wrote = batch.Execute(q.data); wrote || q.origin != m.id && len(q.data) < m.loggedReads {
@@ -217,7 +224,9 @@ func (m *member) execute() {
 	}
 	n := len(reads) + len(logged)
 	r.proposed = proposal{m.term, m.applied + 1, reads, m.awaited(r.queue[:n]), m.deciding()}
-	r.queue = slices.Delete(r.queue, 0, n)
+	r.queue, r.moved = slices.Delete(r.queue, 0, n), max(r.moved, len(r.queue))
 	entry := binary.AppendUvarint(make([]byte, 0, 16+itemsSize(logged)+len(batch.Effects())), uint64(now))
 	must(m.raft.Propose(append(appendItems(entry, logged), batch.Effects()...)))
+	clear(logged)
+	r.logged = logged[:0]
 }

@@ -46,6 +46,7 @@ type process struct {
 	slot   int
 	paused time.Duration // until
 	skew   int64
+	held   [9]*message // by slot: the last one sent, if it was lazy
 }
 
 type step struct {
@@ -131,7 +132,7 @@ func (w *world) start(slot int) {
 			}
 			return linked, true
 		}}, environment{rand: w.rand, keepLog: w.keepLog, loggedReads: loggedReads * w.rand.IntN(2), monotonic: func() time.Duration { return w.now - born },
-		send: func(to Addr, m *message) { w.send(p, to, m) }})
+		send: func(to Addr, m *message) { w.send(p, to, m) }, hurry: func() {}})
 	w.procs[slot] = p
 	var tick func()
 	tick = func() { p.advance(); p.tick(); w.on(p, tickInterval, tick) }
@@ -143,7 +144,12 @@ func (w *world) send(from *process, addr Addr, m *message) {
 	if to == nil || to.Addr != addr || w.cut[from.slot][to.slot] || w.rand.Float64() < w.lossy/4 {
 		return
 	}
-	if m.state != nil || w.rand.IntN(64) == 0 { // encoding all would double the time
+	if held := from.held[to.slot]; held != nil && held.extend(m) {
+		return
+	}
+	if from.held[to.slot] = nil; m.lazy { // as in an outbox
+		from.held[to.slot] = m
+	} else if m.state != nil || w.rand.IntN(64) == 0 { // encoding all would double the time
 		var err error
 		m, err = decode(m.append(nil))
 		must(err)
@@ -155,7 +161,10 @@ func (w *world) send(from *process, addr Addr, m *message) {
 	if share := w.rand.Float64(); share < w.lossy || m.items != nil && share < 3*w.lossy {
 		delay = w.upTo(1500 * time.Millisecond)
 	}
-	w.on(to, delay, func() { to.receive(m) })
+	w.on(to, delay, func() {
+		m.lazy = false
+		to.receive(m)
+	})
 }
 
 // isolate cuts the slots off from all others.
@@ -300,7 +309,7 @@ func (m *machine) Snapshot() func([]byte) []byte {
 
 func (m *machine) Restore(b []byte) error {
 	r := reader{rest: b}
-	m.counter, m.holder, m.batches, m.ms, m.at, m.wrote = r.number(), r.number(), r.number(), r.number(), r.number(), r.items()
+	m.counter, m.holder, m.batches, m.ms, m.at, m.wrote = r.number(), r.number(), r.number(), r.number(), r.number(), r.items(nil)
 	m.queue = string(r.rest)
 	return nil
 }

@@ -5,6 +5,7 @@ package mesh
 import (
 	"context"
 	"slices"
+	"sync"
 	"unsafe"
 
 	"lateral/cache"
@@ -62,8 +63,9 @@ func (m *Mesh) AllLinked() bool {
 	})
 }
 
-func (x ExactLink) frame(kind byte, data []byte) []byte {
-	b := make([]byte, headerSize, headerSize+3+len(x.region)+len(data))
+// frame overwrites b.
+func (x ExactLink) frame(b []byte, kind byte, data []byte) []byte {
+	b = slices.Grow(b[:0], headerSize+3+len(x.region)+len(data))[:headerSize]
 	b = append(appendText(append(b, kind), x.region), data...)
 	appendHeader(b[:0], frameExact, len(b)-headerSize)
 	return b
@@ -71,8 +73,16 @@ func (x ExactLink) frame(kind byte, data []byte) []byte {
 
 // Send writes or queues a message, unless it is too large or the queue is full.
 func (x ExactLink) Send(message []byte) bool {
-	return len(message) <= exactPart && x.l.sendFrame(x.frame(exactWhole, message))
+	if len(message) > exactPart {
+		return false
+	}
+	f := exactFrames.Get().(*[]byte)
+	defer exactFrames.Put(f)
+	*f = x.frame(*f, exactWhole, message)
+	return x.l.tryFrame(*f) || x.l.queueFrame(slices.Clone(*f))
 }
+
+var exactFrames = sync.Pool{New: func() any { return new([]byte) }}
 
 // Stream sends a message in parts, between which other frames pass.
 func (x ExactLink) Stream(ctx context.Context, message []byte) {
@@ -94,7 +104,7 @@ func (x ExactLink) Stream(ctx context.Context, message []byte) {
 
 func (x ExactLink) sendPart(ctx context.Context, kind byte, part []byte) bool {
 	select {
-	case x.l.bulk <- x.frame(kind, part):
+	case x.l.bulk <- x.frame(nil, kind, part):
 		x.l.wake()
 		return true
 	case <-x.l.done:

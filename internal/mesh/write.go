@@ -89,10 +89,7 @@ func (b *bypass) open(out netconn.BuffersWriter) {
 
 func (b *bypass) close() { b.open(nil) }
 
-// sendFrame is queueFrame, but writes the frame itself if no other is before it.
-func (l *link) sendFrame(f []byte) bool { return l.tryFrame(f) || l.queueFrame(f) }
-
-// tryFrame sends a frame if the write loop is idle.
+// tryFrame sends a frame if the write loop is idle. It does not keep f.
 func (l *link) tryFrame(f []byte) bool {
 	b := &l.bypass
 	b.mu.Lock()

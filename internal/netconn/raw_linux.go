@@ -10,6 +10,8 @@ import (
 	"slices"
 	"syscall"
 	"unsafe"
+
+	"lateral/internal/busypoll"
 )
 
 // Raw returns a connection's reader and writer, each for one goroutine at a time. For a plain
@@ -53,6 +55,9 @@ func newVectored(conn syscall.RawConn, call uintptr, name string) *vectored {
 		n, errno := uintptr(0), syscall.EINTR
 		for errno == syscall.EINTR {
 			n, _, errno = syscall.RawSyscall(call, fd, uintptr(unsafe.Pointer(&v.vectors[0])), uintptr(len(v.vectors)))
+		}
+		if errno == syscall.EAGAIN && call == syscall.SYS_READV {
+			busypoll.Wait(int(fd))
 		}
 		if errno == 0 {
 			v.n = int(n)

@@ -15,6 +15,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/busypoll"
 	"lateral/internal/consensus"
 	"lateral/internal/exact"
 	"lateral/internal/mesh"
@@ -49,7 +50,7 @@ func (n *Node) makeExact(c *ccf.Region) (b *Region, err error) {
 	x.Region = exact.New(exact.Config{Name: c.Name, MaxObjects: c.MaxObjects, MaxBytes: cmp.Or(c.MaxBytes, ccf.MaxExactBytes), Attr: b.attr, LocalReads: c.LocalReads,
 		Check: b.Check, Notify: b.Notify, Transport: x, Log: n.log.With("region", c.Name),
 		Group: consensus.Config{Addr: consensus.AddrOf(n.clock.Node), Host: n.host, Service: n.service, Founders: c.Founders, Witness: c.Witness,
-			Wall: func() int64 { return n.now() - n.Ahead() }, Peers: x.peers}})
+			Wall: func() int64 { return n.now() - n.Ahead() }, Peers: x.peers, Expect: busypoll.Expect}})
 	return b, nil
 }
 

@@ -4,6 +4,7 @@ package resp
 
 import (
 	"encoding/binary"
+	"unsafe"
 
 	"lateral/cache"
 	"lateral/internal/valuecodec"
@@ -60,8 +61,12 @@ func appendArgs(b []byte, args [][]byte) []byte {
 	return appendList(b, args, func(b, arg []byte) []byte { return valuecodec.AppendText(b, text(arg)) })
 }
 
+// readArgs returns views of the reader's text. Commands do not change their arguments.
 func readArgs(r *valuecodec.Reader) [][]byte {
-	return readList(r, func(r *valuecodec.Reader) []byte { return []byte(r.Text()) })
+	return readList(r, func(r *valuecodec.Reader) []byte {
+		arg := r.Text()
+		return unsafe.Slice(unsafe.StringData(arg), len(arg))
+	})
 }
 
 func (u *unit) append(b []byte) []byte {

@@ -14,6 +14,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"lateral/internal/busypoll"
 )
 
 // loops serve plain sockets by a few goroutines, as Redis does by one thread. With a goroutine
@@ -178,6 +180,7 @@ func (l *loop) poll(uintptr) bool {
 			l.mute(false)
 			return true // poll again: the kernel need not report what arrived just before
 		}
+		busypoll.Wait(l.ep)
 	} else if l.busy+l.n >= muteFrom {
 		l.mute(true)
 	}

@@ -20,11 +20,12 @@ import (
 // Options are the settings of a service. Their tags are the flags of lateral
 // run.
 type Options struct {
-	Service  string   `required:"" placeholder:"NAME" help:"Name of this service in the cluster, and of its socket."`
-	Config   []string `required:"" placeholder:"FILE" sep:"none" help:"A cache.ccf, or a directory: all *.ccf in it, cache.ccf first. The first file has jcs.default."`
-	Host     string   `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
-	Log      string   `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
-	LogLevel string   `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
+	Service  string        `required:"" placeholder:"NAME" help:"Name of this service in the cluster, and of its socket."`
+	Config   []string      `required:"" placeholder:"FILE" sep:"none" help:"A cache.ccf, or a directory: all *.ccf in it, cache.ccf first. The first file has jcs.default."`
+	Host     string        `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
+	Log      string        `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
+	LogLevel string        `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
+	BusyPoll time.Duration `default:"200us" placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms, default 200us."`
 	ccffiles.Properties
 	httpOptions
 	respOptions
