@@ -31,6 +31,10 @@ type Config struct {
 	// Now is the wall clock, by which writes are stamped and elements expire;
 	// nil is time.Now. Tests have clocks that are off.
 	Now func() time.Time
+	// StateDir is where a node with exact regions records their other members, in one small
+	// file per Service, so that it founds no second group after a restart behind a partition.
+	// Without it such a region needs three processes to start, or Founders.
+	StateDir string
 }
 
 // A Network is where a node's sockets come from. The machine's own is the

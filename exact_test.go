@@ -108,6 +108,22 @@ func TestExactCommands(t *testing.T) {
 	})
 }
 
+func TestExactPairRestartsBehindAPartition(t *testing.T) {
+	inExactCluster(t, "", func(t *testing.T, c exactCluster) {
+		ctx := t.Context()
+		c.is(c.at(0).Put(ctx, "k", "v"), nil)
+		c.Partition(0)
+		c.Kill(1)
+		c.Kill(2)
+		c.Restart(1)
+		c.Restart(2)
+		time.Sleep(10 * time.Second)
+		if err := c.at(1).Put(ctx, "k", "other"); !errors.Is(err, cache.ErrNoMajority) || !strings.Contains(err.Error(), "waiting for host0/node0") {
+			t.Fatal(err)
+		}
+	})
+}
+
 func TestExactRestartsAndRecovery(t *testing.T) {
 	inExactCluster(t, "jcs.region.X.cacheattributes.LocalReads=true", func(t *testing.T, c exactCluster) {
 		ctx, value := t.Context(), strings.Repeat("0123456789", 150_000) // several frames

@@ -23,7 +23,7 @@ type Node struct {
 // error that names its owner. After an error nothing is left open.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	n, err := node.Open(ctx, node.Config{Service: c.Service, Host: c.Host, Files: c.Files, CCF: c.CCF, Network: c.Network, Logger: c.Logger, Now: c.Now,
-		Version: Version, LoaderFailed: func(value any, stack []byte) error { return &PanicError{Value: value, Stack: stack} }})
+		StateDir: c.StateDir, Version: Version, LoaderFailed: func(value any, stack []byte) error { return &PanicError{Value: value, Stack: stack} }})
 	if err != nil {
 		return nil, err
 	}

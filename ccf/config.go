@@ -101,7 +101,7 @@ type Region struct {
 	RespMap      string        `json:"resp_map,omitempty"`
 	RespNotify   string        `json:"resp_notify,omitempty"`
 
-	Founders   int  `json:"founders,omitempty"` // of an exact region
+	Founders   int  `json:"founders,omitempty"` // of an exact region; 0: automatic
 	LocalReads bool `json:"local_reads,omitempty"`
 	Witness    bool `json:"witness,omitempty"`
 

@@ -32,12 +32,15 @@ func (r *reader) readExact(g *Region, b *block) {
 		r.say(Error, line, "Mode=exact with the auxiliaries "+printable(b.value), "an exact region has one lateral auxiliary, no disk and no remote tier", "name only that in "+printable(b.head)+"=")
 	case g.MaxBytes > MaxExactBytes:
 		r.say(Error, line, fmt.Sprintf("Mode=exact with MaxBytes=%d", g.MaxBytes), "an exact region holds at most 512M", "write less, or use several regions")
-	case g.Founders < 1:
-		r.say(Error, line, fmt.Sprint("Mode=exact with Founders=", g.Founders), "a group has at least one founder", "write the number of processes that hold the region")
-	case g.Witness && g.Founders < 3:
-		r.say(Error, line, fmt.Sprint("Witness=true with Founders=", g.Founders), "a witness is a third process, and counts among the founders", "set Founders to the number of all processes, in each of them")
+	case g.Founders < 0:
+		r.say(Error, line, fmt.Sprint("Mode=exact with Founders=", g.Founders), "a group has at least one founder", "remove the line, or write the number of processes that hold the region")
+	case g.Witness && g.Founders != 0 && g.Founders < 3:
+		r.say(Error, line, fmt.Sprint("Witness=true with Founders=", g.Founders), "a witness is a third process, and counts among the founders", "remove Founders, or set it to the number of all processes in each of them")
 	case g.Witness:
 		r.say(Note, line, "Witness=true", "this process votes, but has no copy of the region and refuses its commands", "set it on one process only, on a host of its own")
+	case g.Founders == 0:
+		r.say(Note, line, "Mode=exact", "commands are refused until two hosts or three processes with this region have met; three hosts survive the loss of one, but of two neither can go on alone",
+			"beside two hosts run a third process anywhere, with Witness=true and no data; for a single process set Founders=1")
 	case g.Founders == 1:
 		r.say(Note, line, "Founders=1", "each process that starts without a link founds its own group and grants the same locks", "use it only where one process holds the region")
 	case g.Founders == 2:

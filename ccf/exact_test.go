@@ -11,6 +11,7 @@ func TestExact(t *testing.T) {
 		key + "Mode=exact" + key + "Strict=true":                        "warning|Strict does not apply",
 		key + "Mode=replicate" + key + "Witness=yes":                    "warning|Witness does not apply",
 		key + "Mode=exact" + key + "Witness=on" + key + "Founders=2":    "error|Witness=true with Founders=2",
+		key + "Mode=exact" + key + "Witness=on":                         "",
 		key + "Mode=replicate" + key + "Founders=2":                     "warning|Founders does not apply",
 		key + "Mode=exact" + key + "MaxBytes=1G":                        "error|at most 512M",
 		key + "Mode=exact\njcs.auxiliary.LTCP.attributes.Receive=false": "error|Receive=false",
@@ -19,9 +20,9 @@ func TestExact(t *testing.T) {
 		c, _ := Parse(Source{Name: "x.ccf", Data: []byte(text)})
 		wantOne(t, c, finding)
 	}
-	for _, bad := range []string{"0", "-1", "three", ""} {
+	for _, bad := range []string{"-1", "three", ""} {
 		c, err := Parse(Source{Name: "x.ccf", Data: []byte(key + "Mode=exact" + key + "Founders=" + bad)})
-		if err == nil && c.Regions[0].Founders < 3 {
+		if err == nil && c.Regions[0].Founders != 0 {
 			t.Errorf("Founders=%s counts as %d", bad, c.Regions[0].Founders)
 		}
 	}

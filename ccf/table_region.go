@@ -46,7 +46,7 @@ var cacheKeys = []*key{
 	mine(scopeCache, "WhenLinkDown", tWord, "serve",
 		"Invalidated region with a link down: keep serving, miss on every get, or empty it once. After StaleMax every get misses.").of("serve", "bypass", "drop"),
 	mine(scopeCache, "StaleMax", tTime, "10s", "How long it may serve stale values, in addition to LinkTimeout.").least(0),
-	mine(scopeCache, "Founders", tInt, "3", "Mode=exact: how many processes must meet to found the group. The number of all processes is safest."),
+	mine(scopeCache, "Founders", tInt, "0", "Mode=exact: how many processes must meet to found the group; 0 is all that are found, listed or remembered, on two hosts or at least three."),
 	mine(scopeCache, "LocalReads", tBool, "false", "Mode=exact: reads use this process's copy, which may be stale, and need no majority."),
 	mine(scopeCache, "Witness", tBool, "false", "Mode=exact: this process only votes, and holds no copy. For a third process beside two hosts."),
 	mine(scopeCache, "Strict", tBool, "false",

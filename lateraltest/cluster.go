@@ -51,6 +51,7 @@ type Cluster struct {
 	net   *memnet.Net
 	files []ccf.Source
 	nodes []*member
+	state string // directory of all nodes
 }
 
 // A member is what runs on a host.
@@ -72,7 +73,7 @@ func New(t testing.TB, nodes int, files ...ccf.Source) *Cluster {
 	if len(files) == 0 {
 		files = []ccf.Source{{Name: "lateraltest.ccf", Data: []byte(Default)}}
 	}
-	c := &Cluster{t: t, net: memnet.New(), files: files}
+	c := &Cluster{t: t, net: memnet.New(), files: files, state: t.TempDir()}
 	t.Cleanup(c.close)
 	for range nodes {
 		c.nodes = append(c.nodes, &member{})
@@ -102,7 +103,7 @@ func (c *Cluster) start(i int) {
 	m, name := c.nodes[i], fmt.Sprint("node", i)
 	m.edge = c.net.Host(addr(i)).Edge()
 	ctx, cut := context.WithCancel(context.Background())
-	n, err := lateral.Open(ctx, lateral.Config{Service: name, Host: fmt.Sprint("host", i), CCF: cfg, Network: m.edge,
+	n, err := lateral.Open(ctx, lateral.Config{Service: name, Host: fmt.Sprint("host", i), CCF: cfg, Network: m.edge, StateDir: c.state,
 		Logger: slog.New(slog.NewTextHandler(c.t.Output(), nil)).With("node", i)})
 	if err != nil {
 		cut()

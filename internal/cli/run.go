@@ -5,6 +5,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"os"
 
 	"lateral/cache"
 	"lateral/internal/console"
@@ -36,7 +37,7 @@ Examples:
 }
 
 func (c *runCmd) Run(ctx context.Context, s *console.Streams) error {
-	c.Options.RuntimeDir = c.Dir()
+	c.Options.RuntimeDir, c.OwnRuntimeDir = c.Dir(), c.Locator.RuntimeDir != "" || os.Getenv("LATERAL_RUNTIME_DIR") != ""
 	err := service.Run(ctx, &c.Options, s.Err)
 	if r := (service.Reported{}); !errors.As(err, &r) {
 		return err

@@ -22,7 +22,7 @@
 //
 // # Identity
 //
-// Nothing is on disk, so a member that loses its state takes a new id, and Raft sees a crash
+// No state of Raft is on disk, so a member that loses its state takes a new id, and Raft sees a crash
 // without a restart. The upper 48 bits of an id are the Addr of the process.
 //
 // # The group's clock
@@ -31,7 +31,7 @@
 // monotonic clock, counted from when it applied that entry. So the clock never runs faster than
 // real time, and only the first leader reads a wall clock.
 //
-// founding.go has the rules for the first group and for recovery, voters.go those for membership,
-// witness.go those for a voter without data. traffic.go, outbox.go and drive.go spare messages and
-// wake-ups.
+// founding.go has the rules for the first group, recovery.go those for its replacement, voters.go
+// those for membership, witness.go those for a voter without data. traffic.go, outbox.go and
+// drive.go spare messages and wake-ups.
 package consensus

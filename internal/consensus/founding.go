@@ -3,22 +3,21 @@
 package consensus
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/zeebo/xxh3"
 )
 
-// found starts the first group when at least Founders processes are linked, none of them is in a
-// group, and all have announced the same set of ids. That set is the initial Raft configuration,
-// and its hash names the group. An id enters one group only, so of two attempts by the same
-// processes at most one gets a majority; the other is abandoned, as it has no data.
+// found starts the first group when enough processes are linked, none of them is in a group, and
+// all have announced the same set of ids. That set is the initial Raft configuration, and its hash
+// names the group. An id enters one group only, so of two attempts by the same processes at most
+// one gets a majority; the other is abandoned, as it has no data.
 //
-// Processes without a disk cannot tell a first start from a restart during a partition. A second
-// group therefore forms if Founders empty processes see each other and no member of the first.
-// That is impossible if Founders is the number of all processes. See also rival.
+// Empty processes cannot see a group behind a partition. Therefore each waits for the members that
+// its predecessor knew (see remember), or else for Founders processes. A second group needs processes
+// that have no such record and know of no other, which no rule can tell from a new cluster. See also rival.
 func (m *member) found() {
 	ids, view := m.founders(), uint64(0)
 	if ids != nil {
@@ -32,100 +31,81 @@ func (m *member) found() {
 	}
 }
 
+// candidates returns the reachable processes outside a group, this one too, ordered by id.
+func (m *member) candidates() []*peer {
+	return slices.DeleteFunc(slices.Clone(m.peers), func(p *peer) bool { return !m.reachable(p) || p.group != 0 })
+}
+
 // founders returns the sorted ids with which a group may be founded now, or nil.
 func (m *member) founders() (ids []uint64) {
-	need := m.Founders
-	for _, p := range m.peers {
-		if m.reachable(p) && p.group == 0 {
-			ids, need = append(ids, p.id), max(need, p.Founders)
-		}
-	}
-	if len(ids) < need || len(ids) <= len(m.linked) || !m.complete || !slices.ContainsFunc(ids, m.hasCopy) {
+	all := m.candidates()
+	if len(all) <= len(m.linked) || m.obstacle(all) != "" {
 		return nil
+	}
+	for _, p := range all {
+		ids = append(ids, p.id)
 	}
 	return ids
 }
 
-// rival returns a member of another working group. No request is accepted while there is one.
-func (m *member) rival() *peer {
-	return m.find(func(p *peer) bool {
-		return p.group != m.group && m.group != 0 && p.Leader != 0 && !slices.Contains(m.replaces, p.group)
+// obstacle says why some candidates may not found a group, "" if they may.
+func (m *member) obstacle(all []*peer) string {
+	need := m.Founders
+	for _, p := range all {
+		need = max(need, p.Founders)
+	}
+	absent := slices.DeleteFunc(slices.Clone(m.Former), func(name string) bool {
+		return slices.ContainsFunc(all, func(p *peer) bool { return p.name() == name })
 	})
+	// Two services of one host find each other even where the network passes nothing.
+	twoHosts := slices.ContainsFunc(all, func(p *peer) bool { return p.Host != m.Host })
+	switch {
+	case len(all) < need:
+		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(all), need)
+	case m.Founders == 0 && len(absent) > 0:
+		return fmt.Sprintf("waiting for %s, where the group from before the restart may still work; if they have ended for good, recover the region", strings.Join(absent, ", "))
+	case m.unlinked != "":
+		return fmt.Sprintf("waiting for a link to %s, where a group may exist; if nothing runs there, recover the region", m.unlinked)
+	case m.Founders == 0 && len(all) < minVoters && m.Remember == nil:
+		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(all), minVoters)
+	case m.Founders == 0 && len(all) < minVoters && !twoHosts:
+		return "no other host with the region is linked; start one, or set Founders to the number of processes if this host is the only one"
+	case !slices.ContainsFunc(all, func(p *peer) bool { return !p.Witness }):
+		return "all linked processes are witnesses; set Witness=true on one only"
+	}
+	return ""
 }
 
-// reset makes this a new, empty member.
-func (m *member) reset() {
-	m.renew()
-	must(m.Machine.Restore(nil))
-}
-
-func (m *member) renew() {
-	m.failSent("this member has left its group")
-	m.requests.queue, m.requests.proposed = nil, proposal{}
-	m.id = uint64(m.Addr)<<incarnationBits | uint64(uint16(m.id+1))
-	m.replica = replica{served: m.served}
-}
-
-// maxReplaces bounds the predecessors that a group remembers.
-const maxReplaces = 32
-
-// recoverable returns what a recovery at this member may lose, or why it is refused.
-func (m *member) recoverable() (risk string, err error) {
-	if m.Witness {
-		return "", ErrWitness
+// remember keeps Former up to date: the names of the group's other members, and of those that are
+// about to join. A name is dropped only by a working group, whose other members stay. So whenever
+// a process has left a group that lives on, its list leads from one successor to the next to a member.
+func (m *member) remember() {
+	if m.raft == nil {
+		return
 	}
-	if p := m.rival(); p != nil {
-		return fmt.Sprintf("everything in the group of %s is lost, its locks too", p.name()), nil
-	}
-	if m.executor() != 0 || m.find(func(p *peer) bool { return p.Leader != 0 }) != nil {
-		return "", errors.New("the group has a leader; there is nothing to recover")
-	}
-	if m.ticks-m.served <= patienceTicks {
-		return "", errors.New("an election may be under way; try again in two seconds")
-	}
-	term, index := m.last()
-	if p := m.find(func(p *peer) bool {
-		return p.HasData && (!m.hasData || p.group == m.group && cmp.Or(cmp.Compare(p.LastTerm, term), cmp.Compare(p.LastIndex, index)) > 0)
-	}); p != nil {
-		return "", fmt.Errorf("%s has newer data than this member; recover there", p.name())
-	}
-	const split = "; if unreachable members still run and have a majority, both sides grant the same locks until they meet, and then their side is discarded"
-	if p := m.witnessAhead(); p != nil {
-		if up, _ := m.reachableVoters(); up > len(m.conf.GetVoters())/2 && p.FirstIndex <= m.applied+1 {
-			return "", fmt.Errorf("the witness %s is passing on newer writes; the region goes on by itself", p.name())
-		}
-		return fmt.Sprintf("the acknowledged writes after log entry %d are lost, locks too: the witness %s has reached entry %d and cannot pass them on%s", index, p.name(), p.LastIndex, split), nil
-	}
-	if !m.hasData {
-		return "the region starts empty" + split, nil
-	}
-	return fmt.Sprintf("writes after log entry %d that only %s received are lost, locks too%s", index, m.missingVoters(), split), nil
-}
-
-// recover founds a group of this member alone, with its data. Members of the groups that it
-// replaces drop theirs and join.
-func (m *member) recover() {
-	m.failSent("the group was recovered")
-	for _, e := range m.unapplied() { // the lost leader may have committed and answered them
-		if isBatch(e) {
-			if now, _ := m.applyBatch(e); now > m.now() {
-				m.setClock(now)
-			}
-		}
-	}
-	ended := slices.Clone(m.replaces)
-	end := func(group uint64) {
-		if group != 0 && !slices.Contains(ended, group) {
-			ended = append(ended, group)
+	var names []string
+	complete := m.serves()
+	for _, id := range slices.Concat(m.conf.GetVoters(), m.conf.GetLearners()) {
+		if i, ok := m.search(addrOf(id)); ok {
+			names = append(names, m.peers[i].name())
+		} else {
+			complete = false
 		}
 	}
 	for _, p := range m.peers {
-		end(p.group)
+		if m.reachable(p) && !p.Leaving {
+			names = append(names, p.name())
+		}
 	}
-	end(m.group)
-	clock, hasData := m.clock, m.hasData
-	m.renew()
-	m.clock, m.hasData, m.replaces = clock, hasData, ended[max(0, len(ended)-maxReplaces):]
-	m.start(m.rand.Uint64()|1, []uint64{m.id})
-	m.raft.Campaign()
+	if !complete {
+		names = append(names, m.Former...)
+	}
+	slices.Sort(names)
+	own := m.Host + "/" + m.Service
+	names = slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == own })
+	if !slices.Equal(names, m.Former) {
+		if m.Former = names; m.Remember != nil {
+			m.Remember(names)
+		}
+	}
 }

@@ -72,7 +72,7 @@ func inTrio(t *testing.T, test func(t *testing.T, c *trio, a, b *echo)) {
 		for i := range Addr(3) {
 			e := &echo{trio: c, addr: i + 1}
 			e.Group = New(Config{Addr: e.addr, Host: fmt.Sprint(i), Founders: 3, Machine: e, Expect: func() { e.expects.Add(1) }, Wall: func() int64 { return 1e12 },
-				Peers: func() ([]Addr, bool) { return []Addr{(i+1)%3 + 1, (i+2)%3 + 1}, true }}, e, slog.New(slog.DiscardHandler))
+				Peers: func() ([]Addr, string) { return []Addr{(i+1)%3 + 1, (i+2)%3 + 1}, "" }}, e, slog.New(slog.DiscardHandler))
 			c.members[i] = e
 		}
 		for _, e := range c.members {

@@ -49,13 +49,17 @@ func addrOf(id uint64) Addr { return Addr(id >> incarnationBits) }
 type Config struct {
 	Addr          Addr
 	Host, Service string
-	Founders      int  // processes that the first group needs
+	Founders      int  // processes that the first group needs; 0: see founding.go
 	Witness       bool // see witness.go
 	Machine       Machine
 	Wall          func() int64 // ms since 1970
-	// Peers returns the linked processes that take part, and whether every process that
-	// discovery has found is linked.
-	Peers func() (linked []Addr, complete bool)
+	// Peers returns the linked processes that take part, and the name of one that is known and
+	// has no link, if any.
+	Peers func() (linked []Addr, unlinked string)
+	// Remember stores names for the next process with this host and service, which gets them as
+	// Former. It must not block. It is nil if there is no place for them.
+	Remember func(names []string)
+	Former   []string
 	// Expect, if not nil, is called when a few clients wait for each answer, so that the next packet
 	// or request is due within microseconds. It must not block.
 	Expect func()
@@ -102,7 +106,7 @@ type member struct {
 
 	peers     []*peer // ordered by address
 	linked    []Addr
-	complete  bool
+	unlinked  string
 	announced beacon
 	requests  requests
 
@@ -190,7 +194,7 @@ func (m *member) leads() bool { return m.leader == m.id }
 
 func (m *member) tick() {
 	m.ticks++
-	m.linked, m.complete = m.Peers()
+	m.linked, m.unlinked = m.Peers()
 	switch {
 	case m.raft == nil:
 		m.found()
@@ -206,6 +210,7 @@ func (m *member) tick() {
 		m.elect()
 	}
 	m.announce()
+	m.remember()
 	m.expireRequests()
 }
 

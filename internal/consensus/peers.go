@@ -18,6 +18,7 @@ type beacon struct {
 	Service     string            `json:"service"`
 	Founders    int               `json:"founders"`
 	Witness     bool              `json:"witness,omitempty"`
+	Obstacle    string            `json:"obstacle,omitempty"` // to founding a group
 	Replaces    []uint64          `json:"replaces,omitempty"` // groups that recoveries have ended
 	Applied     uint64            `json:"applied"`
 	AppliedTerm uint64            `json:"applied_term"`
@@ -58,6 +59,9 @@ func (m *member) announce() {
 		Applied: m.applied, AppliedTerm: m.appliedTerm, FirstIndex: m.first()}
 	if b.LastTerm, b.LastIndex = m.last(); m.leads() {
 		b.Lags = m.lags()
+	}
+	if m.raft == nil {
+		b.Obstacle = m.obstacle(m.candidates())
 	}
 	m.announced = *b
 	m.hear(m.id, m.group, b)

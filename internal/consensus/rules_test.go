@@ -38,38 +38,6 @@ func (w *world) refuses(t *testing.T, slot int, reason string) {
 	}
 }
 
-func TestPartitionAtStart(t *testing.T) {
-	w := newWorld(1, 5, 3)
-	w.unlinked = true
-	w.isolate(3, 4)
-	counted(t, w).refuses(t, 4, "2 of the 3 processes")
-	w.isolate()
-	w.run(time.Second)
-	w.expect(t, 4, opIncr, 2)
-}
-
-func TestNoFoundingBesideAnUnlinkedMember(t *testing.T) {
-	w := newWorld(1, 1, 1)
-	w.startAll()
-	w.procs[0].Peers = func() ([]Addr, bool) { return nil, false }
-	w.run(5 * time.Second)
-	w.refuses(t, 0, "has no link")
-}
-
-func TestFoundersAgreeOnTheirSet(t *testing.T) {
-	w := counted(t, newWorld(1, 4, 3))
-	w.unlinked = true
-	w.isolate(0)
-	w.cut[0][1], w.cut[1][0] = false, false // only one of the three new processes sees the survivor
-	clear(w.procs[1:])
-	w.run(time.Second)
-	w.startAll()
-	w.run(10 * time.Second)
-	if got, err := w.do(3, opRead); err == nil {
-		t.Fatalf("a second group answers %d", got)
-	}
-}
-
 func TestMajorityRestartsAndRecovery(t *testing.T) {
 	w := counted(t, newWorld(1, 3, 3))
 	if _, err := w.procs[0].recoverable(); err == nil {

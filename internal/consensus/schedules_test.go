@@ -25,7 +25,12 @@ func schedule(seed uint64) *world {
 	if seed%3 == 0 {
 		w.witnesses = 1
 	}
-	w.startAll()
+	if w.startAll(); seed%5 < 2 { // a first start cannot be told from a partition, but all later ones can
+		for _, p := range w.procs {
+			w.founders, p.Founders = 0, 0
+		}
+		w.until(5*time.Second, w.allServe)
+	}
 	stopped := false
 	for range 4 {
 		w.client(&stopped)

@@ -20,7 +20,7 @@ func (m *member) joining() bool {
 	case m.raft != nil:
 		return m.ticks-m.leaderHeard <= patienceTicks
 	}
-	return m.view != 0 || m.ticks <= settleTicks || m.find(func(p *peer) bool { return p.Leader != 0 }) != nil
+	return m.view != 0 && m.ticks-m.viewSince <= settleTicks+patienceTicks || m.ticks <= settleTicks || m.find(func(p *peer) bool { return p.Leader != 0 }) != nil
 }
 
 // problem says why requests cannot be sent, "" if they can.
@@ -28,8 +28,10 @@ func (m *member) problem() string {
 	if m.serves() {
 		return ""
 	}
-	if p := m.rival(); p != nil {
-		return fmt.Sprintf("two groups were founded apart, and %s is in the other; recover the region on the side that is to stay, and raise Founders", p.name())
+	if p := m.rival(); p != nil && m.leader == 0 {
+		return fmt.Sprintf("two groups were founded apart, and only that of %s has a leader; restart this process to join it, or recover the region here to replace it", p.name())
+	} else if p != nil {
+		return fmt.Sprintf("two groups were founded apart, and %s is in the other; recover the region on the side that is to stay", p.name())
 	}
 	if m.isWitness(m.leader) {
 		return fmt.Sprintf("the witness %s leads, and no member with a copy has caught up with it; if that lasts and %s ended, recover the region", m.nameOf(m.leader), m.missingVoters())
@@ -48,12 +50,12 @@ func (m *member) problem() string {
 		return fmt.Sprintf("the group of %s has no leader; if most of its voters have ended, recover the region there", p.name())
 	case m.raft == nil && m.find(func(p *peer) bool { return p.Witness && p.group != 0 }) != nil:
 		return "a witness knows of a group whose copies are unreachable; if their processes have ended, start them or recover the region"
-	case len(m.linked)+1 < m.Founders:
-		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(m.linked)+1, m.Founders)
-	case m.Witness && m.find(func(p *peer) bool { return !p.Witness }) == nil:
-		return "all linked processes are witnesses; set Witness=true on one only"
-	case !m.complete:
-		return "the group is not founded while a discovered member has no link"
+	}
+	if why := m.obstacle(m.candidates()); why != "" {
+		return why
+	}
+	if p := m.find(func(p *peer) bool { return p.Obstacle != "" }); p != nil {
+		return fmt.Sprintf("%s cannot found the group: %.500s", p.name(), p.Obstacle)
 	}
 	return "the group is founded when all its processes are linked with each other"
 }
@@ -106,8 +108,11 @@ func (m *member) status() cache.ExactStatus {
 	if st.Problem == "" && st.SurvivesHosts == 0 {
 		st.Warnings = append(st.Warnings, "the loss of one host can stop the region; it takes running processes on three hosts to survive that, of which one may have Witness=true and no data")
 	}
-	if n := len(m.linked) + 1; n > m.Founders {
-		st.Warnings = append(st.Warnings, fmt.Sprintf("%d of the %d processes would found a second group if they started cut off from the others; Founders=%d rules that out", m.Founders, n, n))
+	if n, need := len(m.linked)+1, cmp.Or(m.Founders, minVoters); n > need && (m.Founders != 0 || m.Remember == nil) {
+		st.Warnings = append(st.Warnings, fmt.Sprintf("%d of the %d processes would found a second group if they restarted cut off from the others; Founders=%d rules that out, as does a state directory without Founders", need, n, n))
+	}
+	if p := m.find(func(p *peer) bool { return p.HasData && p.group != m.group }); p != nil && st.Problem == "" {
+		st.Warnings = append(st.Warnings, p.name()+" has the data of another group, which has no leader; restart it to drop that")
 	}
 	if p := m.find(func(p *peer) bool { return p.Founders != m.Founders }); p != nil {
 		st.Warnings = append(st.Warnings, fmt.Sprintf("Founders is %d here and %d at %s; the larger counts", m.Founders, p.Founders, p.name()))

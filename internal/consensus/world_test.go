@@ -22,7 +22,8 @@ type world struct {
 	rand      *rand.Rand
 	now       time.Duration
 	agenda    agenda
-	procs     []*process // by slot; nil: stopped
+	procs     []*process  // by slot; nil: stopped
+	records   [9][]string // by slot; they outlast a process
 	founders  int
 	witnesses int // in the last slots
 	hosts     int
@@ -123,14 +124,15 @@ func (w *world) start(slot int) {
 	var linked []Addr
 	p.member = newMember(Config{Addr: Addr(w.rand.Uint64()>>20<<4) + Addr(slot), Host: fmt.Sprint("h", slot%w.hosts), Service: fmt.Sprint("s", slot),
 		Founders: w.founders, Witness: slot >= len(w.procs)-w.witnesses, Machine: &machine{w: w}, Wall: func() int64 { return 1e12 + w.now.Milliseconds() + p.skew },
-		Peers: func() ([]Addr, bool) {
+		Former: w.records[slot], Remember: func(names []string) { w.records[slot] = names },
+		Peers: func() ([]Addr, string) {
 			linked = linked[:0]
 			for i, o := range w.procs {
 				if o != nil && o != p && !(w.unlinked && w.cut[slot][i]) {
 					linked = append(linked, o.Addr)
 				}
 			}
-			return linked, true
+			return linked, ""
 		}}, environment{rand: w.rand, keepLog: w.keepLog, loggedReads: loggedReads * w.rand.IntN(2), monotonic: func() time.Duration { return w.now - born },
 		send: func(to Addr, m *message) { w.send(p, to, m) }, hurry: func() {}})
 	w.procs[slot] = p

@@ -54,13 +54,21 @@ func (m *Mesh) Inexact(region string) (names []string) {
 	return names
 }
 
-// AllLinked reports whether there is a link to every live member that discovery knows.
-func (m *Mesh) AllLinked() bool {
+// Unlinked names a live member that discovery knows and that has no link, or returns "". With
+// listed that includes configured addresses that are silent, rather than refuse connections.
+func (m *Mesh) Unlinked(listed bool) string {
 	linked := m.linked()
-	return !slices.ContainsFunc(m.c.Directory.Peers(), func(p Peer) bool {
-		return p.ID != 0 && p.ID != m.me() && !p.Stale && p.Receive && !slices.ContainsFunc(linked, func(o *peer) bool { return o.id == p.ID }) &&
-			!m.absent(&trace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, "")
-	})
+	for _, p := range m.c.Directory.Peers() {
+		switch {
+		case p.ID == m.me(), slices.ContainsFunc(linked, func(o *peer) bool { return o.id == p.ID }):
+		case m.absent(&trace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, ""):
+		case p.ID != 0 && !p.Stale && p.Receive:
+			return p.Host + "/" + p.Service
+		case listed && (p.ID == 0 || p.Listed):
+			return p.Addrs[0]
+		}
+	}
+	return ""
 }
 
 // frame overwrites b.

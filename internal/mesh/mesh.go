@@ -135,6 +135,7 @@ type Peer struct {
 	Heard                   time.Time
 	Source                  string
 	Stale                   bool
+	Listed                  bool // its address is from the configuration or DNS
 	Self                    bool // one of its reported addresses leads to this node, and is not among Addrs
 }
 

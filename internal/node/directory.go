@@ -83,7 +83,7 @@ func (d directory) Peer(id cache.NodeID) (mesh.Peer, bool) {
 
 func peerOf(m discovery.Member) mesh.Peer {
 	return mesh.Peer{ID: m.ID, Node: m.Node, Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, PID: m.PID,
-		Addrs: m.Addrs, Receive: m.Receive, Heard: m.Heard, Source: m.Source, Stale: m.Stale, Self: m.Self}
+		Addrs: m.Addrs, Receive: m.Receive, Heard: m.Heard, Source: m.Source, Stale: m.Stale, Listed: m.Static, Self: m.Self}
 }
 
 func (d directory) Learn(p mesh.Peer) {

@@ -27,13 +27,14 @@ import (
 // answers. So hits in other regions pay nothing, and the mesh's log and syncs never see it.
 type exactRegion struct {
 	*exact.Region
-	name  string
-	e     *endpoint
-	links atomic.Pointer[[]mesh.ExactLink]
+	name      string
+	automatic bool // Founders is not set
+	e         *endpoint
+	links     atomic.Pointer[[]mesh.ExactLink]
 }
 
 func (n *Node) makeExact(c *ccf.Region) (b *Region, err error) {
-	x := &exactRegion{name: c.Name}
+	x := &exactRegion{name: c.Name, automatic: c.Founders == 0}
 	for _, e := range n.endpoints {
 		if slices.Contains(e.exactNames(), c.Name) {
 			x.e = e
@@ -47,10 +48,18 @@ func (n *Node) makeExact(c *ccf.Region) (b *Region, err error) {
 	if b.Region, err = region.New(region.Settings{Name: c.Name, Attr: c.Attr}, &n.clock, nil); err != nil {
 		return nil, err
 	}
+	group := consensus.Config{Addr: consensus.AddrOf(n.clock.Node), Host: n.host, Service: n.service, Founders: c.Founders, Witness: c.Witness,
+		Wall: func() int64 { return n.now() - n.Ahead() }, Peers: x.peers, Expect: busypoll.Expect}
+	if n.stateDir != "" && n.roster == nil {
+		if n.roster, err = openRoster(n.stateDir, n.service, n.log); err != nil {
+			return nil, err
+		}
+	}
+	if n.roster != nil {
+		group.Former, group.Remember = n.roster.members[c.Name], func(names []string) { n.roster.set(c.Name, names) }
+	}
 	x.Region = exact.New(exact.Config{Name: c.Name, MaxObjects: c.MaxObjects, MaxBytes: cmp.Or(c.MaxBytes, ccf.MaxExactBytes), Attr: b.attr, LocalReads: c.LocalReads,
-		Check: b.Check, Notify: b.Notify, Transport: x, Log: n.log.With("region", c.Name),
-		Group: consensus.Config{Addr: consensus.AddrOf(n.clock.Node), Host: n.host, Service: n.service, Founders: c.Founders, Witness: c.Witness,
-			Wall: func() int64 { return n.now() - n.Ahead() }, Peers: x.peers, Expect: busypoll.Expect}})
+		Check: b.Check, Notify: b.Notify, Transport: x, Log: n.log.With("region", c.Name), Group: group})
 	return b, nil
 }
 
@@ -67,13 +76,16 @@ func (e *endpoint) receiveExact(name string, from cache.NodeID, message []byte) 
 	return (*e.n.regions.byName.Load())[name].exact.Group.Receive(consensus.AddrOf(from), message)
 }
 
-func (x *exactRegion) peers() (linked []consensus.Addr, complete bool) {
+func (x *exactRegion) peers() (linked []consensus.Addr, unlinked string) {
 	links := x.e.mesh.ExactLinks(x.name)
 	x.links.Store(&links)
 	for _, l := range links {
 		linked = append(linked, consensus.AddrOf(l.Node))
 	}
-	return linked, x.Group.Status().Group != "" || x.e.mesh.AllLinked() // only founders need to know
+	if x.Group.Status().Group == "" { // only founders need to know
+		unlinked = x.e.mesh.Unlinked(x.automatic)
+	}
+	return linked, unlinked
 }
 
 func (x *exactRegion) link(to consensus.Addr) (mesh.ExactLink, bool) {
@@ -196,6 +208,11 @@ func (x *exactRegion) acked() int {
 func (x *exactRegion) describe(st *cache.RegionStatus) {
 	x.Describe(st)
 	st.Auxiliaries = []string{x.e.name}
+	if r := x.e.n.roster; r != nil {
+		if err := r.problem(); err != nil {
+			st.Exact.Warnings = append(slices.Clip(st.Exact.Warnings), "a restart behind a partition could found a second group, as the members cannot be recorded: "+err.Error())
+		}
+	}
 	if names := x.e.mesh.Inexact(x.name); len(names) > 0 {
 		st.Exact.Warnings = append(slices.Clip(st.Exact.Warnings), "the region has another mode, and other contents, at "+strings.Join(names, ", "))
 	}

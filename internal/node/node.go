@@ -27,10 +27,11 @@ type Config struct {
 	Host    string
 	Files   []string
 
-	CCF     *ccf.Config
-	Network Network
-	Logger  *slog.Logger
-	Now     func() time.Time
+	CCF      *ccf.Config
+	Network  Network
+	Logger   *slog.Logger
+	Now      func() time.Time
+	StateDir string
 
 	Version string
 	// LoaderFailed returns the error of a loader that has panicked with a value, or, if
@@ -59,6 +60,8 @@ type Node struct {
 	disks         disks
 	remotes       remotes
 	recording     recording
+	stateDir      string
+	roster        *roster // nil without stateDir or exact regions
 
 	stopping atomic.Bool // sessions are being handed over
 	closed   atomic.Bool
@@ -71,7 +74,7 @@ type Node struct {
 // Open reads the configuration, opens the listeners and joins the cluster. See package
 // lateral.
 func Open(ctx context.Context, c Config) (*Node, error) {
-	n := &Node{service: cmp.Or(c.Service, "lateral"), host: c.Host, pid: os.Getpid(), files: c.Files, started: time.Now(),
+	n := &Node{service: cmp.Or(c.Service, "lateral"), host: c.Host, pid: os.Getpid(), files: c.Files, stateDir: c.StateDir, started: time.Now(),
 		version: c.Version, loaderFailed: c.LoaderFailed, ccf: c.CCF, network: c.Network, log: c.Logger, steady: steadyClock{wall: c.Now}, done: make(chan struct{})}
 	n.clock.Node = cache.NodeID(rand.Uint64() | 1)
 	n.regions.n, n.regions.make, n.channels.n = n, n.makeRegion, n
@@ -163,6 +166,9 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(func() error { return n.regions.housekeep(ctx) })
 	g.Go(func() error { return n.regions.expire(ctx) })
 	g.Go(func() error { n.eachExact(ctx, (*consensus.Group).Run); return nil })
+	if n.roster != nil {
+		g.Go(func() error { n.roster.run(ctx); return nil })
+	}
 	go func() {
 		n.err = g.Wait()
 		n.closed.Store(true)

@@ -25,14 +25,16 @@ type Options struct {
 	Host     string        `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
 	Log      string        `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
 	LogLevel string        `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
+	StateDir string        `placeholder:"DIR" help:"Where the members of exact regions are recorded; default $$STATE_DIRECTORY, else a runtime directory that was chosen, else /var/lib/lateral/SERVICE for root, ~/.local/state/lateral/SERVICE for others."`
 	BusyPoll time.Duration `default:"200us" placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms, default 200us."`
 	ccffiles.Properties
 	httpOptions
 	respOptions
 	readyOptions
 
-	RuntimeDir string           `kong:"-"` // directory of the sockets
-	Now        func() time.Time `kong:"-"` // the wall clock; nil is that of this machine
+	RuntimeDir    string           `kong:"-"` // directory of the sockets
+	OwnRuntimeDir bool             `kong:"-"` // it is not the default
+	Now           func() time.Time `kong:"-"` // the wall clock; nil is that of this machine
 }
 
 // readyOptions say when a service is ready.

@@ -39,7 +39,7 @@ func newCluster(t *testing.T, hosts int, witnesses ...int) *cluster {
 	key := secret.New().Text()
 	for i := range hosts {
 		const region = "jcs.region.X.cacheattributes."
-		text := fmt.Sprintf("%sMode=exact\n%[1]sFounders=%d\n%[1]sWitness=%[3]t\n", region, hosts, slices.Contains(witnesses, i))
+		text := fmt.Sprintf("%sMode=exact\n%[1]sWitness=%t\n", region, slices.Contains(witnesses, i))
 		if len(witnesses) > 0 { // these clusters also cover TLS
 			c.write(i, "secret", key)
 			text += "jcs.auxiliary.LTCP.attributes.ClusterSecretFile=" + c.path(i, "secret")
@@ -118,6 +118,21 @@ func TestTwoHosts(t *testing.T) {
 	c.start(0)
 	c.says(0, "take X key", 0, "kept")
 	c.says(1, "get X key", 1, "")
+}
+
+func TestRestartsBehindAPartition(t *testing.T) {
+	c := newCluster(t, 3)
+	c.says(0, "put X key kept", 0, "")
+	c.Hosts[0].CableOut()
+	for i := 1; i < 3; i++ {
+		c.procs[i].Kill()
+	}
+	c.start(1)
+	c.start(2)
+	c.says(1, "get X key", 2, "waiting for oxgw01/s")
+	c.Heal()
+	c.says(0, "recover X --force", 0, "recovered X")
+	c.says(2, "get X key", 0, "kept")
 }
 
 func TestTwoHostsAndAWitness(t *testing.T) {

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// rival returns a member of another working group. No request is accepted while there is one.
+func (m *member) rival() *peer {
+	return m.find(func(p *peer) bool {
+		return p.group != m.group && m.group != 0 && p.Leader != 0 && !slices.Contains(m.replaces, p.group)
+	})
+}
+
+// reset makes this a new, empty member.
+func (m *member) reset() {
+	m.renew()
+	must(m.Machine.Restore(nil))
+}
+
+func (m *member) renew() {
+	m.failSent("this member has left its group")
+	m.requests.queue, m.requests.proposed = nil, proposal{}
+	m.id = uint64(m.Addr)<<incarnationBits | uint64(uint16(m.id+1))
+	m.replica = replica{served: m.served}
+}
+
+// maxReplaces bounds the predecessors that a group remembers.
+const maxReplaces = 32
+
+// recoverable returns what a recovery at this member may lose, or why it is refused.
+func (m *member) recoverable() (risk string, err error) {
+	if m.Witness {
+		return "", ErrWitness
+	}
+	if p := m.rival(); p != nil {
+		return fmt.Sprintf("everything in the group of %s is lost, its locks too", p.name()), nil
+	}
+	if m.executor() != 0 || m.find(func(p *peer) bool { return p.Leader != 0 }) != nil {
+		return "", errors.New("the group has a leader; there is nothing to recover")
+	}
+	if m.ticks-m.served <= patienceTicks {
+		return "", errors.New("an election may be under way; try again in two seconds")
+	}
+	term, index := m.last()
+	if p := m.find(func(p *peer) bool {
+		return p.HasData && (!m.hasData || p.group == m.group && cmp.Or(cmp.Compare(p.LastTerm, term), cmp.Compare(p.LastIndex, index)) > 0)
+	}); p != nil {
+		return "", fmt.Errorf("%s has newer data than this member; recover there", p.name())
+	}
+	const split = "; if unreachable members still run and have a majority, both sides grant the same locks until they meet, and then their side is discarded"
+	if p := m.witnessAhead(); p != nil {
+		if up, _ := m.reachableVoters(); up > len(m.conf.GetVoters())/2 && p.FirstIndex <= m.applied+1 {
+			return "", fmt.Errorf("the witness %s is passing on newer writes; the region goes on by itself", p.name())
+		}
+		return fmt.Sprintf("the acknowledged writes after log entry %d are lost, locks too: the witness %s has reached entry %d and cannot pass them on%s", index, p.name(), p.LastIndex, split), nil
+	}
+	if !m.hasData {
+		return "the region starts empty" + split, nil
+	}
+	return fmt.Sprintf("writes after log entry %d that only %s received are lost, locks too%s", index, m.missingVoters(), split), nil
+}
+
+// recover founds a group of this member alone, with its data. Members of the groups that it
+// replaces drop theirs and join.
+func (m *member) recover() {
+	m.failSent("the group was recovered")
+	for _, e := range m.unapplied() { // the lost leader may have committed and answered them
+		if isBatch(e) {
+			if now, _ := m.applyBatch(e); now > m.now() {
+				m.setClock(now)
+			}
+		}
+	}
+	ended := slices.Clone(m.replaces)
+	end := func(group uint64) {
+		if group != 0 && !slices.Contains(ended, group) {
+			ended = append(ended, group)
+		}
+	}
+	for _, p := range m.peers {
+		end(p.group)
+	}
+	end(m.group)
+	clock, hasData := m.clock, m.hasData
+	m.renew()
+	m.clock, m.hasData, m.replaces = clock, hasData, ended[max(0, len(ended)-maxReplaces):]
+	m.start(m.rand.Uint64()|1, []uint64{m.id})
+	m.raft.Campaign()
+}

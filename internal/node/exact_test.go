@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node_test
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/testutil/memnet"
+)
+
+func exactHost(n *memnet.Net, i byte) *memnet.Host {
+	return n.Host(netip.AddrFrom4([4]byte{10, 0, 0, i}))
+}
+
+func openExact(t *testing.T, n *memnet.Net, i byte, stateDir, more string) (*lateral.Region[string], error) {
+	c, err := ccf.Parse(ccf.Source{Name: "x.ccf", Data: []byte("jcs.region.X.cacheattributes.Mode=exact\n" + more)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	node, err := lateral.Open(t.Context(), lateral.Config{Host: fmt.Sprint("h", i), Service: fmt.Sprint("s", i), CCF: c, StateDir: stateDir,
+		Network: exactHost(n, i).Edge(), Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return nil, err
+	}
+	t.Cleanup(func() { node.Close() })
+	return lateral.In(node, "X", lateral.Text)
+}
+
+// exactPair returns the region of the first of two hosts, after the time for founding.
+func exactPair(t *testing.T, n *memnet.Net, stateDir, more string) *lateral.Region[string] {
+	first, err := openExact(t, n, 1, stateDir, more)
+	if _, other := openExact(t, n, 2, stateDir, more); err != nil || other != nil {
+		t.Fatal(err, other)
+	}
+	time.Sleep(10 * time.Second)
+	return first
+}
+
+func TestFoundingWaitsForSilentListedPeers(t *testing.T) {
+	const listed = "jcs.auxiliary.LTCP.attributes.TcpListenerPort=57462\njcs.auxiliary.LTCP.attributes.TcpServers=10.0.0.1:57462,10.0.0.2:57462,10.0.0.3:57462\n"
+	for name, c := range map[string]struct {
+		more          string
+		silent, waits bool
+	}{"silent": {listed, true, true}, "refusing": {listed, false, false}, "with Founders": {listed + "jcs.region.X.cacheattributes.Founders=2", true, false}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := memnet.New()
+				if !c.silent {
+					exactHost(n, 3)
+				}
+				err := exactPair(t, n, t.TempDir(), c.more).Put(t.Context(), "k", "v")
+				if c.waits != (err != nil) || c.waits && !(errors.Is(err, cache.ErrNoMajority) && strings.Contains(err.Error(), "10.0.0.3:57462")) {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}
+
+func TestRosterThatCannotBeRead(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "s1.members")
+	if err := os.WriteFile(file, []byte(`{"X":["h2`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for stateDir, want := range map[string]string{dir: file + " is corrupt", file: "state directory"} {
+		if _, err := openExact(t, memnet.New(), 1, stateDir, ""); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v; want %q", err, want)
+		}
+	}
+}
+
+func TestRosterThatCannotBeWritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, dir := memnet.New(), filepath.Join(t.TempDir(), "state")
+		r, err := openExact(t, n, 1, dir, "")
+		_, other := openExact(t, n, 2, t.TempDir(), "")
+		if err := errors.Join(err, other, os.Remove(dir)); err != nil {
+			t.Fatal(err)
+		}
+		warns := func() bool {
+			time.Sleep(15 * time.Second)
+			return strings.Contains(fmt.Sprint(r.Stats().Exact.Warnings), "cannot be recorded")
+		}
+		if !warns() || r.Put(t.Context(), "k", "v") != nil {
+			t.Fatalf("%+v", r.Stats().Exact)
+		}
+		if err := os.Mkdir(dir, 0o700); err != nil || warns() {
+			t.Fatalf("%v, %+v", err, r.Stats().Exact)
+		}
+		if text, err := os.ReadFile(filepath.Join(dir, "s1.members")); string(text) != `{"X":["h2/s2"]}`+"\n" {
+			t.Errorf("%s, %v", text, err)
+		}
+	})
+}
