@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package drivers tests unmodified cache, session, rate limit and lock drivers on two linked
-// services, with redis-server as the reference.
+// services, in replicated and in exact regions, with redis-server as the reference.
 //
 //	LATERAL_FULL=1 go test ./test/drivers                                      # the ten most used
 //	LATERAL_FULL=1 LATERAL_DRIVERS=all go test -v -timeout 30m ./test/drivers  # all

@@ -53,7 +53,10 @@ func TestDrivers(t *testing.T) {
 			reference := strconv.Itoa(redistest.Start(t).Port)
 			argv := l.prepare(t)
 			want := observations(run(t, slices.Concat(argv, []string{reference, reference}, names)...))
-			got := observations(run(t, slices.Concat(argv, startServices(t, binary), names)...))
+			got := map[string]map[string]string{}
+			for _, mode := range []string{"replicate", "exact"} {
+				got[mode] = observations(run(t, slices.Concat(argv, startServices(t, binary, mode), names)...))
+			}
 			if len(want) < max(1, len(names)) {
 				t.Fatalf("only %d drivers ran", len(want))
 			}
@@ -62,8 +65,10 @@ func TestDrivers(t *testing.T) {
 					if reason, skipped := strings.CutPrefix(want[name], "SKIP "); skipped {
 						lab.Missing(t, l.name, reason)
 					}
-					if got[name] != want[name] || !strings.HasSuffix(got[name], "\nok\n") {
-						t.Errorf("redis-server:\n%s\nLateral:\n%s", want[name], got[name])
+					for mode, seen := range got {
+						if seen[name] != want[name] || !strings.HasSuffix(seen[name], "\nok\n") {
+							t.Errorf("redis-server:\n%s\nLateral with Mode=%s:\n%s", want[name], mode, seen[name])
+						}
 					}
 				})
 			}
@@ -94,19 +99,20 @@ jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d
 jcs.auxiliary.LTCP.attributes.TcpServers=127.0.0.1:%d
 `
 
-// startServices starts two linked services and returns their RESP ports.
-func startServices(t *testing.T, binary string) (ports []string) {
+// startServices starts two linked services whose regions have a mode, and returns their RESP ports.
+func startServices(t *testing.T, binary, mode string) (ports []string) {
 	_, block, ok := strings.Cut(read(t, "../../docs/frameworks.md"), "<!-- client: sessions.ccf -->\n```properties\n")
 	if !ok {
 		t.Fatal("docs/frameworks.md has no sessions.ccf")
 	}
 	block, _, _ = strings.Cut(block, "```")
+	block = strings.ReplaceAll(block, "Mode=replicate", "Mode="+mode)
 	dir, mesh := t.TempDir(), []int{lab.Port(t), lab.Port(t)}
 	sockets := filepath.Join(dir, "run")
 	for i, name := range []string{"a", "b"} {
 		file, port := filepath.Join(dir, name+".ccf"), strconv.Itoa(lab.Port(t))
 		write(t, file, block+fmt.Sprintf(loopback, mesh[i], mesh[1-i]))
-		cmd, log := command(t.Context(), binary, "run", "--service", name, "--config", file, "--runtime-dir", sockets, "--resp", "127.0.0.1:"+port)
+		cmd, log := command(t.Context(), binary, "run", "--service", name, "--host", name, "--config", file, "--runtime-dir", sockets, "--resp", "127.0.0.1:"+port)
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
