@@ -98,6 +98,7 @@ func (c *cluster) settling(m measure) measure {
 func startLateral(c *cluster) {
 	for i := range members {
 		c.write(fmt.Sprint(i, ".ccf"), fmt.Sprintf(`jcs.region.X.cacheattributes.Mode=exact
+jcs.region.X.cacheattributes.Founders=3
 jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false
 jcs.auxiliary.LTCP.attributes.TcpListenerHost=127.0.0.1
 jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d

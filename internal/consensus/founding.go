@@ -65,7 +65,7 @@ func (m *member) obstacle(all []*peer) string {
 	case m.Founders == 0 && len(absent) > 0:
 		return fmt.Sprintf("waiting for %s, where the group from before the restart may still work; if they have ended for good, recover the region", strings.Join(absent, ", "))
 	case m.unlinked != "":
-		return fmt.Sprintf("waiting for a link to %s, where a group may exist; if nothing runs there, recover the region", m.unlinked)
+		return fmt.Sprintf("waiting for a link to %s, where a group may exist; if it is no member, remove it from the list of peers or set Founders, and if it has ended, recover the region", m.unlinked)
 	case m.Founders == 0 && len(all) < minVoters && m.Remember == nil:
 		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(all), minVoters)
 	case m.Founders == 0 && len(all) < minVoters && !twoHosts:

@@ -28,7 +28,10 @@ func appendToPacket(b []byte, msg *message) []byte {
 	return b
 }
 
+// decodePacket returns messages that refer to b. Entries stay in the log for long, and are copied
+// unless they are a good part of it.
 func decodePacket(events []event, from Addr, b []byte) ([]event, error) {
+	first, size, kept := len(events), len(b), 0
 	for len(b) > 0 {
 		if len(b) < lengthBytes || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-lengthBytes) {
 			return nil, errMalformed
@@ -39,6 +42,16 @@ func decodePacket(events []event, from Addr, b []byte) ([]event, error) {
 			return nil, errMalformed
 		}
 		events, b = append(events, event{message: msg}), b[end:]
+		for _, e := range msg.raft.GetEntries() {
+			kept += len(e.Data) + entryOverhead
+		}
+	}
+	if size > 2*kept {
+		for _, ev := range events[first:] {
+			for _, e := range ev.message.raft.GetEntries() {
+				e.Data = slices.Clone(e.Data)
+			}
+		}
 	}
 	return events, nil
 }

@@ -33,6 +33,16 @@ func TestExtend(t *testing.T) {
 	}
 }
 
+func TestSmallEntryDoesNotHoldALargePacket(t *testing.T) {
+	packet := appendToPacket(nil, &message{kind: kindReplies, items: []item{{data: make([]byte, 1000)}}})
+	packet = appendToPacket(packet, lazyAppend(1, 1, 1, &pb.Entry{Data: []byte("entry")}))
+	events, err := decodePacket(nil, 0, packet)
+	must(err)
+	if clear(packet); string(events[1].message.raft.Entries[0].Data) != "entry" {
+		t.Error("the entry refers to the packet")
+	}
+}
+
 // FuzzRaftCodec compares both directions with package proto.
 func FuzzRaftCodec(f *testing.F) {
 	for _, m := range []*pb.Message{

@@ -3,6 +3,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -10,6 +11,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -48,6 +50,7 @@ type Discoverer struct {
 
 	foreigners map[netip.Addr]string // the cluster last logged for each sender
 	listening  []*listening
+	unanswered []string         // DNS names whose lookups have all failed, or not ended yet
 	unresolved map[string]error // DNS names whose last lookup brought no address
 }
 
@@ -79,9 +82,9 @@ func New(c Config) *Discoverer {
 		again:    make(chan struct{}, 1),
 		table:    t,
 
-		unresolved: map[string]error{},
-		pace:       pace{interval: c.AnnounceInterval},
-		rand:       c.Rand,
+		unresolved: map[string]error{}, unanswered: slices.Clone(c.DNS),
+		pace: pace{interval: c.AnnounceInterval},
+		rand: c.Rand,
 	}
 }
 
@@ -136,6 +139,13 @@ func (d *Discoverer) Configured() (addrs []string, unresolved map[string]error) 
 		addrs = append(addrs, s.addr)
 	}
 	return addrs, maps.Clone(d.unresolved)
+}
+
+// Unanswered returns a DNS name about which no server has answered yet, or "".
+func (d *Discoverer) Unanswered() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return cmp.Or(d.unanswered...)
 }
 
 // Linked records that a link with the member has come up or ended. A member with a link is

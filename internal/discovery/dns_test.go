@@ -143,6 +143,9 @@ func TestPartOfAnAnswer(t *testing.T) {
 		if addrs, unresolved := l.Configured(); len(addrs) != 1 || len(unresolved) != 1 || unresolved["cache.example:7"] == nil {
 			t.Errorf("%v, unresolved %v", addrs, unresolved)
 		}
+		if name := l.Unanswered(); name != "cache.example:7" {
+			t.Errorf("unanswered: %q", name)
+		}
 		end(l)
 	})
 }

@@ -69,7 +69,10 @@ func (d *Discoverer) resolveOne(ctx context.Context, name string) {
 		return
 	}
 	slices.Sort(addrs)
-	d.do(func(time.Time) bool { return d.table.answered(name, slices.Compact(addrs)) })
+	d.do(func(time.Time) bool {
+		d.unanswered = slices.DeleteFunc(d.unanswered, func(other string) bool { return other == name })
+		return d.table.answered(name, slices.Compact(addrs))
+	})
 }
 
 func (d *Discoverer) lookup(ctx context.Context, name string) (addrs []string, err error) {

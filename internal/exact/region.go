@@ -69,9 +69,11 @@ func (r *Region) clone() *state {
 	return r.state.clone()
 }
 
-// Local returns this member's copy, which may be stale, for reading.
+// Local returns this member's copy, which may be stale, for one read.
 func (r *Region) Local() *Tx {
-	return &Tx{r: r, state: newDraft(r.clone(), nil), now: r.Group.Now(), local: true}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return &Tx{r: r, state: newDraft(r.state, &r.mu), now: r.Group.Now(), local: true}
 }
 
 // ReadsLocally reports whether reads are to use Local: the settings say so, and there is a copy.

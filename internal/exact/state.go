@@ -34,7 +34,7 @@ type entry struct {
 func newState() *state {
 	tree := func() *btree.BTreeG[entry] {
 		return btree.NewBTreeGOptions(func(a, b entry) bool { return a.order < b.order || a.order == b.order && a.key < b.key },
-			btree.Options{Degree: 8, NoLocks: true})
+			btree.Options{Degree: 16, NoLocks: true})
 	}
 	return &state{byHash: tree(), byEnd: tree()}
 }

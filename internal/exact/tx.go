@@ -12,7 +12,7 @@ import (
 	"lateral/internal/collection"
 )
 
-// A Tx is a private copy of a region at one time of the group's clock. On the leader its writes
+// A Tx is a private view of a region at one time of the group's clock. On the leader its writes
 // become one log entry.
 type Tx struct {
 	r       *Region

@@ -63,3 +63,9 @@ func fileLimit(r io.Reader) (hard uint64, err error) {
 	}
 	return hard, err
 }
+
+// InMemory reports whether a file that exists is on a file system that a reboot empties.
+func InMemory(path string) bool {
+	var st unix.Statfs_t
+	return unix.Statfs(path, &st) == nil && (uint32(st.Type) == unix.TMPFS_MAGIC || uint32(st.Type) == unix.RAMFS_MAGIC)
+}

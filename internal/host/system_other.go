@@ -46,3 +46,6 @@ func Delivered(context.Context, *net.TCPConn, string, []int, time.Duration) (int
 func FileLimitOf(pid int) (hard uint64, err error) {
 	return 0, fmt.Errorf("host: file limit of pid %d: %w", pid, errHere)
 }
+
+// InMemory is known on Linux only.
+func InMemory(string) bool { return false }

@@ -50,12 +50,12 @@ func (n *Node) makeExact(c *ccf.Region) (b *Region, err error) {
 	}
 	group := consensus.Config{Addr: consensus.AddrOf(n.clock.Node), Host: n.host, Service: n.service, Founders: c.Founders, Witness: c.Witness,
 		Wall: func() int64 { return n.now() - n.Ahead() }, Peers: x.peers, Expect: busypoll.Expect}
-	if n.stateDir != "" && n.roster == nil {
+	if x.automatic && n.stateDir != "" && n.roster == nil {
 		if n.roster, err = openRoster(n.stateDir, n.service, n.log); err != nil {
 			return nil, err
 		}
 	}
-	if n.roster != nil {
+	if x.automatic && n.roster != nil {
 		group.Former, group.Remember = n.roster.members[c.Name], func(names []string) { n.roster.set(c.Name, names) }
 	}
 	x.Region = exact.New(exact.Config{Name: c.Name, MaxObjects: c.MaxObjects, MaxBytes: cmp.Or(c.MaxBytes, ccf.MaxExactBytes), Attr: b.attr, LocalReads: c.LocalReads,
@@ -82,10 +82,13 @@ func (x *exactRegion) peers() (linked []consensus.Addr, unlinked string) {
 	for _, l := range links {
 		linked = append(linked, consensus.AddrOf(l.Node))
 	}
-	if x.Group.Status().Group == "" { // only founders need to know
-		unlinked = x.e.mesh.Unlinked(x.automatic)
+	if x.Group.Status().Group != "" { // only founders need to know
+		return linked, ""
 	}
-	return linked, unlinked
+	if x.automatic {
+		unlinked = x.e.disc.Unanswered()
+	}
+	return linked, cmp.Or(unlinked, x.e.mesh.Unlinked(x.automatic))
 }
 
 func (x *exactRegion) link(to consensus.Addr) (mesh.ExactLink, bool) {
@@ -208,9 +211,11 @@ func (x *exactRegion) acked() int {
 func (x *exactRegion) describe(st *cache.RegionStatus) {
 	x.Describe(st)
 	st.Auxiliaries = []string{x.e.name}
-	if r := x.e.n.roster; r != nil {
+	if r := x.e.n.roster; r != nil && x.automatic {
 		if err := r.problem(); err != nil {
 			st.Exact.Warnings = append(slices.Clip(st.Exact.Warnings), "a restart behind a partition could found a second group, as the members cannot be recorded: "+err.Error())
+		} else if r.volatile && len(st.Exact.Members) > 2 {
+			st.Exact.Warnings = append(slices.Clip(st.Exact.Warnings), "hosts that reboot behind a partition could found a second group, as "+r.path+" is in memory; choose a state directory on a disk, or set Founders")
 		}
 	}
 	if names := x.e.mesh.Inexact(x.name); len(names) > 0 {

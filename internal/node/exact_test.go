@@ -17,6 +17,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/host"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -67,6 +68,21 @@ func TestFoundingWaitsForSilentListedPeers(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRosterInMemory(t *testing.T) {
+	dir, err := os.MkdirTemp("/dev/shm", "lateral")
+	defer os.RemoveAll(dir)
+	if err != nil || !host.InMemory(dir) {
+		t.Skip("needs /dev/shm")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		_, err := openExact(t, n, 3, dir, "")
+		if st := exactPair(t, n, dir, "").Stats().Exact; err != nil || !strings.Contains(fmt.Sprint(st.Warnings), "s1.members is in memory") {
+			t.Errorf("%v, %+v", err, st)
+		}
+	})
 }
 
 func TestRosterThatCannotBeRead(t *testing.T) {

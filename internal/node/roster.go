@@ -14,14 +14,17 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"lateral/internal/host"
 )
 
 // A roster is the file with the other members of this service's exact regions. It keeps the
 // service from founding a second group after a restart behind a partition.
 type roster struct {
-	path    string
-	log     *slog.Logger
-	changed chan struct{}
+	path     string
+	volatile bool // the file does not outlast a reboot
+	log      *slog.Logger
+	changed  chan struct{}
 
 	mu      sync.Mutex // guards the fields below
 	members map[string][]string
@@ -44,6 +47,7 @@ func openRoster(dir, service string, log *slog.Logger) (*roster, error) {
 	if r.members == nil {
 		r.members = map[string][]string{}
 	}
+	r.volatile = host.InMemory(dir)
 	return r, nil
 }
 

@@ -135,7 +135,7 @@ func (o *Options) open(stderr *console.Screen) (v *service, lns sockets, err err
 		return nil, lns, err
 	}
 	// Background: after SIGTERM the node still hands over its changes.
-	v.node, err = lateral.Open(context.Background(), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log, Now: o.Now, StateDir: v.stateDir(usualStateDir)})
+	v.node, err = lateral.Open(context.Background(), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log, Now: o.Now, StateDir: v.stateDir()})
 	if err != nil {
 		lns.all.Close()
 		lns.view.Close()

@@ -25,7 +25,7 @@ type Options struct {
 	Host     string        `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
 	Log      string        `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
 	LogLevel string        `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
-	StateDir string        `placeholder:"DIR" help:"Where the members of exact regions are recorded; default $$STATE_DIRECTORY, else a runtime directory that was chosen, else /var/lib/lateral/SERVICE for root, ~/.local/state/lateral/SERVICE for others."`
+	StateDir string        `placeholder:"DIR" help:"Where the members of exact regions are recorded; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
 	BusyPoll time.Duration `default:"200us" placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms, default 200us."`
 	ccffiles.Properties
 	httpOptions

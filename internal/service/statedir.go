@@ -10,37 +10,39 @@ import (
 	"strings"
 
 	"lateral/ccf"
+	"lateral/internal/host"
 )
 
 // stateDir returns the directory for what has to outlast a reboot, or "" if nothing has to.
-func (v *service) stateDir(usual func() (string, error)) string {
+func (v *service) stateDir() string {
 	o := v.options
-	if !slices.ContainsFunc(v.config.Regions, func(r ccf.Region) bool { return r.Mode == ccf.ModeExact }) {
+	if !slices.ContainsFunc(v.config.Regions, func(r ccf.Region) bool { return r.Mode == ccf.ModeExact && r.Founders == 0 }) {
 		return ""
 	}
 	ofSystemd, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
 	if dir := cmp.Or(o.StateDir, ofSystemd); dir != "" {
 		return dir
 	}
-	if o.OwnRuntimeDir { // several clusters on one machine may have the same services
+	if o.OwnRuntimeDir && !host.InMemory(o.RuntimeDir) {
 		return o.RuntimeDir
 	}
-	dir, err := usual()
+	dir, err := userStateDir()
 	if err == nil {
-		dir = filepath.Join(dir, o.Service)
+		if o.OwnRuntimeDir { // several clusters on one machine may have the same services
+			runtimeDir, _ := filepath.Abs(o.RuntimeDir)
+			dir = filepath.Join(dir, runtimeDir)
+		}
 		err = os.MkdirAll(dir, 0o700)
 	}
 	if err != nil {
-		v.log.Warn("no state directory: the members of exact regions are remembered until a reboot; set --state-dir", "error", err)
+		v.log.Warn("no state directory: the members of exact regions are recorded in the runtime directory; set --state-dir", "error", err)
 		return o.RuntimeDir
 	}
 	return dir
 }
 
-func usualStateDir() (string, error) {
-	if os.Getuid() == 0 {
-		return "/var/lib/lateral", nil
-	}
+// userStateDir is that of root too, whose files in /var/lib/lateral the packaged service could not read.
+func userStateDir() (string, error) {
 	if dir := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "lateral"), nil
 	}

@@ -3,38 +3,42 @@
 package service
 
 import (
-	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"lateral/ccf"
+	"lateral/internal/host"
 )
 
 func TestStateDir(t *testing.T) {
-	home := t.TempDir()
-	for _, c := range []struct {
-		mode, systemd string
-		options       Options
-		usual         error
-		want          string
+	home, exact := t.TempDir(), ccf.Region{Mode: ccf.ModeExact}
+	for name, c := range map[string]struct {
+		region       ccf.Region
+		systemd, xdg string
+		options      Options
+		want         string
 	}{
-		{mode: ccf.ModeReplicate, options: Options{StateDir: "flag"}},
-		{mode: ccf.ModeExact, systemd: "unit", options: Options{StateDir: "flag"}, want: "flag"},
-		{mode: ccf.ModeExact, systemd: "unit:other", options: Options{OwnRuntimeDir: true}, want: "unit"},
-		{mode: ccf.ModeExact, options: Options{OwnRuntimeDir: true}, want: "run"},
-		{mode: ccf.ModeExact, want: filepath.Join(home, "web")},
-		{mode: ccf.ModeExact, usual: errors.New("no home"), want: "run"},
+		"no exact region": {region: ccf.Region{Mode: ccf.ModeReplicate}, options: Options{StateDir: "flag"}},
+		"Founders":        {region: ccf.Region{Mode: ccf.ModeExact, Founders: 3}, options: Options{StateDir: "flag"}},
+		"flag":            {exact, "unit", home, Options{StateDir: "flag"}, "flag"},
+		"systemd":         {exact, "unit:other", home, Options{OwnRuntimeDir: true}, "unit"},
+		"chosen":          {exact, "", home, Options{RuntimeDir: "run", OwnRuntimeDir: true}, "run"},
+		"in memory":       {exact, "", home, Options{RuntimeDir: "/dev/shm", OwnRuntimeDir: true}, filepath.Join(home, "lateral/dev/shm")},
+		"default":         {exact, "", home, Options{RuntimeDir: "run"}, filepath.Join(home, "lateral")},
+		"read-only":       {exact, "", os.DevNull, Options{RuntimeDir: "run"}, "run"},
 	} {
-		t.Setenv("STATE_DIRECTORY", c.systemd)
-		c.options.Service, c.options.RuntimeDir = "web", "run"
-		v := service{options: &c.options, config: &ccf.Config{Regions: []ccf.Region{{Mode: c.mode}}}, log: slog.New(slog.DiscardHandler)}
-		if got := v.stateDir(func() (string, error) { return home, c.usual }); got != c.want {
-			t.Errorf("%+v: %q", c, got)
-		}
-	}
-	if _, err := os.Stat(filepath.Join(home, "web")); err != nil {
-		t.Error(err)
+		t.Run(name, func(t *testing.T) {
+			if name == "in memory" && !host.InMemory("/dev/shm") || !filepath.IsAbs(os.DevNull) {
+				t.Skip("needs /dev/shm and /dev/null")
+			}
+			t.Setenv("STATE_DIRECTORY", c.systemd)
+			t.Setenv("XDG_STATE_HOME", c.xdg)
+			v := service{options: &c.options, config: &ccf.Config{Regions: []ccf.Region{c.region}}, log: slog.New(slog.DiscardHandler)}
+			if got := v.stateDir(); got != c.want {
+				t.Errorf("%q, want %q", got, c.want)
+			}
+		})
 	}
 }

@@ -62,7 +62,7 @@ func (c *cluster) write(i int, name, text string) {
 
 func (c *cluster) start(i int) {
 	c.procs[i] = c.Hosts[i].Start("env", program.ClockFile+"="+c.path(i, "clock"), "lateral", "run", "--service", "s", "--config", c.path(i, "x.ccf"),
-		"--runtime-dir", c.path(i, "run"), "--resp", c.path(i, "resp"), "--resp", "127.0.0.1:6379", "--resp-map", "0=X")
+		"--runtime-dir", c.path(i, "run"), "--state-dir", c.path(i, "state"), "--resp", c.path(i, "resp"), "--resp", "127.0.0.1:6379", "--resp-map", "0=X")
 }
 
 // whole waits until every service reaches all members, and returns the leader's host.
@@ -125,6 +125,12 @@ func TestRestartsBehindAPartition(t *testing.T) {
 	c.says(0, "put X key kept", 0, "")
 	c.Hosts[0].CableOut()
 	for i := 1; i < 3; i++ {
+		lab.Eventually(t, time.Minute, func() error {
+			if text, err := os.ReadFile(c.path(i, "state/s.members")); !strings.Contains(string(text), "oxgw01/s") {
+				return fmt.Errorf("recorded: %s, %v", text, err)
+			}
+			return nil
+		})
 		c.procs[i].Kill()
 	}
 	c.start(1)
