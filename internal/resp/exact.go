@@ -5,7 +5,9 @@ package resp
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -51,6 +53,7 @@ func (f *Front) openExact() {
 	for _, r := range f.regions() {
 		if r.Mode() == "exact" {
 			r.exact = f.c.Exact(r.Name())
+			r.mapping = f.encodeMapping(r)
 			r.exact.Handle(newExecutor(f, r).handle)
 			r.Region, r.asks, f.hasExact = localCopy{r.Region, r.exact}, false, true
 			f.scripts.keepText = true
@@ -240,9 +243,28 @@ func (c *client) leavesToLoop() bool {
 
 // settings encodes the protocol, the rights, and which keys are those of r.
 func (c *client) settings(b []byte, r *region) []byte {
-	b = appendBool(appendBool(appendBool(b, c.out.Three), c.looks.Load()), c.db.base == r)
-	for _, p := range c.f.prefixes {
-		b = appendBool(valuecodec.AppendText(b, p.text), p.region == r)
+	return append(appendBool(appendBool(appendBool(b, c.out.Three), c.looks.Load()), c.db.base == r), r.mapping...)
+}
+
+// A mapping is texts, each followed by one of these.
+const (
+	foreignPrefix = iota
+	ownPrefix
+	ownDatabase // its number
+)
+
+func (f *Front) encodeMapping(r *region) (b []byte) {
+	for _, p := range f.prefixes {
+		kind := byte(foreignPrefix)
+		if p.region == r {
+			kind = ownPrefix
+		}
+		b = append(valuecodec.AppendText(b, p.text), kind)
+	}
+	for _, index := range slices.Sorted(maps.Keys(f.databases())) {
+		if f.databases()[index].base == r {
+			b = append(valuecodec.AppendText(b, strconv.Itoa(index)), ownDatabase)
+		}
 	}
 	return b
 }

@@ -14,6 +14,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/exact"
+	"lateral/internal/resp/wire"
 	"lateral/internal/valuecodec"
 )
 
@@ -22,7 +23,8 @@ import (
 // current exact.Tx. One goroutine uses it.
 type executor struct {
 	c            *client
-	own, foreign *region
+	own, foreign *database
+	databases    []string // the numbers under which the origin has own
 	settings     string
 	tx           *exact.Tx
 	outcome      outcome
@@ -56,14 +58,17 @@ func (t table) fitting(args [][]byte) *command {
 
 func newExecutor(of *Front, r *region) *executor {
 	x := &executor{scriptTime: min(of.c.ScriptTime, exactScriptTime)}
-	x.own = &region{Region: txRegion{r.Region, x, false}, own: r.own, kept: r.kept}
-	x.foreign = &region{Region: txRegion{r.Region, x, true}, own: r.own, kept: r.kept}
+	listed := []*region{{Region: txRegion{r.Region, x, false}, own: r.own, kept: r.kept}}
+	x.own = &database{base: listed[0], regions: listed}
+	x.foreign = &database{base: &region{Region: txRegion{r.Region, x, true}, own: r.own, kept: r.kept}, regions: listed}
 	f := &Front{c: Config{AnswerLimit: min(of.c.AnswerLimit, cache.MaxValue), Logger: of.c.Logger}, table: table{}, executor: x}
 	f.keyspace.Store(&keyspace{})
 	f.scripts.init()
 	for name, cmd := range of.table {
 		own := *cmd
 		switch {
+		case name == "SELECT":
+			own.run = x.selectInScript
 		case !runsOnLeader(cmd):
 			own.run = func(*client, [][]byte) { x.tx.Abort(errCrossRegion) }
 		case publishes(cmd):
@@ -76,7 +81,7 @@ func newExecutor(of *Front, r *region) *executor {
 		f.table[name] = &own
 	}
 	conn, _ := net.Pipe() // only asked for its address
-	x.c = &client{f: f, conn: conn, ctx: context.Background(), authed: true, db: &database{base: x.own, regions: []*region{x.own}}}
+	x.c = &client{f: f, conn: conn, ctx: context.Background(), authed: true, db: x.own}
 	return x
 }
 
@@ -113,16 +118,32 @@ func (x *executor) configure(settings string) {
 	}
 	x.settings = strings.Clone(settings)
 	c, r := x.c, valuecodec.Reader{Rest: x.settings}
-	region := func() *region {
-		if r.Byte() != 0 {
-			return x.own
-		}
-		return x.foreign
-	}
 	c.out.Three = r.Byte() != 0
 	c.looks.Store(r.Byte() != 0)
-	for c.db.base, c.f.prefixes = region(), c.f.prefixes[:0]; r.Rest != ""; {
-		c.f.prefixes = append(c.f.prefixes, prefix{r.Text(), region()})
+	c.db, c.f.prefixes, x.databases = x.database(r.Byte() != 0), c.f.prefixes[:0], x.databases[:0]
+	for r.Rest != "" {
+		if text, kind := r.Text(), r.Byte(); kind == ownDatabase {
+			x.databases = append(x.databases, text)
+		} else {
+			c.f.prefixes = append(c.f.prefixes, prefix{text, x.database(kind == ownPrefix).base})
+		}
+	}
+}
+
+func (x *executor) database(own bool) *database {
+	if own {
+		return x.own
+	}
+	return x.foreign
+}
+
+// selectInScript is for lock libraries whose scripts begin with SELECT. It lasts until the script ends.
+func (x *executor) selectInScript(c *client, args [][]byte) {
+	if _, ok := wire.ParseInt(args[1]); c.script == nil {
+		x.tx.Abort(errCrossRegion)
+	} else if c.require(ok, errInteger) {
+		c.db = x.database(slices.Contains(x.databases, text(args[1])))
+		c.out.OK()
 	}
 }
 

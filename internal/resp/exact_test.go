@@ -122,6 +122,11 @@ func TestExact(t *testing.T) {
 				"SELECT 1 -> OK", "EVAL return_redis.pcall('get','x:m') 0 -> -ERR "+cross, "SET m 1 -> OK", "MOVE m 0 -> -ERR "+cross,
 				"MULTI -> OK", "SELECT 0 -> QUEUED", "SET m 1 -> QUEUED", "EXEC -> -EXECABORT "+cross, "SELECT 0 -> OK", "GET m -> nil", "GET rep:m -> nil")
 		},
+		"scripts select a database": func(t *testing.T, a, _ *conn) {
+			const incr = "EVAL redis.pcall('select',ARGV[1])return_redis.call('incr',KEYS[1]) 1 "
+			a.dialogue(incr+"sel 0 -> #1", incr+"sel 1 -> -ERR "+cross, incr+"sel 2 -> -ERR "+cross, incr+"sel none -> #2", incr+"x:sel 1 -> #1", "INCR sel -> #3",
+				"SELECT 1 -> OK", "GET sel -> nil", incr+"x:sel 0 -> #2")
+		},
 		"a full region takes the transaction back": func(t *testing.T, a, _ *conn) {
 			a.dialogue("SELECT 2 -> OK", "SET a 1 -> OK", "MSET a 2 b 2 c 2 -> -OOM", "MGET a b -> [1 nil]", "SET b 3 -> OK", "SET a 4 -> OK")
 		},

@@ -58,6 +58,7 @@ type Front struct {
 type region struct {
 	Region
 	exact      *exact.Region // nil in other modes
+	mapping    []byte        // of an exact region, for its leader; see encodeMapping
 	memory     *Memory       // may be nil
 	followed   sync.Once     // see followWrites
 	number     int
