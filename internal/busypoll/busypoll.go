@@ -65,8 +65,8 @@ func Wait(fd int) {
 const (
 	refill    = 200                   // the budget grows by one part in so many of the time
 	saved     = 30 * time.Microsecond // and by this for each poll that succeeds
-	maxBudget = 2 * time.Millisecond
-	maxCharge = 5 * time.Millisecond // of one poll: the process may have been stopped
+	maxBudget = 20 * time.Millisecond // outlasts a few pauses of the machine or the collector
+	maxCharge = 5 * time.Millisecond  // of one poll: the process may have been stopped
 
 	maxSockets = 8
 	remembered = 10 * time.Millisecond // a descriptor may be closed by then, which only ends a poll
