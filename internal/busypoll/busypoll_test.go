@@ -68,7 +68,14 @@ func TestReadable(t *testing.T) {
 		defer w.Close()
 		fds, last = append(fds, int(r.Fd())), w
 	}
-	always := func() bool { return readable(fds) && readable(fds) && readable(fds) } // a signal may end one
+	always := func() bool {
+		for range 10 { // a signal may end one
+			if !readable(fds) {
+				return false
+			}
+		}
+		return true
+	}
 	if always() {
 		t.Error("empty pipes are readable")
 	}

@@ -46,16 +46,16 @@ func (m *member) postRaft(out *pb.Message) {
 // extend makes a lazy append carry the next one too, if that continues it. The receiver then runs
 // Raft once for many entries. The leader could have sent the result itself, and the larger commit
 // index holds for it, since accepting it accepts both.
-func (msg *message) extend(next *message) bool {
-	a, b := msg.raft, next.raft
-	if !msg.lazy || b.GetType() != pb.MsgApp || msg.from != next.from || msg.to != next.to || a.GetTerm() != b.GetTerm() ||
+func (m *message) extend(next *message) bool {
+	a, b := m.raft, next.raft
+	if !m.lazy || b.GetType() != pb.MsgApp || m.from != next.from || m.to != next.to || a.GetTerm() != b.GetTerm() ||
 		a.GetIndex()+uint64(len(a.Entries)) != b.GetIndex() {
 		return false
 	}
-	if !msg.extended { // the slice is part of Raft's log
-		a.Entries, msg.extended = slices.Clip(a.Entries), true
+	if !m.extended { // the slice is part of Raft's log
+		a.Entries, m.extended = slices.Clip(a.Entries), true
 	}
-	if a.Entries, msg.lazy = append(a.Entries, b.Entries...), next.lazy; b.GetCommit() > a.GetCommit() {
+	if a.Entries, m.lazy = append(a.Entries, b.Entries...), next.lazy; b.GetCommit() > a.GetCommit() {
 		a.Commit = b.Commit
 	}
 	return true
