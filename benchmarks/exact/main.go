@@ -40,7 +40,7 @@ var (
 	rounds    = flag.Int("rounds", 5, "interleaved rounds, whose medians are reported; one more warms up")
 	only      = flag.String("only", "", "a part of the names of the rows to measure, such as set/48")
 	keys      = flag.Int("keys", 1, "of each client of Lateral, Redis and etcd, used in turn")
-	crowds    = flag.String("clients", "1,48,384", "numbers of concurrent clients")
+	crowds    = flag.String("clients", "1,8,48,384", "numbers of concurrent clients")
 )
 
 // A result has operations per second, and in µs the median, the 99th percentile and the CPU time
