@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -51,7 +52,7 @@ type Cluster struct {
 	net   *memnet.Net
 	files []ccf.Source
 	nodes []*member
-	state string // directory of all nodes
+	state string // StateDir of all nodes
 }
 
 // A member is what runs on a host.
@@ -73,7 +74,10 @@ func New(t testing.TB, nodes int, files ...ccf.Source) *Cluster {
 	if len(files) == 0 {
 		files = []ccf.Source{{Name: "lateraltest.ccf", Data: []byte(Default)}}
 	}
-	c := &Cluster{t: t, net: memnet.New(), files: files, state: t.TempDir()}
+	c := &Cluster{t: t, net: memnet.New(), files: files}
+	if cfg, err := ccf.Parse(files...); err == nil && slices.ContainsFunc(cfg.Regions, func(r ccf.Region) bool { return r.Mode == ccf.ModeExact }) {
+		c.state = t.TempDir() // other clusters need no file system
+	}
 	t.Cleanup(c.close)
 	for range nodes {
 		c.nodes = append(c.nodes, &member{})

@@ -203,3 +203,9 @@ func TestFailures(t *testing.T) {
 		}
 	})
 }
+
+type withoutFiles struct{ *testing.T }
+
+func (w withoutFiles) TempDir() string { w.Fatal("TempDir was called"); return "" }
+
+func TestClusterNeedsNoFileSystem(t *testing.T) { lateraltest.New(withoutFiles{t}, 1) }
