@@ -5,6 +5,7 @@ package cli
 import (
 	"errors"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/alecthomas/kong"
@@ -69,8 +70,19 @@ func usage(err error) error {
 	}
 	if m := unitless.FindStringSubmatch(text); m != nil {
 		text, do = m[1]+": "+m[2]+" has no unit", "write "+m[2]+"s for seconds, or ms, m or h"
+		if inMicroseconds(err, m[1]) {
+			do = "write " + m[2] + "us for microseconds, or ms"
+		}
 	}
 	return &console.Problem{Saw: text, Do: do, Err: err}
+}
+
+// inMicroseconds reports whether the default of a flag is given in that unit.
+func inMicroseconds(err error, flag string) bool {
+	pe := (*kong.ParseError)(nil)
+	return errors.As(err, &pe) && slices.ContainsFunc(pe.Context.Flags(), func(f *kong.Flag) bool {
+		return "--"+f.Name == flag && strings.HasSuffix(f.Default, "us")
+	})
 }
 
 // known lists the flags and commands that are valid where parsing has failed.
