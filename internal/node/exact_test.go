@@ -17,7 +17,6 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/host"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -73,8 +72,8 @@ func TestFoundingWaitsForSilentListedPeers(t *testing.T) {
 func TestRosterInMemory(t *testing.T) {
 	dir, err := os.MkdirTemp("/dev/shm", "lateral")
 	defer os.RemoveAll(dir)
-	if err != nil || !host.InMemory(dir) {
-		t.Skip("needs /dev/shm")
+	if mounts, _ := os.ReadFile("/proc/mounts"); err != nil || !strings.Contains(string(mounts), " /dev/shm tmpfs ") {
+		t.Skip("needs a tmpfs at /dev/shm")
 	}
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()

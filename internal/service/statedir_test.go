@@ -6,14 +6,18 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"lateral/ccf"
-	"lateral/internal/host"
 )
 
 func TestStateDir(t *testing.T) {
 	home, exact := t.TempDir(), ccf.Region{Mode: ccf.ModeExact}
+	file := filepath.Join(home, "file")
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	for name, c := range map[string]struct {
 		region       ccf.Region
 		systemd, xdg string
@@ -27,11 +31,11 @@ func TestStateDir(t *testing.T) {
 		"chosen":          {exact, "", home, Options{RuntimeDir: "run", OwnRuntimeDir: true}, "run"},
 		"in memory":       {exact, "", home, Options{RuntimeDir: "/dev/shm", OwnRuntimeDir: true}, filepath.Join(home, "lateral/dev/shm")},
 		"default":         {exact, "", home, Options{RuntimeDir: "run"}, filepath.Join(home, "lateral")},
-		"read-only":       {exact, "", os.DevNull, Options{RuntimeDir: "run"}, "run"},
+		"unusable":        {exact, "", file, Options{RuntimeDir: "run"}, "run"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name == "in memory" && !host.InMemory("/dev/shm") || !filepath.IsAbs(os.DevNull) {
-				t.Skip("needs /dev/shm and /dev/null")
+			if mounts, _ := os.ReadFile("/proc/mounts"); name == "in memory" && !strings.Contains(string(mounts), " /dev/shm tmpfs ") {
+				t.Skip("needs a tmpfs at /dev/shm")
 			}
 			t.Setenv("STATE_DIRECTORY", c.systemd)
 			t.Setenv("XDG_STATE_HOME", c.xdg)
