@@ -33,7 +33,7 @@ func (r *reader) readExact(g *Region, b *block) {
 	case g.MaxBytes > MaxExactBytes:
 		r.say(Error, line, fmt.Sprintf("Mode=exact with MaxBytes=%d", g.MaxBytes), "an exact region holds at most 512M", "write less, or use several regions")
 	case g.Founders < 0:
-		r.say(Error, line, fmt.Sprint("Mode=exact with Founders=", g.Founders), "a group has at least one founder", "remove the line, or write the number of processes that hold the region")
+		r.say(Error, line, fmt.Sprint("Mode=exact with Founders=", g.Founders), "a number of processes is not negative", "remove the line, or write the number of processes that hold the region")
 	case g.Witness && g.Founders != 0 && g.Founders < 3:
 		r.say(Error, line, fmt.Sprint("Witness=true with Founders=", g.Founders), "a witness is a third process, and counts among the founders", "remove Founders, or set it to the number of all processes in each of them")
 	case g.Witness:

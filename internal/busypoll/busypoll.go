@@ -27,8 +27,8 @@ var (
 	shared = poller{now: func() time.Duration { return time.Since(started) }, readable: readable}
 )
 
-// Max is the longest time for Enable. After so long another process has had a time slice, which a
-// sleeping thread would have preempted.
+// Max is the largest argument of Enable. A poll that takes longer has lost the processor to another
+// process, and counts as failed: a sleeping thread would have been woken sooner.
 const Max = time.Millisecond
 
 // Enable sets how long one poll may last; 0 turns polling off. So does a single processor.
@@ -63,8 +63,8 @@ func Wait(fd int) {
 // Polling is paid from a budget, so that it stops by itself where peers are too far away, clients
 // pause, or other processes need the processor.
 const (
-	refill    = 200                   // the budget grows by one part in so many of the time
-	saved     = 30 * time.Microsecond // and by this for each poll that succeeds
+	refill    = 200                   // the budget grows by the elapsed time divided by this
+	saved     = 30 * time.Microsecond // and by this, the cost of a wake-up, for each successful poll
 	maxBudget = 20 * time.Millisecond // outlasts a few pauses of the machine or the collector
 	maxCharge = 5 * time.Millisecond  // of one poll: the process may have been stopped
 

@@ -5,7 +5,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"os"
 
 	"lateral/cache"
 	"lateral/internal/console"
@@ -37,7 +36,7 @@ Examples:
 }
 
 func (c *runCmd) Run(ctx context.Context, s *console.Streams) error {
-	c.Options.RuntimeDir, c.OwnRuntimeDir = c.Dir(), c.Locator.RuntimeDir != "" || os.Getenv("LATERAL_RUNTIME_DIR") != ""
+	c.Options.RuntimeDir, c.OwnRuntimeDir = c.Dir(), c.Chosen()
 	err := service.Run(ctx, &c.Options, s.Err)
 	if r := (service.Reported{}); !errors.As(err, &r) {
 		return err

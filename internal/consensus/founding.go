@@ -54,10 +54,13 @@ func (m *member) obstacle(all []*peer) string {
 	for _, p := range all {
 		need = max(need, p.Founders)
 	}
+	if m.Founders == 0 && m.Remember == nil { // without a record, two of three members could restart and found a group
+		need = max(need, minVoters)
+	}
 	absent := slices.DeleteFunc(slices.Clone(m.Former), func(name string) bool {
 		return slices.ContainsFunc(all, func(p *peer) bool { return p.name() == name })
 	})
-	// Two services of one host find each other even where the network passes nothing.
+	// Two services on one host discover each other even if multicast between hosts is blocked.
 	twoHosts := slices.ContainsFunc(all, func(p *peer) bool { return p.Host != m.Host })
 	switch {
 	case len(all) < need:
@@ -66,8 +69,6 @@ func (m *member) obstacle(all []*peer) string {
 		return fmt.Sprintf("waiting for %s, where the group from before the restart may still work; if they have ended for good, recover the region", strings.Join(absent, ", "))
 	case m.unlinked != "":
 		return fmt.Sprintf("waiting for a link to %s, where a group may exist; if it is no member, remove it from the list of peers or set Founders, and if it has ended, recover the region", m.unlinked)
-	case m.Founders == 0 && len(all) < minVoters && m.Remember == nil:
-		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(all), minVoters)
 	case m.Founders == 0 && len(all) < minVoters && !twoHosts:
 		return "no other host with the region is linked; start one, or set Founders to the number of processes if this host is the only one"
 	case !slices.ContainsFunc(all, func(p *peer) bool { return !p.Witness }):
@@ -77,8 +78,9 @@ func (m *member) obstacle(all []*peer) string {
 }
 
 // remember keeps Former up to date: the names of the group's other members, and of those that are
-// about to join. A name is dropped only by a working group, whose other members stay. So whenever
-// a process has left a group that lives on, its list leads from one successor to the next to a member.
+// about to join. A name is dropped only while the group has a leader. So while a group exists, the
+// list of each former member names a current member, or a former one that left later. Founding needs
+// all processes that any founder lists, and hence a current member, which prevents it.
 func (m *member) remember() {
 	if m.raft == nil {
 		return

@@ -38,7 +38,7 @@ var mutants = []struct{ rule, file, old, new string }{
 	{"no founding beside an unlinked process", "founding.go", `case m.unlinked != "":`, "case false:"},
 	{"founding waits for former members", "founding.go", "len(absent) > 0", "len(absent) > 99"},
 	{"one host founds no pair", "founding.go", "!twoHosts:", "!twoHosts && false:"},
-	{"a pair needs a record", "founding.go", "m.Remember == nil:", "false:"},
+	{"a pair needs a record", "founding.go", "&& m.Remember == nil", "&& false"},
 	{"only a working group forgets members", "founding.go", "complete := m.serves()", "complete := true"},
 	{"a member that is not known is not forgotten", "founding.go", "complete = false", ""},
 	{"members that have left are forgotten", "founding.go", "if !complete {", "if !complete || true {"},

@@ -36,6 +36,9 @@ type Locator struct {
 // Dir returns the directory of the sockets.
 func (p *Locator) Dir() string { return web.RuntimeDir(p.RuntimeDir) }
 
+// Chosen reports whether a flag or the environment has set the directory.
+func (p *Locator) Chosen() bool { return p.RuntimeDir != "" || os.Getenv("LATERAL_RUNTIME_DIR") != "" }
+
 // Services returns clients of all running services, or of the one with the
 // name.
 func (p *Locator) Services(name string) ([]*web.Client, error) {
@@ -68,7 +71,7 @@ func (p *Locator) NoService(system string) error {
 	out := &console.Problem{Saw: "no service runs: there is no live socket in " + p.Dir(), Err: ErrNoService,
 		Why: "commands reach a service through its socket there, as the service's user or root",
 		Do:  "start one with lateral run, or name its directory with --runtime-dir"}
-	if p.RuntimeDir != "" || os.Getenv("LATERAL_RUNTIME_DIR") != "" || p.Dir() == system {
+	if p.Chosen() || p.Dir() == system {
 		return out
 	}
 	if st, err := os.Stat(system); err == nil && st.IsDir() {

@@ -41,7 +41,8 @@ func (v *service) stateDir() string {
 	return dir
 }
 
-// userStateDir is that of root too, whose files in /var/lib/lateral the packaged service could not read.
+// userStateDir also applies to root: the packaged service could not read files that root had created
+// in /var/lib/lateral.
 func userStateDir() (string, error) {
 	if dir := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "lateral"), nil

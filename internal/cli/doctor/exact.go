@@ -21,7 +21,7 @@ func exactRegions(running []cache.Status) doctor.Check {
 				f.Do = "restore the missing members or links; if most voters have ended:\n    lateral recover " + quoted(x.Region)
 			case len(x.Warnings) > 0:
 				f.Severity, f.Why = doctor.Warning, "a failure can stop the region or split it"
-				f.Do = "hold the region on at least three hosts, with the same settings, and follow the details"
+				f.Do = "hold the region on at least three hosts, with the same settings and a state directory on a disk"
 			}
 			out = append(out, f)
 		}
