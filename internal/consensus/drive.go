@@ -86,7 +86,7 @@ func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 	if !g.takeLocked(inline) {
 		return false
 	}
-	m := g.m
+	m, conf := g.m, g.m.conf
 	m.quickOnly, m.postponed, m.requests.moved = true, false, 0
 	for _, e := range g.events {
 		switch {
@@ -105,6 +105,8 @@ func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 		m.advance()
 		g.publish()
 		g.busy.Store(new(m.busyMessages()))
+	} else if m.conf != conf { // WAIT counts the voters of the status
+		g.publish()
 	}
 	if g.out.flush(); m.postponed && !inline {
 		m.quickOnly, m.postponed = false, false

@@ -219,5 +219,5 @@ func (g *Group) Leave(ctx context.Context) {
 // Now estimates the group's clock; 0 before the first entry.
 func (g *Group) Now() int64 { return groupClock(g.clock.Load()).at(time.Since(g.started)) }
 
-// Status returns the state at the last tick. Its slices must not be changed.
+// Status returns the state at the last tick or change of the membership. Its slices must not be changed.
 func (g *Group) Status() cache.ExactStatus { return *g.status.Load() }

@@ -116,6 +116,17 @@ func TestExpectFollowsFewRequestsOnly(t *testing.T) {
 	})
 }
 
+func TestStatusHasNewVotersBeforeTheNextTick(t *testing.T) {
+	inTrio(t, func(t *testing.T, _ *trio, a, _ *echo) {
+		a.enqueue(0, event{run: a.m.recover})
+		a.Drive()
+		synctest.Wait()
+		if st := a.Status(); st.Leader != fmt.Sprint(a.addr-1, "/") {
+			t.Errorf("%+v", st)
+		}
+	})
+}
+
 func TestSlowRequestDoesNotHoldTheLink(t *testing.T) {
 	inTrio(t, func(t *testing.T, c *trio, a, _ *echo) {
 		result := a.ask("slow") // would deadlock
