@@ -327,6 +327,7 @@ func TestUpdate(t *testing.T) {
 		if err := c.in("1", "Rep").Update(ctx, "k", func(context.Context) error { cancel(); return nil }); err != nil {
 			t.Error(err)
 		}
+		c.net.SetDelay(hostAddr(1), hostAddr(2), 0)
 		// A panic passes through, and leaves nothing that may be old.
 		c.local("2", "Inv", "k", "old")
 		func() {
@@ -338,7 +339,6 @@ func TestUpdate(t *testing.T) {
 			r.Update(c.t.Context(), "k", func(context.Context) error { panic("oops") })
 		}()
 		// A prefix stands for all its keys.
-		c.net.SetDelay(hostAddr(1), hostAddr(2), 0)
 		c.local("2", "Inv", "p:1", "old")
 		if err := r.Update(c.t.Context(), "p:", func(context.Context) error { return nil }); err != nil {
 			t.Error(err)
