@@ -95,6 +95,8 @@ func TestGraceSavesDials(t *testing.T) {
 		}
 		for _, s := range all {
 			dials += s.counters.dialled.Load()
+		}
+		for _, s := range all { // only now: the end of a link can cause a dial
 			s.close()
 		}
 		if dials != 6 {
