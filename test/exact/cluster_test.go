@@ -33,9 +33,18 @@ type cluster struct {
 	procs []*lab.Proc
 }
 
-func newCluster(t *testing.T, hosts int, witnesses ...int) *cluster {
+// emptyCluster has hosts, but no services yet.
+func emptyCluster(t *testing.T, hosts int) *cluster {
 	lab.Long(t)
 	c := &cluster{lab.New(t, lab.Options{Hosts: hosts, Route: netip.MustParsePrefix("224.0.0.0/4")}), t, make([]*lab.Proc, hosts)}
+	for i := range hosts {
+		c.write(i, "clock", "0s")
+	}
+	return c
+}
+
+func newCluster(t *testing.T, hosts int, witnesses ...int) *cluster {
+	c := emptyCluster(t, hosts)
 	key := secret.New().Text()
 	for i := range hosts {
 		const region = "jcs.region.X.cacheattributes."
@@ -45,7 +54,6 @@ func newCluster(t *testing.T, hosts int, witnesses ...int) *cluster {
 			text += "jcs.auxiliary.LTCP.attributes.ClusterSecretFile=" + c.path(i, "secret")
 		}
 		c.write(i, "x.ccf", text)
-		c.write(i, "clock", "0s")
 		c.start(i)
 	}
 	c.whole()
@@ -139,6 +147,16 @@ func TestRestartsBehindAPartition(t *testing.T) {
 	c.Heal()
 	c.says(0, "recover X --force", 0, "recovered X")
 	c.says(2, "get X key", 0, "kept")
+}
+
+// No DNS server can be reached from a lab, so the name might stand for a group that exists.
+func TestFoundingWaitsForDNS(t *testing.T) {
+	c := emptyCluster(t, 2)
+	for i := range c.Hosts {
+		c.write(i, "x.ccf", "jcs.region.X.cacheattributes.Mode=exact\njcs.auxiliary.LTCP.attributes.DnsPeers=peers.test:57462\n")
+		c.start(i)
+	}
+	c.says(0, "put X key value", 2, "peers.test:57462")
 }
 
 func TestTwoHostsAndAWitness(t *testing.T) {
