@@ -81,11 +81,7 @@ var errHeld = fmt.Errorf("it holds more than can be shown at once (%d MB of all 
 func (p *peer) held(ctx context.Context, c *cache.Command, match func(string) bool, left *budget, h *cache.JavaHeld) {
 	ctx, cancel := context.WithTimeout(ctx, heldTime)
 	defer cancel()
-	err := errLate
-	if ctx.Err() == nil {
-		err = p.hold(ctx, c, match, left, h)
-	}
-	if err != nil {
+	if err := p.hold(ctx, c, match, left, h); err != nil {
 		h.Keys, h.Elements, h.Err = nil, nil, err.Error()
 	}
 }
@@ -98,6 +94,9 @@ func (p *peer) hold(ctx context.Context, c *cache.Command, match func(string) bo
 	m, err := heldQuestion(g, c)
 	if err != nil {
 		return err
+	}
+	if ctx.Err() != nil { // after the reasons that more time would not change
+		return errLate
 	}
 	v, err := p.ask(ctx, g, m)
 	switch {

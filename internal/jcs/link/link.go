@@ -119,17 +119,17 @@ func (l *Links) Run(ctx context.Context) error {
 	g, work := errgroup.WithContext(ctx)
 	l.mu.Lock()
 	l.group, l.work = g, work
-	for _, p := range l.peers {
-		l.startLocked(p)
-	}
-	l.mu.Unlock()
-	g.Go(func() error {
+	g.Go(func() error { // before the unlock: the first Go of a group must precede its Wait
 		<-work.Done()
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.group = nil // no node is dialled any more
 		return nil
 	})
+	for _, p := range l.peers {
+		l.startLocked(p)
+	}
+	l.mu.Unlock()
 	err := g.Wait()
 	l.mu.Lock()
 	for in := range l.inbound {
