@@ -79,8 +79,8 @@ func (m *member) forward() {
 	if m.served = m.ticks; len(r.unsent) == 0 || r.gathering && len(r.sent) > 0 && !m.leads() {
 		return
 	}
-	// Waiting for the next requests of clients that were just answered gains 5 % of throughput, and
-	// costs milliseconds when they do not come.
+	// Waiting for the next requests of clients that were just answered gains 10 to 20 % of throughput
+	// with 8 to 16 of them, and costs milliseconds when they do not come.
 	r.gathering, r.moved = true, max(r.moved, len(r.sent)+len(r.unsent))
 	items, size := r.queue, 0
 	if !m.leads() {
@@ -178,7 +178,7 @@ func (m *member) lead() bool {
 		r.queue = nil // the origins repeat them in the next term
 		return false
 	}
-	if _, last := m.last(); last != m.applied {
+	if _, last := m.last(); last != m.applied { // a second batch in flight gains nothing on loopback
 		return false
 	}
 	if m.raft.BasicStatus().LeadTransferee != 0 {
