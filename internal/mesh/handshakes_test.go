@@ -5,6 +5,7 @@ package mesh
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -95,6 +96,48 @@ func (g *costly) Server(_ context.Context, raw net.Conn) (net.Conn, error) {
 		return nil, errors.New("it uses another secret")
 	}
 	return raw, nil
+}
+
+// A member that is killed during its handshake is not reported as unauthenticated.
+func TestInterruptedHandshake(t *testing.T) {
+	header := []byte{0x16, 3, 1, 0, 4} // of a record with four bytes
+	for name, x := range map[string]struct {
+		sent         []byte
+		reset, wrong bool
+	}{
+		"closed within a record": {sent: header},
+		"reset":                  {sent: header, reset: true},
+		"malformed":              {sent: append(header, 99, 0, 0, 0), wrong: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := memnet.New()
+				var reported atomic.Bool
+				a := newStation(t, n, 1, 1, func(c *Config) {
+					c.Guard, c.Refuse = bareTLS{}, func(netip.Addr, error) { reported.Store(true) }
+				})
+				a.run()
+				defer a.close()
+				c := stranger(t, n, 4, a)
+				c.Write(x.sent)
+				if synctest.Wait(); x.reset {
+					n.Cut(at(1), at(4))
+				}
+				c.Close()
+				synctest.Wait()
+				if failed := a.counters.refused.Load(); failed != 1 || reported.Load() != x.wrong {
+					t.Errorf("%d handshakes failed; reported: %t", failed, reported.Load())
+				}
+			})
+		})
+	}
+}
+
+// bareTLS is a guard without a certificate, which fails with the errors of crypto/tls.
+type bareTLS struct{}
+
+func (bareTLS) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
+	return nil, tls.Server(raw, &tls.Config{}).HandshakeContext(ctx)
 }
 
 // TestHandshakeFlood: a flood causes few handshakes to be computed, its source gets an alert

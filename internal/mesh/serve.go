@@ -51,8 +51,8 @@ func (m *Mesh) prove(ctx context.Context, conn net.Conn, head [len(Magic)]byte) 
 		return nil, unproven{err}
 	}
 	safe, err := m.c.Guard.Server(ctx, &begun{netconn.UnderTLS(conn), head[:]})
-	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
-		return nil, err // possibly a lost connection or a port scan
+	if netconn.Interrupted(err) {
+		return nil, err
 	}
 	if err != nil {
 		return nil, unproven{err}

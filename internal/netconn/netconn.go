@@ -5,8 +5,13 @@
 package netconn
 
 import (
+	"context"
+	"errors"
+	"io"
 	"net"
 	"net/netip"
+	"os"
+	"slices"
 )
 
 // Magic opens every connection of the mesh, and is a node's answer to a probe. A
@@ -23,6 +28,16 @@ func IP(addr string) netip.Addr {
 
 // RemoteIP returns the IP of the other end of a connection.
 func RemoteIP(c net.Conn) netip.Addr { return IP(c.RemoteAddr().String()) }
+
+// Interrupted reports whether a handshake failed because its connection or its time ended, as when
+// a member is killed. That says nothing about the other side's credentials.
+func Interrupted(err error) bool {
+	if op := (*net.OpError)(nil); errors.As(err, &op) {
+		return op.Op != "local error" && op.Op != "remote error" // the alerts of crypto/tls
+	}
+	ends := []error{io.EOF, io.ErrUnexpectedEOF, net.ErrClosed, os.ErrDeadlineExceeded, context.DeadlineExceeded, context.Canceled}
+	return slices.ContainsFunc(ends, func(end error) bool { return errors.Is(err, end) })
+}
 
 // A Wrapper is a connection that only treats the first bytes of another one specially.
 type Wrapper interface {

@@ -6,11 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"time"
 
@@ -173,21 +171,13 @@ func (s *authenticator) client(ctx context.Context, raw net.Conn, err error) (ne
 	}
 	safe, err := s.guard.Client(ctx, netconn.UnderTLS(raw))
 	if err != nil {
-		if a, perr := netip.ParseAddrPort(raw.RemoteAddr().String()); perr == nil && !cutOff(err) {
+		if a, perr := netip.ParseAddrPort(raw.RemoteAddr().String()); perr == nil && !netconn.Interrupted(err) {
 			s.mention(a.Addr(), err)
 		}
 		raw.Close()
 		return nil, err
 	}
 	return safe, nil
-}
-
-// cutOff reports whether a handshake came to nothing because of the network, which tells
-// nothing about the other side.
-func cutOff(err error) bool {
-	op := (*net.OpError)(nil)
-	return errors.As(err, &op) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, os.ErrDeadlineExceeded) ||
-		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 
 // javaMay reports whether an endpoint speaks with Java nodes at all.
