@@ -35,6 +35,9 @@ func Interrupted(err error) bool {
 	if op := (*net.OpError)(nil); errors.As(err, &op) {
 		return op.Op != "local error" && op.Op != "remote error" // the alerts of crypto/tls
 	}
+	if call := (*os.SyscallError)(nil); errors.As(err, &call) { // of a socket from UnderTLS
+		return true
+	}
 	ends := []error{io.EOF, io.ErrUnexpectedEOF, net.ErrClosed, os.ErrDeadlineExceeded, context.DeadlineExceeded, context.Canceled}
 	return slices.ContainsFunc(ends, func(end error) bool { return errors.Is(err, end) })
 }

@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package netconn
+
+import (
+	"crypto/tls"
+	"net"
+	"testing"
+)
+
+// Real sockets are needed: UnderTLS reads and writes them itself, with other errors than package net.
+func TestInterruptedByReset(t *testing.T) {
+	for name, side := range map[string]func(net.Conn, *tls.Config) *tls.Conn{"dialling": tls.Client, "accepting": tls.Server} {
+		t.Run(name, func(t *testing.T) {
+			ln, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Skip(err)
+			}
+			defer ln.Close()
+			own, err := net.Dial("tcp", ln.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer own.Close()
+			killed, err := ln.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			killed.(*net.TCPConn).SetLinger(0)
+			killed.Close()
+			if err := side(UnderTLS(own), &tls.Config{ServerName: "peer"}).Handshake(); !Interrupted(err) {
+				t.Errorf("%T: %[1]v", err)
+			}
+		})
+	}
+}
