@@ -12,20 +12,7 @@ import (
 func TestInterruptedByReset(t *testing.T) {
 	for name, side := range map[string]func(net.Conn, *tls.Config) *tls.Conn{"dialling": tls.Client, "accepting": tls.Server} {
 		t.Run(name, func(t *testing.T) {
-			ln, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Skip(err)
-			}
-			defer ln.Close()
-			own, err := net.Dial("tcp", ln.Addr().String())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer own.Close()
-			killed, err := ln.Accept()
-			if err != nil {
-				t.Fatal(err)
-			}
+			own, killed := loopback(t)
 			killed.(*net.TCPConn).SetLinger(0)
 			killed.Close()
 			if err := side(UnderTLS(own), &tls.Config{ServerName: "peer"}).Handshake(); !Interrupted(err) {
