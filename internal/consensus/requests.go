@@ -178,7 +178,9 @@ func (m *member) lead() bool {
 		r.queue = nil // the origins repeat them in the next term
 		return false
 	}
-	if _, last := m.last(); last != m.applied { // a second batch in flight gains nothing on loopback
+	// A batch must see the effects of all earlier entries. Executing on uncommitted ones would allow
+	// two in flight, which is no faster on loopback.
+	if _, last := m.last(); last != m.applied {
 		return false
 	}
 	if m.raft.BasicStatus().LeadTransferee != 0 {
