@@ -283,6 +283,13 @@ func TestHeldFailures(t *testing.T) {
 			t.Errorf("%+v", h)
 		}
 	}
+	late := map[string]string{}
+	for _, h := range must(r.Held(ctx, c)) { // ctx has ended
+		late[h.Addr] = h.Err
+	}
+	if late[one.addr()] != errLate.Error() || !strings.Contains(late[gone.addr()], "not connected") {
+		t.Errorf("without time: %q", late)
+	}
 	if h, err := r.Held(t.Context(), cache.Command{Op: cache.Keys, Region: "alpha", Pattern: "a)|(b"}); err == nil {
 		t.Errorf("%+v", h)
 	}
