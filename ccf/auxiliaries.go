@@ -109,7 +109,7 @@ func (r *reader) pruneLists(merged map[string]string) {
 		kept := prune(named)
 		b.value = strings.Join(kept, ",")
 		if b.native && slices.ContainsFunc(named, r.isLateral) && !slices.ContainsFunc(kept, r.isLateral) && b.written(scopeCache, "Mode") {
-			r.fs.add(Error, b.pos, b.head, "the region's lateral auxiliary cannot be used", "its Mode needs one", "fix the warning about that auxiliary")
+			r.fs.add(Error, b.pos, b.head, "the region's lateral auxiliary cannot be used", "its Mode needs one", "run lateral config check, and fix its warning about that auxiliary")
 		}
 	}
 }
