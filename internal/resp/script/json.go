@@ -19,7 +19,7 @@ import (
 // jsonNull represents null: a nil would remove the entry from its table.
 var jsonNull = &lua.LUserData{}
 
-// maxJSON is how deep values may be nested, as in cjson.
+// maxJSON is how deep arrays and objects may be nested, as in cjson.
 const maxJSON = 1000
 
 var jsonFuncs = map[string]lua.LGFunction{
@@ -32,11 +32,7 @@ var jsonFuncs = map[string]lua.LGFunction{
 		return 1
 	},
 	"decode": func(l *lua.LState) int {
-		d := decoder{l: l, s: l.CheckString(1)}
-		v, err := d.value(0)
-		if d.space(); err == nil && d.at < len(d.s) {
-			err = d.bad("the end")
-		}
+		v, err := decode(l, l.CheckString(1))
 		if err != nil {
 			l.RaiseError("%v", err)
 		}
@@ -61,10 +57,7 @@ func sequence(t *lua.LTable) (most, n int, ok bool) {
 }
 
 func encode(b *strings.Builder, v lua.LValue, depth int) error {
-	switch {
-	case depth > maxJSON:
-		return failure("Cannot serialise, excessive depth")
-	case b.Len() > MaxString:
+	if b.Len() > MaxString {
 		return errors.New("resulting string too large")
 	}
 	switch v := v.(type) {
@@ -93,6 +86,9 @@ func encode(b *strings.Builder, v lua.LValue, depth int) error {
 }
 
 func encodeTable(b *strings.Builder, t *lua.LTable, depth int) (err error) {
+	if depth >= maxJSON {
+		return failure(fmt.Sprintf("Cannot serialise, excessive nesting (%d)", depth+1))
+	}
 	if most, n, ok := sequence(t); ok && n > 0 {
 		if most > 10 && most > 2*n {
 			return failure("Cannot serialise table: excessively sparse array")
@@ -150,6 +146,15 @@ func quote(b *strings.Builder, s string) {
 	b.WriteByte('"')
 }
 
+func decode(l *lua.LState, s string) (lua.LValue, error) {
+	d := decoder{l: l, s: s}
+	v, err := d.value(0)
+	if d.space(); err == nil && d.at < len(d.s) {
+		return nil, d.bad("the end")
+	}
+	return v, err
+}
+
 // A decoder reads JSON.
 type decoder struct {
 	l  *lua.LState
@@ -183,8 +188,8 @@ func (d *decoder) take(s string) bool {
 
 func (d *decoder) value(depth int) (lua.LValue, error) {
 	switch {
-	case depth > maxJSON:
-		return nil, failure("Found too many nested data structures")
+	case depth >= maxJSON && (d.take("[") || d.take("{")):
+		return nil, failure(fmt.Sprintf("Found too many nested data structures (%d) at character %d", depth+1, d.at))
 	case d.take("null"):
 		return jsonNull, nil
 	case d.take("true"):
@@ -199,17 +204,25 @@ func (d *decoder) value(depth int) (lua.LValue, error) {
 		s, err := d.text()
 		return lua.LString(s), err
 	}
-	end := d.at
-	for end < len(d.s) && strings.IndexByte("+-.0123456789eE", d.s[end]) >= 0 {
-		end++
+	return d.number()
+}
+
+// number accepts more than JSON has, as cjson does: hexadecimal numbers, and Infinity and NaN,
+// which Python's json module writes.
+func (d *decoder) number() (lua.LValue, error) {
+	token := d.s[d.at:]
+	if end := strings.IndexFunc(token, endsNumber); end >= 0 {
+		token = token[:end]
 	}
-	n, err := strconv.ParseFloat(d.s[d.at:end], 64)
-	if err != nil {
+	n, ok := numberOf(token)
+	if !ok || token[0] == '.' {
 		return nil, d.bad("value")
 	}
-	d.at = end
-	return lua.LNumber(n), nil
+	d.at += len(token)
+	return n, nil
 }
+
+func endsNumber(r rune) bool { return r <= ' ' || r == ',' || r == ']' || r == '}' }
 
 func (d *decoder) array(depth int) (lua.LValue, error) {
 	t := d.l.NewTable()

@@ -45,12 +45,12 @@ func toString(l *lua.LState) int {
 // numberOf reads a number as C's strtod does.
 func numberOf(s string) (lua.LNumber, bool) {
 	s = strings.Trim(s, " \t\n\v\f\r")
-	if digits := strings.TrimLeft(s, "+-"); len(digits) > 2 && digits[0] == '0' && digits[1]|0x20 == 'x' && len(s)-len(digits) <= 1 {
-		if n, err := strconv.ParseUint(digits[2:], 16, 64); err == nil {
-			if s[0] == '-' {
-				return -lua.LNumber(n), true
-			}
-			return lua.LNumber(n), true
+	if digits := strings.TrimLeft(s, "+-"); len(digits) > 2 && len(s)-len(digits) <= 1 {
+		switch {
+		case digits[0] == '0' && digits[1]|0x20 == 'x' && !strings.ContainsAny(digits, "pP"):
+			s += "p0" // Go requires the exponent
+		case strings.EqualFold(digits, "nan"):
+			s = digits // Go refuses the sign
 		}
 	}
 	f, err := strconv.ParseFloat(s, 64)

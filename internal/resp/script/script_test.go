@@ -3,14 +3,10 @@
 package script
 
 import (
-	"bytes"
-	"encoding/json"
 	"runtime"
 	"strings"
 	"testing"
 	"time"
-
-	lua "github.com/yuin/gopher-lua"
 
 	"lateral/internal/resp/wire"
 )
@@ -112,40 +108,6 @@ func FuzzScript(f *testing.F) {
 		if len(w.B) == 0 {
 			t.Errorf("%q has no answer", text)
 		}
-	})
-}
-
-// FuzzValues: what the decoders accept is accepted again after encoding, and JSON as by the
-// standard library.
-func FuzzValues(f *testing.F) {
-	for _, s := range []string{`{"a":[1,2.5,"x\u00e9\ud83d\ude00"],"b":{}}`, `[]`, `-1e5`, "\x93\x01\xa1a\xcb\x40\x04\x00\x00\x00\x00\x00\x00", "\x81\x01\xd1\xff\x00", "*2\r\n$1\r\na\r\n*-1\r\n"} {
-		f.Add([]byte(s))
-	}
-	l := lua.NewState()
-	f.Fuzz(func(t *testing.T, in []byte) {
-		d := decoder{l: l, s: string(in)}
-		v, err := d.value(0)
-		d.space()
-		if taken := err == nil && d.at == len(d.s); json.Valid(in) && !taken && !bytes.ContainsAny(in, "eE") { // 1e999 is too large for both
-			t.Errorf("%q is JSON: %v", in, err)
-		} else if taken {
-			var b strings.Builder
-			if err := encode(&b, v, 0); err == nil {
-				again := decoder{l: l, s: b.String()}
-				if _, err := again.value(0); err != nil {
-					t.Errorf("%q is encoded as %q, which is none: %v", in, b.String(), err)
-				}
-			}
-		}
-		u := unpacker{l: l, b: in}
-		if v, err := u.value(0); err == nil {
-			if b, err := pack(nil, v, 0); err != nil {
-				t.Errorf("%x is not packed again: %v", in, err)
-			} else if _, err := (&unpacker{l: l, b: b}).value(0); err != nil {
-				t.Errorf("%x is packed as %x, which is none: %v", in, b, err)
-			}
-		}
-		reply(l, in, 0)
 	})
 }
 

@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package script
+
+import (
+	"bytes"
+	"encoding/json"
+	"regexp"
+	"strings"
+	"testing"
+
+	lua "github.com/yuin/gopher-lua"
+)
+
+// TestDecodeAsCJSON: where cjson departs from JSON, values are those of Redis 7.0.
+func TestDecodeAsCJSON(t *testing.T) {
+	const refused = "refused"
+	l := lua.NewState()
+	defer l.Close()
+	for in, want := range map[string]string{
+		`"\ud83d\ude00"`: "😀", `"\ufffd"`: "\ufffd",
+		`"\ud800"`: refused, `"\udc00"`: refused, `"\ud800\u0041"`: refused, `"\udc00\udc00"`: refused,
+		"1e999": "inf", "-1e999": "-inf", strings.Repeat("9", 400): "inf", "1e-999": "0",
+		"Infinity": "inf", "-inf": "-inf", "-nan": "-nan", "infx": refused,
+		"0x10": "16", "-0x1f": "-31", "0x1.8": "1.5", "0x1.8p1": "3", "0x": refused,
+		"+1": "1", "01": "1", "5.": "5", "-.5": "-0.5", ".5": refused,
+		"": refused, "-": refused, "1e": refused, "1-2": refused, "1_0": refused, "[1,]": refused, "1\v": refused,
+	} {
+		got := refused
+		if v, err := decode(l, in); err == nil {
+			got, _ = textOf(v)
+		}
+		if got != want {
+			t.Errorf("%.20q: %s, want %s", in, got, want)
+		}
+	}
+}
+
+// TestJSONNesting: the limit counts arrays and objects, even empty ones, and no scalars.
+func TestJSONNesting(t *testing.T) {
+	l := lua.NewState()
+	defer l.Close()
+	within := func(n int, inner string) string { return strings.Repeat("[", n) + inner + strings.Repeat("]", n) }
+	for _, in := range []string{within(1000, "1"), within(999, "{}")} {
+		v, err := decode(l, in)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var b strings.Builder
+		if err := encode(&b, v, 0); err != nil || b.String() != in {
+			t.Errorf("1,000 levels are not encoded as they were decoded: %v", err)
+		}
+		if _, err := decode(l, within(1, in)); err == nil || !strings.Contains(err.Error(), "(1001) at character 1001") {
+			t.Errorf("decoding 1,001 levels: %v", err)
+		}
+		outer := l.NewTable()
+		outer.Append(v)
+		if err := encode(&b, outer, 0); err == nil || !strings.Contains(err.Error(), "excessive nesting (1001)") {
+			t.Errorf("encoding 1,001 levels: %v", err)
+		}
+	}
+}
+
+var surrogateEscape = regexp.MustCompile(`(?i)\\ud[89a-f]`)
+
+// beyondCJSON reports whether valid JSON may have what cjson refuses: an unpaired surrogate, or
+// nesting past the limit.
+func beyondCJSON(in []byte) bool {
+	return surrogateEscape.Match(in) || bytes.Count(in, []byte("["))+bytes.Count(in, []byte("{")) > maxJSON
+}
+
+// levels returns how deep tables are nested in a value.
+func levels(v lua.LValue) (n int) {
+	t, ok := v.(*lua.LTable)
+	if !ok {
+		return 0
+	}
+	t.ForEach(func(k, v lua.LValue) { n = max(n, levels(k), levels(v)) })
+	return n + 1
+}
+
+// FuzzValues: what the decoders accept is accepted again after encoding, and what the standard
+// library takes for JSON is decoded.
+func FuzzValues(f *testing.F) {
+	for _, s := range []string{
+		`{"a":[1,2.5,"x\u00e9"],"b":{}}`, `"\ud83d\ude00"`, `["\ud800"]`, `[]`, `-1e5`, `1e999`, strings.Repeat("9", 400),
+		strings.Repeat("[", maxJSON+1) + strings.Repeat("]", maxJSON+1),
+		"\x93\x01\xa1a\xcb\x40\x04\x00\x00\x00\x00\x00\x00", "\x81\x01\xd1\xff\x00", strings.Repeat("\x91", maxPack-1) + "\x81\x90\x01",
+		"*2\r\n$1\r\na\r\n*-1\r\n",
+	} {
+		f.Add([]byte(s))
+	}
+	setLimits()
+	l := lua.NewState()
+	f.Fuzz(func(t *testing.T, in []byte) {
+		if v, err := decode(l, string(in)); err == nil {
+			var b strings.Builder
+			if encode(&b, v, 0) == nil {
+				if _, err := decode(l, b.String()); err != nil {
+					t.Errorf("%q is encoded as %q, which is not decoded: %v", in, b.String(), err)
+				}
+			}
+		} else if json.Valid(in) && !beyondCJSON(in) {
+			t.Errorf("%q is JSON: %v", in, err)
+		}
+		u := unpacker{l: l, b: in}
+		if v, err := u.value(0); err == nil {
+			if b, err := pack(nil, v, 0); err != nil {
+				t.Errorf("%x is not packed again: %v", in, err)
+			} else if _, err := (&unpacker{l: l, b: b}).value(0); err != nil && levels(v) <= maxPack { // a deeper key is packed as nil
+				t.Errorf("%x is packed as %x, which is not unpacked: %v", in, b, err)
+			}
+		}
+		reply(l, in, 0)
+	})
+}
