@@ -22,10 +22,14 @@ var jsonNull = &lua.LUserData{}
 // maxJSON is how deep arrays and objects may be nested, as in cjson.
 const maxJSON = 1000
 
+// decodedCap is the initial capacity of decoded tables. Most are small, and gopher-lua's default
+// takes more than 2 KiB for each.
+const decodedCap = 4
+
 var jsonFuncs = map[string]lua.LGFunction{
 	"encode": func(l *lua.LState) int {
 		var b strings.Builder
-		if err := encode(&b, l.CheckAny(1), 0); err != nil {
+		if err := encode(l, &b, l.CheckAny(1), 0); err != nil {
 			l.RaiseError("%v", err)
 		}
 		l.Push(lua.LString(b.String()))
@@ -56,7 +60,8 @@ func sequence(t *lua.LTable) (most, n int, ok bool) {
 	return most, n, ok
 }
 
-func encode(b *strings.Builder, v lua.LValue, depth int) error {
+func encode(l *lua.LState, b *strings.Builder, v lua.LValue, depth int) error {
+	step(l)
 	if b.Len() > MaxString {
 		return errors.New("resulting string too large")
 	}
@@ -78,14 +83,14 @@ func encode(b *strings.Builder, v lua.LValue, depth int) error {
 		}
 		b.WriteString("null")
 	case *lua.LTable:
-		return encodeTable(b, v, depth)
+		return encodeTable(l, b, v, depth)
 	default:
 		return failure(fmt.Sprintf("Cannot serialise %s: type not supported", v.Type()))
 	}
 	return nil
 }
 
-func encodeTable(b *strings.Builder, t *lua.LTable, depth int) (err error) {
+func encodeTable(l *lua.LState, b *strings.Builder, t *lua.LTable, depth int) (err error) {
 	if depth >= maxJSON {
 		return failure(fmt.Sprintf("Cannot serialise, excessive nesting (%d)", depth+1))
 	}
@@ -95,7 +100,7 @@ func encodeTable(b *strings.Builder, t *lua.LTable, depth int) (err error) {
 		}
 		for i := range most {
 			b.WriteByte("[,"[min(i, 1)])
-			if err := encode(b, t.RawGetInt(i+1), depth+1); err != nil {
+			if err := encode(l, b, t.RawGetInt(i+1), depth+1); err != nil {
 				return err
 			}
 		}
@@ -119,7 +124,7 @@ func encodeTable(b *strings.Builder, t *lua.LTable, depth int) (err error) {
 		first = false
 		quote(b, name)
 		b.WriteByte(':')
-		err = encode(b, v, depth+1)
+		err = encode(l, b, v, depth+1)
 	})
 	b.WriteByte('}')
 	return err
@@ -187,6 +192,7 @@ func (d *decoder) take(s string) bool {
 }
 
 func (d *decoder) value(depth int) (lua.LValue, error) {
+	step(d.l)
 	switch {
 	case depth >= maxJSON && (d.take("[") || d.take("{")):
 		return nil, failure(fmt.Sprintf("Found too many nested data structures (%d) at character %d", depth+1, d.at))
@@ -225,7 +231,7 @@ func (d *decoder) number() (lua.LValue, error) {
 func endsNumber(r rune) bool { return r <= ' ' || r == ',' || r == ']' || r == '}' }
 
 func (d *decoder) array(depth int) (lua.LValue, error) {
-	t := d.l.NewTable()
+	t := d.l.CreateTable(decodedCap, 0)
 	if d.take("]") {
 		return t, nil
 	}
@@ -245,7 +251,7 @@ func (d *decoder) array(depth int) (lua.LValue, error) {
 }
 
 func (d *decoder) object(depth int) (lua.LValue, error) {
-	t := d.l.NewTable()
+	t := d.l.CreateTable(0, decodedCap)
 	if d.take("}") {
 		return t, nil
 	}

@@ -135,7 +135,7 @@ func step(l *lua.LState) {
 	}
 }
 
-// made is called by functions that have made a string, or are about to, of n bytes.
+// made is called by functions that have made a string or array, or are about to, of n bytes.
 func made(l *lua.LState, n int) {
 	if n > MaxString || n < 0 {
 		l.RaiseError("resulting string too large")

@@ -17,7 +17,7 @@ var packFuncs = map[string]lua.LGFunction{
 		var b []byte
 		for i := range l.GetTop() {
 			var err error
-			if b, err = pack(b, l.Get(i+1), 0); err != nil {
+			if b, err = pack(l, b, l.Get(i+1), 0); err != nil {
 				l.RaiseError("%v", err)
 			}
 		}
@@ -77,7 +77,8 @@ func head(b []byte, fix byte, most int, wide [3]byte, n int) []byte {
 	return binary.BigEndian.AppendUint32(append(b, wide[2]), uint32(n))
 }
 
-func pack(b []byte, v lua.LValue, depth int) (_ []byte, err error) {
+func pack(l *lua.LState, b []byte, v lua.LValue, depth int) (_ []byte, err error) {
+	step(l)
 	if len(b) > MaxString {
 		return nil, errors.New("resulting string too large")
 	}
@@ -99,7 +100,7 @@ func pack(b []byte, v lua.LValue, depth int) (_ []byte, err error) {
 		if ok && n == most {
 			b = head(b, 0x90, 15, [3]byte{0, 0xdc, 0xdd}, n)
 			for i := range n {
-				if b, err = pack(b, v.RawGetInt(i+1), depth+1); err != nil {
+				if b, err = pack(l, b, v.RawGetInt(i+1), depth+1); err != nil {
 					return nil, err
 				}
 			}
@@ -108,10 +109,10 @@ func pack(b []byte, v lua.LValue, depth int) (_ []byte, err error) {
 		b = head(b, 0x80, 15, [3]byte{0, 0xde, 0xdf}, n)
 		inOrder(v, func(k, one lua.LValue) {
 			if err == nil {
-				b, err = pack(b, k, depth+1)
+				b, err = pack(l, b, k, depth+1)
 			}
 			if err == nil {
-				b, err = pack(b, one, depth+1)
+				b, err = pack(l, b, one, depth+1)
 			}
 		})
 		return b, err
@@ -171,6 +172,7 @@ func (u *unpacker) number(n int) (v uint64, ok bool) {
 }
 
 func (u *unpacker) value(depth int) (lua.LValue, error) {
+	step(u.l)
 	if len(u.b) == 0 || depth > maxJSON {
 		return nil, errPack
 	}
@@ -225,7 +227,12 @@ func (u *unpacker) text(n uint64) (lua.LValue, error) {
 }
 
 func (u *unpacker) table(n uint64, pairs bool, depth int) (lua.LValue, error) {
-	t := u.l.NewTable()
+	var t *lua.LTable
+	if pairs {
+		t = u.l.CreateTable(0, decodedCap)
+	} else {
+		t = u.l.CreateTable(decodedCap, 0)
+	}
 	for i := range n {
 		v, err := u.value(depth + 1)
 		if err != nil {
@@ -239,10 +246,14 @@ func (u *unpacker) table(n uint64, pairs bool, depth int) (lua.LValue, error) {
 		if err != nil {
 			return nil, err
 		}
-		if f, isNumber := v.(lua.LNumber); v == lua.LNil || isNumber && f != f {
+		f, isNumber := v.(lua.LNumber)
+		if v == lua.LNil || isNumber && f != f {
 			return nil, failure("Bad data format in input.")
 		}
 		t.RawSet(v, one)
+		if f > 0 && f < lua.LNumber(lua.MaxArrayIndex) {
+			made(u.l, int(f)*slotSize)
+		}
 	}
 	return t, nil
 }
@@ -272,6 +283,7 @@ type field struct {
 func fields(l *lua.LState, format string, do func(f field)) {
 	f := field{order: binary.LittleEndian}
 	for i := 0; i < len(format); {
+		step(l)
 		f.kind = format[i]
 		i++
 		from := i

@@ -37,6 +37,9 @@ const chunkName = "user_script"
 // Entries above the limit are in a map.
 var setLimits = sync.OnceFunc(func() { lua.MaxArrayIndex = 1 << 22 })
 
+// slotSize is the size in bytes of each value of that array.
+const slotSize = 16
+
 // A Script is a compiled script.
 type Script struct {
 	Sum      string // its name for EVALSHA

@@ -69,13 +69,34 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// TestEnds: what would not end within one call is ended by the clock.
+// TestDecodersAreMetered: a text that decodes to many times its size is refused within the call.
+func TestDecodersAreMetered(t *testing.T) {
+	defer func(n uint64) { maxMemory = n }(maxMemory)
+	maxMemory = 8 << 20
+	for _, c := range []struct{ name, call, in string }{
+		{"arrays", "cjson.decode", "[" + strings.Repeat("[1],", 1<<20) + "?"},
+		{"objects", "cjson.decode", "[" + strings.Repeat(`{"a":1},`, 1<<19) + "?"},
+		{"packed arrays", "cmsgpack.unpack", strings.Repeat("\x91\x01", 1<<20) + "\xc1"},
+		{"large integer keys", "cmsgpack.unpack", strings.Repeat("\x81\xce\x00\x10\x00\x00\x01", 15) + "\xc1"},
+	} {
+		runtime.GC() // the limit is above the goal of the next collection
+		// Each text ends in a syntax error, which only a decoder without a meter reaches.
+		if got := run(t, "return "+c.call+"(ARGV[1])", "", c.in); !strings.Contains(got, "not enough memory") {
+			t.Errorf("%s: %.200q", c.name, got)
+		}
+	}
+}
+
+// TestEnds: what would take long within one call is ended by the clock.
 func TestEnds(t *testing.T) {
 	for _, text := range []string{
 		`return string.find(("a"):rep(1500), ("a*"):rep(5) .. "b")`,
 		`return ("a"):rep(1500):match(("a-"):rep(5) .. "b")`,
 		`return ("a"):rep(1500):gsub(("a*"):rep(5) .. "b", "")`,
 		`for _ in ("a"):rep(1500):gmatch(("a*"):rep(5) .. "b") do end`,
+		`local t = {} for i = 1, 40 do t = {t, t} end return cjson.encode(t)`,
+		`local t = {} for i = 1, 15 do t = {t, t, t, t} end return cmsgpack.pack(t)`,
+		`return struct.size(("b"):rep(1e6) .. "?")`,
 		`while true do pcall(function() end) end`,
 		`while true do end`,
 	} {

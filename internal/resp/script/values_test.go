@@ -47,7 +47,7 @@ func TestJSONNesting(t *testing.T) {
 			t.Fatal(err)
 		}
 		var b strings.Builder
-		if err := encode(&b, v, 0); err != nil || b.String() != in {
+		if err := encode(l, &b, v, 0); err != nil || b.String() != in {
 			t.Errorf("1,000 levels are not encoded as they were decoded: %v", err)
 		}
 		if _, err := decode(l, within(1, in)); err == nil || !strings.Contains(err.Error(), "(1001) at character 1001") {
@@ -55,7 +55,7 @@ func TestJSONNesting(t *testing.T) {
 		}
 		outer := l.NewTable()
 		outer.Append(v)
-		if err := encode(&b, outer, 0); err == nil || !strings.Contains(err.Error(), "excessive nesting (1001)") {
+		if err := encode(l, &b, outer, 0); err == nil || !strings.Contains(err.Error(), "excessive nesting (1001)") {
 			t.Errorf("encoding 1,001 levels: %v", err)
 		}
 	}
@@ -95,7 +95,7 @@ func FuzzValues(f *testing.F) {
 	f.Fuzz(func(t *testing.T, in []byte) {
 		if v, err := decode(l, string(in)); err == nil {
 			var b strings.Builder
-			if encode(&b, v, 0) == nil {
+			if encode(l, &b, v, 0) == nil {
 				if _, err := decode(l, b.String()); err != nil {
 					t.Errorf("%q is encoded as %q, which is not decoded: %v", in, b.String(), err)
 				}
@@ -105,7 +105,7 @@ func FuzzValues(f *testing.F) {
 		}
 		u := unpacker{l: l, b: in}
 		if v, err := u.value(0); err == nil {
-			if b, err := pack(nil, v, 0); err != nil {
+			if b, err := pack(l, nil, v, 0); err != nil {
 				t.Errorf("%x is not packed again: %v", in, err)
 			} else if _, err := (&unpacker{l: l, b: b}).value(0); err != nil && levels(v) <= maxPack { // a deeper key is packed as nil
 				t.Errorf("%x is packed as %x, which is not unpacked: %v", in, b, err)
