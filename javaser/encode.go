@@ -293,15 +293,15 @@ func (e *Encoder) object(o *Object) error {
 	}
 	e.assign(o)
 	for i := range o.Parts {
-		if err := e.part(&o.Parts[i]); err != nil {
+		if err := e.part(o, &o.Parts[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (e *Encoder) part(p *Part) error {
-	if p.Class.Flags&Externalizable != 0 {
+func (e *Encoder) part(o *Object, p *Part) error {
+	if o.Class != nil && o.Class.Flags&Externalizable != 0 { // readers ignore this flag of a superclass
 		return e.custom(p.Custom)
 	}
 	if prim, refs := p.Class.sizes(); prim != len(p.Prim) || refs != len(p.Refs) {

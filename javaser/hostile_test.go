@@ -304,3 +304,34 @@ func TestEncodeRefuses(t *testing.T) {
 		}
 	}
 }
+
+// TestClassFlagsRoundTrip: with any flags of a class and of its superclass, an object that is
+// accepted is written as it was read.
+func TestClassFlagsRoundTrip(t *testing.T) {
+	const flags = 32
+	accepted := 0
+	for i := range flags * flags {
+		own, super := byte(i/flags), byte(i%flags)
+		s := hostile.New().B(tcObject).Class("Sub", own).Class("Super", super, "Bb").B(tcNull)
+		if own&Externalizable == 0 {
+			s.B(7)
+			if super&WriteMethod != 0 {
+				s.B(tcEndBlockData)
+			}
+		}
+		if own&(Externalizable|WriteMethod) != 0 {
+			s.B(tcEndBlockData)
+		}
+		v, err := Decode(s.Bytes(), Limits{})
+		if err != nil {
+			continue
+		}
+		accepted++
+		if again, err := Encode(v); err != nil || !bytes.Equal(again, s.Bytes()) {
+			t.Fatalf("flags %02x below %02x:\n% x became\n% x, %v", own, super, s.Bytes(), again, err)
+		}
+	}
+	if accepted == 0 {
+		t.Error("no object was accepted")
+	}
+}
