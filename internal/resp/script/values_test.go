@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -61,12 +62,14 @@ func TestJSONNesting(t *testing.T) {
 	}
 }
 
-var surrogateEscape = regexp.MustCompile(`(?i)\\ud[89a-f]`)
+// escapes matches each escape sequence, with an unpaired surrogate in its group.
+var escapes = regexp.MustCompile(`(?i)\\ud[89ab]..\\ud[c-f]..|(\\ud[89a-f])|\\.`)
 
 // beyondCJSON reports whether valid JSON may have what cjson refuses: an unpaired surrogate, or
 // nesting past the limit.
 func beyondCJSON(in []byte) bool {
-	return surrogateEscape.Match(in) || bytes.Count(in, []byte("["))+bytes.Count(in, []byte("{")) > maxJSON
+	unpaired := func(match [][]byte) bool { return match[1] != nil }
+	return slices.ContainsFunc(escapes.FindAllSubmatch(in, -1), unpaired) || bytes.Count(in, []byte("["))+bytes.Count(in, []byte("{")) > maxJSON
 }
 
 // levels returns how deep tables are nested in a value.
@@ -83,7 +86,7 @@ func levels(v lua.LValue) (n int) {
 // library takes for JSON is decoded.
 func FuzzValues(f *testing.F) {
 	for _, s := range []string{
-		`{"a":[1,2.5,"x\u00e9"],"b":{}}`, `"\ud83d\ude00"`, `["\ud800"]`, `[]`, `-1e5`, `1e999`, strings.Repeat("9", 400),
+		`{"a":[1,2.5,"x\u00e9"],"b":{}}`, `"\ud83d\ude00"`, `["\ud800"]`, `"\\ud800\udc00"`, `[]`, `-1e5`, `1e999`, strings.Repeat("9", 400),
 		strings.Repeat("[", maxJSON+1) + strings.Repeat("]", maxJSON+1),
 		"\x93\x01\xa1a\xcb\x40\x04\x00\x00\x00\x00\x00\x00", "\x81\x01\xd1\xff\x00", strings.Repeat("\x91", maxPack-1) + "\x81\x90\x01",
 		"*2\r\n$1\r\na\r\n*-1\r\n",
