@@ -173,8 +173,11 @@ func (u *unpacker) number(n int) (v uint64, ok bool) {
 
 func (u *unpacker) value(depth int) (lua.LValue, error) {
 	step(u.l)
-	if len(u.b) == 0 || depth > maxJSON {
+	if len(u.b) == 0 {
 		return nil, errPack
+	}
+	if depth > maxJSON {
+		return nil, failure("Found too many nested data structures")
 	}
 	c := u.b[0]
 	u.b = u.b[1:]

@@ -37,7 +37,7 @@ const chunkName = "user_script"
 // Entries above the limit are in a map.
 var setLimits = sync.OnceFunc(func() { lua.MaxArrayIndex = 1 << 22 })
 
-// slotSize is the size in bytes of each value of that array.
+// slotSize is the size in bytes of one slot in a table's array part.
 const slotSize = 16
 
 // A Script is a compiled script.

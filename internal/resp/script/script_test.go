@@ -51,6 +51,7 @@ func TestLimits(t *testing.T) {
 		`return ` + strings.Repeat("(", 5000) + "1" + strings.Repeat(")", 5000):            ":1|too many syntax levels|Error compiling",
 		`return ` + strings.Repeat("{", 5000) + strings.Repeat("}", 5000):                  "too many syntax levels|Error compiling",
 		strings.Repeat("do ", 5000) + strings.Repeat("end ", 5000):                         "too many syntax levels",
+		`return cmsgpack.unpack(("\145"):rep(5000) .. "\1")`:                               "too many nested",
 		`print("x")`:                              "nonexistent global variable 'print'",
 		`return os.time()`:                        "attempt to call",
 		`return dofile("/etc/passwd")`:            "nonexistent global variable 'dofile'",
