@@ -78,7 +78,7 @@ func TestDecodersAreMetered(t *testing.T) {
 		{"arrays", "cjson.decode", "[" + strings.Repeat("[1],", 1<<20) + "?"},
 		{"objects", "cjson.decode", "[" + strings.Repeat(`{"a":1},`, 1<<19) + "?"},
 		{"packed arrays", "cmsgpack.unpack", strings.Repeat("\x91\x01", 1<<20) + "\xc1"},
-		{"large integer keys", "cmsgpack.unpack", strings.Repeat("\x81\xce\x00\x10\x00\x00\x01", 15) + "\xc1"},
+		{"large integer keys", "cmsgpack.unpack", strings.Repeat("\x81\xce\x00\x3f\x00\x00\x01", 2) + "\xc1"}, // too few values for a periodic check
 	} {
 		runtime.GC() // the limit is above the goal of the next collection
 		// Each text ends in a syntax error, which only a decoder without a meter reaches.
