@@ -31,13 +31,13 @@ import (
 // binary with its own network namespace; a second child, the speaker, has another namespace
 // and the far end of a cable (veth) between the two.
 const (
-	namespaceEnv = "LATERAL_TEST_NAMESPACE"
-	speakerEnv   = "LATERAL_TEST_SPEAKER"
-	noWait       = "GORACE=atexit_sleep_ms=0" // otherwise a child built with -race waits a second before it exits
+	asNamespace = "namespace" // values of lab.Child
+	asSpeaker   = "speaker"
+	noWait      = "GORACE=atexit_sleep_ms=0" // otherwise a child built with -race waits a second before it exits
 )
 
 func init() {
-	if os.Getenv(speakerEnv) != "" {
+	if os.Getenv(lab.Child) == asSpeaker {
 		child = speak
 	}
 }
@@ -46,22 +46,22 @@ func init() {
 func inNamespace(t *testing.T) bool {
 	t.Helper()
 	lab.Long(t)
-	if os.Getenv(namespaceEnv) != "" {
+	if os.Getenv(lab.Child) == asNamespace {
 		ip(t, "link set lo up")
 		return true
 	}
 	if os.Geteuid() != 0 {
-		t.Skip("needs root, to make a network namespace")
+		lab.Missing(t, "needs root, to make a network namespace")
 	}
 	if _, err := exec.LookPath("ip"); err != nil {
-		t.Skip("needs the ip command (iproute2)")
+		lab.Missing(t, "needs the ip command (iproute2)")
 	}
 	c := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=60s")
-	c.Env = append(os.Environ(), namespaceEnv+"=1", noWait)
+	c.Env = append(os.Environ(), lab.Child+"="+asNamespace, noWait)
 	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	out, err := c.CombinedOutput()
 	if errors.Is(err, syscall.EPERM) {
-		t.Skip("not allowed to make a network namespace")
+		lab.Missing(t, "needs permission to make a network namespace")
 	}
 	if err != nil {
 		t.Fatalf("in the namespace: %v\n%s", err, out)
@@ -87,7 +87,7 @@ type speaker struct {
 func startSpeaker(t *testing.T) *speaker {
 	t.Helper()
 	c := exec.Command(os.Args[0])
-	c.Env = append(os.Environ(), speakerEnv+"=1", noWait)
+	c.Env = append(os.Environ(), lab.Child+"="+asSpeaker, noWait)
 	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	in, err := c.StdinPipe()
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write testdata/reference.ccf anew")
+var update = flag.Bool("update", false, "write testdata/reference.ccf anew")
 
 func TestWriteReference(t *testing.T) {
 	var b bytes.Buffer
@@ -20,14 +20,14 @@ func TestWriteReference(t *testing.T) {
 		t.Fatal(err)
 	}
 	const golden = "testdata/reference.ccf"
-	if *rewrite {
+	if *update {
 		if err := os.WriteFile(golden, b.Bytes(), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 	want, err := os.ReadFile(golden)
 	if err != nil || !bytes.Equal(b.Bytes(), want) {
-		t.Errorf("the reference is not %s: run go test -rewrite and read the difference (%v)", golden, err)
+		t.Errorf("the reference is not %s: run go test -update and read the difference (%v)", golden, err)
 	}
 	for i, line := range strings.Split(b.String(), "\n") {
 		if strings.TrimRight(line, " ") != line || strings.HasPrefix(line, "# ") && len(line) > referenceWidth+10 {

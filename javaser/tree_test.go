@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write testdata/trees.txt anew")
+var update = flag.Bool("update", false, "write testdata/trees.txt anew")
 
 // TestTree prints what Java wrote. trees.txt was read by a person.
 func TestTree(t *testing.T) {
@@ -30,7 +30,7 @@ func TestTree(t *testing.T) {
 		}
 	}
 	const golden = "testdata/trees.txt"
-	if *rewrite {
+	if *update {
 		os.WriteFile(golden, []byte(out.String()), 0o644)
 	}
 	want, err := os.ReadFile(golden)

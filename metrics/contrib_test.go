@@ -37,7 +37,7 @@ func promtool(t *testing.T, args ...string) {
 	t.Helper()
 	tool, err := exec.LookPath("promtool")
 	if err != nil {
-		lab.Missing(t, "promtool", "needs promtool (Debian: package prometheus)")
+		lab.Missing(t, "needs promtool (Debian: package prometheus)")
 	}
 	if out, err := exec.Command(tool, args...).CombinedOutput(); err != nil {
 		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)

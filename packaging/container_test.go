@@ -283,7 +283,7 @@ func (p *pod) retry(args ...string) (out string) {
 func TestPods(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
-		lab.Missing(t, "root", "needs root")
+		lab.Missing(t, "needs root")
 	}
 	im, k := imageOf(t), manifests(t)
 	l := lab.New(t, lab.Options{Hosts: 4, NoRoute: true})
@@ -329,7 +329,7 @@ func TestPods(t *testing.T) {
 func TestImage(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("buildah"); err != nil {
-		lab.Missing(t, "buildah", "needs buildah")
+		lab.Missing(t, "needs buildah")
 	}
 	dist, _ := versions(t)
 	store := []string{"--storage-driver", "vfs", "--root", t.TempDir(), "--runroot", t.TempDir()}

@@ -6,6 +6,7 @@ package main
 
 import (
 	"context"
+	"flag"
 	"os"
 	"os/exec"
 	"strings"
@@ -16,19 +17,24 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
+var dockerd = flag.Bool("dockerd", false, "allow TestEngine to start a Docker engine")
+
 // TestEngine has Docker's engine build the image and docker-compose run
 // compose.yaml, in namespaces of their own.
 //
 // It is not part of CI. As root, with dockerd and docker-compose in the PATH:
 //
-//	LATERAL_FULL=1 LATERAL_ENGINE=1 go test ./packaging -run TestEngine
+//	LATERAL_FULL=1 go test ./packaging -run TestEngine -dockerd
 func TestEngine(t *testing.T) {
-	if os.Getenv("LATERAL_ENGINE") != "1" || os.Getuid() != 0 {
-		lab.Missing(t, "engine", "needs LATERAL_ENGINE=1 and root, and starts a dockerd")
+	if !*dockerd {
+		t.Skip("starts a Docker engine: run it with -dockerd")
+	}
+	if os.Getuid() != 0 {
+		lab.Missing(t, "needs root")
 	}
 	for _, tool := range []string{"dockerd", "containerd", "runc", "docker", "docker-compose", "iptables"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			lab.Missing(t, "engine", "needs "+tool+", of Debian's docker.io and docker-compose, which may be unpacked and in the PATH")
+			lab.Missing(t, "needs "+tool+", of Debian's docker.io and docker-compose, which may be unpacked and in the PATH")
 		}
 	}
 	dist, _ := versions(t)

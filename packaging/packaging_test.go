@@ -134,18 +134,18 @@ func TestMain(m *testing.M) {
 func inOverlay(t *testing.T, script string, tools, packages, wants []string) {
 	t.Helper()
 	if os.Getuid() != 0 {
-		lab.Missing(t, "root", "needs root")
+		lab.Missing(t, "needs root")
 	}
 	for _, tool := range append(tools, "unshare", "ip") {
 		if _, err := exec.LookPath(tool); err != nil {
-			lab.Missing(t, "root", "needs "+tool)
+			lab.Missing(t, "needs "+tool)
 		}
 	}
 	cmd := exec.CommandContext(t.Context(), "unshare", append([]string{"--mount", "--net", "--pid", "--uts", "--fork", "--kill-child", "--propagation", "private",
 		"sh", "testdata/overlay.sh", t.TempDir(), "testdata/" + script}, packages...)...)
 	out, err := cmd.CombinedOutput()
 	if bytes.Contains(out, []byte("mount:")) {
-		lab.Missing(t, "root", "needs an overlay of files, which cannot be mounted here: "+string(out))
+		lab.Missing(t, "needs an overlay of files, which cannot be mounted here: "+string(out))
 	}
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -168,7 +168,7 @@ const worst = 1.6
 func TestUnit(t *testing.T) {
 	lab.Long(t)
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		lab.Missing(t, "systemd", "needs systemd-analyze")
+		lab.Missing(t, "needs systemd-analyze")
 	}
 	text, err := os.ReadFile("lateral@.service")
 	if err != nil {
@@ -187,7 +187,7 @@ func TestUnit(t *testing.T) {
 	out, _ := exec.Command("systemd-analyze", "security", "--offline=true", "--no-pager", unit).CombinedOutput()
 	m := regexp.MustCompile(`exposure level for \S+: ([0-9.]+)`).FindSubmatch(out)
 	if m == nil {
-		lab.Missing(t, "systemd", "needs systemd-analyze security --offline, which said: "+string(out))
+		lab.Missing(t, "needs systemd-analyze security --offline, which said: "+string(out))
 	}
 	if score, err := strconv.ParseFloat(string(m[1]), 64); err != nil || score > worst {
 		t.Errorf("exposure %s, want %v at most\n%s", m[1], worst, out)

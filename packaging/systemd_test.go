@@ -32,11 +32,11 @@ func cgroup(t *testing.T) *os.File {
 		}
 		var err error
 		if dir, err = os.MkdirTemp(root, "lateral-test-"); err != nil {
-			lab.Missing(t, "systemd", "needs a control group of its own: "+err.Error())
+			lab.Missing(t, "needs a control group of its own: "+err.Error())
 		}
 	}
 	if dir == "" {
-		lab.Missing(t, "systemd", "needs control groups of version 2 below /sys/fs/cgroup")
+		lab.Missing(t, "needs control groups of version 2 below /sys/fs/cgroup")
 	}
 	f, err := os.Open(dir)
 	if err != nil {
@@ -68,11 +68,11 @@ func unplant(dir string) error {
 func TestSystemd(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
-		lab.Missing(t, "root", "needs root")
+		lab.Missing(t, "needs root")
 	}
 	for _, file := range []string{"/lib/systemd/systemd", "/usr/bin/networkctl", "/usr/bin/dbus-daemon", "/usr/bin/dpkg", "/usr/bin/nsenter"} {
 		if _, err := os.Stat(file); err != nil {
-			lab.Missing(t, "systemd", "needs "+file+", of Debian's systemd, dbus and util-linux")
+			lab.Missing(t, "needs "+file+", of Debian's systemd, dbus and util-linux")
 		}
 	}
 	old, next := versions(t)
@@ -115,7 +115,7 @@ func boot(t *testing.T, script string, packages ...string) string {
 	c.WaitDelay = 10 * time.Second
 	said, err := c.CombinedOutput()
 	if bytes.Contains(said, []byte("mount:")) || errors.Is(err, unix.EPERM) {
-		lab.Missing(t, "systemd", "needs mounts and namespaces that are not to be had here: "+string(said))
+		lab.Missing(t, "needs mounts and namespaces that are not to be had here: "+string(said))
 	}
 	text, e := os.ReadFile(dir + "/out/log")
 	if err != nil || e != nil {

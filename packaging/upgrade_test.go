@@ -72,7 +72,7 @@ func (s *station) count() int {
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
-		lab.Missing(t, "root", "needs root")
+		lab.Missing(t, "needs root")
 	}
 	l := lab.New(t, lab.Options{})
 	old, next := versions(t)

@@ -22,7 +22,7 @@ import (
 // read; when root checks on behalf of that user, it is not known to be readable.
 func TestRootsFile(t *testing.T) {
 	if os.Getuid() != 0 {
-		lab.Missing(t, "root", "needs root, to change the user")
+		lab.Missing(t, "needs root, to change the user")
 	}
 	const nobody = 65534
 	path := filepath.Join(t.TempDir(), "secret")
@@ -52,7 +52,7 @@ func TestRootsFile(t *testing.T) {
 // the group bits of the mode. A file that others than the service may read is still refused.
 func TestListed(t *testing.T) {
 	if os.Getuid() != 0 {
-		lab.Missing(t, "root", "needs root, to give a file to others")
+		lab.Missing(t, "needs root, to give a file to others")
 	}
 	const nobody, another = 65534, 65533
 	entry := func(tag, may uint16, id uint32) []byte {
@@ -81,7 +81,7 @@ func TestListed(t *testing.T) {
 			list = append(list, e...)
 		}
 		if err := unix.Setxattr(path, "system.posix_acl_access", list, 0); err != nil {
-			lab.Missing(t, "lab", "needs a file system with access lists: "+err.Error())
+			lab.Missing(t, "needs a file system with access lists: "+err.Error())
 		}
 		if err := os.Chown(path, c.owner, 0); err != nil {
 			t.Fatal(err)

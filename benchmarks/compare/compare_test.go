@@ -16,11 +16,9 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// asProgram has the test binary be the program: it starts itself again and again.
-const asProgram = "LATERAL_COMPARE_PROGRAM"
-
+// With lab.Child the test binary is the program, which starts itself again and again.
 func TestMain(m *testing.M) {
-	if os.Getenv(asProgram) != "" {
+	if os.Getenv(lab.Child) != "" {
 		main()
 		return
 	}
@@ -35,7 +33,7 @@ func run(t *testing.T, args ...string) report {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), self, append([]string{"-smoke", "-json"}, args...)...)
-	cmd.Env = append(os.Environ(), asProgram+"=1", "TMPDIR="+t.TempDir())
+	cmd.Env = append(os.Environ(), lab.Child+"=1", "TMPDIR="+t.TempDir())
 	var errs strings.Builder
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
@@ -73,10 +71,10 @@ var nothingLost = map[string]float64{"lost1-100": 0, "lost8-100": 0, "lost8-1024
 func TestSmoke(t *testing.T) {
 	lab.Long(t)
 	if _, err := exec.LookPath("redis-server"); err != nil {
-		lab.Missing(t, "redis", "needs redis-server in PATH")
+		lab.Missing(t, "needs redis-server in PATH")
 	}
 	if !privateNetwork() {
-		lab.Missing(t, "root", "needs root and ip for a network of its own")
+		lab.Missing(t, "needs root and ip for a network of its own")
 	}
 	r := run(t, "-only", "lateral,lateral-invalidate,lateral-strict,redis")
 	for _, e := range []string{"lateral", "lateral-invalidate", "lateral-strict", "redis"} {
@@ -96,19 +94,17 @@ func TestSmoke(t *testing.T) {
 	r.wants(t, "lateral", map[string]float64{"splitserved": 1, "spliterrors": 0})
 }
 
-// … and with Java: one of each library that nothing else here runs, or with
-// LATERAL_COMPARE=all every system and part.
+// … and with Java: one of each library that nothing else here runs, or in an
+// exhaustive run every system and part.
 func TestSmokeJava(t *testing.T) {
-	if os.Getenv("LATERAL_COMPARE") == "" {
-		lab.Missing(t, "compare", "needs LATERAL_COMPARE=some or all: mvn fetches 60 MB, and JVMs take half a minute of CPU")
-	}
+	lab.Long(t) // mvn fetches 60 MB, and JVMs take half a minute of CPU
 	for _, tool := range []string{"java", "javac", "mvn"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			lab.Missing(t, "java", "needs "+tool+" in PATH")
+			lab.Missing(t, "needs "+tool+" in PATH")
 		}
 	}
 	args := []string{"-only", "hz-near,ispn-replicated", "rounds"}
-	if os.Getenv("LATERAL_COMPARE") == "all" {
+	if lab.Exhaustive() {
 		args = []string{"-only", strings.Join(shorts(slices.DeleteFunc(slices.Clone(engines), func(e *engine) bool { return !e.java })), ",")}
 	}
 	r := run(t, args...)

@@ -10,7 +10,7 @@
 // network in memory, are those of its test:
 //
 //	go run ./benchmarks/scale
-//	LATERAL_SCALE="10 30 100" go test ./benchmarks/scale -run TestScale -v
+//	go test ./benchmarks/scale -run TestScale -v -clusters "10 30 100"
 package main
 
 import (

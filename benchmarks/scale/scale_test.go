@@ -6,8 +6,8 @@ package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
-	"os"
 	"runtime"
 	"strconv"
 	"strings"
@@ -121,14 +121,14 @@ func (c *cluster) putAllocs(t *testing.T) float64 {
 	return float64(b.Mallocs-a.Mallocs) / puts
 }
 
+var clusters = flag.String("clusters", "", `print the counts of these clusters, such as "invalidate 300"; "faultless" omits the faults`)
+
 // Nothing that a node has or does grows worse than the number of its peers. The
 // increase from 50 to 100 nodes is compared with that from 10 to 50: what is
 // proportional to peers has the same for each, what is to pairs 2.5 times as much.
-// LATERAL_SCALE="invalidate 300" counts another cluster instead, and prints it,
-// "faultless" without faults.
 func TestScale(t *testing.T) {
-	if s := os.Getenv("LATERAL_SCALE"); s != "" {
-		figures(t, strings.Fields(s))
+	if *clusters != "" {
+		figures(t, strings.Fields(*clusters))
 		return
 	}
 	lab.Heavy(t)

@@ -98,7 +98,7 @@ func TestShells(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if _, err := exec.LookPath(sh.program); err != nil {
-				lab.Missing(t, "shells", "needs "+sh.program)
+				lab.Missing(t, "needs "+sh.program)
 			}
 			script := filepath.Join(t.TempDir(), "script")
 			if err := os.WriteFile(script, []byte(scripts[name]), 0o600); err != nil {

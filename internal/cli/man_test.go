@@ -23,7 +23,7 @@ func TestManual(t *testing.T) {
 		t.Errorf("begins with %.60q", text)
 	}
 	if _, err := exec.LookPath("mandoc"); err != nil {
-		lab.Missing(t, "man", "needs mandoc")
+		lab.Missing(t, "needs mandoc")
 	}
 	mandoc := func(args ...string) string {
 		c := exec.CommandContext(t.Context(), "mandoc", args...)

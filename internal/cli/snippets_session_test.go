@@ -20,7 +20,7 @@ import (
 // in one shell, as a reader types them: as root, on a machine whose network,
 // processes, name, /run and /opt are its own. Lines behind the word session
 // create what the page requires, such as files of another product.
-// $LATERAL_SOURCE is the top of the module.
+// $CHECKOUT is the top of the module.
 func TestSessions(t *testing.T) {
 	for _, page := range pages() {
 		list, _ := blocks(page)
@@ -42,16 +42,16 @@ func TestSessions(t *testing.T) {
 func runSession(t *testing.T, session []block) {
 	lab.Long(t)
 	if os.Getuid() != 0 {
-		lab.Missing(t, "lab", "needs root")
+		lab.Missing(t, "needs root")
 	}
 	for _, tool := range []string{"unshare", "ip", "mount", "bash"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			lab.Missing(t, "lab", "needs "+tool)
+			lab.Missing(t, "needs "+tool)
 		}
 	}
 	for _, b := range session {
 		if _, err := exec.LookPath("redis-cli"); err != nil && strings.Contains(b.text, "redis-cli ") {
-			lab.Missing(t, "redis", "needs redis-cli")
+			lab.Missing(t, "needs redis-cli")
 		}
 	}
 	self, err := os.Executable()
@@ -88,11 +88,11 @@ func runSession(t *testing.T, session []block) {
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--mount", "--pid", "--mount-proc", "--uts", "--fork", "--kill-child", "--propagation", "private", "bash", "-c", script.String())
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "HOME="+dir, "PATH="+bin+":"+os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0", "LC_ALL=C.UTF-8",
-		"LATERAL_RUNTIME_DIR=", "XDG_RUNTIME_DIR=", "LATERAL_SOURCE="+root)
+		"LATERAL_RUNTIME_DIR=", "XDG_RUNTIME_DIR=", "CHECKOUT="+root)
 	cmd.WaitDelay = 10 * time.Second
 	out, err := cmd.CombinedOutput()
 	if exit := cmd.ProcessState; exit != nil && (exit.ExitCode() == 9 || strings.HasPrefix(string(out), "unshare:")) {
-		lab.Missing(t, "lab", fmt.Sprintf("needs namespaces, which cannot be made here: %s", out))
+		lab.Missing(t, fmt.Sprintf("needs namespaces, which cannot be made here: %s", out))
 	}
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)

@@ -3,10 +3,10 @@
 package converge
 
 import (
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -255,12 +255,11 @@ func goes(t *testing.T, s study, way string) {
 	}
 }
 
-// full is set to explore more states.
-var full = os.Getenv("LATERAL_MODEL") == "full"
+var deep = flag.Bool("deep", false, "explore clusters of three nodes, and 100,000 random orders")
 
 // Every order of all events, for budgets small enough to be explored completely: which nodes
 // count while a node joins, leaves, crashes, or comes back as another incarnation. With
-// LATERAL_MODEL=full larger ones, too.
+// -deep larger ones, too.
 func TestEveryOrder(t *testing.T) {
 	small := []study{
 		{2, 2, false, budget{removals: 1}},
@@ -275,7 +274,7 @@ func TestEveryOrder(t *testing.T) {
 		{3, 3, false, budget{removals: 1}},
 		{3, 3, false, budget{removals: 1, leaves: 1, rounds: 2}},
 	}
-	if full {
+	if *deep {
 		small = append(small, large...)
 	} else if !lab.Exhaustive() {
 		small = small[:2]
@@ -295,7 +294,7 @@ func TestEveryOrder(t *testing.T) {
 // Random orders of many more events.
 func TestAnyOrder(t *testing.T) {
 	walks := lab.Count[uint64](10, 300)
-	if full {
+	if *deep {
 		walks = 100_000
 	}
 	for i, s := range []study{

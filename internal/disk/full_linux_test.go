@@ -18,7 +18,7 @@ func mount(t *testing.T, size string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
-		lab.Missing(t, "root", fmt.Sprintf("a small file system cannot be mounted: %v", err))
+		lab.Missing(t, fmt.Sprintf("a small file system cannot be mounted: %v", err))
 	}
 	t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
 	return dir

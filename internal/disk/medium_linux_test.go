@@ -21,7 +21,7 @@ func attach(t *testing.T, image string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	if out, err := exec.Command("mount", "-o", "loop,noauto_da_alloc", image, dir).CombinedOutput(); err != nil {
-		lab.Missing(t, "loop", fmt.Sprintf("needs loop devices: %v: %s", err, out))
+		t.Skipf("needs loop devices: %v: %s", err, out)
 	}
 	t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
 	return dir
@@ -46,7 +46,7 @@ func TestPowerLoss(t *testing.T) {
 				t.Fatal(err)
 			}
 			if out, err := exec.Command("mkfs.ext4", "-q", "-F", "-O", options, image).CombinedOutput(); err != nil {
-				lab.Missing(t, "loop", fmt.Sprintf("needs mkfs.ext4: %v: %s", err, out))
+				lab.Missing(t, fmt.Sprintf("needs mkfs.ext4: %v: %s", err, out))
 			}
 			dir := attach(t, image)
 			c := config(t)

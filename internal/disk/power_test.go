@@ -4,12 +4,15 @@ package disk
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -19,26 +22,21 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// times is how often a trial is repeated: a few times, or LATERAL_DISK_TRIALS.
-func times(few int) int {
-	if n, err := strconv.Atoi(os.Getenv("LATERAL_DISK_TRIALS")); err == nil {
-		return n
-	}
-	return few
-}
+var rounds = flag.Int("rounds", 0, "how often a trial of a power cut is repeated (default: a few times)")
 
-const childDir = "LATERAL_DISK_CHILD"
+// times is how often a trial is repeated.
+func times(few int) int { return cmp.Or(*rounds, few) }
 
 // TestChild is not a test: TestPowerCut runs it in its own process, which writes and prints
 // what is acknowledged until it is killed.
 func TestChild(t *testing.T) {
-	dir := os.Getenv(childDir)
+	dir := os.Getenv(lab.Child)
 	if dir == "" {
-		return
+		t.Skip("is run by TestPowerCut")
 	}
 	c := config(t)
-	c.Dir, c.ByStamp = dir, os.Getenv(childDir+"_BYSTAMP") != ""
-	if os.Getenv(childDir+"_PACK") != "" {
+	c.Dir, c.ByStamp = dir, slices.Contains(flag.Args(), "bystamp")
+	if slices.Contains(flag.Args(), "pack") {
 		c.PackAtRemovals = 1
 	}
 	d := Open(c)
@@ -75,12 +73,12 @@ func TestPowerCut(t *testing.T) {
 			c := config(t)
 			c.ByStamp = trial%2 == 0
 			cmd := exec.Command(os.Args[0], "-test.run", "^TestChild$")
-			cmd.Env = append(os.Environ(), childDir+"="+c.Dir)
+			cmd.Env = append(os.Environ(), lab.Child+"="+c.Dir)
 			if c.ByStamp {
-				cmd.Env = append(cmd.Env, childDir+"_BYSTAMP=1")
+				cmd.Args = append(cmd.Args, "bystamp")
 			}
 			if trial%3 == 0 {
-				cmd.Env = append(cmd.Env, childDir+"_PACK=1")
+				cmd.Args = append(cmd.Args, "pack")
 			}
 			out, err := cmd.StdoutPipe()
 			if err == nil {

@@ -17,7 +17,7 @@ import (
 // netTools is a directory with unpacked packages: network-manager, firewalld,
 // ufw and ifupdown. They are not installed, since some of them would start, and
 // take the machine's network in hand.
-const netTools = "LATERAL_NETTOOLS"
+const netTools = "nettools"
 
 // furnish makes of a new namespace a host with an interface, and with these
 // packages as if they were installed. $dir is a directory on a tmpfs.
@@ -43,9 +43,10 @@ ip link set far up
 // onHost runs a script on such a host, and returns what it printed.
 func onHost(t *testing.T, script string) string {
 	t.Helper()
-	dir := os.Getenv(netTools)
-	if dir == "" {
-		lab.Missing(t, "nettools", "needs "+netTools+", a directory with the packages network-manager, firewalld, ufw and ifupdown, as .ci/run makes it")
+	lab.Long(t)
+	dir := lab.Tool(t, netTools)
+	if _, err := os.Stat(dir); err != nil {
+		lab.Missing(t, "needs the packages network-manager, firewalld, ufw and ifupdown, as .ci/run full install unpacks them")
 	}
 	cmd := exec.Command("unshare", "-mn", "--pid", "--fork", "--mount-proc", "sh", "-ec", furnish+script)
 	cmd.Env = append(os.Environ(), "dir="+t.TempDir(), "tools="+dir, "LC_ALL=C")

@@ -22,14 +22,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"lateral/internal/host/hosttest"
+	"lateral/internal/testutil/lab"
 )
 
-// hold in the environment makes of the test binary another process that holds
-// a port, "tcp4 :57462", until its input ends.
-const hold = "LATERAL_TEST_HOLD"
+// hold begins a value of lab.Child that makes of the test binary another process that holds
+// a port, "hold tcp4 :57462", until its input ends.
+const hold = "hold "
 
 func TestMain(m *testing.M) {
-	if what := os.Getenv(hold); what != "" {
+	if what, ok := strings.CutPrefix(os.Getenv(lab.Child), hold); ok {
 		holdPort(what)
 		return
 	}
@@ -58,7 +59,7 @@ func holdPort(what string) {
 func held(t *testing.T, what string) int {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), hold+"="+what)
+	cmd.Env = append(os.Environ(), lab.Child+"="+hold+what)
 	in, err1 := cmd.StdinPipe()
 	out, err2 := cmd.StdoutPipe()
 	if err := errors.Join(err1, err2, cmd.Start()); err != nil {

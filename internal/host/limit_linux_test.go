@@ -23,7 +23,7 @@ func TestFileLimitOfOther(t *testing.T) {
 		return
 	}
 	if os.Getuid() != 0 {
-		lab.Missing(t, "root", "needs root, to become somebody else")
+		lab.Missing(t, "needs root, to become somebody else")
 	}
 	program := "/proc/self/exe" // nobody may not enter the directory it is in
 	cmd := exec.Command(program, "-test.run=^TestFileLimitOfOther$", "-test.count=1")

@@ -21,13 +21,13 @@ import (
 )
 
 // redis starts a real server on a socket of its own. Without one the test is skipped, or fails
-// if LATERAL_REQUIRE names redis.
+// with LATERAL_REQUIRE.
 func redis(t *testing.T) string {
 	t.Helper()
 	lab.Long(t)
 	bin, err := exec.LookPath("redis-server")
 	if err != nil {
-		lab.Missing(t, "redis", "needs redis-server to compare with: apt-get install redis-server")
+		lab.Missing(t, "needs redis-server to compare with: apt-get install redis-server")
 	}
 	dir := t.TempDir()
 	path := filepath.Join(dir, "redis")

@@ -10,12 +10,12 @@ import (
 	"testing"
 )
 
-var rewrite = stdflag.Bool("rewrite", false, "write the table of commands into docs/resp.md")
+var update = stdflag.Bool("update", false, "write the table of commands into docs/resp.md")
 
 // DocsPath is the page with the generated tables.
 const DocsPath = "../../docs/resp.md"
 
-// InDocs expects a text after a mark in the documentation, up to "<!-- end -->"; with -rewrite
+// InDocs expects a text after a mark in the documentation, up to "<!-- end -->"; with -update
 // it writes it there.
 func InDocs(t *testing.T, mark, text string) {
 	t.Helper()
@@ -30,14 +30,14 @@ func InDocs(t *testing.T, mark, text string) {
 		t.Fatalf("%s has no place for %s", DocsPath, mark)
 	}
 	want := head + begin + "\n" + text + "\n" + end + tail
-	if *rewrite {
+	if *update {
 		if err := os.WriteFile(DocsPath, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		return
 	}
 	if want != string(b) {
-		t.Errorf("what %s says of %s is not what the code has: run go test ./internal/resp -rewrite and read the difference", DocsPath, mark)
+		t.Errorf("what %s says of %s is not what the code has: run go test ./internal/resp -update and read the difference", DocsPath, mark)
 	}
 }
 

@@ -23,7 +23,7 @@ import (
 // clockOff makes the test binary a service whose wall clock is off by that
 // much: the kernel gives no process a wall clock of its own, and lateral run
 // has no setting for it. SIGUSR1 turns the sign.
-const clockOff = "LATERAL_ACCEPTANCE_CLOCK"
+const clockOff = lab.Child
 
 // startShifted starts such a service on a host.
 func (f *faults) startShifted(h *lab.Host, off time.Duration) (*lab.Proc, error) {

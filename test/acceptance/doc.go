@@ -10,5 +10,5 @@
 // answered. All hosts share one monotonic clock, and at most one process is killed per round;
 // invalidated regions, takes and handovers under faults are left to package sim. For a long run:
 //
-//	LATERAL_FULL=1 LATERAL_FAULTS=2h LATERAL_SEED=4 go test -v -run TestFaults -timeout 3h
+//	LATERAL_FULL=1 go test -v -run TestFaults -timeout 3h -duration 2h -seed 4
 package acceptance

@@ -5,15 +5,15 @@
 package acceptance
 
 import (
+	"cmp"
 	"context"
-	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -235,8 +235,12 @@ func TestPartitionUnderLoad(t *testing.T) {
 	})
 }
 
-// TestFaults has things happen by a seed, for a minute, or as long as
-// LATERAL_FAULTS says: another seed by LATERAL_SEED.
+var (
+	faultDuration = flag.Duration("duration", 0, "how long faults go on (default: about a minute)")
+	faultSeed     = flag.Uint64("seed", 1, "the seed from which faults are drawn")
+)
+
+// TestFaults has things happen by a seed, for a minute, or as long as -duration says.
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	most := faultTime(t, 50*time.Second)
@@ -249,15 +253,10 @@ func TestFaults(t *testing.T) {
 // faultTime is how long faults are to go on.
 func faultTime(t *testing.T, d time.Duration) time.Duration {
 	t.Helper()
-	if s := os.Getenv("LATERAL_FAULTS"); s != "" {
-		var err error
-		if d, err = time.ParseDuration(s); err != nil {
-			t.Fatalf("LATERAL_FAULTS=%s: want a time such as 2h: %v", s, err)
-		}
-	}
+	d = cmp.Or(*faultDuration, d)
 	// A last round may have begun just before, of 4 minutes at most.
 	if end, ok := t.Deadline(); ok && d > time.Minute && time.Until(end) < d+10*time.Minute {
-		t.Fatalf("LATERAL_FAULTS is %v, and go test ends in %v: give it a -timeout that is 15 minutes longer", d, time.Until(end).Round(time.Second))
+		t.Fatalf("-duration is %v, and go test ends in %v: give it a -timeout that is 15 minutes longer", d, time.Until(end).Round(time.Second))
 	}
 	return d
 }
@@ -265,15 +264,8 @@ func faultTime(t *testing.T, d time.Duration) time.Duration {
 // goOn draws and does rounds until the time is over.
 func (f *faults) goOn(first int, d time.Duration, lasts ...time.Duration) {
 	f.t.Helper()
-	seed := uint64(1)
-	if s := os.Getenv("LATERAL_SEED"); s != "" {
-		var err error
-		if seed, err = strconv.ParseUint(s, 10, 64); err != nil {
-			f.t.Fatal(errors.Join(errors.New("LATERAL_SEED"), err))
-		}
-	}
-	rnd := rand.New(rand.NewPCG(seed, 0))
-	f.t.Logf("seed %d", seed)
+	rnd := rand.New(rand.NewPCG(*faultSeed, 0))
+	f.t.Logf("seed %d", *faultSeed)
 	for began, n := time.Now(), first; time.Since(began) < d; n++ {
 		f.round(n, lasts[rnd.IntN(len(lasts))], f.draw(rnd)...)
 	}

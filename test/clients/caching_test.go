@@ -43,7 +43,7 @@ func TestCaching(t *testing.T) {
 			t.Parallel()
 			command := c.need(t)
 			s := newSite(t)
-			if c.name == "lettuce" && !all() {
+			if c.name == "lettuce" && !lab.Exhaustive() {
 				c.dbs = c.dbs[:1] // two machines of Java are enough for each run
 			}
 			for _, db := range c.dbs {

@@ -42,7 +42,7 @@ func (s *site) want(h *lab.Host, want string, args ...string) {
 // redis-cli: each operation on one host, its effect on the other.
 func TestRedisCLI(t *testing.T) {
 	t.Parallel()
-	tool(t, "redis", "redis-cli", installCLI)
+	tool(t, "redis-cli", installCLI)
 	s := newSite(t)
 	for _, proto := range []string{"-2", "-3"} {
 		s.want(s.a, "OK", proto, "set", "k", "v", "ex", "1000") // Sessions: acknowledged by the other host
@@ -86,7 +86,7 @@ func TestRedisCLI(t *testing.T) {
 // redis-benchmark runs its whole default list.
 func TestRedisBenchmark(t *testing.T) {
 	t.Parallel()
-	tool(t, "redis", "redis-benchmark", installCLI)
+	tool(t, "redis-benchmark", installCLI)
 	s := newSite(t)
 	out := s.output(exec.Command("redis-benchmark", "-s", socket(s.a), "-n", "500", "-c", "10", "-P", "4", "-r", "100", "--csv"))
 	for name := range strings.FieldsSeq("PING_INLINE PING_MBULK SET GET INCR LPUSH RPUSH LPOP RPOP SADD HSET SPOP ZADD ZPOPMIN LRANGE_600 MSET") {

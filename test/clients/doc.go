@@ -8,13 +8,8 @@
 // folder of its own: php, python, node, java, go (a module of its own, so that
 // who uses the library does not get its clients). The pages of sessions are
 // those of docs/frameworks.md, from which the tests take them word for word.
-// What a machine may lack is asked for by lab.Missing, in LATERAL_REQUIRE as
-// redis, php, python, npm, java, lab; the source of phpredis, whose own tests of
-// sessions are run, is deb-src.
+// The source of phpredis, whose own tests of sessions are run, comes from Debian.
 //
-// LATERAL_BROWSERS is how many browsers TestOverlappingRequests has: 80 unless
-// set, 200 with LATERAL_FULL.
-//
-// LATERAL_CLIENTS=all adds what takes long: clients' own test suites, more
+// LATERAL_EXHAUSTIVE=1 adds what takes long: clients' own test suites, more browsers and
 // flaps, the figures of benchmarks/results/clients.txt.
 package clients

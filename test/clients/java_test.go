@@ -30,9 +30,9 @@ var jedis, lettuce, spring = profile{name: "jedis"}, profile{name: "lettuce"}, p
 func (p *profile) need(t *testing.T) {
 	t.Helper()
 	const install = "install a JDK and Maven"
-	tool(t, "java", "java", install)
-	tool(t, "java", "javac", install)
-	tool(t, "java", "mvn", install)
+	tool(t, "java", install)
+	tool(t, "javac", install)
+	tool(t, "mvn", install)
 	files, err := filepath.Glob("java/" + p.name + "/*.java")
 	if err != nil {
 		t.Fatal(err)
@@ -57,9 +57,7 @@ func (p *profile) command(class string, args ...string) *exec.Cmd {
 
 // javaWeb is Spring's sessions: 17 MB of jars, so only where all is asked for.
 func javaWeb(t *testing.T) func(h *lab.Host) *exec.Cmd {
-	if !all() {
-		t.Skip("needs LATERAL_CLIENTS=all")
-	}
+	lab.Heavy(t)
 	spring.need(t)
 	inSource(t, "Sessions.java", "java/spring/Web.java")
 	return func(h *lab.Host) *exec.Cmd { return spring.command("Web", h.Addr.String(), webPort) }

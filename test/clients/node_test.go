@@ -24,8 +24,8 @@ var node struct {
 // needNode installs the modules, once.
 func needNode(t *testing.T) (dir string) {
 	t.Helper()
-	tool(t, "npm", "node", "apt-get install nodejs npm")
-	npm := tool(t, "npm", "npm", "apt-get install nodejs npm")
+	tool(t, "node", "apt-get install nodejs npm")
+	npm := tool(t, "npm", "apt-get install nodejs npm")
 	files := []string{source(t, "node/package.json"), source(t, "node/app.js"), source(t, "node/client.js")}
 	sessions := snippet(t, "sessions.js")
 	node.do(t, func() error {

@@ -5,10 +5,9 @@
 package clients
 
 import (
+	"flag"
 	"fmt"
 	"net/http"
-	"os"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,19 +18,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// browsers is how many browsers a test of overlapping requests has.
-func browsers(t *testing.T) int {
-	t.Helper()
-	text := os.Getenv("LATERAL_BROWSERS")
-	if text == "" {
-		return lab.Count(80, 200)
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 {
-		t.Fatalf("LATERAL_BROWSERS=%s is no number of browsers", text)
-	}
-	return n
-}
+var browserCount = flag.Int("browsers", lab.Count(80, 200), "how many browsers a test of overlapping requests has")
 
 // patient keeps the link to a host that stalls.
 const patient = "jcs.auxiliary.LTCP.attributes.LinkTimeout=1m"
@@ -55,7 +42,7 @@ func TestOverlappingRequests(t *testing.T) {
 	for _, d := range distances {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
-			n := browsers(t)
+			n := *browserCount
 			command := nodeWeb(t)
 			s := newSite(t, patient)
 			ways := map[*lab.Host]*http.Transport{}
@@ -117,7 +104,7 @@ func TestSessionHashEndedDuringSave(t *testing.T) {
 	jedis.need(t)
 	s := newSite(t, patient)
 	a, b := s.drive(s.a, jedis.command("Sessions")), s.drive(s.b, jedis.command("Sessions"))
-	n := browsers(t)
+	n := *browserCount
 	a.want(fmt.Sprint(n), fmt.Sprint("open ", n))
 	s.a.Wire(lab.Wire{Delay: 5 * time.Millisecond})
 	count, late := map[string]int{}, map[string]bool{}

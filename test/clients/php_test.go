@@ -36,11 +36,12 @@ var phpLeft = []struct{ why, tests string }{
 //
 //	apt-get source php-redis
 //
-// with deb-src among the sources, and LATERAL_PHPREDIS=…/redis-VERSION/tests.
+// with deb-src among the sources, and redis-VERSION moved to $LATERAL_CHECKOUTS/phpredis.
 func phpSuite(t *testing.T) string {
 	t.Helper()
-	if dir := os.Getenv("LATERAL_PHPREDIS"); dir != "" {
-		return dir
+	checkout := filepath.Join(lab.Checkouts(t), "phpredis", "tests")
+	if _, err := os.Stat(checkout); err == nil {
+		return checkout
 	}
 	version, err := exec.Command("php", "-r", "echo phpversion('redis');").Output()
 	if err != nil {
@@ -65,7 +66,7 @@ apt-get $o update && apt-get $o source --download-only php-redis && tar xf php-r
 	cmd := exec.CommandContext(ctx, "sh", "-ec", script)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
-		lab.Missing(t, "deb-src", fmt.Sprintf("needs the source of php-redis from Debian, or LATERAL_PHPREDIS (see phpSuite): %v: %.500s", err, out))
+		lab.Missing(t, fmt.Sprintf("needs the source of php-redis from Debian, or a checkout (see phpSuite): %v: %.500s", err, out))
 	}
 	return filepath.Join(dir, "redis-"+string(version), "tests")
 }
@@ -135,7 +136,7 @@ func TestSuitePHPRedis(t *testing.T) {
 	if len(r.of["passed"]) != 23 || len(r.of["failed"]) > 0 {
 		t.Errorf("of sessions %d have passed, want 23; failed: %v", len(r.of["passed"]), r.of["failed"])
 	}
-	if !all() {
+	if !lab.Exhaustive() {
 		return
 	}
 	for _, name := range names {

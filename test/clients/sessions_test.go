@@ -175,9 +175,9 @@ func phpWeb(t *testing.T) func(h *lab.Host) *exec.Cmd {
 func needPHP(t *testing.T) {
 	t.Helper()
 	const install = "apt-get install php-cli php-redis"
-	out, err := exec.Command(tool(t, "php", "php", install), "-m").CombinedOutput()
+	out, err := exec.Command(tool(t, "php", install), "-m").CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "\nredis\n") {
-		lab.Missing(t, "php", "needs the redis module of PHP: "+install)
+		lab.Missing(t, "needs the redis module of PHP: "+install)
 	}
 }
 
@@ -190,7 +190,7 @@ func python(t *testing.T, modules string) string {
 			return name
 		}
 	}
-	lab.Missing(t, "python", "needs "+modules+" for python3: apt-get install python3-redis python3-flask-session")
+	lab.Missing(t, "needs "+modules+" for python3: apt-get install python3-redis python3-flask-session")
 	return ""
 }
 

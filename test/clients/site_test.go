@@ -44,9 +44,6 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// all reports whether what takes long is asked for.
-func all() bool { return os.Getenv("LATERAL_CLIENTS") == "all" }
-
 // A site is two hosts with a service each, as docs/frameworks.md has them, and a
 // third without one, from which browsers come.
 type site struct {
@@ -135,12 +132,12 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// tool returns the path of a program; what names it in LATERAL_REQUIRE.
-func tool(t *testing.T, what, name, install string) string {
+// tool returns the path of a program.
+func tool(t *testing.T, name, install string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {
-		lab.Missing(t, what, "needs "+name+": "+install)
+		lab.Missing(t, "needs "+name+": "+install)
 	}
 	return path
 }

@@ -58,9 +58,7 @@ var notThere = regexp.MustCompile(`unknown (sub)?command`)
 // difference passes.
 func TestSuiteGoRedis(t *testing.T) {
 	lab.Long(t)
-	if !all() {
-		t.Skip("needs LATERAL_CLIENTS=all: minutes of compiling")
-	}
+	lab.Heavy(t)
 	s := newSite(t)
 	bin, dir := s.suite("github.com/redis/go-redis/v9", "")
 	report := filepath.Join(t.TempDir(), "report.json")
@@ -148,9 +146,7 @@ func TestOnLateral(t *testing.T) {
 // valkey-go's own end-to-end tests, with some thousand keys cached each.
 func TestSuiteValkeyGo(t *testing.T) {
 	lab.Long(t)
-	if !all() {
-		t.Skip("needs LATERAL_CLIENTS=all: minutes of compiling")
-	}
+	lab.Heavy(t)
 	s := newSite(t)
 	bin, dir := s.suite("github.com/valkey-io/valkey-go", valkeyTests)
 	cmd := s.a.Command(bin, "-test.v", "-test.run=^(TestOnLateral|TestNegative.*)$")

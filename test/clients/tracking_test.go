@@ -49,13 +49,13 @@ var tracked = []string{
 }
 
 // A client on one host is told of each change on the other. The figures of
-// benchmarks/results/clients.txt are what this logs with LATERAL_CLIENTS=all.
+// benchmarks/results/clients.txt are what this logs with LATERAL_EXHAUSTIVE=1.
 func TestInvalidations(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	bin := filepath.Join(needGo(t), "tracking")
 	n := "500"
-	if all() {
+	if lab.Exhaustive() {
 		n = "5000"
 	}
 	s := newSite(t, tracked...)
@@ -100,7 +100,7 @@ func TestInvalidationsWithFlaps(t *testing.T) {
 			}
 			settle("quiet")
 			rounds, flaps := 1, s.flaps(d)
-			if all() {
+			if lab.Exhaustive() {
 				rounds = 8
 			} else {
 				flaps = flaps[:3]

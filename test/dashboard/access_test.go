@@ -3,7 +3,9 @@
 package dashboard
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -21,11 +23,10 @@ type axe string
 // readAxe skips the test where it is not to be had.
 func readAxe(t *testing.T) axe {
 	t.Helper()
-	path := os.Getenv("LATERAL_AXE")
-	if path == "" {
-		lab.Missing(t, "axe", "LATERAL_AXE names no axe.min.js (npm package axe-core): accessibility is not judged")
+	b, err := os.ReadFile(lab.Tool(t, "npm/node_modules/axe-core/axe.min.js"))
+	if errors.Is(err, fs.ErrNotExist) {
+		lab.Missing(t, "needs the npm package axe-core, as .ci/run full install fetches it")
 	}
-	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}

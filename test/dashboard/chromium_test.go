@@ -38,15 +38,15 @@ type said struct {
 	Error  *struct{ Message string }
 }
 
-// chromium starts one, or skips the test; where LATERAL_REQUIRE names
-// chromium, it fails. On a busy machine one in some hundreds answers nothing that it
+// chromium starts one, or skips the test; with LATERAL_REQUIRE
+// it fails. On a busy machine one in some hundreds answers nothing that it
 // is asked as it starts: another is started then.
 func chromium(t *testing.T) *browser {
 	t.Helper()
 	lab.Long(t)
 	path, err := exec.LookPath("chromium")
 	if err != nil {
-		lab.Missing(t, "chromium", "needs chromium (Debian package chromium) to look at the dashboard")
+		lab.Missing(t, "needs chromium (Debian package chromium) to look at the dashboard")
 	}
 	for range 3 {
 		b := startChromium(t, path)

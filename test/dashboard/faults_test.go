@@ -78,7 +78,7 @@ func TestDashboardJCS(t *testing.T) {
 	t.Parallel()
 	for _, tool := range []string{"java", "javac", "mvn"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			lab.Missing(t, "java", "needs "+tool+" in PATH for a real Java node")
+			lab.Missing(t, "needs "+tool+" in PATH for a real Java node")
 		}
 	}
 	b := chromium(t)

@@ -158,7 +158,7 @@ func (p *patient) harm(bin, line string) {
 	switch lacks := errors.As(err, &exit) && exit.ExitCode() == 127; {
 	case err == nil:
 	case lacks, bytes.Contains(out, []byte("Unknown device type")), bytes.Contains(out, []byte("not supported")):
-		lab.Missing(p.t, "lab", fmt.Sprintf("needs %s: %s", line, bytes.TrimSpace(out)))
+		lab.Missing(p.t, fmt.Sprintf("needs %s: %s", line, bytes.TrimSpace(out)))
 	default:
 		p.t.Fatalf("%s: %v\n%s", line, err, out)
 	}

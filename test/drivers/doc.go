@@ -3,16 +3,15 @@
 // Package drivers tests unmodified cache, session, rate limit and lock drivers on two linked
 // services, in replicated and in exact regions, with redis-server as the reference.
 //
-//	LATERAL_FULL=1 go test ./test/drivers                                      # the ten most used
-//	LATERAL_FULL=1 LATERAL_DRIVERS=all go test -v -timeout 30m ./test/drivers  # all
+//	LATERAL_FULL=1 go test ./test/drivers                                       # the ten most used
+//	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -v -timeout 30m ./test/drivers  # all
 //
 // Each language has one program, called with two ports and the names of the drivers to run
 // (none: all). A scenario alternates between the ports and prints "driver<TAB>observation"
 // lines, the last of which is "ok", "FAIL reason" or "SKIP reason". The reference run gets the
 // port of redis-server twice. A driver passes if both runs print the same and end in "ok".
 //
-// Packages of pip, npm and Maven are installed at pinned versions into LATERAL_DRIVERS_CACHE
-// (default: lateral-drivers in the user's cache directory). PHP and Ruby libraries are those
-// of Debian 12; a skipped driver names its package. Drivers without a package are read from
-// checkouts in LATERAL_DRIVERS_SOURCES; php/checkouts.php lists repositories and commits.
+// Packages of pip, npm and Maven are installed at pinned versions into .ci/.tools/drivers.
+// PHP and Ruby libraries are those of Debian 12; a skipped driver names its package. Drivers
+// without a package are read from the checkouts that ".ci/run checkouts" makes.
 package drivers

@@ -35,15 +35,13 @@ var languages = []struct {
 	{"go", prepareGo, nil},
 }
 
-func all() bool { return os.Getenv("LATERAL_DRIVERS") == "all" }
-
 func TestDrivers(t *testing.T) {
 	lab.Long(t)
 	binary := filepath.Join(t.TempDir(), "lateral")
 	run(t, "go", "build", "-ldflags=-s -w", "-o", binary, "lateral/cmd/lateral")
 	for _, l := range languages {
 		names := l.mostUsed
-		if all() {
+		if lab.Exhaustive() {
 			names = nil
 		} else if names == nil {
 			continue
@@ -62,8 +60,12 @@ func TestDrivers(t *testing.T) {
 			}
 			for _, name := range slices.Sorted(maps.Keys(want)) {
 				t.Run(name, func(t *testing.T) {
-					if reason, skipped := strings.CutPrefix(want[name], "SKIP "); skipped {
-						lab.Missing(t, l.name, reason)
+					reason, skipped := strings.CutPrefix(want[name], "SKIP ")
+					if strings.HasPrefix(reason, "needs a checkout") {
+						t.Skip(reason) // no package registry has it
+					}
+					if skipped {
+						lab.Missing(t, reason)
 					}
 					for mode, seen := range got {
 						if seen[name] != want[name] || !strings.HasSuffix(seen[name], "\nok\n") {

@@ -20,7 +20,7 @@ func need(t *testing.T, language string, programs ...string) {
 	t.Helper()
 	for _, name := range programs {
 		if _, err := exec.LookPath(name); err != nil {
-			lab.Missing(t, language, "needs "+name)
+			lab.Missing(t, "needs "+name)
 		}
 	}
 	if _, err := os.ReadDir(language); err != nil {
@@ -32,16 +32,9 @@ func need(t *testing.T, language string, programs ...string) {
 // directory was filled from the same manifest.
 func installed(t *testing.T, language, manifest string, install func(dir string)) string {
 	t.Helper()
-	root := os.Getenv("LATERAL_DRIVERS_CACHE")
-	if root == "" {
-		cache, err := os.UserCacheDir()
-		if err != nil {
-			cache = t.TempDir()
-		}
-		root = filepath.Join(cache, "lateral-drivers")
-	}
+	root := lab.Tool(t, "drivers")
 	dir := filepath.Join(root, language+"-most-used")
-	if all() {
+	if lab.Exhaustive() {
 		dir = filepath.Join(root, language+"-all")
 	}
 	stamp := filepath.Join(dir, "installed")
@@ -59,7 +52,7 @@ func installed(t *testing.T, language, manifest string, install func(dir string)
 func preparePython(t *testing.T) []string {
 	need(t, "python", "python3")
 	manifest := read(t, "python/requirements.txt")
-	if all() {
+	if lab.Exhaustive() {
 		manifest += read(t, "python/requirements-all.txt")
 	}
 	dir := installed(t, "python", manifest, func(dir string) {
@@ -73,7 +66,7 @@ func preparePython(t *testing.T) []string {
 func prepareNode(t *testing.T) []string {
 	need(t, "node", "node", "npm")
 	manifest, rest := read(t, "node/package.json"), "--omit=dev"
-	if all() {
+	if lab.Exhaustive() {
 		rest = "--include=dev"
 	}
 	dir := installed(t, "node", manifest, func(dir string) {
@@ -82,7 +75,7 @@ func prepareNode(t *testing.T) []string {
 		run(t, "npm", "install", "--prefix", dir, rest, "--legacy-peer-deps", "--ignore-scripts", "--no-audit", "--no-fund")
 	})
 	modules := filepath.Join(dir, "node_modules")
-	if all() {
+	if lab.Exhaustive() {
 		run(t, filepath.Join(modules, ".bin/tsc"), "--noEmit", "--allowJs", "--checkJs", "--strict", "--skipLibCheck", "--module", "nodenext",
 			"--typeRoots", filepath.Join(modules, "@types"), "--types", "node", "node/main.js")
 	}
@@ -91,7 +84,7 @@ func prepareNode(t *testing.T) []string {
 
 func preparePHP(t *testing.T) []string {
 	need(t, "php", "php")
-	return []string{"env", "LATERAL_DRIVERS_SOURCES=" + os.Getenv("LATERAL_DRIVERS_SOURCES"), "php", "php/main.php"}
+	return []string{"env", "LATERAL_CHECKOUTS=" + lab.Checkouts(t), "php", "php/main.php"}
 }
 
 func prepareRuby(t *testing.T) []string {

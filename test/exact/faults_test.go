@@ -8,10 +8,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -201,12 +201,11 @@ func (r *round) longestGap() (gap time.Duration) {
 	return gap.Round(time.Millisecond)
 }
 
+var duration = flag.Duration("duration", 0, "how long faults go on after each kind has been tried")
+
 func TestFaults(t *testing.T) { newCluster(t, 4).endure(4) }
 
 func TestFaultsWithAWitness(t *testing.T) {
-	if os.Getenv("LATERAL_EXACT_TIME") == "" {
-		t.Skip("runs with LATERAL_EXACT_TIME")
-	}
 	newCluster(t, 3, 2).endure(2)
 }
 
@@ -214,10 +213,6 @@ func TestFaultsWithAWitness(t *testing.T) {
 // the first hosts.
 func (c *cluster) endure(serving int) {
 	t, ctx, hosts := c.t, c.t.Context(), len(c.Hosts)
-	least, err := time.ParseDuration(cmp.Or(os.Getenv("LATERAL_EXACT_TIME"), "0s"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	heal := func(int) { c.Heal() }
 	faults := []struct {
 		name       string
@@ -230,7 +225,7 @@ func (c *cluster) endure(serving int) {
 		{"clock step", func(i int) { c.write(i, "clock", []string{"1h", "-1h"}[rand.IntN(2)]) }, func(i int) { c.write(i, "clock", "0s") }},
 		{"one-way partition", func(i int) { c.Block(c.Hosts[i], c.Hosts[(i+1)%hosts]); c.Block(c.Hosts[(i+2)%hosts], c.Hosts[i]) }, heal},
 	}
-	for n, began := 0, time.Now(); n < len(faults) || time.Since(began) < least; n++ {
+	for n, began := 0, time.Now(); n < len(faults) || time.Since(began) < *duration; n++ {
 		r, host, fault, answers := &round{prefix: fmt.Sprint(n, "/"), began: time.Now()}, c.whole(), faults[n%len(faults)], int64(200)
 		if n >= len(faults) {
 			fault, answers = faults[rand.IntN(len(faults))], 20<<rand.IntN(8)

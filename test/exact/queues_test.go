@@ -16,9 +16,10 @@ import (
 
 // TestQueues runs a producer and a worker on each host, and wants every job done once.
 func TestQueues(t *testing.T) {
-	packages := os.Getenv("LATERAL_EXACT_QUEUES")
-	if packages == "" {
-		t.Skip("needs LATERAL_EXACT_QUEUES; see the package comment")
+	lab.Long(t)
+	packages := lab.Tool(t, "queues")
+	if _, err := os.Stat(packages); err != nil {
+		lab.Missing(t, "needs Celery, RQ, Sidekiq and BullMQ, as .ci/run full install provides them")
 	}
 	const jobs = 30
 	source, _ := filepath.Abs("testdata/jobs")

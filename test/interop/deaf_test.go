@@ -5,10 +5,9 @@
 package interop
 
 import (
-	"cmp"
+	"flag"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -17,23 +16,23 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
+var slowLoader = flag.Int("slow", 100, "milliseconds that TestDeaf adds to the loading of a class")
+
 // TestDeaf measures how often a JCS 1.3 node is deaf because Lateral dialled it
-// while it opened its port (docs/migration.md). It is asked for by LATERAL_DEAF,
+// while it opened its port (docs/migration.md). It is asked for by -rounds,
 // the number of starts of each kind; -parallel says how many at once. That moment
 // takes some milliseconds, in which the JVM loads a class; here that one takes
-// LATERAL_DEAF_SLOW of them more (100), as on a crowded machine or by a container's
+// -slow of them more, as on a crowded machine or by a container's
 // quota (java/Slow.java). With 0 nothing is slowed.
 func TestDeaf(t *testing.T) {
-	starts, _ := strconv.Atoi(os.Getenv("LATERAL_DEAF"))
+	starts := *rounds
 	if starts == 0 {
-		t.Skip("LATERAL_DEAF=starts is not set: a start takes a second or two of a processor")
+		t.Skip("a measurement, run with -rounds: a start takes a second or two of a processor")
 	}
 	needJava(t)
 	g := generations[0]
-	switch slow := cmp.Or(os.Getenv("LATERAL_DEAF_SLOW"), "100"); slow {
-	case "0":
-	default:
-		g.flags = "-Djava.system.class.loader=Slow -Dslow=" + slow
+	if *slowLoader != 0 {
+		g.flags = fmt.Sprint("-Djava.system.class.loader=Slow -Dslow=", *slowLoader)
 	}
 	for _, kind := range []struct {
 		name   string

@@ -25,8 +25,7 @@ import (
 func inside(t *testing.T) bool {
 	t.Helper()
 	needJava(t)
-	const mark = "LATERAL_INTEROP_INSIDE"
-	if os.Getenv(mark) != "" {
+	if os.Getenv(lab.Child) != "" {
 		for _, c := range []string{"link set lo up", "link add jcs0 type veth peer name jcs1", "link set jcs1 up", "addr add 10.77.0.1/24 dev jcs0", "link set jcs0 up multicast on",
 			"route add 224.0.0.0/4 dev jcs0"} {
 			if out, err := exec.Command("ip", strings.Fields(c)...).CombinedOutput(); err != nil && !bytes.Contains(out, []byte("exists")) {
@@ -36,14 +35,14 @@ func inside(t *testing.T) bool {
 		return true
 	}
 	if err := exec.Command("unshare", "-n", "true").Run(); err != nil || os.Getuid() != 0 {
-		lab.Missing(t, "lab", "needs root and unshare, for a network of its own: multicast must not leave this machine")
+		lab.Missing(t, "needs root and unshare, for a network of its own: multicast must not leave this machine")
 	}
-	args := []string{"-n", os.Args[0], "-test.run=^" + t.Name() + "$", "-test.v", "-test.timeout=5m"}
-	if *remake {
-		args = append(args, "-remake")
+	args := []string{"-n", os.Args[0], "-test.run=^" + t.Name() + "$", "-test.v", "-test.timeout=5m", fmt.Sprint("-rounds=", *rounds)}
+	if *update {
+		args = append(args, "-update")
 	}
 	cmd := exec.Command("unshare", args...)
-	cmd.Env = append(os.Environ(), mark+"="+tools.dir)
+	cmd.Env = append(os.Environ(), lab.Child+"="+tools.dir)
 	out, err := cmd.CombinedOutput()
 	if err != nil || testing.Verbose() {
 		t.Logf("in a namespace:\n%s", out)

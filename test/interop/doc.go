@@ -6,20 +6,20 @@
 //
 // The bytes that the rooms below are tested with come from them, too:
 //
-//	LATERAL_FULL=1 go test ./interop -run Goldens -remake
+//	LATERAL_FULL=1 go test ./test/interop -run Goldens -update
 //
 // has java/Capture.java write internal/jcs/testdata/golden, and javaser/testdata/Golden.java
-// its streams, anew; without -remake the same tests want them to be what Java
+// its streams, anew; without -update the same tests want them to be what Java
 // sends, but for ids, times and ports. JCS 1.3.3.5 and 4, which are no
 // artifacts, are in internal/jcs/testdata/wire (its README says where from).
 //
 // Three measures are asked for by name, since they take the machine or minutes:
 //
-//	LATERAL_FULL=1 LATERAL_STARVED=3 go test ./interop -run Starved -v   what a JCS 3.2.1 node gives up while Lateral gets no processor
-//	LATERAL_FULL=1 LATERAL_MESHING=3 go test ./interop -run Meshing -v   how long two nodes take to find each other, by pairs
-//	LATERAL_FULL=1 LATERAL_DEAF=30 go test ./interop -run Deaf -v        how often a JCS 1.3 node is deaf, as it was dialled too early
+//	LATERAL_FULL=1 go test ./test/interop -run Starved -v -rounds 3   what a JCS 3.2.1 node gives up while Lateral gets no processor
+//	LATERAL_FULL=1 go test ./test/interop -run Meshing -v -rounds 3   how long two nodes take to find each other, by pairs
+//	LATERAL_FULL=1 go test ./test/interop -run Deaf -v -rounds 30     how often a JCS 1.3 node is deaf, as it was dialled too early
 //
 // There is nothing here but tests. They need java, javac and mvn in PATH, and
-// say so when they skip; with LATERAL_REQUIRE containing "java" the lack of
+// say so when they skip; with LATERAL_REQUIRE the lack of
 // them is a failure. JCS 4 is unreleased: it is tested from captured bytes.
 package interop

@@ -23,7 +23,7 @@ import (
 	"lateral/test/interop/jdk"
 )
 
-var remake = flag.Bool("remake", false, "write the golden files of jcs and javaser anew, from what real Java nodes send")
+var update = flag.Bool("update", false, "write the golden files of jcs and javaser anew, from what real Java nodes send")
 
 // TestGoldens has java/Capture.java write down what real nodes send and answer,
 // and wants what is in internal/jcs/testdata/golden, but for what differs each time.
@@ -34,7 +34,7 @@ func TestGoldens(t *testing.T) {
 	each(t, func(t *testing.T, g generation) {
 		golden := filepath.Join("../../internal/jcs/testdata/golden", "jcs-"+g.name)
 		fresh := capture(t, g)
-		if *remake {
+		if *update {
 			put := exec.Command("sh", "-c", `rm -rf "$2" && mkdir -p "$2" && cp "$1"/* "$2"`, "", fresh, golden)
 			if out, err := put.CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)
@@ -71,7 +71,7 @@ func capture(t *testing.T, g generation) string {
 func same(t *testing.T, golden, fresh string, neutral func(name string, b []byte) []byte) {
 	want, have := names(t, golden), names(t, fresh)
 	if fmt.Sprint(want) != fmt.Sprint(have) || len(want) == 0 {
-		t.Errorf("in %s are %v, and not %v: -remake writes them anew", golden, want, have)
+		t.Errorf("in %s are %v, and not %v: -update writes them anew", golden, want, have)
 		return
 	}
 	for _, name := range want {
@@ -206,7 +206,7 @@ func TestJavaGoldens(t *testing.T) {
 	needJava(t)
 	const golden = "../../javaser/testdata/java"
 	fresh := t.TempDir()
-	if *remake {
+	if *update {
 		fresh = golden
 	}
 	if out, err := jdk.Java("../../javaser/testdata/Golden.java", fresh).CombinedOutput(); err != nil {

@@ -20,6 +20,8 @@ import (
 	"lateral/test/interop/jdk"
 )
 
+var rounds = flag.Int("rounds", 0, "run the measurements (TestDeaf, TestMeshing, TestStarved) so many times")
+
 // A generation of JCS, as pom.xml names it.
 type generation struct {
 	profile, name, root, family string
@@ -59,7 +61,7 @@ func needJava(t *testing.T) {
 	lab.Long(t)
 	for _, tool := range []string{"java", "javac", "mvn"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			lab.Missing(t, "java", "needs "+tool+" in PATH for real Java nodes: install a JDK and Maven")
+			lab.Missing(t, "needs "+tool+" in PATH for real Java nodes: install a JDK and Maven")
 		}
 	}
 	tools.Do(func() { tools.err = build() })
@@ -69,7 +71,7 @@ func needJava(t *testing.T) {
 }
 
 func build() (err error) {
-	if tools.dir = os.Getenv("LATERAL_INTEROP_INSIDE"); tools.dir != "" {
+	if tools.dir = os.Getenv(lab.Child); tools.dir != "" {
 		return nil // built by the process that runs this one in a namespace
 	}
 	if tools.dir, err = os.MkdirTemp("", "lateral-interop"); err != nil {
@@ -118,7 +120,7 @@ func needProgram(t *testing.T) string {
 func TestMain(m *testing.M) {
 	flag.Set("test.parallel", "4") // unless given: parallel tests mostly wait for timers
 	code := m.Run()
-	if tools.dir != "" && os.Getenv("LATERAL_INTEROP_INSIDE") == "" {
+	if tools.dir != "" && os.Getenv(lab.Child) == "" {
 		os.RemoveAll(tools.dir)
 	}
 	os.Exit(code)

@@ -6,27 +6,24 @@ package interop
 
 import (
 	"fmt"
-	"os"
-	"strconv"
 	"testing"
 	"time"
 )
 
 // TestMeshing measures how long it takes from the start of the second of two nodes that find
 // each other by multicast until each is told what the other puts: two Java nodes, and a Java
-// and a Lateral node, whichever comes second. It is asked for by LATERAL_MESHING, the number
-// of rounds: two Java nodes need half a minute. JCS 2.2.1 is left out, whose discovery finds
+// and a Lateral node, whichever comes second. It is asked for by -rounds:
+// two Java nodes need half a minute. JCS 2.2.1 is left out, whose discovery finds
 // no node.
 func TestMeshing(t *testing.T) {
-	rounds, _ := strconv.Atoi(os.Getenv("LATERAL_MESHING"))
-	if rounds == 0 {
-		t.Skip("LATERAL_MESHING=rounds is not set: a round takes a minute")
+	if *rounds == 0 {
+		t.Skip("a measurement, run with -rounds: a round takes a minute")
 	}
 	if !inside(t) {
 		return
 	}
 	port, group := 22001, 6780
-	for round := range rounds {
+	for round := range *rounds {
 		for _, g := range []generation{generations[0], generations[2]} {
 			for _, pair := range []string{"Java, then Java", "Java, then Lateral", "Lateral, then Java"} {
 				port, group = port+2, group+1 // no node believes in a former one

@@ -6,7 +6,6 @@ package interop
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"runtime"
 	"strconv"
@@ -22,15 +21,13 @@ import (
 // are processors; or stopped for a second and a half in the middle. JCS 3.2.1
 // gives a connection up, for good, when a write takes longer than a second, and
 // what it has not written is lost; so what counts is how many arrive, however
-// late. It is asked for by LATERAL_STARVED, the number of rounds: it takes the
-// machine.
+// late. It is asked for by -rounds: it takes the machine.
 func TestStarved(t *testing.T) {
-	rounds, _ := strconv.Atoi(os.Getenv("LATERAL_STARVED"))
-	if rounds == 0 {
-		t.Skip("LATERAL_STARVED=rounds is not set: it takes the machine for itself")
+	if *rounds == 0 {
+		t.Skip("a measurement, run with -rounds: it takes the machine for itself")
 	}
 	needJava(t)
-	for i := range rounds {
+	for i := range *rounds {
 		t.Run(fmt.Sprint("stopped ", i), func(t *testing.T) {
 			starved(t, nil, func(p *program) func() {
 				timer := time.AfterFunc(time.Second, func() {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"lateral/internal/cli"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
 )
 
@@ -32,9 +33,10 @@ var outcome = regexp.MustCompile(`(?m)^\[(ok|err|skip|ignore)\]: (.*?)(?: \(\d+ 
 
 // TestSuite runs each unit against a service of its own. With -v it prints the counts.
 func TestSuite(t *testing.T) {
-	suite := os.Getenv("LATERAL_VALKEY")
-	if suite == "" {
-		t.Skip("set LATERAL_VALKEY to the directory of Valkey's runtest, at commit 55bbbe09")
+	lab.Long(t)
+	suite := filepath.Join(lab.Checkouts(t), "valkey")
+	if _, err := os.Stat(filepath.Join(suite, "runtest")); err != nil {
+		t.Skip("needs a checkout of valkey: run .ci/run checkouts")
 	}
 	differences, counts := readDifferences(t), &tally{n: map[string]int{}}
 	t.Cleanup(func() { t.Log(counts) })

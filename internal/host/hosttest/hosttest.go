@@ -18,9 +18,6 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// inside is set in the environment of the test binary that runs within.
-const inside = "LATERAL_TEST_NETNS"
-
 // limit bounds one test within a namespace.
 const limit = time.Minute
 
@@ -35,14 +32,14 @@ const limit = time.Minute
 // where namespaces can't be made.
 func Inside(t *testing.T, commands ...string) bool {
 	t.Helper()
-	if os.Getenv(inside) == t.Name() {
+	if os.Getenv(lab.Child) == t.Name() {
 		for _, c := range commands {
 			Do(t, c)
 		}
 		return true
 	}
-	if os.Getenv(inside) != "" {
-		t.Fatalf("a namespace within the namespace of %s", os.Getenv(inside))
+	if os.Getenv(lab.Child) != "" {
+		t.Fatalf("a namespace within the namespace of %s", os.Getenv(lab.Child))
 	}
 	lab.Long(t) // results depend on the kernel and on installed tools
 	unshare := command(t)
@@ -55,7 +52,7 @@ func Inside(t *testing.T, commands ...string) bool {
 	args := append(unshare[1:], self, "-test.v", "-test.count=1", "-test.run="+pattern(t.Name()))
 	cmd := exec.CommandContext(ctx, unshare[0], args...)
 	// Under the race detector a process dawdles for a second before it ends.
-	cmd.Env = append(os.Environ(), inside+"="+t.Name(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
+	cmd.Env = append(os.Environ(), lab.Child+"="+t.Name(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	out, err := cmd.CombinedOutput()
 	switch text := string(out); {
 	case err != nil:

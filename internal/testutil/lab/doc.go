@@ -16,5 +16,5 @@
 // the first moment, with no wrapper that a signal could hit instead.
 //
 // Linux and root only. Elsewhere a test is skipped with the reason, or fails
-// if LATERAL_REQUIRE contains "lab", so that CI cannot skip in silence.
+// with LATERAL_REQUIRE, so that CI cannot skip in silence.
 package lab

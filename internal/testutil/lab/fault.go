@@ -170,7 +170,7 @@ func (h *Host) firewall() string {
 
 // Netem has eth0 delay, lose or reorder what the host sends: the arguments are
 // those of "tc qdisc … netem", e.g. "delay", "50ms". Without netem in the
-// kernel the test is skipped, or fails if LATERAL_REQUIRE contains "netem".
+// kernel the test is skipped.
 func (h *Host) Netem(args ...string) {
 	h.lab.t.Helper()
 	tc := h.lab.tool("tc", "iproute2")
@@ -178,7 +178,7 @@ func (h *Host) Netem(args ...string) {
 	out, err := h.run(nil, tc, append([]string{"qdisc", "replace", "dev", "eth0", "root", "netem"}, args...)...)
 	if strings.Contains(out, "qdisc kind is unknown") {
 		h.netem = false
-		Missing(h.lab.t, "netem", "needs netem in the kernel (sch_netem): "+strings.TrimSpace(out))
+		h.lab.t.Skip("needs netem in the kernel (sch_netem): " + strings.TrimSpace(out))
 	}
 	if err != nil {
 		h.lab.t.Fatal(err)

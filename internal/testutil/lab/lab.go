@@ -60,7 +60,7 @@ func New(t testing.TB, opts Options) *Lab {
 	var err error
 	if l.bridge, err = newSpace(); err != nil {
 		if errors.Is(err, unix.EPERM) {
-			Missing(t, "lab", "needs root: "+err.Error())
+			Missing(t, "needs root: "+err.Error())
 		}
 		t.Fatal(err)
 	}
@@ -188,7 +188,7 @@ func (l *Lab) tool(name, pkg string) string {
 	l.t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {
-		Missing(l.t, "lab", "needs "+name+" ("+pkg+")")
+		Missing(l.t, "needs "+name+" ("+pkg+")")
 	}
 	return path
 }

@@ -16,12 +16,14 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"lateral/internal/testutil/lab"
 )
 
 // ClockFile is the environment variable that names a file with the offset of the
 // clock of a service, such as 2s. The clock is right if there is no such file
 // when the service starts; later changes of the offset apply at once.
-const ClockFile = "LATERAL_TEST_CLOCK"
+const ClockFile = lab.Child
 
 // Main is the TestMain of tests that run programs. Under the name lateral the
 // test binary is the program, whose main function is run; under the name hold it

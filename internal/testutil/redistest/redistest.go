@@ -38,7 +38,7 @@ func (s *Server) Addr() string { return "127.0.0.1:" + strconv.Itoa(s.Port) }
 
 // Start starts a server that keeps nothing on disk, unless args say so, and
 // returns when it answers. Without redis-server the test is skipped, or fails where
-// LATERAL_REQUIRE names redis.
+// LATERAL_REQUIRE is set.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
 	s := &Server{Port: lab.PortPair(t, busDistance), Args: args, Dir: t.TempDir(), t: t}
@@ -52,7 +52,7 @@ func (s *Server) Start() {
 	lab.Long(s.t)
 	bin, err := exec.LookPath("redis-server")
 	if err != nil {
-		lab.Missing(s.t, "redis", "needs redis-server and redis-cli: apt-get install redis-server")
+		lab.Missing(s.t, "needs redis-server and redis-cli: apt-get install redis-server")
 	}
 	args := append([]string{"--port", strconv.Itoa(s.Port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", s.Dir,
 		"--logfile", filepath.Join(s.Dir, "log"), "--enable-debug-command", "yes"}, s.Args...)

@@ -1,22 +1,21 @@
 <?php
 // SPDX-License-Identifier: Apache-2.0
-// Drivers without a Debian package. Each is read from $LATERAL_DRIVERS_SOURCES/NAME, a checkout
-// of the GitHub repository OWNER/NAME.
+// Drivers without a Debian package. Each is read from $LATERAL_CHECKOUTS/NAME; .ci/versions
+// lists repositories and commits.
 
-function checkout(string $repository, string $commit): string
+function checkout(string $name): string
 {
-    $root = getenv('LATERAL_DRIVERS_SOURCES');
-    $path = "$root/" . basename($repository);
-    return $root && is_dir($path) ? $path : throw new Missing("needs $repository at $commit in LATERAL_DRIVERS_SOURCES");
+    $path = getenv('LATERAL_CHECKOUTS') . "/$name";
+    return is_dir($path) ? $path : throw new Missing("needs a checkout of $name: run .ci/run checkouts");
 }
 
 $drivers['magento-cache'] = function () {
-    require_once checkout('colinmollenhour/credis', '418f703') . '/Client.php';
-    $zend = checkout('magento/magento-zend-cache', '815ef45') . '/library/Zend';
+    require_once checkout('credis') . '/Client.php';
+    $zend = checkout('magento-zend-cache') . '/library/Zend';
     foreach (['Cache', 'Cache/Backend', 'Cache/Backend/Interface', 'Cache/Backend/ExtendedInterface'] as $class) {
         require_once "$zend/$class.php";
     }
-    require_once checkout('colinmollenhour/Cm_Cache_Backend_Redis', '1910c45') . '/Cm/Cache/Backend/Redis.php';
+    require_once checkout('Cm_Cache_Backend_Redis') . '/Cm/Cache/Backend/Redis.php';
     foreach ([true, false] as $lua) {
         [$a, $b] = both(fn ($port) => new Cm_Cache_Backend_Redis(['server' => HOST, 'port' => $port, 'database' => 1, 'use_lua' => $lua]));
         $a->save('A', 'anna', ['people', 'staff'], 600);
@@ -33,7 +32,7 @@ $drivers['magento-cache'] = function () {
 };
 
 $drivers['wordpress'] = function () {
-    $dropIn = checkout('rhubarbgroup/redis-cache', 'e3c18ba') . '/includes/object-cache.php';
+    $dropIn = checkout('redis-cache') . '/includes/object-cache.php';
     [$a, $b] = both(fn ($port) => function (...$call) use ($dropIn, $port) {
         $argv = [PHP_BINARY, __DIR__ . '/wordpress_request.php', $dropIn, $port, json_encode($call)];
         return json_decode(shell_exec(implode(' ', array_map('escapeshellarg', $argv))));
@@ -48,7 +47,7 @@ $drivers['wordpress'] = function () {
 // Debian has Laravel 8; later versions keep tags in sorted sets. The same scenarios run in a
 // second process, because the class names are the same.
 $drivers['laravel-12'] = function () {
-    $argv = ['env', 'LARAVEL_SOURCE=' . checkout('laravel/framework', 'v12.67.0') . '/src', PHP_BINARY, '-d', 'auto_prepend_file=' . __DIR__ . '/laravel_source.php',
+    $argv = ['env', 'LARAVEL_SOURCE=' . checkout('framework') . '/src', PHP_BINARY, '-d', 'auto_prepend_file=' . __DIR__ . '/laravel_source.php',
         __DIR__ . '/main.php', ...PORTS, 'laravel-cache', 'laravel-throttle', 'laravel-sessions'];
     exec(implode(' ', array_map('escapeshellarg', $argv)), $lines);
     array_map('say', $lines);

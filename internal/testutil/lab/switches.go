@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lab
+
+import (
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"testing"
+)
+
+// Full reports whether LATERAL_FULL asks for the tests of real processes, Java nodes,
+// browsers and packages.
+func Full() bool { return os.Getenv("LATERAL_FULL") != "" }
+
+// Long skips such a test unless the run is full: go test ./... is to take about a minute.
+func Long(t testing.TB) {
+	t.Helper()
+	if !Full() {
+		t.Skip("takes long: run it with LATERAL_FULL=1")
+	}
+}
+
+// Exhaustive reports whether LATERAL_EXHAUSTIVE asks for all seeds, sizes and clients.
+func Exhaustive() bool { return os.Getenv("LATERAL_EXHAUSTIVE") != "" }
+
+// Count returns all in an exhaustive run, and else few.
+func Count[T any](few, all T) T {
+	if Exhaustive() {
+		return all
+	}
+	return few
+}
+
+// Heavy skips a test that computes for seconds and has no smaller form, unless the
+// run is exhaustive.
+func Heavy(t testing.TB) {
+	t.Helper()
+	if !Exhaustive() {
+		t.Skip("computes for long: run it with LATERAL_EXHAUSTIVE=1")
+	}
+}
+
+// Missing skips a test that lacks root or a tool that .ci/run installs, with the reason:
+// "needs …". With LATERAL_REQUIRE the test fails instead, so that CI omits nothing silently.
+// A test that lacks what no installation provides, such as a kernel feature, calls t.Skip.
+func Missing(t testing.TB, reason string) {
+	t.Helper()
+	if os.Getenv("LATERAL_REQUIRE") != "" {
+		t.Fatalf("LATERAL_REQUIRE is set, but this test %s", reason)
+	}
+	t.Skip(reason)
+}
+
+// Sequential skips a test that computes on one goroutine if the race detector is on, which could
+// find nothing there and takes ten times as long.
+func Sequential(t testing.TB) {
+	t.Helper()
+	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Skip("has one goroutine: run it without -race")
+	}
+}
+
+// Root returns the top directory of the repository.
+func Root(t testing.TB) string {
+	t.Helper()
+	dir, err := os.Getwd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for {
+		if _, err := os.Stat(filepath.Join(dir, "cmd", "lateral")); err == nil {
+			return dir
+		}
+		parent := filepath.Dir(dir)
+		if parent == dir {
+			t.Fatal("the working directory is not in Lateral's source tree")
+		}
+		dir = parent
+	}
+}
+
+// Tool returns a path below .ci/.tools, where .ci/run and the tests keep what they download
+// or build between runs. It need not exist.
+func Tool(t testing.TB, name string) string {
+	t.Helper()
+	return filepath.Join(Root(t), ".ci", ".tools", name)
+}
+
+// Checkouts returns the directory with checkouts of other projects, each under the name of its
+// repository: LATERAL_CHECKOUTS, or the one that ".ci/run checkouts" fills. It need not exist.
+func Checkouts(t testing.TB) string {
+	t.Helper()
+	if dir := os.Getenv("LATERAL_CHECKOUTS"); dir != "" {
+		return dir
+	}
+	return Tool(t, "checkouts")
+}
+
+// Child is the environment variable by which a test binary tells a copy of itself what to do.
+// Each package defines its values. It is no switch for people.
+const Child = "LATERAL_TEST_CHILD"
