@@ -26,9 +26,13 @@ var licenceFile = regexp.MustCompile(`(?i)^(licen[cs]es?|copying|copyright|notic
 
 // linked collects the licences of what the program of one architecture is built from.
 func linked(ctx context.Context, arch string) (*licences, error) {
+	toolchain, err := pinned("toolchain")
+	if err != nil {
+		return nil, err
+	}
 	c := exec.CommandContext(ctx, "go", "list", "-deps", "-f",
 		"{{if .Standard}}Go "+strings.TrimPrefix(toolchain, "go")+"\t{{.Root}}{{else if .Module.Main}}Lateral\t{{.Module.Dir}}{{else}}{{.Module.Path}} {{.Module.Version}}\t{{.Module.Dir}}{{end}}\t{{.Dir}}", "lateral/cmd/lateral")
-	c.Env = building("linux", arch)
+	c.Env = building(toolchain, "linux", arch)
 	c.Stderr = os.Stderr
 	out, err := c.Output()
 	if err != nil {

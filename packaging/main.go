@@ -29,14 +29,7 @@ import (
 	"time"
 )
 
-// nfpm is the program that writes packages.
-const nfpm = "github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2"
-
 // versionForm is what .deb and .rpm both take, and a linker's flag in one word.
-// toolchain builds what is packaged: the same bytes everywhere, and no release
-// of Go with holes that are known. govulncheck asks about it (.ci/run).
-const toolchain = "go1.26.10"
-
 var versionForm = regexp.MustCompile(`^[0-9][0-9A-Za-z.+~-]*$`)
 
 func main() {
@@ -148,7 +141,11 @@ func (j *job) compile(ctx context.Context, program, system, arch string) error {
 	// A profile for -pgo makes pipelined writes 7 % faster, at four CPU minutes for each target.
 	c := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags",
 		"-s -w -buildid= -X lateral.Version="+j.version+" -X lateral.Commit="+j.commit, "-o", program, "lateral/cmd/lateral")
-	c.Env = building(system, arch)
+	toolchain, err := pinned("toolchain")
+	if err != nil {
+		return err
+	}
+	c.Env = building(toolchain, system, arch)
 	if err := loud(c); err != nil {
 		return fmt.Errorf("go build for %s/%s: %w", system, arch, err)
 	}
@@ -156,7 +153,7 @@ func (j *job) compile(ctx context.Context, program, system, arch string) error {
 }
 
 // building is the environment in which Go builds, and lists, what is packaged.
-func building(system, arch string) []string {
+func building(toolchain, system, arch string) []string {
 	return append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH="+arch, "GOFLAGS=", "GOAMD64=v1", "GOTOOLCHAIN="+toolchain)
 }
 
@@ -213,6 +210,10 @@ func (j *job) pack(ctx context.Context, stage, arch, format string) error {
 	config := filepath.Join(stage, "nfpm.yaml") // nfpm itself fills in some places only
 	filled := os.Expand(string(text), func(name string) string { return values[name] })
 	if err := os.WriteFile(config, []byte(filled), 0o644); err != nil {
+		return err
+	}
+	nfpm, err := pinned("nfpm")
+	if err != nil {
 		return err
 	}
 	run := exec.CommandContext(ctx, "go", "run", nfpm, "package", "--config", config, "--packager", format, "--target", j.out)

@@ -1,0 +1,109 @@
+# Part of .ci/run: the steps of the full suite. They take long, or their verdict can change without
+# a commit: by real time, random input or a new advisory.
+
+full_foreground=(processes browser jcs peers clients drivers queues valkey packages systemd)
+full_background=(modules workflow gosec advisories cross exhaustive)
+full_last=(fuzz mutants)
+
+# All tests that no other step has, under the race detector: a new package needs no entry here.
+step_processes() {
+  local packages
+  real_processes
+  mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|released)|benchmarks/compare|packaging)$')
+  with_race -skip '^(TestMutants.*|TestQueues)$' "${packages[@]}"
+  none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/doctor|internal/host) ')"
+}
+
+step_browser() { real_processes; with_race ./test/dashboard; }
+
+# Every generation of JCS.
+step_jcs() { real_processes; with_race ./test/interop; }
+
+# The harness of the comparison with Redis, Hazelcast and Infinispan, with tiny counts.
+step_peers() { real_processes; with_race ./benchmarks/compare; }
+
+# Redis clients, with their own test suites.
+step_clients() { real_processes; LATERAL_EXHAUSTIVE=1 with_race ./test/clients; }
+
+# The cache, session and lock drivers of frameworks.
+step_drivers() { real_processes; LATERAL_EXHAUSTIVE=1 gotest ./test/drivers; }
+
+step_queues() { real_processes; named test/exact TestQueues; }
+
+step_valkey() { real_processes; gotest ./test/valkey; }
+
+step_packages() { real_processes; gotest ./packaging -skip '^(TestSystemd|TestUnit)$'; }
+
+step_systemd() { real_processes; named packaging TestSystemd TestUnit; }
+
+# The unit tests with all their seeds and sizes, and new inputs for property tests.
+step_exhaustive() { LATERAL_EXHAUSTIVE=1 gotest ./...; }
+
+# Clients, an example, the comparison of disk libraries, and the schemas of compose and Kubernetes.
+step_modules() {
+  local file
+  unoptimized modernc.org/... k8s.io/... sigs.k8s.io/... github.com/cockroachdb/...
+  for file in $(git ls-files '*/go.mod'); do
+    go -C "${file%/*}" vet ./...
+    go -C "${file%/*}" mod tidy -diff
+  done
+  go -C examples/readcache test ./...
+  go -C packaging/schema test -count=1 ./... # the test cache does not see files above a module
+}
+
+step_workflow() {
+  go_tool actionlint
+  "$tools/bin/actionlint" .github/workflows/*.yml
+  shellcheck --external-sources --check-sourced --severity=warning .ci/run
+}
+
+# The packages that read untrusted input.
+step_gosec() {
+  # Excluded: conversions of numbers (G115; limits are tested), paths and programs from the operator (G304, G204), jitter by math/rand (G404),
+  # SHA-1 as the name of a script (G401, G505), TLS that VerifyConnection checks (G402), a nonce that is random (G407).
+  (unoptimized github.com/... google.golang.org/... cloud.google.com/... go.opentelemetry.io/...
+    go_tool gosec)
+  # Without GOSECGOVERSION it runs "go list" for each statement.
+  GOSECGOVERSION=$toolchain GOGC=400 "$tools/bin/gosec" -quiet -severity medium -confidence medium -exclude=G115,G204,G304,G401,G402,G404,G407,G505 \
+    ./secret ./web ./internal/resp/... ./internal/node ./internal/mesh ./internal/history ./internal/netconn ./internal/discovery ./beacon ./internal/jcs/... ./javaser ./internal/remote ./internal/changelog ./internal/converge ./internal/collection ./internal/consensus ./internal/exact ./internal/textenc ./ccf ./cmd/lateral ./internal/cli/... ./internal/service ./internal/inspect ./internal/ccffiles .
+}
+
+# Known vulnerabilities, and retracted versions, of what the packages are built from.
+step_advisories() {
+  local reports retracted vulndb=https://vuln.go.dev
+  if ! curl -fsS --max-time 20 -o /dev/null "$vulndb/index/db.json" 2>/dev/null; then
+    reports=$(cd / && go mod download -json golang.org/x/vulndb@latest | sed -n 's/.*"Dir": "\(.*\)".*/\1/p') # the same reports, by the module proxy
+    rm -rf "$tools/vulndb"
+    go run .ci/vulndb.go "$reports" "$tools/vulndb"
+    vulndb="file://$tools/vulndb"
+  fi
+  GOGC=400 go run "$govulncheck" -db "$vulndb" ./...
+  # shellcheck disable=SC2046 # a list of modules
+  retracted=$(go list -m -u -f '{{if .Retracted}}{{.Path}} {{.Version}}: {{.Retracted}}{{end}}' $(go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}}{{end}}{{end}}' ./... | sort -u))
+  none "retracted" "$retracted"
+}
+
+step_cross() { GOGC=400 go run .ci/typecheck.go darwin/arm64 windows/amd64 linux/arm64; }
+
+# Each rule that has a switch in internal/mutant is turned off in turn, and a test must notice.
+step_mutants() {
+  real_processes
+  gotest -p 1 -run '^TestMutants' ./internal/testutil/sim ./internal/consensus
+  none "skipped" "$(results mutants | grep ^skip)"
+}
+
+# Random inputs, FUZZTIME for each target. Give a number: with a duration, fuzzing may fail at its own deadline.
+step_fuzz() {
+  GOFLAGS+=" -gcflags=all=-dwarf=false"
+  unoptimized github.com/valkey-io/valkey-go/... lateral/...
+  status=0
+  for dir in $(git grep -l '^func Fuzz' '*_test.go' | xargs -n1 dirname | sort -u); do
+    go test -c -vet=off -ldflags='-s -w' -fuzz . -o "$logs/fuzz.test" "./$dir"
+    for target in $(sed -n 's/^func \(Fuzz[A-Za-z0-9_]*\).*/\1/p' "$dir"/*_test.go); do
+      out=$(cd "$dir" && "$logs/fuzz.test" -test.run '^$' -test.fuzz "^$target\$" -test.fuzztime "${FUZZTIME:-4000x}" \
+        -test.fuzzcachedir "$logs/corpus/$dir" 2>&1) || { echo "$out"; status=1; }
+      printf '%-24s %-28s %s\n' "$dir" "$target" "$(grep -o 'execs: [0-9]*' <<<"$out" | tail -1)"
+    done
+  done
+  return $status
+}

@@ -1,0 +1,60 @@
+# Part of .ci/run: the steps of the gate. They take a quarter of an hour on a new machine with two
+# cores. A check belongs here only if its verdict depends on the commit alone: not on the date, on
+# random input or on the machine's speed.
+
+gate_foreground=(build test demo released smoke race)
+gate_background=(lint schedules)
+
+# Property tests draw their inputs from this seed. Step exhaustive draws new ones.
+seeded() { export RAPID_SEED=1; }
+
+step_build() {
+  go build ./...
+  go_tool gotestsum
+}
+
+# The README's command. It also runs every fuzz target on its corpus.
+step_test() {
+  seeded
+  gotest ./...
+}
+
+step_demo() { go run ./cmd/lateral demo --once; }
+
+# The released builds beside this one.
+step_released() {
+  real_processes
+  go_tool apidiff
+  gotest ./test/released
+  none "skipped" "$(results released | grep ^skip)"
+}
+
+# Real processes, in tests that wait only for conditions.
+step_smoke() {
+  local status=0
+  real_processes
+  seeded
+  named test/acceptance TestPage TestInvalidate TestReplicate || status=1
+  named internal/resp TestAnswersAsRedisDoes Test{Types,ExactTypes,Pipelines,Scenes,Messages,Scripts,Patterns}AsRedis || status=1
+  subtests=JCS_3.2.1 named test/interop TestValues TestCommands || status=1
+  return $status
+}
+
+step_race() {
+  seeded
+  with_race ./...
+}
+
+step_lint() {
+  local status=0
+  none "gofmt would change" "$(git ls-files -z '*.go' | xargs -0 gofmt -l 2>&1)" || status=1
+  go mod tidy -diff || status=1
+  go vet ./... || status=1
+  go -C test/api/program vet ./... || status=1 # uses the whole public API
+  npm_install tsc "$typescript" && "$tools/tsc/node_modules/.bin/tsc" -p web || status=1
+  go_tool staticcheck && GOGC=400 "$tools/bin/staticcheck" ./... || status=1
+  return $status
+}
+
+# Clusters in the fault simulator, from fixed seeds.
+step_schedules() { named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 3000; }

@@ -1,0 +1,100 @@
+# Part of .ci/run: the Go toolchain, and the installation of everything else.
+
+# use_toolchain makes all steps use the Go release of .ci/versions, with the same flags: compiling
+# is most of the work, and each set of flags compiles every dependency again. The release is copied
+# out of the module cache, because the simulator's overlay cannot replace files there.
+use_toolchain() {
+  local downloaded copy=$tools/$toolchain
+  if [ ! -d "$copy" ]; then
+    downloaded=$(GOTOOLCHAIN=$toolchain go env GOROOT) || return
+    rm -rf "$copy.partial"
+    cp -r "$downloaded" "$copy.partial" && chmod -R u+w "$copy.partial" && mv "$copy.partial" "$copy" || return
+  fi
+  GOFLAGS="$(go env GOFLAGS) -trimpath '-toolexec=env GOGC=400'"
+  unset GOROOT LATERAL_FULL LATERAL_EXHAUSTIVE LATERAL_REQUIRE LATERAL_MUTANT
+  export PATH=$copy/bin:$PATH GOTOOLCHAIN=local GOFLAGS CGO_ENABLED=0 GORACE=atexit_sleep_ms=0
+  export MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+  unoptimized github.com/valkey-io/valkey-go/... # by far the largest dependency
+}
+
+# unoptimized PATTERN... halves the time to compile packages whose speed does not matter.
+unoptimized() { for pattern; do GOFLAGS+=" '-gcflags=$pattern=-N -l -dwarf=false'"; done; }
+
+# go_tool NAME installs a Go program of .ci/versions as .ci/.tools/bin/NAME.
+go_tool() { GOBIN=$tools/bin go install -ldflags='-s -w' "${!1}"; }
+
+# npm_install DIR PACKAGE... installs packages below .ci/.tools.
+npm_install() { npm install --no-audit --no-fund --silent --ignore-scripts --prefix "$tools/$1" "${@:2}"; }
+
+as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
+
+# need PROGRAM PACKAGE notes a Debian package as missing unless its program is in PATH.
+need() { command -v "$1" >/dev/null || missing+=("$2"); }
+
+# need_packages PACKAGE... does so for packages without a program.
+need_packages() {
+  local name
+  for name; do
+    [ "$(dpkg-query -W -f '${db:Status-Status}' "$name" 2>/dev/null)" = installed ] || missing+=("$name")
+  done
+}
+
+step_install() {
+  missing=()
+  need git git; need gcc build-essential; need ip iproute2; need nft nftables; need unshare util-linux
+  need redis-server redis-server; need redis-cli redis-tools
+  need javac default-jdk-headless; need mvn maven; need node nodejs; need npm npm
+  if [ $tier = full ]; then need_for_full; fi
+  if [ ${#missing[@]} -gt 0 ]; then
+    as_root apt-get update -q >/dev/null
+    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -yq --no-install-recommends "${missing[@]}" >/dev/null
+  fi
+  if [ $tier = full ]; then
+    unpack_network_tools
+    npm_install npm "$axe"
+    install_queues
+  fi
+}
+
+need_for_full() {
+  need iptables iptables; need netstat net-tools; need tcpdump tcpdump; need sysctl procps; need mkfs.ext4 e2fsprogs
+  need promtool prometheus; need chromium chromium; need tclsh tcl
+  need systemd-analyze systemd; need dbus-daemon dbus; need rpm rpm; need buildah buildah; need xz xz-utils
+  need mandoc mandoc; need zsh zsh; need fish fish; need shellcheck shellcheck
+  python3 -m pip --version >/dev/null 2>&1 || missing+=(python3-pip)
+  need_packages python3-redis python3-flask-session
+  need_packages php-{cli,redis,nrk-predis} php-illuminate-{cache,redis,session} php-symfony-{cache,http-foundation,lock,rate-limiter,semaphore}
+  need_packages ruby-{sidekiq,actioncable,rack-attack,redis-actionpack,redis-namespace}
+}
+
+# These tools check the remedies that doctor prints. They are unpacked, not installed:
+# some would start and reconfigure this machine's network.
+unpack_network_tools() {
+  local deb dir=$tools/nettools
+  mkdir -p "$dir/debs/partial"
+  download() { as_root apt-get install -yqq --no-install-recommends --download-only -o Dir::Cache::archives="$dir/debs" network-manager firewalld ufw ifupdown >/dev/null; }
+  download 2>/dev/null || { as_root apt-get update -q >/dev/null && download; }
+  for deb in "$dir"/debs/*.deb; do [ ! -e "$deb" ] || dpkg -x "$deb" "$dir"; done
+}
+
+install_queues() {
+  local packages="$celery $rq $redis_py $bullmq $ioredis" dir=$tools/queues
+  [ "$(cat "$dir/installed" 2>/dev/null)" != "$packages" ] || return 0
+  rm -rf "$dir"
+  python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --target "$dir/py" "$celery" "$rq" "$redis_py"
+  npm_install queues/node "$bullmq" "$ioredis"
+  echo "$packages" >"$dir/installed"
+}
+
+# The only step that needs more than package registries, so it runs on request. Without it, the
+# tests that need a checkout are skipped.
+step_checkouts() {
+  local name repository dir
+  for name in "${!checkout_@}"; do
+    repository=${!name%@*}
+    dir=${LATERAL_CHECKOUTS:-$tools/checkouts}/${repository#*/}
+    git init -q "$dir"
+    git -C "$dir" fetch -q --depth 1 "https://github.com/$repository" "${!name#*@}"
+    git -C "$dir" checkout -q FETCH_HEAD
+  done
+}

@@ -1,0 +1,49 @@
+name: CI
+
+on:
+  push:
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  check:
+    name: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'gate' || 'full' }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    # The checks install Debian's packages, and make namespaces, mounts and control groups.
+    # --init reaps the orphans that they leave. Overlays cannot be made on the container's
+    # own overlay, so /tmp is a volume.
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init
+      volumes:
+        - /tmp
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the released builds are made from the history
+          persist-credentials: false
+      - name: Let git read the workspace, which another user owns
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Gate
+        run: .ci/run
+      - name: Full suite
+        if: ${{ !cancelled() && (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') }}
+        run: |
+          .ci/run checkouts
+          .ci/run full
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs
+          include-hidden-files: true
+          path: |
+            .ci/.logs/*.log
+            .ci/.logs/*.json
+            **/testdata/fuzz
+            **/testdata/rapid

@@ -1,0 +1,19 @@
+# CONTRIBUTING.md explains these targets.
+.PHONY: build test lint generate release
+
+build:
+	CGO_ENABLED=0 go build ./cmd/lateral
+
+test:
+	go test ./...
+
+lint:
+	.ci/run lint
+
+# Generated files are written by the tests that otherwise compare them with the code.
+generate:
+	go test ./ccf ./internal/cli ./internal/jcs ./internal/resp ./internal/testutil/sim ./javaser ./metrics -update
+
+# Without VERSION the packages are named after the commit's tag, or else its date.
+release:
+	go run ./packaging $(if $(VERSION),-version '$(VERSION)')
