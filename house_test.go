@@ -8,92 +8,105 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // importRules says which other packages of this module a package may import, and why it
-// must not import more. The root package and cmd may import all.
+// must not import more. The root package and cmd may import all, and all may import
+// internal/mutant, which is empty in normal builds.
 var importRules = map[string]struct {
 	may []string
 	why string
 }{
-	"cache":                     {nil, "the shared types depend on nothing"},
-	"internal/host":             {nil, "a machine has interfaces and sockets whether or not there is a cache on it"},
-	"ccf":                       {[]string{"cache", "internal/textenc"}, "configuration is read before anything else exists"},
-	"internal/textenc":          {nil, "an encoding is independent of the file format"},
-	"ccf/stock":                 {[]string{"ccf", "cache"}, "it only holds files"},
-	"internal/node":             {[]string{"internal/busypoll", "internal/exact", "internal/consensus", "beacon", "cache", "ccf", "fields", "secret", "internal/changelog", "internal/converge", "internal/discovery", "internal/disk", "internal/host", "internal/jcs", "internal/jcs/link", "internal/mesh", "internal/region", "internal/remote", "internal/collection", "internal/netconn", "internal/history"}, "it puts the parts together, and knows no listener of the program"},
-	"internal/region":           {[]string{"cache", "internal/collection"}, "the core must run without sockets, files and clocks"},
-	"fields":                    {[]string{"cache", "internal/valuecodec"}, "merging two hashes needs no region"},
-	"internal/collection":       {[]string{"cache", "fields", "internal/valuecodec"}, "merging two collections needs no region"},
-	"internal/consensus":        {[]string{"cache"}, "a group orders bytes, and is handed a state machine and a transport"},
-	"internal/exact":            {[]string{"cache", "internal/changelog", "internal/collection", "internal/consensus", "internal/sleep", "internal/valuecodec"}, "the replicated state knows neither links nor listeners"},
-	"internal/valuecodec":       {[]string{"cache"}, "it encodes stamps and texts"},
-	"internal/changelog":        {[]string{"cache"}, "the log does not depend on its readers"},
-	"internal/disk":             {[]string{"cache", "internal/changelog", "internal/sleep", "internal/collection"}, "a record on disk is one of the log's; what is behind it is a region, and it knows none"},
-	"internal/remote":           {[]string{"cache", "internal/sleep"}, "what is on a server is a key, a value and a version; what is behind it is a region, and it knows none"},
-	"internal/converge":         {[]string{"cache"}, "comparing two views needs neither"},
-	"internal/jcs":              {[]string{"cache", "javaser"}, "what Java nodes say can be read without a node"},
-	"internal/jcs/link":         {[]string{"cache", "internal/changelog", "javaser", "internal/jcs", "internal/sleep", "internal/netconn"}, "Java nodes are linked with without knowing the mesh"},
-	"javaser":                   {nil, "Java's streams exist without JCS and without a cache"},
-	"metrics":                   {[]string{"cache"}, "it renders what a node says of itself and nothing else"},
-	"internal/busypoll":         {nil, "it knows descriptors only"},
-	"internal/netconn":          {[]string{"internal/busypoll"}, "every listener uses it"},
-	"packaging/module":          {nil, "it copies the source, and is no part of it"},
-	"internal/sleep":            {nil, "time passes everywhere"},
-	"internal/mesh":             {[]string{"cache", "internal/changelog", "internal/converge", "internal/sleep", "internal/collection", "internal/netconn"}, "the protocol is handed regions and a directory; it finds neither by itself"},
-	"beacon":                    {[]string{"internal/host"}, "bytes on multicast, without knowing what they say"},
-	"secret":                    {[]string{"cache", "internal/netconn", "internal/textenc"}, "keys and certificates must not know what they protect"},
-	"internal/discovery":        {[]string{"cache", "beacon", "internal/jcs", "secret", "internal/sleep"}, "members are found without knowing what links will do"},
-	"internal/resp":             {[]string{"internal/busypoll", "internal/region", "internal/exact", "internal/valuecodec", "cache", "fields", "internal/jcs", "internal/resp/script", "internal/resp/wire", "secret", "internal/sleep", "internal/collection", "internal/netconn"}, "a listener is handed regions by a small interface, and an authenticator; of values it knows fields and Java's, and nothing else"},
-	"internal/resp/script":      {[]string{"internal/resp/wire"}, "a script asks for commands and knows none"},
-	"internal/resp/wire":        {nil, "a codec knows no command"},
-	"web":                       {[]string{"cache", "secret", "internal/netconn", "internal/history"}, "a listener is handed Do, Status and an authenticator and knows nothing else"},
-	"internal/doctor":           {[]string{"internal/host", "beacon", "ccf", "cache", "internal/sleep"}, "checks that need a protocol are lent to it by internal/cli/doctor"},
-	"internal/console":          {[]string{"ccf", "web"}, "it prints errors of files and of requests, and knows no command"},
-	"internal/ccffiles":         {[]string{"ccf", "internal/console"}, "files are found without running or asking a service"},
-	"internal/service":          {[]string{"internal/host", "internal/busypoll", "internal/node", "internal/exact", "cache", "ccf", "fields", "internal/ccffiles", "internal/console", "internal/inspect", "internal/jcs", "internal/mesh", "internal/resp", "metrics", "secret", "web", "internal/collection", "internal/doctor"}, "a service runs without the command line that starts it"},
-	"internal/cli":              {[]string{"cache", "ccf", "internal/ccffiles", "internal/cli/bench", "internal/cli/demo", "internal/cli/doctor", "internal/console", "internal/inspect", "internal/jcs", "internal/mesh", "internal/service", "internal/textenc", "secret", "web", "internal/history"}, "a command asks a running service by its socket; it has no node of its own"},
-	"internal/cli/bench":        {[]string{"cache", "internal/cli/loopback", "internal/console", "internal/inspect", "internal/plot", "web"}, "it measures services from outside, as clients see them"},
-	"internal/cli/demo":         {[]string{"cache", "internal/cli/loopback", "internal/console", "internal/inspect", "web"}, "it shows only what users could do and see themselves"},
-	"internal/cli/doctor":       {[]string{"beacon", "cache", "ccf", "internal/ccffiles", "internal/console", "internal/discovery", "internal/doctor", "internal/host", "internal/inspect", "internal/jcs", "internal/mesh", "secret", "web", "internal/history"}, "it lends internal/doctor the checks that need files, running services or a protocol"},
-	"internal/cli/loopback":     {[]string{"cache", "ccf/stock", "internal/console", "internal/inspect", "web"}, "it runs the program as processes"},
-	"internal/inspect":          {[]string{"cache", "ccf", "internal/console", "internal/mesh", "web"}, "it knows running services by their sockets alone, and neither their nodes nor the commands that print its reports"},
-	"test/clients":              {nil, "it has only tests"},
-	"test/drivers":              {nil, "it has only tests"},
-	"test/acceptance":           {nil, "it sees the program from outside"},
-	"test/dashboard":            {nil, "it has only tests"},
-	"test/exact":                {nil, "it has only tests"},
-	"test/doctor":               {nil, "it has only tests"},
-	"test/interop":              {nil, "it has only tests"},
-	"test/interop/jdk":          {nil, "it only starts Java and Maven for tests"},
-	"test/valkey":               {nil, "it has only tests"},
-	"lateraltest":               {[]string{"cache", "ccf", "internal/testutil/memnet"}, "it runs whole nodes and looks at them as their users do"},
-	"httpsession":               {[]string{"cache", "fields"}, "it is one more program that embeds a node"},
-	"scsstore":                  {[]string{"cache"}, "it is one more program that embeds a node"},
-	"test/api":                  {[]string{"", "cache", "ccf", "fields", "httpsession", "lateraltest", "metrics", "scsstore", "secret", "web"}, "it looks at what programs use"},
-	"packaging":                 {nil, "it builds the program, and is no part of it"},
-	"internal/testutil/lab":     {nil, "test hosts run any program"},
-	"internal/testutil/sim":     {[]string{"cache", "ccf", "beacon", "fields", "internal/testutil/memnet", "internal/collection"}, "it judges whole nodes by what their users see"},
-	"internal/testutil/program": {nil, "it is handed the program's main function"},
-	"internal/testutil/hostile": {nil, "an attack is bytes"},
-	"internal/testutil/memnet":  {[]string{"beacon", "internal/host"}, "a twin of the network edges and nothing more"},
-	"internal/history":          {[]string{"cache", "internal/sleep"}, "it is handed counters and links, and knows neither the node nor HTTP"},
-	"internal/plot":             {nil, "a picture is numbers and words"},
+	"cache":                       {nil, "the shared types depend on nothing"},
+	"internal/host":               {nil, "a machine has interfaces and sockets whether or not there is a cache on it"},
+	"ccf":                         {[]string{"cache", "internal/textenc"}, "configuration is read before anything else exists"},
+	"internal/textenc":            {nil, "an encoding is independent of the file format"},
+	"ccf/stock":                   {[]string{"ccf", "cache"}, "it only holds files"},
+	"internal/node":               {[]string{"internal/busypoll", "internal/exact", "internal/consensus", "beacon", "cache", "ccf", "fields", "secret", "internal/changelog", "internal/converge", "internal/discovery", "internal/disk", "internal/host", "internal/jcs", "internal/jcs/link", "internal/mesh", "internal/region", "internal/remote", "internal/collection", "internal/netconn", "internal/history"}, "it puts the parts together, and knows no listener of the program"},
+	"internal/region":             {[]string{"cache", "internal/collection"}, "the core must run without sockets, files and clocks"},
+	"fields":                      {[]string{"cache", "internal/valuecodec"}, "merging two hashes needs no region"},
+	"internal/collection":         {[]string{"cache", "fields", "internal/valuecodec"}, "merging two collections needs no region"},
+	"internal/consensus":          {[]string{"cache"}, "a group orders bytes, and is handed a state machine and a transport"},
+	"internal/exact":              {[]string{"cache", "internal/changelog", "internal/collection", "internal/consensus", "internal/sleep", "internal/valuecodec"}, "the replicated state knows neither links nor listeners"},
+	"internal/valuecodec":         {[]string{"cache"}, "it encodes stamps and texts"},
+	"internal/changelog":          {[]string{"cache"}, "the log does not depend on its readers"},
+	"internal/disk":               {[]string{"cache", "internal/changelog", "internal/sleep", "internal/collection"}, "a record on disk is one of the log's; what is behind it is a region, and it knows none"},
+	"internal/remote":             {[]string{"cache", "internal/sleep"}, "what is on a server is a key, a value and a version; what is behind it is a region, and it knows none"},
+	"internal/converge":           {[]string{"cache"}, "comparing two views needs neither"},
+	"internal/jcs":                {[]string{"cache", "javaser"}, "what Java nodes say can be read without a node"},
+	"internal/jcs/link":           {[]string{"cache", "internal/changelog", "javaser", "internal/jcs", "internal/sleep", "internal/netconn"}, "Java nodes are linked with without knowing the mesh"},
+	"javaser":                     {nil, "Java's streams exist without JCS and without a cache"},
+	"metrics":                     {[]string{"cache"}, "it renders what a node says of itself and nothing else"},
+	"internal/busypoll":           {nil, "it knows descriptors only"},
+	"internal/netconn":            {[]string{"internal/busypoll"}, "every listener uses it"},
+	"packaging/module":            {nil, "it copies the source, and is no part of it"},
+	"internal/sleep":              {nil, "time passes everywhere"},
+	"internal/mesh":               {[]string{"cache", "internal/changelog", "internal/converge", "internal/sleep", "internal/collection", "internal/netconn"}, "the protocol is handed regions and a directory; it finds neither by itself"},
+	"beacon":                      {[]string{"internal/host"}, "bytes on multicast, without knowing what they say"},
+	"secret":                      {[]string{"cache", "internal/netconn", "internal/textenc"}, "keys and certificates must not know what they protect"},
+	"internal/discovery":          {[]string{"cache", "beacon", "internal/jcs", "secret", "internal/sleep"}, "members are found without knowing what links will do"},
+	"internal/resp":               {[]string{"internal/busypoll", "internal/region", "internal/exact", "internal/valuecodec", "cache", "fields", "internal/jcs", "internal/resp/script", "internal/resp/wire", "secret", "internal/sleep", "internal/collection", "internal/netconn"}, "a listener is handed regions by a small interface, and an authenticator; of values it knows fields and Java's, and nothing else"},
+	"internal/resp/script":        {[]string{"internal/resp/wire"}, "a script asks for commands and knows none"},
+	"internal/resp/wire":          {nil, "a codec knows no command"},
+	"web":                         {[]string{"cache", "secret", "internal/netconn", "internal/history"}, "a listener is handed Do, Status and an authenticator and knows nothing else"},
+	"internal/doctor":             {[]string{"internal/host", "beacon", "ccf", "cache", "internal/sleep"}, "checks that need a protocol are lent to it by internal/cli/doctor"},
+	"internal/console":            {[]string{"ccf", "web"}, "it prints errors of files and of requests, and knows no command"},
+	"internal/ccffiles":           {[]string{"ccf", "internal/console"}, "files are found without running or asking a service"},
+	"internal/service":            {[]string{"internal/host", "internal/busypoll", "internal/node", "internal/exact", "cache", "ccf", "fields", "internal/ccffiles", "internal/console", "internal/inspect", "internal/jcs", "internal/mesh", "internal/resp", "metrics", "secret", "web", "internal/collection", "internal/doctor"}, "a service runs without the command line that starts it"},
+	"internal/cli":                {[]string{"cache", "ccf", "internal/ccffiles", "internal/cli/bench", "internal/cli/demo", "internal/cli/doctor", "internal/console", "internal/inspect", "internal/jcs", "internal/mesh", "internal/service", "internal/textenc", "secret", "web", "internal/history"}, "a command asks a running service by its socket; it has no node of its own"},
+	"internal/cli/bench":          {[]string{"cache", "internal/cli/loopback", "internal/console", "internal/inspect", "internal/plot", "web"}, "it measures services from outside, as clients see them"},
+	"internal/cli/demo":           {[]string{"cache", "internal/cli/loopback", "internal/console", "internal/inspect", "web"}, "it shows only what users could do and see themselves"},
+	"internal/cli/doctor":         {[]string{"beacon", "cache", "ccf", "internal/ccffiles", "internal/console", "internal/discovery", "internal/doctor", "internal/host", "internal/inspect", "internal/jcs", "internal/mesh", "secret", "web", "internal/history"}, "it lends internal/doctor the checks that need files, running services or a protocol"},
+	"internal/cli/loopback":       {[]string{"cache", "ccf/stock", "internal/console", "internal/inspect", "web"}, "it runs the program as processes"},
+	"internal/inspect":            {[]string{"cache", "ccf", "internal/console", "internal/mesh", "web"}, "it knows running services by their sockets alone, and neither their nodes nor the commands that print its reports"},
+	"test/clients":                {nil, "it has only tests"},
+	"test/drivers":                {nil, "it has only tests"},
+	"test/acceptance":             {nil, "it sees the program from outside"},
+	"test/dashboard":              {nil, "it has only tests"},
+	"test/exact":                  {nil, "it has only tests"},
+	"test/doctor":                 {nil, "it has only tests"},
+	"test/interop":                {nil, "it has only tests"},
+	"test/interop/jdk":            {nil, "it only starts Java and Maven for tests"},
+	"test/valkey":                 {nil, "it has only tests"},
+	"lateraltest":                 {[]string{"cache", "ccf", "internal/testutil/memnet"}, "it runs whole nodes and looks at them as their users do"},
+	"httpsession":                 {[]string{"cache", "fields"}, "it is one more program that embeds a node"},
+	"scsstore":                    {[]string{"cache"}, "it is one more program that embeds a node"},
+	"test/api":                    {[]string{"", "cache", "ccf", "fields", "httpsession", "lateraltest", "metrics", "scsstore", "secret", "web"}, "it looks at what programs use"},
+	"packaging":                   {nil, "it builds the program, and is no part of it"},
+	"internal/testutil/lab":       {nil, "test hosts run any program"},
+	"internal/testutil/sim":       {[]string{"cache", "ccf", "beacon", "fields", "internal/testutil/memnet", "internal/collection"}, "it judges whole nodes by what their users see"},
+	"internal/testutil/program":   {[]string{"internal/testutil/lab"}, "it is handed the program's main function"},
+	"internal/testutil/hostile":   {nil, "an attack is bytes"},
+	"internal/testutil/memnet":    {[]string{"beacon", "internal/host"}, "a twin of the network edges and nothing more"},
+	"internal/history":            {[]string{"cache", "internal/sleep"}, "it is handed counters and links, and knows neither the node nor HTTP"},
+	"internal/mutant":             {nil, "every package may import it"},
+	"internal/mutant/mutanttest":  {[]string{"internal/testutil/lab"}, "it builds and runs the tests of other packages"},
+	"internal/testutil/release":   {[]string{"internal/testutil/lab"}, "released builds come from git, not from today's source"},
+	"internal/testutil/auxtest":   {[]string{"cache"}, "it tests tiers by their interface"},
+	"internal/testutil/redistest": {[]string{"internal/testutil/lab"}, "it only starts redis-server"},
+	"internal/host/hosttest":      {[]string{"internal/testutil/lab"}, "it only makes namespaces"},
+	"test/released":               {nil, "it has only tests"},
+	"internal/plot":               {nil, "a picture is numbers and words"},
 }
 
 // never lists imports that shipped code of any package must not have.
 var never = map[string]string{
-	"testing":          "test code must not ship",
-	"math/rand":        "math/rand/v2 needs no seeding and is faster",
-	"log":              "log/slog carries fields; the benchmark commands excepted",
-	"encoding/gob":     "nothing from the network is ever instantiated",
-	"golang.org/x/exp": "what is not promised to stay is not built upon",
+	"testing/...":                   "test code must not ship",
+	"lateral/internal/testutil/...": "test code must not ship",
+	"math/rand":                     "math/rand/v2 needs no seeding and is faster",
+	"log":                           "log/slog carries fields",
+	"encoding/gob":                  "nothing from the network is ever instantiated",
+	"golang.org/x/exp/...":          "what is not promised to stay is not built upon",
 }
 
 // excepted are imports that a package needs all the same.
@@ -130,26 +143,53 @@ func packages(t *testing.T) []pkg {
 	return all
 }
 
+// dir is the directory of a package in the module; "" for the root.
+func (p pkg) dir() string {
+	return strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, "lateral"), "/")
+}
+
+// within reports whether a path is one of the roots, or below one.
+func within(path string, roots ...string) bool {
+	return slices.ContainsFunc(roots, func(root string) bool { return path == root || strings.HasPrefix(path, root+"/") })
+}
+
 // TestDirection keeps the direction of imports: each package may be read, and
 // tested, without those above it.
 func TestDirection(t *testing.T) {
 	for _, p := range packages(t) {
-		dir := strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, "lateral"), "/")
+		dir := p.dir()
+		if dir == "" || within(dir, "cmd", "benchmarks", "examples") {
+			continue
+		}
 		rule, ruled := importRules[dir]
-		free := dir == "" || strings.HasPrefix(dir, "cmd/") || strings.HasPrefix(dir, "benchmarks/") || strings.HasPrefix(dir, "examples/") || strings.HasSuffix(dir, "test")
-		if !ruled && !free {
+		if !ruled {
 			t.Errorf("package %s has no rule: say in house_test.go what it may import, and why no more", dir)
+			continue
 		}
 		for _, imp := range p.Imports {
-			if why, bad := never[imp]; bad && !free && excepted[[2]string{dir, imp}] == "" && !strings.HasPrefix(dir, "internal/") {
-				t.Errorf("%s imports %s: %s", p.ImportPath, imp, why)
-			}
 			other, own := strings.CutPrefix(imp, "lateral/")
-			if !own || !ruled {
+			if own && other != "internal/mutant" && !slices.Contains(rule.may, other) {
+				t.Errorf("%s imports %s, but may import only %v of this module: %s", dir, other, rule.may, rule.why)
+			}
+		}
+	}
+}
+
+// TestForbiddenImports applies never to all code that ends up in a user's program.
+func TestForbiddenImports(t *testing.T) {
+	for _, p := range packages(t) {
+		if within(p.dir(), "benchmarks", "examples", "test", "lateraltest", "internal/testutil", "internal/host/hosttest", "internal/mutant/mutanttest") {
+			continue
+		}
+		for _, imp := range p.Imports {
+			if excepted[[2]string{p.dir(), imp}] != "" {
 				continue
 			}
-			if !slices.Contains(rule.may, other) {
-				t.Errorf("%s imports %s, but may import only %v of this module: %s", dir, other, rule.may, rule.why)
+			for name, why := range never {
+				tree, isTree := strings.CutSuffix(name, "/...")
+				if imp == name || (isTree && within(imp, tree)) {
+					t.Errorf("%s imports %s: %s", p.ImportPath, imp, why)
+				}
 			}
 		}
 	}
@@ -247,4 +287,33 @@ func TestPackageComments(t *testing.T) {
 			t.Errorf("%s: no package comment", dir)
 		}
 	}
+}
+
+// TestSwitches keeps the environment variables of tests few and documented. What concerns
+// one package is a flag of its tests.
+func TestSwitches(t *testing.T) {
+	guide, err := os.ReadFile("CONTRIBUTING.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	variable := regexp.MustCompile(`LATERAL_[A-Z_]+`)
+	ofProduct := []string{"LATERAL_RUNTIME_DIR", "LATERAL_FLAGS", "LATERAL_STAGE", "LATERAL_ARCH", "LATERAL_VERSION"}
+	known := slices.Concat(ofProduct, variable.FindAllString(string(guide), -1), []string{lab.Child})
+	sources(t, func(path string, f *ast.File, _ *token.FileSet) {
+		isTest := strings.HasSuffix(path, "_test.go") || within(filepath.ToSlash(path), "internal/testutil", "test")
+		if !isTest {
+			return
+		}
+		for node := range ast.Preorder(f) {
+			literal, ok := node.(*ast.BasicLit)
+			if !ok {
+				continue
+			}
+			for _, name := range variable.FindAllString(literal.Value, -1) {
+				if !slices.Contains(known, name) {
+					t.Errorf("%s: %s is no switch that CONTRIBUTING.md lists; use one of those, or a flag", path, name)
+				}
+			}
+		}
+	})
 }
