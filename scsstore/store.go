@@ -48,7 +48,7 @@ import (
 type Store struct {
 	node  *lateral.Node
 	store *lateral.Store
-	reads reads
+	reads *reads // a pointer keeps Store comparable
 }
 
 // New returns sessions in a region of a node. It writes nothing.
@@ -60,7 +60,7 @@ func New(n *lateral.Node, region string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Store{node: n, store: st}, nil
+	return &Store{node: n, store: st, reads: new(reads)}, nil
 }
 
 // keyOf returns the key in the region for a token.

@@ -31,6 +31,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 var (
 	_ scs.CtxStore = (*scsstore.Store)(nil)
 	_ scs.Store    = (*scsstore.Store)(nil)
+
+	_ map[scsstore.Store]bool // released builds let programs compare stores
 )
 
 // A shop is a program of a page or two, one instance for each node.
