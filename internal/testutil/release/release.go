@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package release lists the released builds of Lateral and makes them from the git history, for
+// tests that run them beside the working tree's build.
+package release
+
+// A Feature is something that not every release has.
+type Feature uint
+
+const (
+	// Collections are sets, sorted sets, lists and streams, and the form in which a hash of more
+	// than 64 fields is stored.
+	Collections Feature = 1 << iota
+	// Lifetimes have a version of their own, apart from the value's. It is in the record of an
+	// element whose lifetime was changed, or kept by a write such as INCR or HSET.
+	Lifetimes
+	// Exact is regions with Mode=exact, and the state directory that records their members.
+	Exact
+)
+
+// A Release is a commit with which later builds stay compatible.
+type Release struct {
+	Name     string // names tests, and is the version that its program reports
+	Commit   string // in full, since an abbreviation can become ambiguous
+	Features Feature
+}
+
+// All are the releases, oldest first.
+var All = []Release{
+	{Name: "282077b", Commit: "282077be44b222cdc6d154a945a3948b10871713"},                                            // mesh protocol 5
+	{Name: "513e499", Commit: "513e49909365eaf49bf7bfa4417d8237b1f28164", Features: Collections | Lifetimes | Exact}, // mesh protocol 7
+}
+
+// Latest returns the newest release.
+func Latest() Release { return All[len(All)-1] }
+
+// Has reports whether the release has all of the features.
+func (r Release) Has(f Feature) bool { return r.Features&f == f }

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+)
+
+// A target is a key in a region of a node.
+type target struct {
+	node   *node
+	region string
+	key    string
+}
+
+// An action is one request about a key. It returns the answer as text.
+type action func(target) (string, error)
+
+// perform does actions in turn until one fails, and joins their answers.
+func (at target) perform(actions ...action) (string, error) {
+	var answers []string
+	for _, act := range actions {
+		answer, err := act(at)
+		if err != nil {
+			return "", fmt.Errorf("%s, key %q of %s: %w", at.node, at.key, at.region, err)
+		}
+		answers = append(answers, answer)
+	}
+	return strings.Join(answers, " | "), nil
+}
+
+func (at target) redis(name string, args ...any) (any, error) {
+	return at.node.resp[at.region].Do(at.node.t.Context(), append([]any{name, at.key}, args...)...).Result()
+}
+
+func (at target) http(cmd cache.Command) (cache.Reply, error) {
+	cmd.Region = at.region
+	return at.node.http.Do(at.node.t.Context(), cmd)
+}
+
+// command is a Redis command whose first argument is the key.
+func command(name string, args ...any) action {
+	return func(at target) (string, error) {
+		reply, err := at.redis(name, args...)
+		return fmt.Sprint(reply), err
+	}
+}
+
+// members reads a set, whose order is not defined.
+func members(at target) (string, error) {
+	all, err := at.node.resp[at.region].SMembers(at.node.t.Context(), at.key).Result()
+	slices.Sort(all)
+	return fmt.Sprint(all), err
+}
+
+// fields reads a hash as sorted names and values.
+func fields(at target) (string, error) {
+	all, err := at.node.resp[at.region].HGetAll(at.node.t.Context(), at.key).Result()
+	return fmt.Sprint(all), err
+}
+
+const day = 24 * time.Hour
+
+// days returns a TTL in seconds that daysLeft reads as n for the next twelve hours.
+func days(n int) int { return int((time.Duration(n)*day + day/2).Seconds()) }
+
+func daysLeft(at target) (string, error) {
+	ttl, err := at.node.resp[at.region].TTL(at.node.t.Context(), at.key).Result()
+	if ttl < 0 {
+		return "no TTL", err
+	}
+	return fmt.Sprint(int(ttl/day), " days"), err
+}
+
+// put stores a value over HTTP.
+func put(value string, attr *cache.Attributes) action {
+	return func(at target) (string, error) {
+		_, err := at.http(cache.Command{Op: cache.Put, Key: at.key, Value: cache.Value{Bytes: value}, Attr: attr})
+		return "", err
+	}
+}
+
+// get reads a value over HTTP, with its lifetimes and tags. The key stands as KEY in the tags.
+func get(at target) (string, error) {
+	rep, err := at.http(cache.Command{Op: cache.Get, Key: at.key})
+	if err != nil || !rep.Found {
+		return gone, err
+	}
+	text, attr := rep.Element.Value.Bytes, rep.Element.Attr
+	if !attr.Eternal {
+		text += fmt.Sprintf(" life=%v idle=%v", attr.MaxLife, attr.MaxIdle)
+	}
+	for _, tag := range cache.SplitTags(attr.Tags) {
+		text += " #" + strings.ReplaceAll(tag, at.key, "KEY")
+	}
+	return text, nil
+}
+
+// putTagged stores a value with a tag of its own, and one that it shares with other keys.
+func putTagged(at target) (string, error) {
+	tags, err := cache.JoinTags("common", "of-"+at.key)
+	if err != nil {
+		return "", err
+	}
+	return put("tagged", &cache.Attributes{Tags: tags})(at)
+}
+
+func removeTag(at target) (string, error) {
+	_, err := at.http(cache.Command{Op: cache.RemoveTag, Key: "of-" + at.key})
+	return "", err
+}
+
+func removeGroup(at target) (string, error) {
+	group, _, _ := cache.SplitGroup(at.key)
+	_, err := at.http(cache.Command{Op: cache.RemoveGroup, Key: group})
+	return "", err
+}
+
+func removePrefix(at target) (string, error) {
+	prefix, _, _ := strings.Cut(at.key, ":")
+	_, err := at.http(cache.Command{Op: cache.Remove, Key: prefix + ":"})
+	return "", err
+}

@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package released
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/release"
+
+	// go test runs the test again when one of them has changed.
+	_ "lateral"
+	_ "lateral/cache"
+	_ "lateral/ccf"
+	_ "lateral/fields"
+	_ "lateral/httpsession"
+	_ "lateral/lateraltest"
+	_ "lateral/metrics"
+	_ "lateral/scsstore"
+	_ "lateral/secret"
+	_ "lateral/web"
+)
+
+// public are the packages that programs import.
+var public = []string{"lateral", "lateral/cache", "lateral/ccf", "lateral/fields", "lateral/httpsession", "lateral/lateraltest",
+	"lateral/metrics", "lateral/scsstore", "lateral/secret", "lateral/web"}
+
+func TestPublicAPI(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	tool := lab.Tool(t, "bin/apidiff")
+	if _, err := os.Stat(tool); err != nil {
+		lab.Missing(t, "needs apidiff in "+filepath.Dir(tool))
+	}
+	apidiff := func(t *testing.T, dir string, args ...string) string {
+		t.Helper()
+		var stderr strings.Builder
+		cmd := exec.CommandContext(t.Context(), tool, args...)
+		cmd.Dir, cmd.Stderr = dir, &stderr
+		out, err := cmd.Output()
+		if err != nil {
+			t.Fatalf("%s in %s: %v\n%s", cmd, dir, err, &stderr)
+		}
+		return string(out)
+	}
+	for _, r := range release.All {
+		t.Run(r.Name, func(t *testing.T) {
+			source := r.Source(t)
+			exported := filepath.Join(t.TempDir(), "exported")
+			for _, pkg := range public {
+				if _, err := os.Stat(filepath.Join(source, strings.TrimPrefix(pkg, "lateral"))); os.IsNotExist(err) {
+					continue // the package is newer than the release
+				}
+				apidiff(t, source, "-w", exported, pkg)
+				// The exit status is 0 whatever the report says.
+				if report := apidiff(t, lab.Root(t), "-incompatible", exported, pkg); report != "" {
+					t.Errorf("%s is incompatible with %s:\n%s", pkg, r.Name, report)
+				}
+			}
+		})
+	}
+}

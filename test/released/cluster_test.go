@@ -1,0 +1,197 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"lateral/internal/cli"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/program"
+	"lateral/internal/testutil/release"
+	"lateral/secret"
+	"lateral/web"
+)
+
+func TestMain(m *testing.M) { program.Main(m, cli.Main) }
+
+// A build is a lateral program.
+type build struct{ name, path string }
+
+// A pair is a release and the two builds that are tested against each other.
+type pair struct {
+	release.Release
+	old, current build
+}
+
+// eachRelease runs a subtest for every release that has the features.
+func eachRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair)) {
+	lab.Long(t)
+	t.Parallel()
+	current, err := exec.LookPath("lateral") // this test binary: see TestMain
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range release.All {
+		if !r.Has(needs) {
+			continue
+		}
+		t.Run(r.Name, func(t *testing.T) {
+			t.Parallel()
+			test(t, pair{r, build{r.Name, r.Program(t)}, build{"current", current}})
+		})
+	}
+}
+
+// bothWays runs a subtest for each order of the two builds.
+func (p pair) bothWays(t *testing.T, test func(t *testing.T, first, second build)) {
+	t.Run("old_first", func(t *testing.T) { test(t, p.old, p.current) })
+	t.Run("current_first", func(t *testing.T) { test(t, p.current, p.old) })
+}
+
+// withAndWithoutSecret runs a subtest for plain links and one for encrypted links.
+func withAndWithoutSecret(t *testing.T, test func(t *testing.T, secured bool)) {
+	t.Run("plain", func(t *testing.T) { test(t, false) })
+	t.Run("secret", func(t *testing.T) { test(t, true) })
+}
+
+// A layout describes a cluster.
+type layout struct {
+	hosts   int
+	regions []region
+	secured bool
+}
+
+// A cluster has one node on each host of a lab.
+type cluster struct {
+	t     *testing.T
+	nodes []*node
+}
+
+// newCluster configures the nodes, but starts none.
+func newCluster(t *testing.T, l layout) *cluster {
+	network := lab.New(t, lab.Options{Hosts: l.hosts, Route: netip.MustParsePrefix("224.0.0.0/4")})
+	key := secret.New().Text()
+	c := &cluster{t: t}
+	for _, h := range network.Hosts {
+		n := &node{t: t, host: h, regions: l.regions}
+		n.writeFile("secret", key)
+		n.writeFile("cache.ccf", configuration(l, h.Dir))
+		c.nodes = append(c.nodes, n)
+	}
+	return c
+}
+
+func (c *cluster) startAll(b build) {
+	c.t.Helper()
+	for _, n := range c.nodes {
+		n.start(b)
+	}
+}
+
+// awaitMesh waits until all nodes are linked and ready. A ready node may still lack data: only
+// ledger.await says that it has it.
+func (c *cluster) awaitMesh() {
+	c.t.Helper()
+	for _, n := range c.nodes {
+		lab.Eventually(c.t, lab.Patience, func() error {
+			_, err := n.run(n.build, "mesh", "--wait", "5s", "--nodes", strconv.Itoa(len(c.nodes)))
+			return err
+		})
+	}
+	for _, n := range c.nodes {
+		n.awaitReady()
+	}
+}
+
+// A node is the service of a host. Its files outlast its processes.
+type node struct {
+	t       *testing.T
+	host    *lab.Host
+	regions []region
+
+	// Of the process that was started last.
+	build build
+	proc  *lab.Proc
+	http  *web.Client
+	resp  map[string]*redis.Client // by region
+}
+
+func (n *node) String() string { return n.host.Name + " (" + n.build.name + ")" }
+
+// member is the node's name in an exact region.
+func (n *node) member() string { return n.host.Name + "/s" }
+
+func (n *node) path(name string) string { return filepath.Join(n.host.Dir, name) }
+
+func (n *node) writeFile(name, text string) {
+	n.t.Helper()
+	if err := os.WriteFile(n.path(name), []byte(text), 0o600); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// start runs a build, and returns when its sockets are open.
+func (n *node) start(b build) {
+	n.t.Helper()
+	cmd := exec.Command(b.path, "run", "--service", "s", "--host", n.host.Name, "--config", n.path("cache.ccf"),
+		"--runtime-dir", n.path("run"), "--resp", n.path("resp"))
+	// As under systemd. The flag --state-dir is not in every release.
+	cmd.Env = append(os.Environ(), "STATE_DIRECTORY="+n.path("state"))
+	proc, err := n.host.StartCmd(cmd)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.build, n.proc = b, proc
+	n.http = web.NewClient("s", n.path("run/s.sock"))
+	n.t.Cleanup(n.http.Close)
+	n.resp = map[string]*redis.Client{}
+	for db, r := range n.regions {
+		// A command that the client repeated could take effect twice.
+		client := redis.NewClient(&redis.Options{Network: "unix", Addr: n.path("resp"), DB: db, Protocol: 2, DisableIdentity: true,
+			MaxRetries: -1, DialerRetries: 1, DialTimeout: lab.Patience, ReadTimeout: lab.Patience, WriteTimeout: lab.Patience})
+		n.t.Cleanup(func() { client.Close() })
+		n.resp[r.name] = client
+	}
+	proc.WaitLine("msg=started", lab.Patience)
+}
+
+// stop ends the service as systemd does.
+func (n *node) stop() {
+	n.t.Helper()
+	n.proc.Signal(syscall.SIGTERM)
+	if err := n.proc.Wait(lab.Patience); err != nil {
+		n.t.Fatalf("%s did not stop cleanly: %v", n, err)
+	}
+}
+
+func (n *node) awaitReady() {
+	n.t.Helper()
+	lab.Eventually(n.t, lab.Patience, func() error {
+		r, err := n.http.Ready(n.t.Context())
+		if err == nil && !r.Ready {
+			return fmt.Errorf("%s is not ready: %v", n, r.Reasons)
+		}
+		return err
+	})
+}
+
+// run runs a command of a build against the node, and returns its standard output.
+func (n *node) run(b build, args ...string) (string, error) {
+	out, err := n.host.Command(b.path, append(args, "--runtime-dir", n.path("run"))...).Output()
+	if exit, ok := err.(*exec.ExitError); ok {
+		err = fmt.Errorf("lateral %q of %s at %s: %w\n%s%s", args, b.name, n, err, out, exit.Stderr)
+	}
+	return string(out), err
+}

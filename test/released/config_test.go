@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"fmt"
+	"strings"
+)
+
+// A region is declared in the long form of JCS, which every release reads.
+type region struct {
+	name        string
+	auxiliaries string
+	settings    []string // after jcs.region.NAME.
+}
+
+var (
+	// plain is replicated, and a write returns before a peer has it.
+	plain = region{"Plain", "LTCP", nil}
+	// sessions is replicated, and a write returns when every linked peer has it.
+	sessions = region{"Sessions", "LTCP", []string{"cacheattributes.Acks=all", "cacheattributes.AckTimeout=50s"}}
+	// redundant is replicated, and a write returns when one peer has it. With Acks=all, a write
+	// that is under way when a node joins can wait for the whole AckTimeout.
+	redundant = region{"Redundant", "LTCP", []string{"cacheattributes.Acks=1", "cacheattributes.AckTimeout=50s"}}
+
+	invalidated = region{"Invalidated", "LTCP", []string{"elementattributes.IsLateral=false"}}
+	// strict keeps the default lease, since it serves nothing for that long after a start.
+	strict = region{"Strict", "LTCP", []string{"elementattributes.IsLateral=false", "cacheattributes.Strict=true"}}
+
+	// exact has local reads, so that a read shows the copy of the member that is asked and not the
+	// leader's.
+	exact = region{"Exact", "LTCP", []string{"cacheattributes.Mode=exact", "cacheattributes.LocalReads=true"}}
+
+	// swapped is written to disk at shutdown, and loaded at the start.
+	swapped = region{"Swapped", "DC", nil}
+	// spilled has little memory, so it is read and changed on disk.
+	spilled = region{"Spilled", "DC", []string{"cacheattributes.MaxObjects=4"}}
+	// logged is replicated, so its disk also holds tombstones and is restored only with the proof
+	// in state.json.
+	logged = region{"Logged", "DC,LTCP", []string{"cacheattributes.DiskUsagePatternName=UPDATE"}}
+)
+
+// auxiliaries has timeouts that no stall of a busy machine reaches. The clock check is off, since
+// a stall looks like skew.
+const auxiliaries = `jcs.default=
+jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
+jcs.auxiliary.LTCP.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
+jcs.auxiliary.LTCP.attributes.TcpListenerPort=7462
+jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=true
+jcs.auxiliary.LTCP.attributes.AnnounceInterval=1s
+jcs.auxiliary.LTCP.attributes.AllowGet=false
+jcs.auxiliary.LTCP.attributes.IssueRemoveOnPut=false
+jcs.auxiliary.LTCP.attributes.MaxClockSkew=0
+jcs.auxiliary.LTCP.attributes.LinkTimeout=2m
+jcs.auxiliary.LTCP.attributes.DrainTimeout=50s
+jcs.auxiliary.LTCP.attributes.OpenTimeOut=50000
+jcs.auxiliary.LTCP.attributes.SocketTimeOut=50000
+jcs.auxiliary.DC=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheFactory
+jcs.auxiliary.DC.attributes=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheAttributes
+`
+
+// configuration returns the ccf of the node whose files are in dir. Regions are Redis databases in
+// the order of the layout.
+func configuration(l layout, dir string) string {
+	var b strings.Builder
+	b.WriteString(auxiliaries)
+	fmt.Fprintf(&b, "jcs.auxiliary.DC.attributes.DiskPath=%s/disk\n", dir)
+	if l.secured {
+		fmt.Fprintf(&b, "jcs.auxiliary.LTCP.attributes.ClusterSecretFile=%s/secret\n", dir)
+	}
+	for db, r := range l.regions {
+		fmt.Fprintf(&b, "jcs.region.%s=%s\n", r.name, r.auxiliaries)
+		common := []string{
+			"cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes",
+			"cacheattributes.MaxObjects=100000",
+			fmt.Sprint("cacheattributes.RespMap=", db),
+			"elementattributes=org.apache.jcs.engine.ElementAttributes",
+		}
+		for _, setting := range append(common, r.settings...) { // of two lines with one key the later counts
+			fmt.Fprintf(&b, "jcs.region.%s.%s\n", r.name, setting)
+		}
+	}
+	return b.String()
+}

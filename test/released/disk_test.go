@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+func TestDiskUpgrade(t *testing.T) {
+	eachRelease(t, 0, func(t *testing.T, p pair) {
+		handDown(t, samplesOf(p.Release), p.old, p.current, p.current)
+	})
+}
+
+// TestDiskRollback leaves out the values for which there is no rollback (see CHANGELOG.md). One
+// record of such a value makes the release set the whole file aside.
+func TestDiskRollback(t *testing.T) {
+	eachRelease(t, 0, func(t *testing.T, p pair) {
+		readable := slices.DeleteFunc(samplesOf(p.Release), func(s sample) bool { return !p.Has(s.onDisk) })
+		handDown(t, readable, p.old, p.current, p.old)
+	})
+}
+
+// handDown runs builds in turn on the same files. Each reads all that the earlier ones have
+// stored, changes it and adds its own. The node has no peer that could make up for a loss.
+func handDown(t *testing.T, samples []sample, builds ...build) {
+	regions := []region{swapped, spilled, logged}
+	n := newCluster(t, layout{hosts: 1, regions: regions}).nodes[0]
+	var ledgers []*ledger
+	for _, r := range regions {
+		ledgers = append(ledgers, newLedger(t, r, samples))
+	}
+	for _, b := range builds {
+		n.start(b)
+		n.awaitReady()
+		for _, l := range ledgers {
+			l.check(n)
+			l.write(n)
+			l.check(n)
+		}
+		n.stop()
+		rejected, err := filepath.Glob(n.path("disk/*/*/elements.db.*"))
+		if err != nil || len(rejected) > 0 {
+			t.Fatalf("%s has set files aside: %v, %v", n, rejected, err)
+		}
+	}
+}

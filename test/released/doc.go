@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package released tests the working tree against the released builds, which it makes from the
+// git history. The tests need LATERAL_FULL=1, a clone with those commits and, except for
+// TestPublicAPI, root on Linux.
+//
+// For each release:
+//
+//	TestMixedMesh       both builds in one mesh, with and without a secret: replication, removals,
+//	                    invalidation, leases, remote gets, takes and messages, in both directions
+//	TestFill            an empty node of either build is filled by the other
+//	TestSync            nodes that were written to while apart exchange what differs
+//	TestRollingUpgrade  three hosts are upgraded and rolled back in turn, under writes
+//	TestExactUpgrade    the same with an exact region, in which a lock is held
+//	TestStateDirectory  either build waits for the members that the other has recorded
+//	TestDiskUpgrade     the release's disk files open whole
+//	TestDiskRollback    the release opens files that the working tree has written to
+//	TestCommandLine     the program of either build operates the other's service
+//	TestPublicAPI       apidiff finds no incompatible change in the public packages
+//
+// The tests judge by data that is read back. They wait for conditions and never for a time, and
+// the services' timeouts are long, so the verdict does not depend on the machine's speed.
+//
+// To add a release, add a row to All in internal/testutil/release. If it brings a new type of
+// value, add a Feature there and a row to samples in samples_test.go.
+package released

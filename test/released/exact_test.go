@@ -1,0 +1,192 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/release"
+)
+
+// TestExactUpgrade has each build lead the other, whoever is elected: the first node that is
+// upgraded can get its snapshot only from the release, and the first that is rolled back only from
+// the working tree's build.
+func TestExactUpgrade(t *testing.T) {
+	eachRelease(t, release.Exact, func(t *testing.T, p pair) {
+		c := newCluster(t, layout{hosts: 3, secured: true, regions: []region{exact}})
+		c.startAll(p.old)
+		c.awaitVoters()
+		group := c.nodes[0].group()
+		l := newLedger(t, exact, samplesOf(p.Release))
+		l.write(c.nodes[0])
+		fence := takeLock(t, c.nodes[0], "lock")
+		for _, b := range []build{p.current, p.old} {
+			// The leader goes last, so that it usually serves two followers of the other build.
+			for _, n := range c.leaderLast() {
+				c.restart(n, b, l, c.awaitVoters)
+				l.await(n)
+				l.write(n)
+				l.await(c.nodes...)
+				awaitAnswer(t, target{n, exact.name, "lock"}, fmt.Sprint("0 | ", fence), command("SETNX", "rival"), command("LATERAL.FENCE", "owner"))
+				if got := n.group(); got != group {
+					t.Fatalf("%s is in group %s, but the cluster began as %s", n, got, group)
+				}
+			}
+		}
+		awaitAnswer(t, target{c.nodes[0], exact.name, "lock"}, "0", command("DEL"))
+		if next := takeLock(t, c.nodes[0], "lock"); next <= fence {
+			t.Errorf("the next holder has token %d, the first had %d", next, fence)
+		}
+	})
+}
+
+// takeLock takes a lock for "owner" and returns its fencing token. An attempt with an open outcome
+// is safe to repeat, as the token tells who holds the lock.
+func takeLock(t *testing.T, n *node, key string) (fence int64) {
+	t.Helper()
+	client := n.resp[exact.name]
+	lab.Eventually(t, lab.Patience, func() error {
+		err := client.SetNX(t.Context(), key, "owner", day).Err()
+		if err != nil {
+			return err
+		}
+		fence, err = client.Do(t.Context(), "LATERAL.FENCE", key, "owner").Int64()
+		return err
+	})
+	return fence
+}
+
+// TestStateDirectory: two of three hosts restart after a crash of all. They would found a group,
+// but for the record that names the third, of which they can know in no other way.
+func TestStateDirectory(t *testing.T) {
+	eachRelease(t, release.Exact, func(t *testing.T, p pair) {
+		p.bothWays(t, func(t *testing.T, first, second build) {
+			c := newCluster(t, layout{hosts: 3, regions: []region{exact}})
+			c.startAll(first)
+			c.awaitVoters()
+			early, late := c.nodes[:2], c.nodes[2]
+			for _, n := range early {
+				n.awaitRecord(late)
+			}
+			// The recorded member ends last, so that no survivor can drop it from its record.
+			for _, n := range c.nodes {
+				n.proc.Kill()
+			}
+			for _, n := range early {
+				n.start(second)
+			}
+			for _, n := range early {
+				n.awaitRefusal(late)
+			}
+			late.start(second)
+			c.awaitVoters()
+			l := newLedger(t, exact, samplesOf(p.Release))
+			l.create(late)
+			l.await(c.nodes...)
+		})
+	})
+}
+
+// awaitRecord waits until a file of the state directory names another node.
+func (n *node) awaitRecord(other *node) {
+	n.t.Helper()
+	lab.Eventually(n.t, lab.Patience, func() error {
+		text, err := os.ReadFile(n.path("state/s.members"))
+		if err == nil && !strings.Contains(string(text), other.member()) {
+			return fmt.Errorf("%s has recorded %s", n, text)
+		}
+		return err
+	})
+}
+
+// awaitRefusal waits until the node refuses writes and names an absent member as the reason. It
+// must not accept a write meanwhile.
+func (n *node) awaitRefusal(absent *node) {
+	n.t.Helper()
+	lab.Eventually(n.t, lab.Patience, func() error {
+		_, err := target{n, exact.name, "refused"}.perform(command("SET", "v"))
+		if err == nil {
+			n.t.Fatalf("%s accepts writes, but should wait for %s", n, absent.member())
+		}
+		if !strings.Contains(err.Error(), absent.member()) {
+			return err
+		}
+		return nil
+	})
+}
+
+func (n *node) exactStatus() (*cache.ExactStatus, error) {
+	st, err := n.http.Status(n.t.Context())
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range st.Regions {
+		if r.Exact != nil {
+			return r.Exact, nil
+		}
+	}
+	return nil, fmt.Errorf("%s has no exact region", n)
+}
+
+func (n *node) mustExactStatus() *cache.ExactStatus {
+	n.t.Helper()
+	st, err := n.exactStatus()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return st
+}
+
+func (n *node) group() string { return n.mustExactStatus().Group }
+
+// leaderLast returns the nodes, with the present leader at the end.
+func (c *cluster) leaderLast() []*node {
+	leader := c.nodes[0].mustExactStatus().Leader
+	var followers, leaders []*node
+	for _, n := range c.nodes {
+		if n.member() == leader {
+			leaders = append(leaders, n)
+		} else {
+			followers = append(followers, n)
+		}
+	}
+	return append(followers, leaders...)
+}
+
+// awaitVoters waits until every node sees all nodes, and no others, as voters that have caught
+// up. Readiness and a complete mesh come earlier, when a stop could still cost the majority.
+func (c *cluster) awaitVoters() {
+	c.t.Helper()
+	lab.Eventually(c.t, lab.Patience, func() error {
+		for _, n := range c.nodes {
+			st, err := n.exactStatus()
+			if err != nil {
+				return err
+			}
+			if !allVote(st, len(c.nodes)) {
+				return fmt.Errorf("%s sees %+v", n, st)
+			}
+		}
+		return nil
+	})
+}
+
+func allVote(st *cache.ExactStatus, nodes int) bool {
+	if st.Problem != "" || len(st.Members) != nodes {
+		return false
+	}
+	for _, m := range st.Members {
+		votes := m.Role == "leader" || m.Role == "voter"
+		if !votes || !m.Reachable || m.Lag > 0 {
+			return false
+		}
+	}
+	return true
+}

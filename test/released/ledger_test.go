@@ -1,0 +1,205 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"lateral/cache"
+	"lateral/internal/testutil/lab"
+)
+
+// A ledger writes samples to a region, and remembers what was acknowledged.
+type ledger struct {
+	t       *testing.T
+	region  string
+	samples []sample
+	serial  atomic.Int64 // makes every key a new one
+
+	mu      sync.Mutex // guards entries while during runs
+	entries []entry
+}
+
+// An entry is a sample under a key.
+type entry struct {
+	sample  sample
+	key     string
+	changed bool
+	writers string // for messages
+}
+
+func (e entry) want() string {
+	if e.changed {
+		return e.sample.changed
+	}
+	return e.sample.created
+}
+
+func newLedger(t *testing.T, r region, samples []sample) *ledger {
+	return &ledger{t: t, region: r.name, samples: samples}
+}
+
+// leaderless reports whether an exact region has refused a command or left its outcome open. A
+// stall of the machine can cause an election at any time, as its timeout is not configurable.
+func leaderless(err error) bool {
+	if redis.HasErrorPrefix(err, "CLUSTERDOWN") || redis.HasErrorPrefix(err, "INDOUBT") {
+		return true
+	}
+	return errors.Is(err, cache.ErrNoMajority) || errors.Is(err, cache.ErrInDoubt)
+}
+
+func (l *ledger) createOne(n *node, s sample) (entry, error) {
+	e := entry{sample: s, key: fmt.Sprint(s.name, ".", l.serial.Add(1)), writers: "created at " + n.String()}
+	if s.key != nil {
+		e.key = s.key(e.key)
+	}
+	_, err := target{n, l.region, e.key}.perform(s.create...)
+	return e, err
+}
+
+func (l *ledger) changeOne(n *node, e entry) (entry, error) {
+	e.changed = true
+	e.writers += ", changed at " + n.String()
+	_, err := target{n, l.region, e.key}.perform(e.sample.change...)
+	return e, err
+}
+
+// create writes every sample under a new key.
+func (l *ledger) create(n *node) {
+	l.t.Helper()
+	for _, s := range l.samples {
+		lab.Eventually(l.t, lab.Patience, func() error {
+			e, err := l.createOne(n, s)
+			switch {
+			case err == nil:
+				l.entries = append(l.entries, e)
+			case !leaderless(err):
+				l.t.Fatal(err)
+			}
+			return err
+		})
+	}
+}
+
+// change changes every entry that is still as it was created. The node must hold them.
+func (l *ledger) change(n *node) {
+	l.t.Helper()
+	var known []entry
+	for _, e := range l.entries {
+		var err error
+		if !e.changed {
+			e, err = l.changeOne(n, e)
+		}
+		switch {
+		case err == nil:
+			known = append(known, e)
+		case !leaderless(err):
+			l.t.Fatal(err)
+		}
+	}
+	l.entries = known
+}
+
+// write leaves every sample in both of its states, and changes what others have created.
+func (l *ledger) write(n *node) {
+	l.t.Helper()
+	l.create(n)
+	l.change(n)
+	l.create(n)
+}
+
+// maxRounds limits what a writer adds during one step, however long that takes.
+const maxRounds = 3
+
+// during runs a step while each node is written to: every sample at least once, and again until
+// the step ends. The step may make writes fail. Such a key is not recorded, as nothing is promised
+// about it, and its writer ends.
+func (l *ledger) during(nodes []*node, step func()) {
+	l.t.Helper()
+	var ended atomic.Bool
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer ended.Store(true)
+	for _, n := range nodes {
+		writers.Go(func() {
+			for range maxRounds {
+				err := l.round(n)
+				if err != nil || ended.Load() {
+					return
+				}
+			}
+		})
+	}
+	step()
+}
+
+// round creates and changes every sample, up to the first error.
+func (l *ledger) round(n *node) error {
+	for _, s := range l.samples {
+		e, err := l.createOne(n, s)
+		if err != nil {
+			return err
+		}
+		e, err = l.changeOne(n, e)
+		if err != nil {
+			return err
+		}
+		l.mu.Lock()
+		l.entries = append(l.entries, e)
+		l.mu.Unlock()
+	}
+	return nil
+}
+
+// check fails the test unless the node holds all entries now.
+func (l *ledger) check(n *node) {
+	l.t.Helper()
+	if _, err := l.verify(n, l.entries); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// await waits until each node holds all entries.
+func (l *ledger) await(nodes ...*node) {
+	l.t.Helper()
+	for _, n := range nodes {
+		rest := l.entries
+		lab.Eventually(l.t, lab.Patience, func() (err error) {
+			rest, err = l.verify(n, rest)
+			return err
+		})
+	}
+}
+
+// verify reads entries from a node, and returns those from the first wrong one on.
+func (l *ledger) verify(n *node, entries []entry) (rest []entry, err error) {
+	// In a region with Acks a miss asks the peers, which would hide that this node lacks a key. So
+	// only keys that the node lists as its own are read.
+	listed, err := target{node: n, region: l.region}.http(cache.Command{Op: cache.Keys, Origin: cache.LocalOnly})
+	if err != nil {
+		return entries, fmt.Errorf("%s, keys of %s: %w", n, l.region, err)
+	}
+	slices.Sort(listed.Keys)
+	for i, e := range entries {
+		got := gone
+		if _, held := slices.BinarySearch(listed.Keys, e.key); held {
+			got, err = target{n, l.region, e.key}.perform(e.sample.read...)
+		}
+		if err != nil {
+			return entries[i:], fmt.Errorf("%w (%s)", err, e.writers)
+		}
+		if got != e.want() {
+			return entries[i:], fmt.Errorf("%s, key %q of %s (%s): got %.200q, want %.200q", n, e.key, l.region, e.writers, got, e.want())
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"slices"
+	"testing"
+)
+
+// TestRollingUpgrade replaces every process twice, so whatever is there at the end has passed
+// from the release to the working tree's build and back.
+func TestRollingUpgrade(t *testing.T) {
+	eachRelease(t, 0, func(t *testing.T, p pair) {
+		withAndWithoutSecret(t, func(t *testing.T, secured bool) {
+			c := newCluster(t, layout{hosts: 3, secured: secured, regions: []region{plain, redundant}})
+			c.startAll(p.old)
+			c.awaitMesh()
+			cached := newLedger(t, plain, samplesOf(p.Release))
+			acked := newLedger(t, redundant, samplesOf(p.Release))
+			cached.write(c.nodes[0])
+			acked.write(c.nodes[0])
+			cached.await(c.nodes...)
+			for _, b := range []build{p.current, p.old} {
+				for _, n := range c.nodes {
+					c.restart(n, b, acked, c.awaitMesh)
+					cached.await(n)
+					acked.await(n)
+					acked.write(n)
+				}
+				cached.await(c.nodes...)
+				acked.await(c.nodes...)
+			}
+		})
+	})
+}
+
+// restart replaces the process of a node. There are writes while it stops, while it is down and
+// until settle returns. The new process gets none of them, since it answers before it is filled.
+func (c *cluster) restart(n *node, b build, l *ledger, settle func()) {
+	c.t.Helper()
+	others := slices.DeleteFunc(slices.Clone(c.nodes), func(other *node) bool { return other == n })
+	l.during(c.nodes, n.stop)
+	l.create(others[0])
+	n.start(b)
+	l.during(others, settle)
+}
