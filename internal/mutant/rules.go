@@ -1,0 +1,241 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mutant
+
+// Versions, removals and lifetimes.
+const (
+	// Of two versions of a key, the one with the larger stamp stays.
+	MergeKeepsLargerStamp Rule = "MergeKeepsLargerStamp"
+	// A clock advances beyond the stamps that it observes.
+	ClockFollowsStamps Rule = "ClockFollowsStamps"
+	// The removal of a key from a replicated region leaves a tombstone.
+	RemovalLeavesTombstone Rule = "RemovalLeavesTombstone"
+	// The removal of many keys leaves a range tombstone.
+	RemovalLeavesRangeTombstone Rule = "RemovalLeavesRangeTombstone"
+	// A version that a range tombstone covers is not admitted.
+	RangeTombstoneRefusesOlder Rule = "RangeTombstoneRefusesOlder"
+	// A full replicated region keeps the elements with the largest stamps.
+	BoundKeepsLargestStamps Rule = "BoundKeepsLargestStamps"
+	// Tombstones do not count towards the bound on elements.
+	TombstonesHaveOwnBound Rule = "TombstonesHaveOwnBound"
+	// A version that was evicted still keeps the older ones out.
+	EvictedVersionRefusesOlder Rule = "EvictedVersionRefusesOlder"
+	// A later lifetime does not carry its value over a newer value.
+	LifetimeCarriesNoValue Rule = "LifetimeCarriesNoValue"
+	// Of two lifetimes of a key, the one that was set later counts.
+	LaterLifetimeWins Rule = "LaterLifetimeWins"
+	// Of two writes of the same instant, each keeps its own lifetime.
+	SimultaneousWritesKeepLifetimes Rule = "SimultaneousWritesKeepLifetimes"
+	// An element that expired while other peers were awaited is a miss.
+	FetchedElementIsUnexpired Rule = "FetchedElementIsUnexpired"
+	// A conditional put fails on a conflict, so a lock is taken only where none is held.
+	PutChecksCondition Rule = "PutChecksCondition"
+	// A conditional removal, such as the release of a lock, takes only the version that was read.
+	RemovalChecksCondition Rule = "RemovalChecksCondition"
+)
+
+// Collections and hashes.
+const (
+	// Of two changes of a member, the later one counts.
+	LaterMemberChangeWins Rule = "LaterMemberChangeWins"
+	// A removed member leaves a tombstone.
+	RemovedMemberLeavesTombstone Rule = "RemovedMemberLeavesTombstone"
+	// The removal of a key takes the older members of a newer collection.
+	KeyRemovalCutsOlderMembers Rule = "KeyRemovalCutsOlderMembers"
+	// A sync sends a collection in both directions, whatever its stamps.
+	CollectionsSyncBothWays Rule = "CollectionsSyncBothWays"
+	// The removal of a hash takes the fields that were written without knowledge of it.
+	HashRemovalTakesConcurrentFields Rule = "HashRemovalTakesConcurrentFields"
+)
+
+// Links, syncs and acknowledgements.
+const (
+	// Two nodes sync when they first meet.
+	SyncAtFirstMeeting Rule = "SyncAtFirstMeeting"
+	// A node syncs after a gap in a peer's log.
+	SyncAfterGap Rule = "SyncAfterGap"
+	// Linked nodes sync periodically.
+	PeriodicSync Rule = "PeriodicSync"
+	// A new link resumes after the last change that the peer has read.
+	LinkResumesAtPeerPosition Rule = "LinkResumesAtPeerPosition"
+	// A node skips the changes that it has already received.
+	ReceiverSkipsDuplicates Rule = "ReceiverSkipsDuplicates"
+	// A put waits for the acknowledgements that it asks for.
+	PutWaitsForAcks Rule = "PutWaitsForAcks"
+	// An acknowledgement does not cover the changes that were lost in a gap.
+	AckExcludesGap Rule = "AckExcludesGap"
+	// An acknowledgement covers only the changes that the peer has applied.
+	AckCoversOnlyApplied Rule = "AckCoversOnlyApplied"
+	// Another node at the address of a peer does not prove that the peer has ended.
+	AddressIsNoIdentity Rule = "AddressIsNoIdentity"
+)
+
+// Invalidated regions.
+const (
+	// A gap in a peer's log empties the invalidated regions.
+	GapEmptiesInvalidated Rule = "GapEmptiesInvalidated"
+	// A peer that is gone without a goodbye counts as a gap.
+	SilentExitEmptiesInvalidated Rule = "SilentExitEmptiesInvalidated"
+	// A goodbye with changes that were not sent counts as a gap.
+	UnsentChangesEmptyInvalidated Rule = "UnsentChangesEmptyInvalidated"
+	// A fill is dropped if its key was invalidated after the ticket was issued.
+	FillNeedsTicket Rule = "FillNeedsTicket"
+	// A peer's answer is kept only if the key's last invalidation is a quiet time ago.
+	PeerFillNeedsQuietTime Rule = "PeerFillNeedsQuietTime"
+	// Memory is bypassed once a link has been down for StaleMax.
+	OutageBypassesMemory Rule = "OutageBypassesMemory"
+)
+
+// Strict regions.
+const (
+	// A strict region is served from memory only under a lease.
+	StrictReadNeedsLease Rule = "StrictReadNeedsLease"
+	// A removal waits until no node serves what it removed.
+	StrictRemovalWaitsForPeers Rule = "StrictRemovalWaitsForPeers"
+	// All nodes keep a key out of memory while its source changes.
+	StrictKeyIsHeldEverywhere Rule = "StrictKeyIsHeldEverywhere"
+	// A lease is needed from each node that the peers count as a member.
+	StrictCountsMembersOfPeers Rule = "StrictCountsMembersOfPeers"
+	// A lease is granted only after the set of members was sent.
+	LeaseFollowsMemberSet Rule = "LeaseFollowsMemberSet"
+	// Memory is emptied for a member whose end is known from a peer.
+	EndedMemberEmptiesMemory Rule = "EndedMemberEmptiesMemory"
+)
+
+// Sessions.
+const (
+	// A vote for one taker of a value excludes the others.
+	VoteBinds Rule = "VoteBinds"
+	// A taker needs more than half of all votes.
+	TakeNeedsMajority Rule = "TakeNeedsMajority"
+	// A node that stops hands its sessions over.
+	StopHandsOverSessions Rule = "StopHandsOverSessions"
+	// A miss in a session region asks the peers.
+	SessionMissAsksPeers Rule = "SessionMissAsksPeers"
+)
+
+// Disks.
+const (
+	// A disk is notified of each removal.
+	DiskGetsEveryRemoval Rule = "DiskGetsEveryRemoval"
+	// The disk of a node that was not the last of its cluster is not trusted.
+	OnlyLastDiskIsTrusted Rule = "OnlyLastDiskIsTrusted"
+	// What was restored from disk is dropped if a peer has forgotten later removals.
+	ForgottenRemovalsDropRestored Rule = "ForgottenRemovalsDropRestored"
+)
+
+// The deletion of tombstones.
+const (
+	// A tombstone is deleted only when every member is known to have it.
+	TombstoneWaitsForAllMembers Rule = "TombstoneWaitsForAllMembers"
+	// After a gap the frontier stands still until a sync.
+	GapFreezesFrontier Rule = "GapFreezesFrontier"
+	// A member that has ended counts until the others have compared what they have of it.
+	EndedMemberCountsUntilSynced Rule = "EndedMemberCountsUntilSynced"
+	// A member without a link still counts.
+	SilentMemberCounts Rule = "SilentMemberCounts"
+	// The time up to which everything is replicated refers to the current members.
+	EverywhereMeansCurrentMembers Rule = "EverywhereMeansCurrentMembers"
+	// A peer's frontier counts only if its set of members includes all of this node's.
+	FrontierNeedsAllMembers Rule = "FrontierNeedsAllMembers"
+	// A removal holds even if its tombstone was evicted.
+	EvictedTombstoneHolds Rule = "EvictedTombstoneHolds"
+	// An element that a node never had is admitted even if tombstones were evicted.
+	UnseenElementIsAdmitted Rule = "UnseenElementIsAdmitted"
+)
+
+// Raft: requests.
+const (
+	// A batch is executed only when the whole log is applied.
+	BatchSeesWholeLog Rule = "BatchSeesWholeLog"
+	// A request is executed only in the term in which it was sent.
+	RequestIsBoundToTerm Rule = "RequestIsBoundToTerm"
+	// Each attempt of a request has its own number.
+	AttemptHasOwnNumber Rule = "AttemptHasOwnNumber"
+	// Reads are answered only when their batch is committed.
+	ReadsWaitForCommit Rule = "ReadsWaitForCommit"
+	// The replies of writes are in the log.
+	WriteRepliesAreLogged Rule = "WriteRepliesAreLogged"
+	// Requests are sent only in a term of which an entry is applied.
+	RequestsWaitForAppliedTerm Rule = "RequestsWaitForAppliedTerm"
+	// Two working groups that meet accept no requests.
+	RivalGroupsStop Rule = "RivalGroupsStop"
+	// A request that was sent fails as in doubt, never as refused.
+	SentRequestIsNeverRefused Rule = "SentRequestIsNeverRefused"
+	// Only a group's first leader reads a wall clock.
+	OnlyFirstLeaderReadsWallClock Rule = "OnlyFirstLeaderReadsWallClock"
+	// Unanswered requests are repeated after a failover.
+	FailoverRepeatsRequests Rule = "FailoverRepeatsRequests"
+	// A member that is sent a snapshot fails its sent requests as in doubt.
+	SnapshotLeavesRequestsInDoubt Rule = "SnapshotLeavesRequestsInDoubt"
+)
+
+// Raft: messages.
+const (
+	// An append announces its own commit only among at most three voters.
+	EarlyCommitNeedsThreeVoters Rule = "EarlyCommitNeedsThreeVoters"
+	// An append announces its own commit only to voters.
+	EarlyCommitGoesToVoters Rule = "EarlyCommitGoesToVoters"
+	// Only appends of the same term are joined.
+	AppendsJoinWithinTerm Rule = "AppendsJoinWithinTerm"
+	// Appends with a gap between them are not joined.
+	AppendsJoinWithoutGap Rule = "AppendsJoinWithoutGap"
+	// Joining appends does not write into Raft's log.
+	JoiningLeavesLogAlone Rule = "JoiningLeavesLogAlone"
+	// A snapshot that is not confirmed is sent again.
+	LostSnapshotIsResent Rule = "LostSnapshotIsResent"
+	// Members learn of commits from each other while there is no leader.
+	CommitsSpreadWithoutLeader Rule = "CommitsSpreadWithoutLeader"
+)
+
+// Raft: founding, recovery and voters.
+const (
+	// A member with data never abandons its group.
+	DataIsNeverAbandoned Rule = "DataIsNeverAbandoned"
+	// A group without data and without a leader is abandoned.
+	EmptyGroupIsAbandoned Rule = "EmptyGroupIsAbandoned"
+	// Founding needs all founders, not a majority of them.
+	FoundingNeedsAllFounders Rule = "FoundingNeedsAllFounders"
+	// No group is founded while a linked process may be in one.
+	NoFoundingBesideMember Rule = "NoFoundingBesideMember"
+	// No group is founded while a known process has no link.
+	NoFoundingBesideUnlinked Rule = "NoFoundingBesideUnlinked"
+	// Founding waits for the members from before a restart.
+	FoundingWaitsForFormerMembers Rule = "FoundingWaitsForFormerMembers"
+	// Two processes on one host found no group unless Founders says so.
+	OneHostFoundsNoPair Rule = "OneHostFoundsNoPair"
+	// Two processes found a group only if they can record its members.
+	PairNeedsRecord Rule = "PairNeedsRecord"
+	// All founders must have announced the same set of founders.
+	FoundersAgreeOnSet Rule = "FoundersAgreeOnSet"
+	// A name is dropped from the record only while the group works.
+	OnlyWorkingGroupForgets Rule = "OnlyWorkingGroupForgets"
+	// No name is dropped from the record while a member's name is unknown.
+	UnknownMemberIsNotForgotten Rule = "UnknownMemberIsNotForgotten"
+	// Members that have left are dropped from the record.
+	DepartedMembersAreForgotten Rule = "DepartedMembersAreForgotten"
+	// A member that drops its state takes a new id.
+	EmptiedMemberGetsNewID Rule = "EmptiedMemberGetsNewID"
+	// Recovery applies the entries that are not known to be committed.
+	RecoveryKeepsLogTail Rule = "RecoveryKeepsLogTail"
+	// A new member catches up before it votes.
+	NewcomerLearnsBeforeVoting Rule = "NewcomerLearnsBeforeVoting"
+	// Voters are chosen on different hosts where possible.
+	VotersSpreadOverHosts Rule = "VotersSpreadOverHosts"
+)
+
+// Raft: witnesses.
+const (
+	// A witness keeps the entries that a lagging voter needs.
+	WitnessKeepsEntriesForVoter Rule = "WitnessKeepsEntriesForVoter"
+	// The snapshot for a witness has no state.
+	WitnessGetsNoState Rule = "WitnessGetsNoState"
+	// A witness leaves its group when no copy of the data is left.
+	WitnessOutlivesNoGroup Rule = "WitnessOutlivesNoGroup"
+	// A witness stays while an unreachable member may have a copy.
+	WitnessWaitsForCutOffCopies Rule = "WitnessWaitsForCutOffCopies"
+	// A leading witness that cannot commit hands the leadership over.
+	StuckWitnessHandsOver Rule = "StuckWitnessHandsOver"
+	// At most one witness votes, and it is chosen last.
+	OneWitnessVotes Rule = "OneWitnessVotes"
+)
