@@ -5,6 +5,8 @@ package cache
 import (
 	"cmp"
 	"time"
+
+	"lateral/internal/mutant"
 )
 
 // A Form says how the bytes of a value are to be interpreted.
@@ -212,7 +214,9 @@ func (e *Element) LaterLife(o *Element) bool {
 	}
 	order := cmp.Compare(e.LifeTime(), o.LifeTime())
 	if order == 0 && e.Attr.LifeFrom == 0 && o.Attr.LifeFrom == 0 {
-		order = e.Stamp.Compare(o.Stamp) // two writes of the same instant: each lifetime stays with its value
+		if !mutant.Off(mutant.SimultaneousWritesKeepLifetimes) {
+			order = e.Stamp.Compare(o.Stamp) // two writes of the same instant: each lifetime stays with its value
+		}
 	}
 	return cmp.Or(order, cmp.Compare(e.Attr.longest(), o.Attr.longest())) > 0
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
 
@@ -106,7 +107,7 @@ func Join(older, newer cache.Element) (value cache.Value, mark cache.NodeID, sam
 	if floor.Before(n.floor) {
 		floor = n.floor
 	}
-	if n.ended(floor) {
+	if n.ended(floor) && !mutant.Off(mutant.HashRemovalTakesConcurrentFields) {
 		value = older.Value
 		if value.Form == cache.FormHash {
 			value = o.value()

@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // Merge returns the collection with a delta of its kind applied. now is the time of the
@@ -69,7 +70,7 @@ func (c *Collection) applyMember(d *Delta, m *Member, removed bool, now uint64) 
 	case c.outdates(key, m):
 	case removed:
 		c.unindex(o, o.remove(&c.byName, key, m.Name))
-		if now != 0 {
+		if now != 0 && !mutant.Off(mutant.RemovedMemberLeavesTombstone) {
 			c.removed[0].add(o, key, d.arena.lasting(m), now)
 		}
 	case d.arena == nil || !c.overwrite(m):
@@ -93,6 +94,9 @@ func (h *header) endedBy(floor cache.Stamp) bool { return h.kind == Hash && !flo
 func (c *Collection) outdates(key uint64, m *Member) bool {
 	if m.stamp.Time <= c.newest { // most writes are newer than all members, and need no lookup
 		if old := c.byName.find(key, m.Name); old != nil {
+			if mutant.Off(mutant.LaterMemberChangeWins) {
+				return false
+			}
 			return !old.stamp.Before(m.stamp)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/zeebo/xxh3"
+
+	"lateral/internal/mutant"
 )
 
 // found starts the first group when enough processes are linked, none of them is in a group, and
@@ -26,7 +28,11 @@ func (m *member) found() {
 	if view != m.view {
 		m.view, m.viewSince = view, m.ticks
 	}
-	if view != 0 && !slices.ContainsFunc(ids, func(id uint64) bool { return m.peer(id).View != view }) {
+	if view == 0 {
+		return
+	}
+	agreed := !slices.ContainsFunc(ids, func(id uint64) bool { return m.peer(id).View != view })
+	if agreed || mutant.Off(mutant.FoundersAgreeOnSet) {
 		m.start(view, ids)
 	}
 }
@@ -39,7 +45,10 @@ func (m *member) candidates() []*peer {
 // founders returns the sorted ids with which a group may be founded now, or nil.
 func (m *member) founders() (ids []uint64) {
 	all := m.candidates()
-	if len(all) <= len(m.linked) || m.obstacle(all) != "" {
+	if len(all) <= len(m.linked) && !mutant.Off(mutant.NoFoundingBesideMember) {
+		return nil
+	}
+	if m.obstacle(all) != "" {
 		return nil
 	}
 	for _, p := range all {
@@ -55,19 +64,31 @@ func (m *member) obstacle(all []*peer) string {
 		need = max(need, p.Founders)
 	}
 	if m.Founders == 0 && m.Remember == nil { // without a record, two of three members could restart and found a group
-		need = max(need, minVoters)
+		if !mutant.Off(mutant.PairNeedsRecord) {
+			need = max(need, minVoters)
+		}
 	}
 	absent := slices.DeleteFunc(slices.Clone(m.Former), func(name string) bool {
 		return slices.ContainsFunc(all, func(p *peer) bool { return p.name() == name })
 	})
+	if mutant.Off(mutant.FoundingWaitsForFormerMembers) {
+		absent = nil
+	}
 	// Two services on one host discover each other even if multicast between hosts is blocked.
 	twoHosts := slices.ContainsFunc(all, func(p *peer) bool { return p.Host != m.Host })
+	if mutant.Off(mutant.OneHostFoundsNoPair) {
+		twoHosts = true
+	}
+	tooFew := len(all) < need
+	if mutant.Off(mutant.FoundingNeedsAllFounders) {
+		tooFew = len(all) <= need/2
+	}
 	switch {
-	case len(all) < need:
+	case tooFew:
 		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(all), need)
 	case m.Founders == 0 && len(absent) > 0:
 		return fmt.Sprintf("waiting for %s, where the group from before the restart may still work; if they have ended for good, recover the region", strings.Join(absent, ", "))
-	case m.unlinked != "":
+	case m.unlinked != "" && !mutant.Off(mutant.NoFoundingBesideUnlinked):
 		return fmt.Sprintf("waiting for a link to %s, where a group may exist; if it is no member, remove it from the list of peers or set Founders, and if it has ended, recover the region", m.unlinked)
 	case m.Founders == 0 && len(all) < minVoters && !twoHosts:
 		return "no other host with the region is linked; start one, or set Founders to the number of processes if this host is the only one"
@@ -86,11 +107,11 @@ func (m *member) remember() {
 		return
 	}
 	var names []string
-	complete := m.serves()
+	complete := m.serves() || mutant.Off(mutant.OnlyWorkingGroupForgets)
 	for _, id := range slices.Concat(m.conf.GetVoters(), m.conf.GetLearners()) {
 		if i, ok := m.search(addrOf(id)); ok {
 			names = append(names, m.peers[i].name())
-		} else {
+		} else if !mutant.Off(mutant.UnknownMemberIsNotForgotten) {
 			complete = false
 		}
 	}
@@ -99,7 +120,7 @@ func (m *member) remember() {
 			names = append(names, p.name())
 		}
 	}
-	if !complete {
+	if !complete || mutant.Off(mutant.DepartedMembersAreForgotten) {
 		names = append(names, m.Former...)
 	}
 	slices.Sort(names)

@@ -10,6 +10,8 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 	"google.golang.org/protobuf/proto"
+
+	"lateral/internal/mutant"
 )
 
 // storage is the log. It makes snapshots on demand and keeps none.
@@ -60,6 +62,10 @@ func (m *member) restore(s *pb.Snapshot) {
 	m.applied, m.appliedTerm, m.conf = meta.GetIndex(), meta.GetTerm(), meta.GetConfState()
 	must(m.log.ApplySnapshot(m.snapshotHeader()))
 	m.log.mark, m.log.sinceMark = 0, 0
+	if mutant.Off(mutant.SnapshotLeavesRequestsInDoubt) {
+		m.repeatSent()
+		return
+	}
 	m.failSent("this member fell behind and was sent a snapshot")
 }
 
@@ -74,6 +80,9 @@ func (m *member) restoring() (ids []uint64) {
 }
 
 func (m *member) retrySnapshots() {
+	if mutant.Off(mutant.LostSnapshotIsResent) {
+		return
+	}
 	if m.ticks-m.log.snapshotSent == snapshotTicks {
 		for _, id := range m.restoring() {
 			m.raft.ReportSnapshot(id, raft.SnapshotFailure)
@@ -102,6 +111,9 @@ func (m *member) last() (term, index uint64) {
 // no leader to do so. Otherwise candidates could wait for the vote of a member that knows of its
 // demotion: it refuses them if its log is longer, and cannot be elected itself.
 func (m *member) learnCommits() {
+	if mutant.Off(mutant.CommitsSpreadWithoutLeader) {
+		return
+	}
 	for _, p := range m.peers {
 		st := m.raft.BasicStatus()
 		if st.Lead != 0 || p.group != m.group || p.Applied <= st.GetCommit() {
@@ -131,7 +143,7 @@ func isBatch(e *pb.Entry) bool { return e.GetType() == pb.EntryNormal && len(e.G
 const entryOverhead = 160
 
 func (m *member) apply(e *pb.Entry) {
-	if e.GetTerm() > m.appliedTerm {
+	if e.GetTerm() > m.appliedTerm && !mutant.Off(mutant.FailoverRepeatsRequests) {
 		m.repeatSent()
 	}
 	m.applied, m.appliedTerm = e.GetIndex(), e.GetTerm()

@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // A Machine is the replicated state. Times are those of the group's clock, in ms.
@@ -204,7 +205,7 @@ func (m *member) tick() {
 		m.retrySnapshots()
 		m.handOver()
 		m.reviewDue = true
-	case !m.hasData && m.ticks-m.leaderHeard > abandonTicks, m.outlived():
+	case m.abandons(), m.outlived():
 		m.reset()
 	default:
 		m.elect()
@@ -212,6 +213,17 @@ func (m *member) tick() {
 	m.announce()
 	m.remember()
 	m.expireRequests()
+}
+
+// abandons reports whether this member gives up a group that has neither data nor a leader.
+func (m *member) abandons() bool {
+	if mutant.Off(mutant.EmptyGroupIsAbandoned) {
+		return false
+	}
+	if m.hasData && !mutant.Off(mutant.DataIsNeverAbandoned) {
+		return false
+	}
+	return m.ticks-m.leaderHeard > abandonTicks
 }
 
 // elect is the election timer. That of package raft cannot be seeded, so only leaders tick it.

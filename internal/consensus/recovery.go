@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"lateral/internal/mutant"
 )
 
 // rival returns a member of another working group. No request is accepted while there is one.
@@ -25,7 +27,9 @@ func (m *member) reset() {
 func (m *member) renew() {
 	m.failSent("this member has left its group")
 	m.requests.queue, m.requests.proposed = nil, proposal{}
-	m.id = uint64(m.Addr)<<incarnationBits | uint64(uint16(m.id+1))
+	if !mutant.Off(mutant.EmptiedMemberGetsNewID) {
+		m.id = uint64(m.Addr)<<incarnationBits | uint64(uint16(m.id+1))
+	}
 	m.replica = replica{served: m.served}
 }
 
@@ -70,7 +74,7 @@ func (m *member) recoverable() (risk string, err error) {
 func (m *member) recover() {
 	m.failSent("the group was recovered")
 	for _, e := range m.unapplied() { // the lost leader may have committed and answered them
-		if isBatch(e) {
+		if isBatch(e) && !mutant.Off(mutant.RecoveryKeepsLogTail) {
 			if now, _ := m.applyBatch(e); now > m.now() {
 				m.setClock(now)
 			}

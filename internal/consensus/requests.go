@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // A call is a request at its origin.
@@ -64,7 +65,13 @@ func (c *call) finish(reply []byte, err error) {
 func (c *call) finished() bool { return c.done == nil }
 
 func (m *member) serves() bool {
-	return m.executor() != 0 && m.appliedTerm == m.term && m.rival() == nil
+	if m.executor() == 0 {
+		return false
+	}
+	if m.appliedTerm != m.term && !mutant.Off(mutant.RequestsWaitForAppliedTerm) {
+		return false
+	}
+	return m.rival() == nil || mutant.Off(mutant.RivalGroupsStop)
 }
 
 // forward sends requests to the leader, or refuses them if none is to be expected soon.
@@ -91,7 +98,9 @@ func (m *member) forward() {
 		case <-c.gone:
 		default:
 			r.attempts++
-			c.attempt = r.attempts
+			if c.attempt == 0 || !mutant.Off(mutant.AttemptHasOwnNumber) {
+				c.attempt = r.attempts
+			}
 			r.sent = append(r.sent, c)
 			items = append(items, item{m.id, m.term, c.attempt, c.request})
 			size += len(c.request)
@@ -133,8 +142,12 @@ func (m *member) expireRequests() {
 }
 
 func (m *member) failSent(why string) {
+	outcome := cache.ErrInDoubt
+	if mutant.Off(mutant.SentRequestIsNeverRefused) {
+		outcome = cache.ErrNoMajority
+	}
 	for _, c := range m.requests.sent {
-		c.finish(nil, fmt.Errorf("%w: %s", cache.ErrInDoubt, why))
+		c.finish(nil, fmt.Errorf("%w: %s", outcome, why))
 	}
 	m.requests.sent = nil
 }
@@ -180,7 +193,12 @@ func (m *member) lead() bool {
 	}
 	// A batch must see the effects of all earlier entries. Executing on uncommitted ones would allow
 	// two in flight, which is no faster on loopback.
-	if _, last := m.last(); last != m.applied {
+	_, last := m.last()
+	pending := last != m.applied
+	if mutant.Off(mutant.BatchSeesWholeLog) {
+		pending = last > m.applied+1
+	}
+	if pending {
 		return false
 	}
 	if m.raft.BasicStatus().LeadTransferee != 0 {
@@ -193,7 +211,12 @@ func (m *member) lead() bool {
 		}
 		due = !m.Witness && m.Machine.Due(m.now())
 	}
-	r.queue = slices.DeleteFunc(r.queue, func(q item) bool { return q.term != m.term || m.Witness })
+	r.queue = slices.DeleteFunc(r.queue, func(q item) bool {
+		if mutant.Off(mutant.RequestIsBoundToTerm) {
+			return m.Witness
+		}
+		return q.term != m.term || m.Witness
+	})
 	if len(r.queue) == 0 && !due {
 		return false
 	}
@@ -206,7 +229,7 @@ func (m *member) lead() bool {
 }
 
 func (m *member) execute() {
-	if m.clock == 0 {
+	if m.clock == 0 || mutant.Off(mutant.OnlyFirstLeaderReadsWallClock) {
 		m.setClock(m.Wall())
 	}
 	r, now := &m.requests, m.now()
@@ -215,7 +238,9 @@ func (m *member) execute() {
 	logged, size := r.logged, 0
 	for _, q := range r.queue {
 		var wrote bool
-		if q.data, wrote = batch.Execute(q.data); wrote || q.origin != m.id && len(q.data) < m.loggedReads {
+		q.data, wrote = batch.Execute(q.data)
+		inEntry := wrote || (q.origin != m.id && len(q.data) < m.loggedReads)
+		if inEntry && !mutant.Off(mutant.WriteRepliesAreLogged) {
 			logged = append(logged, q)
 		} else {
 			reads = append(reads, q)
@@ -227,6 +252,9 @@ func (m *member) execute() {
 	n := len(reads) + len(logged)
 	r.proposed = proposal{m.term, m.applied + 1, reads, m.awaited(r.queue[:n]), m.deciding()}
 	r.queue, r.moved = slices.Delete(r.queue, 0, n), max(r.moved, len(r.queue))
+	if mutant.Off(mutant.ReadsWaitForCommit) {
+		m.reply(reads)
+	}
 	entry := binary.AppendUvarint(make([]byte, 0, 16+itemsSize(logged)+len(batch.Effects())), uint64(now))
 	must(m.raft.Propose(append(appendItems(entry, logged), batch.Effects()...)))
 	clear(logged)

@@ -208,3 +208,20 @@ func TestCommitsSpreadWithoutALeader(t *testing.T) {
 		t.Errorf("entry %d is applied, and %d at its peer", untold.applied, told.applied)
 	}
 }
+
+// A learner is no majority together with the leader, so its acceptance commits nothing.
+func TestLearnerWaitsForTheCommit(t *testing.T) {
+	w := counted(t, newWorld(1, 4, 4))
+	l := w.leader()
+	learner := w.procs[slices.IndexFunc(w.procs, func(p *process) bool { return !l.votes(p.id) })]
+	_, before := learner.last()
+	w.isolate(l.slot, learner.slot)
+	w.submit(learner, input{op: opIncr}, func(uint64, error) {})
+	w.run(2 * tickInterval)
+	if _, last := learner.last(); last != before+1 {
+		t.Fatalf("the learner's log ends at entry %d, want %d", last, before+1)
+	}
+	if learner.applied != before {
+		t.Errorf("the learner has applied entry %d, which no other voter than the leader has", learner.applied)
+	}
+}

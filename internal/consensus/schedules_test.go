@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	schedules = flag.Uint64("schedules", 200, "number of simulated schedules")
+	rounds    = flag.Uint64("rounds", 200, "number of simulated schedules")
 	firstSeed = flag.Uint64("seed", 0, "seed of the first")
 )
 
@@ -140,7 +140,7 @@ func (w *world) noCopyReaches(witness *process) bool {
 func TestSchedules(t *testing.T) {
 	lab.Sequential(t)
 	var answered, lost uint64
-	for seed := *firstSeed; seed < *firstSeed+*schedules; seed++ {
+	for seed := *firstSeed; seed < *firstSeed+*rounds; seed++ {
 		w := schedule(seed)
 		if len(w.faults) > 0 {
 			t.Errorf("-seed %d: %s", seed, w.faults[0])
@@ -158,8 +158,8 @@ func TestSchedules(t *testing.T) {
 			lost++
 		}
 	}
-	t.Logf("%d schedules, %d requests carried out, %d schedules lost their majority", *schedules, answered, lost)
-	if *schedules >= 100 && (answered < 20**schedules || lost > *schedules/3) {
+	t.Logf("%d schedules, %d requests carried out, %d schedules lost their majority", *rounds, answered, lost)
+	if *rounds >= 100 && (answered < 20**rounds || lost > *rounds/3) {
 		t.Error("the schedules do too little to show anything")
 	}
 }

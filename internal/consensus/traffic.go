@@ -9,6 +9,8 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
+
+	"lateral/internal/mutant"
 )
 
 // Among three voters package raft sends eight messages for an entry, and a follower learns of the
@@ -26,7 +28,11 @@ func (m *member) postRaft(out *pb.Message) {
 		if own.term != out.GetTerm() {
 			break
 		}
-		if slices.Contains(own.deciding, to) && out.GetIndex()+uint64(len(out.Entries)) == own.index {
+		decides := slices.Contains(own.deciding, to)
+		if mutant.Off(mutant.EarlyCommitGoesToVoters) {
+			decides = own.deciding != nil
+		}
+		if decides && out.GetIndex()+uint64(len(out.Entries)) == own.index {
 			if len(out.Entries) == 0 && out.GetCommit() == own.index { // the notice of a commit that it knows
 				return
 			}
@@ -35,7 +41,8 @@ func (m *member) postRaft(out *pb.Message) {
 		msg.lazy = !slices.Contains(own.awaited, to)
 	case pb.MsgSnap:
 		c := m.log.captured[out.GetSnapshot().GetMetadata().GetIndex()]
-		if msg.state = c.append; m.isWitness(to) {
+		msg.state = c.append
+		if m.isWitness(to) && !mutant.Off(mutant.WitnessGetsNoState) {
 			msg.state = c.appendClock
 		}
 		m.log.snapshotSent = m.ticks
@@ -48,12 +55,24 @@ func (m *member) postRaft(out *pb.Message) {
 // index holds for it, since accepting it accepts both.
 func (m *message) extend(next *message) bool {
 	a, b := m.raft, next.raft
-	if !m.lazy || b.GetType() != pb.MsgApp || m.from != next.from || m.to != next.to || a.GetTerm() != b.GetTerm() ||
-		a.GetIndex()+uint64(len(a.Entries)) != b.GetIndex() {
+	if !m.lazy || b.GetType() != pb.MsgApp || m.from != next.from || m.to != next.to {
+		return false
+	}
+	if a.GetTerm() != b.GetTerm() && !mutant.Off(mutant.AppendsJoinWithinTerm) {
+		return false
+	}
+	end := a.GetIndex() + uint64(len(a.Entries))
+	if end > b.GetIndex() {
+		return false
+	}
+	if end < b.GetIndex() && !mutant.Off(mutant.AppendsJoinWithoutGap) {
 		return false
 	}
 	if !m.extended { // the slice is part of Raft's log
-		a.Entries, m.extended = slices.Clip(a.Entries), true
+		m.extended = true
+		if !mutant.Off(mutant.JoiningLeavesLogAlone) {
+			a.Entries = slices.Clip(a.Entries)
+		}
 	}
 	if a.Entries, m.lazy = append(a.Entries, b.Entries...), next.lazy; b.GetCommit() > a.GetCommit() {
 		a.Commit = b.Commit
@@ -65,7 +84,11 @@ func (m *message) extend(next *message) bool {
 // committed once a majority has accepted it in its own term (Raft paper, 5.4.2), and a follower
 // reads the commit index only of an append that it accepts. So the append can announce the commit.
 func (m *member) deciding() []uint64 {
-	if voters := m.conf.GetVoters(); len(voters) <= 3 && m.votes(m.id) {
+	most := 3
+	if mutant.Off(mutant.EarlyCommitNeedsThreeVoters) {
+		most = 5
+	}
+	if voters := m.conf.GetVoters(); len(voters) <= most && m.votes(m.id) {
 		return voters
 	}
 	return nil

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	pb "go.etcd.io/raft/v3/raftpb"
+
+	"lateral/internal/mutant"
 )
 
 const (
@@ -80,8 +82,10 @@ func (m *member) wantedVoters() []uint64 {
 			if m.heardWithin(p, replaceTicks) && (m.reachable(p) || !m.restarted(p)) {
 				fit = append(fit, p)
 			}
-		case m.inGroup(p.id) && m.reachable(p) && lags[p.id] < min(maxLag, m.applied):
-			fit = append(fit, p)
+		case m.inGroup(p.id) && m.reachable(p):
+			if lags[p.id] < min(maxLag, m.applied) || mutant.Off(mutant.NewcomerLearnsBeforeVoting) {
+				fit = append(fit, p)
+			}
 		}
 	}
 	slices.SortStableFunc(fit, func(a, b *peer) int { return m.rank(b) - m.rank(a) })
@@ -91,7 +95,8 @@ func (m *member) wantedVoters() []uint64 {
 	fit = lastAndOnlyWitness(fit)
 	var spread, others []uint64
 	for i, p := range fit {
-		if slices.ContainsFunc(fit[:i], func(o *peer) bool { return o.Host == p.Host }) {
+		sharesHost := slices.ContainsFunc(fit[:i], func(o *peer) bool { return o.Host == p.Host })
+		if sharesHost && !mutant.Off(mutant.VotersSpreadOverHosts) {
 			others = append(others, p.id)
 		} else {
 			spread = append(spread, p.id)

@@ -2,7 +2,10 @@
 
 package converge
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/mutant"
+)
 
 // A Replica is one node's copy of a replicated region.
 type Replica interface {
@@ -28,7 +31,8 @@ type Entry struct {
 // whatever their stamps, since the older one may have members that the newer lacks.
 func Settle(r Replica, mine map[string]cache.Stamp, theirs Entry) (want bool) {
 	e, ok := r.Shared(theirs.Key)
-	if ok && (e.Value.Form == cache.FormCollection || e.Value.Form == cache.FormHash) {
+	merges := ok && (e.Value.Form == cache.FormCollection || e.Value.Form == cache.FormHash)
+	if merges && !mutant.Off(mutant.CollectionsSyncBothWays) {
 		return true
 	}
 	if s, ok := mine[theirs.Key]; ok {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // A Frontier is what one endpoint knows of how far the members of its mesh have received each
@@ -145,7 +146,14 @@ func (f *Frontier) meet(id cache.NodeID) *member {
 // Unlinked records that the link with a member has ended, and that all changes received by it
 // have been applied.
 func (f *Frontier) Unlinked(id cache.NodeID) {
-	f.change(id, func(m *member) { m.linked = false; f.depart(m) })
+	f.change(id, func(m *member) {
+		m.linked = false
+		if mutant.Off(mutant.SilentMemberCounts) {
+			m.Receives, m.heard = false, 1<<62
+			return
+		}
+		f.depart(m)
+	})
 }
 
 // Died records that a member's process has certainly ended.
@@ -182,7 +190,7 @@ func (f *Frontier) Vouched(id cache.NodeID) {
 // Heard records that everything a member wrote up to t has been applied here.
 func (f *Frontier) Heard(id cache.NodeID, t uint64) {
 	f.change(id, func(m *member) {
-		if m.gap == 0 {
+		if m.gap == 0 || mutant.Off(mutant.GapFreezesFrontier) {
 			m.heard = max(m.heard, t)
 		}
 	})

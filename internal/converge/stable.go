@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // Stable returns S: everything that was written up to then is replicated to all members; 0 if
@@ -28,6 +29,9 @@ func (f *Frontier) Set() (set []Member, frontier, everywhere, version uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	set = f.now().set
+	if mutant.Off(mutant.EverywhereMeansCurrentMembers) {
+		return set, f.minHeard(), f.stable.Load(), f.version
+	}
 	return set, f.minHeard(), f.everywhere(), f.version
 }
 
@@ -126,7 +130,7 @@ func (f *Frontier) settle() {
 func (f *Frontier) everywhere() uint64 {
 	s := f.minHeard()
 	for _, m := range f.now().all {
-		if m.waitedFor() {
+		if m.waitedFor() && !mutant.Off(mutant.TombstoneWaitsForAllMembers) {
 			s = min(s, m.told)
 		}
 	}
@@ -145,6 +149,9 @@ func (f *Frontier) reach(s uint64) {
 // that it requests a round of syncs with each other member, beginning after nothing more could
 // arrive at either end.
 func (f *Frontier) handedOver(d *member) bool {
+	if mutant.Off(mutant.EndedMemberCountsUntilSynced) {
+		return true
+	}
 	all := true
 	for id, m := range f.members {
 		if m.Standing != Counting { // its process has ended too, and has its own rounds
@@ -256,7 +263,7 @@ func (f *Frontier) covers(m *member) bool {
 		return true
 	}
 	for id := range f.members {
-		if _, ok := m.set[id]; !ok {
+		if _, ok := m.set[id]; !ok && !mutant.Off(mutant.FrontierNeedsAllMembers) {
 			return false
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // Config configures a Disk.
@@ -114,7 +115,11 @@ func Open(c Config) *Disk {
 	}
 	err := os.MkdirAll(c.Dir, 0o700)
 	if err == nil {
-		err = d.open(c.Clear || c.Trust == TrustNone, c.Trust == TrustAlone && !d.last.Alone)
+		untrusted := c.Trust == TrustAlone && !d.last.Alone
+		if mutant.Off(mutant.OnlyLastDiskIsTrusted) {
+			untrusted = false
+		}
+		err = d.open(c.Clear || c.Trust == TrustNone, untrusted)
 	}
 	d.last = state{Life: d.life}
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 func (a *ackers) wait() <-chan struct{} {
@@ -30,7 +31,7 @@ func (m *Mesh) WaitAcks(ctx context.Context, region string, change uint64, want 
 		have, of := m.acked(region, change)
 		need := needed(want, of)
 		switch {
-		case have >= need:
+		case have >= need, mutant.Off(mutant.PutWaitsForAcks):
 			return nil
 		case of < need:
 			return fmt.Errorf("%w: stored locally; replicas required: %d, connected: %d (region %s)", cache.ErrNotReplicated, need, of, region)

@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
+	"lateral/internal/mutant"
 )
 
 // applyElements merges the elements of a sync. It runs in the read loop, so a sync can never
@@ -92,7 +93,14 @@ func (l *link) follow(r resume, buf []byte) (*changelog.Cursor, []byte) {
 		}
 	}
 	if r.met || st.First == 1 && st.Bytes <= replayLimit {
-		if cur, err := log.Cursor(r.read + 1); err == nil {
+		from := r.read + 1
+		if mutant.Off(mutant.LinkResumesAtPeerPosition) {
+			from = log.Next()
+		}
+		if mutant.Off(mutant.ReceiverSkipsDuplicates) {
+			from = st.First // so that there are duplicates
+		}
+		if cur, err := log.Cursor(from); err == nil {
 			l.m.counters.resumes.Add(1)
 			l.peer.ack(r.read)
 			// A changes frame without a record gives the peer its position. From now on it has
@@ -133,7 +141,9 @@ func (l *link) takeReplay(s *scan) error {
 	l.peer.replayed.Store(next)
 	l.peer.met.Store(true)
 	l.m.frontier.Gap(l.peer.id)
-	l.syncShared()
+	if !mutant.Off(mutant.SyncAtFirstMeeting) {
+		l.syncShared()
+	}
 	return nil
 }
 
@@ -239,7 +249,11 @@ const batched = 16
 func (l *link) applyChanges(s *scan) error {
 	seq := s.uint64()
 	p := l.peer
-	if s.bad || seq == 0 || seq > p.received.Load()+1 {
+	misplaced := seq == 0 || seq > p.received.Load()+1
+	if mutant.Off(mutant.LinkResumesAtPeerPosition) {
+		misplaced = false
+	}
+	if s.bad || misplaced {
 		return fmt.Errorf("%w: changes from number %d on, expected %d", ErrProtocol, seq, p.received.Load()+1)
 	}
 	for rest := s.s; rest != ""; {
@@ -285,7 +299,7 @@ func (l *link) applyBatch(seq uint64) error {
 	b.warm()
 	for i := range b.n {
 		c, r := &b.changes[i], b.regions[i]
-		if seq <= p.received.Load() {
+		if seq <= p.received.Load() && !mutant.Off(mutant.ReceiverSkipsDuplicates) {
 			seq++
 			continue // received on the previous link
 		}
@@ -361,10 +375,15 @@ func (l *link) gap(s *scan) error {
 	if !l.m.c.Receive {
 		return nil
 	}
-	dropped := l.m.dropStale()
+	dropped := 0
+	if !mutant.Off(mutant.GapEmptiesInvalidated) {
+		dropped = l.m.dropStale()
+	}
 	l.m.c.Logger.Info("changes of a peer were missed; resyncing and emptying invalidated regions",
 		"peer", l.name(), "dropped", dropped)
-	l.syncShared()
+	if !mutant.Off(mutant.SyncAfterGap) {
+		l.syncShared()
+	}
 	return nil
 }
 

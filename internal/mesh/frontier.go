@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/mutant"
 )
 
 // A Clock gives the versions of a node's changes. *cache.Clock is one.
@@ -242,6 +243,9 @@ func (m *Mesh) awaitUnmet() {
 // wantRound requests a round of syncs if the frontier waits for one.
 func (l *link) wantRound() {
 	l.m.awaitUnmet()
+	if mutant.Off(mutant.SyncAtFirstMeeting) || mutant.Off(mutant.SyncAfterGap) {
+		return // this round would make up for the missing sync
+	}
 	t := &l.told.fronts
 	if l.m.frontier.Wants(l.peer.id, t.asked) {
 		t.asked = l.m.frontier.Round()

@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
+	"lateral/internal/mutant"
 )
 
 // asked is a peer's request for a lease.
@@ -55,7 +56,7 @@ func (l *link) grant(buf []byte, cur *changelog.Cursor) []byte {
 		return buf
 	case cur.Seq() <= s.floor:
 		return buf // there are more changes to send; the write loop comes back at once
-	case !l.sentMemberSet():
+	case !mutant.Off(mutant.LeaseFollowsMemberSet) && !l.sentMemberSet():
 		return buf // the peer must first know the members that this node counts
 	}
 	for n := range s.holds {

@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/mutant"
 )
 
 // Silent returns the members that count although they have no link: tombstones are kept for
@@ -149,7 +150,7 @@ func (m *Mesh) believed() (by map[cache.NodeID]heardOf, nameless []string) {
 	by = map[cache.NodeID]heardOf{}
 	set, _, _, _ := m.frontier.Set()
 	for _, o := range set {
-		if o.Standing == converge.Counting {
+		if o.Standing == converge.Counting && !mutant.Off(mutant.StrictCountsMembersOfPeers) {
 			by[o.ID] = heardOf{receive: o.Receives}
 		}
 	}
@@ -216,6 +217,9 @@ func (m *Mesh) dropDeadMembers() (dropped int) {
 }
 
 func (m *Mesh) ended() (dead []cache.NodeID) {
+	if mutant.Off(mutant.EndedMemberEmptiesMemory) {
+		return nil
+	}
 	s := &m.leases
 	s.mu.Lock()
 	defer s.mu.Unlock()

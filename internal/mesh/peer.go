@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // linked returns the peers with a link.
@@ -233,6 +234,9 @@ func (p *peer) skipped(from, to uint64) {
 // hasLocked reports whether the peer has applied a change. For changes between two gaps it
 // returns false, which is safe.
 func (p *peer) hasLocked(change uint64) bool {
+	if mutant.Off(mutant.AckExcludesGap) {
+		return p.acked.Load() >= change
+	}
 	return p.acked.Load() >= change && (change < p.lost.from || change >= p.lost.to)
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 	"lateral/internal/sleep"
 )
 
@@ -136,6 +137,9 @@ func (m *Mesh) supersede(known []Peer) {
 		}
 	}
 	m.mu.Unlock()
+	if mutant.Off(mutant.SilentExitEmptiesInvalidated) {
+		return
+	}
 	for _, p := range lost {
 		m.c.Logger.Info("a peer did not shut down cleanly; emptying invalidated regions",
 			"peer", p.name(), "dropped", m.dropStale())

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"lateral/internal/mutant"
 	"lateral/internal/netconn"
 )
 
@@ -130,7 +131,7 @@ func (l *link) handle(t frameType, p []byte) error {
 	case frameChanges:
 		return l.applyChanges(s)
 	case frameAck:
-		l.peer.ack(min(s.uint64(), l.m.c.Log.Next()-1))
+		l.takeAck(s)
 	case frameBeat:
 		return l.heartbeat(s)
 	case frameResume:
@@ -193,7 +194,8 @@ func (l *link) handle(t frameType, p []byte) error {
 			l.peer.left = true
 			l.peer.mu.Unlock()
 		}
-		if g.Leaving && g.Unread {
+		missed := g.Leaving && g.Unread
+		if missed && !mutant.Off(mutant.UnsentChangesEmptyInvalidated) {
 			l.m.c.Logger.Info("a peer shut down with unsent changes; emptying invalidated regions",
 				"peer", l.name(), "dropped", l.m.dropStale())
 		}
@@ -205,6 +207,16 @@ func (l *link) handle(t frameType, p []byte) error {
 		return fmt.Errorf("%w: a second %s", ErrProtocol, t)
 	}
 	return s.err(t)
+}
+
+// takeAck records how far the peer has applied this node's log.
+func (l *link) takeAck(s *scan) {
+	applied, last := s.uint64(), l.m.c.Log.Next()-1
+	if mutant.Off(mutant.AckCoversOnlyApplied) {
+		l.peer.ack(max(applied, last))
+		return
+	}
+	l.peer.ack(min(applied, last))
 }
 
 func (l *link) heartbeat(s *scan) error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/internal/converge"
+	"lateral/internal/mutant"
 )
 
 // serveSync is the loop of a link that answers the peer's syncs and runs this side's rounds:
@@ -36,7 +37,7 @@ func (l *link) serveSync(ctx context.Context) {
 		case <-patience.C:
 			s.outOfPatience()
 		case <-next.C:
-			if l.own.ID < l.peerHello.ID {
+			if l.own.ID < l.peerHello.ID && !mutant.Off(mutant.PeriodicSync) {
 				l.syncShared()
 			}
 			next.Reset(every/2 + rand.N(every))

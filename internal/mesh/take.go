@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // A Ballot requests the right to take a key out of a replicated region exactly once.
@@ -50,7 +51,12 @@ type Tally struct {
 }
 
 // Need is the majority, which two ballots cannot both have.
-func (t *Tally) Need() int { return t.Of/2 + 1 }
+func (t *Tally) Need() int {
+	if mutant.Off(mutant.TakeNeedsMajority) {
+		return 1
+	}
+	return t.Of/2 + 1
+}
 
 func (t *Tally) add(v Vote) {
 	switch v {

@@ -19,6 +19,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/disk"
+	"lateral/internal/mutant"
 	"lateral/internal/region"
 )
 
@@ -169,6 +170,9 @@ func (e *endpoint) accompanied() bool {
 // doubt drops what was restored from a disk if a peer has forgotten removals
 // that are newer.
 func (b *Region) doubt(d *regionDisk, forgot uint64) {
+	if mutant.Off(mutant.ForgottenRemovalsDropRestored) {
+		return
+	}
 	life := d.life.Load()
 	if life == nil || forgot == 0 || forgot+cache.StampAt(clocks.Milliseconds(), 0).Time <= life.Until {
 		return

@@ -14,6 +14,7 @@ import (
 	"lateral/fields"
 	"lateral/internal/converge"
 	"lateral/internal/mesh"
+	"lateral/internal/mutant"
 	"lateral/internal/region"
 )
 
@@ -129,7 +130,9 @@ func (b *Region) bind(c *ccf.Region, s *region.Settings, mode region.Mode) {
 		case e != nil:
 			to.Kind, to.Aux, to.Gates = cache.Lateral, e.auxiliary(b.session), e.gates(c)
 			if b.session && !e.c.ListenOnly {
-				to.AllowGet, to.PutOnlyMode = true, false
+				if !mutant.Off(mutant.SessionMissAsksPeers) {
+					to.AllowGet, to.PutOnlyMode = true, false
+				}
 			}
 		default:
 			continue // a kind that is not offered; config check says so

@@ -18,6 +18,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/consensus"
+	"lateral/internal/mutant"
 )
 
 // Config is what a node is opened from. Its fields are those of lateral.Config, and
@@ -184,7 +185,9 @@ func (n *Node) Close() error {
 	var left []leftover
 	if !n.stopping.Swap(true) {
 		n.leaveExact()
-		left = n.drain()
+		if !mutant.Off(mutant.StopHandsOverSessions) {
+			left = n.drain()
+		}
 		n.stop()
 	}
 	<-n.done

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 	"lateral/internal/region"
 )
 
@@ -40,6 +41,9 @@ func (b *Region) bypassAt(now int64) bool {
 		return true
 	}
 	b.dropLost()
+	if mutant.Off(mutant.OutageBypassesMemory) {
+		return false
+	}
 	for _, d := range b.outage.doubts {
 		if since, ok := d.Since(); ok && time.Since(since) >= b.outage.staleMax {
 			return true
@@ -93,7 +97,8 @@ func (b *Region) ask(ctx context.Context, key string, t region.Ticket) (cache.El
 	if ok && from == cache.FromDisk && b.bypass() { // what it holds is as old as memory
 		return cache.Element{}, false, nil
 	}
-	if ok && !e.Stamp.IsZero() && e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), b.n.now(), b.n.now()) {
+	expired := ok && !e.Stamp.IsZero() && e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), b.n.now(), b.n.now())
+	if expired && !mutant.Off(mutant.FetchedElementIsUnexpired) {
 		return cache.Element{}, false, nil // it ended while the other peers were waited for
 	}
 	if ok {

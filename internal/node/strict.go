@@ -12,6 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/mesh"
+	"lateral/internal/mutant"
 	"lateral/internal/region"
 )
 
@@ -61,7 +62,12 @@ func (s *strict) take() lease {
 // good is to be called after memory was read: the process may have been
 // stopped in between for any time, and a lease that came since says nothing of
 // what was read before.
-func (s *strict) good(l lease) bool { return lease(time.Since(s.started)) < l }
+func (s *strict) good(l lease) bool {
+	if mutant.Off(mutant.StrictReadNeedsLease) {
+		return true
+	}
+	return lease(time.Since(s.started)) < l
+}
 
 // get is Get of a strict region.
 func (b *Region) strictGet(now int64, key string) (cache.Element, bool) {
@@ -110,6 +116,9 @@ func (b *Region) flightKey(key string, load bool) flightKey {
 // settle waits until no member serves what was removed.
 func (s *strict) settle(ctx context.Context) error {
 	for _, m := range s.meshes {
+		if mutant.Off(mutant.StrictRemovalWaitsForPeers) {
+			return ctx.Err()
+		}
 		if err := m.Settle(ctx); err != nil {
 			return err
 		}
@@ -128,6 +137,9 @@ func (b *Region) hold(ctx context.Context, key string) (release func(), err erro
 		for _, f := range undo {
 			f()
 		}
+	}
+	if mutant.Off(mutant.StrictKeyIsHeldEverywhere) {
+		return release, nil
 	}
 	for _, m := range b.strict.meshes {
 		r, err := m.Hold(ctx, b.Name(), key)

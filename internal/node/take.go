@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/mesh"
+	"lateral/internal/mutant"
 	"lateral/internal/region"
 )
 
@@ -49,6 +50,9 @@ func (b *Region) Vote(t mesh.Ballot) mesh.Vote {
 	now := time.Now()
 	old, ok := v.of[t.Key]
 	binds := ok && old.id != t.ID && now.Before(old.until)
+	if mutant.Off(mutant.VoteBinds) {
+		binds = false
+	}
 	switch {
 	case binds && old.done && t.Version.Compare(old.version) <= 0:
 		return mesh.Gone

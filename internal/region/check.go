@@ -8,6 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/collection"
+	"lateral/internal/mutant"
 )
 
 func check(c *cache.Command) error {
@@ -113,7 +114,14 @@ func (r *Region) admit(now int64, c *cache.Command, prev *held) verdict {
 		has = prev.known()
 	}
 	followed := r.clock.Observe(now, c.Stamp) && (c.Attr == nil || r.clock.Observe(now, cache.Stamp{Time: c.Attr.LifeFrom}))
-	if followed && c.Stamp.Compare(has) > 0 && !(peer && r.overAge(now, c)) {
+	newer := c.Stamp.Compare(has) > 0
+	if mutant.Off(mutant.MergeKeepsLargerStamp) {
+		newer = c.Stamp != has
+	}
+	if followed && newer && !(peer && r.overAge(now, c)) {
+		if mutant.Off(mutant.RangeTombstoneRefusesOlder) {
+			return keep
+		}
 		if v := r.floors.covers(c.Key, tagsOf(c), c.Stamp); v == keep || v == tombstone && peer {
 			return v
 		}

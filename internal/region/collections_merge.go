@@ -5,6 +5,7 @@ package region
 import (
 	"lateral/cache"
 	"lateral/internal/collection"
+	"lateral/internal/mutant"
 )
 
 // mergeCollection takes in a put or a removal with a foreign stamp, where that or what is held
@@ -145,6 +146,9 @@ func (r *Region) joinCollections(now int64, here, came *cache.Element) (h held, 
 	switch {
 	case d == nil:
 		h.Attr = here.Attr
+		if mutant.Off(mutant.KeyRemovalCutsOlderMembers) {
+			return h, next
+		}
 		return h, next.Cut(came.Written())
 	case next == nil:
 		h.Attr, next = r.collectionAttr(came, false), collection.Empty(kind).Cut(here.Written())

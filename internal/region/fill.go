@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // Fill keeps a value that was loaded after t was taken, unless the key has
@@ -62,7 +63,14 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 }
 
 func (r *Region) valid(now int64, c *cache.Command, version, hash uint64, t Ticket) bool {
-	if r.Held(c.Key) || r.invalid.void(hash, t) || foreign(c) && fromPeer(c.Origin) && t.last != 0 && now-t.last <= r.s.Quiet.Milliseconds() {
+	if r.Held(c.Key) {
+		return false
+	}
+	if r.invalid.void(hash, t) && !mutant.Off(mutant.FillNeedsTicket) {
+		return false
+	}
+	tooSoon := foreign(c) && fromPeer(c.Origin) && t.last != 0 && now-t.last <= r.s.Quiet.Milliseconds()
+	if tooSoon && !mutant.Off(mutant.PeerFillNeedsQuietTime) {
 		return false
 	}
 	return version == 0 || r.versions.raise(now, c.Key, version)

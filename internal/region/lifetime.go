@@ -2,7 +2,10 @@
 
 package region
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/mutant"
+)
 
 // plain reports whether a member knows no lifetime apart from the value.
 func (r *Region) plain() bool { return r.s.Plain != nil && r.s.Plain() }
@@ -32,6 +35,10 @@ func (r *Region) mergeLifetime(now int64, c *cache.Command, prev *held, found bo
 		return false, false
 	}
 	came := cache.Element{Key: c.Key, Attr: c.Attr, Stamp: c.Stamp}
+	if mutant.Off(mutant.LifetimeCarriesNoValue) && came.LaterLife(&prev.Element) {
+		c.Stamp = next(prev.Stamp)
+		return false, false
+	}
 	order := c.Stamp.Compare(prev.Stamp)
 	if order > 0 && restarts(c.Attr, prev.Attr) || order < 0 && restarts(prev.Attr, c.Attr) {
 		return false, false
@@ -42,7 +49,8 @@ func (r *Region) mergeLifetime(now int64, c *cache.Command, prev *held, found bo
 		}
 		return false, false
 	}
-	if !came.LaterLife(&prev.Element) || !r.clock.Observe(now, cache.Stamp{Time: came.LifeTime()}) {
+	later := came.LaterLife(&prev.Element) && !mutant.Off(mutant.LaterLifetimeWins)
+	if !later || !r.clock.Observe(now, cache.Stamp{Time: came.LifeTime()}) {
 		// A lifetime that comes late for a newer value is no concurrent write.
 		return order < 0 && came.LifeTime() > came.Stamp.Time, false
 	}

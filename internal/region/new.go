@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // New makes a region. The clock is shared by all regions of a node; digest is
@@ -53,6 +54,9 @@ func (r *Region) openMemory() {
 		p = byFrequency
 	case "stamp":
 		p = byStamp
+		if mutant.Off(mutant.BoundKeepsLargestStamps) {
+			p = byAccess
+		}
 	case "fifo":
 		p = byArrival
 	case "mru":

@@ -2,7 +2,10 @@
 
 package region
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/mutant"
+)
 
 func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	hash := hashOf(c.Key, r.seed)
@@ -37,7 +40,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (cache.Repl
 	if c.Op == cache.PutIfAbsent && was {
 		return cache.Reply{Found: true, Element: prev.Element, Stamp: prev.Stamp}, false
 	}
-	if conflicts(c, &prev, was) {
+	if conflicts(c, &prev, was) && !mutant.Off(mutant.PutChecksCondition) {
 		return cache.Reply{Conflict: true, Found: was, Element: prev.Element, Stamp: prev.Stamp}, false
 	}
 	if isCollection(&c.Value) && !foreign(c) {
@@ -65,7 +68,8 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (cache.Repl
 			r.refuse(now, c, cache.Stamp{}, true)
 			return cache.Reply{Gone: next(c.Stamp)}, false
 		}
-		if !found && fromPeer(c.Origin) && r.mem.evictedNewer(c.Key, hash, c.Stamp) {
+		outdated := !found && fromPeer(c.Origin) && r.mem.evictedNewer(c.Key, hash, c.Stamp)
+		if outdated && !mutant.Off(mutant.EvictedVersionRefusesOlder) {
 			r.count.stale.Add(1)
 			return cache.Reply{}, false
 		}

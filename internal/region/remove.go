@@ -2,7 +2,10 @@
 
 package region
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/mutant"
+)
 
 // joinRemoval joins a removal by a peer with what is here. Where it comes too late
 // for a newer hash it takes the fields that are older than it.
@@ -39,7 +42,7 @@ func (r *Region) remove(now int64, c *cache.Command) cache.Reply {
 func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Reply {
 	prev, found := r.mem.peek(c.Key, hash)
 	was := found && prev.live(now)
-	if conflicts(c, &prev, was) {
+	if conflicts(c, &prev, was) && !mutant.Off(mutant.RemovalChecksCondition) {
 		return cache.Reply{Conflict: true, Found: was, Element: prev.Element, Stamp: prev.Stamp}
 	}
 	r.invalid.remove(hash, now)
@@ -186,8 +189,11 @@ func (r *Region) forgetMany(now int64, op cache.Op, name string) (n int) {
 // raise merges a floor, keeps the digest in step and returns what becomes of
 // each element; nil if it is not news.
 func (r *Region) raise(op cache.Op, name string, s cache.Stamp) (judge func(h *held) verdict) {
-	if !r.floors.raise(op, name, s, r.digest) {
-		return nil
+	if !mutant.Off(mutant.RemovalLeavesRangeTombstone) {
+		raised := r.floors.raise(op, name, s, r.digest)
+		if !raised {
+			return nil
+		}
 	}
 	if mid, over := r.floors.median(); over {
 		r.floors.drop(mid, r.digest)

@@ -4,6 +4,7 @@ package region
 
 import (
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // Everywhere reports whether every node that holds the region has had what was
@@ -101,8 +102,20 @@ func (r *Region) recordEvicted(h *held) {
 // trace of it. The peer then gets a tombstone with the next larger stamp, which deletes no other
 // version.
 func (r *Region) undone(c *cache.Command, found bool) bool {
+	if mutant.Off(mutant.EvictedTombstoneHolds) {
+		return false
+	}
 	at := r.undue.Load()
-	return !found && fromPeer(c.Origin) && r.mode == Replicate && c.Stamp.Time <= at && at > r.stable() && (r.s.Had == nil || r.s.Had(c.Stamp))
+	if found || !fromPeer(c.Origin) || r.mode != Replicate {
+		return false
+	}
+	if c.Stamp.Time > at || at <= r.stable() {
+		return false
+	}
+	if mutant.Off(mutant.UnseenElementIsAdmitted) {
+		return true
+	}
+	return r.s.Had == nil || r.s.Had(c.Stamp)
 }
 
 // full reports whether an element more, of that many bytes, would push out another.

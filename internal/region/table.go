@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // eighth is the part of its idle time, counted from when it was written, that
@@ -261,7 +262,11 @@ func (t *table) tooManyTombstones() bool {
 
 // full reports whether there are more elements than allowed.
 func (t *table) full() bool {
-	return t.maxObjects >= 0 && t.elements.Load() > int64(t.maxObjects) ||
+	n := t.elements.Load()
+	if mutant.Off(mutant.TombstonesHaveOwnBound) {
+		n += t.dead.Load()
+	}
+	return t.maxObjects >= 0 && n > int64(t.maxObjects) ||
 		t.maxBytes > 0 && t.bytes.Load() > t.maxBytes
 }
 

@@ -5,6 +5,7 @@ package region
 import (
 	"lateral/cache"
 	"lateral/internal/collection"
+	"lateral/internal/mutant"
 )
 
 // tellPut lets the auxiliaries know of a put. It reports what peers were sent:
@@ -70,6 +71,9 @@ func (r *Region) tellRemove(c *cache.Command, op cache.Op, key string, s cache.S
 	for i := range r.s.Auxiliaries {
 		b := &r.s.Auxiliaries[i]
 		if Fanout(c.Origin, b.Kind, op, r.attr, b.Gates) == TheRemoval {
+			if mutant.Off(mutant.DiskGetsEveryRemoval) && b.Kind == cache.Disk {
+				continue
+			}
 			ch := r.removal(op, key, s)
 			if b.Kind == cache.Disk && r.own(c.Origin, r.attr) {
 				ch.Element.State = cache.Forgotten

@@ -2,7 +2,10 @@
 
 package region
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/mutant"
+)
 
 // If an element replaces one with a longer lifetime and then expires, a member that missed it still
 // holds the older one, which a sync would copy back. Such an element therefore leaves a tombstone
@@ -79,6 +82,12 @@ func (r *Region) leave(now int64, key string, hash uint64, o cache.Origin, s cac
 			h.Attr, h.Stamp, h.State = u.attr, u.stamp, u.state
 		}
 		h.shared = u != nil
+	}
+	if mutant.Off(mutant.RemovalLeavesTombstone) {
+		h.shared = h.shared && o == cache.LocalOnly
+		if r.mode == Replicate && found && !h.shared {
+			r.undigest(prev)
+		}
 	}
 	if r.mode != Replicate || !h.shared {
 		if found {

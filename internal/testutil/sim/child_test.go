@@ -10,19 +10,22 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"runtime/debug"
+	"runtime/metrics"
 	"sync"
 	"testing"
 	"time"
+
+	"lateral/internal/mutant"
 )
 
 // orders are what a child process is to run.
 type orders struct {
 	From, Step, Count uint64
-	Until             time.Time // not longer; zero: to the end
-	Stop              bool      // at the first that is broken
-	Traces            bool      // tell of every run
-	Flavour           string    // of these only, if not ""
+	Until             time.Time   // not longer; zero: to the end
+	Stop              bool        // at the first that is broken
+	Traces            bool        // tell of every run
+	Flavour           string      // of these only, if not ""
+	Without           mutant.Rule // the rule that is off, in a binary with the tag mutants
 }
 
 // A report is a line of what a child prints.
@@ -38,7 +41,14 @@ type report struct {
 	History []string       `json:",omitempty"`
 }
 
-const childEnv = "LATERAL_SIM_CHILD"
+const childEnv = "LATERAL_TEST_CHILD"
+
+// Of how many schedules a child collects the garbage, and sends a sum, at once. These are counts
+// and not times, so that a child does the same on a fast and on a slow machine.
+const (
+	collectEvery = 16
+	reportEvery  = 64
+)
 
 // TestChild is what child processes are for: it runs schedules one after the
 // other, in a process of one core, and prints a report for each line.
@@ -51,18 +61,17 @@ func TestChild(t *testing.T) {
 	if err := json.Unmarshal([]byte(text), &o); err != nil {
 		t.Fatal(err)
 	}
-	debug.SetGCPercent(-1) // never during a run: it moves goroutines about
-	Run(t, Make(0), nil)   // what is made once in a process is made now
+	Run(t, Make(0), nil) // what is made once in a process is made now
 	withFiles := uint64(1)
 	for Make(withFiles).Flavour != "disks" {
 		withFiles++
 	}
 	Run(t, Make(withFiles), nil)
 	out := json.NewEncoder(os.Stdout)
-	sum, last := report{Faults: map[string]int{}}, time.Now()
+	sum := report{Faults: map[string]int{}}
 	tell := func() {
 		out.Encode(sum)
-		sum, last = report{Faults: map[string]int{}}, time.Now()
+		sum = report{Faults: map[string]int{}}
 	}
 	for i := range o.Count {
 		seed := o.From + i*o.Step
@@ -70,6 +79,7 @@ func TestChild(t *testing.T) {
 		if o.Flavour != "" && p.Flavour != o.Flavour {
 			continue
 		}
+		awaitIdle()
 		r := Run(t, p, nil)
 		sum.Ran++
 		sum.Ops += r.Ops
@@ -83,15 +93,27 @@ func TestChild(t *testing.T) {
 		if len(r.Broken) > 0 && o.Stop || !o.Until.IsZero() && time.Now().After(o.Until) {
 			break
 		}
-		if i%16 == 15 {
+		if sum.Ran%collectEvery == 0 {
 			runtime.GC()
-			time.Sleep(time.Millisecond) // what it has set off runs now, not amid the next
 		}
-		if time.Since(last) > time.Second {
+		if sum.Ran == reportEvery {
 			tell()
 		}
 	}
 	tell()
+}
+
+// awaitIdle yields until no other goroutine is runnable, so that the sweeper and the finalizers
+// that a collection has woken do not run amid the next schedule.
+func awaitIdle() {
+	runnable := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
+	for {
+		runtime.Gosched()
+		metrics.Read(runnable)
+		if runnable[0].Value.Uint64() == 0 {
+			return
+		}
+	}
 }
 
 // child runs schedules in a process of its own and hands on what it reports.
@@ -108,7 +130,9 @@ func child(ctx context.Context, binary string, o orders, take func(report)) erro
 	}
 	defer os.RemoveAll(disks) // a child that is stopped leaves its files
 	cmd := exec.CommandContext(ctx, binary, "-test.run", "^TestChild$")
-	cmd.Env = append(os.Environ(), childEnv+"="+string(b), "GOMAXPROCS=1", "GODEBUG=adaptivestackstart=1", "TMPDIR="+disks)
+	// A collection during a run would reorder goroutines, so only TestChild starts one.
+	cmd.Env = append(os.Environ(), childEnv+"="+string(b), mutant.Env+"="+string(o.Without),
+		"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG=adaptivestackstart=1", "TMPDIR="+disks)
 	pipe, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
@@ -140,7 +164,7 @@ func children(t testing.TB, binary string, o orders, take func(report)) {
 	var mu sync.Mutex
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	cores := uint64(runtime.NumCPU())
+	cores := min(uint64(runtime.NumCPU()), o.Count)
 	for i := range cores {
 		mine := o
 		mine.From, mine.Step, mine.Count = o.From+i, cores, (o.Count-i+cores-1)/cores

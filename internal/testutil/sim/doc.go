@@ -71,13 +71,15 @@
 //
 // # Running it
 //
-//	LATERAL_SCHEDULES=100000 go test -run TestSchedules  # one process per core
-//	LATERAL_SEED=4711 go test -run TestSchedules         # repeat one schedule
-//	LATERAL_MUTANTS=all go test -run TestMutants         # remove each rule in turn
-//	go test -run TestStories -update                     # rewrite testdata/*.story
+//	go test -run TestSchedules -rounds 100000 -timeout 0  # one process per core
+//	go test -run TestSchedules -seed 4711                 # repeat one schedule
+//	LATERAL_FULL=1 go test -run TestMutants               # switch each rule off in turn
+//	LATERAL_FULL=1 go test -run TestMutants/VoteBinds     # or one
+//	go test -run TestStories -update                      # rewrite testdata/*.story
 //
-// LATERAL_FLAVOUR selects schedules of one kind (make.go). A mutant is a build without one rule,
-// which some schedule must detect. Schedules rarely hit the races that the rules for deleting
-// tombstones guard against, so TestProven checks those mutants with the model in package
-// converge.
+// The flag -flavour selects schedules of one kind (make.go), and -duration ends -rounds early.
+//
+// A mutant is the program with one rule switched off (package mutant), which some schedule must
+// detect. Schedules rarely hit the races that some rules guard against, such as those for deleting
+// tombstones, so TestMutantsProven checks these mutants with tests of other packages.
 package sim

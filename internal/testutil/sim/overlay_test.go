@@ -8,14 +8,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 )
 
-// An edit replaces a text, of which there must be one, in a file that a build
-// is made from. The file itself stays as it is: the build gets an overlay.
+// An edit replaces a text, of which there must be one, in a file of Go's standard
+// library. The file itself stays as it is: the build gets an overlay.
 type edit struct{ file, old, new string }
 
 // seeding are the edits of the Go runtime by which what it draws at random is
@@ -26,6 +25,7 @@ type edit struct{ file, old, new string }
 // draws as it starts, goes by the order in which they were made, or one key. And nobody
 // is preempted for having run long, or for a system call that takes long (files of
 // disks), or given a mutex for having waited long, which a busy machine decides.
+// The scavenger stays asleep, because it paces itself by the real clock.
 var seeding = []edit{
 	{"math/rand/v2/rand.go", "//go:linkname runtime_rand runtime.rand\n", "//go:linkname runtime_rand runtime.simRand64\n"},
 	{"runtime/rand.go", "func rand() uint64 {\n", "func rand() uint64 {\n\tif simBubbled() {\n\t\treturn simMaps\n\t}\n"},
@@ -46,6 +46,7 @@ var seeding = []edit{
 	{"internal/sync/mutex.go", "starvationThresholdNs = 1e6", "starvationThresholdNs = 1e18"},
 	{"runtime/proc.go", "const forcePreemptNS = 10 * 1000 * 1000", "const forcePreemptNS = 3600 * 1000 * 1000 * 1000"},
 	{"runtime/proc.go", "		// Drop allpLock so we can take sched.lock.\n", "		if !sysretake {\n			continue\n		}\n"},
+	{"runtime/mgcscavenge.go", "\tif s.parked {\n\t\t// Unset sysmonWake", "\tif false {\n\t\t// Unset sysmonWake"},
 }
 
 // simTimers puts the timers that a select waits for on the heap, where each
@@ -126,15 +127,6 @@ func simSeed(seed uint64) {
 }
 `
 
-// module is the directory of the module.
-func module(t testing.TB) string {
-	dir, err := filepath.Abs("../../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return dir
-}
-
 var askGoroot = sync.OnceValues(exec.Command("go", "env", "GOROOT").Output)
 
 // goroot is where the sources of the Go that builds us are.
@@ -146,21 +138,11 @@ func goroot(t testing.TB) string {
 	return strings.TrimSpace(string(out))
 }
 
-// path is where the file of an edit is: of the runtime, or of the module.
-func (e edit) path(t testing.TB) string {
-	for _, std := range []string{"runtime/", "math/", "internal/sync/", "context/"} {
-		if strings.HasPrefix(e.file, std) {
-			return filepath.Join(goroot(t), "src", e.file)
-		}
-	}
-	return filepath.Join(module(t), e.file)
-}
-
 // overlay writes the edited files and says in JSON what they stand for.
 func overlay(t testing.TB, dir string, edits []edit) string {
 	texts := map[string]string{}
 	for _, e := range edits {
-		at := e.path(t)
+		at := filepath.Join(goroot(t), "src", e.file)
 		text, ok := texts[at]
 		if !ok {
 			b, err := os.ReadFile(at)
@@ -193,12 +175,12 @@ func overlay(t testing.TB, dir string, edits []edit) string {
 
 // build makes the test binary of this package with the runtime that draws from
 // the seed.
-func build(t testing.TB) (binary string) { return buildIn(t, t.TempDir(), nil) }
+func build(t testing.TB) (binary string) { return buildIn(t, t.TempDir()) }
 
-// buildIn is build into a given directory, with more edits.
-func buildIn(t testing.TB, dir string, edits []edit) (binary string) {
+// buildIn is build into a given directory, with more build tags.
+func buildIn(t testing.TB, dir string, tags ...string) (binary string) {
 	binary = filepath.Join(dir, "sim.test")
-	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-tags", "simseed", "-overlay", overlay(t, dir, slices.Concat(edits, seeding)), "-o", binary, ".")
+	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-tags", strings.Join(append(tags, "simseed"), ","), "-overlay", overlay(t, dir, seeding), "-o", binary, ".")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -13,19 +14,29 @@ import (
 	"time"
 )
 
-// schedulesEnv says how many schedules TestSchedules runs, in processes of
-// one core each; seedEnv runs one and says everything about it, or all from one
-// to another (1-99) and tells of those that broke.
-const (
-	schedulesEnv = "LATERAL_SCHEDULES"
-	seedEnv      = "LATERAL_SEED"
-	flavourEnv   = "LATERAL_FLAVOUR" // runs only those of one flavour, such as locks
-	withinEnv    = "LATERAL_WITHIN"  // ends TestSchedules after a time, such as 5m, however many have run
+var (
+	roundsFlag   = flag.Uint64("rounds", 0, "run this many schedules with the seeded runtime, in one process per core")
+	seedFlag     = flag.String("seed", "", "run one schedule and print all of it (4711), or a range and print those that fail (1-99)")
+	flavourFlag  = flag.String("flavour", "", "with -rounds or -seed: skip the schedules of other flavours than this, such as locks")
+	durationFlag = flag.Duration("duration", 0, "with -rounds: stop after this time, however many schedules have run")
 )
+
+// knownFlavour fails for a flavour that no schedule has, with which nothing would run.
+func knownFlavour(t *testing.T, name string) {
+	t.Helper()
+	var names []string
+	for _, f := range flavours {
+		names = append(names, f.name)
+	}
+	if name != "" && !slices.Contains(names, name) {
+		t.Fatalf("unknown flavour %q: want one of %s", name, strings.Join(names, ", "))
+	}
+}
 
 // TestSchedules runs clusters through faults drawn from seeds.
 func TestSchedules(t *testing.T) {
-	if text := os.Getenv(seedEnv); text != "" {
+	knownFlavour(t, *flavourFlag)
+	if text := *seedFlag; text != "" {
 		first, last, many := strings.Cut(text, "-")
 		from, err := strconv.ParseUint(first, 0, 64)
 		to := from
@@ -33,17 +44,13 @@ func TestSchedules(t *testing.T) {
 			to, err = strconv.ParseUint(last, 0, 64)
 		}
 		if err != nil || to < from {
-			t.Fatalf("%s=%s: want a number or two, as in 4711 or 1-99: %v", seedEnv, text, err)
+			t.Fatalf("-seed %s: want a number or two, as in 4711 or 1-99: %v", text, err)
 		}
-		children(t, build(t), orders{From: from, Count: to - from + 1, Traces: !many, Flavour: os.Getenv(flavourEnv)}, func(r report) { tellSchedule(t, r) })
+		children(t, build(t), orders{From: from, Count: to - from + 1, Traces: !many, Flavour: *flavourFlag}, func(r report) { tellSchedule(t, r) })
 		return
 	}
-	if text := os.Getenv(schedulesEnv); text != "" {
-		count, err := strconv.ParseUint(text, 0, 64)
-		if err != nil {
-			t.Fatalf("%s=%s: %v", schedulesEnv, text, err)
-		}
-		manySchedules(t, count)
+	if *roundsFlag > 0 {
+		manySchedules(t, *roundsFlag)
 		return
 	}
 	// A few, in this process: with its own runtime they are not repeated
@@ -55,7 +62,7 @@ func TestSchedules(t *testing.T) {
 			break
 		}
 	}
-	t.Logf("%d schedules; %s=100000 runs as many", few, schedulesEnv)
+	t.Logf("%d schedules; -rounds 100000 runs as many", few)
 }
 
 func tellSchedule(t *testing.T, r report) {
@@ -66,20 +73,16 @@ func tellSchedule(t *testing.T, r report) {
 	if len(r.Broken) > 0 {
 		say = t.Errorf
 	}
-	say("seed %d (%s=%d repeats it)\n%s\n%s\nwhat applications did:\n%s", r.Seed, seedEnv, r.Seed, strings.Join(r.Broken, "\n"), r.Plan, strings.Join(r.History, "\n"))
+	say("seed %d (-seed %d repeats it)\n%s\n%s\nwhat applications did:\n%s", r.Seed, r.Seed, strings.Join(r.Broken, "\n"), r.Plan, strings.Join(r.History, "\n"))
 }
 
 func manySchedules(t *testing.T, count uint64) {
 	binary := build(t)
 	began, last := time.Now(), time.Now()
 	sum := report{Faults: map[string]int{}}
-	o := orders{From: 1, Count: count, Stop: true, Flavour: os.Getenv(flavourEnv)}
-	if text := os.Getenv(withinEnv); text != "" {
-		within, err := time.ParseDuration(text)
-		if err != nil {
-			t.Fatalf("%s=%s: %v", withinEnv, text, err)
-		}
-		o.Until = began.Add(within)
+	o := orders{From: 1, Count: count, Stop: true, Flavour: *flavourFlag}
+	if *durationFlag > 0 {
+		o.Until = began.Add(*durationFlag)
 	}
 	children(t, binary, o, func(r report) {
 		tellSchedule(t, r)
@@ -107,8 +110,8 @@ func progress(format string, args ...any) { fmt.Fprintf(os.Stderr, "sim: "+forma
 // TestSeedRepeats wants a seed to repeat its run exactly, in whatever process
 // and after whatever other runs.
 func TestSeedRepeats(t *testing.T) {
-	if os.Getenv(schedulesEnv) == "" {
-		t.Skipf("it builds the Go runtime anew: run it with %s", schedulesEnv)
+	if *roundsFlag == 0 {
+		t.Skip("it builds the Go runtime anew: run it with -rounds 1")
 	}
 	binary := build(t)
 	const count = 400

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mutanttest
+
+import "lateral/internal/mutant"
+
+// Schedules are the rules that TestMutants of package sim checks.
+var Schedules = []Schedule{
+	{mutant.MergeKeepsLargerStamp, "replicated", 2},
+	{mutant.ClockFollowsStamps, "replicated", 126},
+	{mutant.RemovalLeavesTombstone, "replicated", 33},
+	{mutant.RemovalLeavesRangeTombstone, "replicated", 26},
+	{mutant.RangeTombstoneRefusesOlder, "replicated", 26},
+	{mutant.SyncAtFirstMeeting, "", 2},
+	{mutant.SyncAfterGap, "gaps", 236},
+	{mutant.PeriodicSync, "", 46},
+	{mutant.GapEmptiesInvalidated, "gaps", 103},
+	{mutant.SilentExitEmptiesInvalidated, "invalidated", 2302},
+	{mutant.UnsentChangesEmptyInvalidated, "gaps", 129},
+	{mutant.FillNeedsTicket, "invalidated", 12},
+	{mutant.PeerFillNeedsQuietTime, "invalidated", 4039},
+	{mutant.OutageBypassesMemory, "invalidated", 12241},
+	{mutant.BoundKeepsLargestStamps, "bounded", 60},
+	{mutant.LinkResumesAtPeerPosition, "", 3},
+	{mutant.ReceiverSkipsDuplicates, "", 1},
+	{mutant.PutWaitsForAcks, "", 4},
+	{mutant.AckExcludesGap, "gaps", 5096},
+	{mutant.AckCoversOnlyApplied, "", 122},
+	{mutant.StrictReadNeedsLease, "strict", 8},
+	{mutant.StrictRemovalWaitsForPeers, "strict", 8},
+	{mutant.StrictKeyIsHeldEverywhere, "strict", 536},
+	{mutant.VoteBinds, "sessions", 826},
+	{mutant.TakeNeedsMajority, "sessions", 11474},
+	{mutant.StopHandsOverSessions, "sessions", 2195},
+	{mutant.LifetimeCarriesNoValue, "lifetimes", 80},
+	{mutant.LaterLifetimeWins, "lifetimes", 80},
+	{mutant.LaterMemberChangeWins, "members", 59},
+	{mutant.RemovedMemberLeavesTombstone, "members", 30},
+	{mutant.PutChecksCondition, "locks", 197},
+	{mutant.RemovalChecksCondition, "locks", 159},
+	{mutant.DiskGetsEveryRemoval, "disks", 767},
+	{mutant.AddressIsNoIdentity, "replicated", 848},
+	{mutant.SessionMissAsksPeers, "sessions", 1333},
+}
+
+// Proofs are the rules that TestMutantsProven of package sim checks. What goes wrong without them
+// takes a coincidence that only one schedule in many thousands has. A test with a fixed order of
+// events, or the model in package converge, which visits every order, always has it.
+var Proofs = []Test{
+	{mutant.TombstoneWaitsForAllMembers, "internal/converge", "TestLateArrivals"},
+	{mutant.GapFreezesFrontier, "internal/converge", "TestAnyOrder"},
+	{mutant.EndedMemberCountsUntilSynced, "internal/converge", "TestLateArrivals"},
+	{mutant.SilentMemberCounts, "internal/converge", "TestLateArrivals"},
+	{mutant.EverywhereMeansCurrentMembers, "internal/converge", "TestAnyOrder"},
+	{mutant.FrontierNeedsAllMembers, "internal/converge", "TestLateFrontier"},
+	{mutant.StrictCountsMembersOfPeers, "internal/node", "TestStrictJoinerOfAPart"},
+	{mutant.LeaseFollowsMemberSet, "internal/mesh", "TestLeaseBehindReckon"},
+	{mutant.EndedMemberEmptiesMemory, "internal/node", "TestForget"},
+	{mutant.EvictedTombstoneHolds, "internal/region", "TestForgottenRemovalHolds"},
+	{mutant.UnseenElementIsAdmitted, "internal/region", "TestForgottenRemovalHolds"},
+	{mutant.TombstonesHaveOwnBound, "internal/region", "TestBoundOfTombstones"},
+	{mutant.EvictedVersionRefusesOlder, "internal/region", "TestBoundOfBytes"},
+	{mutant.FetchedElementIsUnexpired, "internal/node", "TestMissWaitsPastLifetime"},
+	{mutant.SimultaneousWritesKeepLifetimes, "internal/region", "TestLifetimesOfOneInstant"},
+	{mutant.OnlyLastDiskIsTrusted, "internal/node", "TestDiskComesBack"},
+	{mutant.ForgottenRemovalsDropRestored, "internal/node", "TestLastIsDoubted"},
+	{mutant.KeyRemovalCutsOlderMembers, "internal/region", "TestConcurrentChangesOfASet"},
+	{mutant.CollectionsSyncBothWays, "internal/converge", "TestCollectionsGoBothWays"},
+	{mutant.HashRemovalTakesConcurrentFields, "fields", "TestJoin"},
+}
+
+// raftSchedules searches a fixed range of seeds, up to the first that fails.
+const raftSchedules = "TestSchedules -rounds 2000"
+
+// Raft are the rules that TestMutants of package consensus checks.
+var Raft = []Test{
+	{mutant.BatchSeesWholeLog, "internal/consensus", raftSchedules},
+	{mutant.RequestIsBoundToTerm, "internal/consensus", raftSchedules},
+	{mutant.AttemptHasOwnNumber, "internal/consensus", "TestLateReplyDoesNotAnswerTheNextAttempt"},
+	{mutant.ReadsWaitForCommit, "internal/consensus", raftSchedules},
+	{mutant.WriteRepliesAreLogged, "internal/consensus", raftSchedules},
+	{mutant.RequestsWaitForAppliedTerm, "internal/consensus", "TestRollingRestart"},
+	{mutant.SentRequestIsNeverRefused, "internal/consensus", raftSchedules},
+	{mutant.OnlyFirstLeaderReadsWallClock, "internal/consensus", raftSchedules},
+	{mutant.RivalGroupsStop, "internal/consensus", "TestTwoGroupsStopWhenTheyMeet"},
+	{mutant.FailoverRepeatsRequests, "internal/consensus", "TestFailoverWithinASecond"},
+	{mutant.SnapshotLeavesRequestsInDoubt, "internal/consensus", raftSchedules},
+	{mutant.EarlyCommitNeedsThreeVoters, "internal/consensus", "TestCommitsSpreadWithoutALeader"},
+	{mutant.EarlyCommitGoesToVoters, "internal/consensus", "TestLearnerWaitsForTheCommit"},
+	{mutant.AppendsJoinWithinTerm, "internal/consensus", "TestExtend"},
+	{mutant.AppendsJoinWithoutGap, "internal/consensus", "TestExtend"},
+	{mutant.JoiningLeavesLogAlone, "internal/consensus", "TestExtend"},
+	{mutant.LostSnapshotIsResent, "internal/consensus", raftSchedules},
+	{mutant.CommitsSpreadWithoutLeader, "internal/consensus", "TestCommitsSpreadWithoutALeader"},
+	{mutant.DataIsNeverAbandoned, "internal/consensus", "TestMajorityRestartsAndRecovery"},
+	{mutant.EmptyGroupIsAbandoned, "internal/consensus", raftSchedules},
+	{mutant.FoundingNeedsAllFounders, "internal/consensus", "TestPartitionAtStart"},
+	{mutant.NoFoundingBesideMember, "internal/consensus", "TestFoundersAgreeOnTheirSet"},
+	{mutant.NoFoundingBesideUnlinked, "internal/consensus", "TestNoFoundingBesideAnUnlinkedMember"},
+	{mutant.FoundingWaitsForFormerMembers, "internal/consensus", "TestRestartsBehindAPartitionFoundNothing"},
+	{mutant.OneHostFoundsNoPair, "internal/consensus", "TestFoundingWithoutASetting"},
+	{mutant.PairNeedsRecord, "internal/consensus", "TestFoundingWithoutASetting"},
+	{mutant.OnlyWorkingGroupForgets, "internal/consensus", "TestRecordOutlastsAnIncompleteView"},
+	{mutant.UnknownMemberIsNotForgotten, "internal/consensus", "TestRecordOutlastsAnIncompleteView"},
+	{mutant.DepartedMembersAreForgotten, "internal/consensus", "TestAllRestart"},
+	{mutant.FoundersAgreeOnSet, "internal/consensus", "TestFoundersAgreeOnTheirSet"},
+	{mutant.EmptiedMemberGetsNewID, "internal/consensus", "TestAbandoningMemberReturnsAsANewOne"},
+	{mutant.RecoveryKeepsLogTail, "internal/consensus", "TestRecoveryKeepsWhatTheSurvivorReceived"},
+	{mutant.NewcomerLearnsBeforeVoting, "internal/consensus", "TestNewcomerLearnsBeforeItVotes"},
+	{mutant.WitnessKeepsEntriesForVoter, "internal/consensus", "TestWitnessPassesOnWhatOnlyItHas"},
+	{mutant.WitnessGetsNoState, "internal/consensus", raftSchedules},
+	{mutant.WitnessOutlivesNoGroup, "internal/consensus", "TestRestartsAroundAWitness"},
+	{mutant.WitnessWaitsForCutOffCopies, "internal/consensus", "TestWitnessHoldsBackASecondGroup"},
+	{mutant.StuckWitnessHandsOver, "internal/consensus", "TestWitnessHandsOverWithoutACommit"},
+	{mutant.OneWitnessVotes, "internal/consensus", "TestWitnessVotesOnlyWhereNeeded"},
+	{mutant.VotersSpreadOverHosts, "internal/consensus", "TestVoters"},
+}
