@@ -16,7 +16,8 @@
 //
 // To add a rule, declare it in rules.go, put its switch into the code, and assign it a test in
 // mutanttest/catchers.go. A switch counts towards the compiler's inlining budget even in a normal
-// build, so check a small function on a hot path with -gcflags=-m.
+// build, so check a small function on a hot path with -gcflags=-m. Keep it out of the closures of
+// a function that other packages inline: there the compiler leaves the call of Off in the program.
 //
 // These commands run all mutants, and one:
 //
