@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"sync"
 	"syscall"
@@ -17,6 +18,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/release"
 	"lateral/web"
 )
 
@@ -31,10 +33,28 @@ type station struct {
 	acked []string   // keys of puts that were acknowledged
 }
 
-// run starts the service with a program and waits until it is ready.
-func (s *station) run(program string) {
+// program is where install puts the program.
+func (s *station) program() string { return filepath.Join(s.host.Dir, "root/usr/bin/lateral") }
+
+// install unpacks a package over the previous one, and restarts nothing. TestInstall runs the
+// package's scripts.
+func (s *station) install(deb string) {
 	s.t.Helper()
-	s.proc = s.host.Start(program, "run", "--service", "web", "--host", s.host.Name, "--config", filepath.Join(s.host.Dir, "cache.ccf"), "--runtime-dir", filepath.Join(s.host.Dir, "run"))
+	s.host.Run("dpkg-deb", "--extract", deb, filepath.Join(s.host.Dir, "root"))
+}
+
+func (s *station) wantVersion(version string) {
+	s.t.Helper()
+	st, err := s.client.Status(s.t.Context())
+	if err != nil || st.Version != version {
+		s.t.Errorf("%s runs %s, want %s: %v", s.host.Name, st.Version, version, err)
+	}
+}
+
+// run starts the service with the installed program and waits until it is ready.
+func (s *station) run() {
+	s.t.Helper()
+	s.proc = s.host.Start(s.program(), "run", "--service", "web", "--host", s.host.Name, "--config", filepath.Join(s.host.Dir, "cache.ccf"), "--runtime-dir", filepath.Join(s.host.Dir, "run"))
 	s.proc.WaitLine("msg=started", time.Minute)
 	lab.Eventually(s.t, time.Minute, func() error {
 		r, err := s.client.Ready(s.t.Context())
@@ -67,16 +87,40 @@ func (s *station) count() int {
 	return len(s.acked)
 }
 
-// TestRollingUpgrade: of two hosts that are written to, one after the other
-// gets the next version. What was acknowledged is on both in the end.
+// releasedPackage returns a .deb with the program of a release. The other files are the working
+// tree's, since the release's own recipe would need the toolchain that it was pinned to.
+func releasedPackage(t *testing.T, r release.Release) string {
+	t.Helper()
+	stage := t.TempDir()
+	j := job{version: "0.0.1", when: time.Unix(1_795_000_000, 0), out: t.TempDir()}
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	check(place(r.Program(t), filepath.Join(stage, "lateral"), 0o755, j.when))
+	check(j.furnish(stage))
+	check(j.license(t.Context(), stage, "amd64"))
+	check(j.explain(t.Context(), stage))
+	check(j.pack(t.Context(), stage, "amd64", "deb"))
+	return filepath.Join(j.out, "lateral_0.0.1_amd64.deb")
+}
+
+// TestRollingUpgrade: two hosts run the latest release and are written to. One after the other
+// gets the package of the working tree. What was acknowledged is on both in the end.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
 		lab.Missing(t, "needs root")
 	}
 	l := lab.New(t, lab.Options{})
-	old, next := versions(t)
-	old, next = filepath.Join(old, "lateral-linux-amd64"), filepath.Join(next, "lateral-linux-amd64")
+	if _, err := exec.LookPath("dpkg-deb"); err != nil {
+		lab.Missing(t, "needs dpkg-deb")
+	}
+	old := releasedPackage(t, release.Latest())
+	_, dist := versions(t)
+	next := filepath.Join(dist, "lateral_1.1.0_amd64.deb")
 	ccf, err := os.ReadFile("../contrib/container/cache.ccf")
 	if err != nil {
 		t.Fatal(err)
@@ -89,13 +133,15 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		s := &station{t: t, host: h, client: web.NewClient("web", filepath.Join(h.Dir, "run", "web.sock"))}
 		t.Cleanup(s.client.Close)
-		s.run(old)
+		s.install(old)
+		s.run()
+		s.wantVersion(release.Latest().Name)
 		all = append(all, s)
 	}
 	complete := func() {
 		t.Helper()
 		for _, s := range all {
-			s.host.Run(next, "mesh", "--wait", "60s", "--nodes", "2", "--runtime-dir", filepath.Join(s.host.Dir, "run"))
+			s.host.Run(s.program(), "mesh", "--wait", "60s", "--nodes", "2", "--runtime-dir", filepath.Join(s.host.Dir, "run"))
 		}
 	}
 	complete()
@@ -118,20 +164,20 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	more(50)
 	for _, s := range all {
+		s.install(next)
+		complete() // the new program asks the old service
 		s.proc.Signal(syscall.SIGTERM)
 		if err := s.proc.Wait(time.Minute); err != nil {
 			t.Errorf("%s: the old one ended: %v", s.host.Name, err)
 		}
-		s.run(next)
+		s.run()
 		complete()
 		more(50)
 	}
 	stop()
 	writers.Wait()
 	for _, s := range all {
-		if st, err := s.client.Status(t.Context()); err != nil || st.Version != "1.1.0" {
-			t.Errorf("%s runs %s, %v", s.host.Name, st.Version, err)
-		}
+		s.wantVersion("1.1.0")
 		for _, w := range all {
 			lost := 0
 			for _, key := range w.acked {
