@@ -21,11 +21,13 @@ func TestMixedMesh(t *testing.T) {
 			old.start(p.old)
 			current.start(p.current)
 			c.awaitMesh()
+			// These wait, so afterwards changes are known to flow both ways, as replicate assumes.
+			clearRegion(t, old, current)
+			clearRegion(t, current, old)
 			acked := newLedger(t, sessions, samplesOf(p.Release))
 			for _, way := range [][2]*node{{old, current}, {current, old}} {
 				from, to := way[0], way[1]
 				replicate(acked, from, to)
-				clearRegion(t, from, to)
 				invalidate(t, invalidated, from, to)
 				invalidate(t, strict, from, to)
 				fetch(t, from, to)
