@@ -15,7 +15,7 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// TestExactUpgrade has each build lead the other, whoever is elected: the first node that is
+// TestExactUpgrade has each build lead the other, after any election: the first node that is
 // upgraded can get its snapshot only from the release, and the first that is rolled back only from
 // the working tree's build.
 func TestExactUpgrade(t *testing.T) {
@@ -48,7 +48,7 @@ func TestExactUpgrade(t *testing.T) {
 }
 
 // takeLock takes a lock for "owner" and returns its fencing token. An attempt with an open outcome
-// is safe to repeat, as the token tells who holds the lock.
+// is safe to repeat, as only the holder gets a token.
 func takeLock(t *testing.T, n *node, key string) (fence int64) {
 	t.Helper()
 	client := n.resp[exact.name]
