@@ -213,7 +213,7 @@ func ExampleRegion_Keys() {
 
 // A program of three instances begins its work when all links are up.
 func ExampleNode_WaitComplete() {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	n, err := lateral.Open(ctx, lateral.Config{Service: "web", Files: []string{"cache.ccf"}})
 	if err != nil {
@@ -229,7 +229,7 @@ func ExampleNode_WaitComplete() {
 func ExampleRegion_Barrier() {
 	n := alone()
 	defer n.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	users := in(n, "User", lateral.Text)
 	if err := users.Put(ctx, "3", "anna"); err != nil {

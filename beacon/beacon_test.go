@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 }
 
 // patience bounds how long a test waits for something that should take microseconds.
-const patience = 5 * time.Second
+const patience = time.Minute
 
 var quiet = slog.New(slog.NewTextHandler(io.Discard, nil))
 

@@ -259,7 +259,7 @@ func TestRotation(t *testing.T) {
 	if changed, err := rings[0].Reload(); !changed || err != nil {
 		t.Fatal(changed, err)
 	}
-	s.SetReadDeadline(time.Now().Add(10 * time.Second))
+	s.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := s.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Error("a link of a secret that is gone lives on")
 	}

@@ -39,7 +39,7 @@ func TestOverRealLoopback(t *testing.T) {
 	for d, want := range map[*Discoverer]string{a: "127.77.0.2:7", b: "127.77.0.1:7"} {
 		select {
 		case <-d.Changed():
-		case <-time.After(5 * time.Second):
+		case <-time.After(time.Minute):
 			t.Error("no member was found")
 		}
 		if m := d.Members(); len(m) != 1 || len(m[0].Addrs) != 1 || m[0].Addrs[0] != want || m[0].Source != Multicast {

@@ -87,11 +87,12 @@ func TestPowerCut(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			after, acked := rand.IntN(60), -1
+			draw := rand.New(rand.NewPCG(uint64(trial), 0))
+			after, acked := draw.IntN(60), -1
 			for in := bufio.NewScanner(out); in.Scan(); {
 				if n, ok := strings.CutPrefix(in.Text(), "acknowledged "); ok {
 					if acked, _ = strconv.Atoi(n); acked == after {
-						time.AfterFunc(time.Duration(rand.IntN(20_000))*time.Microsecond, func() { cmd.Process.Kill() })
+						time.AfterFunc(time.Duration(draw.IntN(20_000))*time.Microsecond, func() { cmd.Process.Kill() })
 					}
 				}
 			}

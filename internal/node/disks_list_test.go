@@ -125,13 +125,14 @@ func TestScanOfWhatMoves(t *testing.T) {
 			all = append(all, key(i))
 			time.Sleep(time.Millisecond)
 		}
+		draw := rand.New(rand.NewPCG(1, 0))
 		for _, step := range []time.Duration{0, time.Millisecond, 7 * time.Millisecond, 20 * time.Second} {
 			pieces := 0
 			got := c.scanned("1", "Kept", func() {
 				pieces++
 				for range 5 {
-					c.put("1", "Kept", key(rand.IntN(n)), "newer")
-					c.get("1", "Kept", key(rand.IntN(n)))
+					c.put("1", "Kept", key(draw.IntN(n)), "newer")
+					c.get("1", "Kept", key(draw.IntN(n)))
 				}
 				time.Sleep(step)
 			})

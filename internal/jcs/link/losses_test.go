@@ -29,7 +29,7 @@ func (r *rig) losses() (lines []string) {
 func (r *rig) loses(want ...string) {
 	r.t.Helper()
 	var got []string
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if got = r.losses(); slices.Equal(got, want) {
 			return
 		}

@@ -5,7 +5,8 @@ package link
 import (
 	"net"
 	"testing"
-	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // accepted returns how much a connection receives while nothing is read.
@@ -29,12 +30,33 @@ func accepted(t *testing.T, wide bool) (n int) {
 	if wide {
 		widen(to)
 	}
+	raw, err := from.(*net.TCPConn).SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := raw.Control(func(fd uintptr) { n = fill(t, int(fd)) }); err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+// fill writes to a non-blocking socket until it stays full, and returns the bytes written. The
+// kernel decides that it is full: a write deadline would also pass while this process stalls.
+func fill(t *testing.T, fd int) (n int) {
+	const fullAfterMillis = 300
 	for b := make([]byte, 32<<10); n < 4<<20; {
-		from.SetWriteDeadline(time.Now().Add(300 * time.Millisecond))
-		k, err := from.Write(b)
-		if n += k; err != nil {
+		ready, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, fullAfterMillis)
+		if err == nil && ready == 0 {
 			break
 		}
+		written := 0
+		if err == nil {
+			written, err = unix.Write(fd, b)
+		}
+		if err != nil && err != unix.EINTR && err != unix.EAGAIN {
+			t.Fatal(err)
+		}
+		n += max(written, 0)
 	}
 	return n
 }
