@@ -156,6 +156,7 @@ func within(path string, roots ...string) bool {
 // TestDirection keeps the direction of imports: each package may be read, and
 // tested, without those above it.
 func TestDirection(t *testing.T) {
+	lab.Sequential(t)
 	for _, p := range packages(t) {
 		dir := p.dir()
 		if dir == "" || within(dir, "cmd", "benchmarks", "examples") {
@@ -177,6 +178,7 @@ func TestDirection(t *testing.T) {
 
 // TestForbiddenImports applies never to all code that ends up in a user's program.
 func TestForbiddenImports(t *testing.T) {
+	lab.Sequential(t)
 	for _, p := range packages(t) {
 		if within(p.dir(), "benchmarks", "examples", "test", "lateraltest", "internal/testutil", "internal/host/hosttest", "internal/mutant/mutanttest") {
 			continue
@@ -197,6 +199,7 @@ func TestForbiddenImports(t *testing.T) {
 
 // TestDaemonOnly keeps what is the program's out of the library.
 func TestDaemonOnly(t *testing.T) {
+	lab.Sequential(t)
 	for _, p := range packages(t) {
 		if p.ImportPath == "lateral/metrics" || p.ImportPath == "lateral/internal/service" || strings.HasPrefix(p.ImportPath, "lateral/cmd/") {
 			continue
@@ -247,6 +250,7 @@ func sources(t *testing.T, visit func(path string, f *ast.File, fset *token.File
 // one line, files are short enough to be read, functions fit a screen or two, and
 // nothing runs because a package was imported.
 func TestSourceFiles(t *testing.T) {
+	lab.Sequential(t)
 	sources(t, func(path string, f *ast.File, fset *token.FileSet) {
 		if len(f.Comments) == 0 || !strings.Contains(f.Comments[0].Text(), "SPDX-License-Identifier: Apache-2.0") &&
 			!strings.Contains(f.Comments[0].List[0].Text, "SPDX-License-Identifier: Apache-2.0") {
@@ -275,6 +279,7 @@ func TestSourceFiles(t *testing.T) {
 
 // TestPackageComments requires a comment for each package.
 func TestPackageComments(t *testing.T) {
+	lab.Sequential(t)
 	documented := map[string]bool{}
 	sources(t, func(path string, f *ast.File, _ *token.FileSet) {
 		dir := filepath.Dir(path)
@@ -292,6 +297,7 @@ func TestPackageComments(t *testing.T) {
 // TestSwitches keeps the environment variables of tests few and documented. What concerns
 // one package is a flag of its tests.
 func TestSwitches(t *testing.T) {
+	lab.Sequential(t)
 	guide, err := os.ReadFile("CONTRIBUTING.md")
 	if err != nil {
 		t.Fatal(err)

@@ -94,9 +94,8 @@ step_mutants() {
 
 # Random inputs, FUZZTIME for each target. Give a number: with a duration, fuzzing may fail at its own deadline.
 step_fuzz() {
-  GOFLAGS+=" -gcflags=all=-dwarf=false"
-  unoptimized github.com/valkey-io/valkey-go/... lateral/...
-  status=0
+  local dir target out status=0
+  unoptimized lateral/...
   for dir in $(git grep -l '^func Fuzz' '*_test.go' | xargs -n1 dirname | sort -u); do
     go test -c -vet=off -ldflags='-s -w' -fuzz . -o "$logs/fuzz.test" "./$dir"
     for target in $(sed -n 's/^func \(Fuzz[A-Za-z0-9_]*\).*/\1/p' "$dir"/*_test.go); do

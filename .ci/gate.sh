@@ -40,9 +40,12 @@ step_smoke() {
   return $status
 }
 
+# Without the packages that have one goroutine, or whose tests need real processes. Step processes has those.
 step_race() {
+  local packages
   seeded
-  with_race ./...
+  mapfile -t packages < <(go list ./... | grep -vE '^lateral/((test|benchmarks|packaging)(/.*)?|ccf|javaser|internal/(jcs|plot))$')
+  with_race "${packages[@]}"
 }
 
 step_lint() {

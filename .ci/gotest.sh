@@ -14,7 +14,7 @@ gotest() {
 # with_race ARGUMENT... is gotest under the race detector. Only the test binaries need cgo, not
 # the programs that they build.
 with_race() {
-  local flags=(-race -ldflags='-s -w' -gcflags=all=-dwarf=false -gcflags='github.com/valkey-io/valkey-go/...=-N -l -dwarf=false' -exec 'env CGO_ENABLED=0') crashed
+  local flags=(-race -exec 'env CGO_ENABLED=0') crashed
   CGO_ENABLED=1 gotest "${flags[@]}" "$@" && return
   # All timers of a synctest bubble share one context of the race detector (runtime/time.go),
   # which rarely crashes on the system stack. Such a package gets one more run, on one thread,

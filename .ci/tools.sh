@@ -10,7 +10,7 @@ use_toolchain() {
     rm -rf "$copy.partial"
     cp -r "$downloaded" "$copy.partial" && chmod -R u+w "$copy.partial" && mv "$copy.partial" "$copy" || return
   fi
-  GOFLAGS="$(go env GOFLAGS) -trimpath '-toolexec=env GOGC=400'"
+  GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false '-toolexec=env GOGC=400'"
   unset GOROOT LATERAL_FULL LATERAL_EXHAUSTIVE LATERAL_REQUIRE LATERAL_MUTANT
   export PATH=$copy/bin:$PATH GOTOOLCHAIN=local GOFLAGS CGO_ENABLED=0 GORACE=atexit_sleep_ms=0
   export MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
