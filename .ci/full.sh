@@ -1,9 +1,8 @@
 # Part of .ci/run: the steps of the full suite. They take long, or their verdict can change without
 # a commit: by real time, random input or a new advisory.
 
-full_foreground=(processes browser jcs peers clients drivers queues valkey packages systemd)
-full_background=(modules workflow gosec advisories cross exhaustive)
-full_last=(fuzz mutants)
+full_foreground=(exhaustive processes browser jcs peers clients drivers queues valkey packages systemd fuzz)
+full_background=(modules workflow gosec advisories cross mutants)
 
 # All tests that no other step has, under the race detector: a new package needs no entry here.
 step_processes() {
