@@ -25,15 +25,15 @@ step_peers() { real_processes; with_race ./benchmarks/compare; }
 step_clients() { real_processes; LATERAL_EXHAUSTIVE=1 with_race ./test/clients; }
 
 # The cache, session and lock drivers of frameworks.
-step_drivers() { real_processes; LATERAL_EXHAUSTIVE=1 gotest ./test/drivers; }
+step_drivers() { real_processes; LATERAL_EXHAUSTIVE=1 with_race ./test/drivers; }
 
 step_queues() { real_processes; named test/exact TestQueues; }
 
 step_valkey() { real_processes; gotest ./test/valkey; }
 
-step_packages() { real_processes; gotest ./packaging -skip '^(TestSystemd|TestUnit)$'; }
+step_packages() { real_processes; with_race ./packaging -skip '^(TestSystemd|TestUnit)$'; }
 
-step_systemd() { real_processes; named packaging TestSystemd TestUnit; }
+step_systemd() { real_processes; runner=with_race named packaging TestSystemd TestUnit; }
 
 # The unit tests with all their seeds and sizes, and new inputs for property tests.
 step_exhaustive() { LATERAL_EXHAUSTIVE=1 gotest ./...; }
@@ -50,10 +50,10 @@ step_modules() {
   go -C packaging/schema test -count=1 ./... # the test cache does not see files above a module
 }
 
+# actionlint also has shellcheck read the scripts in it.
 step_workflow() {
   go_tool actionlint
   "$tools/bin/actionlint" .github/workflows/*.yml
-  shellcheck --external-sources --check-sourced --severity=warning .ci/run
 }
 
 # The packages that read untrusted input.
@@ -77,7 +77,6 @@ step_advisories() {
     vulndb="file://$tools/vulndb"
   fi
   GOGC=400 go run "$govulncheck" -db "$vulndb" ./...
-  # shellcheck disable=SC2046 # a list of modules
   retracted=$(go list -m -u -f '{{if .Retracted}}{{.Path}} {{.Version}}: {{.Retracted}}{{end}}' $(go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}}{{end}}{{end}}' ./... | sort -u))
   none "retracted" "$retracted"
 }

@@ -23,7 +23,6 @@ with_race() {
   [ -n "$crashed" ] || return
   [ "$crashed" = "$(packages_with '"Action":"fail"')" ] || return
   none "failed before the crash" "$(results "$step" | grep ^fail)" || return
-  # shellcheck disable=SC2086 # a list of packages
   CGO_ENABLED=1 gotest "${flags[@]}" -cpu 1 $crashed
 }
 
@@ -33,12 +32,13 @@ packages_with() { sed -nE "/$1/"'s/.*"Package":"([^"]*)".*/\1/p' "$logs/$step.la
 real_processes() { export LATERAL_FULL=1 LATERAL_REQUIRE=1; }
 
 # named PACKAGE TEST... [-FLAG...] runs top-level tests, each of which must pass: one that was
-# renamed or is skipped would drop out of the gate unnoticed. $subtests selects among their subtests.
+# renamed or is skipped would drop out of the gate unnoticed. $subtests selects among their subtests,
+# and $runner may be with_race.
 named() {
   local package=$1 name names=()
   shift
   while [[ "${1:-}" == Test* ]]; do names+=("$1"); shift; done
-  gotest "./$package" -run "^($(IFS='|'; echo "${names[*]}"))\$${subtests:+/$subtests}" "$@" || return
+  "${runner:-gotest}" "./$package" -run "^($(IFS='|'; echo "${names[*]}"))\$${subtests:+/$subtests}" "$@" || return
   for name in "${names[@]}"; do
     passed "$package" "$name${subtests:+/$subtests}" || return
   done
