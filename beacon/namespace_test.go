@@ -56,7 +56,7 @@ func inNamespace(t *testing.T) bool {
 	if _, err := exec.LookPath("ip"); err != nil {
 		lab.Missing(t, "needs the ip command (iproute2)")
 	}
-	c := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=60s")
+	c := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=60s")
 	c.Env = append(os.Environ(), lab.Child+"="+asNamespace, noWait)
 	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	out, err := c.CombinedOutput()
@@ -66,6 +66,7 @@ func inNamespace(t *testing.T) bool {
 	if err != nil {
 		t.Fatalf("in the namespace: %v\n%s", err, out)
 	}
+	lab.SkipLikeChild(t, out)
 	return false
 }
 

@@ -50,6 +50,7 @@ func inside(t *testing.T) bool {
 	if err != nil {
 		t.Fatal(err)
 	}
+	lab.SkipLikeChild(t, out)
 	return false
 }
 

@@ -54,14 +54,10 @@ func Inside(t *testing.T, commands ...string) bool {
 	// Under the race detector a process dawdles for a second before it ends.
 	cmd.Env = append(os.Environ(), lab.Child+"="+t.Name(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	out, err := cmd.CombinedOutput()
-	switch text := string(out); {
-	case err != nil:
-		t.Errorf("in its namespace: %v\n%s", err, text)
-	case strings.Contains(text, "--- SKIP"):
-		t.Skipf("in its namespace:\n%s", text)
-	case !strings.Contains(text, "--- PASS: "+t.Name()):
-		t.Errorf("the test did not run in its namespace:\n%s", text)
+	if err != nil {
+		t.Fatalf("in its namespace: %v\n%s", err, out)
 	}
+	lab.SkipLikeChild(t, out)
 	return false
 }
 

@@ -3,6 +3,7 @@
 package lab
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -101,3 +102,15 @@ func Checkouts(t testing.TB) string {
 // Child is the environment variable by which a test binary tells a copy of itself what to do.
 // Each package defines its values. It is no switch for people.
 const Child = "LATERAL_TEST_CHILD"
+
+// SkipLikeChild takes the output of a child that has run this test with -test.v and succeeded.
+// Success alone is also the result of a test that was skipped, or not found.
+func SkipLikeChild(t testing.TB, output []byte) {
+	t.Helper()
+	if bytes.Contains(output, []byte("--- SKIP")) {
+		t.Skipf("in a child process:\n%s", output)
+	}
+	if !bytes.Contains(output, []byte("--- PASS: "+t.Name())) {
+		t.Errorf("the child process did not run the test:\n%s", output)
+	}
+}
