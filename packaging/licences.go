@@ -30,8 +30,9 @@ func linked(ctx context.Context, arch string) (*licences, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Not .Root: for a package that Go vendors, that is the directory of this module's copy of it.
 	c := exec.CommandContext(ctx, "go", "list", "-deps", "-f",
-		"{{if .Standard}}Go "+strings.TrimPrefix(toolchain, "go")+"\t{{.Root}}{{else if .Module.Main}}Lateral\t{{.Module.Dir}}{{else}}{{.Module.Path}} {{.Module.Version}}\t{{.Module.Dir}}{{end}}\t{{.Dir}}", "lateral/cmd/lateral")
+		"{{if .Standard}}Go "+strings.TrimPrefix(toolchain, "go")+"\t{{context.GOROOT}}{{else if .Module.Main}}Lateral\t{{.Module.Dir}}{{else}}{{.Module.Path}} {{.Module.Version}}\t{{.Module.Dir}}{{end}}\t{{.Dir}}", "lateral/cmd/lateral")
 	c.Env = building(toolchain, "linux", arch)
 	c.Stderr = os.Stderr
 	out, err := c.Output()
