@@ -43,6 +43,7 @@ var intended = []struct{ spec, why string }{
 	{"should Wait$", "expects that there are no replicas; peers are some"},
 	{"should HScan", "HSCAN answers with all at once"},
 	{"ConfigSet|ConfigRewrite|MinIdleConns", "CONFIG SET changes three keys"},
+	{"should Object$", "expects OBJECT FREQ to follow maxmemory-policy, which CONFIG SET does not change"},
 	{"Info cpu", "INFO has no such section"},
 	{"Conn TxPipeline", "uses SWAPDB"},
 	{"should Save", "waits for SAVE"},
@@ -100,8 +101,8 @@ func TestSuiteGoRedis(t *testing.T) {
 	for why, n := range counts {
 		t.Logf("%4d %s", n, why)
 	}
-	if counts["passed"] < 245 {
-		t.Errorf("%d specs passed; there were 245", counts["passed"])
+	if counts["passed"] < 390 {
+		t.Errorf("%d specs passed; there were 390", counts["passed"])
 	}
 }
 
