@@ -25,13 +25,17 @@ import (
 
 	"lateral/ccf/stock"
 	"lateral/internal/cli/loopback"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
 	"lateral/web"
 )
 
 var update = flag.Bool("update", false, "write what commands print into the scripts' golden files")
 
-func TestMain(m *testing.M) { program.Main(m, Main) }
+func TestMain(m *testing.M) {
+	lab.OverlapWaits()
+	program.Main(m, Main)
+}
 
 // TestScripts is the contract of the command line: testdata/*.txtar.
 func TestScripts(t *testing.T) {

@@ -16,9 +16,13 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	lab.OverlapWaits()
+	goleak.VerifyTestMain(m)
+}
 
 const t0 = 1_700_000_000_000
 

@@ -18,10 +18,12 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/node"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
 )
 
 func TestMain(m *testing.M) {
+	lab.OverlapWaits()
 	// valkey-go sleeps for a second at most after a connection that was refused, and ends.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/valkey-io/valkey-go.(*call).DelayDo.func1"))
 }

@@ -23,10 +23,14 @@ import (
 	"lateral/internal/exact"
 	"lateral/internal/node"
 	"lateral/internal/resp"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	lab.OverlapWaits()
+	goleak.VerifyTestMain(m)
+}
 
 // file is a ccf with a region of each kind. Rep and Ses are replicated, Ses with an
 // acknowledgement.

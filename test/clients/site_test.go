@@ -5,7 +5,6 @@
 package clients
 
 import (
-	"flag"
 	"fmt"
 	"net/netip"
 	"os"
@@ -37,8 +36,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
 		os.Exit(1)
 	}
-	flag.Parse()
-	flag.Set("test.parallel", "6") // they wait more than they work
+	lab.OverlapWaits()
 	code := m.Run()
 	os.RemoveAll(dir)
 	os.Exit(code)
