@@ -91,7 +91,8 @@ type Server struct {
 	// sentinels are the addresses of the Sentinels that were dialled: they must not get the
 	// credentials for the servers.
 	sentinels sync.Map
-	broken    atomic.Int64 // until when (ns since 1970) no requests are sent, after one was not answered
+	broken    atomic.Int64  // until when (ns since 1970) no requests are sent, after one was not answered
+	resumed   atomic.Uint64 // how often the server came back; changes only under mu
 
 	refused   atomic.Pointer[refusal] // nil: writes are accepted
 	replica   atomic.Bool             // the server at a single address has become a replica
@@ -257,7 +258,7 @@ func (s *Server) settle(masters []string) {
 		return
 	}
 	s.gaps++
-	s.broken.Store(0)
+	s.resume()
 	if s.why != "" {
 		s.c.Log.Info("remote tier: all masters tracked", "servers", strings.Join(masters, ","), "missing_for", time.Since(*since).Round(time.Millisecond))
 	}
@@ -338,15 +339,32 @@ func (s *Server) failed(err error) error {
 // rest suspends requests for a while.
 func (s *Server) rest() { s.broken.Store(time.Now().Add(s.c.Timeout / 2).UnixNano()) }
 
+// resume admits requests again when the server is back. The caller holds mu.
+func (s *Server) resume() {
+	s.resumed.Add(1)
+	s.broken.Store(0)
+}
+
+// timedOut suspends requests, unless the server came back while the request was under way:
+// its timeout then belongs to an outage that is over.
+func (s *Server) timedOut(resumedAtStart uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.resumed.Load() == resumedAtStart {
+		s.rest()
+	}
+}
+
 // errSlow is the cause of a context that ended because the server did not answer in time.
 var errSlow = errors.New("no answer in time")
 
 // within returns a context for a request to the server. end must be called after it.
 func (s *Server) within(ctx context.Context, d time.Duration) (_ context.Context, end func()) {
+	resumed := s.resumed.Load()
 	ctx, cancel := context.WithTimeoutCause(ctx, d, errSlow)
 	return ctx, func() {
 		if context.Cause(ctx) == errSlow {
-			s.rest()
+			s.timedOut(resumed)
 		}
 		cancel()
 	}

@@ -228,6 +228,25 @@ func TestSlow(t *testing.T) {
 	}
 }
 
+// TestTimeoutAfterReturn: a request that began during an outage and times out after it suspends
+// no requests. One that began afterwards does.
+func TestTimeoutAfterReturn(t *testing.T) {
+	s := Open(quick("127.0.0.1:1"))
+	_, end := s.within(t.Context(), 0)
+	s.mu.Lock()
+	s.resume()
+	s.mu.Unlock()
+	end()
+	if s.broken.Load() != 0 {
+		t.Error("requests are suspended for an outage that is over")
+	}
+	_, end = s.within(t.Context(), 0)
+	end()
+	if s.broken.Load() == 0 {
+		t.Error("requests are not suspended after a timeout")
+	}
+}
+
 // trackers returns the commands that kill the connections on which a server reports changes.
 func trackers(srv *redistest.Server) (kill []string) {
 	for line := range strings.Lines(srv.CLI("CLIENT", "LIST")) {
