@@ -25,7 +25,7 @@ step_demo() { go run ./cmd/lateral demo --once; }
 step_released() {
   real_processes
   go_tool apidiff
-  gotest ./test/released
+  gotest -failfast ./test/released # when the builds cannot talk, each test waits a minute
   none "skipped" "$(results released | grep ^skip)"
 }
 
