@@ -170,6 +170,9 @@ var (
 	ErrNotReplicated = errors.New("not replicated")
 	// ErrNotReady: regions of this node may still lack what its peers hold.
 	ErrNotReady = errors.New("not ready")
+	// ErrLoading: the region did not have the cluster's data in time, so nothing was done. It
+	// wraps ErrNotReady.
+	ErrLoading = fmt.Errorf("%w: the region is loading", ErrNotReady)
 	// ErrObserved: the region belongs to a cluster that this node only observes (ListenOnly),
 	// so it cannot be written to here.
 	ErrObserved = errors.New("only observed here")

@@ -273,11 +273,11 @@
 //
 //	> 4c 54 52 31                    "LTR1"
 //	> 01 00 00 00 de                 hello
-//	  {"version":7,"cluster":"default","id":"0000000000000001","node":"0000000000000100",
+//	  {"version":8,"cluster":"default","id":"0000000000000001","node":"0000000000000100",
 //	  "host":"h1","service":"admindaemon","endpoint":"LTCP","pid":9,"port":57461,
 //	  "receive":true,"dial":1,"now":946684800000,"age":1,"regions":[]}
 //	< 01 00 00 01 6e                 hello
-//	  {"version":7,"cluster":"default","group":"224.0.0.1:6780","id":"0000000000000002",
+//	  {"version":8,"cluster":"default","group":"224.0.0.1:6780","id":"0000000000000002",
 //	  "node":"0000000000000200","host":"h2","service":"groupware","endpoint":"LTCP","pid":7,"port":32768,
 //	  "seat":"memnet 10.0.0.2:32768","local":"10.0.0.2",
 //	  "receive":true,"dial":0,"now":946684800000,"age":1,"regions":[{"name":"User","mode":"invalidate"},

@@ -70,7 +70,7 @@ func (p *peer) sharedRegions() map[string]string {
 
 // Version of the protocol. A node can talk to all versions up to its own; unknown fields of a
 // hello are ignored.
-const Version = 7
+const Version = 8
 
 // leaseVersion is the first version with leases and holds.
 const leaseVersion = 2

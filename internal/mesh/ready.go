@@ -155,3 +155,8 @@ func (p *peer) owes(region string, since time.Time) bool {
 	heard := time.Unix(0, max(l.syncHeard.Load(), l.since.UnixNano(), since.UnixNano()))
 	return time.Since(heard) < readyPatience
 }
+
+// SyncProgress returns a number that grows while elements are compared or copied.
+func (m *Mesh) SyncProgress() uint64 {
+	return uint64(m.counters.syncBytesIn.Load() + m.counters.syncBytesOut.Load())
+}

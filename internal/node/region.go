@@ -36,6 +36,7 @@ type Region struct {
 	flights flights
 	votes   votes
 	absence atomic.Pointer[absence] // the last, if it may matter still
+	loaded  atomic.Bool             // see Loaded
 
 	shrink   time.Duration // between two passes of the shrinker
 	next     atomic.Int64  // ms, of the next pass
