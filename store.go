@@ -63,6 +63,14 @@ func (s *Store) Now() int64 { return s.n.Now() }
 // Ahead returns by how many ms the node's clock is ahead of the machine's, because that was set back.
 func (s *Store) Ahead() int64 { return s.n.Ahead() }
 
+// Loaded reports whether the region has the cluster's data at a time that Now has told lately.
+// Get, Len, Scan and Sample do not check that. It can become false again.
+func (s *Store) Loaded(now int64) bool { return s.b.Loaded(now) }
+
+// AwaitLoaded waits until the region is loaded, for a bounded time or until ctx ends. It fails
+// with cache.ErrLoading and the reason.
+func (s *Store) AwaitLoaded(ctx context.Context) error { return s.b.AwaitLoaded(ctx) }
+
 // Len counts the live elements in memory.
 func (s *Store) Len() int { return s.b.Len() }
 

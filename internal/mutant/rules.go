@@ -224,6 +224,14 @@ const (
 	VotersSpreadOverHosts Rule = "VotersSpreadOverHosts"
 )
 
+// RESP clients.
+const (
+	// A command waits until the regions that it uses are loaded.
+	CommandWaitsForLoad Rule = "CommandWaitsForLoad"
+	// Clients clear their caches when a region is no longer loaded.
+	UnloadedRegionClearsClientCaches Rule = "UnloadedRegionClearsClientCaches"
+)
+
 // Raft: witnesses.
 const (
 	// A witness keeps the entries that a lagging voter needs.

@@ -26,6 +26,13 @@ type Region interface {
 	// full.
 	Gone() (expired, evicted uint64)
 
+	// Loaded reports whether the region may answer clients, at a time that Now has returned
+	// recently. That may change at any time, in both directions.
+	Loaded(now int64) bool
+	// AwaitLoaded waits for that, for a bounded time or until ctx ends. The error is
+	// cache.ErrLoading with the reason.
+	AwaitLoaded(ctx context.Context) error
+
 	// Get looks in memory, at a time that Now has returned recently. The key may be changed
 	// when it returns.
 	Get(now int64, key string) (cache.Element, bool)

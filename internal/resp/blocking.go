@@ -45,7 +45,10 @@ func (c *client) block(r blockingRead) bool {
 			c.fail(err)
 			return true
 		}
-		w.places = append(w.places, p)
+		w.places, w.regions = append(w.places, p), addRegions(w.regions, p.r)
+	}
+	if r.destination != nil {
+		w.regions = addRegions(w.regions, c.at(r.destination).r)
 	}
 	c.waiter = w
 	c.f.waiters.add(w)
@@ -76,6 +79,10 @@ func (c *client) serveWaiters() {
 			return
 		}
 		for _, w := range queue {
+			if slices.ContainsFunc(w.regions, (*region).unloaded) { // the item may have been taken elsewhere
+				c.f.waiters.postponed.Store(true)
+				continue
+			}
 			w.agent.now = p.r.Now()
 			e, found := w.agent.get(p)
 			if !found {

@@ -65,6 +65,7 @@ type client struct {
 	ending   bool // close when the answers are written
 	silence  silence
 
+	load       loadState
 	tx         transaction
 	execing    bool     // EXEC or a script is carried out
 	script     *running // that script
@@ -192,6 +193,7 @@ func (c *client) exit() {
 // no other client waits.
 func (c *client) mayWait() {
 	c.exit()
+	c.load.checked = nil
 	if c.loop != nil {
 		c.loop.pass(c)
 		c.loop = nil
@@ -241,6 +243,11 @@ func (c *client) refuse(why string) {
 func (c *client) fail(err error) {
 	if errors.Is(err, cache.ErrTooLarge) {
 		c.f.count.over.Add(1)
+	}
+	if errors.Is(err, cache.ErrLoading) {
+		c.f.logLoading(err)
+		c.out.Error(errLoading)
+		return
 	}
 	code := "ERR "
 	switch {

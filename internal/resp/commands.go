@@ -72,15 +72,15 @@ var keyCommands = []command{
 	{"PERSIST", 2, modify, 1, 1, 1, "key", "takes a lifetime back; the region's own remains", (*client).runPersist},
 	{"RENAME", 3, atomically, 1, 2, 1, "key new", "moves a value; peers receive a write and a removal", (*client).runRename},
 	{"RENAMENX", 3, atomically, 1, 2, 1, "key new", "the same if nothing is there", (*client).runRenameNX},
-	{"COPY", -3, atomically, 1, 2, 1, "source destination [DB n] [REPLACE]", "copies a value with its lifetime", (*client).runCopy},
-	{"MOVE", 3, atomically, 1, 1, 1, "key database", "moves a key to another database", (*client).runMove},
+	{"COPY", -3, atomically | otherDatabases, 1, 2, 1, "source destination [DB n] [REPLACE]", "copies a value with its lifetime", (*client).runCopy},
+	{"MOVE", 3, atomically | otherDatabases, 1, 1, 1, "key database", "moves a key to another database", (*client).runMove},
 	{"OBJECT", -2, readonly | reads | gated | parent | moreKeys, 0, 0, 0, "ENCODING|IDLETIME|REFCOUNT|FREQ key", "how a value is held", (*client).runObject},
 	{"KEYS", 2, readonly | gated | long, 0, 0, 0, "pattern", "the keys that this node holds, in memory or on disk", (*client).runKeys},
 	{"SCAN", -2, readonly | gated | long, 0, 0, 0, "cursor [MATCH pattern] [COUNT n] [TYPE type]", "the same in pieces; each piece looks at the whole region", (*client).runScan},
 	{"RANDOMKEY", 1, readonly | gated | long, 0, 0, 0, "", "any key", (*client).runRandomKey},
 	{"DBSIZE", 1, readonly | gated | long, 0, 0, 0, "", "how many keys this node holds in memory", (*client).runDBSize},
 	{"FLUSHDB", -1, write | alone | long, 0, 0, 0, "[ASYNC|SYNC]", "clears the region that the database is mapped to, everywhere; keys with a mapped prefix stay", (*client).runFlushDB},
-	{"FLUSHALL", -1, write | alone | long, 0, 0, 0, "[ASYNC|SYNC]", "clears all mapped regions, everywhere", (*client).runFlushAll},
+	{"FLUSHALL", -1, write | alone | long | otherDatabases, 0, 0, 0, "[ASYNC|SYNC]", "clears all mapped regions, everywhere", (*client).runFlushAll},
 }
 
 var hashCommands = []command{
@@ -110,7 +110,7 @@ var javaCommands = []command{
 
 var txCommands = []command{
 	{"MULTI", 1, txControl, 0, 0, 0, "", "begins a transaction", (*client).runMulti},
-	{"EXEC", 1, txControl, 0, 0, 0, "", "carries it out while no other client of this node touches data", (*client).runExec},
+	{"EXEC", 1, txControl | executes, 0, 0, 0, "", "carries it out while no other client of this node touches data", (*client).runExec},
 	{"DISCARD", 1, txControl, 0, 0, 0, "", "ends it", (*client).runDiscard},
 	{"WATCH", -2, txControl | gated, 1, -1, 1, "key [key …]", "lets EXEC fail if a key changes, by a peer too", (*client).runWatch},
 	{"UNWATCH", 1, 0, 0, 0, 0, "", "forgets what is watched", (*client).runUnwatch},
@@ -134,7 +134,7 @@ var messageCommands = []command{
 }
 
 var serviceCommands = []command{
-	{"PING", -1, listening, 0, 0, 0, "[message]", "PONG", (*client).runPing},
+	{"PING", -1, listening | probe, 0, 0, 0, "[message]", "PONG", (*client).runPing},
 	{"ECHO", 2, 0, 0, 0, 0, "message", "the message", (*client).runEcho},
 	{"HELLO", -1, noAuth, 0, 0, 0, "[2|3 [AUTH user password] [SETNAME name]]", "chooses the protocol", (*client).runHello},
 	{"AUTH", -2, noAuth, 0, 0, 0, "[user] password", "lets a client in, as default or as reader, who changes nothing", (*client).runAuth},

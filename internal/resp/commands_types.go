@@ -85,8 +85,8 @@ var listCommands = []command{
 	{"LINSERT", 5, modify, 1, 1, 1, "key BEFORE|AFTER pivot item", "adds an item next to another", (*client).runLInsert},
 	{"LREM", 4, modify, 1, 1, 1, "key count item", "removes items by value", (*client).runLRem},
 	{"LTRIM", 4, modify, 1, 1, 1, "key start stop", "removes all items outside a range", (*client).runLTrim},
-	{"SORT", -2, atomically | moreKeys, 1, 1, 1, "key [BY pattern] [LIMIT offset count] [GET pattern …] [ASC|DESC] [ALPHA] [STORE destination]", "sorts a list, a set or a sorted set", (*client).runSort},
-	{"SORT_RO", -2, look, 1, 1, 1, "key [BY pattern] [LIMIT offset count] [GET pattern …] [ASC|DESC] [ALPHA]", "SORT without STORE", (*client).runSort},
+	{"SORT", -2, atomically | moreKeys | indirect, 1, 1, 1, "key [BY pattern] [LIMIT offset count] [GET pattern …] [ASC|DESC] [ALPHA] [STORE destination]", "sorts a list, a set or a sorted set", (*client).runSort},
+	{"SORT_RO", -2, look | indirect, 1, 1, 1, "key [BY pattern] [LIMIT offset count] [GET pattern …] [ASC|DESC] [ALPHA]", "SORT without STORE", (*client).runSort},
 }
 
 var bitmapCommands = []command{

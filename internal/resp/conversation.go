@@ -182,7 +182,7 @@ func (c *client) answer() bool {
 // look one up. more is false if there are no others.
 func (c *client) ahead() (more bool, err error) {
 	c.batch = c.batch[:0]
-	c.keys, c.repeated = c.keys[:0], nil
+	c.keys, c.repeated, c.load.checked = c.keys[:0], nil, nil
 	for len(c.batch) < maxBatch {
 		args, ok, err := c.in.Next()
 		if err != nil || !ok {

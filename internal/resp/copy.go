@@ -76,6 +76,19 @@ func (c *client) runMove(args [][]byte) {
 	}
 }
 
+// destination returns the database that a MOVE or a COPY names, or nil, and the key there.
+func (c *client) destination(args [][]byte) (db *database, key []byte) {
+	if isWord(args[0], "move") {
+		return c.f.numbered(args[2]), args[1]
+	}
+	for i := 3; i+1 < len(args); i++ {
+		if isWord(args[i], "db") {
+			db = c.f.numbered(args[i+1])
+		}
+	}
+	return db, args[2]
+}
+
 // inDatabase returns the place of a key in another database.
 func (c *client) inDatabase(index, key []byte) (place, bool) {
 	db, lost := c.db, c.lost

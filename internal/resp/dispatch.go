@@ -77,6 +77,9 @@ func (c *client) carryOut(cmd *command, args [][]byte) {
 	if c.f.paused.Load() != nil {
 		c.stand(cmd)
 	}
+	if !c.admit(cmd, args) {
+		return
+	}
 	if cmd.flags&reads != 0 && !c.fetch(cmd, args) {
 		c.overFetched()
 		return
@@ -90,8 +93,7 @@ func (c *client) carryOut(cmd *command, args [][]byte) {
 	}
 	switch {
 	case cmd.flags&scripted != 0:
-		c.exit()
-		cmd.run(c, args)
+		from = c.runScripted(cmd, args)
 	case cmd.flags&gated != 0:
 		if c.inside && cmd != c.repeated && cmd.flags&write != 0 { // the commands before may have been slow
 			c.now = c.db.base.Now()

@@ -14,6 +14,8 @@
 // which makes pipelining cheap. table.go says of each command where its keys are and how it is
 // carried out:
 //
+//   - It waits until the regions that it uses are loaded, outside the event loop and the gate,
+//     and is answered with LOADING if they are not in time (loading.go).
 //   - If the region's settings allow it, keys that are not in memory are fetched first
 //     from disks, remote tiers or peers (fetch).
 //   - The command runs while it holds the gate: shared, or exclusively if it is atomic

@@ -134,6 +134,9 @@ func (c *client) forward(cmd *command, args [][]byte) (taken bool) {
 	if c.f.paused.Load() != nil {
 		c.stand(cmd)
 	}
+	if !c.admit(cmd, args) {
+		return true
+	}
 	size := sizeOf(args)
 	if s.other || cmd.flags&txControl != 0 || s.exact != c.forwarded.to || c.forwarded.bytes+size > maxForwarded {
 		c.sendForwarded()
@@ -207,13 +210,10 @@ func (c *client) forwardWatch(r *region, args [][]byte) {
 	reply, err := c.callLeader(r, []unit{{commands: [][][]byte{fresh}}})
 	versions := valuecodec.Reader{Rest: readOutcome(&reply).answer}
 	for _, key := range fresh[1:] {
-		was := state{stamp: versions.Stamp()}
-		if err != nil {
-			was.stamp.Time = 1 // no key has it, so EXEC fails
-		}
-		c.tx.watched[c.at(key).keep()] = was
+		c.tx.watched[c.at(key).keep()] = state{stamp: versions.Stamp()}
 	}
 	if err != nil {
+		c.tx.watchFailed(c.at(fresh[1]).keep())
 		c.out.B = c.out.B[:from]
 		c.fail(err)
 	}

@@ -49,6 +49,7 @@ type Front struct {
 	reset         atomic.Pointer[cache.RespStatus] // at the last CONFIG RESETSTAT
 	unmapped      unmapped
 	foreignLogged atomic.Int64 // when, in ns since 1970
+	loadingLogged atomic.Int64 // the same
 	nonce         uint64       // distinguishes this listener from others of the node
 
 	failed func(text string) // count.failed, bound once for all clients
@@ -61,6 +62,7 @@ type region struct {
 	mapping    []byte        // of an exact region, for its leader; see encodeMapping
 	memory     *Memory       // may be nil
 	followed   sync.Once     // see followWrites
+	wasLoaded  atomic.Bool   // it may have answered since client caches were last cleared for it
 	number     int
 	acks, asks bool
 	waits      bool

@@ -117,7 +117,12 @@ var infoSections = []struct {
 		line("maxmemory_policy", "noeviction")
 	}},
 	{"Persistence", func(f *Front, line func(string, any)) {
-		line("loading", 0)
+		if why := f.whyLoading(); why != nil {
+			line("loading", 1)
+			line("lateral_loading_reason", strings.Join(strings.Fields(why.Error()), " "))
+		} else {
+			line("loading", 0)
+		}
 		line("rdb_bgsave_in_progress", 0)
 		line("aof_enabled", 0)
 	}},

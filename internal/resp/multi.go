@@ -132,6 +132,14 @@ func (c *client) runExec(args [][]byte) {
 	}
 }
 
+// watchFailed makes the next EXEC fail as if a key had changed.
+func (tx *transaction) watchFailed(p place) {
+	if tx.watched == nil {
+		tx.watched = map[place]state{}
+	}
+	tx.watched[p] = state{stamp: cache.Stamp{Time: 1}} // no key has it
+}
+
 // changed reports whether a watched key has changed.
 func (tx *transaction) changed() bool {
 	for p, s := range tx.watched {

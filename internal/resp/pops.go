@@ -141,7 +141,7 @@ func (c *client) runLMove(args [][]byte) {
 		}
 		rest = rest[2:]
 	}
-	r := blockingRead{keys: args[1:2], kind: collection.List, blocks: len(rest) > 0, try: func(c *client, key []byte) bool {
+	r := blockingRead{keys: args[1:2], destination: args[2], kind: collection.List, blocks: len(rest) > 0, try: func(c *client, key []byte) bool {
 		return c.moveItem(key, args[2], from, to)
 	}}
 	if ok && r.blocks {

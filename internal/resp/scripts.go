@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -111,6 +112,8 @@ type running struct {
 	seen    map[place]cache.Stamp // versions of what has been read and not yet written; zero: the key was absent
 	wrote   atomic.Bool
 	restart bool
+	db      *database // the client's, whose regions were loaded when the script began
+	nested  bool      // in a transaction
 
 	slow, done chan struct{} // closed when the script is slow, and when it has ended
 }
@@ -194,6 +197,8 @@ func (r *running) Call(args [][]byte) []byte {
 		c.fail(errCrossRegion)
 	case c.lost != "" && cmd.touches():
 		c.out.Error(c.lost)
+	case r.meetsUnloaded(cmd, args):
+		c.out.Error(errLoading)
 	default:
 		if c.track.on {
 			c.track.before(c, cmd, args)
@@ -201,6 +206,49 @@ func (r *running) Call(args [][]byte) []byte {
 		cmd.run(c, args)
 	}
 	return c.out.B
+}
+
+// meetsUnloaded reports whether a command needs a region of another database that is not loaded.
+// A script cannot wait, as it holds the gate. If it has written nothing it is cancelled, and starts
+// again when the region is loaded.
+func (r *running) meetsUnloaded(cmd *command, args [][]byte) bool {
+	c := r.c
+	if c.f.executor != nil || !cmd.touches() {
+		return false
+	}
+	if c.db == r.db && cmd.flags&otherDatabases == 0 {
+		return false
+	}
+	for _, used := range c.regionsUsed(nil, cmd, args) {
+		if slices.Contains(r.db.regions, used) || !used.unloaded() {
+			continue
+		}
+		if !r.nested && !r.wrote.Load() {
+			c.load.forScript = used
+			r.run.Cancel(cache.ErrLoading)
+		}
+		return true
+	}
+	return false
+}
+
+// runScripted carries out a script outside a transaction, and returns where its answer begins.
+func (c *client) runScripted(cmd *command, args [][]byte) (from int) {
+	c.exit()
+	for range maxTries {
+		from = len(c.out.B)
+		cmd.run(c, args)
+		missing := c.load.forScript
+		if missing == nil {
+			return from
+		}
+		c.load.forScript, c.out.B = nil, c.out.B[:from]
+		if !c.awaitLoaded(addRegions(c.regionsUsed(nil, cmd, args), missing)) {
+			return len(c.out.B)
+		}
+	}
+	c.out.Error(errLoading)
+	return len(c.out.B)
 }
 
 func (c *client) runEval(args [][]byte)      { c.eval(args, false, true) }
@@ -241,7 +289,7 @@ func (c *client) eval(args [][]byte, readonly, text bool) {
 
 // once runs a script. It returns false if the script has to start again.
 func (c *client) once(sc *script.Script, keys, argv [][]byte, readonly bool) bool {
-	r := &running{c: c, readonly: readonly || sc.ReadOnly, seen: map[place]cache.Stamp{}, slow: make(chan struct{}), done: make(chan struct{})}
+	r := &running{c: c, db: c.db, nested: c.execing, readonly: readonly || sc.ReadOnly, seen: map[place]cache.Stamp{}, slow: make(chan struct{}), done: make(chan struct{})}
 	r.run = sc.Prepare(context.WithoutCancel(c.ctx), r, keys, argv)
 	if !c.execing {
 		c.lock()

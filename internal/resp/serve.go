@@ -86,6 +86,7 @@ func (f *Front) Run(ctx context.Context, listeners ...net.Listener) error {
 	g.Go(func() error { <-ctx.Done(); f.loops.close(); return nil })
 	g.Go(func() error { return f.watchers.run(ctx) })
 	g.Go(func() error { return f.tend(ctx) })
+	g.Go(func() error { return f.followLoading(ctx) })
 	for _, ln := range listeners {
 		g.Go(func() error { <-ctx.Done(); ln.Close(); return nil })
 		g.Go(func() error {

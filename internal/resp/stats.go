@@ -17,7 +17,7 @@ type counts struct {
 }
 
 // codes are the first words of our errors.
-var codes = []string{"ERR", "EXECABORT", "NOAUTH", "NOPERM", "NOPROTO", "NOREPLICAS", "NOSCRIPT", "NOTBUSY", "READONLY", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
+var codes = []string{"ERR", "EXECABORT", "LOADING", "NOAUTH", "NOPERM", "NOPROTO", "NOREPLICAS", "NOSCRIPT", "NOTBUSY", "READONLY", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
 
 // Names for commands and errors that have no counter of their own.
 const (

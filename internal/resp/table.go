@@ -28,21 +28,25 @@ type command struct {
 type flag uint32
 
 const (
-	readonly  flag = 1 << iota // changes nothing
-	write                      // may change data
-	reads                      // looks at its keys: what memory lacks is fetched first
-	tracked                    // what it reads may be cached by a client that tracks keys
-	gated                      // touches data: holds the gate
-	alone                      // atomic over several keys
-	noAuth                     // allowed before AUTH
-	listening                  // allowed for subscribers of RESP2
-	txControl                  // carried out immediately between MULTI and EXEC
-	noMulti                    // refused there
-	long                       // looks at a whole region, or more
-	scripted                   // runs a script, which takes the gate itself
-	parent                     // has subcommands, whose names begin args
-	moreKeys                   // has keys whose positions depend on other arguments, see otherKeys
-	oneEdit                    // touches data by one client.edit of its first argument, see series
+	readonly       flag = 1 << iota // changes nothing
+	write                           // may change data
+	reads                           // looks at its keys: what memory lacks is fetched first
+	tracked                         // what it reads may be cached by a client that tracks keys
+	gated                           // touches data: holds the gate
+	alone                           // atomic over several keys
+	noAuth                          // allowed before AUTH
+	listening                       // allowed for subscribers of RESP2
+	txControl                       // carried out immediately between MULTI and EXEC
+	noMulti                         // refused there
+	long                            // looks at a whole region, or more
+	scripted                        // runs a script, which takes the gate itself
+	parent                          // has subcommands, whose names begin args
+	moreKeys                        // has keys whose positions depend on other arguments, see otherKeys
+	oneEdit                         // touches data by one client.edit of its first argument, see series
+	otherDatabases                  // may use regions of a database that is not selected
+	indirect                        // reads keys whose names it computes
+	executes                        // runs the queued commands
+	probe                           // tells clients whether data is served, so it waits for the selected database
 )
 
 const (

@@ -236,6 +236,22 @@ func (t *tracking) flush() {
 	}
 }
 
+// flushRegion tells all clients to clear their caches, if one may hold a key of a region.
+func (t *tracking) flushRegion(r *region) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	cached := len(t.prefix) > 0
+	for p := range t.keys {
+		if p.r == r {
+			cached = true
+			break
+		}
+	}
+	if cached {
+		t.flush()
+	}
+}
+
 // invalidated is the channel on which clients of RESP2 receive invalidations.
 const invalidated = "__redis__:invalidate"
 

@@ -15,17 +15,19 @@ import (
 
 // A blockingRead is a command that answers from the first of its keys that has something.
 type blockingRead struct {
-	keys    [][]byte
-	kind    collection.Kind
-	blocks  bool          // it waits if none has
-	timeout time.Duration // 0: for ever
-	try     func(c *client, key []byte) (answered bool)
+	keys        [][]byte
+	destination []byte // the key to which it moves the item, or nil
+	kind        collection.Kind
+	blocks      bool          // it waits if none has
+	timeout     time.Duration // 0: for ever
+	try         func(c *client, key []byte) (answered bool)
 }
 
 // A waiter is a blocked read.
 type waiter struct {
 	blockingRead
-	places []place
+	places  []place
+	regions []*region // that it reads or writes
 	// agent stands in for the client when another goroutine carries out the read. It is used
 	// under the exclusive gate, and by the client after served is closed.
 	agent  *client
@@ -34,9 +36,10 @@ type waiter struct {
 
 // waiters are the blocked reads of all clients.
 type waiters struct {
-	count atomic.Int64  // so that writers pay one load while there are none
-	due   atomic.Bool   // ready is not empty
-	wake  chan struct{} // has any blocked client serve the ready keys; room for one
+	count     atomic.Int64  // so that writers pay one load while there are none
+	due       atomic.Bool   // ready is not empty
+	wake      chan struct{} // has any blocked client serve the ready keys; room for one
+	postponed atomic.Bool   // a read was not tried, as one of its regions was not loaded
 
 	mu    sync.Mutex          // guards the fields below; no other lock is taken under it
 	byKey map[place][]*waiter // in the order of arrival
@@ -100,13 +103,26 @@ func (ws *waiters) heard(r *region, events []cache.Event) {
 		case cache.Written:
 			ws.written(place{r, e.Element.Key})
 		case cache.Missed:
-			ws.mu.Lock()
-			ws.ready = slices.AppendSeq(ws.ready[:0], maps.Keys(ws.byKey))
-			ws.due.Store(true)
-			ws.mu.Unlock()
+			ws.allReady()
 		}
 	}
 	ws.wakeIfDue()
+}
+
+// allReady has every blocked read tried again.
+func (ws *waiters) allReady() {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.ready = slices.AppendSeq(ws.ready[:0], maps.Keys(ws.byKey))
+	ws.due.Store(true)
+}
+
+func (ws *waiters) retryPostponed() {
+	postponed := ws.postponed.Swap(false)
+	if postponed {
+		ws.allReady()
+		ws.wakeIfDue()
+	}
 }
 
 func (ws *waiters) wakeIfDue() {

@@ -66,6 +66,8 @@ var Proofs = []Test{
 	{mutant.ForgottenRemovalsDropRestored, "internal/node", "TestLastIsDoubted"},
 	{mutant.KeyRemovalCutsOlderMembers, "internal/region", "TestConcurrentChangesOfASet"},
 	{mutant.CollectionsSyncBothWays, "internal/converge", "TestCollectionsGoBothWays"},
+	{mutant.CommandWaitsForLoad, "internal/resp", "TestLoadingRefusesWhatUsesTheRegion"},
+	{mutant.UnloadedRegionClearsClientCaches, "internal/resp", "TestUnloadedRegionClearsClientCaches"},
 	{mutant.HashRemovalTakesConcurrentFields, "fields", "TestJoin"},
 }
 
