@@ -169,6 +169,8 @@ type LinkStatus struct {
 	Differ   map[string]string `json:"differ,omitempty"`
 	Skew     time.Duration     `json:"skew_ns"` // its clock minus ours, at most
 	Siblings []Sibling         `json:"siblings,omitempty"`
+	// Differences are the settings that have another value at the peer.
+	Differences []SettingDifference `json:"differences,omitempty"`
 }
 
 // A Sibling is another endpoint of a linked peer's process: members of its group must find it
@@ -228,7 +230,8 @@ type MissingLink struct {
 	Reason string `json:"reason"`
 }
 
-// MeshStatus says whether the mesh is complete, for every service that was asked.
+// MeshStatus says whether the mesh is complete, for every service that was asked: no link is
+// missing, and there is no fault.
 type MeshStatus struct {
 	Complete bool          `json:"complete"`
 	Expected int           `json:"expected"` // links that members of the same group should have
@@ -236,6 +239,7 @@ type MeshStatus struct {
 	Nodes    int           `json:"nodes"` // processes known
 	Links    []LinkStatus  `json:"links"`
 	Missing  []MissingLink `json:"missing"`
+	Faults   []Fault       `json:"faults,omitempty"`
 	Notes    []string      `json:"notes,omitempty"`
 }
 
@@ -261,6 +265,8 @@ type RegionStatus struct {
 	Ready       bool     `json:"ready"`             // it has all that peers held when they were first linked
 	Unready     string   `json:"unready,omitempty"` // why not
 	Stats       Stats    `json:"stats"`
+	// Unwritable says why every write fails now, such as for lack of replicas or of a majority.
+	Unwritable string `json:"unwritable,omitempty"`
 
 	// Of an invalidated region: how stale served elements can be at most, whichever link fails
 	// (LinkTimeout + StaleMax), and at present. 0 if it is strict, or not served from memory.

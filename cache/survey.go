@@ -30,6 +30,8 @@ type Surveyed struct {
 	Regions    map[string]string   `json:"regions,omitempty"`    // name → mode
 	// Skew is how far the clocks of linked members are ahead of its own, by id.
 	Skew map[string]time.Duration `json:"skew_ns,omitempty"`
+	// Faults are those of its own MeshStatus.
+	Faults []Fault `json:"faults,omitempty"`
 }
 
 // A SurveyedInterface is a network interface that a member uses for its group.

@@ -47,6 +47,9 @@ type Config struct {
 	// OnDemand are regions that no file declares and that do not have the settings of Default.
 	// A node creates one when it is first named, locally or by a peer. Parse leaves it empty.
 	OnDemand []Region `json:"-"`
+	// Databases is the map of a node that serves Redis clients, which its peers compare with
+	// theirs. Parse leaves it empty.
+	Databases []Database `json:"-"`
 
 	errs   Errors
 	blocks []*block // every group of attributes, with its effective values

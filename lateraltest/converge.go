@@ -43,7 +43,7 @@ func (c *Cluster) unlike(ctx context.Context) string {
 	nodes := c.running()
 	for _, n := range nodes {
 		st := n.Mesh()
-		if !st.Complete || st.Nodes != len(nodes) {
+		if len(st.Missing) > 0 || st.Nodes != len(nodes) {
 			return fmt.Sprintf("the mesh is not complete: %d of %d nodes, %d of %d links", st.Nodes, len(nodes), st.Present, st.Expected)
 		}
 	}

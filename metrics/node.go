@@ -25,10 +25,20 @@ var nodeFamilies = []family[view]{
 	gauge("start_time_seconds", "When the node started, in seconds since 1970.", most, func(v *view) float64 { return unix(v.Started) }),
 	gauge("config_warnings", "Remarks on the ccf files (lateral config check).", sum, func(v *view) float64 { return float64(len(v.Warnings)) }),
 	yes("ready", "1 if the node is ready for traffic (GET /readyz).", func(v *view) bool { return len(v.reasons) == 0 }),
-	yes("mesh_complete", "1 if every link between all members that are known is up, at both ends.", func(v *view) bool { return v.mesh.Complete }),
+	yes("mesh_complete", "1 if every link between all members that are known is up, at both ends, no setting that changes answers differs, and every region takes writes.", func(v *view) bool { return v.mesh.Complete }),
+	gauge("mesh_settings_differing", "Settings that differ at a linked peer and change answers; lateral mesh names their lines.", sum, differingSettings),
 	gauge("mesh_links_expected", "Links that members of the same groups should have, of all members.", sum, func(v *view) float64 { return float64(v.mesh.Expected) }),
 	gauge("mesh_links_present", "Links of mesh_links_expected that are up at both ends.", sum, func(v *view) float64 { return float64(v.mesh.Present) }),
 	gauge("mesh_nodes", "Processes that are known, this one included; 0 without any endpoint.", sum, func(v *view) float64 { return float64(v.mesh.Nodes) }),
+}
+
+func differingSettings(v *view) (n float64) {
+	for _, f := range v.mesh.Faults {
+		if f.Kind == cache.FaultSettings {
+			n++
+		}
+	}
+	return n
 }
 
 // A why is the number of reasons with one name.

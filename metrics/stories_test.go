@@ -142,6 +142,31 @@ var stories = map[string]func(w *watch, dir string){
 		w.pass(7 * time.Minute)
 		w.alarms("LateralNotReady", "LateralPropagationSlow", "LateralStale") // removals arrive later than StaleMax
 	},
+	"no replica for Acks": func(w *watch, _ string) {
+		w.start(1, sessions+".Acks=1")
+		w.pass(3 * time.Minute)
+		w.alarms("LateralMeshIncomplete", "LateralRegionUnwritable")
+		w.start(2, sessions+".Acks=1")
+		w.pass(2 * time.Minute)
+		w.alarms()
+	},
+	"a smaller limit on one host": func(w *watch, _ string) {
+		w.start(1)
+		w.start(2, sessions+".MaxObjects=99999")
+		w.pass(17 * time.Minute)
+		w.alarms("LateralMeshIncomplete", "LateralSettingsDiffer")
+	},
+	"a voter of an exact region is cut off": func(w *watch, _ string) {
+		for host := range byte(3) {
+			w.start(host+1, "jcs.region.Locks.cacheattributes.Mode=exact", ".MemberTimeout=1h", user+".StaleMax=1h")
+		}
+		w.pass(2 * time.Minute)
+		w.alarms()
+		w.net.Partition(addr(1), addr(3))
+		w.net.Partition(addr(2), addr(3))
+		w.pass(7 * time.Minute)
+		w.alarms("LateralMeshIncomplete", "LateralExactVoterMissing", "LateralExactUnavailable")
+	},
 	"too small, and open": func(w *watch, _ string) {
 		w.start(1, sessions+".MaxObjects=5")
 		w.pass(65 * time.Minute)

@@ -17,7 +17,7 @@ import (
 //	Look: func(context.Context) web.View { return web.NodeView(n.Status(), n.Mesh()) }
 func NodeView(st cache.Status, m cache.MeshStatus) View {
 	v := View{Now: st.Now.UTC(), Host: st.Host, Service: st.Service, Version: st.Version, Complete: m.Complete, Expected: m.Expected, Present: m.Present, Nodes: m.Nodes,
-		Warnings: []Warning{}, Grids: []Grid{}, Missing: []MissingView{}, Java: []JavaView{}, Losses: []LossView{}, Disputes: []DisputeView{}, Hosts: []HostView{}, Regions: []RegionView{}, Stable: []string{}}
+		Warnings: FaultWarnings(m.Faults), Grids: []Grid{}, Missing: []MissingView{}, Java: []JavaView{}, Losses: []LossView{}, Disputes: []DisputeView{}, Hosts: []HostView{}, Regions: []RegionView{}, Stable: []string{}}
 	v.AddJava(&st)
 	for _, l := range m.Missing {
 		v.Missing = append(v.Missing, MissingView{From: partyText(l.From), To: partyText(l.To), Reason: l.Reason, Remedy: "lateral doctor, on both hosts"})
@@ -44,6 +44,15 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 		v.Regions = append(v.Regions, NodeRegion(&st, &st.Regions[i]))
 	}
 	return v
+}
+
+// FaultWarnings returns the warnings of a View for the faults of a mesh.
+func FaultWarnings(faults []cache.Fault) []Warning {
+	list := []Warning{}
+	for _, f := range faults {
+		list = append(list, Warning{Kind: WarnFault, Text: f.Text})
+	}
+	return list
 }
 
 // NodeRegion returns one region for NodeView.

@@ -39,6 +39,7 @@ const (
 	WarnSecret   = "secret"   // any host that reaches an endpoint may join
 	WarnLoopback = "loopback" // there is no secret, but only this machine can connect
 	WarnNote     = "note"
+	WarnFault    = "fault" // a cache.Fault: the mesh is not complete
 )
 
 // A Warning is shown above everything else.

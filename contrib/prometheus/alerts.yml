@@ -29,7 +29,39 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} sees an incomplete mesh"
-          description: "A link that should be up is not. lateral mesh on a host says which and why."
+          description: "A link is down, a setting differs, or a region takes no writes. lateral mesh on a host says which and why."
+
+      - alert: LateralRegionUnwritable
+        expr: lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.region }} of {{ $labels.instance }} takes no writes"
+          description: "Fewer replicas are linked than Acks demands, or a change of its mode is not finished. lateral mesh says which."
+
+      - alert: LateralExactUnavailable
+        expr: lateral_exact_available == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The exact region {{ $labels.region }} of {{ $labels.instance }} has no majority"
+          description: "Its commands are refused. lateral mesh names the missing voters."
+
+      - alert: LateralExactVoterMissing
+        expr: lateral_exact_voters_missing > 0 and lateral_exact_available == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The exact region {{ $labels.region }} of {{ $labels.instance }} lacks {{ $value }} voters"
+          description: "It works, but another failure may stop it. Start the host again, or remove it with lateral forget."
+
+      - alert: LateralSettingsDiffer
+        expr: lateral_mesh_settings_differing > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} and its peers differ in {{ $value }} settings"
+          description: "Clients get different answers from them. lateral mesh names the lines."
 
       - alert: LateralPeerLags
         expr: lateral_link_lag_seconds > 10

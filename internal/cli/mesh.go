@@ -22,8 +22,12 @@ type meshCmd struct {
 
 func (*meshCmd) Help() string {
 	return `Queries the services on this host, which know the links of all members.
-Exit status: 0 every expected link is up (and --nodes is met), 1 something is
-missing, 2 no service answered.
+Exit status: 0 every expected link is up (and --nodes is met); 1 something is
+missing, nodes differ in a setting that changes answers, or a region takes no
+writes; 2 no service answered.
+
+So that a setting can be changed host by host, --wait prints different settings
+but does not fail for them in the first ten minutes of a service on this host.
 
 Examples:
 
@@ -64,6 +68,9 @@ func (c *meshCmd) wait(ctx context.Context, s *console.Streams, r *inspect.Repor
 	tick := time.NewTicker(meshPoll)
 	defer tick.Stop()
 	for {
+		if err == nil {
+			r.AllowChange()
+		}
 		switch {
 		case errors.Is(err, inspect.ErrNoService):
 			p.Say("no service runs yet")

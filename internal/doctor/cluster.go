@@ -246,7 +246,7 @@ func (g *groupView) regions() (all []Finding) {
 		}
 		if len(words) > 1 {
 			slices.Sort(words)
-			all = append(all, Finding{Check: checkRegions, Severity: Warning, Saw: fmt.Sprintf("region %s is %s", name, strings.Join(words, ", and ")),
+			all = append(all, Finding{Check: checkRegions, Severity: Warning, Saw: fmt.Sprintf("region %s is %s", name, strings.Join(words, ", and ")), About: []string{name},
 				Why: "members treat this region differently, so copies can be wrong",
 				Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary): lateral config show prints those of a host,\nand lateral doctor prints a fix on the members that differ: " + fewest(modes[name])})
 		}
@@ -256,6 +256,7 @@ func (g *groupView) regions() (all []Finding) {
 			some = append(some, fmt.Sprintf("%s is on %d of %d members only", name, holders, asked))
 		}
 	}
+	all = g.addFaults(all)
 	if len(names) > 0 {
 		all = append(all, Finding{Check: checkRegions, Saw: fmt.Sprintf("%s on all members", plural(everywhere, "region")), Details: some})
 	}

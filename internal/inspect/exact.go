@@ -56,12 +56,13 @@ func (x *Exact) Roles() string {
 	return strings.Join(all, ", ")
 }
 
-// addExact makes the report incomplete while an exact region refuses commands.
+// addExact adds the groups of exact regions.
 func (r *Report) addExact(nodes []cache.Status) {
 	r.Exact = ExactRegions(nodes)
 	for _, x := range r.Exact {
-		r.Complete = r.Complete && x.Problem == ""
-		r.Notes = append(r.Notes, x.Summary())
+		if x.Problem == "" { // otherwise it is a fault
+			r.Notes = append(r.Notes, x.Summary())
+		}
 		for _, note := range append([]string{x.Roles()}, x.Warnings...) {
 			r.Notes = append(r.Notes, "exact region "+x.Region+": "+note)
 		}

@@ -48,6 +48,9 @@ func Print(s *console.Screen, r *Report) {
 	for _, n := range r.Notes {
 		s.Printf("%s\n", n)
 	}
+	for _, f := range r.Faults {
+		s.Printf("%s\n", s.Paint(console.Red, f.Text))
+	}
 	c := console.Red
 	if r.Complete {
 		c = console.Green

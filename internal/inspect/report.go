@@ -22,6 +22,9 @@ type Report struct {
 	Groups     []Group      `json:"groups"`
 	Replicated []Replicated `json:"seen"` // of each endpoint of this host
 	Exact      []Exact      `json:"exact,omitempty"`
+
+	linked    bool // it would be complete without its faults
+	restarted bool // see justStarted
 }
 
 // A Service is a service of this host that was asked.
@@ -67,11 +70,12 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r.Notes = append(r.Notes, notes...)
 	r.Groups = groups(expected)
 	r.addExact(nodes)
+	r.linked, r.restarted = len(r.Missing) == 0, justStarted(nodes)
 	if r.Nodes < wanted {
-		r.Complete = false
+		r.linked = false
 		r.Notes = append(r.Notes, fmt.Sprintf("%d of %d nodes are known", r.Nodes, wanted))
-	} else if n := countIsolated(nodes); r.Complete && max(r.Nodes-n, 1) < wanted {
-		r.Complete = false
+	} else if n := countIsolated(nodes); r.linked && max(r.Nodes-n, 1) < wanted {
+		r.linked = false
 		r.Notes = append(r.Notes, fmt.Sprintf("%d of %d nodes have no peer: compare ClusterName, the discovery group and TcpServers", n, r.Nodes))
 	}
 	for _, n := range nodes {
@@ -81,10 +85,11 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	}
 	for _, s := range r.Services {
 		if s.Error != "" {
-			r.Complete = false
+			r.linked = false
 			r.Notes = append(r.Notes, "service "+s.Service+" does not answer: "+s.Error)
 		}
 	}
+	r.Complete = r.Complete && r.linked
 	return r, nodes
 }
 
@@ -118,7 +123,7 @@ func (r *Report) Summary() string {
 	if r.Complete {
 		word = "complete"
 	}
-	return fmt.Sprintf("mesh %s: %d of %d links, %s", word, r.Present, r.Expected, r.nodesText())
+	return fmt.Sprintf("mesh %s: %d of %d links, %s%s", word, r.Present, r.Expected, r.nodesText(), r.faultsText())
 }
 
 // hint names the command that helps if links or nodes are missing.
@@ -126,7 +131,7 @@ func (r *Report) hint() string {
 	switch {
 	case r.Complete && r.Nodes == 1 && r.Expected == 0:
 		return "only this node is known. If there should be others: lateral doctor"
-	case r.Complete:
+	case r.Complete, r.linked:
 		return ""
 	}
 	return "to find the cause, run lateral doctor here and on the missing host"

@@ -32,7 +32,8 @@
 // length (uvarint) and its bytes. Records are those of package changelog.
 //
 //	 1 hello     JSON: version, cluster, group, id, node, host, service, endpoint, pid, port, seat (of the listener: unique among open listeners), advertise,
-//	             local (the sender's address on this connection), receive (wants changes), messages (supports them), dial (number of the dial, 0 from a listener), now (ms), age (ms since the process began), regions
+//	             local (the sender's address on this connection), receive (wants changes), messages (supports them), dial (number of the dial, 0 from a listener), now (ms), age (ms since the process began), regions,
+//	             settings (database map, modes, limits and Acks with their lines, which the receiver compares with its own: settings.go)
 //	 2 resume    byte (1: the sender has followed your log before), uint64 number of the last change of it that was applied
 //	 3 names     uvarint n; texts: the regions numbered n, n+1, … in the sender's log
 //	 4 changes   uint64 number of the first; records. Without a record: the receiver's position in the log

@@ -121,6 +121,7 @@ type hello struct {
 	Exact    []string     `json:"exact,omitempty"` // its exact regions, which are not among Regions
 	// The other endpoints of its process that are found by discovery.
 	Siblings []cache.Sibling `json:"siblings,omitempty"`
+	Settings *Settings       `json:"settings,omitempty"` // nil before version 8
 }
 
 type regionInfo struct {
@@ -177,7 +178,7 @@ var (
 
 func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 	h := &hello{Version: Version, Cluster: m.c.Cluster, Group: m.c.Group, identity: m.identityOn(conn), Receive: m.c.Receive, Messages: m.c.Message != nil,
-		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact}
+		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact, Settings: m.c.Settings}
 	room := maxHello / 2
 	for _, r := range m.c.Regions() {
 		// JSON needs at most six bytes for one byte of a name. A region that does not fit is

@@ -161,6 +161,9 @@ func (m *Mesh) surveyed(ctx context.Context, of cache.NodeID) (*cache.Surveyed, 
 	for _, r := range m.c.Regions() {
 		s.Regions[r.Name()] = r.Mode().String()
 	}
+	for _, name := range m.c.Exact {
+		s.Regions[name] = modeExact
+	}
 	for _, p := range m.linked() {
 		s.Linked = append(s.Linked, p.id.String())
 		s.Skew[p.id.String()] = time.Duration(p.skew.Load())
@@ -192,7 +195,7 @@ func tidied(s *cache.Surveyed) *cache.Surveyed {
 			regions[clean(name, maxReason)] = clean(mode, maxReason)
 		}
 	}
-	s.Regions = regions
+	s.Regions, s.Faults = regions, cleanFaults(s.Faults)
 	return s
 }
 

@@ -163,6 +163,7 @@ type Config struct {
 	Advertise               string
 	Receive                 bool
 	Siblings                []cache.Sibling // the process's other endpoints
+	Settings                *Settings       // compared with those of peers; nil: only modes are
 
 	Listener net.Listener // nil with Receive=false
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)

@@ -116,6 +116,7 @@ func (m *Mesh) linkStatus(l *link) cache.LinkStatus {
 		}
 	}
 	slices.Sort(st.Regions)
+	st.Differences = m.differences(l)
 	return st
 }
 

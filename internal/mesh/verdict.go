@@ -15,7 +15,7 @@ import (
 // Verdict decides whether the mesh is complete, from the status of one or more nodes. Every
 // two members of a group must have a link, and both ends must report it; a pair of which
 // neither end has reported counts as missing. A link between two nodes that were both asked is
-// listed once, as seen by the one that dialled.
+// listed once, as seen by the one that dialled. A complete mesh has no fault either (faults.go).
 //
 // Members that share no region are linked too: deleting tombstones and strict leases both rely
 // on every member knowing all others, and to a third member a link that is missing on purpose
@@ -34,6 +34,8 @@ func Verdict(nodes ...cache.Status) cache.MeshStatus {
 		}
 	}
 	v.expectSiblings()
+	v.st.Faults = faults(nodes)
+	v.st.Notes = append(v.st.Notes, Remarks(nodes...)...)
 	return v.judge()
 }
 
@@ -214,7 +216,7 @@ func (v *verdict) judge() cache.MeshStatus {
 		}
 	}
 	v.st.Missing = append(v.st.Missing, v.apart...)
-	v.st.Complete = len(v.st.Missing) == 0
+	v.st.Complete = len(v.st.Missing) == 0 && len(v.st.Faults) == 0
 	v.st.Links = append(v.st.Links, v.java...) // it is unknown which links JCS nodes should have
 	return v.st
 }

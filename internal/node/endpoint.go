@@ -147,7 +147,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		mc.Guard = e.auth.guard
 	}
 	mc.Refuse, mc.Linking, mc.Survey, mc.Question = e.auth.refuse, e.linking, e.surveyed, link.Question
-	mc.History = n.recording.answer
+	mc.History, mc.Settings = n.recording.answer, e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
 	mc.Exact, mc.ExactMessage = e.exactNames(), e.receiveExact
 	if e.group.IsValid() {

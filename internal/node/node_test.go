@@ -184,7 +184,7 @@ func (c *cluster) within(most time.Duration, nodes int) time.Duration {
 	c.t.Helper()
 	return c.until(most, fmt.Sprintf("complete with %d nodes", nodes), func() bool {
 		for _, n := range c.nodes {
-			if st := n.Mesh(); !st.Complete || st.Nodes != nodes {
+			if st := n.Mesh(); len(st.Missing) > 0 || st.Nodes != nodes {
 				return false
 			}
 		}

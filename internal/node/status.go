@@ -40,6 +40,7 @@ func (n *Node) Status() cache.Status {
 		}
 		r.Unready = n.unready(b)
 		r.Ready = r.Unready == ""
+		r.Unwritable = b.unwritable()
 		st.Regions = append(st.Regions, r)
 	}
 	return st
@@ -145,7 +146,7 @@ func (n *Node) WaitComplete(ctx context.Context, nodes int) error {
 	defer tick.Stop()
 	for {
 		st := n.Mesh()
-		if st.Complete && st.Nodes >= nodes {
+		if len(st.Missing) == 0 && st.Nodes >= nodes {
 			return nil
 		}
 		select {
@@ -166,6 +167,9 @@ func Incomplete(st cache.MeshStatus, nodes int) error {
 	}
 	for _, m := range st.Missing {
 		errs = append(errs, fmt.Errorf("%s – %s: %s", partyText(m.From), partyText(m.To), m.Reason))
+	}
+	for _, f := range st.Faults {
+		errs = append(errs, errors.New(f.Text))
 	}
 	return errors.Join(errs...)
 }

@@ -98,6 +98,7 @@ func (e *endpoint) lookAround(ctx context.Context) (out cache.Surveyed) {
 		}
 	}
 	both.Wait()
+	out.Faults = e.n.Mesh().Faults
 	return out
 }
 

@@ -82,9 +82,9 @@ func newView(answers []inspect.Answer) web.View {
 	return v
 }
 
-// warnings are shown at the top: first the endpoints that others could join.
+// warnings are shown at the top: first the faults, then the endpoints that others could join.
 func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
-	out := []web.Warning{}
+	out := web.FaultWarnings(r.Faults)
 	seen := map[string]bool{}
 	for _, n := range nodes {
 		for _, e := range n.Endpoints {

@@ -32,6 +32,9 @@ func planDatabases(c *ccf.Config, flag string) (d databases, err error) {
 			return d, err
 		}
 	}
+	for _, m := range d.mapped {
+		c.Databases = append(c.Databases, databaseOf(c, m, flag))
+	}
 	d.onDemand = map[int]string{}
 	settings := databaseRegion(c, d.mapped)
 	for index := range defaultDatabases {
@@ -39,6 +42,7 @@ func planDatabases(c *ccf.Config, flag string) (d databases, err error) {
 			continue
 		}
 		settings.Name = ccf.DatabasePrefix + strconv.Itoa(index)
+		c.Databases = append(c.Databases, ccf.Database{Name: strconv.Itoa(index), Region: settings.Name})
 		if _, declared := c.Region(settings.Name); !declared {
 			if index > 0 {
 				c.OnDemand, d.onDemand[index] = append(c.OnDemand, settings), settings.Name
@@ -49,6 +53,18 @@ func planDatabases(c *ccf.Config, flag string) (d databases, err error) {
 		d.mapped = append(d.mapped, resp.Mapping{Database: index, Region: settings.Name})
 	}
 	return d, nil
+}
+
+// databaseOf returns an entry of the map with its origin.
+func databaseOf(c *ccf.Config, m resp.Mapping, flag string) ccf.Database {
+	d := ccf.Database{Name: strconv.Itoa(m.Database), Region: m.Region, Where: "--resp-map"}
+	if m.Prefix != "" {
+		d.Name = m.Prefix + "*"
+	}
+	if flag == "" {
+		d.Where = "RespMap at " + c.Position(m.Region, "RespMap").String()
+	}
+	return d
 }
 
 // databaseRegion returns settings that suit a framework's cache. They are not those of

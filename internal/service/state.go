@@ -35,7 +35,9 @@ func (v *service) reasons(st *cache.Status) []cache.Reason {
 	if v.options.ReadyNodes <= 0 || v.wasComplete.Load() {
 		return why
 	}
-	err := lateral.Incomplete(mesh.Verdict(*st), v.options.ReadyNodes)
+	links := mesh.Verdict(*st)
+	links.Faults = nil // a setting could never be changed host by host
+	err := lateral.Incomplete(links, v.options.ReadyNodes)
 	if err == nil {
 		v.wasComplete.Store(true)
 		return why
@@ -68,6 +70,7 @@ type stateLog struct {
 	incompleteLogged bool      // the present incomplete mesh was logged
 	regions          map[string]bool
 	ready            bool
+	faults           faultLog
 }
 
 // A meshSize is the size of a complete mesh.
@@ -108,6 +111,7 @@ func (v *service) logState(ctx context.Context) {
 // update logs what has changed since the last call.
 func (c *stateLog) update(now time.Time, st *cache.Status, m cache.MeshStatus, why []cache.Reason) {
 	c.updateMesh(now, m)
+	c.faults.update(c.log, now, m.Faults)
 	for i := range st.Regions {
 		r := &st.Regions[i]
 		if r.Mode != "replicate" || r.Ready == c.regions[r.Region] {
@@ -134,7 +138,7 @@ func (c *stateLog) updateMesh(now time.Time, m cache.MeshStatus) {
 	case m.Complete && (is != c.mesh || c.incompleteLogged):
 		c.log.Info("mesh complete", "nodes", is.nodes, "links", is.links)
 		c.mesh, c.incompleteLogged, c.incompleteSince = is, false, time.Time{}
-	case m.Complete:
+	case len(m.Missing) == 0: // faults have lines of their own
 		c.incompleteSince = time.Time{}
 	case c.incompleteSince.IsZero():
 		c.incompleteSince = now

@@ -96,7 +96,7 @@ function verdict(state, word, text) {
   if (document.title !== title) document.title = title
 }
 
-const kinds = { secret: 'No cluster secret', loopback: 'No cluster secret', note: 'Note' }
+const kinds = { fault: 'Fault', secret: 'No cluster secret', loopback: 'No cluster secret', note: 'Note' }
 
 /** The warnings that were announced. @type {Set<string> | undefined} */
 let known
@@ -112,7 +112,8 @@ function banners(warnings) {
   fill($('#banners'), shown, key, w => el('p', { class: 'banner ' + w.kind }, el('strong', {}, kinds[w.kind] + ': '), el('span')),
     (p, w) => put($('span', p), line(w.text)))
   $('#notes').hidden = shown.length === 0
-  put($('#notes summary'), (shown.some(w => w.kind !== 'note') ? 'No cluster secret · ' : '') + shown.length + (shown.length === 1 ? ' note' : ' notes'))
+  put($('#notes summary'), (shown.some(w => w.kind === 'fault') ? 'Fault · ' : '') +
+    (shown.some(w => w.kind === 'secret' || w.kind === 'loopback') ? 'No cluster secret · ' : '') + shown.length + (shown.length === 1 ? ' note' : ' notes'))
   const now = new Set(shown.map(w => key(w).replace(/\d+/g, '')))
   const fresh = shown.filter(w => known && !known.has(key(w).replace(/\d+/g, '')))
   known = now

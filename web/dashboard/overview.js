@@ -85,7 +85,7 @@ function showHealth(h) {
   // The matrix also has links between members that report no health.
   /** @type {Tile[]} */
   const tiles = h.tiles.map(t => t.topic === 'mesh' && t.level === 0 && view && !view.complete
-    ? { ...t, level: 2, headline: 'Incomplete', detail: `${view.present} of ${view.expected} links` } : t)
+    ? { ...t, level: 2, headline: 'Incomplete', detail: view.warnings.some(w => w.kind === 'fault') ? 'a fault; see the notes' : `${view.present} of ${view.expected} links` } : t)
   for (const t of tiles) {
     const box = $('#tile-' + t.topic)
     mark(box, 'class', 'tile level' + t.level)

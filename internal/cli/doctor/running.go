@@ -5,12 +5,9 @@ package doctor
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 
 	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/console"
 	"lateral/internal/doctor"
 	"lateral/internal/history"
@@ -38,7 +35,7 @@ func links(running []cache.Status) doctor.Check {
 		Run: func(context.Context) []doctor.Finding {
 			v := mesh.Verdict(running...)
 			f := doctor.Finding{Saw: fmt.Sprintf("%d of %d links are up", v.Present, v.Expected)}
-			if v.Complete {
+			if len(v.Missing) == 0 { // faults are listed with the regions
 				return []doctor.Finding{f}
 			}
 			f.Severity = doctor.Warning
@@ -76,60 +73,4 @@ func silent(running []cache.Status, v cache.MeshStatus) (names []string) {
 	}
 	slices.Sort(names)
 	return names
-}
-
-// regionsAlike checks that linked members have the same settings for the
-// regions that they share.
-func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
-	return doctor.Check{Name: "regions", Run: func(context.Context) (out []doctor.Finding) {
-		shared := map[string]bool{}
-		for _, st := range running {
-			for _, e := range st.Endpoints {
-				for _, r := range st.Regions {
-					theirs := map[string][]string{} // mode → members
-					for _, l := range e.Links {
-						if l.Protocol != "mesh" {
-							continue
-						}
-						if slices.Contains(l.Regions, r.Region) {
-							shared[r.Region] = true
-						}
-						if mode := l.Differ[r.Region]; mode != "" {
-							theirs[mode] = append(theirs[mode], l.To.Host+"/"+l.To.Service)
-						}
-					}
-					for _, mode := range slices.Sorted(maps.Keys(theirs)) {
-						out = append(out, unlike(st.Service, r.Region, r.Mode, mode, theirs[mode], services))
-					}
-				}
-			}
-		}
-		if len(out) == 0 && len(shared) > 0 {
-			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d shared regions are the same on all linked members", len(shared))})
-		}
-		return out
-	}}
-}
-
-// unlike is the finding for one region. The command adopts the settings of the
-// others, although these may be the wrong ones.
-func unlike(service, region, mine, theirs string, who []string, services []ccf.Service) doctor.Finding {
-	f := doctor.Finding{Severity: doctor.Warning, About: []string{region},
-		Saw: fmt.Sprintf("region %s is %s in %s, and %s in %s", region, mine, service, theirs, strings.Join(who, ", ")),
-		Why: "members treat this region differently, so copies can be wrong",
-		Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary), and restart the services whose files changed"}
-	for _, v := range services {
-		for _, r := range v.Config.Regions {
-			if v.Name != service || r.Name != region {
-				continue
-			}
-			if r.Attr.Lateral != (theirs == "replicate") {
-				if c := setBelow("jcs.region."+r.Name, r.Where, "elementattributes.IsLateral", fmt.Sprint(theirs == "replicate")); c != "" {
-					f.Run = []string{c}
-					f.Do = "the command adopts the peers' setting; check that it is the right one: " + f.Do
-				}
-			}
-		}
-	}
-	return f
 }

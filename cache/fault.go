@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cache
+
+// A Fault is a reason why clients get wrong answers or errors although all links may be up.
+// A mesh with a fault is not complete.
+type Fault struct {
+	Kind   string `json:"kind"`             // FaultSettings or FaultUnwritable
+	Region string `json:"region,omitempty"` // "" for the map of Redis databases
+	Key    string `json:"key,omitempty"`    // the setting that differs
+	Text   string `json:"text"`
+}
+
+// Kinds of faults: a stable interface.
+const (
+	FaultSettings   = "settings"   // nodes differ in a setting that changes answers
+	FaultUnwritable = "unwritable" // a region takes no writes
+)
+
+// A SettingDifference is a setting that has another value at a peer.
+type SettingDifference struct {
+	Region string  `json:"region,omitempty"` // "" for the map of Redis databases
+	Key    string  `json:"key"`              // "MaxObjects"; without a region "database 0" or "key prefix lock:*"
+	Here   Setting `json:"here"`
+	There  Setting `json:"there"`
+	// Effect says how the difference changes answers. If it changes none, Effect is "" and the
+	// difference is only a remark.
+	Effect string `json:"effect,omitempty"`
+}
+
+// A Setting is a value with its origin.
+type Setting struct {
+	Value string `json:"value"`
+	Where string `json:"where,omitempty"` // file:line, a flag or "default"; "" if a peer does not say
+}

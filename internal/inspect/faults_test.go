@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package inspect
+
+import (
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/web"
+)
+
+func TestAllowChange(t *testing.T) {
+	limit := cache.SettingDifference{Region: "R", Key: "MaxObjects", Here: cache.Setting{Value: "1"}, There: cache.Setting{Value: "2"}, Effect: "evictions"}
+	mode := cache.SettingDifference{Region: "R", Key: "Mode", Here: cache.Setting{Value: "exact"}, There: cache.Setting{Value: "replicate"}, Effect: "other contents"}
+	for name, c := range map[string]struct {
+		difference cache.SettingDifference
+		unwritable string
+		age        time.Duration
+		wanted     int
+		passes     bool
+	}{
+		"a limit, after a restart":     {difference: limit, passes: true},
+		"a limit, long after it":       {difference: limit, age: changeTime},
+		"a limit and too few nodes":    {difference: limit, wanted: 3},
+		"a limit and too few replicas": {difference: limit, unwritable: "too few replicas"},
+		"a mode, which is unwritable":  {difference: mode, unwritable: "its mode is being changed", passes: true},
+	} {
+		st := cache.Status{Service: "web", Now: time.Time{}.Add(c.age), Regions: []cache.RegionStatus{{Region: "R", Ready: true, Unwritable: c.unwritable}},
+			Endpoints: []cache.EndpointStatus{{ID: "1", Group: "g",
+				Members: []cache.Member{{ID: "1", Node: "1", Receive: true}, {ID: "2", Node: "2", Receive: true}},
+				Matrix:  []cache.Row{{ID: "1", Up: []string{"2"}}, {ID: "2", Up: []string{"1"}}},
+				Links:   []cache.LinkStatus{{PeerID: "2", Protocol: "mesh", Differences: []cache.SettingDifference{c.difference}}}}}}
+		r, _ := Merge([]Answer{{Client: web.NewClient("web", ""), Status: st}}, c.wanted)
+		if r.Complete {
+			t.Errorf("%s: complete without --wait", name)
+		}
+		r.AllowChange()
+		if r.Complete != c.passes || len(r.Faults) == 0 {
+			t.Errorf("%s: complete %v, faults %v", name, r.Complete, r.Faults)
+		}
+	}
+}

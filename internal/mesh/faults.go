@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+)
+
+// maxPlaces bounds the nodes that are named for one value of a setting.
+const maxPlaces = 3
+
+// A dispute is one setting with its values on the nodes that differ in it.
+type dispute struct {
+	region, key, effect string
+	places              map[string][]string // value → nodes, each with its line
+}
+
+// disputes joins the differences of all links, so that each setting is reported once.
+func disputes(nodes []cache.Status) (list []*dispute) {
+	bySetting := map[[3]string]*dispute{}
+	for _, n := range nodes {
+		for _, e := range n.Endpoints {
+			for _, l := range e.Links {
+				for _, d := range l.Differences {
+					setting := [3]string{d.Region, d.Key, d.Effect}
+					if bySetting[setting] == nil {
+						bySetting[setting] = &dispute{d.Region, d.Key, d.Effect, map[string][]string{}}
+						list = append(list, bySetting[setting])
+					}
+					bySetting[setting].add(l.From, d.Here)
+					bySetting[setting].add(l.To, d.There)
+				}
+			}
+		}
+	}
+	return list
+}
+
+func (d *dispute) add(at cache.Party, s cache.Setting) {
+	place := at.Host + "/" + at.Service
+	if s.Where != "" {
+		place += " (" + s.Where + ")"
+	}
+	if !slices.Contains(d.places[s.Value], place) {
+		d.places[s.Value] = append(d.places[s.Value], place)
+	}
+}
+
+func (d *dispute) String() string {
+	var values []string
+	for _, value := range slices.Sorted(maps.Keys(d.places)) {
+		places := slices.Sorted(slices.Values(d.places[value]))
+		text := value + " on " + strings.Join(places[:min(len(places), maxPlaces)], ", ")
+		if len(places) > maxPlaces {
+			text += fmt.Sprintf(" and %d more", len(places)-maxPlaces)
+		}
+		values = append(values, text)
+	}
+	text := d.key + " is " + strings.Join(values, ", but ")
+	if d.region != "" {
+		text = "region " + d.region + ": " + text
+	}
+	return text
+}
+
+// Remarks lists the differences in settings between some nodes and their peers that change no
+// answer.
+func Remarks(nodes ...cache.Status) (list []string) {
+	for _, d := range disputes(nodes) {
+		if d.effect == "" {
+			list = append(list, d.String())
+		}
+	}
+	return list
+}
+
+// faults returns why clients of some nodes get wrong answers or errors.
+func faults(nodes []cache.Status) (list []cache.Fault) {
+	for _, d := range disputes(nodes) {
+		if d.effect != "" {
+			list = append(list, cache.Fault{Kind: cache.FaultSettings, Region: d.region, Key: d.key, Text: d.String() + ": " + d.effect})
+		}
+	}
+	for _, n := range nodes {
+		for i := range n.Regions {
+			if text := unwritable(&n, &n.Regions[i]); text != "" {
+				list = append(list, cache.Fault{Kind: cache.FaultUnwritable, Region: n.Regions[i].Region, Text: text})
+			}
+		}
+	}
+	return list
+}
+
+func unwritable(n *cache.Status, r *cache.RegionStatus) string {
+	why := r.Unwritable
+	if r.Exact != nil {
+		why = cmp.Or(why, r.Exact.Problem) // released services report only that
+	}
+	switch {
+	case why == "":
+		return ""
+	case r.Exact != nil:
+		return fmt.Sprintf("exact region %s refuses commands in %s: %s", r.Region, n.Service, why)
+	}
+	return fmt.Sprintf("region %s takes no writes in %s: %s", r.Region, n.Service, why)
+}
+
+// maxFaultText bounds the text of a fault that a peer reports.
+const maxFaultText = 4 << 10
+
+// cleanFaults bounds a peer's faults and makes them safe to display.
+func cleanFaults(list []cache.Fault) []cache.Fault {
+	list = list[:min(len(list), maxDifferences)]
+	for i, f := range list {
+		list[i] = cache.Fault{Kind: clean(f.Kind, maxName), Region: clean(f.Region, cache.MaxRegion), Key: clean(f.Key, maxName), Text: clean(f.Text, maxFaultText)}
+	}
+	return list
+}

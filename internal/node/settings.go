@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/mesh"
+	"lateral/internal/region"
+)
+
+// settings returns what the peers of the endpoint compare with their own settings.
+func (e *endpoint) settings() *mesh.Settings {
+	c := e.n.ccf
+	s := &mesh.Settings{Regions: map[string]mesh.RegionSettings{}, Databases: map[string]cache.Setting{}}
+	for _, r := range slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand) {
+		mode := e.modeOf(&r)
+		if mode != "" {
+			s.Regions[r.Name] = regionSettings(c, &r, mode)
+		}
+	}
+	var declared []string
+	witnesses := 0
+	for _, r := range c.Regions {
+		if !strings.HasPrefix(r.Name, ccf.DatabasePrefix) {
+			declared = append(declared, r.Name)
+		}
+		if r.Witness {
+			witnesses++
+		}
+	}
+	slices.Sort(declared)
+	s.Kind = strconv.FormatUint(xxh3.HashString(strings.Join(declared, "\x00")), 16)
+	if witnesses > 0 && witnesses >= len(declared) {
+		return s // it only votes, and has no clients
+	}
+	for _, d := range c.Databases {
+		s.Databases[d.Name] = cache.Setting{Value: d.Region, Where: d.Where}
+	}
+	return s
+}
+
+// modeOf returns the mode that a region has or will have, or "" if it is shared over other
+// endpoints only.
+func (e *endpoint) modeOf(r *ccf.Region) string {
+	var gates []region.Gates
+	for _, name := range r.Auxiliaries {
+		a, _ := e.n.ccf.Auxiliary(name)
+		if a.Lateral != nil {
+			gates = append(gates, (&endpoint{c: a.Lateral}).gates(r)) // the other endpoints may not be open yet
+		}
+	}
+	switch {
+	case len(gates) > 0 && !slices.Contains(r.Auxiliaries, e.name):
+		return ""
+	case r.Mode == ccf.ModeExact:
+		return r.Mode
+	}
+	return region.ModeOf(&r.Attr, gates).String()
+}
+
+func regionSettings(c *ccf.Config, r *ccf.Region, mode string) mesh.RegionSettings {
+	setting := func(value any, attributes ...string) cache.Setting {
+		return cache.Setting{Value: fmt.Sprint(value), Where: position(c, r, attributes...).String()}
+	}
+	s := mesh.RegionSettings{Mode: setting(mode, "Mode", "IsLateral"), MaxObjects: setting(r.MaxObjects, "MaxObjects"), Witness: r.Witness}
+	if r.Mode == "" && s.Mode.Where == (ccf.Pos{}).String() {
+		s.Mode.Where = r.Where.String() // the list of its auxiliaries decides
+	}
+	switch {
+	case mode == ccf.ModeExact:
+		s.MaxBytes = setting(cmp.Or(r.MaxBytes, ccf.MaxExactBytes), "MaxBytes")
+	case r.MaxBytes != 0:
+		s.MaxBytes = setting(r.MaxBytes, "MaxBytes")
+	}
+	if r.Acks != 0 && mode == ccf.ModeReplicate {
+		s.Acks = setting(cache.Acks(r.Acks), "Acks")
+	}
+	if r.Strict {
+		s.Strict = setting(true, "Strict")
+	}
+	if life := lifetimeText(&r.Attr); life != "" {
+		s.Lifetime = setting(life, "MaxLifeSeconds", "IdleTime")
+	}
+	s.Tiered = slices.ContainsFunc(r.Auxiliaries, func(name string) bool {
+		a, _ := c.Auxiliary(name)
+		return a.Disk != nil || a.Remote != nil
+	})
+	return s
+}
+
+// position returns the line of the first of some attributes that is written for a region.
+func position(c *ccf.Config, r *ccf.Region, attributes ...string) (at ccf.Pos) {
+	if slices.ContainsFunc(c.OnDemand, func(o ccf.Region) bool { return o.Name == r.Name }) {
+		return at // it takes nothing from jcs.default
+	}
+	for _, name := range attributes {
+		at = cmp.Or(at, c.Position(r.Name, name))
+	}
+	return at
+}
+
+// lifetimeText is "" for elements that never expire.
+func lifetimeText(a *cache.Attributes) string {
+	var parts []string
+	if !a.Eternal && a.MaxLife > 0 {
+		parts = append(parts, a.MaxLife.String())
+	}
+	if !a.Eternal && a.MaxIdle > 0 {
+		parts = append(parts, a.MaxIdle.String()+" idle")
+	}
+	return strings.Join(parts, " or ")
+}
+
+// unwritable says why every write to a region fails now, or returns "".
+func (b *Region) unwritable() string {
+	if b.exact != nil {
+		return b.exact.Group.Status().Problem
+	}
+	if !b.session || b.acks == cache.LinkedAcks || b.observed != "" {
+		return ""
+	}
+	need := max(int(b.acks), 1) // all: at least one
+	for _, e := range b.endpoints {
+		have := e.mesh.Replicas(b.Name())
+		if have < need {
+			return fmt.Sprintf("too few replicas are linked: Acks=%s (%s) needs %d, and there are %d; start another node with the region, or set Acks=linked",
+				b.acks, b.n.ccf.Position(b.Name(), "Acks"), need, have)
+		}
+	}
+	return ""
+}
