@@ -230,6 +230,10 @@ const (
 	CommandWaitsForLoad Rule = "CommandWaitsForLoad"
 	// Clients clear their caches when a region is no longer loaded.
 	UnloadedRegionClearsClientCaches Rule = "UnloadedRegionClearsClientCaches"
+	// A stop answers the commands that it has carried out.
+	StopDeliversReplies Rule = "StopDeliversReplies"
+	// A blocking pop that may have taken an item is not tried again.
+	PopInDoubtIsNotRepeated Rule = "PopInDoubtIsNotRepeated"
 )
 
 // Raft: witnesses.

@@ -110,6 +110,9 @@ type Config struct {
 	ScriptTime  time.Duration // 5 s: after which a script is ended (Redis: busy-reply-threshold, after which it refuses other clients)
 	TrackedKeys int           // 1,000,000 keys in client caches (Redis: tracking-table-max-keys)
 
+	// StopGrace is how long connected clients are still served when no new ones are accepted; 0: not at all.
+	StopGrace time.Duration
+
 	Logger *slog.Logger
 }
 

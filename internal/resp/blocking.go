@@ -21,6 +21,9 @@ import (
 // when it has released the gate. It returns false if the command has to answer with null: it
 // does not block, or is part of a transaction or a script.
 func (c *client) readOrBlock(r blockingRead) bool {
+	if c.onlyParses(r) {
+		return true
+	}
 	for _, key := range r.keys {
 		if r.try(c, key) {
 			return true
@@ -133,7 +136,7 @@ func (c *client) awaitRead() {
 	case why == nil || !c.giveUp(w):
 		c.out.B = append(c.out.B, w.agent.out.B...)
 		c.wrote, c.written, c.changed = w.agent.wrote, w.agent.written, append(c.changed, w.agent.changed...)
-	case why == errHungUp:
+	case why == errHungUp, why == errStopping:
 		c.ending = true
 	case why == errUnblocked:
 		c.out.Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
@@ -176,7 +179,7 @@ func (c *client) watchConnection() (hungUp <-chan struct{}, stop func()) {
 		}
 	})
 	return failed, func() {
-		c.conn.SetReadDeadline(time.Unix(1, 0))
+		c.conn.SetReadDeadline(longAgo)
 		reading.Wait()
 		c.conn.SetReadDeadline(time.Time{})
 	}

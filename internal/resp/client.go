@@ -79,6 +79,7 @@ type client struct {
 
 	// Of the current command.
 	waiter       *waiter                 // it is about to block
+	parsed       *blockingRead           // it is only parsed, into this
 	fetched      map[place]cache.Element // elements that were not in memory, from disks, remote tiers or peers
 	fetchedBytes int                     // of its values
 	wrote        []*region               // regions with Acks that were written to

@@ -106,8 +106,9 @@ func (p *pause) stops(c *client, cmd *command) bool {
 	return cmd.changes()
 }
 
-// stand blocks until the pause has ended.
-func (c *client) stand(cmd *command) {
+// stand blocks until the pause has ended. It returns false if the Front stops first: the
+// connection then ends without the command.
+func (c *client) stand(cmd *command) bool {
 	c.waits.Store(true)
 	defer c.used()
 	for p := c.f.paused.Load(); p != nil && p.stops(c, cmd); p = c.f.paused.Load() {
@@ -123,12 +124,15 @@ func (c *client) stand(cmd *command) {
 		select {
 		case <-t.C:
 		case <-p.over:
-		case <-c.ctx.Done():
+		case <-c.f.stopped.Done():
 			t.Stop()
-			return
+			c.sendForwarded()
+			c.ending = true
+			return false
 		}
 		t.Stop()
 	}
+	return true
 }
 
 // used marks the client as active, so that the time it was blocked does not count as idle.
@@ -139,10 +143,10 @@ func (c *client) used() {
 
 var errUnblocked = errors.New("CLIENT UNBLOCK")
 
-// blocking lets CLIENT UNBLOCK end what the client waits for, until done is called.
+// blocking lets CLIENT UNBLOCK and the stop end what the client waits for, until done is called.
 func (c *client) blocking(ctx context.Context) (_ context.Context, done func()) {
 	c.mayWait()
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := c.untilStop(ctx)
 	c.blocked.Store(&cancel)
 	c.waits.Store(true)
 	return ctx, func() { c.blocked.Store(nil); cancel(nil); c.used() }

@@ -96,6 +96,14 @@ const keptRoom = 256 << 10
 // end cleans up after the connection has ended or is to end. The goroutine that serves the
 // client calls it.
 func (c *client) end() {
+	if c.f.stopping() {
+		c.linger()
+	}
+	c.disconnect()
+}
+
+// disconnect is end without a wait for the client.
+func (c *client) disconnect() {
 	c.conn.Close()
 	c.pushes.close()
 	c.output.drain() // fails at once
@@ -104,7 +112,8 @@ func (c *client) end() {
 
 // converse reads requests and answers them until the connection ends.
 func (c *client) converse() {
-	for {
+	defer c.interruptAtStop()()
+	for !c.f.stopping() {
 		var from io.Reader = c.conn
 		if c.early.Len() > 0 {
 			from = &c.early
@@ -151,6 +160,11 @@ func (c *client) answer() bool {
 			if c.ending {
 				break
 			}
+			if c.f.overdue.Load() {
+				c.sendForwarded()
+				c.ending = true
+				break
+			}
 		}
 		c.pending, c.popped[0] = nil, nil
 		if more || err != nil || !c.leavesToLoop() {
@@ -171,7 +185,7 @@ func (c *client) answer() bool {
 	if !c.flush() {
 		return false
 	}
-	if c.ending && !c.output.empty() {
+	if c.ending && !c.output.empty() && !c.f.stopping() { // at the stop, end delivers it
 		c.mayWait()
 		c.output.drain()
 	}

@@ -74,8 +74,8 @@ const manyWords = 512
 
 // carryOut runs a command and waits for the acknowledgements of its writes.
 func (c *client) carryOut(cmd *command, args [][]byte) {
-	if c.f.paused.Load() != nil {
-		c.stand(cmd)
+	if c.f.paused.Load() != nil && !c.stand(cmd) {
+		return
 	}
 	if !c.admit(cmd, args) {
 		return

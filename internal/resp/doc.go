@@ -44,6 +44,12 @@
 // by peers. If a watcher has missed events, or a region has dropped its contents because of a
 // gap, every tracking client is told to clear its cache.
 //
+// # The stop
+//
+// The listeners are closed first. After Config.StopGrace no more requests are read; those that have
+// been read are carried out and answered, and blocked clients are released without an item. Each
+// connection is then closed in a way that does not reset it (stop.go).
+//
 // # Limits
 //
 // Package wire limits single requests. Here are limited: clients (MaxClients), pending bytes

@@ -3,7 +3,6 @@
 package resp
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -131,8 +130,8 @@ func (c *client) forward(cmd *command, args [][]byte) (taken bool) {
 		c.sendForwarded()
 		return c.ending
 	}
-	if c.f.paused.Load() != nil {
-		c.stand(cmd)
+	if c.f.paused.Load() != nil && !c.stand(cmd) {
+		return true
 	}
 	if !c.admit(cmd, args) {
 		return true
@@ -149,6 +148,7 @@ func (c *client) forward(cmd *command, args [][]byte) (taken bool) {
 		c.fail(errCrossRegion)
 	case cmd.name == "WATCH":
 		c.forwardWatch(s.exact, args)
+	case cmd.flags&(blocking|write) == blocking|write && c.popsFromEmpty(s.exact, cmd, args):
 	default:
 		c.forwarded = forwarded{s.exact, append(c.forwarded.units, unit{commands: [][][]byte{c.prepare(cmd, args)}}), c.forwarded.bytes + size}
 		if c.track.settle(); c.silence != speaks {
@@ -215,7 +215,7 @@ func (c *client) forwardWatch(r *region, args [][]byte) {
 	if err != nil {
 		c.tx.watchFailed(c.at(fresh[1]).keep())
 		c.out.B = c.out.B[:from]
-		c.fail(err)
+		c.failForwarded(r, err, unit{})
 	}
 }
 
@@ -302,14 +302,11 @@ func (c *client) sendUnits(r *region, units []unit) {
 // answerUnits returns the units that the leader has not carried out.
 func (c *client) answerUnits(r *region, units []unit, reply valuecodec.Reader, err error) []unit {
 	if err != nil {
-		for range units {
-			c.fail(err)
-		}
-		return nil
+		return c.failUnits(r, units, err)
 	}
-	for ; reply.Rest != "" && len(units) > 0; units = units[1:] {
+	for ; reply.Rest != "" && len(units) > 0 && !c.ending; units = units[1:] {
 		if o := readOutcome(&reply); len(o.retry) > 0 {
-			c.retryBlocked(r, &o)
+			c.retryBlocked(r, o.retry, time.Duration(o.timeout))
 		} else {
 			c.deliver(r, &o)
 		}
@@ -318,6 +315,18 @@ func (c *client) answerUnits(r *region, units []unit, reply valuecodec.Reader, e
 		c.ending = true
 	}
 	return units
+}
+
+// failUnits answers units with the error of their call. It returns those that are to be sent again.
+func (c *client) failUnits(r *region, units []unit, err error) []unit {
+	for i, u := range units {
+		if !c.blockAfter(r, u, err) {
+			c.failForwarded(r, err, u)
+		} else if errors.Is(err, cache.ErrNoMajority) {
+			return units[i+1:] // time has passed, and none of them has been carried out
+		}
+	}
+	return nil
 }
 
 func (c *client) deliver(r *region, o *outcome) {
@@ -334,64 +343,6 @@ func (c *client) deliver(r *region, o *outcome) {
 	}
 	r.exact.Count(o.hits, o.misses)
 	c.tally.hits, c.tally.misses = c.tally.hits+int64(o.hits), c.tally.misses+int64(o.misses)
-}
-
-// retryBlocked repeats a blocking command whenever one of its keys changes. The leader knows
-// nothing of blocked clients, so they survive its loss.
-func (c *client) retryBlocked(r *region, blocked *outcome) {
-	c.mayWait()
-	var names []string
-	if cmd := c.f.table.fitting(blocked.retry); cmd != nil {
-		for i := range cmd.keys(blocked.retry) {
-			names = append(names, c.at(blocked.retry[i]).name)
-		}
-	}
-	changed, unwatch := r.exact.Changes(names...)
-	defer unwatch()
-	if c.silence == speaks {
-		c.flush() // the answers to earlier requests
-	}
-	ctx, done := c.blocking(c.ctx)
-	defer done()
-	if blocked.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(blocked.timeout))
-		defer cancel()
-	}
-	hungUp, stop := c.watchConnection()
-	defer stop()
-	for ctx.Err() == nil && !closed(hungUp) {
-		reply, err := c.callLeader(r, []unit{{commands: [][][]byte{blocked.retry}}})
-		if err != nil {
-			c.fail(err)
-			return
-		}
-		if o := readOutcome(&reply); len(o.retry) == 0 {
-			c.deliver(r, &o)
-			return
-		}
-		// Invalidations may be pushed meanwhile, unless later reads are tracked already.
-		pushes := len(c.forwarded.units) <= 1
-		if pushes {
-			c.mu.Unlock()
-		}
-		select {
-		case <-changed:
-		case <-hungUp:
-		case <-ctx.Done():
-		}
-		if pushes {
-			c.mu.Lock()
-		}
-	}
-	switch {
-	case closed(hungUp):
-		c.ending = true
-	case context.Cause(ctx) == errUnblocked:
-		c.out.Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
-	default:
-		c.out.NullArray()
-	}
 }
 
 // runFence answers with the fencing token of a key, if it holds the given text.

@@ -3,13 +3,16 @@
 package resp
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"lateral/internal/exact"
+	"lateral/internal/sleep"
 	"lateral/internal/valuecodec"
 )
 
@@ -131,9 +134,21 @@ func (c *client) answerReplied() bool {
 	return c.flush() && !c.ending
 }
 
-// abandon returns when no other goroutine uses the client.
-func (k *leaderCall) abandon() {
+// await returns when the call that a client has begun is no longer under way, or ctx has ended. No
+// other goroutine uses the client then. The client has left its loop.
+func (k *leaderCall) await(ctx context.Context) callState {
+	if !k.begun {
+		return callOver
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.state = callOver
+	for k.state == callSent && ctx.Err() == nil {
+		k.mu.Unlock()
+		sleep.For(ctx, time.Millisecond)
+		k.mu.Lock()
+	}
+	if k.state == callSent {
+		k.state = callOver
+	}
+	return k.state
 }

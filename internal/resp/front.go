@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +28,11 @@ type Front struct {
 	// atomic over several keys. Lock order: a client's mu, gate, the region's locks, the lock
 	// of tracked keys or subscribers, a client's push queue.
 	gate sync.RWMutex
+
+	served  sync.WaitGroup  // the goroutines of clients that no loop has served
+	stopped context.Context // ends when no more requests are to be read
+	stop    context.CancelCauseFunc
+	overdue atomic.Bool // the stop began batchTime ago: no more requests are carried out
 
 	started time.Time
 	second  atomic.Int64 // since the start; saves reading the clock for each command
@@ -63,6 +69,7 @@ type region struct {
 	memory     *Memory       // may be nil
 	followed   sync.Once     // see followWrites
 	wasLoaded  atomic.Bool   // it may have answered since client caches were last cleared for it
+	queue      atomic.Bool   // it is exact, and a client of this node has sent it a blocking pop
 	number     int
 	acks, asks bool
 	waits      bool

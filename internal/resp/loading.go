@@ -209,12 +209,12 @@ func (c *client) waitForRegions(regions []*region) error {
 	defer c.used()
 	hungUp, stop := c.watchConnection()
 	defer stop()
-	ctx, cancel := context.WithCancel(c.ctx)
-	defer cancel()
+	ctx, cancel := c.untilStop(c.ctx)
+	defer cancel(nil)
 	go func() {
 		select {
 		case <-hungUp:
-			cancel()
+			cancel(errHungUp)
 		case <-ctx.Done():
 		}
 	}()
@@ -234,7 +234,7 @@ func (c *client) waitForRegions(regions []*region) error {
 	for _, r := range regions {
 		r.wasLoaded.Store(true)
 	}
-	return ctx.Err()
+	return context.Cause(ctx)
 }
 
 func (f *Front) logLoading(why error) {

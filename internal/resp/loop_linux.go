@@ -119,7 +119,7 @@ func (ls *loops) add(c *client) bool {
 	return err == nil
 }
 
-// close closes the loops and their remaining clients, and waits for all goroutines that serve
+// close ends the loops and the connections of their clients, and waits for all goroutines that serve
 // them.
 func (ls *loops) close() {
 	ls.mu.Lock()
@@ -281,11 +281,26 @@ func (l *loop) drop(c *client) {
 
 func (l *loop) leave(c *client) {
 	l.drop(c)
+	if l.of.f.stopping() { // end then waits for the client
+		l.of.wg.Go(func() { l.dismiss(c) })
+		return
+	}
+	c.disconnect()
+	l.of.f.leave(c)
+}
+
+// dismiss answers what a client has sent to a leader, and ends its connection.
+func (l *loop) dismiss(c *client) {
+	if c.call.await(c.ctx) == callReplied {
+		c.mu.Lock()
+		c.answerReplied()
+		c.mu.Unlock()
+	}
 	c.end()
 	l.of.f.leave(c)
 }
 
-// end closes all clients of the loop.
+// end ends the connections of all clients of the loop.
 func (l *loop) end() {
 	l.tell()
 	l.of.mu.Lock()
@@ -295,8 +310,8 @@ func (l *loop) end() {
 	all := slices.Collect(maps.Values(l.clients))
 	l.mu.Unlock()
 	for _, c := range all {
-		c.call.abandon()
-		l.leave(c)
+		l.drop(c)
+		l.of.wg.Go(func() { l.dismiss(c) })
 	}
 }
 

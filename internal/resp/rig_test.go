@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -69,6 +70,7 @@ type site struct {
 	socks  []string
 	ports  []string // the same by TCP
 	fronts []*resp.Front
+	stops  []func() // each stops a Front and waits for it
 }
 
 func newSite(t testing.TB, nodes int, edit ...func(c *resp.Config)) *site {
@@ -142,12 +144,14 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- f.Run(ctx, ln, tcp) }()
-	t.Cleanup(func() {
+	end := sync.OnceFunc(func() {
 		stop()
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
+	t.Cleanup(end)
+	s.stops = append(s.stops, end)
 	s.nodes, s.socks, s.ports, s.fronts = append(s.nodes, n), append(s.socks, path), append(s.ports, tcp.Addr().String()), append(s.fronts, f)
 }
 

@@ -34,6 +34,7 @@ func New(c Config) (*Front, error) {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	f := &Front{c: c, clients: map[uint64]*client{}, started: time.Now(), nonce: rand.Uint64() & callerMask >> 32}
+	f.stopped, f.stop = context.WithCancelCause(context.Background())
 	f.table, f.category = newTable()
 	classes, ok := parseNotify(c.Notify)
 	if !ok {
@@ -68,38 +69,38 @@ func Listen(addr string) (net.Listener, error) {
 	return ln, nil
 }
 
-// Run serves clients of some listeners until ctx ends. It then closes the listeners and every
-// connection and returns when all have ended.
+// Run serves clients of some listeners until ctx ends. It then closes the listeners, delivers the
+// answers under way, and returns when all connections have ended. It may be called once.
 func (f *Front) Run(ctx context.Context, listeners ...net.Listener) error {
 	if f.options.notify() != "" {
 		if err := f.watchers.listen(); err != nil {
 			return err
 		}
 	}
-	g, ctx := errgroup.WithContext(ctx)
 	if f.c.Mesh != nil {
 		stop := f.c.Mesh.Hear(f.subs.receive)
 		defer stop()
 		f.c.Mesh.Answer(f.subs.answer)
 		defer f.c.Mesh.Answer(nil)
 	}
-	g.Go(func() error { <-ctx.Done(); f.loops.close(); return nil })
-	g.Go(func() error { return f.watchers.run(ctx) })
-	g.Go(func() error { return f.tend(ctx) })
-	g.Go(func() error { return f.followLoading(ctx) })
+	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	var background errgroup.Group
+	background.Go(func() error { return f.watchers.run(serving) })
+	background.Go(func() error { return f.tend(serving) })
+	background.Go(func() error { return f.followLoading(serving) })
+	var accepting sync.WaitGroup
 	for _, ln := range listeners {
-		g.Go(func() error { <-ctx.Done(); ln.Close(); return nil })
-		g.Go(func() error {
-			var served sync.WaitGroup
-			defer served.Wait()
-			defer f.closeClients()
-			return f.accept(ctx, ln, &served)
-		})
+		accepting.Go(func() { f.accept(ctx, serving, ln) })
 	}
-	if err := g.Wait(); err != nil && ctx.Err() == nil {
-		return err
+	<-ctx.Done()
+	for _, ln := range listeners {
+		ln.Close()
 	}
-	return nil
+	accepting.Wait()
+	f.drain(cancel)
+	cancel()
+	return background.Wait()
 }
 
 // Pauses after accept failed, as in net/http.
@@ -108,24 +109,23 @@ const (
 	lastPause  = time.Second
 )
 
-func (f *Front) accept(ctx context.Context, ln net.Listener, served *sync.WaitGroup) error {
+// accept accepts connections until ctx ends. serving is the context of their commands.
+func (f *Front) accept(ctx, serving context.Context, ln net.Listener) {
 	pause := firstPause
 	for {
 		conn, err := ln.Accept()
 		switch {
+		case err == nil:
 		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
-			if conn != nil {
-				conn.Close()
-			}
-			return nil
-		case err != nil: // out of descriptors, most likely
+			return
+		default: // out of descriptors, most likely
 			f.c.Logger.Warn("RESP client not accepted", "error", err, "retry_in", pause)
 			sleep.For(ctx, pause)
 			pause = min(2*pause, lastPause)
 			continue
 		}
 		pause = firstPause
-		c := f.admit(ctx, conn)
+		c := f.admit(serving, conn)
 		if c == nil {
 			full(conn)
 			continue
@@ -133,7 +133,7 @@ func (f *Front) accept(ctx context.Context, ln net.Listener, served *sync.WaitGr
 		if f.loops.add(c) {
 			continue
 		}
-		served.Go(func() {
+		f.served.Go(func() {
 			c.converse()
 			c.end()
 			f.leave(c)
@@ -170,14 +170,6 @@ func full(conn net.Conn) {
 		io.WriteString(conn, "-ERR max number of clients reached\r\n") // the client may have disconnected
 	}
 	cut(conn)
-}
-
-func (f *Front) closeClients() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, c := range f.clients {
-		c.conn.Close()
-	}
 }
 
 // maxOutside is for how many seconds a client may stay connected without a password.

@@ -38,7 +38,7 @@ type sock struct {
 func grip(conn net.Conn) *sock {
 	inner := conn
 	if u, ok := conn.(*unixConn); ok {
-		inner = u.Conn
+		inner = u.UnixConn
 	}
 	switch inner.(type) {
 	case *net.TCPConn, *net.UnixConn:
@@ -107,7 +107,7 @@ func directly(conn net.Conn) func(b []byte) (int, error) {
 	case *sock:
 		return c.try
 	case *unixConn:
-		return directly(c.Conn)
+		return directly(c.UnixConn)
 	case *net.TCPConn, *net.UnixConn:
 		raw, err := c.(syscall.Conn).SyscallConn()
 		if err != nil {
@@ -165,7 +165,10 @@ func (s *sock) Read(b []byte) (int, error) {
 func (s *sock) waiting() (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.waits != nil || s.released {
+	if s.released {
+		return nil, net.ErrClosed
+	}
+	if s.waits != nil {
 		return s.waits, nil
 	}
 	fd, err := unix.FcntlInt(uintptr(s.fd), unix.F_DUPFD_CLOEXEC, 0)
@@ -186,6 +189,9 @@ func (s *sock) Close() error {
 	}
 	return unix.Shutdown(s.fd, unix.SHUT_RDWR)
 }
+
+// CloseWrite ends the sending side.
+func (s *sock) CloseWrite() error { return unix.Shutdown(s.fd, unix.SHUT_WR) }
 
 // release closes the descriptors. It is called when nothing reads or writes any more.
 func (s *sock) release() {

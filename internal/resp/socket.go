@@ -60,7 +60,7 @@ type unixSocket struct {
 func (u *unixSocket) Addr() net.Addr { return &net.UnixAddr{Name: u.path, Net: "unix"} }
 
 func (u *unixSocket) Accept() (net.Conn, error) {
-	c, err := u.UnixListener.Accept()
+	c, err := u.AcceptUnix()
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (u *unixSocket) Accept() (net.Conn, error) {
 
 // A unixConn reports the path of its socket, not the one at which it was made.
 type unixConn struct {
-	net.Conn
+	*net.UnixConn
 	at net.Addr
 }
 

@@ -232,6 +232,9 @@ func (c *client) runXRead(args [][]byte) {
 		return
 	}
 	r.keys = args[1 : 1+len(args)/2]
+	if c.onlyParses(r) {
+		return
+	}
 	streams, ok := c.membersOfAll(r.keys, collection.Stream)
 	after := make([]collection.ID, len(streams))
 	for i := 0; ok && i < len(streams); i++ {

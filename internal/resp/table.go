@@ -47,6 +47,8 @@ const (
 	indirect                        // reads keys whose names it computes
 	executes                        // runs the queued commands
 	probe                           // tells clients whether data is served, so it waits for the selected database
+	blocking                        // may wait for one of its keys to be written
+	adds                            // counts or appends, so a repetition has a second effect
 )
 
 const (

@@ -21,8 +21,9 @@ import (
 // A hall is a RESP server in virtual time. Writes to its clients block until they read:
 // nothing is buffered.
 type hall struct {
-	t  *testing.T
-	ln pipes
+	t    *testing.T
+	ln   pipes
+	stop func() // begins the stop
 }
 
 // inTime runs a test with a server, whose configuration edit may change.
@@ -45,7 +46,7 @@ func inHall(t *testing.T, node *lateral.Node, edit func(c *resp.Config), test fu
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
-	h, done := &hall{t, make(pipes)}, make(chan error, 1)
+	h, done := &hall{t, make(pipes), stop}, make(chan error, 1)
 	go func() { done <- f.Run(ctx, h.ln) }()
 	test(t, h)
 	stop()

@@ -68,6 +68,8 @@ var Proofs = []Test{
 	{mutant.CollectionsSyncBothWays, "internal/converge", "TestCollectionsGoBothWays"},
 	{mutant.CommandWaitsForLoad, "internal/resp", "TestLoadingRefusesWhatUsesTheRegion"},
 	{mutant.UnloadedRegionClearsClientCaches, "internal/resp", "TestUnloadedRegionClearsClientCaches"},
+	{mutant.StopDeliversReplies, "internal/resp", "TestStopDoesNotResetConnections"},
+	{mutant.PopInDoubtIsNotRepeated, "internal/resp", "TestErrorsWithoutMajorityInAQueue"},
 	{mutant.HashRemovalTakesConcurrentFields, "fields", "TestJoin"},
 }
 
