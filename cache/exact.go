@@ -30,7 +30,8 @@ type ExactStatus struct {
 	SurvivesHosts  int `json:"survives_hosts"`
 
 	Problem  string   `json:"problem,omitempty"` // why commands are refused here
-	Joining  bool     `json:"joining,omitempty"` // Problem is expected to end within seconds
+	Joining  bool     `json:"joining,omitempty"` // Problem is expected to end by itself
+	Pending  string   `json:"pending,omitempty"` // the members that lag, or whose votes are wanted and missing
 	Warnings []string `json:"warnings,omitempty"`
 }
 

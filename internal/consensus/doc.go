@@ -31,7 +31,18 @@
 // monotonic clock, counted from when it applied that entry. So the clock never runs faster than
 // real time, and only the first leader reads a wall clock.
 //
-// founding.go has the rules for the first group, recovery.go those for its replacement, voters.go
-// those for membership, witness.go those for a voter without data. traffic.go, outbox.go and
-// drive.go spare messages and wake-ups.
+// # Files
+//
+//	founding.go    the first group
+//	recovery.go    its replacement, and a meeting of two groups
+//	voters.go      membership
+//	leave.go       a clean stop
+//	forget.go      members that an operator declares dead
+//	readiness.go   lag, and when a member may be given work
+//	snapshot_*.go  the copy that a new member gets
+//	relay.go       the way around a broken link
+//	witness.go     a voter without data
+//	version.go     groups of different releases
+//
+// traffic.go, outbox.go and drive.go spare messages and wake-ups.
 package consensus

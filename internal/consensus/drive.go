@@ -118,7 +118,7 @@ func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 		m.Expect()
 	}
 	g.clock.Store(int64(m.clock))
-	if m.leaving && m.left() {
+	if m.left() {
 		g.closeLeft()
 	}
 	return !m.postponed
@@ -135,6 +135,7 @@ func (g *Group) stopLocked(err error) {
 	g.err, g.inbox = err, nil
 	g.mu.Unlock()
 	g.status.Store(&cache.ExactStatus{Problem: err.Error(), Members: []cache.ExactMember{}})
+	g.unready.Store(new(err.Error()))
 	g.m.failSent("this member has stopped")
 	for _, c := range g.m.requests.unsent {
 		c.finish(nil, err)

@@ -34,12 +34,16 @@ func (m *member) found() {
 	agreed := !slices.ContainsFunc(ids, func(id uint64) bool { return m.peer(id).View != view })
 	if agreed || mutant.Off(mutant.FoundersAgreeOnSet) {
 		m.start(view, ids)
+		m.founder = true
 	}
 }
 
-// candidates returns the reachable processes outside a group, this one too, ordered by id.
+// candidates returns the linked processes that can found a group, this one too, ordered by id.
 func (m *member) candidates() []*peer {
-	return slices.DeleteFunc(slices.Clone(m.peers), func(p *peer) bool { return !m.reachable(p) || p.group != 0 })
+	return slices.DeleteFunc(slices.Clone(m.peers), func(p *peer) bool {
+		linked := p.id == m.id || slices.Contains(m.linked, addrOf(p.id))
+		return !linked || !m.reachable(p) || p.group != 0 || p.Leaving || p.Failed
+	})
 }
 
 // founders returns the sorted ids with which a group may be founded now, or nil.
@@ -48,7 +52,7 @@ func (m *member) founders() (ids []uint64) {
 	if len(all) <= len(m.linked) && !mutant.Off(mutant.NoFoundingBesideMember) {
 		return nil
 	}
-	if m.obstacle(all) != "" {
+	if m.obstacle(all) != "" || m.failure != nil || m.leaving {
 		return nil
 	}
 	for _, p := range all {
@@ -107,7 +111,7 @@ func (m *member) remember() {
 		return
 	}
 	var names []string
-	complete := m.serves() || mutant.Off(mutant.OnlyWorkingGroupForgets)
+	complete := m.connected() || mutant.Off(mutant.OnlyWorkingGroupForgets)
 	for _, id := range slices.Concat(m.conf.GetVoters(), m.conf.GetLearners()) {
 		if i, ok := m.search(addrOf(id)); ok {
 			names = append(names, m.peers[i].name())

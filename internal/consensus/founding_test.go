@@ -131,8 +131,9 @@ func TestAllRestart(t *testing.T) {
 
 func TestRecordOutlastsAnIncompleteView(t *testing.T) {
 	for _, snapshots := range []bool{false, true} {
-		w := counted(t, newWorld(1, 3, 0))
-		l := w.leader()
+		w := newWorld(1, 3, 0)
+		w.versions = [9]int{1, 1, 1} // they relay nothing
+		l := counted(t, w).leader()
 		slot, third := (l.slot+1)%3, (l.slot+2)%3
 		before := w.records[slot]
 		w.unlinked, w.cut[slot][third], w.cut[third][slot] = true, true, true

@@ -22,16 +22,23 @@ type Group struct {
 	clock     atomic.Int64 // the member's groupClock
 	awaiting  atomic.Int64 // goroutines in await
 	status    atomic.Pointer[cache.ExactStatus]
+	unready   atomic.Pointer[string]
+	progress  atomic.Uint64
 	busy      atomic.Pointer[[]message] // for keepAlive, replaced at each tick
 	wake      chan struct{}
 	left      chan struct{} // closed when Leave may return
 	closeLeft func()
 	done      chan struct{} // closed when the member has stopped
 
-	turn   sync.Mutex // guards the next three fields; taken before mu
+	turn   sync.Mutex // guards the next four fields; taken before mu
 	m      *member
 	events []event // being handled
 	out    outbox
+	logged struct {
+		failure *failure
+		existed bool   // a group has worked here before
+		group   uint64 // the last that worked
+	}
 
 	mu      sync.Mutex // guards the fields below
 	inbox   []event
@@ -48,9 +55,12 @@ const (
 func New(c Config, t Transport, log *slog.Logger) *Group {
 	g := &Group{out: outbox{transport: t}, log: log, started: time.Now(), wake: make(chan struct{}, 1), left: make(chan struct{}), done: make(chan struct{})}
 	g.closeLeft = sync.OnceFunc(func() { close(g.left) })
-	g.m = newMember(c, environment{send: g.out.add, hurry: g.out.hurry, keepLog: keepLog, loggedReads: loggedReads, rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+	g.m = newMember(c, environment{send: g.out.add, hurry: g.out.hurry, keepLog: keepLog, loggedReads: loggedReads,
+		version: version, needs: needsVersion, rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		monotonic: func() time.Duration { return time.Since(g.started) }})
 	g.status.Store(new(g.m.status()))
+	g.unready.Store(new(g.m.unready()))
+	g.logged.existed = c.Existed
 	return g
 }
 
@@ -120,6 +130,9 @@ func (m *member) busyMessages() (all []message) {
 // publish updates the status, and logs what has changed.
 func (g *Group) publish() {
 	st := g.m.status()
+	g.unready.Store(new(g.m.unready()))
+	g.progress.Store(g.m.progress)
+	g.logLosses()
 	switch old, waited := g.status.Swap(&st), g.m.ticks-g.m.served; {
 	case g.m.leaving:
 	case old.Group != "" && old.Group != st.Group:
@@ -129,6 +142,22 @@ func (g *Group) publish() {
 	case !st.Joining && (waited == patienceTicks || waited > patienceTicks && st.Problem != old.Problem):
 		g.log.Warn("exact region refuses commands", "reason", st.Problem)
 	}
+}
+
+// logLosses logs a failure, and a group that is founded where another has been.
+func (g *Group) logLosses() {
+	m, logged := g.m, &g.logged
+	if m.failure != nil && m.failure != logged.failure {
+		g.log.Error("exact region failed", "error", m.failure.err)
+	}
+	logged.failure = m.failure
+	if !m.connected() || m.group == logged.group {
+		return
+	}
+	if m.founder && logged.existed {
+		g.log.Warn("exact region is founded anew and is empty: all members with a copy had ended, and its keys, locks and queues with them")
+	}
+	logged.group, logged.existed = m.group, true
 }
 
 // Receive takes a packet of another process and keeps its bytes. It does not block.
@@ -205,16 +234,42 @@ func (g *Group) Prefer() {
 	g.poke()
 }
 
-// Leave hands over leadership and vote, so that the end of this process is no failure.
-func (g *Group) Leave(ctx context.Context) {
-	g.enqueue(0, event{run: func() { g.m.leaving = true }})
+// Forget says that the unreachable members with a name, host/service, have ended for good. It
+// returns their ids.
+func (g *Group) Forget(ctx context.Context, name string) ([]uint64, error) {
+	var ids []uint64
+	_, err := g.await(ctx, func(done func([]byte, error)) event {
+		return event{run: func() {
+			ids = g.m.forget(name)
+			done(nil, nil)
+		}}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return ids, nil
+}
+
+// Leave hands over data, leadership and vote, so that the end of this process is no failure. It
+// waits for as long as a successor makes progress. last says that there was none, and that the
+// region ends with this member. An error wraps cache.ErrNotReplicated.
+func (g *Group) Leave() (last bool, err error) {
+	g.enqueue(0, event{run: g.m.leave})
 	g.poke()
 	select {
 	case <-g.left:
+		return g.m.departure.last, g.m.departure.err
 	case <-g.done:
-	case <-ctx.Done():
+		return false, nil
 	}
 }
+
+// Unready says why this member should not be given work, "" if it may. It costs one atomic load,
+// and can change in both directions.
+func (g *Group) Unready() string { return *g.unready.Load() }
+
+// Progress returns a number that grows while this member catches up, or another one from it.
+func (g *Group) Progress() uint64 { return g.progress.Load() }
 
 // Now estimates the group's clock; 0 before the first entry.
 func (g *Group) Now() int64 { return groupClock(g.clock.Load()).at(time.Since(g.started)) }

@@ -43,12 +43,12 @@ func (e *echo) Send(to Addr, packet []byte) bool {
 	return true
 }
 
-func (e *echo) Stream(_ context.Context, to Addr, packet []byte) { e.Send(to, packet) }
-func (e *echo) Begin(int64) Batch                                { return e }
-func (e *echo) Due(int64) bool                                   { return false }
-func (e *echo) Effects() []byte                                  { return nil }
-func (e *echo) Apply([]byte) error                               { e.applied.Add(1); return nil }
-func (e *echo) Slow(request []byte) bool                         { return string(request) == "slow" }
+func (e *echo) Stream(_ context.Context, to Addr, packet []byte) bool { return e.Send(to, packet) }
+func (e *echo) Begin(int64) Batch                                     { return e }
+func (e *echo) Due(int64) bool                                        { return false }
+func (e *echo) Effects() []byte                                       { return nil }
+func (e *echo) Apply([]byte) error                                    { e.applied.Add(1); return nil }
+func (e *echo) Slow(request []byte) bool                              { return string(request) == "slow" }
 
 func (e *echo) Execute(request []byte) ([]byte, bool) {
 	if e.Slow(request) {

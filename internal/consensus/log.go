@@ -3,7 +3,7 @@
 package consensus
 
 import (
-	"encoding/binary"
+	"fmt"
 	"math"
 
 	"go.etcd.io/raft/v3"
@@ -17,77 +17,27 @@ import (
 // storage is the log. It makes snapshots on demand and keeps none.
 type storage struct {
 	*raft.MemoryStorage
-	m            *member
-	captured     map[uint64]capture // by index, until the messages are sent
-	snapshotSent int                // tick
-	mark         uint64             // the next compaction drops entries up to here
-	sinceMark    int                // bytes
+	m        *member
+	segments []segment // of the applied entries, the oldest first
+	open     int       // bytes of the applied entries after the last segment
 }
 
-// A capture is the data of a snapshot.
-type capture struct {
-	now   int64
-	state func([]byte) []byte
+// A segment is entries that are dropped together.
+type segment struct {
+	last  uint64
+	bytes int
 }
 
-func (c capture) appendClock(b []byte) []byte { return binary.AppendUvarint(b, uint64(c.now)) }
-func (c capture) append(b []byte) []byte      { return c.state(c.appendClock(b)) }
-
-// Snapshot returns the header only. The state is encoded with the message, outside the member's
-// goroutine, where it does not delay heartbeats.
+// Snapshot returns the header only; see sendSnapshot.
 func (s *storage) Snapshot() (*pb.Snapshot, error) {
 	if s.m.Witness && s.m.clock != 0 { // before the first batch every state is empty
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
-	if s.captured == nil {
-		s.captured = map[uint64]capture{}
-	}
-	s.captured[s.m.applied] = capture{s.m.now(), s.m.Machine.Snapshot()}
 	return s.m.snapshotHeader(), nil
 }
 
 func (m *member) snapshotHeader() *pb.Snapshot {
 	return &pb.Snapshot{Metadata: &pb.SnapshotMetadata{Index: new(m.applied), Term: new(m.appliedTerm), ConfState: proto.CloneOf(m.conf)}}
-}
-
-func (m *member) restore(s *pb.Snapshot) {
-	r := reader{rest: s.GetData()}
-	if now := r.number(); now != 0 {
-		m.setClock(int64(now))
-		m.hasData = true
-	}
-	must(r.err)
-	must(m.Machine.Restore(r.rest))
-	meta := s.GetMetadata()
-	m.applied, m.appliedTerm, m.conf = meta.GetIndex(), meta.GetTerm(), meta.GetConfState()
-	must(m.log.ApplySnapshot(m.snapshotHeader()))
-	m.log.mark, m.log.sinceMark = 0, 0
-	if mutant.Off(mutant.SnapshotLeavesRequestsInDoubt) {
-		m.repeatSent()
-		return
-	}
-	m.failSent("this member fell behind and was sent a snapshot")
-}
-
-// restoring returns the members that the leader has sent a snapshot and that have not confirmed it.
-func (m *member) restoring() (ids []uint64) {
-	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		if p.State == tracker.StateSnapshot {
-			ids = append(ids, id)
-		}
-	})
-	return ids
-}
-
-func (m *member) retrySnapshots() {
-	if mutant.Off(mutant.LostSnapshotIsResent) {
-		return
-	}
-	if m.ticks-m.log.snapshotSent == snapshotTicks {
-		for _, id := range m.restoring() {
-			m.raft.ReportSnapshot(id, raft.SnapshotFailure)
-		}
-	}
 }
 
 // first returns the index of the oldest entry.
@@ -139,53 +89,112 @@ func (m *member) unapplied() []*pb.Entry {
 
 func isBatch(e *pb.Entry) bool { return e.GetType() == pb.EntryNormal && len(e.GetData()) > 0 }
 
+func isConfChange(e *pb.Entry) bool { return e.GetType() == pb.EntryConfChange }
+
+func hasEffects(e *pb.Entry) bool {
+	if !isBatch(e) {
+		return false
+	}
+	r := reader{rest: e.GetData()}
+	r.number()
+	r.items(nil)
+	return len(r.rest) > 0
+}
+
 // entryOverhead is about the memory of an entry without its data.
 const entryOverhead = 160
 
-func (m *member) apply(e *pb.Entry) {
+func (m *member) apply(e *pb.Entry) error {
 	if e.GetTerm() > m.appliedTerm && !mutant.Off(mutant.FailoverRepeatsRequests) {
 		m.repeatSent()
 	}
-	m.applied, m.appliedTerm = e.GetIndex(), e.GetTerm()
-	m.log.sinceMark += len(e.GetData()) + entryOverhead
-	switch {
-	case e.GetType() == pb.EntryConfChange:
+	if isConfChange(e) { // Raft may ask for a snapshot within this call, so conf and applied change after it
 		change := &pb.ConfChange{}
 		must(proto.Unmarshal(e.GetData(), change))
-		m.conf = m.raft.ApplyConfChange(change)
+		m.conf, m.confIndex = m.raft.ApplyConfChange(change), e.GetIndex()
 		m.reviewDue = true
-	case isBatch(e):
-		now, replies := m.applyBatch(e)
-		m.answer(replies)
-		if own := m.requests.proposed; own.index == m.applied && own.term == m.appliedTerm {
-			m.requests.proposed = proposal{}
-			m.reply(own.reads)
-		} else {
-			m.setClock(now)
-		}
 	}
+	m.applied, m.appliedTerm = e.GetIndex(), e.GetTerm()
+	m.log.open += len(e.GetData()) + entryOverhead
+	if !m.current {
+		m.progress++
+	}
+	if !isBatch(e) {
+		return nil
+	}
+	now, replies, err := m.applyBatch(e)
+	if err != nil {
+		return err
+	}
+	m.answer(replies)
+	if own := m.requests.proposed; own.index == m.applied && own.term == m.appliedTerm {
+		m.requests.proposed = proposal{}
+		m.reply(own.reads)
+		m.reportCommitted(replies)
+	} else {
+		m.setClock(now)
+	}
+	return nil
 }
 
 // applyBatch returns replies that are valid until its next call.
-func (m *member) applyBatch(e *pb.Entry) (now int64, replies []item) {
+func (m *member) applyBatch(e *pb.Entry) (now int64, replies []item, err error) {
 	r := reader{rest: e.GetData()}
 	clear(m.requests.applied)
 	now, replies = int64(r.number()), r.items(m.requests.applied[:0])
 	m.requests.applied = replies
-	must(r.err)
-	must(m.Machine.Apply(r.rest))
-	return now, replies
+	err = r.err
+	if err == nil {
+		err = m.Machine.Apply(r.rest)
+	}
+	if err != nil {
+		return 0, nil, fmt.Errorf("log entry %d cannot be applied: %w", e.GetIndex(), err)
+	}
+	return now, replies, nil
 }
 
-// compact drops old entries. It keeps more while a snapshot is under way, whose receiver needs
-// all entries after it.
+// keepFactor times keepLog bounds the log that is kept for a member that catches up. One that
+// falls further behind is slower than the writes, and more would not help it.
+const keepFactor = 64
+
+// compact drops old entries, except the last segment and those that a member still needs.
 func (m *member) compact() {
 	s := m.log
-	if s.sinceMark < m.keepLog || s.sinceMark < 64*m.keepLog && (len(m.restoring()) > 0 || m.keepsFor(s.mark)) {
-		return
+	if s.open >= m.keepLog {
+		s.segments, s.open = append(s.segments, segment{m.applied, s.open}), 0
 	}
-	if s.mark != 0 {
-		must(s.Compact(s.mark))
+	for len(s.segments) > 1 {
+		oldest := s.segments[0]
+		if s.keptAfter(oldest) < keepFactor*m.keepLog && (m.keepsFor(oldest.last) || m.followerNeeds(oldest.last)) {
+			return
+		}
+		must(s.Compact(oldest.last))
+		s.segments = s.segments[1:]
 	}
-	s.mark, s.sinceMark = m.applied, 0
+}
+
+func (s *storage) keptAfter(oldest segment) (bytes int) {
+	for _, each := range s.segments {
+		bytes += each.bytes
+	}
+	return bytes - oldest.bytes
+}
+
+// followerNeeds reports whether the leader has entries up to an index with which a member is
+// catching up, or will once it has its snapshot.
+func (m *member) followerNeeds(index uint64) (needs bool) {
+	if !m.leads() || mutant.Off(mutant.LogIsKeptForJoiner) {
+		return false
+	}
+	first := m.first()
+	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		has := p.Match
+		if p.State != tracker.StateReplicate {
+			has = p.Next - 1
+		}
+		if has < index && has+1 >= first && !m.linkEnded(id) {
+			needs = true
+		}
+	})
+	return needs
 }

@@ -23,11 +23,27 @@ type Machine interface {
 	Due(now int64) bool
 	// Slow reports whether the execution of a request may take long.
 	Slow(request []byte) bool
+	// Apply fails for effects that it does not know, and never guesses at their meaning.
 	Apply(effects []byte) error
-	// Snapshot captures the state. The result appends it, and may be called by any goroutine.
-	Snapshot() func([]byte) []byte
-	// Restore replaces the state by a snapshot; without bytes it empties it.
-	Restore(snapshot []byte) error
+	// Snapshot captures the state.
+	Snapshot() Source
+	// Load begins an empty state beside the present one.
+	Load() Loader
+}
+
+// A Source appends the next piece of a snapshot, of about PieceBytes where it can, and reports
+// whether more follow. It may be called by any goroutine.
+type Source func(b []byte) (_ []byte, more bool)
+
+// PieceBytes is the size at which a Source ends a piece. With its last element it usually fits one part.
+const PieceBytes = partBytes - 8<<10
+
+// A Loader builds a state from a snapshot.
+type Loader interface {
+	// Add takes the next piece, or several joined. It does not keep the bytes.
+	Add(pieces []byte) error
+	// Commit replaces the state of the Machine.
+	Commit()
 }
 
 // A Batch executes requests in order, each on the result of the earlier ones.
@@ -61,6 +77,8 @@ type Config struct {
 	// Former. It must not block. It is nil if there is no place for them.
 	Remember func(names []string)
 	Former   []string
+	// Existed says that an earlier process with this host and service was in a group.
+	Existed bool
 	// Expect, if not nil, is called when a few clients wait for each answer, so that the next packet
 	// or request is due within microseconds. It must not block.
 	Expect func()
@@ -74,7 +92,8 @@ type environment struct {
 	rand      *rand.Rand
 	keepLog   int // bytes of applied entries kept for members that lag
 	// Replies of reads below this size go into the entry, which spares their origin a round trip.
-	loggedReads int
+	loggedReads    int
+	version, needs int // see version.go
 }
 
 const tickInterval = 50 * time.Millisecond
@@ -88,7 +107,7 @@ const (
 	settleTicks   = 20  // for which founders must have seen the same peers
 	patienceTicks = 30  // without a leader, after which requests are refused at once
 	replaceTicks  = 40  // of silence, after which a voter is replaced
-	snapshotTicks = 60  // after which a snapshot is sent again
+	snapshotTicks = 200 // after which a whole snapshot that was written and is not confirmed is sent again
 	abandonTicks  = 60  // without a leader, after which a group without data is given up
 	requestTicks  = 100 // after which a request fails
 	dropTicks     = 300 // of silence, after which a learner is removed
@@ -100,16 +119,23 @@ type member struct {
 	environment
 	id        uint64
 	ticks     int
-	preferred bool // as leader
-	leaving   bool
-	quickOnly bool // slow requests are not to be executed now
-	postponed bool // there was one
+	preferred bool       // as leader
+	leaving   bool       // peers are told so
+	departure *departure // nil unless it has been told to leave
+	quickOnly bool       // slow requests are not to be executed now
+	postponed bool       // there was one
 
 	peers     []*peer // ordered by address
 	linked    []Addr
 	unlinked  string
 	announced beacon
+	detours   []detour
 	requests  requests
+
+	leaderNear    int    // tick until which a newcomer expects a leader
+	received      uint64 // parts of snapshots
+	progress      uint64 // grows while a member catches up, here or from here
+	transferCount uint64
 
 	replica
 }
@@ -119,18 +145,27 @@ type replica struct {
 	view      uint64 // see beacon.View
 	viewSince int
 
-	group    uint64
-	replaces []uint64
-	raft     *raft.RawNode // nil outside a group
-	log      *storage
-	conf     *pb.ConfState
-	hasData  bool // a batch has been in the log
+	group     uint64
+	replaces  []uint64
+	raft      *raft.RawNode // nil outside a group
+	log       *storage
+	conf      *pb.ConfState
+	confIndex uint64 // of the entry or snapshot that set conf
+	hasData   bool   // a batch has been in the log
+	written   bool   // one with effects
+	founder   bool
+	failure   *failure // see recovery.go
+	forgotten []uint64 // see forget.go
+	arrival   arrival
+	transfers []*transfer // of the leader
+	lag
 
 	leader, term         uint64
 	applied, appliedTerm uint64
 	clock                groupClock
 
 	leaderHeard int // tick
+	leadsSince  int // tick
 	served      int // last tick at which requests could be sent
 	campaignAt  int
 	lastAck     ack
@@ -196,21 +231,31 @@ func (m *member) leads() bool { return m.leader == m.id }
 func (m *member) tick() {
 	m.ticks++
 	m.linked, m.unlinked = m.Peers()
+	m.route()
+	m.mergeForgotten()
+	m.dropStaleArrival()
 	switch {
 	case m.raft == nil:
 		m.found()
+	case m.givesWay():
+		m.reset()
 	case m.leads():
 		m.raft.Tick()
 		m.postponeElection()
-		m.retrySnapshots()
+		m.tendTransfers()
 		m.handOver()
 		m.reviewDue = true
 	case m.abandons(), m.outlived():
 		m.reset()
+	case m.survivesForgottenPartner():
+		m.recover()
 	default:
 		m.elect()
 	}
+	m.measureLag()
+	m.beginDeparture()
 	m.announce()
+	m.depart()
 	m.remember()
 	m.expireRequests()
 }
@@ -244,14 +289,18 @@ func (m *member) postponeElection() {
 }
 
 func (m *member) receive(msg *message) {
-	if msg.kind == kindBeacon {
+	switch {
+	case msg.kind == kindBeacon:
 		m.hear(msg.from, msg.group, msg.beacon)
+		p := m.peerAt(addrOf(msg.from))
+		p.direct, p.heardDirectly = true, m.ticks
 		return
-	}
-	if msg.to != m.id {
+	case msg.kind == kindRelay:
+		m.receiveRelayed(msg)
 		return
-	}
-	if m.raft == nil && msg.kind == kindRaft {
+	case msg.to != m.id:
+		return
+	case m.raft == nil && msg.kind == kindRaft && m.mayJoin():
 		m.start(msg.group, nil)
 	}
 	if m.raft == nil || msg.group != m.group {
@@ -259,21 +308,45 @@ func (m *member) receive(msg *message) {
 	}
 	switch msg.kind {
 	case kindRaft:
-		if msg.raft.GetType() == pb.MsgTimeoutNow {
-			m.advance() // Raft ignores the handover while a change of the membership is not applied
-		}
-		m.raft.Step(msg.raft) // fails only for answers of members that were removed
-		if t := msg.raft.GetType(); (t == pb.MsgApp || t == pb.MsgHeartbeat) && msg.raft.GetTerm() >= m.term {
-			m.postponeElection()
-			m.requests.gathering = false
-		}
+		m.receiveRaft(msg.raft)
 	case kindRequests:
 		m.requests.queue = append(m.requests.queue, msg.items...)
 	case kindReplies:
 		m.answer(msg.items)
+	case kindCommitted:
+		m.noteCommitted(msg.items)
+	case kindPart:
+		m.receivePart(msg.from, msg.part)
+	case kindReceipt:
+		m.receiveReceipt(msg.from, msg.part)
 	case kindBusy:
 		if msg.from == m.leader {
 			m.postponeElection()
+			m.requests.busyTerm = m.term
+		}
+	}
+}
+
+func (m *member) receiveRaft(in *pb.Message) {
+	if in.GetType() == pb.MsgTimeoutNow {
+		m.advance() // Raft ignores the handover while a change of the membership is not applied
+		if m.raft == nil {
+			return
+		}
+	}
+	m.raft.Step(in) // fails only for answers of members that were removed
+	switch in.GetType() {
+	case pb.MsgApp, pb.MsgHeartbeat:
+		if in.GetTerm() >= m.term {
+			m.postponeElection()
+			m.requests.gathering = false
+		}
+		if in.GetTerm() == m.requests.busyTerm {
+			m.requests.busyTerm = 0
+		}
+	case pb.MsgHeartbeatResp:
+		if p := m.peer(in.GetFrom()); p != nil {
+			p.answered = m.ticks
 		}
 	}
 }
@@ -282,6 +355,8 @@ func (m *member) post(to uint64, msg *message) {
 	msg.from, msg.to, msg.group = m.id, to, m.group
 	if to == m.id {
 		m.receive(msg)
+	} else if via, ok := m.detourTo(addrOf(to)); ok {
+		m.sendThrough(via, addrOf(to), msg)
 	} else {
 		m.send(addrOf(to), msg)
 	}
@@ -290,9 +365,7 @@ func (m *member) post(to uint64, msg *message) {
 // advance does the work that ticks, messages and requests have caused.
 func (m *member) advance() {
 	for {
-		for m.raft != nil && m.raft.HasReady() {
-			m.handle(m.raft.Ready())
-		}
+		m.handleReady()
 		m.forward()
 		if !m.lead() {
 			return
@@ -300,30 +373,47 @@ func (m *member) advance() {
 	}
 }
 
-func (m *member) handle(rd raft.Ready) {
+func (m *member) handleReady() {
+	for m.raft != nil && m.raft.HasReady() {
+		if err := m.handle(m.raft.Ready()); err != nil {
+			m.fail(err)
+		}
+	}
+}
+
+func (m *member) handle(rd raft.Ready) error {
 	if rd.SoftState != nil {
-		m.leader = rd.Lead
+		m.leader, m.leadsSince = rd.Lead, m.ticks
+	}
+	if !m.leads() {
+		m.transfers = nil
 	}
 	if !raft.IsEmptyHardState(rd.HardState) {
 		m.term = rd.GetTerm()
 	}
 	if !raft.IsEmptySnap(rd.Snapshot) {
-		m.restore(rd.Snapshot)
+		if err := m.restore(rd.Snapshot); err != nil {
+			return err
+		}
 	}
 	must(m.log.Append(rd.Entries))
 	for _, e := range rd.Entries {
 		m.hasData = m.hasData || isBatch(e)
+		m.written = m.written || hasEffects(e)
 	}
 	for _, out := range rd.Messages {
 		m.postRaft(out)
 	}
-	if m.log.captured = nil; len(rd.Entries) > 0 { // peers work on while this member applies
+	if len(rd.Entries) > 0 { // peers work on while this member applies
 		m.forward()
 		m.hurry()
 	}
 	for _, e := range rd.CommittedEntries {
-		m.apply(e)
+		if err := m.apply(e); err != nil {
+			return err
+		}
 	}
 	m.raft.Advance(rd)
 	m.compact()
+	return nil
 }

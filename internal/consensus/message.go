@@ -7,17 +7,22 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
 // Wire numbers: only append.
 const (
-	kindBeacon   = iota + 1 // JSON
-	kindRaft                // length and protobuf; the state of a snapshot follows
-	kindRequests            // items
-	kindReplies             // items
-	kindBusy                // no items; see Group.keepAlive
+	kindBeacon    = iota + 1 // JSON
+	kindRaft                 // length and protobuf; the state of a snapshot follows
+	kindRequests             // items
+	kindReplies              // items
+	kindBusy                 // no items; see Group.keepAlive
+	kindPart                 // a part of a snapshot
+	kindReceipt              // the answer to one
+	kindRelay                // another message; see relay.go
+	kindCommitted            // items; see reportCommitted
 )
 
 // A message begins with kind, from, to and group. All numbers are uvarints.
@@ -28,10 +33,37 @@ type message struct {
 	raft   *pb.Message
 	state  func([]byte) []byte // appends the data of raft's snapshot
 	items  []item
+	part   *part
+	inner  *message
 
 	// Not encoded.
-	lazy     bool // an append for which no request waits
-	extended bool // see extend
+	lazy     bool          // an append for which no request waits
+	extended bool          // see extend
+	delivery *atomic.Int32 // of a whole snapshot, which is streamed
+}
+
+// A part belongs to a snapshot. In a receipt its number is that of the part that is due.
+type part struct {
+	term, transfer, round, number, kind uint64
+	data                                []byte
+}
+
+// Kinds of parts and of receipts. Wire numbers: only append.
+const (
+	partEndsPiece = iota
+	partContinued // the piece goes on in the next part
+	partLast      // the group's clock, whether there was a write, and Raft's message
+	partProbe     // no data; its number is that of the next part to be sent
+	receiptTaken
+	receiptMissing // a later part has arrived
+	receiptAborted
+)
+
+func bit(set bool) uint64 {
+	if set {
+		return 1
+	}
+	return 0
 }
 
 // An item is a request or its reply.
@@ -74,6 +106,11 @@ func (m *message) append(b []byte) []byte {
 			b = m.state(b)
 		}
 		return b
+	case kindPart, kindReceipt:
+		p := m.part
+		return append(appendNumbers(b, p.term, p.transfer, p.round, p.number, p.kind), p.data...)
+	case kindRelay:
+		return m.inner.append(b)
 	}
 	return appendItems(b, m.items)
 }
@@ -81,7 +118,9 @@ func (m *message) append(b []byte) []byte {
 var errMalformed = errors.New("malformed message")
 
 // decode returns a message that refers to b.
-func decode(b []byte) (*message, error) {
+func decode(b []byte) (*message, error) { return decodeNested(b, false) }
+
+func decodeNested(b []byte, relayed bool) (*message, error) {
 	r := reader{rest: b}
 	m := &message{kind: r.number(), from: r.number(), to: r.number(), group: r.number()}
 	var err error
@@ -90,11 +129,23 @@ func decode(b []byte) (*message, error) {
 		m.beacon = &beacon{}
 		err = json.Unmarshal(r.rest, m.beacon)
 	case kindRaft:
-		if m.raft, err = decodeRaft(r.bytes()); m.raft.Snapshot != nil {
+		m.raft, err = decodeRaft(r.bytes())
+		if m.raft.Snapshot != nil {
 			m.raft.Snapshot.Data = r.rest
 		}
-	case kindRequests, kindReplies, kindBusy:
+		if m.raft.GetType() == pb.MsgSnap && len(m.raft.GetSnapshot().GetData()) == 0 {
+			err = errMalformed
+		}
+	case kindRequests, kindReplies, kindBusy, kindCommitted:
 		m.items = r.items(nil)
+	case kindPart, kindReceipt:
+		m.part = &part{term: r.number(), transfer: r.number(), round: r.number(), number: r.number(), kind: r.number()}
+		m.part.data = r.rest
+	case kindRelay:
+		if relayed {
+			return nil, errMalformed
+		}
+		m.inner, err = decodeNested(r.rest, true)
 	default:
 		err = errMalformed
 	}

@@ -14,8 +14,8 @@ import (
 type Transport interface {
 	// Send copies a packet without blocking. It returns false if that needs Stream.
 	Send(to Addr, packet []byte) bool
-	// Stream sends a packet of any size, and blocks until it is sent or lost.
-	Stream(ctx context.Context, to Addr, packet []byte)
+	// Stream sends a packet of any size, and blocks until it is written or lost.
+	Stream(ctx context.Context, to Addr, packet []byte) (written bool)
 }
 
 // A packet is messages, each after its length.
@@ -83,8 +83,8 @@ const (
 )
 
 func (o *outbox) add(to Addr, msg *message) {
-	if msg.state != nil {
-		o.stream(to, false, func() []byte { return appendToPacket(nil, msg) })
+	if msg.delivery != nil {
+		o.streamSnapshot(to, msg)
 		return
 	}
 	i := slices.IndexFunc(o.packets, func(p packet) bool { return p.to == to })
@@ -93,7 +93,7 @@ func (o *outbox) add(to Addr, msg *message) {
 		o.packets = slices.Grow(o.packets, 1)[:i+1]
 	}
 	p := &o.packets[i]
-	p.to, p.urgent, p.items = to, p.urgent || !msg.lazy, p.items || len(msg.items) > 0
+	p.to, p.urgent, p.items = to, p.urgent || !msg.lazy, p.items || msg.hasItems()
 	if p.held == nil || !p.held.extend(msg) {
 		p.encodeHeld()
 		p.held = msg
@@ -107,6 +107,10 @@ func (o *outbox) add(to Addr, msg *message) {
 	if len(p.data)+p.size >= packetBytes {
 		o.send(i)
 	}
+}
+
+func (m *message) hasItems() bool {
+	return len(m.items) > 0 || m.inner != nil && len(m.inner.items) > 0
 }
 
 func (p *packet) encodeHeld() {
@@ -153,7 +157,7 @@ func (o *outbox) send(i int) {
 	p.encodeHeld()
 	var spare []byte
 	if data := p.data; !o.transport.Send(p.to, data) {
-		o.stream(p.to, p.items, func() []byte { return data })
+		o.stream(p.to, p.items, data)
 	} else {
 		spare = p.data[:0]
 	}
@@ -161,15 +165,32 @@ func (o *outbox) send(i int) {
 	o.packets[last], o.packets = packet{data: spare}, o.packets[:last]
 }
 
-func (o *outbox) stream(to Addr, items bool, encode func() []byte) {
+func (o *outbox) stream(to Addr, items bool, data []byte) {
 	if !items { // Raft repeats what is not confirmed, so copies would pile up
 		if _, busy := o.streaming.LoadOrStore(to, true); busy {
 			return
 		}
 	}
 	o.streams.Go(func() {
-		if o.transport.Stream(o.ctx, to, encode()); !items {
+		o.transport.Stream(o.ctx, to, data)
+		if !items {
 			o.streaming.Delete(to)
+		}
+	})
+}
+
+// streamSnapshot sends a whole snapshot, and reports the outcome to the leader.
+func (o *outbox) streamSnapshot(to Addr, msg *message) {
+	if _, busy := o.streaming.LoadOrStore(to, true); busy {
+		msg.delivery.Store(deliveryLost)
+		return
+	}
+	o.streams.Go(func() {
+		defer o.streaming.Delete(to)
+		if o.transport.Stream(o.ctx, to, appendToPacket(nil, msg)) {
+			msg.delivery.Store(deliveryWritten)
+		} else {
+			msg.delivery.Store(deliveryLost)
 		}
 	})
 }

@@ -4,6 +4,7 @@ package consensus
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -13,6 +14,8 @@ import (
 // A beacon is what a member tells all linked peers, regularly and when its standing changes.
 type beacon struct {
 	standing
+	Version     int               `json:"version,omitempty"` // see version.go
+	Needs       int               `json:"needs,omitempty"`
 	Tick        int               `json:"tick"` // orders the beacons of a process
 	Host        string            `json:"host"`
 	Service     string            `json:"service"`
@@ -25,7 +28,21 @@ type beacon struct {
 	FirstIndex  uint64            `json:"first_index"`
 	LastTerm    uint64            `json:"last_term"`
 	LastIndex   uint64            `json:"last_index"`
-	Lags        map[uint64]uint64 `json:"lags,omitempty"` // from the leader
+	Lags        map[uint64]uint64 `json:"lags,omitempty"`     // from the leader
+	Received    uint64            `json:"received,omitempty"` // parts of snapshots
+	rolls
+}
+
+// rolls are the lists of a beacon whose changes are announced at once.
+type rolls struct {
+	Hears     []Addr   `json:"hears,omitempty"`     // see relay.go
+	Forgotten []uint64 `json:"forgotten,omitempty"` // see forget.go
+	Spare     []uint64 `json:"spare,omitempty"`     // from the leader: learners whose votes are not wanted
+	Released  []uint64 `json:"released,omitempty"`  // from the leader: processes that may end
+}
+
+func (r *rolls) equal(o *rolls) bool {
+	return slices.Equal(r.Hears, o.Hears) && slices.Equal(r.Forgotten, o.Forgotten) && slices.Equal(r.Spare, o.Spare) && slices.Equal(r.Released, o.Released)
 }
 
 type standing struct {
@@ -36,27 +53,57 @@ type standing struct {
 	HasData   bool   `json:"has_data,omitempty"`
 	Preferred bool   `json:"preferred,omitempty"`
 	Leaving   bool   `json:"leaving,omitempty"`
+	Current   bool   `json:"current,omitempty"`  // see readiness.go
+	Ready     bool   `json:"ready,omitempty"`    // it is current, and votes unless no vote was wanted
+	Written   bool   `json:"written,omitempty"`  // its log has had a batch with effects
+	Electing  bool   `json:"electing,omitempty"` // it reaches a majority and has no leader
+	Failed    bool   `json:"failed,omitempty"`   // see failure
+	ConfIndex uint64 `json:"conf_index,omitempty"`
 }
 
 // A peer is a process as its last beacon describes it. A member is among its own peers.
 type peer struct {
 	*beacon
 	id, group uint64
-	heard     int // tick
+	direct    bool // a beacon has come without a relay
+
+	// Ticks.
+	met, heard, heardDirectly int
+	answered                  int // a heartbeat
+	leavingSince, behindSince int
 }
 
 func (p *peer) name() string { return p.Host + "/" + p.Service }
 
-func (m *member) announce() {
-	now := standing{Leader: m.executor(), Links: len(m.linked), HasData: m.hasData && !m.Witness, Preferred: m.preferred, Leaving: m.leaving}
+func (m *member) standing() standing {
+	now := standing{Leader: m.executor(), Links: len(m.linked), HasData: m.hasData && !m.Witness, Preferred: m.preferred, Leaving: m.leaving,
+		Current: m.current, Ready: m.current && m.admitted, Written: m.written, Electing: m.electing(), Failed: m.failure != nil, ConfIndex: m.confIndex}
 	if m.ticks-m.viewSince >= settleTicks {
 		now.View = m.view
 	}
-	if now == m.announced.standing && m.ticks-m.announced.Tick < beaconTicks && m.peer(m.id) != nil {
+	return now
+}
+
+func (m *member) electing() bool {
+	if m.leader != 0 || m.raft == nil {
+		return false
+	}
+	up, _ := m.reachableVoters()
+	return up > len(m.conf.GetVoters())/2
+}
+
+func (m *member) announce() {
+	now, lists := m.standing(), rolls{Hears: m.relayable(), Forgotten: m.forgotten}
+	if m.leads() {
+		lists.Spare, lists.Released = m.spareLearners(), m.releasedPeers()
+	}
+	unchanged := now == m.announced.standing && lists.equal(&m.announced.rolls)
+	if unchanged && m.ticks-m.announced.Tick < beaconTicks && m.peer(m.id) != nil {
 		return
 	}
-	b := &beacon{standing: now, Tick: m.ticks, Host: m.Host, Service: m.Service, Founders: m.Founders, Witness: m.Witness, Replaces: m.replaces,
-		Applied: m.applied, AppliedTerm: m.appliedTerm, FirstIndex: m.first()}
+	b := &beacon{standing: now, rolls: lists, Version: m.version, Needs: m.needs, Tick: m.ticks, Host: m.Host, Service: m.Service,
+		Founders: m.Founders, Witness: m.Witness, Replaces: m.replaces,
+		Applied: m.applied, AppliedTerm: m.appliedTerm, FirstIndex: m.first(), Received: m.received}
 	if b.LastTerm, b.LastIndex = m.last(); m.leads() {
 		b.Lags = m.lags()
 	}
@@ -68,6 +115,9 @@ func (m *member) announce() {
 	msg := &message{kind: kindBeacon, from: m.id, group: m.group, beacon: b}
 	for _, to := range m.linked {
 		m.send(to, msg)
+	}
+	for _, way := range m.detours {
+		m.sendThrough(way.via, way.to, msg)
 	}
 	m.peers = slices.DeleteFunc(m.peers, func(p *peer) bool { return m.ticks-p.heard > dropTicks && !m.inGroup(p.id) })
 }
@@ -86,12 +136,18 @@ func (m *member) lags() (lags map[uint64]uint64) {
 }
 
 func (m *member) hear(id, group uint64, b *beacon) {
-	p := &peer{b, id, group, m.ticks}
-	switch i, known := m.search(addrOf(id)); {
-	case !known:
-		m.peers = slices.Insert(m.peers, i, p)
-	case m.peers[i].Tick < b.Tick:
-		m.peers[i] = p
+	i, known := m.search(addrOf(id))
+	if !known {
+		m.peers = slices.Insert(m.peers, i, &peer{beacon: &beacon{Tick: math.MinInt}, id: id, met: m.ticks, behindSince: m.ticks})
+	}
+	if p := m.peers[i]; p.Tick < b.Tick {
+		if b.Leaving && !p.Leaving {
+			p.leavingSince = m.ticks
+		}
+		if p.Current && !b.Current {
+			p.behindSince = m.ticks
+		}
+		p.beacon, p.id, p.group, p.heard = b, id, group, m.ticks
 	}
 	switch {
 	case m.raft == nil:
@@ -106,6 +162,14 @@ func (m *member) search(a Addr) (int, bool) {
 	return slices.BinarySearchFunc(m.peers, a, func(p *peer, a Addr) int { return cmp.Compare(addrOf(p.id), a) })
 }
 
+// peerAt returns nil for a process that is unknown.
+func (m *member) peerAt(a Addr) *peer {
+	if i, ok := m.search(a); ok {
+		return m.peers[i]
+	}
+	return nil
+}
+
 // peer returns nil for an id that is unknown or that its process has given up.
 func (m *member) peer(id uint64) *peer {
 	if i, ok := m.search(addrOf(id)); ok && m.peers[i].id == id {
@@ -117,7 +181,7 @@ func (m *member) peer(id uint64) *peer {
 func (m *member) heardWithin(p *peer, ticks int) bool { return p != nil && m.ticks-p.heard <= ticks }
 
 func (m *member) reachable(p *peer) bool {
-	return m.heardWithin(p, reachTicks) && (p.id == m.id || slices.Contains(m.linked, addrOf(p.id)))
+	return m.heardWithin(p, reachTicks) && (p.id == m.id || m.hasRoute(addrOf(p.id)))
 }
 
 // find returns the first reachable other peer that matches, or nil.

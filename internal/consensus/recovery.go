@@ -18,10 +18,54 @@ func (m *member) rival() *peer {
 	})
 }
 
+// givesWay reports whether this member gives up a group that has never written for another one:
+// for any with data, and of two without for the one with the smaller id. No acknowledged write is
+// lost, as a majority has it in its log and stays.
+func (m *member) givesWay() bool {
+	if m.written && !mutant.Off(mutant.WrittenGroupNeverGivesWay) {
+		return false
+	}
+	other := m.find(func(p *peer) bool {
+		if p.group == 0 || p.group == m.group || p.Leaving || slices.Contains(m.replaces, p.group) {
+			return false
+		}
+		leaderless := m.ticks-m.leaderHeard > abandonTicks
+		return m.holdsWrites(p) || p.Leader != 0 && (p.group < m.group || leaderless)
+	})
+	if other == nil {
+		return false
+	}
+	return mutant.Off(mutant.WrittenGroupNeverGivesWay) || m.find(func(p *peer) bool { return p.group == m.group && m.holdsWrites(p) }) == nil
+}
+
+// holdsWrites reports whether a peer's copy may have been written to.
+func (m *member) holdsWrites(p *peer) bool {
+	return p.HasData && (p.Written || !m.speaks(p, versionStanding))
+}
+
+// A failure is an entry or a snapshot that a member could not apply. The member leaves its group
+// and keeps its state. If the group goes on, it is sent a snapshot; otherwise it can be recovered.
+type failure struct {
+	err  error
+	tick int
+}
+
+func (m *member) fail(err error) {
+	clock, hasData := m.clock, m.hasData
+	m.renew()
+	m.clock, m.hasData, m.written = clock, hasData, hasData
+	m.failure = &failure{err, m.ticks}
+}
+
+// mayJoin reports whether a member outside a group follows a leader's call.
+func (m *member) mayJoin() bool {
+	return m.newerLeader() == nil && (m.failure == nil || m.ticks-m.failure.tick > dropTicks)
+}
+
 // reset makes this a new, empty member.
 func (m *member) reset() {
 	m.renew()
-	must(m.Machine.Restore(nil))
+	m.Machine.Load().Commit()
 }
 
 func (m *member) renew() {
@@ -52,7 +96,10 @@ func (m *member) recoverable() (risk string, err error) {
 	}
 	term, index := m.last()
 	if p := m.find(func(p *peer) bool {
-		return p.HasData && (!m.hasData || p.group == m.group && cmp.Or(cmp.Compare(p.LastTerm, term), cmp.Compare(p.LastIndex, index)) > 0)
+		if p.Failed && m.hasData {
+			return false
+		}
+		return p.HasData && (!m.hasData || m.failure != nil || p.group == m.group && cmp.Or(cmp.Compare(p.LastTerm, term), cmp.Compare(p.LastIndex, index)) > 0)
 	}); p != nil {
 		return "", fmt.Errorf("%s has newer data than this member; recover there", p.name())
 	}
@@ -62,6 +109,9 @@ func (m *member) recoverable() (risk string, err error) {
 			return "", fmt.Errorf("the witness %s is passing on newer writes; the region goes on by itself", p.name())
 		}
 		return fmt.Sprintf("the acknowledged writes after log entry %d are lost, locks too: the witness %s has reached entry %d and cannot pass them on%s", index, p.name(), p.LastIndex, split), nil
+	}
+	if m.failure != nil && m.hasData {
+		return fmt.Sprintf("%v; a part of it and all later writes are lost, locks too%s", m.failure.err, split), nil
 	}
 	if !m.hasData {
 		return "the region starts empty" + split, nil
@@ -74,10 +124,15 @@ func (m *member) recoverable() (risk string, err error) {
 func (m *member) recover() {
 	m.failSent("the group was recovered")
 	for _, e := range m.unapplied() { // the lost leader may have committed and answered them
-		if isBatch(e) && !mutant.Off(mutant.RecoveryKeepsLogTail) {
-			if now, _ := m.applyBatch(e); now > m.now() {
-				m.setClock(now)
-			}
+		if !isBatch(e) || mutant.Off(mutant.RecoveryKeepsLogTail) {
+			continue
+		}
+		now, _, err := m.applyBatch(e)
+		if err != nil { // then no member has applied it
+			break
+		}
+		if now > m.now() {
+			m.setClock(now)
 		}
 	}
 	ended := slices.Clone(m.replaces)
@@ -90,9 +145,9 @@ func (m *member) recover() {
 		end(p.group)
 	}
 	end(m.group)
-	clock, hasData := m.clock, m.hasData
+	clock, hasData, written := m.clock, m.hasData, m.written
 	m.renew()
-	m.clock, m.hasData, m.replaces = clock, hasData, ended[max(0, len(ended)-maxReplaces):]
+	m.clock, m.hasData, m.written, m.replaces = clock, hasData, written, ended[max(0, len(ended)-maxReplaces):]
 	m.start(m.rand.Uint64()|1, []uint64{m.id})
 	m.raft.Campaign()
 }

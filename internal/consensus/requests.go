@@ -14,11 +14,13 @@ import (
 
 // A call is a request at its origin.
 type call struct {
-	request  []byte
-	done     func(reply []byte, err error) // nil once it is answered
-	gone     <-chan struct{}               // closed if the caller no longer waits
-	deadline int                           // tick
-	attempt  uint64
+	request   []byte
+	done      func(reply []byte, err error) // nil once it is answered
+	gone      <-chan struct{}               // closed if the caller no longer waits
+	deadline  int                           // tick
+	attempt   uint64
+	committed bool // the leader has said so, and sent the reply
+	reply     []byte
 }
 
 type requests struct {
@@ -29,11 +31,13 @@ type requests struct {
 	gathering bool
 	moved     int    // the most requests that this step has sent, executed or applied at once
 	applied   []item // the replies in the last entry
+	busyTerm  uint64 // the term whose leader was executing a slow request when it was last heard
 
 	// Of the leader.
 	queue    []item
 	proposed proposal
-	logged   []item // room for the replies of a batch
+	logged   []item   // room for the replies of a batch
+	reached  []uint64 // the members that have been sent the proposed entry
 }
 
 // A proposal is the batch that awaits its commit.
@@ -51,6 +55,10 @@ func (m *member) submit(c *call) {
 		c.finish(nil, ErrWitness)
 		return
 	}
+	if m.departure != nil {
+		c.finish(nil, cache.ErrClosed)
+		return
+	}
 	c.deadline = m.ticks + requestTicks
 	m.requests.unsent = append(m.requests.unsent, c)
 }
@@ -64,7 +72,21 @@ func (c *call) finish(reply []byte, err error) {
 
 func (c *call) finished() bool { return c.done == nil }
 
-func (m *member) serves() bool {
+// giveUp ends a request that was sent, with its reply if that is known.
+func (c *call) giveUp(err error) {
+	if c.committed {
+		c.finish(c.reply, nil)
+	} else {
+		c.finish(nil, err)
+	}
+}
+
+// serves reports whether requests can be sent. Their replies come with the log, so a member that
+// lags would not get them in time.
+func (m *member) serves() bool { return m.connected() && m.caughtUp() }
+
+// connected reports whether this member follows a leader that executes requests.
+func (m *member) connected() bool {
 	if m.executor() == 0 {
 		return false
 	}
@@ -77,13 +99,14 @@ func (m *member) serves() bool {
 // forward sends requests to the leader, or refuses them if none is to be expected soon.
 func (m *member) forward() {
 	r := &m.requests
-	if !m.serves() {
+	if !m.connected() {
 		if len(r.unsent) > 0 && m.ticks-m.served > patienceTicks && !m.joining() {
 			m.refuse(len(r.unsent))
 		}
 		return
 	}
-	if m.served = m.ticks; len(r.unsent) == 0 || r.gathering && len(r.sent) > 0 && !m.leads() {
+	m.served = m.ticks
+	if len(r.unsent) == 0 || !m.caughtUp() || r.gathering && len(r.sent) > 0 && !m.leads() {
 		return
 	}
 	// Waiting for the next requests of clients that were just answered gains 10 to 20 % of throughput
@@ -118,7 +141,11 @@ func (m *member) forward() {
 
 // refuse fails the n oldest unsent requests.
 func (m *member) refuse(n int) {
-	err := fmt.Errorf("%w: %s", cache.ErrNoMajority, cmp.Or(m.problem(), "the election took too long"))
+	kind := cache.ErrNoMajority
+	if m.catchingUp() {
+		kind = cache.ErrLoading
+	}
+	err := fmt.Errorf("%w: %s", kind, cmp.Or(m.problem(), "the election took too long"))
 	for _, c := range m.requests.unsent[:n] {
 		c.finish(nil, err)
 	}
@@ -134,8 +161,8 @@ func (m *member) expireRequests() {
 		m.failSent(m.problem())
 	}
 	for _, c := range r.sent {
-		if c.deadline < m.ticks {
-			c.finish(nil, fmt.Errorf("%w: the leader did not answer within %v", cache.ErrInDoubt, requestTicks*tickInterval))
+		if c.deadline < m.ticks || c.committed && !m.caughtUp() {
+			c.giveUp(fmt.Errorf("%w: the leader did not answer within %v", cache.ErrInDoubt, requestTicks*tickInterval))
 		}
 	}
 	r.sent = slices.DeleteFunc(r.sent, (*call).finished)
@@ -147,38 +174,79 @@ func (m *member) failSent(why string) {
 		outcome = cache.ErrNoMajority
 	}
 	for _, c := range m.requests.sent {
-		c.finish(nil, fmt.Errorf("%w: %s", outcome, why))
+		c.giveUp(fmt.Errorf("%w: %s", outcome, why))
 	}
 	m.requests.sent = nil
 }
 
-// repeatSent is called when the term of the sent requests can have no more entries.
+var errLeaderLost = fmt.Errorf("%w: the leader was lost during a long command, which may have been this one", cache.ErrNoMajority)
+
+// repeatSent is called when the term of the sent requests can have no more entries. A request that
+// may have ended the leader's process is not repeated, as it would end the next too.
 func (m *member) repeatSent() {
 	r := &m.requests
-	r.unsent, r.sent = append(r.sent, r.unsent...), nil
+	for _, c := range r.sent {
+		if r.busyTerm == m.appliedTerm && m.Machine.Slow(c.request) {
+			c.finish(nil, errLeaderLost)
+		}
+	}
+	r.unsent, r.sent = append(slices.DeleteFunc(r.sent, (*call).finished), r.unsent...), nil
+}
+
+// sentCall returns the request that a reply is for, or nil.
+func (m *member) sentCall(reply *item) *call {
+	if reply.origin != m.id {
+		return nil
+	}
+	i, ok := slices.BinarySearchFunc(m.requests.sent, reply.attempt, func(c *call, n uint64) int { return cmp.Compare(c.attempt, n) })
+	if !ok {
+		return nil
+	}
+	return m.requests.sent[i]
+}
+
+// reportCommitted sends the replies of a committed entry to origins that are too far behind to
+// have been sent the entry.
+func (m *member) reportCommitted(replies []item) {
+	var late []item
+	for _, r := range replies {
+		if r.origin != m.id && !slices.Contains(m.requests.reached, r.origin) && m.speaks(m.peer(r.origin), versionCommitted) {
+			late = append(late, r)
+		}
+	}
+	m.sendToOrigins(kindCommitted, late)
+}
+
+// noteCommitted keeps replies in case their entry does not come in time. A client that is answered
+// from the entry finds its write in the local copy.
+func (m *member) noteCommitted(replies []item) {
+	for i := range replies {
+		if c := m.sentCall(&replies[i]); c != nil {
+			c.committed, c.reply = true, replies[i].data
+		}
+	}
 }
 
 func (m *member) answer(replies []item) {
 	r := &m.requests
 	r.moved = max(r.moved, len(replies))
-	for _, reply := range replies {
-		if reply.origin != m.id {
-			continue
-		}
-		if i, ok := slices.BinarySearchFunc(r.sent, reply.attempt, func(c *call, n uint64) int { return cmp.Compare(c.attempt, n) }); ok {
-			r.sent[i].finish(reply.data, nil)
+	for i := range replies {
+		if c := m.sentCall(&replies[i]); c != nil {
+			c.finish(replies[i].data, nil)
 		}
 	}
 	r.sent = slices.DeleteFunc(r.sent, (*call).finished)
 }
 
 // reply sends replies to their origins.
-func (m *member) reply(replies []item) {
+func (m *member) reply(replies []item) { m.sendToOrigins(kindReplies, replies) }
+
+func (m *member) sendToOrigins(kind uint64, replies []item) {
 	slices.SortFunc(replies, func(a, b item) int { return cmp.Compare(a.origin, b.origin) })
 	from := 0
 	for i, r := range replies {
 		if i == len(replies)-1 || replies[i+1].origin != r.origin {
-			m.post(r.origin, &message{kind: kindReplies, items: replies[from : i+1]})
+			m.post(r.origin, &message{kind: kind, items: replies[from : i+1]})
 			from = i + 1
 		}
 	}
@@ -251,6 +319,7 @@ func (m *member) execute() {
 	}
 	n := len(reads) + len(logged)
 	r.proposed = proposal{m.term, m.applied + 1, reads, m.awaited(r.queue[:n]), m.deciding()}
+	r.reached = r.reached[:0]
 	r.queue, r.moved = slices.Delete(r.queue, 0, n), max(r.moved, len(r.queue))
 	if mutant.Off(mutant.ReadsWaitForCommit) {
 		m.reply(reads)

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -25,7 +26,11 @@ func schedule(seed uint64) *world {
 	if seed%3 == 0 {
 		w.witnesses = 1
 	}
-	if w.startAll(); seed%5 < 2 { // a first start cannot be told from a partition, but all later ones can
+	if seed%7 == 0 {
+		w.versions[0], w.versions[2] = 1, 1
+	}
+	w.startAll()
+	if seed%5 < 2 { // a first start cannot be told from a partition, but all later ones can
 		for _, p := range w.procs {
 			w.founders, p.Founders = 0, 0
 		}
@@ -89,13 +94,17 @@ func (w *world) disturb() {
 	}
 	switch kind := w.rand.IntN(12); kind {
 	case 0, 1:
-		if p.leaving = kind == 1; p.leaving {
+		if kind == 1 {
+			p.leave()
 			w.until(time.Second, p.left)
 		}
-		if p.leaving = false; mayEnd() {
-			if w.procs[slot] = nil; w.rand.IntN(4) > 0 {
-				w.start(slot)
-			}
+		if !mayEnd() {
+			p.leaving, p.departure = false, nil
+			return
+		}
+		w.procs[slot] = nil
+		if w.rand.IntN(4) > 0 {
+			w.start(slot)
 		}
 	case 2, 3:
 		p.paused = w.now + w.upTo(1500*time.Millisecond)
@@ -137,23 +146,36 @@ func (w *world) noCopyReaches(witness *process) bool {
 	})
 }
 
+func (w *world) judge(t *testing.T, seed uint64) {
+	t.Helper()
+	if len(w.faults) == 0 {
+		return
+	}
+	for _, p := range w.procs {
+		if p != nil {
+			t.Logf("slot %d: %+v", p.slot, p.status())
+		}
+	}
+	t.Log(strings.Join(w.notes, "\n"))
+	t.Fatalf("-seed %d: %s", seed, w.faults[0])
+}
+
+func (w *world) answered() (n int) {
+	for _, op := range w.history {
+		if op.Output != nil {
+			n++
+		}
+	}
+	return n
+}
+
 func TestSchedules(t *testing.T) {
 	lab.Sequential(t)
 	var answered, lost uint64
 	for seed := *firstSeed; seed < *firstSeed+*rounds; seed++ {
 		w := schedule(seed)
-		if len(w.faults) > 0 {
-			t.Errorf("-seed %d: %s", seed, w.faults[0])
-			for _, p := range w.procs {
-				t.Logf("%+v", p.status())
-			}
-			return
-		}
-		for _, op := range w.history {
-			if op.Output != nil {
-				answered++
-			}
-		}
+		w.judge(t, seed)
+		answered += uint64(w.answered())
 		if w.majorityLost() {
 			lost++
 		}
@@ -175,6 +197,7 @@ func TestSeedRepeats(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	f.Add((&message{kind: kindRequests, items: []item{{1, 2, 3, []byte("x")}}}).append(nil))
 	f.Add((&message{kind: kindBeacon, beacon: &beacon{Host: "h"}}).append(nil))
+	f.Add((&message{kind: kindRelay, inner: &message{kind: kindPart, part: &part{number: 7, data: []byte("x")}}}).append(nil))
 	f.Add([]byte{kindRaft, 1, 2, 3, 2, 8, 3})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		decodePacket(nil, 0, b)
@@ -182,7 +205,7 @@ func FuzzDecode(f *testing.F) {
 			if events, err := decodePacket(nil, addrOf(m.from), appendToPacket(appendToPacket(nil, m), m)); len(events) != 2 {
 				t.Errorf("a packet of two has %d: %v", len(events), err)
 			}
-			if again, err := decode(m.append(nil)); err != nil || !reflect.DeepEqual(m.items, again.items) {
+			if again, err := decode(m.append(nil)); err != nil || !reflect.DeepEqual(m.items, again.items) || !reflect.DeepEqual(m.part, again.part) {
 				t.Errorf("%+v became %+v, %v", m, again, err)
 			}
 		}

@@ -12,21 +12,16 @@ import (
 	"lateral/cache"
 )
 
-// joining reports whether this member is about to found a group or to be taken into one.
-func (m *member) joining() bool {
-	switch {
-	case m.applied > 1 || m.rival() != nil:
-		return false
-	case m.raft != nil:
-		return m.ticks-m.leaderHeard <= patienceTicks
-	}
-	return m.view != 0 && m.ticks-m.viewSince <= settleTicks+patienceTicks || m.ticks <= settleTicks || m.find(func(p *peer) bool { return p.Leader != 0 }) != nil
-}
-
 // problem says why requests cannot be sent, "" if they can.
 func (m *member) problem() string {
 	if m.serves() {
 		return ""
+	}
+	if m.failure != nil {
+		return fmt.Sprintf("%v; this member waits for a copy from another; if no member works, recover the region", m.failure.err)
+	}
+	if p := m.newerLeader(); p != nil {
+		return fmt.Sprintf("the leader %s writes version %d of the log, and this program reads version %d; upgrade it", p.name(), p.Needs, m.version)
 	}
 	if p := m.rival(); p != nil && m.leader == 0 {
 		return fmt.Sprintf("two groups were founded apart, and only that of %s has a leader; restart this process to join it, or recover the region here to replace it", p.name())
@@ -35,6 +30,12 @@ func (m *member) problem() string {
 	}
 	if m.isWitness(m.leader) {
 		return fmt.Sprintf("the witness %s leads, and no member with a copy has caught up with it; if that lasts and %s ended, recover the region", m.nameOf(m.leader), m.missingVoters())
+	}
+	if m.arrival.loader != nil && m.catchingUp() {
+		return "this member is receiving a copy of the region"
+	}
+	if m.leader != 0 && !m.caughtUp() {
+		return "this member is catching up with the leader " + m.nameOf(m.leader)
 	}
 	if p := m.find(func(p *peer) bool { return p.Leader != 0 }); p != nil || m.leader != 0 {
 		return "this member has not reached the leader or not caught up with it"
@@ -46,6 +47,8 @@ func (m *member) problem() string {
 		return "a leader is being elected"
 	}
 	switch p := m.find(func(p *peer) bool { return p.HasData }); {
+	case m.catchingUp():
+		return "this member is joining a group and waits for its leader"
 	case p != nil:
 		return fmt.Sprintf("the group of %s has no leader; if most of its voters have ended, recover the region there", p.name())
 	case m.raft == nil && m.find(func(p *peer) bool { return p.Witness && p.group != 0 }) != nil:
@@ -90,7 +93,7 @@ func (m *member) reachableVoters() (n int, byHost map[string]int) {
 }
 
 func (m *member) status() cache.ExactStatus {
-	st := cache.ExactStatus{Term: m.term, Applied: m.applied, Problem: m.problem(), Joining: m.joining(), Members: m.memberStatus()}
+	st := cache.ExactStatus{Term: m.term, Applied: m.applied, Problem: m.problem(), Joining: m.joining(), Pending: m.pending(), Members: m.memberStatus()}
 	if m.group != 0 {
 		st.Group = cache.NodeID(m.group).String()
 	}

@@ -25,8 +25,14 @@ func (m *member) postRaft(out *pb.Message) {
 			return
 		}
 	case pb.MsgApp:
+		if m.isLargeProbe(out) {
+			out.Entries = nil
+		}
 		if own.term != out.GetTerm() {
 			break
+		}
+		if len(out.Entries) > 0 && out.GetIndex()+uint64(len(out.Entries)) == own.index {
+			m.requests.reached = append(m.requests.reached, to)
 		}
 		decides := slices.Contains(own.deciding, to)
 		if mutant.Off(mutant.EarlyCommitGoesToVoters) {
@@ -40,14 +46,29 @@ func (m *member) postRaft(out *pb.Message) {
 		}
 		msg.lazy = !slices.Contains(own.awaited, to)
 	case pb.MsgSnap:
-		c := m.log.captured[out.GetSnapshot().GetMetadata().GetIndex()]
-		msg.state = c.append
-		if m.isWitness(to) && !mutant.Off(mutant.WitnessGetsNoState) {
-			msg.state = c.appendClock
-		}
-		m.log.snapshotSent = m.ticks
+		m.sendSnapshot(out)
+		return
 	}
 	m.post(to, msg)
+}
+
+// probeBytes is the size from which an append does not serve as a probe.
+const probeBytes = 4 << 10
+
+// isLargeProbe reports whether an append is large and its receiver's position unknown. Raft repeats
+// it for every answer to a heartbeat, which would flood a slow link. An empty one finds the position too.
+func (m *member) isLargeProbe(out *pb.Message) (probe bool) {
+	size := 0
+	for _, e := range out.Entries {
+		size += len(e.Data)
+	}
+	if size < probeBytes {
+		return false
+	}
+	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		probe = probe || id == out.GetTo() && p.State == tracker.StateProbe
+	})
+	return probe
 }
 
 // extend makes a lazy append carry the next one too, if that continues it. The receiver then runs

@@ -11,81 +11,182 @@ import (
 )
 
 const (
-	minVoters = 3 // failures never shrink the group below this: a lost voter may come back
-	maxVoters = 7
-	maxLag    = 64 // entries that a learner may lack when it is promoted
+	minVoters   = 3 // failures never shrink the group below this: a lost voter may come back
+	maxVoters   = 7
+	maxLag      = 64 // entries that a member of version 0 may lack when it is promoted
+	answerTicks = 3  // within which a voter that keeps up has answered a heartbeat
 )
 
 // review takes one step towards the wanted membership, and reports whether there was one. The
-// leader calls it when its whole log is applied, so changes never overlap.
+// leader calls it when its whole log is applied, so changes never overlap. Dead voters go first
+// and live ones last, as no step may lower the number of failures that the group survives by more
+// than it must.
 func (m *member) review() bool {
-	for _, p := range m.peers {
-		if !m.inGroup(p.id) && m.reachable(p) && !p.Leaving && (p.group == 0 || p.group == m.group) {
-			return m.change(pb.ConfChangeAddLearnerNode, p.id)
-		}
+	if m.reviewLearners() {
+		return true
 	}
-	for _, id := range m.conf.GetLearners() {
-		if p := m.peer(id); !m.heardWithin(p, dropTicks) || p.Leaving {
-			return m.change(pb.ConfChangeRemoveNode, id)
-		}
-	}
-	wanted, voters := m.wantedVoters(), m.conf.GetVoters()
-	if len(wanted) == 0 {
+	wanted := m.wantedVoters()
+	if len(wanted) == 0 && m.Witness {
 		return false
 	}
+	unwanted := slices.DeleteFunc(slices.Clone(m.conf.GetVoters()), func(id uint64) bool { return id == m.id || slices.Contains(wanted, id) })
 	promote := slices.IndexFunc(wanted, func(id uint64) bool { return !m.votes(id) })
-	for _, id := range voters {
-		if id == m.id || slices.Contains(wanted, id) || !m.keepsMajorityWithout(id) {
-			continue
-		}
-		switch p := m.peer(id); {
-		case p != nil && p.Leaving, !m.reachable(p) && (promote >= 0 || len(voters) > minVoters):
+	for _, id := range unwanted {
+		if m.goesFirst(id, promote >= 0) && m.keepsMajorityWithout(id, m.reachable) {
 			return m.change(pb.ConfChangeRemoveNode, id)
-		case promote < 0 && (len(voters) > minVoters || m.isWitness(id) && slices.ContainsFunc(wanted, m.isWitness)):
-			return m.change(pb.ConfChangeAddLearnerNode, id)
 		}
 	}
 	if promote >= 0 {
 		return m.change(pb.ConfChangeAddNode, wanted[promote])
 	}
-	if best := wanted[0]; best != m.id && m.ticks >= m.transferAt && m.lags()[best] <= maxLag {
-		m.transferAt = m.ticks + 2*quorumTicks // no request is executed during an attempt
-		m.raft.TransferLeader(best)
-		return true
+	for _, id := range unwanted {
+		if how, ok := m.retirement(id, wanted); ok {
+			return m.change(how, id)
+		}
+	}
+	return len(wanted) > 0 && m.passLeadership(wanted[0])
+}
+
+func (m *member) reviewLearners() bool {
+	for _, p := range m.peers {
+		if !m.inGroup(p.id) && m.reachable(p) && m.eligible(p) {
+			return m.change(pb.ConfChangeAddLearnerNode, p.id)
+		}
+	}
+	for _, id := range m.conf.GetLearners() {
+		if p := m.peer(id); !m.heardWithin(p, dropTicks) || !m.eligible(p) {
+			return m.change(pb.ConfChangeRemoveNode, id)
+		}
 	}
 	return false
+}
+
+// eligible reports whether a process may be a member.
+func (m *member) eligible(p *peer) bool {
+	if p.Leaving || p.Version < m.needs || slices.Contains(m.forgotten, p.id) {
+		return false
+	}
+	return p.group == 0 || p.group == m.group
+}
+
+// goesFirst reports whether an unwanted voter is removed before any other change.
+func (m *member) goesFirst(id uint64, replaced bool) bool {
+	p := m.peer(id)
+	if m.reachable(p) {
+		return p.Leaving && p.Witness && replaced // its successor may be a witness too
+	}
+	if replaced || len(m.conf.GetVoters()) > minVoters || p != nil && p.Leaving {
+		return true
+	}
+	return (slices.Contains(m.forgotten, id) || m.voterLeaves()) && !mutant.Off(mutant.DeadVotersGoFirst)
+}
+
+func (m *member) voterLeaves() bool {
+	return slices.ContainsFunc(m.peers, func(p *peer) bool { return p.Leaving && m.votes(p.id) && m.reachable(p) })
+}
+
+// retirement says how a reachable voter that is not wanted loses its vote, if it can now.
+func (m *member) retirement(id uint64, wanted []uint64) (_ pb.ConfChangeType, ok bool) {
+	p := m.peer(id)
+	if !m.reachable(p) {
+		return 0, false
+	}
+	// A voter that has just crashed counts as reachable for a while. So those that remain must have
+	// answered since the reason for this step arose.
+	since := max(m.ticks-answerTicks, p.leavingSince)
+	proven := func(o *peer) bool {
+		return m.reachable(o) && (o.id == m.id || o.answered > since && m.keepsUp(o) || mutant.Off(mutant.RemainingVotersHaveAnswered))
+	}
+	if !m.keepsMajorityWithout(id, proven) {
+		return 0, false
+	}
+	switch {
+	case p.Leaving:
+		return pb.ConfChangeRemoveNode, true
+	case len(m.conf.GetVoters()) > minVoters, p.Witness && slices.ContainsFunc(wanted, m.isWitness):
+		return pb.ConfChangeAddLearnerNode, true
+	}
+	return pb.ConfChangeAddLearnerNode, m.voterLeaves() && m.staysBehind(p) // it would be needed for every commit
+}
+
+func (m *member) passLeadership(to uint64) bool {
+	p := m.peer(to)
+	if to == m.id || m.ticks < m.transferAt || !m.keepsUp(p) {
+		return false
+	}
+	m.transferAt = m.ticks + 2*quorumTicks // no request is executed during an attempt
+	m.raft.TransferLeader(to)
+	return true
 }
 
 func (m *member) change(how pb.ConfChangeType, id uint64) bool {
 	return m.raft.ProposeConfChange(&pb.ConfChange{Type: &how, NodeId: &id}) == nil
 }
 
-func (m *member) keepsMajorityWithout(voter uint64) bool {
+func (m *member) keepsMajorityWithout(voter uint64, counts func(*peer) bool) bool {
 	up := 0
 	for _, id := range m.conf.GetVoters() {
-		if id != voter && m.reachable(m.peer(id)) {
+		if id != voter && counts(m.peer(id)) {
 			up++
 		}
 	}
 	return up > (len(m.conf.GetVoters())-1)/2
 }
 
-// wantedVoters chooses the voters, the best leader first: an odd number on different hosts, or
-// three on fewer hosts. Present voters are kept where possible.
+// keepsUp reports whether a member follows this leader closely.
+func (m *member) keepsUp(p *peer) bool {
+	lag := m.lags()[p.id]
+	if m.speaks(p, versionStanding) {
+		return p.Current && lag < m.applied
+	}
+	return lag < min(maxLag, m.applied)
+}
+
+// staysBehind reports whether a voter has lagged for so long under this leader that it is replaced.
+func (m *member) staysBehind(p *peer) bool {
+	if !m.leads() || !m.speaks(p, versionStanding) || p.Current {
+		return false
+	}
+	return m.ticks-max(p.behindSince, m.leadsSince) > replaceTicks
+}
+
 func (m *member) wantedVoters() []uint64 {
+	return m.chooseVoters(func(p *peer) bool { return m.keepsUp(p) || mutant.Off(mutant.NewcomerLearnsBeforeVoting) })
+}
+
+// spareLearners returns those that have caught up and whose votes are not wanted. That is open
+// while a voter does not answer, as it may have crashed.
+func (m *member) spareLearners() (ids []uint64) {
+	if len(m.conf.GetLearners()) == 0 {
+		return nil
+	}
+	wanted := m.wantedVoters()
+	if slices.ContainsFunc(wanted, func(id uint64) bool { return !m.responsive(m.peer(id)) }) {
+		return nil
+	}
+	for _, id := range m.conf.GetLearners() {
+		if p := m.peer(id); m.reachable(p) && m.keepsUp(p) && !slices.Contains(wanted, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+func (m *member) responsive(p *peer) bool { return p.id == m.id || m.ticks-p.answered <= answerTicks }
+
+// chooseVoters chooses the voters, the best leader first: an odd number on different hosts, or
+// three on fewer hosts. Present voters are kept where possible.
+func (m *member) chooseVoters(promotable func(*peer) bool) []uint64 {
 	var fit []*peer
-	lags := m.lags()
 	for _, p := range m.peers {
 		switch {
-		case p.Leaving, p.group != m.group && p.group != 0:
+		case !m.eligible(p):
 		case m.votes(p.id):
-			if m.heardWithin(p, replaceTicks) && (m.reachable(p) || !m.restarted(p)) {
+			if m.mayStayVoter(p) {
 				fit = append(fit, p)
 			}
-		case m.inGroup(p.id) && m.reachable(p):
-			if lags[p.id] < min(maxLag, m.applied) || mutant.Off(mutant.NewcomerLearnsBeforeVoting) {
-				fit = append(fit, p)
-			}
+		case m.inGroup(p.id) && m.reachable(p) && promotable(p):
+			fit = append(fit, p)
 		}
 	}
 	slices.SortStableFunc(fit, func(a, b *peer) int { return m.rank(b) - m.rank(a) })
@@ -106,29 +207,33 @@ func (m *member) wantedVoters() []uint64 {
 	return append(spread, others...)[:n]
 }
 
+func (m *member) mayStayVoter(p *peer) bool {
+	if !m.heardWithin(p, replaceTicks) || m.staysBehind(p) {
+		return false
+	}
+	return m.reachable(p) || !m.restarted(p)
+}
+
 // restarted reports whether another process has the name of an unreachable one.
 func (m *member) restarted(p *peer) bool {
 	return m.find(func(o *peer) bool { return o.Host == p.Host && o.Service == p.Service }) != nil
 }
 
-// answers reports whether a member follows this leader. The predecessor of a witness counts as
-// reachable for a while, and must not be chosen as its successor.
-func (m *member) answers(id uint64) bool { return m.lags()[id] < m.applied }
+// succeeds reports whether a leader that has to pass the leadership on can choose a member. One
+// that has just crashed counts as reachable for a while.
+func (m *member) succeeds(p *peer) bool {
+	if !m.leads() || !m.Witness && !m.leaving {
+		return true
+	}
+	return m.responsive(p) && m.keepsUp(p)
+}
 
 const rankVoter = 1
 
 // rank orders candidates for the leadership.
 func (m *member) rank(p *peer) (rank int) {
-	for _, has := range [...]bool{!p.Witness, m.reachable(p), !m.Witness || m.answers(p.id), p.Preferred, p.id == m.id, m.votes(p.id)} {
-		if rank <<= 1; has {
-			rank |= 1
-		}
+	for _, has := range [...]bool{!p.Witness, m.reachable(p), m.succeeds(p), p.Preferred, p.id == m.leader, m.votes(p.id)} {
+		rank = rank<<1 | int(bit(has))
 	}
 	return rank
-}
-
-// left reports whether a leaving member has nothing more to wait for. A removed voter may never
-// learn of its removal, but then it stops hearing the leader.
-func (m *member) left() bool {
-	return !m.votes(m.id) || m.ticks-m.leaderHeard > quorumTicks || m.find(func(p *peer) bool { return !p.Leaving && !p.Witness }) == nil
 }

@@ -23,9 +23,11 @@ var ErrWitness = fmt.Errorf("%w: this process is a witness and has no data; use 
 
 type noState struct{ Machine }
 
-func (noState) Apply([]byte) error            { return nil }
-func (noState) Snapshot() func([]byte) []byte { return slices.Clip }
-func (noState) Restore([]byte) error          { return nil }
+func (noState) Apply([]byte) error { return nil }
+func (noState) Snapshot() Source   { return nil }
+func (noState) Load() Loader       { return noState{} }
+func (noState) Add([]byte) error   { return nil }
+func (noState) Commit()            {}
 
 func (m *member) isWitness(id uint64) bool {
 	p := m.peer(id)

@@ -3,8 +3,8 @@
 package consensus
 
 import (
+	"cmp"
 	"container/heap"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -28,9 +28,20 @@ type world struct {
 	witnesses int // in the last slots
 	hosts     int
 	keepLog   int
-	cut       [9][9]bool // packets from one slot to another are dropped
-	unlinked  bool       // cuts are known to the processes, as ended links
-	lossy     float64    // share of the messages that are lost, and of those that are late
+	cut       [9][9]bool       // packets from one slot to another are dropped
+	unlinked  bool             // cuts are known to the processes, as ended links
+	lossy     float64          // share of the messages that are lost, and of those that are late
+	versions  [9]int           // by slot: by how many versions its program is behind
+	silent    [9]time.Duration // by slot: until when others keep their links to its ended process
+	addrs     [9]Addr          // by slot: of its last process
+
+	bandwidth float64    // of each link, in bytes a second; 0: unlimited, and messages overtake each other
+	throttled [9]float64 // by slot: a lower one
+	queues    [9][9]wire // from one slot to another
+	ballast   int        // bytes of a snapshot beside the state
+	padding   int        // the same for the effects of a batch
+	bareReads bool       // batches that only read have no effects
+	snapshots int        // that were begun
 
 	history []porcupine.Operation
 	group   uint64 // the last that answered
@@ -40,6 +51,7 @@ type world struct {
 	} // of the last applied batch
 	batches uint64
 	faults  []string
+	notes   []string // for the report of a fault
 }
 
 type process struct {
@@ -48,6 +60,14 @@ type process struct {
 	paused time.Duration // until
 	skew   int64
 	held   [9]*message // by slot: the last one sent, if it was lazy
+}
+
+// A wire delivers messages in order, each after the time that its bytes take.
+type wire []sized
+
+type sized struct {
+	bytes   int
+	deliver func()
 }
 
 type step struct {
@@ -69,6 +89,10 @@ func newWorld(seed uint64, slots, founders int) *world {
 
 func (w *world) fault(format string, args ...any) {
 	w.faults = append(w.faults, fmt.Sprintf("%v: ", w.now)+fmt.Sprintf(format, args...))
+}
+
+func (w *world) note(format string, args ...any) {
+	w.notes = append(w.notes, fmt.Sprintf("%v: ", w.now)+fmt.Sprintf(format, args...))
 }
 
 func (w *world) upTo(d time.Duration) time.Duration {
@@ -130,12 +154,14 @@ func (w *world) start(slot int) {
 			for i, o := range w.procs {
 				if o != nil && o != p && !(w.unlinked && w.cut[slot][i]) {
 					linked = append(linked, o.Addr)
+				} else if o == nil && w.now < w.silent[i] {
+					linked = append(linked, w.addrs[i])
 				}
 			}
 			return linked, ""
-		}}, environment{rand: w.rand, keepLog: w.keepLog, loggedReads: loggedReads * w.rand.IntN(2), monotonic: func() time.Duration { return w.now - born },
+		}}, environment{version: version - w.versions[slot], rand: w.rand, keepLog: w.keepLog, loggedReads: loggedReads * w.rand.IntN(2), monotonic: func() time.Duration { return w.now - born },
 		send: func(to Addr, m *message) { w.send(p, to, m) }, hurry: func() {}})
-	w.procs[slot] = p
+	w.procs[slot], w.addrs[slot], w.silent[slot] = p, p.Addr, 0
 	var tick func()
 	tick = func() { p.advance(); p.tick(); w.on(p, tickInterval, tick) }
 	w.on(p, w.upTo(tickInterval), tick)
@@ -143,21 +169,29 @@ func (w *world) start(slot int) {
 
 func (w *world) send(from *process, addr Addr, m *message) {
 	to := w.procs[addr&15]
-	if to == nil || to.Addr != addr || w.cut[from.slot][to.slot] || w.rand.Float64() < w.lossy/4 {
+	lost := to == nil || to.Addr != addr || w.cut[from.slot][to.slot] || w.rand.Float64() < w.lossy/4
+	if lost {
+		if m.delivery != nil {
+			m.delivery.Store(deliveryLost)
+		}
+		return
+	}
+	if m.delivery != nil {
+		m.delivery.Store(deliveryWritten)
+	}
+	w.checkMessage(from, to, m)
+	if w.bandwidth > 0 {
+		w.transmit(from, to, m.append(nil))
 		return
 	}
 	if held := from.held[to.slot]; held != nil && held.extend(m) {
 		return
 	}
-	if from.held[to.slot] = nil; m.lazy { // as in an outbox
+	from.held[to.slot] = nil
+	if m.lazy { // as in an outbox
 		from.held[to.slot] = m
-	} else if m.state != nil || w.rand.IntN(64) == 0 { // encoding all would double the time
-		var err error
-		m, err = decode(m.append(nil))
-		must(err)
-		if to.Witness && from.isWitness(to.id) && m.to == to.id && len(m.raft.GetSnapshot().GetData()) > binary.MaxVarintLen64 {
-			w.fault("a witness is sent the state")
-		}
+	} else if m.state != nil || m.part != nil || m.inner != nil || w.rand.IntN(64) == 0 { // encoding all would double the time
+		m = mustDecode(m.append(nil))
 	}
 	delay := w.upTo(4 * time.Millisecond)
 	if share := w.rand.Float64(); share < w.lossy || m.items != nil && share < 3*w.lossy {
@@ -166,6 +200,46 @@ func (w *world) send(from *process, addr Addr, m *message) {
 	w.on(to, delay, func() {
 		m.lazy = false
 		to.receive(m)
+	})
+}
+
+func mustDecode(b []byte) *message {
+	m, err := decode(b)
+	must(err)
+	return m
+}
+
+func (w *world) checkMessage(from, to *process, m *message) {
+	if m.kind > kindBusy && to.version == 0 {
+		w.fault("a member of version 0 is sent a message of kind %d", m.kind)
+	}
+	if m.kind == kindPart && to.Witness && m.part.kind != partLast && m.part.kind != partProbe {
+		w.fault("a witness is sent the state")
+	}
+}
+
+// transmit queues a message on a link of limited bandwidth.
+func (w *world) transmit(from, to *process, b []byte) {
+	q := &w.queues[from.slot][to.slot]
+	*q = append(*q, sized{len(b), func() { w.on(to, time.Millisecond, func() { to.receive(mustDecode(b)) }) }})
+	if len(*q) == 1 {
+		w.pump(from.slot, to.slot)
+	}
+}
+
+func (w *world) pump(from, to int) {
+	q := &w.queues[from][to]
+	rate := cmp.Or(w.throttled[from], w.throttled[to], w.bandwidth)
+	n := min((*q)[0].bytes, int(rate/10)) // the rate may change
+	w.after(time.Duration(float64(n)/rate*float64(time.Second)), func() {
+		(*q)[0].bytes -= n
+		if (*q)[0].bytes == 0 {
+			(*q)[0].deliver()
+			*q = (*q)[1:]
+		}
+		if len(*q) > 0 {
+			w.pump(from, to)
+		}
 	})
 }
 
@@ -192,10 +266,16 @@ func (w *world) allServe() bool {
 }
 
 // leave stops a process cleanly.
-func (w *world) leave(p *process) {
-	p.leaving = true
-	w.until(3*time.Second, p.left)
+func (w *world) leave(p *process) *departure {
+	p.leave()
+	w.until(patience, p.left)
 	w.procs[p.slot] = nil
+	return p.departure
+}
+
+// closedBy reports whether a request was refused as its process had begun to leave.
+func closedBy(p *process, err error) bool {
+	return p.departure != nil && errors.Is(err, cache.ErrClosed)
 }
 
 // submit sends a request and records it in the history.
@@ -228,121 +308,4 @@ func (w *world) do(slot int, op uint64) (out uint64, err error) {
 		err = errors.New("no answer")
 	}
 	return out, err
-}
-
-// The state has a lock, a counter and a queue; opMove is a transaction over the last two.
-const (
-	opRead = iota
-	opIncr
-	opLock
-	opUnlock
-	opPush
-	opPop
-	opMove
-	ops
-)
-
-type input struct{ op, id uint64 }
-
-type state struct {
-	counter, holder uint64
-	queue           string
-}
-
-func (s state) step(in input) (_ state, out uint64) {
-	switch in.op {
-	case opRead:
-		out = s.counter
-	case opIncr:
-		s.counter++
-		out = s.counter
-	case opLock:
-		if out = s.holder; out == 0 {
-			s.holder = in.id
-		}
-	case opUnlock:
-		out, s.holder = s.holder, 0
-	case opPush:
-		s.queue += string([]byte{byte(in.id) | 1})
-		out = uint64(len(s.queue))
-	case opPop, opMove:
-		if s.queue != "" {
-			out, s.queue = uint64(s.queue[0]), s.queue[1:]
-		}
-		if in.op == opMove {
-			s.counter += out
-		}
-	}
-	return s, out
-}
-
-// A machine's effects are its whole next state, with the ids of the requests that wrote.
-type machine struct {
-	state
-	w               *world
-	batches, ms, at uint64
-	wrote           []item
-}
-
-func (m *machine) Begin(now int64) Batch {
-	return &machine{state: m.state, batches: m.batches + 1, ms: uint64(now), at: uint64(m.w.now)}
-}
-
-func (m *machine) Execute(request []byte) ([]byte, bool) {
-	r, before := reader{rest: request}, m.state
-	in, out := input{r.number(), r.number()}, uint64(0)
-	if m.state, out = m.step(in); m.state != before {
-		m.wrote = append(m.wrote, item{attempt: in.id, term: out})
-	}
-	return appendNumbers(nil, out), m.state != before
-}
-
-func (m *machine) Effects() []byte {
-	return append(appendItems(appendNumbers(make([]byte, 0, 64), m.counter, m.holder, m.batches, m.ms, m.at), m.wrote), m.queue...)
-}
-
-func (m *machine) Slow([]byte) bool { return false }
-func (m *machine) Due(int64) bool   { return false }
-
-func (m *machine) Snapshot() func([]byte) []byte {
-	state := m.Effects()
-	return func(b []byte) []byte { return append(b, state...) }
-}
-
-func (m *machine) Restore(b []byte) error {
-	r := reader{rest: b}
-	m.counter, m.holder, m.batches, m.ms, m.at, m.wrote = r.number(), r.number(), r.number(), r.number(), r.number(), r.items(nil)
-	m.queue = string(r.rest)
-	return nil
-}
-
-func (m *machine) Apply(b []byte) error {
-	m.Restore(b)
-	w := m.w
-	if m.batches <= w.batches {
-		return nil
-	}
-	passed, real := int64(m.ms)-w.clock.ms, time.Duration(m.at)-w.clock.at
-	if w.batches > 0 && (passed < 0 || passed > real.Milliseconds()+1) {
-		w.fault("the group's clock moved by %d ms in %v", passed, real)
-	}
-	w.batches, w.clock.ms, w.clock.at = m.batches, int64(m.ms), time.Duration(m.at)
-	// Requests without an answer make the check exponential. Those that commit get their
-	// outcome here, and linearizable drops the others; that only narrows what passes.
-	for _, it := range m.wrote {
-		if op := &w.history[it.attempt-1]; op.Output == nil {
-			op.Output, op.Return = it.term, int64(w.now)
-		}
-	}
-	return nil
-}
-
-func (w *world) linearizable() bool {
-	history := slices.DeleteFunc(slices.Clone(w.history), func(op porcupine.Operation) bool { return op.Input == nil || op.Output == nil })
-	return porcupine.CheckOperations(porcupine.Model{
-		Init: func() any { return state{} },
-		Step: func(s, in, out any) (bool, any) {
-			next, want := s.(state).step(in.(input))
-			return want == out, next
-		}}, history)
 }

@@ -13,11 +13,35 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/collection"
+	"lateral/internal/consensus"
 )
 
 func newMachine() machine {
 	return machine{New(Config{MaxObjects: -1, MaxBytes: 1 << 20, Attr: &cache.DefaultAttributes, Log: slog.New(slog.DiscardHandler),
 		Check: func(cache.Command) error { return nil }, Notify: func(cache.Event) {}})}
+}
+
+func whole(source consensus.Source) (b []byte) {
+	for more := true; more; {
+		b, more = source(b)
+	}
+	return b
+}
+
+// load passes a snapshot on in a buffer that is overwritten, and returns the size of its largest piece.
+func (m machine) load(source consensus.Source) (largest int, err error) {
+	l := m.Load()
+	var b []byte
+	for more := true; more; {
+		b, more = source(b[:0])
+		largest = max(largest, len(b))
+		if err := l.Add(b); err != nil {
+			return 0, err
+		}
+		clear(b)
+	}
+	l.Commit()
+	return largest, nil
 }
 
 func TestEffectsAndSnapshotsGiveTheLeadersState(t *testing.T) {
@@ -42,7 +66,9 @@ func TestEffectsAndSnapshotsGiveTheLeadersState(t *testing.T) {
 		fence = Fence(rep.Stamp)
 	}
 	b.Do(cache.Command{Op: cache.Remove, Key: "lock"})
-	if m.Apply(b.Effects()) != nil || restored.Restore(m.Snapshot()(nil)) != nil || !bytes.Equal(restored.Snapshot()(nil), b.state.whole().appendSnapshot(nil)) {
+	err := m.Apply(b.Effects())
+	_, loadErr := restored.load(m.Snapshot())
+	if err != nil || loadErr != nil || !bytes.Equal(whole(restored.Snapshot()), whole((&cursor{state: b.state.whole()}).appendPiece)) {
 		t.Error("the states differ")
 	}
 	if restored.Due(2000) || !restored.Due(2001) || restored.state.get("list").Value.Held.(*collection.Collection).Len() != 2 {
@@ -63,7 +89,7 @@ func TestBatchSeesWhatIsApplied(t *testing.T) {
 	}
 	random, m := rand.New(rand.NewPCG(1, 2)), newMachine()
 	for now := int64(1000); now < 3000; now++ {
-		before, b := m.Snapshot()(nil), m.Begin(now).(batch)
+		before, b := whole(m.Snapshot()), m.Begin(now).(batch)
 		for range random.IntN(6) {
 			c := cache.Command{Key: keys[random.IntN(len(keys))], Value: cache.Value{Bytes: strings.Repeat("v", random.IntN(9))},
 				Attr: &cache.Attributes{MaxLife: time.Duration(1+random.IntN(9)) * time.Millisecond, MaxIdle: -1},
@@ -80,7 +106,7 @@ func TestBatchSeesWhatIsApplied(t *testing.T) {
 				}
 			})
 		}
-		if !bytes.Equal(before, m.Snapshot()(nil)) {
+		if !bytes.Equal(before, whole(m.Snapshot())) {
 			t.Fatal("an uncommitted batch has changed the state")
 		}
 		want := view(b.Tx)
@@ -102,7 +128,7 @@ func FuzzMachine(f *testing.F) {
 			t.Error(err)
 		}
 		m.Apply(data)
-		m.Restore(data)
+		m.Load().Add(data)
 		splitOutcome(data)
 		decodeReply(string(data))
 	})

@@ -7,7 +7,6 @@ import (
 	"unsafe"
 
 	"lateral/cache"
-	"lateral/internal/changelog"
 	"lateral/internal/consensus"
 )
 
@@ -50,22 +49,6 @@ func (m machine) Apply(effects []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.apply(text(effects), m.c.Attr, m.notifyLocked)
-}
-
-func (m machine) Snapshot() func([]byte) []byte { return m.clone().appendSnapshot }
-
-func (m machine) Restore(snapshot []byte) error {
-	s := newState()
-	var effects string
-	s.last, effects, _ = changelog.Uvarint(text(snapshot))
-	if err := s.apply(effects, m.c.Attr, nil); err != nil {
-		return err
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.state = s
-	m.notifyLocked(cache.Event{Kind: cache.Missed})
-	return nil
 }
 
 // The last byte of a request says what it is, that of a reply whether it is an error.

@@ -3,7 +3,6 @@
 package exact
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -23,6 +22,7 @@ type state struct {
 	byEnd  *btree.BTreeG[entry] // of the elements that expire
 	bytes  int64
 	last   uint64 // the largest Stamp.Time given out
+	former *state // the state that this one is about to replace, or nil
 }
 
 type entry struct {
@@ -40,7 +40,9 @@ func newState() *state {
 }
 
 // clone counts as a write to s.
-func (s *state) clone() *state { return &state{s.byHash.Copy(), s.byEnd.Copy(), s.bytes, s.last} }
+func (s *state) clone() *state {
+	return &state{byHash: s.byHash.Copy(), byEnd: s.byEnd.Copy(), bytes: s.bytes, last: s.last}
+}
 
 // hashOf is also the cursor of a scan, whose lower 19 bits belong to the caller. It is the same on
 // all members, so a scan survives a change of the leader.
@@ -117,7 +119,9 @@ func covers(op cache.Op, name string, e *cache.Element) bool {
 	return !grouped && strings.HasPrefix(e.Key, name)
 }
 
-// An effect is a record of package changelog, with one of these in place of the region's number.
+// An effect is a record of package changelog, with a tag in place of the region's number: its
+// version above kindBits, and one of these. A member stops at a tag that it does not know. A
+// release that writes a new one raises needsVersion of package consensus, which keeps older members out.
 const (
 	effectPlain   = iota // a put of a whole value, or a removal
 	effectDelta          // a put whose value is merged into the collection
@@ -126,12 +130,33 @@ const (
 	effectExpired        // a removal
 )
 
+const (
+	effectVersion = 0
+	kindBits      = 4
+)
+
+// kindOf returns the kind in the tag of an effect.
+func kindOf(tag uint64, op cache.Op) (uint64, error) {
+	version, kind := tag>>kindBits, tag&(1<<kindBits-1)
+	if version != effectVersion {
+		return 0, fmt.Errorf("an effect has version %d, and this program reads version %d; upgrade it", version, effectVersion)
+	}
+	switch {
+	case kind == effectPlain:
+	case kind == effectExpired && op == cache.Remove:
+	case kind < effectExpired && op == cache.Put:
+	default:
+		return 0, fmt.Errorf("%w: a %s has the unknown kind %d", errEncoding, op, kind)
+	}
+	return kind, nil
+}
+
 // writer is the Stamp.Node of all elements.
 const writer = 1
 
 func appendEffect(b []byte, kind uint64, op cache.Op, e cache.Element) []byte {
 	e.Value = e.Value.Encoded()
-	return changelog.Append(b, &cache.Change{Op: op, Element: e}, kind, writer)
+	return changelog.Append(b, &cache.Change{Op: op, Element: e}, effectVersion<<kindBits|kind, writer)
 }
 
 var errEncoding = errors.New("malformed data of an exact region")
@@ -139,7 +164,11 @@ var errEncoding = errors.New("malformed data of an exact region")
 // apply replays effects. attr is shared by the elements that have equal attributes.
 func (s *state) apply(effects string, attr *cache.Attributes, notify func(cache.Event)) error {
 	for effects != "" {
-		c, kind, rest, err := changelog.Decode(effects, writer, attr)
+		c, tag, rest, err := changelog.Decode(effects, writer, attr)
+		if err != nil {
+			return err
+		}
+		kind, err := kindOf(tag, c.Op)
 		if err != nil {
 			return err
 		}
@@ -177,7 +206,7 @@ func (s *state) valueAfter(kind uint64, e *cache.Element) (cache.Value, error) {
 		}
 	}
 	if e.Value.Form != cache.FormCollection {
-		return cache.Value{Bytes: strings.Clone(e.Value.Bytes), Form: e.Value.Form}, nil
+		return cache.Value{Bytes: s.keep(e.Key, e.Value.Bytes), Form: e.Value.Form}, nil
 	}
 	delta, err := collection.Decode(e.Value.Bytes)
 	if err != nil {
@@ -190,10 +219,13 @@ func (s *state) valueAfter(kind uint64, e *cache.Element) (cache.Value, error) {
 	return onto.Merge(delta, 0).Value(), nil
 }
 
-func (s *state) appendSnapshot(b []byte) []byte {
-	b = binary.AppendUvarint(slices.Grow(b, int(s.bytes)+32*s.byHash.Len()), s.last)
-	for e := range s.byHash.Scan {
-		b = appendEffect(b, effectPlain, cache.Put, *e.Element)
+// keep returns the bytes of a value for storing. A member that fell behind has most of them
+// already, and would otherwise hold them twice while it loads a snapshot.
+func (s *state) keep(key, value string) string {
+	if s.former != nil {
+		if e := s.former.get(key); e != nil && e.Value.Bytes == value {
+			return e.Value.Bytes
+		}
 	}
-	return b
+	return strings.Clone(value)
 }

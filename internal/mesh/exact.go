@@ -22,7 +22,8 @@ const (
 )
 
 const (
-	exactPart = 512 << 10
+	maxWhole  = 512 << 10 // of a message in one frame
+	exactPart = 64 << 10
 	maxExact  = 1<<31 - 1 - maxMessage // a snapshot of the largest region
 )
 
@@ -81,7 +82,7 @@ func (x ExactLink) frame(b []byte, kind byte, data []byte) []byte {
 
 // Send writes or queues a message, unless it is too large or the queue is full.
 func (x ExactLink) Send(message []byte) bool {
-	if len(message) > exactPart {
+	if len(message) > maxWhole {
 		return false
 	}
 	f := exactFrames.Get().(*[]byte)
@@ -92,22 +93,23 @@ func (x ExactLink) Send(message []byte) bool {
 
 var exactFrames = sync.Pool{New: func() any { return new([]byte) }}
 
-// Stream sends a message in parts, between which other frames pass.
-func (x ExactLink) Stream(ctx context.Context, message []byte) {
+// Stream sends a message in parts, between which other frames pass. It reports whether the link
+// has taken them all.
+func (x ExactLink) Stream(ctx context.Context, message []byte) bool {
 	select {
 	case x.l.exactTurn <- struct{}{}:
 		defer func() { <-x.l.exactTurn }()
 	case <-ctx.Done():
-		return
+		return false
 	}
 	kind := byte(exactFirst)
 	for part := range slices.Chunk(message, exactPart) {
 		if !x.sendPart(ctx, kind, part) {
-			return
+			return false
 		}
 		kind = exactMiddle
 	}
-	x.sendPart(ctx, exactLast, nil)
+	return x.sendPart(ctx, exactLast, nil)
 }
 
 func (x ExactLink) sendPart(ctx context.Context, kind byte, part []byte) bool {

@@ -182,7 +182,13 @@ const (
 	AppendsJoinWithoutGap Rule = "AppendsJoinWithoutGap"
 	// Joining appends does not write into Raft's log.
 	JoiningLeavesLogAlone Rule = "JoiningLeavesLogAlone"
-	// A snapshot that is not confirmed is sent again.
+	// The parts of a snapshot are loaded once each, in their order.
+	SnapshotPartsInOrder Rule = "SnapshotPartsInOrder"
+	// The leader keeps the entries that follow a snapshot until its receiver has them.
+	LogIsKeptForJoiner Rule = "LogIsKeptForJoiner"
+	// A member that lags sends no requests.
+	LaggingMemberHoldsRequests Rule = "LaggingMemberHoldsRequests"
+	// The parts of a snapshot that were lost are sent again.
 	LostSnapshotIsResent Rule = "LostSnapshotIsResent"
 	// Members learn of commits from each other while there is no leader.
 	CommitsSpreadWithoutLeader Rule = "CommitsSpreadWithoutLeader"
@@ -218,6 +224,24 @@ const (
 	EmptiedMemberGetsNewID Rule = "EmptiedMemberGetsNewID"
 	// Recovery applies the entries that are not known to be committed.
 	RecoveryKeepsLogTail Rule = "RecoveryKeepsLogTail"
+	// Only a group that has never written gives way to another.
+	WrittenGroupNeverGivesWay Rule = "WrittenGroupNeverGivesWay"
+	// Forgetting a voter recovers a group only if it had two.
+	ForgetRecoversPairsOnly Rule = "ForgetRecoversPairsOnly"
+	// A dead voter is removed when it is forgotten, and before one that leaves.
+	DeadVotersGoFirst Rule = "DeadVotersGoFirst"
+	// A live voter is removed only if a majority of the others has just answered.
+	RemainingVotersHaveAnswered Rule = "RemainingVotersHaveAnswered"
+	// A learner that leaves waits for its removal, as it may be promoted meanwhile.
+	LearnerLeavesOnceRemoved Rule = "LearnerLeavesOnceRemoved"
+	// A member that leaves waits until another has applied its removal.
+	RemovalIsConfirmed Rule = "RemovalIsConfirmed"
+	// A member that leaves waits for as long as its successor makes progress.
+	LeaverWaitsForProgress Rule = "LeaverWaitsForProgress"
+	// A member that leaves first waits for the answers to its requests.
+	LeaverAwaitsItsAnswers Rule = "LeaverAwaitsItsAnswers"
+	// A member whose vote is wanted is ready only once it votes.
+	ReadyMemberVotes Rule = "ReadyMemberVotes"
 	// A new member catches up before it votes.
 	NewcomerLearnsBeforeVoting Rule = "NewcomerLearnsBeforeVoting"
 	// Voters are chosen on different hosts where possible.

@@ -7,11 +7,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"lateral/cache"
 	"lateral/ccf"
@@ -30,6 +30,7 @@ type exactRegion struct {
 	name      string
 	automatic bool // Founders is not set
 	e         *endpoint
+	leaving   atomic.Bool
 	links     atomic.Pointer[[]mesh.ExactLink]
 }
 
@@ -56,7 +57,8 @@ func (n *Node) makeExact(c *ccf.Region) (b *Region, err error) {
 		}
 	}
 	if x.automatic && n.roster != nil {
-		group.Former, group.Remember = n.roster.members[c.Name], func(names []string) { n.roster.set(c.Name, names) }
+		group.Former, group.Existed = n.roster.members[c.Name]
+		group.Remember = func(names []string) { n.roster.set(c.Name, names) }
 	}
 	x.Region = exact.New(exact.Config{Name: c.Name, MaxObjects: c.MaxObjects, MaxBytes: cmp.Or(c.MaxBytes, ccf.MaxExactBytes), Attr: b.attr, LocalReads: c.LocalReads,
 		Check: b.Check, Notify: b.Notify, Transport: x, Log: n.log.With("region", c.Name), Group: group})
@@ -82,7 +84,10 @@ func (x *exactRegion) peers() (linked []consensus.Addr, unlinked string) {
 	for _, l := range links {
 		linked = append(linked, consensus.AddrOf(l.Node))
 	}
-	if x.Group.Status().Group != "" { // only founders need to know
+	if x.leaving.Load() {
+		return linked, x.e.mesh.Unlinked(false)
+	}
+	if x.Group.Status().Group != "" { // only founders and leavers need to know
 		return linked, ""
 	}
 	if x.automatic {
@@ -106,30 +111,86 @@ func (x *exactRegion) Send(to consensus.Addr, message []byte) bool {
 	return !ok || l.Send(message)
 }
 
-func (x *exactRegion) Stream(ctx context.Context, to consensus.Addr, message []byte) {
-	if l, ok := x.link(to); ok {
-		l.Stream(ctx, message)
+func (x *exactRegion) Stream(ctx context.Context, to consensus.Addr, message []byte) bool {
+	l, ok := x.link(to)
+	return ok && l.Stream(ctx, message)
+}
+
+func (n *Node) exactRegions() (all []*exactRegion) {
+	for _, b := range n.regions.all() {
+		if b.exact != nil {
+			all = append(all, b.exact)
+		}
 	}
+	return all
 }
 
 // eachExact calls f for all exact regions at once, and waits.
 func (n *Node) eachExact(ctx context.Context, f func(*consensus.Group, context.Context)) {
 	var all sync.WaitGroup
-	for _, b := range n.regions.all() {
-		if b.exact != nil {
-			all.Go(func() { f(b.exact.Group, ctx) })
-		}
+	for _, x := range n.exactRegions() {
+		all.Go(func() { f(x.Group, ctx) })
 	}
 	all.Wait()
 }
 
-// leaveTime bounds how long a node that stops waits for its votes to be handed over.
-const leaveTime = 5 * time.Second
+// leaveExact hands all exact regions over. It waits for as long as their successors make
+// progress; an error wraps cache.ErrNotReplicated.
+func (n *Node) leaveExact() error {
+	regions := n.exactRegions()
+	errs := make([]error, len(regions))
+	var all sync.WaitGroup
+	for i, x := range regions {
+		all.Go(func() { errs[i] = x.leave(n.log.With("region", x.name)) })
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
 
-func (n *Node) leaveExact() {
-	ctx, cancel := context.WithTimeout(context.Background(), leaveTime)
-	defer cancel()
-	n.eachExact(ctx, (*consensus.Group).Leave)
+func (x *exactRegion) leave(log *slog.Logger) error {
+	x.leaving.Store(true)
+	last, err := x.Group.Leave()
+	keys := x.Local().Len()
+	if err != nil {
+		log.Error("exact region was not handed over", "keys", keys, "error", err)
+		return fmt.Errorf("exact region %s: %w", x.name, err)
+	}
+	if last && keys > 0 {
+		log.Warn("exact region ends with this node, as no other is there to take it over: its keys, locks and queues are lost", "keys", keys)
+	}
+	return nil
+}
+
+// exactProgress is the part of Progress that exact regions have.
+func (n *Node) exactProgress() (sum uint64) {
+	for _, x := range n.exactRegions() {
+		sum += x.Group.Progress()
+	}
+	return sum
+}
+
+// forgetExact tells the groups of exact regions about members that have ended for good: the one
+// that an operator has named, and those that the meshes have found by that name. It returns gone,
+// or if that is empty the members that only a group still counted.
+func (n *Node) forgetExact(member string, gone []cache.SilentMember) []cache.SilentMember {
+	names := []string{member}
+	for _, s := range gone {
+		names = append(names, s.Name)
+	}
+	var counted []cache.SilentMember
+	for _, x := range n.exactRegions() {
+		for _, name := range names {
+			name = strings.TrimSuffix(name, "."+x.e.name)
+			ids, _ := x.Group.Forget(n.life, name) // fails only if the member has stopped
+			for _, id := range ids {
+				counted = append(counted, cache.SilentMember{Endpoint: x.e.name, Name: name + "." + x.e.name, ID: cache.NodeID(id).String()})
+			}
+		}
+	}
+	if len(gone) > 0 {
+		return gone
+	}
+	return slices.Compact(counted)
 }
 
 // Exact returns the replicated state of a region with Mode=exact, else nil.
@@ -186,14 +247,9 @@ func (x *exactRegion) unsupported(what string) error {
 	return fmt.Errorf("%w: %s in region %s, which has Mode=exact", errors.ErrUnsupported, what, x.name)
 }
 
-// unready holds a node back only while it is joining. Waiting for other processes would block
-// those that are started one after the other.
-func (x *exactRegion) unready() string {
-	if st := x.Group.Status(); st.Joining {
-		return st.Problem
-	}
-	return ""
-}
+// unready says why the member lags, or does not vote although it should. It costs one atomic load
+// and can turn from "" to a reason at any time, so its result must not be cached.
+func (x *exactRegion) unready() string { return x.Group.Unready() }
 
 // acked returns how many other members hold every answered write, at least.
 func (x *exactRegion) acked() int {

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import "slices"
+
+// Two members that cannot talk to each other send their messages through a third that both
+// reach. A message is relayed once at most, and takes one way only, so it is never duplicated.
+// Beacons also go the direct way, which shows when that works again.
+
+// A detour leads to a process through another.
+type detour struct{ to, via Addr }
+
+// hearsDirectly reports whether the beacons of a peer arrive without a relay.
+func (m *member) hearsDirectly(p *peer) bool {
+	return p.direct && m.ticks-p.heardDirectly <= reachTicks && slices.Contains(m.linked, addrOf(p.id))
+}
+
+// relayable returns the processes to which this member can pass messages on.
+func (m *member) relayable() (all []Addr) {
+	for _, p := range m.peers {
+		if m.speaks(p, versionRelay) && m.hearsDirectly(p) {
+			all = append(all, addrOf(p.id))
+		}
+	}
+	return all
+}
+
+func (m *member) talksDirectly(p *peer) bool {
+	return m.hearsDirectly(p) && slices.Contains(p.Hears, m.Addr)
+}
+
+// route chooses the detours for the next tick.
+func (m *member) route() {
+	m.detours = m.detours[:0]
+	m.routeThrough(func(via *peer) bool { return via.Current && !via.Leaving })
+	m.routeThrough(func(*peer) bool { return true })
+}
+
+func (m *member) routeThrough(suits func(*peer) bool) {
+	for _, via := range m.peers {
+		if !m.speaks(via, versionRelay) || !m.talksDirectly(via) || !suits(via) {
+			continue
+		}
+		for _, to := range via.Hears {
+			if m.needsDetour(to, addrOf(via.id)) {
+				m.detours = append(m.detours, detour{to, addrOf(via.id)})
+			}
+		}
+	}
+}
+
+func (m *member) needsDetour(to, via Addr) bool {
+	if _, routed := m.detourTo(to); routed || to == m.Addr {
+		return false
+	}
+	p := m.peerAt(to)
+	isNew := p == nil || m.ticks-p.met <= reachTicks
+	switch {
+	case isNew && slices.Contains(m.linked, to): // the first beacons may be under way
+		return false
+	case !m.heardWithin(p, reachTicks):
+		return true
+	}
+	return !m.talksDirectly(p) && slices.Contains(p.Hears, via)
+}
+
+func (m *member) detourTo(to Addr) (via Addr, ok bool) {
+	for _, d := range m.detours {
+		if d.to == to {
+			return d.via, true
+		}
+	}
+	return 0, false
+}
+
+func (m *member) hasRoute(to Addr) bool {
+	_, routed := m.detourTo(to)
+	return routed || slices.Contains(m.linked, to)
+}
+
+func (m *member) sendThrough(via, to Addr, msg *message) {
+	m.send(via, &message{kind: kindRelay, from: m.id, to: uint64(to) << incarnationBits, inner: msg, delivery: msg.delivery})
+}
+
+// receiveRelayed takes a message that has come through a third member, or passes it on.
+func (m *member) receiveRelayed(msg *message) {
+	to := addrOf(msg.to)
+	switch {
+	case to != m.Addr:
+		m.sendThrough(to, to, msg.inner)
+	case msg.inner.kind == kindBeacon:
+		m.hear(msg.inner.from, msg.inner.group, msg.inner.beacon)
+	default:
+		m.receive(msg.inner)
+	}
+}

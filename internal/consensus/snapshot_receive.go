@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"cmp"
+	"fmt"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"lateral/internal/mutant"
+)
+
+// An arrival is the last transfer that a member has seen. The new state is built beside the
+// present one, which Raft may still rely on if the transfer fails.
+type arrival struct {
+	term, transfer uint64
+	next           uint64 // the number of the part that is due
+	piece          []byte // the beginning of one that has several parts
+	loader         Loader // nil once the transfer has ended
+	aborted        bool
+	heard          int // tick
+
+	// From the last part.
+	now     int64
+	written bool
+}
+
+// receivePart takes a part of a snapshot and answers it.
+func (m *member) receivePart(from uint64, p *part) {
+	a := &m.arrival
+	order := cmp.Or(cmp.Compare(p.term, a.term), cmp.Compare(p.transfer, a.transfer))
+	if order < 0 || p.term < m.term {
+		return
+	}
+	if order > 0 {
+		*a = arrival{term: p.term, transfer: p.transfer, loader: m.Machine.Load()}
+		m.current = false
+	}
+	a.heard = m.ticks
+	if from == m.leader {
+		m.postponeElection()
+	}
+	due := p.number == a.next || mutant.Off(mutant.SnapshotPartsInOrder)
+	if due && p.kind != partProbe && a.loader != nil {
+		if err := m.takePart(p); err != nil {
+			m.fail(fmt.Errorf("a snapshot cannot be read: %w", err))
+		}
+		if m.raft == nil {
+			return
+		}
+	}
+	receipt := &part{term: p.term, transfer: p.transfer, round: p.round, number: a.next, kind: receiptTaken}
+	if a.aborted {
+		receipt.kind = receiptAborted
+	} else if p.number > a.next {
+		receipt.kind = receiptMissing
+	}
+	m.post(from, &message{kind: kindReceipt, part: receipt})
+}
+
+func (m *member) takePart(p *part) error {
+	a := &m.arrival
+	a.next++
+	m.received++
+	m.progress++
+	switch {
+	case p.kind == partContinued:
+		a.piece = append(a.piece, p.data...)
+		return nil
+	case p.kind == partLast:
+		return m.install(p.data)
+	case p.kind != partEndsPiece:
+		return errMalformed
+	case len(a.piece) == 0:
+		return a.loader.Add(p.data)
+	}
+	piece := append(a.piece, p.data...)
+	a.piece = piece[:0]
+	return a.loader.Add(piece)
+}
+
+// install passes the last part to Raft, which calls for restore unless the snapshot is outdated.
+func (m *member) install(last []byte) error {
+	r, a := reader{rest: last}, &m.arrival
+	a.now, a.written = int64(r.number()), r.number() != 0
+	header, err := decodeRaft(r.bytes())
+	if err != nil || r.err != nil || header.GetType() != pb.MsgSnap {
+		return errMalformed
+	}
+	m.raft.Step(header)
+	m.handleReady()
+	a.loader, a.piece = nil, nil
+	return nil
+}
+
+// dropStaleArrival frees the state of a transfer that its sender has given up.
+func (m *member) dropStaleArrival() {
+	a := &m.arrival
+	if a.loader != nil && (a.term < m.term || m.ticks-a.heard > dropTicks) {
+		a.loader, a.piece, a.aborted = nil, nil, true
+	}
+}
+
+// restore replaces the state by a snapshot that Raft has accepted. One without data has come in parts.
+func (m *member) restore(s *pb.Snapshot) error {
+	loader, now, written := m.arrival.loader, m.arrival.now, m.arrival.written
+	if len(s.GetData()) > 0 {
+		r := reader{rest: s.GetData()}
+		loader, now = m.Machine.Load(), int64(r.number())
+		written = now != 0
+		if err := cmp.Or(r.err, loader.Add(r.rest)); err != nil {
+			return fmt.Errorf("a snapshot cannot be read: %w", err)
+		}
+	}
+	loader.Commit()
+	if now != 0 {
+		m.setClock(now)
+		m.hasData = true
+	}
+	m.written, m.failure = m.written || written, nil
+	meta := s.GetMetadata()
+	m.applied, m.appliedTerm = meta.GetIndex(), meta.GetTerm()
+	m.conf, m.confIndex = meta.GetConfState(), meta.GetIndex()
+	must(m.log.ApplySnapshot(m.snapshotHeader()))
+	m.log.segments, m.log.open = nil, 0
+	if mutant.Off(mutant.SnapshotLeavesRequestsInDoubt) {
+		m.repeatSent()
+		return nil
+	}
+	m.failSent("this member fell behind and was sent a snapshot")
+	return nil
+}
