@@ -71,6 +71,10 @@ func (n *Node) Ready() error { return n.n.Ready() }
 // says what is missing.
 func (n *Node) WaitReady(ctx context.Context) error { return n.n.WaitReady(ctx) }
 
+// Progress returns a number that changes while regions are being loaded or handed
+// over. A supervisor may extend its time limits for as long as it does.
+func (n *Node) Progress() uint64 { return n.n.Progress() }
+
 // Barrier returns when every linked peer has applied what was written on this
 // node before the call, or when ctx ends.
 func (n *Node) Barrier(ctx context.Context) error { return n.n.Barrier(ctx) }

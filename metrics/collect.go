@@ -45,6 +45,7 @@ func Families() (out []Family) {
 	out = append(out, levels.reasons.list()...)
 	out = append(out, callFamilies()...)
 	out = append(out, listResp()...)
+	out = append(out, logLevel.list()...)
 	out = append(out, levels.region.list()...)
 	out = append(out, levels.disk.list()...)
 	out = append(out, levels.remote.list()...)

@@ -56,7 +56,7 @@ func TestNames(t *testing.T) {
 
 // TestAllThere: a scrape has every listed metric, and no other.
 func TestAllThere(t *testing.T) {
-	text := scrape(collector(full), called(), Resp{fullResp})
+	text := scrape(collector(full), called(), Resp{fullResp}, Log{func() uint64 { return 1 }})
 	for _, f := range Families() {
 		if !strings.Contains(text, "# TYPE "+f.Name+" "+string(f.Kind)+"\n") || !regexp.MustCompile(`(?m)^`+f.Name).MatchString(text) {
 			t.Errorf("a scrape lacks %s %s", f.Kind, f.Name)

@@ -43,6 +43,11 @@ func (c *Client) Status(ctx context.Context) (cache.Status, error) {
 	return st, c.ask(ctx, http.MethodGet, "/v1/status", nil, &st)
 }
 
+// Alive returns nil if the service answers and its node does not hang.
+func (c *Client) Alive(ctx context.Context) error {
+	return c.ask(ctx, http.MethodGet, "/healthz", nil, &Alive{})
+}
+
 // Ready reports whether the service is ready for work, and if not why.
 func (c *Client) Ready(ctx context.Context) (r Ready, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://lateral/readyz", nil)

@@ -9,7 +9,7 @@
 // slash in a key as %2F); every answer except a value is JSON.
 //
 //	GET    /metrics                                metrics for Prometheus; docs/metrics.md
-//	GET    /healthz                                Alive, as long as the process answers
+//	GET    /healthz                                Alive, also while regions load; 503 if the node hangs
 //	GET    /readyz                                 Ready; 503 with named reasons while regions lack what peers hold,
 //	                                               the node stops, or (run --ready-nodes) the mesh was not complete yet
 //	GET    /v1/status                              cache.Status

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 
 	"lateral/cache"
 )
@@ -81,6 +82,10 @@ var failures = []struct {
 	{cache.ErrFull, Failure{Status: http.StatusInsufficientStorage, Code: "full", Why: "an exact region never evicts", Do: "remove keys, or raise the limit on all members"}},
 	{cache.ErrNotRecovered, Failure{Status: http.StatusConflict, Code: "not_recovered", Why: "a recovery here and now would lose data needlessly", Do: "lateral mesh shows the voters"}},
 	{errors.ErrUnsupported, Failure{Status: http.StatusBadRequest, Code: "unsupported", Why: "the region's mode does not offer this", Do: "lateral mesh shows the members of an exact region and their lag"}},
+	{errHangs, Failure{Status: http.StatusServiceUnavailable, Code: "hangs", Why: "a lock that commands need is not released",
+		Do: "send the process SIGQUIT, which logs its stacks and ends it, and start it again"}},
+	{cache.ErrLoading, Failure{Status: http.StatusServiceUnavailable, Code: "loading", Why: "the region lacks the cluster's data, so an answer could be wrong; nothing was done",
+		Do: "ask again, or wait with lateral ready --wait 60s"}},
 	{cache.ErrNotReady, Failure{Status: http.StatusServiceUnavailable, Code: "not_ready", Why: "the region is still being filled, so a miss could be wrong",
 		Do: "wait; lateral mesh shows how far it is"}},
 	{cache.ErrNotCurrent, Failure{Status: http.StatusServiceUnavailable, Code: "not_current", Why: "no connected node has the write that the token names",
@@ -107,9 +112,20 @@ func failureOf(err error) *Failure {
 		Why: "the service could not do what was asked", Do: "its log says more"}
 }
 
+// transient are the codes of failures that did nothing, and that pass without a change of the request.
+var transient = []string{"closed", "loading", "no_majority", "not_ready", "stopping"}
+
+// advise tells clients to repeat the request, if that may help.
+func (f *Failure) advise(w http.ResponseWriter) {
+	if slices.Contains(transient, f.Code) {
+		w.Header().Set("Retry-After", "1")
+	}
+}
+
 // fail answers with a failure.
 func fail(w http.ResponseWriter, err error) {
 	f := failureOf(err)
+	f.advise(w)
 	answer(w, f.Status, struct {
 		Error *Failure `json:"error"`
 	}{f})

@@ -35,6 +35,8 @@ type Front struct {
 	Read func(v cache.Value) Reading
 	// Reasons returns why the node is not ready; nil: the reasons follow from its Status.
 	Reasons func(*cache.Status) []cache.Reason
+	// Probe returns unless the node hangs; nil: /healthz does not ask the node.
+	Probe   func()
 	Metrics http.Handler // answers scrapes; nil: no metrics
 	Members Members      // nil: members cannot be forgotten here
 	Level   Level        // the log level; nil: it cannot be changed here

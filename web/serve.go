@@ -4,10 +4,10 @@ package web
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"lateral/cache"
@@ -24,14 +24,15 @@ const (
 
 // Time limits of a connection.
 const (
-	headerTimeout = 5 * time.Second
-	readTimeout   = time.Minute
-	idleTimeout   = 2 * time.Minute
-	drainTimeout  = 2 * time.Second // for requests in progress when Serve ends
+	headerTimeout       = 5 * time.Second
+	readTimeout         = time.Minute
+	idleTimeout         = 2 * time.Minute
+	drainTimeout        = 5 * time.Second        // for requests in progress when Serve ends; one may wait 4 s for its region
+	firstRequestTimeout = 250 * time.Millisecond // for connections that are new when Serve ends
 )
 
 // Serve answers on a listener until ctx ends or the listener fails, and closes it. Requests in
-// progress are finished, for at most two seconds. On a unix socket, which only this user and
+// progress are finished, for at most five seconds. On a unix socket, which only this user and
 // root can open, it serves Admin, on any other listener Handler.
 func (f *Front) Serve(ctx context.Context, ln net.Listener, log *slog.Logger) error {
 	handler := f.Handler()
@@ -45,7 +46,8 @@ func (f *Front) serve(ctx context.Context, ln net.Listener, handler http.Handler
 	if log == nil {
 		log = slog.Default()
 	}
-	s := &http.Server{Handler: handler, MaxHeaderBytes: maxHeader, ReadHeaderTimeout: headerTimeout, ReadTimeout: readTimeout,
+	fresh := &newConns{all: map[net.Conn]bool{}}
+	s := &http.Server{Handler: handler, ConnState: fresh.track, MaxHeaderBytes: maxHeader, ReadHeaderTimeout: headerTimeout, ReadTimeout: readTimeout,
 		WriteTimeout: readTimeout, IdleTimeout: idleTimeout, BaseContext: func(net.Listener) context.Context { return withEnd(ctx) }, ConnContext: withConn,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}
 	ended := make(chan error, 1)
@@ -55,13 +57,56 @@ func (f *Front) serve(ctx context.Context, ln net.Listener, handler http.Handler
 		return err
 	case <-ctx.Done():
 	}
+	// Shutdown would drop the request of a connection that has just been accepted.
+	ln.Close()
+	<-ended
+	s.SetKeepAlivesEnabled(false)
+	fresh.await()
 	drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 	defer cancel()
 	if s.Shutdown(drain) != nil {
 		s.Close()
 	}
-	if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
 	return nil
+}
+
+// newConns are the connections whose first request has not been answered.
+type newConns struct {
+	mu  sync.Mutex
+	all map[net.Conn]bool // true: no request has arrived
+}
+
+func (n *newConns) track(c net.Conn, state http.ConnState) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	switch state {
+	case http.StateNew:
+		n.all[c] = true
+	case http.StateActive:
+		if n.all[c] {
+			n.all[c] = false
+		}
+	default:
+		delete(n.all, c)
+	}
+}
+
+func (n *newConns) len() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return len(n.all)
+}
+
+// await waits for them for firstRequestTimeout at most, and closes those that have sent nothing.
+func (n *newConns) await() {
+	for end := time.Now().Add(firstRequestTimeout); n.len() > 0 && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for c, silent := range n.all {
+		if silent {
+			c.SetDeadline(time.Now()) // Close might block under TLS
+		}
+	}
 }

@@ -3,12 +3,19 @@
 package web
 
 import (
+	"context"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/memnet"
 )
 
 // TestReadyWhileStopping: a load balancer sees at once that a service is stopping.
@@ -27,4 +34,62 @@ func TestReadyWhileStopping(t *testing.T) {
 	if w := ask(); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), `it stops`) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
+}
+
+func TestLoadingIsWorthARetry(t *testing.T) {
+	h := (&Front{Do: func(context.Context, cache.Command) (cache.Reply, error) { return cache.Reply{}, cache.ErrLoading }}).Handler()
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, httptest.NewRequest("GET", "/v1/regions/R/elements/k", nil))
+	if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") != "1" || !strings.Contains(w.Body.String(), `"code":"loading"`) {
+		t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
+	}
+}
+
+func TestHealthNoticesAHang(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var probes atomic.Int32
+		hangs := make(chan struct{})
+		h := (&Front{Probe: func() { probes.Add(1); <-hangs }}).Handler()
+		for range 3 {
+			if code, body := asked(h, "GET", "/healthz", ""); code != http.StatusServiceUnavailable || !strings.Contains(body, `"code":"hangs"`) {
+				t.Errorf("%d %s", code, body)
+			}
+		}
+		if n := probes.Load(); n != 1 {
+			t.Errorf("%d probes hang", n)
+		}
+		close(hangs)
+		if code, body := asked(h, "GET", "/healthz", ""); code != http.StatusOK {
+			t.Errorf("%d %s", code, body)
+		}
+	})
+}
+
+// A connection that was accepted just before the stop still has its request answered.
+func TestStopAnswersNewConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		host := memnet.New().Host(netip.MustParseAddr("10.0.0.1"))
+		ln, err := host.Listen(80)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- (&Front{}).Serve(ctx, ln, nil) }()
+		conn, err := host.Dial(t.Context(), "10.0.0.1:80")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		time.Sleep(time.Millisecond)
+		stop()
+		time.Sleep(firstRequestTimeout / 2)
+		io.WriteString(conn, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		if got, _ := io.ReadAll(conn); !strings.HasPrefix(string(got), "HTTP/1.1 200") {
+			t.Errorf("got %q", got)
+		}
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
 }

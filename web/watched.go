@@ -3,16 +3,19 @@
 package web
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
+	"time"
 
 	"lateral/cache"
 )
 
 // watched adds the requests of monitoring systems and load balancers.
 func (f *Front) watched(m *http.ServeMux) {
-	m.HandleFunc("GET /healthz", alive)
+	m.HandleFunc("GET /healthz", (&prober{f: f}).alive)
 	m.HandleFunc("GET /readyz", f.ready)
 	if f.Metrics != nil {
 		m.Handle("GET /metrics", f.Metrics)
@@ -24,9 +27,60 @@ type Alive struct {
 	Alive bool `json:"alive"`
 }
 
-// alive is for supervisors that restart a hanging process. It does not ask the node: a restart
-// does not help one that is not ready, or has no peers.
-func alive(w http.ResponseWriter, r *http.Request) { answer(w, http.StatusOK, Alive{true}) }
+const (
+	// probeTimeout is how long the node may take before it counts as hanging.
+	probeTimeout = 3 * time.Second
+	// probeReuse is how long a probe counts: /healthz needs no token, and must not cost much.
+	probeReuse = 100 * time.Millisecond
+)
+
+var errHangs = errors.New("the node does not respond")
+
+// A prober runs one probe at a time, so that a hanging node collects no goroutines.
+type prober struct {
+	f *Front
+
+	mu    sync.Mutex    // guards the fields below
+	done  chan struct{} // closed when the last probe has returned; nil: there was none
+	began time.Time
+}
+
+// probe begins a probe, unless one is running or has just run.
+func (p *prober) probe() <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.done != nil {
+		select {
+		case <-p.done:
+		default:
+			return p.done
+		}
+		if time.Since(p.began) < probeReuse {
+			return p.done
+		}
+	}
+	done := make(chan struct{})
+	p.done, p.began = done, time.Now()
+	go func() {
+		defer close(done)
+		if p.f.Probe != nil {
+			p.f.Probe()
+		}
+	}()
+	return done
+}
+
+// alive is for supervisors that restart a hanging process. It ignores what the node says: a restart
+// does not help one that is loading, or has no peers.
+func (p *prober) alive(w http.ResponseWriter, r *http.Request) {
+	select {
+	case <-p.probe():
+		answer(w, http.StatusOK, Alive{true})
+	case <-time.After(probeTimeout):
+		fail(w, fmt.Errorf("%w within %v", errHangs, probeTimeout))
+	case <-r.Context().Done():
+	}
+}
 
 // Ready reports whether a node is ready for work, and if not why.
 type Ready struct {
@@ -52,5 +106,6 @@ func (f *Front) ready(w http.ResponseWriter, r *http.Request) {
 		why = append(why, x.String())
 	}
 	failure := failureOf(fmt.Errorf("%w: %s", cache.ErrNotReady, strings.Join(why, "; ")))
+	failure.advise(w)
 	answer(w, failure.Status, Ready{Reasons: reasons, Error: failure})
 }

@@ -17,6 +17,7 @@ import (
 type readyCmd struct {
 	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for readiness."`
 	Service string        `placeholder:"NAME" help:"This service only; default all on this host."`
+	Live    bool          `help:"Ask only whether it works at all, as GET /healthz does: yes while it loads, no if it hangs."`
 	JSON    bool          `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
@@ -61,7 +62,7 @@ func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.JSON {
 		err = s.Out.JSON(list)
 	} else {
-		printReadiness(s.Out, list)
+		c.print(s.Out, list)
 	}
 	if err == nil && !allReady(list, nil) {
 		return console.No
@@ -78,9 +79,13 @@ func (c *readyCmd) look(ctx context.Context) ([]readiness, error) {
 	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
 	defer cancel()
 	out := make([]readiness, len(cs))
+	ask := readinessOf
+	if c.Live {
+		ask = livenessOf
+	}
 	var all sync.WaitGroup
 	for i, one := range cs {
-		all.Go(func() { out[i] = readinessOf(ctx, one) })
+		all.Go(func() { out[i] = ask(ctx, one) })
 	}
 	all.Wait()
 	return out, nil
@@ -95,6 +100,14 @@ func readinessOf(ctx context.Context, c *web.Client) readiness {
 	return readiness{Service: c.Service, Ready: r.Ready, Reasons: r.Reasons, Notes: r.Notes}
 }
 
+func livenessOf(ctx context.Context, c *web.Client) readiness {
+	defer c.Close()
+	if err := c.Alive(ctx); err != nil {
+		return readiness{Service: c.Service, Error: err.Error()}
+	}
+	return readiness{Service: c.Service, Ready: true}
+}
+
 func allReady(list []readiness, err error) bool {
 	for _, r := range list {
 		if !r.Ready {
@@ -104,9 +117,11 @@ func allReady(list []readiness, err error) bool {
 	return err == nil
 }
 
-func printReadiness(s *console.Screen, list []readiness) {
+func (c *readyCmd) print(s *console.Screen, list []readiness) {
 	for _, r := range list {
 		switch {
+		case r.Ready && c.Live:
+			s.Printf("%s is %s\n", r.Service, s.Paint(console.Green, "live"))
 		case r.Ready:
 			s.Printf("%s is %s\n", r.Service, s.Paint(console.Green, "ready"))
 		case r.Error != "":

@@ -18,14 +18,14 @@ type runCmd struct {
 }
 
 func (*runCmd) Help() string {
-	return `On SIGTERM or SIGINT the service gives peers a second to catch up, leaves the
-cluster and exits with status 0. Session regions (those with Acks) reject new
-writes and are handed over to peers for up to DrainTimeout; if that fails, the
-exit status is 1. A second signal stops it at once. SIGHUP reloads the files and
-logs each changed key and whether it needs a restart.
+	return `On SIGTERM or SIGINT the service delivers the answers under way, hands over what
+only it holds, leaves the cluster and exits with status 0. It waits as long as a
+peer makes progress; if the hand-over does not finish, the exit status is 1. A
+second signal stops it at once. SIGHUP reloads the files and logs each changed
+key and whether it needs a restart.
 
-Under systemd it supports Type=notify-reload, WatchdogSec= and journal
-priorities (journalctl -p warning).
+Under systemd it supports Type=notify and notify-reload, socket activation,
+WatchdogSec= and journal priorities (journalctl -p warning).
 
 Examples:
 

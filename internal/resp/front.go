@@ -79,6 +79,12 @@ type region struct {
 	full       bool              // it has been logged that the region evicts; used by tend only
 }
 
+// Probe returns unless commands hang on the gate. A script holds it for Config.ScriptTime at most.
+func (f *Front) Probe() {
+	f.gate.RLock()
+	defer f.gate.RUnlock()
+}
+
 // all returns the clients, in no order.
 func (f *Front) all() []*client {
 	f.mu.Lock()

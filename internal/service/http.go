@@ -5,6 +5,7 @@ package service
 import (
 	"context"
 	"net"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -21,13 +22,13 @@ func readJava(v cache.Value) web.Reading {
 }
 
 // listenHTTP opens the TCP listeners of the HTTP API.
-func (o *Options) listenHTTP() (*listeners, error) {
+func (o *Options) listenHTTP(from inherited) (*listeners, error) {
 	e, err := openListeners("--http", o.HTTP, o.HTTPTokenFile, o.HTTPReadTokenFile, o.HTTPCert, o.HTTPKey)
 	if err != nil {
 		return nil, err
 	}
 	for _, addr := range o.HTTP {
-		ln, err := net.Listen("tcp", addr)
+		ln, err := from.listen(addr, func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) })
 		if err != nil {
 			e.close()
 			return nil, &console.Problem{Saw: "--http " + addr + ": " + err.Error(), Why: "the HTTP API would be unreachable", Do: "give --http HOST:PORT, an address of this host whose port no other process has", Err: err}
@@ -37,8 +38,27 @@ func (o *Options) listenHTTP() (*listeners, error) {
 	return e, nil
 }
 
+// activatedHTTP controls the HTTP listeners that systemd has passed. They stop before the node does,
+// so that new connections wait for the next process and are not answered with an error.
+type activatedHTTP struct {
+	ctx    context.Context
+	stop   context.CancelFunc
+	served sync.WaitGroup
+}
+
+func (v *service) newActivatedHTTP(ctx context.Context) *activatedHTTP {
+	a := &activatedHTTP{}
+	a.ctx, a.stop = context.WithCancel(ctx)
+	for _, addr := range v.options.HTTP {
+		if v.inherited[addr] != nil {
+			a.served.Add(1)
+		}
+	}
+	return a
+}
+
 // serveHTTP serves the HTTP API on the sockets and by TCP until ctx ends.
-func (v *service) serveHTTP(ctx context.Context, lns sockets) error {
+func (v *service) serveHTTP(ctx context.Context, lns sockets, activated *activatedHTTP) error {
 	f := v.api()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return f.Serve(ctx, lns.all, v.log) })
@@ -52,14 +72,21 @@ func (v *service) serveHTTP(ctx context.Context, lns sockets) error {
 	for i, ln := range e.lns {
 		v.log.Info("serving HTTP", "addr", ln.Addr().String(), "tls", e.cert != nil, "token", e.auth != nil)
 		e.warnPlaintext(v.log, "--http", v.options.HTTP[i])
-		g.Go(func() error { return f.ServeTCP(ctx, ln, in, v.log) })
+		g.Go(func() error {
+			if v.inherited[v.options.HTTP[i]] == nil {
+				return f.ServeTCP(ctx, ln, in, v.log)
+			}
+			defer activated.served.Done()
+			return f.ServeTCP(activated.ctx, ln, in, v.log)
+		})
 	}
+	context.AfterFunc(ctx, activated.stop) // another listener has failed
 	return g.Wait()
 }
 
 // api is the HTTP API of the service.
 func (v *service) api() *web.Front {
 	return &web.Front{Do: v.recordHTTP(v.calls.Do("http", v.node.Do)), Status: v.node.Status, Attributes: v.node.Attributes, Verify: v.node.Verify,
-		Survey: v.node.Survey, Explain: v.node.Explain, AskJava: v.node.AskJava, Read: readJava, Metrics: v.metrics(), Reasons: v.reasons, Members: v.node, Recover: v.node.Recover, Level: loggedLevel{&v.level, v.log},
+		Survey: v.node.Survey, Explain: v.node.Explain, AskJava: v.node.AskJava, Read: readJava, Metrics: v.metrics(), Reasons: v.reasons, Probe: func() { v.probe() }, Members: v.node, Recover: v.node.Recover, Level: loggedLevel{&v.level, v.log},
 		Dashboard: newDashboard(v.node, v.options.Service, v.options.RuntimeDir)}
 }

@@ -85,6 +85,11 @@ func (v loggedLevel) Set(l slog.Level) {
 	v.log.Log(context.Background(), max(l, slog.LevelInfo), "log level", "was", was, "is", l)
 }
 
+// logDropped says that the log has a gap, whatever its level is.
+func (v *service) logDropped(lines uint64) {
+	v.log.Log(context.Background(), max(v.level.Level(), slog.LevelWarn), "log lines dropped: the log was not read", "lines", lines)
+}
+
 var errLevel = errors.New("not a log level")
 
 // ParseLevel reads the name of a log level. The error says where it was

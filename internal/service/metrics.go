@@ -17,7 +17,7 @@ import (
 
 // metrics serves scrapes of Prometheus.
 func (v *service) metrics() http.Handler {
-	return metrics.Handler(v.log, v.calls, metrics.Resp{Status: v.respStatus}, metrics.New(metrics.Config{Status: v.node.Status,
+	return metrics.Handler(v.log, v.calls, metrics.Resp{Status: v.respStatus}, metrics.Log{Dropped: v.logQueue.dropped.Load}, metrics.New(metrics.Config{Status: v.node.Status,
 		Mesh: func(st cache.Status) cache.MeshStatus { return mesh.Verdict(st) }, Reasons: v.reasons}))
 }
 

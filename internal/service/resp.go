@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -24,6 +25,9 @@ import (
 	"lateral/secret"
 )
 
+// stopGrace lets a client that connects for each request finish the one that it has begun.
+const stopGrace = 250 * time.Millisecond
+
 // respServer is the RESP API while it is served.
 type respServer struct {
 	failed <-chan error
@@ -31,7 +35,8 @@ type respServer struct {
 	done   chan struct{}
 }
 
-// stop closes all connections. It returns the error with which the API had
+// stop delivers the answers under way and ends all connections.
+// It returns the error with which the API had
 // failed before, if it had.
 func (c *respServer) stop() error {
 	c.cancel()
@@ -66,7 +71,7 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 	}
 	var lns []net.Listener
 	for _, addr := range v.options.Resp {
-		ln, err := resp.Listen(addr)
+		ln, err := v.inherited.listen(addr, resp.Listen)
 		if err != nil {
 			cancel()
 			for _, l := range lns {
@@ -104,7 +109,7 @@ func (v *service) openRESP(auth *secret.Door) (*resp.Front, error) {
 	}
 	return resp.New(resp.Config{Map: m, OnDemand: v.databases.onDemand, Exists: v.node.HasRegion,
 		Door: auth, Service: v.options.Service, Version: lateral.Version, Node: v.node.Status().Node,
-		MaxClients: v.options.RespMaxClients, IdleTimeout: v.options.RespIdle, Logger: v.log, Mesh: v.node.Channels(), Notify: notify, Notified: v.saveNotifications,
+		MaxClients: v.options.RespMaxClients, IdleTimeout: v.options.RespIdle, StopGrace: stopGrace, Logger: v.log, Mesh: v.node.Channels(), Notify: notify, Notified: v.saveNotifications,
 		Exact: v.exactRegion, Memory: directMemory, Open: func(name string) (resp.Region, error) { return v.openRegion(name) }})
 }
 

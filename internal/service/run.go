@@ -5,6 +5,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,8 +14,6 @@ import (
 	"slices"
 	"sync"
 	"syscall"
-
-	"github.com/coreos/go-systemd/v22/daemon"
 
 	"lateral"
 	"lateral/cache"
@@ -27,18 +26,27 @@ import (
 )
 
 // Run runs a service until ctx ends or the service fails. Its log goes to
-// stderr.
+// stderr, and so does an error, which is then a Reported.
 func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
 	paceGC()
-	err := o.run(ctx, stderr)
-	if r := (Reported{}); err == nil || errors.As(err, &r) || o.forPeople() {
+	// Without this, Go ends the process when the reader of standard error has gone.
+	broken := make(chan os.Signal, 1)
+	signal.Notify(broken, syscall.SIGPIPE)
+	defer signal.Stop(broken)
+	queue := newLogQueue(stderr.Writer)
+	defer queue.flush()
+	screen := *stderr
+	screen.Writer = queue
+
+	err := o.run(ctx, &screen, queue)
+	if r := (Reported{}); err == nil || errors.As(err, &r) {
 		return err
 	}
-	o.report(stderr, err)
+	o.report(&screen, err)
 	return Reported{err}
 }
 
-func (o *Options) run(ctx context.Context, stderr *console.Screen) error {
+func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQueue) error {
 	if o.BusyPoll < 0 || o.BusyPoll > busypoll.Max {
 		return fmt.Errorf("--busy-poll is %v, and must be from 0 to %v", o.BusyPoll, busypoll.Max)
 	}
@@ -48,7 +56,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen) error {
 	signal.Notify(hup, syscall.SIGHUP)
 	defer signal.Stop(hup)
 
-	v, lns, err := o.open(stderr)
+	v, lns, err := o.open(queue)
 	if err != nil {
 		return err
 	}
@@ -56,7 +64,8 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen) error {
 	// is served until the node is closed.
 	serveCtx, stopHTTP := context.WithCancel(context.WithoutCancel(ctx))
 	http := make(chan error, 1)
-	go func() { http <- v.serveHTTP(serveCtx, lns) }()
+	activated := v.newActivatedHTTP(serveCtx)
+	go func() { http <- v.serveHTTP(serveCtx, lns, activated) }()
 	clients, err := v.serveRESP(serveCtx)
 	if err != nil {
 		v.node.Close()
@@ -64,43 +73,51 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen) error {
 		return errors.Join(err, <-http)
 	}
 	v.log.Info("started", "service", o.Service, "socket", lns.all.Addr().String(), "files", v.files)
-	v.notify(daemon.SdNotifyReady)
+	notify, endNotifying := v.notifySystemd()
+	defer endNotifying()
 	logCtx, stopLog := context.WithCancel(ctx)
 	var logging sync.WaitGroup
 	logging.Go(func() { v.logState(logCtx) })
-	err = v.wait(ctx, hup, http, clients.failed)
+	err = v.wait(ctx, hup, http, clients.failed, notify)
+	notify(stopBegins)
+	v.stopping.Store(true)
 	stopLog()
 	logging.Wait()
-	v.notify(daemon.SdNotifyStopping)
-	if e := clients.stop(); e != nil && err == nil {
-		err = e
-	}
+
+	// Up to here clients are served. Whatever the node has to finish meanwhile belongs here.
+
+	activated.stop()
+	err = cmp.Or(err, clients.stop())
+	activated.served.Wait()
 	closed := v.node.Close()
 	stopHTTP()
-	if e := <-http; e != nil && err == nil {
-		err = e
-	}
-	if err == nil && errors.Is(closed, cache.ErrNotReplicated) {
-		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "sessions that no peer holds are lost",
-			Do: "stop one service at a time, with lateral mesh complete before the next; or give them longer with DrainTimeout"})
-		v.log.Info("stopped")
+	err = cmp.Or(err, <-http)
+	defer v.log.Info("stopped")
+	switch {
+	case err != nil:
+		return errors.Join(err, closed)
+	case errors.Is(closed, cache.ErrNotReplicated):
+		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the hand-over did not finish, so what only this node held is lost",
+			Do: "stop one service at a time, with lateral ready on the others before the next; or give a peer longer to make progress with DrainTimeout"})
 		return Reported{closed}
+	case closed != nil:
+		return fmt.Errorf("service %s ended: %w", o.Service, closed)
 	}
-	if err == nil && closed != nil {
-		err = fmt.Errorf("service %s ended: %w", o.Service, closed)
-	}
-	v.log.Info("stopped")
-	return err
+	return nil
 }
 
 // open reads the files and opens all listeners and the node.
-func (o *Options) open(stderr *console.Screen) (v *service, lns sockets, err error) {
-	v = &service{options: o}
+func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
+	v = &service{options: o, logQueue: queue}
 	if err = v.setLevel(); err != nil {
 		return nil, lns, err
 	}
-	v.log = newLog(o.Log, stderr, &v.level)
+	v.log = newLog(o.Log, queue, &v.level)
+	queue.onResume(v.logDropped)
 	v.log.Info("starting", "service", o.Service, "version", lateral.Version, "pid", os.Getpid())
+	if v.inherited, err = o.inherit(); err != nil {
+		return nil, lns, err
+	}
 	if v.files, err = ccffiles.Expand(o.Config); err != nil {
 		return nil, lns, err
 	}
@@ -118,7 +135,7 @@ func (o *Options) open(stderr *console.Screen) (v *service, lns sockets, err err
 	}
 	v.calls = metrics.NewCalls(regions...)
 	v.protectSecrets()
-	if v.http, err = o.listenHTTP(); err != nil {
+	if v.http, err = o.listenHTTP(v.inherited); err != nil {
 		return nil, lns, err
 	}
 	opened := v.http // returns set v
@@ -160,7 +177,7 @@ func (v *service) protectSecrets() {
 
 // wait returns when the service is to stop. The error is nil unless a listener
 // failed.
-func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan error, resp <-chan error) error {
+func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan error, resp <-chan error, notify func(event)) error {
 	for {
 		select {
 		case <-ctx.Done():
@@ -174,10 +191,10 @@ func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan erro
 		case err := <-resp:
 			return fmt.Errorf("the RESP listener of service %s failed: %w", v.options.Service, err)
 		case <-hup:
-			v.notify(daemon.SdNotifyReloading + "\n" + daemon.SdNotifyMonotonicUsec())
+			notify(reloadBegins)
 			v.reload()
 			v.node.History().Mark("reread its configuration")
-			v.notify(daemon.SdNotifyReady)
+			notify(reloadEnds)
 		}
 	}
 }

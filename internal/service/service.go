@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coreos/go-systemd/v22/daemon"
-
 	"lateral"
 	"lateral/ccf"
 	"lateral/internal/ccffiles"
@@ -72,21 +70,17 @@ type service struct {
 	config      *ccf.Config
 	level       slog.LevelVar
 	log         *slog.Logger
+	logQueue    *logQueue
+	inherited   inherited
 	node        *lateral.Node
 	calls       *metrics.Calls
 	http        *listeners
 	databases   databases
 	resp        atomic.Pointer[resp.Front]
+	stopping    atomic.Bool // it has been told to stop, and may still serve clients
 	wasComplete atomic.Bool // the mesh was complete once; see reasons
 }
 
 // sockets are the unix sockets of a service. One gives all rights, the other
 // only the view of the dashboard.
 type sockets struct{ all, view net.Listener }
-
-// notify sends a state to systemd, if it asked for notifications.
-func (v *service) notify(state string) {
-	if _, err := daemon.SdNotify(false, state); err != nil {
-		v.log.Warn("systemd cannot be notified", "state", state, "error", err)
-	}
-}

@@ -8,29 +8,17 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coreos/go-systemd/v22/daemon"
-
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/inspect"
 	"lateral/internal/mesh"
 )
 
-// watchdogTimeout is the time without a notification after which systemd
-// restarts the service (WatchdogSec=). It is 0 if systemd does not watch the
-// service.
-func watchdogTimeout() time.Duration {
-	d, err := daemon.SdWatchdogEnabled(false)
-	if err != nil {
-		return 0 // WATCHDOG_USEC is not a number, so systemd did not set it
-	}
-	return d
-}
-
 // reasons lists why this service should not get requests yet. With
 // --ready-nodes the mesh must have been complete once. If it had to stay
 // complete, the loss of one node would make all others unready.
 func (v *service) reasons(st *cache.Status) []cache.Reason {
+	st.Stopping = st.Stopping || v.stopping.Load()
 	why := st.Reasons()
 	if v.options.ReadyNodes <= 0 || v.wasComplete.Load() {
 		return why
@@ -43,6 +31,14 @@ func (v *service) reasons(st *cache.Status) []cache.Reason {
 		return why
 	}
 	return append(why, cache.Reason{Name: cache.ReasonMesh, Why: "the mesh was not complete yet: " + strings.ReplaceAll(err.Error(), "\n", "; ")})
+}
+
+// probe returns the status unless the service hangs. It takes the locks that commands need.
+func (v *service) probe() cache.Status {
+	if f := v.resp.Load(); f != nil {
+		f.Probe()
+	}
+	return v.node.Status()
 }
 
 const (
@@ -80,26 +76,17 @@ func newStateLog(log *slog.Logger) *stateLog {
 	return &stateLog{log: log, mesh: meshSize{nodes: 1}, regions: map[string]bool{}}
 }
 
-// logState logs changes of the state until ctx ends, and notifies the watchdog
-// of systemd. If the node hangs, so does its Status, and systemd restarts the
-// service.
+// logState logs changes of the state until ctx ends.
 func (v *service) logState(ctx context.Context) {
 	c := newStateLog(v.log)
-	interval, watchdog := stateInterval, watchdogTimeout()
-	if watchdog > 0 {
-		interval = min(interval, watchdog/2) // as sd_watchdog_enabled(3) recommends
-	}
-	tick := time.NewTicker(interval)
+	tick := time.NewTicker(stateInterval)
 	defer tick.Stop()
 	for {
 		st := v.node.Status()
-		if st.Stopping {
+		if st.Stopping || v.stopping.Load() {
 			return
 		}
 		c.update(time.Now(), &st, mesh.Verdict(st), v.reasons(&st))
-		if watchdog > 0 {
-			v.notify(daemon.SdNotifyWatchdog)
-		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A manager stands for systemd, and for the service that a notifier inspects.
+type manager struct {
+	t      *testing.T
+	notify func(event)
+
+	mu    sync.Mutex
+	is    condition
+	hangs chan struct{} // nil: it does not
+	got   []string
+}
+
+func withManager(t *testing.T, is condition, test func(m *manager)) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &manager{t: t, is: is}
+		n := &notifier{log: slog.New(slog.DiscardHandler), watchdog: time.Minute, inspect: m.inspect, send: func(state string) error {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.got = append(m.got, strings.Split(state, "\n")...)
+			return nil
+		}}
+		var end func()
+		m.notify, end = n.start()
+		defer end()
+		test(m)
+	})
+}
+
+func (m *manager) inspect() condition {
+	m.mu.Lock()
+	is, hangs := m.is, m.hangs
+	m.mu.Unlock()
+	if hangs != nil {
+		<-hangs
+	}
+	return is
+}
+
+func (m *manager) set(is condition) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.is = is
+}
+
+// expect compares the distinct assignments of the next two seconds.
+func (m *manager) expect(want ...string) {
+	m.t.Helper()
+	time.Sleep(2*time.Second + time.Millisecond)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	got := slices.DeleteFunc(m.got, func(s string) bool { return strings.HasPrefix(s, "MONOTONIC_USEC=") })
+	m.got = nil
+	slices.Sort(got)
+	slices.Sort(want)
+	if got = slices.Compact(got); !slices.Equal(got, want) {
+		m.t.Errorf("systemd was told %q, want %q", got, want)
+	}
+}
+
+const (
+	extend    = "EXTEND_TIMEOUT_USEC=60000000"
+	keepAlive = "WATCHDOG=1"
+)
+
+func TestSystemdFromStartToStop(t *testing.T) {
+	withManager(t, condition{unready: "loading\nREADY=1"}, func(m *manager) {
+		m.expect("STATUS=not ready: loading READY=1", keepAlive)
+		m.set(condition{unready: "loading", progress: 1})
+		m.expect("STATUS=not ready: loading", extend, keepAlive)
+		m.notify(reloadBegins)
+		m.notify(reloadEnds)
+		m.expect(keepAlive)
+		m.set(condition{progress: 2})
+		m.expect("READY=1", "STATUS=ready", keepAlive)
+		m.set(condition{progress: 3}) // it fills a peer
+		m.expect(keepAlive)
+		m.notify(stopBegins)
+		m.expect("STOPPING=1", "STATUS=stopping", keepAlive)
+		m.set(condition{progress: 4})
+		m.expect(extend, keepAlive)
+		m.expect(keepAlive)
+	})
+}
+
+func TestReloadEndsWhenReady(t *testing.T) {
+	withManager(t, condition{}, func(m *manager) {
+		m.expect("READY=1", "STATUS=ready", keepAlive)
+		m.notify(reloadBegins)
+		m.expect("RELOADING=1", keepAlive)
+		m.set(condition{unready: "left out"})
+		m.notify(reloadEnds)
+		m.expect("STATUS=not ready: left out", keepAlive)
+		m.set(condition{})
+		m.expect("READY=1", "STATUS=ready", keepAlive)
+	})
+}
+
+func TestWaitForOtherNodesDoesNotTimeOut(t *testing.T) {
+	withManager(t, condition{unready: "1 of 2", forOthers: true}, func(m *manager) {
+		m.expect("STATUS=not ready: 1 of 2", extend, keepAlive)
+		m.expect(extend, keepAlive)
+	})
+}
+
+func TestHangingServiceSendsNoKeepAlive(t *testing.T) {
+	withManager(t, condition{}, func(m *manager) {
+		m.expect("READY=1", "STATUS=ready", keepAlive)
+		hangs := make(chan struct{})
+		defer close(hangs)
+		m.mu.Lock()
+		m.hangs = hangs
+		m.mu.Unlock()
+		m.expect()
+		for range 100 {
+			m.notify(reloadEnds) // does not block
+		}
+	})
+}
