@@ -69,6 +69,8 @@ type Security struct {
 	Java      string     `json:"java,omitempty"`      // Java nodes are admitted although there is a secret, in words
 	Open      string     `json:"open,omitempty"`      // any host that reaches the endpoint may join; what that means, in words
 	Strangers []Stranger `json:"strangers,omitempty"` // refused in the last minutes
+	// Optional is set while peers without the secret are accepted too (AllowUnauthenticatedPeers).
+	Optional bool `json:"optional,omitempty"`
 }
 
 // A Stranger is an unauthenticated peer that was refused.

@@ -224,12 +224,13 @@ type Lateral struct {
 
 	// Which nodes may join. Relative paths have been joined with the
 	// directory of the ccf.
-	ClusterSecretFile       string         `json:"cluster_secret_file"`
-	CertFile                string         `json:"cert_file"`
-	KeyFile                 string         `json:"key_file"`
-	CAFile                  string         `json:"ca_file"`
-	AllowUnauthenticatedJCS bool           `json:"allow_unauthenticated_jcs"`
-	AllowJCSFrom            []netip.Prefix `json:"allow_jcs_from"` // none: from anywhere
+	ClusterSecretFile         string         `json:"cluster_secret_file"`
+	CertFile                  string         `json:"cert_file"`
+	KeyFile                   string         `json:"key_file"`
+	CAFile                    string         `json:"ca_file"`
+	AllowUnauthenticatedPeers bool           `json:"allow_unauthenticated_peers,omitempty"` // while a secret is being added
+	AllowUnauthenticatedJCS   bool           `json:"allow_unauthenticated_jcs"`
+	AllowJCSFrom              []netip.Prefix `json:"allow_jcs_from"` // none: from anywhere
 
 	// Where says where each key above is written, by its name in this
 	// struct; a key that is not there has its default.

@@ -29,6 +29,14 @@ func (r *reader) security(b *block, l *Lateral) {
 		r.tell(b, Error, have[0], strings.Join(have, " and ")+" without "+strings.Join(lack, " and "), "certificate authentication needs all three",
 			"write the missing ones, or rely on ClusterSecretFile alone")
 	}
+	l.AllowUnauthenticatedPeers = b.bool(s, "AllowUnauthenticatedPeers")
+	switch {
+	case l.AllowUnauthenticatedPeers && l.Secured():
+		r.tell(b, Note, "AllowUnauthenticatedPeers", "AllowUnauthenticatedPeers=true", "anyone can still join without the secret",
+			"remove the line when all nodes run with the secret")
+	case l.AllowUnauthenticatedPeers:
+		r.tell(b, Note, "AllowUnauthenticatedPeers", "AllowUnauthenticatedPeers without a secret", "all nodes are accepted anyway", "add "+b.prefix+".ClusterSecretFile=…")
+	}
 	l.AllowUnauthenticatedJCS = b.bool(s, "AllowUnauthenticatedJCS")
 	for _, text := range b.list(s, "AllowJCSFrom") {
 		p, err := netip.ParsePrefix(text)

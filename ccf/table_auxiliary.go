@@ -83,6 +83,7 @@ var lateralKeys = []*key{
 	mine(scopeLateral, "CertFile", tString, "", "Own certificate (PEM) for links; needs KeyFile and CAFile.").shown("/etc/lateral/node.pem"),
 	mine(scopeLateral, "KeyFile", tString, "", "Its private key.").shown("/etc/lateral/node.key"),
 	mine(scopeLateral, "CAFile", tString, "", "A CA that signs only members.").shown("/etc/lateral/ca.pem"),
+	mine(scopeLateral, "AllowUnauthenticatedPeers", tBool, "false", "Also link with nodes that have no secret or certificate, while one is added to a running cluster. Anyone can join meanwhile."),
 	mine(scopeLateral, "AllowUnauthenticatedJCS", tBool, "false", "Accept Java nodes despite a secret."),
 	mine(scopeLateral, "AllowJCSFrom", tList, "", "Their addresses or networks; empty is any. With loopback only, list this node in their TcpServers.").shown("127.0.0.1,10.0.0.0/24"),
 	mine(scopeLateral, "DrainTimeout", tTime, "5s", "Time at shutdown to hand over regions with Acks.").least(0),

@@ -198,7 +198,7 @@ func TestDefaults(t *testing.T) {
 		"IssueRemoveOnPut:false FilterRemoveByHashCode:true SocketTimeOut:1s OpenTimeOut:2s ZombieQueueMaxSize:1000 UdpDiscoveryEnabled:true "+
 		"UdpDiscoveryAddr:228.5.6.7 UdpDiscoveryPort:6789 UdpTTL:0 ClusterName: Interface:[] AdvertiseHost: DnsPeers:[] LogBytes:67108864 Bridge:false ListenOnly:false "+
 		"HeartbeatInterval:1s LinkTimeout:5s MaxClockSkew:500ms AnnounceInterval:10s MemberTimeout:3m0s DrainTimeout:5s "+
-		"ClusterSecretFile: CertFile: KeyFile: CAFile: AllowUnauthenticatedJCS:false AllowJCSFrom:[] Where:map[]}"; got != want {
+		"ClusterSecretFile: CertFile: KeyFile: CAFile: AllowUnauthenticatedPeers:false AllowUnauthenticatedJCS:false AllowJCSFrom:[] Where:map[]}"; got != want {
 		t.Errorf("\n got %s\nwant %s", got, want)
 	}
 	if got, want := fmt.Sprintf("%+v", c.Default), "{Name: Auxiliaries:[LTCP] Mode: MaxObjects:100 MaxBytes:0 Acks:0 AckTimeout:250ms WhenLinkDown:serve StaleMax:10s RespMap: RespNotify: Founders:0 LocalReads:false Witness:false Strict:false Lease:2s Policy: UseShrinker:false ShrinkerInterval:30s MaxMemoryIdle:2h0m0s "+

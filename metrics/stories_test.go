@@ -143,10 +143,11 @@ var stories = map[string]func(w *watch, dir string){
 		w.alarms("LateralNotReady", "LateralPropagationSlow", "LateralStale") // removals arrive later than StaleMax
 	},
 	"no replica for Acks": func(w *watch, _ string) {
-		w.start(1, sessions+".Acks=1")
+		acks := []string{"jcs.region.Held=A", "jcs.region.Held.cacheattributes.Acks=1"}
+		w.start(1, acks...)
 		w.pass(3 * time.Minute)
 		w.alarms("LateralMeshIncomplete", "LateralRegionUnwritable")
-		w.start(2, sessions+".Acks=1")
+		w.start(2, acks...)
 		w.pass(2 * time.Minute)
 		w.alarms()
 	},

@@ -25,6 +25,9 @@ func (*keygenCmd) Help() string {
 is not overwritten. Copy it to every node and set ClusterSecretFile=FILE in
 cache.ccf. Running nodes reload the file when it changes.
 
+To add a secret to a running cluster without losing its data, restart host by
+host twice: first with AllowUnauthenticatedPeers=true as well, then without it.
+
 Rotate a secret in three steps (--add, --turn, --drop), and copy the file to all
 nodes after each (docs/security.md). The last step reconnects the links.
 
@@ -36,6 +39,10 @@ Examples:
   lateral keygen --drop /etc/lateral/cluster.secret`
 }
 
+const addingSteps = `Copy it to every host and name it in ClusterSecretFile. If the cluster is running, keep its data this way (docs/security.md):
+  1. set AllowUnauthenticatedPeers=true as well, and restart host by host;
+  2. remove that line, and restart host by host again.`
+
 func (c *keygenCmd) Run(s *console.Streams) error {
 	if !c.Add && !c.Turn && !c.Drop && !c.Show {
 		k, err := secret.Create(c.File, time.Now())
@@ -46,6 +53,7 @@ func (c *keygenCmd) Run(s *console.Streams) error {
 			return err
 		}
 		s.Out.Printf("%s: a new cluster secret, fingerprint %s\n", c.File, k.Fingerprint())
+		s.Err.Printf("%s\n", addingSteps)
 		return nil
 	}
 	user := secret.Me()

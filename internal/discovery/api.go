@@ -39,6 +39,9 @@ type Discoverer struct {
 
 	logLimit *rate.Limiter // of log lines that unauthenticated senders can cause
 	unlogged atomic.Int64
+	// answerLimit bounds the answers to rejected members. Two nodes that reject each other both
+	// solicit, and would answer each other without end.
+	answerLimit *rate.Limiter
 
 	mu    sync.Mutex // guards what follows; nothing blocks under it
 	table *table
@@ -75,12 +78,13 @@ func New(c Config) *Discoverer {
 	t := newTable(c.Self, c.AnnounceInterval, c.MemberTimeout)
 	t.plant(c.Static)
 	return &Discoverer{
-		logLimit: rate.NewLimiter(rate.Every(complainEvery), 1),
-		cfg:      c,
-		changed:  make(chan struct{}, 1),
-		wake:     make(chan struct{}, 1),
-		again:    make(chan struct{}, 1),
-		table:    t,
+		logLimit:    rate.NewLimiter(rate.Every(complainEvery), 1),
+		answerLimit: rate.NewLimiter(rate.Every(time.Second), 4),
+		cfg:         c,
+		changed:     make(chan struct{}, 1),
+		wake:        make(chan struct{}, 1),
+		again:       make(chan struct{}, 1),
+		table:       t,
 
 		unresolved: map[string]error{}, unanswered: slices.Clone(c.DNS),
 		pace: pace{interval: c.AnnounceInterval},

@@ -28,7 +28,10 @@ const (
 
 // The flags of a section.
 const (
-	flagReceive = 1 << 0 // listens and wants changes
+	flagReceive = 1 << 0         // listens and wants changes
+	flagTwin    = 1 << 1         // the packet is sent both sealed and plain
+	flagsKind   = 3 << kindShift // before a seal: the kind
+	kindShift   = 2
 	flagSealed  = 1 << 7 // the rest is sealed with the cluster's secret
 )
 

@@ -86,6 +86,12 @@ type Config struct {
 	// Refuse is called with the sender and the reason when a packet fails authentication; may
 	// be nil.
 	Refuse func(addr netip.Addr, why error)
+	// Rejected is called as well if that sender claims to be a receiving member of this cluster,
+	// and with a nil reason if it says goodbye; may be nil.
+	Rejected func(addr netip.Addr, why error)
+	// AllowPlain makes an endpoint with a Ring send each packet plain as well, and accept plain
+	// ones.
+	AllowPlain bool
 
 	// Also returns the equivalent messages for other systems (JCS): those to put before the
 	// Lateral section, one datagram each, and those to send separately.

@@ -19,8 +19,8 @@
 //
 //	offset size
 //	 0     1    version, 1
-//	 1     1    flags: bit 0 Receive (listens and wants changes); bit 7: it is
-//	            sealed, see below; the others are 0 and ignored
+//	 1     1    flags: bit 0 Receive (listens and wants changes); bit 1: it is sent
+//	            sealed as well; bit 7: it is sealed, see below; the others are 0 and ignored
 //	 2     1    kind: 1 announce, 2 solicit (announces too), 3 withdraw
 //	 3     2    TCP port, 0 if it does not listen
 //	 5     8    id of the endpoint, new at every start, never 0
@@ -50,10 +50,18 @@
 //	00 00 00 37              55 bytes of section
 //	4c 61 74 44              "LatD"
 //
-// With a cluster secret a section is sealed: version 1, flags with bit 7 alone, and then the
+// With a cluster secret a section is sealed: version 1, flags with bit 7, and then the
 // whole section as above, sealed as described in lateral/secret, 60 bytes longer. Such a node
 // accepts no other packets; forged, replayed, outdated ones and those with another secret are
-// counted and reported (Config.Refuse), and have no effect.
+// counted and reported (Config.Refuse), and make no member.
+//
+// So that a node which cannot open the seal can tell that it is cut off from its own cluster,
+// those flags repeat bit 0 and have the kind in bits 2 and 3, and the section follows a tag: the
+// first 4 bytes of the SHA-256 of "lateral cluster " and the cluster's name. With kind 0 there is
+// no tag. A rejected solicitation from the same cluster is answered, about once a second.
+//
+// While a secret is being added (Config.AllowPlain), each packet is sent sealed and plain, both
+// with bit 1. A receiver ignores the form that it does not use itself.
 //
 // # Timing
 //

@@ -214,6 +214,12 @@ func (d *Discoverer) send(k Kind) {
 			err = d.cfg.Conn.Send(b)
 		}
 		errs = append(errs, err)
+		if d.cfg.Ring != nil && d.cfg.AllowPlain && !d.cfg.Observe {
+			twin, err := plainTwin(p)
+			if err == nil { // otherwise encode has failed too
+				alone = append(slices.Clip(alone), twin)
+			}
+		}
 	}
 	for _, b := range alone {
 		errs = append(errs, d.cfg.Conn.Send(b))

@@ -3,9 +3,12 @@
 package discovery
 
 import (
+	"bytes"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 
 	"lateral/beacon"
 	"lateral/secret"
@@ -15,7 +18,13 @@ import (
 // unproven has the text of its cause.
 var errUnproven = errors.New("not proven")
 
-type unproven struct{ error }
+// unproven is the error of such a packet, with what its sender claims. Nothing proves that.
+type unproven struct {
+	error
+	ours    bool // it is of this cluster's name, or does not say
+	kind    Kind // 0 if it does not say
+	receive bool
+}
 
 func (u unproven) Is(target error) bool { return target == errUnproven }
 func (u unproven) Unwrap() error        { return u.error }
@@ -23,8 +32,19 @@ func (u unproven) Unwrap() error        { return u.error }
 // errPlain refuses an unsealed packet when this node has a secret.
 var errPlain = errors.New("it announces itself without the cluster's secret: give it ClusterSecretFile")
 
-// sealedHead is the length of the unsealed head: version and flags.
-const sealedHead = 2
+// errTwin marks the form of a packet that this node cannot use, if it was also sent in the other.
+var errTwin = errors.New("it is sent both sealed and plain")
+
+const (
+	sealedHead = 2 // length of the unsealed head: version and flags
+	tagSize    = 4 // of the tag before a sealed section
+)
+
+// clusterTag lets a node without the secret tell its own cluster from others in the group.
+func clusterTag(cluster string) []byte {
+	sum := sha256.Sum256([]byte("lateral cluster " + cluster))
+	return sum[:tagSize]
+}
 
 // encode returns the datagram of a packet, sealed if there is a secret.
 func (d *Discoverer) encode(p Packet, jcs []byte) ([]byte, error) {
@@ -35,30 +55,79 @@ func (d *Discoverer) encode(p Packet, jcs []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	start := len(jcs)
-	buf := append(append([]byte(nil), jcs...), version, flagSealed)
-	return footer(d.cfg.Ring.Seal(buf, plain), start), nil
+	flags := flagSealed | byte(p.Kind)<<kindShift | plain[1]&flagReceive
+	if d.cfg.AllowPlain {
+		flags |= flagTwin
+	}
+	buf := slices.Concat(jcs, clusterTag(p.Cluster), []byte{version, flags})
+	return footer(d.cfg.Ring.Seal(buf, plain), len(jcs)+tagSize), nil
+}
+
+// plainTwin returns a sealed packet once more, for members that do not have the secret yet.
+func plainTwin(p Packet) ([]byte, error) {
+	b, err := p.Append(nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	b[1] |= flagTwin
+	return b, nil
 }
 
 // decode reads a datagram, and authenticates it if there is a secret.
 func (d *Discoverer) decode(from beacon.Source, b []byte) (p Packet, err error) {
-	_, section, err := split(b)
+	front, section, err := split(b)
 	if err != nil {
 		return p, err
 	}
-	sealed := len(section) >= sealedHead && section[0] == version && section[1]&flagSealed != 0
+	var flags byte
+	if len(section) >= sealedHead && section[0] == version {
+		flags = section[1]
+	}
+	sealed, secured := flags&flagSealed != 0, d.cfg.Ring != nil
 	switch {
-	case d.cfg.Ring == nil && sealed && len(section) >= sealedHead+secret.Overhead:
-		return p, unproven{fmt.Errorf("it has a cluster secret, fingerprint %s, and this node has none: set ClusterSecretFile",
-			hex.EncodeToString(section[sealedHead:sealedHead+4]))}
-	case d.cfg.Ring == nil:
+	case flags&flagTwin != 0 && sealed != secured:
+		return p, errTwin
+	case !sealed && secured && !d.cfg.AllowPlain:
+		var claim Packet
+		err = claim.decode(section)
+		return p, unproven{errPlain, err == nil && claim.Cluster == d.cfg.Self.Cluster, claim.Kind, claim.Receive}
+	case !sealed, !secured && len(section) < sealedHead+secret.Overhead:
 		return p, p.decode(section)
-	case !sealed:
-		return p, unproven{errPlain}
+	case !secured:
+		return p, d.unopened(front, flags, fmt.Errorf("it has a cluster secret, fingerprint %s, and this node has none: set ClusterSecretFile",
+			hex.EncodeToString(section[sealedHead:sealedHead+4])))
 	}
 	plain, err := d.cfg.Ring.Open(section[sealedHead:], from.Interface)
-	if err != nil {
-		return p, unproven{err}
+	switch {
+	case errors.As(err, new(*secret.Other)), errors.Is(err, secret.ErrAge):
+		return p, d.unopened(front, flags, err)
+	case err != nil: // forged or repeated, which no member's packet is
+		return p, unproven{error: err}
 	}
 	return p, p.decode(plain)
+}
+
+// unopened is the error of a sealed packet that may be a member's. Earlier releases send neither
+// kind nor tag.
+func (d *Discoverer) unopened(front []byte, flags byte, why error) unproven {
+	kind := Kind(flags & flagsKind >> kindShift)
+	if kind == 0 {
+		return unproven{error: why, ours: true, receive: true}
+	}
+	return unproven{why, bytes.HasSuffix(front, clusterTag(d.cfg.Self.Cluster)), kind, flags&flagReceive != 0}
+}
+
+// refuse reports a packet that failed authentication.
+func (d *Discoverer) refuse(from beacon.Source, u unproven) {
+	addr := from.Addr.Addr()
+	if d.cfg.Refuse != nil {
+		d.cfg.Refuse(addr, u)
+	}
+	switch {
+	case d.cfg.Rejected == nil || !u.ours || !u.receive:
+	case u.kind == Withdraw:
+		d.cfg.Rejected(addr, nil)
+	default:
+		d.cfg.Rejected(addr, u)
+	}
 }

@@ -147,7 +147,7 @@ func TestForged(t *testing.T) {
 			// the same, sealed with another secret, but with this cluster's fingerprint
 			section, _ := p.section(nil)
 			sealed := secret.NewRing(nil, secret.New()).Seal([]byte{version, flagSealed}, section)
-			copy(sealed[sealedHead:], recorded[0][sealedHead:sealedHead+4])
+			copy(sealed[sealedHead:], recorded[0][tagSize+sealedHead:][:4])
 			send(footer(sealed, 0))
 		}
 		if !told.has("10.0.0.9 it announces itself without") || !told.has("10.0.0.9 it forges packets") {

@@ -22,15 +22,22 @@ func (d *Discoverer) take(from beacon.Source, b []byte) {
 	if !d.cfg.Observe {
 		p, err = d.decode(from, b)
 	}
+	if errors.Is(err, errTwin) {
+		return
+	}
 	var o outcome
+	var u unproven
 	d.do(func(now time.Time) bool {
 		c := &d.table.counts
 		c.Packets++
 		switch {
 		case errors.Is(err, ErrAlien):
 			c.Alien++
-		case errors.Is(err, errUnproven):
+		case errors.As(err, &u):
 			c.Unproven++
+			if u.ours && u.kind == Solicit { // it must learn that it is not alone
+				o.answer = d.answerLimit.AllowN(now, 1)
+			}
 		case err != nil:
 			c.Undecodable++
 		default:
@@ -59,9 +66,7 @@ func (d *Discoverer) take(from beacon.Source, b []byte) {
 			d.cfg.Alien(from, b)
 		}
 	case errors.Is(err, errUnproven):
-		if d.cfg.Refuse != nil {
-			d.cfg.Refuse(from.Addr.Addr(), err)
-		}
+		d.refuse(from, u)
 	case err != nil:
 		d.complain("unreadable packet", "from", from.Addr, "interface", from.Interface, "bytes", len(b), "error", err)
 	case o.odd != "":

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -85,6 +86,9 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 	if bye := (errGoodbye{}); errors.As(err, &bye) && bye.saysDead() {
 		m.rejoin(addr)
 	}
+	if m.c.Rejected != nil && wantsSecret(err) {
+		m.c.Rejected(netconn.RemoteIP(conn), errors.New("it has a cluster secret, and this node has none: set ClusterSecretFile"))
+	}
 	switch {
 	case errors.Is(err, errSelf):
 		m.answered(addr, answer{id: m.me(), behind: errors.Is(err, errBehind)})
@@ -108,6 +112,12 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 		return nil, dialError(addr, err)
 	}
 	return l, nil
+}
+
+// wantsSecret reports whether a peer has refused a dial because it did not use TLS.
+func wantsSecret(err error) bool {
+	var bye errGoodbye
+	return errors.As(err, &bye) && strings.HasSuffix(bye.Reason, errNoTLS.Error())
 }
 
 // turnedAway handles a refusal because the peer at this address is already linked. The peer

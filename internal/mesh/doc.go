@@ -255,7 +255,7 @@
 //
 // With Config.Guard a connection is TLS from its first byte, and everything above runs inside
 // it. Connections that open in any other way are refused with an unencrypted goaway that names
-// no member. The number of handshakes is limited per address, and in total for addresses that
+// no member, unless Config.AllowPlain is set. The number of handshakes is limited per address, and in total for addresses that
 // have never authenticated (handshakes.go); beyond the limits the answer is an alert
 // (access_denied), without any cryptographic work. Without a guard, every client that reaches
 // the port and knows the cluster's name is a member; only the memory and the log lines that

@@ -220,6 +220,10 @@ type Config struct {
 	// Guard authenticates accepted connections; Dial does so for dialled ones. nil:
 	// connections are not encrypted, and every client is accepted.
 	Guard Guard
+	// AllowPlain accepts connections without TLS although there is a Guard.
+	AllowPlain bool
+	// Rejected is called when a member refuses this node because it has no secret; may be nil.
+	Rejected func(addr netip.Addr, why error)
 	// Refuse is called with the address and the reason when a connection fails to
 	// authenticate.
 	Refuse func(addr netip.Addr, why error)

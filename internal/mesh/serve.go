@@ -4,11 +4,13 @@ package mesh
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -37,7 +39,7 @@ func (m *Mesh) prove(ctx context.Context, conn net.Conn, head [len(Magic)]byte) 
 	case m.c.Guard == nil && isTLS:
 		m.turnAway(conn, goaway{Reason: "refused: " + errTLS.Error()}) // the dialler expects TLS and recognises that this is none
 		return nil, unproven{errTLS}
-	case m.c.Guard == nil:
+	case m.c.Guard == nil, m.c.AllowPlain && !isTLS:
 		return nil, nil
 	case string(head[:]) == Magic:
 		m.turnAway(conn, goaway{Reason: "refused: " + errNoTLS.Error()})
@@ -66,6 +68,25 @@ func (m *Mesh) prove(ctx context.Context, conn net.Conn, head [len(Magic)]byte) 
 		return nil, err
 	}
 	return safe, nil
+}
+
+// Overloaded reports whether a connection was refused without a handshake, because there were
+// too many.
+func Overloaded(why error) bool { return errors.Is(why, errEager) || errors.Is(why, errFlood) }
+
+// PlainLinks names the linked peers that have not authenticated.
+func (m *Mesh) PlainLinks() (names []string) {
+	for _, p := range m.linked() {
+		l := p.link()
+		if l == nil {
+			continue
+		}
+		if _, secured := l.conn.(interface{ ConnectionState() tls.ConnectionState }); !secured {
+			names = append(names, l.peerHello.Host+"/"+l.peerHello.Service)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // begun is a connection from which something has been read already.

@@ -121,6 +121,8 @@ func (v *verdict) take(e cache.EndpointStatus) {
 	}
 	switch {
 	case e.Security.Open == "":
+	case e.Security.Optional:
+		v.st.Notes = append(v.st.Notes, "endpoint "+e.Endpoint+": "+e.Security.Open)
 	case v.open:
 		v.st.Notes = append(v.st.Notes, "endpoint "+e.Endpoint+": no cluster secret either, so the same holds of TCP "+e.Listen)
 	default:

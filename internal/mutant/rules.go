@@ -34,6 +34,12 @@ const (
 	RemovalChecksCondition Rule = "RemovalChecksCondition"
 )
 
+// Changes of settings.
+const (
+	// A node that starts alone beside rejected members of its cluster is not ready.
+	RejectedNodeIsNotReady Rule = "RejectedNodeIsNotReady"
+)
+
 // Collections and hashes.
 const (
 	// Of two changes of a member, the later one counts.

@@ -4,12 +4,14 @@ package node
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -17,6 +19,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/mesh"
 	"lateral/internal/netconn"
 	"lateral/secret"
 )
@@ -70,6 +73,9 @@ func (s *authenticator) run(ctx context.Context) error {
 	if s.guard != nil {
 		g.Go(func() error { return s.guard.Run(ctx, log) })
 	}
+	if s.optional() {
+		g.Go(func() error { s.remind(ctx, log); return nil })
+	}
 	return g.Wait()
 }
 
@@ -78,6 +84,9 @@ func (s *authenticator) logStart() {
 	st := s.status()
 	log := s.e.n.log.With("endpoint", s.e.name)
 	switch {
+	case st.Optional: // there are no links yet
+		log.Warn("AllowUnauthenticatedPeers=true: anyone can still join without the cluster secret; remove the line when all nodes run with the secret",
+			"at", s.e.c.Where["AllowUnauthenticatedPeers"].String(), "fingerprints", st.Secrets)
 	case st.Open != "":
 		log.Warn(st.Open)
 	case st.CertFile != "" && len(st.Secrets) == 0 && s.e.c.UdpDiscoveryEnabled:
@@ -107,9 +116,12 @@ func (s *authenticator) status() (st cache.Security) {
 	case c.ListenOnly: // nothing of the cluster can be read or changed through it
 	case s.guard == nil && ok && !a.IP.IsLoopback():
 		st.Open = fmt.Sprintf("no cluster secret: anyone who reaches TCP %s can join, and read, change and remove everything in this endpoint's regions; "+
-			"traffic is not encrypted. Create a secret, copy its file to all nodes and set ClusterSecretFile", a)
+			"traffic is not encrypted. Create a secret, copy its file to all nodes and set ClusterSecretFile; %s", a, addingAdvice)
 	case s.guard != nil && c.AllowUnauthenticatedJCS:
 		st.Java = "Java nodes are accepted without authentication or encryption (AllowUnauthenticatedJCS), from " + s.javaFrom()
+	}
+	if s.optional() && !c.ListenOnly {
+		st.Optional, st.Open = true, s.optionalText()
 	}
 	return st
 }
@@ -152,6 +164,49 @@ func (s *authenticator) refuse(addr netip.Addr, why error) {
 	s.log(addr, why, s.strangers.Refuse(addr, why.Error(), time.Now()))
 }
 
+// refuseLink is refuse for a connection to the mesh's port. Only a node that lists this one as
+// its peer, or has found it by name, has a reason to open one.
+func (s *authenticator) refuseLink(addr netip.Addr, why error) {
+	s.refuse(addr, why)
+	if !mesh.Overloaded(why) {
+		s.e.reject(addr, why)
+	}
+}
+
+// optional reports whether the endpoint authenticates, but also links with nodes that do not.
+func (s *authenticator) optional() bool { return s.guard != nil && s.e.c.AllowUnauthenticatedPeers }
+
+// mayGoPlain reports whether a dial that failed with err is to be repeated without TLS. A peer
+// with another secret answers with TLS, and so is never dialled that way.
+func (s *authenticator) mayGoPlain(err error) bool {
+	return s.optional() && errors.As(err, new(tls.RecordHeaderError))
+}
+
+// optionalText says what is left to do while a secret is being added.
+func (s *authenticator) optionalText() string {
+	text := fmt.Sprintf("%s: AllowUnauthenticatedPeers=true: anyone can still join without the cluster secret; ", s.e.c.Where["AllowUnauthenticatedPeers"])
+	if plain := s.e.mesh.PlainLinks(); len(plain) > 0 {
+		return text + "these peers do not use it yet: " + strings.Join(plain, ", ")
+	}
+	return text + "all linked peers use it, so remove the line and restart, host by host"
+}
+
+// remindEvery is how often the log repeats that the secret is optional.
+const remindEvery = 10 * time.Minute
+
+func (s *authenticator) remind(ctx context.Context, log *slog.Logger) {
+	tick := time.NewTicker(remindEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			log.Warn(s.optionalText())
+		}
+	}
+}
+
 // mention is refuse for what is found out by dialling, and for what the other
 // side has said: what it did here tells more.
 func (s *authenticator) mention(addr netip.Addr, why error) {
@@ -171,8 +226,9 @@ func (s *authenticator) client(ctx context.Context, raw net.Conn, err error) (ne
 	}
 	safe, err := s.guard.Client(ctx, netconn.UnderTLS(raw))
 	if err != nil {
-		if a, perr := netip.ParseAddrPort(raw.RemoteAddr().String()); perr == nil && !netconn.Interrupted(err) {
+		if a, perr := netip.ParseAddrPort(raw.RemoteAddr().String()); perr == nil && !netconn.Interrupted(err) && !s.mayGoPlain(err) {
 			s.mention(a.Addr(), err)
+			s.e.reject(a.Addr(), err)
 		}
 		raw.Close()
 		return nil, err

@@ -19,7 +19,11 @@ func (e *endpoint) dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	conn, err := e.n.network.Dial(ctx, addr)
-	return e.auth.client(ctx, conn, err)
+	conn, err = e.auth.client(ctx, conn, err)
+	if e.auth.mayGoPlain(err) {
+		return e.n.network.Dial(ctx, addr)
+	}
+	return conn, err
 }
 
 // justHeard is for how long a member's word counts that it listens at an address.

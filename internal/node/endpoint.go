@@ -43,6 +43,8 @@ type endpoint struct {
 	auth     *authenticator
 	survey   survey
 
+	rejections rejections
+
 	linkings atomic.Uint64 // links that began to come up
 }
 
@@ -72,6 +74,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	}
 	dc := discovery.Config{Self: self, Conn: e.conn, Static: e.c.TcpServers, DNS: e.c.DnsPeers,
 		Ring: e.auth.ring, Refuse: e.auth.refuse, AnnounceInterval: e.c.AnnounceInterval, MemberTimeout: e.c.MemberTimeout, Log: n.log.With("endpoint", e.name)}
+	dc.Rejected, dc.AllowPlain = e.reject, e.auth.optional()
 	if e.java != nil {
 		dc.Also, dc.Alien = e.java.also, e.java.hear
 	}
@@ -144,9 +147,10 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		mc.Listener, mc.Receive = nil, false // javaSide.run accepts
 	}
 	if e.auth.guard != nil {
-		mc.Guard = e.auth.guard
+		mc.Guard, mc.AllowPlain = e.auth.guard, e.auth.optional()
 	}
-	mc.Refuse, mc.Linking, mc.Survey, mc.Question = e.auth.refuse, e.linking, e.surveyed, link.Question
+	mc.Rejected = e.reject
+	mc.Refuse, mc.Linking, mc.Survey, mc.Question = e.auth.refuseLink, e.linking, e.surveyed, link.Question
 	mc.History, mc.Settings = n.recording.answer, e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
 	mc.Exact, mc.ExactMessage = e.exactNames(), e.receiveExact

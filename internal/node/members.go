@@ -44,6 +44,7 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 // has kept the tombstones that this node lacks.
 func (e *endpoint) linking(forgot map[string]mesh.Forgotten, m mesh.Meeting) {
 	e.linkings.Add(1)
+	e.rejections.linked()
 	for _, b := range e.bound() {
 		f := forgot[b.Name()]
 		if m == mesh.First {

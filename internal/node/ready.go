@@ -79,6 +79,9 @@ func (e *endpoint) apart() (why string, served bool) {
 	if why := e.mesh.Refused(); why != "" {
 		return "other members refuse this node: " + why, false
 	}
+	if why, served := e.rejected(); why != "" && e.mesh.Lonely() {
+		return why, served
+	}
 	if !e.mesh.Lonely() || len(e.disc.Members()) > 0 && !e.unnamed() {
 		return "", false
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"slices"
 	"time"
 
 	"lateral/cache"
@@ -37,6 +38,10 @@ func security(running []cache.Status, services []ccf.Service) doctor.Check {
 		}
 		for _, st := range running {
 			for _, e := range st.Endpoints {
+				if e.Security.Optional && !saysOptional(services, st.Service, e.Endpoint) {
+					out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s %s runs with AllowUnauthenticatedPeers=true, which its files do not have", st.Service, e.Endpoint),
+						Why: "anyone can join it without the secret", Do: "restart the service"})
+				}
 				for _, s := range e.Security.Strangers {
 					out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s was refused by %s %s, %d times", s, st.Service, e.Endpoint, s.Count),
 						Why: "either a misconfigured member or an unauthorized host", Do: "if it is a member: give it the same ClusterSecretFile (lateral keygen --show prints fingerprints) or a valid certificate of the same CA, and check its clock"})
@@ -48,6 +53,14 @@ func security(running []cache.Status, services []ccf.Service) doctor.Check {
 		}
 		return out
 	}}
+}
+
+// saysOptional reports whether the files of a service allow peers without the secret.
+func saysOptional(services []ccf.Service, service, endpoint string) bool {
+	return slices.ContainsFunc(services, func(v ccf.Service) bool {
+		a, _ := v.Config.Auxiliary(endpoint)
+		return v.Name == service && a.Lateral != nil && a.Lateral.AllowUnauthenticatedPeers
+	})
 }
 
 // makePrivate is the command that removes the access of others to a file of
@@ -96,10 +109,16 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 			return &doctor.Finding{Severity: doctor.Failure, Saw: ccffiles.Position(a, "CertFile").String() + ": " + err.Error(), Why: "the service does not start with it", Do: "follow the message", Run: makePrivate(l.KeyFile, err)}
 		}
 	}
+	if l.Secured() && l.AllowUnauthenticatedPeers {
+		return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s still accepts peers without the secret (AllowUnauthenticatedPeers)", ccffiles.Position(a, "AllowUnauthenticatedPeers"), a.Name),
+			Why: "anyone who reaches the port can join, and read, change and remove everything in its regions",
+			Do:  "when lateral mesh says that all linked peers use the secret, remove the line and restart, host by host"}
+	}
 	host, err := netip.ParseAddr(l.TcpListenerHost)
 	if l.Secured() || !l.Receive || err == nil && host.IsLoopback() {
 		return nil
 	}
 	return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%sno cluster secret for %s, which listens on TCP port %d beyond loopback", at, a.Name, l.TcpListenerPort),
-		Why: "anyone who reaches the port can join, and read, change and remove everything in its regions", Do: "run lateral keygen, copy the file to all nodes, and set ClusterSecretFile in their cache.ccf"}
+		Why: "anyone who reaches the port can join, and read, change and remove everything in its regions", Do: "run lateral keygen, copy the file to all nodes, and set ClusterSecretFile in their cache.ccf;\n" +
+			"a running cluster needs AllowUnauthenticatedPeers=true until all nodes have it (docs/security.md)"}
 }

@@ -53,6 +53,7 @@ var Proofs = []Test{
 	{mutant.SilentMemberCounts, "internal/converge", "TestLateArrivals"},
 	{mutant.EverywhereMeansCurrentMembers, "internal/converge", "TestAnyOrder"},
 	{mutant.FrontierNeedsAllMembers, "internal/converge", "TestLateFrontier"},
+	{mutant.RejectedNodeIsNotReady, "internal/node", "TestStartBesideRejectedMembers"},
 	{mutant.StrictCountsMembersOfPeers, "internal/node", "TestStrictJoinerOfAPart"},
 	{mutant.LeaseFollowsMemberSet, "internal/mesh", "TestLeaseBehindReckon"},
 	{mutant.EndedMemberEmptiesMemory, "internal/node", "TestForget"},

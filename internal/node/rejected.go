@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"fmt"
+	"net/netip"
+	"sync"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/mutant"
+)
+
+const (
+	// rejectedHold bounds how long a node that starts beside rejected members is not ready. Any
+	// host can pose as one, so it must not keep a node from serving for good.
+	rejectedHold = 30 * time.Second
+	// Members answer a starting node at once. Their rejection holds the node back if it comes within
+	// answerTime, or within lateAnswerTime before the node was first reported ready.
+	answerTime     = time.Second
+	lateAnswerTime = 3 * time.Second
+	// maxRejected bounds the addresses that are remembered.
+	maxRejected = 64
+)
+
+// rejections are the members of this cluster's name with which no link is possible, because the
+// two sides do not have the same secret or certificates. The zero value is ready.
+type rejections struct {
+	mu      sync.Mutex // guards what follows
+	byAddr  map[netip.Addr]cache.Stranger
+	atStart bool // one was met before the node could serve
+	started bool // the start is over, and no rejection holds the node back any more
+}
+
+// reject notes a member that this endpoint rejects or that rejects it. With a nil reason the
+// member has left.
+func (e *endpoint) reject(addr netip.Addr, why error) {
+	r := &e.rejections
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	addr = addr.Unmap()
+	if why == nil {
+		delete(r.byAddr, addr)
+		return
+	}
+	if r.byAddr == nil || len(r.byAddr) >= maxRejected {
+		r.byAddr = map[netip.Addr]cache.Stranger{} // those that remain are heard again
+	}
+	r.byAddr[addr] = cache.Stranger{Addr: addr.String(), Why: why.Error(), Last: time.Now()}
+	if !r.started && time.Since(e.n.started) < lateAnswerTime {
+		r.atStart = true
+	}
+}
+
+// linked ends the start: the node has reached its cluster. It also forgets the rejections, as a
+// member may have been rejected over TLS just before it was linked without.
+func (r *rejections) linked() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.byAddr, r.atStart, r.started = nil, false, true
+}
+
+// rejected says why an endpoint without a link is cut off from its cluster, or returns "". It is
+// served unless it has only just started.
+func (e *endpoint) rejected() (why string, served bool) {
+	r := &e.rejections
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	// Members announce themselves at least once in AnnounceInterval, and a packet may be lost.
+	recent := max(3*e.c.AnnounceInterval, rejectedHold)
+	var first cache.Stranger
+	for _, s := range r.byAddr {
+		if time.Since(s.Last) < recent && (first.Addr == "" || s.Addr < first.Addr) {
+			first = s
+		}
+	}
+	age := time.Since(e.n.started)
+	holds := first.Addr != "" && r.atStart && age < rejectedHold && !mutant.Off(mutant.RejectedNodeIsNotReady)
+	if !holds && age >= answerTime {
+		r.atStart, r.started = false, true
+	}
+	if first.Addr == "" {
+		return "", false
+	}
+	return fmt.Sprintf("alone beside members of cluster %q that do not share its secret or certificates, and without their data: %s; %s",
+		e.cluster(), first, addingAdvice), !holds
+}
+
+// addingAdvice follows every advice to set a secret, as a restart with nothing but the secret
+// cuts a node off from the others.
+const addingAdvice = "to add a secret to a running cluster without losing its data, set AllowUnauthenticatedPeers=true with it, " +
+	`and remove that when all nodes have the secret (docs/security.md, "Adding a secret to a running cluster")`
