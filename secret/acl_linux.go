@@ -46,3 +46,9 @@ func (u User) listed(path string) (named, ok bool) {
 	}
 	return named, true
 }
+
+// hasACL reports whether a file has an access control list, which may admit more than its mode shows.
+func hasACL(path string) bool {
+	_, err := unix.Getxattr(path, "system.posix_acl_access", nil)
+	return err == nil
+}

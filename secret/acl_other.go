@@ -5,3 +5,5 @@
 package secret
 
 func (u User) listed(string) (named, ok bool) { return false, false }
+
+func hasACL(string) bool { return false }

@@ -9,6 +9,9 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/user"
+	"slices"
+	"strconv"
 	"syscall"
 )
 
@@ -38,6 +41,9 @@ func (u User) private(path string, st fs.FileInfo) error {
 		u = owner
 	}
 	m, named := st.Mode().Perm(), false
+	if u.readsByGroup(path, st) {
+		return nil
+	}
 	if m&0o077 != 0 {
 		alone := false
 		if m&0o007 == 0 {
@@ -56,6 +62,30 @@ func (u User) private(path string, st fs.FileInfo) error {
 		return u.unreadable(path, &fs.PathError{Op: "open", Path: path, Err: fs.ErrPermission})
 	}
 	return fmt.Errorf("%s: %w: it belongs to user %d, this process runs as %d. Its owner can read and change it; run: %s", path, ErrLoose, owner, u, u.own(path, owner, ""))
+}
+
+// readsByGroup reports whether root has given a file to a group of the user, for reading only.
+// Kubernetes mounts a Secret so (fsGroup), and has no way to give it to the user. Root's own group
+// does not count: many containers run in it.
+func (u User) readsByGroup(path string, st fs.FileInfo) bool {
+	s, ok := st.Sys().(*syscall.Stat_t)
+	if !ok || s.Uid != 0 || s.Gid == 0 || st.Mode().Perm() != 0o440 {
+		return false
+	}
+	return !hasACL(path) && u.inGroup(int(s.Gid))
+}
+
+func (u User) inGroup(gid int) bool {
+	if u == Me() {
+		groups, _ := os.Getgroups() // without them the primary group still counts
+		return gid == os.Getegid() || slices.Contains(groups, gid)
+	}
+	account, err := user.LookupId(strconv.Itoa(int(u)))
+	if err != nil {
+		return false
+	}
+	groups, _ := account.GroupIds()
+	return slices.Contains(groups, strconv.Itoa(gid))
 }
 
 // own returns the command that lets a user read owner's file of secrets, combined with more.

@@ -95,3 +95,34 @@ func TestListed(t *testing.T) {
 		}
 	}
 }
+
+// TestSecretOfKubernetes: with fsGroup, a Secret's file is root's, with mode 0440 and that group.
+func TestSecretOfKubernetes(t *testing.T) {
+	const nobody, nogroup = 65534, 65534
+	if os.Getuid() != 0 || !User(nobody).inGroup(nogroup) {
+		lab.Missing(t, "needs root, to give a file to others, and the user nobody")
+	}
+	for name, c := range map[string]struct {
+		owner, group int
+		mode         os.FileMode
+		taken        bool
+	}{
+		"its group":           {0, nogroup, 0o440, true},
+		"another group":       {0, nogroup - 1, 0o440, false},
+		"another user's file": {nobody - 1, nogroup, 0o440, false},
+		"the group may write": {0, nogroup, 0o460, false},
+		"everyone may read":   {0, nogroup, 0o444, false},
+	} {
+		path := filepath.Join(t.TempDir(), "secret")
+		if err := errors.Join(os.WriteFile(path, nil, 0o400), os.Chown(path, c.owner, c.group), os.Chmod(path, c.mode)); err != nil {
+			t.Fatal(err)
+		}
+		st, err := os.Stat(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := User(nobody).private(path, st); (err == nil) != c.taken {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
