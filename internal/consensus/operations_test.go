@@ -225,6 +225,7 @@ func (o *operator) cutLink() {
 		o.fault("slot %d, which reaches a third member, is not ready: %s", b, why)
 	}
 	o.isolate()
+	o.run(time.Second) // until the relay is no longer in use
 }
 
 // stopAll stops all processes at about the same time. That is prompt, and one of them warns.

@@ -80,7 +80,7 @@ func (m *member) isSpare(id uint64) bool {
 // catchingUp reports whether the group works, and this member cannot use it yet.
 func (m *member) catchingUp() bool {
 	switch {
-	case m.serves(), m.rival() != nil:
+	case m.serves(), m.rival() != nil, m.failure != nil, m.newerLeader() != nil:
 		return false
 	case !m.admitted:
 		return m.executor() != 0 || m.ticks < m.leaderNear

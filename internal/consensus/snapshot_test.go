@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+)
+
+// slowCopy returns n hosts that have counted to 1, and a slot for one more, whose copy takes about 20 s.
+func slowCopy(t *testing.T, n int) *world {
+	t.Helper()
+	w := newWorld(1, n+1, n)
+	w.keepLog, w.padding = 16<<10, 1000
+	for slot := range n {
+		w.start(slot)
+	}
+	w.run(3 * time.Second)
+	w.expect(t, 0, opIncr, 1)
+	w.bandwidth, w.ballast, w.snapshots = 200e3, 4<<20, 0
+	return w
+}
+
+// writeSteadily increments the counter until the world ends.
+func (w *world) writeSteadily(p *process, every time.Duration) {
+	w.submit(p, input{op: opIncr}, func(_ uint64, err error) {
+		if err != nil {
+			w.fault("slot %d: %v", p.slot, err)
+		}
+	})
+	w.after(every, func() { w.writeSteadily(p, every) })
+}
+
+func TestBusyGroupSendsOneSnapshot(t *testing.T) {
+	w := slowCopy(t, 2)
+	w.writeSteadily(w.leader(), 50*time.Millisecond)
+	w.start(2)
+	p := w.procs[2]
+	w.run(10 * time.Second)
+	if why := p.unready(); !strings.Contains(why, "receiving a copy") || !strings.Contains(w.leader().pending(), "h2/s2") {
+		t.Errorf("unready: %q; pending: %q", why, w.leader().pending())
+	}
+	if _, err := w.do(2, opIncr); !errors.Is(err, cache.ErrLoading) {
+		t.Errorf("a command during the copy: %v", err)
+	}
+	before := p.progress
+	if !w.until(20*time.Second, func() bool { return p.unready() == "" }) || !p.votes(p.id) || p.progress == before {
+		t.Fatalf("%+v", p.status())
+	}
+	if w.snapshots != 1 {
+		t.Errorf("%d snapshots", w.snapshots)
+	}
+	w.run(time.Second)
+	if n := len(w.leader().log.segments); n > 2 {
+		t.Errorf("the leader still keeps %d segments of the log", n)
+	}
+	w.judge(t, 1)
+}
+
+func TestSnapshotOutlastsLostParts(t *testing.T) {
+	w := slowCopy(t, 2)
+	w.start(2)
+	l, parts := w.leader(), 0
+	l.send = func(to Addr, m *message) {
+		parts += int(bit(m.kind == kindPart))
+		if m.kind != kindPart || parts%7 != 0 {
+			w.send(l, to, m)
+		}
+	}
+	if !w.until(time.Minute, w.allServe) || w.snapshots != 1 {
+		t.Fatalf("%d snapshots; %+v", w.snapshots, w.procs[2].status())
+	}
+	w.expect(t, 2, opRead, 1)
+	w.judge(t, 1)
+}
+
+func TestSnapshotEndsWithItsLink(t *testing.T) {
+	w := slowCopy(t, 2)
+	w.start(2)
+	w.run(5 * time.Second)
+	l := w.leader()
+	w.unlinked = true
+	w.isolate(2)
+	w.run(4 * time.Second)
+	if len(l.transfers) != 0 {
+		t.Error("the transfer outlasts its link")
+	}
+	w.isolate()
+	if !w.until(30*time.Second, w.allServe) {
+		t.Fatalf("%+v", w.procs[2].status())
+	}
+}
+
+func TestSlowLinkHoldsCommandsAndLeavesNoneInDoubt(t *testing.T) {
+	w := counted(t, newWorld(1, 3, 3))
+	l := w.leader()
+	slow := w.procs[(l.slot+1)%3]
+	w.bandwidth, w.padding = 100e6, 100<<10
+	w.throttled[slow.slot] = 2e6
+	w.writeSteadily(l, 5*time.Millisecond)
+	answered, refused := 0, 0
+	for range 50 {
+		w.submit(slow, input{op: opIncr}, func(_ uint64, err error) {
+			switch {
+			case err == nil:
+				answered++
+			case errors.Is(err, cache.ErrLoading):
+				refused++
+			default:
+				t.Errorf("at %v: %v", w.now, err)
+			}
+		})
+		w.run(200 * time.Millisecond)
+	}
+	if answered == 0 || refused == 0 || !strings.Contains(slow.unready(), "catching up") {
+		t.Errorf("%d answered, %d refused; unready: %q", answered, refused, slow.unready())
+	}
+	w.judge(t, 1)
+}
+
+func TestVersionsMix(t *testing.T) {
+	for _, versions := range [][9]int{{1, 0}, {0, 1}} {
+		w := newWorld(1, 2, 2)
+		w.versions, w.ballast = versions, 200<<10
+		counted(t, w)
+		for slot := range 2 {
+			if d := w.leave(w.procs[slot]); !d.done || d.last || d.err != nil {
+				t.Fatalf("%v: %+v", versions, d)
+			}
+			w.start(slot)
+			w.expect(t, slot, opIncr, uint64(slot+2))
+		}
+		w.judge(t, 1)
+	}
+}
+
+func TestMemberThatIsTooOldStaysOutside(t *testing.T) {
+	w := slowCopy(t, 2)
+	for _, p := range w.procs[:2] {
+		p.version, p.needs = version+1, version+1
+	}
+	w.run(time.Second)
+	w.start(2)
+	w.run(5 * time.Second)
+	old := w.procs[2]
+	w.refuses(t, 2, "upgrade it")
+	if old.unready() == "" || w.leader().inGroup(old.id) {
+		t.Errorf("%+v", w.leader().status())
+	}
+}
