@@ -23,7 +23,7 @@ func ExactRegions(nodes []cache.Status) (all []Exact) {
 	for _, n := range nodes {
 		for _, r := range n.Regions {
 			if r.Exact != nil && !slices.ContainsFunc(all, func(x Exact) bool {
-				return x.Region == r.Region && x.Group == r.Exact.Group && x.Problem == r.Exact.Problem
+				return x.Region == r.Region && x.Group == r.Exact.Group && x.Problem == r.Exact.Problem && x.Pending == r.Exact.Pending
 			}) {
 				all = append(all, Exact{r.Region, n.Service, *r.Exact})
 			}
@@ -56,13 +56,18 @@ func (x *Exact) Roles() string {
 	return strings.Join(all, ", ")
 }
 
-// addExact adds the groups of exact regions.
+// addExact adds the groups of exact regions. The report is incomplete while a member catches up or
+// a wanted vote is missing, as a stop could then cost the only copy.
 func (r *Report) addExact(nodes []cache.Status) {
 	r.Exact = ExactRegions(nodes)
 	for _, x := range r.Exact {
-		if x.Problem == "" { // otherwise it is a fault
+		if x.Problem == "" || x.Joining { // otherwise it is a fault
 			r.Notes = append(r.Notes, x.Summary())
 		}
+		if x.Pending != "" {
+			r.Notes = append(r.Notes, "exact region "+x.Region+": "+x.Pending)
+		}
+		r.Complete = r.Complete && !x.Joining && x.Pending == ""
 		for _, note := range append([]string{x.Roles()}, x.Warnings...) {
 			r.Notes = append(r.Notes, "exact region "+x.Region+": "+note)
 		}

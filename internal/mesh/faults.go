@@ -99,7 +99,7 @@ func faults(nodes []cache.Status) (list []cache.Fault) {
 
 func unwritable(n *cache.Status, r *cache.RegionStatus) string {
 	why := r.Unwritable
-	if r.Exact != nil {
+	if r.Exact != nil && !r.Exact.Joining { // a member that catches up is unready, and its group works
 		why = cmp.Or(why, r.Exact.Problem) // released services report only that
 	}
 	switch {

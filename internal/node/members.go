@@ -31,6 +31,7 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 			gone = append(gone, s)
 		}
 	}
+	gone = n.forgetExact(member, gone)
 	if len(gone) == 0 {
 		return nil, fmt.Errorf("%w %.200q", cache.ErrNoMember, member)
 	}

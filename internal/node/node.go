@@ -183,15 +183,16 @@ func (n *Node) start(ctx context.Context) {
 // Close leaves the cluster. See package lateral.
 func (n *Node) Close() error {
 	var left []leftover
+	var exactErr error
 	if !n.stopping.Swap(true) {
-		n.leaveExact()
+		exactErr = n.leaveExact()
 		if !mutant.Off(mutant.StopHandsOverSessions) {
 			left = n.drain()
 		}
 		n.stop()
 	}
 	<-n.done
-	return errors.Join(n.err, n.lost(left))
+	return errors.Join(n.err, exactErr, n.lost(left))
 }
 
 // Closed reports whether the node has ended, or is about to.
