@@ -24,6 +24,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"lateral/internal/testutil/lab"
+	"lateral/secret"
 )
 
 // An image is what the Containerfile says.
@@ -100,6 +101,7 @@ type container struct {
 	Args            []string
 	RestartPolicy   string `yaml:"restartPolicy"`
 	StartupProbe    probe  `yaml:"startupProbe"`
+	LivenessProbe   probe  `yaml:"livenessProbe"`
 	ReadinessProbe  probe  `yaml:"readinessProbe"`
 	SecurityContext struct {
 		User     uint32 `yaml:"runAsUser"`
@@ -241,6 +243,26 @@ func newPod(t *testing.T, h *lab.Host, im image, dist, ccf, nameserver string) *
 	return p
 }
 
+// mountSecret adds a ccf that names a secret's file, and that file as the kubelet makes it with
+// fsGroup: root's, readable by the group, behind a symbolic link.
+func (p *pod) mountSecret(ccf string, s secret.Secret) {
+	p.t.Helper()
+	_, name, _ := strings.Cut(strings.TrimSpace(ccf), "ClusterSecretFile=")
+	link := filepath.Join(p.root, name)
+	target := filepath.Join("..data", filepath.Base(link))
+	file := filepath.Join(filepath.Dir(link), target)
+	err := errors.Join(
+		os.WriteFile(filepath.Join(p.root, "etc/lateral/secret.ccf"), []byte(ccf), 0o644),
+		os.MkdirAll(filepath.Dir(file), 0o755),
+		os.WriteFile(file, []byte(secret.Text([]secret.Secret{s}, time.Now())), 0o400),
+		os.Chown(file, 0, int(p.im.gid)),
+		os.Chmod(file, 0o440),
+		os.Symlink(target, link))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
 // start runs a command of the image.
 func (p *pod) start(program string, args ...string) *lab.Proc {
 	p.t.Helper()
@@ -291,10 +313,12 @@ func TestPods(t *testing.T) {
 	ns := l.Hosts[2].Addr.String()
 	dns := serveDNS(t, l.Hosts[2], k["Service"].Metadata.Name)
 	dist, _ := versions(t)
+	clusterSecret := secret.New()
 	var pods []*pod
 	var procs []*lab.Proc
 	start := func(h *lab.Host) *pod {
 		p := newPod(t, h, im, dist, k["ConfigMap"].Data["cache.ccf"], ns)
+		p.mountSecret(k["ConfigMap"].Data["secret.ccf"], clusterSecret)
 		dns.add(h.Addr)
 		procs = append(procs, p.start(im.entrypoint[0], beside.Args...))
 		return p
@@ -323,6 +347,21 @@ func TestPods(t *testing.T) {
 	if got := next.retry("get", "SessionCache", "4711"); got != "anna" {
 		t.Errorf("the pod in the place of one that was lost has %q", got)
 	}
+
+	live := beside.LivenessProbe.Exec.Command
+	next.exec(live[1:]...)
+	procs[2].Stop()
+	if err := next.start(live[0], live[1:]...).Wait(lab.Patience); err == nil || errors.Is(err, lab.ErrRunning) {
+		t.Errorf("the liveness probe of a pod that hangs: %v", err)
+	}
+	procs[2].Cont()
+
+	// Scaled to one.
+	procs[2].Signal(syscall.SIGTERM)
+	if err := procs[2].Wait(lab.Patience); err != nil {
+		t.Errorf("a pod ends with %v", err)
+	}
+	pods[0].retry("put", "SessionCache", "4712", "bob")
 }
 
 // TestImage builds the image, where there is buildah.

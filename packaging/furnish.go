@@ -18,7 +18,7 @@ var shown = []string{"LICENSE", "*.md", "docs/*.md", "docs/*/*.png", "docs/*/*.s
 // and times that it has there.
 func (j *job) furnish(stage string) error {
 	here := filepath.Join(root(), "packaging")
-	for _, name := range []string{"lateral@.service", "sysusers.conf", "tmpfiles.conf", "postinst", "prerm", "postrm"} {
+	for _, name := range []string{"lateral@.service", "lateral@.socket", "sysusers.conf", "tmpfiles.conf", "postinst", "prerm", "postrm"} {
 		if err := place(filepath.Join(here, name), filepath.Join(stage, name), 0o644, j.when); err != nil {
 			return err
 		}

@@ -17,6 +17,8 @@ contents:
   - {src: "${LATERAL_STAGE}/lateral", dst: /usr/bin/lateral, file_info: {mode: 0755}}
   - {src: "${LATERAL_STAGE}/lateral@.service", dst: "/lib/systemd/system/lateral@.service", packager: deb, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/lateral@.service", dst: "/usr/lib/systemd/system/lateral@.service", packager: rpm, file_info: {mode: 0644}}
+  - {src: "${LATERAL_STAGE}/lateral@.socket", dst: "/lib/systemd/system/lateral@.socket", packager: deb, file_info: {mode: 0644}}
+  - {src: "${LATERAL_STAGE}/lateral@.socket", dst: "/usr/lib/systemd/system/lateral@.socket", packager: rpm, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/sysusers.conf", dst: /usr/lib/sysusers.d/lateral.conf, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/tmpfiles.conf", dst: /usr/lib/tmpfiles.d/lateral.conf, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/lateral.1.gz", dst: /usr/share/man/man1/lateral.1.gz, file_info: {mode: 0644}}

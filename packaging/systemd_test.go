@@ -70,9 +70,9 @@ func TestSystemd(t *testing.T) {
 	if os.Getuid() != 0 {
 		lab.Missing(t, "needs root")
 	}
-	for _, file := range []string{"/lib/systemd/systemd", "/usr/bin/networkctl", "/usr/bin/dbus-daemon", "/usr/bin/dpkg", "/usr/bin/nsenter"} {
+	for _, file := range []string{"/lib/systemd/systemd", "/usr/bin/networkctl", "/usr/bin/dbus-daemon", "/usr/bin/dpkg", "/usr/bin/nsenter", "/usr/bin/redis-cli"} {
 		if _, err := os.Stat(file); err != nil {
-			lab.Missing(t, "needs "+file+", of Debian's systemd, dbus and util-linux")
+			lab.Missing(t, "needs "+file+", of Debian's systemd, dbus, util-linux and redis-tools")
 		}
 	}
 	old, next := versions(t)
@@ -83,6 +83,7 @@ func TestSystemd(t *testing.T) {
 		`linked "complete":true`, "down, do networkctl up eth0", `up, and "check":"multicast-route","severity":"ok"`,
 		"doctor sees 0 failures, keygen 1", "runs as lateral CapEff=0000000000000000 NoNewPrivs=1 Seccomp=2", "its state can be written to, lateral 700", "the other host has v",
 		"warnings: some, 0 that are none, 0 with a number", "killed, and back with v", "watched, and left alone", "stuck, and started again",
+		"restarted behind its socket, and ready", "each command counted once, 0 errors",
 		"upgraded 1.1.0, runs 1.0.0", "restarted 1.1.0", "stopped success 0 and the other one active, sockets a.sock a.view", "goodbye",
 		"broken: 1", "removed, and inactive, cache.ccf is kept", "end",
 	} {

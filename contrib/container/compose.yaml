@@ -34,7 +34,7 @@ x-lateral: &lateral
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  stop_grace_period: 30s # sessions are handed over
+  stop_grace_period: 2m # sessions are handed over
   restart: unless-stopped
   healthcheck:
     test: [CMD, /usr/bin/lateral, ready]

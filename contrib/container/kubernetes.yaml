@@ -2,6 +2,9 @@
 # Pods whose application has a Lateral beside it: it speaks to Redis at
 # 127.0.0.1:6379. Pods find each other by DNS.
 #
+#   lateral keygen cluster.secret
+#   kubectl create secret generic lateral --from-file=cluster.secret
+#   kubectl apply -f kubernetes.yaml
 #   kubectl exec POD -c lateral -- /usr/bin/lateral mesh
 apiVersion: v1
 kind: Service
@@ -19,7 +22,8 @@ kind: ConfigMap
 metadata:
   name: lateral
 data:
-  # The text of cache.ccf, or: kubectl create configmap lateral --from-file=contrib/container/cache.ccf
+  # The text of contrib/container/cache.ccf. With Acks=linked a session is on every other ready pod
+  # before it is answered, and a pod that is the only one still takes logins.
   cache.ccf: |
     jcs.default=LTCP
     jcs.default.cacheattributes.MaxObjects=100000
@@ -29,19 +33,21 @@ data:
     jcs.region.SessionCache=LTCP
     jcs.region.SessionCache.elementattributes.IsLateral=true
     jcs.region.SessionCache.elementattributes.IdleTime=3600
-    jcs.region.SessionCache.cacheattributes.Acks=1
+    jcs.region.SessionCache.cacheattributes.Acks=linked
     jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
     jcs.auxiliary.LTCP.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
     jcs.auxiliary.LTCP.attributes.TcpListenerPort=57462
     jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false
     jcs.auxiliary.LTCP.attributes.DnsPeers=lateral-peers:57462
+  secret.ccf: |
+    jcs.auxiliary.LTCP.attributes.ClusterSecretFile=/run/secrets/lateral/cluster.secret
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: web
 spec:
-  replicas: 2
+  replicas: 2 # with one, the sessions end with its pod
   selector:
     matchLabels: {app: web}
   strategy:
@@ -50,7 +56,20 @@ spec:
     metadata:
       labels: {app: web}
     spec:
-      terminationGracePeriodSeconds: 60 # for web, and then for Lateral, which hands sessions over
+      # For web, and then for Lateral, which hands the sessions over: its whole memory limit takes
+      # 45 s at 100 Mbit/s. A pod ends as soon as that is done.
+      terminationGracePeriodSeconds: 180
+      securityContext:
+        fsGroup: 65532 # lets Lateral read the Secret
+      affinity:
+        podAntiAffinity: # a machine that fails takes one holder of a session with it, not both
+          # Preferred, as a rolling update needs room for one more pod. With more machines than pods, require it.
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app: web}
       # A sidecar (Kubernetes 1.29 or later): it starts before web and is stopped after it, so
       # that requests in flight still find their sessions while a pod ends.
       initContainers:
@@ -58,15 +77,19 @@ spec:
           image: lateral
           restartPolicy: Always
           # Without --ready-nodes: as long as DNS names a pod whose machine is gone, one in its place would not be ready.
-          # Acks=1 sees to it that one that is alone takes no session.
           args: [run, --service, web, --config, /etc/lateral, --resp, "127.0.0.1:6379", --resp-map, 0=SessionCache]
           ports:
             - {name: lateral, containerPort: 57462}
           startupProbe: # web starts once this answers
-            exec: {command: [/usr/bin/lateral, stats]}
+            exec: {command: [/usr/bin/lateral, ready, --live]}
             periodSeconds: 1
-            timeoutSeconds: 5
+            timeoutSeconds: 6
             failureThreshold: 60
+          livenessProbe: # fails if the node hangs; passes while it loads or has no peers
+            exec: {command: [/usr/bin/lateral, ready, --live]}
+            periodSeconds: 10
+            timeoutSeconds: 6
+            failureThreshold: 6
           readinessProbe:
             exec: {command: [/usr/bin/lateral, ready]}
             periodSeconds: 2
@@ -84,6 +107,7 @@ spec:
             limits: {memory: 512Mi}
           volumeMounts:
             - {name: config, mountPath: /etc/lateral, readOnly: true}
+            - {name: secret, mountPath: /run/secrets/lateral, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       containers:
         - name: web
@@ -93,12 +117,22 @@ spec:
       volumes:
         - name: config
           configMap: {name: lateral}
+        - name: secret
+          secret: {secretName: lateral, defaultMode: 0440}
         - name: tmp # sockets of lateral mesh, get and stats
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
 ---
-# Who reaches the port may take part. Files of a Secret are readable by a group
-# or not at all by this user, which ClusterSecretFile refuses: the network's
-# door it is, here.
+# Draining machines evicts one pod at a time, and the next only when its replacement is ready.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: web
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: web}
+---
+# The secret keeps strangers out of the cluster; this keeps them off its port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

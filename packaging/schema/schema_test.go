@@ -16,6 +16,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	policyv1 "k8s.io/api/policy/v1"
 	"sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
 )
@@ -35,7 +36,7 @@ func TestKubernetes(t *testing.T) {
 		}
 		into, known := map[string]any{
 			"v1 Service": &corev1.Service{}, "v1 ConfigMap": &corev1.ConfigMap{}, "apps/v1 Deployment": &appsv1.Deployment{},
-			"networking.k8s.io/v1 NetworkPolicy": &networkingv1.NetworkPolicy{},
+			"networking.k8s.io/v1 NetworkPolicy": &networkingv1.NetworkPolicy{}, "policy/v1 PodDisruptionBudget": &policyv1.PodDisruptionBudget{},
 		}[head.APIVersion+" "+head.Kind]
 		if !known {
 			t.Errorf("document %d: this test does not know %q", i, head)
@@ -54,7 +55,7 @@ func TestKubernetes(t *testing.T) {
 			orderly(t, d.Spec.Template.Spec)
 		}
 	}
-	if len(seen) != 4 {
+	if len(seen) != 5 {
 		t.Errorf("seen: %v", seen)
 	}
 }
@@ -70,6 +71,18 @@ func orderly(t *testing.T, pod corev1.PodSpec) {
 	}
 	if pod.InitContainers[0].StartupProbe == nil {
 		t.Error("without a startupProbe the application may start before Lateral answers")
+	}
+	if pod.Affinity == nil || pod.Affinity.PodAntiAffinity == nil {
+		t.Error("without anti-affinity all holders of a session may share a machine")
+	}
+	group := pod.InitContainers[0].SecurityContext.RunAsGroup
+	if pod.SecurityContext == nil || *pod.SecurityContext.FSGroup != *group {
+		t.Error("without fsGroup Lateral cannot read its Secret")
+	}
+	for _, v := range pod.Volumes {
+		if v.Secret != nil && *v.Secret.DefaultMode != 0o440 {
+			t.Errorf("Lateral refuses a secret of mode %o", *v.Secret.DefaultMode)
+		}
 	}
 }
 

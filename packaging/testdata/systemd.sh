@@ -143,6 +143,19 @@ kill -STOP "$pid"
 wait_for again
 wait_for logged a 'Watchdog timeout' && say stuck, and started again
 
+# Socket activation: clients that connect for each command see no error through a restart.
+systemctl enable --now lateral@a.socket
+systemctl restart lateral@a
+wait_for redis-cli -e ping
+(until [ -e /run/restarted ]; do redis-cli incr n 2>&1 || true; done) >/run/counted &
+counting=$!
+systemctl restart lateral@a
+say "restarted behind its socket, and $(prop a StatusText)"
+wait_for redis-cli -e ping
+touch /run/restarted
+wait $counting
+[ "$(wc -l </run/counted)" = "$(redis-cli get n)" ] && say "each command counted once, $(grep -cv '^[0-9]*$' /run/counted) errors"
+
 # Upgraded: what runs goes on, until it is restarted.
 dpkg -i /run/lateral_1.1.0_amd64.deb >/run/dpkg
 grep 'systemctl restart' /run/dpkg
