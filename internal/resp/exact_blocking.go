@@ -10,13 +10,18 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/mutant"
+	"lateral/internal/sleep"
 )
 
 // Blocking reads of exact regions wait at their origin. The leader knows nothing of blocked
 // clients, so they survive its loss.
 
-// majorityPoll is how often a blocked read is tried while its region has no majority.
-const majorityPoll = 100 * time.Millisecond
+const (
+	// majorityPoll is how often a blocked read is tried while its region has no majority.
+	majorityPoll = 100 * time.Millisecond
+	// refusalPause is how long a queue without a majority delays a refusal.
+	refusalPause = time.Second
+)
 
 // parseBlocking returns the read of a command that would block if its keys were empty. It carries
 // nothing out.
@@ -195,11 +200,14 @@ func (c *client) retryBlocked(r *region, args [][]byte, timeout time.Duration) {
 // Workers of job queues survive what a restart of Redis causes: LOADING and closed connections.
 // Celery and RQ exit on any other error, also on a connection on which they never block. So a
 // region from which clients of this node take jobs fails in these two ways, and so does one that
-// this node has no copy of yet. Commands that a client library must not repeat keep INDOUBT.
+// this node has no copy of yet. Counters and pushes keep INDOUBT, so that no library repeats them.
 func (c *client) failForwarded(r *region, err error, u unit) {
 	switch queue := r.queue.Load(); {
 	case c.ending:
 	case errors.Is(err, cache.ErrNoMajority) && (queue || r.exact.Group.Now() == 0):
+		if queue {
+			c.pauseBeforeRefusal()
+		}
 		c.out.Error("LOADING " + err.Error() + " (CLUSTERDOWN)")
 	case errors.Is(err, cache.ErrInDoubt) && queue && !c.accumulates(u):
 		c.f.c.Logger.Info("RESP client closed: the outcome of its command is not known", "client", c.addr(), "error", err)
@@ -209,13 +217,22 @@ func (c *client) failForwarded(r *region, err error, u unit) {
 	}
 }
 
-// accumulates reports whether a repetition of a unit might count or append a second time.
+// pauseBeforeRefusal slows down workers that repeat a refused command at once, as Celery and BullMQ
+// do. A pipeline pauses once.
+func (c *client) pauseBeforeRefusal() {
+	pipelined := c.inRefusedPipeline()
+	if !pipelined {
+		c.mayWait()
+		sleep.For(c.f.stopped, refusalPause)
+	}
+	c.refused(pipelined || len(c.forwarded.units) > 1)
+}
+
+// accumulates reports whether a unit is a single command that counts or appends. Transactions and
+// scripts may do that too, but workers send them.
 func (c *client) accumulates(u unit) bool {
-	return slices.ContainsFunc(u.commands, func(args [][]byte) bool {
-		cmd := c.f.table.fitting(args)
-		if cmd.flags&oneEdit != 0 && slices.ContainsFunc(args[2:], func(a []byte) bool { return isWord(a, "incr") }) {
-			return true // an option of ZADD
-		}
-		return cmd.flags&adds != 0 || cmd.flags&(scripted|write) == scripted|write
-	})
+	if u.multi || len(u.commands) == 0 {
+		return false
+	}
+	return c.f.table.fitting(u.commands[0]).flags&adds != 0
 }

@@ -84,21 +84,25 @@ func TestErrorsWithoutMajority(t *testing.T) {
 
 func TestErrorsWithoutMajorityInAQueue(t *testing.T) {
 	inMinority(t, func(t *testing.T, m minority) {
-		c, counting, acking, popping := m.connect(), m.connect(), m.connect(), m.connect()
+		c, counting, acking, popping, unlocking := m.connect(), m.connect(), m.connect(), m.connect(), m.connect()
 		c.dialogue("RPUSH q a b -> #2", "BRPOP q 1 -> [q b]")
 		m.cut()
 		counting.send("INCR", "n")
 		acking.send("HDEL", "unacked", "b")
+		unlocking.send("EVAL", "return redis.call('del', KEYS[1])", "1", "lock")
 		popping.send("BRPOP", "q", "0")
 		if got := counting.answer(); !strings.HasPrefix(got, "-INDOUBT") {
 			t.Errorf("INCR: %s", got)
 		}
-		for _, closed := range []*conn{acking, popping} {
+		for _, closed := range []*conn{acking, popping, unlocking} {
 			closed.SetReadDeadline(time.Now().Add(10 * time.Second))
 			if got, err := closed.read(); err != io.EOF {
 				t.Errorf("got %q, %v; want a closed connection", got, err)
 			}
 		}
-		c.dialogue("HDEL unacked b -> -LOADING region R", "WATCH k -> -LOADING region R", "MULTI -> OK", "INCR n -> QUEUED", "EXEC -> -LOADING region R")
+		const refused = " -> -LOADING region R"
+		takes(t, time.Second, func() {
+			c.dialogue("HDEL unacked b"+refused, "GET k"+refused, "WATCH k"+refused, "MULTI -> OK", "INCR n -> QUEUED", "EXEC"+refused)
+		})
 	})
 }

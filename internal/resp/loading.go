@@ -184,7 +184,7 @@ func (c *client) awaitLoaded(regions []*region) bool {
 	if c.ending {
 		return false
 	}
-	pipelined := time.Now().Before(c.load.refuseUntil)
+	pipelined := c.inRefusedPipeline()
 	if !pipelined {
 		err := c.waitForRegions(regions)
 		if err == nil {
@@ -192,11 +192,18 @@ func (c *client) awaitLoaded(regions []*region) bool {
 		}
 		c.f.logLoading(err)
 	}
+	c.refused(pipelined)
+	c.out.Error(errLoading)
+	return false
+}
+
+func (c *client) inRefusedPipeline() bool { return time.Now().Before(c.load.refuseUntil) }
+
+// refused spares the rest of a pipeline the wait, if the current request is part of one.
+func (c *client) refused(pipelined bool) {
 	if pipelined || len(c.pending) > 1 || c.in.Buffered() > 0 || c.early.Len() > 0 {
 		c.load.refuseUntil = time.Now().Add(pipelineGap)
 	}
-	c.out.Error(errLoading)
-	return false
 }
 
 // waitForRegions gives up when the client hangs up: a pop that ran afterwards would lose its item.

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""jobs.py celery|rq N: enqueues N jobs, then works."""
+"""jobs.py celery|rq N: enqueues N jobs, then works. With ENQUEUE_FROM it only enqueues, from that number on."""
+import os
 import sys
 
 import redis
@@ -18,13 +19,16 @@ def record(queue, n):
 task = app.task(name="record")(record)
 
 if __name__ == "__main__":
-    jobs = range(int(sys.argv[2]))
+    first = int(os.environ.get("ENQUEUE_FROM", 0))
+    jobs = range(first, first + int(sys.argv[2]))
     if sys.argv[1] == "celery":
         for n in jobs:
             task.delay("celery", n)
-        app.worker_main(["worker", "--pool=solo"])
+        if not first:
+            app.worker_main(["worker", "--pool=solo"])
     else:
         queue = Queue(connection=conn)
         for n in jobs:
             queue.enqueue("jobs.record", "rq", n)
-        SimpleWorker([queue], connection=conn).work(logging_level="WARNING")
+        if not first:
+            SimpleWorker([queue], connection=conn).work(logging_level="WARNING")

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# jobs.rb N: enqueues N jobs, then works.
+# jobs.rb N: enqueues N jobs, then works. With ENQUEUE_FROM it only enqueues, from that number on.
 require 'sidekiq/cli'
 
 class Record
@@ -11,6 +11,8 @@ class Record
 end
 
 $LOADED_FEATURES << __FILE__ # Sidekiq requires this file
-ARGV[0].to_i.times { |n| Record.perform_async(n) }
+first = ENV['ENQUEUE_FROM'].to_i
+ARGV[0].to_i.times { |n| Record.perform_async(first + n) }
+exit if first > 0
 Sidekiq::CLI.instance.parse(['-r', __FILE__, '-c', '2'])
 Sidekiq::CLI.instance.run
