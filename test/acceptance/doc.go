@@ -11,4 +11,9 @@
 // invalidated regions, takes and handovers under faults are left to package sim. For a long run:
 //
 //	LATERAL_FULL=1 go test -v -run TestFaults -timeout 3h -duration 2h -seed 4
+//
+// TestRestartsInTurn restarts two and three hosts with 100,000 sessions under load, waiting only for
+// systemd's READY=1. For a long run:
+//
+//	LATERAL_FULL=1 go test -v -run TestRestartsInTurn -timeout 1h -rounds 50
 package acceptance
