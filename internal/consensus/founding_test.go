@@ -28,8 +28,9 @@ func TestNoFoundingBesideAnUnlinkedMember(t *testing.T) {
 }
 
 func TestFoundersAgreeOnTheirSet(t *testing.T) {
-	w := counted(t, newWorld(1, 4, 3))
-	w.unlinked = true
+	w := newWorld(1, 4, 3)
+	w.versions = [9]int{1, 1, 1, 1} // they relay nothing
+	counted(t, w).unlinked = true
 	w.isolate(0)
 	w.cut[0][1], w.cut[1][0] = false, false // only one of the three new processes sees the survivor
 	clear(w.procs[1:])

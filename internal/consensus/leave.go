@@ -14,8 +14,8 @@ import (
 
 // A member that leaves takes no new requests, waits for the answers to the others, and then
 // announces that it leaves. The leader removes it; a leader first passes the leadership on, for
-// which a successor may have to catch up. The member ends when another one with a copy has applied
-// the removal, when no other is left, or when nothing has advanced for stallTicks.
+// which a successor may have to catch up. The member ends when its removal is committed, when no
+// other is left, or when nothing has advanced for stallTicks.
 
 const (
 	stallTicks = 200
@@ -97,28 +97,21 @@ func (m *member) depart() {
 	}
 }
 
-// released reports whether a member with a copy goes on without this one. Its own knowledge of
-// the removal is not enough: its acknowledgement may be the one that the leader still needs.
+// released reports whether the group goes on without this member.
 func (m *member) released() bool {
+	if m.raft == nil {
+		return false
+	}
 	if mutant.Off(mutant.LearnerLeavesOnceRemoved) && !m.votes(m.id) {
 		return true
 	}
 	_, last := m.last()
-	removed := m.raft != nil && !m.inGroup(m.id) && last == m.applied
-	if removed && mutant.Off(mutant.RemovalIsConfirmed) {
-		return true
-	}
-	return slices.ContainsFunc(m.peers, func(p *peer) bool {
-		if p.id == m.id || p.group != m.group || p.Witness || m.raft == nil {
-			return false
-		}
-		return removed && p.Applied >= m.confIndex || m.dismissedBy(p)
-	})
+	return !m.inGroup(m.id) && last == m.applied || slices.ContainsFunc(m.peers, m.dismissedBy)
 }
 
 // dismissedBy reports whether a leader has removed this member, which the log need not tell it.
 func (m *member) dismissedBy(p *peer) bool {
-	if p.Leader != p.id || p.LastTerm < m.term {
+	if p.Leader != p.id || p.group != m.group || p.LastTerm < m.term {
 		return false
 	}
 	if m.speaks(p, versionStanding) {

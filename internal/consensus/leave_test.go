@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/raft/v3/raftpb"
-
 	"lateral/cache"
 )
 
@@ -60,10 +58,9 @@ func TestLearnerIsNotLeftAsADeadVoter(t *testing.T) {
 	w.ballast = 0
 	w.start(1)
 	p := w.procs[1]
-	for !p.announced.Current {
-		w.run(100 * time.Microsecond)
+	for !w.procs[0].votes(p.id) {
+		w.run(10 * time.Microsecond)
 	}
-	p.paused = w.now + 200*time.Millisecond
 	p.leave()
 	p.tick()
 	w.handsOver(t, p)
@@ -71,18 +68,16 @@ func TestLearnerIsNotLeftAsADeadVoter(t *testing.T) {
 	w.expect(t, 0, opIncr, 2)
 }
 
-// Of two voters the follower knows of the commit first. Its acknowledgement is lost.
-func TestLeaverWaitsUntilItsRemovalIsKnown(t *testing.T) {
-	w := counted(t, newWorld(1, 2, 2))
-	l, p := w.leader(), w.follower(1)
-	heals := w.now + 2*time.Second
-	p.send = func(to Addr, m *message) {
-		if w.now > heals || p.inGroup(p.id) && m.raft.GetType() != pb.MsgAppResp {
-			w.send(p, to, m)
+func TestPartitionDuringAStop(t *testing.T) {
+	for delay := time.Duration(0); delay < 3*tickInterval; delay += 2 * time.Millisecond {
+		for slot := range 2 {
+			w := counted(t, newWorld(1, 2, 2))
+			w.after(delay, func() { w.isolate(slot) })
+			w.after(4*time.Second, func() { w.isolate() })
+			w.handsOver(t, w.procs[slot])
+			w.expect(t, 1-slot, opIncr, 2)
 		}
 	}
-	w.handsOver(t, p)
-	w.expect(t, l.slot, opIncr, 2)
 }
 
 func TestLeaverGetsItsAnswers(t *testing.T) {

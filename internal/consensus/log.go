@@ -111,7 +111,7 @@ func (m *member) apply(e *pb.Entry) error {
 	if isConfChange(e) { // Raft may ask for a snapshot within this call, so conf and applied change after it
 		change := &pb.ConfChange{}
 		must(proto.Unmarshal(e.GetData(), change))
-		m.conf, m.confIndex = m.raft.ApplyConfChange(change), e.GetIndex()
+		m.conf = m.raft.ApplyConfChange(change)
 		m.reviewDue = true
 	}
 	m.applied, m.appliedTerm = e.GetIndex(), e.GetTerm()

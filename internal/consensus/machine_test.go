@@ -120,7 +120,7 @@ func (m *machine) Snapshot() Source {
 		more := ballast > 0 || n < 3
 		data := state
 		if more {
-			data = make([]byte, min(ballast, PieceBytes<<(n%2)))
+			data = make([]byte, min(ballast, PieceBytes<<(n%3)))
 			ballast -= len(data)
 		}
 		return append(appendNumbers(b, n, bit(more), uint64(len(data))), data...), more

@@ -36,7 +36,7 @@ type Machine interface {
 type Source func(b []byte) (_ []byte, more bool)
 
 // PieceBytes is the size at which a Source ends a piece. With its last element it usually fits one part.
-const PieceBytes = partBytes - 8<<10
+const PieceBytes = partBytes - 2<<10
 
 // A Loader builds a state from a snapshot.
 type Loader interface {
@@ -150,9 +150,8 @@ type replica struct {
 	raft      *raft.RawNode // nil outside a group
 	log       *storage
 	conf      *pb.ConfState
-	confIndex uint64 // of the entry or snapshot that set conf
-	hasData   bool   // a batch has been in the log
-	written   bool   // one with effects
+	hasData   bool // a batch has been in the log
+	written   bool // one with effects
 	founder   bool
 	failure   *failure // see recovery.go
 	forgotten []uint64 // see forget.go

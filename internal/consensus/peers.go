@@ -58,7 +58,6 @@ type standing struct {
 	Written   bool   `json:"written,omitempty"`  // its log has had a batch with effects
 	Electing  bool   `json:"electing,omitempty"` // it reaches a majority and has no leader
 	Failed    bool   `json:"failed,omitempty"`   // see failure
-	ConfIndex uint64 `json:"conf_index,omitempty"`
 }
 
 // A peer is a process as its last beacon describes it. A member is among its own peers.
@@ -77,7 +76,7 @@ func (p *peer) name() string { return p.Host + "/" + p.Service }
 
 func (m *member) standing() standing {
 	now := standing{Leader: m.executor(), Links: len(m.linked), HasData: m.hasData && !m.Witness, Preferred: m.preferred, Leaving: m.leaving,
-		Current: m.current, Ready: m.current && m.admitted, Written: m.written, Electing: m.electing(), Failed: m.failure != nil, ConfIndex: m.confIndex}
+		Current: m.current, Ready: m.current && m.admitted, Written: m.written, Electing: m.electing(), Failed: m.failure != nil}
 	if m.ticks-m.viewSince >= settleTicks {
 		now.View = m.view
 	}

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/raft/v3/raftpb"
+
 	"lateral/cache"
 	"lateral/internal/testutil/lab"
 )
@@ -78,12 +80,34 @@ func TestLateReplyDoesNotAnswerTheNextAttempt(t *testing.T) {
 	}
 }
 
+// The first entry of a term makes an origin repeat what it has sent.
+func TestRequestWaitsForTheFirstEntryOfItsTerm(t *testing.T) {
+	w := counted(t, newWorld(1, 3, 3))
+	l, next, origin := w.leader(), w.follower(1), w.follower(2)
+	held := w.now + 500*time.Millisecond
+	next.send = func(to Addr, m *message) {
+		if to != origin.Addr || m.raft.GetType() != pb.MsgApp || w.now > held {
+			w.send(next, to, m)
+		}
+	}
+	next.preferred = true
+	w.until(time.Second, func() bool { return origin.leader == next.id })
+	w.expect(t, origin.slot, opIncr, 2)
+	w.run(time.Second)
+	w.expect(t, l.slot, opRead, 2)
+}
+
 func TestRecoveryKeepsWhatTheSurvivorReceived(t *testing.T) {
 	for _, n := range []int{2, 5} {
 		w := counted(t, newWorld(1, n, n))
 		l := w.leader()
 		other := w.procs[(l.slot+1)%n]
 		_, before := other.last()
+		l.send = func(to Addr, m *message) {
+			if n == 2 || m.raft.GetCommit() <= before { // of two voters the append announces the commit
+				w.send(l, to, m)
+			}
+		}
 		w.submit(l, input{op: opIncr}, func(uint64, error) { clear(w.procs); w.procs[other.slot] = other })
 		for last := before; last == before; _, last = other.last() {
 			w.run(time.Microsecond)

@@ -121,7 +121,7 @@ func (m *member) restore(s *pb.Snapshot) error {
 	m.written, m.failure = m.written || written, nil
 	meta := s.GetMetadata()
 	m.applied, m.appliedTerm = meta.GetIndex(), meta.GetTerm()
-	m.conf, m.confIndex = meta.GetConfState(), meta.GetIndex()
+	m.conf = meta.GetConfState()
 	must(m.log.ApplySnapshot(m.snapshotHeader()))
 	m.log.segments, m.log.open = nil, 0
 	if mutant.Off(mutant.SnapshotLeavesRequestsInDoubt) {

@@ -21,10 +21,10 @@ import (
 // transfer takes as long as it takes: it ends with the receiver's answer, or with the link.
 
 const (
-	partBytes  = 64 << 10
-	minWindow  = 2  // parts without an acknowledgement
-	maxWindow  = 32 // enough for 1 Gbit/s at 16 ms
-	probeTicks = 4  // without an acknowledgement, after which the leader asks what is missing
+	partBytes  = 16 << 10 // on a link of 1 Mbit/s one delays a heartbeat by less than an election timeout
+	minWindow  = 2        // parts without an acknowledgement
+	maxWindow  = 128      // enough for 1 Gbit/s at 16 ms
+	probeTicks = 4        // without an acknowledgement, after which the leader asks what is missing
 	// queueTime is how much longer than the quickest a part may take before the window shrinks.
 	queueTime = 40 * time.Millisecond
 )

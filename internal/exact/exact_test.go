@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unsafe"
 
 	"lateral/cache"
 	"lateral/internal/collection"
@@ -73,6 +74,75 @@ func TestEffectsAndSnapshotsGiveTheLeadersState(t *testing.T) {
 	}
 	if restored.Due(2000) || !restored.Due(2001) || restored.state.get("list").Value.Held.(*collection.Collection).Len() != 2 {
 		t.Error("the list has lost items or its lifetime")
+	}
+}
+
+func TestSnapshotComesInSmallPieces(t *testing.T) {
+	m, restored := newMachine(), newMachine()
+	b := m.Begin(1000).(batch)
+	for _, kind := range []collection.Kind{collection.List, collection.Set, collection.Hash} {
+		edit := collection.Empty(kind).Edit()
+		for i := range 4000 {
+			switch name := fmt.Sprint("member ", i); kind {
+			case collection.List:
+				edit.Push(collection.Tail, name)
+			case collection.Set:
+				edit.Set(name, "")
+			default:
+				edit.Set(name, name)
+			}
+		}
+		b.Do(cache.Command{Op: cache.Put, Key: fmt.Sprint("collection", kind), Value: edit.Value()})
+	}
+	for i := range 2000 {
+		b.Do(cache.Command{Op: cache.Put, Key: fmt.Sprint(i), Value: cache.Value{Bytes: strings.Repeat("v", i%100)}, Attr: &cache.Attributes{MaxLife: time.Hour, Tags: "tag"}})
+	}
+	if err := m.Apply(b.Effects()); err != nil || m.state.byHash.Len() != 2003 {
+		t.Fatal(err, m.state.byHash.Len())
+	}
+	want, source := whole(m.Snapshot()), m.Snapshot()
+	joined := newMachine()
+	m.state.remove(cache.RemoveAll, "") // which the captured state must not notice
+	largest, err := restored.load(source)
+	if err != nil || largest > consensus.PieceBytes+1<<10 || len(want) < 6*largest {
+		t.Fatalf("%d bytes in pieces of up to %d: %v", len(want), largest, err)
+	}
+	if _, err := joined.load(func(b []byte) ([]byte, bool) { return append(b, want...), false }); err != nil {
+		t.Fatal(err)
+	}
+	for e := range b.state.whole().byHash.Scan {
+		for _, got := range []*cache.Element{restored.state.get(e.key), joined.state.get(e.key)} {
+			if got == nil || got.Value.Encoded() != e.Value.Encoded() || got.Stamp != e.Stamp || got.Attr.Tags != e.Attr.Tags {
+				t.Fatalf("%s differs", e.key)
+			}
+		}
+	}
+}
+
+func TestReloadSharesUnchangedValues(t *testing.T) {
+	m := newMachine()
+	b := m.Begin(1000).(batch)
+	b.Do(cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "value"}})
+	err := m.Apply(b.Effects())
+	before := unsafe.StringData(m.state.get("k").Value.Bytes)
+	_, loadErr := m.load(m.Snapshot())
+	if err != nil || loadErr != nil || unsafe.StringData(m.state.get("k").Value.Bytes) != before || m.state.former != nil {
+		t.Error("the value is held twice", err, loadErr)
+	}
+}
+
+func TestUnknownEffectsAreRefused(t *testing.T) {
+	m := newMachine()
+	e := cache.Element{Key: "k", Value: cache.Value{Bytes: "old"}, Attr: &cache.DefaultAttributes}
+	if err := m.Apply(appendEffect(nil, effectPlain, cache.Put, e)); err != nil {
+		t.Fatal(err)
+	}
+	for _, tag := range []uint64{effectExpired + 1, 1<<kindBits | effectPlain} {
+		for _, op := range []cache.Op{cache.Put, cache.Remove} {
+			if m.Apply(appendEffect(nil, tag, op, e)) == nil || m.state.get("k") == nil {
+				t.Errorf("a %s with the tag %d is applied", op, tag)
+			}
+		}
 	}
 }
 

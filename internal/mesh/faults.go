@@ -99,7 +99,10 @@ func faults(nodes []cache.Status) (list []cache.Fault) {
 
 func unwritable(n *cache.Status, r *cache.RegionStatus) string {
 	why := r.Unwritable
-	if r.Exact != nil && !r.Exact.Joining { // a member that catches up is unready, and its group works
+	if r.Exact != nil && r.Exact.Joining { // it is unready, and its group works
+		return ""
+	}
+	if r.Exact != nil {
 		why = cmp.Or(why, r.Exact.Problem) // released services report only that
 	}
 	switch {

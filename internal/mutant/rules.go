@@ -240,8 +240,6 @@ const (
 	RemainingVotersHaveAnswered Rule = "RemainingVotersHaveAnswered"
 	// A learner that leaves waits for its removal, as it may be promoted meanwhile.
 	LearnerLeavesOnceRemoved Rule = "LearnerLeavesOnceRemoved"
-	// A member that leaves waits until another has applied its removal.
-	RemovalIsConfirmed Rule = "RemovalIsConfirmed"
 	// A member that leaves waits for as long as its successor makes progress.
 	LeaverWaitsForProgress Rule = "LeaverWaitsForProgress"
 	// A member that leaves first waits for the answers to its requests.
