@@ -144,8 +144,8 @@ wait_for again
 wait_for logged a 'Watchdog timeout' && say stuck, and started again
 
 # Socket activation: clients that connect for each command see no error through a restart.
+systemctl stop lateral@a
 systemctl enable --now lateral@a.socket
-systemctl restart lateral@a
 wait_for redis-cli -e ping
 (until [ -e /run/restarted ]; do redis-cli incr n 2>&1 || true; done) >/run/counted &
 counting=$!

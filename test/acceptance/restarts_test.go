@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -90,21 +91,26 @@ func TestRestartsInTurn(t *testing.T) {
 // A unit is the service of a host, with the socket on which it notifies systemd.
 type unit struct {
 	*lab.Host
-	t     *testing.T
-	proc  *lab.Proc
-	ready chan struct{}
-	epoch atomic.Int64 // odd from SIGTERM to the next READY=1
+	t       *testing.T
+	proc    *lab.Proc
+	sockets map[string]*os.File // that systemd holds for it, by name
+	ready   chan struct{}
+	epoch   atomic.Int64 // odd from SIGTERM to the next READY=1
+}
+
+func newUnit(t *testing.T, h *lab.Host) *unit {
+	u := &unit{Host: h, t: t, ready: make(chan struct{}, 1)}
+	if err := os.WriteFile(u.path("cache.ccf"), []byte(restartsCCF), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	u.listen()
+	return u
 }
 
 func startUnits(t *testing.T, hosts int) (units []*unit) {
 	for _, h := range lab.New(t, lab.Options{Hosts: hosts, Route: netip.MustParsePrefix("224.0.0.0/4")}).Hosts {
-		u := &unit{Host: h, t: t, ready: make(chan struct{}, 1)}
 		h.Run("tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", "100mbit", "burst", "256k", "latency", "20ms")
-		if err := os.WriteFile(u.path("cache.ccf"), []byte(restartsCCF), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		u.listen()
-		units = append(units, u)
+		units = append(units, newUnit(t, h))
 	}
 	for _, u := range units {
 		u.start()
@@ -139,8 +145,17 @@ func (u *unit) listen() {
 }
 
 func (u *unit) start() {
-	u.proc = u.Start("env", "NOTIFY_SOCKET="+u.path("notify"), binary, "run", "--service", "web", "--config", u.path("cache.ccf"),
+	cmd := exec.Command("sh", "-c", `LISTEN_PID=$$ exec "$@"`, "sh", binary, "run", "--service", "web", "--config", u.path("cache.ccf"),
 		"--runtime-dir", u.path("run"), "--state-dir", u.path("state"), "--resp", u.path("resp"))
+	var names []string
+	for name, socket := range u.sockets {
+		names, cmd.ExtraFiles = append(names, name), append(cmd.ExtraFiles, socket)
+	}
+	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+u.path("notify"), fmt.Sprint("LISTEN_FDS=", len(names)), "LISTEN_FDNAMES="+strings.Join(names, ":"))
+	var err error
+	if u.proc, err = u.StartCmd(cmd); err != nil {
+		u.t.Fatal(err)
+	}
 }
 
 func (u *unit) awaitReady() {

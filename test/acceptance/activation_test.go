@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package acceptance
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/lab"
+)
+
+// TestSocketActivation holds a service's sockets as systemd does. Clients that connect for each
+// request see no error through its restarts.
+func TestSocketActivation(t *testing.T) {
+	t.Parallel()
+	u := newUnit(t, lab.New(t, lab.Options{Hosts: 1}).Hosts[0])
+	const set, put = "SET k v\r\n", "PUT /v1/regions/Plain/elements/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv"
+	sockets := []struct{ name, network, addr, request, answer string }{
+		{"unix", "unix", u.path("resp"), set, "+OK\r\n"},
+		{"tcp", "tcp", "127.0.0.1:0", set, "+OK\r\n"},
+		{"http", "tcp", "127.0.0.1:0", put, "HTTP/1.1 200 OK\r\n"},
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer stop()
+	u.sockets = map[string]*os.File{}
+	for _, s := range sockets {
+		ln, err := net.Listen(s.network, s.addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { ln.Close() })
+		file, err := ln.(interface{ File() (*os.File, error) }).File()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { file.Close() })
+		u.sockets[s.name] = file
+		clients.Go(func() {
+			for pace := time.Tick(time.Millisecond); ctx.Err() == nil; <-pace {
+				if err := askOnce(ln.Addr(), s.request, s.answer); err != nil {
+					t.Errorf("%s: %v", s.name, err)
+					return
+				}
+			}
+		})
+	}
+	u.start()
+	u.awaitReady()
+	for range 5 {
+		u.restart()
+	}
+}
+
+func askOnce(addr net.Addr, request, want string) error {
+	conn, err := net.Dial(addr.Network(), addr.String())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(lab.Patience))
+	if _, err := io.WriteString(conn, request); err != nil {
+		return err
+	}
+	if got, err := bufio.NewReader(conn).ReadString('\n'); got != want {
+		return fmt.Errorf("got %q, %v", got, err)
+	}
+	return nil
+}
