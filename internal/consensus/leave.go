@@ -174,7 +174,7 @@ func (m *member) isLast() bool {
 }
 
 func (m *member) otherCopy() *peer {
-	return m.find(func(p *peer) bool { return p.HasData && p.group == m.group })
+	return m.find(func(p *peer) bool { return p.HasData && !p.Failed && (p.group == m.group || m.failure != nil) })
 }
 
 // handoverAdvances reports whether the voters have changed or a successor has come closer.

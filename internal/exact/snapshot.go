@@ -4,6 +4,7 @@ package exact
 
 import (
 	"encoding/binary"
+	"runtime"
 
 	"lateral/cache"
 	"lateral/internal/changelog"
@@ -21,12 +22,13 @@ type cursor struct {
 	at      entry // the next element
 	member  int   // the position in it, if it is a collection
 	scratch []byte
+	garbage pacer
 }
 
 func (m machine) Snapshot() consensus.Source { return (&cursor{state: m.clone()}).appendPiece }
 
 func (c *cursor) appendPiece(b []byte) (_ []byte, more bool) {
-	end := len(b) + consensus.PieceBytes
+	start, end := len(b), len(b)+consensus.PieceBytes
 	if !c.begun {
 		b, c.begun = binary.AppendUvarint(b, c.state.last), true
 	}
@@ -38,6 +40,7 @@ func (c *cursor) appendPiece(b []byte) (_ []byte, more bool) {
 		}
 		return !more
 	})
+	c.garbage.add(len(b)-start, c.state.bytes/4)
 	return b, more
 }
 
@@ -60,9 +63,10 @@ func (c *cursor) appendElement(b []byte, e cache.Element, room int) []byte {
 
 // A loader builds the state that replaces that of a region.
 type loader struct {
-	r     *Region
-	state *state
-	begun bool
+	r       *Region
+	state   *state
+	begun   bool
+	garbage pacer
 }
 
 func (m machine) Load() consensus.Loader {
@@ -72,6 +76,7 @@ func (m machine) Load() consensus.Loader {
 }
 
 func (l *loader) Add(pieces []byte) error {
+	l.garbage.add(len(pieces), l.state.bytes/8)
 	effects := text(pieces)
 	if !l.begun {
 		l.state.last, effects, _ = changelog.Uvarint(effects)
@@ -86,4 +91,20 @@ func (l *loader) Commit() {
 	defer l.r.mu.Unlock()
 	l.r.state = l.state
 	l.r.notifyLocked(cache.Event{Kind: cache.Missed})
+}
+
+// A pacer collects the garbage of a transfer early. A link leaves a copy of each frame behind, and
+// the runtime would let these grow to the size of the heap.
+type pacer struct{ bytes int64 }
+
+// minGarbage spares small regions any extra collection.
+const minGarbage = 16 << 20
+
+// add counts transferred bytes, and starts a collection for each limit of them.
+func (p *pacer) add(bytes int, limit int64) {
+	p.bytes += int64(bytes)
+	if p.bytes >= max(minGarbage, limit) {
+		p.bytes = 0
+		go runtime.GC()
+	}
 }

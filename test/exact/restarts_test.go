@@ -219,7 +219,7 @@ func TestFiveHostsSurviveTwo(t *testing.T) {
 		c.says(leader, fmt.Sprint("put X key v", round), 0, "")
 		first, second, survivor := (leader+1+round%4)%5, (leader+1+(round+1)%4)%5, leader
 		c.Hosts[first].CableOut()
-		c.says(survivor, "mesh", 1, "(unreachable)") // a second or so later
+		c.says(survivor, "mesh", 1, "survives the loss of 1 voter") // while the group shrinks
 		c.Hosts[second].CableOut()
 		c.says(survivor, "get X key", 0, fmt.Sprint("v", round))
 		c.Heal()
@@ -276,14 +276,17 @@ func TestMemoryOfAJoin(t *testing.T) {
 			empty, _ := c.memory(1)
 			c.handOver(1)
 			fill(c)
-			before, _ := c.memory(0)
-			c.start(1)
-			c.awaitReady(1)
-			_, donor := c.memory(0)
-			_, joiner := c.memory(1)
-			t.Logf("%d MB: the donor grows from %d to %d MB, the joiner from %d to %d MB", *joinMB, before, donor, empty, joiner)
-			if donor-before > *joinMB/2 || joiner-empty > *joinMB*3/2 {
-				t.Error("the join costs more than half the data again")
+			for _, i := range []int{1, 0} { // the second donor has no room left over from being written to
+				before, _ := c.memory(1 - i)
+				c.start(i)
+				c.awaitReady(i)
+				_, donor := c.memory(1 - i)
+				_, joiner := c.memory(i)
+				t.Logf("%d MB: the donor grows from %d to %d MB, the joiner from %d to %d MB", *joinMB, before, donor, empty, joiner)
+				if donor-before > *joinMB/2 || joiner-empty > *joinMB*3/2 {
+					t.Error("the join costs more than half the data again")
+				}
+				c.handOver(1 - i)
 			}
 		})
 	}
