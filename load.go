@@ -25,7 +25,8 @@ import (
 // after it.
 //
 // A load is no write. In a replicated region the value stays on this node, and
-// gives way to what a peer writes; Put is what peers hear of.
+// gives way to what a peer writes; Put is what peers hear of. Where Get would fail with
+// cache.ErrLoading, the value comes from load and is not kept.
 func (r *Region[V]) GetOrLoad(ctx context.Context, key string, load func(ctx context.Context) (V, error)) (V, error) {
 	return r.GetOrLoadVersion(ctx, key, func(ctx context.Context) (V, uint64, error) {
 		v, err := load(ctx)
@@ -42,7 +43,11 @@ func (r *Region[V]) GetOrLoad(ctx context.Context, key string, load func(ctx con
 // each for a day at least. Of a key beyond that, a value from a lagging replica
 // may be kept again, until it is next removed or over its lifetime.
 func (r *Region[V]) GetOrLoadVersion(ctx context.Context, key string, load func(ctx context.Context) (v V, version uint64, err error)) (v V, err error) {
-	e, ok := r.b.Get(r.now(), key)
+	var e cache.Element
+	ok := r.b.LoadedNow()
+	if ok {
+		e, ok = r.b.Get(r.now(), key)
+	}
 	if !ok {
 		e, err = r.b.Load(ctx, key, func(ctx context.Context) (val cache.Value, version uint64, err error) {
 			v, version, err := load(ctx)

@@ -21,6 +21,9 @@ type Node struct {
 // node runs until ctx ends or Close is called. An error names everything that
 // is wrong with the files, with file and line; a port that is taken is an
 // error that names its owner. After an error nothing is left open.
+//
+// Open does not wait for peers. Calls on a replicated or exact region wait until
+// it has the cluster's data, and fail with cache.ErrLoading after four seconds.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	n, err := node.Open(ctx, node.Config{Service: c.Service, Host: c.Host, Files: c.Files, CCF: c.CCF, Network: c.Network, Logger: c.Logger, Now: c.Now,
 		StateDir: c.StateDir, Version: Version, LoaderFailed: func(value any, stack []byte) error { return &PanicError{Value: value, Stack: stack} }})
@@ -30,17 +33,23 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	return &Node{n, Channels{n.Channels()}}, nil
 }
 
-// Close leaves the cluster. Where there are sessions (regions with Acks whose
-// values travel) it refuses new writes of them with cache.ErrStopping and waits
-// until as many peers as Acks says hold all of them, for at most DrainTimeout;
-// what could not be handed over is an error that wraps cache.ErrNotReplicated.
+// Close leaves the cluster. It refuses new writes of sessions (regions with Acks
+// whose values travel) with cache.ErrStopping, and waits until a peer that stays
+// holds all of each replicated or exact region: for as long as that peer makes
+// progress, and for DrainTimeout without any. What it has not taken over is an
+// error that wraps cache.ErrNotReplicated. The last node only logs a warning.
 // Then peers are sent what they have not acknowledged (for at most a second)
 // and a goodbye. When it returns every goroutine of the node has ended and
 // every socket is closed. It returns why the node had ended before, if it had.
 //
 // When the context of Open ends the node ends in the same way, but for the
-// sessions: nothing is waited for.
+// handover: nothing is waited for.
 func (n *Node) Close() error { return n.n.Close() }
+
+// AwaitSuccessors is for a program that is about to call Close and wants to serve
+// its users until then. It waits while a peer is loading a replicated region of
+// which no other peer has a full copy; Close would wait for the same.
+func (n *Node) AwaitSuccessors(ctx context.Context) { n.n.AwaitSuccessors(ctx) }
 
 // Done is closed when the node has ended, by Close, by the context of Open or
 // by a failure, which Close then returns.
@@ -63,7 +72,8 @@ func (n *Node) WaitComplete(ctx context.Context, nodes int) error {
 // travel has been filled and compared with every peer that it was linked with
 // meanwhile. Before, the error (a cache.ErrNotReady) says what is missing, by
 // region. A node that hears of no peer for a second is ready; peers that are
-// known but silent are waited for for 30 seconds. Ready does not mean complete:
+// known but silent are waited for for 30 seconds. With Acks=linked a node is unready
+// again while it does not keep up with its peers. Ready does not mean complete:
 // see WaitComplete.
 func (n *Node) Ready() error { return n.n.Ready() }
 

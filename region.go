@@ -25,6 +25,7 @@ import (
 //
 //   - ErrKey, ErrTooLarge, ErrTag: beyond the limits
 //   - ErrClosed: the node was closed; ErrStopping: it hands its sessions over
+//   - ErrLoading: the region did not have the cluster's data within four seconds
 //   - ErrObserved: the region belongs to a cluster that is only listened to
 //   - ErrNotCurrent: no node that can be asked has what WithToken asks for
 //
@@ -77,6 +78,11 @@ func (r *Region[V]) SetMerge(merge func(key string, ours, theirs V) V) {
 // comment), as long as ctx lets it. An error says that they could not be
 // asked, or that what is held does not decode.
 func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err error) {
+	if !r.b.LoadedNow() {
+		if err := r.b.AwaitLoaded(ctx); err != nil {
+			return v, false, err
+		}
+	}
 	if r.b.Digest() != nil && node.HasToken(ctx) {
 		if e, asked, ok, err := r.b.Current(ctx, key); asked {
 			if !ok || err != nil {
@@ -113,6 +119,9 @@ func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err erro
 // session with a longest idle time alive. A Get does so, too; neither is a
 // write. Peers hear of it within an eighth of the idle time.
 func (r *Region[V]) Touch(ctx context.Context, key string) (ok bool, err error) {
+	if err := r.b.AwaitLoaded(ctx); err != nil {
+		return false, err
+	}
 	if _, ok = r.b.Get(r.now(), key); !ok {
 		_, ok, err = r.b.Find(ctx, key)
 	}
@@ -275,8 +284,10 @@ const scanStep = 256
 // Keys returns an iterator over the keys that this node holds in memory or on disk, in no
 // order. A key that is there all the while comes at least once; one that comes
 // or goes meanwhile may come or not. What only peers or a remote tier hold is not among them.
+// Like Get it waits for the region to be loaded, but then goes on in any case.
 func (r *Region[V]) Keys() iter.Seq[string] {
 	return func(yield func(string) bool) {
+		r.b.AwaitLoaded(context.Background())
 		for at := uint64(0); ; {
 			keys, next := r.b.ScanAll(r.n.Now(), at, scanStep)
 			for _, k := range keys {

@@ -35,7 +35,8 @@ func (n *Node) Store(name string) (*Store, error) {
 
 // Unencoded returns the same store for callers that pass values on without reading their bytes.
 // A value of cache.FormCollection, which a large hash then has too, comes without Bytes: that
-// takes constant time, whatever its size. cache.Value.Encoded gives them.
+// takes constant time, whatever its size. cache.Value.Encoded gives them. Its Do and Put do not
+// wait for the region to be loaded: the caller asks Loaded once for a whole request.
 func (s *Store) Unencoded() *Store { return &Store{handle: s.handle, n: s.n, b: s.b, unencoded: true} }
 
 // Name returns the region's name.
@@ -101,7 +102,7 @@ func (s *Store) Warm(keys []string) { s.b.Warm(keys) }
 func (s *Store) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	c.Region, c.Acks = s.b.Name(), cache.NoAcks
 	if s.unencoded {
-		return s.b.Do(ctx, &c)
+		return s.b.DoLoaded(ctx, &c)
 	}
 	return exported(s.b.Do(ctx, &c))
 }
@@ -111,7 +112,12 @@ func (s *Store) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 // is for watchers, more as in cache.Command.
 func (s *Store) Put(ctx context.Context, whole string, keyLen int, attr *cache.Attributes, caller uint64, more bool) error {
 	c := cache.Command{Op: cache.Put, Region: s.b.Name(), Key: whole[:keyLen], Value: cache.Value{Bytes: whole[keyLen:]}, Whole: whole, Attr: attr, Acks: cache.NoAcks, Caller: caller, More: more}
-	_, err := s.b.Do(ctx, &c)
+	if !s.unencoded {
+		if err := s.b.AwaitLoaded(ctx); err != nil {
+			return err
+		}
+	}
+	_, err := s.b.DoLoaded(ctx, &c)
 	return err
 }
 
@@ -143,6 +149,10 @@ func (s *Store) Watch(room int) (cache.Watcher, error) {
 // Await waits until what was written on this node before is acknowledged as
 // the region's settings say.
 func (s *Store) Await(ctx context.Context) error { return s.b.Await(ctx) }
+
+// AwaitSince is Await for a caller that wrote at or after a time told by Now. It does not wait
+// for large values that others wrote before.
+func (s *Store) AwaitSince(ctx context.Context, began int64) error { return s.b.AwaitSince(ctx, began) }
 
 // Acked waits until what was written on this node before is acknowledged by
 // want peers that hold the region's values, or ctx ends, and returns how many

@@ -171,6 +171,8 @@ type LinkStatus struct {
 	Differ   map[string]string `json:"differ,omitempty"`
 	Skew     time.Duration     `json:"skew_ns"` // its clock minus ours, at most
 	Siblings []Sibling         `json:"siblings,omitempty"`
+	// Trouble says why the link does not serve its purpose: one end does not keep up, or it flaps.
+	Trouble string `json:"trouble,omitempty"`
 	// Differences are the settings that have another value at the peer.
 	Differences []SettingDifference `json:"differences,omitempty"`
 }
@@ -267,6 +269,8 @@ type RegionStatus struct {
 	Ready       bool     `json:"ready"`             // it has all that peers held when they were first linked
 	Unready     string   `json:"unready,omitempty"` // why not
 	Stats       Stats    `json:"stats"`
+	// Incomplete says why it may lack elements although it is ready.
+	Incomplete string `json:"incomplete,omitempty"`
 	// Unwritable says why every write fails now, such as for lack of replicas or of a majority.
 	Unwritable string `json:"unwritable,omitempty"`
 

@@ -218,9 +218,10 @@ func (ses *Session) put(ctx context.Context, now int64) (token string, err error
 
 // do carries out a write and waits for acknowledgements as the region's settings demand.
 func (s *Sessions) do(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	began := s.store.Now()
 	rep, err := s.store.Do(ctx, c)
 	if err == nil && !rep.Conflict && s.store.Acks() {
-		err = s.store.Await(ctx)
+		err = s.store.AwaitSince(ctx, began)
 	}
 	return rep, err
 }

@@ -131,12 +131,16 @@ func (c *Cluster) Node(i int) *lateral.Node {
 	return c.nodes[i].node
 }
 
-// In returns a region of a node, as lateral.In.
+// In returns a region of a node, as lateral.In. It waits for a new region to be loaded, so that
+// a fault that the test causes next does not hold the first call back.
 func In[V any](c *Cluster, i int, region string, codec lateral.Codec[V]) *lateral.Region[V] {
 	c.t.Helper()
 	r, err := lateral.In(c.Node(i), region, codec)
 	if err != nil {
 		c.t.Fatal(err)
+	}
+	if store, err := c.Node(i).Store(region); err == nil {
+		store.AwaitLoaded(context.Background()) // beside a fault it may fail, as the first call then does
 	}
 	return r
 }

@@ -4,6 +4,7 @@ package changelog
 
 import (
 	"encoding/binary"
+	"iter"
 
 	"lateral/cache"
 )
@@ -39,8 +40,43 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 }
 
 func addLag(lag *cache.Lag, rec []byte, names []string, nowMs int64) {
+	written, region := scanRecord(rec)
+	age := max(nowMs-cache.Stamp{Time: written}.UnixMilli(), 0)
+	lag.Bytes += uint64(len(rec))
+	lag.Millis = max(lag.Millis, age)
+	if region < uint64(len(names)) {
+		r := lag.Regions[names[region]]
+		r.Changes++
+		r.Bytes += uint64(len(rec))
+		r.Millis = max(r.Millis, age)
+		lag.Regions[names[region]] = r
+	}
+}
+
+// Records yields the records that a Cursor has returned, each with its length.
+func Records(records []byte) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for rest := records; len(rest) > 0; {
+			n, w := uvarint(rest)
+			if !yield(rest[:w+int(n)]) {
+				return
+			}
+			rest = rest[w+int(n):]
+		}
+	}
+}
+
+// RegionOf returns the region number of a record from Records.
+func RegionOf(record []byte) uint64 {
+	_, w := uvarint(record)
+	_, region := scanRecord(record[w:])
+	return region
+}
+
+// scanRecord returns the version time and the region of a record of this log, without its length.
+func scanRecord(rec []byte) (written, region uint64) {
 	at := 2 + 8 // operation, flags, time of the stamp
-	written := binary.BigEndian.Uint64(rec[2:])
+	written = binary.BigEndian.Uint64(rec[2:])
 	if rec[1]&flagForeign != 0 {
 		at += 8
 	}
@@ -56,14 +92,6 @@ func addLag(lag *cache.Lag, rec []byte, names []string, nowMs int64) {
 			at += 16
 		}
 	}
-	age := max(nowMs-cache.Stamp{Time: written}.UnixMilli(), 0)
-	lag.Bytes += uint64(len(rec))
-	lag.Millis = max(lag.Millis, age)
-	if n, _ := uvarint(rec[at:]); n < uint64(len(names)) {
-		r := lag.Regions[names[n]]
-		r.Changes++
-		r.Bytes += uint64(len(rec))
-		r.Millis = max(r.Millis, age)
-		lag.Regions[names[n]] = r
-	}
+	region, _ = uvarint(rec[at:])
+	return written, region
 }

@@ -61,6 +61,7 @@ const (
 	kindSkewed   = "skewed"
 	kindTier     = "tier"
 	kindSlow     = "slow"
+	kindExcluded = "excluded"
 	kindRequests = "requests"
 )
 
@@ -87,6 +88,8 @@ var advice = map[string]struct{ topic, headline, why, do string }{
 	kindTier:   {TopicLoss, "Writes dropped", "the disk or remote tier is failing or cannot keep up", "lateral doctor checks the tiers; lateral stats shows their queues"},
 	kindSlow: {TopicSpeed, "Slow peer", "reads there are stale for that long, and writes that wait for acknowledgements are delayed",
 		"check CPU, swap and network of NAME; of two members that report each other, begin with the one that more members report"},
+	kindExcluded: {TopicSpeed, "Left out", "writes with Acks=linked go on without that member; it is unready and holds its own clients back until it has caught up",
+		"check CPU, swap and network of NAME; lateral doctor --cluster tests whether large packets pass"},
 	kindRequests: {TopicSpeed, "Slow requests", "requests wait for acknowledgements, a disk, a remote tier or the CPU", "look for a slow peer first, then at the load of NAME"},
 }
 
@@ -103,6 +106,9 @@ func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
 		switch {
 		case l.Down != "":
 			out = append(out, Finding{Kind: kindDown, Subject: l.Peer, Level: Failure, Saw: "no link to " + l.Peer, Cause: l.Down})
+		case l.Excluded != "":
+			out = append(out, Finding{Kind: kindExcluded, Subject: l.Peer, Level: Warning, Saw: l.Peer + " does not keep up", Cause: l.Excluded})
+		case e.Holding != "": // this node is the sick one, and its measurements would blame healthy peers
 		case e.stalled(l):
 			out = append(out, Finding{Kind: kindStalled, Subject: l.Peer, Level: Warning, Saw: "no heartbeat from " + l.Peer})
 		case l.Delay >= slowAfter:
@@ -110,6 +116,9 @@ func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
 		}
 	}
 	for _, e := range endpoints {
+		if e.Holding != "" {
+			out = append(out, Finding{Kind: kindExcluded, Subject: name, Level: Warning, Saw: name + " does not keep up", Cause: e.Holding})
+		}
 		if e.Apart != "" {
 			out = append(out, Finding{Kind: kindApart, Subject: name, Level: Failure, Saw: name + " cannot join the cluster", Cause: e.Apart})
 		}

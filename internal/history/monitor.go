@@ -45,6 +45,7 @@ type Endpoint struct {
 	Heartbeat time.Duration
 	Stable    cache.StableStatus
 	Apart     string // see cache.EndpointStatus
+	Holding   string // see mesh.Vitals
 	Links     []Link
 
 	Refused, ProtocolErrors, BytesOut int64
@@ -52,13 +53,14 @@ type Endpoint struct {
 
 // A Link is a mesh.LinkVitals.
 type Link struct {
-	Peer    string
-	Node    cache.NodeID
-	Down    string
-	Silence time.Duration
-	Delay   time.Duration
-	Times   cache.Histogram
-	Ask     func(ctx context.Context, request []byte) ([]byte, error)
+	Peer     string
+	Node     cache.NodeID
+	Down     string
+	Silence  time.Duration
+	Delay    time.Duration
+	Times    cache.Histogram
+	Excluded string
+	Ask      func(ctx context.Context, request []byte) ([]byte, error)
 }
 
 // stalled reports whether a heartbeat is overdue. This shows a partition seconds before

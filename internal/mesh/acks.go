@@ -5,6 +5,9 @@ package mesh
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/mutant"
@@ -19,38 +22,197 @@ func (a *ackers) wait() <-chan struct{} {
 	return a.news
 }
 
-// WaitAcks waits until enough linked peers that replicate the region have acknowledged a
-// change of this endpoint's log; want says how many that is. An acknowledgement means that the
-// peer has the change or something newer. WaitAcks fails with cache.ErrNotReplicated: at once
-// if too few such peers are linked, otherwise when ctx ends.
+// A Write is a change of this endpoint's log that waits for acknowledgements. An acknowledgement
+// means that the peer has the change, the earlier ones of its region, or something newer.
+type Write struct {
+	Region string
+	Change uint64
+	Want   cache.Acks
+	// Began is when the caller's first change was made at the earliest (ms of Config.Now). Large
+	// values that were logged before are not the caller's, and are not waited for.
+	Began int64
+	// Timeout is how long a peer may take; 0 leaves that to the context. With cache.LinkedAcks a
+	// peer that takes longer is excluded.
+	Timeout time.Duration
+}
+
+// WaitAcks is WaitWrite for all earlier changes of a region, until ctx ends.
 func (m *Mesh) WaitAcks(ctx context.Context, region string, change uint64, want cache.Acks) error {
+	return m.WaitWrite(ctx, Write{Region: region, Change: change, Want: want})
+}
+
+// WaitWrite waits until enough linked peers that replicate the region have acknowledged a write.
+// It fails with cache.ErrNotReplicated: at once if too few such peers are linked, otherwise after
+// the timeout or when ctx ends.
+func (m *Mesh) WaitWrite(ctx context.Context, write Write) error {
 	m.ackers.waiting.Add(1)
 	defer m.ackers.waiting.Add(-1)
+	w := m.newWaiter(write)
+	var timer *time.Timer
+	var timeout <-chan time.Time
+	if w.Timeout > 0 {
+		timer = time.NewTimer(w.Timeout)
+		defer timer.Stop()
+		timeout = timer.C
+	}
 	for {
 		news := m.ackers.wait() // before counting, so that no acknowledgement is missed in between
-		have, of := m.acked(region, change)
-		need := needed(want, of)
+		t := w.count()
 		switch {
-		case have >= need, mutant.Off(mutant.PutWaitsForAcks):
+		case t.have >= t.need, mutant.Off(mutant.PutWaitsForAcks):
 			return nil
-		case of < need:
-			return fmt.Errorf("%w: stored locally; replicas required: %d, connected: %d (region %s)", cache.ErrNotReplicated, need, of, region)
+		case t.have+len(t.late) < t.need:
+			return fmt.Errorf("%w: stored locally; replicas required: %d, connected: %d (region %s)", cache.ErrNotReplicated, t.need, t.have+len(t.late), w.Region)
+		case w.givenUp:
+			return w.failure(t, context.DeadlineExceeded)
 		}
 		select {
 		case <-news:
+		case <-timeout:
+			w.timedOut()
+			timer.Reset(w.Timeout)
 		case <-ctx.Done():
-			return fmt.Errorf("%w: stored here and on its way, but only %d of %d peers have acknowledged it: %w", cache.ErrNotReplicated, have, need, ctx.Err())
+			return w.failure(t, ctx.Err())
 		}
 	}
 }
 
-// needed returns how many acknowledgements are wanted when that many peers are linked.
-func needed(want cache.Acks, linked int) int {
+// A waiter is the state of one WaitWrite.
+type waiter struct {
+	Write
+	m         *Mesh
+	large     uint64 // a change of the caller that may travel only in the ordered lane; 0 if none
+	timeouts  int
+	fragments uint64 // sent to the late peers at the last timeout
+	isolated  bool
+	givenUp   bool
+}
+
+func (m *Mesh) newWaiter(w Write) waiter {
+	return waiter{Write: w, m: m, large: min(m.large.since(w.Region, w.Began), w.Change)}
+}
+
+// A tally is the state of a write at the peers that count for it.
+type tally struct {
+	have, need int
+	late       []*peer
+}
+
+func (w *waiter) count() (t tally) {
+	peers := w.m.linked()
+	t.late = peers[:0]
+	for _, p := range peers {
+		p.mu.Lock()
+		counts := w.countsLocked(p)
+		has := counts && w.hasLocked(p)
+		p.mu.Unlock()
+		switch {
+		case has:
+			t.have++
+		case counts:
+			t.late = append(t.late, p)
+		}
+	}
+	t.need = needed(w.Want, t.have+len(t.late))
+	return t
+}
+
+func (w *waiter) countsLocked(p *peer) bool {
+	if p.active == nil || !p.known.Receive || p.shares[w.Region] != replicates {
+		return false
+	}
+	switch w.Want {
+	case cache.LinkedAcks:
+		return p.hasCopyLocked(w.Region) && !p.skipsLocked()
+	case cache.AllAcks: // a peer that has joined after the write gets it with its copy
+		return p.hasCopyLocked(w.Region) || w.Change >= p.lost.to
+	}
+	return true
+}
+
+func (w *waiter) hasLocked(p *peer) bool {
+	if p.hasLocked(w.Change) {
+		return true
+	}
+	return p.active.hasAhead(w.Change) && (w.large == 0 || p.hasLocked(w.large)) && sessionAcks(w.m.held(w.Region)) != cache.NoAcks
+}
+
+// timedOut excludes the late peers or gives up, unless the delay is not their fault.
+func (w *waiter) timedOut() {
+	w.timeouts++
+	waited := time.Duration(w.timeouts) * w.Timeout
+	t := w.count()
+	switch {
+	case waited < w.m.c.LinkTimeout && w.m.pausedWithin(w.Timeout):
+		return // their answers may be waiting in the socket
+	case waited < syncPatience && w.largeAdvances(t.late):
+		return
+	case w.Want != cache.LinkedAcks:
+		w.givenUp = true
+		return
+	}
+	w.isolated = t.have == 0 && unpausedHosts(t.late).several()
+	if w.isolated {
+		w.m.isolate(w.Change)
+		w.givenUp = waited > w.m.c.LinkTimeout+settleTime // silent links have ended by then
+		return
+	}
+	for _, p := range t.late {
+		p.exclude(fmt.Sprintf("it has not acknowledged a write within %v", w.Timeout), w.Timeout)
+	}
+	w.givenUp = true // if a peer is still late, it is too old to be excluded
+}
+
+// largeAdvances reports whether the caller's large value is still being sent, or has been since
+// the last timeout.
+func (w *waiter) largeAdvances(late []*peer) bool {
+	if w.large == 0 {
+		return false
+	}
+	sent := uint64(0)
+	for _, p := range late {
+		if l := p.link(); l != nil {
+			sent += l.fragmentsOut.Load()
+		}
+	}
+	before := w.fragments
+	w.fragments = sent
+	return sent != before
+}
+
+// unpausedHosts returns the hosts of the peers that do not blame their own process.
+func unpausedHosts(peers []*peer) hostSet {
+	hosts := hostSet{}
+	for _, p := range peers {
+		p.mu.Lock()
+		if !p.health.in.Paused {
+			hosts[p.known.Host] = true
+		}
+		p.mu.Unlock()
+	}
+	return hosts
+}
+
+func (w *waiter) failure(t tally, cause error) error {
+	if w.isolated {
+		return fmt.Errorf("%w: stored here and on its way, but no peer acknowledges the changes of %s: %w", cache.ErrNotReplicated, w.m.name(), cause)
+	}
+	var names []string
+	for _, p := range t.late {
+		names = append(names, p.name())
+	}
+	slices.Sort(names)
+	return fmt.Errorf("%w: stored here and on its way, but only %d of %d peers have acknowledged it, and not %s: %w",
+		cache.ErrNotReplicated, t.have, t.need, strings.Join(names[:min(len(names), handful)], ", "), cause)
+}
+
+// needed returns how many acknowledgements are wanted when that many peers count.
+func needed(want cache.Acks, counted int) int {
 	switch want {
 	case cache.AllAcks:
-		return max(linked, 1)
+		return max(counted, 1)
 	case cache.LinkedAcks:
-		return linked
+		return counted
 	}
 	return int(want)
 }
@@ -60,9 +222,10 @@ func needed(want cache.Acks, linked int) int {
 func (m *Mesh) Acked(ctx context.Context, region string, change uint64, want int) int {
 	m.ackers.waiting.Add(1)
 	defer m.ackers.waiting.Add(-1)
+	w := m.newWaiter(Write{Region: region, Change: change, Want: 1})
 	for {
 		news := m.ackers.wait()
-		have, _ := m.acked(region, change)
+		have := w.count().have
 		if have >= want {
 			return have
 		}
@@ -72,25 +235,6 @@ func (m *Mesh) Acked(ctx context.Context, region string, change uint64, want int
 			return have
 		}
 	}
-}
-
-// acked counts the linked peers that replicate the region, and how many of them have
-// acknowledged a change.
-func (m *Mesh) acked(region string, change uint64) (have, of int) {
-	for _, p := range m.linked() {
-		p.mu.Lock()
-		holds := p.active != nil && p.active.peerHello.Receive && p.shares[region] == replicates
-		has := p.hasLocked(change)
-		p.mu.Unlock()
-		if !holds {
-			continue
-		}
-		of++
-		if has {
-			have++
-		}
-	}
-	return have, of
 }
 
 // Barrier returns when every linked peer has applied and acknowledged what was written here

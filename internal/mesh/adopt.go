@@ -32,8 +32,12 @@ func (m *Mesh) adopt(l *link) error {
 			l.moreDue.Store(true)
 		}
 	}
+	meeting := p.meeting(old)
 	if m.c.Linking != nil {
-		m.c.Linking(l.peerHello.forgot(), p.meeting(old))
+		m.c.Linking(l.peerHello.forgot(), meeting)
+	}
+	if meeting == AfterGap {
+		p.excludeIfBehind()
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock() // so that farewell sees every link adopted before closing was set

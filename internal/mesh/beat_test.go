@@ -45,10 +45,16 @@ func TestBeatsRide(t *testing.T) {
 		c.Close()
 		a.close()
 		alone, changes, rode := 0, map[time.Duration]bool{}, 0
+		var beats []arrival
 		for x := range arrivals {
-			switch {
-			case !x.beat:
+			if x.beat {
+				beats = append(beats, x)
+			} else {
 				changes[x.at] = true
+			}
+		}
+		for _, x := range beats {
+			switch {
 			case x.at < writing:
 				alone++
 			case x.at >= writing+puts*pause: // the goodbye

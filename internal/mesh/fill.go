@@ -5,6 +5,7 @@ package mesh
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -43,8 +44,6 @@ type bootstraps struct {
 	mu     sync.Mutex                  // guards what follows
 	active map[string]*regionBootstrap // by region
 	filled map[string]bool             // regions that were bootstrapped or compared
-	ready  map[string]bool             // see Unready
-	since  map[string]time.Time        // when a region became unready
 }
 
 // A regionBootstrap is the bootstrap of one region.
@@ -193,6 +192,10 @@ func (s *syncer) bootstrap(r Region) (turn, error) {
 		}
 		return compares, nil
 	}
+	if s.l.m.hasBetterDonor(r.Name(), s.l.peer) {
+		s.l.m.bootstraps.gave(s.l, r.Name(), false) // it may have been about to request another chunk
+		return waits, nil
+	}
 	_, _, before := s.l.m.bootstraps.percent(r.Name())
 	// A region that has become empty again is compared instead: two empty replicas would each
 	// wait for the other's bootstrap.
@@ -209,6 +212,20 @@ func (s *syncer) bootstrap(r Region) (turn, error) {
 	s.ours = &asking{part: part{r, g}, n: s.syncs, filling: true, before: s.l.m.Synced(r.Name())}
 	p := appendText(ofSync(s.syncs), r.Name())
 	return asks, s.send(frameFill, binary.AppendUvarint(binary.AppendUvarint(p, uint64(g.From)), uint64(g.To)))
+}
+
+// hasBetterDonor reports whether a region that is still to be filled should not be requested from
+// a peer, because that has stood still lately and another with a full copy has not.
+func (m *Mesh) hasBetterDonor(region string, than *peer) bool {
+	paused := func(p *peer) bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.health.in.Paused
+	}
+	if !paused(than) || m.isFilled(region) || !m.bootstraps.fresh(region) {
+		return false
+	}
+	return slices.ContainsFunc(m.linked(), func(p *peer) bool { return !paused(p) && p.hasCopy(region) })
 }
 
 // filled ends the request for a chunk.
@@ -236,6 +253,9 @@ func (m *Mesh) pokeSyncs() {
 func (s *syncer) takeShare(o *asking, sc *scan) error {
 	of := sc.uvarint()
 	s.l.m.bootstraps.progress(s.l, o.r.Name(), of, 0)
+	if s.l.peerHello.Version < healthVersion { // others say so in a loaded frame
+		s.l.m.noteDonor(o.r.Name(), s.l.peer)
+	}
 	return sc.err(frameShare)
 }
 

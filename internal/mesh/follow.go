@@ -22,6 +22,7 @@ func (l *link) applyElements(s *scan) error {
 		return err
 	}
 	l.m.counters.syncBytesIn.Add(int64(size))
+	l.m.counters.elementBytesIn.Add(int64(size))
 	l.syncHeard.Store(time.Now().UnixNano())
 	r, ok := l.m.c.Region(name)
 	if !ok {
@@ -161,31 +162,43 @@ func (l *link) skip(from uint64, buf []byte) (*changelog.Cursor, []byte) {
 	return cur, binary.BigEndian.AppendUint64(appendHeader(buf, frameGap, 8), next)
 }
 
-// changes appends the header of the next records, and the region names they need.
-func (l *link) changes(cur *changelog.Cursor, names *int, buf []byte) ([]byte, *changelog.Cursor, []byte, error) {
-	records, first, count, err := cur.Read()
+// changes returns the next records. It appends their header and the region names that they need
+// to the head of the batch.
+func (w *writer) changes() ([]byte, error) {
+	l := w.l
+	if w.cur == nil {
+		w.cur, w.head = l.position(w.head)
+		if w.cur == nil {
+			return nil, nil
+		}
+		w.priority.start(max(w.cur.Seq(), l.peer.lostTo())) // no value may be taken from a replay
+	}
+	records, first, count, err := w.cur.Read()
 	if errors.Is(err, changelog.ErrGap) {
 		l.m.counters.fallen.Add(1)
-		cur, buf = l.skip(cur.Seq(), buf)
-		return nil, cur, buf, nil
+		w.cur, w.head = l.skip(w.cur.Seq(), w.head)
+		first, err = w.cur.Seq(), nil
 	}
+	w.first, w.end = first, first+count
 	if err != nil || count == 0 {
-		return nil, cur, buf, err
+		return nil, err
 	}
-	for more := l.m.c.Log.Names(*names); len(more) > 0; {
-		p := binary.AppendUvarint(nil, uint64(*names))
+	for more := l.m.c.Log.Names(w.names); len(more) > 0; {
+		p := binary.AppendUvarint(nil, uint64(w.names))
 		for len(more) > 0 && len(p) < maxNamesFrame {
 			p = appendText(p, more[0])
 			more = more[1:]
-			*names++
+			w.names++
 		}
-		buf = appendFrame(buf, frameNames, p)
+		w.head = appendFrame(w.head, frameNames, p)
 	}
 	if l.peerHello.Version < collectionVersion {
-		buf, records = l.downgradeLog(buf, records)
+		w.head, records = l.downgradeLog(w.head, records)
 	}
-	buf = appendHeader(buf, frameChanges, 8+len(records))
-	return records, cur, binary.BigEndian.AppendUint64(buf, first), nil
+	records = w.priority.withPlaceholders(records, first)
+	w.head = appendHeader(w.head, frameChanges, 8+len(records))
+	w.head = binary.BigEndian.AppendUint64(w.head, first)
+	return records, nil
 }
 
 func (l *link) takeResume(s *scan) error {
@@ -224,12 +237,18 @@ func (l *link) region(n uint64) (Region, error) {
 	}
 	b := &l.regions[n]
 	if !b.known {
-		b.known = true
-		if r, ok := l.m.c.Region(b.name); ok {
-			b.Region = r
-		}
+		*b = l.m.bind(b.name)
 	}
 	return b.Region, nil
+}
+
+// bind looks a peer's region up. Its Region is nil if this endpoint does not have it.
+func (m *Mesh) bind(name string) boundRegion {
+	b := boundRegion{name: name, known: true}
+	if r, ok := m.c.Region(name); ok {
+		b.Region = r
+	}
+	return b
 }
 
 // A batch is a few changes of one frame that are applied together, so that their keys are
@@ -240,6 +259,7 @@ type batch struct {
 	changes [batched]cache.Change
 	regions [batched]Region
 	keys    [batched]string
+	ahead   [batched]bool // a placeholder: the change came in a priority frame
 }
 
 // batched is the size of a batch: more keys than a processor fetches in parallel, and few
@@ -276,6 +296,12 @@ func (l *link) decode(rest string, seq uint64) (string, uint64, error) {
 	owner := cache.NodeID(l.peerHello.Node)
 	b := &l.batch
 	for b.n = 0; b.n < batched && rest != ""; b.n, seq = b.n+1, seq+1 {
+		b.ahead[b.n] = rest[0] == placeholder && l.peerHello.Version >= laneVersion
+		if b.ahead[b.n] {
+			rest = rest[1:]
+			b.changes[b.n], b.regions[b.n], b.keys[b.n] = cache.Change{}, nil, ""
+			continue
+		}
 		c, number, more, err := changelog.Decode(rest, owner, l.lastAttr)
 		if err != nil {
 			return rest, seq, fmt.Errorf("%w: change %d: %w", ErrProtocol, seq, err)
@@ -309,7 +335,8 @@ func (l *link) applyBatch(seq uint64) error {
 		}
 		// replayed is kept per peer, not per link: the rest of a replay may arrive on another
 		// link.
-		if r == nil || seq >= p.replayed.Load() || r.Digest() == nil {
+		counts := r == nil || seq >= p.replayed.Load() || r.Digest() == nil
+		if counts && !b.ahead[i] {
 			l.apply(now, r, c, cache.FromLateral)
 		}
 		p.received.Store(seq)

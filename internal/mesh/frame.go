@@ -37,54 +37,60 @@ const (
 type frameType byte
 
 const (
-	frameHello    frameType = iota + 1 // identity of the sender (JSON)
-	frameResume                        // how far the sender has read the receiver's log
-	frameNames                         // numbers of regions in the sender's log
-	frameChanges                       // records of the sender's log
-	frameAck                           // how far the receiver's log is applied
-	frameBeat                          // heartbeat with the sender's clock
-	frameRow                           // the sender's links (JSON)
-	frameGap                           // changes that the receiver has not read are lost
-	frameGet                           // requests an element
-	frameReply                         // the element, or a miss
-	frameRoot                          // sync, asker: sum of the digest of a region
-	frameSame                          // sync, answerer: the sum is the same
-	frameCells                         // sync, answerer: sketch of the digest
-	frameOn                            // sync, asker: requests one more frame of keys
-	frameKeys                          // sync, answerer: keys and versions for the requested hashes
-	frameWant                          // sync, asker: keys whose elements it lacks
-	frameElements                      // sync, both: elements
-	frameNext                          // sync, answerer: the step is complete
-	frameWhich                         // sync, asker: hashes that only the answerer has
-	frameGoaway                        // the sender closes this link, with the reason
-	frameShares                        // regions created since the hello (JSON)
-	frameRound                         // sync, asker: starts comparing all regions
-	frameEnd                           // sync, asker: all are compared
-	frameEnded                         // sync, answerer: what it lacked is merged
-	frameTouches                       // elements that were read recently
-	frameTake                          // requests a vote to take an element out exactly once
-	frameVote                          // the vote, or the reason for a refusal
-	frameAsk                           // requests a lease
-	frameLease                         // grants it
-	frameHold                          // keep this key out of memory
-	frameHeld                          // the key is out of memory
-	frameRelease                       // ends a hold
-	frameFill                          // bootstrap, asker: requests all elements of some buckets
-	frameShare                         // bootstrap, answerer: number of elements that follow
-	frameLater                         // sync, answerer: it is itself being bootstrapped
-	frameMessage                       // for clients that subscribe to a channel
-	frameReckon                        // members that the sender waits for before it purges a tombstone
-	frameFront                         // the sender's frontier, and what it knows of the others'
-	frameReplay                        // the whole log follows; values come by a sync
-	frameLook                          // inspection request (JSON)
-	frameSaw                           // inspection response (JSON)
-	frameExact                         // a message of an exact region, or a part of one
+	frameHello       frameType = iota + 1 // identity of the sender (JSON)
+	frameResume                           // how far the sender has read the receiver's log
+	frameNames                            // numbers of regions in the sender's log
+	frameChanges                          // records of the sender's log
+	frameAck                              // how far the receiver's log is applied
+	frameBeat                             // heartbeat with the sender's clock
+	frameRow                              // the sender's links (JSON)
+	frameGap                              // changes that the receiver has not read are lost
+	frameGet                              // requests an element
+	frameReply                            // the element, or a miss
+	frameRoot                             // sync, asker: sum of the digest of a region
+	frameSame                             // sync, answerer: the sum is the same
+	frameCells                            // sync, answerer: sketch of the digest
+	frameOn                               // sync, asker: requests one more frame of keys
+	frameKeys                             // sync, answerer: keys and versions for the requested hashes
+	frameWant                             // sync, asker: keys whose elements it lacks
+	frameElements                         // sync, both: elements
+	frameNext                             // sync, answerer: the step is complete
+	frameWhich                            // sync, asker: hashes that only the answerer has
+	frameGoaway                           // the sender closes this link, with the reason
+	frameShares                           // regions created since the hello (JSON)
+	frameRound                            // sync, asker: starts comparing all regions
+	frameEnd                              // sync, asker: all are compared
+	frameEnded                            // sync, answerer: what it lacked is merged
+	frameTouches                          // elements that were read recently
+	frameTake                             // requests a vote to take an element out exactly once
+	frameVote                             // the vote, or the reason for a refusal
+	frameAsk                              // requests a lease
+	frameLease                            // grants it
+	frameHold                             // keep this key out of memory
+	frameHeld                             // the key is out of memory
+	frameRelease                          // ends a hold
+	frameFill                             // bootstrap, asker: requests all elements of some buckets
+	frameShare                            // bootstrap, answerer: number of elements that follow
+	frameLater                            // sync, answerer: it is itself being bootstrapped
+	frameMessage                          // for clients that subscribe to a channel
+	frameReckon                           // members that the sender waits for before it purges a tombstone
+	frameFront                            // the sender's frontier, and what it knows of the others'
+	frameReplay                           // the whole log follows; values come by a sync
+	frameLook                             // inspection request (JSON)
+	frameSaw                              // inspection response (JSON)
+	frameExact                            // a message of an exact region, or a part of one
+	frameFragment                         // bytes of the ordered lane
+	framePriority                         // changes of session regions, ahead of their place in the log
+	framePriorityAck                      // how far these are applied
+	frameLoaded                           // regions of which the sender has a full copy (JSON)
+	frameHealth                           // whether the sender waits for the receiver, and more (JSON)
 )
 
 var frameTexts = [...]string{"?", "hello", "resume", "names", "changes", "ack", "beat", "row", "gap", "get", "reply",
 	"root", "same", "cells", "on", "keys", "want", "elements", "next", "which", "goaway", "shares", "round", "end", "ended", "touches", "take", "vote",
 	"ask", "lease", "hold", "held", "release",
-	"fill", "share", "later", "message", "reckon", "front", "replay", "look", "saw", "exact"}
+	"fill", "share", "later", "message", "reckon", "front", "replay", "look", "saw", "exact",
+	"fragment", "priority", "priority-ack", "loaded", "health"}
 
 func (t frameType) String() string {
 	if int(t) < len(frameTexts) {
@@ -104,13 +110,13 @@ func (t frameType) limit() int {
 		return maxData
 	case frameCells, frameWhich, frameLook, frameSaw:
 		return maxSketch
-	case frameKeys, frameWant:
+	case frameKeys, frameWant, frameFragment:
 		return maxKeys
-	case frameMessage, frameExact:
+	case frameMessage, frameExact, framePriority:
 		return maxMessage
 	case frameGet, frameTouches, frameTake, frameHold:
 		return maxGet
-	case frameNames, frameShares:
+	case frameNames, frameShares, frameLoaded:
 		return maxHello
 	}
 	return maxControl
@@ -141,15 +147,24 @@ func readFrame(r io.Reader, buf []byte) (frameType, []byte, error) {
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return 0, buf, err
 	}
+	t, n, err := parseHeader(head[:])
+	if err != nil {
+		return 0, buf, err
+	}
+	buf, err = readBody(r, buf[:0], n)
+	return t, buf, err
+}
+
+// parseHeader returns the type of a frame and the length of its payload.
+func parseHeader(head []byte) (frameType, int, error) {
 	t, n := frameType(head[0]), int(binary.BigEndian.Uint32(head[1:]))
 	if t == 0 || int(t) >= len(frameTexts) {
-		return 0, buf, fmt.Errorf("%w: a frame of unknown %s", ErrProtocol, t)
+		return 0, 0, fmt.Errorf("%w: a frame of unknown %s", ErrProtocol, t)
 	}
 	if n > t.limit() {
-		return 0, buf, fmt.Errorf("%w: a %s frame declares %d bytes, at most %d are allowed", ErrProtocol, t, n, t.limit())
+		return 0, 0, fmt.Errorf("%w: a %s frame declares %d bytes, at most %d are allowed", ErrProtocol, t, n, t.limit())
 	}
-	buf, err := readBody(r, buf[:0], n)
-	return t, buf, err
+	return t, n, nil
 }
 
 // firstPiece is how much is allocated before any of the declared payload has arrived.

@@ -164,7 +164,7 @@ func (l *link) lending() bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.queue) > 0
+	return len(l.queue.frames)+len(l.ordered.frames) > 0
 }
 
 func appendMemberSet(buf []byte, set []converge.Member) []byte {

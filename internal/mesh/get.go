@@ -7,7 +7,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/changelog"
@@ -27,7 +29,31 @@ type Common interface {
 // or a tombstone. It waits for every answer, at most GetTimeout; silent is the number of
 // missing answers.
 func (m *Mesh) Newest(ctx context.Context, region, key string) (e cache.Element, known bool, silent int) {
-	silent = m.inquire(ctx, region, key, true, func(a got) bool {
+	return m.newest(ctx, m.linked(), region, key)
+}
+
+// NewestOfHealthy is Newest for a miss, which must not wait for a sick peer. With Acks=linked
+// it does not ask peers that writes do not wait for either.
+func (m *Mesh) NewestOfHealthy(ctx context.Context, region, key string) (e cache.Element, known bool) {
+	peers := m.keepingUp()
+	if m.hasLinked.Load() {
+		peers = slices.DeleteFunc(peers, func(p *peer) bool { return !p.hasCopy(region) })
+	}
+	e, known, _ = m.newest(ctx, peers, region, key)
+	return e, known
+}
+
+// keepingUp returns the linked peers that are not excluded.
+func (m *Mesh) keepingUp() []*peer {
+	return slices.DeleteFunc(m.linked(), func(p *peer) bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.skipsLocked()
+	})
+}
+
+func (m *Mesh) newest(ctx context.Context, peers []*peer, region, key string) (e cache.Element, known bool, silent int) {
+	silent = m.inquire(ctx, peers, region, key, true, func(a got) bool {
 		if s := a.element.Stamp; !s.IsZero() && s.Compare(e.Stamp) > 0 {
 			e, known = a.element, true
 		}
@@ -71,7 +97,7 @@ type got struct {
 // one round trip.
 func (m *Mesh) Fetch(ctx context.Context, region, key string) (cache.Element, bool, error) {
 	var found got
-	m.inquire(ctx, region, key, false, func(a got) bool {
+	m.inquire(ctx, m.keepingUp(), region, key, false, func(a got) bool {
 		if a.found {
 			found = a
 		}
@@ -80,15 +106,14 @@ func (m *Mesh) Fetch(ctx context.Context, region, key string) (cache.Element, bo
 	return found.element, found.found, nil
 }
 
-// inquire asks all linked peers at once and passes each answer about the key to enough, until
+// inquire asks the peers at once and passes each answer about the key to enough, until
 // that returns true, all have answered or GetTimeout is over. It returns the number of missing
 // answers. With again, a peer whose link ended without a goodbye is asked once more on its
 // next link, if that is up in time: when two links are dialled at once one of them ends, and
 // requests on it get no answer.
-func (m *Mesh) inquire(ctx context.Context, region, key string, again bool, enough func(got) bool) (silent int) {
-	ctx, cancel := context.WithTimeout(ctx, m.c.GetTimeout)
+func (m *Mesh) inquire(caller context.Context, peers []*peer, region, key string, again bool, enough func(got) bool) (silent int) {
+	ctx, cancel := context.WithTimeout(caller, m.c.GetTimeout)
 	defer cancel()
-	peers := m.linked()
 	answers := make(chan got, len(peers))
 	number := m.gets.ask(answers)
 	defer m.gets.forget(number)
@@ -121,10 +146,44 @@ func (m *Mesh) inquire(ctx context.Context, region, key string, again bool, enou
 				return 0
 			}
 		case <-ctx.Done():
+			if caller.Err() == nil {
+				m.excludeSilent(number, len(peers))
+			}
 			return open // counted as misses, as in JCS
 		}
 	}
 	return 0
+}
+
+// excludeSilent excludes the peers that have let a get time out, so that the next miss does not
+// wait for them. A peer that is sending a large answer is not silent.
+func (m *Mesh) excludeSilent(number uint64, asked int) {
+	if !m.hasLinked.Load() || m.pausedWithin(m.c.GetTimeout) {
+		return
+	}
+	var silent []*peer
+	for _, l := range m.gets.unanswered(number) {
+		if time.Since(time.Unix(0, l.fragmentHeard.Load())) >= m.c.GetTimeout {
+			silent = append(silent, l.peer)
+		}
+	}
+	if len(silent) == asked && unpausedHosts(silent).several() {
+		return // this node is the sick one
+	}
+	for _, p := range silent {
+		p.exclude(fmt.Sprintf("it has not answered a request within %v", m.c.GetTimeout), 0)
+	}
+}
+
+func (g *gets) unanswered(number uint64) (links []*link) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for l, numbers := range g.asked {
+		if numbers[number] {
+			links = append(links, l)
+		}
+	}
+	return links
 }
 
 // askNext repeats a request on the link that follows an ended one. It returns false if none

@@ -108,6 +108,20 @@ type link struct {
 	replayed uint64            // changes before this one count only for their removals
 	held     map[uint64]func() // number of a lock by the peer → its release
 
+	heardLoaded bool   // owned by the read loop: a loaded frame has arrived
+	fragments   []byte // owned by the read loop: the incomplete frame of the ordered lane
+
+	framesIn        atomic.Uint64 // shows that the peer is not silent
+	fragmentHeard   atomic.Int64  // ns since 1970 when the last fragment arrived
+	fragmentsOut    atomic.Uint64 // shows that the ordered lane advances
+	priorityFrom    atomic.Uint64 // first change of our log from which on priority frames skip nothing
+	priorityAcked   atomic.Uint64 // last change of our log that the peer has acknowledged in that lane
+	priorityApplied atomic.Uint64 // the same for the peer's log
+	priorityAckDue  atomic.Bool
+	healthDue       atomic.Bool
+	toldLoaded      map[string]bool // owned by the write loop: regions announced as loaded; nil before the first frame
+	proven          atomic.Bool     // a round of syncs was completed on this link, see flapping
+
 	// Set by any goroutine for the write loop, which poke wakes.
 	poke      chan struct{}
 	ackDue    atomic.Bool
@@ -137,8 +151,8 @@ type link struct {
 	syncHeard   atomic.Int64 // ns since 1970 when elements last arrived in a sync
 
 	mu       sync.Mutex     // guards what follows
-	queue    [][]byte       // small frames, at most maxQueue
-	queued   int            // their size in bytes
+	queue    frameQueue     // of the urgent lane
+	ordered  frameQueue     // of the ordered lane, see isOrdered
 	who      []cache.NodeID // members to ask the peer about
 	asked    []cache.NodeID // members that the peer has asked about
 	farewell string         // the goodbye to send, if any
@@ -255,16 +269,42 @@ func (l *link) wake() {
 	}
 }
 
+// queueFrame queues a frame in its lane, and reports whether there was room.
 func (l *link) queueFrame(f []byte) bool {
-	l.mu.Lock()
-	room := len(l.queue) == 0 || len(l.queue) < maxQueue && l.queued+len(f) <= maxQueueBytes
-	if room {
-		l.queue = append(l.queue, f)
-		l.queued += len(f)
+	q := &l.queue
+	if isOrdered(f) {
+		q = &l.ordered
 	}
+	l.mu.Lock()
+	room := q.push(f)
 	l.mu.Unlock()
 	l.wake()
 	return room
+}
+
+// A frameQueue holds frames until the write loop takes them.
+type frameQueue struct {
+	frames [][]byte
+	bytes  int
+}
+
+func (q *frameQueue) push(f []byte) (room bool) {
+	room = len(q.frames) == 0 || len(q.frames) < maxQueue && q.bytes+len(f) <= maxQueueBytes
+	if room {
+		q.frames = append(q.frames, f)
+		q.bytes += len(f)
+	}
+	return room
+}
+
+// drain appends all frames to buf.
+func (q *frameQueue) drain(buf []byte) []byte {
+	for _, f := range q.frames {
+		buf = append(buf, f...)
+	}
+	clear(q.frames)
+	q.frames, q.bytes = q.frames[:0], 0
+	return buf
 }
 
 func (l *link) party() cache.Party { return party(l.peerHello.identity, l.conn.RemoteAddr().String()) }

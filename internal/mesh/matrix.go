@@ -223,6 +223,9 @@ func (l *link) takeRow(p []byte) error {
 	named := l.peer.row.take(&f)
 	l.peer.heard = time.Now()
 	l.peer.mu.Unlock()
+	if len(f.Down)+len(f.Gone) > 0 {
+		l.m.pokeRelay()
+	}
 	l.m.learn(f.Up[:min(len(f.Up), maxMembers)])
 	l.m.refreshLeaseMembers() // before a lease that follows the row
 	if l.wantsToKnow(l.m.unknown(named), nodesOf(f.Who)) {

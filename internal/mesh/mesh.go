@@ -81,7 +81,10 @@ func (m *Mesh) Note(c cache.Change) {
 // Append is Note without a copy of the change, of which it keeps nothing.
 func (m *Mesh) Append(c *cache.Change) {
 	m.samples.take(m.c.Log.Next)
-	m.c.Log.Append(c)
+	number := m.c.Log.Append(c)
+	if mayBeLarge(c) {
+		m.large.note(c.Region, largeChange{number, m.c.Now().UnixMilli()})
+	}
 }
 
 // Tell sends changes that were noted with more to follow (cache.Change.More).
@@ -277,27 +280,32 @@ type Mesh struct {
 	rejoining       atomic.Bool
 	restartPursuits chan struct{} // pursuits are to start over
 
-	dials      atomic.Uint64
-	dialling   chan struct{} // see turn
-	rowPoke    chan struct{} // our row has changed
-	row        ownRow
-	names      names
-	frontier   *converge.Frontier
-	looked     atomic.Int64 // Age at the last check for expected peers
-	plain      atomic.Int64 // linked peers without support for lifetimes apart from the value
-	apart      atomic.Bool  // there is a member that this node was never linked with
-	gets       gets
-	ackers     ackers
-	bootstraps bootstraps
-	touches    touches
-	samples    samples
-	leases     leases
-	counters   counters
-	halfOpen   netconn.Set[net.Conn] // connections that are not links yet; kept after their hello
-	eager      handshakes            // limits TLS handshakes per address
-	often      *rate.Limiter         // of log lines that unauthenticated peers can cause
-	group      *errgroup.Group
-	work       context.Context // of group; set by Run
+	dials       atomic.Uint64
+	dialling    chan struct{} // see turn
+	rowPoke     chan struct{} // our row has changed
+	row         ownRow
+	names       names
+	frontier    *converge.Frontier
+	looked      atomic.Int64 // Age at the last check for expected peers
+	plain       atomic.Int64 // linked peers without support for lifetimes apart from the value
+	apart       atomic.Bool  // there is a member that this node was never linked with
+	hasSessions atomic.Bool  // one of the regions has Acks
+	hasLinked   atomic.Bool  // one of them has Acks=linked
+	gets        gets
+	ackers      ackers
+	bootstraps  bootstraps
+	touches     touches
+	large       largeChanges
+	supervisor  supervisor
+	relayPoke   chan struct{} // a peer's row names a missing link
+	samples     samples
+	leases      leases
+	counters    counters
+	halfOpen    netconn.Set[net.Conn] // connections that are not links yet; kept after their hello
+	eager       handshakes            // limits TLS handshakes per address
+	often       *rate.Limiter         // of log lines that unauthenticated peers can cause
+	group       *errgroup.Group
+	work        context.Context // of group; set by Run
 }
 
 // counters of what links did; exported by Status.
@@ -305,6 +313,6 @@ type counters struct {
 	dialled, accepted, refused, bad, duplicates, gaps, resumes, fallen atomic.Int64
 	syncs, syncBytesIn, syncBytesOut, framesIn, bytesIn, bytesOut      atomic.Int64
 	unapplied, touchesOut, touchesIn, touchesDropped                   atomic.Int64
-	skewed                                                             atomic.Int64
+	skewed, elementBytesIn, fragmentBytesIn                            atomic.Int64
 	messagesOut, messagesIn, messagesDropped                           atomic.Int64
 }

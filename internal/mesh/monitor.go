@@ -22,18 +22,20 @@ type Vitals struct {
 	Heartbeat time.Duration
 	Stable    cache.StableStatus
 	Links     []LinkVitals
+	Holding   string // why this node holds its clients back; "" if it does not
 
 	Refused, ProtocolErrors, BytesOut int64
 }
 
 // LinkVitals describes a link, or a member to which there should be one.
 type LinkVitals struct {
-	Peer    string // host/service, or an address
-	Node    cache.NodeID
-	Down    string        // why there is no link; if set, the fields below are not
-	Silence time.Duration // since the peer's last heartbeat
-	Delay   time.Duration // the last round trip, or the age of the oldest unacknowledged change
-	Times   cache.Histogram
+	Peer     string // host/service, or an address
+	Node     cache.NodeID
+	Down     string        // why there is no link; if set, the fields below are not
+	Silence  time.Duration // since the peer's last heartbeat
+	Delay    time.Duration // the last round trip, or the age of the oldest unacknowledged change
+	Times    cache.Histogram
+	Excluded string // why writes go on without the peer; "" if they do not
 	// Ask calls Config.History at the peer. The error is errors.ErrUnsupported if the peer's
 	// version does not know the request.
 	Ask func(ctx context.Context, request []byte) ([]byte, error)
@@ -41,8 +43,14 @@ type LinkVitals struct {
 
 // Vitals returns the state of this endpoint's own links.
 func (m *Mesh) Vitals() Vitals {
+	if !m.supervisor.monitored.Swap(true) {
+		m.supervisor.wake()
+	}
 	v := Vitals{Heartbeat: m.c.Heartbeat, Stable: m.stableStatus(),
 		Refused: m.counters.refused.Load(), ProtocolErrors: m.counters.bad.Load(), BytesOut: m.counters.bytesOut.Load()}
+	m.supervisor.mu.Lock()
+	v.Holding = m.supervisor.holding
+	m.supervisor.mu.Unlock()
 	up := map[cache.NodeID]bool{m.me(): true}
 	for _, p := range m.linked() {
 		if l := p.link(); l != nil {
@@ -95,6 +103,9 @@ func (l *link) vitals() LinkVitals {
 	if v.Delay > time.Since(l.since) { // catching up after an outage is not slowness
 		v.Delay = 0
 	}
+	running := l.m.running() // nor is a pause of this process the peer's
+	v.Delay, v.Silence = min(v.Delay, running), min(v.Silence, running)
+	v.Excluded = l.peer.excludedFor()
 	return v
 }
 

@@ -192,9 +192,11 @@ type peer struct {
 	lost   span              // changes of our log that were replaced by a gap
 	healed uint64            // the end of lost up to which a complete round of syncs has recovered the changes
 	rounds rounds            // of syncs
+	health peerHealth
 
 	canary canary // how long changes take to reach it
 
+	watched  atomic.Bool   // the supervisor waits for its acknowledgements
 	ended    atomic.Bool   // discovery has been notified that its process has ended
 	met      atomic.Bool   // this node has followed its log
 	received atomic.Uint64 // last change of its log that was applied here
@@ -231,13 +233,22 @@ func (p *peer) skipped(from, to uint64) {
 	p.mu.Unlock()
 }
 
+// lostTo returns the first change after the last gap, or 0.
+func (p *peer) lostTo() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.lost.to
+}
+
 // hasLocked reports whether the peer has applied a change. For changes between two gaps it
-// returns false, which is safe.
+// returns false until a sync has followed, which is safe.
 func (p *peer) hasLocked(change uint64) bool {
 	if mutant.Off(mutant.AckExcludesGap) {
 		return p.acked.Load() >= change
 	}
-	return p.acked.Load() >= change && (change < p.lost.from || change >= p.lost.to)
+	skipped := p.lost.from <= change && change < p.lost.to
+	synced := p.m.c.Receive && change < p.healed
+	return p.acked.Load() >= change && (!skipped || synced)
 }
 
 func (p *peer) announceLocked() {
@@ -260,7 +271,15 @@ func (p *peer) ack(seq uint64) {
 	p.mu.Lock()
 	p.announceLocked()
 	p.mu.Unlock()
+	p.advanced()
+}
+
+// advanced wakes the goroutines that wait for the peer to have more.
+func (p *peer) advanced() {
 	p.m.ackers.wake()
+	if p.watched.Load() {
+		p.m.supervisor.wake()
+	}
 }
 
 // waitAcked waits until the peer has acknowledged a change, its link is gone or

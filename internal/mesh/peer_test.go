@@ -343,14 +343,13 @@ func TestQueueIsBounded(t *testing.T) {
 	for range 2 * maxQueue {
 		l.queueFrame(make([]byte, 1<<20))
 	}
-	if l.queued > 10<<20+maxQueueBytes {
-		t.Errorf("%d bytes wait", l.queued)
+	if l.ordered.bytes > 10<<20+maxQueueBytes {
+		t.Errorf("%d bytes wait", l.ordered.bytes)
 	}
-	l.small(nil, time.NewTimer(time.Hour))
 	for range 2 * maxQueue {
 		l.queueFrame(make([]byte, 8))
 	}
-	if len(l.queue) != maxQueue {
-		t.Errorf("%d frames wait", len(l.queue))
+	if len(l.queue.frames) != maxQueue { // large frames take no room from small ones
+		t.Errorf("%d frames wait", len(l.queue.frames))
 	}
 }

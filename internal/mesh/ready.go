@@ -3,10 +3,13 @@
 package mesh
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // Lonely reports whether there is no link.
@@ -33,7 +36,7 @@ func (m *Mesh) Alone() bool {
 // be created from jcs.default when it is first used), and compare the replicated ones, whose
 // elements peers may have already.
 func (m *Mesh) RegionsChanged() {
-	m.waiting()
+	m.noteRegions()
 	for _, p := range m.linked() {
 		if l := p.link(); l != nil {
 			l.moreDue.Store(true)
@@ -57,106 +60,267 @@ func (m *Mesh) uncompared(p *peer) bool {
 }
 
 const (
-	// settleTime is how long discovery has to find the first peer; a node without one by then
-	// counts as alone.
+	// settleTime is how long discovery has to find a peer with a full copy; a node without one by
+	// then counts as alone.
 	settleTime = time.Second
-	// readyPatience is how long a region waits for peers that are known but not linked, or
-	// linked but not answering.
+	// readyPatience is how long a region without a full copy waits for peers that are known but
+	// not linked, or linked but not answering.
 	readyPatience = 30 * time.Second
 )
 
-// Unready returns why a region may still lack elements that peers hold, or "" once it does
-// not; after that it always returns "". A region is ready when it has been bootstrapped and
-// compared once with every linked peer that has it. It does not wait for peers that have not
-// answered for readyPatience, nor, after settleTime, for those whose port refuses connections.
-// Invalidated regions are ready at once.
+// The stages of a load.
+const (
+	filling = iota
+	filled  // it has been compared with the peers; they have yet to confirm that they wait for it
+	loaded
+)
+
+// A load is the way of a replicated region to its first answer. It is guarded by supervisor.mu.
+type load struct {
+	gate  Gate
+	stage int
+	since time.Time
+
+	donor      *peer     // the last one that was known to have a full copy with elements
+	donorLost  time.Time // since when no such peer is left
+	copied     time.Time // when a comparison with a full copy was complete; zero before
+	incomplete string    // why the region serves without one
+}
+
+// loadOf is called with supervisor.mu.
+func (m *Mesh) loadOf(region string) *load {
+	s := &m.supervisor
+	if s.loads[region] == nil {
+		s.loads[region] = &load{since: time.Now()}
+	}
+	return s.loads[region]
+}
+
+// Gate returns the gate of a replicated region.
+func (m *Mesh) Gate(region string) *Gate {
+	if !m.c.Receive {
+		g := new(Gate)
+		g.until.Store(Always)
+		return g
+	}
+	m.supervisor.mu.Lock()
+	defer m.supervisor.mu.Unlock()
+	return &m.loadOf(region).gate
+}
+
+// Unready returns why a region may lack elements that peers hold, or "". A region is loaded when
+// it has been bootstrapped and compared once with every linked peer that has it; see lacks for
+// the peers that it does not wait for. After that it is unready only while this node does not
+// keep up. Invalidated regions are always ready.
 func (m *Mesh) Unready(r Region) string {
-	f := &m.bootstraps
-	if r.Digest() == nil || !m.c.Receive || f.isReady(r.Name()) {
+	if r.Digest() == nil || !m.c.Receive {
 		return ""
 	}
-	since := f.seen(r.Name(), time.Now())
-	if why := m.lacks(r.Name(), since); why != "" {
-		return why
+	s := &m.supervisor
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	why := cmp.Or(m.advanceLoad(r, now), s.holding)
+	// The confirmation after a pause takes one round trip, which is no news for a load balancer.
+	if why == "" && !s.resuming.IsZero() && now.Sub(s.resuming) > maxPause {
+		return "this process stood still, and is catching up"
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.ready[r.Name()] = true
+	return why
+}
+
+// Incomplete returns why a region serves although it may lack elements, or "".
+func (m *Mesh) Incomplete(region string) string {
+	s := &m.supervisor
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := s.loads[region]
+	if d == nil || d.incomplete == "" || d.donor.donated(region) {
+		return ""
+	}
+	return d.incomplete
+}
+
+func (m *Mesh) isFilled(region string) bool {
+	m.supervisor.mu.Lock()
+	defer m.supervisor.mu.Unlock()
+	return m.loadOf(region).stage != filling
+}
+
+// noteRegions starts the load of newly created regions.
+func (m *Mesh) noteRegions() {
+	for _, r := range m.c.Regions() {
+		acks := sessionAcks(r)
+		if acks != cache.NoAcks {
+			m.hasSessions.Store(true)
+		}
+		if acks == cache.LinkedAcks {
+			m.hasLinked.Store(true)
+		}
+	}
+	m.supervisor.unloaded.Store(true)
+	m.supervisor.wake()
+}
+
+// restartLoads closes all gates until the regions have been compared again.
+func (m *Mesh) restartLoads() {
+	s := &m.supervisor
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.since = time.Now()
+	s.filled.Store(nil)
+	for _, d := range s.loads {
+		d.gate.until.Store(0)
+		d.stage, d.since, d.incomplete = filling, s.since, ""
+		d.donor, d.donorLost, d.copied = nil, time.Time{}, time.Time{}
+	}
+	s.unloaded.Store(true)
+	s.wake()
+}
+
+// noteDonor records a peer with elements of a region, and reports whether they are still needed.
+func (m *Mesh) noteDonor(region string, p *peer) (needed bool) {
+	if r := m.held(region); r == nil || r.Digest() == nil {
+		return false
+	}
+	m.supervisor.mu.Lock()
+	defer m.supervisor.mu.Unlock()
+	d := m.loadOf(region)
+	if d.stage != filling || !d.copied.IsZero() {
+		return false
+	}
+	d.donor, d.donorLost = p, time.Time{}
+	return true
+}
+
+// advanceLoads reports whether a region is not loaded yet. It is called with supervisor.mu.
+func (m *Mesh) advanceLoads(now time.Time) (loading bool) {
+	if !m.c.Receive || !m.supervisor.unloaded.Swap(false) {
+		return false
+	}
+	for _, r := range m.c.Regions() {
+		if r.Digest() != nil && m.advanceLoad(r, now) != "" {
+			loading = true
+		}
+	}
+	if loading {
+		m.supervisor.unloaded.Store(true)
+	}
+	return loading
+}
+
+// advanceLoad returns why a region is not loaded, or "". It is called with supervisor.mu.
+func (m *Mesh) advanceLoad(r Region, now time.Time) string {
+	s, d := &m.supervisor, m.loadOf(r.Name())
+	if d.stage == filling {
+		why := m.lacks(r.Name(), d, now)
+		if why != "" {
+			return why
+		}
+		d.stage = filled
+		s.filled.Store(new(append(slices.Clip(s.filledRegions()), r)))
+		m.ask(now, now)
+		m.pokeSyncs()
+	}
+	if d.stage == filled {
+		name := m.unconfirmed(now)
+		if name != "" && !mutant.Off(mutant.LoadedNodeAsksPeers) {
+			return "catching up with " + name
+		}
+		d.stage = loaded
+		d.gate.until.Store(s.until)
+		s.wake() // the review wakes the callers that wait for the gate
+	}
 	return ""
 }
 
-func (f *bootstraps) isReady(region string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.ready[region]
-}
-
-// seen returns since when a region has been waiting.
-func (f *bootstraps) seen(region string, now time.Time) time.Time {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.since[region].IsZero() {
-		f.since[region] = now
-	}
-	return f.since[region]
-}
-
-// waiting starts the wait of newly created regions.
-func (m *Mesh) waiting() {
-	for _, r := range m.c.Regions() {
-		if r.Digest() != nil {
-			m.bootstraps.seen(r.Name(), time.Now())
-		}
-	}
-}
-
-func (m *Mesh) lacks(region string, since time.Time) string {
+// lacks returns what a region is waiting for, or "". Once it has been compared with one full
+// copy, other peers get only settleTime, so that a sick one does not hold it back. A member whose
+// port refuses connections has ended or does not listen yet, and has nothing to send.
+func (m *Mesh) lacks(region string, d *load, now time.Time) string {
 	if percent, donors, ok := m.bootstraps.percent(region); ok {
 		return fmt.Sprintf("filling %d %%, by %d peers", percent, donors)
 	}
-	linked := map[cache.NodeID]bool{}
+	donated := func(p *peer) bool { return p.donated(region) }
+	if d.copied.IsZero() && slices.ContainsFunc(m.allPeers(), donated) {
+		d.copied = now
+	}
 	for _, p := range m.linked() {
-		linked[p.id] = true
-		if p.owes(region, since) {
+		if p.owes(region, d, now) {
 			return "comparing with " + p.name()
 		}
 	}
-	waited := time.Since(since)
-	if waited >= readyPatience {
+	age := now.Sub(m.supervisor.since)
+	patient := age < readyPatience && (d.copied.IsZero() || now.Sub(d.copied) < settleTime)
+	if patient {
+		if name := m.expected(age); name != "" {
+			return "no link yet with " + name
+		}
+	}
+	switch {
+	case !d.copied.IsZero():
 		return ""
-	}
-	known := false
-	for _, p := range m.c.Directory.Peers() {
-		if p.ID == m.me() || p.Stale || linked[p.ID] || len(p.Addrs) == 0 && p.ID == 0 {
-			continue
-		}
-		if waited >= settleTime && len(p.Addrs) > 0 && m.absent(&trace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, "") {
-			continue // its process has ended or does not listen yet, so it has nothing to send
-		}
-		if known = true; p.Receive || p.ID == 0 {
-			return "no link yet with " + m.called(key(p))
-		}
-	}
-	if waited < settleTime && len(linked) == 0 && !known {
+	case d.donor != nil:
+		return m.awaitDonor(region, d, now)
+	case age < settleTime:
 		return "looking for peers"
 	}
 	return ""
 }
 
+// expected names a member that discovery knows and that may have regions, but has no link.
+func (m *Mesh) expected(age time.Duration) string {
+	for _, p := range m.c.Directory.Peers() {
+		switch {
+		case p.ID == m.me(), p.Stale, p.ID != 0 && !p.Receive, p.ID == 0 && len(p.Addrs) == 0, m.hasLink(p.ID):
+		case age >= settleTime && m.refusesDials(p):
+		default:
+			return m.called(key(p))
+		}
+	}
+	return ""
+}
+
+// refusesDials reports whether a member's process has ended, or does not listen yet.
+func (m *Mesh) refusesDials(p Peer) bool {
+	return len(p.Addrs) > 0 && m.absent(&trace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, "")
+}
+
+// awaitDonor returns why a region waits for a full copy that it has lost, or "" once it gives up.
+// A process that has ended gets the time for a restart, as it may have the region on disk.
+func (m *Mesh) awaitDonor(region string, d *load, now time.Time) string {
+	d.donorLost = cmp.Or(d.donorLost, now)
+	patience := m.c.LinkTimeout
+	if member, known := m.c.Directory.Peer(d.donor.id); known && !m.refusesDials(member) {
+		patience = readyPatience
+	}
+	why := "the copy from " + d.donor.name() + " broke off, and no other peer has a full one"
+	if now.Sub(d.donorLost) < patience {
+		return why
+	}
+	d.incomplete = why
+	m.c.Logger.Error("a region is incomplete, and serves what it has", "region", region, "because", why)
+	return ""
+}
+
+// donated reports whether a region has been compared with a full copy at the peer.
+func (p *peer) donated(region string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.hasCopyLocked(region) && p.rounds.regions[region] >= max(1, p.health.loaded[region])
+}
+
 // owes reports whether a peer that has a region is still to be compared with, and is making
 // progress.
-func (p *peer) owes(region string, since time.Time) bool {
+func (p *peer) owes(region string, d *load, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.active
 	if l == nil || !l.peerHello.Receive || p.shares[region] != replicates || p.rounds.regions[region] > 0 {
 		return false
 	}
-	heard := time.Unix(0, max(l.syncHeard.Load(), l.since.UnixNano(), since.UnixNano()))
-	return time.Since(heard) < readyPatience
-}
-
-// SyncProgress returns a number that grows while elements are compared or copied.
-func (m *Mesh) SyncProgress() uint64 {
-	return uint64(m.counters.syncBytesIn.Load() + m.counters.syncBytesOut.Load())
+	heard := l.syncHeard.Load()
+	if !d.copied.IsZero() {
+		return now.Sub(time.Unix(0, max(heard, d.copied.UnixNano()))) < settleTime
+	}
+	return now.Sub(time.Unix(0, max(heard, l.since.UnixNano(), d.since.UnixNano()))) < readyPatience
 }

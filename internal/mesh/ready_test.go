@@ -19,9 +19,7 @@ func TestReadyWhenFilled(t *testing.T) {
 		n := memnet.New()
 		j, all := donors(t, n, 2, 20_000)
 		for _, s := range all {
-			if why := s.Unready(s.state); why != "" {
-				t.Errorf("%d: %s", s.id, why)
-			}
+			until(t, time.Second, "a donor is ready", func() bool { return s.Unready(s.state) == "" })
 		}
 		j.run()
 		said := map[string]bool{}
@@ -66,7 +64,7 @@ func TestReadyWithoutPeers(t *testing.T) {
 		"a silent one":   {[]Peer{{ID: 7, Host: "h7", Service: "s", Endpoint: "E", Addrs: []string{addr}, Receive: true}}, readyPatience, "no link yet with h7/s.E@" + addr},
 		"an address":     {[]Peer{{Addrs: []string{addr}, Receive: true}}, readyPatience, "no link yet with " + addr},
 		"one long gone":  {[]Peer{{ID: 7, Stale: true, Receive: true}}, settleTime, "looking for peers"},
-		"one that sends": {[]Peer{{ID: 7}}, 0, ""},
+		"one that sends": {[]Peer{{ID: 7}}, settleTime, "looking for peers"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -93,10 +91,10 @@ func TestReadyWithoutPeers(t *testing.T) {
 	}
 }
 
-// A node waits equally long for a linked peer that does not answer, and not at all for a peer
-// without the region.
+// A node waits equally long for a linked peer that does not answer, and beside a peer
+// without the region only as long as if it were alone.
 func TestReadyBesideTheMute(t *testing.T) {
-	for mode, after := range map[string]time.Duration{"replicate": readyPatience, "invalidate": 0} {
+	for mode, after := range map[string]time.Duration{"replicate": readyPatience, "invalidate": settleTime} {
 		synctest.Test(t, func(t *testing.T) {
 			n := memnet.New()
 			s := newStation(t, n, 1, 1, func(c *Config) { c.LinkTimeout = time.Hour })

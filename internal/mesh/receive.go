@@ -88,6 +88,7 @@ func (l *link) read() error {
 			return l.readError(err)
 		}
 		l.m.counters.framesIn.Add(1)
+		l.framesIn.Add(1)
 		l.m.counters.bytesIn.Add(int64(headerSize + len(p)))
 		if err := l.handle(t, p); errors.As(err, &errAhead{}) {
 			l.goaway(goaway{Reason: "refused: " + err.Error()})
@@ -98,8 +99,13 @@ func (l *link) read() error {
 		} else if err != nil {
 			return err
 		}
-		if buf = p; l.in.fit() && cap(buf) > smallInput || cap(buf) > maxKept {
+		buf = p
+		calm := l.in.fit()
+		if calm && cap(buf) > smallInput || cap(buf) > maxKept {
 			buf = nil // so that one huge value does not keep its memory for the life of the link
+		}
+		if calm && len(l.fragments) == 0 {
+			l.fragments = nil
 		}
 	}
 }
@@ -126,8 +132,19 @@ type errGoodbye struct{ goaway }
 func (e errGoodbye) Error() string { return said + clean(e.Reason, maxReason) }
 
 func (l *link) handle(t frameType, p []byte) error {
+	if t == frameFragment {
+		return l.takeFragment(p)
+	}
 	s := &scan{s: string(p)}
 	switch t {
+	case framePriority:
+		return l.takePriority(s)
+	case framePriorityAck:
+		l.takePriorityAck(s)
+	case frameLoaded:
+		return l.takeLoaded(p)
+	case frameHealth:
+		return l.takeHealth(p)
 	case frameChanges:
 		return l.applyChanges(s)
 	case frameAck:
@@ -184,29 +201,34 @@ func (l *link) handle(t frameType, p []byte) error {
 	case frameRelease:
 		return l.takeRelease(s)
 	case frameGoaway:
-		var g goaway
-		if err := decodeJSON(t, p, &g); err != nil {
-			return err
-		}
-		if g.Leaving {
-			l.m.frontier.Died(l.peer.id)
-			l.peer.mu.Lock()
-			l.peer.left = true
-			l.peer.mu.Unlock()
-		}
-		missed := g.Leaving && g.Unread
-		if missed && !mutant.Off(mutant.UnsentChangesEmptyInvalidated) {
-			l.m.c.Logger.Info("a peer shut down with unsent changes; emptying invalidated regions",
-				"peer", l.name(), "dropped", l.m.dropStale())
-		}
-		if g.saysDead() {
-			l.m.rejoin(l.peer.name())
-		}
-		return errGoodbye{g}
+		return l.takeGoaway(p)
 	default:
 		return fmt.Errorf("%w: a second %s", ErrProtocol, t)
 	}
 	return s.err(t)
+}
+
+// takeGoaway returns the error that ends the link.
+func (l *link) takeGoaway(p []byte) error {
+	var g goaway
+	if err := decodeJSON(frameGoaway, p, &g); err != nil {
+		return err
+	}
+	if g.Leaving {
+		l.m.frontier.Died(l.peer.id)
+		l.peer.mu.Lock()
+		l.peer.left = true
+		l.peer.mu.Unlock()
+	}
+	missed := g.Leaving && g.Unread
+	if missed && !mutant.Off(mutant.UnsentChangesEmptyInvalidated) {
+		l.m.c.Logger.Info("a peer shut down with unsent changes; emptying invalidated regions",
+			"peer", l.name(), "dropped", l.m.dropStale())
+	}
+	if g.saysDead() {
+		l.m.rejoin(l.peer.name())
+	}
+	return errGoodbye{g}
 }
 
 // takeAck records how far the peer has applied this node's log.
@@ -232,7 +254,7 @@ func (l *link) heartbeat(s *scan) error {
 		return nil
 	}
 	if trip := now.UnixNano() - echoed - held; trip >= 0 {
-		l.peer.canary.note(time.Duration(trip), false)
+		l.peer.noteTrip(time.Duration(trip), false)
 		l.peer.skew.Store(theirs + trip/2 - now.UnixNano())
 	}
 	// Without half of the trip: theirs was already past when it arrived, so the peer's clock

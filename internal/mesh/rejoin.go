@@ -122,6 +122,7 @@ func (m *Mesh) become() {
 		p.waitGone(m.work)
 	}
 
+	m.restartLoads() // before Rejoined drops elements
 	was := m.absence()
 	dropped := m.dropStale() // removals by the members that refuse this node were missed
 	next := m.c.NewID()
@@ -135,6 +136,7 @@ func (m *Mesh) become() {
 	clear(m.answers)
 	m.between, m.joined = false, time.Now()
 	m.mu.Unlock()
+	m.restartLoads() // again, now that the old peers and their comparisons are gone
 	m.leases.restart(m.Age())
 	m.c.Logger.Info("rejoined", "id", next, "dropped", dropped)
 	m.rowChanged()
@@ -187,11 +189,6 @@ func (f *bootstraps) restart() {
 	defer f.mu.Unlock()
 	clear(f.active)
 	clear(f.filled)
-	clear(f.ready)
-	now := time.Now()
-	for region := range f.since {
-		f.since[region] = now
-	}
 }
 
 // restart puts the leases in the state after a process start: during the first lease length

@@ -72,6 +72,7 @@ func TestResumeAfterSwap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
+		until(t, time.Minute, "loaded, so that no sync follows", func() bool { return a.Unready(a.state)+b.Unready(b.state) == "" })
 		n.SetDelay(at(1), at(2), 3*time.Millisecond)
 		total := 0
 		for range 20 {
@@ -172,7 +173,7 @@ func TestGap(t *testing.T) {
 }
 
 // Changes that fell off the log before a peer read them do not count as applied there,
-// whatever the peer acknowledges afterwards.
+// whatever the peer acknowledges afterwards, until a sync has followed.
 func TestGapIsNoAcknowledgement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -189,6 +190,13 @@ func TestGapIsNoAcknowledgement(t *testing.T) {
 		n.HealAll()
 		settled(t, 5*time.Second, a, b)
 		until(t, time.Second, "told of the gap", func() bool { return a.peer(2).acked.Load() == a.Logged() })
+		if err := a.WaitAcks(t.Context(), "State", lost, 1); err != nil {
+			t.Errorf("one that a sync has brought: %v", err)
+		}
+		p := a.peer(2)
+		p.mu.Lock()
+		p.healed = 0 // as before that sync
+		p.mu.Unlock()
 		ctx, cancel := context.WithTimeout(t.Context(), 250*time.Millisecond)
 		defer cancel()
 		if err := a.WaitAcks(ctx, "State", lost, 1); !errors.Is(err, cache.ErrNotReplicated) {

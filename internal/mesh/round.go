@@ -5,8 +5,6 @@ package mesh
 import (
 	"encoding/binary"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"lateral/internal/converge"
@@ -29,10 +27,7 @@ func (m *Mesh) syncSurvivors(lost *link) {
 
 // Compare requests a sync with every peer, now or as soon as it is linked again.
 func (m *Mesh) Compare() {
-	m.mu.Lock()
-	all := slices.Collect(maps.Values(m.peers))
-	m.mu.Unlock()
-	for _, p := range all {
+	for _, p := range m.allPeers() {
 		if l := p.link(); l != nil {
 			l.syncShared()
 			continue
@@ -186,6 +181,7 @@ func (s *syncer) handleRound(t frameType, sc *scan) error {
 		p.announceLocked()
 		p.mu.Unlock()
 		s.their, s.theirs, s.deferred = nil, nil, false
+		s.l.compared()
 		return s.send(frameEnded, binary.AppendUvarint(nil, n))
 	case frameEnded:
 		if err := sc.err(t); err != nil {
@@ -196,7 +192,15 @@ func (s *syncer) handleRound(t frameType, sc *scan) error {
 			s.l.m.bootstraps.compared(o.all)
 			s.l.m.frontier.Synced(s.l.peer.id, o.front)
 			s.l.peer.complete(n, o.lost, o.all)
+			s.l.compared()
 		}
 	}
 	return nil
+}
+
+// compared is called when a round of either side is complete.
+func (l *link) compared() {
+	l.proven.Store(true)
+	l.m.ackers.wake()
+	l.m.supervisor.wake()
 }

@@ -53,8 +53,9 @@ func New(c Config) *Mesh {
 	m.often = rate.NewLimiter(1, 5)
 	m.samples.due.Store(true)
 	m.touches.poke = make(chan struct{}, 1)
-	m.bootstraps.active, m.bootstraps.filled, m.bootstraps.ready = map[string]*regionBootstrap{}, map[string]bool{}, map[string]bool{}
-	m.bootstraps.since = map[string]time.Time{}
+	m.bootstraps.active, m.bootstraps.filled = map[string]*regionBootstrap{}, map[string]bool{}
+	m.supervisor.poke, m.supervisor.loads, m.supervisor.since = make(chan struct{}, 1), map[string]*load{}, time.Now()
+	m.relayPoke = make(chan struct{}, 1)
 	m.gets.waiting = map[uint64]chan<- got{}
 	m.leases.members, m.leases.holds, m.leases.begin = map[cache.NodeID]*leaseMember{}, map[uint64]*keyLock{}, make(chan struct{})
 	return m
@@ -68,7 +69,10 @@ func (m *Mesh) Run(ctx context.Context) error {
 	defer stop()
 	g, work := errgroup.WithContext(work)
 	m.group, m.work = g, work
-	m.waiting()
+	m.restartLoads()
+	m.noteRegions()
+	g.Go(func() error { return m.supervise(work) })
+	g.Go(func() error { return m.relay(work) })
 	g.Go(func() error { return m.c.Log.Run(work) })
 	g.Go(func() error { return m.trim(work) })
 	g.Go(func() error { return m.pursueAll(work) })

@@ -23,11 +23,14 @@ func (m *Mesh) up(l *link) {
 	m.row.linked(l.seen())
 	l.rowDue.Store(true) // the first row on a link is sent at once
 	l.holdDue.Store(true)
+	l.healthDue.Store(true)
 	l.ask()
 	m.refreshLeaseMembers()
 	m.dropDeadMembers()
 	l.wake()
 	m.rowChanged()
+	m.supervisor.wake()
+	m.pokeRelay()
 }
 
 // down announces the end of a link.
@@ -67,7 +70,7 @@ func (m *Mesh) awaitSwap(l *link) {
 // meanwhile, because the directory must be notified, and the reason stored, before the next
 // link is up.
 func (m *Mesh) release(l *link) bool {
-	p := l.peer
+	p, broke := l.peer, l.broke()
 	p.adopting <- struct{}{}
 	defer func() { <-p.adopting }()
 	p.mu.Lock()
@@ -75,10 +78,12 @@ func (m *Mesh) release(l *link) bool {
 	if current {
 		p.m.plain.Add(-l.plain())
 		p.active, p.lostAt = nil, time.Now()
+		p.noteEndLocked(l, broke)
 		p.announceLocked()
 	}
 	p.mu.Unlock()
 	m.ackers.wake()
+	m.supervisor.wake()
 	if current {
 		m.row.unlinked(p.id)
 		m.mu.Lock()

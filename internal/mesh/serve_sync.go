@@ -24,6 +24,9 @@ func (l *link) serveSync(ctx context.Context) {
 	// Repeat what the previous link left incomplete. With a peer that was never met, a round
 	// must begin after its replay or gap, so these request it.
 	l.peer.rounds.again(!l.peer.met.Load() && l.peerHello.Version >= frontVersion && l.m.c.Receive && l.peerHello.Receive)
+	if l.peer.flappingLocked() {
+		l.peer.rounds.ask() // to prove the link
+	}
 	l.peer.mu.Unlock()
 	defer l.m.pokeSyncs()
 	defer l.m.bootstraps.lost(l)

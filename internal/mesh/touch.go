@@ -119,11 +119,7 @@ func (m *Mesh) sendTouches(region string, list []touched) {
 // offer queues a frame that may be lost, unless many are queued already.
 func (l *link) offer(f []byte) bool {
 	l.mu.Lock()
-	few := len(l.queue) < maxTouchWait
-	if few {
-		l.queue = append(l.queue, f)
-		l.queued += len(f)
-	}
+	few := len(l.queue.frames) < maxTouchWait && l.queue.push(f)
 	l.mu.Unlock()
 	if few {
 		l.wake()

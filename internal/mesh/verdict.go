@@ -23,7 +23,7 @@ import (
 func Verdict(nodes ...cache.Status) cache.MeshStatus {
 	v := &verdict{members: map[string]cache.Member{}, rows: map[string]cache.Row{}, groups: map[string][]string{},
 		links: map[pair]cache.LinkStatus{}, processes: map[string]bool{}, judged: map[pair]bool{},
-		siblings: map[string][]cache.Sibling{}, asked: map[string]bool{}}
+		siblings: map[string][]cache.Sibling{}, asked: map[string]bool{}, troubles: map[pair]string{}}
 	for _, static := range []bool{false, true} { // endpoints without a group join the group of their members
 		for _, n := range nodes {
 			for _, e := range n.Endpoints {
@@ -36,7 +36,19 @@ func Verdict(nodes ...cache.Status) cache.MeshStatus {
 	v.expectSiblings()
 	v.st.Faults = faults(nodes)
 	v.st.Notes = append(v.st.Notes, Remarks(nodes...)...)
+	v.st.Notes = append(v.st.Notes, incompleteRegions(nodes)...)
 	return v.judge()
+}
+
+func incompleteRegions(nodes []cache.Status) (notes []string) {
+	for _, n := range nodes {
+		for i := range n.Regions {
+			if r := &n.Regions[i]; r.Incomplete != "" {
+				notes = append(notes, fmt.Sprintf("region %s in %s is incomplete: %s", r.Region, n.Service, r.Incomplete))
+			}
+		}
+	}
+	return notes
 }
 
 // A pair of endpoint ids, the smaller first.
@@ -55,6 +67,7 @@ type verdict struct {
 	rows      map[string]cache.Row       // the latest row of each member
 	ups       map[string]map[string]bool // member → ids in its row's up
 	links     map[pair]cache.LinkStatus
+	troubles  map[pair]string // of links, as either end reports
 	processes map[string]bool
 	judged    map[pair]bool
 	siblings  map[string][]cache.Sibling // of linked members
@@ -145,6 +158,7 @@ func (v *verdict) take(e cache.EndpointStatus) {
 		}
 		v.siblings[l.PeerID] = l.Siblings
 		p := pairOf(e.ID, l.PeerID)
+		v.troubles[p] = cmp.Or(v.troubles[p], l.Trouble)
 		if _, ok := v.links[p]; !ok || l.Direction == "out" {
 			v.links[p] = l
 		}
@@ -232,6 +246,10 @@ func (v *verdict) judgePair(a, b cache.Member) {
 	rb, bKnown := v.rows[b.ID]
 	aSays := aKnown && v.ups[a.ID][b.ID]
 	bSays := bKnown && v.ups[b.ID][a.ID]
+	if trouble := v.troubles[pairOf(a.ID, b.ID)]; trouble != "" {
+		v.st.Missing = append(v.st.Missing, cache.MissingLink{From: memberParty(a), To: memberParty(b), Reason: trouble})
+		return
+	}
 	if (aSays || !aKnown) && (bSays || !bKnown) && (aSays || bSays) {
 		v.st.Present++
 		l, ok := v.links[pairOf(a.ID, b.ID)]

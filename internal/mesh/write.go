@@ -14,64 +14,131 @@ import (
 	"lateral/internal/netconn"
 )
 
-// write is the loop that sends. It takes small frames first, then changes, then one frame of a
-// sync, so that neither a sync nor a burst of changes delays the others.
+// A writer is the state of a link's write loop.
+type writer struct {
+	l    *link
+	beat *time.Timer
+
+	cur      *changelog.Cursor // nil until the peer's resume has arrived
+	names    int               // of regions that the peer has been sent
+	priority priorityLane
+
+	urgent, head, tail []byte      // reused buffers
+	batch              net.Buffers // what the ordered lane has still to write of its current batch
+	first, end         uint64      // the changes in that batch
+	batchSpace         [4][]byte
+	space              [5][]byte
+}
+
+// write is the loop that sends. Each pass writes the urgent frames and then a batch of the
+// ordered lane, or one fragment of it. A batch has the next changes and one frame of a sync, so
+// that neither delays the other.
 func (l *link) write(ctx context.Context) error {
-	beat := time.AfterFunc(l.m.c.Heartbeat, func() { l.beatDue.Store(true); l.wake() })
-	defer beat.Stop()
+	w := &writer{l: l, priority: priorityLane{l: l}}
+	w.beat = time.AfterFunc(l.m.c.Heartbeat, func() { l.beatDue.Store(true); l.wake() })
+	defer w.beat.Stop()
 	l.beaten = time.Now()
+	limitUnsent(rawConn(l.conn))
 	_, out := netconn.Raw(l.conn)
-	var (
-		cur   *changelog.Cursor
-		names int
-		buf   = make([]byte, 0, 512)
-		space [5][]byte
-		lease []byte
-		front []byte
-	)
+	// The first frames go alone, so that they arrive even where full packets do not.
+	pieces := net.Buffers{l.small(nil, w.beat)}
 	for {
-		if cap(buf) > maxKept {
-			buf = nil
-		}
-		buf = l.small(buf[:0], beat)
-		if cur == nil {
-			cur, buf = l.position(buf)
-		}
-		var records []byte
-		if cur != nil {
-			var err error
-			if records, cur, buf, err = l.changes(cur, &names, buf); err != nil {
-				return err
-			}
-		}
-		frame := l.takeBulk()
-		lease = l.grant(lease[:0], cur) // after the changes that it confirms
-		front = front[:0]
-		if len(buf)+len(lease)+len(frame) > 0 && time.Since(l.beaten) >= l.m.c.Heartbeat/2 {
-			front = l.beat(front, beat) // sent together with other frames
-		}
-		front = l.front(front, next(cur))
-		if len(buf)+len(lease)+len(frame)+len(front) == 0 { // records come with a header in buf
-			if l.farewellSent() {
-				return l.hangUp()
-			}
-			l.bypass.open(out)
-			l.idle(ctx, cur)
-			if l.bypass.close(); ctx.Err() != nil {
-				return ctx.Err()
-			}
-			if _, err := out.WriteBuffers(nil); err != nil { // the rest of a frame of the bypass
-				return cause(err)
-			}
-			continue
-		}
-		pieces := append(net.Buffers(space[:0]), buf, records, lease, frame, front)
-		n, err := out.WriteBuffers(pieces)
+		n, err := out.WriteBuffers(pieces) // without pieces: the rest of a frame of the bypass
 		l.m.counters.bytesOut.Add(n)
 		if err != nil {
 			return cause(err)
 		}
+		pieces, err = w.next()
+		if err != nil {
+			return err
+		}
+		if len(pieces) > 0 {
+			continue
+		}
+		if l.farewellSent() {
+			return l.hangUp()
+		}
+		l.bypass.open(out)
+		l.idle(ctx, w.cur)
+		l.bypass.close()
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
 	}
+}
+
+// next returns what to write in one call; nothing if the link is idle.
+func (w *writer) next() (net.Buffers, error) {
+	l := w.l
+	clear(w.space[:])
+	w.urgent = l.small(reuse(w.urgent), w.beat)
+	fragmented := len(w.batch) > 0
+	if !fragmented {
+		if err := w.nextBatch(); err != nil {
+			return nil, err
+		}
+		fragmented = l.peerHello.Version >= laneVersion && sizeOf(w.batch) > fragmentSize
+	}
+	if w.readsAhead(fragmented) {
+		w.urgent = w.priority.appendFrames(w.urgent)
+	}
+	size := sizeOf(w.batch)
+	if len(w.urgent)+size == 0 {
+		w.batch = nil
+		return nil, nil
+	}
+	if fragmented {
+		size = min(size, fragmentSize)
+		w.urgent = appendHeader(w.urgent, frameFragment, size)
+		l.fragmentsOut.Add(1)
+	}
+	var pieces net.Buffers
+	pieces, w.batch = cutFront(append(w.space[:0], w.urgent), w.batch, size)
+	return pieces, nil
+}
+
+// readsAhead reports whether the priority lane is in use: beside fragments, and for what a gap
+// has taken from the ordered lane.
+func (w *writer) readsAhead(fragmented bool) bool {
+	if w.cur == nil || w.l.peerHello.Version < laneVersion || !w.l.m.hasSessions.Load() {
+		return false
+	}
+	return fragmented || w.priority.next < w.first
+}
+
+// nextBatch collects what the ordered lane has to send.
+func (w *writer) nextBatch() error {
+	l := w.l
+	w.priority.passed(w.first, w.end)
+	w.head = l.takeOrdered(reuse(w.head))
+	records, err := w.changes()
+	if err != nil {
+		return err
+	}
+	frame := l.takeBulk()
+	w.tail = l.grant(w.tail[:0], w.cur) // after the changes that it confirms
+	busy := len(w.urgent)+len(w.head)+len(frame)+len(w.tail) > 0
+	if busy && time.Since(l.beaten) >= l.m.c.Heartbeat/2 {
+		w.urgent = l.beat(w.urgent, w.beat) // sent together with other frames
+	}
+	w.tail = l.front(w.tail, next(w.cur))
+	w.batch = append(w.batchSpace[:0], w.head, records, frame, w.tail)
+	return nil
+}
+
+// reuse empties a buffer, and drops it if one large frame has made it grow.
+func reuse(buf []byte) []byte {
+	if cap(buf) > maxKept {
+		return nil
+	}
+	return buf[:0]
+}
+
+// takeOrdered appends the queued frames of the ordered lane.
+func (l *link) takeOrdered(buf []byte) []byte {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.ordered.drain(buf)
 }
 
 // A bypass lets other goroutines write to the socket while the write loop is idle, which
@@ -95,9 +162,9 @@ func (l *link) tryFrame(f []byte) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	l.mu.Lock()
-	first := len(l.queue) == 0
+	first := len(l.queue.frames) == 0
 	l.mu.Unlock()
-	if b.out == nil || !first {
+	if b.out == nil || !first || isOrdered(f) {
 		return false
 	}
 	if l.m.counters.bytesOut.Add(int64(len(f))); !b.out.TryWrite(f) {
@@ -120,14 +187,10 @@ func (l *link) appendAck(buf []byte) []byte {
 	return binary.BigEndian.AppendUint64(appendHeader(buf, frameAck, 8), l.peer.received.Load())
 }
 
-// small collects frames from the queue and the flags.
+// small collects the frames of the urgent lane from the queue and the flags.
 func (l *link) small(buf []byte, beat *time.Timer) []byte {
 	l.mu.Lock()
-	for i, f := range l.queue {
-		buf = append(buf, f...)
-		l.queue[i] = nil
-	}
-	l.queue, l.queued = l.queue[:0], 0
+	buf = l.queue.drain(buf)
 	if l.farewell != "" && l.farewell != sent {
 		buf = appendFrame(buf, frameGoaway, []byte(l.farewell))
 		l.farewell = sent
@@ -135,6 +198,9 @@ func (l *link) small(buf []byte, beat *time.Timer) []byte {
 	l.mu.Unlock()
 	if l.moreDue.Swap(false) {
 		buf = l.shares(buf)
+	}
+	if l.healthDue.Swap(false) {
+		buf = l.appendHealth(buf)
 	}
 	if l.rowDue.Swap(false) {
 		buf = l.rows(buf)
@@ -147,6 +213,9 @@ func (l *link) small(buf []byte, beat *time.Timer) []byte {
 	}
 	if l.ackDue.Swap(false) {
 		buf = l.appendAck(buf)
+	}
+	if l.priorityAckDue.Swap(false) {
+		buf = binary.BigEndian.AppendUint64(appendHeader(buf, framePriorityAck, 8), l.priorityApplied.Load())
 	}
 	if l.beatDue.Swap(false) {
 		buf = l.beat(buf, beat)

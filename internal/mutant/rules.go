@@ -68,6 +68,18 @@ const (
 	ReceiverSkipsDuplicates Rule = "ReceiverSkipsDuplicates"
 	// A put waits for the acknowledgements that it asks for.
 	PutWaitsForAcks Rule = "PutWaitsForAcks"
+	// A change that travels ahead of the log is applied before it is acknowledged.
+	PriorityChangesAreApplied Rule = "PriorityChangesAreApplied"
+	// A call of the library or the HTTP API waits until its region is loaded.
+	CallsWaitForLoad Rule = "CallsWaitForLoad"
+	// A loaded region answers only when the peers have confirmed that their writes wait for it.
+	LoadedNodeAsksPeers Rule = "LoadedNodeAsksPeers"
+	// A node that writes go on without holds its clients back.
+	ExcludedNodeHoldsClients Rule = "ExcludedNodeHoldsClients"
+	// A node that has stood still answers only when its peers have confirmed that it has caught up.
+	PausedNodeAsksPeers Rule = "PausedNodeAsksPeers"
+	// A member passes changes on between two that cannot talk.
+	ThirdMemberRelays Rule = "ThirdMemberRelays"
 	// An acknowledgement does not cover the changes that were lost in a gap.
 	AckExcludesGap Rule = "AckExcludesGap"
 	// An acknowledgement covers only the changes that the peer has applied.

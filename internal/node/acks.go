@@ -6,12 +6,13 @@ import (
 	"context"
 
 	"lateral/cache"
+	"lateral/internal/mesh"
 )
 
 // await waits for the acknowledgements that a write of the application is to
 // have. Peers hold what was written only where values are replicated, so elsewhere
-// there is nothing to wait for.
-func (b *Region) await(ctx context.Context, op cache.Op, want cache.Acks) error {
+// there is nothing to wait for. began is that of mesh.Write.
+func (b *Region) await(ctx context.Context, op cache.Op, want cache.Acks, began int64) error {
 	if b.strict != nil && removes(op) && want != cache.NoAcks {
 		return b.strict.settle(ctx)
 	}
@@ -26,12 +27,11 @@ func (b *Region) await(ctx context.Context, op cache.Op, want cache.Acks) error 
 	if want == cache.NoAcks || b.digest == nil || !writes(op) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, b.ackTimeout)
-	defer cancel()
 	for _, e := range b.endpoints {
 		// The change is in the log by now, perhaps with others behind it:
 		// waiting for these too costs next to nothing, as acks are cumulative.
-		if err := e.mesh.WaitAcks(ctx, b.Name(), e.mesh.Logged(), want); err != nil {
+		w := mesh.Write{Region: b.Name(), Change: e.mesh.Logged(), Want: want, Began: began, Timeout: b.ackTimeout}
+		if err := e.mesh.WaitWrite(ctx, w); err != nil {
 			return err
 		}
 	}
@@ -46,11 +46,15 @@ func (b *Region) Awaits() bool {
 
 // Await waits until what was written on this node before is acknowledged as the
 // region's settings say.
-func (b *Region) Await(ctx context.Context) error {
+func (b *Region) Await(ctx context.Context) error { return b.AwaitSince(ctx, 0) }
+
+// AwaitSince is Await for a caller whose writes were made at or after a time (ms of Node.Now). It
+// does not wait for large values that were written before.
+func (b *Region) AwaitSince(ctx context.Context, began int64) error {
 	if b.strict != nil {
 		return b.strict.settle(ctx)
 	}
-	return b.await(ctx, cache.Put, cache.RegionAcks)
+	return b.await(ctx, cache.Put, cache.RegionAcks, began)
 }
 
 // Acked waits until what was written on this node before is acknowledged by want peers

@@ -35,6 +35,7 @@ func TestAcks(t *testing.T) {
 		ctx := context.Background()
 		c.start("1/groupware")
 		s := c.sessions("1/groupware")
+		c.ready()
 		began := time.Now()
 		if err := s.Put(ctx, "alone", "x"); !errors.Is(err, cache.ErrNotReplicated) || time.Since(began) != 0 {
 			t.Fatalf("a put with nobody to hold it: %v after %v", err, time.Since(began))
@@ -79,7 +80,7 @@ func TestAcks(t *testing.T) {
 			t.Fatalf("a peer that cannot be reached: %v after %v", err, time.Since(began))
 		}
 		began = time.Now()
-		if err := s.PutAcks(ctx, "cut", "v", cache.LinkedAcks); !errors.Is(err, cache.ErrNotReplicated) || time.Since(began) != 250*time.Millisecond {
+		if err := s.PutAcks(ctx, "cut", "v", cache.LinkedAcks); err != nil || time.Since(began) != 250*time.Millisecond {
 			t.Fatalf("a peer that is linked and silent: %v after %v", err, time.Since(began))
 		}
 		if err := s.PutAcks(ctx, "last", "words", 1); err != nil {

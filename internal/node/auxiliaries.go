@@ -43,9 +43,9 @@ func (unconnected) Fetch(context.Context, string, string) (cache.Element, bool, 
 type newest struct{ *mesh.Mesh }
 
 // Fetch returns the newest version that any linked peer has, unless that is a
-// removal. A peer that does not answer in time is left out.
+// removal. A peer that is sick, or does not answer in time, is left out.
 func (n newest) Fetch(ctx context.Context, region, key string) (cache.Element, bool, error) {
-	e, known, _ := n.Newest(ctx, region, key)
+	e, known := n.NewestOfHealthy(ctx, region, key)
 	return e, known && e.State == cache.Live, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,6 +28,7 @@ type cluster struct {
 	nodes map[string]*lateral.Node
 	procs map[string]*memnet.Edge
 	cut   map[string]func() // of own: the end of its context
+	logs  logs
 	edit  func(service, text string) string
 	now   func(name string) func() time.Time // of own; nil: the right time
 }
@@ -76,6 +78,33 @@ type logTo struct {
 	name string
 }
 
+// logs has the lines of the nodes that a cluster has started.
+type logs struct {
+	mu    sync.Mutex
+	lines map[string]string // by node
+}
+
+type keptLog struct {
+	logTo
+	*logs
+}
+
+func (l keptLog) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	if l.lines == nil {
+		l.lines = map[string]string{}
+	}
+	l.lines[l.name] += string(p)
+	l.mu.Unlock()
+	return l.logTo.Write(p)
+}
+
+func (c *cluster) logged(name, text string) bool {
+	c.logs.mu.Lock()
+	defer c.logs.mu.Unlock()
+	return strings.Contains(c.logs.lines[name], text)
+}
+
 func (l logTo) Write(p []byte) (int, error) {
 	if !strings.Contains(string(p), "ccf:") {
 		l.t.Logf("%s %s", l.name, p)
@@ -94,6 +123,18 @@ func (c *cluster) wait(nodes int) {
 		}
 	}
 	c.t.Logf("complete after %v", time.Since(began))
+}
+
+// ready waits until all nodes are ready.
+func (c *cluster) ready() {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for name, n := range c.nodes {
+		if err := n.WaitReady(ctx); err != nil {
+			c.t.Fatalf("%s: %v", name, err)
+		}
+	}
 }
 
 func (c *cluster) put(name, region, key, value string) {

@@ -22,9 +22,20 @@ func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return b.Do(ctx, &c)
 }
 
-// Do carries out a command. A Get or a Touch that memory cannot answer asks the
-// region's auxiliaries; a write waits for the acknowledgements that it is to have.
-func (b *Region) Do(ctx context.Context, c *cache.Command) (rep cache.Reply, err error) {
+// Do carries out a command, once the region is loaded. A Get or a Touch that memory cannot answer
+// asks the region's auxiliaries; a write waits for the acknowledgements that it is to have.
+func (b *Region) Do(ctx context.Context, c *cache.Command) (cache.Reply, error) {
+	if c.Origin == cache.Application && !b.LoadedNow() && !b.n.closed.Load() {
+		if err := b.AwaitLoaded(ctx); err != nil {
+			return cache.Reply{}, err
+		}
+	}
+	return b.DoLoaded(ctx, c)
+}
+
+// DoLoaded is Do for a caller that has asked Loaded itself, and must not wait in the middle of a
+// transaction.
+func (b *Region) DoLoaded(ctx context.Context, c *cache.Command) (rep cache.Reply, err error) {
 	if b.n.closed.Load() {
 		return rep, cache.ErrClosed
 	}
@@ -56,7 +67,7 @@ func (b *Region) Do(ctx context.Context, c *cache.Command) (rep cache.Reply, err
 		b.outage.bypassed.Add(1)
 	}
 	if err == nil && c.Origin == cache.Application {
-		err = b.await(ctx, c.Op, c.Acks)
+		err = b.await(ctx, c.Op, c.Acks, now)
 	}
 	if !reads || rep.Found || err != nil || c.Origin == cache.LocalOnly {
 		return rep, err
@@ -71,7 +82,7 @@ func (b *Region) Do(ctx context.Context, c *cache.Command) (rep cache.Reply, err
 // PutText is Do for a put that waits for nothing. After false the caller has to use Do.
 func (b *Region) PutText(key, value string) bool {
 	const small = 4 << 10 // copying more in vain would cost more than this saves
-	return b.InPlace() && b.acks == cache.NoAcks && b.Direct() && b.Writable() && value != "" && len(key)+len(value) <= small &&
+	return b.InPlace() && b.acks == cache.NoAcks && b.Direct() && b.Writable() && b.LoadedNow() && value != "" && len(key)+len(value) <= small &&
 		b.PutBytes(b.n.now(), key, value, nil, false)
 }
 

@@ -230,7 +230,9 @@ func TestLastIsDoubted(t *testing.T) {
 			}
 			c.stop("1") // 3 knows of it from 1 at most
 			c.own(2, onDisk(dir)...)
-			c.expect("2", "BothAll", "k", "v") // so far as it knows
+			if n := c.region("2", "BothAll").Elements; n != 2 {
+				t.Errorf("it has restored %d elements", n)
+			}
 			c.wait(2)
 			c.until(time.Minute, "they are equal", func() bool { return c.get("2", "BothAll", "later") == "v" })
 			time.Sleep(2 * time.Minute)

@@ -3,7 +3,6 @@
 package node_test
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,8 +10,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"lateral/cache"
 )
 
 // With DiskUsagePattern=UPDATE what memory holds is on disk again soon after the file was deleted, without any
@@ -73,10 +70,9 @@ func TestSessionsOfTheLastAreOnDisk(t *testing.T) {
 					c.put("1", "BothAll", fmt.Sprint("k", i), "v")
 				}
 				c.stop("2")
-				err := c.nodes["1"].Close()
-				delete(c.nodes, "1")
-				if errors.Is(err, cache.ErrNotReplicated) == test.kept || test.kept && err != nil {
-					t.Errorf("the end of the last: %v", err)
+				c.stop("1")
+				if warned := c.logged("1", "the last node with the region"); warned == test.kept {
+					t.Errorf("the last one has warned: %v", warned)
 				}
 				c.own(1, lines...)
 				if n := c.region("1", "BothAll").Elements; n == 10 != test.kept {

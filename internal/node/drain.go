@@ -13,7 +13,7 @@ import (
 	"lateral/internal/mesh"
 )
 
-// A leftover is a region of sessions that fewer peers hold than Acks says.
+// A leftover is a replicated region that no peer has taken over.
 type leftover struct {
 	b        *Region
 	endpoint string
@@ -21,58 +21,74 @@ type leftover struct {
 	mesh.Share
 }
 
-// drain hands the sessions over before the node leaves: new writes are refused
-// by now, and what the node holds is compared with its peers until as many as Acks says
-// have it, for DrainTimeout at most. It returns what has not been handed over.
+// AwaitSuccessors is the first step of a stop, during which clients are still served: it waits
+// while a peer loads a region of which no other peer has a full copy.
+func (n *Node) AwaitSuccessors(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(n.life, cancel)()
+	var all sync.WaitGroup
+	for _, e := range n.endpoints {
+		all.Go(func() { e.mesh.AwaitSuccessors(ctx, e.shares(), e.c.DrainTimeout) })
+	}
+	all.Wait()
+}
+
+// drain hands the replicated regions over before the node leaves; new writes of sessions are
+// refused by now. It waits while a successor makes progress, and for DrainTimeout without any. It
+// returns what has not been handed over.
 func (n *Node) drain() []leftover {
 	out := make([][]leftover, len(n.endpoints))
 	var all sync.WaitGroup
 	for i, e := range n.endpoints {
-		if shares := e.sessions(); len(shares) > 0 {
-			all.Go(func() { out[i] = e.handOver(shares) })
-		}
+		all.Go(func() { out[i] = e.handOver() })
 	}
 	all.Wait()
 	left := slices.Concat(out...)
 	for _, l := range left {
-		l.b.leftover = true
+		l.b.leftover = l.b.session
 	}
 	return left
 }
 
-// lost returns an error of what has not been handed over and is not on disk either; the disks
-// have ended.
+// lost returns an error of what a successor has not taken over and is not on disk either; the
+// disks have ended. What ends with the last node is only logged.
 func (n *Node) lost(left []leftover) error {
 	var errs []error
 	for _, l := range left {
-		if l.b.kept.Load() {
-			n.log.Info("no peer took over the sessions: they are on disk for the next start", "endpoint", l.endpoint, "region", l.Region, "elements", l.elements)
-			continue
+		log := n.log.With("endpoint", l.endpoint, "region", l.Region, "elements", l.elements)
+		switch {
+		case l.b.kept.Load():
+			log.Info("no peer took over the region: it is on disk for the next start")
+		case l.Last && l.elements == 0:
+		case l.Last:
+			log.Warn("this is the last node with the region: its elements in memory end with it")
+		default:
+			log.Error("a region was not handed over", "held_by", l.Held, "lacking", l.Lacking, "unacknowledged", l.Changes)
+			errs = append(errs, fmt.Errorf("%w: region %s, with %d elements, is held in full by %d peers, and not by %s: %d changes of this node have not been acknowledged",
+				cache.ErrNotReplicated, l.Region, l.elements, l.Held, l.Lacking, l.Changes))
 		}
-		n.log.Error("sessions were not handed over", "endpoint", l.endpoint, "region", l.Region, "elements", l.elements,
-			"held_by", l.Held, "acks", l.Want.String(), "unacknowledged", l.Changes)
-		errs = append(errs, fmt.Errorf("%w: region %s, with %d elements, is held by %d peers where Acks=%s: %d changes of this node have not been acknowledged by as many",
-			cache.ErrNotReplicated, l.Region, l.elements, l.Held, l.Want, l.Changes))
 	}
 	return errors.Join(errs...)
 }
 
-// sessions are the endpoint's regions of sessions that are not empty.
-func (e *endpoint) sessions() (out []mesh.Share) {
+// shares are the endpoint's replicated regions that are not empty.
+func (e *endpoint) shares() (out []mesh.Share) {
+	if e.c.ListenOnly {
+		return nil
+	}
 	for _, b := range e.bound() {
-		if st := b.Status(); b.session && st.Elements+st.Tombstones > 0 {
+		if b.digest != nil && !b.digest.Root().IsZero() {
 			out = append(out, mesh.Share{Region: b.Name(), Want: b.acks})
 		}
 	}
 	return out
 }
 
-func (e *endpoint) handOver(shares []mesh.Share) (left []leftover) {
-	ctx, cancel := context.WithTimeout(e.n.life, e.c.DrainTimeout)
-	defer cancel()
-	for _, s := range e.mesh.Handover(ctx, shares) {
+func (e *endpoint) handOver() (left []leftover) {
+	for _, s := range e.mesh.Handover(e.n.life, e.shares(), e.c.DrainTimeout) {
 		if b, err := e.n.regions.get(s.Region); err == nil {
-			left = append(left, leftover{b, e.name, b.Status().Elements, s})
+			left = append(left, leftover{b, e.name, b.Len(), s})
 		}
 	}
 	return left

@@ -60,8 +60,7 @@ func TestDrain(t *testing.T) {
 	})
 }
 
-// What cannot be handed over is said: after DrainTimeout while there is hope, else at once;
-// and regions without Acks do not wait.
+// What cannot be handed over is an error after DrainTimeout. The last node only warns, at once.
 func TestDrainInVain(t *testing.T) {
 	inBubble(t, func(c *cluster) {
 		c.sessionNodes(2, sessionRegion, "DrainTimeout=3s")
@@ -85,13 +84,13 @@ func TestDrainInVain(t *testing.T) {
 		time.Sleep(time.Second)
 		c.stop("2")
 		began := time.Now()
-		if err := c.nodes["1"].Close(); !errors.Is(err, cache.ErrNotReplicated) || time.Since(began) > time.Second {
+		if err := c.nodes["1"].Close(); err != nil || time.Since(began) > time.Second || !c.logged("1", "the last node with the region") {
 			c.t.Errorf("the last one: %v after %v", err, time.Since(began))
 		}
 		delete(c.nodes, "1")
 	})
 	linked := attribute("Rep", "Acks=linked")
-	inBubble(t, func(c *cluster) { // with Acks=linked the last one leaves without a word
+	inBubble(t, func(c *cluster) { // with Acks=linked the last one goes on writing
 		c.sessionNodes(2, linked)
 		c.put("1", "Rep", "k", "v")
 		time.Sleep(time.Second)

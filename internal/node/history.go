@@ -57,7 +57,7 @@ func (n monitored) Endpoints() (out []history.Endpoint) {
 			continue
 		}
 		v := e.mesh.Vitals()
-		h := history.Endpoint{Name: e.name, Heartbeat: v.Heartbeat, Stable: v.Stable, Refused: v.Refused, ProtocolErrors: v.ProtocolErrors, BytesOut: v.BytesOut}
+		h := history.Endpoint{Name: e.name, Heartbeat: v.Heartbeat, Stable: v.Stable, Holding: v.Holding, Refused: v.Refused, ProtocolErrors: v.ProtocolErrors, BytesOut: v.BytesOut}
 		h.Apart, _ = e.apart()
 		for _, l := range v.Links {
 			h.Links = append(h.Links, history.Link(l))

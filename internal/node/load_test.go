@@ -57,6 +57,7 @@ func (c *cluster) load(name, region, key string, d *database, want string) {
 func TestOneLoader(t *testing.T) {
 	inBubble(t, func(c *cluster) {
 		c.own(1)
+		c.ready()
 		for _, region := range []string{"Inv", "Rep", "Loc"} {
 			d := &database{slow: time.Second}
 			began := time.Now()
@@ -247,6 +248,7 @@ func TestStaleFillAcrossNodes(t *testing.T) {
 			c.own(1)
 			c.own(2)
 			c.within(time.Second, 2)
+			c.ready()
 			const trip = 10 * time.Millisecond
 			c.net.SetDelay(hostAddr(2), hostAddr(1), trip)
 			d := &database{slow: time.Second}

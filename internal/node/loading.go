@@ -5,51 +5,113 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/mesh"
+	"lateral/internal/mutant"
 )
 
 // LoadTimeout bounds how long a command waits for its region to be loaded.
 const LoadTimeout = 4 * time.Second
 
-// loadPoll is how often a waiting command checks its region.
-const loadPoll = 2 * time.Millisecond
+// loadPoll is how often a waiting command checks for what no gate announces.
+const loadPoll = 10 * time.Millisecond
 
 // Loaded reports whether the region may answer clients at now, a recent result of Node.Now.
-// It is cheap enough for every command.
-func (b *Region) Loaded(now int64) bool { return b.loaded.Load() }
+// It is cheap enough for every command. After false, AwaitLoaded has the last word.
+func (b *Region) Loaded(now int64) bool { return now < b.loadedUntil() }
+
+// LoadedNow is Loaded for a caller without the time. It reads the clock only where that matters.
+func (b *Region) LoadedNow() bool {
+	if b.starting.Load() && b.whyStarting() == "" {
+		b.starting.Store(false)
+	}
+	until := b.loadedUntil()
+	return until == mesh.Always || b.n.now() < until
+}
+
+func (b *Region) loadedUntil() int64 {
+	if b.starting.Load() || b.exact != nil && b.exact.unready() != "" {
+		return 0
+	}
+	until := int64(mesh.Always)
+	for _, g := range b.gates {
+		until = min(until, g.Until())
+	}
+	return until
+}
 
 // AwaitLoaded returns nil once the region may answer clients. It fails with cache.ErrLoading
 // and the reason after LoadTimeout, or when ctx ends.
 func (b *Region) AwaitLoaded(ctx context.Context) error {
-	if b.Loaded(b.n.now()) {
+	if b.LoadedNow() || mutant.Off(mutant.CallsWaitForLoad) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, LoadTimeout)
-	defer cancel()
+	timeout := time.NewTimer(LoadTimeout)
+	defer timeout.Stop()
 	tick := time.NewTicker(loadPoll)
 	defer tick.Stop()
 	for {
-		why := b.n.unready(b)
-		if why == "" {
-			b.loaded.Store(true)
+		opened := b.gateOpened() // before the check, so that no opening is missed
+		if b.LoadedNow() {
 			return nil
 		}
 		select {
+		case <-opened:
 		case <-tick.C:
 		case <-b.n.done:
 			return cache.ErrClosed
+		case <-timeout.C:
+			return b.loadingError()
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %s: %s", cache.ErrLoading, b.Name(), why)
+			return fmt.Errorf("%w: %w", b.loadingError(), ctx.Err())
 		}
 	}
+}
+
+// whyStarting returns why a replicated region cannot give its first answer, as far as its gates do not say.
+func (b *Region) whyStarting() string {
+	for _, g := range b.gates {
+		if g.Until() == 0 {
+			return "it is being loaded"
+		}
+	}
+	// A node that is apart has nothing to wait for, but its empty memory is not the cluster's data.
+	linkedOnce := slices.ContainsFunc(b.endpoints, func(e *endpoint) bool { return e.linkings.Load() > 0 })
+	if !linkedOnce && time.Since(b.n.started) < nameless {
+		return strings.Join(b.n.separated(), "; ")
+	}
+	return ""
+}
+
+// gateOpened returns a channel that is closed when the first closed gate may have opened.
+func (b *Region) gateOpened() <-chan struct{} {
+	for i, g := range b.gates {
+		if g.Until() <= b.n.now() {
+			return b.endpoints[i].mesh.GateOpened()
+		}
+	}
+	return nil
+}
+
+func (b *Region) loadingError() error {
+	why := b.n.unready(b)
+	if why == "" && b.starting.Load() {
+		why = b.whyStarting()
+	}
+	if why == "" {
+		why = "it is catching up"
+	}
+	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, b.Name(), why)
 }
 
 // Loading reports whether a region would hold a command back now.
 func (n *Node) Loading() bool {
 	for _, b := range n.regions.all() {
-		if n.unready(b) != "" {
+		if !b.LoadedNow() {
 			return true
 		}
 	}
@@ -61,5 +123,5 @@ func (n *Node) Progress() (sum uint64) {
 	for _, e := range n.endpoints {
 		sum += e.mesh.SyncProgress()
 	}
-	return sum
+	return sum + n.exactProgress()
 }

@@ -54,6 +54,9 @@ func (n *Node) makeRegion(c ccf.Region) (*Region, error) {
 	if mode == region.Replicate {
 		b.digest = converge.New(xxh3.HashString("lateral digest " + b.endpoints[len(b.endpoints)-1].cluster()))
 		digest = b.digest
+		for _, e := range b.endpoints {
+			b.gates = append(b.gates, e.mesh.Gate(c.Name))
+		}
 	}
 	var err error
 	if b.strict, err = n.strictOf(&c, mode, b.endpoints); err != nil {

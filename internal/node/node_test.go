@@ -65,7 +65,7 @@ func (c *cluster) ownAt(n int, addr netip.Addr, more ...string) *lateral.Node {
 		now = c.now(name)
 	}
 	opened, err := lateral.Open(ctx, lateral.Config{Service: "s" + name, Host: "h" + name, CCF: cfg, Now: now,
-		Network: proc, Logger: slog.New(slog.NewTextHandler(logTo{c.t, name}, nil))})
+		Network: proc, Logger: slog.New(slog.NewTextHandler(keptLog{logTo{c.t, name}, &c.logs}, nil))})
 	if err != nil {
 		c.t.Fatal(err)
 	}

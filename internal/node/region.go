@@ -36,7 +36,9 @@ type Region struct {
 	flights flights
 	votes   votes
 	absence atomic.Pointer[absence] // the last, if it may matter still
-	loaded  atomic.Bool             // see Loaded
+
+	gates    []*mesh.Gate // one for each endpoint, if values are replicated
+	starting atomic.Bool  // see whyStarting
 
 	shrink   time.Duration // between two passes of the shrinker
 	next     atomic.Int64  // ms, of the next pass
@@ -83,6 +85,14 @@ func (b *Region) refuses(c *cache.Command) error {
 		return fmt.Errorf("%w: %s in region %s", cache.ErrStopping, c.Op, b.Name())
 	}
 	return nil
+}
+
+// SessionAcks is that of mesh.SessionRegion.
+func (b *Region) SessionAcks() cache.Acks {
+	if !b.session {
+		return cache.NoAcks
+	}
+	return b.acks
 }
 
 // Digest returns that of all elements, nil unless values are replicated.

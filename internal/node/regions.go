@@ -63,6 +63,7 @@ func (rs *regions) get(name string) (*Region, error) {
 	if err != nil {
 		return nil, err
 	}
+	b.starting.Store(b.digest != nil)
 	m := make(map[string]*Region, len(old)+1)
 	for k, v := range old {
 		m[k] = v

@@ -23,6 +23,7 @@ func TestClockGuard(t *testing.T) {
 		}
 		c.own(3)
 		c.within(time.Second, 3) // that much may be
+		c.ready()
 
 		off.Store(int64(20 * time.Second))
 		c.until(3*time.Second, "a jump is noticed", func() bool { return !c.nodes["1"].Mesh().Complete })

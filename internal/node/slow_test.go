@@ -5,6 +5,8 @@ package node_test
 import (
 	"testing"
 	"time"
+
+	"lateral/cache"
 )
 
 // A node that takes longer to answer than a probe waits is taken for a Java
@@ -17,9 +19,17 @@ func TestSlowNodeIsNoJavaNode(t *testing.T) {
 		}
 		c.own(1, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(2).String()+":57462")
 		c.own(2, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(1).String()+":57462")
+		store, err := c.nodes["1"].Store("Rep")
+		if err != nil {
+			t.Fatal(err)
+		}
+		early := store.Unencoded() // it does not wait for the region to be loaded
 		for range 20 {
-			c.put("1", "Rep", "k", "v")
-			c.remove("1", "Rep", "k")
+			for _, op := range []cache.Op{cache.Put, cache.Remove} {
+				if _, err := early.Do(t.Context(), cache.Command{Op: op, Key: "k", Value: cache.Value{Bytes: map[cache.Op]string{cache.Put: "v"}[op]}}); err != nil {
+					t.Fatal(err)
+				}
+			}
 			time.Sleep(100 * time.Millisecond)
 		}
 		c.within(20*time.Second, 2)

@@ -20,6 +20,9 @@ func (b *Region) Load(ctx context.Context, key string, from func(context.Context
 	if b.exact != nil {
 		return cache.Element{}, b.exact.unsupported("GetOrLoad")
 	}
+	if err := b.AwaitLoaded(ctx); err != nil {
+		return loadUncached(ctx, key, from, err)
+	}
 	k := b.flightKey(key, true)
 	t := k.t
 	e, _, err := b.flights.join(ctx, b.n.done, k, b.peek(key), func(ctx context.Context) (cache.Element, bool, error) {
@@ -46,6 +49,15 @@ func (b *Region) Load(ctx context.Context, key string, from func(context.Context
 	return e, err
 }
 
+// loadUncached asks the source in place of a region that was not loaded in time.
+func loadUncached(ctx context.Context, key string, from func(context.Context) (cache.Value, uint64, error), why error) (cache.Element, error) {
+	if ctx.Err() != nil || !errors.Is(why, cache.ErrLoading) {
+		return cache.Element{}, why
+	}
+	val, _, err := from(ctx)
+	return cache.Element{Key: key, Value: val}, err
+}
+
 // Change runs fn, which changes a key at its source and returns the key's version there
 // (0: none), and invalidates the key after it: here and at the peers, and whatever
 // becomes of ctx. Where fn fails, nothing has changed unless uncertain says so of its error, or it
@@ -59,6 +71,9 @@ func (b *Region) Change(ctx context.Context, key string, fn func(context.Context
 		return cache.ErrClosed
 	}
 	if err := b.refuses(&c); err != nil {
+		return err
+	}
+	if err := b.AwaitLoaded(ctx); err != nil {
 		return err
 	}
 	if b.strict != nil {
@@ -89,7 +104,7 @@ func (b *Region) Change(ctx context.Context, key string, fn func(context.Context
 // there is nothing to wait for.
 func (b *Region) invalidate(ctx context.Context, c *cache.Command) error {
 	if b.strict == nil || b.n.closed.Load() {
-		_, err := b.Do(ctx, c)
+		_, err := b.DoLoaded(ctx, c)
 		return err
 	}
 	_, err := b.Apply(b.n.now(), *c)

@@ -40,6 +40,9 @@ func (n *Node) Status() cache.Status {
 		}
 		r.Unready = n.unready(b)
 		r.Ready = r.Unready == ""
+		for _, e := range b.endpoints {
+			r.Incomplete = cmp.Or(r.Incomplete, e.mesh.Incomplete(b.Name()))
+		}
 		r.Unwritable = b.unwritable()
 		st.Regions = append(st.Regions, r)
 	}

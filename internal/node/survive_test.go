@@ -74,6 +74,7 @@ func TestAckedWritesSurvive(t *testing.T) {
 			inBubble(t, func(c *cluster) {
 				n := k + 2
 				c.sessionNodes(n, attribute("Rep", fmt.Sprint("Acks=", k)))
+				c.ready()
 				rnd := rand.New(rand.NewPCG(seed, uint64(k)))
 				c.ways(rnd, n, 20*time.Millisecond)
 				l := &ledger{acked: map[string]int{}, begun: map[string]int{}}

@@ -51,6 +51,9 @@ func (c *client) do(p place, cmd cache.Command) (cache.Reply, error) {
 // writes records that a region is about to be written to.
 func (c *client) writes(r *region) {
 	if r.acks && !slices.Contains(c.wrote, r) {
+		if len(c.wrote) == 0 {
+			c.wroteAt = c.now
+		}
 		c.wrote = append(c.wrote, r)
 	}
 	if c.f.watchers.all.Load() != nil && !slices.Contains(c.changed, r) {
@@ -116,7 +119,7 @@ func (c *client) finish(from int) {
 	}
 	c.mayWait()
 	for _, r := range c.wrote {
-		if err := r.Await(c.ctx); err != nil {
+		if err := r.AwaitSince(c.ctx, c.wroteAt); err != nil {
 			c.out.B = c.out.B[:from]
 			c.out.Error("NOREPLICAS " + err.Error())
 			break

@@ -55,9 +55,9 @@ type Region interface {
 	Sample(from uint64, n int) (keys []string)
 	Watch(room int) (cache.Watcher, error)
 
-	// Await waits until all earlier writes are acknowledged by as many peers as the region's
-	// settings demand; the error is cache.ErrNotReplicated.
-	Await(ctx context.Context) error
+	// AwaitSince waits until the writes since a time of Now are acknowledged by as many peers as
+	// the region's settings demand; the error is cache.ErrNotReplicated.
+	AwaitSince(ctx context.Context, began int64) error
 	// Acked waits until all earlier writes are acknowledged by want peers, or ctx ends, and
 	// returns how many have acknowledged them.
 	Acked(ctx context.Context, want int) int

@@ -82,6 +82,7 @@ type client struct {
 	parsed       *blockingRead           // it is only parsed, into this
 	fetched      map[place]cache.Element // elements that were not in memory, from disks, remote tiers or peers
 	fetchedBytes int                     // of its values
+	wroteAt      int64                   // no later than the first of the writes in wrote
 	wrote        []*region               // regions with Acks that were written to
 	written      []*region               // every region that this client has written to, for WAIT
 	changed      []*region               // regions written to since the last answers were sent, if regions are watched

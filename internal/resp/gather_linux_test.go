@@ -93,6 +93,9 @@ func tellers(t *testing.T) (*site, *teller) {
 			return r, nil
 		}
 	})
+	if err := s.nodes[0].WaitReady(t.Context()); err != nil { // a client that waits leaves the event loop
+		t.Fatal(err)
+	}
 	return s, r
 }
 

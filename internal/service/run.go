@@ -84,7 +84,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 	stopLog()
 	logging.Wait()
 
-	// Up to here clients are served. Whatever the node has to finish meanwhile belongs here.
+	v.node.AwaitSuccessors(serveCtx) // clients are served meanwhile, as they have no other host to go to
 
 	activated.stop()
 	err = cmp.Or(err, clients.stop())

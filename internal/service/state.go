@@ -101,11 +101,11 @@ func (c *stateLog) update(now time.Time, st *cache.Status, m cache.MeshStatus, w
 	c.faults.update(c.log, now, m.Faults)
 	for i := range st.Regions {
 		r := &st.Regions[i]
-		if r.Mode != "replicate" || r.Ready == c.regions[r.Region] {
+		if r.Mode != "replicate" || !r.Ready || c.regions[r.Region] {
 			continue
 		}
-		c.regions[r.Region] = r.Ready
-		if r.Ready {
+		c.regions[r.Region] = true
+		if r.Incomplete == "" { // otherwise the node has logged an error
 			c.log.Info("region filled", "region", r.Region, "elements", r.Elements)
 		}
 	}

@@ -71,6 +71,12 @@ var Proofs = []Test{
 	{mutant.UnloadedRegionClearsClientCaches, "internal/resp", "TestUnloadedRegionClearsClientCaches"},
 	{mutant.StopDeliversReplies, "internal/resp", "TestStopDoesNotResetConnections"},
 	{mutant.PopInDoubtIsNotRepeated, "internal/resp", "TestErrorsWithoutMajorityInAQueue"},
+	{mutant.CallsWaitForLoad, "internal/node", "TestFirstCallsSeeTheCluster"},
+	{mutant.LoadedNodeAsksPeers, "internal/node", "TestJoinerMissesNoWrite"},
+	{mutant.ExcludedNodeHoldsClients, "internal/node", "TestSlowPeerIsLeftOut"},
+	{mutant.PausedNodeAsksPeers, "internal/node", "TestPausedNodeCatchesUpFirst"},
+	{mutant.PriorityChangesAreApplied, "internal/node", "TestSessionsOvertakeBulk"},
+	{mutant.ThirdMemberRelays, "internal/node", "TestThirdHostRelays"},
 	{mutant.HashRemovalTakesConcurrentFields, "fields", "TestJoin"},
 }
 

@@ -91,6 +91,9 @@ func (c *conn) Write(p []byte) (int, error) {
 		}
 		if room := Buffer - c.out.size; room > 0 {
 			k := min(room, len(p)-done)
+			if c.out.way.rate > 0 {
+				k = min(k, ratedSegment)
+			}
 			c.out.sendLocked(segment{data: append([]byte(nil), p[done:done+k]...)})
 			if done += k; done == len(p) {
 				return done, nil // a reset that these bytes provoked is the next call's

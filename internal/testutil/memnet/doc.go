@@ -25,7 +25,7 @@
 //     Whether the n-th datagram from one host to another is lost depends on
 //     the seed alone, not on what other hosts do meanwhile.
 //
-// Not imitated: bandwidth, reordering, keep-alive, and the end of a connection
+// Not imitated: congestion control, reordering, keep-alive, and the end of a connection
 // after 15 minutes of unanswered retransmission.
 //
 // There is no goroutine here. All waiting is on a sync.Cond or a channel, so

@@ -15,10 +15,11 @@ import (
 
 // Limits, in the order of those of Linux.
 const (
-	Buffer  = 256 << 10 // bytes written and not yet read, per direction
-	Backlog = 128       // connections that wait for Accept, per listener
-	Packets = 256       // datagrams that wait for Read, per multicast socket
-	MaxSend = 65507     // bytes of one datagram over IPv4
+	Buffer       = 256 << 10 // bytes written and not yet read, per direction
+	Backlog      = 128       // connections that wait for Accept, per listener
+	ratedSegment = 32 << 10  // bytes that arrive together on a way with a rate
+	Packets      = 256       // datagrams that wait for Read, per multicast socket
+	MaxSend      = 65507     // bytes of one datagram over IPv4
 )
 
 // A Net is a set of hosts and the ways between them. Its methods may be called
@@ -40,7 +41,10 @@ type Net struct {
 type way struct {
 	blocked bool
 	delay   time.Duration
-	loss    float64 // probability, datagrams only
+	rate    int       // bytes per second of all connections together; 0: no limit
+	free    time.Time // when the bytes sent so far have passed at that rate
+	largest int       // segments above this size stay on the way; 0: no limit
+	loss    float64   // probability, datagrams only
 	rnd     *rand.Rand
 	traffic Traffic
 }
@@ -114,6 +118,23 @@ func (n *Net) SetDelay(from, to netip.Addr, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.wayLocked(from, to).delay = d
+}
+
+// SetRate limits the bytes per second that connections carry from one host to the other; 0 is no
+// limit. What is waiting takes room in their buffers.
+func (n *Net) SetRate(from, to netip.Addr, bytesPerSecond int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.wayLocked(from, to).rate = bytesPerSecond
+}
+
+// DropLarge makes the way from one host to the other an MTU black hole: a write of more than size
+// bytes does not arrive, nor does anything after it on that connection. 0 ends that.
+func (n *Net) DropLarge(from, to netip.Addr, size int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.wayLocked(from, to).largest = size
+	n.flowLocked()
 }
 
 // SetLoss sets the probability, 0 to 1, that a datagram from one host to the

@@ -40,11 +40,29 @@ func newStream(n *Net, to *conn, way, back *way) *stream {
 
 // sendLocked puts a segment on its way.
 func (s *stream) sendLocked(g segment) {
-	g.due = time.Now().Add(s.way.delay)
+	g.due = s.way.passed(len(g.data)).Add(s.way.delay)
 	s.size += len(g.data)
 	s.way.traffic.Bytes += uint64(len(g.data))
 	s.flight = append(s.flight, g)
 	s.pumpLocked()
+}
+
+// passed returns when n more bytes have entered the way.
+func (w *way) passed(n int) time.Time {
+	now := time.Now()
+	if w.rate == 0 || n == 0 {
+		return now
+	}
+	if w.free.Before(now) {
+		w.free = now
+	}
+	w.free = w.free.Add(time.Duration(n) * time.Second / time.Duration(w.rate))
+	return w.free
+}
+
+// drops reports whether a segment does not get through now.
+func (w *way) drops(g segment) bool {
+	return w.blocked || w.largest > 0 && len(g.data) > w.largest
 }
 
 // pumpLocked lets everything arrive that is due and not blocked.
@@ -56,7 +74,7 @@ func (s *stream) pumpLocked() {
 			s.wakeIn(wait)
 			break
 		}
-		if s.way.blocked && !g.rst {
+		if s.way.drops(g) && !g.rst {
 			break // TCP would repeat it until it arrives
 		}
 		if !s.arriveLocked(g) {

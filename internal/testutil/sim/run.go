@@ -184,7 +184,7 @@ func (c *cluster) contents(l *life, region string) []cache.Element {
 
 // listed are the live elements of a node's region, in memory and on its disk.
 func (c *cluster) listed(l *life, region string) []cache.Element {
-	rep, err := l.node.Do(c.ctx(), cache.Command{Op: cache.GetMatching, Region: region})
+	rep, err := l.node.Do(c.ctx(), cache.Command{Op: cache.GetMatching, Origin: cache.LocalOnly, Region: region})
 	if err != nil {
 		c.breaks("%s of %s cannot be read: %v", region, l, err)
 	}

@@ -29,3 +29,17 @@ func leastTrip(conn net.Conn) (d time.Duration) {
 	})
 	return d
 }
+
+// limitUnsent keeps the kernel from queueing megabytes that no urgent frame could overtake. It
+// does not limit the bytes in flight. A kernel without the option only delays urgent frames.
+func limitUnsent(conn net.Conn) {
+	c, ok := conn.(syscall.Conn)
+	if !ok {
+		return
+	}
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return
+	}
+	raw.Control(func(fd uintptr) { unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, fragmentSize) })
+}

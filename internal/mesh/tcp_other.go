@@ -10,3 +10,5 @@ import (
 )
 
 func leastTrip(net.Conn) time.Duration { return 0 }
+
+func limitUnsent(net.Conn) {}

@@ -1,0 +1,238 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+)
+
+// With Acks=linked a write waits for every peer that is loaded and keeps up. A peer that lets a
+// write wait for its whole timeout is excluded: writes go on without it, and it is told so and
+// holds its own clients back. It is admitted again in three steps, so that it misses no write that
+// returns afterwards: it answers samples in time (for probation, if it was excluded shortly
+// before), then writes wait for it again, and then it catches up with the last one that did not.
+//
+// A host with a bad network sees its peers as the late ones, and must not stop them. So a node
+// excludes none while the peers on two or more hosts are all late, and holds its own clients
+// instead. And an exclusion is overruled by a peer that more other peers keep up with. Of two
+// nodes that have no others and exclude each other, exactly one goes on: see ruleLocked.
+
+const (
+	// probation is how long a peer must keep up if it is excluded again within repeatWindow.
+	// Otherwise a host that runs for a moment each second would delay a write each second.
+	probation    = 2 * time.Second
+	repeatWindow = 10 * time.Second
+	// usualTimeout is the timeout of samples until a write has stated one.
+	usualTimeout = 250 * time.Millisecond
+)
+
+// An exclusion is this node's judgement of a peer.
+type exclusion struct {
+	cause     string        // "" while the peer is not excluded
+	timeout   time.Duration // within which it has to answer
+	probation time.Duration
+	awaited   bool      // the second step: writes wait for it again
+	inTime    time.Time // since when it has answered samples in time; zero if it has not
+	ended     time.Time // of the last exclusion
+
+	ping     uint64    // of the current sample
+	change   uint64    // likewise: the end of our log
+	sampled  time.Time // when it was taken
+	answered bool
+}
+
+// skipsLocked reports whether writes and gets go on without the peer.
+func (p *peer) skipsLocked() bool {
+	x := &p.health.exclusion
+	return x.cause != "" && !x.awaited
+}
+
+// exclude lets writes go on without a peer, unless it is too old to be told. timeout may be 0.
+func (p *peer) exclude(cause string, timeout time.Duration) {
+	p.mu.Lock()
+	x := &p.health.exclusion
+	able := p.known.Version >= healthVersion
+	fresh := able && x.cause == ""
+	if fresh {
+		x.cause, x.probation = cause, 0
+		if time.Since(x.ended) < repeatWindow {
+			x.probation = probation
+		}
+		p.health.out.Excluded, p.health.unsent = cause, true // for the first frame of a link
+	}
+	x.timeout = cmp.Or(timeout, x.timeout, usualTimeout)
+	x.startOver()
+	p.mu.Unlock()
+	if fresh {
+		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.name(), "because", cause)
+	}
+	p.m.ackers.wake()
+	p.m.supervisor.wake()
+}
+
+func (x *exclusion) startOver() {
+	x.awaited, x.inTime, x.sampled, x.answered = false, time.Time{}, time.Time{}, true
+}
+
+// excludeIfBehind is called when a peer is linked again. Writes have gone on without it meanwhile.
+func (p *peer) excludeIfBehind() {
+	logged := p.m.Logged()
+	p.mu.Lock()
+	behind := len(p.health.loaded) > 0 && p.acked.Load() < logged
+	p.mu.Unlock()
+	if behind && p.m.hasLinked.Load() {
+		p.exclude("it has missed changes while its link was down", 0)
+	}
+}
+
+// reviewExclusionLocked takes the next step towards admitting an excluded peer, and reports
+// whether that was the last.
+func (p *peer) reviewExclusionLocked(now time.Time, logged uint64) (admitted bool) {
+	x := &p.health.exclusion
+	if x.cause == "" {
+		return false
+	}
+	if p.active == nil {
+		x.startOver()
+		return false
+	}
+	if x.answered {
+		if now.Sub(x.sampled) >= reviewEvery {
+			x.sample(now, logged)
+		}
+		return false
+	}
+	late := now.Sub(x.sampled) > x.timeout
+	if late {
+		x.awaited, x.inTime = false, time.Time{}
+	}
+	x.answered = p.health.in.Pong >= x.ping && p.caughtUpLocked(x.change)
+	switch {
+	case !x.answered:
+		return false
+	case late:
+		x.sample(now, logged)
+		return false
+	case x.awaited:
+		x.cause, x.awaited, x.ended = "", false, now
+		return true
+	}
+	x.inTime = cmp.Or(x.inTime, x.sampled)
+	// An overruled node holds its clients for as long as it excludes the peer.
+	if now.Sub(x.inTime) >= x.probation || p.health.in.Overruled {
+		x.awaited = true
+		x.sample(now, p.m.Logged()) // read after awaited is set, so that no write falls in between
+	}
+	return false
+}
+
+func (x *exclusion) sample(now time.Time, logged uint64) {
+	x.ping++
+	x.change, x.sampled, x.answered = logged, now, false
+}
+
+// keepsUpLocked reports whether the peer speaks for this node's health.
+func (p *peer) keepsUpLocked() bool {
+	h := &p.health
+	loaded := len(h.loaded) > 0 || p.known.Version < healthVersion
+	return p.active != nil && loaded && h.exclusion.cause == "" && h.in.Excluded == ""
+}
+
+// A ruling is a node's answer to its exclusion by a peer.
+type ruling int
+
+const (
+	obey     ruling = iota // it holds its clients back
+	overrule               // the peer has to
+	ignore                 // both go on, as if the link were down
+)
+
+// ruleLocked judges this node's exclusion by a peer. own is the report for that peer; both ends
+// reach matching results from the two reports.
+func (p *peer) ruleLocked(own *report) ruling {
+	theirs := &p.health.in
+	mutual := own.Excluded != ""
+	ownFault, theirFault := own.blame() > theirs.blame(), theirs.blame() > own.blame()
+	switch {
+	case theirs.Excluded == "", own.Others < theirs.Others:
+		return obey
+	case own.Others > theirs.Others:
+		return overrule
+	case ownFault:
+		return obey
+	case own.Others > 0 && mutual: // each is well with a third, so neither host is sick
+		return ignore
+	case own.Others > 0:
+		return obey
+	case theirFault && (mutual || !theirs.Paused):
+		return overrule
+	case mutual && p.goesFirstLocked():
+		return overrule
+	}
+	return obey
+}
+
+// blame is larger for the end of a link that is likelier to have the old copy: one that stood
+// still, or else one that receives nothing.
+func (r *report) blame() int {
+	switch {
+	case r.Paused:
+		return 2
+	case r.Deaf:
+		return 1
+	}
+	return 0
+}
+
+// goesFirstLocked breaks a tie, by host first so that all nodes of one host go on.
+func (p *peer) goesFirstLocked() bool {
+	return cmp.Or(cmp.Compare(p.m.c.Host, p.known.Host), cmp.Compare(p.m.me(), p.id)) < 0
+}
+
+// holdsUsLocked returns why the peer makes this node hold its clients back, or "". That outlasts
+// a link by the time that the next takes to come up, so a node whose links flap stays unready.
+func (p *peer) holdsUsLocked(now time.Time) string {
+	h := &p.health
+	if p.left || p.active == nil && now.Sub(p.lostAt) >= settleTime {
+		return ""
+	}
+	switch {
+	case h.in.Overruled && h.exclusion.cause != "":
+		return fmt.Sprintf("this node's changes do not reach %s in time", p.known.name())
+	case h.in.Excluded != "" && h.ruling == obey:
+		return fmt.Sprintf("this node does not keep up, so %s writes without it: %s", p.known.name(), h.in.Excluded)
+	}
+	return ""
+}
+
+// excludedFor returns why the peer is the sick one of the two, or "".
+func (p *peer) excludedFor() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.excludedForLocked()
+}
+
+func (p *peer) excludedForLocked() string {
+	if p.health.in.Overruled {
+		return ""
+	}
+	return p.health.exclusion.cause
+}
+
+// trouble returns what is wrong with a linked peer, or "".
+func (p *peer) trouble() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	h := &p.health
+	switch {
+	case p.excludedForLocked() != "":
+		return fmt.Sprintf("%s does not keep up, and holds its clients back: %s", p.known.name(), h.exclusion.cause)
+	case p.holdsUsLocked(time.Now()) != "":
+		return fmt.Sprintf("%s does not keep up with %s, and holds its clients back", p.m.name(), p.known.name())
+	case p.flappingLocked():
+		return fmt.Sprintf("the link has broken %d times in a row; lateral doctor --cluster tests whether large packets pass", h.failed)
+	}
+	return ""
+}

@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"encoding/binary"
+	"net"
+	"time"
+)
+
+// A link has two lanes. The ordered lane has the log, syncs and everything that must follow
+// them. When it has more than fragmentSize to send at once, its bytes travel in fragment frames,
+// and the frames of the urgent lane pass between these: heartbeats, acknowledgements, requests,
+// Raft's messages and the changes of session regions (priority.go).
+
+// laneVersion is the first protocol version with fragment and priority frames.
+const laneVersion = 8
+
+// fragmentSize takes 10 ms at 100 Mbit/s.
+const fragmentSize = 128 << 10
+
+// isOrdered reports whether a queued frame has to use the ordered lane. Published messages
+// always do, because a small one must not overtake a large one.
+func isOrdered(frame []byte) bool {
+	return len(frame) > fragmentSize || frameType(frame[0]) == frameMessage
+}
+
+func sizeOf(buffers net.Buffers) (n int) {
+	for _, b := range buffers {
+		n += len(b)
+	}
+	return n
+}
+
+// cutFront moves up to n bytes from the front of from to the end of to, without copying them.
+func cutFront(to, from net.Buffers, n int) (front, rest net.Buffers) {
+	for len(from) > 0 && len(from[0]) <= n {
+		n -= len(from[0])
+		to = append(to, from[0])
+		from[0] = nil
+		from = from[1:]
+	}
+	if len(from) > 0 && n > 0 {
+		to = append(to, from[0][:n])
+		from[0] = from[0][n:]
+	}
+	return to, from
+}
+
+// takeFragment adds bytes to the ordered lane and handles the frames that they complete.
+func (l *link) takeFragment(p []byte) error {
+	l.m.counters.fragmentBytesIn.Add(int64(len(p)))
+	l.fragmentHeard.Store(time.Now().UnixNano())
+	buf := append(l.fragments, p...)
+	l.fragments = nil
+	rest := buf
+	for len(rest) >= headerSize {
+		t, n, err := parseHeader(rest)
+		if err != nil {
+			return err
+		}
+		if t == frameFragment {
+			return protocolErrorf("a fragment within fragments")
+		}
+		if len(rest) < headerSize+n {
+			break
+		}
+		if err := l.handle(t, rest[headerSize:headerSize+n]); err != nil {
+			return err
+		}
+		rest = rest[headerSize+n:]
+	}
+	l.fragments = keepIncomplete(buf, rest)
+	return nil
+}
+
+// keepIncomplete returns rest, the start of a frame at the end of buf, in a buffer with room for
+// the next fragment. It grows by doubling, so a declared length alone allocates nothing.
+func keepIncomplete(buf, rest []byte) []byte {
+	if len(rest) == 0 && cap(buf) > maxKept {
+		return nil
+	}
+	if len(rest) < len(buf) {
+		buf = buf[:copy(buf, rest)]
+	}
+	if len(buf) < headerSize || cap(buf)-len(buf) >= fragmentSize {
+		return buf
+	}
+	declared := headerSize + int(binary.BigEndian.Uint32(buf[1:]))
+	return append(make([]byte, 0, min(2*len(buf), declared)+fragmentSize), buf...)
+}

@@ -1,0 +1,253 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"lateral/cache"
+)
+
+// A Share is a region to hand over before a node shuts down.
+type Share struct {
+	Region string
+	Want   cache.Acks // a number above 1 asks for that many successors, as far as there are any
+
+	Last    bool   // no member is left that could take it
+	Held    int    // how many peers hold all of it
+	Lacking string // a member that does not
+	Changes uint64 // changes of this node that fewer peers than wanted have acknowledged, as far as the log still has them
+}
+
+// handoverTick is how often a handover checks its progress.
+const handoverTick = 5 * time.Millisecond
+
+// A handover is the state of one call of Handover or AwaitSuccessors.
+type handover struct {
+	m      *Mesh
+	began  time.Time // when the node first said that it stops
+	ask    uint64    // the Ask with which it said so
+	last   uint64    // the last change to hand over
+	rounds map[*link]uint64
+
+	progress   uint64
+	progressAt time.Time
+}
+
+// beginHandover tells the peers that this node stops, so that they do not count on its copy.
+func (m *Mesh) beginHandover() *handover {
+	s := &m.supervisor
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopping.IsZero() {
+		s.stopping = time.Now()
+		m.ask(s.stopping, s.stopping)
+		s.stopAsk = s.asked
+	}
+	return &handover{m: m, began: s.stopping, ask: s.stopAsk, last: m.Logged(), rounds: map[*link]uint64{}, progressAt: time.Now()}
+}
+
+// AwaitSuccessors returns when each region is loaded at a peer that stays, or is being loaded by
+// none. Clients may go on writing meanwhile. It gives up after patience without progress.
+func (m *Mesh) AwaitSuccessors(ctx context.Context, shares []Share, patience time.Duration) {
+	h := m.beginHandover()
+	loading := func(s Share) bool {
+		links := h.successors(s.Region)
+		hasCopy := func(l *link) bool { return l.peer.hasCopy(s.Region) && h.stays(l) }
+		return m.isFilled(s.Region) && len(links) > 0 && !slices.ContainsFunc(links, hasCopy)
+	}
+	for slices.ContainsFunc(shares, loading) && h.wait(ctx, patience) {
+	}
+}
+
+// Handover returns when a peer that stays holds everything that this node had of the regions
+// when it was called. It returns the regions for which that is not so: at once if no such member
+// is known, otherwise after patience without progress, or when ctx ends.
+func (m *Mesh) Handover(ctx context.Context, shares []Share, patience time.Duration) (left []Share) {
+	h := m.beginHandover()
+	for {
+		hope := false
+		left = left[:0]
+		for _, s := range shares {
+			done, more := h.check(&s)
+			if !done {
+				left = append(left, s)
+			}
+			hope = hope || more
+		}
+		if !hope || !h.wait(ctx, patience) {
+			return left
+		}
+	}
+}
+
+// wait pauses for a tick, and reports whether to go on.
+func (h *handover) wait(ctx context.Context, patience time.Duration) bool {
+	progress := h.m.SyncProgress()
+	for _, p := range h.m.allPeers() {
+		progress += min(p.acked.Load(), h.last)
+	}
+	if progress != h.progress || h.m.pausedWithin(handoverTick) {
+		h.progress, h.progressAt = progress, time.Now()
+	}
+	if time.Since(h.progressAt) >= patience {
+		return false
+	}
+	tick := time.NewTimer(handoverTick)
+	defer tick.Stop()
+	select {
+	case <-tick.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// check fills in the state of a share. hope reports whether waiting can help.
+func (h *handover) check(s *Share) (done, hope bool) {
+	if h.last == 0 && h.m.c.Receive && !h.m.isFilled(s.Region) {
+		return true, false // it has only a part of what others have
+	}
+	links := h.successors(s.Region)
+	unlinked := h.unlinked(s)
+	for _, l := range links {
+		if h.holds(l, s) && h.stays(l) {
+			s.Held++
+		} else {
+			s.Lacking = l.peer.name()
+		}
+	}
+	members := len(links) + len(unlinked)
+	need := max(1, min(int(s.Want), members))
+	if s.Held >= need {
+		return true, false
+	}
+	s.Changes = h.m.unacked(s.Region, links, need)
+	if len(unlinked) > 0 {
+		s.Lacking = cmp.Or(s.Lacking, unlinked[0])
+	}
+	s.Lacking = cmp.Or(s.Lacking, h.crashed(s.Region))
+	s.Last = s.Lacking == ""
+	return false, members > 0
+}
+
+// successors returns the links to the peers that replicate a region and do not stop.
+func (h *handover) successors(region string) []*link {
+	links, _ := h.m.holders(region)
+	return slices.DeleteFunc(links, func(l *link) bool {
+		l.peer.mu.Lock()
+		defer l.peer.mu.Unlock()
+		return l.peer.health.in.Stopping
+	})
+}
+
+// stays reports whether a peer has learned that this node stops while it did not stop itself. Of
+// two nodes that stop at the same moment, each would otherwise count on the other.
+func (h *handover) stays(l *link) bool {
+	l.peer.mu.Lock()
+	defer l.peer.mu.Unlock()
+	in := &l.peer.health.in
+	return l.peerHello.Version < healthVersion || in.Confirmed >= h.ask && !in.Stopping
+}
+
+// holds reports whether a peer has all of a share.
+func (h *handover) holds(l *link, s *Share) bool {
+	p := l.peer
+	p.mu.Lock()
+	hasCopy, hasLog := p.hasCopyLocked(s.Region), p.hasLocked(h.last)
+	healed := p.healed >= p.lost.to
+	p.mu.Unlock()
+	switch {
+	case !h.m.c.Receive: // it holds only its own changes, and syncs with no peer
+		return hasLog
+	case s.Want == cache.NoAcks && l.peerHello.Version >= healthVersion:
+		return hasCopy && hasLog && healed
+	}
+	// A comparison also covers sessions that only this node has received from a crashed writer.
+	if h.rounds[l] == 0 {
+		h.rounds[l] = l.syncShared()
+	}
+	return hasCopy && p.syncedRegion(s.Region) >= h.rounds[l]
+}
+
+// unlinked names the members without a link that may still take a share over.
+func (h *handover) unlinked(s *Share) (names []string) {
+	for _, member := range h.m.c.Directory.Peers() {
+		if member.ID == 0 || member.ID == h.m.me() || !member.Receive {
+			continue
+		}
+		if !h.m.refusesDials(member) && h.awaits(h.m.peer(member.ID), s, member.Stale) {
+			names = append(names, member.Host+"/"+member.Service+"."+member.Endpoint)
+		}
+	}
+	return names
+}
+
+// awaits reports whether a member that has not ended is worth waiting for.
+func (h *handover) awaits(p *peer, s *Share, stale bool) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.active != nil, p.left, p.health.in.Stopping:
+		return false
+	case p.known.ID == 0: // it may be starting
+		return !stale || s.Want != cache.NoAcks
+	case p.shares[s.Region] != replicates:
+		return false
+	}
+	return s.Want != cache.NoAcks || !p.hasCopyLocked(s.Region) || !p.hasLocked(h.last)
+}
+
+// crashed names a successor that has ended without a goodbye during the handover, or returns "".
+func (h *handover) crashed(region string) string {
+	for _, p := range h.m.allPeers() {
+		p.mu.Lock()
+		gone := p.active == nil && p.lostAt.After(h.began) && !p.health.in.Stopping
+		needed := p.shares[region] == replicates && p.known.Receive && !p.hasCopyLocked(region)
+		p.mu.Unlock()
+		if gone && needed {
+			return p.name()
+		}
+	}
+	return ""
+}
+
+func (p *peer) hasCopy(region string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.hasCopyLocked(region)
+}
+
+// SyncProgress returns a number that changes while this node or, as it stops, a peer receives
+// elements. What is merely sent does not count, because it may never arrive; except where the
+// peer is too old to report.
+func (m *Mesh) SyncProgress() uint64 {
+	progress := m.copied()
+	for _, p := range m.allPeers() {
+		p.mu.Lock()
+		progress += p.health.in.Copied
+		if p.active != nil && p.known.Version < healthVersion {
+			progress += uint64(m.counters.syncBytesOut.Load())
+		}
+		p.mu.Unlock()
+	}
+	return progress
+}
+
+// unacked counts the changes of a region that fewer than need of the links' peers have
+// acknowledged.
+func (m *Mesh) unacked(region string, links []*link, need int) uint64 {
+	acked := make([]uint64, len(links))
+	for i, l := range links {
+		acked[i] = l.peer.acked.Load()
+	}
+	slices.Sort(acked)
+	from := uint64(0)
+	if need <= len(acked) {
+		from = acked[len(acked)-need]
+	}
+	return m.c.Log.Lag(from, m.c.Now().UnixMilli()).Regions[region].Changes
+}

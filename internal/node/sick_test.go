@@ -1,0 +1,287 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"lateral/cache"
+)
+
+// logins writes sessions of a size on a node for a while, and returns how long it has waited in
+// total. Each must succeed.
+func (c *cluster) logins(name string, size int, lasting time.Duration) (waited time.Duration) {
+	c.t.Helper()
+	for i, end := 0, time.Now().Add(lasting); time.Now().Before(end); i++ {
+		began := time.Now()
+		c.put(name, "Rep", fmt.Sprint("login", i), strings.Repeat("v", size))
+		waited += time.Since(began)
+		time.Sleep(50 * time.Millisecond)
+	}
+	return waited
+}
+
+// blamed returns the reasons for which a node's mesh is incomplete.
+func (c *cluster) blamed(name string) (reasons string) {
+	for _, m := range c.nodes[name].Mesh().Missing {
+		reasons += m.Reason + "\n"
+	}
+	return reasons
+}
+
+func (c *cluster) linkedNodes(n int, more ...string) {
+	c.t.Helper()
+	c.sessionNodes(n, append(more, linkedRegion)...)
+	c.ready()
+}
+
+func TestSlowPeerIsLeftOut(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.linkedNodes(3)
+		c.put("1", "Rep", "s", "old")
+		c.slow(600*time.Millisecond, 1, 3)
+		if waited := c.logins("1", 100, 10*time.Second); waited > 300*time.Millisecond {
+			t.Errorf("logins waited for %v", waited)
+		}
+		c.put("1", "Rep", "s", "new")
+		c.expect("2", "Rep", "s", "new")
+		if v, _, err := c.in("3", "Rep").Get(c.t.Context(), "s"); !errors.Is(err, cache.ErrLoading) {
+			t.Errorf("the slow node answers %q, %v", v, err)
+		}
+		began := time.Now()
+		c.expect("1", "Rep", "unknown", "")
+		if took := time.Since(began); took != 0 {
+			t.Errorf("a miss took %v", took)
+		}
+		for name, sick := range map[string]bool{"1": false, "2": false, "3": true} {
+			if err := c.nodes[name].Ready(); (err != nil) != sick {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		for _, name := range []string{"1", "3"} {
+			if why := c.blamed(name); !strings.HasPrefix(why, "h3/s3.LTCP does not keep up") || strings.Contains(why, "h2") {
+				t.Errorf("the mesh of %s: %q", name, why)
+			}
+		}
+		c.slow(0, 1, 3)
+		c.within(3*time.Second, 3)
+		c.put("1", "Rep", "s", "newest")
+		c.expect("3", "Rep", "s", "newest")
+	})
+}
+
+// A host that runs for a moment each second does not delay a write each second.
+func TestStutteringPeerStaysOut(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.linkedNodes(2)
+		go func() {
+			for range 20 {
+				c.net.Partition(hostAddr(1), hostAddr(2))
+				time.Sleep(850 * time.Millisecond)
+				c.net.HealAll()
+				time.Sleep(150 * time.Millisecond)
+			}
+		}()
+		if waited := c.logins("1", 100, 20*time.Second); waited > time.Second {
+			t.Errorf("logins waited for %v", waited)
+		}
+		c.within(5*time.Second, 2)
+	})
+}
+
+// A host whose network is bad sees the healthy ones as late. It must not make them hold back.
+func TestSickWriterStopsNoOther(t *testing.T) {
+	faults := map[string]func(c *cluster, healthy int){
+		"slow out": func(c *cluster, healthy int) { c.slow(2*time.Second, 1, healthy) },
+		"slow in":  func(c *cluster, healthy int) { c.slow(2*time.Second, healthy, 1) },
+		"hole out": func(c *cluster, healthy int) { c.net.DropLarge(hostAddr(1), hostAddr(healthy), 4000) },
+		"hole in":  func(c *cluster, healthy int) { c.net.DropLarge(hostAddr(healthy), hostAddr(1), 4000) },
+		"cut off":  func(c *cluster, healthy int) { c.net.Partition(hostAddr(healthy), hostAddr(1)) },
+	}
+	for name, fault := range faults {
+		for _, region := range []string{"Rep", "Pages"} {
+			if name == "cut off" && region == "Pages" {
+				continue // without a session write it has no reason to hold back
+			}
+			t.Run(name+" "+region, func(t *testing.T) {
+				inBubble(t, func(c *cluster) {
+					c.linkedNodes(3, "jcs.region.Pages=LTCP")
+					fault(c, 2)
+					fault(c, 3)
+					sick, end := c.in("1", region), time.Now().Add(30*time.Second)
+					done := make(chan struct{})
+					go func() {
+						defer close(done)
+						for i := 0; time.Now().Before(end); i++ {
+							sick.Put(c.t.Context(), fmt.Sprint("sick", i), strings.Repeat("v", 5000))
+							time.Sleep(50 * time.Millisecond)
+						}
+					}()
+					if waited := c.logins("2", 5000, 30*time.Second); waited > time.Second {
+						t.Errorf("logins waited for %v", waited)
+					}
+					<-done
+					// Node 2 may obey until its own write is late, which its logins have measured.
+					if c.logged("3", "holding clients back") {
+						t.Error("an idle node has held its clients back")
+					}
+					if !c.logged("1", "holding clients back") {
+						t.Error("the sick node does not know it")
+					}
+				})
+			})
+		}
+	}
+}
+
+// Of two hosts that cannot keep up with each other, exactly one goes on.
+func TestOneOfTwoGoesOn(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.linkedNodes(2)
+		c.slow(400*time.Millisecond, 1, 2)
+		c.slow(400*time.Millisecond, 2, 1)
+		second := c.in("2", "Rep")
+		go second.Put(c.t.Context(), "k", "v")
+		c.put("1", "Rep", "k", "v")
+		time.Sleep(2 * time.Second)
+		if waited := c.logins("1", 100, 5*time.Second); waited != 0 {
+			t.Errorf("logins waited for %v", waited)
+		}
+		if c.nodes["2"].Ready() == nil {
+			t.Error("both are ready")
+		}
+		c.slow(0, 1, 2)
+		c.slow(0, 2, 1)
+		c.within(3*time.Second, 2)
+		c.ready()
+	})
+}
+
+func TestNewHostBehindBlackHole(t *testing.T) {
+	for _, line := range []string{linkedRegion, attribute("Rep", "Acks=0")} {
+		inBubble(t, func(c *cluster) {
+			c.sessionNodes(2, line)
+			c.fill("1", "Rep", 500)
+			time.Sleep(time.Second)
+			for _, from := range []int{1, 2} {
+				c.net.DropLarge(hostAddr(from), hostAddr(3), 4000)
+			}
+			c.own(3, line)
+			if waited := c.logins("1", 100, 40*time.Second); waited != 0 {
+				t.Errorf("logins waited for %v", waited)
+			}
+			for range 20 {
+				time.Sleep(500 * time.Millisecond)
+				if c.nodes["3"].Ready() == nil || c.nodes["1"].Mesh().Complete {
+					t.Fatalf("ready: %v; mesh: %q", c.nodes["3"].Ready(), c.blamed("1"))
+				}
+			}
+			c.stop("2") // neither a stop nor a start waits for the sick host
+			began := time.Now()
+			c.own(2, line)
+			c.expect("2", "Rep", "login0", strings.Repeat("v", 100))
+			if took := time.Since(began); took > 2*time.Second {
+				t.Errorf("a restarted node served after %v", took)
+			}
+			for _, from := range []int{1, 2} {
+				c.net.DropLarge(hostAddr(from), hostAddr(3), 0)
+			}
+			c.within(10*time.Second, 3)
+			c.ready()
+		})
+	}
+}
+
+// A process that has stood still finds a request before it finds the changes of that time.
+func TestPausedNodeCatchesUpFirst(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		var jump atomic.Int64
+		c.own(1, linkedRegion)
+		c.now = func(string) func() time.Time {
+			return func() time.Time { return time.Now().Add(time.Duration(jump.Load())) }
+		}
+		c.own(2, linkedRegion)
+		c.ready()
+		c.put("1", "Rep", "s", "old")
+		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.put("1", "Rep", "s", "new")
+		jump.Store(int64(400 * time.Millisecond)) // all that a process can see of a pause
+		time.AfterFunc(150*time.Millisecond, c.net.HealAll)
+		c.expect("2", "Rep", "s", "new")
+	})
+}
+
+// Sessions wait neither for a large value nor for a burst, in another region or in their own.
+func TestSessionsOvertakeBulk(t *testing.T) {
+	large := strings.Repeat("x", 6<<20)
+	loads := map[string]func(c *cluster){
+		"a large value":   func(c *cluster) { c.put("1", "Pages", "k0", large) },
+		"a burst":         func(c *cluster) { c.fill("1", "Pages", 6000) },
+		"a large session": func(c *cluster) { c.put("1", "Rep", "k0", large) },
+	}
+	for name, load := range loads {
+		for _, acks := range []string{"1", "linked"} {
+			t.Run(name+" "+acks, func(t *testing.T) {
+				inBubble(t, func(c *cluster) {
+					c.sessionNodes(2, attribute("Rep", "Acks="+acks), "jcs.region.Pages=LTCP", attribute("Pages", "MaxObjects=100000"))
+					c.ready()
+					c.rate(40*mbit, 1, 2)
+					done := make(chan struct{})
+					go func() { load(c); close(done) }()
+					for i := range 20 {
+						time.Sleep(10 * time.Millisecond)
+						began := time.Now()
+						c.put("1", "Rep", "s", fmt.Sprint(i))
+						if took := time.Since(began); took > 150*time.Millisecond {
+							t.Errorf("write %d took %v", i, took)
+						}
+						c.expect("2", "Rep", "s", fmt.Sprint(i))
+					}
+					<-done
+					if err := c.nodes["1"].Barrier(c.t.Context()); err != nil {
+						t.Fatal(err)
+					}
+					for _, region := range []string{"Rep", "Pages"} {
+						a, b := c.region("1", region), c.region("2", region)
+						if a.Digest != b.Digest || b.Stats.SyncIn != 0 || b.Stats.Stale != 0 {
+							t.Errorf("%s: digests %s and %s, %d elements by sync, %d twice", region, a.Digest, b.Digest, b.Stats.SyncIn, b.Stats.Stale)
+						}
+					}
+					if c.logged("1", "does not keep up") {
+						t.Error("the peer was left out")
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestThirdHostRelays(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.linkedNodes(3)
+		c.put("1", "Rep", "s", "anna")
+		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.remove("1", "Rep", "s")
+		c.until(8*time.Second, "the log-out of the first moment has arrived", func() bool { return !c.here("2", "s") })
+		c.put("2", "Rep", "s", "bob")
+		c.until(2*time.Second, "a later write has arrived", func() bool { return c.here("1", "s") })
+		c.net.HealAll()
+	})
+}
+
+func TestErrorNamesTheLatePeer(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.sessionNodes(3, attribute("Rep", "Acks=all"))
+		c.ready()
+		c.slow(time.Second, 1, 3)
+		err := c.in("1", "Rep").Put(c.t.Context(), "k", "v")
+		if !errors.Is(err, cache.ErrNotReplicated) || !strings.Contains(err.Error(), "h3/s3") || strings.Contains(err.Error(), "h2") {
+			t.Error(err)
+		}
+	})
+}
