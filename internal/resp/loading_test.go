@@ -96,7 +96,7 @@ func TestLoadingRefusesWhatUsesTheRegion(t *testing.T) {
 		unloaded string
 		lines    []string
 	}{
-		{"A", []string{"GET k", "SET k 1", "SADD s a", "MGET p:k k", "BLPOP q 0", "XREAD STREAMS s 0", "OBJECT ENCODING k", "WATCH k", "PING"}},
+		{"A", []string{"GET k", "SET k 1", "SADD s a", "MGET p:k k", "BLPOP q 1", "XREAD STREAMS s 0", "OBJECT ENCODING k", "WATCH k", "PING"}},
 		{"A", []string{"KEYS *", "SCAN 0", "DBSIZE", "RANDOMKEY", "FLUSHDB", "FLUSHALL", "EVAL return_1 0", "EVAL return_1 1 p:k"}},
 		{"P", []string{"GET p:k", "RENAME k p:k", "DBSIZE", "SCAN 0", "SORT l BY p:*", "ZUNIONSTORE z 1 p:z", "EVAL return_1 1 k"}},
 		{"B", []string{"MOVE k 1", "COPY k k DB 1", "FLUSHALL", "EVAL return_redis.pcall('move','k',1) 0"}},
