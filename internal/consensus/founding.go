@@ -130,9 +130,11 @@ func (m *member) remember() {
 	slices.Sort(names)
 	own := m.Host + "/" + m.Service
 	names = slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == own })
-	if !slices.Equal(names, m.Former) {
-		if m.Former = names; m.Remember != nil {
-			m.Remember(names)
-		}
+	if m.Existed && slices.Equal(names, m.Former) {
+		return
+	}
+	m.Former, m.Existed = names, true
+	if m.Remember != nil {
+		m.Remember(names)
 	}
 }

@@ -18,6 +18,7 @@ type operator struct {
 	*world
 	sick    [9]bool // by slot: its clients may get errors
 	stopped bool
+	waits   [9]*process // by slot: the process whose answer its client awaits
 }
 
 // patience bounds every wait of an operator. A copy takes up to 8 s.
@@ -50,7 +51,7 @@ func operate(seed uint64) *world {
 	if _, err := o.do(0, opRead); err != nil {
 		o.fault("no service at the end: %v", err)
 	}
-	if !o.linearizable() {
+	if len(o.faults) == 0 && !o.linearizable() {
 		o.fault("the history is not linearizable")
 	}
 	if len(o.faults) == 0 {
@@ -59,18 +60,21 @@ func operate(seed uint64) *world {
 	return o.world
 }
 
-// client sends to one host, like a service that holds commands while its member is unready.
+// client sends to one host, like a service that holds commands while its member is unready. It has
+// one request under way, as the check of many that overlap takes exponential time.
 func (o *operator) client(slot int) {
 	if o.stopped {
 		return
 	}
-	o.after(o.upTo(200*time.Millisecond), func() { o.client(slot) })
+	o.after(o.upTo(100*time.Millisecond), func() { o.client(slot) })
 	p := o.procs[slot]
-	if p == nil || p.departure != nil || p.unready() != "" || o.sick[slot] && len(p.requests.sent)+len(p.requests.unsent) > 0 {
+	if p == nil || p.departure != nil || p.unready() != "" || o.waits[slot] == p {
 		return
 	}
 	excused := o.sick[slot]
+	o.waits[slot] = p
 	o.submit(p, input{op: o.rand.Uint64N(ops)}, func(_ uint64, err error) {
+		o.waits[slot] = nil
 		if err != nil && !excused && !o.sick[slot] && !closedBy(p, err) {
 			o.fault("a client of the healthy slot %d got: %v", slot, err)
 		}
@@ -193,7 +197,7 @@ func (o *operator) slowHost() {
 	slot := o.anySlot()
 	p := o.procs[slot]
 	o.sick[slot] = true
-	throttled := o.rand.IntN(2) == 0 && !p.leads()
+	throttled := o.rand.IntN(2) == 0
 	o.note("slot %d is slow; by its link: %t", slot, throttled)
 	for range 8 {
 		if throttled {
@@ -269,16 +273,19 @@ func (o *operator) loseSuccessor() {
 	}
 }
 
+// operationShare divides the flag -rounds, as these schedules are longer.
+const operationShare = 12
+
 func TestOperations(t *testing.T) {
 	lab.Sequential(t)
 	answered := 0
-	for seed := *firstSeed; seed < *firstSeed+*rounds/4; seed++ {
+	for seed := *firstSeed; seed < *firstSeed+*rounds/operationShare; seed++ {
 		w := operate(seed)
 		w.judge(t, seed)
 		answered += w.answered()
 	}
-	t.Logf("%d schedules, %d requests carried out", *rounds/4, answered)
-	if *rounds >= 100 && answered < 100*int(*rounds/4) {
+	t.Logf("%d schedules, %d requests carried out", *rounds/operationShare, answered)
+	if *rounds >= 100 && answered < 100*int(*rounds/operationShare) {
 		t.Error("the schedules do too little to show anything")
 	}
 }

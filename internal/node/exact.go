@@ -51,12 +51,13 @@ func (n *Node) makeExact(c *ccf.Region) (b *Region, err error) {
 	}
 	group := consensus.Config{Addr: consensus.AddrOf(n.clock.Node), Host: n.host, Service: n.service, Founders: c.Founders, Witness: c.Witness,
 		Wall: func() int64 { return n.now() - n.Ahead() }, Peers: x.peers, Expect: busypoll.Expect}
-	if x.automatic && n.stateDir != "" && n.roster == nil {
-		if n.roster, err = openRoster(n.stateDir, n.service, n.log); err != nil {
+	if n.stateDir != "" && n.roster == nil {
+		n.roster, err = openRoster(n.stateDir, n.service, n.log)
+		if err != nil && x.automatic { // with Founders the record only serves to warn of a loss
 			return nil, err
 		}
 	}
-	if x.automatic && n.roster != nil {
+	if n.roster != nil {
 		group.Former, group.Existed = n.roster.members[c.Name]
 		group.Remember = func(names []string) { n.roster.set(c.Name, names) }
 	}
@@ -155,7 +156,13 @@ func (x *exactRegion) leave(log *slog.Logger) error {
 		log.Error("exact region was not handed over", "keys", keys, "error", err)
 		return fmt.Errorf("exact region %s: %w", x.name, err)
 	}
-	if last && keys > 0 {
+	if !last || keys == 0 {
+		return nil
+	}
+	missing := slices.ContainsFunc(x.Group.Status().Members, func(m cache.ExactMember) bool { return !m.Reachable && !m.Witness })
+	if missing {
+		log.Warn("exact region ends with this node, unless an unreachable one still runs: its keys, locks and queues are lost", "keys", keys)
+	} else {
 		log.Warn("exact region ends with this node, as no other is there to take it over: its keys, locks and queues are lost", "keys", keys)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/testutil/memnet"
+	"lateral/lateraltest"
 )
 
 func exactHost(n *memnet.Net, i byte) *memnet.Host {
@@ -117,6 +119,63 @@ func TestRosterThatCannotBeWritten(t *testing.T) {
 		}
 		if text, err := os.ReadFile(filepath.Join(dir, "s1.members")); string(text) != `{"X":["h2/s2"]}`+"\n" {
 			t.Errorf("%s, %v", text, err)
+		}
+	})
+}
+
+// A lockedLog is read by the test while nodes write to it.
+type lockedLog struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *lockedLog) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+func (l *lockedLog) has(text string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Contains(l.text.String(), text)
+}
+
+func TestLastNodeAndNextFoundingWarnOfTheLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := ccf.Parse(ccf.Source{Name: "x.ccf", Data: []byte("jcs.region.X.cacheattributes.Mode=exact\njcs.region.X.cacheattributes.Founders=1")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		dir := t.TempDir()
+		for _, restarted := range []bool{false, true} {
+			var log lockedLog
+			n, err := lateral.Open(t.Context(), lateral.Config{Host: "h", CCF: c, StateDir: dir, Network: exactHost(memnet.New(), 1).Edge(),
+				Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+			if err != nil {
+				t.Fatal(err)
+			}
+			r, err := lateral.In(n, "X", lateral.Text)
+			if err := errors.Join(err, n.WaitReady(t.Context()), r.Put(t.Context(), "k", "v"), n.Close()); err != nil {
+				t.Fatal(err)
+			}
+			if !log.has("region ends with this node") || !log.has("keys=1") || log.has("founded anew") != restarted {
+				t.Errorf("restarted: %t\n%s", restarted, &log.text)
+			}
+		}
+	})
+}
+
+func TestCloseBehindAPartitionFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := lateraltest.New(t, 2, ccf.Source{Name: "x.ccf", Data: []byte("jcs.region.X.cacheattributes.Mode=exact")})
+		time.Sleep(5 * time.Second)
+		if err := lateraltest.In(c, 0, "X", lateral.Text).Put(t.Context(), "k", "v"); err != nil {
+			t.Fatal(err)
+		}
+		c.Partition(0)
+		if err := c.Stop(0); !errors.Is(err, cache.ErrNotReplicated) || !strings.Contains(err.Error(), "exact region X") {
+			t.Error(err)
 		}
 	})
 }

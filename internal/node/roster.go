@@ -19,7 +19,8 @@ import (
 )
 
 // A roster is the file with the other members of this service's exact regions. It keeps the
-// service from founding a second group after a restart behind a partition.
+// service from founding a second group after a restart behind a partition, and tells a
+// founding after a loss from the first.
 type roster struct {
 	path     string
 	volatile bool // the file does not outlast a reboot
