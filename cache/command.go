@@ -173,6 +173,9 @@ var (
 	// ErrLoading: the region did not have the cluster's data in time, so nothing was done. It
 	// wraps ErrNotReady.
 	ErrLoading = fmt.Errorf("%w: the region is loading", ErrNotReady)
+	// ErrModeChange: the region is exact on some nodes only, and is not served here until all have
+	// the same mode. It wraps ErrLoading.
+	ErrModeChange = fmt.Errorf("%w, as its mode is being changed", ErrLoading)
 	// ErrObserved: the region belongs to a cluster that this node only observes (ListenOnly),
 	// so it cannot be written to here.
 	ErrObserved = errors.New("only observed here")

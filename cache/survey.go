@@ -85,7 +85,7 @@ func (s *Surveyed) Take(word *Surveyed, err error) {
 		return
 	}
 	s.Interfaces, s.Heard, s.Reached, s.Linked = word.Interfaces, word.Heard, word.Reached, word.Linked
-	s.Regions, s.Skew = word.Regions, word.Skew
+	s.Regions, s.Skew, s.Faults = word.Regions, word.Skew, word.Faults
 	if s.Addr == "" {
 		s.Addr = word.Addr
 	}

@@ -52,6 +52,8 @@ type RegionVerdict struct {
 	InTurn   int       `json:"in_turn,omitempty"`  // of disputes
 
 	Why []string `json:"why,omitempty"` // reasons for unknown, and remarks
+	// Settings are the region's settings that differ between members, in words, if its copies do.
+	Settings []string `json:"settings,omitempty"`
 }
 
 // MaxDifferences limits how many keys a verdict lists.

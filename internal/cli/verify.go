@@ -149,6 +149,13 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 	if r.Total > len(r.Differences) {
 		s.Printf("  and %d more\n", r.Total-len(r.Differences))
 	}
+	for _, setting := range r.Settings {
+		s.Hint("why", setting)
+	}
+	if len(r.Settings) > 0 {
+		s.Hint("do", "give all nodes the same settings and restart those that changed; a repair does not last before that")
+		return
+	}
 	s.Hint("do", "lateral verify "+r.Region+" --repair repairs them; lateral why "+r.Region+" KEY explains one key")
 }
 

@@ -11,11 +11,11 @@ import (
 // OfFault returns the finding for a fault of the mesh.
 func OfFault(f cache.Fault) Finding {
 	if f.Kind == cache.FaultSettings {
-		return Finding{Severity: Failure, Saw: f.Text, Why: "clients get different answers from these nodes",
+		return Finding{Severity: Warning, Saw: f.Text, Why: "clients get different answers from these nodes",
 			Do: "give all nodes the same value, and restart those that changed one at a time; a reload does not apply it"}
 	}
-	return Finding{Severity: Failure, Saw: f.Text, Why: "every write to the region fails there",
-		Do: "start the missing nodes or restore their links; lateral mesh lists them"}
+	return Finding{Severity: Warning, Saw: f.Text, Why: "every write to the region fails there",
+		Do: "follow the message; lateral mesh lists missing nodes and links"}
 }
 
 // addFaults adds what the members report of themselves to the findings on modes. All members see
@@ -37,7 +37,7 @@ func (g *groupView) addFaults(all []Finding) []Finding {
 			switch {
 			case listed[fault]:
 			case mode >= 0:
-				all[mode].Severity, all[mode].Details = Failure, append(all[mode].Details, f.Saw)
+				all[mode].Details = append(all[mode].Details, f.Saw)
 			default:
 				all = append(all, f)
 			}

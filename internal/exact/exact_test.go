@@ -190,6 +190,7 @@ func TestBatchSeesWhatIsApplied(t *testing.T) {
 func FuzzMachine(f *testing.F) {
 	f.Add(append(encodeCommand(&cache.Command{Op: cache.Put, Key: "k", Attr: &cache.Attributes{MaxLife: time.Second}}), requestCommand))
 	f.Add(appendEffect(nil, effectPlain, cache.Put, cache.Element{Key: "k"}))
+	f.Add(importRequest(true, false, "a", "k"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		m := newMachine()
 		b := m.Begin(1000)

@@ -55,7 +55,8 @@ func (m machine) Apply(effects []byte) error {
 const (
 	requestCommand = iota
 	requestHandler
-	requestSlow // a flag
+	requestSlow   // a flag
+	requestImport = 4
 )
 
 func (machine) Slow(request []byte) bool {
@@ -78,6 +79,8 @@ func (b batch) Execute(request []byte) (reply []byte, wrote bool) {
 	case last < 0:
 	case request[last]&^requestSlow == requestCommand:
 		err = b.Atomically(func() { reply = b.command(text(request[:last])) })
+	case request[last]&^requestSlow == requestImport:
+		err = b.Atomically(func() { b.Abort(b.importPart(text(request[:last]))) })
 	case handler == nil:
 		err = ErrNoHandler
 	default:

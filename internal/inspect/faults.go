@@ -27,6 +27,9 @@ func (r *Report) AllowChange() {
 	if len(r.Faults) == 0 || !r.linked || !r.restarted {
 		return
 	}
+	if slices.ContainsFunc(r.Exact, func(x Exact) bool { return x.Joining || x.Pending != "" }) {
+		return
+	}
 	for _, f := range r.Faults {
 		if f.Kind != cache.FaultSettings && !r.modesDiffer(f.Region) {
 			return

@@ -48,6 +48,7 @@ func (m *Mesh) adopt(l *link) error {
 	l.peer = p
 	m.linkLease(p, l, false)
 	p.set(l)
+	l.moreDue.Store(true) // a region may have been created, or put in force, since the hello
 	return nil
 }
 

@@ -33,7 +33,7 @@
 //
 //	 1 hello     JSON: version, cluster, group, id, node, host, service, endpoint, pid, port, seat (of the listener: unique among open listeners), advertise,
 //	             local (the sender's address on this connection), receive (wants changes), messages (supports them), dial (number of the dial, 0 from a listener), now (ms), age (ms since the process began), regions,
-//	             settings (database map, modes, limits and Acks with their lines, which the receiver compares with its own: settings.go)
+//	             settings (database map, modes, limits and Acks with their lines, which the receiver compares with its own: settings.go), in_force (modes.go)
 //	 2 resume    byte (1: the sender has followed your log before), uint64 number of the last change of it that was applied
 //	 3 names     uvarint n; texts: the regions numbered n, n+1, … in the sender's log
 //	 4 changes   uint64 number of the first; records. Without a record: the receiver's position in the log
@@ -53,7 +53,7 @@
 //	18 next      uvarint sync: end of the keys, or of the elements for one want
 //	19 which     uvarint sync; uint64 …: words of the receiver's sketch that the sender's lacks
 //	20 goaway    JSON: reason, leaving (the node shuts down), unread (… with changes that the receiver has not acknowledged: a gap), duplicate (another link is kept)
-//	21 shares    JSON: regions created since the hello, each with name and mode
+//	21 shares    JSON: regions created since the hello, each with name and mode; mode exact: that region's group is in force now (modes.go)
 //	22 round     uvarint number of the round; uint64 number of the sender's next change: the sender starts comparing all regions
 //	23 end       uvarint round: all regions are compared, and all wanted elements were sent
 //	24 ended     uvarint round: they are merged

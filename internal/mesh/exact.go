@@ -44,17 +44,6 @@ func (m *Mesh) ExactLinks(region string) (links []ExactLink) {
 	return links
 }
 
-// Inexact names the linked peers that hold a region in another mode.
-func (m *Mesh) Inexact(region string) (names []string) {
-	for _, p := range m.linked() {
-		if p.sharedRegions()[region] != "" {
-			names = append(names, p.name())
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
 // Unlinked names a live member that discovery knows and that has no link, or returns "". With
 // listed that includes configured addresses that are silent, rather than refuse connections.
 func (m *Mesh) Unlinked(listed bool) string {

@@ -25,7 +25,7 @@ func (l *link) shares(buf []byte) []byte {
 			l.shown[r.Name] = true
 		}
 	}
-	var more []regionInfo
+	more := l.newlyInForce()
 	room := maxHello / 2
 	for _, r := range l.m.c.Regions() {
 		// JSON needs at most six bytes for one byte of a name.
@@ -55,6 +55,10 @@ func (l *link) takeShares(p []byte) error {
 
 func (p *peer) learnSharesLocked(regions []regionInfo) {
 	for _, r := range regions {
+		if r.Mode == modeExact {
+			p.learnInForceLocked(r.Name)
+			continue
+		}
 		if len(p.shares) < maxNames && len(r.Name) <= cache.MaxRegion && len(r.Mode) <= maxName {
 			p.shares[r.Name] = r.Mode
 		}
@@ -118,7 +122,8 @@ type hello struct {
 	Now      int64        `json:"now"`                // its wall clock, ms
 	Age      int64        `json:"age,omitempty"`      // ms since its process began; 0 if unknown
 	Regions  []regionInfo `json:"regions"`
-	Exact    []string     `json:"exact,omitempty"` // its exact regions, which are not among Regions
+	Exact    []string     `json:"exact,omitempty"`    // its exact regions, which are among Regions only while their mode is changed
+	InForce  []string     `json:"in_force,omitempty"` // those of them whose groups are in force (modes.go)
 	// The other endpoints of its process that are found by discovery.
 	Siblings []cache.Sibling `json:"siblings,omitempty"`
 	Settings *Settings       `json:"settings,omitempty"` // nil before version 8
@@ -179,6 +184,7 @@ var (
 func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 	h := &hello{Version: Version, Cluster: m.c.Cluster, Group: m.c.Group, identity: m.identityOn(conn), Receive: m.c.Receive, Messages: m.c.Message != nil,
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact, Settings: m.c.Settings}
+	h.InForce = m.inForce()
 	room := maxHello / 2
 	for _, r := range m.c.Regions() {
 		// JSON needs at most six bytes for one byte of a name. A region that does not fit is

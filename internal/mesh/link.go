@@ -123,25 +123,27 @@ type link struct {
 	proven          atomic.Bool     // a round of syncs was completed on this link, see flapping
 
 	// Set by any goroutine for the write loop, which poke wakes.
-	poke      chan struct{}
-	ackDue    atomic.Bool
-	rowDue    atomic.Bool
-	told      told      // owned by the write loop
-	beaten    time.Time // owned by the write loop: time of the last heartbeat
-	frontDue  atomic.Bool
-	lent      atomic.Int64 // answers being read from memory
-	looks     atomic.Int64 // inspection requests of the peer being processed
-	beatDue   atomic.Bool
-	moreDue   atomic.Bool     // regions were created since the hello
-	shown     map[string]bool // owned by the write loop: regions that the peer has been sent
-	resumeAt  chan resume     // the peer's resume; received once
-	bulk      chan []byte     // frames of a sync, one at a time
-	syncIn    chan syncFrame
-	syncPoke  chan struct{}
-	askDue    atomic.Bool
-	wanted    atomic.Pointer[asked] // the lease requested by the peer
-	holdDue   atomic.Bool
-	toldHolds map[uint64]bool // owned by the write loop: this node's locks that the peer has been sent
+	poke     chan struct{}
+	ackDue   atomic.Bool
+	rowDue   atomic.Bool
+	told     told      // owned by the write loop
+	beaten   time.Time // owned by the write loop: time of the last heartbeat
+	frontDue atomic.Bool
+	lent     atomic.Int64 // answers being read from memory
+	looks    atomic.Int64 // inspection requests of the peer being processed
+	beatDue  atomic.Bool
+	moreDue  atomic.Bool     // regions were created since the hello
+	shown    map[string]bool // owned by the write loop: regions that the peer has been sent
+
+	shownInForce []string    // likewise: exact regions that it knows to be in force
+	resumeAt     chan resume // the peer's resume; received once
+	bulk         chan []byte // frames of a sync, one at a time
+	syncIn       chan syncFrame
+	syncPoke     chan struct{}
+	askDue       atomic.Bool
+	wanted       atomic.Pointer[asked] // the lease requested by the peer
+	holdDue      atomic.Bool
+	toldHolds    map[uint64]bool // owned by the write loop: this node's locks that the peer has been sent
 
 	bypass     bypass
 	exactParts []byte        // owned by the read loop: the message that is arriving in parts

@@ -201,6 +201,7 @@ type Config struct {
 	Message func(channel, message string)
 	// Exact names the exact regions. ExactMessage is handed their messages; it must not block.
 	Exact        []string
+	InForce      func() []string // those of Exact whose groups are in force (modes.go); may be nil
 	ExactMessage func(region string, from cache.NodeID, message []byte) error
 
 	Logger *slog.Logger

@@ -38,6 +38,12 @@ const (
 const (
 	// A node that starts alone beside rejected members of its cluster is not ready.
 	RejectedNodeIsNotReady Rule = "RejectedNodeIsNotReady"
+	// While a region is exact on some nodes only, the nodes with the new mode refuse their clients.
+	OneModeIsServed Rule = "OneModeIsServed"
+	// A change to or from Mode=exact takes the region's contents along.
+	ModeChangeCarriesContents Rule = "ModeChangeCarriesContents"
+	// An import does not begin in an exact region that clients have written to.
+	ImportSparesRegionInUse Rule = "ImportSparesRegionInUse"
 )
 
 // Collections and hashes.

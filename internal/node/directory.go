@@ -12,9 +12,11 @@ import (
 	"lateral/internal/mesh"
 )
 
-// bound returns the regions that are bound to this endpoint.
+// bound returns the regions that are bound to this endpoint, with the carriers of its exact ones.
 func (e *endpoint) bound() []*Region {
-	return slices.DeleteFunc(e.n.regions.all(), func(b *Region) bool { return !slices.Contains(b.endpoints, e) })
+	all := e.n.regions.all()
+	carriers := e.carriers(all)
+	return append(slices.DeleteFunc(all, func(b *Region) bool { return !slices.Contains(b.endpoints, e) }), carriers...)
 }
 
 // regions is bound, for the mesh.
@@ -29,7 +31,17 @@ func (e *endpoint) regions() (out []mesh.Region) {
 // jcs.default binds new ones here.
 func (e *endpoint) region(name string) (mesh.Region, bool) {
 	settings, declared := e.n.ccf.Region(name)
-	if settings.Mode == ccf.ModeExact || !slices.Contains(settings.Auxiliaries, e.name) || !declared && (name == "" || len(name) > cache.MaxRegion || e.n.foreignDatabase(name)) {
+	if settings.Mode == ccf.ModeExact {
+		carrier := e.carrierOf(name)
+		if carrier == nil {
+			return nil, false
+		}
+		return carrier, true
+	}
+	if !declared && !e.n.HasRegion(name) && e.mesh.Holders(name).Exact {
+		return nil, false // one more replica would keep the change to Mode=exact from ending
+	}
+	if !slices.Contains(settings.Auxiliaries, e.name) || !declared && (name == "" || len(name) > cache.MaxRegion || e.n.foreignDatabase(name)) {
 		return nil, false
 	}
 	b, err := e.n.regions.get(name)
@@ -39,13 +51,13 @@ func (e *endpoint) region(name string) (mesh.Region, bool) {
 	return b, true
 }
 
-// offered creates an on-demand region that a peer has, so that a starting node is not ready
+// offered creates an on-demand region or a carrier that a peer has, so that a starting node is not ready
 // before it holds the region's elements.
 func (e *endpoint) offered(name string) (created bool) {
 	if e.n.onDemand(name) {
 		_, created = e.region(name)
 	}
-	return created
+	return created || e.carrierOf(name) != nil
 }
 
 // advertise is the host that peers are told to dial: without it they take the

@@ -153,7 +153,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	mc.Refuse, mc.Linking, mc.Survey, mc.Question = e.auth.refuseLink, e.linking, e.surveyed, link.Question
 	mc.History, mc.Settings = n.recording.answer, e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
-	mc.Exact, mc.ExactMessage = e.exactNames(), e.receiveExact
+	mc.Exact, mc.ExactMessage, mc.InForce = e.exactNames(), e.receiveExact, e.inForce
 	if e.group.IsValid() {
 		mc.Group = e.group.String()
 	}

@@ -31,6 +31,7 @@ type exactRegion struct {
 	automatic bool // Founders is not set
 	e         *endpoint
 	leaving   atomic.Bool
+	change    modeChange
 	links     atomic.Pointer[[]mesh.ExactLink]
 }
 
@@ -138,6 +139,7 @@ func (n *Node) eachExact(ctx context.Context, f func(*consensus.Group, context.C
 // leaveExact hands all exact regions over. It waits for as long as their successors make
 // progress; an error wraps cache.ErrNotReplicated.
 func (n *Node) leaveExact() error {
+	exported := n.exportExact()
 	regions := n.exactRegions()
 	errs := make([]error, len(regions))
 	var all sync.WaitGroup
@@ -145,7 +147,7 @@ func (n *Node) leaveExact() error {
 		all.Go(func() { errs[i] = x.leave(n.log.With("region", x.name)) })
 	}
 	all.Wait()
-	return errors.Join(errs...)
+	return errors.Join(exported, errors.Join(errs...))
 }
 
 func (x *exactRegion) leave(log *slog.Logger) error {
@@ -156,7 +158,7 @@ func (x *exactRegion) leave(log *slog.Logger) error {
 		log.Error("exact region was not handed over", "keys", keys, "error", err)
 		return fmt.Errorf("exact region %s: %w", x.name, err)
 	}
-	if !last || keys == 0 {
+	if !last || keys == 0 || x.change.carrier.Load() != nil { // a carrier is handed over next
 		return nil
 	}
 	missing := slices.ContainsFunc(x.Group.Status().Members, func(m cache.ExactMember) bool { return !m.Reachable && !m.Witness })
@@ -280,8 +282,5 @@ func (x *exactRegion) describe(st *cache.RegionStatus) {
 		} else if r.volatile && len(st.Exact.Members) > 2 {
 			st.Exact.Warnings = append(slices.Clip(st.Exact.Warnings), "hosts that reboot behind a partition could found a second group, as "+r.path+" is in memory; choose a state directory on a disk, or set Founders")
 		}
-	}
-	if names := x.e.mesh.Inexact(x.name); len(names) > 0 {
-		st.Exact.Warnings = append(slices.Clip(st.Exact.Warnings), "the region has another mode, and other contents, at "+strings.Join(names, ", "))
 	}
 }

@@ -42,6 +42,8 @@ func (rs *regions) housekeep(ctx context.Context) error {
 			b.tellAlone()
 			b.refill()
 			b.warnFull()
+			b.checkMode()
+			b.tidyCarrier()
 			if b.next.Load() <= now.UnixMilli() {
 				b.Shrink(now.UnixMilli())
 				b.next.Store(now.Add(b.shrink).UnixMilli())

@@ -74,6 +74,9 @@ func (b *Region) AwaitLoaded(ctx context.Context) error {
 
 // whyStarting returns why a replicated region cannot give its first answer, as far as its gates do not say.
 func (b *Region) whyStarting() string {
+	if why := b.modeRefusal(); why != "" {
+		return why
+	}
 	for _, g := range b.gates {
 		if g.Until() == 0 {
 			return "it is being loaded"
@@ -98,6 +101,9 @@ func (b *Region) gateOpened() <-chan struct{} {
 }
 
 func (b *Region) loadingError() error {
+	if why := b.modeRefusal(); why != "" {
+		return fmt.Errorf("%w: %s: %s", cache.ErrModeChange, b.Name(), why)
+	}
 	why := b.n.unready(b)
 	if why == "" && b.starting.Load() {
 		why = b.whyStarting()

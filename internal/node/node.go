@@ -167,6 +167,7 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(func() error { return n.regions.housekeep(ctx) })
 	g.Go(func() error { return n.regions.expire(ctx) })
 	g.Go(func() error { n.eachExact(ctx, (*consensus.Group).Run); return nil })
+	g.Go(func() error { n.changeModes(ctx); return nil })
 	if n.roster != nil {
 		g.Go(func() error { n.roster.run(ctx); return nil })
 	}

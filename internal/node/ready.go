@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,7 +56,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 // unready says why a region is not ready at one of its endpoints.
 func (n *Node) unready(b *Region) string {
 	if b.exact != nil {
-		return b.exact.unready()
+		return cmp.Or(b.exact.carrierUnready(), b.exact.unready())
 	}
 	for _, e := range b.endpoints {
 		if why := e.mesh.Unready(b); why != "" {

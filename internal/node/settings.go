@@ -120,10 +120,27 @@ func lifetimeText(a *cache.Attributes) string {
 	return strings.Join(parts, " or ")
 }
 
+// differingSettings describes the settings of a region that differ at peers and change answers.
+func (n *Node) differingSettings(region string) (list []string) {
+	for _, f := range n.Mesh().Faults {
+		if f.Kind == cache.FaultSettings && f.Region == region {
+			list = append(list, f.Text)
+		}
+	}
+	return list
+}
+
 // unwritable says why every write to a region fails now, or returns "".
 func (b *Region) unwritable() string {
+	if why := b.modeRefusal(); why != "" {
+		return why
+	}
 	if b.exact != nil {
-		return b.exact.Group.Status().Problem
+		st := b.exact.Group.Status()
+		if st.Joining { // the node is unready, and the group works
+			return ""
+		}
+		return st.Problem
 	}
 	if !b.session || b.acks == cache.LinkedAcks || b.observed != "" {
 		return ""

@@ -49,6 +49,9 @@ func (e *endpoint) verify(ctx context.Context, b *Region, repair bool) cache.Reg
 			v.Why = append(v.Why, "it could not be repaired: "+err.Error())
 		}
 	}
+	if v.Verdict == cache.Different {
+		v.Settings = e.n.differingSettings(b.Name())
+	}
 	if e.java == nil || b.digest == nil {
 		return v
 	}

@@ -4,9 +4,11 @@ package resp
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/mutant"
 )
 
@@ -59,10 +61,11 @@ func (r *region) nodeNow() int64 {
 	return r.Now()
 }
 
-// whyLoading returns the reason of the first open region that is not loaded, or nil.
+// whyLoading returns the reason of the first open region that is not loaded, or nil. A change of
+// mode does not count: it can last, and clients that see loading:1 in INFO send no command at all.
 func (f *Front) whyLoading() error {
 	for _, r := range f.regions() {
-		if err := r.whyUnloaded(); err != nil {
+		if err := r.whyUnloaded(); err != nil && !errors.Is(err, cache.ErrModeChange) {
 			return err
 		}
 	}
@@ -185,15 +188,19 @@ func (c *client) awaitLoaded(regions []*region) bool {
 		return false
 	}
 	pipelined := c.inRefusedPipeline()
+	reply := errLoading
 	if !pipelined {
 		err := c.waitForRegions(regions)
 		if err == nil {
 			return true
 		}
 		c.f.logLoading(err)
+		if errors.Is(err, cache.ErrModeChange) {
+			reply = "LOADING " + err.Error()
+		}
 	}
 	c.refused(pipelined)
-	c.out.Error(errLoading)
+	c.out.Error(reply)
 	return false
 }
 

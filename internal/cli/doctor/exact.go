@@ -17,7 +17,7 @@ func exactRegions(running []cache.Status) doctor.Check {
 			f := doctor.Finding{Saw: x.Summary(), Details: append([]string{x.Roles()}, x.Warnings...)}
 			switch {
 			case x.Problem != "":
-				f.Severity, f.Why = doctor.Failure, "every command needs a majority of the voters"
+				f.Severity, f.Why = doctor.Warning, "every command needs a majority of the voters"
 				f.Do = "restore the missing members or links; if most voters have ended:\n    lateral recover " + quoted(x.Region)
 			case len(x.Warnings) > 0:
 				f.Severity, f.Why = doctor.Warning, "a failure can stop the region or split it"

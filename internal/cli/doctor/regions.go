@@ -3,6 +3,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -24,7 +25,7 @@ func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
 			i := slices.IndexFunc(out, func(f doctor.Finding) bool { return slices.Contains(f.About, fault.Region) })
 			switch {
 			case fault.Key == mesh.ModeKey && i >= 0:
-				out[i].Severity, out[i].Details = doctor.Failure, append(out[i].Details, fault.Text)
+				out[i].Details = append(out[i].Details, fault.Text)
 			case fault.Kind == cache.FaultSettings || !lacksMajority(running, fault.Region):
 				out = append(out, doctor.OfFault(fault))
 			}
@@ -44,7 +45,7 @@ func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
 func lacksMajority(running []cache.Status, region string) bool {
 	return slices.ContainsFunc(running, func(st cache.Status) bool {
 		return slices.ContainsFunc(st.Regions, func(r cache.RegionStatus) bool {
-			return r.Region == region && r.Exact != nil && r.Exact.Problem != ""
+			return r.Region == region && r.Exact != nil && r.Exact.Problem != "" && cmp.Or(r.Unwritable, r.Exact.Problem) == r.Exact.Problem
 		})
 	})
 }
