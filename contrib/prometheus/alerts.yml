@@ -40,7 +40,7 @@ groups:
           description: "Fewer replicas are linked than Acks demands, or a change of its mode is not finished. lateral mesh says which."
 
       - alert: LateralExactUnavailable
-        expr: lateral_exact_available == 0
+        expr: lateral_exact_available == 0 unless on (instance, region) lateral_region_ready == 0
         for: 1m
         labels: {severity: critical}
         annotations:

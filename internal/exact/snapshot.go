@@ -40,7 +40,7 @@ func (c *cursor) appendPiece(b []byte) (_ []byte, more bool) {
 		}
 		return !more
 	})
-	c.garbage.add(len(b)-start, c.state.bytes/4)
+	c.garbage.add(len(b)-start, c.state.bytes)
 	return b, more
 }
 
@@ -76,7 +76,7 @@ func (m machine) Load() consensus.Loader {
 }
 
 func (l *loader) Add(pieces []byte) error {
-	l.garbage.add(len(pieces), l.state.bytes/8)
+	l.garbage.add(len(pieces), l.state.bytes)
 	effects := text(pieces)
 	if !l.begun {
 		l.state.last, effects, _ = changelog.Uvarint(effects)
@@ -100,10 +100,10 @@ type pacer struct{ bytes int64 }
 // minGarbage spares small regions any extra collection.
 const minGarbage = 16 << 20
 
-// add counts transferred bytes, and starts a collection for each limit of them.
-func (p *pacer) add(bytes int, limit int64) {
+// add counts transferred bytes, and starts a collection for each eighth of the state.
+func (p *pacer) add(bytes int, stateBytes int64) {
 	p.bytes += int64(bytes)
-	if p.bytes >= max(minGarbage, limit) {
+	if p.bytes >= max(minGarbage, stateBytes/8) {
 		p.bytes = 0
 		go runtime.GC()
 	}

@@ -3,6 +3,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 
 	"lateral/cache"
@@ -16,6 +17,9 @@ func exactRegions(running []cache.Status) doctor.Check {
 		for _, x := range inspect.ExactRegions(running) {
 			f := doctor.Finding{Saw: x.Summary(), Details: append([]string{x.Roles()}, x.Warnings...)}
 			switch {
+			case x.Joining, x.Pending != "":
+				f.Severity, f.Why = doctor.Warning, cmp.Or(x.Pending, "this member has not caught up with its group")
+				f.Do = "wait for lateral mesh to pass before you stop a host; if it lasts, the member's link or host is slower than the writes"
 			case x.Problem != "":
 				f.Severity, f.Why = doctor.Warning, "every command needs a majority of the voters"
 				f.Do = "restore the missing members or links; if most voters have ended:\n    lateral recover " + quoted(x.Region)
