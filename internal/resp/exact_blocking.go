@@ -71,20 +71,23 @@ func (c *client) popsFromEmpty(r *region, cmd *command, args [][]byte) bool {
 	return true
 }
 
-// lostMajority reports whether an error says that the leader was not reached, or did not answer.
-func lostMajority(err error) bool {
-	return errors.Is(err, cache.ErrNoMajority) || errors.Is(err, cache.ErrInDoubt)
+// mayRepeat reports whether a command has failed for lack of a majority, and without an effect.
+func mayRepeat(cmd *command, err error) bool {
+	if errors.Is(err, cache.ErrInDoubt) {
+		return cmd.flags&write == 0 || mutant.Off(mutant.PopInDoubtIsNotRepeated)
+	}
+	return errors.Is(err, cache.ErrNoMajority)
 }
 
 // blockAfter waits out the timeout of a blocking read that has failed, if it is known to have taken
 // nothing. It returns false for all other units.
 func (c *client) blockAfter(r *region, u unit, err error) bool {
-	if c.ending || u.multi || !lostMajority(err) {
+	if c.ending || u.multi {
 		return false
 	}
 	args := u.commands[0]
 	cmd := c.f.table.fitting(args)
-	if errors.Is(err, cache.ErrInDoubt) && cmd.flags&write != 0 {
+	if !mayRepeat(cmd, err) {
 		return false
 	}
 	read, blocks := c.parseBlocking(cmd, args)
@@ -105,7 +108,7 @@ func (c *client) attempt(r *region, cmd *command, args, keys [][]byte) (outcome,
 		exists := append([][]byte{[]byte("EXISTS")}, keys...)
 		reply, err := c.callLeader(r, []unit{{commands: [][][]byte{exists}}})
 		switch {
-		case lostMajority(err):
+		case errors.Is(err, cache.ErrNoMajority), errors.Is(err, cache.ErrInDoubt):
 			return waits, err
 		case err != nil:
 			return outcome{}, err
@@ -117,9 +120,7 @@ func (c *client) attempt(r *region, cmd *command, args, keys [][]byte) (outcome,
 	switch {
 	case err == nil:
 		return readOutcome(&reply), nil
-	case errors.Is(err, cache.ErrNoMajority):
-		return waits, err
-	case errors.Is(err, cache.ErrInDoubt) && (cmd.flags&write == 0 || mutant.Off(mutant.PopInDoubtIsNotRepeated)):
+	case mayRepeat(cmd, err):
 		return waits, err
 	}
 	return outcome{}, err
