@@ -86,7 +86,7 @@ var lateralKeys = []*key{
 	mine(scopeLateral, "AllowUnauthenticatedPeers", tBool, "false", "Also link with nodes that have no secret or certificate, while one is added to a running cluster. Anyone can join meanwhile."),
 	mine(scopeLateral, "AllowUnauthenticatedJCS", tBool, "false", "Accept Java nodes despite a secret."),
 	mine(scopeLateral, "AllowJCSFrom", tList, "", "Their addresses or networks; empty is any. With loopback only, list this node in their TcpServers.").shown("127.0.0.1,10.0.0.0/24"),
-	mine(scopeLateral, "DrainTimeout", tTime, "5s", "Time at shutdown to hand over regions with Acks.").least(0),
+	mine(scopeLateral, "DrainTimeout", tTime, "5s", "How long a node that stops waits for a successor that makes no progress.").least(0),
 }
 
 const (

@@ -76,10 +76,16 @@
 //	40 look      uint64 number of the request; JSON: kind (sum, find, keys, settle), region, and the parameters
 //	41 saw       uint64 number; JSON: error; or sum, elements, sketch (sum), keys (find), known (keys), nothing (settle)
 //	42 exact     part of a message of an exact region, only to peers whose hello names it (exact.go)
+//	43 fragment  the next bytes of the ordered lane, which are frames again
+//	44 priority  uint64 number in the log up to which the sender has read ahead; (text region, record) …: the small changes of session regions among these
+//	45 priority-ack  uint64 number of the last priority frame applied
+//	46 loaded    JSON: regions of which the sender has a full copy, each with name and empty; adds to the earlier ones
+//	47 health    JSON, see type report: excluded, overruled, others, paused, deaf, stopping, ask, confirmed, ping, pong, copied
 //
 // Limits are checked before anything is allocated: a record of the largest value (changes,
-// reply, elements), 256 KiB (hello, names), 1 MiB (row, message), 4 MiB (cells, which, look,
-// saw), 192 KiB (keys, want), 72 KiB (get, touches, take, hold), 64 KiB (all others). A host,
+// reply, elements), 256 KiB (hello, names, loaded), 1 MiB (row, message, priority), 4 MiB
+// (cells, which, look, saw), 192 KiB (keys, want, fragment),
+// 72 KiB (get, touches, take, hold), 64 KiB (all others). A host,
 // service or endpoint has at most 255 printable bytes, and a log refers to at most 4,096
 // regions. A frame of an unknown type, over its limit, or truncated within a field ends the
 // link.
@@ -119,6 +125,22 @@
 // sender remembers the gap and counts none of these as acknowledged.
 //
 // A node that does not receive (hello) is sent no changes and no gap.
+//
+// # Lanes
+//
+// Frames of version 8. Changes, syncs, leases, the frontier, published messages and all large
+// frames keep their order among each other. More than 128 KiB of them at once are cut into
+// fragments, between which the other frames pass (fragment.go). Changes of session regions pass
+// too, in priority frames; in their place in the log a record of length 0 follows (priority.go).
+//
+// # Loading, health, handover
+//
+// Frames of version 8. A replicated region answers clients once it has been compared with its
+// peers, has been announced as loaded, and the peers have confirmed that their writes wait for it
+// (ready.go). A peer that does not keep up is excluded from that wait, is told so, and holds its
+// clients back (exclude.go); so does a node that has stood still (pause.go). A node that stops says
+// so, and waits for a loaded peer that does not (handover.go). One goroutine, the supervisor, draws
+// these conclusions and keeps each peer's report current (supervise.go).
 //
 // # Heartbeat, skew, rows
 //
@@ -165,7 +187,7 @@
 // # Sync
 //
 // When a peer is lost, or leaves with changes unread, the remaining members compare their
-// regions.
+// regions. A member that is linked with two that miss each other compares with both every second.
 //
 // At the first link of two nodes, after a gap, when a replicated region is created, and about
 // once every SyncEvery (by the smaller id), one side, the asker, starts a round: it compares
@@ -269,8 +291,8 @@
 //
 // # Example
 //
-// A node (>) dials another (<), which removed "old" before they met. Rows, beats and the
-// frontier are left out.
+// A node (>) dials another (<), which removed "old" before they met. Rows, beats, the
+// frontier, loaded and health are left out.
 //
 //	> 4c 54 52 31                    "LTR1"
 //	> 01 00 00 00 de                 hello

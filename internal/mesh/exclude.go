@@ -49,6 +49,12 @@ func (p *peer) skipsLocked() bool {
 	return x.cause != "" && !x.awaited
 }
 
+func (p *peer) skips() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.skipsLocked()
+}
+
 // exclude lets writes go on without a peer, unless it is too old to be told. timeout may be 0.
 func (p *peer) exclude(cause string, timeout time.Duration) {
 	p.mu.Lock()
@@ -63,7 +69,9 @@ func (p *peer) exclude(cause string, timeout time.Duration) {
 		p.health.out.Excluded, p.health.unsent = cause, true // for the first frame of a link
 	}
 	x.timeout = cmp.Or(timeout, x.timeout, usualTimeout)
-	x.startOver()
+	if fresh || x.awaited {
+		x.startOver()
+	}
 	p.mu.Unlock()
 	if fresh {
 		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.name(), "because", cause)
@@ -126,6 +134,20 @@ func (p *peer) reviewExclusionLocked(now time.Time, logged uint64) (admitted boo
 		x.sample(now, p.m.Logged()) // read after awaited is set, so that no write falls in between
 	}
 	return false
+}
+
+// unreachedLocked returns the link to an excluded peer if the news has not got through it for
+// LinkTimeout. Ending that link bounds how long the peer answers from an old copy: on the next
+// one the news goes first.
+func (p *peer) unreachedLocked(now time.Time) *link {
+	x, l := &p.health.exclusion, p.active
+	if l == nil || x.cause == "" || x.answered || p.health.in.Pong >= x.ping {
+		return nil
+	}
+	if min(now.Sub(x.sampled), now.Sub(l.since), p.m.running()) <= p.m.c.LinkTimeout {
+		return nil
+	}
+	return l
 }
 
 func (x *exclusion) sample(now time.Time, logged uint64) {

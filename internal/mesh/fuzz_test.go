@@ -46,7 +46,7 @@ func loneLink() (*link, *syncer, func()) {
 			}
 			return nil, false
 		}})
-	own, his := m.hello(void{}, 1), &hello{Version: 1, identity: identity{ID: 2, Node: 0x200}, Receive: true}
+	own, his := m.hello(void{}, 1), &hello{Version: Version, identity: identity{ID: 2, Node: 0x200}, Receive: true}
 	l := m.newLink(void{}, true, own, his, newInput(void{}))
 	if err := m.adopt(l); err != nil {
 		panic(err)
@@ -162,6 +162,11 @@ func extremes() [][]byte {
 		look(`{"kind":"sum","region":"State","to":4096,"level":6}`), look(`{"kind":"sum","region":"State","to":4097}`), look(`{"kind":"sum","region":"State","from":-1}`), look(`{"kind":"sum","region":"State","to":9,"level":-1}`),
 		look(`{"kind":"sum","region":"State","to":9,"level":15}`), look(`{"kind":"find","region":"State","to":4096,"words":"AAAAAAAAAAA="}`), look(`{"kind":"find","region":"State","to":4096,"words":"AAA="}`), look(`{"kind":"find","region":"User"}`),
 		look(`{"kind":"x","region":"none"}`), look(`{"kind":"x","region":"State"}`), fr(frameSaw), fr(frameSaw, most), fr(frameSaw, most, []byte(`{"known":[{"stamp":"x"}]}`)),
+		fr(frameFragment), fr(frameFragment, fr(frameFragment)), fr(frameFragment, []byte{4, 4, 0, 0, 0}), fr(frameFragment, []byte{255, 0, 0, 0, 0}),
+		append(fr(frameFragment, root[:3]), fr(frameFragment, root[3:], round)...), fr(frameChanges, uint64(1), []byte{placeholder, placeholder}),
+		fr(framePriority), fr(framePriority, most), fr(framePriority, uint64(1), "State", put(cache.Put, "k"), "none", put(cache.Remove, "k")), fr(framePriority, most, "State"),
+		fr(framePriorityAck), fr(framePriorityAck, most), fr(frameLoaded), fr(frameLoaded, []byte(`[{"name":"State"},{"name":"User","empty":true},{}]`)), fr(frameLoaded, []byte(`{}`)),
+		fr(frameHealth), fr(frameHealth, []byte(`{"excluded":"\u001b[2J","others":-1,"ask":18446744073709551615,"ping":1,"overruled":true}`)),
 		fr(frameGoaway), fr(frameGoaway, []byte(`{"reason":"\u001b]0;x\u0007","leaving":true}`)),
 	}
 }

@@ -45,11 +45,7 @@ func (m *Mesh) NewestOfHealthy(ctx context.Context, region, key string) (e cache
 
 // keepingUp returns the linked peers that are not excluded.
 func (m *Mesh) keepingUp() []*peer {
-	return slices.DeleteFunc(m.linked(), func(p *peer) bool {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return p.skipsLocked()
-	})
+	return slices.DeleteFunc(m.linked(), (*peer).skips)
 }
 
 func (m *Mesh) newest(ctx context.Context, peers []*peer, region, key string) (e cache.Element, known bool, silent int) {

@@ -213,6 +213,20 @@ func (l *link) end(err error) {
 	l.stop()
 }
 
+// abandon is end for any goroutine. It drops what the socket has not sent yet.
+func (l *link) abandon(err error) {
+	l.mu.Lock()
+	if l.reason == nil {
+		l.reason = err
+	}
+	l.mu.Unlock()
+	conn := rawConn(l.conn)
+	if tcp, ok := conn.(interface{ SetLinger(int) error }); ok {
+		tcp.SetLinger(0)
+	}
+	conn.Close()
+}
+
 // ended reports whether both loops have ended.
 func (l *link) ended() bool {
 	select {

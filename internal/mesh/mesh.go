@@ -190,6 +190,7 @@ type Config struct {
 	SyncEvery   time.Duration // 60 s: comparison of digests with each peer
 	DialGrace   time.Duration // 300 ms: how long the larger id waits for the smaller to dial; < 0: not at all
 	MaxSkew     time.Duration // 0: not checked. A peer whose clock is further ahead is refused
+	Settle      time.Duration // 1 s: how long a node without a full copy looks for peers
 	Retention   time.Duration // 90 days: a member without a link for longer has no valid elements any more
 
 	Now func() time.Time // the wall clock, for versions, lifetimes and heartbeats; nil is time.Now

@@ -261,7 +261,7 @@ func (m *Mesh) lacks(region string, d *load, now time.Time) string {
 		return ""
 	case d.donor != nil:
 		return m.awaitDonor(region, d, now)
-	case age < settleTime:
+	case age < m.c.Settle:
 		return "looking for peers"
 	}
 	return ""

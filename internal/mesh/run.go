@@ -28,6 +28,7 @@ func New(c Config) *Mesh {
 	def(&c.GetTimeout, time.Second)
 	def(&c.SyncEvery, time.Minute)
 	def(&c.DialGrace, 300*time.Millisecond)
+	def(&c.Settle, settleTime)
 	def(&c.Retention, 90*24*time.Hour)
 	if c.Now == nil {
 		c.Now = time.Now

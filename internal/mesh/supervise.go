@@ -5,6 +5,7 @@ package mesh
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -190,7 +191,11 @@ func (m *Mesh) reviewPeers(peers []*peer, now time.Time) (holding string, exclud
 		if p.keepsUpLocked() && !overdue {
 			keepingUp++
 		}
+		unreached := p.unreachedLocked(now)
 		p.mu.Unlock()
+		if unreached != nil {
+			unreached.abandon(fmt.Errorf("it does not keep up, and has not answered for %v", m.c.LinkTimeout))
+		}
 		if admitted {
 			m.c.Logger.Info("a peer keeps up again", "peer", p.name())
 		}

@@ -81,6 +81,9 @@ func (m *Mesh) Elect(ctx context.Context, b Ballot, own func() Vote) (t Tally) {
 	if len(links)+1 < t.Need() {
 		return t
 	}
+	if len(links) > 1 && links[0].peer.skips() { // all others would wait for it
+		links = append(links[1:], links[0])
+	}
 	if len(links) > 0 && links[0].peer.id < m.me() {
 		if m.poll(ctx, b, links[:1], &t); t.Granted == 0 {
 			return t

@@ -21,9 +21,7 @@ func (b *Region) await(ctx context.Context, op cache.Op, want cache.Acks, began 
 			return err
 		}
 	}
-	if want == cache.RegionAcks {
-		want = b.acks
-	}
+	want = b.acksOf(want)
 	if want == cache.NoAcks || b.digest == nil || !writes(op) {
 		return nil
 	}

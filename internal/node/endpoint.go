@@ -151,6 +151,9 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	}
 	mc.Rejected = e.reject
 	mc.Refuse, mc.Linking, mc.Survey, mc.Question = e.auth.refuseLink, e.linking, e.surveyed, link.Question
+	if network, ok := n.network.(promptNetwork); ok {
+		mc.Settle = network.DiscoveryTime()
+	}
 	mc.History, mc.Settings = n.recording.answer, e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
 	mc.Exact, mc.ExactMessage, mc.InForce = e.exactNames(), e.receiveExact, e.inForce

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -33,6 +34,9 @@ type Network interface {
 	// long as the group is used.
 	Multicast(c beacon.Config) (conn beacon.Conn, run func(context.Context) error, err error)
 }
+
+// A promptNetwork is a Network on which members are found sooner than within the usual second.
+type promptNetwork interface{ DiscoveryTime() time.Duration }
 
 // machine is the Network of this machine.
 type machine struct{}

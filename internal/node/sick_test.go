@@ -285,3 +285,32 @@ func TestErrorNamesTheLatePeer(t *testing.T) {
 		}
 	})
 }
+
+// A slow member, whichever id it has, does not keep the others from taking a session.
+func TestTakeBesideASlowPeer(t *testing.T) {
+	for slow := 1; slow <= 3; slow++ {
+		inBubble(t, func(c *cluster) {
+			c.linkedNodes(3)
+			taker, other := slow%3+1, (slow+1)%3+1
+			c.slow(time.Second, taker, slow)
+			c.put(fmt.Sprint(taker), "Rep", "s", "anna")
+			if v, ok, err := c.in(fmt.Sprint(taker), "Rep").Take(c.t.Context(), "s"); v != "anna" || !ok || err != nil {
+				t.Errorf("%d is slow: %q, %v, %v", slow, v, ok, err)
+			}
+			c.expect(fmt.Sprint(other), "Rep", "s", "")
+		})
+	}
+}
+
+// A link that takes too long to tell a host that it is left out makes room for another.
+func TestOldCopyIsServedForABoundedTime(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.linkedNodes(2, "jcs.region.Pages=LTCP")
+		c.net.SetRate(hostAddr(1), hostAddr(2), 10_000)
+		c.fill("1", "Pages", 500)
+		c.put("1", "Rep", "s", "new")
+		c.until(6*time.Second, "the link is given up", func() bool { return c.logged("1", "has not answered for 5s") })
+		c.net.SetRate(hostAddr(1), hostAddr(2), 0)
+		c.until(time.Minute, "it is told", func() bool { return c.logged("2", "holding clients back") })
+	})
+}

@@ -167,14 +167,14 @@ func (b *Region) takeOut(c *cache.Command, e cache.Element, o cache.Origin) (rem
 // bound until at least 2T after a began. As b got the vote later and took less than T, b began
 // more than T after a, when a had already won and a majority had applied its removal. One of
 // those voted for b; but a member that has applied a removal does not vote for what it removed.
-func (b *Region) contend(ctx context.Context, c *cache.Command, e cache.Element) (won bool, err error) {
+func (b *Region) contend(caller context.Context, c *cache.Command, e cache.Element) (won bool, err error) {
 	m, err := b.electorate()
 	if err != nil {
 		return false, err
 	}
 	most := min(b.ackTimeout, maxTake)
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, most)
+	ctx, cancel := context.WithTimeout(caller, most)
 	defer cancel()
 	ballot := mesh.Ballot{Region: b.Name(), Key: c.Key, Version: e.Stamp, ID: b.n.clock.Next(b.n.now()), Keep: 2 * most}
 	t := m.Elect(ctx, ballot, func() mesh.Vote { return b.Vote(ballot) })
@@ -191,6 +191,9 @@ func (b *Region) contend(ctx context.Context, c *cache.Command, e cache.Element)
 	if err == nil && time.Since(began) >= most {
 		err = fmt.Errorf("%w: too late: the votes may have expired", cache.ErrNotReplicated)
 	}
+	if err == nil && b.acksOf(c.Acks) == cache.LinkedAcks { // a slow peer is left out, which takes longer than the votes
+		err = b.await(caller, cache.Remove, cache.LinkedAcks, b.n.now())
+	}
 	if err != nil {
 		return false, fmt.Errorf("region %s, key %q is removed, and this node does not have it: %w", b.Name(), c.Key, err)
 	}
@@ -199,15 +202,21 @@ func (b *Region) contend(ctx context.Context, c *cache.Command, e cache.Element)
 	return true, nil
 }
 
-// wanted is how many of the others are to have what is written here, in numbers.
-func (b *Region) wanted(a cache.Acks, others int) cache.Acks {
+// acksOf resolves cache.RegionAcks.
+func (b *Region) acksOf(a cache.Acks) cache.Acks {
 	if a == cache.RegionAcks {
-		a = b.acks
+		return b.acks
 	}
+	return a
+}
+
+// wanted is how many of the others are to have a removal while its votes bind, in numbers.
+func (b *Region) wanted(a cache.Acks, others int) cache.Acks {
+	a = b.acksOf(a)
 	switch {
-	case a == cache.NoAcks:
+	case a == cache.NoAcks, a == cache.LinkedAcks:
 		return 0
-	case a == cache.AllAcks || a == cache.LinkedAcks || int(a) > others:
+	case a == cache.AllAcks || int(a) > others:
 		return cache.Acks(others)
 	}
 	return a

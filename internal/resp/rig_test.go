@@ -63,14 +63,15 @@ const regions = "0=Loc,1=Inv,2=Rep,3=Ses,ses:*=Ses"
 // A site is some nodes on a network in memory, each with a RESP listener on a unix socket and
 // one on a loopback port.
 type site struct {
-	t      testing.TB
-	net    *memnet.Net
-	more   string // lines of the ccf
-	nodes  []*lateral.Node
-	socks  []string
-	ports  []string // the same by TCP
-	fronts []*resp.Front
-	stops  []func() // each stops a Front and waits for it
+	t       testing.TB
+	net     *memnet.Net
+	started bool   // the first nodes are up
+	more    string // lines of the ccf
+	nodes   []*lateral.Node
+	socks   []string
+	ports   []string // the same by TCP
+	fronts  []*resp.Front
+	stops   []func() // each stops a Front and waits for it
 }
 
 func newSite(t testing.TB, nodes int, edit ...func(c *resp.Config)) *site {
@@ -86,7 +87,21 @@ func newSite(t testing.TB, nodes int, edit ...func(c *resp.Config)) *site {
 		}
 		cancel()
 	}
+	s.started = true
 	return s
+}
+
+// network spares the first nodes of a site the second in which they would look for earlier ones.
+type network struct {
+	*memnet.Edge
+	late bool
+}
+
+func (n network) DiscoveryTime() time.Duration {
+	if n.late {
+		return time.Second
+	}
+	return time.Millisecond
 }
 
 func (s *site) add(i int, edit ...func(c *resp.Config)) {
@@ -100,7 +115,7 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 	cfg.OnDemand = []ccf.Region{late}
 	log := slog.New(slog.DiscardHandler)
 	n, err := lateral.Open(context.Background(), lateral.Config{Service: "web", Host: fmt.Sprint("h", i), CCF: cfg,
-		Network: s.net.Host(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})).Edge(), Logger: log})
+		Network: network{s.net.Host(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})).Edge(), s.started}, Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}
