@@ -114,16 +114,6 @@ func (b *Region) loadingError() error {
 	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, b.Name(), why)
 }
 
-// Loading reports whether a region would hold a command back now.
-func (n *Node) Loading() bool {
-	for _, b := range n.regions.all() {
-		if !b.LoadedNow() {
-			return true
-		}
-	}
-	return false
-}
-
 // Progress returns a number that changes while regions are being loaded or handed over.
 func (n *Node) Progress() (sum uint64) {
 	for _, e := range n.endpoints {

@@ -308,6 +308,7 @@ func TestOldCopyIsServedForABoundedTime(t *testing.T) {
 		c.linkedNodes(2, "jcs.region.Pages=LTCP")
 		c.net.SetRate(hostAddr(1), hostAddr(2), 10_000)
 		c.fill("1", "Pages", 500)
+		time.Sleep(time.Millisecond) // the socket is full now
 		c.put("1", "Rep", "s", "new")
 		c.until(6*time.Second, "the link is given up", func() bool { return c.logged("1", "has not answered for 5s") })
 		c.net.SetRate(hostAddr(1), hostAddr(2), 0)
