@@ -73,7 +73,7 @@ func (p *peer) exclude(cause string, timeout time.Duration) {
 		x.startOver()
 	}
 	p.mu.Unlock()
-	if fresh {
+	if fresh && !p.m.isHolding() { // a node that holds back is the sick one, and must not blame others
 		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.name(), "because", cause)
 	}
 	p.m.ackers.wake()
@@ -237,7 +237,7 @@ func (p *peer) excludedFor() string {
 }
 
 func (p *peer) excludedForLocked() string {
-	if p.health.in.Overruled {
+	if p.holdsUsLocked(time.Now()) != "" {
 		return ""
 	}
 	return p.health.exclusion.cause

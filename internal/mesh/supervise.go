@@ -178,6 +178,12 @@ func (m *Mesh) hold(why string) {
 	s.holding = why
 }
 
+func (m *Mesh) isHolding() bool {
+	m.supervisor.mu.Lock()
+	defer m.supervisor.mu.Unlock()
+	return m.supervisor.holding != ""
+}
+
 // reviewPeers updates exclusions and reports. It returns why a peer makes this node hold its
 // clients back, and whether a linked peer is excluded.
 func (m *Mesh) reviewPeers(peers []*peer, now time.Time) (holding string, excluding bool) {
