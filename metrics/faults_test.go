@@ -65,7 +65,7 @@ func (w *watch) add(n *lateral.Node) {
 func (w *watch) pass(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		for i, n := range w.nodes {
-			if w.gone[i] || w.observes {
+			if w.gone[i] || w.observes || n.Ready() != nil { // an unready node holds its clients back
 				continue
 			}
 			for _, c := range []cache.Command{{Op: cache.Put, Region: "SessionCache"}, {Op: cache.Update, Region: "User"}, {Op: cache.Get, Region: "User"}} {

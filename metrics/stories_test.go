@@ -207,7 +207,7 @@ var stories = map[string]func(w *watch, dir string){
 			w.start(host+1, ".ClusterSecretFile="+key)
 		}
 		w.pass(12 * time.Minute)
-		w.alarms("LateralStrangers")
+		w.alarms("LateralMeshIncomplete", "LateralStrangers")
 	},
 	"garbage on the port": func(w *watch, _ string) {
 		w.start(1)
