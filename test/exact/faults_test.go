@@ -152,6 +152,7 @@ type round struct {
 
 	mu      sync.Mutex
 	history []porcupine.Operation
+	doubts  []error // of the writes without an answer
 }
 
 func (c *cluster) connect(i int) *redis.Client {
@@ -173,11 +174,14 @@ func (r *round) client(ctx context.Context, conn *redis.Client, id int) {
 		if failed = err != nil; !failed {
 			op.Output, op.Return = out, int64(time.Since(r.began))
 			r.answered.Add(1)
-		} else if in.op == opGet || redis.HasErrorPrefix(err, "CLUSTERDOWN") {
+		} else if in.op == opGet || redis.HasErrorPrefix(err, "CLUSTERDOWN") || redis.HasErrorPrefix(err, "LOADING") {
 			continue
 		}
 		r.mu.Lock()
 		r.history = append(r.history, op)
+		if failed {
+			r.doubts = append(r.doubts, err)
+		}
 		r.mu.Unlock()
 	}
 }
@@ -257,7 +261,7 @@ func (c *cluster) endure(serving int) {
 		if result := check(r.history); result != porcupine.Ok {
 			t.Fatalf("%s: the history is %s: %v", fault.name, result, r.history)
 		}
-		t.Logf("%s: %d answers, %d in doubt, longest gap %v", fault.name, r.answered.Load(), len(r.history)-int(r.answered.Load()), r.longestGap())
+		t.Logf("%s: %d answers, longest gap %v, in doubt: %q", fault.name, r.answered.Load(), r.longestGap(), r.doubts)
 		r.history = nil
 	}
 }
