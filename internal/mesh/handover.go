@@ -158,15 +158,11 @@ func (h *handover) holds(l *link, s *Share) bool {
 	p := l.peer
 	p.mu.Lock()
 	hasCopy, hasLog := p.hasCopyLocked(s.Region), p.hasLocked(h.last)
-	healed := p.healed >= p.lost.to
 	p.mu.Unlock()
-	switch {
-	case !h.m.c.Receive: // it holds only its own changes, and syncs with no peer
+	if !h.m.c.Receive { // it holds only its own changes, and syncs with no peer
 		return hasLog
-	case s.Want == cache.NoAcks && l.peerHello.Version >= healthVersion:
-		return hasCopy && hasLog && healed
 	}
-	// A comparison also covers sessions that only this node has received from a crashed writer.
+	// A comparison also covers what only this node has received from a writer that has ended.
 	if h.rounds[l] == 0 {
 		h.rounds[l] = l.syncShared()
 	}
@@ -188,6 +184,7 @@ func (h *handover) unlinked(s *Share) (names []string) {
 
 // awaits reports whether a member that has not ended is worth waiting for.
 func (h *handover) awaits(p *peer, s *Share, stale bool) bool {
+	heir := h.isHeir(p)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -198,7 +195,20 @@ func (h *handover) awaits(p *peer, s *Share, stale bool) bool {
 	case p.shares[s.Region] != replicates:
 		return false
 	}
-	return s.Want != cache.NoAcks || !p.hasCopyLocked(s.Region) || !p.hasLocked(h.last)
+	return s.Want != cache.NoAcks || heir || !p.hasCopyLocked(s.Region) || !p.hasLocked(h.last)
+}
+
+// isHeir reports whether this node may hold changes of a third one that a peer lacks: the third
+// has still been linked when the peer may have been cut off already.
+func (h *handover) isHeir(p *peer) bool {
+	p.mu.Lock()
+	cutOff := p.lostAt.Add(-h.m.c.LinkTimeout)
+	p.mu.Unlock()
+	return slices.ContainsFunc(h.m.allPeers(), func(third *peer) bool {
+		third.mu.Lock()
+		defer third.mu.Unlock()
+		return third != p && (third.active != nil || third.lostAt.After(cutOff))
+	})
 }
 
 // crashed names a successor that has ended without a goodbye during the handover, or returns "".

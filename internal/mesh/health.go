@@ -56,6 +56,7 @@ type peerHealth struct {
 	pending   uint64 // the end of our log when the peer last had caught up
 	pendingAt time.Time
 	probe     probe
+	witness   witness
 	asked     uint64    // the last Ask of the peer
 	askedAt   uint64    // the last change of our log when it arrived
 	frames    uint64    // link.framesIn at the last review
@@ -224,6 +225,7 @@ func (p *peer) noteEndLocked(l *link, broke bool) {
 	}
 	if broke {
 		p.health.failed++
+		p.health.witness.broken = time.Now()
 	}
 }
 

@@ -181,6 +181,10 @@ type Config struct {
 	// whether it has created the region. It may be nil.
 	Offered func(region string) bool
 
+	// Unidentified returns a configured address that the directory leaves out, although a member
+	// that is slow to answer may listen there; or "". It may be nil.
+	Unidentified func() string
+
 	Started time.Time // the time from which leases are counted, the same for all endpoints of a process; zero: now
 
 	Heartbeat   time.Duration // 1 s
@@ -293,6 +297,7 @@ type Mesh struct {
 	apart       atomic.Bool  // there is a member that this node was never linked with
 	hasSessions atomic.Bool  // one of the regions has Acks
 	hasLinked   atomic.Bool  // one of them has Acks=linked
+	ackTimeout  atomic.Int64 // ns: the longest of the regions with Acks=linked, and at least usualTimeout
 	gets        gets
 	ackers      ackers
 	bootstraps  bootstraps

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"sync"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/changelog"
@@ -23,6 +24,8 @@ import (
 type SessionRegion interface {
 	// SessionAcks returns the region's setting, or cache.NoAcks.
 	SessionAcks() cache.Acks
+	// AckTimeout returns how long its writes wait for a peer.
+	AckTimeout() time.Duration
 }
 
 func sessionAcks(r Region) cache.Acks {

@@ -148,6 +148,7 @@ func (m *Mesh) isFilled(region string) bool {
 
 // noteRegions starts the load of newly created regions.
 func (m *Mesh) noteRegions() {
+	timeout := usualTimeout
 	for _, r := range m.c.Regions() {
 		acks := sessionAcks(r)
 		if acks != cache.NoAcks {
@@ -155,8 +156,10 @@ func (m *Mesh) noteRegions() {
 		}
 		if acks == cache.LinkedAcks {
 			m.hasLinked.Store(true)
+			timeout = max(timeout, r.(SessionRegion).AckTimeout())
 		}
 	}
+	m.ackTimeout.Store(int64(timeout))
 	m.supervisor.unloaded.Store(true)
 	m.supervisor.wake()
 }
@@ -269,6 +272,10 @@ func (m *Mesh) lacks(region string, d *load, now time.Time) string {
 
 // expected names a member that discovery knows and that may have regions, but has no link.
 func (m *Mesh) expected(age time.Duration) string {
+	unidentified := ""
+	if m.c.Unidentified != nil {
+		unidentified = m.c.Unidentified() // first, as an address moves from there to the directory
+	}
 	for _, p := range m.c.Directory.Peers() {
 		switch {
 		case p.ID == m.me(), p.Stale, p.ID != 0 && !p.Receive, p.ID == 0 && len(p.Addrs) == 0, m.hasLink(p.ID):
@@ -277,12 +284,27 @@ func (m *Mesh) expected(age time.Duration) string {
 			return m.called(key(p))
 		}
 	}
-	return ""
+	return unidentified
 }
 
 // refusesDials reports whether a member's process has ended, or does not listen yet.
 func (m *Mesh) refusesDials(p Peer) bool {
-	return len(p.Addrs) > 0 && m.absent(&trace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, "")
+	return len(p.Addrs) > 0 && m.dialledSinceLink(p) && m.absent(&trace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, "")
+}
+
+// dialledSinceLink reports whether the answers from a member's addresses are newer than its last
+// link. If the member has dialled that link, they may be from before its start.
+func (m *Mesh) dialledSinceLink(member Peer) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	p := m.peers[member.ID]
+	if p == nil {
+		return true
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	older := func(addr string) bool { return m.answers[addr].at.Before(p.lostAt) }
+	return p.active == nil && !slices.ContainsFunc(member.Addrs, older)
 }
 
 // awaitDonor returns why a region waits for a full copy that it has lost, or "" once it gives up.

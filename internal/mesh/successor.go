@@ -20,6 +20,7 @@ type answer struct {
 	refused bool         // nothing listens there
 	unnamed bool         // the host name could not be resolved
 	behind  bool         // leads to this node, through an address that is not its own
+	at      time.Time
 }
 
 // A Lead says where the last dial to an address led, see Mesh.Led.
@@ -55,6 +56,7 @@ const maxAnswers = 4 * maxMembers
 
 // answered stores the result of a dial.
 func (m *Mesh) answered(addr string, a answer) {
+	a.at = time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.answers) >= maxAnswers {

@@ -189,12 +189,14 @@ func (m *Mesh) isHolding() bool {
 func (m *Mesh) reviewPeers(peers []*peer, now time.Time) (holding string, excluding bool) {
 	logged, keepingUp := m.Logged(), 0
 	paused := m.pausedWithin(reviewEvery)
+	disputed := slices.ContainsFunc(peers, (*peer).disputed)
 	for _, p := range peers {
 		p.mu.Lock()
 		p.noteSilenceLocked(now, !paused)
 		admitted := p.reviewExclusionLocked(now, logged)
 		overdue := p.overdueLocked(now, logged)
-		if p.keepsUpLocked() && !overdue {
+		p.testLocked(now, disputed)
+		if p.vouchesLocked(now) && !overdue {
 			keepingUp++
 		}
 		unreached := p.unreachedLocked(now)

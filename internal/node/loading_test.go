@@ -250,3 +250,40 @@ func TestUnfinishedSuccessorFailsTheStop(t *testing.T) {
 		})
 	}
 }
+
+// The peer's port refused a dial before the peer started, and it has dialled the link itself.
+func TestCutOffPeerIsNotTakenForEnded(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.own(1, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(2).String()+":57462")
+		time.Sleep(10 * time.Millisecond)
+		c.own(2, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(1).String()+":57462")
+		c.ready()
+		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.put("1", "Rep", "k", "v")
+		time.Sleep(3 * time.Second)
+		if err := c.nodes["1"].Close(); !errors.Is(err, cache.ErrNotReplicated) {
+			t.Errorf("Close: %v", err)
+		}
+	})
+}
+
+// What a node has taken over from another is handed on, or its stop fails.
+func TestHeirHandsOn(t *testing.T) {
+	for _, cutOff := range []bool{false, true} {
+		inBubble(t, func(c *cluster) {
+			c.sessionNodes(3)
+			c.ready()
+			c.net.Partition(hostAddr(1), hostAddr(3))
+			if cutOff {
+				c.net.Partition(hostAddr(2), hostAddr(3))
+				time.Sleep(6 * time.Second)
+			}
+			c.put("1", "Rep", "k", "v")
+			c.stop("1")
+			err := c.nodes["2"].Close()
+			if (err != nil) != cutOff || c.here("3", "k") == cutOff {
+				t.Errorf("cut off: %v; Close: %v; handed on: %v", cutOff, err, c.here("3", "k"))
+			}
+		})
+	}
+}

@@ -95,6 +95,9 @@ func (b *Region) SessionAcks() cache.Acks {
 	return b.acks
 }
 
+// AckTimeout is that of mesh.SessionRegion.
+func (b *Region) AckTimeout() time.Duration { return b.ackTimeout }
+
 // Digest returns that of all elements, nil unless values are replicated.
 func (b *Region) Digest() *converge.Digest { return b.digest }
 

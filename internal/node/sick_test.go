@@ -315,3 +315,41 @@ func TestOldCopyIsServedForABoundedTime(t *testing.T) {
 		c.until(time.Minute, "it is told", func() bool { return c.logged("2", "holding clients back") })
 	})
 }
+
+// A host with a bad network leaves only one peer out, because the other has just made it in time.
+func TestIdlePeerDoesNotVouchForASickHost(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.linkedNodes(3)
+		c.slow(400*time.Millisecond, 2, 1)
+		c.put("1", "Rep", "s", "anna")
+		c.slow(400*time.Millisecond, 3, 1)
+		time.Sleep(2 * time.Second)
+		for name, sick := range map[string]bool{"1": true, "2": false, "3": false} {
+			if err := c.nodes[name].Ready(); (err != nil) != sick {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
+}
+
+// A host whose links flap finds that a peer has missed its changes, and the probation of that
+// peer would start anew with each link.
+func TestFlappingHostStopsNoOther(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.linkedNodes(3)
+		sick := c.in("1", "Rep")
+		for i := range 12 {
+			c.net.Partition(hostAddr(1), hostAddr(2))
+			c.net.Cut(hostAddr(1), hostAddr(2))
+			c.net.Cut(hostAddr(1), hostAddr(3))
+			time.Sleep(400 * time.Millisecond)
+			go sick.Put(c.t.Context(), "s", fmt.Sprint(i))
+			time.Sleep(10 * time.Millisecond)
+			c.net.HealAll()
+			time.Sleep(time.Second)
+			if err := c.nodes["2"].Ready(); err != nil {
+				t.Fatalf("after %d breaks: %v", i+1, err)
+			}
+		}
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"time"
@@ -61,7 +62,9 @@ func (l *Links) turned(p *peer) {
 	l.mu.Lock()
 	if l.peers[p.addr] == p {
 		delete(l.peers, p.addr)
+		l.late[p.addr] = time.Now()
 	}
+	maps.DeleteFunc(l.late, func(_ string, at time.Time) bool { return time.Since(at) >= freshTime })
 	l.mu.Unlock()
 	l.c.Logger.Info("jcs: a Lateral node listens where a Java node did", "addr", p.addr)
 	l.freed()
@@ -79,6 +82,9 @@ func (p *peer) connect(ctx context.Context) error {
 	p.tried = time.Now()
 	p.mu.Unlock()
 	g, listening, err := p.spoken(ctx)
+	p.mu.Lock()
+	p.identified = !errors.Is(err, errLateral)
+	p.mu.Unlock()
 	if err != nil {
 		return err
 	}

@@ -70,6 +70,7 @@ type Links struct {
 	mu      sync.Mutex                // guards what follows
 	inbound map[*inbound]bool         // all values are true
 	peers   map[string]*peer          // by address
+	late    map[string]time.Time      // configured addresses at which a Lateral node has just answered a probe late
 	unmet   map[string]time.Time      // configured addresses that have not answered yet, and when they were last tried
 	opening map[netip.Addr]time.Time  // hosts that must not be dialled before the given time, see opening.go
 	floors  map[origin]uint64         // the last range removal of each
@@ -103,7 +104,7 @@ func New(c Config) *Links {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	l := &Links{c: c, inbound: map[*inbound]bool{}, peers: map[string]*peer{}, unmet: map[string]time.Time{}, opening: map[netip.Addr]time.Time{},
+	l := &Links{c: c, inbound: map[*inbound]bool{}, peers: map[string]*peer{}, unmet: map[string]time.Time{}, late: map[string]time.Time{}, opening: map[netip.Addr]time.Time{},
 		floors: map[origin]uint64{}, relays: map[string]*changelog.Log{}, often: rate.NewLimiter(1, 5)}
 	if c.ListenOnly {
 		l.watch = &observer{sources: map[int64]*source{}}

@@ -187,8 +187,11 @@ func (p *Prober) Close() {
 // Config.Dial may refuse an address with ErrUnspoken.
 func (l *Links) Probe(ctx context.Context, addr string) error {
 	l.mu.Lock()
-	java, tried := l.peers[addr], l.unmet[addr]
+	java, tried, answered := l.peers[addr], l.unmet[addr], l.late[addr]
 	l.mu.Unlock()
+	if java == nil && time.Since(answered) < freshTime { // the next answer would be as late
+		return nil
+	}
 	if java != nil && java.connected() {
 		return ErrJava
 	}
@@ -206,6 +209,22 @@ func (l *Links) Probe(ctx context.Context, addr string) error {
 	}
 	l.configure(addr, &answer{conn, closed, time.Now()})
 	return ErrJava
+}
+
+// Unidentified returns a configured address that counts as a Java node's only because it has not
+// answered a probe so far, or "". A Lateral node on a busy host may still do that.
+func (l *Links) Unidentified() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for addr, p := range l.peers {
+		p.mu.Lock()
+		open := !p.identified && time.Since(p.silent) < streamTime
+		p.mu.Unlock()
+		if open {
+			return addr
+		}
+	}
+	return ""
 }
 
 // An answer is the connection of a probe that a Java node may have received.

@@ -48,8 +48,10 @@ type peer struct {
 	since      time.Time
 	why        string    // reason for that
 	asked      *answer   // by Probe; used by spoken
+	silent     time.Time // when it last left a probe unanswered
 	misread    bool      // of JCS 1.3 and 2, it is the one that the configuration's classes do not belong to
 	kept       []*asking // see ask.go
+	identified bool      // a connection has shown that it is not a Lateral node
 	over       bool
 }
 
@@ -115,6 +117,9 @@ func (l *Links) configure(addr string, asked *answer) {
 	p.configured, p.regions = true, nil
 	p.asked.close()
 	p.asked = asked
+	if asked != nil && !asked.closed {
+		p.silent = asked.at
+	}
 }
 
 func (l *Links) newPeer(addr string, g *jcs.Generation) *peer {

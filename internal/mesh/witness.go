@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import "time"
+
+// Of a node and the peer that it excludes, the one with more other peers that keep up is the
+// healthy one (ruleLocked). But an idle peer keeps up however bad the link is. So while there is an
+// exclusion, both ends put their other peers to the test that the excluded one has to pass.
+
+// A witness is what a node knows of its link with a peer that it does not exclude.
+type witness struct {
+	pinged  time.Time
+	waiting bool      // for the answer to that ping
+	failed  time.Time // when an answer was last late
+	broken  time.Time // when a link last ended without a goodbye
+}
+
+// disputed reports whether this node excludes a linked peer, or is excluded by it.
+func (p *peer) disputed() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.active != nil && (p.health.exclusion.cause != "" || p.health.in.Excluded != "")
+}
+
+// testLocked pings a peer during a dispute, and notes late answers.
+func (p *peer) testLocked(now time.Time, disputed bool) {
+	w, x := &p.health.witness, &p.health.exclusion
+	if !disputed || p.active == nil || x.cause != "" || p.known.Version < healthVersion {
+		w.waiting = false
+		return
+	}
+	if w.waiting && now.Sub(w.pinged) > time.Duration(p.m.ackTimeout.Load()) {
+		w.failed = now
+	}
+	w.waiting = w.waiting && p.health.in.Pong < x.ping
+	if !w.waiting && now.Sub(w.pinged) >= reviewEvery {
+		x.ping++
+		w.pinged, w.waiting = now, true
+	}
+}
+
+// vouchesLocked reports whether the link with a peer shows that this node's host is healthy.
+func (p *peer) vouchesLocked(now time.Time) bool {
+	w := &p.health.witness
+	return p.keepsUpLocked() && now.Sub(w.failed) >= probation && now.Sub(w.broken) >= repeatWindow
+}
