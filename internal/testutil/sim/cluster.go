@@ -33,7 +33,10 @@ type cluster struct {
 	linked map[memnet.Link]time.Duration // since when a connection was seen
 	met    map[[2]int]time.Duration      // two lives by number, the larger first: when they had had one for long enough to be linked
 
+	rolling atomic.Int32 // rolling restarts under way
+
 	mu      sync.Mutex // guards what follows, and what lives have seen
+	started int        // lives, including those that are being opened
 	ops     []*Op
 	source  source
 	broken  []string       // what is wrong, in words
@@ -67,14 +70,25 @@ type life struct {
 	how    string        // crash, exit, stop
 	left   time.Duration // stop: when that was done
 	gone   chan struct{} // closed then
-	handed bool          // … and its sessions were handed over
+	closed error         // … with this result
+	handed bool          // … which was nil
 	seen   map[string]*sight
+	ready  atomic.Bool // it was seen to be ready
+
+	successors int // of a node that has handed over: how many others it could count on
 
 	restored *life // whose disk it found
 }
 
 // id is that of its endpoint now.
 func (l *life) id() string { return l.node.Status().Endpoints[0].ID }
+
+func (l *life) wasReady() bool {
+	if !l.ready.Load() && l.node.Ready() == nil {
+		l.ready.Store(true)
+	}
+	return l.ready.Load()
+}
 
 // lost reports whether the life may have ended since a time, and with it what
 // it held. A node that shuts down takes part until it has said goodbye.
@@ -86,6 +100,14 @@ func (l *life) lost(since time.Duration) bool {
 }
 
 func (l *life) String() string { return fmt.Sprintf("h%d.%d", l.host, l.number) }
+
+// story says when the life began and how it ended.
+func (l *life) story() string {
+	if l.ended == 0 {
+		return fmt.Sprintf("%s began at %v", l, l.began)
+	}
+	return fmt.Sprintf("%s began at %v; %s %v..%v with %d successors: %v", l, l.began, l.how, l.ended, l.left, l.successors, l.closed)
+}
 
 func newCluster(p *Plan, log *slog.Logger) *cluster {
 	c := &cluster{p: p, net: memnet.New(), began: time.Now(), log: log, source: source{},
@@ -170,7 +192,11 @@ func (c *cluster) start(n int) error {
 	}
 	withDisk(cfg, h.files)
 	kept := h.kept
-	l := &life{number: len(c.lives), host: n, began: c.now(), seen: map[string]*sight{}, gone: make(chan struct{}),
+	c.mu.Lock()
+	number := c.started
+	c.started++
+	c.mu.Unlock()
+	l := &life{number: number, host: n, began: c.now(), seen: map[string]*sight{}, gone: make(chan struct{}),
 		out: &outlet{host: c.net.Host(h.addr).Process(), slow: &h.slow}}
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
@@ -215,7 +241,10 @@ func (c *cluster) end(n int, how string) {
 		err := l.node.Close()
 		l.out.dead.Store(true)
 		c.mu.Lock()
-		l.left, l.handed = c.now(), how == "stop" && err == nil
+		l.left, l.closed, l.handed = c.now(), err, how == "stop" && err == nil
+		if l.handed && !c.p.onDisk(n) { // what is on disk needs no successor
+			l.successors = c.stayers(l)
+		}
 		c.mu.Unlock()
 		close(l.gone)
 		if l.handed && c.p.has("Ses") {
@@ -279,16 +308,6 @@ func (c *cluster) ready(l *life) bool {
 		}
 	}
 	return true
-}
-
-// compared reports whether the node has had the time to compare what it holds of a session:
-// it says that it is ready, or holds nothing of it.
-func (c *cluster) compared(l *life, s Step) bool {
-	if l.node.Ready() == nil {
-		return true
-	}
-	rep, err := l.node.Do(c.ctx(), cache.Command{Op: cache.Get, Origin: cache.LocalOnly, Region: s.Args[1], Key: keyOf(s.Args[2])})
-	return err == nil && !rep.Found
 }
 
 // close ends everything.

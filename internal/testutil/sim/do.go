@@ -21,6 +21,7 @@ type Op struct {
 	life      *life
 	call, ret time.Duration
 	done      bool // it returned while its node lived
+	ready     bool // its node had been ready before; noted only where availability is judged
 	err       error
 
 	stamp cache.Stamp // of what was written, or found
@@ -65,10 +66,10 @@ func (o *Op) changes() bool { return o.Verb == "update" || o.Verb == "change" }
 // act does a step of an application; it returns when that is over.
 func (c *cluster) act(s Step) *Op {
 	l := c.at(s.node(0))
-	if l == nil || s.session() && !(c.ready(l) && c.compared(l, s)) {
+	if l == nil || s.session() && !c.ready(l) {
 		return nil
 	}
-	o := &Op{Step: s, life: l, call: c.now()}
+	o := &Op{Step: s, life: l, call: c.now(), ready: c.p.Available && l.wasReady()}
 	c.mu.Lock()
 	c.ops = append(c.ops, o)
 	if s.Verb == "get" || s.Verb == "touch" {
@@ -284,6 +285,15 @@ func (c *cluster) fault(s Step) error {
 		c.contain(s.node(0), s.node(1))
 	case "delay":
 		c.net.SetDelay(addr(0).addr, addr(1).addr, s.time(2))
+	case "rate":
+		c.net.SetRate(addr(0).addr, addr(1).addr, s.number(2))
+	case "hole":
+		c.net.DropLarge(addr(0).addr, addr(1).addr, s.number(2))
+	case "roll":
+		c.rolling.Add(1)
+		c.acting.Go(func() { c.roll(s) })
+	case "client":
+		c.acting.Go(func() { c.client(s) })
 	case "slow":
 		addr(0).slow.Store(int64(s.time(1)))
 	case "skew":

@@ -7,10 +7,11 @@
 // A Plan is what happens when: nodes that start, crash, come back as another
 // incarnation or leave, ways between hosts that drop silently in one direction
 // or in both, connections that break with bytes in flight, clocks that are off
-// or jump, processes that read slowly, an address that hosts have in turn or at once,
-// nodes in containers behind the address of their host, disks that come back, and in
-// between the puts, removals, loads and updates of an application, and what
-// session libraries do at the Redis front. Make draws one from a seed; a story
+// or jump, processes that read slowly, ways that are narrow or drop large packets,
+// an address that hosts have in turn or at once, nodes in containers behind the
+// address of their host, disks that come back, rolling restarts, and in between the
+// puts, removals, loads and updates of an application, what session libraries do at
+// the Redis front, and clients that keep sending. Make draws one from a seed; a story
 // (testdata/*.story) is one written by hand, in the same words. Run carries it
 // out in a testing/synctest bubble and returns what was done and seen.
 //
@@ -20,11 +21,13 @@
 // quiet:
 //
 //   - Convergence: all live nodes have equal digests and equal contents, and
-//     one connection joins every two of them that can reach each other.
+//     one connection joins every two of them that can reach each other. Every node
+//     is ready and serves, with no help.
 //   - No loss, no resurrection: what is held under a key is the newest of the
 //     writes that had to survive, or something newer. These are the writes of
-//     nodes that live, those that a live node was seen to hold, and those that
-//     K peers had acknowledged, if no more than K nodes ended since.
+//     nodes that live, those that a live node was seen to hold, those that
+//     K peers had acknowledged, if no more than K nodes ended since, and all
+//     writes after which nodes only stopped, without an error and not as the last.
 //   - At any time: a node never goes back. A value that a removal known to a
 //     node covered does not reappear there, nor an older value in place of a
 //     newer one.
@@ -53,6 +56,18 @@
 // client is told who goes from node to node, while no more of them end than the
 // acknowledgements allow for, is linearizable.
 //
+// Where nothing happens but restarts in turn (flavour restarts), or the troubles of one
+// host or of one pair (flavour sick):
+//
+//   - Availability: a healthy host that has been ready answers every command and stops
+//     without an error, and a restarted one becomes ready. Of two hosts with a bad link,
+//     one goes on. This is not judged if a host stops while another loads.
+//   - No answer from a region that is not loaded: a read sees what was written before its
+//     node started. So none is wrongly empty, and no counter falls.
+//   - With Acks=linked a read sees every write that has returned. Between a host that is
+//     sick or was left out and another, that holds after LinkTimeout and the time to
+//     reconnect, unless they have no link and no third host passes changes on.
+//
 // # What a seed repeats
 //
 // The plan is a function of the seed alone. The order of goroutines, of select
@@ -67,7 +82,7 @@
 // # Not imitated
 //
 // TLS, multicast (every node lists the others; discovery by datagrams
-// has its own tests), bandwidth, and processes that stop without their host.
+// has its own tests), peers of older versions, and processes that stop without their host.
 //
 // # Running it
 //

@@ -99,6 +99,18 @@ func (m *maker) longCut(region string, keys []string) {
 	}
 }
 
+// bornApart has a node serve and write before it has met any other.
+func (m *maker) bornApart() {
+	m.warm = aloneTime
+	cut, to := m.node(), m.between(m.span/4, m.span)
+	for n := 1; n <= m.p.Nodes; n++ {
+		if n != cut {
+			m.add(0, "part", cut, n)
+			m.add(to, "heal", cut, n)
+		}
+	}
+}
+
 // removals are about what is forgotten too soon: somebody does not hear of a
 // removal, whoever removed is gone, and the others have forgotten it by then.
 func (m *maker) removals() {
@@ -179,7 +191,7 @@ func (p *Plan) Faults() map[string]int {
 		switch {
 		case s.isOp(), kind == "heal", kind == "look", kind == "delay" && s.At < time.Millisecond:
 			continue
-		case kind == "slow" && s.Args[1] == "0s":
+		case kind == "slow" && s.Args[1] == "0s", (kind == "rate" || kind == "hole") && s.Args[2] == "0":
 			continue
 		case kind == "start":
 			kind = "restart"

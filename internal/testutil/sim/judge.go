@@ -151,7 +151,7 @@ func (c *cluster) judgeAcked(o *Op) {
 }
 
 // judgeHanded wants the sessions of a node that has shut down to be held by as
-// many others as Acks says.
+// many others as Acks says, as far as there are any.
 func (c *cluster) judgeHanded(l *life) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -163,24 +163,11 @@ func (c *cluster) judgeHanded(l *life) {
 		c.mu.Unlock()
 		have := c.holders(o, l.ended, l.left)
 		c.mu.Lock()
-		want := c.p.survives()
-		if !o.puts() { // a removal that all members have is forgotten, and needs no more of them
-			want = min(want, c.others(l))
-		}
+		want := min(c.p.survives(), l.successors)
 		if have < want {
 			c.breaksLocked("handed over: %d of %d peers hold what %s wrote before it left: %s", have, want, l, o)
 		}
 	}
-}
-
-// others counts who lived beside a life when it ended; c.mu is held.
-func (c *cluster) others(l *life) (n int) {
-	for _, o := range c.lives {
-		if o != l && o.began <= l.ended && (o.ended == 0 || o.ended >= l.ended) {
-			n++
-		}
-	}
-	return n
 }
 
 // holders counts the peers that hold a write, or something newer, and those
@@ -236,6 +223,12 @@ func (c *cluster) judge() {
 	}
 	if c.p.has("Ses") {
 		c.judgeSessions()
+	}
+	if c.p.Available {
+		c.judgeAvailable()
+	}
+	if c.p.Fresh {
+		c.judgeFresh()
 	}
 	if c.p.has("Str") {
 		c.judgeStrict()
@@ -396,7 +389,7 @@ func (c *cluster) keys(region string) (out []string) {
 
 // sure reports whether a write had to survive.
 func (c *cluster) sure(o *Op) bool {
-	if o.life.ended == 0 {
+	if o.life.ended == 0 || o.done && c.handedOn(o, c.now()) {
 		return true
 	}
 	if k := c.acked(o); k > 0 {
@@ -417,7 +410,7 @@ func (c *cluster) sure(o *Op) bool {
 				ended++
 			}
 		}
-		if ended < c.p.survives() {
+		if ended < min(c.p.survives(), o.life.successors) {
 			return true
 		}
 	}
@@ -437,7 +430,7 @@ func (c *cluster) acked(o *Op) int {
 	}
 	want, _ = o.acks(want)
 	switch {
-	case !o.done || o.err != nil || !o.writes() || want == cache.NoAcks:
+	case !o.done || o.err != nil || !o.writes() || want == cache.NoAcks || want == cache.LinkedAcks: // see judgeFresh
 		return 0
 	case want == cache.AllAcks:
 		return 1

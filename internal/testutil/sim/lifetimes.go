@@ -101,6 +101,14 @@ func isHash(key string) bool { return strings.HasPrefix(key, "hash") }
 // somebody else has meanwhile.
 func (c *cluster) writeField(o *Op) {
 	o.value = o.Args[4]
+	store, err := o.life.node.Store(o.region())
+	if err == nil {
+		err = store.AwaitLoaded(c.ctx())
+	}
+	if err != nil {
+		o.err = err
+		return
+	}
 	for range 16 {
 		rep, err := o.life.node.Do(c.ctx(), cache.Command{Op: cache.Get, Origin: cache.LocalOnly, Region: o.region(), Key: o.key()})
 		if err != nil {
@@ -131,7 +139,7 @@ func (c *cluster) writeField(o *Op) {
 // set may be over; ok is false if it has no end.
 func (o *Op) endsBy(now time.Duration) (first, last time.Duration, ok bool) {
 	d, set := o.lasts()
-	if !set || d == 0 || o.failed() {
+	if !set || d == 0 || o.failed() || o.unserved() {
 		return 0, 0, false
 	}
 	last = o.ret
@@ -178,7 +186,7 @@ func (p *Plan) disturbed(a, b int, from, to time.Duration) bool {
 
 // cut is disturbed by the network alone.
 func (p *Plan) cut(a, b int, from, to time.Duration) bool {
-	blocked := false
+	blocked, holed := false, false
 	for _, s := range p.Steps {
 		if s.At > to {
 			break
@@ -192,6 +200,13 @@ func (p *Plan) cut(a, b int, from, to time.Duration) bool {
 					return true
 				}
 			}
+		case "hole": // links break over and over
+			if x, y := s.node(0), s.node(1); x == a && y == b || x == b && y == a {
+				holed = s.number(2) > 0
+				if recent {
+					return true
+				}
+			}
 		case "heal":
 			if len(s.Args) == 0 || s.node(0) == a && s.node(1) == b || s.node(0) == b && s.node(1) == a {
 				if blocked && recent {
@@ -201,7 +216,7 @@ func (p *Plan) cut(a, b int, from, to time.Duration) bool {
 			}
 		}
 	}
-	return blocked
+	return blocked || holed
 }
 
 // anew is how long two nodes may take to have a link again, and what they have missed.
@@ -213,7 +228,7 @@ func (c *cluster) judgeLife(l *life, region, key string, e *cache.Element) {
 	var reason *Op // why it may still live
 	sets := false
 	for _, o := range c.ops {
-		if o.region() != region || o.key() != key || !o.puts() && o.Verb != "touch" || o.failed() {
+		if o.region() != region || o.key() != key || !o.puts() && o.Verb != "touch" || o.failed() || o.unserved() {
 			continue
 		}
 		_, last, ends := o.endsBy(c.now())

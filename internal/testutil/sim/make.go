@@ -15,6 +15,7 @@ type maker struct {
 	*rand.Rand
 	p    *Plan
 	span time.Duration // of ops and faults
+	warm time.Duration // by which they are put off, so that they meet loaded regions
 	up   []bool        // by host: somebody runs there, as far as the plan knows, at the end of what was drawn
 	next int           // of values
 }
@@ -37,7 +38,19 @@ var flavours = []struct {
 	{"disks", 2, (*maker).disks},
 	{"members", 16, (*maker).members},
 	{"everything", 4, (*maker).everything},
+	{"restarts", 12, (*maker).restarts},
+	{"sick", 8, (*maker).sick},
+	{"turmoil", 4, (*maker).turmoil},
 }
+
+const (
+	// setupTime is by when the first nodes have been started.
+	setupTime = 20 * time.Millisecond
+	// loadTime is by when a new cluster serves: its nodes look for a full copy for a second.
+	loadTime = 1200 * time.Millisecond
+	// aloneTime is by when a node serves that cannot reach the peers that it lists.
+	aloneTime = 31 * time.Second
+)
 
 // Make draws a plan.
 func Make(seed uint64) *Plan {
@@ -94,6 +107,9 @@ func (m *maker) settings() {
 	s.OneSeed, s.Floating = m.chance(25), m.chance(15)
 	m.span = m.between(3*time.Second, 5*time.Second+2*s.LinkTimeout)
 	m.up = make([]bool, p.Nodes+1)
+	if m.chance(85) {
+		m.warm = loadTime
+	}
 	m.delays()
 	for range m.IntN(4) {
 		if s.Floating && m.chance(25) {
@@ -107,7 +123,7 @@ func (m *maker) settings() {
 		late = 1 + m.IntN(p.Nodes)
 	}
 	for n := 1; n <= p.Nodes; n++ {
-		at := m.between(0, 20*time.Millisecond)
+		at := m.between(0, setupTime)
 		if n == late {
 			at = m.between(m.span/4, m.span)
 		}
@@ -143,6 +159,11 @@ func (m *maker) add(at time.Duration, verb string, args ...any) {
 // none is where a timer of the nodes, which are of whole microseconds, may be.
 func (m *maker) finish() {
 	p := m.p
+	for i := range p.Steps {
+		if p.Steps[i].At > setupTime {
+			p.Steps[i].At += m.warm
+		}
+	}
 	slices.SortStableFunc(p.Steps, func(a, b Step) int { return cmp.Compare(a.At, b.At) })
 	last := time.Duration(0)
 	for i := range p.Steps {
@@ -150,7 +171,7 @@ func (m *maker) finish() {
 		s.At = max(s.At.Truncate(time.Microsecond), last.Truncate(time.Microsecond)+time.Microsecond) + time.Duration(1+m.IntN(998))
 		last = s.At
 	}
-	p.End = max(last, m.span).Truncate(time.Millisecond) + time.Millisecond + time.Duration(1+m.IntN(998))
+	p.End = max(last, m.warm+m.span).Truncate(time.Millisecond) + time.Millisecond + time.Duration(1+m.IntN(998))
 }
 
 func (m *maker) node() int { return 1 + m.IntN(m.p.Nodes) }
@@ -218,6 +239,8 @@ func (m *maker) replicated() {
 	m.faults(m.IntN(6), true)
 	if m.chance(10) {
 		m.longCut("Rep", fewKeys)
+	} else if m.chance(8) {
+		m.bornApart()
 	}
 }
 

@@ -66,6 +66,10 @@ func (c *cluster) editMember(o *Op) {
 	if o.err = err; err != nil {
 		return
 	}
+	o.err = store.AwaitLoaded(c.ctx()) // as the Redis front does before each command
+	if o.err != nil {
+		return
+	}
 	kind := kinds[o.Args[3]]
 	old, found := store.Unencoded().Get(store.Now(), o.key())
 	e := collection.Empty(kind).Edit()

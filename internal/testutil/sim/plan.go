@@ -21,6 +21,11 @@ type Plan struct {
 	Set     Settings
 	Steps   []Step // by time
 	End     time.Duration
+
+	// What is promised beyond convergence: see judge_service.go.
+	Available bool  // at most one host is sick or restarting at a time
+	Fresh     bool  // nothing happens but restarts and the troubles of Sick
+	Sick      []int // one host, or two that cannot talk to each other
 }
 
 // Settings are those of the ccf, the same for all nodes.
@@ -58,6 +63,11 @@ func DefaultSettings() Settings {
 //	heal [A B]              all ways, or those between A and B
 //	reset A B               every connection between A and B breaks
 //	delay A B TIME          of what A sends to B
+//	rate A B BYTES          per second, of what A sends to B; 0 is no limit
+//	hole A B BYTES          larger writes of A do not reach B (an MTU black hole); 0 ends that
+//	roll HOW GAP WAIT N...  each node in turn ends by stop, exit or crash and is started GAP later;
+//	                        WAIT is the time until the next, or "ready"
+//	client R K TIME         increments K at some node with such pauses, to the end of the plan
 //	slow N TIME             node N waits so long before each read; 0s ends it
 //	skew N TIME             the wall clock of node N is off by so much
 //	disk N                  node N, before its start, has a disk for Rep and Top
@@ -96,7 +106,8 @@ func (s Step) String() string { return strings.Join(append([]string{s.Verb}, s.A
 // arity is how many words a verb needs, and how many it may have.
 var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, "stop": {1, 1}, "block": {2, 2}, "part": {2, 2},
 	"heal": {0, 2}, "reset": {2, 2}, "delay": {3, 3}, "slow": {2, 2}, "skew": {2, 2}, "put": {4, 6}, "touch": {4, 4}, "field": {5, 5}, "add": {5, 5}, "drop": {5, 5}, "lock": {6, 6}, "unlock": {5, 5}, "remove": {3, 3}, "clear": {2, 2},
-	"get": {3, 3}, "take": {3, 3}, "update": {5, 5}, "change": {5, 5}, "load": {5, 5}, "look": {0, 0}, "show": {1, 1}, "equal": {1, 1}, "wait": {1, 1}, "own": {1, 1}, "spread": {0, 0}, "disk": {1, 1}, "wipe": {1, 1}, "behind": {2, 2}}
+	"get": {3, 3}, "take": {3, 3}, "update": {5, 5}, "change": {5, 5}, "load": {5, 5}, "look": {0, 0}, "show": {1, 1}, "equal": {1, 1}, "wait": {1, 1}, "own": {1, 1}, "spread": {0, 0}, "disk": {1, 1}, "wipe": {1, 1}, "behind": {2, 2},
+	"rate": {3, 3}, "hole": {3, 3}, "roll": {4, 64}, "client": {3, 3}}
 
 func parseStep(words []string) (Step, error) {
 	background := len(words) > 0 && words[0] == "go"
@@ -134,6 +145,14 @@ func (s Step) node(i int) int {
 	return n
 }
 
+func (s Step) number(i int) int {
+	n, err := strconv.Atoi(s.Args[i])
+	if err != nil {
+		panic(fmt.Sprintf("sim: step %q: word %d is no number", s, i+1))
+	}
+	return n
+}
+
 func (s Step) time(i int) time.Duration {
 	d, err := time.ParseDuration(s.Args[i])
 	if err != nil {
@@ -145,7 +164,7 @@ func (s Step) time(i int) time.Duration {
 // String writes a plan so that a failure can be read.
 func (p *Plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d, %d nodes, %+v\n", p.Seed, p.Nodes, p.Set)
+	fmt.Fprintf(&b, "seed %d, %s, %d nodes, sick %v, %+v\n", p.Seed, p.Flavour, p.Nodes, p.Sick, p.Set)
 	for _, s := range p.Steps {
 		fmt.Fprintf(&b, "%14s  %s\n", s.At, s)
 	}

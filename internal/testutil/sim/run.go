@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"io"
@@ -58,6 +59,7 @@ func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 		time.Sleep(p.End - c.now())
 		c.calm()
 		c.acting.Wait()
+		c.working.Wait()
 		r.Settled = c.settle()
 		c.judge()
 		c.mu.Lock()
@@ -66,6 +68,9 @@ func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 		if len(r.Broken) > 0 {
 			for _, o := range c.ops {
 				r.History = append(r.History, o.String())
+			}
+			for _, l := range c.lives {
+				r.History = append(r.History, l.story())
 			}
 		}
 	})
@@ -83,6 +88,11 @@ func (c *cluster) calm() {
 			}
 		}
 	}
+	for _, s := range c.p.Steps {
+		if s.Verb == "rate" || s.Verb == "hole" {
+			c.fault(Step{Verb: s.Verb, Args: []string{s.Args[0], s.Args[1], "0"}})
+		}
+	}
 }
 
 // quiet is how long a cluster may take to be of one mind after all is healed:
@@ -97,7 +107,7 @@ func (c *cluster) calm() {
 func (p *Plan) quiet() time.Duration {
 	q := p.Set.LinkTimeout + 15*time.Second
 	if slices.Contains(p.Set.Regions, "Top") || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool {
-		return slices.Contains([]string{"crash", "exit", "stop", "touch", "lock"}, s.Verb) || slices.Contains(s.Args, "hash") || slices.Contains(s.Args, "c:any")
+		return slices.Contains([]string{"crash", "exit", "stop", "roll", "touch", "lock"}, s.Verb) || slices.Contains(s.Args, "hash") || slices.Contains(s.Args, "c:any")
 	}) {
 		q += 2 * 90 * time.Second
 	}
@@ -146,7 +156,7 @@ func (c *cluster) differs() string {
 			}
 		}
 	}
-	return c.digestsDiffer(nodes)
+	return cmp.Or(c.digestsDiffer(nodes), c.unready(nodes))
 }
 
 // digestsDiffer compares them, removals included. While a member is silent that

@@ -25,7 +25,7 @@ func (c *cluster) judgeSessions() {
 	}
 	histories := map[string][]porcupine.Operation{}
 	for i, o := range c.ops {
-		if !o.session() {
+		if !o.session() || o.unserved() {
 			continue
 		}
 		ret := int64(o.ret)
@@ -49,7 +49,7 @@ func (c *cluster) judgeSessions() {
 func (p *Plan) whole() bool {
 	return !slices.ContainsFunc(p.Steps, func(s Step) bool {
 		switch s.Verb {
-		case "part", "block", "reset", "slow", "skew", "own", "spread": // an address that moves takes its connections along
+		case "part", "block", "reset", "slow", "skew", "hole", "own", "spread": // an address that moves takes its connections along
 			return true
 		}
 		return false
