@@ -25,7 +25,11 @@ type Report struct {
 
 	linked    bool // it would be complete without its faults
 	restarted bool // see justStarted
+	unready   bool // one of the services is
 }
+
+// AllReady reports whether every service that answered is ready.
+func (r *Report) AllReady() bool { return !r.unready }
 
 // A Service is a service of this host that was asked.
 type Service struct {
@@ -80,6 +84,7 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	}
 	for _, n := range nodes {
 		for _, why := range n.Unready() {
+			r.unready = true
 			r.Notes = append(r.Notes, "service "+n.Service+" is not ready: "+why)
 		}
 	}

@@ -151,7 +151,11 @@ func (w *waiter) timedOut() {
 		w.givenUp = true
 		return
 	}
+	wasIsolated := w.isolated
 	w.isolated = t.have == 0 && unpausedHosts(t.late).several()
+	if wasIsolated && !w.isolated {
+		return // the first answer was late too, and the others get the same time after it
+	}
 	if w.isolated {
 		w.m.isolate(w.Change)
 		w.givenUp = waited > w.m.c.LinkTimeout+settleTime // silent links have ended by then

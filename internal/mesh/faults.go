@@ -80,6 +80,17 @@ func Remarks(nodes ...cache.Status) (list []string) {
 	return list
 }
 
+// maxRemarks is how many remarks a verdict lists. Services of different kinds have dozens.
+const maxRemarks = 3
+
+func fewRemarks(nodes []cache.Status) []string {
+	list := Remarks(nodes...)
+	if len(list) <= maxRemarks {
+		return list
+	}
+	return []string{fmt.Sprintf("%d settings differ in ways that change no answer; lateral doctor lists them", len(list))}
+}
+
 // faults returns why clients of some nodes get wrong answers or errors.
 func faults(nodes []cache.Status) (list []cache.Fault) {
 	for _, d := range disputes(nodes) {

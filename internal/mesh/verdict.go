@@ -35,7 +35,7 @@ func Verdict(nodes ...cache.Status) cache.MeshStatus {
 	}
 	v.expectSiblings()
 	v.st.Faults = faults(nodes)
-	v.st.Notes = append(v.st.Notes, Remarks(nodes...)...)
+	v.st.Notes = append(v.st.Notes, fewRemarks(nodes)...)
 	v.st.Notes = append(v.st.Notes, incompleteRegions(nodes)...)
 	return v.judge()
 }

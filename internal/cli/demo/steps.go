@@ -61,6 +61,12 @@ func (d *demo) form(ctx context.Context) step {
 		}
 	}
 	r, t, ok := d.complete(ctx)
+	if ok { // nodes that start together look for an earlier one for a second
+		loopback.Until(ctx, loopback.FormTimeout, 10*time.Millisecond, func() bool {
+			r = d.Report(ctx)
+			return r.AllReady()
+		})
+	}
 	d.say("\n")
 	if !d.quiet {
 		inspect.Print(d.s.Out, r)
