@@ -19,8 +19,7 @@ type call struct {
 	gone      <-chan struct{}               // closed if the caller no longer waits
 	deadline  int                           // tick
 	attempt   uint64
-	committed bool // the leader has said so, and sent the reply
-	reply     []byte
+	committed *item // its reply, if the leader has sent that ahead of the entry
 }
 
 type requests struct {
@@ -74,8 +73,8 @@ func (c *call) finished() bool { return c.done == nil }
 
 // giveUp ends a request that was sent, with its reply if that is known.
 func (c *call) giveUp(err error) {
-	if c.committed {
-		c.finish(c.reply, nil)
+	if c.committed != nil {
+		c.finish(c.committed.data, nil)
 	} else {
 		c.finish(nil, err)
 	}
@@ -161,7 +160,7 @@ func (m *member) expireRequests() {
 		m.failSent(m.problem())
 	}
 	for _, c := range r.sent {
-		if c.deadline < m.ticks || c.committed && !m.caughtUp() {
+		if c.deadline < m.ticks || c.committed != nil && !m.caughtUp() {
 			c.giveUp(fmt.Errorf("%w: the leader did not answer within %v", cache.ErrInDoubt, requestTicks*tickInterval))
 		}
 	}
@@ -222,7 +221,7 @@ func (m *member) reportCommitted(replies []item) {
 func (m *member) noteCommitted(replies []item) {
 	for i := range replies {
 		if c := m.sentCall(&replies[i]); c != nil {
-			c.committed, c.reply = true, replies[i].data
+			c.committed = &replies[i]
 		}
 	}
 }
