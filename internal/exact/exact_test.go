@@ -137,7 +137,7 @@ func TestUnknownEffectsAreRefused(t *testing.T) {
 	if err := m.Apply(appendEffect(nil, effectPlain, cache.Put, e)); err != nil {
 		t.Fatal(err)
 	}
-	for _, tag := range []uint64{effectExpired + 1, 1<<kindBits | effectPlain} {
+	for _, tag := range []uint64{effectExpired + 1, (effectVersion + 1) << kindBits} {
 		for _, op := range []cache.Op{cache.Put, cache.Remove} {
 			if m.Apply(appendEffect(nil, tag, op, e)) == nil || m.state.get("k") == nil {
 				t.Errorf("a %s with the tag %d is applied", op, tag)
