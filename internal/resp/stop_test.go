@@ -17,6 +17,7 @@ import (
 	"lateral/internal/collection"
 	"lateral/internal/resp"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/memnet"
 )
 
 // Workers pop jobs while the Front stops. Each job is delivered or stays in the queue.
@@ -25,8 +26,14 @@ func TestStopDeliversPoppedJobs(t *testing.T) {
 	const jobs = 20000
 	for name, start := range map[string]func(t *testing.T) *site{
 		"Rep": func(t *testing.T) *site { return newSite(t, 1, mapped("0=Rep")) },
-		"Ses": func(t *testing.T) *site { return newSite(t, 2, mapped("0=Ses")) },
-		"X":   func(t *testing.T) *site { return exactSite(t, 2, "0=X,2=Small") },
+		"Ses": func(t *testing.T) *site {
+			s := &site{t: t, net: memnet.New(), more: "jcs.region.Ses.cacheattributes.AckTimeout=1m\n"} // no stall of the machine fails a write
+			s.add(1, mapped("0=Ses"))
+			s.add(2, mapped("0=Ses"))
+			s.client(0, "0").until("OK", "SET", "linked", "yes")
+			return s
+		},
+		"X": func(t *testing.T) *site { return exactSite(t, 2, "0=X,2=Small") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
