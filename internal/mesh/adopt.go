@@ -45,7 +45,7 @@ func (m *Mesh) adopt(l *link) error {
 		return cache.ErrClosed
 	}
 	m.peers[p.id], p.touched = p, time.Now()
-	l.peer = p
+	l.peer, l.replaces = p, meeting == Instead
 	m.linkLease(p, l, false)
 	p.set(l)
 	l.moreDue.Store(true) // a region may have been created, or put in force, since the hello

@@ -95,6 +95,7 @@ type link struct {
 	own       hello
 	peerHello hello
 	peer      *peer // set by adopt
+	replaces  bool  // set by adopt: it takes the place of a link that was up
 	since     time.Time
 	in        *input
 	done      chan struct{} // closed when both loops have ended

@@ -5,6 +5,7 @@ package mesh
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -19,7 +20,11 @@ func (m *Mesh) up(l *link) {
 	m.mu.Lock()
 	delete(m.failures, p.ID.String())
 	m.mu.Unlock()
-	m.c.Logger.Info("link up", "peer", l.name(), "direction", l.direction(), "local", l.conn.LocalAddr().String())
+	level := slog.LevelInfo
+	if l.replaces { // both ends have dialled, which changes no state
+		level = slog.LevelDebug
+	}
+	m.c.Logger.Log(m.work, level, "link up", "peer", l.name(), "direction", l.direction(), "local", l.conn.LocalAddr().String())
 	m.row.linked(l.seen())
 	l.rowDue.Store(true) // the first row on a link is sent at once
 	l.holdDue.Store(true)
