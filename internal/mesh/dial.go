@@ -158,7 +158,7 @@ func dialError(addr string, err error) error {
 func (m *Mesh) introduce(conn net.Conn, number uint64) (*link, error) {
 	own := m.hello(conn, number)
 	conn.SetDeadline(time.Now().Add(m.c.OpenTimeout))
-	if _, err := conn.Write(appendJSON([]byte(Magic), frameHello, own)); err != nil {
+	if err := netconn.WriteSmall(conn, appendJSON([]byte(Magic), frameHello, own)); err != nil {
 		return nil, err
 	}
 	in := newInput(conn)

@@ -40,29 +40,32 @@ func (l *link) write(ctx context.Context) error {
 	l.beaten = time.Now()
 	limitUnsent(rawConn(l.conn))
 	_, out := netconn.Raw(l.conn)
-	// The first frames go alone, so that they arrive even where full packets do not.
-	pieces := net.Buffers{l.small(nil, w.beat)}
+	// A peer behind an MTU black hole must still learn that it is behind, which the first frames say.
+	first := l.small(nil, w.beat)
+	l.m.counters.bytesOut.Add(int64(len(first)))
+	if err := netconn.WriteSmall(l.conn, first); err != nil {
+		return cause(err)
+	}
 	for {
+		pieces, err := w.next()
+		if err != nil {
+			return err
+		}
+		if len(pieces) == 0 && l.farewellSent() {
+			return l.hangUp()
+		}
+		if len(pieces) == 0 {
+			l.bypass.open(out)
+			l.idle(ctx, w.cur)
+			l.bypass.close()
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
 		n, err := out.WriteBuffers(pieces) // without pieces: the rest of a frame of the bypass
 		l.m.counters.bytesOut.Add(n)
 		if err != nil {
 			return cause(err)
-		}
-		pieces, err = w.next()
-		if err != nil {
-			return err
-		}
-		if len(pieces) > 0 {
-			continue
-		}
-		if l.farewellSent() {
-			return l.hangUp()
-		}
-		l.bypass.open(out)
-		l.idle(ctx, w.cur)
-		l.bypass.close()
-		if ctx.Err() != nil {
-			return ctx.Err()
 		}
 	}
 }

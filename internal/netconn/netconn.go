@@ -60,6 +60,24 @@ type TryWriter interface {
 	TryWrite(b []byte) (complete bool)
 }
 
+// smallPacket fits the smallest MTU of IPv6, with the headers of a tunnel.
+const smallPacket = 1000
+
+// WriteSmall writes b in packets that also pass where large ones vanish (an MTU black hole). Under
+// TLS that holds until the connection's BuffersWriter is used.
+func WriteSmall(conn net.Conn, b []byte) error {
+	_, out := Raw(conn)
+	if w, ok := out.(interface{ writeSmall([]byte) error }); ok {
+		return w.writeSmall(b)
+	}
+	for piece := range slices.Chunk(b, smallPacket) {
+		if _, err := conn.Write(piece); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 type ordinary struct{ conn net.Conn }
 
 func (o ordinary) WriteBuffers(b net.Buffers) (int64, error) { return b.WriteTo(o.conn) }

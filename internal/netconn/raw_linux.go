@@ -117,3 +117,27 @@ func (v *vectored) TryWrite(b []byte) (complete bool) {
 	}
 	return n == len(b)
 }
+
+// writeSmall ends each piece with MSG_EOR, after which the kernel adds no later bytes to its
+// segment, not even for a retransmission.
+func (v *vectored) writeSmall(b []byte) error {
+	for len(b) > 0 {
+		var n int
+		var errno error
+		err := v.fd.Write(func(fd uintptr) bool {
+			errno = syscall.EINTR
+			for errno == syscall.EINTR {
+				n, errno = syscall.SendmsgN(int(fd), b[:min(len(b), smallPacket)], nil, nil, syscall.MSG_EOR|syscall.MSG_NOSIGNAL)
+			}
+			return errno != syscall.EAGAIN
+		})
+		if err != nil {
+			return err
+		}
+		if errno != nil {
+			return os.NewSyscallError("write", errno)
+		}
+		b = b[n:]
+	}
+	return nil
+}

@@ -24,6 +24,7 @@ type corkable struct {
 
 	mu      sync.Mutex // guards the fields below: a reader of TLS writes too, such as alerts
 	out     *vectored
+	opened  bool // the handshake and the first frames, which go in small packets, are over
 	corked  bool
 	records []byte
 }
@@ -39,6 +40,12 @@ func (c *corkable) Write(b []byte) (int, error) {
 	defer c.mu.Unlock()
 	if c.corked {
 		c.records = append(c.records, b...)
+		return len(b), nil
+	}
+	if !c.opened {
+		if err := c.out.writeSmall(b); err != nil {
+			return 0, err
+		}
 		return len(b), nil
 	}
 	n, err := c.out.WriteBuffers(net.Buffers{b})
@@ -66,7 +73,7 @@ type tlsWriter struct {
 func (w *tlsWriter) encrypt(buffers net.Buffers, send func(records []byte)) {
 	c := w.c
 	c.mu.Lock()
-	c.corked = true
+	c.corked, c.opened = true, true
 	c.mu.Unlock()
 	for _, b := range buffers {
 		if len(b) > 0 && w.err == nil {
@@ -93,6 +100,9 @@ func (w *tlsWriter) WriteBuffers(buffers net.Buffers) (n int64, err error) {
 		n += int64(len(b))
 	}
 	if n > maxCorked {
+		w.c.mu.Lock()
+		w.c.opened = true
+		w.c.mu.Unlock()
 		return ordinary{w.tls}.WriteBuffers(buffers)
 	}
 	if w.encrypt(buffers, func(records []byte) { _, w.err = w.c.out.WriteBuffers(net.Buffers{records}) }); w.err != nil {
