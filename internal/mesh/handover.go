@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // A Share is a region to hand over before a node shuts down.
@@ -33,6 +34,7 @@ type handover struct {
 	last   uint64    // the last change to hand over
 	rounds map[*link]uint64
 
+	stalled    bool // only members without a link are waited for, so what arrives is no progress
 	progress   uint64
 	progressAt time.Time
 }
@@ -70,11 +72,12 @@ func (m *Mesh) Handover(ctx context.Context, shares []Share, patience time.Durat
 	h := m.beginHandover()
 	for {
 		hope := false
-		left = left[:0]
+		left, h.stalled = left[:0], true
 		for _, s := range shares {
 			done, more := h.check(&s)
 			if !done {
 				left = append(left, s)
+				h.stalled = h.stalled && s.Held >= len(h.successors(s.Region))
 			}
 			hope = hope || more
 		}
@@ -90,7 +93,8 @@ func (h *handover) wait(ctx context.Context, patience time.Duration) bool {
 	for _, p := range h.m.allPeers() {
 		progress += min(p.acked.Load(), h.last)
 	}
-	if progress != h.progress || h.m.pausedWithin(handoverTick) {
+	advanced := progress != h.progress && !h.stalled
+	if advanced || h.m.pausedWithin(handoverTick) {
 		h.progress, h.progressAt = progress, time.Now()
 	}
 	if time.Since(h.progressAt) >= patience {
@@ -162,6 +166,9 @@ func (h *handover) holds(l *link, s *Share) bool {
 	if !h.m.c.Receive { // it holds only its own changes, and syncs with no peer
 		return hasLog
 	}
+	if mutant.Off(mutant.StopHandsOverReceived) {
+		return hasCopy && hasLog
+	}
 	// A comparison also covers what only this node has received from a writer that has ended.
 	if h.rounds[l] == 0 {
 		h.rounds[l] = l.syncShared()
@@ -184,7 +191,7 @@ func (h *handover) unlinked(s *Share) (names []string) {
 
 // awaits reports whether a member that has not ended is worth waiting for.
 func (h *handover) awaits(p *peer, s *Share, stale bool) bool {
-	heir := h.isHeir(p)
+	heir := h.isHeir(p) && !mutant.Off(mutant.StopHandsOverReceived)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {

@@ -273,7 +273,7 @@ func (m *Mesh) lacks(region string, d *load, now time.Time) string {
 // expected names a member that discovery knows and that may have regions, but has no link.
 func (m *Mesh) expected(age time.Duration) string {
 	unidentified := ""
-	if m.c.Unidentified != nil {
+	if m.c.Unidentified != nil && !mutant.Off(mutant.LoadAwaitsSilentAddress) {
 		unidentified = m.c.Unidentified() // first, as an address moves from there to the directory
 	}
 	for _, p := range m.c.Directory.Peers() {
@@ -298,7 +298,7 @@ func (m *Mesh) dialledSinceLink(member Peer) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p := m.peers[member.ID]
-	if p == nil {
+	if p == nil || mutant.Off(mutant.RefusalIsNewerThanLink) {
 		return true
 	}
 	p.mu.Lock()

@@ -251,3 +251,21 @@ func TestSyncIsBounded(t *testing.T) {
 		t.Error("bytes that wait are not bounded")
 	}
 }
+
+// A difference that no log has and no event announces is found by the periodic comparison.
+func TestPeriodicSyncFindsADifference(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		a, b := newStation(t, n, 1, 1), newStation(t, n, 2, 2)
+		differ(a, b, 10, 0, 10)
+		compared(t, a, b)
+		time.Sleep(5 * time.Second)
+		synctest.Wait()
+		a.state.mu.Lock()
+		a.state.keepLocked(cache.Element{Key: "stray", Attr: &cache.DefaultAttributes, Stamp: a.clock.Next(time.Now().UnixMilli())})
+		a.state.mu.Unlock()
+		until(t, 90*time.Second, "equal", func() bool { return equal(a, b) })
+		a.close()
+		b.close()
+	})
+}

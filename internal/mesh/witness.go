@@ -2,7 +2,11 @@
 
 package mesh
 
-import "time"
+import (
+	"time"
+
+	"lateral/internal/mutant"
+)
 
 // Of a node and the peer that it excludes, the one with more other peers that keep up is the
 // healthy one (ruleLocked). But an idle peer keeps up however bad the link is. So while there is an
@@ -43,5 +47,6 @@ func (p *peer) testLocked(now time.Time, disputed bool) {
 // vouchesLocked reports whether the link with a peer shows that this node's host is healthy.
 func (p *peer) vouchesLocked(now time.Time) bool {
 	w := &p.health.witness
-	return p.keepsUpLocked() && now.Sub(w.failed) >= probation && now.Sub(w.broken) >= repeatWindow
+	sound := now.Sub(w.failed) >= probation && now.Sub(w.broken) >= repeatWindow
+	return p.keepsUpLocked() && (sound || mutant.Off(mutant.OnlySoundLinksVouch))
 }

@@ -84,6 +84,14 @@ const (
 	ExcludedNodeHoldsClients Rule = "ExcludedNodeHoldsClients"
 	// A node that has stood still answers only when its peers have confirmed that it has caught up.
 	PausedNodeAsksPeers Rule = "PausedNodeAsksPeers"
+	// Only a peer whose link is prompt and has not broken lately shows that a host is healthy.
+	OnlySoundLinksVouch Rule = "OnlySoundLinksVouch"
+	// A node that loads waits for a listed address that may be a Java node's or a busy member's.
+	LoadAwaitsSilentAddress Rule = "LoadAwaitsSilentAddress"
+	// A dial that was refused before a member's last link does not show that the member has ended.
+	RefusalIsNewerThanLink Rule = "RefusalIsNewerThanLink"
+	// A node that stops also hands over what it has received from others.
+	StopHandsOverReceived Rule = "StopHandsOverReceived"
 	// A member passes changes on between two that cannot talk.
 	ThirdMemberRelays Rule = "ThirdMemberRelays"
 	// An acknowledgement does not cover the changes that were lost in a gap.

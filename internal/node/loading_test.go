@@ -254,8 +254,9 @@ func TestUnfinishedSuccessorFailsTheStop(t *testing.T) {
 // The peer's port refused a dial before the peer started, and it has dialled the link itself.
 func TestCutOffPeerIsNotTakenForEnded(t *testing.T) {
 	inBubble(t, func(c *cluster) {
+		c.net.Host(hostAddr(2))
 		c.own(1, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(2).String()+":57462")
-		time.Sleep(10 * time.Millisecond)
+		c.until(time.Second, "refused", func() bool { return c.logged("1", "refuses connections") })
 		c.own(2, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(1).String()+":57462")
 		c.ready()
 		c.net.Partition(hostAddr(1), hostAddr(2))
@@ -286,4 +287,29 @@ func TestHeirHandsOn(t *testing.T) {
 			}
 		})
 	}
+}
+
+// What a third host passes on from a member that is cut off is no progress of that member.
+func TestStopBesideARelayEnds(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.sessionNodes(3, attribute("Rep", "Acks=2"))
+		c.ready()
+		c.net.Partition(hostAddr(1), hostAddr(3))
+		writer := c.in("3", "Rep")
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			for i := range 60 {
+				writer.PutAcks(c.t.Context(), fmt.Sprint("k", i), "v", cache.NoAcks)
+				time.Sleep(500 * time.Millisecond)
+			}
+		}()
+		time.Sleep(8 * time.Second)
+		began := time.Now()
+		err := c.nodes["1"].Close()
+		if !errors.Is(err, cache.ErrNotReplicated) || time.Since(began) > 10*time.Second {
+			t.Errorf("%v after %v", err, time.Since(began))
+		}
+		<-done
+	})
 }

@@ -145,6 +145,9 @@ func (c *cluster) stayers(l *life) (n int) {
 
 // unready says why a node does not serve; "" if all do.
 func (c *cluster) unready(nodes []*life) string {
+	if len(nodes) == 1 && nodes[0].host == 1 && c.p.Set.OneSeed && c.p.Set.Floating {
+		return "" // its only listed peer may be itself, which counts as a wrong configuration
+	}
 	for _, l := range nodes {
 		if err := l.node.Ready(); err != nil {
 			return l.String() + " is " + err.Error()

@@ -9,7 +9,7 @@ put 1 Rep a 1
 	done
 stop 2
 wait 1s
-slow 1 400ms
+slow 1 700ms
 start 2
 wait 1100ms
 slow 1 0s
