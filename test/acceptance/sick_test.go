@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package acceptance
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+)
+
+// A process that was stopped finds the request of a client and the changes that it has missed at
+// the same moment. It must not answer first.
+func TestStoppedHostAnswersNothingOld(t *testing.T) {
+	units := startUnits(t, 3)
+	healthy, sick := units[0].connect(), units[2]
+	defer healthy.close()
+	conn, err := net.Dial("unix", sick.path("resp"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	answers := bufio.NewReader(conn)
+	for round := range 3 {
+		sick.proc.Stop()
+		for range 20 { // the first one waits for AckTimeout
+			if err := healthy[ackedDB].Incr(t.Context(), "n").Err(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		io.WriteString(conn, "INCRBY n 0\r\n")
+		sick.proc.Cont()
+		answer, err := answers.ReadString('\n')
+		if want := fmt.Sprintf(":%d\r\n", 20*(round+1)); answer != want && !strings.HasPrefix(answer, "-LOADING") {
+			t.Fatalf("round %d: %q, %v, want %q", round, answer, err, want)
+		}
+		units[0].Run(binary, "mesh", "--wait", "1m", "--nodes", "3", "--runtime-dir", units[0].path("run"))
+	}
+}
+
+// The links of a host that loses large packets break again and again, and the first packets of each
+// must tell it that it is behind.
+func TestHostBehindBlackHoleTurnsUnready(t *testing.T) {
+	units := startUnits(t, 3)
+	healthy, sick := units[0].connect(), units[2]
+	defer healthy.close()
+	sick.Run("nft", "add table inet hole; add chain inet hole in { type filter hook input priority 0; }; add rule inet hole in meta length > 1200 drop")
+	if err := healthy[ackedDB].Set(t.Context(), "s", strings.Repeat("v", 3000), 0).Err(); err != nil {
+		t.Fatal(err)
+	}
+	lab.Eventually(t, lab.Patience, func() error {
+		out, err := sick.Command(binary, "ready", "--runtime-dir", sick.path("run")).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "does not keep up") {
+			return errors.New(string(out))
+		}
+		return nil
+	})
+	sick.Run("nft", "delete table inet hole")
+	sick.Run(binary, "ready", "--wait", "1m", "--runtime-dir", sick.path("run"))
+	healed := sick.connect()
+	defer healed.close()
+	if n, err := healed[ackedDB].StrLen(t.Context(), "s").Result(); n != 3000 {
+		t.Errorf("the session has %d bytes, %v", n, err)
+	}
+}
