@@ -23,12 +23,12 @@ func TestWire(t *testing.T) {
 		return string(data)
 	}
 	var spec, told []string
-	for _, m := range regexp.MustCompile(`(?m)^//\t *(\d+) ([a-z]+)  `).FindAllStringSubmatch(read("internal/mesh/doc.go"), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^//\t *(\d+) ([a-z-]+)  `).FindAllStringSubmatch(read("internal/mesh/doc.go"), -1) {
 		spec = append(spec, m[1]+" "+m[2])
 	}
 	_, table, _ := strings.Cut(read("docs/wire.md"), "| for | frames |")
 	table, _, _ = strings.Cut(table, "\n\n")
-	told = append(told, regexp.MustCompile(`\d+ [a-z]+`).FindAllString(table, -1)...)
+	told = append(told, regexp.MustCompile(`\d+ [a-z-]+`).FindAllString(table, -1)...)
 	number := func(a string) int { n, _ := strconv.Atoi(strings.Fields(a)[0]); return n }
 	slices.SortFunc(told, func(a, b string) int { return number(a) - number(b) })
 	if len(spec) < 40 || !slices.Equal(spec, told) {

@@ -219,7 +219,7 @@ func (b *Region) spool(d *regionDisk) {
 	defer cancel()
 	d.Mend(ctx)
 	before, all := d.Status(), false
-	if d.swap || b.Doubted() || b.leftover || d.lacks() {
+	if d.swap || b.Doubted() || b.leftover.Load() || d.lacks() {
 		if d.Flush(ctx) == nil {
 			handed, ok := b.handOn(ctx, d, d.Last(), disk.LastBytes)
 			all = ok && handed == b.Region.Status().Elements

@@ -46,7 +46,7 @@ func (n *Node) drain() []leftover {
 	all.Wait()
 	left := slices.Concat(out...)
 	for _, l := range left {
-		l.b.leftover = l.b.session
+		l.b.leftover.Store(l.b.session)
 	}
 	return left
 }

@@ -42,7 +42,7 @@ type Region struct {
 
 	shrink   time.Duration // between two passes of the shrinker
 	next     atomic.Int64  // ms, of the next pass
-	leftover bool          // sessions that no peer took, see Node.drain
+	leftover atomic.Bool   // sessions that no peer took, see Node.drain
 	kept     atomic.Bool   // all of memory is on disk, for the next start
 	fronted  atomic.Bool   // a listener serves it, and logs evictions by itself
 
