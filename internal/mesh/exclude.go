@@ -58,9 +58,19 @@ func (p *peer) skips() bool {
 // exclude lets writes go on without a peer, unless it is too old to be told. timeout may be 0.
 func (p *peer) exclude(cause string, timeout time.Duration) {
 	p.mu.Lock()
+	fresh := p.excludeLocked(cause, timeout)
+	p.mu.Unlock()
+	if fresh && !p.m.isHolding() { // a node that holds back is the sick one, and must not blame others
+		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.name(), "because", cause)
+	}
+	p.m.ackers.wake()
+	p.m.supervisor.wake()
+}
+
+func (p *peer) excludeLocked(cause string, timeout time.Duration) (fresh bool) {
 	x := &p.health.exclusion
 	able := p.known.Version >= healthVersion
-	fresh := able && x.cause == ""
+	fresh = able && x.cause == ""
 	if fresh {
 		x.cause, x.probation = cause, 0
 		if time.Since(x.ended) < repeatWindow {
@@ -72,12 +82,7 @@ func (p *peer) exclude(cause string, timeout time.Duration) {
 	if fresh || x.awaited {
 		x.startOver()
 	}
-	p.mu.Unlock()
-	if fresh && !p.m.isHolding() { // a node that holds back is the sick one, and must not blame others
-		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.name(), "because", cause)
-	}
-	p.m.ackers.wake()
-	p.m.supervisor.wake()
+	return fresh
 }
 
 func (x *exclusion) startOver() {
@@ -215,9 +220,14 @@ func (p *peer) goesFirstLocked() bool {
 
 // holdsUsLocked returns why the peer makes this node hold its clients back, or "". That outlasts
 // a link by the time that the next takes to come up, so a node whose links flap stays unready.
+// A node that is plainly the sick one allows for a next link that is slow to come up.
 func (p *peer) holdsUsLocked(now time.Time) string {
 	h := &p.health
-	if p.left || p.active == nil && now.Sub(p.lostAt) >= settleTime {
+	outlasts := settleTime
+	if h.in.Others > h.out.Others {
+		outlasts = p.m.c.LinkTimeout
+	}
+	if p.left || p.active == nil && now.Sub(p.lostAt) >= outlasts {
 		return ""
 	}
 	switch {

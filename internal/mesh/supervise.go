@@ -212,6 +212,7 @@ func (m *Mesh) reviewPeers(peers []*peer, now time.Time) (holding string, exclud
 		Paused: m.hasLinked.Load() && m.pausedWithin(repeatWindow)}
 	for _, p := range peers {
 		p.mu.Lock()
+		p.objectLocked(now, keepingUp, logged)
 		p.reportLocked(common, keepingUp)
 		excluding = excluding || p.active != nil && p.health.exclusion.cause != ""
 		holding = cmp.Or(holding, p.holdsUsLocked(now))

@@ -18,6 +18,8 @@ type witness struct {
 	waiting bool      // for the answer to that ping
 	failed  time.Time // when an answer was last late
 	broken  time.Time // when a link last ended without a goodbye
+	sent    uint64    // the end of our log when the peer last had all of it
+	sentAt  time.Time
 }
 
 // disputed reports whether this node excludes a linked peer, or is excluded by it.
@@ -49,4 +51,17 @@ func (p *peer) vouchesLocked(now time.Time) bool {
 	w := &p.health.witness
 	sound := now.Sub(w.failed) >= probation && now.Sub(w.broken) >= repeatWindow
 	return p.keepsUpLocked() && (sound || mutant.Off(mutant.OnlySoundLinksVouch))
+}
+
+// objectLocked excludes a peer in return if both ends are equally well with others, and the peer
+// lags too. A node that holds its clients back has no write that could find that out.
+func (p *peer) objectLocked(now time.Time, vouching int, logged uint64) {
+	h, w := &p.health, &p.health.witness
+	if p.acked.Load() >= w.sent { // not caughtUpLocked: priority frames pass what clogs the link
+		w.sent, w.sentAt = logged, now
+	}
+	tied := p.active != nil && h.in.Excluded != "" && vouching > 0 && vouching == h.in.Others
+	if tied && h.exclusion.cause == "" && now.Sub(w.sentAt) > settleTime {
+		p.excludeLocked("changes take long in both directions", 0)
+	}
 }

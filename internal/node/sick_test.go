@@ -353,3 +353,38 @@ func TestFlappingHostStopsNoOther(t *testing.T) {
 		}
 	})
 }
+
+// The answers of a healthy host wait behind its large value, on the narrow link to a sick one.
+func TestNarrowPeerDoesNotStopTheSender(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.linkedNodes(3, "jcs.region.Pages=LTCP")
+		c.rate(50_000, 3, 1, 2)
+		c.put("1", "Pages", "k", strings.Repeat("v", 400_000))
+		time.Sleep(100 * time.Millisecond)
+		c.put("3", "Rep", "s", "anna")
+		time.Sleep(1500 * time.Millisecond)
+		if err := c.nodes["1"].Ready(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A host that knows that its copy is old does not answer from it while it reconnects.
+func TestSickHostHoldsBackBetweenLinks(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.linkedNodes(3)
+		c.slow(600*time.Millisecond, 1, 3)
+		c.slow(600*time.Millisecond, 2, 3)
+		c.put("1", "Rep", "s", "anna")
+		time.Sleep(2 * time.Second)
+		for _, healthy := range []int{1, 2} {
+			c.net.Cut(hostAddr(healthy), hostAddr(3))
+			c.net.Partition(hostAddr(healthy), hostAddr(3))
+		}
+		time.Sleep(4 * time.Second)
+		if c.nodes["3"].Ready() == nil {
+			t.Error("it is ready")
+		}
+		c.until(2*time.Second, "ready, as in any partition", func() bool { return c.nodes["3"].Ready() == nil })
+	})
+}
