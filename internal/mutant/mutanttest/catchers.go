@@ -36,6 +36,10 @@ var Schedules = []Schedule{
 	{mutant.RemovalChecksCondition, "locks", 3657},
 	{mutant.DiskGetsEveryRemoval, "disks", 90},
 	{mutant.AddressIsNoIdentity, "replicated", 106},
+	{mutant.CallsWaitForLoad, "restarts", 15},
+	{mutant.ExcludedNodeHoldsClients, "sick", 617},
+	{mutant.ThirdMemberRelays, "sick", 1200},
+	{mutant.OnlySoundLinksVouch, "sick", 1463},
 }
 
 // Proofs are the rules that TestMutantsProven of package sim checks. What goes wrong without them
@@ -74,16 +78,12 @@ var Proofs = []Test{
 	{mutant.UnloadedRegionClearsClientCaches, "internal/resp", "TestUnloadedRegionClearsClientCaches"},
 	{mutant.StopDeliversReplies, "internal/resp", "TestStopDoesNotResetConnections"},
 	{mutant.PopInDoubtIsNotRepeated, "internal/resp", "TestErrorsWithoutMajorityInAQueue"},
-	{mutant.CallsWaitForLoad, "internal/node", "TestFirstCallsSeeTheCluster"},
 	{mutant.LoadedNodeAsksPeers, "internal/node", "TestJoinerMissesNoWrite"},
-	{mutant.ExcludedNodeHoldsClients, "internal/node", "TestSlowPeerIsLeftOut"},
 	{mutant.PausedNodeAsksPeers, "internal/node", "TestPausedNodeCatchesUpFirst"},
 	{mutant.PriorityChangesAreApplied, "internal/node", "TestSessionsOvertakeBulk"},
-	{mutant.OnlySoundLinksVouch, "internal/node", "TestIdlePeerDoesNotVouchForASickHost"},
 	{mutant.LoadAwaitsSilentAddress, "internal/testutil/sim", "TestStories"},
 	{mutant.RefusalIsNewerThanLink, "internal/node", "TestCutOffPeerIsNotTakenForEnded"},
 	{mutant.StopHandsOverReceived, "internal/node", "TestHeirHandsOn"},
-	{mutant.ThirdMemberRelays, "internal/node", "TestThirdHostRelays"},
 	{mutant.HashRemovalTakesConcurrentFields, "fields", "TestJoin"},
 }
 

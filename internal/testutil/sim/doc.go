@@ -66,7 +66,8 @@
 //     node started. So none is wrongly empty, and no counter falls.
 //   - With Acks=linked a read sees every write that has returned. Between a host that is
 //     sick or was left out and another, that holds after LinkTimeout and the time to
-//     reconnect, unless they have no link and no third host passes changes on.
+//     reconnect, unless they have no link and no third host passes changes on. Beside two
+//     healthy hosts, a sick one misses no write at all once it has been left out for so long.
 //
 // # What a seed repeats
 //

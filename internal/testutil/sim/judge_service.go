@@ -92,7 +92,7 @@ func (c *cluster) due(w, read *Op) bool {
 		return true
 	}
 	linked := w.region() == "Ses" && c.p.Set.Acks == "linked" && !own
-	prompt := linked && !c.p.sick(w.life) && !c.leftOut(w)
+	prompt := linked && !c.p.sick(w.life) && (len(c.p.Sick) > 0 || !c.leftOut(w, w.call))
 	if !c.handedOn(w, read.ret) && !(prompt && c.p.Available) {
 		return false
 	}
@@ -107,15 +107,16 @@ func (c *cluster) due(w, read *Op) bool {
 	case len(c.p.Sick) == 2: // a third host passes it on
 		return overdue
 	}
-	return overdue && !c.p.cut(w.life.host, read.life.host, read.call, read.ret)
+	told := c.p.Nodes > 2 && prompt && !c.leftOut(w, read.call) // of two hosts, either may go on
+	return (overdue || told) && !c.p.cut(w.life.host, read.life.host, read.call, read.ret)
 }
 
-// leftOut reports whether a write may have returned without a healthy peer, because that had let
-// it, or one shortly before it, wait for its whole timeout.
-func (c *cluster) leftOut(w *Op) bool {
-	return len(c.p.Sick) == 0 && slices.ContainsFunc(c.ops, func(o *Op) bool {
+// leftOut reports whether a write may have returned without a peer that does not know it at some
+// time: the peer had let this write or an earlier one wait for its whole timeout, not long before.
+func (c *cluster) leftOut(w *Op, at time.Duration) bool {
+	return slices.ContainsFunc(c.ops, func(o *Op) bool {
 		late := o.region() == "Ses" && o.writes() && o.ret-o.call >= c.p.Set.AckTimeout
-		return o.life == w.life && late && o.call <= w.call && w.call < o.ret+c.p.Set.LinkTimeout+reconnect
+		return o.life == w.life && late && o.call <= w.call && at < o.ret+c.p.Set.LinkTimeout+reconnect
 	})
 }
 

@@ -89,6 +89,7 @@ func (m *maker) sick() {
 	m.p.Fresh, m.p.Available = true, true
 	n := m.node()
 	m.p.Sick = []int{n}
+	m.logOut([]int{n, m.other(n)}[m.IntN(2)])
 	if m.p.Nodes > 2 && m.chance(20) {
 		o := m.other(n)
 		m.p.Sick = append(m.p.Sick, o)
@@ -100,6 +101,17 @@ func (m *maker) sick() {
 	}
 	if m.chance(20) {
 		m.add(m.between(400*time.Millisecond, m.span), "roll", []string{"stop", "crash"}[m.IntN(2)], "100ms", "0s", n)
+	}
+}
+
+// logOut ends a session at one host. Nothing else writes it, and all hosts look for it.
+func (m *maker) logOut(n int) {
+	m.next++
+	m.add(2*setupTime, "put", n, "Ses", "user", fmt.Sprint("v", m.next))
+	at := m.between(m.span/4, m.span/3)
+	m.add(at, "remove", n, "Ses", "user")
+	for ; at < m.span; at += m.between(0, time.Second) {
+		m.add(at, "get", m.node(), "Ses", "user")
 	}
 }
 
