@@ -109,7 +109,9 @@ func (s *teller) step(words []string) []string {
 		s.t.Fatal(err)
 	}
 	st.At = c.now()
+	c.mu.Lock() // a node that stops looks at the steps so far
 	c.p.Steps = append(c.p.Steps, st)
+	c.mu.Unlock()
 	c.notice()
 	switch {
 	case st.Verb == "wait":
