@@ -141,12 +141,15 @@ func TestReplicate(t *testing.T) {
 		}
 		return nil
 	})
-	st1, st2 := s.status(gw1), s.status(gw2)
-	for i, r := range st1.Regions {
-		if r.Region == "SessionCache" && (r.Mode != "replicate" || r.Digest != st2.Regions[i].Digest) {
-			t.Errorf("SessionCache: mode %s, digests %s and %s", r.Mode, r.Digest, st2.Regions[i].Digest)
+	lab.Eventually(t, lab.Patience, func() error { // each node deletes the tombstone at its own time
+		st1, st2 := s.status(gw1), s.status(gw2)
+		for i, r := range st1.Regions {
+			if r.Region == "SessionCache" && (r.Mode != "replicate" || r.Digest != st2.Regions[i].Digest) {
+				return fmt.Errorf("SessionCache: mode %s, digests %s and %s", r.Mode, r.Digest, st2.Regions[i].Digest)
+			}
 		}
-	}
+		return nil
+	})
 	for _, svc := range []string{"admindaemon"} {
 		for _, r := range s.status(place{s.Hosts[0], svc}).Regions {
 			if r.Region == "SessionCache" {
