@@ -253,7 +253,7 @@ func (m *Mesh) lacks(region string, d *load, now time.Time) string {
 		}
 	}
 	age := now.Sub(m.supervisor.since)
-	patient := age < readyPatience && (d.copied.IsZero() || now.Sub(d.copied) < settleTime)
+	patient := age < readyPatience && (d.copied.IsZero() || now.Sub(m.lastHope(region, d)) < settleTime)
 	if patient {
 		if name := m.expected(age); name != "" {
 			return "no link yet with " + name
@@ -268,6 +268,21 @@ func (m *Mesh) lacks(region string, d *load, now time.Time) string {
 		return "looking for peers"
 	}
 	return ""
+}
+
+// lastHope returns when a region got its first full copy, or when soon after that a comparison
+// with another broke off: that peer may have newer changes, and its link is likely to be back.
+func (m *Mesh) lastHope(region string, d *load) time.Time {
+	last := d.copied
+	for _, p := range m.allPeers() {
+		p.mu.Lock()
+		owes := !p.left && p.hasCopyLocked(region) && p.rounds.regions[region] == 0
+		if owes && p.lostAt.After(last) && p.lostAt.Sub(d.copied) < m.c.LinkTimeout {
+			last = p.lostAt
+		}
+		p.mu.Unlock()
+	}
+	return last
 }
 
 // expected names a member that discovery knows and that may have regions, but has no link.

@@ -313,3 +313,27 @@ func TestStopBesideARelayEnds(t *testing.T) {
 		<-done
 	})
 }
+
+// A joiner has one copy, and is receiving what only another peer has when that link breaks.
+func TestJoinerWaitsForABrokenLink(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.sessionNodes(2)
+		c.put("2", "Rep", "old", "v")
+		time.Sleep(time.Second)
+		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.fill("1", "Rep", 2000)
+		c.rate(400_000, 1, 3)
+		c.slow(20*time.Millisecond, 1, 3) // so that the other copy comes first
+		c.own(3, "TcpServers="+hostAddr(1).String()+":57462")
+		time.Sleep(2500 * time.Millisecond)
+		if c.nodes["3"].Ready() == nil {
+			t.Fatal("ready before the link breaks")
+		}
+		c.net.Cut(hostAddr(1), hostAddr(3))
+		c.rate(0, 1, 3)
+		c.until(5*time.Second, "ready", func() bool { return c.nodes["3"].Ready() == nil })
+		if r := c.region("3", "Rep"); r.Elements != 2001 {
+			t.Errorf("ready with %d elements", r.Elements)
+		}
+	})
+}
