@@ -262,6 +262,9 @@ func (c *cluster) memory(i int) (resident, peak int) {
 
 // The donor may grow by half the data. The joiner holds the data too, and what an empty process does.
 func TestMemoryOfAJoin(t *testing.T) {
+	if raceDetector {
+		t.Skip("the race detector multiplies the memory of the services")
+	}
 	for name, fill := range map[string]func(*cluster){
 		"keys": func(c *cluster) { c.fill(0, 10**joinMB) },
 		"queues": func(c *cluster) {
