@@ -73,6 +73,9 @@ func (m *lateralMember) flush() error {
 	if err := m.n.WaitComplete(background, 2); err != nil { // Barrier ignores a peer without a link
 		return err
 	}
+	if err := m.n.WaitReady(background); err != nil { // or the first put would wait
+		return err
+	}
 	return m.n.Barrier(background)
 }
 

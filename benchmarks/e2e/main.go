@@ -190,6 +190,15 @@ func complete(n *lateral.Node, nodes int) time.Duration {
 	return time.Since(began)
 }
 
+// ready keeps the second in which new nodes look for an earlier one out of the measurements.
+func ready(n *lateral.Node) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if err := n.WaitReady(ctx); err != nil {
+		log.Fatal(err)
+	}
+}
+
 // settle waits until every peer has acknowledged everything.
 func settle(n *lateral.Node) {
 	if err := n.Barrier(context.Background()); err != nil {
@@ -217,6 +226,7 @@ func transfer() (rate float64, writer, peer time.Duration) {
 	p := start("reader")
 	defer p.end()
 	complete(n, 2)
+	ready(n)
 	names := make([]string, *keys)
 	for i := range names {
 		names[i] = fmt.Sprintf("user:%08d", i)
@@ -265,6 +275,7 @@ func respond(samples int) (p50, p99 time.Duration) {
 	p := start("reader")
 	defer p.end()
 	complete(n, 2)
+	ready(n)
 	ctx := context.Background()
 	value := strings.Repeat("x", *size)
 	ds := make([]time.Duration, 0, samples)
@@ -289,6 +300,7 @@ func respond(samples int) (p50, p99 time.Duration) {
 func fanout() {
 	for _, peers := range []int{0, 1, 10, 50} {
 		n, r := open("writer")
+		ready(n)
 		var conns []net.Conn
 		for i := range peers {
 			conns = append(conns, link(n.Status().Endpoints[0].Listen, i))
@@ -324,6 +336,7 @@ func restart() {
 	defer n.Close()
 	p := start("reader")
 	complete(n, 2)
+	ready(n)
 	ctx := context.Background()
 	for i := range 10_000 {
 		r.Put(ctx, fmt.Sprintf("before%d", i), "v")
@@ -355,6 +368,7 @@ func stopped() {
 	defer slow.end()
 	defer fast.end()
 	complete(n, 3)
+	ready(n)
 	run := func() (perSecond float64) {
 		value := strings.Repeat("x", *size)
 		began := time.Now()

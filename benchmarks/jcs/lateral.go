@@ -93,6 +93,9 @@ func serve(role, file string, in io.Reader, out io.Writer) error {
 func linked(n *lateral.Node) error {
 	ctx, cancel := context.WithTimeout(background, ordinary)
 	defer cancel()
+	if err := n.WaitReady(ctx); err != nil { // or the first put would wait
+		return err
+	}
 	if !*alone {
 		return n.WaitComplete(ctx, 2)
 	}

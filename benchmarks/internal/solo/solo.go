@@ -51,6 +51,9 @@ jcs.region.Bench.cacheattributes.MaxObjects=%d
 		return nil, nil, err
 	}
 	r, err := lateral.In(n, Region, lateral.Text)
+	if err == nil {
+		err = n.WaitReady(context.Background())
+	}
 	if err != nil {
 		return nil, nil, errors.Join(err, n.Close())
 	}

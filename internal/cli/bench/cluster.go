@@ -147,7 +147,7 @@ func (b *cluster) complete(ctx context.Context) error {
 	var r *inspect.Report
 	t, ok := loopback.Until(ctx, setupTimeout, 5*time.Millisecond, func() bool {
 		r = inspect.Survey(ctx, b.members, len(b.members))
-		return r.Complete && len(r.Services) == len(b.members) || b.ended() != ""
+		return r.Complete && r.AllReady() && len(r.Services) == len(b.members) || b.ended() != ""
 	})
 	if ctx.Err() != nil {
 		return &console.Problem{Saw: "interrupted before the cluster was complete: nothing was measured", Err: ctx.Err()}
