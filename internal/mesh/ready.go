@@ -255,7 +255,7 @@ func (m *Mesh) lacks(region string, d *load, now time.Time) string {
 	age := now.Sub(m.supervisor.since)
 	patient := age < readyPatience && (d.copied.IsZero() || now.Sub(m.lastHope(region, d)) < settleTime)
 	if patient {
-		if name := m.expected(age); name != "" {
+		if name := m.expected(region, age); name != "" {
 			return "no link yet with " + name
 		}
 	}
@@ -285,8 +285,8 @@ func (m *Mesh) lastHope(region string, d *load) time.Time {
 	return last
 }
 
-// expected names a member that discovery knows and that may have regions, but has no link.
-func (m *Mesh) expected(age time.Duration) string {
+// expected names a member that discovery knows and that may have a region, but has no link.
+func (m *Mesh) expected(region string, age time.Duration) string {
 	unidentified := ""
 	if m.c.Unidentified != nil && !mutant.Off(mutant.LoadAwaitsSilentAddress) {
 		unidentified = m.c.Unidentified() // first, as an address moves from there to the directory
@@ -294,12 +294,27 @@ func (m *Mesh) expected(age time.Duration) string {
 	for _, p := range m.c.Directory.Peers() {
 		switch {
 		case p.ID == m.me(), p.Stale, p.ID != 0 && !p.Receive, p.ID == 0 && len(p.Addrs) == 0, m.hasLink(p.ID):
+		case m.knownWithout(p.ID, region):
 		case age >= settleTime && m.refusesDials(p):
 		default:
 			return m.called(key(p))
 		}
 	}
 	return unidentified
+}
+
+// knownWithout reports whether a member did not have a region when its link ended. So a region
+// that is first used during a partition serves on both sides, as the others do.
+func (m *Mesh) knownWithout(member cache.NodeID, region string) bool {
+	m.mu.Lock()
+	p := m.peers[member]
+	m.mu.Unlock()
+	if p == nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.known.ID != 0 && p.shares[region] != replicates
 }
 
 // refusesDials reports whether a member's process has ended, or does not listen yet.

@@ -337,3 +337,18 @@ func TestJoinerWaitsForABrokenLink(t *testing.T) {
 		}
 	})
 }
+
+func TestRegionFirstUsedDuringAPartition(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.sessionNodes(2)
+		c.ready()
+		c.net.Partition(hostAddr(1), hostAddr(2))
+		time.Sleep(6 * time.Second)
+		began := time.Now()
+		c.put("1", "Undeclared", "k", "v")
+		if took := time.Since(began); took > 100*time.Millisecond {
+			t.Errorf("the first write took %v", took)
+		}
+		c.heal()
+	})
+}
