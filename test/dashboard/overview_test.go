@@ -92,7 +92,7 @@ func TestDashboardFaults(t *testing.T) {
 		sleep.For(ctx, hold)
 	}
 	fault("slow peer", tile("speed", "Slow peer"), func() { net.Hosts[1].Wire(lab.Wire{Delay: 200 * time.Millisecond}) })
-	p.wait(`document.querySelector("#recent [data-topic=speed] small")?.textContent`) // it has lasted for a sample
+	p.wait(`[...document.querySelectorAll("#recent [data-topic=speed] small")].some(e => e.textContent)`) // it has lasted for a sample
 	net.Heal()
 	fault("one-way partition", tile("mesh", "Link stalled|Links missing"), func() { net.Block(net.Hosts[1], net.Hosts[2]) })
 	oneWay(t, p)
