@@ -98,12 +98,13 @@ func (l *loader) Commit() {
 type pacer struct{ bytes int64 }
 
 // minGarbage spares small regions any extra collection.
-const minGarbage = 16 << 20
+const minGarbage = 8 << 20
 
-// add counts transferred bytes, and starts a collection for each eighth of the state.
+// add counts transferred bytes, and starts a collection for each sixteenth of the state.
+// On a busy machine the transfer outruns a collection, so several times that may gather.
 func (p *pacer) add(bytes int, stateBytes int64) {
 	p.bytes += int64(bytes)
-	if p.bytes >= max(minGarbage, stateBytes/8) {
+	if p.bytes >= max(minGarbage, stateBytes/16) {
 		p.bytes = 0
 		go runtime.GC()
 	}

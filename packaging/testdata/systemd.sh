@@ -145,6 +145,7 @@ wait_for logged a 'Watchdog timeout' && say stuck, and started again
 
 # Socket activation: clients that connect for each command see no error through a restart.
 systemctl stop lateral@a
+echo jcs.region.SessionCache.cacheattributes.RespMap=0 >>/etc/lateral/a/cache.ccf # which the other services hold too
 systemctl enable --now lateral@a.socket
 wait_for redis-cli -e ping
 (until [ -e /run/restarted ]; do redis-cli incr n 2>&1 || true; done) >/run/counted &
@@ -154,7 +155,11 @@ say "restarted behind its socket, and $(prop a StatusText)"
 wait_for redis-cli -e ping
 touch /run/restarted
 wait $counting
-[ "$(wc -l </run/counted)" = "$(redis-cli get n)" ] && say "each command counted once, $(grep -cv '^[0-9]*$' /run/counted) errors"
+if [ "$(wc -l </run/counted)" = "$(redis-cli get n)" ]; then
+  say "each command counted once, $(grep -cv '^[0-9]*$' /run/counted) errors"
+else
+  say "miscounted: $(redis-cli get n) after $(tr '\n' ' ' </run/counted | cut -c1-2000)"
+fi
 
 # Upgraded: what runs goes on, until it is restarted.
 dpkg -i /run/lateral_1.1.0_amd64.deb >/run/dpkg
