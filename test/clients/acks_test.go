@@ -13,18 +13,18 @@ import (
 
 // While packets to the other host are dropped and that is not noticed yet, a write is answered
 // by NOREPLICAS; whatever was answered by OK is there, at any moment. When packets pass again
-// what was refused arrives as well: it was on its way.
+// what was refused arrives as well: it was on its way. Acks=linked would go on without that host.
 func TestAcknowledged(t *testing.T) {
 	t.Parallel()
 	bin := filepath.Join(needGo(t), "acks")
-	s := newSite(t, region("One", 4, ".cacheattributes.Acks=1"),
-		"jcs.region.Sessions.cacheattributes.AckTimeout=250ms", // a stall outlasts it, so writes that must succeed are repeated
-		"jcs.auxiliary.LTCP.attributes.LinkTimeout=5m")         // it is not noticed for as long as this takes
+	s := newSite(t, region("One", 4, ".cacheattributes.Acks=1"), region("All", 5, ".cacheattributes.Acks=all"),
+		"jcs.region.All.cacheattributes.AckTimeout=250ms", // a stall outlasts it, so writes that must succeed are repeated
+		"jcs.auxiliary.LTCP.attributes.LinkTimeout=5m")    // it is not noticed for as long as this takes
 	began := time.Now()
 	say := func(what string) { t.Logf("%5.1f s: %s", time.Since(began).Seconds(), what) }
 	var ds []*driver
 	var answers []chan string
-	for _, db := range []string{"0", "4"} { // Acks=linked, Acks=1
+	for _, db := range []string{"5", "4"} { // Acks=all, Acks=1
 		d := s.drive(s.a, s.a.Command(bin, db, socket(s.b)))
 		d.until("100 stored, 0 refused", "set before 100")
 		d.want("0", "missing")
