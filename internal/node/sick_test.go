@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // logins writes sessions of a size on a node for a while, and returns how long it has waited in
@@ -96,6 +97,7 @@ func TestStutteringPeerStaysOut(t *testing.T) {
 
 // A host whose network is bad sees the healthy ones as late. It must not make them hold back.
 func TestSickWriterStopsNoOther(t *testing.T) {
+	lasting := lab.Count(17*time.Second, time.Minute) // three links in a row break
 	faults := map[string]func(c *cluster, healthy int){
 		"slow out": func(c *cluster, healthy int) { c.slow(2*time.Second, 1, healthy) },
 		"slow in":  func(c *cluster, healthy int) { c.slow(2*time.Second, healthy, 1) },
@@ -113,7 +115,7 @@ func TestSickWriterStopsNoOther(t *testing.T) {
 					c.linkedNodes(3, "jcs.region.Pages=LTCP")
 					fault(c, 2)
 					fault(c, 3)
-					sick, end := c.in("1", region), time.Now().Add(30*time.Second)
+					sick, end := c.in("1", region), time.Now().Add(lasting)
 					done := make(chan struct{})
 					go func() {
 						defer close(done)
@@ -122,7 +124,8 @@ func TestSickWriterStopsNoOther(t *testing.T) {
 							time.Sleep(50 * time.Millisecond)
 						}
 					}()
-					if waited := c.logins("2", 5000, 30*time.Second); waited > time.Second {
+					// One write waits for the timeout, and a tie between the two ends takes a second to notice.
+					if waited := c.logins("2", 5000, lasting); waited > 2*time.Second {
 						t.Errorf("logins waited for %v", waited)
 					}
 					<-done
@@ -172,7 +175,8 @@ func TestNewHostBehindBlackHole(t *testing.T) {
 				c.net.DropLarge(hostAddr(from), hostAddr(3), 4000)
 			}
 			c.own(3, line)
-			if waited := c.logins("1", 100, 40*time.Second); waited != 0 {
+			// Sessions too large for the hole keep the link of node 1 breaking, also while node 2 is the donor.
+			if waited := c.logins("1", 5000, 40*time.Second); waited != 0 {
 				t.Errorf("logins waited for %v", waited)
 			}
 			for range 20 {
@@ -184,7 +188,7 @@ func TestNewHostBehindBlackHole(t *testing.T) {
 			c.stop("2") // neither a stop nor a start waits for the sick host
 			began := time.Now()
 			c.own(2, line)
-			c.expect("2", "Rep", "login0", strings.Repeat("v", 100))
+			c.expect("2", "Rep", "login0", strings.Repeat("v", 5000))
 			if took := time.Since(began); took > 2*time.Second {
 				t.Errorf("a restarted node served after %v", took)
 			}
