@@ -65,10 +65,13 @@ func (w *watch) add(n *lateral.Node) {
 func (w *watch) pass(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		for i, n := range w.nodes {
-			if w.gone[i] || w.observes || n.Ready() != nil { // an unready node holds its clients back
+			if w.gone[i] || w.observes {
 				continue
 			}
 			for _, c := range []cache.Command{{Op: cache.Put, Region: "SessionCache"}, {Op: cache.Update, Region: "User"}, {Op: cache.Get, Region: "User"}} {
+				if c.Region == "SessionCache" && n.Ready() != nil { // an unready node holds its replicated regions back
+					continue
+				}
 				c.Key, c.Value.Bytes = fmt.Sprint("k", i, w.scrapes%10), "v"
 				if _, err := n.Do(w.t.Context(), c); err != nil {
 					w.t.Fatal(err)
