@@ -30,18 +30,18 @@ type beacon struct {
 	LastIndex   uint64            `json:"last_index"`
 	Lags        map[uint64]uint64 `json:"lags,omitempty"`     // from the leader
 	Received    uint64            `json:"received,omitempty"` // parts of snapshots
-	rolls
+	memberLists
 }
 
-// rolls are the lists of a beacon whose changes are announced at once.
-type rolls struct {
+// memberLists are part of a beacon; a change of them is announced at once.
+type memberLists struct {
 	Hears     []Addr   `json:"hears,omitempty"`     // see relay.go
 	Forgotten []uint64 `json:"forgotten,omitempty"` // see forget.go
 	Spare     []uint64 `json:"spare,omitempty"`     // from the leader: learners whose votes are not wanted
 	Released  []uint64 `json:"released,omitempty"`  // from the leader: processes that may end
 }
 
-func (r *rolls) equal(o *rolls) bool {
+func (r *memberLists) equal(o *memberLists) bool {
 	return slices.Equal(r.Hears, o.Hears) && slices.Equal(r.Forgotten, o.Forgotten) && slices.Equal(r.Spare, o.Spare) && slices.Equal(r.Released, o.Released)
 }
 
@@ -92,15 +92,15 @@ func (m *member) electing() bool {
 }
 
 func (m *member) announce() {
-	now, lists := m.standing(), rolls{Hears: m.relayable(), Forgotten: m.forgotten}
+	now, lists := m.standing(), memberLists{Hears: m.relayable(), Forgotten: m.forgotten}
 	if m.leads() {
 		lists.Spare, lists.Released = m.spareLearners(), m.releasedPeers()
 	}
-	unchanged := now == m.announced.standing && lists.equal(&m.announced.rolls)
+	unchanged := now == m.announced.standing && lists.equal(&m.announced.memberLists)
 	if unchanged && m.ticks-m.announced.Tick < beaconTicks && m.peer(m.id) != nil {
 		return
 	}
-	b := &beacon{standing: now, rolls: lists, Version: m.version, Needs: m.needs, Tick: m.ticks, Host: m.Host, Service: m.Service,
+	b := &beacon{standing: now, memberLists: lists, Version: m.version, Needs: m.needs, Tick: m.ticks, Host: m.Host, Service: m.Service,
 		Founders: m.Founders, Witness: m.Witness, Replaces: m.replaces,
 		Applied: m.applied, AppliedTerm: m.appliedTerm, FirstIndex: m.first(), Received: m.received}
 	if b.LastTerm, b.LastIndex = m.last(); m.leads() {

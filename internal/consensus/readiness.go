@@ -136,7 +136,7 @@ func (m *member) unknownLinks() (n int) {
 	return n
 }
 
-// pending names the members of a working group that lag or whose votes are awaited, "" if there are none.
+// pending names the members of a working group that lag or have yet to become voters, "" if there are none.
 func (m *member) pending() string {
 	if !m.serves() {
 		return ""

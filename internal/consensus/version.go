@@ -3,7 +3,7 @@
 package consensus
 
 // Each beacon has the version of its sender, and the oldest version that can follow the entries
-// which the sender writes as leader. A kind of message goes only to peers whose version has it, and
+// which the sender writes as leader. A kind of message goes only to peers of a version that has it, and
 // a field of a beacon counts only if its sender's version sets it. A member that is too old for a
 // group is not admitted, and says so. Effects have a version of their own; see Machine.Apply.
 const (
@@ -22,7 +22,7 @@ func (m *member) speaks(p *peer, since int) bool {
 	return p != nil && min(m.version, p.Version) >= since
 }
 
-// newerLeader returns a leader whose entries this member could not apply, or nil.
+// newerLeader returns a leader that writes entries of a later version than this member applies, or nil.
 func (m *member) newerLeader() *peer {
 	return m.find(func(p *peer) bool { return p.Leader == p.id && p.Needs > m.version })
 }

@@ -154,7 +154,7 @@ func (m *member) wantedVoters() []uint64 {
 	return m.chooseVoters(func(p *peer) bool { return m.keepsUp(p) || mutant.Off(mutant.NewcomerLearnsBeforeVoting) })
 }
 
-// spareLearners returns those that have caught up and whose votes are not wanted. That is open
+// spareLearners returns those that have caught up and are not needed as voters. That is open
 // while a voter does not answer, as it may have crashed.
 func (m *member) spareLearners() (ids []uint64) {
 	if len(m.conf.GetLearners()) == 0 {

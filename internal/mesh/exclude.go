@@ -219,7 +219,7 @@ func (p *peer) goesFirstLocked() bool {
 }
 
 // holdsUsLocked returns why the peer makes this node hold its clients back, or "". That outlasts
-// a link by the time that the next takes to come up, so a node whose links flap stays unready.
+// a link by the time that the next takes to come up, so a node with flapping links stays unready.
 // A node that is plainly the sick one allows for a next link that is slow to come up.
 func (p *peer) holdsUsLocked(now time.Time) string {
 	h := &p.health
