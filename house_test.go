@@ -22,7 +22,7 @@ import (
 
 // importRules says which other packages of this module a package may import, and why it
 // must not import more. The root package and cmd may import all, and all may import
-// internal/mutant, which is empty in normal builds.
+// internal/mutant and internal/borrow, whose checks are empty in normal builds.
 var importRules = map[string]struct {
 	may []string
 	why string
@@ -89,6 +89,7 @@ var importRules = map[string]struct {
 	"internal/testutil/hostile":   {nil, "an attack is bytes"},
 	"internal/testutil/memnet":    {[]string{"beacon", "internal/host"}, "a twin of the network edges and nothing more"},
 	"internal/history":            {[]string{"cache", "internal/sleep"}, "it is handed counters and links, and knows neither the node nor HTTP"},
+	"internal/borrow":             {nil, "every package may import it"},
 	"internal/mutant":             {nil, "every package may import it"},
 	"internal/mutant/mutanttest":  {[]string{"internal/testutil/lab"}, "it builds and runs the tests of other packages"},
 	"internal/testutil/release":   {[]string{"internal/testutil/lab"}, "released builds come from git, not from today's source"},
@@ -169,7 +170,7 @@ func TestDirection(t *testing.T) {
 		}
 		for _, imp := range p.Imports {
 			other, own := strings.CutPrefix(imp, "lateral/")
-			if own && other != "internal/mutant" && !slices.Contains(rule.may, other) {
+			if own && other != "internal/mutant" && other != "internal/borrow" && !slices.Contains(rule.may, other) {
 				t.Errorf("%s imports %s, but may import only %v of this module: %s", dir, other, rule.may, rule.why)
 			}
 		}

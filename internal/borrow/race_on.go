@@ -1,0 +1,8 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build race
+
+package borrow
+
+// Checked reports whether this build overwrites memory whose loan has ended.
+const Checked = true
