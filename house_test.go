@@ -22,7 +22,8 @@ import (
 
 // importRules says which other packages of this module a package may import, and why it
 // must not import more. The root package and cmd may import all, and all may import
-// internal/mutant and internal/borrow, whose checks are empty in normal builds.
+// internal/mutant and internal/borrow, whose checks are empty in normal builds, and
+// internal/coherence, which only names the modes.
 var importRules = map[string]struct {
 	may []string
 	why string
@@ -90,6 +91,7 @@ var importRules = map[string]struct {
 	"internal/testutil/memnet":    {[]string{"beacon", "internal/host"}, "a twin of the network edges and nothing more"},
 	"internal/history":            {[]string{"cache", "internal/sleep"}, "it is handed counters and links, and knows neither the node nor HTTP"},
 	"internal/borrow":             {nil, "every package may import it"},
+	"internal/coherence":          {nil, "every package may import it"},
 	"internal/mutant":             {nil, "every package may import it"},
 	"internal/mutant/mutanttest":  {[]string{"internal/testutil/lab"}, "it builds and runs the tests of other packages"},
 	"internal/testutil/release":   {[]string{"internal/testutil/lab"}, "released builds come from git, not from today's source"},
@@ -99,6 +101,9 @@ var importRules = map[string]struct {
 	"test/released":               {nil, "it has only tests"},
 	"internal/plot":               {nil, "a picture is numbers and words"},
 }
+
+// universal lists the packages that every package may import.
+var universal = []string{"internal/borrow", "internal/coherence", "internal/mutant"}
 
 // never lists imports that shipped code of any package must not have.
 var never = map[string]string{
@@ -170,7 +175,7 @@ func TestDirection(t *testing.T) {
 		}
 		for _, imp := range p.Imports {
 			other, own := strings.CutPrefix(imp, "lateral/")
-			if own && other != "internal/mutant" && other != "internal/borrow" && !slices.Contains(rule.may, other) {
+			if own && !slices.Contains(universal, other) && !slices.Contains(rule.may, other) {
 				t.Errorf("%s imports %s, but may import only %v of this module: %s", dir, other, rule.may, rule.why)
 			}
 		}

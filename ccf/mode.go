@@ -9,14 +9,15 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 )
 
 // The values of Region.Mode.
 const (
-	ModeLocal      = "local"      // nothing is sent to peers
-	ModeInvalidate = "invalidate" // updates and removals drop the peers' copies
-	ModeReplicate  = "replicate"  // every peer holds every value
-	ModeExact      = "exact"      // a majority decides every command, in one order
+	ModeLocal      = coherence.LocalName      // "local": nothing is sent to peers
+	ModeInvalidate = coherence.InvalidateName // "invalidate": updates and removals drop the peers' copies
+	ModeReplicate  = coherence.ReplicateName  // "replicate": every peer holds every value
+	ModeExact      = coherence.ExactName      // "exact": a majority decides every command, in one order
 )
 
 const (

@@ -2,6 +2,8 @@
 
 package ccf
 
+import "lateral/internal/coherence"
+
 // topKeys are the skeleton of a file. place knows their shape; here is their
 // meaning.
 var topKeys = []*key{
@@ -38,7 +40,7 @@ var memoryPolicies = []struct {
 
 // cacheKeys: JCS engine.CompositeCacheAttributes.
 var cacheKeys = []*key{
-	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(ModeReplicate, ModeInvalidate, ModeLocal, ModeExact).shown(ModeReplicate),
+	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(coherence.Names()...).shown(ModeReplicate),
 	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. With a Mode the default is 100000."),
 	mine(scopeCache, "MaxBytes", tSize, "0", "Bytes of keys and values in memory; 0 is no limit. Tags (at most 16 of 255 bytes) are not counted."),
 	mine(scopeCache, "Acks", tAcks, "0", "Peers that must hold a replicated value before a put succeeds: a number, all (every linked peer, at least one) or linked (those that keep up, possibly none)."),

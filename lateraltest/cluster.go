@@ -13,6 +13,7 @@ import (
 
 	"lateral"
 	"lateral/ccf"
+	"lateral/internal/coherence"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -75,7 +76,7 @@ func New(t testing.TB, nodes int, files ...ccf.Source) *Cluster {
 		files = []ccf.Source{{Name: "lateraltest.ccf", Data: []byte(Default)}}
 	}
 	c := &Cluster{t: t, net: memnet.New(), files: files}
-	if cfg, err := ccf.Parse(files...); err == nil && slices.ContainsFunc(cfg.Regions, func(r ccf.Region) bool { return r.Mode == ccf.ModeExact }) {
+	if cfg, err := ccf.Parse(files...); err == nil && slices.ContainsFunc(cfg.Regions, func(r ccf.Region) bool { return coherence.Mode(r.Mode).Consensus() }) {
 		c.state = t.TempDir() // other clusters need no file system
 	}
 	t.Cleanup(c.close)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 	"lateral/internal/consensus"
 	"lateral/internal/sleep"
 )
@@ -224,5 +225,5 @@ func (r *Region) Describe(st *cache.RegionStatus) {
 	defer r.mu.Unlock()
 	st.Elements, st.Bytes, st.Stats, st.Exact = r.state.byHash.Len(), r.state.bytes, r.stats, new(r.Group.Status())
 	st.Stats.Hits, st.Stats.Misses = r.hits.Load(), r.misses.Load()
-	st.Mode, st.Policy, st.MaxObjects = "exact", "none", r.c.MaxObjects
+	st.Mode, st.Policy, st.MaxObjects = coherence.Exact.String(), "none", r.c.MaxObjects
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 )
 
 // A Level is the severity of a finding.
@@ -182,7 +183,7 @@ func Remedy(e *cache.Explanation) string {
 	switch {
 	case own.Bypassed || slices.ContainsFunc(e.Held, func(h cache.Holding) bool { return h.Err != "" }):
 		return "a member is unreachable. " + LinkDo
-	case e.Mode == "replicate" && slices.ContainsFunc(e.Held, differs):
+	case coherence.Mode(e.Mode).Replicated() && slices.ContainsFunc(e.Held, differs):
 		return "the members differ. If that lasts: " + strings.ReplaceAll(advice[kindDiffer].do, "NAME", e.Region)
 	case own.State == cache.KnownLive:
 		return "if this value is stale, its source was changed without an update or removal of the key: remove the key, and fix that writer"

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 )
 
 // A recorder turns counters into the values of one interval.
@@ -136,7 +137,7 @@ func (r *recorder) region(st *cache.RegionStatus) {
 	}
 	if r.rate(key{lost, name}, is.evicted, was.evicted) > 0 {
 		level := Warning
-		if st.Mode == "replicate" { // there may be no source to load the element from again
+		if coherence.Mode(st.Mode).Replicated() { // there may be no source to load the element from again
 			level = Failure
 		}
 		found(kindEvicting, level, "is evicting", fmt.Sprintf("it holds %d elements (MaxObjects=%d) in %s", st.Elements, st.MaxObjects, Bytes.Format(float64(st.Bytes))))

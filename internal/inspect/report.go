@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 	"lateral/internal/console"
 	"lateral/internal/mesh"
 	"lateral/web"
@@ -102,7 +103,7 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 // full.
 func fullNotes(st cache.Status) (notes []string) {
 	for _, r := range st.Regions {
-		if r.Mode == "replicate" && r.Stats.Evictions > 0 {
+		if coherence.Mode(r.Mode).Replicated() && r.Stats.Evictions > 0 {
 			notes = append(notes, fmt.Sprintf("%s/%s: region %s is full: %d elements were evicted since the start (MaxObjects=%d)", st.Host, st.Service, r.Region, r.Stats.Evictions, r.MaxObjects))
 		}
 	}

@@ -118,7 +118,7 @@ func (w *waiter) count() (t tally) {
 }
 
 func (w *waiter) countsLocked(p *peer) bool {
-	if p.active == nil || !p.known.Receive || p.shares[w.Region] != replicates {
+	if p.active == nil || !p.known.Receive || !p.shares[w.Region].Replicated() {
 		return false
 	}
 	switch w.Want {
@@ -254,6 +254,3 @@ func (m *Mesh) Barrier(ctx context.Context) error {
 	}
 	return nil
 }
-
-// replicates is how hellos name the mode of a replicated region.
-const replicates = "replicate"

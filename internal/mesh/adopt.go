@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 )
 
 // adopt makes a link whose hellos are exchanged the only link to its peer, or returns
@@ -88,7 +89,7 @@ func (p *peer) set(l *link) {
 	p.active = l
 	if l != nil {
 		p.known, p.left, p.at = l.peerHello, false, l.dialable()
-		p.shares = map[string]string{}
+		p.shares = map[string]coherence.Mode{}
 		p.learnSharesLocked(l.peerHello.Regions)
 	}
 	p.announceLocked()

@@ -199,7 +199,7 @@ func (h *handover) awaits(p *peer, s *Share, stale bool) bool {
 		return false
 	case p.known.ID == 0: // it may be starting
 		return !stale || s.Want != cache.NoAcks
-	case p.shares[s.Region] != replicates:
+	case !p.shares[s.Region].Replicated():
 		return false
 	}
 	return s.Want != cache.NoAcks || heir || !p.hasCopyLocked(s.Region) || !p.hasLocked(h.last)
@@ -223,7 +223,7 @@ func (h *handover) crashed(region string) string {
 	for _, p := range h.m.allPeers() {
 		p.mu.Lock()
 		gone := p.active == nil && p.lostAt.After(h.began) && !p.health.in.Stopping
-		needed := p.shares[region] == replicates && p.known.Receive && !p.hasCopyLocked(region)
+		needed := p.shares[region].Replicated() && p.known.Receive && !p.hasCopyLocked(region)
 		p.mu.Unlock()
 		if gone && needed {
 			return p.name()

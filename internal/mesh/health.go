@@ -142,7 +142,7 @@ func (p *peer) learnLoaded(list []loadedRegion, late bool) {
 
 // hasCopyLocked reports whether the peer has a full copy of a region.
 func (p *peer) hasCopyLocked(region string) bool {
-	if p.shares[region] != replicates || !p.known.Receive {
+	if !p.shares[region].Replicated() || !p.known.Receive {
 		return false
 	}
 	return p.known.Version < healthVersion || p.health.loaded[region] != 0

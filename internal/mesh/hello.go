@@ -15,6 +15,7 @@ import (
 	"unicode"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 )
 
 // shares appends a frame with the regions that the peer has not been sent yet.
@@ -55,7 +56,7 @@ func (l *link) takeShares(p []byte) error {
 
 func (p *peer) learnSharesLocked(regions []regionInfo) {
 	for _, r := range regions {
-		if r.Mode == modeExact {
+		if r.Mode.Consensus() {
 			p.learnInForceLocked(r.Name)
 			continue
 		}
@@ -66,7 +67,7 @@ func (p *peer) learnSharesLocked(regions []regionInfo) {
 }
 
 // sharedRegions returns the peer's regions and their modes.
-func (p *peer) sharedRegions() map[string]string {
+func (p *peer) sharedRegions() map[string]coherence.Mode {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return maps.Clone(p.shares)
@@ -130,8 +131,8 @@ type hello struct {
 }
 
 type regionInfo struct {
-	Name string `json:"name"`
-	Mode string `json:"mode"`
+	Name string         `json:"name"`
+	Mode coherence.Mode `json:"mode"`
 	// Forgot is the version time of the newest removal, or overwritten value, of which it may
 	// have no trace left; 0 if none. A node with elements from an earlier process compares
 	// them with this.
@@ -148,7 +149,7 @@ type forgetful interface {
 }
 
 func infoOf(r Region) regionInfo {
-	info := regionInfo{Name: r.Name(), Mode: r.Mode().String()}
+	info := regionInfo{Name: r.Name(), Mode: r.Mode()}
 	if f, ok := r.(forgetful); ok {
 		info.Forgot, info.Unseen = f.Forgot(), f.Unseen()
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 	"lateral/internal/converge"
 	"lateral/internal/sleep"
 )
@@ -162,7 +163,7 @@ func (m *Mesh) surveyed(ctx context.Context, of cache.NodeID) (*cache.Surveyed, 
 		s.Regions[r.Name()] = r.Mode().String()
 	}
 	for _, name := range m.c.Exact {
-		s.Regions[name] = modeExact
+		s.Regions[name] = coherence.Exact.String()
 	}
 	for _, p := range m.linked() {
 		s.Linked = append(s.Linked, p.id.String())

@@ -16,6 +16,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
+	"lateral/internal/coherence"
 	"lateral/internal/converge"
 	"lateral/internal/netconn"
 )
@@ -114,7 +115,7 @@ func (a *ackers) wake() {
 type Region interface {
 	converge.Replica
 	Name() string
-	Mode() Mode
+	Mode() coherence.Mode
 	Apply(now int64, c cache.Command) (cache.Reply, error)
 	Get(now int64, key string) (cache.Element, bool)
 	Warm(keys []string) // prefetches keys that are about to be applied
@@ -124,9 +125,6 @@ type Region interface {
 	// be stale. It returns how many it dropped.
 	Gap() int
 }
-
-// A Mode says how a region is kept coherent.
-type Mode interface{ String() string }
 
 // A Peer is another endpoint, as discovery and the mesh describe it to each other.
 type Peer struct {

@@ -20,6 +20,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
+	"lateral/internal/coherence"
 	"lateral/internal/converge"
 	"lateral/internal/testutil/memnet"
 )
@@ -145,10 +146,6 @@ type shelf struct {
 	warmed  []string
 }
 
-type modeText string
-
-func (m modeText) String() string { return string(m) }
-
 func newShelf(name string, replicated bool) *shelf {
 	s := &shelf{name: name, held: map[string]cache.Element{}, attr: cache.DefaultAttributes}
 	if replicated {
@@ -160,11 +157,11 @@ func newShelf(name string, replicated bool) *shelf {
 func (s *shelf) Name() string                  { return s.name }
 func (s *shelf) Attributes() *cache.Attributes { return &s.attr }
 func (s *shelf) Digest() *converge.Digest      { return s.digest }
-func (s *shelf) Mode() Mode {
+func (s *shelf) Mode() coherence.Mode {
 	if s.digest == nil {
-		return modeText("invalidate")
+		return coherence.Invalidate
 	}
-	return modeText("replicate")
+	return coherence.Replicate
 }
 
 func (s *shelf) Known(_ int64, key string) cache.Known {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 )
 
 // While a region is changed to or from Mode=exact, some members have it in each mode, and only one
@@ -67,7 +68,7 @@ func (p *peer) holding(region string) (h Holders, linked bool) {
 	}
 	witness := p.known.Settings != nil && p.known.Settings.Regions[region].Witness
 	h.Exact, h.Copy, h.Carrying = exact, exact && !witness, exact && mode != ""
-	h.Replica = !exact && mode == replicates && p.known.Receive
+	h.Replica = !exact && mode.Replicated() && p.known.Receive
 	return h, true
 }
 
@@ -99,7 +100,7 @@ func (l *link) newlyInForce() (list []regionInfo) {
 	for _, name := range l.m.inForce() {
 		if !slices.Contains(l.shownInForce, name) {
 			l.shownInForce = append(l.shownInForce, name)
-			list = append(list, regionInfo{Name: name, Mode: modeExact})
+			list = append(list, regionInfo{Name: name, Mode: coherence.Exact})
 			delete(l.shown, name)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 	"lateral/internal/mutant"
 )
 
@@ -113,7 +114,7 @@ func (m *Mesh) holders(region string) (links []*link, of int) {
 	m.mu.Lock()
 	for id, p := range m.peers {
 		p.mu.Lock()
-		l, holds, told := p.active, p.shares[region] == replicates, p.shares != nil
+		l, holds, told := p.active, p.shares[region].Replicated(), p.shares != nil
 		p.mu.Unlock()
 		if l != nil && l.peerHello.Receive && holds {
 			links = append(links, l)
@@ -181,17 +182,17 @@ type peer struct {
 
 	mu     sync.Mutex // guards what follows
 	active *link
-	known  hello             // its last hello
-	row    row               // its latest row
-	heard  time.Time         // when the row arrived
-	news   chan struct{}     // closed and replaced when active or acked changes
-	left   bool              // its last link ended with a goodbye
-	lostAt time.Time         // when its last link ended
-	at     string            // address at which it could be dialled by its last link
-	shares map[string]string // regions that it has → mode
-	lost   span              // changes of our log that were replaced by a gap
-	healed uint64            // the end of lost up to which a complete round of syncs has recovered the changes
-	rounds rounds            // of syncs
+	known  hello                     // its last hello
+	row    row                       // its latest row
+	heard  time.Time                 // when the row arrived
+	news   chan struct{}             // closed and replaced when active or acked changes
+	left   bool                      // its last link ended with a goodbye
+	lostAt time.Time                 // when its last link ended
+	at     string                    // address at which it could be dialled by its last link
+	shares map[string]coherence.Mode // regions that it has → mode
+	lost   span                      // changes of our log that were replaced by a gap
+	healed uint64                    // the end of lost up to which a complete round of syncs has recovered the changes
+	rounds rounds                    // of syncs
 	health peerHealth
 
 	canary canary // how long changes take to reach it

@@ -314,7 +314,7 @@ func (m *Mesh) knownWithout(member cache.NodeID, region string) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.known.ID != 0 && p.shares[region] != replicates
+	return p.known.ID != 0 && !p.shares[region].Replicated()
 }
 
 // refusesDials reports whether a member's process has ended, or does not listen yet.
@@ -367,7 +367,7 @@ func (p *peer) owes(region string, d *load, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.active
-	if l == nil || !l.peerHello.Receive || p.shares[region] != replicates || p.rounds.regions[region] > 0 {
+	if l == nil || !l.peerHello.Receive || !p.shares[region].Replicated() || p.rounds.regions[region] > 0 {
 		return false
 	}
 	heard := l.syncHeard.Load()

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"lateral/internal/coherence"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -94,7 +95,7 @@ func TestReadyWithoutPeers(t *testing.T) {
 // A node waits equally long for a linked peer that does not answer, and beside a peer
 // without the region only as long as if it were alone.
 func TestReadyBesideTheMute(t *testing.T) {
-	for mode, after := range map[string]time.Duration{"replicate": readyPatience, "invalidate": settleTime} {
+	for mode, after := range map[coherence.Mode]time.Duration{"replicate": readyPatience, "invalidate": settleTime} {
 		synctest.Test(t, func(t *testing.T) {
 			n := memnet.New()
 			s := newStation(t, n, 1, 1, func(c *Config) { c.LinkTimeout = time.Hour })

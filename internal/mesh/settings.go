@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 )
 
 // Settings are those settings of a node that its peers compare with their own. They are part of
@@ -37,11 +38,7 @@ type RegionSettings struct {
 	Tiered     bool          `json:"tiered,omitempty"` // a disk or a server keeps what memory evicts
 }
 
-// The names of modes, besides replicates.
-const (
-	modeLocal = "local"
-	modeExact = "exact"
-)
+func (r RegionSettings) mode() coherence.Mode { return coherence.Mode(r.Mode.Value) }
 
 // ModeKey is the Key of a difference in the mode of a region.
 const ModeKey = "Mode"
@@ -68,17 +65,17 @@ type side struct {
 	Settings
 	service  string
 	receives bool
-	modes    map[string]string // of the regions that exist there
+	modes    map[string]coherence.Mode // of the regions that exist there
 }
 
-func newSide(h *hello, modes map[string]string) *side {
-	s := &side{service: h.Service, receives: h.Receive, modes: map[string]string{}}
+func newSide(h *hello, modes map[string]coherence.Mode) *side {
+	s := &side{service: h.Service, receives: h.Receive, modes: map[string]coherence.Mode{}}
 	if h.Settings != nil {
 		s.Settings = *h.Settings
 	}
 	maps.Copy(s.modes, modes)
 	for _, name := range h.Exact {
-		s.modes[name] = modeExact
+		s.modes[name] = coherence.Exact
 	}
 	return s
 }
@@ -92,15 +89,15 @@ func (s *side) region(name string) (r RegionSettings, whole bool) {
 		return r, whole
 	}
 	r, whole = s.Regions[""]
-	r.Mode.Value = mode
+	r.Mode.Value = mode.String()
 	return r, whole
 }
 
 // differences compares this node's settings with those of a link's peer.
 func (m *Mesh) differences(l *link) []cache.SettingDifference {
-	modes := map[string]string{}
+	modes := map[string]coherence.Mode{}
 	for _, r := range m.c.Regions() {
-		modes[r.Name()] = r.Mode().String()
+		modes[r.Name()] = r.Mode()
 	}
 	return compareSides(newSide(&l.own, modes), newSide(&l.peerHello, l.peer.sharedRegions()))
 }
@@ -155,7 +152,7 @@ func compareDatabases(here, there *side) (list []cache.SettingDifference) {
 	return list
 }
 
-func (s *side) isLocal(region string) bool { return s.Regions[region].Mode.Value == modeLocal }
+func (s *side) isLocal(region string) bool { return s.Regions[region].mode() == coherence.Local }
 
 func mappedTo(s cache.Setting) cache.Setting {
 	where := cmp.Or(s.Where, "no RespMap or --resp-map for it")
@@ -170,13 +167,13 @@ func mappedTo(s cache.Setting) cache.Setting {
 func compareRegion(name string, here, there *side) (list []cache.SettingDifference) {
 	a, wholeHere := here.region(name)
 	b, wholeThere := there.region(name)
-	mode := a.Mode.Value
+	mode := a.mode()
 	switch {
-	case mode == "" || b.Mode.Value == "":
+	case mode == "" || b.mode() == "":
 		return nil
-	case mode != b.Mode.Value:
-		return []cache.SettingDifference{{Region: name, Key: ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.Mode.Value, here, there)}}
-	case !wholeHere || !wholeThere || mode == modeLocal || a.Witness || b.Witness:
+	case mode != b.mode():
+		return []cache.SettingDifference{{Region: name, Key: ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.mode(), here, there)}}
+	case !wholeHere || !wholeThere || mode == coherence.Local || a.Witness || b.Witness:
 		return nil
 	}
 	holders := here.receives && there.receives
@@ -199,12 +196,12 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 	return list
 }
 
-func modeEffect(a, b string, here, there *side) string {
-	local := a == modeLocal || b == modeLocal
+func modeEffect(a, b coherence.Mode, here, there *side) string {
+	local := a == coherence.Local || b == coherence.Local
 	switch {
 	case local && here.service != there.service && here.Kind != there.Kind:
 		return "" // another application has a private region of the same name
-	case a == modeExact || b == modeExact:
+	case a.Consensus() || b.Consensus():
 		return "these nodes do not serve the same contents"
 	case !here.receives || !there.receives:
 		return "" // a node that only sends keeps no copy that could be compared
@@ -213,11 +210,11 @@ func modeEffect(a, b string, here, there *side) string {
 }
 
 // limitEffect is "" where an element that memory has no room for is loaded again.
-func limitEffect(mode string, tiered bool) string {
+func limitEffect(mode coherence.Mode, tiered bool) string {
 	switch {
-	case mode == modeExact:
+	case mode.Consensus():
 		return "the leader's limit counts, so an election can make the region full"
-	case mode == replicates && !tiered:
+	case mode.Replicated() && !tiered:
 		return "the node with the smaller limit evicts elements that others still serve"
 	}
 	return ""
@@ -227,7 +224,7 @@ func limitEffect(mode string, tiered bool) string {
 func (m *Mesh) Replicas(region string) (n int) {
 	for _, p := range m.linked() {
 		p.mu.Lock()
-		if p.active != nil && p.active.peerHello.Receive && p.shares[region] == replicates {
+		if p.active != nil && p.active.peerHello.Receive && p.shares[region].Replicated() {
 			n++
 		}
 		p.mu.Unlock()

@@ -91,7 +91,7 @@ func (m *Mesh) sendTouches(region string, list []touched) {
 	var to []*link
 	for _, p := range m.linked() {
 		p.mu.Lock()
-		if l := p.active; l != nil && l.peerHello.Receive && p.shares[region] == replicates {
+		if l := p.active; l != nil && l.peerHello.Receive && p.shares[region].Replicated() {
 			to = append(to, l)
 		}
 		p.mu.Unlock()

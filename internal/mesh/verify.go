@@ -154,7 +154,7 @@ func (m *Mesh) elsewhere(id cache.NodeID, region string) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.shares != nil && p.shares[region] != replicates || p.active != nil && !p.active.peerHello.Receive
+	return p.shares != nil && !p.shares[region].Replicated() || p.active != nil && !p.active.peerHello.Receive
 }
 
 // unlike is the result of the first comparison with a peer.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/coherence"
 	"lateral/internal/discovery"
 	"lateral/internal/mesh"
 )
@@ -31,7 +31,7 @@ func (e *endpoint) regions() (out []mesh.Region) {
 // jcs.default binds new ones here.
 func (e *endpoint) region(name string) (mesh.Region, bool) {
 	settings, declared := e.n.ccf.Region(name)
-	if settings.Mode == ccf.ModeExact {
+	if coherence.Mode(settings.Mode).Consensus() {
 		carrier := e.carrierOf(name)
 		if carrier == nil {
 			return nil, false

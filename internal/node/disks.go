@@ -18,6 +18,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/coherence"
 	"lateral/internal/disk"
 	"lateral/internal/mutant"
 	"lateral/internal/region"
@@ -68,22 +69,22 @@ type regionDisk struct {
 }
 
 // openDisk opens a disk of a region that is about to be made.
-func (n *Node) openDisk(a *ccf.Auxiliary, s *region.Settings, mode region.Mode, swap bool) *regionDisk {
+func (n *Node) openDisk(a *ccf.Auxiliary, s *region.Settings, mode coherence.Mode, swap bool) *regionDisk {
 	c := a.Disk
 	return &regionDisk{name: a.Name, c: c, swap: swap,
 		Disk: disk.Open(disk.Config{Dir: filepath.Join(c.Path, fileName(n.service), fileName(s.Name)), Region: s.Name,
-			Trust: trust(c, mode), ByStamp: mode == region.Replicate, Retention: s.LongestLife(),
+			Trust: trust(c, mode), ByStamp: mode.Replicated(), Retention: s.LongestLife(),
 			MaxElements: c.MaxElements, MaxBytes: c.MaxBytes, MaxQueued: c.MaxPurgatorySize,
 			PackAtRemovals: c.OptimizeAtRemoveCount, PackAtEnd: c.OptimizeOnShutdown, Clear: c.ClearDiskOnStartup,
 			Now: n.wall, Log: n.log.With("auxiliary", a.Name)})}
 }
 
 // trust says when a region's disk is believed at the start (disk.Trust).
-func trust(c *ccf.Disk, mode region.Mode) disk.Trust {
+func trust(c *ccf.Disk, mode coherence.Mode) disk.Trust {
 	switch {
-	case mode == region.Invalidate || c.Restore == "NEVER":
+	case mode.Invalidated() || c.Restore == "NEVER":
 		return disk.TrustNone
-	case mode == region.Local || c.Restore == "ALWAYS":
+	case mode == coherence.Local || c.Restore == "ALWAYS":
 		return disk.TrustAll
 	}
 	return disk.TrustAlone

@@ -16,6 +16,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/busypoll"
+	"lateral/internal/coherence"
 	"lateral/internal/consensus"
 	"lateral/internal/exact"
 	"lateral/internal/mesh"
@@ -69,7 +70,7 @@ func (n *Node) makeExact(c *ccf.Region) (b *Region, err error) {
 
 func (e *endpoint) exactNames() (names []string) {
 	for _, r := range e.n.ccf.Regions {
-		if r.Mode == ccf.ModeExact && slices.Contains(r.Auxiliaries, e.name) {
+		if coherence.Mode(r.Mode).Consensus() && slices.Contains(r.Auxiliaries, e.name) {
 			names = append(names, r.Name)
 		}
 	}
@@ -218,10 +219,6 @@ func (n *Node) Recover(ctx context.Context, name string, confirm bool) (risk str
 	}
 	return b.exact.Group.Recover(ctx, confirm)
 }
-
-type exactMode struct{}
-
-func (exactMode) String() string { return ccf.ModeExact }
 
 // Asks reports whether a miss in memory may be found elsewhere.
 func (b *Region) Asks() bool { return b.exact != nil || b.Region.Asks() }

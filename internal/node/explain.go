@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 	"lateral/internal/mesh"
 	"lateral/internal/region"
 )
@@ -76,10 +77,10 @@ func reasons(x *cache.Explanation) (why []string) {
 	if own.Held {
 		say("locked by a running Update; not cached until it ends")
 	}
-	if x.Mode == "invalidate" {
+	if coherence.Mode(x.Mode).Invalidated() {
 		why = append(why, invalidReasons(own)...)
 	}
-	if x.Mode == "replicate" {
+	if coherence.Mode(x.Mode).Replicated() {
 		why = append(why, replicaReasons(x)...)
 	}
 	for i := range x.Held {

@@ -12,6 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/fields"
+	"lateral/internal/coherence"
 	"lateral/internal/converge"
 	"lateral/internal/mesh"
 	"lateral/internal/mutant"
@@ -24,7 +25,7 @@ const defaultShrink = 30 * time.Second
 // makeRegion makes a region as the ccf describes it: its endpoints decide on its mode,
 // the mode on what it writes to and asks (bind).
 func (n *Node) makeRegion(c ccf.Region) (*Region, error) {
-	if c.Mode == ccf.ModeExact {
+	if coherence.Mode(c.Mode).Consensus() {
 		return n.makeExact(&c)
 	}
 	s := region.Settings{Name: c.Name, MaxObjects: c.MaxObjects, MaxBytes: c.MaxBytes, Policy: c.Policy, Attr: c.Attr,
@@ -49,9 +50,9 @@ func (n *Node) makeRegion(c ccf.Region) (*Region, error) {
 		}
 	}
 	mode := region.ModeOf(&s.Attr, gates)
-	b.session = mode == region.Replicate && b.acks != cache.NoAcks
+	b.session = mode.Replicated() && b.acks != cache.NoAcks
 	var digest region.Digest // stays a nil interface where there is none
-	if mode == region.Replicate {
+	if mode.Replicated() {
 		b.digest = converge.New(xxh3.HashString("lateral digest " + b.endpoints[len(b.endpoints)-1].cluster()))
 		digest = b.digest
 		for _, e := range b.endpoints {
@@ -116,7 +117,7 @@ func (b *Region) askMembers(s *region.Settings, acks cache.Acks) {
 }
 
 // bind decides what a region writes to, and asks on a miss, in the order of the ccf.
-func (b *Region) bind(c *ccf.Region, s *region.Settings, mode region.Mode) {
+func (b *Region) bind(c *ccf.Region, s *region.Settings, mode coherence.Mode) {
 	n := b.n
 	for _, name := range c.Auxiliaries {
 		to := region.Binding{Name: name}
@@ -146,7 +147,7 @@ func (b *Region) bind(c *ccf.Region, s *region.Settings, mode region.Mode) {
 
 // gates are the settings of a region and an endpoint that decide what passes between them.
 func (e *endpoint) gates(c *ccf.Region) region.Gates {
-	replicate := c.Mode == ccf.ModeReplicate
+	replicate := coherence.Mode(c.Mode).Replicated()
 	return region.Gates{UseLateral: c.UseLateral, UseRemote: c.UseRemote, UseDisk: c.UseDisk, DiskUpdate: c.DiskUpdate,
 		AllowPut: e.c.AllowPut || replicate, IssueRemoveOnPut: e.c.IssueRemoveOnPut && !replicate, AllowGet: e.c.AllowGet, PutOnlyMode: e.c.PutOnlyMode,
 		Receive: e.c.Receive, FilterRemoveByHashCode: e.c.FilterRemoveByHashCode}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"lateral/ccf"
+	"lateral/internal/coherence"
 	"lateral/internal/region"
 )
 
@@ -33,8 +34,8 @@ type outage struct {
 
 // outageOf returns the outage of a region that is about to be made, nil if it
 // has none, and sets for how long it is to keep nothing of what peers answer.
-func outageOf(c *ccf.Region, mode region.Mode, s *region.Settings, endpoints []*endpoint, servers map[string]*remoteServer) *outage {
-	if mode == region.Replicate {
+func outageOf(c *ccf.Region, mode coherence.Mode, s *region.Settings, endpoints []*endpoint, servers map[string]*remoteServer) *outage {
+	if mode.Replicated() {
 		return nil
 	}
 	o := &outage{when: c.WhenLinkDown, staleMax: c.StaleMax}
@@ -51,7 +52,7 @@ func outageOf(c *ccf.Region, mode region.Mode, s *region.Settings, endpoints []*
 			silent = max(silent, t.c.LinkTimeout)
 		}
 	}
-	if mode == region.Local && len(o.doubts) == 0 {
+	if mode == coherence.Local && len(o.doubts) == 0 {
 		return nil
 	}
 	if o.when == "bypass" {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 	"lateral/internal/converge"
 	"lateral/internal/mesh"
 	"lateral/internal/region"
@@ -54,9 +55,9 @@ type Region struct {
 }
 
 // Mode returns how the region is kept coherent: local, invalidate, replicate.
-func (b *Region) Mode() mesh.Mode {
+func (b *Region) Mode() coherence.Mode {
 	if b.exact != nil {
-		return exactMode{}
+		return coherence.Exact
 	}
 	return b.Region.Mode()
 }

@@ -17,6 +17,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/coherence"
 	"lateral/internal/region"
 	"lateral/internal/remote"
 	"lateral/secret"
@@ -135,8 +136,8 @@ func publicRoots() (*x509.CertPool, error) {
 }
 
 // openTier makes a remote tier of a region that is about to be made.
-func (b *Region) openTier(name string, on *remoteServer, s *region.Settings, mode region.Mode) *regionTier {
-	return &regionTier{name: name, s: on, Tier: on.Tier(remote.TierConfig{Region: s.Name, ByStamp: mode == region.Replicate,
+func (b *Region) openTier(name string, on *remoteServer, s *region.Settings, mode coherence.Mode) *regionTier {
+	return &regionTier{name: name, s: on, Tier: on.Tier(remote.TierConfig{Region: s.Name, ByStamp: mode.Replicated(),
 		Retention: s.LongestLife(), Attr: b.attr, Hear: tierView{b}})}
 }
 
@@ -148,7 +149,7 @@ func (b *Region) runTiers() error {
 	if rs.ended {
 		return cache.ErrClosed
 	}
-	if len(b.tiers) > 0 && len(b.disks) > 0 && b.Region.Mode() != region.Replicate {
+	if len(b.tiers) > 0 && len(b.disks) > 0 && !b.Region.Mode().Replicated() {
 		b.Gap() // no invalidations came since the earlier life that left it
 	}
 	for _, t := range b.tiers {

@@ -9,7 +9,6 @@ import (
 	"lateral/cache"
 	"lateral/fields"
 	"lateral/internal/collection"
-	"lateral/internal/region"
 )
 
 // A node whose clock was ahead has given versions that win over all writes until that time has
@@ -71,7 +70,7 @@ func (n *Node) rewind() {
 
 // rewrite puts back what was taken out of a region, with the stamps that follow at.
 func (n *Node) rewrite(b *Region, els []cache.Element, now int64, at *cache.Stamp) {
-	if b.Region.Mode() == region.Invalidate {
+	if b.Region.Mode().Invalidated() {
 		return // it is loaded again
 	}
 	for _, e := range els {

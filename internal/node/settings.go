@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/coherence"
 	"lateral/internal/mesh"
 	"lateral/internal/region"
 )
@@ -50,7 +51,7 @@ func (e *endpoint) settings() *mesh.Settings {
 
 // modeOf returns the mode that a region has or will have, or "" if it is shared over other
 // endpoints only.
-func (e *endpoint) modeOf(r *ccf.Region) string {
+func (e *endpoint) modeOf(r *ccf.Region) coherence.Mode {
 	var gates []region.Gates
 	for _, name := range r.Auxiliaries {
 		a, _ := e.n.ccf.Auxiliary(name)
@@ -61,13 +62,13 @@ func (e *endpoint) modeOf(r *ccf.Region) string {
 	switch {
 	case len(gates) > 0 && !slices.Contains(r.Auxiliaries, e.name):
 		return ""
-	case r.Mode == ccf.ModeExact:
-		return r.Mode
+	case coherence.Mode(r.Mode).Consensus():
+		return coherence.Mode(r.Mode)
 	}
-	return region.ModeOf(&r.Attr, gates).String()
+	return region.ModeOf(&r.Attr, gates)
 }
 
-func regionSettings(c *ccf.Config, r *ccf.Region, mode string) mesh.RegionSettings {
+func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode) mesh.RegionSettings {
 	setting := func(value any, attributes ...string) cache.Setting {
 		return cache.Setting{Value: fmt.Sprint(value), Where: position(c, r, attributes...).String()}
 	}
@@ -76,12 +77,12 @@ func regionSettings(c *ccf.Config, r *ccf.Region, mode string) mesh.RegionSettin
 		s.Mode.Where = r.Where.String() // the list of its auxiliaries decides
 	}
 	switch {
-	case mode == ccf.ModeExact:
+	case mode.Consensus():
 		s.MaxBytes = setting(cmp.Or(r.MaxBytes, ccf.MaxExactBytes), "MaxBytes")
 	case r.MaxBytes != 0:
 		s.MaxBytes = setting(r.MaxBytes, "MaxBytes")
 	}
-	if r.Acks != 0 && mode == ccf.ModeReplicate {
+	if r.Acks != 0 && mode.Replicated() {
 		s.Acks = setting(cache.Acks(r.Acks), "Acks")
 	}
 	if r.Strict {

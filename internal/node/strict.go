@@ -11,9 +11,9 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/coherence"
 	"lateral/internal/mesh"
 	"lateral/internal/mutant"
-	"lateral/internal/region"
 )
 
 // strict is what a region with Strict=true has besides: its memory is served only under leases
@@ -29,11 +29,11 @@ type strict struct {
 
 // strictOf returns the strict of a region that is about to be made, nil if it
 // has none.
-func (n *Node) strictOf(c *ccf.Region, mode region.Mode, endpoints []*endpoint) (*strict, error) {
+func (n *Node) strictOf(c *ccf.Region, mode coherence.Mode, endpoints []*endpoint) (*strict, error) {
 	if !c.Strict {
 		return nil, nil
 	}
-	if mode == region.Replicate {
+	if mode.Replicated() {
 		return nil, fmt.Errorf("region %s: Strict=true, but it is replicated, and no lease covers the peers' copies: "+
 			"set IsLateral=false in its elementattributes, or remove Strict", c.Name)
 	}

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 	"lateral/internal/mesh"
 	"lateral/internal/mutant"
-	"lateral/internal/region"
 )
 
 // votes are those that this node has given to takers, by key: at most one of
@@ -130,9 +130,9 @@ func (b *Region) takeOnce(ctx context.Context, c *cache.Command) (e cache.Elemen
 		}
 	}
 	switch common, _ := b.Common(b.n.now(), c.Key); {
-	case b.Region.Mode() == region.Invalidate:
+	case b.Region.Mode().Invalidated():
 		return cache.Element{}, false, fmt.Errorf("%w: region %s is not replicated, so nodes cannot agree on a take", cache.ErrNotReplicated, b.Name())
-	case b.Region.Mode() == region.Local, held && common.Stamp.Compare(e.Stamp) < 0: // no other node has this version
+	case b.Region.Mode() == coherence.Local, held && common.Stamp.Compare(e.Stamp) < 0: // no other node has this version
 		_, err = b.takeOut(c, e, cache.LocalOnly)
 	case common.Stamp.Compare(e.Stamp) > 0:
 		err = errNewer

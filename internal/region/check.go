@@ -110,7 +110,7 @@ func conflicts(c *cache.Command, prev *held, live bool) bool {
 func (r *Region) admit(now int64, c *cache.Command, prev *held) verdict {
 	peer := fromPeer(c.Origin)
 	has := prev.Stamp
-	if r.mode == Replicate && peer {
+	if r.mode.Replicated() && peer {
 		has = prev.known()
 	}
 	followed := r.clock.Observe(now, c.Stamp) && (c.Attr == nil || r.clock.Observe(now, cache.Stamp{Time: c.Attr.LifeFrom}))

@@ -28,7 +28,7 @@ func (r *Region) editCollection(now int64, c *cache.Command, prev *held, found b
 	onto := prev.collection()
 	continues := onto != nil && onto.Kind() == edit.Kind() && (was || prev.State == cache.Tombstone)
 	if !continues || edit.Replaces() {
-		if flat, ok := edit.Flat(prev.Stamp, r.plain(), r.mode == Replicate); ok {
+		if flat, ok := edit.Flat(prev.Stamp, r.plain(), r.mode.Replicated()); ok {
 			c.Value = flat
 			return rep, false
 		}
@@ -89,7 +89,7 @@ func (r *Region) mergeDelta(onto *collection.Collection, d *collection.Delta, at
 
 // applyDelta is mergeDelta in place.
 func (r *Region) applyDelta(c *collection.Collection, d *collection.Delta, at uint64) {
-	if r.mode != Replicate {
+	if !r.mode.Replicated() {
 		c.Apply(d, 0)
 		return
 	}
@@ -121,7 +121,7 @@ func (r *Region) storeCollection(now int64, c *cache.Command, h *held, next *col
 	}
 	put := cache.Command{Op: cache.Put, Origin: c.Origin, Key: c.Key, Stamp: c.Stamp, Caller: c.Caller, More: c.More}
 	sent := r.tellPut(&put, h, r.replaced(prev, was), delta)
-	if r.mode == Replicate {
+	if r.mode.Replicated() {
 		r.relate(&put, h, prev, sent)
 		r.redigest(prev, h)
 	}

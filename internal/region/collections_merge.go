@@ -12,7 +12,7 @@ import (
 // is a collection. If done is false the larger stamp decides, as for any element; the command or
 // prev may have been changed for that.
 func (r *Region) mergeCollection(now int64, c *cache.Command, prev *held, found bool, hash uint64) (rep cache.Reply, done bool) {
-	if r.mode != Replicate || !fromPeer(c.Origin) {
+	if !r.mode.Replicated() || !fromPeer(c.Origin) {
 		return r.loadCollection(now, c, prev, found, hash)
 	}
 	came := cache.Element{Key: c.Key, Value: c.Value, Attr: r.attributes(c.Attr), Stamp: c.Stamp, Accessed: min(now, max(c.Accessed, c.Stamp.UnixMilli()))}
@@ -73,7 +73,7 @@ func (r *Region) loadCollection(now int64, c *cache.Command, prev *held, found b
 		next = r.mergeDelta(next, d, c.Stamp.Time).Cut(r.floors.over(c.Key, tagsOf(c)))
 	}
 	h := held{Element: cache.Element{Key: c.Key, Attr: r.attributes(c.Attr), Stamp: c.Stamp, Accessed: now}}
-	if r.mode == Replicate {
+	if r.mode.Replicated() {
 		h.Accessed = min(now, max(c.Accessed, c.Stamp.UnixMilli()))
 	}
 	h.Attr = r.collectionAttr(&h.Element, false)

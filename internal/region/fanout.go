@@ -2,7 +2,10 @@
 
 package region
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/coherence"
+)
 
 // Gates are the settings of a region and one of its auxiliaries that decide
 // what may pass between them.
@@ -95,36 +98,15 @@ func Asks(k cache.Kind, g Gates) bool {
 	return g.AllowGet && !g.PutOnlyMode
 }
 
-// A Mode is how a region is kept coherent.
-type Mode uint8
-
-// The modes.
-const (
-	Local Mode = iota
-	Invalidate
-	Replicate
-)
-
-// String returns the mode's name as status and logs show it.
-func (m Mode) String() string {
-	switch m {
-	case Local:
-		return "local"
-	case Invalidate:
-		return "invalidate"
-	}
-	return "replicate"
-}
-
 // ModeOf derives the mode from what the region's own attributes would send:
 // with any lateral removals travel, with a lateral that takes a put as it is
 // values do.
-func ModeOf(a *cache.Attributes, laterals []Gates) Mode {
-	m := Local
+func ModeOf(a *cache.Attributes, laterals []Gates) coherence.Mode {
+	m := coherence.Local
 	for _, g := range laterals {
-		m = max(m, Invalidate)
+		m = coherence.Invalidate
 		if Fanout(cache.Application, cache.Lateral, cache.Put, a, g) == TheValue {
-			m = Replicate
+			return coherence.Replicate
 		}
 	}
 	return m

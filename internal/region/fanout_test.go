@@ -179,7 +179,7 @@ func TestModeOf(t *testing.T) {
 			t.Errorf("ModeOf(Lateral=%v, %+v) = %s, want %s", c.a.Lateral, c.laterals, got, c.want)
 		}
 	}
-	if s := fmt.Sprint(Local, Invalidate, Replicate); s != "local invalidate replicate" {
+	if s := fmt.Sprintf("%v %v %v", Local, Invalidate, Replicate); s != "local invalidate replicate" {
 		t.Error(s)
 	}
 }

@@ -44,7 +44,7 @@ var found = map[cache.Kind]cache.Origin{cache.Disk: cache.FromDisk, cache.Remote
 // isCurrent reports whether an element from a disk or a remote tier is not older than what the
 // region knows. Some floors exist only in memory.
 func (r *Region) isCurrent(e *cache.Element) bool {
-	if r.mode != Replicate {
+	if !r.mode.Replicated() {
 		return true
 	}
 	hash := hashOf(e.Key, r.seed)

@@ -37,7 +37,7 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 	if err := check(&c); err != nil {
 		return false, fmt.Errorf("fill in region %s: %w", r.s.Name, err)
 	}
-	if r.mode == Replicate && foreign(&c) {
+	if r.mode.Replicated() && foreign(&c) {
 		if c.Origin == cache.FromDisk {
 			return false, nil
 		}

@@ -10,7 +10,7 @@ package region
 
 // stable returns up to where removals need not be remembered.
 func (r *Region) stable() uint64 {
-	if r.s.Stable == nil || r.mode != Replicate {
+	if r.s.Stable == nil || !r.mode.Replicated() {
 		return 0
 	}
 	return r.s.Stable()
@@ -20,7 +20,7 @@ func (r *Region) stable() uint64 {
 // node that filled it, may have purged; 0 if none. Older elements on the disk of a returning peer
 // may be obsolete.
 func (r *Region) Forgot() uint64 {
-	if r.mode != Replicate {
+	if !r.mode.Replicated() {
 		return 0
 	}
 	f := max(r.forgot.Load(), min(r.memberRemoved.Load(), r.stable()))
@@ -50,7 +50,7 @@ func (r *Region) Unseen() uint64 { return r.unseen.Load() }
 // for later, and reports whether that is to be so: a peer's Unseen says that members had
 // versions which this node has not had. What disks have is the caller's to drop.
 func (r *Region) Doubts(now int64, unseen uint64) bool {
-	if r.mode != Replicate || unseen <= r.stable() {
+	if !r.mode.Replicated() || unseen <= r.stable() {
 		return false
 	}
 	raise(&r.doubted, r.clock.Next(now).Time)

@@ -69,7 +69,7 @@ func (u *update) absent() bool { return u.e == nil || u.e.state == pushedOut }
 // holds reports whether the entry is a live value of a form, with nothing special about it.
 func (u *update) holds(form cache.Form) bool {
 	e := u.e
-	return e != nil && e.state == cache.Live && e.form == form && e.under() == nil && e.shared == (u.r.mode == Replicate) &&
+	return e != nil && e.state == cache.Live && e.form == form && e.under() == nil && e.shared == u.r.mode.Replicated() &&
 		(e.attr.Lateral || !e.shared) && e.attr.Written.IsZero() && (e.attr.LifeFrom == 0 || !u.r.plain()) && (e.attr.Eternal || !e.expired(u.now))
 }
 
@@ -102,7 +102,7 @@ func (u *update) keepsLife() bool {
 
 // nextStamp begins a write of this node, which send ends.
 func (u *update) nextStamp() cache.Stamp {
-	if u.r.mode == Replicate {
+	if u.r.mode.Replicated() {
 		u.turn = u.r.clock.Begin()
 	}
 	return u.r.clock.Next(u.now)
@@ -180,7 +180,7 @@ func (u *update) put(key, value, whole string, object any, attr *cache.Attribute
 		h.whole = joined(key, value, whole)
 	}
 	h.Key, h.Value.Bytes, h.Value.Held = h.whole[:len(key)], h.whole[len(key):], object
-	h.Attr, h.Stamp, h.Accessed, h.shared = u.r.attributes(attr), u.nextStamp(), u.now, u.r.mode == Replicate
+	h.Attr, h.Stamp, h.Accessed, h.shared = u.r.attributes(attr), u.nextStamp(), u.now, u.r.mode.Replicated()
 	if u.e = u.r.mem.storeAt(u.s, u.e, u.slot, &h, u.hash, u.now); h.shared {
 		u.r.digest.Add(h.Key, h.Stamp)
 	}

@@ -27,7 +27,7 @@ type Join func(older, newer cache.Element) (joined cache.Element, same bool)
 // is a hash, or has won against one. Whatever else is newer replaces all that is
 // older, field by field too.
 func (r *Region) joins(newer *cache.Element) bool {
-	return r.mode == Replicate && r.s.Join != nil &&
+	return r.mode.Replicated() && r.s.Join != nil &&
 		(newer.State == cache.Live && newer.Value.Form == cache.FormHash || newer.Written() != newer.Stamp)
 }
 

@@ -40,7 +40,7 @@ func (r *Region) Known(now int64, key string) cache.Known {
 		return k
 	}
 	e := h.Element
-	if r.mode == Replicate {
+	if r.mode.Replicated() {
 		if h.under != nil || !h.shared {
 			k.Hidden = h.Stamp
 		}

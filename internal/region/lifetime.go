@@ -17,9 +17,9 @@ func (r *Region) storeLifetime(now int64, c *cache.Command, h, prev *held, hash 
 	if !h.shared && !foreign(c) {
 		put.Origin = cache.LocalOnly
 	}
-	h.covers = prev.covers || r.mode == Replicate && prev.Attr != nil && r.end(&prev.Element) > r.end(&h.Element)
+	h.covers = prev.covers || r.mode.Replicated() && prev.Attr != nil && r.end(&prev.Element) > r.end(&h.Element)
 	r.tellPut(&put, h, h.known(), h.unchanged())
-	if r.mode == Replicate {
+	if r.mode.Replicated() {
 		r.redigest(prev, h)
 	}
 	r.mem.store(*h, hash, now)
@@ -31,7 +31,7 @@ func (r *Region) storeLifetime(now int64, c *cache.Command, h, prev *held, hash 
 // element held here. done is whether nothing else of the put is news, stored
 // whether the lifetime was.
 func (r *Region) mergeLifetime(now int64, c *cache.Command, prev *held, found bool, hash uint64) (done, stored bool) {
-	if r.mode != Replicate || !fromPeer(c.Origin) || !found || prev.State != cache.Live || !prev.shared || prev.under != nil || c.Attr == nil || isCollection(&prev.Value) {
+	if !r.mode.Replicated() || !fromPeer(c.Origin) || !found || prev.State != cache.Live || !prev.shared || prev.under != nil || c.Attr == nil || isCollection(&prev.Value) {
 		return false, false
 	}
 	came := cache.Element{Key: c.Key, Attr: c.Attr, Stamp: c.Stamp}

@@ -40,7 +40,7 @@ func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
 			els = append(els, cache.Element{Key: h.Key, Attr: u.attr, Stamp: u.stamp, State: cache.Tombstone})
 			return drop
 		}
-		if h.Stamp.Time <= time && h.LifeTime() <= time || r.mode == Replicate && !h.shared {
+		if h.Stamp.Time <= time && h.LifeTime() <= time || r.mode.Replicated() && !h.shared {
 			return keep
 		}
 		r.undigest(h)

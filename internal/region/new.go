@@ -35,11 +35,11 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 		r.spills = r.spills || b.Kind == cache.Disk && (s.MaxObjects >= 0 || s.MaxBytes > 0)
 	}
 	r.mode = ModeOf(&s.Attr, laterals)
-	if r.mode == Replicate && digest == nil {
+	if r.mode.Replicated() && digest == nil {
 		return nil, fmt.Errorf("region %s: a replicated region needs a digest", s.Name)
 	}
 	r.versions.seed, r.versions.retention = r.seed, s.Retention
-	if r.mode == Invalidate && r.Asks() {
+	if r.mode.Invalidated() && r.Asks() {
 		r.invalid.counters() // what was removed before the first ticket counts for Quiet
 	}
 	r.openMemory()

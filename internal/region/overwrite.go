@@ -27,7 +27,7 @@ func (r *Region) SetMerger(m Merger) {
 
 // replaced is what a put of ours replaces, as peers may know it.
 func (r *Region) replaced(prev *held, live bool) cache.Stamp {
-	if r.mode != Replicate || !live || !prev.shared {
+	if !r.mode.Replicated() || !live || !prev.shared {
 		return cache.Stamp{}
 	}
 	return prev.Stamp
@@ -35,7 +35,7 @@ func (r *Region) replaced(prev *held, live bool) cache.Stamp {
 
 // countOverwrite counts a peer's put that replaces what its writer did not know.
 func (r *Region) countOverwrite(c *cache.Command, prev *held, live bool) {
-	if c.Origin == cache.FromLateral && r.mode == Replicate && live && prev.shared && c.Replaced.Before(prev.Stamp) {
+	if c.Origin == cache.FromLateral && r.mode.Replicated() && live && prev.shared && c.Replaced.Before(prev.Stamp) {
 		r.count.overwrites.Add(1)
 	}
 }
@@ -44,7 +44,7 @@ func (r *Region) countOverwrite(c *cache.Command, prev *held, live bool) {
 // ours, it shows it: ours was written without knowing of the peer's.
 func (r *Region) lost(c *cache.Command, prev *held, live bool) cache.Reply {
 	rep := cache.Reply{Stamp: prev.Stamp}
-	if c.Origin == cache.FromLateral && r.mode == Replicate && live && prev.shared &&
+	if c.Origin == cache.FromLateral && r.mode.Replicated() && live && prev.shared &&
 		prev.Stamp.Node == r.clock.Node && c.Stamp.Before(prev.Stamp) && c.Replaced.Before(prev.Stamp) {
 		rep.Element = prev.Element
 	}

@@ -4,6 +4,7 @@ package region
 
 import (
 	"lateral/cache"
+	"lateral/internal/coherence"
 	"lateral/internal/mutant"
 )
 
@@ -14,7 +15,7 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	switch rep.Stamp, stored = r.putInPlace(now, c, hash); {
 	case stored:
 		r.wrote(c.Key)
-	case foreign(c) || r.mode == Local:
+	case foreign(c) || r.mode == coherence.Local:
 		rep, stored = r.putLocked(now, c, hash)
 	default:
 		turn := r.clock.Begin()
@@ -89,7 +90,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (cache.Repl
 			h.Attr = h.PlainAttr() // what ended before has no lifetime to give
 		}
 		r.joinOwn(&h, &prev, found, was)
-	} else if r.mode == Replicate {
+	} else if r.mode.Replicated() {
 		// Idleness is judged by the last access anywhere; elsewhere a put counts
 		// as one, as in JCS.
 		h.Accessed = min(now, max(c.Accessed, c.Stamp.UnixMilli()))
@@ -109,7 +110,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (cache.Repl
 	}
 	r.countOverwrite(c, &prev, was)
 	sent := r.tellPut(c, &h, r.replaced(&prev, was), nil)
-	if r.mode == Replicate {
+	if r.mode.Replicated() {
 		r.relate(c, &h, &prev, sent)
 		r.redigest(&prev, &h)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 )
 
 // Settings are what a region is made from.
@@ -113,7 +114,7 @@ type Digest interface {
 // A Region is a named cache. Its methods may be called by many goroutines.
 type Region struct {
 	s      Settings
-	mode   Mode
+	mode   coherence.Mode
 	spills bool // what memory has no room for goes to a disk
 	filter bool // FilterRemoveByHashCode of its lateral
 	attr   *cache.Attributes
@@ -160,7 +161,7 @@ type counts struct {
 // structure of Java's, and soft references do not exist in Go.
 func (r *Region) policyName() string {
 	switch {
-	case r.mode == Replicate:
+	case r.mode.Replicated():
 		return "stamp"
 	case r.s.Policy != "":
 		return r.s.Policy
@@ -174,7 +175,7 @@ func (r *Region) policyName() string {
 func (r *Region) Name() string { return r.s.Name }
 
 // Mode returns how the region is kept coherent.
-func (r *Region) Mode() Mode { return r.mode }
+func (r *Region) Mode() coherence.Mode { return r.mode }
 
 // Settings returns what the region was made from.
 func (r *Region) Settings() Settings { return r.s }

@@ -33,7 +33,7 @@ func (r *Region) remove(now int64, c *cache.Command) cache.Reply {
 	r.mem.lock(hash)
 	rep := r.removeLocked(now, c, hash)
 	r.mem.unlock(hash)
-	if r.mode == Replicate {
+	if r.mode.Replicated() {
 		r.mem.evict() // tombstones have a bound, too
 	}
 	return rep
@@ -67,13 +67,13 @@ func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	case !foreign(c):
 		rep.Stamp, trace = r.clock.Next(now), ownAttr(trace)
 		r.count.removes.Add(1)
-	case r.mode == Replicate && !found && r.mem.evictedNewer(c.Key, hash, c.Stamp):
+	case r.mode.Replicated() && !found && r.mem.evictedNewer(c.Key, hash, c.Stamp):
 		r.count.stale.Add(1) // a tombstone in place of the trace would let versions between the two in
 		return cache.Reply{}
 	case r.late(c) && !r.removes(c, &prev):
 		r.tellDisksLate(cache.Remove, c.Key, c.Stamp)
 		return cache.Reply{Stamp: prev.Stamp}
-	case r.mode == Replicate && r.admit(now, c, &prev) == drop:
+	case r.mode.Replicated() && r.admit(now, c, &prev) == drop:
 		return cache.Reply{Stamp: prev.Stamp}
 	default:
 		r.clock.Observe(now, c.Stamp)
@@ -99,7 +99,7 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 	case r.late(c) && !r.removesMany(s, op, name):
 		r.tellDisksLate(op, name, s)
 		return cache.Reply{}
-	case !r.clock.Observe(now, s) && r.mode == Replicate:
+	case !r.clock.Observe(now, s) && r.mode.Replicated():
 		r.count.stale.Add(1)
 		r.count.skewed.Add(1)
 		return cache.Reply{}
@@ -107,7 +107,7 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 	r.invalidateAll(now)
 	var n int
 	switch {
-	case r.mode != Replicate:
+	case !r.mode.Replicated():
 		n = r.sweepOut(func(h *held) verdict {
 			if in(op, name, h.Key, h.Attr) {
 				return drop

@@ -17,6 +17,7 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -264,3 +265,12 @@ func text(s string) cache.Value { return cache.Value{Bytes: s} }
 
 // at is the stamp of a node, so many milliseconds after the start.
 func at(ms int64, node cache.NodeID) cache.Stamp { return cache.StampAt(base+ms, node) }
+
+// Short names for the tables of these tests.
+type Mode = coherence.Mode
+
+const (
+	Local      = coherence.Local
+	Invalidate = coherence.Invalidate
+	Replicate  = coherence.Replicate
+)

@@ -42,7 +42,7 @@ func (r *Region) setLifeLocked(now int64, c *cache.Command, hash uint64) cache.R
 	life := cache.Element{Attr: r.attributes(c.Attr), Stamp: r.clock.Next(now)}
 	h := old
 	h.Attr, h.Accessed = old.Attr.WithLife(&life), max(old.Accessed, now)
-	if r.mode == Replicate && h.shared && r.plain() && h.collection() == nil {
+	if r.mode.Replicated() && h.shared && r.plain() && h.collection() == nil {
 		a := *h.Attr
 		a.LifeFrom = 0
 		rep, _ := r.putLocked(now, &cache.Command{Op: cache.Put, Origin: c.Origin, Key: c.Key, Value: h.Value, Attr: &a, Caller: c.Caller, More: c.More}, hash)
@@ -61,5 +61,5 @@ func (r *Region) elsewhere(c *cache.Command) (h held) {
 		return h
 	}
 	return held{Element: cache.Element{Key: c.Key, Value: c.Value, Attr: c.SeenAttr, Stamp: c.Stamp, Accessed: c.Accessed},
-		shared: r.mode == Replicate && c.SeenAttr.Lateral}
+		shared: r.mode.Replicated() && c.SeenAttr.Lateral}
 }

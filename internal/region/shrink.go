@@ -11,7 +11,7 @@ import "lateral/cache"
 func (r *Region) Shrink(now int64) int {
 	oldest := now - r.s.Retention.Milliseconds()
 	horizon := max(now-r.remembered(), cache.Stamp{Time: r.stable()}.UnixMilli())
-	idle := r.s.UseShrinker && r.mode != Replicate && r.s.MaxMemoryIdle >= 0
+	idle := r.s.UseShrinker && !r.mode.Replicated() && r.s.MaxMemoryIdle >= 0
 	left := r.s.MaxPerShrink
 	var again, over, purgeable []string
 	n := r.mem.sweep(func(h *held) verdict {
@@ -27,11 +27,11 @@ func (r *Region) Shrink(now int64) int {
 			if h.State == cache.Tombstone {
 				r.Forget(h.Stamp.Time)
 			}
-		case !h.live(now) || r.mode == Replicate && h.shared && h.Stamp.UnixMilli() < oldest:
+		case !h.live(now) || r.mode.Replicated() && h.shared && h.Stamp.UnixMilli() < oldest:
 			if h.under != nil {
 				return keep // its place in the digest is not over yet
 			}
-			if h.Attr.LifeFrom > cache.OwnLife && r.mode == Replicate && !h.live(now) {
+			if h.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated() && !h.live(now) {
 				over = append(over, h.Key) // its tombstone may have a stamp of its own, see ending
 				return keep
 			}
@@ -49,7 +49,7 @@ func (r *Region) Shrink(now int64) int {
 			if c := h.collection(); c != nil && c.RemovedBytes() > 0 {
 				purgeable = append(purgeable, h.Key)
 			}
-			if r.mode == Replicate && len(again) < maxRenewed && !r.renewal(now, h).IsZero() {
+			if r.mode.Replicated() && len(again) < maxRenewed && !r.renewal(now, h).IsZero() {
 				again = append(again, h.Key)
 			}
 			return keep
@@ -64,7 +64,7 @@ func (r *Region) Shrink(now int64) int {
 	for _, key := range purgeable {
 		r.purgeCollection(now, key)
 	}
-	if r.mode == Replicate {
+	if r.mode.Replicated() {
 		r.expireFloors(max(now-r.remembered(), r.floorsUpTo()))
 	}
 	r.mem.evict() // of tombstones

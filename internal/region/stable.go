@@ -84,7 +84,7 @@ func (r *Region) expireFloors(upTo int64) {
 // that some member may lack, and of the newest such removal.
 func (r *Region) recordEvicted(h *held) {
 	s := h.known()
-	if r.mode != Replicate || s.IsZero() {
+	if !r.mode.Replicated() || s.IsZero() {
 		return
 	}
 	r.Forget(s.Time) // of a value, too: what it replaced may be on a disk elsewhere
@@ -106,7 +106,7 @@ func (r *Region) undone(c *cache.Command, found bool) bool {
 		return false
 	}
 	at := r.undue.Load()
-	if found || !fromPeer(c.Origin) || r.mode != Replicate {
+	if found || !fromPeer(c.Origin) || !r.mode.Replicated() {
 		return false
 	}
 	if c.Stamp.Time > at || at <= r.stable() {
@@ -134,7 +134,7 @@ func (r *Region) remembered() int64 { return (r.s.Retention + r.s.Retention/50).
 
 // overAge reports whether a peer sends what is over the longest life.
 func (r *Region) overAge(now int64, c *cache.Command) bool {
-	return r.mode == Replicate && now-c.Stamp.UnixMilli() > r.s.Retention.Milliseconds()
+	return r.mode.Replicated() && now-c.Stamp.UnixMilli() > r.s.Retention.Milliseconds()
 }
 
 // renewal returns the stamp with which this node is to write an element again

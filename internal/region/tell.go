@@ -92,7 +92,7 @@ func (r *Region) tellRemove(c *cache.Command, op cache.Op, key string, s cache.S
 // own reports whether a change of a replicated region concerns this node alone.
 // None of that is kept on disk: from there it would be told to peers.
 func (r *Region) own(o cache.Origin, a *cache.Attributes) bool {
-	return r.mode == Replicate && (o == cache.LocalOnly || !a.Lateral)
+	return r.mode.Replicated() && (o == cache.LocalOnly || !a.Lateral)
 }
 
 // supersede makes disks that were not sent a new value drop older versions, which would come back
@@ -138,7 +138,7 @@ func (r *Region) spool(h *held) {
 
 // handToDisks hands an element to the auxiliaries that take it, and reports whether any did.
 func (r *Region) handToDisks(h *held, takes func(b *Binding) bool) (handed bool) {
-	if h.State != cache.Live || r.mode == Replicate && (!h.shared || h.under != nil) {
+	if h.State != cache.Live || r.mode.Replicated() && (!h.shared || h.under != nil) {
 		return false // see own
 	}
 	for i := range r.s.Auxiliaries {

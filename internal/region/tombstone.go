@@ -33,7 +33,7 @@ func (r *Region) end(e *cache.Element) int64 {
 // follows where it does not (Forgot, Unseen). One that was not used for too long leaves none: it may be in use
 // elsewhere.
 func (r *Region) outlived(now int64, h *held) bool {
-	if r.mode != Replicate || !h.shared {
+	if !r.mode.Replicated() || !h.shared {
 		return false
 	}
 	seen := max(h.Stamp.Time, h.LifeTime()) <= r.stable()
@@ -76,7 +76,7 @@ func (r *Region) leave(now int64, key string, hash uint64, o cache.Origin, s cac
 	if s.Time <= r.stable() {
 		h.until = r.clock.Reached(now)
 	}
-	if r.mode == Replicate && o == cache.LocalOnly {
+	if r.mode.Replicated() && o == cache.LocalOnly {
 		u := prev.aside()
 		if u != nil {
 			h.Attr, h.Stamp, h.State = u.attr, u.stamp, u.state
@@ -85,11 +85,11 @@ func (r *Region) leave(now int64, key string, hash uint64, o cache.Origin, s cac
 	}
 	if mutant.Off(mutant.RemovalLeavesTombstone) {
 		h.shared = h.shared && o == cache.LocalOnly
-		if r.mode == Replicate && found && !h.shared {
+		if r.mode.Replicated() && found && !h.shared {
 			r.undigest(prev)
 		}
 	}
-	if r.mode != Replicate || !h.shared {
+	if !r.mode.Replicated() || !h.shared {
 		if found {
 			r.mem.drop(key, hash)
 		}
@@ -108,8 +108,8 @@ func (r *Region) evicted(h held) (trace bool) {
 	}
 	r.notifyGone(cache.Evicted, &h)
 	r.recordEvicted(&h)
-	if r.mode == Replicate && h.State == cache.Live && !h.known().IsZero() && !r.pushed.Load() {
+	if r.mode.Replicated() && h.State == cache.Live && !h.known().IsZero() && !r.pushed.Load() {
 		r.pushed.Store(true)
 	}
-	return r.mode == Replicate && h.shared && h.under == nil && !r.Everywhere(h.Stamp)
+	return r.mode.Replicated() && h.shared && h.under == nil && !r.Everywhere(h.Stamp)
 }

@@ -14,7 +14,7 @@ const touchesPerIdle = 8
 
 // tellTouches sends accesses to the peers that replicate the region.
 func (r *Region) tellTouches() {
-	if r.mode != Replicate {
+	if !r.mode.Replicated() {
 		return
 	}
 	var tell []cache.Toucher
@@ -36,7 +36,7 @@ func (r *Region) tellTouches() {
 // Touched merges a peer's access, and reports whether it is later than the known one. It can
 // prolong an element that is idle here, but affects no removal, local value or absolute lifetime.
 func (r *Region) Touched(now int64, key string, at int64) bool {
-	if r.mode != Replicate {
+	if !r.mode.Replicated() {
 		return false
 	}
 	hash := hashOf(key, r.seed)

@@ -10,6 +10,7 @@ import (
 
 	"lateral"
 	"lateral/cache"
+	"lateral/internal/coherence"
 	"lateral/internal/inspect"
 	"lateral/internal/mesh"
 )
@@ -101,7 +102,7 @@ func (c *stateLog) update(now time.Time, st *cache.Status, m cache.MeshStatus, w
 	c.faults.update(c.log, now, m.Faults)
 	for i := range st.Regions {
 		r := &st.Regions[i]
-		if r.Mode != "replicate" || !r.Ready || c.regions[r.Region] {
+		if !coherence.Mode(r.Mode).Replicated() || !r.Ready || c.regions[r.Region] {
 			continue
 		}
 		c.regions[r.Region] = true

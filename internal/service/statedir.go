@@ -10,13 +10,14 @@ import (
 	"strings"
 
 	"lateral/ccf"
+	"lateral/internal/coherence"
 	"lateral/internal/host"
 )
 
 // stateDir returns the directory for what has to outlast a reboot, or "" if nothing has to.
 func (v *service) stateDir() string {
 	o := v.options
-	if !slices.ContainsFunc(v.config.Regions, func(r ccf.Region) bool { return r.Mode == ccf.ModeExact && r.Founders == 0 }) {
+	if !slices.ContainsFunc(v.config.Regions, func(r ccf.Region) bool { return coherence.Mode(r.Mode).Consensus() && r.Founders == 0 }) {
 		return ""
 	}
 	ofSystemd, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")

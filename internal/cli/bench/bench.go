@@ -35,7 +35,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.cluster.close()) }()
-	b.report = report{Machine: machine(), Began: time.Now().UTC().Truncate(time.Second), Own: c.Region == "", Region: b.cluster.region, Mode: b.cluster.mode,
+	b.report = report{Machine: machine(), Began: time.Now().UTC().Truncate(time.Second), Own: c.Region == "", Region: b.cluster.region, Mode: b.cluster.mode.String(),
 		Size: c.Size, Keys: c.Keys, Writers: c.Writers, OK: true}
 	for _, m := range b.cluster.members {
 		b.report.Services = append(b.report.Services, m.Service)

@@ -15,6 +15,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/cli/loopback"
+	"lateral/internal/coherence"
 	"lateral/internal/console"
 	"lateral/internal/inspect"
 	"lateral/web"
@@ -24,7 +25,7 @@ import (
 // go to the first.
 type cluster struct {
 	region  string
-	mode    string
+	mode    coherence.Mode
 	prefix  string // of all keys; it ends in ':', so that one removal covers all
 	members []*web.Client
 	procs   []*loopback.Proc // of the members, if they were started here
@@ -57,7 +58,7 @@ func (c *Cmd) running(ctx context.Context) (*cluster, error) {
 			if r.Region != c.Region {
 				continue
 			}
-			b.mode = r.Mode
+			b.mode = coherence.Mode(r.Mode)
 			b.members = append(b.members, h.Client)
 			if h.Client.Service == c.Service { // writes go to the first
 				last := len(b.members) - 1
@@ -77,7 +78,7 @@ func (c *Cmd) running(ctx context.Context) (*cluster, error) {
 // own starts a cluster with a name of its own, so that no other service joins
 // it.
 func (c *Cmd) own(ctx context.Context) (b *cluster, err error) {
-	b = &cluster{region: "Bench", mode: "replicate", prefix: "bench:"}
+	b = &cluster{region: "Bench", mode: coherence.Replicate, prefix: "bench:"}
 	if b.dir, err = os.MkdirTemp(loopback.ShortTemp(), "lateral-bench-"); err != nil {
 		return nil, err
 	}
@@ -180,7 +181,7 @@ func (b *cluster) key(kind string, i int) string {
 // which removes the value elsewhere.
 func (b *cluster) put(ctx context.Context, at *web.Client, key, value string, acks cache.Acks) error {
 	op := cache.Put
-	if b.mode == "invalidate" {
+	if b.mode.Invalidated() {
 		op = cache.Update
 	}
 	_, err := at.Do(ctx, cache.Command{Op: op, Region: b.region, Key: key, Value: cache.Value{Bytes: value}, Acks: acks})
@@ -202,7 +203,7 @@ func (b *cluster) held(ctx context.Context, at *web.Client, key string) (string,
 // arrived reports whether a put has reached a member.
 func (b *cluster) arrived(ctx context.Context, at *web.Client, key, value string) (bool, error) {
 	is, err := b.held(ctx, at, key)
-	if b.mode == "invalidate" {
+	if b.mode.Invalidated() {
 		return is == "", err
 	}
 	return is == value, err

@@ -171,7 +171,7 @@ func (b *measurement) propagation(ctx context.Context) error {
 	next := time.Now()
 	for i := 0; time.Now().Before(until); i++ {
 		key, value := c.key("p", i%b.Keys), padded("p"+strconv.Itoa(i), b.Size)
-		if c.mode == "invalidate" {
+		if c.mode.Invalidated() {
 			for _, p := range peers {
 				if err := c.hold(ctx, p, key, "old"); err != nil {
 					return err

@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/coherence"
 	"lateral/internal/doctor"
 	"lateral/internal/mesh"
 )
@@ -102,8 +103,8 @@ func unlike(service, region, mine, theirs string, who []string, services []ccf.S
 			if v.Name != service || r.Name != region {
 				continue
 			}
-			if r.Attr.Lateral != (theirs == "replicate") {
-				if c := setBelow("jcs.region."+r.Name, r.Where, "elementattributes.IsLateral", fmt.Sprint(theirs == "replicate")); c != "" {
+			if r.Attr.Lateral != (coherence.Mode(theirs).Replicated()) {
+				if c := setBelow("jcs.region."+r.Name, r.Where, "elementattributes.IsLateral", fmt.Sprint(coherence.Mode(theirs).Replicated())); c != "" {
 					f.Run = []string{c}
 					f.Do = "the command adopts the peers' setting; check that it is the right one: " + f.Do
 				}

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package coherence defines the modes in which a region is kept coherent between nodes.
+//
+// A mode is its name, as ccf files, hellos and status show it. The public API has such names as
+// plain strings, which Mode(name) converts. A peer or a service of a later version may name a mode
+// that is unknown here: it equals no constant, and every predicate is false for it.
+//
+// A new mode gets a name, a constant, a place in Names and an answer in each predicate. Package
+// node chooses its engine.
+package coherence
+
+// A Mode says how a region is kept coherent. The zero Mode is none: the ccf file names no mode,
+// or a peer does not have the region.
+type Mode string
+
+// The modes.
+const (
+	Local      Mode = LocalName      // nothing is sent to peers
+	Invalidate Mode = InvalidateName // updates and removals drop the peers' copies
+	Replicate  Mode = ReplicateName  // every peer holds every value
+	Exact      Mode = ExactName      // a majority decides every command, in one order
+)
+
+// The names of the modes are untyped constants, because package ccf exports them as such.
+const (
+	LocalName      = "local"
+	InvalidateName = "invalidate"
+	ReplicateName  = "replicate"
+	ExactName      = "exact"
+)
+
+// Names lists the modes that a ccf file may name, in the order of the manual.
+func Names() []string { return []string{ReplicateName, InvalidateName, LocalName, ExactName} }
+
+// String returns the mode's name.
+func (m Mode) String() string { return string(m) }
+
+// Replicated reports whether every node holds a copy that follows the change log and is merged by
+// versions. Such a region has tombstones, a digest and acknowledgements. An exact region has
+// copies too, but they follow a Raft log, so it is not replicated in this sense.
+func (m Mode) Replicated() bool { return m == Replicate }
+
+// Invalidated reports whether a node holds only what it has loaded itself, and drops it when a
+// peer changes the key. A miss then says nothing about the other nodes.
+func (m Mode) Invalidated() bool { return m == Invalidate }
+
+// Consensus reports whether a Raft group holds the contents, in place of the node's memory and
+// its auxiliaries. Such a region has locks and transactions, and needs a majority.
+func (m Mode) Consensus() bool { return m == Exact }

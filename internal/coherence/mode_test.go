@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import "testing"
+
+// The names are spelled out, because files, peers and scripts depend on them.
+func TestPredicates(t *testing.T) {
+	type answers struct{ replicated, invalidated, consensus bool }
+	want := map[string]answers{
+		"local":      {},
+		"invalidate": {invalidated: true},
+		"replicate":  {replicated: true},
+		"exact":      {consensus: true},
+		"":           {},
+		"unknown":    {},
+	}
+	for _, name := range Names() {
+		if _, ok := want[name]; !ok {
+			t.Errorf("mode %s has no row here", name)
+		}
+	}
+	for name, want := range want {
+		m := Mode(name)
+		if got := (answers{m.Replicated(), m.Invalidated(), m.Consensus()}); got != want {
+			t.Errorf("%q: %+v, want %+v", m, got, want)
+		}
+	}
+}
