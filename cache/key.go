@@ -91,18 +91,12 @@ func SplitGroup(key string) (group, name string, ok bool) {
 	if !ok {
 		return "", "", false
 	}
-	var n uint64
-	for i := 0; i < len(rest) && i < binary.MaxVarintLen32; i++ {
-		n |= uint64(rest[i]&0x7f) << (7 * i)
-		if rest[i] < 0x80 {
-			rest = rest[i+1:]
-			if n > uint64(len(rest)) {
-				return "", "", false
-			}
-			return rest[:n], rest[n:], true
-		}
+	n, width := binary.Uvarint([]byte(rest[:min(len(rest), binary.MaxVarintLen32)]))
+	if width <= 0 || n > uint64(len(rest)-width) {
+		return "", "", false
 	}
-	return "", "", false
+	rest = rest[width:]
+	return rest[:n], rest[n:], true
 }
 
 // IsPrefix reports whether removing key removes all keys that begin with it.

@@ -28,7 +28,7 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 	lag := cache.Lag{Changes: next - 1 - acked, Regions: map[string]cache.RegionLag{}}
 	for _, k := range held {
 		for seq, rest := k.first, k.buf; len(rest) > 0; seq++ {
-			n, w := uvarint(rest)
+			n, w := binary.Uvarint(rest)
 			rec := rest[w : w+int(n)]
 			rest = rest[w+int(n):]
 			if seq > acked {
@@ -57,7 +57,7 @@ func addLag(lag *cache.Lag, rec []byte, names []string, nowMs int64) {
 func Records(records []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for rest := records; len(rest) > 0; {
-			n, w := uvarint(rest)
+			n, w := binary.Uvarint(rest)
 			if !yield(rest[:w+int(n)]) {
 				return
 			}
@@ -68,7 +68,7 @@ func Records(records []byte) iter.Seq[[]byte] {
 
 // RegionOf returns the region number of a record from Records.
 func RegionOf(record []byte) uint64 {
-	_, w := uvarint(record)
+	_, w := binary.Uvarint(record)
 	_, region := scanRecord(record[w:])
 	return region
 }
@@ -92,6 +92,6 @@ func scanRecord(rec []byte) (written, region uint64) {
 			at += 16
 		}
 	}
-	region, _ = uvarint(rec[at:])
+	region, _ = binary.Uvarint(rec[at:])
 	return written, region
 }

@@ -4,6 +4,7 @@ package changelog
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -322,21 +323,11 @@ func (c *Cursor) seekLocked() error {
 	i := sort.Search(len(l.chunks), func(i int) bool { return l.chunks[i].first > c.seq }) - 1
 	c.at, c.off, c.nth = l.chunks[i], 0, 0
 	for c.nth < c.seq-c.at.first {
-		n, w := uvarint(c.at.buf[c.off:])
+		n, w := binary.Uvarint(c.at.buf[c.off:])
 		c.off += w + int(n)
 		c.nth++
 	}
 	return nil
-}
-
-func uvarint(b []byte) (n uint64, width int) {
-	for i, x := range b {
-		n |= uint64(x&0x7f) << (7 * i)
-		if x < 0x80 {
-			return n, i + 1
-		}
-	}
-	return 0, 0
 }
 
 // Wait returns when there is something to read, ctx ends or another channel is ready; it

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/valuecodec"
 )
 
 // The limits of a record.
@@ -190,20 +191,20 @@ func OpOf(record []byte) cache.Op {
 // Decode decodes the first record of s. Key and value are parts of s, and keep it in memory
 // until they are copied. attr is reused for records with equal attributes.
 func Decode(s string, owner cache.NodeID, attr *cache.Attributes) (c cache.Change, region uint64, rest string, err error) {
-	d := decoder{s: s}
-	n := d.uvarint()
+	d := decoder{valuecodec.Reader{Rest: s}}
+	n := d.Uvarint64()
 	switch {
-	case d.bad:
+	case d.Bad != "":
 		return c, 0, "", fmt.Errorf("%w: its length is cut off", ErrRecord)
 	case n > MaxRecord:
 		return c, 0, "", fmt.Errorf("%w: declares %d bytes, at most %d are allowed", ErrRecord, n, MaxRecord)
-	case n > uint64(len(d.s)):
-		return c, 0, "", fmt.Errorf("%w: declares %d bytes, %d are there", ErrRecord, n, len(d.s))
+	case n > uint64(len(d.Rest)):
+		return c, 0, "", fmt.Errorf("%w: declares %d bytes, %d are there", ErrRecord, n, len(d.Rest))
 	}
-	rest = d.s[n:]
-	d.s = d.s[:n]
+	rest = d.Rest[n:]
+	d.Rest = d.Rest[:n]
 	c, region = d.change(owner, attr)
-	if d.bad {
+	if d.Bad != "" {
 		return cache.Change{}, 0, "", fmt.Errorf("%w: %d bytes that end in the middle of a field or hold a number out of range", ErrRecord, n)
 	}
 	switch c.Op {
@@ -234,7 +235,7 @@ func Convert(records []byte, owner cache.NodeID, convert func(c *cache.Change, r
 
 func allPlain(records []byte) bool {
 	for len(records) > 0 {
-		n, w := uvarint(records)
+		n, w := binary.Uvarint(records)
 		if records[w]&opLife != 0 || records[w+1]&flagForm != 0 {
 			return false
 		}
@@ -243,55 +244,58 @@ func allPlain(records []byte) bool {
 	return true
 }
 
-// A decoder reads fields from a string; bad is set by the first that is missing or invalid.
-type decoder struct {
-	s   string
-	bad bool
+// A decoder reads the fields of a record.
+type decoder struct{ valuecodec.Reader }
+
+// require fails the record unless its fields agree with each other.
+func (d *decoder) require(valid bool) {
+	if !valid {
+		d.Fail("an invalid field")
+	}
 }
 
 func (d *decoder) change(owner cache.NodeID, attr *cache.Attributes) (c cache.Change, region uint64) {
-	op := d.byte()
+	op := d.Byte()
 	c.Op = cache.Op(op & opMask)
-	flags := d.byte()
+	flags := d.Byte()
 	e := &c.Element
-	e.Stamp = cache.Stamp{Time: d.uint64(), Node: owner}
+	e.Stamp = cache.Stamp{Time: d.Uint64(), Node: owner}
 	if flags&flagForeign != 0 {
-		e.Stamp.Node = cache.NodeID(d.uint64())
+		e.Stamp.Node = cache.NodeID(d.Uint64())
 	}
 	if op&opReplaced != 0 {
-		c.Replaced = cache.Stamp{Time: d.uint64(), Node: e.Stamp.Node}
+		c.Replaced = cache.Stamp{Time: d.Uint64(), Node: e.Stamp.Node}
 		if op&opReplacedOwn == 0 {
-			c.Replaced.Node = cache.NodeID(d.uint64())
+			c.Replaced.Node = cache.NodeID(d.Uint64())
 		}
-		d.bad = d.bad || c.Replaced.IsZero() || c.Op != cache.Put
+		d.require(!c.Replaced.IsZero() && c.Op == cache.Put)
 	}
-	d.bad = d.bad || op&(opReplaced|opReplacedOwn) == opReplacedOwn
+	d.require(op&(opReplaced|opReplacedOwn) != opReplacedOwn)
 	life, written := d.life(op, c.Op)
-	region = d.uvarint()
+	region = d.Uvarint64()
 	if flags&flagForm != 0 {
-		e.Value.Form = cache.Form(d.byte())
+		e.Value.Form = cache.Form(d.Byte())
 	}
 	if flags&flagHash != 0 {
-		c.Hash = d.uint64()
+		c.Hash = d.Uint64()
 	}
 	e.Accessed = e.Stamp.UnixMilli()
 	a := cache.Attributes{Eternal: flags&flagEternal != 0, Spool: flags&flagSpool != 0,
 		Lateral: flags&flagLateral != 0, Remote: flags&flagRemote != 0, MaxLife: -1, MaxIdle: -1, LifeFrom: life, Written: written}
 	if flags&flagTimes != 0 {
 		a.MaxLife, a.MaxIdle = d.millis(), d.millis()
-		e.Accessed += d.varint()
-		a.Size = int(d.uvarint() & (1<<31 - 1))
+		e.Accessed += d.Varint()
+		a.Size = int(d.Uvarint64() & (1<<31 - 1))
 	}
 	if op&opTags != 0 {
 		a.Tags = d.tags()
-		d.bad = d.bad || c.Op != cache.Put && c.Op != cache.Remove
+		d.require(c.Op == cache.Put || c.Op == cache.Remove)
 	}
-	n := d.uvarint()
-	if n > uint64(len(d.s)) || n > cache.MaxKey {
-		d.bad = true
+	e.Key = d.TextUpTo(cache.MaxKey)
+	if d.Bad != "" {
 		return c, 0
 	}
-	e.Key, e.Value.Bytes = d.s[:n], d.s[n:]
+	e.Value.Bytes = d.Rest
 	if c.Op != cache.Put {
 		if e.State = cache.Tombstone; a.Tags != "" || !written.IsZero() {
 			e.Attr = &cache.Attributes{Tags: strings.Clone(a.Tags), Written: written}
@@ -312,30 +316,27 @@ func (d *decoder) life(op byte, of cache.Op) (life uint64, written cache.Stamp) 
 	if op&opLife == 0 {
 		return 0, written
 	}
-	life = d.uint64()
+	life = d.Uint64()
 	if life&lifeWritten != 0 {
 		life &^= lifeWritten
-		written = cache.Stamp{Time: d.uint64(), Node: cache.NodeID(d.uint64())}
-		d.bad = d.bad || written.IsZero() || of != cache.Put && of != cache.Remove
+		written = d.Stamp()
+		d.require(!written.IsZero())
+		d.require(of == cache.Put || of == cache.Remove)
 	} else {
-		d.bad = d.bad || life == 0
+		d.require(life != 0)
 	}
-	d.bad = d.bad || life != 0 && of != cache.Put
+	d.require(life == 0 || of == cache.Put)
 	return life, written
 }
 
 func (d *decoder) tags() (joined string) {
-	n := d.uvarint()
-	if n == 0 || n > cache.MaxTagsBytes || n > uint64(len(d.s)) || cache.CheckTags(d.s[:n]) != nil {
-		d.bad = true
-		return ""
-	}
-	joined, d.s = d.s[:n], d.s[n:]
+	joined = d.TextUpTo(cache.MaxTagsBytes)
+	d.require(joined != "" && cache.CheckTags(joined) == nil)
 	return joined
 }
 
 func (d *decoder) millis() time.Duration {
-	ms := d.varint()
+	ms := d.Varint()
 	switch {
 	case ms < 0:
 		return -1
@@ -343,54 +344,4 @@ func (d *decoder) millis() time.Duration {
 		return maxMillis / 4 * time.Millisecond
 	}
 	return time.Duration(ms) * time.Millisecond
-}
-
-func (d *decoder) byte() byte {
-	if len(d.s) == 0 {
-		d.bad = true
-		return 0
-	}
-	b := d.s[0]
-	d.s = d.s[1:]
-	return b
-}
-
-func (d *decoder) uint64() (n uint64) {
-	if len(d.s) < 8 {
-		d.bad, d.s = true, ""
-		return 0
-	}
-	for i := range 8 {
-		n = n<<8 | uint64(d.s[i])
-	}
-	d.s = d.s[8:]
-	return n
-}
-
-func (d *decoder) uvarint() uint64 {
-	n, rest, ok := Uvarint(d.s)
-	d.s, d.bad = rest, d.bad || !ok
-	return n
-}
-
-// Uvarint reads a varint (encoding/binary) from the front of s. If there is none, or one of
-// more than 64 bits, ok is false and rest is empty, so that a decoder that continues ends
-// soon.
-func Uvarint(s string) (n uint64, rest string, ok bool) {
-	for i := 0; i < len(s) && i < binary.MaxVarintLen64; i++ {
-		b := s[i]
-		if i == binary.MaxVarintLen64-1 && b > 1 {
-			break
-		}
-		n |= uint64(b&0x7f) << (7 * i)
-		if b < 0x80 {
-			return n, s[i+1:], true
-		}
-	}
-	return 0, "", false
-}
-
-func (d *decoder) varint() int64 {
-	u := d.uvarint()
-	return int64(u>>1) ^ -int64(u&1)
 }

@@ -95,10 +95,10 @@ func hasEffects(e *pb.Entry) bool {
 	if !isBatch(e) {
 		return false
 	}
-	r := reader{rest: e.GetData()}
-	r.number()
+	r := newReader(e.GetData())
+	r.Uvarint64()
 	r.items(nil)
-	return len(r.rest) > 0
+	return len(r.Rest) > 0
 }
 
 // entryOverhead is about the memory of an entry without its data.
@@ -139,13 +139,13 @@ func (m *member) apply(e *pb.Entry) error {
 
 // applyBatch returns replies that are valid until its next call.
 func (m *member) applyBatch(e *pb.Entry) (now int64, replies []item, err error) {
-	r := reader{rest: e.GetData()}
+	r := newReader(e.GetData())
 	clear(m.requests.applied)
-	now, replies = int64(r.number()), r.items(m.requests.applied[:0])
+	now, replies = int64(r.Uvarint64()), r.items(m.requests.applied[:0])
 	m.requests.applied = replies
-	err = r.err
+	err = r.err()
 	if err == nil {
-		err = m.Machine.Apply(r.rest)
+		err = m.Machine.Apply(r.Rest)
 	}
 	if err != nil {
 		return 0, nil, fmt.Errorf("log entry %d cannot be applied: %w", e.GetIndex(), err)

@@ -73,8 +73,8 @@ func (m *machine) Begin(now int64) Batch {
 }
 
 func (m *machine) Execute(request []byte) ([]byte, bool) {
-	r, before := reader{rest: request}, m.state
-	in, out := input{r.number(), r.number()}, uint64(0)
+	r, before := newReader(request), m.state
+	in, out := input{r.Uvarint64(), r.Uvarint64()}, uint64(0)
 	m.poisoned = m.poisoned || in.op == opPoison
 	m.state, out = m.step(in)
 	if m.state != before {
@@ -99,13 +99,13 @@ func (m *machine) encode() []byte {
 }
 
 func (m *machine) decode(b []byte) error {
-	r := reader{rest: b}
-	next := machine{w: m.w, state: state{counter: r.number(), holder: r.number()}, batches: r.number(), ms: r.number(), at: r.number(), wrote: r.items(nil)}
+	r := newReader(b)
+	next := machine{w: m.w, state: state{counter: r.Uvarint64(), holder: r.Uvarint64()}, batches: r.Uvarint64(), ms: r.Uvarint64(), at: r.Uvarint64(), wrote: r.items(nil)}
 	next.queue = string(r.bytes())
-	if r.err == nil {
+	if r.err() == nil {
 		*m = next
 	}
-	return r.err
+	return r.err()
 }
 
 func (m *machine) Slow(request []byte) bool { return len(request) > 0 && request[0] == opSlow }
@@ -137,10 +137,10 @@ type loader struct {
 func (m *machine) Load() Loader { return &loader{m: m, next: machine{w: m.w}} }
 
 func (l *loader) Add(b []byte) error {
-	for r := (reader{rest: b}); len(r.rest) > 0; {
-		n, more, data := r.number(), r.number(), r.bytes()
+	for r := newReader(b); len(r.Rest) > 0; {
+		n, more, data := r.Uvarint64(), r.Uvarint64(), r.bytes()
 		l.pieces++
-		if n != l.pieces || r.err != nil {
+		if n != l.pieces || r.err() != nil {
 			l.m.w.fault("piece %d of a snapshot comes as number %d", n, l.pieces)
 			return fmt.Errorf("piece %d: %w", n, errMalformed)
 		}

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 
 	pb "go.etcd.io/raft/v3/raftpb"
+
+	"lateral/internal/valuecodec"
 )
 
 // Wire numbers: only append.
@@ -121,17 +123,17 @@ var errMalformed = errors.New("malformed message")
 func decode(b []byte) (*message, error) { return decodeNested(b, false) }
 
 func decodeNested(b []byte, relayed bool) (*message, error) {
-	r := reader{rest: b}
-	m := &message{kind: r.number(), from: r.number(), to: r.number(), group: r.number()}
+	r := newReader(b)
+	m := &message{kind: r.Uvarint64(), from: r.Uvarint64(), to: r.Uvarint64(), group: r.Uvarint64()}
 	var err error
 	switch m.kind {
 	case kindBeacon:
 		m.beacon = &beacon{}
-		err = json.Unmarshal(r.rest, m.beacon)
+		err = json.Unmarshal(r.Rest, m.beacon)
 	case kindRaft:
 		m.raft, err = decodeRaft(r.bytes())
 		if m.raft.Snapshot != nil {
-			m.raft.Snapshot.Data = r.rest
+			m.raft.Snapshot.Data = r.Rest
 		}
 		if m.raft.GetType() == pb.MsgSnap && len(m.raft.GetSnapshot().GetData()) == 0 {
 			err = errMalformed
@@ -139,51 +141,40 @@ func decodeNested(b []byte, relayed bool) (*message, error) {
 	case kindRequests, kindReplies, kindBusy, kindCommitted:
 		m.items = r.items(nil)
 	case kindPart, kindReceipt:
-		m.part = &part{term: r.number(), transfer: r.number(), round: r.number(), number: r.number(), kind: r.number()}
-		m.part.data = r.rest
+		m.part = &part{term: r.Uvarint64(), transfer: r.Uvarint64(), round: r.Uvarint64(), number: r.Uvarint64(), kind: r.Uvarint64()}
+		m.part.data = r.Rest
 	case kindRelay:
 		if relayed {
 			return nil, errMalformed
 		}
-		m.inner, err = decodeNested(r.rest, true)
+		m.inner, err = decodeNested(r.Rest, true)
 	default:
 		err = errMalformed
 	}
-	return m, errors.Join(r.err, err)
+	return m, errors.Join(r.err(), err)
 }
 
-// A reader takes fields off the front of rest. After an error all are zero.
-type reader struct {
-	rest []byte
-	err  error
-}
+// A reader takes the fields of a message or of a log entry off the front of Rest.
+type reader struct{ valuecodec.ReaderOf[[]byte] }
 
-func (r *reader) number() uint64 {
-	n, size := binary.Uvarint(r.rest)
-	if size <= 0 {
-		*r = reader{err: errMalformed}
-		return 0
+func newReader(b []byte) *reader { return &reader{valuecodec.ReaderOf[[]byte]{Rest: b}} }
+
+func (r *reader) err() error {
+	if r.Bad != "" {
+		return errMalformed
 	}
-	r.rest = r.rest[size:]
-	return n
+	return nil
 }
 
-func (r *reader) bytes() (b []byte) {
-	n := r.number()
-	if n > uint64(len(r.rest)) {
-		*r = reader{err: errMalformed}
-		return nil
-	}
-	b, r.rest = r.rest[:n:n], r.rest[n:]
-	return b
-}
+// bytes reads a part of the input. Appending to it does not overwrite what follows.
+func (r *reader) bytes() []byte { return slices.Clip(r.Take(r.Uvarint64())) }
 
 // items appends to a slice.
 func (r *reader) items(items []item) []item {
-	n := r.number()
+	n := r.Uvarint64()
 	items = slices.Grow(items, int(min(n, 256)))
-	for ; n > 0 && r.err == nil; n-- {
-		items = append(items, item{r.number(), r.number(), r.number(), r.bytes()})
+	for ; n > 0 && r.err() == nil; n-- {
+		items = append(items, item{r.Uvarint64(), r.Uvarint64(), r.Uvarint64(), r.bytes()})
 	}
 	return items
 }

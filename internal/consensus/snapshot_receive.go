@@ -82,10 +82,10 @@ func (m *member) takePart(p *part) error {
 
 // install passes the last part to Raft, which calls for restore unless the snapshot is outdated.
 func (m *member) install(last []byte) error {
-	r, a := reader{rest: last}, &m.arrival
-	a.now, a.written = int64(r.number()), r.number() != 0
+	r, a := newReader(last), &m.arrival
+	a.now, a.written = int64(r.Uvarint64()), r.Uvarint64() != 0
 	header, err := decodeRaft(r.bytes())
-	if err != nil || r.err != nil || header.GetType() != pb.MsgSnap {
+	if err != nil || r.err() != nil || header.GetType() != pb.MsgSnap {
 		return errMalformed
 	}
 	m.raft.Step(header)
@@ -106,10 +106,10 @@ func (m *member) dropStaleArrival() {
 func (m *member) restore(s *pb.Snapshot) error {
 	loader, now, written := m.arrival.loader, m.arrival.now, m.arrival.written
 	if len(s.GetData()) > 0 {
-		r := reader{rest: s.GetData()}
-		loader, now = m.Machine.Load(), int64(r.number())
+		r := newReader(s.GetData())
+		loader, now = m.Machine.Load(), int64(r.Uvarint64())
 		written = now != 0
-		if err := cmp.Or(r.err, loader.Add(r.rest)); err != nil {
+		if err := cmp.Or(r.err(), loader.Add(r.Rest)); err != nil {
 			return fmt.Errorf("a snapshot cannot be read: %w", err)
 		}
 	}

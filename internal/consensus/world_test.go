@@ -285,7 +285,7 @@ func (w *world) submit(p *process, in input, then func(uint64, error)) {
 	w.history = append(w.history, porcupine.Operation{Input: in, Call: int64(w.now), Return: math.MaxInt64})
 	w.on(p, 1, func() {
 		p.submit(&call{request: appendNumbers(nil, in.op, in.id), done: func(reply []byte, err error) {
-			out := (&reader{rest: reply}).number()
+			out := newReader(reply).Uvarint64()
 			if err == nil {
 				w.history[i].Output, w.history[i].Return = out, int64(w.now)
 				if w.group != 0 && w.group != p.group {

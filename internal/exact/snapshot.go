@@ -7,9 +7,9 @@ import (
 	"runtime"
 
 	"lateral/cache"
-	"lateral/internal/changelog"
 	"lateral/internal/collection"
 	"lateral/internal/consensus"
+	"lateral/internal/valuecodec"
 )
 
 // A snapshot is state.last and then effects that build the state. A large collection, such as a
@@ -79,7 +79,9 @@ func (l *loader) Add(pieces []byte) error {
 	l.garbage.add(len(pieces), l.state.bytes)
 	effects := text(pieces)
 	if !l.begun {
-		l.state.last, effects, _ = changelog.Uvarint(effects)
+		r := valuecodec.Reader{Rest: effects}
+		l.state.last = r.Uvarint64()
+		effects = r.Rest
 		l.begun = true
 	}
 	return l.state.apply(effects, l.r.c.Attr, nil)

@@ -50,10 +50,10 @@ func (s *syncer) answer(t frameType, n uint64, sc *scan) error {
 // compareSums answers the first step of a sync: same if the sums are equal, otherwise our
 // sketch.
 func (s *syncer) compareSums(n uint64, sc *scan) error {
-	name := sc.text(cache.MaxRegion)
-	from, to := sc.uvarint(), sc.uvarint()
-	level, salt := int(sc.byte()), sc.uint64()
-	sum := converge.Sum{sc.uint64(), sc.uint64()}
+	name := sc.TextUpTo(cache.MaxRegion)
+	from, to := sc.Uvarint64(), sc.Uvarint64()
+	level, salt := int(sc.Byte()), sc.Uint64()
+	sum := converge.Sum{sc.Uint64(), sc.Uint64()}
 	if err := sc.err(frameRoot); err != nil {
 		return err
 	}
@@ -111,8 +111,8 @@ func (s *syncer) list(a *answering) error {
 // give sends the elements that the peer asked for.
 func (s *syncer) give(a *answering, sc *scan) error {
 	var keys []string
-	for sc.s != "" && !sc.bad {
-		keys = append(keys, sc.text(cache.MaxKey))
+	for sc.Rest != "" {
+		keys = append(keys, sc.TextUpTo(cache.MaxKey))
 	}
 	if err := sc.err(frameWant); err != nil {
 		return err

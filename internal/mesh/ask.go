@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/valuecodec"
 )
 
 // A part is the range of a region that one sync compares: all of it, unless the difference is
@@ -70,7 +71,7 @@ func (o *asking) deepen(level int) {
 }
 
 func (s *syncer) sendRoot(o *asking) error {
-	p := appendText(ofSync(o.n), o.r.Name())
+	p := valuecodec.AppendText(ofSync(o.n), o.r.Name())
 	p = binary.AppendUvarint(binary.AppendUvarint(p, uint64(o.g.From)), uint64(o.g.To))
 	p = binary.BigEndian.AppendUint64(append(p, byte(o.level)), o.salt)
 	return s.send(frameRoot, appendSum(p, o.r.Digest().Sum(o.g)))
@@ -86,7 +87,7 @@ func (p *part) sketch(level int, salt uint64) converge.Sketch {
 
 // takeCells compares the peer's sketch with the local one.
 func (s *syncer) takeCells(o *asking, sc *scan) error {
-	level := int(sc.byte())
+	level := int(sc.Byte())
 	cells := converge.Sketch(readWords(sc, converge.CellsOf(converge.MaxLevel)))
 	if err := sc.err(frameCells); err != nil {
 		return err
@@ -168,12 +169,12 @@ func (s *syncer) takeKeys(o *asking, sc *scan) error {
 	if o.mine == nil || o.listed {
 		return fmt.Errorf("%w: keys that were not asked for", ErrProtocol)
 	}
-	for sc.s != "" && !sc.bad {
+	for sc.Rest != "" {
 		e := readEntry(sc)
 		if o.room--; o.room < 0 {
 			return fmt.Errorf("%w: more keys than were asked for", ErrProtocol)
 		}
-		if !sc.bad && converge.Settle(o.r, o.mine, e) {
+		if sc.Bad == "" && converge.Settle(o.r, o.mine, e) {
 			o.wants = append(o.wants, e.Key)
 		}
 	}
@@ -221,7 +222,7 @@ func (s *syncer) takeNext(o *asking) error {
 func (s *syncer) want(o *asking) error {
 	p := ofSync(o.n)
 	for len(o.wants) > 0 && len(p) < syncFrameSize {
-		p = appendText(p, o.wants[0])
+		p = valuecodec.AppendText(p, o.wants[0])
 		o.wants = o.wants[1:]
 	}
 	o.open++

@@ -28,7 +28,7 @@ func strictLink(t *testing.T) *link {
 func (l *link) grantedBy(t *testing.T) {
 	t.Helper()
 	p := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(l.m.Age())), uint64(time.Minute))
-	if err := l.takeLease(&scan{s: string(p)}); err != nil {
+	if err := l.takeLease(newScan(string(p))); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -37,7 +37,7 @@ func (l *link) reckoned(t *testing.T, set ...converge.Member) {
 	t.Helper()
 	_, p, err := readFrame(bytes.NewReader(appendMemberSet(nil, set)), nil)
 	if err == nil {
-		err = l.takeMemberSet(&scan{s: string(p)})
+		err = l.takeMemberSet(newScan(string(p)))
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/collection"
+	"lateral/internal/valuecodec"
 )
 
 // A peer before collectionVersion is sent every element in a form that it can merge:
@@ -85,5 +86,5 @@ func (l *link) appendState(frames []byte, region, key string) []byte {
 	if !shared || collection.KindOf(&e.Value) == collection.None {
 		return frames // what replaced the collection has a record of its own
 	}
-	return appendFrame(frames, frameElements, l.record(appendText(nil, region), &c))
+	return appendFrame(frames, frameElements, l.record(valuecodec.AppendText(nil, region), &c))
 }

@@ -6,6 +6,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/collection"
+	"lateral/internal/valuecodec"
 )
 
 // sendElements sends the current state of elements. Evicted ones are skipped. An expired one
@@ -13,7 +14,7 @@ import (
 // the tombstone.
 func (s *syncer) sendElements(r Region, keys []string) error {
 	now := s.l.m.c.Now().UnixMilli()
-	p := appendText(nil, r.Name())
+	p := valuecodec.AppendText(nil, r.Name())
 	empty, n := len(p), uint64(0)
 	flush := func() error {
 		s.l.m.moved(r.Name(), Traffic{ElementsOut: n, BytesOut: uint64(headerSize + len(p))})
@@ -50,7 +51,7 @@ func (s *syncer) sendElements(r Region, keys []string) error {
 				if err := flush(); err != nil {
 					return err
 				}
-				p = appendText(nil, r.Name())
+				p = valuecodec.AppendText(nil, r.Name())
 			}
 			p = s.l.record(p, &c)
 			n++

@@ -9,6 +9,7 @@ import (
 	"unsafe"
 
 	"lateral/cache"
+	"lateral/internal/valuecodec"
 )
 
 // Messages of exact regions (package consensus) are opaque here, and are sent only to peers whose
@@ -64,7 +65,7 @@ func (m *Mesh) Unlinked(listed bool) string {
 // frame overwrites b.
 func (x ExactLink) frame(b []byte, kind byte, data []byte) []byte {
 	b = slices.Grow(b[:0], headerSize+3+len(x.region)+len(data))[:headerSize]
-	b = append(appendText(append(b, kind), x.region), data...)
+	b = append(valuecodec.AppendText(append(b, kind), x.region), data...)
 	appendHeader(b[:0], frameExact, len(b)-headerSize)
 	return b
 }
@@ -113,19 +114,19 @@ func (x ExactLink) sendPart(ctx context.Context, kind byte, part []byte) bool {
 }
 
 func (l *link) takeExact(s *scan) error {
-	kind, region := s.byte(), s.text(cache.MaxRegion)
-	if s.bad || kind > exactLast || !slices.Contains(l.m.c.Exact, region) || len(l.exactParts) > maxExact {
+	kind, region := s.Byte(), s.TextUpTo(cache.MaxRegion)
+	if s.Bad != "" || kind > exactLast || !slices.Contains(l.m.c.Exact, region) || len(l.exactParts) > maxExact {
 		return protocolErrorf("an exact frame that is malformed, too long, or for a region that is not exact here")
 	}
 	var message []byte
 	switch kind {
 	case exactWhole:
-		message = unsafe.Slice(unsafe.StringData(s.s), len(s.s)) // a copy of the frame, which is only read
+		message = unsafe.Slice(unsafe.StringData(s.Rest), len(s.Rest)) // a copy of the frame, which is only read
 	case exactFirst:
-		l.exactParts = []byte(s.s)
+		l.exactParts = []byte(s.Rest)
 		return nil
 	case exactMiddle:
-		l.exactParts = append(l.exactParts, s.s...)
+		l.exactParts = append(l.exactParts, s.Rest...)
 		return nil
 	case exactLast:
 		message, l.exactParts = l.exactParts, nil

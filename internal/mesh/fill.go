@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/valuecodec"
 )
 
 // dropRound abandons this side's round, if one is under way, and schedules another.
@@ -210,7 +211,7 @@ func (s *syncer) bootstrap(r Region) (turn, error) {
 	s.syncs++
 	s.round.heard = time.Now()
 	s.ours = &asking{part: part{r, g}, n: s.syncs, filling: true, before: s.l.m.Synced(r.Name())}
-	p := appendText(ofSync(s.syncs), r.Name())
+	p := valuecodec.AppendText(ofSync(s.syncs), r.Name())
 	return asks, s.send(frameFill, binary.AppendUvarint(binary.AppendUvarint(p, uint64(g.From)), uint64(g.To)))
 }
 
@@ -251,7 +252,7 @@ func (m *Mesh) pokeSyncs() {
 
 // takeShare records the size of a chunk.
 func (s *syncer) takeShare(o *asking, sc *scan) error {
-	of := sc.uvarint()
+	of := sc.Uvarint64()
 	s.l.m.bootstraps.progress(s.l, o.r.Name(), of, 0)
 	if s.l.peerHello.Version < healthVersion { // others say so in a loaded frame
 		s.l.m.noteDonor(o.r.Name(), s.l.peer)
@@ -273,8 +274,8 @@ func (s *syncer) takeLater(o *asking) error {
 
 // giveShare streams a chunk to a peer that is being bootstrapped.
 func (s *syncer) giveShare(n uint64, sc *scan) error {
-	name := sc.text(cache.MaxRegion)
-	from, to := sc.uvarint(), sc.uvarint()
+	name := sc.TextUpTo(cache.MaxRegion)
+	from, to := sc.Uvarint64(), sc.Uvarint64()
 	if err := sc.err(frameFill); err != nil {
 		return err
 	}

@@ -11,13 +11,14 @@ import (
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/mutant"
+	"lateral/internal/valuecodec"
 )
 
 // applyElements merges the elements of a sync. It runs in the read loop, so a sync can never
 // fill a queue.
 func (l *link) applyElements(s *scan) error {
-	size := headerSize + len(s.s)
-	name := s.text(cache.MaxRegion)
+	size := headerSize + len(s.Rest)
+	name := s.TextUpTo(cache.MaxRegion)
 	if err := s.err(frameElements); err != nil {
 		return err
 	}
@@ -33,7 +34,7 @@ func (l *link) applyElements(s *scan) error {
 		l.m.moved(name, Traffic{ElementsIn: n, BytesIn: uint64(size)})
 		l.m.bootstraps.progress(l, name, 0, n)
 	}()
-	for rest := s.s; rest != ""; {
+	for rest := s.Rest; rest != ""; {
 		c, _, more, err := changelog.Decode(rest, 0, r.Attributes())
 		if err != nil {
 			return errors.Join(ErrProtocol, err)
@@ -131,7 +132,7 @@ func (l *link) replay(buf []byte) (*changelog.Cursor, []byte) {
 // takeReplay handles the start of a replay: the peer's whole log follows, of which only
 // removals count up to the given number.
 func (l *link) takeReplay(s *scan) error {
-	next := s.uint64()
+	next := s.Uint64()
 	if err := s.err(frameReplay); err != nil {
 		return err
 	}
@@ -186,7 +187,7 @@ func (w *writer) changes() ([]byte, error) {
 	for more := l.m.c.Log.Names(w.names); len(more) > 0; {
 		p := binary.AppendUvarint(nil, uint64(w.names))
 		for len(more) > 0 && len(p) < maxNamesFrame {
-			p = appendText(p, more[0])
+			p = valuecodec.AppendText(p, more[0])
 			more = more[1:]
 			w.names++
 		}
@@ -202,8 +203,8 @@ func (w *writer) changes() ([]byte, error) {
 }
 
 func (l *link) takeResume(s *scan) error {
-	met := s.take(1)
-	r := resume{met: met == "\x01", read: s.uint64()}
+	met := s.Take(1)
+	r := resume{met: met == "\x01", read: s.Uint64()}
 	if err := s.err(frameResume); err != nil {
 		return err
 	}
@@ -217,14 +218,14 @@ func (l *link) takeResume(s *scan) error {
 }
 
 func (l *link) takeNames(s *scan) error {
-	if from := s.uvarint(); from != uint64(len(l.regions)) {
+	if from := s.Uvarint64(); from != uint64(len(l.regions)) {
 		return fmt.Errorf("%w: names from number %d, expected %d", ErrProtocol, from, len(l.regions))
 	}
-	for len(s.s) > 0 && !s.bad {
+	for s.Rest != "" {
 		if len(l.regions) >= maxNames {
 			return fmt.Errorf("%w: names of more than %d regions", ErrProtocol, maxNames)
 		}
-		l.regions = append(l.regions, boundRegion{name: s.text(cache.MaxRegion)})
+		l.regions = append(l.regions, boundRegion{name: s.TextUpTo(cache.MaxRegion)})
 	}
 	return s.err(frameNames)
 }
@@ -267,16 +268,16 @@ type batch struct {
 const batched = 16
 
 func (l *link) applyChanges(s *scan) error {
-	seq := s.uint64()
+	seq := s.Uint64()
 	p := l.peer
 	misplaced := seq == 0 || seq > p.received.Load()+1
 	if mutant.Off(mutant.LinkResumesAtPeerPosition) {
 		misplaced = false
 	}
-	if s.bad || misplaced {
+	if s.Bad != "" || misplaced {
 		return fmt.Errorf("%w: changes from number %d on, expected %d", ErrProtocol, seq, p.received.Load()+1)
 	}
-	for rest := s.s; rest != ""; {
+	for rest := s.Rest; rest != ""; {
 		first, err := seq, error(nil)
 		rest, seq, err = l.decode(rest, seq)
 		if e := l.applyBatch(first); e != nil {
@@ -387,7 +388,7 @@ func (l *link) apply(now int64, r Region, c *cache.Change, o cache.Origin) {
 // brings back values. Invalidated regions may be stale and are emptied. A node that does not
 // receive misses nothing.
 func (l *link) gap(s *scan) error {
-	next := s.uint64()
+	next := s.Uint64()
 	if err := s.err(frameGap); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"lateral/internal/changelog"
 	"lateral/internal/netconn"
+	"lateral/internal/valuecodec"
 )
 
 // Magic opens every connection of this protocol.
@@ -190,61 +191,14 @@ func readBody(r io.Reader, buf []byte, n int) ([]byte, error) {
 	return buf, nil
 }
 
-// A scan reads fields from a payload; bad is set at the first missing field.
-type scan struct {
-	s   string
-	bad bool
-}
+// A scan reads fields from a payload.
+type scan struct{ valuecodec.Reader }
 
-func (s *scan) uvarint() uint64 {
-	n, rest, ok := changelog.Uvarint(s.s)
-	s.s, s.bad = rest, s.bad || !ok
-	return n
-}
-
-func (s *scan) byte() byte {
-	if b := s.take(1); b != "" {
-		return b[0]
-	}
-	return 0
-}
-
-func (s *scan) uint64() (n uint64) {
-	b := s.take(8)
-	for i := range len(b) {
-		n = n<<8 | uint64(b[i])
-	}
-	return n
-}
-
-// take returns the next n bytes.
-func (s *scan) take(n uint64) string {
-	if n > uint64(len(s.s)) {
-		s.bad, s.s = true, ""
-		return ""
-	}
-	out := s.s[:n]
-	s.s = s.s[n:]
-	return out
-}
-
-// text returns a length-prefixed string.
-func (s *scan) text(most int) string {
-	n := s.uvarint()
-	if n > uint64(most) {
-		s.bad, s.s = true, ""
-		return ""
-	}
-	return s.take(n)
-}
+func newScan(payload string) *scan { return &scan{valuecodec.Reader{Rest: payload}} }
 
 func (s *scan) err(t frameType) error {
-	if s.bad {
+	if s.Bad != "" {
 		return fmt.Errorf("%w: a %s frame that ends in the middle of a field", ErrProtocol, t)
 	}
 	return nil
-}
-
-func appendText(b []byte, s string) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }

@@ -181,7 +181,7 @@ func appendMemberSet(buf []byte, set []converge.Member) []byte {
 
 // takeFront handles the peer's frontier.
 func (l *link) takeFront(s *scan) error {
-	t, f, everywhere := s.uint64(), s.uint64(), s.uint64()
+	t, f, everywhere := s.Uint64(), s.Uint64(), s.Uint64()
 	if err := s.err(frameFront); err != nil {
 		return err
 	}

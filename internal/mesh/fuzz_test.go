@@ -19,6 +19,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/converge"
+	"lateral/internal/valuecodec"
 )
 
 // void is a connection that discards everything.
@@ -99,7 +100,7 @@ func fr(t frameType, parts ...any) []byte {
 	for _, x := range parts {
 		switch x := x.(type) {
 		case string:
-			p = appendText(p, x)
+			p = valuecodec.AppendText(p, x)
 		case uint64:
 			p = binary.BigEndian.AppendUint64(p, x)
 		case int:
@@ -255,16 +256,16 @@ func TestReadFrameAllocatesWhatArrives(t *testing.T) {
 
 func TestPayloadRoundTrips(t *testing.T) {
 	e := converge.Entry{Key: "k", Stamp: cache.Stamp{Time: 5, Node: cache.NodeID(most)}}
-	sc := &scan{s: string(appendEntry(appendEntry(nil, e), converge.Entry{}))}
-	if a, b := readEntry(sc), readEntry(sc); a != e || b != (converge.Entry{}) || sc.bad || sc.s != "" {
+	sc := newScan(string(appendEntry(appendEntry(nil, e), converge.Entry{})))
+	if a, b := readEntry(sc), readEntry(sc); a != e || b != (converge.Entry{}) || sc.Bad != "" || sc.Rest != "" {
 		t.Errorf("%+v, %+v", a, b)
 	}
 	words := []uint64{0, 1, most}
-	if got := readWords(&scan{s: string(appendWords(nil, words))}, 3); !slices.Equal(got, words) {
+	if got := readWords(newScan(string(appendWords(nil, words))), 3); !slices.Equal(got, words) {
 		t.Error(got)
 	}
-	sc = &scan{s: string(appendWords(nil, words))}
-	if readWords(sc, 2); !sc.bad {
+	sc = newScan(string(appendWords(nil, words)))
+	if readWords(sc, 2); sc.Bad == "" {
 		t.Error("more words than are allowed")
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
+	"lateral/internal/valuecodec"
 )
 
 // A Common is a Region that can tell which of its elements its peers have as well. A
@@ -115,7 +116,7 @@ func (m *Mesh) inquire(caller context.Context, peers []*peer, region, key string
 	defer m.gets.forget(number)
 	open := 0
 	frame := binary.BigEndian.AppendUint64(nil, number)
-	frame = appendFrame(nil, frameGet, appendText(appendText(frame, region), key))
+	frame = appendFrame(nil, frameGet, valuecodec.AppendText(valuecodec.AppendText(frame, region), key))
 	for _, p := range peers {
 		// a peer that applies no changes might answer with stale elements
 		switch l := p.link(); {
@@ -261,7 +262,7 @@ func (g *gets) lost(l *link) {
 
 // answer handles a peer's get from memory only, as in JCS.
 func (l *link) answer(s *scan) error {
-	number, name, key := s.uint64(), s.text(cache.MaxRegion), s.text(cache.MaxKey)
+	number, name, key := s.Uint64(), s.TextUpTo(cache.MaxRegion), s.TextUpTo(cache.MaxKey)
 	if err := s.err(frameGet); err != nil {
 		return err
 	}
@@ -294,13 +295,13 @@ func (m *Mesh) held(name string) Region {
 }
 
 func (g *gets) answered(l *link, s *scan) error {
-	number := s.uint64()
+	number := s.Uint64()
 	if err := s.err(frameReply); err != nil {
 		return err
 	}
 	var a got
-	if s.s != "" {
-		c, _, _, err := changelog.Decode(s.s, 0, nil)
+	if s.Rest != "" {
+		c, _, _, err := changelog.Decode(s.Rest, 0, nil)
 		if err != nil {
 			return fmt.Errorf("%w: a reply: %w", ErrProtocol, err)
 		}

@@ -19,7 +19,7 @@ import (
 type asked struct{ sent, lease uint64 }
 
 func (l *link) takeAsk(s *scan) error {
-	a := &asked{sent: s.uint64(), lease: s.uint64()}
+	a := &asked{sent: s.Uint64(), lease: s.Uint64()}
 	if err := s.err(frameAsk); err != nil {
 		return err
 	}

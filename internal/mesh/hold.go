@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/valuecodec"
 )
 
 // A keyLock keeps a key out of the memory of every member while its source changes. Without it
@@ -101,7 +102,7 @@ func (l *link) holds(buf []byte) []byte {
 	for n, h := range s.holds {
 		if !l.toldHolds[n] {
 			p := binary.BigEndian.AppendUint64(nil, n)
-			buf = appendFrame(buf, frameHold, appendText(appendText(p, h.region), h.key))
+			buf = appendFrame(buf, frameHold, valuecodec.AppendText(valuecodec.AppendText(p, h.region), h.key))
 			l.toldHolds[n] = true
 		}
 	}
@@ -115,7 +116,7 @@ func (l *link) holds(buf []byte) []byte {
 }
 
 func (l *link) takeHold(s *scan) error {
-	n, region, key := s.uint64(), s.text(cache.MaxRegion), s.text(cache.MaxKey)
+	n, region, key := s.Uint64(), s.TextUpTo(cache.MaxRegion), s.TextUpTo(cache.MaxKey)
 	if err := s.err(frameHold); err != nil {
 		return err
 	}
@@ -135,7 +136,7 @@ func (l *link) takeHold(s *scan) error {
 }
 
 func (l *link) takeHeld(s *scan) error {
-	n := s.uint64()
+	n := s.Uint64()
 	if err := s.err(frameHeld); err != nil {
 		return err
 	}
@@ -150,7 +151,7 @@ func (l *link) takeHeld(s *scan) error {
 }
 
 func (l *link) takeRelease(s *scan) error {
-	n := s.uint64()
+	n := s.Uint64()
 	if err := s.err(frameRelease); err != nil {
 		return err
 	}

@@ -120,7 +120,7 @@ func appendJSONOf(t frameType, number uint64, v any) []byte {
 }
 
 func (l *link) takeSaw(s *scan, p []byte) error {
-	number := s.uint64()
+	number := s.Uint64()
 	if err := s.err(frameSaw); err != nil {
 		return err
 	}

@@ -71,7 +71,7 @@ func (m *Mesh) knows(k Knower, keys [][]byte) (*inspectResponse, error) {
 }
 
 func (m *Mesh) finds(p part, q *inspectRequest) (*inspectResponse, error) {
-	words := readWords(&scan{s: string(q.Words)}, converge.CellsOf(maxLookLevel))
+	words := readWords(newScan(string(q.Words)), converge.CellsOf(maxLookLevel))
 	a, room := &inspectResponse{}, maxLookBytes
 	for _, e := range converge.Find(p.r.Digest(), p.r, p.g, uint64(q.Salt), words, offered(m.c.Now())) {
 		if room -= len(e.Key); room < 0 || len(a.Keys) >= maxSuspects {
@@ -115,7 +115,7 @@ func (m *Mesh) logged(ctx context.Context) error {
 
 // takeLook handles a peer's inspection request in a goroutine of its own.
 func (l *link) takeLook(s *scan, p []byte) error {
-	number := s.uint64()
+	number := s.Uint64()
 	if err := s.err(frameLook); err != nil {
 		return err
 	}

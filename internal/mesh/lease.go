@@ -161,7 +161,7 @@ func (l *link) ask() {
 // echoes. Because frames arrive in order, everything that the peer had removed before the
 // grant has arrived.
 func (l *link) takeLease(s *scan) error {
-	sent, lease := s.uint64(), s.uint64()
+	sent, lease := s.Uint64(), s.Uint64()
 	if err := s.err(frameLease); err != nil {
 		return err
 	}

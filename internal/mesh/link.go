@@ -17,6 +17,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/sleep"
+	"lateral/internal/valuecodec"
 )
 
 func (l *link) name() string {
@@ -54,7 +55,7 @@ func isLoopback(addr string) bool {
 // (region.undone). If the queue is full, the next sync repeats it.
 func (l *link) undo(region, key string, s cache.Stamp) {
 	c := cache.Change{Op: cache.Remove, Element: cache.Element{Key: key, Stamp: s, State: cache.Tombstone}}
-	l.queueFrame(appendFrame(nil, frameElements, changelog.Append(appendText(nil, region), &c, 0, 0)))
+	l.queueFrame(appendFrame(nil, frameElements, changelog.Append(valuecodec.AppendText(nil, region), &c, 0, 0)))
 }
 
 // cause strips the addresses from a network error: the local port differs each time, and would

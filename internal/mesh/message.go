@@ -2,13 +2,16 @@
 
 package mesh
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/valuecodec"
+)
 
 // Publish sends a message to the clients of every linked node that is not in told yet, and
 // adds those nodes to it, because a node may have several links. A message that does not fit a
 // slow link's queue is dropped; messages are delivered at most once.
 func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]bool) {
-	p := appendText(appendText(nil, channel), message)
+	p := valuecodec.AppendText(valuecodec.AppendText(nil, channel), message)
 	if len(p) > maxMessage {
 		return
 	}
@@ -28,7 +31,7 @@ func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]bool) {
 }
 
 func (l *link) takeMessage(s *scan) error {
-	channel, message := s.text(maxMessage), s.text(maxMessage)
+	channel, message := s.TextUpTo(maxMessage), s.TextUpTo(maxMessage)
 	if err := s.err(frameMessage); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/mutant"
+	"lateral/internal/valuecodec"
 )
 
 // Writers to a session region wait for acknowledgements, so its changes must not queue behind a
@@ -114,7 +115,7 @@ func (q *priorityLane) appendRecords(buf, records []byte, first uint64) []byte {
 		}
 		q.next++
 		if region, ok := q.takes(record); ok {
-			payload = append(appendText(payload, region), record...)
+			payload = append(valuecodec.AppendText(payload, region), record...)
 		}
 	}
 	return appendPriority(buf, q.next-1, payload)
@@ -154,16 +155,16 @@ func (q *priorityLane) withPlaceholders(records []byte, first uint64) []byte {
 
 // takePriority applies changes ahead of their place in the peer's log.
 func (l *link) takePriority(s *scan) error {
-	through := s.uint64()
+	through := s.Uint64()
 	now := l.m.c.Now().UnixMilli()
 	var bound boundRegion
-	for s.s != "" {
-		name := s.text(cache.MaxRegion)
-		c, _, rest, err := changelog.Decode(s.s, cache.NodeID(l.peerHello.Node), l.lastAttr)
+	for s.Rest != "" {
+		name := s.TextUpTo(cache.MaxRegion)
+		c, _, rest, err := changelog.Decode(s.Rest, cache.NodeID(l.peerHello.Node), l.lastAttr)
 		if err != nil {
 			return errors.Join(ErrProtocol, err)
 		}
-		s.s = rest
+		s.Rest = rest
 		if err := l.m.versionAhead(&c.Element, now); err != nil {
 			return err
 		}
@@ -185,7 +186,7 @@ func (l *link) takePriority(s *scan) error {
 
 // takePriorityAck records how far the peer has applied the priority frames.
 func (l *link) takePriorityAck(s *scan) {
-	l.priorityAcked.Store(min(s.uint64(), l.m.Logged()))
+	l.priorityAcked.Store(min(s.Uint64(), l.m.Logged()))
 	l.peer.advanced()
 }
 

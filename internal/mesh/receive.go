@@ -135,7 +135,7 @@ func (l *link) handle(t frameType, p []byte) error {
 	if t == frameFragment {
 		return l.takeFragment(p)
 	}
-	s := &scan{s: string(p)}
+	s := newScan(string(p))
 	switch t {
 	case framePriority:
 		return l.takePriority(s)
@@ -189,7 +189,7 @@ func (l *link) handle(t frameType, p []byte) error {
 		return l.applyElements(s)
 	case frameRoot, frameSame, frameCells, frameOn, frameKeys, frameWant, frameNext, frameWhich,
 		frameRound, frameEnd, frameEnded, frameFill, frameShare, frameLater:
-		return l.queueSync(t, s.s)
+		return l.queueSync(t, s.Rest)
 	case frameAsk:
 		return l.takeAsk(s)
 	case frameLease:
@@ -233,7 +233,7 @@ func (l *link) takeGoaway(p []byte) error {
 
 // takeAck records how far the peer has applied this node's log.
 func (l *link) takeAck(s *scan) {
-	applied, last := s.uint64(), l.m.c.Log.Next()-1
+	applied, last := s.Uint64(), l.m.c.Log.Next()-1
 	if mutant.Off(mutant.AckCoversOnlyApplied) {
 		l.peer.ack(max(applied, last))
 		return
@@ -242,7 +242,7 @@ func (l *link) takeAck(s *scan) {
 }
 
 func (l *link) heartbeat(s *scan) error {
-	theirs, echoed, held := int64(s.uint64()), int64(s.uint64()), int64(s.uint64())
+	theirs, echoed, held := int64(s.Uint64()), int64(s.Uint64()), int64(s.Uint64())
 	if err := s.err(frameBeat); err != nil {
 		return err
 	}

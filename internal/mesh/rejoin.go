@@ -15,14 +15,14 @@ import (
 
 // takeMemberSet handles the set of members that the peer counts.
 func (l *link) takeMemberSet(s *scan) error {
-	if len(s.s)%10 != 0 || len(s.s)/10 > converge.MaxMembers {
-		s.bad = true
+	if len(s.Rest)%10 != 0 || len(s.Rest)/10 > converge.MaxMembers {
+		s.Fail("a list of the wrong length")
 		return s.err(frameReckon)
 	}
-	set := make([]converge.Member, 0, len(s.s)/10)
-	for s.s != "" {
-		m := converge.Member{ID: cache.NodeID(s.uint64())}
-		flags := s.take(2)
+	set := make([]converge.Member, 0, len(s.Rest)/10)
+	for s.Rest != "" {
+		m := converge.Member{ID: cache.NodeID(s.Uint64())}
+		flags := s.Take(2)
 		m.Standing, m.Receives = converge.Standing(flags[0]), flags[1] == 1
 		if m.Standing > converge.Gone {
 			return protocolErrorf("a member of standing %d", m.Standing)

@@ -148,10 +148,10 @@ func (s *syncer) yields() bool {
 
 // handleRound handles the frames that start and end a round.
 func (s *syncer) handleRound(t frameType, sc *scan) error {
-	n := sc.uvarint()
+	n := sc.Uvarint64()
 	switch t {
 	case frameRound:
-		next := sc.uint64()
+		next := sc.Uint64()
 		if err := sc.err(t); err != nil {
 			return err
 		}

@@ -115,7 +115,7 @@ func TestRoundIsTriedAgain(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			sc := &scan{s: string(f)}
+			sc := newScan(string(f))
 			switch ft {
 			case frameRoot:
 				if asked = append(asked, time.Now()); len(asked) == 1 {
@@ -126,13 +126,13 @@ func TestRoundIsTriedAgain(t *testing.T) {
 				if p.syncedSince(0) {
 					t.Error("an answer to a sync that was given up counts")
 				}
-				c.Write(fr(frameSame, int(sc.uvarint())))
+				c.Write(fr(frameSame, int(sc.Uvarint64())))
 			case frameEnd:
 				synctest.Wait()
 				if p.syncedSince(0) {
 					t.Error("complete, and the peer has not said so")
 				}
-				c.Write(fr(frameEnded, int(sc.uvarint())))
+				c.Write(fr(frameEnded, int(sc.Uvarint64())))
 				ended = true
 			}
 		}

@@ -68,12 +68,12 @@ func (l *link) serveSync(ctx context.Context) {
 
 func (s *syncer) handle(f syncFrame) error {
 	s.received(f.t, len(f.s))
-	sc := &scan{s: f.s}
+	sc := newScan(f.s)
 	switch f.t {
 	case frameRound, frameEnd, frameEnded:
 		return s.handleRound(f.t, sc)
 	}
-	n := sc.uvarint()
+	n := sc.Uvarint64()
 	if err := sc.err(f.t); err != nil {
 		return err
 	}

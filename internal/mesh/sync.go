@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/valuecodec"
 )
 
 // Traffic counts what syncs of a region have transferred since the start, on all links.
@@ -249,22 +250,22 @@ func appendWords(b []byte, words []uint64) []byte {
 
 // readWords reads the rest of a frame as words, of which most are allowed.
 func readWords(sc *scan, most int) []uint64 {
-	if len(sc.s)%8 != 0 || len(sc.s)/8 > most {
-		sc.bad = true
+	if len(sc.Rest)%8 != 0 || len(sc.Rest)/8 > most {
+		sc.Fail("a list of the wrong length")
 		return nil
 	}
-	out := make([]uint64, len(sc.s)/8)
+	out := make([]uint64, len(sc.Rest)/8)
 	for i := range out {
-		out[i] = sc.uint64()
+		out[i] = sc.Uint64()
 	}
 	return out
 }
 
 func appendEntry(b []byte, e converge.Entry) []byte {
-	b = appendText(b, e.Key)
+	b = valuecodec.AppendText(b, e.Key)
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, e.Stamp.Time), uint64(e.Stamp.Node))
 }
 
 func readEntry(sc *scan) converge.Entry {
-	return converge.Entry{Key: sc.text(cache.MaxKey), Stamp: cache.Stamp{Time: sc.uint64(), Node: cache.NodeID(sc.uint64())}}
+	return converge.Entry{Key: sc.TextUpTo(cache.MaxKey), Stamp: sc.Stamp()}
 }

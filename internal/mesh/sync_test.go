@@ -156,7 +156,7 @@ func speak(t *testing.T, n *memnet.Net, s *station, answer func(write func([]byt
 		if err != nil {
 			return
 		}
-		sc := &scan{s: string(p)}
+		sc := newScan(string(p))
 		switch ft {
 		case frameEnd:
 			c.Close()
@@ -177,12 +177,12 @@ func TestSyncInVain(t *testing.T) {
 		s.run()
 		var salts []uint64
 		speak(t, n, s, func(write func([]byte), ft frameType, sc *scan) {
-			id := int(sc.uvarint())
-			sc.text(100)
-			sc.uvarint()
-			sc.uvarint()
-			level := sc.byte()
-			salts = append(salts, sc.uint64())
+			id := int(sc.Uvarint64())
+			sc.TextUpTo(100)
+			sc.Uvarint64()
+			sc.Uvarint64()
+			level := sc.Byte()
+			salts = append(salts, sc.Uint64())
 			same := converge.SketchOf(s.state.digest, s.state, converge.All, int(level), salts[len(salts)-1])
 			write(fr(frameCells, id, []byte{level}, appendWords(nil, same)))
 		})
@@ -198,7 +198,7 @@ func TestSyncInVain(t *testing.T) {
 func TestSyncIsBounded(t *testing.T) {
 	for name, lie := range map[string]func(write func([]byte), ft frameType, sc *scan){
 		"keys without end": func(write func([]byte), ft frameType, sc *scan) {
-			id := int(sc.uvarint())
+			id := int(sc.Uvarint64())
 			switch ft {
 			case frameRoot:
 				d := converge.New(1)
@@ -214,14 +214,14 @@ func TestSyncIsBounded(t *testing.T) {
 			}
 		},
 		"keys that were not requested": func(write func([]byte), ft frameType, sc *scan) {
-			write(fr(frameKeys, int(sc.uvarint()), "k", most, most))
+			write(fr(frameKeys, int(sc.Uvarint64()), "k", most, most))
 		},
-		"an end that was not requested": func(write func([]byte), ft frameType, sc *scan) { write(fr(frameNext, int(sc.uvarint()))) },
+		"an end that was not requested": func(write func([]byte), ft frameType, sc *scan) { write(fr(frameNext, int(sc.Uvarint64()))) },
 		"another sketch": func(write func([]byte), ft frameType, sc *scan) {
-			write(fr(frameCells, int(sc.uvarint()), []byte{9}, make([]byte, 8*converge.CellsOf(9))))
+			write(fr(frameCells, int(sc.Uvarint64()), []byte{9}, make([]byte, 8*converge.CellsOf(9))))
 		},
 		"a sketch too short": func(write func([]byte), ft frameType, sc *scan) {
-			write(fr(frameCells, int(sc.uvarint()), []byte{firstLevel}, make([]byte, 8)))
+			write(fr(frameCells, int(sc.Uvarint64()), []byte{firstLevel}, make([]byte, 8)))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/mutant"
+	"lateral/internal/valuecodec"
 )
 
 // A Ballot requests the right to take a key out of a replicated region exactly once.
@@ -132,7 +133,7 @@ func (m *Mesh) GiveBack(b Ballot) {
 
 func appendBallot(number uint64, b Ballot) []byte {
 	p := binary.BigEndian.AppendUint64(nil, number)
-	p = appendText(appendText(p, b.Region), b.Key)
+	p = valuecodec.AppendText(valuecodec.AppendText(p, b.Region), b.Key)
 	for _, s := range []cache.Stamp{b.Version, b.ID} {
 		p = binary.BigEndian.AppendUint64(p, s.Time)
 		p = binary.BigEndian.AppendUint64(p, uint64(s.Node))
@@ -142,11 +143,11 @@ func appendBallot(number uint64, b Ballot) []byte {
 
 // takeBallot answers a peer's ballot, or releases the vote for it.
 func (l *link) takeBallot(s *scan) error {
-	number := s.uint64()
-	b := Ballot{Region: s.text(cache.MaxRegion), Key: s.text(cache.MaxKey)}
-	b.Version = cache.Stamp{Time: s.uint64(), Node: cache.NodeID(s.uint64())}
-	b.ID = cache.Stamp{Time: s.uint64(), Node: cache.NodeID(s.uint64())}
-	keep := s.uvarint()
+	number := s.Uint64()
+	b := Ballot{Region: s.TextUpTo(cache.MaxRegion), Key: s.TextUpTo(cache.MaxKey)}
+	b.Version = s.Stamp()
+	b.ID = s.Stamp()
+	keep := s.Uvarint64()
 	if err := s.err(frameTake); err != nil {
 		return err
 	}
@@ -167,7 +168,7 @@ func (l *link) takeBallot(s *scan) error {
 
 // takeVote passes a peer's vote to the ballot.
 func (l *link) takeVote(s *scan) error {
-	number, v := s.uint64(), s.take(1)
+	number, v := s.Uint64(), s.Take(1)
 	if err := s.err(frameVote); err != nil {
 		return err
 	}

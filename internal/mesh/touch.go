@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/valuecodec"
 )
 
 // Limits and timing of touches.
@@ -98,10 +99,10 @@ func (m *Mesh) sendTouches(region string, list []touched) {
 	}
 	now := m.c.Now().UnixMilli()
 	for len(list) > 0 && len(to) > 0 {
-		p := appendText(nil, region)
+		p := valuecodec.AppendText(nil, region)
 		n := 0
 		for n < len(list) && len(p) < touchFrame {
-			p = binary.AppendUvarint(appendText(p, list[n].key), uint64(max(now-list[n].at, 0)))
+			p = binary.AppendUvarint(valuecodec.AppendText(p, list[n].key), uint64(max(now-list[n].at, 0)))
 			n++
 		}
 		list = list[n:]
@@ -129,14 +130,14 @@ func (l *link) offer(f []byte) bool {
 
 // takeTouches merges the touches of a peer.
 func (l *link) takeTouches(s *scan) error {
-	name := s.text(cache.MaxRegion)
+	name := s.TextUpTo(cache.MaxRegion)
 	if err := s.err(frameTouches); err != nil {
 		return err
 	}
 	r, wants := l.m.held(name).(Toucher) // a touch creates no region
 	now := l.m.c.Now().UnixMilli()
-	for s.s != "" {
-		key, age := s.text(cache.MaxKey), s.uvarint()
+	for s.Rest != "" {
+		key, age := s.TextUpTo(cache.MaxKey), s.Uvarint64()
 		if err := s.err(frameTouches); err != nil {
 			return err
 		}

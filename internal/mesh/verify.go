@@ -192,7 +192,7 @@ func (v *verifying) piece(ctx context.Context, l *link, g converge.Range, c *unl
 		if len(a.Sketch) == 0 {
 			return false, nil
 		}
-		cells := converge.Sketch(readWords(&scan{s: string(a.Sketch)}, converge.CellsOf(level)))
+		cells := converge.Sketch(readWords(newScan(string(a.Sketch)), converge.CellsOf(level)))
 		if len(cells) != converge.CellsOf(level) {
 			return false, fmt.Errorf("%w: a sketch of %d bytes", ErrProtocol, len(a.Sketch))
 		}

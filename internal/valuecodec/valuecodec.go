@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package valuecodec reads and writes the parts of encoded hashes and collections.
+// Package valuecodec reads and writes the fields of which the project's binary formats consist:
+// varints as in encoding/binary, big-endian words, stamps, and texts after their length.
 package valuecodec
 
 import (
@@ -12,6 +13,12 @@ import (
 // StampSize is the length of an encoded stamp.
 const StampSize = 16
 
+// The limits of a varint. Texts are limited by the input, since a reader never copies them.
+const (
+	maxVarint63 = 9                     // bytes of 63 bits, seven in each
+	maxVarint64 = binary.MaxVarintLen64 // the last byte holds one bit
+)
+
 // AppendStamp appends time and writer, big-endian.
 func AppendStamp(b []byte, s cache.Stamp) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, s.Time), uint64(s.Node))
@@ -22,34 +29,96 @@ func AppendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// A Reader takes parts off the front of Rest. After a failure all parts are zero.
-type Reader struct {
-	Rest string
+// A Reader reads from a string.
+type Reader = ReaderOf[string]
+
+// A ReaderOf takes fields off the front of Rest. It allocates nothing: texts are parts of the input.
+// After a failure all fields read as zero, so a decoder checks Bad once, at its end.
+type ReaderOf[T string | []byte] struct {
+	Rest T      // empty after a failure
 	Bad  string // the first thing that was wrong
 }
 
+const cutOff = "cut off"
+
 // Fail records what is wrong and skips the rest.
-func (r *Reader) Fail(what string) {
+func (r *ReaderOf[T]) Fail(what string) {
 	if r.Bad == "" {
 		r.Bad = what
 	}
-	r.Rest = ""
+	var empty T
+	r.Rest = empty
+}
+
+// Take reads n bytes.
+func (r *ReaderOf[T]) Take(n uint64) (taken T) {
+	if n > uint64(len(r.Rest)) {
+		r.Fail(cutOff)
+		return taken
+	}
+	taken = r.Rest[:n]
+	r.Rest = r.Rest[n:]
+	return taken
 }
 
 // Byte reads one byte.
-func (r *Reader) Byte() byte {
-	if b := r.take(1); b != "" {
-		return b[0]
+func (r *ReaderOf[T]) Byte() byte {
+	if len(r.Rest) == 0 {
+		r.Fail(cutOff)
+		return 0
 	}
-	return 0
+	b := r.Rest[0]
+	r.Rest = r.Rest[1:]
+	return b
 }
 
-// Uvarint reads a number of up to 63 bits.
-func (r *Reader) Uvarint() (n uint64) {
-	for shift := 0; shift < 63; shift += 7 {
-		b := r.Byte()
-		n |= uint64(b&0x7f) << shift
+// Uint64 reads eight bytes, big-endian.
+func (r *ReaderOf[T]) Uint64() uint64 {
+	if len(r.Rest) < 8 {
+		r.Fail(cutOff)
+		return 0
+	}
+	n := binary.BigEndian.Uint64([]byte(r.Rest[:8]))
+	r.Rest = r.Rest[8:]
+	return n
+}
+
+// Stamp reads what AppendStamp wrote.
+func (r *ReaderOf[T]) Stamp() cache.Stamp {
+	if len(r.Rest) < StampSize {
+		r.Fail(cutOff)
+		return cache.Stamp{}
+	}
+	b := []byte(r.Rest[:StampSize])
+	r.Rest = r.Rest[StampSize:]
+	return cache.Stamp{Time: binary.BigEndian.Uint64(b), Node: cache.NodeID(binary.BigEndian.Uint64(b[8:]))}
+}
+
+// Uvarint reads a number of up to 63 bits, which is never negative as an int64.
+func (r *ReaderOf[T]) Uvarint() uint64 { return r.uvarint(maxVarint63) }
+
+// Uvarint64 reads a number of up to 64 bits.
+func (r *ReaderOf[T]) Uvarint64() uint64 { return r.uvarint(maxVarint64) }
+
+// Varint reads a signed number.
+func (r *ReaderOf[T]) Varint() int64 {
+	zigzag := r.Uvarint64()
+	return int64(zigzag>>1) ^ -int64(zigzag&1)
+}
+
+func (r *ReaderOf[T]) uvarint(maxBytes int) (n uint64) {
+	for i := range maxBytes {
+		if i >= len(r.Rest) {
+			r.Fail(cutOff)
+			return 0
+		}
+		b := r.Rest[i]
+		if i == maxVarint64-1 && b > 1 {
+			break
+		}
+		n |= uint64(b&0x7f) << (7 * uint(i))
 		if b < 0x80 {
+			r.Rest = r.Rest[i+1:]
 			return n
 		}
 	}
@@ -57,22 +126,15 @@ func (r *Reader) Uvarint() (n uint64) {
 	return 0
 }
 
-// Stamp reads what AppendStamp wrote.
-func (r *Reader) Stamp() cache.Stamp {
-	var b [StampSize]byte
-	copy(b[:], r.take(StampSize))
-	return cache.Stamp{Time: binary.BigEndian.Uint64(b[:]), Node: cache.NodeID(binary.BigEndian.Uint64(b[8:]))}
-}
+// Text reads what AppendText wrote.
+func (r *ReaderOf[T]) Text() T { return r.Take(r.Uvarint()) }
 
-// Text reads what AppendText wrote, without copying it.
-func (r *Reader) Text() string { return r.take(r.Uvarint()) }
-
-func (r *Reader) take(n uint64) string {
-	if n > uint64(len(r.Rest)) {
-		r.Fail("cut off")
-		return ""
+// TextUpTo reads a text of at most limit bytes. Its length is read like Uvarint64.
+func (r *ReaderOf[T]) TextUpTo(limit int) T {
+	n := r.Uvarint64()
+	if n > uint64(limit) {
+		r.Fail("a text that is too long")
+		n = 0
 	}
-	t := r.Rest[:n]
-	r.Rest = r.Rest[n:]
-	return t
+	return r.Take(n)
 }
