@@ -142,6 +142,7 @@ type shelf struct {
 	mu      sync.Mutex // guards what follows
 	held    map[string]cache.Element
 	applied []string
+	fromLog []string // the part of applied that no sync delivered
 	gaps    int
 	warmed  []string
 }
@@ -193,7 +194,11 @@ func (s *shelf) Gap() int {
 func (s *shelf) Apply(_ int64, c cache.Command) (cache.Reply, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.applied = append(s.applied, c.Op.String()+" "+c.Key)
+	op := c.Op.String() + " " + c.Key
+	s.applied = append(s.applied, op)
+	if c.Origin == cache.FromLateral {
+		s.fromLog = append(s.fromLog, op)
+	}
 	e := cache.Element{Key: c.Key, Value: c.Value, Attr: c.Attr, Stamp: c.Stamp, Accessed: c.Accessed}
 	if c.Op == cache.Remove {
 		e.State = cache.Tombstone
@@ -257,6 +262,12 @@ func (s *shelf) ops() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.applied)
+}
+
+func (s *shelf) opsFromLog() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.fromLog)
 }
 
 // station is one endpoint on the in-memory network.
