@@ -23,6 +23,11 @@ import (
 	"lateral/internal/console"
 )
 
+// A command has no subcommands. Its fields hold its flags and arguments when Run is called.
+type command interface {
+	Run(context.Context, *console.Streams) error
+}
+
 // commands is the command line. The order is that of the help.
 type commands struct {
 	Init   initCmd    `cmd:"" help:"Write a cache.ccf to start with."`
@@ -62,7 +67,7 @@ type commands struct {
 // newParser returns the parser of the command line, from which help, manual
 // page and completion are made, too.
 func newParser(cli *commands) *kong.Kong {
-	return kong.Must(cli, kong.Name("lateral"), kong.UsageOnError(), kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 100}),
+	return kong.Must(cli, kong.Name("lateral"), kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 100}),
 		kong.Description("A clustered cache that assembles itself. Services find each other by multicast, connect over TCP and keep their regions coherent, as their cache.ccf says.\n\nTry it: lateral demo"))
 }
 
@@ -72,15 +77,13 @@ func Main(now func() time.Time) int {
 	var cli commands
 	cli.Run.Now = now
 	s := console.Streams{In: os.Stdin, Out: console.NewScreen(os.Stdout), Err: console.NewScreen(os.Stderr)}
-	kctx, err := newParser(&cli).Parse(normalize(os.Args[1:]))
+	line, err := parse(newParser(&cli), normalize(os.Args[1:]))
 	if err != nil {
-		s.Err.Problem(usage(err))
+		s.Err.Problem(usage(line, err))
 		return 2
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	kctx.BindTo(ctx, (*context.Context)(nil))
-	kctx.Bind(&s, kctx.Model)
-	err = kctx.Run()
+	err = line.Selected().Target.Addr().Interface().(command).Run(ctx, &s)
 	stop()
 	return s.Finish(err)
 }

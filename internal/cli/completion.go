@@ -30,7 +30,7 @@ Examples:
   lateral completion fish > ~/.config/fish/completions/lateral.fish`
 }
 
-func (c *completionCmd) Run(s *console.Streams) error {
+func (c *completionCmd) Run(_ context.Context, s *console.Streams) error {
 	s.Out.Printf("%s", scripts[c.Shell])
 	return nil
 }
@@ -105,12 +105,12 @@ type completeCmd struct {
 // completion.
 const completeWait = time.Second
 
-func (c *completeCmd) Run(ctx context.Context, m *kong.Application, s *console.Streams) error {
+func (c *completeCmd) Run(ctx context.Context, s *console.Streams) error {
 	words := c.Words
 	if len(words) == 0 {
 		words = []string{""}
 	}
-	t := &typed{node: m.Node, words: words, here: func() ([]string, []string) { return c.here(ctx, words) }}
+	t := &typed{node: newParser(&commands{}).Model.Node, words: words, here: func() ([]string, []string) { return c.here(ctx, words) }}
 	for _, o := range t.offers() {
 		s.Out.Printf("%s\n", o)
 	}

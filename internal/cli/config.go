@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"slices"
@@ -79,7 +80,7 @@ type lintService struct {
 	Files   []string `json:"files"`
 }
 
-func (c *checkCmd) Run(s *console.Streams) error {
+func (c *checkCmd) Run(_ context.Context, s *console.Streams) error {
 	list, err := c.sets()
 	if err != nil {
 		return err
@@ -185,7 +186,7 @@ Examples:
   lateral config show cache.ccf --json | jq '.[] | select(.source == "default").key'`
 }
 
-func (c *showCmd) Run(s *console.Streams) error {
+func (c *showCmd) Run(_ context.Context, s *console.Streams) error {
 	files, err := ccffiles.Expand(c.Paths)
 	if err != nil {
 		return err

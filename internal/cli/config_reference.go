@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"context"
 	_ "embed"
 	"fmt"
 	"slices"
@@ -28,7 +29,7 @@ Examples:
   lateral config reference --json | jq '.[] | select(.own).key'`
 }
 
-func (c *referenceCmd) Run(s *console.Streams) error {
+func (c *referenceCmd) Run(_ context.Context, s *console.Streams) error {
 	if c.JSON {
 		return s.Out.JSON(ccf.Reference())
 	}

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"context"
 	_ "embed"
 	"errors"
 	"io/fs"
@@ -31,7 +32,7 @@ Examples:
   lateral init /etc/lateral/web/cache.ccf`
 }
 
-func (c *initCmd) Run(s *console.Streams) error {
+func (c *initCmd) Run(_ context.Context, s *console.Streams) error {
 	path := c.File
 	if path == "-" {
 		s.Out.Printf("%s", initialConfig)

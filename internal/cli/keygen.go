@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -43,7 +44,7 @@ const addingSteps = `Copy it to every host and name it in ClusterSecretFile. If 
   1. set AllowUnauthenticatedPeers=true as well, and restart host by host;
   2. remove that line, and restart host by host again.`
 
-func (c *keygenCmd) Run(s *console.Streams) error {
+func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {
 	if !c.Add && !c.Turn && !c.Drop && !c.Show {
 		k, err := secret.Create(c.File, time.Now())
 		if errors.Is(err, fs.ErrExist) {

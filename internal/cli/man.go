@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strconv"
@@ -27,8 +28,8 @@ Examples:
   lateral man > /usr/local/share/man/man1/lateral.1`
 }
 
-func (c *manCmd) Run(m *kong.Application, s *console.Streams) error {
-	s.Out.Printf("%s", manual(m, epoch()))
+func (c *manCmd) Run(_ context.Context, s *console.Streams) error {
+	s.Out.Printf("%s", manual(newParser(&commands{}).Model, epoch()))
 	return nil
 }
 

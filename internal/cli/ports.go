@@ -4,6 +4,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 
@@ -38,7 +39,7 @@ type portUse struct {
 	At       string `json:"at"` // file and line
 }
 
-func (c *portsCmd) Run(s *console.Streams) error {
+func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
 	list, err := c.sets()
 	if err != nil {
 		return err

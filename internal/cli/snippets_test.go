@@ -318,7 +318,7 @@ func knows(args []string) error {
 	if err != nil {
 		return err
 	}
-	if _, err = parser.Parse(args); err != nil && !asked {
+	if _, err = parse(parser, args); err != nil && !asked {
 		return err
 	}
 	return nil

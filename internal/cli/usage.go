@@ -3,7 +3,7 @@
 package cli
 
 import (
-	"errors"
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -43,25 +43,24 @@ var (
 )
 
 // usage adds a remedy to an error in the command line.
-func usage(err error) error {
+func usage(line *kong.Context, err error) error {
 	command, text := "lateral", err.Error()
 	text = unexpected.FindString(text)
 	if text == "" {
 		text = err.Error()
 	}
-	if pe := (*kong.ParseError)(nil); errors.As(err, &pe) {
-		for _, p := range pe.Context.Path {
-			if p.Command != nil {
-				command += " " + p.Command.Name
-			}
+	for _, p := range line.Path {
+		if p.Command != nil {
+			command += " " + p.Command.Name
 		}
-		if m := unexpected.FindStringSubmatch(text); m != nil {
-			if n := pe.Context.Selected(); m[1] == "unexpected argument" && (n == nil || len(n.Children) > 0) {
-				text = "there is no command " + strings.TrimPrefix(command+" "+m[2], "lateral ")
-			}
-			if w := suggest(m[2], known(pe.Context)); w != "" {
-				text += ", did you mean " + w + "?"
-			}
+	}
+	if m := unexpected.FindStringSubmatch(text); m != nil {
+		n := line.Selected()
+		if m[1] == "unexpected argument" && (n == nil || len(n.Children) > 0) {
+			text = "there is no command " + strings.TrimPrefix(command+" "+m[2], "lateral ")
+		}
+		if w := suggest(m[2], known(line)); w != "" {
+			text += ", did you mean " + w + "?"
 		}
 	}
 	do := command + " --help shows usage and examples"
@@ -70,7 +69,7 @@ func usage(err error) error {
 	}
 	if m := unitless.FindStringSubmatch(text); m != nil {
 		text, do = m[1]+": "+m[2]+" has no unit", "write "+m[2]+"s for seconds, or ms, m or h"
-		if inMicroseconds(err, m[1]) {
+		if inMicroseconds(line, m[1]) {
 			do = "write " + m[2] + "us for microseconds, or ms"
 		}
 	}
@@ -78,9 +77,8 @@ func usage(err error) error {
 }
 
 // inMicroseconds reports whether the default of a flag is given in that unit.
-func inMicroseconds(err error, flag string) bool {
-	pe := (*kong.ParseError)(nil)
-	return errors.As(err, &pe) && slices.ContainsFunc(pe.Context.Flags(), func(f *kong.Flag) bool {
+func inMicroseconds(line *kong.Context, flag string) bool {
+	return slices.ContainsFunc(line.Flags(), func(f *kong.Flag) bool {
 		return "--"+f.Name == flag && strings.HasSuffix(f.Default, "us")
 	})
 }
@@ -92,16 +90,7 @@ func known(c *kong.Context) (list []string) {
 			list = append(list, "--"+f.Name)
 		}
 	}
-	n := c.Selected()
-	if n == nil {
-		n = c.Model.Node
-	}
-	for _, child := range n.Children {
-		if !child.Hidden {
-			list = append(list, child.Name)
-		}
-	}
-	return list
+	return append(list, subcommands(cmp.Or(c.Selected(), c.Model.Node))...)
 }
 
 // suggest returns the valid word that was probably meant, or "". A single

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"context"
 	"runtime"
 
 	"lateral"
@@ -20,7 +21,7 @@ func (*versionCmd) Help() string {
   lateral version --json`
 }
 
-func (c *versionCmd) Run(s *console.Streams) error {
+func (c *versionCmd) Run(_ context.Context, s *console.Streams) error {
 	if c.JSON {
 		return s.Out.JSON(struct {
 			Version  string `json:"version"`
