@@ -17,9 +17,9 @@ import (
 
 	"lateral"
 	"lateral/cache"
-	"lateral/internal/mesh"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
+	"lateral/internal/verdict"
 )
 
 const scrapeEvery = 30 * time.Second
@@ -58,7 +58,7 @@ func emptyWatch(t *testing.T) *watch {
 
 func (w *watch) add(n *lateral.Node) {
 	w.nodes = append(w.nodes, n)
-	w.collectors = append(w.collectors, New(Config{Status: n.Status, Mesh: func(st cache.Status) cache.MeshStatus { return mesh.Verdict(st) }}))
+	w.collectors = append(w.collectors, New(Config{Status: n.Status, Mesh: func(st cache.Status) cache.MeshStatus { return verdict.Of(st) }}))
 }
 
 // pass lets time pass while sessions are written and everything is scraped.

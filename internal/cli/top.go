@@ -13,7 +13,7 @@ import (
 
 	"lateral/internal/console"
 	"lateral/internal/inspect"
-	"lateral/internal/mesh"
+	"lateral/internal/verdict"
 	"lateral/web"
 )
 
@@ -101,7 +101,7 @@ func (c *topCmd) look(ctx context.Context) (*look, error) {
 		c.hour = c.hour.refreshed(ctx, best)
 		l.hour = c.hour
 	}
-	l.mesh = mesh.Verdict(l.nodes...)
+	l.mesh = verdict.Of(l.nodes...)
 	return l, nil
 }
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/mesh"
+	"lateral/internal/verdict"
 )
 
 // A Group is a discovery group of a cluster, with the links that it should have
@@ -56,7 +56,7 @@ func groups(nodes []cache.Status) []Group {
 				mg.add(e.Members)
 			}
 		}
-		v := mesh.Verdict(part...)
+		v := verdict.Of(part...)
 		mg.Expected, mg.Present = v.Expected, v.Present
 		for _, m := range v.Missing {
 			a, b := PartyKey(m.From), PartyKey(m.To)

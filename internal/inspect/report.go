@@ -10,7 +10,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/coherence"
 	"lateral/internal/console"
-	"lateral/internal/mesh"
+	"lateral/internal/verdict"
 	"lateral/web"
 )
 
@@ -71,7 +71,7 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	}
 	notes := append(r.Notes, javaLimits(nodes)...)
 	expected := expectIsolated(nodes)
-	r.MeshStatus = mesh.Verdict(expected...)
+	r.MeshStatus = verdict.Of(expected...)
 	r.Notes = append(r.Notes, notes...)
 	r.Groups = groups(expected)
 	r.addExact(nodes)

@@ -150,7 +150,7 @@
 //
 // Each side sends its whole row when the link comes up, and afterwards the differences,
 // collected for 10 ms plus 2 ms per link. A node with the rows of all members has the whole
-// matrix (Verdict). Members also learn of each other from rows; loopback addresses are sent
+// matrix (package verdict). Members also learn of each other from rows; loopback addresses are sent
 // only to peers on the same host.
 //
 // From version 5 on, rows name members by id only. A node that does not know from discovery

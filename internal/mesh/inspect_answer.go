@@ -211,3 +211,15 @@ func (l *link) survey(ctx context.Context, of cache.NodeID) (*cache.Surveyed, er
 	}
 	return tidied(a.Survey), nil
 }
+
+// maxFaultText bounds the text of a fault that a peer reports.
+const maxFaultText = 4 << 10
+
+// cleanFaults bounds a peer's faults and makes them safe to display.
+func cleanFaults(list []cache.Fault) []cache.Fault {
+	list = list[:min(len(list), maxDifferences)]
+	for i, f := range list {
+		list[i] = cache.Fault{Kind: clean(f.Kind, maxName), Region: clean(f.Region, cache.MaxRegion), Key: clean(f.Key, maxName), Text: clean(f.Text, maxFaultText)}
+	}
+	return list
+}

@@ -38,36 +38,12 @@ func (m *Mesh) Compare() {
 	}
 }
 
-// syncBegun returns the number of the last round that began. A caller passes it to syncedSince
-// to wait for a later one.
-func (p *peer) syncBegun() uint64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.rounds.begun
-}
-
-// syncedSince reports whether a round that began after syncBegun returned n is complete. news
-// signals a change.
-func (p *peer) syncedSince(n uint64) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.rounds.done > n
-}
-
 // syncedRegion returns the number of the last complete round if it compared this region,
 // otherwise 0.
 func (p *peer) syncedRegion(name string) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.rounds.regions[name]
-}
-
-// heldThrough returns the number in the peer's log before which this node holds everything,
-// according to the peer's own rounds.
-func (p *peer) heldThrough() uint64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.rounds.through
 }
 
 // wants reports whether a round is due, and its number.

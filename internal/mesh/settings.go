@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
+	"lateral/internal/verdict"
 )
 
 // Settings are those settings of a node that its peers compare with their own. They are part of
@@ -39,9 +40,6 @@ type RegionSettings struct {
 }
 
 func (r RegionSettings) mode() coherence.Mode { return coherence.Mode(r.Mode.Value) }
-
-// ModeKey is the Key of a difference in the mode of a region.
-const ModeKey = "Mode"
 
 const (
 	maxSettings    = maxHello / 4 // bytes of JSON
@@ -172,7 +170,7 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 	case mode == "" || b.mode() == "":
 		return nil
 	case mode != b.mode():
-		return []cache.SettingDifference{{Region: name, Key: ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.mode(), here, there)}}
+		return []cache.SettingDifference{{Region: name, Key: verdict.ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.mode(), here, there)}}
 	case !wholeHere || !wholeThere || mode == coherence.Local || a.Witness || b.Witness:
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/mesh"
+	"lateral/internal/verdict"
 )
 
 // Status returns the node as it sees itself and its cluster.
@@ -140,7 +141,7 @@ func (b *Region) stale() (most, now time.Duration) {
 }
 
 // Mesh returns whether the mesh is complete, as far as this node can tell.
-func (n *Node) Mesh() cache.MeshStatus { return mesh.Verdict(n.Status()) }
+func (n *Node) Mesh() cache.MeshStatus { return verdict.Of(n.Status()) }
 
 // WaitComplete returns when at least the given number of nodes (processes, this one included)
 // are known and every link between them is up, or when ctx ends. See package lateral.

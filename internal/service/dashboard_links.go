@@ -10,7 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/inspect"
-	"lateral/internal/mesh"
+	"lateral/internal/verdict"
 	"lateral/web"
 )
 
@@ -27,7 +27,7 @@ func (d linkReports) missing(g inspect.Group, up []int, nodes []cache.Status) []
 		links[inspect.MemberKey(m)] = up[i]
 	}
 	var out []web.MissingView
-	for _, m := range mesh.Verdict(part...).Missing {
+	for _, m := range verdict.Of(part...).Missing {
 		end := func(p cache.Party) linkEnd {
 			i := slices.IndexFunc(g.Members, func(o cache.Member) bool { return inspect.MemberKey(o) == inspect.PartyKey(p) })
 			if i < 0 {

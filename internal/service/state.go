@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/coherence"
 	"lateral/internal/inspect"
-	"lateral/internal/mesh"
+	"lateral/internal/verdict"
 )
 
 // reasons lists why this service should not get requests yet. With
@@ -24,7 +24,7 @@ func (v *service) reasons(st *cache.Status) []cache.Reason {
 	if v.options.ReadyNodes <= 0 || v.wasComplete.Load() {
 		return why
 	}
-	links := mesh.Verdict(*st)
+	links := verdict.Of(*st)
 	links.Faults = nil // a setting could never be changed host by host
 	err := lateral.Incomplete(links, v.options.ReadyNodes)
 	if err == nil {
@@ -87,7 +87,7 @@ func (v *service) logState(ctx context.Context) {
 		if st.Stopping || v.stopping.Load() {
 			return
 		}
-		c.update(time.Now(), &st, mesh.Verdict(st), v.reasons(&st))
+		c.update(time.Now(), &st, verdict.Of(st), v.reasons(&st))
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -14,7 +14,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/coherence"
 	"lateral/internal/doctor"
-	"lateral/internal/mesh"
+	"lateral/internal/verdict"
 )
 
 // regionsAlike checks that linked members have the same settings for the regions that they
@@ -22,10 +22,10 @@ import (
 func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
 	return doctor.Check{Name: "regions", Run: func(context.Context) []doctor.Finding {
 		out := otherModes(running, services)
-		for _, fault := range mesh.Verdict(running...).Faults {
+		for _, fault := range verdict.Of(running...).Faults {
 			i := slices.IndexFunc(out, func(f doctor.Finding) bool { return slices.Contains(f.About, fault.Region) })
 			switch {
-			case fault.Key == mesh.ModeKey && i >= 0:
+			case fault.Key == verdict.ModeKey && i >= 0:
 				out[i].Details = append(out[i].Details, fault.Text)
 			case fault.Kind == cache.FaultSettings || !lacksMajority(running, fault.Region):
 				out = append(out, doctor.OfFault(fault))
@@ -67,7 +67,7 @@ func sharedRegions(running []cache.Status) (n int, remarks []string) {
 			}
 		}
 	}
-	return len(shared), mesh.Remarks(running...)
+	return len(shared), verdict.Remarks(running...)
 }
 
 // otherModes finds the regions that are replicated on one side of a link and invalidated on the

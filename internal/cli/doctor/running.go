@@ -12,7 +12,7 @@ import (
 	"lateral/internal/doctor"
 	"lateral/internal/history"
 	"lateral/internal/inspect"
-	"lateral/internal/mesh"
+	"lateral/internal/verdict"
 )
 
 // maxMissing bounds the missing links that are listed.
@@ -33,7 +33,7 @@ func noService(why error) doctor.Check {
 func links(running []cache.Status) doctor.Check {
 	return doctor.Check{Name: "links", DependsOn: []string{"interfaces", "multicast-route", "multicast-loop", "rp-filter", "packet-filter", "security", "clock", "peers"},
 		Run: func(context.Context) []doctor.Finding {
-			v := mesh.Verdict(running...)
+			v := verdict.Of(running...)
 			f := doctor.Finding{Saw: fmt.Sprintf("%d of %d links are up", v.Present, v.Expected)}
 			if len(v.Missing) == 0 { // faults are listed with the regions
 				return []doctor.Finding{f}

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+// Package verdict decides from the status of nodes whether their mesh is complete, and names what is
+// missing or wrong. It reads only cache.Status, so a node and a command that asks several agree.
+package verdict
 
 import (
 	"cmp"
@@ -12,7 +14,7 @@ import (
 	"lateral/cache"
 )
 
-// Verdict decides whether the mesh is complete, from the status of one or more nodes. Every
+// Of decides whether the mesh is complete, from the status of one or more nodes. Every
 // two members of a group must have a link, and both ends must report it; a pair of which
 // neither end has reported counts as missing. A link between two nodes that were both asked is
 // listed once, as seen by the one that dialled. A complete mesh has no fault either (faults.go).
@@ -20,7 +22,7 @@ import (
 // Members that share no region are linked too: deleting tombstones and strict leases both rely
 // on every member knowing all others, and to a third member a link that is missing on purpose
 // would look broken.
-func Verdict(nodes ...cache.Status) cache.MeshStatus {
+func Of(nodes ...cache.Status) cache.MeshStatus {
 	v := &verdict{members: map[string]cache.Member{}, rows: map[string]cache.Row{}, groups: map[string][]string{},
 		links: map[pair]cache.LinkStatus{}, processes: map[string]bool{}, judged: map[pair]bool{},
 		siblings: map[string][]cache.Sibling{}, asked: map[string]bool{}, troubles: map[pair]string{}}
@@ -110,7 +112,9 @@ func (v *verdict) take(e cache.EndpointStatus) {
 	}
 	for _, m := range e.Members {
 		k := memberKey(m)
-		if old, ok := v.members[k]; !ok || m.Source == "self" || old.Source != "self" && old.Heard.Before(m.Heard) {
+		old, known := v.members[k]
+		newer := old.Source != "self" && old.Heard.Before(m.Heard)
+		if !known || m.Source == "self" || newer {
 			v.members[k] = m
 		}
 		if !slices.Contains(v.groups[group], k) {
@@ -124,7 +128,9 @@ func (v *verdict) take(e cache.EndpointStatus) {
 		// A node's own row counts, not a later copy from another node: its links and siblings
 		// belong to the same status.
 		own := r.ID == e.ID
-		if old, ok := v.rows[r.ID]; own || !v.asked[r.ID] && (!ok || old.Heard.Before(r.Heard)) {
+		old, known := v.rows[r.ID]
+		newer := !known || old.Heard.Before(r.Heard)
+		if own || (newer && !v.asked[r.ID]) {
 			v.rows[r.ID] = r
 		}
 		v.asked[r.ID] = v.asked[r.ID] || own
@@ -250,7 +256,8 @@ func (v *verdict) judgePair(a, b cache.Member) {
 		v.st.Missing = append(v.st.Missing, cache.MissingLink{From: memberParty(a), To: memberParty(b), Reason: trouble})
 		return
 	}
-	if (aSays || !aKnown) && (bSays || !bKnown) && (aSays || bSays) {
+	denied := (aKnown && !aSays) || (bKnown && !bSays)
+	if !denied && (aSays || bSays) {
 		v.st.Present++
 		l, ok := v.links[pairOf(a.ID, b.ID)]
 		if !ok { // between two other hosts: known only from their rows

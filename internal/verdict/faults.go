@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package verdict
 
 import (
 	"cmp"
@@ -11,6 +11,9 @@ import (
 
 	"lateral/cache"
 )
+
+// ModeKey is the Key of a difference in the mode of a region.
+const ModeKey = "Mode"
 
 // maxPlaces bounds the nodes that are named for one value of a setting.
 const maxPlaces = 3
@@ -123,16 +126,4 @@ func unwritable(n *cache.Status, r *cache.RegionStatus) string {
 		return fmt.Sprintf("exact region %s refuses commands in %s: %s", r.Region, n.Service, why)
 	}
 	return fmt.Sprintf("region %s takes no writes in %s: %s", r.Region, n.Service, why)
-}
-
-// maxFaultText bounds the text of a fault that a peer reports.
-const maxFaultText = 4 << 10
-
-// cleanFaults bounds a peer's faults and makes them safe to display.
-func cleanFaults(list []cache.Fault) []cache.Fault {
-	list = list[:min(len(list), maxDifferences)]
-	for i, f := range list {
-		list[i] = cache.Fault{Kind: clean(f.Kind, maxName), Region: clean(f.Region, cache.MaxRegion), Key: clean(f.Key, maxName), Text: clean(f.Text, maxFaultText)}
-	}
-	return list
 }
