@@ -11,5 +11,5 @@
 // The source of phpredis, whose own tests of sessions are run, comes from Debian.
 //
 // LATERAL_EXHAUSTIVE=1 adds what takes long: clients' own test suites, more browsers and
-// flaps, the figures of benchmarks/results/clients.txt.
+// flaps, and the delays of invalidations that docs/benchmarks.md gives.
 package clients

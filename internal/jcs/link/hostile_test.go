@@ -28,7 +28,7 @@ import (
 	"lateral/javaser"
 )
 
-var costs = flag.String("costs", "", "write what each attack costs to this file (benchmarks/results/hostile.txt)")
+var costs = flag.String("costs", "", "write what each attack costs to this file")
 
 // A cost is what an attack took of this process in total.
 type cost struct {
@@ -208,7 +208,7 @@ func write(t *testing.T, all []cost) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	fmt.Fprintf(f, "go test ./jcs/link -run Hostile -costs FILE: one connection each; what sender and receiver, in one process, used\nmachine: %d cores, %s/%s, %s, %s\n\n",
+	fmt.Fprintf(f, "LATERAL_EXHAUSTIVE=1 go test ./internal/jcs/link -run Hostile -costs FILE: one connection each; what sender and receiver, in one process, used\nmachine: %d cores, %s/%s, %s, %s\n\n",
 		runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format("2006-01-02"))
 	tw := tabwriter.NewWriter(f, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(tw, "bytes in\tbytes allocated\tCPU\tend\t attack")
