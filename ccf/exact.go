@@ -10,19 +10,12 @@ const MaxExactBytes = 512 << 20
 
 // readExact reads and checks the keys of Mode=exact.
 func (r *reader) readExact(g *Region, b *block) {
-	without := []string{"Founders", "LocalReads", "Witness"}
-	if g.Mode == ModeExact {
-		without = []string{"Acks", "AckTimeout", "Strict", "Lease", "WhenLinkDown", "StaleMax"}
-	}
-	for _, name := range without {
-		if st, ok := b.set[must(scopeCache, name)]; ok && r.isHere(b, st) && g.Name != "" {
-			r.fs.add(Warning, st.pos, b.prefix+"."+name, name+" does not apply to this region's Mode", "nothing reads the line", "remove it; Founders, LocalReads and Witness are the keys of Mode=exact")
-		}
-	}
 	if g.Mode != ModeExact {
 		return
 	}
-	g.Founders, g.LocalReads, g.Acks, g.Strict = b.num(scopeCache, "Founders"), b.bool(scopeCache, "LocalReads"), 0, false
+	g.Acks, g.Strict = 0, false
+	g.Founders = b.num(scopeCache, "Founders")
+	g.LocalReads = b.bool(scopeCache, "LocalReads")
 	g.Witness = b.bool(scopeCache, "Witness")
 	line := entry{b.prefix + ".Mode", g.Mode, b.set[must(scopeCache, "Mode")].pos}
 	switch {

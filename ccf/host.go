@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+
+	"lateral/internal/coherence"
 )
 
 // A Service is one process of a host with its Config.
@@ -106,7 +108,9 @@ func checkWiring(fs *findings, x, y Service) {
 		if r.Attr.Lateral != q.Attr.Lateral {
 			differs(fmt.Sprintf("IsLateral is %t here and %t there", r.Attr.Lateral, q.Attr.Lateral), "one sends values, the other does not")
 		}
-		if here, there := a.Lateral.IssueRemoveOnPut && r.Mode != ModeReplicate, b.Lateral.IssueRemoveOnPut && q.Mode != ModeReplicate; here != there {
+		here := a.Lateral.IssueRemoveOnPut && !coherence.Mode(r.Mode).Replicated()
+		there := b.Lateral.IssueRemoveOnPut && !coherence.Mode(q.Mode).Replicated()
+		if here != there {
 			differs(fmt.Sprintf("IssueRemoveOnPut of its auxiliary is %t here and %t there", here, there),
 				"a put invalidates in one direction and replicates in the other")
 		}

@@ -3,6 +3,7 @@
 package ccf
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -110,8 +111,9 @@ func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
 	}
 	r.override(line, b, must(scopeCache, "UseLateral"), true)
 	r.override(line, el, must(scopeElement, "IsLateral"), mode != ModeInvalidate)
-	if mode == ModeReplicate && b.bool(scopeCache, "Strict") {
-		r.say(Error, line, "Mode=replicate with Strict=true", "only an invalidated region can be strict", "write Mode=invalidate, or remove Strict")
+	if coherence.Mode(mode).Replicated() && b.bool(scopeCache, "Strict") {
+		r.say(Error, line, "Mode="+mode+" with Strict=true", "only an invalidated region can be strict",
+			"write Mode=invalidate, or remove Strict")
 	}
 	if !slices.ContainsFunc(auxiliaries, r.isLateral) {
 		auxiliaries = append(auxiliaries, r.modeEndpoint(line)...)
@@ -120,6 +122,39 @@ func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
 		r.builtin = st.pos
 	}
 	return auxiliaries
+}
+
+// checkModeKeys warns of a region's own lines that its mode does not read.
+func (r *reader) checkModeKeys(g *Region, b *block) {
+	if g.Name == "" { // jcs.default may be written for regions of any mode
+		return
+	}
+	for _, k := range byScope[scopeCache] {
+		st, ok := b.set[k]
+		if !ok || !r.isHere(b, st) || k.appliesTo(coherence.Mode(g.Mode)) {
+			continue
+		}
+		r.fs.add(Warning, st.pos, b.prefix+"."+k.name(), k.name()+" does not apply to this region's Mode", "nothing reads the line",
+			"remove it; "+describeModeKeys(cmp.Or(k.onlyMode, k.exceptMode)))
+	}
+}
+
+// describeModeKeys names the keys that only one mode reads.
+func describeModeKeys(m coherence.Mode) string {
+	var names []string
+	for _, k := range byScope[scopeCache] {
+		if k.onlyMode == m {
+			names = append(names, k.name())
+		}
+	}
+	switch last := len(names) - 1; last {
+	case -1:
+		return fmt.Sprintf("Mode=%s has no such key", m)
+	case 0:
+		return fmt.Sprintf("%s is the key of Mode=%s", names[0], m)
+	default:
+		return fmt.Sprintf("%s and %s are the keys of Mode=%s", strings.Join(names[:last], ", "), names[last], m)
+	}
 }
 
 // override gives a key the value that a Mode requires.

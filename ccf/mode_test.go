@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"lateral/internal/coherence"
 )
 
 // report returns the errors and warnings of a Config.
@@ -66,5 +68,23 @@ func TestMode(t *testing.T) {
 	}
 	if l := parse(all).Auxiliaries[0].Lateral; l.TcpListenerPort != 7462 || !l.UdpDiscoveryEnabled {
 		t.Errorf("built-in endpoint: %+v", l)
+	}
+}
+
+// A key draws a warning in exactly those modes that its row excludes.
+func TestKeysOfOtherModes(t *testing.T) {
+	const prefix = "jcs.region.r.cacheattributes."
+	for _, mode := range coherence.Names() {
+		for _, k := range byScope[scopeCache] {
+			if k.spelled(g13) == nil || k.name() == "Mode" {
+				continue
+			}
+			c := parse(prefix + "Mode=" + mode + "\n" + prefix + k.name() + "=" + other(k, k.spell[0], g13))
+			text := strings.Join(said(c, prefix+k.name()), "\n")
+			warned := strings.Contains(text, "does not apply to this region's Mode")
+			if warned == k.appliesTo(coherence.Mode(mode)) {
+				t.Errorf("%s with Mode=%s: said %q", k.name(), mode, text)
+			}
+		}
 	}
 }

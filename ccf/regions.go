@@ -146,6 +146,7 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 	if st, ok := b.set[must(scopeCache, "MemoryCacheName")]; ok {
 		g.Policy = r.policy(b, st)
 	}
+	r.checkModeKeys(&g, b)
 	r.readExact(&g, b)
 	r.checkRegion(&g, b, el)
 	r.c.blocks = append(r.c.blocks, b, el)

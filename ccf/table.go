@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"lateral/internal/coherence"
 )
 
 // A gen is a set of JCS generations. A file speaks one of them, told by the
@@ -162,6 +164,10 @@ type key struct {
 	secret  bool     // never shown
 	like    string   // what the reference shows in place of an empty default
 	low     int64    // tTime (ms) and tSize (bytes): the minimum
+
+	// A region's key is read in every mode, unless one of these is set.
+	onlyMode   coherence.Mode // no other mode reads it
+	exceptMode coherence.Mode // this mode does not read it
 }
 
 func (k *key) name() string { return k.spell[0].name }
@@ -217,6 +223,17 @@ func (k *key) unneeded(reason string) *key { k.idle = reason; return k }
 func (k *key) shown(like string) *key      { k.like = like; return k }
 func (k *key) hidden() *key                { k.secret = true; return k }
 func (k *key) least(n int64) *key          { k.low = n; return k }
+
+func (k *key) onlyIn(m coherence.Mode) *key { k.onlyMode = m; return k }
+func (k *key) notIn(m coherence.Mode) *key  { k.exceptMode = m; return k }
+
+// appliesTo reports whether a region reads the key. The mode is "" where JCS's keys decide.
+func (k *key) appliesTo(m coherence.Mode) bool {
+	if k.onlyMode != "" {
+		return m == k.onlyMode
+	}
+	return k.exceptMode == "" || m != k.exceptMode
+}
 
 // keys is the table: every key of every scope, declared once. The parser, its
 // checks, the reference and Config.Effective all come from it.

@@ -43,17 +43,26 @@ var cacheKeys = []*key{
 	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(coherence.Names()...).shown(ModeReplicate),
 	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. With a Mode the default is 100000."),
 	mine(scopeCache, "MaxBytes", tSize, "0", "Bytes of keys and values in memory; 0 is no limit. Tags (at most 16 of 255 bytes) are not counted."),
-	mine(scopeCache, "Acks", tAcks, "0", "Peers that must hold a replicated value before a put succeeds: a number, all (every linked peer, at least one) or linked (those that keep up, possibly none)."),
-	mine(scopeCache, "AckTimeout", tTime, "250ms", "How long a put waits for them; with linked it then leaves the late ones out.").least(1),
+	mine(scopeCache, "Acks", tAcks, "0", "Peers that must hold a replicated value before a put succeeds: a number, all (every linked peer, at least one) or linked (those that keep up, possibly none).").
+		notIn(coherence.Exact),
+	mine(scopeCache, "AckTimeout", tTime, "250ms", "How long a put waits for them; with linked it then leaves the late ones out.").least(1).
+		notIn(coherence.Exact),
 	mine(scopeCache, "WhenLinkDown", tWord, "serve",
-		"Invalidated region with a link down: keep serving, miss on every get, or empty it once. After StaleMax every get misses.").of("serve", "bypass", "drop"),
-	mine(scopeCache, "StaleMax", tTime, "10s", "How long it may serve stale values, in addition to LinkTimeout.").least(0),
-	mine(scopeCache, "Founders", tInt, "0", "Mode=exact: how many processes must meet to found the group; 0 is all that are found, listed or remembered, on two hosts or at least three."),
-	mine(scopeCache, "LocalReads", tBool, "false", "Mode=exact: reads use this process's copy, which may be stale, and need no majority."),
-	mine(scopeCache, "Witness", tBool, "false", "Mode=exact: this process only votes, and holds no copy. For a third process beside two hosts."),
+		"Invalidated region with a link down: keep serving, miss on every get, or empty it once. After StaleMax every get misses.").of("serve", "bypass", "drop").
+		notIn(coherence.Exact),
+	mine(scopeCache, "StaleMax", tTime, "10s", "How long it may serve stale values, in addition to LinkTimeout.").least(0).
+		notIn(coherence.Exact),
+	mine(scopeCache, "Founders", tInt, "0", "Mode=exact: how many processes must meet to found the group; 0 is all that are found, listed or remembered, on two hosts or at least three.").
+		onlyIn(coherence.Exact),
+	mine(scopeCache, "LocalReads", tBool, "false", "Mode=exact: reads use this process's copy, which may be stale, and need no majority.").
+		onlyIn(coherence.Exact),
+	mine(scopeCache, "Witness", tBool, "false", "Mode=exact: this process only votes, and holds no copy. For a third process beside two hosts.").
+		onlyIn(coherence.Exact),
 	mine(scopeCache, "Strict", tBool, "false",
-		"A removal returns only when no node serves the old value. Invalidated regions only; the same on all nodes."),
-	mine(scopeCache, "Lease", tTime, "2s", "How long a strict region is served without contact, and a removal may wait: 100ms to 1m. The shortest of an endpoint applies.").least(100),
+		"A removal returns only when no node serves the old value. Invalidated regions only; the same on all nodes.").
+		notIn(coherence.Exact),
+	mine(scopeCache, "Lease", tTime, "2s", "How long a strict region is served without contact, and a removal may wait: 100ms to 1m. The shortest of an endpoint applies.").least(100).
+		notIn(coherence.Exact),
 	mine(scopeCache, "RespMap", tRespMap, "", "Redis databases and key prefixes of this region, such as 0,session:*."),
 	mine(scopeCache, "RespNotify", tString, "", "Redis keyspace notifications, such as Egx; merged over all regions."),
 	row(scopeCache, gAll, "MemoryCacheName", tClass, "",

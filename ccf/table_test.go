@@ -94,9 +94,9 @@ func TestEveryAttribute(t *testing.T) {
 					continue // TestRealFiles
 				}
 				text := prefix + sp.name + "=" + other(k, sp, v.gen) + "\n"
-				if k.name() == "Founders" || k.name() == "LocalReads" || k.name() == "Witness" {
-					exact := base(v.gen) + prefix + "Mode=exact\n"
-					checkAttribute(t, v.gen, k, sp, parse(exact), parse(exact+text), text)
+				if k.onlyMode != "" {
+					inMode := base(v.gen) + prefix + "Mode=" + k.onlyMode.String() + "\n"
+					checkAttribute(t, v.gen, k, sp, parse(inMode), parse(inMode+text), text)
 					continue
 				}
 				c := parse(base(v.gen) + text)
@@ -189,23 +189,73 @@ func written(c *Config, key string) bool {
 	return slices.ContainsFunc(c.Effective(), func(s Setting) bool { return s.Key == key && s.Source != "default" })
 }
 
-// TestDefaults compares every default with the reference's.
+// wantFields compares the fields of a struct that are not zero with a list of Name:value. A new
+// field whose default is zero needs no entry.
+func wantFields(t *testing.T, of any, list string) {
+	t.Helper()
+	want := map[string]string{}
+	for line := range strings.Lines(strings.TrimSpace(list)) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
+		want[name] = value
+	}
+	for field, value := range reflect.ValueOf(of).Fields() {
+		got := ""
+		if !value.IsZero() {
+			got = fmt.Sprintf("%+v", value.Interface())
+		}
+		if got != want[field.Name] {
+			t.Errorf("%T.%s has the default %q, want %q", of, field.Name, got, want[field.Name])
+		}
+		delete(want, field.Name)
+	}
+	for name := range want {
+		t.Errorf("%T has no field %s", of, name)
+	}
+}
+
+// TestDefaults spells the defaults out, because existing files rely on them.
 func TestDefaults(t *testing.T) {
 	c := parse(base(g13))
 	l := c.Auxiliaries[0].Lateral
 	l.Where = nil
-	if got, want := fmt.Sprintf("%+v", *l), "{TcpServers:[] TcpListenerPort:57462 TcpListenerHost: Receive:true AllowGet:true PutOnlyMode:true AllowPut:true "+
-		"IssueRemoveOnPut:false FilterRemoveByHashCode:true SocketTimeOut:1s OpenTimeOut:2s ZombieQueueMaxSize:1000 UdpDiscoveryEnabled:true "+
-		"UdpDiscoveryAddr:228.5.6.7 UdpDiscoveryPort:6789 UdpTTL:0 ClusterName: Interface:[] AdvertiseHost: DnsPeers:[] LogBytes:67108864 Bridge:false ListenOnly:false "+
-		"HeartbeatInterval:1s LinkTimeout:5s MaxClockSkew:500ms AnnounceInterval:10s MemberTimeout:3m0s DrainTimeout:5s "+
-		"ClusterSecretFile: CertFile: KeyFile: CAFile: AllowUnauthenticatedPeers:false AllowUnauthenticatedJCS:false AllowJCSFrom:[] Where:map[]}"; got != want {
-		t.Errorf("\n got %s\nwant %s", got, want)
-	}
-	if got, want := fmt.Sprintf("%+v", c.Default), "{Name: Auxiliaries:[LTCP] Mode: MaxObjects:100 MaxBytes:0 Acks:0 AckTimeout:250ms WhenLinkDown:serve StaleMax:10s RespMap: RespNotify: Founders:0 LocalReads:false Witness:false Strict:false Lease:2s Policy: UseShrinker:false ShrinkerInterval:30s MaxMemoryIdle:2h0m0s "+
-		"MaxSpoolPerRun:-1 SpoolChunk:2 DiskUpdate:false UseLateral:true UseRemote:true UseDisk:true Attr:{Eternal:true Spool:true Lateral:true Remote:true "+
-		"MaxLife:-1ns MaxIdle:-1ns Size:0 Tags: LifeFrom:0 Written:-} Where:f:1}"; got != want {
-		t.Errorf("\n got %s\nwant %s", got, want)
-	}
+	wantFields(t, *l, `
+		TcpListenerPort:57462
+		Receive:true
+		AllowGet:true
+		PutOnlyMode:true
+		AllowPut:true
+		FilterRemoveByHashCode:true
+		SocketTimeOut:1s
+		OpenTimeOut:2s
+		ZombieQueueMaxSize:1000
+		UdpDiscoveryEnabled:true
+		UdpDiscoveryAddr:228.5.6.7
+		UdpDiscoveryPort:6789
+		LogBytes:67108864
+		HeartbeatInterval:1s
+		LinkTimeout:5s
+		MaxClockSkew:500ms
+		AnnounceInterval:10s
+		MemberTimeout:3m0s
+		DrainTimeout:5s
+	`)
+	wantFields(t, c.Default, `
+		Auxiliaries:[LTCP]
+		MaxObjects:100
+		AckTimeout:250ms
+		WhenLinkDown:serve
+		StaleMax:10s
+		Lease:2s
+		ShrinkerInterval:30s
+		MaxMemoryIdle:2h0m0s
+		MaxSpoolPerRun:-1
+		SpoolChunk:2
+		UseLateral:true
+		UseRemote:true
+		UseDisk:true
+		Attr:{Eternal:true Spool:true Lateral:true Remote:true MaxLife:-1ns MaxIdle:-1ns Size:0 Tags: LifeFrom:0 Written:-}
+		Where:f:1
+	`)
 	for _, v := range generations {
 		c := parse(base(v.gen))
 		d, e := c.Default, parse(base(g13)).Default
