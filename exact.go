@@ -25,18 +25,11 @@ type Lock struct {
 	stamp cache.Stamp
 }
 
-func needExact(b *node.Region) error {
-	if b.Exact() == nil {
-		return fmt.Errorf("%w: region %s needs Mode=exact", errors.ErrUnsupported, b.Name())
-	}
-	return nil
-}
-
 func lockLife(b *node.Region, ttl time.Duration) (*cache.Attributes, error) {
 	if ttl < time.Millisecond {
 		return nil, fmt.Errorf("region %s: a lock lasts at least 1ms, not %v", b.Name(), ttl)
 	}
-	return &cache.Attributes{MaxLife: ttl, MaxIdle: -1}, needExact(b)
+	return &cache.Attributes{MaxLife: ttl, MaxIdle: -1}, b.CheckAtomic()
 }
 
 // TryLock takes a lock unless the key exists. The lock lasts for at least ttl from the start of
@@ -55,10 +48,10 @@ func (r *Region[V]) TryLock(ctx context.Context, key string, ttl time.Duration) 
 
 // Lock is TryLock that waits until the key is free or ctx ends. Waiters are served in no order.
 func (r *Region[V]) Lock(ctx context.Context, key string, ttl time.Duration) (*Lock, error) {
-	if err := needExact(r.b); err != nil {
+	changed, stop, err := r.b.Changes(key)
+	if err != nil {
 		return nil, err
 	}
-	changed, stop := r.b.Exact().Changes(key)
 	defer stop()
 	for {
 		if l, ok, err := r.TryLock(ctx, key, ttl); ok || err != nil {
@@ -101,7 +94,7 @@ func (l *Lock) do(ctx context.Context, op cache.Op, attr *cache.Attributes) erro
 // between. The value gets the region's lifetime, as by Put.
 func (r *Region[V]) Modify(ctx context.Context, key string, fn func(old V, found bool) (V, error)) (V, error) {
 	var zero V
-	if err := needExact(r.b); err != nil {
+	if err := r.b.CheckAtomic(); err != nil {
 		return zero, err
 	}
 	rep, err := r.do(ctx, cache.Command{Op: cache.Get, Key: key})

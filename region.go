@@ -54,7 +54,7 @@ func In[V any](n *Node, name string, codec Codec[V]) (*Region[V], error) {
 	}
 	_, isText := any(codec).(text)
 	java, _ := any(codec).(*javaTypes)
-	return &Region[V]{n: n.n, b: b, codec: codec, text: isText, java: java, base: time.Now(), ms: n.n.Now(), timeless: b.Timeless() && b.Direct()}, nil
+	return &Region[V]{n: n.n, b: b, codec: codec, text: isText, java: java, base: time.Now(), ms: n.n.Now(), timeless: b.Timeless()}, nil
 }
 
 // SetMerge has concurrent writes to a key of a replicated region merged instead
@@ -78,12 +78,25 @@ func (r *Region[V]) SetMerge(merge func(key string, ours, theirs V) V) {
 // comment), as long as ctx lets it. An error says that they could not be
 // asked, or that what is held does not decode.
 func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err error) {
-	if !r.b.LoadedNow() {
+	var now int64
+	if !r.timeless {
+		now = r.now()
+	}
+	bytes, held, result, direct := r.b.Read(ctx, now, key)
+	if result == region.Hit && r.text {
+		*any(&v).(*string) = bytes
+		return v, true, nil
+	}
+	if v, ok := held.(V); ok {
+		return v, true, nil
+	}
+	if result == region.Hit {
+		return r.value(cache.Element{Key: key, Value: cache.Value{Bytes: bytes}})
+	}
+	if !direct {
 		if err := r.b.AwaitLoaded(ctx); err != nil {
 			return v, false, err
 		}
-	}
-	if r.b.Digest() != nil && node.HasToken(ctx) {
 		if e, asked, ok, err := r.b.Current(ctx, key); asked {
 			if !ok || err != nil {
 				return v, false, err
@@ -91,26 +104,15 @@ func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err erro
 			return r.value(e)
 		}
 	}
-	var now int64
-	if !r.timeless {
-		now = r.now()
-	}
-	bytes, held, result := r.b.Read(now, key)
-	if result == region.Hit && r.text {
-		*any(&v).(*string) = bytes
-		return v, true, nil
-	}
-	if v, ok = held.(V); ok {
-		return v, true, nil
-	}
-	e := cache.Element{Key: key, Value: cache.Value{Bytes: bytes}}
-	if ok = result == region.Hit; result == region.UseGet {
+	var e cache.Element
+	if result == region.UseGet {
 		e, ok = r.b.Get(r.now(), key)
 	}
 	if !ok {
-		if e, ok, err = r.b.Find(ctx, key); !ok || err != nil {
-			return v, false, err
-		}
+		e, ok, err = r.b.Find(ctx, key)
+	}
+	if !ok || err != nil {
+		return v, false, err
 	}
 	return r.value(e)
 }

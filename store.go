@@ -42,7 +42,7 @@ func (s *Store) Unencoded() *Store { return &Store{handle: s.handle, n: s.n, b: 
 // Name returns the region's name.
 func (s *Store) Name() string { return s.b.Name() }
 
-// Mode returns how the region is kept coherent: local, invalidate, replicate.
+// Mode returns how the region is kept coherent: local, invalidate, replicate or exact.
 func (s *Store) Mode() string { return s.b.Mode().String() }
 
 // Attributes returns those of elements put without their own.
@@ -148,7 +148,7 @@ func (s *Store) Watch(room int) (cache.Watcher, error) {
 
 // Await waits until what was written on this node before is acknowledged as
 // the region's settings say.
-func (s *Store) Await(ctx context.Context) error { return s.b.Await(ctx) }
+func (s *Store) Await(ctx context.Context) error { return s.b.AwaitSince(ctx, 0) }
 
 // AwaitSince is Await for a caller that wrote at or after a time told by Now. It does not wait
 // for large values that others wrote before.

@@ -5,59 +5,81 @@ package node
 import (
 	"net/netip"
 	"slices"
+	"strings"
 
 	"lateral/cache"
-	"lateral/internal/coherence"
+	"lateral/ccf"
 	"lateral/internal/discovery"
 	"lateral/internal/mesh"
 )
 
-// bound returns the regions that are bound to this endpoint, with the carriers of its exact ones.
-func (e *endpoint) bound() []*Region {
-	all := e.n.regions.all()
-	carriers := e.carriers(all)
-	return append(slices.DeleteFunc(all, func(b *Region) bool { return !slices.Contains(b.endpoints, e) }), carriers...)
+// bound returns the replicas of this endpoint: its regions, and the carriers of its exact ones.
+func (e *endpoint) bound() (list []*memoryEngine) {
+	for _, m := range e.n.regions.memories() {
+		if slices.Contains(m.endpoints, e) {
+			list = append(list, m)
+		}
+	}
+	return append(list, e.carriers()...)
 }
 
 // regions is bound, for the mesh.
 func (e *endpoint) regions() (out []mesh.Region) {
-	for _, b := range e.bound() {
-		out = append(out, b)
+	for _, m := range e.bound() {
+		out = append(out, m)
 	}
 	return out
 }
 
-// region returns a region if it is bound to this endpoint, making it if
-// jcs.default binds new ones here.
+// region is replica, for the mesh.
 func (e *endpoint) region(name string) (mesh.Region, bool) {
-	settings, declared := e.n.ccf.Region(name)
-	if coherence.Mode(settings.Mode).Consensus() {
-		carrier := e.carrierOf(name)
-		if carrier == nil {
-			return nil, false
-		}
-		return carrier, true
-	}
-	if !declared && !e.n.HasRegion(name) && e.mesh.Holders(name).Exact {
-		return nil, false // one more replica would keep the change to Mode=exact from ending
-	}
-	if !slices.Contains(settings.Auxiliaries, e.name) || !declared && (name == "" || len(name) > cache.MaxRegion || e.n.foreignDatabase(name)) {
+	m := e.replica(name)
+	if m == nil {
 		return nil, false
 	}
-	b, err := e.n.regions.get(name)
+	return m, true
+}
+
+// replica returns what a peer's changes to a region are applied to, or nil if they are ignored.
+// It creates the region if necessary.
+func (e *endpoint) replica(name string) *memoryEngine {
+	if !e.n.HasRegion(name) && !e.mayCreate(name) {
+		return nil
+	}
+	r, err := e.n.regions.get(name)
 	if err != nil {
-		return nil, false
+		return nil
 	}
-	return b, true
+	return r.replica(e)
+}
+
+// mayCreate reports whether a region is created because a peer of this endpoint names it.
+func (e *endpoint) mayCreate(name string) bool {
+	settings, declared := e.n.ccf.Region(name)
+	switch {
+	case !slices.Contains(settings.Auxiliaries, e.name):
+		return false
+	case declared:
+		return true
+	case name == "" || len(name) > cache.MaxRegion:
+		return false
+	case strings.HasPrefix(name, ccf.DatabasePrefix):
+		// This node does not use that Redis database. With the size and lifetime of jcs.default
+		// it would be a poor replica.
+		return false
+	}
+	// One more replica would keep a change to Mode=exact from ending.
+	return !e.mesh.Holders(name).Exact
 }
 
 // offered creates an on-demand region or a carrier that a peer has, so that a starting node is not ready
 // before it holds the region's elements.
 func (e *endpoint) offered(name string) (created bool) {
 	if e.n.onDemand(name) {
-		_, created = e.region(name)
+		return e.replica(name) != nil
 	}
-	return created || e.carrierOf(name) != nil
+	r := e.n.regions.lookup(name)
+	return r != nil && r.offeredBy(e)
 }
 
 // advertise is the host that peers are told to dial: without it they take the

@@ -101,51 +101,51 @@ func fileName(name string) string {
 
 // restore loads the newest of what an earlier life left on disk into memory, by the merge that
 // every element goes through, and starts the disks. The region is not in the table yet.
-func (b *Region) restore() error {
-	links := b.n.linkings()
-	for _, d := range b.disks {
-		life := d.Restore(b.Settings().MaxObjects, func(e cache.Element) {
-			_, err := b.Apply(b.n.now(), cache.Command{Op: cache.Merge, Origin: cache.FromDisk, Key: e.Key, Value: e.Value, Attr: e.Attr,
+func (m *memoryEngine) restore() error {
+	links := m.n.linkings()
+	for _, d := range m.disks {
+		life := d.Restore(m.Settings().MaxObjects, func(e cache.Element) {
+			_, err := m.Apply(m.n.now(), cache.Command{Op: cache.Merge, Origin: cache.FromDisk, Key: e.Key, Value: e.Value, Attr: e.Attr,
 				Stamp: e.Stamp, Accessed: e.Accessed, State: e.State})
 			if err == nil {
 				d.restored.Add(1)
 			}
 		})
-		b.n.clock.Observe(b.n.now(), cache.Stamp{Time: life.Latest}) // not all of it may be in memory
-		b.Forget(life.Forgot)
+		m.n.clock.Observe(m.n.now(), cache.Stamp{Time: life.Latest}) // not all of it may be in memory
+		m.Forget(life.Forgot)
 		if life.Latest != 0 {
 			d.life.Store(&life)
 		}
-		if b.digest != nil && d.c.Restore != "ALWAYS" && (b.accompanied() || b.n.linkings() != links) {
-			b.doubt(d, math.MaxUint64>>1) // no peer has told what it has forgotten of this region
+		if m.digest != nil && d.c.Restore != "ALWAYS" && (m.accompanied() || m.n.linkings() != links) {
+			m.doubt(d, math.MaxUint64>>1) // no peer has told what it has forgotten of this region
 		}
-		if !b.n.disks.run(func() { d.Run(b.n.disks.life) }) {
+		if !m.n.disks.run(func() { d.Run(m.n.disks.life) }) {
 			d.Close()
 			return cache.ErrClosed
 		}
 	}
-	b.tellAlone()
+	m.tellAlone()
 	return nil
 }
 
 // tellAlone has the disks know whether any peer is linked.
-func (b *Region) tellAlone() {
-	if len(b.disks) == 0 {
+func (m *memoryEngine) tellAlone() {
+	if len(m.disks) == 0 {
 		return
 	}
-	before := b.n.linkings()
-	alone := !b.accompanied()
-	for _, d := range b.disks {
+	before := m.n.linkings()
+	alone := !m.accompanied()
+	for _, d := range m.disks {
 		d.Alone(alone)
-		if alone && b.n.linkings() != before { // a link is coming up: linking may have said so before
+		if alone && m.n.linkings() != before { // a link is coming up: linking may have said so before
 			d.Alone(false)
 		}
 	}
 }
 
 // accompanied reports whether another node may hold the region.
-func (b *Region) accompanied() bool {
-	return slices.ContainsFunc(b.endpoints, (*endpoint).accompanied)
+func (m *memoryEngine) accompanied() bool {
+	return slices.ContainsFunc(m.endpoints, (*endpoint).accompanied)
 }
 
 func (n *Node) linkings() (sum uint64) {
@@ -170,7 +170,7 @@ func (e *endpoint) accompanied() bool {
 
 // doubt drops what was restored from a disk if a peer has forgotten removals
 // that are newer.
-func (b *Region) doubt(d *regionDisk, forgot uint64) {
+func (m *memoryEngine) doubt(d *regionDisk, forgot uint64) {
 	if mutant.Off(mutant.ForgottenRemovalsDropRestored) {
 		return
 	}
@@ -181,20 +181,20 @@ func (b *Region) doubt(d *regionDisk, forgot uint64) {
 	d.life.Store(nil)
 	d.unproven.Add(1)
 	d.Wipe()
-	b.n.log.Warn("elements restored from disk dropped: they may have been removed while this node was down",
-		"region", b.Name(), "auxiliary", d.name, "dropped", b.DropOlder(max(life.Until, life.Latest)))
+	m.n.log.Warn("elements restored from disk dropped: they may have been removed while this node was down",
+		"region", m.Name(), "auxiliary", d.name, "dropped", m.DropOlder(max(life.Until, life.Latest)))
 }
 
 // doubtMore drops what disks have beyond memory if a peer had versions, which are not in its
 // memory any more, that this node has not had. What is in memory a sync compares.
-func (b *Region) doubtMore(unseen uint64) {
-	if len(b.disks) == 0 || !b.Doubts(b.n.now(), unseen) {
+func (m *memoryEngine) doubtMore(unseen uint64) {
+	if len(m.disks) == 0 || !m.Doubts(m.n.now(), unseen) {
 		return
 	}
-	for _, d := range b.disks {
+	for _, d := range m.disks {
 		d.Wipe()
-		b.n.log.Warn("disk cache cleared: it may be older than changes missed while offline",
-			"region", b.Name(), "auxiliary", d.name)
+		m.n.log.Warn("disk cache cleared: it may be older than changes missed while offline",
+			"region", m.Name(), "auxiliary", d.name)
 	}
 }
 
@@ -202,10 +202,10 @@ func (b *Region) doubtMore(unseen uint64) {
 // that is to be found there again, and written.
 func (n *Node) keepOnDisk() {
 	var all sync.WaitGroup
-	for _, b := range n.regions.all() {
-		for _, d := range b.disks {
-			if trust(d.c, b.Region.Mode()) != disk.TrustNone {
-				all.Go(func() { b.spool(d) })
+	for _, m := range n.regions.memories() {
+		for _, d := range m.disks {
+			if trust(d.c, m.Mode()) != disk.TrustNone {
+				all.Go(func() { m.spool(d) })
 			}
 		}
 	}
@@ -215,34 +215,34 @@ func (n *Node) keepOnDisk() {
 
 // spool writes one disk for the last time, for as long as ShutdownSpoolTimeLimit
 // says, and notes whether the next start finds all of memory there.
-func (b *Region) spool(d *regionDisk) {
-	ctx, cancel := context.WithTimeout(b.n.disks.life, max(d.c.ShutdownSpoolTimeLimit, time.Millisecond))
+func (m *memoryEngine) spool(d *regionDisk) {
+	ctx, cancel := context.WithTimeout(m.n.disks.life, max(d.c.ShutdownSpoolTimeLimit, time.Millisecond))
 	defer cancel()
 	d.Mend(ctx)
 	before, all := d.Status(), false
-	if d.swap || b.Doubted() || b.leftover.Load() || d.lacks() {
+	if d.swap || m.Doubted() || m.leftover.Load() || d.lacks() {
 		if d.Flush(ctx) == nil {
-			handed, ok := b.handOn(ctx, d, d.Last(), disk.LastBytes)
-			all = ok && handed == b.Region.Status().Elements
+			handed, ok := m.handOn(ctx, d, d.Last(), disk.LastBytes)
+			all = ok && handed == m.Region.Status().Elements
 		}
 	}
 	err := d.Flush(ctx)
 	if err != nil {
-		b.n.log.Warn("not everything that was in memory is on disk", "region", b.Name(), "auxiliary", d.name, "error", err)
+		m.n.log.Warn("not everything that was in memory is on disk", "region", m.Name(), "auxiliary", d.name, "error", err)
 	}
-	alone := !b.accompanied()
+	alone := !m.accompanied()
 	d.Alone(alone)
 	if st := d.Status(); all && err == nil && st.Lost == before.Lost && st.Evicted == before.Evicted && (alone || d.c.Restore == "ALWAYS") {
-		b.kept.Store(true)
+		m.kept.Store(true)
 	}
 }
 
 // handOn notes all that memory holds on the region's disks, and waits for one of them after
 // so many elements or bytes. It returns how many elements it noted, and whether it came to the end.
-func (b *Region) handOn(ctx context.Context, d *regionDisk, room int, bytes int64) (handed int, ok bool) {
+func (m *memoryEngine) handOn(ctx context.Context, d *regionDisk, room int, bytes int64) (handed int, ok bool) {
 	n, size := 0, int64(0)
 	ok = true
-	handed = b.Keep(func(weight int) bool {
+	handed = m.Keep(func(weight int) bool {
 		if n++; n > room || size+int64(weight) > bytes {
 			n, size = 1, 0
 			ok = d.Flush(ctx) == nil
@@ -262,15 +262,15 @@ func (d *regionDisk) lacks() bool {
 
 // refill gives disks that began anew while the node runs what memory holds, if they are to have
 // it at any time. Where peers may know better it is compared first, until the node ends.
-func (b *Region) refill() {
-	for _, d := range b.disks {
+func (m *memoryEngine) refill() {
+	for _, d := range m.disks {
 		times, lost := d.Anew()
-		if d.swap || times == d.refilled.Load() || b.Doubted() || !d.refilling.CompareAndSwap(false, true) {
+		if d.swap || times == d.refilled.Load() || m.Doubted() || !d.refilling.CompareAndSwap(false, true) {
 			continue
 		}
-		if !b.n.disks.run(func() {
+		if !m.n.disks.run(func() {
 			defer d.refilling.Store(false)
-			if _, ok := b.handOn(b.n.life, d, max(d.c.MaxPurgatorySize/4, 1), disk.LastBytes/4); ok && d.Flush(b.n.life) == nil {
+			if _, ok := m.handOn(m.n.life, d, max(d.c.MaxPurgatorySize/4, 1), disk.LastBytes/4); ok && d.Flush(m.n.life) == nil {
 				d.refilled.Store(times)
 				d.missed.Store(lost)
 			}
@@ -280,8 +280,8 @@ func (b *Region) refill() {
 	}
 }
 
-func (b *Region) diskStatus() (out []cache.DiskStatus) {
-	for _, d := range b.disks {
+func (m *memoryEngine) diskStatus() (out []cache.DiskStatus) {
+	for _, d := range m.disks {
 		st := d.Status()
 		st.Name, st.Restored = d.name, d.restored.Load()
 		st.Unproven += d.unproven.Load()

@@ -4,20 +4,24 @@
 // tiers, and every goroutine that lives as long as the node. Package lateral is what
 // programs see of it.
 //
-// To read it, follow a command:
+// A Region (region.go) holds one engine (engine.go), which regions.go chooses by the region's mode.
 //
-//	commands.go     Region.Do: what is refused, what memory answers, what waits
+// The memory engine serves local, invalidated and replicated regions. memory_open.go makes it from
+// its settings, and auxiliaries.go decides what it writes to and asks. A command takes this path:
+//
+//	region.go       Region.Do waits until the region is loaded (loading.go)
+//	memory.go       do: what is refused, what memory answers, what waits
 //	internal/region what the command does to memory, and where it is sent
 //	acks.go         how long a write waits
-//	reads.go        what a miss asks, and when memory may not be looked at (outage.go, strict.go)
+//	reads.go        what a miss asks, and when memory may not be read (outage.go, strict.go)
 //
-// and a member that becomes known:
+// The exact engine (exact.go) passes each command to package exact. exact_group.go runs its Raft
+// group, and exact_change.go and exact_move.go change a region to or from that mode.
+//
+// A member becomes known in:
 //
 //	endpoint.go     the sockets, discovery and mesh of one auxiliary of the ccf
 //	directory.go    members, from discovery to the mesh
 //	auth.go         which nodes may join
 //	java.go         nodes of Apache JCS
-//
-// region.go makes a region of its settings; auxiliaries.go decides what it writes to and
-// asks.
 package node

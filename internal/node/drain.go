@@ -15,7 +15,7 @@ import (
 
 // A leftover is a replicated region that no peer has taken over.
 type leftover struct {
-	b        *Region
+	replica  *memoryEngine
 	endpoint string
 	elements int
 	mesh.Share
@@ -46,7 +46,7 @@ func (n *Node) drain() []leftover {
 	all.Wait()
 	left := slices.Concat(out...)
 	for _, l := range left {
-		l.b.leftover.Store(l.b.session)
+		l.replica.leftover.Store(l.replica.session)
 	}
 	return left
 }
@@ -58,7 +58,7 @@ func (n *Node) lost(left []leftover) error {
 	for _, l := range left {
 		log := n.log.With("endpoint", l.endpoint, "region", l.Region, "elements", l.elements)
 		switch {
-		case l.b.kept.Load():
+		case l.replica.kept.Load():
 			log.Info("no peer took over the region: it is on disk for the next start")
 		case l.Last && l.elements == 0:
 		case l.Last:
@@ -77,18 +77,21 @@ func (e *endpoint) shares() (out []mesh.Share) {
 	if e.c.ListenOnly {
 		return nil
 	}
-	for _, b := range e.bound() {
-		if b.digest != nil && !b.digest.Root().IsZero() {
-			out = append(out, mesh.Share{Region: b.Name(), Want: b.acks})
+	for _, m := range e.bound() {
+		if m.digest != nil && !m.digest.Root().IsZero() {
+			out = append(out, mesh.Share{Region: m.Name(), Want: m.acks})
 		}
 	}
 	return out
 }
 
 func (e *endpoint) handOver() (left []leftover) {
-	for _, s := range e.mesh.Handover(e.n.life, e.shares(), e.c.DrainTimeout) {
-		if b, err := e.n.regions.get(s.Region); err == nil {
-			left = append(left, leftover{b, e.name, b.Len(), s})
+	shares := e.shares()
+	replicas := e.bound() // after shares, so that it has a region that was created meanwhile
+	for _, s := range e.mesh.Handover(e.n.life, shares, e.c.DrainTimeout) {
+		i := slices.IndexFunc(replicas, func(m *memoryEngine) bool { return m.Name() == s.Region })
+		if i >= 0 {
+			left = append(left, leftover{replicas[i], e.name, replicas[i].Len(), s})
 		}
 	}
 	return left

@@ -7,11 +7,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
+	"time"
 
 	"lateral/cache"
 	"lateral/ccf"
@@ -23,261 +21,297 @@ import (
 	"lateral/internal/region"
 )
 
-// The elements of an exact region are in package exact. Its region.Region stays empty and has no
-// endpoints: it checks commands and serves watchers, and every read of it is a miss that Find
-// answers. So hits in other regions pay nothing, and the mesh's log and syncs never see it.
-type exactRegion struct {
-	*exact.Region
+// An exactEngine is the engine of a region with Mode=exact. Its elements are in package exact, and
+// the mesh only carries the messages of its Raft group (exact_group.go). The change log and syncs
+// see the region only while its mode is changed (exact_change.go).
+type exactEngine struct {
+	// These fields do not change after openExact.
+	n         *Node
+	e         *endpoint // carries the group's messages
 	name      string
+	attr      *cache.Attributes
 	automatic bool // Founders is not set
-	e         *endpoint
-	leaving   atomic.Bool
-	change    modeChange
-	links     atomic.Pointer[[]mesh.ExactLink]
+	witness   bool // this member votes, and holds no elements
+	state     *exact.Region
+	group     *consensus.Group // that of state
+
+	watchers region.Watchers
+	sampler  region.Sampler
+	change   modeChange
+
+	links    atomic.Pointer[[]mesh.ExactLink] // as of the last call of peers; never nil
+	leaving  atomic.Bool                      // the node is stopping, and leaves the group
+	refusing atomic.Bool                      // clients are refused until whyRefusing returns ""
 }
 
-func (n *Node) makeExact(c *ccf.Region) (b *Region, err error) {
-	x := &exactRegion{name: c.Name, automatic: c.Founders == 0}
-	for _, e := range n.endpoints {
-		if slices.Contains(e.exactNames(), c.Name) {
-			x.e = e
-		}
-	}
-	if x.e == nil {
+func (n *Node) openExact(c *ccf.Region) (*exactEngine, error) {
+	i := slices.IndexFunc(n.endpoints, func(e *endpoint) bool { return slices.Contains(e.exactNames(), c.Name) })
+	if i < 0 {
 		return nil, fmt.Errorf("%w: an exact region must be declared by name and have an endpoint, and %s is not", cache.ErrNoRegion, c.Name)
 	}
-	x.links.Store(new([]mesh.ExactLink))
-	b = &Region{n: n, attr: &c.Attr, acks: cache.NoAcks, shrink: defaultShrink, flights: flights{failed: n.loaderFailed}, exact: x}
-	if b.Region, err = region.New(region.Settings{Name: c.Name, Attr: c.Attr}, &n.clock, nil); err != nil {
+	if err := region.CheckName(c.Name); err != nil {
 		return nil, err
 	}
-	group := consensus.Config{Addr: consensus.AddrOf(n.clock.Node), Host: n.host, Service: n.service, Founders: c.Founders, Witness: c.Witness,
-		Wall: func() int64 { return n.now() - n.Ahead() }, Peers: x.peers, Expect: busypoll.Expect}
+	x := &exactEngine{n: n, e: n.endpoints[i], name: c.Name, attr: &c.Attr, automatic: c.Founders == 0, witness: c.Witness}
+	x.links.Store(new([]mesh.ExactLink))
+	group, err := x.groupConfig(c.Founders)
+	if err != nil {
+		return nil, err
+	}
+	x.state = exact.New(exact.Config{
+		Name:       c.Name,
+		MaxObjects: c.MaxObjects,
+		MaxBytes:   cmp.Or(c.MaxBytes, ccf.MaxExactBytes),
+		Attr:       x.attr,
+		LocalReads: c.LocalReads,
+		Check:      func(c cache.Command) error { return region.Check(x.name, c) },
+		Notify:     x.watchers.Notify,
+		Group:      group,
+		Transport:  x,
+		Log:        n.log.With("region", c.Name),
+	})
+	x.group = x.state.Group
+	return x, nil
+}
+
+// groupConfig also opens the node's roster, if this is its first exact region.
+func (x *exactEngine) groupConfig(founders int) (consensus.Config, error) {
+	n := x.n
+	c := consensus.Config{
+		Addr:     consensus.AddrOf(n.clock.Node),
+		Host:     n.host,
+		Service:  n.service,
+		Founders: founders,
+		Witness:  x.witness,
+		Wall:     func() int64 { return n.now() - n.Ahead() },
+		Peers:    x.peers,
+		Expect:   busypoll.Expect,
+	}
 	if n.stateDir != "" && n.roster == nil {
+		var err error
 		n.roster, err = openRoster(n.stateDir, n.service, n.log)
 		if err != nil && x.automatic { // with Founders the record only serves to warn of a loss
-			return nil, err
+			return c, err
 		}
 	}
 	if n.roster != nil {
-		group.Former, group.Existed = n.roster.members[c.Name]
-		group.Remember = func(names []string) { n.roster.set(c.Name, names) }
+		c.Former, c.Existed = n.roster.members[x.name]
+		c.Remember = func(names []string) { n.roster.set(x.name, names) }
 	}
-	x.Region = exact.New(exact.Config{Name: c.Name, MaxObjects: c.MaxObjects, MaxBytes: cmp.Or(c.MaxBytes, ccf.MaxExactBytes), Attr: b.attr, LocalReads: c.LocalReads,
-		Check: b.Check, Notify: b.Notify, Transport: x, Log: n.log.With("region", c.Name), Group: group})
-	return b, nil
+	return c, nil
 }
 
-func (e *endpoint) exactNames() (names []string) {
-	for _, r := range e.n.ccf.Regions {
-		if coherence.Mode(r.Mode).Consensus() && slices.Contains(r.Auxiliaries, e.name) {
-			names = append(names, r.Name)
+func (x *exactEngine) Name() string                  { return x.name }
+func (x *exactEngine) Mode() coherence.Mode          { return coherence.Exact }
+func (x *exactEngine) Attributes() *cache.Attributes { return x.attr }
+func (x *exactEngine) Exact() *exact.Region          { return x.state }
+
+func (x *exactEngine) do(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	if x.n.closed.Load() {
+		return cache.Reply{}, cache.ErrClosed
+	}
+	return x.execute(ctx, &c)
+}
+
+func (x *exactEngine) execute(ctx context.Context, c *cache.Command) (cache.Reply, error) {
+	if c.Op == cache.Get {
+		x.sampler.Note(c.Key)
+		token, err := tokenOf(ctx, c.Token) // a read with a token ignores LocalReads
+		if err != nil {
+			return cache.Reply{}, err
 		}
+		c.Token = token
 	}
-	return names
+	return x.state.Do(ctx, c)
 }
 
-func (e *endpoint) receiveExact(name string, from cache.NodeID, message []byte) error {
-	return (*e.n.regions.byName.Load())[name].exact.Group.Receive(consensus.AddrOf(from), message)
+// Every get is a Find, which also sees the write of a token.
+
+func (x *exactEngine) Asks() bool                   { return true }
+func (x *exactEngine) Timeless() bool               { return true }
+func (x *exactEngine) DirectMemory() *region.Region { return nil }
+
+func (x *exactEngine) Find(ctx context.Context, key string) (cache.Element, bool, error) {
+	rep, err := x.execute(ctx, &cache.Command{Op: cache.Get, Key: key})
+	return rep.Element, rep.Found, err
 }
 
-func (x *exactRegion) peers() (linked []consensus.Addr, unlinked string) {
-	links := x.e.mesh.ExactLinks(x.name)
-	x.links.Store(&links)
-	for _, l := range links {
-		linked = append(linked, consensus.AddrOf(l.Node))
-	}
-	if x.leaving.Load() {
-		return linked, x.e.mesh.Unlinked(false)
-	}
-	if x.Group.Status().Group != "" { // only founders and leavers need to know
-		return linked, ""
-	}
-	if x.automatic {
-		unlinked = x.e.disc.Unanswered()
-	}
-	return linked, cmp.Or(unlinked, x.e.mesh.Unlinked(x.automatic))
+func (x *exactEngine) Current(context.Context, string) (e cache.Element, asked, ok bool, err error) {
+	return e, false, false, nil
 }
 
-func (x *exactRegion) link(to consensus.Addr) (mesh.ExactLink, bool) {
-	for _, l := range *x.links.Load() {
-		if consensus.AddrOf(l.Node) == to {
-			return l, true
-		}
-	}
-	return mesh.ExactLink{}, false
+func (x *exactEngine) Len() int { return x.state.Local().Len() }
+
+func (x *exactEngine) Scan(_ int64, from uint64, n int) (keys []string, next uint64) {
+	return x.state.Local().Scan(from, n)
 }
 
-// Send and Stream are those of consensus.Transport.
-func (x *exactRegion) Send(to consensus.Addr, message []byte) bool {
-	l, ok := x.link(to)
-	return !ok || l.Send(message)
+func (x *exactEngine) ScanAll(now int64, from uint64, n int) (keys []string, next uint64) {
+	return x.Scan(now, from, n)
 }
 
-func (x *exactRegion) Stream(ctx context.Context, to consensus.Addr, message []byte) bool {
-	l, ok := x.link(to)
-	return ok && l.Stream(ctx, message)
+// Every write goes through the Raft log, and returns when a majority has it. So no two writes are
+// concurrent, no key has to be held, and nothing is left to send or to wait for.
+
+func (x *exactEngine) PutText(key, value string) bool          { return false }
+func (x *exactEngine) Writable() bool                          { return !x.n.closed.Load() }
+func (x *exactEngine) SetMerger(region.Merger)                 {}
+func (x *exactEngine) CheckAtomic() error                      { return nil }
+func (x *exactEngine) Strict() bool                            { return false }
+func (x *exactEngine) Awaits() bool                            { return false }
+func (x *exactEngine) AwaitSince(context.Context, int64) error { return nil }
+func (x *exactEngine) Tell()                                   {}
+
+func (x *exactEngine) hold(context.Context, string) (release func(), err error) {
+	return func() {}, nil
 }
 
-func (n *Node) exactRegions() (all []*exactRegion) {
-	for _, b := range n.regions.all() {
-		if b.exact != nil {
-			all = append(all, b.exact)
-		}
+func (x *exactEngine) check(c cache.Command) error {
+	if err := region.Check(x.name, c); err != nil {
+		return err
 	}
-	return all
-}
-
-// eachExact calls f for all exact regions at once, and waits.
-func (n *Node) eachExact(ctx context.Context, f func(*consensus.Group, context.Context)) {
-	var all sync.WaitGroup
-	for _, x := range n.exactRegions() {
-		all.Go(func() { f(x.Group, ctx) })
-	}
-	all.Wait()
-}
-
-// leaveExact hands all exact regions over. It waits for as long as their successors make
-// progress; an error wraps cache.ErrNotReplicated.
-func (n *Node) leaveExact() error {
-	exported := n.exportExact()
-	regions := n.exactRegions()
-	errs := make([]error, len(regions))
-	var all sync.WaitGroup
-	for i, x := range regions {
-		all.Go(func() { errs[i] = x.leave(n.log.With("region", x.name)) })
-	}
-	all.Wait()
-	return errors.Join(exported, errors.Join(errs...))
-}
-
-func (x *exactRegion) leave(log *slog.Logger) error {
-	x.leaving.Store(true)
-	last, err := x.Group.Leave()
-	keys := x.Local().Len()
-	if err != nil {
-		log.Error("exact region was not handed over", "keys", keys, "error", err)
-		return fmt.Errorf("exact region %s: %w", x.name, err)
-	}
-	if !last || keys == 0 || x.change.carrier.Load() != nil { // a carrier is handed over next
-		return nil
-	}
-	missing := slices.ContainsFunc(x.Group.Status().Members, func(m cache.ExactMember) bool { return !m.Reachable && !m.Witness })
-	if missing {
-		log.Warn("exact region ends with this node, unless an unreachable one still runs: its keys, locks and queues are lost", "keys", keys)
-	} else {
-		log.Warn("exact region ends with this node, as no other is there to take it over: its keys, locks and queues are lost", "keys", keys)
+	if x.n.closed.Load() {
+		return cache.ErrClosed
 	}
 	return nil
 }
 
-// exactProgress is the part of Progress that exact regions have.
-func (n *Node) exactProgress() (sum uint64) {
-	for _, x := range n.exactRegions() {
-		sum += x.Group.Progress()
-	}
-	return sum
+func (x *exactEngine) invalidate(ctx context.Context, removal cache.Command) error {
+	_, err := x.do(ctx, removal)
+	return err
 }
 
-// forgetExact tells the groups of exact regions about members that have ended for good: the one
-// that an operator has named, and those that the meshes have found by that name. It returns gone,
-// or if that is empty the members that only a group still counted.
-func (n *Node) forgetExact(member string, gone []cache.SilentMember) []cache.SilentMember {
-	names := []string{member}
-	for _, s := range gone {
-		names = append(names, s.Name)
-	}
-	var counted []cache.SilentMember
-	for _, x := range n.exactRegions() {
-		for _, name := range names {
-			name = strings.TrimSuffix(name, "."+x.e.name)
-			ids, _ := x.Group.Forget(n.life, name) // fails only if the member has stopped
-			for _, id := range ids {
-				counted = append(counted, cache.SilentMember{Endpoint: x.e.name, Name: name + "." + x.e.name, ID: cache.NodeID(id).String()})
-			}
-		}
-	}
-	if len(gone) > 0 {
-		return gone
-	}
-	return slices.Compact(counted)
+func (x *exactEngine) Changes(key string) (changed <-chan struct{}, stop func(), err error) {
+	changed, stop = x.state.Changes(key)
+	return changed, stop, nil
 }
 
-// Exact returns the replicated state of a region with Mode=exact, else nil.
-func (b *Region) Exact() *exact.Region {
-	if b.exact == nil {
-		return nil
-	}
-	return b.exact.Region
-}
-
-// Recover lets an exact region go on without a majority. See package lateral.
-func (n *Node) Recover(ctx context.Context, name string, confirm bool) (risk string, err error) {
-	b := (*n.regions.byName.Load())[name]
-	if b == nil || b.exact == nil {
-		return "", fmt.Errorf("%w: %.100q with Mode=exact", cache.ErrNoRegion, name)
-	}
-	return b.exact.Group.Recover(ctx, confirm)
-}
-
-// Asks reports whether a miss in memory may be found elsewhere.
-func (b *Region) Asks() bool { return b.exact != nil || b.Region.Asks() }
-
-// Len counts the elements in this node's memory.
-func (b *Region) Len() int {
-	if b.exact != nil {
-		return b.exact.Local().Len()
-	}
-	return b.Region.Len()
-}
-
-// Scan returns about n keys in this node's memory from a cursor on, and the next cursor.
-func (b *Region) Scan(now int64, from uint64, n int) (keys []string, next uint64) {
-	if b.exact != nil {
-		return b.exact.Local().Scan(from, n)
-	}
-	return b.Region.Scan(now, from, n)
-}
-
-func (x *exactRegion) do(ctx context.Context, c cache.Command) (rep cache.Reply, err error) {
-	if c.Op == cache.Get {
-		if c.Token, err = tokenOf(ctx, c.Token); err != nil {
-			return rep, err
-		}
-	}
-	return x.Do(ctx, &c)
-}
-
-// unsupported is the error of what compares or fills the copies of single members.
-func (x *exactRegion) unsupported(what string) error {
-	return fmt.Errorf("%w: %s in region %s, which has Mode=exact", errors.ErrUnsupported, what, x.name)
-}
-
-// unready says why the member lags, or does not vote although it should. It costs one atomic load
-// and can turn from "" to a reason at any time, so its result must not be cached.
-func (x *exactRegion) unready() string { return x.Group.Unready() }
-
-// acked returns how many other members hold every answered write, at least.
-func (x *exactRegion) acked() int {
+// Acked returns at once how many other members hold every answered write, at least.
+func (x *exactEngine) Acked(context.Context, int) int {
 	voters, copies := 0, 0
-	for _, m := range x.Group.Status().Members {
-		if m.Role == "leader" || m.Role == "voter" {
-			if voters++; !m.Witness {
-				copies++
-			}
+	for _, member := range x.group.Status().Members {
+		if member.Role != "leader" && member.Role != "voter" {
+			continue
+		}
+		voters++
+		if !member.Witness {
+			copies++
 		}
 	}
 	return max(min(voters/2, copies-1), 0)
 }
 
-func (x *exactRegion) describe(st *cache.RegionStatus) {
-	x.Describe(st)
-	st.Auxiliaries = []string{x.e.name}
-	if r := x.e.n.roster; r != nil && x.automatic {
-		if err := r.problem(); err != nil {
-			st.Exact.Warnings = append(slices.Clip(st.Exact.Warnings), "a restart behind a partition could found a second group, as the members cannot be recorded: "+err.Error())
-		} else if r.volatile && len(st.Exact.Members) > 2 {
-			st.Exact.Warnings = append(slices.Clip(st.Exact.Warnings), "hosts that reboot behind a partition could found a second group, as "+r.path+" is in memory; choose a state directory on a disk, or set Founders")
-		}
+// Loaded asks the group every time, which costs one atomic load: a member can fall behind again.
+func (x *exactEngine) Loaded(int64) bool { return !x.refusing.Load() && x.group.Unready() == "" }
+
+func (x *exactEngine) LoadedNow() bool {
+	if x.refusing.Load() && x.whyRefusing() == "" {
+		x.refusing.Store(false)
+	}
+	return x.Loaded(0)
+}
+
+func (x *exactEngine) whyRefusing() string {
+	if why := x.modeRefusal(); why != "" {
+		return why
+	}
+	return x.n.whySeparated()
+}
+
+func (x *exactEngine) loadSignal() <-chan struct{} { return nil }
+
+func (x *exactEngine) whyLoading() string {
+	why := x.unready()
+	if why == "" && x.refusing.Load() {
+		return x.whyRefusing()
+	}
+	return why
+}
+
+func (x *exactEngine) unready() string { return cmp.Or(x.carrierUnready(), x.group.Unready()) }
+
+func (x *exactEngine) unwritable() string {
+	st := x.group.Status()
+	if st.Joining { // the node is unready, and the group works
+		return ""
+	}
+	return st.Problem
+}
+
+func (x *exactEngine) Status() cache.RegionStatus { return x.Counters() }
+
+func (x *exactEngine) Counters() cache.RegionStatus {
+	st := cache.RegionStatus{Region: x.name, Auxiliaries: []string{x.e.name}}
+	x.state.Describe(&st)
+	if warning := x.rosterWarning(len(st.Exact.Members)); warning != "" {
+		st.Exact.Warnings = append(slices.Clip(st.Exact.Warnings), warning)
+	}
+	return st
+}
+
+// rosterWarning says why the roster may fail to prevent a second group, or returns "".
+func (x *exactEngine) rosterWarning(members int) string {
+	r := x.n.roster
+	if r == nil || !x.automatic {
+		return ""
+	}
+	if err := r.problem(); err != nil {
+		return "a restart behind a partition could found a second group, as the members cannot be recorded: " + err.Error()
+	}
+	if r.volatile && members > 2 {
+		return "hosts that reboot behind a partition could found a second group, as " + r.path +
+			" is in memory; choose a state directory on a disk, or set Founders"
+	}
+	return ""
+}
+
+func (x *exactEngine) Gone() (expired, evicted uint64) { return x.watchers.Gone() }
+func (x *exactEngine) Watch(room int) *region.Watcher  { return x.watchers.Watch(room) }
+
+func (x *exactEngine) SampleReads() (stop func() (keys []string, weight int)) {
+	return x.sampler.Start()
+}
+
+// The copies are equal by construction, nothing is evicted, and Java nodes do not share the
+// region. So there is no digest, and no report on what fills a cache.
+
+func (x *exactEngine) Checksum() string                       { return "" }
+func (x *exactEngine) describeReplica(*cache.RegionStatus)    {}
+func (x *exactEngine) Sizes(func(key string, bytes int) bool) {}
+func (x *exactEngine) Fronted()                               {}
+
+func (x *exactEngine) askJava(context.Context, cache.Command) ([]cache.JavaHeld, error) {
+	return []cache.JavaHeld{}, nil
+}
+
+func (x *exactEngine) Load(context.Context, string, source) (cache.Element, error) {
+	if x.n.closed.Load() {
+		return cache.Element{}, cache.ErrClosed
+	}
+	return cache.Element{}, x.unsupported("GetOrLoad")
+}
+
+func (x *exactEngine) explain(context.Context, string, *cache.Explanation) error {
+	return x.unsupported("explaining a key")
+}
+
+func (x *exactEngine) verify(context.Context, bool) ([]cache.RegionVerdict, error) {
+	return nil, x.unsupported("comparing replicas")
+}
+
+// unsupported is the error of what compares or fills the copies of single members.
+func (x *exactEngine) unsupported(what string) error {
+	return fmt.Errorf("%w: %s in region %s, which has Mode=exact", errors.ErrUnsupported, what, x.name)
+}
+
+func (x *exactEngine) recover(ctx context.Context, confirm bool) (risk string, err error) {
+	return x.group.Recover(ctx, confirm)
+}
+
+func (x *exactEngine) housekeep(now time.Time) {
+	x.checkMode()
+	if carrier := x.change.carrier.Load(); carrier != nil {
+		carrier.Settle()
+		carrier.shrinkIfDue(now)
 	}
 }

@@ -16,48 +16,49 @@ import (
 )
 
 // Known returns what this node knows of a key.
-func (b *Region) Known(now int64, key string) cache.Known {
-	k := b.Region.Known(now, key)
-	if b.outage != nil {
-		k.Outage = b.outage.when
-		k.Bypassed = b.bypass()
+func (m *memoryEngine) Known(now int64, key string) cache.Known {
+	k := m.Region.Known(now, key)
+	if m.outage != nil {
+		k.Outage = m.outage.when
+		k.Bypassed = m.bypass()
 	}
-	if s := b.strict; s != nil {
-		k.Strict, k.Bypassed = true, b.bypass()
-		k.Lease = b.Status().Lease.Milliseconds()
+	if s := m.strict; s != nil {
+		k.Strict, k.Bypassed = true, m.bypass()
+		k.Lease = m.Status().Lease.Milliseconds()
 	}
 	return k
 }
 
-var _ mesh.Knower = (*Region)(nil)
+var _ mesh.Knower = (*memoryEngine)(nil)
 
 // Explain tells what this node and every linked peer, its disks and remote tiers know of a
 // key, and which rules decide what a get is answered with. See package lateral.
 func (n *Node) Explain(ctx context.Context, region, key string) (cache.Explanation, error) {
 	out := cache.Explanation{Region: region, At: n.wall().UTC(), KeyName: cache.NameKey(key)}
-	i := slices.IndexFunc(n.regions.all(), func(b *Region) bool { return b.Name() == region })
-	if i < 0 {
+	r := n.regions.lookup(region)
+	if r == nil {
 		return out, fmt.Errorf("%w: %.100q", cache.ErrNoRegion, region)
 	}
-	b := n.regions.all()[i]
-	if b.exact != nil {
-		return out, b.exact.unsupported("explaining a key")
-	}
-	out.Mode = b.Mode().String()
-	tiers := b.lookTiers(ctx, key)
-	for _, e := range b.endpoints {
-		held := e.mesh.Explain(ctx, region, key)
+	err := r.explain(ctx, key, &out)
+	return out, err
+}
+
+func (m *memoryEngine) explain(ctx context.Context, key string, out *cache.Explanation) error {
+	out.Mode = m.Mode().String()
+	tiers := m.lookTiers(ctx, key)
+	for _, e := range m.endpoints {
+		held := e.mesh.Explain(ctx, m.Name(), key)
 		if len(out.Held) > 0 {
-			held = held[1:] // this node has told already
+			held = held[1:] // the first is this node, which is listed already
 		}
 		out.Held = append(out.Held, held...)
 	}
 	if len(out.Held) == 0 {
-		out.Held = []cache.Holding{{Member: n.host + "/" + n.service, Own: true, Known: b.Known(n.now(), key)}}
+		out.Held = []cache.Holding{{Member: m.n.host + "/" + m.n.service, Own: true, Known: m.Known(m.n.now(), key)}}
 	}
 	out.Remote = <-tiers
-	out.Why = slices.Concat(reasons(&out), b.capacityReasons(&out.Held[0].Known), b.diskReasons(key), tierReasons(out.Remote))
-	return out, nil
+	out.Why = slices.Concat(reasons(out), m.capacityReasons(&out.Held[0].Known), m.diskReasons(key), tierReasons(out.Remote))
+	return nil
 }
 
 // reasons says in words which rules decide about a key, from what is known of it.
@@ -169,8 +170,8 @@ func retentionText(millis int64) string {
 }
 
 // capacityReasons points to eviction as a likely cause when a key is absent.
-func (b *Region) capacityReasons(own *cache.Known) []string {
-	s := b.Status()
+func (m *memoryEngine) capacityReasons(own *cache.Known) []string {
+	s := m.Status()
 	if own.State != cache.KnownAbsent || s.Stats.Evictions == 0 {
 		return nil
 	}
@@ -178,8 +179,8 @@ func (b *Region) capacityReasons(own *cache.Known) []string {
 }
 
 // diskReasons says what the disks of a region have of a key, beside memory.
-func (b *Region) diskReasons(key string) (why []string) {
-	for _, d := range b.disks {
+func (m *memoryEngine) diskReasons(key string) (why []string) {
+	for _, d := range m.disks {
 		switch e, state := d.Look(key); state {
 		case cache.KnownLive:
 			why = append(why, fmt.Sprintf("disk %s has the value of %s (%d bytes): a get that finds nothing in memory is answered with it, unless a removal is newer", d.name, e.Stamp, e.Value.Size()))
@@ -195,13 +196,13 @@ func (b *Region) diskReasons(key string) (why []string) {
 }
 
 // lookTiers asks the remote tiers of a region what they have of a key, all at once.
-func (b *Region) lookTiers(ctx context.Context, key string) <-chan []cache.TierHolding {
+func (m *memoryEngine) lookTiers(ctx context.Context, key string) <-chan []cache.TierHolding {
 	out := make(chan []cache.TierHolding, 1)
 	go func() {
-		held := make([]cache.TierHolding, len(b.tiers))
+		held := make([]cache.TierHolding, len(m.tiers))
 		var all sync.WaitGroup
-		for i, t := range b.tiers {
-			all.Go(func() { held[i] = t.look(ctx, b.n.now(), key) })
+		for i, t := range m.tiers {
+			all.Go(func() { held[i] = t.look(ctx, m.n.now(), key) })
 		}
 		all.Wait()
 		out <- held

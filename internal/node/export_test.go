@@ -6,10 +6,10 @@ import "lateral/cache"
 
 // Stopped reports whether a get of a strict region would serve what it read
 // from memory, had the process been stopped right after.
-func (b *Region) Stopped(stop func()) bool {
-	l := b.strict.take()
+func (r *Region) Stopped(stop func()) bool {
+	l := r.hits.strict.take()
 	stop()
-	return b.strict.good(l)
+	return r.hits.strict.good(l)
 }
 
 // Auxiliary returns an endpoint as its regions see it.

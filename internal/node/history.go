@@ -68,32 +68,28 @@ func (n monitored) Endpoints() (out []history.Endpoint) {
 }
 
 func (n monitored) Regions() (out []history.Region) {
-	for _, b := range n.regions.all() {
-		out = append(out, b)
+	for _, r := range n.regions.all() {
+		out = append(out, r)
 	}
 	return out
 }
 
-// Counters is Status without what has to be computed from all links.
-func (b *Region) Counters() cache.RegionStatus {
-	st := b.Region.Status()
-	if b.exact != nil {
-		b.exact.describe(&st)
+func (m *memoryEngine) Counters() cache.RegionStatus {
+	st := m.Region.Status()
+	st.Disks, st.Remotes = m.diskStatus(), m.remoteStatus()
+	if m.outage != nil {
+		st.Stats.Bypassed = m.outage.bypassed.Load()
 	}
-	st.Disks, st.Remotes = b.diskStatus(), b.remoteStatus()
-	if b.outage != nil {
-		st.Stats.Bypassed = b.outage.bypassed.Load()
-	}
-	if b.strict != nil {
-		st.Strict, st.Stats.Unleased = true, b.strict.unleased.Load()
+	if m.strict != nil {
+		st.Strict, st.Stats.Unleased = true, m.strict.unleased.Load()
 	}
 	return st
 }
 
 // Checksum returns 64 bits of the digest, "" unless the region is replicated.
-func (b *Region) Checksum() string {
-	if b.digest == nil {
+func (m *memoryEngine) Checksum() string {
+	if m.digest == nil {
 		return ""
 	}
-	return strconv.FormatUint(b.digest.Root()[0], 36)
+	return strconv.FormatUint(m.digest.Root()[0], 36)
 }

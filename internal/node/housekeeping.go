@@ -11,7 +11,7 @@ import (
 // process is taken for one that was stopped.
 const stoodStill = 2 * time.Second
 
-// housekeep runs the shrinker of each region when it is due.
+// housekeep runs the periodic work of all regions.
 func (rs *regions) housekeep(ctx context.Context) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -27,28 +27,34 @@ func (rs *regions) housekeep(ctx context.Context) error {
 		}
 		last = now
 		rs.n.rewind()
-		for _, b := range rs.all() {
-			now := rs.n.wall()
-			if b.Watched() {
-				select {
-				case rs.watched <- struct{}{}:
-				default:
-				}
-			}
-			b.dropLost()
-			b.warn()
-			b.Settle()
-			b.compare()
-			b.tellAlone()
-			b.refill()
-			b.warnFull()
-			b.checkMode()
-			b.tidyCarrier()
-			if b.next.Load() <= now.UnixMilli() {
-				b.Shrink(now.UnixMilli())
-				b.next.Store(now.Add(b.shrink).UnixMilli())
-			}
+		for _, r := range rs.all() {
+			r.housekeep(rs.n.wall())
 		}
+	}
+}
+
+func (m *memoryEngine) housekeep(now time.Time) {
+	if m.Watched() {
+		select {
+		case m.n.regions.watched <- struct{}{}:
+		default:
+		}
+	}
+	m.dropLost()
+	m.warn()
+	m.Settle()
+	m.compare()
+	m.tellAlone()
+	m.refill()
+	m.warnFull()
+	m.checkMode()
+	m.shrinkIfDue(now)
+}
+
+func (m *memoryEngine) shrinkIfDue(now time.Time) {
+	if m.nextShrink.Load() <= now.UnixMilli() {
+		m.Shrink(now.UnixMilli())
+		m.nextShrink.Store(now.Add(m.shrinkEvery).UnixMilli())
 	}
 }
 
@@ -71,8 +77,8 @@ func (rs *regions) expire(ctx context.Context) error {
 		for watched := true; watched && ctx.Err() == nil; {
 			began := time.Now()
 			watched = false
-			for _, b := range rs.all() {
-				watched = b.ExpireDue(rs.n.now()) || watched
+			for _, m := range rs.memories() {
+				watched = m.ExpireDue(rs.n.now()) || watched
 			}
 			pause := time.NewTimer(max(expireEvery, expireFactor*time.Since(began)))
 			select {
@@ -92,30 +98,30 @@ const compareEvery = 10 * time.Second
 // what this node has no longer, or has room for only now. The latter twice: the first
 // comparison brings elements here, the second takes them to peers that could not get them
 // while this node had no room.
-func (b *Region) compare() {
-	due := b.ResyncDue() || b.again
-	b.again = time.Since(b.compared) >= compareEvery && b.Lacks()
-	if b.again {
-		b.compared = time.Now()
+func (m *memoryEngine) compare() {
+	due := m.ResyncDue() || m.compareAgain
+	m.compareAgain = time.Since(m.compared) >= compareEvery && m.Lacks()
+	if m.compareAgain {
+		m.compared = time.Now()
 	}
-	if !due && !b.again {
+	if !due && !m.compareAgain {
 		return
 	}
-	for _, e := range b.endpoints {
+	for _, e := range m.endpoints {
 		e.mesh.Compare()
 	}
 }
 
 // warnFull logs the first eviction of a region whose values are replicated: what
 // was written there is found nowhere else.
-func (b *Region) warnFull() {
-	if b.full || b.digest == nil || b.fronted.Load() {
+func (m *memoryEngine) warnFull() {
+	if m.loggedFull || m.digest == nil || m.fronted.Load() {
 		return
 	}
-	if n := b.Stats().Evictions; n > 0 {
-		b.full = true
-		b.n.log.Warn("a region whose values are replicated is full and evicts elements; if they are sessions, raise its MaxObjects or MaxBytes",
-			"region", b.Name(), "elements", b.Len(), "max_objects", b.Settings().MaxObjects, "max_bytes", b.Settings().MaxBytes)
+	if n := m.Stats().Evictions; n > 0 {
+		m.loggedFull = true
+		m.n.log.Warn("a region whose values are replicated is full and evicts elements; if they are sessions, raise its MaxObjects or MaxBytes",
+			"region", m.Name(), "elements", m.Len(), "max_objects", m.Settings().MaxObjects, "max_bytes", m.Settings().MaxBytes)
 	}
 }
 
@@ -123,10 +129,10 @@ func (b *Region) warnFull() {
 // because removals may be missing, that what they keep of it may be stale, too.
 // Those that arrive when the link is back they hear one by one. Only the
 // housekeeper calls it.
-func (b *Region) warn() {
-	now := b.bypass()
-	if now && !b.warned {
-		b.Doubt()
+func (m *memoryEngine) warn() {
+	now := m.bypass()
+	if now && !m.warned {
+		m.Doubt()
 	}
-	b.warned = now
+	m.warned = now
 }

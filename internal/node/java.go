@@ -99,23 +99,23 @@ func (e *endpoint) openJava(a ccf.Auxiliary, id cache.NodeID, port int) {
 const javaSettle = 2 * time.Second
 
 func (j *javaSide) regions() (out []link.Region) {
-	for _, r := range j.e.regions() {
-		out = append(out, javaRegion{r.(*Region)})
+	for _, m := range j.e.bound() {
+		out = append(out, javaRegion{m})
 	}
 	return out
 }
 
 func (j *javaSide) region(name string) (link.Region, bool) {
-	r, ok := j.e.region(name)
-	if !ok {
+	m := j.e.replica(name)
+	if m == nil {
 		return nil, false
 	}
-	return javaRegion{r.(*Region)}, true
+	return javaRegion{m}, true
 }
 
 // A javaRegion is a region as Java nodes ask it: for what is in memory and on
 // disk (JCS: localGet, and getMatching and getKeySet of LateralTCPListener).
-type javaRegion struct{ *Region }
+type javaRegion struct{ *memoryEngine }
 
 func (r javaRegion) Apply(now int64, c cache.Command) (cache.Reply, error) { return r.perform(now, &c) }
 
@@ -237,16 +237,20 @@ func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, 
 	if c.Op != cache.Keys && c.Op != cache.GetMatching {
 		return nil, fmt.Errorf("%s is not asked of Java nodes: keys and get-matching are", c.Op)
 	}
-	b, err := n.regions.get(c.Region)
+	r, err := n.regions.get(c.Region)
 	if err != nil {
 		return nil, err
 	}
-	if b.observed != "" {
+	return r.askJava(ctx, c)
+}
+
+func (m *memoryEngine) askJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
+	if m.observed != "" {
 		return nil, fmt.Errorf("%w: endpoint %s only observes the cluster of region %s (ListenOnly); ask on one of that cluster's own nodes",
-			cache.ErrObserved, b.observed, c.Region)
+			cache.ErrObserved, m.observed, c.Region)
 	}
 	out := []cache.JavaHeld{}
-	for _, e := range b.endpoints {
+	for _, e := range m.endpoints {
 		if e.java == nil {
 			continue
 		}

@@ -18,11 +18,11 @@ import (
 )
 
 // perform is Apply on memory, and for lists of keys on disks as well.
-func (b *Region) perform(now int64, c *cache.Command) (cache.Reply, error) {
+func (m *memoryEngine) perform(now int64, c *cache.Command) (cache.Reply, error) {
 	if c.Op == cache.Keys || c.Op == cache.GetMatching {
-		return b.list(now, c)
+		return m.list(now, c)
 	}
-	return b.ApplyOwned(now, c)
+	return m.ApplyOwned(now, c)
 }
 
 // What is only on disk is listed with what is in memory: a get finds it. Elements go from one
@@ -56,22 +56,22 @@ func readPlace(from uint64, now int64) (at, began int64) {
 }
 
 // ScanAll is Scan of memory and disks.
-func (b *Region) ScanAll(now int64, from uint64, n int) (keys []string, next uint64) {
-	if len(b.disks) == 0 {
-		return b.Scan(now, from, n)
+func (m *memoryEngine) ScanAll(now int64, from uint64, n int) (keys []string, next uint64) {
+	if len(m.disks) == 0 {
+		return m.Scan(now, from, n)
 	}
 	at, began := readPlace(from, now)
 	if at > (began+1)*scanUnit.Milliseconds() {
 		n = math.MaxInt // what is left was written since the scan began: to go on in pieces might never end
 	}
 	var found []disk.Dated
-	end := b.Since(now, at, n, func(at int64, key string) { found = append(found, disk.Dated{At: at, Key: key}) })
+	end := m.Since(now, at, n, func(at int64, key string) { found = append(found, disk.Dated{At: at, Key: key}) })
 	inMemory := len(found)
-	for _, d := range b.disks {
+	for _, d := range m.disks {
 		onDisk, last := d.Since(at, max(n, inMemory))
 		end = min(end, last)
 		for _, k := range onDisk {
-			if e, state := d.Look(k.Key); state == cache.KnownLive && e.Stamp.UnixMilli() == k.At && b.Beside(&e) {
+			if e, state := d.Look(k.Key); state == cache.KnownLive && e.Stamp.UnixMilli() == k.At && m.Beside(&e) {
 				found = append(found, k)
 			}
 		}
@@ -94,9 +94,9 @@ const maxMatched = 64 << 20
 var errMatched = fmt.Errorf("more than %d MB of values on disk match, which are not read into memory at once; name fewer keys, or list them and get one by one", maxMatched>>20)
 
 // list answers Keys and GetMatching from memory and disks.
-func (b *Region) list(now int64, c *cache.Command) (cache.Reply, error) {
-	rep, err := b.Apply(now, *c)
-	if err != nil || len(b.disks) == 0 {
+func (m *memoryEngine) list(now int64, c *cache.Command) (cache.Reply, error) {
+	rep, err := m.Apply(now, *c)
+	if err != nil || len(m.disks) == 0 {
 		return rep, err
 	}
 	matches, err := cache.KeyPattern(c.Pattern)
@@ -105,9 +105,9 @@ func (b *Region) list(now int64, c *cache.Command) (cache.Reply, error) {
 	}
 	l := lister{values: c.Op == cache.GetMatching, rep: rep, have: map[string]bool{}}
 	l.know(&rep)
-	found := func(e *cache.Element) bool { return !matches(e.Key) || l.have[e.Key] || !b.Beside(e) || l.add(e) }
+	found := func(e *cache.Element) bool { return !matches(e.Key) || l.have[e.Key] || !m.Beside(e) || l.add(e) }
 	keys := literal(c.Pattern)
-	for _, d := range b.disks {
+	for _, d := range m.disks {
 		for _, key := range keys {
 			if e, state := d.Look(key); state == cache.KnownLive {
 				found(&e)
@@ -117,7 +117,7 @@ func (b *Region) list(now int64, c *cache.Command) (cache.Reply, error) {
 			d.Each(prefixes(c.Pattern), found)
 		}
 	}
-	again, err := b.Apply(now, *c) // what was on disk alone and is written meanwhile is there no more, but in memory
+	again, err := m.Apply(now, *c) // what was on disk alone and is written meanwhile is there no more, but in memory
 	l.addAll(&again)
 	return l.rep, errors.Join(err, l.err)
 }

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -20,34 +21,9 @@ const LoadTimeout = 4 * time.Second
 // loadPoll is how often a waiting command checks for what no gate announces.
 const loadPoll = 10 * time.Millisecond
 
-// Loaded reports whether the region may answer clients at now, a recent result of Node.Now.
-// It is cheap enough for every command. After false, AwaitLoaded has the last word.
-func (b *Region) Loaded(now int64) bool { return now < b.loadedUntil() }
-
-// LoadedNow is Loaded for a caller without the time. It reads the clock only where that matters.
-func (b *Region) LoadedNow() bool {
-	if b.starting.Load() && b.whyStarting() == "" {
-		b.starting.Store(false)
-	}
-	until := b.loadedUntil()
-	return until == mesh.Always || b.n.now() < until
-}
-
-func (b *Region) loadedUntil() int64 {
-	if b.starting.Load() || b.exact != nil && b.exact.unready() != "" {
-		return 0
-	}
-	until := int64(mesh.Always)
-	for _, g := range b.gates {
-		until = min(until, g.Until())
-	}
-	return until
-}
-
-// AwaitLoaded returns nil once the region may answer clients. It fails with cache.ErrLoading
-// and the reason after LoadTimeout, or when ctx ends.
-func (b *Region) AwaitLoaded(ctx context.Context) error {
-	if b.LoadedNow() || mutant.Off(mutant.CallsWaitForLoad) {
+// awaitLoaded is Region.AwaitLoaded.
+func (n *Node) awaitLoaded(ctx context.Context, e engine) error {
+	if e.LoadedNow() || mutant.Off(mutant.CallsWaitForLoad) {
 		return nil
 	}
 	timeout := time.NewTimer(LoadTimeout)
@@ -55,63 +31,123 @@ func (b *Region) AwaitLoaded(ctx context.Context) error {
 	tick := time.NewTicker(loadPoll)
 	defer tick.Stop()
 	for {
-		opened := b.gateOpened() // before the check, so that no opening is missed
-		if b.LoadedNow() {
+		signal := e.loadSignal() // before the check, so that no signal is missed
+		if e.LoadedNow() {
 			return nil
 		}
 		select {
-		case <-opened:
+		case <-signal:
 		case <-tick.C:
-		case <-b.n.done:
+		case <-n.done:
 			return cache.ErrClosed
 		case <-timeout.C:
-			return b.loadingError()
+			return loadingError(e)
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", b.loadingError(), ctx.Err())
+			return fmt.Errorf("%w: %w", loadingError(e), ctx.Err())
 		}
 	}
 }
 
-// whyStarting returns why a replicated region cannot give its first answer, as far as its gates do not say.
-func (b *Region) whyStarting() string {
-	if why := b.modeRefusal(); why != "" {
+func loadingError(e engine) error {
+	if why := e.modeRefusal(); why != "" {
+		return fmt.Errorf("%w: %s: %s", cache.ErrModeChange, e.Name(), why)
+	}
+	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, e.Name(), cmp.Or(e.whyLoading(), "it is catching up"))
+}
+
+// whySeparated says why a node that has just started may be cut off from its cluster, or returns
+// "". Such a node has nothing to wait for, but its empty memory is not the cluster's data.
+func (n *Node) whySeparated() string {
+	if time.Since(n.started) >= nameless {
+		return ""
+	}
+	return strings.Join(n.separated(), "; ")
+}
+
+func (m *memoryEngine) Loaded(now int64) bool { return now < m.loadedUntil() }
+
+func (m *memoryEngine) LoadedNow() bool {
+	if m.starting.Load() && m.whyStarting() == "" {
+		m.starting.Store(false)
+	}
+	until := m.loadedUntil()
+	return until == mesh.Always || m.n.now() < until
+}
+
+func (m *memoryEngine) loadedUntil() int64 {
+	if m.starting.Load() {
+		return 0
+	}
+	until := int64(mesh.Always)
+	for _, g := range m.gates {
+		until = min(until, g.Until())
+	}
+	return until
+}
+
+// whyStarting says why the region cannot give its first answer, or returns "".
+func (m *memoryEngine) whyStarting() string {
+	if why := m.modeRefusal(); why != "" {
 		return why
 	}
-	for _, g := range b.gates {
+	for _, g := range m.gates {
 		if g.Until() == 0 {
 			return "it is being loaded"
 		}
 	}
-	// A node that is apart has nothing to wait for, but its empty memory is not the cluster's data.
-	linkedOnce := slices.ContainsFunc(b.endpoints, func(e *endpoint) bool { return e.linkings.Load() > 0 })
-	if !linkedOnce && time.Since(b.n.started) < nameless {
-		return strings.Join(b.n.separated(), "; ")
+	linkedOnce := slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return e.linkings.Load() > 0 })
+	if linkedOnce {
+		return ""
 	}
-	return ""
+	return m.n.whySeparated()
 }
 
-// gateOpened returns a channel that is closed when the first closed gate may have opened.
-func (b *Region) gateOpened() <-chan struct{} {
-	for i, g := range b.gates {
-		if g.Until() <= b.n.now() {
-			return b.endpoints[i].mesh.GateOpened()
+// loadSignal is that of the first closed gate.
+func (m *memoryEngine) loadSignal() <-chan struct{} {
+	for i, g := range m.gates {
+		if g.Until() <= m.n.now() {
+			return m.endpoints[i].mesh.GateOpened()
 		}
 	}
 	return nil
 }
 
-func (b *Region) loadingError() error {
-	if why := b.modeRefusal(); why != "" {
-		return fmt.Errorf("%w: %s: %s", cache.ErrModeChange, b.Name(), why)
+func (m *memoryEngine) whyLoading() string {
+	why := m.unready()
+	if why == "" && m.starting.Load() {
+		return m.whyStarting()
 	}
-	why := b.n.unready(b)
-	if why == "" && b.starting.Load() {
-		why = b.whyStarting()
+	return why
+}
+
+func (m *memoryEngine) unready() string {
+	for _, e := range m.endpoints {
+		if why := e.mesh.Unready(m); why != "" {
+			return why
+		}
 	}
-	if why == "" {
-		why = "it is catching up"
+	return ""
+}
+
+// modeRefusal is one half of the rules at modeChange.
+func (m *memoryEngine) modeRefusal() string {
+	if mutant.Off(mutant.OneModeIsServed) {
+		return ""
 	}
-	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, b.Name(), why)
+	for _, e := range m.endpoints {
+		if names := e.mesh.Holders(m.Name()).InForce; len(names) > 0 {
+			return fmt.Sprintf("it has Mode=%s here, but is served with Mode=exact by %s; give all nodes the same mode",
+				m.Mode(), strings.Join(names, ", "))
+		}
+	}
+	return ""
+}
+
+// checkMode closes the region to clients if it must not answer them any more.
+func (m *memoryEngine) checkMode() {
+	if m.modeRefusal() != "" {
+		m.starting.Store(true)
+	}
 }
 
 // Progress returns a number that changes while regions are being loaded or handed over.

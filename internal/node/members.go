@@ -43,23 +43,23 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 // is down. The peer may also have purged tombstones that are newer than this node's last life:
 // then what was restored cannot be told from what was removed. A peer that was linked before
 // has kept the tombstones that this node lacks.
-func (e *endpoint) linking(forgot map[string]mesh.Forgotten, m mesh.Meeting) {
+func (e *endpoint) linking(forgot map[string]mesh.Forgotten, meeting mesh.Meeting) {
 	e.linkings.Add(1)
 	e.rejections.linked()
-	for _, b := range e.bound() {
-		f := forgot[b.Name()]
-		if m == mesh.First {
-			b.dropForgotten(f.Removed)
+	for _, m := range e.bound() {
+		f := forgot[m.Name()]
+		if meeting == mesh.First {
+			m.dropForgotten(f.Removed)
 		}
-		b.Forget(f.Removed)
-		for _, d := range b.disks {
+		m.Forget(f.Removed)
+		for _, d := range m.disks {
 			d.Alone(false)
-			if d.c.Restore != "ALWAYS" && b.digest != nil && m == mesh.First {
-				b.doubt(d, f.Removed)
+			if d.c.Restore != "ALWAYS" && m.digest != nil && meeting == mesh.First {
+				m.doubt(d, f.Removed)
 			}
 		}
-		if m == mesh.AfterGap { // a first link is with a peer that has only what it was given, or restored
-			b.doubtMore(f.Unseen)
+		if meeting == mesh.AfterGap { // a first link is with a peer that has only what it was given, or restored
+			m.doubtMore(f.Unseen)
 		}
 	}
 }
@@ -68,22 +68,22 @@ func (e *endpoint) linking(forgot map[string]mesh.Forgotten, m mesh.Meeting) {
 // peer does not remember all removals of that time any more. What was written by others,
 // or has arrived at some peer, comes back by the comparison that follows unless it was
 // removed.
-func (b *Region) dropForgotten(forgot uint64) {
-	was := b.absence.Load()
+func (m *memoryEngine) dropForgotten(forgot uint64) {
+	was := m.absence.Load()
 	if was == nil || forgot+cache.StampAt(clocks.Milliseconds(), 0).Time <= was.Heard && time.Since(was.ended) < doubtful {
 		return
 	}
-	if !b.absence.CompareAndSwap(was, nil) || time.Since(was.ended) >= doubtful {
+	if !m.absence.CompareAndSwap(was, nil) || time.Since(was.ended) >= doubtful {
 		return
 	}
-	own := b.n.clock.Node
-	n := b.DropIf(func(s cache.Stamp) bool { return s.Node != own || s.Time <= was.Acked })
-	if len(b.disks) > 0 && b.Doubts(b.n.now(), math.MaxUint64>>1) {
-		for _, d := range b.disks {
+	own := m.n.clock.Node
+	n := m.DropIf(func(s cache.Stamp) bool { return s.Node != own || s.Time <= was.Acked })
+	if len(m.disks) > 0 && m.Doubts(m.n.now(), math.MaxUint64>>1) {
+		for _, d := range m.disks {
 			d.Wipe() // it is given at the end what memory holds then
 		}
 	}
-	b.n.log.Info("elements are fetched again: they may have been removed while members took this node for dead", "region", b.Name(), "dropped", n)
+	m.n.log.Info("elements are fetched again: they may have been removed while members took this node for dead", "region", m.Name(), "dropped", n)
 }
 
 // An absence is a time in which members did not count this node, as they took it for dead.
@@ -99,9 +99,9 @@ const doubtful = 30 * time.Second
 // rejoined is called when this node is about to join as a new member, since others
 // took it for dead.
 func (e *endpoint) rejoined(id cache.NodeID, was mesh.Absence) {
-	for _, b := range e.bound() {
-		if b.digest != nil && !was.All {
-			b.absence.Store(&absence{was, time.Now()})
+	for _, m := range e.bound() {
+		if m.digest != nil && !was.All {
+			m.absence.Store(&absence{was, time.Now()})
 		}
 	}
 	directory{e.disc, e}.Rename(id)

@@ -17,7 +17,6 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/consensus"
 	"lateral/internal/mutant"
 )
 
@@ -78,10 +77,10 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n := &Node{service: cmp.Or(c.Service, "lateral"), host: c.Host, pid: os.Getpid(), files: c.Files, stateDir: c.StateDir, started: time.Now(),
 		version: c.Version, loaderFailed: c.LoaderFailed, ccf: c.CCF, network: c.Network, log: c.Logger, steady: steadyClock{wall: c.Now}, done: make(chan struct{})}
 	n.clock.Node = cache.NodeID(rand.Uint64() | 1)
-	n.regions.n, n.regions.make, n.channels.n = n, n.makeRegion, n
+	n.regions.n, n.channels.n = n, n
 	n.disks.life, n.disks.stop = context.WithCancel(context.WithoutCancel(ctx))
 	n.remotes.life, n.remotes.stop = context.WithCancel(context.WithoutCancel(ctx))
-	n.regions.byName.Store(&map[string]*Region{})
+	n.regions.table.Store(&regionTable{byName: map[string]*Region{}})
 	n.wall = n.steady.now
 	n.regions.awake.Store(n.now())
 	n.regions.watched = make(chan struct{}, 1)
@@ -166,8 +165,7 @@ func (n *Node) start(ctx context.Context) {
 	}
 	g.Go(func() error { return n.regions.housekeep(ctx) })
 	g.Go(func() error { return n.regions.expire(ctx) })
-	g.Go(func() error { n.eachExact(ctx, (*consensus.Group).Run); return nil })
-	g.Go(func() error { n.changeModes(ctx); return nil })
+	g.Go(func() error { n.runExact(ctx); return nil })
 	if n.roster != nil {
 		g.Go(func() error { n.roster.run(ctx); return nil })
 	}

@@ -66,14 +66,14 @@ func outageOf(c *ccf.Region, mode coherence.Mode, s *region.Settings, endpoints 
 
 // dropLost empties the region if a link was lost since it was asked last. So it is empty
 // before it is read, and within a second if it is not read.
-func (b *Region) dropLost() {
-	o := b.outage
+func (m *memoryEngine) dropLost() {
+	o := m.outage
 	if o == nil || o.when != "drop" {
 		return
 	}
 	for i, d := range o.doubts {
 		if n := d.Losses(); o.seen[i].Load() != n && o.seen[i].Swap(n) != n {
-			b.Gap()
+			m.Gap()
 		}
 	}
 }

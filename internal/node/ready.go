@@ -3,7 +3,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,12 +18,12 @@ import (
 // Ready returns nil once the node may be given work. See package lateral.
 func (n *Node) Ready() error {
 	why := n.separated()
-	for _, b := range n.regions.all() {
-		if n.regions.wasReady.Load() && n.onDemand(b.Name()) {
+	for _, r := range n.regions.all() {
+		if n.regions.wasReady.Load() && n.onDemand(r.Name()) {
 			continue // a client's first SELECT must not take the node out of a load balancer
 		}
-		if w := n.unready(b); w != "" {
-			why = append(why, "region "+b.Name()+": "+w)
+		if w := r.unready(); w != "" {
+			why = append(why, "region "+r.Name()+": "+w)
 		}
 	}
 	if len(why) == 0 {
@@ -51,19 +50,6 @@ func (n *Node) WaitReady(ctx context.Context) error {
 			return errors.Join(ctx.Err(), err)
 		}
 	}
-}
-
-// unready says why a region is not ready at one of its endpoints.
-func (n *Node) unready(b *Region) string {
-	if b.exact != nil {
-		return cmp.Or(b.exact.carrierUnready(), b.exact.unready())
-	}
-	for _, e := range b.endpoints {
-		if why := e.mesh.Unready(b); why != "" {
-			return why
-		}
-	}
-	return ""
 }
 
 // nameless is for how long a node without a link is not ready as the names of its peers have

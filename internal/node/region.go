@@ -3,134 +3,138 @@
 package node
 
 import (
+	"context"
+	"errors"
 	"fmt"
-	"sync/atomic"
-	"time"
 
 	"lateral/cache"
-	"lateral/internal/coherence"
-	"lateral/internal/converge"
-	"lateral/internal/mesh"
 	"lateral/internal/region"
 )
 
-// A Region is a region of the node with its endpoints, disks and remote tiers, and
-// with the rules for when its memory may be looked at.
+// A Region is a region of the node, as package lateral and the listeners use it. Most of its
+// methods are those of its engine.
 type Region struct {
-	*region.Region
-	n         *Node
-	endpoints []*endpoint      // that it is bound to
-	digest    *converge.Digest // nil unless values are replicated
-	attr      *cache.Attributes
-	disks     []*regionDisk
-	tiers     []*regionTier
-	useRemote bool   // puts may go to the remote tiers
-	observed  string // the endpoint with ListenOnly whose cluster writes here, "" if none
-	session   bool   // replicated, with Acks
+	engine
+	n *Node
 
-	acks       cache.Acks // NoAcks, AllAcks or a number
-	ackTimeout time.Duration
+	// hits is the engine's memory, for the four lookups below. They are direct calls, because an
+	// interface would cost time on every hit and move the caller's key to the heap. If the engine
+	// has no such memory, hits is nil and every lookup is a miss, which Find answers.
+	hits *memoryEngine
 
-	exact   *exactRegion // nil in other modes
-	strict  *strict      // nil without Strict
-	outage  *outage      // nil where a link that is down makes no difference
-	flights flights
-	votes   votes
-	absence atomic.Pointer[absence] // the last, if it may matter still
-
-	gates    []*mesh.Gate // one for each endpoint, if values are replicated
-	starting atomic.Bool  // see whyStarting
-
-	shrink   time.Duration // between two passes of the shrinker
-	next     atomic.Int64  // ms, of the next pass
-	leftover atomic.Bool   // sessions that no peer took, see Node.drain
-	kept     atomic.Bool   // all of memory is on disk, for the next start
-	fronted  atomic.Bool   // a listener serves it, and logs evictions by itself
-
-	// Of the housekeeper alone:
-	warned   bool      // watchers know that memory is bypassed, see warn
-	full     bool      // that it evicts has been logged
-	compared time.Time // see compare
-	again    bool      // likewise
+	// Region is the result of DirectMemory.
+	Region *region.Region
 }
 
-// Mode returns how the region is kept coherent: local, invalidate, replicate.
-func (b *Region) Mode() coherence.Mode {
-	if b.exact != nil {
-		return coherence.Exact
+// Direct reports whether DirectMemory is not nil.
+func (r *Region) Direct() bool { return r.Region != nil }
+
+// Read is the fast path of a get: region.Region.Read with all of the engine's checks. If ok is
+// false it has done nothing, and the caller continues with AwaitLoaded, Current and Get.
+func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string, held any, result region.Lookup, ok bool) {
+	m := r.hits
+	if m == nil || !m.LoadedNow() {
+		return "", nil, region.UseGet, false
 	}
-	return b.Region.Mode()
-}
-
-// writes reports whether an operation changes a region.
-func writes(op cache.Op) bool {
-	return op != cache.Get && op != cache.Touch && op != cache.Keys && op != cache.GetMatching
-}
-
-// removes reports whether an operation of the application promises that what
-// was there is served no more.
-func removes(op cache.Op) bool {
-	return op == cache.Remove || op == cache.RemoveAll || op == cache.RemoveGroup || op == cache.RemoveTag || op == cache.Update
-}
-
-// refuses returns the error of a write to a region that is only observed, and of one
-// that comes while the sessions are handed over: another node is to take it.
-func (b *Region) refuses(c *cache.Command) error {
-	switch {
-	case !writes(c.Op):
-		return nil
-	case b.observed != "":
-		return fmt.Errorf("%w: %s in region %s: endpoint %s listens to its cluster (ListenOnly) and must not change it; write on one of that cluster's own nodes",
-			cache.ErrObserved, c.Op, b.Name(), b.observed)
-	case b.session && c.Origin == cache.Application && b.n.stopping.Load():
-		return fmt.Errorf("%w: %s in region %s", cache.ErrStopping, c.Op, b.Name())
+	if m.digest != nil && hasToken(ctx) { // memory may be older than the token's write
+		return "", nil, region.UseGet, false
 	}
-	return nil
-}
-
-// SessionAcks is that of mesh.SessionRegion.
-func (b *Region) SessionAcks() cache.Acks {
-	if !b.session {
-		return cache.NoAcks
+	if m.strict != nil { // the lease is checked after the read
+		return "", nil, region.UseGet, true
 	}
-	return b.acks
+	if m.outage != nil && m.bypassAt(now) {
+		return "", nil, region.UseGet, true
+	}
+	bytes, held, result = m.Region.Read(now, key)
+	return bytes, held, result, true
 }
 
-// AckTimeout is that of mesh.SessionRegion.
-func (b *Region) AckTimeout() time.Duration { return b.ackTimeout }
+// Get returns a live element from memory, if memory may be read at now.
+func (r *Region) Get(now int64, key string) (cache.Element, bool) {
+	if r.hits == nil {
+		return cache.Element{}, false
+	}
+	return r.hits.Get(now, key)
+}
 
-// Digest returns that of all elements, nil unless values are replicated.
-func (b *Region) Digest() *converge.Digest { return b.digest }
+// Warm prefetches what Get and Do need for some keys.
+func (r *Region) Warm(keys []string) {
+	if r.hits != nil {
+		r.hits.Warm(keys)
+	}
+}
 
-// Attributes returns those of elements that are put without their own.
-func (b *Region) Attributes() *cache.Attributes { return b.attr }
+// Removals returns a number that grows when a result of Get for the key is removed.
+func (r *Region) Removals(key string) uint64 {
+	if r.hits == nil {
+		return 0
+	}
+	return r.hits.Removals(key)
+}
 
-// Gap drops everything, because removals may have been missed.
-func (b *Region) Gap() int { return b.DropAll(b.n.now()) }
+// Do carries out a command, once the region is loaded. A Get or a Touch that memory cannot answer
+// asks the region's auxiliaries; a write waits for the acknowledgements that it is to have.
+func (r *Region) Do(ctx context.Context, c *cache.Command) (cache.Reply, error) {
+	if c.Origin == cache.Application && !r.LoadedNow() && !r.n.closed.Load() {
+		if err := r.AwaitLoaded(ctx); err != nil {
+			return cache.Reply{}, err
+		}
+	}
+	return r.do(ctx, *c)
+}
 
-// Strict reports whether memory is served under leases only.
-func (b *Region) Strict() bool { return b.strict != nil }
+// DoLoaded is Do for a caller that has asked Loaded itself, and must not wait in the middle of a
+// transaction.
+func (r *Region) DoLoaded(ctx context.Context, c *cache.Command) (cache.Reply, error) {
+	return r.do(ctx, *c)
+}
 
-// Fronted notes that a listener serves the region, which logs evictions by itself.
-func (b *Region) Fronted() { b.fronted.Store(true) }
+// AwaitLoaded returns nil once the region may answer clients. It fails with cache.ErrLoading
+// and the reason after LoadTimeout, or when ctx ends.
+func (r *Region) AwaitLoaded(ctx context.Context) error { return r.n.awaitLoaded(ctx, r.engine) }
 
-// Direct reports whether callers may use the region's memory without this type's checks, apart
-// from Writable.
-func (b *Region) Direct() bool { return b.strict == nil && b.outage == nil && b.exact == nil }
-
-// Writable reports whether Do would accept a write of the application.
-func (b *Region) Writable() bool {
-	return !b.n.closed.Load() && b.observed == "" && !(b.session && b.n.stopping.Load())
+// Change runs fn, which changes a key at its source and returns the key's version there
+// (0: none). Then it invalidates the key here and at the peers, even if ctx has ended. If fn fails,
+// nothing has changed, unless uncertain says so of its error or it panics. In a strict region the
+// key is in no memory meanwhile.
+func (r *Region) Change(ctx context.Context, key string, fn func(context.Context) (uint64, error), uncertain func(error) bool) (err error) {
+	removal := cache.Command{Op: cache.Remove, Key: key}
+	if err := r.check(removal); err != nil { // after fn it would be too late
+		return err
+	}
+	if err := r.AwaitLoaded(ctx); err != nil {
+		return err
+	}
+	release, err := r.hold(ctx, key)
+	if err != nil {
+		return fmt.Errorf("region %s, key %q: %w", r.Name(), key, err)
+	}
+	defer release()
+	changed := true // also if fn panics
+	defer func() {
+		if !changed {
+			return
+		}
+		if failure := r.invalidate(context.WithoutCancel(ctx), removal); failure != nil {
+			err = errors.Join(err, fmt.Errorf("region %s, key %q: its source was changed, but %w", r.Name(), key, failure))
+		}
+	}()
+	version, err := fn(ctx)
+	if err == nil && version != 0 && !cache.IsPrefix(key) {
+		removal.Value = region.VersionValue(version)
+	}
+	changed = err == nil || uncertain(err)
+	return err
 }
 
 // A Handle, embedded in lateral.Store, gives this module access to the region without adding to
 // the public API.
-type Handle struct{ b *Region }
+type Handle struct{ r *Region }
 
-func (h Handle) region() *Region { return h.b }
+func (h Handle) region() *Region { return h.r }
 
 // Handle returns the region's handle.
-func (b *Region) Handle() Handle { return Handle{b} }
+func (r *Region) Handle() Handle { return Handle{r} }
 
 // OfStore returns the region of a lateral.Store.
 func OfStore(s interface{ region() *Region }) *Region { return s.region() }

@@ -136,23 +136,23 @@ func publicRoots() (*x509.CertPool, error) {
 }
 
 // openTier makes a remote tier of a region that is about to be made.
-func (b *Region) openTier(name string, on *remoteServer, s *region.Settings, mode coherence.Mode) *regionTier {
+func (m *memoryEngine) openTier(name string, on *remoteServer, s *region.Settings, mode coherence.Mode) *regionTier {
 	return &regionTier{name: name, s: on, Tier: on.Tier(remote.TierConfig{Region: s.Name, ByStamp: mode.Replicated(),
-		Retention: s.LongestLife(), Attr: b.attr, Hear: tierView{b}})}
+		Retention: s.LongestLife(), Attr: m.attr, Hear: tierView{m}})}
 }
 
 // runTiers connects the region with its remote tiers. It is not in the table yet.
-func (b *Region) runTiers() error {
-	rs := &b.n.remotes
+func (m *memoryEngine) runTiers() error {
+	rs := &m.n.remotes
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if rs.ended {
 		return cache.ErrClosed
 	}
-	if len(b.tiers) > 0 && len(b.disks) > 0 && !b.Region.Mode().Replicated() {
-		b.Gap() // no invalidations came since the earlier life that left it
+	if len(m.tiers) > 0 && len(m.disks) > 0 && !m.Mode().Replicated() {
+		m.Gap() // no invalidations came since the earlier life that left it
 	}
-	for _, t := range b.tiers {
+	for _, t := range m.tiers {
 		t.Attach()
 		rs.runs.Go(func() { t.Run(rs.life) })
 	}
@@ -166,13 +166,13 @@ func (n *Node) endRemotes() {
 	n.remotes.ended = true
 	n.remotes.mu.Unlock()
 	var all sync.WaitGroup
-	for _, b := range n.regions.all() {
-		for _, t := range b.tiers {
+	for _, m := range n.regions.memories() {
+		for _, t := range m.tiers {
 			all.Go(func() {
 				ctx, cancel := context.WithTimeout(n.remotes.life, max(t.s.c.DrainTimeout, time.Millisecond))
 				defer cancel()
 				if err := t.Flush(ctx); err != nil {
-					n.log.Warn("queued writes did not reach the remote tier", "region", b.Name(), "auxiliary", t.name, "waiting", t.Status().Queued)
+					n.log.Warn("queued writes did not reach the remote tier", "region", m.Name(), "auxiliary", t.name, "waiting", t.Status().Queued)
 				}
 			})
 		}
@@ -184,15 +184,15 @@ func (n *Node) endRemotes() {
 
 // written waits until what was written on this node is on the remote tiers that
 // write through.
-func (b *Region) written(ctx context.Context) error {
+func (m *memoryEngine) written(ctx context.Context) error {
 	var errs []error
-	for _, t := range b.tiers {
+	for _, t := range m.tiers {
 		if !t.s.c.WriteThrough {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, t.s.c.GetTimeout)
 		if err := t.Flush(ctx); err != nil {
-			errs = append(errs, fmt.Errorf("region %s: %w: the remote tier %s has not got it: %w", b.Name(), cache.ErrNotReplicated, t.name, err))
+			errs = append(errs, fmt.Errorf("region %s: %w: the remote tier %s has not got it: %w", m.Name(), cache.ErrNotReplicated, t.name, err))
 		}
 		cancel()
 	}
@@ -200,8 +200,8 @@ func (b *Region) written(ctx context.Context) error {
 }
 
 // through reports whether writes wait for a remote tier.
-func (b *Region) through() bool {
-	for _, t := range b.tiers {
+func (m *memoryEngine) through() bool {
+	for _, t := range m.tiers {
 		if t.s.c.WriteThrough {
 			return true
 		}
@@ -211,11 +211,11 @@ func (b *Region) through() bool {
 
 // askTiers asks the remote tiers alone, and keeps nothing: memory may not be
 // looked at now.
-func (b *Region) askTiers(ctx context.Context, key string) (e cache.Element, ok bool, err error) {
-	for i := range b.tiers {
-		e, ok, ferr := b.tiers[i].Fetch(ctx, b.Name(), key)
+func (m *memoryEngine) askTiers(ctx context.Context, key string) (e cache.Element, ok bool, err error) {
+	for i := range m.tiers {
+		e, ok, ferr := m.tiers[i].Fetch(ctx, m.Name(), key)
 		if ok {
-			b.NoteAuxHit()
+			m.NoteAuxHit()
 			return e, true, nil
 		}
 		err = errors.Join(err, ferr)
@@ -225,8 +225,8 @@ func (b *Region) askTiers(ctx context.Context, key string) (e cache.Element, ok 
 
 // offers reports whether what is loaded from the source goes to a remote tier.
 // In a region whose values travel a load stays on its node.
-func (b *Region) offers() bool {
-	return len(b.tiers) > 0 && b.digest == nil && b.attr.Remote && b.useRemote
+func (m *memoryEngine) offers() bool {
+	return len(m.tiers) > 0 && m.digest == nil && m.attr.Remote && m.useRemote
 }
 
 // loadStamp is that of a value that is about to be loaded: older than any
@@ -240,14 +240,14 @@ func (n *Node) loadStamp() cache.Stamp {
 }
 
 // offer hands the remote tiers what was loaded, with the stamp from before.
-func (b *Region) offer(e cache.Element) {
-	for _, t := range b.tiers {
-		t.Note(cache.Change{Op: cache.Put, Region: b.Name(), Element: e})
+func (m *memoryEngine) offer(e cache.Element) {
+	for _, t := range m.tiers {
+		t.Note(cache.Change{Op: cache.Put, Region: m.Name(), Element: e})
 	}
 }
 
-func (b *Region) remoteStatus() (out []cache.RemoteStatus) {
-	for _, t := range b.tiers {
+func (m *memoryEngine) remoteStatus() (out []cache.RemoteStatus) {
+	for _, t := range m.tiers {
 		st := t.Status()
 		st.Name, st.Through = t.name, t.s.c.WriteThrough
 		out = append(out, st)
@@ -257,14 +257,14 @@ func (b *Region) remoteStatus() (out []cache.RemoteStatus) {
 
 // tierView is a region as its remote tiers see it: its memory, and what is on its disks alone, as
 // that is served, too, before any tier is asked.
-type tierView struct{ b *Region }
+type tierView struct{ m *memoryEngine }
 
 func (h tierView) Look(key string) (cache.Element, bool) {
-	e, _ := h.b.Lookup(key)
+	e, _ := h.m.Lookup(key)
 	if !e.Stamp.IsZero() {
 		return e, true
 	}
-	for _, d := range h.b.disks {
+	for _, d := range h.m.disks {
 		if e, state := d.Look(key); state == cache.KnownLive {
 			return e, true
 		}
@@ -273,8 +273,8 @@ func (h tierView) Look(key string) (cache.Element, bool) {
 }
 
 func (h tierView) Drop(key string) {
-	now := h.b.n.now()
-	h.apply(cache.Command{Op: cache.Remove, Origin: cache.FromRemote, Key: key, Stamp: h.b.n.clock.Next(now)})
+	now := h.m.n.now()
+	h.apply(cache.Command{Op: cache.Remove, Origin: cache.FromRemote, Key: key, Stamp: h.m.n.clock.Next(now)})
 }
 
 func (h tierView) Merge(e cache.Element) {
@@ -282,20 +282,20 @@ func (h tierView) Merge(e cache.Element) {
 }
 
 func (h tierView) apply(c cache.Command) {
-	if _, err := h.b.Apply(h.b.n.now(), c); err != nil {
-		h.b.n.log.Debug("a change from the remote tier cannot be applied", "region", h.b.Name(), "error", err)
+	if _, err := h.m.Apply(h.m.n.now(), c); err != nil {
+		h.m.n.log.Debug("a change from the remote tier cannot be applied", "region", h.m.Name(), "error", err)
 	}
 }
 
-func (h tierView) Gap() { h.b.Gap() }
+func (h tierView) Gap() { h.m.Gap() }
 
 func (h tierView) Keys(yield func(key string) bool) {
 	more := true
-	h.b.Each(func(e cache.Element) bool {
+	h.m.Each(func(e cache.Element) bool {
 		more = e.State != cache.Live || yield(e.Key)
 		return more
 	})
-	for _, d := range h.b.disks {
+	for _, d := range h.m.disks {
 		if more {
 			d.Each([]string{""}, func(e *cache.Element) bool {
 				more = yield(e.Key)
@@ -305,7 +305,7 @@ func (h tierView) Keys(yield func(key string) bool) {
 	}
 }
 
-func (h tierView) Stamp() cache.Stamp { return h.b.n.clock.Next(h.b.n.now()) }
+func (h tierView) Stamp() cache.Stamp { return h.m.n.clock.Next(h.m.n.now()) }
 
 // ProbeRemote connects with a remote tier as a node would and returns the masters whose
 // invalidations arrive, or why not. See package lateral.

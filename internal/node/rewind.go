@@ -40,17 +40,17 @@ func (n *Node) rewind() {
 		return
 	}
 	limit, count := cache.StampAt(now, 0).Time, 0
-	for _, b := range n.regions.all() {
-		b.RecordStable()
+	for _, m := range n.regions.memories() {
+		m.RecordStable()
 	}
 	for _, e := range n.endpoints {
 		e.mesh.WithdrawStable(limit)
 	}
-	taken := map[*Region][]cache.Element{}
+	taken := map[*memoryEngine][]cache.Element{}
 	take := func() {
-		for _, b := range n.regions.all() {
-			els := b.TakeAfter(limit)
-			taken[b] = append(taken[b], els...)
+		for _, m := range n.regions.memories() {
+			els := m.TakeAfter(limit)
+			taken[m] = append(taken[m], els...)
 			count += len(els)
 		}
 	}
@@ -59,8 +59,8 @@ func (n *Node) rewind() {
 	n.clock.Restart(now + int64(2+2*count>>16))
 	take() // what was written until then
 	at := cache.StampAt(now, n.clock.Node)
-	for b, els := range taken {
-		n.rewrite(b, els, now, &at)
+	for m, els := range taken {
+		n.rewrite(m, els, now, &at)
 	}
 	n.log.Warn("the clock was ahead and has been corrected: writes of that period get new versions", "ahead", time.Duration(by)*time.Millisecond, "elements", count)
 	for _, e := range n.endpoints {
@@ -69,8 +69,8 @@ func (n *Node) rewind() {
 }
 
 // rewrite puts back what was taken out of a region, with the stamps that follow at.
-func (n *Node) rewrite(b *Region, els []cache.Element, now int64, at *cache.Stamp) {
-	if b.Region.Mode().Invalidated() {
+func (n *Node) rewrite(m *memoryEngine, els []cache.Element, now int64, at *cache.Stamp) {
+	if m.Mode().Invalidated() {
 		return // it is loaded again
 	}
 	for _, e := range els {
@@ -89,10 +89,10 @@ func (n *Node) rewrite(b *Region, els []cache.Element, now int64, at *cache.Stam
 			a.LifeFrom, a.Written = 0, cache.Stamp{}
 			e.Attr = &a
 		}
-		b.Apply(now, cache.Command{Op: cache.Merge, Origin: cache.FromDisk, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: *at, Accessed: min(e.Accessed, now), State: e.State})
+		m.Apply(now, cache.Command{Op: cache.Merge, Origin: cache.FromDisk, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: *at, Accessed: min(e.Accessed, now), State: e.State})
 	}
-	if len(els) > 0 && len(b.disks) > 0 && b.Doubts(now, 1<<63) {
-		for _, d := range b.disks {
+	if len(els) > 0 && len(m.disks) > 0 && m.Doubts(now, 1<<63) {
+		for _, d := range m.disks {
 			d.Wipe() // it would keep the later stamps; it is given at the end what memory holds then
 		}
 	}

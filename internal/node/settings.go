@@ -131,27 +131,16 @@ func (n *Node) differingSettings(region string) (list []string) {
 	return list
 }
 
-// unwritable says why every write to a region fails now, or returns "".
-func (b *Region) unwritable() string {
-	if why := b.modeRefusal(); why != "" {
-		return why
-	}
-	if b.exact != nil {
-		st := b.exact.Group.Status()
-		if st.Joining { // the node is unready, and the group works
-			return ""
-		}
-		return st.Problem
-	}
-	if !b.session || b.acks == cache.LinkedAcks || b.observed != "" {
+func (m *memoryEngine) unwritable() string {
+	if !m.session || m.acks == cache.LinkedAcks || m.observed != "" {
 		return ""
 	}
-	need := max(int(b.acks), 1) // all: at least one
-	for _, e := range b.endpoints {
-		have := e.mesh.Replicas(b.Name())
+	need := max(int(m.acks), 1) // all: at least one
+	for _, e := range m.endpoints {
+		have := e.mesh.Replicas(m.Name())
 		if have < need {
 			return fmt.Sprintf("too few replicas are linked: Acks=%s (%s) needs %d, and there are %d; start another node with the region, or set Acks=linked",
-				b.acks, b.n.ccf.Position(b.Name(), "Acks"), need, have)
+				m.acks, m.n.ccf.Position(m.Name(), "Acks"), need, have)
 		}
 	}
 	return ""

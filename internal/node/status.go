@@ -25,29 +25,38 @@ func (n *Node) Status() cache.Status {
 	for _, e := range n.endpoints {
 		st.Endpoints = append(st.Endpoints, e.status())
 	}
-	for _, b := range n.regions.all() {
-		r := b.Status()
-		for _, e := range n.endpoints {
-			t := e.mesh.Synced(b.Name())
-			r.Stats.SyncIn += t.ElementsIn
-			r.Stats.SyncOut += t.ElementsOut
-			r.Stats.SyncRounds += t.Syncs
-			r.Stats.SyncBytesIn += t.BytesIn
-			r.Stats.SyncBytesOut += t.BytesOut
-			r.Stats.SyncLastBytes = max(r.Stats.SyncLastBytes, t.Last)
-		}
-		if b.digest != nil {
-			r.Digest = b.digest.Root().String()
-		}
-		r.Unready = n.unready(b)
-		r.Ready = r.Unready == ""
-		for _, e := range b.endpoints {
-			r.Incomplete = cmp.Or(r.Incomplete, e.mesh.Incomplete(b.Name()))
-		}
-		r.Unwritable = b.unwritable()
-		st.Regions = append(st.Regions, r)
+	for _, r := range n.regions.all() {
+		st.Regions = append(st.Regions, n.regionStatus(r))
 	}
 	return st
+}
+
+// regionStatus adds what the links know to the region's own status.
+func (n *Node) regionStatus(r *Region) cache.RegionStatus {
+	st := r.Status()
+	for _, e := range n.endpoints {
+		t := e.mesh.Synced(r.Name())
+		st.Stats.SyncIn += t.ElementsIn
+		st.Stats.SyncOut += t.ElementsOut
+		st.Stats.SyncRounds += t.Syncs
+		st.Stats.SyncBytesIn += t.BytesIn
+		st.Stats.SyncBytesOut += t.BytesOut
+		st.Stats.SyncLastBytes = max(st.Stats.SyncLastBytes, t.Last)
+	}
+	r.describeReplica(&st)
+	st.Unready = r.unready()
+	st.Ready = st.Unready == ""
+	st.Unwritable = cmp.Or(r.modeRefusal(), r.unwritable())
+	return st
+}
+
+func (m *memoryEngine) describeReplica(st *cache.RegionStatus) {
+	if m.digest != nil {
+		st.Digest = m.digest.Root().String()
+	}
+	for _, e := range m.endpoints {
+		st.Incomplete = cmp.Or(st.Incomplete, e.mesh.Incomplete(m.Name()))
+	}
 }
 
 // status adds what discovery knows to what the mesh says.
@@ -97,13 +106,12 @@ func (e *endpoint) discovery() string {
 	return cmp.Or(strings.Join(parts, "; "), "off")
 }
 
-// Status returns the region as people and machines see it.
-func (b *Region) Status() cache.RegionStatus {
-	st := b.Counters()
-	if b.outage != nil {
-		st.StaleMost, st.StaleNow = b.stale()
+func (m *memoryEngine) Status() cache.RegionStatus {
+	st := m.Counters()
+	if m.outage != nil {
+		st.StaleMost, st.StaleNow = m.stale()
 	}
-	if s := b.strict; s != nil {
+	if s := m.strict; s != nil {
 		if l := s.take(); s.good(l) {
 			st.Lease = time.Duration(min(l, lease(mesh.MaxLease)+lease(time.Since(s.started)))) - time.Since(s.started)
 		}
@@ -113,21 +121,21 @@ func (b *Region) Status() cache.RegionStatus {
 
 // stale returns how stale at most what an invalidated region serves from memory
 // may be, whatever link fails, and as things are.
-func (b *Region) stale() (most, now time.Duration) {
-	if b.bypass() {
+func (m *memoryEngine) stale() (most, now time.Duration) {
+	if m.bypass() {
 		return 0, 0
 	}
-	most = b.Settings().Quiet
-	for _, d := range b.outage.doubts {
+	most = m.Settings().Quiet
+	for _, d := range m.outage.doubts {
 		if since, ok := d.Since(); ok {
-			return most, most - b.outage.staleMax + min(time.Since(since), b.outage.staleMax)
+			return most, most - m.outage.staleMax + min(time.Since(since), m.outage.staleMax)
 		}
 	}
 	var silent []func() (time.Duration, bool)
-	for _, e := range b.endpoints {
+	for _, e := range m.endpoints {
 		silent = append(silent, e.mesh.Silence)
 	}
-	for _, t := range b.tiers {
+	for _, t := range m.tiers {
 		silent = append(silent, t.s.Silence)
 	}
 	for _, f := range silent {

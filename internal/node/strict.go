@@ -69,28 +69,28 @@ func (s *strict) good(l lease) bool {
 	return lease(time.Since(s.started)) < l
 }
 
-// get is Get of a strict region.
-func (b *Region) strictGet(now int64, key string) (cache.Element, bool) {
-	l := b.strict.take()
-	e, ok := b.Region.Get(now, key)
-	if !b.strict.good(l) {
-		b.strict.unleased.Add(1)
+// strictGet is Get of a strict region.
+func (m *memoryEngine) strictGet(now int64, key string) (cache.Element, bool) {
+	l := m.strict.take()
+	e, ok := m.Region.Get(now, key)
+	if !m.strict.good(l) {
+		m.strict.unleased.Add(1)
 		return cache.Element{}, false
 	}
 	return e, ok
 }
 
 // strictApply is Apply for commands that may be answered from memory.
-func (b *Region) strictApply(now int64, c cache.Command) (cache.Reply, error) {
-	l := b.strict.take()
-	if (c.Op == cache.PutIfAbsent || c.Seen != nil) && !b.strict.good(l) { // what is there may be old
-		if _, err := b.Apply(now, cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: c.Key}); err != nil {
+func (m *memoryEngine) strictApply(now int64, c cache.Command) (cache.Reply, error) {
+	l := m.strict.take()
+	if (c.Op == cache.PutIfAbsent || c.Seen != nil) && !m.strict.good(l) { // what is there may be old
+		if _, err := m.Apply(now, cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: c.Key}); err != nil {
 			return cache.Reply{}, err
 		}
 	}
-	rep, err := b.perform(now, &c)
-	if err == nil && (c.Op == cache.Get || c.Op == cache.Touch || c.Op == cache.GetMatching) && !b.strict.good(l) {
-		b.strict.unleased.Add(1)
+	rep, err := m.perform(now, &c)
+	if err == nil && (c.Op == cache.Get || c.Op == cache.Touch || c.Op == cache.GetMatching) && !m.strict.good(l) {
+		m.strict.unleased.Add(1)
 		return cache.Reply{}, nil
 	}
 	return rep, err
@@ -99,17 +99,17 @@ func (b *Region) strictApply(now int64, c cache.Command) (cache.Reply, error) {
 // alone reports whether a load of the key must be made for its caller alone: one that began
 // before that caller asked may have read what is old by now. It is to be asked before a ticket
 // is taken.
-func (b *Region) alone(key string) bool {
-	return b.strict != nil && (!b.strict.good(b.strict.take()) || b.Held(key))
+func (m *memoryEngine) alone(key string) bool {
+	return m.strict != nil && (!m.strict.good(m.strict.take()) || m.Held(key))
 }
 
 // flightKey is the key under which callers find each other's loads.
-func (b *Region) flightKey(key string, load bool) flightKey {
+func (m *memoryEngine) flightKey(key string, load bool) flightKey {
 	k := flightKey{key: key, load: load}
-	if b.alone(key) {
-		k.alone = b.strict.alone.Add(1)
+	if m.alone(key) {
+		k.alone = m.strict.alone.Add(1)
 	}
-	k.t = b.Ticket(key)
+	k.t = m.Ticket(key)
 	return k
 }
 
@@ -126,13 +126,16 @@ func (s *strict) settle(ctx context.Context) error {
 	return nil
 }
 
-// hold keeps a key out of every memory until release is called.
-func (b *Region) hold(ctx context.Context, key string) (release func(), err error) {
-	b.Hold(b.n.now(), key)
-	undo := []func(){func() { b.Release(b.n.now(), key) }}
+// hold keeps a key out of every memory until release is called, if the region is strict.
+func (m *memoryEngine) hold(ctx context.Context, key string) (release func(), err error) {
+	if m.strict == nil {
+		return func() {}, nil
+	}
+	m.Hold(m.n.now(), key)
+	undo := []func(){func() { m.Release(m.n.now(), key) }}
 	release = func() {
-		for _, m := range b.strict.meshes { // a member that gets a lease from now on has applied the removal before
-			m.Fence()
+		for _, one := range m.strict.meshes { // a member that gets a lease from now on has applied the removal before
+			one.Fence()
 		}
 		for _, f := range undo {
 			f()
@@ -141,8 +144,8 @@ func (b *Region) hold(ctx context.Context, key string) (release func(), err erro
 	if mutant.Off(mutant.StrictKeyIsHeldEverywhere) {
 		return release, nil
 	}
-	for _, m := range b.strict.meshes {
-		r, err := m.Hold(ctx, b.Name(), key)
+	for _, one := range m.strict.meshes {
+		r, err := one.Hold(ctx, m.Name(), key)
 		if err != nil {
 			release()
 			return nil, err

@@ -34,14 +34,14 @@ type vote struct {
 const maxVotes = 1 << 16
 
 // Vote decides on a ballot, of this node or of a peer.
-func (b *Region) Vote(t mesh.Ballot) mesh.Vote {
-	if b.digest == nil {
+func (m *memoryEngine) Vote(t mesh.Ballot) mesh.Vote {
+	if m.digest == nil {
 		return mesh.NoVote
 	}
-	v := &b.votes
+	v := &m.votes
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if e, ok := b.Common(b.n.now(), t.Key); ok && e.Stamp.Compare(t.Version) > 0 {
+	if e, ok := m.Common(m.n.now(), t.Key); ok && e.Stamp.Compare(t.Version) > 0 {
 		if e.State == cache.Tombstone {
 			return mesh.Gone
 		}
@@ -81,16 +81,16 @@ func (v *votes) roomLocked(now time.Time) bool {
 // Unvote takes back a vote for a ballot whose taker needs it no longer: it has
 // removed nothing; or it has won, and the version is that of its removal, of
 // which this node knows from now on, be it by that vote alone.
-func (b *Region) Unvote(t mesh.Ballot) {
-	b.votes.mu.Lock()
-	defer b.votes.mu.Unlock()
-	switch old := b.votes.of[t.Key]; {
+func (m *memoryEngine) Unvote(t mesh.Ballot) {
+	m.votes.mu.Lock()
+	defer m.votes.mu.Unlock()
+	switch old := m.votes.of[t.Key]; {
 	case old.id != t.ID:
 	case t.Version.Compare(old.version) > 0:
 		old.version, old.done = t.Version, true
-		b.votes.of[t.Key] = old
+		m.votes.of[t.Key] = old
 	default:
-		delete(b.votes.of, t.Key)
+		delete(m.votes.of, t.Key)
 	}
 }
 
@@ -102,42 +102,42 @@ const maxTake = mesh.MaxKeep / 2
 const takeTries = 4
 
 // take removes an element and returns it, to one caller at most.
-func (b *Region) take(ctx context.Context, c *cache.Command) (e cache.Element, ok bool, err error) {
-	if err := b.Check(cache.Command{Op: cache.Put, Key: c.Key}); err != nil {
+func (m *memoryEngine) take(ctx context.Context, c *cache.Command) (e cache.Element, ok bool, err error) {
+	if err := m.Check(cache.Command{Op: cache.Put, Key: c.Key}); err != nil {
 		return e, false, err
 	}
-	if err := b.refuses(c); err != nil {
+	if err := m.refuses(c); err != nil {
 		return e, false, err
 	}
 	for range takeTries {
-		e, ok, err = b.takeOnce(ctx, c)
+		e, ok, err = m.takeOnce(ctx, c)
 		if !errors.Is(err, errNewer) {
 			return e, ok, err
 		}
 	}
-	return cache.Element{}, false, fmt.Errorf("%w: region %s, key %q is written faster than it can be taken", cache.ErrNotReplicated, b.Name(), c.Key)
+	return cache.Element{}, false, fmt.Errorf("%w: region %s, key %q is written faster than it can be taken", cache.ErrNotReplicated, m.Name(), c.Key)
 }
 
 // errNewer has a take begin anew.
 var errNewer = errors.New("a newer version is known")
 
-func (b *Region) takeOnce(ctx context.Context, c *cache.Command) (e cache.Element, ok bool, err error) {
-	e, ok = b.Get(b.n.now(), c.Key)
+func (m *memoryEngine) takeOnce(ctx context.Context, c *cache.Command) (e cache.Element, ok bool, err error) {
+	e, ok = m.Get(m.n.now(), c.Key)
 	held := ok
 	if !ok {
-		if e, ok, err = b.Find(ctx, c.Key); !ok || err != nil {
+		if e, ok, err = m.Find(ctx, c.Key); !ok || err != nil {
 			return cache.Element{}, false, err
 		}
 	}
-	switch common, _ := b.Common(b.n.now(), c.Key); {
-	case b.Region.Mode().Invalidated():
-		return cache.Element{}, false, fmt.Errorf("%w: region %s is not replicated, so nodes cannot agree on a take", cache.ErrNotReplicated, b.Name())
-	case b.Region.Mode() == coherence.Local, held && common.Stamp.Compare(e.Stamp) < 0: // no other node has this version
-		_, err = b.takeOut(c, e, cache.LocalOnly)
+	switch common, _ := m.Common(m.n.now(), c.Key); {
+	case m.Mode().Invalidated():
+		return cache.Element{}, false, fmt.Errorf("%w: region %s is not replicated, so nodes cannot agree on a take", cache.ErrNotReplicated, m.Name())
+	case m.Mode() == coherence.Local, held && common.Stamp.Compare(e.Stamp) < 0: // no other node has this version
+		_, err = m.takeOut(c, e, cache.LocalOnly)
 	case common.Stamp.Compare(e.Stamp) > 0:
 		err = errNewer
 	default:
-		ok, err = b.contend(ctx, c, e)
+		ok, err = m.contend(ctx, c, e)
 	}
 	if !ok || err != nil {
 		return cache.Element{}, false, err
@@ -147,12 +147,12 @@ func (b *Region) takeOnce(ctx context.Context, c *cache.Command) (e cache.Elemen
 
 // takeOut removes the version that was seen, if it is still what is there; or
 // was never there, because memory has no room for it.
-func (b *Region) takeOut(c *cache.Command, e cache.Element, o cache.Origin) (removal cache.Stamp, err error) {
+func (m *memoryEngine) takeOut(c *cache.Command, e cache.Element, o cache.Origin) (removal cache.Stamp, err error) {
 	seen := &e.Stamp
-	if _, live := b.Peek(b.n.now(), c.Key); !live {
+	if _, live := m.Peek(m.n.now(), c.Key); !live {
 		seen = new(cache.Stamp)
 	}
-	rep, err := b.Apply(b.n.now(), cache.Command{Op: cache.Remove, Origin: o, Key: c.Key, Seen: seen, Caller: c.Caller})
+	rep, err := m.Apply(m.n.now(), cache.Command{Op: cache.Remove, Origin: o, Key: c.Key, Seen: seen, Caller: c.Caller})
 	if err == nil && rep.Conflict {
 		err = errNewer
 	}
@@ -167,52 +167,52 @@ func (b *Region) takeOut(c *cache.Command, e cache.Element, o cache.Origin) (rem
 // bound until at least 2T after a began. As b got the vote later and took less than T, b began
 // more than T after a, when a had already won and a majority had applied its removal. One of
 // those voted for b; but a member that has applied a removal does not vote for what it removed.
-func (b *Region) contend(caller context.Context, c *cache.Command, e cache.Element) (won bool, err error) {
-	m, err := b.electorate()
+func (m *memoryEngine) contend(caller context.Context, c *cache.Command, e cache.Element) (won bool, err error) {
+	voters, err := m.electorate()
 	if err != nil {
 		return false, err
 	}
-	most := min(b.ackTimeout, maxTake)
+	most := min(m.ackTimeout, maxTake)
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(caller, most)
 	defer cancel()
-	ballot := mesh.Ballot{Region: b.Name(), Key: c.Key, Version: e.Stamp, ID: b.n.clock.Next(b.n.now()), Keep: 2 * most}
-	t := m.Elect(ctx, ballot, func() mesh.Vote { return b.Vote(ballot) })
+	ballot := mesh.Ballot{Region: m.Name(), Key: c.Key, Version: e.Stamp, ID: m.n.clock.Next(m.n.now()), Keep: 2 * most}
+	t := voters.Elect(ctx, ballot, func() mesh.Vote { return m.Vote(ballot) })
 	if t.Granted < t.Need() || t.Gone || t.Newer || time.Since(began) >= most {
-		b.giveBack(m, ballot)
-		return false, refusal(b, c.Key, &t)
+		m.giveBack(voters, ballot)
+		return false, refusal(m, c.Key, &t)
 	}
-	removal, err := b.takeOut(c, e, cache.Application)
+	removal, err := m.takeOut(c, e, cache.Application)
 	if err != nil {
-		b.giveBack(m, ballot)
+		m.giveBack(voters, ballot)
 		return false, err
 	}
-	err = m.WaitAcks(ctx, b.Name(), m.Logged(), max(b.wanted(c.Acks, t.Of-1), cache.Acks(t.Need()-1)))
+	err = voters.WaitAcks(ctx, m.Name(), voters.Logged(), max(m.wanted(c.Acks, t.Of-1), cache.Acks(t.Need()-1)))
 	if err == nil && time.Since(began) >= most {
 		err = fmt.Errorf("%w: too late: the votes may have expired", cache.ErrNotReplicated)
 	}
-	if err == nil && b.acksOf(c.Acks) == cache.LinkedAcks { // a slow peer is left out, which takes longer than the votes
-		err = b.await(caller, cache.Remove, cache.LinkedAcks, b.n.now())
+	if err == nil && m.acksOf(c.Acks) == cache.LinkedAcks { // a slow peer is left out, which takes longer than the votes
+		err = m.await(caller, cache.Remove, cache.LinkedAcks, m.n.now())
 	}
 	if err != nil {
-		return false, fmt.Errorf("region %s, key %q is removed, and this node does not have it: %w", b.Name(), c.Key, err)
+		return false, fmt.Errorf("region %s, key %q is removed, and this node does not have it: %w", m.Name(), c.Key, err)
 	}
 	ballot.Version = removal
-	b.giveBack(m, ballot)
+	m.giveBack(voters, ballot)
 	return true, nil
 }
 
 // acksOf resolves cache.RegionAcks.
-func (b *Region) acksOf(a cache.Acks) cache.Acks {
+func (m *memoryEngine) acksOf(a cache.Acks) cache.Acks {
 	if a == cache.RegionAcks {
-		return b.acks
+		return m.acks
 	}
 	return a
 }
 
 // wanted is how many of the others are to have a removal while its votes bind, in numbers.
-func (b *Region) wanted(a cache.Acks, others int) cache.Acks {
-	a = b.acksOf(a)
+func (m *memoryEngine) wanted(a cache.Acks, others int) cache.Acks {
+	a = m.acksOf(a)
 	switch {
 	case a == cache.NoAcks, a == cache.LinkedAcks:
 		return 0
@@ -222,14 +222,14 @@ func (b *Region) wanted(a cache.Acks, others int) cache.Acks {
 	return a
 }
 
-func (b *Region) giveBack(m *mesh.Mesh, t mesh.Ballot) {
-	b.Unvote(t)
-	m.GiveBack(t)
+func (m *memoryEngine) giveBack(voters *mesh.Mesh, t mesh.Ballot) {
+	m.Unvote(t)
+	voters.GiveBack(t)
 }
 
 // refusal says why a take has not got the votes: nil is that another has, or
 // that there is nothing to take.
-func refusal(b *Region, key string, t *mesh.Tally) error {
+func refusal(m *memoryEngine, key string, t *mesh.Tally) error {
 	switch {
 	case t.Gone:
 		return nil
@@ -239,16 +239,16 @@ func refusal(b *Region, key string, t *mesh.Tally) error {
 		return nil
 	}
 	return fmt.Errorf("%w: region %s, key %q is not taken: of %d members that hold the region %d are needed to agree and %d did, the others cannot be reached or did not answer",
-		cache.ErrNotReplicated, b.Name(), key, t.Of, t.Need(), t.Granted)
+		cache.ErrNotReplicated, m.Name(), key, t.Of, t.Need(), t.Granted)
 }
 
 // electorate returns the mesh whose members decide on the region's elements.
-func (b *Region) electorate() (*mesh.Mesh, error) {
-	switch of := b.endpoints; {
+func (m *memoryEngine) electorate() (*mesh.Mesh, error) {
+	switch of := m.endpoints; {
 	case len(of) > 1:
-		return nil, fmt.Errorf("%w: region %s is bound to %s and %s: their members cannot vote together", cache.ErrNotReplicated, b.Name(), of[0].name, of[1].name)
+		return nil, fmt.Errorf("%w: region %s is bound to %s and %s: their members cannot vote together", cache.ErrNotReplicated, m.Name(), of[0].name, of[1].name)
 	case len(of) == 0 || !of[0].c.Receive:
-		return nil, fmt.Errorf("%w: region %s: a node with Receive=false does not know what others have taken", cache.ErrNotReplicated, b.Name())
+		return nil, fmt.Errorf("%w: region %s: a node with Receive=false does not know what others have taken", cache.ErrNotReplicated, m.Name())
 	}
-	return b.endpoints[0].mesh, nil
+	return m.endpoints[0].mesh, nil
 }

@@ -10,49 +10,67 @@ import (
 	"lateral/cache"
 )
 
-// Verify compares the replicas of a region, or with "" of every replicated region, on all
-// members, while writers go on. See package lateral.
-func (n *Node) Verify(ctx context.Context, region string, repair bool) (cache.Verification, error) {
-	var out cache.Verification
-	for _, b := range n.regions.all() {
-		if region == "" && b.digest == nil && b.observed == "" || region != "" && b.Name() != region {
-			continue
-		}
-		if b.exact != nil {
-			return out, b.exact.unsupported("comparing replicas")
-		}
-		for _, e := range b.endpoints {
-			out.Regions = append(out.Regions, e.verify(ctx, b, repair))
-		}
-		if region != "" && len(b.endpoints) == 0 {
-			out.Regions = append(out.Regions, cache.RegionVerdict{Region: region, Verdict: cache.Unknown, At: n.wall().UTC(),
-				Why: []string{"this region has no lateral auxiliary: no other node holds it"}})
-		}
+// Verify compares the replicas of a region, or with "" of every replicated or observed region, on
+// all members, while writers go on. See package lateral.
+func (n *Node) Verify(ctx context.Context, name string, repair bool) (out cache.Verification, err error) {
+	if name == "" {
+		return n.verifyAll(ctx, repair), nil
 	}
-	if region != "" && len(out.Regions) == 0 {
-		return out, fmt.Errorf("%w: %.100q", cache.ErrNoRegion, region)
+	r := n.regions.lookup(name)
+	if r == nil {
+		return out, fmt.Errorf("%w: %.100q", cache.ErrNoRegion, name)
+	}
+	out.Regions, err = r.verify(ctx, repair)
+	if err != nil {
+		return out, err
 	}
 	out.Sum()
 	return out, nil
 }
 
-func (e *endpoint) verify(ctx context.Context, b *Region, repair bool) cache.RegionVerdict {
-	if b.observed == e.name {
-		return e.verifyObserved(b)
+func (n *Node) verifyAll(ctx context.Context, repair bool) (out cache.Verification) {
+	for _, m := range n.regions.memories() {
+		if m.digest != nil || m.observed != "" {
+			out.Regions = append(out.Regions, m.verdicts(ctx, repair)...)
+		}
 	}
-	v := e.mesh.Verify(ctx, b.Name())
+	out.Sum()
+	return out
+}
+
+func (m *memoryEngine) verify(ctx context.Context, repair bool) ([]cache.RegionVerdict, error) {
+	if len(m.endpoints) == 0 {
+		why := []string{"this region has no lateral auxiliary: no other node holds it"}
+		return []cache.RegionVerdict{{Region: m.Name(), Verdict: cache.Unknown, At: m.n.wall().UTC(), Why: why}}, nil
+	}
+	return m.verdicts(ctx, repair), nil
+}
+
+// verdicts returns one for each endpoint.
+func (m *memoryEngine) verdicts(ctx context.Context, repair bool) (list []cache.RegionVerdict) {
+	for _, e := range m.endpoints {
+		list = append(list, e.verify(ctx, m, repair))
+	}
+	return list
+}
+
+func (e *endpoint) verify(ctx context.Context, m *memoryEngine, repair bool) cache.RegionVerdict {
+	if m.observed == e.name {
+		return e.verifyObserved(m)
+	}
+	v := e.mesh.Verify(ctx, m.Name())
 	if repair && v.Verdict == cache.Different {
-		err := e.mesh.Repair(ctx, b.Name())
-		v = e.mesh.Verify(ctx, b.Name())
+		err := e.mesh.Repair(ctx, m.Name())
+		v = e.mesh.Verify(ctx, m.Name())
 		v.Repaired = v.Verdict == cache.Equal
 		if err != nil {
 			v.Why = append(v.Why, "it could not be repaired: "+err.Error())
 		}
 	}
 	if v.Verdict == cache.Different {
-		v.Settings = e.n.differingSettings(b.Name())
+		v.Settings = e.n.differingSettings(m.Name())
 	}
-	if e.java == nil || b.digest == nil {
+	if e.java == nil || m.digest == nil {
 		return v
 	}
 	links, _ := e.java.links.Status()
@@ -67,15 +85,15 @@ func (e *endpoint) verify(ctx context.Context, b *Region, repair bool) cache.Reg
 }
 
 // verifyObserved says what Java nodes disagree on, as far as can be heard.
-func (e *endpoint) verifyObserved(b *Region) cache.RegionVerdict {
-	v := cache.RegionVerdict{Region: b.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.wall().UTC(), Members: []cache.VerifyMember{}, Observed: true}
+func (e *endpoint) verifyObserved(m *memoryEngine) cache.RegionVerdict {
+	v := cache.RegionVerdict{Region: m.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.wall().UTC(), Members: []cache.VerifyMember{}, Observed: true}
 	nodes := e.java.links.Observed().Nodes
 	for _, n := range nodes {
-		if slices.ContainsFunc(n.Regions, func(r cache.ObservedRegion) bool { return r.Region == b.Name() }) {
+		if slices.ContainsFunc(n.Regions, func(r cache.ObservedRegion) bool { return r.Region == m.Name() }) {
 			v.Members = append(v.Members, cache.VerifyMember{Name: n.Addr + " " + n.Generation, ID: n.ID})
 		}
 	}
-	list, crossed, inTurn := e.java.links.Disputes(b.Name())
+	list, crossed, inTurn := e.java.links.Disputes(m.Name())
 	v.Disputes, v.Total, v.InTurn = list, crossed, inTurn
 	if crossed > 0 {
 		v.Verdict = cache.Different

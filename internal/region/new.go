@@ -10,11 +10,27 @@ import (
 	"lateral/internal/mutant"
 )
 
+// CheckName returns an error if no region can have that name.
+func CheckName(name string) error {
+	if name == "" || len(name) > cache.MaxRegion {
+		return fmt.Errorf("region %.40q: a name has 1 to %d bytes", name, cache.MaxRegion)
+	}
+	return nil
+}
+
+// Check is Region.Check for a region whose elements are held outside this package.
+func Check(region string, c cache.Command) error {
+	if err := check(&c); err != nil {
+		return fmt.Errorf("%s in region %s: %w", c.Op, region, err)
+	}
+	return nil
+}
+
 // New makes a region. The clock is shared by all regions of a node; digest is
 // only used by a replicated region and may be nil for others.
 func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
-	if s.Name == "" || len(s.Name) > cache.MaxRegion {
-		return nil, fmt.Errorf("region %.40q: a name has 1 to %d bytes", s.Name, cache.MaxRegion)
+	if err := CheckName(s.Name); err != nil {
+		return nil, err
 	}
 	s.Retention = s.retention()
 	if s.Owns == nil {

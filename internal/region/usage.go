@@ -49,10 +49,29 @@ func (s *readSampler) note(key string) {
 // SampleReads samples the keys of gets until stop is called, which returns the sample and
 // the number of reads that each of its keys stands for. A second call ends the first sample.
 func (r *Region) SampleReads() (stop func() (keys []string, weight int)) {
+	return startSample(&r.sampler)
+}
+
+// A Sampler samples the reads of elements that are held outside this package.
+type Sampler struct {
+	current atomic.Pointer[readSampler] // nil unless a sample is being taken
+}
+
+// Start is Region.SampleReads.
+func (s *Sampler) Start() (stop func() (keys []string, weight int)) { return startSample(&s.current) }
+
+// Note counts a read of a key, which it does not keep.
+func (s *Sampler) Note(key string) {
+	if current := s.current.Load(); current != nil {
+		current.note(key)
+	}
+}
+
+func startSample(current *atomic.Pointer[readSampler]) (stop func() (keys []string, weight int)) {
 	s := new(readSampler)
-	r.sampler.Store(s)
+	current.Store(s)
 	return func() ([]string, int) {
-		r.sampler.CompareAndSwap(s, nil)
+		current.CompareAndSwap(s, nil)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return slices.Clone(s.keys), int(s.mask.Load()) + 1

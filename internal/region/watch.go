@@ -12,19 +12,25 @@ import (
 	"lateral/cache"
 )
 
-// watchers receive every event. Without any a writer pays one load for them.
-type watchers struct {
+// Watchers receive the events of a region, also of one whose elements are held outside this
+// package. Without any, a writer pays one load for them. The zero value has none.
+type Watchers struct {
 	expired, evicted atomic.Uint64 // values that left memory unasked, since the start
 
-	mu      sync.Mutex // of changes to all and onWrite
+	mu  sync.Mutex                 // held to change all
+	all atomic.Pointer[[]*Watcher] // nil if there are none; the list is immutable
+}
+
+// watchers adds the functions of OnWrite, which are changed under mu as well.
+type watchers struct {
+	Watchers
 	onWrite atomic.Pointer[func(key string)]
-	all     atomic.Pointer[[]*Watcher]
 }
 
 // A Watcher is a bounded queue of events; see cache.Watcher. One goroutine at a
 // time may call Next.
 type Watcher struct {
-	r     *Region
+	of    *Watchers
 	room  int
 	wake  chan struct{} // has one when there is something
 	spare []cache.Event // of Next: what it returned last
@@ -38,34 +44,37 @@ type Watcher struct {
 const MaxWatch = 1 << 20
 
 // Watch opens a queue of at most room events of this region. Close it.
-func (r *Region) Watch(room int) *Watcher {
-	w := &Watcher{r: r, room: min(max(room, 1), MaxWatch), wake: make(chan struct{}, 1)}
-	r.watchers.mu.Lock()
-	defer r.watchers.mu.Unlock()
+func (r *Region) Watch(room int) *Watcher { return r.watchers.Watch(room) }
+
+// Watch opens a queue of at most room events. Close it.
+func (ws *Watchers) Watch(room int) *Watcher {
+	w := &Watcher{of: ws, room: min(max(room, 1), MaxWatch), wake: make(chan struct{}, 1)}
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
 	var all []*Watcher
-	if p := r.watchers.all.Load(); p != nil {
+	if p := ws.all.Load(); p != nil {
 		all = slices.Clone(*p)
 	}
 	all = append(all, w)
-	r.watchers.all.Store(&all)
+	ws.all.Store(&all)
 	return w
 }
 
 // Close ends the queue. A Next that waits goes on waiting for its context.
 func (w *Watcher) Close() {
-	r := w.r
-	r.watchers.mu.Lock()
-	defer r.watchers.mu.Unlock()
-	p := r.watchers.all.Load()
+	ws := w.of
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	p := ws.all.Load()
 	if p == nil {
 		return
 	}
 	all := slices.DeleteFunc(slices.Clone(*p), func(o *Watcher) bool { return o == w })
 	if len(all) == 0 {
-		r.watchers.all.Store(nil)
+		ws.all.Store(nil)
 		return
 	}
-	r.watchers.all.Store(&all)
+	ws.all.Store(&all)
 }
 
 // Wait returns when there may be events, or ctx ends; then its error. Others may
@@ -122,8 +131,11 @@ func (w *Watcher) add(e *cache.Event) {
 
 // Gone returns how many values have left memory since the start because they were
 // over their lifetime, and because there was no room or they were not used.
-func (r *Region) Gone() (expired, evicted uint64) {
-	return r.watchers.expired.Load(), r.watchers.evicted.Load()
+func (r *Region) Gone() (expired, evicted uint64) { return r.watchers.Gone() }
+
+// Gone returns the counts of Region.Gone.
+func (ws *Watchers) Gone() (expired, evicted uint64) {
+	return ws.expired.Load(), ws.evicted.Load()
 }
 
 // Doubt tells the watchers that what they know of the region may be wrong.
@@ -134,11 +146,11 @@ func (r *Region) Doubt() {
 }
 
 // Notify passes on an event of elements that are held outside this package.
-func (r *Region) Notify(e cache.Event) {
+func (ws *Watchers) Notify(e cache.Event) {
 	if e.Kind == cache.Expired {
-		r.watchers.expired.Add(1)
+		ws.expired.Add(1)
 	}
-	r.notify(e)
+	ws.send(&e)
 }
 
 // OnWrite has f called with the key of every later put, under its lock. f must not keep the key.
@@ -163,10 +175,12 @@ func (r *Region) wrote(key string) {
 func (r *Region) Watched() bool { return r.watchers.all.Load() != nil }
 
 // notify sends an event to the watchers. It is called under the element's lock, after the store.
-func (r *Region) notify(e cache.Event) {
-	if p := r.watchers.all.Load(); p != nil {
+func (r *Region) notify(e cache.Event) { r.watchers.send(&e) }
+
+func (ws *Watchers) send(e *cache.Event) {
+	if p := ws.all.Load(); p != nil {
 		for _, w := range *p {
-			w.add(&e)
+			w.add(e)
 		}
 	}
 }

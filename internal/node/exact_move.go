@@ -18,7 +18,7 @@ import (
 var errModeReturned = errors.New("a node with another mode has joined")
 
 // importFrom makes the elements of a carrier the contents of the group.
-func (x *exactRegion) importFrom(ctx context.Context, carrier *Region) error {
+func (x *exactEngine) importFrom(ctx context.Context, carrier *memoryEngine) error {
 	var keys []string
 	carrier.Each(func(e cache.Element) bool {
 		if e.State == cache.Live {
@@ -28,9 +28,9 @@ func (x *exactRegion) importFrom(ctx context.Context, carrier *Region) error {
 	})
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	err := x.Import(ctx, func(yield func(cache.Element) bool) {
+	err := x.state.Import(ctx, func(yield func(cache.Element) bool) {
 		for _, key := range keys {
-			now := x.e.n.now()
+			now := x.n.now()
 			e, ok := carrier.Peek(now, key)
 			if ok && !yield(renewed(e, now)) {
 				return
@@ -40,7 +40,7 @@ func (x *exactRegion) importFrom(ctx context.Context, carrier *Region) error {
 			cancel(errModeReturned) // before the last part
 		}
 	})
-	if errors.Is(context.Cause(ctx), errModeReturned) || x.InUse() {
+	if errors.Is(context.Cause(ctx), errModeReturned) || x.state.InUse() {
 		return nil // it starts over when that node has left, or was finished by another member
 	}
 	return err
@@ -50,33 +50,31 @@ func (x *exactRegion) importFrom(ctx context.Context, carrier *Region) error {
 // all changed to Mode=replicate into a carrier, which is then handed over like any replica.
 func (n *Node) exportExact() error {
 	var errs []error
-	for _, b := range n.regions.all() {
-		x := b.exact
-		if x == nil || !x.change.inForce.Load() || mutant.Off(mutant.ModeChangeCarriesContents) {
+	for _, x := range n.regions.groups() {
+		if !x.change.inForce.Load() || mutant.Off(mutant.ModeChangeCarriesContents) {
 			continue
 		}
 		if h := x.e.mesh.Holders(x.name); h.Replica && !h.Copy {
-			errs = append(errs, b.export())
+			errs = append(errs, x.export())
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func (b *Region) export() error {
-	x := b.exact
+func (x *exactEngine) export() error {
 	x.change.mu.Lock()
 	defer x.change.mu.Unlock()
 	x.change.leaving.Store(true)
-	b.checkMode()
+	x.checkMode()
 	// A read through the log follows the commands that are under way. Without a majority it fails,
 	// and then so do they.
-	x.Do(b.n.life, &cache.Command{Op: cache.Touch, Key: "export"})
+	x.state.Do(x.n.life, &cache.Command{Op: cache.Touch, Key: "export"})
 	carrier := x.newCarrier()
 	if carrier == nil {
 		return fmt.Errorf("%w: exact region %s", cache.ErrNotReplicated, x.name)
 	}
 	var failed error
-	tx := x.Local()
+	tx := x.state.Local()
 	keys, _ := tx.Scan(0, tx.Len())
 	for _, key := range keys {
 		if e, ok := tx.Get(key); ok {
@@ -85,7 +83,7 @@ func (b *Region) export() error {
 	}
 	x.change.carrier.Store(carrier)
 	x.e.mesh.RegionsChanged()
-	b.n.log.Info("handing an exact region over to nodes with Mode=replicate", "region", x.name, "elements", carrier.Len())
+	x.n.log.Info("handing an exact region over to nodes with Mode=replicate", "region", x.name, "elements", carrier.Len())
 	if failed != nil {
 		return fmt.Errorf("%w: exact region %s: %w", cache.ErrNotReplicated, x.name, failed)
 	}
@@ -93,7 +91,7 @@ func (b *Region) export() error {
 }
 
 // putAnew stores an element of another region as a write of this node.
-func (b *Region) putAnew(e cache.Element) error {
+func (m *memoryEngine) putAnew(e cache.Element) error {
 	if e.Value.Form == cache.FormCollection {
 		whole, err := collection.Of(e.Value, e.Stamp)
 		if err != nil {
@@ -101,7 +99,7 @@ func (b *Region) putAnew(e cache.Element) error {
 		}
 		e.Value = whole.Copy().Value()
 	}
-	_, err := b.Apply(b.n.now(), cache.Command{Op: cache.Put, Key: e.Key, Value: e.Value, Attr: e.Attr})
+	_, err := m.Apply(m.n.now(), cache.Command{Op: cache.Put, Key: e.Key, Value: e.Value, Attr: e.Attr})
 	if err != nil {
 		return fmt.Errorf("key %.100q: %w", e.Key, err)
 	}
@@ -115,7 +113,8 @@ func renewed(e cache.Element, now int64) cache.Element {
 	if !attr.Eternal && attr.MaxLife > 0 {
 		attr.MaxLife = max(attr.MaxLife-time.Duration(now-e.LifeBegan())*time.Millisecond, time.Millisecond)
 	}
-	attr.LifeFrom, attr.Written, attr.Lateral = 0, cache.Stamp{}, true
+	attr.LifeFrom, attr.Written = 0, cache.Stamp{}
+	attr.Lateral = true
 	e.Attr = &attr
 	if e.Value.Form != cache.FormHash {
 		return e

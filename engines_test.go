@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lateral_test
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+)
+
+// engineNames lists the identifiers by which code could find out which engine a region has, with
+// the files of internal/node that may use them. The root package may use none.
+var engineNames = map[string][]string{
+	"exactEngine":  {"exact*.go", "regions.go"},
+	"groups":       {"exact*.go", "regions.go"},
+	"hits":         {"region.go", "regions.go"},
+	"Consensus":    {"regions.go", "exact_group.go", "settings.go"}, // the last two describe the ccf for the hello
+	"ModeExact":    {},
+	"Exact":        {"exact*.go", "engine.go", "memory.go", "endpoint.go", "directory.go"}, // the last two: fields of the mesh
+	"DirectMemory": {"exact.go", "engine.go", "memory.go", "regions.go"},
+}
+
+// engineTests finds the places in a file that could depend on the kind of an engine.
+func engineTests(name string, f *ast.File) (found []finding) {
+	for node := range ast.Preorder(f) {
+		switch n := node.(type) {
+		case *ast.Ident:
+			files, restricted := engineNames[n.Name]
+			matches := func(pattern string) bool {
+				ok, _ := path.Match("internal/node/"+pattern, name)
+				return ok
+			}
+			if restricted && !slices.ContainsFunc(files, matches) {
+				found = append(found, finding{n.Pos(), n.Name + " is not for this file"})
+			}
+		case *ast.TypeAssertExpr:
+			if namesEngine(n) {
+				found = append(found, finding{n.Pos(), "a type assertion on an engine"})
+			}
+		case *ast.CaseClause:
+			if slices.ContainsFunc(n.List, isEngineType) {
+				found = append(found, finding{n.Pos(), "a type switch on an engine"})
+			}
+		}
+	}
+	return found
+}
+
+func isEngineType(e ast.Expr) bool {
+	pointer, ok := e.(*ast.StarExpr)
+	return ok && namesEngine(pointer.X)
+}
+
+func namesEngine(root ast.Node) bool {
+	for node := range ast.Preorder(root) {
+		if id, ok := node.(*ast.Ident); ok && strings.HasSuffix(strings.ToLower(id.Name), "engine") {
+			return true
+		}
+	}
+	return false
+}
+
+// TestCallersDoNotAskForTheEngine keeps the choice of a region's engine in one place.
+func TestCallersDoNotAskForTheEngine(t *testing.T) {
+	lab.Sequential(t)
+	sources(t, func(name string, f *ast.File, fset *token.FileSet) {
+		name = filepath.ToSlash(name)
+		if dir := path.Dir(name); (dir != "." && dir != "internal/node") || strings.HasSuffix(name, "_test.go") {
+			return
+		}
+		for _, one := range engineTests(name, f) {
+			t.Errorf("%s: %s; add a method to the interface in internal/node/engine.go", fset.Position(one.at), one.why)
+		}
+	})
+}
+
+func TestEngineTestsAreFound(t *testing.T) {
+	for statement, want := range map[string]bool{
+		"r.Find(ctx, key)":                           false,
+		"m := e.replica(name)":                       false,
+		"if r.Exact() != nil {}":                     true,
+		"if r.hits == nil {}":                        true,
+		"if r.Mode().Consensus() {}":                 true,
+		"if r.Mode() == coherence.Exact {}":          true,
+		"m, ok := e.(*memoryEngine)":                 true,
+		"_, ok := r.engine.(interface{ Gap() int })": true,
+		"switch e.(type) { case *memoryEngine: }":    true,
+	} {
+		f, err := parser.ParseFile(token.NewFileSet(), "", "package p; func _() {"+statement+"}", 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := len(engineTests("internal/node/reads.go", f)) > 0; got != want {
+			t.Errorf("%s: found %t, want %t", statement, got, want)
+		}
+	}
+}

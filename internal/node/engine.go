@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/coherence"
+	"lateral/internal/exact"
+	"lateral/internal/region"
+)
+
+// An engine holds the elements of one region. A memoryEngine has them in package region, with
+// auxiliaries; an exactEngine has them in a Raft group. regions.create chooses the engine, and no
+// caller asks which one it got: what differs between them is a method here.
+//
+// All methods may be called concurrently. A pointer or a function that is passed through an
+// interface escapes to the heap, so commands are passed by value.
+type engine interface {
+	Name() string
+	Mode() coherence.Mode
+	// Attributes returns those of elements that are put without their own.
+	Attributes() *cache.Attributes
+
+	reader
+	writer
+	loader
+	inspector
+	participant
+}
+
+// A reader answers what Region.Read and Region.Get do not find in memory.
+type reader interface {
+	// Asks reports whether Find can find a key that memory does not have.
+	Asks() bool
+	// Find is the second half of a get, after a miss in memory.
+	Find(ctx context.Context, key string) (cache.Element, bool, error)
+	// Current is a get that sees the write of the token in ctx. If asked is false, it has done
+	// nothing, and an ordinary get is sufficient.
+	Current(ctx context.Context, key string) (e cache.Element, asked, ok bool, err error)
+	// Load is Find, and if nothing is found loads the value from its source.
+	Load(ctx context.Context, key string, from source) (cache.Element, error)
+
+	// Len counts the elements in this node's memory.
+	Len() int
+	// Scan returns about n keys in this node's memory from a cursor on, and the next cursor.
+	Scan(now int64, from uint64, n int) (keys []string, next uint64)
+	// ScanAll is Scan of memory and disks.
+	ScanAll(now int64, from uint64, n int) (keys []string, next uint64)
+
+	// Timeless reports whether Region.Read may be given 0 in place of the time.
+	Timeless() bool
+	// DirectMemory returns memory that the caller may read while the region is loaded, and write
+	// while it is also Writable. It is nil if every access needs the engine's checks.
+	DirectMemory() *region.Region
+	// Exact returns the state of the Raft group, to whose leader a listener forwards its
+	// commands. It is nil if they run on this node.
+	Exact() *exact.Region
+}
+
+// A writer changes the region, and waits for other nodes.
+type writer interface {
+	// do carries out a command, which may also be a read. The caller has waited for the load.
+	do(ctx context.Context, c cache.Command) (cache.Reply, error)
+	// PutText is a put that needs no waiting. After false the caller has to use Region.Do.
+	PutText(key, value string) bool
+	// Writable reports whether Region.Do would accept a write of the application.
+	Writable() bool
+	// SetMerger sets the function that merges concurrent writes to one key.
+	SetMerger(region.Merger)
+
+	// check returns the error with which do would refuse a command before it changes anything.
+	check(c cache.Command) error
+	// hold and invalidate are the steps of Region.Change before and after the source is changed.
+	// release is called last.
+	hold(ctx context.Context, key string) (release func(), err error)
+	invalidate(ctx context.Context, removal cache.Command) error
+
+	// CheckAtomic fails unless a conditional write is atomic for the whole cluster, as locks need.
+	CheckAtomic() error
+	// Changes returns a channel that receives when this node has applied a change to the key,
+	// until stop is called. It fails as CheckAtomic does.
+	Changes(key string) (changed <-chan struct{}, stop func(), err error)
+
+	// Strict reports whether memory is served under leases only, so that removals wait for peers.
+	Strict() bool
+	// Awaits reports whether AwaitSince may have to wait.
+	Awaits() bool
+	// AwaitSince waits until this node's writes are acknowledged as the region's settings say. It
+	// does not wait for large values from before began (ms of Node.Now).
+	AwaitSince(ctx context.Context, began int64) error
+	// Acked waits until want peers hold this node's writes, or ctx ends, and returns how many do.
+	Acked(ctx context.Context, want int) int
+	// Tell sends peers the writes that were held back by cache.Command.More.
+	Tell()
+}
+
+// A loader says whether the region may answer clients, and why not. The answer can change at any
+// time, in both directions.
+type loader interface {
+	// Loaded reports whether the region may answer at now, a recent result of Node.Now. It is
+	// cheap enough for every command. After false, Region.AwaitLoaded decides.
+	Loaded(now int64) bool
+	// LoadedNow is Loaded for a caller without the time. It reads the clock only if necessary.
+	LoadedNow() bool
+	// loadSignal returns a channel that is closed when LoadedNow may have become true. It may be
+	// nil, and not every change is signalled, so the caller also polls.
+	loadSignal() <-chan struct{}
+	// whyLoading says why LoadedNow is false, or returns "" if there is no particular reason.
+	whyLoading() string
+	// modeRefusal says why clients are refused because other nodes serve the region in another
+	// mode, or returns "".
+	modeRefusal() string
+	// unready says why the region keeps the node from being ready, or returns "".
+	unready() string
+	// unwritable says why every write fails at present, or returns "". It ignores modeRefusal.
+	unwritable() string
+}
+
+// An inspector reports on the region to operators, watchers and package history.
+type inspector interface {
+	// Status returns the region's part of the node's status, without what the links know.
+	Status() cache.RegionStatus
+	// Counters is Status without what has to be computed from all links.
+	Counters() cache.RegionStatus
+	// Checksum is equal on equal replicas, and "" if the region is not replicated.
+	Checksum() string
+	// describeReplica fills in the digest, and what the replica is known to lack.
+	describeReplica(st *cache.RegionStatus)
+	// Gone returns how many values have expired and how many were evicted since the start.
+	Gone() (expired, evicted uint64)
+	// Sizes and SampleReads are those of history.Region.
+	Sizes(yield func(key string, bytes int) bool)
+	SampleReads() (stop func() (keys []string, weight int))
+	// Watch opens a queue of at most room events.
+	Watch(room int) *region.Watcher
+	// Fronted notes that a listener serves the region, which logs evictions by itself.
+	Fronted()
+
+	// explain, verify and askJava are Node.Explain, Node.Verify and Node.AskJava for this region.
+	explain(ctx context.Context, key string, out *cache.Explanation) error
+	verify(ctx context.Context, repair bool) ([]cache.RegionVerdict, error)
+	askJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error)
+}
+
+// A participant is the region as the node's endpoints and goroutines use it.
+type participant interface {
+	// replica returns what an endpoint applies its peers' changes to, or nil if it ignores them.
+	replica(e *endpoint) *memoryEngine
+	// offeredBy is called when a peer's hello names the region. It reports whether that gives the
+	// endpoint a replica which its own hello may lack.
+	offeredBy(e *endpoint) bool
+	// housekeep is called once a second, always by the same goroutine.
+	housekeep(now time.Time)
+	// recover is Node.Recover for this region.
+	recover(ctx context.Context, confirm bool) (risk string, err error)
+}
