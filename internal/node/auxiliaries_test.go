@@ -16,7 +16,9 @@ import (
 // TestLateralSuite: peers do what every auxiliary must: what one node tells its
 // mesh the other answers with.
 func TestLateralSuite(t *testing.T) {
+	t.Parallel()
 	auxtest.Run(t, func(t *testing.T) auxtest.Subject {
+		t.Parallel() // each case waits a second of real time for its nodes
 		c := &cluster{t: t, net: memnet.New(), cut: map[string]func(){}}
 		c.nodes, c.procs = map[string]*lateral.Node{}, map[string]*memnet.Edge{}
 		t.Cleanup(c.close)
