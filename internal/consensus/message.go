@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"lateral/internal/valuecodec"
 )
@@ -115,6 +116,20 @@ func (m *message) append(b []byte) []byte {
 		return m.inner.append(b)
 	}
 	return appendItems(b, m.items)
+}
+
+// appendRaft appends a message after its length.
+func appendRaft(b []byte, m *pb.Message) []byte {
+	b = appendNumbers(b, uint64(proto.Size(m)))
+	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
+	must(err)
+	return b
+}
+
+// decodeRaft copies the entries, so the log does not keep a whole packet in memory.
+func decodeRaft(b []byte) (*pb.Message, error) {
+	m := &pb.Message{}
+	return m, proto.Unmarshal(b, m)
 }
 
 var errMalformed = errors.New("malformed message")

@@ -28,10 +28,8 @@ func appendToPacket(b []byte, msg *message) []byte {
 	return b
 }
 
-// decodePacket returns messages that refer to b. Entries stay in the log for long, and are copied
-// unless they are a good part of it.
+// decodePacket returns messages that refer to b.
 func decodePacket(events []event, from Addr, b []byte) ([]event, error) {
-	first, size, kept := len(events), len(b), 0
 	for len(b) > 0 {
 		if len(b) < lengthBytes || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-lengthBytes) {
 			return nil, errMalformed
@@ -42,16 +40,6 @@ func decodePacket(events []event, from Addr, b []byte) ([]event, error) {
 			return nil, errMalformed
 		}
 		events, b = append(events, event{message: msg}), b[end:]
-		for _, e := range msg.raft.GetEntries() {
-			kept += len(e.Data) + entryOverhead
-		}
-	}
-	if size > 2*kept {
-		for _, ev := range events[first:] {
-			for _, e := range ev.message.raft.GetEntries() {
-				e.Data = slices.Clone(e.Data)
-			}
-		}
 	}
 	return events, nil
 }

@@ -3,10 +3,10 @@
 package consensus
 
 import (
+	"encoding/hex"
 	"testing"
 
 	pb "go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -43,29 +43,17 @@ func TestSmallEntryDoesNotHoldALargePacket(t *testing.T) {
 	}
 }
 
-// FuzzRaftCodec compares both directions with package proto.
-func FuzzRaftCodec(f *testing.F) {
-	for _, m := range []*pb.Message{
-		lazyAppend(1<<63, 300, 0, &pb.Entry{Type: new(pb.EntryConfChange), Term: new(uint64(7)), Data: make([]byte, 200)}, &pb.Entry{}, &pb.Entry{Data: []byte{}}).raft,
-		{Type: new(pb.MessageType(-1)), To: new(uint64(1)), From: new(uint64(2)), LogTerm: new(uint64(3))},
-		{Reject: new(true)}, {RejectHint: new(uint64(1))}, {Context: []byte("x")}, {Vote: new(uint64(1))}, {Snapshot: &pb.Snapshot{}}, {Responses: []*pb.Message{{}}},
-	} {
-		b, err := proto.Marshal(m)
-		must(err)
-		f.Add(b)
+// TestRaftMessageOfRelease reads an append as 513e499 encodes it, with the entries last.
+func TestRaftMessageOfRelease(t *testing.T) {
+	released, err := hex.DecodeString("1c0803200230ac0240ab023a0c100218ad022205656e7472793a020801")
+	must(err)
+	entry := &pb.Entry{Term: new(uint64(2)), Index: new(uint64(301)), Data: []byte("entry")}
+	want := lazyAppend(2, 300, 299, entry, &pb.Entry{Type: new(pb.EntryConfChange)}).raft
+	for _, encoded := range [][]byte{released, appendRaft(nil, want)} {
+		r := newReader(encoded)
+		got, err := decodeRaft(r.bytes())
+		if err != nil || len(r.Rest) > 0 || !proto.Equal(got, want) {
+			t.Errorf("%x is read as %v, %v; want %v", encoded, got, err, want)
+		}
 	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		want, again := &pb.Message{}, &pb.Message{}
-		wantErr := proto.Unmarshal(b, want)
-		if got, err := decodeRaft(b); (err == nil) != (wantErr == nil) || err == nil && !proto.Equal(got, want) {
-			t.Fatalf("decoded as %v, %v; want %v, %v", got, err, want, wantErr)
-		}
-		if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, want) != nil {
-			return
-		}
-		encoded, _ := protowire.ConsumeBytes(appendRaft(nil, want))
-		if err := proto.Unmarshal(encoded, again); err != nil || !proto.Equal(again, want) {
-			t.Errorf("%v became %v, %v", want, again, err)
-		}
-	})
 }
