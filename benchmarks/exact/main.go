@@ -31,6 +31,7 @@ import (
 var (
 	lateral   = flag.String("lateral", "lateral", "the program; empty leaves it out, as for the next three")
 	baseline  = flag.String("baseline", "", "another build of it, to measure too")
+	otherArgs = flag.String("baseline-args", "", "more arguments of lateral run for the baseline, such as --busy-poll=0")
 	redisPath = flag.String("redis", "redis-server", "the program")
 	etcd      = flag.String("etcd", "etcd", "the program")
 	hazelcast = flag.String("hazelcast", "", "the jar of a version whose open edition has the CP subsystem")
@@ -58,7 +59,8 @@ type system struct {
 func main() {
 	flag.Parse()
 	all := []system{{"Redis, WAIT 1", *redisPath, startRedis}, {"Lateral, at the leader", *lateral, startAtLeader}, {"Lateral, spread", *lateral, startSpread},
-		{"baseline, at the leader", *baseline, startAtLeader}, {"baseline, spread", *baseline, startSpread},
+		{"baseline, at the leader", *baseline, withArgs(*otherArgs, startAtLeader)},
+		{"baseline, spread", *baseline, withArgs(*otherArgs, startSpread)},
 		{"etcd", *etcd, startEtcd}, {"Hazelcast CP", *hazelcast, startHazelcast}}
 	if err := run(slices.DeleteFunc(all, func(s system) bool { return s.program == "" })); err != nil {
 		log.Fatal(err)

@@ -33,6 +33,7 @@ var value = strings.Repeat("v", 100)
 // A cluster is the processes of one system. The first ports are for clients, the others for peers.
 type cluster struct {
 	program   string
+	args      string // more of them, for lateral run
 	dir       string
 	ports     []int
 	processes []*peer.Process
@@ -104,7 +105,15 @@ jcs.auxiliary.LTCP.attributes.TcpListenerHost=127.0.0.1
 jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d
 jcs.auxiliary.LTCP.attributes.TcpServers=%s
 `, c.ports[members+i], c.addr(members+(i+1)%members)))
-		c.launch(c.program, "run --service n%[1]d --config %[2]s/%[1]d.ccf --runtime-dir %[2]s/run --resp %[3]s --resp-map 0=X", i, c.dir, c.addr(i))
+		c.launch(c.program, "run --service n%[1]d --config %[2]s/%[1]d.ccf --runtime-dir %[2]s/run --resp %[3]s --resp-map 0=X %[4]s",
+			i, c.dir, c.addr(i), c.args)
+	}
+}
+
+func withArgs(args string, start func(*cluster) measure) func(*cluster) measure {
+	return func(c *cluster) measure {
+		c.args = args
+		return start(c)
 	}
 }
 
