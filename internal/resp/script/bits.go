@@ -11,7 +11,7 @@ import (
 )
 
 func word(l *lua.LState, i int) uint32 {
-	f := math.Mod(math.Floor(float64(l.CheckNumber(i))+0.5), 1<<32)
+	f := math.Mod(math.RoundToEven(float64(checkNumber(l, i))), 1<<32)
 	return uint32(int64(f))
 }
 
@@ -48,7 +48,7 @@ var bitFuncs = map[string]lua.LGFunction{
 	"ror":     shifted(func(a uint32, by int) uint32 { return bits.RotateLeft32(a, -by) }),
 	"bswap":   func(l *lua.LState) int { return answer(l, bits.ReverseBytes32(word(l, 1))) },
 	"tohex": func(l *lua.LState) int {
-		n := l.OptInt(2, 8)
+		n := optInt(l, 2, 8)
 		form := "%0*x"
 		if n < 0 {
 			n, form = -n, "%0*X"

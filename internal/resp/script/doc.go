@@ -3,21 +3,40 @@
 // Package script runs the Lua scripts of Redis clients. It knows no commands: each call of a
 // script is passed to a function, which answers in RESP.
 //
-// Lua is 5.1, as in Redis, by github.com/yuin/gopher-lua. Scripts have the functions of the
-// base, string, table and math libraries that do not reach outside the script, and redis,
-// cjson, cmsgpack, struct and bit. Each run has its own Lua state, so a script leaves nothing
-// behind but what it has written.
+// Lua is 5.1, as in Redis. Scripts have the functions of the base, string, table and math
+// libraries that do not reach outside the script, and redis, cjson, cmsgpack, struct and bit.
+// A script leaves nothing behind but what it has written: each run has its own globals, and a
+// copy of each library table that its text could change (globals.go).
+//
+// # The interpreter
+//
+// The parser, the compiler and the virtual machine are those of github.com/yuin/gopher-lua.
+// Where they depart from Lua 5.1, this package goes around them:
+//
+//		text ─ checkTokens ─ parse ─ rewriter ─ compile ─ finish ─ Script ─ Prepare ─ Do
+//
+//	  - Assignments, loops and constructors that would be compiled wrongly are rewritten to
+//	    equivalent ones (rewrite.go, rewrite_expr.go).
+//	  - The operators .. # % and ^ are compiled to calls, and strings have metamethods for the
+//	    other arithmetic (operators.go).
+//	  - Each protected call runs in a Lua state of its own (protect.go).
+//	  - The library functions are this package's, and convert arguments as C does (args.go).
+//
+// TestProgramsAsRedis compares random programs with redis-server; TestLua51 has a case for each
+// rule. These differences remain: the wording of errors, the order of pairs outside a list, the
+// length of some tables with holes, the sign of NaN, and the last digit of functions such as
+// math.exp. Lua 5.1 specifies none of them.
 //
 // # Limits
 //
-// A script comes from a client, so its time and memory are limited (meter.go):
+// A script comes from a client, so its time and memory are limited. Compiling cannot be
+// interrupted, and its cost is counted beforehand (budget.go, constants.go). A run has a meter
+// (meter.go):
 //
 //   - Every 16 instructions the clock is read. A run ends when its time is over, when
-//     it is cancelled, or when the heap of the process has grown by 128 MiB.
-//   - A string has at most MaxString bytes. Concatenation is an instruction of the
-//     virtual machine, which can double a string 40 times between two checks of the
-//     heap: it is compiled to a call that checks the length (guard.go). Functions that
-//     make long strings check it, too.
-//   - Pattern matching is our own, which counts its steps (pattern.go).
-//   - The size of arrays, and the nesting of calls and of the source text, are limited.
+//     it is cancelled, or when the heap and the stacks of the process have grown by 128 MiB.
+//   - A string has at most MaxString bytes. Concatenation and the functions that make long
+//     strings check that.
+//   - Pattern matching and sorting count their steps.
+//   - The size of arrays, the nesting of calls and the results of unpack are limited.
 package script

@@ -29,14 +29,14 @@ const decodedCap = 4
 var jsonFuncs = map[string]lua.LGFunction{
 	"encode": func(l *lua.LState) int {
 		var b strings.Builder
-		if err := encode(l, &b, l.CheckAny(1), 0); err != nil {
+		if err := encode(l, &b, checkAny(l, 1), 0); err != nil {
 			l.RaiseError("%v", err)
 		}
 		l.Push(lua.LString(b.String()))
 		return 1
 	},
 	"decode": func(l *lua.LState) int {
-		v, err := decode(l, l.CheckString(1))
+		v, err := decode(l, checkString(l, 1))
 		if err != nil {
 			l.RaiseError("%v", err)
 		}

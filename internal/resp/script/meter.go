@@ -27,6 +27,7 @@ var (
 const (
 	stepsBetween = 16      // instructions, or comparisons of a pattern, between two readings of the clock
 	madeBetween  = 4 << 20 // bytes of strings
+	lightBytes   = 1 << 20 // see wasLight
 	slowAfter    = 10 * time.Millisecond
 	heapEvery    = 5 * time.Millisecond
 )
@@ -42,23 +43,31 @@ var maxMemory uint64 = 128 << 20
 // and made themselves.
 type meter struct {
 	context.Context
-	done chan struct{}
-	why  error // after done
+	run  *Run
+	done chan struct{} // nil until the run is ended, then closed
+	why  error         // after done
 
 	wanted atomic.Pointer[error] // why Cancel was called
 	begun  time.Time
 	most   time.Duration
 	slow   func() // called once when the run turns out to be slow
 	steps  int
-	bytes  int
+	bytes  int // made since the last check
+	total  int // bytes of arguments, replies and strings made
 
 	heapMost uint64
 	heapAt   time.Time
 }
 
-func newMeter(ctx context.Context) *meter {
-	return &meter{Context: ctx, done: make(chan struct{})}
+func (m *meter) count(args [][]byte) {
+	for _, b := range args {
+		m.total += slotSize + len(b)
+	}
 }
+
+// wasLight reports whether a run that has ended has used little memory, by what it has made and
+// by the time that it had to make tables.
+func (m *meter) wasLight() bool { return m.total < lightBytes && time.Since(m.begun) < slowAfter }
 
 func (m *meter) start(most time.Duration, slow func()) {
 	m.begun, m.most, m.slow = time.Now(), most, slow
@@ -79,6 +88,7 @@ func (m *meter) Err() error { return m.why }
 func (m *meter) end(why error) {
 	if m.why == nil {
 		m.why = why
+		m.done = make(chan struct{})
 		close(m.done)
 	}
 }
@@ -113,13 +123,14 @@ func (m *meter) look() {
 // goroutines use the heap too, so the limit is generous.
 func (m *meter) heap() {
 	const objects, goal = "/memory/classes/heap/objects:bytes", "/gc/heap/goal:bytes"
-	heap := []metrics.Sample{{Name: objects}, {Name: goal}}
+	const stacks = "/memory/classes/heap/stacks:bytes" // metamethods and callbacks recurse in Go
+	heap := []metrics.Sample{{Name: objects}, {Name: goal}, {Name: stacks}}
 	metrics.Read(heap)
-	used := heap[0].Value.Uint64()
+	used, stack := heap[0].Value.Uint64(), heap[2].Value.Uint64()
 	if m.heapMost == 0 {
-		m.heapMost = max(used, heap[1].Value.Uint64()) + maxMemory
+		m.heapMost = max(used, heap[1].Value.Uint64()) + stack + maxMemory
 	}
-	if used > m.heapMost {
+	if used+stack > m.heapMost {
 		m.end(ErrMemory)
 	}
 }
@@ -141,7 +152,9 @@ func made(l *lua.LState, n int) {
 		l.RaiseError("resulting string too large")
 	}
 	if m, ok := l.Context().(*meter); ok {
-		if m.bytes += n; m.bytes >= madeBetween {
+		m.total += n
+		m.bytes += n
+		if m.bytes >= madeBetween {
 			m.heapAt = time.Time{}
 			if m.look(); m.why != nil {
 				l.RaiseError("%v", m.why)

@@ -3,6 +3,7 @@
 package script
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"regexp"
@@ -32,19 +33,33 @@ func format(f float64, digits int) string {
 	return strconv.FormatFloat(f, 'g', digits, 64)
 }
 
-func toString(l *lua.LState) int {
-	v := l.CheckAny(1)
-	if n, ok := v.(lua.LNumber); ok {
-		l.Push(lua.LString(number(n)))
-		return 1
+// textOf converts a string or a number to text.
+func textOf(v lua.LValue) (string, bool) {
+	switch v := v.(type) {
+	case lua.LString:
+		return string(v), true
+	case lua.LNumber:
+		return number(v), true
 	}
-	l.Push(l.ToStringMeta(v))
-	return 1
+	return "", false
 }
+
+// asNumber converts a number, or a string that is one.
+func asNumber(v lua.LValue) (lua.LNumber, bool) {
+	switch v := v.(type) {
+	case lua.LNumber:
+		return v, true
+	case lua.LString:
+		return numberOf(string(v))
+	}
+	return 0, false
+}
+
+const spaces = " \t\n\v\f\r"
 
 // numberOf reads a number as C's strtod does.
 func numberOf(s string) (lua.LNumber, bool) {
-	s = strings.Trim(s, " \t\n\v\f\r")
+	s = strings.Trim(s, spaces)
 	if digits := strings.TrimLeft(s, "+-"); len(digits) > 2 && len(s)-len(digits) <= 1 {
 		switch {
 		case digits[0] == '0' && digits[1]|0x20 == 'x' && !strings.ContainsAny(digits, "pP"):
@@ -58,52 +73,38 @@ func numberOf(s string) (lua.LNumber, bool) {
 }
 
 func toNumber(l *lua.LState) int {
-	v, base := l.CheckAny(1), l.OptInt(2, 10)
-	switch s := v.(type) {
-	case lua.LNumber:
-		if base == 10 {
-			l.Push(s)
-			return 1
-		}
-		v = lua.LString(number(s))
-	case lua.LString:
-	default:
-		l.Push(lua.LNil)
-		return 1
-	}
-	n, ok := numberOf(string(v.(lua.LString)))
-	if base != 10 {
+	var n lua.LNumber
+	var ok bool
+	if base := optInt(l, 2, 10); base == 10 {
+		n, ok = asNumber(checkAny(l, 1))
+	} else {
+		s := checkString(l, 1)
 		if base < 2 || base > 36 {
-			l.ArgError(2, "base out of range")
+			argError(l, 2, "base out of range")
 		}
-		i, err := strconv.ParseInt(strings.TrimSpace(string(v.(lua.LString))), base, 64)
-		n, ok = lua.LNumber(i), err == nil
+		n, ok = unsignedOf(s, base)
 	}
 	if !ok {
-		l.Push(lua.LNil)
-		return 1
+		return result(l, lua.LNil)
 	}
-	l.Push(n)
-	return 1
+	return result(l, boxed(n))
 }
 
-// boundName is the global function that converts the bounds of numeric loops: Lua accepts
-// strings there, gopher-lua does not. Scripts cannot name it.
-const boundName = "\x00bound"
-
-func loopBound(l *lua.LState) int {
-	l.Push(numeric(l.Get(1)))
-	return 1
-}
-
-// numeric converts a string that is a number, and returns other values as they are.
-func numeric(v lua.LValue) lua.LValue {
-	if s, ok := v.(lua.LString); ok {
-		if n, ok := numberOf(string(s)); ok {
-			return n
-		}
+// unsignedOf reads a number as C's strtoul does: a negative one wraps around, and a large one
+// is the largest.
+func unsignedOf(s string, base int) (lua.LNumber, bool) {
+	s, negative := strings.CutPrefix(strings.Trim(s, spaces), "-")
+	if !negative {
+		s = strings.TrimPrefix(s, "+")
 	}
-	return v
+	if base == 16 && len(s) > 2 && strings.EqualFold(s[:2], "0x") {
+		s = s[2:]
+	}
+	n, err := strconv.ParseUint(s, base, 64)
+	if negative && err == nil {
+		n = -n
+	}
+	return lua.LNumber(n), err == nil || errors.Is(err, strconv.ErrRange)
 }
 
 // conversion matches the beginning of a conversion in a format, up to its letter.
@@ -111,7 +112,7 @@ var conversion = regexp.MustCompile(`^%([-+ #0]*)([0-9]{0,2})(?:\.([0-9]{0,2}))?
 
 // formatted is string.format.
 func formatted(l *lua.LState) int {
-	f, arg := l.CheckString(1), 1
+	f, arg := checkString(l, 1), 1
 	var b strings.Builder
 	for i := 0; i < len(f); i++ {
 		if f[i] != '%' || strings.HasPrefix(f[i:], "%%") {
@@ -139,13 +140,13 @@ func converted(l *lua.LState, arg int, letter byte, m []string) string {
 	var s string
 	switch letter {
 	case 'd', 'i':
-		return fmt.Sprintf(m[0]+"d", int64(l.CheckNumber(arg)))
+		return fmt.Sprintf(m[0]+"d", integer(checkNumber(l, arg)))
 	case 'u':
-		return fmt.Sprintf(m[0]+"d", uint64(int64(l.CheckNumber(arg))))
+		return unsigned(m[0]+"d", checkNumber(l, arg))
 	case 'o', 'x', 'X':
-		return fmt.Sprintf(m[0]+string(letter), uint64(int64(l.CheckNumber(arg))))
+		return unsigned(m[0]+string(letter), checkNumber(l, arg))
 	case 'e', 'E', 'f', 'g', 'G':
-		n := float64(l.CheckNumber(arg))
+		n := float64(checkNumber(l, arg))
 		if !math.IsInf(n, 0) && n == n {
 			if letter|0x20 == 'g' && !precise {
 				m[0] += ".6"
@@ -153,15 +154,18 @@ func converted(l *lua.LState, arg int, letter byte, m []string) string {
 			return fmt.Sprintf(m[0]+string(letter), n)
 		}
 		s = format(n, 0)
-	case 'c':
-		s = string([]byte{byte(l.CheckNumber(arg))})
-	case 'q':
-		return `"` + strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`).Replace(l.CheckString(arg)) + `"`
-	case 's':
-		var ok bool
-		if s, ok = textOf(l.Get(arg)); !ok {
-			l.TypeError(arg, lua.LTString)
+		if n > 0 && strings.Contains(m[1], "+") {
+			s = "+" + s
 		}
+		if letter < 'a' {
+			s = strings.ToUpper(s)
+		}
+	case 'c':
+		s = string([]byte{byte(checkInt(l, arg))})
+	case 'q':
+		return `"` + strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`).Replace(checkString(l, arg)) + `"`
+	case 's':
+		s = checkString(l, arg)
 		if most, _ := strconv.Atoi(m[3]); precise && len(s) > most {
 			s = s[:most]
 		}
@@ -176,27 +180,16 @@ func converted(l *lua.LState, arg int, letter byte, m []string) string {
 	return room + s
 }
 
-// integerArguments has, by library and function, the position from which on all arguments are
-// integers. Lua accepts strings there, such as those of ARGV; gopher-lua does not.
-var integerArguments = map[string]map[string]int{
-	"_G":       {"unpack": 2, "tonumber": 2},
-	"string":   {"sub": 2, "rep": 2, "byte": 2, "char": 1, "find": 3, "match": 3, "gsub": 4},
-	"table":    {"concat": 3, "remove": 2},
-	"bit":      {"tohex": 2},
-	"cmsgpack": {"unpack_one": 2, "unpack_limit": 2},
-	"struct":   {"unpack": 3},
-}
-
-// acceptStrings makes the functions of a library convert their integerArguments.
-func acceptStrings(library string, t *lua.LTable) {
-	for name, first := range integerArguments[library] {
-		f := t.RawGetString(name).(*lua.LFunction)
-		strict := f.GFunction
-		f.GFunction = func(l *lua.LState) int {
-			for i := first; i <= l.GetTop(); i++ {
-				l.Replace(i, numeric(l.Get(i)))
-			}
-			return strict(l)
-		}
+// unsigned formats a number by a conversion of Go, without the signs and the prefix of zero that C
+// leaves out.
+func unsigned(conversion string, n lua.LNumber) string {
+	u := uint64(integer(n))
+	if n >= 1<<63 && n < 1<<64 {
+		u = uint64(n)
 	}
+	conversion = strings.ReplaceAll(strings.ReplaceAll(conversion, "+", ""), " ", "")
+	if u == 0 {
+		conversion = strings.ReplaceAll(conversion, "#", "")
+	}
+	return fmt.Sprintf(conversion, u)
 }

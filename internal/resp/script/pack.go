@@ -25,14 +25,14 @@ var packFuncs = map[string]lua.LGFunction{
 		return 1
 	},
 	"unpack":       func(l *lua.LState) int { return unpack(l, math.MaxInt, 0, false) },
-	"unpack_one":   func(l *lua.LState) int { return unpack(l, 1, l.OptInt(2, 0), true) },
-	"unpack_limit": func(l *lua.LState) int { return unpack(l, l.CheckInt(2), l.OptInt(3, 0), true) },
+	"unpack_one":   func(l *lua.LState) int { return unpack(l, 1, optInt(l, 2, 0), true) },
+	"unpack_limit": func(l *lua.LState) int { return unpack(l, checkInt(l, 2), optInt(l, 3, 0), true) },
 }
 
 // unpack pushes up to a number of values that are unpacked from an offset on; with place they
 // are preceded by the offset after them, or -1 at the end.
 func unpack(l *lua.LState, most, from int, place bool) int {
-	s := l.CheckString(1)
+	s := checkString(l, 1)
 	if most < 0 || from < 0 || from > len(s) {
 		l.RaiseError("Start offset %d greater than input length %d.", from, len(s))
 	}
@@ -266,9 +266,9 @@ func (u *unpacker) table(n uint64, pairs bool, depth int) (lua.LValue, error) {
 var structFuncs = map[string]lua.LGFunction{"pack": structPack, "unpack": structUnpack,
 	"size": func(l *lua.LState) int {
 		n := 0
-		fields(l, l.CheckString(1), func(f field) {
+		fields(l, checkString(l, 1), func(f field) {
 			if f.kind == 's' || f.kind == 'c' && f.size == 0 {
-				l.ArgError(1, "variable-size format for size")
+				argError(l, 1, "variable-size format for size")
 			}
 			n += f.size
 		})
@@ -360,7 +360,7 @@ func (f *field) get(b string) (n uint64) {
 func structPack(l *lua.LState) int {
 	var b []byte
 	arg := 1
-	fields(l, l.CheckString(1), func(f field) {
+	fields(l, checkString(l, 1), func(f field) {
 		if len(b) > MaxString {
 			made(l, len(b))
 		}
@@ -371,22 +371,22 @@ func structPack(l *lua.LState) int {
 		arg++
 		switch f.kind {
 		case 's':
-			b = append(append(b, l.CheckString(arg)...), 0)
+			b = append(append(b, checkString(l, arg)...), 0)
 		case 'c':
-			s := l.CheckString(arg)
+			s := checkString(l, arg)
 			if f.size == 0 {
 				f.size = len(s)
 			}
 			if len(s) < f.size {
-				l.ArgError(arg, "string too short")
+				argError(l, arg, "string too short")
 			}
 			b = append(b, s[:f.size]...)
 		case 'f':
-			b = f.put(b, uint64(math.Float32bits(float32(l.CheckNumber(arg)))))
+			b = f.put(b, uint64(math.Float32bits(float32(checkNumber(l, arg)))))
 		case 'd':
-			b = f.put(b, math.Float64bits(float64(l.CheckNumber(arg))))
+			b = f.put(b, math.Float64bits(float64(checkNumber(l, arg))))
 		default:
-			b = f.put(b, uint64(int64(l.CheckNumber(arg))))
+			b = f.put(b, uint64(int64(checkNumber(l, arg))))
 		}
 	})
 	l.Push(lua.LString(b))
@@ -394,10 +394,10 @@ func structPack(l *lua.LState) int {
 }
 
 func structUnpack(l *lua.LState) int {
-	s := l.CheckString(2)
-	at := max(l.OptInt(3, 1)-1, 0)
+	s := checkString(l, 2)
+	at := max(optInt(l, 3, 1)-1, 0)
 	var out []lua.LValue
-	fields(l, l.CheckString(1), func(f field) {
+	fields(l, checkString(l, 1), func(f field) {
 		if f.kind == 'c' && f.size == 0 {
 			n, ok := lua.LNumber(0), false
 			if len(out) > 0 {
@@ -415,7 +415,7 @@ func structUnpack(l *lua.LState) int {
 			f.size++ // the terminating zero
 		}
 		if at > len(s) || f.size > len(s)-at {
-			l.ArgError(2, "data string too short")
+			argError(l, 2, "data string too short")
 		}
 		b := s[at : at+f.size]
 		at += f.size

@@ -12,12 +12,6 @@ import (
 // The functions of the string library that take patterns. A pattern such as a*a*a*b can take
 // hours on a text of some kilobytes, and the functions of gopher-lua cannot be interrupted;
 // these count their steps.
-var patternFuncs = map[string]lua.LGFunction{
-	"find":   func(l *lua.LState) int { return find(l, true) },
-	"match":  func(l *lua.LState) int { return find(l, false) },
-	"gmatch": gmatch,
-	"gsub":   gsub,
-}
 
 // Captures that are not substrings.
 const (
@@ -366,12 +360,8 @@ func (m *matcher) next(s int) (from, to int) {
 }
 
 func find(l *lua.LState, places bool) int {
-	m := matcher{l: l, s: l.CheckString(1), p: l.CheckString(2)}
-	from := l.OptInt(3, 1)
-	if from < 0 {
-		from += len(m.s) + 1
-	}
-	from = min(max(from-1, 0), len(m.s))
+	m := matcher{l: l, s: checkString(l, 1), p: checkString(l, 2)}
+	from := min(max(optPosition(l, 3, 1, len(m.s))-1, 0), len(m.s))
 	if places && (lua.LVAsBool(l.Get(4)) || !strings.ContainsAny(m.p, "^$*+?.([%-")) {
 		i := strings.Index(m.s[from:], m.p)
 		if i < 0 {
@@ -396,7 +386,7 @@ func find(l *lua.LState, places bool) int {
 }
 
 func gmatch(l *lua.LState) int {
-	text, pattern, at := l.CheckString(1), l.CheckString(2), 0
+	text, pattern, at := checkString(l, 1), checkString(l, 2), 0
 	l.Push(l.NewFunction(func(l *lua.LState) int {
 		m := matcher{l: l, s: text, p: pattern}
 		for ; at <= len(text); at++ {
@@ -416,7 +406,7 @@ func gmatch(l *lua.LState) int {
 }
 
 func gsub(l *lua.LState) int {
-	m := matcher{l: l, s: l.CheckString(1), p: l.CheckString(2)}
+	m := matcher{l: l, s: checkString(l, 1), p: checkString(l, 2)}
 	with := l.Get(3)
 	if n, ok := with.(lua.LNumber); ok {
 		with = lua.LString(number(n))
@@ -424,9 +414,9 @@ func gsub(l *lua.LState) int {
 	switch with.(type) {
 	case lua.LString, *lua.LTable, *lua.LFunction:
 	default:
-		l.ArgError(3, "string/function/table expected")
+		argError(l, 3, "string/function/table expected")
 	}
-	left := l.OptInt(4, math.MaxInt)
+	left := optInt(l, 4, math.MaxInt)
 	p := 0
 	if strings.HasPrefix(m.p, "^") {
 		p = 1

@@ -12,98 +12,74 @@ import (
 	"lateral/internal/resp/wire"
 )
 
-// constants are those of the table redis.
-var constants = map[string]int{"LOG_DEBUG": 0, "LOG_VERBOSE": 1, "LOG_NOTICE": 2, "LOG_WARNING": 3, "REPL_NONE": 0, "REPL_AOF": 1, "REPL_SLAVE": 2, "REPL_REPLICA": 2, "REPL_ALL": 3}
+// redisConstants are those of the table redis.
+var redisConstants = map[string]lua.LValue{
+	"LOG_DEBUG":   lua.LNumber(0),
+	"LOG_VERBOSE": lua.LNumber(1),
+	"LOG_NOTICE":  lua.LNumber(2),
+	"LOG_WARNING": lua.LNumber(3),
 
-// apis are the functions of the table redis that need no host. set_repl does nothing, as
-// scripts do not control replication here.
-var apis = map[string]lua.LGFunction{
+	"REPL_NONE":    lua.LNumber(0),
+	"REPL_AOF":     lua.LNumber(1),
+	"REPL_SLAVE":   lua.LNumber(2),
+	"REPL_REPLICA": lua.LNumber(2),
+	"REPL_ALL":     lua.LNumber(3),
+
+	"REDIS_VERSION":     lua.LString(RedisVersion),
+	"REDIS_VERSION_NUM": lua.LNumber(redisVersionNumber),
+}
+
+// The version of Redis that a node claims to be, and the same with a byte for each part.
+const (
+	RedisVersion       = "7.4.0"
+	redisVersionNumber = 0x07_04_00
+)
+
+// redisFuncs are the functions of the table redis. set_repl does nothing, as scripts do not
+// control replication here.
+var redisFuncs = map[string]lua.LGFunction{
+	"call":    func(l *lua.LState) int { return runOf(l).call(l, true) },
+	"pcall":   func(l *lua.LState) int { return runOf(l).call(l, false) },
+	"log":     func(l *lua.LState) int { return runOf(l).log(l) },
+	"setresp": func(l *lua.LState) int { return runOf(l).setResp(l) },
 	"error_reply": func(l *lua.LState) int {
-		text := l.CheckString(1)
+		text := checkString(l, 1)
 		if !strings.HasPrefix(text, "-") && !strings.Contains(text, " ") {
 			text = "ERR " + text
 		}
-		return table(l, "err", strings.TrimPrefix(text, "-"))
+		return result(l, typed(l, "err", lua.LString(strings.TrimPrefix(text, "-"))))
 	},
-	"status_reply": func(l *lua.LState) int { return table(l, "ok", l.CheckString(1)) },
+	"status_reply": func(l *lua.LState) int { return result(l, typed(l, "ok", lua.LString(checkString(l, 1)))) },
 	"sha1hex": func(l *lua.LState) int {
 		if l.GetTop() != 1 {
 			raise(l, "ERR wrong number of arguments")
 		}
-		l.Push(lua.LString(Sum([]byte(l.CheckString(1)))))
-		return 1
+		return result(l, lua.LString(Sum([]byte(checkString(l, 1)))))
 	},
-	"replicate_commands": func(l *lua.LState) int { l.Push(lua.LTrue); return 1 },
+	"replicate_commands": func(l *lua.LState) int { return result(l, lua.LTrue) },
 	"set_repl":           func(l *lua.LState) int { return 0 },
-	"breakpoint":         func(l *lua.LState) int { l.Push(lua.LFalse); return 1 },
+	"breakpoint":         func(l *lua.LState) int { return result(l, lua.LFalse) },
 	"debug":              func(l *lua.LState) int { return 0 },
 }
 
-// redis makes the table of that name. Functions that need the host are made when they are
-// first used.
-func (r *Run) redis() *lua.LTable {
-	l := r.l
-	t, meta := l.CreateTable(0, 4), l.CreateTable(0, 1)
-	t.RawSetString("call", l.NewFunction(func(l *lua.LState) int { return r.call(l, true) }))
-	t.RawSetString("pcall", l.NewFunction(func(l *lua.LState) int { return r.call(l, false) }))
-	meta.RawSetString("__index", l.NewFunction(func(l *lua.LState) int {
-		name := l.Get(2).String()
-		if n, ok := constants[name]; ok {
-			l.Push(lua.LNumber(n))
-		} else if f := apis[name]; f != nil {
-			l.Push(l.NewFunction(f))
-		} else if name == "setresp" {
-			l.Push(l.NewFunction(r.setResp))
-		} else if name == "log" {
-			l.Push(l.NewFunction(r.log))
-		} else {
-			l.Push(lua.LNil)
-		}
-		return 1
-	}))
-	l.SetMetatable(t, meta)
-	return t
-}
-
 func (r *Run) log(l *lua.LState) int {
-	level := l.CheckInt(1)
+	level := checkInt(l, 1)
 	var words []string
 	for i := 2; i <= l.GetTop(); i++ {
-		words = append(words, l.Get(i).String())
+		words = append(words, describe(l.Get(i)))
 	}
 	r.host.Log(level, strings.Join(words, " "))
 	return 0
 }
 
-func table(l *lua.LState, name, text string) int {
-	t := l.NewTable()
-	t.RawSetString(name, lua.LString(text))
-	l.Push(t)
-	return 1
-}
-
-// locate adds the current line of the script to an error.
-func locate(l *lua.LState, t *lua.LTable) {
-	if d, ok := l.GetStack(1); ok && t.RawGetString("line") == lua.LNil {
-		if _, err := l.GetInfo("l", d, lua.LNil); err == nil {
-			t.RawSetString("line", lua.LNumber(d.CurrentLine))
-		}
-	}
-}
-
 // raise ends the current function of the script with a Redis error.
-func raise(l *lua.LState, text string) {
-	t := l.NewTable()
-	t.RawSetString("err", lua.LString(text))
-	locate(l, t)
-	l.Error(t, 1)
-}
+func raise(l *lua.LState, text string) { l.Error(typed(l, "err", lua.LString(text)), 0) }
 
 // call carries out a command. Its error ends the script, or is returned by pcall.
 func (r *Run) call(l *lua.LState, fails bool) int {
 	n := l.GetTop()
 	if n == 0 {
-		raise(l, "ERR Please specify at least one argument for this redis lib call")
+		return refuseCall(l, fails, "ERR Please specify at least one argument for this redis lib call")
 	}
 	args := make([][]byte, n)
 	size := 0
@@ -114,7 +90,7 @@ func (r *Run) call(l *lua.LState, fails bool) int {
 		case lua.LNumber:
 			args[i] = []byte(format(float64(v), 17))
 		default:
-			raise(l, "ERR Lua redis lib command arguments must be strings or integers")
+			return refuseCall(l, fails, "ERR Lua redis lib command arguments must be strings or integers")
 		}
 		if size += len(args[i]); size > wire.MaxRequest {
 			l.RaiseError("the arguments have more than %d MiB", wire.MaxRequest>>20)
@@ -125,17 +101,25 @@ func (r *Run) call(l *lua.LState, fails bool) int {
 		l.RaiseError("%v", err)
 	}
 	if t, ok := v.(*lua.LTable); ok && fails && t.RawGetString("err") != lua.LNil {
-		locate(l, t)
-		l.Error(t, 1)
+		l.Error(t, 0)
 	}
 	l.Push(v)
 	return 1
+}
+
+// refuseCall raises an error for redis.call, and returns it for redis.pcall.
+func refuseCall(l *lua.LState, fails bool, text string) int {
+	if fails {
+		raise(l, text)
+	}
+	return result(l, typed(l, "err", lua.LString(text)))
 }
 
 // ask lets the host carry out a command, unless the script is to end.
 func (r *Run) ask(l *lua.LState, args [][]byte) (lua.LValue, error) {
 	step(l)
 	answer := r.host.Call(args)
+	r.meter.total += len(answer)
 	if r.meter.wanted.Load() != nil { // possibly set by the host
 		if r.meter.look(); r.meter.why != nil {
 			return nil, r.meter.why
@@ -148,18 +132,20 @@ func (r *Run) ask(l *lua.LState, args [][]byte) (lua.LValue, error) {
 // maxDepth limits the nesting of replies and of what scripts return.
 const maxDepth = 64
 
+func invalidReply(b []byte) error { return fmt.Errorf("invalid reply: %.40q", b) }
+
 // reply converts a reply to a Lua value, and returns the bytes after it.
 func reply(l *lua.LState, b []byte, depth int) (v lua.LValue, rest []byte, err error) {
-	bad := fmt.Errorf("invalid reply: %.40q", b)
 	end := bytes.Index(b, []byte("\r\n"))
 	if end < 1 || depth > maxDepth {
-		return nil, nil, bad
+		return nil, nil, invalidReply(b)
 	}
 	kind, text, rest := b[0], b[1:end], b[end+2:]
-	if kind == '+' || kind == '-' {
-		t := l.CreateTable(0, 1)
-		t.RawSetString(map[byte]string{'+': "ok", '-': "err"}[kind], lua.LString(text))
-		return t, rest, nil
+	switch kind {
+	case '+':
+		return typed(l, "ok", lua.LString(text)), rest, nil
+	case '-':
+		return typed(l, "err", lua.LString(text)), rest, nil
 	}
 	n, ok := wire.ParseInt(text)
 	switch {
@@ -169,14 +155,14 @@ func reply(l *lua.LState, b []byte, depth int) (v lua.LValue, rest []byte, err e
 		f, _ := numberOf(string(text))
 		return typed(l, "double", f), rest, nil
 	case !ok:
-		return nil, nil, bad
+		return nil, nil, invalidReply(b)
 	case kind == ':':
 		return lua.LNumber(n), rest, nil
 	case n < 0:
 		return lua.LFalse, rest, nil
 	case kind == '$':
 		if int64(len(rest)) < n+2 {
-			return nil, nil, bad
+			return nil, nil, invalidReply(b)
 		}
 		return lua.LString(rest[:n]), rest[n+2:], nil
 	case kind == '%':
@@ -184,7 +170,7 @@ func reply(l *lua.LState, b []byte, depth int) (v lua.LValue, rest []byte, err e
 	case kind == '~':
 		return keyedReply(l, "set", n, rest, depth)
 	case kind != '*' || n > int64(len(rest)):
-		return nil, nil, bad
+		return nil, nil, invalidReply(b)
 	}
 	t := l.CreateTable(int(min(n, 1024)), 0)
 	for i := range int(n) {
@@ -207,7 +193,7 @@ func (r *Run) write(w *wire.Writer, v lua.LValue, depth int, left *int) bool {
 	}
 	switch v := v.(type) {
 	case lua.LNumber:
-		w.Int(int64(v))
+		w.Int(integer(v))
 	case lua.LString:
 		w.Bulk(string(v))
 	case lua.LBool:

@@ -14,7 +14,7 @@ import (
 
 // setResp is redis.setresp, which chooses the protocol of the replies to a script's commands.
 func (r *Run) setResp(l *lua.LState) int {
-	version := l.CheckNumber(1)
+	version := checkNumber(l, 1)
 	if version != 2 && version != 3 {
 		raise(l, "ERR RESP version must be 2 or 3.")
 	}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package script
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/yuin/gopher-lua/ast"
+	"github.com/yuin/gopher-lua/parse"
+)
+
+// Limits of the source text. gopher-lua's parser and compiler cannot be interrupted, so what they
+// would spend is counted before they run.
+const (
+	maxTokens    = 250_000
+	maxLevels    = 1000       // nested blocks and expressions; each elseif is a level
+	maxFunctions = 2000       // the compiler allocates 20 KiB for each
+	maxUpvalues  = 255        // their number is stored in a byte
+	maxLoopNodes = 30_000     // a jump spans 2^17 instructions, and a node has at most four
+	maxWork      = 60_000_000 // comparisons in the compiler's linear searches for names and constants
+
+	// uncheckedText is the size in bytes up to which a text is too short to be costly to parse.
+	uncheckedText = 4096
+)
+
+// refuse ends the compilation with an error, in the form that gopher-lua's compiler uses.
+func refuse(line int, format string, args ...any) {
+	panic(fmt.Sprintf("compile error near line(%d) %s: %s", line, chunkName, fmt.Sprintf(format, args...)))
+}
+
+// checkTokens refuses a text that has too many tokens, or is nested too deeply: the parser's
+// stack takes 300 bytes for each open construct.
+func checkTokens(code string) {
+	if len(code) <= uncheckedText {
+		return
+	}
+	scanner := parse.NewScanner(strings.NewReader(code), chunkName)
+	var lexer parse.Lexer
+	var open nesting
+	for n := 0; ; n++ {
+		token, err := scanner.Scan(&lexer)
+		if err != nil || token.Type == parse.EOF {
+			return // the parser reports the error
+		}
+		if n == maxTokens {
+			refuse(token.Pos.Line, "script has more than %d tokens", maxTokens)
+		}
+		open.add(token.Type)
+		if open.depth > maxLevels {
+			refuse(token.Pos.Line, "chunk has too many syntax levels")
+		}
+	}
+}
+
+// A nesting counts the constructs that are open at a token: brackets, blocks, and operators that
+// may still lack their right operand.
+type nesting struct {
+	depth int
+	marks []int // for each open bracket or block, the depth just inside it
+}
+
+func (n *nesting) add(token int) {
+	inside := 0
+	if len(n.marks) > 0 {
+		inside = n.marks[len(n.marks)-1]
+	}
+	switch token {
+	case '(', '[', '{', parse.TDo, parse.TIf, parse.TFunction, parse.TRepeat:
+		n.depth++
+		n.marks = append(n.marks, n.depth)
+	case ')', ']', '}', parse.TEnd, parse.TUntil:
+		if len(n.marks) > 0 {
+			n.depth = inside - 1
+			n.marks = n.marks[:len(n.marks)-1]
+		}
+	case '-', '#', '^', parse.TNot, parse.T2Comma:
+		n.depth++
+	case ',', ';', '=', parse.TAnd, parse.TOr, parse.TThen, parse.TLocal, parse.TWhile:
+		n.depth = inside
+	}
+}
+
+// enter accounts for a node of the tree. The caller lowers w.level when it leaves the node.
+func (w *rewriter) enter(node ast.PositionHolder) {
+	w.level++
+	w.nodes++
+	if w.level > maxLevels {
+		refuse(node.Line(), "chunk has too many syntax levels")
+	}
+	w.spend(node, 4*w.level) // the compiler searches the enclosing blocks, and folds each operand again at each level
+}
+
+func (w *rewriter) spend(node ast.PositionHolder, comparisons int) {
+	w.work += comparisons
+	if w.work > maxWork {
+		refuse(node.Line(), "script is too complex to compile; split it")
+	}
+}

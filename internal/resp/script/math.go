@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package script
+
+import (
+	"math"
+
+	lua "github.com/yuin/gopher-lua"
+)
+
+const radiansPerDegree = math.Pi / 180
+
+var mathFuncs = map[string]lua.LGFunction{
+	"abs":   unary(math.Abs),
+	"acos":  unary(math.Acos),
+	"asin":  unary(math.Asin),
+	"atan":  unary(math.Atan),
+	"atan2": binaryFunc(math.Atan2),
+	"ceil":  unary(math.Ceil),
+	"cos":   unary(math.Cos),
+	"cosh":  unary(math.Cosh),
+	"deg":   unary(func(x float64) float64 { return x / radiansPerDegree }),
+	"exp":   unary(math.Exp),
+	"floor": unary(math.Floor),
+	"fmod":  binaryFunc(math.Mod),
+	"frexp": frexp,
+	"ldexp": ldexp,
+	"log":   unary(math.Log),
+	"log10": unary(log10),
+	"max":   extreme(func(a, b lua.LNumber) bool { return a > b }),
+	"min":   extreme(func(a, b lua.LNumber) bool { return a < b }),
+	"mod":   binaryFunc(math.Mod),
+	"modf":  modf,
+	"pow":   binaryFunc(power),
+	"rad":   unary(func(x float64) float64 { return x * radiansPerDegree }),
+	"sin":   unary(math.Sin),
+	"sinh":  unary(math.Sinh),
+	"sqrt":  unary(math.Sqrt),
+	"tan":   unary(math.Tan),
+	"tanh":  unary(math.Tanh),
+
+	"random":     func(l *lua.LState) int { return runOf(l).random.draw(l) },
+	"randomseed": func(l *lua.LState) int { return runOf(l).random.seed(l) },
+}
+
+func unary(f func(float64) float64) lua.LGFunction {
+	return func(l *lua.LState) int {
+		return result(l, boxed(lua.LNumber(f(float64(checkNumber(l, 1))))))
+	}
+}
+
+func binaryFunc(f func(x, y float64) float64) lua.LGFunction {
+	return func(l *lua.LState) int {
+		x, y := checkNumber(l, 1), checkNumber(l, 2)
+		return result(l, boxed(lua.LNumber(f(float64(x), float64(y)))))
+	}
+}
+
+func extreme(beats func(a, b lua.LNumber) bool) lua.LGFunction {
+	return func(l *lua.LState) int {
+		best := checkNumber(l, 1)
+		for i := 2; i <= l.GetTop(); i++ {
+			if n := checkNumber(l, i); beats(n, best) {
+				best = n
+			}
+		}
+		return result(l, boxed(best))
+	}
+}
+
+// power rounds once for a whole exponent, as C's pow does. Go's rounds at each multiplication,
+// which shows in the last digits of 1.1^10.
+func power(x, y float64) float64 {
+	rough := math.Pow(x, y)
+	inRange := math.Abs(rough) > 1e-280 && math.Abs(rough) < 1e280 // no part of a product overflows or vanishes
+	if !inRange || y != math.Trunc(y) || math.Abs(y) > 1<<30 {
+		return rough
+	}
+	product, square := extended{high: 1}, extended{high: x}
+	for n := int(math.Abs(y)); n > 0; n >>= 1 {
+		if n&1 == 1 {
+			product = product.times(square)
+		}
+		square = square.times(square)
+	}
+	if y >= 0 {
+		return product.high
+	}
+	inverse := 1 / product.high
+	residual := math.FMA(-inverse, product.low, math.FMA(-inverse, product.high, 1))
+	return math.FMA(inverse, residual, inverse)
+}
+
+// An extended number has twice the precision of a float64: high is the rounded value, low the rest.
+type extended struct{ high, low float64 }
+
+func (a extended) times(b extended) extended {
+	product := float64(a.high * b.high)
+	rest := math.FMA(a.high, b.high, -product)
+	rest = math.FMA(a.high, b.low, math.FMA(a.low, b.high, rest))
+	high := product + rest
+	return extended{high, rest - (high - product)}
+}
+
+// log10 is exact for powers of ten, as in C: scripts count digits with it.
+func log10(x float64) float64 {
+	y := math.Log10(x)
+	if whole := math.Round(y); math.Abs(whole) <= 308 && math.Pow10(int(whole)) == x {
+		return whole
+	}
+	return y
+}
+
+func modf(l *lua.LState) int {
+	x := float64(checkNumber(l, 1))
+	whole, fraction := math.Modf(x)
+	if math.IsInf(x, 0) {
+		fraction = math.Copysign(0, x)
+	}
+	l.Push(lua.LNumber(whole))
+	l.Push(lua.LNumber(fraction))
+	return 2
+}
+
+func frexp(l *lua.LState) int {
+	fraction, exponent := math.Frexp(float64(checkNumber(l, 1)))
+	l.Push(lua.LNumber(fraction))
+	l.Push(lua.LNumber(exponent))
+	return 2
+}
+
+func ldexp(l *lua.LState) int {
+	return result(l, lua.LNumber(math.Ldexp(float64(checkNumber(l, 1)), checkInt(l, 2))))
+}
+
+// A generator is the state of POSIX's lrand48, which Redis uses: a seed gives the same numbers
+// as there.
+type generator uint64
+
+func (g *generator) seed(l *lua.LState) int {
+	*g = generator(checkInt(l, 1))<<16 | 0x330e
+	return 0
+}
+
+func (g *generator) draw(l *lua.LState) int {
+	*g = (*g*0x5deece66d + 0xb) % (1 << 48)
+	r := float64(*g>>17%math.MaxInt32) / math.MaxInt32
+	if n := l.GetTop(); n > 2 {
+		l.RaiseError("wrong number of arguments")
+	} else if n > 0 {
+		low, high := 1.0, math.Trunc(float64(checkNumber(l, n)))
+		if n == 2 {
+			low = math.Trunc(float64(checkNumber(l, 1)))
+		}
+		if low > high {
+			argError(l, n, "interval is empty")
+		}
+		r = math.Floor(r*(high-low+1)) + low
+	}
+	return result(l, lua.LNumber(r))
+}

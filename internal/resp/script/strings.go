@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package script
+
+import (
+	"slices"
+	"strings"
+
+	lua "github.com/yuin/gopher-lua"
+)
+
+// stringFuncs work on bytes, as in the C locale.
+var stringFuncs = map[string]lua.LGFunction{
+	"find":    func(l *lua.LState) int { return find(l, true) },
+	"match":   func(l *lua.LState) int { return find(l, false) },
+	"gmatch":  gmatch,
+	"gfind":   gmatch,
+	"gsub":    gsub,
+	"format":  formatted,
+	"len":     func(l *lua.LState) int { return intResult(l, len(checkString(l, 1))) },
+	"sub":     stringSub,
+	"byte":    stringByte,
+	"char":    stringChar,
+	"rep":     stringRep,
+	"reverse": transformed(slices.Reverse[[]byte]),
+	"upper":   transformed(func(b []byte) { flipCase(b, 'a', 'z') }),
+	"lower":   transformed(func(b []byte) { flipCase(b, 'A', 'Z') }),
+}
+
+// substring returns the bytes between two positions of optPosition.
+func substring(s string, from, to int) string {
+	from, to = max(from, 1), min(to, len(s))
+	if from > to {
+		return ""
+	}
+	return s[from-1 : to]
+}
+
+func stringSub(l *lua.LState) int {
+	s := checkString(l, 1)
+	checkNumber(l, 2)
+	from, to := optPosition(l, 2, 1, len(s)), optPosition(l, 3, -1, len(s))
+	return result(l, lua.LString(substring(s, from, to)))
+}
+
+func stringByte(l *lua.LState) int {
+	s := checkString(l, 1)
+	from := optPosition(l, 2, 1, len(s))
+	s = substring(s, from, optPosition(l, 3, from, len(s)))
+	if len(s)+l.GetTop() > maxResults {
+		l.RaiseError("stack overflow (string slice too long)")
+	}
+	for i := range len(s) {
+		l.Push(smallNumbers[s[i]])
+	}
+	return len(s)
+}
+
+func stringChar(l *lua.LState) int {
+	b := make([]byte, l.GetTop())
+	for i := range b {
+		c := checkInt(l, i+1)
+		if c < 0 || c > 255 {
+			argError(l, i+1, "invalid value")
+		}
+		b[i] = byte(c)
+	}
+	return result(l, lua.LString(b))
+}
+
+func stringRep(l *lua.LState) int {
+	s, n := checkString(l, 1), checkInt(l, 2)
+	if len(s) == 0 || n <= 0 {
+		return result(l, lua.LString(""))
+	}
+	n = min(n, MaxString/len(s)+1) // the product does not overflow
+	made(l, n*len(s))
+	return result(l, lua.LString(strings.Repeat(s, n)))
+}
+
+// transformed makes a function that changes a copy of its argument.
+func transformed(change func([]byte)) lua.LGFunction {
+	return func(l *lua.LState) int {
+		s := checkString(l, 1)
+		made(l, len(s))
+		b := []byte(s)
+		change(b)
+		return result(l, lua.LString(b))
+	}
+}
+
+func flipCase(b []byte, first, last byte) {
+	for i, c := range b {
+		if c >= first && c <= last {
+			b[i] = c ^ 0x20
+		}
+	}
+}
