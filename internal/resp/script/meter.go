@@ -56,7 +56,7 @@ type meter struct {
 	total  int // bytes of arguments, replies and strings made
 
 	heapMost uint64
-	heapAt   time.Time
+	heapDue  time.Duration // the time into the run after which the heap is measured again
 }
 
 func (m *meter) count(args [][]byte) {
@@ -71,7 +71,7 @@ func (m *meter) wasLight() bool { return m.total < lightBytes && time.Since(m.be
 
 func (m *meter) start(most time.Duration, slow func()) {
 	m.begun, m.most, m.slow = time.Now(), most, slow
-	m.heapAt = m.begun
+	m.heapDue = heapEvery
 	m.heap() // the heap is measured from here on
 }
 
@@ -103,8 +103,7 @@ func (m *meter) look() {
 		m.end(*why)
 		return
 	}
-	now := time.Now()
-	took := now.Sub(m.begun)
+	took := time.Since(m.begun) // reads one clock, where time.Now reads two
 	if took > m.most {
 		m.end(ErrTime)
 		return
@@ -113,8 +112,8 @@ func (m *meter) look() {
 		m.slow()
 		m.slow = nil
 	}
-	if now.Sub(m.heapAt) > heapEvery {
-		m.heapAt = now
+	if took >= m.heapDue {
+		m.heapDue = took + heapEvery
 		m.heap()
 	}
 }
@@ -155,7 +154,7 @@ func made(l *lua.LState, n int) {
 		m.total += n
 		m.bytes += n
 		if m.bytes >= madeBetween {
-			m.heapAt = time.Time{}
+			m.heapDue = 0
 			if m.look(); m.why != nil {
 				l.RaiseError("%v", m.why)
 			}
