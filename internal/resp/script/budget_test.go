@@ -35,11 +35,13 @@ func costlyScripts() map[string]struct{ text, want string } {
 		"globals":        {series(60_000, "g#()", " "), complex},
 		"methods":        {"local a " + series(45_000, "a:m#()", " "), complex},
 		"late constants": {"return {" + series(255, "#", ",") + strings.Repeat(",255", 120_000) + "}", complex},
-		"scopes":         {strings.Repeat(locals+"return function() ", 200) + strings.Repeat("g() ", 40_000) + strings.Repeat("end ", 200), complex},
-		"deep names":     {strings.Repeat("do ", 900) + strings.Repeat("g() ", 70_000) + strings.Repeat("end ", 900), complex},
-		"upvalues":       {locals + "return function() local " + series(150, "w#", ",") + " return function() " + series(150, "v# = w#", " ") + " end end", "upvalues"},
-		"long loop":      {"for i = 1, 2 do " + strings.Repeat("g() ", 70_000) + " end", "control structure too long"},
-		"targets":        {"local a a" + strings.Repeat(",a", 100_000) + " = 1", "too many local variables"},
+		"scopes": {strings.Repeat(locals+"return function() ", 200) + strings.Repeat("g() ", 40_000) +
+			strings.Repeat("end ", 200), complex},
+		"deep names": {strings.Repeat("do ", 900) + strings.Repeat("g() ", 70_000) + strings.Repeat("end ", 900), complex},
+		"upvalues": {locals + "return function() local " + series(150, "w#", ",") + " return function() " +
+			series(150, "v# = w#", " ") + " end end", "upvalues"},
+		"long loop": {"for i = 1, 2 do " + strings.Repeat("g() ", 70_000) + " end", "control structure too long"},
+		"targets":   {"local a a" + strings.Repeat(",a", 100_000) + " = 1", "too many local variables"},
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 // Compile compiles a script. The error is a Redis error.
 func Compile(text []byte) (*Script, error) {
 	setLimits()
+	globalsOnce.Do(defineGlobals)
 	if len(text) > MaxText {
 		return nil, fmt.Errorf("ERR a script may have at most %d KiB", MaxText>>10)
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sync"
 
 	lua "github.com/yuin/gopher-lua"
 )
@@ -13,6 +14,7 @@ import (
 // Functions and library tables are made once and shared by all runs, which only read them. A run
 // gets a copy of each table that its script could change or traverse.
 var (
+	globalsOnce     sync.Once
 	predefined      map[string]lua.LValue // the globals, without KEYS and ARGV
 	stringMetatable *lua.LTable
 	sealMetatable   *lua.LTable // of the globals: as in Redis, a script that forgets local gets an error
@@ -21,8 +23,8 @@ var (
 // reflective are the globals through which a script can reach tables that it does not name.
 var reflective = []string{"_G", "load", "loadstring", "getmetatable"}
 
-// The tables are filled here because load refers to them through Compile.
-func init() {
+// defineGlobals fills the shared tables, before the first script is compiled.
+func defineGlobals() {
 	predefined = map[string]lua.LValue{
 		"_G":         lua.LNil, // each run has its own
 		"_VERSION":   lua.LString("Lua 5.1"),

@@ -24,7 +24,7 @@ func series(n int, format, separator string) string {
 // A luaCase is a chunk and its results in redis-server, separated by blanks.
 type luaCase struct{ code, want string }
 
-// script returns the chunk's results as one string. All of it is on the first line.
+// script returns the chunk's results as one string. The chunk's lines keep their numbers.
 func (c luaCase) script() string {
 	return `local function join(...) local t = {} for i = 1, select('#', ...) do t[i] = tostring((select(i, ...))) end ` +
 		`return table.concat(t, ' ') end return join((function(...) ` + c.code + ` end)())`
@@ -51,9 +51,11 @@ var luaCases = map[string][]luaCase{
 	"scope": {
 		{`local f = 1 local f = function() return f end return f()`, "1"},
 		{`local function f(n) return n == 0 and 'end' or f(n - 1) end return f(2)`, "end"},
-		{`local f for i = 1, 2 do if i then local x = 'x' f = function() return x end break end end local a, b, c, d, e = 1, 2, 3, 4, 5 return f()`, "x"},
+		{`local f for i = 1, 2 do if i then local x = 'x' f = function() return x end break end end
+			local a, b, c, d, e = 1, 2, 3, 4, 5 return f()`, "x"},
 		{`local function g(a, ...) return arg end local function f() return g(1, 2) end return f().n`, "1"},
-		{`local t = {goto = 1} local goto = 'goto' function t:goto2() return 2 end return t.goto, goto, t['\103oto'], t:goto2()`, "1 goto 1 2"},
+		{`local t = {goto = 1} local goto = 'goto' function t:goto2() return 2 end
+			return t.goto, goto, t['\103oto'], t:goto2()`, "1 goto 1 2"},
 	},
 	"loop": {
 		{`local n = 0 n = n + 1 for _ in pairs({1}) do break end return n`, "1"},
@@ -75,7 +77,8 @@ var luaCases = map[string][]luaCase{
 		{`local n = 0 local function add(v) n = n + v end pcall(cjson.decode, '{bad') add(2) add(3) return n`, "5"},
 		{`local x = 0 local function get() return x end pcall(redis.call) x = 5 return get()`, "5"},
 		{`local f xpcall(function() local x = 'x' f = function() return x end error() end, tostring) return f()`, "x"},
-		{`local x = 0 local function get() return x end xpcall(function() pcall(type, 1) error() end, tostring) x = 5 return get()`, "5"},
+		{`local x = 0 local function get() return x end xpcall(function() pcall(type, 1) error() end, tostring)
+			x = 5 return get()`, "5"},
 		{`local f local function r() return 1 + r() end pcall(function() local x = 'x' f = function() return x end r() end) return f()`, "x"},
 		{`return redis.pcall().err ~= nil, redis.pcall('set', {}).err ~= nil`, "true true"},
 		{`return pcall(error, 'x')`, "false x"},
@@ -85,7 +88,8 @@ var luaCases = map[string][]luaCase{
 		{"local function f() error('x', 2) end return pcall(function()\nreturn f() end)", "false x"},
 		{`return pcall(assert, false, '100%')`, "false 100%"},
 		{`return select(2, xpcall(function() error({err = 'x'}) end, function(e) return next(e, 'err') end))`, "nil"},
-		{`return pcall(function() return string.rep('x') end)`, "false user_script:1: bad argument #2 to 'rep' (number expected, got no value)"},
+		{`return pcall(function() return string.rep('x') end)`,
+			"false user_script:1: bad argument #2 to 'rep' (number expected, got no value)"},
 		{`local function r(n) if n == 0 then return 0 end return 1 + r(n - 1) end return r(15000)`, "15000"},
 	},
 	"number": {
@@ -121,7 +125,8 @@ var luaCases = map[string][]luaCase{
 	},
 	"unpack": {
 		{`return select('#', unpack({}, 1, 7997)), pcall(unpack, {}, 1, 7998)`, "7997 false too many results to unpack"},
-		{`local t = {} for i = 1, 7999 do t[i] = i end local fits = pcall(unpack, t) t[8000] = 1 return fits, (pcall(unpack, t))`, "true false"},
+		{`local t = {} for i = 1, 7999 do t[i] = i end local fits = pcall(unpack, t)
+			t[8000] = 1 return fits, (pcall(unpack, t))`, "true false"},
 		{`return (pcall(string.byte, ('x'):rep(8000), 1, -1))`, "false"},
 	},
 }
@@ -142,15 +147,19 @@ func TestLua51(t *testing.T) {
 
 // TestErrorReplies: an error names the line that raised it, whatever its value is.
 func TestErrorReplies(t *testing.T) {
-	for script, want := range map[string]string{
-		"\nerror('x', 0)":                                       "-ERR x script: SUM, on @user_script:2.",
-		"pcall(error)\n\nerror({err = 'MY x'})":                 "-MY x script: SUM, on @user_script:3.",
-		"\nredis.call('x')":                                     "-WRONG answer script: SUM, on @user_script:2.",
-		"local a0 " + manyConstants + "\nreturn 'deferred' + 1": "-ERR user_script:3: attempt to perform arithmetic on a string value script: SUM, on @user_script:3.",
-		"return goto":                                           "-ERR user_script:1: Script attempted to access nonexistent global variable 'goto' script: SUM, on @user_script:1.",
-		"\nreturn 1e+x":                                         "-ERR Error compiling script (new function): user_script:2: malformed number near '1e+x'",
-		"::x::":                                                 "-ERR Error compiling script (new function): user_script:1: unexpected symbol near ':'",
+	const compiling = "-ERR Error compiling script (new function): "
+	for _, c := range []struct{ script, want string }{
+		{"\nerror('x', 0)", "-ERR x script: SUM, on @user_script:2."},
+		{"pcall(error)\n\nerror({err = 'MY x'})", "-MY x script: SUM, on @user_script:3."},
+		{"\nredis.call('x')", "-WRONG answer script: SUM, on @user_script:2."},
+		{"local a0 " + manyConstants + "\nreturn 'deferred' + 1",
+			"-ERR user_script:3: attempt to perform arithmetic on a string value script: SUM, on @user_script:3."},
+		{"return goto",
+			"-ERR user_script:1: Script attempted to access nonexistent global variable 'goto' script: SUM, on @user_script:1."},
+		{"\nreturn 1e+x", compiling + "user_script:2: malformed number near '1e+x'"},
+		{"::x::", compiling + "user_script:1: unexpected symbol near ':'"},
 	} {
+		script, want := c.script, c.want
 		got := strings.TrimSpace(run(t, script, "-WRONG answer\r\n"))
 		if got != strings.Replace(want, "SUM", Sum([]byte(script)), 1) {
 			t.Errorf("%.40q: %s, want %s", script, got, want)
@@ -161,7 +170,8 @@ func TestErrorReplies(t *testing.T) {
 // TestRunsShareNothing: what one script changes, by any route, is not seen by others, which use
 // the same states and library tables at the same time.
 func TestRunsShareNothing(t *testing.T) {
-	const probe = `return ('a'):upper() .. string.upper('b') .. ('1' + 1) .. type(redis.call) .. type(table.x) .. #KEYS .. type(pcall(type, 1))`
+	const probe = `return ('a'):upper() .. string.upper('b') .. ('1' + 1) ..
+		type(redis.call) .. type(table.x) .. #KEYS .. type(pcall(type, 1))`
 	const want = "$22\r\nAB2functionnil0boolean\r\n"
 	var group sync.WaitGroup
 	for _, script := range []string{
@@ -198,8 +208,6 @@ func TestRunsShareNothing(t *testing.T) {
 
 // TestDeepCalls: recursion by any route ends in an error, and leaves usable states behind.
 func TestDeepCalls(t *testing.T) {
-	defer func(n uint64) { maxMemory = n }(maxMemory)
-	maxMemory = 32 << 20
 	for script, want := range map[string]string{
 		`local function f() error(select(2, pcall(f)), 0) end f()`:                          "C stack overflow",
 		`local t = setmetatable({}, {__index = function(t, k) return t[k] end}) return t.x`: "stack overflow",

@@ -148,8 +148,11 @@ var grammar = map[string][]string{
 		"#object(4)", "object(5).k", "object(6)(<atom>)", "tostring(object(7))", "function() end",
 	},
 	"operator": {"+", "-", "*", "/", "%", "^", ".."},
-	"multiple": {"id()", "<...>", "<...>", "id(<values>)", "emit(<values>)", "unpack(<l>)", "select(2, 0, <values>)", "unpack(<constructor>)"},
-	"values":   {"<any>", "<any>, <any>", "<any>, <multiple>", "<multiple>", "<atom>, <atom>, <atom>, <any>"},
+	"multiple": {
+		"id()", "<...>", "<...>", "id(<values>)", "emit(<values>)", "unpack(<l>)", "select(2, 0, <values>)",
+		"unpack(<constructor>)",
+	},
+	"values": {"<any>", "<any>, <any>", "<any>, <multiple>", "<multiple>", "<atom>, <atom>, <atom>, <any>"},
 	"constructor": {
 		"{}", "{<values>}", "{<values>}", "{<atom>, x = <multiple>}", "{x = <any>, <atom>; <multiple>}", "{<atom>, nil, <atom>, nil}",
 		"{<atom>, <atom>, [4711] = 1}", "{[4711] = true}", "{" + strings.Repeat("1, ", 49) + "<atom>, y = 2, <multiple>}",
@@ -172,7 +175,8 @@ var grammar = map[string][]string{
 		"tonumber(<string>)", "tonumber(<word>, 16)", "tonumber(<numeric>, 8)", "unpack(<l>, <small>, <small>)", "select(-1, 0, <values>)",
 		"table.concat({<piece>, <piece>}, <piece>)", "table.getn(<l>)", "table.maxn(<m>)", "math.modf(<operand>)", "math.mod(-5, <operand>)",
 		"math.sqrt(<operand>)", "math.log10(1000)", "rawget(<m>, <key>)", "getmetatable(<m>)", "getmetatable(<constructor>)",
-		"string.format('%d %5s %-4x %q', <numeric>, <numeral>, <numeric>, <word>)", "string.format('%g %e %03d', <numeral>, <numeral>, <small>)",
+		"string.format('%d %5s %-4x %q', <numeric>, <numeral>, <numeric>, <word>)",
+		"string.format('%g %e %03d', <numeral>, <numeral>, <small>)",
 		"cjson.encode({<numeral>, <word>})", "cjson.decode('[1, {\"a\": [2]}]')", "cmsgpack.unpack(cmsgpack.pack(<l>))",
 	},
 }
@@ -201,10 +205,11 @@ func randomProgram(seed uint64) string {
 	a := &author{random: rand.New(rand.NewPCG(seed, 0)), variables: strings.Fields("a0 aa n0 nn s0 l0 m0 f0")}
 	const variables = "local a0, aa, n0, nn, s0, l0, m0, f0 = nil, 'old', 3, -2.5, 'text', {3, 1, 2}, {}, id\n"
 	const state = "emit(a0, aa, n0, nn, s0, l0, m0) for i = 1, math.min(#kept, 20) do emit(kept[i]()) end\n"
+	start := prelude + variables
 	if seed%8 == 0 {
-		return prelude + variables + manyConstants + a.statements(6) + state + "return table.concat(out, ' ')"
+		start += manyConstants
 	}
-	return prelude + variables + a.statements(8) + state + "return table.concat(out, ' ')"
+	return start + a.statements(8) + state + "return table.concat(out, ' ')"
 }
 
 // manyConstants leaves a function no room for more direct constants.

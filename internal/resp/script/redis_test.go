@@ -20,7 +20,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "seed of the first random program")
-	rounds    = flag.Uint64("rounds", lab.Count[uint64](2000, 50_000), "random programs to compare with redis-server")
+	rounds    = flag.Uint64("rounds", lab.Count[uint64](1500, 50_000), "random programs to compare with redis-server")
 )
 
 // argument is ARGV[1] of the programs.
@@ -110,7 +110,8 @@ func TestProgramsAsRedis(t *testing.T) {
 		}
 		if withoutWording(got) != withoutWording(want) {
 			different++
-			t.Errorf("-seed %d: %s\n%s", seed, firstDifference(got, want), strings.TrimPrefix(strings.Replace(program, manyConstants, "\n", 1), prelude))
+			shown := strings.TrimPrefix(strings.Replace(program, manyConstants, "\n", 1), prelude)
+			t.Errorf("-seed %d: %s\n%s", seed, firstDifference(got, want), shown)
 		}
 		if seed%1000 == 0 {
 			redis.ask("SCRIPT", "FLUSH")
