@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // costlyScripts are within MaxText. Each has the beginning of its reply, or a part of its refusal.
@@ -48,6 +50,7 @@ func costlyScripts() map[string]struct{ text, want string } {
 // TestCompileBudget: large ordinary scripts run, and no text takes much memory to compile or to
 // refuse. BenchmarkCompile has the times.
 func TestCompileBudget(t *testing.T) {
+	lab.Sequential(t)
 	for name, c := range costlyScripts() {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
