@@ -2,14 +2,24 @@
 
 package collection
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/borrow"
+)
 
 // An arena has room for the first members of an edit in place, which are often only copied
 // over their predecessors.
 type arena struct {
-	used, filled int
-	members      [4]Member
-	bytes        [1024]byte
+	used    int // of members
+	filled  int // of bytes, which have the names and values of these
+	members [4]Member
+	bytes   [1024]byte
+}
+
+// reset makes all room available again.
+func (a *arena) reset() {
+	borrow.Release(a.bytes[:a.filled])
+	a.used, a.filled = 0, 0
 }
 
 // member is newMember; a may be nil.

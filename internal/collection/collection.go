@@ -7,21 +7,24 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/borrow"
 )
 
-// A Collection is one version of a hash, a set, a sorted set or a list. Only Apply and Purge change it.
+// A Collection is one version of a hash, a set, a sorted set, a list or a stream. Only Apply and
+// Purge change it.
 type Collection struct {
+	loans loans // active only in the copy that View or Edit.Base lends
 	header
-	byName   *node
-	byScore  *node // of a sorted set
-	bytes    int   // of the members
-	checksum uint64
+	byName   *node         // all members, each newer than header.cleared
+	byScore  *node         // the same members of a sorted set; else nil
+	bytes    int           // the sum of their sizes
+	checksum uint64        // the sum of their checksums
 	newest   uint64        // no member has a later Stamp.Time
-	removed  [2]generation // the young one first
+	removed  [2]generation // tombstones, the young ones first
 	forked   uint64        // newest as of Fork: later members are in no other collection
 	purged   uint64        // see Purged
-	owner    owner
-	finger   Finger
+	owner    owner         // the nodes that have it are in no other collection
+	finger   Finger        // a hint, which may be stale
 }
 
 // A generation is a group of tombstones that are purged together.
@@ -32,7 +35,13 @@ type generation struct {
 	until   uint64 // the time (cache.Stamp.Time) at which the last of them arrived
 }
 
-var empty = [...]Collection{{}, {header: header{kind: Hash}}, {header: header{kind: Set}}, {header: header{kind: SortedSet}}, {header: header{kind: List}}, {header: header{kind: Stream}}}
+var empty = [...]Collection{
+	Hash:      {header: header{kind: Hash}},
+	Set:       {header: header{kind: Set}},
+	SortedSet: {header: header{kind: SortedSet}},
+	List:      {header: header{kind: List}},
+	Stream:    {header: header{kind: Stream}},
+}
 
 // Empty returns a collection without members.
 func Empty(k Kind) *Collection { return &empty[k] }
@@ -43,7 +52,7 @@ func (c *Collection) Len() int { return c.byName.len() }
 // Get returns the value of a member.
 func (c *Collection) Get(name string) (value string, ok bool) {
 	if m := c.byName.find(c.kind.key(name), name); m != nil {
-		return m.Value, true
+		return c.lendValue(m.Value), true
 	}
 	return "", false
 }
@@ -60,19 +69,24 @@ func (c *Collection) ranked() *node {
 }
 
 // At returns the member of a rank from 0 to Len()-1.
-func (c *Collection) At(rank int) *Member { return c.ranked().at(rank).member }
+func (c *Collection) At(rank int) *Member { return c.lend(c.ranked().at(rank).member) }
 
 // All yields the members by rank.
-func (c *Collection) All() iter.Seq[*Member] { return c.ranked().all }
+func (c *Collection) All() iter.Seq[*Member] {
+	if borrow.Checked && c.loans.active() {
+		return c.Range(0, c.Len(), false)
+	}
+	return c.ranked().all
+}
 
 // Range yields the members of the ranks [from, to), with reverse the last one first.
 func (c *Collection) Range(from, to int, reverse bool) iter.Seq[*Member] {
-	return func(yield func(*Member) bool) { c.ranked().walk(from, to, reverse, yield) }
+	return func(yield func(*Member) bool) { c.ranked().walk(from, to, reverse, c.lending(yield)) }
 }
 
 // Search returns the rank of the first member for which reached is true, as sort.Search does.
 func (c *Collection) Search(reached func(*Member) bool) int {
-	return c.ranked().search(func(n item) bool { return reached(n.member) })
+	return c.ranked().search(func(n item) bool { return reached(c.lend(n.member)) })
 }
 
 // Scan returns about n members from a cursor on, and the next cursor, 0 at the end. A member
@@ -84,7 +98,7 @@ func (c *Collection) Scan(cursor uint64, n int) (found []*Member, next uint64) {
 		if len(found) >= n && at.key != cursor {
 			return found, at.key
 		}
-		found, cursor = append(found, at.member), at.key
+		found, cursor = append(found, c.lend(at.member)), at.key
 	}
 	return found, 0
 }

@@ -16,10 +16,10 @@ import (
 
 // A header is what a collection and each of its deltas say about the key as a whole.
 type header struct {
-	kind      Kind
-	floor     cache.Stamp
-	born      cache.Stamp
-	lifeFloor uint64
+	kind       Kind
+	cleared    cache.Stamp // a range tombstone over all members: see Cleared
+	born       cache.Stamp // see Born
+	lifeCutoff uint64      // see LifeCutoff
 }
 
 const headerSize = 1 + 16 + 16 + binary.MaxVarintLen64
@@ -27,15 +27,15 @@ const headerSize = 1 + 16 + 16 + binary.MaxVarintLen64
 // Kind returns the type of the collection.
 func (h *header) Kind() Kind { return h.kind }
 
-// Floor returns the last known removal or replacement of the whole key.
-func (h *header) Floor() cache.Stamp { return h.floor }
+// Cleared returns the last known removal or replacement of the whole key.
+func (h *header) Cleared() cache.Stamp { return h.cleared }
 
 // Born returns the stamp of the write that created the collection. No member is older.
 func (h *header) Born() cache.Stamp { return h.born }
 
-// LifeFloor returns the time up to which lifetimes are void: they were set for a predecessor of
+// LifeCutoff returns the time up to which lifetimes are void: they were set for a predecessor of
 // the collection, or were taken back.
-func (h *header) LifeFloor() uint64 { return max(h.lifeFloor, h.floor.Time) }
+func (h *header) LifeCutoff() uint64 { return max(h.lifeCutoff, h.cleared.Time) }
 
 // A Delta is some or all members and tombstones of a collection.
 type Delta struct {
@@ -45,14 +45,17 @@ type Delta struct {
 	arena            *arena     // of its edit
 }
 
-func (d *Delta) begin(h header) { d.header, d.written, d.removed = h, d.first[:0:2], d.first[2:2] }
+func (d *Delta) begin(h header) {
+	d.header = h
+	d.written, d.removed = d.first[:0:2], d.first[2:2]
+}
 
 // Removes reports whether the delta has tombstones.
 func (d *Delta) Removes() bool { return len(d.removed) > 0 }
 
 // Newest returns the largest stamp in the delta.
 func (d *Delta) Newest() cache.Stamp {
-	newest := d.floor
+	newest := d.cleared
 	for m := range d.members {
 		if newest.Before(m.stamp) {
 			newest = m.stamp
@@ -142,7 +145,7 @@ func (d *Delta) Encode() string {
 // Append appends the encoding.
 func (d *Delta) Append(b []byte) []byte {
 	b = append(b, byte(d.kind))
-	b = binary.AppendUvarint(valuecodec.AppendStamp(valuecodec.AppendStamp(b, d.floor), d.born), d.lifeFloor)
+	b = binary.AppendUvarint(valuecodec.AppendStamp(valuecodec.AppendStamp(b, d.cleared), d.born), d.lifeCutoff)
 	return d.AppendMembers(b)
 }
 
@@ -159,7 +162,9 @@ func (d *Delta) AppendMembers(b []byte) []byte {
 		} else {
 			b = valuecodec.AppendStamp(append(b, flags), m.stamp)
 		}
-		if b, last = valuecodec.AppendText(b, m.Name), m.stamp; !removed {
+		last = m.stamp
+		b = valuecodec.AppendText(b, m.Name)
+		if !removed {
 			b = valuecodec.AppendText(b, m.Value)
 		}
 	}
@@ -173,11 +178,22 @@ var ErrEncoding = errors.New("not a collection")
 // little as 2 bytes. Parts and MaxBytes keep valid values below it.
 const maxDecoded = cache.MaxValue / memberOverhead
 
+// allows reports whether a member of the kind may have a value.
+func (k Kind) allows(value string) bool {
+	switch k {
+	case SortedSet:
+		return len(value) == 8 && !math.IsNaN(ParseScore(value))
+	case Set:
+		return value == ""
+	}
+	return true
+}
+
 // Decode is the inverse of Encode. The delta does not refer to s.
 func Decode(s string) (*Delta, error) {
 	r := valuecodec.Reader{Rest: s}
 	d := new(Delta)
-	d.begin(header{kind: Kind(r.Byte()), floor: r.Stamp(), born: r.Stamp(), lifeFloor: r.Uvarint()})
+	d.begin(header{kind: Kind(r.Byte()), cleared: r.Stamp(), born: r.Stamp(), lifeCutoff: r.Uvarint()})
 	if d.kind == None || d.kind > Stream {
 		r.Fail("unknown kind")
 	}
@@ -187,14 +203,15 @@ func Decode(s string) (*Delta, error) {
 		if flags&flagSameStamp == 0 {
 			stamp = r.Stamp()
 		}
-		name, value, removed := r.Text(), "", flags&flagRemoved != 0
+		removed := flags&flagRemoved != 0
+		name, value := r.Text(), ""
 		if !removed {
 			value = r.Text()
 		}
 		switch {
 		case flags > flagRemoved|flagSameStamp:
 			r.Fail("unknown flags")
-		case !removed && d.kind == SortedSet && (len(value) != 8 || math.IsNaN(ParseScore(value))), d.kind == Set && value != "":
+		case !removed && !d.kind.allows(value):
 			r.Fail("invalid score")
 		case len(d.written)+len(d.removed) == maxDecoded:
 			r.Fail("too many members")

@@ -6,7 +6,8 @@
 //
 // A Collection that a reader has seen is immutable, like every value of a region. The next write
 // copies O(log n) tree nodes, so readers, watchers and the disk's queue keep snapshots without
-// locks; further writes change the copies in place.
+// locks; further writes change the copies in place, and overwrite values. A callback that sees
+// such a collection only borrows its values (lend.go).
 //
 // A command describes its changes in an Edit; the region gives them a version,
 // which makes them a Delta, merges that into the collection and appends it to the log. Peers
@@ -15,9 +16,9 @@
 // # Merge
 //
 // Of each member the write or removal with the larger stamp stays. The removal or replacement
-// of the whole key becomes the collection's floor: nothing at or below it is a member. A hash
-// is an object rather than an index, so a floor also takes the fields that were written into it
-// later by nodes that had not received the removal, as in package fields.
+// of the whole key becomes a range tombstone (Cleared): nothing at or below it is a member. A
+// hash is an object rather than an index, so its removal also takes the fields that were written
+// into it later by nodes that had not received the removal, as in package fields.
 //
 // The name of a list item is its position, which is unique among all nodes (list.go). The value
 // of a member of a sorted set is its score (Score).
@@ -30,7 +31,7 @@
 // and its bytes; a stamp is two big-endian uint64, time and writer.
 //
 //	byte     kind: 1 hash, 2 set, 3 sorted set, 4 list, 5 stream
-//	stamp    floor
+//	stamp    last removal or replacement of the key
 //	stamp    first write of the collection
 //	uvarint  time up to which lifetimes are void
 //	members up to the end, in any order:

@@ -7,6 +7,7 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
+	"lateral/internal/borrow"
 )
 
 // MaxBytes bounds a collection, in which a member counts with its name, its value and 25
@@ -14,19 +15,20 @@ import (
 const MaxBytes = cache.MaxValue - headerSize
 
 // An Edit is the changes that one command makes. It is the Value of a Put, and is used once,
-// except with Begin.
+// except with Begin. It copies the names and values that it is given.
 type Edit struct {
-	base     *Collection
-	flat     *fields.Hash // the base, if that is a hash in flat form
-	arena    *arena       // of an edit in place, else nil
-	replaces bool
-	changes  []change
-	index    map[string]int // into changes, once there are many
-	len      int
-	bytes    int
-	ends     [2]uint64 // of a list: the last positions given out, see Push
-	delta    Delta
-	first    [2]change // saves most edits an allocation
+	loans    loans          // active during Run
+	base     *Collection    // an empty hash if flat is set
+	flat     *fields.Hash   // the base, if that is a hash in flat form
+	arena    *arena         // of an edit in place, else nil
+	replaces bool           // then the base is empty
+	changes  []change       // at most one for each name
+	index    map[string]int // by name, into the first len(index) changes; nil while there are few
+	len      int            // members of the base, with the changes
+	bytes    int            // their size
+	ends     [2]uint64      // of a list: the last positions given out, zero before the first Push
+	delta    Delta          // the result of Commit
+	first    [2]change      // saves most edits an allocation
 }
 
 type change struct {
@@ -47,8 +49,11 @@ func (e *Edit) Begin(c *Collection) {
 	if e.arena == nil {
 		e.arena = new(arena)
 	}
-	e.base, e.len, e.bytes, e.changes = c, c.Len(), c.bytes, e.first[:0]
-	e.index, e.ends, e.arena.used, e.arena.filled = nil, [2]uint64{}, 0, 0
+	e.arena.reset()
+	e.base = c
+	e.len, e.bytes = c.Len(), c.bytes
+	e.changes, e.index = e.first[:0], nil
+	e.ends = [2]uint64{}
 }
 
 // End releases what a reused edit refers to.
@@ -134,7 +139,16 @@ func (e *Edit) pending(name string) int {
 
 // Get returns the value of a member, with the changes so far.
 func (e *Edit) Get(name string) (value string, ok bool) {
-	switch i := e.pending(name); {
+	value, ok = e.get(name)
+	if borrow.Checked {
+		value = e.loans.text(value)
+	}
+	return value, ok
+}
+
+func (e *Edit) get(name string) (value string, ok bool) {
+	i := e.pending(name)
+	switch {
 	case i >= 0:
 		return e.changes[i].Value, !e.changes[i].removed
 	case e.flat != nil:
@@ -156,7 +170,8 @@ func (e *Edit) Set(name, value string) (added bool) {
 
 // Remove removes a member and reports whether it was there.
 func (e *Edit) Remove(name string) (found bool) {
-	if found = e.uncount(name); found {
+	found = e.uncount(name)
+	if found {
 		e.record(change{e.arena.member(name, ""), true})
 	}
 	return found
@@ -164,14 +179,15 @@ func (e *Edit) Remove(name string) (found bool) {
 
 // RemoveAt removes the member that has a rank in the base, which the edit must not have changed.
 func (e *Edit) RemoveAt(rank int) *Member {
-	m := e.Base().At(rank)
+	m := e.baseCollection().At(rank)
 	e.len, e.bytes = e.len-1, e.bytes-m.size()
 	e.changes = append(e.changes, change{e.arena.member(m.Name, ""), true})
 	return m
 }
 
+// uncount takes a member out of len and bytes, and reports whether it is there.
 func (e *Edit) uncount(name string) (found bool) {
-	old, found := e.Get(name)
+	old, found := e.get(name)
 	if found {
 		e.len, e.bytes = e.len-1, e.bytes-len(name)-len(old)-memberOverhead
 	}
@@ -187,13 +203,13 @@ func (e *Edit) record(ch change) {
 }
 
 // Commit gives the changes their stamp. onto is the collection that they will be merged into.
-// Lifetimes that were set up to lifeFloor become void. The delta is a part of the edit.
-func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeFloor uint64) *Delta {
+// Lifetimes that were set up to lifeCutoff become void. The delta is a part of the edit.
+func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeCutoff uint64) *Delta {
 	d := &e.delta
 	d.begin(onto.header)
-	d.lifeFloor, d.arena = max(d.lifeFloor, lifeFloor), e.arena
+	d.lifeCutoff, d.arena = max(d.lifeCutoff, lifeCutoff), e.arena
 	if e.replaces {
-		d.floor = cache.Stamp{Time: s.Time - 1, Node: 1<<64 - 1}
+		d.cleared = cache.Stamp{Time: s.Time - 1, Node: 1<<64 - 1}
 	}
 	if e.replaces || onto.Len() == 0 {
 		d.born = s

@@ -21,10 +21,15 @@ func (c *Collection) Point(f Finger) { c.finger = f }
 // pointed returns the item at the finger if that has the name, else nil. A leaf of the
 // collection's owner is either in its tree or empty.
 func (c *Collection) pointed(name string) *item {
-	if f := c.finger; f.leaf != nil && f.leaf.owner == c.owner && f.i < len(f.leaf.items) && f.leaf.items[f.i].member.Name == name {
-		return &f.leaf.items[f.i]
+	f := c.finger
+	if f.leaf == nil || f.leaf.owner != c.owner || f.i >= len(f.leaf.items) {
+		return nil
 	}
-	return nil
+	at := &f.leaf.items[f.i]
+	if at.member.Name != name {
+		return nil
+	}
+	return at
 }
 
 // getPointing is Get for a collection that may be changed in place.
@@ -38,7 +43,8 @@ func (c *Collection) getPointing(name string) (value string, ok bool) {
 			n = n.children[i].node
 			continue
 		}
-		if c.finger = (Finger{n, i}); found {
+		c.finger = Finger{n, i}
+		if found {
 			return n.items[i].member.Value, true
 		}
 		break
@@ -54,6 +60,9 @@ func (c *Collection) Cold() bool { return c.Len() >= 1024 && c.kind != List && c
 
 // Warm searches several names at once, and stores their fingers. In a large collection each search
 // waits for three or four dependent cache misses; here those of all names overlap.
+//
+// With 100,000 members and pipelines of 16, a node serves 1.9 times as many SADD with it, 1.6 times
+// as many HSET and 1.3 times as many ZADD (benchmarks/resp). BenchmarkWarm measures it alone.
 func (c *Collection) Warm(names []string, fingers *[WarmAtOnce]Finger) {
 	if c.Len() == 0 {
 		return
@@ -62,7 +71,8 @@ func (c *Collection) Warm(names []string, fingers *[WarmAtOnce]Finger) {
 	for i, name := range names {
 		keys[i] = c.kind.key(name)
 	}
-	if c.byName.descend(keys[:len(names)], fingers); c.kind == SortedSet {
+	c.byName.descend(keys[:len(names)], fingers)
+	if c.kind == SortedSet {
 		for i, f := range fingers[:len(names)] {
 			keys[i] = prefix(f.leaf.items[f.i].member.Value)
 		}
@@ -74,7 +84,7 @@ func (c *Collection) Warm(names []string, fingers *[WarmAtOnce]Finger) {
 func (n *node) descend(keys []uint64, fingers *[WarmAtOnce]Finger) {
 	at, loaded := fingers[:len(keys)], uint64(0)
 	for i := range at {
-		at[i] = Finger{n, n.floor(keys[i])}
+		at[i] = Finger{n, n.lastUpTo(keys[i])}
 	}
 	for ; n.children != nil; n = n.children[0].node { // all leaves are at one depth
 		for i, f := range at {
@@ -86,7 +96,7 @@ func (n *node) descend(keys []uint64, fingers *[WarmAtOnce]Finger) {
 			loaded += items[len(items)/6].key + items[len(items)/2].key + items[len(items)*5/6].key
 		}
 		for i, f := range at {
-			at[i].i = f.leaf.floor(keys[i])
+			at[i].i = f.leaf.lastUpTo(keys[i])
 		}
 	}
 	for _, f := range at {
@@ -97,9 +107,9 @@ func (n *node) descend(keys []uint64, fingers *[WarmAtOnce]Finger) {
 	runtime.KeepAlive(loaded)
 }
 
-// floor returns the index of the last item up to a key, or 0. It has no branch on the keys:
+// lastUpTo returns the index of the last item up to a key, or 0. It has no branch on the keys:
 // a misprediction would cancel the loads of the searches that follow.
-func (n *node) floor(key uint64) (i int) {
+func (n *node) lastUpTo(key uint64) (i int) {
 	items := n.items
 	for size := len(items); size > 1; size -= size / 2 {
 		_, above := bits.Sub64(key, items[i+size/2].key, 0)
@@ -120,11 +130,13 @@ func (c *Collection) RootAddresses(depth int) (at [3]uintptr) {
 		return [3]uintptr{p, p + 64, p + 128}
 	}
 	for i, n := range [...]*node{c.byName, c.byScore} {
-		if at[i] = uintptr(unsafe.Pointer(n)); n == nil || depth == 1 {
+		at[i] = uintptr(unsafe.Pointer(n))
+		if n == nil || depth == 1 {
 			continue
 		}
 		first := unsafe.SliceData(n.items)
-		if at[i] = uintptr(unsafe.Pointer(first)); first != nil && depth == 3 {
+		at[i] = uintptr(unsafe.Pointer(first))
+		if first != nil && depth == 3 {
 			at[i] = uintptr(unsafe.Pointer(first.member))
 		}
 	}

@@ -5,6 +5,7 @@ package collection
 import (
 	"lateral/cache"
 	"lateral/fields"
+	"lateral/internal/borrow"
 )
 
 // A small hash stays in the flat form of package fields, one string that is replicated whole.
@@ -99,13 +100,21 @@ type FlatEditor struct {
 // Edit returns the bytes of a flat hash after the changes of f, nil if there are none. They are
 // valid until the next call. ok is false if f returns false, or the result is empty or not small.
 func (ed *FlatEditor) Edit(value string, s cache.Stamp, traced bool, f func(*Edit) bool) (result []byte, ok bool) {
-	if ed.hash.Reset(value, s) != nil || ed.hash.Len() == 0 {
+	err := ed.hash.Reset(value, s)
+	if err != nil || ed.hash.Len() == 0 {
 		return nil, false
 	}
 	e := &ed.edit
 	e.Begin(Empty(Hash))
 	e.beginFlat(&ed.hash)
-	if ok = f(e) && e.len > 0 && e.small() && e.applyFlat(&ed.hash, traced); ok && e.Changed() {
+	ok = e.Run(f)
+	staysFlat := e.len > 0 && e.small()
+	if !ok || !staysFlat {
+		e.End()
+		return nil, false
+	}
+	ok = e.applyFlat(&ed.hash, traced)
+	if ok && e.Changed() {
 		ed.encoded = ed.hash.AppendValue(ed.encoded[:0])
 		result = ed.encoded
 	}
@@ -115,6 +124,13 @@ func (ed *FlatEditor) Edit(value string, s cache.Stamp, traced bool, f func(*Edi
 
 // Base returns the collection as it was when the edit began.
 func (e *Edit) Base() *Collection {
+	if borrow.Checked {
+		return e.loans.collection(e.baseCollection())
+	}
+	return e.baseCollection()
+}
+
+func (e *Edit) baseCollection() *Collection {
 	if e.flat != nil {
 		return fromFlat(e.flat).Collect()
 	}
@@ -122,10 +138,10 @@ func (e *Edit) Base() *Collection {
 }
 
 // Flat returns the result of the edit in flat form, if it is a small hash that was flat or is
-// new, and is not emptied. With always, any size that fits the form counts as small. replaced is the version that
-// the key has; traced is whether removed fields leave tombstones.
+// new, and is not emptied. With always, any size that fits the form counts as small. replaced is
+// the version that the key has; traced is whether removed fields leave tombstones.
 func (e *Edit) Flat(replaced cache.Stamp, always, traced bool) (v cache.Value, ok bool) {
-	small := e.small() || always && e.len <= fields.MaxFields
+	small := e.small() || (always && e.len <= fields.MaxFields)
 	if e.Kind() != Hash || e.base.Len() > 0 || !small || e.len == 0 {
 		return v, false
 	}
@@ -135,7 +151,8 @@ func (e *Edit) Flat(replaced cache.Stamp, always, traced bool) (v cache.Value, o
 	} else if e.replaces {
 		h = fields.FromVersions(replaced, nil)
 	}
-	if !e.applyFlat(&h, traced) {
+	fits := e.applyFlat(&h, traced)
+	if !fits {
 		return v, false
 	}
 	v = h.Value()
@@ -146,7 +163,10 @@ func (e *Edit) applyFlat(h *fields.Hash, traced bool) (fits bool) {
 	for _, ch := range e.changes {
 		if ch.removed {
 			h.Remove(ch.Name, traced)
-		} else if _, err := h.Set(ch.Name, ch.Value); err != nil {
+			continue
+		}
+		_, err := h.Set(ch.Name, ch.Value)
+		if err != nil {
 			return false
 		}
 	}
@@ -154,8 +174,8 @@ func (e *Edit) applyFlat(h *fields.Hash, traced bool) (fits bool) {
 }
 
 func fromFlat(h *fields.Hash) *Delta {
-	floor, versions := h.Versions()
-	d := &Delta{header: header{kind: Hash, floor: floor}}
+	cleared, versions := h.Versions()
+	d := &Delta{header: header{kind: Hash, cleared: cleared}}
 	for i, f := range versions {
 		if i == 0 || f.Stamp.Before(d.born) {
 			d.born = f.Stamp
@@ -176,7 +196,7 @@ func (c *Collection) Flat() (v cache.Value, ok bool) {
 			versions = append(versions, fields.Version{Name: m.Name, Value: m.Value, Stamp: m.stamp, Removed: removed})
 		}
 	}
-	h := fields.FromVersions(c.floor, versions)
+	h := fields.FromVersions(c.cleared, versions)
 	v = h.Value()
 	return v, len(v.Bytes) <= cache.MaxValue
 }

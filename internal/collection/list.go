@@ -73,7 +73,8 @@ func between(a, b string) (place []byte) {
 		if high-low > 1 {
 			return append(place, byte((low+high)/2))
 		}
-		if place = append(place, byte(low)); low < high {
+		place = append(place, byte(low))
+		if low < high {
 			b = "" // place is before b from here on
 		}
 	}

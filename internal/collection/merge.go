@@ -22,22 +22,24 @@ func (c *Collection) Merge(d *Delta, now uint64) *Collection {
 // Fork returns a copy for Apply, in constant time. The original must not be changed afterwards.
 func (c *Collection) Fork() *Collection {
 	next := *c
-	next.owner, next.finger, next.forked = newOwner(), Finger{}, c.newest
+	next.owner = newOwner()
+	next.finger = Finger{}
+	next.forked = c.newest
 	return &next
 }
 
 // Apply is Merge in place, for a result of Fork that no reader has seen.
 func (c *Collection) Apply(d *Delta, now uint64) {
 	o := c.owner
-	if c.floor.Before(d.floor) {
-		*c = *c.Cut(d.floor)
+	if c.cleared.Before(d.cleared) {
+		*c = *c.Cut(d.cleared)
 		c.owner, c.forked = o, c.newest
 	}
-	c.lifeFloor = max(c.lifeFloor, d.lifeFloor)
-	if d.endedBy(c.floor) {
+	c.lifeCutoff = max(c.lifeCutoff, d.lifeCutoff)
+	if d.endedBy(c.cleared) {
 		return
 	}
-	if c.Len() == 0 || len(d.written) > 0 && d.born.Before(c.born) {
+	if c.Len() == 0 || (len(d.written) > 0 && d.born.Before(c.born)) {
 		c.born = d.born
 	}
 	c.applyMembers(d, d.written, false, now)
@@ -66,29 +68,37 @@ func (c *Collection) applyMembers(d *Delta, members []*Member, removed bool, now
 }
 
 func (c *Collection) applyMember(d *Delta, m *Member, removed bool, now uint64) {
-	switch o, key := c.owner, c.kind.key(m.Name); {
-	case c.outdates(key, m):
-	case removed:
+	o, key := c.owner, c.kind.key(m.Name)
+	if c.outdates(key, m) {
+		return
+	}
+	if removed {
 		c.unindex(o, o.remove(&c.byName, key, m.Name))
 		if now != 0 && !mutant.Off(mutant.RemovedMemberLeavesTombstone) {
 			c.removed[0].add(o, key, d.arena.lasting(m), now)
 		}
-	case d.arena == nil || !c.overwrite(m):
-		c.put(o, key, d.arena.lasting(m))
+		return
 	}
+	if d.arena != nil { // any other member is allocated already
+		if old := c.overwritable(m); old != nil {
+			c.overwrite(old, m)
+			return
+		}
+	}
+	c.put(o, key, d.arena.lasting(m))
 }
 
 // Continues reports whether a delta changes nothing but members, and cannot remove all of them.
 func (c *Collection) Continues(d *Delta) bool {
 	h := d.header
-	if h.floor.Before(c.floor) && c.floor.Before(c.born) { // replicas also record a removal of all keys
-		h.floor = c.floor
+	if h.cleared.Before(c.cleared) && c.cleared.Before(c.born) { // replicas also record a removal of all keys
+		h.cleared = c.cleared
 	}
 	return c.header == h && len(d.removed) < c.Len()
 }
 
 // endedBy reports whether a removal of the key takes all members, whatever their stamps.
-func (h *header) endedBy(floor cache.Stamp) bool { return h.kind == Hash && !floor.Before(h.born) }
+func (h *header) endedBy(removal cache.Stamp) bool { return h.kind == Hash && !removal.Before(h.born) }
 
 // outdates reports whether the collection has this version of a member, or a newer one.
 func (c *Collection) outdates(key uint64, m *Member) bool {
@@ -105,10 +115,10 @@ func (c *Collection) outdates(key uint64, m *Member) bool {
 			continue // all of its tombstones are older: the usual case
 		}
 		if gone := g.members.find(key, m.Name); gone != nil {
-			return !gone.stamp.Before(m.stamp) || !c.floor.Before(m.stamp)
+			return !gone.stamp.Before(m.stamp) || !c.cleared.Before(m.stamp)
 		}
 	}
-	return !c.floor.Before(m.stamp)
+	return !c.cleared.Before(m.stamp)
 }
 
 func (c *Collection) put(o owner, key uint64, m *Member) {
@@ -124,18 +134,31 @@ func (c *Collection) put(o owner, key uint64, m *Member) {
 // MaxMutable is the length of the longest value that may be overwritten in place.
 const MaxMutable = 4 << 10
 
-// overwrite copies a member over its predecessor at the finger, if no reader has seen that.
-func (c *Collection) overwrite(m *Member) bool {
+// overwritable returns the predecessor of a member if its memory can be reused, else nil.
+func (c *Collection) overwritable(m *Member) *Member {
 	at := c.pointed(m.Name)
-	if at == nil || at.member.stamp.Time <= c.forked || len(at.member.Value) != len(m.Value) || len(m.Value) > MaxMutable {
-		return false
+	if at == nil {
+		return nil // the member is new, or the edit has searched for another since
 	}
 	old := at.member
+	if old.stamp.Time <= c.forked {
+		return nil // it may be in a collection that a reader has
+	}
+	if len(old.Value) != len(m.Value) {
+		return nil // the size of its allocation is not known
+	}
+	if len(m.Value) > MaxMutable {
+		return nil // the callback of View may have kept it
+	}
+	return old
+}
+
+// overwrite copies a member over the result of overwritable.
+func (c *Collection) overwrite(old, m *Member) {
 	c.unindex(c.owner, old)
 	copy(unsafe.Slice(unsafe.StringData(old.Value), len(old.Value)), m.Value)
 	old.stamp = m.stamp
 	c.index(c.owner, old)
-	return true
 }
 
 // index adds a member to everything but byName.
@@ -168,24 +191,24 @@ func (g *generation) add(o owner, key uint64, m *Member, now uint64) {
 }
 
 // Cut returns what is left after a removal of the whole key with the given stamp.
-func (c *Collection) Cut(floor cache.Stamp) *Collection {
-	if !c.floor.Before(floor) {
+func (c *Collection) Cut(removal cache.Stamp) *Collection {
+	if !c.cleared.Before(removal) {
 		return c
 	}
 	next := &Collection{header: c.header, purged: c.purged}
 	switch {
-	case floor.Before(c.born):
+	case removal.Before(c.born):
 		*next = *c
-	case !c.endedBy(floor):
+	case !c.endedBy(removal):
 		next.removed = c.removed
 		o := newOwner()
 		for m := range c.byName.all {
-			if floor.Before(m.stamp) {
+			if removal.Before(m.stamp) {
 				next.put(o, c.kind.key(m.Name), m)
 			}
 		}
 	}
-	next.floor = floor
+	next.cleared = removal
 	return next
 }
 

@@ -58,7 +58,7 @@ func (c *Collection) Seek(id ID, after bool) int {
 	}
 	return c.Search(func(m *Member) bool {
 		order := parseID(m.Name).Compare(id)
-		return m.Name != "" && (order > 0 || order == 0 && !after)
+		return m.Name != "" && (order > 0 || (order == 0 && !after))
 	})
 }
 
@@ -74,7 +74,8 @@ func (c *Collection) LastID() ID {
 // Append adds an entry to a stream. Without words it only uses up the ID.
 func (e *Edit) Append(id ID, words [][]byte) {
 	name := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 24), id.Time), id.Seq)
-	if e.Set("", string(name)); len(words) == 0 {
+	e.Set("", string(name))
+	if len(words) == 0 {
 		return
 	}
 	value := make([]byte, 0, 256)

@@ -55,12 +55,15 @@ func (n *node) len() int {
 }
 
 // seek returns the index of the child that a member belongs in, or its index in a leaf. A linear
-// scan mispredicts one branch, and its cache lines are loaded in parallel. Neither floor nor one
+// scan mispredicts one branch, and its cache lines are loaded in parallel. Neither lastUpTo nor one
 // allocation for a node and its items is faster.
 func (n *node) seek(key uint64, name string) (i int, found bool) {
 	items := n.items
-	if last := len(items) - 1; last > 0 && (items[last-1].key < key || items[last-1].key == key && items[last-1].member.Name < name) {
-		i = last // the tail of a list or a stream
+	if last := len(items) - 1; last > 0 {
+		before := &items[last-1]
+		if before.key < key || (before.key == key && before.member.Name < name) {
+			i = last // the tail of a list or a stream
+		}
 	}
 	for i < len(items) && items[i].key < key {
 		i++
@@ -148,7 +151,8 @@ func (n *node) walk(from, to int, reverse bool, yield func(*Member) bool) bool {
 		if n.children != nil {
 			size = n.children[i].size
 		}
-		if passed += size; reverse {
+		passed += size
+		if reverse {
 			first = n.size - passed
 		}
 		switch {
@@ -208,7 +212,8 @@ func (o owner) write(n *node, key uint64, name string, m *Member) (_ *node, old 
 		var below *node
 		below, old = o.write(n.children[i].node, key, name, m)
 		n.size += below.size - n.children[i].size
-		if n.link(i, below); len(below.items) < minItems {
+		n.link(i, below)
+		if len(below.items) < minItems {
 			i = min(i, len(n.items)-2)
 			n.join(i)
 		}
@@ -236,13 +241,15 @@ func (n *node) link(i int, below *node) {
 func (n *node) split(i int) {
 	left := n.children[i].node
 	right := &node{items: takeHalf(&left.items), owner: n.owner}
-	if right.size = len(right.items); left.children != nil {
+	right.size = len(right.items)
+	if left.children != nil {
 		right.children = takeHalf(&left.children)
 		right.size = sizeOf(right.children)
 	}
 	left.size -= right.size
 	n.link(i, left)
-	n.items, n.children = slices.Insert(n.items, i+1, right.items[0]), slices.Insert(n.children, i+1, child{right, right.size})
+	n.items = slices.Insert(n.items, i+1, right.items[0])
+	n.children = slices.Insert(n.children, i+1, child{right, right.size})
 }
 
 func takeHalf[T any](s *[]T) []T {
@@ -254,7 +261,9 @@ func takeHalf[T any](s *[]T) []T {
 // join makes one child of children i and i+1 of an owned node.
 func (n *node) join(i int) {
 	left, right := n.owner.own(n.children[i].node), n.children[i+1].node
-	left.items, left.children, left.size = append(left.items, right.items...), append(left.children, right.children...), left.size+right.size
+	left.items = append(left.items, right.items...)
+	left.children = append(left.children, right.children...)
+	left.size += right.size
 	if right.owner == n.owner {
 		right.items = nil // a Finger may point at it
 	}

@@ -49,8 +49,8 @@ func removedAt(e *cache.Element) cache.Stamp {
 	switch {
 	case ok && c.Kind() == collection.Hash && c.Len() == 0:
 		return e.Stamp
-	case ok && !c.Floor().IsZero():
-		return c.Floor()
+	case ok && !c.Cleared().IsZero():
+		return c.Cleared()
 	}
 	return cache.Stamp{Time: 1}
 }

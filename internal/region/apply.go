@@ -8,17 +8,21 @@ import (
 	"lateral/cache"
 )
 
-// Apply carries out a command at the given time (milliseconds since 1970). It looks at memory
+// Apply carries out a command at the given time (milliseconds since 1970). It uses memory
 // only: a miss is taken to the auxiliaries by the caller. An error means that nothing was
 // changed and nothing sent; callers branch on cache.ErrKey and cache.ErrTooLarge, which come
 // wrapped.
+//
+// The region and its auxiliaries may keep the strings and the attributes of a write, so these must
+// never change afterwards.
 func (r *Region) Apply(now int64, c cache.Command) (cache.Reply, error) { return r.ApplyOwned(now, &c) }
 
 // ApplyOwned is Apply without a copy of the command, whose value it may change, and of a command
 // with a stamp also the rest.
 func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
-	if err := check(c); err != nil {
-		return cache.Reply{}, r.refused(c, err)
+	err := check(c)
+	if err != nil {
+		return cache.Reply{}, r.commandError(c, err)
 	}
 	switch c.Op {
 	case cache.Get:
@@ -47,25 +51,27 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 	case cache.Expire:
 		return r.setLife(now, c), nil
 	}
-	return cache.Reply{}, fmt.Errorf("region %s: unknown operation %d", r.s.Name, c.Op)
+	return cache.Reply{}, fmt.Errorf("region %s: unknown operation %d", r.settings.Name, c.Op)
 }
 
 // Check returns the error that Apply would return for the command's limits.
 func (r *Region) Check(c cache.Command) error {
-	if err := check(&c); err != nil {
-		return r.refused(&c, err)
+	err := check(&c)
+	if err != nil {
+		return r.commandError(&c, err)
 	}
 	return nil
 }
 
-func (r *Region) refused(c *cache.Command, err error) error {
-	return fmt.Errorf("%s in region %s: %w", c.Op, r.s.Name, err)
+func (r *Region) commandError(c *cache.Command, err error) error {
+	return fmt.Errorf("%s in region %s: %w", c.Op, r.settings.Name, err)
 }
 
 // merge takes in an element as another node knows it.
 func (r *Region) merge(now int64, c *cache.Command) (cache.Reply, error) {
 	if !foreign(c) {
-		return cache.Reply{}, fmt.Errorf("merge in region %s: %q has no stamp, so no replica can order it", r.s.Name, c.Key)
+		return cache.Reply{}, fmt.Errorf("merge in region %s: %q has no stamp, so no replica can order it",
+			r.settings.Name, c.Key)
 	}
 	switch c.State {
 	case cache.Live:
@@ -75,14 +81,16 @@ func (r *Region) merge(now int64, c *cache.Command) (cache.Reply, error) {
 	case cache.Floor:
 		op, name, ok := cache.SplitFloor(c.Key)
 		if !ok {
-			return cache.Reply{}, fmt.Errorf("merge in region %s: %w: %q names no floor", r.s.Name, cache.ErrKey, c.Key)
+			return cache.Reply{}, fmt.Errorf("merge in region %s: %w: %q names no floor", r.settings.Name, cache.ErrKey, c.Key)
 		}
 		return r.removeMany(now, c, op, name), nil
 	default:
-		return cache.Reply{}, fmt.Errorf("merge in region %s: elements of state %d are not replicated", r.s.Name, c.State)
+		return cache.Reply{}, fmt.Errorf("merge in region %s: elements of state %d are not replicated",
+			r.settings.Name, c.State)
 	}
-	if err := check(c); err != nil {
-		return cache.Reply{}, fmt.Errorf("merge in region %s: %w", r.s.Name, err)
+	err := check(c)
+	if err != nil {
+		return cache.Reply{}, fmt.Errorf("merge in region %s: %w", r.settings.Name, err)
 	}
 	if c.Op == cache.Put {
 		return r.put(now, c), nil

@@ -57,10 +57,10 @@ func TestPutGetRemove(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		g.see("k", "")
 		first := g.put("k", "1")
-		g.told(g.sent("k", "1"), "", "put k=1")
+		g.wantSent(g.sent("k", "1"), "", "put k=1")
 		g.see("k", "1")
 		second := g.put("k", "22")
-		g.told(g.sent("k", "22"), "", "put k=22")
+		g.wantSent(g.sent("k", "22"), "", "put k=22")
 		g.see("k", "22")
 		if !first.Stamp.Before(second.Stamp) || first.Stamp.UnixMilli() != base || first.Stamp.Node != 1 {
 			t.Errorf("stamps %s, %s", first.Stamp, second.Stamp)
@@ -72,13 +72,13 @@ func TestPutGetRemove(t *testing.T) {
 		if rep := g.remove("k"); !rep.Found || !second.Stamp.Before(rep.Stamp) {
 			t.Errorf("remove: %+v", rep)
 		}
-		g.told(g.unlessLocal("remove k"), "remove k", "remove k")
+		g.wantSent(g.unlessLocal("remove k"), "remove k", "remove k")
 		g.see("k", "")
 		// JCS sends a removal even for what is not there: peers may hold it.
 		if rep := g.remove("k"); rep.Found {
 			t.Errorf("removed twice: %+v", rep)
 		}
-		g.told(g.unlessLocal("remove k"), "remove k", "remove k")
+		g.wantSent(g.unlessLocal("remove k"), "remove k", "remove k")
 		g.put("k", "3")
 		g.see("k", "3")
 		if st := g.Stats(); st.Puts != 3 || st.Removes != 2 || st.Hits != 4 || st.Misses != 2 {
@@ -96,12 +96,12 @@ func TestPutIfAbsent(t *testing.T) {
 		if rep := g.do(c); rep.Found {
 			t.Errorf("%+v", rep)
 		}
-		g.told(g.sent("k", "1"), "", "put k=1")
+		g.wantSent(g.sent("k", "1"), "", "put k=1")
 		c.Value = text("2")
 		if rep := g.do(c); !rep.Found || rep.Element.Value.Bytes != "1" {
 			t.Errorf("%+v", rep)
 		}
-		g.told("", "", "")
+		g.wantSent("", "", "")
 		g.see("k", "1")
 		g.remove("k")
 		if rep := g.do(c); rep.Found {
@@ -122,12 +122,12 @@ func TestUpdate(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		g.do(cache.Command{Op: cache.Update, Key: "k", Value: text("1")})
 		want := map[Mode]string{Local: "", Invalidate: "remove k", Replicate: "put k=1"}[g.Mode()]
-		g.told(want, "", "put k=1")
+		g.wantSent(want, "", "put k=1")
 		g.see("k", "1")
 		keep := cache.DefaultAttributes
 		keep.Lateral = false
 		g.do(cache.Command{Op: cache.Update, Key: "k", Value: text("2"), Attr: &keep})
-		g.told(g.unlessLocal("remove k"), "", "put k=2")
+		g.wantSent(g.unlessLocal("remove k"), "", "put k=2")
 		g.see("k", "2")
 		if e, shared := g.shares()["k"]; shared != (g.Mode() == Replicate) || shared && e.State != cache.Tombstone {
 			t.Errorf("peers hold a tombstone, we say %+v", e)
@@ -139,7 +139,7 @@ func TestAttributes(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		own := cache.Attributes{Eternal: true, Size: 7}
 		g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("1"), Attr: &own})
-		g.told("", "", "") // IsLateral, IsRemote, IsSpool are all false
+		g.wantSent("", "", "") // IsLateral, IsRemote, IsSpool are all false
 		if e, _ := g.Get(g.now, "k"); *e.Attr != own {
 			t.Errorf("%+v", e.Attr)
 		}
@@ -176,8 +176,8 @@ func TestPlainKeysAndValuesAreCopied(t *testing.T) {
 		g := open(t, Local, s)
 		key := big[:16]
 		g.put(key, "")
-		h, _ := g.mem.peek(key, hashOf(key, g.seed))
-		if unsafe.StringData(h.Key) == unsafe.StringData(key) {
+		rec, _ := g.mem.peek(key, hashOf(key, g.seed))
+		if unsafe.StringData(rec.Key) == unsafe.StringData(key) {
 			t.Errorf("%s keeps alive the text the key was cut from", g.policyName())
 		}
 	}
@@ -187,7 +187,7 @@ func TestBadCommands(t *testing.T) {
 	long := strings.Repeat("k", cache.MaxKey+1)
 	inEach(t, func(t *testing.T, g *rig) {
 		g.put("a:b", "1")
-		g.told(g.sent("a:b", "1"), "", "put a:b=1")
+		g.wantSent(g.sent("a:b", "1"), "", "put a:b=1")
 		before := g.digest.Load()
 		for _, c := range []struct {
 			name string
@@ -227,7 +227,7 @@ func TestBadCommands(t *testing.T) {
 				t.Errorf("%s: %v, want %v", c.name, err, c.want)
 			}
 		}
-		g.told("", "", "")
+		g.wantSent("", "", "")
 		g.see("a:b", "1")
 		if st := g.Stats(); g.digest.Load() != before || st.Puts != 1 || st.Removes != 0 {
 			t.Errorf("a refused command changed something: %+v", st)
@@ -236,7 +236,7 @@ func TestBadCommands(t *testing.T) {
 }
 
 func TestNewRefuses(t *testing.T) {
-	lateral := []Binding{{Kind: cache.Lateral, Aux: &ear{}, Gates: sendsValues}}
+	lateral := []Binding{{Kind: cache.Lateral, Aux: &recorder{}, Gates: sendsValues}}
 	for _, s := range []Settings{{}, {Name: strings.Repeat("n", cache.MaxRegion+1)}, {Name: "x", Attr: cache.DefaultAttributes, Auxiliaries: lateral}} {
 		if _, err := New(s, &cache.Clock{}, nil); err == nil {
 			t.Errorf("%+v was accepted without a digest", s)
@@ -257,26 +257,26 @@ func TestFromPeers(t *testing.T) {
 		if rep := g.put("k", "2"); !at(5, 2).Before(rep.Stamp) {
 			t.Errorf("the clock did not follow: %s", rep.Stamp)
 		}
-		g.told(g.sent("k", "2"), "", "put k=2")
+		g.wantSent(g.sent("k", "2"), "", "put k=2")
 		// Where only removals travel they always drop; else the newer wins.
 		g.do(cache.Command{Op: cache.Remove, Origin: cache.FromLateral, Key: "k", Stamp: at(3, 2)})
 		if g.Mode() == Replicate {
 			g.see("k", "2")
-			g.told("", "", "")
+			g.wantSent("", "", "")
 		} else {
 			g.see("k", "")
-			g.told("", "remove k", "remove k") // which the peer writes there: nothing older is believed meanwhile
+			g.wantSent("", "remove k", "remove k") // which the peer writes there: nothing older is believed meanwhile
 		}
 		ahead := g.now + cache.DefaultMaxAhead.Milliseconds() + 1
 		g.put("k", "3")
-		g.told(g.sent("k", "3"), "", "put k=3")
+		g.wantSent(g.sent("k", "3"), "", "put k=3")
 		g.do(cache.Command{Op: cache.RemoveAll, Origin: cache.FromLateral, Stamp: cache.StampAt(ahead, 9)})
 		if g.Mode() == Replicate {
 			g.see("k", "3")
-			g.told("", "", "")
+			g.wantSent("", "", "")
 		} else {
 			g.see("k", "")
-			g.told("", "remove-all", "remove-all")
+			g.wantSent("", "remove-all", "remove-all")
 		}
 		if st := g.Stats(); st.Puts != 2 || st.Received+st.Stale != 4 || g.Mode() == Replicate && st.Stale != 3 {
 			t.Errorf("%+v", st)
@@ -304,7 +304,7 @@ func TestHashFilter(t *testing.T) {
 		// Go values of which no bytes are known must not look equal.
 		g.peers.take()
 		g.do(cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Held: 1}})
-		if g.peers.told[0].Hash != 0 {
+		if g.peers.changes[0].Hash != 0 {
 			t.Error("a value without bytes is sent with a hash")
 		}
 		from(ValueHash(""))

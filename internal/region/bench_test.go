@@ -18,7 +18,7 @@ import (
 const benchKeys = 1 << 16
 
 // quiet is a digest and an auxiliary that cost nothing.
-type quiet struct{ ear }
+type quiet struct{ recorder }
 
 func (*quiet) Add(string, cache.Stamp)                  {}
 func (*quiet) Remove(string, cache.Stamp)               {}

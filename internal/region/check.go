@@ -8,9 +8,9 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/collection"
-	"lateral/internal/mutant"
 )
 
+// check tests a command against the limits, and decodes its collection. It needs no lock.
 func check(c *cache.Command) error {
 	switch {
 	case len(c.Key) > cache.MaxKey:
@@ -20,7 +20,8 @@ func check(c *cache.Command) error {
 	case len(c.Pattern) > cache.MaxKey:
 		return tooLarge("pattern", len(c.Pattern), cache.MaxKey)
 	case isCollection(&c.Value):
-		if err := decodeCollection(c); err != nil {
+		err := decodeCollection(c)
+		if err != nil {
 			return err
 		}
 	}
@@ -31,7 +32,7 @@ func check(c *cache.Command) error {
 		}
 		return checkKeyAndTags(c)
 	case cache.Remove:
-		// The removal of a prefix becomes a floor, which has to travel as a key.
+		// The removal of a prefix becomes a range tombstone, which has to travel as a key.
 		if n := len(cache.FloorKey(cache.Remove, c.Key)); cache.IsPrefix(c.Key) && n > cache.MaxKey {
 			return tooLarge("prefix", len(c.Key), cache.MaxKey-(n-len(c.Key)))
 		}
@@ -88,50 +89,8 @@ func checkKey(key string) error {
 		return fmt.Errorf("%w: it is empty", cache.ErrKey)
 	}
 	if _, _, ok := cache.SplitFloor(key); ok {
-		return fmt.Errorf("%w %q: it is the name of a floor; a text that starts with NUL has cache.PlainKey", cache.ErrKey, key)
+		return fmt.Errorf("%w %q: it is the name of a floor; a text that starts with NUL has cache.PlainKey",
+			cache.ErrKey, key)
 	}
 	return nil
-}
-
-// conflicts reports whether a conditional write finds something else than its
-// writer saw.
-func conflicts(c *cache.Command, prev *held, live bool) bool {
-	switch {
-	case c.Seen == nil:
-		return false
-	case !live:
-		return !c.Seen.IsZero()
-	}
-	return prev.Stamp != *c.Seen
-}
-
-// admit decides whether a foreign stamp may replace what is there. What only
-// this node holds does not stand in the way of what its peers have in common.
-func (r *Region) admit(now int64, c *cache.Command, prev *held) verdict {
-	peer := fromPeer(c.Origin)
-	has := prev.Stamp
-	if r.mode.Replicated() && peer {
-		has = prev.known()
-	}
-	followed := r.clock.Observe(now, c.Stamp) && (c.Attr == nil || r.clock.Observe(now, cache.Stamp{Time: c.Attr.LifeFrom}))
-	newer := c.Stamp.Compare(has) > 0
-	if mutant.Off(mutant.MergeKeepsLargerStamp) {
-		newer = c.Stamp != has
-	}
-	if followed && newer && !(peer && r.overAge(now, c)) {
-		if mutant.Off(mutant.RangeTombstoneRefusesOlder) {
-			return keep
-		}
-		if v := r.floors.covers(c.Key, tagsOf(c), c.Stamp); v == keep || v == tombstone && peer {
-			return v
-		}
-	}
-	if peer {
-		r.count.stale.Add(1)
-		if !followed {
-			r.count.skewed.Add(1)
-		}
-		r.refuse(now, c, has, followed)
-	}
-	return drop
 }

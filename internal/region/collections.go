@@ -23,40 +23,67 @@ const (
 
 // editCollection carries out a write of this node. If done is false the result is a small hash,
 // which is the command's value now and is put like any other.
-func (r *Region) editCollection(now int64, c *cache.Command, prev *held, found bool, hash uint64) (rep cache.Reply, done bool) {
-	edit, was := c.Value.Held.(*collection.Edit), found && prev.live(now)
-	onto := prev.collection()
-	continues := onto != nil && onto.Kind() == edit.Kind() && (was || prev.State == cache.Tombstone)
+func (r *Region) editCollection(c *cache.Command, w *write) (stamp cache.Stamp, done bool) {
+	edit := c.Value.Held.(*collection.Edit)
+	continues := w.continuesCollection(edit.Kind())
 	if !continues || edit.Replaces() {
-		if flat, ok := edit.Flat(prev.Stamp, r.plain(), r.mode.Replicated()); ok {
+		flat, ok := edit.Flat(w.prev.Stamp, r.hasLegacyPeer(), r.mode.Replicated())
+		if ok {
 			c.Value = flat
-			return rep, false
+			return stamp, false
 		}
 	}
+	onto := w.prev.collection()
 	if !continues {
-		if onto = edit.Base(); found && onto.Len() == 0 && (!was || collection.KindOf(&prev.Value) != edit.Kind()) {
-			onto = onto.Cut(prev.Written())
-		}
+		onto = w.newCollection(edit)
 	}
-	h := held{Element: cache.Element{Key: c.Key, Stamp: r.clock.Next(now), Attr: ownAttr(r.attributes(c.Attr)), Accessed: now}}
-	if continues && was && !edit.Replaces() {
-		h.Attr = prev.Attr // the command may have read it before a peer's EXPIRE arrived
+	rec := record{Element: cache.Element{Key: c.Key, Attr: ownAttr(r.attributes(c.Attr)), Accessed: w.now}}
+	rec.Stamp = r.clock.Next(w.now)
+	if continues && w.live && !edit.Replaces() {
+		rec.Attr = w.prev.Attr // the command may have read it before a peer's EXPIRE arrived
 	}
-	var lifeFloor uint64
-	if h.Attr = r.collectionAttr(&h.Element, true); h.Attr.LifeFrom == cache.OwnLife && continues && prev.Attr.LifeFrom > cache.OwnLife {
-		lifeFloor = prev.Attr.LifeFrom
+	rec.Attr = r.collectionAttr(&rec.Element, true)
+
+	var lifeCutoff uint64
+	if continues && rec.Attr.LifeFrom == cache.OwnLife && w.prev.Attr.LifeFrom > cache.OwnLife {
+		lifeCutoff = w.prev.Attr.LifeFrom // else that lifetime would win against OwnLife on peers
 	}
-	if edit.Replaces() && h.Attr.LifeFrom > cache.OwnLife { // the new floor would make an earlier lifetime void
-		h.Attr = h.PlainAttr()
-		h.Attr = h.Attr.WithLife(&h.Element)
+	if edit.Replaces() && rec.Attr.LifeFrom > cache.OwnLife {
+		// A replacement makes earlier lifetimes void, so the same end is set again as of now.
+		rec.Attr = rec.PlainAttr()
+		rec.Attr = rec.Attr.WithLife(&rec.Element)
 	}
-	delta := edit.Commit(onto, h.Stamp, lifeFloor)
-	next := r.mergeDelta(onto, delta, h.Stamp.Time)
-	if !continues || !prev.shared {
+	delta := edit.Commit(onto, rec.Stamp, lifeCutoff)
+	next := r.mergeDelta(onto, delta, rec.Stamp.Time)
+	if !continues || !w.prev.shared {
 		delta = nil // peers may have nothing to apply it to
 	}
-	r.storeCollection(now, c, &h, next, delta, prev, found, hash)
-	return cache.Reply{Stamp: h.Stamp}, true
+	r.storeCollection(c, w, &rec, next, delta)
+	return rec.Stamp, true
+}
+
+// continuesCollection reports whether the key has a collection of a kind that is live or was
+// emptied. An expired one is not continued.
+func (w *write) continuesCollection(kind collection.Kind) bool {
+	c := w.prev.collection()
+	if c == nil || c.Kind() != kind {
+		return false
+	}
+	return w.live || w.prev.State == cache.Tombstone
+}
+
+// newCollection returns what an edit is merged into if it continues no collection: its base, which
+// has members if the key holds a flat hash or the edit began outside memory. An empty base records
+// the end of what the key held, so that peers drop the members of that.
+func (w *write) newCollection(edit *collection.Edit) *collection.Collection {
+	base := edit.Base()
+	if !w.found || base.Len() > 0 {
+		return base
+	}
+	if w.live && collection.KindOf(&w.prev.Value) == edit.Kind() {
+		return base
+	}
+	return base.Cut(w.prev.Written())
 }
 
 // collectionAttr returns the attributes of an element with a LifeFrom, since the stamp of a
@@ -74,12 +101,6 @@ func (r *Region) collectionAttr(e *cache.Element, written bool) *cache.Attribute
 	return a
 }
 
-func (r *Region) withRegionLife(a *cache.Attributes) *cache.Attributes {
-	b := *a
-	b.Eternal, b.MaxLife, b.MaxIdle, b.LifeFrom, b.Written = r.attr.Eternal, r.attr.MaxLife, r.attr.MaxIdle, cache.OwnLife, cache.Stamp{}
-	return r.intern(&b)
-}
-
 // mergeDelta merges a delta that arrives at a time of the clock, and purges tombstones.
 func (r *Region) mergeDelta(onto *collection.Collection, d *collection.Delta, at uint64) *collection.Collection {
 	next := onto.Fork()
@@ -94,67 +115,71 @@ func (r *Region) applyDelta(c *collection.Collection, d *collection.Delta, at ui
 		return
 	}
 	if d.Removes() {
-		raise(&r.memberRemoved, at)
+		storeMax(&r.memberRemoved, at)
 	}
 	r.purge(c)
 	c.Apply(d, at)
 }
 
+// purge drops the tombstones of members that all nodes have, or that are over the limit.
 func (r *Region) purge(c *collection.Collection) {
 	if c.RemovedBytes() == 0 {
 		return
 	}
 	limit := keepRemoved
-	if c.RemovedBytes() > keepRemovedAlone && r.s.Alone != nil && r.s.Alone() {
+	if c.RemovedBytes() > keepRemovedAlone && r.settings.Alone != nil && r.settings.Alone() {
 		limit = keepRemovedAlone
 	}
 	c.Purge(r.stable(), limit)
 	r.Forget(c.Purged())
 }
 
-// storeCollection stores next as the value of h, and notifies auxiliaries and watchers. Peers
+// storeCollection stores next as the value of rec, and notifies auxiliaries and watchers. Peers
 // are sent the delta, or without one the whole collection.
-func (r *Region) storeCollection(now int64, c *cache.Command, h *held, next *collection.Collection, delta *collection.Delta, prev *held, found bool, hash uint64) {
-	was := found && prev.live(now)
-	if h.Value, h.State = next.Value(), cache.Live; next.Len() == 0 {
-		h.State, h.until = cache.Tombstone, r.clock.Reached(now)
+func (r *Region) storeCollection(c *cache.Command, w *write, rec *record, next *collection.Collection, delta *collection.Delta) {
+	rec.Value, rec.State = next.Value(), cache.Live
+	if next.Len() == 0 {
+		rec.State = cache.Tombstone
+		rec.purgeAfter = r.clock.Reached(w.now) // its stamp may be older than the change that emptied it
 	}
 	put := cache.Command{Op: cache.Put, Origin: c.Origin, Key: c.Key, Stamp: c.Stamp, Caller: c.Caller, More: c.More}
-	sent := r.tellPut(&put, h, r.replaced(prev, was), delta)
-	if r.mode.Replicated() {
-		r.relate(&put, h, prev, sent)
-		r.redigest(prev, h)
-	}
-	r.notifyExpired(prev, found, was)
-	if h.State == cache.Live {
-		r.mem.store(*h, hash, now)
-		r.supersede(&put, h)
-		r.notifyWritten(&put, h, hash, was)
+	r.publish(&put, w, rec, delta)
+	if rec.State == cache.Live {
+		r.commit(&put, w, rec)
 		return
 	}
-	if h.known().IsZero() {
-		r.mem.drop(h.Key, hash)
+	if rec.sharedStamp().IsZero() {
+		r.mem.drop(rec.Key, w.hash)
 	} else {
-		r.mem.store(*h, hash, now)
+		r.mem.store(*rec, w.hash, w.now)
 	}
-	r.notifyRemoved(&put, cache.Remove, h.Key, h.Stamp, was)
+	r.notifyRemoved(&put, cache.Remove, rec.Key, rec.Stamp, w.live)
 }
 
 // cutCollection applies a removal of many keys to a collection that was written after it.
-func (r *Region) cutCollection(now int64, key string, floor cache.Stamp) {
+func (r *Region) cutCollection(now int64, key string, removal cache.Stamp) {
 	hash := hashOf(key, r.seed)
 	r.mem.lock(hash)
 	defer r.mem.unlock(hash)
-	if prev, _ := r.mem.peek(key, hash); prev.collection() != nil && prev.shared {
-		h, next := held{Element: prev.Element}, prev.collection().Cut(floor)
-		h.Attr = r.validLife(h.Attr, next)
-		r.storeCollection(now, &cache.Command{Origin: cache.FromSync, Key: key, Stamp: h.Stamp}, &h, next, nil, &prev, true, hash)
+	var w write
+	w.begin(r, now, key, hash)
+	if w.prev.collection() == nil || !w.prev.shared {
+		return
 	}
+	next := w.prev.collection().Cut(removal)
+	rec := record{Element: w.prev.Element}
+	rec.Attr = r.validLife(rec.Attr, next)
+	r.storeCollection(&cache.Command{Origin: cache.FromSync, Key: key, Stamp: rec.Stamp}, &w, &rec, next, nil)
 }
 
-// validLife returns the attributes without a lifetime that the collection has made void.
+// lifeIsVoid reports whether a lifetime was set for a predecessor of a collection, or taken back.
+func lifeIsVoid(a *cache.Attributes, c *collection.Collection) bool {
+	return a.LifeFrom > cache.OwnLife && a.LifeFrom <= c.LifeCutoff()
+}
+
+// validLife returns the attributes, with the region's lifetime in place of a void one.
 func (r *Region) validLife(a *cache.Attributes, c *collection.Collection) *cache.Attributes {
-	if a.LifeFrom > cache.OwnLife && a.LifeFrom <= c.LifeFloor() {
+	if lifeIsVoid(a, c) {
 		return r.withRegionLife(a)
 	}
 	return a
@@ -165,10 +190,12 @@ func (r *Region) purgeCollection(now int64, key string) {
 	hash := hashOf(key, r.seed)
 	r.mem.lock(hash)
 	defer r.mem.unlock(hash)
-	if h, _ := r.mem.peek(key, hash); h.collection() != nil && h.State == cache.Live {
-		next := h.collection().Fork()
-		r.purge(next)
-		h.Value = next.Value()
-		r.mem.store(h, hash, now)
+	rec, _ := r.mem.peek(key, hash)
+	if rec.collection() == nil || rec.State != cache.Live {
+		return
 	}
+	next := rec.collection().Fork()
+	r.purge(next)
+	rec.Value = next.Value()
+	r.mem.store(rec, hash, now)
 }

@@ -8,161 +8,228 @@ import (
 	"lateral/internal/mutant"
 )
 
-// mergeCollection takes in a put or a removal with a foreign stamp, where that or what is held
-// is a collection. If done is false the larger stamp decides, as for any element; the command or
-// prev may have been changed for that.
-func (r *Region) mergeCollection(now int64, c *cache.Command, prev *held, found bool, hash uint64) (rep cache.Reply, done bool) {
+// mergeCollection takes in a put or a removal with a foreign stamp, where that or what is held is a
+// collection. If done is false the larger stamp decides, as for any element; the command or w.prev
+// may have been changed for that.
+func (r *Region) mergeCollection(c *cache.Command, w *write) (rep cache.Reply, done bool) {
 	if !r.mode.Replicated() || !fromPeer(c.Origin) {
-		return r.loadCollection(now, c, prev, found, hash)
+		return r.loadCollection(c, w)
 	}
-	came := cache.Element{Key: c.Key, Value: c.Value, Attr: r.attributes(c.Attr), Stamp: c.Stamp, Accessed: min(now, max(c.Accessed, c.Stamp.UnixMilli()))}
+	incoming := r.elementOf(c)
+	incoming.Accessed = lastAccessOf(w.now, c)
 	if c.Op == cache.Remove {
-		came.State = cache.Tombstone
+		incoming.State = cache.Tombstone
 	}
-	if !isCollection(&c.Value) && !r.meetsCollection(now, &came, prev, hash) {
-		return rep, false
+	if !isCollection(&c.Value) {
+		if replacesCollection(&incoming, &w.prev) {
+			return rep, false
+		}
+		flattened := r.flattenForLegacyPeer(&incoming, w)
+		if flattened {
+			return rep, false
+		}
 	}
-	var here cache.Element
-	if !prev.known().IsZero() {
-		here = prev.common()
+	var current cache.Element // the replicated version; its Attr is nil if there is none
+	if !w.prev.sharedStamp().IsZero() {
+		current = w.prev.sharedElement()
 	}
-	floor := r.floors.over(c.Key, tagsOf(c))
-	if rep, ok := r.admitCollection(now, c, &here, floor, hash); !ok {
+	rangeRemoval := r.ranges.newestOver(c.Key, tagsOf(c))
+	rep, admitted := r.admitCollection(c, w, &current, rangeRemoval)
+	if !admitted {
 		return rep, true
 	}
-	if here.State == cache.Forgotten {
-		here = cache.Element{}
+	if current.State == cache.Forgotten {
+		current = cache.Element{}
 	}
-	if here.Attr == nil && !c.Replaced.IsZero() {
-		r.resyncDue.Store(true) // a change of a collection that is not here: a sync brings the rest
+	if r.mergeNeedsSync(c, &current) {
+		r.resyncDue.Store(true)
 	}
-	h, next := r.joinCollections(now, &here, &came)
-	next = next.Cut(floor)
-	if c.Origin == cache.FromSync && here.Attr != nil && isCollection(&here.Value) != isCollection(&came.Value) && !r.plain() {
-		r.resyncDue.Store(true) // the sync may have gone one way only, and the result is news to the peer
-	}
-	if text, ok := survivor(&here, &came, next); ok {
-		c.Op, c.Value, c.Attr, c.Stamp = cache.Put, text.Value, text.Attr, text.Stamp
+	rec, next := r.joinCollections(w.now, &current, &incoming)
+	next = next.Cut(rangeRemoval)
+	if text, ok := survivor(&current, &incoming, next); ok {
+		c.Op = cache.Put
+		c.Value = text.Value
+		c.Attr = text.Attr
+		c.Stamp = text.Stamp
 		return rep, false
 	}
-	h.Value, h.Attr = next.Value(), r.validLife(h.Attr, next)
+	rec.Value = next.Value()
+	rec.Attr = r.validLife(rec.Attr, next)
 	switch {
-	case here.Attr == nil && next.Len() == 0 && r.late(c):
-		r.tellDisksLate(cache.Remove, c.Key, c.Stamp)
-	case prev.collection() != nil && prev.shared && prev.State == cache.Live && h.Version() == prev.Version():
-		prev.Value = h.Value // at most tombstones are news
-		r.mem.store(*prev, hash, now)
+	case current.Attr == nil && next.Len() == 0 && r.isLate(c):
+		r.sendLateRemoval(cache.Remove, c.Key, c.Stamp)
+	case sameCollection(&w.prev, &rec):
+		w.prev.Value = rec.Value // at most its tombstones are new
+		r.mem.store(w.prev, w.hash, w.now)
 	default:
-		r.storeCollection(now, c, &h, next, nil, prev, found, hash)
+		r.storeCollection(c, w, &rec, next, nil)
 	}
-	return cache.Reply{Stamp: h.Stamp}, true
+	return cache.Reply{Stamp: rec.Stamp}, true
+}
+
+// sameCollection reports whether prev is a live replicated collection with the stamp, the lifetime
+// and the members of rec.
+func sameCollection(prev, rec *record) bool {
+	if prev.collection() == nil || !prev.shared || prev.State != cache.Live {
+		return false
+	}
+	return rec.Version() == prev.Version()
+}
+
+// mergeNeedsSync reports whether replicas may still differ after a peer's change is merged.
+func (r *Region) mergeNeedsSync(c *cache.Command, current *cache.Element) bool {
+	if current.Attr == nil {
+		return !c.Replaced.IsZero() // it changes a collection that is not here: a sync brings the rest
+	}
+	// The sync may have gone one way only, and the peer lacks the result of this merge.
+	mixesForms := isCollection(&current.Value) != isCollection(&c.Value)
+	return c.Origin == cache.FromSync && mixesForms && !r.hasLegacyPeer()
 }
 
 // loadCollection is mergeCollection where whole values replace each other: for a copy from a disk
 // or a remote tier, and in a region that is not replicated.
-func (r *Region) loadCollection(now int64, c *cache.Command, prev *held, found bool, hash uint64) (rep cache.Reply, done bool) {
-	d, ok := c.Value.Held.(*collection.Delta)
+func (r *Region) loadCollection(c *cache.Command, w *write) (rep cache.Reply, done bool) {
+	delta, ok := c.Value.Held.(*collection.Delta)
 	if !ok {
 		return rep, false
 	}
-	if r.admit(now, c, prev) != keep {
-		return cache.Reply{Stamp: prev.Stamp}, true
+	fate := r.admit(w.now, c, &w.prev)
+	if fate != keep {
+		return cache.Reply{Stamp: w.prev.Stamp}, true
 	}
-	next := collection.Empty(d.Kind())
+	next := collection.Empty(delta.Kind())
 	if c.Replaced.IsZero() { // else it is a part, from a peer that replicates the region: it invalidates
-		next = r.mergeDelta(next, d, c.Stamp.Time).Cut(r.floors.over(c.Key, tagsOf(c)))
+		next = r.mergeDelta(next, delta, c.Stamp.Time)
+		next = next.Cut(r.ranges.newestOver(c.Key, tagsOf(c)))
 	}
-	h := held{Element: cache.Element{Key: c.Key, Attr: r.attributes(c.Attr), Stamp: c.Stamp, Accessed: now}}
+	rec := record{Element: cache.Element{Key: c.Key, Attr: r.attributes(c.Attr), Stamp: c.Stamp, Accessed: w.now}}
 	if r.mode.Replicated() {
-		h.Accessed = min(now, max(c.Accessed, c.Stamp.UnixMilli()))
+		rec.Accessed = lastAccessOf(w.now, c)
 	}
-	h.Attr = r.collectionAttr(&h.Element, false)
-	r.storeCollection(now, c, &h, next, nil, prev, found, hash)
+	rec.Attr = r.collectionAttr(&rec.Element, false)
+	r.storeCollection(c, w, &rec, next, nil)
 	return cache.Reply{Stamp: c.Stamp}, true
 }
 
-// meetsCollection reports whether what is no collection has to be merged with the one that is
-// held, rather than replace it. While a member knows only flat hashes, it makes prev flat.
-func (r *Region) meetsCollection(now int64, came *cache.Element, prev *held, hash uint64) bool {
+// replacesCollection reports whether a version that is no collection leaves nothing of the
+// collection in prev, so that there is nothing to merge.
+func replacesCollection(incoming *cache.Element, prev *record) bool {
 	if !prev.shared {
+		return true // a local value gives way to a replicated one
+	}
+	if bothHashes(incoming, prev) {
 		return false
 	}
-	if came.Value.Form != cache.FormHash || prev.collection().Kind() != collection.Hash {
-		return came.Written().Before(prev.Stamp) || came.Written() == prev.Stamp && prev.State == cache.Live
+	written := incoming.Written()
+	if written == prev.Stamp {
+		return prev.State != cache.Live
 	}
-	if r.plain() {
-		if flat, ok := collection.Flatten(prev.Element); ok {
-			h := *prev
-			h.Element = flat
-			r.clock.Observe(now, h.Stamp)
-			r.redigest(prev, &h)
-			r.mem.store(h, hash, now)
-			*prev = h
-			return false
-		}
+	return prev.Stamp.Before(written)
+}
+
+// bothHashes reports whether a flat hash meets the collection in prev, and that is a hash too.
+func bothHashes(incoming *cache.Element, prev *record) bool {
+	return incoming.Value.Form == cache.FormHash && prev.collection().Kind() == collection.Hash
+}
+
+// flattenForLegacyPeer stores the held hash in flat form if a flat one arrives while a member knows
+// no other, so that all nodes join the same two versions. It reports whether it has.
+func (r *Region) flattenForLegacyPeer(incoming *cache.Element, w *write) bool {
+	if !bothHashes(incoming, &w.prev) || !r.hasLegacyPeer() {
+		return false
 	}
+	flat, ok := collection.Flatten(w.prev.Element)
+	if !ok {
+		return false
+	}
+	rec := w.prev
+	rec.Element = flat
+	r.clock.Observe(w.now, rec.Stamp)
+	r.updateDigest(&w.prev, &rec)
+	r.mem.store(rec, w.hash, w.now)
+	w.prev = rec
 	return true
 }
 
-// admitCollection is admit for a change that counts even if it is older than what is held.
-func (r *Region) admitCollection(now int64, c *cache.Command, here *cache.Element, floor cache.Stamp, hash uint64) (rep cache.Reply, ok bool) {
-	followed := r.clock.Observe(now, c.Stamp) && (c.Attr == nil || r.clock.Observe(now, cache.Stamp{Time: c.Attr.LifeFrom}))
-	mergeable := isCollection(&here.Value) || here.Value.Form == cache.FormHash && collection.KindOf(&c.Value) == collection.Hash
+// admitCollection is admit for a change that counts even if it is older than what is held. cut is
+// the newest range tombstone over its key.
+func (r *Region) admitCollection(c *cache.Command, w *write, current *cache.Element, cut cache.Stamp) (rep cache.Reply, ok bool) {
+	followed := r.observe(w.now, c)
 	switch {
 	case !followed:
 		r.count.skewed.Add(1)
-	case r.overAge(now, c), !floor.Before(c.Stamp), !mergeable && !here.Written().Before(c.Stamp):
-	case r.mem.evictedNewer(c.Key, hash, c.Stamp):
-	case r.undone(c, here.Attr != nil):
-		rep.Gone = next(c.Stamp)
+	case r.overAge(w.now, c): // the tombstone of its removal may have been purged
+	case !cut.Before(c.Stamp): // a range tombstone covers it
+	case !mergesByMember(current, c) && !current.Written().Before(c.Stamp): // a newer value or removal took all of it
+	case r.mem.evictedNewer(c.Key, w.hash, c.Stamp):
+	case r.resurrects(c, current.Attr != nil):
+		rep.Gone = successor(c.Stamp)
 	default:
 		return rep, true
 	}
 	r.count.stale.Add(1)
-	r.refuse(now, c, here.Stamp, followed)
+	r.recordRefusal(w.now, c, current.Stamp, followed)
 	return rep, false
 }
 
-// joinCollections merges two versions of which at least one is a collection; here may be zero.
+// mergesByMember reports whether a change can alter members of a newer element.
+func mergesByMember(current *cache.Element, c *cache.Command) bool {
+	if isCollection(&current.Value) {
+		return true
+	}
+	return current.Value.Form == cache.FormHash && collection.KindOf(&c.Value) == collection.Hash
+}
+
+// joinCollections merges two versions of which at least one is a collection; current may be zero.
 // Against one of another type a version counts as a removal of the key.
-func (r *Region) joinCollections(now int64, here, came *cache.Element) (h held, next *collection.Collection) {
-	ours, theirs := collection.KindOf(&here.Value), collection.KindOf(&came.Value)
-	kind := theirs
-	if !isCollection(&came.Value) || isCollection(&here.Value) && came.Stamp.Before(here.Stamp) {
-		kind = ours
+func (r *Region) joinCollections(now int64, current, incoming *cache.Element) (rec record, next *collection.Collection) {
+	rec.Element = cache.Element{Key: incoming.Key, Stamp: incoming.Stamp, Accessed: max(current.Accessed, incoming.Accessed)}
+	if incoming.Stamp.Before(current.Stamp) {
+		rec.Stamp = current.Stamp
 	}
-	h.Element = cache.Element{Key: came.Key, Stamp: came.Stamp, Accessed: max(here.Accessed, came.Accessed)}
-	if came.Stamp.Before(here.Stamp) {
-		h.Stamp = here.Stamp
-	}
+	kind := winningKind(current, incoming)
 	// A flat hash that does not decode counts as a removal, too.
-	var d *collection.Delta
-	if theirs == kind {
-		d, _ = collection.DeltaOf(came.Value, came.Stamp)
+	var delta *collection.Delta
+	if collection.KindOf(&incoming.Value) == kind {
+		delta, _ = collection.DeltaOf(incoming.Value, incoming.Stamp)
 	}
-	if ours == kind {
-		next, _ = collection.Of(here.Value, here.Stamp)
+	if collection.KindOf(&current.Value) == kind {
+		next, _ = collection.Of(current.Value, current.Stamp)
 	}
 	switch {
-	case d == nil:
-		h.Attr = here.Attr
+	case delta == nil: // the incoming version is a removal
+		rec.Attr = current.Attr
 		if mutant.Off(mutant.KeyRemovalCutsOlderMembers) {
-			return h, next
+			return rec, next
 		}
-		return h, next.Cut(came.Written())
-	case next == nil:
-		h.Attr, next = r.collectionAttr(came, false), collection.Empty(kind).Cut(here.Written())
-	case endedBefore(here, d.Born()):
-		h.Attr, next = r.collectionAttr(came, false), collection.Empty(kind).Cut(next.Floor())
-	case endedBefore(came, next.Born()):
-		h.Attr = r.collectionAttr(here, false)
-		return h, next
-	case here.State != cache.Live && here.Stamp.Before(d.Born()): // its lifetime ended with its last member
-		h.Attr = r.collectionAttr(came, false)
+		return rec, next.Cut(incoming.Written())
+	case next == nil: // the current one is
+		rec.Attr = r.collectionAttr(incoming, false)
+		next = collection.Empty(kind).Cut(current.Written())
+	case endedBefore(current, delta.Born()):
+		rec.Attr = r.collectionAttr(incoming, false)
+		next = collection.Empty(kind).Cut(next.Cleared())
+	case endedBefore(incoming, next.Born()):
+		rec.Attr = r.collectionAttr(current, false)
+		return rec, next
+	case current.State != cache.Live && current.Stamp.Before(delta.Born()): // its lifetime ended with its last member
+		rec.Attr = r.collectionAttr(incoming, false)
 	default:
-		h.Attr = r.laterLife(*here, *came)
+		rec.Attr = r.laterLife(*current, *incoming)
 	}
-	return h, r.mergeDelta(next, d, r.clock.Reached(now))
+	return rec, r.mergeDelta(next, delta, r.clock.Reached(now))
+}
+
+// winningKind returns the type of the collection among two versions, or that of the newer one if
+// both are collections.
+func winningKind(current, incoming *cache.Element) collection.Kind {
+	if !isCollection(&incoming.Value) {
+		return collection.KindOf(&current.Value)
+	}
+	if isCollection(&current.Value) && incoming.Stamp.Before(current.Stamp) {
+		return collection.KindOf(&current.Value)
+	}
+	return collection.KindOf(&incoming.Value)
 }
 
 // endedBefore reports whether an element had expired when a collection was created under its
@@ -171,29 +238,37 @@ func endedBefore(e *cache.Element, born cache.Stamp) bool {
 	return e.State == cache.Live && e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, born.UnixMilli())
 }
 
-// laterLife returns the attributes of the version whose lifetime was set last.
-func (r *Region) laterLife(here, came cache.Element) *cache.Attributes {
-	here.Attr, came.Attr = r.collectionAttr(&here, false), r.collectionAttr(&came, false)
-	if came.LaterLife(&here) {
-		return came.Attr
+// laterLife returns the attributes of the version with the lifetime that was set last.
+func (r *Region) laterLife(current, incoming cache.Element) *cache.Attributes {
+	current.Attr = r.collectionAttr(&current, false)
+	incoming.Attr = r.collectionAttr(&incoming, false)
+	if incoming.LaterLife(&current) {
+		return incoming.Attr
 	}
-	return here.Attr
+	return current.Attr
 }
 
 // survivor returns the string among two versions if nothing is left of the collection that it
 // replaced. It gets a stamp that beats the collection's everywhere.
-func survivor(here, came *cache.Element, left *collection.Collection) (text cache.Element, ok bool) {
-	text, other := *here, came
-	if isCollection(&here.Value) {
-		text, other = *came, here
+func survivor(current, incoming *cache.Element, merged *collection.Collection) (text cache.Element, ok bool) {
+	text, other := *current, incoming
+	if isCollection(&current.Value) {
+		text, other = *incoming, current
 	}
-	if left.Len() > 0 || text.Attr == nil || text.State != cache.Live || collection.KindOf(&text.Value) != collection.None || left.Floor() != text.Written() {
+	if merged.Len() > 0 {
 		return text, false
 	}
+	isString := text.Attr != nil && text.State == cache.Live && collection.KindOf(&text.Value) == collection.None
+	if !isString {
+		return text, false
+	}
+	if merged.Cleared() != text.Written() {
+		return text, false // a later removal or replacement took the string, too
+	}
 	if !other.Stamp.Before(text.Stamp) {
-		a := text.Attr.WithLife(&text)
-		a.Written = text.Written()
-		text.Attr, text.Stamp = a, next(other.Stamp)
+		attr := text.Attr.WithLife(&text)
+		attr.Written = text.Written()
+		text.Attr, text.Stamp = attr, successor(other.Stamp)
 	}
 	return text, true
 }

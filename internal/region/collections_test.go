@@ -46,11 +46,11 @@ func (g *rig) expireSet(d time.Duration) {
 // exchangeLogs applies what each replica has logged to the other.
 func exchangeLogs(a, b *rig) {
 	for from, to := range map[*rig]*rig{a: b, b: a} {
-		for _, c := range from.peers.told {
+		for _, c := range from.peers.changes {
 			e := c.Element
 			to.do(cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: e.Stamp, Replaced: c.Replaced})
 		}
-		from.peers.told = nil
+		from.peers.changes = nil
 	}
 }
 

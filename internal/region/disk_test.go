@@ -52,13 +52,13 @@ func TestOwnIsNotOnDisk(t *testing.T) {
 	g.do(cache.Command{Op: cache.Put, Origin: cache.LocalOnly, Key: "k", Value: text("1")})
 	g.do(cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: "k"})
 	g.do(cache.Command{Op: cache.RemoveAll, Origin: cache.LocalOnly})
-	for _, c := range g.disk.told {
+	for _, c := range g.disk.changes {
 		if c.Op == cache.Put || c.Element.State != cache.Forgotten {
 			t.Errorf("the disk was told %s %s, state %d", c.Op, c.Element.Key, c.Element.State)
 		}
 	}
-	if len(g.disk.told) != 2 || g.voided() != "k " {
-		t.Errorf("told %v", g.disk.told)
+	if len(g.disk.changes) != 2 || g.voided() != "k " {
+		t.Errorf("told %v", g.disk.changes)
 	}
 	g.disk.take()
 	g = open(t, Replicate, swap(1))

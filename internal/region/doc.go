@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package region holds elements and decides what a command does to them:
-// capacity, policy, expiry, attributes and fan-out.
+// Package region holds elements and decides what a command does to them: capacity, policy, expiry,
+// attributes and fan-out.
 //
 // Apply does no I/O, starts no goroutine and reads no clock, so a whole cluster can run in one
-// goroutine. It passes each change to the auxiliaries (fanout.go) under the element's lock.
+// goroutine. It passes each change to the auxiliaries under the lock of the element's shard.
+//
+// # Modes
 //
 // The mode follows from the settings, as in JCS:
 //
@@ -12,15 +14,76 @@
 //   - Invalidate: peers are sent removals, which drop an element whatever its stamp. A loaded
 //     value is kept only if its key was not invalidated during the load (Ticket, Fill).
 //   - Replicate: peers are sent values, and the larger stamp wins. A removal leaves a tombstone,
-//     a removal of many a range tombstone (floor). A full region evicts the smallest stamp, which
+//     a removal of many a range tombstone. A full region evicts the smallest stamp, which
 //     commutes with the merge. Bounds by bytes, expiry and differing bounds do not commute, and
 //     are repaired by a sync.
 //
 // LocalOnly commands and elements with IsLateral=false stay on one node of a replicated region. A
-// local removal leaves a Forgotten element, and a local value hides the replicated one (aside).
-// Both keep the replicated version in the digest and give way to a newer one. Local values count
-// towards the capacity.
+// local removal leaves a Forgotten element, and a local value hides the replicated one
+// (hiddenVersion). Both keep the replicated version in the digest and give way to a newer one.
+// Local values count towards the capacity.
 //
-// Lock order: an element's shard, then the floors, then an auxiliary's own or
-// the digest's. Eviction alone holds two shards, one evictor at a time.
+// # The paths of a write
+//
+// A write of one key locks its shard, takes one of two paths, unlocks, and evicts (evict.go).
+//
+//	PutBytes, Count    Edit, OpenEditor       Apply (apply.go, check.go)
+//	       |                  |                 | put.go          | remove.go, lifetime.go
+//	       v                  v                 v                 v
+//	   in place: inplace.go, editor.go  <--  Put only  -->  general path
+//
+// The in-place path changes the entry where it is, and appends to the log without allocating. It
+// serves a region that has no watcher, and no auxiliary but that log, and only a write that needs
+// no decision: inplace_guards.go gives each precondition with its reason. If one fails, nothing
+// has changed. Apply then goes on to the general path; the caller of the other functions must call
+// Apply.
+//
+// The general path copies the entry into a record (record.go), and makes a new one:
+//
+//  1. write.begin (write.go) finds what the key holds, and a conditional write is tested.
+//  2. A write of this node gets a stamp (putOwn). One that has a stamp is merged (putForeign):
+//     collections by member (collections_merge.go), flat hashes by field (join.go), lifetimes apart
+//     from values (lifetime.go). For everything else admit (admit.go) compares the stamps.
+//  3. publish passes the change to peers, disks and remote tiers (send.go), as Fanout says, and
+//     updates the digest.
+//  4. commit stores the record (table.go) and notifies the watchers. A removal stores a tombstone
+//     instead (tombstone.go).
+//
+// A removal of many keys (remove_many.go) first adds its range tombstone, which keeps out older
+// versions, and then sweeps one shard at a time.
+//
+// A write that gets into the log takes its stamp between Begin and End of the clock, so that no
+// time counts as settled while a change up to it is missing there.
+//
+// # Lock order
+//
+//  1. table.evicting.
+//  2. A shard: its gate, then its mu (spin.go). Only the holder of evicting locks two shards.
+//  3. rangeTombstones.mu.
+//  4. The locks of auxiliaries and the digest, of watchers, held keys, versions, refusals and
+//     interned attributes. No other lock of the region is taken under these.
+//
+// Auxiliaries, the digest, the functions in Settings and the callbacks of Borrow, View, Count, Edit,
+// OnWrite, Each and Sizes may run under a shard's lock. They must not block or call the region. A
+// Merger runs under no lock.
+//
+// # Ownership of memory
+//
+// A value that the in-place path has stored is private (privateBit): the next write overwrites it,
+// although its type is string. Get, Read, Peek and everything else that makes a record clear the
+// bit, and what they return never changes. Keys never change.
+//
+//	memory                                  owner     rule
+//	arguments of Apply, Fill and Hold       region    never change them after the call
+//	arguments of PutBytes, Count, Edit,     caller    copied; may be reused after the call
+//	  OpenEditor, and the keys of reads
+//	text passed to the callback of Borrow,  region    valid until the callback returns
+//	  Count or OnWrite
+//	collection and values that View or      region    valid until the callback returns; see
+//	  Edit passes to its callback                     Collection.View and Edit.Run for exceptions
+//	change passed to changeLog.Append       region    valid until Append returns
+//	change passed to Auxiliary.Note, event  shared    immutable
+//
+// Under the race detector a callback gets a copy that is overwritten when it returns (package
+// borrow), so a test fails if it keeps the string.
 package region

@@ -3,130 +3,167 @@
 package region
 
 import (
-	"unsafe"
-
 	"lateral/cache"
+	"lateral/internal/borrow"
 	"lateral/internal/collection"
 )
 
 // An Editor changes one collection in place, and holds the lock of its shard until Close. All its
-// edits share one lookup, one update of the digest and one record in the log.
+// edits share one lookup, one update of the digest and one record in the log. It is a part of the
+// shard's scratch, so it must not be used after Close.
 type Editor struct {
 	update
-	edit     collection.Edit
-	edits    uint64      // that were done
-	changes  uint64      // of these
-	stamp    cache.Stamp // of the last change
-	size     int         // of the collection before the first
-	checksum uint64
-	record   []byte
+	edit     collection.Edit // reused by each call of Edit
+	edits    uint64          // calls of Edit that returned true
+	changes  uint64          // of these, those that changed a member; from the first on, a write is begun
+	stamp    cache.Stamp     // of the last change; the entry gets it in Close
+	size     int             // of the collection when the editor was opened, as the table counts it
+	checksum uint64          // of the collection then, as the digest counts it
+	encoded  []byte          // all changes as one delta; empty in a region that is not replicated
 }
 
-// maxRecord is the size of its changes from which an Editor takes no more.
-const maxRecord = 16 << 10
+// maxEncoded is the size of its changes from which an Editor takes no more. It bounds the buffer
+// that the shard keeps, and for how long that is locked.
+const maxEncoded = 16 << 10
 
-// OpenEditor returns nil unless the key holds a collection that can be changed in place.
+// OpenEditor returns nil unless the key holds a collection that can be changed in place. It does
+// not keep the key.
 func (r *Region) OpenEditor(now int64, key string, more bool) *Editor {
 	var u update
-	if !u.begin(r, now, key, more) {
+	locked := u.begin(r, now, key, more)
+	if !locked {
+		return nil
+	}
+	if !u.canEdit() {
+		u.end(false)
 		return nil
 	}
 	return u.editor()
 }
 
-// editor ends the update if it returns nil.
+// editor hands the update over to the shard's Editor.
 func (u *update) editor() *Editor {
-	if !u.holds(cache.FormCollection) || !u.keepsLife() {
-		u.end(false)
-		return nil
-	}
-	ed, c := &u.s.reused().editor, u.ownCollection()
-	ed.update, ed.edits, ed.changes, ed.size, ed.checksum = *u, 0, 0, c.Size(), c.Checksum()
+	c := u.ownCollection()
+	ed := &u.shard.reused().editor
+	ed.update = *u
+	ed.edits, ed.changes = 0, 0
+	ed.size, ed.checksum = c.Size(), c.Checksum()
 	return ed
 }
 
-// Collection returns the collection, which the caller must not keep.
+// Collection returns the collection, for prefetching. The caller must not keep it beyond Close, nor
+// a value beyond the next Edit.
 func (ed *Editor) Collection() *collection.Collection { return ed.collection() }
 
-// Edit changes the collection as f says, which must keep nothing but members that it removes. It
-// returns false, having changed nothing, if f does or the change needs the general path.
+// Edit changes the collection as f says; see collection.Edit.Run for what f may keep. It returns
+// false, having changed nothing, if f does or the change needs the general path.
 func (ed *Editor) Edit(kind collection.Kind, f func(*collection.Edit) bool) bool {
 	c, edit := ed.collection(), &ed.edit
-	if c.Kind() != kind || len(ed.record) >= maxRecord {
+	if c.Kind() != kind {
+		return false // the caller answers with an error, or replaces the key
+	}
+	if len(ed.encoded) >= maxEncoded {
 		return false
 	}
 	edit.Begin(c)
-	if !f(edit) || edit.Len() == 0 || !ed.fits(int(ed.e.keyLen)+c.Size()+edit.Size()+len(ed.record)) {
+	ok := edit.Run(f)
+	if !ok {
 		return false
 	}
-	if ed.edits++; !edit.Changed() {
-		return true
+	if edit.Len() == 0 {
+		return false // an emptied collection becomes a tombstone
 	}
-	if ed.changes++; ed.changes == 1 {
-		ed.stamp = ed.nextStamp()
-	} else {
-		ed.stamp = ed.r.clock.Next(ed.now)
+	if !ed.fits(int(ed.entry.keyLen) + c.Size() + edit.Size() + len(ed.encoded)) {
+		return false // the sum bounds both the collection and the record in the log
 	}
-	delta := edit.Commit(c, ed.stamp, 0)
-	switch ed.r.applyDelta(c, delta, ed.stamp.Time); {
-	case !ed.e.shared:
-	case ed.changes == 1:
-		ed.record = delta.Append(ed.record)
-	default:
-		ed.record = delta.AppendMembers(ed.record)
+	ed.edits++
+	if edit.Changed() {
+		ed.apply(c)
 	}
 	return true
 }
 
-// Close publishes the changes and reports whether there were any.
-func (ed *Editor) Close() (changed bool) {
-	u := ed.update // the editor belongs to the shard's next writer once that is unlocked
-	u.s.hits.Add(ed.edits)
-	if changed = ed.changes > 0; changed {
-		c, old := u.collection(), u.e.stamp()
-		u.restamp(ed.stamp, u.now, c.Size()-ed.size, ed.checksum, c.Checksum())
-		u.send(old, unsafe.String(unsafe.SliceData(ed.record), len(ed.record)))
-		u.s.puts += ed.changes - 1
-	} else if ed.edits > 0 {
-		u.r.mem.touch(u.s, u.e, u.now)
+// apply gives the current edit a stamp, merges it into the collection and encodes it for peers.
+func (ed *Editor) apply(c *collection.Collection) {
+	first := ed.changes == 0
+	ed.changes++
+	if first {
+		ed.stamp = ed.nextStamp()
+	} else {
+		ed.stamp = ed.region.clock.Next(ed.now)
 	}
-	ed.edit.End()
-	if ed.e, ed.record = nil, ed.record[:0]; cap(ed.record) > 2*maxRecord {
-		ed.record = nil
+	delta := ed.edit.Commit(c, ed.stamp, 0)
+	ed.region.applyDelta(c, delta, ed.stamp.Time)
+	if !ed.entry.shared {
+		return
 	}
-	return u.end(changed)
+	if first {
+		ed.encoded = delta.Append(ed.encoded)
+	} else {
+		ed.encoded = delta.AppendMembers(ed.encoded) // no edit in place changes the header
+	}
 }
 
-// Edit is an Editor for one edit, which also takes a flat hash.
+// Close publishes the changes, unlocks the shard and reports whether there were any.
+func (ed *Editor) Close() (changed bool) {
+	u := ed.update // a copy: the editor belongs to the shard's next writer once that is unlocked
+	u.shard.hits.Add(ed.edits)
+	changed = ed.changes > 0
+	if changed {
+		c := u.collection()
+		replaced := u.entry.stamp()
+		u.restamp(ed.stamp, u.now, c.Size()-ed.size, ed.checksum, c.Checksum())
+		u.send(replaced, borrow.String(ed.encoded))
+		u.shard.puts += ed.changes - 1 // end counts the last
+	} else if ed.edits > 0 {
+		u.region.mem.touch(u.shard, u.entry, u.now)
+	}
+	ed.edit.End()
+	ed.entry = nil
+	ed.encoded = ed.encoded[:0]
+	if cap(ed.encoded) > 2*maxEncoded {
+		ed.encoded = nil
+	}
+	u.end(changed)
+	return changed
+}
+
+// Edit is an Editor for one edit, which also takes a flat hash. Unless done, nothing has changed,
+// although f may have been called, and the caller must use Apply.
 func (r *Region) Edit(now int64, key string, kind collection.Kind, more bool, f func(*collection.Edit) bool) (done, changed bool) {
 	var u update
-	if !u.begin(r, now, key, more) {
+	locked := u.begin(r, now, key, more)
+	if !locked {
 		return false, false
 	}
-	if kind == collection.Hash && u.holds(cache.FormHash) && u.canRewrite() && u.e.dataLen() <= maxPrivate {
-		return u.editFlat(f)
+	switch {
+	case kind == collection.Hash && u.canEditFlat():
+		done, changed = u.editFlat(f)
+		u.end(changed)
+	case u.canEdit():
+		ed := u.editor()
+		done = ed.Edit(kind, f)
+		changed = ed.Close()
+	default:
+		u.end(false)
 	}
-	ed := u.editor()
-	if ed == nil {
-		return false, false
-	}
-	return ed.Edit(kind, f), ed.Close()
+	return done, changed
 }
 
 func (u *update) editFlat(f func(*collection.Edit) bool) (done, changed bool) {
-	s := u.s.reused()
+	s, e := u.shard.reused(), u.entry
 	if s.flat == nil {
 		s.flat = new(collection.FlatEditor)
 	}
-	value, ok := s.flat.Edit(u.e.bytes(), u.e.stamp(), u.e.shared, f)
-	switch {
-	case !ok || !u.fits(int(u.e.keyLen)+len(value)):
-		return false, u.end(false)
-	case value == nil:
-		u.s.hits.Add(1)
-		u.r.mem.touch(u.s, u.e, u.now)
-	default:
-		u.rewrite(value)
+	value, ok := s.flat.Edit(e.bytes(), e.stamp(), e.shared, f)
+	if !ok || !u.fits(int(e.keyLen)+len(value)) {
+		return false, false
 	}
-	return true, u.end(value != nil)
+	if value == nil { // f has only read
+		u.shard.hits.Add(1)
+		u.region.mem.touch(u.shard, e, u.now)
+		return true, false
+	}
+	u.rewrite(value)
+	return true, true
 }

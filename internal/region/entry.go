@@ -8,25 +8,32 @@ import (
 	"unsafe"
 
 	"lateral/cache"
+	"lateral/internal/borrow"
 )
 
-// An entry is an element as memory holds it, in 48 bytes. Key and value share one allocation.
+// An entry is an element as memory holds it, in 48 bytes. It is written under the write lock of its
+// shard, but for the two fields that readers write atomically under the read lock.
 type entry struct {
-	data     *byte  // the key, then the bytes of the value; a string would take four bytes more
-	*traits         // nil in a free slot
-	time     uint64 // of its stamp
-	accessed uint64 // ms << tickBits, and bits of the policy; readers write it atomically
-	length   uint32 // of data, and privateBit, which readers clear atomically
+	// data is the key and then the bytes of the value, in one allocation; a string would take four
+	// bytes more. The key never changes. The bytes change only while privateBit is set, and the
+	// allocation then has room(dataLen) bytes. A collection has no bytes, but extra.object.
+	data *byte
+
+	*traits         // nil exactly in a free slot
+	time     uint64 // of its stamp; the writer is in traits
+	accessed uint64 // ms << tickBits, and bits of the policy; readers write it
+	length   uint32 // of data, at least keyLen; and privateBit, which readers clear
 	keyLen   uint32
-	hash     uint32
-	state    cache.State
+	hash     uint32      // the lower half of the key's
+	state    cache.State // or evictedMarker; table.recount precedes a change
 	form     cache.Form
-	shared   bool // see held.shared
-	mark     bool // byMRU: read since it was put; else see held.covers
+	shared   bool // see record.shared
+	mark     bool // byMRU: read since it was put; else record.shortensLife
 }
 
 // privateBit says that the value, bytes or a collection, has not left the shard's lock. A write
-// may then change it in place, and leaves no garbage.
+// may then change it in place, and leaves no garbage. Code that takes a value out of the lock must
+// call share; code that only lends it uses package borrow.
 const privateBit = 1 << 31
 
 // maxPrivate is the size up to which bytes are copied under the shard's lock.
@@ -45,6 +52,7 @@ func (e *entry) free() bool    { return e.traits == nil }
 
 func (e *entry) stamp() cache.Stamp { return cache.Stamp{Time: e.time, Node: e.writer} }
 
+// setData makes the entry hold immutable bytes.
 func (e *entry) setData(whole string) {
 	e.data, e.length = unsafe.StringData(whole), uint32(len(whole))
 }
@@ -59,8 +67,9 @@ func room(length int) int {
 
 // privateCopy returns key and value in an allocation of their room.
 func privateCopy(key, value string) string {
-	b := append(append(make([]byte, 0, room(len(key)+len(value))), key...), value...)
-	return unsafe.String(unsafe.SliceData(b), len(b))
+	b := make([]byte, 0, room(len(key)+len(value)))
+	b = append(b, key...)
+	return borrow.String(append(b, value...))
 }
 
 // setValue copies bytes into an entry that is no collection. whole is that of cache.Command.
@@ -86,20 +95,21 @@ func (e *entry) share() any {
 	if e.extra == nil {
 		return nil
 	}
-	return e.extra.held
+	return e.extra.object
 }
 
-// under returns the version that the entry hides, or nil.
-func (e *entry) under() *aside {
+// hidden returns the version that the entry hides, or nil.
+func (e *entry) hidden() *hiddenVersion {
 	if e.extra == nil {
 		return nil
 	}
-	return e.extra.under
+	return e.extra.hidden
 }
 
-func (e *entry) place() cache.Stamp {
-	if u := e.under(); u != nil {
-		return u.stamp
+// orderStamp is that of record.
+func (e *entry) orderStamp() cache.Stamp {
+	if hidden := e.hidden(); hidden != nil {
+		return hidden.stamp
 	}
 	return e.stamp()
 }
@@ -110,16 +120,30 @@ func (e *entry) expired(now int64) bool {
 	return e.attr.Expired(e.stamp().UnixMilli(), e.lastAccess(), now)
 }
 
-// load fills in an element. Returning one would copy its 96 bytes at every level of the call.
+// load fills in an element, and shares its value. Returning one would copy its 96 bytes at every
+// level of the call.
 func (e *entry) load(el *cache.Element) {
-	el.Key, el.Value.Bytes, el.Value.Held, el.Value.Form = e.key(), e.bytes(), e.share(), e.form
-	el.Attr, el.Stamp, el.Accessed, el.State = e.attr, e.stamp(), e.lastAccess(), e.state
+	el.Key = e.key()
+	el.Value.Bytes = e.bytes()
+	el.Value.Held = e.share()
+	el.Value.Form = e.form
+	el.Attr = e.attr
+	el.Stamp = e.stamp()
+	el.Accessed = e.lastAccess()
+	el.State = e.state
 }
 
-func (e *entry) version() (h held) {
-	e.load(&h.Element)
-	h.shared, h.under, h.covers = e.shared, e.under(), e.mark
-	return h
+// record returns a copy that stays valid outside the lock.
+func (e *entry) record() (rec record) {
+	e.loadRecord(&rec)
+	return rec
+}
+
+func (e *entry) loadRecord(rec *record) {
+	e.load(&rec.Element)
+	rec.shared = e.shared
+	rec.hidden = e.hidden()
+	rec.shortensLife = e.mark
 }
 
 // size counts the bytes of key and value.
@@ -127,16 +151,17 @@ func (e *entry) size() int64 {
 	if e.form != cache.FormCollection || e.extra == nil {
 		return int64(e.dataLen())
 	}
-	v := cache.Value{Bytes: e.bytes(), Held: e.extra.held, Form: e.form}
+	v := cache.Value{Bytes: e.bytes(), Held: e.extra.object, Form: e.form}
 	return int64(int(e.keyLen) + v.Size())
 }
 
-// fill makes the entry hold h, except for its access and rank.
-func (e *entry) fill(h *held, common *traitCache) {
-	e.setData(joined(h.Key, h.Value.Bytes, h.whole))
-	e.traits = common.get(h.Attr, h.Stamp.Node, extra{h.Value.Held, h.under})
-	e.keyLen, e.form = uint32(len(h.Key)), h.Value.Form
-	e.time, e.state, e.shared, e.mark = h.Stamp.Time, h.State, h.shared, h.covers
+// fill makes the entry hold rec, except for its access and rank.
+func (e *entry) fill(rec *record, common *traitCache) {
+	e.setData(joined(rec.Key, rec.Value.Bytes, rec.whole))
+	e.traits = common.get(rec.Attr, rec.Stamp.Node, extra{rec.Value.Held, rec.hidden})
+	e.keyLen, e.form = uint32(len(rec.Key)), rec.Value.Form
+	e.time, e.state = rec.Stamp.Time, rec.State
+	e.shared, e.mark = rec.shared, rec.shortensLife
 }
 
 // joined returns key and value in one string. A key alone is copied, too: it may be a part of
@@ -145,8 +170,16 @@ func joined(key, value, whole string) string {
 	switch {
 	case value == "":
 		return strings.Clone(key)
-	case len(whole) == len(key)+len(value) && whole[:len(key)] == key && unsafe.StringData(whole[len(key):]) == unsafe.StringData(value):
+	case isJoined(whole, key, value):
 		return whole
 	}
 	return key + value
+}
+
+// isJoined reports whether whole is the key and then the very memory of the value.
+func isJoined(whole, key, value string) bool {
+	if len(whole) != len(key)+len(value) || whole[:len(key)] != key {
+		return false
+	}
+	return unsafe.StringData(whole[len(key):]) == unsafe.StringData(value)
 }

@@ -8,16 +8,18 @@ import (
 	"lateral/cache"
 )
 
-// evict evicts until the table is within its bounds.
+// evict evicts until the table is within its bounds. The caller must hold no lock of a shard.
 func (t *table) evict() {
 	if !t.full() && !t.tooManyTombstones() {
 		return
 	}
 	t.evicting.Lock()
 	defer t.evicting.Unlock()
-	for t.full() && t.evictFrom(cache.Live) {
+	for more := true; more && t.full(); {
+		more = t.evictFrom(cache.Live)
 	}
-	for t.tooManyTombstones() && t.evictFrom(cache.Tombstone) {
+	for more := true; more && t.tooManyTombstones(); {
+		more = t.evictFrom(cache.Tombstone)
 	}
 }
 
@@ -40,20 +42,23 @@ func (t *table) evictSlot(s *shard, slot uint32) {
 	if isLive(e.state) {
 		t.evictions.Add(1)
 	}
-	switch {
-	case e.state == pushedOut:
-		t.forget(s, e, slot)
-	case t.gone(e.version()) && isLive(e.state) && t.dead.Load() < t.maxDead/2: // tombstones go first
-		t.strip(s, e, slot, pushedOut)
-		t.traces.Add(1)
-		s.indexTombstone(e.time, e.time, slot)
-	default:
-		t.forget(s, e, slot)
+	if e.state == evictedMarker {
+		t.remove(s, e, slot)
+		return
 	}
+	wantsMarker := t.onEvict(e.record())
+	hasRoom := t.dead.Load() < t.maxDead/2 // markers must not displace tombstones
+	if !wantsMarker || !hasRoom || !isLive(e.state) {
+		t.remove(s, e, slot)
+		return
+	}
+	t.strip(s, e, slot, evictedMarker)
+	t.markers.Add(1)
+	s.indexTombstone(e.time, e.time, slot)
 }
 
 // reap drops the tombstones up to a time, and reports each.
-func (t *table) reap(upTo uint64, dropped func(h *held)) (n int) {
+func (t *table) reap(upTo uint64, dropped func(rec *record)) (n int) {
 	if t.dead.Load() == 0 {
 		return 0
 	}
@@ -67,13 +72,13 @@ func (t *table) reap(upTo uint64, dropped func(h *held)) (n int) {
 				continue
 			}
 			e := s.at(x.slot)
-			if e.state == pushedOut {
-				t.forget(s, e, x.slot)
+			if e.state == evictedMarker {
+				t.remove(s, e, x.slot)
 				continue
 			}
-			h := e.version()
-			dropped(&h)
-			t.forget(s, e, x.slot)
+			rec := e.record()
+			dropped(&rec)
+			t.remove(s, e, x.slot)
 			n++
 		}
 		if g.next == len(g.list) {
@@ -91,24 +96,29 @@ func (t *table) reap(upTo uint64, dropped func(h *held)) (n int) {
 // smallest of all, locked; nil if all are empty. Only evict ever holds two
 // shards, one at a time, so their order does not matter.
 func (t *table) lockSmallest(state cache.State) *shard {
-	first, least, second := 0, uint64(math.MaxUint64), uint64(math.MaxUint64)
+	first := 0
+	least, second := uint64(math.MaxUint64), uint64(math.MaxUint64)
 	for i := range t.shards {
 		bound := t.shards[i].heapOf(state).least.Load()
-		if second = min(second, max(bound, least)); bound < least {
+		second = min(second, max(bound, least))
+		if bound < least {
 			first, least = i, bound
 		}
 	}
 	s := &t.shards[first]
 	s.mu.Lock()
 	h := s.heapOf(state)
-	if s.settle(t.policy, h); h.least.Load() < second {
+	s.settle(t.policy, h)
+	if h.least.Load() < second {
 		return s
 	}
 	for i := range t.shards {
 		// What a shard says is a lower bound. Ties matter between replicas only.
 		u, least := &t.shards[i], h.least.Load()
 		v := u.heapOf(state)
-		if bound := v.least.Load(); u == s || bound > least || bound == least && t.policy != byStamp {
+		bound := v.least.Load()
+		mayBeat := bound < least || (bound == least && t.policy == byStamp)
+		if u == s || !mayBeat {
 			continue
 		}
 		u.mu.Lock()

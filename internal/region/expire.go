@@ -10,27 +10,37 @@ func (r *Region) Expire(now int64, key string) {
 	r.mem.evict() // of tombstones
 }
 
-// expire drops an element that a read found over its lifetime, unless a writer
-// was faster. Peers are not told: they hold the same lifetime.
+// expire drops an element that a read found over its lifetime, unless a writer was faster. Peers
+// are sent nothing: they hold the same lifetime.
 func (r *Region) expire(now int64, key string, hash uint64) {
 	r.mem.lock(hash)
 	defer r.mem.unlock(hash)
-	if h, ok := r.mem.peek(key, hash); ok && h.State == cache.Live && !h.live(now) {
-		r.expireHeld(now, &h, hash)
+	var w write
+	w.begin(r, now, key, hash)
+	if w.foundDead() && w.prev.State == cache.Live {
+		r.expireLocked(&w)
 	}
 }
 
-// expireHeld is expire under the lock of the element.
-func (r *Region) expireHeld(now int64, h *held, hash uint64) {
-	switch {
-	case h.under != nil:
-		r.leave(now, h.Key, hash, cache.LocalOnly, cache.Stamp{}, h, true, nil)
-	case r.outlived(now, h):
-		r.leave(now, h.Key, hash, cache.FromSync, h.ending(), h, true, &cache.Attributes{Written: h.Attr.Written})
-	default:
-		r.undigest(h)
-		r.mem.drop(h.Key, hash)
+// expireLocked drops the expired element that a write has found.
+func (r *Region) expireLocked(w *write) {
+	rec := &w.prev
+	if rec.hidden != nil {
+		r.forgetLocally(w)
+	} else {
+		r.dropExpired(w)
 	}
-	r.tellDisks(cache.Remove, h.Key, h.Stamp)
-	r.notifyGone(cache.Expired, h)
+	r.dropFromDisks(cache.Remove, rec.Key, rec.Stamp)
+	r.notifyGone(cache.Expired, rec)
+}
+
+func (r *Region) dropExpired(w *write) {
+	rec := &w.prev
+	leavesTombstone := r.expiryLeavesTombstone(w.now, rec)
+	if leavesTombstone {
+		r.leaveTombstone(w, rec.Key, cache.FromSync, rec.expiryStamp(), &cache.Attributes{Written: rec.Attr.Written})
+		return
+	}
+	r.removeFromDigest(rec)
+	r.mem.drop(rec.Key, w.hash)
 }

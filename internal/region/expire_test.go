@@ -98,10 +98,10 @@ func TestExpiryTellsDisks(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		for _, how := range []func(){func() { g.sees("k", false) }, func() { g.Shrink(g.now) }} {
 			g.putFor("k", cache.Attributes{MaxLife: second})
-			g.told(g.sent("k", "v"), "", "")
+			g.wantSent(g.sent("k", "v"), "", "")
 			g.now += 1001
 			how()
-			g.told("", "remove k", "")
+			g.wantSent("", "remove k", "")
 			g.mustAudit()
 		}
 		if st := g.Status(); st.Elements != 0 || st.Bytes != 0 || st.Stats.Shrunk != 1 {
@@ -143,7 +143,7 @@ func TestShrinkIdle(t *testing.T) {
 			g.now++
 			g.disk.take()
 			n := g.Shrink(g.now)
-			spooled := len(g.disk.told)
+			spooled := len(g.disk.changes)
 			if c.left != "" {
 				g.left(c.left)
 			} else if n != 2 {

@@ -12,7 +12,7 @@ import (
 type Gates struct {
 	// Of the region (JCS: CompositeCacheAttributes). UseLateral and UseRemote
 	// hold back puts only: JCS sends removals and asks on a miss without
-	// looking at them. UseDisk counts for the UPDATE pattern only.
+	// testing them. UseDisk counts for the UPDATE pattern only.
 	UseLateral, UseRemote, UseDisk bool
 	DiskUpdate                     bool // DiskUsagePattern=UPDATE: write on every put
 
@@ -25,7 +25,7 @@ type Gates struct {
 	FilterRemoveByHashCode bool // skip a removal whose hash equals that of the held value
 }
 
-// A Sending says what an auxiliary is told of a change.
+// A Sending says what an auxiliary is sent for a change.
 type Sending uint8
 
 // The sendings.
@@ -37,15 +37,19 @@ const (
 
 // Fanout is the contract of JCS in one function (CompositeCache.updateAuxiliaries
 // and .remove, LateralTCPService.update): given where a change came from and
-// what it was, what is an auxiliary of this kind told? What came from a lateral
+// what it was, what is an auxiliary of this kind sent? What came from a lateral
 // or a remote never goes out to laterals or remotes again; a disk still takes it.
 // Every removal goes to every auxiliary that the origin allows.
 //
 // With IsLateral=false a plain put is not sent, not even as a removal: a put is how a cache is
 // filled after a miss, and two nodes that load one key would invalidate each other forever.
 func Fanout(o cache.Origin, k cache.Kind, op cache.Op, a *cache.Attributes, g Gates) Sending {
-	put := op == cache.Put || op == cache.PutIfAbsent || op == cache.Update
-	if !put && op != cache.Remove && op != cache.RemoveAll && op != cache.RemoveGroup && op != cache.RemoveTag {
+	var put bool
+	switch op {
+	case cache.Put, cache.PutIfAbsent, cache.Update:
+		put = true
+	case cache.Remove, cache.RemoveAll, cache.RemoveGroup, cache.RemoveTag:
+	default:
 		return Nothing
 	}
 	if k == cache.Disk {

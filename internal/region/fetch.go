@@ -11,8 +11,8 @@ import (
 
 // Asks reports whether a miss may go to any auxiliary at all.
 func (r *Region) Asks() bool {
-	for i := range r.s.Auxiliaries {
-		if b := &r.s.Auxiliaries[i]; Asks(b.Kind, b.Gates) {
+	for i := range r.settings.Auxiliaries {
+		if b := &r.settings.Auxiliaries[i]; Asks(b.Kind, b.Gates) {
 			return true
 		}
 	}
@@ -23,14 +23,14 @@ func (r *Region) Asks() bool {
 // their settings allow. It returns the first element found and where it was
 // (FromDisk, FromRemote or FromLateral), and an error only if none was found.
 func (r *Region) Fetch(ctx context.Context, key string) (e cache.Element, from cache.Origin, ok bool, err error) {
-	for i := range r.s.Auxiliaries {
-		b := &r.s.Auxiliaries[i]
+	for i := range r.settings.Auxiliaries {
+		b := &r.settings.Auxiliaries[i]
 		if !Asks(b.Kind, b.Gates) {
 			continue
 		}
-		var ferr error
-		if e, ok, ferr = b.Aux.Fetch(ctx, r.s.Name, key); ok && (b.Kind == cache.Lateral || r.isCurrent(&e)) {
-			return e, found[b.Kind], true, nil
+		e, ok, ferr := b.Aux.Fetch(ctx, r.settings.Name, key)
+		if ok && (b.Kind == cache.Lateral || r.isCurrent(&e)) {
+			return e, originOf[b.Kind], true, nil
 		}
 		if ferr != nil {
 			err = ferr
@@ -39,23 +39,27 @@ func (r *Region) Fetch(ctx context.Context, key string) (e cache.Element, from c
 	return cache.Element{}, 0, false, err
 }
 
-var found = map[cache.Kind]cache.Origin{cache.Disk: cache.FromDisk, cache.RemoteTier: cache.FromRemote, cache.Lateral: cache.FromLateral}
+var originOf = map[cache.Kind]cache.Origin{
+	cache.Disk:       cache.FromDisk,
+	cache.RemoteTier: cache.FromRemote,
+	cache.Lateral:    cache.FromLateral,
+}
 
 // isCurrent reports whether an element from a disk or a remote tier is not older than what the
-// region knows. Some floors exist only in memory.
+// region knows. Some range tombstones exist only in memory.
 func (r *Region) isCurrent(e *cache.Element) bool {
 	if !r.mode.Replicated() {
 		return true
 	}
 	hash := hashOf(e.Key, r.seed)
 	r.mem.lock(hash)
-	h, ok := r.mem.peek(e.Key, hash)
+	rec, ok := r.mem.peek(e.Key, hash)
 	r.mem.unlock(hash)
 	tags := ""
 	if e.Attr != nil {
 		tags = e.Attr.Tags
 	}
-	return !(ok && e.Stamp.Before(h.Stamp)) && r.floors.covers(e.Key, tags, e.Stamp) == keep
+	return !(ok && e.Stamp.Before(rec.Stamp)) && r.ranges.verdictOn(e.Key, tags, e.Stamp) == keep
 }
 
 // Keep hands the disks what memory holds, whatever their pattern: before the node ends (JCS:
@@ -66,9 +70,9 @@ func (r *Region) isCurrent(e *cache.Element) bool {
 func (r *Region) Keep(before func(bytes int) bool) (kept int) {
 	live, _, _ := r.mem.size()
 	keys := make([]string, 0, live)
-	r.mem.each(func(h held) bool {
-		if h.State == cache.Live {
-			keys = append(keys, h.Key)
+	r.mem.each(func(rec record) bool {
+		if rec.State == cache.Live {
+			keys = append(keys, rec.Key)
 		}
 		return true
 	})
@@ -76,19 +80,21 @@ func (r *Region) Keep(before func(bytes int) bool) (kept int) {
 	for _, key := range keys {
 		hash := hashOf(key, r.seed)
 		r.mem.lock(hash)
-		h, ok := r.mem.peek(key, hash)
+		rec, ok := r.mem.peek(key, hash)
 		r.mem.unlock(hash)
-		if !ok || h.State != cache.Live {
+		if !ok || rec.State != cache.Live {
 			continue
 		}
-		if !before(len(key) + h.Value.Size()) {
+		if !before(len(key) + rec.Value.Size()) {
 			break
 		}
 		r.mem.lock(hash)
-		if h, ok = r.mem.peek(key, hash); ok && h.State == cache.Live { // it may be gone by now, and its removal on disk
-			if r.handToDisks(&h, func(b *Binding) bool {
-				return b.Kind == cache.Disk && h.Attr.Spool && (b.UseDisk || !b.DiskUpdate)
-			}) {
+		rec, ok = r.mem.peek(key, hash) // it may be gone by now, and its removal on disk
+		if ok {
+			handed := r.handToDisks(&rec, func(b *Binding) bool {
+				return b.Kind == cache.Disk && rec.Attr.Spool && (b.UseDisk || !b.DiskUpdate)
+			})
+			if handed {
 				kept++
 			}
 		}

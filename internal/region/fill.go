@@ -12,20 +12,20 @@ import (
 // Fill keeps a value that was loaded after t was taken, unless the key has
 // been invalidated since, is held (see Hold) or, with a version other than 0, a newer version of
 // it is known (see RemoveVersion). It reports whether it did. A fill is no
-// write: it is not told to peers, voids no ticket, and in a replicated region
+// write: it is not sent to peers, voids no ticket, and in a replicated region
 // gives way to what peers write, whatever the stamps.
 //
 // c holds Key, Value and Attr. With a Stamp and Origin FromLateral it is what
 // a peer answered. In a replicated region that is a merge and needs no ticket.
-// In an invalidated one the peer may not have heard yet of a removal that this
+// In an invalidated one the peer may not yet have received a removal that this
 // node has, so it is kept only where nothing was invalidated for Settings.Quiet.
 //
-// With Origin FromDisk it is what this node's own disk had, which was told of
+// With Origin FromDisk it is what this node's own disk had, which was sent
 // every removal: a ticket decides. In a replicated region it is never kept:
 // memory has the elements with the largest stamps, as all replicas do, and
 // this one is not among them.
 //
-// With Origin FromRemote it is what a remote tier had, which tells of every
+// With Origin FromRemote it is what a remote tier had, which reports every
 // change after it was asked: a ticket decides. In a replicated region it is a merge.
 //
 // An error means that the key or the value breaks a limit.
@@ -34,8 +34,9 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 	if c.Origin == cache.Application {
 		c.Origin = cache.LocalOnly
 	}
-	if err := check(&c); err != nil {
-		return false, fmt.Errorf("fill in region %s: %w", r.s.Name, err)
+	err = check(&c)
+	if err != nil {
+		return false, fmt.Errorf("fill in region %s: %w", r.settings.Name, err)
 	}
 	if r.mode.Replicated() && foreign(&c) {
 		if c.Origin == cache.FromDisk {
@@ -49,7 +50,8 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 	}
 	hash := hashOf(c.Key, r.seed)
 	r.mem.lock(hash)
-	if stored = r.valid(now, &c, version, hash, t); stored {
+	admitted := r.admitFill(now, &c, version, hash, t)
+	if admitted {
 		_, stored = r.putLocked(now, &c, hash)
 	}
 	r.mem.unlock(hash)
@@ -62,14 +64,16 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 	return true, nil
 }
 
-func (r *Region) valid(now int64, c *cache.Command, version, hash uint64, t Ticket) bool {
+// admitFill reports whether a loaded value may be kept, and then records its version. It needs the
+// lock of the key.
+func (r *Region) admitFill(now int64, c *cache.Command, version, hash uint64, t Ticket) bool {
 	if r.Held(c.Key) {
 		return false
 	}
 	if r.invalid.void(hash, t) && !mutant.Off(mutant.FillNeedsTicket) {
 		return false
 	}
-	tooSoon := foreign(c) && fromPeer(c.Origin) && t.last != 0 && now-t.last <= r.s.Quiet.Milliseconds()
+	tooSoon := foreign(c) && fromPeer(c.Origin) && t.last != 0 && now-t.last <= r.settings.Quiet.Milliseconds()
 	if tooSoon && !mutant.Off(mutant.PeerFillNeedsQuietTime) {
 		return false
 	}

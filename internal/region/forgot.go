@@ -2,18 +2,18 @@
 
 package region
 
-// A removal is remembered, as a tombstone or a floor, until one of two things
+// A removal is remembered, as a tombstone or a range tombstone, until one of two things
 // is known: that every node that holds the region has it (Settings.Stable), or
 // that it is older than anything that it may have removed (Retention). There
 // is no third: where a bound of the tombstones pushes one out earlier, what a
-// peer still has of it is told apart by what this node has had (undone).
+// peer still has of it is distinguished by what this node has had (resurrects).
 
 // stable returns up to where removals need not be remembered.
 func (r *Region) stable() uint64 {
-	if r.s.Stable == nil || !r.mode.Replicated() {
+	if r.settings.Stable == nil || !r.mode.Replicated() {
 		return 0
 	}
-	return r.s.Stable()
+	return r.settings.Stable()
 }
 
 // Forgot returns the version time of the newest removal or overwrite whose record this node, or the
@@ -24,20 +24,20 @@ func (r *Region) Forgot() uint64 {
 		return 0
 	}
 	f := max(r.forgot.Load(), min(r.memberRemoved.Load(), r.stable()))
-	if _, dead, _ := r.mem.size(); dead > 0 || r.floors.count.Load() > 0 {
+	if _, dead, _ := r.mem.size(); dead > 0 || r.ranges.count.Load() > 0 {
 		f = max(f, r.stable())
 	}
 	return f
 }
 
 // Forget notes a removal that is not remembered any more, here or at a peer.
-func (r *Region) Forget(time uint64) { raise(&r.forgot, time) }
+func (r *Region) Forget(time uint64) { storeMax(&r.forgot, time) }
 
 // RecordStable keeps what follows from the stable time, which is about to be withdrawn.
 func (r *Region) RecordStable() {
 	r.Forget(r.Forgot())
-	if at := r.undue.Load(); at <= r.stable() {
-		r.undue.CompareAndSwap(at, 0)
+	if at := r.evictedRemoval.Load(); at <= r.stable() {
+		r.evictedRemoval.CompareAndSwap(at, 0)
 	}
 }
 
@@ -53,7 +53,7 @@ func (r *Region) Doubts(now int64, unseen uint64) bool {
 	if !r.mode.Replicated() || unseen <= r.stable() {
 		return false
 	}
-	raise(&r.doubted, r.clock.Next(now).Time)
+	storeMax(&r.doubted, r.clock.Next(now).Time)
 	return true
 }
 

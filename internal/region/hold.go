@@ -12,9 +12,10 @@ import (
 
 // heldKeys are the keys that are kept out of memory while their source changes.
 type heldKeys struct {
-	n        atomic.Int64 // so that a region without any pays one load
-	mu       sync.Mutex   // guards what follows; taken after an element's
-	keys     map[string]int
+	n atomic.Int64 // len(keys) + len(prefixes), so that a region without any pays one load
+
+	mu       sync.Mutex     // guards what follows; taken after a shard's lock
+	keys     map[string]int // how many holds each has, always more than 0
 	prefixes map[string]int
 }
 
@@ -28,7 +29,8 @@ func (h *heldKeys) add(key string, by int) {
 	if cache.IsPrefix(key) {
 		of = h.prefixes
 	}
-	if of[key] += by; of[key] <= 0 {
+	of[key] += by
+	if of[key] <= 0 {
 		delete(of, key)
 	}
 	h.n.Store(int64(len(h.keys) + len(h.prefixes)))
@@ -59,22 +61,19 @@ func (r *Region) Hold(now int64, key string) {
 	r.holds.add(key, 1) // a fill that has not seen this is in memory before what follows
 	if cache.IsPrefix(key) {
 		r.invalidateAll(now)
-		r.sweepOut(func(h *held) verdict {
-			if in(cache.Remove, key, h.Key, nil) {
-				return drop
-			}
-			return keep
-		})
+		r.dropRange(cache.Remove, key)
 	} else {
 		hash := hashOf(key, r.seed)
 		r.mem.lock(hash)
 		r.invalid.add(hash, now)
-		if prev, found := r.mem.peek(key, hash); found {
-			r.leave(now, key, hash, cache.LocalOnly, cache.Stamp{}, &prev, found, nil)
+		var w write
+		w.begin(r, now, key, hash)
+		if w.found {
+			r.forgetLocally(&w)
 		}
 		r.mem.unlock(hash)
 	}
-	r.tellDisks(cache.Remove, key, r.clock.Next(now))
+	r.dropFromDisks(cache.Remove, key, r.clock.Next(now))
 }
 
 // Release ends a Hold. What was loaded before is not kept after it either.

@@ -3,41 +3,46 @@
 package region
 
 import (
-	"cmp"
 	"strconv"
-	"unsafe"
 
 	"lateral/cache"
+	"lateral/internal/borrow"
 	"lateral/internal/collection"
 )
 
 // Most writes add a key, or change a live element that their writer knew and keep its attributes.
 // None of the rules for merges, lifetimes and tombstones applies then, so the entry is written in
-// place, with one lookup and no copy of a command or an element. In any other case the functions
-// here return false, having changed nothing, and the caller takes the general path (putLocked).
-// TestInPlaceAsPut compares the two.
+// place, with one lookup and no copy of a command or an element. inplace_guards.go has the
+// preconditions. If one fails, the functions here return false, having changed nothing, and the
+// caller takes the general path (putLocked). TestInPlaceAsPut compares the two.
 
-// An update is an entry whose shard is locked.
+// An update is one write in place. The shard is locked for as long as the update is used.
 type update struct {
-	r          *Region
-	s          *shard
-	e          *entry
-	slot       uint32
-	hash, turn uint64
-	now        int64
-	more       bool // see cache.Command.More
+	region *Region
+	shard  *shard
+	entry  *entry // of the key; nil if it has none
+	slot   uint32 // of entry
+	hash   uint64 // of the key
+	turn   uint64 // of the clock, from nextStamp to send; only in a replicated region
+	now    int64
+	more   bool // see cache.Command.More
 }
 
-// A changeLog is an auxiliary that copies what it needs of a change, the bytes included.
+// A changeLog is an auxiliary that keeps neither a change nor the bytes of its value, but copies
+// what it needs.
 type changeLog interface{ Append(*cache.Change) }
 
-// scratch has what an update would otherwise allocate.
+// scratch has what an update would otherwise allocate. It belongs to the holder of the shard's
+// write lock.
 type scratch struct {
 	change cache.Change
-	digits [20]byte
+	digits [maxDigits]byte
 	editor Editor
-	flat   *collection.FlatEditor
+	flat   *collection.FlatEditor // nil until a flat hash is edited
 }
+
+// maxDigits is the length of the longest int64 in decimal.
+const maxDigits = len("-9223372036854775808")
 
 func (s *shard) reused() *scratch {
 	if s.scratch == nil {
@@ -46,260 +51,285 @@ func (s *shard) reused() *scratch {
 	return s.scratch
 }
 
-// InPlace reports whether the region allows changes in place now.
-func (r *Region) InPlace() bool { return r.simple && !r.Watched() }
-
-// begin locks the shard of a key, if the region allows changes in place. end must follow then.
-func (u *update) begin(r *Region, now int64, key string, more bool) bool {
-	if !r.InPlace() {
-		return false
-	}
-	u.r, u.now, u.more, u.hash = r, now, more, hashOf(key, r.seed)
-	u.s = r.mem.shard(u.hash)
-	if u.s.lock(); r.Watched() {
-		u.s.unlock()
-		return false
-	}
-	u.e, u.slot = u.s.find(key, uint32(u.hash))
-	return true
-}
-
-func (u *update) absent() bool { return u.e == nil || u.e.state == pushedOut }
-
-// holds reports whether the entry is a live value of a form, with nothing special about it.
-func (u *update) holds(form cache.Form) bool {
-	e := u.e
-	return e != nil && e.state == cache.Live && e.form == form && e.under() == nil && e.shared == u.r.mode.Replicated() &&
-		(e.attr.Lateral || !e.shared) && e.attr.Written.IsZero() && (e.attr.LifeFrom == 0 || !u.r.plain()) && (e.attr.Eternal || !e.expired(u.now))
-}
-
-func (u *update) end(stored bool) bool {
-	if stored {
-		u.r.invalid.add(u.hash, u.now)
-		u.s.puts++
-		u.r.wrote(u.e.key())
-	}
-	u.s.unlock()
-	u.r.mem.evict()
-	return stored
-}
-
-func (u *update) fits(size int) bool {
-	return size <= cache.MaxValue && (u.r.mem.maxBytes <= 0 || int64(size) <= u.r.mem.maxBytes)
-}
-
-func (u *update) has(attr *cache.Attributes) bool {
-	attr = cmp.Or(attr, u.r.attr)
-	return u.e.attr == attr || *u.e.attr == *attr
-}
-
-// keepsLife reports whether the entry has the attributes of a write that keeps the lifetime.
-func (u *update) keepsLife() bool {
-	a, own := u.e.attr, u.r.attr
-	return a == u.r.kept || a.LifeFrom > cache.OwnLife && !a.Eternal && !sameLife(a, own) &&
-		a.Tags == own.Tags && a.Size == own.Size && a.Spool == own.Spool && a.Lateral == own.Lateral && a.Remote == own.Remote
-}
-
-// nextStamp begins a write of this node, which send ends.
-func (u *update) nextStamp() cache.Stamp {
-	if u.r.mode.Replicated() {
-		u.turn = u.r.clock.Begin()
-	}
-	return u.r.clock.Next(u.now)
-}
-
-func (u *update) send(replaced cache.Stamp, value string) {
-	if r, e := u.r, u.e; e.shared {
-		c := &u.s.reused().change
-		el := &c.Element
-		c.Op, c.Region, c.Replaced, c.More = cache.Put, r.s.Name, replaced, u.more
-		el.Key, el.Value.Bytes, el.Value.Form, el.Attr, el.Stamp, el.Accessed = e.key(), value, e.form, e.attr, e.stamp(), u.now
-		r.log.Append(c)
-		el.Key, el.Value.Bytes = "", ""
-		r.clock.End(u.turn)
-	}
-}
-
-// restamp accounts for a new value. The checksums are those of a collection, before and after.
-func (u *update) restamp(stamp cache.Stamp, accessed int64, grown int, before, after uint64) {
-	t, e, old := u.r.mem, u.e, u.e.stamp()
-	e.time = stamp.Time
-	if t.written(u.s, e, accessed, u.now); grown != 0 { // the counter is shared by all shards
-		t.bytes.Add(int64(grown))
-	}
-	if stamp.Node != old.Node {
-		e.traits = t.traits.withWriter(e.traits, stamp.Node)
-		u.s.rerank(t.policy, e, u.slot, cache.Live)
-	}
-	if e.shared {
-		if e.attr.LifeFrom > cache.OwnLife {
-			old, stamp = cache.VersionOf(old, e.attr, cache.Live), cache.VersionOf(stamp, e.attr, cache.Live)
-		}
-		old.Node ^= cache.NodeID(before)
-		stamp.Node ^= cache.NodeID(after)
-		u.r.digest.Replace(e.key(), old, stamp)
-	}
-}
-
-// setBytes replaces the value. whole is that of cache.Command.
-func (u *update) setBytes(value, whole string, held any, stamp cache.Stamp, accessed int64) {
-	e, before := u.e, u.e.dataLen()
-	if e.setValue(value, whole); e.extra != nil {
-		e.extra.held = held
-	} else if held != nil {
-		e.traits = u.r.mem.traits.get(e.attr, e.writer, extra{held: held})
-	}
-	u.restamp(stamp, accessed, e.dataLen()-before, 0, 0)
-}
-
-func (u *update) overwrite(value, whole string, held any) {
-	old := u.e.stamp()
-	u.setBytes(value, whole, held, u.nextStamp(), u.now)
-	u.send(old, u.e.bytes())
-}
-
-// takes reports whether put may be called.
-func (u *update) takes(key string, size int, a *cache.Attributes) bool {
-	if !u.absent() {
-		return u.fits(size) && u.holds(cache.FormBytes) && u.has(a)
-	}
-	return u.fits(size) && u.r.s.MaxObjects != 0 && len(key) <= cache.MaxKey && !cache.IsPrefix(key) && checkKey(key) == nil &&
-		(a == nil || a.Lateral == u.r.attr.Lateral && a.LifeFrom == 0 && a.Written.IsZero() && a.Tags == "")
-}
-
-func (u *update) put(key, value, whole string, object any, attr *cache.Attributes) {
-	if !u.absent() {
-		u.overwrite(value, whole, object)
-		return
-	}
-	var h held
-	private := whole == "" && value != "" && len(key)+len(value) <= maxPrivate
-	if private {
-		h.whole = privateCopy(key, value)
-	} else {
-		h.whole = joined(key, value, whole)
-	}
-	h.Key, h.Value.Bytes, h.Value.Held = h.whole[:len(key)], h.whole[len(key):], object
-	h.Attr, h.Stamp, h.Accessed, h.shared = u.r.attributes(attr), u.nextStamp(), u.now, u.r.mode.Replicated()
-	if u.e = u.r.mem.storeAt(u.s, u.e, u.slot, &h, u.hash, u.now); h.shared {
-		u.r.digest.Add(h.Key, h.Stamp)
-	}
-	if private {
-		u.e.length |= privateBit
-	}
-	u.send(cache.Stamp{}, h.Value.Bytes)
-}
-
-// PutBytes is a Put by the application. It copies key and value.
+// PutBytes is a Put by the application, in place. It keeps none of its arguments. If it returns
+// false it has done nothing, and the caller must use Apply.
 func (r *Region) PutBytes(now int64, key, value string, attr *cache.Attributes, more bool) bool {
-	var u update
 	var whole string
 	if len(value) > maxPrivate && r.InPlace() { // too long to copy under the lock
 		whole = key + value
 		value = whole[len(key):]
 	}
-	if !u.begin(r, now, key, more) {
+	var u update
+	locked := u.begin(r, now, key, more)
+	if !locked {
 		return false
 	}
-	if !u.takes(key, len(key)+len(value), attr) {
-		return u.end(false)
+	ok := u.canPut(key, len(key)+len(value), attr)
+	if ok {
+		u.put(key, value, whole, nil, attr)
 	}
-	u.put(key, value, whole, nil, attr)
-	return u.end(true)
-}
-
-func (u *update) canRewrite() bool { return u.keepsLife() || u.e.attr == u.r.attr && !u.r.plain() }
-
-// rewrite stores bytes that were computed from the old ones, and keeps the lifetime.
-func (u *update) rewrite(value []byte) {
-	if u.s.hits.Add(1); u.e.attr == u.r.attr {
-		u.e.traits = u.r.mem.traits.get(u.r.kept, u.e.writer, extra{})
-	}
-	u.overwrite(unsafe.String(&value[0], len(value)), "", nil)
+	u.end(ok)
+	return ok
 }
 
 // Count replaces a text by the decimal number that next makes of it, and keeps its lifetime. next
-// must not keep the text.
+// runs under the shard's lock and must not keep the text. If Count returns false it has done
+// nothing: next has returned false, or the caller must use Apply.
 func (r *Region) Count(now int64, key string, more bool, next func(old string) (n int64, ok bool)) bool {
 	var u update
-	if !u.begin(r, now, key, more) {
+	locked := u.begin(r, now, key, more)
+	if !locked {
 		return false
 	}
-	if !u.holds(cache.FormBytes) || !u.fits(len(key)+len("-9223372036854775808")) || !u.canRewrite() {
-		return u.end(false)
+	if !u.canCount(key) {
+		u.end(false)
+		return false
 	}
-	n, ok := next(u.e.bytes())
+	old := borrow.Lend(u.entry.bytes())
+	n, ok := next(old)
+	borrow.Revoke(old)
 	if ok {
-		u.rewrite(strconv.AppendInt(u.s.reused().digits[:0], n, 10))
+		u.rewrite(strconv.AppendInt(u.shard.reused().digits[:0], n, 10))
 	}
-	return u.end(ok)
+	u.end(ok)
+	return ok
 }
 
-func (u *update) collection() *collection.Collection { return u.e.extra.held.(*collection.Collection) }
+// putInPlace is putLocked for the writes that need no general path. The caller has locked the shard,
+// and does what update.end would.
+func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cache.Stamp, ok bool) {
+	if !r.InPlace() {
+		return stamp, false
+	}
+	if c.Op != cache.Put {
+		return stamp, false // PutIfAbsent must answer with the element that it finds; Update is rare
+	}
+	u := update{region: r, shard: r.mem.shard(hash), hash: hash, now: now, more: c.More}
+	u.entry, u.slot = u.shard.find(c.Key, uint32(hash))
+	if !u.absent() {
+		stamp = u.entry.stamp()
+	}
+	if c.Seen != nil && *c.Seen != stamp {
+		return stamp, false // a conflict is answered with the element
+	}
+	if foreign(c) {
+		return c.Stamp, u.receive(c)
+	}
+	if c.Origin != cache.Application {
+		return stamp, false // a local write hides the replicated version, and is not sent
+	}
+	if c.Value.Form != cache.FormBytes {
+		return stamp, false // hashes are joined, collections edited, and update.put stores no other form
+	}
+	if !u.canPut(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr) {
+		return stamp, false
+	}
+	u.put(c.Key, c.Value.Bytes, c.Whole, c.Value.Held, c.Attr)
+	return u.entry.stamp(), true
+}
 
-// ownCollection returns the collection for a change in place.
+// begin locks the shard of a key and finds its entry, if the region allows changes in place. Then
+// end must follow.
+func (u *update) begin(r *Region, now int64, key string, more bool) (locked bool) {
+	if !r.InPlace() {
+		return false
+	}
+	u.region = r
+	u.now = now
+	u.more = more
+	u.hash = hashOf(key, r.seed)
+	u.shard = r.mem.shard(u.hash)
+	u.shard.lock()
+	if r.Watched() { // a watcher may have come, and read the key, since the unlocked check
+		u.shard.unlock()
+		return false
+	}
+	u.entry, u.slot = u.shard.find(key, uint32(u.hash))
+	return true
+}
+
+// end unlocks the shard, and evicts.
+func (u *update) end(stored bool) {
+	if stored {
+		u.region.invalid.add(u.hash, u.now)
+		u.shard.puts++
+		u.region.notifyKey(u.entry.key())
+	}
+	u.shard.unlock()
+	u.region.mem.evict()
+}
+
+// put stores bytes, if canPut allows it. whole is that of cache.Command, object the Go value.
+func (u *update) put(key, value, whole string, object any, attr *cache.Attributes) {
+	if !u.absent() {
+		u.overwrite(value, whole, object)
+		return
+	}
+	r := u.region
+	var rec record
+	private := whole == "" && value != "" && len(key)+len(value) <= maxPrivate
+	if private {
+		rec.whole = privateCopy(key, value)
+	} else {
+		rec.whole = joined(key, value, whole)
+	}
+	rec.Key = rec.whole[:len(key)]
+	rec.Value.Bytes = rec.whole[len(key):]
+	rec.Value.Held = object
+	rec.Attr = r.attributes(attr)
+	rec.Stamp = u.nextStamp()
+	rec.Accessed = u.now
+	rec.shared = r.mode.Replicated()
+
+	u.entry = r.mem.storeAt(u.shard, u.entry, u.slot, &rec, u.hash, u.now)
+	if rec.shared {
+		r.digest.Add(rec.Key, rec.Stamp)
+	}
+	if private {
+		u.entry.length |= privateBit
+	}
+	u.send(cache.Stamp{}, rec.Value.Bytes)
+}
+
+// overwrite replaces the bytes of the entry by a write of this node.
+func (u *update) overwrite(value, whole string, object any) {
+	replaced := u.entry.stamp()
+	stamp := u.nextStamp()
+	u.setBytes(value, whole, object, stamp, u.now)
+	u.send(replaced, u.entry.bytes())
+}
+
+// rewrite stores bytes that were computed from the old ones, if canRewrite allows it. They are in
+// the shard's scratch, and not empty. The read of the old ones counts as a hit.
+func (u *update) rewrite(value []byte) {
+	r, e := u.region, u.entry
+	u.shard.hits.Add(1)
+	if e.attr == r.attr {
+		e.traits = r.mem.traits.get(r.keptAttr, e.writer, extra{})
+	}
+	u.overwrite(borrow.String(value), "", nil)
+	borrow.Release(value)
+}
+
+// receive applies a peer's put, if that directly follows the version held here.
+func (u *update) receive(c *cache.Command) (stored bool) {
+	r := u.region
+	accessed := lastAccessOf(u.now, c)
+	if !u.canReceive(c, accessed) {
+		return false
+	}
+	delta, isDelta := c.Value.Held.(*collection.Delta)
+	if isDelta && !u.canMergeDelta(c.Key, delta) {
+		return false
+	}
+	if !isDelta && !u.canReplaceValue(c) {
+		return false
+	}
+	// This comes last because it is the only precondition that changes something.
+	followed := r.clock.Observe(u.now, c.Stamp)
+	if !followed {
+		return false // the writer's clock is too far ahead, and admit refuses the put
+	}
+	if isDelta {
+		u.mergeDelta(delta, c.Stamp, max(accessed, u.entry.lastAccess()))
+	} else {
+		u.setBytes(c.Value.Bytes, c.Whole, c.Value.Held, c.Stamp, accessed)
+	}
+	return true
+}
+
+func (u *update) mergeDelta(d *collection.Delta, stamp cache.Stamp, accessed int64) {
+	arrived := u.region.clock.Reached(u.now)
+	c := u.ownCollection()
+	size, checksum := c.Size(), c.Checksum()
+	u.region.applyDelta(c, d, arrived)
+	u.restamp(stamp, accessed, c.Size()-size, checksum, c.Checksum())
+}
+
+// collection returns that of an entry of cache.FormCollection.
+func (u *update) collection() *collection.Collection {
+	return u.entry.extra.object.(*collection.Collection)
+}
+
+// ownCollection returns the collection for a change in place: a fork, if a reader may have it.
 func (u *update) ownCollection() *collection.Collection {
-	if !u.e.private() {
-		u.e.extra.held = u.collection().Fork()
-		u.e.length |= privateBit
+	if !u.entry.private() {
+		u.entry.extra.object = u.collection().Fork()
+		u.entry.length |= privateBit
 	}
 	return u.collection()
 }
 
-func (u *update) merge(d *collection.Delta, stamp cache.Stamp, arrived uint64, accessed int64) {
-	c := u.ownCollection()
-	size, checksum := c.Size(), c.Checksum()
-	u.r.applyDelta(c, d, arrived)
-	u.restamp(stamp, accessed, c.Size()-size, checksum, c.Checksum())
+// setBytes replaces the value of an entry that is no collection.
+func (u *update) setBytes(value, whole string, object any, stamp cache.Stamp, accessed int64) {
+	e := u.entry
+	before := e.dataLen()
+	e.setValue(value, whole)
+	if e.extra != nil {
+		e.extra.object = object
+	} else if object != nil {
+		e.traits = u.region.mem.traits.get(e.attr, e.writer, extra{object: object})
+	}
+	u.restamp(stamp, accessed, e.dataLen()-before, 0, 0)
 }
 
-// putInPlace is putLocked for these cases.
-func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cache.Stamp, ok bool) {
-	if !r.InPlace() || c.Op != cache.Put {
-		return stamp, false
+// restamp gives the entry the stamp of its new value, and brings the table's counters, the order of
+// eviction and the digest up to date. The checksums are those of a collection, else 0.
+func (u *update) restamp(stamp cache.Stamp, accessed int64, grown int, oldChecksum, newChecksum uint64) {
+	t, e := u.region.mem, u.entry
+	old := e.stamp()
+	e.time = stamp.Time
+	t.recordWrite(u.shard, e, accessed, u.now)
+	if grown != 0 { // the counter is shared by all shards
+		t.bytes.Add(int64(grown))
 	}
-	u := update{r: r, s: r.mem.shard(hash), hash: hash, now: now, more: c.More}
-	if u.e, u.slot = u.s.find(c.Key, uint32(hash)); !u.absent() {
-		stamp = u.e.stamp()
+	if stamp.Node != old.Node { // the writer decides ties in the heap
+		e.traits = t.traits.withWriter(e.traits, stamp.Node)
+		u.shard.rerank(t.policy, e, u.slot, cache.Live)
 	}
-	switch {
-	case c.Seen != nil && *c.Seen != stamp:
-	case foreign(c):
-		return c.Stamp, u.holds(c.Value.Form) && u.has(c.Attr) && u.receive(c)
-	case c.Origin == cache.Application && c.Value.Form == cache.FormBytes && u.takes(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr):
-		u.put(c.Key, c.Value.Bytes, c.Whole, c.Value.Held, c.Attr)
-		return u.e.stamp(), true
+	if !e.shared {
+		return
 	}
-	return stamp, false
+	// This computes cache.Element.Version of both, without making elements.
+	if e.attr.LifeFrom > cache.OwnLife {
+		old = cache.VersionOf(old, e.attr, cache.Live)
+		stamp = cache.VersionOf(stamp, e.attr, cache.Live)
+	}
+	old.Node ^= cache.NodeID(oldChecksum)
+	stamp.Node ^= cache.NodeID(newChecksum)
+	u.region.digest.Replace(e.key(), old, stamp)
 }
 
-// receive applies a peer's put that follows the version held here.
-func (u *update) receive(c *cache.Command) bool {
-	r, e, accessed := u.r, u.e, min(u.now, max(c.Accessed, c.Stamp.UnixMilli()))
-	if c.Origin != cache.FromLateral || !e.shared || c.Replaced != e.stamp() || !e.stamp().Before(c.Stamp) ||
-		e.attr.Expired(c.Stamp.UnixMilli(), accessed, u.now) || r.overAge(u.now, c) {
-		return false
+// nextStamp begins a write of this node. send must follow: until then the clock settles no later
+// time, so no tombstone is purged.
+func (u *update) nextStamp() cache.Stamp {
+	if u.region.mode.Replicated() {
+		u.turn = u.region.clock.Begin()
 	}
-	if u.replacedBy(c) && u.fits(len(c.Key)+len(c.Value.Bytes)) && r.clock.Observe(u.now, c.Stamp) {
-		u.setBytes(c.Value.Bytes, c.Whole, c.Value.Held, c.Stamp, accessed)
-		return true
-	}
-	d, ok := c.Value.Held.(*collection.Delta)
-	if !ok || !u.keepsLife() || !u.collection().Continues(d) || !u.fits(int(e.size())+d.Size()) ||
-		r.validLife(e.attr, u.collection()) != e.attr || u.collection().Floor().Before(r.floors.over(c.Key, e.attr.Tags)) || !r.clock.Observe(u.now, c.Stamp) {
-		return false
-	}
-	u.merge(d, c.Stamp, r.clock.Reached(u.now), max(accessed, e.lastAccess()))
-	return true
+	return u.region.clock.Next(u.now)
 }
 
-// replacedBy reports whether a newer value of the entry's form leaves nothing of it.
-func (u *update) replacedBy(c *cache.Command) bool {
-	e := u.e
-	if e.form != cache.FormHash || u.r.s.Join == nil {
-		return e.form == cache.FormBytes
+// send appends the entry to the log, with its bytes or an encoded delta as the value, and ends the
+// write that nextStamp began.
+func (u *update) send(replaced cache.Stamp, value string) {
+	r, e := u.region, u.entry
+	if !e.shared { // the region is not replicated: see holdsOrdinary
+		return
 	}
-	_, same := u.r.s.Join(cache.Element{Key: c.Key, Value: cache.Value{Bytes: e.bytes(), Form: e.form}, Attr: e.attr, Stamp: e.stamp()},
-		cache.Element{Key: c.Key, Value: c.Value, Attr: e.attr, Stamp: c.Stamp})
-	return same
+	c := &u.shard.reused().change
+	c.Op = cache.Put
+	c.Region = r.settings.Name
+	c.Replaced = replaced
+	c.More = u.more
+	el := &c.Element
+	el.Key = e.key()
+	el.Value.Bytes = borrow.Lend(value)
+	el.Value.Form = e.form
+	el.Attr = e.attr
+	el.Stamp = e.stamp()
+	el.Accessed = u.now
+	r.log.Append(c)
+	borrow.Revoke(el.Value.Bytes)
+	el.Key, el.Value.Bytes = "", "" // else the scratch would keep them from the garbage collector
+	r.clock.End(u.turn)
 }

@@ -43,12 +43,12 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 		s.MaxObjects, s.MaxBytes = -1, 0
 	}
 	g.Region, _ = New(s, &cache.Clock{Node: 2}, &g.digest)
-	g.simple = g.simple && taken != nil
+	g.allowsInPlace = g.allowsInPlace && taken != nil
 	written := ""
 	g.OnWrite(func(key string) { written += key })
 	limited := *g.attr
 	limited.Eternal, limited.MaxLife, limited.LifeFrom = false, 300*time.Millisecond, cache.StampAt(base, 0).Time
-	attrs := []*cache.Attributes{nil, {Lateral: true, MaxLife: 30 * time.Millisecond}, {Lateral: true, MaxIdle: 20 * time.Millisecond}, {Eternal: true}, g.kept, g.kept, &limited}
+	attrs := []*cache.Attributes{nil, {Lateral: true, MaxLife: 30 * time.Millisecond}, {Lateral: true, MaxIdle: 20 * time.Millisecond}, {Eternal: true}, g.keptAttr, g.keptAttr, &limited}
 	for step := range 80 {
 		g.now += rnd.Int64N(8)
 		c := cache.Command{Op: cache.Put, Key: fmt.Sprint(rnd.IntN(4)), Value: text(strings.Repeat("v", rnd.IntN(7)*rnd.IntN(90))), Attr: attrs[(int(seed)+step/20)%len(attrs)]}
@@ -65,7 +65,7 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 			name, c.Value, direct = "Edit", edit.Value(), func() bool { done, _ := g.Edit(g.now, c.Key, collection.Set, false, change); return done }
 		} else if live && rnd.IntN(3) == 0 {
 			if name, c.Value, c.Attr = "Count", text("7"), old.Attr; *c.Attr == *g.attr {
-				c.Attr = g.kept
+				c.Attr = g.keptAttr
 			}
 			direct = func() bool { return g.Count(g.now, c.Key, false, func(string) (int64, bool) { return 7, true }) }
 		}
@@ -97,20 +97,20 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 		again := func(e *collection.Edit) bool { e.Set(remove, ""); return true }
 		if name == "Edit" && kind > 12 { // with no read in between
 			if done, _ := g.Edit(g.now, c.Key, collection.Set, false, again); !done {
-				if h, _, _ := g.lookup(c.Key); h.collection() != nil && h.live(g.now) {
-					edit = h.collection().Edit()
+				if rec, _, _ := g.lookup(c.Key); rec.collection() != nil && rec.live(g.now) {
+					edit = rec.collection().Edit()
 					again(edit)
-					g.do(cache.Command{Op: cache.Put, Key: c.Key, Value: edit.Value(), Attr: h.Attr})
+					g.do(cache.Command{Op: cache.Put, Key: c.Key, Value: edit.Value(), Attr: rec.Attr})
 				}
 			}
 		}
 		if old.Value.Encoded().Bytes != before.Bytes {
 			t.Fatalf("seed %d, step %d: a value has changed in the hands of a reader", seed, step)
 		}
-		h, _, _ := g.lookup(c.Key)
+		rec, _, _ := g.lookup(c.Key)
 		st := g.Status()
 		st.Stats.Hits = 0 // Count and Edit include the read
-		trace = append(trace, fmt.Sprint(rep.Stamp, rep.Conflict, h.Value.Encoded().Bytes, h.Attr, h.Version(), h.Accessed, h.shared, h.covers, g.digest.Load(), g.peers.take(), st, written))
+		trace = append(trace, fmt.Sprint(rep.Stamp, rep.Conflict, rec.Value.Encoded().Bytes, rec.Attr, rec.Version(), rec.Accessed, rec.shared, rec.shortensLife, g.digest.Load(), g.peers.take(), st, written))
 	}
 	g.mustAudit()
 	return trace
@@ -128,8 +128,8 @@ func TestEditCopiesNothingBetweenReads(t *testing.T) {
 			t.Fatal("View mistakes the kind")
 		}
 	})
-	h, _, _ := r.lookup("h")
-	if v, _ := h.collection().Get("7"); v != "new" || n > 0 && !raceEnabled {
+	rec, _, _ := r.lookup("h")
+	if v, _ := rec.collection().Get("7"); v != "new" || n > 0 && !raceEnabled {
 		t.Errorf("%q after %v allocations, want none", v, n)
 	}
 }
@@ -169,7 +169,7 @@ func TestReplicaChangesInPlaceAfterRemoveAll(t *testing.T) {
 		edit := set.Edit()
 		edit.Set(fmt.Sprint(i), "")
 		d := edit.Commit(set, at(1+i, 1), 0)
-		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "s", Value: d.Value(), Attr: g.kept, Stamp: at(1+i, 1), Replaced: last})
+		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "s", Value: d.Value(), Attr: g.keptAttr, Stamp: at(1+i, 1), Replaced: last})
 		set, last = set.Merge(d, 0), at(1+i, 1)
 	}
 	hash := hashOf("s", g.seed)

@@ -23,83 +23,133 @@ import (
 // Join must be idempotent, commutative and associative in what values hold.
 type Join func(older, newer cache.Element) (joined cache.Element, same bool)
 
-// joins reports whether the newer of two versions is to be joined with the other: it
-// is a hash, or has won against one. Whatever else is newer replaces all that is
-// older, field by field too.
+// joins reports whether the newer of two versions is to be joined with the other: it is a hash, or
+// has won against one. Whatever else is newer replaces all that is older, field by field too.
 func (r *Region) joins(newer *cache.Element) bool {
-	return r.mode.Replicated() && r.s.Join != nil &&
-		(newer.State == cache.Live && newer.Value.Form == cache.FormHash || newer.Written() != newer.Stamp)
+	if !r.mode.Replicated() || r.settings.Join == nil {
+		return false
+	}
+	isHash := newer.State == cache.Live && newer.Value.Form == cache.FormHash
+	return isHash || newer.Written() != newer.Stamp
 }
 
-// trace is what a version takes part in a join as: a value over its lifetime
-// is as good as removed.
-func (h *held) trace(live bool) cache.Element {
-	e := h.Element
+// forJoin returns the record as an argument of a Join. A value that is not live counts as removed.
+func (rec *record) forJoin(live bool) cache.Element {
+	e := rec.Element
 	if !live && e.State == cache.Live {
 		e.State, e.Value = cache.Tombstone, cache.Value{}
 	}
 	return e
 }
 
-// joinPut makes of a put from elsewhere what this node is to hold after it, if
-// that is neither of the two versions as they are.
-func (r *Region) joinPut(now int64, c *cache.Command, prev *held, found bool) {
-	if !found || prev.State == cache.Live && !prev.live(now) && prev.Stamp.Before(c.Stamp) {
-		return // its writer knew it alive: a lifetime that ended here only takes nothing from it
+// joinPut turns a foreign put into the command that stores its join with what is held, if that is
+// neither of the two versions. The command may become a removal.
+func (r *Region) joinPut(c *cache.Command, w *write) {
+	if !w.found {
+		return
 	}
-	r.joinInto(now, c, prev, cache.Element{Key: c.Key, Value: c.Value, Attr: r.attributes(c.Attr), Stamp: c.Stamp, Accessed: c.Accessed})
+	expired := w.prev.State == cache.Live && !w.prev.live(w.now)
+	if expired && w.prev.Stamp.Before(c.Stamp) {
+		return // its writer saw the element live: a lifetime that ended only here takes no fields
+	}
+	incoming := r.elementOf(c)
+	r.joinInto(c, w, &incoming)
 }
 
-// joinInto makes a command store the join of what is here with what arrives, unless
-// that leaves things as the stamps alone would.
-func (r *Region) joinInto(now int64, c *cache.Command, prev *held, arrived cache.Element) bool {
-	if !fromPeer(c.Origin) || prev.under != nil || !prev.shared || prev.Stamp == arrived.Stamp || isCollection(&prev.Value) && arrived.Value.Form != cache.FormHash {
-		return false
+// joinRemoval joins a peer's removal with what is held. If it comes too late for a newer hash, it
+// takes the fields that are older. joined is false if the stamps alone decide.
+func (r *Region) joinRemoval(c *cache.Command, w *write) (rep cache.Reply, joined bool) {
+	if !w.found {
+		return rep, false
 	}
-	older, newer := prev.trace(prev.live(now)), arrived
+	result := cache.Command{Origin: c.Origin, Key: c.Key, Caller: c.Caller}
+	joined = r.joinInto(&result, w, &cache.Element{Key: c.Key, Attr: c.Attr, Stamp: c.Stamp, State: cache.Tombstone})
+	if !joined {
+		return rep, false
+	}
+	if result.Op == cache.Remove {
+		return r.applyJoinedRemoval(&result, w), true
+	}
+	rep, _ = r.putLocked(w.now, &result, w.hash)
+	return rep, true
+}
+
+// joinInto makes c store the join of what is held with an incoming version. It returns false, and
+// leaves c alone, if the stamps alone give the same result.
+func (r *Region) joinInto(c *cache.Command, w *write, incoming *cache.Element) bool {
+	prev := &w.prev
+	if !fromPeer(c.Origin) || prev.hidden != nil || !prev.shared {
+		return false // only replicated versions are joined
+	}
+	if prev.Stamp == incoming.Stamp {
+		return false // a duplicate
+	}
+	if isCollection(&prev.Value) && incoming.Value.Form != cache.FormHash {
+		return false // mergeCollection has decided
+	}
+	older, newer := prev.forJoin(prev.live(w.now)), *incoming
 	if newer.Stamp.Before(older.Stamp) {
 		older, newer = newer, older
 	}
-	if !r.joins(&newer) || r.floors.covers(c.Key, tagsOf(c), arrived.Written()) != keep {
+	if !r.joins(&newer) {
 		return false
 	}
-	e, same := r.s.Join(older, newer)
+	if r.ranges.verdictOn(c.Key, tagsOf(c), incoming.Written()) != keep {
+		return false // its fields were removed with the range
+	}
+	joined, same := r.settings.Join(older, newer)
 	if same {
 		return false
 	}
-	c.Op, c.Value, c.Attr, c.Stamp, c.Accessed = cache.Put, e.Value, e.Attr, e.Stamp, e.Accessed
-	if e.State == cache.Tombstone {
+	c.Op = cache.Put
+	if joined.State == cache.Tombstone {
 		c.Op = cache.Remove
 	}
+	c.Value = joined.Value
+	c.Attr = joined.Attr
+	c.Stamp = joined.Stamp
+	c.Accessed = joined.Accessed
 	return true
 }
 
-// joinOwn gives a hash that is written here anew what its fields must be newer
-// than, so that peers drop what they hold of an older one.
-func (r *Region) joinOwn(h, prev *held, found, live bool) {
-	if !found || !r.joins(&h.Element) || live && collection.KindOf(&prev.Value) == collection.Hash {
+// joinOwn gives a hash that this node creates the stamp that its fields must be newer than, so that
+// peers drop what they hold of an older one.
+func (r *Region) joinOwn(rec *record, w *write) {
+	if !w.found || !r.joins(&rec.Element) {
 		return
 	}
-	if e, same := r.s.Join(prev.trace(false), h.Element); !same && e.Value.Form == cache.FormHash {
-		h.Value = e.Value
+	if w.live && collection.KindOf(&w.prev.Value) == collection.Hash {
+		return // the hash continues
+	}
+	joined, same := r.settings.Join(w.prev.forJoin(false), rec.Element)
+	if !same && joined.Value.Form == cache.FormHash {
+		rec.Value = joined.Value
 	}
 }
 
-// crossed reports whether a caller writes fields of a hash that a peer has just removed, and cannot
-// know that yet. The write counts as the earlier of the two; otherwise a single field of the object
-// would remain.
-func (r *Region) crossed(now int64, c *cache.Command, prev *held, was bool) bool {
-	return c.Seen != nil && c.Value.Form == cache.FormHash && !was && prev.State == cache.Tombstone && prev.shared && prev.under == nil &&
-		!foreign(c) && r.s.Unanswered != nil && prev.Written().Node != r.clock.Node &&
-		now-prev.Accessed < r.s.Unanswered(prev.Written().Node).Milliseconds()
+// crossesRemoval reports whether a caller on this node writes fields of a hash that a peer has just
+// removed, and cannot know that yet. The write counts as the earlier of the two; otherwise a single
+// field of the object would remain.
+func (r *Region) crossesRemoval(c *cache.Command, w *write) bool {
+	if c.Seen == nil || c.Value.Form != cache.FormHash {
+		return false // it does not change a hash that it has read
+	}
+	prev := &w.prev
+	if prev.State != cache.Tombstone || !prev.shared || prev.hidden != nil {
+		return false
+	}
+	remover := prev.Written().Node
+	if remover == r.clock.Node || r.settings.Unanswered == nil {
+		return false
+	}
+	arrived := prev.Accessed
+	return w.now-arrived < r.settings.Unanswered(remover).Milliseconds()
 }
 
-// joinedAway carries out what a join made a removal.
-func (r *Region) joinedAway(now int64, c *cache.Command, prev *held, was, found bool, hash uint64) cache.Reply {
-	r.clock.Observe(now, c.Stamp)
-	r.noteLateRemoval(c.Origin, was && prev.shared)
-	r.leave(now, c.Key, hash, c.Origin, c.Stamp, prev, found, c.Attr)
-	r.tellDisks(cache.Remove, c.Key, c.Stamp)
-	r.notifyRemoved(c, cache.Remove, c.Key, c.Stamp, was)
-	return cache.Reply{Found: was, Stamp: c.Stamp}
+// applyJoinedRemoval carries out a command that a join has made a removal.
+func (r *Region) applyJoinedRemoval(c *cache.Command, w *write) cache.Reply {
+	r.clock.Observe(w.now, c.Stamp)
+	r.noteLateRemoval(c.Origin, w.liveShared())
+	r.putAsRemoval(c, w)
+	return cache.Reply{Found: w.live, Stamp: c.Stamp}
 }

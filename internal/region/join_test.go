@@ -17,7 +17,7 @@ import (
 // A node of TestHashesConverge: a region and what it has told its peers.
 type hashNode struct {
 	*Region
-	ear    ear
+	ear    recorder
 	digest sum
 	read   []int // of what each node told, how much was delivered here
 }
@@ -83,11 +83,11 @@ func (h *hashNode) write(t *rapid.T, now int64, what int) {
 }
 
 func (h *hashNode) deliver(t rapid.TB, now int64, from *hashNode, n int) {
-	h.deliverSome(t, now, from, n, len(from.ear.told))
+	h.deliverSome(t, now, from, n, len(from.ear.changes))
 }
 
 func (h *hashNode) deliverSome(t rapid.TB, now int64, from *hashNode, n, most int) {
-	told := from.ear.told[h.read[n]:]
+	told := from.ear.changes[h.read[n]:]
 	for _, c := range told[:min(most, len(told))] {
 		h.read[n]++
 		e := c.Element

@@ -31,7 +31,7 @@ func TestKeepIsInOrder(t *testing.T) {
 				return asked <= 490
 			})
 			var keys []string
-			for _, c := range g.disk.told {
+			for _, c := range g.disk.changes {
 				if c.Op == cache.Put && c.Element.Key != "key6" {
 					keys = append(keys, c.Element.Key)
 				}

@@ -10,44 +10,47 @@ import (
 	"lateral/internal/collection"
 )
 
-// Known returns what the region knows of a key, or of a floor by its name. It
+// Known returns what the region knows of a key, or of a range tombstone by its name. It
 // notes no access.
 func (r *Region) Known(now int64, key string) cache.Known {
-	k := cache.Known{State: cache.KnownAbsent, Mode: r.mode.String(), Stable: r.stable(), Retention: r.s.Retention.Milliseconds(), Clock: now,
-		Held: r.Held(key), Refused: r.refusals.last(hashOf(key, r.seed))}
+	set := &r.settings
+	k := cache.Known{
+		State: cache.KnownAbsent, Mode: r.mode.String(), Stable: r.stable(), Retention: set.Retention.Milliseconds(),
+		Clock: now, Held: r.Held(key), Refused: r.refusals.last(hashOf(key, r.seed)),
+	}
 	live, _, bytes := r.mem.size()
-	k.Room = (r.s.MaxObjects < 0 || live < r.s.MaxObjects) && (r.s.MaxBytes <= 0 || bytes < r.s.MaxBytes)
-	h, floor, found := r.lookup(key)
-	if floor {
+	k.Room = (set.MaxObjects < 0 || live < set.MaxObjects) && (set.MaxBytes <= 0 || bytes < set.MaxBytes)
+	rec, isRange, found := r.lookup(key)
+	if isRange {
 		if found {
-			k.State, k.Stamp = cache.KnownFloor, h.Stamp
+			k.State, k.Stamp = cache.KnownFloor, rec.Stamp
 		}
 		// A removal of everything makes older ones needless.
-		if s, _ := r.floors.get(cache.RemoveAll, ""); !s.IsZero() {
+		if s, _ := r.ranges.get(cache.RemoveAll, ""); !s.IsZero() {
 			k.Floor, k.FloorAt = cache.NameKey(cache.FloorKey(cache.RemoveAll, "")).String(), s
 		}
 		return k
 	}
 	k.Invalid = r.invalid.lastOf(hashOf(key, r.seed))
 	tags := ""
-	if e := h.common(); found && e.Attr != nil {
+	if e := rec.sharedElement(); found && e.Attr != nil {
 		tags = e.Attr.Tags
 	}
-	if s, op, name := r.floors.which(key, tags); !s.IsZero() {
+	if s, op, name := r.ranges.newestCovering(key, tags); !s.IsZero() {
 		k.Floor, k.FloorAt = cache.NameKey(cache.FloorKey(op, name)).String(), s
 	}
 	if !found {
 		return k
 	}
-	e := h.Element
+	e := rec.Element
 	if r.mode.Replicated() {
-		if h.under != nil || !h.shared {
-			k.Hidden = h.Stamp
+		if rec.hidden != nil || !rec.shared {
+			k.Hidden = rec.Stamp
 		}
-		if h.known().IsZero() {
+		if rec.sharedStamp().IsZero() {
 			return k
 		}
-		e = h.common()
+		e = rec.sharedElement()
 	}
 	Describe(&k, now, &e)
 	if e.State == cache.Live && r.overAge(now, &cache.Command{Stamp: e.Stamp}) {
@@ -67,12 +70,14 @@ func Describe(k *cache.Known, now int64, e *cache.Element) {
 		k.State = cache.KnownForgotten
 		return
 	}
-	k.State, k.Bytes, k.Accessed = cache.KnownLive, e.Value.Size(), e.Accessed
+	k.State = cache.KnownLive
+	k.Bytes, k.Accessed = e.Value.Size(), e.Accessed
 	if c, ok := e.Value.Held.(*collection.Collection); ok {
 		k.Checksum = c.Checksum()
 	}
 	a := e.Attr
-	if k.Eternal = a.Eternal; k.Eternal {
+	k.Eternal = a.Eternal
+	if k.Eternal {
 		return
 	}
 	k.MaxLife, k.MaxIdle = max(a.MaxLife, 0), max(a.MaxIdle, 0)

@@ -64,7 +64,7 @@ var allFloors = []string{cache.FloorKey(cache.RemoveAll, ""), cache.FloorKey(cac
 // bounded opens a replicated region of at most n elements in so many shards.
 func bounded(t rapid.TB, n, shards int) *rig {
 	g := open(t, Replicate, Settings{MaxObjects: n})
-	g.mem = newTable(byStamp, shards, n, 0, g.seed, g.evicted)
+	g.mem = newTable(byStamp, shards, n, 0, g.seed, g.onEvict)
 	return g
 }
 
@@ -78,7 +78,7 @@ func ideal(all []cache.Command) map[string]cache.Element {
 	}
 	below := func(key string, e cache.Element, op cache.Op) bool {
 		for floor, f := range newest {
-			if o, name, ok := cache.SplitFloor(floor); ok && o == op && floor != key && e.Stamp.Compare(f.Stamp) <= 0 && in(op, name, key, e.Attr) {
+			if o, name, ok := cache.SplitFloor(floor); ok && o == op && floor != key && e.Stamp.Compare(f.Stamp) <= 0 && inRange(op, name, key, e.Attr) {
 				return true
 			}
 		}
@@ -175,7 +175,7 @@ func TestDigestFollows(t *testing.T) {
 		}
 		g := open(t, rapid.SampledFrom([]Mode{Replicate, Replicate, Invalidate, Local}).Draw(t, "mode"), s)
 		if tab := g.mem; rapid.Bool().Draw(t, "many shards") {
-			g.mem = newTable(tab.policy, manyShards, tab.maxObjects, tab.maxBytes, g.seed, g.evicted)
+			g.mem = newTable(tab.policy, manyShards, tab.maxObjects, tab.maxBytes, g.seed, g.onEvict)
 		}
 		attrs := []*cache.Attributes{nil, {Lateral: true, MaxLife: 3 * second}, {Lateral: true, MaxIdle: 2 * second}, {Eternal: true},
 			tagged(cache.DefaultAttributes, "x"), tagged(cache.Attributes{Spool: true, MaxLife: 3 * second}, "x", "y")}

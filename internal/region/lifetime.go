@@ -7,68 +7,152 @@ import (
 	"lateral/internal/mutant"
 )
 
-// plain reports whether a member knows no lifetime apart from the value.
-func (r *Region) plain() bool { return r.s.Plain != nil && r.s.Plain() }
+// The lifetime of an element has a version of its own (cache.Attributes.LifeFrom), which replicas
+// merge apart from the value: the later one wins. So a command that only prolongs or shortens a
+// life carries the value along for members that lack it, but never replaces a newer one, and never
+// undoes a removal.
+//
+// A write that sets a lifetime (SET) replaces earlier ones, and gives way to one that was set later
+// for an older value. A write that keeps the lifetime (HSET, INCR) and finds no element has the
+// earliest of all: else a counter that one node creates and another gives an end could stay
+// without one.
 
-// storeLifetime stores and publishes an element with a new lifetime. Peers get it only in a
-// replicated region.
-func (r *Region) storeLifetime(now int64, c *cache.Command, h, prev *held, hash uint64, was bool) {
-	put := cache.Command{Op: cache.Put, Origin: c.Origin, Key: h.Key, Caller: c.Caller, More: c.More}
-	if !h.shared && !foreign(c) {
-		put.Origin = cache.LocalOnly
-	}
-	h.covers = prev.covers || r.mode.Replicated() && prev.Attr != nil && r.end(&prev.Element) > r.end(&h.Element)
-	r.tellPut(&put, h, h.known(), h.unchanged())
-	if r.mode.Replicated() {
-		r.redigest(prev, h)
-	}
-	r.mem.store(*h, hash, now)
-	r.supersede(&put, h)
-	r.notifyWritten(&put, h, hash, was)
+// hasLegacyPeer reports whether a member knows no lifetime apart from the value (Settings.Plain).
+func (r *Region) hasLegacyPeer() bool { return r.settings.Plain != nil && r.settings.Plain() }
+
+// setLife is Op Expire: it gives a live element another lifetime.
+func (r *Region) setLife(now int64, c *cache.Command) cache.Reply {
+	hash := hashOf(c.Key, r.seed)
+	turn := r.clock.Begin()
+	r.mem.lock(hash)
+	rep := r.setLifeLocked(now, c, hash)
+	r.clock.End(turn)
+	r.mem.unlock(hash)
+	r.mem.evict() // the element may not have been in memory
+	return rep
 }
 
-// mergeLifetime merges the lifetime that a peer's put brings with that of the
-// element held here. done is whether nothing else of the put is news, stored
-// whether the lifetime was.
-func (r *Region) mergeLifetime(now int64, c *cache.Command, prev *held, found bool, hash uint64) (done, stored bool) {
-	if !r.mode.Replicated() || !fromPeer(c.Origin) || !found || prev.State != cache.Live || !prev.shared || prev.under != nil || c.Attr == nil || isCollection(&prev.Value) {
+func (r *Region) setLifeLocked(now int64, c *cache.Command, hash uint64) cache.Reply {
+	var w write
+	w.begin(r, now, c.Key, hash)
+	rec := w.prev
+	if !w.found && foreign(c) {
+		rec = r.fetchedRecord(c)
+	}
+	live := rec.Attr != nil && rec.live(now)
+	otherAttr := live && c.SeenAttr != nil && *rec.Attr != *c.SeenAttr
+	if conflicts(c, &w) || otherAttr {
+		return cache.Reply{Conflict: true, Found: live, Element: w.prev.Element, Stamp: w.prev.Stamp}
+	}
+	if !live {
+		return cache.Reply{}
+	}
+	life := cache.Element{Attr: r.attributes(c.Attr), Stamp: r.clock.Next(now)}
+	rec.Attr = rec.Attr.WithLife(&life)
+	rec.Accessed = max(rec.Accessed, now)
+
+	own := cache.Command{Origin: c.Origin, Key: c.Key, Caller: c.Caller, More: c.More}
+	replicated := r.mode.Replicated() && rec.shared
+	if replicated && r.hasLegacyPeer() && rec.collection() == nil {
+		// That peer takes a lifetime only with a newer value.
+		attr := *rec.Attr
+		attr.LifeFrom = 0
+		own.Op = cache.Put
+		own.Value, own.Attr = rec.Value, &attr
+		rep, _ := r.putLocked(now, &own, hash)
+		rep.Found = true
+		return rep
+	}
+	w.live = true // for watchers, also if the element was outside memory
+	r.storeLifetime(&own, &w, &rec)
+	return cache.Reply{Found: true, Stamp: rec.Stamp}
+}
+
+// fetchedRecord returns the element that an Expire has found on a disk or at another node, and that
+// memory had no room for. It is zero if there is none, or a range tombstone covers it.
+func (r *Region) fetchedRecord(c *cache.Command) record {
+	if c.SeenAttr == nil || r.ranges.verdictOn(c.Key, c.SeenAttr.Tags, c.Stamp) != keep {
+		return record{}
+	}
+	return record{
+		Element: cache.Element{Key: c.Key, Value: c.Value, Attr: c.SeenAttr, Stamp: c.Stamp, Accessed: c.Accessed},
+		shared:  r.mode.Replicated() && c.SeenAttr.Lateral,
+	}
+}
+
+// storeLifetime stores and publishes an element with a new lifetime. Peers get it only if they
+// hold the element.
+func (r *Region) storeLifetime(c *cache.Command, w *write, rec *record) {
+	prev := &w.prev
+	put := cache.Command{Op: cache.Put, Origin: c.Origin, Key: rec.Key, Caller: c.Caller, More: c.More}
+	if !rec.shared && !foreign(c) {
+		put.Origin = cache.LocalOnly
+	}
+	shorter := r.mode.Replicated() && w.found && r.lifeEnd(&rec.Element) < r.lifeEnd(&prev.Element)
+	rec.shortensLife = prev.shortensLife || shorter
+	r.sendPut(&put, rec, rec.sharedStamp(), rec.emptyDelta())
+	if r.mode.Replicated() {
+		r.updateDigest(prev, rec)
+	}
+	r.commit(&put, w, rec)
+}
+
+// mergeLifetime merges the lifetime that a peer's put brings with that of the element held here.
+// If the put has the newer value, c gets the later lifetime. done is whether nothing else of the
+// put is to be applied, stored whether its lifetime was.
+func (r *Region) mergeLifetime(c *cache.Command, w *write) (done, stored bool) {
+	if !r.mergesLifetimes(c, w) {
 		return false, false
 	}
-	came := cache.Element{Key: c.Key, Attr: c.Attr, Stamp: c.Stamp}
-	if mutant.Off(mutant.LifetimeCarriesNoValue) && came.LaterLife(&prev.Element) {
-		c.Stamp = next(prev.Stamp)
+	prev := &w.prev
+	incoming := cache.Element{Key: c.Key, Attr: c.Attr, Stamp: c.Stamp}
+	if mutant.Off(mutant.LifetimeCarriesNoValue) && incoming.LaterLife(&prev.Element) {
+		c.Stamp = successor(prev.Stamp)
 		return false, false
 	}
-	order := c.Stamp.Compare(prev.Stamp)
-	if order > 0 && restarts(c.Attr, prev.Attr) || order < 0 && restarts(prev.Attr, c.Attr) {
-		return false, false
-	}
-	if order > 0 {
-		if prev.live(now) {
-			c.Attr = came.JoinLife(&prev.Element)
+	if prev.Stamp.Before(c.Stamp) {
+		if !restarts(c.Attr, prev.Attr) && prev.live(w.now) {
+			c.Attr = incoming.JoinLife(&prev.Element)
 		}
 		return false, false
 	}
-	later := came.LaterLife(&prev.Element) && !mutant.Off(mutant.LaterLifetimeWins)
-	if !later || !r.clock.Observe(now, cache.Stamp{Time: came.LifeTime()}) {
-		// A lifetime that comes late for a newer value is no concurrent write.
-		return order < 0 && came.LifeTime() > came.Stamp.Time, false
+	olderValue := c.Stamp.Before(prev.Stamp)
+	if olderValue && restarts(prev.Attr, c.Attr) {
+		return false, false
 	}
-	h := *prev
-	h.Attr = prev.Attr.WithLife(&came)
-	r.storeLifetime(now, c, &h, prev, hash, prev.live(now))
-	if !h.live(now) {
-		r.expireHeld(now, &h, hash)
+	wins := incoming.LaterLife(&prev.Element) && !mutant.Off(mutant.LaterLifetimeWins)
+	if wins {
+		wins = r.clock.Observe(w.now, cache.Stamp{Time: incoming.LifeTime()})
+	}
+	if !wins {
+		// An Expire that comes late for a newer value is no concurrent write.
+		isExpire := incoming.LifeTime() > incoming.Stamp.Time
+		return olderValue && isExpire, false
+	}
+	rec := *prev
+	rec.Attr = prev.Attr.WithLife(&incoming)
+	r.storeLifetime(c, w, &rec)
+	if !rec.live(w.now) {
+		r.expireLocked(&write{now: w.now, hash: w.hash, prev: rec, found: true})
 	}
 	return true, true
+}
+
+// mergesLifetimes reports whether a put and the element that it meets each have a replicated
+// lifetime. Collections merge theirs in joinCollections.
+func (r *Region) mergesLifetimes(c *cache.Command, w *write) bool {
+	if !r.mode.Replicated() || !fromPeer(c.Origin) || c.Attr == nil {
+		return false
+	}
+	prev := &w.prev
+	if !w.found || prev.State != cache.Live {
+		return false
+	}
+	return prev.shared && prev.hidden == nil && !isCollection(&prev.Value)
 }
 
 // restarts reports whether a write has started the same lifetime again that an older one came
 // with, the region's. The older one then has none to give.
 func restarts(newer, older *cache.Attributes) bool {
 	return newer.LifeFrom == cache.OwnLife && older.LifeFrom == 0 && sameLife(newer, older)
-}
-
-func sameLife(a, b *cache.Attributes) bool {
-	return a.Eternal == b.Eternal && (a.Eternal || max(a.MaxLife, 0) == max(b.MaxLife, 0) && max(a.MaxIdle, 0) == max(b.MaxIdle, 0))
 }

@@ -39,8 +39,8 @@ func (c *cluster) pass(d time.Duration) {
 func (c *cluster) flush() {
 	for i, g := range c.nodes {
 		g.peers.mu.Lock()
-		told := g.peers.told
-		g.peers.told = nil
+		told := g.peers.changes
+		g.peers.changes = nil
 		g.peers.mu.Unlock()
 		for j := range c.nodes {
 			if j != i {

@@ -26,7 +26,7 @@ func (g *rig) arrives(key, value string, s cache.Stamp) {
 func TestLocalOnly(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		g.put("k", "1")
-		g.told(g.sent("k", "1"), "", "put k=1")
+		g.wantSent(g.sent("k", "1"), "", "put k=1")
 		digest, shares := g.digest.Load(), g.shares()["k"]
 		g.putLocal("k", "2")
 		g.see("k", "2")
@@ -35,7 +35,7 @@ func TestLocalOnly(t *testing.T) {
 		}
 		g.see("k", "")
 		g.removeLocal("k")
-		g.told("", "remove k, remove k", "")
+		g.wantSent("", "remove k, remove k", "")
 		if g.digest.Load() != digest {
 			t.Error("what stays on this node changed the digest")
 		}

@@ -38,7 +38,7 @@ func TestRemoveMany(t *testing.T) {
 			if rep.Count != c.count || rep.Found != (c.count > 0) {
 				t.Errorf("%s %s: %+v", c.op, c.key, rep)
 			}
-			g.told(g.unlessLocal(c.told), c.told, c.told)
+			g.wantSent(g.unlessLocal(c.told), c.told, c.told)
 			g.left(c.left)
 			// A put that is newer is seen, whatever was removed.
 			for _, k := range []string{"p:q:1", cache.GroupKey("g", "1")} {
@@ -184,7 +184,7 @@ func TestDropAll(t *testing.T) {
 		if n := g.DropAll(g.now); n != 7 {
 			t.Errorf("%d dropped", n)
 		}
-		g.told("", "remove-all", "")
+		g.wantSent("", "remove-all", "")
 		g.left("")
 		g.mustAudit()
 		if st := g.Stats(); st.GapDrops != 7 || st.Evictions != 0 {

@@ -39,16 +39,18 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 	if s.Quiet == 0 {
 		s.Quiet = DefaultQuiet
 	}
-	r := &Region{s: s, clock: clock, digest: digest, seed: rand.Uint64(), interned: map[cache.Attributes]*cache.Attributes{}}
+	r := &Region{settings: s, clock: clock, digest: digest, seed: rand.Uint64(), interned: map[cache.Attributes]*cache.Attributes{}}
 	r.attr = r.intern(&s.Attr)
-	r.kept = r.withRegionLife(r.attr)
+	r.keptAttr = r.withRegionLife(r.attr)
 	var laterals []Gates
 	for _, b := range s.Auxiliaries {
 		if b.Kind == cache.Lateral {
 			laterals = append(laterals, b.Gates)
-			r.filter = r.filter || b.FilterRemoveByHashCode
+			r.filterByHash = r.filterByHash || b.FilterRemoveByHashCode
 		}
-		r.spills = r.spills || b.Kind == cache.Disk && (s.MaxObjects >= 0 || s.MaxBytes > 0)
+		if b.Kind == cache.Disk {
+			r.spills = s.MaxObjects >= 0 || s.MaxBytes > 0
+		}
 	}
 	r.mode = ModeOf(&s.Attr, laterals)
 	if r.mode.Replicated() && digest == nil {
@@ -59,7 +61,7 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 		r.invalid.counters() // what was removed before the first ticket counts for Quiet
 	}
 	r.openMemory()
-	r.tellTouches()
+	r.forwardTouches()
 	return r, nil
 }
 
@@ -78,10 +80,9 @@ func (r *Region) openMemory() {
 	case "mru":
 		p = byMRU
 	}
-	r.mem = newTable(p, shardsFor(r.s.MaxObjects), r.s.MaxObjects, r.s.MaxBytes, r.seed, r.evicted)
-	r.simple = (p == byAccess || p == byFrequency) && len(r.s.Auxiliaries) == 0 || p == byStamp && len(r.s.Auxiliaries) == 1
-	if r.simple && p == byStamp {
-		r.log, r.simple = r.s.Auxiliaries[0].Aux.(changeLog)
-	}
-	r.timeless = r.attr.Eternal && (p == byStamp || p == byFrequency && !r.s.UseShrinker)
+	s := &r.settings
+	r.mem = newTable(p, shardsFor(s.MaxObjects), s.MaxObjects, s.MaxBytes, r.seed, r.onEvict)
+	r.chooseInPlace(p)
+	ignoresAccessTime := p == byStamp || (p == byFrequency && !s.UseShrinker)
+	r.timeless = r.attr.Eternal && ignoresAccessTime
 }

@@ -70,16 +70,16 @@ func TestArrivesOver(t *testing.T) {
 	over := cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "k", Value: text("new"), Stamp: at(-9000, 2),
 		Attr: &cache.Attributes{MaxLife: 5 * second, Lateral: true, Spool: true}}
 	g.do(over)
-	g.told("", "remove k", "") // an older one may be there
+	g.wantSent("", "remove k", "") // an older one may be there
 	if st := g.Status(); st.Tombstones != 0 || g.ResyncDue() {
 		t.Errorf("what is over and finds nothing is remembered: %+v", st)
 	}
 	g.arrives("k", "old", at(-10_000, 3))
 	g.see("k", "old")
-	g.told("", "", "")
+	g.wantSent("", "", "")
 	g.do(over)
 	g.see("k", "")
-	g.told("", "remove k", "")
+	g.wantSent("", "remove k", "")
 	if st := g.Status(); st.Tombstones != 1 || !g.ResyncDue() {
 		t.Errorf("%+v", st)
 	}

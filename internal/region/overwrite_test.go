@@ -51,7 +51,7 @@ func TestOverwrites(t *testing.T) {
 	g.remove("told")
 	g.put("told", "3")
 	var got []cache.Stamp
-	for _, c := range g.peers.told {
+	for _, c := range g.peers.changes {
 		if c.Op == cache.Put {
 			got = append(got, c.Replaced)
 		}

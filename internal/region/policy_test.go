@@ -26,7 +26,7 @@ func (g *rig) play(script string, step int64) string {
 		g.now += step
 	}
 	var out []string
-	for _, c := range g.disk.told {
+	for _, c := range g.disk.changes {
 		if c.Op == cache.Put {
 			out = append(out, c.Element.Key)
 		}
@@ -160,7 +160,7 @@ func TestMaxObjects(t *testing.T) {
 					t.Errorf("%s %q with at most %d: %+v", m, policy, n, st)
 				}
 				// Everything is in memory or was handed to the disk.
-				if got := len(g.disk.told); got != 100-want {
+				if got := len(g.disk.changes); got != 100-want {
 					t.Errorf("%s %q with at most %d: %d spooled", m, policy, n, got)
 				}
 				g.mustAudit()
@@ -180,7 +180,7 @@ func TestMaxObjects(t *testing.T) {
 func TestBoundOfTombstones(t *testing.T) {
 	for _, shards := range []int{1, manyShards} {
 		g := open(t, Replicate, Settings{MaxObjects: 10})
-		tab := newTable(byStamp, shards, 10, 0, g.seed, g.evicted)
+		tab := newTable(byStamp, shards, 10, 0, g.seed, g.onEvict)
 		tab.maxDead = 20
 		g.mem = tab
 		for i := range 10 {
@@ -231,7 +231,7 @@ func TestMaxBytes(t *testing.T) {
 		g.disk.take()
 		put("x", 100) // would never fit: it pushes out nothing but its former self
 		g.left("17 18 19 15")
-		if len(g.disk.told) != 1 || g.disk.told[0].Element.Key != "x" {
+		if len(g.disk.changes) != 1 || g.disk.changes[0].Element.Key != "x" {
 			t.Errorf("spooled %s", g.disk.take())
 		}
 		if st := g.Status(); st.Bytes != 63 || m == Local && st.Policy != "lru" {
@@ -248,12 +248,12 @@ func TestSpool(t *testing.T) {
 	no.Spool = false
 	g.do(cache.Command{Op: cache.Put, Key: "a", Value: text("1"), Attr: &no})
 	g.put("b", "2")
-	g.told("", "", "put a=1, put b=2")
+	g.wantSent("", "", "put a=1, put b=2")
 	g.put("c", "3")
-	g.told("", "put b=2", "put c=3")
-	g.s.Auxiliaries[0].DiskUpdate = true
+	g.wantSent("", "put b=2", "put c=3")
+	g.settings.Auxiliaries[0].DiskUpdate = true
 	g.put("d", "4")
-	g.told("", "put d=4", "put d=4")
+	g.wantSent("", "put d=4", "put d=4")
 }
 
 // The window grows where recency counts, and old popularity wears off.

@@ -8,14 +8,16 @@ import (
 	"lateral/internal/mutant"
 )
 
+// put carries out Put, PutIfAbsent and Update: in place if it can, else on the general path.
 func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	hash := hashOf(c.Key, r.seed)
 	r.mem.lock(hash)
 	var stored bool
-	switch rep.Stamp, stored = r.putInPlace(now, c, hash); {
+	rep.Stamp, stored = r.putInPlace(now, c, hash)
+	switch {
 	case stored:
-		r.wrote(c.Key)
-	case foreign(c) || r.mode == coherence.Local:
+		r.notifyKey(c.Key)
+	case foreign(c) || r.mode == coherence.Local: // nothing gets into the log
 		rep, stored = r.putLocked(now, c, hash)
 	default:
 		turn := r.clock.Begin()
@@ -27,111 +29,160 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 		r.countPut(c.Origin, hash)
 	}
 	r.mem.unlock(hash)
+
 	if stored {
 		r.mem.evict()
 	} else if c.Origin == cache.FromLateral {
-		r.reconcile(now, c, &rep)
+		r.mergeConcurrent(now, c, &rep)
 	}
 	return rep
 }
 
-func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (cache.Reply, bool) {
-	prev, found := r.mem.peek(c.Key, hash)
-	was := found && prev.live(now)
-	if c.Op == cache.PutIfAbsent && was {
+// putLocked is the general path of a put. The caller has locked the key's shard, and evicts after
+// unlocking it.
+func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.Reply, stored bool) {
+	var w write
+	w.begin(r, now, c.Key, hash)
+	prev := &w.prev
+	if c.Op == cache.PutIfAbsent && w.live {
 		return cache.Reply{Found: true, Element: prev.Element, Stamp: prev.Stamp}, false
 	}
-	if conflicts(c, &prev, was) && !mutant.Off(mutant.PutChecksCondition) {
-		return cache.Reply{Conflict: true, Found: was, Element: prev.Element, Stamp: prev.Stamp}, false
-	}
-	if isCollection(&c.Value) && !foreign(c) {
-		if rep, done := r.editCollection(now, c, &prev, found, hash); done {
-			return rep, true
-		}
-	} else if foreign(c) && (isCollection(&c.Value) || isCollection(&prev.Value)) {
-		if rep, done := r.mergeCollection(now, c, &prev, found, hash); done {
-			return rep, true
-		}
-	}
-	if r.crossed(now, c, &prev, was) {
-		return cache.Reply{Stamp: prev.Stamp}, false
+	if conflicts(c, &w) && !mutant.Off(mutant.PutChecksCondition) {
+		return cache.Reply{Conflict: true, Found: w.live, Element: prev.Element, Stamp: prev.Stamp}, false
 	}
 	if foreign(c) {
-		r.joinPut(now, c, &prev, found)
-		if c.Op == cache.Remove {
-			return r.joinedAway(now, c, &prev, was, found, hash), true
-		}
-		if done, stored := r.mergeLifetime(now, c, &prev, found, hash); done {
-			return cache.Reply{Stamp: prev.Stamp}, stored
-		}
-		if r.undone(c, found) {
-			r.count.stale.Add(1)
-			r.refuse(now, c, cache.Stamp{}, true)
-			return cache.Reply{Gone: next(c.Stamp)}, false
-		}
-		outdated := !found && fromPeer(c.Origin) && r.mem.evictedNewer(c.Key, hash, c.Stamp)
-		if outdated && !mutant.Off(mutant.EvictedVersionRefusesOlder) {
-			r.count.stale.Add(1)
-			return cache.Reply{}, false
-		}
-		switch r.admit(now, c, &prev) {
-		case drop:
-			return r.lost(c, &prev, was), false
-		case tombstone:
-			r.leave(now, c.Key, hash, c.Origin, c.Stamp, &prev, found, c.Attr)
-			r.notifyRemoved(c, cache.Remove, c.Key, c.Stamp, was)
-			return cache.Reply{Stamp: c.Stamp}, true
-		}
+		return r.putForeign(c, &w)
 	}
-	h := held{Element: cache.Element{Key: c.Key, Value: c.Value, Attr: r.attributes(c.Attr), Stamp: c.Stamp, Accessed: now}, whole: c.Whole}
-	if !foreign(c) {
-		h.Stamp, h.Attr = r.clock.Next(now), ownAttr(h.Attr)
-		if h.Attr.LifeFrom != 0 && (r.plain() || !was && found && h.Attr.LifeFrom == cache.OwnLife) {
-			h.Attr = h.PlainAttr() // what ended before has no lifetime to give
-		}
-		r.joinOwn(&h, &prev, found, was)
-	} else if r.mode.Replicated() {
-		// Idleness is judged by the last access anywhere; elsewhere a put counts
-		// as one, as in JCS.
-		h.Accessed = min(now, max(c.Accessed, c.Stamp.UnixMilli()))
-		switch {
-		case !fromPeer(c.Origin) || h.live(now):
-		case !found && (c.Replaced.IsZero() || now <= r.end(&h.Element)):
-			// This node may have dropped it already; it would come back with every
-			// sync until the peer's clock has come as far.
-			r.count.stale.Add(1)
-			r.tellDisks(cache.Remove, c.Key, c.Stamp)
-			return cache.Reply{}, false
-		case now > r.end(&h.Element):
-			// Also of what is not here: the version that it replaced there may yet come,
-			// by the log of another peer, and live longer.
-			return r.receiveExpired(now, c, &prev, was, hash), true
-		}
-	}
-	r.countOverwrite(c, &prev, was)
-	sent := r.tellPut(c, &h, r.replaced(&prev, was), nil)
-	if r.mode.Replicated() {
-		r.relate(c, &h, &prev, sent)
-		r.redigest(&prev, &h)
-	}
-	r.notifyExpired(&prev, found, was)
-	r.mem.store(h, hash, now)
-	r.supersede(c, &h)
-	r.notifyWritten(c, &h, hash, was)
-	return cache.Reply{Stamp: h.Stamp}, true
+	rep.Stamp, stored = r.putOwn(c, &w)
+	return rep, stored
 }
 
-// relate notes of a new element what peers hold in its place.
-func (r *Region) relate(c *cache.Command, h, prev *held, sent Sending) {
-	h.covers = r.covers(h, prev)
-	switch {
-	case sent == TheValue, fromPeer(c.Origin), foreign(c) && h.Attr.Lateral:
-		h.shared = true
-	case sent == TheRemoval:
-		h.under = &aside{stamp: h.Stamp, attr: r.attr, state: cache.Tombstone}
-	default:
-		h.under = prev.aside()
+// putOwn stores a write of this node, with a stamp that is newer than all that the node has seen.
+func (r *Region) putOwn(c *cache.Command, w *write) (stamp cache.Stamp, stored bool) {
+	if isCollection(&c.Value) {
+		stamp, done := r.editCollection(c, w)
+		if done {
+			return stamp, true
+		}
 	}
+	if r.crossesRemoval(c, w) {
+		return w.prev.Stamp, false
+	}
+	var rec record
+	r.fillRecord(&rec, w.now, c)
+	rec.Stamp = r.clock.Next(w.now)
+	rec.Attr = ownAttr(rec.Attr)
+	if r.needsPlainLife(rec.Attr, w) {
+		rec.Attr = rec.PlainAttr()
+	}
+	r.joinOwn(&rec, w)
+	return r.storePut(c, w, &rec), true
+}
+
+// needsPlainLife reports whether the lifetime of a write of this node must count from its stamp,
+// rather than have a version of its own.
+func (r *Region) needsPlainLife(a *cache.Attributes, w *write) bool {
+	if a.LifeFrom == 0 {
+		return false // it does already
+	}
+	if r.hasLegacyPeer() {
+		return true
+	}
+	// OwnLife gives way to any other lifetime, also to that of the dead element on a peer.
+	return a.LifeFrom == cache.OwnLife && w.foundDead()
+}
+
+// putForeign merges a version from a peer, a disk or a remote tier with what the key holds. Each
+// step either answers, or leaves in c the version that the next one decides on.
+func (r *Region) putForeign(c *cache.Command, w *write) (rep cache.Reply, stored bool) {
+	if isCollection(&c.Value) || isCollection(&w.prev.Value) {
+		rep, done := r.mergeCollection(c, w)
+		if done {
+			return rep, true
+		}
+	}
+	r.joinPut(c, w)
+	if c.Op == cache.Remove {
+		return r.applyJoinedRemoval(c, w), true
+	}
+	done, stored := r.mergeLifetime(c, w)
+	if done {
+		return cache.Reply{Stamp: w.prev.Stamp}, stored
+	}
+	if r.resurrects(c, w.found) {
+		r.count.stale.Add(1)
+		r.recordRefusal(w.now, c, cache.Stamp{}, true)
+		return cache.Reply{Gone: successor(c.Stamp)}, false
+	}
+	outdated := !w.found && fromPeer(c.Origin) && r.mem.evictedNewer(c.Key, w.hash, c.Stamp)
+	if outdated && !mutant.Off(mutant.EvictedVersionRefusesOlder) {
+		r.count.stale.Add(1)
+		return cache.Reply{}, false
+	}
+	fate := r.admit(w.now, c, &w.prev)
+	switch fate {
+	case drop:
+		return r.staleReply(c, w), false
+	case tombstone:
+		r.leaveTombstone(w, c.Key, c.Origin, c.Stamp, c.Attr)
+		r.notifyRemoved(c, cache.Remove, c.Key, c.Stamp, w.live)
+		return cache.Reply{Stamp: c.Stamp}, true
+	}
+	rep.Stamp, stored = r.putAdmitted(c, w)
+	return rep, stored
+}
+
+// putAdmitted stores a foreign version that has won, unless it has expired on its way.
+func (r *Region) putAdmitted(c *cache.Command, w *write) (stamp cache.Stamp, stored bool) {
+	var rec record
+	r.fillRecord(&rec, w.now, c)
+	if !r.mode.Replicated() {
+		return r.storePut(c, w, &rec), true // the put counts as an access, as in JCS
+	}
+	rec.Accessed = lastAccessOf(w.now, c)
+	if !fromPeer(c.Origin) || rec.live(w.now) {
+		return r.storePut(c, w, &rec), true
+	}
+	onlyIdle := w.now <= r.lifeEnd(&rec.Element)
+	if !w.found && (c.Replaced.IsZero() || onlyIdle) {
+		// This node may have dropped it already. It would come back with every sync until the
+		// peer's clock has come as far.
+		r.count.stale.Add(1)
+		r.dropFromDisks(cache.Remove, c.Key, c.Stamp)
+		return cache.Stamp{}, false
+	}
+	if onlyIdle {
+		return r.storePut(c, w, &rec), true // a peer's access may yet prolong it
+	}
+	// Also if the key is not here: the version that it replaced may yet come, by the log of
+	// another peer, and live longer.
+	r.receiveExpired(c, w)
+	return c.Stamp, true
+}
+
+// fillRecord makes a zero record the element that a put brings.
+func (r *Region) fillRecord(rec *record, now int64, c *cache.Command) {
+	rec.Key = c.Key
+	rec.Value = c.Value
+	rec.Attr = r.attributes(c.Attr)
+	rec.Stamp = c.Stamp
+	rec.Accessed = now
+	rec.whole = c.Whole
+}
+
+// elementOf returns the element of a foreign put, as its sender had it.
+func (r *Region) elementOf(c *cache.Command) cache.Element {
+	return cache.Element{Key: c.Key, Value: c.Value, Attr: r.attributes(c.Attr), Stamp: c.Stamp, Accessed: c.Accessed}
+}
+
+// storePut ends a put of a value that is no collection, and returns its stamp.
+func (r *Region) storePut(c *cache.Command, w *write, rec *record) cache.Stamp {
+	if r.overwritesConcurrent(c, w) {
+		r.count.overwrites.Add(1)
+	}
+	r.publish(c, w, rec, nil)
+	r.commit(c, w, rec)
+	return rec.Stamp
 }
 
 // countPut needs the lock of the key.
@@ -141,23 +192,5 @@ func (r *Region) countPut(o cache.Origin, hash uint64) {
 		r.count.received.Add(1)
 	case o == cache.Application || o == cache.LocalOnly:
 		r.mem.shard(hash).puts++
-	}
-}
-
-// reconcile counts and merges such a put; no lock is held.
-func (r *Region) reconcile(now int64, c *cache.Command, rep *cache.Reply) {
-	ours := rep.Element
-	rep.Element = cache.Element{}
-	if ours.Attr == nil {
-		return
-	}
-	r.count.overwrites.Add(1)
-	m := r.merger.Load()
-	if m == nil {
-		return
-	}
-	theirs := cache.Element{Key: c.Key, Value: c.Value, Attr: r.attributes(c.Attr), Stamp: c.Stamp, Accessed: c.Accessed}
-	if v, ok := (*m)(c.Key, ours, theirs); ok {
-		r.put(now, &cache.Command{Op: cache.Put, Key: c.Key, Value: v, Attr: ours.Attr, Seen: &ours.Stamp})
 	}
 }

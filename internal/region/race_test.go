@@ -32,7 +32,7 @@ func TestConcurrently(t *testing.T) {
 			c.s.Retention, c.s.UseShrinker, c.s.MaxMemoryIdle, c.s.MaxPerShrink = second, true, second, -1
 			g := open(t, c.m, c.s)
 			if tab := g.mem; len(tab.shards) == 1 { // many shards, even for a small bound
-				g.mem = newTable(tab.policy, manyShards, tab.maxObjects, tab.maxBytes, g.seed, g.evicted)
+				g.mem = newTable(tab.policy, manyShards, tab.maxObjects, tab.maxBytes, g.seed, g.onEvict)
 			}
 			var wg sync.WaitGroup
 			for worker := range 6 {

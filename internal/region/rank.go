@@ -44,10 +44,10 @@ func (p policy) order(e *entry) uint64 {
 		}
 		return 1<<63 | a
 	}
-	if isLive(e.state) && e.attr.LifeFrom > cache.OwnLife && e.under() == nil { // what is prolonged is in use
+	if isLive(e.state) && e.attr.LifeFrom > cache.OwnLife && e.hidden() == nil { // what is prolonged is in use
 		return max(e.time, e.attr.LifeFrom)
 	}
-	return e.place().Time
+	return e.orderStamp().Time
 }
 
 // An evictHeap is the order of eviction of a shard's elements, or of its tombstones:
@@ -72,10 +72,12 @@ func (s *shard) heapOf(state cache.State) *evictHeap {
 // before orders two slots by rank. Stamps of two writers may have one time:
 // the smaller writer's is first then, so that all replicas evict alike.
 func (s *shard) before(a uint32, rank uint64, b uint32, than uint64) bool {
-	return rank < than || rank == than && s.writerBefore(a, b)
+	return rank < than || (rank == than && s.writerBefore(a, b))
 }
 
-func (s *shard) writerBefore(a, b uint32) bool { return s.at(a).place().Node < s.at(b).place().Node }
+func (s *shard) writerBefore(a, b uint32) bool {
+	return s.at(a).orderStamp().Node < s.at(b).orderStamp().Node
+}
 
 // set puts a slot at a place of the heap.
 func (s *shard) set(h *evictHeap, i int, slot uint32, rank uint64) {
@@ -109,7 +111,9 @@ func (s *shard) down(h *evictHeap, i int) {
 			}
 			c += int(right)
 		}
-		slots[i], ranks[i], s.pos[slots[c]] = slots[c], ranks[c], uint32(i)
+		moved := slots[c]
+		slots[i], ranks[i] = moved, ranks[c]
+		s.pos[moved] = uint32(i)
 	}
 	slots[i], ranks[i] = slot, rank
 	s.up(h, i)
@@ -128,7 +132,10 @@ func (s *shard) rankAll(p policy) {
 // ranksEarly reports whether the heaps are needed before that: entries do not hold their order of
 // arrival, which FIFO and the window of W-TinyLFU go by.
 func (t *table) ranksEarly() bool {
-	return t.policy == byArrival || t.policy == byFrequency && t.maxObjects >= 0 && t.elements.Load() >= int64(t.maxObjects/8*7)
+	if t.policy == byFrequency {
+		return t.maxObjects >= 0 && t.elements.Load() >= int64(t.maxObjects/8*7)
+	}
+	return t.policy == byArrival
 }
 
 // rank puts an entry into the heap of its state.
@@ -158,8 +165,10 @@ func (s *shard) unrank(h *evictHeap, slot uint32) {
 		return
 	}
 	pos, last := int(s.pos[slot]), len(h.slots)-1
-	s.pos[slot], h.slots[pos], h.ranks[pos] = unranked, h.slots[last], h.ranks[last]
-	if h.slots, h.ranks = h.slots[:last], h.ranks[:last]; pos < last {
+	s.pos[slot] = unranked
+	h.slots[pos], h.ranks[pos] = h.slots[last], h.ranks[last]
+	h.slots, h.ranks = h.slots[:last], h.ranks[:last]
+	if pos < last {
 		s.down(h, pos)
 	}
 	h.noteLeast()
@@ -209,5 +218,8 @@ func (s *shard) beats(h *evictHeap, u *shard, than *evictHeap) bool {
 		return len(h.slots) > 0
 	}
 	a, b := s.at(h.slots[0]), u.at(than.slots[0])
-	return h.ranks[0] < than.ranks[0] || h.ranks[0] == than.ranks[0] && a.place().Node < b.place().Node
+	if h.ranks[0] != than.ranks[0] {
+		return h.ranks[0] < than.ranks[0]
+	}
+	return a.orderStamp().Node < b.orderStamp().Node
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/borrow"
 )
 
 // Get returns a live element from memory.
@@ -22,7 +23,8 @@ func (r *Region) Get(now int64, key string) (el cache.Element, ok bool) {
 	if e != nil {
 		e.load(&el)
 	}
-	if t.runlock(s); over {
+	t.runlock(s)
+	if over {
 		r.expire(now, key, hash)
 	}
 	return el, e != nil
@@ -48,7 +50,8 @@ func (r *Region) Read(now int64, key string) (bytes string, held any, result Loo
 }
 
 // Borrow is Read for a caller that copies the bytes, after which a write can still reuse their
-// memory. With a Hit they are passed to use, perhaps under the shard's lock; ignore those returned.
+// memory. With a Hit they are passed to use, perhaps under the shard's lock, and use must not
+// keep them; ignore those returned.
 func (r *Region) Borrow(now int64, key string, use func(string)) (bytes string, held any, result Lookup) {
 	t := r.mem
 	if r.sampler.Load() != nil || t.policy == byMRU {
@@ -56,28 +59,41 @@ func (r *Region) Borrow(now int64, key string, use func(string)) (bytes string, 
 	}
 	hash := hashOf(key, r.seed)
 	s := t.shard(hash)
-	if !s.mu.TryRLock() {
+	locked := s.mu.TryRLock()
+	if !locked {
 		s.rlock()
 	}
 	switch e, _ := s.find(key, uint32(hash)); {
 	case e == nil || e.state != cache.Live:
 		s.misses.Add(1)
 		result = Miss
-	case e.form == cache.FormBytes && (e.attr.Eternal || now != 0 && !e.expired(now)):
-		if s.hits.Add(1); t.policy != byStamp || !e.attr.Eternal {
+	case e.form == cache.FormBytes && (e.attr.Eternal || (now != 0 && !e.expired(now))):
+		s.hits.Add(1)
+		if t.policy != byStamp || !e.attr.Eternal {
 			t.touch(s, e, now)
 		}
 		if use != nil && e.private() {
-			use(e.bytes())
+			lend(use, e.bytes())
 			s.mu.RUnlock()
 			return "", nil, Hit
 		}
-		bytes, held, result = e.bytes(), e.share(), Hit
+		bytes, held = e.bytes(), e.share()
+		result = Hit
 	}
-	if s.mu.RUnlock(); use != nil && result == Hit {
-		use(bytes)
+	s.mu.RUnlock()
+	if use != nil && result == Hit {
+		lend(use, bytes)
 	}
 	return bytes, held, result
+}
+
+// lend passes bytes to a function that must not keep them.
+func lend(use func(string), bytes string) {
+	if borrow.Checked {
+		bytes = borrow.Lend(bytes)
+		defer borrow.Revoke(bytes)
+	}
+	use(bytes)
 }
 
 // Peek is Get for a caller that has counted its miss already: it notes no access.
@@ -86,36 +102,36 @@ func (r *Region) Peek(now int64, key string) (cache.Element, bool) {
 	return e, e.Attr != nil && e.State == cache.Live && !e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now)
 }
 
-// Lookup returns what the region knows of a key, in any state, floors
+// Lookup returns what the region knows of a key, in any state, range tombstones
 // included; shared is whether the digest counts that key.
 func (r *Region) Lookup(key string) (e cache.Element, shared bool) {
-	h, floor, ok := r.lookup(key)
-	if floor {
-		return h.Element, ok
+	rec, isRange, ok := r.lookup(key)
+	if isRange {
+		return rec.Element, ok
 	}
-	return h.Element, ok && !h.known().IsZero()
+	return rec.Element, ok && !rec.sharedStamp().IsZero()
 }
 
-func (r *Region) lookup(key string) (h held, floor, ok bool) {
+func (r *Region) lookup(key string) (rec record, isRange, ok bool) {
 	if op, name, ok := cache.SplitFloor(key); ok {
-		s, ok := r.floors.get(op, name)
-		return held{Element: cache.Element{Key: key, Stamp: s, State: cache.Floor}}, true, ok
+		s, ok := r.ranges.get(op, name)
+		return record{Element: cache.Element{Key: key, Stamp: s, State: cache.Floor}}, true, ok
 	}
 	hash := hashOf(key, r.seed)
 	r.mem.lock(hash)
 	defer r.mem.unlock(hash)
-	h, ok = r.mem.peek(key, hash)
-	return h, false, ok
+	rec, ok = r.mem.peek(key, hash)
+	return rec, false, ok
 }
 
-// Shared returns what peers hold of a key too, in any state, floors included:
+// Shared returns what peers hold of a key too, in any state, range tombstones included:
 // what is hidden here rather than what hides it. ok is whether there is any.
 func (r *Region) Shared(key string) (e cache.Element, ok bool) {
-	h, floor, ok := r.lookup(key)
-	if floor {
-		return h.Element, ok
+	rec, isRange, ok := r.lookup(key)
+	if isRange {
+		return rec.Element, ok
 	}
-	return h.common(), ok && !h.known().IsZero()
+	return rec.sharedElement(), ok && !rec.sharedStamp().IsZero()
 }
 
 // Len counts the live elements in memory, those over their lifetime among them that has not
@@ -125,17 +141,17 @@ func (r *Region) Len() int {
 	return live
 }
 
-// Each offers every element that peers hold too, and every floor, until yield
+// Each offers every element that peers hold too, and every range tombstone, until yield
 // returns false. Where this node forgot or hides what its peers hold, the
 // element is Forgotten or a Tombstone with the peers' stamp. Writers of a part
 // of the region wait meanwhile: yield must not call back.
 func (r *Region) Each(yield func(cache.Element) bool) {
-	for _, e := range r.floors.elements() {
+	for _, e := range r.ranges.elements() {
 		if !yield(e) {
 			return
 		}
 	}
-	r.mem.each(func(h held) bool { return h.known().IsZero() || yield(h.common()) })
+	r.mem.each(func(rec record) bool { return rec.sharedStamp().IsZero() || yield(rec.sharedElement()) })
 }
 
 // matching answers Keys and GetMatching: a pattern is a regular expression
@@ -143,16 +159,16 @@ func (r *Region) Each(yield func(cache.Element) bool) {
 func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, error) {
 	matches, err := cache.KeyPattern(pattern)
 	if err != nil {
-		return cache.Reply{}, fmt.Errorf("%s in region %s: %w", op, r.s.Name, err)
+		return cache.Reply{}, fmt.Errorf("%s in region %s: %w", op, r.settings.Name, err)
 	}
 	var rep cache.Reply
-	r.mem.each(func(h held) bool {
+	r.mem.each(func(rec record) bool {
 		switch {
-		case !h.live(now) || !matches(h.Key):
+		case !rec.live(now) || !matches(rec.Key):
 		case op == cache.GetMatching:
-			rep.Elements = append(rep.Elements, h.Element)
+			rep.Elements = append(rep.Elements, rec.Element)
 		default:
-			rep.Keys = append(rep.Keys, h.Key)
+			rep.Keys = append(rep.Keys, rec.Key)
 		}
 		return true
 	})
@@ -171,16 +187,16 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 func (r *Region) Common(now int64, key string) (e cache.Element, ok bool) {
 	hash := hashOf(key, r.seed)
 	r.mem.lock(hash)
-	h, found := r.mem.peek(key, hash)
+	rec, found := r.mem.peek(key, hash)
 	r.mem.unlock(hash)
-	if found && !h.known().IsZero() {
-		e = h.common()
+	if found && !rec.sharedStamp().IsZero() {
+		e = rec.sharedElement()
 	}
 	tags := ""
 	if e.Attr != nil {
 		tags = e.Attr.Tags
 	}
-	if s := r.floors.over(key, tags); s.Compare(e.Stamp) > 0 {
+	if s := r.ranges.newestOver(key, tags); s.Compare(e.Stamp) > 0 {
 		return cache.Element{Key: key, Attr: r.attr, Stamp: s, State: cache.Tombstone}, true
 	}
 	switch e.State {
@@ -193,41 +209,6 @@ func (r *Region) Common(now int64, key string) (e cache.Element, ok bool) {
 		return cache.Element{}, false
 	}
 	return e, true
-}
-
-// over returns the newest removal of many that means the key or one of the
-// tags, zero if none.
-func (f *floors) over(key, tags string) cache.Stamp {
-	s, _, _ := f.which(key, tags)
-	return s
-}
-
-// which returns it with what it removed.
-func (f *floors) which(key, tags string) (s cache.Stamp, op cache.Op, name string) {
-	if f.count.Load() == 0 {
-		return s, op, name
-	}
-	f.mu.RLock()
-	defer f.mu.RUnlock()
-	s, op = f.all, cache.RemoveAll
-	raise := func(t cache.Stamp, of cache.Op, text string) {
-		if t.Compare(s) > 0 {
-			s, op, name = t, of, text
-		}
-	}
-	for _, tag := range cache.SplitTags(tags) {
-		raise(f.tags[tag], cache.RemoveTag, tag)
-	}
-	if group, _, ok := cache.SplitGroup(key); ok {
-		raise(f.groups[group], cache.RemoveGroup, group)
-		return s, op, name
-	}
-	for i := range len(key) {
-		if key[i] == cache.Separator[0] && f.lengths[i+1] > 0 {
-			raise(f.prefixes[key[:i+1]], cache.Remove, key[:i+1])
-		}
-	}
-	return s, op, name
 }
 
 // NoteAuxHit counts an element that a miss found in an auxiliary.

@@ -43,5 +43,8 @@ func (s *shard) holdsTombstone(x purgeRef) bool {
 		return false
 	}
 	e := s.at(x.slot)
-	return !e.free() && (e.state == cache.Tombstone && e.shared || e.state == pushedOut) && e.time == x.time
+	if e.free() || e.time != x.time {
+		return false
+	}
+	return e.state == evictedMarker || (e.state == cache.Tombstone && e.shared)
 }

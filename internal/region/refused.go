@@ -51,16 +51,16 @@ func (f *refusals) last(hash uint64) *cache.Refused {
 
 // Why a peer's change is not taken.
 const (
-	whySkewed  = "its clock is further ahead than MaxAhead: following it would make its writes win for as long"
-	whyOlder   = "a newer version is stored here"
-	whyOverAge = "it is older than the region's longest lifetime: its tombstone may be gone"
-	whyFloor   = "a newer removal of many means it"
-	whyUndone  = "it was removed here, and its tombstone was dropped over the limit while a member was unreachable"
+	whySkewed         = "its clock is further ahead than MaxAhead: following it would make its writes win for as long"
+	whyOlder          = "a newer version is stored here"
+	whyOverAge        = "it is older than the region's longest lifetime: its tombstone may be gone"
+	whyRangeTombstone = "a newer removal of many means it"
+	whyResurrects     = "it was removed here, and its tombstone was dropped over the limit while a member was unreachable"
 )
 
-// refuse notes why a peer's change was not taken, if it was worth a word.
-func (r *Region) refuse(now int64, c *cache.Command, has cache.Stamp, followed bool) {
-	why := whyFloor
+// recordRefusal notes why a peer's change was not taken, if it was worth a word.
+func (r *Region) recordRefusal(now int64, c *cache.Command, has cache.Stamp, followed bool) {
+	why := whyRangeTombstone
 	switch {
 	case !followed:
 		why = whySkewed
@@ -70,8 +70,8 @@ func (r *Region) refuse(now int64, c *cache.Command, has cache.Stamp, followed b
 		why = whyOlder
 	case r.overAge(now, c):
 		why = whyOverAge
-	case has.IsZero() && c.Stamp.Time <= r.undue.Load():
-		why = whyUndone
+	case has.IsZero() && c.Stamp.Time <= r.evictedRemoval.Load():
+		why = whyResurrects
 	}
 	r.refusals.note(now, hashOf(c.Key, r.seed), c.Stamp, why)
 }

@@ -40,7 +40,7 @@ type Settings struct {
 
 	// Had reports whether what was written with a stamp has been here. It is asked
 	// about what a peer holds and this node does not, where the removal may be
-	// forgotten (see Region.undone). nil is always.
+	// forgotten (see Region.resurrects). nil is always.
 	Had func(s cache.Stamp) bool
 
 	// Unanswered returns for how long after its arrival here a removal by a peer
@@ -59,7 +59,7 @@ type Settings struct {
 
 	// Quiet is for how long nothing may have been invalidated before an
 	// invalidated region keeps what a peer answers: as long as a peer may go
-	// on without hearing of a removal. 0 is DefaultQuiet.
+	// on without receiving a removal. 0 is DefaultQuiet.
 	Quiet time.Duration
 
 	Auxiliaries []Binding // in lookup order
@@ -102,51 +102,48 @@ type Binding struct {
 	Gates
 }
 
-// A Digest sums up what a replicated region holds. Its methods may be called
-// by many goroutines at once. Package converge has one.
-type Digest interface {
-	Add(key string, s cache.Stamp)
-	Remove(key string, s cache.Stamp)
-	// Replace is Remove of one version of a key and Add of another.
-	Replace(key string, old, now cache.Stamp)
-}
-
 // A Region is a named cache. Its methods may be called by many goroutines.
 type Region struct {
-	s      Settings
-	mode   coherence.Mode
-	spills bool // what memory has no room for goes to a disk
-	filter bool // FilterRemoveByHashCode of its lateral
-	attr   *cache.Attributes
-	kept   *cache.Attributes // attr with cache.OwnLife
-	clock  *cache.Clock
+	// New sets the fields down to timeless, and they never change.
+	settings     Settings // with Retention, Owns and Quiet filled in
+	mode         coherence.Mode
+	spills       bool              // what memory has no room for goes to a disk
+	filterByHash bool              // a lateral has FilterRemoveByHashCode
+	attr         *cache.Attributes // the region's own; elements with equal ones have this pointer
+	keptAttr     *cache.Attributes // attr with cache.OwnLife, for a write that keeps the lifetime
+	clock        *cache.Clock      // shared by all regions of the node
+	seed         uint64            // of the hashes of keys
+
+	// digest counts the digestVersion of every entry, and every range tombstone. It changes under
+	// the same lock as these. Only a replicated region uses it.
 	digest Digest
-	seed   uint64
+
+	mem           *table
+	allowsInPlace bool      // the settings allow the in-place path: see chooseInPlace
+	log           changeLog // the only auxiliary if allowsInPlace and replicated, else nil
+	timeless      bool      // a read of an eternal element needs no clock
 
 	sampler atomic.Pointer[readSampler] // nil unless SampleReads runs; beside the fields that Get reads anyway
 
-	mem      *table
-	simple   bool      // the region writes to nothing, or only replicates to one endpoint: see inplace.go
-	log      changeLog // that endpoint
-	timeless bool      // a read of an eternal element needs no clock
-	floors   floors
+	ranges   rangeTombstones // empty unless the region is replicated
 	count    counts
-
-	invalid  invalidations
+	invalid  invalidations // every put and removal adds to them, under the lock of its key
 	versions versions
 	watchers watchers
 	holds    heldKeys
 	refusals refusals
 
-	undue         atomic.Uint64 // time of the newest removal that was forgotten before all had it, see undone
-	forgot        atomic.Uint64 // see Forgot
-	memberRemoved atomic.Uint64 // when a collection last got a tombstone
-	unseen        atomic.Uint64 // see Unseen
-	pushed        atomic.Bool   // capacity pushed out what peers may keep, see Lacks
-	doubted       atomic.Uint64 // see Doubts
-	resyncDue     atomic.Bool   // see ResyncDue
+	// These are times of stamps, and 0 for none. They only grow, but for TakeAfter and RecordStable.
+	evictedRemoval atomic.Uint64 // the newest tombstone that was evicted before all nodes had it; see resurrects
+	forgot         atomic.Uint64 // see Forgot
+	memberRemoved  atomic.Uint64 // when a collection last got a tombstone
+	unseen         atomic.Uint64 // see Unseen
+	doubted        atomic.Uint64 // see Doubts
 
-	merger atomic.Pointer[Merger]
+	evictedShared atomic.Bool // an element that peers may keep was evicted; Lacks clears it
+	resyncDue     atomic.Bool // replicas may differ; ResyncDue clears it
+
+	merger atomic.Pointer[Merger] // nil if there is none
 
 	internMu sync.RWMutex
 	interned map[cache.Attributes]*cache.Attributes // guarded by internMu, at most maxInterned
@@ -154,7 +151,8 @@ type Region struct {
 
 // counts are the part of cache.Stats that the region keeps itself.
 type counts struct {
-	removes, auxHits, shrunk, received, stale, overwrites, filtered, gapDrops, fills, rejected, skewed, gaps atomic.Uint64
+	removes, auxHits, shrunk, received, stale, overwrites atomic.Uint64
+	filtered, gapDrops, fills, rejected, skewed, gaps     atomic.Uint64
 }
 
 // policyName is what really decides: LHMLRU keeps the order of LRU in another
@@ -163,31 +161,34 @@ func (r *Region) policyName() string {
 	switch {
 	case r.mode.Replicated():
 		return "stamp"
-	case r.s.Policy != "":
-		return r.s.Policy
-	case r.s.MaxBytes > 0 || r.s.MaxObjects == 0:
+	case r.settings.Policy != "":
+		return r.settings.Policy
+	case r.settings.MaxBytes > 0 || r.settings.MaxObjects == 0:
 		return "lru" // admission compares elements, not bytes
 	}
 	return "tinylfu"
 }
 
 // Name returns the region's name.
-func (r *Region) Name() string { return r.s.Name }
+func (r *Region) Name() string { return r.settings.Name }
 
 // Mode returns how the region is kept coherent.
 func (r *Region) Mode() coherence.Mode { return r.mode }
 
 // Settings returns what the region was made from.
-func (r *Region) Settings() Settings { return r.s }
+func (r *Region) Settings() Settings { return r.settings }
 
 // Status returns the region as people and machines see it.
 func (r *Region) Status() cache.RegionStatus {
-	st := cache.RegionStatus{Region: r.s.Name, Mode: r.mode.String(), Policy: r.policyName(), MaxObjects: r.s.MaxObjects, Auxiliaries: []string{}}
-	for _, b := range r.s.Auxiliaries {
+	st := cache.RegionStatus{
+		Region: r.settings.Name, Mode: r.mode.String(), Policy: r.policyName(),
+		MaxObjects: r.settings.MaxObjects, Auxiliaries: []string{},
+	}
+	for _, b := range r.settings.Auxiliaries {
 		st.Auxiliaries = append(st.Auxiliaries, b.Name)
 	}
 	st.Elements, st.Tombstones, st.Bytes = r.mem.size()
-	st.Tombstones += int(r.floors.count.Load())
+	st.Tombstones += int(r.ranges.count.Load())
 	st.Stats = r.Stats()
 	return st
 }

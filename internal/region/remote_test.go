@@ -28,7 +28,7 @@ func TestFromRemote(t *testing.T) {
 			t.Errorf("%s: not kept, though nothing was invalidated since it was asked for", m)
 		}
 		g.see("k", "v")
-		g.told("", "remove k", "") // a disk is; no other node
+		g.wantSent("", "remove k", "") // a disk is; no other node
 		g.do(cache.Command{Op: cache.Remove, Origin: cache.FromRemote, Key: "k", Stamp: at(20, 3)})
 		if kept := fill(15, before); kept && m != Replicate {
 			t.Errorf("%s: kept, though it was invalidated since it was asked for", m)
@@ -57,7 +57,7 @@ func TestRemoteIsSuperseded(t *testing.T) {
 		g.remote.take()
 		g.do(cache.Command{Op: cache.Remove, Origin: cache.FromLateral, Key: "k", Stamp: at(1000, 2)})
 		g.remote.mu.Lock()
-		told := g.remote.told
+		told := g.remote.changes
 		g.remote.mu.Unlock()
 		if len(told) != 1 || told[0].Op != cache.Remove || told[0].Element.State != cache.Forgotten || told[0].Element.Stamp != at(1000, 2) {
 			t.Errorf("%s: told %+v", m, told)

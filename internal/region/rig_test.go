@@ -37,37 +37,39 @@ func mix(key string, s cache.Stamp) uint64 {
 	return xxh3.Hash(binary.BigEndian.AppendUint64(b, uint64(s.Node)))
 }
 
-// ear is an auxiliary that writes down what it is told.
-type ear struct {
-	mu   sync.Mutex
-	told []cache.Change
-	void []cache.Element // what a disk was told that memory has something newer of
+// A recorder is an auxiliary that records the changes that it is sent.
+type recorder struct {
+	mu      sync.Mutex
+	changes []cache.Change
+	void    []cache.Element // versions that outdate those on a disk
 }
 
-func (a *ear) Append(c *cache.Change) {
+func (a *recorder) Append(c *cache.Change) {
 	own := *c
 	own.Element.Value.Bytes = strings.Clone(own.Element.Value.Bytes)
 	a.Note(own)
 }
 
-func (a *ear) Note(c cache.Change) {
+func (a *recorder) Note(c cache.Change) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if c.Op == cache.Put && c.Element.State == cache.Forgotten {
 		a.void = append(a.void, c.Element)
 		return
 	}
-	a.told = append(a.told, c)
+	a.changes = append(a.changes, c)
 }
 
-func (a *ear) Fetch(context.Context, string, string) (e cache.Element, ok bool, err error) { return }
+func (a *recorder) Fetch(context.Context, string, string) (e cache.Element, ok bool, err error) {
+	return
+}
 
-// take returns what was told since the last call, like "put k=v, remove k".
-func (a *ear) take() string {
+// take returns what was sent since the last call, like "put k=v, remove k".
+func (a *recorder) take() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var out []string
-	for _, c := range a.told {
+	for _, c := range a.changes {
 		s := c.Op.String() + " " + cache.KeyText(c.Element.Key)
 		if c.Op == cache.Put {
 			s += "=" + c.Element.Value.Bytes
@@ -77,18 +79,18 @@ func (a *ear) take() string {
 		}
 		out = append(out, strings.TrimSpace(s))
 	}
-	a.told = nil
+	a.changes = nil
 	return strings.Join(out, ", ")
 }
 
-// A rig is a region with ears at its auxiliaries and a clock on the wall.
+// A rig is a region with recorders as its auxiliaries and a clock on the wall.
 type rig struct {
 	*Region
 	t           rapid.TB
 	now         int64
 	digest      sum
-	disk, peers ear
-	remote      ear
+	disk, peers recorder
+	remote      recorder
 }
 
 var (
@@ -157,14 +159,14 @@ func (g *rig) see(key, want string) {
 	}
 }
 
-// told fails unless the ears heard these since the last call.
-func (g *rig) told(peers, disk, remote string) {
+// wantSent fails unless the auxiliaries received these since the last call.
+func (g *rig) wantSent(peers, disk, remote string) {
 	g.t.Helper()
 	for _, c := range []struct{ who, got, want string }{
 		{"peers", g.peers.take(), peers}, {"the disk", g.disk.take(), disk}, {"the remote", g.remote.take(), remote},
 	} {
 		if c.got != c.want {
-			g.t.Errorf("%s were told %q, want %q", c.who, c.got, c.want)
+			g.t.Errorf("%s received %q, want %q", c.who, c.got, c.want)
 		}
 	}
 }
@@ -217,7 +219,7 @@ func (t *table) audit() error {
 				n, bytes = n+1, bytes+e.size()
 			} else {
 				dead, deadBytes = dead+1, deadBytes+e.size()
-				if e.state == pushedOut {
+				if e.state == evictedMarker {
 					traces++
 				}
 			}
@@ -244,7 +246,7 @@ func (t *table) audit() error {
 			return fmt.Errorf("%d cells, %d in the heaps, %d slots of which %d free", cells, s.count(), s.used, len(s.free))
 		}
 	}
-	if t.elements.Load() != n || t.dead.Load() != dead || t.bytes.Load() != bytes || t.deadBytes.Load() != deadBytes || t.traces.Load() != traces {
+	if t.elements.Load() != n || t.dead.Load() != dead || t.bytes.Load() != bytes || t.deadBytes.Load() != deadBytes || t.markers.Load() != traces {
 		return fmt.Errorf("counted %d and %d dead (%d and %d bytes), there are %d and %d (%d and %d)",
 			t.elements.Load(), t.dead.Load(), t.bytes.Load(), t.deadBytes.Load(), n, dead, bytes, deadBytes)
 	}

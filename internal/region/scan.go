@@ -22,7 +22,7 @@ type scanned struct {
 
 // Scan returns about n live keys in the order of a hash, from a place on, and
 // the next place, 0 at the end. Places have their lower 19 bits zero. A key that
-// is there from the first call to the last is returned once. Each call looks at
+// is there from the first call to the last is returned once. Each call inspects
 // the whole region, so n is at least a part of it that makes their number
 // small.
 func (r *Region) Scan(now int64, from uint64, n int) (keys []string, next uint64) {
@@ -40,7 +40,7 @@ func (r *Region) Scan(now int64, from uint64, n int) (keys []string, next uint64
 
 // Since returns live keys whose versions are of a time on (ms since 1970), about n of the
 // oldest, all of the last one's millisecond, and the time to go on from,
-// math.MaxInt64 at the end; yield is told of each.
+// math.MaxInt64 at the end; yield is called with each.
 func (r *Region) Since(now, from int64, n int, yield func(at int64, key string)) (next int64) {
 	found, more := r.gather(now, uint64(from), n, func(_ string, s cache.Stamp) uint64 { return uint64(s.UnixMilli()) })
 	for _, s := range found {
@@ -65,12 +65,13 @@ func (r *Region) gather(now int64, from uint64, n int, place func(key string, s 
 	// The n first of those behind the place are kept by cutting back what was
 	// gathered whenever it has doubled.
 	limit := uint64(1<<64 - 1)
-	r.mem.each(func(h held) bool {
-		at := place(h.Key, h.Stamp)
-		if at < from || at > limit || !h.live(now) {
+	r.mem.each(func(rec record) bool {
+		at := place(rec.Key, rec.Stamp)
+		if at < from || at > limit || !rec.live(now) {
 			return true
 		}
-		if found = append(found, scanned{at, h.Key}); n < 1<<30 && len(found) >= 2*n+64 {
+		found = append(found, scanned{at, rec.Key})
+		if n < 1<<30 && len(found) >= 2*n+64 {
 			found = firstOf(found, n)
 			limit = found[len(found)-1].at
 		}

@@ -18,8 +18,9 @@ type chunk struct {
 
 const chunkSize = 170
 
-// A shard is a part of a table under one lock: an open-addressing index over
-// entries in chunks, and two heaps of them in the order of eviction.
+// A shard is a part of a table under one lock: an open-addressing index over entries in chunks, and
+// two heaps of them in the order of eviction. mu guards the entries and all fields that are not
+// atomic.
 type shard struct {
 	gate         sync.Mutex // see spin.go; taken before mu
 	mu           sync.RWMutex
@@ -28,22 +29,24 @@ type shard struct {
 	puts         uint64
 	_            [64]byte // every read writes the fields above, and only reads those below
 
-	index      []uint32 // cells, see cell; linear probing; a power of two long
-	chunks     []*chunk
-	layout     atomic.Pointer[layout]
-	free       []uint32  // slots given back
-	used       uint32    // slots ever taken
-	valueless  int       // entries that are not live
-	ranked     bool      // see rankAll
-	pos        []uint32  // by slot: its place in a heap; apart from the entries, which sifting would load
-	live       evictHeap // of elements; with byFrequency, of those in the window
-	dead       evictHeap // of tombstones, and of what else has no value
+	index      []uint32               // a cell for each entry; linear probing; a power of two long, at most 5/8 full
+	chunks     []*chunk               // an entry keeps its slot, and so its address, until it is removed
+	layout     atomic.Pointer[layout] // index and chunks for Warm, which takes no lock
+	free       []uint32               // the slots below used that have no entry
+	used       uint32                 // slots ever taken
+	valueless  int                    // entries that are not live
+	ranked     bool                   // pos and the heaps are built; until then they are empty
+	pos        []uint32               // by slot: its place in a heap; apart from the entries, which sifting would load
+	live       evictHeap              // of elements; with byFrequency, of those in the window
+	dead       evictHeap              // of tombstones, and of what else has no value
 	purgeQueue purgeQueue
-	lfu        frequencies
+	lfu        frequencies // used only with byFrequency
 
-	ends    int64 // ms: no element is over its lifetime before that; 0 is not known; guarded by mu
-	expired atomic.Uint64
-	scratch *scratch
+	// ends is a time (ms) before which no element expires; 0 is not known. Writers lower it, and
+	// due, of which one call runs at a time, sets it under the read lock.
+	ends    int64
+	expired atomic.Uint64 // reads that found an expired element
+	scratch *scratch      // nil until an update needs it
 	_       [64]byte
 }
 
@@ -53,11 +56,11 @@ func (s *shard) at(slot uint32) *entry { return &s.chunks[slot/chunkSize].entrie
 
 // cell is what the index holds: slot+1 in as many low bits as the index is
 // long, since there are always fewer slots than cells, and above them what is
-// left of the hash, so that probing hardly ever looks at a wrong entry. An
+// left of the hash, so that probing hardly ever loads a wrong entry. An
 // empty cell has 0 in the low bits.
 func cell(hash, slot, mask uint32) uint32 { return hash&^mask | (slot + 1) }
 
-// find returns the entry of key, or nil.
+// find returns the entry of key and its slot, or nil.
 func (s *shard) find(key string, hash uint32) (*entry, uint32) {
 	if len(s.index) == 0 {
 		return nil, 0
@@ -87,7 +90,8 @@ func (s *shard) insert(hash uint32) (*entry, uint32) {
 		slot, s.free = s.free[n-1], s.free[:n-1]
 	} else {
 		slot = s.used
-		if s.used++; s.ranked {
+		s.used++
+		if s.ranked {
 			s.pos = append(s.pos, unranked)
 		}
 		if int(slot/chunkSize) == len(s.chunks) {
@@ -159,8 +163,11 @@ func (s *shard) remove(slot uint32) {
 
 // clear empties the shard and gives its memory back.
 func (s *shard) clear() {
-	s.index, s.chunks, s.free, s.used, s.purgeQueue = nil, nil, nil, 0, purgeQueue{}
-	s.ranked, s.pos, s.lfu = false, nil, frequencies{}
+	s.index, s.chunks = nil, nil
+	s.free, s.used = nil, 0
+	s.ranked, s.pos = false, nil
+	s.purgeQueue = purgeQueue{}
+	s.lfu = frequencies{}
 	s.layout.Store(nil)
 	for _, h := range [...]*evictHeap{&s.live, &s.dead} {
 		h.slots, h.ranks = nil, nil

@@ -5,56 +5,57 @@ package region
 import "lateral/cache"
 
 // Shrink is one pass of housekeeping, and returns how many entries it dropped: expired elements,
-// tombstones and floors beyond the retention, and with the shrinker elements idle for MaxMemoryIdle
+// tombstones of both kinds beyond the retention, and with the shrinker elements idle for MaxMemoryIdle
 // (JCS: ShrinkerThread.shrink, which spools these). A replicated region keeps idle elements, which
 // the next sync would bring back, and rewrites eternal ones after half of the retention.
 func (r *Region) Shrink(now int64) int {
-	oldest := now - r.s.Retention.Milliseconds()
+	oldest := now - r.settings.Retention.Milliseconds()
 	horizon := max(now-r.remembered(), cache.Stamp{Time: r.stable()}.UnixMilli())
-	idle := r.s.UseShrinker && !r.mode.Replicated() && r.s.MaxMemoryIdle >= 0
-	left := r.s.MaxPerShrink
+	idle := r.settings.UseShrinker && !r.mode.Replicated() && r.settings.MaxMemoryIdle >= 0
+	left := r.settings.MaxPerShrink
 	var again, over, purgeable []string
-	n := r.mem.sweep(func(h *held) verdict {
-		if u := h.under; u != nil && past(u.state, u.attr, u.stamp, now, horizon) {
-			r.undigest(h)
-			h.under = nil
+	n := r.mem.sweep(func(rec *record) verdict {
+		if u := rec.hidden; u != nil && past(u.state, u.attr, u.stamp, now, horizon) {
+			r.removeFromDigest(rec)
+			rec.hidden = nil
 		}
 		switch {
-		case h.State != cache.Live:
-			if !past(h.State, h.Attr, h.Stamp, now, horizon) {
+		case rec.State != cache.Live:
+			if !past(rec.State, rec.Attr, rec.Stamp, now, horizon) {
 				return keep
 			}
-			if h.State == cache.Tombstone {
-				r.Forget(h.Stamp.Time)
+			if rec.State == cache.Tombstone {
+				r.Forget(rec.Stamp.Time)
 			}
-		case !h.live(now) || r.mode.Replicated() && h.shared && h.Stamp.UnixMilli() < oldest:
-			if h.under != nil {
+		case !rec.live(now), r.mode.Replicated() && rec.shared && rec.Stamp.UnixMilli() < oldest:
+			if rec.hidden != nil {
 				return keep // its place in the digest is not over yet
 			}
-			if h.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated() && !h.live(now) {
-				over = append(over, h.Key) // its tombstone may have a stamp of its own, see ending
+			if rec.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated() && !rec.live(now) {
+				over = append(over, rec.Key) // its tombstone may have a stamp of its own, see expiryStamp
 				return keep
 			}
-			r.tellDisks(cache.Remove, h.Key, h.Stamp)
-			r.notifyGone(cache.Expired, h)
-			if r.outlived(now, h) {
-				r.stripped(h)
+			r.dropFromDisks(cache.Remove, rec.Key, rec.Stamp)
+			r.notifyGone(cache.Expired, rec)
+			leavesTombstone := r.expiryLeavesTombstone(now, rec)
+			if leavesTombstone {
+				r.digestAsTombstone(rec)
 				return tombstone
 			}
-		case idle && left != 0 && now-h.Accessed > r.s.MaxMemoryIdle.Milliseconds():
+		case idle && left != 0 && now-rec.Accessed > r.settings.MaxMemoryIdle.Milliseconds():
 			left--
-			r.spool(h)
-			r.notifyGone(cache.Evicted, h)
+			r.spool(rec)
+			r.notifyGone(cache.Evicted, rec)
 		default:
-			if c := h.collection(); c != nil && c.RemovedBytes() > 0 {
-				purgeable = append(purgeable, h.Key)
+			if c := rec.collection(); c != nil && c.RemovedBytes() > 0 {
+				purgeable = append(purgeable, rec.Key)
 			}
-			if r.mode.Replicated() && len(again) < maxRenewed && !r.renewal(now, h).IsZero() {
-				again = append(again, h.Key)
+			if r.mode.Replicated() && len(again) < maxRenewed && !r.renewal(now, rec).IsZero() {
+				again = append(again, rec.Key)
 			}
 			return keep
 		}
-		r.undigest(h)
+		r.removeFromDigest(rec)
 		return drop
 	})
 	for _, key := range over {
@@ -65,7 +66,7 @@ func (r *Region) Shrink(now int64) int {
 		r.purgeCollection(now, key)
 	}
 	if r.mode.Replicated() {
-		r.expireFloors(max(now-r.remembered(), r.floorsUpTo()))
+		r.expireRanges(max(now-r.remembered(), r.rangesStableUpTo()))
 	}
 	r.mem.evict() // of tombstones
 	r.renew(now, again)

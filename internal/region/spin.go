@@ -10,12 +10,13 @@ package region
 // goroutines. Writers of one key at a time hold it with the lock. Passes over a whole shard
 // need not.
 const (
-	tries = 100 // a put of a large region waits for memory some five times while it has the lock
-	nap   = 40  // turns of a loop between two tries, some 20 ns
+	spinTries  = 100 // a put of a large region waits for memory some five times while it has the lock
+	pauseTurns = 40  // turns of a loop between two tries, some 20 ns
 )
 
 func (s *shard) rlock() {
-	if persist(s.mu.TryRLock) {
+	locked := spin(s.mu.TryRLock)
+	if locked {
 		return
 	}
 	s.gate.Lock()
@@ -25,7 +26,8 @@ func (s *shard) rlock() {
 
 func (s *shard) lock() {
 	s.gate.Lock()
-	if !s.mu.TryLock() && !persist(s.mu.TryLock) {
+	locked := s.mu.TryLock() || spin(s.mu.TryLock)
+	if !locked {
 		s.mu.Lock()
 	}
 }
@@ -35,9 +37,12 @@ func (s *shard) unlock() {
 	s.gate.Unlock()
 }
 
-func persist(try func() bool) bool {
-	for range tries {
-		if idle(); try() {
+// spin calls try until that has the lock, and reports whether it has.
+func spin(try func() bool) bool {
+	for range spinTries {
+		spinPause()
+		locked := try()
+		if locked {
 			return true
 		}
 	}
@@ -45,7 +50,7 @@ func persist(try func() bool) bool {
 }
 
 //go:noinline
-func idle() {
-	for range nap {
+func spinPause() {
+	for range pauseTurns {
 	}
 }

@@ -15,7 +15,7 @@ func TestSettle(t *testing.T) {
 	for _, shards := range []int{1, manyShards} {
 		stable := uint64(0)
 		g := open(t, Replicate, Settings{MaxObjects: -1, Stable: func() uint64 { return stable }})
-		g.mem = newTable(byStamp, shards, -1, 0, g.seed, g.evicted)
+		g.mem = newTable(byStamp, shards, -1, 0, g.seed, g.onEvict)
 		for i := range 500 {
 			key := fmt.Sprint("k", i)
 			g.put(key, "v")
@@ -111,7 +111,7 @@ func TestForgottenRemovalHolds(t *testing.T) {
 			g.see("k", "")
 		}
 		g.RecordStable()
-		if stable = 0; known == g.undone(&cache.Command{Origin: cache.FromSync, Stamp: at(1, 2)}, false) {
+		if stable = 0; known == g.resurrects(&cache.Command{Origin: cache.FromSync, Stamp: at(1, 2)}, false) {
 			t.Errorf("all have the removal: %v; the verdict changes when the stable time is withdrawn", known)
 		}
 		g.arrives("new", "v", at(101, 2))
@@ -127,11 +127,11 @@ func TestForgottenFloors(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	g.arrives("p0:1", "v", at(1, 2))
 	g.put("lives", "v")
-	for i := range maxFloors + 1 {
+	for i := range maxRangeTombstones + 1 {
 		g.now++
 		g.do(cache.Command{Op: cache.Remove, Key: fmt.Sprintf("p%d:", i)})
 	}
-	if n := g.floors.count.Load(); n > maxFloors {
+	if n := g.ranges.count.Load(); n > maxRangeTombstones {
 		t.Errorf("%d floors", n)
 	}
 	g.see("lives", "v")

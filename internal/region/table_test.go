@@ -16,7 +16,7 @@ import (
 
 // thing is what the model holds: a plain map of these.
 type thing struct {
-	h     held
+	h     record
 	order uint64 // of eviction
 }
 
@@ -29,9 +29,9 @@ type model struct {
 	evicted []string
 }
 
-func (m *model) place(h *held) uint64 {
+func (m *model) place(rec *record) uint64 {
 	if m.policy == byStamp {
-		return h.place().Time
+		return rec.orderStamp().Time
 	}
 	m.tick++
 	if m.policy == byMRU {
@@ -89,7 +89,7 @@ func TestTableAgainstMap(t *testing.T) {
 			things: map[string]*thing{},
 		}
 		shards := rapid.SampledFrom([]int{1, manyShards}).Draw(t, "shards")
-		tab := newTable(m.policy, shards, m.max, 0, 7, func(h held) bool { evicted = append(evicted, h.Key); return false })
+		tab := newTable(m.policy, shards, m.max, 0, 7, func(rec record) bool { evicted = append(evicted, rec.Key); return false })
 		tab.maxDead = modelDead
 		bits := rapid.SampledFrom([]int{0, 2, 64}).Draw(t, "bits of the hash")
 		hash := func(key string) uint64 {
@@ -114,18 +114,18 @@ func TestTableAgainstMap(t *testing.T) {
 			},
 			"store": func(t *rapid.T) {
 				k := key.Draw(t, "key")
-				h := held{Element: cache.Element{Key: k, Attr: attr, Accessed: now, Stamp: cache.Stamp{
+				rec := record{Element: cache.Element{Key: k, Attr: attr, Accessed: now, Stamp: cache.Stamp{
 					Time: rapid.Uint64Range(1, 30).Draw(t, "time"), Node: cache.NodeID(len(m.evicted) + len(m.things) + int(now-base)*100)}}}
 				if rapid.Bool().Draw(t, "live") {
-					h.Value = text(rapid.StringN(0, 5, -1).Draw(t, "value"))
+					rec.Value = text(rapid.StringN(0, 5, -1).Draw(t, "value"))
 				} else {
-					h.State = cache.Tombstone
+					rec.State = cache.Tombstone
 				}
 				if m.policy == byStamp && rapid.Bool().Draw(t, "hides") {
-					h.under = &aside{stamp: cache.Stamp{Time: h.Stamp.Time - 1, Node: h.Stamp.Node}, attr: attr, state: cache.Tombstone}
+					rec.hidden = &hiddenVersion{stamp: cache.Stamp{Time: rec.Stamp.Time - 1, Node: rec.Stamp.Node}, attr: attr, state: cache.Tombstone}
 				}
-				m.things[k] = &thing{h: h, order: m.place(&h)}
-				tab.store(h, hash(k), now)
+				m.things[k] = &thing{h: rec, order: m.place(&rec)}
+				tab.store(rec, hash(k), now)
 				m.evict()
 				tab.evict()
 			},
@@ -142,9 +142,9 @@ func TestTableAgainstMap(t *testing.T) {
 			},
 			"peek": func(t *rapid.T) {
 				k := key.Draw(t, "key")
-				h, ok := tab.peek(k, hash(k))
-				if x := m.things[k]; ok != (x != nil) || ok && (h.Key != k || h.State != x.h.State || h.place() != x.h.place()) {
-					t.Fatalf("peeked %+v %v, the model has %+v", h, ok, x)
+				rec, ok := tab.peek(k, hash(k))
+				if x := m.things[k]; ok != (x != nil) || ok && (rec.Key != k || rec.State != x.h.State || rec.orderStamp() != x.h.orderStamp()) {
+					t.Fatalf("peeked %+v %v, the model has %+v", rec, ok, x)
 				}
 			},
 			"drop": func(t *rapid.T) {
@@ -162,8 +162,8 @@ func TestTableAgainstMap(t *testing.T) {
 						want++
 					}
 				}
-				n := tab.sweep(func(h *held) verdict {
-					if goaway(h.Key) {
+				n := tab.sweep(func(rec *record) verdict {
+					if goaway(rec.Key) {
 						return drop
 					}
 					return keep
@@ -178,10 +178,10 @@ func TestTableAgainstMap(t *testing.T) {
 				}
 				k := key.Draw(t, "key")
 				if x := m.things[k]; x != nil {
-					x.h.Stamp, x.h.State, x.h.Value, x.h.under = x.h.place(), cache.Tombstone, cache.Value{}, nil
+					x.h.Stamp, x.h.State, x.h.Value, x.h.hidden = x.h.orderStamp(), cache.Tombstone, cache.Value{}, nil
 				}
-				tab.sweep(func(h *held) verdict {
-					if h.Key == k {
+				tab.sweep(func(rec *record) verdict {
+					if rec.Key == k {
 						return tombstone
 					}
 					return keep
@@ -194,7 +194,7 @@ func TestTableAgainstMap(t *testing.T) {
 					t.Skip()
 				}
 				n := 0
-				tab.clear(func(*held) { n++ })
+				tab.clear(func(*record) { n++ })
 				if n != len(m.things) {
 					t.Fatalf("cleared %d, the model %d", n, len(m.things))
 				}
@@ -211,8 +211,8 @@ func TestIndexGrows(t *testing.T) {
 	const n = 50_000
 	for i := range n {
 		k := fmt.Sprint(i)
-		h := held{Element: cache.Element{Key: k, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: uint64(i)}}}
-		tab.store(h, hashOf(k, 7), base)
+		rec := record{Element: cache.Element{Key: k, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: uint64(i)}}}
+		tab.store(rec, hashOf(k, 7), base)
 		if i&(i-1) == 0 {
 			if err := tab.audit(); err != nil {
 				t.Fatal(i, err)
@@ -240,11 +240,11 @@ func TestIndexGrows(t *testing.T) {
 func TestHeapKeepsOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	var evicted []uint64
-	tab := newTable(byStamp, 1, -1, 0, 7, func(h held) bool { evicted = append(evicted, h.Stamp.Time); return false })
+	tab := newTable(byStamp, 1, -1, 0, 7, func(rec record) bool { evicted = append(evicted, rec.Stamp.Time); return false })
 	const n = 300
 	for _, i := range rng.Perm(n) {
 		k := fmt.Sprint(i)
-		tab.store(held{Element: cache.Element{Key: k, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: uint64(i)}}}, hashOf(k, 7), base)
+		tab.store(record{Element: cache.Element{Key: k, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: uint64(i)}}}, hashOf(k, 7), base)
 	}
 	for _, i := range rng.Perm(n)[:n/2] {
 		k := fmt.Sprint(i)
@@ -265,7 +265,7 @@ func TestHeapKeepsOrder(t *testing.T) {
 func TestHeapLearnsOfWriters(t *testing.T) {
 	tab := newTable(byStamp, 1, -1, 0, 7, nil)
 	put := func(key string, s cache.Stamp) {
-		tab.store(held{Element: cache.Element{Key: key, Attr: &cache.DefaultAttributes, Stamp: s}}, hashOf(key, 7), base)
+		tab.store(record{Element: cache.Element{Key: key, Attr: &cache.DefaultAttributes, Stamp: s}}, hashOf(key, 7), base)
 		if err := tab.audit(); err != nil {
 			t.Error(err)
 		}

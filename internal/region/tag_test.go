@@ -33,7 +33,7 @@ func TestRemoveTag(t *testing.T) {
 			if rep.Count != want || rep.Found != (want > 0) {
 				t.Errorf("removal %d: %+v", i, rep)
 			}
-			g.told(g.unlessLocal("remove-tag x"), "remove-tag x", "remove-tag x")
+			g.wantSent(g.unlessLocal("remove-tag x"), "remove-tag x", "remove-tag x")
 			g.left("c d e")
 			g.mustAudit()
 		}

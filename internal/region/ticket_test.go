@@ -184,7 +184,7 @@ func TestStaleFillAcrossNodes(t *testing.T) {
 				func() {
 					from.remove(w.key)
 					from.peers.mu.Lock()
-					sent, from.peers.told = from.peers.told, nil
+					sent, from.peers.changes = from.peers.changes, nil
 					from.peers.mu.Unlock()
 				},
 				func() {
@@ -283,7 +283,7 @@ func TestFillIsNoWrite(t *testing.T) {
 			t.Fatal("rejected")
 		}
 		g.see("k", "v")
-		g.told("", "", "")
+		g.wantSent("", "", "")
 		if st := g.Stats(); st.Puts != 0 || st.Fills != 1 || st.Received != 0 {
 			t.Errorf("%+v", st)
 		}

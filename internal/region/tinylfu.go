@@ -23,7 +23,7 @@ const (
 const (
 	agingPeriod    = 30 // accesses per element, after which all counters are halved
 	ghostsPerEntry = 3
-	handSteps      = 3  // elements that one eviction looks at
+	handSteps      = 3  // elements that one eviction inspects
 	epochs         = 16 // in as many evictions as the shard has elements
 )
 
@@ -78,10 +78,12 @@ func (s *shard) admit(e *entry, slot uint32) {
 		}
 	}
 	e.accessed = e.accessed&^(1<<tickBits-1) | uint64(min(uses+1, maxUses))
-	if f.arrivals++; !s.ranked {
+	f.arrivals++
+	if !s.ranked {
 		return
 	}
-	for s.push(&s.live, slot, f.arrivals); len(s.live.slots) > s.windowSize(); {
+	s.push(&s.live, slot, f.arrivals)
+	for len(s.live.slots) > s.windowSize() {
 		s.unrank(&s.live, s.live.slots[0])
 	}
 }
@@ -100,7 +102,8 @@ func (s *shard) victim() uint32 {
 	for !found || len(s.live.slots) >= s.windowSize() {
 		oldest := s.live.slots[0]
 		e := s.at(oldest)
-		if s.unrank(&s.live, oldest); e.accessed&usedRecently != 0 { // a second chance, which approximates LRU
+		s.unrank(&s.live, oldest)
+		if e.accessed&usedRecently != 0 { // a second chance, which approximates LRU
 			e.accessed &^= usedRecently
 			f.arrivals++
 			s.push(&s.live, oldest, f.arrivals)
@@ -124,7 +127,8 @@ func (s *shard) findColdest() (slot uint32, found bool) {
 	outside := func(slot uint32) bool { return s.pos[slot] == unranked && !s.at(slot).free() }
 	found = outside(f.coldest)
 	for steps := min(handSteps, s.elements()-len(s.live.slots)); steps > 0; {
-		if f.hand++; f.hand == s.used {
+		f.hand++
+		if f.hand == s.used {
 			f.hand = 0
 		}
 		if outside(f.hand) {
@@ -172,7 +176,8 @@ func (t *table) evictCold() bool {
 		if over {
 			t.evictSlot(s, s.victim())
 		}
-		if s.mu.Unlock(); over {
+		s.mu.Unlock()
+		if over {
 			return true
 		}
 	}

@@ -11,105 +11,148 @@ import (
 // holds the older one, which a sync would copy back. Such an element therefore leaves a tombstone
 // until all members have it.
 
-// covers reports whether what peers had instead of an element may outlive it.
-func (r *Region) covers(h, prev *held) bool {
-	if prev.known().IsZero() {
+// shortensLife reports whether a replicated version that rec replaces may outlive it.
+func (r *Region) shortensLife(rec, prev *record) bool {
+	if prev.sharedStamp().IsZero() {
 		return false
 	}
-	old := prev.common()
-	return prev.covers || old.State == cache.Tombstone || old.Attr != h.Attr && r.end(&old) > r.end(&h.Element)
+	old := prev.sharedElement()
+	if prev.shortensLife || old.State == cache.Tombstone { // an earlier version may
+		return true
+	}
+	return old.Attr != rec.Attr && r.lifeEnd(&old) > r.lifeEnd(&rec.Element)
 }
 
-// end is when the life of an element is over (ms), however much it is used.
-func (r *Region) end(e *cache.Element) int64 {
-	end := e.Stamp.UnixMilli() + r.s.Retention.Milliseconds()
+// lifeEnd returns when the life of an element is over (ms), however much it is used.
+func (r *Region) lifeEnd(e *cache.Element) int64 {
+	end := e.Stamp.UnixMilli() + r.settings.Retention.Milliseconds()
 	if a := e.Attr; !a.Eternal && a.MaxLife > 0 {
 		end = min(end, e.LifeBegan()+a.MaxLife.Milliseconds())
 	}
 	return end
 }
 
-// outlived reports whether an element over its lifetime leaves a tombstone, and notes what
-// follows where it does not (Forgot, Unseen). One that was not used for too long leaves none: it may be in use
-// elsewhere.
-func (r *Region) outlived(now int64, h *held) bool {
-	if !r.mode.Replicated() || !h.shared {
+// expiryLeavesTombstone reports whether an expired element must leave a tombstone. Where it need
+// not, it records what that means for disks (Forgot, Unseen).
+func (r *Region) expiryLeavesTombstone(now int64, rec *record) bool {
+	if !r.mode.Replicated() || !rec.shared {
 		return false
 	}
-	seen := max(h.Stamp.Time, h.LifeTime()) <= r.stable()
-	switch {
-	case h.covers && !seen && now > r.end(&h.Element) && h.Stamp.UnixMilli() >= now-r.remembered():
-		return true
-	case h.covers:
-		r.Forget(h.Stamp.Time) // a node that comes back with elements from a disk may have the older one
-	case r.spills && !seen:
-		raise(&r.unseen, h.Stamp.Time) // an older one may be on the disk of a node that has not received this one
+	everywhere := max(rec.Stamp.Time, rec.LifeTime()) <= r.stable()
+	if !rec.shortensLife {
+		if r.spills && !everywhere {
+			// An older version may be on the disk of a node that has not received this one.
+			storeMax(&r.unseen, rec.Stamp.Time)
+		}
+		return false
 	}
-	return false
+	onlyIdle := now <= r.lifeEnd(&rec.Element) // it may be in use elsewhere
+	tooOld := rec.Stamp.UnixMilli() < now-r.remembered()
+	if everywhere || onlyIdle || tooOld {
+		r.Forget(rec.Stamp.Time) // a node that comes back with elements from a disk may have the older one
+		return false
+	}
+	return true
+}
+
+// expiryStamp returns the stamp of the tombstone that an expired element leaves. If the lifetime was
+// set after the value, peers may hold the same version with a longer one. The tombstone is then the
+// least that is newer, so that it removes that version and no later write.
+func (rec *record) expiryStamp() cache.Stamp {
+	if rec.Attr.LifeFrom > cache.OwnLife {
+		return successor(rec.Stamp)
+	}
+	return rec.Stamp
 }
 
 // receiveExpired applies an element that arrives expired as a removal. Its writer may have dropped
 // it without a tombstone and fetched the older version from here, so a resync follows.
-func (r *Region) receiveExpired(now int64, c *cache.Command, prev *held, was bool, hash uint64) cache.Reply {
-	if was && prev.shared {
+func (r *Region) receiveExpired(c *cache.Command, w *write) {
+	if w.liveShared() {
 		r.resyncDue.Store(true)
 	}
-	r.leave(now, c.Key, hash, c.Origin, c.Stamp, prev, true, c.Attr)
-	r.tellDisks(cache.Remove, c.Key, c.Stamp)
-	r.notifyRemoved(c, cache.Remove, c.Key, c.Stamp, was)
-	return cache.Reply{Stamp: c.Stamp}
+	r.putAsRemoval(c, w)
 }
 
-// leave replaces a removed element by a tombstone, or after a LocalOnly removal by its place in the
-// digest. A region that is not replicated keeps nothing. The tombstone has the tags (see Covering)
-// and Written.
-func (r *Region) leave(now int64, key string, hash uint64, o cache.Origin, s cache.Stamp, prev *held, found bool, of *cache.Attributes) {
-	h := held{Element: cache.Element{Key: key, Attr: r.attr, Stamp: s, Accessed: now, State: cache.Tombstone}, shared: true}
-	if of != nil && (of.Tags != "" || !of.Written.IsZero()) {
-		a := *r.attr
-		a.Tags, a.Written = of.Tags, of.Written
-		h.Attr = r.attributes(&a)
+// putAsRemoval applies a foreign change that ends in the removal of the key here. Peers are sent
+// nothing: they come to the same result.
+func (r *Region) putAsRemoval(c *cache.Command, w *write) {
+	r.leaveTombstone(w, c.Key, c.Origin, c.Stamp, c.Attr)
+	r.dropFromDisks(cache.Remove, c.Key, c.Stamp)
+	r.notifyRemoved(c, cache.Remove, c.Key, c.Stamp, w.live)
+}
+
+// forgetLocally removes the element that a write has found, on this node only.
+func (r *Region) forgetLocally(w *write) {
+	r.leaveTombstone(w, w.prev.Key, cache.LocalOnly, cache.Stamp{}, nil)
+}
+
+// leaveTombstone replaces what a key holds by a tombstone. After a LocalOnly removal it leaves a
+// placeholder for the version that peers hold, if there is one, so that the digest stays. A region
+// that is not replicated keeps nothing. attr may be nil; see tombstoneAttr.
+func (r *Region) leaveTombstone(w *write, key string, origin cache.Origin, stamp cache.Stamp, attr *cache.Attributes) {
+	prev := &w.prev
+	rec := record{
+		Element: cache.Element{Key: key, Attr: r.tombstoneAttr(attr), Stamp: stamp, Accessed: w.now, State: cache.Tombstone},
+		shared:  true,
 	}
-	if prev.State == cache.Tombstone && prev.Written() == h.Written() {
-		h.Accessed = prev.Accessed // when that removal arrived: see crossed
+	if prev.State == cache.Tombstone && prev.Written() == rec.Written() {
+		rec.Accessed = prev.Accessed // when that removal arrived: see crossesRemoval
 	}
-	if s.Time <= r.stable() {
-		h.until = r.clock.Reached(now)
+	if stamp.Time <= r.stable() { // see isLate
+		rec.purgeAfter = r.clock.Reached(w.now)
 	}
-	if r.mode.Replicated() && o == cache.LocalOnly {
-		u := prev.aside()
-		if u != nil {
-			h.Attr, h.Stamp, h.State = u.attr, u.stamp, u.state
+	if r.mode.Replicated() && origin == cache.LocalOnly {
+		hidden := prev.asHidden()
+		rec.shared = hidden != nil
+		if hidden != nil {
+			rec.Attr = hidden.attr
+			rec.Stamp = hidden.stamp
+			rec.State = hidden.state
 		}
-		h.shared = u != nil
 	}
 	if mutant.Off(mutant.RemovalLeavesTombstone) {
-		h.shared = h.shared && o == cache.LocalOnly
-		if r.mode.Replicated() && found && !h.shared {
-			r.undigest(prev)
+		rec.shared = rec.shared && origin == cache.LocalOnly
+		if r.mode.Replicated() && w.found && !rec.shared {
+			r.removeFromDigest(prev)
 		}
 	}
-	if !r.mode.Replicated() || !h.shared {
-		if found {
-			r.mem.drop(key, hash)
+	if !r.mode.Replicated() || !rec.shared {
+		if w.found {
+			r.mem.drop(key, w.hash)
 		}
 		return
 	}
-	r.redigest(prev, &h)
-	r.mem.store(h, hash, now)
+	r.updateDigest(prev, &rec)
+	r.mem.store(rec, w.hash, w.now)
 }
 
-// evicted is told by memory of an element over capacity, or of a tombstone over
-// the bound of these.
-func (r *Region) evicted(h held) (trace bool) {
-	r.undigest(&h)
-	if h.Stamp.Time > max(r.doubted.Load(), r.unseen.Load()) { // else it comes late, and what replaced it may have come and gone
-		r.spool(&h)
+// tombstoneAttr returns the region's attributes with what a tombstone must keep of a removal's or
+// an element's: the tags (see Covering) and Written (see Join).
+func (r *Region) tombstoneAttr(of *cache.Attributes) *cache.Attributes {
+	if of == nil || (of.Tags == "" && of.Written.IsZero()) {
+		return r.attr
 	}
-	r.notifyGone(cache.Evicted, &h)
-	r.recordEvicted(&h)
-	if r.mode.Replicated() && h.State == cache.Live && !h.known().IsZero() && !r.pushed.Load() {
-		r.pushed.Store(true)
+	a := *r.attr
+	a.Tags, a.Written = of.Tags, of.Written
+	return r.attributes(&a)
+}
+
+// onEvict is the evictFunc of the region's table.
+func (r *Region) onEvict(rec record) (leavesMarker bool) {
+	r.removeFromDigest(&rec)
+	// An element up to these times comes late, and what replaced it may have come and gone.
+	if rec.Stamp.Time > max(r.doubted.Load(), r.unseen.Load()) {
+		r.spool(&rec)
 	}
-	return r.mode.Replicated() && h.shared && h.under == nil && !r.Everywhere(h.Stamp)
+	r.notifyGone(cache.Evicted, &rec)
+	r.recordEvicted(&rec)
+	if !r.mode.Replicated() {
+		return false
+	}
+	peersHoldIt := rec.State == cache.Live && !rec.sharedStamp().IsZero()
+	if peersHoldIt && !r.evictedShared.Load() { // the load keeps the cache line shared
+		r.evictedShared.Store(true)
+	}
+	return rec.shared && rec.hidden == nil && !r.Everywhere(rec.Stamp)
 }

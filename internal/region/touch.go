@@ -12,23 +12,32 @@ import (
 // They overestimate its idleness by an eighth at most.
 const touchesPerIdle = 8
 
-// tellTouches sends accesses to the peers that replicate the region.
-func (r *Region) tellTouches() {
+// touchPeriod numbers the eighths of an entry's idle time, and returns that of an access. They count
+// from its write: alike on every node, and differently for each element, so that accesses to all of
+// them are not sent at once.
+func (e *entry) touchPeriod(access uint64) int64 {
+	period := max(e.attr.MaxIdle.Milliseconds()/touchesPerIdle, 1)
+	return (int64(access>>tickBits) - e.stamp().UnixMilli()) / period
+}
+
+// forwardTouches makes memory send accesses to the peers that replicate the region.
+func (r *Region) forwardTouches() {
 	if !r.mode.Replicated() {
 		return
 	}
-	var tell []cache.Toucher
-	for _, b := range r.s.Auxiliaries {
-		if to, can := b.Aux.(cache.Toucher); can && Fanout(cache.Application, b.Kind, cache.Put, r.attr, b.Gates) == TheValue {
-			tell = append(tell, to)
+	var peers []cache.Toucher
+	for _, b := range r.settings.Auxiliaries {
+		to, can := b.Aux.(cache.Toucher)
+		if can && Fanout(cache.Application, b.Kind, cache.Put, r.attr, b.Gates) == TheValue {
+			peers = append(peers, to)
 		}
 	}
-	if len(tell) == 0 {
+	if len(peers) == 0 {
 		return
 	}
-	r.mem.told = func(key string, at int64) {
-		for _, to := range tell {
-			to.Touch(r.s.Name, key, at)
+	r.mem.onTouch = func(key string, at int64) {
+		for _, to := range peers {
+			to.Touch(r.settings.Name, key, at)
 		}
 	}
 }
@@ -47,12 +56,14 @@ func (r *Region) Touched(now int64, key string, at int64) bool {
 	if e == nil || e.state != cache.Live || !e.shared {
 		return false
 	}
-	for a := uint64(max(min(at, now), 0)) << tickBits; ; {
+	accessed := uint64(max(min(at, now), 0)) << tickBits
+	for { // readers may write it at the same time
 		old := atomic.LoadUint64(&e.accessed)
-		if a <= old {
+		if accessed <= old {
 			return false
 		}
-		if atomic.CompareAndSwapUint64(&e.accessed, old, a) {
+		swapped := atomic.CompareAndSwapUint64(&e.accessed, old, accessed)
+		if swapped {
 			return true
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 // feeler is an ear that hears of accesses, too.
 type feeler struct {
-	ear
+	recorder
 	touched []string
 }
 

@@ -19,16 +19,17 @@ type traits struct {
 
 // extra has what an entry of plain bytes does not need.
 type extra struct {
-	held  any
-	under *aside
+	object any            // cache.Value.Held: a Go value, or a collection
+	hidden *hiddenVersion // see record.hidden
 }
 
 // A traitCache has the traits that were used lately, in sets of four. A miss costs 24 bytes.
 type traitCache [64][4]atomic.Pointer[traits]
 
+// get returns traits with these parts.
 func (c *traitCache) get(attr *cache.Attributes, writer cache.NodeID, x extra) *traits {
 	switch {
-	case x.held != nil || x.under != nil:
+	case x.object != nil || x.hidden != nil:
 		both := &struct {
 			traits
 			x extra
@@ -54,6 +55,7 @@ func (c *traitCache) get(attr *cache.Attributes, writer cache.NodeID, x extra) *
 	return t
 }
 
+// withWriter returns the traits for an entry that has t and gets another writer.
 func (c *traitCache) withWriter(t *traits, writer cache.NodeID) *traits {
 	if t.extra == nil {
 		return c.get(t.attr, writer, extra{})

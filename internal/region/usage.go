@@ -33,7 +33,8 @@ func (s *readSampler) note(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.keys = append(s.keys, strings.Clone(key))
-	if s.bytes += len(key); len(s.keys) < maxSampled && s.bytes < maxSampledBytes {
+	s.bytes += len(key)
+	if len(s.keys) < maxSampled && s.bytes < maxSampledBytes {
 		return
 	}
 	s.mask.Store(s.mask.Load()<<1 | 1)
@@ -81,5 +82,5 @@ func startSample(current *atomic.Pointer[readSampler]) (stop func() (keys []stri
 // Sizes yields the key of each element in memory with the bytes of key and value. It notes
 // no access. Writers of a part of the region wait meanwhile: yield must not call back.
 func (r *Region) Sizes(yield func(key string, bytes int) bool) {
-	r.mem.each(func(h held) bool { return !isLive(h.State) || yield(h.Key, len(h.Key)+h.Value.Size()) })
+	r.mem.each(func(rec record) bool { return !isLive(rec.State) || yield(rec.Key, len(rec.Key)+rec.Value.Size()) })
 }

@@ -29,10 +29,10 @@ type versions struct {
 	retention time.Duration
 	used      atomic.Bool // so that a region without versions pays one load
 
-	mu         sync.Mutex // guards what follows
-	young, old map[xxh3.Uint128]uint64
-	born       int64  // ms, of the young
-	forgotten  uint64 // keys that went because there were too many
+	mu         sync.Mutex              // guards what follows
+	young, old map[xxh3.Uint128]uint64 // a key in both has the newer version in young
+	born       int64                   // ms, of the young
+	forgotten  uint64                  // keys that went because there were too many
 }
 
 // raise notes that the source has had this version of the key. It returns
@@ -65,7 +65,9 @@ func (v *versions) age(now int64) {
 	if full {
 		v.forgotten += uint64(len(v.old))
 	}
-	v.old, v.young, v.born = v.young, map[xxh3.Uint128]uint64{}, now
+	v.old = v.young
+	v.young = map[xxh3.Uint128]uint64{}
+	v.born = now
 }
 
 // expire is the pass of housekeeping.

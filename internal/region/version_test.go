@@ -53,7 +53,7 @@ func TestVersionTravels(t *testing.T) {
 	g := open(t, Invalidate, Settings{MaxObjects: 10})
 	g.do(cache.Command{Op: cache.Remove, Key: "k", Value: VersionValue(7)})
 	g.remove("k")
-	if got := []string{g.peers.told[0].Element.Value.Bytes, g.peers.told[1].Element.Value.Bytes}; got[0] != VersionValue(7).Bytes || got[1] != "" {
+	if got := []string{g.peers.changes[0].Element.Value.Bytes, g.peers.changes[1].Element.Value.Bytes}; got[0] != VersionValue(7).Bytes || got[1] != "" {
 		t.Errorf("%q", got)
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"lateral/internal/collection"
 )
 
-// View is Get for a quick look at a collection, after which writes can still change it in place.
-// f runs under the shard's lock and must not keep the collection or its values. If View returns
-// false, it has neither called f nor counted anything.
+// View is Get for a short read of a collection, after which writes can still change it in place.
+// f runs under the shard's lock; see collection.Collection.View for what it may keep. If View
+// returns false, it has neither called f nor counted anything.
 func (r *Region) View(now int64, key string, kind collection.Kind, f func(*collection.Collection)) bool {
-	if !r.simple || r.sampler.Load() != nil {
+	if !r.allowsInPlace || r.sampler.Load() != nil {
 		return false
 	}
 	hash := hashOf(key, r.seed)
@@ -22,12 +22,12 @@ func (r *Region) View(now int64, key string, kind collection.Kind, f func(*colle
 	if e == nil || e.state != cache.Live || e.extra == nil || e.expired(now) {
 		return false
 	}
-	c, ok := e.extra.held.(*collection.Collection)
+	c, ok := e.extra.object.(*collection.Collection)
 	if !ok || c.Kind() != kind {
 		return false
 	}
 	s.hits.Add(1)
 	r.mem.touch(s, e, now)
-	f(c)
+	c.View(f)
 	return true
 }

@@ -9,7 +9,7 @@ import (
 	"lateral/internal/collection"
 )
 
-// WarmAtOnce is how many keys Warm looks at, at most.
+// WarmAtOnce is how many keys Warm prefetches, at most.
 const WarmAtOnce = 32
 
 // A layout is the arrays of a shard, published whenever one of them grows.
@@ -42,7 +42,8 @@ func (r *Region) Warm(keys []string) {
 		}
 	}
 	for i := range n {
-		if all[i].e = all[i].l.likely(all[i].hash); all[i].e != nil {
+		all[i].e = all[i].l.likely(all[i].hash)
+		if all[i].e != nil {
 			prefetch(uintptr(unsafe.Pointer(all[i].e)))
 			prefetch(uintptr(unsafe.Pointer(&all[i].e.mark)))
 		}
@@ -69,6 +70,9 @@ func (r *Region) Warm(keys []string) {
 // warmCollections continues Warm to the roots of trees. An extra that has held a collection never
 // holds another type, so its racy read cannot mix two.
 //
+// Pipelined ZADD on 100,000 small sorted sets is 1.13 to 1.3 times as fast with it
+// (benchmarks/resp -tests zadd_keys).
+//
 //go:norace
 func warmCollections(all []*traits) {
 	for depth := range collection.RootDepth {
@@ -76,7 +80,7 @@ func warmCollections(all []*traits) {
 			if t.extra == nil {
 				continue
 			}
-			if c, _ := t.extra.held.(*collection.Collection); c != nil {
+			if c, _ := t.extra.object.(*collection.Collection); c != nil {
 				for _, p := range c.RootAddresses(depth) {
 					if p != 0 {
 						prefetch(p)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/borrow"
 )
 
 // Watchers receive the events of a region, also of one whose elements are held outside this
@@ -138,7 +139,7 @@ func (ws *Watchers) Gone() (expired, evicted uint64) {
 	return ws.expired.Load(), ws.evicted.Load()
 }
 
-// Doubt tells the watchers that what they know of the region may be wrong.
+// Doubt notifies the watchers that what they know of the region may be wrong.
 func (r *Region) Doubt() {
 	if r.Watched() {
 		r.notify(cache.Event{Kind: cache.Missed})
@@ -156,6 +157,10 @@ func (ws *Watchers) Notify(e cache.Event) {
 // OnWrite has f called with the key of every later put, under its lock. f must not keep the key.
 // Unlike a watcher it allows changes in place.
 func (r *Region) OnWrite(f func(key string)) {
+	if borrow.Checked {
+		unchecked := f
+		f = func(key string) { lend(unchecked, key) }
+	}
 	r.watchers.mu.Lock()
 	defer r.watchers.mu.Unlock()
 	all := f
@@ -165,7 +170,8 @@ func (r *Region) OnWrite(f func(key string)) {
 	r.watchers.onWrite.Store(&all)
 }
 
-func (r *Region) wrote(key string) {
+// notifyKey calls the functions of OnWrite.
+func (r *Region) notifyKey(key string) {
 	if f := r.watchers.onWrite.Load(); f != nil {
 		(*f)(key)
 	}
@@ -185,13 +191,14 @@ func (ws *Watchers) send(e *cache.Event) {
 	}
 }
 
-// notifyWritten tells of a put. The element is taken from memory, whose strings
+// notifyWritten reports a put. The element is taken from memory, whose strings
 // are its own: those of the command may be parts of a large frame.
-func (r *Region) notifyWritten(c *cache.Command, h *held, hash uint64, found bool) {
-	if r.wrote(h.Key); !r.Watched() {
+func (r *Region) notifyWritten(c *cache.Command, rec *record, hash uint64, found bool) {
+	r.notifyKey(rec.Key)
+	if !r.Watched() {
 		return
 	}
-	e := h.Element
+	e := rec.Element
 	if kept, ok := r.mem.peek(c.Key, hash); ok {
 		e = kept.Element
 	}
@@ -199,22 +206,23 @@ func (r *Region) notifyWritten(c *cache.Command, h *held, hash uint64, found boo
 }
 
 func (r *Region) notifyRemoved(c *cache.Command, op cache.Op, key string, s cache.Stamp, found bool) {
-	if r.Watched() {
-		r.notify(cache.Event{Kind: cache.Removed, Op: op, Element: cache.Element{Key: strings.Clone(key), Stamp: s, State: cache.Tombstone},
-			Found: found, Origin: c.Origin, Caller: c.Caller})
+	if !r.Watched() {
+		return
 	}
+	e := cache.Element{Key: strings.Clone(key), Stamp: s, State: cache.Tombstone}
+	r.notify(cache.Event{Kind: cache.Removed, Op: op, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
 }
 
 // notifyExpired reports an expiry that a write or a removal was the first to notice.
-func (r *Region) notifyExpired(prev *held, found, was bool) {
-	if found && !was {
-		r.notifyGone(cache.Expired, prev)
+func (r *Region) notifyExpired(w *write) {
+	if w.foundDead() {
+		r.notifyGone(cache.Expired, &w.prev)
 	}
 }
 
 // notifyGone reports an eviction or an expiry.
-func (r *Region) notifyGone(kind cache.EventKind, h *held) {
-	if h.State != cache.Live {
+func (r *Region) notifyGone(kind cache.EventKind, rec *record) {
+	if rec.State != cache.Live {
 		return
 	}
 	if kind == cache.Expired {
@@ -223,6 +231,6 @@ func (r *Region) notifyGone(kind cache.EventKind, h *held) {
 		r.watchers.evicted.Add(1)
 	}
 	if r.Watched() {
-		r.notify(cache.Event{Kind: kind, Element: cache.Element{Key: h.Key, Stamp: h.Stamp}})
+		r.notify(cache.Event{Kind: kind, Element: cache.Element{Key: rec.Key, Stamp: rec.Stamp}})
 	}
 }

@@ -1,0 +1,227 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"cmp"
+
+	"lateral/cache"
+	"lateral/internal/borrow"
+	"lateral/internal/collection"
+)
+
+// These are the preconditions of the in-place path. Each guard says what the general path would do
+// that the in-place path does not. None of them changes anything.
+
+// InPlace reports whether the region allows changes in place now. A watched one does not: an event
+// carries the element, so its value must never change, and the in-place path makes no events.
+func (r *Region) InPlace() bool { return r.allowsInPlace && !r.Watched() }
+
+// chooseInPlace sets allowsInPlace and log, which depend on the settings alone.
+func (r *Region) chooseInPlace(p policy) {
+	auxiliaries := r.settings.Auxiliaries
+	switch p {
+	case byAccess, byFrequency:
+		// The in-place path does not consult Fanout, so a tier or a peer would miss the write.
+		r.allowsInPlace = len(auxiliaries) == 0
+	case byStamp:
+		// The one auxiliary is the lateral that makes the region replicated. It must copy the
+		// bytes, which the next write overwrites.
+		if len(auxiliaries) == 1 {
+			r.log, r.allowsInPlace = auxiliaries[0].Aux.(changeLog)
+		}
+	case byArrival, byMRU:
+		// A put moves the entry in the heap, which only table.storeAt does.
+	}
+}
+
+// absent reports whether the key has no version. An eviction marker keeps out only older versions,
+// and a write of this node is newer.
+func (u *update) absent() bool { return u.entry == nil || u.entry.state == evictedMarker }
+
+// holdsOrdinary reports whether the entry is a live value of a form, and a new value and a new
+// stamp are all that a write changes in it. Then entry.shared is true exactly in a replicated region.
+func (u *update) holdsOrdinary(form cache.Form) bool {
+	r, e := u.region, u.entry
+	if e == nil || e.state != cache.Live {
+		return false // a tombstone must move to the other heap and counters, and is joined with a hash
+	}
+	if e.form != form {
+		return false // the in-place path reads the value by its form, and never changes that
+	}
+	if e.hidden() != nil {
+		return false // the digest counts the hidden version, which the write must take out
+	}
+	if e.shared != r.mode.Replicated() {
+		return false // a local value is not in the digest, and a write would not be sent
+	}
+	a := e.attr
+	if e.shared && !a.Lateral {
+		return false // it came from a peer, but a write with these attributes must stay local
+	}
+	if !a.Written.IsZero() {
+		return false // the result of a join: a new write must not inherit its older stamp
+	}
+	if a.LifeFrom != 0 && r.hasLegacyPeer() {
+		return false // that peer needs the lifetime counted from the new stamp
+	}
+	// The expiry must be reported, and the write must neither build on the value nor name it as
+	// replaced.
+	return a.Eternal || !e.expired(u.now)
+}
+
+// fits reports whether an element of a size is stored at all. The general path refuses one that
+// is over MaxValue, and evicts one at once that is over MaxBytes, rather than all others.
+func (u *update) fits(size int) bool {
+	limit := u.region.mem.maxBytes
+	return size <= cache.MaxValue && (limit <= 0 || int64(size) <= limit)
+}
+
+// hasAttr reports whether the entry has the attributes of a write. Others would have to be stored,
+// may shorten its life (record.shortensLife, shard.ends), and may lose against its lifetime.
+func (u *update) hasAttr(attr *cache.Attributes) bool {
+	attr = cmp.Or(attr, u.region.attr)
+	return u.entry.attr == attr || *u.entry.attr == *attr
+}
+
+// keepsLife reports whether the entry already has the attributes that a write gives it which keeps
+// the lifetime (INCR, HSET): the region's, with the element's own lifetime if it has one.
+func (u *update) keepsLife() bool {
+	a, own := u.entry.attr, u.region.attr
+	if a == u.region.keptAttr {
+		return true
+	}
+	if a.LifeFrom <= cache.OwnLife {
+		return false // the lifetime counts from the stamp, so the write must store another LifeFrom
+	}
+	if a.Eternal || sameLife(a, own) {
+		return false // it is no lifetime of its own, so the write replaces it by the region's
+	}
+	return sameApartFromLife(a, own) // else the write resets tags, size and rights
+}
+
+// canPut reports whether put may store size bytes of key and value.
+func (u *update) canPut(key string, size int, attr *cache.Attributes) bool {
+	if !u.fits(size) {
+		return false
+	}
+	if u.absent() {
+		return u.canAdd(key, attr)
+	}
+	return u.holdsOrdinary(cache.FormBytes) && u.hasAttr(attr)
+}
+
+// canAdd is canPut for a key that is absent.
+func (u *update) canAdd(key string, attr *cache.Attributes) bool {
+	r := u.region
+	if r.settings.MaxObjects == 0 {
+		return false // memory keeps nothing, which only table.store knows
+	}
+	if len(key) > cache.MaxKey || cache.IsPrefix(key) || checkKey(key) != nil {
+		return false // PutBytes has not passed check, which has the error for the caller
+	}
+	if attr == nil {
+		return true
+	}
+	if attr.Tags != "" {
+		return false // they need that check, too
+	}
+	if attr.Lateral != r.attr.Lateral {
+		return false // in a replicated region the value would have to stay local
+	}
+	// putOwn may have to rewrite LifeFrom and clears Written, and the digest would count LifeFrom.
+	return attr.LifeFrom == 0 && attr.Written.IsZero()
+}
+
+// canRewrite reports whether rewrite gives an ordinary entry the attributes of a write that keeps
+// the lifetime.
+func (u *update) canRewrite() bool {
+	if u.keepsLife() {
+		return true
+	}
+	// rewrite replaces the region's attributes by keptAttr, with a LifeFrom that a legacy peer
+	// does not know.
+	return u.entry.attr == u.region.attr && !u.region.hasLegacyPeer()
+}
+
+// canCount reports whether the entry may be rewritten as any number.
+func (u *update) canCount(key string) bool {
+	return u.holdsOrdinary(cache.FormBytes) && u.fits(len(key)+maxDigits) && u.canRewrite()
+}
+
+// canEditFlat reports whether the entry is a flat hash that editFlat may change.
+func (u *update) canEditFlat() bool {
+	if !u.holdsOrdinary(cache.FormHash) || !u.canRewrite() {
+		return false
+	}
+	return u.entry.dataLen() <= maxPrivate // it is decoded, encoded and copied under the lock
+}
+
+// canEdit reports whether the entry is a collection that an Editor may change. An Editor leaves
+// the attributes as they are.
+func (u *update) canEdit() bool { return u.holdsOrdinary(cache.FormCollection) && u.keepsLife() }
+
+// canReceive reports whether a foreign put directly follows the entry's version, and is live.
+//
+// Range tombstones need no test: one that covers the put also covers the older entry, so its sweep
+// has removed that, or will find the new version.
+func (u *update) canReceive(c *cache.Command, accessed int64) bool {
+	if c.Origin != cache.FromLateral {
+		return false // only a change from the log says what it replaced
+	}
+	if !u.holdsOrdinary(c.Value.Form) || !u.hasAttr(c.Attr) {
+		return false
+	}
+	e := u.entry
+	if !e.shared {
+		return false // the region is not replicated, so the put counts as an access here
+	}
+	if c.Replaced != e.stamp() {
+		return false // a concurrent write, which is counted and merged; or a change is missing between
+	}
+	if !e.stamp().Before(c.Stamp) {
+		return false // a duplicate or an Expire: the value stays
+	}
+	if e.attr.Expired(c.Stamp.UnixMilli(), accessed, u.now) {
+		return false // it may have to be applied as a removal
+	}
+	return !u.region.overAge(u.now, c) // else admit refuses it
+}
+
+// canReplaceValue reports whether a put that canReceive allows leaves nothing of the entry's bytes.
+func (u *update) canReplaceValue(c *cache.Command) bool {
+	if !u.fits(len(c.Key) + len(c.Value.Bytes)) {
+		return false
+	}
+	e, join := u.entry, u.region.settings.Join
+	if e.form != cache.FormHash || join == nil {
+		return e.form == cache.FormBytes // other forms are too rare for a second path
+	}
+	// A Go program may put a hash that it has not derived from this one. Then fields of both stay.
+	old := cache.Value{Bytes: borrow.Lend(e.bytes()), Form: e.form}
+	_, same := join(
+		cache.Element{Key: c.Key, Value: old, Attr: e.attr, Stamp: e.stamp()},
+		cache.Element{Key: c.Key, Value: c.Value, Attr: e.attr, Stamp: c.Stamp})
+	borrow.Revoke(old.Bytes)
+	return same
+}
+
+// canMergeDelta reports whether a delta that canReceive allows changes nothing but members.
+func (u *update) canMergeDelta(key string, d *collection.Delta) bool {
+	r, e := u.region, u.entry
+	if !u.keepsLife() {
+		return false // joinCollections would store other attributes
+	}
+	c := u.collection()
+	if !c.Continues(d) {
+		return false // the key was replaced, or the collection may become a tombstone
+	}
+	if !u.fits(int(e.size()) + d.Size()) {
+		return false
+	}
+	if lifeIsVoid(e.attr, c) {
+		return false // it must give way to the region's lifetime
+	}
+	// A range tombstone that the collection has not recorded yet takes some of its members.
+	return !c.Cleared().Before(r.ranges.newestOver(key, e.attr.Tags))
+}
