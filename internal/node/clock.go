@@ -42,7 +42,8 @@ func (c *steadyClock) read() (now time.Time, ahead time.Duration) {
 	}
 	since := passed.Sub(a.passed)
 	counted := a.now.Add(since - since/100)
-	if ahead = counted.Sub(wall.Round(0)); ahead < clocks { // a lifetime may be longer by that
+	ahead = counted.Sub(wall.Round(0))
+	if ahead < clocks { // a lifetime may be longer by that
 		ahead = 0
 	}
 	now = wall.Add(ahead)

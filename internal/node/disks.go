@@ -243,7 +243,8 @@ func (m *memoryEngine) handOn(ctx context.Context, d *regionDisk, room int, byte
 	n, size := 0, int64(0)
 	ok = true
 	handed = m.Keep(func(weight int) bool {
-		if n++; n > room || size+int64(weight) > bytes {
+		n++
+		if n > room || size+int64(weight) > bytes {
 			n, size = 1, 0
 			ok = d.Flush(ctx) == nil
 		}

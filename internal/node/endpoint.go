@@ -54,7 +54,8 @@ func (e *endpoint) cluster() string { return cmp.Or(e.c.ClusterName, "default") 
 func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	e := &endpoint{n: n, name: a.Name, c: a.Lateral, prober: link.Prober{Dial: n.network.Dial}}
 	var err error
-	if e.auth, err = e.openAuthenticator(); err != nil {
+	e.auth, err = e.openAuthenticator()
+	if err != nil {
 		return nil, err
 	}
 	port, err := e.openSockets()
@@ -78,7 +79,8 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	if e.java != nil {
 		dc.Also, dc.Alien = e.java.also, e.java.hear
 	}
-	if dc.Observe = e.c.ListenOnly; dc.Observe {
+	dc.Observe = e.c.ListenOnly
+	if dc.Observe {
 		dc.Static, dc.DNS = nil, nil // it does not dial
 	}
 	e.disc = discovery.New(dc)
@@ -109,7 +111,8 @@ func (e *endpoint) newID() cache.NodeID {
 // openSockets opens the listener, whose port it returns, and the group.
 func (e *endpoint) openSockets() (port int, err error) {
 	if e.c.Receive {
-		if e.listener, err = e.n.network.Listen(e.c.TcpListenerHost, e.c.TcpListenerPort); err != nil {
+		e.listener, err = e.n.network.Listen(e.c.TcpListenerHost, e.c.TcpListenerPort)
+		if err != nil {
 			return 0, portError(e.c, err)
 		}
 		if a, ok := e.listener.Addr().(*net.TCPAddr); ok {

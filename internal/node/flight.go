@@ -112,7 +112,8 @@ func (f *flights) run(ctx context.Context, k flightKey, l *flight, do work) {
 func (f *flights) leave(k flightKey, l *flight) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if l.waiting--; l.waiting == 0 {
+	l.waiting--
+	if l.waiting == 0 {
 		l.stop()
 		f.forgetLocked(k, l)
 	}

@@ -170,7 +170,8 @@ func (l *lister) add(e *cache.Element) bool {
 		l.rep.Keys = append(l.rep.Keys, e.Key)
 		return true
 	}
-	if l.bytes += e.Value.Size(); l.bytes > maxMatched {
+	l.bytes += e.Value.Size()
+	if l.bytes > maxMatched {
 		l.err = errMatched
 		return false
 	}

@@ -70,7 +70,11 @@ func (e *endpoint) linking(forgot map[string]mesh.Forgotten, meeting mesh.Meetin
 // removed.
 func (m *memoryEngine) dropForgotten(forgot uint64) {
 	was := m.absence.Load()
-	if was == nil || forgot+cache.StampAt(clocks.Milliseconds(), 0).Time <= was.Heard && time.Since(was.ended) < doubtful {
+	if was == nil {
+		return
+	}
+	remembered := forgot+cache.StampAt(clocks.Milliseconds(), 0).Time <= was.Heard
+	if remembered && time.Since(was.ended) < doubtful {
 		return
 	}
 	if !m.absence.CompareAndSwap(was, nil) || time.Since(was.ended) >= doubtful {

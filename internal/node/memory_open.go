@@ -115,13 +115,15 @@ func (m *memoryEngine) askMembers(s *region.Settings, acks cache.Acks) {
 		s.Stable = meshes[0].Stable
 	}
 	s.Had = func(at cache.Stamp) bool {
-		return slices.ContainsFunc(meshes, func(one *mesh.Mesh) bool { return one.Had(at) })
+		return slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return peers.Had(at) })
 	}
-	s.Alone = func() bool { return !slices.ContainsFunc(meshes, func(one *mesh.Mesh) bool { return !one.Single() }) }
+	s.Alone = func() bool {
+		return !slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return !peers.Single() })
+	}
 	if acks == cache.AllAcks || acks == cache.LinkedAcks {
 		s.Unanswered = func(writer cache.NodeID) (d time.Duration) {
-			for _, one := range meshes {
-				d = max(d, one.RoundTrip(writer))
+			for _, peers := range meshes {
+				d = max(d, peers.RoundTrip(writer))
 			}
 			return d
 		}
@@ -130,8 +132,8 @@ func (m *memoryEngine) askMembers(s *region.Settings, acks cache.Acks) {
 		return slices.ContainsFunc(meshes, (*mesh.Mesh).Plain)
 	}
 	s.Owns = func(writer cache.NodeID) bool {
-		for _, one := range meshes {
-			if !one.Owns(writer) {
+		for _, peers := range meshes {
+			if !peers.Owns(writer) {
 				return false
 			}
 		}

@@ -124,12 +124,14 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 
 func (n *Node) configure() (err error) {
 	if n.host == "" {
-		if n.host, err = os.Hostname(); err != nil {
+		n.host, err = os.Hostname()
+		if err != nil {
 			return fmt.Errorf("the name of this host: %w", err)
 		}
 	}
 	if n.ccf == nil {
-		if n.ccf, err = ccf.Load(n.files...); err != nil {
+		n.ccf, err = ccf.Load(n.files...)
+		if err != nil {
 			return err
 		}
 	}

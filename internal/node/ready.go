@@ -69,7 +69,7 @@ func (e *endpoint) apart() (why string, served bool) {
 	if why, served := e.rejected(); why != "" && e.mesh.Lonely() {
 		return why, served
 	}
-	if !e.mesh.Lonely() || len(e.disc.Members()) > 0 && !e.unnamed() {
+	if !e.mesh.Lonely() || (len(e.disc.Members()) > 0 && !e.unnamed()) {
 		return "", false
 	}
 	addrs, unresolved := e.disc.Configured()

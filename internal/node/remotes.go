@@ -99,16 +99,19 @@ func remoteConfig(c *ccf.Remote) (rc remote.Config, cert *secret.Certificate, er
 		if err != nil {
 			return rc, nil, err
 		}
-		if rc.TLS.RootCAs = x509.NewCertPool(); !rc.TLS.RootCAs.AppendCertsFromPEM(pem) {
+		rc.TLS.RootCAs = x509.NewCertPool()
+		if !rc.TLS.RootCAs.AppendCertsFromPEM(pem) {
 			return rc, nil, fmt.Errorf("%s: no certificate (PEM) in it, so no server can be verified; name the CA's certificate", c.CAFile)
 		}
 	} else if system, err := x509.SystemCertPool(); err != nil || system.Equal(x509.NewCertPool()) {
-		if rc.TLS.RootCAs, err = publicRoots(); err != nil {
+		rc.TLS.RootCAs, err = publicRoots()
+		if err != nil {
 			return rc, nil, err
 		}
 	}
 	if c.CertFile != "" {
-		if cert, err = secret.OpenCertificate(c.CertFile, c.KeyFile); err != nil {
+		cert, err = secret.OpenCertificate(c.CertFile, c.KeyFile)
+		if err != nil {
 			return rc, nil, err
 		}
 		get := cert.Config().GetCertificate

@@ -36,7 +36,8 @@ func openRoster(dir, service string, log *slog.Logger) (*roster, error) {
 	r := &roster{path: filepath.Join(dir, url.QueryEscape(service)+".members"), log: log, changed: make(chan struct{}, 1)}
 	text, err := os.ReadFile(r.path)
 	if err == nil {
-		if err = json.Unmarshal(text, &r.members); err != nil {
+		err = json.Unmarshal(text, &r.members)
+		if err != nil {
 			return nil, fmt.Errorf("%s is corrupt (%w); delete it while this host is connected to the others", r.path, err)
 		}
 	} else if errors.Is(err, fs.ErrNotExist) {
@@ -77,8 +78,10 @@ func (r *roster) run(ctx context.Context) {
 		text, _ := json.Marshal(r.members)
 		r.mu.Unlock()
 		err := replaceFile(r.path, append(text, '\n'))
-		if retry = nil; err != nil {
-			if retry = time.After(10 * time.Second); r.problem() == nil {
+		retry = nil
+		if err != nil {
+			retry = time.After(10 * time.Second)
+			if r.problem() == nil {
 				r.log.Warn("cannot record the members of exact regions", "error", err)
 			}
 		}
@@ -102,7 +105,8 @@ func replaceFile(path string, content []byte) error {
 	}
 	defer os.Remove(f.Name())
 	_, err = f.Write(content)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+	err = errors.Join(err, f.Sync(), f.Close())
+	if err == nil {
 		err = os.Rename(f.Name(), path)
 	}
 	if dir, openErr := os.Open(filepath.Dir(path)); openErr == nil {

@@ -134,8 +134,8 @@ func (m *memoryEngine) hold(ctx context.Context, key string) (release func(), er
 	m.Hold(m.n.now(), key)
 	undo := []func(){func() { m.Release(m.n.now(), key) }}
 	release = func() {
-		for _, one := range m.strict.meshes { // a member that gets a lease from now on has applied the removal before
-			one.Fence()
+		for _, peers := range m.strict.meshes { // a member that gets a lease from now on has applied the removal before
+			peers.Fence()
 		}
 		for _, f := range undo {
 			f()
@@ -144,8 +144,8 @@ func (m *memoryEngine) hold(ctx context.Context, key string) (release func(), er
 	if mutant.Off(mutant.StrictKeyIsHeldEverywhere) {
 		return release, nil
 	}
-	for _, one := range m.strict.meshes {
-		r, err := one.Hold(ctx, m.Name(), key)
+	for _, peers := range m.strict.meshes {
+		r, err := peers.Hold(ctx, m.Name(), key)
 		if err != nil {
 			release()
 			return nil, err

@@ -125,7 +125,8 @@ func (m *memoryEngine) takeOnce(ctx context.Context, c *cache.Command) (e cache.
 	e, ok = m.Get(m.n.now(), c.Key)
 	held := ok
 	if !ok {
-		if e, ok, err = m.Find(ctx, c.Key); !ok || err != nil {
+		e, ok, err = m.Find(ctx, c.Key)
+		if !ok || err != nil {
 			return cache.Element{}, false, err
 		}
 	}
