@@ -164,8 +164,6 @@ func (c *cluster) counters(name string) map[string]int64 {
 	return c.nodes[name].Status().Endpoints[0].Counters
 }
 
-// until polls a condition, and returns after how long it held. Most conditions build a node's whole
-// status, so a long wait polls less often, unless the run is exhaustive. The limit stays exact.
 func (c *cluster) until(most time.Duration, what string, ok func() bool) time.Duration {
 	c.t.Helper()
 	began := time.Now()
@@ -174,12 +172,10 @@ func (c *cluster) until(most time.Duration, what string, ok func() bool) time.Du
 		if ok() {
 			return time.Since(began)
 		}
-		waited := time.Since(began)
-		if waited > most {
+		if time.Since(began) > most {
 			c.t.Fatalf("after %v: not %s", most, what)
 		}
-		pause := lab.Count(min(waited/50, most-waited), 0)
-		time.Sleep(max(pause, 5*time.Millisecond))
+		time.Sleep(5 * time.Millisecond)
 	}
 }
 
