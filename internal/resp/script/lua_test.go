@@ -32,7 +32,7 @@ func (c luaCase) script() string {
 
 func (c luaCase) reply() string { return fmt.Sprintf("$%d\r\n%s\r\n", len(c.want), c.want) }
 
-// luaCases has the cases in which gopher-lua alone departs from Lua 5.1.
+// luaCases has the cases in which gopher-lua departs from Lua 5.1, and those that a remedy must keep right.
 var luaCases = map[string][]luaCase{
 	"assignment": {
 		{`local a, b = 1, 2 a, b = b, a return a, b`, "2 1"},
@@ -58,9 +58,11 @@ var luaCases = map[string][]luaCase{
 			return t.goto, goto, t['\103oto'], t:goto2()`, "1 goto 1 2"},
 	},
 	"loop": {
-		{`local n = 0 n = n + 1 for _ in pairs({1}) do break end return n`, "1"},
-		{`local n = 0 while true do if false then n = 9 end n = n + 1 if n > 2 then break end end return n`, "3"},
-		{`local n = 0 while nil or n < 3 do n = n + 1 end return n`, "3"},
+		// A jump that goes astray lands after the first if.
+		{`local n = 0 if n then end n = n + 1 if n > 1 then return 'again' end for _ in pairs({1}) do break end return n`, "1"},
+		{`local n, m = 0, 0 if n then end m = m + 1 while true do if false then n = 9 end n = n + 1 if n > 2 then break end end
+			return n, m`, "3 1"},
+		{`local n, m = 0, 0 if n then end m = m + 1 while false and m or n < 3 do n = n + 1 end return n, m`, "3 1"},
 		{`local n = 0 repeat local x = false and n n = n + 1 until n > 2 return n`, "3"},
 		{`do local a, b, c = 1, 1, 1 end local n = 0 for k in next, {5, 6} do n = n + k end return n`, "3"},
 		{`local function get() return ipairs end for _, v in get()({'v'}) do return v end`, "v"},
