@@ -60,7 +60,9 @@ func TestEnginesReportChangesAndReads(t *testing.T) {
 			t.Errorf("keys %q, of %d", keys, r.Len())
 		}
 		time.Sleep(5 * time.Second)
-		events, _ := watcher.Next(t.Context())
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		events, _ := watcher.Next(ctx)
 		if len(events) != 2 || events[0].Kind != cache.Written || events[1].Kind != cache.Expired {
 			t.Errorf("events: %+v", events)
 		}
