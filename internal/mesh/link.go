@@ -52,7 +52,7 @@ func isLoopback(addr string) bool {
 }
 
 // undo makes the peer remove an element that it still holds and that was removed here
-// (region.undone). If the queue is full, the next sync repeats it.
+// (region.resurrects). If the queue is full, the next sync repeats it.
 func (l *link) undo(region, key string, s cache.Stamp) {
 	c := cache.Change{Op: cache.Remove, Element: cache.Element{Key: key, Stamp: s, State: cache.Tombstone}}
 	l.queueFrame(appendFrame(nil, frameElements, changelog.Append(valuecodec.AppendText(nil, region), &c, 0, 0)))
