@@ -9,8 +9,7 @@
 // The memory engine serves local, invalidated and replicated regions. memory_open.go makes it from
 // its settings, and auxiliaries.go decides what it writes to and asks. A command takes this path:
 //
-//	region.go       Region.Do waits until the region is loaded (loading.go)
-//	memory.go       do: what is refused, what memory answers, what waits
+//	memory.go       do: what waits for the load (loading.go), what is refused, what memory answers
 //	internal/region what the command does to memory, and where it is sent
 //	acks.go         how long a write waits
 //	reads.go        what a miss asks, and when memory may not be read (outage.go, strict.go)

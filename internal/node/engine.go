@@ -62,8 +62,9 @@ type reader interface {
 
 // A writer changes the region, and waits for other nodes.
 type writer interface {
-	// do carries out a command, which may also be a read. The caller has waited for the load.
-	do(ctx context.Context, c cache.Command) (cache.Reply, error)
+	// do carries out a command, which may also be a read. With await it first waits until the
+	// region is loaded. That is done here, because each further call would copy the reply again.
+	do(ctx context.Context, c cache.Command, await bool) (cache.Reply, error)
 	// PutText is a put that needs no waiting. After false the caller has to use Region.Do.
 	PutText(key, value string) bool
 	// Writable reports whether Region.Do would accept a write of the application.

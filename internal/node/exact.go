@@ -106,7 +106,12 @@ func (x *exactEngine) Mode() coherence.Mode          { return coherence.Exact }
 func (x *exactEngine) Attributes() *cache.Attributes { return x.attr }
 func (x *exactEngine) Exact() *exact.Region          { return x.state }
 
-func (x *exactEngine) do(ctx context.Context, c cache.Command) (cache.Reply, error) {
+func (x *exactEngine) do(ctx context.Context, c cache.Command, await bool) (cache.Reply, error) {
+	if await && !x.n.closed.Load() {
+		if err := x.n.awaitLoaded(ctx, x); err != nil {
+			return cache.Reply{}, err
+		}
+	}
 	if x.n.closed.Load() {
 		return cache.Reply{}, cache.ErrClosed
 	}
@@ -177,7 +182,7 @@ func (x *exactEngine) check(c cache.Command) error {
 }
 
 func (x *exactEngine) invalidate(ctx context.Context, removal cache.Command) error {
-	_, err := x.do(ctx, removal)
+	_, err := x.do(ctx, removal, false)
 	return err
 }
 

@@ -72,7 +72,12 @@ func removes(op cache.Op) bool {
 	return false
 }
 
-func (m *memoryEngine) do(ctx context.Context, c cache.Command) (rep cache.Reply, err error) {
+func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
+	if await && !m.LoadedNow() && !m.n.closed.Load() {
+		if err := m.n.awaitLoaded(ctx, m); err != nil {
+			return rep, err
+		}
+	}
 	if err := m.refuses(&c); err != nil {
 		return rep, err
 	}

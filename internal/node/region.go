@@ -75,18 +75,13 @@ func (r *Region) Removals(key string) uint64 {
 // Do carries out a command, once the region is loaded. A Get or a Touch that memory cannot answer
 // asks the region's auxiliaries; a write waits for the acknowledgements that it is to have.
 func (r *Region) Do(ctx context.Context, c *cache.Command) (cache.Reply, error) {
-	if c.Origin == cache.Application && !r.LoadedNow() && !r.n.closed.Load() {
-		if err := r.AwaitLoaded(ctx); err != nil {
-			return cache.Reply{}, err
-		}
-	}
-	return r.do(ctx, *c)
+	return r.do(ctx, *c, c.Origin == cache.Application)
 }
 
 // DoLoaded is Do for a caller that has asked Loaded itself, and must not wait in the middle of a
 // transaction.
 func (r *Region) DoLoaded(ctx context.Context, c *cache.Command) (cache.Reply, error) {
-	return r.do(ctx, *c)
+	return r.do(ctx, *c, false)
 }
 
 // AwaitLoaded returns nil once the region may answer clients. It fails with cache.ErrLoading

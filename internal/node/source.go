@@ -57,7 +57,7 @@ func loadUncached(ctx context.Context, key string, from source, why error) (cach
 // invalidate does not wait in a strict region, where the key is held.
 func (m *memoryEngine) invalidate(ctx context.Context, removal cache.Command) error {
 	if m.strict == nil || m.n.closed.Load() {
-		_, err := m.do(ctx, removal)
+		_, err := m.do(ctx, removal, false)
 		return err
 	}
 	_, err := m.Apply(m.n.now(), removal)
