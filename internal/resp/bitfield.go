@@ -107,7 +107,7 @@ func (c *client) runBitField(args [][]byte) {
 	if !ok || !c.require(bits == 0 || isWord(args[0], "bitfield"), "ERR BITFIELD_RO only supports the GET subcommand") {
 		return
 	}
-	answers := wire.Writer{Three: c.out.Three}
+	answers := wire.Writer{RESP3: c.out.RESP3}
 	if bits == 0 {
 		var s string
 		s, _, ok = c.bitmap(args[1])

@@ -41,7 +41,7 @@ func (c *client) block(r blockingRead) bool {
 		return true
 	}
 	w := &waiter{blockingRead: r, served: make(chan struct{}),
-		agent: &client{f: c.f, ctx: c.ctx, db: c.db, caller: c.caller, written: c.written, out: wire.Writer{Three: c.out.Three, Failed: c.out.Failed}}}
+		agent: &client{f: c.f, ctx: c.ctx, db: c.db, caller: c.caller, written: c.written, out: wire.Writer{RESP3: c.out.RESP3, Failed: c.out.Failed}}}
 	for _, key := range r.keys {
 		p := c.at(key).keep()
 		if err := c.f.followWrites(p.r); err != nil {

@@ -103,7 +103,7 @@ func (c *client) line(own bool) string {
 		return s + " " + libs
 	}
 	proto := 2
-	if c.out.Three {
+	if c.out.RESP3 {
 		proto = 3
 	}
 	queued := -1

@@ -199,13 +199,13 @@ func (c *client) writeValue(kind collection.Kind, value string) {
 
 // writeMembers answers with n names, or names and values: pairs in RESP3, one array in RESP2.
 func (c *client) writeMembers(kind collection.Kind, n int, members iter.Seq[*collection.Member], values bool) {
-	if values && !c.out.Three {
+	if values && !c.out.RESP3 {
 		n *= 2
 	}
 	from := len(c.out.B)
 	c.out.Array(n)
 	for m := range members {
-		if values && c.out.Three {
+		if values && c.out.RESP3 {
 			c.out.Array(2)
 		}
 		if c.out.Bulk(m.Name); values {

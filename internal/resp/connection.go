@@ -18,7 +18,7 @@ func (c *client) runPing(args [][]byte) {
 		c.out.Error(wrongNumber("ping"))
 		return
 	}
-	if c.subs > 0 && !c.out.Three {
+	if c.subs > 0 && !c.out.RESP3 {
 		c.out.Array(2)
 		c.out.Bulk("pong")
 		c.out.Bytes(append([]byte(nil), argOr(args, 1)...))
@@ -55,7 +55,7 @@ func (c *client) runReset(args [][]byte) {
 
 // speak chooses RESP2 or RESP3.
 func (c *client) speak(three bool) {
-	c.out.Three = three
+	c.out.RESP3 = three
 	c.pushes.protocol(three)
 }
 
@@ -105,7 +105,7 @@ func (c *client) auth(user, password []byte) (refusal string) {
 }
 
 func (c *client) runHello(args [][]byte) {
-	three := c.out.Three
+	three := c.out.RESP3
 	if len(args) > 1 {
 		v, ok := wire.ParseInt(args[1])
 		switch {
@@ -155,7 +155,7 @@ const redisVersion = "7.4.0"
 
 func (c *client) greet() {
 	proto := int64(2)
-	if c.out.Three {
+	if c.out.RESP3 {
 		proto = 3
 	}
 	c.out.Map(7)

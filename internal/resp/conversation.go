@@ -204,7 +204,7 @@ func (c *client) ahead() (more bool, err error) {
 			return false, err
 		}
 		c.batch = append(c.batch, args)
-		if c.in.Stranger {
+		if c.in.Unauthenticated {
 			break // the next request may be read with other limits
 		}
 		if len(args) > 1 {

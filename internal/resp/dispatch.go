@@ -32,7 +32,7 @@ func (c *client) request(args [][]byte) {
 		c.queue(cmd, args)
 	case c.tx.open && cmd.flags&noMulti != 0:
 		c.refuse("ERR Command not allowed inside a transaction")
-	case c.subs > 0 && !c.out.Three && cmd.flags&listening == 0:
+	case c.subs > 0 && !c.out.RESP3 && cmd.flags&listening == 0:
 		c.out.Error(fmt.Sprintf("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context", strings.ToLower(fullName(cmd, args))))
 	default:
 		c.carryOut(cmd, args)

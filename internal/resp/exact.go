@@ -117,7 +117,7 @@ func (c *client) runsNow(cmd *command, args [][]byte) bool {
 	case c.tx.open:
 		return cmd.name == "EXEC" && !c.tx.failed
 	}
-	return cmd.touches() && c.lost == "" && (c.subs == 0 || c.out.Three)
+	return cmd.touches() && c.lost == "" && (c.subs == 0 || c.out.RESP3)
 }
 
 // forward takes a request if it is for an exact region.
@@ -243,7 +243,7 @@ func (c *client) leavesToLoop() bool {
 
 // settings encodes the protocol, the rights, and which keys are those of r.
 func (c *client) settings(b []byte, r *region) []byte {
-	return append(appendBool(appendBool(appendBool(b, c.out.Three), c.looks.Load()), c.db.base == r), r.mapping...)
+	return append(appendBool(appendBool(appendBool(b, c.out.RESP3), c.looks.Load()), c.db.base == r), r.mapping...)
 }
 
 // A mapping is texts, each followed by one of these.

@@ -118,7 +118,7 @@ func (x *executor) configure(settings string) {
 	}
 	x.settings = strings.Clone(settings)
 	c, r := x.c, valuecodec.Reader{Rest: x.settings}
-	c.out.Three = r.Byte() != 0
+	c.out.RESP3 = r.Byte() != 0
 	c.looks.Store(r.Byte() != 0)
 	c.db, c.f.prefixes, x.databases = x.database(r.Byte() != 0), c.f.prefixes[:0], x.databases[:0]
 	for r.Rest != "" {

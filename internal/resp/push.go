@@ -27,13 +27,13 @@ func (p *pushes) init(c *client) { p.c, p.wake = c, make(chan struct{}, 1) }
 func (p *pushes) protocol(three bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.queue.Three = three
+	p.queue.RESP3 = three
 }
 
 func (p *pushes) three() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.queue.Three
+	return p.queue.RESP3
 }
 
 // add queues what f writes.

@@ -31,7 +31,7 @@ func (c *client) let(in bool) {
 
 // mark records whether the client is authenticated, and if not, since when.
 func (c *client) mark(in bool) {
-	c.authed, c.in.Stranger = in, !in
+	c.authed, c.in.Unauthenticated = in, !in
 	if c.outside.Store(0); !in {
 		c.outside.Store(c.f.second.Load() + 1)
 	}

@@ -175,7 +175,7 @@ func (r *running) Log(level int, text string) {
 func (r *running) Call(args [][]byte) []byte {
 	c := r.c
 	outer := c.out
-	c.out = wire.Writer{B: r.out[:0], Three: r.run.RESP3(), Failed: c.f.failed}
+	c.out = wire.Writer{B: r.out[:0], RESP3: r.run.RESP3(), Failed: c.f.failed}
 	defer func() { r.out, c.out = c.out.B, outer }()
 	cmd := c.f.table.lookup(args[0])
 	switch {

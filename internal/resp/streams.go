@@ -269,13 +269,13 @@ func (c *client) readStreams(keys [][]byte, after []collection.ID, count int64) 
 	switch {
 	case len(with) == 0:
 		return !ok
-	case c.out.Three:
+	case c.out.RESP3:
 		c.out.Map(len(with))
 	default:
 		c.out.Array(len(with))
 	}
 	for _, i := range with {
-		if !c.out.Three {
+		if !c.out.RESP3 {
 			c.out.Array(2)
 		}
 		c.out.Bytes(keys[i])

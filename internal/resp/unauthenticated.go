@@ -13,7 +13,7 @@ import (
 // first packet, so only connections that do not authenticate compete for these places.
 const (
 	// maxUnauthenticated is their maximum number; each holds 64 KiB of memory at most
-	// (wire.StrangerRequest, twice). Beyond it the oldest is disconnected.
+	// (wire.UnauthenticatedRequest, twice). Beyond it the oldest is disconnected.
 	maxUnauthenticated = 1024
 	// maxUnauthenticatedOfOne is the maximum per address, beyond which its own oldest is
 	// disconnected. Connection pools of one host open hundreds at once.

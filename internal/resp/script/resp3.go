@@ -57,7 +57,7 @@ func writeScalar(w *wire.Writer, t *lua.LTable) bool {
 	if !ok {
 		return false
 	}
-	if digits := strings.NewReplacer("\r", " ", "\n", " ").Replace(string(s)); w.Three {
+	if digits := strings.NewReplacer("\r", " ", "\n", " ").Replace(string(s)); w.RESP3 {
 		w.B = append(w.B, "("+digits+"\r\n"...)
 	} else {
 		w.Bulk(digits)

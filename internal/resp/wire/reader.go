@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"lateral/internal/borrow"
 )
 
 // The limits of a request, and of one by an unauthenticated client (Redis:
@@ -18,9 +20,9 @@ const (
 	MaxArgs    = 1 << 20         // arguments (Redis: 1024*1024 for the multibulk length)
 	MaxRequest = MaxBulk + 1<<20 // bytes of a request: the largest value, its key, and their framing
 
-	StrangerArgs    = 10       // as Redis
-	StrangerBulk    = 16 << 10 // as Redis
-	StrangerRequest = 32 << 10 // Redis: 10 of 16 KiB
+	UnauthenticatedArgs    = 10       // as Redis
+	UnauthenticatedBulk    = 16 << 10 // as Redis
+	UnauthenticatedRequest = 32 << 10 // Redis: 10 of 16 KiB
 
 	firstRoom       = 16 << 10          // of the buffer of a connection (Redis: PROTO_IOBUF_LEN)
 	keptRoom        = 256 << 10         // of the buffer between requests; a larger one is released
@@ -35,8 +37,8 @@ var ErrProtocol = errors.New("protocol error")
 // A Reader reads requests from a stream. The zero Reader is ready to use; it is not safe for
 // concurrent use.
 type Reader struct {
-	// Stranger says that the client is not authenticated.
-	Stranger bool
+	// Unauthenticated says that the client is not authenticated.
+	Unauthenticated bool
 	// Arrived counts the bytes read so far.
 	Arrived int64
 
@@ -57,6 +59,7 @@ func (p *Reader) Fill(in io.Reader) error {
 	if p.args = p.args[:0]; cap(p.args) > argsKept {
 		p.args = nil
 	}
+	borrow.Release(p.buf[:p.r])
 	p.makeRoom()
 	n, err := in.Read(p.buf[p.w:])
 	p.w += n
@@ -133,7 +136,7 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 // the state that continuing later takes. It returns nil for any other.
 func (p *Reader) complete() [][]byte {
 	n, b := length(p.buf[p.r:p.w], '*')
-	if n <= 0 || n > argsKept || p.Stranger {
+	if n <= 0 || n > argsKept || p.Unauthenticated {
 		return nil
 	}
 	args := p.args
@@ -175,11 +178,11 @@ func (p *Reader) head() (ok bool, err error) {
 		return false, err
 	}
 	most := MaxArgs
-	if p.Stranger {
-		most = StrangerArgs
+	if p.Unauthenticated {
+		most = UnauthenticatedArgs
 	}
 	if n > int64(most) {
-		if p.Stranger {
+		if p.Unauthenticated {
 			return false, fmt.Errorf("%w: %s multibulk length", ErrProtocol, unauthenticated)
 		}
 		return false, fmt.Errorf("%w: invalid multibulk length", ErrProtocol)
@@ -201,7 +204,7 @@ func (p *Reader) argument() (ok bool, err error) {
 		if used == 0 || err != nil {
 			return false, err
 		}
-		if p.Stranger && (n > StrangerBulk || int64(used)+n > StrangerRequest) {
+		if p.Unauthenticated && (n > UnauthenticatedBulk || int64(used)+n > UnauthenticatedRequest) {
 			return false, fmt.Errorf("%w: %s bulk length", ErrProtocol, unauthenticated)
 		}
 		if n < 0 || n > MaxBulk || int64(used)+n > MaxRequest {
@@ -240,8 +243,8 @@ func (p *Reader) number(from int, what string) (n int64, used int, err error) {
 
 // line is the maximum length of a line.
 func (p *Reader) line() int {
-	if p.Stranger {
-		return StrangerBulk
+	if p.Unauthenticated {
+		return UnauthenticatedBulk
 	}
 	return MaxInline
 }

@@ -70,14 +70,14 @@ func TestReader(t *testing.T) {
 	}
 	part := "$16000\r\n" + strings.Repeat("x", 16000) + "\r\n"
 	for _, in := range []string{"*11\r\n", "*1\r\n$16385\r\n", "*3\r\n" + part + part + "$1000\r\n"} {
-		if got := read(&Reader{Stranger: true}, strings.NewReader(in)); !strings.Contains(got, "unauthenticated") {
+		if got := read(&Reader{Unauthenticated: true}, strings.NewReader(in)); !strings.Contains(got, "unauthenticated") {
 			t.Errorf("%.40q of a stranger: %s", in, got)
 		}
 		if got := read(new(Reader), strings.NewReader(in)); got != "cut off" {
 			t.Errorf("%.40q of a user: %s", in, got)
 		}
 	}
-	if got := read(&Reader{Stranger: true}, strings.NewReader(long[:StrangerBulk+2])); !strings.Contains(got, "too big inline") {
+	if got := read(&Reader{Unauthenticated: true}, strings.NewReader(long[:UnauthenticatedBulk+2])); !strings.Contains(got, "too big inline") {
 		t.Errorf("a long line of a stranger: %s", got)
 	}
 }
@@ -199,7 +199,7 @@ func TestWriter(t *testing.T) {
 		{func(w *Writer) { w.Bool(true); w.Bool(false) }, ":1\r\n:0\r\n", "#t\r\n#f\r\n"},
 		{func(w *Writer) { w.Verbatim("hi") }, "$2\r\nhi\r\n", "=6\r\ntxt:hi\r\n"},
 	} {
-		two, three := Writer{}, Writer{Three: true}
+		two, three := Writer{}, Writer{RESP3: true}
 		c.write(&two)
 		c.write(&three)
 		if string(two.B) != c.two || string(three.B) != c.three {

@@ -12,10 +12,30 @@ import (
 // zero Writer writes RESP2; it is not safe for concurrent use.
 type Writer struct {
 	B []byte
-	// Three says that the client has asked for RESP3.
-	Three bool
+	// RESP3 says that the client has asked for RESP3.
+	RESP3 bool
 	// Failed is called with each error that is written, if it is not nil.
 	Failed func(text string)
+	// Limit bounds the bytes of a reply that is made of many values; 0: no limit. See CheckSize.
+	Limit int
+}
+
+// FlushSize is how many bytes of replies are collected before they are sent, even if more
+// requests are pending.
+const FlushSize = 64 << 10
+
+// MaxKeptBuffer is the largest capacity of a buffer that is kept between requests.
+const MaxKeptBuffer = keptRoom
+
+// Truncate drops what was written from a byte on.
+func (w *Writer) Truncate(from int) { w.B = w.B[:from] }
+
+// CheckSize returns an error if the reply that begins at a byte exceeds Limit.
+func (w *Writer) CheckSize(from int) error {
+	if w.Limit == 0 || len(w.B)-from <= w.Limit {
+		return nil
+	}
+	return OverLimit("the answer would have more than %d MiB: ask for less at once", w.Limit>>20)
 }
 
 func (w *Writer) head(c byte, n int64) {
@@ -66,6 +86,23 @@ func (w *Writer) Bulk(s string) {
 	w.B = append(append(w.B, s...), '\r', '\n')
 }
 
+// BulkOrNull writes a string if it was found, and null otherwise.
+func (w *Writer) BulkOrNull(s string, found bool) {
+	if found {
+		w.Bulk(s)
+	} else {
+		w.Null()
+	}
+}
+
+// Bulks writes an array of strings.
+func (w *Writer) Bulks(all []string) {
+	w.Array(len(all))
+	for _, s := range all {
+		w.Bulk(s)
+	}
+}
+
 // Bytes is Bulk of bytes.
 func (w *Writer) Bytes(b []byte) {
 	w.head('$', int64(len(b)))
@@ -74,7 +111,7 @@ func (w *Writer) Bytes(b []byte) {
 
 // Verbatim writes text to be shown to people.
 func (w *Writer) Verbatim(s string) {
-	if !w.Three {
+	if !w.RESP3 {
 		w.Bulk(s)
 		return
 	}
@@ -84,7 +121,7 @@ func (w *Writer) Verbatim(s string) {
 
 // Null writes a null string.
 func (w *Writer) Null() {
-	if w.Three {
+	if w.RESP3 {
 		w.B = append(w.B, "_\r\n"...)
 		return
 	}
@@ -93,7 +130,7 @@ func (w *Writer) Null() {
 
 // NullArray writes a null array.
 func (w *Writer) NullArray() {
-	if w.Three {
+	if w.RESP3 {
 		w.B = append(w.B, "_\r\n"...)
 		return
 	}
@@ -105,7 +142,7 @@ func (w *Writer) Array(n int) { w.head('*', int64(n)) }
 
 // Map begins a map of n pairs of replies.
 func (w *Writer) Map(n int) {
-	if w.Three {
+	if w.RESP3 {
 		w.head('%', int64(n))
 		return
 	}
@@ -114,7 +151,7 @@ func (w *Writer) Map(n int) {
 
 // Set begins a set of n replies.
 func (w *Writer) Set(n int) {
-	if w.Three {
+	if w.RESP3 {
 		w.head('~', int64(n))
 		return
 	}
@@ -123,7 +160,7 @@ func (w *Writer) Set(n int) {
 
 // Push begins a push message of n replies.
 func (w *Writer) Push(n int) {
-	if w.Three {
+	if w.RESP3 {
 		w.head('>', int64(n))
 		return
 	}
@@ -149,7 +186,7 @@ func (w *Writer) Double(f float64) {
 	} else {
 		digits = append(digits, FormatDouble(f)...)
 	}
-	if !w.Three {
+	if !w.RESP3 {
 		w.Bytes(digits)
 		return
 	}
@@ -159,7 +196,7 @@ func (w *Writer) Double(f float64) {
 // Bool writes a truth value.
 func (w *Writer) Bool(yes bool) {
 	switch {
-	case !w.Three:
+	case !w.RESP3:
 		w.IntOf(yes)
 	case yes:
 		w.B = append(w.B, "#t\r\n"...)

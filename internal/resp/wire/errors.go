@@ -1,0 +1,20 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wire
+
+import "fmt"
+
+// An Error is an error reply as the client gets it. It begins with its code, such as ERR.
+type Error string
+
+func (e Error) Error() string { return string(e) }
+
+// A LimitError is an Error that refuses a request for its size. The server counts these.
+type LimitError string
+
+func (e LimitError) Error() string { return string(e) }
+
+// OverLimit returns a LimitError with the code ERR.
+func OverLimit(format string, args ...any) error {
+	return LimitError("ERR " + fmt.Sprintf(format, args...))
+}
