@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"context"
+
+	"lateral/internal/resp/wire"
+)
+
+// writes records to which regions a session has written, for what has to follow.
+type writes struct {
+	unacked      Regions // with Acks, in the current request
+	unackedSince int64   // no later than the first of those writes
+	unsettled    Regions // since the last SettleEvents, while regions are watched
+	ever         Regions // for Acknowledged
+}
+
+// NoteWrite records that a region is about to be written to. The methods of the session call it
+// themselves; it is exported for writes that are forwarded.
+func (s *Session) NoteWrite(r *Region) {
+	w := &s.writes
+	if r.acks {
+		if len(w.unacked) == 0 {
+			w.unackedSince = s.now
+		}
+		w.unacked = w.unacked.With(r)
+	}
+	if s.space.Listening() {
+		w.unsettled = w.unsettled.With(r)
+	}
+	if r.waits {
+		s.MayWait()
+	}
+	if len(w.ever) == 0 || w.ever[0] != r { // most sessions write to one region
+		w.ever = w.ever.With(r)
+	}
+}
+
+// deferFlush reports whether a write to a region is to be held back, because the loop will send it
+// together with others.
+func (s *Session) deferFlush(r *Region) bool {
+	if s.loop == nil {
+		return false
+	}
+	s.loop.Defer(r)
+	return true
+}
+
+// Finish ends a request. It waits, outside the gate, for the acknowledgements that the regions'
+// settings demand. The error takes the place of the request's reply.
+func (s *Session) Finish() error {
+	if s.fetchedBytes > 0 || len(s.fetched) > 0 {
+		s.dropFetched()
+	}
+	if len(s.writes.unacked) == 0 {
+		return nil
+	}
+	return s.awaitAcks()
+}
+
+func (s *Session) awaitAcks() error {
+	s.MayWait()
+	unacked := s.writes.unacked
+	s.writes.unacked = unacked[:0]
+	for _, r := range unacked {
+		if err := r.AwaitSince(s.ctx, s.writes.unackedSince); err != nil {
+			return wire.Error("NOREPLICAS " + err.Error())
+		}
+	}
+	return nil
+}
+
+// Acknowledged waits until want peers have all that the session has written, or ctx ends. It returns
+// how many have, in the region in which they are fewest.
+func (s *Session) Acknowledged(ctx context.Context, want int) int {
+	if len(s.writes.ever) == 0 {
+		return s.selected.db.Base.Acked(ctx, want)
+	}
+	fewest := s.writes.ever[0].Acked(ctx, want)
+	for _, r := range s.writes.ever[1:] {
+		fewest = min(fewest, r.Acked(ctx, want))
+	}
+	return fewest
+}
+
+// SettleEvents returns when the events of the session's writes have been handled. It is called
+// before their replies are sent.
+func (s *Session) SettleEvents() {
+	for _, r := range s.writes.unsettled {
+		s.space.Settle(r)
+	}
+	s.writes.unsettled = s.writes.unsettled[:0]
+}

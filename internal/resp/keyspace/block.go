@@ -1,0 +1,187 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"lateral/internal/collection"
+	"lateral/internal/resp/wire"
+)
+
+// A session that writes to a key carries out the reads that wait for it, the oldest first, before
+// its own next command, as in Redis. After a write by a peer one of the blocked clients does.
+
+// A Read is a command that answers from the first of its keys that has something. Its keys are
+// views of the request, which stays in its buffer while the client is blocked.
+type Read struct {
+	Keys        [][]byte
+	Destination []byte // the key to which it moves the item, or nil
+	Kind        collection.Kind
+	Blocks      bool          // it waits if no key has anything
+	Timeout     time.Duration // 0: for ever
+	// Try carries out the read on one key. It writes nothing unless it has answered.
+	Try func(ks *Session, w *wire.Writer, key []byte) (answered bool, err error)
+}
+
+// A Waiter is a blocked Read.
+type Waiter struct {
+	Read
+	keys    []Key   // Read.Keys, resolved
+	regions Regions // that it reads or writes
+
+	// Another goroutine carries out the read, so it has a session and a reply of its own. They are used
+	// under the exclusive gate, and by the blocked client after served is closed.
+	session *Session
+	reply   wire.Writer
+	err     error
+	served  chan struct{}
+}
+
+// Block registers a read that has found nothing. The owner of the session waits for it when the
+// command has returned: see TakeWaiter. Block returns false if the command has to answer with null:
+// the read does not block, or is part of a transaction or a script. w is the command's writer.
+func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
+	if !r.Blocks || s.atomic {
+		return false, nil
+	}
+	waiter := &Waiter{Read: r}
+	if s.tx != nil { // the member that forwarded the command waits, and repeats it
+		s.waiter = waiter
+		return true, nil
+	}
+	for _, key := range r.Keys {
+		k := s.Key(key).Clone()
+		if err := s.space.followWrites(k.Region); err != nil {
+			return false, err
+		}
+		waiter.keys = append(waiter.keys, k)
+		waiter.regions = waiter.regions.With(k.Region)
+	}
+	if r.Destination != nil {
+		waiter.regions = waiter.regions.With(s.Key(r.Destination).Region)
+	}
+	waiter.session = &Session{space: s.space, ctx: s.ctx, client: s.client, caller: s.caller, selected: s.selected}
+	waiter.session.writes.ever = s.writes.ever
+	waiter.reply = wire.Writer{RESP3: w.RESP3, Limit: w.Limit}
+	waiter.served = make(chan struct{})
+	s.waiter = waiter
+	s.space.waiters.add(waiter)
+	return true, nil
+}
+
+// TakeWaiter returns the read that the last command has registered, or nil.
+func (s *Session) TakeWaiter() *Waiter {
+	w := s.waiter
+	if w != nil {
+		s.waiter = nil
+	}
+	return w
+}
+
+// followWrites lets blocked reads learn of the writes of peers and other APIs to a region.
+func (k *Keyspace) followWrites(r *Region) error {
+	if r.memory == nil {
+		return k.Listen()
+	}
+	r.followed.Do(func() { // unlike a watcher, this leaves writes in place possible
+		r.memory.OnWrite(func(name string) {
+			k.waiters.noteWrite(Key{r, name})
+			k.waiters.wakeIfDue()
+		})
+	})
+	return nil
+}
+
+// ServeWaiters carries out the blocked reads of keys that were written, if there are any.
+func (s *Session) ServeWaiters() {
+	if s.space.waiters.due.Load() {
+		s.Lock()
+		defer s.Unlock()
+		s.space.serveWaitersLocked()
+	}
+}
+
+func (k *Keyspace) serveWaitersLocked() {
+	for {
+		key, queue, ok := k.waiters.next()
+		if !ok {
+			return
+		}
+		k.serveQueueLocked(key, queue)
+	}
+}
+
+func (k *Keyspace) serveQueueLocked(key Key, queue []*Waiter) {
+	for _, w := range queue {
+		if !w.regions.Loaded() { // the item may have been taken elsewhere
+			k.waiters.postponed.Store(true)
+			continue
+		}
+		w.session.now = key.Region.Now()
+		v := w.session.Lookup(key)
+		if !v.found {
+			return
+		}
+		if v.Kind() != w.Kind { // as in Redis, it goes on waiting
+			continue
+		}
+		answered, err := w.Try(w.session, &w.reply, w.Keys[slices.Index(w.keys, key)])
+		if answered || err != nil {
+			w.err = err
+			k.waiters.remove(w)
+			close(w.served)
+		}
+	}
+}
+
+// Wait returns when the read has been served, or has been withdrawn because ctx ended. It does not
+// use the blocked session, which must have called MayWait.
+func (w *Waiter) Wait(ctx context.Context) (served bool) {
+	k := w.session.space
+	for {
+		select {
+		case <-w.served:
+			return true
+		case <-k.waiters.wake:
+			k.gate.Lock()
+			k.serveWaitersLocked()
+			k.gate.Unlock()
+		case <-ctx.Done():
+			return w.withdraw()
+		}
+	}
+}
+
+func (w *Waiter) withdraw() (served bool) {
+	k := w.session.space
+	k.gate.RLock() // reads are served under the exclusive gate
+	defer k.gate.RUnlock()
+	select {
+	case <-w.served:
+		return true
+	default:
+		k.waiters.remove(w)
+		return false
+	}
+}
+
+// Resume takes over the writes of a read that was served, and returns its outcome.
+func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
+	unsettled := s.writes.unsettled.With(w.session.writes.unsettled...)
+	s.writes = w.session.writes
+	s.writes.unsettled = unsettled
+	return w.reply.B, w.err
+}
+
+// RetryPostponed has the blocked reads tried again that were passed over while a region was not
+// loaded.
+func (k *Keyspace) RetryPostponed() {
+	postponed := k.waiters.postponed.Swap(false)
+	if postponed {
+		k.waiters.markAllReady()
+		k.waiters.wakeIfDue()
+	}
+}

@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package keyspace is a Redis client's view of the data: numbered databases of keys, behind which
+// stand regions. It knows no command and no connection.
+//
+// A Keyspace maps databases and key prefixes to regions. Each client has a Session of it, whose
+// methods are what commands are made of:
+//
+//	Get, ReadText, Members, View, Field    read one key
+//	Put, Update, Count, Edit, Store, …     write one key
+//	Scan, Keys, RandomKey                  list a database
+//	Block                                  wait for a write
+//
+// # The paths of an access
+//
+// Only this package chooses among them, and they give the same results:
+//
+//   - In place (inplace.go). The region changes or lends the entry under the lock of its shard, with
+//     no copy of a command or an element. It declines whatever is unusual, having changed nothing.
+//   - The general path (write.go). A write is a cache.Command. One that depends on a read is
+//     conditional on the version that was read, and Update repeats it if a client, another API or a
+//     peer wrote in between. So INCR is atomic on this node, though not between nodes.
+//   - A tier (tiers.go). Commands read memory only. What memory lacks is fetched from disks, remote
+//     tiers or peers before the command starts.
+//   - A transaction (tx.go). A command that was forwarded to this member runs in a Tx, by the
+//     general path.
+//
+// # The gate
+//
+// Every command that touches data holds the gate: shared, or exclusively if it is atomic over several
+// keys. Nothing waits under the gate, except a write to a strict region within EXEC or a script,
+// for its lease at most. A session keeps the shared gate from one request to the next, until it
+// calls Release or MayWait.
+//
+// # Borrowed memory
+//
+// A key or value passed to a Session may be a view of the request, and is copied if it is kept.
+// A string or collection passed to a callback belongs to the region: the callback must not keep
+// it, and must not use the Session. The race detector's build checks both (package borrow).
+package keyspace

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"lateral/cache"
+	"lateral/internal/collection"
+)
+
+// Edit changes the collection of a key; an absent key is an empty collection, and an empty one is
+// removed. event names the keyspace event. If f fails, nothing is changed.
+//
+// f may be called several times, and under a lock of the region. So it must be quick, must not use
+// the session or write a reply, and must keep nothing of the collection but members that it removes.
+func (s *Session) Edit(key []byte, kind collection.Kind, event string, f func(*collection.Edit) error) error {
+	if s.series.editor != nil {
+		return s.editInSeries(kind, f)
+	}
+	k := s.Key(key)
+	edited := s.editInPlace(k, kind, f)
+	if edited {
+		return nil
+	}
+	return s.editSnapshot(k, kind, event, f)
+}
+
+// EditSlowly is Edit for an f that may inspect every member. It runs under no lock of the region.
+func (s *Session) EditSlowly(key []byte, kind collection.Kind, event string, f func(*collection.Edit) error) error {
+	return s.editSnapshot(s.Key(key), kind, event, f)
+}
+
+func (s *Session) editSnapshot(k Key, kind collection.Kind, event string, f func(*collection.Edit) error) error {
+	return s.update(k, func(old Value) (Change, error) {
+		edit, err := old.edit(kind)
+		if err != nil {
+			return Change{}, err
+		}
+		err = f(edit)
+		if err != nil || !edit.Changed() {
+			return Change{}, err
+		}
+		// A replicated collection stays when it is empty: its tombstones have to reach the peers.
+		var change Change
+		if edit.Len() == 0 && !k.Region.replicated {
+			change = old.Remove()
+		} else {
+			change = old.Overwrite(edit.Value())
+		}
+		change.event = Event{classOf(kind), event}
+		return change, nil
+	})
+}
+
+func (v *Value) edit(kind collection.Kind) (*collection.Edit, error) {
+	if !v.found {
+		return collection.Empty(kind).Edit(), nil
+	}
+	if v.Kind() != kind {
+		return nil, ErrWrongType
+	}
+	return collection.EditOf(v.element.Value, v.element.Stamp)
+}
+
+// Store replaces a key by a result of collection.Replace(kind), or removes it if that is empty.
+func (s *Session) Store(key []byte, kind collection.Kind, event string, result *collection.Edit) error {
+	cmd := cache.Command{Op: cache.Remove}
+	if result.Len() > 0 {
+		cmd = cache.Command{Op: cache.Put, Value: result.Value(), Caller: s.space.events.bits(Event{classOf(kind), event})}
+	}
+	_, err := s.do(s.Key(key).Clone(), cmd)
+	return err
+}
+
+// An Adder adds members to the collection of one key.
+type Adder struct{ replicated bool }
+
+// Adder returns the Adder for a key.
+func (s *Session) Adder(key []byte) Adder { return Adder{s.Key(key).Region.replicated} }
+
+// Add sets a member. In a replicated region it is written even if it is there, so that this write
+// beats an earlier removal that has not arrived yet.
+func (a Adder) Add(e *collection.Edit, name, value string) {
+	if !a.replicated {
+		if old, found := e.Get(name); found && old == value {
+			return
+		}
+	}
+	e.Set(name, value)
+}

@@ -1,0 +1,144 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"lateral/cache"
+	"lateral/internal/collection"
+)
+
+// A region reports that a key was written or removed, not by which command. So a session puts the
+// number of the keyspace event into the highest byte of the Caller, which the region passes on. The
+// next three bytes are the nonce of the Keyspace, the lowest four the id of the session.
+const (
+	eventShift = 56
+	nonceShift = 32
+	callerMask = 1<<eventShift - 1
+	maxEvents  = 255
+)
+
+// An Event is a keyspace event of Redis. The zero Event is none.
+type Event struct {
+	Class byte // its letter in notify-keyspace-events
+	Name  string
+}
+
+const (
+	classGeneric = 'g'
+	classString  = '$'
+	classExpired = 'x'
+	classEvicted = 'e'
+)
+
+// setAndExpire stands for the two events of a SET with a lifetime.
+var setAndExpire = Event{classString, "set+expire"}
+
+// writeEvents are the events of a write by a peer or through another API, by type.
+var writeEvents = [...]Event{
+	collection.None:      {classString, "set"},
+	collection.Hash:      {'h', "hset"},
+	collection.Set:       {'s', "sadd"},
+	collection.SortedSet: {'z', "zadd"},
+	collection.List:      {'l', "lset"},
+	collection.Stream:    {'t', "xadd"},
+}
+
+func classOf(kind collection.Kind) byte { return writeEvents[kind].Class }
+
+// eventNames numbers the events that commands have caused, from 1, so that a command's event is
+// named in the command alone.
+type eventNames struct {
+	enabled atomic.Bool // while no client can subscribe to events, writers pay one load
+
+	mu    sync.RWMutex // guards known; no other lock is taken under it
+	known []Event      // only grows
+}
+
+// NameEvents says whether writes are to carry the names that Events returns.
+func (k *Keyspace) NameEvents(enabled bool) { k.events.enabled.Store(enabled) }
+
+// bits returns the bits of a Caller that name an event.
+func (n *eventNames) bits(e Event) uint64 {
+	if e.Name == "" || !n.enabled.Load() {
+		return 0
+	}
+	return uint64(n.number(e)) << eventShift
+}
+
+func (n *eventNames) number(e Event) int {
+	n.mu.RLock()
+	i := slices.Index(n.known, e)
+	n.mu.RUnlock()
+	if i >= 0 {
+		return i + 1
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if i := slices.Index(n.known, e); i >= 0 { // another session was first
+		return i + 1
+	}
+	if len(n.known) == maxEvents {
+		return 0 // it is reported like a write by a peer
+	}
+	n.known = append(n.known, Event{e.Class, strings.Clone(e.Name)})
+	return len(n.known)
+}
+
+// named returns the event in a Caller, if a session of this Keyspace has put one there.
+func (k *Keyspace) named(caller uint64) Event {
+	number := int(caller >> eventShift)
+	if number == 0 || (caller&callerMask)>>nonceShift != k.nonce {
+		return Event{}
+	}
+	k.events.mu.RLock()
+	defer k.events.mu.RUnlock()
+	if number > len(k.events.known) {
+		return Event{}
+	}
+	return k.events.known[number-1]
+}
+
+// Events returns the up to two events that Redis has for a change of a region.
+func (k *Keyspace) Events(change *cache.Event) [2]Event {
+	named := k.named(change.Caller)
+	switch change.Kind {
+	case cache.Expired:
+		return [2]Event{{classExpired, "expired"}}
+	case cache.Evicted:
+		return [2]Event{{classEvicted, "evicted"}}
+	case cache.Written:
+		return eventsOfWrite(change, named)
+	case cache.Removed:
+		return eventsOfRemoval(change, named)
+	}
+	return [2]Event{}
+}
+
+func eventsOfWrite(change *cache.Event, named Event) [2]Event {
+	switch named {
+	case setAndExpire:
+		return [2]Event{{classString, "set"}, {classGeneric, "expire"}}
+	case Event{}:
+		return [2]Event{writeEvents[collection.KindOf(&change.Element.Value)]}
+	}
+	return [2]Event{named}
+}
+
+func eventsOfRemoval(change *cache.Event, named Event) [2]Event {
+	oneKey := change.Op == cache.Remove && !cache.IsPrefix(change.Element.Key)
+	if !oneKey || !change.Found {
+		return [2]Event{}
+	}
+	if named.Class == classGeneric { // a key that is renamed or moved is not deleted
+		return [2]Event{named}
+	}
+	return [2]Event{named, {classGeneric, "del"}}
+}
+
+// Caused reports whether the Caller of an event is this session. It may be called concurrently.
+func (s *Session) Caused(caller uint64) bool { return caller&callerMask == s.caller }

@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/collection"
+	"lateral/internal/region"
+)
+
+// Each function here tries an access in place. If it declines, nothing has changed, and the caller
+// takes the general path.
+
+// memory returns the memory of a region if the session may use it now, and nil otherwise.
+func (s *Session) memory(r *Region) *Memory {
+	if s.script != nil { // it has to see the version of what it reads
+		return nil
+	}
+	if len(s.fetched) > 0 { // a miss in memory may be a hit there
+		return nil
+	}
+	if s.space.forwards && s.mayHaveForeignClock() {
+		return nil
+	}
+	return r.memory
+}
+
+// mayHaveForeignClock reports whether now may be the time of a forwarded region, by which no other
+// region's lifetimes may be judged. A transaction may have selected another database since.
+func (s *Session) mayHaveForeignClock() bool { return s.selected.db.Base.Forwarded || s.atomic }
+
+// writableMemory is memory for a write. wroteInPlace must follow its success.
+func (s *Session) writableMemory(r *Region) *Memory {
+	m := s.memory(r)
+	if m == nil || !m.Writable() {
+		return nil
+	}
+	s.sampler.begin(m)
+	return m
+}
+
+func (s *Session) wroteInPlace(r *Region) {
+	s.sampler.end(r.memory, true)
+	s.NoteWrite(r)
+	s.deferFlush(r)
+}
+
+func (s *Session) readInPlace(k Key, use func(string)) (found, done bool) {
+	m := s.memory(k.Region)
+	if m == nil {
+		return false, false
+	}
+	s.sampler.begin(m)
+	_, _, result := m.Borrow(s.now, k.Name, use)
+	switch result {
+	case region.Hit:
+		s.sampler.end(m, false)
+		s.Hits++
+		return true, true
+	case region.Miss:
+		s.Misses++
+		return false, true
+	}
+	return false, false
+}
+
+func (s *Session) viewInPlace(k Key, kind collection.Kind, f func(*collection.Collection)) (done bool) {
+	m := s.memory(k.Region)
+	if m == nil {
+		return false
+	}
+	s.sampler.begin(m)
+	done = m.View(s.now, k.Name, kind, f)
+	if done {
+		s.sampler.end(m, false)
+		s.Hits++
+	}
+	return done
+}
+
+func (s *Session) putInPlace(k Key, value string, attr *cache.Attributes) (done bool) {
+	if attr != nil && s.atomic { // now stands still, and the lifetime would count from the start of the transaction
+		return false
+	}
+	m := s.writableMemory(k.Region)
+	if m == nil {
+		return false
+	}
+	done = m.PutBytes(s.now, k.Name, value, attr, s.InLoop())
+	if done {
+		s.wroteInPlace(k.Region)
+	}
+	return done
+}
+
+func (s *Session) countInPlace(k Key, next func(old string) (int64, bool)) (done bool) {
+	m := s.writableMemory(k.Region)
+	if m == nil {
+		return false
+	}
+	done = m.Count(s.now, k.Name, s.InLoop(), next)
+	if done {
+		s.Hits++
+		s.wroteInPlace(k.Region)
+	}
+	return done
+}
+
+func (s *Session) editInPlace(k Key, kind collection.Kind, f func(*collection.Edit) error) bool {
+	m := s.writableMemory(k.Region)
+	if m == nil {
+		return false
+	}
+	done, changed := m.Edit(s.now, k.Name, kind, s.InLoop(), func(e *collection.Edit) bool { return f(e) == nil })
+	if done {
+		s.Hits++
+	}
+	if changed {
+		s.wroteInPlace(k.Region)
+	}
+	return done
+}
+
+// A sampler chooses the accesses in place that are timed for the node's latency metrics.
+type sampler struct {
+	left  int       // accesses up to the next timed one; negative before that number is drawn
+	since time.Time // of the current access, if left is 0
+}
+
+func (s *sampler) begin(m *Memory) {
+	s.left--
+	if s.left <= 0 {
+		s.due(m)
+	}
+}
+
+func (s *sampler) due(m *Memory) {
+	if s.left < 0 { // geometric, so that short connections are sampled like long ones
+		s.left = int(rand.ExpFloat64() * (float64(m.SampleRate) - 0.5))
+	}
+	if s.left == 0 {
+		s.since = time.Now()
+	}
+}
+
+func (s *sampler) end(m *Memory, wrote bool) {
+	if s.left == 0 {
+		m.Timed(s.since, wrote)
+	}
+}

@@ -1,0 +1,218 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"lateral/cache"
+)
+
+// Config configures a Keyspace. Map and Open are required.
+type Config struct {
+	Map  Map
+	Open func(region string) (Backend, error)
+
+	// OnDemand names the regions of further databases, which are opened when first used. Exists
+	// reports whether the node has such a region already, because a peer uses it.
+	OnDemand map[int]string
+	Exists   func(region string) bool
+
+	// FetchLimit bounds the bytes that one request may read from tiers and peers.
+	FetchLimit int
+	// OnEvents is called with the changes of a region, in their order, once Listen has been called.
+	OnEvents func(r *Region, events []cache.Event)
+	Logger   *slog.Logger
+}
+
+// A Keyspace is the databases of a node, and what their sessions share. Its methods may be called
+// concurrently.
+type Keyspace struct {
+	config   Config
+	prefixes []Prefix  // longest first
+	forwards bool      // a mapped region is forwarded
+	fallback *Database // stands for every database that is not open; nil except in a TxSession
+	nonce    uint64    // in the Caller of each write, to distinguish it from those of other APIs
+
+	opening sync.Mutex // held to replace open, and to start watching regions
+	open    atomic.Pointer[catalog]
+
+	gate   sync.RWMutex           // see the package comment
+	script atomic.Pointer[Script] // the one that holds the gate, or nil
+
+	waiters  waiters
+	watchers watchers
+	events   eventNames
+	unmapped unmapped
+}
+
+// A catalog is the databases and regions that are open. It is immutable once published: opening a
+// database publishes a copy.
+type catalog struct {
+	regions   Regions // by Region.Number
+	databases map[int]*Database
+}
+
+// A Database is what a client selects. It is immutable.
+type Database struct {
+	Index   int
+	Base    *Region // of the keys that have no mapped prefix
+	Regions Regions // Base first, then those of the prefixes
+}
+
+// Len counts the keys in memory.
+func (d *Database) Len() (n int) {
+	for _, r := range d.Regions {
+		n += r.Len()
+	}
+	return n
+}
+
+// A Prefix sends the keys that begin with a text to a region, in every database.
+type Prefix struct {
+	Text   string
+	Region *Region
+}
+
+// New opens the regions of the map. An error says which mapping is wrong.
+func New(c Config) (*Keyspace, error) {
+	k := newKeyspace(c)
+	open := &catalog{databases: map[int]*Database{}}
+	bases := map[int]*Region{}
+	for _, m := range c.Map {
+		r, err := k.openRegion(open, m.Region)
+		if err != nil {
+			return nil, fmt.Errorf("database %s: %w", m.from(), err)
+		}
+		k.forwards = k.forwards || r.Forwarded
+		if m.Prefix != "" {
+			k.prefixes = append(k.prefixes, Prefix{m.Prefix, r})
+		} else {
+			bases[m.Database] = r
+		}
+	}
+	if bases[0] == nil {
+		return nil, errors.New("database 0, which every client starts with, is mapped to no region; add 0=REGION")
+	}
+	slices.SortFunc(k.prefixes, func(a, b Prefix) int {
+		return cmp.Or(cmp.Compare(len(b.Text), len(a.Text)), strings.Compare(a.Text, b.Text))
+	})
+	for index, base := range bases {
+		open.databases[index] = k.newDatabase(index, base)
+	}
+	k.open.Store(open)
+	return k, nil
+}
+
+func newKeyspace(c Config) *Keyspace {
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	k := &Keyspace{config: c, nonce: (rand.Uint64() & callerMask) >> nonceShift}
+	k.waiters.wake = make(chan struct{}, 1)
+	k.waiters.byKey = map[Key][]*Waiter{}
+	k.watchers.unstarted = make(chan *regionWatcher, len(c.Map)+len(c.OnDemand))
+	return k
+}
+
+// openRegion returns a region of an unpublished catalog, adding it if necessary.
+func (k *Keyspace) openRegion(open *catalog, name string) (*Region, error) {
+	for _, r := range open.regions {
+		if r.Name() == name {
+			return r, nil
+		}
+	}
+	backend, err := k.config.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	r := newRegion(backend, len(open.regions))
+	open.regions = append(open.regions, r)
+	return r, nil
+}
+
+func (k *Keyspace) newDatabase(index int, base *Region) *Database {
+	d := &Database{Index: index, Base: base, Regions: Regions{base}}
+	for _, p := range k.prefixes {
+		d.Regions = d.Regions.With(p.Region)
+	}
+	return d
+}
+
+// Regions returns the regions that are open. The caller must not change the result.
+func (k *Keyspace) Regions() Regions { return k.open.Load().regions }
+
+// Databases returns the databases that are open, by index. The caller must not change the result.
+func (k *Keyspace) Databases() map[int]*Database { return k.open.Load().databases }
+
+// Prefixes returns the mapped prefixes, the longest first. The caller must not change the result.
+func (k *Keyspace) Prefixes() []Prefix { return k.prefixes }
+
+// Database returns a database, opening it if it is one of Config.OnDemand, or nil.
+func (k *Keyspace) Database(number int64) *Database {
+	if number < 0 || number >= MaxDatabase {
+		return k.fallback
+	}
+	index := int(number)
+	if d := k.Databases()[index]; d != nil {
+		return d
+	}
+	if k.config.OnDemand[index] == "" {
+		return k.fallback
+	}
+	d, err := k.openOnDemand(index)
+	if err != nil {
+		k.config.Logger.Error("RESP database not opened", "database", index, "error", err)
+	}
+	return d
+}
+
+func (k *Keyspace) openOnDemand(index int) (*Database, error) {
+	k.opening.Lock()
+	defer k.opening.Unlock()
+	if d := k.Databases()[index]; d != nil { // another client was first
+		return d, nil
+	}
+	open := &catalog{regions: slices.Clone(k.Regions()), databases: maps.Clone(k.Databases())}
+	r, err := k.openRegion(open, k.config.OnDemand[index])
+	if err != nil {
+		return nil, err
+	}
+	if k.Listening() {
+		if err := k.watchLocked(open.regions); err != nil {
+			return nil, err
+		}
+	}
+	open.databases[index] = k.newDatabase(index, r)
+	k.open.Store(open)
+	return open.databases[index], nil
+}
+
+// OpenUsed opens the databases that only clients of other nodes have selected so far, so that
+// what concerns all databases covers them too.
+func (k *Keyspace) OpenUsed() {
+	for index, name := range k.config.OnDemand {
+		if k.config.Exists(name) {
+			k.Database(int64(index))
+		}
+	}
+}
+
+// RegionOf returns the region of a key of a database.
+func (k *Keyspace) RegionOf(d *Database, key string) *Region {
+	for i := range k.prefixes {
+		if strings.HasPrefix(key, k.prefixes[i].Text) {
+			return k.prefixes[i].Region
+		}
+	}
+	return d.Base
+}

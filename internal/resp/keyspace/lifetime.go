@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"math"
+	"time"
+
+	"lateral/cache"
+)
+
+// MaxLifetime is the longest lifetime that fits a time.Duration, in ms: about 292 years.
+const MaxLifetime = math.MaxInt64 / 1_000_000
+
+// Deadline returns when a value expires if it is not read, in ms since 1970 on the region's clock.
+func (v *Value) Deadline() (at int64, expires bool) {
+	e := &v.element
+	if e.Attr == nil || e.Attr.Eternal {
+		return 0, false
+	}
+	at = math.MaxInt64
+	if e.Attr.MaxLife > 0 {
+		at = e.LifeBegan() + e.Attr.MaxLife.Milliseconds()
+	}
+	if e.Attr.MaxIdle > 0 {
+		lastUse := max(e.Accessed, e.Stamp.UnixMilli())
+		at = min(at, lastUse+e.Attr.MaxIdle.Milliseconds())
+	}
+	return at, e.Attr.MaxLife > 0 || e.Attr.MaxIdle > 0
+}
+
+// HasOwnLifetime reports whether the value was given a lifetime other than the region's default.
+func (v *Value) HasOwnLifetime() bool {
+	attr, defaults := v.element.Attr, v.region.defaults
+	if attr == nil || attr == defaults || attr.Eternal {
+		return false
+	}
+	return defaults.Eternal || attr.MaxLife != defaults.MaxLife || attr.MaxIdle != defaults.MaxIdle
+}
+
+// ExpireAt gives a value that was found a lifetime. If the time is over, the key is removed.
+func (v *Value) ExpireAt(at int64) Change {
+	now := v.region.Now()
+	if at <= now {
+		return v.Remove()
+	}
+	return Change{action: setLifetime, attr: v.region.expiringIn(at - now), event: Event{classGeneric, "expire"}}
+}
+
+// Persist returns a value that was found to the region's default lifetime.
+func (v *Value) Persist() Change {
+	if !v.HasOwnLifetime() {
+		return Change{}
+	}
+	return Change{action: setLifetime, event: Event{classGeneric, "persist"}}
+}
+
+// keptLifetime returns the attributes for writing a value again without changing when it expires.
+// If it had no lifetime of its own, the region's starts again, unless a peer sets one at the same
+// time.
+func (v *Value) keptLifetime() *cache.Attributes {
+	if !v.found {
+		return nil
+	}
+	if !v.HasOwnLifetime() {
+		return v.region.keptDefault
+	}
+	return v.region.defaults.WithLife(&v.element)
+}
+
+// remainingLifetime returns the attributes with which a copy in a region expires when v does.
+func (v *Value) remainingLifetime(in *Region) *cache.Attributes {
+	at, expires := v.Deadline()
+	if !expires || !v.HasOwnLifetime() {
+		return nil
+	}
+	return in.expiringIn(at - v.region.Now())
+}
+
+// expiringIn returns the attributes of an element that expires so many ms after its write. The
+// region's own lifetime and idle time do not apply to it.
+func (r *Region) expiringIn(ms int64) *cache.Attributes {
+	attr := *r.defaults
+	attr.Eternal = false
+	attr.MaxIdle = -1
+	attr.MaxLife = time.Duration(min(max(ms, 1), MaxLifetime)) * time.Millisecond
+	return &attr
+}
+
+// A lifetime remembers a result of expiringIn, since a client mostly repeats one.
+type lifetime struct {
+	region *Region
+	ms     int64
+	attr   *cache.Attributes
+}
+
+func (l *lifetime) of(r *Region, ms int64) *cache.Attributes {
+	if l.region != r || l.ms != ms {
+		*l = lifetime{r, ms, r.expiringIn(ms)}
+	}
+	return l.attr
+}

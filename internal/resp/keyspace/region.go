@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"lateral/cache"
+	"lateral/internal/coherence"
+)
+
+// A Region is a Store with the state that a Keyspace keeps for it.
+type Region struct {
+	Store
+	// Number is the index in Keyspace.Regions.
+	Number int
+	// Forwarded is that of the Backend.
+	Forwarded bool
+
+	// The settings never change. They are copied here to spare each command the calls.
+	memory      *Memory // may be nil
+	acks        bool
+	asks        bool
+	waits       bool
+	replicated  bool              // removed members must leave tombstones, and rewritten ones new versions
+	invalidated bool              // peers are sent removals, not values
+	defaults    *cache.Attributes // of a key without a lifetime of its own
+	keptDefault *cache.Attributes // the same for a write that does not override a concurrent EXPIRE
+
+	followed  sync.Once   // see Keyspace.followWrites
+	wasLoaded atomic.Bool // it may have answered since BecameUnloaded last returned true
+}
+
+func newRegion(b Backend, number int) *Region {
+	mode := coherence.Mode(b.Store.Mode())
+	kept := *b.Store.Attributes()
+	kept.LifeFrom = cache.OwnLife
+	return &Region{
+		Store:       b.Store,
+		Number:      number,
+		Forwarded:   b.Forwarded,
+		memory:      b.Memory,
+		acks:        b.Store.Acks(),
+		asks:        b.Store.Asks(),
+		waits:       b.Store.Waits(),
+		replicated:  mode.Replicated(),
+		invalidated: mode.Invalidated(),
+		defaults:    b.Store.Attributes(),
+		keptDefault: &kept,
+	}
+}
+
+// OftenWaits reports whether the region's settings make most commands wait for a peer or a tier.
+func (r *Region) OftenWaits() bool { return r.acks || r.waits || r.asks }
+
+// Flush sends peers the writes that an event loop has deferred.
+func (r *Region) Flush() { r.Tell() }
+
+// Ahead returns by how many ms the clock for lifetimes is ahead of the host's, which clients use.
+func (r *Region) Ahead() int64 {
+	if clock, ok := r.Store.(interface{ Ahead() int64 }); ok {
+		return clock.Ahead()
+	}
+	return 0
+}
+
+// cancelled makes a call that would wait return at once.
+var cancelled = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
+
+// WhyUnloaded returns nil if the region may answer clients. It does not block.
+func (r *Region) WhyUnloaded() error {
+	if !r.Loaded(r.Now()) {
+		if err := r.AwaitLoaded(cancelled); err != nil {
+			return err
+		}
+	}
+	if !r.wasLoaded.Load() { // a store for each batch would make the loops contend
+		r.wasLoaded.Store(true)
+	}
+	return nil
+}
+
+func (r *Region) unloaded() bool { return r.WhyUnloaded() != nil }
+
+// BecameUnloaded reports, once for each time, that a region which may have answered clients is not
+// loaded now.
+func (r *Region) BecameUnloaded() bool {
+	if !r.wasLoaded.Load() || !r.unloaded() {
+		return false
+	}
+	r.wasLoaded.Store(false)
+	return true
+}
+
+// Regions is a small set of regions.
+type Regions []*Region
+
+// With adds the regions that are missing, as append does.
+func (rs Regions) With(more ...*Region) Regions {
+	for _, r := range more {
+		if !slices.Contains(rs, r) {
+			rs = append(rs, r)
+		}
+	}
+	return rs
+}
+
+// Loaded reports whether all may answer clients.
+func (rs Regions) Loaded() bool { return !slices.ContainsFunc(rs, (*Region).unloaded) }
+
+// AwaitLoaded waits for all regions at once, so that their time limit applies once. The caller
+// cancels ctx afterwards, which ends the other waits after an error.
+func (rs Regions) AwaitLoaded(ctx context.Context) error {
+	results := make(chan error, len(rs))
+	for _, r := range rs {
+		go func() { results <- r.AwaitLoaded(ctx) }()
+	}
+	for range rs {
+		if err := <-results; err != nil {
+			return err
+		}
+	}
+	for _, r := range rs {
+		r.wasLoaded.Store(true)
+	}
+	return context.Cause(ctx)
+}

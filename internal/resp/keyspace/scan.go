@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"math"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/collection"
+)
+
+// A cursor has a region of the database and the position in it at which to continue. It has 53
+// bits, for clients that keep it in a signed integer (PHP) or a double: 45 for the position in hash
+// order, whose lower bits are zero, and the rest for the index of the region.
+const (
+	regionBits    = 8
+	positionZeros = 19
+)
+
+// visible returns the client's key for an element of a region, if the selected database has it: a
+// region to which prefixes are mapped may also be another database's.
+func (s *Session) visible(r *Region, name string) (key string, ok bool) {
+	key, ok = ClientKey(name)
+	return key, ok && s.space.RegionOf(s.selected.db, key) == r
+}
+
+// Keys calls f with each key of the selected database that this node holds, in memory or on disk.
+func (s *Session) Keys(f func(key string)) {
+	for _, r := range s.selected.db.Regions {
+		var position uint64
+		for more := true; more; more = position != 0 {
+			var names []string
+			names, position = r.Scan(position, math.MaxInt)
+			for _, name := range names {
+				if key, ok := s.visible(r, name); ok {
+					f(key)
+				}
+			}
+		}
+	}
+}
+
+// Scan returns about count keys that match, from a cursor on, and the next cursor, 0 at the end.
+// kind is the name of the type that they must have, or "".
+func (s *Session) Scan(cursor uint64, count int, kind string, match func(key string) bool) (keys []string, next uint64) {
+	regions := s.selected.db.Regions
+	index := int(cursor & (1<<regionBits - 1))
+	position := cursor >> regionBits << positionZeros
+	for index < len(regions) {
+		r := regions[index]
+		var names []string
+		names, position = r.Scan(position, count-len(keys))
+		for _, name := range names {
+			key, ok := s.visible(r, name)
+			if !ok || !match(key) {
+				continue
+			}
+			if kind == "" || s.hasKind(r, name, kind) {
+				keys = append(keys, key)
+			}
+		}
+		if position == 0 {
+			index++
+		}
+		if position != 0 || len(keys) >= count {
+			break
+		}
+	}
+	if index >= len(regions) { // the end, or a cursor of another database
+		return keys, 0
+	}
+	return keys, position>>positionZeros<<regionBits | uint64(index)
+}
+
+func (s *Session) hasKind(r *Region, name, kind string) bool {
+	e, found := r.Get(s.now, name)
+	if !found && r.asks {
+		e, found = s.readFromDisk(r, name)
+	}
+	return found && collection.KindOf(&e.Value).String() == kind
+}
+
+// readFromDisk asks by pattern, because a Get would also ask peers and move the element to memory.
+func (s *Session) readFromDisk(r *Region, name string) (cache.Element, bool) {
+	pattern := regexp.QuoteMeta(cache.KeyText(name))
+	reply, _ := r.Do(s.ctx, cache.Command{Op: cache.GetMatching, Origin: cache.LocalOnly, Pattern: pattern}) // an error is a miss
+	for _, e := range reply.Elements {
+		if e.Key == name {
+			return e, true
+		}
+	}
+	return cache.Element{}, false
+}
+
+// sampleSize is among how many keys RandomKey chooses. In a region with no more keys all are
+// equally likely; in a larger one the candidates follow each other in hash order from a random
+// position on.
+const sampleSize = 64
+
+// RandomKey returns a key of the selected database, if it has any.
+func (s *Session) RandomKey() (key string, found bool) {
+	regions := slices.Clone(s.selected.db.Regions)
+	for len(regions) > 0 {
+		i := drawBySize(regions)
+		if keys := s.sampleKeys(regions[i]); len(keys) > 0 {
+			return keys[rand.IntN(len(keys))], true
+		}
+		regions = slices.Delete(regions, i, i+1)
+	}
+	return "", false
+}
+
+func (s *Session) sampleKeys(r *Region) (keys []string) {
+	names := r.Sample(rand.Uint64()>>positionZeros<<positionZeros, sampleSize)
+	if len(names) < sampleSize { // wrap around
+		names = append(names, r.Sample(0, sampleSize)...)
+		slices.Sort(names)
+		names = slices.Compact(names)
+	}
+	for _, name := range names {
+		if key, ok := s.visible(r, name); ok {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// drawBySize returns the index of a random region, with a probability proportional to its size.
+func drawBySize(regions Regions) int {
+	total := 0
+	for _, r := range regions {
+		total += r.Len() + 1
+	}
+	at := rand.IntN(total)
+	for i, r := range regions {
+		at -= r.Len() + 1
+		if at < 0 {
+			return i
+		}
+	}
+	return 0 // the regions have shrunk meanwhile
+}

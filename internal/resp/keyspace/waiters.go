@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"lateral/cache"
+)
+
+// waiters are the blocked reads of all sessions.
+type waiters struct {
+	count     atomic.Int64  // so that writers pay one load while there are none
+	due       atomic.Bool   // ready is not empty
+	wake      chan struct{} // has any blocked client serve the ready keys; room for one
+	postponed atomic.Bool   // a read was not tried, as one of its regions was not loaded
+
+	mu    sync.Mutex        // guards the fields below; no other lock is taken under it
+	byKey map[Key][]*Waiter // in the order of arrival; no queue is empty
+	ready []Key             // keys with waiters that were written since they were last tried
+}
+
+func (ws *waiters) add(w *Waiter) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.count.Add(1)
+	for _, k := range w.keys {
+		queue := ws.byKey[k]
+		if len(queue) == 0 || queue[len(queue)-1] != w { // a command may name a key twice
+			ws.byKey[k] = append(queue, w)
+		}
+	}
+	// A peer may have written between the read and now.
+	ws.ready = append(ws.ready, w.keys...)
+	ws.due.Store(true)
+}
+
+func (ws *waiters) remove(w *Waiter) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.count.Add(-1)
+	for _, k := range w.keys {
+		queue := slices.DeleteFunc(ws.byKey[k], func(other *Waiter) bool { return other == w })
+		if len(queue) == 0 {
+			delete(ws.byKey, k)
+		} else {
+			ws.byKey[k] = queue
+		}
+	}
+}
+
+// awaited reports whether a read is blocked on a key.
+func (ws *waiters) awaited(k Key) bool {
+	if ws.count.Load() == 0 {
+		return false
+	}
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	return len(ws.byKey[k]) > 0
+}
+
+// noteWrite marks a key as ready if a read is blocked on it. It does not keep the name.
+func (ws *waiters) noteWrite(k Key) {
+	if ws.count.Load() == 0 {
+		return
+	}
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if len(ws.byKey[k]) == 0 {
+		return
+	}
+	if n := len(ws.ready); n == 0 || ws.ready[n-1] != k {
+		ws.ready = append(ws.ready, k.Clone())
+		ws.due.Store(true)
+	}
+}
+
+// noteEvents records the writes of peers and of other APIs.
+func (ws *waiters) noteEvents(r *Region, events []cache.Event) {
+	for i := range events {
+		switch e := &events[i]; e.Kind {
+		case cache.Written:
+			ws.noteWrite(Key{r, e.Element.Key})
+		case cache.Missed:
+			ws.markAllReady()
+		}
+	}
+	ws.wakeIfDue()
+}
+
+func (ws *waiters) markAllReady() {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.ready = slices.AppendSeq(ws.ready[:0], maps.Keys(ws.byKey))
+	ws.due.Store(true)
+}
+
+func (ws *waiters) wakeIfDue() {
+	if !ws.due.Load() {
+		return
+	}
+	select {
+	case ws.wake <- struct{}{}:
+	default:
+	}
+}
+
+// next takes a ready key and returns it with its waiters.
+func (ws *waiters) next() (k Key, queue []*Waiter, ok bool) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if len(ws.ready) == 0 {
+		ws.due.Store(false)
+		return Key{}, nil, false
+	}
+	k, ws.ready = ws.ready[0], ws.ready[1:]
+	return k, slices.Clone(ws.byKey[k]), true
+}

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"iter"
+
+	"lateral/cache"
+	"lateral/internal/resp/wire"
+)
+
+// The limits of a Watchlist. One name may be as long as an argument.
+const (
+	maxWatched      = 1 << 16  // keys
+	maxWatchedBytes = 16 << 20 // of their names
+)
+
+// A Watchlist has the keys that a client watches, with what they were then. The zero value is empty.
+type Watchlist struct {
+	keys  map[Key]version
+	bytes int // of the names in keys
+}
+
+// A version is what a watched key was. In an invalidated region an absent key is about to be filled
+// from its source. A removal by a client that has changed the source then counts as a change, though
+// it finds nothing here.
+type version struct {
+	stamp    cache.Stamp // zero: the key was absent
+	lifetime uint64      // of its lifetime, which EXPIRE changes apart from the value
+	removals uint64      // of a key that was absent, in an invalidated region
+}
+
+func versionOf(k Key) (v version) {
+	var removals uint64
+	if k.Region.invalidated {
+		removals = k.Region.Removals(k.Name) // before the element: a removal between the two counts
+	}
+	e, _ := k.Region.Get(k.Region.Now(), k.Name)
+	v.stamp = e.Stamp
+	if e.Value.Form == cache.FormCollection {
+		v.stamp = e.Version() // a late change by a peer leaves the stamp as it is
+	}
+	if v.stamp.IsZero() {
+		v.removals = removals
+	}
+	if e.Attr != nil {
+		v.lifetime = e.Attr.LifeFrom
+	}
+	return v
+}
+
+// Add watches those of some keys that are not watched yet.
+func (l *Watchlist) Add(s *Session, keys [][]byte) error {
+	if len(l.keys)+len(keys) > maxWatched || l.bytes+wire.Size(keys) > maxWatchedBytes {
+		return wire.OverLimit("a client may watch %d keys of %d MiB together", maxWatched, maxWatchedBytes>>20)
+	}
+	for _, key := range keys {
+		if k := s.Key(key); !l.Has(k) {
+			l.set(k, versionOf(k))
+		}
+	}
+	return nil
+}
+
+func (l *Watchlist) set(k Key, v version) {
+	if l.keys == nil {
+		l.keys = map[Key]version{}
+	}
+	if !l.Has(k) {
+		l.bytes += len(k.Name)
+	}
+	l.keys[k.Clone()] = v // an assignment replaces the map's key, too
+}
+
+// Has reports whether a key is watched.
+func (l *Watchlist) Has(k Key) bool {
+	_, watched := l.keys[k]
+	return watched
+}
+
+// Set watches a key of a forwarded region, at the Value.Version that another member has reported.
+func (l *Watchlist) Set(k Key, stamp cache.Stamp) { l.set(k, version{stamp: stamp}) }
+
+// Fail watches a key whose version could not be read, so that it counts as changed.
+func (l *Watchlist) Fail(k Key) { l.Set(k, cache.Stamp{Time: 1}) } // no key has this version
+
+// All yields the keys and their stamps, in no order.
+func (l *Watchlist) All() iter.Seq2[Key, cache.Stamp] {
+	return func(yield func(Key, cache.Stamp) bool) {
+		for k, v := range l.keys {
+			if !yield(k, v.stamp) {
+				return
+			}
+		}
+	}
+}
+
+// Changed reports whether a watched key has changed.
+func (l *Watchlist) Changed() bool {
+	for k, v := range l.keys {
+		if versionOf(k) != v {
+			return true
+		}
+	}
+	return false
+}
+
+// DropInvalidated follows a transaction that has only stored values. It removes those of keys that
+// a peer has invalidated since Changed was called: the gate excludes only the sessions of this node.
+func (l *Watchlist) DropInvalidated(s *Session) {
+	for k, v := range l.keys {
+		if !k.Region.invalidated || !v.stamp.IsZero() {
+			continue
+		}
+		if k.Region.Removals(k.Name) != v.removals {
+			// It fails only when the node stops.
+			k.Region.Do(s.ctx, cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: k.Name})
+		}
+	}
+}

@@ -1,0 +1,232 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"errors"
+	"maps"
+	"strconv"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/borrow"
+)
+
+// do carries out a write on the general path. k must own its name.
+func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
+	s.NoteWrite(k.Region)
+	cmd.Key = k.Name
+	cmd.Caller |= s.caller
+	cmd.More = s.deferFlush(k.Region)
+	if cmd.Value.Form == cache.FormCollection {
+		s.space.waiters.noteWrite(k) // they are served when this session has finished its command
+	}
+	if len(s.fetched) > 0 {
+		s.forgetFetched(k, cmd.Op)
+	}
+	if s.script != nil {
+		return s.script.write(k, cmd)
+	}
+	return k.Region.Do(s.ctx, cmd)
+}
+
+// forgetFetched keeps later commands of a transaction from finding what a write has replaced.
+func (s *Session) forgetFetched(k Key, op cache.Op) {
+	switch op {
+	case cache.Expire:
+	case cache.RemoveAll:
+		maps.DeleteFunc(s.fetched, func(other Key, _ cache.Element) bool { return other.Region == k.Region })
+	default:
+		delete(s.fetched, k)
+	}
+}
+
+// Put stores a string with the region's default lifetime, whatever the key held.
+func (s *Session) Put(key, value []byte) error { return s.put(s.Key(key), value, nil) }
+
+// PutFor is Put with a lifetime of so many ms.
+func (s *Session) PutFor(key, value []byte, ms int64) error {
+	k := s.Key(key)
+	return s.put(k, value, s.lastLifetime.of(k.Region, ms))
+}
+
+func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
+	stored := s.putInPlace(k, borrow.String(value), attr)
+	if stored {
+		return nil
+	}
+	var event uint64
+	if attr != nil {
+		event = s.space.events.bits(setAndExpire)
+	}
+	if s.script != nil { // its writes are conditional, which Store.Put cannot be
+		_, err := s.do(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: string(value)}, Attr: attr, Caller: event})
+		return err
+	}
+	s.NoteWrite(k.Region)
+	whole := k.Name + borrow.String(value) // unlike make, this does not clear the memory first
+	if len(value) == 0 {                   // then + has returned the borrowed name itself
+		whole = strings.Clone(whole)
+	}
+	return k.Region.Put(s.ctx, whole, len(k.Name), attr, s.caller|event, s.deferFlush(k.Region))
+}
+
+// MaxTries limits how often a command or script is repeated because a key was written between
+// its read and its write.
+const MaxTries = 1000
+
+// optimisticTries is the number of conflicts after which a command excludes the other sessions.
+// A slow one, such as LREM on a long list, would never win against a stream of quick ones.
+const optimisticTries = 4
+
+// ErrBusy ends a command after MaxTries.
+var ErrBusy = errors.New("the key is being written by others all the time; try again")
+
+// Update reads a key, calls decide with it, and makes the change that decide returns. If the key was
+// written in between, on this node or elsewhere, it starts again. So decide may be called several
+// times, and only its last call counts.
+func (s *Session) Update(key []byte, decide func(old Value) (Change, error)) error {
+	return s.update(s.Key(key), decide)
+}
+
+func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
+	k = k.Clone()
+	old := s.Lookup(k)
+	inMemory := old.found
+	if len(s.fetched) > 0 { // an element that was fetched is not what the write will find
+		_, inMemory = k.Region.Get(s.now, k.Name)
+	}
+	exclusive := false
+	defer func() {
+		if exclusive {
+			s.Unlock()
+			s.Share()
+		}
+	}()
+	for try := range MaxTries {
+		if try == optimisticTries && s.shared {
+			s.Lock()
+			exclusive = true
+		}
+		change, err := decide(old)
+		if err != nil || change.action == keep {
+			return err
+		}
+		cmd := s.commandFor(&change, &old.element, inMemory)
+		var seen cache.Stamp // zero: the write expects no element
+		if inMemory {
+			seen = old.element.Stamp
+		}
+		cmd.Seen = &seen
+		reply, err := s.do(k, cmd)
+		if err != nil || !reply.Conflict {
+			return err
+		}
+		inMemory = reply.Found
+		old.element = reply.Element
+		old.found = reply.Found && exists(&reply.Element)
+	}
+	return ErrBusy
+}
+
+func (s *Session) commandFor(change *Change, old *cache.Element, inMemory bool) cache.Command {
+	cmd := cache.Command{Op: cache.Put, Value: change.value, Attr: change.attr, Caller: s.space.events.bits(change.event)}
+	switch change.action {
+	case remove:
+		cmd.Op = cache.Remove
+	case setLifetime:
+		cmd.Op = cache.Expire
+		cmd.SeenAttr = old.Attr
+		if !inMemory { // the region has no element to take them from
+			cmd.Value = old.Value
+			cmd.Stamp = old.Stamp
+			cmd.Accessed = old.Accessed
+		}
+	}
+	return cmd
+}
+
+// Count replaces a string by the integer that next makes of it, and keeps its lifetime. next may be
+// called several times, and must not keep the string.
+func (s *Session) Count(key []byte, next func(old string, found bool) (int64, error)) (n int64, err error) {
+	k := s.Key(key)
+	counted := s.countInPlace(k, func(old string) (int64, bool) {
+		n, err = next(old, true)
+		return n, err == nil
+	})
+	if counted {
+		return n, nil
+	}
+	err = s.update(k, func(old Value) (Change, error) {
+		text, err := old.Text()
+		if err != nil {
+			return Change{}, err
+		}
+		n, err = next(text, old.found)
+		if err != nil {
+			return Change{}, err
+		}
+		return old.Rewrite(strconv.FormatInt(n, 10), "incrby")
+	})
+	return n, err
+}
+
+// Delete removes a key and reports whether it existed.
+func (s *Session) Delete(key []byte) (found bool, err error) {
+	k := s.Key(key).Clone()
+	_, inTier := s.fetched[k]
+	reply, err := s.do(k, cache.Command{Op: cache.Remove})
+	return reply.Found || inTier, err
+}
+
+// StoreText replaces a key by a string, which the session keeps, or removes it if that is empty.
+func (s *Session) StoreText(key []byte, text string) error {
+	cmd := cache.Command{Op: cache.Remove}
+	if text != "" {
+		cmd = cache.Command{Op: cache.Put, Value: cache.Value{Bytes: text}}
+	}
+	_, err := s.do(s.Key(key).Clone(), cmd)
+	return err
+}
+
+// Copy stores a value that was found, with its lifetime, under another key. event names the
+// keyspace event.
+func (s *Session) Copy(v *Value, to Key, event string) error {
+	value := v.element.Value
+	if !v.isString() {
+		members, err := v.Members(v.Kind())
+		if err != nil {
+			return err
+		}
+		value = members.Copy().Value() // its members are written now, and merge with nothing older
+	}
+	caller := s.space.events.bits(Event{classGeneric, event})
+	_, err := s.do(to.Clone(), cache.Command{Op: cache.Put, Value: value, Attr: v.remainingLifetime(to.Region), Caller: caller})
+	return err
+}
+
+// DeleteMoved removes a key whose value Copy has stored elsewhere. event takes the place of del.
+func (s *Session) DeleteMoved(k Key, event string) error {
+	_, err := s.do(k.Clone(), cache.Command{Op: cache.Remove, Caller: s.space.events.bits(Event{classGeneric, event})})
+	return err
+}
+
+// ClearDatabase clears the selected database's own region. Keys with a mapped prefix stay: they
+// belong to every database, and their region may be another database's too.
+func (s *Session) ClearDatabase() error { return s.clear(s.selected.db.Base) }
+
+// ClearAll clears every region.
+func (s *Session) ClearAll() error {
+	s.space.OpenUsed()
+	for _, r := range s.space.Regions() {
+		if err := s.clear(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Session) clear(r *Region) error {
+	_, err := s.do(Key{Region: r}, cache.Command{Op: cache.RemoveAll})
+	return err
+}
