@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral/internal/borrow"
+	"lateral/internal/collection"
+	"lateral/internal/resp/keyspace"
+	"lateral/internal/resp/wire"
+)
+
+// text is an argument as a string, for as long as the request is carried out.
+func text(arg []byte) string { return borrow.String(arg) }
+
+func isWord(arg []byte, word string) bool { return wire.IsWord(arg, word) }
+
+// prefix returns up to n bytes of an argument.
+func prefix(arg []byte, n int) []byte { return arg[:min(len(arg), n)] }
+
+func lastArgument(args [][]byte) []byte { return args[len(args)-1] }
+
+// ParseInt reads an integer, or returns Redis's error.
+func ParseInt(arg []byte) (int64, error) {
+	n, ok := wire.ParseInt(arg)
+	if !ok {
+		return 0, ErrInteger
+	}
+	return n, nil
+}
+
+func parseInts(first, second []byte) (a, b int64, err error) {
+	a, err = ParseInt(first)
+	if err != nil {
+		return 0, 0, err
+	}
+	b, err = ParseInt(second)
+	return a, b, err
+}
+
+// parseNegatable reads an integer whose sign is a direction.
+func parseNegatable(arg []byte) (int64, error) {
+	n, err := ParseInt(arg)
+	if n == math.MinInt64 {
+		return 0, wire.Error("ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
+	}
+	return n, err
+}
+
+// parseCount reads a number of members. No collection has more than the result can say.
+func parseCount(arg []byte, least int64, otherwise error) (int, error) {
+	n, ok := wire.ParseInt(arg)
+	if !ok || n < least {
+		return 0, otherwise
+	}
+	return int(min(n, math.MaxInt32)), nil
+}
+
+// parseOptionalCount reads the last argument of SPOP, LPOP and their kin, which is 1 if missing.
+func parseOptionalCount(args [][]byte) (int, error) {
+	switch len(args) {
+	case 2:
+		return 1, nil
+	case 3:
+		return parseCount(args[2], 0, errPositive)
+	}
+	return 0, ErrSyntax
+}
+
+// parseEnd reads one of the words for the two ends of a list or a sorted set.
+func parseEnd(arg []byte, head, tail string) (collection.End, error) {
+	switch {
+	case isWord(arg, head):
+		return collection.Head, nil
+	case isWord(arg, tail):
+		return collection.Tail, nil
+	}
+	return 0, ErrSyntax
+}
+
+// exactDigits is how many decimal digits a float64 always holds exactly.
+const exactDigits = 15
+
+// parseScore reads a number as C's strtod does, but for NaN and what is out of range.
+func parseScore(s string) (float64, bool) {
+	n, digits := int64(0), 0
+	for ; digits < min(len(s), exactDigits) && s[digits]-'0' <= 9; digits++ {
+		n = 10*n + int64(s[digits]-'0')
+	}
+	if digits == len(s) { // most scores are whole numbers
+		return float64(n), s != ""
+	}
+	f, err := strconv.ParseFloat(s, 64)
+	if err != nil && strings.ContainsAny(s, "xX") { // Go wants an exponent after hexadecimal digits
+		f, err = strconv.ParseFloat(s+"p0", 64)
+	}
+	return f, err == nil && !math.IsNaN(f) && !strings.Contains(s, "_")
+}
+
+const errNegativeTimeout = wire.Error("ERR timeout is negative")
+
+// parseSeconds reads the timeout of a blocking command; 0 is none. now is in ms.
+func parseSeconds(arg []byte, now int64) (time.Duration, error) {
+	s, ok := parseScore(text(arg))
+	switch {
+	case !ok:
+		return 0, wire.Error("ERR timeout is not a float or out of range")
+	case s < 0:
+		return 0, errNegativeTimeout
+	case s*1000 >= float64(math.MaxInt64-now):
+		return 0, wire.Error("ERR timeout is out of range")
+	}
+	return time.Duration(min(math.Ceil(s*1000), keyspace.MaxLifetime)) * time.Millisecond, nil
+}
+
+// ParseMilliseconds reads a timeout, or returns Redis's error.
+func ParseMilliseconds(arg []byte) (time.Duration, error) {
+	ms, ok := wire.ParseInt(arg)
+	switch {
+	case !ok:
+		return 0, wire.Error("ERR timeout is not an integer or out of range")
+	case ms < 0:
+		return 0, errNegativeTimeout
+	}
+	return time.Duration(min(ms, keyspace.MaxLifetime)) * time.Millisecond, nil
+}
+
+// span turns the inclusive indexes of Redis, which count from the end if negative, into the
+// ranks [from, to) of n members.
+func span(start, stop int64, n int) (from, to int) {
+	if start < 0 {
+		start = max(start+int64(n), 0)
+	}
+	if stop < 0 {
+		stop += int64(n)
+	}
+	stop = min(stop, int64(n)-1)
+	if start > stop {
+		return 0, 0
+	}
+	return int(start), int(stop) + 1
+}
+
+// page applies LIMIT to so many results; a negative count is all.
+func page(offset, count int64, total int) (skip, n int) {
+	skip = int(min(max(offset, 0), int64(total)))
+	n = total - skip
+	if count >= 0 {
+		n = int(min(count, int64(n)))
+	}
+	return skip, n
+}

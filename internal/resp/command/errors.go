@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/resp/keyspace"
+	"lateral/internal/resp/wire"
+)
+
+// What Redis answers, word for word, since clients look at it.
+const (
+	ErrSyntax    = wire.Error("ERR syntax error")
+	ErrInteger   = wire.Error("ERR value is not an integer or out of range")
+	ErrUnblocked = wire.Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
+
+	errFloat       = wire.Error("ERR value is not a valid float")
+	errNoKey       = wire.Error("ERR no such key")
+	errNumKeys     = wire.Error("ERR numkeys should be greater than 0")
+	errTooManyKeys = wire.Error("ERR Number of keys can't be greater than number of args")
+	errPositive    = wire.Error("ERR value is out of range, must be positive")
+	errCursor      = wire.Error("ERR invalid cursor")
+)
+
+// A namedError is an error reply in which %s stands for the name of the command, so that one
+// function can serve several rows.
+type namedError string
+
+func (e namedError) Error() string { return string(e) }
+
+// ErrArity refuses a wrong number of arguments.
+const ErrArity = namedError("ERR wrong number of arguments for '%s' command")
+
+const errExpireTime = namedError("ERR invalid expire time in '%s' command")
+
+// Named returns an error of the command with its name filled in.
+func (cmd *Command) Named(err error) error {
+	if format, ok := err.(namedError); ok {
+		return wire.Error(fmt.Sprintf(string(format), strings.ToLower(cmd.Name)))
+	}
+	return err
+}
+
+// ErrSubcommand is returned by a Container for a request that is none of its subcommands. The reply
+// is then the help, or says whether the name or the number of arguments is wrong.
+var ErrSubcommand = errors.New("no such subcommand")
+
+func helpOrRefuse(cmd *Command, w *wire.Writer, args [][]byte) {
+	name := strings.ToLower(text(prefix(args[1], maxEcho)))
+	known := cmd.Subcommands()
+	switch {
+	case name == "help" && len(args) == 2:
+		w.Array(len(known) + 2)
+		w.Simple(cmd.Name + " <subcommand> [<arg> ...]. Subcommands of lateral are:")
+		for _, sub := range known {
+			w.Simple(strings.ToUpper(sub))
+		}
+		w.Simple("HELP")
+	case name == "help" || slices.Contains(known, name):
+		w.Error(fmt.Sprintf(string(ErrArity), strings.ToLower(cmd.Name)+"|"+name))
+	default:
+		w.Error(fmt.Sprintf("ERR unknown subcommand '%.128s'. Try %s HELP.", args[1], cmd.Name))
+	}
+}
+
+// replyOf returns the text of an error reply. An error of a region gets the code on which clients act.
+func replyOf(err error) string {
+	switch err.(type) {
+	case wire.Error, wire.LimitError:
+		return err.Error()
+	}
+	switch {
+	case errors.Is(err, cache.ErrLoading):
+		return string(keyspace.ErrLoading)
+	case errors.Is(err, cache.ErrObserved):
+		return "READONLY " + err.Error() // as a replica of Redis answers
+	case errors.Is(err, cache.ErrNoMajority):
+		return "CLUSTERDOWN " + err.Error() // clients may repeat the command
+	case errors.Is(err, cache.ErrInDoubt):
+		return "INDOUBT " + err.Error() // unknown to clients, so they do not
+	case errors.Is(err, cache.ErrFull):
+		return "OOM " + err.Error()
+	}
+	return "ERR " + err.Error()
+}

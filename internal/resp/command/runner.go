@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"lateral/internal/resp/keyspace"
+	"lateral/internal/resp/wire"
+)
+
+// A Runner carries out commands in one session. It is not safe for concurrent use. Its owner takes
+// the gate, and deals with a Waiter that a command leaves.
+type Runner struct {
+	Session    *keyspace.Session
+	Table      *Table
+	Host       Host
+	Scripts    *Scripts
+	ScriptTime time.Duration // after which a script is ended
+	Logger     *slog.Logger
+}
+
+// A Host is the owner of a Runner: a client's connection, or the executor of forwarded commands.
+type Host interface {
+	// Failed is called with each error before it is written as a reply.
+	Failed(err error)
+	// AdmitFromScript is called before a script's command, and may refuse it.
+	AdmitFromScript(cmd *Command, args [][]byte) error
+	// Interruptible returns the context of a wait, which lasts until done is called. Its cause is
+	// ErrUnblocked if the wait is to fail.
+	Interruptible(ctx context.Context) (_ context.Context, done func())
+
+	// Subscribed reports whether the client has subscriptions.
+	Subscribed() bool
+	// Publish sends the message of a request, and returns how many clients of this node receive it.
+	Publish(args [][]byte, shard bool) (receivers int, err error)
+	// Watch answers WATCH.
+	Watch(w *wire.Writer, keys [][]byte) error
+	Unwatch()
+}
+
+// Run carries out a request whose number of words is valid, and writes its reply or error.
+func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
+	from := len(w.B)
+	var err error
+	if cmd.Run != nil {
+		err = cmd.Run(r.Session, w, args)
+	} else {
+		err = cmd.Control(r, w, args)
+	}
+	if err != nil {
+		w.Truncate(from)
+		r.failCommand(cmd, w, args, err)
+	}
+}
+
+func (r *Runner) failCommand(cmd *Command, w *wire.Writer, args [][]byte, err error) {
+	switch err {
+	case keyspace.ErrDeclined:
+	case ErrSubcommand:
+		helpOrRefuse(cmd, w, args)
+	default:
+		r.Fail(w, cmd.Named(err))
+	}
+}
+
+// Fail writes an error as a reply.
+func (r *Runner) Fail(w *wire.Writer, err error) {
+	r.Host.Failed(err)
+	w.Error(replyOf(err))
+}

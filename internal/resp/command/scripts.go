@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"context"
+	"fmt"
+
+	"lateral/internal/resp/keyspace"
+	"lateral/internal/resp/script"
+	"lateral/internal/resp/wire"
+)
+
+const runsScript = Atomic | Script | NoScript
+
+var scriptCommands = []Command{
+	{Name: "EVAL", Arity: -3, Flags: Write | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
+		Control: eval{}.runText, Portable: rememberScript,
+		Usage: "script numkeys [key …] [arg …]", Summary: "runs a script; see Scripts"},
+	{Name: "EVAL_RO", Arity: -3, Flags: ReadOnly | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
+		Control: eval{readOnly: true}.runText, Portable: rememberScript,
+		Usage: "script numkeys [key …] [arg …]", Summary: "the same, where it writes nothing"},
+	{Name: "EVALSHA", Arity: -3, Flags: Write | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
+		Control: eval{}.runStored, Portable: withScriptText("EVAL"),
+		Usage: "sha1 numkeys [key …] [arg …]", Summary: "runs a script that was sent before"},
+	{Name: "EVALSHA_RO", Arity: -3, Flags: ReadOnly | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
+		Control: eval{readOnly: true}.runStored, Portable: withScriptText("EVAL_RO"),
+		Usage: "sha1 numkeys [key …] [arg …]", Summary: "the same, where it writes nothing"},
+	{Name: "SCRIPT", Arity: -2, Flags: Container | NoScript | Connection, Category: "scripting", Control: runScript, Admin: Always,
+		Usage: "LOAD|EXISTS|FLUSH|KILL …", Summary: "remembers scripts, and ends the one that runs"},
+}
+
+// rememberScript keeps a forwarded script for a later EVALSHA.
+func rememberScript(r *Runner, args [][]byte) [][]byte {
+	r.Scripts.load(r.Session, args[1], false) // the member that runs it reports any error
+	return args
+}
+
+// withScriptText replaces the hash of a known script by its text, for the command that takes that.
+func withScriptText(name string) func(*Runner, [][]byte) [][]byte {
+	word := []byte(name)
+	return func(r *Runner, args [][]byte) [][]byte {
+		sc := r.Scripts.find(args[1])
+		if sc == nil {
+			return args
+		}
+		return append([][]byte{word, sc.Text}, args[2:]...)
+	}
+}
+
+// An eval is a command that runs a script.
+type eval struct{ readOnly bool }
+
+func (e eval) runText(r *Runner, w *wire.Writer, args [][]byte) error {
+	keys, argv, err := splitScriptArguments(args[2:])
+	if err != nil {
+		return err
+	}
+	sc, err := r.Scripts.load(r.Session, args[1], false)
+	if err != nil {
+		return err
+	}
+	return e.run(r, w, sc, keys, argv)
+}
+
+const errNoScript = wire.Error("NOSCRIPT No matching script. Please use EVAL.")
+
+func (e eval) runStored(r *Runner, w *wire.Writer, args [][]byte) error {
+	if len(args[1]) != sumLength { // as Redis, which checks this before the number of keys
+		return errNoScript
+	}
+	keys, argv, err := splitScriptArguments(args[2:])
+	if err != nil {
+		return err
+	}
+	sc := r.Scripts.find(args[1])
+	if sc == nil {
+		return errNoScript
+	}
+	return e.run(r, w, sc, keys, argv)
+}
+
+// splitScriptArguments reads numkeys [key …] [arg …].
+func splitScriptArguments(args [][]byte) (keys, argv [][]byte, err error) {
+	n, err := ParseInt(args[0])
+	rest := args[1:]
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case n > int64(len(rest)):
+		return nil, nil, errTooManyKeys
+	case n < 0:
+		return nil, nil, wire.Error("ERR Number of keys can't be negative")
+	}
+	return rest[:n], rest[n:], nil
+}
+
+func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]byte) error {
+	from := len(w.B)
+	for range keyspace.MaxTries {
+		host := &scriptHost{runner: r, readOnly: e.readOnly || sc.ReadOnly, reply: wire.Writer{Failed: w.Failed, Limit: w.Limit}}
+		host.run = sc.Prepare(context.WithoutCancel(r.Session.Context()), host, keys, argv)
+		restart := r.Session.RunScript(&host.Script, host.run, func() { host.run.Do(w, r.ScriptTime) })
+		if !restart {
+			return nil
+		}
+		w.Truncate(from)
+	}
+	return keyspace.ErrBusy
+}
+
+// A scriptHost carries out the commands of one run of a script.
+type scriptHost struct {
+	keyspace.Script
+	runner   *Runner
+	run      *script.Run
+	readOnly bool
+	reply    wire.Writer // of the last command
+}
+
+// logNotice is the lowest level of redis.log that Redis logs by default.
+const logNotice = 2
+
+func (h *scriptHost) Log(level int, text string) {
+	if level >= logNotice {
+		h.runner.Logger.Info("RESP script", "client", h.runner.Session.Client(), "text", wire.Excerpt(text))
+	}
+}
+
+func (h *scriptHost) Call(args [][]byte) []byte {
+	h.reply.Truncate(0)
+	h.reply.RESP3 = h.run.RESP3()
+	cmd := h.runner.Table.Lookup(args[0])
+	err := h.admit(cmd, args)
+	if err != nil {
+		h.runner.Fail(&h.reply, err)
+	} else {
+		h.runner.Run(cmd, &h.reply, args)
+	}
+	return h.reply.B
+}
+
+func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
+	switch {
+	case cmd == nil:
+		return unknownInScript(args[0])
+	case !cmd.Takes(len(args)):
+		return wire.Error("ERR Wrong number of args calling Redis command from script")
+	case cmd.Has(NoScript):
+		return wire.Error("ERR This Redis command is not allowed from script")
+	case h.readOnly && cmd.Replicates():
+		return wire.Error("ERR Write commands are not allowed from read-only scripts.")
+	}
+	if err := h.runner.Host.AdmitFromScript(cmd, args); err != nil {
+		return err
+	}
+	if !cmd.TouchesData() {
+		return nil
+	}
+	ks := h.runner.Session
+	if err := ks.SelectErr(); err != nil {
+		return err
+	}
+	if h.LeftDatabase() || cmd.Has(OtherDatabases) { // the regions of its own were loaded when it began
+		return h.RequireLoaded(cmd.Regions(nil, ks, args))
+	}
+	return nil
+}
+
+func unknownInScript(name []byte) error {
+	const unknown = "ERR Unknown Redis command called from script"
+	if instead := hint(name); instead != "" {
+		return wire.Error(fmt.Sprintf("%s: '%s' %s", unknown, name, instead))
+	}
+	return wire.Error(unknown)
+}
+
+func runScript(r *Runner, w *wire.Writer, args [][]byte) error {
+	switch sub := args[1]; {
+	case isWord(sub, "load") && len(args) == 3:
+		sc, err := r.Scripts.load(r.Session, args[2], true)
+		if err != nil {
+			return err
+		}
+		w.Bulk(sc.Sum)
+	case isWord(sub, "exists") && len(args) > 2:
+		w.Array(len(args) - 2)
+		for _, sum := range args[2:] {
+			w.IntOf(r.Scripts.find(sum) != nil)
+		}
+	case isWord(sub, "flush") && len(args) <= 3:
+		if len(args) == 3 && !isFlushMode(args[2]) {
+			return wire.Error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
+		}
+		r.Scripts.flush()
+		w.OK()
+	case isWord(sub, "kill") && len(args) == 2:
+		return killScript(r, w)
+	default:
+		return ErrSubcommand
+	}
+	return nil
+}
+
+func killScript(r *Runner, w *wire.Writer) error {
+	running, killed := r.Session.Keyspace().KillScript(script.ErrKilled)
+	switch {
+	case !running:
+		return wire.Error("NOTBUSY No scripts in execution right now.")
+	case !killed:
+		return wire.Error("UNKILLABLE Sorry the script already executed write commands against the dataset. " +
+			"It ends by itself after " + r.ScriptTime.String() + " at most.")
+	}
+	w.OK()
+	return nil
+}

@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"lateral/internal/resp/keyspace"
+	"lateral/internal/resp/wire"
+)
+
+// The commands here concern a client, but also run in scripts and transactions, and so on another
+// member. What differs there is behind Host.
+
+var serviceCommands = []Command{
+	{Name: "PING", Arity: -1, Flags: Subscriber | Probe, Control: runPing,
+		Usage: "[message]", Summary: "PONG"},
+	{Name: "ECHO", Arity: 2, Run: runEcho,
+		Usage: "message", Summary: "the message"},
+	{Name: "SELECT", Arity: 2, Flags: Selects, Run: runSelect,
+		Usage: "database", Summary: "chooses a database"},
+	{Name: "TIME", Arity: 1, Run: runTime,
+		Summary: "the clock of this host"},
+	{Name: "WAIT", Arity: 3, Control: runWait,
+		Usage: "numreplicas timeout", Summary: "how many peers hold what this client has written"},
+}
+
+var watchCommands = []Command{
+	{Name: "WATCH", Arity: -2, Flags: Watches | NoQueue | NoScript, Keys: allKeys, Control: runWatch,
+		Usage: "key [key …]", Summary: "lets EXEC fail if a key changes, by a peer too"},
+	{Name: "UNWATCH", Arity: 1, Flags: NoScript, Control: runUnwatch,
+		Summary: "forgets what is watched"},
+}
+
+var publishCommands = []Command{
+	{Name: "PUBLISH", Arity: 3, Flags: MayReplicate, Control: publish{}.run,
+		Usage: "channel message", Summary: "to subscribers of every linked node; answers with those of this one"},
+	{Name: "SPUBLISH", Arity: 3, Flags: MayReplicate, Keys: oneKey, Control: publish{shard: true}.run,
+		Usage: "channel message", Summary: "PUBLISH on a shard channel"},
+}
+
+func runPing(r *Runner, w *wire.Writer, args [][]byte) error {
+	if len(args) > 2 {
+		return ErrArity
+	}
+	var message []byte
+	if len(args) == 2 {
+		message = args[1]
+	}
+	switch {
+	case r.Host.Subscribed() && !w.RESP3: // such a client reads every reply as a message
+		w.Array(2)
+		w.Bulk("pong")
+		w.Bytes(message)
+	case len(args) == 2:
+		w.Bytes(message)
+	default:
+		w.Simple("PONG")
+	}
+	return nil
+}
+
+func runEcho(_ *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	w.Bytes(args[1])
+	return nil
+}
+
+func runSelect(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	n, err := ParseInt(args[1])
+	if err != nil {
+		return err
+	}
+	w.OK()
+	return ks.Select(n)
+}
+
+func runTime(_ *keyspace.Session, w *wire.Writer, _ [][]byte) error {
+	now := time.Now()
+	w.Array(2)
+	w.Bulk(strconv.FormatInt(now.Unix(), 10))
+	w.Bulk(strconv.Itoa(now.Nanosecond() / 1000))
+	return nil
+}
+
+const maxReplicas = 1 << 20
+
+func runWait(r *Runner, w *wire.Writer, args [][]byte) error {
+	want, err := ParseInt(args[1])
+	if err != nil {
+		return err
+	}
+	if want < 0 || want > maxReplicas {
+		return errPositive
+	}
+	timeout, err := ParseMilliseconds(args[2])
+	if err != nil {
+		return err
+	}
+	ctx := r.Session.Context()
+	if r.Session.Atomic() { // other clients wait for the end of the transaction
+		timeout = -1
+	}
+	if timeout != 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
+	ctx, done := r.Host.Interruptible(ctx)
+	defer done()
+	w.Int(int64(r.Session.Acknowledged(ctx, int(want))))
+	if context.Cause(ctx) == ErrUnblocked {
+		return ErrUnblocked
+	}
+	return nil
+}
+
+func runWatch(r *Runner, w *wire.Writer, args [][]byte) error { return r.Host.Watch(w, args[1:]) }
+
+func runUnwatch(r *Runner, w *wire.Writer, _ [][]byte) error {
+	r.Host.Unwatch()
+	w.OK()
+	return nil
+}
+
+// MaxMessage bounds the bytes of a channel and a message: they must fit into a frame of the mesh.
+const MaxMessage = 1 << 20
+
+// CheckMessage refuses a channel and a message that have more than MaxMessage bytes together.
+func CheckMessage(size int) error {
+	if size > MaxMessage {
+		return wire.OverLimit("a channel and its message have at most %d MiB together", MaxMessage>>20)
+	}
+	return nil
+}
+
+// A publish is PUBLISH or SPUBLISH.
+type publish struct{ shard bool }
+
+func (p publish) run(r *Runner, w *wire.Writer, args [][]byte) error {
+	if err := CheckMessage(wire.Size(args[1:])); err != nil {
+		return err
+	}
+	receivers, err := r.Host.Publish(args, p.shard)
+	w.Int(int64(receivers))
+	return err
+}

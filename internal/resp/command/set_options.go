@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"lateral/internal/resp/keyspace"
+	"lateral/internal/resp/wire"
+)
+
+const setUsage = "[NX|XX] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]"
+
+// setOptions are the options of SET.
+type setOptions struct {
+	nx, xx  bool // never both
+	get     bool
+	keepTTL bool // never with an expiry
+	expiry  expiry
+}
+
+func parseSetOptions(args [][]byte) (o setOptions, err error) {
+	for len(args) > 0 {
+		used := o.expiry.parse(args)
+		switch {
+		case used > 0:
+			args = args[used:]
+			continue
+		case isWord(args[0], "nx"):
+			o.nx = true
+		case isWord(args[0], "xx"):
+			o.xx = true
+		case isWord(args[0], "get"):
+			o.get = true
+		case isWord(args[0], "keepttl"):
+			o.keepTTL = true
+		default:
+			return o, ErrSyntax
+		}
+		args = args[1:]
+	}
+	if (o.nx && o.xx) || (o.keepTTL && o.expiry.given()) {
+		return o, ErrSyntax
+	}
+	return o, nil
+}
+
+// allows reports whether NX and XX allow the write.
+func (o *setOptions) allows(exists bool) bool {
+	if exists {
+		return !o.nx
+	}
+	return !o.xx
+}
+
+// onlyLifetime returns the lifetime in ms if the options are an ordinary one and nothing else. Such
+// a write does not need the old value.
+func (o *setOptions) onlyLifetime() (ms int64, ok bool) {
+	conditional := o.nx || o.xx || o.get
+	if conditional || !o.expiry.given() || o.expiry.absolute {
+		return 0, false
+	}
+	n, _ := wire.ParseInt(o.expiry.number)
+	return n * o.expiry.unit, n > 0 && n <= keyspace.MaxLifetime/seconds
+}
+
+func parseGetEXOptions(args [][]byte) (e expiry, persist bool, err error) {
+	for len(args) > 0 {
+		used := e.parse(args)
+		switch {
+		case used > 0:
+			args = args[used:]
+		case isWord(args[0], "persist"):
+			persist = true
+			args = args[1:]
+		default:
+			return e, false, ErrSyntax
+		}
+	}
+	if persist && e.given() {
+		return e, false, ErrSyntax
+	}
+	return e, persist, nil
+}
+
+// An expiry is one of the options EX, PX, EXAT and PXAT. The zero value is none.
+type expiry struct {
+	number   []byte // not checked yet, since Redis reports errors of syntax first
+	unit     int64  // in ms
+	absolute bool   // the time is since 1970, not from now
+}
+
+func (e *expiry) given() bool { return e.unit != 0 }
+
+// parse reads the option at the start of args, and returns how many of them it has used. That is 0
+// for any other word, and for a second expiry.
+func (e *expiry) parse(args [][]byte) (used int) {
+	if len(args) < 2 || e.given() {
+		return 0
+	}
+	switch word := args[0]; {
+	case isWord(word, "ex"):
+		*e = expiry{number: args[1], unit: seconds}
+	case isWord(word, "px"):
+		*e = expiry{number: args[1], unit: milliseconds}
+	case isWord(word, "exat"):
+		*e = expiry{number: args[1], unit: seconds, absolute: true}
+	case isWord(word, "pxat"):
+		*e = expiry{number: args[1], unit: milliseconds, absolute: true}
+	default:
+		return 0
+	}
+	return 2
+}
+
+// deadline returns when a key is to expire, on its region's clock; 0 if no expiry is given.
+func (e *expiry) deadline(ks *keyspace.Session, key []byte) (int64, error) {
+	if !e.given() {
+		return 0, nil
+	}
+	n, err := ParseInt(e.number)
+	if err != nil {
+		return 0, err
+	}
+	if n <= 0 {
+		return 0, errExpireTime
+	}
+	return deadlineOf(ks.Key(key).Region, n, e.unit, e.absolute)
+}

@@ -1,0 +1,150 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/internal/resp/wire"
+)
+
+// A Group is a row of the table of commands in the manual.
+type Group struct {
+	Name     string
+	Category string // the default of Command.Category
+	Commands []Command
+}
+
+// The groups to which a server adds commands of its own.
+const (
+	GroupTransactions = "Transactions and scripts"
+	GroupPubSub       = "Pub/sub"
+	GroupConnection   = "Connection and service"
+)
+
+func dataGroups() []Group {
+	return []Group{
+		{"Strings", "string", slices.Concat(stringCommands, lcsCommands, counterCommands)},
+		{"Keys", "keyspace", slices.Concat(keyCommands, expireCommands, copyCommands, databaseCommands)},
+		{"Hashes", "hash", hashCommands},
+		{"Sets", "set", slices.Concat(setCommands, setOperationCommands)},
+		{"Sorted sets", "sortedset", slices.Concat(sortedSetCommands, rangeCommands, sortedPopCommands, sortedOperationCommands)},
+		{"Lists", "list", slices.Concat(listCommands, listPopCommands, sortCommands)},
+		{"Bitmaps", "bitmap", slices.Concat(bitmapCommands, bitfieldCommands)},
+		{"Streams", "stream", slices.Concat(streamCommands, streamReadCommands)},
+		{"Java values", "", javaCommands},
+		{GroupTransactions, "transaction", slices.Concat(watchCommands, scriptCommands)},
+		{GroupPubSub, "pubsub", publishCommands},
+		{GroupConnection, "", serviceCommands},
+	}
+}
+
+// A Table has the commands by name. It is immutable.
+type Table struct {
+	Groups []Group
+	byName map[string]*Command
+}
+
+// NewTable returns the commands of this package together with a server's, by the name of their group.
+func NewTable(ofServer map[string][]Command) *Table {
+	t := &Table{Groups: dataGroups(), byName: map[string]*Command{}}
+	for i := range t.Groups {
+		g := &t.Groups[i]
+		g.Commands = slices.Concat(ofServer[g.Name], g.Commands)
+		for j := range g.Commands {
+			cmd := &g.Commands[j]
+			cmd.Category = cmp.Or(cmd.Category, g.Category)
+			t.byName[cmd.Name] = cmd
+		}
+	}
+	return t
+}
+
+// All returns the commands in the order of their names.
+func (t *Table) All() []*Command {
+	all := make([]*Command, 0, len(t.byName))
+	for _, cmd := range t.byName {
+		all = append(all, cmd)
+	}
+	slices.SortFunc(all, func(a, b *Command) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
+
+// MaxName is the length of the longest name: Lookup converts names in an array on the stack.
+const MaxName = 16
+
+// Lookup finds a command by its name, in any case. It returns nil if there is none.
+func (t *Table) Lookup(name []byte) *Command {
+	var upper [MaxName]byte
+	if len(name) > len(upper) {
+		return nil
+	}
+	for i, c := range name {
+		if 'a' <= c && c <= 'z' {
+			c -= 'a' - 'A'
+		}
+		upper[i] = c
+	}
+	return t.byName[string(upper[:len(name)])]
+}
+
+// Match returns the command of a request that has a valid number of words, or nil.
+func (t *Table) Match(args [][]byte) *Command {
+	if len(args) == 0 {
+		return nil
+	}
+	cmd := t.Lookup(args[0])
+	if cmd == nil || !cmd.Takes(len(args)) {
+		return nil
+	}
+	return cmd
+}
+
+// maxEcho is how many bytes of a client's word an error repeats.
+const maxEcho = 128
+
+// Unknown returns the error for a request whose name is not in the table.
+func Unknown(args [][]byte) error {
+	name := prefix(args[0], maxEcho)
+	var b strings.Builder
+	fmt.Fprintf(&b, "ERR unknown command '%s', with args beginning with: ", name)
+	for _, arg := range args[1:] {
+		if b.Len() > maxEcho {
+			break
+		}
+		fmt.Fprintf(&b, "'%s' ", prefix(arg, maxEcho))
+	}
+	return wire.Error(b.String() + hint(name))
+}
+
+// hints say what to do instead of Redis commands that are not supported.
+var hints = []struct{ names, hint string }{
+	{"xgroup xreadgroup xack xpending xclaim xautoclaim xinfo xsetid",
+		"streams have no consumer groups; read them with XREAD"},
+	{"pfadd pfcount pfmerge geoadd geopos geosearch",
+		"this type is not supported"},
+	{"hexpire hpexpire hexpireat hpexpireat httl hpttl hexpiretime hpexpiretime hpersist hgetex hsetex",
+		"a field has no lifetime of its own; give the hash one with EXPIRE, or each field a key"},
+	{"fcall function",
+		"functions are not supported; scripts are (EVAL)"},
+	{"cluster readonly readwrite asking",
+		"this is no Redis Cluster; every node of the mesh answers for every key: connect without cluster mode"},
+	{"replicaof slaveof psync sync replconf",
+		"nodes of the mesh find each other; there is nothing to replicate by hand"},
+	{"save bgsave bgrewriteaof shutdown debug monitor module acl swapdb migrate dump restore",
+		"lateral has no such thing"},
+}
+
+// hint returns what to do instead of a Redis command that is not supported, or "".
+func hint(name []byte) string {
+	lower := strings.ToLower(text(prefix(name, maxEcho)))
+	for _, h := range hints {
+		if slices.Contains(strings.Fields(h.names), lower) {
+			return "(lateral: " + h.hint + "; see docs/resp.md)"
+		}
+	}
+	return ""
+}
