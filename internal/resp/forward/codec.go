@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package forward
+
+import (
+	"encoding/binary"
+	"unsafe"
+
+	"lateral/cache"
+	"lateral/internal/borrow"
+	"lateral/internal/valuecodec"
+)
+
+// The kinds of the entries of a mapping.
+const (
+	foreignPrefix = iota
+	ownPrefix
+	ownDatabase
+)
+
+// A unit is carried out atomically: one command, or a transaction.
+type unit struct {
+	multi    bool
+	watched  []watchedKey
+	commands [][][]byte // exactly one unless multi
+}
+
+type watchedKey struct {
+	name    string
+	version cache.Stamp
+}
+
+// An outcome is the result of a unit.
+type outcome struct {
+	reply        string
+	hits, misses uint64
+	publish      [][][]byte // commands that the origin runs after the commit
+	retry        [][]byte   // a command that would block, as it is to be repeated
+	timeout      uint64     // of that, in ns
+}
+
+func (o *outcome) blocks() bool { return len(o.retry) > 0 }
+
+func appendFlag(b []byte, set bool) []byte {
+	if set {
+		return append(b, 1)
+	}
+	return append(b, 0)
+}
+
+func readFlag(r *valuecodec.Reader) bool { return r.Byte() != 0 }
+
+// maxPrealloc bounds what the length of a list allocates before its items have been read.
+const maxPrealloc = 16
+
+func appendArgs(b []byte, args [][]byte) []byte {
+	b = binary.AppendUvarint(b, uint64(len(args)))
+	for _, arg := range args {
+		b = valuecodec.AppendText(b, borrow.String(arg))
+	}
+	return b
+}
+
+// readArgs returns views of the reader's text. Commands do not change the bytes of their arguments.
+func readArgs(r *valuecodec.Reader) [][]byte {
+	n := r.Uvarint()
+	args := make([][]byte, 0, min(n, maxPrealloc))
+	for ; n > 0 && r.Bad == ""; n-- {
+		arg := r.Text()
+		args = append(args, unsafe.Slice(unsafe.StringData(arg), len(arg)))
+	}
+	return args
+}
+
+func appendCommands(b []byte, commands [][][]byte) []byte {
+	b = binary.AppendUvarint(b, uint64(len(commands)))
+	for _, args := range commands {
+		b = appendArgs(b, args)
+	}
+	return b
+}
+
+func readCommands(r *valuecodec.Reader) [][][]byte {
+	n := r.Uvarint()
+	commands := make([][][]byte, 0, min(n, maxPrealloc))
+	for ; n > 0 && r.Bad == ""; n-- {
+		commands = append(commands, readArgs(r))
+	}
+	return commands
+}
+
+func (u *unit) append(b []byte) []byte {
+	b = appendFlag(b, u.multi)
+	b = binary.AppendUvarint(b, uint64(len(u.watched)))
+	for _, w := range u.watched {
+		b = valuecodec.AppendText(b, w.name)
+		b = valuecodec.AppendStamp(b, w.version)
+	}
+	return appendCommands(b, u.commands)
+}
+
+func readUnit(r *valuecodec.Reader) (u unit) {
+	u.multi = readFlag(r)
+	for n := r.Uvarint(); n > 0 && r.Bad == ""; n-- {
+		name := r.Text()
+		u.watched = append(u.watched, watchedKey{name, r.Stamp()})
+	}
+	u.commands = readCommands(r)
+	return u
+}
+
+func (o *outcome) append(b []byte) []byte {
+	b = valuecodec.AppendText(b, o.reply)
+	b = binary.AppendUvarint(b, o.hits)
+	b = binary.AppendUvarint(b, o.misses)
+	b = appendCommands(b, o.publish)
+	b = appendArgs(b, o.retry)
+	return binary.AppendUvarint(b, o.timeout)
+}
+
+func readOutcome(r *valuecodec.Reader) (o outcome) {
+	o.reply = r.Text()
+	o.hits = r.Uvarint()
+	o.misses = r.Uvarint()
+	o.publish = readCommands(r)
+	o.retry = readArgs(r)
+	o.timeout = r.Uvarint()
+	return o
+}
+
+// firstOutcome reads the reply to a request of one unit.
+func firstOutcome(reply []byte) outcome {
+	return readOutcome(&valuecodec.Reader{Rest: borrow.String(reply)})
+}
