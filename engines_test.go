@@ -24,7 +24,7 @@ var engineNames = map[string][]string{
 	"Consensus":    {"regions.go", "exact_group.go", "settings.go"}, // the last two describe the ccf for the hello
 	"ModeExact":    {},
 	"Exact":        {"exact*.go", "engine.go", "memory.go", "endpoint.go", "directory.go"}, // the last two: fields of the mesh
-	"DirectMemory": {"exact.go", "engine.go", "memory.go", "regions.go"},
+	"DirectMemory": {"exact.go", "engine.go", "memory.go"},
 }
 
 // engineTests finds the places in a file that could depend on the kind of an engine.

@@ -33,7 +33,7 @@ var importRules = map[string]struct {
 	"ccf":                         {[]string{"cache", "internal/textenc"}, "configuration is read before anything else exists"},
 	"internal/textenc":            {nil, "an encoding is independent of the file format"},
 	"ccf/stock":                   {[]string{"ccf", "cache"}, "it only holds files"},
-	"internal/node":               {[]string{"internal/busypoll", "internal/exact", "internal/consensus", "beacon", "cache", "ccf", "fields", "secret", "internal/changelog", "internal/converge", "internal/discovery", "internal/disk", "internal/host", "internal/jcs", "internal/jcs/link", "internal/mesh", "internal/region", "internal/remote", "internal/collection", "internal/netconn", "internal/history", "internal/verdict"}, "it puts the parts together, and knows no listener of the program"},
+	"internal/node":               {[]string{"internal/rawsock", "internal/exact", "internal/consensus", "beacon", "cache", "ccf", "fields", "secret", "internal/changelog", "internal/converge", "internal/discovery", "internal/disk", "internal/host", "internal/jcs", "internal/jcs/link", "internal/mesh", "internal/region", "internal/remote", "internal/collection", "internal/netconn", "internal/history", "internal/verdict"}, "it puts the parts together, and knows no listener of the program"},
 	"internal/region":             {[]string{"cache", "internal/collection"}, "the core must run without sockets, files and clocks"},
 	"fields":                      {[]string{"cache", "internal/valuecodec"}, "merging two hashes needs no region"},
 	"internal/collection":         {[]string{"cache", "fields", "internal/valuecodec"}, "merging two collections needs no region"},
@@ -48,23 +48,27 @@ var importRules = map[string]struct {
 	"internal/jcs/link":           {[]string{"cache", "internal/changelog", "javaser", "internal/jcs", "internal/sleep", "internal/netconn"}, "Java nodes are linked with without knowing the mesh"},
 	"javaser":                     {nil, "Java's streams exist without JCS and without a cache"},
 	"metrics":                     {[]string{"cache"}, "it renders what a node says of itself and nothing else"},
-	"internal/busypoll":           {nil, "it knows descriptors only"},
-	"internal/netconn":            {[]string{"internal/busypoll"}, "every listener uses it"},
+	"internal/rawsock":            {nil, "it knows descriptors only"},
+	"internal/netconn":            {nil, "every listener uses it"},
 	"packaging/module":            {nil, "it copies the source, and is no part of it"},
 	"internal/sleep":              {nil, "time passes everywhere"},
-	"internal/mesh":               {[]string{"cache", "internal/changelog", "internal/converge", "internal/sleep", "internal/collection", "internal/netconn", "internal/valuecodec", "internal/verdict"}, "the protocol is handed regions and a directory; it finds neither by itself"},
+	"internal/mesh":               {[]string{"cache", "internal/changelog", "internal/converge", "internal/sleep", "internal/collection", "internal/netconn", "internal/rawsock", "internal/valuecodec", "internal/verdict"}, "the protocol is handed regions and a directory; it finds neither by itself"},
 	"internal/verdict":            {[]string{"cache"}, "it reads the status of nodes, and knows no protocol"},
 	"beacon":                      {[]string{"internal/host"}, "bytes on multicast, without knowing what they say"},
 	"secret":                      {[]string{"cache", "internal/netconn", "internal/textenc"}, "keys and certificates must not know what they protect"},
 	"internal/discovery":          {[]string{"cache", "beacon", "internal/jcs", "secret", "internal/sleep"}, "members are found without knowing what links will do"},
-	"internal/resp":               {[]string{"internal/busypoll", "internal/region", "internal/exact", "internal/valuecodec", "cache", "fields", "internal/jcs", "internal/resp/script", "internal/resp/wire", "secret", "internal/sleep", "internal/collection", "internal/netconn"}, "a listener is handed regions by a small interface, and an authenticator; of values it knows fields and Java's, and nothing else"},
+	"internal/resp":               {[]string{"cache", "secret", "internal/exact", "internal/netconn", "internal/rawsock", "internal/sleep", "internal/resp/command", "internal/resp/eventloop", "internal/resp/forward", "internal/resp/keyspace", "internal/resp/script", "internal/resp/wire"}, "a connection reaches data only through commands and a session"},
+	"internal/resp/command":       {[]string{"cache", "internal/collection", "internal/jcs", "internal/resp/keyspace", "internal/resp/script", "internal/resp/wire"}, "a command knows its arguments, a session and a writer, and no region"},
+	"internal/resp/keyspace":      {[]string{"cache", "fields", "internal/collection", "internal/jcs", "internal/region", "internal/resp/wire"}, "it chooses the path to the data, and knows no command"},
+	"internal/resp/forward":       {[]string{"cache", "internal/valuecodec", "internal/resp/command", "internal/resp/keyspace", "internal/resp/wire"}, "it is handed a route and a transaction, so that it serves any mode"},
+	"internal/resp/eventloop":     {[]string{"internal/rawsock"}, "it knows descriptors, and no protocol"},
 	"internal/resp/script":        {[]string{"internal/resp/wire"}, "a script asks for commands and knows none"},
 	"internal/resp/wire":          {nil, "a codec knows no command"},
 	"web":                         {[]string{"cache", "secret", "internal/netconn", "internal/history"}, "a listener is handed Do, Status and an authenticator and knows nothing else"},
 	"internal/doctor":             {[]string{"internal/host", "beacon", "ccf", "cache", "internal/sleep"}, "checks that need a protocol are lent to it by internal/cli/doctor"},
 	"internal/console":            {[]string{"ccf", "web"}, "it prints errors of files and of requests, and knows no command"},
 	"internal/ccffiles":           {[]string{"ccf", "internal/console"}, "files are found without running or asking a service"},
-	"internal/service":            {[]string{"internal/host", "internal/busypoll", "internal/node", "internal/exact", "cache", "ccf", "fields", "internal/ccffiles", "internal/console", "internal/inspect", "internal/jcs", "internal/verdict", "internal/resp", "metrics", "secret", "web", "internal/collection", "internal/doctor"}, "a service runs without the command line that starts it"},
+	"internal/service":            {[]string{"internal/host", "internal/rawsock", "internal/node", "internal/exact", "cache", "ccf", "fields", "internal/ccffiles", "internal/console", "internal/inspect", "internal/jcs", "internal/verdict", "internal/resp", "internal/resp/keyspace", "metrics", "secret", "web", "internal/collection", "internal/doctor"}, "a service runs without the command line that starts it"},
 	"internal/cli":                {[]string{"cache", "ccf", "internal/ccffiles", "internal/cli/bench", "internal/cli/demo", "internal/cli/doctor", "internal/console", "internal/inspect", "internal/jcs", "internal/verdict", "internal/service", "internal/textenc", "secret", "web", "internal/history"}, "a command asks a running service by its socket; it has no node of its own"},
 	"internal/cli/bench":          {[]string{"cache", "internal/cli/loopback", "internal/console", "internal/inspect", "internal/plot", "web"}, "it measures services from outside, as clients see them"},
 	"internal/cli/demo":           {[]string{"cache", "internal/cli/loopback", "internal/console", "internal/inspect", "web"}, "it shows only what users could do and see themselves"},
@@ -121,6 +125,9 @@ var excepted = map[[2]string]string{
 	{"scsstore", "encoding/gob"}: "scs encodes sessions by gob, in random order, and decodes what the store returns",
 }
 
+// socketless lists the packages that are tested without a socket, and must not need one.
+var socketless = []string{"internal/resp/command", "internal/resp/keyspace", "internal/resp/forward"}
+
 // daemon lists what the service of the program has and the library must not:
 // a program that embeds a node has a registry of its own.
 var daemon = map[string]string{
@@ -175,6 +182,9 @@ func TestDirection(t *testing.T) {
 			continue
 		}
 		for _, imp := range p.Imports {
+			if within(imp, "net", "syscall", "golang.org/x/sys") && slices.Contains(socketless, dir) {
+				t.Errorf("%s imports %s, but must work without a socket", dir, imp)
+			}
 			other, own := strings.CutPrefix(imp, "lateral/")
 			if own && !slices.Contains(universal, other) && !slices.Contains(rule.may, other) {
 				t.Errorf("%s imports %s, but may import only %v of this module: %s", dir, other, rule.may, rule.why)

@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/netconn"
+	"lateral/internal/rawsock"
 )
 
 // dialAny tries addresses in turn until one leads to an adopted link with member id, or with
@@ -158,7 +159,7 @@ func dialError(addr string, err error) error {
 func (m *Mesh) introduce(conn net.Conn, number uint64) (*link, error) {
 	own := m.hello(conn, number)
 	conn.SetDeadline(time.Now().Add(m.c.OpenTimeout))
-	if err := netconn.WriteSmall(conn, appendJSON([]byte(Magic), frameHello, own)); err != nil {
+	if err := rawsock.WriteSmall(conn, appendJSON([]byte(Magic), frameHello, own)); err != nil {
 		return nil, err
 	}
 	in := newInput(conn)

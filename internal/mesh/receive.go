@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"lateral/internal/mutant"
-	"lateral/internal/netconn"
+	"lateral/internal/rawsock"
 )
 
 // input reads a connection on which something must arrive at least every timeout. Its buffer
@@ -38,7 +38,7 @@ const (
 
 func newInput(conn net.Conn) *input {
 	in := &input{conn: conn}
-	in.raw, _ = netconn.Raw(conn)
+	in.raw, _ = rawsock.Raw(conn)
 	in.Reader = bufio.NewReaderSize(readFunc(in.readConn), smallInput)
 	return in
 }
@@ -80,7 +80,7 @@ func (in *input) readConn(p []byte) (int, error) {
 // read is the loop that applies what arrives. It returns the reason why the link ended.
 func (l *link) read() error {
 	l.in.timeout.Store(int64(l.m.c.LinkTimeout))
-	l.in.raw, _ = netconn.Raw(l.conn) // the hello has been read, so a netconn.Wrapper can be left out
+	l.in.raw, _ = rawsock.Raw(l.conn) // the hello has been read, so a rawsock.Wrapper can be left out
 	var buf []byte
 	for {
 		t, p, err := readFrame(l.in, buf)

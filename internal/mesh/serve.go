@@ -17,6 +17,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/netconn"
+	"lateral/internal/rawsock"
 	"lateral/internal/sleep"
 )
 
@@ -52,7 +53,7 @@ func (m *Mesh) prove(ctx context.Context, conn net.Conn, head [len(Magic)]byte) 
 		deny(conn)
 		return nil, unproven{err}
 	}
-	safe, err := m.c.Guard.Server(ctx, &begun{netconn.UnderTLS(conn), head[:]})
+	safe, err := m.c.Guard.Server(ctx, &begun{rawsock.UnderTLS(conn), head[:]})
 	if netconn.Interrupted(err) {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/changelog"
-	"lateral/internal/netconn"
+	"lateral/internal/rawsock"
 )
 
 // A writer is the state of a link's write loop.
@@ -39,11 +39,11 @@ func (l *link) write(ctx context.Context) error {
 	defer w.beat.Stop()
 	l.beaten = time.Now()
 	limitUnsent(rawConn(l.conn))
-	_, out := netconn.Raw(l.conn)
+	_, out := rawsock.Raw(l.conn)
 	// A peer behind an MTU black hole must still learn that it is behind, which the first frames say.
 	first := l.small(nil, w.beat)
 	l.m.counters.bytesOut.Add(int64(len(first)))
-	if err := netconn.WriteSmall(l.conn, first); err != nil {
+	if err := rawsock.WriteSmall(l.conn, first); err != nil {
 		return cause(err)
 	}
 	for {
@@ -148,13 +148,13 @@ func (l *link) takeOrdered(buf []byte) []byte {
 // spares waking it.
 type bypass struct {
 	mu  sync.Mutex        // guards out
-	out netconn.TryWriter // nil while the write loop has work
+	out rawsock.TryWriter // nil while the write loop has work
 }
 
-func (b *bypass) open(out netconn.BuffersWriter) {
+func (b *bypass) open(out rawsock.BuffersWriter) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.out, _ = out.(netconn.TryWriter)
+	b.out, _ = out.(rawsock.TryWriter)
 }
 
 func (b *bypass) close() { b.open(nil) }

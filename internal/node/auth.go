@@ -21,6 +21,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/mesh"
 	"lateral/internal/netconn"
+	"lateral/internal/rawsock"
 	"lateral/secret"
 )
 
@@ -224,7 +225,7 @@ func (s *authenticator) client(ctx context.Context, raw net.Conn, err error) (ne
 	if err != nil || s.guard == nil {
 		return raw, err
 	}
-	safe, err := s.guard.Client(ctx, netconn.UnderTLS(raw))
+	safe, err := s.guard.Client(ctx, rawsock.UnderTLS(raw))
 	if err != nil {
 		if a, perr := netip.ParseAddrPort(raw.RemoteAddr().String()); perr == nil && !netconn.Interrupted(err) && !s.mayGoPlain(err) {
 			s.mention(a.Addr(), err)

@@ -13,11 +13,11 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/busypoll"
 	"lateral/internal/coherence"
 	"lateral/internal/consensus"
 	"lateral/internal/exact"
 	"lateral/internal/mesh"
+	"lateral/internal/rawsock"
 	"lateral/internal/region"
 )
 
@@ -85,7 +85,7 @@ func (x *exactEngine) groupConfig(founders int) (consensus.Config, error) {
 		Witness:  x.witness,
 		Wall:     func() int64 { return n.now() - n.Ahead() },
 		Peers:    x.peers,
-		Expect:   busypoll.Expect,
+		Expect:   rawsock.ExpectAnswer,
 	}
 	if n.stateDir != "" && n.roster == nil {
 		var err error

@@ -115,7 +115,7 @@ type probedConn struct {
 	begun bool // something was read
 }
 
-// Unwrap is that of netconn.Wrapper.
+// Unwrap is that of rawsock.Wrapper.
 func (v *probedConn) Unwrap() net.Conn {
 	if !v.begun {
 		return nil

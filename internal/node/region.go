@@ -21,13 +21,7 @@ type Region struct {
 	// interface would cost time on every hit and move the caller's key to the heap. If the engine
 	// has no such memory, hits is nil and every lookup is a miss, which Find answers.
 	hits *memoryEngine
-
-	// Region is the result of DirectMemory.
-	Region *region.Region
 }
-
-// Direct reports whether DirectMemory is not nil.
-func (r *Region) Direct() bool { return r.Region != nil }
 
 // Read is the fast path of a get: region.Region.Read with all of the engine's checks. If ok is
 // false it has done nothing, and the caller continues with AwaitLoaded, Current and Get.

@@ -90,7 +90,7 @@ func (rs *regions) create(c *ccf.Region) (*Region, error) {
 	}
 	m.starting.Store(m.digest != nil) // an empty replica is not the cluster's data
 	next.memories = withSorted(next.memories, m)
-	r := rs.publish(&next, &Region{engine: m, n: rs.n, hits: m, Region: m.DirectMemory()})
+	r := rs.publish(&next, &Region{engine: m, n: rs.n, hits: m})
 	for _, e := range m.endpoints {
 		e.mesh.RegionsChanged()
 		e.disc.Announce() // Java nodes know regions by name

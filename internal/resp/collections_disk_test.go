@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -17,7 +18,7 @@ func TestCollectionsOnDiskOutliveARestart(t *testing.T) {
 		s := &site{t: t, net: memnet.New(), more: "jcs.region.Dsk=" + auxiliaries + "\njcs.region.Dsk.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes\njcs.region.Dsk.cacheattributes.MaxObjects=2\n" +
 			"jcs.auxiliary.DC=" + disk + "Factory\njcs.auxiliary.DC.attributes=" + disk + "Attributes\njcs.auxiliary.DC.attributes.DiskPath=" + t.TempDir() + "\n"}
 		start := func() *conn {
-			s.add(1, func(c *resp.Config) { c.Map, _ = resp.ParseMap("0=Dsk") })
+			s.add(1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=Dsk") })
 			return s.client(len(s.nodes)-1, "0")
 		}
 		c := start()

@@ -13,6 +13,7 @@ import (
 	"lateral/cache"
 	"lateral/fields"
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 )
 
 // fill adds n members by a command that takes a member, or a value and a member.
@@ -92,22 +93,22 @@ func TestMoveAndCopyBetweenDatabases(t *testing.T) {
 // In a contended region every conditional removal loses against another client, unless those are
 // excluded.
 type contended struct {
-	resp.Region
-	front *atomic.Pointer[resp.Front]
+	keyspace.Store
+	front *atomic.Pointer[resp.Server]
 }
 
 func (r contended) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	if c.Op == cache.Remove && !r.front.Load().Exclusive() {
 		c.Seen = &cache.Stamp{}
 	}
-	return r.Region.Do(ctx, c)
+	return r.Store.Do(ctx, c)
 }
 
 func TestSlowWriteIsNotStarvedByQuickOnes(t *testing.T) {
-	var front atomic.Pointer[resp.Front]
+	var front atomic.Pointer[resp.Server]
 	s := newSite(t, 1, func(c *resp.Config) {
 		open := c.Open
-		c.Open = func(name string) (resp.Region, error) {
+		c.Open = func(name string) (keyspace.Store, error) {
 			r, err := open(name)
 			return contended{r, &front}, err
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"lateral/internal/resp"
+	"lateral/internal/resp/command"
 )
 
 // notCompared are the commands, or subcommands, that the comparison with a real redis-server
@@ -47,10 +48,10 @@ func requests() (out [][]string) {
 
 // names are the names by which a row of the table must be compared: a command, or each of its
 // subcommands.
-func names(row resp.Row) (out []string) {
+func names(row *command.Command) (out []string) {
 	switch row.Name {
 	case "CLIENT", "COMMAND", "CONFIG", "PUBSUB", "SCRIPT":
-		subs, _, _ := strings.Cut(strings.TrimPrefix(row.Args, "["), " ")
+		subs, _, _ := strings.Cut(strings.TrimPrefix(row.Usage, "["), " ")
 		for sub := range strings.SplitSeq(subs, "|") {
 			out = append(out, row.Name+" "+sub)
 		}

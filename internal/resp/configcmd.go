@@ -3,125 +3,175 @@
 package resp
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
+	"lateral/internal/resp/command"
 	"lateral/internal/resp/wire"
 )
 
-// settable has the options that CONFIG SET changes, with their minimum and maximum; 0 and 0:
-// not a number.
-var settable = map[string][2]int{"maxclients": {1, 1 << 20}, "timeout": {0, 1 << 30}, "tracking-table-max-keys": {1, 1_000_000}, "notify-keyspace-events": {}}
+// options are the settings that CONFIG SET changes.
+type options struct {
+	changing sync.Mutex // held while one CONFIG SET is applied, so that Config.Notified gets the last value last
 
-// config returns the options that clients ask for. The options of Redis persistence are
-// reported as off.
-func (f *Front) config() map[string]string {
-	databases := 0
-	for i := range f.databases() {
-		databases = max(databases, i+1)
-	}
-	for i := range f.c.OnDemand {
-		databases = max(databases, i+1)
-	}
-	m := map[string]string{
-		"maxclients": strconv.Itoa(f.options.clients(f.c.MaxClients)), "timeout": strconv.Itoa(int(f.options.idle(f.c.IdleTimeout) / time.Second)),
-		"notify-keyspace-events": showNotify(f.options.notify()), "databases": strconv.Itoa(databases),
-		"maxmemory": "0", "maxmemory-policy": "noeviction", "save": "", "appendonly": "no", "appendfsync": "everysec",
-		"proto-max-bulk-len": strconv.Itoa(wire.MaxBulk), "tcp-keepalive": "15", "cluster-enabled": "no",
-		"tracking-table-max-keys":    strconv.Itoa(f.options.number("tracking-table-max-keys", f.c.TrackedKeys)),
-		"client-output-buffer-limit": fmt.Sprintf("normal 0 0 0 slave 0 0 0 pubsub %d 0 0", f.c.PushLimit),
-		"lua-time-limit":             strconv.Itoa(int(f.c.ScriptTime / time.Millisecond)), "slowlog-log-slower-than": "-1", "latency-monitor-threshold": "0",
-	}
-	return m
+	maxClients  atomic.Int64
+	idleSeconds atomic.Int64 // 0: no timeout
+	trackedKeys atomic.Int64
+	classes     atomic.Pointer[string] // of notifications, as parseClasses returns them; set by New
 }
 
-func (c *client) runConfig(args [][]byte) {
-	switch {
-	case isWord(args[1], "get") && len(args) > 2:
-		c.configGet(args[2:])
-	case isWord(args[1], "set") && len(args) > 3 && len(args)%2 != 0:
-		c.out.Error(errSyntax)
-	case isWord(args[1], "set") && len(args) > 3:
-		if bad := c.configSet(args[2:]); bad != "" {
-			c.out.Error(bad)
-			return
+func (o *options) init(c *Config) {
+	o.maxClients.Store(int64(c.MaxClients))
+	o.idleSeconds.Store(int64(c.IdleTimeout / time.Second))
+	o.trackedKeys.Store(int64(c.TrackedKeys))
+}
+
+func (o *options) notifyClasses() string { return *o.classes.Load() }
+
+func (s *Server) setClasses(classes string) {
+	s.space.NameEvents(classes != "")
+	s.options.classes.Store(&classes)
+}
+
+// A setter checks a value of an option, and returns the function that applies it.
+type setter func(s *Server, value string) (apply func(), err error)
+
+var setters = map[string]setter{
+	"maxclients": numberSetter(1, 1<<20, func(s *Server, n int64) { s.options.maxClients.Store(n) }),
+	"timeout":    numberSetter(0, 1<<30, func(s *Server, n int64) { s.options.idleSeconds.Store(n) }),
+	"tracking-table-max-keys": numberSetter(1, 1_000_000, func(s *Server, n int64) {
+		s.options.trackedKeys.Store(n)
+		s.tracking.shrink()
+	}),
+	"notify-keyspace-events": classesSetter,
+}
+
+func numberSetter(least, most int64, set func(s *Server, n int64)) setter {
+	return func(s *Server, value string) (func(), error) {
+		n, err := strconv.ParseInt(value, 10, 64)
+		if err != nil {
+			return nil, errors.New("argument couldn't be parsed into an integer")
 		}
+		if n < least || n > most {
+			return nil, fmt.Errorf("argument must be between %d and %d inclusive", least, most)
+		}
+		return func() { set(s, n) }, nil
+	}
+}
+
+func classesSetter(s *Server, value string) (func(), error) {
+	classes, err := parseClasses(value)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.space.Listen(); err != nil {
+		return nil, err
+	}
+	return func() {
+		s.setClasses(classes)
+		if s.config.Notified != nil {
+			s.config.Notified(formatClasses(classes))
+		}
+	}, nil
+}
+
+// reportedOptions returns the options that clients ask for. Those of Redis's persistence are reported as off.
+func (s *Server) reportedOptions() map[string]string {
+	databases := 0
+	for index := range s.space.Databases() {
+		databases = max(databases, index+1)
+	}
+	for index := range s.config.OnDemand {
+		databases = max(databases, index+1)
+	}
+	return map[string]string{
+		"appendfsync":                "everysec",
+		"appendonly":                 "no",
+		"client-output-buffer-limit": fmt.Sprintf("normal 0 0 0 slave 0 0 0 pubsub %d 0 0", s.config.PushLimit),
+		"cluster-enabled":            "no",
+		"databases":                  strconv.Itoa(databases),
+		"latency-monitor-threshold":  "0",
+		"lua-time-limit":             strconv.FormatInt(s.config.ScriptTime.Milliseconds(), 10),
+		"maxclients":                 strconv.FormatInt(s.options.maxClients.Load(), 10),
+		"maxmemory":                  "0",
+		"maxmemory-policy":           "noeviction",
+		"notify-keyspace-events":     formatClasses(s.options.notifyClasses()),
+		"proto-max-bulk-len":         strconv.Itoa(wire.MaxBulk),
+		"save":                       "",
+		"slowlog-log-slower-than":    "-1",
+		"tcp-keepalive":              "15",
+		"timeout":                    strconv.FormatInt(s.options.idleSeconds.Load(), 10),
+		"tracking-table-max-keys":    strconv.FormatInt(s.options.trackedKeys.Load(), 10),
+	}
+}
+
+func changesConfig(args [][]byte) bool { return !wire.IsWord(args[1], "get") }
+
+func runConfig(c *client, args [][]byte) error {
+	switch sub, rest := args[1], args[2:]; {
+	case wire.IsWord(sub, "get") && len(rest) > 0:
+		writeOptions(&c.out, c.server.reportedOptions(), rest)
+	case wire.IsWord(sub, "set") && len(rest) > 1:
 		c.out.OK()
-	case isWord(args[1], "resetstat") && len(args) == 2:
-		c.f.reset.Store(c.f.Status())
+		return c.server.setOptions(rest)
+	case wire.IsWord(sub, "resetstat") && len(rest) == 0:
+		c.server.statsReset.Store(c.server.Status())
 		c.out.OK()
 	default:
-		c.otherwise(args)
+		return command.ErrSubcommand
 	}
+	return nil
 }
 
-func (c *client) configGet(patterns [][]byte) {
-	all := c.f.config()
+func writeOptions(w *wire.Writer, all map[string]string, patterns [][]byte) {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if slices.ContainsFunc(patterns, func(p []byte) bool { return matches(strings.ToLower(string(p)), name) }) {
+		if slices.ContainsFunc(patterns, func(p []byte) bool { return command.Match(strings.ToLower(string(p)), name) }) {
 			names = append(names, name)
 		}
 	}
-	c.out.Map(len(names))
+	w.Map(len(names))
 	for _, name := range names {
-		c.out.Bulk(name)
-		c.out.Bulk(all[name])
+		w.Bulk(name)
+		w.Bulk(all[name])
 	}
 }
 
-// configSet changes all options or none.
-func (c *client) configSet(pairs [][]byte) (bad string) {
-	o := &c.f.options
-	next := map[string]string{}
+// setOptions changes all options or none.
+func (s *Server) setOptions(pairs [][]byte) error {
+	if len(pairs)%2 != 0 {
+		return command.ErrSyntax
+	}
+	changes := map[string]func(){}
 	for i := 0; i < len(pairs); i += 2 {
-		name, value := strings.ToLower(string(pairs[i])), string(pairs[i+1])
-		within, ok := settable[name]
-		least, most := within[0], within[1]
-		if !ok {
-			if _, known := c.f.config()[name]; known {
-				return fmt.Sprintf("ERR CONFIG SET failed (possibly related to argument '%.64s') - lateral does not let clients change it", name)
-			}
-			return fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'", name)
+		name := strings.ToLower(string(pairs[i]))
+		if _, known := s.reportedOptions()[name]; !known {
+			return wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'", name))
 		}
-		if _, twice := next[name]; twice {
-			return fmt.Sprintf("ERR CONFIG SET failed (possibly related to argument '%s') - duplicate parameter", name)
+		var err error
+		switch set := setters[name]; {
+		case set == nil:
+			err = errors.New("lateral does not let clients change it")
+		case changes[name] != nil:
+			err = errors.New("duplicate parameter")
+		default:
+			changes[name], err = set(s, string(pairs[i+1]))
 		}
-		n, err := strconv.Atoi(value)
-		if most > 0 && err != nil {
-			return fmt.Sprintf("ERR CONFIG SET failed (possibly related to argument '%s') - argument couldn't be parsed into an integer", name)
-		}
-		if most > 0 && (n < least || n > most) {
-			return fmt.Sprintf("ERR CONFIG SET failed (possibly related to argument '%s') - argument must be between %d and %d inclusive", name, least, most)
-		}
-		if name == "notify-keyspace-events" {
-			if value, ok = parseNotify(value); !ok {
-				return "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - " + wrongNotify(string(pairs[i+1]))
-			}
-			if err := c.f.watchers.listen(); err != nil {
-				return "ERR " + err.Error()
-			}
-		}
-		next[name] = value
-	}
-	if n, err := strconv.Atoi(next["tracking-table-max-keys"]); err == nil {
-		c.f.tracking.resize(n)
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.set == nil {
-		o.set = map[string]string{}
-	}
-	maps.Copy(o.set, next)
-	if classes, ok := next["notify-keyspace-events"]; ok {
-		o.classes.Store(&classes)
-		if c.f.c.Notified != nil {
-			c.f.c.Notified(showNotify(classes))
+		if err != nil {
+			return wire.Error(fmt.Sprintf("ERR CONFIG SET failed (possibly related to argument '%s') - %v", name, err))
 		}
 	}
-	return ""
+	s.options.changing.Lock()
+	defer s.options.changing.Unlock()
+	for _, apply := range changes {
+		apply()
+	}
+	return nil
 }

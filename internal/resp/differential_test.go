@@ -17,6 +17,7 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/lab"
 )
 
@@ -141,7 +142,7 @@ func TestAnswersAsRedisDoes(t *testing.T) {
 	for _, db := range []string{"0", "2"} { // a region of this node, and a replicated one
 		for _, proto := range []string{"2", "3"} {
 			t.Run("database "+db+" RESP"+proto, func(t *testing.T) {
-				s := newSite(t, 1, func(c *resp.Config) { c.Map = resp.Map{{Database: 0, Region: "Loc"}, {Database: 2, Region: "Rep"}} })
+				s := newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Database: 0, Region: "Loc"}, {Database: 2, Region: "Rep"}} })
 				rapid.Check(t, func(rt *rapid.T) {
 					theirs, ours := dial(t, real), dial(t, s.socks[0])
 					defer theirs.Close()

@@ -3,127 +3,229 @@
 package resp
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
+
+	"lateral/internal/resp/command"
+	"lateral/internal/resp/wire"
 )
 
-// request carries out one request.
-func (c *client) request(args [][]byte) {
+// dispatch answers one request, or leaves it pending in the sender.
+func (c *client) dispatch(args [][]byte) {
 	cmd := c.lookup(args[0])
-	c.tally.request(&c.f.count, cmd)
+	c.tally.request(&c.server.counts, cmd)
+	refusal := c.check(cmd, args)
+	if c.sender != nil {
+		forwarded := refusal == nil && c.tryForward(cmd, args)
+		if forwarded {
+			return
+		}
+		c.sender.Flush() // replies keep the order of their requests
+		if c.closing {
+			return
+		}
+	}
 	switch {
-	case c.f.hasExact && c.forward(cmd, args):
-	case (cmd == nil || !cmd.takes(len(args))) && foreign(args):
-		c.turnAway()
-	case cmd == nil:
-		c.refuse(unknown(args))
-	case !c.authed && cmd.flags&noAuth == 0:
-		c.refuse("NOAUTH Authentication required.")
-	case !cmd.takes(len(args)) && cmd.name == "EXEC":
-		c.tx = transaction{}
-		c.out.Error("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(wrongNumber(cmd.name), "ERR "))
-	case !cmd.takes(len(args)):
-		c.refuse(wrongNumber(cmd.name))
-	case c.mayNot(cmd, args):
-		c.refuse("NOPERM this user has no permissions to run the '" + strings.ToLower(cmd.name) + "' command")
-	case c.lost != "" && cmd.touches():
-		c.refuse(c.lost)
-	case c.tx.open && cmd.flags&(txControl|noMulti) == 0:
+	case refusal != nil:
+		c.refuse(cmd, args, refusal)
+	case c.tx.open && !cmd.Has(command.NoQueue):
 		c.queue(cmd, args)
-	case c.tx.open && cmd.flags&noMulti != 0:
-		c.refuse("ERR Command not allowed inside a transaction")
-	case c.subs > 0 && !c.out.RESP3 && cmd.flags&listening == 0:
-		c.out.Error(fmt.Sprintf("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context", strings.ToLower(fullName(cmd, args))))
 	default:
-		c.carryOut(cmd, args)
+		c.execute(cmd, args)
 	}
 }
 
 // lookup finds a command. A pipeline mostly repeats one, which spares the table.
-func (c *client) lookup(name []byte) *command {
-	if last := c.tally.cmd; last != nil && isWord(name, last.name) {
+func (c *client) lookup(name []byte) *command.Command {
+	if last := c.tally.command; last != nil && wire.IsWord(name, last.Name) {
 		return last
 	}
-	return c.f.table.lookup(name)
+	return c.server.table.Lookup(name)
 }
 
-// fullName is that of a command with its subcommand, as Redis has it in errors.
-func fullName(cmd *command, args [][]byte) string {
-	if cmd.flags&parent != 0 && len(args) > 1 {
-		return fmt.Sprintf("%s|%.64s", cmd.name, args[1])
+// check returns why a request is refused, or nil. The order of the cases is that of Redis.
+func (c *client) check(cmd *command.Command, args [][]byte) error {
+	switch {
+	case cmd == nil:
+		return command.Unknown(args)
+	case !c.authenticated && !cmd.Has(command.NoAuth):
+		return wire.Error("NOAUTH Authentication required.")
+	case !cmd.Takes(len(args)):
+		return command.ErrArity
 	}
-	return cmd.name
-}
-
-func unknown(args [][]byte) string {
-	name := strings.ToLower(string(args[0][:min(len(args[0]), 128)]))
-	var b strings.Builder
-	fmt.Fprintf(&b, "ERR unknown command '%s', with args beginning with: ", args[0][:min(len(args[0]), 128)])
-	for _, a := range args[1:] {
-		if b.Len() > 128 {
-			break
+	if c.readOnly.Load() {
+		if err := cmd.CheckReadOnlyUser(args); err != nil {
+			return err
 		}
-		fmt.Fprintf(&b, "'%s' ", a[:min(len(a), 128)])
-	}
-	return b.String() + hint(name)
-}
-
-// manyWords is the number of arguments of a request, and of commands of a transaction, from
-// which on it is not carried out in a shared event loop.
-const manyWords = 512
-
-// carryOut runs a command and waits for the acknowledgements of its writes.
-func (c *client) carryOut(cmd *command, args [][]byte) {
-	if c.f.paused.Load() != nil && !c.stand(cmd) {
-		return
-	}
-	if !c.admit(cmd, args) {
-		return
-	}
-	if cmd.flags&reads != 0 && !c.fetch(cmd, args) {
-		c.overFetched()
-		return
-	}
-	if cmd.flags&long != 0 || len(args) > manyWords {
-		c.mayWait()
-	}
-	from := len(c.out.B)
-	if c.track.on {
-		c.track.before(c, cmd, args)
 	}
 	switch {
-	case cmd.flags&scripted != 0:
-		from = c.runScripted(cmd, args)
-	case cmd.flags&gated != 0:
-		if c.inside && cmd != c.repeated && cmd.flags&write != 0 { // the commands before may have been slow
-			c.now = c.db.base.Now()
+	case c.session.SelectErr() != nil && cmd.TouchesData():
+		return c.session.SelectErr()
+	case c.tx.open && cmd.Has(command.NoMulti):
+		return wire.Error("ERR Command not allowed inside a transaction")
+	case c.inSubscriberMode() && !cmd.Has(command.Subscriber):
+		return notForSubscribers(cmd, args)
+	}
+	return nil
+}
+
+func notForSubscribers(cmd *command.Command, args [][]byte) error {
+	name := cmd.Name
+	if cmd.Has(command.Container) && len(args) > 1 {
+		name = fmt.Sprintf("%s|%.64s", name, args[1])
+	}
+	return wire.Error("ERR Can't execute '" + strings.ToLower(name) +
+		"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
+}
+
+// refuse answers a request that is not carried out. In a transaction it makes EXEC fail.
+func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
+	malformed := cmd == nil || !cmd.Takes(len(args))
+	if malformed && isForeign(args) {
+		c.closeForeign()
+		return
+	}
+	if why == command.ErrArity && cmd.Has(command.Executes) {
+		c.tx = transaction{}
+		c.out.Error("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(cmd.Named(why).Error(), "ERR "))
+		return
+	}
+	if c.tx.open {
+		c.tx.failed = true
+	}
+	if cmd != nil {
+		why = cmd.Named(why)
+	}
+	c.fail(why)
+}
+
+// execute carries out a request on this node.
+func (c *client) execute(cmd *command.Command, args [][]byte) {
+	admitted := c.admit(cmd, args)
+	if !admitted {
+		return
+	}
+	if err := c.fetch(cmd, args); err != nil {
+		c.fail(err)
+		return
+	}
+	if cmd.IsSlow(args) {
+		c.session.MayWait()
+	}
+	c.trackReads(cmd, args)
+	from := c.run(cmd, args)
+	if !cmd.Has(command.NoQueue) {
+		c.track.afterCommand()
+	}
+	if cmd.Has(command.Write | command.Atomic | command.NoQueue) {
+		c.session.ServeWaiters()
+	}
+	if waiter := c.session.TakeWaiter(); waiter != nil {
+		c.flushBeforeWait()
+		from = len(c.out.B)
+		c.awaitRead(waiter)
+	}
+	if err := c.session.Finish(); err != nil {
+		c.out.Truncate(from)
+		c.fail(err)
+	}
+}
+
+// admit waits until a request may run. After false it has been answered, or the connection is closing.
+func (c *client) admit(cmd *command.Command, args [][]byte) bool {
+	if c.server.paused.Load() != nil {
+		c.awaitUnpaused(cmd)
+		if c.closing {
+			return false
 		}
-		c.repeated = cmd
-		if c.enter(); cmd.flags&oneEdit == 0 || !c.runSeries(cmd, args) {
-			cmd.run(c, args)
+	}
+	if c.session.KnownLoaded() && !cmd.Has(command.OtherDatabases|command.Executes) {
+		return true
+	}
+	return c.awaitRegionsOf(cmd, args)
+}
+
+// fetch brings the keys of a request from tiers and peers, if memory lacks them.
+func (c *client) fetch(cmd *command.Command, args [][]byte) error {
+	if !c.session.MayFetch() || !cmd.ReadsKeys(args) {
+		return nil
+	}
+	for key := range cmd.Keys.In(args) {
+		if err := c.session.Fetch(key); err != nil {
+			return err
 		}
-	case cmd.flags&alone != 0:
-		c.lock()
-		c.now = c.db.base.Now()
-		cmd.run(c, args)
-		c.f.gate.Unlock()
+	}
+	return nil
+}
+
+// run runs a command under the gate that its row asks for, and returns where its reply begins.
+func (c *client) run(cmd *command.Command, args [][]byte) (from int) {
+	from = len(c.out.B)
+	switch {
+	case cmd.Has(command.Script):
+		return c.runScript(cmd, args)
+	case cmd.Has(command.Atomic):
+		c.session.Lock()
+		c.runner.Run(cmd, &c.out, args)
+		c.session.Unlock()
+	case cmd.TouchesData():
+		c.share(cmd)
+		done := cmd.Has(command.Series) && c.runSeries(cmd, args)
+		if !done {
+			c.runner.Run(cmd, &c.out, args)
+		}
 	default:
-		c.exit()
-		c.now = c.db.base.Now()
-		cmd.run(c, args)
+		c.session.Release()
+		c.session.ReadClock()
+		c.runner.Run(cmd, &c.out, args)
 	}
-	if cmd.flags&txControl == 0 {
-		c.track.settle()
+	return from
+}
+
+// share takes the gate, shared. A client keeps it through a pipeline, and with it the time at which it
+// took it. A write reads the clock again after another command, which may have been slow.
+func (c *client) share(cmd *command.Command) {
+	if c.session.Sharing() && cmd != c.batch.last && cmd.Has(command.Write) {
+		c.session.ReadClock()
 	}
-	if cmd.flags&(write|alone|txControl) != 0 && c.f.waiters.due.Load() {
-		c.serveWaiters()
+	c.batch.last = cmd
+	c.session.Share()
+}
+
+// runSeries carries out the current request together with the following ones that repeat its command
+// on its key. It returns false if it has done nothing.
+func (c *client) runSeries(cmd *command.Command, args [][]byte) bool {
+	if c.replyMode != replyOn || c.track.on { // each request then needs its own steps of dispatch
+		return false
 	}
-	if c.waiter != nil {
-		if c.silence == speaks {
-			c.flush() // the answers to earlier requests
-			from = 0
-		}
-		c.awaitRead()
+	requests := c.batch.pending
+	n := 1
+	for n < len(requests) && repeats(requests[n], cmd, args[1]) {
+		n++
 	}
-	c.finish(from)
+	if n == 1 {
+		return false
+	}
+	var member func(i int) []byte
+	if cmd.Member != nil {
+		member = func(i int) []byte { return cmd.Member(requests[i]) }
+	}
+	done := c.session.RunSeries(args[1], n, member, func(i int) (more bool) {
+		c.runner.Run(cmd, &c.out, requests[i])
+		return len(c.out.B) < wire.FlushSize
+	})
+	if done == 0 {
+		return false
+	}
+	c.batch.pending = requests[done-1:]
+	c.tally.repeated += int64(done - 1)
+	return true
+}
+
+func repeats(args [][]byte, cmd *command.Command, key []byte) bool {
+	if !cmd.Takes(len(args)) || len(args) > maxBatch { // a long request would hold the shard's lock for long
+		return false
+	}
+	return bytes.Equal(args[1], key) && wire.IsWord(args[0], cmd.Name)
 }

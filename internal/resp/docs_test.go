@@ -3,14 +3,16 @@
 package resp
 
 import (
-	stdflag "flag"
+	"flag"
 	"fmt"
 	"os"
 	"strings"
 	"testing"
+
+	"lateral/internal/resp/command"
 )
 
-var update = stdflag.Bool("update", false, "write the table of commands into docs/resp.md")
+var update = flag.Bool("update", false, "write the table of commands into docs/resp.md")
 
 // DocsPath is the page with the generated tables.
 const DocsPath = "../../docs/resp.md"
@@ -44,35 +46,43 @@ func InDocs(t *testing.T, mark, text string) {
 // The documentation has the current table of commands.
 func TestTableInDocs(t *testing.T) {
 	table := "| Group | Commands |\n|---|---|\n"
-	for _, g := range groups {
+	for _, g := range newTable().Groups {
 		var names []string
-		for _, c := range g.commands {
-			names = append(names, c.name)
-			if sub := c.subcommands(); sub != nil {
+		for _, c := range g.Commands {
+			names = append(names, c.Name)
+			if sub := c.Subcommands(); sub != nil {
 				names = append(names, "("+strings.Join(sub, ", ")+")")
 			}
 		}
-		table += fmt.Sprintf("| %s | %s |\n", g.name, strings.Join(names, " "))
+		table += fmt.Sprintf("| %s | %s |\n", g.Name, strings.Join(names, " "))
 	}
 	InDocs(t, "commands", table)
 }
 
-// Rows of the table are complete, and their keys are at the positions that the usage text has.
+// The rows of the table are complete, and their flags and fields agree.
 func TestTable(t *testing.T) {
 	seen := map[string]bool{}
-	for _, g := range groups {
-		for i := range g.commands {
-			c := &g.commands[i]
-			if seen[c.name] || c.name != strings.ToUpper(c.name) || len(c.name) > maxCommandName || c.run == nil || c.does == "" || c.arity == 0 {
-				t.Errorf("row %s is not whole", c.name)
+	for _, g := range newTable().Groups {
+		for _, c := range g.Commands {
+			for problem, has := range map[string]bool{
+				"its name is taken":                             seen[c.Name],
+				"its name is too long, or not in upper case":    c.Name != strings.ToUpper(c.Name) || len(c.Name) > command.MaxName,
+				"it lacks Arity or Summary":                     c.Arity == 0 || c.Summary == "",
+				"it needs either Run or Control":                (c.Run == nil) == (c.Control == nil),
+				"First and Step go together":                    (c.Keys.First == 0) != (c.Keys.Step == 0),
+				"it is both ReadOnly and Write":                 c.Has(command.ReadOnly) && c.Has(command.Write),
+				"Blocking and Waits go together":                c.Has(command.Blocking) != (c.Waits != nil),
+				"Blocking needs Atomic":                         c.Has(command.Blocking) && !c.Has(command.Atomic),
+				"Destination needs OtherDatabases":              c.Destination != nil && !c.Has(command.OtherDatabases),
+				"Member needs Series":                           c.Member != nil && !c.Has(command.Series),
+				"Series needs its only key as first argument":   c.Has(command.Series) && (c.Keys.First != 1 || c.Keys.Last != 1),
+				"Connection needs NoScript, and touches no key": c.Has(command.Connection) && (!c.Has(command.NoScript) || c.TouchesData()),
+			} {
+				if has {
+					t.Errorf("%s: %s", c.Name, problem)
+				}
 			}
-			seen[c.name] = true
-			if c.flags&moreKeys == 0 && ((c.first == 0) != (c.step == 0) || c.flags&(reads|tracked) != 0 && c.first == 0) {
-				t.Errorf("%s: keys from %d by %d", c.name, c.first, c.step)
-			}
-			if c.flags&write != 0 && c.flags&(gated|alone) == 0 || c.flags&readonly != 0 && c.flags&write != 0 {
-				t.Errorf("%s: flags %b", c.name, c.flags)
-			}
+			seen[c.Name] = true
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -26,7 +27,7 @@ jcs.region.Near.cacheattributes.Mode=exact
 jcs.region.Near.cacheattributes.LocalReads=true
 `, nodes)}
 	for i := range nodes {
-		s.add(i+1, func(c *resp.Config) { c.Map, _ = resp.ParseMap(mapping); c.ScriptTime = 800 * time.Millisecond })
+		s.add(i+1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap(mapping); c.ScriptTime = 800 * time.Millisecond })
 	}
 	for i := range nodes {
 		for _, db := range []string{"0", "2"} {

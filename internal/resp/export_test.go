@@ -2,34 +2,15 @@
 
 package resp
 
-// MaxUnauthenticatedOfOne is for tests.
+import "lateral/internal/resp/command"
+
 const MaxUnauthenticatedOfOne = maxUnauthenticatedOfOne
 
 // Watched counts the clients that loops serve, and the loops.
-func (f *Front) Watched() (clients, loops int) { return f.loops.watched() }
+func (s *Server) Watched() (clients, loops int) { return s.loops.Len() }
 
-// Row is a row of the table.
-type Row struct {
-	Name, Args        string
-	Arity             int
-	First, Last, Step int
-}
+// Rows returns the commands.
+func Rows() []*command.Command { return newTable().All() }
 
-// Rows is for tests.
-func Rows() (out []Row) {
-	for _, g := range groups {
-		for _, c := range g.commands {
-			out = append(out, Row{c.name, c.args, c.arity, c.first, c.last, c.step})
-		}
-	}
-	return out
-}
-
-// Exclusive reports whether a client holds the gate exclusively.
-func (f *Front) Exclusive() bool {
-	shared := f.gate.TryRLock()
-	if shared {
-		f.gate.RUnlock()
-	}
-	return !shared
-}
+// Exclusive reports whether a client holds the gate exclusively, or waits for that.
+func (s *Server) Exclusive() bool { return s.space.Contended() }

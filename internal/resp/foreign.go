@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"slices"
 	"time"
+
+	"lateral/internal/resp/wire"
 )
 
 // A page in a browser may send some requests to any port without permission, and chooses most
@@ -22,29 +24,29 @@ import (
 // httpMethods are those that browsers send, and PRI, with which HTTP/2 begins.
 var httpMethods = []string{"get", "head", "post", "options", "put", "delete", "patch", "connect", "trace", "pri"}
 
-// foreign reports whether a request that is no valid command is part of another
+// isForeign reports whether a request that is no valid command is part of another
 // protocol.
-func foreign(args [][]byte) bool {
+func isForeign(args [][]byte) bool {
 	name := args[0]
 	switch {
-	case isWord(name, "post"), isWord(name, "host:"):
+	case wire.IsWord(name, "post"), wire.IsWord(name, "host:"):
 		return true
 	case len(args) == 3 && bytes.HasPrefix(args[2], []byte("HTTP/")):
-		return slices.ContainsFunc(httpMethods, func(m string) bool { return isWord(name, m) })
+		return slices.ContainsFunc(httpMethods, func(m string) bool { return wire.IsWord(name, m) })
 	}
 	return len(name) > 0 && (name[0] < ' ' || name[0] > '~')
 }
 
-// foreignPause is for how long no other such connection is logged, as in Redis.
-const foreignPause = time.Minute
+// foreignLogInterval is for how long no other such connection is logged, as in Redis.
+const foreignLogInterval = time.Minute
 
-// turnAway closes a connection that speaks another protocol, without an answer.
-func (c *client) turnAway() {
-	c.ending = true
-	f := c.f
-	n := f.count.protocol.Add(1)
-	now := time.Now().UnixNano()
-	if last := f.foreignLogged.Load(); (last == 0 || now-last >= int64(foreignPause)) && f.foreignLogged.CompareAndSwap(last, now) {
-		f.c.Logger.Warn("RESP connection closed: HTTP or TLS received", "client", c.addr(), "protocol_errors", n)
+// closeForeign closes a connection that uses another protocol, without a reply.
+func (c *client) closeForeign() {
+	c.closing = true
+	s := c.server
+	n := s.counts.protocol.Add(1)
+	allowed := s.foreignLog.allow(foreignLogInterval)
+	if allowed {
+		s.log.Warn("RESP connection closed: HTTP or TLS received", "client", c.String(), "protocol_errors", n)
 	}
 }

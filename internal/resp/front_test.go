@@ -22,6 +22,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 	"lateral/lateraltest"
 	"lateral/secret"
 )
@@ -59,12 +60,12 @@ func TestRegionsAreDatabasesAndPrefixes(t *testing.T) {
 }
 
 func TestParseMap(t *testing.T) {
-	m, err := resp.ParseMap("0=A, 3=B,s:*=A")
+	m, err := keyspace.ParseMap("0=A, 3=B,s:*=A")
 	if err != nil || fmt.Sprint(m) != "[{0  A} {3  B} {0 s: A}]" {
 		t.Errorf("%v, %v", m, err)
 	}
 	for _, bad := range []string{"", "0", "0=", "x=A", "*=A", "-1=A", "65536=A", "0=A,0=B", "s:*=A,s:*=B"} {
-		if m, err := resp.ParseMap(bad); err == nil {
+		if m, err := keyspace.ParseMap(bad); err == nil {
 			t.Errorf("%q is taken for %v", bad, m)
 		}
 	}
@@ -240,7 +241,7 @@ func locked(t *testing.T) func(c *resp.Config) {
 			}
 		}
 		var err error
-		if c.Door, err = secret.OpenDoor(files[0], files[1], nil); err != nil {
+		if c.Authenticator, err = secret.OpenDoor(files[0], files[1], nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -387,8 +388,8 @@ func TestLargeValues(t *testing.T) {
 
 func TestRunEndsWithItsContext(t *testing.T) {
 	s := newSite(t, 1)
-	m, _ := resp.ParseMap("0=Loc")
-	f, err := resp.New(resp.Config{Map: m, Open: func(name string) (resp.Region, error) { return s.nodes[0].Store(name) }})
+	m, _ := keyspace.ParseMap("0=Loc")
+	f, err := resp.New(resp.Config{Map: m, Open: func(name string) (keyspace.Store, error) { return s.nodes[0].Store(name) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -433,11 +434,11 @@ func (p pipes) Addr() net.Addr { return &net.UnixAddr{Net: "unix", Name: "pipe"}
 func TestAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := lateraltest.New(t, 1).Node(0)
-		m, err := resp.ParseMap("0=R")
+		m, err := keyspace.ParseMap("0=R")
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := resp.Config{Map: m, Open: func(name string) (resp.Region, error) { return node.Store(name) }}
+		c := resp.Config{Map: m, Open: func(name string) (keyspace.Store, error) { return node.Store(name) }}
 		locked(t)(&c)
 		f, err := resp.New(c)
 		if err != nil {

@@ -21,7 +21,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-var costs = flag.String("costs", "", "write what each attack costs, at full size, to this file (benchmarks/results/hostile-resp.txt)")
+var costs = flag.String("costs", "", "write what each attack costs, at full size, to this file")
 
 // An attack is what a malicious client sends. run sends it, and returns how many bytes;
 // connections that it leaves open are closed after memory was measured.
@@ -170,7 +170,7 @@ func writeCosts(t *testing.T, all []cost) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	fmt.Fprintf(f, "go test ./resp -run Hostile -costs FILE: what attacker and front, in one process, used; held: while the attack lasts, left: after it\nMaxClients %d, PushLimit %d, AnswerLimit %d, OutputLimit %d, TrackedKeys 1000000\nmachine: %d cores, %s/%s, %s, %s\n\n",
+	fmt.Fprintf(f, "go test ./internal/resp -run Hostile -costs FILE: what attacker and front, in one process, used; held: while the attack lasts, left: after it\nMaxClients %d, PushLimit %d, AnswerLimit %d, OutputLimit %d, TrackedKeys 1000000\nmachine: %d cores, %s/%s, %s, %s\n\n",
 		ofAttack, pushes, answers, unread, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format("2006-01-02"))
 	tw := tabwriter.NewWriter(f, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(tw, "connections\tbytes sent\tallocated\theld\tleft\tCPU\tcounted\t attack")

@@ -3,18 +3,14 @@
 package resp
 
 import (
-	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/mutant"
+	"lateral/internal/resp/command"
+	"lateral/internal/resp/keyspace"
 )
-
-// errLoading has the words of Redis, since many programs compare the whole text. The reason is in
-// the log and in INFO.
-const errLoading = "LOADING Redis is loading the dataset in memory"
 
 const (
 	// pipelineGap is the longest pause between two parts of one pipeline.
@@ -26,258 +22,160 @@ const (
 	loadingPoll = 250 * time.Millisecond
 )
 
-// loadState is what a client knows about the loading of regions.
-type loadState struct {
-	// checked is a database whose regions are all loaded. It is reset for each batch and whenever
-	// the client blocks, so a pipeline pays for one check per batch.
-	checked *database
-	// refuseUntil is the time up to which commands are refused without a wait. They belong to a
-	// pipeline that has waited already.
-	refuseUntil time.Time
-	// forScript is a region for which a script was cancelled before its first write.
-	forScript *region
+// refusals lets a pipeline wait once before it is refused, and not once for each command.
+type refusals struct {
+	until time.Time // up to which commands are refused without a wait
 }
 
-// whyUnloaded returns nil if the region may answer clients. It does not block.
-func (r *region) whyUnloaded() error {
-	if !r.Loaded(r.nodeNow()) {
-		if err := r.AwaitLoaded(ended); err != nil {
-			return err
-		}
-	}
-	if !r.wasLoaded.Load() {
-		r.wasLoaded.Store(true)
-	}
-	return nil
-}
+func (r *refusals) inPipeline() bool { return time.Now().Before(r.until) }
 
-func (r *region) unloaded() bool { return r.whyUnloaded() != nil }
-
-// nodeNow is the node's clock. Now of an exact region is that of its group.
-func (r *region) nodeNow() int64 {
-	if local, ok := r.Region.(localCopy); ok {
-		return local.Region.Now()
+// note records a refusal. pipelined says that more requests are expected to follow it.
+func (r *refusals) note(pipelined bool) {
+	if pipelined {
+		r.until = time.Now().Add(pipelineGap)
 	}
-	return r.Now()
 }
 
 // whyLoading returns the reason of the first open region that is not loaded, or nil. A change of
 // mode does not count: it can last, and clients that see loading:1 in INFO send no command at all.
-func (f *Front) whyLoading() error {
-	for _, r := range f.regions() {
-		if err := r.whyUnloaded(); err != nil && !errors.Is(err, cache.ErrModeChange) {
+func (s *Server) whyLoading() error {
+	for _, r := range s.space.Regions() {
+		if err := r.WhyUnloaded(); err != nil && !errors.Is(err, cache.ErrModeChange) {
 			return err
 		}
 	}
 	return nil
 }
 
-// admit waits until the regions of a command are loaded. After false the command has been answered.
-func (c *client) admit(cmd *command, args [][]byte) bool {
-	if c.load.checked == c.db && cmd.flags&(otherDatabases|executes) == 0 {
-		return true
-	}
-	return c.admitChecking(cmd, args)
-}
-
-func (c *client) admitChecking(cmd *command, args [][]byte) bool {
+// awaitRegionsOf waits until the regions of a request are loaded. After false it has been answered.
+func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte) bool {
 	if !c.needsData(cmd) || mutant.Off(mutant.CommandWaitsForLoad) {
 		return true
 	}
-	if !slices.ContainsFunc(c.db.regions, (*region).unloaded) {
-		c.load.checked = c.db
-		if cmd.flags&(otherDatabases|executes) == 0 {
-			return true
-		}
+	databaseLoaded := c.session.CheckLoaded()
+	if databaseLoaded && !cmd.Has(command.OtherDatabases|command.Executes) {
+		return true
 	}
-	if c.awaitLoaded(c.regionsUsed(nil, cmd, args)) {
+	loaded := c.awaitLoaded(c.regionsOf(cmd, args))
+	if loaded {
 		return true
 	}
 	switch {
-	case cmd.flags&executes != 0:
+	case cmd.Has(command.Executes):
 		c.tx = transaction{}
-	case cmd.flags&txControl != 0: // WATCH; the transaction that follows must not run unguarded
-		c.tx.watchFailed(c.at(args[1]).keep())
+	case cmd.Has(command.Watches): // the transaction that follows must not run unguarded
+		c.tx.watched.Fail(c.session.Key(args[1]))
 	}
-	c.track.forget()
+	c.track.forgetCaching()
 	return false
 }
 
 // needsData reports whether a command has to wait for regions.
-func (c *client) needsData(cmd *command) bool {
+func (c *client) needsData(cmd *command.Command) bool {
 	switch {
-	case cmd.flags&executes != 0:
-		return c.tx.open && !c.tx.failed
-	case cmd.flags&probe != 0:
-		return c.subs == 0 // subscribers are served while regions load
-	case cmd.flags&txControl != 0 && c.tx.open:
+	case cmd.Has(command.Executes):
+		return c.tx.runnable()
+	case cmd.Has(command.Probe):
+		return c.subscriptions.count == 0 // subscribers are served while regions load
+	case c.tx.open:
 		return false // WATCH within MULTI is an error
 	}
-	return cmd.touches()
+	return cmd.TouchesData()
 }
 
-// regionsUsed appends the regions that a command may read or write.
-func (c *client) regionsUsed(used []*region, cmd *command, args [][]byte) []*region {
-	if cmd.flags&executes != 0 {
-		return c.regionsOfTransaction(used)
+func (c *client) regionsOf(cmd *command.Command, args [][]byte) (used keyspace.Regions) {
+	if !cmd.Has(command.Executes) {
+		return cmd.Regions(nil, c.session, args)
 	}
-	keyless, inExact := true, false
-	for i := range cmd.keys(args) {
-		r := c.at(args[i]).r
-		used = addRegions(used, r)
-		keyless, inExact = false, inExact || r.exact != nil
+	for key := range c.tx.watched.All() {
+		used = used.With(key.Region)
 	}
-	switch {
-	case cmd.flags&otherDatabases != 0 && keyless:
-		c.f.openUsed()
-		return addRegions(used, c.f.regions()...)
-	case cmd.flags&otherDatabases != 0:
-		if db, key := c.destination(args); db != nil {
-			return addRegions(used, c.f.where(db, text(key)))
+	command.Preview(c.session, c.tx.queued, func(q command.Request) error {
+		if q.Command.TouchesData() {
+			used = q.Command.Regions(used, c.session, q.Args)
 		}
-	case cmd.flags&(scripted|indirect) != 0 && !inExact:
-		if keyless {
-			used = addRegions(used, c.db.base)
-		}
-		for _, r := range c.db.regions {
-			if r.exact == nil { // it cannot be reached without a key that names it
-				used = addRegions(used, r)
-			}
-		}
-	case keyless && cmd.flags&(write|probe) != 0:
-		return addRegions(used, c.db.base)
-	case keyless:
-		return addRegions(used, c.db.regions...)
-	}
+		return nil
+	})
 	return used
-}
-
-func (c *client) regionsOfTransaction(used []*region) []*region {
-	for p := range c.tx.watched {
-		used = addRegions(used, p.r)
-	}
-	db, lost := c.db, c.lost
-	for _, q := range c.tx.queued {
-		if q.cmd.name == "SELECT" {
-			c.selectDB(q.args[1])
-		} else if q.cmd.touches() {
-			used = c.regionsUsed(used, q.cmd, q.args)
-		}
-	}
-	c.db, c.lost = db, lost
-	return used
-}
-
-func addRegions(to []*region, regions ...*region) []*region {
-	for _, r := range regions {
-		if !slices.Contains(to, r) {
-			to = append(to, r)
-		}
-	}
-	return to
 }
 
 // awaitLoaded waits until some regions are loaded. If they are not in time, it answers LOADING and
 // returns false.
-func (c *client) awaitLoaded(regions []*region) bool {
-	if !slices.ContainsFunc(regions, (*region).unloaded) {
+func (c *client) awaitLoaded(regions keyspace.Regions) bool {
+	if regions.Loaded() {
 		return true
 	}
-	c.sendForwarded() // their answers come first
-	if c.ending {
+	c.sender.Flush() // their replies come first
+	if c.closing {
 		return false
 	}
-	pipelined := c.inRefusedPipeline()
-	reply := errLoading
-	if !pipelined {
-		err := c.waitForRegions(regions)
-		if err == nil {
-			return true
-		}
-		c.f.logLoading(err)
-		if errors.Is(err, cache.ErrModeChange) {
-			reply = "LOADING " + err.Error()
-		}
+	if c.refusals.inPipeline() {
+		c.refusals.note(true)
+		c.fail(keyspace.ErrLoading)
+		return false
 	}
-	c.refused(pipelined)
-	c.out.Error(reply)
+	err := c.waitForRegions(regions)
+	if err == nil {
+		return true
+	}
+	c.server.logLoading(err)
+	c.refusals.note(c.morePipelined())
+	if errors.Is(err, cache.ErrModeChange) {
+		c.out.Error("LOADING " + err.Error())
+	} else {
+		c.fail(keyspace.ErrLoading)
+	}
 	return false
 }
 
-func (c *client) inRefusedPipeline() bool { return time.Now().Before(c.load.refuseUntil) }
-
-// refused spares the rest of a pipeline the wait, if the current request is part of one.
-func (c *client) refused(pipelined bool) {
-	if pipelined || len(c.pending) > 1 || c.in.Buffered() > 0 || c.early.Len() > 0 {
-		c.load.refuseUntil = time.Now().Add(pipelineGap)
-	}
-}
-
 // waitForRegions gives up when the client hangs up: a pop that ran afterwards would lose its item.
-func (c *client) waitForRegions(regions []*region) error {
-	c.mayWait()
-	if c.silence == speaks {
-		c.flush() // the answers to earlier requests
-	}
-	c.waits.Store(true)
-	defer c.used()
-	hungUp, stop := c.watchConnection()
-	defer stop()
-	ctx, cancel := c.untilStop(c.ctx)
+func (c *client) waitForRegions(regions keyspace.Regions) (err error) {
+	c.beginWait()
+	defer c.endWait()
+	c.flushBeforeWait()
+	ctx, cancel := c.server.untilStop(c.session.Context())
 	defer cancel(nil)
-	go func() {
-		select {
-		case <-hungUp:
-			cancel(errHungUp)
-		case <-ctx.Done():
-		}
-	}()
-	c.mu.Unlock() // messages and invalidations are pushed meanwhile
-	defer c.mu.Lock()
-
-	// All wait at once, so that the time limit applies once.
-	results := make(chan error, len(regions))
-	for _, r := range regions {
-		go func() { results <- r.AwaitLoaded(ctx) }()
-	}
-	for range regions {
-		if err := <-results; err != nil {
-			return err
-		}
-	}
-	for _, r := range regions {
-		r.wasLoaded.Store(true)
-	}
-	return context.Cause(ctx)
+	defer c.watchConnection(cancel)()
+	c.idle(func() { err = regions.AwaitLoaded(ctx) })
+	return err
 }
 
-func (f *Front) logLoading(why error) {
-	now, last := time.Now().UnixNano(), f.loadingLogged.Load()
-	if now-last < int64(loadingLogInterval) {
-		return
+// runScript carries out a script outside a transaction, and returns where its reply begins. A script
+// that has met a region that is not loaded starts again when that is.
+func (c *client) runScript(cmd *command.Command, args [][]byte) (from int) {
+	c.session.Release() // the script is compiled before it takes the gate
+	for range keyspace.MaxTries {
+		from = len(c.out.B)
+		c.runner.Run(cmd, &c.out, args)
+		missing := c.session.TakeMissing()
+		if missing == nil {
+			return from
+		}
+		c.out.Truncate(from)
+		loaded := c.awaitLoaded(c.regionsOf(cmd, args).With(missing))
+		if !loaded {
+			return len(c.out.B)
+		}
 	}
-	if f.loadingLogged.CompareAndSwap(last, now) {
-		f.c.Logger.Warn("RESP commands are refused with LOADING", "because", why)
+	c.fail(keyspace.ErrLoading)
+	return len(c.out.B)
+}
+
+func (s *Server) logLoading(why error) {
+	allowed := s.loadingLog.allow(loadingLogInterval)
+	if allowed {
+		s.log.Warn("RESP commands are refused with LOADING", "because", why)
 	}
 }
 
-// followLoading serves clients that send no command, until ctx ends. A region that is not loaded
-// misses changes, so what clients have cached of it gets no invalidations and has to go.
-func (f *Front) followLoading(ctx context.Context) error {
-	tick := time.NewTicker(loadingPoll)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
+// followLoading serves clients that send no command. A region that is not loaded misses changes, so
+// what clients have cached of it gets no invalidations and has to go.
+func (s *Server) followLoading() {
+	for _, r := range s.space.Regions() {
+		unloaded := r.BecameUnloaded()
+		if unloaded && !mutant.Off(mutant.UnloadedRegionClearsClientCaches) {
+			s.tracking.invalidateRegion(r)
 		}
-		for _, r := range f.regions() {
-			if r.wasLoaded.Load() && r.unloaded() && !mutant.Off(mutant.UnloadedRegionClearsClientCaches) {
-				r.wasLoaded.Store(false)
-				f.tracking.flushRegion(r)
-			}
-		}
-		f.waiters.retryPostponed()
 	}
+	s.space.RetryPostponed()
 }

@@ -16,6 +16,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/node"
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/lab"
 )
 
@@ -33,17 +34,17 @@ func (l *loads) load(name string)   { l.unloaded.Delete(name) }
 // wrap edits a configuration.
 func (l *loads) wrap(c *resp.Config) {
 	open, memory := c.Open, c.Memory
-	c.Open = func(name string) (resp.Region, error) {
+	c.Open = func(name string) (keyspace.Store, error) {
 		r, err := open(name)
 		return loadingRegion{r, l}, err
 	}
 	if memory != nil {
-		c.Memory = func(r resp.Region) *resp.Memory { return memory(r.(loadingRegion).Region) }
+		c.Memory = func(r keyspace.Store) *keyspace.Memory { return memory(r.(loadingRegion).Store) }
 	}
 }
 
 type loadingRegion struct {
-	resp.Region
+	keyspace.Store
 	l *loads
 }
 
@@ -74,7 +75,7 @@ func (r loadingRegion) AwaitLoaded(ctx context.Context) error {
 func whileLoading(t *testing.T, test func(t *testing.T, h *hall, l *loads)) {
 	l := &loads{}
 	inTime(t, func(c *resp.Config) {
-		c.Map, _ = resp.ParseMap("0=A,1=B,p:*=P")
+		c.Map, _ = keyspace.ParseMap("0=A,1=B,p:*=P")
 		c.OnDemand, c.Exists = map[int]string{2: "C"}, func(string) bool { return false }
 		l.wrap(c)
 	}, func(t *testing.T, h *hall) { test(t, h, l) })

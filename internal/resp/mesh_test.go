@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 )
 
 // The effect of SET on peers depends on the region.
@@ -264,13 +265,13 @@ func TestWatchBeforeFilling(t *testing.T) {
 }
 
 // A crossed region receives a removal just before it stores a value.
-type crossed struct{ resp.Region }
+type crossed struct{ keyspace.Store }
 
 func (r crossed) Put(ctx context.Context, whole string, keyLen int, attr *cache.Attributes, caller uint64, more bool) error {
 	if _, err := r.Do(ctx, cache.Command{Op: cache.Remove, Key: whole[:keyLen]}); err != nil {
 		return err
 	}
-	return r.Region.Put(ctx, whole, keyLen, attr, caller, more)
+	return r.Store.Put(ctx, whole, keyLen, attr, caller, more)
 }
 
 // TestFilledBesideRemoval: a removal that arrives while EXEC stores a value that was read
@@ -278,7 +279,7 @@ func (r crossed) Put(ctx context.Context, whole string, keyLen int, attr *cache.
 func TestFilledBesideRemoval(t *testing.T) {
 	s := newSite(t, 1, func(c *resp.Config) {
 		open := c.Open
-		c.Open = func(name string) (resp.Region, error) {
+		c.Open = func(name string) (keyspace.Store, error) {
 			r, err := open(name)
 			return crossed{r}, err
 		}

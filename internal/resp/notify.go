@@ -7,105 +7,111 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/resp/keyspace"
+	"lateral/internal/resp/wire"
 )
 
 // Classes of notifications (Redis: notify-keyspace-events). Those of unsupported types are
 // accepted, as there are no such events. Misses (m) are not reported, so they are refused.
 const (
-	notifyClasses = "KEg$lshzxetdn"
-	badNotify     = "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
-	noMisses      = "lateral tells of no misses (m). Use 'Ag$lshzxeKEtdn'."
+	knownClasses = "KE" + classesOfA + "n"
+	classesOfA   = "g$lshzxetd"
+
+	errClass  = wire.Error("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
+	errMisses = wire.Error("lateral tells of no misses (m). Use 'Ag$lshzxeKEtdn'.")
 )
 
-// parseNotify reads a set of classes; A stands for most of them.
-func parseNotify(s string) (classes string, ok bool) {
-	for _, r := range s {
-		switch {
-		case r == 'A':
-			classes += "g$lshzxetd"
-		case strings.ContainsRune(notifyClasses, r):
-			classes += string(r)
-		default:
-			return "", false
-		}
+// parseClasses reads a set of classes, and returns them in the order of knownClasses.
+func parseClasses(s string) (string, error) {
+	if strings.Trim(s, knownClasses+"Am") != "" {
+		return "", errClass
 	}
-	var out strings.Builder
-	for _, r := range notifyClasses {
-		if strings.ContainsRune(classes, r) {
-			out.WriteRune(r)
-		}
+	if strings.Contains(s, "m") {
+		return "", errMisses
 	}
-	return out.String(), true
+	s = strings.ReplaceAll(s, "A", classesOfA)
+	return onlyClasses(knownClasses, s), nil
 }
 
-// wrongNotify returns the error for classes that parseNotify refuses.
-func wrongNotify(s string) string {
-	if _, ok := parseNotify(strings.ReplaceAll(s, "m", "")); ok {
-		return noMisses
-	}
-	return badNotify
+// onlyClasses returns those of some classes that are chosen.
+func onlyClasses(classes, chosen string) string {
+	return strings.Map(func(class rune) rune {
+		if strings.ContainsRune(chosen, class) {
+			return class
+		}
+		return -1
+	}, classes)
 }
 
-// showNotify writes classes as Redis does.
-func showNotify(classes string) string {
-	rest := strings.Trim(classes, "KEn")
-	out := rest
-	if rest == "g$lshzxetd" {
-		out = "A"
+// formatClasses writes classes as Redis does.
+func formatClasses(classes string) string {
+	types := onlyClasses(classesOfA, classes)
+	if types == classesOfA {
+		types = "A"
 	}
-	for _, r := range "KEn" {
-		if strings.ContainsRune(classes, r) {
-			out += string(r)
-		}
-	}
-	return out
+	return types + onlyClasses("KEn", classes)
 }
 
 // SameNotifications reports whether two texts choose the same classes.
 func SameNotifications(a, b string) bool {
-	one, ok1 := parseNotify(a)
-	other, ok2 := parseNotify(b)
-	return ok1 && ok2 && one == other
+	first, errA := parseClasses(a)
+	second, errB := parseClasses(b)
+	return errA == nil && errB == nil && first == second
 }
 
-// notify reports events of a region, by this node or a peer, to subscribers of this node.
+// notify reports changes of a region, by this node or a peer, to subscribers of this node.
 // Every node notifies its own subscribers, so nothing is sent between nodes.
-func (f *Front) notify(r *region, events []cache.Event) {
-	classes := f.options.notify()
+func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
+	classes := s.options.notifyClasses()
 	if !strings.ContainsAny(classes, "KE") {
 		return
 	}
-	for i := range events {
-		if e := &events[i]; e.Kind == cache.Written && !e.Found {
-			f.notifyOf(r, classes, e.Element.Key, "n", "new")
+	for i := range changes {
+		change := &changes[i]
+		key := keyspace.Key{Region: r, Name: change.Element.Key}
+		if change.Kind == cache.Written && !change.Found {
+			s.notifyOf(key, keyspace.Event{Class: 'n', Name: "new"}, classes)
 		}
-		for _, e := range f.eventsOf(&events[i]) {
-			if e.name != "" {
-				f.notifyOf(r, classes, events[i].Element.Key, e.class, e.name)
+		for _, event := range s.space.Events(change) {
+			if event.Name != "" {
+				s.notifyOf(key, event, classes)
 			}
 		}
 	}
 }
 
 // notifyOf reports one event in every database that the key belongs to.
-func (f *Front) notifyOf(r *region, classes, name, class, event string) {
-	if !strings.Contains(classes, class) {
+func (s *Server) notifyOf(k keyspace.Key, event keyspace.Event, classes string) {
+	if strings.IndexByte(classes, event.Class) < 0 {
 		return
 	}
-	key, ok := keyOf(name)
+	key, ok := keyspace.ClientKey(k.Name)
 	if !ok {
 		return
 	}
-	for _, d := range f.databases() {
-		if !f.belongs(d, r, key) {
+	for _, d := range s.space.Databases() {
+		if s.space.RegionOf(d, key) != k.Region {
 			continue
 		}
-		db := strconv.Itoa(d.index)
+		db := strconv.Itoa(d.Index)
 		if strings.Contains(classes, "K") {
-			f.subs.publish("__keyspace@"+db+"__:"+key, event)
+			s.subscribers.deliver(byChannel, "__keyspace@"+db+"__:"+key, event.Name)
 		}
 		if strings.Contains(classes, "E") {
-			f.subs.publish("__keyevent@"+db+"__:"+event, key)
+			s.subscribers.deliver(byChannel, "__keyevent@"+db+"__:"+event.Name, key)
 		}
+	}
+}
+
+// openNotified opens the database whose notifications a channel or pattern names, so that a subscriber
+// that never selects it receives the first event.
+func (s *Server) openNotified(channel string) {
+	kind, rest, _ := strings.Cut(channel, "@")
+	if !strings.HasPrefix(kind, "__key") {
+		return
+	}
+	number, _, _ := strings.Cut(rest, "__")
+	if n, ok := wire.ParseInt([]byte(number)); ok {
+		s.space.Database(n)
 	}
 }

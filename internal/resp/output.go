@@ -3,8 +3,10 @@
 package resp
 
 import (
-	"net"
 	"sync"
+	"sync/atomic"
+
+	"lateral/internal/rawsock"
 )
 
 // output holds the answers that a client's socket has not accepted yet. Most client libraries
@@ -17,6 +19,9 @@ import (
 type output struct {
 	c      *client
 	direct func(b []byte) (n int, err error) // writes without blocking; nil: writes to this connection always block
+
+	progressed atomic.Int64 // Server.second in which the client last read some of it; 0: nothing is pending
+	stalled    atomic.Bool  // no requests are read until the client has read more
 
 	mu      sync.Mutex // guards the fields below; no other lock is taken under it
 	changed sync.Cond  // size, running or err
@@ -42,8 +47,10 @@ const (
 	stallTime = 5
 )
 
-func (o *output) init(c *client, conn net.Conn) {
-	o.c, o.direct, o.changed.L = c, directly(conn), &o.mu
+func (o *output) init(c *client) {
+	o.c = c
+	o.direct = rawsock.WriteNow(c.conn)
+	o.changed.L = &o.mu
 }
 
 // add writes b, or queues what the socket does not accept at once. With own the buffer belongs
@@ -56,7 +63,8 @@ func (o *output) add(b []byte, own bool) error {
 	}
 	if o.direct != nil && !o.running {
 		n, err := o.direct(b)
-		if o.err = err; n == len(b) || err != nil {
+		o.err = err
+		if n == len(b) || err != nil {
 			return err
 		}
 		b = b[n:]
@@ -64,15 +72,17 @@ func (o *output) add(b []byte, own bool) error {
 	o.keepLocked(b, own)
 	if !o.running {
 		o.running = true
-		o.c.writing.Store(max(o.c.f.second.Load(), 1))
+		o.noteProgress()
 		go o.run()
 	}
 	return nil
 }
 
+func (o *output) noteProgress() { o.progressed.Store(max(o.c.server.second.Load(), 1)) }
+
 func (o *output) keepLocked(b []byte, own bool) {
 	o.size += len(b)
-	o.c.f.unread.Add(int64(len(b)))
+	o.c.server.unread.Add(int64(len(b)))
 	last := len(o.queue) - 1
 	switch {
 	case last >= 0 && len(o.queue[last])+len(b) <= cap(o.queue[last]):
@@ -98,10 +108,10 @@ func (o *output) run() {
 			b = b[len(piece):]
 			o.mu.Unlock()
 			_, err := o.c.conn.Write(piece)
-			o.c.writing.Store(max(o.c.f.second.Load(), 1))
+			o.noteProgress()
 			o.mu.Lock()
 			o.size -= len(piece)
-			o.c.f.unread.Add(-int64(len(piece)))
+			o.c.server.unread.Add(-int64(len(piece)))
 			if o.err == nil {
 				o.err = err
 			}
@@ -109,15 +119,15 @@ func (o *output) run() {
 		}
 		if o.err != nil {
 			o.size -= len(b)
-			o.c.f.unread.Add(-int64(len(b)))
+			o.c.server.unread.Add(-int64(len(b)))
 		}
 	}
 	for _, b := range o.queue {
 		o.size -= len(b)
-		o.c.f.unread.Add(-int64(len(b)))
+		o.c.server.unread.Add(-int64(len(b)))
 	}
 	o.queue, o.running = nil, false
-	o.c.writing.Store(0)
+	o.progressed.Store(0)
 	o.changed.Broadcast()
 	if o.err != nil {
 		o.c.conn.Close() // wakes the goroutine that reads
@@ -126,11 +136,14 @@ func (o *output) run() {
 
 // fullLocked reports whether the client has to read before more requests are answered.
 func (o *output) fullLocked() bool {
-	most := o.c.f.c.OutputLimit
-	if o.c.outside.Load() != 0 { // not authenticated yet
+	most := o.c.server.config.OutputLimit
+	if o.c.unauthenticatedSince.Load() != 0 { // not authenticated yet
 		most = outputChunk
 	}
-	return o.size >= most || o.size >= outputShare && o.c.f.unread.Load() >= int64(outputTotal*o.c.f.c.OutputLimit)
+	if o.size >= most {
+		return true
+	}
+	return o.size >= outputShare && o.c.server.unread.Load() >= int64(outputTotal*o.c.server.config.OutputLimit)
 }
 
 func (o *output) full() bool {
@@ -139,19 +152,19 @@ func (o *output) full() bool {
 	return o.fullLocked()
 }
 
-// wait returns when there is room for more, or the connection has ended.
-func (o *output) wait() {
+// awaitRoom returns when there is room for more, or the connection has ended.
+func (o *output) awaitRoom() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.c.stalled.Store(true)
-	defer o.c.stalled.Store(false)
+	o.stalled.Store(true)
+	defer o.stalled.Store(false)
 	for o.running && o.err == nil && o.fullLocked() {
 		o.changed.Wait()
 	}
 }
 
-// waiting is how many bytes are pending for the client.
-func (o *output) waiting() int {
+// pending is how many bytes are pending for the client.
+func (o *output) pending() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.size

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 )
 
 // pipelined sends n requests before it reads the first answer, as redis-py,
@@ -42,7 +43,7 @@ func TestPipelineBeforeAnswers(t *testing.T) {
 	const n = 12_000
 	value := strings.Repeat("v", 1000)
 	for _, region := range []string{"Loc", "Ses"} {
-		s := newSite(t, 1, func(c *resp.Config) { c.Map = resp.Map{{Region: region}} })
+		s := newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Region: region}} })
 		for network, addr := range map[string]string{"unix": s.socks[0], "tcp": s.ports[0]} {
 			t.Run(region+"/"+network, func(t *testing.T) {
 				c := dial(t, addr)

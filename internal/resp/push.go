@@ -23,14 +23,14 @@ type pushes struct {
 
 func (p *pushes) init(c *client) { p.c, p.wake = c, make(chan struct{}, 1) }
 
-// protocol sets RESP2 or RESP3 for all that is added from now on.
-func (p *pushes) protocol(three bool) {
+// setProtocol sets RESP2 or RESP3 for all that is added from now on.
+func (p *pushes) setProtocol(resp3 bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.queue.RESP3 = three
+	p.queue.RESP3 = resp3
 }
 
-func (p *pushes) three() bool {
+func (p *pushes) isRESP3() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.queue.RESP3
@@ -43,10 +43,11 @@ func (p *pushes) add(f func(w *wire.Writer)) {
 	if p.ended {
 		return
 	}
-	if f(&p.queue); len(p.queue.B) > p.c.f.c.PushLimit {
+	f(&p.queue)
+	if len(p.queue.B) > p.c.server.config.PushLimit {
 		p.ended, p.queue.B = true, nil
-		p.c.f.count.slow.Add(1)
-		p.c.f.c.Logger.Info("RESP client closed: messages not read", "client", p.c.addr(), "limit", p.c.f.c.PushLimit)
+		p.c.server.counts.slow.Add(1)
+		p.c.server.log.Info("RESP client closed: messages not read", "client", p.c.String(), "limit", p.c.server.config.PushLimit)
 		p.c.conn.Close()
 	}
 	if p.done == nil {
@@ -78,7 +79,11 @@ func (p *pushes) send() bool {
 	b, ended := p.queue.B, p.ended
 	p.queue.B = nil
 	p.mu.Unlock()
-	return (len(b) == 0 || p.c.write(b, true)) && !ended
+	if len(b) == 0 {
+		return !ended
+	}
+	sent := p.c.write(b, true)
+	return sent && !ended
 }
 
 // close ends the writer and waits for it. The connection is closed by then.

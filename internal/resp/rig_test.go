@@ -24,6 +24,7 @@ import (
 	"lateral/internal/exact"
 	"lateral/internal/node"
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
 )
@@ -70,7 +71,7 @@ type site struct {
 	nodes   []*lateral.Node
 	socks   []string
 	ports   []string // the same by TCP
-	fronts  []*resp.Front
+	fronts  []*resp.Server
 	stops   []func() // each stops a Front and waits for it
 }
 
@@ -120,12 +121,12 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.Close() })
-	m, err := resp.ParseMap(regions)
+	m, err := keyspace.ParseMap(regions)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := resp.Config{Map: m, OnDemand: map[int]string{9: late.Name}, Exists: n.HasRegion, Mesh: n.Channels(), Service: "web", Version: "test", Logger: log,
-		Open: func(name string) (resp.Region, error) {
+		Open: func(name string) (keyspace.Store, error) {
 			store, err := n.Store(name)
 			if err != nil {
 				return nil, err
@@ -133,10 +134,10 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 			return store.Unencoded(), nil
 		}}
 	c.Exact = func(name string) *exact.Region { store, _ := n.Store(name); return node.OfStore(store).Exact() }
-	c.Memory = func(r resp.Region) *resp.Memory {
-		if store, ok := r.(*lateral.Store); ok && node.OfStore(store).Direct() {
+	c.Memory = func(r keyspace.Store) *keyspace.Memory {
+		if store, ok := r.(*lateral.Store); ok && node.OfStore(store).DirectMemory() != nil {
 			b := node.OfStore(store)
-			return &resp.Memory{Region: b.Region, Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
+			return &keyspace.Memory{Region: b.DirectMemory(), Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
 		}
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -20,7 +21,7 @@ func TestScanOfDisk(t *testing.T) {
 	s := &site{t: t, net: memnet.New(), more: "jcs.region.Dsk=DC\njcs.region.Dsk.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes\njcs.region.Dsk.cacheattributes.MaxObjects=10\n" +
 		"jcs.region.Dsk.cacheattributes.MemoryCacheName=org.apache.jcs.engine.memory.lru.LRUMemoryCache\n" +
 		"jcs.auxiliary.DC=" + disk + "Factory\njcs.auxiliary.DC.attributes=" + disk + "Attributes\njcs.auxiliary.DC.attributes.DiskPath=" + t.TempDir() + "\n"}
-	s.add(1, func(c *resp.Config) { c.Map, _ = resp.ParseMap("0=Dsk") })
+	s.add(1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=Dsk") })
 	c := s.client(0, "0")
 	var want []string
 	for i := range 60 {

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 )
 
 // scenes show what random requests of one connection cannot: messages between connections, and
@@ -175,7 +176,7 @@ func TestPipelinesAsRedis(t *testing.T) {
 // The effects of connections on each other are as in Redis.
 func TestScenesAsRedis(t *testing.T) {
 	real := redis(t)
-	s := newSite(t, 1, func(c *resp.Config) { c.Map = resp.Map{{Database: 0, Region: "Rep"}} })
+	s := newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Database: 0, Region: "Rep"}} })
 	for _, scene := range scenes {
 		for _, proto := range []string{"2", "3"} {
 			t.Run(scene.what+" RESP"+proto, func(t *testing.T) {
@@ -207,7 +208,7 @@ var messageShapes = strings.Split(`SUBSCRIBE C|SUBSCRIBE C C|PSUBSCRIBE G|PSUBSC
 // Two connections that subscribe and publish at random read the same as from Redis.
 func TestMessagesAsRedis(t *testing.T) {
 	real := redis(t)
-	s := newSite(t, 1, func(c *resp.Config) { c.Map = resp.Map{{Database: 0, Region: "Loc"}} })
+	s := newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Database: 0, Region: "Loc"}} })
 	rapid.Check(t, func(rt *rapid.T) {
 		proto := rapid.SampledFrom([]string{"2", "3"}).Draw(rt, "protocol")
 		theirs, ours := newPlay(t, real, proto, "0"), newPlay(t, s.socks[0], proto, "0")

@@ -14,6 +14,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 )
 
 // luaTexts are scripts with one key and two arguments. The first ones are those of libraries:
@@ -147,7 +148,7 @@ var luaTexts = []string{
 
 // TestScriptsAsRedis: each script returns the same as in Redis, and leaves the same data.
 func TestScriptsAsRedis(t *testing.T) {
-	theirs, s := dial(t, redis(t)), newSite(t, 1, func(c *resp.Config) { c.Map = resp.Map{{Database: 0, Region: "Rep"}} })
+	theirs, s := dial(t, redis(t)), newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Database: 0, Region: "Rep"}} })
 	ours := dial(t, s.socks[0])
 	for _, proto := range []string{"2", "3"} {
 		theirs.do("HELLO", proto)
@@ -166,12 +167,12 @@ func TestScriptsAsRedis(t *testing.T) {
 
 // A disturbed region calls a function after a key was read.
 type disturbed struct {
-	resp.Region
+	keyspace.Store
 	then *atomic.Pointer[func()]
 }
 
 func (d disturbed) Get(now int64, key string) (cache.Element, bool) {
-	e, ok := d.Region.Get(now, key)
+	e, ok := d.Store.Get(now, key)
 	if f := d.then.Swap(nil); f != nil {
 		(*f)()
 	}
@@ -185,7 +186,7 @@ func TestScriptAndPeer(t *testing.T) {
 	var then atomic.Pointer[func()]
 	s := newSite(t, 1, func(c *resp.Config) {
 		open := c.Open
-		c.Open = func(name string) (resp.Region, error) {
+		c.Open = func(name string) (keyspace.Store, error) {
 			r, err := open(name)
 			return disturbed{r, &then}, err
 		}

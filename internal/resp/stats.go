@@ -5,19 +5,24 @@ package resp
 import (
 	"strings"
 	"sync/atomic"
+
+	"lateral/cache"
+	"lateral/internal/resp/command"
+	"lateral/internal/resp/keyspace"
 )
 
-// counts are the counters of the listener. Their names are all known at the start: clients
+// counts are the counters of the server. Their names are all known at the start: clients
 // cannot create counters.
 type counts struct {
 	connections, refused, hits, misses, slow, protocol, over, in, out atomic.Int64
 
-	commands map[*command]*atomic.Int64 // nil: unknown ones
-	errors   map[string]*atomic.Int64   // by code, and otherError
+	commands map[*command.Command]*atomic.Int64 // nil: unknown ones
+	errors   map[string]*atomic.Int64           // by code, and otherError
 }
 
-// codes are the first words of our errors.
-var codes = []string{"ERR", "EXECABORT", "LOADING", "NOAUTH", "NOPERM", "NOPROTO", "NOREPLICAS", "NOSCRIPT", "NOTBUSY", "READONLY", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
+// errorCodes are the first words of our errors.
+var errorCodes = []string{"ERR", "EXECABORT", "LOADING", "NOAUTH", "NOPERM", "NOPROTO", "NOREPLICAS", "NOSCRIPT", "NOTBUSY",
+	"READONLY", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
 
 // Names for commands and errors that have no counter of their own.
 const (
@@ -25,63 +30,131 @@ const (
 	otherError     = "other"
 )
 
-func (n *counts) init(t table) {
-	n.commands, n.errors = map[*command]*atomic.Int64{nil: {}}, map[string]*atomic.Int64{otherError: {}}
-	for _, cmd := range t {
+func (n *counts) init(t *command.Table) {
+	n.commands = map[*command.Command]*atomic.Int64{nil: {}}
+	for _, cmd := range t.All() {
 		n.commands[cmd] = &atomic.Int64{}
 	}
-	for _, code := range codes {
+	n.errors = map[string]*atomic.Int64{otherError: {}}
+	for _, code := range errorCodes {
 		n.errors[code] = &atomic.Int64{}
 	}
 }
 
-// failed counts an answer that is an error.
-func (n *counts) failed(text string) {
+// noteError counts a reply that is an error.
+func (n *counts) noteError(text string) {
 	code, _, _ := strings.Cut(text, " ")
-	of := n.errors[code]
-	if of == nil {
-		of = n.errors[otherError]
+	counter := n.errors[code]
+	if counter == nil {
+		counter = n.errors[otherError]
 	}
-	of.Add(1)
+	counter.Add(1)
 }
 
-// tally has what a client adds to the listener's counters, for several requests at a time.
+// tally has what a client adds to the server's counters, for several requests at a time.
 type tally struct {
-	cmd              *command      // of the last request
-	of               *atomic.Int64 // its counter; nil: there was no request yet
-	commands         int64         // such requests in a row
-	hits, misses, in int64         // in: what has been counted of the bytes read
+	command  *command.Command // of the last request; nil if that is unknown
+	counter  *atomic.Int64    // of that command; nil before the first request
+	repeated int64            // such requests in a row that are not counted yet
+	read     int64            // bytes of requests that are counted
 
-	last atomic.Pointer[command] // cmd as of the last flush, for CLIENT LIST
+	published atomic.Pointer[command.Command] // command as of the last flush, for CLIENT LIST
 }
 
-// request counts a request, cmd nil if it is unknown.
-func (t *tally) request(n *counts, cmd *command) {
-	if t.of == nil || cmd != t.cmd {
-		if t.commands > 0 {
-			t.of.Add(t.commands)
+func (t *tally) request(n *counts, cmd *command.Command) {
+	if t.counter == nil || cmd != t.command {
+		t.flushCommands()
+		t.command = cmd
+		t.counter = n.commands[cmd]
+	}
+	t.repeated++
+}
+
+func (t *tally) flushCommands() {
+	if t.repeated > 0 {
+		t.counter.Add(t.repeated)
+		t.repeated = 0
+	}
+}
+
+// flush adds the tally to the server's counters; read is how many bytes have arrived so far. Counters
+// that do not change are not written, as all loops share them.
+func (t *tally) flush(n *counts, session *keyspace.Session, read int64) {
+	t.flushCommands()
+	if t.published.Load() != t.command {
+		t.published.Store(t.command)
+	}
+	if session.Hits > 0 {
+		n.hits.Add(session.Hits)
+	}
+	if session.Misses > 0 {
+		n.misses.Add(session.Misses)
+	}
+	session.Hits, session.Misses = 0, 0
+	if read != t.read {
+		n.in.Add(read - t.read)
+		t.read = read
+	}
+}
+
+// Status returns counters and current values. It may be called concurrently, whether or not
+// Run is running.
+func (s *Server) Status() *cache.RespStatus {
+	n := &s.counts
+	load := func(v *atomic.Int64) uint64 { return uint64(v.Load()) }
+	st := &cache.RespStatus{
+		MaxClients:  int(s.options.maxClients.Load()),
+		Connections: load(&n.connections),
+		Refused:     load(&n.refused),
+		Slow:        load(&n.slow),
+		Protocol:    load(&n.protocol),
+		Over:        load(&n.over),
+		Hits:        load(&n.hits),
+		Misses:      load(&n.misses),
+		In:          load(&n.in),
+		Out:         load(&n.out),
+		Commands:    make(map[string]uint64, len(n.commands)),
+		Errors:      make(map[string]uint64, len(n.errors)),
+	}
+	for cmd, counter := range n.commands {
+		name := unknownCommand
+		if cmd != nil {
+			name = strings.ToLower(cmd.Name)
 		}
-		t.cmd, t.of, t.commands = cmd, n.commands[cmd], 0
+		st.Commands[name] = load(counter)
 	}
-	t.commands++
+	for code, counter := range n.errors {
+		st.Errors[code] = load(counter)
+	}
+	s.mu.Lock()
+	st.Clients = len(s.clients)
+	s.mu.Unlock()
+	s.tracking.report(st)
+	st.Channels, st.Patterns = s.subscribers.count()
+	return st
 }
 
-// flush adds the tally to the listener's counters; in is how much has been read.
-func (t *tally) flush(n *counts, in int64) {
-	if t.commands > 0 {
-		t.of.Add(t.commands)
+// statusSinceReset is Status as INFO reports it: since CONFIG RESETSTAT. Clients cannot reset what
+// monitoring reads.
+func (s *Server) statusSinceReset() *cache.RespStatus {
+	st, from := s.Status(), s.statsReset.Load()
+	if from == nil {
+		return st
 	}
-	if t.last.Load() != t.cmd {
-		t.last.Store(t.cmd)
+	st.Connections -= from.Connections
+	st.Refused -= from.Refused
+	st.Slow -= from.Slow
+	st.Protocol -= from.Protocol
+	st.Over -= from.Over
+	st.Hits -= from.Hits
+	st.Misses -= from.Misses
+	st.In -= from.In
+	st.Out -= from.Out
+	for name, n := range from.Commands {
+		st.Commands[name] -= n
 	}
-	if t.hits > 0 {
-		n.hits.Add(t.hits)
+	for code, n := range from.Errors {
+		st.Errors[code] -= n
 	}
-	if t.misses > 0 {
-		n.misses.Add(t.misses)
-	}
-	if in != t.in {
-		n.in.Add(in - t.in)
-	}
-	t.commands, t.hits, t.misses, t.in = 0, 0, 0, in
+	return st
 }

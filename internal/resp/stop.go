@@ -31,61 +31,59 @@ var longAgo = time.Unix(1, 0)
 // drain ends all connections, and returns when they have ended. No connection is accepted by then.
 // Every command that was carried out is answered, unless its client does not read. cancel cancels
 // the commands of all clients.
-func (f *Front) drain(cancel context.CancelFunc) {
-	f.awaitDepartures()
+func (s *Server) drain(cancel context.CancelFunc) {
+	s.awaitDepartures()
 	if mutant.Off(mutant.StopDeliversReplies) {
-		f.closeClients()
+		s.closeClients()
 	}
-	overdue := time.AfterFunc(batchTime, func() { f.overdue.Store(true) })
+	overdue := time.AfterFunc(batchTime, func() { s.overdue.Store(true) })
 	defer overdue.Stop()
 	cutOff := time.AfterFunc(deliverTime, func() {
-		f.c.Logger.Warn("RESP clients closed at the stop: output not read, or commands not finished", "clients", len(f.all()), "timeout", deliverTime)
-		f.closeClients() // first, so that no client is answered with the cancellation
+		s.log.Warn("RESP clients closed at the stop: output not read, or commands not finished", "clients", len(s.allClients()), "timeout", deliverTime)
+		s.closeClients() // first, so that no client is answered with the cancellation
 		cancel()
 	})
 	defer cutOff.Stop()
-	f.stop(errStopping)
-	f.loops.close()
-	f.served.Wait()
+	s.stop(errStopping)
+	s.loops.Close()
+	s.served.Wait()
 }
 
 // awaitDepartures serves on for Config.StopGrace, or until no client is left. A client that has
 // just connected has not sent its request yet, and would take a closed connection for a failure.
-func (f *Front) awaitDepartures() {
-	for end := time.Now().Add(f.c.StopGrace); time.Now().Before(end) && len(f.all()) > 0; {
+func (s *Server) awaitDepartures() {
+	for end := time.Now().Add(s.config.StopGrace); time.Now().Before(end) && len(s.allClients()) > 0; {
 		sleep.For(context.Background(), 5*time.Millisecond)
 	}
 }
 
-func (f *Front) stopping() bool { return f.stopped.Err() != nil }
+func (s *Server) stopping() bool { return s.stopped.Err() != nil }
 
-func (f *Front) closeClients() {
-	for _, c := range f.all() {
-		cut(c.conn)
+func (s *Server) closeClients() {
+	for _, c := range s.allClients() {
+		closeAtOnce(c.conn)
 	}
 }
 
-// interruptAtStop makes reads from the client fail when the Front stops, until done is called.
+// interruptAtStop makes reads from the client fail when the server stops, until done is called.
 func (c *client) interruptAtStop() (done func()) {
 	interrupted := make(chan struct{})
-	cancel := context.AfterFunc(c.f.stopped, func() {
+	cancel := context.AfterFunc(c.server.stopped, func() {
 		defer close(interrupted)
 		c.conn.SetReadDeadline(longAgo)
 	})
 	return func() {
-		if !cancel() {
+		cancelled := cancel()
+		if !cancelled {
 			<-interrupted
 		}
 	}
 }
 
-// untilStop returns a context that also ends when the Front stops, with the cause errStopping.
-func (c *client) untilStop(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+// untilStop returns a context that also ends when the server stops, with the cause errStopping.
+func (s *Server) untilStop(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	if c.f.stopped == nil { // the private Front of an executor
-		return ctx, cancel
-	}
-	release := context.AfterFunc(c.f.stopped, func() { cancel(errStopping) })
+	release := context.AfterFunc(s.stopped, func() { cancel(errStopping) })
 	return ctx, func(cause error) {
 		release()
 		cancel(cause)
@@ -109,7 +107,10 @@ func (c *client) linger() {
 	c.conn.SetReadDeadline(longAgo)
 	<-discarding
 	half, ok := c.conn.(interface{ CloseWrite() error })
-	if !ok || half.CloseWrite() != nil {
+	if !ok {
+		return
+	}
+	if err := half.CloseWrite(); err != nil {
 		return
 	}
 	buf := make([]byte, 4<<10)

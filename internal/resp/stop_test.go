@@ -16,6 +16,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/collection"
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
 )
@@ -76,7 +77,7 @@ func TestStopDeliversPoppedJobs(t *testing.T) {
 }
 
 func mapped(text string) func(*resp.Config) {
-	return func(c *resp.Config) { c.Map, _ = resp.ParseMap(text) }
+	return func(c *resp.Config) { c.Map, _ = keyspace.ParseMap(text) }
 }
 
 // work repeats some requests and counts the jobs that it gets, until an answer is an error.

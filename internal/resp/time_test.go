@@ -15,6 +15,7 @@ import (
 	"lateral"
 	"lateral/ccf"
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 	"lateral/lateraltest"
 )
 
@@ -35,11 +36,11 @@ func inTime(t *testing.T, edit func(c *resp.Config), test func(t *testing.T, h *
 
 // inHall runs a test with a server for a given node, in virtual time.
 func inHall(t *testing.T, node *lateral.Node, edit func(c *resp.Config), test func(t *testing.T, h *hall)) {
-	m, err := resp.ParseMap("0=R")
+	m, err := keyspace.ParseMap("0=R")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := resp.Config{Map: m, Open: func(name string) (resp.Region, error) { return node.Store(name) }}
+	c := resp.Config{Map: m, Open: func(name string) (keyspace.Store, error) { return node.Store(name) }}
 	edit(&c)
 	f, err := resp.New(c)
 	if err != nil {
@@ -210,7 +211,7 @@ func TestSetAsksNobody(t *testing.T) {
 		c := lateraltest.New(t, 2, ccf.Source{Name: "test.ccf", Data: []byte(file)})
 		c.WaitComplete()
 		c.Delay(0, 1, way)
-		edit := func(c *resp.Config) { c.Map = resp.Map{{Database: 0, Region: "Ses"}} }
+		edit := func(c *resp.Config) { c.Map = keyspace.Map{{Database: 0, Region: "Ses"}} }
 		inHall(t, c.Node(0), edit, func(t *testing.T, h *hall) {
 			conn := h.connect()
 			for line, ways := range map[string]time.Duration{"SET a v": 2, "SET b v EX 100": 2, "SETEX c 100 v": 2, "SET d v NX": 4, "SET e v KEEPTTL": 4, "GET f": 2} {

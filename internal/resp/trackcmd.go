@@ -7,185 +7,228 @@ import (
 	"slices"
 	"strings"
 
+	"lateral/internal/resp/command"
 	"lateral/internal/resp/wire"
 )
 
-// runTracking is CLIENT TRACKING.
-func (c *client) runTracking(args [][]byte) {
-	next, bad := c.parseTracking(args[3:])
-	switch {
-	case bad != "":
-		c.out.Error(bad)
-		return
-	case isWord(args[2], "off"):
-		c.trackOff()
-		c.out.OK()
-		return
-	case !isWord(args[2], "on"):
-		c.out.Error(errSyntax)
-		return
-	}
-	if bad := c.mayTrack(&next); bad != "" {
-		c.out.Error(bad)
-		return
-	}
-	if err := c.f.watchers.listen(); err != nil {
-		c.fail(err)
-		return
-	}
-	fresh := next.prefixes
-	if next.bcast {
-		if len(fresh) == 0 && len(c.track.prefixes) == 0 {
-			fresh = []string{""}
-		}
-		next.prefixes = append(slices.Clone(c.track.prefixes), fresh...)
-	}
-	next.on = true
-	c.track = next
-	c.f.tracking.start(c, next.trackMode, fresh)
-	c.out.OK()
+// The limits of one client's prefixes. Each change is compared with all of them.
+const (
+	maxPrefixes    = 1 << 10
+	maxPrefixBytes = 1 << 20
+)
+
+// A trackState is a client's own state of CLIENT TRACKING. All is zero unless on is set.
+type trackState struct {
+	on bool
+	trackMode
+	prefixes      []string // only with broadcast
+	optIn, optOut bool     // never both, and not with broadcast
+
+	// excepted says that CLIENT CACHING has reversed the default of optIn or optOut for the next command.
+	excepted     bool
+	justExcepted bool // by the current command
 }
 
-func (c *client) parseTracking(args [][]byte) (s trackState, bad string) {
+// cachesNextRead reports whether the keys of the next command have to be recorded.
+func (s *trackState) cachesNextRead() bool {
+	switch {
+	case s.broadcast:
+		return false
+	case s.optIn:
+		return s.excepted
+	}
+	return !s.excepted
+}
+
+// afterCommand resets CLIENT CACHING after the command that it applied to.
+func (s *trackState) afterCommand() {
+	s.excepted = s.justExcepted
+	s.justExcepted = false
+}
+
+func (s *trackState) forgetCaching() { s.excepted, s.justExcepted = false, false }
+
+// redirectID is what CLIENT GETREDIR answers: -1 without tracking, 0 without a redirection.
+func (s *trackState) redirectID() int64 {
+	if !s.on {
+		return -1
+	}
+	return int64(s.redirect)
+}
+
+func (c *client) stopTracking() {
+	c.server.tracking.remove(c)
+	c.track = trackState{}
+}
+
+func runClientTracking(c *client, args [][]byte) error {
+	next, err := parseTracking(c, args[1:])
+	switch {
+	case err != nil:
+		return err
+	case wire.IsWord(args[0], "off"):
+		c.stopTracking()
+		c.out.OK()
+		return nil
+	case !wire.IsWord(args[0], "on"):
+		return command.ErrSyntax
+	}
+	if err := c.track.mayBecome(&next); err != nil {
+		return err
+	}
+	if err := c.server.space.Listen(); err != nil {
+		return err
+	}
+	added := next.prefixes
+	if next.broadcast && len(added)+len(c.track.prefixes) == 0 {
+		added = []string{""}
+	}
+	next.prefixes = slices.Concat(c.track.prefixes, added)
+	next.on = true
+	c.track = next
+	c.server.tracking.add(c, next.trackMode, added)
+	c.out.OK()
+	return nil
+}
+
+func parseTracking(c *client, args [][]byte) (s trackState, err error) {
 	for i := 0; i < len(args); i++ {
-		switch {
-		case isWord(args[i], "redirect") && i+1 < len(args):
+		switch word, hasValue := args[i], i+1 < len(args); {
+		case wire.IsWord(word, "redirect") && hasValue:
 			i++
-			id, ok := wire.ParseInt(args[i])
-			switch {
-			case !ok || id < 0:
-				return s, errInteger
-			case s.redirect != 0:
-				return s, "ERR A client can only redirect to a single other client"
-			case c.f.client(uint64(id)) == nil:
-				return s, "ERR The client ID you want redirect to does not exist"
-			}
-			if s.redirect = uint64(id); s.redirect == c.id {
-				s.redirect = 0
-			}
-		case isWord(args[i], "bcast"):
-			s.bcast = true
-		case isWord(args[i], "optin"):
-			s.optin = true
-		case isWord(args[i], "optout"):
-			s.optout = true
-		case isWord(args[i], "noloop"):
-			s.noloop = true
-		case isWord(args[i], "prefix") && i+1 < len(args) && len(s.prefixes) <= maxPrefixes:
+			err = s.parseRedirect(c, args[i])
+		case wire.IsWord(word, "bcast"):
+			s.broadcast = true
+		case wire.IsWord(word, "optin"):
+			s.optIn = true
+		case wire.IsWord(word, "optout"):
+			s.optOut = true
+		case wire.IsWord(word, "noloop"):
+			s.noLoop = true
+		case wire.IsWord(word, "prefix") && hasValue && len(s.prefixes) <= maxPrefixes:
 			i++
 			s.prefixes = append(s.prefixes, string(args[i]))
 		default:
-			return s, errSyntax
+			err = command.ErrSyntax
+		}
+		if err != nil {
+			return s, err
 		}
 	}
-	return s, ""
+	return s, nil
 }
 
-// mayTrack returns an error if a client cannot be tracked with these options.
-func (c *client) mayTrack(next *trackState) (bad string) {
+func (s *trackState) parseRedirect(c *client, arg []byte) error {
+	id, ok := wire.ParseInt(arg)
 	switch {
-	case len(next.prefixes) > 0 && !next.bcast:
-		return "ERR PREFIX option requires BCAST mode to be enabled"
-	case c.track.on && c.track.bcast != next.bcast:
-		return "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode."
-	case next.bcast && (next.optin || next.optout):
-		return "ERR OPTIN and OPTOUT are not compatible with BCAST"
-	case next.optin && next.optout:
-		return "ERR You can't specify both OPTIN mode and OPTOUT mode"
-	case next.optin && c.track.optout, next.optout && c.track.optin:
-		return "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode."
-	case len(next.prefixes)+len(c.track.prefixes) > maxPrefixes, sumOf(next.prefixes)+sumOf(c.track.prefixes) > maxPrefixBytes:
-		c.f.count.over.Add(1)
-		return fmt.Sprintf("ERR a client may have %d prefixes of %d MiB together", maxPrefixes, maxPrefixBytes>>20)
+	case !ok || id < 0:
+		return command.ErrInteger
+	case s.redirect != 0:
+		return wire.Error("ERR A client can only redirect to a single other client")
+	case c.server.client(uint64(id)) == nil:
+		return wire.Error("ERR The client ID you want redirect to does not exist")
+	case uint64(id) != c.id:
+		s.redirect = uint64(id)
 	}
-	for i, p := range next.prefixes {
-		for _, q := range c.track.prefixes {
+	return nil
+}
+
+// mayBecome returns an error if a client in this state cannot be tracked with other options.
+func (s *trackState) mayBecome(next *trackState) error {
+	const first = " before disabling tracking for this client, and then re-enabling it with a different mode."
+	switch {
+	case len(next.prefixes) > 0 && !next.broadcast:
+		return wire.Error("ERR PREFIX option requires BCAST mode to be enabled")
+	case s.on && s.broadcast != next.broadcast:
+		return wire.Error("ERR You can't switch BCAST mode on/off" + first)
+	case next.broadcast && (next.optIn || next.optOut):
+		return wire.Error("ERR OPTIN and OPTOUT are not compatible with BCAST")
+	case next.optIn && next.optOut:
+		return wire.Error("ERR You can't specify both OPTIN mode and OPTOUT mode")
+	case next.optIn && s.optOut, next.optOut && s.optIn:
+		return wire.Error("ERR You can't switch OPTIN/OPTOUT mode" + first)
+	}
+	return checkPrefixes(s.prefixes, next.prefixes)
+}
+
+func checkPrefixes(existing, added []string) error {
+	if len(existing)+len(added) > maxPrefixes || totalLength(existing)+totalLength(added) > maxPrefixBytes {
+		return wire.OverLimit("a client may have %d prefixes of %d MiB together", maxPrefixes, maxPrefixBytes>>20)
+	}
+	const overlaps = "ERR Prefix '%.64s' overlaps with %s prefix '%.64s'. Prefixes for a single client must not overlap."
+	for i, p := range added {
+		for _, q := range existing {
 			if overlap(p, q) {
-				return fmt.Sprintf("ERR Prefix '%.64s' overlaps with an existing prefix '%.64s'. Prefixes for a single client must not overlap.", p, q)
+				return wire.Error(fmt.Sprintf(overlaps, p, "an existing", q))
 			}
 		}
-		for _, q := range next.prefixes[i+1:] {
+		for _, q := range added[i+1:] {
 			if overlap(p, q) {
-				return fmt.Sprintf("ERR Prefix '%.64s' overlaps with another provided prefix '%.64s'. Prefixes for a single client must not overlap.", p, q)
+				return wire.Error(fmt.Sprintf(overlaps, p, "another provided", q))
 			}
 		}
 	}
-	return ""
+	return nil
 }
 
 func overlap(p, q string) bool { return strings.HasPrefix(p, q) || strings.HasPrefix(q, p) }
 
-func sumOf(names []string) (n int) {
-	for _, s := range names {
-		n += len(s)
+func totalLength(names []string) (n int) {
+	for _, name := range names {
+		n += len(name)
 	}
 	return n
 }
 
-func (c *client) trackOff() {
-	c.f.tracking.leave(c)
-	c.track = trackState{}
+func runClientGetRedir(c *client, _ [][]byte) error {
+	c.out.Int(c.track.redirectID())
+	return nil
 }
 
-// redir is what CLIENT GETREDIR answers: -1 without tracking, 0 without a
-// redirection.
-func (c *client) redir() int64 {
-	if !c.track.on {
-		return -1
-	}
-	return int64(c.track.redirect)
-}
-
-func (c *client) getRedir() { c.out.Int(c.redir()) }
-
-func (c *client) caching(arg []byte) {
+func runClientCaching(c *client, args [][]byte) error {
 	s := &c.track
+	yes, no := wire.IsWord(args[0], "yes"), wire.IsWord(args[0], "no")
 	switch {
-	case !s.on || !s.optin && !s.optout:
-		c.out.Error("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled")
-	case isWord(arg, "yes") && !s.optin:
-		c.out.Error("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
-	case isWord(arg, "no") && !s.optout:
-		c.out.Error("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
-	case isWord(arg, "yes"):
-		s.caching, s.fresh = 1, true
-		c.out.OK()
-	case isWord(arg, "no"):
-		s.caching, s.fresh = -1, true
-		c.out.OK()
-	default:
-		c.out.Error(errSyntax)
+	case !s.optIn && !s.optOut:
+		return wire.Error("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled")
+	case yes && !s.optIn:
+		return wire.Error("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
+	case no && !s.optOut:
+		return wire.Error("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
+	case !yes && !no:
+		return command.ErrSyntax
 	}
+	s.excepted, s.justExcepted = true, true
+	c.out.OK()
+	return nil
 }
 
-func (c *client) trackingInfo() {
+func runClientTrackingInfo(c *client, _ [][]byte) error {
 	s := &c.track
 	var flags []string
-	add := func(on bool, name string) {
-		if on {
+	add := func(set bool, name string) {
+		if set {
 			flags = append(flags, name)
 		}
 	}
 	add(!s.on, "off")
 	add(s.on, "on")
-	add(s.bcast, "bcast")
-	add(s.optin, "optin")
-	add(s.optin && s.caching > 0, "caching-yes")
-	add(s.optout, "optout")
-	add(s.optout && s.caching < 0, "caching-no")
-	add(s.noloop, "noloop")
-	add(s.redirect != 0 && c.f.client(s.redirect) == nil, "broken_redirect")
+	add(s.broadcast, "bcast")
+	add(s.optIn, "optin")
+	add(s.optIn && s.excepted, "caching-yes")
+	add(s.optOut, "optout")
+	add(s.optOut && s.excepted, "caching-no")
+	add(s.noLoop, "noloop")
+	add(s.redirect != 0 && c.server.client(s.redirect) == nil, "broken_redirect")
 	c.out.Map(3)
 	c.out.Bulk("flags")
 	c.out.Set(len(flags))
-	for _, f := range flags {
-		c.out.Bulk(f)
+	for _, flag := range flags {
+		c.out.Bulk(flag)
 	}
 	c.out.Bulk("redirect")
-	c.out.Int(c.redir())
+	c.out.Int(s.redirectID())
 	c.out.Bulk("prefixes")
-	c.out.Array(len(s.prefixes))
-	for _, p := range s.prefixes {
-		c.out.Bulk(p)
-	}
+	c.out.Bulks(s.prefixes)
+	return nil
 }

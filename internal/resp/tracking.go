@@ -3,298 +3,321 @@
 package resp
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"sync"
 
 	"lateral/cache"
+	"lateral/internal/resp/command"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+)
+
+// The limits for all clients together, per key that may be tracked (Config.TrackedKeys).
+const (
+	trackedBytes = 256 // of names
+	trackedPairs = 4   // of a key and a client that has read it
 )
 
 // tracking remembers which keys clients have in their own caches, and sends invalidations when
 // they change (CLIENT TRACKING).
 type tracking struct {
-	f *Front
+	server *Server
 
-	mu     sync.Mutex         // guards the fields below
-	keys   map[place][]uint64 // by id: the keys that a client read must not keep it in memory when it has gone
-	limit  int                // of keys, by CONFIG SET; 0: Config.TrackedKeys
-	pairs  int                // in keys
-	bytes  int                // of the names in keys
-	ids    map[uint64]*client // of modes
-	modes  map[*client]trackMode
-	prefix map[string]map[*client]bool // of BCAST; "" is every key
+	mu sync.Mutex // guards the fields below
+	// readers has ids and not clients, so that the keys of a client that has gone do not keep it in memory.
+	readers  map[keyspace.Key][]uint64
+	pairs    int                         // the sum of the lengths in readers
+	bytes    int                         // of the names in readers
+	clients  map[uint64]trackedClient    // those that track, by id
+	prefixes map[string]map[*client]bool // of BCAST; "" is every key
+}
+
+type trackedClient struct {
+	*client
+	mode trackMode
 }
 
 // A trackMode has the options of invalidations for a client.
 type trackMode struct {
-	bcast, noloop bool
-	redirect      uint64 // id of the client that receives them instead, 0: itself
+	broadcast bool
+	noLoop    bool
+	redirect  uint64 // id of the client that receives them instead, 0: itself
 }
 
-// A trackState is a client's own state of tracking.
-type trackState struct {
-	on bool
-	trackMode
-	optin, optout bool
-	prefixes      []string
-	caching       int8 // CLIENT CACHING for the next command: 1 yes, -1 no
-	fresh         bool // set by the current command
+func (t *tracking) init(s *Server) {
+	t.server = s
+	t.readers = map[keyspace.Key][]uint64{}
+	t.clients = map[uint64]trackedClient{}
+	t.prefixes = map[string]map[*client]bool{}
 }
 
-func (t *tracking) init(f *Front) {
-	t.f, t.keys, t.ids, t.modes, t.prefix = f, map[place][]uint64{}, map[uint64]*client{}, map[*client]trackMode{}, map[string]map[*client]bool{}
+// trackReads records the keys that a command is about to read, if the client may cache them.
+func (c *client) trackReads(cmd *command.Command, args [][]byte) {
+	if c.track.on {
+		c.server.tracking.noteReads(c, cmd, args)
+	}
 }
 
-// before records the keys that a command is about to read.
-func (s *trackState) before(c *client, cmd *command, args [][]byte) {
-	switch {
-	case s.bcast || cmd.flags&(readonly|tracked) != readonly|tracked,
-		s.optin && s.caching <= 0, s.optout && s.caching < 0:
+func (t *tracking) noteReads(c *client, cmd *command.Command, args [][]byte) {
+	// Of a script, the commands that it calls count.
+	if !cmd.Has(command.ReadOnly) || cmd.Has(command.Script) || !c.track.cachesNextRead() {
 		return
 	}
-	for i := range cmd.keys(args) {
-		p := c.at(args[i])
-		c.f.watchers.settle(p.r) // no older change is reported after this read
-		c.f.tracking.remember(c, p)
+	for arg := range cmd.Keys.In(args) {
+		key := c.session.Key(arg)
+		t.server.space.Settle(key.Region) // no older change is reported after this read
+		t.addReader(key, c.id)
 	}
 }
 
-// settle resets CLIENT CACHING after the command that it applied to.
-func (s *trackState) settle() {
-	if s.fresh {
-		s.fresh = false
-		return
-	}
-	s.caching = 0
-}
-
-func (s *trackState) forget() { s.caching, s.fresh = 0, false }
-
-func (t *tracking) remember(c *client, p place) {
-	if len(p.name) > cache.MaxKey {
+func (t *tracking) addReader(key keyspace.Key, id uint64) {
+	if len(key.Name) > cache.MaxKey {
 		return // there is nothing and never will be
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	has := t.keys[p]
-	if slices.Contains(has, c.id) {
+	if slices.Contains(t.readers[key], id) {
 		return
 	}
-	for old := range t.keys { // any of them
-		if t.room(p.name, len(has) > 0) {
+	for victim := range t.readers { // any of them
+		if t.hasRoomLocked(key) {
 			break
 		}
-		t.tell(old, 0)
+		t.invalidateKeyLocked(victim, 0)
 	}
-	if has = t.keys[p]; len(has) == 0 {
-		p = p.keep()
-		t.bytes += len(p.name)
+	ids := t.readers[key]
+	if len(ids) == 0 {
+		t.bytes += len(key.Name)
 	}
-	t.keys[p] = append(has, c.id)
+	t.readers[key.Clone()] = append(ids, id) // an assignment replaces the map's key, too
 	t.pairs++
 }
 
-// resize sets the limit of keys, and invalidates those beyond it.
-func (t *tracking) resize(limit int) {
+// hasRoomLocked reports whether one more reader of a key may be recorded.
+func (t *tracking) hasRoomLocked(key keyspace.Key) bool {
+	limit := int(t.server.options.trackedKeys.Load())
+	if t.pairs >= trackedPairs*limit {
+		return false
+	}
+	if len(t.readers[key]) > 0 {
+		return true
+	}
+	return len(t.readers) < limit && t.bytes+len(key.Name) <= max(trackedBytes*limit, cache.MaxKey)
+}
+
+// shrink invalidates the keys beyond the limit.
+func (t *tracking) shrink() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.limit = limit
-	for p := range t.keys {
-		if len(t.keys) <= limit {
+	for key := range t.readers {
+		if int64(len(t.readers)) <= t.server.options.trackedKeys.Load() {
 			break
 		}
-		t.tell(p, 0)
+		t.invalidateKeyLocked(key, 0)
 	}
 }
 
-func (t *tracking) prefixes() int {
+// report fills in the sizes.
+func (t *tracking) report(st *cache.RespStatus) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.prefix)
+	st.Tracking = len(t.clients)
+	st.TrackedKeys = len(t.readers)
+	st.TrackedPairs = t.pairs
 }
 
-// room reports whether one more key may be recorded.
-func (t *tracking) room(name string, known bool) bool {
-	n := cmp.Or(t.limit, t.f.c.TrackedKeys)
-	return t.pairs < trackedPairs*n && (known || len(t.keys) < n && t.bytes+len(name) <= max(trackedBytes*n, cache.MaxKey))
-}
-
-// start sends invalidations to a client from now on.
-func (t *tracking) start(c *client, m trackMode, prefixes []string) {
+func (t *tracking) countPrefixes() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.modes[c], t.ids[c.id] = m, c
-	for _, p := range prefixes {
-		if t.prefix[p] == nil {
-			t.prefix[p] = map[*client]bool{}
+	return len(t.prefixes)
+}
+
+// add sends invalidations to a client from now on.
+func (t *tracking) add(c *client, mode trackMode, prefixes []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.clients[c.id] = trackedClient{c, mode}
+	for _, prefix := range prefixes {
+		if t.prefixes[prefix] == nil {
+			t.prefixes[prefix] = map[*client]bool{}
 		}
-		t.prefix[p][c] = true
+		t.prefixes[prefix][c] = true
 	}
 }
 
-// leave ends that. The keys that the client read stay, with its id, until they change, are
+// remove ends that. The keys that the client read stay, with its id, until they change, are
 // dropped to make room, or no client tracks any more.
-func (t *tracking) leave(c *client) {
+func (t *tracking) remove(c *client) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, ok := t.modes[c]; !ok {
+	if _, tracks := t.clients[c.id]; !tracks {
 		return
 	}
-	delete(t.modes, c)
-	delete(t.ids, c.id)
-	if len(t.modes) == 0 {
-		t.keys, t.pairs, t.bytes = map[place][]uint64{}, 0, 0
+	delete(t.clients, c.id)
+	if len(t.clients) == 0 {
+		t.forgetReadersLocked()
 	}
-	for _, p := range c.track.prefixes {
-		if delete(t.prefix[p], c); len(t.prefix[p]) == 0 {
-			delete(t.prefix, p)
+	for _, prefix := range c.track.prefixes {
+		delete(t.prefixes[prefix], c)
+		if len(t.prefixes[prefix]) == 0 {
+			delete(t.prefixes, prefix)
 		}
 	}
 }
 
-// heard sends invalidations for some events.
-func (t *tracking) heard(r *region, events []cache.Event) {
+func (t *tracking) forgetReadersLocked() {
+	t.readers = map[keyspace.Key][]uint64{} // a large map does not shrink otherwise
+	t.pairs, t.bytes = 0, 0
+}
+
+// invalidateChanged sends the invalidations for some events of a region.
+func (t *tracking) invalidateChanged(r *keyspace.Region, events []cache.Event) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.modes) == 0 {
+	if len(t.clients) == 0 {
 		return
 	}
 	for i := range events {
 		e := &events[i]
-		name := e.Element.Key
+		name, removed := e.Element.Key, e.Kind == cache.Removed
 		switch {
-		case e.Kind == cache.Missed, e.Kind == cache.Removed && (e.Op == cache.RemoveAll || e.Op == cache.RemoveTag):
-			t.flush()
-		case e.Kind == cache.Removed && e.Op == cache.RemoveGroup: // clients cannot name groups
-		case e.Kind == cache.Removed && cache.IsPrefix(name):
-			t.tellPrefix(r, name)
+		case e.Kind == cache.Missed, removed && e.Op == cache.RemoveAll, removed && e.Op == cache.RemoveTag:
+			t.invalidateAllLocked()
+		case removed && e.Op == cache.RemoveGroup: // clients cannot name groups
+		case removed && cache.IsPrefix(name):
+			t.invalidatePrefixLocked(r, name)
 		default:
-			t.tell(place{r, name}, e.Caller)
-			t.broadcast(r, name, e.Caller)
+			t.invalidateKeyLocked(keyspace.Key{Region: r, Name: name}, e.Caller)
+			t.broadcastLocked(name, e.Caller)
 		}
 	}
 }
 
-// tell sends the clients that have read a key an invalidation, and forgets the key.
-func (t *tracking) tell(p place, caller uint64) {
-	has, ok := t.keys[p]
+// invalidateKeyLocked sends the clients that have read a key an invalidation, and forgets the key.
+func (t *tracking) invalidateKeyLocked(k keyspace.Key, caller uint64) {
+	ids, tracked := t.readers[k]
+	if !tracked {
+		return
+	}
+	delete(t.readers, k)
+	t.pairs -= len(ids)
+	t.bytes -= len(k.Name)
+	key, ok := keyspace.ClientKey(k.Name)
 	if !ok {
 		return
 	}
-	delete(t.keys, p)
-	t.pairs -= len(has)
-	t.bytes -= len(p.name)
-	if key, ok := keyOf(p.name); ok {
-		for _, id := range has {
-			if c := t.ids[id]; c != nil && !t.modes[c].bcast { // it may have changed its mode since
-				t.invalidate(c, []string{key}, caller)
-			}
+	for _, id := range ids {
+		if c, tracks := t.clients[id]; tracks && !c.mode.broadcast { // it may have changed its mode since
+			c.invalidate([]string{key}, caller)
 		}
 	}
 }
 
-func (t *tracking) tellPrefix(r *region, name string) {
-	for p := range t.keys {
-		if p.r == r && strings.HasPrefix(p.name, name) {
-			t.tell(p, 0)
+func (t *tracking) invalidatePrefixLocked(r *keyspace.Region, removed string) {
+	for k := range t.readers {
+		if k.Region == r && strings.HasPrefix(k.Name, removed) {
+			t.invalidateKeyLocked(k, 0)
 		}
 	}
-	for prefix, clients := range t.prefix {
-		if strings.HasPrefix(prefix, name) || strings.HasPrefix(name, prefix) {
-			for c := range clients { // which keys were removed is not known
-				t.invalidate(c, nil, 0)
-			}
+	for prefix, clients := range t.prefixes {
+		if !overlap(prefix, removed) {
+			continue
+		}
+		for c := range clients { // which keys were removed is not known
+			t.clients[c.id].invalidate(nil, 0)
 		}
 	}
 }
 
-func (t *tracking) broadcast(r *region, name string, caller uint64) {
-	if len(t.prefix) == 0 {
+func (t *tracking) broadcastLocked(name string, caller uint64) {
+	if len(t.prefixes) == 0 {
 		return
 	}
-	key, ok := keyOf(name)
+	key, ok := keyspace.ClientKey(name)
 	if !ok {
 		return
 	}
-	for prefix, clients := range t.prefix {
-		if strings.HasPrefix(key, prefix) {
-			for c := range clients {
-				t.invalidate(c, []string{key}, caller)
-			}
+	for prefix, clients := range t.prefixes {
+		if !strings.HasPrefix(key, prefix) {
+			continue
+		}
+		for c := range clients {
+			t.clients[c.id].invalidate([]string{key}, caller)
 		}
 	}
 }
 
-// flush tells all clients to clear their caches.
-func (t *tracking) flush() {
-	clear(t.keys)
-	t.pairs, t.bytes = 0, 0
-	for c := range t.modes {
-		t.invalidate(c, nil, 0)
+func (t *tracking) invalidateAllLocked() {
+	t.forgetReadersLocked()
+	for _, c := range t.clients {
+		c.invalidate(nil, 0)
 	}
 }
 
-// flushRegion tells all clients to clear their caches, if one may hold a key of a region.
-func (t *tracking) flushRegion(r *region) {
+// invalidateRegion has all clients clear their caches, if one may hold a key of a region.
+func (t *tracking) invalidateRegion(r *keyspace.Region) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	cached := len(t.prefix) > 0
-	for p := range t.keys {
-		if p.r == r {
+	cached := len(t.prefixes) > 0
+	for k := range t.readers {
+		if k.Region == r {
 			cached = true
 			break
 		}
 	}
 	if cached {
-		t.flush()
+		t.invalidateAllLocked()
 	}
 }
 
-// invalidated is the channel on which clients of RESP2 receive invalidations.
-const invalidated = "__redis__:invalidate"
+// invalidationChannel is the channel on which clients of RESP2 receive invalidations.
+const invalidationChannel = "__redis__:invalidate"
 
-// invalidate sends a client, or the one that it redirects to, the invalidation of some keys;
-// nil is all.
-func (t *tracking) invalidate(c *client, keys []string, caller uint64) {
-	m, ok := t.modes[c]
-	if !ok || m.noloop && caller&callerMask == c.caller && caller != 0 {
+// invalidate sends a client, or the one that it redirects to, the invalidation of some keys; nil is all.
+// caller is that of the change, or 0.
+func (c trackedClient) invalidate(keys []string, caller uint64) {
+	if c.mode.noLoop && caller != 0 && c.session.Caused(caller) {
 		return
 	}
-	to := c
-	if m.redirect != 0 {
-		if to = t.f.client(m.redirect); to == nil {
-			if c.pushes.three() {
-				c.pushes.add(func(w *wire.Writer) {
-					w.Push(2)
-					w.Bulk("tracking-redir-broken")
-					w.Int(int64(m.redirect))
-				})
-			}
-			return
-		}
+	receiver := c.client
+	if c.mode.redirect != 0 {
+		receiver = c.server.client(c.mode.redirect)
 	}
-	three := to.pushes.three()
-	if !three && (m.redirect == 0 || !t.f.subs.hears(to, invalidated)) {
-		return
-	}
-	to.pushes.add(func(w *wire.Writer) {
-		if three {
+	switch {
+	case receiver == nil:
+		c.reportBrokenRedirect()
+	case receiver.pushes.isRESP3():
+		receiver.pushes.add(func(w *wire.Writer) {
 			w.Push(2)
 			w.Bulk("invalidate")
-		} else {
+			writeInvalidated(w, keys)
+		})
+	case c.mode.redirect != 0 && c.server.subscribers.has(receiver, invalidationChannel):
+		receiver.pushes.add(func(w *wire.Writer) {
 			w.Push(3)
 			w.Bulk("message")
-			w.Bulk(invalidated)
-		}
-		if keys == nil {
-			w.Null()
-			return
-		}
-		w.Array(len(keys))
-		for _, k := range keys {
-			w.Bulk(k)
-		}
+			w.Bulk(invalidationChannel)
+			writeInvalidated(w, keys)
+		})
+	}
+}
+
+func (c trackedClient) reportBrokenRedirect() {
+	if !c.pushes.isRESP3() { // it could not tell the message from a reply
+		return
+	}
+	c.pushes.add(func(w *wire.Writer) {
+		w.Push(2)
+		w.Bulk("tracking-redir-broken")
+		w.Int(int64(c.mode.redirect))
 	})
+}
+
+func writeInvalidated(w *wire.Writer, keys []string) {
+	if keys == nil {
+		w.Null()
+	} else {
+		w.Bulks(keys)
+	}
 }

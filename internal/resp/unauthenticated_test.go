@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 )
 
 // ended waits until the other side has closed a connection.
@@ -77,12 +78,12 @@ func TestStrangersAreBounded(t *testing.T) {
 // TestFullOfTLS: at the limit of connections, a client that connects and sends nothing blocks
 // neither existing clients nor the next one: an error message would take a handshake.
 func TestFullOfTLS(t *testing.T) {
-	m, err := resp.ParseMap("0=Loc")
+	m, err := keyspace.ParseMap("0=Loc")
 	if err != nil {
 		t.Fatal(err)
 	}
 	n := newSite(t, 1).nodes[0]
-	f, err := resp.New(resp.Config{Map: m, MaxClients: 1, Open: func(name string) (resp.Region, error) { return n.Store(name) }})
+	f, err := resp.New(resp.Config{Map: m, MaxClients: 1, Open: func(name string) (keyspace.Store, error) { return n.Store(name) }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/node"
-	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/verdict"
 	"lateral/metrics"
 )
@@ -44,7 +44,7 @@ func (t timedRegion) record(since time.Time) {
 }
 
 // openRegion opens a region for the RESP API.
-func (v *service) openRegion(name string) (resp.Region, error) {
+func (v *service) openRegion(name string) (keyspace.Store, error) {
 	s, err := v.node.Store(name)
 	if err != nil {
 		return nil, err
@@ -77,13 +77,14 @@ func (t timedRegion) Do(ctx context.Context, c cache.Command) (cache.Reply, erro
 }
 
 // directMemory returns the memory of a result of openRegion, with the same timers.
-func directMemory(r resp.Region) *resp.Memory {
+func directMemory(r keyspace.Store) *keyspace.Memory {
 	t := r.(timedRegion)
 	b := node.OfStore(t.Store)
-	if !b.Direct() {
+	memory := b.DirectMemory()
+	if memory == nil {
 		return nil
 	}
-	return &resp.Memory{Region: b.Region, Writable: b.Writable, SampleRate: metrics.SampleRate, Timed: func(since time.Time, wrote bool) {
+	return &keyspace.Memory{Region: memory, Writable: b.Writable, SampleRate: metrics.SampleRate, Timed: func(since time.Time, wrote bool) {
 		if wrote {
 			t.front.Put.End(since)
 		} else {

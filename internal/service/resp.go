@@ -22,6 +22,7 @@ import (
 	"lateral/internal/exact"
 	"lateral/internal/node"
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 	"lateral/secret"
 )
 
@@ -99,7 +100,7 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 	return c, nil
 }
 
-func (v *service) openRESP(auth *secret.Door) (*resp.Front, error) {
+func (v *service) openRESP(auth *secret.Door) (*resp.Server, error) {
 	m := v.databases.mapped
 	v.warnUndeclaredRegions(m)
 	v.warnSmallRegions(m)
@@ -108,9 +109,9 @@ func (v *service) openRESP(auth *secret.Door) (*resp.Front, error) {
 		return nil, err
 	}
 	return resp.New(resp.Config{Map: m, OnDemand: v.databases.onDemand, Exists: v.node.HasRegion,
-		Door: auth, Service: v.options.Service, Version: lateral.Version, Node: v.node.Status().Node,
+		Authenticator: auth, Service: v.options.Service, Version: lateral.Version, Node: v.node.Status().Node,
 		MaxClients: v.options.RespMaxClients, IdleTimeout: v.options.RespIdle, StopGrace: stopGrace, Logger: v.log, Mesh: v.node.Channels(), Notify: notify, Notified: v.saveNotifications,
-		Exact: v.exactRegion, Memory: directMemory, Open: func(name string) (resp.Region, error) { return v.openRegion(name) }})
+		Exact: v.exactRegion, Memory: directMemory, Open: func(name string) (keyspace.Store, error) { return v.openRegion(name) }})
 }
 
 // notificationsFile keeps the classes of keyspace notifications that CONFIG SET
@@ -160,7 +161,7 @@ func (v *service) saveNotifications(classes string) {
 
 // warnSmallRegions warns of mapped regions with the small default size: RESP
 // clients expect their keys to stay.
-func (v *service) warnSmallRegions(m resp.Map) {
+func (v *service) warnSmallRegions(m keyspace.Map) {
 	const few = 100 // the default
 	seen := map[string]bool{}
 	for _, x := range m {
@@ -181,7 +182,7 @@ func (v *service) warnSmallRegions(m resp.Map) {
 // warnUndeclaredRegions warns of mapped regions that no file declares. They are
 // created from jcs.default, so a typing error would put sessions into a region
 // of the wrong name.
-func (v *service) warnUndeclaredRegions(m resp.Map) {
+func (v *service) warnUndeclaredRegions(m keyspace.Map) {
 	var names []string
 	for _, r := range v.config.Regions {
 		names = append(names, r.Name)

@@ -9,7 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 
 // databases says which region each RESP database and key prefix is.
 type databases struct {
-	mapped   resp.Map
+	mapped   keyspace.Map
 	onDemand map[int]string
 }
 
@@ -28,7 +28,7 @@ type databases struct {
 // the node opens, as a peer may name such a region at once.
 func planDatabases(c *ccf.Config, flag string) (d databases, err error) {
 	if text := cmp.Or(flag, respMap(c)); text != "" {
-		if d.mapped, err = resp.ParseMap(text); err != nil {
+		if d.mapped, err = keyspace.ParseMap(text); err != nil {
 			return d, err
 		}
 	}
@@ -38,7 +38,7 @@ func planDatabases(c *ccf.Config, flag string) (d databases, err error) {
 	d.onDemand = map[int]string{}
 	settings := databaseRegion(c, d.mapped)
 	for index := range defaultDatabases {
-		if slices.ContainsFunc(d.mapped, func(m resp.Mapping) bool { return m.Prefix == "" && m.Database == index }) {
+		if slices.ContainsFunc(d.mapped, func(m keyspace.Mapping) bool { return m.Prefix == "" && m.Database == index }) {
 			continue
 		}
 		settings.Name = ccf.DatabasePrefix + strconv.Itoa(index)
@@ -50,13 +50,13 @@ func planDatabases(c *ccf.Config, flag string) (d databases, err error) {
 			}
 			c.Regions = append(c.Regions, settings) // every client starts in database 0
 		}
-		d.mapped = append(d.mapped, resp.Mapping{Database: index, Region: settings.Name})
+		d.mapped = append(d.mapped, keyspace.Mapping{Database: index, Region: settings.Name})
 	}
 	return d, nil
 }
 
 // databaseOf returns an entry of the map with its origin.
-func databaseOf(c *ccf.Config, m resp.Mapping, flag string) ccf.Database {
+func databaseOf(c *ccf.Config, m keyspace.Mapping, flag string) ccf.Database {
 	d := ccf.Database{Name: strconv.Itoa(m.Database), Region: m.Region, Where: "--resp-map"}
 	if m.Prefix != "" {
 		d.Name = m.Prefix + "*"
@@ -70,7 +70,7 @@ func databaseOf(c *ccf.Config, m resp.Mapping, flag string) ccf.Database {
 // databaseRegion returns settings that suit a framework's cache. They are not those of
 // jcs.default, which often has 100 objects, a short lifetime or invalidation. The region is
 // replicated over the first endpoint of a mapped region, else of any region.
-func databaseRegion(c *ccf.Config, mapped resp.Map) ccf.Region {
+func databaseRegion(c *ccf.Config, mapped keyspace.Map) ccf.Region {
 	r := ccf.Region{MaxObjects: databaseObjects, UseLateral: true, Attr: cache.Attributes{Eternal: true, Lateral: true},
 		MaxMemoryIdle: -1, MaxSpoolPerRun: -1, AckTimeout: c.Default.AckTimeout, Where: c.Default.Where}
 	var preferred []ccf.Region

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"lateral/ccf"
-	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 )
 
 func TestPlanDatabases(t *testing.T) {
@@ -22,7 +22,7 @@ jcs.region.RespDB2.cacheattributes.Mode=local
 		t.Fatal(err)
 	}
 	d, err := planDatabases(c, "")
-	want := resp.Map{{Database: 1, Region: "Users"}, {Prefix: "user:", Region: "Users"}, {Region: "RespDB0"}, {Database: 2, Region: "RespDB2"}}
+	want := keyspace.Map{{Database: 1, Region: "Users"}, {Prefix: "user:", Region: "Users"}, {Region: "RespDB0"}, {Database: 2, Region: "RespDB2"}}
 	if err != nil || !slices.Equal(d.mapped, want) || len(d.onDemand) != 13 || d.onDemand[15] != "RespDB15" {
 		t.Fatalf("%+v, %v", d, err)
 	}

@@ -18,9 +18,9 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/busypoll"
 	"lateral/internal/ccffiles"
 	"lateral/internal/console"
+	"lateral/internal/rawsock"
 	"lateral/metrics"
 	"lateral/web"
 )
@@ -47,10 +47,10 @@ func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
 }
 
 func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQueue) error {
-	if o.BusyPoll < 0 || o.BusyPoll > busypoll.Max {
-		return fmt.Errorf("--busy-poll is %v, and must be from 0 to %v", o.BusyPoll, busypoll.Max)
+	if o.BusyPoll < 0 || o.BusyPoll > rawsock.MaxBusyPoll {
+		return fmt.Errorf("--busy-poll is %v, and must be from 0 to %v", o.BusyPoll, rawsock.MaxBusyPoll)
 	}
-	busypoll.Enable(o.BusyPoll)
+	rawsock.EnableBusyPoll(o.BusyPoll)
 	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) }) // a second signal ends the process at once
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP)

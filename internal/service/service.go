@@ -76,7 +76,7 @@ type service struct {
 	calls       *metrics.Calls
 	http        *listeners
 	databases   databases
-	resp        atomic.Pointer[resp.Front]
+	resp        atomic.Pointer[resp.Server]
 	stopping    atomic.Bool // it has been told to stop, and may still serve clients
 	wasComplete atomic.Bool // the mesh was complete once; see reasons
 }

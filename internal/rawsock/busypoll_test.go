@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rawsock
+
+import (
+	"os"
+	"slices"
+	"testing"
+	"time"
+)
+
+// polled returns the share of a simulated second that is spent polling, if each wait lasts for gap
+// and each look at the sockets for step.
+func polled(gap, step time.Duration) float64 {
+	var now, arrival, spent time.Duration
+	p := poller{now: func() time.Duration { return now }, readable: func([]int) bool { now += step; return now >= arrival }}
+	for now < time.Second {
+		began := now
+		arrival = now + gap
+		p.poll(3, now, 200*time.Microsecond)
+		spent, now = spent+now-began, max(now, arrival)
+	}
+	return spent.Seconds()
+}
+
+func TestBudget(t *testing.T) {
+	for name, c := range map[string]struct {
+		gap, step   time.Duration
+		least, most float64
+	}{
+		"quick answers":  {100 * time.Microsecond, time.Microsecond, 0.99, 1.01},
+		"distant peers":  {300 * time.Microsecond, time.Microsecond, 0, 0.006},
+		"sparse traffic": {10 * time.Millisecond, time.Microsecond, 0, 0.006},
+		"a busy host":    {100 * time.Microsecond, 3 * time.Millisecond, 0, 0.009},
+	} {
+		if share := polled(c.gap, c.step); share < c.least || share > c.most {
+			t.Errorf("%s: polling takes %.2f %% of the time", name, 100*share)
+		}
+	}
+}
+
+func TestRecentSocketsArePolled(t *testing.T) {
+	var p poller
+	for fd := range 20 {
+		p.remember(fd, 0)
+	}
+	p.remember(15, remembered/2)
+	if want := []int{13, 14, 16, 17, 18, 19, 15}; len(p.fds) > maxSockets || !slices.Equal(p.fds[len(p.fds)-len(want):], want) {
+		t.Errorf("%v", p.fds)
+	}
+	p.remember(2, remembered)
+	if !slices.Equal(p.fds, []int{15, 2}) {
+		t.Errorf("later: %v", p.fds)
+	}
+}
+
+func TestReadable(t *testing.T) {
+	if !supported {
+		t.Skip("needs Linux")
+	}
+	var fds []int
+	var last *os.File
+	for range 2 {
+		r, w, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		defer w.Close()
+		fds, last = append(fds, int(r.Fd())), w
+	}
+	always := func() bool {
+		for range 10 { // a signal may end one
+			if !anyReadable(fds) {
+				return false
+			}
+		}
+		return true
+	}
+	if always() {
+		t.Error("empty pipes are readable")
+	}
+	last.WriteString("x")
+	if !always() {
+		t.Error("the byte is not noticed, or is consumed")
+	}
+}

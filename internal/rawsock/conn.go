@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rawsock
+
+import (
+	"errors"
+	"net"
+	"slices"
+)
+
+// ErrWouldBlock reports that a socket is not ready.
+var ErrWouldBlock = errors.New("the socket is not ready")
+
+// A Wrapper is a connection that passes on the bytes of another one, except perhaps the first.
+type Wrapper interface {
+	// Unwrap returns the other connection, or nil until those bytes have been read.
+	Unwrap() net.Conn
+}
+
+// A BuffersWriter writes several buffers completely, and may consume the slice. See Raw.
+type BuffersWriter interface {
+	WriteBuffers(net.Buffers) (int64, error)
+}
+
+// A TryWriter is a BuffersWriter that can also write without blocking.
+type TryWriter interface {
+	// TryWrite writes what the socket accepts at once. Unless that is all, the next call must be
+	// WriteBuffers, which writes the rest first or reports the error.
+	TryWrite(b []byte) (complete bool)
+}
+
+// smallPacket fits the smallest MTU of IPv6, with the headers of a tunnel.
+const smallPacket = 1000
+
+// WriteSmall writes b in packets that also pass where large ones vanish (an MTU black hole). Under
+// TLS that holds until the connection's BuffersWriter is used.
+func WriteSmall(conn net.Conn, b []byte) error {
+	_, out := Raw(conn)
+	if w, ok := out.(interface{ writeSmall([]byte) error }); ok {
+		return w.writeSmall(b)
+	}
+	for piece := range slices.Chunk(b, smallPacket) {
+		if _, err := conn.Write(piece); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+type ordinary struct{ conn net.Conn }
+
+func (o ordinary) WriteBuffers(b net.Buffers) (int64, error) { return b.WriteTo(o.conn) }

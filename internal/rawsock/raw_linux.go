@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rawsock
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// descriptorOf returns nil unless a connection is a plain socket.
+func descriptorOf(conn net.Conn) syscall.RawConn {
+	switch c := conn.(type) {
+	case Wrapper:
+		return descriptorOf(c.Unwrap())
+	case *net.TCPConn, *net.UnixConn:
+		if fd, err := c.(syscall.Conn).SyscallConn(); err == nil {
+			return fd
+		}
+	}
+	return nil
+}
+
+// Raw returns a connection's reader and writer, each for one goroutine at a time.
+func Raw(conn net.Conn) (io.Reader, BuffersWriter) {
+	if w, ok := conn.(Wrapper); ok && w.Unwrap() != nil {
+		return Raw(w.Unwrap())
+	}
+	if fd := descriptorOf(conn); fd != nil {
+		return newVectored(fd, &readVectors), newVectored(fd, &writeVectors)
+	}
+	if c := corkableUnder(conn); c != nil {
+		return conn, &tlsWriter{tls: conn, c: c}
+	}
+	return conn, ordinary{conn}
+}
+
+// WriteNow returns a function that writes what a connection accepts without blocking, for one goroutine
+// at a time. It returns nil if the connection is not a plain socket, as under TLS.
+func WriteNow(conn net.Conn) func(b []byte) (int, error) {
+	if s, ok := conn.(*Socket); ok {
+		return s.writeNow
+	}
+	raw := descriptorOf(conn)
+	if raw == nil {
+		return nil
+	}
+	var (
+		pending []byte
+		sent    int
+		failure error
+	)
+	attempt := func(fd uintptr) (done bool) { // one closure for all calls
+		sent, failure = sendWhatFits(fd, pending)
+		return true
+	}
+	return func(b []byte) (int, error) {
+		pending = b
+		sent, failure = 0, nil
+		err := raw.Write(attempt)
+		pending = nil
+		return sent, errors.Join(err, failure)
+	}
+}
+
+// maxRaw bounds the bytes of one buffer in a call, for which the garbage collector has to wait.
+const maxRaw = 256 << 10
+
+// vectored is one direction of a socket.
+type vectored struct {
+	fd      syscall.RawConn
+	call    *transferCall
+	attempt func(fd uintptr) (done bool) // v.try, bound once
+	unsent  []byte                       // of TryWrite
+
+	// Of the current call.
+	vectors []unix.Iovec
+	noWait  bool
+	n       int
+	err     error
+}
+
+func newVectored(conn syscall.RawConn, call *transferCall) *vectored {
+	v := &vectored{fd: conn, call: call}
+	v.attempt = v.try
+	return v
+}
+
+func (v *vectored) try(fd uintptr) (done bool) {
+	n, err := v.call.onVectors(fd, v.vectors)
+	if err != ErrWouldBlock {
+		v.n, v.err = n, err
+		return true
+	}
+	if v.call == &readVectors {
+		BusyPoll(int(fd))
+	}
+	return v.noWait
+}
+
+// transfer makes one successful call for the bytes of the buffers from an offset on.
+func (v *vectored) transfer(await func(func(uintptr) bool) error, offset int, buffers ...[]byte) (int, error) {
+	v.vectors = v.vectors[:0]
+	v.n, v.err = 0, nil
+	for _, b := range buffers {
+		skip := min(offset, len(b))
+		b, offset = b[skip:], offset-skip
+		if len(b) == 0 {
+			continue
+		}
+		vector := unix.Iovec{Base: &b[0]}
+		vector.SetLen(min(len(b), maxRaw))
+		v.vectors = append(v.vectors, vector)
+		if len(b) > maxRaw { // the next buffer must not overtake the rest of this one
+			break
+		}
+	}
+	if len(v.vectors) == 0 {
+		return 0, nil
+	}
+	err := await(v.attempt)
+	clear(v.vectors)
+	return v.n, cmp.Or(err, v.err)
+}
+
+func (v *vectored) Read(b []byte) (int, error) {
+	n, err := v.transfer(v.fd.Read, 0, b)
+	if n == 0 && err == nil && len(b) > 0 {
+		return 0, io.EOF
+	}
+	return n, err
+}
+
+func (v *vectored) WriteBuffers(buffers net.Buffers) (written int64, err error) {
+	if unsent := v.unsent; unsent != nil {
+		v.unsent = nil
+		_, err = v.WriteBuffers(net.Buffers{unsent})
+	}
+	for n := 1; n > 0 && err == nil; written += int64(n) {
+		n, err = v.transfer(v.fd.Write, int(written), buffers...)
+	}
+	return written, err
+}
+
+func (v *vectored) TryWrite(b []byte) (complete bool) {
+	v.noWait = true
+	n, _ := v.transfer(v.fd.Write, 0, b) // WriteBuffers meets an error again
+	v.noWait = false
+	if n < len(b) {
+		v.unsent = slices.Clone(b[n:])
+	}
+	return n == len(b)
+}
+
+func (v *vectored) writeSmall(b []byte) error {
+	for len(b) > 0 {
+		var n int
+		var failure error
+		err := v.fd.Write(func(fd uintptr) (done bool) {
+			n, failure = sendSegment.onBytes(fd, b[:min(len(b), smallPacket)])
+			return failure != ErrWouldBlock
+		})
+		if err := cmp.Or(err, failure); err != nil {
+			return err
+		}
+		b = b[n:]
+	}
+	return nil
+}

@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build !linux
+
+package rawsock
+
+import (
+	"io"
+	"net"
+)
+
+const supported = false
+
+func anyReadable([]int) bool { return true }
+
+// Raw returns a connection's reader and writer.
+func Raw(conn net.Conn) (io.Reader, BuffersWriter) { return conn, ordinary{conn} }
+
+// UnderTLS prepares a connection for a TLS layer.
+func UnderTLS(conn net.Conn) net.Conn { return conn }
+
+// WriteNow returns nil: writes always block.
+func WriteNow(net.Conn) func([]byte) (int, error) { return nil }
+
+// A Socket cannot be made on this system.
+type Socket struct{ net.Conn }
+
+// Take returns nil.
+func Take(net.Conn) *Socket { return nil }
+
+func (s *Socket) FD() int                { return -1 }
+func (s *Socket) NonBlocking() io.Reader { return s }
+func (s *Socket) Release()               {}

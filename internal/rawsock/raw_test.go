@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rawsock
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http/httptest"
+	"os"
+	"testing"
+	"time"
+)
+
+func loopback(t *testing.T) (net.Conn, net.Conn) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Skip(err)
+	}
+	defer ln.Close()
+	from, err := net.Dial("tcp", ln.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	to, err := ln.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { from.Close(); to.Close() })
+	return from, to
+}
+
+func TestTryWriteKeepsWhatDoesNotFit(t *testing.T) {
+	for _, secured := range []bool{false, true} {
+		from, to := loopback(t)
+		if _, w := Raw(from); w == (ordinary{from}) {
+			t.Skip("no raw system calls on this system")
+		}
+		if secured {
+			server := httptest.NewTLSServer(nil) // for its certificate
+			server.Close()
+			from, to = tls.Client(UnderTLS(from), &tls.Config{InsecureSkipVerify: true}), tls.Server(UnderTLS(to), server.TLS)
+			go to.(*tls.Conn).Handshake()
+			if err := from.(*tls.Conn).Handshake(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_, w := Raw(from)
+		var sent []byte
+		for piece, complete := make([]byte, 50_001), true; complete && len(sent) < 1<<28; sent = append(sent, piece...) {
+			rand.NewChaCha8([32]byte{byte(len(sent))}).Read(piece)
+			complete = w.(TryWriter).TryWrite(piece)
+		}
+		go w.WriteBuffers(net.Buffers{[]byte("the "), []byte("end")})
+		got := make([]byte, len(sent)+len("the end"))
+		to.SetReadDeadline(time.Now().Add(time.Minute))
+		if _, err := io.ReadFull(to, got); err != nil || !bytes.Equal(got, append(sent, "the end"...)) {
+			t.Errorf("TLS %t: other bytes arrived: %v", secured, err)
+		}
+	}
+}
+
+func TestRawKeepsBytesAndErrors(t *testing.T) {
+	from, to := loopback(t)
+	r, _ := Raw(to)
+	_, w := Raw(from)
+	to.SetReadDeadline(time.Now())
+	if _, err := r.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("after the deadline: %v", err)
+	}
+	to.SetReadDeadline(time.Time{})
+	sent, afterClose := make([]byte, 8<<20), make(chan error)
+	rand.NewChaCha8([32]byte{}).Read(sent)
+	go func() {
+		w.WriteBuffers(net.Buffers{nil, sent[:5], sent[5 : 7<<20], nil, sent[7<<20:]})
+		from.Close()
+		_, err := w.WriteBuffers(net.Buffers{sent})
+		afterClose <- err
+	}()
+	if got, err := io.ReadAll(r); err != nil || !bytes.Equal(got, sent) {
+		t.Errorf("%d of %d bytes, or others: %v", len(got), len(sent), err)
+	}
+	if err := <-afterClose; !errors.Is(err, net.ErrClosed) {
+		t.Errorf("after Close: %v", err)
+	}
+}

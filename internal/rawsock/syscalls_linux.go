@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rawsock
+
+import (
+	"os"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+const supported = true
+
+// A transferCall is a system call that reads or writes. Its arguments are a descriptor, a pointer, a length and flags.
+type transferCall struct {
+	number uintptr
+	flags  uintptr
+	name   string // for errors
+}
+
+var (
+	readVectors  = transferCall{unix.SYS_READV, 0, "read"}
+	writeVectors = transferCall{unix.SYS_WRITEV, 0, "write"}
+
+	// These spare the kernel's file layer.
+	receive = transferCall{unix.SYS_RECVFROM, 0, "read"}
+	send    = transferCall{unix.SYS_SENDTO, unix.MSG_NOSIGNAL, "write"}
+	// After MSG_EOR the kernel adds no later bytes to a segment, not even for a retransmission.
+	sendSegment = transferCall{unix.SYS_SENDTO, unix.MSG_NOSIGNAL | unix.MSG_EOR, "write"}
+)
+
+// do makes the call once. The error is ErrWouldBlock if the socket is not ready.
+func (c *transferCall) do(fd uintptr, p unsafe.Pointer, length int) (int, error) {
+	for {
+		n, _, errno := unix.RawSyscall6(c.number, fd, uintptr(p), uintptr(length), c.flags, 0, 0)
+		switch errno {
+		case 0:
+			return int(n), nil
+		case unix.EAGAIN:
+			return 0, ErrWouldBlock
+		case unix.EINTR:
+		default:
+			return 0, os.NewSyscallError(c.name, errno)
+		}
+	}
+}
+
+func (c *transferCall) onBytes(fd uintptr, b []byte) (int, error) {
+	return c.do(fd, unsafe.Pointer(unsafe.SliceData(b)), len(b))
+}
+
+func (c *transferCall) onVectors(fd uintptr, vectors []unix.Iovec) (int, error) {
+	return c.do(fd, unsafe.Pointer(&vectors[0]), len(vectors))
+}
+
+// sendWhatFits writes as much as a socket accepts without blocking.
+func sendWhatFits(fd uintptr, b []byte) (sent int, err error) {
+	for sent < len(b) {
+		n, err := send.onBytes(fd, b[sent:])
+		if err == ErrWouldBlock {
+			break
+		}
+		if err != nil {
+			return sent, err
+		}
+		sent += n
+	}
+	return sent, nil
+}
+
+// EpollReady is epoll_wait without a wait.
+func EpollReady(epoll int, events []unix.EpollEvent) (int, error) {
+	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(epoll), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 0, 0, 0)
+	if errno != 0 {
+		return 0, errno
+	}
+	return int(n), nil
+}
+
+// anyReadable yields the processor if none of some descriptors is readable.
+func anyReadable(fds []int) bool {
+	var all [maxSockets]unix.PollFd
+	for i, fd := range fds {
+		all[i] = unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}
+	}
+	var noWait unix.Timespec
+	n, _, errno := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&all)), uintptr(len(fds)), uintptr(unsafe.Pointer(&noWait)), 0, 0, 0)
+	if n != 0 || errno != 0 { // a signal counts too: it may be the runtime's request to preempt this goroutine
+		return true
+	}
+	unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) // the answer may need this processor
+	return false
+}
+
+func duplicate(fd uintptr) (int, error) {
+	copied, err := unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
+	return copied, os.NewSyscallError("fcntl", err)
+}

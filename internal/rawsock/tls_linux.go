@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rawsock
+
+import (
+	"io"
+	"net"
+	"sync"
+)
+
+// UnderTLS prepares a connection for a TLS layer, so that Raw applies to that as well.
+func UnderTLS(conn net.Conn) net.Conn {
+	in, out := Raw(conn)
+	if v, ok := out.(*vectored); ok {
+		return &corkable{Conn: conn, in: in, out: v}
+	}
+	return conn
+}
+
+// A corkable is a socket that can collect TLS records for one system call.
+type corkable struct {
+	net.Conn
+	in io.Reader
+
+	mu      sync.Mutex // guards the fields below: a reader of TLS writes too, such as alerts
+	out     *vectored
+	opened  bool // the handshake and the first frames, which go in small packets, are over
+	corked  bool
+	records []byte
+}
+
+// maxCorked bounds the bytes that are copied to spare system calls.
+const maxCorked = 64 << 10
+
+func (c *corkable) NetConn() net.Conn          { return c.Conn }
+func (c *corkable) Read(b []byte) (int, error) { return c.in.Read(b) }
+
+func (c *corkable) Write(b []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.corked {
+		c.records = append(c.records, b...)
+		return len(b), nil
+	}
+	if !c.opened {
+		if err := c.out.writeSmall(b); err != nil {
+			return 0, err
+		}
+		return len(b), nil
+	}
+	n, err := c.out.WriteBuffers(net.Buffers{b})
+	return int(n), err
+}
+
+// corkableUnder returns nil unless a connection is a layer over the result of UnderTLS.
+func corkableUnder(conn net.Conn) *corkable {
+	switch c := conn.(type) {
+	case *corkable:
+		return c
+	case interface{ NetConn() net.Conn }:
+		return corkableUnder(c.NetConn())
+	}
+	return nil
+}
+
+type tlsWriter struct {
+	tls net.Conn
+	c   *corkable
+	err error // of TLS, which cannot go on after one
+}
+
+// encrypt passes the records of some buffers to send.
+func (w *tlsWriter) encrypt(buffers net.Buffers, send func(records []byte)) {
+	c := w.c
+	c.mu.Lock()
+	c.corked, c.opened = true, true
+	c.mu.Unlock()
+	for _, b := range buffers {
+		if len(b) > 0 && w.err == nil {
+			_, w.err = w.tls.Write(b)
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if w.err == nil {
+		send(c.records)
+	}
+	c.corked = false
+	c.records = c.records[:0]
+	if cap(c.records) > 2*maxCorked {
+		c.records = nil
+	}
+}
+
+func (w *tlsWriter) TryWrite(b []byte) (complete bool) {
+	w.encrypt(net.Buffers{b}, func(records []byte) { complete = w.c.out.TryWrite(records) })
+	return complete
+}
+
+func (w *tlsWriter) WriteBuffers(buffers net.Buffers) (n int64, err error) {
+	for _, b := range buffers {
+		n += int64(len(b))
+	}
+	if n > maxCorked {
+		w.c.mu.Lock()
+		w.c.opened = true
+		w.c.mu.Unlock()
+		return ordinary{w.tls}.WriteBuffers(buffers)
+	}
+	w.encrypt(buffers, func(records []byte) { _, w.err = w.c.out.WriteBuffers(net.Buffers{records}) })
+	if w.err != nil {
+		return 0, w.err
+	}
+	return n, nil
+}

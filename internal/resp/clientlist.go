@@ -1,0 +1,196 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/internal/resp/command"
+	"lateral/internal/resp/wire"
+)
+
+// CLIENT INFO, LIST and KILL.
+
+// describe returns a client's line of CLIENT LIST. own is false for other clients, of which only
+// fields that are safe to read concurrently are used.
+func describe(c *client, own bool) string {
+	now := c.server.second.Load()
+	var b strings.Builder
+	fmt.Fprintf(&b, "id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=%d flags=N",
+		c.id, c.String(), c.localAddr(), &c.name, now-c.born, now-c.lastActive.Load())
+	cmd := c.tally.published.Load()
+	if own {
+		cmd = c.tally.command
+	}
+	if cmd != nil {
+		b.WriteString(" cmd=" + strings.ToLower(cmd.Name))
+	}
+	if own {
+		queued := -1
+		if c.tx.open {
+			queued = len(c.tx.queued)
+		}
+		names := &c.subscriptions.names
+		fmt.Fprintf(&b, " db=%d sub=%d psub=%d ssub=%d multi=%d user=%s redir=%d resp=%d",
+			c.session.Database().Index, len(names[byChannel]), len(names[byPattern]), len(names[byShardChannel]),
+			queued, c.user(), c.track.redirectID(), c.protocolVersion())
+	}
+	fmt.Fprintf(&b, " lib-name=%s lib-ver=%s\n", &c.libName, &c.libVersion)
+	return b.String()
+}
+
+func runClientInfo(c *client, _ [][]byte) error {
+	c.out.Verbatim(describe(c, true))
+	return nil
+}
+
+// A clientFilter selects clients, by fields that are safe to read concurrently.
+type clientFilter func(*client) bool
+
+// ofType selects the clients of a Redis client type. There are no replicas.
+func ofType(name []byte) (clientFilter, error) {
+	switch {
+	case wire.IsWord(name, "normal"):
+		return func(c *client) bool { return !c.subscribed.Load() }, nil
+	case wire.IsWord(name, "pubsub"):
+		return func(c *client) bool { return c.subscribed.Load() }, nil
+	case wire.IsWord(name, "replica"), wire.IsWord(name, "slave"), wire.IsWord(name, "master"):
+		return func(*client) bool { return false }, nil
+	}
+	return nil, wire.Error(fmt.Sprintf("ERR Unknown client type '%.64s'", name))
+}
+
+func withIDs(args [][]byte, invalid error) (clientFilter, error) {
+	ids := map[uint64]bool{}
+	for _, arg := range args {
+		id, ok := wire.ParseInt(arg)
+		if !ok || id < 1 {
+			return nil, invalid
+		}
+		ids[uint64(id)] = true
+	}
+	return func(c *client) bool { return ids[c.id] }, nil
+}
+
+// runClientList is CLIENT LIST, of all clients or those of a TYPE or with an ID.
+func runClientList(c *client, args [][]byte) (err error) {
+	var selected clientFilter
+	switch {
+	case len(args) == 0:
+		selected = func(*client) bool { return true }
+	case len(args) == 2 && wire.IsWord(args[0], "type"):
+		selected, err = ofType(args[1])
+	case len(args) > 1 && wire.IsWord(args[0], "id"):
+		selected, err = withIDs(args[1:], wire.Error("ERR Invalid client ID"))
+	default:
+		err = command.ErrSyntax
+	}
+	if err != nil {
+		return err
+	}
+	all := c.server.allClients()
+	slices.SortFunc(all, func(a, b *client) int { return cmp.Compare(a.id, b.id) })
+	var b strings.Builder
+	for _, other := range all {
+		if selected(other) {
+			b.WriteString(describe(other, other == c))
+		}
+	}
+	c.out.Verbatim(b.String())
+	return nil
+}
+
+// runClientKill closes connections: CLIENT KILL addr, or ID, TYPE, USER, ADDR, LADDR, MAXAGE, SKIPME.
+func runClientKill(c *client, args [][]byte) error {
+	if len(args) == 1 {
+		return killByAddress(c, string(args[0]))
+	}
+	filters, skipMe, err := parseKill(args)
+	if err != nil {
+		return err
+	}
+	var killed int64
+	for _, other := range c.server.allClients() {
+		spared := slices.ContainsFunc(filters, func(selected clientFilter) bool { return !selected(other) })
+		if spared || (skipMe && other == c) {
+			continue
+		}
+		kill(c, other)
+		killed++
+	}
+	c.out.Int(killed)
+	return nil
+}
+
+func killByAddress(c *client, addr string) error {
+	for _, other := range c.server.allClients() {
+		if other.String() == addr {
+			kill(c, other)
+			c.out.OK()
+			return nil
+		}
+	}
+	return wire.Error("ERR No such client")
+}
+
+// kill closes a connection; the caller's own is closed after the reply is written.
+func kill(caller, other *client) {
+	if other == caller {
+		caller.closing = true
+	} else {
+		other.conn.Close()
+	}
+}
+
+// parseKill returns the filters that a connection must all pass to be closed.
+func parseKill(args [][]byte) (filters []clientFilter, skipMe bool, err error) {
+	skipMe = true
+	for ; len(args) >= 2; args = args[2:] {
+		word, value := args[0], args[1]
+		if wire.IsWord(word, "skipme") && (wire.IsWord(value, "yes") || wire.IsWord(value, "no")) {
+			skipMe = wire.IsWord(value, "yes")
+			continue
+		}
+		filter, err := parseKillFilter(word, value)
+		if err != nil {
+			return nil, false, err
+		}
+		filters = append(filters, filter)
+	}
+	if len(args) > 0 {
+		return nil, false, command.ErrSyntax
+	}
+	return filters, skipMe, nil
+}
+
+func parseKillFilter(word, value []byte) (clientFilter, error) {
+	text := string(value)
+	switch {
+	case wire.IsWord(word, "id"):
+		return withIDs([][]byte{value}, wire.Error("ERR client-id should be greater than 0"))
+	case wire.IsWord(word, "type"):
+		return ofType(value)
+	case wire.IsWord(word, "user"):
+		if text != userDefault && text != userReader {
+			return nil, wire.Error(fmt.Sprintf("ERR No such user '%.64s'", text))
+		}
+		return func(c *client) bool { return c.user() == text }, nil
+	case wire.IsWord(word, "maxage"):
+		age, ok := wire.ParseInt(value)
+		if !ok {
+			return nil, wire.Error("ERR maxage is not an integer or out of range")
+		}
+		if age < 1 {
+			return nil, wire.Error("ERR maxage should be greater than 0")
+		}
+		return func(c *client) bool { return c.server.second.Load()-c.born >= age }, nil
+	case wire.IsWord(word, "addr"):
+		return func(c *client) bool { return c.String() == text }, nil
+	case wire.IsWord(word, "laddr"):
+		return func(c *client) bool { return c.localAddr() == text }, nil
+	}
+	return nil, command.ErrSyntax
+}

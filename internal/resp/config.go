@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"time"
+
+	"lateral/internal/exact"
+	"lateral/internal/resp/keyspace"
+	"lateral/secret"
+)
+
+// A Mesh carries messages to the clients of other nodes, at most once each.
+type Mesh interface {
+	// Publish sends a message to every linked node and returns how many there are.
+	Publish(channel, message string) int
+	// Hear calls f, which must not block, with each message of another node.
+	Hear(f func(channel, message string)) (stop func())
+	// Ask returns what the other nodes answer before ctx ends. Answer registers f, which must
+	// not block, to answer such questions.
+	Ask(ctx context.Context, question string) (answers []string)
+	Answer(f func(question string) string)
+}
+
+// Config configures a Server. Zero numbers take the defaults.
+type Config struct {
+	Open func(region string) (keyspace.Store, error)
+	Mesh Mesh // nil: messages stay on this node
+	Map  keyspace.Map
+	// Exact returns the replicated state of a region whose Mode is exact.
+	Exact func(region string) *exact.Region
+	// Memory returns the memory of a result of Open. Both it and its result may be nil.
+	Memory func(keyspace.Store) *keyspace.Memory
+
+	// OnDemand and Exists are those of keyspace.Config.
+	OnDemand map[int]string
+	Exists   func(region string) bool
+
+	Authenticator *secret.Door // nil: no passwords
+	Service       string       // for INFO
+	Version       string
+	Node          string // id, for INFO and HELLO
+
+	// Notify has the classes of keyspace notifications at the start (Redis:
+	// notify-keyspace-events). Notified is called with the classes that CONFIG SET chooses, to
+	// store them; it may be nil.
+	Notify   string
+	Notified func(classes string)
+
+	// MaxClients is Redis's maxclients; 10,000.
+	MaxClients int
+	// IdleTimeout is Redis's timeout; 0 is none.
+	IdleTimeout time.Duration
+	// SendTimeout is how long a client may leave pending output unread; 60 s.
+	SendTimeout time.Duration
+	// OutputLimit bounds the replies pending for a client, which may send all its requests before it
+	// reads (Redis: client-output-buffer-limit normal); 256 MiB.
+	OutputLimit int
+	// PushLimit bounds the messages pending for a subscriber (Redis: client-output-buffer-limit
+	// pubsub); 8 MiB.
+	PushLimit int
+	// AnswerLimit bounds a reply that is made of many values; 256 MiB.
+	AnswerLimit int
+	// ScriptTime is the time after which a script is ended (Redis: busy-reply-threshold, after which
+	// it refuses other clients); 5 s.
+	ScriptTime time.Duration
+	// TrackedKeys bounds the keys in client caches (Redis: tracking-table-max-keys); 1,000,000.
+	TrackedKeys int
+
+	// StopGrace is how long connected clients are still served when no new ones are accepted; 0: not at all.
+	StopGrace time.Duration
+
+	Logger *slog.Logger
+}
+
+// withDefaults fills in the defaults. Except for times and the size of replies they are those of Redis.
+func (c Config) withDefaults() Config {
+	c.MaxClients = cmp.Or(c.MaxClients, 10_000)
+	c.SendTimeout = cmp.Or(c.SendTimeout, time.Minute)
+	c.OutputLimit = cmp.Or(c.OutputLimit, 256<<20)
+	c.PushLimit = cmp.Or(c.PushLimit, 8<<20)
+	c.AnswerLimit = cmp.Or(c.AnswerLimit, 256<<20)
+	c.ScriptTime = cmp.Or(c.ScriptTime, 5*time.Second)
+	c.TrackedKeys = cmp.Or(c.TrackedKeys, 1_000_000)
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	return c
+}

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package eventloop
+
+import (
+	"slices"
+	"time"
+)
+
+// Waking the goroutines that send to peers costs as much as two SETs, and each frame costs a peer as
+// much as ten (benchmarks/resp). So writes are sent together: those of one poll and, if writes are so
+// frequent that the delay does not matter, all within batchTime.
+const (
+	// batchTime is how long a write may wait for others.
+	batchTime = 500 * time.Microsecond
+	// frequentWrites is the number of writes in that time from which on they wait. A single client
+	// that waits for each answer stays below it, and its writes are sent at once.
+	frequentWrites = 16
+	// maxBatchWrites is how many writes are sent together, so that a peer can apply them while the
+	// next are carried out.
+	maxBatchWrites = 512
+)
+
+// A Flusher sends what it has held back.
+type Flusher = interface{ Flush() }
+
+// A batch is the Flushers that hold something back.
+type batch struct {
+	flushers []Flusher // each once
+	count    int       // of the calls of add
+}
+
+func (b *batch) add(f Flusher) {
+	b.count++
+	if !slices.Contains(b.flushers, f) {
+		b.flushers = append(b.flushers, f)
+	}
+}
+
+func (b *batch) flush() {
+	for _, f := range b.flushers {
+		f.Flush()
+	}
+	b.flushers = b.flushers[:0]
+	b.count = 0
+}
+
+// A pace measures how frequent writes are.
+type pace struct {
+	flushed  time.Time // when writes were last sent
+	frequent bool      // the last period had frequentWrites per batchTime, or more
+	since    time.Time // the start of the current period
+	count    int       // of its writes
+}
+
+// note records that so many writes were sent.
+func (p *pace) note(now time.Time, writes int) {
+	p.flushed = now
+	p.count += writes
+	period := now.Sub(p.since)
+	if period < batchTime {
+		return
+	}
+	period = min(period, time.Minute) // so that the product does not overflow
+	p.frequent = int64(p.count)*int64(batchTime) >= frequentWrites*int64(period)
+	p.since = now
+	p.count = 0
+}
+
+// flushWhenDue sends the writes now, or has the next wait end when they are batchTime old.
+func (l *loop) flushWhenDue() {
+	switch {
+	case l.writes.count == 0:
+	case !l.pace.frequent || time.Since(l.pace.flushed) >= batchTime:
+		l.flush()
+	case !l.deadline:
+		l.poller.setDeadline(l.pace.flushed.Add(batchTime))
+		l.deadline = true
+	}
+}
+
+func (l *loop) flush() {
+	l.requests.flush()
+	writes := l.writes.count
+	if writes == 0 {
+		return
+	}
+	l.writes.flush()
+	l.pace.note(time.Now(), writes)
+	if l.deadline {
+		l.poller.setDeadline(time.Time{})
+		l.deadline = false
+	}
+}

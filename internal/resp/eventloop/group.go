@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package eventloop
+
+import (
+	"errors"
+	"log/slog"
+	"runtime"
+	"sync"
+)
+
+// A Group is the loops of one server. Its methods may be called concurrently.
+type Group struct {
+	log     *slog.Logger
+	running sync.WaitGroup // the goroutines of the loops, and those that stayed with a connection
+
+	mu     sync.Mutex // guards the fields below; taken before that of a loop
+	opened bool       // loops is final
+	closed bool       // no connection is added
+	loops  []*loop
+	next   int
+}
+
+// NewGroup returns a Group. Its loops start with the first connection.
+func NewGroup(log *slog.Logger) *Group { return &Group{log: log} }
+
+// openLocked starts a loop for every second processor: the others are for peers and the collector.
+func (g *Group) openLocked() {
+	g.opened = true
+	for range (runtime.GOMAXPROCS(0) + 1) / 2 {
+		p, err := newPoller()
+		if errors.Is(err, errors.ErrUnsupported) {
+			return
+		}
+		if err != nil {
+			g.log.Warn("epoll failed: each RESP client has its own goroutine", "error", err)
+			return
+		}
+		l := &loop{group: g, poller: p, conns: map[int]*Conn{}}
+		g.loops = append(g.loops, l)
+		g.running.Go(l.run)
+	}
+}
+
+// Add gives a connection to a loop. It returns false if the connection needs its own goroutine.
+func (g *Group) Add(c *Conn) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.closed {
+		return false
+	}
+	if !g.opened {
+		g.openLocked()
+	}
+	if len(g.loops) == 0 {
+		return false
+	}
+	g.next++
+	return g.loops[g.next%len(g.loops)].add(c)
+}
+
+// Close ends the loops, dismisses their connections, and waits for every goroutine of the Group.
+func (g *Group) Close() {
+	for _, l := range g.refuseMore() {
+		l.poller.interrupt()
+	}
+	g.running.Wait()
+	for _, l := range g.loops {
+		l.poller.close()
+	}
+}
+
+func (g *Group) refuseMore() []*loop {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.closed = true
+	return g.loops
+}
+
+// Len counts the connections that the loops serve, and the loops.
+func (g *Group) Len() (conns, loops int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, l := range g.loops {
+		l.mu.Lock()
+		conns += len(l.conns)
+		l.mu.Unlock()
+	}
+	return conns, len(g.loops)
+}

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// Listen opens a listener: "host:port", or the path of a unix socket, which contains a slash.
+// It replaces a socket file on which no process listens.
+func Listen(addr string) (net.Listener, error) {
+	if strings.Contains(addr, "/") {
+		return listenUnix(addr)
+	}
+	ln, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, fmt.Errorf("RESP address %s: %w", addr, err)
+	}
+	return ln, nil
+}
+
+// listenUnix opens a unix socket that only this user can open, from its first moment. A file
+// left over by a process that has ended is replaced.
+func listenUnix(path string) (net.Listener, error) {
+	if conn, err := net.Dial("unix", path); err == nil {
+		conn.Close()
+		return nil, fmt.Errorf("RESP socket %s: another process listens on it", path)
+	}
+	if st, err := os.Lstat(path); err == nil && st.Mode()&fs.ModeSocket == 0 {
+		return nil, fmt.Errorf("RESP socket %s: the file exists and is no socket", path)
+	}
+	ln, err := bindUnix(path)
+	if err != nil {
+		return nil, fmt.Errorf("RESP socket %s: %w", path, err)
+	}
+	return ln, nil
+}
+
+// bindUnix makes the socket in a private directory and moves it to its path once its mode is
+// set: a client that connected before that would stay connected.
+func bindUnix(path string) (net.Listener, error) {
+	dir, err := os.MkdirTemp(filepath.Dir(path), ".")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	inside := filepath.Join(dir, "s")
+	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: inside, Net: "unix"})
+	if err != nil {
+		return nil, err
+	}
+	ln.SetUnlinkOnClose(false)
+	err = os.Chmod(inside, 0o600)
+	if err == nil {
+		err = os.Rename(inside, path)
+	}
+	if err != nil {
+		ln.Close()
+		return nil, err
+	}
+	return &unixSocket{ln, path}, nil
+}
+
+// A unixSocket removes its file when it is closed.
+type unixSocket struct {
+	*net.UnixListener
+	path string
+}
+
+func (u *unixSocket) Addr() net.Addr { return &net.UnixAddr{Name: u.path, Net: "unix"} }
+
+func (u *unixSocket) Accept() (net.Conn, error) {
+	c, err := u.AcceptUnix()
+	if err != nil {
+		return nil, err
+	}
+	return &unixConn{c, u.Addr()}, nil
+}
+
+// A unixConn reports the path of its socket, not the one at which it was made.
+type unixConn struct {
+	*net.UnixConn
+	at net.Addr
+}
+
+func (c *unixConn) LocalAddr() net.Addr { return c.at }
+
+// Unwrap is that of rawsock.Wrapper.
+func (c *unixConn) Unwrap() net.Conn { return c.UnixConn }
+
+func (u *unixSocket) Close() error {
+	if err := os.Remove(u.path); err != nil && !os.IsNotExist(err) {
+		u.UnixListener.Close()
+		return err
+	}
+	return u.UnixListener.Close()
+}

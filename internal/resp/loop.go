@@ -1,0 +1,224 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"io"
+	"sync"
+	"time"
+
+	"lateral/internal/rawsock"
+	"lateral/internal/resp/eventloop"
+	"lateral/internal/sleep"
+)
+
+// polled is a client as its event loop sees it.
+//
+// The client stays in the loop while another member carries out its forwarded commands. The goroutine
+// that learns of their outcome writes the replies, and leaves to the loop whatever may block. Meanwhile
+// the socket is not read, since the commands are views of the input buffer.
+type polled struct {
+	c    *client
+	conn eventloop.Conn
+
+	// Used by the loop's goroutine alone.
+	called bool                // the next turn has to inspect state
+	done   func([]byte, error) // p.complete, bound once
+
+	mu     sync.Mutex // guards the fields below; the client's lock is only tried under it
+	state  callState
+	paused bool   // conn; only in the state callSent
+	reply  []byte // with err, the result of the call; only in the state callReplied
+	err    error
+}
+
+type callState byte
+
+const (
+	callOver    callState = iota
+	callSent              // no reply yet
+	callReplied           // the loop has to answer
+)
+
+func (p *polled) init(c *client) {
+	p.c = c
+	p.conn = eventloop.Conn{FD: c.socket.FD(), Handler: p}
+}
+
+// Turn reads what the client has sent, and answers it.
+func (p *polled) Turn() {
+	c := p.c
+	switch p.resume() {
+	case callSent:
+		return
+	case callReplied:
+		p.serve((*polled).answerReplied)
+		return
+	}
+	err := c.in.Fill(c.socket.NonBlocking())
+	switch {
+	case err == nil:
+		p.serve((*polled).answerRequests)
+	case err == rawsock.ErrWouldBlock:
+	case err == io.EOF && !c.output.empty(): // the client may have closed only its sending side
+		p.conn.Detach()
+		c.output.drain()
+		c.end()
+	default:
+		p.leave()
+	}
+}
+
+func (p *polled) answerRequests() (open bool) { return p.c.turn() }
+
+// serve calls answer under the client's lock. If that takes the client out of the loop, this goroutine
+// serves it to its end.
+func (p *polled) serve(answer func(*polled) (open bool)) {
+	c := p.c
+	locked := c.mu.TryLock()
+	if locked {
+		c.session.SetLoop(&p.conn)
+	} else { // messages are being pushed, which may take long
+		p.conn.Detach()
+		c.mu.Lock()
+	}
+	open := answer(p)
+	inLoop := c.session.InLoop()
+	c.session.SetLoop(nil)
+	c.mu.Unlock()
+	switch {
+	case !inLoop:
+		if open {
+			c.serveAlone()
+		}
+		c.end()
+	case !open:
+		p.leave()
+	case c.sender.Pending():
+		p.submit()
+	}
+}
+
+func (p *polled) leave() {
+	if p.c.server.stopping() { // end then waits for the client
+		p.conn.Dismiss()
+		return
+	}
+	p.conn.Remove()
+	p.c.disconnect()
+}
+
+// Dismiss answers what the client has sent to another member, and ends its connection.
+func (p *polled) Dismiss() {
+	c := p.c
+	state := p.awaitCall()
+	if state == callReplied {
+		c.mu.Lock()
+		p.answerReplied()
+		c.mu.Unlock()
+	}
+	c.end()
+}
+
+// submit sends the forwarded commands when the other clients have had their turn, together with theirs.
+func (p *polled) submit() {
+	if p.done == nil {
+		p.done = p.complete
+	}
+	p.called = true
+	p.state = callSent // no call is under way, so no other goroutine uses it
+	p.conn.FlushAfterPoll(p.c.sender.Target())
+	p.c.sender.Submit(p.done)
+}
+
+// complete is called by any goroutine, and does not block.
+func (p *polled) complete(raw []byte, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.state != callSent { // awaitCall has given up
+		return
+	}
+	reply, err := p.c.sender.Target().Result(raw, err)
+	answered := err == nil && p.answerAtOnce(reply)
+	wasPaused := p.paused
+	p.paused = false
+	if !answered {
+		p.state = callReplied
+		p.reply, p.err = reply, err
+		p.conn.Wake()
+		return
+	}
+	p.state = callOver
+	if wasPaused {
+		p.conn.Resume()
+	}
+}
+
+// answerAtOnce answers all forwarded commands, or none if that could block.
+func (p *polled) answerAtOnce(reply []byte) bool {
+	c := p.c
+	if !c.output.empty() || c.server.space.Listening() { // flush would handle the region's events
+		return false
+	}
+	locked := c.mu.TryLock()
+	if !locked {
+		return false
+	}
+	defer c.mu.Unlock()
+	answered := c.sender.TryAnswer(reply)
+	if !answered {
+		return false
+	}
+	c.flush()
+	if c.closing {
+		c.conn.Close() // the loop notices
+	}
+	return true
+}
+
+// resume returns the state of the client's call at the start of a turn, and arranges its next turn.
+func (p *polled) resume() callState {
+	if !p.called {
+		return callOver
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.called = p.state == callSent
+	switch {
+	case p.state == callReplied:
+		p.conn.Resume()
+	case p.state == callSent && !p.paused:
+		p.paused = true
+		p.conn.Pause()
+	}
+	return p.state
+}
+
+// answerReplied is the turn of a client in the state callReplied.
+func (p *polled) answerReplied() (open bool) {
+	c := p.c
+	c.sender.Answer(p.reply, p.err)
+	p.reply = nil
+	c.flush()
+	return !c.closing
+}
+
+// awaitCall returns when the client's call is no longer under way, or its session has ended. No other
+// goroutine uses the client then. The client has left its loop.
+func (p *polled) awaitCall() callState {
+	if !p.called {
+		return callOver
+	}
+	ctx := p.c.session.Context()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for p.state == callSent && ctx.Err() == nil {
+		p.mu.Unlock()
+		sleep.For(ctx, time.Millisecond)
+		p.mu.Lock()
+	}
+	if p.state == callSent {
+		p.state = callOver
+	}
+	return p.state
+}

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"errors"
+	"io"
+	"strings"
+
+	"lateral/internal/borrow"
+	"lateral/internal/resp/command"
+	"lateral/internal/resp/keyspace"
+	"lateral/internal/resp/wire"
+)
+
+// A batch is requests that are parsed before the first is carried out, so that their keys can be
+// prefetched. They are views of the input buffer.
+type batch struct {
+	all     [][][]byte
+	pending [][][]byte       // the end of all, from the current request on
+	keys    []string         // to prefetch
+	last    *command.Command // the last of them that ran under the shared gate
+}
+
+const maxBatch = keyspace.MaxSeries
+
+// serveAlone reads requests and answers them until the connection ends, in a goroutine that may block.
+func (c *client) serveAlone() {
+	defer c.interruptAtStop()()
+	for !c.server.stopping() {
+		var from io.Reader = c.conn
+		if c.early.Len() > 0 {
+			from = &c.early
+		}
+		err := c.in.Fill(from)
+		if errors.Is(err, io.EOF) { // the client may have closed only its sending side
+			c.output.drain()
+		}
+		if err != nil {
+			return
+		}
+		c.mu.Lock()
+		open := c.turn()
+		c.mu.Unlock()
+		if !open {
+			return
+		}
+	}
+}
+
+// turn carries out the requests that have arrived, and writes the replies. It returns false when the
+// connection is to be closed.
+func (c *client) turn() (open bool) {
+	c.lastActive.Store(c.server.second.Load())
+	open = c.pushes.send()
+	if !open {
+		return false
+	}
+	for more := true; more && !c.closing; {
+		more = c.runBatch()
+	}
+	if c.in.Large() { // nothing may keep its buffer alive, which the next Fill drops
+		c.batch = batch{}
+	}
+	c.flush()
+	if c.closing && !c.output.empty() && !c.server.stopping() { // at the stop, end delivers it
+		c.session.MayWait()
+		c.output.drain()
+	}
+	return !c.closing
+}
+
+// runBatch reports whether more requests may have arrived.
+func (c *client) runBatch() (more bool) {
+	more, err := c.readBatch()
+	b := &c.batch
+	for b.pending = b.all; len(b.pending) > 0 && !c.closing; b.pending = b.pending[1:] {
+		c.runRequest(b.pending[0])
+	}
+	b.pending = nil
+	if c.sender.Pending() {
+		c.settleForwarded(!more && err == nil)
+	}
+	if c.session.InLoop() {
+		c.polled.conn.FlushIfMany()
+	}
+	if err != nil && !c.closing {
+		c.server.counts.protocol.Add(1)
+		c.out.Error("ERR Protocol error" + strings.TrimPrefix(err.Error(), wire.ErrProtocol.Error()))
+		c.closing = true
+	}
+	return more
+}
+
+func (c *client) runRequest(args [][]byte) {
+	switch {
+	case len(args) == 0: // an empty line
+	case c.replyMode != replyOn:
+		c.dispatchMuted(args)
+	default:
+		c.dispatch(args)
+	}
+	if borrow.Checked && !c.sender.Pending() {
+		for _, arg := range args {
+			borrow.Release(arg)
+		}
+	}
+	if len(c.out.B) >= wire.FlushSize {
+		c.flush()
+	}
+	if c.server.overdue.Load() {
+		c.sender.Flush()
+		c.closing = true
+	}
+}
+
+// readBatch parses the requests that have arrived, up to maxBatch, and prefetches their keys.
+func (c *client) readBatch() (more bool, err error) {
+	b := &c.batch
+	b.all, b.keys = b.all[:0], b.keys[:0]
+	b.last = nil
+	c.session.BeginBatch()
+	for len(b.all) < maxBatch {
+		var args [][]byte
+		args, more, err = c.in.Next()
+		if !more {
+			break
+		}
+		b.all = append(b.all, args)
+		if c.in.Unauthenticated { // the next request may be read with other limits
+			break
+		}
+		c.noteKey(args)
+	}
+	if len(b.keys) > 1 { // for one key there is nothing to overlap
+		c.session.Database().Base.Warm(b.keys)
+	}
+	return more, err
+}
+
+// noteKey adds the first key of a request to those that are prefetched.
+func (c *client) noteKey(args [][]byte) {
+	if len(args) < 2 {
+		return
+	}
+	cmd := c.lookup(args[0])
+	if cmd == nil || cmd.Keys.First != 1 {
+		return
+	}
+	key := c.session.Key(args[1])
+	if key.Region != c.session.Database().Base {
+		return
+	}
+	keys := c.batch.keys
+	if cmd.Has(command.Series) && len(keys) > 0 && keys[len(keys)-1] == key.Name {
+		return
+	}
+	c.batch.keys = append(keys, key.Name)
+}
+
+// morePipelined reports whether requests have arrived behind the current one.
+func (c *client) morePipelined() bool {
+	return len(c.batch.pending) > 1 || c.in.Buffered() > 0 || c.early.Len() > 0
+}

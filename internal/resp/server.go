@@ -1,0 +1,195 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/coherence"
+	"lateral/internal/netconn"
+	"lateral/internal/resp/command"
+	"lateral/internal/resp/eventloop"
+	"lateral/internal/resp/forward"
+	"lateral/internal/resp/keyspace"
+)
+
+// A Server serves RESP clients while Run is running. docs/source.md has the order of its locks.
+type Server struct {
+	config  Config
+	log     *slog.Logger
+	space   *keyspace.Keyspace
+	table   *command.Table
+	scripts command.Scripts
+	router  *forward.Router // nil if no region is forwarded
+	loops   *eventloop.Group
+
+	served  sync.WaitGroup  // the goroutines of clients that no loop has served
+	stopped context.Context // ends when no more requests are to be read
+	stop    context.CancelCauseFunc
+	overdue atomic.Bool // the stop began batchTime ago: no more requests are carried out
+
+	started time.Time
+	second  atomic.Int64 // since the start; saves reading the clock for each command
+
+	mu              sync.Mutex // guards the fields below; no other lock of this package is taken under it
+	clients         map[uint64]*client
+	unauthenticated netconn.Set[*client] // a subset of clients
+	lastID          uint64
+
+	paused      atomic.Pointer[pause] // nil: no pause
+	subscribers subscribers
+	tracking    tracking
+	options     options
+	counts      counts
+	countError  func(text string)                // counts.noteError, bound once for all clients
+	unread      atomic.Int64                     // bytes pending for all clients together
+	statsReset  atomic.Pointer[cache.RespStatus] // at the last CONFIG RESETSTAT
+
+	foreignLog, loadingLog logLimiter
+}
+
+// New makes a Server; it starts nothing. An error says which mapping is wrong.
+func New(c Config) (*Server, error) {
+	c = c.withDefaults()
+	classes, err := parseClasses(c.Notify)
+	if err != nil {
+		return nil, fmt.Errorf("keyspace notifications %.40q: %w", c.Notify, err)
+	}
+	s := &Server{
+		config:  c,
+		log:     c.Logger,
+		table:   newTable(),
+		loops:   eventloop.NewGroup(c.Logger),
+		started: time.Now(),
+		clients: map[uint64]*client{},
+	}
+	s.space, err = keyspace.New(keyspace.Config{
+		Map:        c.Map,
+		Open:       s.openRegion,
+		OnDemand:   c.OnDemand,
+		Exists:     c.Exists,
+		FetchLimit: c.AnswerLimit,
+		OnEvents:   s.handleEvents,
+		Logger:     c.Logger,
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.router = forward.NewRouter(s.space, s.serveExact)
+	s.scripts.KeepText = s.router != nil
+	s.stopped, s.stop = context.WithCancelCause(context.Background())
+	s.counts.init(s.table)
+	s.countError = s.counts.noteError
+	s.subscribers.init()
+	s.tracking.init(s)
+	s.options.init(&c)
+	s.setClasses(classes)
+	return s, nil
+}
+
+// openRegion chooses how the commands of a region are carried out, by its mode.
+func (s *Server) openRegion(name string) (keyspace.Backend, error) {
+	store, err := s.config.Open(name)
+	if err != nil {
+		return keyspace.Backend{}, err
+	}
+	if coherence.Mode(store.Mode()).Consensus() {
+		return keyspace.Backend{Store: exactCopy{store, s.config.Exact(name)}, Forwarded: true}, nil
+	}
+	backend := keyspace.Backend{Store: store}
+	if s.config.Memory != nil {
+		backend.Memory = s.config.Memory(store)
+	}
+	return backend, nil
+}
+
+func (s *Server) handleEvents(r *keyspace.Region, events []cache.Event) {
+	s.tracking.invalidateChanged(r, events)
+	s.notify(r, events)
+}
+
+// Run serves clients of some listeners until ctx ends. It then closes the listeners, delivers the
+// replies under way, and returns when all connections have ended. It may be called once.
+func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
+	if s.options.notifyClasses() != "" {
+		if err := s.space.Listen(); err != nil {
+			return err
+		}
+	}
+	if mesh := s.config.Mesh; mesh != nil {
+		stop := mesh.Hear(s.subscribers.receive)
+		defer stop()
+		mesh.Answer(s.subscribers.answer)
+		defer mesh.Answer(nil)
+	}
+	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	var background, accepting sync.WaitGroup
+	background.Go(func() { s.space.Run(serving) })
+	background.Go(func() { every(serving, time.Second, s.housekeeper()) })
+	background.Go(func() { every(serving, loadingPoll, s.followLoading) })
+	for _, ln := range listeners {
+		accepting.Go(func() { s.accept(ctx, serving, ln) })
+	}
+	<-ctx.Done()
+	for _, ln := range listeners {
+		ln.Close()
+	}
+	accepting.Wait()
+	s.drain(cancel)
+	cancel()
+	background.Wait()
+	return nil
+}
+
+func every(ctx context.Context, interval time.Duration, f func()) {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			f()
+		}
+	}
+}
+
+// Probe returns unless commands hang on the gate. A script holds it for Config.ScriptTime at most.
+func (s *Server) Probe() { s.space.Probe() }
+
+// allClients returns the clients, in no order.
+func (s *Server) allClients() []*client {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.AppendSeq(make([]*client, 0, len(s.clients)), maps.Values(s.clients))
+}
+
+// client returns the client with an id, or nil.
+func (s *Server) client(id uint64) *client {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.clients[id]
+}
+
+// A logLimiter keeps clients from flooding the log with one kind of line.
+type logLimiter struct {
+	last atomic.Int64 // when a line was last allowed, in ns since 1970
+}
+
+func (l *logLimiter) allow(interval time.Duration) bool {
+	now, last := time.Now().UnixNano(), l.last.Load()
+	if now-last < int64(interval) {
+		return false
+	}
+	return l.last.CompareAndSwap(last, now)
+}
