@@ -26,7 +26,8 @@ type Node struct {
 // it has the cluster's data, and fail with cache.ErrLoading after four seconds.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	n, err := node.Open(ctx, node.Config{Service: c.Service, Host: c.Host, Files: c.Files, CCF: c.CCF, Network: c.Network, Logger: c.Logger, Now: c.Now,
-		StateDir: c.StateDir, Version: Version, LoaderFailed: func(value any, stack []byte) error { return &PanicError{Value: value, Stack: stack} }})
+		StateDir: c.StateDir, MaxMemory: c.MaxMemory, Version: Version,
+		LoaderFailed: func(value any, stack []byte) error { return &PanicError{Value: value, Stack: stack} }})
 	if err != nil {
 		return nil, err
 	}
@@ -57,6 +58,16 @@ func (n *Node) Done() <-chan struct{} { return n.n.Done() }
 
 // Status returns the node as it sees itself and its cluster.
 func (n *Node) Status() cache.Status { return n.n.Status() }
+
+// Memory returns the memory limit and what counts against it. It is a part of Status,
+// and cheaper than all of that.
+func (n *Node) Memory() cache.MemoryStatus { return n.n.Memory() }
+
+// MaxMemory returns the memory limit in bytes, 0 if there is none.
+func (n *Node) MaxMemory() int64 { return n.n.MaxMemory() }
+
+// SetMaxMemory changes Config.MaxMemory. What exceeds a lower limit is evicted in the background.
+func (n *Node) SetMaxMemory(bytes int64) { n.n.SetMaxMemory(bytes) }
 
 // Mesh returns whether the mesh is complete, as far as this node can tell.
 func (n *Node) Mesh() cache.MeshStatus { return n.n.Mesh() }

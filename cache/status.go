@@ -22,6 +22,7 @@ type Status struct {
 	Endpoints []EndpointStatus `json:"endpoints"`
 	Regions   []RegionStatus   `json:"regions"`
 	Warnings  []string         `json:"warnings,omitempty"`
+	Memory    MemoryStatus     `json:"memory,omitzero"`
 }
 
 // EndpointStatus is one lateral auxiliary of a node: a listener, a discovery group and the

@@ -33,6 +33,8 @@ type Config struct {
 	Now      func() time.Time
 	StateDir string
 
+	MaxMemory int64
+
 	Version string
 	// LoaderFailed returns the error of a loader that has panicked with a value, or, if
 	// that is nil, has ended its goroutine.
@@ -60,6 +62,7 @@ type Node struct {
 	disks         disks
 	remotes       remotes
 	recording     recording
+	limiter       limiter
 	stateDir      string
 	roster        *roster // nil without stateDir or exact regions
 
@@ -82,6 +85,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.remotes.life, n.remotes.stop = context.WithCancel(context.WithoutCancel(ctx))
 	n.regions.table.Store(&regionTable{byName: map[string]*Region{}})
 	n.wall = n.steady.now
+	n.SetMaxMemory(c.MaxMemory)
 	n.regions.awake.Store(n.now())
 	n.regions.watched = make(chan struct{}, 1)
 	if n.log == nil {

@@ -28,6 +28,7 @@ func (n *Node) Status() cache.Status {
 	for _, r := range n.regions.all() {
 		st.Regions = append(st.Regions, n.regionStatus(r))
 	}
+	st.Memory = n.Memory()
 	return st
 }
 

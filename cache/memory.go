@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cache
+
+import "fmt"
+
+// ErrMemory says that the node is at its memory limit and can evict nothing, so a write that needs
+// memory was not carried out. It wraps ErrFull.
+var ErrMemory = fmt.Errorf("%w, as the memory limit is reached and nothing can be evicted", ErrFull)
+
+// MemoryStatus says how much memory a node may use, and what uses it. Sizes are bytes of the heap,
+// with the overhead of each key and member.
+type MemoryStatus struct {
+	Limit int64 `json:"limit"` // of this node; 0 is none
+	// The shares of Limit. The rest is for the runtime, and for garbage between collections.
+	DataLimit   int64 `json:"data_limit"`   // for Data and Tombstones
+	LogLimit    int64 `json:"log_limit"`    // for Log
+	ClientLimit int64 `json:"client_limit"` // for requests, replies, messages and scripts of clients
+
+	Data       int64          `json:"data"`       // the elements of all regions
+	Tombstones int64          `json:"tombstones"` // removals that are remembered
+	Log        int64          `json:"log"`        // changes that are kept for peers
+	Regions    []RegionMemory `json:"regions"`    // the largest first
+
+	// Policy is Redis's maxmemory-policy that comes closest: volatile-lru, or allkeys-lru if the
+	// bounds of a region can evict a key without a lifetime.
+	Policy string `json:"policy"`
+	// Full says that the data has reached its share, here or at a peer, so that writes evict or
+	// are refused.
+	Full bool `json:"full"`
+	// Refusing says that nothing can be evicted, so writes that need memory fail with ErrMemory.
+	Refusing bool `json:"refusing"`
+	// Peer is the host/service whose limit, rather than this node's, is the reason for Refusing.
+	Peer string `json:"peer,omitempty"`
+
+	// These count since the start.
+	Evictions        uint64 `json:"evictions"`         // elements that this node has evicted for its limit
+	SessionEvictions uint64 `json:"session_evictions"` // of these, those of session regions
+	Refusals         uint64 `json:"refusals"`          // writes that failed with ErrMemory
+}
+
+// Used returns what counts against DataLimit.
+func (m *MemoryStatus) Used() int64 { return m.Data + m.Tombstones }
+
+// RegionMemory is the part of a MemoryStatus that belongs to one region.
+type RegionMemory struct {
+	Region     string `json:"region"`
+	Data       int64  `json:"data"`
+	Tombstones int64  `json:"tombstones"`
+}
