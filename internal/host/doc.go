@@ -14,6 +14,8 @@
 //	OwnersOf        /proc/PID/fd                            what netstat -p prints
 //	Identify        the resolver, /etc/hosts
 //	PacketOf        TCP_INFO                                what ss -ti prints
+//	MemoryBounds    /proc/meminfo, cgroups, getrlimit       what free and ulimit print
+//	CPUQuota        cgroups
 //
 // Each text source has a parser of an io.Reader; opening the file is the
 // caller's two lines. RouteTo is asked of the kernel because /proc shows one

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"strconv"
 	"strings"
@@ -68,4 +69,28 @@ func fileLimit(r io.Reader) (hard uint64, err error) {
 func InMemory(path string) bool {
 	var st unix.Statfs_t
 	return unix.Statfs(path, &st) == nil && (uint32(st.Type) == unix.TMPFS_MAGIC || uint32(st.Type) == unix.RAMFS_MAGIC)
+}
+
+// totalRAM prefers /proc/meminfo, which LXC replaces by the container's figures.
+func totalRAM(root fs.FS) int64 {
+	if kib := number(valueOf(readText(root, "proc/meminfo"), "MemTotal:")); kib > 0 {
+		return kib << 10
+	}
+	var info unix.Sysinfo_t // systemd's ProcSubset=pid hides the file
+	if err := unix.Sysinfo(&info); err != nil {
+		return 0
+	}
+	return int64(info.Totalram) * int64(info.Unit)
+}
+
+// memoryRlimits returns the soft limits; 0 is none.
+func memoryRlimits() (data, addressSpace int64) {
+	soft := func(resource int) int64 {
+		var l unix.Rlimit
+		if err := unix.Getrlimit(resource, &l); err != nil || l.Cur > math.MaxInt64 {
+			return 0
+		}
+		return int64(l.Cur)
+	}
+	return soft(unix.RLIMIT_DATA), soft(unix.RLIMIT_AS)
 }

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/netip"
 	"runtime"
@@ -49,3 +50,7 @@ func FileLimitOf(pid int) (hard uint64, err error) {
 
 // InMemory is known on Linux only.
 func InMemory(string) bool { return false }
+
+func totalRAM(fs.FS) int64 { return 0 }
+
+func memoryRlimits() (data, addressSpace int64) { return 0, 0 }

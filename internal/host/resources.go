@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"io/fs"
+	"os"
+)
+
+// A MemoryBound is an amount of memory that this process cannot exceed.
+type MemoryBound struct {
+	Source string // the file or resource limit that sets it, or SourceRAM
+	Bytes  int64  // above 0
+	Shared bool   // other processes draw on it too
+	// Reserved is the part of Bytes that is taken by mappings without memory behind them. Only
+	// resource limits count those.
+	Reserved int64
+}
+
+// SourceRAM is the Source of the machine's memory.
+const SourceRAM = "RAM"
+
+// MemoryBounds returns those of the machine, the control groups and the resource limits. What cannot be
+// read is left out.
+func MemoryBounds() []MemoryBound {
+	root := os.DirFS("/")
+	var bounds []MemoryBound
+	if ram := totalRAM(root); ram > 0 {
+		bounds = append(bounds, MemoryBound{Source: SourceRAM, Bytes: ram, Shared: true})
+	}
+	bounds = append(bounds, memoryLimits(root)...)
+	return append(bounds, resourceLimits(root)...)
+}
+
+// resourceLimits reads ulimit -d and ulimit -v.
+func resourceLimits(root fs.FS) (bounds []MemoryBound) {
+	status := readText(root, "proc/self/status")
+	kib := func(name string) int64 { return number(valueOf(status, name)) << 10 }
+	add := func(source string, limit, mapped int64) {
+		if limit > 0 {
+			bounds = append(bounds, MemoryBound{Source: source, Bytes: limit, Reserved: max(mapped-kib("RssAnon:"), 0)})
+		}
+	}
+	data, addressSpace := memoryRlimits()
+	add("RLIMIT_DATA", data, kib("VmData:"))
+	add("RLIMIT_AS", addressSpace, kib("VmSize:"))
+	return bounds
+}
+
+// CPUQuota returns for how many processors the control groups of this process give it time; 0 is no limit.
+func CPUQuota() float64 { return cpuQuota(os.DirFS("/")) }
