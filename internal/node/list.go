@@ -71,7 +71,10 @@ func (m *memoryEngine) ScanAll(now int64, from uint64, n int) (keys []string, ne
 		onDisk, last := d.Since(at, max(n, inMemory))
 		end = min(end, last)
 		for _, k := range onDisk {
-			if e, state := d.Look(k.Key); state == cache.KnownLive && e.Stamp.UnixMilli() == k.At && m.Beside(&e) {
+			if _, listed := slices.BinarySearchFunc(found[:inMemory], k, compareDated); listed || k.At >= end {
+				continue // which spares reading its record
+			}
+			if e, state := d.Look(k.Key); state == cache.KnownLive && e.Stamp.UnixMilli() == k.At && m.Lists(now, &e) {
 				found = append(found, k)
 			}
 		}
@@ -86,6 +89,10 @@ func (m *memoryEngine) ScanAll(now int64, from uint64, n int) (keys []string, ne
 		return keys, 0
 	}
 	return keys, placeOf(end, began)
+}
+
+func compareDated(a, b disk.Dated) int {
+	return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Key, b.Key))
 }
 
 // maxMatched bounds the bytes of values on disk that one GetMatching returns.

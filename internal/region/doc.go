@@ -57,11 +57,11 @@
 //
 // # Lock order
 //
-//  1. table.evicting.
+//  1. table.evicting, or timeIndex.use.
 //  2. A shard: its gate, then its mu (spin.go). Only the holder of evicting locks two shards.
 //  3. rangeTombstones.mu.
 //  4. The locks of auxiliaries and the digest, of watchers, held keys, versions, refusals and
-//     interned attributes. No other lock of the region is taken under these.
+//     interned attributes, and timeIndex.mu. No other lock of the region is taken under these.
 //
 // Auxiliaries, the digest, the functions in Settings and the callbacks of Borrow, View, Count, Edit,
 // OnWrite, Each and Sizes may run under a shard's lock. They must not block or call the region. A

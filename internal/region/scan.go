@@ -3,104 +3,160 @@
 package region
 
 import (
-	"cmp"
-	"math"
-	"slices"
+	"math/bits"
+	"math/rand/v2"
 
 	"lateral/cache"
 )
 
-// scanBits of a place in the order of Scan say which key; the rest is left to
-// the caller, which may have to fit more into a number than a place.
-const scanBits = 45
+// A scan goes through the shards in turn, and through each in the order of the keys' hashes with
+// their bits reversed. The keys of one bucket of an index are neighbours in that order, whatever the
+// length of the index, so a position keeps its meaning when the index grows or shrinks. A position
+// has the number of the shard in its highest bits, and the 32 reversed bits below them.
 
-// A scanned is a key with its place in the order of a scan.
-type scanned struct {
-	at  uint64
-	key string
+const (
+	// bucketsPerLock bounds for how long a scan keeps the writers of a shard waiting.
+	bucketsPerLock = 1024
+	// A call ends when it has passed over so many tombstones and expired elements for each key that
+	// it was asked for, and minSkips more.
+	skipsPerKey = 10
+	minSkips    = 256
+)
+
+// A scan is the state of one call of Scan.
+type scan struct {
+	now     int64
+	want    int
+	keys    []string
+	skipped int // entries that were not live
 }
 
-// Scan returns about n live keys in the order of a hash, from a place on, and
-// the next place, 0 at the end. Places have their lower 19 bits zero. A key that
-// is there from the first call to the last is returned once. Each call inspects
-// the whole region, so n is at least a part of it that makes their number
-// small.
+func (sc *scan) done() bool {
+	return len(sc.keys) >= sc.want || (sc.skipped-minSkips)/skipsPerKey >= sc.want
+}
+
+// Scan returns about n live keys from a position on, and the next position, 0 at the end. The lower
+// 19 bits of positions are zero. A key that is there from the first call to the last is returned
+// once. A call costs by n, so it may return fewer keys, or none, where most entries are not live.
 func (r *Region) Scan(now int64, from uint64, n int) (keys []string, next uint64) {
-	found, more := r.gather(now, from, n, func(key string, _ cache.Stamp) uint64 {
-		return hashOf(key, r.seed) >> (64 - scanBits) << (64 - scanBits)
-	})
-	for _, s := range found {
-		keys = append(keys, s.key)
+	sc := scan{now: now, want: max(n, 1)}
+	sc.keys = make([]string, 0, min(sc.want, r.Len())+4) // the last bucket may have a few too many
+	shift := 32 - bits.TrailingZeros(uint(len(r.mem.shards)))
+	at, end := from>>shift, uint64(len(r.mem.shards))<<32
+	for at < end && !sc.done() {
+		at += r.mem.shards[at>>32].scan(&sc, uint32(at))
 	}
-	if !more {
-		return keys, 0
-	}
-	return keys, found[len(found)-1].at + 1<<(64-scanBits) // 0 if it was the last place of all
+	return sc.keys, at << shift // end is shifted out
 }
 
-// Since returns live keys whose versions are of a time on (ms since 1970), about n of the
-// oldest, all of the last one's millisecond, and the time to go on from,
-// math.MaxInt64 at the end; yield is called with each.
-func (r *Region) Since(now, from int64, n int, yield func(at int64, key string)) (next int64) {
-	found, more := r.gather(now, uint64(from), n, func(_ string, s cache.Stamp) uint64 { return uint64(s.UnixMilli()) })
-	for _, s := range found {
-		yield(int64(s.at), s.key)
+// scan continues a scan at a position in the shard, and returns by how much that has advanced.
+func (s *shard) scan(sc *scan, from uint32) (advanced uint64) {
+	const end = 1 << 32
+	s.rlock()
+	defer s.mu.RUnlock()
+	at := uint64(from)
+	if s.elements() == 0 {
+		return end - at
 	}
-	if !more {
-		return math.MaxInt64
-	}
-	return int64(found[len(found)-1].at) + 1
-}
-
-// Beside reports whether an element on disk is valid and its key is not in memory.
-func (r *Region) Beside(e *cache.Element) bool {
-	_, _, known := r.lookup(e.Key)
-	return !known && r.isCurrent(e)
-}
-
-// gather finds about n live keys, the first from a place on.
-func (r *Region) gather(now int64, from uint64, n int, place func(key string, s cache.Stamp) uint64) (found []scanned, more bool) {
-	live, _, _ := r.mem.size()
-	n = max(n, live/maxScans+1)
-	// The n first of those behind the place are kept by cutting back what was
-	// gathered whenever it has doubled.
-	limit := uint64(1<<64 - 1)
-	r.mem.each(func(rec record) bool {
-		at := place(rec.Key, rec.Stamp)
-		if at < from || at > limit || !rec.live(now) {
-			return true
+	width := end / uint64(len(s.index)) // of a bucket, in positions
+	for range bucketsPerLock {
+		s.scanBucket(sc, uint32(at))
+		at = at&^(width-1) + width
+		if at == end || sc.done() {
+			break
 		}
-		found = append(found, scanned{at, rec.Key})
-		if n < 1<<30 && len(found) >= 2*n+64 {
-			found = firstOf(found, n)
-			limit = found[len(found)-1].at
-		}
-		return true
-	})
-	all := len(found)
-	found = firstOf(found, n)
-	more = len(found) < all || limit < 1<<64-1
-	slices.SortFunc(found, func(a, b scanned) int {
-		if a.at == b.at {
-			return cmp.Compare(a.key, b.key)
-		}
-		return cmp.Compare(a.at, b.at)
-	})
-	return slices.Compact(found), more // see table.pause
+	}
+	return at - uint64(from)
 }
 
-// maxScans bounds how many calls one scan of a region takes.
-const maxScans = 256
+// scanBucket adds the keys of the bucket that has a position, from that on.
+func (s *shard) scanBucket(sc *scan, from uint32) {
+	mask := uint32(len(s.index) - 1)
+	bucket := bits.Reverse32(from) & mask
+	for i := bucket; s.index[i] != 0; i = (i + 1) & mask {
+		e := s.at(s.slotIn(s.index[i]))
+		switch {
+		case e.hash&mask != bucket: // probing has put it here
+		case bits.Reverse32(e.hash) < from: // it was returned while the index was longer
+		case e.liveAt(sc.now):
+			sc.keys = append(sc.keys, e.key())
+		default:
+			sc.skipped++
+		}
+	}
+}
 
-// firstOf returns the n first by place, and all others of the last one's place.
-func firstOf(s []scanned, n int) []scanned {
-	if len(s) <= n {
-		return s
+func (e *entry) liveAt(now int64) bool {
+	return e.state == cache.Live && (e.attr.Eternal || !e.expired(now))
+}
+
+// RandomKey returns the key of a live element, each with the same probability. It draws a few times,
+// so it may find none where most elements have expired.
+func (r *Region) RandomKey(now int64) (key string, found bool) {
+	const draws = 16
+	r.mem.sample(draws, rand.Uint64, func(e *entry) (more bool) {
+		if e.liveAt(now) {
+			key, found = e.key(), true
+		}
+		return !found
+	})
+	return key, found
+}
+
+// sample draws up to n elements at random, with replacement, and costs by n. They may have expired.
+// yield runs under the read lock of the element's shard.
+func (t *table) sample(n int, random func() uint64, yield func(e *entry) (more bool)) {
+	var upTo [manyShards]uint64 // elements of each shard and of those before it
+	var total uint64
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.rlock()
+		total += uint64(s.elements())
+		s.mu.RUnlock()
+		upTo[i] = total
 	}
-	slices.SortFunc(s, func(a, b scanned) int { return cmp.Compare(a.at, b.at) })
-	end := n
-	for end < len(s) && s[end].at == s[n-1].at {
-		end++
+	if total == 0 {
+		return
 	}
-	return s[:end]
+	for range n {
+		drawn, i := random()%total, 0
+		for upTo[i] <= drawn {
+			i++
+		}
+		s := &t.shards[i]
+		s.rlock()
+		e := s.randomElement(random)
+		more := e == nil || yield(e) // the shard may have been emptied since it was counted
+		s.mu.RUnlock()
+		if !more {
+			return
+		}
+	}
+}
+
+// randomElement returns an entry in the state Live, or nil if there is none. The caller has locked
+// the shard.
+func (s *shard) randomElement(random func() uint64) *entry {
+	if s.elements() == 0 {
+		return nil
+	}
+	// Random cells give each element the same chance. Where nearly all entries are tombstones, the
+	// search goes on from the last of these cells, which ends within one turn.
+	const randomCells = 256
+	mask := uint32(len(s.index) - 1)
+	var i uint32
+	for try := 0; ; try++ {
+		if try < randomCells {
+			i = uint32(random())
+		} else {
+			i++
+		}
+		c := s.index[i&mask]
+		if c == 0 {
+			continue
+		}
+		if e := s.at(s.slotIn(c)); e.state == cache.Live {
+			return e
+		}
+	}
 }

@@ -29,7 +29,8 @@ type shard struct {
 	puts         uint64
 	_            [64]byte // every read writes the fields above, and only reads those below
 
-	index      []uint32               // a cell for each entry; linear probing; a power of two long, at most 5/8 full
+	index      []uint32               // a cell for each entry; linear probing; a power of two long, 1/16 to 5/8 full
+	slotMask   uint32                 // the bits of a cell that hold the slot; the longest index so far, less one
 	chunks     []*chunk               // an entry keeps its slot, and so its address, until it is removed
 	layout     atomic.Pointer[layout] // index and chunks for Warm, which takes no lock
 	free       []uint32               // the slots below used that have no entry
@@ -41,6 +42,7 @@ type shard struct {
 	dead       evictHeap              // of tombstones, and of what else has no value
 	purgeQueue purgeQueue
 	lfu        frequencies // used only with byFrequency
+	byTime     *timeIndex  // the table's, while that exists; else nil
 
 	// ends is a time (ms) before which no element expires; 0 is not known. Writers lower it, and
 	// due, of which one call runs at a time, sets it under the read lock.
@@ -54,11 +56,11 @@ func hashOf(key string, seed uint64) uint64 { return xxh3.HashStringSeed(key, se
 
 func (s *shard) at(slot uint32) *entry { return &s.chunks[slot/chunkSize].entries[slot%chunkSize] }
 
-// cell is what the index holds: slot+1 in as many low bits as the index is
-// long, since there are always fewer slots than cells, and above them what is
-// left of the hash, so that probing hardly ever loads a wrong entry. An
-// empty cell has 0 in the low bits.
-func cell(hash, slot, mask uint32) uint32 { return hash&^mask | (slot + 1) }
+// cell is what the index holds: slot+1 in the bits of slotMask, and above them what is left of the
+// hash, so that probing hardly ever loads a wrong entry. An empty cell is 0.
+func (s *shard) cell(hash, slot uint32) uint32 { return hash&^s.slotMask | (slot + 1) }
+
+func (s *shard) slotIn(cell uint32) uint32 { return cell&s.slotMask - 1 }
 
 // find returns the entry of key and its slot, or nil.
 func (s *shard) find(key string, hash uint32) (*entry, uint32) {
@@ -71,11 +73,11 @@ func (s *shard) find(key string, hash uint32) (*entry, uint32) {
 		if c == 0 {
 			return nil, 0
 		}
-		if (c^hash)&^mask != 0 {
+		if (c^hash)&^s.slotMask != 0 {
 			continue
 		}
-		if e := s.at(c&mask - 1); e.key() == key {
-			return e, c&mask - 1
+		if e := s.at(s.slotIn(c)); e.key() == key {
+			return e, s.slotIn(c)
 		}
 	}
 }
@@ -83,7 +85,7 @@ func (s *shard) find(key string, hash uint32) (*entry, uint32) {
 // insert takes a slot for a key that is not there yet. The caller fills it.
 func (s *shard) insert(hash uint32) (*entry, uint32) {
 	if s.count()+1 > len(s.index)/8*5 {
-		s.grow()
+		s.resize(max(8, 2*len(s.index)))
 	}
 	var slot uint32
 	if n := len(s.free); n > 0 {
@@ -96,7 +98,7 @@ func (s *shard) insert(hash uint32) (*entry, uint32) {
 		}
 		if int(slot/chunkSize) == len(s.chunks) {
 			s.chunks = append(s.chunks, new(chunk))
-			s.layout.Store(&layout{s.index, s.chunks})
+			s.publishLayout()
 		}
 	}
 	e := s.at(slot)
@@ -111,18 +113,36 @@ func (s *shard) place(slot, hash uint32) {
 	for s.index[i] != 0 {
 		i = (i + 1) & mask
 	}
-	s.index[i] = cell(hash, slot, mask)
+	s.index[i] = s.cell(hash, slot)
 }
 
-func (s *shard) grow() {
-	s.index = make([]uint32, max(8, 2*len(s.index)))
-	for slot := range s.used {
-		if e := s.at(slot); !e.free() {
-			s.place(slot, e.hash)
+// smallIndex is the length up to which an index does not shrink. A longer one does, because a scan
+// and a sample cost by its empty cells, too.
+const smallIndex = 256
+
+// resize builds an index of another length.
+func (s *shard) resize(cells int) {
+	old, oldMask := s.index, s.slotMask
+	s.index = make([]uint32, cells)
+	s.slotMask = max(s.slotMask, uint32(cells-1))
+	if int(s.used) <= len(old) { // the order of memory is the faster one, unless most slots are free
+		for slot := range s.used {
+			if e := s.at(slot); !e.free() {
+				s.place(slot, e.hash)
+			}
+		}
+	} else {
+		for _, c := range old {
+			if c != 0 {
+				slot := c&oldMask - 1
+				s.place(slot, s.at(slot).hash)
+			}
 		}
 	}
-	s.layout.Store(&layout{s.index, s.chunks})
+	s.publishLayout()
 }
+
+func (s *shard) publishLayout() { s.layout.Store(&layout{s.index, s.chunks, s.slotMask}) }
 
 // count returns the number of entries, in any state.
 func (s *shard) count() int { return int(s.used) - len(s.free) }
@@ -144,12 +164,12 @@ func (s *shard) remove(slot uint32) {
 	e := s.at(slot)
 	mask := uint32(len(s.index) - 1)
 	i := e.hash & mask
-	for s.index[i] != cell(e.hash, slot, mask) {
+	for s.index[i] != s.cell(e.hash, slot) {
 		i = (i + 1) & mask
 	}
 	// Backward shift: move up whatever probing would no longer reach.
 	for j := (i + 1) & mask; s.index[j] != 0; j = (j + 1) & mask {
-		home := s.at(s.index[j]&mask-1).hash & mask
+		home := s.at(s.slotIn(s.index[j])).hash & mask
 		if (j-home)&mask >= (j-i)&mask {
 			s.index[i] = s.index[j]
 			i = j
@@ -157,13 +177,18 @@ func (s *shard) remove(slot uint32) {
 	}
 	s.index[i] = 0
 	s.unrank(s.heapOf(e.state), slot)
+	s.byTime.remove(e)
 	*e = entry{}
 	s.free = append(s.free, slot)
+	if len(s.index) > smallIndex && s.count() < len(s.index)/16 {
+		s.resize(len(s.index) / 4)
+	}
 }
 
 // clear empties the shard and gives its memory back.
 func (s *shard) clear() {
-	s.index, s.chunks = nil, nil
+	s.index, s.slotMask = nil, 0
+	s.chunks = nil
 	s.free, s.used = nil, 0
 	s.ranked, s.pos = false, nil
 	s.purgeQueue = purgeQueue{}

@@ -71,6 +71,7 @@ func (r *Region) Shrink(now int64) int {
 	r.mem.evict() // of tombstones
 	r.renew(now, again)
 	r.versions.expire(now)
+	r.mem.dropIdleTimeIndex(now)
 	r.count.shrunk.Add(uint64(n))
 	return n
 }

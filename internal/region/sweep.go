@@ -101,6 +101,7 @@ func (t *table) sweepShard(s *shard, judge func(rec *record) verdict) (n int) {
 // that, or, if the entry hides it, its place in the digest.
 func (t *table) strip(s *shard, e *entry, slot uint32, state cache.State) {
 	was := e.state
+	s.byTime.remove(e)
 	t.recount(e, false, state, int64(e.keyLen))
 	stamp, attr := e.orderStamp(), e.attr
 	if state == evictedMarker {

@@ -35,6 +35,8 @@ type table struct {
 	evicting  sync.Mutex // one at a time, else two that see one too many take two; taken before a shard's lock
 	nextShard int        // of evictCold; guarded by evicting
 
+	byTime timeIndex
+
 	// The counters change under the lock of the entry that they count.
 	elements  atomic.Int64 // live entries
 	dead      atomic.Int64 // entries in any other state
@@ -196,9 +198,11 @@ func (t *table) storeAt(s *shard, e *entry, slot uint32, rec *record, hash uint6
 	was, writer := e.state, cache.NodeID(0)
 	if !fresh {
 		writer = e.orderStamp().Node
+		s.byTime.remove(e)
 	}
 	t.recount(e, fresh, rec.State, size)
 	e.fill(rec, &t.traits)
+	s.byTime.add(e)
 	t.recordWrite(s, e, rec.Accessed, now)
 	if s.ends != 0 && isLive(rec.State) {
 		if at, ok := rec.Ends(); ok {

@@ -12,10 +12,11 @@ import (
 // WarmAtOnce is how many keys Warm prefetches, at most.
 const WarmAtOnce = 32
 
-// A layout is the arrays of a shard, published whenever one of them grows.
+// A layout is the arrays of a shard, published whenever one of them is replaced.
 type layout struct {
-	index  []uint32
-	chunks []*chunk
+	index    []uint32
+	chunks   []*chunk
+	slotMask uint32
 }
 
 // Warm prefetches what lookups of some keys need. A key's cell in the index, its entry and its
@@ -97,11 +98,13 @@ func warmCollections(all []*traits) {
 func (l *layout) likely(hash uint32) *entry {
 	mask := uint32(len(l.index) - 1)
 	for i := range uint32(32) {
-		switch c := l.index[(hash+i)&mask]; {
+		c := l.index[(hash+i)&mask]
+		slot := c&l.slotMask - 1
+		switch {
 		case c == 0:
 			return nil
-		case (c^hash)&^mask == 0 && int((c&mask-1)/chunkSize) < len(l.chunks):
-			return &l.chunks[(c&mask-1)/chunkSize].entries[(c&mask-1)%chunkSize]
+		case (c^hash)&^l.slotMask == 0 && int(slot/chunkSize) < len(l.chunks):
+			return &l.chunks[slot/chunkSize].entries[slot%chunkSize]
 		}
 	}
 	return nil
