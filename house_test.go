@@ -101,6 +101,7 @@ var importRules = map[string]struct {
 	"internal/mutant/mutanttest":  {[]string{"internal/testutil/lab"}, "it builds and runs the tests of other packages"},
 	"internal/testutil/release":   {[]string{"internal/testutil/lab"}, "released builds come from git, not from today's source"},
 	"internal/testutil/auxtest":   {[]string{"cache"}, "it tests tiers by their interface"},
+	"internal/testutil/resptest":  {[]string{"", "cache", "ccf", "internal/node", "internal/resp/command", "internal/resp/keyspace", "internal/resp/wire", "internal/testutil/memnet"}, "it runs commands without a connection"},
 	"internal/testutil/redistest": {[]string{"internal/testutil/lab"}, "it only starts redis-server"},
 	"internal/host/hosttest":      {[]string{"internal/testutil/lab"}, "it only makes namespaces"},
 	"test/released":               {nil, "it has only tests"},

@@ -10,6 +10,7 @@ import (
 
 	"lateral/internal/resp"
 	"lateral/internal/resp/command"
+	"lateral/internal/testutil/resptest"
 )
 
 // notCompared are the commands, or subcommands, that the comparison with a real redis-server
@@ -17,14 +18,10 @@ import (
 var notCompared = []struct{ name, why string }{
 	{"CLIENT SETINFO", "came with Redis 7.2, and Debian's is 7.0"},
 	{"CLIENT NO-TOUCH", "came with Redis 7.2"},
-	{"LATERAL.FENCE", "Redis has not: TestExact"},
-	{"LATERAL.SET", "Redis has not: TestJavaValues"},
-	{"LATERAL.TYPE", "Redis has not: TestJavaValues"},
-	{"LATERAL.TREE", "Redis has not: TestJavaObjects"},
 }
 
 // requests are the fixed parts of what the comparison sends.
-func requests() (out [][]string) {
+func requests(t *testing.T) (out [][]string) {
 	for _, shape := range append(slices.Clone(shapes), messageShapes...) {
 		out = append(out, strings.Fields(shape))
 	}
@@ -42,6 +39,10 @@ func requests() (out [][]string) {
 		for line := range strings.FieldsFuncSeq(scene.lines, func(r rune) bool { return r == '|' || r == '\n' }) {
 			out = append(out, strings.Fields(line)[1:])
 		}
+	}
+	// A scenario marks the steps that Redis 7.0 answers otherwise, or does not know.
+	for _, step := range slices.Concat(resptest.ReadScenarios(t, "command/testdata/*.txt")...) {
+		out = append(out, strings.Fields(step.Request))
 	}
 	return out
 }
@@ -63,7 +64,7 @@ func names(row *command.Command) (out []string) {
 // Every row of the table is compared with Redis, or listed with a reason why not.
 func TestEveryCommandIsCompared(t *testing.T) {
 	compared := map[string]bool{}
-	for _, words := range requests() {
+	for _, words := range requests(t) {
 		compared[words[0]] = true
 		if len(words) > 1 {
 			compared[words[0]+" "+strings.ToUpper(words[1])] = true
@@ -95,10 +96,10 @@ func TestTableAsRedis(t *testing.T) {
 	c := dial(t, redis(t))
 	ours := dial(t, newSite(t, 1).socks[0])
 	for _, row := range resp.Rows() {
-		if strings.HasPrefix(row.Name, "LATERAL.") {
-			continue // Redis does not have them
-		}
 		ask := []string{"COMMAND", "INFO", row.Name}
+		if c.do(ask...) == "[nil]" {
+			continue // it is Lateral's own, or newer than this Redis
+		}
 		theirs := strings.Join(strings.SplitN(keySpecs(c.do(ask...)), ";", 3)[:2], ";") // without its subcommands
 		if got := keySpecs(ours.do(ask...)); got != theirs {
 			t.Errorf("%s: Redis %s, lateral %s", row.Name, theirs, got)

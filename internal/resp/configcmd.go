@@ -152,12 +152,12 @@ func (s *Server) setOptions(pairs [][]byte) error {
 	changes := map[string]func(){}
 	for i := 0; i < len(pairs); i += 2 {
 		name := strings.ToLower(string(pairs[i]))
-		if _, known := s.reportedOptions()[name]; !known {
-			return wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'", name))
-		}
 		var err error
 		switch set := setters[name]; {
 		case set == nil:
+			if _, known := s.reportedOptions()[name]; !known {
+				return wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'", name))
+			}
 			err = errors.New("lateral does not let clients change it")
 		case changes[name] != nil:
 			err = errors.New("duplicate parameter")

@@ -11,10 +11,10 @@ import (
 	"lateral/internal/resp/wire"
 )
 
-// The limits of one client's prefixes. Each change is compared with all of them.
+// The limits of one client's prefixes.
 const (
-	maxPrefixes    = 1 << 10
-	maxPrefixBytes = 1 << 20
+	maxPrefixes    = 1 << 10 // each change is compared with all of them
+	maxPrefixBytes = 1 << 20 // one of them may be as long as an argument
 )
 
 // A trackState is a client's own state of CLIENT TRACKING. All is zero unless on is set.

@@ -45,6 +45,8 @@ type Command struct {
 	Admin func(args [][]byte) bool
 	// Portable returns a request in a form that another member can run without this one's scripts.
 	Portable func(r *Runner, args [][]byte) [][]byte
+
+	lowerName string // as errors and COMMAND have it; set by NewTable
 }
 
 // A Flag says how a command is carried out. Those that Redis has too have its names.
@@ -126,7 +128,7 @@ func (cmd *Command) CheckReadOnlyUser(args [][]byte) error {
 	if !admin && !cmd.Replicates() {
 		return nil
 	}
-	return wire.Error("NOPERM this user has no permissions to run the '" + strings.ToLower(cmd.Name) + "' command")
+	return wire.Error("NOPERM this user has no permissions to run the '" + cmd.lowerName + "' command")
 }
 
 // Subcommands returns the names of the subcommands, in lower case.

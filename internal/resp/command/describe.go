@@ -53,7 +53,7 @@ func listNames(w *wire.Writer, t *Table, options [][]byte) error {
 	}
 	var found []string
 	for _, cmd := range t.byName {
-		name := strings.ToLower(cmd.Name)
+		name := cmd.lowerName
 		if selected(name, cmd) {
 			found = append(found, name)
 		}
@@ -127,7 +127,7 @@ func writeInfo(w *wire.Writer, cmd *Command) {
 		flags = append(flags, "fast")
 	}
 	w.Array(10)
-	w.Bulk(strings.ToLower(cmd.Name))
+	w.Bulk(cmd.lowerName)
 	w.Int(int64(cmd.Arity))
 	w.Set(len(flags))
 	for _, name := range flags {
@@ -144,7 +144,7 @@ func writeInfo(w *wire.Writer, cmd *Command) {
 func writeDocs(w *wire.Writer, commands []*Command) {
 	w.Map(len(commands))
 	for _, cmd := range commands {
-		w.Bulk(strings.ToLower(cmd.Name))
+		w.Bulk(cmd.lowerName)
 		w.Map(1)
 		w.Bulk("summary")
 		w.Bulk(cmd.Summary)

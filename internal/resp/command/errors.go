@@ -33,6 +33,11 @@ type namedError string
 
 func (e namedError) Error() string { return string(e) }
 
+func (e namedError) with(name string) string {
+	before, after, _ := strings.Cut(string(e), "%s")
+	return before + name + after
+}
+
 // ErrArity refuses a wrong number of arguments.
 const ErrArity = namedError("ERR wrong number of arguments for '%s' command")
 
@@ -40,8 +45,8 @@ const errExpireTime = namedError("ERR invalid expire time in '%s' command")
 
 // Named returns an error of the command with its name filled in.
 func (cmd *Command) Named(err error) error {
-	if format, ok := err.(namedError); ok {
-		return wire.Error(fmt.Sprintf(string(format), strings.ToLower(cmd.Name)))
+	if named, ok := err.(namedError); ok {
+		return wire.Error(named.with(cmd.lowerName))
 	}
 	return err
 }
@@ -62,7 +67,7 @@ func helpOrRefuse(cmd *Command, w *wire.Writer, args [][]byte) {
 		}
 		w.Simple("HELP")
 	case name == "help" || slices.Contains(known, name):
-		w.Error(fmt.Sprintf(string(ErrArity), strings.ToLower(cmd.Name)+"|"+name))
+		w.Error(ErrArity.with(cmd.lowerName + "|" + name))
 	default:
 		w.Error(fmt.Sprintf("ERR unknown subcommand '%.128s'. Try %s HELP.", args[1], cmd.Name))
 	}

@@ -190,7 +190,10 @@ func popFirst(parse func(now int64, args [][]byte) (keyspace.Read, error)) Func 
 // parseBlocking reads BLPOP, BRPOP, BZPOPMIN or BZPOPMAX.
 func (p pop) parseBlocking(now int64, args [][]byte) (keyspace.Read, error) {
 	timeout, err := parseSeconds(lastArgument(args), now)
-	return keyspace.Read{Keys: args[1 : len(args)-1], Kind: p.kind, Blocks: true, Timeout: timeout, Try: p.tryOne}, err
+	if err != nil {
+		return keyspace.Read{}, err
+	}
+	return keyspace.Read{Keys: args[1 : len(args)-1], Kind: p.kind, Blocks: true, Timeout: timeout, Try: p.tryOne}, nil
 }
 
 func (p pop) tryOne(ks *keyspace.Session, w *wire.Writer, key []byte) (answered bool, err error) {

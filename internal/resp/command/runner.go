@@ -24,7 +24,7 @@ type Runner struct {
 
 // A Host is the owner of a Runner: a client's connection, or the executor of forwarded commands.
 type Host interface {
-	// Failed is called with each error before it is written as a reply.
+	// Failed is called before an error is written as a reply, so that limits and loads can be reported.
 	Failed(err error)
 	// AdmitFromScript is called before a script's command, and may refuse it.
 	AdmitFromScript(cmd *Command, args [][]byte) error
@@ -57,12 +57,14 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 }
 
 func (r *Runner) failCommand(cmd *Command, w *wire.Writer, args [][]byte, err error) {
-	switch err {
-	case keyspace.ErrDeclined:
-	case ErrSubcommand:
+	switch named, isNamed := err.(namedError); {
+	case err == keyspace.ErrDeclined:
+	case err == ErrSubcommand:
 		helpOrRefuse(cmd, w, args)
+	case isNamed:
+		w.Error(named.with(cmd.lowerName))
 	default:
-		r.Fail(w, cmd.Named(err))
+		r.Fail(w, err)
 	}
 }
 

@@ -57,6 +57,7 @@ func NewTable(ofServer map[string][]Command) *Table {
 		for j := range g.Commands {
 			cmd := &g.Commands[j]
 			cmd.Category = cmp.Or(cmd.Category, g.Category)
+			cmd.lowerName = strings.ToLower(cmd.Name)
 			t.byName[cmd.Name] = cmd
 		}
 	}
@@ -110,6 +111,7 @@ const maxEcho = 128
 func Unknown(args [][]byte) error {
 	name := prefix(args[0], maxEcho)
 	var b strings.Builder
+	b.Grow(2 * maxEcho)
 	fmt.Fprintf(&b, "ERR unknown command '%s', with args beginning with: ", name)
 	for _, arg := range args[1:] {
 		if b.Len() > maxEcho {
@@ -117,7 +119,8 @@ func Unknown(args [][]byte) error {
 		}
 		fmt.Fprintf(&b, "'%s' ", prefix(arg, maxEcho))
 	}
-	return wire.Error(b.String() + hint(name))
+	b.WriteString(hint(name))
+	return wire.Error(b.String())
 }
 
 // hints say what to do instead of Redis commands that are not supported.

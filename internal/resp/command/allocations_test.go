@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command_test
+
+import (
+	"fmt"
+	"testing"
+
+	"lateral/internal/borrow"
+	"lateral/internal/testutil/resptest"
+)
+
+// The frequent commands allocate nothing on a key that exists. A callback or a Value that escapes to
+// the heap would.
+func TestFrequentCommandsDoNotAllocate(t *testing.T) {
+	if borrow.Checked {
+		t.Skip("this build copies what it lends")
+	}
+	c := newClient(t, "Local", true)
+	for i := range 500 {
+		for _, request := range []string{"HSET h f%d 1", "SADD s m%d", "ZADD z 1 m%d", "RPUSH l %d"} {
+			c.Do(resptest.Words(fmt.Sprintf(request, i)))
+		}
+	}
+	for _, request := range []string{
+		"SET k value", "GET k", "GET absent", "MGET k absent", "MSET k value j value", "EXISTS k", "STRLEN k", "TTL k", "TYPE k",
+		"SET t value EX 100", "SETEX t 100 value", "INCR n", "DECRBY n 1",
+		"HGET h f1", "HEXISTS h f1", "HLEN h", "SISMEMBER s m1", "SADD s m1", "SREM s absent", "ZSCORE z m1", "ZCARD z", "LLEN l",
+	} {
+		args := resptest.Words(request)
+		cmd := c.Table.Match(args)
+		allocations := testing.AllocsPerRun(100, func() {
+			c.Out.Truncate(0)
+			c.Run(cmd, &c.Out, args)
+		})
+		if allocations > 0 || c.Out.B[0] == '-' {
+			t.Errorf("%s: %v allocations, reply %q", request, allocations, c.Out.B)
+		}
+	}
+}

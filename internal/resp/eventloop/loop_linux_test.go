@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package eventloop
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"runtime"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+type flushCounter struct{ flushes int }
+
+func (f *flushCounter) Flush() { f.flushes++ }
+
+// If writes are frequent one is delayed, until the deadline of the loop's wait; otherwise none is,
+// however recently others were sent.
+func TestFlushWhenDue(t *testing.T) {
+	p, err := newPoller()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.close()
+	defer p.interrupt()
+	var region flushCounter
+	l := &loop{poller: p, pace: pace{flushed: time.Now(), since: time.Now()}}
+	l.writes.add(&region)
+	l.writes.add(&region)
+	l.flushWhenDue()
+	if region.flushes != 1 {
+		t.Fatalf("rare writes were flushed %d times", region.flushes)
+	}
+
+	l.pace = pace{frequent: true, flushed: time.Now().Add(time.Hour)} // no machine is that slow
+	l.writes.add(&region)
+	l.flushWhenDue()
+	if region.flushes != 1 || !l.deadline {
+		t.Fatalf("a frequent write: %d flushes, deadline %t", region.flushes, l.deadline)
+	}
+
+	l.pace.flushed = time.Now().Add(-batchTime)
+	p.setDeadline(l.pace.flushed.Add(batchTime))
+	if err := p.wait(); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("the wait ended with %v", err)
+	}
+	l.flushWhenDue()
+	if region.flushes != 2 || l.deadline {
+		t.Errorf("when it is due: %d flushes, deadline %t", region.flushes, l.deadline)
+	}
+}
+
+// A peer is both ends of a connection. Its Handler passes each byte that arrives to onByte, and 0 for a
+// turn without one.
+type peer struct {
+	Conn
+	other     int
+	onByte    func(b byte)
+	dismissed bool
+}
+
+func (p *peer) Turn() {
+	var b [1]byte
+	unix.Read(p.FD, b[:])
+	p.onByte(b[0])
+}
+
+func (p *peer) Dismiss()    { p.dismissed = true }
+func (p *peer) send(b byte) { unix.Write(p.other, []byte{b}) }
+
+// oneLoop returns a Group with one loop, and a function that adds a connection to it.
+func oneLoop(t *testing.T) (g *Group, connect func(onByte func(p *peer, b byte)) *peer) {
+	before := runtime.GOMAXPROCS(2)
+	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
+	g = NewGroup(slog.New(slog.DiscardHandler))
+	return g, func(onByte func(*peer, byte)) *peer {
+		fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { unix.Close(fds[0]); unix.Close(fds[1]) })
+		p := &peer{other: fds[1]}
+		p.Conn = Conn{FD: fds[0], Handler: p}
+		p.onByte = func(b byte) { onByte(p, b) }
+		if added := g.Add(&p.Conn); !added {
+			t.Fatal("the connection was declined")
+		}
+		return p
+	}
+}
+
+func TestDetachedConnectionHoldsUpNoOther(t *testing.T) {
+	g, connect := oneLoop(t)
+	var region flushCounter
+	flushed, release, served := make(chan int), make(chan struct{}), make(chan byte)
+	slow := connect(func(p *peer, _ byte) {
+		p.Defer(&region)
+		p.Detach()
+		flushed <- region.flushes
+		<-release
+	})
+	quick := connect(func(_ *peer, b byte) { served <- b })
+	slow.send(1)
+	if n := <-flushed; n != 1 {
+		t.Errorf("before the wait its write was flushed %d times", n)
+	}
+	quick.send(2)
+	if b := <-served; b != 2 {
+		t.Errorf("read %d", b)
+	}
+	if conns, _ := g.Len(); conns != 1 {
+		t.Errorf("the loop has %d connections", conns)
+	}
+	close(release)
+	g.Close()
+	if slow.dismissed || !quick.dismissed {
+		t.Errorf("dismissed: the detached connection %t, the other %t", slow.dismissed, quick.dismissed)
+	}
+	if added := g.Add(&Conn{FD: slow.FD}); added {
+		t.Error("a closed group takes a connection")
+	}
+}
+
+func TestPauseAndWake(t *testing.T) {
+	g, connect := oneLoop(t)
+	defer g.Close()
+	turns := make(chan byte, 8)
+	paused := connect(func(p *peer, b byte) {
+		p.Pause()
+		turns <- b
+	})
+	other := connect(func(_ *peer, b byte) { turns <- b })
+	expect := func(want byte) {
+		t.Helper()
+		if got := <-turns; got != want {
+			t.Fatalf("a turn for %d, want %d", got, want)
+		}
+	}
+	paused.send(1)
+	expect(1)
+	paused.send(2)
+	for b := byte(3); b <= 4; b++ { // by the second, a whole poll has passed
+		other.send(b)
+		expect(b)
+	}
+	paused.Resume()
+	expect(2)
+	paused.Wake()
+	expect(0)
+}

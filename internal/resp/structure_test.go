@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// shippedFiles parses this package and those below it, without their tests.
+func shippedFiles(t *testing.T) (map[string]*ast.File, *token.FileSet) {
+	own, _ := filepath.Glob("*.go")
+	below, _ := filepath.Glob("*/*.go")
+	files, positions := map[string]*ast.File{}, token.NewFileSet()
+	for _, path := range append(own, below...) {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		f, err := parser.ParseFile(positions, path, nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files[path] = f
+	}
+	return files, positions
+}
+
+// A type with more methods has more than one job.
+func TestNoTypeHasTooManyMethods(t *testing.T) {
+	const most = 100
+	files, _ := shippedFiles(t)
+	methods := map[string]int{}
+	for path, f := range files {
+		for _, d := range f.Decls {
+			fn, ok := d.(*ast.FuncDecl)
+			if !ok || fn.Recv == nil {
+				continue
+			}
+			for node := range ast.Preorder(fn.Recv.List[0].Type) {
+				if receiver, ok := node.(*ast.Ident); ok {
+					methods[filepath.Join(filepath.Dir(path), receiver.Name)]++
+					break
+				}
+			}
+		}
+	}
+	for name, n := range methods {
+		if n > most {
+			t.Errorf("%s has %d methods", name, n)
+		}
+	}
+	t.Logf("client has %d methods, keyspace.Session %d", methods["client"], methods[filepath.Join("keyspace", "Session")])
+	if methods["client"] == 0 {
+		t.Error("the methods of client were not found")
+	}
+}
+
+// operands returns what a node compares, or passes to a function that may compare it.
+func operands(node ast.Node) []ast.Expr {
+	switch n := node.(type) {
+	case *ast.BinaryExpr:
+		if n.Op == token.EQL || n.Op == token.NEQ {
+			return []ast.Expr{n.X, n.Y}
+		}
+	case *ast.CaseClause:
+		return n.List
+	case *ast.CallExpr:
+		if len(n.Args) > 1 {
+			return n.Args
+		}
+	}
+	return nil
+}
+
+// What a dispatcher must know of a command stands in its row. Names are in upper case there, and the
+// words of options and subcommands are in lower case everywhere.
+func TestNoCodeTestsTheNameOfACommand(t *testing.T) {
+	files, positions := shippedFiles(t)
+	table := newTable()
+	for path, f := range files {
+		if filepath.Dir(path) == "script" { // it knows no command, and has the global KEYS
+			continue
+		}
+		for node := range ast.Preorder(f) {
+			for _, operand := range operands(node) {
+				literal, ok := operand.(*ast.BasicLit)
+				if !ok {
+					continue
+				}
+				text, _ := strconv.Unquote(literal.Value)
+				if cmd := table.Lookup([]byte(text)); cmd != nil && cmd.Name == text {
+					t.Errorf("%s: give the row of %s a flag or a field instead", positions.Position(literal.Pos()), text)
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resptest
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"lateral/internal/borrow"
+	"lateral/internal/resp/command"
+	"lateral/internal/resp/keyspace"
+	"lateral/internal/resp/wire"
+)
+
+// A Client runs commands in a session. It is the least that a connection does: it has no
+// subscriptions, and a command that would block answers "blocked".
+type Client struct {
+	command.Runner
+	Out       wire.Writer
+	Watched   keyspace.Watchlist
+	Published []string // channel and message, with a blank between them
+}
+
+// NewClient returns a client of a Keyspace.
+func NewClient(k *keyspace.Keyspace) *Client {
+	c := &Client{}
+	c.Runner = command.Runner{
+		Session:    k.NewSession(context.Background(), 1, c),
+		Table:      command.NewTable(nil),
+		Host:       c,
+		Scripts:    &command.Scripts{KeepText: true},
+		ScriptTime: time.Minute,
+		Logger:     slog.New(slog.DiscardHandler),
+	}
+	return c
+}
+
+// Do runs a request and returns its reply, as Show writes it. It overwrites the arguments afterwards,
+// as the next request would.
+func (c *Client) Do(args [][]byte) string {
+	c.Out.Truncate(0)
+	cmd := c.Table.Lookup(args[0])
+	switch {
+	case cmd == nil:
+		c.Fail(&c.Out, command.Unknown(args))
+	case !cmd.Takes(len(args)):
+		c.Fail(&c.Out, cmd.Named(command.ErrArity))
+	default:
+		c.Session.ReadClock()
+		c.Run(cmd, &c.Out, args)
+	}
+	if waiter := c.Session.TakeWaiter(); waiter != nil {
+		ctx, withdraw := context.WithCancel(context.Background())
+		withdraw()
+		waiter.Wait(ctx)
+		c.Out.Simple("blocked")
+	}
+	for _, arg := range args {
+		for i := range arg {
+			arg[i] = borrow.Poison
+		}
+	}
+	return Show(c.Out.B)
+}
+
+func (c *Client) String() string   { return "test" }
+func (c *Client) Failed(error)     {}
+func (c *Client) Subscribed() bool { return false }
+func (c *Client) Unwatch()         { c.Watched = keyspace.Watchlist{} }
+
+func (c *Client) AdmitFromScript(*command.Command, [][]byte) error { return nil }
+
+func (c *Client) Interruptible(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	return ctx, cancel
+}
+
+func (c *Client) Publish(args [][]byte, _ bool) (int, error) {
+	c.Published = append(c.Published, string(args[1])+" "+string(args[2]))
+	return 0, nil
+}
+
+func (c *Client) Watch(w *wire.Writer, keys [][]byte) error {
+	w.OK()
+	return c.Watched.Add(c.Session, keys)
+}

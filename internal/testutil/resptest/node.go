@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package resptest runs Redis commands in tests, on a node that has no socket.
+package resptest
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"testing"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/node"
+	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/memnet"
+)
+
+const config = `jcs.default=
+jcs.default.cacheattributes.MaxObjects=100000
+jcs.default.elementattributes.IsEternal=true
+jcs.region.Replicated=LTCP
+jcs.region.Replicated.cacheattributes.Mode=replicate
+jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
+jcs.auxiliary.LTCP.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
+jcs.auxiliary.LTCP.attributes.TcpListenerPort=57462
+jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr=224.0.0.1
+jcs.auxiliary.LTCP.attributes.UdpDiscoveryPort=6780
+`
+
+// A Node is a node on a network in memory. Its region Replicated is replicated; all others are local.
+type Node struct {
+	t    testing.TB
+	node *lateral.Node
+}
+
+// noPeers spares a node the second in which it would look for earlier ones.
+type noPeers struct{ *memnet.Edge }
+
+func (noPeers) DiscoveryTime() time.Duration { return time.Millisecond }
+
+// NewNode returns a node that is ready, and ends with the test.
+func NewNode(t testing.TB) *Node {
+	t.Helper()
+	file, err := ccf.Parse(ccf.Source{Name: "test.ccf", Data: []byte(config)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n, err := lateral.Open(context.Background(), lateral.Config{
+		Service: "test",
+		Host:    "h1",
+		CCF:     file,
+		Network: noPeers{memnet.New().Host(netip.MustParseAddr("10.0.0.1")).Edge()},
+		Logger:  slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { n.Close() })
+	if err := n.WaitReady(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return &Node{t, n}
+}
+
+// Backend returns a region, with or without the memory for accesses in place.
+func (n *Node) Backend(region string, inPlace bool) keyspace.Backend {
+	n.t.Helper()
+	store, err := n.node.Store(region)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	backend := keyspace.Backend{Store: store.Unencoded()}
+	if inPlace {
+		r := node.OfStore(store)
+		backend.Memory = &keyspace.Memory{Region: r.DirectMemory(), Writable: r.Writable, SampleRate: 1 << 20, Timed: func(time.Time, bool) {}}
+	}
+	return backend
+}
+
+// Keyspace returns a Keyspace for a map such as "0=A,1=B", whose regions open returns.
+func Keyspace(t testing.TB, mapping string, open func(region string) keyspace.Backend) *keyspace.Keyspace {
+	t.Helper()
+	m, err := keyspace.ParseMap(mapping)
+	if err != nil {
+		t.Fatal(err)
+	}
+	k, err := keyspace.New(keyspace.Config{
+		Map:        m,
+		Open:       func(region string) (keyspace.Backend, error) { return open(region), nil },
+		FetchLimit: cache.MaxValue,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return k
+}
+
+// A Tx is a region as the transaction of forwarded commands. It takes no writes back, but makes none
+// after Abort.
+type Tx struct {
+	Store   keyspace.Store
+	aborted error
+}
+
+func (tx *Tx) Now() int64                      { return tx.Store.Now() }
+func (tx *Tx) Ahead() int64                    { return 0 }
+func (tx *Tx) Len() int                        { return tx.Store.Len() }
+func (tx *Tx) Written() int                    { return 0 }
+func (tx *Tx) Fence(written cache.Stamp) int64 { return written.UnixMilli() }
+
+func (tx *Tx) Get(key string) (cache.Element, bool)       { return tx.Store.Get(tx.Now(), key) }
+func (tx *Tx) Scan(from uint64, n int) ([]string, uint64) { return tx.Store.Scan(from, n) }
+
+func (tx *Tx) Do(c cache.Command) (cache.Reply, error) {
+	if tx.aborted != nil {
+		return cache.Reply{}, tx.aborted
+	}
+	return tx.Store.Do(context.Background(), c)
+}
+
+func (tx *Tx) Abort(why error) error {
+	if tx.aborted == nil {
+		tx.aborted = why
+	}
+	return tx.aborted
+}
+
+func (tx *Tx) Atomically(f func()) error {
+	tx.aborted = nil
+	f()
+	return tx.aborted
+}

@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resptest
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// A Step is one line of a scenario file:
+//
+//	SET k "two words"  -> OK
+//	LATERAL.TYPE k     => "bytes"
+//
+// After -> stands the reply of Redis 7.0 too; after => only Lateral's. A reply is written as Show
+// does, and … in it stands for any text. An empty line ends a scenario, and # begins a comment line.
+type Step struct {
+	Where   string // file and line
+	Request string
+	Reply   string
+	AsRedis bool
+}
+
+// A Scenario is steps that begin with empty databases.
+type Scenario []Step
+
+// ReadScenarios reads the files that match a pattern.
+func ReadScenarios(t testing.TB, pattern string) (all []Scenario) {
+	t.Helper()
+	paths, err := filepath.Glob(pattern)
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("no scenarios in %s: %v", pattern, err)
+	}
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var current Scenario
+		for i, line := range strings.Split(string(text)+"\n", "\n") {
+			line = strings.TrimSpace(line)
+			switch {
+			case line != "" && line[0] != '#':
+				current = append(current, readStep(t, fmt.Sprintf("%s:%d", path, i+1), line))
+			case line == "" && current != nil:
+				all = append(all, current)
+				current = nil
+			}
+		}
+	}
+	return all
+}
+
+func readStep(t testing.TB, where, line string) Step {
+	request, reply, asRedis := strings.Cut(line, " -> ")
+	if !asRedis {
+		var found bool
+		request, reply, found = strings.Cut(line, " => ")
+		if !found {
+			t.Fatalf("%s: a step has a request, -> or =>, and a reply", where)
+		}
+	}
+	return Step{where, strings.TrimSpace(request), reply, asRedis}
+}
+
+// Check fails the test unless a reply is that of the step.
+func (s Step) Check(t testing.TB, got string) {
+	t.Helper()
+	if !matches(s.Reply, got) {
+		t.Errorf("%s: %s\n got %s\nwant %s", s.Where, s.Request, got, s.Reply)
+	}
+}
+
+func matches(want, got string) bool {
+	before, after, open := strings.Cut(want, "…")
+	if !open {
+		return want == got
+	}
+	rest, ok := strings.CutPrefix(got, before)
+	for i := 0; ok && i <= len(rest); i++ {
+		if matches(after, rest[i:]) {
+			return true
+		}
+	}
+	return false
+}
+
+// Words splits a request at blanks. A word may be quoted as in Go.
+func Words(request string) (args [][]byte) {
+	for rest := strings.TrimSpace(request); rest != ""; rest = strings.TrimSpace(rest) {
+		var word string
+		if quoted, err := strconv.QuotedPrefix(rest); err == nil {
+			word, _ = strconv.Unquote(quoted)
+			rest = rest[len(quoted):]
+		} else {
+			word, rest, _ = strings.Cut(rest, " ")
+		}
+		args = append(args, []byte(word))
+	}
+	return args
+}
+
+// Show returns replies of RESP2 as text, with a blank between them: OK, -ERR …, 1, "text", nil, [a b].
+// It panics if they are malformed.
+func Show(replies []byte) string {
+	var all []string
+	for in := bufio.NewReader(bytes.NewReader(replies)); ; {
+		if _, err := in.Peek(1); err != nil {
+			return strings.Join(all, " ")
+		}
+		reply, err := ReadReply(in)
+		if err != nil {
+			panic(fmt.Sprintf("%v in %q", err, replies))
+		}
+		all = append(all, reply)
+	}
+}
+
+// ReadReply reads one reply, and returns it as Show does.
+func ReadReply(in *bufio.Reader) (string, error) {
+	line, err := in.ReadString('\n')
+	if err != nil {
+		return "", err
+	}
+	kind, text := line[0], strings.TrimSuffix(line[1:], "\r\n")
+	switch kind {
+	case '+', ':':
+		return text, nil
+	case '-':
+		return "-" + text, nil
+	case '_':
+		return "nil", nil
+	}
+	n, err := strconv.Atoi(text)
+	switch {
+	case err != nil || (kind != '$' && kind != '*'):
+		return "", fmt.Errorf("no reply begins with %q", line)
+	case n < 0:
+		return "nil", nil
+	case kind == '$':
+		bulk := make([]byte, n+len("\r\n"))
+		_, err := io.ReadFull(in, bulk)
+		return strconv.Quote(string(bulk[:n])), err
+	}
+	items := make([]string, n)
+	for i := range items {
+		items[i], err = ReadReply(in)
+		if err != nil {
+			return "", err
+		}
+	}
+	return "[" + strings.Join(items, " ") + "]", nil
+}
