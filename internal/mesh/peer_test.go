@@ -71,8 +71,8 @@ func TestSlowReader(t *testing.T) {
 		if took := time.Since(began); took != 4*time.Second {
 			t.Errorf("writing took %v", took)
 		}
-		if len(b.state.ops()) != 4000 || last != 4000 {
-			t.Errorf("the other peer has %d of 4000, the lag is %d", len(b.state.ops()), last)
+		if len(b.state.opsFromLog()) != 4000 || last != 4000 {
+			t.Errorf("the other peer has %d of 4000, the lag is %d", len(b.state.opsFromLog()), last)
 		}
 		if st := a.c.Log.Status(); st.Bytes > st.Limit {
 			t.Errorf("%+v", st)

@@ -89,9 +89,9 @@ func TestResumeAfterSwap(t *testing.T) {
 			}
 			a.serveLink(l)
 		}
-		until(t, 5*time.Second, "all there", func() bool { return len(a.state.ops()) >= total && len(b.state.ops()) >= total })
+		until(t, 5*time.Second, "all there", func() bool { return len(a.state.opsFromLog()) >= total && len(b.state.opsFromLog()) >= total })
 		for _, s := range []*station{a, b} {
-			if got := s.state.ops(); !slices.Equal(got, puts(0, total)) {
+			if got := s.state.opsFromLog(); !slices.Equal(got, puts(0, total)) {
 				t.Errorf("%d: %d changes applied, want %d; differs at %d", s.id, len(got), total, firstDiff(got, puts(0, total)))
 			}
 		}
@@ -119,7 +119,7 @@ func TestResumeOfAnEmptyLog(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		n.HealAll()
-		until(t, 5*time.Second, "all there", func() bool { return len(b.state.ops()) == 2000 })
+		until(t, 5*time.Second, "all there", func() bool { return len(b.state.opsFromLog()) == 2000 })
 		if c := a.countersOf(); c["gaps"] != 0 || b.user.gaps != 0 || len(b.user.held) != 1 {
 			t.Errorf("gaps %d, emptied %d times", c["gaps"], b.user.gaps)
 		}
@@ -137,7 +137,7 @@ func TestGap(t *testing.T) {
 		a.put(a.state, "before", "1")
 		a.put(a.state, "doomed", "1")
 		b.put(b.state, "theirs", "1")
-		until(t, time.Second, "there", func() bool { return len(b.state.ops()) == 2 && len(a.state.ops()) == 1 })
+		until(t, time.Second, "there", func() bool { return len(b.state.opsFromLog()) == 2 && len(a.state.opsFromLog()) == 1 })
 		b.user.held["stale?"] = cache.Element{Key: "stale?"}
 		a.user.held["fresh"] = cache.Element{Key: "fresh"}
 		n.Partition(at(1), at(2))
@@ -165,9 +165,9 @@ func TestGap(t *testing.T) {
 		if a.user.gaps != 0 || len(a.user.held) != 1 {
 			t.Error("the one that missed nothing was emptied")
 		}
-		applied := len(b.state.ops())
+		applied := len(b.state.opsFromLog())
 		a.put(a.state, "k0", "after")
-		until(t, time.Second, "there", func() bool { return len(b.state.ops()) == applied+1 })
+		until(t, time.Second, "there", func() bool { return len(b.state.opsFromLog()) == applied+1 })
 		a.close()
 		b.close()
 	})

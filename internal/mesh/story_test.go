@@ -190,7 +190,7 @@ func TestGoodbyeFlushes(t *testing.T) {
 			t.Errorf("leaving took %v", took)
 		}
 		synctest.Wait()
-		if got := b.state.ops(); !slices.Equal(got, puts(0, 3000)) {
+		if got := b.state.opsFromLog(); !slices.Equal(got, puts(0, 3000)) {
 			t.Errorf("%d of 3000 changes arrived", len(got))
 		}
 		if len(n.Established()) != 0 || b.peer(1).link() != nil {
