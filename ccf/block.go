@@ -179,6 +179,8 @@ func (r *reader) find(b *block, e entry, attr string, exact bool) (*key, *spelli
 	switch {
 	case r.fs.full():
 		r.fs.dropped++
+	case isMaxMemory(attr):
+		r.fs.warnOnce("attribute "+attr, e, "unknown attribute", ignored, maxMemoryHint)
 	case elsewhere == nil:
 		r.fs.warnOnce("attribute "+attr, e, "unknown attribute", ignored, meant(attr, b.names(), "remove the line, or see lateral config reference"))
 	case elsewhere.spelled(b.gen) == nil:

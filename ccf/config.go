@@ -44,6 +44,9 @@ type Config struct {
 	Auxiliaries []Auxiliary `json:"auxiliaries"` // in the order of the files
 	Findings    []Finding   `json:"findings"`    // warnings and notes; errors are what Parse returns
 
+	// MaxMemory is lateral.MaxMemory in bytes, nil if no file sets it; 0 is no limit.
+	MaxMemory *int64 `json:"max_memory,omitempty"`
+
 	// OnDemand are regions that no file declares and that do not have the settings of Default.
 	// A node creates one when it is first named, locally or by a peer. Parse leaves it empty.
 	OnDemand []Region `json:"-"`

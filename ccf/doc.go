@@ -12,7 +12,7 @@
 //  4. block.go reads the values: value.go by JCS's rules, own.go by Lateral's.
 //  5. regions.go, mode.go and auxiliaries.go build and cross-check the Config.
 //
-// Keys are declared once, in table.go and its two parts.
+// Keys are declared once, in table.go and its two parts, and in process.go.
 //
 // # Generations of JCS
 //

@@ -172,6 +172,7 @@ func readSize(k *key, text string) (any, *problem) {
 		return refuse(text, "is too large", "write it as 64M or 1G")
 	case n == math.MaxInt64: // rounded up, so the conversion would overflow
 		return int64(math.MaxInt64), nil
+	case n == 0 && k.zeroOff:
 	case int64(n) < k.low:
 		return nil, &problem{quote(text) + " is too small", "", "write at least " + formatSize(k.low), Error}
 	case n > 0 && n <= 4096 && m[3]+m[4] == "":

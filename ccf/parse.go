@@ -39,6 +39,7 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	r.readRegions()
 	r.readAuxiliaries()
 	r.checkExactEndpoints()
+	r.readProcess()
 	r.readPools()
 	if r.checkSkeleton() {
 		r.strays()
@@ -163,6 +164,8 @@ func (r *reader) unknownKey(e entry) {
 	switch {
 	case strings.HasPrefix(e.key, "//") || strings.HasPrefix(e.key, ";"):
 		start, do = "comment", "start a comment with #"
+	case resemblesMaxMemory(e.key):
+		start, do = e.key, maxMemoryHint
 	case !inJCS || slices.Contains(heads, start) || Nearest(start, heads) != "":
 	case strings.HasSuffix(javaTrim(e.value), "Factory") || segment(e.key, 2) == "attributes":
 		do = "did you mean jcs.auxiliary." + printable(name) + "?"

@@ -22,6 +22,7 @@ const (
 	partPool                   // thread_pool.NAME.X
 	partScheduler              // scheduler_pool.NAME.X
 	partServer                 // keys of the remote cache server
+	partProcess                // lateral.MaxMemory
 )
 
 // A keyPath is where a key belongs: attribute attr of part of name. The group of
@@ -77,6 +78,9 @@ func place(key string) keyPath {
 				return keyPath{p.part, name, p.text + name, attr}
 			}
 		}
+	}
+	if p, ok := processPath(key); ok {
+		return p
 	}
 	if k := byName(scopeServer, key); k != nil {
 		return keyPath{part: partServer, attr: key}

@@ -102,6 +102,7 @@ type scope uint8
 
 const (
 	scopeTop scope = iota // jcs.default, jcs.region.NAME …: the skeleton of a file
+	scopeProcess
 	scopeCache
 	scopeElement
 	scopeLateral
@@ -125,6 +126,7 @@ const (
 // and its heading.
 var scopeTexts = [...]struct{ prefix, title string }{
 	scopeTop:              {"", "Declarations"},
+	scopeProcess:          {processPrefix + ".", "The process"},
 	scopeCache:            {"jcs.default.cacheattributes.", "Regions"},
 	scopeElement:          {"jcs.default.elementattributes.", "Elements"},
 	scopeLateral:          {"jcs.auxiliary.LTCP.attributes.", "Peers"},
@@ -164,6 +166,7 @@ type key struct {
 	secret  bool     // never shown
 	like    string   // what the reference shows in place of an empty default
 	low     int64    // tTime (ms) and tSize (bytes): the minimum
+	zeroOff bool     // tSize: 0 is valid in spite of low
 
 	// A region's key is read in every mode, unless one of these is set.
 	onlyMode   coherence.Mode // no other mode reads it
@@ -222,6 +225,7 @@ func (k *key) of(words ...string) *key     { k.words = words; return k }
 func (k *key) unneeded(reason string) *key { k.idle = reason; return k }
 func (k *key) shown(like string) *key      { k.like = like; return k }
 func (k *key) hidden() *key                { k.secret = true; return k }
+func (k *key) orZero() *key                { k.zeroOff = true; return k }
 func (k *key) least(n int64) *key          { k.low = n; return k }
 
 func (k *key) onlyIn(m coherence.Mode) *key { k.onlyMode = m; return k }
@@ -237,7 +241,7 @@ func (k *key) appliesTo(m coherence.Mode) bool {
 
 // keys is the table: every key of every scope, declared once. The parser, its
 // checks, the reference and Config.Effective all come from it.
-var keys = slices.Concat(topKeys, cacheKeys, elementKeys, lateralKeys, diskKeys, otherDiskKeys, remoteKeys, valkeyKeys, serializerKeys, poolKeys, serverKeys)
+var keys = slices.Concat(topKeys, processKeys, cacheKeys, elementKeys, lateralKeys, diskKeys, otherDiskKeys, remoteKeys, valkeyKeys, serializerKeys, poolKeys, serverKeys)
 
 var byScope = func() map[scope][]*key {
 	m := map[scope][]*key{}

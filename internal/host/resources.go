@@ -49,3 +49,11 @@ func resourceLimits(root fs.FS) (bounds []MemoryBound) {
 
 // CPUQuota returns for how many processors the control groups of this process give it time; 0 is no limit.
 func CPUQuota() float64 { return cpuQuota(os.DirFS("/")) }
+
+// ClientsFor returns how many clients a service admits under a limit of open files. A client that
+// blocks or reads slowly takes two descriptors, and a reserve stays for peers, files and the operator.
+func ClientsFor(files uint64) int {
+	limit := int(min(files, 1<<30))
+	reserve := min(max(limit/4, 48), 1024)
+	return max((limit-reserve)/2, 1)
+}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/exact"
 	"lateral/internal/resp/keyspace"
 	"lateral/secret"
@@ -23,6 +24,14 @@ type Mesh interface {
 	// not block, to answer such questions.
 	Ask(ctx context.Context, question string) (answers []string)
 	Answer(f func(question string) string)
+}
+
+// A MemoryLimit is that of the process.
+type MemoryLimit interface {
+	Status() cache.MemoryStatus
+	// Parse reads a value of CONFIG SET maxmemory, and Set applies the result.
+	Parse(text string) (bytes int64, err error)
+	Set(bytes int64)
 }
 
 // Config configures a Server. Zero numbers take the defaults.
@@ -50,6 +59,10 @@ type Config struct {
 	Notify   string
 	Notified func(classes string)
 
+	// Limit is Redis's maxmemory; nil is none. The limits below are lowered to fit into it (budget.go).
+	Limit MemoryLimit
+	// ClientCeiling is for how many clients the process has descriptors; 0 is not known.
+	ClientCeiling int
 	// MaxClients is Redis's maxclients; 10,000.
 	MaxClients int
 	// IdleTimeout is Redis's timeout; 0 is none.

@@ -20,7 +20,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/ccffiles"
 	"lateral/internal/console"
-	"lateral/internal/rawsock"
+	"lateral/internal/host"
 	"lateral/metrics"
 	"lateral/web"
 )
@@ -47,10 +47,6 @@ func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
 }
 
 func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQueue) error {
-	if o.BusyPoll < 0 || o.BusyPoll > rawsock.MaxBusyPoll {
-		return fmt.Errorf("--busy-poll is %v, and must be from 0 to %v", o.BusyPoll, rawsock.MaxBusyPoll)
-	}
-	rawsock.EnableBusyPoll(o.BusyPoll)
 	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) }) // a second signal ends the process at once
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP)
@@ -108,12 +104,15 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 
 // open reads the files and opens all listeners and the node.
 func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
-	v = &service{options: o, logQueue: queue}
+	v = &service{options: o, logQueue: queue, bounds: host.MemoryBounds()}
 	if err = v.setLevel(); err != nil {
 		return nil, lns, err
 	}
 	v.log = newLog(o.Log, queue, &v.level)
 	queue.onResume(v.logDropped)
+	if err := v.enableBusyPoll(); err != nil {
+		return nil, lns, err
+	}
 	v.log.Info("starting", "service", o.Service, "version", lateral.Version, "pid", os.Getpid())
 	if v.inherited, err = o.inherit(); err != nil {
 		return nil, lns, err
@@ -124,6 +123,11 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	if v.config, err = o.Load(v.files...); err != nil {
 		return nil, lns, err
 	}
+	limit, from, err := v.bounds.choose(o.MaxMemory, v.config)
+	if err != nil {
+		return nil, lns, err
+	}
+	v.adoptLimit(limit, from)
 	if len(o.Resp) > 0 {
 		if v.databases, err = planDatabases(v.config, o.RespMap); err != nil {
 			return nil, lns, err
@@ -152,7 +156,8 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 		return nil, lns, err
 	}
 	// Background: after SIGTERM the node still hands over its changes.
-	v.node, err = lateral.Open(context.Background(), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log, Now: o.Now, StateDir: v.stateDir()})
+	v.node, err = lateral.Open(context.Background(), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
+		Now: o.Now, StateDir: v.stateDir(), MaxMemory: limit})
 	if err != nil {
 		lns.all.Close()
 		lns.view.Close()

@@ -18,13 +18,16 @@ import (
 // Options are the settings of a service. Their tags are the flags of lateral
 // run.
 type Options struct {
-	Service  string        `required:"" placeholder:"NAME" help:"Name of this service in the cluster, and of its socket."`
-	Config   []string      `required:"" placeholder:"FILE" sep:"none" help:"A cache.ccf, or a directory: all *.ccf in it, cache.ccf first. The first file has jcs.default."`
-	Host     string        `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
-	Log      string        `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
-	LogLevel string        `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
-	StateDir string        `placeholder:"DIR" help:"Where the members of exact regions are recorded; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
-	BusyPoll time.Duration `default:"200us" placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms, default 200us."`
+	Service  string         `required:"" placeholder:"NAME" help:"Name of this service in the cluster, and of its socket."`
+	Config   []string       `required:"" placeholder:"FILE" sep:"none" help:"A cache.ccf, or a directory: all *.ccf in it, cache.ccf first. The first file has jcs.default."`
+	Host     string         `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
+	Log      string         `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
+	LogLevel string         `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
+	StateDir string         `placeholder:"DIR" help:"Where the members of exact regions are recorded; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
+	BusyPoll *time.Duration `placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms; default 200us, or 0 under a quota of less than 2 CPUs."`
+
+	MaxMemory string `name:"maxmemory" placeholder:"SIZE" help:"Memory limit of the process, such as 512M, 2gb or 25%; 0 is none. Default: lateral.MaxMemory in the ccf, else the limit of the cgroup or ulimit, else half of the RAM."`
+
 	ccffiles.Properties
 	httpOptions
 	respOptions
@@ -59,7 +62,7 @@ type respOptions struct {
 	RespReadPasswordFile string        `placeholder:"FILE" help:"Private file with the password of the read-only user 'reader'."`
 	RespCert             string        `placeholder:"FILE" help:"TLS certificate (PEM, with its chain) for --resp over TCP. Reloaded when it changes."`
 	RespKey              string        `placeholder:"FILE" help:"Its key, a private file."`
-	RespMaxClients       int           `default:"10000" placeholder:"N" help:"Maximum number of RESP clients."`
+	RespMaxClients       int           `default:"10000" placeholder:"N" help:"Maximum number of RESP clients; lowered to what the limits of open files and memory allow."`
 	RespIdle             time.Duration `placeholder:"DUR" help:"Close RESP connections after this idle time; default never."`
 }
 
@@ -72,6 +75,7 @@ type service struct {
 	log         *slog.Logger
 	logQueue    *logQueue
 	inherited   inherited
+	bounds      memoryBounds
 	node        *lateral.Node
 	calls       *metrics.Calls
 	http        *listeners

@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"runtime/debug"
+	"strconv"
+	"strings"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/console"
+	"lateral/internal/host"
+)
+
+// softPercent of the memory limit is the soft limit of Go's runtime. The rest is for the program's
+// file, for socket buffers, and for what is allocated while a collection runs.
+const softPercent = 85
+
+// memoryBounds are those that the system sets for this process.
+type memoryBounds []host.MemoryBound
+
+// usable returns the largest limit that fits into a bound. A limit leaves a tenth unused anyway, which
+// holds that much of the empty mappings.
+func usable(b host.MemoryBound) int64 { return b.Bytes - max(b.Reserved-b.Bytes/10, 0) }
+
+// tightest returns the bound that is reached first; the zero value if there is none.
+func (all memoryBounds) tightest() (least host.MemoryBound) {
+	for _, b := range all {
+		if least.Bytes == 0 || usable(b) < usable(least) {
+			least = b
+		}
+	}
+	return least
+}
+
+// derive returns the default limit and its origin. A bound that was set for this process alone may be
+// used up. Without one, half of the RAM is left to the application on the same host.
+func (all memoryBounds) derive() (limit int64, from string) {
+	tightest := all.tightest()
+	if tightest.Bytes == 0 {
+		return 0, "no bound is known on this system"
+	}
+	limit, from = usable(tightest), tightest.Source
+	var ram, own int64 = 0, math.MaxInt64
+	for _, b := range all {
+		if b.Source == host.SourceRAM {
+			ram = b.Bytes
+		} else if !b.Shared {
+			own = min(own, usable(b))
+		}
+	}
+	if ram > 0 && own >= ram && limit > ram/2 {
+		limit, from = ram/2, "half of the RAM"
+	}
+	return max(limit&^(1<<20-1), ccf.MinMemory), from
+}
+
+// parseFlag reads --maxmemory: a size, or a percentage of the tightest bound.
+func (all memoryBounds) parseFlag(text string) (int64, error) {
+	number, relative := strings.CutSuffix(text, "%")
+	if !relative {
+		return ccf.ParseMemory(text)
+	}
+	percent, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
+	inRange := percent > 0 && percent <= 100
+	if err != nil || !inRange {
+		return 0, fmt.Errorf("%q is not a percentage above 0 and up to 100", text)
+	}
+	whole := usable(all.tightest())
+	if whole <= 0 {
+		return 0, errors.New("the memory of this system is not known: write a size, such as 512M")
+	}
+	limit := int64(float64(whole) * percent / 100)
+	if limit < ccf.MinMemory {
+		return 0, fmt.Errorf("%s of %s is too small: a node needs %s", text, console.Bytes(whole), console.Bytes(ccf.MinMemory))
+	}
+	return limit, nil
+}
+
+// choose returns the limit of the flag, else of the ccf, else the default.
+func (all memoryBounds) choose(flag string, c *ccf.Config) (limit int64, from string, err error) {
+	switch {
+	case flag != "":
+		limit, err = all.parseFlag(flag)
+		if err != nil {
+			return 0, "", fmt.Errorf("--maxmemory: %w", err)
+		}
+		return limit, "--maxmemory", nil
+	case c.MaxMemory != nil:
+		return *c.MaxMemory, "lateral.MaxMemory", nil
+	}
+	limit, from = all.derive()
+	return limit, from, nil
+}
+
+// softLimit returns the soft limit of Go's runtime for a memory limit.
+func (all memoryBounds) softLimit(limit int64) int64 {
+	if limit == 0 {
+		return math.MaxInt64
+	}
+	room := limit
+	for _, b := range all {
+		if b.Reserved > 0 && limit <= usable(b) {
+			room = min(room, b.Bytes-b.Reserved)
+		}
+	}
+	return room / 100 * softPercent
+}
+
+// adoptLimit tunes the collector to a memory limit, and logs it. GOMEMLIMIT has precedence.
+func (v *service) adoptLimit(limit int64, from string) {
+	own := os.Getenv("GOMEMLIMIT")
+	if own == "" {
+		debug.SetMemoryLimit(v.bounds.softLimit(limit))
+	}
+	if limit == 0 {
+		v.log.Info("no memory limit", "from", from)
+		return
+	}
+	attrs := []any{"maxmemory", console.Bytes(limit), "from", from}
+	if own != "" {
+		attrs = append(attrs, "GOMEMLIMIT", own)
+	}
+	v.log.Info("memory limit", attrs...)
+	if b := v.bounds.tightest(); b.Bytes > 0 && limit > usable(b) {
+		v.log.Warn("maxmemory is more than the system allows, so the process may be killed before it evicts",
+			"maxmemory", console.Bytes(limit), "available", console.Bytes(max(usable(b), 0)), "bound", b.Source)
+	}
+}
+
+// memoryLimit is the resp.MemoryLimit of a service.
+type memoryLimit struct{ v *service }
+
+func (m memoryLimit) Status() cache.MemoryStatus { return m.v.node.Memory() }
+
+func (m memoryLimit) Set(limit int64) {
+	m.v.node.SetMaxMemory(limit)
+	m.v.adoptLimit(limit, "CONFIG SET")
+}
+
+var redisUnits = map[string]float64{"k": 1e3, "m": 1e6, "g": 1e9}
+
+// Parse reads k, m and g as powers of 1000, as Redis does.
+func (memoryLimit) Parse(text string) (int64, error) {
+	for suffix, unit := range redisUnits {
+		digits, found := strings.CutSuffix(strings.ToLower(text), suffix)
+		if n, err := strconv.ParseFloat(strings.TrimSpace(digits), 64); found && err == nil {
+			return ccf.ParseMemory(strconv.FormatFloat(n*unit, 'f', 0, 64))
+		}
+	}
+	return ccf.ParseMemory(text)
+}
