@@ -71,14 +71,14 @@ type writer struct {
 func (s *store) apply(b *batch, all floors, byStamp bool, l limits) (change, error) {
 	w := &writer{}
 	err := s.change(w, func(tx *bbolt.Tx) error {
+		keys := slices.Sorted(maps.Keys(b.notes)) // sorted, so that each page is written once
+		w.fill(b, keys)
 		if err := w.sweep(tx.Bucket(bucketFloors), b.floors, byStamp); err != nil {
 			return err
 		}
 		if err := w.forgetFloors(tx.Bucket(bucketFloors), b.over); err != nil {
 			return err
 		}
-		keys := slices.Sorted(maps.Keys(b.notes)) // sorted, so that each page is written once
-		w.fill(b, keys)
 		for _, key := range keys {
 			if err := w.note(b.notes[key], all, byStamp); err != nil {
 				return err
@@ -126,6 +126,9 @@ const dense = 0.9
 // fill makes pages dense in a tree that a batch only extends at its end: that of the elements
 // when a node writes its memory in the order of keys, that of the order when it evicts the
 // oldest.
+//
+// It must precede the deletions of its transaction: bbolt's Cursor.Last does not return if a
+// bucket has several leaves and all of them are empty.
 func (w *writer) fill(b *batch, keys []string) {
 	if len(keys) == 0 {
 		return

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -50,6 +51,8 @@ type Disk struct {
 	wake    chan struct{}
 	recheck chan chan struct{} // see Mend
 
+	abandoned atomic.Bool // see Abandon
+
 	files sync.RWMutex // held shared to read the store, exclusively to replace it
 	mu    sync.Mutex   // guards the fields below
 
@@ -67,6 +70,7 @@ type Disk struct {
 	seq      uint64 // of the last note
 	done     uint64 // up to which everything is synced to disk
 	settled  chan struct{}
+	progress progress
 	count    counters
 	seen     held            // of the store, after the last batch
 	removals int             // since the last compaction
@@ -256,6 +260,7 @@ var errDown = errors.New("the disk does not work")
 // settleLocked records up to which note everything is synced to disk, or given up.
 func (d *Disk) settleLocked(seq uint64) {
 	d.done = seq
+	d.progress.waited = 0
 	close(d.settled)
 	d.settled = make(chan struct{})
 }
@@ -281,6 +286,11 @@ func (d *Disk) Fetch(_ context.Context, _, key string) (cache.Element, bool, err
 func (d *Disk) Look(key string) (e cache.Element, state cache.KnownState) {
 	d.mu.Lock()
 	n, void := d.queuedLocked(key)
+	var removing floors // a batch may be finished, and its range tombstones forgotten, during the read
+	if d.writing != nil {
+		removing = d.writing.floors
+	}
+	queue := d.queue
 	_, known := d.known[xxh3.HashString(key)]
 	d.mu.Unlock()
 	found, live, stored := false, false, false
@@ -297,8 +307,9 @@ func (d *Disk) Look(key string) (e cache.Element, state cache.KnownState) {
 	over := live && d.over(&e, now)
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	removed := stored && (removing.covers(&e, d.c.ByStamp) || queue.floors.covers(&e, d.c.ByStamp))
 	switch {
-	case !found || stored && (d.wiping || d.coveredLocked(&e)):
+	case !found || removed || stored && (d.wiping || d.coveredLocked(&e)):
 		return cache.Element{}, cache.KnownAbsent
 	case !live:
 		return e, cache.KnownTombstone

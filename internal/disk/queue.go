@@ -27,6 +27,9 @@ const (
 type note struct {
 	e    cache.Element
 	kind kind
+	// lapsed marks a forget for a stored record that has expired. Memory may hold the same version
+	// with a later lifetime, so any other note takes its place.
+	lapsed bool
 }
 
 // maxMore is how many removals the queue accepts beyond its limit.
@@ -55,7 +58,7 @@ func (d *Disk) Note(c cache.Change) {
 	if k, ok := floorOf(&c); ok {
 		d.noteFloorLocked(k, &c.Element)
 	} else {
-		d.noteLocked(&note{c.Element, kindOf(&c)})
+		d.noteLocked(&note{e: c.Element, kind: kindOf(&c)})
 	}
 	d.wakeLocked()
 }
@@ -96,7 +99,7 @@ func (d *Disk) noteLocked(n *note) {
 	}
 	if n.kind == put && (old == nil && len(d.queue.notes) >= d.room || d.queued+weight(n) > maxQueued) {
 		d.count.lost++
-		n = &note{cache.Element{Key: n.e.Key, Stamp: n.e.Stamp, State: cache.Forgotten}, supersede}
+		n = &note{e: cache.Element{Key: n.e.Key, Stamp: n.e.Stamp, State: cache.Forgotten}, kind: supersede}
 		if old == nil && !d.maybeLocked(n.e.Key) {
 			return
 		}
@@ -149,6 +152,10 @@ func (d *Disk) maybeLocked(key string) bool {
 func merge(old, n *note, byStamp bool) *note {
 	c := n.e.Stamp.Compare(old.e.Stamp)
 	switch {
+	case n.lapsed && c <= 0:
+		return old
+	case old.lapsed && n.kind == put && c == 0:
+		return n
 	case n.kind == remove && !byStamp:
 		return n
 	case old.kind == remove && !byStamp && n.kind != put:
@@ -174,7 +181,7 @@ func (d *Disk) noteFloorLocked(k floor, e *cache.Element) {
 			if one.covers(&n.e, false) { // the version on disk may have other tags
 				d.queued -= weight(n)
 				delete(d.queue.notes, key)
-				d.noteLocked(&note{cache.Element{Key: key, Stamp: n.e.Stamp}, remove})
+				d.noteLocked(&note{e: cache.Element{Key: key, Stamp: n.e.Stamp}, kind: remove})
 			}
 		}
 	}
@@ -235,7 +242,7 @@ func (d *Disk) queuedLocked(key string) (n *note, void bool) {
 		n, fs = d.writing.notes[key], d.queue.floors
 	}
 	if n != nil && n.kind == put && (fs.covers(&n.e, d.c.ByStamp) || d.c.ByStamp && d.floors.covers(&n.e, true)) {
-		n = &note{cache.Element{Key: key, Stamp: n.e.Stamp}, remove}
+		n = &note{e: cache.Element{Key: key, Stamp: n.e.Stamp}, kind: remove}
 	}
 	return n, d.wiping
 }

@@ -160,7 +160,10 @@ func (d *Disk) Mend(ctx context.Context) {
 	done := make(chan struct{})
 	select {
 	case d.recheck <- done:
-		<-done
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
 	case <-ctx.Done():
 	}
 }
@@ -179,7 +182,7 @@ func (d *Disk) check() {
 // retry opens the files again if none are open. They start empty, as they lack later removals.
 // A file that has replaced this one is kept under another name.
 func (d *Disk) retry() {
-	if d.currentStore() != nil {
+	if d.currentStore() != nil || d.abandoned.Load() {
 		return
 	}
 	d.mu.Lock()
@@ -273,7 +276,7 @@ func (d *Disk) expire(from string) string {
 	d.mu.Lock()
 	for i := range gone {
 		d.seq++
-		d.noteLocked(&note{cache.Element{Key: gone[i].Key, Stamp: gone[i].Stamp, State: cache.Forgotten}, forget})
+		d.noteLocked(&note{e: cache.Element{Key: gone[i].Key, Stamp: gone[i].Stamp, State: cache.Forgotten}, kind: forget, lapsed: true})
 	}
 	for k, s := range d.floors {
 		if d.forgotten(s, now) {

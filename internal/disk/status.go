@@ -18,6 +18,9 @@ func (d *Disk) Status() cache.DiskStatus {
 	st := cache.DiskStatus{Path: d.c.Dir, Works: d.store != nil, Why: d.why, Fault: d.fault.text, Cause: d.fault.cause, MaxElements: d.c.MaxElements, MaxBytes: d.c.MaxBytes,
 		Queued: d.queue.size(), Hits: c.hits, Misses: c.misses, Expired: c.expired, Written: c.written, Removed: c.removed, Evicted: c.evicted,
 		Lost: c.lost, Wiped: c.wiped, Harmed: c.harmed, Packed: c.packed, Failures: c.failures, Unproven: c.unproven}
+	if why := d.stalledLocked(); why != "" {
+		st.Works, st.Why = false, why
+	}
 	if d.writing != nil {
 		st.Queued += d.writing.size()
 	}

@@ -105,12 +105,12 @@ func TestMergeAtReopening(t *testing.T) {
 					e.Attr = &a
 				}
 				d.Note(cache.Change{Op: cache.Put, Region: "r", Element: e})
-				m.note(&note{e, put})
+				m.note(&note{e: e, kind: put})
 			case 3:
 				ch := removeOf(cache.Remove, key, ms)
 				ch.Element.Stamp = unique(ch.Element.Stamp)
 				d.Note(ch)
-				m.note(&note{ch.Element, remove})
+				m.note(&note{e: ch.Element, kind: remove})
 			case 4:
 				k := rapid.SampledFrom([]floor{{cache.Remove, "p:"}, {cache.Remove, "p:q:"}, {cache.RemoveGroup, "g"}, {cache.RemoveTag, "t"}, {cache.RemoveAll, ""}}).Draw(rt, "floor")
 				ch := removeOf(k.op, k.name, ms)
@@ -126,7 +126,7 @@ func TestMergeAtReopening(t *testing.T) {
 					op = cache.Remove
 				}
 				d.Note(cache.Change{Op: op, Region: "r", Element: e})
-				m.note(&note{e, k})
+				m.note(&note{e: e, kind: k})
 			case 6:
 				flush(t, d)
 			case 7:

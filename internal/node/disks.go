@@ -198,9 +198,41 @@ func (m *memoryEngine) doubtMore(unseen uint64) {
 	}
 }
 
-// keepOnDisk is the end of the disks: they are given what is in memory, where
-// that is to be found there again, and written.
+// closeTime is how long the disks have to close their files, after the time for spooling.
+const closeTime = 15 * time.Second
+
+// keepOnDisk is the end of the disks. A writer can hang in a system call, which nothing interrupts,
+// so the node ends without it when its time is over.
 func (n *Node) keepOnDisk() {
+	var disks []*regionDisk
+	var limit time.Duration
+	for _, m := range n.regions.memories() {
+		for _, d := range m.disks {
+			disks = append(disks, d)
+			limit = max(limit, d.c.ShutdownSpoolTimeLimit)
+		}
+	}
+	closed := make(chan struct{})
+	go func() {
+		defer close(closed)
+		n.spoolAll()
+		n.disks.end()
+	}()
+	select {
+	case <-closed:
+		return
+	case <-time.After(limit + closeTime):
+	}
+	n.disks.stop()
+	var all sync.WaitGroup
+	for _, d := range disks {
+		all.Go(d.Abandon)
+	}
+	all.Wait()
+}
+
+// spoolAll gives the disks what is in memory, where that is to be found there again.
+func (n *Node) spoolAll() {
 	var all sync.WaitGroup
 	for _, m := range n.regions.memories() {
 		for _, d := range m.disks {
@@ -210,7 +242,23 @@ func (n *Node) keepOnDisk() {
 		}
 	}
 	all.Wait()
-	n.disks.end()
+}
+
+// watchDisks is called once a second.
+func (m *memoryEngine) watchDisks() {
+	for _, d := range m.disks {
+		d.Tick(time.Second)
+	}
+}
+
+// stalledDisk says which disk's writer makes no progress, or returns "".
+func (m *memoryEngine) stalledDisk() string {
+	for _, d := range m.disks {
+		if why := d.Stalled(); why != "" {
+			return "disk " + d.name + ": " + why
+		}
+	}
+	return ""
 }
 
 // spool writes one disk for the last time, for as long as ShutdownSpoolTimeLimit

@@ -44,6 +44,7 @@ func (m *memoryEngine) housekeep(now time.Time) {
 	m.warn()
 	m.Settle()
 	m.compare()
+	m.watchDisks()
 	m.tellAlone()
 	m.refill()
 	m.warnFull()

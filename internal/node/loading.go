@@ -126,7 +126,7 @@ func (m *memoryEngine) unready() string {
 			return why
 		}
 	}
-	return ""
+	return m.stalledDisk()
 }
 
 // modeRefusal is one half of the rules at modeChange.
