@@ -42,7 +42,8 @@ func isMaxMemory(name string) bool { return strings.EqualFold(name, "MaxMemory")
 
 // resemblesMaxMemory reports whether an unknown key is lateral.MaxMemory with another prefix or a typing error.
 func resemblesMaxMemory(key string) bool {
-	return Nearest(key[strings.LastIndexByte(key, '.')+1:], []string{"MaxMemory"}) != ""
+	name := strings.ToLower(key[strings.LastIndexByte(key, '.')+1:])
+	return len(name) < 20 && distance(name, "maxmemory") <= 2
 }
 
 func (r *reader) readProcess() {

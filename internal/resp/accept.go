@@ -58,7 +58,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) {
 func (s *Server) addClient(ctx context.Context, conn net.Conn) *client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if int64(len(s.clients)) >= s.options.maxClients.Load() {
+	if len(s.clients) >= s.maxClients() {
 		if s.unauthenticated.Len() == 0 {
 			s.counts.refused.Add(1)
 			return nil

@@ -3,9 +3,9 @@
 package resp
 
 import (
+	"bytes"
 	"context"
 	"errors"
-	"io"
 	"sync"
 	"time"
 
@@ -100,12 +100,27 @@ func (c *client) awaitRead(w *keyspace.Waiter) {
 // maxEarly bounds what is read from a blocked client.
 const maxEarly = 1 << 20
 
+// readEarly reads into early until that is full or the connection fails.
+func (c *client) readEarly() error {
+	for c.early.Len() < maxEarly {
+		c.early.Grow(bytes.MinRead)
+		c.memory.charge(earlyBuffer, c.early.Cap())
+		room := c.early.AvailableBuffer()
+		n, err := c.conn.Read(room[:min(cap(room), maxEarly-c.early.Len())])
+		c.early.Write(room[:n])
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // watchConnection reads until stop is called, to notice a client that goes away: an item that
 // was taken for it would be lost. Requests that arrive meanwhile are kept in early.
 func (c *client) watchConnection(cancel context.CancelCauseFunc) (stop func()) {
 	var reading sync.WaitGroup
 	reading.Go(func() {
-		if _, err := io.CopyN(&c.early, c.conn, int64(maxEarly-c.early.Len())); err != nil {
+		if err := c.readEarly(); err != nil {
 			cancel(errHungUp)
 		}
 	})

@@ -49,6 +49,7 @@ type client struct {
 	output output
 	pushes pushes
 	polled polled
+	memory account
 
 	mu sync.Mutex // held from the first request read to the last reply written; guards the fields below
 
@@ -56,6 +57,10 @@ type client struct {
 	early bytes.Buffer // requests that arrived while it was blocked; they come before those of conn
 	batch batch
 	out   wire.Writer // replies that have not been handed to output
+
+	repeatable  bool // the running command may be run again if its reply lacks room
+	lackedRoom  bool // it has to
+	mayOverdraw bool // it has reserved so much that it may have overdrawn the budget
 
 	session *keyspace.Session
 	runner  command.Runner
@@ -82,7 +87,10 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	}
 	ctx, c.cancel = context.WithCancel(ctx)
 	c.session = s.space.NewSession(ctx, id, c)
-	c.out = wire.Writer{Failed: s.countError, Limit: s.config.AnswerLimit}
+	c.memory.budget, c.memory.close = &s.budget, c.closeForMemory
+	c.in.Room = (*requestRoom)(c)
+	c.out = wire.Writer{Failed: s.countError, Room: (*replyRoom)(c)}
+	c.adoptLimits()
 	c.runner = command.Runner{
 		Session:    c.session,
 		Table:      s.table,
@@ -130,6 +138,9 @@ func (c *client) write(b []byte, own bool) bool {
 		c.session.MayWait()
 		c.output.awaitRoom()
 	}
+	if own && cap(c.out.B) == 0 { // output charges the buffer from here on
+		c.memory.charge(replyBuffer, 0)
+	}
 	return c.output.add(b, own) == nil
 }
 
@@ -141,13 +152,13 @@ func (c *client) flush() {
 	if len(c.out.B) == 0 {
 		return
 	}
-	large := cap(c.out.B) > wire.MaxKeptBuffer
-	sent := c.write(c.out.B, large)
+	replies, large := c.out.B, cap(c.out.B) > wire.MaxKeptBuffer
 	if large {
 		c.out.B = nil
 	} else {
 		c.out.Truncate(0)
 	}
+	sent := c.write(replies, large)
 	if !sent {
 		c.closing = true
 	}
@@ -175,6 +186,7 @@ func (c *client) disconnect() {
 	c.pushes.close()
 	c.output.drain() // fails at once
 	c.cancel()
+	c.memory.remove()
 	c.server.removeClient(c)
 	if c.socket != nil {
 		c.socket.Release()

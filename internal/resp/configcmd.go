@@ -44,7 +44,8 @@ func (s *Server) setClasses(classes string) {
 type setter func(s *Server, value string) (apply func(), err error)
 
 var setters = map[string]setter{
-	"maxclients": numberSetter(1, 1<<20, func(s *Server, n int64) { s.options.maxClients.Store(n) }),
+	"maxclients": maxClientsSetter,
+	"maxmemory":  maxMemorySetter,
 	"timeout":    numberSetter(0, 1<<30, func(s *Server, n int64) { s.options.idleSeconds.Store(n) }),
 	"tracking-table-max-keys": numberSetter(1, 1_000_000, func(s *Server, n int64) {
 		s.options.trackedKeys.Store(n)
@@ -65,6 +66,36 @@ func numberSetter(least, most int64, set func(s *Server, n int64)) setter {
 		return func() { set(s, n) }, nil
 	}
 }
+
+func maxClientsSetter(s *Server, value string) (func(), error) {
+	apply, err := numberSetter(1, 1<<20, func(s *Server, n int64) { s.options.maxClients.Store(n) })(s, value)
+	n, _ := strconv.Atoi(value)
+	switch most := s.limits.Load().clients; {
+	case err != nil || n <= most:
+		return apply, err
+	case most == s.config.ClientCeiling:
+		return nil, fmt.Errorf("the limit of open files allows at most %d clients", most)
+	default:
+		return nil, fmt.Errorf("maxmemory allows at most %d clients", most)
+	}
+}
+
+func maxMemorySetter(s *Server, value string) (func(), error) {
+	if s.config.Limit == nil {
+		return nil, errUnchangeable
+	}
+	bytes, err := s.config.Limit.Parse(value)
+	if err != nil {
+		return nil, err
+	}
+	return func() {
+		s.config.Limit.Set(bytes)
+		s.fitLimits()
+		s.tracking.shrink()
+	}, nil
+}
+
+var errUnchangeable = errors.New("lateral does not let clients change it")
 
 func classesSetter(s *Server, value string) (func(), error) {
 	classes, err := parseClasses(value)
@@ -91,17 +122,19 @@ func (s *Server) reportedOptions() map[string]string {
 	for index := range s.config.OnDemand {
 		databases = max(databases, index+1)
 	}
+	memory := s.memoryStatus()
 	return map[string]string{
 		"appendfsync":                "everysec",
 		"appendonly":                 "no",
-		"client-output-buffer-limit": fmt.Sprintf("normal 0 0 0 slave 0 0 0 pubsub %d 0 0", s.config.PushLimit),
+		"client-output-buffer-limit": fmt.Sprintf("normal 0 0 0 slave 0 0 0 pubsub %d 0 0", s.limits.Load().pushes),
 		"cluster-enabled":            "no",
 		"databases":                  strconv.Itoa(databases),
 		"latency-monitor-threshold":  "0",
 		"lua-time-limit":             strconv.FormatInt(s.config.ScriptTime.Milliseconds(), 10),
-		"maxclients":                 strconv.FormatInt(s.options.maxClients.Load(), 10),
-		"maxmemory":                  "0",
-		"maxmemory-policy":           "noeviction",
+		"maxclients":                 strconv.Itoa(s.maxClients()),
+		"maxmemory":                  strconv.FormatInt(memory.Limit, 10),
+		"maxmemory-clients":          strconv.FormatInt(memory.ClientLimit, 10),
+		"maxmemory-policy":           evictionPolicy(&memory),
 		"notify-keyspace-events":     formatClasses(s.options.notifyClasses()),
 		"proto-max-bulk-len":         strconv.Itoa(wire.MaxBulk),
 		"save":                       "",
@@ -158,7 +191,7 @@ func (s *Server) setOptions(pairs [][]byte) error {
 			if _, known := s.reportedOptions()[name]; !known {
 				return wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'", name))
 			}
-			err = errors.New("lateral does not let clients change it")
+			err = errUnchangeable
 		case changes[name] != nil:
 			err = errors.New("duplicate parameter")
 		default:

@@ -172,7 +172,11 @@ func (c *client) run(cmd *command.Command, args [][]byte) (from int) {
 	case cmd.TouchesData():
 		c.share(cmd)
 		done := cmd.Has(command.Series) && c.runSeries(cmd, args)
-		if !done {
+		switch {
+		case done:
+		case cmd.Has(command.ReadOnly):
+			return c.runRead(cmd, args)
+		default:
 			c.runner.Run(cmd, &c.out, args)
 		}
 	default:

@@ -21,7 +21,7 @@ func (s *Server) serveExact(r *keyspace.Region) forward.Route {
 		Region:      r,
 		Table:       s.table,
 		ScriptTime:  s.config.ScriptTime,
-		AnswerLimit: s.config.AnswerLimit,
+		AnswerLimit: s.limits.Load().reply,
 		MaxMessages: exact.MaxWrite,
 		Logger:      s.log,
 	})

@@ -44,7 +44,10 @@ func (s *Server) closeIfOverdue(c *client, now int64) {
 		s.log.Info("RESP client closed: output not read", "client", c.String(), "timeout", s.config.SendTimeout)
 	case unread > stallTime && c.output.stalled.Load():
 		s.counts.slow.Add(1)
-		s.log.Warn("RESP client closed: output limit reached", "client", c.String(), "pending", c.output.pending(), "limit", s.config.OutputLimit)
+		s.log.Warn("RESP client closed: output limit reached", "client", c.String(), "pending", c.output.pending(), "limit", s.limits.Load().output)
+	case c.isHogging(now, unread):
+		s.counts.slow.Add(1)
+		s.log.Warn("RESP client closed: it neither reads nor sends, and others wait for the memory that it holds", "client", c.String())
 	case s.isIdle(c, now):
 	default:
 		return

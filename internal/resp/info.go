@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/resp/wire"
 )
 
@@ -49,19 +50,7 @@ var infoSections = []infoSection{
 		line("blocked_clients", blocked)
 		line("tracking_clients", st.Tracking)
 	}},
-	{"Memory", func(s *Server, line func(string, any)) {
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		line("used_memory", m.HeapAlloc)
-		line("used_memory_human", megabytes(m.HeapAlloc))
-		line("used_memory_rss", m.Sys)
-		line("used_memory_peak", m.HeapSys) // the runtime's estimate of the largest heap so far
-		line("used_memory_peak_human", megabytes(m.HeapSys))
-		line("number_of_cached_scripts", s.scripts.Len())
-		line("maxmemory", 0)
-		line("maxmemory_human", "0B")
-		line("maxmemory_policy", "noeviction")
-	}},
+	{"Memory", writeMemory},
 	{"Persistence", func(s *Server, line func(string, any)) {
 		if why := s.whyLoading(); why != nil {
 			line("loading", 1)
@@ -121,6 +110,49 @@ var infoSections = []infoSection{
 			}
 		}
 	}},
+}
+
+func writeMemory(s *Server, line func(string, any)) {
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	st := s.memoryStatus()
+	line("used_memory", m.HeapAlloc)
+	line("used_memory_human", megabytes(m.HeapAlloc))
+	line("used_memory_rss", m.Sys-m.HeapReleased)
+	line("used_memory_peak", m.HeapSys) // the runtime's estimate of the largest heap so far
+	line("used_memory_peak_human", megabytes(m.HeapSys))
+	line("used_memory_dataset", st.Used())
+	line("number_of_cached_scripts", s.scripts.Len())
+	line("maxmemory", st.Limit)
+	if st.Limit == 0 {
+		line("maxmemory_human", "0B")
+	} else {
+		line("maxmemory_human", megabytes(uint64(st.Limit)))
+	}
+	line("maxmemory_policy", evictionPolicy(&st))
+	line("mem_clients_normal", s.budget.used.Load())
+	line("mem_replication_backlog", st.Log)
+	line("lateral_dataset_limit", st.DataLimit)
+	line("lateral_memory_state", memoryState(&st))
+}
+
+// evictionPolicy is what happens at maxmemory. Symfony's tag-aware cache refuses to work with an allkeys
+// policy; Sidekiq and BullMQ only warn of a volatile one.
+func evictionPolicy(m *cache.MemoryStatus) string {
+	if m.Limit == 0 {
+		return "noeviction"
+	}
+	return m.Policy
+}
+
+func memoryState(m *cache.MemoryStatus) string {
+	switch {
+	case m.Refusing:
+		return "refusing"
+	case m.Full:
+		return "evicting"
+	}
+	return "ok"
 }
 
 func megabytes(n uint64) string { return fmt.Sprintf("%.2fM", float64(n)/(1<<20)) }

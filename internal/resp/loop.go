@@ -9,6 +9,7 @@ import (
 
 	"lateral/internal/rawsock"
 	"lateral/internal/resp/eventloop"
+	"lateral/internal/resp/wire"
 	"lateral/internal/sleep"
 )
 
@@ -60,6 +61,10 @@ func (p *polled) Turn() {
 	case err == nil:
 		p.serve((*polled).answerRequests)
 	case err == rawsock.ErrWouldBlock:
+	case err == wire.ErrNoRoom: // it has to wait
+		p.conn.Detach()
+		c.serveAlone()
+		c.end()
 	case err == io.EOF && !c.output.empty(): // the client may have closed only its sending side
 		p.conn.Detach()
 		c.output.drain()

@@ -57,11 +57,17 @@ func runMulti(c *client, _ [][]byte) error {
 
 // queue keeps a command until EXEC.
 func (c *client) queue(cmd *command.Command, args [][]byte) {
-	c.tx.bytes += wire.Size(args) + sliceHeader*len(args)
-	if len(c.tx.queued) == maxQueued || c.tx.bytes > maxQueuedBytes {
-		c.refuse(cmd, args, wire.OverLimit("the transaction is too large: at most %d commands of %d MiB together", maxQueued, maxQueuedBytes>>20))
+	size, most := c.tx.bytes+wire.Size(args)+sliceHeader*len(args), c.server.limits.Load().transaction
+	if len(c.tx.queued) == maxQueued || size > most {
+		c.refuse(cmd, args, wire.OverLimit("the transaction is too large: at most %d commands of %d MiB together", maxQueued, most>>20))
 		return
 	}
+	granted := c.reserveQueue(size)
+	if !granted {
+		c.refuse(cmd, args, wire.ErrNoRoom)
+		return
+	}
+	c.tx.bytes = size
 	kept := make([][]byte, len(args))
 	for i, arg := range args {
 		kept[i] = bytes.Clone(arg)
@@ -113,6 +119,7 @@ func runExec(c *client, _ [][]byte) error {
 // runQueued carries out all commands, even if their replies become too long.
 func (c *client) runQueued(queued []command.Request) error {
 	from, tooLong := len(c.out.B), false
+	refusals := c.out.Refusals
 	c.out.Array(len(queued))
 	for _, q := range queued {
 		c.trackReads(q.Command, q.Args)
@@ -121,7 +128,7 @@ func (c *client) runQueued(queued []command.Request) error {
 		} else {
 			c.runner.Run(q.Command, &c.out, q.Args)
 		}
-		tooLong = tooLong || len(c.out.B)-from > c.out.Limit
+		tooLong = tooLong || len(c.out.B)-from > c.out.Limit || c.out.Refusals != refusals
 		if tooLong {
 			c.out.Truncate(from)
 		}

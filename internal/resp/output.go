@@ -23,12 +23,19 @@ type output struct {
 	progressed atomic.Int64 // Server.second in which the client last read some of it; 0: nothing is pending
 	stalled    atomic.Bool  // no requests are read until the client has read more
 
-	mu      sync.Mutex // guards the fields below; no other lock is taken under it
+	mu      sync.Mutex // guards the fields below; only the budget's lock is taken under it
 	changed sync.Cond  // size, running or err
-	queue   [][]byte
+	queue   []chunk
+	held    int  // memory of the queue and of the current write
 	size    int  // bytes in the queue and in the current write
 	running bool // a goroutine writes the queue
 	err     error
+}
+
+// A chunk is pending output, at the end of a buffer that may be larger.
+type chunk struct {
+	b    []byte
+	held int // the capacity of that buffer
 }
 
 const (
@@ -61,6 +68,7 @@ func (o *output) add(b []byte, own bool) error {
 	if o.err != nil {
 		return o.err
 	}
+	held := cap(b)
 	if o.direct != nil && !o.running {
 		n, err := o.direct(b)
 		o.err = err
@@ -69,7 +77,7 @@ func (o *output) add(b []byte, own bool) error {
 		}
 		b = b[n:]
 	}
-	o.keepLocked(b, own)
+	o.keepLocked(chunk{b, held}, own)
 	if !o.running {
 		o.running = true
 		o.noteProgress()
@@ -80,19 +88,25 @@ func (o *output) add(b []byte, own bool) error {
 
 func (o *output) noteProgress() { o.progressed.Store(max(o.c.server.second.Load(), 1)) }
 
-func (o *output) keepLocked(b []byte, own bool) {
+func (o *output) keepLocked(rest chunk, own bool) {
+	b := rest.b
 	o.size += len(b)
 	o.c.server.unread.Add(int64(len(b)))
-	last := len(o.queue) - 1
-	switch {
-	case last >= 0 && len(o.queue[last])+len(b) <= cap(o.queue[last]):
-		o.queue[last] = append(o.queue[last], b...)
-	case own && len(b) >= outputChunk:
-		o.queue = append(o.queue, b[:len(b):len(b)])
-	default: // the first buffer is small: most answers are written at once
-		room := max(len(b), min(o.size, outputChunk))
-		o.queue = append(o.queue, append(make([]byte, 0, room), b...))
+	if last := len(o.queue) - 1; last >= 0 && len(o.queue[last].b)+len(b) <= cap(o.queue[last].b) {
+		o.queue[last].b = append(o.queue[last].b, b...)
+		return
 	}
+	if !own || len(b) < outputChunk {
+		room := max(len(b), min(o.size, outputChunk)) // the first buffer is small: most answers are written at once
+		rest = chunk{append(make([]byte, 0, room), b...), room}
+	}
+	o.queue = append(o.queue, rest)
+	o.holdLocked(rest.held)
+}
+
+func (o *output) holdLocked(more int) {
+	o.held += more
+	o.c.memory.charge(outputBuffer, o.held)
 }
 
 // run writes the queue until it is empty or the connection ends.
@@ -100,8 +114,8 @@ func (o *output) run() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for len(o.queue) > 0 && o.err == nil {
-		b := o.queue[0]
-		o.queue[0] = nil
+		b, held := o.queue[0].b, o.queue[0].held
+		o.queue[0] = chunk{}
 		o.queue = o.queue[1:]
 		for len(b) > 0 && o.err == nil {
 			piece := b[:min(len(b), outputPiece)]
@@ -121,11 +135,14 @@ func (o *output) run() {
 			o.size -= len(b)
 			o.c.server.unread.Add(-int64(len(b)))
 		}
+		o.holdLocked(-held)
 	}
-	for _, b := range o.queue {
-		o.size -= len(b)
-		o.c.server.unread.Add(-int64(len(b)))
+	for _, unsent := range o.queue {
+		o.size -= len(unsent.b)
+		o.c.server.unread.Add(-int64(len(unsent.b)))
 	}
+	o.holdLocked(-o.held)
+	o.c.memory.repay()
 	o.queue, o.running = nil, false
 	o.progressed.Store(0)
 	o.changed.Broadcast()
@@ -136,11 +153,17 @@ func (o *output) run() {
 
 // fullLocked reports whether the client has to read before more requests are answered.
 func (o *output) fullLocked() bool {
-	most := o.c.server.config.OutputLimit
+	if o.size == 0 {
+		return false
+	}
+	most := o.c.server.limits.Load().output
 	if o.c.unauthenticatedSince.Load() != 0 { // not authenticated yet
 		most = outputChunk
 	}
 	if o.size >= most {
+		return true
+	}
+	if o.size >= outputChunk && !o.c.memory.mayHoldMore() {
 		return true
 	}
 	return o.size >= outputShare && o.c.server.unread.Load() >= int64(outputTotal*o.c.server.config.OutputLimit)

@@ -16,7 +16,7 @@ type pushes struct {
 	wake chan struct{}
 	done chan struct{} // closed when the writer has ended; nil: it was never started
 
-	mu    sync.Mutex // guards the fields below; no other lock is taken under it
+	mu    sync.Mutex // guards the fields below; only the budget's lock is taken under it
 	queue wire.Writer
 	ended bool
 }
@@ -40,16 +40,17 @@ func (p *pushes) isRESP3() bool {
 func (p *pushes) add(f func(w *wire.Writer)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.ended {
+	if p.ended || p.c.memory.removed.Load() {
 		return
 	}
 	f(&p.queue)
-	if len(p.queue.B) > p.c.server.config.PushLimit {
+	if limit := p.c.server.limits.Load().pushes; len(p.queue.B) > limit {
 		p.ended, p.queue.B = true, nil
 		p.c.server.counts.slow.Add(1)
-		p.c.server.log.Info("RESP client closed: messages not read", "client", p.c.String(), "limit", p.c.server.config.PushLimit)
+		p.c.server.log.Info("RESP client closed: messages not read", "client", p.c.String(), "limit", limit)
 		p.c.conn.Close()
 	}
+	p.c.memory.charge(pushBuffer, cap(p.queue.B))
 	if p.done == nil {
 		p.done = make(chan struct{})
 		go p.write(p.done)
@@ -78,6 +79,7 @@ func (p *pushes) send() bool {
 	p.mu.Lock()
 	b, ended := p.queue.B, p.ended
 	p.queue.B = nil
+	p.c.memory.charge(pushBuffer, 0)
 	p.mu.Unlock()
 	if len(b) == 0 {
 		return !ended

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"time"
 
 	"lateral/internal/borrow"
 	"lateral/internal/resp/command"
@@ -27,12 +28,21 @@ const maxBatch = keyspace.MaxSeries
 // serveAlone reads requests and answers them until the connection ends, in a goroutine that may block.
 func (c *client) serveAlone() {
 	defer c.interruptAtStop()()
+	var deadline time.Time // of the wait for memory; zero if the last read did not lack it
 	for !c.server.stopping() {
 		var from io.Reader = c.conn
 		if c.early.Len() > 0 {
 			from = &c.early
 		}
 		err := c.in.Fill(from)
+		if err == wire.ErrNoRoom {
+			available := c.awaitMemory(&deadline)
+			if available {
+				continue
+			}
+			c.refuseRest(err)
+		}
+		deadline = time.Time{}
 		if errors.Is(err, io.EOF) { // the client may have closed only its sending side
 			c.output.drain()
 		}
@@ -48,10 +58,20 @@ func (c *client) serveAlone() {
 	}
 }
 
+// refuseRest answers a request that cannot be read to its end.
+func (c *client) refuseRest(why error) {
+	c.mu.Lock()
+	c.fail(why)
+	c.flush()
+	c.mu.Unlock()
+	c.output.drain()
+}
+
 // turn carries out the requests that have arrived, and writes the replies. It returns false when the
 // connection is to be closed.
 func (c *client) turn() (open bool) {
 	c.lastActive.Store(c.server.second.Load())
+	c.adoptLimits()
 	open = c.pushes.send()
 	if !open {
 		return false
@@ -59,10 +79,8 @@ func (c *client) turn() (open bool) {
 	for more := true; more && !c.closing; {
 		more = c.runBatch()
 	}
-	if c.in.Large() { // nothing may keep its buffer alive, which the next Fill drops
-		c.batch = batch{}
-	}
 	c.flush()
+	c.settleMemory()
 	if c.closing && !c.output.empty() && !c.server.stopping() { // at the stop, end delivers it
 		c.session.MayWait()
 		c.output.drain()
@@ -84,12 +102,24 @@ func (c *client) runBatch() (more bool) {
 	if c.session.InLoop() {
 		c.polled.conn.FlushIfMany()
 	}
+	if _, skipped := err.(wire.LimitError); skipped {
+		c.refuseSkipped(err)
+		return true
+	}
 	if err != nil && !c.closing {
 		c.server.counts.protocol.Add(1)
 		c.out.Error("ERR Protocol error" + strings.TrimPrefix(err.Error(), wire.ErrProtocol.Error()))
 		c.closing = true
 	}
 	return more
+}
+
+// refuseSkipped answers a request that was too large to be read.
+func (c *client) refuseSkipped(why error) {
+	c.tx.failed = c.tx.open
+	if c.replyMode == replyOn {
+		c.fail(why)
+	}
 }
 
 func (c *client) runRequest(args [][]byte) {

@@ -45,6 +45,9 @@ type Server struct {
 	unauthenticated netconn.Set[*client] // a subset of clients
 	lastID          uint64
 
+	limits atomic.Pointer[limits] // set by New
+	budget budget
+
 	paused      atomic.Pointer[pause] // nil: no pause
 	subscribers subscribers
 	tracking    tracking
@@ -54,7 +57,7 @@ type Server struct {
 	unread      atomic.Int64                     // bytes pending for all clients together
 	statsReset  atomic.Pointer[cache.RespStatus] // at the last CONFIG RESETSTAT
 
-	foreignLog, loadingLog logLimiter
+	foreignLog, loadingLog, memoryLog logLimiter
 }
 
 // New makes a Server; it starts nothing. An error says which mapping is wrong.
@@ -72,12 +75,14 @@ func New(c Config) (*Server, error) {
 		started: time.Now(),
 		clients: map[uint64]*client{},
 	}
+	s.budget.holders = map[*account]bool{}
+	s.fitLimits()
 	s.space, err = keyspace.New(keyspace.Config{
 		Map:        c.Map,
 		Open:       s.openRegion,
 		OnDemand:   c.OnDemand,
 		Exists:     c.Exists,
-		FetchLimit: c.AnswerLimit,
+		FetchLimit: s.limits.Load().reply,
 		OnEvents:   s.handleEvents,
 		Logger:     c.Logger,
 	})
@@ -93,6 +98,7 @@ func New(c Config) (*Server, error) {
 	s.tracking.init(s)
 	s.options.init(&c)
 	s.setClasses(classes)
+	s.logFewerClients()
 	return s, nil
 }
 

@@ -103,7 +103,7 @@ func (s *Server) Status() *cache.RespStatus {
 	n := &s.counts
 	load := func(v *atomic.Int64) uint64 { return uint64(v.Load()) }
 	st := &cache.RespStatus{
-		MaxClients:  int(s.options.maxClients.Load()),
+		MaxClients:  s.maxClients(),
 		Connections: load(&n.connections),
 		Refused:     load(&n.refused),
 		Slow:        load(&n.slow),

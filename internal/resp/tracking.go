@@ -19,6 +19,12 @@ const (
 	trackedPairs = 4   // of a key and a client that has read it
 )
 
+// The memory of the table for a key without its name, and for each of its readers.
+const (
+	trackedKeySize  = 128
+	trackedPairSize = 16
+)
+
 // tracking remembers which keys clients have in their own caches, and sends invalidations when
 // they change (CLIENT TRACKING).
 type tracking struct {
@@ -97,7 +103,7 @@ func (t *tracking) addReader(key keyspace.Key, id uint64) {
 // hasRoomLocked reports whether one more reader of a key may be recorded.
 func (t *tracking) hasRoomLocked(key keyspace.Key) bool {
 	limit := int(t.server.options.trackedKeys.Load())
-	if t.pairs >= trackedPairs*limit {
+	if t.pairs >= trackedPairs*limit || t.sizeLocked()+len(key.Name) > t.server.limits.Load().tracking {
 		return false
 	}
 	if len(t.readers[key]) > 0 {
@@ -106,12 +112,16 @@ func (t *tracking) hasRoomLocked(key keyspace.Key) bool {
 	return len(t.readers) < limit && t.bytes+len(key.Name) <= max(trackedBytes*limit, cache.MaxKey)
 }
 
+func (t *tracking) sizeLocked() int {
+	return t.bytes + trackedKeySize*len(t.readers) + trackedPairSize*t.pairs
+}
+
 // shrink invalidates the keys beyond the limit.
 func (t *tracking) shrink() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for key := range t.readers {
-		if int64(len(t.readers)) <= t.server.options.trackedKeys.Load() {
+		if int64(len(t.readers)) <= t.server.options.trackedKeys.Load() && t.sizeLocked() <= t.server.limits.Load().tracking {
 			break
 		}
 		t.invalidateKeyLocked(key, 0)

@@ -44,11 +44,15 @@ type Host interface {
 // Run carries out a request whose number of words is valid, and writes its reply or error.
 func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	from := len(w.B)
+	w.BeginReply(cmd.Has(ReadOnly) && !cmd.Has(Script))
 	var err error
 	if cmd.Run != nil {
 		err = cmd.Run(r.Session, w, args)
 	} else {
 		err = cmd.Control(r, w, args)
+	}
+	if refusal := w.EndReply(); refusal != nil {
+		err = refusal
 	}
 	if err != nil {
 		w.Truncate(from)
@@ -59,6 +63,7 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 func (r *Runner) failCommand(cmd *Command, w *wire.Writer, args [][]byte, err error) {
 	switch named, isNamed := err.(namedError); {
 	case err == keyspace.ErrDeclined:
+	case err == wire.ErrNoRoom: // the owner of the writer's Room runs it again, or answers
 	case err == ErrSubcommand:
 		helpOrRefuse(cmd, w, args)
 	case isNamed:

@@ -72,6 +72,12 @@ func (l *Watchlist) set(k Key, v version) {
 	l.keys[k.Clone()] = v // an assignment replaces the map's key, too
 }
 
+// Size estimates the memory of the list.
+func (l *Watchlist) Size() int {
+	const perKey = 128
+	return l.bytes + perKey*len(l.keys)
+}
+
 // Has reports whether a key is watched.
 func (l *Watchlist) Has(k Key) bool {
 	_, watched := l.keys[k]

@@ -34,7 +34,8 @@
 // (meter.go):
 //
 //   - Every 16 instructions the clock is read. A run ends when its time is over, when
-//     it is cancelled, or when the heap and the stacks of the process have grown by 128 MiB.
+//     it is cancelled, or when the heap and the stacks of the process have grown by 128 MiB,
+//     or by a sixteenth of the runtime's soft memory limit.
 //   - A string has at most MaxString bytes. Concatenation and the functions that make long
 //     strings check that.
 //   - Pattern matching and sorting count their steps.

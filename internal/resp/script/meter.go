@@ -34,8 +34,10 @@ const (
 
 // maxMemory is by how much the heap may grow beyond the size at which the next collection
 // starts. What a script allocates between two checks, and what has not been collected yet,
-// adds to it.
+// adds to it. Under a soft limit of the runtime, memoryShare of that is the most.
 var maxMemory uint64 = 128 << 20
+
+const memoryShare = 16
 
 // A meter ends a run that takes too much time or memory. It is the context of the Lua state,
 // which calls Done before each instruction, in the goroutine of the script, so no other
@@ -55,8 +57,9 @@ type meter struct {
 	bytes  int // made since the last check
 	total  int // bytes of arguments, replies and strings made
 
-	heapMost uint64
-	heapDue  time.Duration // the time into the run after which the heap is measured again
+	allowance uint64 // maxMemory, or less; set by start
+	heapMost  uint64
+	heapDue   time.Duration // the time into the run after which the heap is measured again
 }
 
 func (m *meter) count(args [][]byte) {
@@ -123,11 +126,12 @@ func (m *meter) look() {
 func (m *meter) heap() {
 	const objects, goal = "/memory/classes/heap/objects:bytes", "/gc/heap/goal:bytes"
 	const stacks = "/memory/classes/heap/stacks:bytes" // metamethods and callbacks recurse in Go
-	heap := []metrics.Sample{{Name: objects}, {Name: goal}, {Name: stacks}}
+	heap := []metrics.Sample{{Name: objects}, {Name: goal}, {Name: stacks}, {Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(heap)
 	used, stack := heap[0].Value.Uint64(), heap[2].Value.Uint64()
 	if m.heapMost == 0 {
-		m.heapMost = max(used, heap[1].Value.Uint64()) + stack + maxMemory
+		m.allowance = min(maxMemory, heap[3].Value.Uint64()/memoryShare)
+		m.heapMost = max(used, heap[1].Value.Uint64()) + stack + m.allowance
 	}
 	if used+stack > m.heapMost {
 		m.end(ErrMemory)
@@ -151,6 +155,10 @@ func made(l *lua.LState, n int) {
 		l.RaiseError("resulting string too large")
 	}
 	if m, ok := l.Context().(*meter); ok {
+		if m.allowance < maxMemory && m.allowance > 0 && uint64(n) > m.allowance {
+			m.end(ErrMemory)
+			l.RaiseError("%v", m.why)
+		}
 		m.total += n
 		m.bytes += n
 		if m.bytes >= madeBetween {

@@ -3,6 +3,7 @@
 package script
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha1" // the Redis protocol identifies scripts by it; it protects nothing
 	"encoding/hex"
@@ -102,7 +103,9 @@ func (r *Run) Do(w *wire.Writer, most time.Duration) {
 		w.Error(r.failed(thrown))
 	default:
 		from := len(w.B)
-		if left := MaxString; !r.write(w, l.Get(1), 0, &left) {
+		left := min(MaxString, cmp.Or(w.Limit, MaxString))
+		written := r.write(w, l.Get(1), 0, &left)
+		if !written {
 			w.B = w.B[:from]
 			w.Error("ERR the script returned too much, or a table within itself")
 		}

@@ -18,3 +18,12 @@ func (e LimitError) Error() string { return string(e) }
 func OverLimit(format string, args ...any) error {
 	return LimitError("ERR " + fmt.Sprintf(format, args...))
 }
+
+// A Room limits the memory of several buffers together.
+type Room interface {
+	// Reserve reports whether the buffer may grow to a size.
+	Reserve(size int) bool
+}
+
+// ErrNoRoom says that a Room has refused a buffer.
+const ErrNoRoom = LimitError("OOM other clients hold the share of 'maxmemory' for requests and replies: try again")

@@ -27,6 +27,7 @@ const (
 	firstRoom       = 16 << 10          // of the buffer of a connection (Redis: PROTO_IOBUF_LEN)
 	keptRoom        = 256 << 10         // of the buffer between requests; a larger one is released
 	argsKept        = 4 << 10           // arguments for whose offsets memory is kept between requests
+	argumentCost    = 48                // bytes for the offsets and the slice of an argument
 	unauthenticated = "unauthenticated" // in error messages, as Redis has it
 )
 
@@ -41,6 +42,10 @@ type Reader struct {
 	Unauthenticated bool
 	// Arrived counts the bytes read so far.
 	Arrived int64
+	// Limit bounds the memory of a request below MaxRequest, unless it is 0. Next skips a larger one.
+	Limit int
+	// Room, if it is not nil, is asked before the buffer grows.
+	Room Room
 
 	buf  []byte
 	r, w int // received and not consumed: buf[r:w]
@@ -51,16 +56,21 @@ type Reader struct {
 	bulk int   // length of the next argument; < 0: not known yet
 	ends []int // pairs: start and end of the arguments read
 
+	skipping bool // the request exceeds Limit; pos is 0, and left does not count the current argument
+	toSkip   int  // bytes of that argument that have not arrived
+
 	args [][]byte
 }
 
-// Fill reads once from in and returns its error.
+// Fill reads once from in and returns its error. After ErrNoRoom it may be called again.
 func (p *Reader) Fill(in io.Reader) error {
 	if p.args = p.args[:0]; cap(p.args) > argsKept {
 		p.args = nil
 	}
 	borrow.Release(p.buf[:p.r])
-	p.makeRoom()
+	if err := p.makeRoom(); err != nil {
+		return err
+	}
 	n, err := in.Read(p.buf[p.w:])
 	p.w += n
 	if p.Arrived += int64(n); n > 0 {
@@ -75,9 +85,29 @@ func (p *Reader) Buffered() int { return p.w - p.r }
 // Large reports whether the buffer is released by the next Fill if it is empty by then.
 func (p *Reader) Large() bool { return cap(p.buf) > keptRoom }
 
+// Size returns the memory that the reader holds.
+func (p *Reader) Size() int {
+	if len(p.ends) <= 2*argsKept {
+		return cap(p.buf)
+	}
+	return cap(p.buf) + len(p.ends)/2*argumentCost
+}
+
+// Shrink frees the buffer if most of it is unused. The arguments of earlier requests stay valid.
+func (p *Reader) Shrink() {
+	have := p.Buffered()
+	if p.r == 0 && have > 0 { // it has grown for this request
+		return
+	}
+	if have <= cap(p.buf)/4 {
+		p.buf, p.args = bytes.Clone(p.buf[p.r:p.w]), nil
+		p.r, p.w = 0, have
+	}
+}
+
 // makeRoom makes room at the end of the buffer. The buffer is at most twice as large as what
 // has arrived, and as the limit of a request.
-func (p *Reader) makeRoom() {
+func (p *Reader) makeRoom() error {
 	have := p.w - p.r
 	switch {
 	case have == 0 && p.Large():
@@ -88,19 +118,45 @@ func (p *Reader) makeRoom() {
 		copy(p.buf, p.buf[p.r:p.w])
 		p.r, p.w = 0, have
 	}
-	if len(p.buf)-p.w < firstRoom/4 {
-		grown := make([]byte, max(firstRoom, 2*have))
-		copy(grown, p.buf[p.r:p.w])
-		p.buf, p.r, p.w = grown, 0, have
+	if len(p.buf)-p.w >= firstRoom/4 {
+		return nil
 	}
+	size := p.nextSize()
+	if p.Room != nil {
+		granted := p.Room.Reserve(size)
+		if !granted {
+			return ErrNoRoom
+		}
+	}
+	grown := make([]byte, size)
+	copy(grown, p.buf[p.r:p.w])
+	p.buf, p.r, p.w = grown, 0, have
+	return nil
+}
+
+// nextSize doubles the buffer, but not beyond the end of a large argument, or Limit.
+func (p *Reader) nextSize() int {
+	have := p.Buffered()
+	size := max(firstRoom, 2*have)
+	if p.pos > 0 && p.bulk > max(have/2, keptRoom) {
+		size = min(size, max(have, p.pos+p.bulk)+firstRoom)
+	}
+	if p.Limit > 0 {
+		size = min(size, max(have, p.Limit)+firstRoom)
+	}
+	return size
 }
 
 // Next returns the next request if all of it has arrived. Its arguments are parts of the
 // buffer and valid until the next Fill, as are those of earlier requests. ok without arguments
-// is an empty line. After an error the stream cannot be read any further.
+// is an empty line. A LimitError stands for a request that was skipped. After another error the stream
+// cannot be read any further.
 func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 	if p.r == p.w {
 		return nil, false, nil
+	}
+	if p.skipping {
+		return nil, false, p.skip()
 	}
 	if p.pos == 0 {
 		p.left, p.bulk, p.ends = -1, -1, p.ends[:0]
@@ -194,23 +250,17 @@ func (p *Reader) head() (ok bool, err error) {
 // argument reads "$n\r\n" and n bytes.
 func (p *Reader) argument() (ok bool, err error) {
 	if p.bulk < 0 {
-		if p.r+p.pos == p.w {
-			return false, nil
-		}
-		if c := p.buf[p.r+p.pos]; c != '$' {
-			return false, fmt.Errorf("%w: expected '$', got '%s'", ErrProtocol, printable(c))
-		}
-		n, used, err := p.number(p.pos+1, "bulk")
+		n, used, err := p.bulkHead()
 		if used == 0 || err != nil {
 			return false, err
 		}
-		if p.Unauthenticated && (n > UnauthenticatedBulk || int64(used)+n > UnauthenticatedRequest) {
-			return false, fmt.Errorf("%w: %s bulk length", ErrProtocol, unauthenticated)
+		if p.Limit > 0 && used+n+len(p.ends)/2*argumentCost > p.Limit {
+			p.skipping, p.ends = true, nil
+			p.toSkip = used + n + 2
+			p.left--
+			return false, p.skip()
 		}
-		if n < 0 || n > MaxBulk || int64(used)+n > MaxRequest {
-			return false, fmt.Errorf("%w: invalid bulk length", ErrProtocol)
-		}
-		p.bulk, p.pos = int(n), used
+		p.bulk, p.pos = n, used
 	}
 	if p.w-p.r < p.pos+p.bulk+2 {
 		return false, nil
@@ -221,6 +271,50 @@ func (p *Reader) argument() (ok bool, err error) {
 	p.bulk = -1
 	p.left--
 	return true, nil
+}
+
+// bulkHead reads "$n\r\n". used is the offset after it, 0 if it has not arrived completely.
+func (p *Reader) bulkHead() (size, used int, err error) {
+	if p.r+p.pos == p.w {
+		return 0, 0, nil
+	}
+	if c := p.buf[p.r+p.pos]; c != '$' {
+		return 0, 0, fmt.Errorf("%w: expected '$', got '%s'", ErrProtocol, printable(c))
+	}
+	n, used, err := p.number(p.pos+1, "bulk")
+	if used == 0 || err != nil {
+		return 0, 0, err
+	}
+	if p.Unauthenticated && (n > UnauthenticatedBulk || int64(used)+n > UnauthenticatedRequest) {
+		return 0, 0, fmt.Errorf("%w: %s bulk length", ErrProtocol, unauthenticated)
+	}
+	if n < 0 || n > MaxBulk || int64(used)+n > MaxRequest {
+		return 0, 0, fmt.Errorf("%w: invalid bulk length", ErrProtocol)
+	}
+	return int(n), used, nil
+}
+
+// skip drops what has arrived of a request that exceeds Limit, and reports it at its end. A client that is
+// still sending would not read an error that closes the connection.
+func (p *Reader) skip() error {
+	for {
+		n := min(p.toSkip, p.Buffered())
+		p.take(n)
+		p.toSkip -= n
+		if p.toSkip > 0 {
+			return nil
+		}
+		if p.left == 0 {
+			p.skipping = false
+			return OverLimit("the request has more than the %d KiB that maxmemory allows for one", p.Limit>>10)
+		}
+		size, used, err := p.bulkHead()
+		if used == 0 || err != nil {
+			return err
+		}
+		p.toSkip = used + size + 2
+		p.left--
+	}
 }
 
 // number reads a decimal up to CR LF, from the given offset on. used is the offset after it, 0

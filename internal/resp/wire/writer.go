@@ -18,6 +18,13 @@ type Writer struct {
 	Failed func(text string)
 	// Limit bounds the bytes of a reply that is made of many values; 0: no limit. See CheckSize.
 	Limit int
+	// Room, if it is not nil, is asked before a string makes the buffer grow.
+	Room Room
+
+	refusable bool  // see BeginReply
+	refusal   error // why the current reply is incomplete; only while refusable
+	// Refusals counts the replies that EndReply has refused.
+	Refusals int
 }
 
 // FlushSize is how many bytes of replies are collected before they are sent, even if more
@@ -30,12 +37,74 @@ const MaxKeptBuffer = keptRoom
 // Truncate drops what was written from a byte on.
 func (w *Writer) Truncate(from int) { w.B = w.B[:from] }
 
-// CheckSize returns an error if the reply that begins at a byte exceeds Limit.
+// BeginReply lets the writer drop strings that exceed Limit or Room, if refusable. Until EndReply reports
+// that, the buffer then has an incomplete reply. That of a write must not be refusable, or it would be lost.
+func (w *Writer) BeginReply(refusable bool) { w.refusable = refusable }
+
+// EndReply returns why the reply is incomplete, or nil.
+func (w *Writer) EndReply() error {
+	w.refusable = false
+	err := w.refusal
+	if err != nil {
+		w.refusal = nil
+		w.Refusals++
+	}
+	return err
+}
+
+// CheckSize returns an error if the reply that begins at a byte exceeds Limit, or is incomplete.
 func (w *Writer) CheckSize(from int) error {
-	if w.Limit == 0 || len(w.B)-from <= w.Limit {
+	if w.refusal != nil {
+		return w.refusal
+	}
+	return w.Allows(len(w.B) - from)
+}
+
+// Allows returns an error if a reply of some bytes exceeds Limit.
+func (w *Writer) Allows(size int) error {
+	if w.Limit == 0 || size <= w.Limit {
 		return nil
 	}
+	return w.tooLong()
+}
+
+func (w *Writer) tooLong() error {
 	return OverLimit("the answer would have more than %d MiB: ask for less at once", w.Limit>>20)
+}
+
+// bulkFraming is at least what a string takes besides its bytes.
+const bulkFraming = 32
+
+// full reports whether a string of n bytes needs a larger buffer.
+func (w *Writer) full(n int) bool { return n+bulkFraming > cap(w.B)-len(w.B) }
+
+// grow makes room for a string of n bytes, or refuses it. A large buffer doubles: the quarters by which
+// append grows it would leave four times its size as garbage.
+func (w *Writer) grow(n int) (ok bool) {
+	need := len(w.B) + n + bulkFraming
+	switch {
+	case w.refusal != nil:
+		return false
+	case need <= firstRoom:
+		return true
+	}
+	size := max(need, 2*cap(w.B))
+	// Less than FlushSize of earlier replies precedes this one. Its first value may have any size.
+	if most := w.Limit + FlushSize; w.Limit > 0 && need <= most {
+		size = min(size, most)
+	} else if w.Limit > 0 && w.refusable && len(w.B) > FlushSize+bulkFraming {
+		w.refusal = w.tooLong()
+		return false
+	}
+	if w.Room != nil {
+		granted := w.Room.Reserve(size)
+		if !granted && w.refusable {
+			w.refusal = ErrNoRoom
+			return false
+		}
+	}
+	w.B = append(make([]byte, 0, size), w.B...)
+	return true
 }
 
 func (w *Writer) head(c byte, n int64) {
@@ -82,6 +151,12 @@ func (w *Writer) IntOf(yes bool) {
 
 // Bulk writes a string of bytes.
 func (w *Writer) Bulk(s string) {
+	if w.full(len(s)) {
+		grown := w.grow(len(s))
+		if !grown {
+			return
+		}
+	}
 	w.head('$', int64(len(s)))
 	w.B = append(append(w.B, s...), '\r', '\n')
 }
@@ -105,6 +180,12 @@ func (w *Writer) Bulks(all []string) {
 
 // Bytes is Bulk of bytes.
 func (w *Writer) Bytes(b []byte) {
+	if w.full(len(b)) {
+		grown := w.grow(len(b))
+		if !grown {
+			return
+		}
+	}
 	w.head('$', int64(len(b)))
 	w.B = append(append(w.B, b...), '\r', '\n')
 }

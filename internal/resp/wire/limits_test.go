@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wire
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func request(words ...string) string {
+	var w Writer
+	w.Bulks(words)
+	return string(w.B)
+}
+
+// namesOf reads a stream in pieces, and returns the first word of each request, or "skipped".
+func namesOf(stream string, limit, piece int) (names []string, largest int, err error) {
+	p := Reader{Limit: limit}
+	in := strings.NewReader(stream)
+	for p.Fill(io.LimitReader(in, int64(piece))) == nil {
+		largest = max(largest, p.Size())
+		for more := true; more; {
+			var args [][]byte
+			args, more, err = p.Next()
+			if _, skipped := err.(LimitError); skipped {
+				names, more = append(names, "skipped"), true
+			} else if err != nil {
+				return names, largest, err
+			} else if len(args) > 0 {
+				names = append(names, string(args[0]))
+			}
+		}
+		p.Shrink()
+	}
+	return names, largest, nil
+}
+
+func TestRequestOverLimitIsSkipped(t *testing.T) {
+	const limit = 100_000
+	large := strings.Repeat("v", 3*limit)
+	stream := request("a") + request("b", large) + request("c", large[:limit-200]) + request("d", large, "EX", large, "") +
+		request(slices.Repeat([]string{"e"}, limit/10)...) + "f\r\n"
+	for _, piece := range []int{1, 7, 5000, 1 << 20} {
+		names, largest, err := namesOf(stream, limit, piece)
+		if got := fmt.Sprint(names, err); got != "[a skipped c skipped skipped f] <nil>" {
+			t.Errorf("in pieces of %d: %s", piece, got)
+		}
+		if largest > limit+firstRoom {
+			t.Errorf("in pieces of %d the reader held %d bytes", piece, largest)
+		}
+	}
+}
+
+// FuzzSkip: a limit replaces requests by errors, and never changes where they end.
+func FuzzSkip(f *testing.F) {
+	f.Add(request("a", strings.Repeat("v", 100), "x")+request("b"), uint8(60), uint8(3))
+	f.Fuzz(func(t *testing.T, stream string, limit, piece uint8) {
+		all, _, err := namesOf(stream, 0, int(piece)+1)
+		limited, _, _ := namesOf(stream, int(limit), int(piece)+1)
+		same := func(a, b string) bool { return a == b || b == "skipped" }
+		if err == nil && !slices.EqualFunc(all, limited, same) {
+			t.Errorf("%q without a limit, %q with one", all, limited)
+		}
+	})
+}
+
+type roomOf int
+
+func (r roomOf) Reserve(size int) bool { return size <= int(r) }
+
+func TestReplyIsRefusedBeforeItGrows(t *testing.T) {
+	const limit = 1 << 20
+	for name, c := range map[string]struct {
+		values, size int
+		refusable    bool
+		room         roomOf
+		want         string
+	}{
+		"within the limit":      {1000, 1000, true, 2 * limit, "<nil>"},
+		"beyond it":             {9000, 1000, true, 2 * limit, "ERR the answer would have more than 1 MiB"},
+		"one value beyond it":   {1, 2 * limit, true, 3 * limit, "<nil>"},
+		"without room":          {1000, 1000, true, limit / 2, "OOM"},
+		"of a write, beyond it": {9000, 1000, false, 0, "<nil>"},
+	} {
+		w := Writer{Limit: limit, Room: c.room}
+		w.BeginReply(c.refusable)
+		w.Bulks(slices.Repeat([]string{strings.Repeat("v", c.size)}, c.values))
+		err := w.EndReply()
+		switch {
+		case !strings.HasPrefix(fmt.Sprint(err), c.want):
+			t.Errorf("%s: %v", name, err)
+		case err == nil && len(w.B) < c.values*c.size:
+			t.Errorf("%s: only %d bytes", name, len(w.B))
+		case err != nil && cap(w.B) > limit+FlushSize:
+			t.Errorf("%s: the buffer grew to %d bytes", name, cap(w.B))
+		}
+	}
+}
