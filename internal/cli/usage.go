@@ -76,10 +76,12 @@ func usage(line *kong.Context, err error) error {
 	return &console.Problem{Saw: text, Do: do, Err: err}
 }
 
-// inMicroseconds reports whether the default of a flag is given in that unit.
+var microsecondDefault = regexp.MustCompile(`default \d+us\b`)
+
+// inMicroseconds reports whether the help of a flag gives its default in that unit.
 func inMicroseconds(line *kong.Context, flag string) bool {
 	return slices.ContainsFunc(line.Flags(), func(f *kong.Flag) bool {
-		return "--"+f.Name == flag && strings.HasSuffix(f.Default, "us")
+		return "--"+f.Name == flag && microsecondDefault.MatchString(f.Help)
 	})
 }
 

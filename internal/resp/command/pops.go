@@ -79,16 +79,31 @@ type pop struct {
 type onePopped [1]*collection.Member
 
 // take removes up to n members, the outermost first. found says whether the key existed.
-func (p pop) take(ks *keyspace.Session, key []byte, n int, room *onePopped) (popped []*collection.Member, found bool, err error) {
+func (p pop) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int, room *onePopped) (
+	popped []*collection.Member, found bool, err error,
+) {
 	err = ks.Edit(key, p.kind, p.event, func(e *collection.Edit) error {
 		size := e.Len()
 		popped, found = room[:0], size > 0
 		for i := range min(n, size) {
 			popped = append(popped, e.RemoveAt(p.rank(i, size)))
 		}
-		return nil
+		return checkPopped(w, popped)
 	})
 	return popped, found, err
+}
+
+// checkPopped refuses a pop of several members whose reply would be too long, while it can still be undone.
+func checkPopped(w *wire.Writer, popped []*collection.Member) error {
+	if len(popped) < 2 {
+		return nil
+	}
+	const framing = 32
+	size := 0
+	for _, m := range popped {
+		size += len(m.Name) + len(m.Value) + framing
+	}
+	return w.Allows(size)
 }
 
 // rank returns the rank of the member that is i-th from this end.
@@ -126,7 +141,7 @@ func (p pop) runOnList(ks *keyspace.Session, w *wire.Writer, args [][]byte) erro
 	if err != nil {
 		return err
 	}
-	popped, found, err := p.take(ks, args[1], n, new(onePopped))
+	popped, found, err := p.take(ks, w, args[1], n, new(onePopped))
 	switch single := len(args) == 2; {
 	case err != nil:
 		return err
@@ -148,7 +163,7 @@ func (p pop) runOnSorted(ks *keyspace.Session, w *wire.Writer, args [][]byte) er
 	if err != nil {
 		return err
 	}
-	popped, found, err := p.take(ks, args[1], n, new(onePopped))
+	popped, found, err := p.take(ks, w, args[1], n, new(onePopped))
 	if err != nil {
 		return err
 	}
@@ -197,7 +212,7 @@ func (p pop) parseBlocking(now int64, args [][]byte) (keyspace.Read, error) {
 }
 
 func (p pop) tryOne(ks *keyspace.Session, w *wire.Writer, key []byte) (answered bool, err error) {
-	popped, found, err := p.take(ks, key, 1, new(onePopped))
+	popped, found, err := p.take(ks, w, key, 1, new(onePopped))
 	if err != nil || !found {
 		return false, err
 	}
@@ -244,7 +259,7 @@ func (e ends) parseMany(_ int64, args [][]byte) (r keyspace.Read, err error) {
 		return r, err
 	}
 	try := func(ks *keyspace.Session, w *wire.Writer, key []byte) (answered bool, err error) {
-		popped, found, err := p.take(ks, key, n, new(onePopped))
+		popped, found, err := p.take(ks, w, key, n, new(onePopped))
 		if err != nil || !found {
 			return false, err
 		}

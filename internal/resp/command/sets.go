@@ -104,7 +104,7 @@ func runSPop(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		for _, m := range picked {
 			e.Remove(m.Name)
 		}
-		return nil
+		return checkPopped(w, picked)
 	})
 	if err != nil {
 		return err
