@@ -141,11 +141,19 @@ func outdoes(h, lacks *cache.Known, top cache.Stamp) bool {
 	switch {
 	case h.Newest().Before(top), h.State == cache.KnownForgotten, h.State == cache.KnownExpired:
 		return false
+	case h.State == cache.KnownTombstone && hasEnded(lacks):
+		return false
 	case h.Removed():
 		holds := lacks.State == cache.KnownLive
 		return holds || h.Newest().Time > lacks.Stable // older tombstones may be purged already
 	}
 	return h.State == cache.KnownLive
+}
+
+// hasEnded reports whether a member holds an element that has expired or was removed. Each member
+// drops an expired element when it next meets it, so its tombstone may come later or have another stamp.
+func hasEnded(k *cache.Known) bool {
+	return k.State == cache.KnownExpired || k.State == cache.KnownTombstone
 }
 
 func (v *verifying) difference(key string, t []known, without []int) cache.Difference {

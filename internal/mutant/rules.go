@@ -28,6 +28,10 @@ const (
 	SimultaneousWritesKeepLifetimes Rule = "SimultaneousWritesKeepLifetimes"
 	// An element that expired while other peers were awaited is a miss.
 	FetchedElementIsUnexpired Rule = "FetchedElementIsUnexpired"
+	// A value that replaces a collection voids all lifetimes that were set before.
+	ReplacementVoidsLifetimes Rule = "ReplacementVoidsLifetimes"
+	// The expiry of a collection gives way to a lifetime that was set later.
+	ProlongedCollectionOutlivesExpiry Rule = "ProlongedCollectionOutlivesExpiry"
 	// A conditional put fails on a conflict, so a lock is taken only where none is held.
 	PutChecksCondition Rule = "PutChecksCondition"
 	// A conditional removal, such as the release of a lock, takes only the version that was read.
@@ -150,6 +154,10 @@ const (
 const (
 	// A disk is notified of each removal.
 	DiskGetsEveryRemoval Rule = "DiskGetsEveryRemoval"
+	// An evicted element goes to the disk, whatever has left memory before it.
+	EvictedVersionIsSpooled Rule = "EvictedVersionIsSpooled"
+	// A version that arrives after its successor has expired does not go to the disk.
+	LateVersionIsNotSpooled Rule = "LateVersionIsNotSpooled"
 	// The disk of a node that was not the last of its cluster is not trusted.
 	OnlyLastDiskIsTrusted Rule = "OnlyLastDiskIsTrusted"
 	// What was restored from disk is dropped if a peer has forgotten later removals.

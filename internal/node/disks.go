@@ -188,13 +188,25 @@ func (m *memoryEngine) doubt(d *regionDisk, forgot uint64) {
 // doubtMore drops what disks have beyond memory if a peer had versions, which are not in its
 // memory any more, that this node has not had. What is in memory a sync compares.
 func (m *memoryEngine) doubtMore(unseen uint64) {
-	if len(m.disks) == 0 || !m.Doubts(m.n.now(), unseen) {
+	if len(m.disks) == 0 || !m.Doubts(unseen) {
 		return
 	}
 	for _, d := range m.disks {
 		d.Wipe()
 		m.n.log.Warn("disk cache cleared: it may be older than changes missed while offline",
 			"region", m.Name(), "auxiliary", d.name)
+	}
+}
+
+// wipeDisks empties the disks of a replicated region. What memory holds stays valid, and reaches
+// them when it is evicted or the node ends.
+func (m *memoryEngine) wipeDisks() {
+	if len(m.disks) == 0 || !m.Mode().Replicated() {
+		return
+	}
+	m.NoteWipedDisks()
+	for _, d := range m.disks {
+		d.Wipe()
 	}
 }
 

@@ -4,7 +4,6 @@ package node
 
 import (
 	"fmt"
-	"math"
 	"time"
 
 	"lateral/cache"
@@ -82,11 +81,7 @@ func (m *memoryEngine) dropForgotten(forgot uint64) {
 	}
 	own := m.n.clock.Node
 	n := m.DropIf(func(s cache.Stamp) bool { return s.Node != own || s.Time <= was.Acked })
-	if len(m.disks) > 0 && m.Doubts(m.n.now(), math.MaxUint64>>1) {
-		for _, d := range m.disks {
-			d.Wipe() // it is given at the end what memory holds then
-		}
-	}
+	m.wipeDisks()
 	m.n.log.Info("elements are fetched again: they may have been removed while members took this node for dead", "region", m.Name(), "dropped", n)
 }
 

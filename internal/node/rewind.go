@@ -91,9 +91,7 @@ func (n *Node) rewrite(m *memoryEngine, els []cache.Element, now int64, at *cach
 		}
 		m.Apply(now, cache.Command{Op: cache.Merge, Origin: cache.FromDisk, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: *at, Accessed: min(e.Accessed, now), State: e.State})
 	}
-	if len(els) > 0 && len(m.disks) > 0 && m.Doubts(now, 1<<63) {
-		for _, d := range m.disks {
-			d.Wipe() // it would keep the later stamps; it is given at the end what memory holds then
-		}
+	if len(els) > 0 {
+		m.wipeDisks() // they would keep the later stamps
 	}
 }

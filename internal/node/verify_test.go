@@ -302,3 +302,21 @@ func TestExplain(t *testing.T) {
 		}
 	})
 }
+
+// A read on one node leaves a tombstone, while the others still hold the expired element.
+func TestVerifyAfterExpiry(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		three(c)
+		short := cache.DefaultAttributes
+		short.Eternal, short.MaxLife = false, 100*time.Millisecond
+		c.put("1", "Rep", "limit", "1")
+		if _, err := c.nodes["1"].Do(t.Context(), cache.Command{Op: cache.Expire, Region: "Rep", Key: "limit", Attr: &short}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(150 * time.Millisecond)
+		c.expect("2", "Rep", "limit", "")
+		if v := c.verify("1", false); v.Verdict != cache.Equal {
+			t.Errorf("%+v", v)
+		}
+	})
+}

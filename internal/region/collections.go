@@ -5,6 +5,7 @@ package region
 import (
 	"lateral/cache"
 	"lateral/internal/collection"
+	"lateral/internal/mutant"
 )
 
 // The element of a collection (package collection) has the stamp of its newest change, in
@@ -27,7 +28,7 @@ func (r *Region) editCollection(c *cache.Command, w *write) (stamp cache.Stamp, 
 	edit := c.Value.Held.(*collection.Edit)
 	continues := w.continuesCollection(edit.Kind())
 	if !continues || edit.Replaces() {
-		flat, ok := edit.Flat(w.prev.Stamp, r.hasLegacyPeer(), r.mode.Replicated())
+		flat, ok := edit.Flat(r.replacedUpTo(edit, w), r.hasLegacyPeer(), r.mode.Replicated())
 		if ok {
 			c.Value = flat
 			return stamp, false
@@ -60,6 +61,15 @@ func (r *Region) editCollection(c *cache.Command, w *write) (stamp cache.Stamp, 
 	}
 	r.storeCollection(c, w, &rec, next, delta)
 	return rec.Stamp, true
+}
+
+// replacedUpTo returns the range tombstone of a flat hash that replaces what a key holds. It is the
+// present, so that it also voids a lifetime that was set after the last write.
+func (r *Region) replacedUpTo(edit *collection.Edit, w *write) cache.Stamp {
+	if !edit.Replaces() || mutant.Off(mutant.ReplacementVoidsLifetimes) {
+		return w.prev.Stamp
+	}
+	return r.clock.Next(w.now)
 }
 
 // continuesCollection reports whether the key has a collection of a kind that is live or was

@@ -20,6 +20,15 @@ func (r *Region) mergeCollection(c *cache.Command, w *write) (rep cache.Reply, d
 	if c.Op == cache.Remove {
 		incoming.State = cache.Tombstone
 	}
+	if outlivesExpiry(&w.prev.Element, &incoming) && w.liveShared() {
+		r.count.stale.Add(1)
+		r.resyncDue.Store(true) // the peer lacks the members
+		return cache.Reply{Stamp: w.prev.Stamp}, true
+	}
+	if sharesExpiry(&incoming, &w.prev.Element, w.now) {
+		r.count.stale.Add(1)
+		return cache.Reply{Stamp: w.prev.Stamp}, true
+	}
 	if !isCollection(&c.Value) {
 		if replacesCollection(&incoming, &w.prev) {
 			return rep, false
@@ -30,7 +39,7 @@ func (r *Region) mergeCollection(c *cache.Command, w *write) (rep cache.Reply, d
 		}
 	}
 	var current cache.Element // the replicated version; its Attr is nil if there is none
-	if !w.prev.sharedStamp().IsZero() {
+	if !w.prev.sharedStamp().IsZero() && !outlivesExpiry(&incoming, &w.prev.Element) {
 		current = w.prev.sharedElement()
 	}
 	rangeRemoval := r.ranges.newestOver(c.Key, tagsOf(c))

@@ -4,7 +4,10 @@ package region
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"lateral/cache"
 )
@@ -186,5 +189,72 @@ func TestFromDisk(t *testing.T) {
 			t.Errorf("%s: kept, though it was removed since it was asked for", m)
 		}
 		g.see("k", "")
+	}
+}
+
+// Nothing is stable. Whatever has left memory before, an evicted element goes to the disk.
+func TestEvictedVersionIsSpooled(t *testing.T) {
+	for name, c := range map[string]struct {
+		meanwhile func(g *rig)
+		want      string
+	}{
+		"a newer key has expired": {func(g *rig) {
+			g.do(cache.Command{Op: cache.Put, Key: "lock", Value: text("1"), Attr: lasting(time.Second)})
+			g.pass(2 * time.Second)
+			g.see("lock", "")
+		}, "remove lock, put k=v, put a=1"},
+		"its lifetime is newer than an evicted key": {func(g *rig) {
+			g.put("newer", "1")
+			g.pass(time.Second)
+			g.do(cache.Command{Op: cache.Expire, Key: "k", Attr: lasting(time.Hour)})
+		}, "put newer=1, put k=v, put a=1"},
+	} {
+		g := open(t, Replicate, swap(2))
+		g.put("k", "v")
+		g.pass(time.Second)
+		c.meanwhile(g)
+		g.pass(time.Second)
+		for _, key := range []string{"a", "b", "c"} {
+			g.put(key, "1")
+		}
+		got, want := strings.Split(g.disk.take(), ", "), strings.Split(c.want, ", ")
+		slices.Sort(got)
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: the disk received %q, want %q", name, got, want)
+		}
+	}
+}
+
+// A version arrives after the one that replaced it has expired.
+func TestLateVersionIsNotSpooled(t *testing.T) {
+	g := open(t, Replicate, swap(1))
+	g.do(cache.Command{Op: cache.Put, Key: "lock", Value: text("1"), Attr: lasting(time.Second)})
+	g.pass(2 * time.Second)
+	g.see("lock", "")
+	g.put("k", "v")
+	g.disk.take()
+	for _, key := range []string{"lock", "other"} {
+		g.do(cache.Command{Op: cache.Put, Origin: cache.FromSync, Key: key, Value: text("older"), Stamp: at(-1, 2)})
+	}
+	if got := g.disk.take(); got != "put other=older" {
+		t.Errorf("the disk received %q", got)
+	}
+}
+
+// A node doubts what it holds, and not what a sync brings afterwards.
+func TestJoinerSpoolsWhatItReceives(t *testing.T) {
+	g := open(t, Replicate, swap(1))
+	receive := func(key string, ms int64) {
+		g.do(cache.Command{Op: cache.Put, Origin: cache.FromSync, Key: key, Value: text("v"), Stamp: at(ms, 2)})
+	}
+	receive("held", -500)
+	if !g.Doubts(at(-100, 2).Time) {
+		t.Fatal("no doubt")
+	}
+	receive("received", -200)
+	g.put("new", "v")
+	if got := g.disk.take(); got != "put received=v" {
+		t.Errorf("the disk received %q", got)
 	}
 }

@@ -38,7 +38,8 @@ func (r *Region) dropExpired(w *write) {
 	rec := &w.prev
 	leavesTombstone := r.expiryLeavesTombstone(w.now, rec)
 	if leavesTombstone {
-		r.leaveTombstone(w, rec.Key, cache.FromSync, rec.expiryStamp(), &cache.Attributes{Written: rec.Attr.Written})
+		stamp, written := r.expiryTombstone(rec)
+		r.leaveTombstone(w, rec.Key, cache.FromSync, stamp, &cache.Attributes{Written: written})
 		return
 	}
 	r.removeFromDigest(rec)

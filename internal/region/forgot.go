@@ -2,6 +2,8 @@
 
 package region
 
+import "lateral/cache"
+
 // A removal is remembered, as a tombstone or a range tombstone, until one of two things
 // is known: that every node that holds the region has it (Settings.Stable), or
 // that it is older than anything that it may have removed (Retention). There
@@ -46,16 +48,27 @@ func (r *Region) RecordStable() {
 // version.
 func (r *Region) Unseen() uint64 { return r.unseen.Load() }
 
-// Doubts has no disk be given, up to the end of the node, what memory holds now and has no room
-// for later, and reports whether that is to be so: a peer's Unseen says that members had
-// versions which this node has not had. What disks have is the caller's to drop.
-func (r *Region) Doubts(now int64, unseen uint64) bool {
+// Doubts reports whether a peer's Unseen says that members had versions which this node has not had.
+// Those may have replaced the elements that are in memory now, which are then not spooled when they are
+// evicted. What disks have is the caller's to drop.
+func (r *Region) Doubts(unseen uint64) bool {
 	if !r.mode.Replicated() || unseen <= r.stable() {
 		return false
 	}
-	storeMax(&r.doubted, r.clock.Next(now).Time)
+	r.NoteWipedDisks()
+	var newest uint64
+	r.mem.each(func(rec record) bool {
+		if rec.State == cache.Live {
+			newest = max(newest, rec.Stamp.Time)
+		}
+		return true
+	})
+	storeMax(&r.doubted, newest)
 	return true
 }
+
+// NoteWipedDisks makes Doubted true, with a time that no element has.
+func (r *Region) NoteWipedDisks() { storeMax(&r.doubted, 1) }
 
 // Doubted reports whether disks may lack what memory holds, see Doubts.
 func (r *Region) Doubted() bool { return r.doubted.Load() > 0 }

@@ -132,12 +132,12 @@ func TestUnseen(t *testing.T) {
 	if g.Shrink(g.now); g.Unseen() != e {
 		t.Errorf("%d, but what was over last is of %d", g.Unseen(), e)
 	}
-	if g.Doubts(g.now, stable) || g.Doubted() {
+	if g.Doubts(stable) || g.Doubted() {
 		t.Error("what all have is doubted")
 	}
 	g.disk.take()
 	g.put("f", "v")
-	if !g.Doubts(g.now, g.Unseen()) || !g.Doubted() {
+	if !g.Doubts(g.Unseen()) || !g.Doubted() {
 		t.Error("what was not seen here is not doubted")
 	}
 	g.pass(time.Millisecond)

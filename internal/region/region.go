@@ -132,6 +132,7 @@ type Region struct {
 	watchers watchers
 	holds    heldKeys
 	refusals refusals
+	expired  expiredVersions
 
 	// These are times of stamps, and 0 for none. They only grow, but for TakeAfter and RecordStable.
 	evictedRemoval atomic.Uint64 // the newest tombstone that was evicted before all nodes had it; see resurrects

@@ -43,6 +43,7 @@ func (r *Region) expiryLeavesTombstone(now int64, rec *record) bool {
 		if r.spills && !everywhere {
 			// An older version may be on the disk of a node that has not received this one.
 			storeMax(&r.unseen, rec.Stamp.Time)
+			r.expired.add(hashOf(rec.Key, r.seed), rec.Stamp.Time)
 		}
 		return false
 	}
@@ -141,8 +142,7 @@ func (r *Region) tombstoneAttr(of *cache.Attributes) *cache.Attributes {
 // onEvict is the evictFunc of the region's table.
 func (r *Region) onEvict(rec record) (leavesMarker bool) {
 	r.removeFromDigest(&rec)
-	// An element up to these times comes late, and what replaced it may have come and gone.
-	if rec.Stamp.Time > max(r.doubted.Load(), r.unseen.Load()) {
+	if !r.mayBeOutdated(&rec) {
 		r.spool(&rec)
 	}
 	r.notifyGone(cache.Evicted, &rec)
