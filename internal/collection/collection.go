@@ -60,6 +60,9 @@ func (c *Collection) Get(name string) (value string, ok bool) {
 // Has reports whether a name is a member.
 func (c *Collection) Has(name string) bool { return c.byName.find(c.kind.key(name), name) != nil }
 
+// SameMembers reports in constant time whether two snapshots are known to have the same members.
+func (c *Collection) SameMembers(other *Collection) bool { return c.byName == other.byName }
+
 // ranked is the tree that gives ranks: by score, by position, or else in hash order.
 func (c *Collection) ranked() *node {
 	if c.kind == SortedSet {

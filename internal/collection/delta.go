@@ -43,6 +43,9 @@ type Delta struct {
 	written, removed []*Member
 	first            [3]*Member // saves most deltas the allocations of these
 	arena            *arena     // of its edit
+	plan             *plan      // or nil
+	encoded          string     // by Edit.Plan; else empty
+	whole            bool       // see IsWhole
 }
 
 func (d *Delta) begin(h header) {
@@ -138,6 +141,9 @@ func (d *Delta) Size() int {
 
 // Encode returns the bytes that the package comment describes.
 func (d *Delta) Encode() string {
+	if d.encoded != "" {
+		return d.encoded
+	}
 	b := d.Append(make([]byte, 0, d.Size()))
 	return unsafe.String(&b[0], len(b))
 }

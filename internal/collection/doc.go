@@ -13,6 +13,9 @@
 // which makes them a Delta, merges that into the collection and appends it to the log. Peers
 // merge the same Delta. A whole collection is sent and stored as a Delta, too.
 //
+// A delta of many members rebuilds the trees in one pass (bulk.go), and can be merged before the
+// region takes its lock (plan.go).
+//
 // # Merge
 //
 // Of each member the write or removal with the larger stamp stays. The removal or replacement

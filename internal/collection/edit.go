@@ -4,6 +4,7 @@ package collection
 
 import (
 	"fmt"
+	"slices"
 
 	"lateral/cache"
 	"lateral/fields"
@@ -22,6 +23,9 @@ type Edit struct {
 	flat     *fields.Hash   // the base, if that is a hash in flat form
 	arena    *arena         // of an edit in place, else nil
 	replaces bool           // then the base is empty
+	hurried  bool           // see Hurry
+	deferred bool           // see Defer
+	planned  cache.Stamp    // see Plan
 	changes  []change       // at most one for each name
 	index    map[string]int // by name, into the first len(index) changes; nil while there are few
 	len      int            // members of the base, with the changes
@@ -54,6 +58,7 @@ func (e *Edit) Begin(c *Collection) {
 	e.len, e.bytes = c.Len(), c.bytes
 	e.changes, e.index = e.first[:0], nil
 	e.ends = [2]uint64{}
+	e.hurried, e.deferred = false, false
 }
 
 // End releases what a reused edit refers to.
@@ -69,8 +74,10 @@ func Replace(k Kind) *Edit {
 // Copy begins a replacement that has the members of the collection.
 func (c *Collection) Copy() *Edit {
 	e := Replace(c.kind)
+	e.len, e.bytes = c.Len(), c.bytes
+	e.changes = slices.Grow(e.changes, c.Len())
 	for m := range c.byName.all {
-		e.Set(m.Name, m.Value)
+		e.changes = append(e.changes, change{Member: newMember(m.Name, m.Value, cache.Stamp{})})
 	}
 	return e
 }
@@ -180,9 +187,26 @@ func (e *Edit) Remove(name string) (found bool) {
 // RemoveAt removes the member that has a rank in the base, which the edit must not have changed.
 func (e *Edit) RemoveAt(rank int) *Member {
 	m := e.baseCollection().At(rank)
+	e.RemoveMember(m)
+	return m
+}
+
+// RemoveMember removes a member of the base, which the edit must not have changed. Unlike Remove it
+// searches for nothing.
+func (e *Edit) RemoveMember(m *Member) {
 	e.len, e.bytes = e.len-1, e.bytes-m.size()
 	e.changes = append(e.changes, change{e.arena.member(m.Name, ""), true})
-	return m
+}
+
+// RemoveRange is RemoveAt for the ranks [from, to), unless it defers them.
+func (e *Edit) RemoveRange(from, to int) {
+	if from >= to || e.Defer(to-from) {
+		return
+	}
+	e.changes = slices.Grow(e.changes, to-from)
+	for m := range e.baseCollection().Range(from, to, false) {
+		e.RemoveMember(m)
+	}
 }
 
 // uncount takes a member out of len and bytes, and reports whether it is there.
@@ -206,6 +230,12 @@ func (e *Edit) record(ch change) {
 // Lifetimes that were set up to lifeCutoff become void. The delta is a part of the edit.
 func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeCutoff uint64) *Delta {
 	d := &e.delta
+	if !e.planned.IsZero() {
+		if e.keepsPlan(onto, lifeCutoff) {
+			return d
+		}
+		e.Unplan()
+	}
 	d.begin(onto.header)
 	d.lifeCutoff, d.arena = max(d.lifeCutoff, lifeCutoff), e.arena
 	if e.replaces {

@@ -30,6 +30,21 @@ func (c *Collection) Fork() *Collection {
 
 // Apply is Merge in place, for a result of Fork that no reader has seen.
 func (c *Collection) Apply(d *Delta, now uint64) {
+	hasMembers := c.applyHeader(d)
+	if !hasMembers {
+		return
+	}
+	if p := d.plan; p != nil && p.fits(c) {
+		d.plan = nil // its nodes can have only one owner
+		c.adopt(p, now)
+		return
+	}
+	c.applyMembers(d, d.written, false, now)
+	c.applyMembers(d, d.removed, true, now)
+}
+
+// applyHeader is the first half of Apply. It reports whether the members of the delta count.
+func (c *Collection) applyHeader(d *Delta) (hasMembers bool) {
 	o := c.owner
 	if c.cleared.Before(d.cleared) {
 		*c = *c.Cut(d.cleared)
@@ -37,16 +52,19 @@ func (c *Collection) Apply(d *Delta, now uint64) {
 	}
 	c.lifeCutoff = max(c.lifeCutoff, d.lifeCutoff)
 	if d.endedBy(c.cleared) {
-		return
+		return false
 	}
 	if c.Len() == 0 || (len(d.written) > 0 && d.born.Before(c.born)) {
 		c.born = d.born
 	}
-	c.applyMembers(d, d.written, false, now)
-	c.applyMembers(d, d.removed, true, now)
+	return true
 }
 
 func (c *Collection) applyMembers(d *Delta, members []*Member, removed bool, now uint64) {
+	if c.suitsBulk(len(members)) {
+		c.applyBulk(d, members, removed, now)
+		return
+	}
 	if len(members) < 4 || !c.Cold() {
 		for _, m := range members {
 			c.applyMember(d, m, removed, now)
@@ -199,7 +217,10 @@ func (c *Collection) Cut(removal cache.Stamp) *Collection {
 	switch {
 	case removal.Before(c.born):
 		*next = *c
-	case !c.endedBy(removal):
+	case c.endedBy(removal):
+	case !removal.Before(cache.Stamp{Time: c.newest, Node: 1<<64 - 1}): // it takes every member
+		next.removed = c.removed
+	default:
 		next.removed = c.removed
 		o := newOwner()
 		for m := range c.byName.all {

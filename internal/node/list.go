@@ -65,7 +65,8 @@ func (m *memoryEngine) ScanAll(now int64, from uint64, n int) (keys []string, ne
 		n = math.MaxInt // what is left was written since the scan began: to go on in pieces might never end
 	}
 	var found []disk.Dated
-	end := m.Since(now, at, n, func(at int64, key string) { found = append(found, disk.Dated{At: at, Key: key}) })
+	inPiece := func(at int64, key string) { found = append(found, disk.Dated{At: at, Key: key}) }
+	end := m.Since(now, at, n, inPiece)
 	inMemory := len(found)
 	for _, d := range m.disks {
 		onDisk, last := d.Since(at, max(n, inMemory))
@@ -78,6 +79,9 @@ func (m *memoryEngine) ScanAll(now int64, from uint64, n int) (keys []string, ne
 				found = append(found, k)
 			}
 		}
+	}
+	if end == math.MaxInt64 { // no later piece would find what a put has taken from the disks meanwhile
+		m.Since(now, at, math.MaxInt, inPiece)
 	}
 	slices.SortFunc(found, func(a, b disk.Dated) int { return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.At, b.At)) })
 	for i, k := range found {

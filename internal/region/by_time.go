@@ -69,7 +69,7 @@ func (r *Region) Beside(e *cache.Element) bool {
 func (r *Region) Lists(now int64, e *cache.Element) bool {
 	rec, _, known := r.lookup(e.Key)
 	if known {
-		return rec.live(now) && rec.Stamp == e.Stamp
+		return rec.live(now)
 	}
 	return r.isCurrent(e)
 }

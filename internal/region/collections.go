@@ -57,7 +57,7 @@ func (r *Region) editCollection(c *cache.Command, w *write) (stamp cache.Stamp, 
 	delta := edit.Commit(onto, rec.Stamp, lifeCutoff)
 	next := r.mergeDelta(onto, delta, rec.Stamp.Time)
 	if !continues || !w.prev.shared {
-		delta = nil // peers may have nothing to apply it to
+		delta = edit.Whole() // peers may have nothing to apply a part to
 	}
 	r.storeCollection(c, w, &rec, next, delta)
 	return rec.Stamp, true

@@ -49,6 +49,9 @@
 //  4. commit stores the record (table.go) and notifies the watchers. A removal stores a tombstone
 //     instead (tombstone.go).
 //
+// Patch changes some bytes in place, and holds back the versions of a long value from the log
+// (patch.go). A change of many members is merged before the shard is locked (plan.go).
+//
 // A removal of many keys (remove_many.go) first adds its range tombstone, which keeps out older
 // versions, and then sweeps one shard at a time.
 //

@@ -16,7 +16,7 @@ import (
 type entry struct {
 	// data is the key and then the bytes of the value, in one allocation; a string would take four
 	// bytes more. The key never changes. The bytes change only while privateBit is set, and the
-	// allocation then has room(dataLen) bytes. A collection has no bytes, but extra.object.
+	// allocation then has patchRoom(dataLen) bytes. A collection has no bytes, but extra.object.
 	data *byte
 
 	*traits         // nil exactly in a free slot
@@ -36,7 +36,7 @@ type entry struct {
 // call share; code that only lends it uses package borrow.
 const privateBit = 1 << 31
 
-// maxPrivate is the size up to which bytes are copied under the shard's lock.
+// maxPrivate is the size up to which a put copies bytes under the shard's lock.
 const maxPrivate = 8 << 10
 
 // tickBits order accesses within one millisecond.
@@ -76,7 +76,7 @@ func privateCopy(key, value string) string {
 func (e *entry) setValue(value, whole string) {
 	length := int(e.keyLen) + len(value)
 	switch {
-	case e.private() && room(length) == room(e.dataLen()):
+	case e.private() && length <= maxPrivate && room(length) == room(e.dataLen()):
 		copy(unsafe.Slice(e.data, length)[e.keyLen:], value)
 	case whole != "" || length > maxPrivate:
 		e.setData(joined(e.key(), value, whole))

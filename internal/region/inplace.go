@@ -316,6 +316,9 @@ func (u *update) send(replaced cache.Stamp, value string) {
 	if !e.shared { // the region is not replicated: see holdsOrdinary
 		return
 	}
+	if u.shard.unsent != nil {
+		u.shard.sendUnsent(r, e.key())
+	}
 	c := &u.shard.reused().change
 	c.Op = cache.Put
 	c.Region = r.settings.Name

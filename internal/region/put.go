@@ -10,6 +10,9 @@ import (
 
 // put carries out Put, PutIfAbsent and Update: in place if it can, else on the general path.
 func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
+	if isCollection(&c.Value) {
+		r.planForeign(now, c)
+	}
 	hash := hashOf(c.Key, r.seed)
 	r.mem.lock(hash)
 	var stored bool
@@ -60,6 +63,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 // putOwn stores a write of this node, with a stamp that is newer than all that the node has seen.
 func (r *Region) putOwn(c *cache.Command, w *write) (stamp cache.Stamp, stored bool) {
 	if isCollection(&c.Value) {
+		r.dropOutdatedPlan(c, w)
 		stamp, done := r.editCollection(c, w)
 		if done {
 			return stamp, true

@@ -75,6 +75,9 @@ func (r *Region) outdates(rec *record) cache.Change {
 func sendCollection(peers cache.Auxiliary, ch cache.Change, delta *collection.Delta) {
 	if delta != nil {
 		ch.Element.Value = delta.Value()
+		if delta.IsWhole() {
+			ch.Replaced = cache.Stamp{}
+		}
 		peers.Note(ch)
 		return
 	}

@@ -41,8 +41,9 @@ type shard struct {
 	live       evictHeap              // of elements; with byFrequency, of those in the window
 	dead       evictHeap              // of tombstones, and of what else has no value
 	purgeQueue purgeQueue
-	lfu        frequencies // used only with byFrequency
-	byTime     *timeIndex  // the table's, while that exists; else nil
+	lfu        frequencies        // used only with byFrequency
+	unsent     map[string]*unsent // by key; nil if empty
+	byTime     *timeIndex         // the table's, while that exists; else nil
 
 	// ends is a time (ms) before which no element expires; 0 is not known. Writers lower it, and
 	// due, of which one call runs at a time, sets it under the read lock.

@@ -44,6 +44,7 @@ type table struct {
 	bytes     atomic.Int64 // of live entries
 	deadBytes atomic.Int64
 	evictions atomic.Uint64 // of live entries
+	unsent    atomic.Int64  // versions that patches hold back, in all shards
 }
 
 // newTable makes a table of so many shards, a power of two; see shardsFor.

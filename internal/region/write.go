@@ -24,6 +24,7 @@ type write struct {
 // begin looks a key up for a zero write. The caller has locked its shard. It fills w in, because a
 // record is too large to be returned cheaply.
 func (w *write) begin(r *Region, now int64, key string, hash uint64) {
+	r.mem.shard(hash).sendUnsent(r, key)
 	w.now, w.hash = now, hash
 	w.found = r.mem.peekInto(&w.prev, key, hash)
 	w.live = w.found && w.prev.live(now)

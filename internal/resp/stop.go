@@ -47,6 +47,7 @@ func (s *Server) drain(cancel context.CancelFunc) {
 	s.stop(errStopping)
 	s.loops.Close()
 	s.served.Wait()
+	s.space.SendHeld()
 }
 
 // awaitDepartures serves on for Config.StopGrace, or until no client is left. A client that has

@@ -183,16 +183,19 @@ func runBitField(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	}
 	w.Array(len(ops))
 	from := len(w.B)
-	return editBitmap(ks, args[1], written, func(b []byte) {
+	return editBitmap(ks, args[1], written, func(b []byte) (changed bool) {
 		w.Truncate(from) // the replies of an attempt that met a conflict
 		for _, op := range ops {
+			old := op.read(text(b))
 			n, ok := op.apply(b)
+			changed = changed || op.read(text(b)) != old
 			if ok {
 				w.Int(n)
 			} else {
 				w.Null()
 			}
 		}
+		return changed
 	})
 }
 
@@ -208,10 +211,10 @@ func runBitFieldRO(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func readBitfields(ks *keyspace.Session, w *wire.Writer, key []byte, ops []bitfieldOp) error {
-	bitmap, err := textOf(ks, key)
 	w.Array(len(ops))
-	for _, op := range ops {
-		w.Int(op.read(bitmap))
-	}
-	return err
+	return viewText(ks, key, func(bitmap string) {
+		for _, op := range ops {
+			w.Int(op.read(bitmap))
+		}
+	})
 }

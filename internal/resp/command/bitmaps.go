@@ -3,6 +3,7 @@
 package command
 
 import (
+	"encoding/binary"
 	"math/bits"
 
 	"lateral/internal/resp/keyspace"
@@ -23,23 +24,14 @@ var bitmapCommands = []Command{
 		Usage: "AND|OR|XOR|NOT destination key [key …]", Summary: "stores a bitwise combination"},
 }
 
-// editBitmap calls f with a copy of a key's string that has at least so many bits, and stores
-// the result if it differs. f may be called several times.
-func editBitmap(ks *keyspace.Session, key []byte, bits int64, f func(b []byte)) error {
-	return ks.Update(key, func(old keyspace.Value) (keyspace.Change, error) {
-		before, err := old.Text()
-		if err != nil {
-			return keyspace.Change{}, err
-		}
-		b := make([]byte, max(len(before), int((bits+7)/8)))
-		copy(b, before)
-		f(b)
-		change, err := old.Rewrite(text(b), "setbit") // b is not changed again
-		if text(b) == before {
-			return keyspace.Change{}, err
-		}
-		return change, err
+// editBitmap calls write with a key's string, padded to so many bits; see keyspace.Patch.
+func editBitmap(ks *keyspace.Session, key []byte, bits int64, write func(b []byte) (changed bool)) error {
+	_, err := ks.Patch(key, keyspace.Patch{
+		Event:  "setbit",
+		Length: func(present int) (int, error) { return max(present, int((bits+7)/8)), nil },
+		Write:  write,
 	})
+	return err
 }
 
 // parseBitOffset reads the position of the first of width bits, given in units of so many bits.
@@ -75,9 +67,7 @@ func runGetBit(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	bitmap, err := textOf(ks, args[1])
-	w.Int(int64(readBits(bitmap, offset, 1)))
-	return err
+	return viewText(ks, args[1], func(bitmap string) { w.Int(int64(readBits(bitmap, offset, 1))) })
 }
 
 func runSetBit(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -90,9 +80,10 @@ func runSetBit(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return wire.Error("ERR bit is not an integer or out of range")
 	}
 	var old uint64
-	err = editBitmap(ks, args[1], offset+1, func(b []byte) {
+	err = editBitmap(ks, args[1], offset+1, func(b []byte) bool {
 		old = readBits(text(b), offset, 1)
 		writeBits(b, offset, 1, uint64(bit))
+		return old != uint64(bit)
 	})
 	w.Int(int64(old))
 	return err
@@ -143,21 +134,42 @@ func runBitCount(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	bitmap, err := textOf(ks, args[1])
-	if err != nil {
-		return err
-	}
-	if r.start < 0 && r.end < r.start {
-		w.Int(0)
-		return nil
-	}
-	n := 0
-	from, to := r.in(bitmap)
+	return viewText(ks, args[1], func(bitmap string) {
+		if r.start < 0 && r.end < r.start {
+			w.Int(0)
+			return
+		}
+		from, to := r.in(bitmap)
+		w.Int(int64(countBits(bitmap, from, to)))
+	})
+}
+
+// wordAt returns the eight bytes from an index on.
+func wordAt(s string, i int) uint64 { return binary.LittleEndian.Uint64([]byte(s[i : i+8])) }
+
+// countBits counts the ones among the bits [from, to).
+func countBits(bitmap string, from, to int) (n int) {
 	for i := from / 8; 8*i < to; i++ {
 		n += bits.OnesCount8(bitmap[i] & maskOf(i, from, to))
+		for ; 8*(i+9) <= to; i += 8 {
+			n += bits.OnesCount64(wordAt(bitmap, i+1))
+		}
 	}
-	w.Int(int64(n))
-	return nil
+	return n
+}
+
+// findBit returns the first position of a bit among [from, to), or -1.
+func findBit(bitmap string, bit int64, from, to int) int {
+	other := uint64(bit - 1) // in each position
+	for i := from / 8; 8*i < to; i++ {
+		if hits := (bitmap[i] ^ byte(other)) & maskOf(i, from, to); hits != 0 {
+			return 8*i + bits.LeadingZeros8(hits)
+		}
+		for 8*(i+9) <= to && wordAt(bitmap, i+1) == other {
+			i += 8
+		}
+	}
+	return -1
 }
 
 func runBitPos(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -172,25 +184,20 @@ func runBitPos(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	v := ks.Get(args[1])
-	bitmap, err := v.Text()
-	if err != nil {
-		return err
-	}
-	from, to := r.in(bitmap)
-	for i := from / 8; 8*i < to; i++ {
-		if hits := (bitmap[i] ^ byte(bit-1)) & maskOf(i, from, to); hits != 0 {
-			w.Int(int64(8*i + bits.LeadingZeros8(hits)))
-			return nil
+	position := -1
+	found, err := ks.ReadText(args[1], func(bitmap string) {
+		from, to := r.in(bitmap)
+		position = findBit(bitmap, bit, from, to)
+		endless := from < to && len(args) < 5 // without an end, zeros follow the string
+		if position < 0 && bit == 0 && endless {
+			position = to
 		}
+	})
+	if !found && bit == 0 {
+		position = 0
 	}
-	endless := from < to && len(args) < 5 // without an end, zeros follow the string
-	if bit == 0 && (endless || !v.Found()) {
-		w.Int(int64(to))
-		return nil
-	}
-	w.Int(-1)
-	return nil
+	w.Int(int64(position))
+	return err
 }
 
 func parseBitOperation(arg []byte) (op func(a, b byte) byte, unary bool, err error) {

@@ -34,6 +34,8 @@ type Command struct {
 	// Overwrites reports whether a request does not depend on what its keys hold. They are then not
 	// fetched from tiers or peers first, so creating a session waits for neither.
 	Overwrites func(args [][]byte) bool
+	// SlowIf reports whether a request is Slow though its command is not.
+	SlowIf func(args [][]byte) bool
 	// Member returns the member that a request looks up, for the prefetch of a Series.
 	Member func(args [][]byte) []byte
 	// Waits parses a Blocking command, and carries nothing out. now is in ms.
@@ -117,7 +119,12 @@ func (cmd *Command) ReadsKeys(args [][]byte) bool {
 const ManyWords = 512
 
 // IsSlow reports whether a request would hold up the other clients of an event loop.
-func (cmd *Command) IsSlow(args [][]byte) bool { return cmd.Has(Slow) || len(args) > ManyWords }
+func (cmd *Command) IsSlow(args [][]byte) bool {
+	if cmd.Has(Slow) || len(args) > ManyWords {
+		return true
+	}
+	return cmd.SlowIf != nil && cmd.Takes(len(args)) && cmd.SlowIf(args)
+}
 
 // UsesAllDatabases reports whether the command concerns every database.
 func (cmd *Command) UsesAllDatabases() bool { return cmd.Has(OtherDatabases) && cmd.Destination == nil }

@@ -24,10 +24,12 @@ const errSameKey = wire.Error("ERR source and destination objects are the same")
 type transfer struct {
 	to   string
 	from string // "": the source stays
+
+	needsSource bool // its absence is an error
 }
 
 var (
-	renaming = transfer{to: "rename_to", from: "rename_from"}
+	renaming = transfer{to: "rename_to", from: "rename_from", needsSource: true}
 	moving   = transfer{to: "move_to", from: "move_from"}
 	copying  = transfer{to: "copy_to"}
 )
@@ -44,7 +46,12 @@ func (t transfer) apply(ks *keyspace.Session, v *keyspace.Value, from, to keyspa
 // applyIf answers whether it has applied the transfer: if the source exists, and the destination is
 // free or may be replaced.
 func (t transfer) applyIf(ks *keyspace.Session, w *wire.Writer, from, to keyspace.Key, replace bool) error {
+	end := ks.PrepareCopy(from, to, replace)
+	defer end()
 	source, destination := ks.Lookup(from), ks.Lookup(to)
+	if !source.Found() && t.needsSource {
+		return errNoKey
+	}
 	if !source.Found() || (destination.Found() && !replace) {
 		w.Int(0)
 		return nil
@@ -55,6 +62,8 @@ func (t transfer) applyIf(ks *keyspace.Session, w *wire.Writer, from, to keyspac
 
 func runRename(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	from, to := ks.Key(args[1]), ks.Key(args[2])
+	end := ks.PrepareCopy(from, to, true)
+	defer end()
 	source := ks.Lookup(from)
 	if !source.Found() {
 		return errNoKey
@@ -67,9 +76,6 @@ func runRename(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runRenameNX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	if source := ks.Get(args[1]); !source.Found() {
-		return errNoKey
-	}
 	return renaming.applyIf(ks, w, ks.Key(args[1]), ks.Key(args[2]), false)
 }
 

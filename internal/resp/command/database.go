@@ -13,9 +13,9 @@ import (
 var databaseCommands = []Command{
 	{Name: "KEYS", Arity: 2, Flags: ReadOnly | Slow, Run: runKeys,
 		Usage: "pattern", Summary: "the keys that this node holds, in memory or on disk"},
-	{Name: "SCAN", Arity: -2, Flags: ReadOnly | Slow, Run: runScan,
-		Usage: "cursor [MATCH pattern] [COUNT n] [TYPE type]", Summary: "the same in pieces; each piece looks at the whole region"},
-	{Name: "RANDOMKEY", Arity: 1, Flags: ReadOnly | Slow, Run: runRandomKey,
+	{Name: "SCAN", Arity: -2, Flags: ReadOnly, Run: runScan, SlowIf: scansManyKeys,
+		Usage: "cursor [MATCH pattern] [COUNT n] [TYPE type]", Summary: "the same in pieces"},
+	{Name: "RANDOMKEY", Arity: 1, Flags: ReadOnly, Run: runRandomKey,
 		Summary: "any key"},
 	{Name: "DBSIZE", Arity: 1, Flags: ReadOnly | Slow, Run: runDBSize,
 		Summary: "how many keys this node holds in memory"},
@@ -51,6 +51,11 @@ func runScan(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	keys, next := ks.Scan(cursor, o.count, o.kind, o.matches)
 	writeScanned(w, next, keys)
 	return nil
+}
+
+func scansManyKeys(args [][]byte) bool {
+	o, err := parseScanOptions(args[2:], true)
+	return err == nil && o.count > keyspace.ManyKeys
 }
 
 func parseCursor(arg []byte) (uint64, error) {

@@ -171,9 +171,9 @@ func runLRem(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	err = ks.EditSlowly(args[1], collection.List, "lrem", func(e *collection.Edit) error {
 		removed = 0
 		for _, item := range occurrences(e.Base(), args[3], e.Len(), count < 0) {
-			e.Remove(item.Name)
+			e.RemoveMember(item)
 			removed++
-			if removed == max(count, -count) { // never for 0, which is all
+			if removed == max(count, -count) || e.Defer(int(removed)) { // a count of 0 is all
 				break
 			}
 		}

@@ -54,11 +54,10 @@ func removeMembers(kind collection.Kind, event string) Func {
 	}
 }
 
-// removeRanks removes the members of the ranks [from, to) and counts them.
+// removeRanks removes the members of the ranks [from, to), which the edit has not changed, and
+// counts them.
 func removeRanks(e *collection.Edit, from, to int) int {
-	for m := range e.Base().Range(from, to, false) {
-		e.Remove(m.Name)
-	}
+	e.RemoveRange(from, to)
 	return to - from
 }
 

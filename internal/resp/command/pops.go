@@ -85,6 +85,9 @@ func (p pop) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int, room 
 	err = ks.Edit(key, p.kind, p.event, func(e *collection.Edit) error {
 		size := e.Len()
 		popped, found = room[:0], size > 0
+		if e.Defer(min(n, size)) {
+			return nil
+		}
 		for i := range min(n, size) {
 			popped = append(popped, e.RemoveAt(p.rank(i, size)))
 		}

@@ -100,9 +100,12 @@ func runSPop(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			picked = append(one[:0], e.RemoveAt(rand.IntN(e.Len())))
 			return nil
 		}
+		if e.Defer(min(n, e.Len())) {
+			return nil
+		}
 		picked = pick(e.Base(), n)
 		for _, m := range picked {
-			e.Remove(m.Name)
+			e.RemoveMember(m)
 		}
 		return checkPopped(w, picked)
 	})

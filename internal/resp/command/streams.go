@@ -223,7 +223,9 @@ func runXDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return editAndCount(ks, w, args[1], collection.Stream, "xdel", func(e *collection.Edit) int {
 		stream := e.Base()
 		for _, id := range ids {
-			removeRanks(e, stream.Seek(id, false), stream.Seek(id, true))
+			for m := range stream.Range(stream.Seek(id, false), stream.Seek(id, true), false) {
+				e.Remove(m.Name) // an ID may be named twice
+			}
 		}
 		return stream.Len() - e.Len()
 	})

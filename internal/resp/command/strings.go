@@ -55,6 +55,16 @@ func textOf(ks *keyspace.Session, key []byte) (string, error) {
 	return v.Text()
 }
 
+// viewText lends the string of a key to use, or "" if there is none. Unlike textOf it leaves the next
+// patch free to change the string in place.
+func viewText(ks *keyspace.Session, key []byte, use func(text string)) error {
+	found, err := ks.ReadText(key, use)
+	if !found && err == nil {
+		use("")
+	}
+	return err
+}
+
 func runGet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	found, err := ks.ReadText(args[1], w.Bulk)
 	if !found {
@@ -81,12 +91,7 @@ func runMGet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runStrlen(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	text, err := textOf(ks, args[1])
-	if err != nil {
-		return err
-	}
-	w.Int(int64(len(text)))
-	return nil
+	return viewText(ks, args[1], func(text string) { w.Int(int64(len(text))) })
 }
 
 func runGetRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -94,18 +99,15 @@ func runGetRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	text, err := textOf(ks, args[1])
-	if err != nil {
-		return err
-	}
-	if start < 0 && start > end {
-		w.Bulk("")
-		return nil
-	}
-	// Unlike in a range of a list, an end before the beginning of the string is its first byte.
-	from, to := span(start, max(end, int64(-len(text))), len(text))
-	w.Bulk(text[from:to])
-	return nil
+	return viewText(ks, args[1], func(text string) {
+		if start < 0 && start > end {
+			w.Bulk("")
+			return
+		}
+		// Unlike in a range of a list, an end before the beginning of the string is its first byte.
+		from, to := span(start, max(end, int64(-len(text))), len(text))
+		w.Bulk(text[from:to])
+	})
 }
 
 func setIgnoresOldValue(args [][]byte) bool {
@@ -269,32 +271,23 @@ func putAll(ks *keyspace.Session, pairs [][]byte) error {
 
 const errTooLong = wire.Error("ERR string exceeds maximum allowed size (64 MiB)")
 
-// rewriteText stores a string that next computes from the old one, and answers with its length.
-func rewriteText(ks *keyspace.Session, w *wire.Writer, key []byte, event string, next func(old string) (string, error)) error {
-	length := 0
-	err := ks.Update(key, func(old keyspace.Value) (keyspace.Change, error) {
-		text, err := old.Text()
-		if err != nil {
-			return keyspace.Change{}, err
-		}
-		text, err = next(text)
-		if err != nil {
-			return keyspace.Change{}, err
-		}
-		length = len(text)
-		return old.Rewrite(text, event)
+func runAppend(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	value := args[2]
+	length, err := ks.Patch(args[1], keyspace.Patch{
+		Event: "append",
+		Length: func(present int) (int, error) {
+			if present+len(value) > wire.MaxBulk {
+				return 0, errTooLong
+			}
+			return present + len(value), nil
+		},
+		Write: func(b []byte) bool {
+			copy(b[len(b)-len(value):], value)
+			return true
+		},
 	})
 	w.Int(int64(length))
 	return err
-}
-
-func runAppend(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	return rewriteText(ks, w, args[1], "append", func(old string) (string, error) {
-		if len(old)+len(args[2]) > wire.MaxBulk {
-			return "", errTooLong
-		}
-		return old + string(args[2]), nil
-	})
 }
 
 func runSetRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -309,15 +302,21 @@ func runSetRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if len(value) == 0 { // this neither creates nor pads the string
 		return runStrlen(ks, w, args)
 	}
-	return rewriteText(ks, w, args[1], "setrange", func(old string) (string, error) {
-		if offset > int64(wire.MaxBulk-len(value)) {
-			return "", errTooLong
-		}
-		b := make([]byte, max(len(old), int(offset)+len(value)))
-		copy(b, old)
-		copy(b[offset:], value)
-		return string(b), nil
+	length, err := ks.Patch(args[1], keyspace.Patch{
+		Event: "setrange",
+		Length: func(present int) (int, error) {
+			if offset > int64(wire.MaxBulk-len(value)) {
+				return 0, errTooLong
+			}
+			return max(present, int(offset)+len(value)), nil
+		},
+		Write: func(b []byte) bool {
+			copy(b[offset:], value)
+			return true
+		},
 	})
+	w.Int(int64(length))
+	return err
 }
 
 func runFence(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

@@ -74,6 +74,9 @@ func (s *Session) awaitAcks() error {
 // Acknowledged waits until want peers have all that the session has written, or ctx ends. It returns
 // how many have, in the region in which they are fewest.
 func (s *Session) Acknowledged(ctx context.Context, want int) int {
+	for _, r := range s.writes.ever {
+		r.sendHeld()
+	}
 	if len(s.writes.ever) == 0 {
 		return s.selected.db.Base.Acked(ctx, want)
 	}

@@ -7,7 +7,7 @@
 // methods are what commands are made of:
 //
 //	Get, ReadText, Members, View, Field    read one key
-//	Put, Update, Count, Edit, Store, …     write one key
+//	Put, Update, Count, Patch, Edit, …     write one key
 //	Scan, Keys, RandomKey                  list a database
 //	Block                                  wait for a write
 //
@@ -20,6 +20,7 @@
 //   - The general path (write.go). A write is a cache.Command. One that depends on a read is
 //     conditional on the version that was read, and Update repeats it if a client, another API or a
 //     peer wrote in between. So INCR is atomic on this node, though not between nodes.
+//     A change of many members takes this path too, but is computed outside the gate (large.go).
 //   - A tier (tiers.go). Commands read memory only. What memory lacks is fetched from disks, remote
 //     tiers or peers before the command starts.
 //   - A transaction (tx.go). A command that was forwarded to this member runs in a Tx, by the

@@ -12,43 +12,66 @@ import (
 //
 // f may be called several times, and under a lock of the region. So it must be quick, must not use
 // the session or write a reply, and must keep nothing of the collection but members that it removes.
+// Before it changes many members it asks collection.Edit.Defer.
 func (s *Session) Edit(key []byte, kind collection.Kind, event string, f func(*collection.Edit) error) error {
 	if s.series.editor != nil {
 		return s.editInSeries(kind, f)
 	}
-	k := s.Key(key)
-	edited := s.editInPlace(k, kind, f)
-	if edited {
-		return nil
-	}
-	return s.editSnapshot(k, kind, event, f)
+	return s.edit(s.Key(key), kind, event, true, f)
 }
 
 // EditSlowly is Edit for an f that may inspect every member. It runs under no lock of the region.
 func (s *Session) EditSlowly(key []byte, kind collection.Kind, event string, f func(*collection.Edit) error) error {
-	return s.editSnapshot(s.Key(key), kind, event, f)
+	return s.edit(s.Key(key), kind, event, false, f)
 }
 
-func (s *Session) editSnapshot(k Key, kind collection.Kind, event string, f func(*collection.Edit) error) error {
-	return s.update(k, func(old Value) (Change, error) {
-		edit, err := old.edit(kind)
-		if err != nil {
-			return Change{}, err
+func (s *Session) edit(k Key, kind collection.Kind, event string, inPlace bool, f func(*collection.Edit) error) error {
+	if !s.mayLeaveGate() {
+		return s.editUnderGate(k, kind, event, inPlace, f)
+	}
+	if other := s.space.large.of(k); other != nil {
+		s.outsideGate(func() { <-other.done })
+	}
+	err := s.editUnderGate(k, kind, event, inPlace, func(e *collection.Edit) error { return hurried(e, f) })
+	if err != errDeferred {
+		return err
+	}
+	err = s.editLarge(k, kind, event, f)
+	if err != errOutdated {
+		return err
+	}
+	return s.editUnderGate(k, kind, event, inPlace, f)
+}
+
+func (s *Session) editUnderGate(k Key, kind collection.Kind, event string, inPlace bool, f func(*collection.Edit) error) error {
+	if inPlace {
+		edited := s.editInPlace(k, kind, f)
+		if edited {
+			return nil
 		}
-		err = f(edit)
-		if err != nil || !edit.Changed() {
-			return Change{}, err
-		}
-		// A replicated collection stays when it is empty: its tombstones have to reach the peers.
-		var change Change
-		if edit.Len() == 0 && !k.Region.replicated {
-			change = old.Remove()
-		} else {
-			change = old.Overwrite(edit.Value())
-		}
-		change.event = Event{classOf(kind), event}
-		return change, nil
-	})
+	}
+	return s.update(k, func(old Value) (Change, error) { return old.edited(kind, event, f) })
+}
+
+// edited returns the change that f makes to the value.
+func (v *Value) edited(kind collection.Kind, event string, f func(*collection.Edit) error) (Change, error) {
+	edit, err := v.edit(kind)
+	if err != nil {
+		return Change{}, err
+	}
+	err = f(edit)
+	if err != nil || !edit.Changed() {
+		return Change{}, err
+	}
+	// A replicated collection stays when it is empty: its tombstones have to reach the peers.
+	var change Change
+	if edit.Len() == 0 && !v.region.replicated {
+		change = v.Remove()
+	} else {
+		change = v.Overwrite(edit.Value())
+	}
+	change.event = Event{classOf(kind), event}
+	return change, nil
 }
 
 func (v *Value) edit(kind collection.Kind) (*collection.Edit, error) {

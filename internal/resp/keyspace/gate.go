@@ -69,11 +69,15 @@ func (s *Session) Lock() {
 		s.beforeContention()
 		s.space.gate.Lock()
 	}
+	s.locked = true
 	s.ReadClock()
 }
 
 // Unlock ends Lock.
-func (s *Session) Unlock() { s.space.gate.Unlock() }
+func (s *Session) Unlock() {
+	s.locked = false
+	s.space.gate.Unlock()
+}
 
 // ReadClock renews Now.
 func (s *Session) ReadClock() { s.now = s.selected.db.Base.Now() }

@@ -49,6 +49,7 @@ type Keyspace struct {
 	gate   sync.RWMutex           // see the package comment
 	script atomic.Pointer[Script] // the one that holds the gate, or nil
 
+	large    largeEdits
 	waiters  waiters
 	watchers watchers
 	events   eventNames

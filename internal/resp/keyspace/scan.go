@@ -20,11 +20,14 @@ const (
 	positionZeros = 19
 )
 
+// A lister finds the keys of a session's database.
+type lister struct{ *Session }
+
 // visible returns the client's key for an element of a region, if the selected database has it: a
 // region to which prefixes are mapped may also be another database's.
-func (s *Session) visible(r *Region, name string) (key string, ok bool) {
+func (l lister) visible(r *Region, name string) (key string, ok bool) {
 	key, ok = ClientKey(name)
-	return key, ok && s.space.RegionOf(s.selected.db, key) == r
+	return key, ok && l.space.RegionOf(l.selected.db, key) == r
 }
 
 // Keys calls f with each key of the selected database that this node holds, in memory or on disk.
@@ -35,7 +38,8 @@ func (s *Session) Keys(f func(key string)) {
 			var names []string
 			names, position = r.Scan(position, math.MaxInt)
 			for _, name := range names {
-				if key, ok := s.visible(r, name); ok {
+				key, ok := lister{s}.visible(r, name)
+				if ok {
 					f(key)
 				}
 			}
@@ -43,22 +47,36 @@ func (s *Session) Keys(f func(key string)) {
 	}
 }
 
+// ManyKeys is the count above which a call of Scan would hold up other clients.
+const ManyKeys = 2048
+
 // Scan returns about count keys that match, from a cursor on, and the next cursor, 0 at the end.
 // kind is the name of the type that they must have, or "".
 func (s *Session) Scan(cursor uint64, count int, kind string, match func(key string) bool) (keys []string, next uint64) {
-	regions := s.selected.db.Regions
+	if count <= ManyKeys && !slices.ContainsFunc(s.selected.db.Regions, (*Region).mayHaveDisk) {
+		return lister{s}.scan(cursor, count, kind, match)
+	}
+	s.outsideGate(func() { keys, next = lister{s}.scan(cursor, count, kind, match) })
+	return keys, next
+}
+
+func (r *Region) mayHaveDisk() bool { return r.asks && !r.Forwarded }
+
+func (l lister) scan(cursor uint64, count int, kind string, match func(key string) bool) (keys []string, next uint64) {
+	regions := l.selected.db.Regions
 	index := int(cursor & (1<<regionBits - 1))
 	position := cursor >> regionBits << positionZeros
 	for index < len(regions) {
 		r := regions[index]
 		var names []string
 		names, position = r.Scan(position, count-len(keys))
+		keys = slices.Grow(keys, len(names))
 		for _, name := range names {
-			key, ok := s.visible(r, name)
+			key, ok := l.visible(r, name)
 			if !ok || !match(key) {
 				continue
 			}
-			if kind == "" || s.hasKind(r, name, kind) {
+			if kind == "" || l.hasKind(r, name, kind) {
 				keys = append(keys, key)
 			}
 		}
@@ -75,18 +93,18 @@ func (s *Session) Scan(cursor uint64, count int, kind string, match func(key str
 	return keys, position>>positionZeros<<regionBits | uint64(index)
 }
 
-func (s *Session) hasKind(r *Region, name, kind string) bool {
-	e, found := r.Get(s.now, name)
+func (l lister) hasKind(r *Region, name, kind string) bool {
+	e, found := r.Get(l.now, name)
 	if !found && r.asks {
-		e, found = s.readFromDisk(r, name)
+		e, found = l.readFromDisk(r, name)
 	}
 	return found && collection.KindOf(&e.Value).String() == kind
 }
 
 // readFromDisk asks by pattern, because a Get would also ask peers and move the element to memory.
-func (s *Session) readFromDisk(r *Region, name string) (cache.Element, bool) {
+func (l lister) readFromDisk(r *Region, name string) (cache.Element, bool) {
 	pattern := regexp.QuoteMeta(cache.KeyText(name))
-	reply, _ := r.Do(s.ctx, cache.Command{Op: cache.GetMatching, Origin: cache.LocalOnly, Pattern: pattern}) // an error is a miss
+	reply, _ := r.Do(l.ctx, cache.Command{Op: cache.GetMatching, Origin: cache.LocalOnly, Pattern: pattern}) // an error is a miss
 	for _, e := range reply.Elements {
 		if e.Key == name {
 			return e, true
@@ -95,9 +113,9 @@ func (s *Session) readFromDisk(r *Region, name string) (cache.Element, bool) {
 	return cache.Element{}, false
 }
 
-// sampleSize is among how many keys RandomKey chooses. In a region with no more keys all are
-// equally likely; in a larger one the candidates follow each other in hash order from a random
-// position on.
+// sampleSize is among how many keys RandomKey chooses if a region's memory does not draw one. In a
+// region with no more keys all are equally likely; in a larger one the candidates follow each other
+// in hash order from a random position on.
 const sampleSize = 64
 
 // RandomKey returns a key of the selected database, if it has any.
@@ -105,15 +123,50 @@ func (s *Session) RandomKey() (key string, found bool) {
 	regions := slices.Clone(s.selected.db.Regions)
 	for len(regions) > 0 {
 		i := drawBySize(regions)
-		if keys := s.sampleKeys(regions[i]); len(keys) > 0 {
-			return keys[rand.IntN(len(keys))], true
+		key, found = lister{s}.randomKeyOf(regions[i])
+		if found {
+			return key, true
 		}
 		regions = slices.Delete(regions, i, i+1)
 	}
 	return "", false
 }
 
-func (s *Session) sampleKeys(r *Region) (keys []string) {
+func (l lister) randomKeyOf(r *Region) (key string, found bool) {
+	if m := l.memory(r); m != nil {
+		if name, drawn := m.RandomKey(l.now); drawn {
+			key, found = l.visible(r, name)
+		}
+		if found {
+			return key, true
+		}
+	}
+	if keys := l.sampleKeys(r); len(keys) > 0 {
+		return keys[rand.IntN(len(keys))], true
+	}
+	if r.Len() == 0 && !r.mayHaveDisk() {
+		return "", false
+	}
+	// Nearly all keys have expired, are on disk, or are another database'l.
+	l.outsideGate(func() { key, found = l.firstKeyOf(r) })
+	return key, found
+}
+
+func (l lister) firstKeyOf(r *Region) (key string, found bool) {
+	var position uint64
+	for more := true; more; more = position != 0 {
+		var names []string
+		names, position = r.Scan(position, sampleSize)
+		for _, name := range names {
+			if key, ok := l.visible(r, name); ok {
+				return key, true
+			}
+		}
+	}
+	return "", false
+}
+
+func (l lister) sampleKeys(r *Region) (keys []string) {
 	names := r.Sample(rand.Uint64()>>positionZeros<<positionZeros, sampleSize)
 	if len(names) < sampleSize { // wrap around
 		names = append(names, r.Sample(0, sampleSize)...)
@@ -121,7 +174,7 @@ func (s *Session) sampleKeys(r *Region) (keys []string) {
 		names = slices.Compact(names)
 	}
 	for _, name := range names {
-		if key, ok := s.visible(r, name); ok {
+		if key, ok := l.visible(r, name); ok {
 			keys = append(keys, key)
 		}
 	}

@@ -39,6 +39,9 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 	if s.space.waiters.awaited(k) { // a blocked read is served before the writer's next command
 		return 0
 	}
+	if s.space.large.of(k) != nil { // each request has to wait for that
+		return 0
+	}
 	editor := m.OpenEditor(s.now, k.Name, s.InLoop())
 	if editor == nil {
 		return 0
@@ -76,7 +79,7 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 func (s *Session) editInSeries(kind collection.Kind, f func(*collection.Edit) error) error {
 	done := s.series.editor.Edit(kind, func(e *collection.Edit) bool {
 		// What a pop removes is copied into its reply while the shard is locked, so it must be short.
-		return f(e) == nil && e.Freed() <= collection.MaxMutable
+		return hurried(e, f) == nil && e.Freed() <= collection.MaxMutable
 	})
 	if !done {
 		s.series.declined = true

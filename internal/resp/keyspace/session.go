@@ -30,6 +30,7 @@ type Session struct {
 
 	loop   Loop      // the event loop in whose goroutine the session runs; nil: the goroutine may block
 	shared bool      // it holds the gate, shared
+	locked bool      // it holds the gate exclusively
 	atomic bool      // a transaction or script runs; it holds the gate exclusively
 	now    int64     // ms; read when the gate is taken, so that a pipeline reads the clock once
 	loaded *Database // a database whose regions were all loaded; reset for each batch and each wait
@@ -38,6 +39,7 @@ type Session struct {
 	script       *Script               // that is running
 	missing      *Region               // for which a script was cancelled before its first write
 	series       series                // see RunSeries
+	prepared     preparedCopy          // see PrepareCopy
 	waiter       *Waiter               // registered by Block, and not yet taken
 	fetched      map[Key]cache.Element // from tiers and peers; an entry goes when its key is written
 	fetchedBytes int                   // of the values in fetched

@@ -198,7 +198,7 @@ func (s *Session) Copy(v *Value, to Key, event string) error {
 		if err != nil {
 			return err
 		}
-		value = members.Copy().Value() // its members are written now, and merge with nothing older
+		value = s.prepared.copyOf(members).Value() // its members are written now, and merge with nothing older
 	}
 	caller := s.space.events.bits(Event{classGeneric, event})
 	_, err := s.do(to.Clone(), cache.Command{Op: cache.Put, Value: value, Attr: v.remainingLifetime(to.Region), Caller: caller})

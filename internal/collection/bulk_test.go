@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"testing"
+
+	"lateral/cache"
+)
+
+// randomDelta has writes and removals with stamps between two times, and names some members twice.
+func randomDelta(random *rand.Rand, kind Kind, size, names, from, to int) *Delta {
+	d := &Delta{header: header{kind: kind, born: at(1)}}
+	for i := range size {
+		value := ""
+		if kind != Set {
+			value = Score(float64(random.IntN(50)))
+		}
+		stamp := cache.Stamp{Time: uint64(from + random.IntN(to-from)), Node: cache.NodeID(i + 1)}
+		d.add(newMember(strconv.Itoa(random.IntN(names)), value, stamp), random.IntN(2) == 0)
+	}
+	return d
+}
+
+// mergeSingly is Merge without the bulk path and without a plan.
+func mergeSingly(c *Collection, d *Delta, now uint64) *Collection {
+	c = c.Fork()
+	if hasMembers := c.applyHeader(d); hasMembers {
+		for m, removed := range d.members {
+			c.applyMember(d, m, removed, now)
+		}
+	}
+	return c
+}
+
+func difference(got, want *Collection) string {
+	switch {
+	case !balanced(got.byName) || !balanced(got.byScore) || !balanced(got.removed[0].members):
+		return "a tree is not balanced"
+	case !slices.Equal(slices.Collect(got.byName.all), slices.Collect(want.byName.all)):
+		return "the members differ"
+	case !slices.Equal(slices.Collect(got.byScore.all), slices.Collect(want.byScore.all)):
+		return "the order of scores differs"
+	case !slices.Equal(slices.Collect(got.removed[0].members.all), slices.Collect(want.removed[0].members.all)):
+		return "the tombstones differ"
+	case got.bytes != want.bytes || got.checksum != want.checksum || got.header != want.header:
+		return fmt.Sprintf("%d bytes, checksum %x, want %d, %x", got.bytes, got.checksum, want.bytes, want.checksum)
+	}
+	return ""
+}
+
+// A delta has the same effect member by member, in bulk, and by a plan, whatever happens to the
+// collection between the plan and the merge.
+func TestBulkAndPlanAsSingly(t *testing.T) {
+	var fitted, outdated int
+	for seed := range uint64(24) {
+		random := rand.New(rand.NewPCG(seed, 1))
+		kind := []Kind{Set, SortedSet, List}[seed%3]
+		snapshot := mergeSingly(Empty(kind), randomDelta(random, kind, 3000*int(seed%4), 4000, 10, 100), 100)
+		d := randomDelta(random, kind, 3*minBulk, 4000, 50+random.IntN(2)*100, 200)
+		if random.IntN(3) == 0 {
+			d.cleared = at(40 + random.IntN(100))
+		}
+		if diff := difference(snapshot.Merge(d, 200), mergeSingly(snapshot, d, 200)); diff != "" {
+			t.Errorf("seed %d, in bulk: %s", seed, diff)
+		}
+
+		d.Plan(snapshot, 200)
+		current := snapshot
+		switch random.IntN(4) {
+		case 0:
+			current = snapshot.Merge(randomDelta(random, kind, 20, 4000, 150, 300), 300)
+		case 1:
+			current = snapshot.Cut(at(170))
+		}
+		want := mergeSingly(current, d, 300)
+		if diff := difference(current.Merge(d, 300), want); diff != "" {
+			t.Errorf("seed %d, with a plan: %s", seed, diff)
+		}
+		if d.plan == nil {
+			fitted++
+		} else {
+			outdated++
+		}
+	}
+	if fitted < 5 || outdated < 5 {
+		t.Errorf("%d plans fitted and %d did not", fitted, outdated)
+	}
+}
+
+// A finger from before a merge in bulk points into a leaf that has left the tree.
+func TestFingerDoesNotSurviveBulk(t *testing.T) {
+	c, _ := apply(Empty(Hash), at(1), func(e *Edit) { e.Set("a", "old"); e.Set("b", "old") })
+	c.getPointing("a")
+	fingerA := c.finger
+	c.getPointing("b")
+	fingerB := c.finger
+	c.Apply(randomDelta(rand.New(rand.NewPCG(1, 1)), Hash, 3*minBulk, 4000, 2, 9), 9)
+	for name, finger := range map[string]Finger{"a": fingerA, "b": fingerB} {
+		e := c.Edit()
+		e.Set(name, "newer")
+		c.Point(finger)
+		c.Apply(e.Commit(c, at(10), 0), 10)
+		if value, _ := c.Get(name); value != "newer" {
+			t.Errorf("%s is %q", name, value)
+		}
+	}
+}

@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"lateral/cache"
+	"lateral/internal/collection"
+)
+
+// A large change of a collection is merged before its shard is locked; see collection.Delta.Plan.
+
+// Plan prepares the put of a large edit, under no lock. Its members get their stamp now, and the
+// element a later one with the put. end must be called after that: until then the clock settles no
+// later time, so no tombstone that is newer than these members is purged.
+func (r *Region) Plan(now int64, edit *collection.Edit) (end func()) {
+	turn := r.clock.Begin()
+	edit.Plan(r.clock.Next(now), r.mode.Replicated())
+	return func() { r.clock.End(turn) }
+}
+
+// dropOutdatedPlan makes the members of an edit get a new stamp if their planned one is not newer
+// than all that the key has seen: a value, a lifetime or a removal.
+func (r *Region) dropOutdatedPlan(c *cache.Command, w *write) {
+	edit := c.Value.Held.(*collection.Edit)
+	planned := edit.Planned()
+	if planned.IsZero() {
+		return
+	}
+	latest := max(w.prev.Stamp.Time, r.ranges.newestOver(c.Key, tagsOf(c)).Time)
+	if w.found {
+		latest = max(latest, w.prev.Attr.LifeFrom)
+	}
+	if latest >= planned.Time {
+		edit.Unplan()
+	}
+}
+
+// planForeign plans the merge of a large delta from a peer, a disk or a remote tier.
+func (r *Region) planForeign(now int64, c *cache.Command) {
+	delta, ok := c.Value.Held.(*collection.Delta)
+	if !ok || !delta.Large() {
+		return
+	}
+	snapshot := collection.Empty(delta.Kind())
+	if !r.mode.Replicated() {
+		delta.Plan(snapshot, 0)
+		return
+	}
+	if fromPeer(c.Origin) {
+		rec, _, _ := r.lookup(c.Key)
+		if held := rec.collection(); held != nil && held.Kind() == delta.Kind() {
+			snapshot = held
+		}
+	}
+	delta.Plan(snapshot, r.clock.Reached(now))
+}

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"strings"
+	"time"
+
+	"lateral/internal/borrow"
+	"lateral/internal/region"
+)
+
+// A Patch changes some bytes of a string. Its functions may be called several times, and under a
+// lock of the region. So they must be quick, and must not use the session.
+type Patch struct {
+	Event string // the name of the keyspace event
+	// Length returns the length that the string is to have, at least its present one.
+	Length func(present int) (int, error)
+	// Write changes the string, which has been padded with zeros, and reports whether it has. It must
+	// not keep b.
+	Write func(b []byte) (changed bool)
+}
+
+// Patch changes a string and keeps its lifetime; an absent key is an empty string. It returns the
+// new length.
+func (s *Session) Patch(key []byte, p Patch) (length int, err error) {
+	k := s.Key(key)
+	length, done := s.patchInPlace(k, p)
+	if done {
+		return length, nil
+	}
+	err = s.update(k, func(old Value) (Change, error) {
+		present, err := old.Text()
+		if err != nil {
+			return Change{}, err
+		}
+		length, err = p.Length(len(present))
+		if err != nil {
+			return Change{}, err
+		}
+		b := make([]byte, length)
+		copy(b, present)
+		changed := p.Write(b)
+		change, err := old.Rewrite(borrow.String(b), p.Event) // b is not changed again
+		if !changed && length == len(present) {
+			return Change{}, err
+		}
+		return change, err
+	})
+	return length, err
+}
+
+func (s *Session) patchInPlace(k Key, p Patch) (length int, done bool) {
+	m := s.writableMemory(k.Region)
+	if m == nil {
+		return 0, false
+	}
+	result := m.Patch(s.now, k.Name, s.InLoop(), region.Patch{
+		Length: func(present int) (int, bool) {
+			n, err := p.Length(present)
+			length = n
+			return n, err == nil
+		},
+		Write:       p.Write,
+		MayHoldBack: !k.Region.acks, // else the reply waits for peers
+	})
+	if result == region.PatchDeclined {
+		return 0, false
+	}
+	s.Hits++
+	if result != region.PatchUnchanged {
+		s.wroteInPlace(k.Region)
+	}
+	if result == region.PatchHeld {
+		name := strings.Clone(k.Name)
+		time.AfterFunc(holdTime(length), func() { m.SendHeld(name) })
+	}
+	return length, true
+}
+
+// holdTime is for how long the patches of a long string are gathered before peers are sent the
+// result. It bounds the traffic for one key at 128 MiB a second.
+func holdTime(length int) time.Duration {
+	return time.Duration(1+length/(128<<10)) * time.Millisecond
+}
+
+// sendHeld gives the log what patches have held back.
+func (r *Region) sendHeld() {
+	if r.memory != nil {
+		r.memory.SendAllHeld()
+	}
+}
+
+// SendHeld gives the log all writes that have been answered. It is called when the last session has
+// ended, before the node stops.
+func (k *Keyspace) SendHeld() {
+	for _, r := range k.Regions() {
+		r.sendHeld()
+	}
+}
