@@ -21,7 +21,7 @@ type getCmd struct {
 	Group  string `placeholder:"GROUP" help:"Group of the key."`
 	Local  bool   `help:"Look in this service only, do not ask peers." xor:"whom"`
 	Tree   bool   `help:"Print a value that Java wrote as a tree." xor:"how"`
-	Raw    bool   `help:"Print the bytes of a value that Java wrote, instead of its text." xor:"how"`
+	Raw    bool   `help:"Print the stored bytes, also on a terminal." xor:"how"`
 	Token  string `placeholder:"TOKEN" help:"Return this write or a newer one; put and rm print the token with --json." xor:"whom"`
 	inspect.Selector
 }
@@ -30,6 +30,8 @@ func (*getCmd) Help() string {
 	return `Prints only the value; --json adds lifetimes and tags. Java numbers, booleans,
 dates, lists, sets and maps are printed in the form that lateral put --as
 accepts, other Java objects as bytes or, with --tree, as a tree.
+A hash, set, list or stream is printed one member per line, with tabs between
+field and value. On a terminal, control characters are escaped.
 Exit status: 0 found, 1 not found, 2 error.
 
 Examples:
@@ -50,11 +52,21 @@ func (c *getCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	if c.Tree && !c.JSON && rep.Found {
-		_, err := fmt.Fprintln(s.Out, strings.TrimSuffix(jcs.Tree(rep.Element.Value), "\n"))
-		return err
+	if c.Tree && !c.JSON && rep.Found && !isCollection(rep.Element.Value) {
+		return printTree(s.Out, rep.Element.Value)
 	}
 	return printValue(&c.Selector, s, &rep, c.Raw)
+}
+
+func printTree(s *console.Screen, v cache.Value) error {
+	tree := strings.TrimSuffix(jcs.Tree(v), "\n")
+	if s.Terminal && v.Form == cache.FormJava { // its line breaks are ours
+		tree = console.EscapeLines(tree)
+	} else {
+		tree = s.Text(tree)
+	}
+	_, err := fmt.Fprintln(s, tree)
+	return err
 }
 
 // printValue prints the value of a reply: as text if it has one, unless raw
@@ -72,17 +84,39 @@ func printValue(o *inspect.Selector, s *console.Streams, rep *cache.Reply, raw b
 			e.Type = jcs.TypeOf(rep.Element.Value)
 			e.Text, _ = jcs.Text(rep.Element.Value)
 		}
+		if isCollection(rep.Element.Value) {
+			e.Type, e.Text, _ = membersText(&rep.Element) // its bytes are there in any case
+		}
 		return s.Out.JSON(e)
 	}
-	v := rep.Element.Value.Bytes
-	if text, ok := jcs.Text(rep.Element.Value); ok && !raw {
-		v = text
+	text, err := valueText(s.Out, &rep.Element, raw)
+	if err != nil {
+		return err
 	}
-	if s.Out.Terminal && !strings.HasSuffix(v, "\n") {
-		v += "\n"
+	if s.Out.Terminal && !strings.HasSuffix(text, "\n") {
+		text += "\n"
 	}
-	_, err := io.WriteString(s.Out, v)
+	_, err = io.WriteString(s.Out, text)
 	return err
+}
+
+func valueText(s *console.Screen, e *cache.Element, raw bool) (string, error) {
+	v := e.Value
+	if raw {
+		return v.Bytes, nil
+	}
+	if isCollection(v) {
+		_, text, err := membersText(e)
+		return text, err
+	}
+	text, ok := jcs.Text(v)
+	if !ok {
+		text = v.Bytes
+	}
+	if s.Terminal {
+		text = console.Escape(strings.TrimSuffix(text, "\n"))
+	}
+	return text, nil
 }
 
 func origin(local bool) cache.Origin {

@@ -22,3 +22,18 @@ func TestGetOfNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestGetEscapesForTerminals(t *testing.T) {
+	const value = "a\x1b[2J\nb\n"
+	for _, c := range []struct {
+		terminal, raw bool
+		want          string
+	}{{true, false, `a\x1b[2J\nb` + "\n"}, {true, true, value}, {false, false, value}} {
+		var out bytes.Buffer
+		s := &console.Streams{Out: &console.Screen{Writer: &out, Terminal: c.terminal}}
+		rep := &cache.Reply{Found: true, Element: cache.Element{Value: cache.Value{Bytes: value}}}
+		if err := printValue(&inspect.Selector{}, s, rep, c.raw); err != nil || out.String() != c.want {
+			t.Errorf("%+v: %q, %v", c, &out, err)
+		}
+	}
+}

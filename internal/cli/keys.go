@@ -23,6 +23,7 @@ type keysCmd struct {
 	Group   string `placeholder:"GROUP" help:"Only keys of this group, without its name." xor:"what"`
 	Java    bool   `help:"Also query every Java node, and show which nodes hold each key." xor:"what"`
 	Values  bool   `help:"With --java: the values, too."`
+	Raw     bool   `help:"Do not escape control characters on a terminal."`
 	inspect.Selector
 }
 
@@ -75,6 +76,9 @@ func (c *keysCmd) Run(ctx context.Context, s *console.Streams) error {
 	slices.Sort(lines)
 	w := bufio.NewWriter(s.Out)
 	for _, l := range lines {
+		if !c.Raw {
+			l = s.Out.Text(l)
+		}
 		w.WriteString(l + "\n")
 	}
 	return w.Flush()

@@ -50,7 +50,7 @@ func (c *whyCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 func printExplanation(s *console.Screen, x *cache.Explanation) {
-	s.Printf("%s in region %s (%s)\n", s.Paint(console.Bold, x.KeyName.String()), x.Region, x.Mode)
+	s.Printf("%s in region %s (%s)\n", s.Paint(console.Bold, console.Escape(x.KeyName.String())), console.Escape(x.Region), x.Mode)
 	t := &console.Table{Head: []string{"member", "holds", "version", "writer", "age", "left", "last access", "bytes"}, Right: map[int]bool{7: true}}
 	for _, h := range x.Held {
 		if h.Err != "" {
@@ -76,7 +76,7 @@ func printExplanation(s *console.Screen, x *cache.Explanation) {
 	}
 	s.Table("  ", t)
 	for _, why := range x.Why {
-		s.Printf("%s\n", why)
+		s.Printf("%s\n", console.Escape(why))
 	}
 }
 

@@ -29,7 +29,7 @@ func (s *Screen) Problem(err error) {
 		return
 	}
 	p := ProblemOf(err)
-	s.Printf("%s %s\n", s.Paint(Red, "lateral:"), p.Saw)
+	s.Printf("%s %s\n", s.Paint(Red, "lateral:"), EscapeLines(p.Saw))
 	s.Hint("why", p.Why)
 	s.Hint("do", p.Do)
 }
@@ -68,7 +68,7 @@ func (s *Screen) Hint(name, text string) {
 		if i > 0 {
 			name = ""
 		}
-		s.Printf("  %s %s\n", s.Paint(Faint, fmt.Sprintf("%-4s", name)), line)
+		s.Printf("  %s %s\n", s.Paint(Faint, fmt.Sprintf("%-4s", name)), Escape(line))
 	}
 }
 

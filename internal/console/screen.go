@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"unicode/utf8"
 
 	"golang.org/x/term"
@@ -57,12 +58,42 @@ func (s *Screen) Paint(c Color, text string) string {
 // Printf prints as fmt.Printf does.
 func (s *Screen) Printf(format string, args ...any) { fmt.Fprintf(s, format, args...) }
 
+// Text returns a text of clients as it may be printed: escaped for a terminal, and unchanged for a program.
+func (s *Screen) Text(text string) string {
+	if s.Terminal {
+		return Escape(text)
+	}
+	return text
+}
+
 // JSON prints a value for programs.
 func (s *Screen) JSON(v any) error {
-	enc := json.NewEncoder(s)
+	var b strings.Builder
+	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", "  ")
-	return enc.Encode(v)
+	if err := enc.Encode(v); err != nil {
+		return err
+	}
+	text := b.String()
+	if s.Terminal {
+		text = escapeJSON(text)
+	}
+	_, err := io.WriteString(s, text)
+	return err
+}
+
+// escapeJSON escapes the control characters that JSON allows in strings, which are those beyond ASCII.
+func escapeJSON(text string) string {
+	var b strings.Builder
+	for _, r := range text {
+		if r != '\n' && controlsTerminal(r) {
+			fmt.Fprintf(&b, `\u%04x`, r)
+		} else {
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
 }
 
 // Progress shows a state that changes: on a terminal in one line that is

@@ -61,3 +61,22 @@ func TestBytesText(t *testing.T) {
 		}
 	}
 }
+
+func TestEscape(t *testing.T) {
+	for text, want := range map[string]string{
+		`plain "ü" \ 日本`: `plain "ü" \ 日本`, "a\x1b[2J\a\r\n\t": `a\x1b[2J\a\r\n\t`, "\xff\u009b\u202e\x7f\ufffd": `\xff\u009b\u202e\x7f` + "\ufffd",
+	} {
+		if got := Escape(text); got != want {
+			t.Errorf("%q: %s", text, got)
+		}
+	}
+	var out strings.Builder
+	s, table := &Screen{Writer: &out, Terminal: true}, &Table{}
+	table.Add("\x1b", Cell{Text: "\n"})
+	s.Table("", table)
+	s.Problem(&Problem{Saw: "\x1b", Do: "\a"})
+	s.JSON("\u009b")
+	if want := "\\x1b  \\n\nlateral: \\x1b\n  do   \\a\n\"\\u009b\"\n"; out.String() != want {
+		t.Errorf("%q, want %q", &out, want)
+	}
+}

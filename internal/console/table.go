@@ -24,7 +24,7 @@ type Cell struct {
 }
 
 // Add appends a row of Cells and of values, which are printed as fmt.Print
-// does.
+// does. Control characters are escaped.
 func (t *Table) Add(cells ...any) {
 	row := make([]Cell, len(cells))
 	for i, c := range cells {
@@ -34,6 +34,7 @@ func (t *Table) Add(cells ...any) {
 		default:
 			row[i] = Cell{Text: fmt.Sprint(c)}
 		}
+		row[i].Text = Escape(row[i].Text)
 		if row[i].Text == "" {
 			row[i].Text = "-"
 		}

@@ -4,6 +4,7 @@ package console
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -46,6 +47,37 @@ func Printable(name string) string {
 		}
 		return r
 	}, name)
+}
+
+// Escape writes what a terminal would act on, and bytes that are not UTF-8, as in a string of Go: \n, \x1b.
+func Escape(text string) string {
+	if utf8.ValidString(text) && !strings.ContainsFunc(text, controlsTerminal) {
+		return text
+	}
+	var b strings.Builder
+	for text != "" {
+		r, size := utf8.DecodeRuneInString(text)
+		char := text[:size]
+		if controlsTerminal(r) || !utf8.ValidString(char) {
+			char = strings.Trim(strconv.Quote(char), `"`)
+		}
+		b.WriteString(char)
+		text = text[size:]
+	}
+	return b.String()
+}
+
+func controlsTerminal(r rune) bool {
+	return unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
+}
+
+// EscapeLines is Escape for a text of ours that has several lines, and may quote clients.
+func EscapeLines(text string) string {
+	lines := strings.Split(text, "\n")
+	for i := range lines {
+		lines[i] = Escape(lines[i])
+	}
+	return strings.Join(lines, "\n")
 }
 
 // Shorten cuts a text to a number of characters. The last one is an ellipsis if
