@@ -28,6 +28,8 @@ var levels = struct {
 	remote   *level[remote]
 	exact    *level[exact]
 	link     *level[link]
+	memory   *level[memory]
+	shares   *level[cache.RegionMemory]
 }{
 	newLevel(nil, nodeInfos, nodeFamilies),
 	newLevel([]string{"reason"}, nil, reasonFamilies),
@@ -37,12 +39,16 @@ var levels = struct {
 	newLevel([]string{"region", "auxiliary"}, remoteInfos, remoteFamilies),
 	newLevel([]string{"region"}, nil, exactFamilies),
 	newLevel([]string{"endpoint", "peer"}, linkInfos, linkFamilies),
+	newLevel(nil, nil, memoryFamilies),
+	newLevel([]string{"region"}, nil, regionMemoryFamilies),
 }
 
 // Families lists all metrics, in the order of the documentation.
 func Families() (out []Family) {
 	out = append(out, levels.node.list()...)
 	out = append(out, levels.reasons.list()...)
+	out = append(out, levels.memory.list()...)
+	out = append(out, levels.shares.list()...)
 	out = append(out, callFamilies()...)
 	out = append(out, listResp()...)
 	out = append(out, logLevel.list()...)
@@ -81,6 +87,8 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	levels.remote.describe(out)
 	levels.exact.describe(out)
 	levels.link.describe(out)
+	levels.memory.describe(out)
+	levels.shares.describe(out)
 	out <- propagationDesc
 }
 
@@ -102,6 +110,8 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	levels.disk.collect(out, rows(disksOf(&st), func(d *disk) []string { return []string{c.regionName(d.region), d.Name} }))
 	levels.exact.collect(out, rows(exactsOf(&st), func(x *exact) []string { return []string{c.regionName(x.region)} }))
 	levels.remote.collect(out, rows(remotesOf(&st), func(r *remote) []string { return []string{c.regionName(r.region), r.Name} }))
+	levels.memory.collect(out, rows([]memory{st.Memory}, func(*memory) []string { return nil }))
+	levels.shares.collect(out, rows(st.Memory.Regions, func(r *cache.RegionMemory) []string { return []string{c.regionName(r.Region)} }))
 	levels.link.collect(out, peers)
 	propagate(out, peers)
 }

@@ -173,6 +173,25 @@ var stories = map[string]func(w *watch, dir string){
 		w.pass(65 * time.Minute)
 		w.alarms("LateralReplicaFull", "LateralOpen")
 	},
+	"memory": func(w *watch, _ string) {
+		w.start(1, "jcs.region.Jobs.cacheattributes.Mode=replicate")
+		w.pass(2 * time.Minute)
+		w.observes = true
+		w.nodes[0].SetMaxMemory(1 << 20)
+		w.each = func() {
+			for i := range 200 {
+				c := cache.Command{Op: cache.Put, Region: "Jobs", Key: fmt.Sprint(w.scrapes, ":", i)}
+				c.Value.Bytes = strings.Repeat("job ", 1000)
+				w.nodes[0].Do(w.t.Context(), c) // refused when the memory is full
+			}
+		}
+		w.pass(8 * time.Minute)
+		w.alarms("LateralMemoryFull", "LateralMemoryRefusing")
+		w.each = nil
+		w.nodes[0].SetMaxMemory(1 << 30)
+		w.pass(12 * time.Minute)
+		w.alarms()
+	},
 	"disks": func(w *watch, dir string) {
 		blocked := filepath.Join(dir, "file")
 		if err := os.WriteFile(blocked, nil, 0o600); err != nil {

@@ -9,7 +9,7 @@ interface View {
   warnings: Warning[], grids: Grid[], missing: MissingView[], java: JavaView[], losses: LossView[], disputes: DisputeView[]
   hosts: { name: string, services: ServiceView[] }[], regions: RegionView[], stable: string[]
 }
-interface Warning { kind: 'secret' | 'loopback' | 'note' | 'fault', text: string }
+interface Warning { kind: 'secret' | 'loopback' | 'note' | 'fault' | 'memory', text: string }
 interface Grid { cluster: string, group: string, expected: number, present: number, members: GridMember[], rows?: Cell[][] }
 interface GridMember { name: string, addr?: string, pid?: number, stale?: boolean, up: number, want: number }
 interface Cell { state: 'self' | 'up' | 'missing' | 'none', protocol?: string, lag_ms?: number, most?: boolean, changes?: number }

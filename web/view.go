@@ -38,6 +38,7 @@ type View struct {
 const (
 	WarnSecret   = "secret"   // any host that reaches an endpoint may join
 	WarnLoopback = "loopback" // there is no secret, but only this machine can connect
+	WarnMemory   = "memory"   // a service is at its memory limit
 	WarnNote     = "note"
 	WarnFault    = "fault" // a cache.Fault: the mesh is not complete
 )

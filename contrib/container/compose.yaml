@@ -30,6 +30,7 @@ x-lateral: &lateral
   image: lateral
   # Healthy only once it was linked with the other.
   command: [run, --service, web, --config, /etc/lateral, --resp, "127.0.0.1:6379", --resp-map, 0=SessionCache, --ready-nodes, "2"]
+  mem_limit: 512m # Lateral takes it as its maxmemory
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]

@@ -103,7 +103,8 @@ spec:
             capabilities: {drop: [ALL]}
             seccompProfile: {type: RuntimeDefault}
           resources:
-            requests: {cpu: 100m, memory: 256Mi}
+            # Lateral takes the memory limit as its maxmemory, and a cache fills it: request all of it.
+            requests: {cpu: 100m, memory: 512Mi}
             limits: {memory: 512Mi}
           volumeMounts:
             - {name: config, mountPath: /etc/lateral, readOnly: true}

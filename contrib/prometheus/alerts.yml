@@ -141,13 +141,32 @@ groups:
           summary: "Strict regions of {{ $labels.instance }} are not served from memory"
           description: "{{ $value }} members grant no lease. lateral mesh names them and the cause."
 
+      - alert: LateralMemoryFull
+        expr: lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is at its memory limit"
+          description: >-
+            Keys with a lifetime are evicted, caches before sessions. The largest region is
+            {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }}
+            with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.
+
+      - alert: LateralMemoryRefusing
+        expr: lateral_memory_refusing == 1 or rate(lateral_memory_refusals_total[5m]) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes for lack of memory"
+          description: "Nothing is left to evict; lateral stats names what fills it. Remove keys, or raise maxmemory on all nodes."
+
       - alert: LateralReplicaFull
         expr: rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode="replicate"}
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} is over capacity"
-          description: "Replicated elements, such as sessions, are evicted. Raise MaxObjects, or shorten lifetimes."
+          description: "Replicated elements, such as sessions, are evicted. Raise MaxObjects or maxmemory, or shorten lifetimes."
 
       - alert: LateralDiskFails
         expr: lateral_disk_works == 0 or increase(lateral_disk_harmed_total[1h]) > 0

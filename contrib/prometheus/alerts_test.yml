@@ -229,3 +229,24 @@ tests:
           - {labels: '{alertname="LateralExactUnavailable",instance="b"}', value: 1}
           - {labels: '{alertname="LateralExactVoterMissing",instance="c"}', value: 1}
           - {labels: '{alertname="LateralSettingsDiffer",instance="d"}', value: 1}
+
+  - name: a evicts pages, and b can evict nothing
+    interval: 1m
+    input_series:
+      - {series: 'lateral_memory_evictions_total{instance="a"}', values: '0+100x30'}
+      - {series: 'lateral_region_memory_bytes{instance="a",region="Pages"}', values: '209715200x30'}
+      - {series: 'lateral_region_memory_bytes{instance="a",region="Sessions"}', values: '1000x30'}
+      - {series: 'lateral_memory_refusing{instance="b"}', values: '0 1x29'}
+    alert_rule_test:
+      - alertname: LateralMemoryFull
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: a is at its memory limit
+              description: Keys with a lifetime are evicted, caches before sessions. The largest region is Pages with 200MiB.
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="LateralMemoryRefusing",instance="b"}', value: 1}

@@ -83,6 +83,7 @@ func printStats(s *console.Screen, st cache.Status) {
 		t.Add(r.Region, mode, r.Elements, console.Bytes(r.Bytes), x.Hits+x.AuxHits, x.Misses, x.Puts, x.Removes, x.Evictions, x.Expired+x.Shrunk, x.Received, x.Stale, x.SyncIn)
 	}
 	s.Table("  ", t)
+	printMemory(s, &st.Memory)
 	printEvents(s, st.Regions)
 	if len(java) > 0 {
 		s.Printf("  with jcs-…: Java nodes share the region. They have no versions and no authentication; on each, the last write to arrive wins\n")
@@ -111,6 +112,21 @@ func printStats(s *console.Screen, st cache.Status) {
 	}
 	if len(st.Warnings) > 0 {
 		s.Printf("  %s\n", s.Paint(console.Yellow, fmt.Sprintf("configuration messages: %d (lateral config check)", len(st.Warnings))))
+	}
+}
+
+// printMemory prints the use of the memory limit, unless the service is of a version that has none.
+func printMemory(s *console.Screen, m *cache.MemoryStatus) {
+	if m.Policy == "" {
+		return
+	}
+	s.Printf("  memory: %s\n", inspect.MemoryUse(m))
+	if trouble := inspect.MemoryTrouble(m); trouble != "" {
+		s.Printf("    %s\n", s.Paint(console.Yellow, trouble))
+	}
+	if m.Full || m.Refusing || m.Evictions+m.Refusals > 0 {
+		s.Printf("    largest: %s\n", inspect.MemoryFillers(m))
+		s.Printf("    since the start: %d evicted, %d writes refused\n", m.Evictions, m.Refusals)
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+
+	"lateral/internal/host"
 )
 
 // enoughFiles is what a mesh of 300 links needs with clients beside it.
@@ -53,7 +55,7 @@ func (s *scene) filesOfOne(pid int) []Finding {
 			Why: fmt.Sprintf(whyFiles, enoughFiles), Run: []string{fmt.Sprintf("prlimit --pid %d --nofile=65536:65536", pid)},
 			Do: "to make it permanent, in the systemd unit of the service:\n    [Service]\n    LimitNOFILE=65536"}}
 	}
-	return []Finding{{Saw: fmt.Sprintf("the service of process %d may open %d files", pid, hard)}}
+	return []Finding{{Saw: fmt.Sprintf("the service of process %d may open %d files, enough for %d clients", pid, hard, host.ClientsFor(hard))}}
 }
 
 // A Place is a directory that services write to.

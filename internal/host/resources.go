@@ -57,3 +57,6 @@ func ClientsFor(files uint64) int {
 	reserve := min(max(limit/4, 48), 1024)
 	return max((limit-reserve)/2, 1)
 }
+
+// RAM returns the memory of the machine; 0 if that is not known.
+func RAM() int64 { return totalRAM(os.DirFS("/")) }

@@ -168,7 +168,7 @@ func TestClientThatHoldsMemoryIsClosedWhenOthersWait(t *testing.T) {
 					synctest.Wait()
 				}
 				time.Sleep(20 * time.Second)
-				c.expectHeld(share*4/5, share) // they harm nobody so far
+				c.expectHeld(share*4/5, share) // they stay while no client waits
 				c.expect(value, "GET", "k")
 				if got := c.infoField("client_output_buffer_limit_disconnections"); got == "0" {
 					t.Error("no client was closed")

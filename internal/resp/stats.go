@@ -22,7 +22,7 @@ type counts struct {
 
 // errorCodes are the first words of our errors.
 var errorCodes = []string{"ERR", "EXECABORT", "LOADING", "NOAUTH", "NOPERM", "NOPROTO", "NOREPLICAS", "NOSCRIPT", "NOTBUSY",
-	"READONLY", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
+	"OOM", "READONLY", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
 
 // Names for commands and errors that have no counter of their own.
 const (

@@ -82,9 +82,15 @@ func newView(answers []inspect.Answer) web.View {
 	return v
 }
 
-// warnings are shown at the top: first the faults, then the endpoints that others could join.
+// warnings are shown at the top: first the faults, then full memory, then the endpoints that others could join.
 func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 	out := web.FaultWarnings(r.Faults)
+	for _, n := range nodes {
+		if trouble := inspect.MemoryTrouble(&n.Memory); trouble != "" {
+			text := n.Host + "/" + n.Service + ": " + trouble + ". Largest: " + inspect.MemoryFillers(&n.Memory)
+			out = append(out, web.Warning{Kind: web.WarnMemory, Text: text})
+		}
+	}
 	seen := map[string]bool{}
 	for _, n := range nodes {
 		for _, e := range n.Endpoints {

@@ -4,11 +4,13 @@ package service
 
 import (
 	"fmt"
+	"log/slog"
 	"math"
 	"strings"
 	"testing"
 	"time"
 
+	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/host"
 )
@@ -98,4 +100,30 @@ func TestBusyPollUnderQuota(t *testing.T) {
 			t.Errorf("with %v CPUs: %v by default, %v with the flag", quota, byDefault, forced)
 		}
 	}
+}
+
+// At the limit the state changes all the time, and the log has one line for it.
+func TestMemoryLog(t *testing.T) {
+	var out strings.Builder
+	var l memoryLog
+	log, now := slog.New(slog.NewTextHandler(&out, nil)), time.Now()
+	m := cache.MemoryStatus{Limit: 100 * mib, Data: 60 * mib, Regions: []cache.RegionMemory{{Region: "Pages", Data: 60 * mib}}}
+	pass := func(seconds int, want string, change func()) {
+		t.Helper()
+		out.Reset()
+		for range seconds {
+			now = now.Add(time.Second)
+			change()
+			l.update(log, now, &m)
+		}
+		if got := out.String(); !strings.Contains(got, want) || strings.Count(got, "\n") != min(len(want), 1) {
+			t.Errorf("want one line with %q:\n%s", want, got)
+		}
+	}
+	pass(5, "", func() {})
+	pass(200, `largest="Pages 60.0 MiB"`, func() { m.Full = !m.Full })
+	pass(5, "sessions are evicted", func() { m.SessionEvictions++ })
+	pass(5, "writes are refused", func() { m.Refusals++ })
+	pass(50, "", func() {})
+	pass(50, "room again", func() {})
 }

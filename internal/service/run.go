@@ -128,6 +128,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 		return nil, lns, err
 	}
 	v.adoptLimit(limit, from)
+	v.config.MaxMemory = nil // else the node would prefer it to --maxmemory 0
 	if len(o.Resp) > 0 {
 		if v.databases, err = planDatabases(v.config, o.RespMap); err != nil {
 			return nil, lns, err

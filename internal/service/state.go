@@ -68,6 +68,7 @@ type stateLog struct {
 	regions          map[string]bool
 	ready            bool
 	faults           faultLog
+	memory           memoryLog
 }
 
 // A meshSize is the size of a complete mesh.
@@ -100,6 +101,7 @@ func (v *service) logState(ctx context.Context) {
 func (c *stateLog) update(now time.Time, st *cache.Status, m cache.MeshStatus, why []cache.Reason) {
 	c.updateMesh(now, m)
 	c.faults.update(c.log, now, m.Faults)
+	c.memory.update(c.log, now, &st.Memory)
 	for i := range st.Regions {
 		r := &st.Regions[i]
 		if !coherence.Mode(r.Mode).Replicated() || !r.Ready || c.regions[r.Region] {

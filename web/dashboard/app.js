@@ -96,7 +96,7 @@ function verdict(state, word, text) {
   if (document.title !== title) document.title = title
 }
 
-const kinds = { fault: 'Fault', secret: 'No cluster secret', loopback: 'No cluster secret', note: 'Note' }
+const kinds = { fault: 'Fault', memory: 'Memory', secret: 'No cluster secret', loopback: 'No cluster secret', note: 'Note' }
 
 /** The warnings that were announced. @type {Set<string> | undefined} */
 let known
@@ -108,7 +108,7 @@ function banners(warnings) {
   const shown = warnings.filter(w => w.kind !== 'loopback')
   if (local.length) shown.push({ kind: 'loopback', text: 'any process on this machine can join; other hosts cannot connect' })
   /** @param {Warning} w */
-  const key = w => w.kind + w.text.replace(/\(\d+ times\)/, '')
+  const key = w => w.kind + w.text.replace(w.kind === 'memory' ? /(, among them|\. Largest).*/ : /\(\d+ times\)/, '') // without what keeps changing
   fill($('#banners'), shown, key, w => el('p', { class: 'banner ' + w.kind }, el('strong', {}, kinds[w.kind] + ': '), el('span')),
     (p, w) => put($('span', p), line(w.text)))
   $('#notes').hidden = shown.length === 0

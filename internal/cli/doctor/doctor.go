@@ -108,6 +108,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 		o.Checks = append(o.Checks, noService(c.NoService(web.SystemDir)))
 	}
 	if len(running) > 0 {
+		o.Checks = append(o.Checks, memory(running, host.RAM()))
 		o.Checks = append(o.Checks, clocks(running), regionsAlike(running, services), peersMoved(running, services, host.SystemLookup))
 		o.Last = append(o.Last, links(running), exactRegions(running), c.health())
 	}

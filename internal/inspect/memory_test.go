@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package inspect
+
+import (
+	"testing"
+
+	"lateral/cache"
+)
+
+func TestMemoryTexts(t *testing.T) {
+	m := &cache.MemoryStatus{Limit: 100 << 20, DataLimit: 60 << 20, Data: 50 << 20, Tombstones: 10 << 20,
+		Regions: []cache.RegionMemory{{Region: "Jobs", Data: 40 << 20, Tombstones: 10 << 20}, {Region: "Pages", Data: 10 << 20}, {Region: "Few", Data: 9}}}
+	expect := func(got, want string) {
+		t.Helper()
+		if got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	expect(MemoryUse(m), "data takes 60.0 MiB of the 60.0 MiB that maxmemory 100.0 MiB leaves for it")
+	expect(MemoryFillers(m), "Jobs 50.0 MiB, Pages 10.0 MiB; of all that, tombstones 10.0 MiB")
+	expect(MemoryTrouble(m), "")
+	m.Full, m.SessionEvictions = true, 2
+	expect(MemoryTrouble(m), "memory is full, and keys with a lifetime are evicted, among them 2 sessions")
+	m.Refusing, m.Peer = true, "b/web"
+	expect(MemoryTrouble(m), "memory is full at b/web, so writes are refused")
+}
