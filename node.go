@@ -66,7 +66,8 @@ func (n *Node) Memory() cache.MemoryStatus { return n.n.Memory() }
 // MaxMemory returns the memory limit in bytes, 0 if there is none.
 func (n *Node) MaxMemory() int64 { return n.n.MaxMemory() }
 
-// SetMaxMemory changes Config.MaxMemory. What exceeds a lower limit is evicted in the background.
+// SetMaxMemory changes Config.MaxMemory. It returns when what exceeds a lower limit has been
+// evicted, as far as that is possible; other calls go on meanwhile.
 func (n *Node) SetMaxMemory(bytes int64) { n.n.SetMaxMemory(bytes) }
 
 // Mesh returns whether the mesh is complete, as far as this node can tell.

@@ -121,6 +121,10 @@ func (s *Store) Put(ctx context.Context, whole string, keyLen int, attr *cache.A
 	return err
 }
 
+// CheckMemory makes room for a write that needs memory, or fails with cache.ErrMemory. Do and Put
+// of an Unencoded store leave that to the caller, which knows whether a write only moves data.
+func (s *Store) CheckMemory() error { return s.b.CheckMemory() }
+
 // Tell has peers be sent what was written with more to follow.
 func (s *Store) Tell() { s.b.Tell() }
 

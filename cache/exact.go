@@ -11,7 +11,8 @@ var (
 	// ErrInDoubt: the command was sent to the leader and no answer came. It takes effect once
 	// or not at all, possibly later.
 	ErrInDoubt = errors.New("outcome unknown")
-	// ErrFull: the write would exceed MaxObjects or MaxBytes; an exact region never evicts.
+	// ErrFull: the write would exceed MaxObjects or MaxBytes, and nothing may be evicted for it;
+	// an exact region never evicts. See also ErrMemory.
 	ErrFull = errors.New("region is full")
 	// ErrNotRecovered: a recovery is not needed, or would lose less at another member.
 	ErrNotRecovered = errors.New("not recovered")

@@ -42,6 +42,9 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 func addLag(lag *cache.Lag, rec []byte, names []string, nowMs int64) {
 	written, region := scanRecord(rec)
 	age := max(nowMs-cache.Stamp{Time: written}.UnixMilli(), 0)
+	if isNotice(rec) {
+		age = 0
+	}
 	lag.Bytes += uint64(len(rec))
 	lag.Millis = max(lag.Millis, age)
 	if region < uint64(len(names)) {
@@ -51,6 +54,13 @@ func addLag(lag *cache.Lag, rec []byte, names []string, nowMs int64) {
 		r.Millis = max(r.Millis, age)
 		lag.Regions[names[region]] = r
 	}
+}
+
+// isNotice reports whether a record is the notice of an eviction: the only removal with a hash and
+// another writer's stamp. That stamp follows the evicted version, and says nothing of the record's age.
+func isNotice(rec []byte) bool {
+	const both = flagHash | flagForeign
+	return cache.Op(rec[0]&opMask) == cache.Remove && rec[1]&both == both
 }
 
 // Records yields the records that a Cursor has returned, each with its length.

@@ -35,15 +35,15 @@ var ErrGap = errors.New("changes fell off the tail of the log")
 // be running to wake waiting cursors.
 type Log struct {
 	owner cache.NodeID
-	limit int
 	piece int // size of a chunk
 
 	mu      sync.Mutex // guards the fields below
-	chunks  []*chunk   // oldest first
-	spare   [][]byte   // buffers of dropped chunks; new ones would be half of a write's garbage
-	next    uint64     // number of the next change; the first is 1
-	bytes   int        // of records
-	room    int        // bytes allocated for chunks, which the limit applies to
+	limit   int
+	chunks  []*chunk // oldest first
+	spare   [][]byte // buffers of dropped chunks; new ones would be half of a write's garbage
+	next    uint64   // number of the next change; the first is 1
+	bytes   int      // of records
+	room    int      // bytes allocated for chunks, which the limit applies to
 	numbers map[string]uint64
 	names   []string
 	last    uint64        // the region of the last change, which mostly is that of the next
@@ -72,6 +72,26 @@ func New(owner cache.NodeID, limit int) *Log {
 	}
 	return &Log{owner: owner, limit: limit, piece: min(chunkSize, max(minChunk, limit/pieces)), next: 1, numbers: map[string]uint64{},
 		wake: make(chan struct{}), poke: make(chan struct{}, 1), long: make(chan struct{}, 1)}
+}
+
+// SetLimit changes the limit, and drops the oldest changes beyond it.
+func (l *Log) SetLimit(limit int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.limit = limit
+	drop := 0
+	for l.room > limit && drop < len(l.chunks)-1 {
+		l.release(l.chunks[drop])
+		drop++
+	}
+	l.chunks = slices.Clone(l.chunks[drop:])
+}
+
+// Memory returns the bytes that the log has allocated.
+func (l *Log) Memory() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.room + len(l.spare)*l.piece
 }
 
 // Owner returns the writer of this log's changes.

@@ -48,7 +48,10 @@ func (m machine) Due(now int64) bool {
 func (m machine) Apply(effects []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.state.apply(text(effects), m.c.Attr, m.notifyLocked)
+	before := m.state.weight
+	err := m.state.apply(text(effects), m.c.Attr, m.notifyLocked)
+	m.grown(m.state.weight - before)
+	return err
 }
 
 // The last byte of a request says what it is, that of a reply whether it is an error.

@@ -29,6 +29,11 @@ type Config struct {
 	Check  func(cache.Command) error // the limits of keys and values
 	Notify func(cache.Event)         // of committed changes; must not block or call back
 
+	// Weigh estimates the heap of a key and its value. Grown is called with each change of the sum,
+	// and must not block or call back. Both may be nil.
+	Weigh func(*cache.Element) int64
+	Grown func(bytes int64)
+
 	Group     consensus.Config // without Machine
 	Transport consensus.Transport
 	Log       *slog.Logger
@@ -55,6 +60,7 @@ type Region struct {
 // New returns an empty region. Its Group must be run.
 func New(c Config) *Region {
 	r := &Region{c: c, scratch: make([]byte, scratchBytes), state: newState(), waiters: map[string][]chan struct{}{}}
+	r.state.weigh = c.Weigh
 	c.Group.Machine = machine{r}
 	r.Group = consensus.New(c.Group, c.Transport, c.Log)
 	return r
@@ -207,6 +213,19 @@ func wake(waiters []chan struct{}) {
 		default:
 		}
 	}
+}
+
+func (r *Region) grown(bytes int64) {
+	if bytes != 0 && r.c.Grown != nil {
+		r.c.Grown(bytes)
+	}
+}
+
+// Memory returns the sum of the weights of the elements.
+func (r *Region) Memory() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.state.weight
 }
 
 // Count adds to the counters of reads.

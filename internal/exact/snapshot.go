@@ -71,7 +71,7 @@ type loader struct {
 
 func (m machine) Load() consensus.Loader {
 	s := newState()
-	s.former = m.clone()
+	s.former, s.weigh = m.clone(), m.c.Weigh
 	return &loader{r: m.Region, state: s}
 }
 
@@ -91,6 +91,7 @@ func (l *loader) Commit() {
 	l.state.former = nil
 	l.r.mu.Lock()
 	defer l.r.mu.Unlock()
+	l.r.grown(l.state.weight - l.r.state.weight)
 	l.r.state = l.state
 	l.r.notifyLocked(cache.Event{Kind: cache.Missed})
 }

@@ -21,8 +21,10 @@ type state struct {
 	byHash *btree.BTreeG[entry]
 	byEnd  *btree.BTreeG[entry] // of the elements that expire
 	bytes  int64
-	last   uint64 // the largest Stamp.Time given out
-	former *state // the state that this one is about to replace, or nil
+	weight int64                      // an estimate of the heap that the elements take
+	weigh  func(*cache.Element) int64 // nil in a clone, whose weight counts for nothing
+	last   uint64                     // the largest Stamp.Time given out
+	former *state                     // the state that this one is about to replace, or nil
 }
 
 type entry struct {
@@ -61,6 +63,16 @@ func sizeOf(e *cache.Element) int64 {
 	return int64(len(e.Key) + e.Value.Size())
 }
 
+// elementWeight is the heap of an element apart from its key and value, with its places in the trees.
+const elementWeight = 200
+
+func (s *state) weightOf(e *cache.Element) int64 {
+	if e == nil || s.weigh == nil {
+		return 0
+	}
+	return elementWeight + s.weigh(e)
+}
+
 // set stores an element, or with nil removes it, and reports whether there was one.
 func (s *state) set(key string, e *cache.Element) (found bool) {
 	old := entry{hashOf(key), key, e}
@@ -71,6 +83,7 @@ func (s *state) set(key string, e *cache.Element) (found bool) {
 		s.last = max(s.last, e.Stamp.Time, e.Attr.LifeFrom)
 	}
 	s.bytes += sizeOf(e) - sizeOf(old.Element)
+	s.weight += s.weightOf(e) - s.weightOf(old.Element)
 	if at, ok := endOf(old.Element); ok {
 		s.byEnd.Delete(at)
 	}
@@ -93,6 +106,7 @@ func (s *state) remove(op cache.Op, name string) (n int) {
 	switch {
 	case op == cache.RemoveAll:
 		n, s.bytes = s.byHash.Len(), 0
+		s.weight = 0
 		s.byHash.Clear()
 		s.byEnd.Clear()
 	case op != cache.Remove || cache.IsPrefix(name):

@@ -22,6 +22,7 @@ type Tx struct {
 	local   bool  // it is never committed
 	begun   int   // length of effects when Atomically began
 	aborted error // see Abort
+	moving  bool  // see AllowMoves
 }
 
 // MaxWrite bounds a request, and what one command, transaction or script writes, in bytes.
@@ -49,6 +50,7 @@ func (tx *Tx) Abort(err error) error {
 // it panics: the request would be repeated, and stop one leader after the other.
 func (tx *Tx) Atomically(f func()) (err error) {
 	tx.begun, tx.aborted = len(tx.effects), nil
+	tx.moving = false
 	defer func() {
 		if v := recover(); v != nil {
 			tx.r.c.Log.Error("command in an exact region failed", "error", v)
@@ -211,6 +213,17 @@ func (tx *Tx) remove(e *cache.Element) cache.Stamp {
 	return tx.logRemoval(cache.Remove, e.Key)
 }
 
+// The reserve of AllowMoves: a part of MaxObjects and MaxBytes, and at least room for one move.
+const (
+	moveReservePart = 8
+	minMoveKeys     = 16
+)
+
+// AllowMoves lets the following writes exceed the region's limits by a reserve, or with false ends
+// that. It is for commands that shrink or move data: a move writes before it removes, and its
+// destination may be a new key. A full queue could not be drained otherwise.
+func (tx *Tx) AllowMoves(allow bool) { tx.moving = allow }
+
 func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
 	var delta *collection.Delta
 	if e.Value.Form == cache.FormCollection {
@@ -218,10 +231,15 @@ func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
 			return err
 		}
 	}
+	var moreKeys, moreBytes int64
+	if tx.moving {
+		moreKeys = int64(tx.r.c.MaxObjects)/moveReservePart + minMoveKeys
+		moreBytes = tx.r.c.MaxBytes/moveReservePart + MaxWrite
+	}
 	switch c, grows := &tx.r.c, sizeOf(&e)-sizeOf(old); {
-	case old == nil && c.MaxObjects >= 0 && tx.Len() >= c.MaxObjects:
+	case old == nil && c.MaxObjects >= 0 && int64(tx.Len()) >= int64(c.MaxObjects)+moreKeys:
 		return tx.Abort(fmt.Errorf("%w: it has %d keys (MaxObjects)", cache.ErrFull, c.MaxObjects))
-	case grows > 0 && tx.state.bytes+grows > c.MaxBytes:
+	case grows > 0 && tx.state.bytes+grows > c.MaxBytes+moreBytes:
 		return tx.Abort(fmt.Errorf("%w: it may hold %d bytes (MaxBytes)", cache.ErrFull, c.MaxBytes))
 	case delta != nil:
 		tx.store(effectDelta, old, e, delta.Value())

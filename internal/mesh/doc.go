@@ -80,7 +80,7 @@
 //	44 priority  uint64 number in the log up to which the sender has read ahead; (text region, record) …: the small changes of session regions among these
 //	45 priority-ack  uint64 number of the last priority frame applied
 //	46 loaded    JSON: regions of which the sender has a full copy, each with name and empty; adds to the earlier ones
-//	47 health    JSON, see type report: excluded, overruled, others, paused, deaf, stopping, ask, confirmed, ping, pong, copied
+//	47 health    JSON, see type report: excluded, overruled, others, paused, deaf, stopping, ask, confirmed, ping, pong, copied, memory (limit, pressure, overflowed)
 //
 // Limits are checked before anything is allocated: a record of the largest value (changes,
 // reply, elements), 256 KiB (hello, names, loaded), 1 MiB (row, message, priority), 4 MiB
@@ -174,6 +174,16 @@
 // peer keeps the later of two access times, and ignores a touch of an element that it does not
 // have or has only as a tombstone. When there are many touches or the connection is slow, they
 // are dropped instead of queued: the next eighth brings another.
+//
+// While a member reports that half of its memory for data is used, the reads of all elements with
+// a lifetime are reported in the same way, once in ten seconds.
+//
+// # Memory
+//
+// A removal with an even hash is the notice of an eviction (package region). The health frame has
+// the sender's memory limit and its region.Pressure, by which peers refuse writes that it would
+// have no room for. A node that has no room for a change or an element ends the link, with the
+// reason, and does not acknowledge it.
 //
 // # Take
 //

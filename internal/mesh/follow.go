@@ -48,7 +48,9 @@ func (l *link) applyElements(s *scan) error {
 		}
 		rest = more
 		n++
-		l.apply(now, r, &c, cache.FromSync)
+		if err := l.apply(now, r, &c, cache.FromSync); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -338,7 +340,9 @@ func (l *link) applyBatch(seq uint64) error {
 		// link.
 		counts := r == nil || seq >= p.replayed.Load() || r.Digest() == nil
 		if counts && !b.ahead[i] {
-			l.apply(now, r, c, cache.FromLateral)
+			if err := l.apply(now, r, c, cache.FromLateral); err != nil {
+				return err
+			}
 		}
 		p.received.Store(seq)
 		seq++
@@ -359,22 +363,26 @@ func (b *batch) warm() {
 	}
 }
 
-// apply hands a change to a region. A refused change is counted and does not end the link.
-func (l *link) apply(now int64, r Region, c *cache.Change, o cache.Origin) {
+// apply hands a change to a region. A refused change is counted and does not end the link, unless
+// there is no memory for it: the peer must not take it for applied, and sends it again later.
+func (l *link) apply(now int64, r Region, c *cache.Change, o cache.Origin) error {
 	if r == nil || !l.m.c.Receive {
 		l.m.counters.unapplied.Add(1)
-		return
+		return nil
 	}
 	l.lastAttr = r.Attributes()
 	e := &c.Element
 	if e.Stamp.IsZero() { // the region would take it for a local write
 		l.m.counters.unapplied.Add(1)
-		return
+		return nil
 	}
 	rep, err := r.Apply(now, cache.Command{Op: c.Op, Origin: o, Key: e.Key, Value: e.Value, Attr: e.Attr,
 		Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed})
 	if !rep.Gone.IsZero() {
 		l.undo(r.Name(), e.Key, rep.Gone)
+	}
+	if errors.Is(err, cache.ErrMemory) {
+		return err
 	}
 	if err != nil {
 		l.m.counters.unapplied.Add(1)
@@ -382,6 +390,7 @@ func (l *link) apply(now int64, r Region, c *cache.Change, o cache.Origin) {
 			l.m.c.Logger.Warn("a peer's change was refused", "peer", l.name(), "region", r.Name(), "error", err)
 		}
 	}
+	return nil
 }
 
 // gap handles changes that the peer's log no longer has and this node has not read. A sync

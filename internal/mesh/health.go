@@ -35,6 +35,7 @@ type report struct {
 	Pong uint64 `json:"pong,omitempty"`
 	// Copied grows while the sender receives elements. It is sent to a peer that stops.
 	Copied uint64 `json:"copied,omitempty"`
+	Memory Memory `json:"memory,omitzero"`
 }
 
 // A loadedRegion is an entry of a loaded frame.
@@ -46,8 +47,9 @@ type loadedRegion struct {
 // peerHealth is what decides whether writes wait for a peer. It outlasts links, and is guarded
 // by peer.mu.
 type peerHealth struct {
-	in, out report
-	unsent  bool // out was changed outside of a review
+	in, out  report
+	reported time.Time // when in arrived
+	unsent   bool      // out was changed outside of a review
 	// loaded has the regions of which the peer has a full copy, each with the first of our rounds
 	// that began after that.
 	loaded    map[string]uint64
@@ -158,12 +160,16 @@ func (l *link) takeHealth(payload []byte) error {
 	p := l.peer
 	p.mu.Lock()
 	donorChanged := p.health.in.Paused != r.Paused
-	p.health.in = r
+	memoryChanged := p.health.in.Memory != r.Memory
+	p.health.in, p.health.reported = r, time.Now()
 	if r.Ask > p.health.asked {
 		p.health.asked, p.health.askedAt = r.Ask, logged
 	}
 	p.mu.Unlock()
 	l.m.supervisor.wake()
+	if memoryChanged && l.m.c.MemoryChanged != nil {
+		l.m.c.MemoryChanged()
+	}
 	if donorChanged {
 		l.m.pokeSyncs() // see hasBetterDonor
 	}

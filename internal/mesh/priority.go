@@ -172,7 +172,9 @@ func (l *link) takePriority(s *scan) error {
 			bound = l.m.bind(name)
 		}
 		if !mutant.Off(mutant.PriorityChangesAreApplied) {
-			l.apply(now, bound.Region, &c, cache.FromLateral)
+			if err := l.apply(now, bound.Region, &c, cache.FromLateral); err != nil {
+				return err
+			}
 		}
 	}
 	if err := s.err(framePriority); err != nil {

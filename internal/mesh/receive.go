@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/mutant"
 	"lateral/internal/rawsock"
 )
@@ -90,7 +91,7 @@ func (l *link) read() error {
 		l.m.counters.framesIn.Add(1)
 		l.framesIn.Add(1)
 		l.m.counters.bytesIn.Add(int64(headerSize + len(p)))
-		if err := l.handle(t, p); errors.As(err, &errAhead{}) {
+		if err := l.handle(t, p); errors.As(err, &errAhead{}) || errors.Is(err, cache.ErrMemory) {
 			l.goaway(goaway{Reason: "refused: " + err.Error()})
 			l.in.timeout.Store(0)
 			l.conn.SetReadDeadline(time.Now().Add(farewellTime))

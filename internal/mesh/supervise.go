@@ -33,6 +33,8 @@ type supervisor struct {
 	unloaded  atomic.Bool              // a region may not be loaded yet
 	filled    atomic.Pointer[[]Region] // of which this node has a full copy
 
+	takesNotices atomic.Bool // see Mesh.TakesNotices
+
 	mu       sync.Mutex       // guards what follows
 	loads    map[string]*load // by region
 	since    time.Time        // of the start, or of the last rejoin
@@ -44,6 +46,7 @@ type supervisor struct {
 	until    int64     // for the gates of loaded regions
 	stopping time.Time // when the handover began; zero before
 	stopAsk  uint64    // the Ask of that moment
+	memory   Memory    // of this node
 	changed  chan struct{}
 }
 
@@ -139,6 +142,7 @@ func (m *Mesh) review(peers []*peer) (next time.Duration) {
 		m.ask(now, s.reviewed)
 	}
 	s.reviewed = now
+	s.noteVersions(peers)
 	loading := m.advanceLoads(now)
 	if !s.resuming.IsZero() && m.unconfirmed(now) == "" {
 		s.resuming = time.Time{}
@@ -209,7 +213,7 @@ func (m *Mesh) reviewPeers(peers []*peer, now time.Time) (holding string, exclud
 		}
 	}
 	common := report{Ask: m.supervisor.asked, Stopping: !m.supervisor.stopping.IsZero(),
-		Paused: m.hasLinked.Load() && m.pausedWithin(repeatWindow)}
+		Paused: m.hasLinked.Load() && m.pausedWithin(repeatWindow), Memory: m.supervisor.memory}
 	for _, p := range peers {
 		p.mu.Lock()
 		p.objectLocked(now, keepingUp, logged)

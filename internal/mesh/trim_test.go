@@ -32,7 +32,9 @@ func TestTrim(t *testing.T) {
 				}
 			}
 		}
-		arrived := func() { until(t, 5*time.Second, "all there", func() bool { return len(b.state.opsFromLog()) == total }) }
+		arrived := func() {
+			until(t, 5*time.Second, "all there", func() bool { return len(b.state.opsFromLog()) == total })
+		}
 		write(3)
 		arrived()
 		time.Sleep(2 * trimEvery)

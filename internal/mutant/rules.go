@@ -38,6 +38,26 @@ const (
 	RemovalChecksCondition Rule = "RemovalChecksCondition"
 )
 
+// Eviction and the memory limit.
+const (
+	// At its bounds a region evicts the elements with a lifetime first.
+	BoundEvictsVolatileFirst Rule = "BoundEvictsVolatileFirst"
+	// The memory limit evicts no element without a lifetime.
+	OnlyVolatileIsEvicted Rule = "OnlyVolatileIsEvicted"
+	// The memory limit evicts caches before sessions.
+	CachesAreEvictedBeforeSessions Rule = "CachesAreEvictedBeforeSessions"
+	// Reads are sent to the peers, so that none of them evicts what is in use.
+	ReadsReachEvictingPeer Rule = "ReadsReachEvictingPeer"
+	// What one node evicts for its limit, its peers evict too.
+	EvictionReachesPeers Rule = "EvictionReachesPeers"
+	// A peer's eviction takes no element that was written, made permanent or read without its knowledge.
+	EvictionSparesNewerUse Rule = "EvictionSparesNewerUse"
+	// Writes are refused while a smaller peer can evict nothing.
+	FullPeerStopsWrites Rule = "FullPeerStopsWrites"
+	// A node that can evict nothing takes only so much more from its peers.
+	FullNodeRefusesPeers Rule = "FullNodeRefusesPeers"
+)
+
 // Changes of settings.
 const (
 	// A node that starts alone beside rejected members of its cluster is not ready.

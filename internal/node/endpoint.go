@@ -38,6 +38,7 @@ type endpoint struct {
 	disc     *discovery.Discoverer
 	doubt    *mesh.OutageTracker // since when something may have been missed
 	mesh     *mesh.Mesh
+	log      *changelog.Log
 	java     *javaSide // nil: Java nodes are not spoken to
 	prober   link.Prober
 	auth     *authenticator
@@ -85,6 +86,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	}
 	e.disc = discovery.New(dc)
 	e.doubt = &mesh.OutageTracker{Directory: directory{e.disc, e}, Settle: e.c.HeartbeatInterval}
+	e.log = changelog.New(n.clock.Node, int(e.c.LogBytes))
 	mc := e.meshConfig(id)
 	e.mesh = mesh.New(mc)
 	if e.java != nil {
@@ -140,7 +142,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	n, c := e.n, e.c
 	mc := mesh.Config{Message: n.channels.deliver, ID: id, Node: n.clock.Node, Cluster: e.cluster(), Host: n.host, Service: n.service, Endpoint: e.name,
 		PID: n.pid, Advertise: e.advertise(), Receive: c.Receive, Siblings: n.siblings(e.name), Listener: e.listener, Dial: e.dial,
-		Log: changelog.New(n.clock.Node, int(c.LogBytes)), Directory: e.doubt, Regions: e.regions, Region: e.region, Offered: e.offered,
+		Log: e.log, Directory: e.doubt, Regions: e.regions, Region: e.region, Offered: e.offered,
 		Started: n.started, Heartbeat: c.HeartbeatInterval, LinkTimeout: c.LinkTimeout, OpenTimeout: c.OpenTimeOut, GetTimeout: c.SocketTimeOut,
 		Clock: &n.clock, MaxSkew: c.MaxClockSkew, Now: n.wall, HeardClock: n.steady.heard, Logger: n.log.With("endpoint", e.name)}
 	if e.java != nil {
@@ -153,7 +155,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	if e.auth.guard != nil {
 		mc.Guard, mc.AllowPlain = e.auth.guard, e.auth.optional()
 	}
-	mc.Rejected = e.reject
+	mc.Rejected, mc.MemoryChanged = e.reject, n.limiter.wake
 	mc.Refuse, mc.Linking, mc.Survey, mc.Question = e.auth.refuseLink, e.linking, e.surveyed, link.Question
 	if network, ok := n.network.(promptNetwork); ok {
 		mc.Settle = network.DiscoveryTime()

@@ -69,6 +69,9 @@ type writer interface {
 	PutText(key, value string) bool
 	// Writable reports whether Region.Do would accept a write of the application.
 	Writable() bool
+	// CheckMemory makes room for a write that needs memory, or fails with cache.ErrMemory. It is cheap
+	// enough for every command. Region.Do calls it; a caller of DoLoaded has to.
+	CheckMemory() error
 	// SetMerger sets the function that merges concurrent writes to one key.
 	SetMerger(region.Merger)
 
@@ -130,6 +133,8 @@ type inspector interface {
 	Checksum() string
 	// describeReplica fills in the digest, and what the replica is known to lack.
 	describeReplica(st *cache.RegionStatus)
+	// Memory returns the heap that the elements and the tombstones take.
+	Memory() (data, tombstones int64)
 	// Gone returns how many values have expired and how many were evicted since the start.
 	Gone() (expired, evicted uint64)
 	// Sizes and SampleReads are those of history.Region.

@@ -66,6 +66,8 @@ func (n *Node) openExact(c *ccf.Region) (*exactEngine, error) {
 		LocalReads: c.LocalReads,
 		Check:      func(c cache.Command) error { return region.Check(x.name, c) },
 		Notify:     x.watchers.Notify,
+		Weigh:      func(e *cache.Element) int64 { return region.Weight(e.Key, &e.Value) },
+		Grown:      n.limiter.budget.Add,
 		Group:      group,
 		Transport:  x,
 		Log:        n.log.With("region", c.Name),
@@ -114,6 +116,11 @@ func (x *exactEngine) do(ctx context.Context, c cache.Command, await bool) (cach
 	}
 	if x.n.closed.Load() {
 		return cache.Reply{}, cache.ErrClosed
+	}
+	if await && stores(c.Op) {
+		if err := x.CheckMemory(); err != nil {
+			return cache.Reply{}, fmt.Errorf("%s in region %s: %w", c.Op, x.name, err)
+		}
 	}
 	return x.execute(ctx, &c)
 }
@@ -269,6 +276,9 @@ func (x *exactEngine) rosterWarning(members int) string {
 	}
 	return ""
 }
+
+func (x *exactEngine) Memory() (data, tombstones int64) { return x.state.Memory(), 0 }
+func (x *exactEngine) CheckMemory() error               { return x.n.limiter.check(true) }
 
 func (x *exactEngine) Gone() (expired, evicted uint64) { return x.watchers.Gone() }
 func (x *exactEngine) Watch(room int) *region.Watcher  { return x.watchers.Watch(room) }

@@ -4,10 +4,19 @@ package node
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"lateral/cache"
+	"lateral/internal/changelog"
+	"lateral/internal/mesh"
+	"lateral/internal/mutant"
+	"lateral/internal/region"
 )
 
 // The shares of the memory limit, in percent. The other quarter is for the runtime, syncs in
@@ -18,39 +27,221 @@ const (
 	clientShare = 10
 )
 
-func share(limit, percent int64) int64 { return limit / 100 * percent }
+// minLog is the size below which the limit does not shrink a change log.
+const minLog = 1 << 20
+
+// share is never 0 for a limit, as that would mean none.
+func share(limit, percent int64) int64 { return max(limit/100*percent, min(limit, 1)) }
 
 // ClientLimit returns the part of a memory limit that is left to the buffers and scripts of clients.
 func ClientLimit(limit int64) int64 { return share(limit, clientShare) }
 
-// A limiter keeps the node within its memory limit.
+// A limiter keeps the node within its memory limit, and the cluster within that of its smallest
+// member. The regions evict by themselves (region.Budget); this adds what peers report.
 type limiter struct {
-	limit atomic.Int64 // 0 is none
+	budget *region.Budget
+	poke   chan struct{} // has room for one: a report has changed
+
+	limit    atomic.Int64           // 0 is none
+	fullPeer atomic.Pointer[string] // the peer for which writes are refused, or nil
+	peerFull atomic.Bool            // a peer evicts or refuses
+	refusals atomic.Uint64
+
+	setting sync.Mutex // held to change the limit
+}
+
+func (l *limiter) open(now func() int64) {
+	l.budget = region.NewBudget(now)
+	l.poke = make(chan struct{}, 1)
+}
+
+func (l *limiter) wake() {
+	select {
+	case l.poke <- struct{}{}:
+	default:
+	}
+}
+
+// admits makes room for a write. With shared, peers need room for it, too.
+func (l *limiter) admits(shared bool) bool {
+	return l.budget.Admit() && (!shared || l.fullPeer.Load() == nil)
+}
+
+// check is admits with an error, which it counts.
+func (l *limiter) check(shared bool) error {
+	if l.admits(shared) {
+		return nil
+	}
+	l.refusals.Add(1)
+	if peer := l.fullPeer.Load(); peer != nil && shared {
+		return fmt.Errorf("%w on %s", cache.ErrMemory, *peer)
+	}
+	return cache.ErrMemory
+}
+
+// stores reports whether an operation may need memory.
+func stores(op cache.Op) bool {
+	return op == cache.Put || op == cache.PutIfAbsent || op == cache.Update
+}
+
+func (m *memoryEngine) CheckMemory() error { return m.n.limiter.check(m.digest != nil) }
+
+var errOnlyPermanent = fmt.Errorf("%w of keys without a lifetime (MaxObjects, MaxBytes)", cache.ErrFull)
+
+// checkRoom returns why a put is refused. A listener has called CheckMemory itself, if its command
+// needs memory. Its clients expect an error rather than a key that is evicted at once.
+func (m *memoryEngine) checkRoom(c *cache.Command, ofApplication bool) error {
+	if ofApplication {
+		return m.CheckMemory()
+	}
+	if c.Origin == cache.Application && m.NoRoomFor(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr) {
+		return errOnlyPermanent
+	}
+	return nil
 }
 
 // MaxMemory returns the memory limit, 0 if there is none.
 func (n *Node) MaxMemory() int64 { return n.limiter.limit.Load() }
 
 // SetMaxMemory changes the memory limit. See package lateral.
-func (n *Node) SetMaxMemory(bytes int64) { n.limiter.limit.Store(max(bytes, 0)) }
+func (n *Node) SetMaxMemory(limit int64) {
+	l := &n.limiter
+	l.setting.Lock()
+	defer l.setting.Unlock()
+	limit = max(limit, 0)
+	l.limit.Store(limit)
+	for _, e := range n.endpoints {
+		size := cmp.Or(e.c.LogBytes, changelog.DefaultLimit)
+		if limit > 0 {
+			size = min(size, max(share(limit, logShare)/int64(len(n.endpoints)), minLog))
+		}
+		e.log.SetLimit(int(size))
+	}
+	l.budget.SetLimit(share(limit, dataShare))
+	l.wake()
+}
+
+// How often the memory is reviewed. A node that refuses writes is quick to report that it has room again.
+const (
+	memoryReviewEvery   = time.Second
+	refusingReviewEvery = 50 * time.Millisecond
+)
+
+// watchMemory exchanges reports with the peers until ctx ends.
+func (n *Node) watchMemory(ctx context.Context) {
+	l := &n.limiter
+	review := time.NewTimer(memoryReviewEvery)
+	defer review.Stop()
+	for refusing := false; ; {
+		due := false
+		select {
+		case <-ctx.Done():
+			return
+		case <-l.poke:
+		case <-l.budget.Changed():
+		case <-review.C:
+			l.budget.Review()
+			due = true
+		}
+		was := refusing
+		refusing = n.exchangeReports() >= region.Refusing
+		if refusing && (due || !was) {
+			review.Reset(refusingReviewEvery)
+		} else if due {
+			review.Reset(memoryReviewEvery)
+		}
+	}
+}
+
+// exchangeReports sends the peers this node's pressure, which it returns, and follows theirs.
+func (n *Node) exchangeReports() region.Pressure {
+	l := &n.limiter
+	limit, own := l.limit.Load(), l.budget.Pressure()
+	report := mesh.Memory{Overflowed: n.overflowed()}
+	if own > region.Relaxed {
+		report.Limit, report.Pressure = limit, uint8(own)
+	}
+	highest := region.Relaxed
+	var full *string
+	var overflowed []string
+	for _, e := range n.endpoints {
+		e.mesh.SetMemory(report)
+		for _, peer := range e.mesh.PeerMemories() {
+			highest = max(highest, region.Pressure(peer.Pressure))
+			overflowed = slices.AppendSeq(overflowed, strings.Lines(peer.Overflowed))
+			if stopsWrites(peer.Memory, limit) && (full == nil || peer.Name < *full) {
+				full = &peer.Name
+			}
+		}
+	}
+	for _, m := range n.regions.memories() {
+		m.ReviewOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Name()+"\n"))
+	}
+	l.fullPeer.Store(full)
+	l.peerFull.Store(highest >= region.Full)
+	l.budget.TrackReads(max(own, highest) >= region.HalfFull)
+	return own
+}
+
+// maxOverflowed bounds the names in a report, which has to fit into one frame.
+const maxOverflowed = 8 << 10
+
+// overflowed is mesh.Memory.Overflowed.
+func (n *Node) overflowed() (names string) {
+	for _, m := range n.regions.memories() {
+		if m.digest != nil && m.Overflowed() && len(names) < maxOverflowed {
+			names += m.Name() + "\n"
+		}
+	}
+	return names
+}
+
+// stopsWrites reports whether a node with a limit has to refuse writes for a peer's sake. Where the
+// limits are equal, its own decides: that is current, and a report is not.
+func stopsWrites(peer mesh.Memory, limit int64) bool {
+	if mutant.Off(mutant.FullPeerStopsWrites) {
+		return false
+	}
+	pressure := region.Pressure(peer.Pressure)
+	smaller := limit == 0 || peer.Limit < limit
+	return pressure >= region.Overfull || (pressure == region.Refusing && smaller)
+}
 
 // Memory returns the memory limit and what counts against it.
 func (n *Node) Memory() cache.MemoryStatus {
-	limit := n.MaxMemory()
+	l := &n.limiter
+	limit, pressure := l.limit.Load(), l.budget.Pressure()
 	st := cache.MemoryStatus{
 		Limit: limit, DataLimit: share(limit, dataShare), LogLimit: share(limit, logShare), ClientLimit: ClientLimit(limit),
-		Policy: "volatile-lru", Regions: []cache.RegionMemory{},
+		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.refusals.Load(),
+		Full: pressure >= region.Full || l.peerFull.Load(), Refusing: pressure >= region.Refusing,
 	}
+	if peer := l.fullPeer.Load(); peer != nil && !st.Refusing {
+		st.Refusing, st.Peer = true, *peer
+	}
+	st.Evictions, st.SessionEvictions = l.budget.Evictions()
 	for _, r := range n.regions.all() {
-		used := cache.RegionMemory{Region: r.Name(), Data: r.Counters().Bytes}
+		used := cache.RegionMemory{Region: r.Name()}
+		used.Data, used.Tombstones = r.Memory()
 		st.Data += used.Data
+		st.Tombstones += used.Tombstones
 		st.Regions = append(st.Regions, used)
 	}
 	slices.SortStableFunc(st.Regions, func(a, b cache.RegionMemory) int {
 		return cmp.Compare(b.Data+b.Tombstones, a.Data+a.Tombstones)
 	})
 	for _, e := range n.endpoints {
-		st.Log += int64(e.mesh.Status().Log.Bytes)
+		st.Log += int64(e.log.Memory())
 	}
 	return st
+}
+
+// policy is cache.MemoryStatus.Policy. It concerns the regions that Redis clients use.
+func (n *Node) policy() string {
+	for _, m := range n.regions.memories() {
+		if m.fronted.Load() && m.Overflowed() {
+			return "allkeys-lru"
+		}
+	}
+	return "volatile-lru"
 }

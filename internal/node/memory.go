@@ -81,6 +81,11 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 	if err := m.refuses(&c); err != nil {
 		return rep, err
 	}
+	if stores(c.Op) {
+		if err := m.checkRoom(&c, await); err != nil {
+			return rep, fmt.Errorf("%s in region %s: %w", c.Op, m.Name(), err)
+		}
+	}
 	if c.Op == cache.Take {
 		e, found, err := m.take(ctx, &c)
 		return cache.Reply{Found: found, Element: e, Stamp: e.Stamp}, err
@@ -162,7 +167,7 @@ func (m *memoryEngine) PutText(key, value string) bool {
 	if m.acks != cache.NoAcks || !m.LoadedNow() { // the caller would have to wait
 		return false
 	}
-	if !m.Writable() { // do has the error
+	if !m.Writable() || !m.n.limiter.admits(m.digest != nil) { // do has the error
 		return false
 	}
 	return m.PutBytes(m.n.now(), key, value, nil, false)

@@ -71,6 +71,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	if m.strict != nil {
 		m.outage = nil // leases cover it
 	}
+	s.Budget, s.Session = n.limiter.budget, m.session
 	m.askMembers(&s, cache.Acks(c.Acks))
 	m.bind(c, &s, mode)
 	m.Region, err = region.New(s, &n.clock, digest)
@@ -130,6 +131,9 @@ func (m *memoryEngine) askMembers(s *region.Settings, acks cache.Acks) {
 	}
 	s.Plain = func() bool {
 		return slices.ContainsFunc(meshes, (*mesh.Mesh).Plain)
+	}
+	s.TakesNotices = func() bool {
+		return !slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return !peers.TakesNotices() })
 	}
 	s.Owns = func(writer cache.NodeID) bool {
 		for _, peers := range meshes {

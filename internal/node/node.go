@@ -85,7 +85,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.remotes.life, n.remotes.stop = context.WithCancel(context.WithoutCancel(ctx))
 	n.regions.table.Store(&regionTable{byName: map[string]*Region{}})
 	n.wall = n.steady.now
-	n.SetMaxMemory(c.MaxMemory)
+	n.limiter.open(n.now)
 	n.regions.awake.Store(n.now())
 	n.regions.watched = make(chan struct{}, 1)
 	if n.log == nil {
@@ -110,6 +110,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		}
 		n.endpoints = append(n.endpoints, e)
 	}
+	n.SetMaxMemory(c.MaxMemory)
 	err := n.openRemotes()
 	if err == nil {
 		err = n.openRegions()
@@ -171,6 +172,7 @@ func (n *Node) start(ctx context.Context) {
 	}
 	g.Go(func() error { return n.regions.housekeep(ctx) })
 	g.Go(func() error { return n.regions.expire(ctx) })
+	g.Go(func() error { n.watchMemory(ctx); return nil })
 	g.Go(func() error { n.runExact(ctx); return nil })
 	if n.roster != nil {
 		g.Go(func() error { n.roster.run(ctx); return nil })

@@ -32,8 +32,15 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 		e, ok := r.Get(now, c.Key)
 		return cache.Reply{Found: ok, Stamp: e.Stamp}, nil
 	case cache.Put, cache.PutIfAbsent, cache.Update:
+		if err := r.checkCeiling(c); err != nil {
+			return cache.Reply{}, r.commandError(c, err)
+		}
 		return r.put(now, c), nil
 	case cache.Remove:
+		if isNotice(c) {
+			r.receiveNotice(now, c)
+			return cache.Reply{}, nil
+		}
 		if cache.IsPrefix(c.Key) {
 			return r.removeMany(now, c, cache.Remove, c.Key), nil
 		}

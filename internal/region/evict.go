@@ -8,15 +8,21 @@ import (
 	"lateral/cache"
 )
 
-// evict evicts until the table is within its bounds. The caller must hold no lock of a shard.
+// evict evicts until the table is within its bounds, and the node within its Budget.
+// The caller must hold no lock of a shard.
 func (t *table) evict() {
-	if !t.full() && !t.tooManyTombstones() {
-		return
+	if t.full() || t.tooManyTombstones() {
+		t.evictToBounds()
 	}
+	t.budget.afterWrite()
+}
+
+func (t *table) evictToBounds() {
 	t.evicting.Lock()
 	defer t.evicting.Unlock()
 	for more := true; more && t.full(); {
 		more = t.evictFrom(cache.Live)
+		t.reorder()
 	}
 	for more := true; more && t.tooManyTombstones(); {
 		more = t.evictFrom(cache.Tombstone)
@@ -33,8 +39,17 @@ func (t *table) evictFrom(state cache.State) bool {
 		return false
 	}
 	defer s.mu.Unlock()
-	t.evictSlot(s, s.heapOf(state).slots[0])
+	t.evictForBounds(s, s.heapOf(state).slots[0])
 	return true
+}
+
+// evictForBounds is evictSlot for the table's own bounds, which may take any element.
+func (t *table) evictForBounds(s *shard, slot uint32) {
+	e := s.at(slot)
+	if isLive(e.state) && !t.overflowed.Load() && !t.evictable(e) {
+		t.overflowed.Store(true)
+	}
+	t.evictSlot(s, slot)
 }
 
 func (t *table) evictSlot(s *shard, slot uint32) {

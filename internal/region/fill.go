@@ -48,9 +48,10 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 		r.put(now, &c)
 		return true, nil
 	}
+	hasRoom := r.mem.budget.Admit()
 	hash := hashOf(c.Key, r.seed)
 	r.mem.lock(hash)
-	admitted := r.admitFill(now, &c, version, hash, t)
+	admitted := hasRoom && r.admitFill(now, &c, version, hash, t)
 	if admitted {
 		_, stored = r.putLocked(now, &c, hash)
 	}

@@ -18,14 +18,15 @@ import (
 
 // An update is one write in place. The shard is locked for as long as the update is used.
 type update struct {
-	region *Region
-	shard  *shard
-	entry  *entry // of the key; nil if it has none
-	slot   uint32 // of entry
-	hash   uint64 // of the key
-	turn   uint64 // of the clock, from nextStamp to send; only in a replicated region
-	now    int64
-	more   bool // see cache.Command.More
+	region  *Region
+	shard   *shard
+	entry   *entry // of the key; nil if it has none
+	slot    uint32 // of entry
+	hash    uint64 // of the key
+	turn    uint64 // of the clock, from nextStamp to send; only in a replicated region
+	now     int64
+	members int64 // membersWeight of the collection, as of ownCollection
+	more    bool  // see cache.Command.More
 }
 
 // A changeLog is an auxiliary that keeps neither a change nor the bytes of its value, but copies
@@ -257,6 +258,7 @@ func (u *update) ownCollection() *collection.Collection {
 		u.entry.extra.object = u.collection().Fork()
 		u.entry.length |= privateBit
 	}
+	u.members = membersWeight(u.collection())
 	return u.collection()
 }
 
@@ -283,6 +285,7 @@ func (u *update) restamp(stamp cache.Stamp, accessed int64, grown int, oldChecks
 	if grown != 0 { // the counter is shared by all shards
 		t.bytes.Add(int64(grown))
 	}
+	u.reweighEntry(grown)
 	if stamp.Node != old.Node { // the writer decides ties in the heap
 		e.traits = t.traits.withWriter(e.traits, stamp.Node)
 		u.shard.rerank(t.policy, e, u.slot, cache.Live)

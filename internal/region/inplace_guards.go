@@ -106,7 +106,7 @@ func (u *update) canPut(key string, size int, attr *cache.Attributes) bool {
 		return false
 	}
 	if u.absent() {
-		return u.canAdd(key, attr)
+		return u.canAdd(key, attr) && !u.mayHaveNoRoom(size, attr)
 	}
 	return u.holdsOrdinary(cache.FormBytes) && u.hasAttr(attr)
 }

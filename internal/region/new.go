@@ -49,7 +49,7 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 			r.filterByHash = r.filterByHash || b.FilterRemoveByHashCode
 		}
 		if b.Kind == cache.Disk {
-			r.spills = s.MaxObjects >= 0 || s.MaxBytes > 0
+			r.spills = s.MaxObjects >= 0 || s.MaxBytes > 0 || (s.Budget != nil && s.Budget.limit.Load() > 0)
 		}
 	}
 	r.mode = ModeOf(&s.Attr, laterals)
@@ -62,6 +62,10 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 	}
 	r.openMemory()
 	r.forwardTouches()
+	if s.Budget != nil {
+		r.mem.budget = s.Budget
+		s.Budget.register(r)
+	}
 	return r, nil
 }
 
@@ -82,6 +86,10 @@ func (r *Region) openMemory() {
 	}
 	s := &r.settings
 	r.mem = newTable(p, shardsFor(s.MaxObjects), s.MaxObjects, s.MaxBytes, r.seed, r.onEvict)
+	r.mem.hasCopies = r.hasCopies()
+	for i := range r.mem.shards {
+		r.mem.shards[i].sparesPermanent = r.mem.sparesPermanent()
+	}
 	r.chooseInPlace(p)
 	ignoresAccessTime := p == byStamp || (p == byFrequency && !s.UseShrinker)
 	r.timeless = r.attr.Eternal && ignoresAccessTime

@@ -124,7 +124,7 @@ func (s *shard) rankAll(p policy) {
 	s.ranked, s.pos = true, slices.Repeat([]uint32{unranked}, int(s.used))
 	for slot := range s.used {
 		if e := s.at(slot); !e.free() && (p != byFrequency || !isLive(e.state)) {
-			s.push(s.heapOf(e.state), slot, p.order(e))
+			s.push(s.heapOf(e.state), slot, s.order(p, e))
 		}
 	}
 }
@@ -146,7 +146,7 @@ func (s *shard) rank(p policy, e *entry, slot uint32) {
 	if p == byFrequency && isLive(e.state) {
 		s.admit(e, slot)
 	} else if s.ranked {
-		s.push(s.heapOf(e.state), slot, p.order(e))
+		s.push(s.heapOf(e.state), slot, s.order(p, e))
 	}
 }
 
@@ -180,7 +180,7 @@ func (s *shard) rerank(p policy, e *entry, slot uint32, was cache.State) {
 		s.unrank(old, slot)
 		s.rank(p, e, slot)
 	} else if s.ranked && p != byFrequency {
-		h.ranks[s.pos[slot]] = p.order(e)
+		h.ranks[s.pos[slot]] = s.order(p, e)
 		s.down(h, int(s.pos[slot]))
 		h.noteLeast()
 	}
@@ -192,7 +192,7 @@ func (s *shard) settle(p policy, h *evictHeap) {
 		s.rankAll(p)
 	}
 	for len(h.slots) > 0 && p != byArrival {
-		o := p.order(s.at(h.slots[0]))
+		o := s.order(p, s.at(h.slots[0]))
 		if o <= h.ranks[0] {
 			break
 		}

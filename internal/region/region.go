@@ -62,6 +62,13 @@ type Settings struct {
 	// on without receiving a removal. 0 is DefaultQuiet.
 	Quiet time.Duration
 
+	Budget  *Budget // shared by the regions of a node; may be nil
+	Session bool    // the Budget evicts from other regions first
+
+	// TakesNotices reports whether every member knows a notice of eviction from a removal
+	// (notice.go). nil is never.
+	TakesNotices func() bool
+
 	Auxiliaries []Binding // in lookup order
 
 	// Join merges two versions of one key of which at least one has the form
@@ -145,6 +152,8 @@ type Region struct {
 	resyncDue     atomic.Bool // replicas may differ; ResyncDue clears it
 
 	merger atomic.Pointer[Merger] // nil if there is none
+
+	candidates int // evictable elements, while the Budget takes a sample; guarded by its mu
 
 	internMu sync.RWMutex
 	interned map[cache.Attributes]*cache.Attributes // guarded by internMu, at most maxInterned

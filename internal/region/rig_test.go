@@ -206,6 +206,9 @@ func (t *table) audit() error {
 	for i := range t.shards {
 		s := &t.shards[i]
 		outside, before := 0, n
+		if err := s.auditTally(); err != nil {
+			return err
+		}
 		for slot := range s.used {
 			e := s.at(slot)
 			if e.free() {
@@ -232,8 +235,8 @@ func (t *table) audit() error {
 				return fmt.Errorf("%q is not at %d in its heap", e.key(), pos)
 			case pos > 0 && s.before(slot, h.ranks[pos], h.slots[(pos-1)/2], h.ranks[(pos-1)/2]):
 				return fmt.Errorf("%q is smaller than its parent in the heap", e.key())
-			case t.policy != byFrequency && t.policy.order(e) < h.ranks[pos]:
-				return fmt.Errorf("%q has rank %d, which is no lower bound of %d", e.key(), h.ranks[pos], t.policy.order(e))
+			case t.policy != byFrequency && s.order(t.policy, e) < h.ranks[pos]:
+				return fmt.Errorf("%q has rank %d, which is no lower bound of %d", e.key(), h.ranks[pos], s.order(t.policy, e))
 			}
 		}
 		cells := 0

@@ -45,6 +45,9 @@ type shard struct {
 	unsent     map[string]*unsent // by key; nil if empty
 	byTime     *timeIndex         // the table's, while that exists; else nil
 
+	tally           tally
+	sparesPermanent bool // see volatile.go; changed under table.evicting, too
+
 	// ends is a time (ms) before which no element expires; 0 is not known. Writers lower it, and
 	// due, of which one call runs at a time, sets it under the read lock.
 	ends    int64

@@ -103,6 +103,7 @@ func (t *table) strip(s *shard, e *entry, slot uint32, state cache.State) {
 	was := e.state
 	s.byTime.remove(e)
 	t.recount(e, false, state, int64(e.keyLen))
+	t.weigh(s, e, -1)
 	stamp, attr := e.orderStamp(), e.attr
 	if state == evictedMarker {
 		attr = &cache.DefaultAttributes
@@ -115,6 +116,7 @@ func (t *table) strip(s *shard, e *entry, slot uint32, state cache.State) {
 	e.state = state
 	e.shared = state != evictedMarker
 	e.mark = false
+	t.weigh(s, e, 1)
 	s.rerank(t.policy, e, slot, was)
 }
 

@@ -22,15 +22,18 @@ const (
 // lock of its key from peek to store or drop, and calls evict after unlocking: until then the table
 // may be over its bounds. Methods that are given a shard need its lock.
 type table struct {
-	policy     policy
-	maxObjects int   // < 0: unbounded
-	maxBytes   int64 // ≤ 0: unbounded
-	maxDead    int64 // tombstones
-	seed       uint64
-	onEvict    evictFunc
-	onTouch    func(key string, at int64) // gets the first access in each touchPeriod; may be nil
-	shards     []shard                    // a power of two of them
-	traits     traitCache                 // also keeps what every read needs out of the cache line of the counters
+	policy      policy
+	maxObjects  int   // < 0: unbounded
+	maxBytes    int64 // ≤ 0: unbounded
+	maxDead     int64 // tombstones
+	seed        uint64
+	onEvict     evictFunc
+	onTouch     func(key string, at int64) // gets the first access in each touchPeriod; may be nil
+	budget      *Budget                    // never nil
+	hasCopies   bool                       // what is evicted is still on a disk, in a remote tier, or at its source
+	hadVolatile atomic.Bool                // an element has had a lifetime
+	shards      []shard                    // a power of two of them
+	traits      traitCache                 // also keeps what every read needs out of the cache line of the counters
 
 	evicting  sync.Mutex // one at a time, else two that see one too many take two; taken before a shard's lock
 	nextShard int        // of evictCold; guarded by evicting
@@ -45,13 +48,15 @@ type table struct {
 	deadBytes atomic.Int64
 	evictions atomic.Uint64 // of live entries
 	unsent    atomic.Int64  // versions that patches hold back, in all shards
+
+	overflowed atomic.Bool // see Region.Overflowed
 }
 
 // newTable makes a table of so many shards, a power of two; see shardsFor.
 func newTable(p policy, shards, maxObjects int, maxBytes int64, seed uint64, onEvict evictFunc) *table {
 	return &table{
 		policy: p, maxObjects: maxObjects, maxBytes: maxBytes, maxDead: maxTombstones,
-		seed: seed, onEvict: onEvict, shards: make([]shard, shards),
+		seed: seed, onEvict: onEvict, shards: make([]shard, shards), budget: noBudget,
 	}
 }
 
@@ -109,7 +114,7 @@ func (t *table) hit(s *shard, key string, hash uint64, now int64) (e *entry, ove
 func (t *table) recordWrite(s *shard, e *entry, accessed, now int64) {
 	switch t.policy {
 	case byStamp:
-		e.accessed = uint64(accessed) << tickBits
+		e.accessed = uint64(accessed)<<tickBits | e.accessed&wasRead
 	case byFrequency:
 		e.accessed = uint64(accessed)<<tickBits | usedRecently | min(e.uses()+1, maxUses)
 	default:
@@ -128,6 +133,8 @@ func (t *table) touch(s *shard, e *entry, now int64) {
 		s.rerank(t.policy, e, slot, e.state)
 	case t.policy == byAccess:
 		atomic.StoreUint64(&e.accessed, s.access(now))
+	case t.policy == byStamp && t.budget.tracks.Load() && isVolatile(e.attr):
+		t.recordRead(e, now)
 	case !e.attr.Eternal && e.attr.MaxIdle > 0:
 		// Readers may race: the larger of two times within a tick is not worth a loop.
 		old := atomic.LoadUint64(&e.accessed)
@@ -189,7 +196,7 @@ func (t *table) storeAt(s *shard, e *entry, slot uint32, rec *record, hash uint6
 	fresh, size := e == nil, int64(len(rec.Key)+rec.Value.Size())
 	if fresh {
 		if t.policy == byFrequency && t.maxObjects > 0 {
-			t.makeRoom(s)
+			t.makeRoom(s, rec.Attr)
 		}
 		if !s.ranked && t.ranksEarly() {
 			s.rankAll(t.policy)
@@ -201,8 +208,12 @@ func (t *table) storeAt(s *shard, e *entry, slot uint32, rec *record, hash uint6
 		writer = e.orderStamp().Node
 		s.byTime.remove(e)
 	}
+	if !fresh {
+		t.weigh(s, e, -1)
+	}
 	t.recount(e, fresh, rec.State, size)
 	e.fill(rec, &t.traits)
+	t.weigh(s, e, 1)
 	s.byTime.add(e)
 	t.recordWrite(s, e, rec.Accessed, now)
 	if s.ends != 0 && isLive(rec.State) {
@@ -234,7 +245,7 @@ func (t *table) needsRerank(s *shard, e *entry, slot uint32, was cache.State, wr
 	case e.orderStamp().Node != writer:
 		return true // the writer decides ties
 	}
-	return t.policy.order(e) < s.heapOf(e.state).ranks[s.pos[slot]]
+	return s.order(t.policy, e) < s.heapOf(e.state).ranks[s.pos[slot]]
 }
 
 // counted returns the counters of a state.
@@ -273,6 +284,7 @@ func (t *table) drop(key string, hash uint64) {
 
 func (t *table) remove(s *shard, e *entry, slot uint32) {
 	t.uncount(e)
+	t.weigh(s, e, -1)
 	s.remove(slot)
 }
 

@@ -2,7 +2,11 @@
 
 package region
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"lateral/cache"
+)
 
 // The policy byFrequency is a variant of W-TinyLFU (Einziger, Friedman and Manes, 2017). A new
 // element enters a window, which is the shard's heap. When it drops out of that, it stays only if
@@ -160,21 +164,28 @@ func (s *shard) age() {
 
 // makeRoom evicts from a locked shard that is about to get an element, if the table is full and the
 // shard has its share. Writers of different shards then do not wait for each other in evict.
-func (t *table) makeRoom(s *shard) {
-	if t.elements.Load() >= int64(t.maxObjects) && s.elements() >= max(t.maxObjects/len(t.shards), 1) {
-		t.evictSlot(s, s.victim())
+func (t *table) makeRoom(s *shard, arriving *cache.Attributes) {
+	full := t.elements.Load() >= int64(t.maxObjects) && s.elements() >= max(t.maxObjects/len(t.shards), 1)
+	if full && !t.isMixed(s, arriving) {
+		t.evictForBounds(s, s.victim())
 	}
 }
 
 // evictCold evicts from the next shard that has more than its share.
 func (t *table) evictCold() bool {
+	if t.holdsBothKinds() {
+		evicted := t.evictVolatile()
+		if evicted {
+			return true
+		}
+	}
 	for range t.shards {
 		t.nextShard++
 		s := &t.shards[t.nextShard&(len(t.shards)-1)]
 		s.mu.Lock()
 		over := s.elements() > t.maxObjects/len(t.shards)
 		if over {
-			t.evictSlot(s, s.victim())
+			t.evictForBounds(s, s.victim())
 		}
 		s.mu.Unlock()
 		if over {

@@ -59,12 +59,9 @@ func (r *Region) Touched(now int64, key string, at int64) bool {
 	accessed := uint64(max(min(at, now), 0)) << tickBits
 	for { // readers may write it at the same time
 		old := atomic.LoadUint64(&e.accessed)
-		if accessed <= old {
-			return false
-		}
-		swapped := atomic.CompareAndSwapUint64(&e.accessed, old, accessed)
+		swapped := atomic.CompareAndSwapUint64(&e.accessed, old, max(accessed, old)|wasRead)
 		if swapped {
-			return true
+			return accessed > old
 		}
 	}
 }

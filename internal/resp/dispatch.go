@@ -4,9 +4,11 @@ package resp
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"strings"
 
+	"lateral/cache"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/wire"
 )
@@ -66,6 +68,8 @@ func (c *client) check(cmd *command.Command, args [][]byte) error {
 		return wire.Error("ERR Command not allowed inside a transaction")
 	case c.inSubscriberMode() && !cmd.Has(command.Subscriber):
 		return notForSubscribers(cmd, args)
+	case cmd.Has(command.DenyOOM), cmd.Has(command.Executes) && c.tx.needsMemory():
+		return c.session.CheckMemory()
 	}
 	return nil
 }
@@ -86,9 +90,9 @@ func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 		c.closeForeign()
 		return
 	}
-	if why == command.ErrArity && cmd.Has(command.Executes) {
+	if (why == command.ErrArity || errors.Is(why, cache.ErrMemory)) && cmd.Has(command.Executes) {
 		c.tx = transaction{}
-		c.out.Error("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(cmd.Named(why).Error(), "ERR "))
+		c.out.Error("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(command.ReplyOf(cmd.Named(why)), "ERR "))
 		return
 	}
 	if c.tx.open {

@@ -71,6 +71,7 @@ const (
 	Accumulates                     // counts or appends, so a repetition has a second effect
 	Stores                          // only stores strings, as a transaction that fills a cache does
 	Linearizable                    // is never answered from the local copy of a forwarded region
+	DenyOOM                         // may need more memory, so it is refused at the limit; unlike in Redis, a move is not
 )
 
 // Where a command is allowed, and what it does to a connection.

@@ -12,7 +12,7 @@ var copyCommands = []Command{
 		Usage: "key new", Summary: "moves a value; peers receive a write and a removal"},
 	{Name: "RENAMENX", Arity: 3, Flags: Write | Atomic, Keys: twoKeys, Run: runRenameNX,
 		Usage: "key new", Summary: "the same if nothing is there"},
-	{Name: "COPY", Arity: -3, Flags: Write | Atomic | OtherDatabases, Keys: twoKeys, Run: runCopy, Destination: copyDestination,
+	{Name: "COPY", Arity: -3, Flags: Write | DenyOOM | Atomic | OtherDatabases, Keys: twoKeys, Run: runCopy, Destination: copyDestination,
 		Usage: "source destination [DB n] [REPLACE]", Summary: "copies a value with its lifetime"},
 	{Name: "MOVE", Arity: 3, Flags: Write | Atomic | OtherDatabases, Keys: oneKey, Run: runMove, Destination: moveDestination,
 		Usage: "key database", Summary: "moves a key to another database"},

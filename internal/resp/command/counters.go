@@ -13,15 +13,15 @@ import (
 )
 
 var counterCommands = []Command{
-	{Name: "INCR", Arity: 2, Flags: Write | Accumulates, Keys: oneKey, Run: runIncr,
+	{Name: "INCR", Arity: 2, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runIncr,
 		Usage: "key", Summary: "adds one; see Counters"},
-	{Name: "DECR", Arity: 2, Flags: Write | Accumulates, Keys: oneKey, Run: runDecr,
+	{Name: "DECR", Arity: 2, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runDecr,
 		Usage: "key", Summary: "subtracts one"},
-	{Name: "INCRBY", Arity: 3, Flags: Write | Accumulates, Keys: oneKey, Run: runIncrBy,
+	{Name: "INCRBY", Arity: 3, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runIncrBy,
 		Usage: "key n", Summary: "adds"},
-	{Name: "DECRBY", Arity: 3, Flags: Write | Accumulates, Keys: oneKey, Run: runDecrBy,
+	{Name: "DECRBY", Arity: 3, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runDecrBy,
 		Usage: "key n", Summary: "subtracts"},
-	{Name: "INCRBYFLOAT", Arity: 3, Flags: Write | Accumulates, Keys: oneKey, Run: runIncrByFloat,
+	{Name: "INCRBYFLOAT", Arity: 3, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runIncrByFloat,
 		Usage: "key x", Summary: "adds a number with a point"},
 }
 

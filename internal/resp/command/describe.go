@@ -102,7 +102,7 @@ func (cmd *Command) inCategory(category string) bool {
 var reportedFlags = []struct {
 	flag Flag
 	name string
-}{{ReadOnly, "readonly"}, {Write, "write"}, {NoAuth, "no_auth"}, {NoMulti, "no_multi"}}
+}{{ReadOnly, "readonly"}, {Write, "write"}, {DenyOOM, "denyoom"}, {NoAuth, "no_auth"}, {NoMulti, "no_multi"}}
 
 func writeInfos(w *wire.Writer, commands []*Command) {
 	w.Array(len(commands))

@@ -73,8 +73,8 @@ func helpOrRefuse(cmd *Command, w *wire.Writer, args [][]byte) {
 	}
 }
 
-// replyOf returns the text of an error reply. An error of a region gets the code on which clients act.
-func replyOf(err error) string {
+// ReplyOf returns the text of an error reply. An error of a region gets the code on which clients act.
+func ReplyOf(err error) string {
 	switch err.(type) {
 	case wire.Error, wire.LimitError:
 		return err.Error()
@@ -88,6 +88,9 @@ func replyOf(err error) string {
 		return "CLUSTERDOWN " + err.Error() // clients may repeat the command
 	case errors.Is(err, cache.ErrInDoubt):
 		return "INDOUBT " + err.Error() // unknown to clients, so they do not
+	case errors.Is(err, cache.ErrMemory): // clients recognise Redis's text
+		_, where, _ := strings.Cut(err.Error(), cache.ErrMemory.Error())
+		return "OOM command not allowed when used memory > 'maxmemory'" + where + "."
 	case errors.Is(err, cache.ErrFull):
 		return "OOM " + err.Error()
 	}

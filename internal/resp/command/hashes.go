@@ -11,11 +11,11 @@ import (
 )
 
 var hashCommands = []Command{
-	{Name: "HSET", Arity: -4, Flags: Write | Series, Keys: oneKey, Run: runHSet, Member: firstField,
+	{Name: "HSET", Arity: -4, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: runHSet, Member: firstField,
 		Usage: "key field value [field value …]", Summary: "writes fields; nodes merge them one by one"},
-	{Name: "HMSET", Arity: -4, Flags: Write | Series, Keys: oneKey, Run: runHMSet, Member: firstField,
+	{Name: "HMSET", Arity: -4, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: runHMSet, Member: firstField,
 		Usage: "key field value [field value …]", Summary: "the same, answered with OK"},
-	{Name: "HSETNX", Arity: 4, Flags: Write, Keys: oneKey, Run: runHSetNX,
+	{Name: "HSETNX", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey, Run: runHSetNX,
 		Usage: "key field value", Summary: "writes a field that is not there"},
 	{Name: "HGET", Arity: 3, Flags: ReadOnly, Keys: oneKey, Run: runHGet,
 		Usage: "key field", Summary: "the value of a field"},
@@ -35,9 +35,9 @@ var hashCommands = []Command{
 		Usage: "key field", Summary: "the length of a value"},
 	{Name: "HDEL", Arity: -3, Flags: Write | Series, Keys: oneKey, Run: removeMembers(collection.Hash, "hdel"), Member: firstField,
 		Usage: "key field [field …]", Summary: "removes fields"},
-	{Name: "HINCRBY", Arity: 4, Flags: Write | Series | Accumulates, Keys: oneKey, Run: runHIncrBy, Member: firstField,
+	{Name: "HINCRBY", Arity: 4, Flags: Write | DenyOOM | Series | Accumulates, Keys: oneKey, Run: runHIncrBy, Member: firstField,
 		Usage: "key field n", Summary: "adds to a field"},
-	{Name: "HINCRBYFLOAT", Arity: 4, Flags: Write | Accumulates, Keys: oneKey, Run: runHIncrByFloat,
+	{Name: "HINCRBYFLOAT", Arity: 4, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runHIncrByFloat,
 		Usage: "key field x", Summary: "the same with a point"},
 	{Name: "HSCAN", Arity: -3, Flags: ReadOnly, Keys: oneKey, Run: scanMembers(collection.Hash, "novalues"),
 		Usage: "key cursor [MATCH pattern] [COUNT n] [NOVALUES]", Summary: "all fields and values, in pieces"},

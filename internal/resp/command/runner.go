@@ -76,5 +76,5 @@ func (r *Runner) failCommand(cmd *Command, w *wire.Writer, args [][]byte, err er
 // Fail writes an error as a reply.
 func (r *Runner) Fail(w *wire.Writer, err error) {
 	r.Host.Failed(err)
-	w.Error(replyOf(err))
+	w.Error(ReplyOf(err))
 }

@@ -115,6 +115,7 @@ type scriptHost struct {
 	runner   *Runner
 	run      *script.Run
 	readOnly bool
+	wrote    bool        // a command that may write has been admitted
 	reply    wire.Writer // of the last command
 }
 
@@ -160,6 +161,15 @@ func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 	ks := h.runner.Session
 	if err := ks.SelectErr(); err != nil {
 		return err
+	}
+	if cmd.Has(DenyOOM) && !h.wrote { // as in Redis, a script that has written is not stopped halfway
+		if err := ks.CheckMemory(); err != nil {
+			return err
+		}
+	}
+	if cmd.Has(Write) && !h.wrote {
+		h.wrote = true
+		ks.AllowMoves(!cmd.Has(DenyOOM))
 	}
 	if h.LeftDatabase() || cmd.Has(OtherDatabases) { // the regions of its own were loaded when it began
 		return h.RequireLoaded(cmd.Regions(nil, ks, args))

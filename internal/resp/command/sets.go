@@ -11,7 +11,7 @@ import (
 )
 
 var setCommands = []Command{
-	{Name: "SADD", Arity: -3, Flags: Write | Series, Keys: oneKey, Run: runSAdd, Member: lastArgument,
+	{Name: "SADD", Arity: -3, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: runSAdd, Member: lastArgument,
 		Usage: "key member [member …]", Summary: "adds members"},
 	{Name: "SREM", Arity: -3, Flags: Write | Series, Keys: oneKey, Run: removeMembers(collection.Set, "srem"), Member: lastArgument,
 		Usage: "key member [member …]", Summary: "removes members"},

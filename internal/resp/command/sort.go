@@ -16,7 +16,7 @@ import (
 const sortUsage = "key [BY pattern] [LIMIT offset count] [GET pattern …] [ASC|DESC] [ALPHA]"
 
 var sortCommands = []Command{
-	{Name: "SORT", Arity: -2, Flags: Write | Atomic | Indirect, Keys: Keys{First: 1, Last: 1, Step: 1, Find: findSortDestination},
+	{Name: "SORT", Arity: -2, Flags: Write | DenyOOM | Atomic | Indirect, Keys: Keys{First: 1, Last: 1, Step: 1, Find: findSortDestination},
 		Run:   sorter{mayStore: true}.run,
 		Usage: sortUsage + " [STORE destination]", Summary: "sorts a list, a set or a sorted set"},
 	{Name: "SORT_RO", Arity: -2, Flags: ReadOnly | Indirect, Keys: oneKey, Run: sorter{}.run,

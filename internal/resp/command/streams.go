@@ -15,7 +15,7 @@ import (
 
 // Streams as logs of events, which job queues keep. There are no consumer groups.
 var streamCommands = []Command{
-	{Name: "XADD", Arity: -5, Flags: Write | Series | Accumulates, Keys: oneKey, Run: runXAdd,
+	{Name: "XADD", Arity: -5, Flags: Write | DenyOOM | Series | Accumulates, Keys: oneKey, Run: runXAdd,
 		Usage:   "key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT n]] *|id field value [field value …]",
 		Summary: "appends an entry"},
 	{Name: "XTRIM", Arity: -4, Flags: Write, Keys: oneKey, Run: runXTrim,

@@ -21,7 +21,7 @@ var rangeCommands = []Command{
 		Usage: "key min max", Summary: "counts a range of names"},
 	{Name: "ZRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{general: true}.run,
 		Usage: "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", Summary: "a range of members"},
-	{Name: "ZRANGESTORE", Arity: -5, Flags: Write | Atomic, Keys: twoKeys, Run: runZRangeStore,
+	{Name: "ZRANGESTORE", Arity: -5, Flags: Write | DenyOOM | Atomic, Keys: twoKeys, Run: runZRangeStore,
 		Usage: "destination key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]", Summary: "stores a range of members"},
 	{Name: "ZREVRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{reverse: true}.run,
 		Usage: "key start stop [WITHSCORES]", Summary: "ZRANGE with REV"},

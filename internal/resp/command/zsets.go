@@ -13,9 +13,9 @@ import (
 )
 
 var sortedSetCommands = []Command{
-	{Name: "ZADD", Arity: -4, Flags: Write | Series, Keys: oneKey, Run: zadd{}.run, Member: lastArgument,
+	{Name: "ZADD", Arity: -4, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: zadd{}.run, Member: lastArgument,
 		Usage: "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member …]", Summary: "adds members or changes their scores"},
-	{Name: "ZINCRBY", Arity: 4, Flags: Write | Series | Accumulates, Keys: oneKey, Run: zadd{incr: true}.run, Member: lastArgument,
+	{Name: "ZINCRBY", Arity: 4, Flags: Write | DenyOOM | Series | Accumulates, Keys: oneKey, Run: zadd{incr: true}.run, Member: lastArgument,
 		Usage: "key x member", Summary: "adds to a score"},
 	{Name: "ZREM", Arity: -3, Flags: Write | Series, Keys: oneKey, Run: removeMembers(collection.SortedSet, "zrem"), Member: lastArgument,
 		Usage: "key member [member …]", Summary: "removes members"},

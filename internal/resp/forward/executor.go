@@ -189,6 +189,7 @@ func (x *Executor) runCommand(args [][]byte) error {
 		x.runner.Run(cmd, &x.out, args)
 		x.runner.ScriptTime -= time.Since(began)
 	default:
+		x.session.AllowMoves(!cmd.Has(command.DenyOOM))
 		x.runner.Run(cmd, &x.out, args)
 	}
 	if x.runner.ScriptTime <= 0 {

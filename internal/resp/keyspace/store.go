@@ -44,6 +44,9 @@ type Store interface {
 	// Put stores a value under a key; whole is the key followed by the value. It does not wait
 	// for acknowledgements. caller is reported to watchers; more is as in cache.Command.
 	Put(ctx context.Context, whole string, keyLen int, attr *cache.Attributes, caller uint64, more bool) error
+	// CheckMemory makes room for a write that needs memory, or fails with cache.ErrMemory. Do and Put
+	// do not check that.
+	CheckMemory() error
 	// Tell sends peers the writes that were held back by more.
 	Tell()
 	// Scan returns about n keys in hash order, from a position in it on, and the next

@@ -88,6 +88,17 @@ func (t *TxSession) Begin(tx Tx, multi bool) {
 // End releases the Tx.
 func (t *TxSession) End() { t.tx = nil }
 
+// CheckMemory returns the error for a command that needs memory, if the node has none left.
+func (s *Session) CheckMemory() error { return s.selected.db.Base.CheckMemory() }
+
+// AllowMoves says whether the following writes belong to a command that shrinks or moves data, which
+// a full Tx still has to take.
+func (s *Session) AllowMoves(allow bool) {
+	if limited, ok := s.tx.(interface{ AllowMoves(bool) }); ok {
+		limited.AllowMoves(allow)
+	}
+}
+
 // Fence returns the fencing token of a key if that holds the given string.
 func (s *Session) Fence(key []byte, holder string) (token int64, held bool, err error) {
 	if s.tx == nil {

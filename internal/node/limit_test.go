@@ -1,0 +1,267 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+)
+
+// smallLimit leaves room for about 300 values of fourKB.
+const smallLimit = 2 << 20
+
+var (
+	fourKB    = strings.Repeat("v", 4000)
+	forAnHour = &cache.Attributes{Lateral: true, MaxLife: time.Hour}
+	forEver   = &cache.Attributes{Lateral: true, Eternal: true}
+)
+
+// limited starts a node with the regions Pages and Logins, the latter one of sessions.
+func (c *cluster) limited(n int, limit int64) {
+	var lines []string
+	for _, region := range []string{"Pages", "Logins"} {
+		lines = append(lines, "jcs.region."+region+"=LTCP", attribute(region, "Mode=replicate"), attribute(region, "MaxObjects=100000"))
+	}
+	c.own(n, append(lines, attribute("Logins", "Acks=linked"))...).SetMaxMemory(limit)
+}
+
+func (c *cluster) store(name, region, key string, attr *cache.Attributes) error {
+	put := cache.Command{Op: cache.Put, Region: region, Key: key, Value: cache.Value{Bytes: fourKB}, Attr: attr}
+	_, err := c.nodes[name].Do(c.t.Context(), put)
+	time.Sleep(2 * time.Millisecond) // links catch up
+	return err
+}
+
+func (c *cluster) storeMany(name, region, prefix string, n int, attr *cache.Attributes) {
+	c.t.Helper()
+	for i := range n {
+		if err := c.store(name, region, fmt.Sprint(prefix, i), attr); err != nil {
+			c.t.Fatalf("%s%d: %v", prefix, i, err)
+		}
+	}
+}
+
+// storeUntilFull returns how many keys without a lifetime were taken, and the refusal.
+func (c *cluster) storeUntilFull(name string) (n int, err error) {
+	c.t.Helper()
+	for ; n < 1000 && err == nil; n++ {
+		err = c.store(name, "Pages", fmt.Sprint("job", n), forEver)
+	}
+	if !errors.Is(err, cache.ErrMemory) || !errors.Is(err, cache.ErrFull) {
+		c.t.Fatalf("after %d keys: %v", n, err)
+	}
+	return n - 1, err
+}
+
+func (c *cluster) count(name, region, prefix string) int {
+	return do(c, name, cache.Command{Op: cache.Keys, Region: region, Pattern: prefix + ".*"}).Count
+}
+
+func (c *cluster) expectEverywhere(region, prefix string, want int) {
+	c.t.Helper()
+	for name := range c.nodes {
+		if got := c.count(name, region, prefix); got != want {
+			c.t.Errorf("node %s has %d keys %s*, want %d", name, got, prefix, want)
+		}
+	}
+}
+
+// equalAndWithin reports whether all nodes have the same keys, and no more than their limits allow.
+func (c *cluster) equalAndWithin() bool {
+	for name, n := range c.nodes {
+		if m := n.Memory(); m.Limit > 0 && m.Used() > m.DataLimit {
+			return false
+		}
+		for _, region := range []string{"Pages", "Logins"} {
+			if c.region(name, region).Digest != c.region("1", region).Digest {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func TestFloodOfCacheEntries(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.limited(1, smallLimit)
+		c.limited(2, smallLimit)
+		c.within(2*time.Second, 2)
+		c.storeMany("1", "Pages", "job", 40, forEver)
+		c.storeMany("1", "Logins", "idle", 40, forAnHour)
+		c.storeMany("1", "Pages", "hot", 10, forAnHour)
+		c.storeMany("1", "Pages", "cold", 10, forAnHour)
+		for round := range 30 {
+			c.storeMany("1", "Pages", fmt.Sprint("page", round, ":"), 50, forAnHour)
+			for i := range 10 {
+				c.get("2", "Pages", fmt.Sprint("hot", i))
+			}
+			if got := c.count("1", "Pages", "hot"); got != 10 {
+				c.t.Fatalf("round %d: %d hot keys are left on the node that does not read them", round, got)
+			}
+		}
+		c.expectEverywhere("Pages", "job", 40)
+		c.expectEverywhere("Logins", "idle", 40)
+		c.expectEverywhere("Pages", "cold", 0)
+		c.until(time.Minute, "equal replicas", c.equalAndWithin)
+		m := c.nodes["1"].Memory()
+		if !m.Full || m.Refusing || m.Evictions < 1000 || m.Data < m.Limit/2 {
+			c.t.Errorf("%+v", m)
+		}
+		if m.Regions[0].Region != "Pages" || m.Log > 2*m.LogLimit+(1<<20) {
+			c.t.Errorf("%+v", m)
+		}
+	})
+}
+
+func TestIdleSessionsGoWhenNoCacheIsLeft(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.limited(1, smallLimit)
+		c.ready()
+		c.storeMany("1", "Logins", "used", 1, forAnHour)
+		c.storeMany("1", "Pages", "hot", 1, forAnHour)
+		for round := range 20 {
+			c.storeMany("1", "Logins", fmt.Sprint("idle", round, ":"), 50, forAnHour)
+			c.expect("1", "Logins", "used0", fourKB)
+			c.expect("1", "Pages", "hot0", fourKB)
+		}
+		if m := c.nodes["1"].Memory(); m.SessionEvictions < 600 || m.SessionEvictions != m.Evictions {
+			c.t.Errorf("%+v", m)
+		}
+	})
+}
+
+// The peers follow at once, and so without a sync.
+func TestSmallestLimitHolds(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.limited(1, 0)
+		c.limited(2, smallLimit)
+		c.within(2*time.Second, 2)
+		c.storeMany("1", "Pages", "page", 600, forAnHour)
+		if big, small := c.count("1", "Pages", ""), c.count("2", "Pages", ""); big != small || small > 310 {
+			c.t.Errorf("%d and %d keys", big, small)
+		}
+		if !c.nodes["1"].Memory().Full {
+			c.t.Error("the node without a limit does not say that the cluster is full")
+		}
+	})
+}
+
+func TestSmallerJoinerShrinksTheCluster(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.limited(1, 4*smallLimit)
+		c.ready()
+		c.storeMany("1", "Pages", "job", 50, forEver)
+		c.storeMany("1", "Logins", "login", 50, forAnHour)
+		c.storeMany("1", "Pages", "page", 900, forAnHour)
+		c.limited(2, smallLimit)
+		c.ready()
+		c.until(time.Minute, "equal replicas", c.equalAndWithin)
+		c.expectEverywhere("Pages", "job", 50)
+		c.expectEverywhere("Logins", "login", 50)
+	})
+}
+
+func TestEvictionInAPartition(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.limited(1, smallLimit)
+		c.limited(2, smallLimit)
+		c.within(2*time.Second, 2)
+		c.storeMany("1", "Pages", "kept", 3, forAnHour)
+		c.storeMany("1", "Pages", "cold", 3, forAnHour)
+		time.Sleep(time.Minute)
+		c.storeMany("1", "Pages", "page", 200, forAnHour)
+		time.Sleep(2 * time.Second)
+
+		c.net.Partition(hostAddr(1), hostAddr(2))
+		time.Sleep(30 * time.Second)
+		c.storeMany("1", "Pages", "more", 150, forAnHour)
+		c.nodes["1"].SetMaxMemory(smallLimit / 2)
+		c.nodes["1"].SetMaxMemory(smallLimit)
+		if left := c.count("1", "Pages", "kept"); left > 0 {
+			c.t.Fatalf("%d are not evicted", left)
+		}
+		c.expect("2", "Pages", "kept0", fourKB)
+		c.storeMany("2", "Pages", "unused", 1, forAnHour)
+		do(c, "2", cache.Command{Op: cache.Put, Region: "Pages", Key: "kept1", Value: cache.Value{Bytes: "new"}, Attr: forAnHour})
+		do(c, "2", cache.Command{Op: cache.Expire, Region: "Pages", Key: "kept2", Attr: forEver})
+		c.net.HealAll()
+
+		c.until(2*time.Minute, "equal replicas", c.equalAndWithin)
+		c.expectEverywhere("Pages", "kept", 3)
+		c.expectEverywhere("Pages", "cold", 0)
+	})
+}
+
+func TestRefusalEndsWithARemoval(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.limited(1, smallLimit)
+		c.limited(2, smallLimit)
+		c.within(2*time.Second, 2)
+		jobs, _ := c.storeUntilFull("1")
+		if m := c.nodes["1"].Memory(); !m.Refusing || m.Refusals != 1 || m.Peer != "" {
+			c.t.Errorf("%+v", m)
+		}
+		if err := c.in("2", "Pages").Put(c.t.Context(), "typed", "v"); !errors.Is(err, cache.ErrMemory) {
+			c.t.Errorf("a typed put: %v", err)
+		}
+		c.expectEverywhere("Pages", "job", jobs)
+		for i := range 3 {
+			c.remove("1", "Pages", fmt.Sprint("job", i))
+		}
+		c.storeMany("1", "Pages", "again", 1, forEver)
+	})
+}
+
+func TestFullPeerStopsWrites(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.limited(1, 0)
+		c.limited(2, smallLimit)
+		c.within(2*time.Second, 2)
+		jobs, err := c.storeUntilFull("1")
+		if m := c.nodes["1"].Memory(); !strings.Contains(err.Error(), "h2/s2") || m.Peer != "h2/s2" || !m.Refusing {
+			c.t.Errorf("%v; %+v", err, m)
+		}
+		c.expectEverywhere("Pages", "job", jobs)
+		c.nodes["2"].SetMaxMemory(2 * smallLimit)
+		c.until(time.Second, "room", func() bool { return c.store("1", "Pages", "again", forEver) == nil })
+	})
+}
+
+func TestJoinerTooSmallForPermanentKeys(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.limited(1, 0)
+		c.ready()
+		c.storeMany("1", "Pages", "job", 1200, forEver)
+		c.limited(2, smallLimit)
+		time.Sleep(time.Minute)
+		if m := c.nodes["2"].Memory(); m.Used() > m.DataLimit+(1<<20)+(64<<10) || c.nodes["2"].Ready() == nil {
+			c.t.Fatalf("ready: %v; %+v", c.nodes["2"].Ready(), m)
+		}
+		if !c.logged("1", "too small for the cluster's keys") {
+			c.t.Error("the reason is not logged")
+		}
+		c.nodes["2"].SetMaxMemory(8 * smallLimit)
+		c.ready()
+		c.expectEverywhere("Pages", "job", 1200)
+	})
+}
+
+// A node that joins later has seen no overflow, and must evict in the same order as the others.
+func TestOverflowReachesAJoiner(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		lines := []string{"jcs.region.Pages=LTCP", attribute("Pages", "Mode=replicate"), attribute("Pages", "MaxObjects=20")}
+		c.own(1, lines...)
+		c.ready()
+		c.storeMany("1", "Pages", "forever", 30, forEver)
+		c.own(2, lines...)
+		c.ready()
+		time.Sleep(3 * time.Second)
+		c.storeMany("1", "Pages", "page", 5, forAnHour)
+		c.expectEverywhere("Pages", "page", 5)
+	})
+}

@@ -1,0 +1,227 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"lateral/internal/mutant"
+)
+
+// A Budget bounds the heap that the regions of a node take together. Whichever goroutine finds it
+// exceeded evicts, so no writer outruns the eviction. Its methods may be called concurrently, but
+// except for Add not under the lock of a shard.
+//
+// Four marks apply, in this order:
+//
+//	half of the limit  reads are recorded and sent to peers, for the choice of victims (victims.go)
+//	limit              Admit evicts, and refuses if it cannot
+//	limit and slack    any write evicts, a peer's too; below it, the writer's evictions are on their way
+//	ceilings           peers' writes are refused (notice.go)
+type Budget struct {
+	// Every write reads these, and few change them.
+	limit   atomic.Int64 // 0 is none
+	grain   atomic.Int64 // by how much a shard's weight may change before it is added to used
+	tracks  atomic.Bool  // reads are recorded
+	over    atomic.Bool  // used exceeds the limit; only a hint
+	stuck   atomic.Bool  // the last attempt to evict found no victim
+	lowered atomic.Int64 // what remained above a limit when that was set; the ceilings count from it
+	_       [64]byte
+	used    atomic.Int64
+	_       [64]byte
+
+	now     func() int64
+	changed chan struct{} // has room for one
+	regions atomic.Pointer[[]*Region]
+
+	evictions, sessionEvictions atomic.Uint64
+
+	mu      sync.Mutex // held to evict, and to add a region; taken before table.evicting
+	pools   [classes]pool
+	refills int
+}
+
+// unlimitedGrain is the grain without a limit, where nothing depends on the sum.
+const unlimitedGrain = 1 << 20
+
+// noBudget is that of a region that is given none. It never has a limit.
+var noBudget = NewBudget(func() int64 { return 0 })
+
+// NewBudget returns a Budget without a limit. now is the clock of the regions, in ms.
+func NewBudget(now func() int64) *Budget {
+	b := &Budget{now: now, changed: make(chan struct{}, 1)}
+	b.grain.Store(unlimitedGrain)
+	b.regions.Store(new([]*Region))
+	return b
+}
+
+func (b *Budget) register(r *Region) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	all := append(*b.regions.Load(), r) // readers of the former list do not see the new place
+	b.regions.Store(&all)
+}
+
+// limitStep is how much SetLimit evicts before it lets writers in.
+const limitStep = 256 << 10
+
+// SetLimit changes the limit, and evicts what exceeds it. One caller at a time.
+func (b *Budget) SetLimit(limit int64) {
+	b.lowered.Store(0)
+	if limit <= 0 {
+		b.limit.Store(0)
+		b.grain.Store(unlimitedGrain)
+		b.Review()
+		return
+	}
+	b.grain.Store(limit >> 16)
+	b.reweigh()
+	for step := b.used.Load() - limitStep; step > limit; step -= limitStep {
+		b.limit.Store(step)
+		fits := b.evict()
+		if !fits {
+			break
+		}
+	}
+	b.lowered.Store(b.used.Load())
+	b.limit.Store(limit)
+	b.Review()
+}
+
+// Add counts memory, or with a negative number releases it.
+func (b *Budget) Add(bytes int64) {
+	used, limit := b.used.Add(bytes), b.limit.Load()
+	if limit == 0 {
+		return
+	}
+	if used > limit && !b.over.Load() {
+		b.over.Store(true)
+	}
+	if used > limit/2 && !b.tracks.Load() {
+		b.signal()
+	}
+}
+
+// Changed receives when Pressure may have risen.
+func (b *Budget) Changed() <-chan struct{} { return b.changed }
+
+func (b *Budget) signal() {
+	select {
+	case b.changed <- struct{}{}:
+	default:
+	}
+}
+
+// TrackReads turns the recording of reads on or off.
+func (b *Budget) TrackReads(on bool) { b.tracks.Store(on) }
+
+// Admit reports whether a write that needs memory may be carried out, and makes room for it. Within
+// the limit it costs one load.
+func (b *Budget) Admit() bool { return !b.over.Load() || b.evict() }
+
+func slack(limit int64) int64 { return limit / 64 }
+
+// afterWrite evicts if a write has gone beyond the slack.
+func (b *Budget) afterWrite() {
+	if !b.over.Load() {
+		return
+	}
+	if limit := b.limit.Load(); b.used.Load() > limit+slack(limit) {
+		b.evict()
+	}
+}
+
+// Review corrects the sum, and evicts what exceeds the limit. It is for housekeeping.
+func (b *Budget) Review() {
+	if b.limit.Load() > 0 {
+		b.reweigh()
+	}
+	fits := b.evict()
+	if fits {
+		b.lowered.Store(0)
+	}
+}
+
+func (b *Budget) reweigh() {
+	for _, r := range *b.regions.Load() {
+		r.reweigh()
+	}
+}
+
+// exceeded reports whether more is used than the limit, less a margin.
+func (b *Budget) exceeded(margin int64) bool {
+	limit := b.limit.Load()
+	return limit > 0 && b.used.Load() > limit-margin
+}
+
+// maxMargin bounds how far below the limit caches are evicted, so that not every write has to.
+const maxMargin = 64 << 10
+
+// evict reports whether the regions are within the limit afterwards.
+func (b *Budget) evict() (fits bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.over.Store(false) // first, so that no concurrent Add is missed
+	fits = true
+	if b.exceeded(0) {
+		fits = b.evictLocked(b.now())
+	}
+	if b.exceeded(0) {
+		b.over.Store(true)
+	}
+	if b.stuck.Load() == fits {
+		b.stuck.Store(!fits)
+		b.signal()
+	}
+	return fits
+}
+
+func (b *Budget) evictLocked(now int64) (fits bool) {
+	first, second := caches, sessions
+	if mutant.Off(mutant.CachesAreEvictedBeforeSessions) {
+		first, second = second, first
+	}
+	margin := min(b.limit.Load()/1024, maxMargin)
+	for more := true; more && b.exceeded(margin); {
+		more = b.evictOne(now, first)
+		if !more && b.exceeded(0) {
+			more = b.evictOne(now, second)
+		}
+	}
+	return !b.exceeded(0)
+}
+
+// A Pressure says how close a node is to its limit. Wire numbers: only append to this list.
+type Pressure uint8
+
+// The levels of pressure.
+const (
+	Relaxed  Pressure = iota
+	HalfFull          // reads are to be recorded, on all members
+	Full              // writes evict
+	Refusing          // nothing can be evicted
+	Overfull          // nothing can be evicted, and the slack is used up, too
+)
+
+// Pressure returns the present level.
+func (b *Budget) Pressure() Pressure {
+	used, limit := b.used.Load(), b.limit.Load()
+	stuck := b.stuck.Load()
+	switch {
+	case limit == 0 || used <= limit/2:
+		return Relaxed
+	case used < limit-2*slack(limit):
+		return HalfFull
+	case used <= limit || !stuck:
+		return Full
+	case used <= limit+slack(limit):
+		return Refusing
+	}
+	return Overfull
+}
+
+// Evictions counts the elements that were evicted for the limit, and those of session regions among them.
+func (b *Budget) Evictions() (all, sessions uint64) {
+	return b.evictions.Load(), b.sessionEvictions.Load()
+}

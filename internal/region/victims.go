@@ -1,0 +1,292 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+
+	"lateral/cache"
+	"lateral/internal/mutant"
+)
+
+// A Budget chooses its victims by sampling, as Redis does: of some random elements that may be
+// evicted it takes the coldest eighth. So reads and writes keep no list in order.
+
+// A class is a group of regions whose elements are evicted together.
+type class uint8
+
+const (
+	caches class = iota
+	sessions
+	classes // their number
+)
+
+// hotReserve says for each class up to which part of the limit its hot elements are never evicted.
+// Beyond that they give way like others: a class that is all hot must not keep the node full.
+var hotReserve = [classes]int64{caches: 16, sessions: 2}
+
+const (
+	sampleSize     = 128
+	samplePerShard = 8
+	victimsPart    = 8    // one in so many of a sample is evicted
+	maxSampleSteps = 8192 // slots that a sample inspects, once it has a candidate
+	reweighEvery   = 256  // samples
+
+	// readBonus (ms) is by how much an element that has been read counts as more recent. It keeps a
+	// flood of writes from displacing what is in use.
+	readBonus = 60_000
+	// readPeriod (ms) is how often the reads of an element are recorded, and sent to peers.
+	readPeriod = 10_000
+)
+
+// wasRead is a bit of entry.accessed with the policy byStamp. It outlasts writes.
+const wasRead = 1
+
+// lastUse returns when an element was last written, prolonged or read (ms).
+func (e *entry) lastUse() int64 {
+	return max(e.lastAccess(), e.stamp().UnixMilli(), cache.Stamp{Time: e.attr.LifeFrom}.UnixMilli())
+}
+
+// heat is the order of eviction. An element is hot while its heat is later than the present.
+func (t *table) heat(e *entry) int64 {
+	last := e.lastUse()
+	marked := t.policy == byStamp && atomic.LoadUint64(&e.accessed)&wasRead != 0
+	if marked || last > e.stamp().UnixMilli() {
+		return last + readBonus
+	}
+	return last
+}
+
+// isHot leaves half of the bonus as a margin for writers whose clocks are ahead.
+func isHot(heat, now int64) bool { return heat > now+readBonus/2 }
+
+// evictable reports whether a Budget may evict an entry.
+func (t *table) evictable(e *entry) bool {
+	if e.free() || !isLive(e.state) {
+		return false
+	}
+	return t.hasCopies || isVolatile(e.attr) || mutant.Off(mutant.OnlyVolatileIsEvicted)
+}
+
+// evictableIn returns the number and the weight of a shard's evictable entries.
+func (t *table) evictableIn(s *shard) (n int, bytes int64) {
+	if t.hasCopies || mutant.Off(mutant.OnlyVolatileIsEvicted) {
+		return s.elements(), s.tally.live
+	}
+	return s.tally.volatile, s.tally.volatileBytes
+}
+
+// A candidate locates an element without keeping its memory alive. It is stale if the slot has
+// another version or heat.
+type candidate struct {
+	region *Region
+	shard  *shard
+	slot   uint32
+	time   uint64
+	heat   int64
+	order  int64 // heat, or 0 if it has expired
+}
+
+// A pool has the victims that remain of the last sample of a class, the coldest last.
+type pool struct {
+	victims []candidate
+	at      int64 // when the sample was taken
+}
+
+// poolLife (ms) is the age from which a pool is replaced: colder elements may have come.
+const poolLife = 1000
+
+// evictOne evicts an element of a class, and returns false if there is none to evict.
+func (b *Budget) evictOne(now int64, c class) bool {
+	p := &b.pools[c]
+	if now-p.at > poolLife {
+		p.victims = p.victims[:0]
+	}
+	for range sampleSize { // bounded, though readers may outdate one sample after the other
+		if len(p.victims) == 0 {
+			b.refill(now, c)
+		}
+		if len(p.victims) == 0 {
+			return false
+		}
+		victim := p.victims[len(p.victims)-1]
+		p.victims = p.victims[:len(p.victims)-1]
+		gone, evicted := victim.region.evictCandidate(now, victim)
+		if evicted {
+			b.evictions.Add(1)
+		}
+		if evicted && c == sessions {
+			b.sessionEvictions.Add(1)
+		}
+		if gone {
+			break
+		}
+	}
+	return true
+}
+
+// refill samples the regions of a class, each in proportion to its evictable elements.
+func (b *Budget) refill(now int64, c class) {
+	regions := *b.regions.Load()
+	var total int
+	var bytes int64
+	for _, r := range regions {
+		r.candidates = 0
+		if r.class() == c {
+			n, weight := r.mem.countEvictable()
+			r.candidates = n
+			total += n
+			bytes += weight
+		}
+	}
+	if total == 0 {
+		return
+	}
+	p := &b.pools[c]
+	sample := p.victims[:0]
+	for _, r := range regions {
+		if r.candidates > 0 {
+			sample = r.sample(sample, now, (sampleSize*r.candidates+total-1)/total)
+		}
+	}
+	slices.SortFunc(sample, func(x, y candidate) int { return cmp.Compare(x.order, y.order) })
+	n := min(max(len(sample)/victimsPart, 1), len(sample))
+	// A hot element goes only if the sample has nothing colder, and its class is large.
+	if cold := slices.IndexFunc(sample[:n], func(x candidate) bool { return isHot(x.order, now) }); cold >= 0 {
+		if cold > 0 || bytes <= b.limit.Load()/hotReserve[c] {
+			n = cold
+		}
+	}
+	p.victims, p.at = sample[:n], now
+	slices.Reverse(p.victims)
+	b.refills++
+	if b.refills%reweighEvery == 0 {
+		b.reweigh()
+	}
+}
+
+func (r *Region) class() class {
+	if r.settings.Session {
+		return sessions
+	}
+	return caches
+}
+
+func (t *table) countEvictable() (n int, bytes int64) {
+	if !t.hasCopies && !t.hadVolatile.Load() && !mutant.Off(mutant.OnlyVolatileIsEvicted) {
+		return 0, 0
+	}
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.mu.RLock()
+		count, weight := t.evictableIn(s)
+		s.mu.RUnlock()
+		n += count
+		bytes += weight
+	}
+	return n, bytes
+}
+
+// sample appends about n evictable elements. It appends one at least, if there is any.
+func (r *Region) sample(to []candidate, now int64, n int) []candidate {
+	t := r.mem
+	from, steps := len(to), 0
+	perShard := max(samplePerShard, n/len(t.shards))
+	first := rand.IntN(len(t.shards))
+	for i := range t.shards {
+		found := len(to) - from
+		if found >= n || (found > 0 && steps > maxSampleSteps) {
+			break
+		}
+		s := &t.shards[(first+i)%len(t.shards)]
+		s.mu.RLock()
+		steps += t.walkEvictable(s, min(perShard, n-found), func(e *entry, slot uint32) {
+			x := candidate{region: r, shard: s, slot: slot, time: e.time, heat: t.heat(e)}
+			if !e.expired(now) {
+				x.order = x.heat
+			}
+			to = append(to, x)
+		})
+		s.mu.RUnlock()
+	}
+	return to
+}
+
+// walkEvictable calls visit with up to n evictable entries of a locked shard, and returns how many
+// slots it has inspected. Neighbouring slots have entries of the same age, so it takes long steps.
+func (t *table) walkEvictable(s *shard, n int, visit func(e *entry, slot uint32)) (steps int) {
+	there, _ := t.evictableIn(s)
+	n = min(n, there)
+	if n == 0 {
+		return 0
+	}
+	const prime = 2654435761 // larger than any number of slots, so the walk visits each once
+	used := uint64(s.used)
+	slot, stride := rand.Uint64N(used), prime%used
+	for ; n > 0 && steps < int(used); steps++ {
+		if e := s.at(uint32(slot)); t.evictable(e) {
+			visit(e, uint32(slot))
+			n--
+		}
+		slot += stride
+		if slot >= used {
+			slot -= used
+		}
+	}
+	return steps
+}
+
+// evictCandidate evicts an element here and at the peers, unless it has been used since the sample.
+// One that has expired is gone, but not evicted.
+func (r *Region) evictCandidate(now int64, x candidate) (gone, evicted bool) {
+	t, s := r.mem, x.shard
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer t.report(s)
+	if x.slot >= s.used {
+		return false, false
+	}
+	e := s.at(x.slot)
+	if !t.evictable(e) || e.time != x.time || t.heat(e) != x.heat {
+		return false, false
+	}
+	if e.expired(now) {
+		var w write
+		w.begin(r, now, e.key(), hashOf(e.key(), r.seed))
+		r.expireLocked(&w)
+		return true, false
+	}
+	r.sendNotice(e, x.heat)
+	t.evictSlot(s, x.slot)
+	return true, true
+}
+
+// recordRead is table.touch for a replicated element while a Budget tracks reads.
+func (t *table) recordRead(e *entry, now int64) {
+	old := atomic.LoadUint64(&e.accessed)
+	accessed := max(uint64(now)<<tickBits, old) | wasRead
+	due := old&wasRead == 0 || e.readPeriod(old) != e.readPeriod(accessed)
+	if e.attr.MaxIdle > 0 {
+		due = due || e.touchPeriod(old) != e.touchPeriod(accessed)
+	} else if !due {
+		return
+	}
+	if accessed == old {
+		return
+	}
+	swapped := atomic.CompareAndSwapUint64(&e.accessed, old, accessed)
+	if mutant.Off(mutant.ReadsReachEvictingPeer) {
+		return
+	}
+	if swapped && due && e.shared && t.onTouch != nil {
+		t.onTouch(e.key(), now)
+	}
+}
+
+// readPeriod numbers the periods as touchPeriod does.
+func (e *entry) readPeriod(access uint64) int64 {
+	return (int64(access>>tickBits) - e.stamp().UnixMilli()) / readPeriod
+}

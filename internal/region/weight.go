@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"math/bits"
+
+	"lateral/cache"
+	"lateral/internal/collection"
+)
+
+// The weight of an entry is an estimate of the heap that it takes. TestWeightFollowsHeap compares
+// these constants with the runtime's figures.
+const (
+	slotWeight       = 48 + 10 + 6 // the entry, its cells in the index, and its place in the free list
+	rankWeight       = 20          // of a slot, once the heaps are built
+	ownAttrWeight    = 80 + 24     // attributes and traits that no other entry shares
+	collectionWeight = 320         // a collection without members, with its traits
+	memberWeight     = 64          // beyond Collection.Size
+	scoreWeight      = 28          // the second tree of a sorted set
+)
+
+// allocated returns about how many bytes the runtime takes for an object of a size.
+func allocated(size int) int64 {
+	const page, largestClass = 8 << 10, 32 << 10
+	step := page
+	if size <= largestClass {
+		step = max(16, 1<<bits.Len(uint(size))>>4) // there are about eight size classes to a doubling
+	}
+	return int64((size + step - 1) &^ (step - 1))
+}
+
+// Weight estimates the heap that a key and a value take, without the structure that indexes them.
+// A Go value counts by its bytes, if it has been encoded.
+func Weight(key string, v *cache.Value) int64 {
+	weight := allocated(len(key) + len(v.Bytes))
+	if c, ok := v.Held.(*collection.Collection); ok {
+		weight += collectionWeight + int64(c.Size()) + membersWeight(c)
+	}
+	return weight
+}
+
+// membersWeight is what the members of a collection and its tombstones take beyond its Size.
+func membersWeight(c *collection.Collection) int64 {
+	each := memberWeight
+	if c.Kind() == collection.SortedSet {
+		each += scoreWeight
+	}
+	return int64(c.Len()*each + c.RemovedBytes())
+}
+
+func (e *entry) weight() int64 {
+	weight := slotWeight + allocated(e.dataLen())
+	if e.attr.LifeFrom > cache.OwnLife {
+		weight += ownAttrWeight
+	}
+	if e.form != cache.FormCollection || e.extra == nil {
+		return weight
+	}
+	if c, ok := e.extra.object.(*collection.Collection); ok {
+		weight += collectionWeight + int64(c.Size()) + membersWeight(c)
+	}
+	return weight
+}
+
+// isVolatile reports whether an element has a lifetime.
+func isVolatile(a *cache.Attributes) bool { return !a.Eternal && (a.MaxLife > 0 || a.MaxIdle > 0) }
+
+// A tally has the weights of a shard, under its lock.
+type tally struct {
+	live, dead    int64
+	volatile      int   // live entries with a lifetime
+	volatileBytes int64 // their part of live
+	spare         int64 // what no entry accounts for, as of the last call of reweigh
+	unreported    int64 // the sum of the changes that the Budget does not have yet
+}
+
+// weigh adds an entry to the tally, or with the sign -1 takes it out.
+func (t *table) weigh(s *shard, e *entry, sign int) {
+	if isLive(e.state) && isVolatile(e.attr) {
+		s.tally.volatile += sign
+		if !t.hadVolatile.Load() { // the load keeps the cache line shared
+			t.hadVolatile.Store(true)
+		}
+	}
+	t.addWeight(s, e, int64(sign)*e.weight())
+}
+
+// addWeight notes that an entry has become heavier or lighter.
+func (t *table) addWeight(s *shard, e *entry, delta int64) {
+	switch {
+	case !isLive(e.state):
+		s.tally.dead += delta
+	case isVolatile(e.attr):
+		s.tally.live += delta
+		s.tally.volatileBytes += delta
+	default:
+		s.tally.live += delta
+	}
+	s.tally.unreported += delta
+	if grain := t.budget.grain.Load(); s.tally.unreported > grain || s.tally.unreported < -grain {
+		t.report(s)
+	}
+}
+
+func (t *table) report(s *shard) {
+	t.budget.Add(s.tally.unreported)
+	s.tally.unreported = 0
+}
+
+// reweighEntry notes that a write in place has changed the size of the value.
+func (u *update) reweighEntry(grown int) {
+	e := u.entry
+	var delta int64
+	if e.form == cache.FormCollection {
+		delta = int64(grown) + membersWeight(u.collection()) - u.members
+	} else if grown != 0 {
+		delta = allocated(e.dataLen()) - allocated(e.dataLen()-grown)
+	}
+	if delta != 0 {
+		u.region.mem.addWeight(u.shard, e, delta)
+	}
+}
+
+// reweigh brings the Budget up to date, and adds what belongs to no entry.
+func (r *Region) reweigh() {
+	r.internMu.RLock()
+	ownAttrs := len(r.interned) >= maxInterned
+	r.internMu.RUnlock()
+	t := r.mem
+	// Eviction frees no slot, so with more than this a few elements could keep the node full for good.
+	mostUnused := t.budget.limit.Load() / 4 / int64(len(t.shards))
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.mu.Lock()
+		if s.count() == 0 && s.used > chunkSize {
+			s.clear()
+		}
+		perSlot := int64(slotWeight)
+		var spare int64
+		if s.ranked {
+			perSlot += rankWeight
+			spare += int64(s.count()) * rankWeight
+		}
+		spare += min(int64(len(s.free))*perSlot, mostUnused)
+		if ownAttrs {
+			spare += int64(s.tally.volatile) * ownAttrWeight
+		}
+		s.tally.unreported += spare - s.tally.spare
+		s.tally.spare = spare
+		t.report(s)
+		s.mu.Unlock()
+	}
+}
+
+// Memory returns the heap that the elements and the tombstones take.
+func (r *Region) Memory() (data, tombstones int64) {
+	for i := range r.mem.shards {
+		s := &r.mem.shards[i]
+		s.mu.RLock()
+		data += s.tally.live + s.tally.spare
+		tombstones += s.tally.dead
+		s.mu.RUnlock()
+	}
+	return data, tombstones
+}
