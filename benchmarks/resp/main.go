@@ -8,6 +8,7 @@
 //	go run ./benchmarks/resp -tests all -depths 16 -memory 0    every data type
 //	go run ./benchmarks/resp -procs 1,2 -setups alone           GOMAXPROCS
 //	go run ./benchmarks/resp -servers lateral -baseline FILE    two builds of Lateral
+//	go run ./benchmarks/resp -growth -setups alone              every command at two sizes
 //
 // The setups are "local" (one node, local region), "alone" (one node, replicated
 // region) and "pair" (two nodes, one of which gets the requests). The first two are
@@ -101,6 +102,10 @@ func run() error {
 		if out, err := exec.CommandContext(ctx, "go", "build", "-o", *lateral, "lateral/cmd/lateral").CombinedOutput(); err != nil {
 			return fmt.Errorf("build: %w\n%s", err, out)
 		}
+	}
+	if *growth {
+		fmt.Printf("%s\n\n", meter.Header())
+		return runGrowth(ctx, dir, specs)
 	}
 	fmt.Printf("%s\n%d clients, %d-byte values, %d keys, medians of %d rounds\n\n", meter.Header(), *clients, *size, *keys, *rounds)
 	if len(todo) > 0 {

@@ -88,7 +88,7 @@ func (s *server) command(i int, ports []int) (*exec.Cmd, error) {
 	}
 	file := s.socket(i) + ".ccf"
 	cmd := exec.Command(s.binary, "run", "--service", fmt.Sprint("n", i), "--config", file, "--runtime-dir", filepath.Join(s.dir, "run"),
-		"--resp", s.socket(i), "--resp-map", "0="+region)
+		"--resp", s.socket(i), "--resp-map", "0="+region+",1="+region+"1")
 	if s.procs > 0 {
 		cmd.Env = append(os.Environ(), fmt.Sprint("GOMAXPROCS=", s.procs))
 	}
@@ -103,6 +103,8 @@ jcs.region.Loc.cacheattributes.MemoryCacheName=org.apache.jcs.engine.memory.lru.
 jcs.region.Rep=LTCP
 jcs.region.Rep.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
 jcs.region.Rep.cacheattributes.MaxObjects=%[1]d
+jcs.region.Loc1=
+jcs.region.Rep1=LTCP
 jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
 jcs.auxiliary.LTCP.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
 jcs.auxiliary.LTCP.attributes.TcpListenerHost=127.0.0.1

@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/resp/command"
+)
+
+// The commands that need a connection are checked by the benchmark itself, with COMMAND LIST.
+func TestEveryCommandHasAGrowthCase(t *testing.T) {
+	names := []string{"NEWCOMMAND"}
+	for _, cmd := range command.NewTable(nil).All() {
+		names = append(names, cmd.Name)
+	}
+	if missing := withoutCase(names); !slices.Equal(missing, []string{"NEWCOMMAND"}) {
+		t.Errorf("add a case to growth.txt for each but the first of %v", missing)
+	}
+}
+
+func TestGrowthReportListsWhatGrowsFaster(t *testing.T) {
+	times := func(small, large time.Duration) [2]timing {
+		return [2]timing{{median: small * time.Millisecond}, {median: large * time.Millisecond}}
+	}
+	report := growthReport([]growthRow{
+		{"linear here", times(1, 100), times(1, 1)},
+		{"linear in both", times(4, 400), times(1, 100)},
+		{"quick when small", times(1, 100), times(10, 100)},
+		{"only here", times(1, 100), times(0, 0)},
+	}, false)
+	for name, listed := range map[string]bool{"linear here": true, "linear in both": false, "quick when small": false, "only here": true} {
+		if strings.Contains(report, name) != listed {
+			t.Errorf("%q should be listed: %t\n%s", name, listed, report)
+		}
+	}
+}
