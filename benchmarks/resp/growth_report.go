@@ -8,9 +8,13 @@ import (
 	"time"
 )
 
-// A case is listed if its time grows by so many times more than the rival's, and it is then slower by
-// as much. The second condition keeps out a case that is merely very quick at the smaller size.
-const growsFaster = 2.5
+const (
+	// A case is listed if its time grows by so many times more than the rival's, and it is then slower
+	// by as much. The second condition keeps out a case that is merely very quick at the smaller size.
+	growsFaster = 2.5
+	// noise is by how much a round trip varies, with the core on which the server happens to run.
+	noise = 50 * time.Microsecond
+)
 
 func factor(t [2]timing) float64 {
 	if t[0].median == 0 {
@@ -20,7 +24,7 @@ func factor(t [2]timing) float64 {
 }
 
 func (r *growthRow) growsFaster() bool {
-	slower := float64(r.ours[1].median) > growsFaster*float64(r.rivals[1].median)
+	slower := float64(r.ours[1].median-noise) > growsFaster*float64(r.rivals[1].median)
 	return slower && factor(r.ours) > growsFaster*factor(r.rivals)
 }
 

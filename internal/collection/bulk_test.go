@@ -3,6 +3,7 @@
 package collection
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // randomDelta has writes and removals with stamps between two times, and names some members twice.
@@ -45,10 +47,18 @@ func difference(got, want *Collection) string {
 		return "the members differ"
 	case !slices.Equal(slices.Collect(got.byScore.all), slices.Collect(want.byScore.all)):
 		return "the order of scores differs"
-	case !slices.Equal(slices.Collect(got.removed[0].members.all), slices.Collect(want.removed[0].members.all)):
-		return "the tombstones differ"
 	case got.bytes != want.bytes || got.checksum != want.checksum || got.header != want.header:
 		return fmt.Sprintf("%d bytes, checksum %x, want %d, %x", got.bytes, got.checksum, want.bytes, want.checksum)
+	}
+	return ""
+}
+
+// lostTombstone names a removal that want would hold against an older write, and got would not.
+func lostTombstone(got, want *Collection) string {
+	for m := range want.removed[0].members.all {
+		if !got.outdates(got.kind.key(m.Name), m) {
+			return "the tombstone of " + m.Name + " is lost"
+		}
 	}
 	return ""
 }
@@ -56,39 +66,41 @@ func difference(got, want *Collection) string {
 // A delta has the same effect member by member, in bulk, and by a plan, whatever happens to the
 // collection between the plan and the merge.
 func TestBulkAndPlanAsSingly(t *testing.T) {
-	var fitted, outdated int
-	for seed := range uint64(24) {
+	outcomes := map[string]int{}
+	for seed := range lab.Count[uint64](12, 200) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		kind := []Kind{Set, SortedSet, List}[seed%3]
-		snapshot := mergeSingly(Empty(kind), randomDelta(random, kind, 3000*int(seed%4), 4000, 10, 100), 100)
+		snapshot := mergeSingly(Empty(kind), randomDelta(random, kind, 3000*int(seed/4%3), 4000, 10, 100), 100)
 		d := randomDelta(random, kind, 3*minBulk, 4000, 50+random.IntN(2)*100, 200)
 		if random.IntN(3) == 0 {
 			d.cleared = at(40 + random.IntN(100))
 		}
-		if diff := difference(snapshot.Merge(d, 200), mergeSingly(snapshot, d, 200)); diff != "" {
+		inBulk, singly := snapshot.Merge(d, 200), mergeSingly(snapshot, d, 200)
+		if diff := cmp.Or(difference(inBulk, singly), lostTombstone(inBulk, singly)); diff != "" {
 			t.Errorf("seed %d, in bulk: %s", seed, diff)
 		}
 
 		d.Plan(snapshot, 200)
 		current := snapshot
-		switch random.IntN(4) {
-		case 0:
-			current = snapshot.Merge(randomDelta(random, kind, 20, 4000, 150, 300), 300)
-		case 1:
+		meanwhile := []string{"nothing", "writes", "purged writes", "a cut"}[seed%4]
+		switch meanwhile {
+		case "writes":
+			current = snapshot.Merge(randomDelta(random, kind, 40, 4000, 150, 300), 300)
+		case "purged writes":
+			current = purged(snapshot.Merge(randomDelta(random, kind, 40, 4000, 150, 300), 300), 300, 0)
+		case "a cut":
 			current = snapshot.Cut(at(170))
 		}
-		want := mergeSingly(current, d, 300)
-		if diff := difference(current.Merge(d, 300), want); diff != "" {
-			t.Errorf("seed %d, with a plan: %s", seed, diff)
+		got, want := current.Merge(d, 300), mergeSingly(current, d, 300)
+		if diff := cmp.Or(difference(got, want), lostTombstone(got, want)); diff != "" {
+			t.Errorf("seed %d, with a plan and %s: %s", seed, meanwhile, diff)
 		}
-		if d.plan == nil {
-			fitted++
-		} else {
-			outdated++
-		}
+		outcomes[fmt.Sprint(meanwhile, " ", d.plan == nil)]++
 	}
-	if fitted < 5 || outdated < 5 {
-		t.Errorf("%d plans fitted and %d did not", fitted, outdated)
+	for _, outcome := range []string{"nothing true", "writes true", "purged writes false", "a cut false"} {
+		if outcomes[outcome] == 0 {
+			t.Errorf("whether a plan was used, by what happened meanwhile: %v", outcomes)
+		}
 	}
 }
 

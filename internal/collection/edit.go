@@ -74,10 +74,9 @@ func Replace(k Kind) *Edit {
 // Copy begins a replacement that has the members of the collection.
 func (c *Collection) Copy() *Edit {
 	e := Replace(c.kind)
-	e.len, e.bytes = c.Len(), c.bytes
 	e.changes = slices.Grow(e.changes, c.Len())
 	for m := range c.byName.all {
-		e.changes = append(e.changes, change{Member: newMember(m.Name, m.Value, cache.Stamp{})})
+		e.Add(m.Name, m.Value)
 	}
 	return e
 }
@@ -173,6 +172,13 @@ func (e *Edit) Set(name, value string) (added bool) {
 	e.len, e.bytes = e.len+1, e.bytes+m.size()
 	e.record(change{Member: m})
 	return added
+}
+
+// Add is Set for a name that neither the base nor the edit has. It searches for nothing.
+func (e *Edit) Add(name, value string) {
+	m := e.arena.member(name, value)
+	e.len, e.bytes = e.len+1, e.bytes+m.size()
+	e.changes = append(e.changes, change{Member: m})
 }
 
 // Remove removes a member and reports whether it was there.

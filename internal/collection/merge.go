@@ -34,7 +34,7 @@ func (c *Collection) Apply(d *Delta, now uint64) {
 	if !hasMembers {
 		return
 	}
-	if p := d.plan; p != nil && p.fits(c) {
+	if p := d.plan; p != nil && (p.fits(c) || p.catchUp(c, now)) {
 		d.plan = nil // its nodes can have only one owner
 		c.adopt(p, now)
 		return

@@ -6,7 +6,8 @@ import "lateral/cache"
 
 // A region merges a delta under the lock of a shard, which a large one would hold for long. So such a
 // delta is first merged into a snapshot, under no lock. That is its plan. If the collection still is
-// as the snapshot was, Apply takes over the result in constant time; otherwise it merges as usual.
+// as the snapshot was, Apply takes over the result in constant time. After a few changes the plan
+// catches up (catch_up.go); otherwise Apply merges as usual.
 
 // ManyChanges is the number of changed members above which a delta is worth a plan.
 const ManyChanges = 4096

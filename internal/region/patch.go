@@ -96,6 +96,25 @@ func (u *update) patch(p Patch) PatchResult {
 	return PatchStored
 }
 
+// Head is Get for a live value of cache.FormBytes, which it leaves out. If ok is false, it has counted
+// nothing.
+func (r *Region) Head(now int64, key string) (head cache.Element, ok bool) {
+	if !r.allowsInPlace || r.sampler.Load() != nil {
+		return head, false
+	}
+	hash := hashOf(key, r.seed)
+	s := r.mem.shard(hash)
+	r.mem.rlock(s)
+	defer r.mem.runlock(s)
+	e, _ := s.find(key, uint32(hash))
+	if e == nil || e.form != cache.FormBytes || !e.liveAt(now) {
+		return head, false
+	}
+	s.hits.Add(1)
+	r.mem.touch(s, e, now)
+	return cache.Element{Key: e.key(), Attr: e.attr, Stamp: e.stamp(), Accessed: e.lastAccess(), State: cache.Live}, true
+}
+
 // mutableBytes makes the value private, pads it with zeros to a length, and returns it.
 func (e *entry) mutableBytes(length int) []byte {
 	present, whole := e.dataLen(), int(e.keyLen)+length

@@ -46,7 +46,7 @@ func runDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 func runExists(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	var n int64
 	for _, key := range args[1:] {
-		if v := ks.Get(key); v.Found() {
+		if v := ks.Inspect(ks.Key(key)); v.Found() {
 			n++
 		}
 	}
@@ -55,7 +55,7 @@ func runExists(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runType(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	v := ks.Get(args[1])
+	v := ks.Inspect(ks.Key(args[1]))
 	if !v.Found() {
 		w.Simple("none")
 		return nil

@@ -115,7 +115,7 @@ func (op setOperation) storeSets(event string) Func {
 		}
 		result := collection.Replace(collection.Set)
 		for m := range op.of(sets) {
-			result.Set(m.Name, "")
+			result.Add(m.Name, "")
 		}
 		w.Int(int64(result.Len()))
 		return ks.Store(args[1], collection.Set, event, result)

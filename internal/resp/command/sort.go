@@ -101,12 +101,11 @@ func (s sorter) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		s.alpha = true
 		s.by = nil
 	}
-	items, err := s.sorted(ks, all)
+	skip, n := page(s.offset, s.count, all.Len())
+	items, err := s.sorted(ks, all, skip, n)
 	if err != nil {
 		return err
 	}
-	skip, n := page(s.offset, s.count, len(items))
-	items = items[skip : skip+n]
 	if s.store != nil {
 		return s.storeResult(ks, w, items)
 	}
@@ -133,13 +132,28 @@ func (s *sorter) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortI
 	return ks.Store(s.store, collection.List, "sortstore", list)
 }
 
-func (s *sorter) sorted(ks *keyspace.Session, all *collection.Collection) (items []sortItem, err error) {
-	for _, m := range keyspace.Listed(all) {
-		text := m.Name
-		if all.Kind() == collection.List {
-			text = m.Value
+// sortedText returns what SORT takes a member for.
+func sortedText(kind collection.Kind, m *collection.Member) string {
+	if kind == collection.List {
+		return m.Value
+	}
+	return m.Name
+}
+
+// sorted returns n items of the result, after the first skip.
+func (s *sorter) sorted(ks *keyspace.Session, all *collection.Collection, skip, n int) (items []sortItem, err error) {
+	if s.unsorted && all.Len() > keyspace.FewMembers { // the result is in the order of ranks
+		if s.desc {
+			skip = all.Len() - skip - n
 		}
-		item, err := s.weigh(ks, text)
+		for m := range all.Range(skip, skip+n, s.desc) {
+			items = append(items, sortItem{text: sortedText(all.Kind(), m)})
+		}
+		return items, nil
+	}
+	items = make([]sortItem, 0, all.Len())
+	for _, m := range keyspace.Listed(all) {
+		item, err := s.weigh(ks, sortedText(all.Kind(), m))
 		if err != nil {
 			return nil, err
 		}
@@ -153,7 +167,7 @@ func (s *sorter) sorted(ks *keyspace.Session, all *collection.Collection) (items
 	if s.desc {
 		slices.Reverse(items)
 	}
-	return items, nil
+	return items[skip : skip+n], nil
 }
 
 func (s *sorter) weigh(ks *keyspace.Session, member string) (sortItem, error) {

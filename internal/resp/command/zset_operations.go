@@ -64,11 +64,11 @@ func (op setOperation) storeSorted(event string) Func {
 	}
 }
 
-// storeSortedSet replaces a key by a sorted set, and answers with its size.
+// storeSortedSet replaces a key by a sorted set of distinct members, and answers with its size.
 func storeSortedSet(ks *keyspace.Session, w *wire.Writer, key []byte, event string, members iter.Seq[*collection.Member]) error {
 	result := collection.Replace(collection.SortedSet)
 	for m := range members {
-		result.Set(m.Name, m.Value)
+		result.Add(m.Name, m.Value)
 	}
 	w.Int(int64(result.Len()))
 	return ks.Store(key, collection.SortedSet, event, result)

@@ -163,11 +163,30 @@ func TestPatchesDoNotCopyTheString(t *testing.T) {
 		do(c, "APPEND k x")
 		for _, request := range []string{
 			"SETBIT k 9 1", "GETBIT k 9", "APPEND k x", "STRLEN k", "SETRANGE k 5 x", "GETRANGE k 5 6",
-			"BITFIELD k INCRBY u8 800 1", "BITFIELD_RO k GET u8 800", "BITCOUNT k 0 9", "BITPOS k 1", "SETBIT k 9 0",
+			"BITFIELD k INCRBY u8 800 1", "BITFIELD_RO k GET u8 800", "BITCOUNT k 0 9", "BITPOS k 1",
+			"EXISTS k", "TYPE k", "TTL k", "SETBIT k 9 0",
 		} {
 			var reply string
-			if _, bytes := allocated(func() { reply = do(c, request) }); bytes > size/8 || reply[0] == '-' {
+			if _, bytes := allocated(func() { reply = do(c, request) }); bytes > size/8 || strings.HasPrefix(reply, "-ERR") {
 				t.Errorf("%s allocates %d bytes, and answers %s", request, bytes, reply)
+			}
+		}
+	})
+}
+
+func TestUnsortedPageOfALongList(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, _ := newKeyspace(t, true)
+		c := resptest.NewClient(k)
+		fill(c, "RPUSH l", "%d")
+		for request, want := range map[string]string{
+			"SORT l BY nosort LIMIT 1 2":      `["1" "2"]`,
+			"SORT l BY nosort LIMIT 1 2 DESC": fmt.Sprintf(`["%d" "%d"]`, largeSize-2, largeSize-3),
+			"SORT l BY nosort LIMIT 99999 2":  `[]`,
+		} {
+			var got string
+			if _, bytes := allocated(func() { got = do(c, request) }); got != want || bytes > 8*largeSize {
+				t.Errorf("%s: %s with %d bytes allocated, want %s", request, got, bytes, want)
 			}
 		}
 	})

@@ -25,7 +25,7 @@ type Patch struct {
 // new length.
 func (s *Session) Patch(key []byte, p Patch) (length int, err error) {
 	k := s.Key(key)
-	length, done := s.patchInPlace(k, p)
+	length, done := p.applyInPlace(s, k)
 	if done {
 		return length, nil
 	}
@@ -50,7 +50,7 @@ func (s *Session) Patch(key []byte, p Patch) (length int, err error) {
 	return length, err
 }
 
-func (s *Session) patchInPlace(k Key, p Patch) (length int, done bool) {
+func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
 	m := s.writableMemory(k.Region)
 	if m == nil {
 		return 0, false
@@ -76,6 +76,18 @@ func (s *Session) patchInPlace(k Key, p Patch) (length int, done bool) {
 		time.AfterFunc(holdTime(length), func() { m.SendHeld(name) })
 	}
 	return length, true
+}
+
+// Inspect is Lookup for a caller that needs only the type and the lifetime. A string may come without
+// its bytes, which leaves the next patch free to change them in place.
+func (s *Session) Inspect(k Key) Value {
+	if m := s.memory(k.Region); m != nil {
+		if head, ok := m.Head(s.now, k.Name); ok {
+			s.Hits++
+			return Value{element: head, region: k.Region, found: true}
+		}
+	}
+	return s.Lookup(k)
 }
 
 // holdTime is for how long the patches of a long string are gathered before peers are sent the
