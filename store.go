@@ -130,14 +130,20 @@ func (s *Store) Tell() { s.b.Tell() }
 
 // Scan returns about n keys that are in memory or on disk, from a place on, and the next place,
 // 0 at the end. The lower 19 bits of places are zero. A key that is there from the first call to
-// the last comes once, or, in a region with a disk, again if it is written meanwhile.
+// the last comes once, or, in a region with a disk, again if it is written meanwhile. A call
+// may return fewer keys, or none, before the end.
 func (s *Store) Scan(from uint64, n int) (keys []string, next uint64) {
 	return s.b.ScanAll(s.n.Now(), from, n)
 }
 
 // Sample returns about n keys in memory from a place on in the order of a hash.
 func (s *Store) Sample(from uint64, n int) (keys []string) {
-	keys, _ = s.b.Scan(s.n.Now(), from, n)
+	keys, next := s.b.Scan(s.n.Now(), from, n)
+	for len(keys) < n && next != 0 { // a call ends early among many removed or expired keys
+		var more []string
+		more, next = s.b.Scan(s.n.Now(), next, n-len(keys))
+		keys = append(keys, more...)
+	}
 	return keys
 }
 
