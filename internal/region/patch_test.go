@@ -58,7 +58,10 @@ func TestPatchesReachAPeerInOrder(t *testing.T) {
 			switch at := random.IntN(1 + []int{40, maxPrivate, 2 * MaxSentAtOnce}[random.IntN(3)]); random.IntN(12) {
 			case 0:
 				model = []byte(strings.Repeat("p", at))
-				g.do(cache.Command{Op: cache.Put, Key: "k", Value: text(string(model)), Attr: g.keptAttr})
+				c := cache.Command{Op: cache.Put, Key: "k", Value: text(string(model)), Attr: g.keptAttr}
+				g.allowsInPlace = random.IntN(2) == 0
+				g.do(c)
+				g.allowsInPlace = true
 			case 1:
 				e, _ := g.Get(g.now, "k")
 				read, readThen = e.Value.Bytes, strings.Clone(e.Value.Bytes)
