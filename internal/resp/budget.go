@@ -90,20 +90,21 @@ func (b *budget) wakeLocked() {
 // charge records the size of a buffer that cannot wait.
 func (a *account) charge(kind buffer, size int) {
 	if size > unchargedSize || a.sizes[kind] != 0 {
-		a.resize(kind, size, false)
+		a.resize(kind, size, 0, false)
 	}
 }
 
-// reserve is charge for a buffer that is about to grow. After false the client should call await.
-func (a *account) reserve(kind buffer, size int) (granted bool) {
+// reserve is charge for a buffer that is about to grow. The pool must also have room for some spare
+// bytes, which are not charged. After false the client should call await.
+func (a *account) reserve(kind buffer, size, spare int) (granted bool) {
 	if size <= promptSize {
 		a.charge(kind, size)
 		return true
 	}
-	return a.resize(kind, size, true)
+	return a.resize(kind, size, int64(spare), true)
 }
 
-func (a *account) resize(kind buffer, size int, mayRefuse bool) (granted bool) {
+func (a *account) resize(kind buffer, size int, spare int64, mayRefuse bool) (granted bool) {
 	if size <= unchargedSize {
 		size = 0
 	}
@@ -114,9 +115,9 @@ func (a *account) resize(kind buffer, size int, mayRefuse bool) (granted bool) {
 	b := a.budget
 	b.mu.Lock()
 	if mayRefuse && more > 0 {
-		admitted := a.admitLocked(more)
+		admitted := a.admitLocked(more + spare)
 		if !admitted {
-			a.wanted = more
+			a.wanted = more + spare
 			b.mu.Unlock()
 			return false
 		}
@@ -186,7 +187,8 @@ func (a *account) repay() {
 	if b.overdrawn != a {
 		return
 	}
-	if a.passingLocked() <= idleSize || !b.exceeds(0, b.pool()) {
+	fitsPool := !b.exceeds(0, b.pool()) && a.sizes[requestBuffer] <= promptSize // a large request needs its spare bytes
+	if fitsPool || a.passingLocked() <= idleSize {
 		b.overdrawn = nil
 		b.wakeLocked()
 	}

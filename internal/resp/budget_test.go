@@ -18,7 +18,7 @@ import (
 	"lateral/internal/resp"
 )
 
-// share is that of the clients in these tests; one request or reply may have half of it.
+// share is that of the clients in these tests; one request may have a third of it, and one reply half.
 const share = 4 << 20
 
 // testLimit is a memory limit of which clients have a tenth.
@@ -29,6 +29,8 @@ func (l *testLimit) Status() cache.MemoryStatus {
 }
 func (l *testLimit) Parse(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }
 func (l *testLimit) Set(bytes int64)                  { l.bytes.Store(bytes) }
+
+func (l *testLimit) Prepare(int) {}
 
 func limited(c *resp.Config) {
 	l := &testLimit{}
@@ -114,9 +116,9 @@ func TestEveryLongReplyIsRefused(t *testing.T) {
 		c.expect("OK", "MULTI")
 		c.expect("QUEUED", "LRANGE", "list", "0", "-1")
 		c.expectError("the transaction was carried out", "EXEC")
-		c.expect("60", "LLEN", "list")
-		c.expect("60", "SCARD", "set")
-		c.expect("60", "ZCARD", "zset")
+		c.expect("#60", "LLEN", "list")
+		c.expect("#60", "SCARD", "set")
+		c.expect("#60", "ZCARD", "zset")
 		c.expectHeld(0, 512<<10)
 	})
 }
@@ -124,7 +126,7 @@ func TestEveryLongReplyIsRefused(t *testing.T) {
 // Clients that need more memory together than there is take turns, and none fails.
 func TestLargeRequestsTakeTurns(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
-		value := strings.Repeat("v", share/3)
+		value := strings.Repeat("v", share/4)
 		observer := h.connect()
 		var clients sync.WaitGroup
 		for range 8 {
@@ -153,7 +155,7 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 }
 
 func TestClientThatHoldsMemoryIsClosedWhenOthersWait(t *testing.T) {
-	value := strings.Repeat("v", share*2/5)
+	value := strings.Repeat("v", share*3/10)
 	for name, hold := range map[string]func(c *conn){
 		"a reply":        func(c *conn) { c.send("GET", "k") },
 		"half a request": func(c *conn) { fmt.Fprintf(c, "*2\r\n$4\r\nECHO\r\n$%d\r\n%s", len(value), value) },
@@ -168,7 +170,7 @@ func TestClientThatHoldsMemoryIsClosedWhenOthersWait(t *testing.T) {
 					synctest.Wait()
 				}
 				time.Sleep(20 * time.Second)
-				c.expectHeld(share*4/5, share) // they stay while no client waits
+				c.expectHeld(share*3/5, share) // they stay while no client waits
 				c.expect(value, "GET", "k")
 				if got := c.infoField("client_output_buffer_limit_disconnections"); got == "0" {
 					t.Error("no client was closed")
@@ -193,7 +195,7 @@ func TestSlowSubscribersShareOneLimit(t *testing.T) {
 			}
 			publisher.expectHeld(0, share*5/4)
 		}
-		if left, _ := strconv.Atoi(publisher.do("PUBLISH", "news", "")); left < 3 || left > 8 {
+		if left, _ := strconv.Atoi(publisher.do("PUBLISH", "news", "")[1:]); left < 3 || left > 8 {
 			t.Errorf("%d subscribers are left", left)
 		}
 	})

@@ -58,8 +58,7 @@ type client struct {
 	batch batch
 	out   wire.Writer // replies that have not been handed to output
 
-	repeatable  bool // the running command may be run again if its reply lacks room
-	lackedRoom  bool // it has to
+	reading     readState
 	mayOverdraw bool // it has reserved so much that it may have overdrawn the budget
 
 	session *keyspace.Session

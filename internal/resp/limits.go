@@ -47,7 +47,7 @@ func limitsFor(c *Config, m *cache.MemoryStatus) *limits {
 		return l
 	}
 	share := int(min(m.ClientLimit, math.MaxInt))
-	l.request = share / 2
+	l.request = share / 3
 	l.reply = min(l.reply, share/2)
 	l.output = min(l.output, share/2)
 	l.transaction = min(l.transaction, share/2)
@@ -112,20 +112,47 @@ type (
 	replyRoom   client
 )
 
-func (r *requestRoom) Reserve(size int) bool {
-	r.mayOverdraw = r.mayOverdraw || size > promptSize
-	return r.memory.reserve(requestBuffer, size)
-}
+func (r *requestRoom) Reserve(size int) bool { return (*client)(r).reserve(requestBuffer, size) }
 
 func (r *replyRoom) Reserve(size int) bool {
-	r.mayOverdraw = r.mayOverdraw || size > promptSize
-	if !r.repeatable {
-		r.memory.charge(replyBuffer, size)
+	c := (*client)(r)
+	switch {
+	case c.reading == notReading:
+		c.mayOverdraw = c.mayOverdraw || size > promptSize
+		c.memory.charge(replyBuffer, size)
+		c.server.beforeBuffer(size)
 		return true
+	case c.reading == firstRead && c.server.isLarge(size):
+		// Measuring the reply first spares the buffers on the way, and all of them if it is too long.
+		return false
 	}
-	granted := r.memory.reserve(replyBuffer, size)
-	r.lackedRoom = !granted
+	return c.reserve(replyBuffer, size)
+}
+
+// reserve is called before a buffer is allocated that may wait.
+func (c *client) reserve(kind buffer, size int) (granted bool) {
+	c.mayOverdraw = c.mayOverdraw || size > promptSize
+	copies := 0
+	if kind == requestBuffer && c.server.isLarge(size) {
+		copies = 2 * size // storing a value copies it into the region and into the change log
+	}
+	granted = c.memory.reserve(kind, size, copies)
+	if granted && kind != queuedCommands {
+		c.server.beforeBuffer(size)
+	}
 	return granted
+}
+
+// isLarge reports whether a buffer is a notable part of the memory limit.
+func (s *Server) isLarge(size int) bool {
+	share := s.budget.share.Load()
+	return size > promptSize && share > 0 && int64(size) > share/16
+}
+
+func (s *Server) beforeBuffer(size int) {
+	if s.isLarge(size) {
+		s.config.Limit.Prepare(size)
+	}
 }
 
 // settleMemory ends a turn: it frees the buffers that are not worth keeping, and charges the others.
@@ -173,45 +200,55 @@ func (c *client) awaitMemory(deadline *time.Time) bool {
 	return c.memory.await(ctx)
 }
 
-// runRead runs a command that only reads. If other clients hold the memory for its reply, it runs again
-// when they have freed it.
+// A readState says whether the running command can be run again.
+type readState byte
+
+const (
+	notReading readState = iota
+	firstRead
+	repeatedRead
+)
+
+// runRead runs a command that only reads. If its reply lacks room, it runs again with a buffer that fits.
 func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
 	var deadline time.Time
-	for {
+	for state := firstRead; ; state = repeatedRead {
 		from = len(c.out.B)
-		c.repeatable = true
+		hits, misses := c.session.Hits, c.session.Misses
+		c.reading = state
 		c.runner.Run(cmd, &c.out, args)
-		c.repeatable = false
-		if !c.lackedRoom {
+		c.reading = notReading
+		lackedRoom := c.out.Wanted > 0 && len(c.out.B) == from
+		size := c.out.Wanted
+		c.out.Wanted = 0
+		if !lackedRoom {
 			return from
 		}
-		c.lackedRoom = false
-		c.session.MayWait()
-		c.out.B = bytes.Clone(c.out.B)
-		c.memory.charge(replyBuffer, cap(c.out.B))
-		c.flushBeforeWait()
-		available := c.awaitMemory(&deadline)
-		if !available {
+		c.session.Hits, c.session.Misses = hits, misses
+		c.session.Release()
+		granted := c.awaitReserved(replyBuffer, size, &deadline)
+		if !granted {
 			from = len(c.out.B)
 			c.fail(wire.ErrNoRoom)
 			return from
 		}
+		c.out.B = append(make([]byte, 0, size), c.out.B...)
 		c.share(cmd)
 	}
 }
 
-// reserveQueue reports whether the transaction may have a size, after a wait if need be.
-func (c *client) reserveQueue(size int) bool {
-	c.mayOverdraw = c.mayOverdraw || size > promptSize
-	var deadline time.Time
+// awaitReserved is reserve, after a wait if need be.
+func (c *client) awaitReserved(kind buffer, size int, deadline *time.Time) (granted bool) {
 	for {
-		granted := c.memory.reserve(queuedCommands, size)
+		granted = c.reserve(kind, size)
 		if granted {
 			return true
 		}
 		c.session.MayWait()
 		c.flushBeforeWait()
-		available := c.awaitMemory(&deadline)
+		c.out.B = bytes.Clone(c.out.B) // a client that waits holds as little as it can
+		c.memory.charge(replyBuffer, cap(c.out.B))
+		available := c.awaitMemory(deadline)
 		if !available {
 			return false
 		}

@@ -5,6 +5,7 @@ package resp
 import (
 	"bytes"
 	"slices"
+	"time"
 
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
@@ -67,7 +68,7 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		c.refuse(cmd, args, wire.OverLimit("the transaction is too large: at most %d commands of %d MiB together", maxQueued, most>>20))
 		return
 	}
-	granted := c.reserveQueue(size)
+	granted := c.awaitReserved(queuedCommands, size, new(time.Time))
 	if !granted {
 		c.refuse(cmd, args, wire.ErrNoRoom)
 		return

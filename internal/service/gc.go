@@ -3,11 +3,13 @@
 package service
 
 import (
+	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+	"sync/atomic"
 )
 
 // minHeadroom is how much garbage a small heap may gather between collections. With Go's default
@@ -20,6 +22,35 @@ const minHeadroom = 64 << 20
 // gcPercent is capped because it also scales the smallest heap that is collected, 4 MiB.
 func gcPercent(live uint64) int { return int(min(max(100*minHeadroom/max(live, 1), 100), 800)) }
 
+// mappable is how large a resource limit lets the heap become; 0 if there is none.
+var mappable atomic.Int64
+
+// mappedPercent is the target under such a limit, which also counts the pages that the heap has
+// returned to the kernel. Large buffers do not fit into the holes that small garbage has left, so
+// the garbage of one cycle may take only a part of what is free.
+func mappedPercent(live uint64, mappable int64) int {
+	const part, least = 5, 3
+	if mappable == 0 {
+		return math.MaxInt
+	}
+	free := mappable - int64(live)
+	return int(min(max(100*free/part/max(int64(live), 1), least), math.MaxInt32))
+}
+
+// collectBefore lets a large buffer take the place of earlier ones, if the heap is near a resource
+// limit. The runtime would map more for it while it collects, and end the process if that fails.
+func collectBefore(size int) {
+	most := mappable.Load()
+	if most == 0 {
+		return
+	}
+	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+	metrics.Read(heap)
+	if int64(heap[0].Value.Uint64())+int64(size) > most/3*2 {
+		runtime.GC()
+	}
+}
+
 // paceGC sets the collector's target after each cycle, unless the operator has chosen one.
 var paceGC = sync.OnceFunc(func() {
 	if os.Getenv("GOGC") == "" {
@@ -29,6 +60,7 @@ var paceGC = sync.OnceFunc(func() {
 
 func setGCTarget(live []metrics.Sample) {
 	metrics.Read(live)
-	debug.SetGCPercent(gcPercent(live[0].Value.Uint64()))
+	bytes := live[0].Value.Uint64()
+	debug.SetGCPercent(min(gcPercent(bytes), mappedPercent(bytes, mappable.Load())))
 	runtime.AddCleanup(new(*byte), setGCTarget, live)
 }

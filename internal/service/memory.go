@@ -98,18 +98,26 @@ func (all memoryBounds) choose(flag string, c *ccf.Config) (limit int64, from st
 	return limit, from, nil
 }
 
+// mappable returns how much the resource limits let the process map from now on; 0 if there are none.
+func (all memoryBounds) mappable() (least int64) {
+	for _, b := range all {
+		room := max(b.Bytes-b.Reserved, 1)
+		if b.Reserved > 0 && (least == 0 || room < least) {
+			least = room
+		}
+	}
+	return least
+}
+
 // softLimit returns the soft limit of Go's runtime for a memory limit.
 func (all memoryBounds) softLimit(limit int64) int64 {
 	if limit == 0 {
 		return math.MaxInt64
 	}
-	room := limit
-	for _, b := range all {
-		if b.Reserved > 0 && limit <= usable(b) {
-			room = min(room, b.Bytes-b.Reserved)
-		}
+	if room := all.mappable(); room > 0 {
+		limit = min(limit, max(room, ccf.MinMemory))
 	}
-	return room / 100 * softPercent
+	return limit / 100 * softPercent
 }
 
 // adoptLimit tunes the collector to a memory limit, and logs it. GOMEMLIMIT has precedence.
@@ -117,6 +125,11 @@ func (v *service) adoptLimit(limit int64, from string) {
 	own := os.Getenv("GOMEMLIMIT")
 	if own == "" {
 		debug.SetMemoryLimit(v.bounds.softLimit(limit))
+	}
+	if own == "" && limit > 0 {
+		mappable.Store(v.bounds.mappable())
+	} else {
+		mappable.Store(0)
 	}
 	if limit == 0 {
 		v.log.Info("no memory limit", "from", from)
@@ -142,6 +155,8 @@ func (m memoryLimit) Set(limit int64) {
 	m.v.node.SetMaxMemory(limit)
 	m.v.adoptLimit(limit, "CONFIG SET")
 }
+
+func (memoryLimit) Prepare(size int) { collectBefore(size) }
 
 var redisUnits = map[string]float64{"k": 1e3, "m": 1e6, "g": 1e9}
 

@@ -51,7 +51,7 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	} else {
 		err = cmd.Control(r, w, args)
 	}
-	if refusal := w.EndReply(); refusal != nil {
+	if refusal := w.EndReply(); err == nil {
 		err = refusal
 	}
 	if err != nil {

@@ -33,7 +33,9 @@ func namesOf(stream string, limit, piece int) (names []string, largest int, err 
 				names = append(names, string(args[0]))
 			}
 		}
-		p.Shrink()
+		if p.Large() {
+			p.Shrink()
+		}
 	}
 	return names, largest, nil
 }

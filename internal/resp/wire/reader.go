@@ -105,8 +105,8 @@ func (p *Reader) Shrink() {
 	}
 }
 
-// makeRoom makes room at the end of the buffer. The buffer is at most twice as large as what
-// has arrived, and as the limit of a request.
+// makeRoom makes room at the end of the buffer. The buffer is at most four times as large as what
+// has arrived, and twice as large as the limit of a request.
 func (p *Reader) makeRoom() error {
 	have := p.w - p.r
 	switch {
@@ -139,6 +139,9 @@ func (p *Reader) nextSize() int {
 	have := p.Buffered()
 	size := max(firstRoom, 2*have)
 	if p.pos > 0 && p.bulk > max(have/2, keptRoom) {
+		if have >= keptRoom { // fewer steps leave less garbage
+			size = 4 * have
+		}
 		size = min(size, max(have, p.pos+p.bulk)+firstRoom)
 	}
 	if p.Limit > 0 {

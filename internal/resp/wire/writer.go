@@ -4,6 +4,7 @@ package wire
 
 import (
 	"math"
+	"math/bits"
 	"strconv"
 	"strings"
 )
@@ -23,8 +24,11 @@ type Writer struct {
 
 	refusable bool  // see BeginReply
 	refusal   error // why the current reply is incomplete; only while refusable
+	dropped   int   // bytes of the strings that it lacks
 	// Refusals counts the replies that EndReply has refused.
 	Refusals int
+	// Wanted is the capacity that would have held the last reply which ended with ErrNoRoom.
+	Wanted int
 }
 
 // FlushSize is how many bytes of replies are collected before they are sent, even if more
@@ -39,7 +43,7 @@ func (w *Writer) Truncate(from int) { w.B = w.B[:from] }
 
 // BeginReply lets the writer drop strings that exceed Limit or Room, if refusable. Until EndReply reports
 // that, the buffer then has an incomplete reply. That of a write must not be refusable, or it would be lost.
-func (w *Writer) BeginReply(refusable bool) { w.refusable = refusable }
+func (w *Writer) BeginReply(refusable bool) { w.refusable, w.dropped = refusable, 0 }
 
 // EndReply returns why the reply is incomplete, or nil.
 func (w *Writer) EndReply() error {
@@ -47,17 +51,18 @@ func (w *Writer) EndReply() error {
 	err := w.refusal
 	if err != nil {
 		w.refusal = nil
+		w.Wanted = len(w.B) + w.dropped + bulkFraming
 		w.Refusals++
 	}
 	return err
 }
 
-// CheckSize returns an error if the reply that begins at a byte exceeds Limit, or is incomplete.
+// CheckSize returns an error if the reply that begins at a byte exceeds Limit.
 func (w *Writer) CheckSize(from int) error {
-	if w.refusal != nil {
+	if w.refusal != nil && w.refusal != ErrNoRoom { // without room the rest is still measured
 		return w.refusal
 	}
-	return w.Allows(len(w.B) - from)
+	return w.Allows(len(w.B) - from + w.dropped)
 }
 
 // Allows returns an error if a reply of some bytes exceeds Limit.
@@ -81,27 +86,29 @@ func (w *Writer) full(n int) bool { return n+bulkFraming > cap(w.B)-len(w.B) }
 // grow makes room for a string of n bytes, or refuses it. A large buffer doubles: the quarters by which
 // append grows it would leave four times its size as garbage.
 func (w *Writer) grow(n int) (ok bool) {
-	need := len(w.B) + n + bulkFraming
-	switch {
-	case w.refusal != nil:
-		return false
-	case need <= firstRoom:
+	before := len(w.B) + w.dropped
+	need := before + n + bulkFraming
+	if need <= firstRoom && w.refusal == nil {
 		return true
 	}
-	size := max(need, 2*cap(w.B))
 	// Less than FlushSize of earlier replies precedes this one. Its first value may have any size.
-	if most := w.Limit + FlushSize; w.Limit > 0 && need <= most {
+	size, most := max(need, 2*cap(w.B)), w.Limit+FlushSize
+	switch {
+	case w.Limit == 0:
+	case need <= most:
 		size = min(size, most)
-	} else if w.Limit > 0 && w.refusable && len(w.B) > FlushSize+bulkFraming {
+	case w.refusable && before > FlushSize+bulkFraming && (w.refusal == nil || w.refusal == ErrNoRoom):
 		w.refusal = w.tooLong()
-		return false
 	}
-	if w.Room != nil {
+	if w.Room != nil && w.refusal == nil {
 		granted := w.Room.Reserve(size)
 		if !granted && w.refusable {
 			w.refusal = ErrNoRoom
-			return false
 		}
+	}
+	if w.refusal != nil {
+		w.dropped += n + len("$\r\n\r\n") + bits.Len(uint(n))/3 + 1 // the last terms bound the digits of n
+		return false
 	}
 	w.B = append(make([]byte, 0, size), w.B...)
 	return true
