@@ -6,11 +6,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/resp/wire"
 )
 
 // How a client waits: for an item, for peers, for a load, or for the end of a pause.
@@ -82,19 +84,41 @@ func (c *client) idle(wait func()) {
 // awaitRead blocks until a registered read is served or given up, and answers it.
 func (c *client) awaitRead(w *keyspace.Waiter) {
 	ctx, resume := c.suspend(w.Timeout)
-	defer resume()
 	var served bool
 	c.idle(func() { served = w.Wait(ctx) })
+	cause := context.Cause(ctx)
+	resume()
 	if !served {
-		c.giveUp(context.Cause(ctx))
+		c.giveUp(cause)
 		return
 	}
 	reply, err := c.session.Resume(w)
-	if err != nil {
+	switch err {
+	case nil:
+		c.out.B = append(c.out.B, reply...)
+	case wire.ErrNoRoom:
+		c.repeatRead(w)
+	default:
 		c.fail(err)
+	}
+}
+
+// repeatRead answers a blocked read whose reply is large.
+func (c *client) repeatRead(w *keyspace.Waiter) {
+	granted := c.awaitReserved(replyBuffer, len(c.out.B)+w.Wanted(), new(time.Time))
+	if !granted {
+		c.fail(wire.ErrNoRoom)
 		return
 	}
-	c.out.B = append(c.out.B, reply...)
+	from := len(c.out.B)
+	c.out.B = slices.Grow(c.out.B, w.Wanted())
+	answered, err := c.session.Repeat(w, &c.out)
+	if err != nil {
+		c.out.Truncate(from)
+		c.fail(err)
+	} else if !answered {
+		c.out.NullArray()
+	}
 }
 
 // maxEarly bounds what is read from a blocked client.

@@ -170,7 +170,7 @@ func TestClientThatHoldsMemoryIsClosedWhenOthersWait(t *testing.T) {
 					synctest.Wait()
 				}
 				time.Sleep(20 * time.Second)
-				c.expectHeld(share*3/5, share) // they stay while no client waits
+				c.expectHeld(share*3/10, share) // they stay while no client waits
 				c.expect(value, "GET", "k")
 				if got := c.infoField("client_output_buffer_limit_disconnections"); got == "0" {
 					t.Error("no client was closed")
@@ -178,6 +178,30 @@ func TestClientThatHoldsMemoryIsClosedWhenOthersWait(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestBlockedReadersOfOneEntryTakeTurns(t *testing.T) {
+	inTime(t, limited, func(t *testing.T, h *hall) {
+		writer, value := h.connect(), strings.Repeat("v", share/8)
+		var readers []*conn
+		for range 20 {
+			c := h.connect()
+			c.send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
+			readers = append(readers, c)
+		}
+		synctest.Wait()
+		writer.expect("1-1", "XADD", "s", "1-1", "f", value)
+		writer.expectHeld(share/8, share)
+		var reading sync.WaitGroup
+		for _, c := range readers {
+			reading.Go(func() {
+				if got, err := c.read(); !strings.Contains(got, value) {
+					t.Errorf("%.80q, %v", got, err)
+				}
+			})
+		}
+		reading.Wait()
+	})
 }
 
 func TestSlowSubscribersShareOneLimit(t *testing.T) {

@@ -40,6 +40,11 @@ type Waiter struct {
 	served  chan struct{}
 }
 
+// noRoom leaves a large reply to the blocked client itself: one entry of a stream may serve thousands at once.
+type noRoom struct{}
+
+func (noRoom) Reserve(int) bool { return false }
+
 // Block registers a read that has found nothing. The owner of the session waits for it when the
 // command has returned: see TakeWaiter. Block returns false if the command has to answer with null:
 // the read does not block, or is part of a transaction or a script. w is the command's writer.
@@ -65,7 +70,7 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	}
 	waiter.session = &Session{space: s.space, ctx: s.ctx, client: s.client, caller: s.caller, selected: s.selected}
 	waiter.session.writes.ever = s.writes.ever
-	waiter.reply = wire.Writer{RESP3: w.RESP3, Limit: w.Limit}
+	waiter.reply = wire.Writer{RESP3: w.RESP3, Limit: w.Limit, Room: noRoom{}}
 	waiter.served = make(chan struct{})
 	s.waiter = waiter
 	s.space.waiters.add(waiter)
@@ -128,7 +133,11 @@ func (k *Keyspace) serveQueueLocked(key Key, queue []*Waiter) {
 		if v.Kind() != w.Kind { // as in Redis, it goes on waiting
 			continue
 		}
+		w.reply.BeginReply(w.Kind == collection.Stream) // it takes nothing, so it can be repeated
 		answered, err := w.Try(w.session, &w.reply, w.Keys[slices.Index(w.keys, key)])
+		if refusal := w.reply.EndReply(); err == nil {
+			err = refusal
+		}
 		if answered || err != nil {
 			w.err = err
 			k.waiters.remove(w)
@@ -168,12 +177,23 @@ func (w *Waiter) withdraw() (served bool) {
 	}
 }
 
-// Resume takes over the writes of a read that was served, and returns its outcome.
+// Resume takes over the writes of a read that was served, and returns its outcome. After
+// wire.ErrNoRoom the owner of the session makes room for Wanted bytes, and calls Repeat.
 func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 	unsettled := s.writes.unsettled.With(w.session.writes.unsettled...)
 	s.writes = w.session.writes
 	s.writes.unsettled = unsettled
 	return w.reply.B, w.err
+}
+
+// Wanted is the size of the reply that lacked room.
+func (w *Waiter) Wanted() int { return w.reply.Wanted }
+
+// Repeat carries out a read of streams again, whose entries may have been removed meanwhile.
+func (s *Session) Repeat(w *Waiter, out *wire.Writer) (answered bool, err error) {
+	s.Lock()
+	defer s.Unlock()
+	return w.Try(s, out, w.Keys[0])
 }
 
 // RetryPostponed has the blocked reads tried again that were passed over while a region was not
