@@ -149,7 +149,14 @@ func (v *service) adoptLimit(limit int64, from string) {
 // memoryLimit is the resp.MemoryLimit of a service.
 type memoryLimit struct{ v *service }
 
-func (m memoryLimit) Status() cache.MemoryStatus { return m.v.node.Memory() }
+// Status gives clients less near a resource limit, which also counts the holes between their buffers.
+func (m memoryLimit) Status() cache.MemoryStatus {
+	st := m.v.node.Memory()
+	if room := m.v.bounds.mappable(); room > 0 && st.Limit > room/4*3 {
+		st.ClientLimit = st.ClientLimit / 3 * 2
+	}
+	return st
+}
 
 func (m memoryLimit) Set(limit int64) {
 	m.v.node.SetMaxMemory(limit)

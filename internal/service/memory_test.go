@@ -127,3 +127,14 @@ func TestMemoryLog(t *testing.T) {
 	pass(50, "", func() {})
 	pass(50, "room again", func() {})
 }
+
+func TestCollectorNearResourceLimit(t *testing.T) {
+	for live, want := range map[uint64]int{100 * mib: 60, 200 * mib: 20, 500 * mib: 3} {
+		if got := mappedPercent(live, 400*mib); got != want {
+			t.Errorf("with %d MiB live: %d %%, want %d", live/mib, got, want)
+		}
+	}
+	if got := mappedPercent(100*mib, 0); got < gcPercent(0) {
+		t.Errorf("without a limit: %d %%", got)
+	}
+}
