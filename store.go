@@ -94,6 +94,11 @@ func (s *Store) Get(now int64, key string) (cache.Element, bool) {
 // is not in memory. A removal of another key may count, too.
 func (s *Store) Removals(key string) uint64 { return s.b.Removals(key) }
 
+// Generation returns a number that grows with every change of the key, in memory or not, for
+// cache.Command.SeenGeneration. A change of another key may count, too. It is 0 if the region has
+// neither a disk nor a remote tier.
+func (s *Store) Generation(key string) uint64 { return s.b.Generation(key) }
+
 // Warm prepares for calls of Get and Do with these keys, which are then faster.
 // More than region.WarmAtOnce are not looked at.
 func (s *Store) Warm(keys []string) { s.b.Warm(keys) }

@@ -78,6 +78,9 @@ type Command struct {
 	// attributes. Stamp and Value then describe the element as it was found outside memory, in
 	// case memory has no room for it.
 	SeenAttr *Attributes
+	// SeenGeneration, unless 0, is the condition if memory has no live element, which may be in a
+	// tier: the key's generation must still be this one, taken before the element was read.
+	SeenGeneration uint64
 	// Caller identifies the caller for watchers of the region; 0 is none.
 	Caller uint64
 	// More says that the caller will write more, and will call Mesh.Tell after the last write:

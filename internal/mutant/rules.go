@@ -178,6 +178,12 @@ const (
 	EvictedVersionIsSpooled Rule = "EvictedVersionIsSpooled"
 	// A version that arrives after its successor has expired does not go to the disk.
 	LateVersionIsNotSpooled Rule = "LateVersionIsNotSpooled"
+	// A write that depends on an element outside memory fails if the key has changed since the read.
+	WriteChecksGeneration Rule = "WriteChecksGeneration"
+	// A peer's change of a collection that is only on disk is merged with that.
+	ChangeMergesWithDiskCopy Rule = "ChangeMergesWithDiskCopy"
+	// A command reads a key from the tiers if it has left memory since the command was prepared.
+	CommandRereadsTiers Rule = "CommandRereadsTiers"
 	// The disk of a node that was not the last of its cluster is not trusted.
 	OnlyLastDiskIsTrusted Rule = "OnlyLastDiskIsTrusted"
 	// What was restored from disk is dropped if a peer has forgotten later removals.

@@ -117,7 +117,7 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 	if !missed || c.Origin == cache.LocalOnly {
 		return rep, err
 	}
-	e, found, err := m.Find(ctx, c.Key)
+	e, found, err := m.find(ctx, c.Key, c.Origin != cache.FromDisk)
 	if c.Op == cache.Touch {
 		return cache.Reply{Found: found, Stamp: e.Stamp}, err
 	}

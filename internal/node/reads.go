@@ -55,8 +55,38 @@ func (m *memoryEngine) bypassAt(now int64) bool {
 // Find asks the region's auxiliaries for a key that memory does not have, by one
 // goroutine for all callers that ask at once, and keeps what it finds.
 func (m *memoryEngine) Find(ctx context.Context, key string) (cache.Element, bool, error) {
+	return m.find(ctx, key, true)
+}
+
+// maxFinds limits how often a key is searched that is written and evicted during each search.
+const maxFinds = 16
+
+// find is Find. Without peers it asks only disks and remote tiers.
+func (m *memoryEngine) find(ctx context.Context, key string, peers bool) (e cache.Element, found bool, err error) {
 	if !m.Asks() || m.removed(key) {
-		return cache.Element{}, false, nil
+		return e, false, nil
+	}
+	for range maxFinds {
+		generation := m.Generation(key)
+		e, found, err = m.findOnce(ctx, key, peers)
+		if found || err != nil || generation == 0 {
+			return e, found, err
+		}
+		// A write takes the key from the tiers to memory, and an eviction takes it back.
+		e, found = m.peek(key)()
+		if found {
+			return e, true, nil
+		}
+		if m.Generation(key) == generation {
+			break
+		}
+	}
+	return cache.Element{}, false, nil
+}
+
+func (m *memoryEngine) findOnce(ctx context.Context, key string, peers bool) (cache.Element, bool, error) {
+	if !peers {
+		return m.askWith(ctx, key, m.Ticket(key), false)
 	}
 	k := m.flightKey(key, false)
 	return m.flights.join(ctx, m.n.done, k, m.peek(key), func(ctx context.Context) (cache.Element, bool, error) {
@@ -83,13 +113,21 @@ func (m *memoryEngine) peek(key string) func() (cache.Element, bool) {
 // have missed a removal are not asked, nor may this node's memory be: then it
 // is the remote tiers alone.
 func (m *memoryEngine) ask(ctx context.Context, key string, t region.Ticket) (cache.Element, bool, error) {
+	return m.askWith(ctx, key, t, true)
+}
+
+func (m *memoryEngine) askWith(ctx context.Context, key string, t region.Ticket, peers bool) (cache.Element, bool, error) {
 	if !m.Asks() {
 		return cache.Element{}, false, nil
 	}
 	if m.bypass() {
 		return m.askTiers(ctx, key)
 	}
-	e, from, ok, err := m.Fetch(ctx, key)
+	fetch := m.FetchFromTiers
+	if peers {
+		fetch = m.Fetch
+	}
+	e, from, ok, err := fetch(ctx, key)
 	if ok && from == cache.FromDisk && m.bypass() { // what it holds is as old as memory
 		return cache.Element{}, false, nil
 	}
@@ -99,6 +137,7 @@ func (m *memoryEngine) ask(ctx context.Context, key string, t region.Ticket) (ca
 	}
 	if ok {
 		m.NoteAuxHit()
+		m.n.clock.Observe(m.n.now(), e.Stamp) // a write that follows must be newer, even if memory does not keep it
 		_, err = m.fill(cache.Command{Origin: from, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: e.Stamp, Accessed: e.Accessed}, 0, t)
 		e, ok = m.settle(e)
 	}

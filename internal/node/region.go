@@ -66,6 +66,14 @@ func (r *Region) Removals(key string) uint64 {
 	return r.hits.Removals(key)
 }
 
+// Generation is that of region.Region.
+func (r *Region) Generation(key string) uint64 {
+	if r.hits == nil {
+		return 0
+	}
+	return r.hits.Generation(key)
+}
+
 // Do carries out a command, once the region is loaded. A Get or a Touch that memory cannot answer
 // asks the region's auxiliaries; a write waits for the acknowledgements that it is to have.
 func (r *Region) Do(ctx context.Context, c *cache.Command) (cache.Reply, error) {

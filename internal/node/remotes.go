@@ -221,7 +221,9 @@ func (m *memoryEngine) askTiers(ctx context.Context, key string) (e cache.Elemen
 			m.NoteAuxHit()
 			return e, true, nil
 		}
-		err = errors.Join(err, ferr)
+		if ferr != nil {
+			err = errors.Join(err, region.TierError{Err: ferr})
+		}
 	}
 	return cache.Element{}, false, err
 }

@@ -8,10 +8,12 @@ import (
 )
 
 // conflicts reports whether a conditional write finds another version than its writer saw.
-func conflicts(c *cache.Command, w *write) bool {
+func (r *Region) conflicts(c *cache.Command, w *write) bool {
 	switch {
 	case c.Seen == nil:
 		return false
+	case !w.live && c.SeenGeneration != 0:
+		return r.invalid.generation(w.hash) != c.SeenGeneration && !mutant.Off(mutant.WriteChecksGeneration)
 	case !w.live:
 		return !c.Seen.IsZero()
 	}

@@ -55,6 +55,9 @@ func decodeCollection(c *cache.Command) error {
 	if edit, ok := c.Value.Held.(*collection.Edit); ok {
 		return edit.Check()
 	}
+	if _, ok := c.Value.Held.(*collection.Collection); ok && c.Op == cache.Expire {
+		return nil
+	}
 	d, err := collection.DeltaOf(c.Value, c.Stamp)
 	switch {
 	case err != nil:

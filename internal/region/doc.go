@@ -4,7 +4,8 @@
 // attributes and fan-out.
 //
 // Apply does no I/O, starts no goroutine and reads no clock, so a whole cluster can run in one
-// goroutine. It passes each change to the auxiliaries under the lock of the element's shard.
+// goroutine. It passes each change to the auxiliaries under the lock of the element's shard. Under
+// that lock it also reads an element from a disk, if a put depends on it (recall.go).
 //
 // # Modes
 //
@@ -63,8 +64,9 @@
 //  1. table.evicting, or timeIndex.use.
 //  2. A shard: its gate, then its mu (spin.go). Only the holder of evicting locks two shards.
 //  3. rangeTombstones.mu.
-//  4. The locks of auxiliaries and the digest, of watchers, held keys, versions, refusals and
-//     interned attributes, and timeIndex.mu. No other lock of the region is taken under these.
+//  4. The locks of auxiliaries and the digest, of watchers, held keys, versions, refusals,
+//     expired versions, interned attributes, and timeIndex.mu. No other lock of the region is
+//     taken under these.
 //
 // Auxiliaries, the digest, the functions in Settings and the callbacks of Borrow, View, Count, Edit,
 // OnWrite, Each and Sizes may run under a shard's lock. They must not block or call the region. A

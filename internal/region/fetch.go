@@ -3,6 +3,7 @@
 package region
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -23,20 +24,40 @@ func (r *Region) Asks() bool {
 // their settings allow. It returns the first element found and where it was
 // (FromDisk, FromRemote or FromLateral), and an error only if none was found.
 func (r *Region) Fetch(ctx context.Context, key string) (e cache.Element, from cache.Origin, ok bool, err error) {
+	return r.fetch(ctx, key, true)
+}
+
+// FetchFromTiers is Fetch without the peers.
+func (r *Region) FetchFromTiers(ctx context.Context, key string) (e cache.Element, from cache.Origin, ok bool, err error) {
+	return r.fetch(ctx, key, false)
+}
+
+// A TierError says that a tier could not be asked, so the key may exist.
+type TierError struct{ Err error }
+
+func (e TierError) Error() string { return e.Err.Error() }
+func (e TierError) Unwrap() error { return e.Err }
+
+func (r *Region) fetch(ctx context.Context, key string, peers bool) (e cache.Element, from cache.Origin, ok bool, err error) {
+	var ofPeers, ofTiers error
 	for i := range r.settings.Auxiliaries {
 		b := &r.settings.Auxiliaries[i]
-		if !Asks(b.Kind, b.Gates) {
+		isPeer := b.Kind == cache.Lateral
+		if !Asks(b.Kind, b.Gates) || (isPeer && !peers) {
 			continue
 		}
-		e, ok, ferr := b.Aux.Fetch(ctx, r.settings.Name, key)
-		if ok && (b.Kind == cache.Lateral || r.isCurrent(&e)) {
+		e, ok, err := b.Aux.Fetch(ctx, r.settings.Name, key)
+		switch {
+		case ok && (isPeer || r.isCurrent(&e)):
 			return e, originOf[b.Kind], true, nil
-		}
-		if ferr != nil {
-			err = ferr
+		case err == nil:
+		case isPeer:
+			ofPeers = err
+		default:
+			ofTiers = TierError{err}
 		}
 	}
-	return cache.Element{}, 0, false, err
+	return cache.Element{}, 0, false, cmp.Or(ofTiers, ofPeers)
 }
 
 var originOf = map[cache.Kind]cache.Origin{

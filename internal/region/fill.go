@@ -26,7 +26,7 @@ import (
 // this one is not among them.
 //
 // With Origin FromRemote it is what a remote tier had, which reports every
-// change after it was asked: a ticket decides. In a replicated region it is a merge.
+// change after it was asked: a ticket decides. In a replicated region it is then merged.
 //
 // An error means that the key or the value breaks a limit.
 func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (stored bool, err error) {
@@ -44,6 +44,9 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 		}
 		if c.Stamp.Time <= r.stable() {
 			return false, nil // since it was asked for, its removal may have come and been forgotten
+		}
+		if c.Origin == cache.FromRemote {
+			return r.fillReplica(now, &c, t), nil
 		}
 		r.put(now, &c)
 		return true, nil
@@ -63,6 +66,19 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 	r.count.fills.Add(1)
 	r.mem.evict()
 	return true, nil
+}
+
+// fillReplica merges a remote tier's copy into a replicated region. That is no change of the key, so
+// its generation stays. After a change the copy may be older than a version that was evicted since.
+func (r *Region) fillReplica(now int64, c *cache.Command, t Ticket) (stored bool) {
+	hash := hashOf(c.Key, r.seed)
+	r.mem.lock(hash)
+	if !r.invalid.void(hash, t) {
+		_, stored = r.putLocked(now, c, hash)
+	}
+	r.mem.unlock(hash)
+	r.mem.evict()
+	return stored
 }
 
 // admitFill reports whether a loaded value may be kept, and then records its version. It needs the

@@ -26,6 +26,9 @@ func (r *Region) setLife(now int64, c *cache.Command) cache.Reply {
 	turn := r.clock.Begin()
 	r.mem.lock(hash)
 	rep := r.setLifeLocked(now, c, hash)
+	if r.tiered && rep.Found && !rep.Conflict {
+		r.invalid.add(hash, now) // a copy that is being read from a tier has the former lifetime
+	}
 	r.clock.End(turn)
 	r.mem.unlock(hash)
 	r.mem.evict() // the element may not have been in memory
@@ -36,12 +39,12 @@ func (r *Region) setLifeLocked(now int64, c *cache.Command, hash uint64) cache.R
 	var w write
 	w.begin(r, now, c.Key, hash)
 	rec := w.prev
-	if !w.found && foreign(c) {
+	if foreign(c) && !w.live && w.prev.Stamp.Before(c.Stamp) {
 		rec = r.fetchedRecord(c)
 	}
 	live := rec.Attr != nil && rec.live(now)
 	otherAttr := live && c.SeenAttr != nil && *rec.Attr != *c.SeenAttr
-	if conflicts(c, &w) || otherAttr {
+	if r.conflicts(c, &w) || otherAttr {
 		return cache.Reply{Conflict: true, Found: live, Element: w.prev.Element, Stamp: w.prev.Stamp}
 	}
 	if !live {
@@ -81,16 +84,22 @@ func (r *Region) fetchedRecord(c *cache.Command) record {
 }
 
 // storeLifetime stores and publishes an element with a new lifetime. Peers get it only if they
-// hold the element.
+// hold the element; a remote tier always does.
 func (r *Region) storeLifetime(c *cache.Command, w *write, rec *record) {
 	prev := &w.prev
 	put := cache.Command{Op: cache.Put, Origin: c.Origin, Key: rec.Key, Caller: c.Caller, More: c.More}
-	if !rec.shared && !foreign(c) {
+	onServer := r.hasRemote && !r.mode.Replicated()
+	wasHeld := w.found || !foreign(c)
+	if !rec.shared && wasHeld && !onServer {
 		put.Origin = cache.LocalOnly
 	}
 	shorter := r.mode.Replicated() && w.found && r.lifeEnd(&rec.Element) < r.lifeEnd(&prev.Element)
 	rec.shortensLife = prev.shortensLife || shorter
-	r.sendPut(&put, rec, rec.sharedStamp(), rec.emptyDelta())
+	delta := rec.emptyDelta()
+	if !w.found {
+		delta = nil // peers have evicted it, too
+	}
+	r.sendPut(&put, rec, rec.sharedStamp(), delta)
 	if r.mode.Replicated() {
 		r.updateDigest(prev, rec)
 	}

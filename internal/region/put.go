@@ -33,9 +33,10 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	}
 	r.mem.unlock(hash)
 
-	if stored {
+	if stored || r.tiered { // see recall
 		r.mem.evict()
-	} else if c.Origin == cache.FromLateral {
+	}
+	if !stored && c.Origin == cache.FromLateral {
 		r.mergeConcurrent(now, c, &rep)
 	}
 	return rep
@@ -46,11 +47,14 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.Reply, stored bool) {
 	var w write
 	w.begin(r, now, c.Key, hash)
+	if r.tiered && !w.found {
+		r.recall(c, &w)
+	}
 	prev := &w.prev
 	if c.Op == cache.PutIfAbsent && w.live {
 		return cache.Reply{Found: true, Element: prev.Element, Stamp: prev.Stamp}, false
 	}
-	if conflicts(c, &w) && !mutant.Off(mutant.PutChecksCondition) {
+	if r.conflicts(c, &w) && !mutant.Off(mutant.PutChecksCondition) {
 		return cache.Reply{Conflict: true, Found: w.live, Element: prev.Element, Stamp: prev.Stamp}, false
 	}
 	if foreign(c) {

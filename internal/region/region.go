@@ -114,6 +114,8 @@ type Region struct {
 	// New sets the fields down to timeless, and they never change.
 	settings     Settings // with Retention, Owns and Quiet filled in
 	mode         coherence.Mode
+	tiered       bool              // it has a disk or a remote tier
+	hasRemote    bool              // it has a remote tier
 	spills       bool              // what memory has no room for goes to a disk
 	filterByHash bool              // a lateral has FilterRemoveByHashCode
 	attr         *cache.Attributes // the region's own; elements with equal ones have this pointer

@@ -31,7 +31,7 @@ func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	var w write
 	w.begin(r, now, c.Key, hash)
 	prev := &w.prev
-	if conflicts(c, &w) && !mutant.Off(mutant.RemovalChecksCondition) {
+	if r.conflicts(c, &w) && !mutant.Off(mutant.RemovalChecksCondition) {
 		return cache.Reply{Conflict: true, Found: w.live, Element: prev.Element, Stamp: prev.Stamp}
 	}
 	// Loads in progress are outdated even if nothing is removed here.

@@ -42,6 +42,7 @@ type recorder struct {
 	mu      sync.Mutex
 	changes []cache.Change
 	void    []cache.Element // versions that outdate those on a disk
+	serves  bool            // see Look
 }
 
 func (a *recorder) Append(c *cache.Change) {

@@ -82,6 +82,19 @@ func (r *Region) Removals(key string) uint64 {
 	return r.invalid.epoch.Load() + r.invalid.counters()[stripeOf(hashOf(key, r.seed))].gone.Load()
 }
 
+// Generation returns a number that grows with each put, removal and new lifetime of the key, in
+// memory or not. A change of another key may count, too. It is 0 in a region without tiers.
+func (r *Region) Generation(key string) uint64 {
+	if !r.tiered {
+		return 0
+	}
+	return r.invalid.generation(hashOf(key, r.seed))
+}
+
+func (v *invalidations) generation(hash uint64) uint64 {
+	return 1 + v.epoch.Load() + v.counters()[stripeOf(hash)].n.Load()
+}
+
 // invalidateAll voids every ticket. It returns after every fill that had found
 // its ticket valid is in memory, where the caller then finds it.
 func (r *Region) invalidateAll(now int64) {

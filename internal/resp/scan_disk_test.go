@@ -58,6 +58,6 @@ func TestScanOfDisk(t *testing.T) {
 		t.Errorf("%d keys: %v", len(got), got)
 	}
 	c.expect("v", "GET", "key01")
-	c.expect("nil", "EVAL", `return redis.call("get", ARGV[1])`, "0", "key04") // a script does not wait for the disk
+	c.expect("v", "EVAL", `return redis.call("get", ARGV[1])`, "0", "key04")
 	c.expect("v", "EVAL", `return redis.call("get", KEYS[1])`, "1", "key04")
 }

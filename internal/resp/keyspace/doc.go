@@ -21,8 +21,8 @@
 //     conditional on the version that was read, and Update repeats it if a client, another API or a
 //     peer wrote in between. So INCR is atomic on this node, though not between nodes.
 //     A change of many members takes this path too, but is computed outside the gate (large.go).
-//   - A tier (tiers.go). Commands read memory only. What memory lacks is fetched from disks, remote
-//     tiers or peers before the command starts.
+//   - A tier (tiers.go). What memory lacks is fetched from disks, remote tiers or peers before the
+//     command starts. A key that has left memory or changed since is read from the tiers again.
 //   - A transaction (tx.go). A command that was forwarded to this member runs in a Tx, by the
 //     general path.
 //
@@ -30,8 +30,8 @@
 //
 // Every command that touches data holds the gate: shared, or exclusively if it is atomic over several
 // keys. Nothing waits under the gate, except a write to a strict region within EXEC or a script,
-// for its lease at most. A session keeps the shared gate from one request to the next, until it
-// calls Release or MayWait.
+// for its lease at most, and that second read of a tier. A session keeps the shared gate from one
+// request to the next, until it calls Release or MayWait.
 //
 // # Borrowed memory
 //

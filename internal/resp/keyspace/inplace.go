@@ -61,6 +61,9 @@ func (s *Session) readInPlace(k Key, use func(string)) (found, done bool) {
 		s.Hits++
 		return true, true
 	case region.Miss:
+		if k.Region.tiers != nil {
+			return false, false
+		}
 		s.Misses++
 		return false, true
 	}

@@ -12,15 +12,19 @@ import (
 // Get reads a key of the selected database.
 func (s *Session) Get(key []byte) Value { return s.Lookup(s.Key(key)) }
 
-// Lookup reads a resolved key, from memory or from what Fetch has brought.
+// Lookup reads a resolved key, from memory, from a tier or from what Fetch has brought.
 func (s *Session) Lookup(k Key) (v Value) {
 	v.region = k.Region
+	if k.Region.tiers != nil {
+		return s.lookupTiered(k)
+	}
 	v.element, v.found = k.Region.Get(s.now, k.Name)
 	if s.script != nil {
-		s.script.noteRead(k, v.element.Stamp)
+		s.script.noteRead(k, condition{stamp: v.element.Stamp})
 	}
 	if !v.found && len(s.fetched) > 0 {
-		v.element, v.found = s.fetched[k]
+		fetched := s.fetched[k]
+		v.element, v.found = fetched.element, fetched.found
 	}
 	if !v.found || !exists(&v.element) {
 		s.Misses++

@@ -29,6 +29,7 @@ type Region struct {
 	invalidated bool              // peers are sent removals, not values
 	defaults    *cache.Attributes // of a key without a lifetime of its own
 	keptDefault *cache.Attributes // the same for a write that does not override a concurrent EXPIRE
+	tiers       tiers             // nil if it has neither a disk nor a remote tier
 
 	followed  sync.Once   // see Keyspace.followWrites
 	wasLoaded atomic.Bool // it may have answered since BecameUnloaded last returned true
@@ -50,6 +51,7 @@ func newRegion(b Backend, number int) *Region {
 		invalidated: mode.Invalidated(),
 		defaults:    b.Store.Attributes(),
 		keptDefault: &kept,
+		tiers:       tiersOf(b.Store),
 	}
 }
 

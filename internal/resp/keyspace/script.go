@@ -25,8 +25,8 @@ type Script struct {
 	began       Selection // the session's; the regions of its database were loaded then
 	nested      bool      // in a transaction, which cannot start again
 
-	read    map[Key]cache.Stamp // versions of what has been read and not yet written; zero: the key was absent
-	wrote   atomic.Bool         // other sessions read it, to decide whether the script may be killed
+	read    map[Key]condition // of what has been read and not yet written
+	wrote   atomic.Bool       // other sessions read it, to decide whether the script may be killed
 	restart bool
 
 	slow chan struct{} // closed when the script has turned out to be slow
@@ -49,7 +49,7 @@ func (s *Session) RunScript(sc *Script, interpreter Interpreter, run func()) (re
 		interpreter: interpreter,
 		began:       s.selected,
 		nested:      s.atomic,
-		read:        map[Key]cache.Stamp{},
+		read:        map[Key]condition{},
 		slow:        make(chan struct{}),
 		done:        make(chan struct{}),
 	}
@@ -81,9 +81,9 @@ func (sc *Script) Slow() {
 }
 
 // noteRead keeps the name: a script's arguments are its own copies.
-func (sc *Script) noteRead(k Key, stamp cache.Stamp) {
+func (sc *Script) noteRead(k Key, seen condition) {
 	if _, known := sc.read[k]; !known {
-		sc.read[k] = stamp
+		sc.read[k] = seen
 	}
 }
 
@@ -92,7 +92,7 @@ func (sc *Script) write(k Key, cmd cache.Command) (cache.Reply, error) {
 	callerRepeats := cmd.Seen != nil // it is Session.update
 	seen, wasRead := sc.read[k]
 	if wasRead {
-		cmd.Seen = &seen
+		seen.imposeOn(&cmd)
 	}
 	reply, err := k.Region.Do(sc.session.ctx, cmd)
 	if err != nil {

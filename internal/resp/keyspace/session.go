@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"sync"
 
-	"lateral/cache"
 	"lateral/internal/borrow"
 	"lateral/internal/resp/wire"
 )
@@ -36,13 +35,13 @@ type Session struct {
 	loaded *Database // a database whose regions were all loaded; reset for each batch and each wait
 
 	// Of the current request.
-	script       *Script               // that is running
-	missing      *Region               // for which a script was cancelled before its first write
-	series       series                // see RunSeries
-	prepared     preparedCopy          // see PrepareCopy
-	waiter       *Waiter               // registered by Block, and not yet taken
-	fetched      map[Key]cache.Element // from tiers and peers; an entry goes when its key is written
-	fetchedBytes int                   // of the values in fetched
+	script       *Script         // that is running
+	missing      *Region         // for which a script was cancelled before its first write
+	series       series          // see RunSeries
+	prepared     preparedCopy    // see PrepareCopy
+	waiter       *Waiter         // registered by Block, and not yet taken
+	fetched      map[Key]reading // from tiers and peers; an entry goes when its key is written
+	fetchedBytes int             // of the values in fetched
 
 	writes writes
 

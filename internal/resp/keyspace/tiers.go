@@ -3,15 +3,55 @@
 package keyspace
 
 import (
+	"context"
+	"errors"
+
 	"lateral/cache"
+	"lateral/internal/collection"
+	"lateral/internal/mutant"
+	"lateral/internal/region"
 	"lateral/internal/resp/wire"
 )
+
+// A key of a region with tiers can leave memory at any time, so a miss there proves nothing, and a
+// stamp cannot be the condition of a write. The key's generation serves for both: it is taken before
+// each read, and what was read holds for as long as it is the same.
+
+// tiers is what a Store with a disk or a remote tier adds.
+type tiers interface {
+	// Generation grows with every change of a key, and is never 0. It does not keep the key.
+	Generation(key string) uint64
+}
+
+func tiersOf(s Store) tiers {
+	t, ok := s.(tiers)
+	if !ok || t.Generation("") == 0 {
+		return nil
+	}
+	return t
+}
+
+// A reading is the outcome of a search for a key.
+type reading struct {
+	element    cache.Element
+	found      bool
+	generation uint64 // 0 in a region without tiers
+	err        error  // a tier did not answer: reads take that for a miss, and writes that depend on the key fail
+}
+
+func (r reading) value(in *Region) Value {
+	v := Value{region: in, generation: r.generation, err: r.err}
+	if r.found && exists(&r.element) {
+		v.element, v.found = r.element, true
+	}
+	return v
+}
 
 // MayFetch reports whether Fetch can have anything to do in the selected database.
 func (s *Session) MayFetch() bool { return s.selected.db.Base.asks || len(s.space.prefixes) > 0 }
 
 // Fetch reads a key that memory lacks from disks, remote tiers or peers, if the region's settings
-// allow it, and keeps it until Finish. It is called before a command, which holds the gate and must
+// allow it, and keeps it until Finish. It is called before a command, which holds the gate and should
 // not wait. After an error, all that was fetched is dropped.
 func (s *Session) Fetch(key []byte) error {
 	k := s.Key(key)
@@ -23,15 +63,15 @@ func (s *Session) Fetch(key []byte) error {
 	}
 	s.MayWait()
 	k = k.Clone()
-	reply, err := k.Region.Do(s.ctx, cache.Command{Op: cache.Get, Key: k.Name})
-	if err != nil || !reply.Found {
-		return nil // a peer that does not answer is a miss
+	fetched := search(s.ctx, k, cache.Application)
+	if !fetched.found && k.Region.tiers == nil {
+		return nil
 	}
 	if s.fetched == nil {
-		s.fetched = map[Key]cache.Element{}
+		s.fetched = map[Key]reading{}
 	}
-	s.fetched[k] = reply.Element
-	s.fetchedBytes += reply.Element.Value.Size()
+	s.fetched[k] = fetched
+	s.fetchedBytes += fetched.element.Value.Size()
 	if limit := s.space.config.FetchLimit; s.fetchedBytes > limit {
 		s.dropFetched()
 		return wire.OverLimit("what this reads from other nodes has more than %d MiB: ask for less at once", limit>>20)
@@ -42,4 +82,83 @@ func (s *Session) Fetch(key []byte) error {
 func (s *Session) dropFetched() {
 	clear(s.fetched)
 	s.fetchedBytes = 0
+}
+
+// withoutPeers is the origin of a Get that asks only disks and remote tiers.
+const withoutPeers = cache.FromDisk
+
+// search looks for a key in memory and behind it. k must own its name.
+func search(ctx context.Context, k Key, origin cache.Origin) (r reading) {
+	if k.Region.tiers != nil {
+		r.generation = k.Region.tiers.Generation(k.Name)
+	}
+	reply, err := k.Region.Do(ctx, cache.Command{Op: cache.Get, Origin: origin, Key: k.Name})
+	if err == nil {
+		r.element, r.found = reply.Element, reply.Found
+	}
+	if _, ofTier := errors.AsType[region.TierError](err); ofTier { // a peer that does not answer is a miss
+		r.err = err
+	}
+	return r
+}
+
+// lookupTiered is Lookup in a region with tiers.
+func (s *Session) lookupTiered(k Key) Value {
+	r := s.readTiered(k)
+	if s.script != nil {
+		s.script.noteRead(k, condition{r.element.Stamp, r.generation})
+	}
+	v := r.value(k.Region)
+	if v.found {
+		s.Hits++
+	} else {
+		s.Misses++
+	}
+	return v
+}
+
+// readTiered reads a key from memory, from what Fetch has brought if that is still current, or else
+// from the tiers. It keeps the gate meanwhile.
+func (s *Session) readTiered(k Key) (r reading) {
+	r.generation = k.Region.tiers.Generation(k.Name)
+	r.element, r.found = k.Region.Get(s.now, k.Name)
+	if r.found {
+		return r
+	}
+	fetched := s.fetched[k]
+	if fetched.generation == r.generation || mutant.Off(mutant.CommandRereadsTiers) {
+		e := &fetched.element
+		if e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), s.now, s.now) { // it has ended since
+			return r
+		}
+		return fetched
+	}
+	if s.loop != nil {
+		s.loop.Detach()
+		s.loop = nil
+	}
+	return search(s.ctx, k.Clone(), withoutPeers)
+}
+
+// tieredVersionOf is versionOf in a region with tiers. It is the same wherever the element is found,
+// though tiers encode collections and lifetimes differently.
+func tieredVersionOf(k Key) (v version) {
+	if k.Region.invalidated {
+		v.removals = k.Region.Removals(k.Name)
+	}
+	r := search(context.Background(), k.Clone(), withoutPeers) // a tier has its own time limit
+	if !r.found {
+		return v
+	}
+	e := &r.element
+	v = version{stamp: e.Stamp}
+	if e.Value.Form == cache.FormCollection {
+		if members, err := collection.Of(e.Value, e.Stamp); err == nil {
+			v.stamp.Node ^= cache.NodeID(members.Checksum())
+		}
+	}
+	if e.Attr != nil && !e.Attr.Eternal && e.Attr.MaxLife > 0 {
+		v.lifetime = uint64(e.LifeBegan() + e.Attr.MaxLife.Milliseconds())
+	}
+	return v
 }

@@ -21,6 +21,10 @@ type Value struct {
 	element cache.Element // meaningless unless found
 	region  *Region
 	found   bool
+
+	// These are set only in a region with tiers; see reading.
+	generation uint64
+	err        error
 }
 
 // exists reports whether Redis would have a live element. A hash that has lost its last field stays

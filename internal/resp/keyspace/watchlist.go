@@ -31,6 +31,9 @@ type version struct {
 }
 
 func versionOf(k Key) (v version) {
+	if k.Region.tiers != nil {
+		return tieredVersionOf(k)
+	}
 	var removals uint64
 	if k.Region.invalidated {
 		removals = k.Region.Removals(k.Name) // before the element: a removal between the two counts

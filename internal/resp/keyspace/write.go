@@ -35,7 +35,7 @@ func (s *Session) forgetFetched(k Key, op cache.Op) {
 	switch op {
 	case cache.Expire:
 	case cache.RemoveAll:
-		maps.DeleteFunc(s.fetched, func(other Key, _ cache.Element) bool { return other.Region == k.Region })
+		maps.DeleteFunc(s.fetched, func(other Key, _ reading) bool { return other.Region == k.Region })
 	default:
 		delete(s.fetched, k)
 	}
@@ -93,7 +93,7 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 	k = k.Clone()
 	old := s.Lookup(k)
 	inMemory := old.found
-	if len(s.fetched) > 0 { // an element that was fetched is not what the write will find
+	if len(s.fetched) > 0 && k.Region.tiers == nil { // an element that was fetched is not what the write will find
 		_, inMemory = k.Region.Get(s.now, k.Name)
 	}
 	exclusive := false
@@ -108,25 +108,45 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 			s.Lock()
 			exclusive = true
 		}
+		if old.err != nil {
+			return old.err
+		}
 		change, err := decide(old)
 		if err != nil || change.action == keep {
 			return err
 		}
-		cmd := s.commandFor(&change, &old.element, inMemory)
-		var seen cache.Stamp // zero: the write expects no element
+		cmd := s.commandFor(&change, &old.element, inMemory && old.generation == 0)
+		seen := condition{generation: old.generation}
 		if inMemory {
-			seen = old.element.Stamp
+			seen.stamp = old.element.Stamp
 		}
-		cmd.Seen = &seen
+		seen.imposeOn(&cmd)
 		reply, err := s.do(k, cmd)
 		if err != nil || !reply.Conflict {
 			return err
 		}
+		if !reply.Found && k.Region.tiers != nil { // it may have left memory
+			old = s.readTiered(k).value(k.Region)
+			inMemory = old.found
+			continue
+		}
 		inMemory = reply.Found
+		old.generation = 0
 		old.element = reply.Element
 		old.found = reply.Found && exists(&reply.Element)
 	}
 	return ErrBusy
+}
+
+// A condition is what a write expects of a key; see cache.Command.Seen.
+type condition struct {
+	stamp      cache.Stamp // zero: no element
+	generation uint64      // 0 in a region without tiers
+}
+
+func (c condition) imposeOn(cmd *cache.Command) {
+	stamp := c.stamp
+	cmd.Seen, cmd.SeenGeneration = &stamp, c.generation
 }
 
 func (s *Session) commandFor(change *Change, old *cache.Element, inMemory bool) cache.Command {
@@ -137,7 +157,7 @@ func (s *Session) commandFor(change *Change, old *cache.Element, inMemory bool) 
 	case setLifetime:
 		cmd.Op = cache.Expire
 		cmd.SeenAttr = old.Attr
-		if !inMemory { // the region has no element to take them from
+		if !inMemory { // the region may have no element to take them from
 			cmd.Value = old.Value
 			cmd.Stamp = old.Stamp
 			cmd.Accessed = old.Accessed
@@ -174,9 +194,12 @@ func (s *Session) Count(key []byte, next func(old string, found bool) (int64, er
 // Delete removes a key and reports whether it existed.
 func (s *Session) Delete(key []byte) (found bool, err error) {
 	k := s.Key(key).Clone()
-	_, inTier := s.fetched[k]
+	elsewhere := s.fetched[k].found
+	if k.Region.tiers != nil {
+		elsewhere = s.readTiered(k).value(k.Region).found
+	}
 	reply, err := s.do(k, cache.Command{Op: cache.Remove})
-	return reply.Found || inTier, err
+	return reply.Found || elsewhere, err
 }
 
 // StoreText replaces a key by a string, which the session keeps, or removes it if that is empty.

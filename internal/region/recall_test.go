@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"testing"
+
+	"lateral/cache"
+)
+
+// Look makes a recorder a disk that has the last value that it was sent of a key.
+func (a *recorder) Look(key string) (e cache.Element, state cache.KnownState) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	state = cache.KnownAbsent
+	for _, c := range a.changes {
+		if a.serves && c.Op == cache.Put && c.Element.Key == key {
+			e, state = c.Element, cache.KnownLive
+			e.Value = e.Value.Encoded()
+		}
+	}
+	return e, state
+}
+
+func TestPeerChangeMergesWithDiskCopy(t *testing.T) {
+	a, b := replicas(t, Settings{MaxObjects: 1})
+	b.disk.serves = true
+	a.editSet("x y")
+	exchangeLogs(a, b)
+	b.now++
+	b.put("other", "v")
+	b.peers.take()
+	a.now += 2
+	a.editSet("z -y")
+	exchangeLogs(a, b)
+	if got := b.members(); got != "x z" || b.ResyncDue() {
+		t.Errorf("the peer has %q", got)
+	}
+	b.mustAudit()
+}
+
+func TestPutIfAbsentFindsDiskCopy(t *testing.T) {
+	for _, mode := range []Mode{Local, Replicate} {
+		g := open(t, mode, swap(1))
+		g.disk.serves = true
+		g.put("k", "first")
+		g.now++
+		g.put("other", "v")
+		rep := g.do(cache.Command{Op: cache.PutIfAbsent, Key: "k", Value: text("second")})
+		if !rep.Found || rep.Element.Value.Bytes != "first" {
+			t.Errorf("%s: %+v", mode, rep)
+		}
+		g.mustAudit()
+	}
+}
+
+// Between a read and the write that depends on it, the key is evicted, and perhaps changed.
+func TestWriteOfAnEvictedKeyChecksGeneration(t *testing.T) {
+	for name, c := range map[string]struct {
+		meanwhile func(g *rig)
+		conflict  bool
+	}{
+		"nothing":  {func(*rig) {}, false},
+		"a put":    {func(g *rig) { g.put("k", "2") }, true},
+		"a delete": {func(g *rig) { g.remove("k") }, true},
+		"a flush":  {func(g *rig) { g.do(cache.Command{Op: cache.RemoveAll}) }, true},
+		"a TTL":    {func(g *rig) { g.expireIn("k", second) }, true},
+	} {
+		for _, mode := range []Mode{Local, Replicate} {
+			g := open(t, mode, swap(1))
+			other := "other"
+			for stripeOf(hashOf(other, g.seed)) == stripeOf(hashOf("k", g.seed)) {
+				other += "+"
+			}
+			seen := g.put("k", "1").Stamp
+			generation := g.Generation("k")
+			c.meanwhile(g)
+			g.now++
+			g.put(other, "v")
+			rep := g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("3"), Seen: &seen, SeenGeneration: generation})
+			if rep.Conflict != c.conflict {
+				t.Errorf("%s, after %s: conflict is %t", mode, name, rep.Conflict)
+			}
+		}
+	}
+}
