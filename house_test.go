@@ -42,7 +42,7 @@ var importRules = map[string]struct {
 	"internal/valuecodec":         {[]string{"cache"}, "the fields of every binary format know none of the formats"},
 	"internal/changelog":          {[]string{"cache", "internal/valuecodec"}, "the log does not depend on its readers"},
 	"internal/disk":               {[]string{"cache", "internal/changelog", "internal/sleep", "internal/collection"}, "a record on disk is one of the log's; what is behind it is a region, and it knows none"},
-	"internal/remote":             {[]string{"cache", "internal/sleep"}, "what is on a server is a key, a value and a version; what is behind it is a region, and it knows none"},
+	"internal/remote":             {[]string{"cache", "internal/sleep", "internal/collection"}, "what is on a server is a key, a value and a version; what is behind it is a region, and it knows none"},
 	"internal/converge":           {[]string{"cache"}, "comparing two views needs neither"},
 	"internal/jcs":                {[]string{"cache", "javaser"}, "what Java nodes say can be read without a node"},
 	"internal/jcs/link":           {[]string{"cache", "internal/changelog", "javaser", "internal/jcs", "internal/sleep", "internal/netconn"}, "Java nodes are linked with without knowing the mesh"},

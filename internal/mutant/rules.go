@@ -190,6 +190,14 @@ const (
 	ForgottenRemovalsDropRestored Rule = "ForgottenRemovalsDropRestored"
 )
 
+// Remote tiers.
+const (
+	// Versions of a collection that different nodes wrote are merged by member.
+	RemoteTierMergesMembers Rule = "RemoteTierMergesMembers"
+	// A removal that a new collection replaces in the queue still ends the older members.
+	QueuedRemovalEndsMembers Rule = "QueuedRemovalEndsMembers"
+)
+
 // The deletion of tombstones.
 const (
 	// A tombstone is deleted only when every member is known to have it.

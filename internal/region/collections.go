@@ -28,7 +28,7 @@ func (r *Region) editCollection(c *cache.Command, w *write) (stamp cache.Stamp, 
 	edit := c.Value.Held.(*collection.Edit)
 	continues := w.continuesCollection(edit.Kind())
 	if !continues || edit.Replaces() {
-		flat, ok := edit.Flat(r.replacedUpTo(edit, w), r.hasLegacyPeer(), r.mode.Replicated())
+		flat, ok := edit.Flat(r.replacedUpTo(edit, w), r.hasLegacyPeer(), r.keepsRemovedMembers())
 		if ok {
 			c.Value = flat
 			return stamp, false
@@ -120,27 +120,37 @@ func (r *Region) mergeDelta(onto *collection.Collection, d *collection.Delta, at
 
 // applyDelta is mergeDelta in place.
 func (r *Region) applyDelta(c *collection.Collection, d *collection.Delta, at uint64) {
-	if !r.mode.Replicated() {
+	if !r.keepsRemovedMembers() {
 		c.Apply(d, 0)
 		return
 	}
 	if d.Removes() {
 		storeMax(&r.memberRemoved, at)
 	}
-	r.purge(c)
+	r.purge(c, at)
 	c.Apply(d, at)
 }
 
-// purge drops the tombstones of members that all nodes have, or that are over the limit.
-func (r *Region) purge(c *collection.Collection) {
+// keepsRemovedMembers reports whether collections are merged with those of other nodes.
+func (r *Region) keepsRemovedMembers() bool { return r.mode.Replicated() || r.tierMerges }
+
+// purge drops the tombstones of members that all nodes have, or that are over the limit. at is the
+// time of the clock.
+func (r *Region) purge(c *collection.Collection, at uint64) {
 	if c.RemovedBytes() == 0 {
 		return
 	}
-	limit := keepRemoved
+	stable, limit := r.stable(), keepRemoved
 	if c.RemovedBytes() > keepRemovedAlone && r.settings.Alone != nil && r.settings.Alone() {
 		limit = keepRemovedAlone
 	}
-	c.Purge(r.stable(), limit)
+	switch {
+	case !r.mode.Replicated():
+		stable, limit = collection.SharedSince(at), collection.SharedRemovedBytes
+	case r.tierMerges:
+		stable, limit = min(stable, collection.SharedSince(at)), max(limit, collection.SharedRemovedBytes)
+	}
+	c.Purge(stable, limit)
 	r.Forget(c.Purged())
 }
 
@@ -205,7 +215,7 @@ func (r *Region) purgeCollection(now int64, key string) {
 		return
 	}
 	next := rec.collection().Fork()
-	r.purge(next)
+	r.purge(next, r.clock.Reached(now))
 	rec.Value = next.Value()
 	r.mem.store(rec, hash, now)
 }

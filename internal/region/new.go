@@ -49,6 +49,7 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 			r.filterByHash = r.filterByHash || b.FilterRemoveByHashCode
 		}
 		r.tiered = r.tiered || b.Kind != cache.Lateral
+		r.tierMerges = r.tierMerges || b.MergesMembers
 		r.hasRemote = r.hasRemote || b.Kind == cache.RemoteTier
 		if b.Kind == cache.Disk {
 			r.spills = s.MaxObjects >= 0 || s.MaxBytes > 0 || (s.Budget != nil && s.Budget.limit.Load() > 0)

@@ -14,7 +14,7 @@ import (
 // later time, so no tombstone that is newer than these members is purged.
 func (r *Region) Plan(now int64, edit *collection.Edit) (end func()) {
 	turn := r.clock.Begin()
-	edit.Plan(r.clock.Next(now), r.mode.Replicated())
+	edit.Plan(r.clock.Next(now), r.keepsRemovedMembers())
 	return func() { r.clock.End(turn) }
 }
 
@@ -42,11 +42,11 @@ func (r *Region) planForeign(now int64, c *cache.Command) {
 		return
 	}
 	snapshot := collection.Empty(delta.Kind())
-	if !r.mode.Replicated() {
+	if !r.keepsRemovedMembers() {
 		delta.Plan(snapshot, 0)
 		return
 	}
-	if fromPeer(c.Origin) {
+	if r.mode.Replicated() && fromPeer(c.Origin) {
 		rec, _, _ := r.lookup(c.Key)
 		if held := rec.collection(); held != nil && held.Kind() == delta.Kind() {
 			snapshot = held

@@ -107,6 +107,9 @@ type Binding struct {
 	Kind cache.Kind
 	Aux  cache.Auxiliary
 	Gates
+
+	// MergesMembers is set for a tier that merges collections, and so needs the tombstones of members.
+	MergesMembers bool
 }
 
 // A Region is a named cache. Its methods may be called by many goroutines.
@@ -115,6 +118,7 @@ type Region struct {
 	settings     Settings // with Retention, Owns and Quiet filled in
 	mode         coherence.Mode
 	tiered       bool              // it has a disk or a remote tier
+	tierMerges   bool              // an auxiliary has MergesMembers
 	hasRemote    bool              // it has a remote tier
 	spills       bool              // what memory has no room for goes to a disk
 	filterByHash bool              // a lateral has FilterRemoveByHashCode

@@ -18,8 +18,8 @@ func (r *Region) sendPut(c *cache.Command, rec *record, replaced cache.Stamp, de
 			continue // see invalidateDiskCopies
 		}
 		op := c.Op
-		if rec.State == cache.Tombstone && b.Kind != cache.Lateral {
-			op = cache.Remove // an emptied collection; only peers need its tombstones
+		if rec.State == cache.Tombstone && (b.Kind != cache.Lateral || !r.mode.Replicated()) {
+			op = cache.Remove // an emptied collection; only replicas take it as a value
 		}
 		what := Fanout(c.Origin, b.Kind, op, rec.Attr, b.Gates)
 		switch what {
@@ -59,7 +59,7 @@ func (r *Region) sendPutAsRemoval(b *Binding, c *cache.Command, rec *record) {
 	if c.Op != cache.Update { // after an update peers drop even an equal value
 		ch.Hash = valueHash(&rec.Value)
 	}
-	if b.Kind == cache.Disk {
+	if b.Kind != cache.Lateral {
 		ch.Element.Value = rec.Value // an emptied collection
 	}
 	b.Aux.Note(ch)

@@ -39,6 +39,11 @@
 // deletion cannot affect a version that was added after the decision. A header before the value
 // would need one of these, and scripts need an additional permission.
 //
+// Hashes and collections are merged by member (merge.go). Each version has all members and its
+// latest tombstones. A reader joins the versions that it finds. A writer that finds another node's
+// version beside its own adds their join, and then deletes the versions that it has read. A collection
+// that was emptied is a removal with the tombstones as its value.
+//
 // The hash expires with its newest version: after the lifetime of the element, or the region's
 // longest lifetime if it is eternal; after a removal when no older version can arrive any more.
 // A range tombstone is a field "prefix STAMP NAME" ("all", "group", "tag") of the region's hash;

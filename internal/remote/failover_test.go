@@ -5,6 +5,8 @@ package remote
 import (
 	"crypto/tls"
 	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -82,6 +84,28 @@ func TestSentinel(t *testing.T) {
 		c.Master, c.Password = "mymaster", says("secret")
 		run(t, c, false).works()
 	})
+}
+
+// The user has the permissions that the manual lists.
+func TestSentinelWithDocumentedACL(t *testing.T) {
+	t.Parallel()
+	master, _, watch := redistest.Sentinel(t, 1, "", "")
+	manual, err := os.ReadFile("../../docs/disk.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	command := regexp.MustCompile(`ACL SETUSER .*`).FindString(string(manual))
+	if reply := master.CLI(strings.Fields(strings.ReplaceAll(command, "'", ""))...); reply != "OK" {
+		t.Fatalf("%s: %s", command, reply)
+	}
+	c := quick(watch[0].Addr())
+	c.Master, c.Username, c.Password = "mymaster", "lateral", says("secret")
+	r := run(t, c, false).works()
+	r.put("k", "v")
+	r.flush()
+	if got := master.CLI("HVALS", "lateral:aux:k"); got != "v" {
+		t.Errorf("%q, %+v", got, r.Status())
+	}
 }
 
 func failover(t *testing.T, password, sentinelPassword string) {

@@ -236,7 +236,11 @@ func (t *Tier) differs(ctx context.Context, key string) {
 	if !ok {
 		return // the next miss will find it
 	}
-	e, _, err := t.read(ctx, key)
+	var held []cache.Element
+	if hasMembers(&here) {
+		held = append(held, here) // it may have members that the server lacks
+	}
+	e, err := t.read(ctx, key, held...)
 	t.mu.Lock()
 	void := e.State == cache.Live && t.voidLocked(&e)
 	t.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 const (
@@ -117,8 +118,31 @@ func (t *Tier) noteLocked(e cache.Element) {
 		e.Value.Held = nil
 	}
 	t.queue.notes[e.Key] = e
+	if there {
+		t.keepEndLocked(old)
+	}
 	t.weighLocked(&e, 1)
 	t.ownLocked(e.Key)
+}
+
+// keepEndLocked is called with a version that a queued note has replaced, and keeps it if it ended
+// the members that the key had before.
+func (t *Tier) keepEndLocked(old cache.Element) {
+	note := t.queue.notes[old.Key]
+	if !hasMembers(&note) {
+		delete(t.queue.ends, old.Key)
+		return
+	}
+	if liveWithMembers(&old) || old.Stamp == note.Stamp || mutant.Off(mutant.QueuedRemovalEndsMembers) {
+		return
+	}
+	if !hasMembers(&old) {
+		old = void(old)
+	}
+	if end, ok := t.queue.ends[old.Key]; ok {
+		old = resolve([]cache.Element{end, old})
+	}
+	t.queue.ends[old.Key] = old
 }
 
 // weighLocked updates the size of the queue for an element that is added (n = 1) or removed
@@ -189,7 +213,7 @@ func (t *Tier) take() bool {
 func (t *Tier) finish(left batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	seq := t.writing.seq
+	seq, ends := t.writing.seq, t.writing.ends
 	t.writing = newBatch()
 	if left.size() == 0 {
 		t.settleLocked(seq)
@@ -202,6 +226,7 @@ func (t *Tier) finish(left batch) {
 	now := t.s.c.Now().UnixMilli()
 	for key, e := range left.notes {
 		if n, ok := t.queue.notes[key]; ok && !n.Stamp.Before(e.Stamp) {
+			t.keepEndLocked(e)
 			continue
 		}
 		if e.State == cache.Live && now-e.Stamp.UnixMilli() > late.Milliseconds() {
@@ -209,6 +234,11 @@ func (t *Tier) finish(left batch) {
 			e = void(e)
 		}
 		t.noteLocked(e)
+	}
+	for key, end := range ends {
+		if _, unwritten := left.notes[key]; unwritten {
+			t.keepEndLocked(end)
+		}
 	}
 	t.queue.seq = max(t.queue.seq, seq)
 }

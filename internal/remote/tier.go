@@ -82,12 +82,17 @@ type counters struct {
 
 // A batch has queued changes: of each key the newest.
 type batch struct {
-	notes  map[string]cache.Element
+	notes map[string]cache.Element
+	// ends has the removal that a note with members has replaced. It is written too, since the
+	// server may have older members, which the note would be merged with.
+	ends   map[string]cache.Element
 	floors floors
 	seq    uint64
 }
 
-func newBatch() batch { return batch{notes: map[string]cache.Element{}, floors: floors{}} }
+func newBatch() batch {
+	return batch{notes: map[string]cache.Element{}, ends: map[string]cache.Element{}, floors: floors{}}
+}
 
 func (b *batch) size() int { return len(b.notes) + len(b.floors) }
 
@@ -107,19 +112,36 @@ var ErrDown = errors.New("the remote tier does not answer")
 // Fetch looks a key up, first in the queue. It waits for the server for Config.Timeout at
 // most.
 func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, error) {
-	if e, ok := t.waiting(key); ok {
-		return t.judge(e)
+	own, queued := t.waiting(key)
+	if queued && !hasMembers(&own) {
+		return t.judge(own)
 	}
 	ctx, cancel := t.s.within(ctx, t.s.c.Timeout)
 	defer cancel()
-	if err := t.learnFloors(ctx); err != nil {
-		return cache.Element{}, false, err
+	var e cache.Element
+	err := t.learnFloors(ctx)
+	if err == nil {
+		e, err = t.read(ctx, key, t.unwritten(key)...)
 	}
-	e, _, err := t.read(ctx, key)
-	if err != nil {
-		return cache.Element{}, false, err
+	switch {
+	case err == nil:
+		return t.judge(e)
+	case queued: // it lacks only what other nodes have added
+		return t.judge(own)
 	}
-	return t.judge(e)
+	return cache.Element{}, false, err
+}
+
+// unwritten returns the queued versions of a key, the oldest first.
+func (t *Tier) unwritten(key string) (versions []cache.Element) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, of := range []map[string]cache.Element{t.writing.ends, t.writing.notes, t.queue.ends, t.queue.notes} {
+		if e, ok := of[key]; ok {
+			versions = append(versions, e)
+		}
+	}
+	return versions
 }
 
 // Look is Fetch for diagnosis: it counts nothing, and also returns what is not served:
@@ -132,7 +154,7 @@ func (t *Tier) Look(ctx context.Context, key string) (e cache.Element, state cac
 		if err := t.learnFloors(ctx); err != nil {
 			return cache.Element{}, "", false, err
 		}
-		if e, _, err = t.read(ctx, key); err != nil {
+		if e, err = t.read(ctx, key); err != nil {
 			return cache.Element{}, "", false, err
 		}
 	}
@@ -191,7 +213,15 @@ func (t *Tier) judge(e cache.Element) (cache.Element, bool, error) {
 
 // voidLocked reports whether a known removal covers a version.
 func (t *Tier) voidLocked(e *cache.Element) bool {
-	return e.Stamp.Compare(t.stale) <= 0 || t.goneByLocked(e) || t.floors.covers(e) || t.queue.floors.covers(e) || t.writing.floors.covers(e) || t.peers.covers(e)
+	return t.goneByLocked(e) || t.coveredLocked(e)
+}
+
+// coveredLocked reports whether a removal of many covers a version.
+func (t *Tier) coveredLocked(e *cache.Element) bool {
+	if e.Stamp.Compare(t.stale) <= 0 {
+		return true
+	}
+	return t.floors.covers(e) || t.queue.floors.covers(e) || t.writing.floors.covers(e) || t.peers.covers(e)
 }
 
 // goneByLocked reports whether a newer version or removal of the key is known.
@@ -204,36 +234,34 @@ func (t *Tier) goneByLocked(e *cache.Element) bool {
 	return false
 }
 
-// read asks the server for the newest version of a key. Without Attr there is none, or it is a
-// removal. field is its name, "" for a string.
-func (t *Tier) read(ctx context.Context, key string) (e cache.Element, field string, err error) {
+// read asks the server for the versions of a key, and returns what they amount to together with
+// some that are not written yet. Without Attr there is none, or it is a removal.
+func (t *Tier) read(ctx context.Context, key string, unwritten ...cache.Element) (e cache.Element, err error) {
 	cl, err := t.s.data()
 	if err != nil {
-		return e, "", err
+		return e, err
 	}
-	m, err := cl.Do(ctx, cl.B().Hgetall().Key(t.key(key)).Build()).AsStrMap()
-	if isKind(err, "WRONGTYPE") {
-		e, err = t.readString(ctx, key)
-		return e, "", err
+	hash, err := cl.Do(ctx, cl.B().Hgetall().Key(t.key(key)).Build()).AsStrMap()
+	switch {
+	case isKind(err, "WRONGTYPE") && len(unwritten) == 0:
+		return t.readString(ctx, key)
+	case err != nil && !isKind(err, "WRONGTYPE"):
+		return e, t.s.failed(err)
 	}
-	if err != nil {
-		return e, "", t.s.failed(err)
-	}
-	names := make([]string, 0, len(m))
-	for f := range m {
-		names = append(names, f)
-	}
-	field, e, older := newest(names)
-	e.Key, e.Value.Bytes = key, m[field]
-	if n := len(m) - len(older); n > 1 || n == 1 && field == "" || len(e.Value.Bytes) > cache.MaxValue {
+	versions := versionsOf(key, hash)
+	foreign := len(versions) < len(hash)
+	e = t.resolve(append(versions, unwritten...))
+	e.Key = key
+	tooLarge := len(e.Value.Bytes) > cache.MaxValue
+	if foreign || tooLarge {
 		t.mu.Lock()
 		t.count.odd++
 		t.mu.Unlock()
-		if len(e.Value.Bytes) > cache.MaxValue {
-			return cache.Element{}, "", nil
-		}
 	}
-	return e, field, nil
+	if tooLarge {
+		return cache.Element{}, nil
+	}
+	return e, nil
 }
 
 // readString reads a string that another program has written. It counts as written when it is

@@ -90,6 +90,7 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 	}
 	res := cl.DoMulti(ctx, cmds...)
 	var clean []valkey.Completed
+	var diverged []cache.Element
 	var refused error
 	for i := range part {
 		e := &part[i]
@@ -108,7 +109,12 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 			continue
 		}
 		t.wrote(e)
-		if names, err := r[2].AsStrSlice(); err == nil && len(names) > 1 {
+		names, err := r[2].AsStrSlice()
+		switch {
+		case err != nil || len(names) <= 1:
+		case needsJoin(e, names):
+			diverged = append(diverged, *e)
+		default:
 			clean = append(clean, t.cleaning(cl, e, names, now)...)
 		}
 	}
@@ -118,13 +124,20 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 		cl.DoMulti(ctx, clean...) // if this fails, the next writer deletes them
 		t.touched(part)
 	}
+	if len(diverged) > 0 {
+		t.reconcile(ctx, cl, diverged, now)
+	}
 	return left
 }
 
 func (t *Tier) adding(cl valkey.Client, e *cache.Element, now int64) []valkey.Completed {
 	k := t.key(e.Key)
+	set := cl.B().Hset().Key(k).FieldValue().FieldValue(fieldOf(e), encodeValue(e))
+	if end, ok := t.writing.ends[e.Key]; ok {
+		set = set.FieldValue(fieldOf(&end), encodeValue(&end))
+	}
 	return []valkey.Completed{
-		cl.B().Hset().Key(k).FieldValue().FieldValue(fieldOf(e), e.Value.Encoded().Bytes).Build(),
+		set.Build(),
 		t.expiring(cl, k, e, now),
 		cl.B().Hkeys().Key(k).Build(),
 	}
@@ -149,13 +162,18 @@ func (t *Tier) replace(ctx context.Context, cl valkey.Client, e *cache.Element, 
 
 // cleaning returns commands that delete the versions of a key other than the newest.
 func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, names []string, now int64) (cmds []valkey.Completed) {
+	// Of two lifetimes of one version that were set within a millisecond, the one just written stays.
+	own := fieldOf(e)
+	if i := slices.Index(names, own); i > 0 {
+		names[0], names[i] = names[i], names[0]
+	}
 	field, top, older := newest(names)
 	if len(older) == 0 {
 		return nil
 	}
 	k := t.key(e.Key)
 	cmds = append(cmds, cl.B().Hdel().Key(k).Field(older...).Build())
-	if field != fieldOf(e) { // the key has the expiry of what was written last
+	if field != own { // the key has the expiry of what was written last
 		top.Key = e.Key
 		cmds = append(cmds, t.expiring(cl, k, &top, now))
 	}

@@ -85,6 +85,8 @@ var Proofs = []Test{
 	{mutant.WriteChecksGeneration, "internal/region", "TestWriteOfAnEvictedKeyChecksGeneration"},
 	{mutant.ChangeMergesWithDiskCopy, "internal/region", "TestPeerChangeMergesWithDiskCopy"},
 	{mutant.CommandRereadsTiers, "internal/resp", "TestKeyLeavesMemoryDuringARequest"},
+	{mutant.RemoteTierMergesMembers, "internal/remote", "TestResolve"},
+	{mutant.QueuedRemovalEndsMembers, "internal/remote", "TestQueueKeepsTheEndOfMembers"},
 	{mutant.OnlyLastDiskIsTrusted, "internal/node", "TestDiskComesBack"},
 	{mutant.ForgottenRemovalsDropRestored, "internal/node", "TestLastIsDoubted"},
 	{mutant.KeyRemovalCutsOlderMembers, "internal/region", "TestConcurrentChangesOfASet"},

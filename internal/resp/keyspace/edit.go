@@ -63,9 +63,9 @@ func (v *Value) edited(kind collection.Kind, event string, f func(*collection.Ed
 	if err != nil || !edit.Changed() {
 		return Change{}, err
 	}
-	// A replicated collection stays when it is empty: its tombstones have to reach the peers.
+	// A collection stays when it is empty if its tombstones have to reach peers or a tier.
 	var change Change
-	if edit.Len() == 0 && !v.region.replicated {
+	if edit.Len() == 0 && !v.region.replicated && v.region.tiers == nil {
 		change = v.Remove()
 	} else {
 		change = v.Overwrite(edit.Value())

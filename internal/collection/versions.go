@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/fields"
+)
+
+// Nodes that share a remote tier exchange whole versions, and do not know when all of them have a
+// removal. So a version carries its latest tombstones, within these limits, and is the authority on
+// everything before them.
+const (
+	// SharedRemovalTime is at least as long as a write may wait for a remote tier.
+	SharedRemovalTime = 30 * time.Minute
+	// SharedRemovedBytes limits the tombstones of a version, but for the last one.
+	SharedRemovedBytes = 32 << 10
+)
+
+// SharedSince returns the time up to which the version of a time need have no tombstones.
+func SharedSince(version uint64) uint64 {
+	since := cache.Stamp{Time: version}.UnixMilli() - SharedRemovalTime.Milliseconds()
+	return cache.StampAt(max(since, 0), 0).Time
+}
+
+// Shared returns the whole collection with the tombstones that a version of it carries.
+func (c *Collection) Shared(version cache.Stamp) *Delta {
+	d := c.Whole()
+	since := SharedSince(version.Time)
+	d.removed = slices.DeleteFunc(d.removed, func(m *Member) bool { return m.stamp.Time <= since })
+	if c.RemovedBytes() <= SharedRemovedBytes {
+		return d
+	}
+	slices.SortStableFunc(d.removed, func(a, b *Member) int { return b.stamp.Compare(a.stamp) })
+	size := 0
+	for i, m := range d.removed {
+		size += m.size()
+		if size >= SharedRemovedBytes {
+			d.removed = d.removed[:i+1]
+			break
+		}
+	}
+	return d
+}
+
+// A Version is a whole collection or flat hash as one node has written it.
+type Version struct {
+	whole   *Collection
+	horizon uint64 // removals up to this time may have left no tombstone
+}
+
+// VersionOf decodes the value of an element.
+func VersionOf(v cache.Value, s cache.Stamp) (Version, error) {
+	d, err := DeltaOf(v, s)
+	if err != nil {
+		return Version{}, err
+	}
+	oldest, size := s.Time, 0
+	for _, m := range d.removed {
+		oldest = min(oldest, m.stamp.Time)
+		size += m.size()
+	}
+	horizon := SharedSince(s.Time)
+	if size >= SharedRemovedBytes || len(d.removed) >= fields.MaxRemoved {
+		horizon = max(horizon, oldest)
+	}
+	return Version{d.Collect(), horizon}, nil
+}
+
+// Collection returns the members and tombstones.
+func (v Version) Collection() *Collection { return v.whole }
+
+// Join merges two versions of one kind, member by member.
+func (v Version) Join(other Version) *Collection {
+	joined := Empty(v.whole.kind).Merge(v.without(other), 1)
+	joined.Apply(other.without(v), 1)
+	return joined
+}
+
+// without returns the version less the members that another has removed without a trace.
+func (v Version) without(other Version) *Delta {
+	d := v.whole.Whole()
+	d.written = slices.DeleteFunc(d.written, func(m *Member) bool {
+		inRange := m.stamp.Time <= other.horizon && !m.stamp.Before(other.whole.born)
+		return inRange && !other.whole.Has(m.Name)
+	})
+	return d
+}

@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/redistest"
+)
+
+// tierShapes add flushes, lifetimes and transactions to typeShapes. A lifetime is either far longer
+// than the test, or is waited out: PEXPIRE is followed by reads until the key has gone on both servers.
+const tierShapes = `EXPIRE $K 100000|EXPIRE $K 200000 XX|EXPIRE $K 300000 NX|PERSIST $K|PEXPIRE $K 1|SET $K $M EX 100000|SET $K $M KEEPTTL
+DEL $K $K|INCR count|APPEND b1 $M|HSET $H $M $M|HDEL $H $M $M|HGETALL $H|MSET w_a $I w_b $I o_b $M|GETDEL $K|SET $K $M NX
+RENAME $K $K|COPY $K $K REPLACE|SADD $S $M|SPOP $S 100|RPUSH $L $M|LPOP $L 100|FLUSHDB|MULTI|MULTI`
+
+// remoteTiers are the auxiliaries of the regions with a remote tier.
+var remoteTiers = []string{"VC", "LTCP,VC"}
+
+// Memory holds two of some twenty keys. The replies are those of Redis, whenever the tier is written.
+func TestTiersAsRedis(t *testing.T) {
+	for i, tier := range slices.Concat(diskTiers, remoteTiers) {
+		t.Run(tier, func(t *testing.T) {
+			t.Parallel()
+			theirs, server := dial(t, redis(t)), ""
+			if strings.Contains(tier, "VC") {
+				server = redistest.Start(t).Addr()
+			}
+			s := tieredSite(t, tier, 2, server)
+			s.awaitTiers()
+			for seed := range lab.Count(1, 20) {
+				run := tierRun{t: t, theirs: theirs, ours: s.client(0, "0"), random: rand.New(rand.NewPCG(uint64(seed), uint64(i)))}
+				run.compare(3000)
+			}
+		})
+	}
+}
+
+// awaitTiers waits until the remote tiers of all nodes are connected.
+func (s *site) awaitTiers() {
+	lab.Eventually(s.t, time.Minute, func() error {
+		for _, n := range s.nodes {
+			for _, r := range n.Status().Regions {
+				if len(r.Remotes) > 0 && !r.Remotes[0].Works {
+					return errors.New(r.Remotes[0].Why)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// A tierRun sends the same random requests to Redis and to Lateral.
+type tierRun struct {
+	t            *testing.T
+	theirs, ours *conn
+	random       *rand.Rand
+	sent         []string
+}
+
+func (r *tierRun) compare(requests int) {
+	r.theirs.SetDeadline(time.Now().Add(time.Minute))
+	common, all := splitShapes(tierShapes), []string(nil)
+	for _, name := range slices.Sorted(maps.Keys(typeShapes)) {
+		all = append(all, splitShapes(typeShapes[name])...)
+	}
+	r.both("FLUSHDB")
+	for range requests {
+		args := r.draw(all)
+		if r.random.IntN(2) == 0 {
+			args = r.draw(common)
+		}
+		switch args[0] {
+		case "SCAN": // a remote tier lists no keys
+		case "FLUSHDB":
+			r.compareLifetimes()
+			if r.random.IntN(4) == 0 {
+				r.both(args...)
+			}
+		case "MULTI":
+			r.transaction(common)
+		case "PEXPIRE":
+			r.both(args...)
+			r.theirs.until("#0", "EXISTS", args[1])
+			r.ours.until("#0", "EXISTS", args[1])
+		default:
+			r.both(args...)
+		}
+	}
+}
+
+func (r *tierRun) draw(shapes []string) []string {
+	args := strings.Fields(shapes[r.random.IntN(len(shapes))])
+	for i, word := range args {
+		if choices := strings.Fields(typeWords[word]); len(choices) > 0 {
+			args[i] = choices[r.random.IntN(len(choices))]
+		}
+	}
+	return args
+}
+
+func (r *tierRun) both(args ...string) {
+	r.check(args, r.theirs.withoutBlocking(args), r.ours.withoutBlocking(args))
+}
+
+func (r *tierRun) check(args []string, theirs, ours string) {
+	r.sent = append(r.sent, strings.Join(args, " ")+" → "+ours)
+	if !alike(args, theirs, ours) && !inExec(args, theirs, ours) {
+		last := strings.Join(r.sent[max(len(r.sent)-80, 0):], "\n")
+		r.t.Fatalf("%s\nrequest %d, %q:\nRedis says   %s\nlateral says %s", last, len(r.sent), args, theirs, ours)
+	}
+}
+
+func (r *tierRun) transaction(shapes []string) {
+	r.both("MULTI")
+	for range 5 {
+		if args := r.draw(shapes); args[0] != "MULTI" && args[0] != "PEXPIRE" && args[0] != "FLUSHDB" {
+			r.both(args...)
+		}
+	}
+	r.both("EXEC")
+}
+
+// compareLifetimes compares the lifetimes of the keys to within 10,000 s.
+func (r *tierRun) compareLifetimes() {
+	rounded := func(c *conn, key string) string {
+		var ttl int
+		fmt.Sscanf(c.do("TTL", key), "#%d", &ttl)
+		if ttl > 5000 {
+			return fmt.Sprint((ttl+5000)/10000, "0000 s")
+		}
+		return fmt.Sprint(min(ttl, 0))
+	}
+	for key := range strings.FieldsSeq(typeWords["$K"]) {
+		r.check([]string{"lifetime", key}, rounded(r.theirs, key), rounded(r.ours, key))
+	}
+}
+
+// Two nodes that share nothing but the server add and remove different members.
+func TestRemoteTierMergesAsRedis(t *testing.T) {
+	for _, tier := range remoteTiers {
+		t.Run(tier, func(t *testing.T) {
+			t.Parallel()
+			theirs, server := dial(t, redis(t)), redistest.Start(t).Addr()
+			var nodes []*conn
+			for range 2 {
+				s := tieredSite(t, tier, 100, server)
+				s.awaitTiers()
+				nodes = append(nodes, s.client(0, "0"))
+			}
+			for round := range 100 {
+				for i, c := range nodes {
+					add := "SADD s %[1]d-%[2]d|HSET h %[1]d-%[2]d v|ZADD z 1 %[1]d-%[2]d|RPUSH l %[1]d-%[2]d"
+					lines := splitShapes(fmt.Sprintf(add, i, round))
+					if round%3 == 2 {
+						lines = splitShapes(fmt.Sprintf("SREM s %[1]d-%[2]d|HDEL h %[1]d-%[2]d|ZREM z %[1]d-%[2]d|LREM l 1 %[1]d-%[2]d", i, round-1))
+					}
+					for _, line := range lines {
+						theirs.words(line)
+						c.words(line)
+					}
+				}
+			}
+			for _, read := range splitShapes("SORT s ALPHA|HLEN h|ZRANGE z 0 -1|SORT l ALPHA") {
+				for _, c := range nodes {
+					c.until(theirs.words(read), strings.Fields(read)...)
+				}
+			}
+		})
+	}
+}
