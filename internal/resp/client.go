@@ -128,18 +128,18 @@ func (c *client) localAddr() string {
 // fail answers with an error.
 func (c *client) fail(err error) { c.runner.Fail(&c.out, err) }
 
-// write hands b to the client's socket, or to the pending output; with own the buffer is no
-// longer the caller's. It returns false when the connection has ended. It blocks only if more
-// than OutputLimit is pending.
-func (c *client) write(b []byte, own bool) bool {
-	c.server.counts.out.Add(int64(len(b)))
+// awaitOutputRoom blocks while more than OutputLimit is pending.
+func (c *client) awaitOutputRoom() {
 	if c.output.full() {
 		c.session.MayWait()
 		c.output.awaitRoom()
 	}
-	if own && cap(c.out.B) == 0 { // output charges the buffer from here on
-		c.memory.charge(replyBuffer, 0)
-	}
+}
+
+// write hands b to the client's socket, or to the pending output; with own the buffer is no
+// longer the caller's. It returns false when the connection has ended.
+func (c *client) write(b []byte, own bool) bool {
+	c.server.counts.out.Add(int64(len(b)))
 	return c.output.add(b, own) == nil
 }
 
@@ -151,9 +151,11 @@ func (c *client) flush() {
 	if len(c.out.B) == 0 {
 		return
 	}
+	c.awaitOutputRoom()
 	replies, large := c.out.B, cap(c.out.B) > wire.MaxKeptBuffer
 	if large {
 		c.out.B = nil
+		c.memory.charge(replyBuffer, 0) // output charges it from here on
 	} else {
 		c.out.Truncate(0)
 	}

@@ -16,9 +16,11 @@ type pushes struct {
 	wake chan struct{}
 	done chan struct{} // closed when the writer has ended; nil: it was never started
 
-	mu    sync.Mutex // guards the fields below; only the budget's lock is taken under it
-	queue wire.Writer
-	ended bool
+	mu         sync.Mutex // guards the fields below; only the budget's lock is taken under it
+	earlier    [][]byte   // full buffers of queue; one large buffer would be copied whenever it grows
+	size, held int        // the lengths and the capacities of those
+	queue      wire.Writer
+	ended      bool
 }
 
 func (p *pushes) init(c *client) { p.c, p.wake = c, make(chan struct{}, 1) }
@@ -43,14 +45,20 @@ func (p *pushes) add(f func(w *wire.Writer)) {
 	if p.ended || p.c.memory.removed.Load() {
 		return
 	}
+	if b := p.queue.B; len(b) >= outputChunk {
+		p.earlier, p.queue.B = append(p.earlier, b), nil
+		p.size += len(b)
+		p.held += cap(b)
+	}
 	f(&p.queue)
-	if limit := p.c.server.limits.Load().pushes; len(p.queue.B) > limit {
-		p.ended, p.queue.B = true, nil
+	if limit := p.c.server.limits.Load().pushes; p.size+len(p.queue.B) > limit {
+		p.ended = true
+		p.takeLocked()
 		p.c.server.counts.slow.Add(1)
 		p.c.server.log.Info("RESP client closed: messages not read", "client", p.c.String(), "limit", limit)
 		p.c.conn.Close()
 	}
-	p.c.memory.charge(pushBuffer, cap(p.queue.B))
+	p.c.memory.charge(pushBuffer, p.held+cap(p.queue.B))
 	if p.done == nil {
 		p.done = make(chan struct{})
 		go p.write(p.done)
@@ -75,16 +83,30 @@ func (p *pushes) write(done chan struct{}) {
 	}
 }
 
+// takeLocked empties the queue.
+func (p *pushes) takeLocked() (earlier [][]byte, last []byte) {
+	earlier, last = p.earlier, p.queue.B
+	p.earlier, p.queue.B = nil, nil
+	p.size, p.held = 0, 0
+	p.c.memory.charge(pushBuffer, 0)
+	return earlier, last
+}
+
 func (p *pushes) send() bool {
 	p.mu.Lock()
-	b, ended := p.queue.B, p.ended
-	p.queue.B = nil
-	p.c.memory.charge(pushBuffer, 0)
+	ended, empty := p.ended, len(p.queue.B) == 0 // earlier is empty then too
 	p.mu.Unlock()
-	if len(b) == 0 {
+	if empty {
 		return !ended
 	}
-	sent := p.c.write(b, true)
+	p.c.awaitOutputRoom() // before the buffers are taken, so that they stay charged meanwhile
+	p.mu.Lock()
+	earlier, last := p.takeLocked()
+	p.mu.Unlock()
+	for _, b := range earlier {
+		p.c.write(b, true) // the last write fails too
+	}
+	sent := p.c.write(last, true)
 	return sent && !ended
 }
 
