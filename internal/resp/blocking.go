@@ -61,6 +61,27 @@ func (c *client) suspend(timeout time.Duration) (_ context.Context, resume func(
 	}
 }
 
+// hangUpDelay is how long a client waits for peers before its connection is watched. Nearly all such
+// waits are shorter, and are spared the goroutine.
+const hangUpDelay = time.Second
+
+// awaitPeers is suspend for WAIT, which takes nothing for a client that has gone, but must not keep its place.
+func (c *client) awaitPeers(ctx context.Context) (_ context.Context, done func()) {
+	ctx, cancel := c.beginBlocking(ctx)
+	if ctx.Err() != nil { // as in a transaction
+		return ctx, func() { c.endBlocking(cancel) }
+	}
+	stopWatching := make(chan func(), 1)
+	delay := time.AfterFunc(hangUpDelay, func() { stopWatching <- c.watchConnection(cancel) })
+	return ctx, func() {
+		inTime := delay.Stop()
+		if !inTime {
+			(<-stopWatching)()
+		}
+		c.endBlocking(cancel)
+	}
+}
+
 // giveUp answers a blocked read whose context has ended.
 func (c *client) giveUp(cause error) {
 	switch cause {

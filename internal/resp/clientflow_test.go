@@ -3,12 +3,15 @@
 package resp_test
 
 import (
+	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"lateral/internal/resp"
+	"lateral/internal/testutil/lab"
 )
 
 // answered returns what arrives at a connection within a second.
@@ -142,4 +145,39 @@ func TestReaderPausesNobody(t *testing.T) {
 			t.Errorf("%s: %s", line, got)
 		}
 	}
+}
+
+func TestClientThatHangsUpInWaitIsDropped(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1)
+	gone, other := s.client(0, "2"), s.client(0, "2")
+	gone.expect("OK", "SET", "k", "v")
+	gone.send("WAIT", "5", "0")
+	other.untilInfo("blocked_clients:1")
+	gone.Close()
+	other.untilInfo("connected_clients:1")
+}
+
+// A pause that is over does not widen the next one, and replies to earlier requests are not held.
+func TestPauseHoldsOnlyWhatItNames(t *testing.T) {
+	s := newSite(t, 1)
+	c, operator := s.client(0, "0"), s.client(0, "0")
+	operator.expect("OK", "CLIENT", "PAUSE", "0", "ALL")
+	operator.expect("OK", "CLIENT", "PAUSE", "600000", "WRITE")
+	io.WriteString(c, "GET k\r\nSET k v\r\n")
+	c.next("nil")
+	operator.expect("nil", "GET", "k")
+	operator.expect("OK", "CLIENT", "UNPAUSE")
+	c.next("OK")
+}
+
+// untilInfo waits until INFO clients has a line.
+func (c *conn) untilInfo(line string) {
+	c.t.Helper()
+	lab.Eventually(c.t, time.Minute, func() error {
+		if info := c.do("INFO", "clients"); !strings.Contains(info, line+"\r\n") {
+			return fmt.Errorf("no %s in %s", line, info)
+		}
+		return nil
+	})
 }

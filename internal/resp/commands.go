@@ -61,8 +61,7 @@ func (h commandHost) AdmitFromScript(cmd *command.Command, args [][]byte) error 
 }
 
 func (h commandHost) Interruptible(ctx context.Context) (context.Context, func()) {
-	ctx, cancel := h.c.beginBlocking(ctx)
-	return ctx, func() { h.c.endBlocking(cancel) }
+	return h.c.awaitPeers(ctx)
 }
 
 func (h commandHost) Subscribed() bool { return h.c.subscriptions.count > 0 }

@@ -129,6 +129,7 @@ func (c *client) execute(cmd *command.Command, args [][]byte) {
 		c.flushBeforeWait()
 		from = len(c.out.B)
 		c.awaitRead(waiter)
+		c.invalidateBlockedRead(cmd, args)
 	}
 	if err := c.session.Finish(); err != nil {
 		c.out.Truncate(from)

@@ -26,7 +26,8 @@
 //  5. Blocked reads of the keys that it wrote are served. If it blocks itself, it waits (blocking.go).
 //  6. Acknowledgements that the region's settings demand are awaited, outside the gate.
 //
-// A client that has to wait in any step leaves its event loop for good.
+// A client that has to wait leaves its event loop for good, and so does one with a slow command. Only
+// at the gate the loop itself waits, unless a slow script holds that.
 //
 // # Messages and invalidations
 //

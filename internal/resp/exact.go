@@ -12,7 +12,7 @@ import (
 )
 
 // An exact region, in the terms of packages keyspace and forward. Its commands run on the leader of its
-// Raft group. No other file knows that.
+// Raft group. Server.openRegion chooses this.
 
 // serveExact lets this member run the commands of a region while it leads, and returns the route to the
 // leader.

@@ -84,6 +84,10 @@ func (f forwardClient) Closing() bool                             { return f.c.c
 func (f forwardClient) GiveUp(cause error)                        { f.c.giveUp(cause) }
 func (f forwardClient) Idle(wait func())                          { f.c.idle(wait) }
 
+func (f forwardClient) Resumed(cmd *command.Command, args [][]byte) {
+	f.c.invalidateBlockedRead(cmd, args)
+}
+
 func (f forwardClient) Suspend(timeout time.Duration) (context.Context, func()) {
 	return f.c.suspend(timeout)
 }

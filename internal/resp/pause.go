@@ -45,7 +45,7 @@ func (s *Server) pauseUntil(end time.Time, onlyWrites bool) {
 	for {
 		next := &pause{until: end, onlyWrites: onlyWrites, over: make(chan struct{})}
 		last := s.paused.Load()
-		if last != nil {
+		if last != nil && time.Now().Before(last.until) { // one that is over stays until a command meets it
 			if last.until.After(end) {
 				next.until = last.until
 			}
@@ -83,6 +83,10 @@ func (c *client) awaitUnpaused(cmd *command.Command) {
 		p := s.paused.Load()
 		if p == nil || !p.holds(cmd, c.tx.queued) {
 			return
+		}
+		if time.Now().Before(p.until) { // the replies to earlier requests do not wait
+			c.sender.Flush()
+			c.flushBeforeWait()
 		}
 		c.beginWait()
 		expiry := time.NewTimer(time.Until(p.until))

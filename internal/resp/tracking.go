@@ -77,6 +77,17 @@ func (t *tracking) noteReads(c *client, cmd *command.Command, args [][]byte) {
 	}
 }
 
+// invalidateBlockedRead follows the reply to a read that has waited. Invalidations were pushed meanwhile,
+// ahead of that reply, so the client must not go on caching it.
+func (c *client) invalidateBlockedRead(cmd *command.Command, args [][]byte) {
+	if !c.track.on || !cmd.Has(command.ReadOnly) {
+		return
+	}
+	for key := range cmd.Keys.In(args) {
+		trackedClient{c, c.track.trackMode}.invalidate([]string{string(key)}, 0)
+	}
+}
+
 func (t *tracking) addReader(key keyspace.Key, id uint64) {
 	if len(key.Name) > cache.MaxKey {
 		return // there is nothing and never will be

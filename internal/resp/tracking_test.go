@@ -5,6 +5,7 @@ package resp_test
 import (
 	"fmt"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -241,6 +242,25 @@ func TestInvalidationBeforeAnswer(t *testing.T) {
 				c.next(want)
 				c.next("PONG")
 			}
+		}
+	}
+}
+
+// The invalidation for the write that ends a blocked read comes before its reply, so another must follow.
+func TestBlockedReadIsNotLeftInACache(t *testing.T) {
+	for name, s := range map[string]*site{"local": newSite(t, 1), "exact": exactSite(t, 1, "0=X,2=Near")} {
+		reader, writer := s.client(0, "0"), s.client(0, "0")
+		reader.do("HELLO", "3")
+		reader.expect("OK", "CLIENT", "TRACKING", "ON")
+		reader.send("XREAD", "BLOCK", "0", "STREAMS", "s", "0")
+		writer.untilInfo("blocked_clients:1")
+		writer.expect("1-1", "XADD", "s", "1-1", "f", "v")
+		reply := reader.answer()
+		if strings.HasPrefix(reply, ">") {
+			reply = reader.answer()
+		}
+		if next := reader.answer(); !strings.Contains(reply, "1-1") || next != ">invalidate [s]<" {
+			t.Errorf("%s: %s, then %s", name, reply, next)
 		}
 	}
 }

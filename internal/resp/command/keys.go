@@ -24,6 +24,9 @@ var keyCommands = []Command{
 		Usage: "key", Summary: "the type of a value"},
 	{Name: "OBJECT", Arity: -2, Flags: ReadOnly | Container, Keys: keyOfSubcommand, Run: runObject,
 		Usage: "ENCODING|IDLETIME|REFCOUNT|FREQ key", Summary: "how a value is held"},
+}
+
+var memoryCommands = []Command{
 	{Name: "MEMORY", Arity: -2, Flags: ReadOnly | Container, Keys: keyOfSubcommand, Run: runMemory,
 		Usage: "USAGE key [SAMPLES n]", Summary: "the bytes of a key and its encoded value, without indexes"},
 }

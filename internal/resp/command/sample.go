@@ -27,7 +27,8 @@ func scanMembers(kind collection.Kind, namesOnly string) Func {
 		}
 		options, values := args[3:], false
 		if kind != collection.Set {
-			options, values = withoutOption(options, namesOnly)
+			rest, found := cutOption(options, namesOnly)
+			options, values = rest, !found
 		}
 		o, err := parseScanOptions(options, false)
 		if err != nil && all.Len() > 0 { // as Redis, which checks the options last
@@ -56,14 +57,14 @@ func scanMembers(kind collection.Kind, namesOnly string) Func {
 	}
 }
 
-// withoutOption removes a single word from among options of two words each.
-func withoutOption(options [][]byte, word string) (rest [][]byte, absent bool) {
+// cutOption removes a single word from among options of two words each.
+func cutOption(options [][]byte, word string) (rest [][]byte, found bool) {
 	for i := 0; i < len(options); i += 2 {
 		if isWord(options[i], word) {
-			return slices.Concat(options[:i], options[i+1:]), false
+			return slices.Concat(options[:i], options[i+1:]), true
 		}
 	}
-	return options, true
+	return options, false
 }
 
 // maxRandom limits how many members may be asked for with repetition.

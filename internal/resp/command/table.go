@@ -38,7 +38,7 @@ func dataGroups() []Group {
 		{"Java values", "", javaCommands},
 		{GroupTransactions, "transaction", slices.Concat(watchCommands, scriptCommands)},
 		{GroupPubSub, "pubsub", publishCommands},
-		{GroupConnection, "", serviceCommands},
+		{GroupConnection, "", slices.Concat(memoryCommands, serviceCommands)},
 	}
 }
 

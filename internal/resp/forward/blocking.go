@@ -126,6 +126,7 @@ func (s *Sender) retryBlocked(target *Target, args [][]byte, timeout time.Durati
 	s.client.SendReplies() // to earlier requests
 	ctx, resume := s.client.Suspend(timeout)
 	defer resume()
+	defer s.client.Resumed(cmd, args)
 	for { // the first attempt is made whatever the timeout is
 		o, err := s.attempt(target, cmd, args, read.Keys)
 		switch {

@@ -77,13 +77,14 @@ func newOrigin(t testing.TB) *origin {
 	return o
 }
 
-func (o *origin) ReadOnly() bool                   { return false }
-func (o *origin) Track(*command.Command, [][]byte) {}
-func (o *origin) SendReplies()                     {}
-func (o *origin) Closing() bool                    { return o.closing }
-func (o *origin) CloseInDoubt(error)               { o.closing = true }
-func (o *origin) DelayRefusal(bool)                { o.delayed++ }
-func (o *origin) GiveUp(error)                     { o.Out.Simple("blocked") }
+func (o *origin) ReadOnly() bool                     { return false }
+func (o *origin) Track(*command.Command, [][]byte)   {}
+func (o *origin) Resumed(*command.Command, [][]byte) {}
+func (o *origin) SendReplies()                       {}
+func (o *origin) Closing() bool                      { return o.closing }
+func (o *origin) CloseInDoubt(error)                 { o.closing = true }
+func (o *origin) DelayRefusal(bool)                  { o.delayed++ }
+func (o *origin) GiveUp(error)                       { o.Out.Simple("blocked") }
 
 func (o *origin) Suspend(time.Duration) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(context.Background())

@@ -21,8 +21,10 @@ import (
 type Client interface {
 	// ReadOnly reports whether the user may only read.
 	ReadOnly() bool
-	// Track is called before a command is sent, and after the replies to earlier ones have been written.
+	// Track is called when a command is added to the pending ones.
 	Track(cmd *command.Command, args [][]byte)
+	// Resumed is called when a command that was suspended has been answered.
+	Resumed(cmd *command.Command, args [][]byte)
 	// SendReplies sends what has been written so far.
 	SendReplies()
 

@@ -29,13 +29,16 @@
 // # The gate
 //
 // Every command that touches data holds the gate: shared, or exclusively if it is atomic over several
-// keys. Nothing waits under the gate, except a write to a strict region within EXEC or a script,
-// for its lease at most, and that second read of a tier. A session keeps the shared gate from one
-// request to the next, until it calls Release or MayWait.
+// keys. Nothing waits under the gate, except a write to a strict region within EXEC or a script, for
+// its lease at most, that second read of a tier, and a Scan by type that reads a disk. A session keeps
+// the shared gate from one request to the next, until it calls Release or MayWait.
 //
 // # Borrowed memory
 //
-// A key or value passed to a Session may be a view of the request, and is copied if it is kept.
-// A string or collection passed to a callback belongs to the region: the callback must not keep
-// it, and must not use the Session. The race detector's build checks both (package borrow).
+// An argument of the type []byte may be a view of the request, and is copied if it is kept; so is
+// what is passed to a collection.Edit. The string or value of a Change, and that of StoreText, is
+// kept as it is: make it with string(arg).
+//
+// A string or collection passed to a callback belongs to the region. The callback must not keep it,
+// which the race detector's build checks (package borrow), and must not use the Session.
 package keyspace

@@ -123,7 +123,7 @@ func (k *Keyspace) Probe() {
 	defer k.gate.RUnlock()
 }
 
-// Contended reports whether the gate is held exclusively, or a session waits for that.
+// Contended reports whether the gate is held exclusively, or a session waits for that. It is for tests.
 func (k *Keyspace) Contended() bool {
 	acquired := k.gate.TryRLock()
 	if acquired {

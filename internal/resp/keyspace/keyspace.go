@@ -22,8 +22,8 @@ type Config struct {
 	Map  Map
 	Open func(region string) (Backend, error)
 
-	// OnDemand names the regions of further databases, which are opened when first used. Exists
-	// reports whether the node has such a region already, because a peer uses it.
+	// OnDemand names the regions of further databases, which are opened when first used. None may be
+	// forwarded. Exists reports whether the node has such a region already, because a peer uses it.
 	OnDemand map[int]string
 	Exists   func(region string) bool
 
@@ -187,6 +187,9 @@ func (k *Keyspace) openOnDemand(index int) (*Database, error) {
 	r, err := k.openRegion(open, k.config.OnDemand[index])
 	if err != nil {
 		return nil, err
+	}
+	if r.Forwarded { // routes are made once, for the mapped regions
+		return nil, fmt.Errorf("region %s runs its commands on another node, and has to be mapped", r.Name())
 	}
 	if k.Listening() {
 		if err := k.watchLocked(open.regions); err != nil {

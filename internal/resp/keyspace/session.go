@@ -30,7 +30,7 @@ type Session struct {
 	loop   Loop      // the event loop in whose goroutine the session runs; nil: the goroutine may block
 	shared bool      // it holds the gate, shared
 	locked bool      // it holds the gate exclusively
-	atomic bool      // a transaction or script runs; it holds the gate exclusively
+	atomic bool      // a transaction or script runs, and no other session of the Keyspace touches data
 	now    int64     // ms; read when the gate is taken, so that a pipeline reads the clock once
 	loaded *Database // a database whose regions were all loaded; reset for each batch and each wait
 
@@ -131,7 +131,7 @@ var ErrCrossRegion = errors.New("a command, transaction or script that uses an e
 // KeyIn resolves a key in a database that need not be the selected one.
 func (s *Session) KeyIn(number int64, arg []byte) (Key, error) {
 	d := s.space.Database(number)
-	if d == nil {
+	if d == nil || s.tx != nil { // a Tx has no second database
 		return Key{}, ErrDatabase
 	}
 	key := borrow.String(arg)

@@ -85,7 +85,8 @@ func (v *Value) Members(kinds ...collection.Kind) (*collection.Collection, error
 	return collection.Of(v.element.Value, v.element.Stamp)
 }
 
-// A Change is what Update is to do with a key. The zero Change leaves it as it is.
+// A Change is what Update is to do with a key. The zero Change leaves it as it is. Its value is kept,
+// so it must not be a view of the request.
 type Change struct {
 	action action
 	value  cache.Value

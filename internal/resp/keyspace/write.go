@@ -182,7 +182,7 @@ func (s *Session) Count(key []byte, next func(old string, found bool) (int64, er
 		if err != nil {
 			return Change{}, err
 		}
-		n, err = next(text, old.found)
+		lend(text, func(lent string) { n, err = next(lent, old.found) })
 		if err != nil {
 			return Change{}, err
 		}
