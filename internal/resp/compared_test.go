@@ -4,6 +4,7 @@ package resp_test
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -40,11 +41,31 @@ func requests(t *testing.T) (out [][]string) {
 			out = append(out, strings.Fields(line)[1:])
 		}
 	}
-	// A scenario marks the steps that Redis 7.0 answers otherwise, or does not know.
-	for _, step := range slices.Concat(resptest.ReadScenarios(t, "command/testdata/*.txt")...) {
-		out = append(out, strings.Fields(step.Request))
+	for _, step := range scenarioSteps(t) {
+		if step.AsRedis {
+			out = append(out, strings.Fields(step.Request))
+		}
 	}
 	return out
+}
+
+func scenarioSteps(t *testing.T) []resptest.Step {
+	return slices.Concat(resptest.ReadScenarios(t, "command/testdata/*.txt")...)
+}
+
+// unknownToRedis returns the commands whose scenarios have no step that Redis 7.0 answers alike.
+func unknownToRedis(t *testing.T) (names []string) {
+	asRedis := map[string]bool{}
+	for _, step := range scenarioSteps(t) {
+		name := strings.Fields(step.Request)[0]
+		asRedis[name] = asRedis[name] || step.AsRedis
+	}
+	for _, name := range slices.Sorted(maps.Keys(asRedis)) {
+		if !asRedis[name] {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // names are the names by which a row of the table must be compared: a command, or each of its
@@ -73,6 +94,9 @@ func TestEveryCommandIsCompared(t *testing.T) {
 	left := map[string]string{}
 	for _, n := range notCompared {
 		left[n.name] = n.why
+	}
+	for _, name := range unknownToRedis(t) {
+		left[name] = "no step of its scenarios has ->"
 	}
 	for _, row := range resp.Rows() {
 		for _, name := range names(row) {
@@ -116,6 +140,9 @@ func TestDifferencesInDocs(t *testing.T) {
 	var names []string
 	for _, n := range notCompared {
 		names = append(names, "`"+n.name+"`")
+	}
+	for _, name := range unknownToRedis(t) {
+		names = append(names, "`"+name+"`")
 	}
 	fmt.Fprintf(&b, "- Not compared: %s.\n", strings.Join(names, ", "))
 	resp.InDocs(t, "differences", b.String())
