@@ -79,6 +79,8 @@ var failures = []struct {
 		Do: "lateral mesh shows the voters; lateral recover goes on without those that have ended"}},
 	{cache.ErrInDoubt, Failure{Status: http.StatusGatewayTimeout, Code: "in_doubt", Why: "the command takes effect once or not at all",
 		Do: "read the key before you repeat a write; lateral mesh shows the voters"}},
+	{cache.ErrMemory, Failure{Status: http.StatusInsufficientStorage, Code: "full", Why: "keys without a lifetime fill the memory",
+		Do: "remove keys, or raise --maxmemory on all nodes"}},
 	{cache.ErrFull, Failure{Status: http.StatusInsufficientStorage, Code: "full", Why: "an exact region never evicts", Do: "remove keys, or raise the limit on all members"}},
 	{cache.ErrNotRecovered, Failure{Status: http.StatusConflict, Code: "not_recovered", Why: "a recovery here and now would lose data needlessly", Do: "lateral mesh shows the voters"}},
 	{errors.ErrUnsupported, Failure{Status: http.StatusBadRequest, Code: "unsupported", Why: "the region's mode does not offer this", Do: "lateral mesh shows the members of an exact region and their lag"}},

@@ -5,6 +5,7 @@ package converge
 import (
 	"math/bits"
 	"slices"
+	"strings"
 
 	"lateral/cache"
 )
@@ -190,13 +191,14 @@ func Find(d *Digest, r Replica, g Range, salt uint64, words []uint64, offer func
 	for _, w := range words {
 		some[w%few/64] |= 1 << (w % 64)
 	}
+	var copies keyCopies
 	r.Each(func(e cache.Element) bool {
 		w := word(d.hash(e.Key, e.Version()).Hi, salt)
 		if some[w%few/64]&(1<<(w%64)) == 0 {
 			return true
 		}
 		if _, ok := slices.BinarySearch(words, w); ok && (g == All || g.Has(d.BucketOf(e.Key))) && offer(&e) {
-			out = append(out, Entry{e.Key, e.Stamp})
+			out = append(out, Entry{copies.of(e.Key), e.Stamp})
 		}
 		return true
 	})
@@ -205,11 +207,28 @@ func Find(d *Digest, r Replica, g Range, salt uint64, words []uint64, offer func
 
 // Keys returns the keys of a range, in one pass over the replica.
 func Keys(d *Digest, r Replica, g Range) (out []string) {
+	var copies keyCopies
 	r.Each(func(e cache.Element) bool {
 		if g == All || g.Has(d.BucketOf(e.Key)) {
-			out = append(out, e.Key)
+			out = append(out, copies.of(e.Key))
 		}
 		return true
 	})
 	return out
+}
+
+// keyCopies copies the keys that a sync has still to send. A replica keeps a key and its value in one
+// allocation, so the key itself would keep the value in memory after its eviction.
+type keyCopies struct{ block strings.Builder }
+
+const keyBlockSize = 64 << 10
+
+func (c *keyCopies) of(key string) string {
+	if size := c.block.Cap(); len(key) > size-c.block.Len() {
+		c.block.Reset()
+		c.block.Grow(max(len(key), min(4*size, keyBlockSize), 256))
+	}
+	from := c.block.Len()
+	c.block.WriteString(key)
+	return c.block.String()[from:]
 }

@@ -17,6 +17,8 @@
 // The exact engine (exact.go) passes each command to package exact. exact_group.go runs its Raft
 // group, and exact_change.go and exact_move.go change a region to or from that mode.
 //
+// limit.go divides the memory limit, and refuses writes for this node or a smaller peer.
+//
 // A member becomes known in:
 //
 //	endpoint.go     the sockets, discovery and mesh of one auxiliary of the ccf

@@ -119,7 +119,7 @@ func (m *memoryEngine) warnFull() {
 	if m.loggedFull || m.digest == nil || m.fronted.Load() {
 		return
 	}
-	if n := m.Stats().Evictions; n > 0 {
+	if m.EvictedForBounds() {
 		m.loggedFull = true
 		m.n.log.Warn("a region whose values are replicated is full and evicts elements; if they are sessions, raise its MaxObjects or MaxBytes",
 			"region", m.Name(), "elements", m.Len(), "max_objects", m.Settings().MaxObjects, "max_bytes", m.Settings().MaxBytes)

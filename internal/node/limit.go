@@ -19,11 +19,11 @@ import (
 	"lateral/internal/region"
 )
 
-// The shares of the memory limit, in percent. The other quarter is for the runtime, syncs in
+// The shares of the memory limit, in percent. The rest is for the runtime, syncs in
 // progress, and garbage between two collections.
 const (
-	dataShare   = 60
-	logShare    = 5
+	dataShare   = 56
+	logShare    = 4
 	clientShare = 10
 )
 

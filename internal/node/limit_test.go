@@ -265,3 +265,12 @@ func TestOverflowReachesAJoiner(t *testing.T) {
 		c.expectEverywhere("Pages", "page", 5)
 	})
 }
+
+func TestLimitOfTheCCF(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		n := c.startText("1", 1, plain+"\nlateral.MaxMemory=100M\n")
+		if st := n.Status(); n.MaxMemory() != 100<<20 || st.Endpoints[0].Log.Limit != 4<<20 {
+			c.t.Errorf("limit %d, of the log %d", n.MaxMemory(), st.Endpoints[0].Log.Limit)
+		}
+	})
+}

@@ -110,6 +110,9 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		}
 		n.endpoints = append(n.endpoints, e)
 	}
+	if c.MaxMemory == 0 && n.ccf.MaxMemory != nil {
+		c.MaxMemory = *n.ccf.MaxMemory
+	}
 	n.SetMaxMemory(c.MaxMemory)
 	err := n.openRemotes()
 	if err == nil {

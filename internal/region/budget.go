@@ -37,7 +37,7 @@ type Budget struct {
 
 	evictions, sessionEvictions atomic.Uint64
 
-	mu      sync.Mutex // held to evict, and to add a region; taken before table.evicting
+	mu      sync.Mutex // held to evict, and to add a region; taken before a shard's lock
 	pools   [classes]pool
 	refills int
 }

@@ -59,9 +59,15 @@
 // A write that gets into the log takes its stamp between Begin and End of the clock, so that no
 // time counts as settled while a change up to it is missing there.
 //
+// # Memory
+//
+// Each shard keeps the weight of its entries (weight.go), and adds it to the Budget of the node
+// (budget.go). That chooses victims among all regions (victims.go), and has peers evict them too
+// (notice.go). At a region's own bounds volatile.go puts the elements with a lifetime first.
+//
 // # Lock order
 //
-//  1. table.evicting, or timeIndex.use.
+//  1. Budget.mu, table.evicting, or timeIndex.use.
 //  2. A shard: its gate, then its mu (spin.go). Only the holder of evicting locks two shards.
 //  3. rangeTombstones.mu.
 //  4. The locks of auxiliaries and the digest, of watchers, held keys, versions, refusals,

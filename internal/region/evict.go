@@ -150,3 +150,9 @@ func (t *table) lockSmallest(state cache.State) *shard {
 	}
 	return s
 }
+
+// EvictedForBounds reports whether MaxObjects or MaxBytes has evicted an element.
+func (r *Region) EvictedForBounds() bool {
+	all := r.mem.evictions.Load() // first, as forBudget is counted first
+	return all > r.mem.forBudget.Load()
+}

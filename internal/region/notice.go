@@ -59,6 +59,7 @@ func (r *Region) receiveNotice(now int64, c *cache.Command) {
 		r.evictedShared.Store(true) // the peer may lack it now; see Lacks
 		return
 	}
+	t.forBudget.Add(1)
 	t.evictSlot(s, slot)
 }
 

@@ -49,7 +49,8 @@ type table struct {
 	evictions atomic.Uint64 // of live entries
 	unsent    atomic.Int64  // versions that patches hold back, in all shards
 
-	overflowed atomic.Bool // see Region.Overflowed
+	forBudget  atomic.Uint64 // of evictions, those for a Budget, here or at a peer
+	overflowed atomic.Bool   // see Region.Overflowed
 }
 
 // newTable makes a table of so many shards, a power of two; see shardsFor.

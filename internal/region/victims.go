@@ -260,6 +260,7 @@ func (r *Region) evictCandidate(now int64, x candidate) (gone, evicted bool) {
 		return true, false
 	}
 	r.sendNotice(e, x.heat)
+	t.forBudget.Add(1)
 	t.evictSlot(s, x.slot)
 	return true, true
 }

@@ -12,6 +12,8 @@
 //
 //	LATERAL_FULL=1 go test -v -run TestFaults -timeout 3h -duration 2h -seed 4
 //
+// TestMemoryCap writes 5 GiB of cache entries to three services that may each map 512 MiB.
+//
 // TestRestartsInTurn restarts two and three hosts with 100,000 sessions under load, waiting only for
 // systemd's READY=1. For a long run:
 //

@@ -1,0 +1,212 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package acceptance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"lateral/internal/testutil/lab"
+)
+
+const (
+	memoryCap = 512 << 20
+	pageBytes = 100 << 10
+	waiting   = 2000 // jobs
+	inUse     = 200  // sessions
+)
+
+// The databases that the test uses. None has Acks, so sessions stay only because they are in use.
+const (
+	sessionDB = 0
+	pageDB    = 1
+	jobDB     = 3
+)
+
+// TestMemoryCap gives three services with the file of lateral init ten times their cap in cache
+// entries. The cap is RLIMIT_DATA, so a service that exceeds it dies.
+func TestMemoryCap(t *testing.T) {
+	l := lab.New(t, lab.Options{Hosts: 3, Route: netip.MustParsePrefix("224.0.0.0/4")})
+	a, b := startCapped(t, l.Hosts[0]), startCapped(t, l.Hosts[1])
+	a.awaitMesh(2)
+	for i := range waiting {
+		must(t, a.dbs[jobDB].RPush(t.Context(), "jobs", fmt.Sprintf("%-1000d", i)).Err())
+	}
+	for i := range inUse {
+		must(t, a.dbs[sessionDB].Set(t.Context(), sessionKey(i), sessionValue(sessionKey(i)), time.Hour).Err())
+	}
+
+	ctx, stop := context.WithCancel(t.Context())
+	var others sync.WaitGroup
+	defer others.Wait()
+	defer stop()
+	others.Go(func() { b.useSessions(ctx) })
+	others.Go(func() { b.askForLargeReplies(ctx) })
+	others.Go(func() { a.publishToSlowSubscribers(ctx) })
+
+	a.flood("first", 3*memoryCap)
+	c := startCapped(t, l.Hosts[2])
+	a.flood("joining", 3*memoryCap)
+	a.awaitMesh(3)
+	l.Partition(a.Host, b.Host)
+	l.Partition(c.Host, b.Host)
+	var sides sync.WaitGroup
+	sides.Go(func() { a.flood("left", memoryCap) })
+	sides.Go(func() { b.flood("right", memoryCap) })
+	sides.Wait()
+	l.Heal()
+	c.flood("healed", 2*memoryCap)
+	a.awaitMesh(3)
+	stop()
+	others.Wait()
+
+	lab.Eventually(t, 2*lab.Patience, func() error {
+		out, err := a.Command(binary, "verify", "--runtime-dir", a.path("run")).CombinedOutput()
+		if err != nil {
+			return errors.New(string(out))
+		}
+		return nil
+	})
+	for _, s := range []*capped{a, b, c} {
+		s.check()
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// capped is a service under memoryCap.
+type capped struct {
+	*lab.Host
+	t   *testing.T
+	pid int
+	dbs map[int]*redis.Client
+}
+
+func (s *capped) path(name string) string { return filepath.Join(s.Dir, name) }
+
+func startCapped(t *testing.T, h *lab.Host) *capped {
+	s := &capped{Host: h, t: t, dbs: map[int]*redis.Client{}}
+	h.Run(binary, "init", s.path("cache.ccf"))
+	cmd := exec.Command("prlimit", fmt.Sprint("--data=", memoryCap), binary, "run", "--service", "web", "--config", s.path("cache.ccf"),
+		"--runtime-dir", s.path("run"), "--state-dir", s.path("state"), "--resp", s.path("resp"))
+	proc, err := h.StartCmd(cmd)
+	must(t, err)
+	s.pid = proc.PID
+	for _, db := range []int{sessionDB, pageDB, jobDB} {
+		s.dbs[db] = redis.NewClient(&redis.Options{Network: "unix", Addr: s.path("resp"), DB: db, MaxRetries: -1, ReadTimeout: lab.Patience})
+		t.Cleanup(func() { s.dbs[db].Close() })
+	}
+	lab.Eventually(t, lab.Patience, func() error {
+		_, err := os.Stat(s.path("resp"))
+		return err
+	})
+	return s
+}
+
+func (s *capped) awaitMesh(nodes int) {
+	s.Run(binary, "mesh", "--wait", "1m", "--nodes", fmt.Sprint(nodes), "--runtime-dir", s.path("run"))
+	s.Run(binary, "ready", "--wait", "1m", "--runtime-dir", s.path("run"))
+}
+
+// flood writes cache entries as fast as the service takes them. None may be refused for memory.
+func (s *capped) flood(prefix string, bytes int) {
+	page := strings.Repeat("p", pageBytes)
+	for i, failed := 0, 0; i < bytes/pageBytes; {
+		err := s.dbs[pageDB].Set(s.t.Context(), fmt.Sprint(prefix, i), page, time.Hour).Err()
+		if err == nil {
+			i++
+			continue
+		}
+		failed++
+		if !redis.IsLoadingError(err) || failed > 20 {
+			s.t.Errorf("%s, entry %s%d: %v", s.Name, prefix, i, err)
+			return
+		}
+	}
+}
+
+func (s *capped) useSessions(ctx context.Context) {
+	for i := 0; ctx.Err() == nil; i++ {
+		key := sessionKey(i % inUse)
+		if err := s.dbs[sessionDB].Get(ctx, key).Err(); errors.Is(err, redis.Nil) {
+			s.t.Errorf("%s has lost %s", s.Name, key)
+			return
+		}
+		time.Sleep(5 * time.Millisecond)
+	}
+}
+
+// askForLargeReplies alternates between a reply of 10 MiB and one that exceeds the cap.
+func (s *capped) askForLargeReplies(ctx context.Context) {
+	for i := 0; ctx.Err() == nil; i++ {
+		s.dbs[pageDB].Set(ctx, "large", strings.Repeat("l", 1<<20), time.Hour)
+		keys := strings.Fields(strings.Repeat("large ", []int{10, 600}[i%2]))
+		s.dbs[pageDB].MGet(ctx, keys...)
+		time.Sleep(300 * time.Millisecond)
+	}
+}
+
+// publishToSlowSubscribers sends 10 MiB to each of 40 subscribers that never read, again and again.
+func (s *capped) publishToSlowSubscribers(ctx context.Context) {
+	message := strings.Repeat("m", 256<<10)
+	for ctx.Err() == nil {
+		var conns []net.Conn
+		for i := range 40 {
+			conn, err := net.Dial("unix", s.path("resp"))
+			if err != nil {
+				s.t.Errorf("%s: %v", s.Name, err)
+				return
+			}
+			fmt.Fprintf(conn, "SUBSCRIBE news%d\r\n", i)
+			conns = append(conns, conn)
+		}
+		for i := 0; i < 40*len(conns) && ctx.Err() == nil; i++ {
+			s.dbs[pageDB].Publish(ctx, fmt.Sprint("news", i%len(conns)), message)
+			time.Sleep(5 * time.Millisecond)
+		}
+		for _, conn := range conns {
+			conn.Close()
+		}
+	}
+}
+
+func (s *capped) check() {
+	t, ctx := s.t, s.t.Context()
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.pid))
+	must(t, err)
+	_, peakLine, _ := strings.Cut(string(status), "VmHWM:")
+	var peakKiB int
+	_, err = fmt.Sscan(peakLine, &peakKiB)
+	must(t, err)
+	pages, err := s.dbs[pageDB].DBSize(ctx).Result()
+	must(t, err)
+	t.Logf("%s: a peak of %d MiB, %d MiB of cache entries", s.Name, peakKiB>>10, pages*pageBytes>>20)
+	if peakKiB<<10 >= memoryCap || pages*pageBytes < memoryCap/2 {
+		t.Errorf("%s: the peak must be below %d MiB, and the entries half of that", s.Name, memoryCap>>20)
+	}
+	if jobs, err := s.dbs[jobDB].LLen(ctx, "jobs").Result(); jobs != waiting {
+		t.Errorf("%s has %d of %d jobs: %v", s.Name, jobs, waiting, err)
+	}
+	if sessions, err := s.dbs[sessionDB].DBSize(ctx).Result(); sessions != inUse {
+		t.Errorf("%s has %d of %d sessions: %v", s.Name, sessions, inUse, err)
+	}
+}
