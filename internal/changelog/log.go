@@ -37,19 +37,20 @@ type Log struct {
 	owner cache.NodeID
 	piece int // size of a chunk
 
-	mu      sync.Mutex // guards the fields below
-	limit   int
-	chunks  []*chunk // oldest first
-	spare   [][]byte // buffers of dropped chunks; new ones would be half of a write's garbage
-	next    uint64   // number of the next change; the first is 1
-	bytes   int      // of records
-	room    int      // bytes allocated for chunks, which the limit applies to
-	numbers map[string]uint64
-	names   []string
-	last    uint64        // the region of the last change, which mostly is that of the next
-	wake    chan struct{} // closed and replaced when there are new changes for waiting cursors
-	waiting int           // cursors that wait on wake
-	quiet   bool          // changes were appended without waking them
+	mu       sync.Mutex // guards the fields below
+	limit    int
+	chunks   []*chunk // oldest first
+	spare    [][]byte // buffers of dropped chunks; new ones would be half of a write's garbage
+	reserved []byte   // see Reserve; or nil
+	next     uint64   // number of the next change; the first is 1
+	bytes    int      // of records
+	room     int      // bytes allocated for chunks, which the limit applies to
+	numbers  map[string]uint64
+	names    []string
+	last     uint64        // the region of the last change, which mostly is that of the next
+	wake     chan struct{} // closed and replaced when there are new changes for waiting cursors
+	waiting  int           // cursors that wait on wake
+	quiet    bool          // changes were appended without waking them
 
 	poked atomic.Bool
 	poke  chan struct{}
@@ -119,6 +120,19 @@ func (l *Log) Append(c *cache.Change) uint64 {
 	return seq
 }
 
+// Reserve allocates the room for one large change, whose key and value have so many bytes, in place of
+// an earlier reservation; 0 frees that. Append runs under its caller's locks, and an allocation of
+// megabytes may have to help the garbage collector for tens of milliseconds.
+func (l *Log) Reserve(bytes int) {
+	var buf []byte
+	if bytes > l.piece {
+		buf = make([]byte, 0, bytes+fixed)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reserved = buf
+}
+
 // number returns the number of a region, and gives it one if it is new.
 func (l *Log) number(region string) uint64 {
 	if len(l.names) > 0 && l.names[l.last] == region {
@@ -176,6 +190,11 @@ func (l *Log) chunk(n int) *chunk {
 		}
 	}
 	size := max(l.piece, n)
+	var reserved []byte
+	if n > l.piece && n <= cap(l.reserved) && n > cap(l.reserved)/2 {
+		reserved, l.reserved = l.reserved, nil
+		size = cap(reserved)
+	}
 	drop := 0
 	for l.room+size > l.limit && drop < len(l.chunks) {
 		l.release(l.chunks[drop])
@@ -188,7 +207,9 @@ func (l *Log) chunk(n int) *chunk {
 		}
 	}
 	k := &chunk{first: l.next}
-	if last := len(l.spare) - 1; last >= 0 && size == l.piece {
+	if reserved != nil {
+		k.buf = reserved
+	} else if last := len(l.spare) - 1; last >= 0 && size == l.piece {
 		k.buf, l.spare[last], l.spare = l.spare[last], nil, l.spare[:last]
 	} else {
 		k.buf = make([]byte, 0, size)

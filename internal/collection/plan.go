@@ -81,8 +81,8 @@ func (c *Collection) adopt(p *plan, now uint64) {
 func (e *Edit) Large() bool { return len(e.changes) > ManyChanges && e.flat == nil }
 
 // Plan gives the changes a stamp in advance and plans their delta. With replicated, that leaves
-// tombstones and is encoded, too. Commit keeps this stamp unless Unplan was called.
-func (e *Edit) Plan(s cache.Stamp, replicated bool) {
+// tombstones and is encoded, in so many bytes. Commit keeps this stamp unless Unplan was called.
+func (e *Edit) Plan(s cache.Stamp, replicated bool) (encoded int) {
 	d := e.Commit(e.base, s, 0)
 	var now uint64
 	if replicated {
@@ -91,6 +91,7 @@ func (e *Edit) Plan(s cache.Stamp, replicated bool) {
 	}
 	d.Plan(e.base, now)
 	e.planned = s
+	return len(d.encoded)
 }
 
 // Planned returns the stamp of Plan, or zero.

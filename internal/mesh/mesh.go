@@ -88,6 +88,9 @@ func (m *Mesh) Append(c *cache.Change) {
 	}
 }
 
+// Reserve prepares the log for a large change; see changelog.Log.Reserve.
+func (m *Mesh) Reserve(bytes int) { m.c.Log.Reserve(bytes) }
+
 // Tell sends changes that were noted with more to follow (cache.Change.More).
 func (m *Mesh) Tell() { m.c.Log.Tell() }
 

@@ -139,7 +139,7 @@ func TestPlanIsOutdatedByAWrite(t *testing.T) {
 		other.Set("other", "")
 		g, peer := replica(t, 1), replica(t, 2)
 		edit := largeSet()
-		end := g.Plan(g.now, edit)
+		end := g.Plan(g.now, "k", edit)
 		g.do(between)
 		g.do(cache.Command{Op: cache.Put, Key: "k", Value: edit.Value()})
 		end()

@@ -12,10 +12,25 @@ import (
 // Plan prepares the put of a large edit, under no lock. Its members get their stamp now, and the
 // element a later one with the put. end must be called after that: until then the clock settles no
 // later time, so no tombstone that is newer than these members is purged.
-func (r *Region) Plan(now int64, edit *collection.Edit) (end func()) {
+func (r *Region) Plan(now int64, key string, edit *collection.Edit) (end func()) {
 	turn := r.clock.Begin()
-	edit.Plan(r.clock.Next(now), r.keepsRemovedMembers())
-	return func() { r.clock.End(turn) }
+	encoded := edit.Plan(r.clock.Next(now), r.mode.Replicated())
+	r.reserveInLog(len(key) + encoded)
+	return func() {
+		r.reserveInLog(0)
+		r.clock.End(turn)
+	}
+}
+
+// A reserver is an auxiliary that can allocate the room for a large change before it is sent that.
+type reserver interface{ Reserve(bytes int) }
+
+func (r *Region) reserveInLog(bytes int) {
+	for _, b := range r.settings.Auxiliaries {
+		if log, ok := b.Aux.(reserver); ok {
+			log.Reserve(bytes)
+		}
+	}
 }
 
 // dropOutdatedPlan makes the members of an edit get a new stamp if their planned one is not newer

@@ -105,7 +105,7 @@ func plan(k Key, v cache.Value) (end func()) {
 	if !ok || !edit.Large() || k.Region.memory == nil {
 		return func() {}
 	}
-	return k.Region.memory.Plan(k.Region.Now(), edit)
+	return k.Region.memory.Plan(k.Region.Now(), k.Name, edit)
 }
 
 // A preparedCopy is a replacement with the members of a large collection.

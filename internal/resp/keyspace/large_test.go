@@ -52,25 +52,30 @@ func allocated(f func()) (objects, bytes uint64) {
 // metered counts the writes on the general path, which hold the gate and a shard, and their allocations.
 type metered struct {
 	keyspace.Store
-	writes, objects uint64
+	writes, objects, bytes uint64
 }
 
 func (m *metered) Do(ctx context.Context, cmd cache.Command) (reply cache.Reply, err error) {
-	objects, _ := allocated(func() { reply, err = m.Store.Do(ctx, cmd) })
+	objects, bytes := allocated(func() { reply, err = m.Store.Do(ctx, cmd) })
 	m.writes++
 	m.objects += objects
+	m.bytes += bytes
 	return reply, err
+}
+
+func newMeteredClient(t *testing.T) (*resptest.Client, *metered) {
+	n, store := resptest.NewNode(t), new(metered)
+	return resptest.NewClient(resptest.Keyspace(t, "0=Replicated", func(name string) keyspace.Backend {
+		backend := n.Backend(name, true)
+		store.Store, backend.Store = backend.Store, store
+		return backend
+	})), store
 }
 
 // The step of a large change that excludes others builds no tree, which would take 400 objects or more.
 func TestLargeChangeIsStoredInOneShortStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, store := resptest.NewNode(t), new(metered)
-		c := resptest.NewClient(resptest.Keyspace(t, "0=Replicated", func(name string) keyspace.Backend {
-			backend := n.Backend(name, true)
-			store.Store, backend.Store = backend.Store, store
-			return backend
-		}))
+		c, store := newMeteredClient(t)
 		fill(c, "ZADD z", "%[1]d m%[1]d")
 		fill(c, "SADD s", "m%d")
 		fill(c, "RPUSH l", "%d")
@@ -110,6 +115,18 @@ func removeAllBut(c *resptest.Client, left int, meanwhile func()) error {
 			meanwhile()
 		}
 		return nil
+	})
+}
+
+// Nor does that step allocate the change's room in the log.
+func TestLogHasRoomForALargeChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, store := newMeteredClient(t)
+		fill(c, "SADD s", "%0200d")
+		store.bytes = 0
+		if reply := gated(c, true, "COPY s t"); reply != "1" || store.bytes > 100*largeSize {
+			t.Errorf("COPY answers %s, and its write allocates %d bytes", reply, store.bytes)
+		}
 	})
 }
 
