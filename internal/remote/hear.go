@@ -32,7 +32,8 @@ func (t *Tier) invalidated(key string) {
 	if !mine {
 		delete(t.own, key)
 		_, mine = t.waitingLocked(key)
-		mine = mine || ok && idled(&here, now)
+		onlyCopy := here.Value.Size() > t.s.c.MaxValue
+		mine = mine || ok && (idled(&here, now) || onlyCopy)
 	}
 	verify := mine && len(t.check) < maxChecks
 	if t.c.ByStamp {
@@ -199,7 +200,7 @@ func (t *Tier) compare(ctx context.Context, key string, there cache.Element) {
 	here, ok := t.c.Hear.Look(key)
 	t.mu.Lock()
 	waits, queued := t.waitingLocked(key)
-	keep := there.Stamp == here.Stamp || queued && there.Stamp.Before(waits.Stamp) && waits.Stamp == here.Stamp
+	keep := leadsTo(there.Stamp, here.Stamp) || queued && there.Stamp.Before(waits.Stamp) && leadsTo(here.Stamp, waits.Stamp)
 	if t.c.ByStamp {
 		keep = !here.Stamp.Before(there.Stamp)
 	}
@@ -224,6 +225,13 @@ func (t *Tier) compare(ctx context.Context, key string, there cache.Element) {
 	if ok && !keep {
 		t.differs(ctx, key)
 	}
+}
+
+// leadsTo reports whether a version is another one, or an earlier one by the same node. The server,
+// memory and the queue are read one after another, while that node goes on writing. Dropping its
+// element would lose a value that the server does not take.
+func leadsTo(earlier, later cache.Stamp) bool {
+	return earlier.Node == later.Node && earlier.Time <= later.Time
 }
 
 // differs is called when the server has something else than memory.

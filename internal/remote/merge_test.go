@@ -134,3 +134,28 @@ func TestQueueKeepsTheEndOfMembers(t *testing.T) {
 		}
 	}
 }
+
+// The server's reply names an earlier write of this node, whose latest value is too large for it.
+func TestOwnWritesDoNotDropMemory(t *testing.T) {
+	stamp := func(ms int64, node cache.NodeID) cache.Stamp { return cache.StampAt(epoch+ms, node) }
+	for name, c := range map[string]struct {
+		there, queued cache.Stamp
+		dropped       bool
+	}{
+		"written since":        {there: stamp(1, 1)},
+		"queued since":         {there: stamp(1, 3), queued: stamp(3, 1)},
+		"another node's write": {there: stamp(4, 3), queued: stamp(3, 1), dropped: true},
+	} {
+		tier := away(t, Config{MaxValue: 1})
+		m := tier.c.Hear.(*memory)
+		m.held["k"] = cache.Element{Key: "k", Value: cache.Value{Bytes: "large"}, Attr: &cache.DefaultAttributes, Stamp: stamp(2, 1)}
+		tier.invalidated("k")
+		if !c.queued.IsZero() {
+			put(tier, "k", "large", c.queued)
+		}
+		tier.compare(t.Context(), "k", cache.Element{Stamp: c.there})
+		if dropped := m.drops["k"] > 0; dropped != c.dropped {
+			t.Errorf("%s: dropped is %t", name, dropped)
+		}
+	}
+}

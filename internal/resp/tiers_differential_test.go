@@ -80,6 +80,11 @@ func (r *tierRun) compare(requests int) {
 		}
 		switch args[0] {
 		case "SCAN": // a remote tier lists no keys
+		case "ZSCAN": // its order depends on Redis's encoding
+		case "SPOP":
+			if len(args) > 2 { // else the member is random
+				r.both(args...)
+			}
 		case "FLUSHDB":
 			r.compareLifetimes()
 			if r.random.IntN(4) == 0 {

@@ -11,6 +11,7 @@ import (
 
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -112,4 +113,16 @@ func TestLifetimeReachesTheDisk(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Nothing listens at the server's address. A counter may exist there, so it does not start again.
+func TestUnreachableRemoteTier(t *testing.T) {
+	c := tieredSite(t, "VC", 10, fmt.Sprint("127.0.0.1:", lab.Port(t))).client(0, "0")
+	c.expect("nil", "GET", "count")
+	if reply := c.words("INCR count"); !strings.HasPrefix(reply, "-ERR the remote tier does not answer") {
+		t.Errorf("INCR: %s", reply)
+	}
+	c.expect("OK", "SET", "count", "5")
+	c.expect("#6", "INCR", "count")
+	c.expect("#1", "DEL", "count")
 }
