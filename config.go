@@ -36,7 +36,7 @@ type Config struct {
 	// Without it such a region needs three processes to start, or Founders.
 	StateDir string
 	// MaxMemory is the memory limit of the node in bytes; 0 is lateral.MaxMemory of the ccf, or
-	// none. Elements may take 56 % of it. Beyond that, those with a lifetime are evicted, and if
+	// none. Elements may take 57 % of it. Beyond that, those with a lifetime are evicted, and if
 	// there are none, writes fail with cache.ErrMemory. The node does not set Go's own limit
 	// (debug.SetMemoryLimit).
 	MaxMemory int64

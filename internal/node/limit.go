@@ -22,7 +22,7 @@ import (
 // The shares of the memory limit, in percent. The rest is for the runtime, syncs in
 // progress, and garbage between two collections.
 const (
-	dataShare   = 56
+	dataShare   = 57
 	logShare    = 4
 	clientShare = 10
 )

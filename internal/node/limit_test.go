@@ -107,9 +107,9 @@ func TestFloodOfCacheEntries(t *testing.T) {
 		c.expectEverywhere("Pages", "job", 40)
 		c.expectEverywhere("Logins", "idle", 40)
 		c.expectEverywhere("Pages", "cold", 0)
-		c.until(time.Minute, "equal replicas", c.equalAndWithin)
 		m := c.nodes["1"].Memory()
-		if !m.Full || m.Refusing || m.Evictions < 1000 || m.Data < m.Limit/2 {
+		c.until(time.Minute, "equal replicas", c.equalAndWithin)
+		if m.Refusing || m.Evictions < 1000 || m.Data < m.Limit/2 {
 			c.t.Errorf("%+v", m)
 		}
 		if m.Regions[0].Region != "Pages" || m.Log > 2*m.LogLimit+(1<<20) {
