@@ -31,7 +31,8 @@ import (
 
 func TestMain(m *testing.M) {
 	lab.OverlapWaits()
-	goleak.VerifyTestMain(m)
+	// After a failed connection valkey-go sleeps for a second at most, and ends.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/valkey-io/valkey-go.(*call).DelayDo.func1"))
 }
 
 // file is a ccf with a region of each kind. Rep and Ses are replicated, Ses with an

@@ -30,7 +30,7 @@ func tieredSite(t *testing.T, tier string, inMemory int, server string) *site {
 			"jcs.auxiliary.DC.attributes="+disk+"Attributes", "jcs.auxiliary.DC.attributes.DiskPath="+t.TempDir())
 	} else {
 		lines = append(lines, "jcs.auxiliary.VC=lateral.remote.ValkeyCacheFactory", "jcs.auxiliary.VC.attributes.FailoverServers="+server,
-			"jcs.auxiliary.VC.attributes.GetTimeoutMillis=20000")
+			"jcs.auxiliary.VC.attributes.GetTimeoutMillis=20000", "jcs.auxiliary.VC.attributes.DrainTimeout=1ms")
 	}
 	s := &site{t: t, net: memnet.New(), more: strings.Join(lines, "\n") + "\n"}
 	s.add(1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=T") })
