@@ -20,7 +20,7 @@ func TestMaxMemory(t *testing.T) {
 		"lateral.MaxMemmory=512M":                  maxMemoryHint,
 		"jcs.default.cacheattributes.MaxMemory=1G": maxMemoryHint,
 	} {
-		c, err := Parse(Source{Name: "cache.ccf", Data: []byte("jcs.default=\n" + line + "\n")})
+		c, err := Parse(Source{Name: "cache.ccf", Data: []byte(line + "\njcs.default=\n")})
 		got := fmt.Sprint(err)
 		if err == nil && c.MaxMemory == nil {
 			got = fmt.Sprint("unset ", c.Findings)

@@ -133,7 +133,7 @@ func (c *client) repeatRead(w *keyspace.Waiter) {
 	}
 	from := len(c.out.B)
 	c.out.B = slices.Grow(c.out.B, w.Wanted())
-	answered, err := c.session.Repeat(w, &c.out)
+	answered, err := w.Repeat(c.session, &c.out)
 	if err != nil {
 		c.out.Truncate(from)
 		c.fail(err)

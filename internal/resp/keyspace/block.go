@@ -190,7 +190,7 @@ func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 func (w *Waiter) Wanted() int { return w.reply.Wanted }
 
 // Repeat carries out a read of streams again, whose entries may have been removed meanwhile.
-func (s *Session) Repeat(w *Waiter, out *wire.Writer) (answered bool, err error) {
+func (w *Waiter) Repeat(s *Session, out *wire.Writer) (answered bool, err error) {
 	s.Lock()
 	defer s.Unlock()
 	return w.Try(s, out, w.Keys[0])
