@@ -70,6 +70,10 @@ func (n *Node) MaxMemory() int64 { return n.n.MaxMemory() }
 // evicted, as far as that is possible; other calls go on meanwhile.
 func (n *Node) SetMaxMemory(bytes int64) { n.n.SetMaxMemory(bytes) }
 
+// SetMemoryOverhead makes room for memory that the program has lost, such as to fragmentation of
+// the heap. Elements get that much less, but at least half of their share.
+func (n *Node) SetMemoryOverhead(bytes int64) { n.n.SetMemoryOverhead(bytes) }
+
 // Mesh returns whether the mesh is complete, as far as this node can tell.
 func (n *Node) Mesh() cache.MeshStatus { return n.n.Mesh() }
 

@@ -13,14 +13,15 @@ var ErrMemory = fmt.Errorf("%w, as the memory limit is reached and nothing can b
 type MemoryStatus struct {
 	Limit int64 `json:"limit"` // of this node; 0 is none
 	// The shares of Limit. The rest is for the runtime, and for garbage between collections.
-	DataLimit   int64 `json:"data_limit"`   // for Data and Tombstones
+	DataLimit   int64 `json:"data_limit"`   // for Data, Tombstones and Overhead
 	LogLimit    int64 `json:"log_limit"`    // for Log
 	ClientLimit int64 `json:"client_limit"` // for requests, replies, messages and scripts of clients
 
-	Data       int64          `json:"data"`       // the elements of all regions
-	Tombstones int64          `json:"tombstones"` // removals that are remembered
-	Log        int64          `json:"log"`        // changes that are kept for peers
-	Regions    []RegionMemory `json:"regions"`    // the largest first
+	Data       int64          `json:"data"`               // the elements of all regions
+	Tombstones int64          `json:"tombstones"`         // removals that are remembered
+	Overhead   int64          `json:"overhead,omitempty"` // gaps in the heap that take the place of data
+	Log        int64          `json:"log"`                // changes that are kept for peers
+	Regions    []RegionMemory `json:"regions"`            // the largest first
 
 	// Policy is Redis's maxmemory-policy that comes closest: volatile-lru, or allkeys-lru while
 	// a region of Redis clients has more keys without a lifetime than MaxObjects or MaxBytes allow.
@@ -40,7 +41,7 @@ type MemoryStatus struct {
 }
 
 // Used returns what counts against DataLimit.
-func (m *MemoryStatus) Used() int64 { return m.Data + m.Tombstones }
+func (m *MemoryStatus) Used() int64 { return m.Data + m.Tombstones + m.Overhead }
 
 // RegionMemory is the part of a MemoryStatus that belongs to one region.
 type RegionMemory struct {

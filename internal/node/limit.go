@@ -45,6 +45,7 @@ type limiter struct {
 	limit    atomic.Int64           // 0 is none
 	fullPeer atomic.Pointer[string] // the peer for which writes are refused, or nil
 	peerFull atomic.Bool            // a peer evicts or refuses
+	overhead atomic.Int64           // see SetMemoryOverhead; a part of the budget's sum
 	refusals atomic.Uint64
 
 	setting sync.Mutex // held to change the limit
@@ -119,6 +120,13 @@ func (n *Node) SetMaxMemory(limit int64) {
 	}
 	l.budget.SetLimit(share(limit, dataShare))
 	l.wake()
+}
+
+// SetMemoryOverhead counts memory that holds no element against the data's share. See package lateral.
+func (n *Node) SetMemoryOverhead(bytes int64) {
+	l := &n.limiter
+	bytes = min(max(bytes, 0), share(l.limit.Load(), dataShare)/2)
+	l.budget.Add(bytes - l.overhead.Swap(bytes))
 }
 
 // How often the memory is reviewed. A node that refuses writes is quick to report that it has room again.
@@ -213,7 +221,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	limit, pressure := l.limit.Load(), l.budget.Pressure()
 	st := cache.MemoryStatus{
 		Limit: limit, DataLimit: share(limit, dataShare), LogLimit: share(limit, logShare), ClientLimit: ClientLimit(limit),
-		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.refusals.Load(),
+		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.refusals.Load(), Overhead: l.overhead.Load(),
 		Full: pressure >= region.Full || l.peerFull.Load(), Refusing: pressure >= region.Refusing,
 	}
 	if peer := l.fullPeer.Load(); peer != nil && !st.Refusing {

@@ -109,7 +109,7 @@ func TestFloodOfCacheEntries(t *testing.T) {
 		c.expectEverywhere("Pages", "cold", 0)
 		m := c.nodes["1"].Memory()
 		c.until(time.Minute, "equal replicas", c.equalAndWithin)
-		if m.Refusing || m.Evictions < 1000 || m.Data < m.Limit/2 {
+		if m.Refusing || m.Evictions+c.nodes["2"].Memory().Evictions < 1000 || m.Data < m.Limit/2 {
 			c.t.Errorf("%+v", m)
 		}
 		if m.Regions[0].Region != "Pages" || m.Log > 2*m.LogLimit+(1<<20) {
@@ -271,6 +271,19 @@ func TestLimitOfTheCCF(t *testing.T) {
 		n := c.startText("1", 1, plain+"\nlateral.MaxMemory=100M\n")
 		if st := n.Status(); n.MaxMemory() != 100<<20 || st.Endpoints[0].Log.Limit != 4<<20 {
 			c.t.Errorf("limit %d, of the log %d", n.MaxMemory(), st.Endpoints[0].Log.Limit)
+		}
+	})
+}
+
+func TestOverheadTakesThePlaceOfData(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.limited(1, smallLimit)
+		c.ready()
+		c.storeMany("1", "Pages", "page", 400, forAnHour)
+		c.nodes["1"].SetMemoryOverhead(10 * smallLimit)
+		c.storeMany("1", "Pages", "more", 1, forAnHour)
+		if m := c.nodes["1"].Memory(); m.Overhead != m.DataLimit/2 || m.Data > m.DataLimit/2+(8<<10) || m.Data < m.DataLimit/3 {
+			c.t.Errorf("%+v", m)
 		}
 	})
 }

@@ -164,6 +164,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 		lns.view.Close()
 		return nil, lns, err
 	}
+	watchFragmentation(&fragmentation{node: v.node})
 	v.recordHistory()
 	return v, lns, nil
 }
