@@ -286,6 +286,16 @@ func (h tierView) Merge(e cache.Element) {
 	h.apply(cache.Command{Op: cache.Merge, Origin: cache.FromRemote, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: e.Stamp, Accessed: e.Accessed, State: e.State})
 }
 
+func (h tierView) Replace(old, e cache.Element) bool {
+	generation := h.m.Generation(e.Key) // the condition if the element is on disk, or was emptied
+	if now, _ := h.Look(e.Key); now.Stamp != old.Stamp {
+		return false
+	}
+	reply, err := h.m.Apply(h.m.n.now(), cache.Command{Op: cache.Merge, Origin: cache.FromRemote, Key: e.Key, Value: e.Value,
+		Attr: e.Attr, Stamp: e.Stamp, Accessed: e.Accessed, State: e.State, Seen: &old.Stamp, SeenGeneration: generation})
+	return err != nil || !reply.Conflict // a repetition would fail, too
+}
+
 func (h tierView) apply(c cache.Command) {
 	if _, err := h.m.Apply(h.m.n.now(), c); err != nil {
 		h.m.n.log.Debug("a change from the remote tier cannot be applied", "region", h.m.Name(), "error", err)

@@ -244,20 +244,45 @@ func (t *Tier) differs(ctx context.Context, key string) {
 	if !ok {
 		return // the next miss will find it
 	}
-	var held []cache.Element
-	if hasMembers(&here) {
-		held = append(held, here) // it may have members that the server lacks
-	}
-	e, err := t.read(ctx, key, held...)
+	e, err := t.read(ctx, key)
 	t.mu.Lock()
 	void := e.State == cache.Live && t.voidLocked(&e)
 	t.mu.Unlock()
 	switch {
 	case err != nil:
 		t.again([]string{key})
-	case !e.Stamp.IsZero() && here.Stamp.Before(e.Stamp) && !void:
+	case e.Stamp.IsZero() || void:
+	case hasMembers(&e):
+		t.joinMemory(e)
+	case here.Stamp.Before(e.Stamp):
 		t.c.Hear.Merge(e)
 	}
+}
+
+// maxJoins is how often joinMemory tries before it leaves the key to a later comparison.
+const maxJoins = 4
+
+// joinMemory makes a replicated region hold the join of its element and the server's. A write of this
+// node in between may have a smaller stamp than the join, which must not replace it.
+func (t *Tier) joinMemory(there cache.Element) {
+	for range maxJoins {
+		here, ok := t.c.Hear.Look(there.Key)
+		if !ok {
+			return
+		}
+		joined := there
+		if hasMembers(&here) {
+			joined = t.resolve([]cache.Element{there, here})
+		}
+		if !here.Stamp.Before(joined.Stamp) {
+			return
+		}
+		replaced := t.c.Hear.Replace(here, joined)
+		if replaced {
+			return
+		}
+	}
+	t.again([]string{there.Key})
 }
 
 // idled reports whether the server may have let an element expire as idle though it is in use

@@ -159,3 +159,16 @@ func TestOwnWritesDoNotDropMemory(t *testing.T) {
 		}
 	}
 }
+
+// This node adds a member while the server's version, which has a larger stamp, is being joined.
+func TestJoinSparesConcurrentWrite(t *testing.T) {
+	tier := away(t, Config{})
+	m := tier.c.Hear.(*memory)
+	first := edited(cache.Element{}, 1, 1, "a")
+	m.held["k"] = first
+	m.meanwhile = func() { m.held["k"] = edited(first, 1, 2, "b") }
+	tier.joinMemory(edited(cache.Element{}, 3, 3, "x"))
+	if got := namesOf(m.held["k"]); got != "a b x" {
+		t.Errorf("memory has %q", got)
+	}
+}

@@ -32,6 +32,8 @@ type memory struct {
 	gaps   int
 	inUse  string // a key that has always just been read
 	clock  cache.Clock
+
+	meanwhile func() // is called before Replace
 }
 
 func (m *memory) Look(key string) (e cache.Element, ok bool) {
@@ -57,6 +59,17 @@ func (m *memory) Merge(e cache.Element) {
 	if old := m.held[e.Key]; e.State != cache.Floor && old.Stamp.Before(e.Stamp) {
 		m.held[e.Key] = e
 	}
+}
+
+func (m *memory) Replace(old, e cache.Element) bool {
+	if m.meanwhile != nil {
+		m.meanwhile()
+	}
+	if now, _ := m.Look(e.Key); now.Stamp != old.Stamp {
+		return false
+	}
+	m.Merge(e)
+	return true
 }
 
 func (m *memory) Gap() {

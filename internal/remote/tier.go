@@ -22,6 +22,8 @@ type Region interface {
 	// Merge merges something newer from the server: a range tombstone (cache.Floor) and, in a
 	// replicated region, an element or its tombstone.
 	Merge(e cache.Element)
+	// Replace is Merge unless the key has changed since Look returned old, and reports whether it has not.
+	Replace(old, e cache.Element) bool
 	// Gap is called when anything that was found on the server before may be stale.
 	Gap()
 	// Keys yields every live key in memory or on disk, some possibly twice, until yield

@@ -16,7 +16,7 @@ func (s *Session) Get(key []byte) Value { return s.Lookup(s.Key(key)) }
 func (s *Session) Lookup(k Key) (v Value) {
 	v.region = k.Region
 	if k.Region.tiers != nil {
-		return s.lookupTiered(k)
+		return lookupTiered(s, k)
 	}
 	v.element, v.found = k.Region.Get(s.now, k.Name)
 	if s.script != nil {

@@ -103,8 +103,8 @@ func search(ctx context.Context, k Key, origin cache.Origin) (r reading) {
 }
 
 // lookupTiered is Lookup in a region with tiers.
-func (s *Session) lookupTiered(k Key) Value {
-	r := s.readTiered(k)
+func lookupTiered(s *Session, k Key) Value {
+	r := readTiered(s, k)
 	if s.script != nil {
 		s.script.noteRead(k, condition{r.element.Stamp, r.generation})
 	}
@@ -119,7 +119,7 @@ func (s *Session) lookupTiered(k Key) Value {
 
 // readTiered reads a key from memory, from what Fetch has brought if that is still current, or else
 // from the tiers. It keeps the gate meanwhile.
-func (s *Session) readTiered(k Key) (r reading) {
+func readTiered(s *Session, k Key) (r reading) {
 	r.generation = k.Region.tiers.Generation(k.Name)
 	r.element, r.found = k.Region.Get(s.now, k.Name)
 	if r.found {

@@ -126,7 +126,7 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 			return err
 		}
 		if !reply.Found && k.Region.tiers != nil { // it may have left memory
-			old = s.readTiered(k).value(k.Region)
+			old = readTiered(s, k).value(k.Region)
 			inMemory = old.found
 			continue
 		}
@@ -196,7 +196,7 @@ func (s *Session) Delete(key []byte) (found bool, err error) {
 	k := s.Key(key).Clone()
 	elsewhere := s.fetched[k].found
 	if k.Region.tiers != nil {
-		elsewhere = s.readTiered(k).value(k.Region).found
+		elsewhere = readTiered(s, k).value(k.Region).found
 	}
 	reply, err := s.do(k, cache.Command{Op: cache.Remove})
 	return reply.Found || elsewhere, err
