@@ -7,18 +7,13 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"lateral/internal/resp/command"
 )
 
 // The commands that need a connection are checked by the benchmark itself, with COMMAND LIST.
-func TestEveryCommandHasAGrowthCase(t *testing.T) {
-	names := []string{"NEWCOMMAND"}
-	for _, cmd := range command.NewTable(nil).All() {
-		names = append(names, cmd.Name)
-	}
-	if missing := withoutCase(names); !slices.Equal(missing, []string{"NEWCOMMAND"}) {
-		t.Errorf("add a case to growth.txt for each but the first of %v", missing)
+// A run asks the server for its commands, and fails for those that have no case.
+func TestCommandWithoutAGrowthCaseIsFound(t *testing.T) {
+	if missing := withoutCase([]string{"GET", "NEWCOMMAND", "ZADD"}); !slices.Equal(missing, []string{"NEWCOMMAND"}) {
+		t.Errorf("without a case: %v", missing)
 	}
 }
 
