@@ -94,9 +94,9 @@ func (c *client) giveUp(cause error) {
 	}
 }
 
-// idle calls wait without the client's lock, so that messages and invalidations are pushed meanwhile.
+// unlocked calls wait without the client's lock, so that messages and invalidations are pushed meanwhile.
 // wait must use nothing that the lock guards.
-func (c *client) idle(wait func()) {
+func (c *client) unlocked(wait func()) {
 	c.mu.Unlock()
 	defer c.mu.Lock()
 	wait()
@@ -106,7 +106,7 @@ func (c *client) idle(wait func()) {
 func (c *client) awaitRead(w *keyspace.Waiter) {
 	ctx, resume := c.suspend(w.Timeout)
 	var served bool
-	c.idle(func() { served = w.Wait(ctx) })
+	c.unlocked(func() { served = w.Wait(ctx) })
 	cause := context.Cause(ctx)
 	resume()
 	if !served {

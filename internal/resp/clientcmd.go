@@ -145,7 +145,7 @@ const (
 // runClientReply is CLIENT REPLY ON|OFF|SKIP.
 func runClientReply(c *client, args [][]byte) error {
 	switch mode := args[0]; {
-	case c.session.Atomic():
+	case c.session.InTransaction():
 		return wire.Error("ERR CLIENT REPLY is not possible within a transaction: each of its commands has an answer")
 	case wire.IsWord(mode, "on"):
 		c.replyMode = replyOn
@@ -168,7 +168,7 @@ func (c *client) dispatchMuted(args [][]byte) {
 	}
 	c.dispatch(args)
 	cmd := c.tally.command
-	confirmation := cmd != nil && cmd.Has(command.Confirms)
+	confirmation := cmd != nil && cmd.Has(command.IgnoresReplyMode)
 	if c.replyMode != replyOn && !confirmation {
 		c.out.Truncate(from)
 	}

@@ -102,7 +102,7 @@ func classesSetter(s *Server, value string) (func(), error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.space.Listen(); err != nil {
+	if err := s.space.WatchEvents(); err != nil {
 		return nil, err
 	}
 	return func() {
@@ -166,7 +166,7 @@ func runConfig(c *client, args [][]byte) error {
 func writeOptions(w *wire.Writer, all map[string]string, patterns [][]byte) {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if slices.ContainsFunc(patterns, func(p []byte) bool { return command.Match(strings.ToLower(string(p)), name) }) {
+		if slices.ContainsFunc(patterns, func(p []byte) bool { return command.MatchGlob(strings.ToLower(string(p)), name) }) {
 			names = append(names, name)
 		}
 	}

@@ -71,7 +71,7 @@ func TestTable(t *testing.T) {
 				"it needs either Run or Control":                (c.Run == nil) == (c.Control == nil),
 				"First and Step go together":                    (c.Keys.First == 0) != (c.Keys.Step == 0),
 				"it is both ReadOnly and Write":                 c.Has(command.ReadOnly) && c.Has(command.Write),
-				"Blocking and Waits go together":                c.Has(command.Blocking) != (c.Waits != nil),
+				"Blocking and ParseWait go together":            c.Has(command.Blocking) != (c.ParseWait != nil),
 				"Blocking needs Atomic":                         c.Has(command.Blocking) && !c.Has(command.Atomic),
 				"Destination needs OtherDatabases":              c.Destination != nil && !c.Has(command.OtherDatabases),
 				"Member needs Series":                           c.Member != nil && !c.Has(command.Series),

@@ -82,7 +82,7 @@ func (f forwardClient) Track(cmd *command.Command, args [][]byte) { f.c.trackRea
 func (f forwardClient) SendReplies()                              { f.c.flushBeforeWait() }
 func (f forwardClient) Closing() bool                             { return f.c.closing }
 func (f forwardClient) GiveUp(cause error)                        { f.c.giveUp(cause) }
-func (f forwardClient) Idle(wait func())                          { f.c.idle(wait) }
+func (f forwardClient) Unlocked(wait func())                      { f.c.unlocked(wait) }
 
 func (f forwardClient) Resumed(cmd *command.Command, args [][]byte) {
 	f.c.invalidateBlockedRead(cmd, args)

@@ -136,7 +136,7 @@ func (c *client) waitForRegions(regions keyspace.Regions) (err error) {
 	ctx, cancel := c.server.untilStop(c.session.Context())
 	defer cancel(nil)
 	defer c.watchConnection(cancel)()
-	c.idle(func() { err = regions.AwaitLoaded(ctx) })
+	c.unlocked(func() { err = regions.AwaitLoaded(ctx) })
 	return err
 }
 

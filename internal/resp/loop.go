@@ -162,7 +162,7 @@ func (p *polled) complete(raw []byte, err error) {
 // answerAtOnce answers all forwarded commands, or none if that could block.
 func (p *polled) answerAtOnce(reply []byte) bool {
 	c := p.c
-	if !c.output.empty() || c.server.space.Listening() { // flush would handle the region's events
+	if !c.output.empty() || c.server.space.WatchingEvents() { // flush would handle the region's events
 		return false
 	}
 	locked := c.mu.TryLock()

@@ -13,7 +13,7 @@ import (
 )
 
 func pubsubCommands() []command.Command {
-	const flags = ofConnection | command.Subscriber | command.NoMulti | command.Confirms
+	const flags = ofConnection | command.Subscriber | command.NoMulti | command.IgnoresReplyMode
 	channels := command.Keys{First: 1, Last: -1, Step: 1} // a cluster client routes shard channels like keys
 	return []command.Command{
 		{Name: "SUBSCRIBE", Arity: -2, Flags: flags, Control: onClient(byChannel.subscribe),
@@ -189,7 +189,7 @@ func (s *subscribers) deliver(kind subscriptionKind, channel, message string) (n
 		return n
 	}
 	for pattern, clients := range s.names[byPattern] {
-		if !command.Match(pattern, channel) {
+		if !command.MatchGlob(pattern, channel) {
 			continue
 		}
 		for c := range clients {

@@ -85,7 +85,7 @@ func countSubscribers(c *client, what string, channels [][]byte) error {
 func listEverywhere(c *client, q listingQuery) (all listing, err error) {
 	all = c.server.subscribers.list(&q)
 	mesh := c.server.config.Mesh
-	if mesh == nil || c.session.Atomic() {
+	if mesh == nil || c.session.InTransaction() {
 		return all, nil
 	}
 	question, err := json.Marshal(q)
@@ -131,7 +131,7 @@ func (s *subscribers) list(q *listingQuery) (l listing) {
 	switch what {
 	case "channels":
 		for name := range channels {
-			if command.Match(string(q.Pattern), name) {
+			if command.MatchGlob(string(q.Pattern), name) {
 				l.Names = append(l.Names, []byte(name))
 			}
 		}

@@ -127,7 +127,7 @@ func (s *Server) handleEvents(r *keyspace.Region, events []cache.Event) {
 // replies under way, and returns when all connections have ended. It may be called once.
 func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	if s.options.notifyClasses() != "" {
-		if err := s.space.Listen(); err != nil {
+		if err := s.space.WatchEvents(); err != nil {
 			return err
 		}
 	}

@@ -76,7 +76,7 @@ func runClientTracking(c *client, args [][]byte) error {
 	if err := c.track.mayBecome(&next); err != nil {
 		return err
 	}
-	if err := c.server.space.Listen(); err != nil {
+	if err := c.server.space.WatchEvents(); err != nil {
 		return err
 	}
 	added := next.prefixes

@@ -28,7 +28,7 @@ func TestFrequentCommandsDoNotAllocate(t *testing.T) {
 		"HGET h f1", "HEXISTS h f1", "HLEN h", "SISMEMBER s m1", "SADD s m1", "SREM s absent", "ZSCORE z m1", "ZCARD z", "LLEN l",
 	} {
 		args := resptest.Words(request)
-		cmd := c.Table.Match(args)
+		cmd := c.Table.LookupValid(args)
 		allocations := testing.AllocsPerRun(100, func() {
 			c.Out.Truncate(0)
 			c.Run(cmd, &c.Out, args)

@@ -38,23 +38,23 @@ type Command struct {
 	SlowIf func(args [][]byte) bool
 	// Member returns the member that a request looks up, for the prefetch of a Series.
 	Member func(args [][]byte) []byte
-	// Waits parses a Blocking command, and carries nothing out. now is in ms.
-	Waits func(now int64, args [][]byte) (keyspace.Read, error)
+	// ParseWait parses a Blocking command, and carries nothing out. now is in ms.
+	ParseWait func(now int64, args [][]byte) (keyspace.Read, error)
 	// Destination returns the number of the other database that a request names, or nil, and the key
 	// there. A command with OtherDatabases and no Destination uses all databases.
 	Destination func(args [][]byte) (number, key []byte)
 	// Admin reports whether a request is refused to a read-only user though it writes no data.
 	Admin func(args [][]byte) bool
-	// Portable returns a request in a form that another member can run without this one's scripts.
-	Portable func(r *Runner, args [][]byte) [][]byte
+	// ForForwarding returns a request in a form that another member can run without this one's scripts.
+	ForForwarding func(r *Runner, args [][]byte) [][]byte
 
 	lowerName string // as errors and COMMAND have it; set by NewTable
 }
 
 // A Flag says how a command is carried out. Those that Redis has too have its names.
-type Flag uint32
+type Flag uint64
 
-// What a command does to data. With one of the first three it touches data: it waits until its
+// What a command does to data comes first. With one of the first three it touches data: it waits until its
 // regions are loaded, and holds the gate.
 const (
 	ReadOnly       Flag = 1 << iota // reads data, which a client that tracks keys may cache
@@ -64,7 +64,7 @@ const (
 	Atomic                          // over several keys: it holds the gate exclusively
 	Script                          // runs a script, which takes the gate itself
 	Slow                            // may inspect a whole region, so it does not run in an event loop
-	Blocking                        // may wait for one of its keys to be written; see Command.Waits
+	Blocking                        // may wait for one of its keys to be written; see Command.ParseWait
 	Series                          // touches data by one Edit of its first argument; see Session.RunSeries
 	OtherDatabases                  // may use regions of a database that is not selected
 	Indirect                        // reads keys whose names it computes
@@ -72,22 +72,20 @@ const (
 	Stores                          // only stores strings, as a transaction that fills a cache does
 	Linearizable                    // is never answered from the local copy of a forwarded region
 	DenyOOM                         // may need more memory, so it is refused at the limit; unlike in Redis, a move is not
-)
 
-// Where a command is allowed, and what it does to a connection.
-const (
-	NoAuth     Flag = 1 << (16 + iota) // allowed before AUTH
-	NoScript                           // refused in a script
-	NoMulti                            // refused between MULTI and EXEC
-	NoQueue                            // carried out at once there
-	NoPause                            // not held up by CLIENT PAUSE, so that a pause can be ended
-	Subscriber                         // allowed to a subscriber of RESP2
-	Confirms                           // its replies are sent despite CLIENT REPLY, as in Redis
-	Executes                           // runs the queued commands
-	Selects                            // selects the database that its first argument names
-	Probe                              // shows clients whether data is served, so it waits for the database
-	Container                          // has subcommands, whose names begin Usage
-	Connection                         // needs the client's connection, so it cannot be forwarded
+	// Where a command is allowed, and what it does to a connection.
+	NoAuth           // allowed before AUTH
+	NoScript         // refused in a script
+	NoMulti          // refused between MULTI and EXEC
+	NoQueue          // carried out at once there
+	NoPause          // not held up by CLIENT PAUSE, so that a pause can be ended
+	Subscriber       // allowed to a subscriber of RESP2
+	IgnoresReplyMode // its replies are sent despite CLIENT REPLY, as in Redis
+	Executes         // runs the queued commands
+	Selects          // selects the database that its first argument names
+	Probe            // shows clients whether data is served, so it waits for the database
+	Container        // has subcommands, whose names begin Usage
+	Connection       // needs the client's connection, so it cannot be forwarded
 )
 
 // Has reports whether the command has any of some flags.

@@ -53,7 +53,7 @@ func runDecrBy(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func increment(ks *keyspace.Session, w *wire.Writer, key []byte, n int64) error {
-	sum, err := ks.Count(key, func(old string, found bool) (int64, error) { return addInt(old, found, n, ErrInteger) })
+	sum, err := ks.UpdateInt(key, func(old string, found bool) (int64, error) { return addInt(old, found, n, ErrInteger) })
 	w.Int(sum)
 	return err
 }

@@ -31,7 +31,7 @@ const maxKeys = 10_000_000
 func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	var found []string
 	ks.Keys(func(key string) {
-		if len(found) < maxKeys && Match(text(args[1]), key) {
+		if len(found) < maxKeys && MatchGlob(text(args[1]), key) {
 			found = append(found, key)
 		}
 	})
@@ -111,7 +111,7 @@ func parseScanOptions(args [][]byte, withType bool) (o scanOptions, err error) {
 	return o, nil
 }
 
-func (o *scanOptions) matches(name string) bool { return o.pattern == "" || Match(o.pattern, name) }
+func (o *scanOptions) matches(name string) bool { return o.pattern == "" || MatchGlob(o.pattern, name) }
 
 func runRandomKey(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
 	w.BulkOrNull(ks.RandomKey())

@@ -78,7 +78,7 @@ func parseFilter(options [][]byte) (func(name string, cmd *Command) bool, error)
 	}
 	switch by, value := options[1], strings.ToLower(text(options[2])); {
 	case isWord(by, "pattern"):
-		return func(name string, _ *Command) bool { return Match(value, name) }, nil
+		return func(name string, _ *Command) bool { return MatchGlob(value, name) }, nil
 	case isWord(by, "aclcat"):
 		return func(_ string, cmd *Command) bool { return cmd.inCategory(value) }, nil
 	case isWord(by, "module"): // there are none

@@ -2,10 +2,10 @@
 
 package command
 
-// Match reports whether text fits a Redis pattern: * ? [a-z] [^a] \x (stringmatchlen). It
+// MatchGlob reports whether text fits a Redis pattern: * ? [a-z] [^a] \x (stringmatchlen). It
 // looks at each byte of the pattern at most once per byte of the text, so no pattern costs
 // more than the product of both lengths.
-func Match(pattern, text string) bool {
+func MatchGlob(pattern, text string) bool {
 	p, t := 0, 0
 	star, mark := -1, 0 // after the last *, and where in the text it was tried
 	for t < len(text) {

@@ -20,7 +20,7 @@ var streamReadCommands = []Command{
 		Usage: "key start end [COUNT n]", Summary: "a range of entries"},
 	{Name: "XREVRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: xrange{reverse: true}.run,
 		Usage: "key end start [COUNT n]", Summary: "a range of entries, the newest first"},
-	{Name: "XREAD", Arity: -4, Flags: ReadOnly | Atomic | Blocking, Keys: Keys{Find: findStreams}, Run: runXRead, Waits: waitOfXRead,
+	{Name: "XREAD", Arity: -4, Flags: ReadOnly | Atomic | Blocking, Keys: Keys{Find: findStreams}, Run: runXRead, ParseWait: waitOfXRead,
 		Usage: "[COUNT n] [BLOCK ms] STREAMS key [key …] id [id …]", Summary: "the entries after an ID, or waits for them"},
 }
 

@@ -92,8 +92,8 @@ func (t *Table) Lookup(name []byte) *Command {
 	return t.byName[string(upper[:len(name)])]
 }
 
-// Match returns the command of a request that has a valid number of words, or nil.
-func (t *Table) Match(args [][]byte) *Command {
+// LookupValid returns the command of a request that has a valid number of words, or nil.
+func (t *Table) LookupValid(args [][]byte) *Command {
 	if len(args) == 0 {
 		return nil
 	}

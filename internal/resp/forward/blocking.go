@@ -23,7 +23,7 @@ func (s *Sender) waitOf(cmd *command.Command, args [][]byte) (read keyspace.Read
 	if !cmd.Has(command.Blocking) {
 		return read, false
 	}
-	read, err := cmd.Waits(s.runner.Session.Now(), args)
+	read, err := cmd.ParseWait(s.runner.Session.Now(), args)
 	return read, err == nil && read.Blocks
 }
 
@@ -68,7 +68,7 @@ func (s *Sender) waitAfterFailure(target *Target, u unit, err error) (waited boo
 		return false
 	}
 	args := u.commands[0]
-	cmd := s.runner.Table.Match(args)
+	cmd := s.runner.Table.LookupValid(args)
 	if !mayRepeat(cmd, err) {
 		return false
 	}
@@ -111,7 +111,7 @@ func (s *Sender) attempt(target *Target, cmd *command.Command, args, keys [][]by
 func (s *Sender) retryBlocked(target *Target, args [][]byte, timeout time.Duration) {
 	ks := s.runner.Session
 	ks.MayWait()
-	cmd := s.runner.Table.Match(args)
+	cmd := s.runner.Table.LookupValid(args)
 	if cmd == nil {
 		s.runner.Fail(s.out, errBadUnit)
 		return
@@ -163,5 +163,5 @@ func (s *Sender) awaitChange(ctx context.Context, changed <-chan struct{}, noMaj
 		wait()
 		return
 	}
-	s.client.Idle(wait)
+	s.client.Unlocked(wait)
 }

@@ -126,7 +126,7 @@ func (x *Executor) configure(settings string) {
 	r := valuecodec.Reader{Rest: x.settings}
 	x.out.RESP3 = readFlag(&r)
 	x.readOnly = readFlag(&r)
-	x.session.Unmap(readFlag(&r))
+	x.session.ResetMapping(readFlag(&r))
 	for r.Rest != "" {
 		text := r.Text()
 		kind := r.Byte()
@@ -178,7 +178,7 @@ func (x *Executor) run() {
 }
 
 func (x *Executor) runCommand(args [][]byte) error {
-	cmd := x.config.Table.Match(args)
+	cmd := x.config.Table.LookupValid(args)
 	switch {
 	case cmd == nil:
 		return errBadUnit

@@ -95,7 +95,7 @@ func (o *origin) Suspend(time.Duration) (context.Context, func()) {
 	return ctx, cancel
 }
 
-func (o *origin) Idle(wait func()) {
+func (o *origin) Unlocked(wait func()) {
 	if f := o.onIdle; f != nil {
 		o.onIdle = nil
 		f()
@@ -108,7 +108,7 @@ func (o *origin) Idle(wait func()) {
 func (o *origin) parse(requests ...string) (parsed []command.Request) {
 	for _, request := range requests {
 		args := resptest.Words(request)
-		parsed = append(parsed, command.Request{Command: o.Table.Match(args), Args: args})
+		parsed = append(parsed, command.Request{Command: o.Table.LookupValid(args), Args: args})
 	}
 	return parsed
 }
@@ -168,7 +168,7 @@ func TestScenarios(t *testing.T) {
 			o.pipeline("FLUSHDB")
 			for _, step := range scenario {
 				args := resptest.Words(step.Request)
-				if cmd := o.Table.Match(args); cmd != nil && forward.ReachOf(o.Session, cmd, args).Forwarded() {
+				if cmd := o.Table.LookupValid(args); cmd != nil && forward.ReachOf(o.Session, cmd, args).Forwarded() {
 					step.Check(t, o.pipeline(step.Request))
 				} else {
 					step.Check(t, o.Do(args))

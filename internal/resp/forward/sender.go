@@ -40,8 +40,8 @@ type Client interface {
 	// client is to stop waiting, and GiveUp then answers it.
 	Suspend(timeout time.Duration) (_ context.Context, resume func())
 	GiveUp(cause error)
-	// Idle calls wait, and lets the client be sent messages and invalidations meanwhile.
-	Idle(wait func())
+	// Unlocked calls wait, and lets the client be sent messages and invalidations meanwhile.
+	Unlocked(wait func())
 }
 
 // A Sender sends the commands of one client to other members, and writes their replies. It is not safe
@@ -111,10 +111,10 @@ func (s *Sender) Send(reach Reach, cmd *command.Command, args [][]byte) {
 // prepare returns a request as the other member needs it.
 func (s *Sender) prepare(cmd *command.Command, args [][]byte) [][]byte {
 	s.client.Track(cmd, args)
-	if cmd.Portable == nil {
+	if cmd.ForForwarding == nil {
 		return args
 	}
-	return cmd.Portable(s.runner, args)
+	return cmd.ForForwarding(s.runner, args)
 }
 
 // Exec sends a transaction and answers it. No commands may be pending.
@@ -255,7 +255,7 @@ func (s *Sender) answerFailure(target *Target, units []unit, err error) (rest []
 func (s *Sender) deliver(target *Target, o *outcome) {
 	from := len(s.out.B)
 	for _, args := range o.publish {
-		if cmd := s.runner.Table.Match(args); cmd != nil && cmd.Has(command.MayReplicate) {
+		if cmd := s.runner.Table.LookupValid(args); cmd != nil && cmd.Has(command.MayReplicate) {
 			s.runner.Run(cmd, s.out, args)
 		}
 	}
@@ -300,5 +300,5 @@ func (s *Sender) accumulates(u unit) bool {
 	if u.multi || len(u.commands) == 0 {
 		return false
 	}
-	return s.runner.Table.Match(u.commands[0]).Has(command.Accumulates)
+	return s.runner.Table.LookupValid(u.commands[0]).Has(command.Accumulates)
 }

@@ -26,7 +26,7 @@ func (s *Session) NoteWrite(r *Region) {
 		}
 		w.unacked = w.unacked.With(r)
 	}
-	if s.space.Listening() {
+	if s.space.WatchingEvents() {
 		w.unsettled = w.unsettled.With(r)
 	}
 	if r.waits {

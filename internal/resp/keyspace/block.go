@@ -89,7 +89,7 @@ func (s *Session) TakeWaiter() *Waiter {
 // followWrites lets blocked reads learn of the writes of peers and other APIs to a region.
 func (k *Keyspace) followWrites(r *Region) error {
 	if r.memory == nil {
-		return k.Listen()
+		return k.WatchEvents()
 	}
 	r.followed.Do(func() { // unlike a watcher, this leaves writes in place possible
 		r.memory.OnWrite(func(name string) {

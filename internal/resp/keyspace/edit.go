@@ -45,7 +45,7 @@ func (s *Session) edit(k Key, kind collection.Kind, event string, inPlace bool, 
 
 func (s *Session) editUnderGate(k Key, kind collection.Kind, event string, inPlace bool, f func(*collection.Edit) error) error {
 	if inPlace {
-		edited := s.editInPlace(k, kind, f)
+		edited := s.inPlace().edit(k, kind, f)
 		if edited {
 			return nil
 		}

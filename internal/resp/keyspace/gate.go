@@ -114,8 +114,8 @@ func (s *Session) Atomically(f func()) {
 	f()
 }
 
-// Atomic reports whether a transaction or script runs. Its commands must not wait.
-func (s *Session) Atomic() bool { return s.atomic }
+// InTransaction reports whether a transaction or script runs. Its commands must not wait.
+func (s *Session) InTransaction() bool { return s.atomic }
 
 // Probe returns unless commands hang on the gate.
 func (k *Keyspace) Probe() {

@@ -11,11 +11,14 @@ import (
 	"lateral/internal/region"
 )
 
-// Each function here tries an access in place. If it declines, nothing has changed, and the caller
-// takes the general path.
+// inPlacePath tries the accesses of a session in place. If it declines one, nothing has changed, and the
+// caller takes the general path.
+type inPlacePath struct{ *Session }
+
+func (s *Session) inPlace() inPlacePath { return inPlacePath{s} }
 
 // memory returns the memory of a region if the session may use it now, and nil otherwise.
-func (s *Session) memory(r *Region) *Memory {
+func (s inPlacePath) memory(r *Region) *Memory {
 	if s.script != nil { // it has to see the version of what it reads
 		return nil
 	}
@@ -30,10 +33,10 @@ func (s *Session) memory(r *Region) *Memory {
 
 // mayHaveForeignClock reports whether now may be the time of a forwarded region, by which no other
 // region's lifetimes may be judged. A transaction may have selected another database since.
-func (s *Session) mayHaveForeignClock() bool { return s.selected.db.Base.Forwarded || s.atomic }
+func (s inPlacePath) mayHaveForeignClock() bool { return s.selected.db.Base.Forwarded || s.atomic }
 
-// writableMemory is memory for a write. wroteInPlace must follow its success.
-func (s *Session) writableMemory(r *Region) *Memory {
+// writableMemory is memory for a write. wrote must follow its success.
+func (s inPlacePath) writableMemory(r *Region) *Memory {
 	m := s.memory(r)
 	if m == nil || !m.Writable() {
 		return nil
@@ -42,13 +45,13 @@ func (s *Session) writableMemory(r *Region) *Memory {
 	return m
 }
 
-func (s *Session) wroteInPlace(r *Region) {
+func (s inPlacePath) wrote(r *Region) {
 	s.sampler.end(r.memory, true)
 	s.NoteWrite(r)
 	s.deferFlush(r)
 }
 
-func (s *Session) readInPlace(k Key, use func(string)) (found, done bool) {
+func (s inPlacePath) read(k Key, use func(string)) (found, done bool) {
 	m := s.memory(k.Region)
 	if m == nil {
 		return false, false
@@ -70,7 +73,7 @@ func (s *Session) readInPlace(k Key, use func(string)) (found, done bool) {
 	return false, false
 }
 
-func (s *Session) viewInPlace(k Key, kind collection.Kind, f func(*collection.Collection)) (done bool) {
+func (s inPlacePath) view(k Key, kind collection.Kind, f func(*collection.Collection)) (done bool) {
 	m := s.memory(k.Region)
 	if m == nil {
 		return false
@@ -84,7 +87,7 @@ func (s *Session) viewInPlace(k Key, kind collection.Kind, f func(*collection.Co
 	return done
 }
 
-func (s *Session) putInPlace(k Key, value string, attr *cache.Attributes) (done bool) {
+func (s inPlacePath) put(k Key, value string, attr *cache.Attributes) (done bool) {
 	if attr != nil && s.atomic { // now stands still, and the lifetime would count from the start of the transaction
 		return false
 	}
@@ -94,12 +97,12 @@ func (s *Session) putInPlace(k Key, value string, attr *cache.Attributes) (done 
 	}
 	done = m.PutBytes(s.now, k.Name, value, attr, s.InLoop())
 	if done {
-		s.wroteInPlace(k.Region)
+		s.wrote(k.Region)
 	}
 	return done
 }
 
-func (s *Session) countInPlace(k Key, next func(old string) (int64, bool)) (done bool) {
+func (s inPlacePath) count(k Key, next func(old string) (int64, bool)) (done bool) {
 	m := s.writableMemory(k.Region)
 	if m == nil {
 		return false
@@ -107,12 +110,12 @@ func (s *Session) countInPlace(k Key, next func(old string) (int64, bool)) (done
 	done = m.Count(s.now, k.Name, s.InLoop(), next)
 	if done {
 		s.Hits++
-		s.wroteInPlace(k.Region)
+		s.wrote(k.Region)
 	}
 	return done
 }
 
-func (s *Session) editInPlace(k Key, kind collection.Kind, f func(*collection.Edit) error) bool {
+func (s inPlacePath) edit(k Key, kind collection.Kind, f func(*collection.Edit) error) bool {
 	m := s.writableMemory(k.Region)
 	if m == nil {
 		return false
@@ -122,7 +125,7 @@ func (s *Session) editInPlace(k Key, kind collection.Kind, f func(*collection.Ed
 		s.Hits++
 	}
 	if changed {
-		s.wroteInPlace(k.Region)
+		s.wrote(k.Region)
 	}
 	return done
 }

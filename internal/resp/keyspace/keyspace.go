@@ -29,7 +29,7 @@ type Config struct {
 
 	// FetchLimit bounds the bytes that one request may read from tiers and peers.
 	FetchLimit int
-	// OnEvents is called with the changes of a region, in their order, once Listen has been called.
+	// OnEvents is called with the changes of a region, in their order, once WatchEvents has been called.
 	OnEvents func(r *Region, events []cache.Event)
 	Logger   *slog.Logger
 }
@@ -191,7 +191,7 @@ func (k *Keyspace) openOnDemand(index int) (*Database, error) {
 	if r.Forwarded { // routes are made once, for the mapped regions
 		return nil, fmt.Errorf("region %s runs its commands on another node, and has to be mapped", r.Name())
 	}
-	if k.Listening() {
+	if k.WatchingEvents() {
 		if err := k.watchLocked(open.regions); err != nil {
 			return nil, err
 		}

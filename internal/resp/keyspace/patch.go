@@ -51,7 +51,7 @@ func (s *Session) Patch(key []byte, p Patch) (length int, err error) {
 }
 
 func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
-	m := s.writableMemory(k.Region)
+	m := s.inPlace().writableMemory(k.Region)
 	if m == nil {
 		return 0, false
 	}
@@ -69,7 +69,7 @@ func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
 	}
 	s.Hits++
 	if result != region.PatchUnchanged {
-		s.wroteInPlace(k.Region)
+		s.inPlace().wrote(k.Region)
 	}
 	if result == region.PatchHeld {
 		name := strings.Clone(k.Name)
@@ -81,7 +81,7 @@ func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
 // Inspect is Lookup for a caller that needs only the type and the lifetime. A string may come without
 // its bytes, which leaves the next patch free to change them in place.
 func (s *Session) Inspect(k Key) Value {
-	if m := s.memory(k.Region); m != nil {
+	if m := s.inPlace().memory(k.Region); m != nil {
 		if head, ok := m.Head(s.now, k.Name); ok {
 			s.Hits++
 			return Value{element: head, region: k.Region, found: true}

@@ -38,7 +38,7 @@ func (s *Session) Lookup(k Key) (v Value) {
 // write free to reuse the string's memory.
 func (s *Session) ReadText(key []byte, use func(text string)) (found bool, err error) {
 	k := s.Key(key)
-	found, done := s.readInPlace(k, use)
+	found, done := s.inPlace().read(k, use)
 	if done {
 		return found, nil
 	}
@@ -82,7 +82,7 @@ func (s *Session) Members(key []byte, kinds ...collection.Kind) (*collection.Col
 // write free to change the collection in place.
 func (s *Session) View(key []byte, kind collection.Kind, f func(*collection.Collection)) error {
 	k := s.Key(key)
-	viewed := s.viewInPlace(k, kind, f)
+	viewed := s.inPlace().view(k, kind, f)
 	if viewed {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (s *Session) View(key []byte, kind collection.Kind, f func(*collection.Coll
 func (s *Session) Field(key, name []byte, use func(value string)) (found bool, err error) {
 	k := s.Key(key)
 	var long string // is immutable, and too long to be copied under the lock
-	viewed := s.viewInPlace(k, collection.Hash, func(hash *collection.Collection) {
+	viewed := s.inPlace().view(k, collection.Hash, func(hash *collection.Collection) {
 		var value string
 		value, found = hash.Get(borrow.String(name))
 		if len(value) > collection.MaxMutable {

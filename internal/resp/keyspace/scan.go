@@ -133,7 +133,7 @@ func (s *Session) RandomKey() (key string, found bool) {
 }
 
 func (l lister) randomKeyOf(r *Region) (key string, found bool) {
-	if m := l.memory(r); m != nil {
+	if m := l.inPlace().memory(r); m != nil {
 		if name, drawn := m.RandomKey(l.now); drawn {
 			key, found = l.visible(r, name)
 		}

@@ -29,7 +29,7 @@ var ErrDeclined = errors.New("the edit needs the general path")
 // a request will look up, for a prefetch; it may be nil.
 func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run func(i int) (more bool)) (done int) {
 	k := s.Key(key)
-	m := s.memory(k.Region)
+	m := s.inPlace().memory(k.Region)
 	if m == nil || !m.Writable() {
 		return 0
 	}

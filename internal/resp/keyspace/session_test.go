@@ -143,7 +143,7 @@ func TestBlockedReadsAreServedInOrder(t *testing.T) {
 	var waiters []*keyspace.Waiter
 	for range 3 {
 		c, args := resptest.NewClient(k), resptest.Words("BLPOP q 0")
-		c.Run(c.Table.Match(args), &c.Out, args)
+		c.Run(c.Table.LookupValid(args), &c.Out, args)
 		blocked, waiters = append(blocked, c), append(waiters, c.Session.TakeWaiter())
 	}
 	writer := resptest.NewClient(k)

@@ -45,7 +45,7 @@ func NewTxSession(r *Region) *TxSession {
 	}
 	k.fallback = t.foreign
 	k.open.Store(&catalog{regions: Regions{own, foreign}, databases: map[int]*Database{}})
-	t.Unmap(false)
+	t.ResetMapping(false)
 	return t
 }
 
@@ -53,8 +53,8 @@ type forwardedClient struct{}
 
 func (forwardedClient) String() string { return "forwarded" }
 
-// Unmap drops all mappings, and says whether the region is the database that is selected.
-func (t *TxSession) Unmap(selected bool) {
+// ResetMapping drops all mappings, and says whether the region is the database that is selected.
+func (t *TxSession) ResetMapping(selected bool) {
 	t.space.prefixes = t.space.prefixes[:0]
 	clear(t.space.Databases()) // this catalog is not shared
 	t.selected = Selection{db: t.database(selected)}

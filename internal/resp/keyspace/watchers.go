@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 )
 
-// watchers watch the regions once Listen has been called. Before that, they cost writers nothing.
+// watchers watch the regions once WatchEvents has been called. Before that, they cost writers nothing.
 //
 // As in Redis, the events of a session's write are handled before its reply is sent
 // (Session.SettleEvents). The goroutine of each region therefore only handles the events of peers,
@@ -38,12 +38,12 @@ type watcher interface {
 // watcherRoom is how many events of a region may be queued. More become one event of the kind Missed.
 const watcherRoom = 1 << 16
 
-// Listening reports whether Listen has succeeded.
-func (k *Keyspace) Listening() bool { return k.watchers.all.Load() != nil }
+// WatchingEvents reports whether WatchEvents has succeeded.
+func (k *Keyspace) WatchingEvents() bool { return k.watchers.all.Load() != nil }
 
-// Listen starts to watch all regions. Every change that begins after it returns is reported.
-func (k *Keyspace) Listen() error {
-	if k.Listening() {
+// WatchEvents starts to watch all regions. Every change that begins after it returns is reported.
+func (k *Keyspace) WatchEvents() error {
+	if k.WatchingEvents() {
 		return nil
 	}
 	k.opening.Lock()

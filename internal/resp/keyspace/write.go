@@ -51,7 +51,7 @@ func (s *Session) PutFor(key, value []byte, ms int64) error {
 }
 
 func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
-	stored := s.putInPlace(k, borrow.String(value), attr)
+	stored := s.inPlace().put(k, borrow.String(value), attr)
 	if stored {
 		return nil
 	}
@@ -166,11 +166,11 @@ func (s *Session) commandFor(change *Change, old *cache.Element, inMemory bool) 
 	return cmd
 }
 
-// Count replaces a string by the integer that next makes of it, and keeps its lifetime. next may be
+// UpdateInt replaces a string by the integer that next makes of it, and keeps its lifetime. next may be
 // called several times, and must not keep the string.
-func (s *Session) Count(key []byte, next func(old string, found bool) (int64, error)) (n int64, err error) {
+func (s *Session) UpdateInt(key []byte, next func(old string, found bool) (int64, error)) (n int64, err error) {
 	k := s.Key(key)
-	counted := s.countInPlace(k, func(old string) (int64, bool) {
+	counted := s.inPlace().count(k, func(old string) (int64, bool) {
 		n, err = next(old, true)
 		return n, err == nil
 	})
