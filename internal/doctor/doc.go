@@ -46,6 +46,7 @@
 //	links             all links of the mesh are up
 //	exact             exact regions have a majority, and survive a failure
 //	health            no loss or slowness has lasted for ten seconds
+//	memory            no service is at its memory limit
 //
 // Cluster judges what all members say that they could hear and reach at one
 // time: there the direction shows in which something is lost, and which sizes

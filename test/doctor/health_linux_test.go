@@ -55,3 +55,36 @@ func TestLastingEviction(t *testing.T) {
 		return nil
 	})
 }
+
+// A service that refuses writes for lack of memory fails the doctor, until keys are removed.
+func TestFullMemory(t *testing.T) {
+	t.Parallel()
+	h := lab.New(t, lab.Options{Hosts: 1}).Hosts[0]
+	file, dir := filepath.Join(h.Dir, "cache.ccf"), filepath.Join(h.Dir, "run")
+	must(t, os.WriteFile(file, []byte("jcs.region.Jobs.cacheattributes.Mode=local\n"), 0o600))
+	h.Start("lateral", "run", "--service", "s", "--config", file, "--runtime-dir", dir, "--maxmemory", "32M").WaitLine("msg=started", time.Minute)
+	c := web.NewClient("s", filepath.Join(dir, "s.sock"))
+	t.Cleanup(c.Close)
+	value := cache.Value{Bytes: strings.Repeat("v", 100<<10)}
+	var refusal error
+	for key := 0; key < 1000 && refusal == nil; key++ {
+		_, refusal = c.Do(t.Context(), cache.Command{Op: cache.Put, Region: "Jobs", Key: fmt.Sprint(key), Value: value})
+	}
+	if refusal == nil {
+		t.Fatal("100 MB were stored")
+	}
+	says := func(parts ...string) func() error {
+		return func() error {
+			out, _ := h.Command("lateral", "doctor", "--runtime-dir", dir).CombinedOutput()
+			said := strings.Join(strings.Fields(string(out)), " ")
+			if slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(said, part) }) {
+				return errors.New(string(out))
+			}
+			return nil
+		}
+	}
+	lab.Eventually(t, time.Minute, says("memory s: memory is full and nothing can be evicted", "most of it is in Jobs", "remove keys"))
+	_, err := c.Do(t.Context(), cache.Command{Op: cache.RemoveAll, Region: "Jobs"})
+	must(t, err)
+	lab.Eventually(t, 2*time.Minute, says("memory s: data takes"))
+}
