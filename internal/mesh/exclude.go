@@ -253,8 +253,9 @@ func (p *peer) excludedForLocked() string {
 	return p.health.exclusion.cause
 }
 
-// trouble returns what is wrong with a linked peer, or "".
-func (p *peer) trouble() string {
+// trouble returns what is wrong with a link of the peer, or "". The link may have ended since the
+// caller found it, and must not look healthy for that.
+func (p *peer) trouble(l *link) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	h := &p.health
@@ -263,7 +264,7 @@ func (p *peer) trouble() string {
 		return fmt.Sprintf("%s does not keep up, and holds its clients back: %s", p.known.name(), h.exclusion.cause)
 	case p.holdsUsLocked(time.Now()) != "":
 		return fmt.Sprintf("%s does not keep up with %s, and holds its clients back", p.m.name(), p.known.name())
-	case p.flappingLocked():
+	case p.flapsLocked(l):
 		return fmt.Sprintf("the link has broken %d times in a row; lateral doctor --cluster tests whether large packets pass", h.failed)
 	}
 	return ""

@@ -236,6 +236,6 @@ func (p *peer) noteEndLocked(l *link, broke bool) {
 }
 
 // flappingLocked reports whether the peer's links keep breaking.
-func (p *peer) flappingLocked() bool {
-	return p.active != nil && p.health.failed >= flapsAfter && !p.active.isProven()
-}
+func (p *peer) flappingLocked() bool { return p.active != nil && p.flapsLocked(p.active) }
+
+func (p *peer) flapsLocked(l *link) bool { return p.health.failed >= flapsAfter && !l.isProven() }

@@ -353,3 +353,22 @@ func TestQueueIsBounded(t *testing.T) {
 		t.Errorf("%d frames wait", len(l.queue.frames))
 	}
 }
+
+// A status may be taken of a link that is just ending.
+func TestEndedLinkOfAFlappingPeerHasTrouble(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		a, b := two(t, n)
+		p := a.peer(2)
+		ended := &link{m: a.Mesh, peer: p, since: time.Now()}
+		b.close()
+		until(t, time.Second, "unlinked", func() bool { return p.link() == nil })
+		p.mu.Lock()
+		p.health.failed = flapsAfter
+		p.mu.Unlock()
+		if got := p.trouble(ended); !strings.Contains(got, "has broken 2 times") {
+			t.Errorf("trouble: %q", got)
+		}
+		a.close()
+	})
+}

@@ -116,7 +116,7 @@ func (m *Mesh) linkStatus(l *link) cache.LinkStatus {
 		}
 	}
 	slices.Sort(st.Regions)
-	st.Differences, st.Trouble = m.differences(l), l.peer.trouble()
+	st.Differences, st.Trouble = m.differences(l), l.peer.trouble(l)
 	return st
 }
 
