@@ -72,6 +72,9 @@ func (n *Node) Backend(region string, inPlace bool) keyspace.Backend {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+	if err := store.AwaitLoaded(n.t.Context()); err != nil {
+		n.t.Fatal(err)
+	}
 	backend := keyspace.Backend{Store: store.Unencoded()}
 	if inPlace {
 		r := node.OfStore(store)
