@@ -164,7 +164,8 @@ func (d *Discoverer) Left(id cache.NodeID) {
 	d.do(func(now time.Time) bool { return d.table.left(now, id) })
 }
 
-// Ended is Left for a member whose process has ended without a goodbye.
+// Ended is Left for a process that has ended without a goodbye. Unlike after a goodbye, a later
+// announcement brings the member back.
 func (d *Discoverer) Ended(id cache.NodeID) {
 	d.do(func(now time.Time) bool { return d.table.ended(now, id) })
 }

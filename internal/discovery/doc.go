@@ -79,7 +79,7 @@
 // a member: several may share one or use it in turn, and each remains a member. A member is
 // dropped after 180 s without a packet, report or link; if its address is from the
 // configuration or DNS, the address remains. Reports by other members only add information,
-// and do not bring back a member that left.
+// and do not bring back a member that left. After a goodbye on a link, no packet does either.
 //
 // # Limits of protection
 //

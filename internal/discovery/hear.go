@@ -59,9 +59,7 @@ func (t *table) heard(now time.Time, from beacon.Source, p Packet) (o outcome) {
 	}
 	said := Member{Node: p.Node, Cluster: p.Cluster, Host: p.Host, Service: p.Service, Endpoint: p.Endpoint, PID: int(p.PID), Receive: true}
 	renamed := e.m.rename(said)
-	if fresh {
-		t.found(e, []string{addr}, from.Interface)
-	}
+	t.found(e, []string{addr}, from.Interface)
 	moved := t.claim(now, e, addr)
 	o.changed = fresh || renamed || moved
 	o.answer = o.answer || first
@@ -139,9 +137,7 @@ func (t *table) learn(now time.Time, m Member) (changed bool) {
 	e.seen, e.leaving = now, false
 	e.m.Heard = later(e.m.Heard, at)
 	changed = e.m.rename(m) || fresh
-	if fresh {
-		t.found(e, m.Addrs, "")
-	}
+	t.found(e, m.Addrs, "")
 	if m.Receive {
 		for _, a := range m.Addrs[:min(len(m.Addrs), maxPlaces)] {
 			if validAddr(a) && t.claim(at, e, a) {
@@ -176,9 +172,7 @@ func (t *table) indirect(now, at time.Time, m Member) (changed bool) {
 	if rank(e.m.Source) <= rank(Peer) || e.m.Host == "" {
 		changed = e.m.rename(m) || changed
 	}
-	if fresh {
-		t.found(e, addrs, "")
-	}
+	t.found(e, addrs, "")
 	for _, a := range addrs {
 		var added bool
 		if e.places, added = putPlace(e.places, a, at); added {

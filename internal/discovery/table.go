@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -47,6 +48,7 @@ type entry struct {
 	packet  time.Time // last packet; zero if none was received by multicast
 	seq     uint32    // highest received
 	leaving bool      // it withdrew, but its link is still up
+	logged  bool      // as found; a dial enters a member before its name is known
 }
 
 // A departure records that a member has left.
@@ -93,8 +95,12 @@ func (t *table) enter(now time.Time, id cache.NodeID, source string) (e *entry, 
 	return e, true
 }
 
-// found logs a new member, and the interface on which its packet arrived.
+// found logs a member once, with the interface on which its packet arrived.
 func (t *table) found(e *entry, addrs []string, on string) {
+	if e.logged {
+		return
+	}
+	e.logged = true
 	t.note(slog.LevelInfo, "member found", "member", name(&e.m), "id", e.m.ID, "addr", strings.Join(addrs, " "), "by", e.m.Source, "interface", on)
 }
 
@@ -176,15 +182,17 @@ func (t *table) linked(now time.Time, id cache.NodeID, up bool) (changed bool) {
 	return false
 }
 
-// left handles a goodbye on a link.
+// left handles a goodbye on a link. No packet brings that id back, whatever its number: datagrams
+// are not ordered with the link, and a node announces itself until its links have ended.
 func (t *table) left(now time.Time, id cache.NodeID) (changed bool) {
 	if e := t.members[id]; e != nil {
 		t.note(slog.LevelInfo, "member left", "member", name(&e.m), "id", id)
 	}
+	t.depart(now, id, math.MaxUint32)
 	return t.ended(now, id)
 }
 
-// ended records that a member's process has ended.
+// ended records that a member's process has ended. That may be wrong, so a later packet counts.
 func (t *table) ended(now time.Time, id cache.NodeID) (changed bool) {
 	_, changed = t.members[id]
 	t.remove(now, id)

@@ -101,6 +101,10 @@ func leaves(id cache.NodeID) func(*table, time.Time) bool {
 	return func(t *table, now time.Time) bool { return t.left(now, id) }
 }
 
+func ends(id cache.NodeID) func(*table, time.Time) bool {
+	return func(t *table, now time.Time) bool { return t.ended(now, id) }
+}
+
 func retracts(id cache.NodeID) func(*table, time.Time) bool {
 	return func(t *table, _ time.Time) bool { return t.retract(id) }
 }
@@ -141,7 +145,7 @@ func TestTable(t *testing.T) {
 			{0, "heard", hears("10.0.0.1", says(Announce, anna, 7, 5)), "a@10.0.0.1:7(multicast)", true},
 			{0, "up", link(anna, true), "a@10.0.0.1:7(multicast)", false},
 			{5, "another id", hears("10.0.0.1", says(Solicit, bert, 7, 1)), "a@10.0.0.1:7(multicast) b@10.0.0.1:7(multicast)", true},
-			{6, "its process is known to have ended", leaves(anna), "b@10.0.0.1:7(multicast)", true},
+			{6, "its process is known to have ended", ends(anna), "b@10.0.0.1:7(multicast)", true},
 			{6, "old news", learns(mention(anna, at(4), "10.0.0.1:7")), "b@10.0.0.1:7(multicast)", false},
 			{6, "late packet", hears("10.0.0.1", says(Announce, anna, 7, 5)), "b@10.0.0.1:7(multicast)", false},
 			{7, "same host, other port", hears("10.0.0.1", says(Announce, carl, 8, 1)), "b@10.0.0.1:7(multicast) c@10.0.0.1:8(multicast)", true},
@@ -178,6 +182,13 @@ func TestTable(t *testing.T) {
 			{2, "report", learns(mention(anna, at(1), "10.0.0.1:7")), "-@oxgw01:7(static static)", false},
 			{3, "hello all the same", learns(hello(anna, "10.0.0.1:7")), "-@oxgw01:7(static static) a@10.0.0.1:7(link)", true},
 		}},
+		"an announcement is overtaken by the goodbye on a link": {nil, []step{
+			{0, "heard", hears("10.0.0.1", says(Announce, anna, 7, 1)), "a@10.0.0.1:7(multicast)", true},
+			{1, "left", leaves(anna), "", true},
+			{1, "overtaken", hears("10.0.0.1", says(Announce, anna, 7, 2)), "", false},
+			{1, "its end is reported, too", ends(anna), "", false},
+			{9, "much later", hears("10.0.0.1", says(Solicit, anna, 7, 3)), "", false},
+		}},
 		"a static address that is ourselves": {[]string{"oxgw01:7", "oxgw02:7"}, []step{
 			{0, "dialled", binds("oxgw01:7", us), "-@oxgw02:7(static static)", true},
 			{0, "again", binds("oxgw01:7", us), "-@oxgw02:7(static static)", false},
@@ -188,7 +199,7 @@ func TestTable(t *testing.T) {
 			{0, "dialled", binds("10.0.0.1:7", anna), "a@10.0.0.1:7(static static)", true},
 			{1, "heard", hears("10.0.0.1", says(Announce, anna, 7, 1)), "a@10.0.0.1:7(multicast static)", true},
 			{9, "new id", hears("10.0.0.1", says(Announce, bert, 7, 1)), "a@10.0.0.1:7(multicast) b@10.0.0.1:7(multicast static)", true},
-			{9, "the former life has ended", leaves(anna), "b@10.0.0.1:7(multicast static)", true},
+			{9, "the former life has ended", ends(anna), "b@10.0.0.1:7(multicast static)", true},
 			{300, "silence", expires, "-@10.0.0.1:7(static static)", true},
 		}},
 		"members that are said to be where we are": {nil, []step{
@@ -265,6 +276,36 @@ func TestTable(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Packets, dials and the end of a link are handled by different goroutines. In every order, the
+// life of a member is two lines in the log.
+func TestFoundAndLeftAreLoggedOnce(t *testing.T) {
+	type event = func(*table, time.Time) bool
+	packet := func(k Kind, seq uint32) event { return hears("10.0.0.1", says(k, anna, 7, seq)) }
+	dial := []event{binds("10.0.0.1:7", anna), learns(hello(anna, "10.0.0.1:7")), link(anna, true)}
+	goodbye := []event{link(anna, false), leaves(anna)}
+	rapid.Check(t, func(r *rapid.T) {
+		tab := testTable()
+		interleave := func(queues ...[]event) {
+			for len(queues) > 0 {
+				i := rapid.IntRange(0, len(queues)-1).Draw(r, "queue")
+				queues[i][0](tab, t0)
+				queues[i] = queues[i][1:]
+				queues = slices.DeleteFunc(queues, func(q []event) bool { return len(q) == 0 })
+			}
+		}
+		interleave(dial, []event{packet(Solicit, 1)}, []event{learns(mention(anna, t0, "10.0.0.1:7"))})
+		interleave(goodbye, []event{packet(Announce, 2), packet(Withdraw, 3)})
+		var lines []string
+		for _, n := range tab.notes {
+			lines = append(lines, fmt.Sprint(n.text, " ", n.args[1]))
+		}
+		want := []string{"discover: member found host-a/s.e", "discover: member left host-a/s.e"}
+		if !slices.Equal(lines, want) || len(tab.members) != 0 {
+			r.Fatalf("logged %q, and knows %q", lines, show(tab, t0))
+		}
+	})
 }
 
 func advertise(host string, seq uint32) Packet {

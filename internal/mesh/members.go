@@ -73,7 +73,10 @@ func (m *Mesh) Forget(name string) (gone []cache.SilentMember) {
 		}
 		s.Dropped = m.dropStale()
 		m.frontier.Vouched(id)
-		m.c.Directory.Left(id)
+		if outages, ok := m.c.Directory.(*OutageTracker); ok {
+			outages.excuse(id)
+		}
+		m.c.Directory.Ended(id)
 		gone = append(gone, s)
 	}
 	if len(gone) == 0 {

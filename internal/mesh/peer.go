@@ -198,7 +198,8 @@ type peer struct {
 	canary canary // how long changes take to reach it
 
 	watched  atomic.Bool   // the supervisor waits for its acknowledgements
-	ended    atomic.Bool   // discovery has been notified that its process has ended
+	ended    atomic.Bool   // discovery is notified that its process has ended
+	replaced atomic.Bool   // its successor has been logged
 	met      atomic.Bool   // this node has followed its log
 	received atomic.Uint64 // last change of its log that was applied here
 	replayed atomic.Uint64 // up to where its log was replayed for removals only

@@ -216,6 +216,7 @@ func (l *link) takeGoaway(p []byte) error {
 		return err
 	}
 	if g.Leaving {
+		l.peer.ended.Store(true) // release reports the goodbye, and dropReplaced must not be faster
 		l.m.frontier.Died(l.peer.id)
 		l.peer.mu.Lock()
 		l.peer.left = true

@@ -181,7 +181,10 @@ func (m *Mesh) dropReplaced(known []Peer) {
 			by, ok = m.replaced(&t, byName[t.name()])
 		}
 		if ok {
-			m.c.Logger.Info("member replaced", "member", t.name(), "id", p.ID, "by", cache.NodeID(by.ID))
+			logged := m.peer(p.ID).replaced.Swap(true) // its pursuit and pursueAll may both get here
+			if !logged {
+				m.c.Logger.Info("member replaced", "member", t.name(), "id", p.ID, "by", cache.NodeID(by.ID))
+			}
 			m.frontier.Died(p.ID)
 			m.c.Directory.Ended(p.ID)
 			dropped = true

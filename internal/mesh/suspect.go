@@ -92,14 +92,19 @@ func (s *OutageTracker) caughtUp(id cache.NodeID) {
 // Left handles a goodbye, right after the end of the peer's link. Discovery may have dropped
 // the peer in between because of its datagram.
 func (s *OutageTracker) Left(id cache.NodeID) {
+	s.excuse(id)
+	s.Directory.Left(id)
+}
+
+// excuse ends the outage of a peer from which no change is missing, and does not count it as a loss.
+func (s *OutageTracker) excuse(id cache.NodeID) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if _, missed := s.missed[id]; missed {
 		delete(s.missed, id)
 		s.losses.Add(^uint64(0))
 		s.sum()
 	}
-	s.mu.Unlock()
-	s.Directory.Left(id)
 }
 
 // Peers returns the peers that discovery reports. The outage of a peer that is not among them
