@@ -52,7 +52,8 @@
 //	17 elements  text region; records, whose region number is ignored
 //	18 next      uvarint sync: end of the keys, or of the elements for one want
 //	19 which     uvarint sync; uint64 …: words of the receiver's sketch that the sender's lacks
-//	20 goaway    JSON: reason, leaving (the node shuts down), unread (… with changes that the receiver has not acknowledged: a gap), duplicate (another link is kept)
+//	20 goaway    JSON: reason, leaving (the node shuts down), unread (… with changes that the receiver has not acknowledged: a gap), duplicate (another link is kept),
+//	             ended (from version 8: ids of members that have ended, 8 bytes each)
 //	21 shares    JSON: regions created since the hello, each with name and mode; mode exact: that region's group is in force now (modes.go)
 //	22 round     uvarint number of the round; uint64 number of the sender's next change: the sender starts comparing all regions
 //	23 end       uvarint round: all regions are compared, and all wanted elements were sent

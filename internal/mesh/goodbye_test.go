@@ -3,10 +3,14 @@
 package mesh
 
 import (
+	"net"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/changelog"
+	"lateral/internal/testutil/memnet"
 )
 
 // A node that shuts down tells each peer whether that peer lacks changes, even one whose link
@@ -30,4 +34,38 @@ func TestGoodbyeSaysWhatIsUnread(t *testing.T) {
 	if g := m.goodbye(p, hears); g.Unread {
 		t.Errorf("%+v, though all is acknowledged", g)
 	}
+}
+
+// A restarted node learns of its crashed predecessor from a peer, and only that peer has the proof
+// of its end. The proof survives a shutdown before the peer's next dial and next heartbeat.
+func TestGoodbyeListsEndedMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		a, crashed := newStation(t, n, 1, 3), newStation(t, n, 2, 2)
+		a.run()
+		crashed.run()
+		crashed.knows(a)
+		settled(t, time.Second, a, crashed)
+		crashed.kill()
+		crashed.close()
+		synctest.Wait()
+
+		next := newStation(t, n, 2, 1, func(c *Config) {
+			c.Listener.Close()
+			c.Listener, _ = n.Host(at(2)).Process().Listen(crashed.c.Listener.Addr().(*net.TCPAddr).Port)
+		})
+		a.knows(next) // from its announcement, so that the link is no news for the directory
+		synctest.Wait()
+		next.run()
+		next.knows(a)
+		settled(t, time.Second, a, next)
+		if silent := next.Silent(); len(silent) != 1 || silent[0].ID != crashed.id.String() {
+			t.Fatalf("before the shutdown it waits for %+v, want its predecessor", silent)
+		}
+		a.close()
+		synctest.Wait()
+		if silent := next.Silent(); len(silent) != 0 {
+			t.Errorf("it still waits for %+v", silent)
+		}
+	})
 }

@@ -278,6 +278,7 @@ type goaway struct {
 	Unread    bool   `json:"unread,omitempty"`    // … with changes that the peer has not acknowledged
 	Duplicate bool   `json:"duplicate,omitempty"` // another link to the same peer is kept
 	ID        id     `json:"id,omitempty"`        // of the sender, if this is sent instead of a hello
+	Ended     []byte `json:"ended,omitempty"`     // ids, 8 bytes each, of other members that are known to have ended
 }
 
 func (l *link) wake() {

@@ -152,9 +152,14 @@ func (p *peer) knownName() string {
 // regions until its successor is there.
 func (m *Mesh) closeAll() {
 	var links []*link
+	ended := m.endedIDs()
 	for _, p := range m.linked() {
 		if l := p.link(); l != nil {
-			l.goaway(m.goodbye(p, &l.peerHello))
+			g := m.goodbye(p, &l.peerHello)
+			if l.peerHello.Version >= endedVersion {
+				g.Ended = ended
+			}
+			l.goaway(g)
 			links = append(links, l)
 		}
 	}

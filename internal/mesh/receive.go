@@ -215,6 +215,9 @@ func (l *link) takeGoaway(p []byte) error {
 	if err := decodeJSON(frameGoaway, p, &g); err != nil {
 		return err
 	}
+	for _, id := range nodesOf(g.Ended) {
+		l.m.frontier.Died(id)
+	}
 	if g.Leaving {
 		l.peer.ended.Store(true) // release reports the goodbye, and dropReplaced must not be faster
 		l.m.frontier.Died(l.peer.id)
