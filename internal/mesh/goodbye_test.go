@@ -4,6 +4,7 @@ package mesh
 
 import (
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -68,4 +69,22 @@ func TestGoodbyeListsEndedMembers(t *testing.T) {
 			t.Errorf("it still waits for %+v", silent)
 		}
 	})
+}
+
+// The kernel ends the connections of a killed process with FIN, or with RST if bytes were unread.
+func TestCrashHasOneCause(t *testing.T) {
+	for name, end := range map[string]func(*memnet.Host){"FIN": (*memnet.Host).Exit, "RST": (*memnet.Host).Kill} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, b := two(t, memnet.New())
+				l := a.peer(b.id).link()
+				b.dead.Store(true)
+				end(b.host)
+				<-l.done
+				if why := l.why().Error(); !strings.Contains(why, "without a clean shutdown") {
+					t.Errorf("the link ended with %q", why)
+				}
+			})
+		})
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"lateral/cache"
@@ -116,7 +117,7 @@ const maxKept = 1 << 20
 
 func (l *link) readError(err error) error {
 	switch {
-	case errors.Is(err, io.EOF):
+	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET): // a process that dies with unread bytes sends a reset
 		return errors.New("the peer closed the connection without a clean shutdown: its process has ended, or a firewall cut it")
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("nothing was received for %v: the process is stopped or the network drops packets", l.m.c.LinkTimeout)
