@@ -82,7 +82,7 @@ var advice = map[string]struct{ topic, headline, why, do string }{
 		"restore its links. If it is gone for good: lateral forget NAME"},
 	kindDiffer: {TopicAgreement, "Replicas differ", "clients get different answers from different members", "lateral verify NAME lists the keys; --repair resyncs them"},
 	kindEvicting: {TopicLoss, "Evicting", "the region is full, so elements are removed before they expire; an evicted session is a logged-out user",
-		"raise MaxObjects or MaxBytes of NAME on all members, or shorten the lifetime of its elements"},
+		"raise MaxObjects or MaxBytes of NAME on all members, or maxmemory if their memory is full; or shorten the lifetime of its elements"},
 	kindDropped: {TopicLoss, "Region cleared", "invalidations may have been missed, so the region was emptied rather than served stale; reads miss until it is refilled",
 		"look for a crashed member or a missing link at that time; a larger LogBytes covers longer outages"},
 	kindSkewed: {TopicLoss, "Changes rejected", "the writer's clock is more than MaxClockSkew ahead", "synchronise the clocks; lateral doctor --cluster shows their offsets"},

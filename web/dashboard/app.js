@@ -113,6 +113,7 @@ function banners(warnings) {
     (p, w) => put($('span', p), line(w.text)))
   $('#notes').hidden = shown.length === 0
   put($('#notes summary'), (shown.some(w => w.kind === 'fault') ? 'Fault · ' : '') +
+    (shown.some(w => w.kind === 'memory') ? 'Memory is full · ' : '') +
     (shown.some(w => w.kind === 'secret' || w.kind === 'loopback') ? 'No cluster secret · ' : '') + shown.length + (shown.length === 1 ? ' note' : ' notes'))
   const now = new Set(shown.map(w => key(w).replace(/\d+/g, '')))
   const fresh = shown.filter(w => known && !known.has(key(w).replace(/\d+/g, '')))
