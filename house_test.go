@@ -22,7 +22,7 @@ import (
 
 // importRules says which other packages of this module a package may import, and why it
 // must not import more. The root package and cmd may import all, and all may import
-// internal/mutant and internal/borrow, whose checks are empty in normal builds, and
+// internal/mutant and internal/borrow, which check nothing in normal builds, and
 // internal/coherence, which only names the modes.
 var importRules = map[string]struct {
 	may []string

@@ -31,7 +31,7 @@ type MemoryStatus struct {
 	Full bool `json:"full"`
 	// Refusing says that nothing can be evicted, so writes that need memory fail with ErrMemory.
 	Refusing bool `json:"refusing"`
-	// Peer is the host/service whose limit, rather than this node's, is the reason for Refusing.
+	// Peer is the host/service of the peer that is full, if that and not this node is the reason for Refusing.
 	Peer string `json:"peer,omitempty"`
 
 	// These count since the start.

@@ -190,7 +190,7 @@ func written(c *Config, key string) bool {
 }
 
 // wantFields compares the fields of a struct that are not zero with a list of Name:value. A new
-// field whose default is zero needs no entry.
+// field with a default of zero needs no entry.
 func wantFields(t *testing.T, of any, list string) {
 	t.Helper()
 	want := map[string]string{}

@@ -14,7 +14,7 @@ import (
 	"unsafe"
 )
 
-// Poison is the byte that fills memory whose loan has ended.
+// Poison is the byte that fills memory after its loan has ended.
 const Poison = 0xDB
 
 // String returns b as a string without copying it. The string is valid until b changes.
@@ -36,7 +36,7 @@ func Revoke(lent string) {
 	}
 }
 
-// Release ends the loan of a buffer whose contents its owner does not need again.
+// Release ends the loan of a buffer. Its owner must not need the contents again.
 func Release(b []byte) {
 	if !Checked {
 		return

@@ -4,5 +4,5 @@
 
 package borrow
 
-// Checked reports whether this build overwrites memory whose loan has ended.
+// Checked reports whether this build overwrites memory after its loan has ended.
 const Checked = false

@@ -120,7 +120,7 @@ func (l *Log) Append(c *cache.Change) uint64 {
 	return seq
 }
 
-// Reserve allocates the room for one large change, whose key and value have so many bytes, in place of
+// Reserve allocates the room for one large change, with so many bytes of key and value, in place of
 // an earlier reservation; 0 frees that. Append runs under its caller's locks, and an allocation of
 // megabytes may have to help the garbage collector for tens of milliseconds.
 func (l *Log) Reserve(bytes int) {

@@ -164,7 +164,7 @@ const builtItems = maxItems * 3 / 4
 
 // build returns the tree of sorted items, which it copies.
 func (o owner) build(items []item) *node {
-	var below []child // the nodes whose first items these are; nil for the leaves
+	var below []child // the nodes that begin with these items; nil for the leaves
 	for len(items) > 0 {
 		nodes := (len(items) + builtItems - 1) / builtItems
 		firsts, level := make([]item, nodes), make([]child, nodes)

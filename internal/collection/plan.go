@@ -120,7 +120,7 @@ func (e *Edit) Whole() *Delta {
 // IsWhole reports whether the delta is a result of Edit.Whole, and so continues no version.
 func (d *Delta) IsWhole() bool { return d.whole }
 
-// Hurry tells the edit that other clients wait for it, so that it defers a large change.
+// Hurry records that other clients wait for the edit, so that it defers a large change.
 func (e *Edit) Hurry() { e.hurried = true }
 
 // Defer reports whether a change of so many members is to be left out, because the edit is hurried.

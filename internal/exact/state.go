@@ -22,7 +22,7 @@ type state struct {
 	byEnd  *btree.BTreeG[entry] // of the elements that expire
 	bytes  int64
 	weight int64                      // an estimate of the heap that the elements take
-	weigh  func(*cache.Element) int64 // nil in a clone, whose weight counts for nothing
+	weigh  func(*cache.Element) int64 // nil in a clone, which is not weighed
 	last   uint64                     // the largest Stamp.Time given out
 	former *state                     // the state that this one is about to replace, or nil
 }

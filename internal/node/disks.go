@@ -117,7 +117,7 @@ func (m *memoryEngine) restore() error {
 			d.life.Store(&life)
 		}
 		if m.digest != nil && d.c.Restore != "ALWAYS" && (m.accompanied() || m.n.linkings() != links) {
-			m.doubt(d, math.MaxUint64>>1) // no peer has told what it has forgotten of this region
+			m.doubt(d, math.MaxUint64>>1) // no peer has reported what it has forgotten of this region
 		}
 		if !m.n.disks.run(func() { d.Run(m.n.disks.life) }) {
 			d.Close()

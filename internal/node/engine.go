@@ -55,8 +55,8 @@ type reader interface {
 	// DirectMemory returns memory that the caller may read while the region is loaded, and write
 	// while it is also Writable. It is nil if every access needs the engine's checks.
 	DirectMemory() *region.Region
-	// Exact returns the state of the Raft group, to whose leader a listener forwards its
-	// commands. It is nil if they run on this node.
+	// Exact returns the state of the Raft group; a listener forwards its commands to the
+	// leader. It is nil if they run on this node.
 	Exact() *exact.Region
 }
 

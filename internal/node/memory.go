@@ -32,7 +32,7 @@ type memoryEngine struct {
 	disks       []*regionDisk
 	tiers       []*regionTier
 	useRemote   bool       // puts may go to the remote tiers
-	observed    string     // the endpoint with ListenOnly whose cluster writes here, "" if none
+	observed    string     // the endpoint with ListenOnly through which a cluster writes here, "" if none
 	acks        cache.Acks // never RegionAcks
 	ackTimeout  time.Duration
 	session     bool    // replicated, and acks is not NoAcks

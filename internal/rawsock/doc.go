@@ -3,8 +3,8 @@
 // Package rawsock has all system calls that Lateral makes on sockets past package net, for the links
 // of the mesh and for RESP clients.
 //
-// A socket in non-blocking mode never blocks in the kernel, so these calls do not tell Go's scheduler.
-// Telling it wakes the monitor thread, and hands the processor to another thread if a call takes
+// A socket in non-blocking mode never blocks in the kernel, so these calls do not notify Go's scheduler.
+// That would wake the monitor thread, and hand the processor to another thread if a call takes
 // 20 µs, as a write to a peer on the same host does.
 //
 //   - Raw reads and writes a connection that Go's poller watches, also under TLS.

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Socket is a connection whose descriptor is not registered with Go's poller, so that no
+// A Socket is a connection that is not registered with Go's poller, so that no
 // goroutine is woken for data that an event loop reads. Read and Write block like those of any
 // connection: the first time that one has to wait, it registers a second descriptor with the
 // poller. Close ends the connection; the descriptor remains open until Release, as a loop may

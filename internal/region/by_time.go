@@ -36,7 +36,7 @@ func (e *entry) dated() dated { return dated{e.stamp().UnixMilli(), e.key()} }
 // timeIndexIdle is for how many ms an unused index is kept.
 const timeIndexIdle = 60_000
 
-// Since calls yield with live keys whose versions are of a time or later (ms since 1970): about the n
+// Since calls yield with live keys that have versions of a time or later (ms since 1970): about the n
 // oldest, and all others of the last one's millisecond. It returns the time to go on from,
 // math.MaxInt64 at the end. Only the first call of a scan costs by the size of the region.
 func (r *Region) Since(now, from int64, n int, yield func(at int64, key string)) (next int64) {

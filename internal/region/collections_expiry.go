@@ -13,7 +13,7 @@ import (
 //
 // A tombstone has no lifetime on the wire. This one has the time at which the lifetime was set as its
 // stamp, and the end of what it removes as Attributes.Written. Only a successor has an even writer,
-// which tells it from a removal that a Join has restamped. A node that does not know this rule treats
+// which distinguishes it from a removal that a Join has restamped. A node that does not know this rule treats
 // it as any other removal.
 
 // expiryTombstone returns the stamp and Attributes.Written of the tombstone that an expired element
@@ -51,7 +51,7 @@ type history interface {
 	LifeCutoff() uint64
 }
 
-// expiredAs returns the history of a version of the collection whose expiry left a tombstone, or nil
+// expiredAs returns the history of a version of the collection that expired and left a tombstone, or nil
 // if e is something else.
 func expiredAs(e, tombstone *cache.Element) history {
 	if e.State != cache.Live || !isExpiry(tombstone) || collection.KindOf(&e.Value) == collection.None {

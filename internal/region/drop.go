@@ -9,7 +9,7 @@ import (
 	"lateral/cache"
 )
 
-// DropIf is DropOlder of the elements whose stamp is one that gone returns true for.
+// DropIf is DropOlder of the elements with a stamp for which gone returns true.
 func (r *Region) DropIf(gone func(cache.Stamp) bool) (n int) {
 	return r.mem.sweep(func(rec *record) verdict {
 		if hidden := rec.hidden; hidden != nil && hidden.state != cache.Tombstone && gone(hidden.stamp) {

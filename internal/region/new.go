@@ -18,7 +18,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Check is Region.Check for a region whose elements are held outside this package.
+// Check is Region.Check for a region that holds its elements outside this package.
 func Check(region string, c cache.Command) error {
 	if err := check(&c); err != nil {
 		return fmt.Errorf("%s in region %s: %w", c.Op, region, err)

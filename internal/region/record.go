@@ -109,7 +109,7 @@ func (rec *record) collection() *collection.Collection {
 	return c
 }
 
-// emptyDelta returns what peers need of a shared collection whose members stay, else nil.
+// emptyDelta returns what peers need of a shared collection that keeps its members, else nil.
 func (rec *record) emptyDelta() *collection.Delta {
 	if c := rec.collection(); c != nil && rec.shared {
 		return c.Unchanged()

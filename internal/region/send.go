@@ -193,7 +193,7 @@ func (r *Region) removal(op cache.Op, key string, s cache.Stamp) cache.Change {
 // a peer that holds the same value need not drop it. It is never 0.
 func ValueHash(value string) uint64 { return hashOf(value, 0) | 1 }
 
-// valueHash is 0, which is never compared, for a Go value whose bytes no caller has asked for
+// valueHash is 0, which is never compared, for a Go value that has not been encoded
 // yet: all of these would have the same hash.
 func valueHash(v *cache.Value) uint64 {
 	if v.Held != nil && v.Bytes == "" {

@@ -79,7 +79,7 @@ func (r *Region) recordEvicted(rec *record) {
 	}
 }
 
-// resurrects reports whether a peer sends an element that was removed here, and whose tombstone was
+// resurrects reports whether a peer sends an element that was removed here, with a tombstone that was
 // evicted while a member was unreachable. That is so if this node once had the element and has no
 // trace of it. The peer then gets a tombstone with the next larger stamp, which deletes no other
 // version.

@@ -15,7 +15,7 @@ import (
 // A Budget chooses its victims by sampling, as Redis does: of some random elements that may be
 // evicted it takes the coldest eighth. So reads and writes keep no list in order.
 
-// A class is a group of regions whose elements are evicted together.
+// A class is a group of regions that are evicted from together.
 type class uint8
 
 const (
@@ -60,7 +60,7 @@ func (t *table) heat(e *entry) int64 {
 	return last
 }
 
-// isHot leaves half of the bonus as a margin for writers whose clocks are ahead.
+// isHot leaves half of the bonus as a margin for writers with clocks that are ahead.
 func isHot(heat, now int64) bool { return heat > now+readBonus/2 }
 
 // evictable reports whether a Budget may evict an entry.

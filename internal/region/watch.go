@@ -13,7 +13,7 @@ import (
 	"lateral/internal/borrow"
 )
 
-// Watchers receive the events of a region, also of one whose elements are held outside this
+// Watchers receive the events of a region, also of one that holds its elements outside this
 // package. Without any, a writer pays one load for them. The zero value has none.
 type Watchers struct {
 	expired, evicted atomic.Uint64 // values that left memory unasked, since the start
@@ -191,8 +191,8 @@ func (ws *Watchers) send(e *cache.Event) {
 	}
 }
 
-// notifyWritten reports a put. The element is taken from memory, whose strings
-// are its own: those of the command may be parts of a large frame.
+// notifyWritten reports a put. The element is taken from memory, which owns its
+// strings: those of the command may be parts of a large frame.
 func (r *Region) notifyWritten(c *cache.Command, rec *record, hash uint64, found bool) {
 	r.notifyKey(rec.Key)
 	if !r.Watched() {

@@ -135,7 +135,7 @@ func TestQueueKeepsTheEndOfMembers(t *testing.T) {
 	}
 }
 
-// The server's reply names an earlier write of this node, whose latest value is too large for it.
+// The server's reply names an earlier write of this node, and the latest value is too large for the server.
 func TestOwnWritesDoNotDropMemory(t *testing.T) {
 	stamp := func(ms int64, node cache.NodeID) cache.Stamp { return cache.StampAt(epoch+ms, node) }
 	for name, c := range map[string]struct {

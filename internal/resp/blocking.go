@@ -82,7 +82,7 @@ func (c *client) awaitPeers(ctx context.Context) (_ context.Context, done func()
 	}
 }
 
-// giveUp answers a blocked read whose context has ended.
+// giveUp answers a blocked read after its context has ended.
 func (c *client) giveUp(cause error) {
 	switch cause {
 	case errHungUp, errStopping:
@@ -124,7 +124,7 @@ func (c *client) awaitRead(w *keyspace.Waiter) {
 	}
 }
 
-// repeatRead answers a blocked read whose reply is large.
+// repeatRead answers a blocked read that has a large reply.
 func (c *client) repeatRead(w *keyspace.Waiter) {
 	granted := c.awaitReserved(replyBuffer, len(c.out.B)+w.Wanted(), new(time.Time))
 	if !granted {

@@ -22,7 +22,7 @@ func newTable() *command.Table {
 	})
 }
 
-// ofConnection are the flags of every row whose Control is a result of onClient. They keep the command
+// ofConnection are the flags of every row that has its Control from onClient. They keep the command
 // from scripts and from other members, where there is no client and the writer is another one.
 const ofConnection = command.Connection | command.NoScript
 

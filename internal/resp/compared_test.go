@@ -53,7 +53,7 @@ func scenarioSteps(t *testing.T) []resptest.Step {
 	return slices.Concat(resptest.ReadScenarios(t, "command/testdata/*.txt")...)
 }
 
-// unknownToRedis returns the commands whose scenarios have no step that Redis 7.0 answers alike.
+// unknownToRedis returns the commands with no step in their scenarios that Redis 7.0 answers alike.
 func unknownToRedis(t *testing.T) (names []string) {
 	asRedis := map[string]bool{}
 	for _, step := range scenarioSteps(t) {

@@ -41,7 +41,7 @@ type Config struct {
 	Open func(region string) (keyspace.Store, error)
 	Mesh Mesh // nil: messages stay on this node
 	Map  keyspace.Map
-	// Exact returns the replicated state of a region whose Mode is exact.
+	// Exact returns the replicated state of an exact region.
 	Exact func(region string) *exact.Region
 	// Memory returns the memory of a result of Open. Both it and its result may be nil.
 	Memory func(keyspace.Store) *keyspace.Memory

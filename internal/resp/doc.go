@@ -36,8 +36,8 @@
 // that it read, so it never caches a value for good that was stale when it arrived.
 //
 // Invalidations come from the events of the regions, which also report changes by peers. If events
-// were missed, or a region has dropped its contents because of a gap, every tracking client is told
-// to clear its cache.
+// were missed, or a region has dropped its contents because of a gap, every tracking client gets
+// a message that clears its cache.
 //
 // # The stop
 //

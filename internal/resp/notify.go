@@ -103,7 +103,7 @@ func (s *Server) notifyOf(k keyspace.Key, event keyspace.Event, classes string) 
 	}
 }
 
-// openNotified opens the database whose notifications a channel or pattern names, so that a subscriber
+// openNotified opens the database that a notification channel or pattern names, so that a subscriber
 // that never selects it receives the first event.
 func (s *Server) openNotified(channel string) {
 	kind, rest, _ := strings.Cut(channel, "@")

@@ -325,7 +325,7 @@ func (c trackedClient) invalidate(keys []string, caller uint64) {
 }
 
 func (c trackedClient) reportBrokenRedirect() {
-	if !c.pushes.isRESP3() { // it could not tell the message from a reply
+	if !c.pushes.isRESP3() { // it could not distinguish the message from a reply
 		return
 	}
 	c.pushes.add(func(w *wire.Writer) {

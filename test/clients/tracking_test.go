@@ -48,7 +48,7 @@ var tracked = []string{
 	"jcs.auxiliary.LTCP.attributes.LogBytes=64K", // an outage is soon a gap
 }
 
-// A client on one host is told of each change on the other. The delays in
+// A client on one host is notified of each change on the other. The delays in
 // docs/benchmarks.md are what this logs with LATERAL_EXHAUSTIVE=1.
 func TestInvalidations(t *testing.T) {
 	lab.Long(t)

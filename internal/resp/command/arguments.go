@@ -42,7 +42,7 @@ func parseInts(first, second []byte) (a, b int64, err error) {
 	return a, b, err
 }
 
-// parseNegatable reads an integer whose sign is a direction.
+// parseNegatable reads an integer with a sign that is a direction.
 func parseNegatable(arg []byte) (int64, error) {
 	n, err := ParseInt(arg)
 	if n == math.MinInt64 {

@@ -67,7 +67,7 @@ const (
 	Blocking                        // may wait for one of its keys to be written; see Command.ParseWait
 	Series                          // touches data by one Edit of its first argument; see Session.RunSeries
 	OtherDatabases                  // may use regions of a database that is not selected
-	Indirect                        // reads keys whose names it computes
+	Indirect                        // reads keys under names that it computes
 	Accumulates                     // counts or appends, so a repetition has a second effect
 	Stores                          // only stores strings, as a transaction that fills a cache does
 	Linearizable                    // is never answered from the local copy of a forwarded region
@@ -84,7 +84,7 @@ const (
 	Executes         // runs the queued commands
 	Selects          // selects the database that its first argument names
 	Probe            // shows clients whether data is served, so it waits for the database
-	Container        // has subcommands, whose names begin Usage
+	Container        // has subcommands; their names begin Usage
 	Connection       // needs the client's connection, so it cannot be forwarded
 )
 
@@ -155,7 +155,7 @@ type Keys struct {
 	First, Last, Step int
 	// NumKeys is the position of an argument that says how many keys follow it.
 	NumKeys int
-	// Find returns the range of keys whose positions depend on other arguments; first is 0 for none.
+	// Find returns the range of keys at positions that depend on other arguments; first is 0 for none.
 	Find func(args [][]byte) (first, last int)
 }
 

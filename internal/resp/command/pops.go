@@ -96,7 +96,7 @@ func (p pop) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int, room 
 	return popped, found, err
 }
 
-// checkPopped refuses a pop of several members whose reply would be too long, while it can still be undone.
+// checkPopped refuses a pop of several members if its reply would be too long, while it can still be undone.
 func checkPopped(w *wire.Writer, popped []*collection.Member) error {
 	if len(popped) < 2 {
 		return nil

@@ -41,7 +41,7 @@ type Host interface {
 	Unwatch()
 }
 
-// Run carries out a request whose number of words is valid, and writes its reply or error.
+// Run carries out a request with a valid number of words, and writes its reply or error.
 func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	from := len(w.B)
 	w.BeginReply(cmd.Has(ReadOnly) && !cmd.Has(Script))

@@ -107,7 +107,7 @@ func (t *Table) LookupValid(args [][]byte) *Command {
 // maxEcho is how many bytes of a client's word an error repeats.
 const maxEcho = 128
 
-// Unknown returns the error for a request whose name is not in the table.
+// Unknown returns the error for a command name that is not in the table.
 func Unknown(args [][]byte) error {
 	name := prefix(args[0], maxEcho)
 	var b strings.Builder

@@ -47,7 +47,7 @@ func (d *direct) ReadsLocally() bool                           { return false }
 func (d *direct) Changes(...string) (<-chan struct{}, func())  { return d.changed, func() {} }
 func (d *direct) Count(uint64, uint64)                         {}
 
-// An origin is a client whose database 0 is forwarded. Database 1 and the keys other:* are not.
+// An origin is a client that forwards database 0. Database 1 and the keys other:* are not.
 type origin struct {
 	*resptest.Client
 	route   *direct

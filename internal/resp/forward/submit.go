@@ -16,7 +16,7 @@ import (
 // Target returns where the pending commands go.
 func (s *Sender) Target() *Target { return s.target }
 
-// NoteWrite tells the session of the pending commands, which may take it out of its loop.
+// NoteWrite notifies the session of the pending commands, which may take it out of its loop.
 func (s *Sender) NoteWrite() { s.runner.Session.NoteWrite(s.target.region) }
 
 // Submit sends the pending commands with the next Flush of their Target. done is as in Route.Submit,

@@ -189,7 +189,7 @@ func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 // Wanted is the size of the reply that lacked room.
 func (w *Waiter) Wanted() int { return w.reply.Wanted }
 
-// Repeat carries out a read of streams again, whose entries may have been removed meanwhile.
+// Repeat carries out a read of streams again. Its entries may have been removed meanwhile.
 func (w *Waiter) Repeat(s *Session, out *wire.Writer) (answered bool, err error) {
 	s.Lock()
 	defer s.Unlock()

@@ -3,8 +3,8 @@
 // Package keyspace is a Redis client's view of the data: numbered databases of keys, behind which
 // stand regions. It knows no command and no connection.
 //
-// A Keyspace maps databases and key prefixes to regions. Each client has a Session of it, whose
-// methods are what commands are made of:
+// A Keyspace maps databases and key prefixes to regions. Each client has a Session of it, and
+// commands are made of its methods:
 //
 //	Get, ReadText, Members, View, Field    read one key
 //	Put, Update, Count, Patch, Edit, …     write one key

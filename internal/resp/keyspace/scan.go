@@ -14,7 +14,7 @@ import (
 
 // A cursor has a region of the database and the position in it at which to continue. It has 53
 // bits, for clients that keep it in a signed integer (PHP) or a double: 45 for the position in hash
-// order, whose lower bits are zero, and the rest for the index of the region.
+// order (its lower bits are zero), and the rest for the index of the region.
 const (
 	regionBits    = 8
 	positionZeros = 19

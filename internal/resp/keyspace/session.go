@@ -27,12 +27,12 @@ type Session struct {
 	selected Selection
 	tx       Tx // nil except in a TxSession
 
-	loop   Loop      // the event loop in whose goroutine the session runs; nil: the goroutine may block
+	loop   Loop      // the event loop that runs the session; nil: the goroutine may block
 	shared bool      // it holds the gate, shared
 	locked bool      // it holds the gate exclusively
 	atomic bool      // a transaction or script runs, and no other session of the Keyspace touches data
 	now    int64     // ms; read when the gate is taken, so that a pipeline reads the clock once
-	loaded *Database // a database whose regions were all loaded; reset for each batch and each wait
+	loaded *Database // a database with all regions loaded; reset for each batch and each wait
 
 	// Of the current request.
 	script       *Script         // that is running

@@ -63,7 +63,7 @@ type Store interface {
 	Acked(ctx context.Context, want int) int
 }
 
-// A Memory lets the most frequent commands bypass a Store, whose layers and copies of commands
+// A Memory lets the most frequent commands bypass a Store: its layers and copies of commands
 // and elements cost more than the work itself. Whatever it declines goes to the Store.
 type Memory struct {
 	*region.Region

@@ -23,7 +23,7 @@ type Tx interface {
 	Fence(written cache.Stamp) int64
 }
 
-// A TxSession is a Session whose only region is a Tx. It has a Keyspace of its own, which maps keys as
+// A TxSession is a Session with a Tx as its only region. It has a Keyspace of its own, which maps keys as
 // that of the forwarding member does. A key of any other region aborts the Tx.
 type TxSession struct {
 	*Session

@@ -90,7 +90,7 @@ func (l *Watchlist) Has(k Key) bool {
 // Set watches a key of a forwarded region, at the Value.Version that another member has reported.
 func (l *Watchlist) Set(k Key, stamp cache.Stamp) { l.set(k, version{stamp: stamp}) }
 
-// Fail watches a key whose version could not be read, so that it counts as changed.
+// Fail watches a key after its version could not be read, so that it counts as changed.
 func (l *Watchlist) Fail(k Key) { l.Set(k, cache.Stamp{Time: 1}) } // no key has this version
 
 // All yields the keys and their stamps, in no order.

@@ -228,7 +228,7 @@ func (s *Session) Copy(v *Value, to Key, event string) error {
 	return err
 }
 
-// DeleteMoved removes a key whose value Copy has stored elsewhere. event takes the place of del.
+// DeleteMoved removes a key after Copy has stored its value elsewhere. event takes the place of del.
 func (s *Session) DeleteMoved(k Key, event string) error {
 	_, err := s.do(k.Clone(), cache.Command{Op: cache.Remove, Caller: s.space.events.bits(Event{classGeneric, event})})
 	return err

@@ -83,7 +83,7 @@ func (n *Node) Backend(region string, inPlace bool) keyspace.Backend {
 	return backend
 }
 
-// Keyspace returns a Keyspace for a map such as "0=A,1=B", whose regions open returns.
+// Keyspace returns a Keyspace for a map such as "0=A,1=B"; open returns its regions.
 func Keyspace(t testing.TB, mapping string, open func(region string) keyspace.Backend) *keyspace.Keyspace {
 	t.Helper()
 	m, err := keyspace.ParseMap(mapping)
