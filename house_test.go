@@ -33,7 +33,7 @@ var importRules = map[string]struct {
 	"ccf":                         {[]string{"cache", "internal/textenc"}, "configuration is read before anything else exists"},
 	"internal/textenc":            {nil, "an encoding is independent of the file format"},
 	"ccf/stock":                   {[]string{"ccf", "cache"}, "it only holds files"},
-	"internal/node":               {[]string{"internal/rawsock", "internal/exact", "internal/consensus", "beacon", "cache", "ccf", "fields", "secret", "internal/changelog", "internal/converge", "internal/discovery", "internal/disk", "internal/host", "internal/jcs", "internal/jcs/link", "internal/mesh", "internal/region", "internal/remote", "internal/collection", "internal/netconn", "internal/history", "internal/verdict"}, "it puts the parts together, and knows no listener of the program"},
+	"internal/node":               {[]string{"internal/rawsock", "internal/sleep", "internal/exact", "internal/consensus", "beacon", "cache", "ccf", "fields", "secret", "internal/changelog", "internal/converge", "internal/discovery", "internal/disk", "internal/host", "internal/jcs", "internal/jcs/link", "internal/mesh", "internal/region", "internal/remote", "internal/collection", "internal/netconn", "internal/history", "internal/verdict"}, "it puts the parts together, and knows no listener of the program"},
 	"internal/region":             {[]string{"cache", "internal/collection"}, "the core must run without sockets, files and clocks"},
 	"fields":                      {[]string{"cache", "internal/valuecodec"}, "merging two hashes needs no region"},
 	"internal/collection":         {[]string{"cache", "fields", "internal/valuecodec"}, "merging two collections needs no region"},

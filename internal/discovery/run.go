@@ -255,14 +255,5 @@ func (d *Discoverer) goodbye() {
 
 // watch drops members without a sign of life.
 func (d *Discoverer) watch(ctx context.Context) {
-	tick := time.NewTicker(lookEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			d.do(d.table.expire)
-		}
-	}
+	sleep.Every(ctx, lookEvery, func() { d.do(d.table.expire) })
 }

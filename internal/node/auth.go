@@ -22,6 +22,7 @@ import (
 	"lateral/internal/mesh"
 	"lateral/internal/netconn"
 	"lateral/internal/rawsock"
+	"lateral/internal/sleep"
 	"lateral/secret"
 )
 
@@ -196,16 +197,7 @@ func (s *authenticator) optionalText() string {
 const remindEvery = 10 * time.Minute
 
 func (s *authenticator) remind(ctx context.Context, log *slog.Logger) {
-	tick := time.NewTicker(remindEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			log.Warn(s.optionalText())
-		}
-	}
+	sleep.Every(ctx, remindEvery, func() { log.Warn(s.optionalText()) })
 }
 
 // mention is refuse for what is found out by dialling, and for what the other

@@ -20,6 +20,7 @@ import (
 	"lateral/internal/resp/eventloop"
 	"lateral/internal/resp/forward"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/sleep"
 )
 
 // A Server serves RESP clients while Run is running. docs/source.md has the order of its locks.
@@ -141,8 +142,8 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	defer cancel()
 	var background, accepting sync.WaitGroup
 	background.Go(func() { s.space.Run(serving) })
-	background.Go(func() { every(serving, time.Second, s.housekeeper()) })
-	background.Go(func() { every(serving, loadingPoll, s.followLoading) })
+	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
+	background.Go(func() { sleep.Every(serving, loadingPoll, s.followLoading) })
 	for _, ln := range listeners {
 		accepting.Go(func() { s.accept(ctx, serving, ln) })
 	}
@@ -155,19 +156,6 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	cancel()
 	background.Wait()
 	return nil
-}
-
-func every(ctx context.Context, interval time.Duration, f func()) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			f()
-		}
-	}
 }
 
 // Probe returns unless commands hang on the gate. A script holds it for Config.ScriptTime at most.

@@ -17,3 +17,17 @@ func For(ctx context.Context, d time.Duration) {
 	case <-ctx.Done():
 	}
 }
+
+// Every calls f after each interval, until ctx ends.
+func Every(ctx context.Context, interval time.Duration, f func()) {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			f()
+		}
+	}
+}
