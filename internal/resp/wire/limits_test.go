@@ -101,3 +101,27 @@ func TestReplyIsRefusedBeforeItGrows(t *testing.T) {
 		}
 	}
 }
+
+func TestBufferFollowsWhatHasArrived(t *testing.T) {
+	for _, size := range []int{300 << 10, 1 << 20, 4<<20 + 1, 7 << 20} {
+		var p Reader
+		in := strings.NewReader(request("SET", "k", strings.Repeat("v", size)))
+		allocated := 0
+		for complete := false; !complete; {
+			before := p.Size()
+			if err := p.Fill(io.LimitReader(in, 5000)); err != nil {
+				t.Fatal(err)
+			}
+			if p.Size() != before {
+				allocated += p.Size()
+			}
+			if p.Size() > 2*(p.Buffered()+firstRoom) {
+				t.Fatalf("%d bytes are held for %d of %d", p.Size(), p.Buffered(), size)
+			}
+			_, complete, _ = p.Next()
+		}
+		if allocated > 2*size+4*firstRoom {
+			t.Errorf("%d bytes were allocated for %d", allocated, size)
+		}
+	}
+}

@@ -105,7 +105,7 @@ func (p *Reader) Shrink() {
 	}
 }
 
-// makeRoom makes room at the end of the buffer. The buffer is at most four times as large as what
+// makeRoom makes room at the end of the buffer. The buffer is at most twice as large as what
 // has arrived, and twice as large as the limit of a request.
 func (p *Reader) makeRoom() error {
 	have := p.w - p.r
@@ -139,10 +139,11 @@ func (p *Reader) nextSize() int {
 	have := p.Buffered()
 	size := max(firstRoom, 2*have)
 	if p.pos > 0 && p.bulk > max(have/2, keptRoom) {
-		if have >= keptRoom { // fewer steps leave less garbage
-			size = 4 * have
+		// Halving from the end leaves less garbage than doubling towards it: the last step is a whole one.
+		size = max(have, p.pos+p.bulk) + firstRoom
+		for size > 2*(have+firstRoom) {
+			size = (size + 1) / 2
 		}
-		size = min(size, max(have, p.pos+p.bulk)+firstRoom)
 	}
 	if p.Limit > 0 {
 		size = min(size, max(have, p.Limit)+firstRoom)
