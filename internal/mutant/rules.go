@@ -48,6 +48,10 @@ const (
 	CachesAreEvictedBeforeSessions Rule = "CachesAreEvictedBeforeSessions"
 	// Reads are sent to the peers, so that none of them evicts what is in use.
 	ReadsReachEvictingPeer Rule = "ReadsReachEvictingPeer"
+	// Reads from before memory was half full reach the peers, too.
+	EarlyReadsCount Rule = "EarlyReadsCount"
+	// A flood into one region does not evict from the smallest ones.
+	SmallRegionsAreSpared Rule = "SmallRegionsAreSpared"
 	// What one node evicts for its limit, its peers evict too.
 	EvictionReachesPeers Rule = "EvictionReachesPeers"
 	// A peer's eviction takes no element that was written, made permanent or read without its knowledge.

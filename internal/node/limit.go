@@ -187,7 +187,7 @@ func (n *Node) exchangeReports() region.Pressure {
 	}
 	l.fullPeer.Store(full)
 	l.peerFull.Store(highest >= region.Full)
-	l.budget.TrackReads(max(own, highest) >= region.HalfFull)
+	l.budget.SendReads(max(own, highest) >= region.HalfFull)
 	return own
 }
 

@@ -21,10 +21,10 @@ var (
 	forEver   = &cache.Attributes{Lateral: true, Eternal: true}
 )
 
-// limited starts a node with the regions Pages and Logins, the latter one of sessions.
+// limited starts a node with the regions Pages, Carts and Logins, the last one of sessions.
 func (c *cluster) limited(n int, limit int64) {
 	var lines []string
-	for _, region := range []string{"Pages", "Logins"} {
+	for _, region := range []string{"Pages", "Carts", "Logins"} {
 		lines = append(lines, "jcs.region."+region+"=LTCP", attribute(region, "Mode=replicate"), attribute(region, "MaxObjects=100000"))
 	}
 	c.own(n, append(lines, attribute("Logins", "Acks=linked"))...).SetMaxMemory(limit)
@@ -114,6 +114,49 @@ func TestFloodOfCacheEntries(t *testing.T) {
 		}
 		if m.Regions[0].Region != "Pages" || m.Log > 2*m.LogLimit+(1<<20) {
 			c.t.Errorf("%+v", m)
+		}
+	})
+}
+
+// The flood goes from an empty node to a full one between two reads of a key.
+func TestReadsBeforeAFloodCount(t *testing.T) {
+	for _, reader := range []string{"1", "2"} {
+		inBubble(t, func(c *cluster) {
+			c.limited(1, smallLimit)
+			c.limited(2, smallLimit)
+			c.within(2*time.Second, 2)
+			c.storeMany("1", "Pages", "used", 10, forAnHour)
+			time.Sleep(2 * time.Minute)
+			for i := range 10 {
+				c.expect(reader, "Pages", fmt.Sprint("used", i), fourKB)
+			}
+			c.storeMany("1", "Pages", "page", 600, forAnHour)
+			c.expectEverywhere("Pages", "used", 10)
+			if left := c.count("1", "Pages", "page"); left > 300 {
+				c.t.Errorf("%d of the flood's keys are left", left)
+			}
+		})
+	}
+}
+
+// Neither a key that awaits its first read nor a stall or a partition may cost a session without Acks.
+func TestFloodSparesASmallRegion(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.limited(1, smallLimit)
+		c.limited(2, smallLimit)
+		c.within(2*time.Second, 2)
+		c.storeMany("1", "Carts", "cart", 20, forAnHour)
+		c.storeMany("1", "Pages", "first", 400, forAnHour)
+		c.expectEverywhere("Carts", "cart", 20)
+
+		c.net.Partition(hostAddr(1), hostAddr(2))
+		time.Sleep(2 * time.Minute)
+		c.storeMany("1", "Pages", "second", 400, forAnHour)
+		c.expectEverywhere("Carts", "cart", 20)
+
+		c.storeMany("1", "Carts", "more", 400, forAnHour)
+		if carts, pages := c.count("1", "Carts", "cart"), c.count("1", "Pages", ""); carts > 10 || pages > 40 {
+			c.t.Errorf("a large region has kept %d cold keys, and the other %d", carts, pages)
 		}
 	})
 }

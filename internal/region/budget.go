@@ -15,21 +15,21 @@ import (
 //
 // Four marks apply, in this order:
 //
-//	half of the limit  reads are recorded and sent to peers, for the choice of victims (victims.go)
+//	half of the limit  reads are sent to peers, for the choice of victims (victims.go)
 //	limit              Admit evicts, and refuses if it cannot
 //	limit and slack    any write evicts, a peer's too; below it, the writer's evictions are on their way
 //	ceilings           peers' writes are refused (notice.go)
 type Budget struct {
 	// Every write reads these, and few change them.
-	limit   atomic.Int64 // 0 is none
-	grain   atomic.Int64 // by how much a shard's weight may change before it is added to used
-	tracks  atomic.Bool  // reads are recorded
-	over    atomic.Bool  // used exceeds the limit; only a hint
-	stuck   atomic.Bool  // the last attempt to evict found no victim
-	lowered atomic.Int64 // what remained above a limit when that was set; the ceilings count from it
-	_       [64]byte
-	used    atomic.Int64
-	_       [64]byte
+	limit      atomic.Int64 // 0 is none
+	grain      atomic.Int64 // by how much a shard's weight may change before it is added to used
+	sendsReads atomic.Bool  // see SendReads
+	over       atomic.Bool  // used exceeds the limit; only a hint
+	stuck      atomic.Bool  // the last attempt to evict found no victim
+	lowered    atomic.Int64 // what remained above a limit when that was set; the ceilings count from it
+	_          [64]byte
+	used       atomic.Int64
+	_          [64]byte
 
 	now     func() int64
 	changed chan struct{} // has room for one
@@ -37,9 +37,12 @@ type Budget struct {
 
 	evictions, sessionEvictions atomic.Uint64
 
+	readsWanted int64 // when SendReads was last called with true (ms)
+
 	mu      sync.Mutex // held to evict, and to add a region; taken before a shard's lock
 	pools   [classes]pool
 	refills int
+	sources []source // the memory of sourcesOf
 }
 
 // unlimitedGrain is the grain without a limit, where nothing depends on the sum.
@@ -98,7 +101,7 @@ func (b *Budget) Add(bytes int64) {
 	if used > limit && !b.over.Load() {
 		b.over.Store(true)
 	}
-	if used > limit/2 && !b.tracks.Load() {
+	if used > limit/2 && !b.sendsReads.Load() {
 		b.signal()
 	}
 }
@@ -113,8 +116,28 @@ func (b *Budget) signal() {
 	}
 }
 
-// TrackReads turns the recording of reads on or off.
-func (b *Budget) TrackReads(on bool) { b.tracks.Store(on) }
+// recordsReads is true far below the limit, too: a flood fills memory sooner than the keys in use are read again.
+func (b *Budget) recordsReads() bool { return b.limit.Load() > 0 || b.sendsReads.Load() }
+
+// SendReads says whether the peers need this node's reads. They are then sent the recent ones at once.
+// That takes a pass over all elements, so sending goes on for a while after the need. One caller at a time.
+func (b *Budget) SendReads(wanted bool) {
+	now := b.now()
+	if !wanted {
+		if now-b.readsWanted > readBonus {
+			b.sendsReads.Store(false)
+		}
+		return
+	}
+	b.readsWanted = now
+	sent := b.sendsReads.Swap(true)
+	if sent || mutant.Off(mutant.EarlyReadsCount) {
+		return
+	}
+	for _, r := range *b.regions.Load() {
+		r.mem.sendRecentReads(now)
+	}
+}
 
 // Admit reports whether a write that needs memory may be carried out, and makes room for it. Within
 // the limit it costs one load.
@@ -198,7 +221,7 @@ type Pressure uint8
 // The levels of pressure.
 const (
 	Relaxed  Pressure = iota
-	HalfFull          // reads are to be recorded, on all members
+	HalfFull          // reads are to be sent, by all members
 	Full              // writes evict
 	Refusing          // nothing can be evicted
 	Overfull          // nothing can be evicted, and the slack is used up, too

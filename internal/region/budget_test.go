@@ -130,6 +130,21 @@ func TestBudgetTakesExpiredElementsFirst(t *testing.T) {
 	}
 }
 
+func TestManySmallElementsDoNotFillTheSample(t *testing.T) {
+	now := int64(base)
+	b := NewBudget(func() int64 { return now })
+	pages := bare(t, Replicate, Settings{MaxObjects: -1, Budget: b})
+	small := bare(t, Replicate, Settings{MaxObjects: -1, Budget: b})
+	pages.putMany("page", 200, 20_000, forAnHour)
+	small.pass(time.Minute)
+	now = small.now
+	small.putMany("k", 10_000, 10, forAnHour)
+	b.SetLimit(4 << 20)
+	if small.Len() != 10_000 || pages.Len() > 170 {
+		t.Errorf("%d small elements and %d older large ones are left", small.Len(), pages.Len())
+	}
+}
+
 func TestBudgetSpoolsWhatADiskTakes(t *testing.T) {
 	b := NewBudget(func() int64 { return base })
 	b.SetLimit(100 << 10)

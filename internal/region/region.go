@@ -159,8 +159,6 @@ type Region struct {
 
 	merger atomic.Pointer[Merger] // nil if there is none
 
-	candidates int // evictable elements, while the Budget takes a sample; guarded by its mu
-
 	internMu sync.RWMutex
 	interned map[cache.Attributes]*cache.Attributes // guarded by internMu, at most maxInterned
 }

@@ -115,7 +115,7 @@ func (t *table) hit(s *shard, key string, hash uint64, now int64) (e *entry, ove
 func (t *table) recordWrite(s *shard, e *entry, accessed, now int64) {
 	switch t.policy {
 	case byStamp:
-		e.accessed = uint64(accessed)<<tickBits | e.accessed&wasRead
+		e.accessed = uint64(accessed)<<tickBits | e.accessed&readBits
 	case byFrequency:
 		e.accessed = uint64(accessed)<<tickBits | usedRecently | min(e.uses()+1, maxUses)
 	default:
@@ -134,7 +134,7 @@ func (t *table) touch(s *shard, e *entry, now int64) {
 		s.rerank(t.policy, e, slot, e.state)
 	case t.policy == byAccess:
 		atomic.StoreUint64(&e.accessed, s.access(now))
-	case t.policy == byStamp && t.budget.tracks.Load() && isVolatile(e.attr):
+	case t.policy == byStamp && t.budget.recordsReads() && isVolatile(e.attr):
 		t.recordRead(e, now)
 	case !e.attr.Eternal && e.attr.MaxIdle > 0:
 		// Readers may race: the larger of two times within a tick is not worth a loop.

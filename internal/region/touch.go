@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/mutant"
 )
 
 // touchesPerIdle is how often per idle time peers are sent an access to an element in constant use.
@@ -59,9 +60,66 @@ func (r *Region) Touched(now int64, key string, at int64) bool {
 	accessed := uint64(max(min(at, now), 0)) << tickBits
 	for { // readers may write it at the same time
 		old := atomic.LoadUint64(&e.accessed)
-		swapped := atomic.CompareAndSwapUint64(&e.accessed, old, max(accessed, old)|wasRead)
+		swapped := atomic.CompareAndSwapUint64(&e.accessed, old, max(accessed, old)|readBits)
 		if swapped {
 			return accessed > old
 		}
+	}
+}
+
+// Bits of entry.accessed with the policy byStamp. They outlast writes.
+const (
+	wasRead  = 1 << iota
+	wasSent  // the recorded read was sent to the peers as it happened, or came from one
+	readBits = wasRead | wasSent
+)
+
+// readPeriod (ms) is how often the reads of an element are recorded, and sent to peers.
+const readPeriod = 10_000
+
+// readPeriod numbers the periods as touchPeriod does.
+func (e *entry) readPeriod(access uint64) int64 {
+	return (int64(access>>tickBits) - e.stamp().UnixMilli()) / readPeriod
+}
+
+// recordRead is table.touch for a replicated element while a Budget records reads.
+func (t *table) recordRead(e *entry, now int64) {
+	old := atomic.LoadUint64(&e.accessed)
+	bits := uint64(wasRead)
+	if t.budget.sendsReads.Load() {
+		bits = readBits
+	}
+	accessed := max(uint64(now)<<tickBits, old&^readBits) | bits
+	due := old&bits != bits || e.readPeriod(old) != e.readPeriod(accessed)
+	idles := e.attr.MaxIdle > 0
+	if accessed == old || (!due && !idles) {
+		return
+	}
+	swapped := atomic.CompareAndSwapUint64(&e.accessed, old, accessed)
+	if !swapped || !e.shared || t.onTouch == nil || mutant.Off(mutant.ReadsReachEvictingPeer) {
+		return
+	}
+	forEviction := due && bits == readBits
+	if forEviction || (idles && e.touchPeriod(old) != e.touchPeriod(accessed)) {
+		t.onTouch(e.key(), now)
+	}
+}
+
+// sendRecentReads sends the peers the reads that still count for the choice of victims, and that they lack.
+func (t *table) sendRecentReads(now int64) {
+	if t.onTouch == nil || t.policy != byStamp || !t.hadVolatile.Load() {
+		return
+	}
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.mu.RLock()
+		for slot := range s.used {
+			e := s.at(slot)
+			unsent := atomic.LoadUint64(&e.accessed)&readBits == wasRead
+			if unsent && e.shared && e.lastAccess()+readBonus > now {
+				t.onTouch(e.key(), e.lastAccess())
+			}
+		}
+		s.mu.RUnlock()
 	}
 }

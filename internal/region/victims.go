@@ -28,6 +28,11 @@ const (
 // Beyond that they give way like others: a class that is all hot must not keep the node full.
 var hotReserve = [classes]int64{caches: 16, sessions: 2}
 
+// sparedPart is the part of the limit up to which the smallest regions of a class, taken together, are
+// not sampled. Evicting from them gains little, and a flood into another region would empty them
+// within seconds, before their keys are even read: sessions in a database of their own, for example.
+const sparedPart = 8
+
 const (
 	sampleSize     = 128
 	samplePerShard = 8
@@ -38,12 +43,7 @@ const (
 	// readBonus (ms) is by how much an element that has been read counts as more recent. It keeps a
 	// flood of writes from displacing what is in use.
 	readBonus = 60_000
-	// readPeriod (ms) is how often the reads of an element are recorded, and sent to peers.
-	readPeriod = 10_000
 )
-
-// wasRead is a bit of entry.accessed with the policy byStamp. It outlasts writes.
-const wasRead = 1
 
 // lastUse returns when an element was last written, prolonged or read (ms).
 func (e *entry) lastUse() int64 {
@@ -128,44 +128,78 @@ func (b *Budget) evictOne(now int64, c class) bool {
 	return true
 }
 
-// refill samples the regions of a class, each in proportion to its evictable elements.
+// A source is a region with the weight of its evictable elements.
+type source struct {
+	region *Region
+	bytes  int64
+}
+
+// refill replaces the victims of a class.
 func (b *Budget) refill(now int64, c class) {
-	regions := *b.regions.Load()
-	var total int
-	var bytes int64
-	for _, r := range regions {
-		r.candidates = 0
-		if r.class() == c {
-			n, weight := r.mem.countEvictable()
-			r.candidates = n
-			total += n
-			bytes += weight
+	sources := b.sourcesOf(c)
+	if len(sources) == 0 {
+		return
+	}
+	spared := b.countSpared(sources)
+	b.chooseVictims(now, c, sources[spared:])
+	if len(b.pools[c].victims) == 0 && spared > 0 {
+		b.chooseVictims(now, c, sources)
+	}
+	b.refills++
+	if b.refills%reweighEvery == 0 {
+		b.reweigh()
+	}
+}
+
+// sourcesOf returns the regions of a class that have evictable elements, the smallest first.
+func (b *Budget) sourcesOf(c class) []source {
+	b.sources = b.sources[:0]
+	for _, r := range *b.regions.Load() {
+		if r.class() != c {
+			continue
+		}
+		if bytes := r.mem.evictableBytes(); bytes > 0 {
+			b.sources = append(b.sources, source{r, bytes})
 		}
 	}
-	if total == 0 {
-		return
+	slices.SortFunc(b.sources, func(x, y source) int { return cmp.Compare(x.bytes, y.bytes) })
+	return b.sources
+}
+
+// countSpared returns how many of the first sources fit into sparedPart. The largest is never among them.
+func (b *Budget) countSpared(sources []source) (n int) {
+	if mutant.Off(mutant.SmallRegionsAreSpared) {
+		return 0
+	}
+	room := b.limit.Load() / sparedPart
+	for ; n < len(sources)-1 && sources[n].bytes <= room; n++ {
+		room -= sources[n].bytes
+	}
+	return n
+}
+
+// chooseVictims samples each source in proportion to its weight. By their number, many small elements
+// would fill the sample, and be evicted in place of a few large ones that are colder.
+func (b *Budget) chooseVictims(now int64, c class, sources []source) {
+	var total int64
+	for _, from := range sources {
+		total += from.bytes
 	}
 	p := &b.pools[c]
 	sample := p.victims[:0]
-	for _, r := range regions {
-		if r.candidates > 0 {
-			sample = r.sample(sample, now, (sampleSize*r.candidates+total-1)/total)
-		}
+	for _, from := range sources {
+		sample = from.region.sample(sample, now, int((sampleSize*from.bytes+total-1)/total))
 	}
 	slices.SortFunc(sample, func(x, y candidate) int { return cmp.Compare(x.order, y.order) })
 	n := min(max(len(sample)/victimsPart, 1), len(sample))
-	// A hot element goes only if the sample has nothing colder, and its class is large.
+	// A hot element goes only if the sample has nothing colder, and the sources are large.
 	if cold := slices.IndexFunc(sample[:n], func(x candidate) bool { return isHot(x.order, now) }); cold >= 0 {
-		if cold > 0 || bytes <= b.limit.Load()/hotReserve[c] {
+		if cold > 0 || total <= b.limit.Load()/hotReserve[c] {
 			n = cold
 		}
 	}
 	p.victims, p.at = sample[:n], now
 	slices.Reverse(p.victims)
-	b.refills++
-	if b.refills%reweighEvery == 0 {
-		b.reweigh()
-	}
 }
 
 func (r *Region) class() class {
@@ -175,19 +209,18 @@ func (r *Region) class() class {
 	return caches
 }
 
-func (t *table) countEvictable() (n int, bytes int64) {
+func (t *table) evictableBytes() (bytes int64) {
 	if !t.hasCopies && !t.hadVolatile.Load() && !mutant.Off(mutant.OnlyVolatileIsEvicted) {
-		return 0, 0
+		return 0
 	}
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.RLock()
-		count, weight := t.evictableIn(s)
+		_, weight := t.evictableIn(s)
 		s.mu.RUnlock()
-		n += count
 		bytes += weight
 	}
-	return n, bytes
+	return bytes
 }
 
 // sample appends about n evictable elements. It appends one at least, if there is any.
@@ -263,31 +296,4 @@ func (r *Region) evictCandidate(now int64, x candidate) (gone, evicted bool) {
 	t.forBudget.Add(1)
 	t.evictSlot(s, x.slot)
 	return true, true
-}
-
-// recordRead is table.touch for a replicated element while a Budget tracks reads.
-func (t *table) recordRead(e *entry, now int64) {
-	old := atomic.LoadUint64(&e.accessed)
-	accessed := max(uint64(now)<<tickBits, old) | wasRead
-	due := old&wasRead == 0 || e.readPeriod(old) != e.readPeriod(accessed)
-	if e.attr.MaxIdle > 0 {
-		due = due || e.touchPeriod(old) != e.touchPeriod(accessed)
-	} else if !due {
-		return
-	}
-	if accessed == old {
-		return
-	}
-	swapped := atomic.CompareAndSwapUint64(&e.accessed, old, accessed)
-	if mutant.Off(mutant.ReadsReachEvictingPeer) {
-		return
-	}
-	if swapped && due && e.shared && t.onTouch != nil {
-		t.onTouch(e.key(), now)
-	}
-}
-
-// readPeriod numbers the periods as touchPeriod does.
-func (e *entry) readPeriod(access uint64) int64 {
-	return (int64(access>>tickBits) - e.stamp().UnixMilli()) / readPeriod
 }

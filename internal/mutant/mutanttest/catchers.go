@@ -72,6 +72,8 @@ var Proofs = []Test{
 	{mutant.OnlyVolatileIsEvicted, "internal/node", "TestFloodOfCacheEntries"},
 	{mutant.CachesAreEvictedBeforeSessions, "internal/node", "TestFloodOfCacheEntries"},
 	{mutant.ReadsReachEvictingPeer, "internal/node", "TestFloodOfCacheEntries"},
+	{mutant.EarlyReadsCount, "internal/node", "TestReadsBeforeAFloodCount"},
+	{mutant.SmallRegionsAreSpared, "internal/node", "TestFloodSparesASmallRegion"},
 	{mutant.EvictionReachesPeers, "internal/node", "TestSmallestLimitHolds"},
 	{mutant.EvictionSparesNewerUse, "internal/node", "TestEvictionInAPartition"},
 	{mutant.FullPeerStopsWrites, "internal/node", "TestFullPeerStopsWrites"},
