@@ -102,6 +102,7 @@ func (t *table) indexByTime() {
 		s := &t.shards[i]
 		s.mu.Lock()
 		s.byTime = &t.byTime // from here on writers index their entries, also during a pause
+		s.passes.Add(1)
 		for slot := uint32(0); slot < s.used; slot++ {
 			if e := s.at(slot); !e.free() {
 				s.byTime.add(e)
@@ -111,6 +112,7 @@ func (t *table) indexByTime() {
 				s.mu.Lock()
 			}
 		}
+		s.passes.Add(-1)
 		s.mu.Unlock()
 	}
 }

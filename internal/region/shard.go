@@ -31,7 +31,7 @@ type shard struct {
 
 	index      []uint32               // a cell for each entry; linear probing; a power of two long, 1/16 to 5/8 full
 	slotMask   uint32                 // the bits of a cell that hold the slot; the longest index so far, less one
-	chunks     []*chunk               // an entry keeps its slot, and so its address, until it is removed
+	chunks     []*chunk               // an entry keeps its slot, and so its address, until it is removed or compact runs
 	layout     atomic.Pointer[layout] // index and chunks for Warm, which takes no lock
 	free       []uint32               // the slots below used that have no entry
 	used       uint32                 // slots ever taken
@@ -45,6 +45,7 @@ type shard struct {
 	unsent     map[string]*unsent // by key; nil if empty
 	byTime     *timeIndex         // the table's, while that exists; else nil
 
+	passes          atomic.Int32 // over the slots, that let go of the lock on their way
 	tally           tally
 	sparesPermanent bool // see volatile.go; changed under table.evicting, too
 
@@ -101,14 +102,23 @@ func (s *shard) insert(hash uint32) (*entry, uint32) {
 			s.pos = append(s.pos, unranked)
 		}
 		if int(slot/chunkSize) == len(s.chunks) {
-			s.chunks = append(s.chunks, new(chunk))
-			s.publishLayout()
+			s.addChunks()
 		}
 	}
 	e := s.at(slot)
 	e.hash = hash
 	s.place(slot, hash)
 	return e, slot
+}
+
+// addChunks gives a large shard several chunks at once. Chunks outlive the values that are allocated
+// between them, so single ones would cut that part of the heap into pieces too short for a large value.
+func (s *shard) addChunks() {
+	const part, most = 8, 16
+	for range min(1+len(s.chunks)/part, most) {
+		s.chunks = append(s.chunks, new(chunk))
+	}
+	s.publishLayout()
 }
 
 func (s *shard) place(slot, hash uint32) {

@@ -31,6 +31,8 @@ func (t *table) pause(lock sync.Locker, slot uint32) {
 func (t *table) eachIn(s *shard, yield func(rec record) bool) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+	s.passes.Add(1)
+	defer s.passes.Add(-1)
 	for slot := range s.used { // in the order of memory, not of the heap
 		t.pause(s.mu.RLocker(), slot)
 		if slot >= s.used { // the shard was cleared meanwhile
@@ -60,6 +62,8 @@ func (t *table) sweep(judge func(rec *record) verdict) int {
 func (t *table) sweepShard(s *shard, judge func(rec *record) verdict) (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.passes.Add(1)
+	defer s.passes.Add(-1)
 	var rec record // here, since judge makes it escape
 	for slot := range s.used {
 		t.pause(&s.mu, slot)

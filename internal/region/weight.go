@@ -128,13 +128,17 @@ func (r *Region) reweigh() {
 	ownAttrs := len(r.interned) >= maxInterned
 	r.internMu.RUnlock()
 	t := r.mem
-	// Eviction frees no slot, so with more than this a few elements could keep the node full for good.
-	mostUnused := t.budget.limit.Load() / 4 / int64(len(t.shards))
+	limit := t.budget.limit.Load()
+	tight := t.budget.exceeded(limit / 2)
+	// Small shards are not compacted, so with more than this their free slots could fill a small limit for good.
+	mostUnused := limit / 4 / int64(len(t.shards))
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.Lock()
 		if s.count() == 0 && s.used > chunkSize {
 			s.clear()
+		} else if tight && s.sparse() {
+			s.compact()
 		}
 		perSlot := int64(slotWeight)
 		var spare int64

@@ -12,9 +12,16 @@ import (
 // Go's heap is never compacted, and a page serves objects of one size. So the eviction of small
 // values makes no room for large ones until whole pages are free. A fragmentation makes the node
 // evict for these gaps too, while they leave the collector no room.
+//
+// A resource limit also counts the free pages between those that small values keep in use. Large
+// values need runs of pages, so the heap grows beside them, and the process ends when it cannot.
 type fragmentation struct {
 	node     *lateral.Node
 	overhead int64 // as last set
+
+	// As of the last collection.
+	mapped           int64
+	allocated, small uint64 // bytes so far, and those in objects up to smallObject
 }
 
 // Parts of the memory limit.
@@ -23,14 +30,85 @@ const (
 	toleratedPart = 32 // gaps that the share for garbage covers
 )
 
-// nextOverhead returns the overhead after a collection. room is how far the heap may grow until the
-// next one. Without pressure the overhead fades, so that the data finds its level again.
-func nextOverhead(overhead, limit, room, gaps int64) int64 {
-	excess := max(gaps-limit/toleratedPart, 0)
-	if room < limit/tightPart {
+const (
+	// smallObject is the size up to which the runtime puts objects into any single free page.
+	smallObject = 1 << 10
+	// strandedPerGap estimates how many bytes of free pages each byte of gaps cuts off from long runs.
+	strandedPerGap = 4
+	// lastReserve is two steps of the heap's growth. A heap that takes of it lacks runs even if it has no gaps.
+	lastReserve = 8 << 20
+	// growthStep is the least by which the runtime extends the heap.
+	growthStep = 4 << 20
+)
+
+// A heapState is the heap after a collection.
+type heapState struct {
+	live int64
+	room int64 // how far the heap may grow until the next collection
+	gaps int64 // in pages that are in use
+	free int64 // pages that are not, also those that were given back
+
+	mapped, mappable int64 // all that the runtime has mapped, and its bound; 0 is none
+	grown            bool  // the heap was extended in the last cycle
+	needsRuns        bool  // most bytes of the last cycle went to objects above smallObject
+}
+
+// nextOverhead returns the overhead after a collection. Without pressure it fades, so that the data
+// finds its level again.
+func nextOverhead(overhead, limit int64, h heapState) int64 {
+	excess := max(h.gaps-limit/toleratedPart, 0)
+	if h.mappable > 0 && h.mapped > h.mappable/4*3 {
+		return overheadNearBound(overhead, excess, h)
+	}
+	if h.room < limit/tightPart && h.live >= limit/4 { // a small heap has little room by choice
 		return excess
 	}
 	return min(overhead-overhead/8, excess)
+}
+
+// overheadNearBound is nextOverhead for a heap that has little left to map. While that does not grow, its
+// gaps evidently serve the new values. What is mapped stays so, and the last of it is not risked on that guess.
+func overheadNearBound(overhead, excess int64, h heapState) int64 {
+	next := overhead - overhead/8
+	if !h.grown && h.mapped <= h.mappable-h.mappable/16 {
+		return next
+	}
+	if !h.needsRuns {
+		return max(next, excess)
+	}
+	stranded := strandedPerGap * max(excess, h.mapped+lastReserve-h.mappable)
+	return max(next, excess+min(h.free, stranded))
+}
+
+func (f *fragmentation) readHeap() heapState {
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/goal:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/unused:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/total:bytes"},
+		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/allocs-by-size:bytes"},
+	}
+	metrics.Read(samples)
+	bytes := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
+	allocated, small := samples[6].Value.Uint64(), smallBytes(samples[7].Value.Float64Histogram())
+	h := heapState{
+		live: bytes(1), room: bytes(0) - bytes(1), gaps: bytes(2), free: bytes(3) + bytes(4),
+		mapped: bytes(5), mappable: mappable.Load(), needsRuns: small-f.small < (allocated-f.allocated)/2,
+	}
+	h.grown = h.mapped >= f.mapped+growthStep
+	f.mapped = h.mapped
+	f.allocated, f.small = allocated, small
+	return h
+}
+
+// smallBytes sums the allocations up to smallObject. A bucket ends one byte above its size class.
+func smallBytes(sizes *metrics.Float64Histogram) (sum uint64) {
+	for i, n := range sizes.Counts {
+		size := sizes.Buckets[i+1] - 1
+		if size > smallObject {
+			break
+		}
+		sum += n * uint64(size)
+	}
+	return sum
 }
 
 // watchFragmentation runs again after each collection, until the node ends.
@@ -40,14 +118,9 @@ func watchFragmentation(f *fragmentation) {
 		return
 	default:
 	}
-	heap := []metrics.Sample{{Name: "/gc/heap/goal:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}}
-	metrics.Read(heap)
-	room := int64(heap[0].Value.Uint64()) - int64(heap[1].Value.Uint64())
-	limit := f.node.MaxMemory()
-	if live := int64(heap[1].Value.Uint64()); live < limit/4 { // a small heap has little room by choice
-		room = limit
-	}
-	f.overhead = nextOverhead(f.overhead, limit, room, int64(heap[2].Value.Uint64()))
+	h := f.readHeap()
+	f.overhead = nextOverhead(f.overhead, f.node.MaxMemory(), h)
 	f.node.SetMemoryOverhead(f.overhead)
+	unusable.Store(f.overhead)
 	runtime.AddCleanup(new(*byte), watchFragmentation, f)
 }

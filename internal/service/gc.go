@@ -25,6 +25,9 @@ func gcPercent(live uint64) int { return int(min(max(100*minHeadroom/max(live, 1
 // mappable is how large a resource limit lets the heap become; 0 if there is none.
 var mappable atomic.Int64
 
+// unusable is the part of the heap that fragmentation keeps from new values.
+var unusable atomic.Int64
+
 // mappedPercent is the target under such a limit, which also counts the pages that the heap has
 // returned to the kernel. Large buffers do not fit into the holes that small garbage has left, so
 // the garbage of one cycle may take only a part of what is free.
@@ -58,9 +61,15 @@ var paceGC = sync.OnceFunc(func() {
 	}
 })
 
+// usableHeap is mappable less what is unusable; 0 only without a resource limit.
+func usableHeap() int64 {
+	most := mappable.Load()
+	return max(most-unusable.Load(), min(most, 1))
+}
+
 func setGCTarget(live []metrics.Sample) {
 	metrics.Read(live)
 	bytes := live[0].Value.Uint64()
-	debug.SetGCPercent(min(gcPercent(bytes), mappedPercent(bytes, mappable.Load())))
+	debug.SetGCPercent(min(gcPercent(bytes), mappedPercent(bytes, usableHeap())))
 	runtime.AddCleanup(new(*byte), setGCTarget, live)
 }

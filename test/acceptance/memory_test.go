@@ -30,7 +30,7 @@ const (
 	inUse     = 200  // sessions
 )
 
-// The databases that the test uses. None has Acks, so sessions stay only because they are in use.
+// The databases that the test uses. None has Acks, so sessions stay only because they are few, and in use.
 const (
 	sessionDB = 0
 	pageDB    = 1
@@ -41,7 +41,7 @@ const (
 // entries. The cap is RLIMIT_DATA, so a service that exceeds it dies.
 func TestMemoryCap(t *testing.T) {
 	l := lab.New(t, lab.Options{Hosts: 3, Route: netip.MustParsePrefix("224.0.0.0/4")})
-	a, b := startCapped(t, l.Hosts[0]), startCapped(t, l.Hosts[1])
+	a, b := startCapped(t, l.Hosts[0], memoryCap), startCapped(t, l.Hosts[1], memoryCap)
 	a.awaitMesh(2)
 	for i := range waiting {
 		must(t, a.dbs[jobDB].RPush(t.Context(), "jobs", fmt.Sprintf("%-1000d", i)).Err())
@@ -59,7 +59,7 @@ func TestMemoryCap(t *testing.T) {
 	others.Go(func() { a.publishToSlowSubscribers(ctx) })
 
 	a.flood("first", 3*memoryCap)
-	c := startCapped(t, l.Hosts[2])
+	c := startCapped(t, l.Hosts[2], memoryCap)
 	a.flood("joining", 3*memoryCap)
 	a.awaitMesh(3)
 	l.Partition(a.Host, b.Host)
@@ -86,6 +86,29 @@ func TestMemoryCap(t *testing.T) {
 	}
 }
 
+// TestLargeValuesAfterSmallOnes: the small values leave slots and scattered pages, which large ones cannot use.
+func TestLargeValuesAfterSmallOnes(t *testing.T) {
+	const most = 256 << 20
+	l := lab.New(t, lab.Options{Hosts: 1, Route: netip.MustParsePrefix("224.0.0.0/4")})
+	s := startCapped(t, l.Hosts[0], most)
+	s.awaitMesh(1)
+	db, ctx := s.dbs[pageDB], t.Context()
+	for batch := range 1000 {
+		pipe := db.Pipeline()
+		for i := range 1000 {
+			pipe.Set(ctx, fmt.Sprint(batch, ":", i), "a value of 24 bytes each", time.Hour)
+		}
+		_, err := pipe.Exec(ctx)
+		must(t, err)
+	}
+	s.flood("large", 3*most)
+	pages, err := db.Keys(ctx, "large*").Result()
+	must(t, err)
+	if held := len(pages) * pageBytes; held < most/3 {
+		t.Errorf("the large values have only %d MiB", held>>20)
+	}
+}
+
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -93,7 +116,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// capped is a service under memoryCap.
+// capped is a service under RLIMIT_DATA.
 type capped struct {
 	*lab.Host
 	t   *testing.T
@@ -103,10 +126,10 @@ type capped struct {
 
 func (s *capped) path(name string) string { return filepath.Join(s.Dir, name) }
 
-func startCapped(t *testing.T, h *lab.Host) *capped {
+func startCapped(t *testing.T, h *lab.Host, most int) *capped {
 	s := &capped{Host: h, t: t, dbs: map[int]*redis.Client{}}
 	h.Run(binary, "init", s.path("cache.ccf"))
-	cmd := exec.Command("prlimit", fmt.Sprint("--data=", memoryCap), binary, "run", "--service", "web", "--config", s.path("cache.ccf"),
+	cmd := exec.Command("prlimit", fmt.Sprint("--data=", most), binary, "run", "--service", "web", "--config", s.path("cache.ccf"),
 		"--runtime-dir", s.path("run"), "--state-dir", s.path("state"), "--resp", s.path("resp"))
 	proc, err := h.StartCmd(cmd)
 	must(t, err)
