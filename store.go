@@ -75,6 +75,9 @@ func (s *Store) AwaitLoaded(ctx context.Context) error { return s.b.AwaitLoaded(
 // Len counts the live elements in memory.
 func (s *Store) Len() int { return s.b.Len() }
 
+// Expiring counts those of them that have a lifetime.
+func (s *Store) Expiring() int { return s.b.Expiring() }
+
 // Gone returns how many values have left memory since the start because they were
 // over their lifetime, and because there was no room or they were not used.
 func (s *Store) Gone() (expired, evicted uint64) { return s.b.Gone() }

@@ -33,6 +33,9 @@ type Config struct {
 	// and must not block or call back. Both may be nil.
 	Weigh func(*cache.Element) int64
 	Grown func(bytes int64)
+	// Room is called while a copy of the region arrives, with what that adds to the sum so far. An error
+	// ends the transfer, and the member stays out of the group until it tries again. It may be nil.
+	Room func(bytes int64) error
 
 	Group     consensus.Config // without Machine
 	Transport consensus.Transport
@@ -226,6 +229,13 @@ func (r *Region) Memory() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.state.weight
+}
+
+// Expiring counts the elements that have a lifetime.
+func (r *Region) Expiring() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.state.byEnd.Len()
 }
 
 // Count adds to the counters of reads.

@@ -84,7 +84,10 @@ func (l *loader) Add(pieces []byte) error {
 		effects = r.Rest
 		l.begun = true
 	}
-	return l.state.apply(effects, l.r.c.Attr, nil)
+	if err := l.state.apply(effects, l.r.c.Attr, nil); err != nil || l.r.c.Room == nil {
+		return err
+	}
+	return l.r.c.Room(l.state.weight - l.r.Memory())
 }
 
 func (l *loader) Commit() {

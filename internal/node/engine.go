@@ -135,6 +135,8 @@ type inspector interface {
 	describeReplica(st *cache.RegionStatus)
 	// Memory returns the heap that the elements and the tombstones take.
 	Memory() (data, tombstones int64)
+	// Expiring counts the elements in memory that have a lifetime.
+	Expiring() int
 	// Gone returns how many values have expired and how many were evicted since the start.
 	Gone() (expired, evicted uint64)
 	// Sizes and SampleReads are those of history.Region.

@@ -68,6 +68,7 @@ func (n *Node) openExact(c *ccf.Region) (*exactEngine, error) {
 		Notify:     x.watchers.Notify,
 		Weigh:      func(e *cache.Element) int64 { return region.Weight(e.Key, &e.Value) },
 		Grown:      n.limiter.budget.Add,
+		Room:       n.limiter.roomForCopy,
 		Group:      group,
 		Transport:  x,
 		Log:        n.log.With("region", c.Name),
@@ -278,6 +279,7 @@ func (x *exactEngine) rosterWarning(members int) string {
 }
 
 func (x *exactEngine) Memory() (data, tombstones int64) { return x.state.Memory(), 0 }
+func (x *exactEngine) Expiring() int                    { return x.state.Expiring() }
 func (x *exactEngine) CheckMemory() error               { return x.n.limiter.check(true) }
 
 func (x *exactEngine) Gone() (expired, evicted uint64) { return x.watchers.Gone() }

@@ -80,6 +80,15 @@ func (l *limiter) check(shared bool) error {
 	return cache.ErrMemory
 }
 
+// roomForCopy is exact.Config.Room.
+func (l *limiter) roomForCopy(bytes int64) error {
+	fits := l.budget.MakeRoom(bytes)
+	if fits {
+		return nil
+	}
+	return fmt.Errorf("%w; this node is too small for the region: raise its maxmemory", cache.ErrMemory)
+}
+
 // stores reports whether an operation may need memory.
 func stores(op cache.Op) bool {
 	return op == cache.Put || op == cache.PutIfAbsent || op == cache.Update

@@ -84,6 +84,19 @@ const (
 	minLogHeadroom  = 32 << 20
 )
 
+func syncHeadroom(limit int64) int64 { return max(limit/syncCeilingPart, minSyncHeadroom) }
+
+// MakeRoom evicts for memory that is not counted yet, and reports whether that stays below the ceiling of a sync.
+func (b *Budget) MakeRoom(bytes int64) bool {
+	limit := b.limit.Load()
+	if limit == 0 || bytes <= 0 {
+		return true
+	}
+	b.Add(bytes)
+	defer b.Add(-bytes)
+	return b.Admit() || b.used.Load() <= max(limit, b.lowered.Load())+syncHeadroom(limit)
+}
+
 // checkCeiling returns an error if a peer's put must not be applied.
 func (r *Region) checkCeiling(c *cache.Command) error {
 	b := r.mem.budget
@@ -93,7 +106,7 @@ func (r *Region) checkCeiling(c *cache.Command) error {
 	limit := b.limit.Load()
 	headroom := max(limit/logCeilingPart, minLogHeadroom)
 	if c.Origin == cache.FromSync {
-		headroom = max(limit/syncCeilingPart, minSyncHeadroom)
+		headroom = syncHeadroom(limit)
 	}
 	if b.used.Load() <= max(limit, b.lowered.Load())+headroom || mutant.Off(mutant.FullNodeRefusesPeers) {
 		return nil

@@ -168,3 +168,14 @@ func (r *Region) Memory() (data, tombstones int64) {
 	}
 	return data, tombstones
 }
+
+// Expiring counts the elements in memory that have a lifetime.
+func (r *Region) Expiring() (n int) {
+	for i := range r.mem.shards {
+		s := &r.mem.shards[i]
+		s.mu.RLock()
+		n += s.tally.volatile
+		s.mu.RUnlock()
+	}
+	return n
+}
