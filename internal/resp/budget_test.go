@@ -16,6 +16,8 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/memnet"
 )
 
 // share is that of the clients in these tests; one request may have a third of it, and one reply half.
@@ -236,6 +238,54 @@ func TestTrackingFitsMemoryLimit(t *testing.T) {
 		synctest.Wait()
 		if keys, _ := strconv.Atoi(observer.infoField("tracking_total_keys")); keys < 90 || keys > share/4/10_000+1 {
 			t.Errorf("%d keys are tracked", keys)
+		}
+	})
+}
+
+func TestExactRepliesFollowMaxMemory(t *testing.T) {
+	t.Parallel()
+	s := &site{t: t, net: memnet.New(), more: "jcs.region.X.cacheattributes.Mode=exact\njcs.region.X.cacheattributes.Founders=1\n"}
+	s.add(1, func(c *resp.Config) {
+		limited(c)
+		c.Map, _ = keyspace.ParseMap("0=X")
+	})
+	c := s.client(0, "0")
+	c.until("OK", "SET", "k", strings.Repeat("v", 50_000))
+	many := strings.Fields("MGET" + strings.Repeat(" k", 60))
+	c.expectError("more than 2 MiB", many...)
+	c.expect("OK", "CONFIG", "SET", "maxmemory", "0")
+	if got := c.do(many...); len(got) < 60*50_000 {
+		t.Errorf("without a limit: %.100s", got)
+	}
+	c.expect("OK", "SET", "brief", "v", "EX", "100")
+	if got := c.infoField("db0"); !strings.HasPrefix(got, "keys=2,expires=1,") {
+		t.Error(got)
+	}
+}
+
+func TestFetchesFollowMaxMemory(t *testing.T) {
+	t.Parallel()
+	c := tieredSite(t, "DC UPDATE", 1, "", limited).client(0, "0")
+	all := []string{"MGET"}
+	for i := range 6 {
+		all = append(all, fmt.Sprint("k", i))
+		c.until("OK", "SET", all[i+1], strings.Repeat("v", share/5))
+	}
+	c.expectError("what this reads from other nodes has more than 2 MiB", all...)
+	c.expect("OK", "CONFIG", "SET", "maxmemory", "0")
+	if got := c.do(all...); len(got) < share {
+		t.Errorf("without a limit: %.100s", got)
+	}
+}
+
+func TestInfoCountsKeysWithALifetime(t *testing.T) {
+	inTime(t, limited, func(t *testing.T, h *hall) {
+		c := h.connect()
+		for _, line := range []string{"SET a v", "SET b v EX 9", "SET c v EX 9", "PERSIST c", "RPUSH d v", "EXPIRE d 9", "SET e v EX 9", "DEL e"} {
+			c.do(strings.Fields(line)...)
+		}
+		if got := c.infoField("db0"); !strings.HasPrefix(got, "keys=4,expires=2,") {
+			t.Error(got)
 		}
 	})
 }

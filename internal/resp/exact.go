@@ -21,7 +21,7 @@ func (s *Server) serveExact(r *keyspace.Region) forward.Route {
 		Region:      r,
 		Table:       s.table,
 		ScriptTime:  s.config.ScriptTime,
-		AnswerLimit: s.limits.Load().reply,
+		AnswerLimit: s.replyLimit,
 		MaxMessages: exact.MaxWrite,
 		Logger:      s.log,
 	})

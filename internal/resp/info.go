@@ -106,7 +106,8 @@ var infoSections = []infoSection{
 			n := d.Len()
 			if n > 0 {
 				_, evicted := d.Base.Gone() // evicted because the region was full
-				line(fmt.Sprintf("db%d", d.Index), fmt.Sprintf("keys=%d,expires=0,avg_ttl=0,region=%s,evicted=%d", n, d.Base.Name(), evicted))
+				keys := fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0", n, min(d.Expiring(), n))
+				line(fmt.Sprintf("db%d", d.Index), fmt.Sprintf("%s,region=%s,evicted=%d", keys, d.Base.Name(), evicted))
 			}
 		}
 	}},

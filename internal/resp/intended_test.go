@@ -77,7 +77,7 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"`INFO` has fewer fields, plus `lateral_…`, `protocol_errors` and `client_output_buffer_limit_disconnections`", func(args []string, theirs, ours string) bool {
+	{"`INFO` has an `avg_ttl` of 0 and fewer fields, plus `lateral_…`, `protocol_errors` and `client_output_buffer_limit_disconnections`", func(args []string, theirs, ours string) bool {
 		return args[0] == "INFO" && namesIn(infoName, ours, theirs, "lateral_", "protocol_errors", "client_output_buffer_limit_disconnections")
 	}},
 	{"`CLIENT LIST` and `CLIENT INFO` have fewer fields", func(args []string, theirs, ours string) bool {

@@ -71,6 +71,8 @@ func (s *Server) fitLimits() {
 	s.budget.setShare(m.ClientLimit)
 }
 
+func (s *Server) replyLimit() int { return s.limits.Load().reply }
+
 // maxClients is the option of that name, as far as descriptors and memory allow.
 func (s *Server) maxClients() int {
 	return min(int(s.options.maxClients.Load()), s.limits.Load().clients)

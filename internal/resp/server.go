@@ -83,7 +83,7 @@ func New(c Config) (*Server, error) {
 		Open:       s.openRegion,
 		OnDemand:   c.OnDemand,
 		Exists:     c.Exists,
-		FetchLimit: s.limits.Load().reply,
+		FetchLimit: s.replyLimit,
 		OnEvents:   s.handleEvents,
 		Logger:     c.Logger,
 	})

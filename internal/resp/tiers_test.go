@@ -20,7 +20,7 @@ var diskTiers = []string{"DC SWAP", "DC UPDATE", "DC,LTCP SWAP", "DC,LTCP UPDATE
 
 // tieredSite has one node, with a region as database 0 that holds so many keys in memory. tier is an
 // element of diskTiers, or has VC for the server at an address.
-func tieredSite(t *testing.T, tier string, inMemory int, server string) *site {
+func tieredSite(t *testing.T, tier string, inMemory int, server string, edit ...func(c *resp.Config)) *site {
 	const disk, region = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache", "jcs.region.T"
 	auxiliaries, pattern, hasDisk := strings.Cut(tier, " ")
 	lines := []string{region + "=" + auxiliaries, region + ".cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes",
@@ -33,7 +33,7 @@ func tieredSite(t *testing.T, tier string, inMemory int, server string) *site {
 			"jcs.auxiliary.VC.attributes.GetTimeoutMillis=20000", "jcs.auxiliary.VC.attributes.DrainTimeout=1ms")
 	}
 	s := &site{t: t, net: memnet.New(), more: strings.Join(lines, "\n") + "\n"}
-	s.add(1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=T") })
+	s.add(1, append(edit, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=T") })...)
 	return s
 }
 

@@ -35,7 +35,7 @@ type ExecutorConfig struct {
 	Region      *keyspace.Region
 	Table       *command.Table
 	ScriptTime  time.Duration // for all scripts of a command or transaction
-	AnswerLimit int           // bytes of its reply
+	AnswerLimit func() int    // bytes of its reply, at present
 	MaxMessages int           // bytes that it may publish
 	Logger      *slog.Logger
 }
@@ -71,8 +71,7 @@ var errBadUnit = errors.New("the leader of the exact region does not know this c
 // NewExecutor returns an Executor.
 func NewExecutor(c ExecutorConfig) *Executor {
 	c.ScriptTime = min(c.ScriptTime, maxScriptTime)
-	c.AnswerLimit = min(c.AnswerLimit, cache.MaxValue)
-	x := &Executor{config: c, session: keyspace.NewTxSession(c.Region), out: wire.Writer{Limit: c.AnswerLimit}}
+	x := &Executor{config: c, session: keyspace.NewTxSession(c.Region)}
 	x.runner = command.Runner{
 		Session: x.session.Session,
 		Table:   c.Table,
@@ -87,6 +86,7 @@ func NewExecutor(c ExecutorConfig) *Executor {
 // Handle carries out the first units of a request, and returns their outcomes.
 func (x *Executor) Handle(tx Tx, request []byte) (reply []byte) {
 	began := time.Now()
+	x.out.Limit = min(x.config.AnswerLimit(), cache.MaxValue)
 	lent := borrow.Lend(borrow.String(request))
 	defer borrow.Revoke(lent)
 	r := valuecodec.Reader{Rest: lent}
@@ -195,8 +195,8 @@ func (x *Executor) runCommand(args [][]byte) error {
 	if x.runner.ScriptTime <= 0 {
 		return fmt.Errorf("scripts in an exact region may run for %v", x.config.ScriptTime)
 	}
-	if len(x.out.B) > x.config.AnswerLimit {
-		return fmt.Errorf("%w: answers of more than %d MiB", cache.ErrTooLarge, x.config.AnswerLimit>>20)
+	if len(x.out.B) > x.out.Limit {
+		return fmt.Errorf("%w: answers of more than %d MiB", cache.ErrTooLarge, x.out.Limit>>20)
 	}
 	if waiter := x.session.TakeWaiter(); waiter != nil {
 		x.outcome.retry = args

@@ -69,7 +69,8 @@ func newOrigin(t testing.TB) *origin {
 	router := forward.NewRouter(space, func(r *keyspace.Region) forward.Route {
 		o.route.tx.Store = r.Store
 		o.route.executor = forward.NewExecutor(forward.ExecutorConfig{
-			Region: r, Table: o.Table, ScriptTime: time.Minute, AnswerLimit: 1 << 20, MaxMessages: 1 << 20, Logger: slog.New(slog.DiscardHandler),
+			Region: r, Table: o.Table, ScriptTime: time.Minute, MaxMessages: 1 << 20, Logger: slog.New(slog.DiscardHandler),
+			AnswerLimit: func() int { return 1 << 20 },
 		})
 		return o.route
 	})

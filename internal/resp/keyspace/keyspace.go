@@ -27,8 +27,8 @@ type Config struct {
 	OnDemand map[int]string
 	Exists   func(region string) bool
 
-	// FetchLimit bounds the bytes that one request may read from tiers and peers.
-	FetchLimit int
+	// FetchLimit returns how many bytes one request may read from tiers and peers at present.
+	FetchLimit func() int
 	// OnEvents is called with the changes of a region, in their order, once WatchEvents has been called.
 	OnEvents func(r *Region, events []cache.Event)
 	Logger   *slog.Logger
@@ -74,6 +74,14 @@ type Database struct {
 func (d *Database) Len() (n int) {
 	for _, r := range d.Regions {
 		n += r.Len()
+	}
+	return n
+}
+
+// Expiring returns how many of the keys that Len counts have a lifetime.
+func (d *Database) Expiring() (n int) {
+	for _, r := range d.Regions {
+		n += r.Expiring()
 	}
 	return n
 }

@@ -20,6 +20,7 @@ type Store interface {
 	Waits() bool                   // a write returns only when peers have received it (Strict)
 	Now() int64                    // ms since 1970, on the clock that lifetimes are judged by
 	Len() int
+	Expiring() int // of Len, the elements with a lifetime
 	// Gone counts elements that were removed because they expired and because the region was
 	// full.
 	Gone() (expired, evicted uint64)

@@ -72,7 +72,7 @@ func (s *Session) Fetch(key []byte) error {
 	}
 	s.fetched[k] = fetched
 	s.fetchedBytes += fetched.element.Value.Size()
-	if limit := s.space.config.FetchLimit; s.fetchedBytes > limit {
+	if limit := s.space.config.FetchLimit(); s.fetchedBytes > limit {
 		s.dropFetched()
 		return wire.OverLimit("what this reads from other nodes has more than %d MiB: ask for less at once", limit>>20)
 	}

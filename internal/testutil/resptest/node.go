@@ -93,7 +93,7 @@ func Keyspace(t testing.TB, mapping string, open func(region string) keyspace.Ba
 	k, err := keyspace.New(keyspace.Config{
 		Map:        m,
 		Open:       func(region string) (keyspace.Backend, error) { return open(region), nil },
-		FetchLimit: cache.MaxValue,
+		FetchLimit: func() int { return cache.MaxValue },
 	})
 	if err != nil {
 		t.Fatal(err)
