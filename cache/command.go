@@ -57,6 +57,7 @@ const (
 type Command struct {
 	Op      Op
 	Origin  Origin
+	Depends Dependency // of a Put: how its value follows from the old one; see Collision
 	Region  string
 	Key     string
 	Pattern string // Keys, GetMatching: Java-like regular expression that must match the whole key; "" matches all

@@ -275,6 +275,11 @@ type RegionStatus struct {
 	// Unwritable says why every write fails now, such as for lack of replicas or of a majority.
 	Unwritable string `json:"unwritable,omitempty"`
 
+	// Collisions are the latest of a replicated region, the most recent first. Remedy is set if there
+	// are any, and names the line that ends them.
+	Collisions []Collision `json:"collisions,omitempty"`
+	Remedy     string      `json:"remedy,omitempty"`
+
 	// Of an invalidated region: how stale served elements can be at most, whichever link fails
 	// (LinkTimeout + StaleMax), and at present. 0 if it is strict, or not served from memory.
 	StaleMost time.Duration `json:"stale_most_ns,omitempty"`
@@ -377,6 +382,8 @@ type Stats struct {
 	Bypassed      uint64 `json:"bypassed"`       // gets that did not read memory because a link was down (WhenLinkDown)
 
 	Unleased uint64 `json:"unleased,omitempty"` // gets that a strict region did not serve from memory for lack of a lease
+
+	Collisions uint64 `json:"collisions,omitempty"` // dependent writes that missed an earlier write of a peer: see Collision
 
 	SyncIn     uint64 `json:"sync_in"`     // elements received by a sync
 	SyncOut    uint64 `json:"sync_out"`    // elements sent by a sync

@@ -128,6 +128,19 @@ func Lookup(value, name string) (v string, ok bool) {
 	return "", false
 }
 
+// Stamps calls yield with the name and the version of each field that has a value, until that returns
+// false. It takes the bytes of a hash and the stamp of its element, and stops at an invalid field.
+func Stamps(value string, stamp cache.Stamp, yield func(name string, s cache.Stamp) bool) {
+	s := scan{valuecodec.Reader{Rest: value}}
+	_, n := s.head()
+	for range n {
+		f := s.field(stamp)
+		if s.Bad != "" || (!f.gone && !yield(f.name, f.stamp)) {
+			return
+		}
+	}
+}
+
 // Count is Len of the bytes of a hash.
 func Count(value string) int {
 	s := scan{valuecodec.Reader{Rest: value}}

@@ -67,6 +67,15 @@ func (h *Hash) Get(name string) (value string, ok bool) {
 	return h.fields[i].value, true
 }
 
+// Stamp returns the version of a field's last write or removal, zero if the hash has none.
+func (h *Hash) Stamp(name string) cache.Stamp {
+	i, ok := h.search(name)
+	if !ok {
+		return cache.Stamp{}
+	}
+	return h.fields[i].stamp
+}
+
 // All offers the fields that have a value, ascending by name.
 func (h *Hash) All() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {

@@ -58,6 +58,8 @@ var regionFamilies = []family[region]{
 	count("region_received_changes_total", "Changes of peers that were applied.", func(r *region) uint64 { return r.Stats.Received }),
 	count("region_stale_changes_total", "Changes from peers ignored because a newer version was stored.", func(r *region) uint64 { return r.Stats.Stale }),
 	count("region_overwrites_total", "Concurrent overwrites: two nodes wrote a key, neither knowing of the other.", func(r *region) uint64 { return r.Stats.Overwrites }),
+	count("region_collisions_total", "Increments, pops, appends and locks that missed an earlier write of a peer; Mode=ordered ends them.",
+		func(r *region) uint64 { return r.Stats.Collisions }),
 	count("region_filtered_removals_total", "Removals skipped because the value was equal (FilterRemoveByHashCode).", func(r *region) uint64 { return r.Stats.Filtered }),
 	count("region_skewed_changes_total", "Changes of peers refused because their clock is too far ahead.", func(r *region) uint64 { return r.Stats.Skewed }),
 	count("region_gaps_total", "How often a link may have missed removals, so that the region was emptied.", func(r *region) uint64 { return r.Stats.Gaps }),

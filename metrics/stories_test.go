@@ -92,6 +92,22 @@ var stories = map[string]func(w *watch, dir string){
 		w.pass(8 * time.Minute)
 		w.alarms("LateralPeerLags", "LateralPropagationSlow")
 	},
+	"one lock taken on two hosts": func(w *watch, _ string) {
+		for host := range byte(2) {
+			w.start(host + 1)
+		}
+		w.pass(2 * time.Minute)
+		w.net.Partition(addr(1), addr(2)) // for less than it takes to notice
+		for _, n := range w.nodes {
+			if _, err := n.Do(w.t.Context(), cache.Command{Op: cache.PutIfAbsent, Region: "SessionCache", Key: "lock:1"}); err != nil {
+				w.t.Fatal(err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		w.net.HealAll()
+		w.pass(2 * time.Minute)
+		w.alarms("LateralWritesCollide")
+	},
 	"too far behind": func(w *watch, _ string) {
 		for host := range byte(2) {
 			w.start(host+1, ".LogBytes=64K")

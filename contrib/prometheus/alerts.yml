@@ -161,12 +161,19 @@ groups:
           description: "Nothing is left to evict; lateral stats names what fills it. Remove keys, or raise maxmemory on all nodes."
 
       - alert: LateralReplicaFull
-        expr: rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode="replicate"}
+        expr: rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered"}
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} is over capacity"
           description: "Replicated elements, such as sessions, are evicted. Raise MaxObjects or maxmemory, or shorten lifetimes."
+
+      - alert: LateralWritesCollide
+        expr: increase(lateral_region_collisions_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Two nodes increment, pop, append to or lock one key of {{ $labels.region }} concurrently"
+          description: "Counters, locks and queues go wrong. lateral doctor names the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."
 
       - alert: LateralDiskFails
         expr: lateral_disk_works == 0 or increase(lateral_disk_harmed_total[1h]) > 0

@@ -155,6 +155,20 @@ tests:
           - {labels: '{alertname="LateralProtocolErrors",instance="a"}', value: 1}
           - {labels: '{alertname="LateralOpen",instance="a"}', value: 1}
 
+  - name: a replicated region has a collision, and an ordered one is full
+    interval: 1m
+    input_series:
+      - {series: 'lateral_region_collisions_total{instance="a",region="Jobs"}', values: '0x10 1x30'}
+      - {series: 'lateral_region_collisions_total{instance="b",region="Jobs"}', values: '0x40'}
+      - {series: 'lateral_region_evictions_total{instance="b",region="App"}', values: '0+100x40'}
+      - {series: 'lateral_region_info{instance="b",region="App",mode="ordered",policy="stamp"}', values: '1x40'}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="LateralWritesCollide",instance="a"}', value: 1}
+          - {labels: '{alertname="LateralReplicaFull",instance="b"}', value: 1}
+
   - name: one disk is full, another slow, a third was harmed once
     interval: 1m
     input_series:

@@ -18,13 +18,16 @@ const MaxBytes = cache.MaxValue - headerSize
 // An Edit is the changes that one command makes. It is the Value of a Put, and is used once,
 // except with Begin. It copies the names and values that it is given.
 type Edit struct {
-	loans    loans          // active during Run
-	base     *Collection    // an empty hash if flat is set
-	flat     *fields.Hash   // the base, if that is a hash in flat form
-	arena    *arena         // of an edit in place, else nil
-	replaces bool           // then the base is empty
-	hurried  bool           // see Hurry
-	deferred bool           // see Defer
+	loans    loans            // active during Run
+	base     *Collection      // an empty hash if flat is set
+	flat     *fields.Hash     // the base, if that is a hash in flat form
+	arena    *arena           // of an edit in place, else nil
+	replaces bool             // then the base is empty
+	hurried  bool             // see Hurry
+	deferred bool             // see Defer
+	depends  cache.Dependency // with the next two the Dependency, apart so that they fill padding
+	counted  uint32
+	read     cache.Stamp
 	planned  cache.Stamp    // see Plan
 	changes  []change       // at most one for each name
 	index    map[string]int // by name, into the first len(index) changes; nil while there are few
@@ -59,6 +62,7 @@ func (e *Edit) Begin(c *Collection) {
 	e.changes, e.index = e.first[:0], nil
 	e.ends = [2]uint64{}
 	e.hurried, e.deferred = false, false
+	e.depends, e.counted = cache.Independent, 0
 }
 
 // End releases what a reused edit refers to.
@@ -190,10 +194,10 @@ func (e *Edit) Remove(name string) (found bool) {
 	return found
 }
 
-// RemoveAt removes the member that has a rank in the base, which the edit must not have changed.
+// RemoveAt pops the member that has a rank in the base, which the edit must not have changed.
 func (e *Edit) RemoveAt(rank int) *Member {
 	m := e.baseCollection().At(rank)
-	e.RemoveMember(m)
+	e.PopMember(m)
 	return m
 }
 
@@ -204,7 +208,7 @@ func (e *Edit) RemoveMember(m *Member) {
 	e.changes = append(e.changes, change{e.arena.member(m.Name, ""), true})
 }
 
-// RemoveRange is RemoveAt for the ranks [from, to), unless it defers them.
+// RemoveRange is RemoveMember for the ranks [from, to), unless it defers them.
 func (e *Edit) RemoveRange(from, to int) {
 	if from >= to || e.Defer(to-from) {
 		return

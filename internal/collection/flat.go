@@ -95,6 +95,8 @@ type FlatEditor struct {
 	edit    Edit
 	hash    fields.Hash
 	encoded []byte
+
+	dependency Dependency // of edit, which does not outlast a call
 }
 
 // Edit returns the bytes of a flat hash after the changes of f, nil if there are none. They are
@@ -117,6 +119,7 @@ func (ed *FlatEditor) Edit(value string, s cache.Stamp, traced bool, f func(*Edi
 	if ok && e.Changed() {
 		ed.encoded = ed.hash.AppendValue(ed.encoded[:0])
 		result = ed.encoded
+		ed.dependency = e.Dependency()
 	}
 	e.End()
 	return result, ok

@@ -58,6 +58,7 @@ func (e *Edit) addItem(place []byte, value string) {
 	m := newMember(unsafe.String(&name[0], len(name)), value, cache.Stamp{})
 	e.len, e.bytes = e.len+1, e.bytes+m.size()
 	e.changes = append(e.changes, change{Member: m})
+	e.depends = cache.Appends
 }
 
 // between returns bytes that sort after a and before b, whatever is appended to them.

@@ -39,6 +39,9 @@ type Finding struct {
 	Members []string `json:"members,omitempty"` // that observed it
 }
 
+// Harmful reports whether a single occurrence has given clients wrong answers, however short it was.
+func (f *Finding) Harmful() bool { return f.Kind == kindColliding }
+
 // The topics are the four questions of the first page, and the IDs of their charts.
 const (
 	TopicMesh      = "mesh"
@@ -49,21 +52,22 @@ const (
 
 // Kinds of findings.
 const (
-	kindMark     = "mark"
-	kindLeft     = "left"
-	kindDown     = "down"
-	kindStalled  = "stalled"
-	kindApart    = "apart"
-	kindRefusing = "refusing"
-	kindBehind   = "behind"
-	kindDiffer   = "differ"
-	kindEvicting = "evicting"
-	kindDropped  = "dropped"
-	kindSkewed   = "skewed"
-	kindTier     = "tier"
-	kindSlow     = "slow"
-	kindExcluded = "excluded"
-	kindRequests = "requests"
+	kindMark      = "mark"
+	kindLeft      = "left"
+	kindDown      = "down"
+	kindStalled   = "stalled"
+	kindApart     = "apart"
+	kindRefusing  = "refusing"
+	kindBehind    = "behind"
+	kindDiffer    = "differ"
+	kindEvicting  = "evicting"
+	kindDropped   = "dropped"
+	kindSkewed    = "skewed"
+	kindTier      = "tier"
+	kindColliding = "colliding"
+	kindSlow      = "slow"
+	kindExcluded  = "excluded"
+	kindRequests  = "requests"
 )
 
 // The effect of a missing link and the first step, here and in lateral doctor.
@@ -87,6 +91,8 @@ var advice = map[string]struct{ topic, headline, why, do string }{
 		"look for a crashed member or a missing link at that time; a larger LogBytes covers longer outages"},
 	kindSkewed: {TopicLoss, "Changes rejected", "the writer's clock is more than MaxClockSkew ahead", "synchronise the clocks; lateral doctor --cluster shows their offsets"},
 	kindTier:   {TopicLoss, "Writes dropped", "the disk or remote tier is failing or cannot keep up", "lateral doctor checks the tiers; lateral stats shows their queues"},
+	kindColliding: {TopicLoss, "Writes collide", "in a replicated region each node decides alone, so counters, locks and queues go wrong",
+		"set " + cache.OrderedLine("NAME") + " on all nodes, and restart them one after the other"},
 	kindSlow: {TopicSpeed, "Slow peer", "reads there are stale for that long, and writes that wait for acknowledgements are delayed",
 		"check CPU, swap and network of NAME; of two members that report each other, begin with the one that more members report"},
 	kindExcluded: {TopicSpeed, "Left out", "writes with Acks=linked go on without that member; it is unready and holds its own clients back until it has caught up",

@@ -77,6 +77,9 @@ func (m *Monitor) pulse(endpoints []Endpoint) (p pulse) {
 		p.Findings = append(p.Findings, m.journal.observe(now, f))
 	}
 	for _, f := range m.journal {
+		if f.Kind == kindColliding && m.recorder.regions[f.Subject].collisions == 0 {
+			continue // it is from before a restart, which may have changed the mode
+		}
 		if f.ongoing(now) && (advice[f.Kind].topic == TopicLoss || f.Kind == kindRequests) {
 			if f.Kind == kindEvicting && f.Level == Warning && f.Until-f.Since > routineAfter {
 				f.Level = OK
@@ -192,6 +195,9 @@ func tiles(sum *pulse, members int, replicas comparison) []Tile {
 		of := slices.DeleteFunc(slices.Clone(sum.Findings), func(f Finding) bool { return f.Topic != t.Topic })
 		if len(of) > 0 {
 			t.Level, t.Headline, t.Detail = of[0].Level, advice[of[0].Kind].headline, of[0].Saw
+		}
+		if len(of) > 0 && of[0].Kind == kindColliding {
+			t.Detail += "; set " + cache.OrderedLine(of[0].Subject)
 		}
 		if len(of) > 1 {
 			t.Detail += fmt.Sprintf(", and %d more", len(of)-1)

@@ -13,6 +13,8 @@ const (
 	linger = 5
 	// evictionLinger is longer, since a full region evicts only when it is written to.
 	evictionLinger = 60
+	// collisionLinger keeps a rare collision on the screen until an operator is likely to have seen it.
+	collisionLinger = 3600
 )
 
 // A journal holds events, oldest first. A lasting condition is one event that grows.
@@ -44,8 +46,11 @@ func (j *journal) append(f Finding) {
 
 // ongoing reports whether a new observation would continue an event.
 func (f *Finding) ongoing(now time.Time) bool {
-	if f.Kind == kindEvicting {
+	switch f.Kind {
+	case kindEvicting:
 		return now.Unix()-f.Until <= evictionLinger
+	case kindColliding:
+		return now.Unix()-f.Until <= collisionLinger
 	}
 	return now.Unix()-f.Until <= linger
 }

@@ -7,6 +7,7 @@ import (
 	"math/bits"
 	"runtime/metrics"
 	"strconv"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -35,7 +36,7 @@ type linkID struct {
 }
 
 type regionTotals struct {
-	gets, hits, writes, evicted, dropped, skewed, unstored, conflicts, tierErrors uint64
+	gets, hits, writes, evicted, dropped, skewed, unstored, conflicts, collisions, tierErrors uint64
 
 	refusing bool // an exact region cannot carry out commands
 }
@@ -105,7 +106,7 @@ func (r *recorder) counter(k key, total uint64) float32 {
 func totalsOf(st *cache.RegionStatus) regionTotals {
 	s := &st.Stats
 	t := regionTotals{gets: s.Hits + s.Misses + s.Expired + s.Bypassed + s.Unleased, hits: s.Hits, writes: s.Puts + s.Removes,
-		dropped: s.GapDrops, skewed: s.Skewed, conflicts: s.Overwrites}
+		dropped: s.GapDrops, skewed: s.Skewed, conflicts: s.Overwrites, collisions: s.Collisions}
 	t.refusing = st.Exact != nil && st.Exact.Problem != "" && !st.Exact.Joining
 	if len(st.Disks)+len(st.Remotes) == 0 { // otherwise the next tier has what memory evicts
 		t.evicted = s.Evictions
@@ -151,6 +152,22 @@ func (r *recorder) region(st *cache.RegionStatus) {
 	if r.rate(key{lost, name}, is.unstored, was.unstored) > 0 {
 		found(kindTier, Failure, "cannot write to its disk or remote tier", "")
 	}
+	if r.rate(key{lost, name}, is.collisions, was.collisions) > 0 && len(st.Collisions) > 0 {
+		found(kindColliding, Failure, "has keys that two nodes "+collisionsText(st.Collisions)+" concurrently",
+			st.Collisions[0].Effect()+"; "+st.Remedy)
+	}
+}
+
+// collisionsText names the most recent collisions, as in "pop from (queue:*) and lock (lock:*)".
+func collisionsText(recent []cache.Collision) string {
+	const named = 3
+	var parts []string
+	for _, c := range recent[:min(len(recent), named)] {
+		if recent[0].Last.Sub(c.Last) <= collisionLinger*time.Second {
+			parts = append(parts, c.Action()+" ("+c.Prefix+")")
+		}
+	}
+	return strings.Join(parts, " and ")
 }
 
 func (r *recorder) mesh(endpoints []Endpoint) {

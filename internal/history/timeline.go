@@ -144,7 +144,7 @@ func charts(p plotter, overview bool) []Chart {
 	out := []Chart{
 		{TopicMesh, "Members that cannot reach a peer", Count, 2, p.byLabel(down)},
 		{TopicAgreement, "Age of unconfirmed changes", Seconds, 10, []Line{p.line("at most", p.sum(behind))}},
-		{TopicLoss, "Evicted or dropped elements", Rate, 1, p.byLabel(lost)},
+		{TopicLoss, "Evicted or dropped elements, and collisions", Rate, 1, p.byLabel(lost)},
 		{TopicSpeed, "Replication lag by peer", Seconds, 0.1, p.byLabel(delay)},
 		{"operations", "Operations", Rate, 1, []Line{p.line("reads", p.sum(gets)), p.line("writes", p.sum(writes))}},
 		{"hits", "Hit ratio", Ratio, 1, p.hitRatio()},

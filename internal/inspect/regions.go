@@ -116,7 +116,8 @@ func RegionEvents(x cache.Stats) (parts []string) {
 	for _, c := range []struct {
 		n         uint64
 		one, many string
-	}{{x.Overwrites, "concurrent overwrite", "concurrent overwrites"}, {x.RejectedFills, "fill rejected", "fills rejected"}, {x.Gaps, "gap", "gaps"},
+	}{{x.Overwrites, "concurrent overwrite", "concurrent overwrites"}, {x.Collisions, "collision", "collisions"},
+		{x.RejectedFills, "fill rejected", "fills rejected"}, {x.Gaps, "gap", "gaps"},
 		{x.GapDrops, "element dropped as a result", "elements dropped as a result"}, {x.Skewed, "refused for clock skew", "refused for clock skew"},
 		{x.Bypassed, "get bypassed memory", "gets bypassed memory"}, {x.SyncRounds, "sync", "syncs"}} {
 		switch c.n {

@@ -77,6 +77,9 @@ func (n monitored) Regions() (out []history.Region) {
 func (m *memoryEngine) Counters() cache.RegionStatus {
 	st := m.Region.Status()
 	st.Disks, st.Remotes = m.diskStatus(), m.remoteStatus()
+	if len(st.Collisions) > 0 {
+		st.Remedy = collisionRemedy(m.n.ccf, m.Name())
+	}
 	if m.outage != nil {
 		st.Stats.Bypassed = m.outage.bypassed.Load()
 	}

@@ -48,6 +48,7 @@ func (m *memoryEngine) housekeep(now time.Time) {
 	m.tellAlone()
 	m.refill()
 	m.warnFull()
+	m.logCollisions(now)
 	m.checkMode()
 	m.shrinkIfDue(now)
 }

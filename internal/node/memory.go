@@ -55,6 +55,7 @@ type memoryEngine struct {
 	loggedFull   bool      // the first eviction has been logged
 	compared     time.Time // when replicas were last compared because there was room again
 	compareAgain bool      // the second of the two comparisons is due, see compare
+	collisionLog collisionLog
 }
 
 // writes reports whether an operation changes a region.

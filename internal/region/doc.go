@@ -50,6 +50,9 @@
 //  4. commit stores the record (table.go) and notifies the watchers. A removal stores a tombstone
 //     instead (tombstone.go).
 //
+// A peer's put that a dependent write of this node has missed is counted as a collision
+// (collisions.go).
+//
 // Patch changes some bytes in place, and holds back the versions of a long value from the log
 // (patch.go). A change of many members is merged before the shard is locked (plan.go).
 //
@@ -71,8 +74,8 @@
 //  2. A shard: its gate, then its mu (spin.go). Only the holder of evicting locks two shards.
 //  3. rangeTombstones.mu.
 //  4. The locks of auxiliaries and the digest, of watchers, held keys, versions, refusals,
-//     expired versions, interned attributes, and timeIndex.mu. No other lock of the region is
-//     taken under these.
+//     expired versions, collisions, interned attributes, and timeIndex.mu. No other lock of the
+//     region is taken under these.
 //
 // Auxiliaries, the digest, the functions in Settings and the callbacks of Borrow, View, Count, Edit,
 // OnWrite, Each and Sizes may run under a shard's lock. They must not block or call the region. A

@@ -92,6 +92,7 @@ func (ed *Editor) apply(c *collection.Collection) {
 	} else {
 		ed.stamp = ed.region.clock.Next(ed.now)
 	}
+	ed.region.noteDependent(ed.shard, ed.hash, ed.edit.Dependency(), ed.entry.stamp(), ed.stamp)
 	delta := ed.edit.Commit(c, ed.stamp, 0)
 	ed.region.applyDelta(c, delta, ed.stamp.Time)
 	if !ed.entry.shared {
@@ -164,6 +165,8 @@ func (u *update) editFlat(f func(*collection.Edit) bool) (done, changed bool) {
 		u.region.mem.touch(u.shard, e, u.now)
 		return true, false
 	}
+	read := e.stamp()
 	u.rewrite(value)
+	u.noteDependent(s.flat.Dependency(), read)
 	return true, true
 }

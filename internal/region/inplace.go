@@ -90,7 +90,9 @@ func (r *Region) Count(now int64, key string, more bool, next func(old string) (
 	n, ok := next(old)
 	borrow.Revoke(old)
 	if ok {
+		read := u.entry.stamp()
 		u.rewrite(strconv.AppendInt(u.shard.reused().digits[:0], n, 10))
+		u.noteDependent(collection.Dependency{Kind: cache.Increments}, read)
 	}
 	u.end(ok)
 	return ok
@@ -126,7 +128,15 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 		return stamp, false
 	}
 	u.put(c.Key, c.Value.Bytes, c.Whole, c.Value.Held, c.Attr)
+	u.noteDependent(collection.Dependency{Kind: c.Depends}, stamp)
 	return u.entry.stamp(), true
+}
+
+// noteDependent follows a write of the entry, which had the version read.
+func (u *update) noteDependent(d collection.Dependency, read cache.Stamp) {
+	if d.Kind != cache.Independent {
+		u.region.noteDependent(u.shard, u.hash, d, read, u.entry.stamp())
+	}
 }
 
 // begin locks the shard of a key and finds its entry, if the region allows changes in place. Then

@@ -67,6 +67,7 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 			if name, c.Value, c.Attr = "Count", text("7"), old.Attr; *c.Attr == *g.attr {
 				c.Attr = g.keptAttr
 			}
+			c.Depends = cache.Increments
 			direct = func() bool { return g.Count(g.now, c.Key, false, func(string) (int64, bool) { return 7, true }) }
 		}
 		kind := rnd.IntN(16)
@@ -192,5 +193,27 @@ func TestReplicaJoinsAHashThatFollowsItsOwn(t *testing.T) {
 		if floor, all := h.Versions(); floor != at(0, 1) || all[0].Name != "first" || all[len(all)-1].Name != name {
 			t.Errorf("after a write of %s: floor %v, fields %v", name, floor, all)
 		}
+	}
+}
+
+func TestDependentWritesAllocateNothing(t *testing.T) {
+	r := benchRegion(t, Replicate, Settings{MaxObjects: -1})
+	r.PutBytes(base, "n", "1", nil, false)
+	putHash(r, "flat", 8)
+	putHash(r, "large", 100)
+	increment := func(e *collection.Edit) bool {
+		e.Increment("7", "new")
+		return true
+	}
+	n := testing.AllocsPerRun(100, func() {
+		counted := r.Count(base, "n", false, func(string) (int64, bool) { return 7, true })
+		flat, _ := r.Edit(base, "flat", collection.Hash, false, increment)
+		large, _ := r.Edit(base, "large", collection.Hash, false, increment)
+		if !counted || !flat || !large {
+			t.Fatal("a write was declined")
+		}
+	})
+	if n > 0 && !raceEnabled {
+		t.Errorf("%v allocations", n)
 	}
 }

@@ -59,6 +59,7 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 	if r.mode.Replicated() && digest == nil {
 		return nil, fmt.Errorf("region %s: a replicated region needs a digest", s.Name)
 	}
+	r.findsCollisions = r.mode.Replicated() && !s.Ordered
 	r.versions.seed, r.versions.retention = r.seed, s.Retention
 	if r.mode.Invalidated() && r.Asks() {
 		r.invalid.counters() // what was removed before the first ticket counts for Quiet

@@ -8,6 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
+	"lateral/internal/collection"
 )
 
 // A patch changes some bytes of a value in place, and costs by them. But peers take only whole
@@ -85,6 +86,7 @@ func (u *update) patch(p Patch) PatchResult {
 	}
 	replaced := e.stamp()
 	u.restamp(u.nextStamp(), u.now, length-present, 0, 0)
+	u.noteDependent(collection.Dependency{Kind: cache.Appends}, replaced)
 	if e.shared && p.MayHoldBack && length > MaxSentAtOnce {
 		return u.holdBack(replaced)
 	}

@@ -58,9 +58,14 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 		return cache.Reply{Conflict: true, Found: w.live, Element: prev.Element, Stamp: prev.Stamp}, false
 	}
 	if foreign(c) {
+		r.findCollision(c, &w)
 		return r.putForeign(c, &w)
 	}
+	dependency := dependencyOf(c) // putOwn may replace the value
 	rep.Stamp, stored = r.putOwn(c, &w)
+	if stored {
+		r.noteDependent(r.mem.shard(hash), hash, dependency, prev.Stamp, rep.Stamp)
+	}
 	return rep, stored
 }
 

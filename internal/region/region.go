@@ -69,6 +69,10 @@ type Settings struct {
 	// (notice.go). nil is never.
 	TakesNotices func() bool
 
+	// Ordered says that the callers of a replicated region give its writes one order, so that it need
+	// not look for collisions (collisions.go).
+	Ordered bool
+
 	Auxiliaries []Binding // in lookup order
 
 	// Join merges two versions of one key of which at least one has the form
@@ -136,6 +140,8 @@ type Region struct {
 	log           changeLog // the only auxiliary if allowsInPlace and replicated, else nil
 	timeless      bool      // a read of an eternal element needs no clock
 
+	findsCollisions bool // it is replicated, and not Ordered
+
 	sampler atomic.Pointer[readSampler] // nil unless SampleReads runs; beside the fields that Get reads anyway
 
 	ranges   rangeTombstones // empty unless the region is replicated
@@ -146,6 +152,8 @@ type Region struct {
 	holds    heldKeys
 	refusals refusals
 	expired  expiredVersions
+
+	collisions collisions
 
 	// These are times of stamps, and 0 for none. They only grow, but for TakeAfter and RecordStable.
 	evictedRemoval atomic.Uint64 // the newest tombstone that was evicted before all nodes had it; see resurrects
@@ -204,6 +212,7 @@ func (r *Region) Status() cache.RegionStatus {
 	st.Elements, st.Tombstones, st.Bytes = r.mem.size()
 	st.Tombstones += int(r.ranges.count.Load())
 	st.Stats = r.Stats()
+	st.Collisions, st.Stats.Collisions = r.Collisions()
 	return st
 }
 

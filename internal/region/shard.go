@@ -54,7 +54,9 @@ type shard struct {
 	ends    int64
 	expired atomic.Uint64 // reads that found an expired element
 	scratch *scratch      // nil until an update needs it
-	_       [64]byte
+
+	dependent *dependentWrites // nil until this node makes one
+	_         [64]byte
 }
 
 func hashOf(key string, seed uint64) uint64 { return xxh3.HashStringSeed(key, seed) }

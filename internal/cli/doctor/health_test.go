@@ -3,6 +3,8 @@
 package doctor
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"lateral/internal/history"
@@ -15,6 +17,15 @@ func TestLasting(t *testing.T) {
 	routine.Subject, routine.Level = "c", history.OK
 	link.Subject, link.Topic = "d", history.TopicMesh
 	if got := lasting([]history.Finding{brief, routine, link, slow, slow}); len(got) != 1 || got[0].About[0] != "a" || got[0].Saw != slow.Saw {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestOneCollisionIsReported(t *testing.T) {
+	once := history.Finding{Kind: "colliding", Topic: history.TopicLoss, Subject: "Jobs", Level: history.Failure,
+		Saw: "two nodes lock (\x1b[2Jjob:*)", Cause: "the present Mode is set at cache.ccf:7"}
+	got := lasting([]history.Finding{once})
+	if len(got) != 1 || strings.Contains(got[0].Saw, "\x1b") || !slices.Equal(got[0].Details, []string{once.Cause}) {
 		t.Errorf("%+v", got)
 	}
 }

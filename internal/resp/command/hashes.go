@@ -170,7 +170,7 @@ func runHIncrBy(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		if err != nil {
 			return err
 		}
-		e.Set(text(args[2]), strconv.FormatInt(sum, 10))
+		e.Increment(text(args[2]), strconv.FormatInt(sum, 10))
 		return nil
 	})
 	w.Int(sum)
@@ -190,7 +190,7 @@ func runHIncrByFloat(ks *keyspace.Session, w *wire.Writer, args [][]byte) error 
 			return err
 		}
 		sum = formatFloat(base.Add(base, n))
-		e.Set(text(args[2]), sum)
+		e.Increment(text(args[2]), sum)
 		return nil
 	})
 	w.Bulk(sum)

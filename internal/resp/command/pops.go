@@ -355,7 +355,7 @@ func (m listMove) try(ks *keyspace.Session, w *wire.Writer, source []byte) (answ
 		return false, err
 	}
 	err = ks.Edit(source, collection.List, m.from.event, func(e *collection.Edit) error {
-		e.Remove(item.Name)
+		e.Pop(item.Name)
 		return nil
 	})
 	if err != nil {

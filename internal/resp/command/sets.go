@@ -105,7 +105,7 @@ func runSPop(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		}
 		picked = pick(e.Base(), n)
 		for _, m := range picked {
-			e.RemoveMember(m)
+			e.PopMember(m)
 		}
 		return checkPopped(w, picked)
 	})

@@ -167,11 +167,16 @@ func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value cache.Valu
 		case err != nil || !stored:
 			return change, err
 		case o.keepTTL:
-			return old.Overwrite(value), nil
+			change = old.Overwrite(value)
 		case o.expiry.given():
-			return old.ReplaceUntil(value, deadline), nil
+			change = old.ReplaceUntil(value, deadline)
+		default:
+			change = old.Replace(value)
 		}
-		return old.Replace(value), nil
+		if o.nx {
+			change = change.Depending(cache.Locks)
+		}
+		return change, nil
 	})
 	switch {
 	case o.get:
@@ -191,7 +196,7 @@ func runSetNX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		if !stored {
 			return keyspace.Change{}, nil
 		}
-		return old.Replace(cache.Value{Bytes: string(args[2])}), nil
+		return old.Replace(cache.Value{Bytes: string(args[2])}).Depending(cache.Locks), nil
 	})
 	w.IntOf(stored)
 	return err

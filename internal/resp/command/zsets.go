@@ -135,6 +135,10 @@ func (z zadd) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			if !exists || (z.ch && score != old) {
 				counted++
 			}
+			if z.incr && (!exists || score != old) {
+				e.Increment(name, collection.Score(score))
+				continue
+			}
 			adder.Add(e, name, collection.Score(score))
 		}
 		return nil

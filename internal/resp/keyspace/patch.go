@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/borrow"
 	"lateral/internal/region"
 )
@@ -45,7 +46,7 @@ func (s *Session) Patch(key []byte, p Patch) (length int, err error) {
 		if !changed && length == len(present) {
 			return Change{}, err
 		}
-		return change, err
+		return change.Depending(cache.Appends), err
 	})
 	return length, err
 }

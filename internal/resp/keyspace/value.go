@@ -88,10 +88,11 @@ func (v *Value) Members(kinds ...collection.Kind) (*collection.Collection, error
 // A Change is what Update is to do with a key. The zero Change leaves it as it is. Its value is kept,
 // so it must not be a view of the request.
 type Change struct {
-	action action
-	value  cache.Value
-	attr   *cache.Attributes // nil: the region's defaults
-	event  Event             // zero: set or del
+	action  action
+	depends cache.Dependency
+	value   cache.Value
+	attr    *cache.Attributes // nil: the region's defaults
+	event   Event             // zero: set or del
 }
 
 type action uint8
@@ -135,7 +136,7 @@ func (v *Value) Rewrite(text, event string) (Change, error) {
 	if err != nil {
 		return Change{}, err
 	}
-	return Change{action: put, value: next, attr: v.keptLifetime(), event: Event{classString, event}}, nil
+	return Change{action: put, depends: cache.Increments, value: next, attr: v.keptLifetime(), event: Event{classString, event}}, nil
 }
 
 func (v *Value) ofSameType(text string) (cache.Value, error) {
@@ -153,6 +154,13 @@ func (v *Value) ofSameType(text string) (cache.Value, error) {
 		return cache.Value{}, wire.Error("ERR the value is a Java " + kind + ", which " + wire.Excerpt(text) + " is not" + instead)
 	}
 	return next, nil
+}
+
+// Depending returns the change with a note of how it follows from the old value. A replicated region
+// reports it if a peer has written the key concurrently.
+func (c Change) Depending(how cache.Dependency) Change {
+	c.depends = how
+	return c
 }
 
 // Text returns the string that a read finds after the change: 3 is 3.0 in a Java Double.

@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+)
+
+const (
+	// collisionPause is the time after which collisions of one prefix and kind are logged again.
+	collisionPause = time.Hour
+	// maxCollisionLines bounds the lines of a region within that time, however many prefixes there are.
+	maxCollisionLines = cache.MaxCollisions
+)
+
+// A collisionLog is what a region has logged since a time.
+type collisionLog struct {
+	since  time.Time
+	total  uint64 // of the region, as of the last pass
+	passed time.Time
+	logged map[cache.Collision]bool // by Kind and Prefix
+}
+
+// collisionRemedy says how to give a region one order of writes.
+func collisionRemedy(c *ccf.Config, region string) string {
+	remedy := "set " + cache.OrderedLine(region) + " on all nodes"
+	if at := c.Position(region, "Mode"); at != (ccf.Pos{}) {
+		remedy += " (the present Mode is set at " + at.String() + ")"
+	}
+	return remedy
+}
+
+// logCollisions logs those that have occurred since the last pass. Only housekeep calls it.
+func (m *memoryEngine) logCollisions(now time.Time) {
+	l := &m.collisionLog
+	recent, total := m.Collisions()
+	previous := l.passed
+	l.passed = now.Truncate(time.Millisecond)
+	if total == l.total {
+		return
+	}
+	l.total = total
+	if now.Sub(l.since) >= collisionPause {
+		l.since, l.logged = now, map[cache.Collision]bool{}
+	}
+	for _, c := range recent {
+		id := cache.Collision{Kind: c.Kind, Prefix: c.Prefix}
+		if c.Last.Before(previous) || l.logged[id] || len(l.logged) >= maxCollisionLines {
+			continue
+		}
+		l.logged[id] = true
+		m.n.log.Warn("two nodes "+c.Action()+" one key of a replicated region concurrently: "+c.Effect(),
+			"region", m.Name(), "keys", c.Prefix, "count", c.Count, "remedy", collisionRemedy(m.n.ccf, m.Name()))
+	}
+}
