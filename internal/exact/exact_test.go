@@ -14,6 +14,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/collection"
+	"lateral/internal/commandcodec"
 	"lateral/internal/consensus"
 )
 
@@ -188,7 +189,7 @@ func TestBatchSeesWhatIsApplied(t *testing.T) {
 
 // FuzzMachine also checks that no request has effects which members cannot apply.
 func FuzzMachine(f *testing.F) {
-	f.Add(append(encodeCommand(&cache.Command{Op: cache.Put, Key: "k", Attr: &cache.Attributes{MaxLife: time.Second}}), requestCommand))
+	f.Add(append(commandcodec.AppendCommand(nil, &cache.Command{Op: cache.Put, Key: "k", Attr: &cache.Attributes{MaxLife: time.Second}}), requestCommand))
 	f.Add(appendEffect(nil, effectPlain, cache.Put, cache.Element{Key: "k"}))
 	f.Add(importRequest(true, false, "a", "k"))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -200,7 +201,7 @@ func FuzzMachine(f *testing.F) {
 		}
 		m.Apply(data)
 		m.Load().Add(data)
-		splitOutcome(data)
-		decodeReply(string(data))
+		kinds.Split(data)
+		commandcodec.DecodeReply(string(data))
 	})
 }

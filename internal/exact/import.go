@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"lateral/cache"
+	"lateral/internal/commandcodec"
 	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
@@ -60,13 +61,13 @@ func (r *Region) Import(ctx context.Context, elements iter.Seq[cache.Element]) e
 				return err
 			}
 		}
-		part = appendElement(part, e)
+		part = commandcodec.AppendElement(part, e)
 	}
 	return send(true)
 }
 
 func encodeImport(first, last bool, attempt string, elements []byte) []byte {
-	request := valuecodec.AppendText([]byte{bit(first), bit(last)}, attempt)
+	request := valuecodec.AppendText([]byte{commandcodec.Flag(first), commandcodec.Flag(last)}, attempt)
 	return appendKind(append(request, elements...), requestImport, true)
 }
 
@@ -77,7 +78,7 @@ func (tx *Tx) importPart(request string) error {
 	mark := tx.state.get(importKey)
 	switch {
 	case r.Bad != "":
-		return readError(&r)
+		return commandcodec.ReadError(&r)
 	case first && (mark != nil || tx.state.last == 0 || mutant.Off(mutant.ImportSparesRegionInUse)):
 		tx.logRemoval(cache.RemoveAll, "")
 		tx.state.removeMany(cache.RemoveAll, "")
@@ -87,9 +88,9 @@ func (tx *Tx) importPart(request string) error {
 		tx.remove(mark) // it must not count towards the limits
 	}
 	for r.Rest != "" {
-		e := readElement(&r)
+		e := commandcodec.ReadElement(&r)
 		if r.Bad != "" {
-			return readError(&r)
+			return commandcodec.ReadError(&r)
 		}
 		if _, err := tx.Do(cache.Command{Op: cache.Put, Key: e.Key, Value: e.Value, Attr: e.Attr}); err != nil {
 			return err

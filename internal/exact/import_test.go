@@ -8,10 +8,11 @@ import (
 	"testing"
 
 	"lateral/cache"
+	"lateral/internal/commandcodec"
 )
 
 func importRequest(first, last bool, attempt, key string) []byte {
-	return encodeImport(first, last, attempt, appendElement(nil, cache.Element{Key: key, Value: cache.Value{Bytes: attempt}}))
+	return encodeImport(first, last, attempt, commandcodec.AppendElement(nil, cache.Element{Key: key, Value: cache.Value{Bytes: attempt}}))
 }
 
 func TestImportAttempts(t *testing.T) {
@@ -35,7 +36,7 @@ func TestImportAttempts(t *testing.T) {
 		if err := m.Apply(slices.Clone(b.Effects())); err != nil {
 			t.Fatal(err)
 		}
-		_, err := splitOutcome(reply)
+		_, err := kinds.Split(reply)
 		keys, _ := m.Local().Scan(0, 10)
 		keys = slices.DeleteFunc(keys, func(key string) bool { return key == importKey })
 		slices.Sort(keys)

@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"lateral/cache"
+	"lateral/internal/commandcodec"
 	"lateral/internal/consensus"
 )
 
@@ -70,7 +71,7 @@ func (machine) Slow(request []byte) bool {
 const slowBytes = 64 << 10
 
 func appendKind(request []byte, kind byte, slow bool) []byte {
-	return append(request, kind|requestSlow*bit(slow || len(request) >= slowBytes))
+	return append(request, kind|requestSlow*commandcodec.Flag(slow || len(request) >= slowBytes))
 }
 
 // ErrNoHandler means that nothing was done, and that Call would repeat the request.
@@ -89,11 +90,11 @@ func (b batch) Execute(request []byte) (reply []byte, wrote bool) {
 	default:
 		reply, err = (*handler)(b.Tx, request[:last]), nil
 	}
-	return appendOutcome(reply, err), len(b.effects) > before
+	return kinds.Join(reply, err), len(b.effects) > before
 }
 
 func (b batch) command(request string) []byte {
-	c, err := decodeCommand(request)
+	c, err := commandcodec.DecodeCommand(request)
 	var rep cache.Reply
 	if err == nil {
 		rep, err = b.Do(c)
@@ -101,7 +102,7 @@ func (b batch) command(request string) []byte {
 	if err != nil {
 		b.Abort(err)
 	}
-	return encodeReply(&rep)
+	return commandcodec.EncodeReply(&rep)
 }
 
 func (b batch) Effects() []byte { return b.effects }

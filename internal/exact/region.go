@@ -14,6 +14,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
+	"lateral/internal/commandcodec"
 	"lateral/internal/consensus"
 	"lateral/internal/sleep"
 )
@@ -102,7 +103,7 @@ func (r *Region) Do(ctx context.Context, c *cache.Command) (rep cache.Reply, err
 		rep, err = r.send(ctx, c)
 	}
 	if c.Op == cache.Get && err == nil {
-		r.Count(uint64(bit(rep.Found)), uint64(bit(!rep.Found)))
+		r.Count(uint64(commandcodec.Flag(rep.Found)), uint64(commandcodec.Flag(!rep.Found)))
 	}
 	return rep, err
 }
@@ -111,11 +112,11 @@ func (r *Region) send(ctx context.Context, c *cache.Command) (cache.Reply, error
 	if err := r.c.Check(*c); err != nil {
 		return cache.Reply{}, err
 	}
-	reply, err := r.request(ctx, appendKind(encodeCommand(c), requestCommand, scans(c)))
+	reply, err := r.request(ctx, appendKind(commandcodec.AppendCommand(nil, c), requestCommand, scans(c)))
 	if err != nil {
 		return cache.Reply{}, err
 	}
-	return decodeReply(string(reply))
+	return commandcodec.DecodeReply(string(reply))
 }
 
 // scans reports whether a command looks at every element.
@@ -143,7 +144,7 @@ func (r *Region) Submit(request []byte, slow bool, done func([]byte, error)) {
 // Result decodes a reply of the group.
 func (r *Region) Result(reply []byte, err error) ([]byte, error) {
 	if err == nil {
-		reply, err = splitOutcome(reply)
+		reply, err = kinds.Split(reply)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("region %s: %w", r.c.Name, err)
@@ -252,3 +253,6 @@ func (r *Region) Describe(st *cache.RegionStatus) {
 	st.Stats.Hits, st.Stats.Misses = r.hits.Load(), r.misses.Load()
 	st.Mode, st.Policy, st.MaxObjects = coherence.Exact.String(), "none", r.c.MaxObjects
 }
+
+// kinds are the errors that keep their identity on the way. Wire numbers: only append.
+var kinds = commandcodec.Errors{ErrNoHandler, cache.ErrFull, cache.ErrTooLarge}
