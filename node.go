@@ -13,9 +13,12 @@ import (
 // A Node is one service's member of the cluster. Its methods may be called by
 // many goroutines at once.
 type Node struct {
+	ownHandle
 	n        *node.Node
 	channels Channels
 }
+
+type ownHandle = node.OwnHandle
 
 // Open reads the configuration, opens the listeners and joins the cluster. The
 // node runs until ctx ends or Close is called. An error names everything that
@@ -31,7 +34,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Node{n, Channels{n.Channels()}}, nil
+	return &Node{n.Handle(), n, Channels{n.Channels()}}, nil
 }
 
 // Close leaves the cluster. It refuses new writes of sessions (regions with Acks

@@ -23,6 +23,7 @@ type Status struct {
 	Regions   []RegionStatus   `json:"regions"`
 	Warnings  []string         `json:"warnings,omitempty"`
 	Memory    MemoryStatus     `json:"memory,omitzero"`
+	Order     *OrderStatus     `json:"order,omitempty"` // nil without ordered regions
 }
 
 // EndpointStatus is one lateral auxiliary of a node: a listener, a discovery group and the

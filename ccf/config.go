@@ -93,7 +93,7 @@ type Region struct {
 	Name        string   `json:"name"`
 	Auxiliaries []string `json:"auxiliaries"` // in lookup order; empty: memory only
 
-	// Mode is ModeLocal, ModeInvalidate, ModeReplicate, ModeExact, or "" where JCS's keys decide.
+	// Mode is ModeLocal, ModeInvalidate, ModeReplicate, ModeOrdered, ModeExact, or "" where JCS's keys decide.
 	// ModeReplicate overrides AllowPut and IssueRemoveOnPut of the region's endpoints.
 	Mode string `json:"mode,omitempty"`
 

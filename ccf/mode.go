@@ -18,6 +18,7 @@ const (
 	ModeLocal      = coherence.LocalName      // "local": nothing is sent to peers
 	ModeInvalidate = coherence.InvalidateName // "invalidate": updates and removals drop the peers' copies
 	ModeReplicate  = coherence.ReplicateName  // "replicate": every peer holds every value
+	ModeOrdered    = coherence.OrderedName    // "ordered": every peer holds every value, and one node runs all writes
 	ModeExact      = coherence.ExactName      // "exact": a majority decides every command, in one order
 )
 

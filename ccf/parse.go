@@ -39,6 +39,7 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	r.readRegions()
 	r.readAuxiliaries()
 	r.checkExactEndpoints()
+	r.checkOrderedEndpoints()
 	r.readProcess()
 	r.readPools()
 	if r.checkSkeleton() {

@@ -148,6 +148,7 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 	}
 	r.checkModeKeys(&g, b)
 	r.readExact(&g, b)
+	r.readOrdered(&g)
 	r.checkRegion(&g, b, el)
 	r.c.blocks = append(r.c.blocks, b, el)
 	return g

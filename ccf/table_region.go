@@ -40,12 +40,12 @@ var memoryPolicies = []struct {
 
 // cacheKeys: JCS engine.CompositeCacheAttributes.
 var cacheKeys = []*key{
-	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(coherence.Names()...).shown(ModeReplicate),
+	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(coherence.Names()...).shown(ModeOrdered),
 	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. With a Mode the default is 100000."),
 	mine(scopeCache, "MaxBytes", tSize, "0", "Bytes of keys and values in memory; 0 is no limit. Tags (at most 16 of 255 bytes) are not counted."),
-	mine(scopeCache, "Acks", tAcks, "0", "Peers that must hold a replicated value before a put succeeds: a number, all (every linked peer, at least one) or linked (those that keep up, possibly none).").
+	mine(scopeCache, "Acks", tAcks, "0", "Peers that must hold a replicated value before a put succeeds: a number, all (every linked peer, at least one) or linked (those that keep up, possibly none). Mode=ordered always waits for those.").
 		notIn(coherence.Exact),
-	mine(scopeCache, "AckTimeout", tTime, "250ms", "How long a put waits for them; with linked it then leaves the late ones out.").least(1).
+	mine(scopeCache, "AckTimeout", tTime, "250ms", "How long a put waits for them; with linked or Mode=ordered it then leaves the late ones out.").least(1).
 		notIn(coherence.Exact),
 	mine(scopeCache, "WhenLinkDown", tWord, "serve",
 		"Invalidated region with a link down: keep serving, miss on every get, or empty it once. After StaleMax every get misses.").of("serve", "bypass", "drop").

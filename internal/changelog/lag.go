@@ -42,7 +42,7 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 func addLag(lag *cache.Lag, rec []byte, names []string, nowMs int64) {
 	written, region := scanRecord(rec)
 	age := max(nowMs-cache.Stamp{Time: written}.UnixMilli(), 0)
-	if isNotice(rec) {
+	if isNotice(rec) || written == 0 { // the second is a mark
 		age = 0
 	}
 	lag.Bytes += uint64(len(rec))

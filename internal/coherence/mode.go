@@ -19,6 +19,7 @@ const (
 	Local      Mode = LocalName      // nothing is sent to peers
 	Invalidate Mode = InvalidateName // updates and removals drop the peers' copies
 	Replicate  Mode = ReplicateName  // every peer holds every value
+	Ordered    Mode = OrderedName    // every peer holds every value, and one node runs all writes
 	Exact      Mode = ExactName      // a majority decides every command, in one order
 )
 
@@ -27,11 +28,14 @@ const (
 	LocalName      = "local"
 	InvalidateName = "invalidate"
 	ReplicateName  = "replicate"
+	OrderedName    = "ordered"
 	ExactName      = "exact"
 )
 
 // Names lists the modes that a ccf file may name, in the order of the manual.
-func Names() []string { return []string{ReplicateName, InvalidateName, LocalName, ExactName} }
+func Names() []string {
+	return []string{OrderedName, ReplicateName, InvalidateName, LocalName, ExactName}
+}
 
 // String returns the mode's name.
 func (m Mode) String() string { return string(m) }
@@ -39,7 +43,7 @@ func (m Mode) String() string { return string(m) }
 // Replicated reports whether every node holds a copy that follows the change log and is merged by
 // versions. Such a region has tombstones, a digest and acknowledgements. An exact region has
 // copies too, but they follow a Raft log, so it is not replicated in this sense.
-func (m Mode) Replicated() bool { return m == Replicate }
+func (m Mode) Replicated() bool { return m == Replicate || m == Ordered }
 
 // Invalidated reports whether a node holds only what it has loaded itself, and drops it when a
 // peer changes the key. A miss then says nothing about the other nodes.

@@ -11,6 +11,7 @@ func TestPredicates(t *testing.T) {
 		"local":      {},
 		"invalidate": {invalidated: true},
 		"replicate":  {replicated: true},
+		"ordered":    {replicated: true},
 		"exact":      {consensus: true},
 		"":           {},
 		"unknown":    {},

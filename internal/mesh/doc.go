@@ -33,7 +33,8 @@
 //
 //	 1 hello     JSON: version, cluster, group, id, node, host, service, endpoint, pid, port, seat (of the listener: unique among open listeners), advertise,
 //	             local (the sender's address on this connection), receive (wants changes), messages (supports them), dial (number of the dial, 0 from a listener), now (ms), age (ms since the process began), regions,
-//	             settings (database map, modes, limits and Acks with their lines, which the receiver compares with its own: settings.go), in_force (modes.go)
+//	             settings (database map, modes, limits and Acks with their lines, which the receiver compares with its own: settings.go), in_force (modes.go),
+//	             order (its order.State, if it may have ordered regions; such a region has the mode replicate, and ordered)
 //	 2 resume    byte (1: the sender has followed your log before), uint64 number of the last change of it that was applied
 //	 3 names     uvarint n; texts: the regions numbered n, n+1, … in the sender's log
 //	 4 changes   uint64 number of the first; records. Without a record: the receiver's position in the log
@@ -82,9 +83,12 @@
 //	45 priority-ack  uint64 number of the last priority frame applied
 //	46 loaded    JSON: regions of which the sender has a full copy, each with name and empty; adds to the earlier ones
 //	47 health    JSON, see type report: excluded, overruled, others, paused, deaf, stopping, ask, confirmed, ping, pong, copied, memory (limit, pressure, overflowed)
+//	48 order     a message of package order; only to peers whose hello has order
+//	49 stable    uint64 number of the last change that all members have which answer reads; all bits set: keep nothing for a relay
+//	50 relay     uint64 id of a lost primary; uvarint n; n texts: the regions of its log, if not sent before; uint64 number of the first; its records
 //
 // Limits are checked before anything is allocated: a record of the largest value (changes,
-// reply, elements), 256 KiB (hello, names, loaded), 1 MiB (row, message, priority), 4 MiB
+// reply, elements; 1 MiB more for order and relay), 256 KiB (hello, names, loaded), 1 MiB (row, message, priority), 4 MiB
 // (cells, which, look, saw), 192 KiB (keys, want, fragment),
 // 72 KiB (get, touches, take, hold), 64 KiB (all others). A host,
 // service or endpoint has at most 255 printable bytes, and a log refers to at most 4,096
@@ -142,6 +146,13 @@
 // clients back (exclude.go); so does a node that has stood still (pause.go). A node that stops says
 // so, and waits for a loaded peer that does not (handover.go). One goroutine, the supervisor, draws
 // these conclusions and keeps each peer's report current (supervise.go).
+//
+// # Ordered regions
+//
+// Frames of version 8. Package order chooses a primary, and order.go lends it the links. A removal
+// without a version is a mark, not a change. Changes of ordered regions between two marks are applied
+// together, and never travel in priority frames. An element of a sync that is ahead of the primary's
+// log waits for that (order_stream.go).
 //
 // # Heartbeat, skew, rows
 //

@@ -3,6 +3,7 @@
 package mesh
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/mutant"
+	"lateral/internal/order"
 	"lateral/internal/valuecodec"
 )
 
@@ -30,6 +32,7 @@ func (l *link) applyElements(s *scan) error {
 		return nil
 	}
 	now, n := l.m.c.Now().UnixMilli(), uint64(0)
+	ordered := l.m.servesOrdered(r)
 	defer func() {
 		l.m.moved(name, Traffic{ElementsIn: n, BytesIn: uint64(size)})
 		l.m.bootstraps.progress(l, name, 0, n)
@@ -48,6 +51,10 @@ func (l *link) applyElements(s *scan) error {
 		}
 		rest = more
 		n++
+		early := ordered && l.holdsBack(r, &c)
+		if early {
+			continue
+		}
 		if err := l.apply(now, r, &c, cache.FromSync); err != nil {
 			return err
 		}
@@ -142,6 +149,9 @@ func (l *link) takeReplay(s *scan) error {
 		return protocolErrorf("a replay up to change %d, of which %d were read", next, read)
 	}
 	l.replayed = next
+	if next > 1 {
+		l.noteGap(next)
+	}
 	l.peer.replayed.Store(next)
 	l.peer.met.Store(true)
 	l.m.frontier.Gap(l.peer.id)
@@ -229,6 +239,11 @@ func (l *link) takeNames(s *scan) error {
 		}
 		l.regions = append(l.regions, boundRegion{name: s.TextUpTo(cache.MaxRegion)})
 	}
+	names := make([]string, len(l.regions))
+	for i := range names {
+		names[i] = l.regions[i].name
+	}
+	l.peer.stream.learnNames(names)
 	return s.err(frameNames)
 }
 
@@ -279,18 +294,31 @@ func (l *link) applyChanges(s *scan) error {
 	if s.Bad != "" || misplaced {
 		return fmt.Errorf("%w: changes from number %d on, expected %d", ErrProtocol, seq, p.received.Load()+1)
 	}
-	for rest := s.Rest; rest != ""; {
-		first, err := seq, error(nil)
-		rest, seq, err = l.decode(rest, seq)
-		if e := l.applyBatch(first); e != nil {
-			return e
-		}
-		if err != nil {
-			return err
-		}
+	if err := l.applyRecords(seq, s.Rest); err != nil {
+		return err
 	}
 	p.met.Store(true)
 	l.acknowledge()
+	l.m.orderAdvanced()
+	return nil
+}
+
+// applyRecords applies records of the peer's log, of which the first has number seq.
+func (l *link) applyRecords(seq uint64, records string) error {
+	stream := &l.peer.stream
+	stream.mu.Lock()
+	defer stream.mu.Unlock()
+	first := seq
+	for rest := records; rest != ""; {
+		from, err := seq, error(nil)
+		rest, seq, err = l.decode(rest, seq)
+		err = cmp.Or(l.applyBatch(from), err)
+		if err != nil {
+			stream.trim(order.KeepNothing) // the tail would have a hole
+			return err
+		}
+	}
+	stream.applied(l.m.c.Now().UnixMilli(), piece{first, seq - 1, records})
 	return nil
 }
 
@@ -340,7 +368,7 @@ func (l *link) applyBatch(seq uint64) error {
 		// link.
 		counts := r == nil || seq >= p.replayed.Load() || r.Digest() == nil
 		if counts && !b.ahead[i] {
-			if err := l.apply(now, r, c, cache.FromLateral); err != nil {
+			if err := l.applyLogged(now, r, c); err != nil {
 				return err
 			}
 		}
@@ -404,6 +432,7 @@ func (l *link) gap(s *scan) error {
 	if read := l.peer.received.Load(); next <= read || next == read+1 {
 		return fmt.Errorf("%w: a gap up to change %d, of which %d were read", ErrProtocol, next, read)
 	}
+	l.noteGap(next)
 	l.peer.received.Store(next - 1)
 	l.peer.met.Store(true)
 	l.m.frontier.Gap(l.peer.id)

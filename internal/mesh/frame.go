@@ -85,13 +85,16 @@ const (
 	framePriorityAck                      // how far these are applied
 	frameLoaded                           // regions of which the sender has a full copy (JSON)
 	frameHealth                           // whether the sender waits for the receiver, and more (JSON)
+	frameOrder                            // a message of package order
+	frameStable                           // how much of the sender's log all members have
+	frameRelay                            // records of a lost primary's log
 )
 
 var frameTexts = [...]string{"?", "hello", "resume", "names", "changes", "ack", "beat", "row", "gap", "get", "reply",
 	"root", "same", "cells", "on", "keys", "want", "elements", "next", "which", "goaway", "shares", "round", "end", "ended", "touches", "take", "vote",
 	"ask", "lease", "hold", "held", "release",
 	"fill", "share", "later", "message", "reckon", "front", "replay", "look", "saw", "exact",
-	"fragment", "priority", "priority-ack", "loaded", "health"}
+	"fragment", "priority", "priority-ack", "loaded", "health", "order", "stable", "relay"}
 
 func (t frameType) String() string {
 	if int(t) < len(frameTexts) {
@@ -109,6 +112,8 @@ func (t frameType) limit() int {
 		return maxRow
 	case frameChanges, frameReply, frameElements:
 		return maxData
+	case frameOrder, frameRelay:
+		return maxData + maxMessage
 	case frameCells, frameWhich, frameLook, frameSaw:
 		return maxSketch
 	case frameKeys, frameWant, frameFragment:

@@ -119,6 +119,7 @@ func (l *link) takeLoaded(payload []byte) error {
 	}
 	l.heardLoaded = true
 	l.m.supervisor.wake()
+	l.m.orderAdvanced()
 	return nil
 }
 
@@ -167,6 +168,7 @@ func (l *link) takeHealth(payload []byte) error {
 	}
 	p.mu.Unlock()
 	l.m.supervisor.wake()
+	l.m.orderAdvanced()
 	if memoryChanged && l.m.c.MemoryChanged != nil {
 		l.m.c.MemoryChanged()
 	}

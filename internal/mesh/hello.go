@@ -16,6 +16,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
+	"lateral/internal/order"
 )
 
 // shares appends a frame with the regions that the peer has not been sent yet.
@@ -59,6 +60,9 @@ func (p *peer) learnSharesLocked(regions []regionInfo) {
 		if r.Mode.Consensus() {
 			p.learnInForceLocked(r.Name)
 			continue
+		}
+		if r.Ordered {
+			r.Mode = coherence.Ordered
 		}
 		if len(p.shares) < maxNames && len(r.Name) <= cache.MaxRegion && len(r.Mode) <= maxName {
 			p.shares[r.Name] = r.Mode
@@ -128,11 +132,14 @@ type hello struct {
 	// The other endpoints of its process that are found by discovery.
 	Siblings []cache.Sibling `json:"siblings,omitempty"`
 	Settings *Settings       `json:"settings,omitempty"` // nil before version 8
+	Order    *order.State    `json:"order,omitempty"`    // nil if it has no ordered regions
 }
 
 type regionInfo struct {
 	Name string         `json:"name"`
 	Mode coherence.Mode `json:"mode"`
+	// Ordered stands beside the mode "replicate", which is all that earlier versions understand.
+	Ordered bool `json:"ordered,omitempty"`
 	// Forgot is the version time of the newest removal, or overwritten value, of which it may
 	// have no trace left; 0 if none. A node with elements from an earlier process compares
 	// them with this.
@@ -150,6 +157,9 @@ type forgetful interface {
 
 func infoOf(r Region) regionInfo {
 	info := regionInfo{Name: r.Name(), Mode: r.Mode()}
+	if isOrderedRegion(r) {
+		info.Mode, info.Ordered = coherence.Replicate, true
+	}
 	if f, ok := r.(forgetful); ok {
 		info.Forgot, info.Unseen = f.Forgot(), f.Unseen()
 	}
@@ -157,7 +167,7 @@ func infoOf(r Region) regionInfo {
 }
 
 // infoRoom returns the largest size of a regionInfo in JSON.
-func infoRoom(r Region) int { return 6*len(r.Name()) + 112 }
+func infoRoom(r Region) int { return 6*len(r.Name()) + 128 }
 
 // Forgotten says which changes a peer has no trace of any more, as version times.
 type Forgotten struct {
@@ -186,6 +196,9 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 	h := &hello{Version: Version, Cluster: m.c.Cluster, Group: m.c.Group, identity: m.identityOn(conn), Receive: m.c.Receive, Messages: m.c.Message != nil,
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact, Settings: m.c.Settings}
 	h.InForce = m.inForce()
+	if m.order != nil {
+		h.Order = m.order.Hello()
+	}
 	room := maxHello / 2
 	for _, r := range m.c.Regions() {
 		// JSON needs at most six bytes for one byte of a name. A region that does not fit is

@@ -157,6 +157,7 @@ type link struct {
 	mu       sync.Mutex     // guards what follows
 	queue    frameQueue     // of the urgent lane
 	ordered  frameQueue     // of the ordered lane, see isOrdered
+	orderOut []byte         // frames of package order, for the urgent lane
 	who      []cache.NodeID // members to ask the peer about
 	asked    []cache.NodeID // members that the peer has asked about
 	farewell string         // the goodbye to send, if any
@@ -310,10 +311,15 @@ type frameQueue struct {
 func (q *frameQueue) push(f []byte) (room bool) {
 	room = len(q.frames) == 0 || len(q.frames) < maxQueue && q.bytes+len(f) <= maxQueueBytes
 	if room {
-		q.frames = append(q.frames, f)
-		q.bytes += len(f)
+		q.force(f)
 	}
 	return room
+}
+
+// force is push for a frame that must not be dropped, and of which the callers bound the number.
+func (q *frameQueue) force(f []byte) {
+	q.frames = append(q.frames, f)
+	q.bytes += len(f)
 }
 
 // drain appends all frames to buf.

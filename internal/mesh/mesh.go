@@ -19,6 +19,7 @@ import (
 	"lateral/internal/coherence"
 	"lateral/internal/converge"
 	"lateral/internal/netconn"
+	"lateral/internal/order"
 )
 
 // Logged returns the number of the last change in this endpoint's log.
@@ -210,6 +211,11 @@ type Config struct {
 	InForce      func() []string // those of Exact whose groups are in force (modes.go); may be nil
 	ExactMessage func(region string, from cache.NodeID, message []byte) error
 
+	// Ordered says that the endpoint has ordered regions, or may create some. Merging is then required;
+	// see order.Config.
+	Ordered bool
+	Merging func(with string, began time.Time)
+
 	Logger *slog.Logger
 
 	// Survey sends, listens and dials for a while, and returns which members this endpoint
@@ -289,6 +295,9 @@ type Mesh struct {
 	rejoining       atomic.Bool
 	restartPursuits chan struct{} // pursuits are to start over
 
+	order        *order.Order             // nil without Config.Ordered
+	orderedNames atomic.Pointer[[]string] // see orderedRegions
+
 	dials       atomic.Uint64
 	dialling    chan struct{} // see turn
 	rowPoke     chan struct{} // our row has changed
@@ -299,7 +308,7 @@ type Mesh struct {
 	plain       atomic.Int64 // linked peers without support for lifetimes apart from the value
 	apart       atomic.Bool  // there is a member that this node was never linked with
 	hasSessions atomic.Bool  // one of the regions has Acks
-	hasLinked   atomic.Bool  // one of them has Acks=linked
+	hasLinked   atomic.Bool  // one of them has Acks=linked, or is ordered
 	ackTimeout  atomic.Int64 // ns: the longest of the regions with Acks=linked, and at least usualTimeout
 	gets        gets
 	ackers      ackers

@@ -185,21 +185,24 @@ type peer struct {
 	// mutex as idle.
 	adopting chan struct{}
 
-	mu     sync.Mutex // guards what follows
-	active *link
-	known  hello                     // its last hello
-	row    row                       // its latest row
-	heard  time.Time                 // when the row arrived
-	news   chan struct{}             // closed and replaced when active or acked changes
-	left   bool                      // its last link ended with a goodbye
-	lostAt time.Time                 // when its last link ended
-	at     string                    // address at which it could be dialled by its last link
-	shares map[string]coherence.Mode // regions that it has → mode
-	lost   span                      // changes of our log that were replaced by a gap
-	healed uint64                    // the end of lost up to which a complete round of syncs has recovered the changes
-	rounds rounds                    // of syncs
-	health peerHealth
+	mu      sync.Mutex // guards what follows
+	active  *link
+	known   hello                     // its last hello
+	row     row                       // its latest row
+	heard   time.Time                 // when the row arrived
+	news    chan struct{}             // closed and replaced when active or acked changes
+	left    bool                      // its last link ended with a goodbye
+	lostAt  time.Time                 // when its last link ended
+	at      string                    // address at which it could be dialled by its last link
+	shares  map[string]coherence.Mode // regions that it has → mode
+	lost    span                      // changes of our log that were replaced by a gap
+	healed  uint64                    // the end of lost up to which a complete round of syncs has recovered the changes
+	rounds  rounds                    // of syncs
+	health  peerHealth
+	gap     gapRecord
+	backlog backlog
 
+	stream stream
 	canary canary // how long changes take to reach it
 
 	watched  atomic.Bool   // the supervisor waits for its acknowledgements
@@ -284,6 +287,7 @@ func (p *peer) ack(seq uint64) {
 // advanced wakes the goroutines that wait for the peer to have more.
 func (p *peer) advanced() {
 	p.m.ackers.wake()
+	p.m.orderAdvanced()
 	if p.watched.Load() {
 		p.m.supervisor.wake()
 	}

@@ -148,18 +148,25 @@ func (m *Mesh) isFilled(region string) bool {
 
 // noteRegions starts the load of newly created regions.
 func (m *Mesh) noteRegions() {
+	m.supervisor.noting.Lock()
+	defer m.supervisor.noting.Unlock()
 	timeout := usualTimeout
+	var ordered []string
 	for _, r := range m.c.Regions() {
 		acks := sessionAcks(r)
 		if acks != cache.NoAcks {
 			m.hasSessions.Store(true)
 		}
-		if acks == cache.LinkedAcks {
+		if isOrderedRegion(r) {
+			ordered = append(ordered, r.Name())
+		}
+		if acks == cache.LinkedAcks || isOrderedRegion(r) {
 			m.hasLinked.Store(true)
 			timeout = max(timeout, r.(SessionRegion).AckTimeout())
 		}
 	}
 	m.ackTimeout.Store(int64(timeout))
+	m.orderedNames.Store(&ordered)
 	m.supervisor.unloaded.Store(true)
 	m.supervisor.wake()
 }
@@ -171,6 +178,7 @@ func (m *Mesh) restartLoads() {
 	defer s.mu.Unlock()
 	s.since = time.Now()
 	s.filled.Store(nil)
+	s.orderLoaded = false
 	for _, d := range s.loads {
 		d.gate.until.Store(0)
 		d.stage, d.since, d.incomplete = filling, s.since, ""

@@ -26,6 +26,8 @@ type input struct {
 	conn    net.Conn
 	raw     io.Reader
 	timeout atomic.Int64 // ns; 0: another goroutine has set a deadline
+	opened  time.Time
+	waiting atomic.Int64 // ns after opened since when a read waits; 0 while none does. It stays after a failure
 	filled  bool         // the last reads filled the buffer
 	calm    int          // frames in a row since then
 }
@@ -39,7 +41,7 @@ const (
 )
 
 func newInput(conn net.Conn) *input {
-	in := &input{conn: conn}
+	in := &input{conn: conn, opened: time.Now()}
 	in.raw, _ = rawsock.Raw(conn)
 	in.Reader = bufio.NewReaderSize(readFunc(in.readConn), smallInput)
 	return in
@@ -68,13 +70,18 @@ type readFunc func(p []byte) (int, error)
 func (f readFunc) Read(p []byte) (int, error) { return f(p) }
 
 func (in *input) readConn(p []byte) (int, error) {
+	now := time.Now()
+	in.waiting.Store(max(1, int64(now.Sub(in.opened))))
 	if t := in.timeout.Load(); t > 0 {
-		in.conn.SetReadDeadline(time.Now().Add(time.Duration(t)))
+		in.conn.SetReadDeadline(now.Add(time.Duration(t)))
 		if in.timeout.Load() == 0 { // meanwhile the final deadline was set
 			in.conn.SetReadDeadline(time.Now().Add(farewellTime))
 		}
 	}
 	n, err := in.raw.Read(p)
+	if err == nil {
+		in.waiting.Store(0)
+	}
 	in.filled = in.filled || n == len(p) && n >= smallInput/2
 	return n, err
 }
@@ -147,6 +154,12 @@ func (l *link) handle(t frameType, p []byte) error {
 		return l.takeLoaded(p)
 	case frameHealth:
 		return l.takeHealth(p)
+	case frameOrder:
+		return l.takeOrder(s)
+	case frameStable:
+		l.takeStable(s)
+	case frameRelay:
+		return l.takeRelay(s)
 	case frameChanges:
 		return l.applyChanges(s)
 	case frameAck:

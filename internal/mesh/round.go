@@ -179,4 +179,5 @@ func (l *link) compared() {
 	l.proven.Store(true)
 	l.m.ackers.wake()
 	l.m.supervisor.wake()
+	l.m.orderAdvanced()
 }

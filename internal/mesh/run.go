@@ -59,6 +59,9 @@ func New(c Config) *Mesh {
 	m.relayPoke = make(chan struct{}, 1)
 	m.gets.waiting = map[uint64]chan<- got{}
 	m.leases.members, m.leases.holds, m.leases.begin = map[cache.NodeID]*leaseMember{}, map[uint64]*keyLock{}, make(chan struct{})
+	if c.Ordered {
+		m.order = m.newOrder()
+	}
 	return m
 }
 
@@ -73,6 +76,9 @@ func (m *Mesh) Run(ctx context.Context) error {
 	m.restartLoads()
 	m.noteRegions()
 	g.Go(func() error { return m.supervise(work) })
+	if m.order != nil {
+		g.Go(func() error { return m.order.Run(work) })
+	}
 	g.Go(func() error { return m.relay(work) })
 	g.Go(func() error { return m.c.Log.Run(work) })
 	g.Go(func() error { return m.trim(work) })

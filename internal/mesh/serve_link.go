@@ -30,6 +30,9 @@ func (m *Mesh) up(l *link) {
 	l.holdDue.Store(true)
 	l.healthDue.Store(true)
 	l.ask()
+	if m.order != nil {
+		m.order.Linked(orderPeer{l.peer}, orderLink{l}, l.peerHello.Order)
+	}
 	m.refreshLeaseMembers()
 	m.dropDeadMembers()
 	l.wake()
@@ -40,6 +43,9 @@ func (m *Mesh) up(l *link) {
 
 // down announces the end of a link.
 func (m *Mesh) down(l *link) {
+	if m.order != nil {
+		m.order.Unlinked(l.peer.id, orderLink{l})
+	}
 	m.gets.lost(l)
 	m.awaitSwap(l)
 	current := m.release(l)

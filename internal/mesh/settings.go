@@ -201,6 +201,8 @@ func modeEffect(a, b coherence.Mode, here, there *side) string {
 		return "" // another application has a private region of the same name
 	case a.Consensus() || b.Consensus():
 		return "these nodes do not serve the same contents"
+	case a.Replicated() && b.Replicated():
+		return "there is no single order of writes, so locks, counters and queues are not reliable"
 	case !here.receives || !there.receives:
 		return "" // a node that only sends keeps no copy that could be compared
 	}

@@ -34,6 +34,7 @@ type supervisor struct {
 	filled    atomic.Pointer[[]Region] // of which this node has a full copy
 
 	takesNotices atomic.Bool // see Mesh.TakesNotices
+	noting       sync.Mutex  // held by noteRegions, so that an older list does not replace a newer one
 
 	mu       sync.Mutex       // guards what follows
 	loads    map[string]*load // by region
@@ -48,6 +49,8 @@ type supervisor struct {
 	stopAsk  uint64    // the Ask of that moment
 	memory   Memory    // of this node
 	changed  chan struct{}
+
+	orderLoaded bool // the ordered regions have been loaded; see reviewFitness
 }
 
 func (s *supervisor) wake() {
@@ -148,7 +151,8 @@ func (m *Mesh) review(peers []*peer) (next time.Duration) {
 		s.resuming = time.Time{}
 	}
 	holding, excluding := m.reviewPeers(peers, now)
-	m.hold(cmp.Or(holding, m.reviewIsolation(peers)))
+	m.hold(cmp.Or(holding, m.reviewIsolation(peers), m.orderLacking()))
+	m.reviewFitness()
 	switch {
 	case s.holding != "" || !s.resuming.IsZero():
 		s.setGates(0)
@@ -220,6 +224,9 @@ func (m *Mesh) reviewPeers(peers []*peer, now time.Time) (holding string, exclud
 		p.reportLocked(common, keepingUp)
 		excluding = excluding || p.active != nil && p.health.exclusion.cause != ""
 		holding = cmp.Or(holding, p.holdsUsLocked(now))
+		if holding != "" && !mutant.Off(mutant.ExcludedNodeHoldsClients) {
+			m.supervisor.setGates(0) // before the report leaves, which confirms the exclusion
+		}
 		p.mu.Unlock()
 	}
 	return holding, excluding

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/changelog"
+	"lateral/internal/order"
 	"lateral/internal/rawsock"
 )
 
@@ -22,6 +23,7 @@ type writer struct {
 	cur      *changelog.Cursor // nil until the peer's resume has arrived
 	names    int               // of regions that the peer has been sent
 	priority priorityLane
+	stable   uint64 // in the last stable frame
 
 	urgent, head, tail []byte      // reused buffers
 	batch              net.Buffers // what the ordered lane has still to write of its current batch
@@ -34,7 +36,7 @@ type writer struct {
 // ordered lane, or one fragment of it. A batch has the next changes and one frame of a sync, so
 // that neither delays the other.
 func (l *link) write(ctx context.Context) error {
-	w := &writer{l: l, priority: priorityLane{l: l}}
+	w := &writer{l: l, priority: priorityLane{l: l}, stable: order.KeepNothing}
 	w.beat = time.AfterFunc(l.m.c.Heartbeat, func() { l.beatDue.Store(true); l.wake() })
 	defer w.beat.Stop()
 	l.beaten = time.Now()
@@ -113,7 +115,7 @@ func (w *writer) readsAhead(fragmented bool) bool {
 func (w *writer) nextBatch() error {
 	l := w.l
 	w.priority.passed(w.first, w.end)
-	w.head = l.takeOrdered(reuse(w.head))
+	w.head = w.appendStable(l.takeOrdered(reuse(w.head)))
 	records, err := w.changes()
 	if err != nil {
 		return err
@@ -165,7 +167,7 @@ func (l *link) tryFrame(f []byte) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	l.mu.Lock()
-	first := len(l.queue.frames) == 0
+	first := len(l.queue.frames) == 0 && len(l.orderOut) == 0
 	l.mu.Unlock()
 	if b.out == nil || !first || isOrdered(f) {
 		return false
@@ -180,20 +182,27 @@ func (l *link) tryFrame(f []byte) bool {
 // acknowledge is called by the read loop. While more has arrived, the write loop sends one
 // acknowledgement for several frames.
 func (l *link) acknowledge() {
-	if l.in.Buffered() > 0 || !l.tryFrame(l.appendAck(make([]byte, 0, headerSize+8))) {
+	if l.in.Buffered() > 0 || !l.tryFrame(appendAck(make([]byte, 0, headerSize+8), l.peer.received.Load())) {
 		l.ackDue.Store(true)
 		l.wake()
 	}
 }
 
-func (l *link) appendAck(buf []byte) []byte {
-	return binary.BigEndian.AppendUint64(appendHeader(buf, frameAck, 8), l.peer.received.Load())
+func appendAck(buf []byte, received uint64) []byte {
+	return binary.BigEndian.AppendUint64(appendHeader(buf, frameAck, 8), received)
 }
 
 // small collects the frames of the urgent lane from the queue and the flags.
 func (l *link) small(buf []byte, beat *time.Timer) []byte {
+	acknowledges := l.ackDue.Swap(false)
+	var received uint64
+	if acknowledges {
+		received = l.peer.received.Load() // first, so that it passes no message of the order
+	}
 	l.mu.Lock()
 	buf = l.queue.drain(buf)
+	buf = append(buf, l.orderOut...)
+	l.orderOut = reuse(l.orderOut)
 	if l.farewell != "" && l.farewell != sent {
 		buf = appendFrame(buf, frameGoaway, []byte(l.farewell))
 		l.farewell = sent
@@ -214,8 +223,8 @@ func (l *link) small(buf []byte, beat *time.Timer) []byte {
 	if l.askDue.Swap(false) {
 		buf = l.asks(buf)
 	}
-	if l.ackDue.Swap(false) {
-		buf = l.appendAck(buf)
+	if acknowledges {
+		buf = appendAck(buf, received)
 	}
 	if l.priorityAckDue.Swap(false) {
 		buf = binary.BigEndian.AppendUint64(appendHeader(buf, framePriorityAck, 8), l.priorityApplied.Load())

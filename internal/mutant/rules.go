@@ -351,3 +351,33 @@ const (
 	// At most one witness votes, and it is chosen last.
 	OneWitnessVotes Rule = "OneWitnessVotes"
 )
+
+// Ordered regions.
+const (
+	// A write is answered when every member that answers reads has it.
+	OrderedWriteAwaitsMembers Rule = "OrderedWriteAwaitsMembers"
+	// A write goes on without a slow member only when that has confirmed its exclusion.
+	ExclusionIsConfirmed Rule = "ExclusionIsConfirmed"
+	// The origin of a request has its changes before it delivers the reply.
+	OriginAppliesBeforeReply Rule = "OriginAppliesBeforeReply"
+	// The changes of a transaction are applied together, or not at all.
+	GroupIsAppliedWhole Rule = "GroupIsAppliedWhole"
+	// A comparison does not bring a part of a transaction ahead of the log.
+	SyncDoesNotPassTheLog Rule = "SyncDoesNotPassTheLog"
+	// A request whose changes have survived the primary is not sent again.
+	RequestRunsOnce Rule = "RequestRunsOnce"
+	// A member without a full copy does not become the primary.
+	PrimaryIsLoaded Rule = "PrimaryIsLoaded"
+	// Of two primaries that get a link, neither runs writes until one has resigned.
+	LinkedPrimariesStop Rule = "LinkedPrimariesStop"
+	// A primary that finds another in its place does not answer the writes under way.
+	DeposedPrimaryDoesNotAnswer Rule = "DeposedPrimaryDoesNotAnswer"
+	// A primary resigns when its writes have ended.
+	ResignationAwaitsWrites Rule = "ResignationAwaitsWrites"
+	// The next primary acts when it and its followers have the log of the one that has resigned.
+	HeirHasTheLog Rule = "HeirHasTheLog"
+	// The successor of a lost primary first gets what any survivor has of its log.
+	SuccessorCollectsWrites Rule = "SuccessorCollectsWrites"
+	// A link that breaks gets time to come back before its ends go on apart.
+	BrokenLinkGetsGrace Rule = "BrokenLinkGetsGrace"
+)

@@ -46,7 +46,7 @@ func (n *Node) drain() []leftover {
 	all.Wait()
 	left := slices.Concat(out...)
 	for _, l := range left {
-		l.replica.leftover.Store(l.replica.session)
+		l.replica.leftover.Store(l.replica.handoverAcks() != cache.NoAcks)
 	}
 	return left
 }
@@ -79,7 +79,7 @@ func (e *endpoint) shares() (out []mesh.Share) {
 	}
 	for _, m := range e.bound() {
 		if m.digest != nil && !m.digest.Root().IsZero() {
-			out = append(out, mesh.Share{Region: m.Name(), Want: m.acks})
+			out = append(out, mesh.Share{Region: m.Name(), Want: m.handoverAcks()})
 		}
 	}
 	return out
@@ -95,4 +95,12 @@ func (e *endpoint) handOver() (left []leftover) {
 		}
 	}
 	return left
+}
+
+// handoverAcks is mesh.Share.Want. An ordered region holds what Acks=linked would.
+func (m *memoryEngine) handoverAcks() cache.Acks {
+	if m.order != nil {
+		return cache.LinkedAcks
+	}
+	return m.acks
 }

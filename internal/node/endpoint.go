@@ -22,6 +22,7 @@ import (
 	"lateral/internal/jcs"
 	"lateral/internal/jcs/link"
 	"lateral/internal/mesh"
+	"lateral/internal/order"
 )
 
 // An endpoint is one lateral auxiliary of the node: a listener, a discovery
@@ -89,6 +90,9 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	e.log = changelog.New(n.clock.Node, int(e.c.LogBytes))
 	mc := e.meshConfig(id)
 	e.mesh = mesh.New(mc)
+	if mc.Ordered {
+		e.mesh.Order().Handle(order.Commands, n.serveCommand)
+	}
 	if e.java != nil {
 		e.java.links.Follow(mc.Log)
 	}
@@ -162,6 +166,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	}
 	mc.History, mc.Settings = n.recording.answer, e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
+	mc.Ordered, mc.Merging = e.isOrdered(), n.merging
 	mc.Exact, mc.ExactMessage, mc.InForce = e.exactNames(), e.receiveExact, e.inForce
 	if e.group.IsValid() {
 		mc.Group = e.group.String()

@@ -76,6 +76,7 @@ func (n monitored) Regions() (out []history.Region) {
 
 func (m *memoryEngine) Counters() cache.RegionStatus {
 	st := m.Region.Status()
+	st.Mode = m.Mode().String()
 	st.Disks, st.Remotes = m.diskStatus(), m.remoteStatus()
 	if len(st.Collisions) > 0 {
 		st.Remedy = collisionRemedy(m.n.ccf, m.Name())

@@ -11,9 +11,11 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 	"lateral/internal/converge"
 	"lateral/internal/exact"
 	"lateral/internal/mesh"
+	"lateral/internal/order"
 	"lateral/internal/region"
 )
 
@@ -39,6 +41,7 @@ type memoryEngine struct {
 	strict      *strict // nil without Strict
 	outage      *outage // nil with strict, and where a link that is down makes no difference
 	shrinkEvery time.Duration
+	order       *order.Order // nil unless the region is ordered; see orderedEngine
 
 	flights flights
 	votes   votes
@@ -187,6 +190,14 @@ func (m *memoryEngine) DirectMemory() *region.Region {
 // Timeless is false with an outage, because the decision to bypass memory needs the time.
 func (m *memoryEngine) Timeless() bool { return m.Region.Timeless() && m.direct() }
 
+// Mode is that of the region, to which an ordered one is a replicated one.
+func (m *memoryEngine) Mode() coherence.Mode {
+	if m.order != nil {
+		return coherence.Ordered
+	}
+	return m.Region.Mode()
+}
+
 func (m *memoryEngine) Attributes() *cache.Attributes { return m.attr }
 func (m *memoryEngine) Strict() bool                  { return m.strict != nil }
 func (m *memoryEngine) Fronted()                      { m.fronted.Store(true) }
@@ -196,7 +207,7 @@ func (m *memoryEngine) Fronted()                      { m.fronted.Store(true) }
 func (m *memoryEngine) Exact() *exact.Region { return nil }
 
 func (m *memoryEngine) CheckAtomic() error {
-	return fmt.Errorf("%w: region %s needs Mode=exact", errors.ErrUnsupported, m.Name())
+	return fmt.Errorf("%w: region %s needs Mode=ordered or Mode=exact", errors.ErrUnsupported, m.Name())
 }
 
 func (m *memoryEngine) Changes(string) (<-chan struct{}, func(), error) {

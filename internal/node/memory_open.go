@@ -54,6 +54,9 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	m.nextShrink.Store(n.wall().Add(m.shrinkEvery).UnixMilli())
 
 	mode := m.chooseEndpoints(c)
+	if c.Mode == ccf.ModeOrdered && mode.Replicated() {
+		m.order = m.endpoints[0].mesh.Order()
+	}
 	var digest region.Digest // stays a nil interface where there is none
 	if mode.Replicated() {
 		m.session = m.acks != cache.NoAcks
@@ -137,6 +140,9 @@ func (m *memoryEngine) askMembers(s *region.Settings, acks cache.Acks) {
 		return !slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return !peers.TakesNotices() })
 	}
 	s.Owns = func(writer cache.NodeID) bool {
+		if m.order != nil { // a rewrite on another member could undo a write
+			return m.order.Acts()
+		}
 		for _, peers := range meshes {
 			if !peers.Owns(writer) {
 				return false
@@ -167,6 +173,9 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 		case e != nil:
 			to.Kind, to.Aux = cache.Lateral, e.auxiliary(m.session)
 			to.Gates = e.gates(c)
+			if m.order != nil {
+				to.Aux, to.AllowGet = orderedLog{e.mesh, m.order}, false
+			}
 			if m.session && !e.c.ListenOnly {
 				if !mutant.Off(mutant.SessionMissAsksPeers) {
 					to.AllowGet, to.PutOnlyMode = true, false

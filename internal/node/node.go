@@ -63,6 +63,7 @@ type Node struct {
 	remotes       remotes
 	recording     recording
 	limiter       limiter
+	partitions    partitions
 	stateDir      string
 	roster        *roster // nil without stateDir or exact regions
 

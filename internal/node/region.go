@@ -39,6 +39,9 @@ func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string,
 	if m.outage != nil && m.bypassAt(now) {
 		return "", nil, region.UseGet, true
 	}
+	if m.order != nil {
+		m.order.AwaitWhole()
+	}
 	bytes, held, result = m.Region.Read(now, key)
 	return bytes, held, result, true
 }
@@ -135,3 +138,14 @@ func (r *Region) Handle() Handle { return Handle{r} }
 
 // OfStore returns the region of a lateral.Store.
 func OfStore(s interface{ region() *Region }) *Region { return s.region() }
+
+// An OwnHandle, embedded in lateral.Node, does the same for the node.
+type OwnHandle struct{ n *Node }
+
+func (h OwnHandle) node() *Node { return h.n }
+
+// Handle returns the node's handle.
+func (n *Node) Handle() OwnHandle { return OwnHandle{n} }
+
+// OfNode returns the node of a lateral.Node.
+func OfNode(n interface{ node() *Node }) *Node { return n.node() }

@@ -90,7 +90,11 @@ func (rs *regions) create(c *ccf.Region) (*Region, error) {
 	}
 	m.starting.Store(m.digest != nil) // an empty replica is not the cluster's data
 	next.memories = withSorted(next.memories, m)
-	r := rs.publish(&next, &Region{engine: m, n: rs.n, hits: m})
+	r := &Region{engine: m, n: rs.n, hits: m}
+	if m.order != nil {
+		r.engine = orderedEngine{m}
+	}
+	rs.publish(&next, r)
 	for _, e := range m.endpoints {
 		e.mesh.RegionsChanged()
 		e.disc.Announce() // Java nodes know regions by name

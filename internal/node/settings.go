@@ -62,7 +62,7 @@ func (e *endpoint) modeOf(r *ccf.Region) coherence.Mode {
 	switch {
 	case len(gates) > 0 && !slices.Contains(r.Auxiliaries, e.name):
 		return ""
-	case coherence.Mode(r.Mode).Consensus():
+	case coherence.Mode(r.Mode).Consensus(), r.Mode == ccf.ModeOrdered:
 		return coherence.Mode(r.Mode)
 	}
 	return region.ModeOf(&r.Attr, gates)

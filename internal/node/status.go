@@ -28,7 +28,7 @@ func (n *Node) Status() cache.Status {
 	for _, r := range n.regions.all() {
 		st.Regions = append(st.Regions, n.regionStatus(r))
 	}
-	st.Memory = n.Memory()
+	st.Memory, st.Order = n.Memory(), n.orderStatus()
 	return st
 }
 

@@ -22,6 +22,7 @@ var errHungUp = errors.New("the client has closed the connection")
 // beginWait releases the gate and the event loop. Until endWait the client does not count as idle.
 func (c *client) beginWait() {
 	c.session.MayWait()
+	c.session.Turn.Leave()
 	c.waiting.Store(true)
 }
 
@@ -102,17 +103,27 @@ func (c *client) unlocked(wait func()) {
 	wait()
 }
 
-// awaitRead blocks until a registered read is served or given up, and answers it.
-func (c *client) awaitRead(w *keyspace.Waiter) {
+// awaitRead is awaitItem on this member. After moved it has not answered: there is another primary.
+func (c *client) awaitRead(w *keyspace.Waiter) (moved bool) {
 	ctx, resume := c.suspend(w.Timeout)
+	ctx, release := withTermOf(ctx, w)
 	var served bool
 	c.unlocked(func() { served = w.Wait(ctx) })
 	cause := context.Cause(ctx)
+	release()
 	resume()
-	if !served {
+	switch {
+	case served:
+		c.answerServed(w)
+	case cause == errTermEnded:
+		return true
+	default:
 		c.giveUp(cause)
-		return
 	}
+	return false
+}
+
+func (c *client) answerServed(w *keyspace.Waiter) {
 	reply, err := c.session.Resume(w)
 	switch err {
 	case nil:

@@ -63,7 +63,7 @@ type client struct {
 
 	session *keyspace.Session
 	runner  command.Runner
-	sender  *forward.Sender // nil if no region is forwarded
+	sender  *forward.Sender // nil if no region is forwarded or ordered
 
 	authenticated bool
 	closing       bool // the connection ends when the replies are written
@@ -72,6 +72,7 @@ type client struct {
 	subscriptions subscriptions
 	track         trackState
 	refusals      refusals
+	messages      heldMessages
 	tally         tally
 }
 
@@ -146,6 +147,7 @@ func (c *client) write(b []byte, own bool) bool {
 // flush sends the replies. If the connection has ended, closing is set.
 func (c *client) flush() {
 	c.session.Release()
+	c.awaitCommit()
 	c.tally.flush(&c.server.counts, c.session, c.in.Arrived)
 	c.session.SettleEvents()
 	if len(c.out.B) == 0 {

@@ -53,8 +53,13 @@ func (h commandHost) AdmitFromScript(cmd *command.Command, args [][]byte) error 
 			return err
 		}
 	}
-	if c.sender != nil && forward.ReachOf(c.session, cmd, args).Forwarded() {
+	if c.sender != nil && c.server.router.Forwards() && forward.ReachOf(c.session, cmd, args).Forwarded() {
 		return keyspace.ErrCrossRegion
+	}
+	if c.server.config.Order != nil && !c.session.Turn.Held() {
+		if err := c.admitToOrder(cmd, args); err != nil {
+			return err
+		}
 	}
 	c.trackReads(cmd, args)
 	return nil
@@ -67,7 +72,7 @@ func (h commandHost) Interruptible(ctx context.Context) (context.Context, func()
 func (h commandHost) Subscribed() bool { return h.c.subscriptions.count > 0 }
 
 func (h commandHost) Publish(args [][]byte, shard bool) (int, error) {
-	return h.c.server.publish(string(args[1]), string(args[2]), shard)
+	return h.c.publish(string(args[1]), string(args[2]), shard)
 }
 
 func (h commandHost) Watch(w *wire.Writer, keys [][]byte) error {

@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/exact"
+	"lateral/internal/order"
 	"lateral/internal/resp/keyspace"
 	"lateral/secret"
 )
@@ -43,6 +44,8 @@ type Config struct {
 	Map  keyspace.Map
 	// Exact returns the replicated state of an exact region.
 	Exact func(region string) *exact.Region
+	// Order is that of the node's ordered regions; nil if it can have none.
+	Order *order.Order
 	// Memory returns the memory of a result of Open. Both it and its result may be nil.
 	Memory func(keyspace.Store) *keyspace.Memory
 

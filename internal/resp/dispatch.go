@@ -107,9 +107,13 @@ func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 // execute carries out a request on this node.
 func (c *client) execute(cmd *command.Command, args [][]byte) {
 	admitted := c.admit(cmd, args)
-	if !admitted {
-		return
+	if admitted {
+		c.carryOut(cmd, args)
 	}
+}
+
+// carryOut is execute for a request that has been admitted.
+func (c *client) carryOut(cmd *command.Command, args [][]byte) {
 	if err := c.fetch(cmd, args); err != nil {
 		c.fail(err)
 		return
@@ -128,7 +132,7 @@ func (c *client) execute(cmd *command.Command, args [][]byte) {
 	if waiter := c.session.TakeWaiter(); waiter != nil {
 		c.flushBeforeWait()
 		from = len(c.out.B)
-		c.awaitRead(waiter)
+		c.awaitItem(waiter, cmd, args)
 		c.invalidateBlockedRead(cmd, args)
 	}
 	if err := c.session.Finish(); err != nil {
@@ -170,7 +174,7 @@ func (c *client) run(cmd *command.Command, args [][]byte) (from int) {
 	switch {
 	case cmd.Has(command.Script):
 		return c.runScript(cmd, args)
-	case cmd.Has(command.Atomic):
+	case cmd.Has(command.Atomic), c.writesSeveral(cmd, args):
 		c.session.Lock()
 		c.runner.Run(cmd, &c.out, args)
 		c.session.Unlock()
@@ -190,6 +194,11 @@ func (c *client) run(cmd *command.Command, args [][]byte) (from int) {
 		c.runner.Run(cmd, &c.out, args)
 	}
 	return from
+}
+
+// writesSeveral reports whether a request writes several keys of ordered regions, which is one step there.
+func (c *client) writesSeveral(cmd *command.Command, args [][]byte) bool {
+	return cmd.Keys.Last < 0 && len(args) > 2 && cmd.Has(command.Write) && c.session.Turn.Held()
 }
 
 // share takes the gate, shared. A client keeps it through a pipeline, and with it the time at which it

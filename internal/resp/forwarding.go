@@ -11,8 +11,16 @@ import (
 	"lateral/internal/sleep"
 )
 
-// tryForward takes a request that has passed the checks, if it has to run on another member.
+// tryForward takes a request that has passed the checks, if it may have to run on another member.
 func (c *client) tryForward(cmd *command.Command, args [][]byte) (taken bool) {
+	router := c.server.router
+	if router.Forwards() {
+		taken = c.tryExact(cmd, args)
+	}
+	return taken || (router.Primary() != nil && c.tryOrdered(cmd, args))
+}
+
+func (c *client) tryExact(cmd *command.Command, args [][]byte) (taken bool) {
 	var reach forward.Reach
 	switch {
 	case c.tx.runnable() && cmd.Has(command.Executes):

@@ -141,12 +141,21 @@ func (c *client) waitForRegions(regions keyspace.Regions) (err error) {
 }
 
 // runScript carries out a script outside a transaction, and returns where its reply begins. A script
-// that has met a region that is not loaded starts again when that is.
+// that has met a region that is not loaded starts again when that is, and one that has met an
+// ordered region when this member is the primary.
 func (c *client) runScript(cmd *command.Command, args [][]byte) (from int) {
 	c.session.Release() // the script is compiled before it takes the gate
 	for range keyspace.MaxTries {
 		from = len(c.out.B)
 		c.runner.Run(cmd, &c.out, args)
+		if c.session.TakeCancellation() != nil {
+			c.out.Truncate(from)
+			if err := c.session.AcquireTurn(); err != nil {
+				c.fail(err)
+				return from
+			}
+			continue
+		}
 		missing := c.session.TakeMissing()
 		if missing == nil {
 			return from

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"lateral/internal/order"
 	"lateral/internal/rawsock"
 	"lateral/internal/resp/eventloop"
 	"lateral/internal/resp/wire"
@@ -15,8 +16,8 @@ import (
 
 // polled is a client as its event loop sees it.
 //
-// The client stays in the loop while another member carries out its forwarded commands. The goroutine
-// that learns of their outcome writes the replies, and leaves to the loop whatever may block. Meanwhile
+// The client stays in the loop while another member carries out its forwarded commands, and while its
+// writes as the primary are committed. The goroutine that learns of their outcome writes the replies, and leaves to the loop whatever may block. Meanwhile
 // the socket is not read, since the commands are views of the input buffer.
 type polled struct {
 	c    *client
@@ -25,6 +26,8 @@ type polled struct {
 	// Used by the loop's goroutine alone.
 	called bool                // the next turn has to inspect state
 	done   func([]byte, error) // p.complete, bound once
+	ended  func(error)         // the same for a commit
+	term   *order.Term         // whose commit the replies of this turn wait for; see client.deferCommit
 
 	mu     sync.Mutex // guards the fields below; the client's lock is only tried under it
 	state  callState
@@ -101,6 +104,8 @@ func (p *polled) serve(answer func(*polled) (open bool)) {
 		p.leave()
 	case c.sender.Pending():
 		p.submit()
+	case p.term != nil:
+		p.commit()
 	}
 }
 
@@ -136,6 +141,19 @@ func (p *polled) submit() {
 	p.c.sender.Submit(p.done)
 }
 
+// commit has the replies sent when the other members have the client's writes.
+func (p *polled) commit() {
+	if p.ended == nil {
+		p.ended = func(err error) { p.complete(nil, err) }
+	}
+	term := p.term
+	p.term = nil
+	p.called = true
+	p.state = callSent
+	p.conn.FlushAfterPoll(p.c.server.router.Primary())
+	term.Commit(p.ended)
+}
+
 // complete is called by any goroutine, and does not block.
 func (p *polled) complete(raw []byte, err error) {
 	p.mu.Lock()
@@ -143,7 +161,10 @@ func (p *polled) complete(raw []byte, err error) {
 	if p.state != callSent { // awaitCall has given up
 		return
 	}
-	reply, err := p.c.sender.Target().Result(raw, err)
+	reply := raw
+	if target := p.c.sender.Target(); target != nil { // else it was a commit
+		reply, err = target.Result(raw, err)
+	}
 	answered := err == nil && p.answerAtOnce(reply)
 	wasPaused := p.paused
 	p.paused = false
@@ -170,7 +191,7 @@ func (p *polled) answerAtOnce(reply []byte) bool {
 		return false
 	}
 	defer c.mu.Unlock()
-	answered := c.sender.TryAnswer(reply)
+	answered := !c.sender.Pending() || c.sender.TryAnswer(reply)
 	if !answered {
 		return false
 	}
@@ -202,7 +223,11 @@ func (p *polled) resume() callState {
 // answerReplied is the turn of a client in the state callReplied.
 func (p *polled) answerReplied() (open bool) {
 	c := p.c
-	c.sender.Answer(p.reply, p.err)
+	if c.sender.Pending() {
+		c.sender.Answer(p.reply, p.err)
+	} else {
+		c.committed(p.err)
+	}
 	p.reply = nil
 	c.flush()
 	return !c.closing

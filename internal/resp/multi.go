@@ -113,34 +113,11 @@ func runExec(c *client, _ [][]byte) error {
 			c.out.NullArray()
 			return
 		}
-		err = c.runQueued(tx.queued)
+		err = c.runner.RunQueued(&c.out, tx.queued, func(q command.Request) { c.trackReads(q.Command, q.Args) })
 		if tx.onlyStores() {
 			tx.watched.DropInvalidated(c.session)
 		}
 		c.track.forgetCaching()
 	})
 	return err
-}
-
-// runQueued carries out all commands, even if their replies become too long.
-func (c *client) runQueued(queued []command.Request) error {
-	from, tooLong := len(c.out.B), false
-	refusals := c.out.Refusals
-	c.out.Array(len(queued))
-	for _, q := range queued {
-		c.trackReads(q.Command, q.Args)
-		if err := c.session.SelectErr(); err != nil && q.Command.TouchesData() { // a SELECT of this transaction was refused
-			c.fail(err)
-		} else {
-			c.runner.Run(q.Command, &c.out, q.Args)
-		}
-		tooLong = tooLong || len(c.out.B)-from > c.out.Limit || c.out.Refusals != refusals
-		if tooLong {
-			c.out.Truncate(from)
-		}
-	}
-	if tooLong {
-		return wire.OverLimit("the transaction was carried out; its answers have more than %d MiB: ask for less at once", c.out.Limit>>20)
-	}
-	return nil
 }

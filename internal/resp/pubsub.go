@@ -133,7 +133,8 @@ const (
 )
 
 // publish sends a message to the subscribers of all linked nodes, and returns how many this node has.
-func (s *Server) publish(channel, message string, shard bool) (receivers int, err error) {
+func (c *client) publish(channel, message string, shard bool) (receivers int, err error) {
+	s := c.server
 	kind, meshChannel := byChannel, channel
 	if shard {
 		kind, meshChannel = byShardChannel, shardMark+channel
@@ -146,7 +147,7 @@ func (s *Server) publish(channel, message string, shard bool) (receivers int, er
 	}
 	receivers = s.subscribers.deliver(kind, channel, message)
 	if s.config.Mesh != nil {
-		s.config.Mesh.Publish(meshChannel, message)
+		c.messages.publish(s.config.Mesh, meshChannel, message, c.session.Turn.Uncommitted())
 	}
 	return receivers, nil
 }

@@ -79,7 +79,10 @@ func (c *client) turn() (open bool) {
 	for more := true; more && !c.closing; {
 		more = c.runBatch()
 	}
-	c.flush()
+	deferred := c.deferCommit()
+	if !deferred {
+		c.flush()
+	}
 	c.settleMemory()
 	if c.closing && !c.output.empty() && !c.server.stopping() { // at the stop, end delivers it
 		c.session.MayWait()

@@ -134,6 +134,7 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 			}
 			return store.Unencoded(), nil
 		}}
+	c.Order = node.OfNode(n).Order()
 	c.Exact = func(name string) *exact.Region { store, _ := n.Store(name); return node.OfStore(store).Exact() }
 	c.Memory = func(r keyspace.Store) *keyspace.Memory {
 		if store, ok := r.(*lateral.Store); ok && node.OfStore(store).DirectMemory() != nil {

@@ -30,7 +30,7 @@ type Server struct {
 	space   *keyspace.Keyspace
 	table   *command.Table
 	scripts command.Scripts
-	router  *forward.Router // nil if no region is forwarded
+	router  *forward.Router // nil if no region is forwarded or ordered
 	loops   *eventloop.Group
 
 	served  sync.WaitGroup  // the goroutines of clients that no loop has served
@@ -83,6 +83,7 @@ func New(c Config) (*Server, error) {
 		Open:       s.openRegion,
 		OnDemand:   c.OnDemand,
 		Exists:     c.Exists,
+		Order:      c.Order,
 		FetchLimit: s.replyLimit,
 		OnEvents:   s.handleEvents,
 		Logger:     c.Logger,
@@ -90,7 +91,7 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.router = forward.NewRouter(s.space, s.serveExact)
+	s.router = forward.NewRouter(s.space, s.serveExact, c.Order)
 	s.scripts.KeepText = s.router != nil
 	s.stopped, s.stop = context.WithCancelCause(context.Background())
 	s.counts.init(s.table)
@@ -100,6 +101,9 @@ func New(c Config) (*Server, error) {
 	s.options.init(&c)
 	s.setClasses(classes)
 	s.logFewerClients()
+	if c.Order != nil {
+		s.servePrimary()
+	}
 	return s, nil
 }
 

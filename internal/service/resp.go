@@ -112,7 +112,7 @@ func (v *service) openRESP(auth *secret.Door) (*resp.Server, error) {
 		Authenticator: auth, Service: v.options.Service, Version: lateral.Version, Node: v.node.Status().Node,
 		MaxClients: v.options.RespMaxClients, IdleTimeout: v.options.RespIdle, StopGrace: stopGrace, Logger: v.log, Mesh: v.node.Channels(), Notify: notify, Notified: v.saveNotifications,
 		Limit: memoryLimit{v}, ClientCeiling: clientCeiling(),
-		Exact: v.exactRegion, Memory: directMemory, Open: func(name string) (keyspace.Store, error) { return v.openRegion(name) }})
+		Order: node.OfNode(v.node).Order(), Exact: v.exactRegion, Memory: directMemory, Open: func(name string) (keyspace.Store, error) { return v.openRegion(name) }})
 }
 
 // notificationsFile keeps the classes of keyspace notifications that CONFIG SET

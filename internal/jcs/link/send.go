@@ -30,7 +30,7 @@ func (s *session) changes(ctx context.Context, f *feed, records string, seq uint
 			return err
 		}
 		records = rest
-		if region >= uint64(len(names)) || !s.shares(names[region]) {
+		if changelog.IsMark(&c) || region >= uint64(len(names)) || !s.shares(names[region]) {
 			s.skip(f, seq, len(buf))
 			continue
 		}

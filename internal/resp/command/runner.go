@@ -78,3 +78,27 @@ func (r *Runner) Fail(w *wire.Writer, err error) {
 	r.Host.Failed(err)
 	w.Error(ReplyOf(err))
 }
+
+// RunQueued carries out all commands of a transaction, even if their replies become too long. before is
+// called with each.
+func (r *Runner) RunQueued(w *wire.Writer, queued []Request, before func(Request)) error {
+	from, tooLong := len(w.B), false
+	refusals := w.Refusals
+	w.Array(len(queued))
+	for _, q := range queued {
+		before(q)
+		if err := r.Session.SelectErr(); err != nil && q.Command.TouchesData() { // a SELECT of this transaction was refused
+			r.Fail(w, err)
+		} else {
+			r.Run(q.Command, w, q.Args)
+		}
+		tooLong = tooLong || len(w.B)-from > w.Limit || w.Refusals != refusals
+		if tooLong {
+			w.Truncate(from)
+		}
+	}
+	if tooLong {
+		return wire.OverLimit("the transaction was carried out; its answers have more than %d MiB: ask for less at once", w.Limit>>20)
+	}
+	return nil
+}

@@ -121,7 +121,7 @@ func (s *Sender) retryBlocked(target *Target, args [][]byte, timeout time.Durati
 	for _, key := range read.Keys {
 		names = append(names, ks.Key(key).Name)
 	}
-	changed, unwatch := target.Changes(names...)
+	changed, unwatch := target.route.Changes(names...)
 	defer unwatch()
 	s.client.SendReplies() // to earlier requests
 	ctx, resume := s.client.Suspend(timeout)

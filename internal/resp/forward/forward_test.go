@@ -73,7 +73,7 @@ func newOrigin(t testing.TB) *origin {
 			AnswerLimit: func() int { return 1 << 20 },
 		})
 		return o.route
-	})
+	}, nil)
 	o.sender = router.NewSender(o, &o.Runner, &o.Out)
 	return o
 }
@@ -293,7 +293,7 @@ func (r *recorder) Call(ctx context.Context, request []byte, slow bool) ([]byte,
 func FuzzRequest(f *testing.F) {
 	o := newOrigin(f)
 	seeds := &recorder{Route: o.route}
-	router := forward.NewRouter(o.Session.Keyspace(), func(*keyspace.Region) forward.Route { return seeds })
+	router := forward.NewRouter(o.Session.Keyspace(), func(*keyspace.Region) forward.Route { return seeds }, nil)
 	o.sender = router.NewSender(o, &o.Runner, &o.Out)
 	o.pipeline("SET k v", "GET k", "XREAD BLOCK 1 STREAMS s $")
 	o.watch("WATCH k")

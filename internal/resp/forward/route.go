@@ -10,17 +10,18 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"lateral/internal/order"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/valuecodec"
 )
 
-// A Route leads to the member that runs the commands of one region, which may be this one. Its methods
-// may be called concurrently.
+// A Path leads to the member that runs some commands, which may be this one. Its methods may be called
+// concurrently.
 //
 // A call that fails with cache.ErrNoMajority has had no effect; after cache.ErrInDoubt that is not known.
-type Route interface {
-	// Call has that member's Executor handle a request, which it keeps. With slow, that does not happen
+type Path interface {
+	// Call has that member's executor handle a request, which it keeps. With slow, that does not happen
 	// in a goroutine that others depend on. The reply must not be changed.
 	Call(ctx context.Context, request []byte, slow bool) (reply []byte, err error)
 	// Submit is one attempt of Call without waiting. The request leaves with the next Flush. done is
@@ -29,6 +30,11 @@ type Route interface {
 	Flush()
 	// Result returns what Call would, or ErrNotRun.
 	Result(raw []byte, err error) ([]byte, error)
+}
+
+// A Route is the Path of one forwarded region, with this member's copy of it.
+type Route interface {
+	Path
 
 	// Joined reports whether this member has got a copy of the region since it started.
 	Joined() bool
@@ -43,9 +49,12 @@ type Route interface {
 // ErrNotRun is the result of an attempt that has had no effect, and that Call would repeat.
 var ErrNotRun = errors.New("the request was not run")
 
-// A Target is a region with its Route.
+// A Target is where commands are sent: the leader of a forwarded region, or the primary of all ordered ones.
 type Target struct {
-	Route
+	Path
+
+	// These are zero for the primary.
+	route   Route
 	region  *keyspace.Region
 	mapping []byte      // which keys are the region's, as the end of a request's settings
 	isQueue atomic.Bool // a client of this node has sent it a blocking pop; see Sender.fail
@@ -54,21 +63,31 @@ type Target struct {
 // A Router finds the Target of a request. It is immutable.
 type Router struct {
 	targets map[*keyspace.Region]*Target
+	order   *order.Order // with primary, nil if no region is ordered
+	primary *Target
 }
 
-// NewRouter returns a Router for the forwarded regions of a Keyspace, or nil if there are none.
-func NewRouter(space *keyspace.Keyspace, routeOf func(*keyspace.Region) Route) *Router {
-	targets := map[*keyspace.Region]*Target{}
+// NewRouter returns a Router for the forwarded and the ordered regions of a Keyspace, or nil if there are
+// none. o may be nil.
+func NewRouter(space *keyspace.Keyspace, routeOf func(*keyspace.Region) Route, o *order.Order) *Router {
+	router := &Router{targets: map[*keyspace.Region]*Target{}, order: o}
 	for _, r := range space.Regions() {
 		if r.Forwarded {
-			targets[r] = &Target{Route: routeOf(r), region: r, mapping: encodeMapping(space, r)}
+			route := routeOf(r)
+			router.targets[r] = &Target{Path: route, route: route, region: r, mapping: encodeMapping(space, r)}
 		}
 	}
-	if len(targets) == 0 {
+	if o != nil {
+		router.primary = &Target{Path: orderPath{o}}
+	}
+	if !router.Forwards() && o == nil {
 		return nil
 	}
-	return &Router{targets}
+	return router
 }
+
+// Forwards reports whether a region is forwarded.
+func (r *Router) Forwards() bool { return len(r.targets) > 0 }
 
 func encodeMapping(space *keyspace.Keyspace, r *keyspace.Region) (b []byte) {
 	for _, p := range space.Prefixes() {
@@ -153,7 +172,7 @@ func (r *Router) RunsHere(reach Reach, cmd *command.Command) bool {
 		return true
 	}
 	plainRead := cmd.Has(command.ReadOnly) && !cmd.Has(command.Script|command.Linearizable)
-	return plainRead && !reach.others && r.targets[reach.region].ReadsLocally()
+	return plainRead && !reach.others && r.targets[reach.region].route.ReadsLocally()
 }
 
 // canForward reports whether an Executor runs a command.

@@ -56,6 +56,8 @@ type Sender struct {
 	target *Target // nil if there are no units
 	units  []unit
 	bytes  int // of their arguments
+
+	executed bool // the last reply that was delivered is an array, as that of a transaction that has run
 }
 
 // NewSender returns a Sender that writes replies to out.
@@ -86,8 +88,8 @@ func (s *Sender) reset() {
 
 // Send adds a request to the pending ones. It is answered by Flush at the latest.
 func (s *Sender) Send(reach Reach, cmd *command.Command, args [][]byte) {
-	target, size := s.router.targets[reach.region], wire.Size(args)
-	if reach.others || target != s.target || s.bytes+size > maxBatchBytes {
+	target := s.router.targets[reach.region]
+	if reach.others || target != s.target {
 		s.Flush()
 	}
 	if s.client.Closing() {
@@ -103,7 +105,28 @@ func (s *Sender) Send(reach Reach, cmd *command.Command, args [][]byte) {
 			return
 		}
 	}
-	s.units = append(s.units, unit{commands: [][][]byte{s.prepare(cmd, args)}})
+	s.add(target, cmd, args)
+}
+
+func (s *Sender) add(target *Target, cmd *command.Command, args [][]byte) {
+	size := wire.Size(args)
+	s.makeRoom(target, size)
+	s.addUnit(target, unit{commands: [][][]byte{s.prepare(cmd, args)}}, size)
+}
+
+// makeRoom sends the pending commands unless so many bytes for a target can join them.
+func (s *Sender) makeRoom(target *Target, size int) {
+	if target != s.target || s.bytes+size > maxBatchBytes {
+		s.Flush()
+	}
+}
+
+func (s *Sender) addUnit(target *Target, u unit, size int) {
+	s.makeRoom(target, size)
+	if s.client.Closing() {
+		return
+	}
+	s.units = append(s.units, u)
 	s.target = target
 	s.bytes += size
 }
@@ -177,15 +200,19 @@ func (s *Sender) encode(target *Target, units []unit) (request []byte, slow bool
 	settings := make([]byte, 0, 128)
 	settings = appendFlag(settings, s.out.RESP3)
 	settings = appendFlag(settings, s.client.ReadOnly())
-	settings = appendFlag(settings, s.runner.Session.Database().Base == target.region)
-	settings = append(settings, target.mapping...)
+	if target == s.router.primary {
+		settings = s.appendPrimarySettings(settings)
+	} else {
+		settings = appendFlag(settings, s.runner.Session.Database().Base == target.region)
+		settings = append(settings, target.mapping...)
+	}
 
 	const framing = 16 // a guess at the bytes of a unit's lengths
 	request = make([]byte, 0, s.bytes+framing*(len(units)+2))
 	request = valuecodec.AppendText(request, borrow.String(settings))
 	for i := range units {
 		request = units[i].append(request)
-		slow = slow || s.isSlow(&units[i])
+		slow = slow || (target != s.router.primary && s.isSlow(&units[i]))
 	}
 	return request, slow
 }
@@ -200,9 +227,24 @@ func (s *Sender) isSlow(u *unit) bool {
 func (s *Sender) call(target *Target, units []unit) (reply []byte, err error) {
 	ks := s.runner.Session
 	ks.MayWait()
-	ks.NoteWrite(target.region)
+	ks.Turn.Leave()
+	s.noteWrite(target)
 	request, slow := s.encode(target, units)
 	return target.Call(ks.Context(), request, slow)
+}
+
+// noteWrite records in the session which regions a request for a target may change.
+func (s *Sender) noteWrite(target *Target) {
+	ks := s.runner.Session
+	if target != s.router.primary {
+		ks.NoteWrite(target.region)
+		return
+	}
+	for _, r := range ks.Database().Regions {
+		if r.Ordered {
+			ks.NoteWrite(r)
+		}
+	}
 }
 
 func (s *Sender) callOne(target *Target, args [][]byte) (reply []byte, err error) {
@@ -239,8 +281,9 @@ func (s *Sender) answer(target *Target, units []unit, reply []byte, err error) (
 
 // answerFailure answers units with the error of their call. It returns those that are to be sent again.
 func (s *Sender) answerFailure(target *Target, units []unit, err error) (rest []unit) {
+	s.executed = false
 	for i, u := range units {
-		waited := s.waitAfterFailure(target, u, err)
+		waited := target != s.router.primary && s.waitAfterFailure(target, u, err)
 		switch {
 		case !waited:
 			s.fail(target, u, err)
@@ -265,7 +308,10 @@ func (s *Sender) deliver(target *Target, o *outcome) {
 	} else {
 		s.out.B = append(s.out.B, o.reply...)
 	}
-	target.Count(o.hits, o.misses)
+	s.executed = strings.HasPrefix(o.reply, "*") && !strings.HasPrefix(o.reply, "*-")
+	if target.route != nil {
+		target.route.Count(o.hits, o.misses)
+	}
 	s.runner.Session.Hits += int64(o.hits)
 	s.runner.Session.Misses += int64(o.misses)
 }
@@ -280,9 +326,13 @@ func (s *Sender) fail(target *Target, u unit, err error) {
 	if s.client.Closing() {
 		return
 	}
+	if target == s.router.primary {
+		s.failOnPrimary(err)
+		return
+	}
 	isQueue := target.isQueue.Load()
 	switch {
-	case errors.Is(err, cache.ErrNoMajority) && (isQueue || !target.Joined()):
+	case errors.Is(err, cache.ErrNoMajority) && (isQueue || !target.route.Joined()):
 		if isQueue {
 			s.client.DelayRefusal(len(s.units) > 1)
 		}

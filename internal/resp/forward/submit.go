@@ -17,7 +17,7 @@ import (
 func (s *Sender) Target() *Target { return s.target }
 
 // NoteWrite notifies the session of the pending commands, which may take it out of its loop.
-func (s *Sender) NoteWrite() { s.runner.Session.NoteWrite(s.target.region) }
+func (s *Sender) NoteWrite() { s.noteWrite(s.target) }
 
 // Submit sends the pending commands with the next Flush of their Target. done is as in Route.Submit,
 // and may be called before Submit returns.

@@ -50,17 +50,23 @@ func (s *Session) deferFlush(r *Region) bool {
 // Finish ends a request. It waits, outside the gate, for the acknowledgements that the regions'
 // settings demand. The error takes the place of the request's reply.
 func (s *Session) Finish() error {
-	if s.fetchedBytes > 0 || len(s.fetched) > 0 {
-		s.dropFetched()
-	}
+	s.EndRequest()
 	if len(s.writes.unacked) == 0 {
 		return nil
 	}
 	return s.awaitAcks()
 }
 
+// EndRequest is Finish for a session that cannot wait.
+func (s *Session) EndRequest() {
+	if s.fetchedBytes > 0 || len(s.fetched) > 0 {
+		s.dropFetched()
+	}
+}
+
 func (s *Session) awaitAcks() error {
 	s.MayWait()
+	s.Turn.Leave()
 	unacked := s.writes.unacked
 	s.writes.unacked = unacked[:0]
 	for _, r := range unacked {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/internal/collection"
+	"lateral/internal/order"
 	"lateral/internal/resp/wire"
 )
 
@@ -29,6 +30,9 @@ type Read struct {
 // A Waiter is a blocked Read.
 type Waiter struct {
 	Read
+	// Term is that in which a pop of an ordered region has blocked, and in which alone it is served; else nil.
+	Term *order.Term
+
 	keys    []Key   // Read.Keys, resolved
 	regions Regions // that it reads or writes
 
@@ -38,6 +42,7 @@ type Waiter struct {
 	reply   wire.Writer
 	err     error
 	served  chan struct{}
+	deliver func(reply []byte, err error) // in place of served; see Delegate
 }
 
 // noRoom leaves a large reply to the blocked client itself: one entry of a stream may serve thousands at once.
@@ -70,6 +75,11 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	}
 	waiter.session = &Session{space: s.space, ctx: s.ctx, client: s.client, caller: s.caller, selected: s.selected}
 	waiter.session.writes.ever = s.writes.ever
+	takes := r.Kind != collection.Stream
+	if takes && slices.ContainsFunc(waiter.regions, func(r *Region) bool { return r.Ordered }) {
+		waiter.Term = s.Turn.held
+		waiter.session.Turn = Turn{order: s.Turn.order, held: waiter.Term}
+	}
 	waiter.reply = wire.Writer{RESP3: w.RESP3, Limit: w.Limit, Room: noRoom{}}
 	waiter.served = make(chan struct{})
 	s.waiter = waiter
@@ -125,6 +135,9 @@ func (k *Keyspace) serveQueueLocked(key Key, queue []*Waiter) {
 			k.waiters.postponed.Store(true)
 			continue
 		}
+		if w.Term != nil && w.Term != k.config.Order.Term() { // it is on its way to the next primary
+			continue
+		}
 		w.session.now = key.Region.Now()
 		v := w.session.Lookup(key)
 		if !v.found {
@@ -141,9 +154,31 @@ func (k *Keyspace) serveQueueLocked(key Key, queue []*Waiter) {
 		if answered || err != nil {
 			w.err = err
 			k.waiters.remove(w)
-			close(w.served)
+			w.finish()
 		}
 	}
+}
+
+func (w *Waiter) finish() {
+	if w.deliver != nil {
+		w.deliver(w.reply.B, w.err)
+		return
+	}
+	close(w.served)
+}
+
+// Delegate takes the place of Wait for a pop that another member has forwarded. deliver is called under the
+// exclusive gate, unless withdraw has been called under it before.
+func (w *Waiter) Delegate(deliver func(reply []byte, err error)) (withdraw func()) {
+	w.deliver = deliver
+	w.session.writes.ever = nil // the slice is that of a session which goes on
+	return func() { w.session.space.waiters.remove(w) }
+}
+
+func (k *Keyspace) serveWaiters() {
+	k.lock()
+	defer k.unlock()
+	k.serveWaitersLocked()
 }
 
 // Wait returns when the read has been served, or has been withdrawn because ctx ended. It does not
@@ -155,9 +190,7 @@ func (w *Waiter) Wait(ctx context.Context) (served bool) {
 		case <-w.served:
 			return true
 		case <-k.waiters.wake:
-			k.gate.Lock()
-			k.serveWaitersLocked()
-			k.gate.Unlock()
+			k.serveWaiters()
 		case <-ctx.Done():
 			return w.withdraw()
 		}
@@ -183,6 +216,9 @@ func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 	unsettled := s.writes.unsettled.With(w.session.writes.unsettled...)
 	s.writes = w.session.writes
 	s.writes.unsettled = unsettled
+	if w.Term != nil {
+		s.Turn.uncommitted = w.Term
+	}
 	return w.reply.B, w.err
 }
 

@@ -35,7 +35,7 @@ func (s *Session) MayWait() {
 
 // Share takes the gate, shared, unless the session holds it.
 func (s *Session) Share() {
-	if !s.shared {
+	if !s.shared && !s.grouped {
 		s.share()
 	}
 }
@@ -63,20 +63,28 @@ func (s *Session) Release() {
 
 // Lock takes the gate exclusively, until Unlock.
 func (s *Session) Lock() {
+	if s.grouped {
+		s.ReadClock()
+		return
+	}
 	s.Release()
 	acquired := s.space.gate.TryLock()
 	if !acquired {
 		s.beforeContention()
 		s.space.gate.Lock()
 	}
+	s.space.beginGroup()
 	s.locked = true
 	s.ReadClock()
 }
 
 // Unlock ends Lock.
 func (s *Session) Unlock() {
+	if s.grouped {
+		return
+	}
 	s.locked = false
-	s.space.gate.Unlock()
+	s.space.unlock()
 }
 
 // ReadClock renews Now.

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"hash/fnv"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -15,6 +16,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/order"
 )
 
 // Config configures a Keyspace. Map and Open are required.
@@ -26,6 +28,9 @@ type Config struct {
 	// forwarded. Exists reports whether the node has such a region already, because a peer uses it.
 	OnDemand map[int]string
 	Exists   func(region string) bool
+
+	// Order is required if a region is ordered. Its gate is then that of the Keyspace.
+	Order *order.Order
 
 	// FetchLimit returns how many bytes one request may read from tiers and peers at present.
 	FetchLimit func() int
@@ -41,12 +46,13 @@ type Keyspace struct {
 	prefixes []Prefix  // longest first
 	forwards bool      // a mapped region is forwarded
 	fallback *Database // stands for every database that is not open; nil except in a TxSession
+	mapSum   uint64    // see MapSum
 	nonce    uint64    // in the Caller of each write, to distinguish it from those of other APIs
 
 	opening sync.Mutex // held to replace open, and to start watching regions
 	open    atomic.Pointer[catalog]
 
-	gate   sync.RWMutex           // see the package comment
+	gate   *sync.RWMutex          // see the package comment
 	script atomic.Pointer[Script] // the one that holds the gate, or nil
 
 	large    largeEdits
@@ -127,6 +133,11 @@ func newKeyspace(c Config) *Keyspace {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	k := &Keyspace{config: c, nonce: (rand.Uint64() & callerMask) >> nonceShift}
+	k.gate = new(sync.RWMutex)
+	if c.Order != nil {
+		k.gate = c.Order.Gate()
+	}
+	k.mapSum = sumOfMap(c.Map, c.OnDemand)
 	k.waiters.wake = make(chan struct{}, 1)
 	k.waiters.byKey = map[Key][]*Waiter{}
 	k.watchers.unstarted = make(chan *regionWatcher, len(c.Map)+len(c.OnDemand))
@@ -145,6 +156,9 @@ func (k *Keyspace) openRegion(open *catalog, name string) (*Region, error) {
 		return nil, err
 	}
 	r := newRegion(backend, len(open.regions))
+	if r.Ordered && k.config.Order == nil {
+		return nil, fmt.Errorf("region %s is ordered, and the listener has no access to its primary", name)
+	}
 	open.regions = append(open.regions, r)
 	return r, nil
 }
@@ -227,4 +241,36 @@ func (k *Keyspace) RegionOf(d *Database, key string) *Region {
 		}
 	}
 	return d.Base
+}
+
+// RegionNamed returns a region that a database is mapped to, or nil.
+func (k *Keyspace) RegionNamed(name string) *Region {
+	for index, region := range k.config.OnDemand {
+		if region == name {
+			k.Database(int64(index))
+		}
+	}
+	i := slices.IndexFunc(k.Regions(), func(r *Region) bool { return r.Name() == name })
+	if i < 0 {
+		return nil
+	}
+	return k.Regions()[i]
+}
+
+// MapSum is equal on nodes that map databases and prefixes to the same regions.
+func (k *Keyspace) MapSum() uint64 { return k.mapSum }
+
+func sumOfMap(mapped Map, onDemand map[int]string) (sum uint64) {
+	add := func(m Mapping) {
+		h := fnv.New64a()
+		fmt.Fprintf(h, "%q=%q", m.from(), m.Region)
+		sum += h.Sum64()
+	}
+	for _, m := range mapped {
+		add(m)
+	}
+	for index, region := range onDemand {
+		add(Mapping{Database: index, Region: region})
+	}
+	return sum
 }

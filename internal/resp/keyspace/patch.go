@@ -63,7 +63,7 @@ func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
 			return n, err == nil
 		},
 		Write:       p.Write,
-		MayHoldBack: !k.Region.acks, // else the reply waits for peers
+		MayHoldBack: !k.Region.acks && !s.Turn.Uncommitted() && !s.grouped, // else the reply waits for peers
 	})
 	if result == region.PatchDeclined {
 		return 0, false

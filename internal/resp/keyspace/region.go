@@ -19,6 +19,8 @@ type Region struct {
 	Number int
 	// Forwarded is that of the Backend.
 	Forwarded bool
+	// Ordered says that only the primary writes to it; see Turn.
+	Ordered bool
 
 	// The settings never change. They are copied here to spare each command the calls.
 	memory      *Memory // may be nil
@@ -43,6 +45,7 @@ func newRegion(b Backend, number int) *Region {
 		Store:       b.Store,
 		Number:      number,
 		Forwarded:   b.Forwarded,
+		Ordered:     mode == coherence.Ordered,
 		memory:      b.Memory,
 		acks:        b.Store.Acks(),
 		asks:        b.Store.Asks(),
@@ -57,6 +60,12 @@ func newRegion(b Backend, number int) *Region {
 
 // OftenWaits reports whether the region's settings make most commands wait for a peer or a tier.
 func (r *Region) OftenWaits() bool { return r.acks || r.waits || r.asks }
+
+// Replicated reports whether every member has a copy.
+func (r *Region) Replicated() bool { return r.replicated }
+
+// HasCommonVersions reports whether the primary can check a version that this member has watched.
+func (r *Region) HasCommonVersions() bool { return r.Ordered && r.tiers == nil }
 
 // Flush sends peers the writes that an event loop has deferred.
 func (r *Region) Flush() { r.Tell() }
@@ -112,6 +121,11 @@ func (rs Regions) With(more ...*Region) Regions {
 		}
 	}
 	return rs
+}
+
+// All reports whether all have a property.
+func (rs Regions) All(has func(*Region) bool) bool {
+	return !slices.ContainsFunc(rs, func(r *Region) bool { return !has(r) })
 }
 
 // Loaded reports whether all may answer clients.

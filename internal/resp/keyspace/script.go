@@ -89,6 +89,9 @@ func (sc *Script) noteRead(k Key, seen condition) {
 
 // write carries out a write of the script, conditional on what the script has read of the key.
 func (sc *Script) write(k Key, cmd cache.Command) (cache.Reply, error) {
+	if sc.session.cancellation != nil || sc.session.missing != nil { // pcall may have caught that, and it will start again
+		return cache.Reply{}, errRestart
+	}
 	callerRepeats := cmd.Seen != nil // it is Session.update
 	seen, wasRead := sc.read[k]
 	if wasRead {
@@ -128,6 +131,25 @@ func (sc *Script) LeftDatabase() bool { return sc.session.selected.db != sc.bega
 
 // RequireLoaded fails if a command of the script needs a region of another database that is not
 // loaded. A script cannot wait, as it holds the gate. If it can start again it is cancelled, and
+// CancelScript ends the running script if it can start again, and reports whether it has.
+// TakeCancellation then returns why.
+func (s *Session) CancelScript(why error) (cancelled bool) {
+	sc := s.script
+	if sc.nested || sc.wrote.Load() {
+		return false
+	}
+	s.cancellation = why
+	sc.interpreter.Cancel(why)
+	return true
+}
+
+// TakeCancellation returns why CancelScript has ended the last script, or nil.
+func (s *Session) TakeCancellation() error {
+	why := s.cancellation
+	s.cancellation = nil
+	return why
+}
+
 // TakeMissing returns the region.
 func (sc *Script) RequireLoaded(needed Regions) error {
 	for _, r := range needed {

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"lateral/internal/borrow"
+	"lateral/internal/order"
 	"lateral/internal/resp/wire"
 )
 
@@ -19,6 +20,7 @@ import (
 type Session struct {
 	// Hits and Misses count reads of keys. The owner of the session collects and resets them.
 	Hits, Misses int64
+	Turn         Turn
 
 	space    *Keyspace
 	ctx      context.Context
@@ -27,16 +29,18 @@ type Session struct {
 	selected Selection
 	tx       Tx // nil except in a TxSession
 
-	loop   Loop      // the event loop that runs the session; nil: the goroutine may block
-	shared bool      // it holds the gate, shared
-	locked bool      // it holds the gate exclusively
-	atomic bool      // a transaction or script runs, and no other session of the Keyspace touches data
-	now    int64     // ms; read when the gate is taken, so that a pipeline reads the clock once
-	loaded *Database // a database with all regions loaded; reset for each batch and each wait
+	loop    Loop      // the event loop that runs the session; nil: the goroutine may block
+	shared  bool      // it holds the gate, shared
+	locked  bool      // it holds the gate exclusively
+	grouped bool      // its caller holds the gate exclusively; see InGroup
+	atomic  bool      // a transaction or script runs, and no other session of the Keyspace touches data
+	now     int64     // ms; read when the gate is taken, so that a pipeline reads the clock once
+	loaded  *Database // a database with all regions loaded; reset for each batch and each wait
 
 	// Of the current request.
 	script       *Script         // that is running
 	missing      *Region         // for which a script was cancelled before its first write
+	cancellation error           // why else a script was cancelled before its first write
 	series       series          // see RunSeries
 	prepared     preparedCopy    // see PrepareCopy
 	waiter       *Waiter         // registered by Block, and not yet taken
@@ -55,6 +59,9 @@ type Session struct {
 // unique among the sessions of the Keyspace.
 func (k *Keyspace) NewSession(ctx context.Context, id uint64, client fmt.Stringer) *Session {
 	s := &Session{space: k, ctx: ctx, client: client, caller: k.nonce<<nonceShift | id}
+	if k.config.Order != nil {
+		s.ctx, s.Turn.order = order.WithEntered(ctx), k.config.Order
+	}
 	s.Reset()
 	return s
 }

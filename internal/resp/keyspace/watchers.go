@@ -88,7 +88,7 @@ func watch(r *Region) (*regionWatcher, error) {
 	return &regionWatcher{region: r, events: events}, nil
 }
 
-// Run handles the events of all watched regions until ctx ends.
+// Run handles the events of all watched regions, and serves blocked reads, until ctx ends.
 func (k *Keyspace) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -101,6 +101,8 @@ func (k *Keyspace) Run(ctx context.Context) {
 					k.handleEvents(w)
 				}
 			})
+		case <-k.waiters.wake: // a pop that was forwarded has no goroutine of its own
+			k.serveWaiters()
 		case <-ctx.Done():
 			return
 		}

@@ -39,6 +39,9 @@ func versionOf(k Key) (v version) {
 		removals = k.Region.Removals(k.Name) // before the element: a removal between the two counts
 	}
 	e, _ := k.Region.Get(k.Region.Now(), k.Name)
+	if k.Region.Ordered { // the primary compares it, and is sent the stamp alone
+		return version{stamp: e.Version()}
+	}
 	v.stamp = e.Stamp
 	if e.Value.Form == cache.FormCollection {
 		v.stamp = e.Version() // a late change by a peer leaves the stamp as it is

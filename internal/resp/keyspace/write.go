@@ -14,6 +14,9 @@ import (
 
 // do carries out a write on the general path. k must own its name.
 func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
+	if !s.mayWrite(k.Region) {
+		return cache.Reply{}, errNoTurn
+	}
 	s.NoteWrite(k.Region)
 	cmd.Key = k.Name
 	cmd.Caller |= s.caller
@@ -59,7 +62,7 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 	if attr != nil {
 		event = s.space.events.bits(setAndExpire)
 	}
-	if s.script != nil { // its writes are conditional, which Store.Put cannot be
+	if s.script != nil || !s.mayWrite(k.Region) { // the writes of a script are conditional, which Store.Put cannot be
 		_, err := s.do(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: string(value)}, Attr: attr, Caller: event})
 		return err
 	}

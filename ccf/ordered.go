@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ccf
+
+import "slices"
+
+// readOrdered drops the keys that Mode=ordered does not read.
+func (r *reader) readOrdered(g *Region) {
+	if g.Mode == ModeOrdered {
+		g.Acks = 0 // every write waits for all nodes that answer reads
+	}
+}
+
+// checkOrderedEndpoints refuses ordered regions that could not have one order.
+func (r *reader) checkOrderedEndpoints() {
+	common := ""
+	for _, g := range slices.Concat([]Region{r.c.Default}, r.c.Regions) {
+		if g.Mode != ModeOrdered {
+			continue
+		}
+		key := "jcs.region." + g.Name
+		if g.Name == "" {
+			key = "jcs.default"
+		}
+		laterals := slices.DeleteFunc(slices.Clone(g.Auxiliaries), func(name string) bool { return !r.isLateral(name) })
+		if len(laterals) == 0 { // an error of its own
+			continue
+		}
+		a, _ := r.c.Auxiliary(laterals[0])
+		switch {
+		case len(laterals) > 1, common != "" && laterals[0] != common:
+			r.fs.add(Error, g.Where, key, "Mode=ordered on more than one lateral auxiliary", "all ordered regions have one primary, which one mesh chooses",
+				"name the same lateral auxiliary, and only that, for every ordered region")
+		case a.Lateral != nil && (a.Lateral.ListenOnly || !a.Lateral.Receive):
+			r.fs.add(Error, g.Where, key, "Mode=ordered on an endpoint with ListenOnly=true or Receive=false",
+				"every node of an ordered region sends and receives", "use another lateral auxiliary, or Mode=replicate")
+		default:
+			common = laterals[0]
+		}
+	}
+}

@@ -1,0 +1,401 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/mutant"
+	"lateral/internal/valuecodec"
+)
+
+// MaxRequest is the largest payload that is sent to another member. For a larger one this member
+// becomes the primary, which spares the network a second copy.
+const MaxRequest = 16 << 20
+
+// A Call is a request as its origin sees it. It is in calls.waiting, or else in calls.sent.
+type Call struct {
+	service Service
+	payload []byte
+	done    func(reply []byte, err error)
+
+	since     time.Time // from when it counts as waiting for a primary
+	here      bool      // only this member can run it
+	wants     bool      // it counts in Order.wanting
+	withdrawn bool
+
+	attempt
+}
+
+// An attempt is one sending of a call.
+type attempt struct {
+	id    uint64
+	to    *member // nil: this member
+	link  Link    // nil if that has ended, or to is nil
+	claim uint64
+	gaps  uint64 // Progress.Gaps of to
+	at    time.Time
+
+	parked   bool // by this member itself
+	ran      bool // its mark has been applied here
+	answered bool // its reply message has arrived
+	hasReply bool
+	reply    string
+	position uint64 // from the reply message: to's log has to be applied up to here
+}
+
+type calls struct {
+	lastID   uint64
+	waiting  []*Call
+	sent     map[uint64]*Call
+	answered []*Call // some of sent, which wait for their position
+	orphans  []*Call // some of sent, whose link has ended and for which no barrier is under way
+	buffer   []byte
+}
+
+var (
+	// ErrWithdrawn ends a call that was withdrawn before it had an effect.
+	ErrWithdrawn = errors.New("the request was withdrawn")
+
+	errOutcomeLost = fmt.Errorf("%w: the link with the primary ended before it had answered", cache.ErrInDoubt)
+	errUnsuited    = errors.New("no node can run this request")
+)
+
+// Submit has the primary run a request once, and keeps the payload. The request leaves with the next
+// Flush, or when there is a primary. Any goroutine may call done, which must neither block nor change
+// the reply. After an error other than cache.ErrInDoubt the request has had no effect.
+func (o *Order) Submit(s Service, payload []byte, done func(reply []byte, err error)) *Call {
+	c := &Call{service: s, payload: payload, done: done, since: time.Now(), here: len(payload) > MaxRequest}
+	o.mu.Lock()
+	closed := o.closed
+	if !closed {
+		o.calls.waiting = append(o.calls.waiting, c)
+	}
+	o.mu.Unlock()
+	if closed {
+		done(nil, cache.ErrClosed)
+	}
+	return c
+}
+
+// Flush sends the requests that have been submitted, and the changes that commits wait for.
+func (o *Order) Flush() {
+	o.config.Tell()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.sendWaiting(time.Now())
+	if len(o.calls.waiting) > 0 {
+		o.wake()
+	}
+}
+
+// Do submits a request and waits for its reply. When ctx ends, it fails with cache.ErrInDoubt unless the
+// request is known not to run.
+func (o *Order) Do(ctx context.Context, s Service, payload []byte) ([]byte, error) {
+	return o.await(ctx, ctx, s, payload)
+}
+
+// Block is Do for a request that may be parked. When wait ends, the request is withdrawn, and the result
+// is ErrWithdrawn unless it has been answered meanwhile.
+func (o *Order) Block(ctx, wait context.Context, s Service, payload []byte) ([]byte, error) {
+	return o.await(ctx, wait, s, payload)
+}
+
+func (o *Order) await(ctx, wait context.Context, s Service, payload []byte) ([]byte, error) {
+	type result struct {
+		reply []byte
+		err   error
+	}
+	results := make(chan result, 1)
+	c := o.Submit(s, payload, func(reply []byte, err error) { results <- result{reply, err} })
+	o.Flush()
+	select {
+	case r := <-results:
+		return r.reply, r.err
+	case <-wait.Done():
+	}
+	unsent := o.withdraw(c)
+	if unsent {
+		return nil, fmt.Errorf("%w: %w", ErrWithdrawn, context.Cause(wait))
+	}
+	select {
+	case r := <-results:
+		return r.reply, r.err
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: %w", cache.ErrInDoubt, context.Cause(ctx))
+	}
+}
+
+// withdraw keeps a call from being sent again. If it is not under way, done is never called.
+func (o *Order) withdraw(c *Call) (unsent bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	c.withdrawn = true
+	i := slices.Index(o.calls.waiting, c)
+	if i >= 0 {
+		o.calls.waiting = slices.Delete(o.calls.waiting, i, i+1)
+		o.setWants(c, false)
+		return true
+	}
+	if o.calls.sent[c.id] == c {
+		o.sendWithdrawal(c)
+	}
+	return false
+}
+
+func (o *Order) sendWithdrawal(c *Call) {
+	switch {
+	case c.to == nil:
+		o.queue.push(job{withdraw: requestKey{id: c.id}})
+	case c.link != nil:
+		c.link.Send(binary.AppendUvarint([]byte{withdrawMessage}, c.id), true)
+	}
+}
+
+func (o *Order) setWants(c *Call, wants bool) {
+	if c.wants == wants {
+		return
+	}
+	c.wants = wants
+	if wants {
+		o.wanting++
+	} else {
+		o.wanting--
+	}
+	o.wake()
+}
+
+// parkedOwn keeps a call that waits for an item from holding on to the role of the primary.
+func (o *Order) parkedOwn(id uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if c := o.calls.sent[id]; c != nil {
+		c.parked = true
+		o.setWants(c, false)
+	}
+}
+
+// reparkAfter is the pause before this member takes the role back for a call that was parked here.
+// Without it, two members with such calls would do nothing else.
+const reparkAfter = 100 * time.Millisecond
+
+// retryAfter is the pause before a primary is sent a request again that it has not run.
+const retryAfter = 10 * time.Millisecond
+
+func (o *Order) sendWaiting(now time.Time) {
+	var to *member
+	claim := o.state.Claim
+	if o.primaryActs() {
+		to, claim = o.primary, o.primary.state.Claim
+	}
+	vacant := to == nil && !o.state.Acting
+	last := len(o.calls.waiting) - 1
+	kept := o.calls.waiting[:0]
+	for i, c := range o.calls.waiting {
+		resting := c.here && c.parked && now.Sub(c.since) < reparkAfter
+		if c.here && !o.state.Acting && !resting {
+			o.setWants(c, true)
+		}
+		tooSoon := c.claim == claim && now.Sub(c.at) < retryAfter
+		if vacant || tooSoon || (to != nil && !o.maySend(c)) {
+			kept = append(kept, c)
+			continue
+		}
+		o.send(c, attempt{to: to, claim: claim, at: now}, i == 0 && i == last)
+	}
+	clear(o.calls.waiting[len(kept):])
+	o.calls.waiting = kept
+}
+
+// maySend reports whether a call may go to another member now. The answer to a barrier says that this
+// member has the marks of all earlier primaries.
+func (o *Order) maySend(c *Call) bool {
+	if c.service == barrier {
+		return o.state.Consents == o.primary.state.Claim && !o.lacksChanges()
+	}
+	return !c.here
+}
+
+func (o *Order) send(c *Call, a attempt, single bool) {
+	o.calls.lastID++
+	a.id = o.calls.lastID
+	c.attempt = a
+	o.calls.sent[c.id] = c
+	if a.to == nil {
+		r := &Request{Payload: c.payload, order: o, requestKey: requestKey{id: c.id}, node: o.config.Node, claim: a.claim, service: c.service}
+		o.queue.push(job{request: r})
+		return
+	}
+	c.link, c.gaps = a.to.link, a.to.peer.Progress().Gaps
+	message := binary.AppendUvarint(append(o.calls.buffer[:0], requestMessage), c.id)
+	message = append(binary.AppendUvarint(message, a.claim), byte(c.service))
+	message = append(message, c.payload...)
+	c.link.Send(message, single)
+	if cap(message) <= maxRecorded {
+		o.calls.buffer = message
+	}
+}
+
+func (o *Order) takeReply(from *member, in *valuecodec.Reader, then *callbacks) {
+	c := o.calls.sent[in.Uvarint64()]
+	s := status(in.Byte())
+	position := in.Uvarint64()
+	if in.Bad != "" || c == nil || c.link != from.link || c.answered {
+		return
+	}
+	if s != statusDone {
+		o.takeRefusal(c, s, then)
+		return
+	}
+	c.reply, c.hasReply = in.Rest, true
+	c.answered, c.position = true, position
+	o.calls.answered = append(o.calls.answered, c)
+	o.deliverAnswered(then)
+}
+
+func (o *Order) takeOwnReply(id uint64, s status, reply []byte) {
+	var then callbacks
+	defer then.run()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	switch c := o.calls.sent[id]; {
+	case c == nil:
+	case s == statusDone:
+		o.finish(c, reply, nil, &then)
+	case s == statusUnsuited:
+		o.finish(c, nil, errUnsuited, &then)
+	default:
+		o.takeRefusal(c, s, &then)
+	}
+}
+
+func (o *Order) takeRefusal(c *Call, s status, then *callbacks) {
+	if s != statusNotRun && s != statusUnsuited {
+		o.finish(c, nil, errDeposed, then)
+		return
+	}
+	c.here = c.here || s == statusUnsuited
+	o.resend(c, then)
+}
+
+// resend follows an attempt that has had no effect.
+func (o *Order) resend(c *Call, then *callbacks) {
+	if c.withdrawn {
+		o.finish(c, nil, ErrWithdrawn, then)
+		return
+	}
+	delete(o.calls.sent, c.id)
+	if now := time.Now(); c.parked || now.Sub(c.at) > o.config.LinkTimeout { // it has waited for an item
+		c.since = now
+	}
+	o.calls.waiting = append(o.calls.waiting, c)
+	o.wake()
+}
+
+func (o *Order) finish(c *Call, reply []byte, err error, then *callbacks) {
+	delete(o.calls.sent, c.id)
+	o.setWants(c, false)
+	then.add(func() { c.done(reply, err) })
+}
+
+// deliverAnswered delivers the replies whose changes have been applied here.
+func (o *Order) deliverAnswered(then *callbacks) {
+	var of *member
+	var intact uint64
+	o.calls.answered = slices.DeleteFunc(o.calls.answered, func(c *Call) bool {
+		if c.to != of {
+			of, intact = c.to, c.to.peer.Progress().Intact
+		}
+		if intact < c.position && !mutant.Off(mutant.OriginAppliesBeforeReply) {
+			return false
+		}
+		o.finish(c, bytesOf(c.reply), nil, then)
+		return true
+	})
+}
+
+// orphanCalls is called when the link with a member ends.
+func (o *Order) orphanCalls(m *member) {
+	o.calls.answered = slices.DeleteFunc(o.calls.answered, func(c *Call) bool { return c.to == m })
+	var orphans []*Call
+	for _, c := range o.calls.sent {
+		if c.link == m.link {
+			c.link = nil
+			orphans = append(orphans, c)
+		}
+	}
+	slices.SortFunc(orphans, func(a, b *Call) int { return cmp.Compare(a.id, b.id) }) // blocked clients keep their order
+	for _, c := range orphans {
+		if c.service == barrier {
+			o.resend(c, nil)
+		} else {
+			o.calls.orphans = append(o.calls.orphans, c)
+		}
+	}
+}
+
+func (o *Order) reviewCalls(now time.Time, then *callbacks) {
+	if orphans := o.calls.orphans; len(orphans) > 0 {
+		o.calls.orphans = nil
+		done := func(_ []byte, err error) { o.resolve(orphans, err) }
+		o.calls.waiting = append(o.calls.waiting, &Call{service: barrier, since: now, done: done})
+	}
+	o.deliverAnswered(then)
+	o.sendWaiting(now)
+	o.calls.waiting = slices.DeleteFunc(o.calls.waiting, func(c *Call) bool {
+		overdue := now.Sub(c.since) > maxVacancy
+		if overdue {
+			o.finish(c, nil, errNoPrimary, then)
+		}
+		return overdue
+	})
+	for _, c := range o.calls.sent {
+		if c.withdrawn && len(c.payload) > maxOvertaken { // the first may have overtaken the request
+			o.sendWithdrawal(c)
+		}
+	}
+}
+
+// maxOvertaken is the size up to which a message is sure to count as small.
+const maxOvertaken = 64 << 10
+
+// resolve decides on calls whose link has ended, when a later barrier has been answered.
+func (o *Order) resolve(orphans []*Call, barrierErr error) {
+	var then callbacks
+	defer then.run()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, c := range orphans {
+		if o.calls.sent[c.id] != c { // the Order is closed
+			continue
+		}
+		progress := c.to.peer.Progress()
+		missed := progress.Gaps != c.gaps || c.to.recovery.reached > progress.Received
+		applied := c.ran || (c.answered && c.position <= max(progress.Intact, c.to.recovery.reached))
+		switch {
+		case barrierErr == nil && applied && c.hasReply:
+			o.finish(c, bytesOf(c.reply), nil, &then)
+		case barrierErr != nil, missed, applied:
+			o.finish(c, nil, errOutcomeLost, &then)
+		default: // also if it was answered, but no survivor has its changes
+			o.resend(c, &then)
+		}
+	}
+}
+
+func (o *Order) failCalls(then *callbacks) {
+	for _, c := range o.calls.sent {
+		o.finish(c, nil, errClosedInDoubt, then)
+	}
+	for _, c := range o.calls.waiting {
+		o.finish(c, nil, cache.ErrClosed, then)
+	}
+	o.calls = calls{}
+}

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package order gives the writes of ordered regions one order. One member, the primary, runs them
+// all; the others forward theirs to it, and read their own copies. The data travels as in any
+// replicated region, by the primary's change log. This package decides only where a write runs, and
+// when it may be answered. It knows the mesh as Config, Peer and Link, and no command.
+//
+//	origin                  primary                              other members
+//	Submit ──request──▶     Handler, under the gate
+//	                        log: begin, changes, end ───────▶    applied at once, under the gate
+//	                        ◀────────────────────────────────    acknowledgement
+//	done ◀──reply─────      when all but the origin have it
+//
+// The origin delivers a reply when it has applied the log up to the reply's position. So with two
+// members a write takes one round trip on either.
+//
+// # Election
+//
+// Each member sends its State to all others when it changes (election.go). A member without a
+// primary follows one that claims the role, or claims it if it is the best candidate in sight. A
+// claimant acts when every linked member follows it, and all that serve clients have the logs of
+// the earlier primaries. So of two linked members at most one acts. There is no quorum: members that
+// have no link each go on, and when they meet, both stop until one has resigned.
+//
+// A primary resigns in favour of a fitter member, or of one that wants the role because the primary
+// cannot run its request. It first waits for the writes under way (term.go), and then announces the
+// end of its log.
+//
+// A link with a claimant ends after Config.Silence without a frame. A member without a link is given
+// up at once if its process has ended, and otherwise after a quarter of that time, in which a link
+// that merely broke comes back. Until then its followers wait for it, and the primary waits for its
+// acknowledgements, since it may still answer reads.
+//
+// # Recovery
+//
+// Survivors may have read a lost primary's log to different positions, which they announce. One that
+// is ahead relays the rest (recovery.go). If it no longer has that, the other holds its clients back
+// and compares its regions.
+//
+// The end mark of a group has the replies of its requests. An origin whose link has ended sends a
+// barrier to the next primary. When that is answered, the origin has all of the old log that any
+// member has: a request has either left its mark, or had no effect and is sent again (calls.go).
+//
+// # Messages
+//
+// A message begins with its kind. Numbers are uvarints, and a text is its length and its bytes.
+//
+//	1 state     JSON of State; a claimant and its peers repeat it as a heartbeat
+//	2 request   id, claim of the primary, byte Service, payload up to the end
+//	3 reply     id, byte status (0 done, 1 not run, 2 unsuited, 3 in doubt), position in the log, reply up to the end
+//	4 withdraw  id of a request that is parked
+//
+// A mark in the log is 1 (begin), or 2 (end) and for each request: uint64 node of the origin, id, byte
+// 1 if the reply is included, text reply.
+//
+// # Locks
+//
+// The gate comes first, then group.mu, then Order.mu, then the locks of the mesh. Callbacks run under
+// neither mutex, but may run under the gate.
+package order

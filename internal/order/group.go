@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"encoding/binary"
+	"sync"
+	"sync/atomic"
+
+	"lateral/cache"
+	"lateral/internal/mutant"
+	"lateral/internal/valuecodec"
+)
+
+// A group is what is written under one exclusive hold of the gate. Marks enclose it in the log, and
+// other members apply it as a whole or not at all.
+type group struct {
+	open    atomic.Bool
+	partial atomic.Bool // the regions have a part of a group; see AwaitWhole
+
+	mu     sync.Mutex // guards marked, and the changes of open; an eviction may write beside the gate's holder
+	marked bool
+
+	// These belong to the holder of the gate.
+	term    *Term // nil if this member did not act when the group began
+	answers []answer
+	bytes   int // of their replies
+}
+
+type answer struct {
+	request *Request
+	reply   []byte
+}
+
+// The first byte of a mark.
+const (
+	BeginMark = "\x01"
+	endMark   = 2
+)
+
+// maxRecorded is the largest reply that an end mark includes. A request with a larger one is in doubt
+// if the primary is lost before it has answered.
+const maxRecorded = 1 << 20
+
+// Gate returns the lock under which ordered regions are read and written: shared for one change, and
+// exclusively, between Begin and End, for several that belong together.
+func (o *Order) Gate() *sync.RWMutex { return &o.gate }
+
+// Begin begins a group. The caller has locked the gate exclusively.
+func (o *Order) Begin() {
+	o.group.term = o.Enter()
+	o.group.open.Store(true)
+}
+
+// Term returns that in which the current group began, or nil. It lasts for the group as for a writer.
+func (o *Order) Term() *Term { return o.group.term }
+
+// Changing is called before a change of an ordered region is appended to the log.
+func (o *Order) Changing() {
+	g := &o.group
+	if !g.open.Load() {
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.open.Load() || g.marked {
+		return
+	}
+	g.partial.Store(true)
+	g.marked = o.company.Load() && !mutant.Off(mutant.GroupIsAppliedWhole)
+	if g.marked {
+		o.config.Mark(BeginMark)
+	}
+}
+
+// End ends a group, and sends it. The caller unlocks the gate next.
+func (o *Order) End() {
+	g := &o.group
+	g.mu.Lock()
+	marked := g.marked
+	if marked {
+		o.config.Mark(g.endMark())
+	}
+	g.marked = false
+	g.open.Store(false)
+	g.partial.Store(false)
+	g.mu.Unlock()
+
+	answered := len(g.answers) > 0
+	if answered {
+		o.commitAnswers()
+	}
+	if marked || answered {
+		o.config.Tell()
+	}
+	if g.term != nil {
+		g.term = nil
+		o.Leave()
+	}
+}
+
+func (g *group) endMark() string {
+	mark := make([]byte, 1, 1+24*len(g.answers)+min(g.bytes, maxRecorded))
+	mark[0] = endMark
+	for _, a := range g.answers {
+		mark = binary.BigEndian.AppendUint64(mark, uint64(a.request.node))
+		mark = binary.AppendUvarint(mark, a.request.id)
+		if len(a.reply) > maxRecorded || a.request.Local() {
+			mark = append(mark, 0, 0)
+			continue
+		}
+		mark = binary.AppendUvarint(append(mark, 1), uint64(len(a.reply)))
+		mark = append(mark, a.reply...)
+	}
+	return string(mark)
+}
+
+func (o *Order) commitAnswers() {
+	var then callbacks
+	defer then.run()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	g, position := &o.group, o.config.Logged()
+	for _, a := range g.answers {
+		done := func(err error) { o.reply(a.request, statusOf(err), position, a.reply) }
+		o.addCommit(commit{position: position, origin: a.request.from, term: g.term, done: done}, &then)
+	}
+	clear(g.answers)
+	g.answers, g.bytes = g.answers[:0], 0
+	o.advanceLocked(&then)
+}
+
+// Apply calls f, which applies a group of another member, while no client reads. mark is its end mark.
+func (o *Order) Apply(mark string, f func() error) error {
+	o.gate.Lock()
+	o.group.partial.Store(true)
+	err := f()
+	o.group.partial.Store(false)
+	o.gate.Unlock()
+	if err == nil && len(mark) > 1 {
+		o.recordOutcomes(mark[1:])
+	}
+	return err
+}
+
+// recordOutcomes notes which requests of this member have had an effect.
+func (o *Order) recordOutcomes(outcomes string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for r := (valuecodec.Reader{Rest: outcomes}); r.Rest != "" && r.Bad == ""; {
+		node := cache.NodeID(r.Uint64())
+		c := o.calls.sent[r.Uvarint64()]
+		included := r.Byte() == 1
+		reply := r.Text()
+		if r.Bad != "" || node != o.config.Node || c == nil {
+			continue
+		}
+		c.ran = !mutant.Off(mutant.RequestRunsOnce)
+		if included && !c.hasReply {
+			c.reply, c.hasReply = reply, true
+		}
+	}
+}
+
+// AwaitWhole returns when the regions have no part of a group. A read of one key that begins with it
+// needs no gate: if it sees a change of the next group, the next read waits for the rest.
+func (o *Order) AwaitWhole() {
+	if o.group.partial.Load() {
+		o.gate.RLock()
+		defer o.gate.RUnlock()
+	}
+}

@@ -1,0 +1,207 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/mutant"
+)
+
+// A member is another node, whether or not it has ordered regions.
+type member struct {
+	id      cache.NodeID
+	peer    Peer
+	link    Link  // nil while it has none
+	ordered bool  // it takes part in elections
+	state   State // the last that it has sent
+
+	lostAt  time.Time // when its last link ended
+	heardAt time.Time // when that link had last delivered something
+	gone    bool      // it has no link, and nothing waits for it any more
+	watched time.Time // since when it has to send heartbeats; zero if it has not
+	beaten  time.Time // when it was last sent the state
+
+	led      bool // it has been a claimant, and no later primary has acted yet
+	recovery recovery
+}
+
+func (m *member) votes() bool  { return m.link != nil && m.ordered }
+func (m *member) claims() bool { return m.votes() && m.state.Claim != 0 }
+
+func (m *member) candidate() candidate { return candidate{m.id, &m.state} }
+func (o *Order) candidate() candidate  { return candidate{o.config.ID(), &o.state} }
+
+// Hello returns the State for the first frame of a link.
+func (o *Order) Hello() *State {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	s := o.state
+	if s.Acting {
+		s.Wrote = o.config.Logged() // see wasApart
+	}
+	return &s
+}
+
+// Linked is called before anything is read from a new link. hello is nil if the peer takes no part.
+func (o *Order) Linked(p Peer, l Link, hello *State) {
+	var then callbacks
+	defer then.run()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	now := time.Now()
+	m := o.members[p.ID()]
+	if m != nil && m.link != nil { // the end of the link that this one replaces is reported later
+		o.unlink(m, now)
+	}
+	if m == nil || m.peer != p {
+		m = &member{id: p.ID(), peer: p, gone: true}
+		o.members[m.id] = m
+	}
+	m.link, m.ordered = l, hello != nil
+	m.beaten = time.Time{}
+	m.recovery = recovery{}
+	o.company.Store(true)
+	if hello != nil {
+		if began, apart := o.wasApart(m, hello); apart {
+			then.add(func() { o.config.Merging(p.Name(), began) })
+		}
+		o.takeState(m, *hello)
+	}
+	m.gone = false
+	o.wake()
+}
+
+// wasApart reports whether a member that links has had another primary, and since when.
+func (o *Order) wasApart(m *member, theirs *State) (began time.Time, apart bool) {
+	bothAct := o.state.Served && theirs.Served
+	if m.lostAt.IsZero() { // nodes that start together may find each other late, and have written nothing
+		bothWrote := theirs.Wrote > 0 && o.config.Logged() > 0
+		return o.logged.since, bothAct && bothWrote
+	}
+	ours, other := o.state.Follows, theirs.Follows
+	if o.state.Served {
+		ours = o.config.ID()
+	}
+	if theirs.Served {
+		other = m.id
+	}
+	differ := ours != 0 && other != 0 && ours != other
+	if m.gone {
+		return m.heardAt, differ
+	}
+	return m.heardAt, bothAct && !m.state.Served // else the link before this one has shown it
+}
+
+// Unlinked is called when nothing more is read from a link.
+func (o *Order) Unlinked(id cache.NodeID, l Link) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if m := o.members[id]; m != nil && m.link == l {
+		o.unlink(m, time.Now())
+		o.wake()
+	}
+}
+
+func (o *Order) unlink(m *member, now time.Time) {
+	o.queue.push(job{abandon: m.link})
+	o.orphanCalls(m)
+	m.heardAt = now.Add(-m.link.Silence())
+	m.link, m.lostAt, m.watched = nil, now, time.Time{}
+}
+
+// takeState stops this member's writes at once if the other has run some too.
+func (o *Order) takeState(m *member, s State) {
+	if reflect.DeepEqual(s, m.state) && !m.beaten.IsZero() { // a heartbeat
+		return
+	}
+	expected := m.gone || m.state.Served // writes have knowingly gone on without it
+	m.state = s
+	m.led = m.led || s.Claim != 0
+	o.state.Epoch = max(o.state.Epoch, s.Epoch)
+	if s.Served && o.state.Served && !mutant.Off(mutant.LinkedPrimariesStop) {
+		o.endTerm()
+		if !expected && !mutant.Off(mutant.DeposedPrimaryDoesNotAnswer) {
+			o.doubts.Add(1)
+		}
+	}
+	o.wake()
+}
+
+// grace is how long a member without a link may take to come back.
+func (o *Order) grace() time.Duration { return o.config.Silence / 4 }
+
+// A member that was given up is remembered, to recognise a partition. One that seems to have ended may be
+// behind a firewall that refuses connections.
+const (
+	keepGone  = 7 * 24 * time.Hour
+	keepEnded = 10 * time.Minute
+)
+
+// reviewMembers ends silent links and gives members up. It reports whether one is about to be.
+func (o *Order) reviewMembers(now time.Time, then *callbacks) (unsettled bool) {
+	company := false
+	for id, m := range o.members {
+		switch {
+		case m.link != nil:
+			o.watch(m, now, then)
+		case !m.gone:
+			m.gone = o.givesUp(m, now)
+			unsettled = unsettled || !m.gone
+		case m.led, m == o.primary, now.Sub(m.lostAt) < keepEnded:
+		case m.peer.Ended(), now.Sub(m.lostAt) > keepGone:
+			delete(o.members, id)
+		}
+		company = company || !m.gone
+	}
+	o.company.Store(company)
+	return unsettled
+}
+
+func (o *Order) givesUp(m *member, now time.Time) bool {
+	lost := now.Sub(m.lostAt)
+	if m.peer.Ended() || lost >= o.config.LinkTimeout || mutant.Off(mutant.BrokenLinkGetsGrace) {
+		return true
+	}
+	// After a pause of this process the link has ended for that reason, and the next takes its time.
+	return lost >= o.grace() && now.Sub(o.resumed) >= 2*o.grace()
+}
+
+// watch ends the link between a claimant and another member if it is silent.
+func (o *Order) watch(m *member, now time.Time, then *callbacks) {
+	if !m.votes() || (o.state.Claim == 0 && m.state.Claim == 0) {
+		m.watched = time.Time{}
+		return
+	}
+	if m.watched.IsZero() {
+		m.watched = now
+	}
+	if min(m.link.Silence(), now.Sub(m.watched), now.Sub(o.resumed)) >= o.config.Silence {
+		link := m.link
+		why := fmt.Errorf("nothing was received for %v: the process is stopped or the network drops packets", o.config.Silence)
+		then.add(func() { link.Abandon(why) })
+	}
+}
+
+// announce sends the state where it is news, or is due as a heartbeat.
+func (o *Order) announce(now time.Time) {
+	text, _ := json.Marshal(&o.state) // numbers cannot fail
+	message := append([]byte{stateMessage}, text...)
+	changed := !bytes.Equal(message, o.announced)
+	o.announced = message
+	for _, m := range o.members {
+		if !m.votes() {
+			continue
+		}
+		due := !m.watched.IsZero() && now.Sub(m.beaten) >= o.config.Silence/beatsPerSilence && m.link.Idle()
+		if changed || due || m.beaten.IsZero() {
+			m.link.Send(message, true)
+			m.beaten = now
+		}
+	}
+}

@@ -1,0 +1,233 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/valuecodec"
+)
+
+// An Order is one member's part in ordering the writes of a cluster. Its methods may be called
+// concurrently. Run must be running.
+type Order struct {
+	config Config
+	poke   chan struct{} // a review is due
+
+	gate  sync.RWMutex
+	group group
+	queue queue
+
+	term    atomic.Pointer[Term] // nil unless this member acts
+	writers atomic.Int64         // between Enter and Leave
+	doubts  atomic.Uint64        // how often a rival has turned up that writes had been waiting for
+	company atomic.Bool          // a member has a link, or has not been given up yet
+	stable  atomic.Uint64        // see Stable
+	fitness atomic.Uint32
+	lacking atomic.Pointer[string]
+
+	mu      sync.Mutex // guards the fields below, and those of members and calls
+	closed  bool
+	state   State
+	members map[cache.NodeID]*member
+	primary *member       // the one that this member follows; nil: none, or itself
+	wanting int           // callers and calls that wait until this member acts
+	acted   chan struct{} // closed and replaced when a term begins
+	commits []commit      // by position
+	calls   calls
+
+	announced []byte    // the last state message
+	reviewed  time.Time // zero while reviews are not periodic
+	resumed   time.Time // the end of the last pause of this process
+	vacant    time.Time // since when no primary acts; zero while one does
+	logged    lastPrimary
+}
+
+// New returns an Order that is not running yet.
+func New(c Config) *Order {
+	o := &Order{config: c, poke: make(chan struct{}, 1), members: map[cache.NodeID]*member{}, acted: make(chan struct{})}
+	o.queue.poke = make(chan struct{}, 1)
+	o.queue.parked = map[requestKey]*Request{}
+	o.calls.sent = map[uint64]*Call{}
+	o.stable.Store(KeepNothing)
+	o.vacant = time.Now()
+	return o
+}
+
+// SetFitness is called when the fitness of this member may have changed.
+func (o *Order) SetFitness(f Fitness) {
+	if Fitness(o.fitness.Swap(uint32(f))) != f {
+		o.wake()
+	}
+}
+
+func (o *Order) wake() {
+	select {
+	case o.poke <- struct{}{}:
+	default:
+	}
+}
+
+const (
+	// reviewSoon is the period of reviews while something is waited for.
+	reviewSoon = 20 * time.Millisecond
+	// beatsPerSilence is the number of heartbeats in Config.Silence.
+	beatsPerSilence = 10
+)
+
+// Run elects, and serves requests, until ctx ends.
+func (o *Order) Run(ctx context.Context) error {
+	var serving sync.WaitGroup
+	serving.Go(func() { o.serve(ctx) })
+	defer o.close()
+	defer serving.Wait()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-o.poke:
+		case <-timer.C:
+		}
+		if next := o.review(); next > 0 {
+			timer.Reset(next)
+		}
+	}
+}
+
+// review returns the time until the next is due, or 0 if only an event makes it so.
+func (o *Order) review() (next time.Duration) {
+	var then callbacks
+	defer then.run()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	now := time.Now()
+	if !o.reviewed.IsZero() && now.Sub(o.reviewed) > o.grace() {
+		o.resumed = now
+	}
+	o.state.Fitness = Fitness(o.fitness.Load())
+	unsettled := o.reviewMembers(now, &then)
+	o.reviewLost()
+	o.elect(now)
+	o.reviewVacancy(now)
+	o.announce(now)
+	o.advanceLocked(&then)
+	o.reviewCommits(now, &then)
+	o.reviewCalls(now, &then)
+
+	o.reviewed = now
+	electing := !o.vacant.IsZero() && o.hasClaimant()
+	switch {
+	case unsettled, electing, len(o.calls.waiting) > 0:
+		return reviewSoon
+	case len(o.commits) > 0:
+		return 2 * reviewSoon
+	case o.company.Load() && o.hasClaimant():
+		return o.config.Silence / beatsPerSilence / 2
+	}
+	o.reviewed = time.Time{}
+	return 0
+}
+
+// callbacks are collected under Order.mu, and called after it is released.
+type callbacks []func()
+
+func (c *callbacks) add(f func()) { *c = append(*c, f) }
+
+func (c *callbacks) run() {
+	for _, f := range *c {
+		f()
+	}
+}
+
+// close fails everything that waits.
+func (o *Order) close() {
+	var then callbacks
+	defer then.run()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.closed = true
+	o.endTerm()
+	close(o.acted)
+	for _, c := range o.commits {
+		then.add(func() { c.done(errClosedInDoubt) })
+	}
+	o.commits = nil
+	o.failCalls(&then)
+}
+
+// The kinds of messages.
+const (
+	stateMessage = iota + 1
+	requestMessage
+	replyMessage
+	withdrawMessage
+)
+
+var errMessage = errors.New("a malformed message")
+
+// Receive handles a message of a linked member. It does not block.
+func (o *Order) Receive(from cache.NodeID, message string) error {
+	var then callbacks
+	defer then.run()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	m := o.members[from]
+	if m == nil || m.link == nil || !m.ordered {
+		return errMessage
+	}
+	r := valuecodec.Reader{Rest: message}
+	switch r.Byte() {
+	case stateMessage:
+		var s State
+		if err := json.Unmarshal([]byte(r.Rest), &s); err != nil {
+			return errMessage
+		}
+		o.takeState(m, s)
+	case requestMessage:
+		o.takeRequest(m, &r)
+	case replyMessage:
+		o.takeReply(m, &r, &then)
+	case withdrawMessage:
+		o.takeWithdrawal(m, &r)
+	default:
+		return errMessage
+	}
+	if r.Bad != "" {
+		return errMessage
+	}
+	return nil
+}
+
+// Status returns this member's view of the order, without partitions.
+func (o *Order) Status() cache.OrderStatus {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	st := cache.OrderStatus{Primary: o.primaryName(), IsPrimary: o.state.Acting}
+	if st.Primary == "" && o.state.Fitness.serves() && time.Since(o.vacant) > o.config.Silence {
+		st.Problem = "no node has been the primary for " + time.Since(o.vacant).Round(time.Second).String() + ", so writes wait"
+	}
+	return st
+}
+
+// primaryName is "" while none acts.
+func (o *Order) primaryName() string {
+	switch {
+	case o.state.Acting:
+		return o.config.Name
+	case o.primaryActs():
+		return o.primary.peer.Name()
+	}
+	return ""
+}
+
+func (o *Order) primaryActs() bool {
+	return o.primary != nil && o.primary.link != nil && o.primary.state.Acting
+}

@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"testing"
+	"time"
+
+	"lateral/cache"
+)
+
+// A fakePeer has read all of every log.
+type fakePeer struct{ id cache.NodeID }
+
+func (p fakePeer) ID() cache.NodeID   { return p.id }
+func (p fakePeer) Node() cache.NodeID { return p.id }
+func (p fakePeer) Name() string       { return p.id.String() }
+func (p fakePeer) Progress() Progress {
+	return Progress{Received: 9, Intact: 9, Acked: 9, Awaited: true}
+}
+func (p fakePeer) Ended() bool          { return false }
+func (p fakePeer) Compare() func() bool { return func() bool { return true } }
+func (p fakePeer) Relay(Link, uint64)   {}
+func (p fakePeer) Release(bool)         {}
+
+type fakeLink struct{ sent []string }
+
+func (l *fakeLink) Send(message []byte, _ bool) { l.sent = append(l.sent, string(message)) }
+func (l *fakeLink) Idle() bool                  { return true }
+func (l *fakeLink) Silence() time.Duration      { return 0 }
+func (l *fakeLink) Abandon(error)               {}
+
+// newMember returns an Order that only the test reviews.
+func newMember(id cache.NodeID) *Order {
+	o := New(Config{
+		ID: func() cache.NodeID { return id }, Node: id, Name: id.String(), Silence: time.Hour, LinkTimeout: 2 * time.Hour,
+		Logged: func() uint64 { return 9 }, Mark: func(string) {}, Tell: func() {}, Lacking: func() {},
+		Overdue: func(uint64, time.Duration, []Peer) {}, Merging: func(string, time.Time) {}, Logger: slog.New(slog.DiscardHandler),
+	})
+	o.SetFitness(Fit)
+	return o
+}
+
+func stateOf(s State) string {
+	text, _ := json.Marshal(s)
+	return string(rune(stateMessage)) + string(text)
+}
+
+// FuzzReceive: whatever a member sends, a call ends exactly once.
+func FuzzReceive(f *testing.F) {
+	f.Add(stateOf(State{Fitness: Fit, Lost: []Position{{Primary: 3, Read: 7, Kept: 1}}}), "\x03\x01\x00\x05ok")
+	f.Add("\x02\x01\x01\x02payload", "\x04\x01")
+	f.Add("\x03\x01\x02\x00", "\x02\x00\x00\x00\x00\x00\x00\x00\x01\x01\x01\x02ok")
+	f.Add("\x03\x01\x00\x00", "\x03\x01\x00\x00")
+	f.Fuzz(func(t *testing.T, first, second string) {
+		o, link := newMember(1), &fakeLink{}
+		o.Linked(fakePeer{2}, link, &State{Fitness: Fit, Epoch: 1, Claim: 1, Served: true, Acting: true})
+		o.review()
+		ended := 0
+		o.Submit(RESP, []byte("request"), func([]byte, error) { ended++ })
+		o.Flush()
+		for _, message := range []string{first, second} {
+			o.Receive(2, message)
+			o.Apply(message, func() error { return nil })
+			o.review()
+			for jobs := o.queue.swap(nil); len(jobs) > 0; {
+				jobs = o.runGroup(jobs)
+			}
+		}
+		o.Unlinked(2, link)
+		o.review()
+		o.close()
+		if ended != 1 {
+			t.Fatalf("the call has ended %d times", ended)
+		}
+	})
+}
+
+// actingWithFollower returns the primary 1 with the follower 2.
+func actingWithFollower(t *testing.T, follower Peer) *Order {
+	o := newMember(1)
+	o.Linked(follower, &fakeLink{}, &State{Fitness: Fit})
+	o.review()
+	if o.Acts() {
+		t.Fatal("it acts before its peer has consented")
+	}
+	o.Receive(2, stateOf(State{Fitness: Fit, Epoch: 1, Follows: 1, Consents: 1}))
+	o.review()
+	if !o.Acts() {
+		t.Fatal("it does not act")
+	}
+	return o
+}
+
+func TestResignationAwaitsWrites(t *testing.T) {
+	o := actingWithFollower(t, fakePeer{2})
+	term := o.Enter()
+	o.SetFitness(Stopping)
+	o.review()
+	if term.Lasts() || o.Enter() != nil || o.Hello().Claim == 0 {
+		t.Fatalf("with a write under way: %+v", o.Hello())
+	}
+	o.Leave()
+	o.review()
+	if s := o.Hello(); s.Claim != 0 || s.Heir != 2 || s.Wrote != 9 {
+		t.Fatalf("after the write: %+v", s)
+	}
+}
+
+// A laggard has acknowledged nothing.
+type laggard struct{ fakePeer }
+
+func (laggard) Progress() Progress { return Progress{Awaited: true} }
+
+// The primary has stood still, and its follower has taken over meanwhile.
+func TestDeposedPrimaryDoesNotAnswer(t *testing.T) {
+	o := actingWithFollower(t, laggard{fakePeer{2}})
+	term := o.Enter()
+	o.Receive(2, stateOf(State{Fitness: Fit, Epoch: 2, Claim: 2, Served: true, Acting: true}))
+	if o.Acts() {
+		t.Error("it acts beside a linked primary")
+	}
+	o.Leave()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	var err error
+	term.Commit(func(result error) { err = result })
+	if err != errDeposed || term.Await(ctx) == nil {
+		t.Errorf("its write ends with %v", err)
+	}
+	o.review()
+	if s := o.Hello(); s.Claim != 0 || s.Follows != 2 {
+		t.Errorf("afterwards: %+v", s)
+	}
+}
+
+func TestHeirWaitsForTheLog(t *testing.T) {
+	o := newMember(1)
+	resigned := State{Fitness: Stopping, Epoch: 1, Resigned: 1, Heir: 1, Wrote: 10, Follows: 1, Consents: 2}
+	o.Linked(fakePeer{2}, &fakeLink{}, &resigned)
+	o.review()
+	if o.Acts() || o.Hello().Claim != 2 {
+		t.Fatalf("with 9 of 10 changes: %+v", o.Hello())
+	}
+	resigned.Wrote = 9
+	o.Receive(2, stateOf(resigned))
+	o.review()
+	if !o.Acts() {
+		t.Fatalf("with all changes: %+v", o.Hello())
+	}
+}
+
+func TestNewcomerDoesNotTakeOver(t *testing.T) {
+	o := newMember(1)
+	o.SetFitness(Unloaded)
+	o.review()
+	if o.Hello().Claim != 0 {
+		t.Fatalf("it claims the role before it is loaded: %+v", o.Hello())
+	}
+	o.Linked(fakePeer{2}, &fakeLink{}, &State{Fitness: Fit, Epoch: 1, Claim: 1, Served: true, Acting: true})
+	o.SetFitness(Fit)
+	o.review()
+	if s := o.Hello(); s.Claim != 0 || s.Follows != 2 {
+		t.Fatalf("beside a primary with a larger id: %+v", s)
+	}
+}

@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"cmp"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/mutant"
+)
+
+// recovery is the progress of collecting the log of a primary that has been given up.
+type recovery struct {
+	relayed map[Link]uint64 // up to which change each link has been sent
+
+	// A comparison with a member that was ahead by more than it could relay.
+	with     Link
+	compared func() bool // nil if none is under way
+	target   uint64      // that member's position
+	reached  uint64      // the target of the last that was complete
+}
+
+// reviewLost brings the logs of lost primaries to the same position on all members.
+func (o *Order) reviewLost() {
+	var lost []Position
+	lacking := ""
+	for _, m := range o.members {
+		if m.led {
+			m.peer.Release(false)
+		}
+		if !m.led || !m.gone {
+			continue
+		}
+		own := o.recoverLog(m)
+		lost = append(lost, own)
+		if m.recovery.compared != nil {
+			lacking = "it lacks the last writes of the primary " + m.peer.Name()
+		}
+	}
+	slices.SortFunc(lost, func(a, b Position) int { return cmp.Compare(a.Primary, b.Primary) })
+	o.state.Lost = lost
+	if lacking != o.Lacking() {
+		o.lacking.Store(&lacking)
+		o.config.Lacking()
+	}
+}
+
+// recoverLog relays one log to the members that are behind, or catches up with one that is far ahead.
+func (o *Order) recoverLog(lost *member) (own Position) {
+	r := &lost.recovery
+	switch {
+	case r.compared == nil:
+	case r.compared():
+		r.reached, r.compared = r.target, nil
+	case o.best(func(m *member) bool { return m.link == r.with }) == nil:
+		r.compared = nil
+	}
+	progress := lost.peer.Progress()
+	own = Position{Primary: lost.id, Read: progress.Intact, Kept: progress.Kept}
+	if r.reached > own.Read || progress.Intact < progress.Received {
+		own.Read = max(own.Read, r.reached)
+		own.Kept = own.Read + 1
+	}
+	for _, m := range o.members {
+		theirs, known := m.state.position(lost.id)
+		if !m.votes() || !known || mutant.Off(mutant.SuccessorCollectsWrites) {
+			continue
+		}
+		switch {
+		case theirs.Read < own.Read && own.Kept <= theirs.Read+1:
+			r.relay(lost.peer, m.link, theirs.Read+1, own.Read)
+		case theirs.Read <= own.Read, r.compared != nil:
+		case theirs.Kept > own.Read+1, own.Read != progress.Received:
+			r.with, r.compared, r.target = m.link, m.peer.Compare(), theirs.Read
+		}
+	}
+	return own
+}
+
+func (r *recovery) relay(log Peer, to Link, from, through uint64) {
+	if r.relayed[to] >= through {
+		return
+	}
+	if r.relayed == nil {
+		r.relayed = map[Link]uint64{}
+	}
+	r.relayed[to] = through
+	log.Relay(to, from)
+}
+
+// lacksChanges reports whether a member has more of a lost primary's log than this one.
+func (o *Order) lacksChanges() bool {
+	if mutant.Off(mutant.SuccessorCollectsWrites) {
+		return false
+	}
+	return slices.ContainsFunc(o.state.Lost, o.isBehindIn)
+}
+
+func (o *Order) isBehindIn(own Position) bool {
+	ahead := func(m *member) bool {
+		theirs, _ := m.state.position(own.Primary)
+		return m.votes() && theirs.Read > own.Read
+	}
+	return o.best(ahead) != nil
+}
+
+// settle ends the recovery when a primary acts. The primary goes on announcing a position for as long
+// as a member is short of it.
+func (o *Order) settle() {
+	for _, m := range o.members {
+		if !m.led || m.claims() || m == o.primary {
+			continue
+		}
+		if m.link == nil && (!m.gone || o.isRecovering(m)) {
+			continue
+		}
+		m.led = false
+		m.peer.Release(true)
+		o.wake() // for State.Lost
+	}
+}
+
+func (o *Order) isRecovering(lost *member) bool {
+	own, _ := o.state.position(lost.id)
+	short := func(m *member) bool {
+		theirs, known := m.state.position(lost.id)
+		return m.votes() && (m.state.Follows == lost.id || (known && theirs.Read < own.Read))
+	}
+	if lost.recovery.compared != nil || o.isBehindIn(own) {
+		return true
+	}
+	return lost.peer.Ended() && o.best(short) != nil
+}
+
+// Lacking says why this member has to hold its clients back, or returns "".
+func (o *Order) Lacking() string {
+	if why := o.lacking.Load(); why != nil {
+		return *why
+	}
+	return ""
+}
+
+// Leader returns a node whose writes are to reach this member by its log alone, or nil if it is none.
+// An element that a comparison brings earlier could be a part of a transaction.
+func (o *Order) Leader(node cache.NodeID) Peer {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	m := o.best(func(m *member) bool { return m.led && m.peer.Node() == node })
+	if m == nil || o.Lacking() != "" {
+		return nil
+	}
+	return m.peer
+}

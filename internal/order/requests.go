@@ -1,0 +1,235 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"context"
+	"encoding/binary"
+	"sync"
+	"sync/atomic"
+	"unsafe"
+
+	"lateral/cache"
+	"lateral/internal/valuecodec"
+)
+
+// A Service is what understands the payload of a request. These are wire numbers.
+type Service byte
+
+// The services.
+const (
+	barrier  Service = iota // it does nothing, and is committed like a write
+	Commands                // a cache.Command
+	RESP                    // commands of a Redis client
+	services
+)
+
+// A Handler runs a request within a group, and calls one of Answer, Park, Defer and Decline.
+type Handler func(r *Request)
+
+// Handle sets the handler of a service. A primary without one declines its requests.
+func (o *Order) Handle(s Service, h Handler) { o.queue.handlers[s].Store(&h) }
+
+// A Request is a call as the primary sees it. Its methods are called within a group that has a Term.
+type Request struct {
+	// Payload never changes, and must not be changed.
+	Payload []byte
+
+	order *Order
+	requestKey
+	from     *member // nil: this member
+	node     cache.NodeID
+	claim    uint64
+	service  Service
+	withdraw func() // of a request that is parked
+}
+
+type requestKey struct {
+	link Link // nil: this member
+	id   uint64
+}
+
+// The outcomes of a request. These are wire numbers.
+type status byte
+
+const (
+	statusDone status = iota
+	statusNotRun
+	statusUnsuited
+	statusInDoubt
+)
+
+func statusOf(err error) status {
+	if err != nil {
+		return statusInDoubt
+	}
+	return statusDone
+}
+
+// Local reports whether the request is of this member.
+func (r *Request) Local() bool { return r.from == nil }
+
+// Answer has a reply sent when the group is committed. It keeps the reply.
+func (r *Request) Answer(reply []byte) {
+	g := &r.order.group
+	g.answers = append(g.answers, answer{r, reply})
+	g.bytes += len(reply)
+	if r.withdraw != nil {
+		delete(r.order.queue.parked, r.requestKey)
+	}
+}
+
+// Park leaves the Answer to a later group. Otherwise withdraw is called, under the gate.
+func (r *Request) Park(withdraw func()) {
+	r.withdraw = withdraw
+	r.order.queue.parked[r.requestKey] = r
+	if r.Local() {
+		r.order.parkedOwn(r.id)
+	}
+}
+
+// Defer has the origin send the request again soon. It has had no effect.
+func (r *Request) Defer() { r.order.reply(r, statusNotRun, 0, nil) }
+
+// Decline has the origin become the primary, and run the request itself. It has had no effect.
+func (r *Request) Decline() { r.order.reply(r, statusUnsuited, 0, nil) }
+
+func (o *Order) reply(r *Request, s status, position uint64, reply []byte) {
+	if r.Local() {
+		o.takeOwnReply(r.id, s, reply)
+		return
+	}
+	message := make([]byte, 0, 2+2*binary.MaxVarintLen64+len(reply))
+	message = binary.AppendUvarint(append(message, replyMessage), r.id)
+	message = binary.AppendUvarint(append(message, byte(s)), position)
+	r.link.Send(append(message, reply...), false)
+}
+
+// A job is the next thing for the goroutine that runs requests. One field is set.
+type job struct {
+	request   *Request
+	withdraw  requestKey
+	abandon   Link // it has ended, and its parked requests with it
+	endOfTerm bool // all parked requests go to the next primary
+}
+
+// queue has the jobs in the order of their arrival. So a barrier follows whatever came by an earlier link.
+type queue struct {
+	handlers [services]atomic.Pointer[Handler]
+	poke     chan struct{}
+	parked   map[requestKey]*Request // guarded by the gate
+
+	mu   sync.Mutex // guards jobs; no lock is taken under it
+	jobs []job
+}
+
+func (q *queue) push(j job) {
+	q.mu.Lock()
+	q.jobs = append(q.jobs, j)
+	q.mu.Unlock()
+	select {
+	case q.poke <- struct{}{}:
+	default:
+	}
+}
+
+// swap returns the jobs, and takes an empty buffer for the next.
+func (q *queue) swap(empty []job) []job {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	jobs := q.jobs
+	q.jobs = empty
+	return jobs
+}
+
+func (o *Order) takeRequest(from *member, in *valuecodec.Reader) {
+	r := &Request{order: o, from: from, node: from.peer.Node()}
+	r.link, r.id = from.link, in.Uvarint64()
+	r.claim = in.Uvarint64()
+	r.service = Service(in.Byte())
+	if in.Bad == "" {
+		r.Payload = bytesOf(in.Rest)
+		o.queue.push(job{request: r})
+	}
+}
+
+func (o *Order) takeWithdrawal(from *member, in *valuecodec.Reader) {
+	id := in.Uvarint64()
+	if in.Bad == "" {
+		o.queue.push(job{withdraw: requestKey{from.link, id}})
+	}
+}
+
+// bytesOf returns a view that must not be changed.
+func bytesOf(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
+
+// maxGroupJobs bounds for how many requests the local clients wait at the gate.
+const maxGroupJobs = 32
+
+func (o *Order) serve(ctx context.Context) {
+	var jobs []job
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-o.queue.poke:
+		}
+		jobs = o.queue.swap(jobs[:0])
+		for rest := jobs; len(rest) > 0; {
+			rest = o.runGroup(rest)
+		}
+		clear(jobs)
+	}
+}
+
+func (o *Order) runGroup(jobs []job) (rest []job) {
+	o.gate.Lock()
+	defer o.gate.Unlock()
+	o.Begin()
+	defer o.End()
+	for done := 0; len(jobs) > 0 && done < maxGroupJobs && o.group.bytes < maxRecorded; done++ {
+		o.runJob(&jobs[0])
+		jobs = jobs[1:]
+	}
+	return jobs
+}
+
+func (o *Order) runJob(j *job) {
+	switch {
+	case j.request != nil:
+		o.runRequest(j.request)
+	case j.withdraw.id != 0:
+		o.unpark(o.queue.parked[j.withdraw])
+	default:
+		for _, r := range o.queue.parked {
+			if j.endOfTerm || r.link == j.abandon {
+				o.unpark(r)
+			}
+		}
+	}
+}
+
+func (o *Order) unpark(r *Request) {
+	if r == nil { // it has been answered
+		return
+	}
+	delete(o.queue.parked, r.requestKey)
+	r.withdraw()
+	r.Defer()
+}
+
+func (o *Order) runRequest(r *Request) {
+	if t := o.group.term; t == nil || !t.Lasts() || t.claim != r.claim {
+		r.Defer()
+		return
+	}
+	if r.service == barrier {
+		r.Answer(nil)
+		return
+	}
+	if r.service >= services || o.queue.handlers[r.service].Load() == nil {
+		r.Decline()
+		return
+	}
+	(*o.queue.handlers[r.service].Load())(r)
+}

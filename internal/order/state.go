@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"cmp"
+	"slices"
+
+	"lateral/cache"
+)
+
+// Fitness says how well a member suits as the primary. These are wire numbers.
+type Fitness uint8
+
+// The fitnesses, from the worst to the best.
+const (
+	Unloaded Fitness = iota // it has no full copy
+	Behind                  // it holds its clients back
+	Stopping
+	Fit
+)
+
+// serves reports whether the member answers clients, and so may take over.
+func (f Fitness) serves() bool { return f >= Stopping }
+
+// A State is what a member announces.
+type State struct {
+	Fitness Fitness `json:"fitness,omitempty"`
+	Wants   bool    `json:"wants,omitempty"` // it has requests that only it can run
+	Epoch   uint64  `json:"epoch,omitempty"` // the highest claim that it knows of
+
+	// Of a claimant; else zero.
+	Claim     uint64 `json:"claim,omitempty"`  // higher than all that it knew of
+	Served    bool   `json:"served,omitempty"` // it has acted under this claim
+	Acting    bool   `json:"acting,omitempty"`
+	Followers int    `json:"followers,omitempty"`
+
+	// Of a follower; else zero.
+	Follows  cache.NodeID `json:"follows,omitempty"`
+	Consents uint64       `json:"consents,omitempty"` // that member's claim, once it has the logs of earlier primaries
+
+	// Of its last resignation.
+	Resigned uint64       `json:"resigned,omitempty"` // the claim
+	Heir     cache.NodeID `json:"heir,omitempty"`
+	Wrote    uint64       `json:"wrote,omitempty"` // the end of its log
+
+	Lost []Position `json:"lost,omitempty"` // until the next primary acts
+}
+
+// A Position says how much a member has of the log of a primary that it has given up.
+type Position struct {
+	Primary cache.NodeID `json:"primary"`
+	Read    uint64       `json:"read"` // the last change
+	Kept    uint64       `json:"kept"` // the first change that it can relay
+}
+
+func (s *State) position(primary cache.NodeID) (Position, bool) {
+	i := slices.IndexFunc(s.Lost, func(p Position) bool { return p.Primary == primary })
+	if i < 0 {
+		return Position{}, false
+	}
+	return s.Lost[i], true
+}
+
+// A candidate is this member or another, as they are ranked.
+type candidate struct {
+	id cache.NodeID
+	*State
+}
+
+// outranks decides between two claimants, or two members that are none. A primary that was paused or
+// cut off has no followers and the older claim.
+func (a candidate) outranks(b candidate) bool {
+	served := func(c candidate) int {
+		if c.Served {
+			return 1
+		}
+		return 0
+	}
+	return cmp.Or(
+		cmp.Compare(served(a), served(b)),
+		cmp.Compare(a.Fitness, b.Fitness),
+		cmp.Compare(a.Followers, b.Followers),
+		cmp.Compare(a.Claim, b.Claim),
+		cmp.Compare(b.id, a.id),
+	) > 0
+}

@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"lateral/cache"
+)
+
+// A Term is a time in which this member acts as the primary.
+type Term struct {
+	order  *Order
+	claim  uint64
+	doubts uint64 // Order.doubts at its beginning
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+// Lasts reports whether the term has not ended. A writer that has entered it may finish in either case.
+func (t *Term) Lasts() bool { return t.order.term.Load() == t }
+
+// Context ends with the term.
+func (t *Term) Context() context.Context { return t.ctx }
+
+// Enter returns the current term, or nil if this member does not act. Until Leave, no linked member
+// runs writes. The caller must not wait for other members or for clients meanwhile.
+func (o *Order) Enter() *Term {
+	if o.term.Load() == nil {
+		return nil
+	}
+	o.writers.Add(1)
+	t := o.term.Load() // a resignation that has not seen this writer has ended the term before
+	if t == nil {
+		o.Leave()
+	}
+	return t
+}
+
+// Acts reports whether this member is the primary.
+func (o *Order) Acts() bool { return o.term.Load() != nil }
+
+// Leave follows an Enter that has returned a term.
+func (o *Order) Leave() {
+	last := o.writers.Add(-1) == 0
+	if last && o.term.Load() == nil {
+		o.wake()
+	}
+}
+
+// maxVacancy bounds the wait of a command for a primary.
+const maxVacancy = 30 * time.Second
+
+var errNoPrimary = fmt.Errorf("%w: no node has become the primary within %v", cache.ErrLoading, maxVacancy)
+
+// Acquire is Enter for a write that can only run here. It has the primary hand over its role.
+func (o *Order) Acquire(ctx context.Context) (*Term, error) {
+	if t := o.Enter(); t != nil {
+		return t, nil
+	}
+	o.want(1)
+	defer o.want(-1)
+	timeout := time.NewTimer(maxVacancy)
+	defer timeout.Stop()
+	for {
+		o.mu.Lock()
+		acted, closed := o.acted, o.closed
+		o.mu.Unlock()
+		if closed {
+			return nil, cache.ErrClosed
+		}
+		if t := o.Enter(); t != nil {
+			return t, nil
+		}
+		select {
+		case <-acted:
+		case <-timeout.C:
+			return nil, errNoPrimary
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+func (o *Order) want(more int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.wanting += more
+	o.wake()
+}
+
+func (o *Order) beginTerm() {
+	t := &Term{order: o, claim: o.state.Claim, doubts: o.doubts.Load()}
+	t.ctx, t.cancel = context.WithCancel(context.Background())
+	o.state.Served, o.state.Acting = true, true
+	o.term.Store(t)
+	close(o.acted)
+	o.acted = make(chan struct{})
+}
+
+func (o *Order) endTerm() {
+	t := o.term.Swap(nil)
+	if t == nil {
+		return
+	}
+	o.state.Acting = false
+	t.cancel()
+	o.queue.push(job{endOfTerm: true})
+}

@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"errors"
+
+	"lateral/internal/order"
+)
+
+// A Turn is a session's right to write to ordered regions, which only the primary has. The session
+// takes it before such a command, keeps it through a pipeline, and leaves it before it waits for its
+// client or for other members. The replies of what it has written meanwhile are sent after one commit.
+type Turn struct {
+	order       *order.Order // nil: no region is ordered
+	held        *order.Term
+	uncommitted *order.Term // the first in which the session has run a command since its last commit
+}
+
+// errNoTurn refuses a write that no caller has expected to reach an ordered region.
+var errNoTurn = errors.New("this node is not the primary, so it cannot write a key of an ordered region that the command does not name")
+
+// Take takes the turn if this member is the primary.
+func (t *Turn) Take() (taken bool) {
+	if t.held != nil && t.held.Lasts() {
+		return true
+	}
+	t.Leave()
+	t.hold(t.order.Enter())
+	return t.held != nil
+}
+
+func (t *Turn) hold(term *order.Term) {
+	t.held = term
+	if t.uncommitted == nil {
+		t.uncommitted = term
+	}
+}
+
+// AcquireTurn takes the turn, and makes this member the primary if it is not.
+func (s *Session) AcquireTurn() error {
+	taken := s.Turn.Take()
+	if taken {
+		return nil
+	}
+	s.MayWait()
+	term, err := s.Turn.order.Acquire(s.ctx)
+	s.Turn.hold(term)
+	return err
+}
+
+// Held reports whether the session has the turn.
+func (t *Turn) Held() bool { return t.held != nil }
+
+// Leave gives the turn up, if the session has it.
+func (t *Turn) Leave() {
+	if t.held != nil {
+		t.held = nil
+		t.order.Leave()
+	}
+}
+
+// Uncommitted reports whether replies have to wait for other members.
+func (t *Turn) Uncommitted() bool { return t.uncommitted != nil && !t.uncommitted.Alone() }
+
+// Finish leaves the turn. It returns the term whose commit the replies have to wait for, or nil.
+func (t *Turn) Finish() *order.Term {
+	term := t.uncommitted
+	if term == nil {
+		return nil
+	}
+	t.Leave()
+	t.uncommitted = nil
+	if term.Alone() {
+		return nil
+	}
+	return term
+}
+
+// mayWrite reports whether the session may write to a region now.
+func (s *Session) mayWrite(r *Region) bool { return !r.Ordered || s.Turn.held != nil }
+
+// lock takes the gate exclusively. What is written until unlock reaches other members as a whole.
+func (k *Keyspace) lock() {
+	k.gate.Lock()
+	k.beginGroup()
+}
+
+func (k *Keyspace) beginGroup() {
+	if k.config.Order != nil {
+		k.config.Order.Begin()
+	}
+}
+
+func (k *Keyspace) unlock() {
+	if k.config.Order != nil {
+		k.config.Order.End()
+	}
+	k.gate.Unlock()
+}
+
+// InGroup calls f, for a session that runs forwarded commands. The caller is an order.Handler, so the
+// gate is held exclusively, and this member is the primary.
+func (s *Session) InGroup(f func()) {
+	s.grouped = true
+	s.Turn.held = s.Turn.order.Term()
+	defer func() {
+		s.grouped = false
+		s.Turn.held = nil
+	}()
+	f()
+}

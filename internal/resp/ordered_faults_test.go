@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+const moment = 30 * time.Millisecond
+
+func TestOrderedWritesHaveOneOrder(t *testing.T) {
+	forClusterSizes(t, func(c *orderedCluster, n int) {
+		r := c.race(hostsUpTo(n)...)
+		time.Sleep(moment)
+		roundTrips := min(n-1, 2)
+		r.end(time.Duration(roundTrips) * 2 * hop)
+	})
+}
+
+func TestOrderedPrimariesCrashInTurn(t *testing.T) {
+	for offset := range 4 {
+		t.Run(fmt.Sprint("offset ", offset), func(t *testing.T) {
+			t.Parallel()
+			forClusterSizes(t, func(c *orderedCluster, n int) {
+				r := c.race(hostsUpTo(n)...)
+				for range n - 1 {
+					primary := c.awaitOnePrimary()
+					time.Sleep(moment + time.Duration(offset)*hop/2)
+					r.excuse(primary)
+					c.crash(primary)
+					time.Sleep(200 * time.Millisecond)
+				}
+				r.end(time.Second)
+			})
+		})
+	}
+}
+
+// The primary's last changes reach the third host only.
+func TestOrderedSuccessorCollectsWrites(t *testing.T) {
+	for _, behind := range []int{2, 3} {
+		inOrderedCluster(t, 3, func(c *orderedCluster) {
+			r := c.race(1, 2, 3)
+			time.Sleep(moment)
+			c.net.Block(orderedAddr(1), orderedAddr(behind))
+			time.Sleep(moment)
+			r.excuse(1)
+			c.crash(1)
+			c.net.Cut(orderedAddr(1), orderedAddr(behind))
+			c.net.HealAll()
+			time.Sleep(time.Second)
+			r.end(time.Second)
+		})
+	}
+}
+
+func TestOrderedFollowerCrashes(t *testing.T) {
+	forClusterSizes(t, func(c *orderedCluster, n int) {
+		r := c.race(hostsUpTo(n)...)
+		time.Sleep(moment)
+		r.excuse(2)
+		c.crash(2)
+		time.Sleep(200 * time.Millisecond)
+		r.end(time.Second)
+	})
+}
+
+func TestOrderedRollingRestart(t *testing.T) {
+	for _, n := range []int{2, 3} {
+		inOrderedCluster(t, n, func(c *orderedCluster) {
+			r := c.race(hostsUpTo(n)...)
+			for host := 1; host <= n; host++ {
+				time.Sleep(moment)
+				r.excuse(host)
+				c.stop(host)
+				c.start(host)
+				c.awaitReady(host)
+				r.join(host)
+			}
+			time.Sleep(moment)
+			r.end(moment)
+		})
+	}
+}
+
+func TestOrderedHostFallsSilent(t *testing.T) {
+	for _, silent := range []int{1, 2} {
+		t.Run(fmt.Sprint("h", silent), func(t *testing.T) {
+			t.Parallel()
+			forClusterSizes(t, func(c *orderedCluster, n int) {
+				r := c.race(hostsUpTo(n)...)
+				time.Sleep(moment)
+				r.excuse(silent)
+				c.isolate(silent)
+				c.crash(silent)
+				time.Sleep(3 * time.Second)
+				r.end(3 * time.Second)
+			})
+		})
+	}
+}
+
+func TestOrderedLinksBreak(t *testing.T) {
+	forClusterSizes(t, func(c *orderedCluster, n int) {
+		r := c.race(hostsUpTo(n)...)
+		r.excuse(1) // either end may hold its clients back until the other has caught up
+		for host := 2; host <= n; host++ {
+			time.Sleep(moment + time.Duration(host)*hop/2)
+			r.excuse(host)
+			c.net.Cut(orderedAddr(1), orderedAddr(host))
+			time.Sleep(200 * time.Millisecond)
+		}
+		r.end(time.Second)
+		if r.unknown > 0 {
+			c.t.Errorf("%d writes have failed", r.unknown)
+		}
+	})
+}
+
+func TestOrderedSlowMemberReadsNothingOld(t *testing.T) {
+	for _, n := range []int{2, 3} {
+		inOrderedCluster(t, n, func(c *orderedCluster) {
+			r := c.race(hostsUpTo(n)...)
+			time.Sleep(moment)
+			r.excuse(2)
+			c.delay(1, 2, 600*time.Millisecond)
+			time.Sleep(1200 * time.Millisecond)
+			during, _ := r.state()
+			time.Sleep(moment)
+			if after, _ := r.state(); after < during+5 {
+				c.t.Errorf("%d writes in %v beside a slow host", after-during, moment)
+			}
+			c.delay(1, 2, hop)
+			r.end(time.Second)
+		})
+	}
+}
+
+func TestOrderedPartition(t *testing.T) {
+	for _, n := range []int{2, 3} {
+		inOrderedCluster(t, n, func(c *orderedCluster) {
+			one, two := c.client(1), c.client(2)
+			one.expect("OK", "MSET", "old1", "x", "old2", "x")
+			c.isolate(1)
+			began := time.Now()
+			for i, side := range []*conn{one, two} {
+				side.expect("OK", "SET", fmt.Sprint("new", i+1), "y")
+				side.expect("#1", "DEL", fmt.Sprint("old", i+1))
+				side.expect("OK", "SET", "lock", fmt.Sprint(i+1), "NX")
+			}
+			time.Sleep(5 * time.Second)
+			apart := time.Since(began)
+			c.net.HealAll()
+			time.Sleep(5 * time.Second)
+			c.awaitOnePrimary()
+			for host, h := range c.hosts {
+				c.client(host).expect("[nil nil y y 2]", "MGET", "old1", "old2", "new1", "new2", "lock")
+				list := h.node.Status().Order.Partitions
+				if len(list) != 1 || (list[0].Ended.Sub(list[0].Began)-apart).Abs() > 3*time.Second {
+					c.t.Errorf("h%d reports %+v after a partition of %v", host, list, apart)
+				}
+			}
+			r := c.race(hostsUpTo(n)...)
+			time.Sleep(moment)
+			r.end(moment)
+		})
+	}
+}
