@@ -69,7 +69,8 @@ func databaseOf(c *ccf.Config, m keyspace.Mapping, flag string) ccf.Database {
 
 // databaseRegion returns settings that suit a framework's cache. They are not those of
 // jcs.default, which often has 100 objects, a short lifetime or invalidation. The region is
-// replicated over the first endpoint of a mapped region, else of any region.
+// ordered, over the endpoint of the other ordered regions, else over the first of a mapped region,
+// else of any. A node that only sends cannot take part in an order, so its region is replicated.
 func databaseRegion(c *ccf.Config, mapped keyspace.Map) ccf.Region {
 	r := ccf.Region{MaxObjects: databaseObjects, UseLateral: true, Attr: cache.Attributes{Eternal: true, Lateral: true},
 		MaxMemoryIdle: -1, MaxSpoolPerRun: -1, AckTimeout: c.Default.AckTimeout, Where: c.Default.Where}
@@ -78,10 +79,15 @@ func databaseRegion(c *ccf.Config, mapped keyspace.Map) ccf.Region {
 		region, _ := c.Region(m.Region)
 		preferred = append(preferred, region)
 	}
-	for _, region := range slices.Concat(preferred, []ccf.Region{c.Default}, c.Regions) {
+	declared := slices.Concat([]ccf.Region{c.Default}, c.Regions)
+	ordered := slices.DeleteFunc(slices.Clone(declared), func(r ccf.Region) bool { return r.Mode != ccf.ModeOrdered })
+	for _, region := range slices.Concat(ordered, preferred, declared) {
 		for _, name := range region.Auxiliaries {
 			if a, _ := c.Auxiliary(name); a.Lateral != nil && !a.Lateral.ListenOnly {
-				r.Mode, r.Auxiliaries = ccf.ModeReplicate, []string{name}
+				r.Mode, r.Auxiliaries = ccf.ModeOrdered, []string{name}
+				if !a.Lateral.Receive {
+					r.Mode = ccf.ModeReplicate
+				}
 				return r
 			}
 		}
