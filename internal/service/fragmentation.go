@@ -50,7 +50,7 @@ type heapState struct {
 
 	mapped, mappable int64 // all that the runtime has mapped, and its bound; 0 is none
 	grown            bool  // the heap was extended in the last cycle
-	needsRuns        bool  // most bytes of the last cycle went to objects above smallObject
+	needsRuns        bool  // a quarter of the last cycle's bytes went to objects above smallObject
 }
 
 // nextOverhead returns the overhead after a collection. Without pressure it fades, so that the data
@@ -58,7 +58,7 @@ type heapState struct {
 func nextOverhead(overhead, limit int64, h heapState) int64 {
 	excess := max(h.gaps-limit/toleratedPart, 0)
 	if h.mappable > 0 && h.mapped > h.mappable/4*3 {
-		return overheadNearBound(overhead, excess, h)
+		return overheadNearBound(overhead, limit, excess, h)
 	}
 	if h.room < limit/tightPart && h.live >= limit/4 { // a small heap has little room by choice
 		return excess
@@ -66,11 +66,13 @@ func nextOverhead(overhead, limit int64, h heapState) int64 {
 	return min(overhead-overhead/8, excess)
 }
 
-// overheadNearBound is nextOverhead for a heap that has little left to map. While that does not grow, its
-// gaps evidently serve the new values. What is mapped stays so, and the last of it is not risked on that guess.
-func overheadNearBound(overhead, excess int64, h heapState) int64 {
+// overheadNearBound is nextOverhead for a heap that has little left to map. What is mapped stays so,
+// and therefore the overhead fades only while nothing suggests that the heap has to grow.
+func overheadNearBound(overhead, limit, excess int64, h heapState) int64 {
 	next := overhead - overhead/8
-	if !h.grown && h.mapped <= h.mappable-h.mappable/16 {
+	lastOfBound := h.mapped > h.mappable-h.mappable/16
+	gapsPileUp := excess > limit/toleratedPart && h.free < 2*h.gaps // free pages turn into gaps, which nothing fills
+	if !h.grown && !lastOfBound && !gapsPileUp {
 		return next
 	}
 	if !h.needsRuns {
@@ -91,7 +93,7 @@ func (f *fragmentation) readHeap() heapState {
 	allocated, small := samples[6].Value.Uint64(), smallBytes(samples[7].Value.Float64Histogram())
 	h := heapState{
 		live: bytes(1), room: bytes(0) - bytes(1), gaps: bytes(2), free: bytes(3) + bytes(4),
-		mapped: bytes(5), mappable: mappable.Load(), needsRuns: small-f.small < (allocated-f.allocated)/2,
+		mapped: bytes(5), mappable: mappable.Load(), needsRuns: small-f.small < (allocated-f.allocated)/4*3,
 	}
 	h.grown = h.mapped >= f.mapped+growthStep
 	f.mapped = h.mapped
