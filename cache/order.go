@@ -2,7 +2,10 @@
 
 package cache
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // OrderStatus says which node runs the writes of the regions with Mode=ordered, as one node sees it.
 type OrderStatus struct {
@@ -21,6 +24,39 @@ type Partition struct {
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended"`
 
-	Collisions int      `json:"collisions"`     // keys that both sides wrote
-	Keys       []string `json:"keys,omitempty"` // the first of them
+	// Collisions counts the keys that both sides wrote, up to MaxPartitionCollisions. It may grow for some
+	// minutes after the end, while the sides are merged.
+	Collisions int `json:"collisions"`
+	// Keys are at most MaxPartitionKeys of them, sorted, each after its region and a space. A key ends with
+	// "…" where it goes on with what may be a session id.
+	Keys []string `json:"keys,omitempty"`
+}
+
+// The limits of a Partition.
+const (
+	MaxPartitionCollisions = 10000
+	MaxPartitionKeys       = 20
+)
+
+// PrimaryText says in words which node is the primary.
+func (o *OrderStatus) PrimaryText() string {
+	if o.Primary == "" {
+		return "a primary is being chosen"
+	}
+	return "the primary is " + o.Primary
+}
+
+// Summary says in words for how long the partition lasted, and how many keys collided.
+func (p *Partition) Summary() string {
+	keys := fmt.Sprint(p.Collisions, " keys were")
+	switch {
+	case p.Collisions == 0:
+		keys = "no key was"
+	case p.Collisions == 1:
+		keys = "1 key was"
+	case p.Collisions >= MaxPartitionCollisions:
+		keys = "at least " + keys
+	}
+	lasted := p.Ended.Sub(p.Began).Round(100 * time.Millisecond)
+	return fmt.Sprintf("a partition from %s ended after %v; %s written on both sides", p.With, lasted, keys)
 }

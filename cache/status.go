@@ -276,10 +276,10 @@ type RegionStatus struct {
 	// Unwritable says why every write fails now, such as for lack of replicas or of a majority.
 	Unwritable string `json:"unwritable,omitempty"`
 
-	// Collisions are the latest of a replicated region, the most recent first. Remedy is set if there
-	// are any, and names the line that ends them.
+	// Collisions are the latest of a replicated region, the most recent first. If there are any,
+	// ModeAt is the file and line of the region's Mode, or "" if it has none.
 	Collisions []Collision `json:"collisions,omitempty"`
-	Remedy     string      `json:"remedy,omitempty"`
+	ModeAt     string      `json:"mode_at,omitempty"`
 
 	// Of an invalidated region: how stale served elements can be at most, whichever link fails
 	// (LinkTimeout + StaleMax), and at present. 0 if it is strict, or not served from memory.

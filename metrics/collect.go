@@ -27,6 +27,7 @@ var levels = struct {
 	disk     *level[disk]
 	remote   *level[remote]
 	exact    *level[exact]
+	order    *level[order]
 	link     *level[link]
 	memory   *level[memory]
 	shares   *level[cache.RegionMemory]
@@ -38,6 +39,7 @@ var levels = struct {
 	newLevel([]string{"region", "auxiliary"}, diskInfos, diskFamilies),
 	newLevel([]string{"region", "auxiliary"}, remoteInfos, remoteFamilies),
 	newLevel([]string{"region"}, nil, exactFamilies),
+	newLevel(nil, nil, orderFamilies),
 	newLevel([]string{"endpoint", "peer"}, linkInfos, linkFamilies),
 	newLevel(nil, nil, memoryFamilies),
 	newLevel([]string{"region"}, nil, regionMemoryFamilies),
@@ -56,6 +58,7 @@ func Families() (out []Family) {
 	out = append(out, levels.disk.list()...)
 	out = append(out, levels.remote.list()...)
 	out = append(out, levels.exact.list()...)
+	out = append(out, levels.order.list()...)
 	out = append(out, levels.endpoint.list()...)
 	out = append(out, levels.link.list()...)
 	return append(out, propagation)
@@ -86,6 +89,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	levels.disk.describe(out)
 	levels.remote.describe(out)
 	levels.exact.describe(out)
+	levels.order.describe(out)
 	levels.link.describe(out)
 	levels.memory.describe(out)
 	levels.shares.describe(out)
@@ -109,6 +113,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	levels.region.collect(out, regions)
 	levels.disk.collect(out, rows(disksOf(&st), func(d *disk) []string { return []string{c.regionName(d.region), d.Name} }))
 	levels.exact.collect(out, rows(exactsOf(&st), func(x *exact) []string { return []string{c.regionName(x.region)} }))
+	levels.order.collect(out, rows(orderOf(&st), func(*order) []string { return nil }))
 	levels.remote.collect(out, rows(remotesOf(&st), func(r *remote) []string { return []string{c.regionName(r.region), r.Name} }))
 	levels.memory.collect(out, rows([]memory{st.Memory}, func(*memory) []string { return nil }))
 	levels.shares.collect(out, rows(st.Memory.Regions, func(r *cache.RegionMemory) []string { return []string{c.regionName(r.Region)} }))

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"lateral/cache"
 )
@@ -19,6 +20,7 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 	v := View{Now: st.Now.UTC(), Host: st.Host, Service: st.Service, Version: st.Version, Complete: m.Complete, Expected: m.Expected, Present: m.Present, Nodes: m.Nodes,
 		Warnings: FaultWarnings(m.Faults), Grids: []Grid{}, Missing: []MissingView{}, Java: []JavaView{}, Losses: []LossView{}, Disputes: []DisputeView{}, Hosts: []HostView{}, Regions: []RegionView{}, Stable: []string{}}
 	v.AddJava(&st)
+	v.AddOrder(&st)
 	for _, l := range m.Missing {
 		v.Missing = append(v.Missing, MissingView{From: partyText(l.From), To: partyText(l.To), Reason: l.Reason, Remedy: "lateral doctor, on both hosts"})
 	}
@@ -44,6 +46,22 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 		v.Regions = append(v.Regions, NodeRegion(&st, &st.Regions[i]))
 	}
 	return v
+}
+
+// partitionNoted is for how long after its end a partition is among the warnings.
+const partitionNoted = 24 * time.Hour
+
+// AddOrder adds the primary of a node's ordered regions and their partitions, with a warning about the
+// last one if that is recent.
+func (v *View) AddOrder(st *cache.Status) {
+	v.Order = st.Order
+	if st.Order == nil || len(st.Order.Partitions) == 0 {
+		return
+	}
+	last := &st.Order.Partitions[len(st.Order.Partitions)-1]
+	if st.Now.Sub(last.Ended) < partitionNoted {
+		v.Warnings = append(v.Warnings, Warning{Kind: WarnNote, Text: last.Summary() + ". The Mesh view has the details"})
+	}
 }
 
 // FaultWarnings returns the warnings of a View for the faults of a mesh.

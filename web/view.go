@@ -32,6 +32,8 @@ type View struct {
 	Hosts    []HostView    `json:"hosts"`
 	Regions  []RegionView  `json:"regions"`
 	Stable   []string      `json:"stable"` // per endpoint, the time up to which all changes are replicated to all members, in words
+
+	Order *cache.OrderStatus `json:"order,omitempty"` // of the service that answers; nil without ordered regions
 }
 
 // The kinds of warnings.

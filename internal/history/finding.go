@@ -40,7 +40,7 @@ type Finding struct {
 }
 
 // Harmful reports whether a single occurrence has given clients wrong answers, however short it was.
-func (f *Finding) Harmful() bool { return f.Kind == kindColliding }
+func (f *Finding) Harmful() bool { return f.Kind == kindColliding || f.Kind == kindPartition }
 
 // The topics are the four questions of the first page, and the IDs of their charts.
 const (
@@ -65,6 +65,7 @@ const (
 	kindSkewed    = "skewed"
 	kindTier      = "tier"
 	kindColliding = "colliding"
+	kindPartition = "partition"
 	kindSlow      = "slow"
 	kindExcluded  = "excluded"
 	kindRequests  = "requests"
@@ -92,7 +93,9 @@ var advice = map[string]struct{ topic, headline, why, do string }{
 	kindSkewed: {TopicLoss, "Changes rejected", "the writer's clock is more than MaxClockSkew ahead", "synchronise the clocks; lateral doctor --cluster shows their offsets"},
 	kindTier:   {TopicLoss, "Writes dropped", "the disk or remote tier is failing or cannot keep up", "lateral doctor checks the tiers; lateral stats shows their queues"},
 	kindColliding: {TopicLoss, "Writes collide", "in a replicated region each node decides alone, so counters, locks and queues go wrong",
-		"set " + cache.OrderedLine("NAME") + " on all nodes, and restart them one after the other"},
+		"set " + cache.OrderedLine("NAME") + " on all nodes, and restart them"},
+	kindPartition: {TopicLoss, "Partition merged", "each side had its own primary, so a lock may have been granted twice, or a job run twice",
+		"lateral mesh lists the keys. Where that must not happen, use Mode=exact"},
 	kindSlow: {TopicSpeed, "Slow peer", "reads there are stale for that long, and writes that wait for acknowledgements are delayed",
 		"check CPU, swap and network of NAME; of two members that report each other, begin with the one that more members report"},
 	kindExcluded: {TopicSpeed, "Left out", "writes with Acks=linked go on without that member; it is unready and holds its own clients back until it has caught up",

@@ -49,7 +49,7 @@ func (f *Finding) ongoing(now time.Time) bool {
 	switch f.Kind {
 	case kindEvicting:
 		return now.Unix()-f.Until <= evictionLinger
-	case kindColliding:
+	case kindColliding, kindPartition:
 		return now.Unix()-f.Until <= collisionLinger
 	}
 	return now.Unix()-f.Until <= linger

@@ -6,6 +6,7 @@ import (
 	"context"
 	"iter"
 	"math/bits"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -152,6 +153,18 @@ func (m *Monitor) Mark(text string) {
 	defer m.mu.Unlock()
 	text = m.name + " " + text
 	m.journal.mark(m.source.Now(), Finding{Kind: kindMark, Subject: text, Saw: text})
+}
+
+// Partition records that the sides of a partition have been merged. It is a loss if keys have collided.
+func (m *Monitor) Partition(p cache.Partition) {
+	if p.Collisions == 0 {
+		m.Mark("reports: " + p.Summary())
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f := Finding{Kind: kindPartition, Subject: "ordered regions", Level: Warning, Saw: p.Summary(), Cause: strings.Join(p.Keys, ", ")}
+	m.journal.observe(m.source.Now(), f)
 }
 
 // CountRequests registers the counter of an API's requests.

@@ -153,8 +153,11 @@ func (r *recorder) region(st *cache.RegionStatus) {
 		found(kindTier, Failure, "cannot write to its disk or remote tier", "")
 	}
 	if r.rate(key{lost, name}, is.collisions, was.collisions) > 0 && len(st.Collisions) > 0 {
-		found(kindColliding, Failure, "has keys that two nodes "+collisionsText(st.Collisions)+" concurrently",
-			st.Collisions[0].Effect()+"; "+st.Remedy)
+		cause := st.Collisions[0].Effect()
+		if st.ModeAt != "" {
+			cause += "; the present Mode is set at " + st.ModeAt
+		}
+		found(kindColliding, Failure, "has keys that two nodes "+collisionsText(st.Collisions)+" concurrently", cause)
 	}
 }
 

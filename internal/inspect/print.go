@@ -45,6 +45,7 @@ func Print(s *console.Screen, r *Report) {
 	}
 	s.Printf("\n")
 	printReplicated(s, r.Replicated)
+	printOrders(s, r.Order)
 	for _, n := range r.Notes {
 		s.Printf("%s\n", n)
 	}

@@ -23,6 +23,7 @@ type Report struct {
 	Groups     []Group      `json:"groups"`
 	Replicated []Replicated `json:"seen"` // of each endpoint of this host
 	Exact      []Exact      `json:"exact,omitempty"`
+	Order      []Order      `json:"order,omitempty"` // of each service with ordered regions
 
 	linked    bool // it would be complete without its faults
 	restarted bool // see justStarted
@@ -75,6 +76,7 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r.Notes = append(r.Notes, notes...)
 	r.Groups = groups(expected)
 	r.addExact(nodes)
+	r.Order = orders(nodes)
 	r.linked, r.restarted = len(r.Missing) == 0, justStarted(nodes)
 	if r.Nodes < wanted {
 		r.linked = false

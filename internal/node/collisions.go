@@ -19,16 +19,24 @@ const (
 // A collisionLog is what a region has logged since a time.
 type collisionLog struct {
 	since  time.Time
-	total  uint64 // of the region, as of the last pass
-	passed time.Time
 	logged map[cache.Collision]bool // by Kind and Prefix
+	passed time.Time                // of the last pass
+	total  uint64                   // of the region then
 }
 
-// collisionRemedy says how to give a region one order of writes.
-func collisionRemedy(c *ccf.Config, region string) string {
-	remedy := "set " + cache.OrderedLine(region) + " on all nodes"
-	if at := c.Position(region, "Mode"); at != (ccf.Pos{}) {
-		remedy += " (the present Mode is set at " + at.String() + ")"
+// modeAt returns the file and line of the region's Mode, or "".
+func (m *memoryEngine) modeAt() string {
+	if at := m.n.ccf.Position(m.Name(), "Mode"); at != (ccf.Pos{}) {
+		return at.String()
+	}
+	return ""
+}
+
+// collisionRemedy says how to give the region one order of writes.
+func (m *memoryEngine) collisionRemedy() string {
+	remedy := "set " + cache.OrderedLine(m.Name()) + " on all nodes"
+	if at := m.modeAt(); at != "" {
+		remedy += " (the present Mode is set at " + at + ")"
 	}
 	return remedy
 }
@@ -53,6 +61,6 @@ func (m *memoryEngine) logCollisions(now time.Time) {
 		}
 		l.logged[id] = true
 		m.n.log.Warn("two nodes "+c.Action()+" one key of a replicated region concurrently: "+c.Effect(),
-			"region", m.Name(), "keys", c.Prefix, "count", c.Count, "remedy", collisionRemedy(m.n.ccf, m.Name()))
+			"region", m.Name(), "keys", c.Prefix, "count", c.Count, "remedy", m.collisionRemedy())
 	}
 }

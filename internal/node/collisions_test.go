@@ -83,6 +83,11 @@ func newRivals(t *testing.T, nodes int, mode, more string, inPlace bool) *rivals
 	return r
 }
 
+// An unaware store hides that its region is ordered, so that a session writes as a Go program does.
+type unaware struct{ keyspace.Store }
+
+func (unaware) Mode() string { return ccf.ModeReplicate }
+
 func clientOf(t *testing.T, n *lateral.Node, inPlace bool) *resptest.Client {
 	store, err := n.Store("App")
 	if err != nil {
@@ -91,7 +96,7 @@ func clientOf(t *testing.T, n *lateral.Node, inPlace bool) *resptest.Client {
 	if err := store.AwaitLoaded(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	backend := keyspace.Backend{Store: store.Unencoded()}
+	backend := keyspace.Backend{Store: unaware{store.Unencoded()}}
 	if r := node.OfStore(store); inPlace {
 		backend.Memory = &keyspace.Memory{Region: r.DirectMemory(), Writable: r.Writable, SampleRate: 1 << 20,
 			Timed: func(time.Time, bool) {}}

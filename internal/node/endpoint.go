@@ -164,7 +164,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	if network, ok := n.network.(promptNetwork); ok {
 		mc.Settle = network.DiscoveryTime()
 	}
-	mc.History, mc.Settings = n.recording.answer, e.settings().Bounded()
+	mc.History, mc.Settings = n.answerPeer, e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
 	mc.Ordered, mc.Merging = e.isOrdered(), n.merging
 	mc.Exact, mc.ExactMessage, mc.InForce = e.exactNames(), e.receiveExact, e.inForce

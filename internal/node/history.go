@@ -79,7 +79,7 @@ func (m *memoryEngine) Counters() cache.RegionStatus {
 	st.Mode = m.Mode().String()
 	st.Disks, st.Remotes = m.diskStatus(), m.remoteStatus()
 	if len(st.Collisions) > 0 {
-		st.Remedy = collisionRemedy(m.n.ccf, m.Name())
+		st.ModeAt = m.modeAt()
 	}
 	if m.outage != nil {
 		st.Stats.Bypassed = m.outage.bypassed.Load()

@@ -34,7 +34,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		MaxMemoryIdle: c.MaxMemoryIdle,
 		MaxPerShrink:  c.MaxSpoolPerRun,
 		Join:          fields.Merge,
-		Ordered:       c.Mode == "ordered",
+		Ordered:       c.Mode == ccf.ModeOrdered,
 	}
 	m := &memoryEngine{
 		n:           n,

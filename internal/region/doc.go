@@ -51,7 +51,7 @@
 //     instead (tombstone.go).
 //
 // A peer's put that a dependent write of this node has missed is counted as a collision
-// (collisions.go).
+// (collisions.go). An ordered region has none, except between the sides of a partition (partition.go).
 //
 // Patch changes some bytes in place, and holds back the versions of a long value from the log
 // (patch.go). A change of many members is merged before the shard is locked (plan.go).

@@ -59,6 +59,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 	}
 	if foreign(c) {
 		r.findCollision(c, &w)
+		r.findPartitionCollision(c, &w)
 		return r.putForeign(c, &w)
 	}
 	dependency := dependencyOf(c) // putOwn may replace the value

@@ -80,8 +80,8 @@ func prefixOf(key string) string {
 	return strings.ToValidUTF8(firstRunes(head, shownOfID), "?")
 }
 
-// redacted returns a key up to the first characters of its first id. The result is a copy.
-func redacted(key string) string {
+// Redacted returns a key up to the first characters of its first id. The result is a copy.
+func Redacted(key string) string {
 	text := cache.KeyText(key)
 	id := firstID(text)
 	end := min(id+len(firstRunes(text[id:], shownOfID)), maxShownKey)

@@ -21,7 +21,7 @@ func TestRedaction(t *testing.T) {
 		{"s:550e8400-e29b-41d4-a716-446655440000", "s:", "s:550e…"},
 		{"zähler:größe", "zähler:", "zähler:größe"},
 	} {
-		if prefix, shown := prefixOf(c.key), redacted(c.key); prefix != c.prefix || shown != c.shown {
+		if prefix, shown := prefixOf(c.key), Redacted(c.key); prefix != c.prefix || shown != c.shown {
 			t.Errorf("%s: got %q and %q", c.key, prefix, shown)
 		}
 	}
@@ -36,7 +36,7 @@ func FuzzRedaction(f *testing.F) {
 			t.Skip()
 		}
 		key := before + id + after
-		for _, text := range []string{prefixOf(key), redacted(key)} {
+		for _, text := range []string{prefixOf(key), Redacted(key)} {
 			if strings.Contains(text, id[:shownOfID+1]) || !utf8.ValidString(text) || len(text) > maxShownKey+len("…") {
 				t.Errorf("%q gives %q", key, text)
 			}

@@ -167,6 +167,8 @@ type Region struct {
 
 	merger atomic.Pointer[Merger] // nil if there is none
 
+	partition atomic.Pointer[PartitionWatch] // nil unless sides are being merged
+
 	internMu sync.RWMutex
 	interned map[cache.Attributes]*cache.Attributes // guarded by internMu, at most maxInterned
 }

@@ -44,6 +44,7 @@ func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Re
 		return cache.Reply{Stamp: prev.Stamp}
 	}
 	if foreign(c) {
+		r.findPartitionCollision(c, &w)
 		return r.removeForeign(c, &w)
 	}
 	stamp := r.clock.Next(now)

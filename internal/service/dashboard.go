@@ -53,6 +53,7 @@ func newView(answers []inspect.Answer) web.View {
 	r, nodes := inspect.Merge(answers, 0)
 	v := web.View{Now: own.Now.UTC(), Host: own.Host, Service: own.Service, Version: own.Version, Complete: r.Complete, Expected: r.Expected, Present: r.Present, Nodes: r.Nodes,
 		Warnings: warnings(r, nodes), Grids: []web.Grid{}, Missing: []web.MissingView{}, Java: []web.JavaView{}, Losses: []web.LossView{}, Disputes: []web.DisputeView{}, Hosts: []web.HostView{}, Regions: []web.RegionView{}, Stable: []string{}}
+	v.AddOrder(&own)
 	d := newLinkReports(nodes)
 	for _, g := range r.Groups {
 		grid, up := d.grid(g)

@@ -2,6 +2,7 @@
 
 import { $, el, put, mark, fill, cells, millis, number, clock, date, line, announce } from './dom.js'
 import * as exact from './exact.js'
+import * as order from './order.js'
 
 const longest = 50 // lines of history
 /** The previous state of each service and missing link. @type {Map<string, string> | undefined} */
@@ -36,6 +37,7 @@ export function note(v) {
 export function show(v) {
   missing(v.missing)
   fill($('#grids'), v.grids, g => g.cluster + '|' + g.group, grid, update)
+  order.show(v.order)
   exact.show(v.regions)
   java(v)
   hosts(v)

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package inspect
+
+import (
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/console"
+)
+
+// An Order is the order of the ordered regions as a service of this host sees it.
+type Order struct {
+	Service string `json:"service"`
+	cache.OrderStatus
+}
+
+func orders(nodes []cache.Status) (all []Order) {
+	for _, n := range nodes {
+		if n.Order != nil {
+			all = append(all, Order{n.Service, *n.Order})
+		}
+	}
+	return all
+}
+
+// printOrders prints the primary and the partitions, once where services agree. A problem is a fault.
+func printOrders(s *console.Screen, all []Order) {
+	var primaries []string
+	var partitions []cache.Partition
+	for _, o := range all {
+		if !slices.Contains(primaries, o.Primary) {
+			primaries = append(primaries, o.Primary)
+			s.Printf("ordered regions of %s: %s\n", o.Service, console.Printable(o.PrimaryText()))
+		}
+		others := partitions
+		for _, p := range o.Partitions {
+			if !slices.ContainsFunc(others, func(q cache.Partition) bool { return samePartition(p, q) }) {
+				partitions = append(partitions, p)
+			}
+		}
+	}
+	for _, p := range partitions {
+		s.Printf("%s\n", s.Paint(console.Yellow, p.Ended.Local().Format(time.DateTime)+": "+console.Printable(p.Summary())))
+		for _, key := range p.Keys {
+			s.Printf("    %s\n", console.Escape(key))
+		}
+		if p.Collisions > len(p.Keys) {
+			s.Printf("    and others\n")
+		}
+	}
+}
+
+// samePartition reports whether two services report the same, although they linked at different moments.
+func samePartition(a, b cache.Partition) bool {
+	overlap := a.Began.Before(b.Ended) && b.Began.Before(a.Ended)
+	return overlap && a.Collisions == b.Collisions && slices.Equal(a.Keys, b.Keys)
+}

@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { $, el, put, mark, fill, cells, millis, number, date, line } from './dom.js'
+
+/** Shows the primary of the ordered regions, and the partitions that they have had. @param {OrderStatus | undefined} order */
+export function show(order) {
+  $('#order').hidden = !order
+  if (!order) return
+  const state = $('#order p')
+  if (order.problem) put(state, line(order.problem))
+  else if (order.primary) put(state, `The primary is ${line(order.primary)}${order.is_primary ? ', this node' : ''}`)
+  else put(state, 'A primary is being chosen')
+  mark(state, 'class', order.problem || !order.primary ? 'bad' : 'up')
+  const partitions = [...order.partitions ?? []].reverse()
+  $('#partitions').hidden = partitions.length === 0
+  fill($('#partitions tbody'), partitions, p => p.ended, row, (tr, p) => {
+    put(tr.children[0], date(p.ended))
+    put(tr.children[1], millis(Date.parse(p.ended) - Date.parse(p.began)))
+    put(tr.children[2], line(p.with))
+    put(tr.children[3], number(p.collisions))
+    const keys = (p.keys ?? []).map(line)
+    if (p.collisions > keys.length) keys.push('and others')
+    fill($('ul', tr), keys, key => key, key => el('li', {}, el('bdi', {}, key)))
+  })
+}
+
+function row() {
+  const tr = cells(5, [3])
+  tr.children[4].append(el('ul', { class: 'plain' }))
+  return tr
+}
