@@ -45,6 +45,7 @@ func (o *Order) Hello() *State {
 	if s.Acting {
 		s.Wrote = o.config.Logged() // see wasApart
 	}
+	s.Merged = !o.merged.IsZero() && time.Since(o.merged) < o.config.LinkTimeout
 	return &s
 }
 
@@ -69,9 +70,12 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 	o.company.Store(true)
 	if hello != nil {
 		if began, apart := o.wasApart(m, hello); apart {
+			o.merged = now
 			then.add(func() { o.config.Merging(p.Name(), began) })
 		}
-		o.takeState(m, *hello)
+		state := *hello
+		state.Merged = false // else the first heartbeat would count as a change
+		o.takeState(m, state)
 	}
 	m.gone = false
 	o.wake()
@@ -93,7 +97,7 @@ func (o *Order) wasApart(m *member, theirs *State) (began time.Time, apart bool)
 	}
 	differ := ours != 0 && other != 0 && ours != other
 	if m.gone {
-		return m.heardAt, differ
+		return m.heardAt, differ || theirs.Merged // it may have changed sides on an earlier link
 	}
 	return m.heardAt, bothAct && !m.state.Served // else the link before this one has shown it
 }

@@ -46,6 +46,7 @@ type Order struct {
 	reviewed  time.Time // zero while reviews are not periodic
 	resumed   time.Time // the end of the last pause of this process
 	vacant    time.Time // since when no primary acts; zero while one does
+	merged    time.Time // when it last linked with a member that had been apart
 	logged    lastPrimary
 }
 

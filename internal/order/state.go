@@ -44,6 +44,8 @@ type State struct {
 	Heir     cache.NodeID `json:"heir,omitempty"`
 	Wrote    uint64       `json:"wrote,omitempty"` // the end of its log
 
+	Merged bool `json:"merged,omitempty"` // only in a hello: it has just ended a partition
+
 	Lost []Position `json:"lost,omitempty"` // until the next primary acts
 }
 
