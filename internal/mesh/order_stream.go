@@ -188,6 +188,21 @@ func (s *stream) release(now int64, due func(*staged) bool) {
 	s.holding.Store(len(s.early) > 0)
 }
 
+// dropUnbacked discards the early elements of peers without a link. The rest of their group, and its end mark,
+// may never come, and its requests then run again. The caller holds the lock of the stream.
+func (s *stream) dropUnbacked() {
+	s.early = slices.DeleteFunc(s.early, func(e staged) bool {
+		source := e.link.peer
+		source.mu.Lock()
+		defer source.mu.Unlock()
+		if source.active != nil {
+			return false
+		}
+		source.rounds.ask() // should it come back
+		return true
+	})
+}
+
 func (p orderPeer) Release(all bool) {
 	s := &p.stream
 	if !s.holding.Load() && (!all || s.kept.Load() == 0) {
@@ -196,6 +211,7 @@ func (p orderPeer) Release(all bool) {
 	p.m.group.Go(func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		s.dropUnbacked()
 		s.release(p.m.c.Now().UnixMilli(), func(e *staged) bool { return all || time.Since(e.at) > p.m.c.LinkTimeout })
 		if all {
 			s.trim(order.KeepNothing)

@@ -378,6 +378,8 @@ const (
 	HeirHasTheLog Rule = "HeirHasTheLog"
 	// The successor of a lost primary first gets what any survivor has of its log.
 	SuccessorCollectsWrites Rule = "SuccessorCollectsWrites"
+	// A survivor that is further behind than a relay reaches compares its regions before it answers.
+	LaggardComparesFirst Rule = "LaggardComparesFirst"
 	// A link that breaks gets time to come back before its ends go on apart.
 	BrokenLinkGetsGrace Rule = "BrokenLinkGetsGrace"
 )

@@ -20,7 +20,7 @@ func (o *Order) elect(now time.Time) {
 	o.follow()
 	if o.primary == nil && o.isBestCandidate() {
 		o.state.Epoch++
-		o.state.Claim = o.state.Epoch
+		o.state.Claim, o.claimed = o.state.Epoch, now
 		o.reviewClaim(now)
 	}
 }
@@ -82,7 +82,7 @@ func (o *Order) resign(heir *member) {
 		return // the last Leave causes a review
 	}
 	s := &o.state
-	s.Resigned, s.Heir = s.Claim, 0
+	s.Resigned, s.Heir = s.Epoch, 0
 	if heir != nil {
 		s.Heir = heir.id
 	}
@@ -102,7 +102,7 @@ func (o *Order) mayAct(now time.Time) bool {
 		return true
 	}
 	for _, m := range o.members {
-		if m.votes() && !o.isLevel(m) && now.Sub(o.vacant) < o.patience(m) {
+		if m.votes() && !o.isLevel(m) && now.Sub(o.claimed) < o.patience(m) {
 			return false
 		}
 	}
@@ -154,7 +154,7 @@ func (o *Order) isLevel(m *member) bool {
 // patience is for how long a claimant waits for a member. One that stays with another primary has a
 // link that this member lacks, and the two then go on apart.
 func (o *Order) patience(m *member) time.Duration {
-	if m.state.Follows == 0 || m.state.Follows == o.config.ID() {
+	if m.state.Follows == 0 || m.state.Follows == o.config.ID() || m.state.Misses {
 		return o.config.LinkTimeout
 	}
 	other := o.members[m.state.Follows]
@@ -164,7 +164,12 @@ func (o *Order) patience(m *member) time.Duration {
 	case other.link != nil, other.peer.Ended():
 		return o.config.LinkTimeout
 	}
-	return o.grace() + 2*o.config.Silence/beatsPerSilence // the member has had two more heartbeats at most
+	return 2 * o.config.Silence / beatsPerSilence // by then it has announced Misses, if it does
+}
+
+// isOverdue reports whether two heartbeats of a claimant are missing.
+func (o *Order) isOverdue(m *member) bool {
+	return m.link == nil || m.link.Silence() >= 2*o.config.Silence/beatsPerSilence
 }
 
 // follow chooses the primary of a member that is no claimant. It stays with one for as long as that is
@@ -175,6 +180,7 @@ func (o *Order) follow() {
 		o.primary = o.best((*member).claims)
 		s.Follows, s.Consents = 0, 0
 	}
+	s.Misses = o.primary != nil && o.isOverdue(o.primary)
 	if o.primary == nil {
 		return
 	}

@@ -198,6 +198,9 @@ func (o *Order) announce(now time.Time) {
 	message := append([]byte{stateMessage}, text...)
 	changed := !bytes.Equal(message, o.announced)
 	o.announced = message
+	if changed {
+		o.config.Logger.Debug("state of the order", "id", uint64(o.config.ID()), "state", text)
+	}
 	for _, m := range o.members {
 		if !m.votes() {
 			continue

@@ -47,6 +47,7 @@ type Order struct {
 	resumed   time.Time // the end of the last pause of this process
 	vacant    time.Time // since when no primary acts; zero while one does
 	merged    time.Time // when it last linked with a member that had been apart
+	claimed   time.Time // when this member last claimed the role
 	logged    lastPrimary
 }
 
@@ -115,7 +116,7 @@ func (o *Order) review() (next time.Duration) {
 	}
 	o.state.Fitness = Fitness(o.fitness.Load())
 	unsettled := o.reviewMembers(now, &then)
-	o.reviewLost()
+	o.reviewLost(now)
 	o.elect(now)
 	o.reviewVacancy(now)
 	o.announce(now)

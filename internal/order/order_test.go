@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"lateral/cache"
@@ -166,4 +167,66 @@ func TestNewcomerDoesNotTakeOver(t *testing.T) {
 	if s := o.Hello(); s.Claim != 0 || s.Follows != 2 {
 		t.Fatalf("beside a primary with a larger id: %+v", s)
 	}
+}
+
+// A trailer has a log that this member has read up to a position.
+type trailer struct {
+	fakePeer
+	read *uint64
+}
+
+func (p trailer) Progress() Progress { return Progress{Received: *p.read, Intact: *p.read} }
+
+// A reply travels in the urgent lane, and so may overtake its changes.
+func TestOriginAppliesBeforeReply(t *testing.T) {
+	o, read := newMember(1), uint64(4)
+	o.Linked(trailer{fakePeer{2}, &read}, &fakeLink{}, &State{Fitness: Fit, Epoch: 1, Claim: 1, Served: true, Acting: true})
+	o.review()
+	got := ""
+	o.Submit(RESP, []byte("request"), func(reply []byte, _ error) { got = string(reply) })
+	o.Flush()
+	o.Receive(2, string([]byte{replyMessage, 1, byte(statusDone), 5})+"ok")
+	if got != "" {
+		t.Fatalf("with 4 of 5 changes it delivers %q", got)
+	}
+	read++
+	o.Advanced()
+	if got != "ok" {
+		t.Fatalf("with all changes it delivers %q", got)
+	}
+}
+
+// The claim is made in the very review that finds the primary gone.
+func TestClaimantWaitsForConsent(t *testing.T) {
+	o := newMember(1)
+	o.Linked(fakePeer{2}, &fakeLink{}, &State{Fitness: Fit, Epoch: 1, Claim: 1, Served: true, Acting: true})
+	o.Linked(fakePeer{3}, &fakeLink{}, &State{Fitness: Fit, Epoch: 1, Follows: 2, Consents: 1})
+	o.review()
+	o.Receive(2, stateOf(State{Fitness: Stopping, Epoch: 1, Resigned: 1, Heir: 1}))
+	o.review()
+	if o.Acts() || o.Hello().Claim != 2 {
+		t.Fatalf("before any member follows it: %+v", o.Hello())
+	}
+}
+
+// Its link with the primary has ended a little earlier than that of the third member.
+func TestClaimantWaitsForMemberThatMissesThePrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, link := newMember(1), &fakeLink{}
+		o.Linked(fakePeer{2}, link, &State{Fitness: Fit, Epoch: 1, Claim: 1, Served: true, Acting: true})
+		o.Linked(fakePeer{3}, &fakeLink{}, &State{Fitness: Fit, Epoch: 1, Follows: 2, Consents: 1, Misses: true})
+		o.Unlinked(2, link)
+		for range beatsPerSilence {
+			o.review()
+			time.Sleep(o.config.Silence / beatsPerSilence)
+		}
+		if o.Acts() || o.Hello().Claim != 2 {
+			t.Fatalf("while the third misses the primary: %+v", o.Hello())
+		}
+		o.Receive(3, stateOf(State{Fitness: Fit, Epoch: 2, Follows: 2, Consents: 1}))
+		o.review()
+		if !o.Acts() {
+			t.Fatalf("when the third stays with the primary: %+v", o.Hello())
+		}
+	})
 }

@@ -5,6 +5,7 @@ package order
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/mutant"
@@ -22,7 +23,7 @@ type recovery struct {
 }
 
 // reviewLost brings the logs of lost primaries to the same position on all members.
-func (o *Order) reviewLost() {
+func (o *Order) reviewLost(now time.Time) {
 	var lost []Position
 	lacking := ""
 	for _, m := range o.members {
@@ -34,7 +35,7 @@ func (o *Order) reviewLost() {
 		}
 		own := o.recoverLog(m)
 		lost = append(lost, own)
-		if m.recovery.compared != nil {
+		if m.recovery.compared != nil || o.awaitsPositions(m, now) {
 			lacking = "it lacks the last writes of the primary " + m.peer.Name()
 		}
 	}
@@ -44,6 +45,18 @@ func (o *Order) reviewLost() {
 		o.lacking.Store(&lacking)
 		o.config.Lacking()
 	}
+}
+
+// awaitsPositions reports whether this member is held back, and has yet to learn how much the others have of
+// a lost primary's log. That primary may have answered writes without it.
+func (o *Order) awaitsPositions(lost *member, now time.Time) bool {
+	if o.state.Fitness != Behind || mutant.Off(mutant.LaggardComparesFirst) {
+		return false
+	}
+	if !lost.peer.Ended() && now.Sub(lost.lostAt) >= o.config.LinkTimeout { // they may well have a link with it
+		return false
+	}
+	return o.best(func(m *member) bool { return m.votes() && m.state.Follows == lost.id }) != nil
 }
 
 // recoverLog relays one log to the members that are behind, or catches up with one that is far ahead.
@@ -70,7 +83,7 @@ func (o *Order) recoverLog(lost *member) (own Position) {
 		switch {
 		case theirs.Read < own.Read && own.Kept <= theirs.Read+1:
 			r.relay(lost.peer, m.link, theirs.Read+1, own.Read)
-		case theirs.Read <= own.Read, r.compared != nil:
+		case theirs.Read <= own.Read, r.compared != nil, mutant.Off(mutant.LaggardComparesFirst):
 		case theirs.Kept > own.Read+1, own.Read != progress.Received:
 			r.with, r.compared, r.target = m.link, m.peer.Compare(), theirs.Read
 		}

@@ -38,9 +38,10 @@ type State struct {
 	// Of a follower; else zero.
 	Follows  cache.NodeID `json:"follows,omitempty"`
 	Consents uint64       `json:"consents,omitempty"` // that member's claim, once it has the logs of earlier primaries
+	Misses   bool         `json:"misses,omitempty"`   // that member's heartbeats, so it may soon give it up
 
 	// Of its last resignation.
-	Resigned uint64       `json:"resigned,omitempty"` // the claim
+	Resigned uint64       `json:"resigned,omitempty"` // its Epoch then; a later claim voids Heir
 	Heir     cache.NodeID `json:"heir,omitempty"`
 	Wrote    uint64       `json:"wrote,omitempty"` // the end of its log
 
