@@ -4,6 +4,7 @@ package resp_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -54,6 +55,65 @@ func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 			r.end(time.Second)
 		})
 	}
+}
+
+// The primary has gone on without a slow host, so the third one has kept nothing to relay. The comparison
+// takes longer than the slow host obeys an exclusion by a node that has ended.
+func TestOrderedLaggardComparesFirst(t *testing.T) {
+	inOrderedCluster(t, 3, func(c *orderedCluster) {
+		const keys = 20
+		writer, reader := c.client(1), c.client(2)
+		c.delay(1, 2, 600*time.Millisecond)
+		for i := range keys {
+			writer.expect("OK", "SET", fmt.Sprint("k", i), strings.Repeat("x", 50_000))
+		}
+		c.net.SetRate(orderedAddr(3), orderedAddr(2), 100_000)
+		c.crash(1)
+		time.Sleep(moment)
+		got := "-LOADING"
+		for i := 0; i < 300 && strings.HasPrefix(got, "-LOADING"); i++ {
+			got = reader.do("DBSIZE")
+			time.Sleep(100 * time.Millisecond)
+		}
+		if got != fmt.Sprint("#", keys) {
+			t.Errorf("the slow host answers %q for %d keys", got, keys)
+		}
+	})
+}
+
+// The end of a fourth host makes the others compare their regions, one after the other, while the log is on
+// its way to the third.
+func TestOrderedSyncDoesNotPassTheLog(t *testing.T) {
+	inOrderedCluster(t, 4, func(c *orderedCluster) {
+		c.delay(1, 3, 100*time.Millisecond)
+		r := c.race(1, 2, 3)
+		time.Sleep(moment)
+		c.crash(4)
+		time.Sleep(300 * time.Millisecond)
+		r.end(time.Second)
+	})
+}
+
+// The transaction fills several frames, between which time passes on a narrow link.
+func TestOrderedTransactionArrivesInParts(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *orderedCluster) {
+		const keys = 20
+		c.net.SetRate(orderedAddr(1), orderedAddr(2), 10<<20)
+		requests := []string{"MULTI"}
+		for i := range keys {
+			requests = append(requests, fmt.Sprint("SET k", i, " ", strings.Repeat("x", 50_000)))
+		}
+		writer, reader := c.client(1), c.client(2)
+		go try(writer, append(requests, "EXEC")...)
+		size := "#0"
+		for i := 0; i < 1000 && size == "#0"; i++ {
+			time.Sleep(time.Millisecond)
+			size = reader.do("DBSIZE")
+		}
+		if size != fmt.Sprint("#", keys) {
+			t.Errorf("the other host has %s of %d keys", size, keys)
+		}
+	})
 }
 
 func TestOrderedFollowerCrashes(t *testing.T) {

@@ -316,12 +316,13 @@ func (r *race) write(host int, c *conn, pause time.Duration) {
 func (r *race) read(host int, c *conn) {
 	for before, over := r.state(); !over; before, over = r.state() {
 		began := time.Now()
-		reply := try(c, "MULTI", "GET n", "LLEN log", "EXEC")
-		first, second, _ := strings.Cut(strings.Trim(reply, "[]"), " ")
-		n, ok := number(first)
-		length, _ := number(second)
+		reply := try(c, "MULTI", "GET n", "LLEN log", "SELECT 1", "GET n", "SELECT 0", "EXEC")
+		var inA, items, inB string
+		fmt.Sscanf(reply, "[%s %s OK %s OK]", &inA, &items, &inB)
+		n, ok := number(inA)
+		length, _ := number(items)
 		r.mu.Lock()
-		if (ok && (n < before || n != length)) || (!ok && !r.mayFailOn[host]) {
+		if (ok && (n < before || n != length || inA != inB)) || (!ok && !r.mayFailOn[host]) {
 			r.c.t.Errorf("h%d read %q after %d had been answered", host, reply, before)
 			r.over = true
 		}

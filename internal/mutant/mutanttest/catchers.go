@@ -104,6 +104,20 @@ var Proofs = []Test{
 	{mutant.RefusalIsNewerThanLink, "internal/node", "TestCutOffPeerIsNotTakenForEnded"},
 	{mutant.StopHandsOverReceived, "internal/node", "TestHeirHandsOn"},
 	{mutant.HashRemovalTakesConcurrentFields, "fields", "TestJoin"},
+	{mutant.OrderedWriteAwaitsMembers, "internal/resp", "TestOrderedSlowMemberReadsNothingOld"},
+	{mutant.ExclusionIsConfirmed, "internal/resp", "TestOrderedSlowMemberReadsNothingOld"},
+	{mutant.OriginAppliesBeforeReply, "internal/order", "TestOriginAppliesBeforeReply"},
+	{mutant.GroupIsAppliedWhole, "internal/resp", "TestOrderedTransactionArrivesInParts"},
+	{mutant.SyncDoesNotPassTheLog, "internal/resp", "TestOrderedSyncDoesNotPassTheLog"},
+	{mutant.RequestRunsOnce, "internal/resp", "TestOrderedSuccessorCollectsWrites"},
+	{mutant.PrimaryIsLoaded, "internal/order", "TestNewcomerDoesNotTakeOver"},
+	{mutant.LinkedPrimariesStop, "internal/order", "TestDeposedPrimaryDoesNotAnswer"},
+	{mutant.DeposedPrimaryDoesNotAnswer, "internal/order", "TestDeposedPrimaryDoesNotAnswer"},
+	{mutant.ResignationAwaitsWrites, "internal/order", "TestResignationAwaitsWrites"},
+	{mutant.HeirHasTheLog, "internal/order", "TestHeirWaitsForTheLog"},
+	{mutant.SuccessorCollectsWrites, "internal/resp", "TestOrderedSuccessorCollectsWrites"},
+	{mutant.LaggardComparesFirst, "internal/resp", "TestOrderedLaggardComparesFirst"},
+	{mutant.BrokenLinkGetsGrace, "internal/resp", "TestOrderedLinksBreak"},
 }
 
 // raftSchedules searches a fixed range of seeds, up to the first that fails.
