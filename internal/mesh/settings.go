@@ -58,16 +58,20 @@ func (s *Settings) Bounded() *Settings {
 	return nil
 }
 
+// orderedVersion is the first version that has ordered regions.
+const orderedVersion = 8
+
 // A side is what is known of the settings at one end of a link.
 type side struct {
 	Settings
 	service  string
 	receives bool
+	version  int
 	modes    map[string]coherence.Mode // of the regions that exist there
 }
 
 func newSide(h *hello, modes map[string]coherence.Mode) *side {
-	s := &side{service: h.Service, receives: h.Receive, modes: map[string]coherence.Mode{}}
+	s := &side{service: h.Service, receives: h.Receive, version: h.Version, modes: map[string]coherence.Mode{}}
 	if h.Settings != nil {
 		s.Settings = *h.Settings
 	}
@@ -166,6 +170,9 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 	a, wholeHere := here.region(name)
 	b, wholeThere := there.region(name)
 	mode := a.mode()
+	if mode == coherence.Ordered && b.mode().Replicated() && there.version < orderedVersion {
+		b.Mode.Where = verdict.NoOrderedMode
+	}
 	switch {
 	case mode == "" || b.mode() == "":
 		return nil

@@ -15,6 +15,9 @@ import (
 // ModeKey is the Key of a difference in the mode of a region.
 const ModeKey = "Mode"
 
+// NoOrderedMode stands in place of the line of a peer's Mode, if no line could make that ordered.
+const NoOrderedMode = "an earlier release, which has no Mode=ordered"
+
 // maxPlaces bounds the nodes that are named for one value of a setting.
 const maxPlaces = 3
 

@@ -27,7 +27,12 @@ import (
 func TestMain(m *testing.M) { program.Main(m, cli.Main) }
 
 // A build is a lateral program.
-type build struct{ name, path string }
+type build struct {
+	name, path string
+	lacks      release.Feature
+}
+
+func (b build) has(f release.Feature) bool { return b.lacks&f == 0 }
 
 // A pair is a release and the two builds that are tested against each other.
 type pair struct {
@@ -49,7 +54,7 @@ func eachRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair
 		}
 		t.Run(r.Name, func(t *testing.T) {
 			t.Parallel()
-			test(t, pair{r, build{r.Name, r.Program(t)}, build{"current", current}})
+			test(t, pair{r, build{r.Name, r.Program(t), ^r.Features}, build{"current", current, 0}})
 		})
 	}
 }
@@ -85,9 +90,8 @@ func newCluster(t *testing.T, l layout) *cluster {
 	key := secret.New().Text()
 	c := &cluster{t: t}
 	for _, h := range network.Hosts {
-		n := &node{t: t, host: h, regions: l.regions}
+		n := &node{t: t, host: h, layout: l}
 		n.writeFile("secret", key)
-		n.writeFile("cache.ccf", configuration(l, h.Dir))
 		c.nodes = append(c.nodes, n)
 	}
 	return c
@@ -117,9 +121,9 @@ func (c *cluster) awaitMesh() {
 
 // A node is the service of a host. Its files outlast its processes.
 type node struct {
-	t       *testing.T
-	host    *lab.Host
-	regions []region
+	t      *testing.T
+	host   *lab.Host
+	layout layout
 
 	// Of the process that was started last.
 	build build
@@ -145,6 +149,7 @@ func (n *node) writeFile(name, text string) {
 // start runs a build, and returns when its sockets are open.
 func (n *node) start(b build) {
 	n.t.Helper()
+	n.writeFile("cache.ccf", configuration(n.layout, b, n.host.Dir))
 	cmd := exec.Command(b.path, "run", "--service", "s", "--host", n.host.Name, "--config", n.path("cache.ccf"),
 		"--runtime-dir", n.path("run"), "--resp", n.path("resp"))
 	// As under systemd. The flag --state-dir is not in every release.
@@ -157,7 +162,7 @@ func (n *node) start(b build) {
 	n.http = web.NewClient("s", n.path("run/s.sock"))
 	n.t.Cleanup(n.http.Close)
 	n.resp = map[string]*redis.Client{}
-	for db, r := range n.regions {
+	for db, r := range n.layout.regions {
 		// A command that the client repeated could take effect twice.
 		client := redis.NewClient(&redis.Options{Network: "unix", Addr: n.path("resp"), DB: db, Protocol: 2, DisableIdentity: true,
 			MaxRetries: -1, DialerRetries: 1, DialTimeout: lab.Patience, ReadTimeout: lab.Patience, WriteTimeout: lab.Patience})

@@ -7,6 +7,9 @@ package released
 import (
 	"fmt"
 	"strings"
+
+	"lateral/ccf"
+	"lateral/internal/testutil/release"
 )
 
 // A region is declared in the long form of JCS, which every release reads.
@@ -33,6 +36,13 @@ var (
 	// leader's.
 	exact = region{"Exact", "LTCP", []string{"cacheattributes.Mode=exact", "cacheattributes.LocalReads=true"}}
 
+	// ordered is like redundant in a build without that mode.
+	ordered = region{"Ordered", "LTCP", append([]string{orderedMode}, redundant.settings...)}
+	// database0 exists from the start, and database1 from its first use. They stand first in a layout, and
+	// only a build without release.Databases declares them.
+	database0 = region{ccf.DatabasePrefix + "0", "LTCP", nil}
+	database1 = region{ccf.DatabasePrefix + "1", "LTCP", nil}
+
 	// swapped is written to disk at shutdown, and loaded at the start.
 	swapped = region{"Swapped", "DC", nil}
 	// spilled has little memory, so it is read and changed on disk.
@@ -41,6 +51,8 @@ var (
 	// in state.json.
 	logged = region{"Logged", "DC,LTCP", []string{"cacheattributes.DiskUsagePatternName=UPDATE"}}
 )
+
+const orderedMode = "cacheattributes.Mode=ordered"
 
 // auxiliaries has timeouts that no stall of a busy machine reaches. The clock check is off, since
 // a stall looks like skew.
@@ -61,9 +73,9 @@ jcs.auxiliary.DC=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheFactory
 jcs.auxiliary.DC.attributes=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheAttributes
 `
 
-// configuration returns the ccf of the node whose files are in dir. Regions are Redis databases in
+// configuration returns the ccf for a build whose files are in dir. Regions are Redis databases in
 // the order of the layout.
-func configuration(l layout, dir string) string {
+func configuration(l layout, program build, dir string) string {
 	var b strings.Builder
 	b.WriteString(auxiliaries)
 	fmt.Fprintf(&b, "jcs.auxiliary.DC.attributes.DiskPath=%s/disk\n", dir)
@@ -71,6 +83,9 @@ func configuration(l layout, dir string) string {
 		fmt.Fprintf(&b, "jcs.auxiliary.LTCP.attributes.ClusterSecretFile=%s/secret\n", dir)
 	}
 	for db, r := range l.regions {
+		if strings.HasPrefix(r.name, ccf.DatabasePrefix) && program.has(release.Databases) {
+			continue
+		}
 		fmt.Fprintf(&b, "jcs.region.%s=%s\n", r.name, r.auxiliaries)
 		common := []string{
 			"cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes",
@@ -79,7 +94,9 @@ func configuration(l layout, dir string) string {
 			"elementattributes=org.apache.jcs.engine.ElementAttributes",
 		}
 		for _, setting := range append(common, r.settings...) { // of two lines with one key the later counts
-			fmt.Fprintf(&b, "jcs.region.%s.%s\n", r.name, setting)
+			if setting != orderedMode || program.has(release.Ordered) {
+				fmt.Fprintf(&b, "jcs.region.%s.%s\n", r.name, setting)
+			}
 		}
 	}
 	return b.String()

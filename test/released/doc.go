@@ -12,6 +12,9 @@
 //	TestSync            nodes that were written to while apart exchange what differs
 //	TestRollingUpgrade  three hosts are upgraded and rolled back in turn, under writes
 //	TestExactUpgrade    the same with an exact region, in which a lock is held
+//	TestOrderedMesh     the release replicates the ordered regions of two new nodes, which say that
+//	                    there is no single order; verify, why and doctor work on them
+//	TestOrderedUpgrade  an upgrade makes regions ordered, and a rollback replicated again
 //	TestStateDirectory  either build waits for the members that the other has recorded
 //	TestDiskUpgrade     the release's disk files open whole
 //	TestDiskRollback    the release opens files that the working tree has written to

@@ -25,6 +25,10 @@ func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
 		for _, fault := range verdict.Of(running...).Faults {
 			i := slices.IndexFunc(out, func(f doctor.Finding) bool { return slices.Contains(f.About, fault.Region) })
 			switch {
+			case strings.Contains(fault.Text, verdict.NoOrderedMode):
+				f := doctor.OfFault(fault)
+				f.Do = "upgrade those nodes, one at a time"
+				out = append(out, f)
 			case fault.Key == verdict.ModeKey && i >= 0:
 				out[i].Details = append(out[i].Details, fault.Text)
 			case fault.Kind == cache.FaultSettings || !lacksMajority(running, fault.Region):
@@ -78,7 +82,9 @@ func otherModes(running []cache.Status, services []ccf.Service) (out []doctor.Fi
 			for _, r := range st.Regions {
 				theirs := map[string][]string{} // mode → members
 				for _, l := range e.Links {
-					if mode := l.Differ[r.Region]; mode != "" && r.Exact == nil {
+					mode := l.Differ[r.Region]
+					bothReplicated := coherence.Mode(mode).Replicated() && coherence.Mode(r.Mode).Replicated()
+					if mode != "" && r.Exact == nil && !bothReplicated {
 						theirs[mode] = append(theirs[mode], l.To.Host+"/"+l.To.Service)
 					}
 				}

@@ -16,6 +16,10 @@ const (
 	Lifetimes
 	// Exact is regions with Mode=exact, and the state directory that records their members.
 	Exact
+	// Databases are the Redis databases that no line maps, each with a region that no file declares.
+	Databases
+	// Ordered is regions with Mode=ordered.
+	Ordered
 )
 
 // A Release is a commit with which later builds stay compatible.
@@ -27,8 +31,8 @@ type Release struct {
 
 // All are the releases, oldest first.
 var All = []Release{
-	{Name: "282077b", Commit: "282077be44b222cdc6d154a945a3948b10871713"},                                            // mesh protocol 5
-	{Name: "513e499", Commit: "513e49909365eaf49bf7bfa4417d8237b1f28164", Features: Collections | Lifetimes | Exact}, // mesh protocol 7
+	{Name: "282077b", Commit: "282077be44b222cdc6d154a945a3948b10871713"},                                                        // mesh protocol 5
+	{Name: "513e499", Commit: "513e49909365eaf49bf7bfa4417d8237b1f28164", Features: Collections | Lifetimes | Exact | Databases}, // mesh protocol 7
 }
 
 // Latest returns the newest release.
