@@ -22,7 +22,7 @@ kind: ConfigMap
 metadata:
   name: lateral
 data:
-  # The text of contrib/container/cache.ccf. With Acks=linked a session is on every other ready pod
+  # The text of contrib/container/cache.ccf. With Mode=ordered a session is on every other ready pod
   # before it is answered, and a pod that is the only one still takes logins.
   cache.ccf: |
     jcs.default=LTCP
@@ -31,9 +31,9 @@ data:
     jcs.default.elementattributes.IsLateral=false
     jcs.default.elementattributes.MaxLifeSeconds=3600
     jcs.region.SessionCache=LTCP
-    jcs.region.SessionCache.elementattributes.IsLateral=true
+    jcs.region.SessionCache.cacheattributes.Mode=ordered
+    jcs.region.SessionCache.elementattributes.IsEternal=false
     jcs.region.SessionCache.elementattributes.IdleTime=3600
-    jcs.region.SessionCache.cacheattributes.Acks=linked
     jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
     jcs.auxiliary.LTCP.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
     jcs.auxiliary.LTCP.attributes.TcpListenerPort=57462
