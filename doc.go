@@ -14,6 +14,14 @@
 //
 // All goroutines of a node start in Open and have ended when Close returns.
 //
+// # Ordered regions
+//
+// In a region with Mode=ordered one node, the primary, runs every write, and a
+// write returns when every ready node has it. Reads use this node's copy. So
+// Lock, Modify and Take are right for all nodes that are linked. In a partition
+// each side goes on, and the sides merge afterwards. docs/coherence.md compares
+// the modes.
+//
 // # The path of a miss
 //
 // Get looks in memory; if the element is not there, in the auxiliaries of the

@@ -17,8 +17,9 @@ import (
 // ErrLockLost says that a lock has expired or was removed; another caller may hold it.
 var ErrLockLost = errors.New("lock is no longer held")
 
-// A Lock is a key of a region with Mode=exact that one caller in the cluster holds for a limited
-// time. It excludes, and is excluded by, SET key value NX of Redis clients.
+// A Lock is a key of a region with Mode=ordered or Mode=exact that one caller in the cluster holds for
+// a limited time. It excludes, and is excluded by, SET key value NX of Redis clients. In an ordered
+// region each side of a partition can have a holder.
 type Lock struct {
 	b     *node.Region
 	key   string
@@ -67,6 +68,7 @@ func (r *Region[V]) Lock(ctx context.Context, key string, ttl time.Duration) (*L
 
 // Fence returns the fencing token, which is larger than that of every earlier holder. A resource
 // that refuses smaller tokens than it has seen is safe from a holder that outlasts its lock.
+// In an ordered region, the tokens of the two sides of a partition are in the order of their clocks.
 func (l *Lock) Fence() int64 { return exact.Fence(l.stamp) }
 
 // Extend makes the lock last for ttl from now. Its token stays.
@@ -89,7 +91,7 @@ func (l *Lock) do(ctx context.Context, op cache.Op, attr *cache.Attributes) erro
 	return err
 }
 
-// Modify replaces the value of a key in a region with Mode=exact by what fn makes of it, atomically
+// Modify replaces the value of a key in an ordered or exact region by what fn makes of it, atomically
 // for the whole cluster, and returns the new value. fn is called again if the key was written in
 // between. The value gets the region's lifetime, as by Put.
 func (r *Region[V]) Modify(ctx context.Context, key string, fn func(old V, found bool) (V, error)) (V, error) {

@@ -24,7 +24,7 @@ import (
 // kept (Stats.RejectedFills). A caller that asks after such a change gets a load that began
 // after it.
 //
-// A load is no write. In a replicated region the value stays on this node, and
+// A load is no write. In an ordered or replicated region the value stays on this node, and
 // gives way to what a peer writes; Put is what peers hear of. Where Get would fail with
 // cache.ErrLoading, the value comes from load and is not kept.
 func (r *Region[V]) GetOrLoad(ctx context.Context, key string, load func(ctx context.Context) (V, error)) (V, error) {

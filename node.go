@@ -25,8 +25,8 @@ type ownHandle = node.OwnHandle
 // is wrong with the files, with file and line; a port that is taken is an
 // error that names its owner. After an error nothing is left open.
 //
-// Open does not wait for peers. Calls on a replicated or exact region wait until
-// it has the cluster's data, and fail with cache.ErrLoading after four seconds.
+// Open does not wait for peers. Calls on an ordered, replicated or exact region wait
+// until it has the cluster's data, and fail with cache.ErrLoading after four seconds.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	n, err := node.Open(ctx, node.Config{Service: c.Service, Host: c.Host, Files: c.Files, CCF: c.CCF, Network: c.Network, Logger: c.Logger, Now: c.Now,
 		StateDir: c.StateDir, MaxMemory: c.MaxMemory, Version: Version,
@@ -38,10 +38,10 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 }
 
 // Close leaves the cluster. It refuses new writes of sessions (regions with Acks
-// whose values travel) with cache.ErrStopping, and waits until a peer that stays
-// holds all of each replicated or exact region: for as long as that peer makes
-// progress, and for DrainTimeout without any. What it has not taken over is an
-// error that wraps cache.ErrNotReplicated. The last node only logs a warning.
+// whose values travel) and to ordered regions with cache.ErrStopping, and waits until
+// a peer that stays holds all of each ordered, replicated or exact region: for as long
+// as that peer makes progress, and for DrainTimeout without any. What it has not taken
+// over is an error that wraps cache.ErrNotReplicated. The last node only logs a warning.
 // Then peers are sent what they have not acknowledged (for at most a second)
 // and a goodbye. When it returns every goroutine of the node has ended and
 // every socket is closed. It returns why the node had ended before, if it had.
@@ -91,8 +91,8 @@ func (n *Node) WaitComplete(ctx context.Context, nodes int) error {
 // travel has been filled and compared with every peer that it was linked with
 // meanwhile. Before, the error (a cache.ErrNotReady) says what is missing, by
 // region. A node that hears of no peer for a second is ready; peers that are
-// known but silent are waited for for 30 seconds. With Acks=linked a node is unready
-// again while it does not keep up with its peers. Ready does not mean complete:
+// known but silent are waited for for 30 seconds. With Mode=ordered or Acks=linked a node is
+// unready again while it does not keep up with its peers. Ready does not mean complete:
 // see WaitComplete.
 func (n *Node) Ready() error { return n.n.Ready() }
 

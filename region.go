@@ -33,6 +33,8 @@ import (
 //
 //   - ErrNotReplicated: fewer peers than wanted have acknowledged it
 //   - ErrUnsettled: in a strict region a member may still serve what it replaced
+//
+// After ErrInDoubt, in an ordered or exact region, it is not known whether a write was done.
 type Region[V any] struct {
 	n     *node.Node
 	b     *node.Region
@@ -134,7 +136,8 @@ func (r *Region[V]) Touch(ctx context.Context, key string) (ok bool, err error) 
 // callers that take the same key at once, here or on other nodes, one is returned the value
 // and the others nothing. It adopts a session.
 //
-// More than half of the nodes that hold the region have to agree within AckTimeout. If they
+// In an ordered or exact region it is a write like any other. In a replicated region more
+// than half of the nodes that hold the region have to agree within AckTimeout. If they
 // cannot be reached, or do not answer in time, the error is cache.ErrNotReplicated and the
 // value is not returned, though it may be removed: rather no caller has it than two. So it is,
 // too, where values do not travel but removals do, as nodes cannot agree there.
@@ -178,7 +181,8 @@ func (r *Region[V]) value(e cache.Element) (v V, ok bool, err error) {
 // Put stores a value. Peers hear of it as the region's settings say. In a
 // region with Acks it returns when as many peers hold the value; if they do
 // not within AckTimeout the error is cache.ErrNotReplicated, and the value is
-// stored here and still on its way.
+// stored here and still on its way. In an ordered region it returns when every
+// ready node holds the value.
 func (r *Region[V]) Put(ctx context.Context, key string, v V) error {
 	return r.write(ctx, cache.Put, key, v, cache.RegionAcks)
 }

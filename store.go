@@ -42,7 +42,7 @@ func (s *Store) Unencoded() *Store { return &Store{handle: s.handle, n: s.n, b: 
 // Name returns the region's name.
 func (s *Store) Name() string { return s.b.Name() }
 
-// Mode returns how the region is kept coherent: local, invalidate, replicate or exact.
+// Mode returns how the region is kept coherent: local, invalidate, replicate, ordered or exact.
 func (s *Store) Mode() string { return s.b.Mode().String() }
 
 // Attributes returns those of elements put without their own.

@@ -38,8 +38,9 @@ type putCmd struct {
 }
 
 func (*putCmd) Help() string {
-	return `In a replicated region every peer receives the value. In an invalidated region
-it stays on this node, and --update makes peers drop their copies.
+	return `In an ordered or replicated region every peer receives the value. In an
+invalidated region it stays on this node, and --update makes peers drop their
+copies.
 
 Standard input is stored byte for byte, including the newline that echo adds:
 use printf %s. With --as, white space around numbers, dates and JSON is ignored.

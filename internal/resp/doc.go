@@ -19,12 +19,14 @@
 // written, which makes pipelining cheap. dispatch.go takes each through these steps, by the flags
 // in its row:
 //
-//  1. It is refused, queued for EXEC, or handed to package forward (forwarding.go).
+//  1. It is refused, queued for EXEC, or handed to package forward: for the leader of an exact
+//     region (forwarding.go), or for the primary of the ordered ones, if that is another node (ordered.go).
 //  2. It waits for the end of a CLIENT PAUSE, and until its regions are loaded (loading.go).
 //  3. Keys that memory lacks are fetched from tiers or peers, if the region's settings allow it.
 //  4. It runs under the gate of package keyspace.
 //  5. Blocked reads of the keys that it wrote are served. If it blocks itself, it waits (blocking.go).
-//  6. Acknowledgements that the region's settings demand are awaited, outside the gate.
+//  6. Acknowledgements that the region's settings demand are awaited, outside the gate. On the
+//     primary, the replies of a pipeline wait for one commit.
 //
 // A client that has to wait leaves its event loop for good, and so does one with a slow command. Only
 // at the gate the loop itself waits, unless a slow script holds that.

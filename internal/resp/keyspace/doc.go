@@ -19,12 +19,13 @@
 //     no copy of a command or an element. It declines whatever is unusual, having changed nothing.
 //   - The general path (write.go). A write is a cache.Command. One that depends on a read is
 //     conditional on the version that was read, and Update repeats it if a client, another API or a
-//     peer wrote in between. So INCR is atomic on this node, though not between nodes.
+//     peer wrote in between. So INCR is atomic on this node, and between nodes only
+//     in an ordered region, to which a session writes only while it has the Turn (turn.go).
 //     A change of many members takes this path too, but is computed outside the gate (large.go).
 //   - A tier (tiers.go). What memory lacks is fetched from disks, remote tiers or peers before the
 //     command starts. A key that has left memory or changed since is read from the tiers again.
-//   - A transaction (tx.go). A command that was forwarded to this member runs in a Tx, by the
-//     general path.
+//   - A transaction (tx.go). A command that was forwarded to the leader of an exact region runs in a
+//     Tx, by the general path. One that was forwarded to the primary takes the paths above.
 //
 // # The gate
 //
@@ -32,6 +33,9 @@
 // keys. Nothing waits under the gate, except a write to a strict region within EXEC or a script, for
 // its lease at most, that second read of a tier, and a Scan by type that reads a disk. A session keeps
 // the shared gate from one request to the next, until it calls Release or MayWait.
+//
+// With ordered regions the gate is that of package order. What is written under one exclusive hold is
+// then a group, which other members apply at once under their own gates.
 //
 // # Borrowed memory
 //
