@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,6 +36,12 @@ var languages = []struct {
 	{"go", prepareGo, nil},
 }
 
+// raceRounds is how often the two hosts race for each lock and limit. A replicated region would lose
+// such a race, so it has none.
+const raceRounds = 20
+
+var raceLine = regexp.MustCompile(`(?m)^.*in a race: .*\n`)
+
 func TestDrivers(t *testing.T) {
 	lab.Long(t)
 	binary := filepath.Join(t.TempDir(), "lateral")
@@ -50,10 +57,14 @@ func TestDrivers(t *testing.T) {
 			t.Parallel()
 			reference := strconv.Itoa(redistest.Start(t).Port)
 			argv := l.prepare(t)
-			want := observations(run(t, slices.Concat(argv, []string{reference, reference}, names)...))
-			got := map[string]map[string]string{}
-			for _, mode := range []string{"replicate", "exact"} {
-				got[mode] = observations(run(t, slices.Concat(argv, startServices(t, binary, mode), names)...))
+			observe := func(rounds int, ports ...string) map[string]string {
+				return observations(run(t, slices.Concat([]string{"env", fmt.Sprint("RACE_ROUNDS=", rounds)}, argv, ports, names)...))
+			}
+			want := observe(raceRounds, reference, reference)
+			got := map[string]map[string]string{
+				"replicate": observe(0, startServices(t, binary, "replicate")...),
+				"exact":     observe(raceRounds, startServices(t, binary, "exact")...),
+				"ordered":   observe(raceRounds, startServices(t, binary, "ordered")...),
 			}
 			if len(want) < max(1, len(names)) {
 				t.Fatalf("only %d drivers ran", len(want))
@@ -68,8 +79,12 @@ func TestDrivers(t *testing.T) {
 						lab.Missing(t, reason)
 					}
 					for mode, seen := range got {
-						if seen[name] != want[name] || !strings.HasSuffix(seen[name], "\nok\n") {
-							t.Errorf("redis-server:\n%s\nLateral with Mode=%s:\n%s", want[name], mode, seen[name])
+						expected := want[name]
+						if mode == "replicate" {
+							expected = raceLine.ReplaceAllString(expected, "")
+						}
+						if seen[name] != expected || !strings.HasSuffix(seen[name], "\nok\n") {
+							t.Errorf("redis-server:\n%s\nLateral with Mode=%s:\n%s", expected, mode, seen[name])
 						}
 					}
 				})
@@ -89,10 +104,13 @@ func observations(output string) map[string]string {
 	return byDriver
 }
 
-// loopback is added to the documented ccf. Acks on the cache lets a scenario read on one node
-// right after writing on the other; the timeouts allow for a loaded machine.
-const loopback = `jcs.region.Cache.cacheattributes.Acks=linked
-jcs.region.Cache.cacheattributes.AckTimeout=20s
+// acks lets a scenario read a replicated region on one node right after writing on the other.
+const acks = `jcs.region.Cache.cacheattributes.Acks=linked
+jcs.region.Sessions.cacheattributes.Acks=linked
+`
+
+// loopback is added to the documented ccf. The timeouts allow for a loaded machine.
+const loopback = `jcs.region.Cache.cacheattributes.AckTimeout=20s
 jcs.region.Sessions.cacheattributes.AckTimeout=20s
 jcs.auxiliary.LTCP.attributes.LinkTimeout=1m
 jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false
@@ -108,7 +126,13 @@ func startServices(t *testing.T, binary, mode string) (ports []string) {
 		t.Fatal("docs/frameworks.md has no sessions.ccf")
 	}
 	block, _, _ = strings.Cut(block, "```")
-	block = strings.ReplaceAll(block, "Mode=replicate", "Mode="+mode)
+	block = regexp.MustCompile(`Mode=\w+`).ReplaceAllString(block, "Mode="+mode)
+	if !strings.Contains(block, "Sessions.cacheattributes.Mode=") || !strings.Contains(block, "Cache.cacheattributes.Mode=") {
+		t.Fatalf("sessions.ccf of docs/frameworks.md does not name the modes of Sessions and Cache:\n%s", block)
+	}
+	if mode == "replicate" {
+		block += acks
+	}
 	dir, mesh := t.TempDir(), []int{lab.Port(t), lab.Port(t)}
 	sockets := filepath.Join(dir, "run")
 	for i, name := range []string{"a", "b"} {

@@ -10,6 +10,9 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bsm/redislock"
@@ -47,6 +50,9 @@ var drivers = map[string]func(a, b *redis.Client){
 		check("extended", must(owner.Extend()), true)
 		check("released", must(owner.Unlock()), true)
 		check("lock after release", other.TryLock(), nil)
+		race("owners", 1, a, b, func(c *redis.Client) bool {
+			return redsync.New(goredis.NewPool(c)).NewMutex("job", redsync.WithExpiry(time.Hour)).TryLock() == nil
+		})
 	},
 	"redislock": func(a, b *redis.Client) {
 		held := must(redislock.Obtain(ctx, a, "job", time.Minute, nil))
@@ -56,6 +62,10 @@ var drivers = map[string]func(a, b *redis.Client){
 		check("extended", must(held.TTL(ctx)) > time.Minute, true)
 		check("release", held.Release(ctx), nil)
 		check("lock after release", must(redislock.Obtain(ctx, b, "job", time.Minute, nil)).Key(), "job")
+		race("owners", 1, a, b, func(c *redis.Client) bool {
+			_, err := redislock.Obtain(ctx, c, "job", time.Minute, nil)
+			return err == nil
+		})
 	},
 	"redis_rate": limit(func(c *redis.Client) bool {
 		return must(redis_rate.NewLimiter(c).Allow(ctx, "anna", redis_rate.PerHour(3))).Allowed == 1
@@ -65,10 +75,34 @@ var drivers = map[string]func(a, b *redis.Client){
 	}),
 }
 
-// limit makes five alternating requests against a limit of three.
+// limit makes five requests against a limit of three: alternating, and then racing.
 func limit(hit func(*redis.Client) bool) func(a, b *redis.Client) {
 	return func(a, b *redis.Client) {
 		check("admitted", [5]bool{hit(a), hit(b), hit(a), hit(b), hit(a)}, [5]bool{true, true, true})
+		race("admitted", 3, a, b, hit)
+	}
+}
+
+// race makes five attempts at once in an empty database, for each round.
+func race(what string, want int, a, b *redis.Client, attempt func(*redis.Client) bool) {
+	rounds, _ := strconv.Atoi(os.Getenv("RACE_ROUNDS"))
+	totals := map[int32]bool{}
+	for range rounds {
+		must(a.FlushAll(ctx).Result())
+		var winners atomic.Int32
+		var attempts sync.WaitGroup
+		for _, c := range []*redis.Client{a, b, a, b, a} {
+			attempts.Go(func() {
+				if attempt(c) {
+					winners.Add(1)
+				}
+			})
+		}
+		attempts.Wait()
+		totals[winners.Load()] = true
+	}
+	if rounds > 0 {
+		check(what+" in a race", fmt.Sprint(slices.Sorted(maps.Keys(totals))), fmt.Sprint([]int{want}))
 	}
 }
 

@@ -37,7 +37,7 @@ class RedissonDrivers extends Main {
 
             var limiters = clients.map(c -> c.getRateLimiter("api"));
             limiters.a().trySetRate(RateType.OVERALL, 3, HOUR);
-            limit(limiters, limiter -> limiter.tryAcquire());
+            limit(limiters, limiter -> limiter.tryAcquire(), () -> limiters.a().setRate(RateType.OVERALL, 3, HOUR));
         });
     }
 }

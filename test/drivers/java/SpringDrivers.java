@@ -53,6 +53,14 @@ class SpringDrivers extends Main {
             check("acquired while held", providers.b().lock(job).isPresent(), false);
             held.unlock();
             check("acquired after release", providers.b().lock(job).isPresent(), true);
+            var raced = new LockConfiguration(Instant.now(), "raced", HOUR, Duration.ZERO);
+            race("owners", 1, providers, (provider, meet) -> {
+                meet.call();
+                var won = provider.lock(raced);
+                meet.call();
+                won.ifPresent(lock -> lock.unlock());
+                return won.isPresent() ? 1 : 0;
+            });
         });
     }
 

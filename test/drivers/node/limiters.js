@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 const { promisify } = require('node:util')
-const { both, check, drivers, ioredis, load, nodeRedis, serve } = require('./scenarios')
+const { both, check, drivers, flush, ioredis, load, nodeRedis, race, serve } = require('./scenarios')
 
 const hour = 3_600_000
 
@@ -9,10 +9,20 @@ const hour = 3_600_000
  * Five alternating requests against a limit of three.
  * @param {any[]} hosts @param {(host: any) => Promise<unknown>} hit @param {unknown} admitted @param {unknown} refused
  */
-async function limit(hosts, hit, admitted = true, refused = false) {
+async function alternate(hosts, hit, admitted = true, refused = false) {
   const results = []
   for (let i = 0; i < 5; i++) results.push(await hit(hosts[i % 2]))
   check('admitted', results, [admitted, admitted, admitted, refused, refused])
+}
+
+/** The same, and then all five at once. @type {typeof alternate} */
+async function limit(hosts, hit, admitted = true, refused = false) {
+  await alternate(hosts, hit, admitted, refused)
+  await race('admitted', 3, async () => {
+    await flush()
+    const results = await Promise.all([0, 1, 0, 1, 0].map((i) => hit(hosts[i])))
+    return results.filter((result) => result === admitted).length
+  })
 }
 
 drivers['rate-limit-redis'] = async () => limit(await both(async (at) => {
@@ -55,7 +65,8 @@ drivers.bottleneck = async () => {
     await limiter.ready()
     hosts.push(limiter)
   }
-  await limit(hosts, async (host) => await host.check() && host.schedule(async () => true))
+  // Checking and scheduling are two steps, between which the other host could act on Redis too.
+  await alternate(hosts, async (host) => await host.check() && host.schedule(async () => true))
   await hosts[0].incrementReservoir(2)
   check('refilled', await hosts[1].currentReservoir(), 2)
   for (const host of hosts) await host.disconnect()

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-const { both, check, drivers, ioredis, load } = require('./scenarios')
+const { both, check, drivers, ioredis, load, race } = require('./scenarios')
 
 /** @param {any} Redlock */
 async function redlock(Redlock, release = 'release') {
@@ -12,6 +12,12 @@ async function redlock(Redlock, release = 'release') {
     check('extended', extended.expiration > Date.now() + 60_000, true)
     await extended[release]()
   }
+  await race('owners', 1, async () => {
+    const attempts = await Promise.all([a, b].map((host) => host.acquire(['job'], 60_000).catch(() => null)))
+    const held = attempts.filter(Boolean)
+    for (const lock of held) await lock[release]()
+    return held.length
+  })
 }
 
 drivers.redlock = async () => {
@@ -32,4 +38,11 @@ drivers['redis-semaphore'] = async () => {
     await owners.at(-1).release()
     check('acquired after release', await extra.tryAcquire(), true)
   }
+  await race('owners', 2, async () => {
+    const racers = [a, b, a, b].map((client) => new Semaphore(client, 'raced', 2, options))
+    const won = await Promise.all(racers.map((racer) => racer.tryAcquire()))
+    const owners = racers.filter((_, i) => won[i])
+    for (const owner of owners) await owner.release()
+    return owners.length
+  })
 }

@@ -32,6 +32,20 @@ function check(what, got, want) {
   deepStrictEqual(got ?? null, want)
 }
 
+/**
+ * Plays rounds in which both hosts act at once. A round returns the number of its winners.
+ * @param {string} what @param {number} want @param {() => Promise<number>} round
+ */
+async function race(what, want, round) {
+  const totals = new Set()
+  for (let i = 0; i < Number(process.env.RACE_ROUNDS ?? 0); i++) totals.add(await round())
+  if (totals.size > 0) check(`${what} in a race`, [...totals].sort(), [want])
+}
+
+/** @type {any} */
+let admin
+const flush = () => (admin ??= ioredis(addresses[0])).flushall()
+
 /** Polls for the effect of a message, which is not acknowledged. @param {() => Promise<boolean>} condition */
 async function eventually(condition) {
   for (let i = 0; i < 2000; i++) {
@@ -49,10 +63,9 @@ async function serve(app) {
 }
 
 async function run() {
-  const admin = ioredis(addresses[0])
   for (current of process.argv.length > 4 ? process.argv.slice(4) : Object.keys(drivers)) {
     try {
-      await admin.flushall()
+      await flush()
       console.log(`${current}\t${await Promise.race([drivers[current]().then(() => 'ok'), delay(120_000, 'FAIL timeout')])}`)
     } catch (error) {
       console.log(`${current}\tFAIL ${JSON.stringify(String(error))}`)
@@ -61,4 +74,4 @@ async function run() {
   process.stdout.write('', () => process.exit()) // the drivers' connections are still open
 }
 
-module.exports = { both, check, drivers, eventually, ioredis, load, nodeRedis, run, serve }
+module.exports = { both, check, drivers, eventually, flush, ioredis, load, nodeRedis, race, run, serve }

@@ -32,7 +32,8 @@ $drivers['laravel-cache'] = function () {
         $b->tags(['staff'])->flush();
         check('tag flushed', [$a->tags(['people', 'staff'])->get('anna'), $a->tags(['books'])->get('atlas')], [null, 'B']);
         lock($a->lock('job', 60), $b->lock('job', 60));
-        limit([new RateLimiter($a), new RateLimiter($b)], fn ($limiter) => $limiter->attempt('login', 3, fn () => true, 3600));
+        // It checks and counts in two steps, between which the other host could act on Redis too.
+        alternate([new RateLimiter($a), new RateLimiter($b)], fn ($limiter) => $limiter->attempt('login', 3, fn () => true, 3600));
         client(PORTS[0])->set('session', 'anna');
         $b->flush();
         check('flush leaves sessions', [$a->get('x'), client(PORTS[0])->get('session')], [null, 'anna']);

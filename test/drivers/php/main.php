@@ -43,18 +43,75 @@ function check(string $what, mixed $got, mixed $want): void
     }
 }
 
+/**
+ * Calls $play($host, $meet) for both hosts at once, and adds the results. $meet waits for the other host.
+ * A child process plays the second host, and may use only the connections to that.
+ */
+function race(string $what, int $want, callable $play): void
+{
+    $rounds = (int) getenv('RACE_ROUNDS');
+    if ($rounds === 0) {
+        return;
+    }
+    $ends = stream_socket_pair(STREAM_PF_UNIX, STREAM_SOCK_STREAM, 0);
+    $child = pcntl_fork();
+    $host = $child === 0 ? 1 : 0;
+    fclose($ends[1 - $host]);
+    $meet = function (int $mine = 0) use ($ends, $host): int {
+        fwrite($ends[$host], "$mine\n");
+        return (int) (fgets($ends[$host]) ?: throw new Exception('the other process has ended'));
+    };
+    $totals = [];
+    try {
+        for ($i = 0; $i < $rounds; $i++) {
+            $mine = $play($host, $meet);
+            $totals[$mine + $meet($mine)] = true;
+        }
+    } finally {
+        if ($child === 0) {
+            posix_kill(posix_getpid(), SIGKILL); // destructors would use the parent's connections
+        }
+        fclose($ends[0]);
+        pcntl_waitpid($child, $status);
+    }
+    check("$what in a race", array_keys($totals), [$want]);
+}
+
 function lock(object $a, object $b): void
 {
     foreach ([[$a, $b], [$b, $a]] as [$owner, $other]) {
         check('exclusive', [$owner->acquire(), $other->acquire()], [true, false]);
         $owner->release();
     }
+    race('owners', 1, function ($host, $meet) use ($a, $b) {
+        $lock = [$a, $b][$host];
+        $meet();
+        $won = $lock->acquire();
+        $meet();
+        if ($won) {
+            $lock->release();
+        }
+        return (int) $won;
+    });
 }
 
 /** Five alternating requests against a limit of three. */
-function limit(array $hosts, callable $hit): void
+function alternate(array $hosts, callable $hit): void
 {
     check('admitted', array_map(fn ($i) => $hit($hosts[$i % 2]), range(0, 4)), [true, true, true, false, false]);
+}
+
+/** The same, and then with both hosts at once. */
+function limit(array $hosts, callable $hit): void
+{
+    alternate($hosts, $hit);
+    race('admitted', 3, function ($host, $meet) use ($hosts, $hit) {
+        if ($host === 0) {
+            client(PORTS[0])->flushAll();
+        }
+        $meet();
+        return count(array_filter(range($host, 2), fn () => $hit($hosts[$host])));
+    });
 }
 
 /** $handler returns the session handler of a new request on a port. */

@@ -3,7 +3,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
-from scenarios import CLIENTS, URLS, check, driver, lock
+from scenarios import CLIENTS, URLS, check, driver, lock, race
 
 
 @driver("redis-py-lock")
@@ -24,6 +24,16 @@ def _():
     check("exclusive", [bool(held), b.lock("job", 60_000)], [True, False])
     a.unlock(held)
     check("released", bool(b.lock("job", 60_000)), True)
+
+    def play(host, meet):
+        meet()
+        won = (a, b)[host].lock("raced", 60_000)
+        meet()
+        if won:
+            (a, b)[host].unlock(won)
+        return bool(won)
+
+    race("owners", 1, play)
 
 
 @driver("pottery")

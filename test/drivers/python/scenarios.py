@@ -3,8 +3,11 @@
 
 import asyncio
 import inspect
+import os
 import sys
+import threading
 import traceback
+from concurrent.futures import ThreadPoolExecutor
 
 import redis
 
@@ -13,6 +16,7 @@ PORTS = [int(port) for port in sys.argv[1:3]]
 URLS = [f"redis://{HOST}:{port}/0" for port in PORTS]
 CACHE_URLS = [f"redis://{HOST}:{port}/1" for port in PORTS]
 CLIENTS = [redis.Redis.from_url(url) for url in URLS]
+RACE_ROUNDS = int(os.environ.get("RACE_ROUNDS", 0))
 
 loop = asyncio.new_event_loop()
 drivers = {}
@@ -50,16 +54,45 @@ def cache(a, b, clear, miss=None):
     check("cleared", b.get("price"), miss)
 
 
+def race(what, want, play):
+    """Calls play(host, meet) for both hosts at once, and adds the results. meet waits for the other host."""
+    totals = set()
+    with ThreadPoolExecutor(2) as pool:
+        for _ in range(RACE_ROUNDS):
+            meet = threading.Barrier(2, timeout=60).wait
+            totals.add(sum(pool.map(play, [0, 1], [meet, meet])))
+    if totals:
+        check(what + " in a race", sorted(totals), [want])
+
+
 def lock(a, b, acquire, release=lambda held: held.release()):
     for owner, other in (a, b), (b, a):
         check("acquired", bool(done(acquire(owner))), True)
         check("acquired while held", bool(done(acquire(other))), False)
         done(release(owner))
 
+    def play(host, meet):
+        meet()
+        won = bool(acquire((a, b)[host]))
+        meet()
+        if won:
+            release((a, b)[host])
+        return won
+
+    race("owners", 1, play)
+
 
 def limit(hosts, hit):
-    """Five alternating requests against a limit of three."""
+    """Five requests against a limit of three: alternating, and then racing."""
     check("admitted", [bool(done(hit(hosts[i % 2]))) for i in range(5)], [True, True, True, False, False])
+
+    def play(host, meet):
+        if host == 0:
+            CLIENTS[0].flushall()
+        meet()
+        return sum(bool(hit(hosts[host])) for _ in range(3 - host))
+
+    race("admitted", 3, play)
 
 
 def django_setup():

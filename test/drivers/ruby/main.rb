@@ -16,6 +16,16 @@ def check(what, got, want)
   raise "want #{want.inspect}" unless got == want
 end
 
+# Plays rounds in which both hosts act at once. A round returns the number of its winners.
+def race(what, want, &round)
+  totals = Array.new(ENV['RACE_ROUNDS'].to_i, &round).uniq.sort
+  check "#{what} in a race", totals, [want] unless totals.empty?
+end
+
+def at_once(hosts, &act)
+  hosts.map { |host| Thread.new(host, &act) }.map(&:value)
+end
+
 drivers = {}
 
 drivers['rails-cache'] = lambda do
@@ -23,6 +33,8 @@ drivers['rails-cache'] = lambda do
   check 'computed once', [a.fetch('k', expires_in: 600) { 1 }, b.fetch('k') { 2 }], [1, 1]
   check 'unless_exist', b.write('k', 3, unless_exist: true), false
   check 'increment', [a, b].map { |host| host.increment('n', 1, expires_in: 600) }, [1, 2]
+  race('writers with unless_exist', 1) { |i| at_once([a, b]) { |host| host.write("once/#{i}", 1, unless_exist: true) }.count(true) }
+  race('distinct numbers', 2) { at_once([a, b]) { |host| host.increment('n') }.uniq.size }
   a.write_multi({ 'page/1' => 'one', 'user/1' => 'anna' })
   b.delete_matched('page/*')
   check 'delete_matched', a.read_multi('page/1', 'user/1'), { 'user/1' => 'anna' }
