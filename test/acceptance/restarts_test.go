@@ -27,7 +27,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-var restartRounds = flag.Int("rounds", 0, "how many restarts TestRestartsInTurn makes (default: 4)")
+var restartRounds = flag.Int("rounds", 0,
+	"how many restarts TestRestartsInTurn makes (default: 4), and how often TestOneOrder has each fault (default: 1)")
 
 // The databases of restartsCCF.
 const (
@@ -94,6 +95,7 @@ type unit struct {
 	t       *testing.T
 	proc    *lab.Proc
 	sockets map[string]*os.File // that systemd holds for it, by name
+	flags   []string            // of lateral run, beyond those that all have
 	ready   chan struct{}
 	epoch   atomic.Int64 // odd from SIGTERM to the next READY=1
 }
@@ -147,6 +149,7 @@ func (u *unit) listen() {
 func (u *unit) start() {
 	cmd := exec.Command("sh", "-c", `LISTEN_PID=$$ exec "$@"`, "sh", binary, "run", "--service", "web", "--config", u.path("cache.ccf"),
 		"--runtime-dir", u.path("run"), "--state-dir", u.path("state"), "--resp", u.path("resp"))
+	cmd.Args = append(cmd.Args, u.flags...)
 	var names []string
 	for name, socket := range u.sockets {
 		names, cmd.ExtraFiles = append(names, name), append(cmd.ExtraFiles, socket)

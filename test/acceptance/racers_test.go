@@ -1,0 +1,203 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package acceptance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
+
+	"lateral/internal/testutil/lab"
+)
+
+// A race is clients on several hosts that use the same few keys.
+type race struct {
+	t       *testing.T
+	ctx     context.Context
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+	racers  []*racer
+	history *writeHistory
+	values  atomic.Int64 // makes each written value unique
+
+	mu                        sync.Mutex
+	slowestWrite, slowestRead time.Duration // on hosts without a fault
+}
+
+// A racer is one connection, with one request at a time.
+type racer struct {
+	*race
+	unit *unit
+	conn *redis.Client
+
+	rounds    atomic.Int64 // without an error
+	rushUntil atomic.Int64 // the round from which it rests between rounds
+}
+
+func newRace(t *testing.T) *race {
+	logging.Disable() // go-redis would log each failed attempt to reach a host that is down
+	r := &race{t: t, history: newWriteHistory()}
+	r.ctx, r.cancel = context.WithCancel(t.Context())
+	return r
+}
+
+func (r *race) stop() {
+	r.cancel()
+	r.running.Wait()
+}
+
+func (r *race) addClients(u *unit) {
+	for range 2 {
+		c := &racer{race: r, unit: u, conn: u.client()}
+		rnd := rand.New(rand.NewPCG(1, uint64(len(r.racers))))
+		r.racers = append(r.racers, c)
+		r.running.Go(func() { c.run(rnd) })
+	}
+}
+
+// awaitProgress waits until every client, except those of one host, has done more work.
+func (r *race) awaitProgress(except *unit) {
+	r.t.Helper()
+	goals := map[*racer]int64{}
+	for _, c := range r.racers {
+		if c.unit != except {
+			goals[c] = c.rounds.Load() + 30
+		}
+	}
+	lab.Eventually(r.t, lab.Patience, func() error {
+		if r.t.Failed() {
+			r.t.FailNow()
+		}
+		for c, goal := range goals {
+			if c.rounds.Load() < goal {
+				return fmt.Errorf("a client on %s makes no progress", c.unit.Name)
+			}
+		}
+		return nil
+	})
+}
+
+// rush has the clients work without rest for a while, so that a fault meets requests under way.
+func (r *race) rush() {
+	for _, c := range r.racers {
+		c.rushUntil.Store(c.rounds.Load() + 60)
+	}
+	time.Sleep(5 * time.Millisecond)
+}
+
+// takeSlowest returns the longest waits since its last call.
+func (r *race) takeSlowest() (write, read time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	write, read = r.slowestWrite, r.slowestRead
+	r.slowestWrite, r.slowestRead = 0, 0
+	return write.Round(time.Millisecond), read.Round(time.Millisecond)
+}
+
+func (c *racer) run(rnd *rand.Rand) {
+	defer func() { c.conn.Close() }()
+	for c.ctx.Err() == nil {
+		ok := c.write(writeKind(rnd.IntN(int(writeKinds)))) && c.read()
+		if ok {
+			c.rounds.Add(1)
+		} else {
+			c.conn.Close() // a new client dials at once
+			c.conn = c.unit.client()
+			time.Sleep(10 * time.Millisecond)
+		}
+		if c.rounds.Load() >= c.rushUntil.Load() {
+			time.Sleep(time.Duration(rnd.IntN(8000)) * time.Microsecond) // keeps the history small enough to check
+		}
+	}
+}
+
+// attempt makes a request. It fails the test for an error that no fault of the client's host explains.
+func (c *racer) attempt(slowest *time.Duration, request func(context.Context) error) bool {
+	epoch, began := c.unit.epoch.Load(), time.Now()
+	err := request(context.WithoutCancel(c.ctx))
+	took := time.Since(began)
+	healthy := epoch%2 == 0 && c.unit.epoch.Load() == epoch
+	if healthy {
+		c.mu.Lock()
+		*slowest = max(*slowest, took)
+		c.mu.Unlock()
+	}
+	if err != nil && (healthy || !excusable(err)) {
+		c.t.Errorf("%s, a client on %s: %v", time.Now().UTC().Format("15:04:05.000"), c.unit.Name, err)
+		c.cancel()
+	}
+	return err == nil
+}
+
+func (c *racer) write(kind writeKind) bool {
+	return c.attempt(&c.slowestWrite, func(ctx context.Context) error {
+		w := writeRequest{kind: kind, value: fmt.Sprint(c.values.Add(1)), host: c.unit.Name}
+		began := time.Now()
+		reply, err := w.send(ctx, c.conn)
+		if err == nil {
+			c.history.add(w, began, reply)
+		} else if mayHaveRun(err) {
+			c.history.addInDoubt(w, began)
+		}
+		return err
+	})
+}
+
+func mayHaveRun(err error) bool {
+	var failed *net.OpError
+	if errors.As(err, &failed) {
+		return failed.Op == "read"
+	}
+	return !redis.IsLoadingError(err)
+}
+
+// read wants all increments that were acknowledged before it, and no half of a transaction.
+func (c *racer) read() bool {
+	return c.attempt(&c.slowestRead, func(ctx context.Context) error {
+		counter, pair := c.history.acknowledged()
+		var got struct {
+			Counter int64 `redis:"counter"`
+			Left    int64 `redis:"left"`
+			Right   int64 `redis:"right"`
+		}
+		if err := c.conn.MGet(ctx, "counter", "left", "right").Scan(&got); err != nil {
+			return err
+		}
+		if got.Counter < counter || got.Left < pair || got.Left != got.Right {
+			return wrong("it reads %+v after counter %d and pair %d were acknowledged", got, counter, pair)
+		}
+		return nil
+	})
+}
+
+// lateRequests are for a paused service, which finds them in its sockets when it continues.
+type lateRequests struct{ writer, reader *racer }
+
+func (r *race) connectLate(u *unit) lateRequests {
+	r.t.Helper()
+	connect := func() *racer {
+		c := &racer{race: r, unit: u, conn: u.client()}
+		r.t.Cleanup(func() { c.conn.Close() })
+		if err := c.conn.Ping(r.ctx).Err(); err != nil {
+			r.t.Fatal(err)
+		}
+		return c
+	}
+	return lateRequests{writer: connect(), reader: connect()}
+}
+
+func (l lateRequests) send() {
+	l.writer.running.Go(func() { l.writer.write(increment) })
+	l.reader.running.Go(func() { l.reader.read() })
+}
