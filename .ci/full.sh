@@ -9,7 +9,7 @@ step_processes() {
   local packages
   real_processes
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|released)|benchmarks/compare|packaging)$')
-  with_race -skip '^(TestMutants.*|TestQueues|TestMemoryOfAJoin)$' "${packages[@]}"
+  with_race -skip '^(TestMutants.*|TestQueues|TestJobQueues|TestMemoryOfAJoin)$' "${packages[@]}"
   none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/doctor|internal/host) ')"
 }
 
@@ -27,7 +27,13 @@ step_clients() { real_processes; LATERAL_EXHAUSTIVE=1 with_race ./test/clients; 
 # The cache, session and lock drivers of frameworks.
 step_drivers() { real_processes; LATERAL_EXHAUSTIVE=1 with_race ./test/drivers; }
 
-step_queues() { real_processes; named test/exact TestQueues TestMemoryOfAJoin; }
+step_queues() {
+  local status=0
+  real_processes
+  named test/exact TestQueues TestMemoryOfAJoin || status=1
+  named test/acceptance TestJobQueues || status=1
+  return $status
+}
 
 step_valkey() { real_processes; gotest ./test/valkey; }
 

@@ -26,6 +26,9 @@ go_tool() { GOBIN=$tools/bin go install -ldflags='-s -w' "${!1}"; }
 # npm_install DIR PACKAGE... installs packages below .ci/.tools.
 npm_install() { npm install --no-audit --no-fund --silent --ignore-scripts --prefix "$tools/$1" "${@:2}"; }
 
+# pip_install DIR PACKAGE... does so for Python.
+pip_install() { python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --target "$tools/$1" "${@:2}"; }
+
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
 
 # need PROGRAM PACKAGE notes a Debian package as missing unless its program is in PATH.
@@ -63,7 +66,7 @@ need_for_full() {
   need mandoc mandoc; need zsh zsh; need fish fish; need shellcheck shellcheck
   python3 -m pip --version >/dev/null 2>&1 || missing+=(python3-pip)
   need_packages python3-redis python3-flask-session
-  need_packages php-{cli,redis,nrk-predis} php-illuminate-{cache,redis,session} php-symfony-{cache,http-foundation,lock,rate-limiter,semaphore}
+  need_packages php-{cli,redis,nrk-predis} php-illuminate-{bus,cache,events,queue,redis,session} php-symfony-{cache,http-foundation,lock,rate-limiter,semaphore}
   need_packages ruby-{sidekiq,actioncable,rack-attack,redis-actionpack,redis-namespace}
 }
 
@@ -78,11 +81,14 @@ unpack_network_tools() {
 }
 
 install_queues() {
-  local packages="$celery $rq $redis_py $bullmq $ioredis" dir=$tools/queues
+  local python=("$celery" "$rq" "$huey" "$dramatiq" "$redis_py") dir=$tools/queues
+  local node=("$bullmq" "$ioredis" "$bull" "$bee_queue" "$socket_io" "$socket_io_client" "$socket_io_streams")
+  local packages="${python[*]} $arq $arq_redis_py ${node[*]}"
   [ "$(cat "$dir/installed" 2>/dev/null)" != "$packages" ] || return 0
   rm -rf "$dir"
-  python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --target "$dir/py" "$celery" "$rq" "$redis_py"
-  npm_install queues/node "$bullmq" "$ioredis"
+  pip_install queues/py "${python[@]}"
+  pip_install queues/arq "$arq" "$arq_redis_py" # it needs an older redis-py than the others have
+  npm_install queues/node "${node[@]}"
   echo "$packages" >"$dir/installed"
 }
 

@@ -12,6 +12,15 @@
 //
 //	LATERAL_FULL=1 go test -v -run TestFaults -timeout 3h -duration 2h -seed 4
 //
+// TestOneOrder lets clients race on 2, 3 and 5 hosts with default databases, through a join, clean
+// stops, kills, pauses and a slow link. It checks that the writes are linearizable and that no read is
+// stale, and logs how long each fault has held the clients of other hosts up.
+//
+// TestJobQueues runs the programs in directory queues on two such hosts. It needs the libraries that
+// ".ci/run full install" provides. For 10,000 jobs each:
+//
+//	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -v -run TestJobQueues -timeout 1h
+//
 // TestMemoryCap writes 5 GiB of cache entries to three services that may each map 512 MiB.
 //
 // TestRestartsInTurn restarts two and three hosts with 100,000 sessions under load, waiting only for
