@@ -22,9 +22,9 @@ type difference struct {
 
 type differences []difference
 
-var differenceLine = regexp.MustCompile(`^(fail|skip) +(\S+) +(.+)$`)
+var differenceLine = regexp.MustCompile(`^(fail|skip|paired) +(\S+) +(.+)$`)
 
-func readDifferences(t *testing.T) (all differences) {
+func readDifferences(t *testing.T, paired bool) (all differences) {
 	text, err := os.ReadFile("testdata/differences.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -37,6 +37,7 @@ func readDifferences(t *testing.T) (all differences) {
 			reason = strings.Trim(line, "[]")
 		case m == nil || reason == "":
 			t.Fatalf("differences.txt: cannot read %q", line)
+		case m[1] == "paired" && !paired:
 		default:
 			all = append(all, difference{reason: reason, skip: m[1] == "skip", unit: m[2], pattern: regexp.MustCompile(m[3])})
 		}

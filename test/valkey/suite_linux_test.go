@@ -3,7 +3,10 @@
 package valkey
 
 import (
+	"bufio"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -11,13 +14,16 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"lateral/internal/cli"
+	"lateral/internal/sleep"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
+	"lateral/internal/testutil/resptest"
 )
 
 func TestMain(m *testing.M) { program.Main(m, cli.Main) }
@@ -33,18 +39,29 @@ var outcome = regexp.MustCompile(`(?m)^\[(ok|err|skip|ignore)\]: (.*?)(?: \(\d+ 
 
 // TestSuite runs each unit against a service of its own. With -v it prints the counts.
 func TestSuite(t *testing.T) {
+	runSuite(t, false)
+}
+
+// TestSuiteBesidePrimary runs them against a node that forwards its writes.
+func TestSuiteBesidePrimary(t *testing.T) { runSuite(t, true) }
+
+func runSuite(t *testing.T, paired bool) {
 	lab.Long(t)
 	suite := filepath.Join(lab.Checkouts(t), "valkey")
 	if _, err := os.Stat(filepath.Join(suite, "runtest")); err != nil {
 		t.Skip("needs a checkout of valkey: run .ci/run checkouts")
 	}
-	differences, counts := readDifferences(t), &tally{n: map[string]int{}}
+	start := func(t *testing.T) (port string) { return startService(t, "testdata/cache.ccf") }
+	if paired {
+		start = startFollower
+	}
+	differences, counts := readDifferences(t, paired), &tally{n: map[string]int{}}
 	t.Cleanup(func() { t.Log(counts) })
 	for i, unit := range units {
 		t.Run(filepath.Base(unit), func(t *testing.T) {
 			t.Parallel()
 			listed := differences.of(filepath.Base(unit))
-			out := runUnit(t, suite, i, listed)
+			out := runUnit(t, suite, i, start(t), listed)
 			for _, m := range outcome.FindAllStringSubmatch(out, -1) {
 				switch status, name, d := m[1], m[2], listed.find(m[2]); {
 				case status == "ignore":
@@ -73,13 +90,13 @@ func TestSuite(t *testing.T) {
 }
 
 // runUnit returns the output of the suite for units[i].
-func runUnit(t *testing.T, suite string, i int, listed differences) string {
+func runUnit(t *testing.T, suite string, i int, port string, listed differences) string {
 	// The suite finds units relative to its directory tests.
 	shim, err := filepath.Rel(resolved(t, filepath.Join(suite, "tests")), resolved(t, "testdata"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), "sh", "runtest", "--host", "127.0.0.1", "--port", startService(t), "--baseport", strconv.Itoa(21111+32*i),
+	cmd := exec.CommandContext(t.Context(), "sh", "runtest", "--host", "127.0.0.1", "--port", port, "--baseport", strconv.Itoa(21111+32*i),
 		"--durable", "--ignore-encoding", "--ignore-digest", "--dont-pre-clean", "--dont-clean", "--timeout", "500", "--tags", deniedTags,
 		"--single", shim+"/shim", "--single", "unit/"+units[i])
 	for _, d := range listed {
@@ -106,16 +123,72 @@ func resolved(t *testing.T, path string) string {
 	return path
 }
 
-// startService returns the port of a new service.
-func startService(t *testing.T) (port string) {
+func freeAddr(t *testing.T) *net.TCPAddr {
 	free, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	free.Close()
-	addr := free.Addr().(*net.TCPAddr)
+	return free.Addr().(*net.TCPAddr)
+}
+
+// startFollower returns the port of one of two services. The other is the primary.
+func startFollower(t *testing.T) (port string) {
+	mesh := []*net.TCPAddr{freeAddr(t), freeAddr(t)}
+	var ports []string
+	for _, own := range mesh {
+		config := filepath.Join(t.TempDir(), "cache.ccf")
+		text := fmt.Sprintf(pairConfig, own.Port, mesh[0], mesh[1])
+		if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		ports = append(ports, startService(t, config))
+	}
+	keepPrimary(t, ports[0])
+	return ports[1]
+}
+
+const pairConfig = `jcs.default.cacheattributes.Mode=ordered
+jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false
+jcs.auxiliary.LTCP.attributes.TcpListenerHost=127.0.0.1
+jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d
+jcs.auxiliary.LTCP.attributes.TcpServers=%s,%s
+`
+
+// keepPrimary makes a service the primary, again and again: a transaction that needs its connection takes
+// the role to its node, and the suite sends some too.
+func keepPrimary(t *testing.T, port string) {
+	conn, err := net.Dial("tcp", "127.0.0.1:"+port)
+	if err != nil {
+		t.Fatal(err)
+	}
+	replies := bufio.NewReader(conn)
+	takeRole := func() (reply string) {
+		io.WriteString(conn, "MULTI\r\nCLIENT ID\r\nRPOP none\r\nEXEC\r\n")
+		for range 4 {
+			reply, _ = resptest.ReadReply(replies)
+		}
+		return reply
+	}
+	lab.Eventually(t, time.Minute, func() error {
+		if reply := takeRole(); !strings.HasSuffix(reply, " nil]") {
+			return errors.New(reply)
+		}
+		return nil
+	})
+	var keeping sync.WaitGroup
+	keeping.Go(func() { sleep.Every(t.Context(), 50*time.Millisecond, func() { takeRole() }) })
+	t.Cleanup(func() {
+		conn.Close()
+		keeping.Wait()
+	})
+}
+
+// startService returns the port of a new service.
+func startService(t *testing.T, config string) (port string) {
+	addr := freeAddr(t)
 	var log strings.Builder
-	cmd := exec.CommandContext(t.Context(), "lateral", "run", "--service", "suite", "--config", "testdata/cache.ccf", "--runtime-dir", t.TempDir()+"/run", "--resp", addr.String())
+	cmd := exec.CommandContext(t.Context(), "lateral", "run", "--service", "suite", "--config", config, "--runtime-dir", t.TempDir()+"/run", "--resp", addr.String())
 	cmd.Stderr, cmd.SysProcAttr = &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
