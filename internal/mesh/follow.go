@@ -394,6 +394,11 @@ func (b *batch) warm() {
 // apply hands a change to a region. A refused change is counted and does not end the link, unless
 // there is no memory for it: the peer must not take it for applied, and sends it again later.
 func (l *link) apply(now int64, r Region, c *cache.Change, o cache.Origin) error {
+	return l.applyFor(0, now, r, c, o)
+}
+
+// applyFor is apply with the caller that watchers of the region see.
+func (l *link) applyFor(caller uint64, now int64, r Region, c *cache.Change, o cache.Origin) error {
 	if r == nil || !l.m.c.Receive {
 		l.m.counters.unapplied.Add(1)
 		return nil
@@ -405,7 +410,7 @@ func (l *link) apply(now int64, r Region, c *cache.Change, o cache.Origin) error
 		return nil
 	}
 	rep, err := r.Apply(now, cache.Command{Op: c.Op, Origin: o, Key: e.Key, Value: e.Value, Attr: e.Attr,
-		Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed})
+		Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed, Caller: caller})
 	if !rep.Gone.IsZero() {
 		l.undo(r.Name(), e.Key, rep.Gone)
 	}

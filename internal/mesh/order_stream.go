@@ -5,6 +5,7 @@ package mesh
 import (
 	"encoding/binary"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,11 +25,12 @@ type stream struct {
 	kept    atomic.Uint64 // the first change of tail; 0 if that is empty
 	holding atomic.Bool   // early is not empty
 
-	mu     sync.Mutex // held while changes are applied, so it comes before the order's gate; guards what follows
-	open   bool       // a group has begun
-	staged []staged
-	newest uint64 // the time of the newest version that has been applied
-	early  []staged
+	mu      sync.Mutex // held while changes are applied, so it comes before the order's gate; guards what follows
+	open    bool       // a group has begun
+	staged  []staged
+	newest  uint64 // the time of the newest version that has been applied
+	early   []staged
+	callers map[string]uint64 // from notes, by the key of a change that has not arrived yet
 
 	names     []string // of the log's regions
 	keeps     bool     // the peer has asked for a tail
@@ -40,6 +42,7 @@ type stream struct {
 type staged struct {
 	region Region
 	change cache.Change
+	caller uint64
 	link   *link     // that has brought an early element
 	at     time.Time // likewise
 }
@@ -100,14 +103,35 @@ func (l *link) applyLogged(now int64, r Region, c *cache.Change) error {
 	case l.m.order == nil || !isOrderedRegion(r):
 		return l.apply(now, r, c, cache.FromLateral)
 	case s.open:
-		s.staged = append(s.staged, staged{region: r, change: *c})
+		s.staged = append(s.staged, staged{region: r, change: *c, caller: s.takeCaller(c)})
 		return nil
 	}
 	gate := l.m.order.Gate()
 	gate.RLock() // a transaction that only reads runs here, and must see no change
 	defer gate.RUnlock()
 	s.newest = max(s.newest, timeOf(&c.Element))
-	return l.apply(now, r, c, cache.FromLateral)
+	return l.applyFor(s.takeCaller(c), now, r, c, cache.FromLateral)
+}
+
+// maxCallers bounds the notes of writes that have changed nothing.
+const maxCallers = 256
+
+func (s *stream) noteCaller(key string, caller uint64) {
+	if s.callers == nil || len(s.callers) >= maxCallers {
+		s.callers = map[string]uint64{}
+	}
+	if caller != 0 {
+		s.callers[strings.Clone(key)] = caller
+	}
+}
+
+func (s *stream) takeCaller(c *cache.Change) uint64 {
+	if len(s.callers) == 0 {
+		return 0
+	}
+	caller := s.callers[c.Element.Key]
+	delete(s.callers, c.Element.Key)
+	return caller
 }
 
 func (l *link) takeMark(now int64, mark string) error {
@@ -119,11 +143,15 @@ func (l *link) takeMark(now int64, mark string) error {
 		s.open = true
 		return nil
 	}
+	if key, caller, isNote := l.m.order.ReadNote(mark); isNote {
+		s.noteCaller(key, caller)
+		return nil
+	}
 	err := l.m.order.Apply(mark, func() error {
 		for i := range s.staged {
 			c := &s.staged[i]
 			s.newest = max(s.newest, timeOf(&c.change.Element))
-			if err := l.apply(now, c.region, &c.change, cache.FromLateral); err != nil {
+			if err := l.applyFor(c.caller, now, c.region, &c.change, cache.FromLateral); err != nil {
 				return err
 			}
 		}

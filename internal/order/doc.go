@@ -51,7 +51,7 @@
 //	4 withdraw  id of a request that is parked
 //
 // A mark in the log is 1 (begin), or 2 (end) and for each request: uint64 node of the origin, id, byte
-// 1 if the reply is included, text reply.
+// 1 if the reply is included, text reply; or 3 (note), text key, and the note up to the end (notes.go).
 //
 // # Locks
 //

@@ -126,6 +126,9 @@ func (o *Order) takeState(m *member, s State) {
 	}
 	expected := m.gone || m.state.Served // writes have knowingly gone on without it
 	m.state = s
+	if s.Watches {
+		o.notes.wanted.Store(true)
+	}
 	m.led = m.led || s.Claim != 0
 	o.state.Epoch = max(o.state.Epoch, s.Epoch)
 	if s.Served && o.state.Served && !mutant.Off(mutant.LinkedPrimariesStop) {

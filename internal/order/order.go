@@ -23,6 +23,7 @@ type Order struct {
 	gate  sync.RWMutex
 	group group
 	queue queue
+	notes notes
 
 	term    atomic.Pointer[Term] // nil unless this member acts
 	writers atomic.Int64         // between Enter and Leave
@@ -116,6 +117,7 @@ func (o *Order) review() (next time.Duration) {
 	}
 	o.state.Fitness = Fitness(o.fitness.Load())
 	unsettled := o.reviewMembers(now, &then)
+	o.reviewNotes()
 	o.reviewLost(now)
 	o.elect(now)
 	o.reviewVacancy(now)

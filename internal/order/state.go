@@ -26,8 +26,9 @@ func (f Fitness) serves() bool { return f >= Stopping }
 // A State is what a member announces.
 type State struct {
 	Fitness Fitness `json:"fitness,omitempty"`
-	Wants   bool    `json:"wants,omitempty"` // it has requests that only it can run
-	Epoch   uint64  `json:"epoch,omitempty"` // the highest claim that it knows of
+	Wants   bool    `json:"wants,omitempty"`   // it has requests that only it can run
+	Watches bool    `json:"watches,omitempty"` // it wants notes
+	Epoch   uint64  `json:"epoch,omitempty"`   // the highest claim that it knows of
 
 	// Of a claimant; else zero.
 	Claim     uint64 `json:"claim,omitempty"`  // higher than all that it knew of

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"lateral/internal/order"
@@ -27,6 +28,7 @@ func (s *Server) servePrimary() {
 		Table:       s.table,
 		ScriptTime:  s.config.ScriptTime,
 		AnswerLimit: s.replyLimit,
+		Receivers:   s.subscribers.receivers,
 		Logger:      s.log,
 	}, executorID)
 	s.config.Order.Handle(order.RESP, executor.Handle)
@@ -52,6 +54,9 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	if place == forward.Anywhere {
 		return false
 	}
+	if c.track.on && c.cachesScript(cmd) {
+		place = forward.AsPrimary
+	}
 	if place == forward.AsPrimary || !c.sender.PendingForPrimary() {
 		c.sender.Flush()
 	}
@@ -70,6 +75,13 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 		c.forwardToPrimary(cmd, args)
 	}
 	return true
+}
+
+// cachesScript reports whether the client may cache the result of a script in a request. Which keys that
+// reads shows only where it runs.
+func (c *client) cachesScript(cmd *command.Command) bool {
+	isScript := func(q command.Request) bool { return q.Command.Has(command.Script) }
+	return c.track.cachesNextRead() && (cmd.Has(command.Script) || slices.ContainsFunc(c.tx.queued, isScript))
 }
 
 func (c *client) runAsPrimary(cmd *command.Command, args [][]byte) {

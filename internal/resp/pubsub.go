@@ -207,6 +207,22 @@ func (s *subscribers) deliver(kind subscriptionKind, channel, message string) (n
 	return n
 }
 
+// receivers returns what deliver would.
+func (s *subscribers) receivers(channel string, shard bool) int {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if shard {
+		return len(s.names[byShardChannel][channel])
+	}
+	n := len(s.names[byChannel][channel])
+	for pattern, clients := range s.names[byPattern] {
+		if command.MatchGlob(pattern, channel) {
+			n += len(clients)
+		}
+	}
+	return n
+}
+
 // has reports whether a client has subscribed to a channel.
 func (s *subscribers) has(c *client, channel string) bool {
 	s.mu.RLock()

@@ -99,7 +99,8 @@ func (c *client) runBatch() (more bool) {
 		c.runRequest(b.pending[0])
 	}
 	b.pending = nil
-	if c.sender.Pending() {
+	joinsNext := more && err == nil && !c.closing && c.sender.PendingForPrimary() // arguments stay until the next read
+	if c.sender.Pending() && !joinsNext {
 		c.settleForwarded(!more && err == nil)
 	}
 	if c.session.InLoop() {

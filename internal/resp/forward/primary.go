@@ -121,8 +121,8 @@ func (p orderPath) Result(reply []byte, err error) ([]byte, error) { return repl
 // Primary returns the target of ordered regions, or nil.
 func (r *Router) Primary() *Target { return r.primary }
 
-// PendingForPrimary reports whether commands wait to be sent to the primary.
-func (s *Sender) PendingForPrimary() bool { return s.target != nil && s.target == s.router.primary }
+// PendingForPrimary reports whether commands wait to be sent to the primary. The Sender may be nil.
+func (s *Sender) PendingForPrimary() bool { return s.Pending() && s.target == s.router.primary }
 
 // JoinsPending reports whether a read is to travel with the pending commands, which spares a pipeline of
 // reads and writes a round trip for each change between them.
@@ -207,6 +207,7 @@ func (s *Sender) flushAndSelect(queued []command.Request) {
 func (s *Sender) appendPrimarySettings(b []byte) []byte {
 	ks := s.runner.Session
 	b = binary.BigEndian.AppendUint64(b, ks.Keyspace().MapSum())
+	b = binary.BigEndian.AppendUint64(b, ks.Caller())
 	return binary.AppendUvarint(b, uint64(ks.Database().Index))
 }
 

@@ -24,7 +24,10 @@ type PrimaryConfig struct {
 	Table       *command.Table
 	ScriptTime  time.Duration
 	AnswerLimit func() int // bytes of one reply
-	Logger      *slog.Logger
+	// Receivers counts the subscribers of this member that a message will reach. A script needs a number
+	// before the origin has published anything.
+	Receivers func(channel string, shard bool) int
+	Logger    *slog.Logger
 }
 
 // A PrimaryExecutor carries out the requests that other members forward to the primary, in a session of
@@ -96,6 +99,7 @@ func (x *PrimaryExecutor) configure(settings string) (database int64, ok bool) {
 	x.readOnly = readFlag(&r)
 	x.out.Limit = min(x.config.AnswerLimit(), cache.MaxValue)
 	sum := r.Uint64()
+	x.session.Origin = r.Uint64()
 	database = int64(r.Uvarint())
 	return database, r.Bad == "" && sum == x.config.Keyspace.MapSum()
 }
@@ -273,8 +277,11 @@ func (h primaryHost) AdmitFromScript(cmd *command.Command, args [][]byte) error 
 }
 
 // Publish leaves a message to the origin: it must not be seen before the commit.
-func (h primaryHost) Publish(args [][]byte, _ bool) (receivers int, err error) {
+func (h primaryHost) Publish(args [][]byte, shard bool) (receivers int, err error) {
 	x := h.x
+	if err := command.CheckMessage(len(args[1]) + len(args[2])); err != nil {
+		return 0, err
+	}
 	x.published += wire.Size(args)
 	if x.published > maxMessages {
 		return 0, wire.OverLimit("a transaction or script may publish %d MiB", maxMessages>>20)
@@ -284,5 +291,5 @@ func (h primaryHost) Publish(args [][]byte, _ bool) (receivers int, err error) {
 		kept[i] = bytes.Clone(arg)
 	}
 	x.outcome.publish = append(x.outcome.publish, kept)
-	return 0, nil
+	return x.config.Receivers(borrow.String(args[1]), shard), nil
 }

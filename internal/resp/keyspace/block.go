@@ -74,6 +74,7 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 		waiter.regions = waiter.regions.With(s.Key(r.Destination).Region)
 	}
 	waiter.session = &Session{space: s.space, ctx: s.ctx, client: s.client, caller: s.caller, selected: s.selected}
+	waiter.session.Origin = s.Origin
 	waiter.session.writes.ever = s.writes.ever
 	takes := r.Kind != collection.Stream
 	if takes && slices.ContainsFunc(waiter.regions, func(r *Region) bool { return r.Ordered }) {

@@ -98,7 +98,10 @@ func (s *Session) Store(key []byte, kind collection.Kind, event string, result *
 type Adder struct{ replicated bool }
 
 // Adder returns the Adder for a key.
-func (s *Session) Adder(key []byte) Adder { return Adder{s.Key(key).Region.replicated} }
+func (s *Session) Adder(key []byte) Adder {
+	r := s.Key(key).Region
+	return Adder{r.replicated && !r.Ordered} // the primary has every earlier removal
+}
 
 // Add sets a member. In a replicated region it is written even if it is there, so that this write
 // beats an earlier removal that has not arrived yet.

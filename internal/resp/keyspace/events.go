@@ -3,6 +3,8 @@
 package keyspace
 
 import (
+	"cmp"
+	"encoding/binary"
 	"slices"
 	"strings"
 	"sync"
@@ -10,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/collection"
+	"lateral/internal/order"
 )
 
 // A region reports that a key was written or removed, not by which command. So a session puts the
@@ -53,7 +56,8 @@ func classOf(kind collection.Kind) byte { return writeEvents[kind].Class }
 // eventNames numbers the events that commands have caused, from 1, so that a command's event is
 // named in the command alone.
 type eventNames struct {
-	enabled atomic.Bool // while no client can subscribe to events, writers pay one load
+	enabled atomic.Bool  // while no client can subscribe to events, writers pay one load
+	order   *order.Order // other members may want the names too; may be nil
 
 	mu    sync.RWMutex // guards known; no other lock is taken under it
 	known []Event      // only grows
@@ -64,11 +68,42 @@ func (k *Keyspace) NameEvents(enabled bool) { k.events.enabled.Store(enabled) }
 
 // bits returns the bits of a Caller that name an event.
 func (n *eventNames) bits(e Event) uint64 {
-	if e.Name == "" || !n.enabled.Load() {
+	if e.Name == "" || (!n.enabled.Load() && !n.wantedElsewhere()) {
 		return 0
 	}
 	return uint64(n.number(e)) << eventShift
 }
+
+func (n *eventNames) wantedElsewhere() bool { return n.order != nil && n.order.NotesWanted() }
+
+// needsNote reports whether another member has to learn the event and the client of a write to a region.
+func (s *Session) needsNote(r *Region) bool { return r.Ordered && s.space.events.wantedElsewhere() }
+
+// note precedes such a write. A note is a uint64 for the client, and the class and the name of the event.
+func (s *Session) note(cmd *cache.Command) {
+	event := s.space.named(cmd.Caller)
+	note := binary.BigEndian.AppendUint64(nil, cmp.Or(s.Origin, s.caller))
+	s.Turn.order.Note(cmd.Key, append(append(note, event.Class), event.Name...))
+}
+
+// maxEventName is longer than any of Redis.
+const maxEventName = 32
+
+// readNote returns the Caller that a write would have had on this member.
+func (k *Keyspace) readNote(note string) (caller uint64) {
+	const head = 8 + 1
+	if len(note) < head || len(note) > head+maxEventName {
+		return 0
+	}
+	caller = binary.BigEndian.Uint64([]byte(note[:8])) & callerMask
+	if caller>>nonceShift != k.nonce { // a client of another member
+		caller = k.nonce << nonceShift
+	}
+	return caller | k.events.bits(Event{note[8], note[head:]})
+}
+
+// Caller identifies the session in the cluster; see Origin.
+func (s *Session) Caller() uint64 { return s.caller }
 
 func (n *eventNames) number(e Event) int {
 	n.mu.RLock()

@@ -135,7 +135,7 @@ func newKeyspace(c Config) *Keyspace {
 	k := &Keyspace{config: c, nonce: (rand.Uint64() & callerMask) >> nonceShift}
 	k.gate = new(sync.RWMutex)
 	if c.Order != nil {
-		k.gate = c.Order.Gate()
+		k.gate, k.events.order = c.Order.Gate(), c.Order
 	}
 	k.mapSum = sumOfMap(c.Map, c.OnDemand)
 	k.waiters.wake = make(chan struct{}, 1)

@@ -21,6 +21,8 @@ type Session struct {
 	// Hits and Misses count reads of keys. The owner of the session collects and resets them.
 	Hits, Misses int64
 	Turn         Turn
+	// Origin is the Caller of the session on another member whose commands this one runs, or 0.
+	Origin uint64
 
 	space    *Keyspace
 	ctx      context.Context

@@ -80,6 +80,11 @@ func (t *Turn) Finish() *order.Term {
 // mayWrite reports whether the session may write to a region now.
 func (s *Session) mayWrite(r *Region) bool { return !r.Ordered || s.Turn.held != nil }
 
+// writesPlainly reports whether a write to a region may bypass Session.do.
+func (s *Session) writesPlainly(r *Region) bool {
+	return !r.Ordered || (s.Turn.held != nil && !s.needsNote(r))
+}
+
 // lock takes the gate exclusively. What is written until unlock reaches other members as a whole.
 func (k *Keyspace) lock() {
 	k.gate.Lock()

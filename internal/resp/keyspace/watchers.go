@@ -72,6 +72,9 @@ func (k *Keyspace) watchLocked(regions Regions) error {
 	}
 	all := slices.Concat(watched, added)
 	k.watchers.all.Store(&all)
+	if k.config.Order != nil {
+		k.config.Order.ReadNotes(k.readNote)
+	}
 	return nil
 }
 

@@ -21,6 +21,9 @@ func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
 	cmd.Key = k.Name
 	cmd.Caller |= s.caller
 	cmd.More = s.deferFlush(k.Region)
+	if s.needsNote(k.Region) {
+		s.note(&cmd)
+	}
 	if cmd.Value.Form == cache.FormCollection {
 		s.space.waiters.noteWrite(k) // they are served when this session has finished its command
 	}
@@ -62,7 +65,7 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 	if attr != nil {
 		event = s.space.events.bits(setAndExpire)
 	}
-	if s.script != nil || !s.mayWrite(k.Region) { // the writes of a script are conditional, which Store.Put cannot be
+	if s.script != nil || !s.writesPlainly(k.Region) { // the writes of a script are conditional, which Store.Put cannot be
 		_, err := s.do(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: string(value)}, Attr: attr, Caller: event})
 		return err
 	}
