@@ -24,7 +24,7 @@ func TestFrequentCommandsDoNotAllocate(t *testing.T) {
 	}
 	for _, request := range []string{
 		"SET k value", "GET k", "GET absent", "MGET k absent", "MSET k value j value", "EXISTS k", "STRLEN k", "TTL k", "TYPE k",
-		"SET t value EX 100", "SETEX t 100 value", "INCR n", "DECRBY n 1",
+		"SET t value EX 100", "SETEX t 100 value", "INCR n", "DECRBY n 1", "SETBIT bits 9 1", "SETRANGE bits 0 ab",
 		"HGET h f1", "HEXISTS h f1", "HLEN h", "SISMEMBER s m1", "SADD s m1", "SREM s absent", "ZSCORE z m1", "ZCARD z", "LLEN l",
 	} {
 		args := resptest.Words(request)

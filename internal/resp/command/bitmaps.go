@@ -26,8 +26,7 @@ var bitmapCommands = []Command{
 
 // editBitmap calls write with a key's string, padded to so many bits; see keyspace.Patch.
 func editBitmap(ks *keyspace.Session, key []byte, bits int64, write func(b []byte) (changed bool)) error {
-	_, err := ks.Patch(key, keyspace.Patch{
-		Event:  "setbit",
+	_, err := ks.Patch(key, "setbit", keyspace.Patch{
 		Length: func(present int) (int, error) { return max(present, int((bits+7)/8)), nil },
 		Write:  write,
 	})

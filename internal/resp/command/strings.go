@@ -278,8 +278,7 @@ const errTooLong = wire.Error("ERR string exceeds maximum allowed size (64 MiB)"
 
 func runAppend(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	value := args[2]
-	length, err := ks.Patch(args[1], keyspace.Patch{
-		Event: "append",
+	length, err := ks.Patch(args[1], "append", keyspace.Patch{
 		Length: func(present int) (int, error) {
 			if present+len(value) > wire.MaxBulk {
 				return 0, errTooLong
@@ -307,8 +306,7 @@ func runSetRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if len(value) == 0 { // this neither creates nor pads the string
 		return runStrlen(ks, w, args)
 	}
-	length, err := ks.Patch(args[1], keyspace.Patch{
-		Event: "setrange",
+	length, err := ks.Patch(args[1], "setrange", keyspace.Patch{
 		Length: func(present int) (int, error) {
 			if offset > int64(wire.MaxBulk-len(value)) {
 				return 0, errTooLong

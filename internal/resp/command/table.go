@@ -112,7 +112,9 @@ func Unknown(args [][]byte) error {
 	name := prefix(args[0], maxEcho)
 	var b strings.Builder
 	b.Grow(2 * maxEcho)
-	fmt.Fprintf(&b, "ERR unknown command '%s', with args beginning with: ", name)
+	b.WriteString("ERR unknown command '")
+	b.Write(name)
+	b.WriteString("', with args beginning with: ")
 	for _, arg := range args[1:] {
 		if b.Len() > maxEcho {
 			break

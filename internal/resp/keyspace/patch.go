@@ -14,7 +14,6 @@ import (
 // A Patch changes some bytes of a string. Its functions may be called several times, and under a
 // lock of the region. So they must be quick, and must not use the session.
 type Patch struct {
-	Event string // the name of the keyspace event
 	// Length returns the length that the string is to have, at least its present one.
 	Length func(present int) (int, error)
 	// Write changes the string, which has been padded with zeros, and reports whether it has. It must
@@ -23,8 +22,8 @@ type Patch struct {
 }
 
 // Patch changes a string and keeps its lifetime; an absent key is an empty string. It returns the
-// new length.
-func (s *Session) Patch(key []byte, p Patch) (length int, err error) {
+// new length. event names the keyspace event; as a field it would move the functions to the heap.
+func (s *Session) Patch(key []byte, event string, p Patch) (length int, err error) {
 	k := s.Key(key)
 	length, done := p.applyInPlace(s, k)
 	if done {
@@ -42,7 +41,7 @@ func (s *Session) Patch(key []byte, p Patch) (length int, err error) {
 		b := make([]byte, length)
 		copy(b, present)
 		changed := p.Write(b)
-		change, err := old.Rewrite(borrow.String(b), p.Event) // b is not changed again
+		change, err := old.Rewrite(borrow.String(b), event) // b is not changed again
 		if !changed && length == len(present) {
 			return Change{}, err
 		}

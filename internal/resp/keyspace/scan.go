@@ -133,6 +133,9 @@ func (s *Session) RandomKey() (key string, found bool) {
 }
 
 func (l lister) randomKeyOf(r *Region) (key string, found bool) {
+	if r.Len() == 0 && !r.mayHaveDisk() {
+		return "", false
+	}
 	if m := l.inPlace().memory(r); m != nil {
 		if name, drawn := m.RandomKey(l.now); drawn {
 			key, found = l.visible(r, name)
@@ -144,10 +147,7 @@ func (l lister) randomKeyOf(r *Region) (key string, found bool) {
 	if keys := l.sampleKeys(r); len(keys) > 0 {
 		return keys[rand.IntN(len(keys))], true
 	}
-	if r.Len() == 0 && !r.mayHaveDisk() {
-		return "", false
-	}
-	// Nearly all keys have expired, are on disk, or are another database'l.
+	// Nearly all keys have expired, are on disk, or are another database's.
 	l.outsideGate(func() { key, found = l.firstKeyOf(r) })
 	return key, found
 }
