@@ -23,13 +23,20 @@ var browserCount = flag.Int("browsers", lab.Count(80, 200), "how many browsers a
 // patient keeps the link to a host that stalls.
 const patient = "jcs.auxiliary.LTCP.attributes.LinkTimeout=1m"
 
+// The modes of region Sessions. In a replicated one, overlapping writes meet the rules for merging.
+const (
+	ordered    = "jcs.region.Sessions.cacheattributes.Mode=ordered"
+	replicated = "jcs.region.Sessions.cacheattributes.Mode=replicate\njcs.region.Sessions.cacheattributes.Acks=linked"
+)
+
 // distances are the networks between the two hosts.
 var distances = []struct {
-	name  string
-	delay time.Duration
+	name, mode string
+	delay      time.Duration
 }{
-	{"same LAN", 0},
-	{"5 ms apart", 5 * time.Millisecond},
+	{"same LAN", replicated, 0},
+	{"5 ms apart", replicated, 5 * time.Millisecond},
+	{"ordered, 5 ms apart", ordered, 5 * time.Millisecond},
 }
 
 // A browser has two requests under way at once, as behind a load balancer: one
@@ -44,7 +51,7 @@ func TestOverlappingRequests(t *testing.T) {
 			t.Parallel()
 			n := *browserCount
 			command := nodeWeb(t)
-			s := newSite(t, patient)
+			s := newSite(t, patient, d.mode)
 			ways := map[*lab.Host]*http.Transport{}
 			for _, h := range []*lab.Host{s.a, s.b} {
 				s.serve(h, command(h))
@@ -102,7 +109,7 @@ func TestSessionHashEndedDuringSave(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	jedis.need(t)
-	s := newSite(t, patient)
+	s := newSite(t, patient, replicated)
 	a, b := s.drive(s.a, jedis.command("Sessions")), s.drive(s.b, jedis.command("Sessions"))
 	n := *browserCount
 	a.want(fmt.Sprint(n), fmt.Sprint("open ", n))
