@@ -114,7 +114,8 @@ func (x orderedEngine) check(c cache.Command) error {
 func (x orderedEngine) write(ctx context.Context, c *cache.Command) (rep cache.Reply, err error) {
 	o := x.order
 	term := o.Enter()
-	if term == nil && !commandcodec.CanEncode(c) {
+	bound := !commandcodec.CanEncode(c) || x.through() // only the node that writes can wait for its tier
+	if term == nil && bound {
 		term, err = o.Acquire(ctx)
 	}
 	switch {

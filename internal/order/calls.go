@@ -226,6 +226,9 @@ func (o *Order) maySend(c *Call) bool {
 func (o *Order) send(c *Call, a attempt, single bool) {
 	o.calls.lastID++
 	a.id = o.calls.lastID
+	if a.claim != c.claim { // a blocked pop may outlast many primaries
+		c.since = a.at
+	}
 	c.attempt = a
 	o.calls.sent[c.id] = c
 	if a.to == nil {

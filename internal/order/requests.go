@@ -3,8 +3,11 @@
 package order
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"unsafe"
@@ -201,7 +204,8 @@ func (o *Order) runJob(j *job) {
 	case j.withdraw.id != 0:
 		o.unpark(o.queue.parked[j.withdraw])
 	default:
-		for _, r := range o.queue.parked {
+		byID := func(a, b *Request) int { return cmp.Compare(a.id, b.id) } // the blocked clients of each origin keep their order
+		for _, r := range slices.SortedFunc(maps.Values(o.queue.parked), byID) {
 			if j.endOfTerm || r.link == j.abandon {
 				o.unpark(r)
 			}

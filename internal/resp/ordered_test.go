@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync"
 	"testing"
@@ -85,7 +86,7 @@ func TestOrderedBlockedClientsFollowThePrimary(t *testing.T) {
 			w.send("BRPOP", "jobs", "60")
 		}
 		settle()
-		try(c.client(2), "MULTI", "CLIENT ID", "DEL none", "EXEC")
+		try(c.client(2), takeRole...)
 		c.expectPrimary(2)
 		c.client(3).expect("#3", "RPUSH", "jobs", "x", "x", "x")
 		for _, w := range workers {
@@ -316,7 +317,7 @@ func TestOrderedScenarios(t *testing.T) {
 			theirs, ours := alone.client(1), c.client(2)
 			try(theirs, "FLUSHALL")
 			try(ours, "FLUSHALL")
-			try(c.client(1), "MULTI", "CLIENT ID", "DEL none", "EXEC")
+			try(c.client(1), takeRole...)
 			for _, step := range scenario {
 				if step.Reply == "blocked" || strings.HasPrefix(step.Request, "WAIT ") {
 					continue
@@ -332,4 +333,51 @@ func TestOrderedScenarios(t *testing.T) {
 			synctest.Wait()
 		}
 	}, func(c *orderedCluster) { c.mapping = func(int) string { return "0=A,1=B" } })
+}
+
+func TestOrderedWaitInTransaction(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *orderedCluster) {
+		for host := range c.hosts {
+			if got := try(c.client(host), "MULTI", "SET a 1", "WAIT 0 0", "SET b 1", "EXEC"); !strings.HasSuffix(got, " OK]") {
+				t.Errorf("h%d: %s", host, got)
+			}
+		}
+	})
+}
+
+func TestOrderedScanStaysOnItsNode(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *orderedCluster) {
+		two := c.client(2)
+		for i := range 200 {
+			c.client(1).do("SET", fmt.Sprint("k", i), "v")
+		}
+		want := two.do("SCAN", "0", "COUNT", "50")
+		io.WriteString(two, "SET k0 v\r\nSCAN 0 COUNT 50\r\nPING\r\n")
+		two.answer()
+		if got := two.answer(); got != want {
+			t.Errorf("within a pipeline %s, alone %s", got, want)
+		}
+	})
+}
+
+func TestOrderedBlockedClientsOutlastHandovers(t *testing.T) {
+	inOrderedCluster(t, 3, func(c *orderedCluster) {
+		var workers []*conn
+		for range 8 {
+			w := c.client(3)
+			w.send("BLPOP", "jobs", "0")
+			workers = append(workers, w)
+			settle()
+		}
+		for i := range 12 {
+			try(c.client(1+i%2), takeRole...)
+			time.Sleep(3 * time.Second)
+		}
+		c.client(1).words("RPUSH jobs 0 1 2 3 4 5 6 7")
+		for i, w := range workers {
+			if got := w.answer(); got != fmt.Sprintf("[jobs %d]", i) {
+				t.Errorf("worker %d got %s", i, got)
+			}
+		}
+	})
 }

@@ -83,6 +83,10 @@ func (c *client) turn() (open bool) {
 	if !deferred {
 		c.flush()
 	}
+	if c.sender.Pending() && !c.session.InLoop() { // a commit has taken it out of the loop that was to send them
+		c.sender.Flush()
+		c.flush()
+	}
 	c.settleMemory()
 	if c.closing && !c.output.empty() && !c.server.stopping() { // at the stop, end delivers it
 		c.session.MayWait()

@@ -29,7 +29,7 @@ const (
 // A footprint is what decides the Place of a request.
 type footprint struct {
 	writes bool // to an ordered region
-	bound  bool // to this member, by a region of another mode or by its connection
+	bound  bool // to this member, by a region of another mode, a wait for its tier, or its connection
 }
 
 func (f *footprint) place() Place {
@@ -49,7 +49,7 @@ func (f *footprint) add(ks *keyspace.Session, cmd *command.Command, args [][]byt
 	}
 	note := func(r *keyspace.Region) {
 		f.writes = f.writes || (r.Ordered && cmd.Has(command.Write))
-		f.bound = f.bound || !r.Ordered
+		f.bound = f.bound || !r.Ordered || r.WritesThrough()
 	}
 	db := ks.Database()
 	if len(db.Regions) == 1 && !cmd.Has(command.OtherDatabases) {
@@ -130,7 +130,7 @@ func (s *Sender) JoinsPending(cmd *command.Command, args [][]byte) bool {
 	if !cmd.Has(command.ReadOnly) || cmd.Has(command.Blocking|command.Script) || cmd.IsSlow(args) {
 		return false
 	}
-	return ordersOnly(s.runner.Session, cmd, args)
+	return cmd.Keys.Any() && ordersOnly(s.runner.Session, cmd, args) // the cursor of a SCAN is valid on one member
 }
 
 // SendToPrimary adds a request to the pending ones. One that may block is answered at once.
