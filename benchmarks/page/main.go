@@ -41,7 +41,7 @@ type table struct {
 func tables() []table {
 	const many, pipeline = 50, 16
 	mode := func(name, settings string, hosts int, delay time.Duration) system {
-		return system{fmt.Sprintf("%s, %d nodes", name, hosts), func(c *cluster) { c.startLateral(settings, hosts, delay) }}
+		return system{fmt.Sprint(name, ", ", []string{"one node", "two nodes", "three nodes"}[hosts-1]), func(c *cluster) { c.startLateral(settings, hosts, delay) }}
 	}
 	const ordered, replicated, linked, exact = "Mode=ordered", "Mode=replicate", "Mode=replicate Acks=linked", "Mode=exact"
 	remote := system{"Redis on another host", func(c *cluster) { c.startRedis(*distance, false) }}

@@ -298,8 +298,8 @@ func (l *link) applyChanges(s *scan) error {
 		return err
 	}
 	p.met.Store(true)
+	l.m.orderAdvanced() // first: a client may wait for these changes, and the primary does not wait for its origin
 	l.acknowledge()
-	l.m.orderAdvanced()
 	return nil
 }
 
