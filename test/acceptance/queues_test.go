@@ -28,6 +28,7 @@ import (
 type jobQueue struct {
 	name      string
 	command   []string
+	fast      bool // one worker could do a small number of jobs before the other polls again
 	broadcast bool // every worker gets every job
 
 	// reserved is a Lua expression for a list that has the jobs which workers have taken and not finished.
@@ -37,7 +38,12 @@ type jobQueue struct {
 	unreserved int
 }
 
-func jobsPerTest() int { return lab.Count(1000, 10_000) }
+func (q jobQueue) jobs() int {
+	if q.fast || lab.Exhaustive() {
+		return 10_000
+	}
+	return 1000
+}
 
 // reservedScript has the functions that jobQueue.reserved may use.
 const reservedScript = `
@@ -78,11 +84,11 @@ func jobQueues(t *testing.T) []jobQueue {
 			reserved: `hashes('bull:jobs:', call('LRANGE', 'bull:jobs:active', 0, -1), 'data')`},
 		{name: "bee-queue", command: node("bee-queue"),
 			reserved: `fields('bq:jobs:jobs', call('LRANGE', 'bq:jobs:active', 0, -1))`},
-		{name: "asynq", command: []string{asynq},
+		{name: "asynq", command: []string{asynq}, fast: true,
 			reserved: `hashes('asynq:{default}:t:', call('LRANGE', 'asynq:{default}:active', 0, -1), 'msg')`},
 		// Celery reserves a job only after it has popped it, and gives the reservation up before it runs it.
 		{name: "celery", command: python("py", "celery"), reserved: `call('HVALS', 'unacked')`, unreserved: 2},
-		{name: "huey", command: python("py", "huey"), reserved: `{}`, unreserved: 1},
+		{name: "huey", command: python("py", "huey"), fast: true, reserved: `{}`, unreserved: 1},
 		{name: "arq", command: python("arq", "arq"),
 			reserved: `each(call('KEYS', 'arq:in-progress:*'), function(key)
 				return call('GET', 'arq:job:' .. key:match('[^:]*$'))
@@ -108,7 +114,7 @@ func TestJobQueues(t *testing.T) {
 
 func (q jobQueue) testRace(t *testing.T) {
 	a, b := q.start(t)
-	jobs := jobsPerTest()
+	jobs := q.jobs()
 	began := time.Now()
 	a.enqueue(jobs / 2)
 	b.enqueue(jobs / 2)
@@ -127,7 +133,7 @@ func (q jobQueue) testRace(t *testing.T) {
 // testKill kills the primary, and the producer and the worker of its host, while all are busy.
 func (q jobQueue) testKill(t *testing.T) {
 	killed, survivor := q.start(t)
-	quarter := jobsPerTest() / 4
+	quarter := q.jobs() / 4
 	killed.enqueue(quarter)
 	survivor.enqueue(quarter)
 	awaitJobs(t, func() int { return quarter - len(ran(killed, survivor)) })
