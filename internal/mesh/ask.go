@@ -6,10 +6,12 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
 
@@ -35,6 +37,9 @@ type asking struct {
 	wants  []string               // keys not requested yet
 	open   int                    // want frames not answered yet
 
+	began   time.Time // by Config.Now
+	unfound int       // differences for which no key has been found, as their elements have changed since
+
 	before Traffic // of the region when the sync began
 }
 
@@ -51,7 +56,7 @@ const maxVain = 3
 // compare starts the sync of a part.
 func (s *syncer) compare(p part) error {
 	s.syncs++
-	o := &asking{part: p, n: s.syncs, level: firstLevel, before: s.l.m.Synced(p.r.Name())}
+	o := &asking{part: p, n: s.syncs, level: firstLevel, began: s.l.m.c.Now(), before: s.l.m.Synced(p.r.Name())}
 	s.l.m.moved(p.r.Name(), Traffic{Syncs: 1})
 	if p.g != converge.All {
 		o.deepen(converge.MaxLevel)
@@ -107,6 +112,7 @@ func (s *syncer) takeCells(o *asking, sc *scan) error {
 	for _, e := range converge.Find(o.r.Digest(), o.r, o.g, o.salt, mine, sendable) {
 		o.mine[e.Key] = e.Stamp
 	}
+	o.unfound = len(theirs) + len(mine) - len(o.mine)
 	if o.room = 2*len(theirs) + window; len(theirs) == 0 {
 		return s.takeNext(o)
 	}
@@ -174,6 +180,7 @@ func (s *syncer) takeKeys(o *asking, sc *scan) error {
 		if o.room--; o.room < 0 {
 			return fmt.Errorf("%w: more keys than were asked for", ErrProtocol)
 		}
+		o.unfound--
 		if sc.Bad == "" && converge.Settle(o.r, o.mine, e) {
 			o.wants = append(o.wants, e.Key)
 		}
@@ -198,6 +205,9 @@ func (s *syncer) takeNext(o *asking) error {
 	if o.listed = true; !first {
 		o.open--
 	}
+	if first && o.unfound > 0 && s.repairs() && !mutant.Off(mutant.RepairIncludesBusyCollections) {
+		o.addBusyCollections(o.began.Add(-s.l.m.c.LinkTimeout))
+	}
 	for o.open < window && len(o.wants) > 0 {
 		if err := s.want(o); err != nil {
 			return err
@@ -216,6 +226,34 @@ func (s *syncer) takeNext(o *asking) error {
 		s.over()
 	}
 	return nil
+}
+
+// repairs reports whether one side is known to have missed changes.
+func (s *syncer) repairs() bool {
+	p := s.l.peer
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.isIntactLocked() || p.healed < p.lost.to || s.l.m.orderLacking() != ""
+}
+
+// addBusyCollections has those sent both ways that were written since a time. A write between the sketch
+// and the search hides an element from the sync. The log then brings a whole value, but of a collection
+// only that change.
+func (o *asking) addBusyCollections(since time.Time) {
+	wanted := map[string]bool{}
+	for _, key := range o.wants {
+		wanted[key] = true
+	}
+	digest := o.r.Digest()
+	o.r.Each(func(e cache.Element) bool {
+		busy := e.Value.Form == cache.FormCollection && e.Stamp.UnixMilli() >= since.UnixMilli()
+		if busy && !wanted[e.Key] && o.g.Has(digest.BucketOf(e.Key)) {
+			key := strings.Clone(e.Key)
+			o.mine[key] = e.Stamp
+			o.wants = append(o.wants, key)
+		}
+		return true
+	})
 }
 
 // want requests one frame of elements.

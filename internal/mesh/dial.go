@@ -71,6 +71,7 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 		return nil, dialError(addr, err)
 	}
 	t.connected(m.c.OpenTimeout / 2)
+	m.noteConnected(id, time.Now())
 	// The hellos take another round trip and have their own timeout. With one timeout for
 	// both, a peer whose round trip is about half of it would be linked only now and then.
 	dctx, cancel = context.WithTimeout(ctx, m.c.OpenTimeout)
@@ -107,6 +108,9 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 			m.turnAway(conn, m.goodbye(m.peer(cache.NodeID(l.peerHello.ID)), &l.peerHello))
 		}
 		m.leads(addr, cache.NodeID(l.peerHello.ID))
+	}
+	if err != nil && !errors.Is(err, errDuplicate) {
+		m.noteConnected(id, time.Time{})
 	}
 	if err != nil {
 		conn.Close()

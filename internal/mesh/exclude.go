@@ -239,6 +239,8 @@ func (p *peer) holdsUsLocked(now time.Time) string {
 		return fmt.Sprintf("this node's changes do not reach %s in time", p.known.name())
 	case h.in.Excluded != "" && h.ruling == obey:
 		return fmt.Sprintf("this node does not keep up, so %s writes without it: %s", p.known.name(), h.in.Excluded)
+	case h.in.Confirmed < h.catchUp:
+		return fmt.Sprintf("this node is catching up with %s, which has written without it", p.known.name())
 	}
 	return ""
 }

@@ -55,6 +55,8 @@ type peerHealth struct {
 	loaded    map[string]uint64
 	exclusion exclusion
 	ruling    ruling // on in.Excluded
+	obeyed    bool   // in.Excluded held this node's clients back at the last review
+	catchUp   uint64 // the Ask that the peer has to confirm before this node serves; see noteRulingLocked
 	pending   uint64 // the end of our log when the peer last had caught up
 	pendingAt time.Time
 	probe     probe

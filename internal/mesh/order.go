@@ -180,12 +180,42 @@ func (p *peer) holdsClientsLocked() bool {
 	return confirmed || time.Since(x.began) >= p.m.primarySilence()*5/4 || mutant.Off(mutant.ExclusionIsConfirmed)
 }
 
+// noteRulingLocked has this node catch up when it rejects an exclusion that it has obeyed: a primary has
+// answered writes without it meanwhile. It is called with supervisor.mu.
+func (p *peer) noteRulingLocked() {
+	h, s := &p.health, &p.m.supervisor
+	excluded := h.in.Excluded != ""
+	rejects := h.obeyed && excluded && h.ruling != obey
+	h.obeyed = excluded && h.ruling == obey
+	if rejects && p.m.order != nil && !mutant.Off(mutant.OverrulingNodeCatchesUp) {
+		s.asked++
+		h.catchUp = s.asked
+	}
+}
+
 func (p orderPeer) Ended() bool {
 	if p.m.frontier.Ended(p.id) {
 		return true
 	}
 	member, known := p.m.c.Directory.Peer(p.id)
 	return known && p.link() == nil && p.m.refusesDials(member)
+}
+
+// noteConnected records the progress of a dial. member is 0 if that is not known.
+func (m *Mesh) noteConnected(member cache.NodeID, at time.Time) {
+	if m.order == nil || member == 0 {
+		return
+	}
+	p := m.peer(member)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.reached = at
+}
+
+func (p orderPeer) Reached() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.reached
 }
 
 func (p orderPeer) Compare() (done func() bool) {

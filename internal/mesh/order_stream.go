@@ -199,9 +199,9 @@ func (l *link) holdsBack(r Region, c *cache.Change) bool {
 	return true
 }
 
-// servesOrdered reports whether a region is ordered and answers clients.
+// servesOrdered reports whether a region is ordered, and answers clients or may do so at any moment.
 func (m *Mesh) servesOrdered(r Region) bool {
-	return m.order != nil && isOrderedRegion(r) && m.Gate(r.Name()).Until() != 0
+	return m.order != nil && isOrderedRegion(r) && m.isFilled(r.Name())
 }
 
 // release applies some of the early elements. The caller holds the lock of the stream.

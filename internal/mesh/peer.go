@@ -201,6 +201,7 @@ type peer struct {
 	health  peerHealth
 	gap     gapRecord
 	backlog backlog
+	reached time.Time // when a dial last connected; zero if its hellos have failed
 
 	stream stream
 	canary canary // how long changes take to reach it

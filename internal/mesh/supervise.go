@@ -242,6 +242,8 @@ func (p *peer) reportLocked(r report, keepingUp int) {
 	}
 	h.ruling = p.ruleLocked(&r)
 	r.Overruled = h.ruling == overrule
+	p.noteRulingLocked()
+	r.Ask = max(r.Ask, h.catchUp)
 	r.Confirmed = h.out.Confirmed
 	p.watched.Store(r.Confirmed < h.asked || r.Excluded != "") // before the check, so that no acknowledgement is missed
 	if p.caughtUpLocked(h.askedAt) {

@@ -358,12 +358,16 @@ const (
 	OrderedWriteAwaitsMembers Rule = "OrderedWriteAwaitsMembers"
 	// A write goes on without a slow member only when that has confirmed its exclusion.
 	ExclusionIsConfirmed Rule = "ExclusionIsConfirmed"
+	// A member that rejects an exclusion which it has obeyed catches up before it answers.
+	OverrulingNodeCatchesUp Rule = "OverrulingNodeCatchesUp"
 	// The origin of a request has its changes before it delivers the reply.
 	OriginAppliesBeforeReply Rule = "OriginAppliesBeforeReply"
 	// The changes of a transaction are applied together, or not at all.
 	GroupIsAppliedWhole Rule = "GroupIsAppliedWhole"
 	// A comparison does not bring a part of a transaction ahead of the log.
 	SyncDoesNotPassTheLog Rule = "SyncDoesNotPassTheLog"
+	// A comparison after a gap also exchanges the collections that are written meanwhile.
+	RepairIncludesBusyCollections Rule = "RepairIncludesBusyCollections"
 	// A request whose changes have survived the primary is not sent again.
 	RequestRunsOnce Rule = "RequestRunsOnce"
 	// A member without a full copy does not become the primary.
@@ -380,6 +384,10 @@ const (
 	SuccessorCollectsWrites Rule = "SuccessorCollectsWrites"
 	// A survivor that is further behind than a relay reaches compares its regions before it answers.
 	LaggardComparesFirst Rule = "LaggardComparesFirst"
+	// A member claims the role when the better candidate does not.
+	VacancyIsClaimed Rule = "VacancyIsClaimed"
 	// A link that breaks gets time to come back before its ends go on apart.
 	BrokenLinkGetsGrace Rule = "BrokenLinkGetsGrace"
+	// That time is longer once a dial has connected.
+	GraceCoversTheHellos Rule = "GraceCoversTheHellos"
 )

@@ -218,7 +218,7 @@ func (o *Order) sendWaiting(now time.Time) {
 // member has the marks of all earlier primaries.
 func (o *Order) maySend(c *Call) bool {
 	if c.service == barrier {
-		return o.state.Consents == o.primary.state.Claim && !o.lacksChanges()
+		return o.state.Consents == o.primary.state.Claim && o.hasEarlierLogs() && !o.lacksChanges()
 	}
 	return !c.here
 }
@@ -344,8 +344,13 @@ func (o *Order) orphanCalls(m *member) {
 	}
 }
 
+// awaitsLog reports whether the mark of an orphan may be on its way, by a new link with its former primary.
+func (c *Call) awaitsLog() bool {
+	return c.to.link != nil && c.to.peer.Progress().Received < c.to.state.Wrote
+}
+
 func (o *Order) reviewCalls(now time.Time, then *callbacks) {
-	if orphans := o.calls.orphans; len(orphans) > 0 {
+	if orphans := o.calls.orphans; len(orphans) > 0 && !slices.ContainsFunc(orphans, (*Call).awaitsLog) {
 		o.calls.orphans = nil
 		done := func(_ []byte, err error) { o.resolve(orphans, err) }
 		o.calls.waiting = append(o.calls.waiting, &Call{service: barrier, since: now, done: done})
@@ -385,6 +390,8 @@ func (o *Order) resolve(orphans []*Call, barrierErr error) {
 		switch {
 		case barrierErr == nil && applied && c.hasReply:
 			o.finish(c, bytesOf(c.reply), nil, &then)
+		case barrierErr == nil && c.awaitsLog():
+			o.calls.orphans = append(o.calls.orphans, c)
 		case barrierErr != nil, missed, applied:
 			o.finish(c, nil, errOutcomeLost, &then)
 		default: // also if it was answered, but no survivor has its changes

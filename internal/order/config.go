@@ -41,6 +41,8 @@ type Peer interface {
 	Progress() Progress
 	// Ended reports whether its process is known to have ended, or has said goodbye.
 	Ended() bool
+	// Reached returns when a dial to it last connected, or the zero time if no link has come of that.
+	Reached() time.Time
 	// Compare starts a comparison of all regions. done reports whether that is complete.
 	Compare() (done func() bool)
 	// Relay sends the peer's log, from a change on, over the link with another member.

@@ -17,10 +17,10 @@
 // # Election
 //
 // Each member sends its State to all others when it changes (election.go). A member without a
-// primary follows one that claims the role, or claims it if it is the best candidate in sight. A
-// claimant acts when every linked member follows it, and all that serve clients have the logs of
-// the earlier primaries. So of two linked members at most one acts. There is no quorum: members that
-// have no link each go on, and when they meet, both stop until one has resigned.
+// primary follows one that claims the role, or claims it if it is the best candidate in sight, or
+// if that one does not. A claimant acts when every linked member follows it, and all that serve
+// clients have the logs of the earlier primaries. So of two linked members at most one acts. There is
+// no quorum: members that have no link each go on, and when they meet, both stop until one has resigned.
 //
 // A primary resigns in favour of a fitter member, or of one that wants the role because the primary
 // cannot run its request. It first waits for the writes under way (term.go), and then announces the
@@ -28,18 +28,20 @@
 //
 // A link with a claimant ends after Config.Silence without a frame. A member without a link is given
 // up at once if its process has ended, and otherwise after a quarter of that time, in which a link
-// that merely broke comes back. Until then its followers wait for it, and the primary waits for its
-// acknowledgements, since it may still answer reads.
+// that merely broke comes back. If a dial has connected by then, the member gets as long as a silent one.
+// Until then its followers and a claimant wait for it, and the primary waits for its acknowledgements,
+// since it may still answer reads.
 //
 // # Recovery
 //
 // Survivors may have read a lost primary's log to different positions, which they announce. One that
 // is ahead relays the rest (recovery.go). If it no longer has that, the other holds its clients back
-// and compares its regions.
+// and compares its regions. The same helps a member that has lost its link with a primary that resigns.
 //
 // The end mark of a group has the replies of its requests. An origin whose link has ended sends a
 // barrier to the next primary. When that is answered, the origin has all of the old log that any
-// member has: a request has either left its mark, or had no effect and is sent again (calls.go).
+// member has: a request has either left its mark, or had no effect and is sent again (calls.go). A
+// comparison brings no marks, so after one the requests are in doubt.
 //
 // # Messages
 //

@@ -3,6 +3,7 @@
 package order
 
 import (
+	"cmp"
 	"time"
 
 	"lateral/internal/mutant"
@@ -18,9 +19,18 @@ func (o *Order) elect(now time.Time) {
 		return
 	}
 	o.follow()
-	if o.primary == nil && o.isBestCandidate() {
+	able := o.state.Fitness.serves() || mutant.Off(mutant.PrimaryIsLoaded)
+	if o.primary != nil || !able {
+		o.deferring = time.Time{}
+		return
+	}
+	o.deferring = cmp.Or(o.deferring, now)
+	// The better candidate may be silent, or see other members and defer in turn.
+	overdue := now.Sub(o.deferring) >= o.grace() && !mutant.Off(mutant.VacancyIsClaimed)
+	if overdue || o.isBestCandidate() {
 		o.state.Epoch++
 		o.state.Claim, o.claimed = o.state.Epoch, now
+		o.deferring = time.Time{}
 		o.reviewClaim(now)
 	}
 }
@@ -105,6 +115,9 @@ func (o *Order) mayAct(now time.Time) bool {
 		if m.votes() && !o.isLevel(m) && now.Sub(o.claimed) < o.patience(m) {
 			return false
 		}
+		if m.ordered && m.link == nil && !m.gone { // it may come back with more of a lost primary's log
+			return false
+		}
 	}
 	return !o.lacksChanges()
 }
@@ -144,7 +157,7 @@ func (o *Order) isLevel(m *member) bool {
 	}
 	for _, own := range o.state.Lost {
 		theirs, known := m.state.position(own.Primary)
-		if known && theirs.Read < own.Read {
+		if known && theirs.lacks(own) {
 			return false
 		}
 	}
@@ -192,16 +205,13 @@ func (o *Order) follow() {
 
 // isBestCandidate reports whether this member is to claim a role that no linked member claims.
 func (o *Order) isBestCandidate() bool {
-	if !o.state.Fitness.serves() && !mutant.Off(mutant.PrimaryIsLoaded) {
-		return false
-	}
 	heir := o.state.Heir
 	if o.state.Resigned != o.state.Epoch {
 		heir = 0
 	}
 	for _, m := range o.members {
-		if m.votes() && m.state.Resigned == o.state.Epoch && m.state.Heir != 0 {
-			heir = m.state.Heir
+		if m.votes() && m.state.Resigned == o.state.Epoch {
+			heir = max(heir, m.state.Heir) // primaries that were apart may each name one
 		}
 	}
 	if heir == o.config.ID() {

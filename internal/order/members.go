@@ -34,6 +34,8 @@ type member struct {
 func (m *member) votes() bool  { return m.link != nil && m.ordered }
 func (m *member) claims() bool { return m.votes() && m.state.Claim != 0 }
 
+func (m *member) hasResigned() bool { return m.votes() && m.state.Claim == 0 && m.state.Wrote > 0 }
+
 func (m *member) candidate() candidate { return candidate{m.id, &m.state} }
 func (o *Order) candidate() candidate  { return candidate{o.config.ID(), &o.state} }
 
@@ -66,7 +68,7 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 	}
 	m.link, m.ordered = l, hello != nil
 	m.beaten = time.Time{}
-	m.recovery = recovery{}
+	m.recovery = recovery{reached: m.recovery.reached}
 	o.company.Store(true)
 	if hello != nil {
 		if began, apart := o.wasApart(m, hello); apart {
@@ -95,7 +97,8 @@ func (o *Order) wasApart(m *member, theirs *State) (began time.Time, apart bool)
 	if theirs.Served {
 		other = m.id
 	}
-	differ := ours != 0 && other != 0 && ours != other
+	outdated := ours == m.id || other == o.config.ID() // one still follows the other, which has resigned
+	differ := ours != 0 && other != 0 && ours != other && !outdated
 	if m.gone {
 		return m.heardAt, differ || theirs.Merged // it may have changed sides on an earlier link
 	}
@@ -174,6 +177,10 @@ func (o *Order) givesUp(m *member, now time.Time) bool {
 	lost := now.Sub(m.lostAt)
 	if m.peer.Ended() || lost >= o.config.LinkTimeout || mutant.Off(mutant.BrokenLinkGetsGrace) {
 		return true
+	}
+	greeting := !m.peer.Reached().Before(m.lostAt) && !mutant.Off(mutant.GraceCoversTheHellos)
+	if greeting && now.Sub(m.heardAt) < o.config.Silence+o.grace() { // no longer than for a silent one
+		return false
 	}
 	// After a pause of this process the link has ended for that reason, and the next takes its time.
 	return lost >= o.grace() && now.Sub(o.resumed) >= 2*o.grace()

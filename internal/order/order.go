@@ -48,6 +48,7 @@ type Order struct {
 	resumed   time.Time // the end of the last pause of this process
 	vacant    time.Time // since when no primary acts; zero while one does
 	merged    time.Time // when it last linked with a member that had been apart
+	deferring time.Time // since when it leaves an unclaimed role to another; zero if it does not
 	claimed   time.Time // when this member last claimed the role
 	logged    lastPrimary
 }
@@ -127,9 +128,9 @@ func (o *Order) review() (next time.Duration) {
 	o.reviewCalls(now, &then)
 
 	o.reviewed = now
-	electing := !o.vacant.IsZero() && o.hasClaimant()
+	electing := !o.deferring.IsZero() || (!o.vacant.IsZero() && o.hasClaimant())
 	switch {
-	case unsettled, electing, len(o.calls.waiting) > 0:
+	case unsettled, electing, len(o.calls.waiting) > 0, len(o.calls.orphans) > 0:
 		return reviewSoon
 	case len(o.commits) > 0:
 		return 2 * reviewSoon

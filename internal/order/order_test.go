@@ -23,6 +23,7 @@ func (p fakePeer) Progress() Progress {
 	return Progress{Received: 9, Intact: 9, Acked: 9, Awaited: true}
 }
 func (p fakePeer) Ended() bool          { return false }
+func (p fakePeer) Reached() time.Time   { return time.Time{} }
 func (p fakePeer) Compare() func() bool { return func() bool { return true } }
 func (p fakePeer) Relay(Link, uint64)   {}
 func (p fakePeer) Release(bool)         {}
@@ -229,4 +230,52 @@ func TestClaimantWaitsForMemberThatMissesThePrimary(t *testing.T) {
 			t.Fatalf("when the third stays with the primary: %+v", o.Hello())
 		}
 	})
+}
+
+// The heir has no link with the primary that has named it, and so does not know.
+func TestVacancyIsClaimed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newMember(1)
+		o.Linked(fakePeer{2}, &fakeLink{}, &State{Fitness: Behind, Epoch: 1, Resigned: 1, Heir: 3})
+		o.Linked(fakePeer{3}, &fakeLink{}, &State{Fitness: Fit, Epoch: 1})
+		next := o.review()
+		if o.Hello().Claim != 0 || next == 0 {
+			t.Fatalf("at first: %+v, with the next review in %v", o.Hello(), next)
+		}
+		time.Sleep(o.grace())
+		o.review()
+		if o.Hello().Claim == 0 {
+			t.Fatalf("after %v: %+v", o.grace(), o.Hello())
+		}
+	})
+}
+
+// A relayer notes from which change on its log is passed on.
+type relayer struct {
+	fakePeer
+	from *uint64
+}
+
+func (p relayer) Relay(_ Link, from uint64) { *p.from = from }
+
+// The third member has lost its link with the primary, and the marks of its requests with it.
+func TestHeirRelaysTheLogOfALinkedPrimary(t *testing.T) {
+	o, from := newMember(1), uint64(0)
+	old := relayer{fakePeer{2}, &from}
+	o.Linked(old, &fakeLink{}, &State{Fitness: Fit, Epoch: 1, Claim: 1, Served: true, Acting: true})
+	third := State{Fitness: Fit, Epoch: 2, Follows: 1, Consents: 2, Lost: []Position{{Primary: 2, Read: 6, Kept: 7}}}
+	o.Linked(fakePeer{3}, &fakeLink{}, &State{Fitness: Fit, Epoch: 1, Follows: 2, Consents: 1})
+	o.Receive(2, stateOf(State{Fitness: Stopping, Epoch: 1, Resigned: 1, Heir: 1, Wrote: 9, Follows: 1, Consents: 2}))
+	o.review()
+	o.Receive(3, stateOf(third))
+	o.review()
+	if o.Acts() || from != 7 {
+		t.Fatalf("beside a member with 6 of 9 changes it relays from %d: %+v", from, o.Hello())
+	}
+	third.Lost[0].Read = 9
+	o.Receive(3, stateOf(third))
+	o.review()
+	if !o.Acts() {
+		t.Fatalf("when all have the log: %+v", o.Hello())
+	}
 }

@@ -30,12 +30,12 @@ func (o *Order) reviewLost(now time.Time) {
 		if m.led {
 			m.peer.Release(false)
 		}
-		if !m.led || !m.gone {
+		if !m.led || (!m.gone && !m.hasResigned()) {
 			continue
 		}
 		own := o.recoverLog(m)
 		lost = append(lost, own)
-		if m.recovery.compared != nil || o.awaitsPositions(m, now) {
+		if m.recovery.compared != nil || (m.gone && o.awaitsPositions(m, now)) {
 			lacking = "it lacks the last writes of the primary " + m.peer.Name()
 		}
 	}
@@ -75,15 +75,23 @@ func (o *Order) recoverLog(lost *member) (own Position) {
 		own.Read = max(own.Read, r.reached)
 		own.Kept = own.Read + 1
 	}
+	if progress.Received > own.Read {
+		own.Seen = progress.Received
+	}
+	if lost.link != nil {
+		own.Linked, own.Read = true, min(own.Read, lost.state.Wrote)
+	}
 	for _, m := range o.members {
 		theirs, known := m.state.position(lost.id)
 		if !m.votes() || !known || mutant.Off(mutant.SuccessorCollectsWrites) {
 			continue
 		}
 		switch {
-		case theirs.Read < own.Read && own.Kept <= theirs.Read+1:
+		case own.missesSeen(theirs) && r.compared == nil:
+			r.with, r.compared, r.target = m.link, m.peer.Compare(), theirs.Seen
+		case theirs.lacks(own) && own.Kept <= theirs.Read+1:
 			r.relay(lost.peer, m.link, theirs.Read+1, own.Read)
-		case theirs.Read <= own.Read, r.compared != nil, mutant.Off(mutant.LaggardComparesFirst):
+		case !own.lacks(theirs), r.compared != nil, mutant.Off(mutant.LaggardComparesFirst):
 		case theirs.Kept > own.Read+1, own.Read != progress.Received:
 			r.with, r.compared, r.target = m.link, m.peer.Compare(), theirs.Read
 		}
@@ -113,7 +121,7 @@ func (o *Order) lacksChanges() bool {
 func (o *Order) isBehindIn(own Position) bool {
 	ahead := func(m *member) bool {
 		theirs, _ := m.state.position(own.Primary)
-		return m.votes() && theirs.Read > own.Read
+		return m.votes() && (own.lacks(theirs) || own.missesSeen(theirs))
 	}
 	return o.best(ahead) != nil
 }
@@ -125,7 +133,7 @@ func (o *Order) settle() {
 		if !m.led || m.claims() || m == o.primary {
 			continue
 		}
-		if m.link == nil && (!m.gone || o.isRecovering(m)) {
+		if (m.link == nil && !m.gone) || o.isRecovering(m) {
 			continue
 		}
 		m.led = false
@@ -135,15 +143,19 @@ func (o *Order) settle() {
 }
 
 func (o *Order) isRecovering(lost *member) bool {
-	own, _ := o.state.position(lost.id)
+	own, announced := o.state.position(lost.id)
+	if !announced {
+		return false
+	}
 	short := func(m *member) bool {
 		theirs, known := m.state.position(lost.id)
-		return m.votes() && (m.state.Follows == lost.id || (known && theirs.Read < own.Read))
+		losing := m.state.Follows == lost.id && (m.state.Misses || own.Linked || lost.peer.Ended())
+		return m.votes() && (losing || (known && theirs.lacks(own)))
 	}
 	if lost.recovery.compared != nil || o.isBehindIn(own) {
 		return true
 	}
-	return lost.peer.Ended() && o.best(short) != nil
+	return o.best(short) != nil
 }
 
 // Lacking says why this member has to hold its clients back, or returns "".
@@ -160,7 +172,7 @@ func (o *Order) Leader(node cache.NodeID) Peer {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	m := o.best(func(m *member) bool { return m.led && m.peer.Node() == node })
-	if m == nil || o.Lacking() != "" {
+	if m == nil || m.recovery.compared != nil {
 		return nil
 	}
 	return m.peer

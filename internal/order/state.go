@@ -51,11 +51,24 @@ type State struct {
 	Lost []Position `json:"lost,omitempty"` // until the next primary acts
 }
 
-// A Position says how much a member has of the log of a primary that it has given up.
+// A Position says how much a member has of the log of a primary that it has given up, or that has resigned.
 type Position struct {
 	Primary cache.NodeID `json:"primary"`
 	Read    uint64       `json:"read"` // the last change
 	Kept    uint64       `json:"kept"` // the first change that it can relay
+	// Seen is the last change that has arrived behind a gap; 0 without one.
+	Seen uint64 `json:"seen,omitempty"`
+	// Linked says that the rest comes by the primary's own link. The position is then only an offer to
+	// members that have given that primary up.
+	Linked bool `json:"linked,omitempty"`
+}
+
+// lacks reports whether a member at this position needs changes from one at another.
+func (p Position) lacks(other Position) bool { return !p.Linked && p.Read < other.Read }
+
+// missesSeen reports whether a member at another position has later changes that only a comparison brings.
+func (p Position) missesSeen(other Position) bool {
+	return !p.Linked && !other.Linked && max(p.Read, p.Seen) < other.Seen
 }
 
 func (s *State) position(primary cache.NodeID) (Position, bool) {

@@ -179,6 +179,21 @@ func TestOrderedLinksBreak(t *testing.T) {
 	})
 }
 
+// The next link takes two round trips, which is longer than a host may take to answer a dial.
+func TestOrderedSlowLinkBreaks(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *orderedCluster) {
+		c.delay(1, 2, 170*time.Millisecond)
+		c.delay(2, 1, 170*time.Millisecond)
+		c.net.Cut(orderedAddr(1), orderedAddr(2))
+		for range 60 {
+			time.Sleep(moment)
+			if c.hosts[2].node.Status().Order.IsPrimary {
+				t.Fatal("both hosts are the primary")
+			}
+		}
+	})
+}
+
 func TestOrderedSlowMemberReadsNothingOld(t *testing.T) {
 	for _, n := range []int{2, 3} {
 		inOrderedCluster(t, n, func(c *orderedCluster) {
