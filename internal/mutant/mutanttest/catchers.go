@@ -40,6 +40,7 @@ var Schedules = []Schedule{
 	{mutant.ExcludedNodeHoldsClients, "sick", 617},
 	{mutant.ThirdMemberRelays, "sick", 1200},
 	{mutant.OnlySoundLinksVouch, "sick", 1463},
+	{mutant.RepairIncludesBusyCollections, "ordered-cuts", 41335},
 }
 
 // Proofs are the rules that TestMutantsProven of package sim checks. What goes wrong without them
@@ -117,7 +118,10 @@ var Proofs = []Test{
 	{mutant.HeirHasTheLog, "internal/order", "TestHeirWaitsForTheLog"},
 	{mutant.SuccessorCollectsWrites, "internal/resp", "TestOrderedSuccessorCollectsWrites"},
 	{mutant.LaggardComparesFirst, "internal/resp", "TestOrderedLaggardComparesFirst"},
+	{mutant.VacancyIsClaimed, "internal/order", "TestVacancyIsClaimed"},
 	{mutant.BrokenLinkGetsGrace, "internal/resp", "TestOrderedLinksBreak"},
+	{mutant.GraceCoversTheHellos, "internal/resp", "TestOrderedSlowLinkBreaks"},
+	{mutant.OverrulingNodeCatchesUp, "internal/mesh", "TestOverrulingNodeCatchesUp"},
 }
 
 // raftSchedules searches a fixed range of seeds, up to the first that fails.

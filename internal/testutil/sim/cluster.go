@@ -4,6 +4,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -43,6 +44,7 @@ type cluster struct {
 	working sync.WaitGroup // nodes that end
 	acting  sync.WaitGroup // applications
 	trace   trace
+	ordered orderedRun
 	dir     string // of all disks; "": there are none
 }
 
@@ -52,6 +54,8 @@ type host struct {
 	slow atomic.Int64 // ns before each read
 	skew atomic.Int64 // ns that its wall clock is ahead
 	now  *life        // who runs there; nil: nobody
+
+	frozen atomic.Pointer[time.Time] // its wall clock, while it stands still
 
 	files string // where the node's disk is; "": it has none yet
 	kept  []kept // what that has to have at the next start
@@ -78,6 +82,18 @@ type life struct {
 	successors int // of a node that has handed over: how many others it could count on
 
 	restored *life // whose disk it found
+
+	// With ordered regions.
+	stopRESP func()
+	leaving  atomic.Bool  // a step has begun to end it
+	closing  atomic.Int64 // stop: when it began to hang up on its clients
+}
+
+func (h *host) wallClock() time.Time {
+	if frozen := h.frozen.Load(); frozen != nil {
+		return *frozen
+	}
+	return time.Now().Add(time.Duration(h.skew.Load()))
 }
 
 // id is that of its endpoint now.
@@ -201,12 +217,18 @@ func (c *cluster) start(n int) error {
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
 	l.node, err = lateral.Open(ctx, lateral.Config{Service: "sim", Host: fmt.Sprint("h", n), CCF: cfg, Network: l.out,
-		Now: func() time.Time { return time.Now().Add(time.Duration(h.skew.Load())) }, Logger: c.log.With("node", l)})
+		Now: h.wallClock, Logger: c.log.With("node", l)})
 	if err != nil {
 		stop()
 		return err
 	}
 	l.member = l.id()
+	if c.p.isOrdered() {
+		if err := c.serveRESP(l); err != nil {
+			return errors.Join(err, l.node.Close())
+		}
+		defer c.race(l)
+	}
 	c.mu.Lock()
 	c.lives = append(c.lives, l)
 	h.now = l
@@ -236,6 +258,9 @@ func (c *cluster) end(n int, how string) {
 		l.out.dead.Store(true)
 		l.out.host.Exit()
 		l.stop()
+	}
+	if l.stopRESP != nil {
+		c.working.Go(l.stopRESP)
 	}
 	c.working.Go(func() {
 		err := l.node.Close()

@@ -294,6 +294,8 @@ func (c *cluster) fault(s Step) error {
 		c.acting.Go(func() { c.roll(s) })
 	case "client":
 		c.acting.Go(func() { c.client(s) })
+	case "end", "break", "lag", "cut", "pause":
+		c.acting.Go(func() { c.strike(s) })
 	case "slow":
 		addr(0).slow.Store(int64(s.time(1)))
 	case "skew":

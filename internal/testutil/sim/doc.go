@@ -69,6 +69,20 @@
 //     reconnect, unless they have no link and no third host passes changes on. Beside two
 //     healthy hosts, a sick one misses no write at all once it has been left out for so long.
 //
+// Of ordered regions, for which RESP clients and the Go API race on 2, 3 or 5 hosts (ordered_clients.go).
+// Through stops, crashes (of the successor too), joins, silent hosts, broken links and delays (flavour ordered):
+//
+//   - The writes of counters, a lock and a queue with blocked consumers are linearizable. None runs
+//     twice or is lost, and no two nodes act as the primary. The search for an order is bounded (maxSearch).
+//   - A read sees the writes that were answered before it, and no part of a transaction.
+//   - A healthy host answers: reads at once, and writes within a second of a crash and three seconds of
+//     a host's silence. While a primary is slow, or a slow or broken link meets a second trouble, no host
+//     counts as healthy. If a primary is lost while a node loads or is left out, reads may wait and the
+//     writes under way may end in doubt. The last node that serves is never ended.
+//
+// With partitions, one-way and partial cuts and pauses as well (flavour ordered-cuts): copies converge,
+// sessions and log-outs hold, no popped item returns, and all nodes agree on one primary afterwards.
+//
 // # What a seed repeats
 //
 // The plan is a function of the seed alone. The order of goroutines, of select

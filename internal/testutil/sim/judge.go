@@ -210,6 +210,10 @@ func (c *cluster) excusedNow(o *Op) bool {
 
 // judge judges what is held in the end.
 func (c *cluster) judge() {
+	if c.p.isOrdered() {
+		c.judgeOrdered()
+		return
+	}
 	c.look()
 	for _, region := range c.p.Set.Regions {
 		if replicated(region) {

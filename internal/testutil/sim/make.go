@@ -23,9 +23,11 @@ type maker struct {
 // Flavours are kinds of plans: which regions there are and what is done most.
 var flavours = []struct {
 	name  string
-	share int
+	share int // of the seeds that no flavour has reserved
 	make  func(*maker)
 }{
+	{orderedFlavour, 0, (*maker).ordered},
+	{cutsFlavour, 0, (*maker).orderedCuts},
 	{"replicated", 34, (*maker).replicated},
 	{"bounded", 18, (*maker).bounded},
 	{"invalidated", 24, (*maker).invalidated},
@@ -42,6 +44,10 @@ var flavours = []struct {
 	{"sick", 8, (*maker).sick},
 	{"turmoil", 4, (*maker).turmoil},
 }
+
+// reserved gives flavours the seeds with certain last two digits. A share would change what all other seeds
+// mean, and with that the seeds that catch mutants.
+var reserved = map[uint64]string{10: orderedFlavour, 60: orderedFlavour, 35: cutsFlavour}
 
 const (
 	// setupTime is by when the first nodes have been started.
@@ -61,8 +67,10 @@ func Make(seed uint64) *Plan {
 		total += f.share
 	}
 	at := m.IntN(total)
+	name := reserved[seed%100]
 	for _, f := range flavours {
-		if at -= f.share; at < 0 {
+		at -= f.share
+		if f.name == name || (name == "" && at < 0) {
 			m.p.Flavour = f.name
 			f.make(m)
 			break

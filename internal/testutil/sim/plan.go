@@ -68,6 +68,12 @@ func DefaultSettings() Settings {
 //	roll HOW GAP WAIT N...  each node in turn ends by stop, exit or crash and is started GAP later;
 //	                        WAIT is the time until the next, or "ready"
 //	client R K TIME         increments K at some node with such pauses, to the end of the plan
+//	end ROLE HOW GAP        the primary, a follower or the successor (the first to claim the role) of the ordered
+//	                        regions ends by stop, exit, crash or silence, and is started GAP later
+//	break ROLE              its connection with one other node breaks
+//	lag ROLE WAYS TIME FOR  the ways in, out or both of its host have such a delay for a while
+//	cut ROLE WITH WAYS FOR  they drop all packets, with one other host or with all
+//	pause ROLE FOR          it stands still
 //	slow N TIME             node N waits so long before each read; 0s ends it
 //	skew N TIME             the wall clock of node N is off by so much
 //	disk N                  node N, before its start, has a disk for Rep and Top
@@ -107,7 +113,8 @@ func (s Step) String() string { return strings.Join(append([]string{s.Verb}, s.A
 var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, "stop": {1, 1}, "block": {2, 2}, "part": {2, 2},
 	"heal": {0, 2}, "reset": {2, 2}, "delay": {3, 3}, "slow": {2, 2}, "skew": {2, 2}, "put": {4, 6}, "touch": {4, 4}, "field": {5, 5}, "add": {5, 5}, "drop": {5, 5}, "lock": {6, 6}, "unlock": {5, 5}, "remove": {3, 3}, "clear": {2, 2},
 	"get": {3, 3}, "take": {3, 3}, "update": {5, 5}, "change": {5, 5}, "load": {5, 5}, "look": {0, 0}, "show": {1, 1}, "equal": {1, 1}, "wait": {1, 1}, "own": {1, 1}, "spread": {0, 0}, "disk": {1, 1}, "wipe": {1, 1}, "behind": {2, 2},
-	"rate": {3, 3}, "hole": {3, 3}, "roll": {4, 64}, "client": {3, 3}}
+	"rate": {3, 3}, "hole": {3, 3}, "roll": {4, 64}, "client": {3, 3},
+	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {4, 4}, "pause": {2, 2}}
 
 func parseStep(words []string) (Step, error) {
 	background := len(words) > 0 && words[0] == "go"

@@ -45,6 +45,9 @@ func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 	synctest.Test(t, func(*testing.T) {
 		c := newCluster(p, log)
 		defer c.close()
+		if p.isOrdered() {
+			c.acting.Go(c.watchPrimaries)
+		}
 		for _, s := range p.Steps {
 			time.Sleep(s.At - c.now())
 			c.notice()
@@ -64,9 +67,12 @@ func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 		c.judge()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		r.Broken, r.Trace, r.Ops = c.broken, c.trace.sum, len(c.ops)
+		r.Broken, r.Trace, r.Ops = c.broken, c.trace.sum, len(c.ops)+len(c.ordered.calls)
 		if len(r.Broken) > 0 {
 			for _, o := range c.ops {
+				r.History = append(r.History, o.String())
+			}
+			for _, o := range c.ordered.calls {
 				r.History = append(r.History, o.String())
 			}
 			for _, l := range c.lives {
@@ -107,7 +113,7 @@ func (c *cluster) calm() {
 func (p *Plan) quiet() time.Duration {
 	q := p.Set.LinkTimeout + 15*time.Second
 	if slices.Contains(p.Set.Regions, "Top") || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool {
-		return slices.Contains([]string{"crash", "exit", "stop", "roll", "touch", "lock"}, s.Verb) || slices.Contains(s.Args, "hash") || slices.Contains(s.Args, "c:any")
+		return slices.Contains([]string{"crash", "exit", "stop", "roll", "end", "touch", "lock"}, s.Verb) || slices.Contains(s.Args, "hash") || slices.Contains(s.Args, "c:any")
 	}) {
 		q += 2 * 90 * time.Second
 	}
@@ -156,7 +162,7 @@ func (c *cluster) differs() string {
 			}
 		}
 	}
-	return cmp.Or(c.digestsDiffer(nodes), c.unready(nodes))
+	return cmp.Or(c.digestsDiffer(nodes), c.unready(nodes), c.primariesDiffer(nodes))
 }
 
 // digestsDiffer compares them, removals included. While a member is silent that

@@ -1,0 +1,326 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+)
+
+// What the applications on every host race for:
+//
+//	count   a counter, by INCR
+//	go      a counter, by Modify of the Go API
+//	ledger  the counter n in both databases and the list c:log, which change together: by MULTI, by a
+//	        script, or under WATCH
+//	lock    SET NX, a script that compares and deletes, and GETDEL
+//	queue   RPUSH, LPOP and BLPOP of c:queue
+//	session keys that are written once and removed once, by RESP or the Go API
+
+// A kind is what a call does to its object.
+type kind int
+
+const (
+	note kind = iota // of a step that has named a role
+	increment
+	incrementFrom // under WATCH; it fails unless the counter is arg
+	acquire
+	release
+	steal
+	push
+	pop
+	blockingPop
+	create
+	remove
+	read
+)
+
+// A call is a request of an application to ordered regions, and its outcome.
+type call struct {
+	life         *life
+	object       string
+	kind         kind
+	arg          string // what it adds, or its key
+	seen         string // of incrementFrom
+	request      string
+	began, ended time.Duration
+	waits        time.Duration // that it asks for
+	ready        bool          // its node had been ready before
+
+	reply string
+	err   error // with one, the call may or may not have had an effect
+}
+
+// refused reports whether the call has been answered with an error, and so has had no effect.
+func (o *call) refused() bool { return o.err == nil && strings.HasPrefix(o.reply, "-") }
+
+func (o *call) answered() bool { return o.err == nil && !o.refused() }
+
+func (o *call) String() string {
+	outcome := o.reply
+	if o.err != nil {
+		outcome = o.err.Error()
+	}
+	return fmt.Sprintf("%v..%v %s %.90s: %.200s", o.began, o.ended, o.life, o.request, outcome)
+}
+
+// An application is one client on a host, which sends one call at a time.
+type application struct {
+	*rand.Rand
+	c      *cluster
+	life   *life
+	name   string
+	serial int
+	conn   *respConn // nil until it is needed, and after it has failed
+	holds  string    // its last token for the lock
+}
+
+// race starts the applications of a node. They end with it, or with the plan.
+func (c *cluster) race(l *life) {
+	jobs := []func(*application){(*application).write, (*application).write, (*application).read, (*application).consume}
+	for i, job := range jobs {
+		draw := rand.New(rand.NewPCG(c.p.Seed, uint64(l.number*len(jobs)+i)))
+		a := &application{Rand: draw, c: c, life: l, name: fmt.Sprint(l, "-", i)}
+		c.acting.Go(func() {
+			defer a.hangUp()
+			for a.rest(); c.now() < c.p.End && c.at(l.host) == l && l.closing.Load() == 0; a.rest() {
+				job(a)
+			}
+		})
+	}
+}
+
+// rest waits briefly around the steps of the plan, and longer between them.
+func (a *application) rest() {
+	const lead = 20 * time.Millisecond
+	c := a.c
+	pause := time.Duration(a.Int64N(int64(400 * time.Millisecond)))
+	next := slices.IndexFunc(c.p.Steps, func(s Step) bool { return s.At > max(c.now(), loadTime) })
+	if next >= 0 {
+		pause = min(pause, c.p.Steps[next].At-lead-c.now())
+	}
+	if c.now() < time.Duration(c.ordered.excited.Load()) {
+		pause = 0
+	}
+	time.Sleep(max(pause, 0) + time.Duration(1+a.Int64N(int64(8*time.Millisecond))))
+	for c.hosts[a.life.host].frozen.Load() != nil {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func (a *application) hangUp() {
+	if a.conn != nil {
+		a.conn.Close()
+		a.conn = nil
+	}
+}
+
+func (a *application) unique() string {
+	a.serial++
+	return fmt.Sprint(a.name, "-", a.serial)
+}
+
+var errKilled = errors.New("its process has been killed")
+
+// record carries out a call and adds it to the history.
+func (a *application) record(o *call, do func() (string, error)) *call {
+	c := a.c
+	o.life, o.began, o.ready = a.life, c.now(), a.life.wasReady()
+	o.reply, o.err = do()
+	o.ended = c.now()
+	if o.ended-o.began > o.waits+200*time.Millisecond { // the end of a pause is worth a closer look
+		c.excite()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ordered.calls = append(c.ordered.calls, o)
+	c.trace.add(o.String())
+	return o
+}
+
+// send records a pipeline. Its reply is that of the last request, or else all of them.
+func (a *application) send(o *call, requests ...string) *call {
+	o.request = strings.Join(requests, "; ")
+	return a.record(o, func() (string, error) {
+		replies, err := a.pipeline(requests)
+		if err != nil {
+			a.hangUp()
+			return "", err
+		}
+		if slices.Contains(requests, "EXEC") {
+			return replies[len(replies)-1], nil
+		}
+		if i := slices.IndexFunc(replies, func(reply string) bool { return strings.HasPrefix(reply, "-") }); i >= 0 {
+			return replies[i], nil
+		}
+		return strings.Join(replies, " "), nil
+	})
+}
+
+func (a *application) pipeline(requests []string) (replies []string, err error) {
+	if a.conn == nil {
+		if a.c.at(a.life.host) != a.life {
+			return nil, errKilled
+		}
+		a.conn, err = a.c.dialRESP(a.life)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return a.conn.pipeline(requests...)
+}
+
+// embedded records a call of the Go API in the first database.
+func (a *application) embedded(o *call, do func(*lateral.Region[string]) (string, error)) *call {
+	return a.record(o, func() (string, error) {
+		region, err := lateral.In(a.life.node, "OrdA", lateral.Text)
+		if err != nil {
+			return "", err
+		}
+		reply, err := do(region)
+		switch {
+		case a.life.out.dead.Load():
+			return "", errKilled
+		case errors.Is(err, cache.ErrLoading):
+			return "-LOADING " + err.Error(), nil
+		}
+		return reply, err
+	})
+}
+
+const (
+	ledgerScript = `EVAL "local n = redis.call('INCR', KEYS[1]) local items = redis.call('RPUSH', KEYS[2], ARGV[1]) ` +
+		`redis.call('SELECT', 1) return {n, items, redis.call('INCR', KEYS[1])}" 2 n c:log `
+	releaseScript = `EVAL "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0" 1 lock `
+)
+
+func ledgerTransaction(id string) []string {
+	return []string{"MULTI", "INCR n", "RPUSH c:log " + id, "SELECT 1", "INCR n", "SELECT 0", "EXEC"}
+}
+
+func (a *application) write() {
+	id := a.unique()
+	switch a.IntN(12) {
+	case 0:
+		a.send(&call{object: "count", kind: increment}, "INCR count")
+	case 1:
+		a.modify()
+	case 2, 3:
+		a.send(&call{object: "ledger", kind: increment, arg: id}, ledgerTransaction(id)...)
+	case 4:
+		a.send(&call{object: "ledger", kind: increment, arg: id}, ledgerScript+id)
+	case 5:
+		a.compareAndSet(id)
+	case 6, 7:
+		a.useLock(id)
+	case 8, 9:
+		a.send(&call{object: "queue", kind: push, arg: id}, "RPUSH c:queue "+id)
+	default:
+		a.useSession(id)
+	}
+}
+
+func (a *application) modify() {
+	a.embedded(&call{object: "go", kind: increment, request: "Modify go"}, func(r *lateral.Region[string]) (string, error) {
+		return r.Modify(a.c.ctx(), "go", func(old string, _ bool) (string, error) {
+			return strconv.Itoa(countOf(old) + 1), nil
+		})
+	})
+}
+
+// countOf is 0 for a key that does not exist.
+func countOf(text string) int {
+	n, _ := strconv.Atoi(text)
+	return n
+}
+
+func (a *application) compareAndSet(id string) {
+	watched := a.send(&call{object: "watch", kind: read}, "WATCH n", "GET n")
+	if !watched.answered() {
+		a.hangUp()
+		return
+	}
+	seen := countOf(strings.TrimPrefix(watched.reply, "OK "))
+	o := &call{object: "ledger", kind: incrementFrom, arg: id, seen: strconv.Itoa(seen)}
+	a.send(o, ledgerTransaction(id)...)
+}
+
+func (a *application) useLock(id string) {
+	switch {
+	case a.holds != "":
+		a.send(&call{object: "lock", kind: release, arg: a.holds}, releaseScript+a.holds)
+		a.holds = ""
+	case a.IntN(4) == 0: // its holder may have ended
+		a.send(&call{object: "lock", kind: steal}, "GETDEL lock")
+	default:
+		o := a.send(&call{object: "lock", kind: acquire, arg: id}, "SET lock "+id+" NX")
+		if o.reply == "OK" {
+			a.holds = id
+		}
+	}
+}
+
+// useSession logs in, or ends a session of any host. Some values are large enough to overrun a small log.
+func (a *application) useSession(id string) {
+	c, old := a.c, ""
+	c.mu.Lock()
+	if all := c.ordered.sessions; len(all) > 0 && a.IntN(3) > 0 {
+		old, c.ordered.sessions = all[0], all[1:]
+	}
+	c.mu.Unlock()
+	o := &call{object: "session", kind: create, arg: cmp.Or(old, "s"+id)}
+	value := strings.Repeat("x", []int{1, 1, 1, 20_000}[a.IntN(4)])
+	switch inGo := a.IntN(2) == 0; {
+	case old != "" && inGo:
+		o.kind, o.request = remove, "Take "+old
+		a.embedded(o, func(r *lateral.Region[string]) (string, error) {
+			_, found, err := r.Take(c.ctx(), old)
+			return map[bool]string{false: "0", true: "1"}[found], err
+		})
+	case old != "":
+		o.kind = remove
+		a.send(o, "DEL "+old)
+	case inGo:
+		o.request = "Put " + o.arg
+		a.embedded(o, func(r *lateral.Region[string]) (string, error) { return "OK", r.Put(c.ctx(), o.arg, value) })
+	default:
+		a.send(o, "SET "+o.arg+" "+value)
+	}
+	if o.kind == create && o.answered() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.ordered.sessions = append(c.ordered.sessions, o.arg)
+	}
+}
+
+func (a *application) consume() {
+	if a.IntN(4) == 0 {
+		a.send(&call{object: "queue", kind: pop}, "LPOP c:queue")
+		return
+	}
+	waits := time.Duration(1+a.IntN(20)) * 50 * time.Millisecond
+	a.send(&call{object: "queue", kind: blockingPop, waits: waits}, fmt.Sprint("BLPOP c:queue ", waits.Seconds()))
+}
+
+func (a *application) read() {
+	switch a.IntN(6) {
+	case 0:
+		a.send(&call{object: "count", kind: read}, "GET count")
+	case 1:
+		a.embedded(&call{object: "go", kind: read, request: "Get go"}, func(r *lateral.Region[string]) (string, error) {
+			value, _, err := r.Get(a.c.ctx(), "go")
+			return value, err
+		})
+	default:
+		a.send(&call{object: "ledger", kind: read}, "MULTI", "GET n", "LLEN c:log", "SELECT 1", "GET n", "SELECT 0", "EXEC")
+	}
+}

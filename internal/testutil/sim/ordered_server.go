@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"lateral"
+	"lateral/internal/node"
+	"lateral/internal/order"
+	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
+)
+
+const respPort = 6379
+
+func (l *life) order() *order.Order { return node.OfNode(l.node).Order() }
+
+// serveRESP gives a node the RESP listener that the service would.
+func (c *cluster) serveRESP(l *life) error {
+	databases, err := keyspace.ParseMap("0=OrdA,1=OrdB")
+	if err != nil {
+		return err
+	}
+	open := func(name string) (keyspace.Store, error) {
+		store, err := l.node.Store(name)
+		if err != nil {
+			return nil, err
+		}
+		return store.Unencoded(), nil
+	}
+	memory := func(r keyspace.Store) *keyspace.Memory {
+		b := node.OfStore(r.(*lateral.Store))
+		return &keyspace.Memory{Region: b.DirectMemory(), Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
+	}
+	server, err := resp.New(resp.Config{Map: databases, Mesh: l.node.Channels(), Order: l.order(), Open: open, Memory: memory,
+		Logger: c.log.With("node", l)})
+	if err != nil {
+		return err
+	}
+	listener, err := l.out.host.Listen(respPort)
+	if err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancel(c.ctx())
+	var running sync.WaitGroup
+	running.Go(func() { server.Run(ctx, listener) })
+	l.stopRESP = func() {
+		stop()
+		running.Wait()
+	}
+	return nil
+}
+
+// A respConn is the connection of an application with the node on its host.
+type respConn struct {
+	net.Conn
+	in *bufio.Reader
+}
+
+func (c *cluster) dialRESP(l *life) (*respConn, error) {
+	addr := c.hosts[l.host].addr
+	conn, err := c.net.Host(addr).Dial(c.ctx(), netip.AddrPortFrom(addr, respPort).String())
+	if err != nil {
+		return nil, err
+	}
+	return &respConn{conn, bufio.NewReader(conn)}, nil
+}
+
+// answerWithin is longer than any wait that the server allows itself.
+const answerWithin = 2 * time.Minute
+
+// pipeline sends inline requests at once, and returns their replies.
+func (c *respConn) pipeline(requests ...string) (replies []string, err error) {
+	c.SetDeadline(time.Now().Add(answerWithin))
+	if _, err := io.WriteString(c, strings.Join(requests, "\r\n")+"\r\n"); err != nil {
+		return nil, err
+	}
+	for range requests {
+		reply, err := c.readReply()
+		if err != nil {
+			return nil, err
+		}
+		replies = append(replies, reply)
+	}
+	return replies, nil
+}
+
+// readReply returns an error with its minus, a null as "nil", and the items of an array with spaces between.
+func (c *respConn) readReply() (string, error) {
+	line, err := c.in.ReadString('\n')
+	if err != nil {
+		return "", err
+	}
+	line = strings.TrimSuffix(line, "\r\n")
+	size, _ := strconv.Atoi(line[1:])
+	switch {
+	case line[0] == '-':
+		return line, nil
+	case line[0] == '+', line[0] == ':':
+		return line[1:], nil
+	case size < 0:
+		return "nil", nil
+	case line[0] == '$':
+		text := make([]byte, size+2)
+		_, err := io.ReadFull(c.in, text)
+		return string(text[:size]), err
+	}
+	items := make([]string, size)
+	for i := range items {
+		items[i], err = c.readReply()
+		if err != nil {
+			return "", err
+		}
+	}
+	return strings.Join(items, " "), nil
+}
