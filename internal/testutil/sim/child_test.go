@@ -62,11 +62,13 @@ func TestChild(t *testing.T) {
 		t.Fatal(err)
 	}
 	Run(t, Make(0), nil) // what is made once in a process is made now
-	withFiles := uint64(1)
-	for Make(withFiles).Flavour != "disks" {
-		withFiles++
+	for _, flavour := range []string{"disks", orderedFlavour} {
+		seed := uint64(1)
+		for Make(seed).Flavour != flavour {
+			seed++
+		}
+		Run(t, Make(seed), nil)
 	}
-	Run(t, Make(withFiles), nil)
 	out := json.NewEncoder(os.Stdout)
 	sum := report{Faults: map[string]int{}}
 	tell := func() {
