@@ -76,10 +76,7 @@ func (n *eventNames) bits(e Event) uint64 {
 
 func (n *eventNames) wantedElsewhere() bool { return n.order != nil && n.order.NotesWanted() }
 
-// needsNote reports whether another member has to learn the event and the client of a write to a region.
-func (s *Session) needsNote(r *Region) bool { return r.Ordered && s.space.events.wantedElsewhere() }
-
-// note precedes such a write. A note is a uint64 for the client, and the class and the name of the event.
+// note precedes a write that needs one; see Turn.needsNote. A note is a uint64 for the client, and the class and the name of the event.
 func (s *Session) note(cmd *cache.Command) {
 	event := s.space.named(cmd.Caller)
 	note := binary.BigEndian.AppendUint64(nil, cmp.Or(s.Origin, s.caller))

@@ -38,7 +38,7 @@ func (s inPlacePath) mayHaveForeignClock() bool { return s.selected.db.Base.Forw
 // writableMemory is memory for a write. wrote must follow its success.
 func (s inPlacePath) writableMemory(r *Region) *Memory {
 	m := s.memory(r)
-	if m == nil || !m.Writable() || !s.writesPlainly(r) {
+	if m == nil || !m.Writable() || !s.Turn.writesPlainly(r) {
 		return nil
 	}
 	s.sampler.begin(m)

@@ -30,7 +30,7 @@ var ErrDeclined = errors.New("the edit needs the general path")
 func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run func(i int) (more bool)) (done int) {
 	k := s.Key(key)
 	m := s.inPlace().memory(k.Region)
-	if m == nil || !m.Writable() || !s.writesPlainly(k.Region) {
+	if m == nil || !m.Writable() || !s.Turn.writesPlainly(k.Region) {
 		return 0
 	}
 	if k.Region.acks { // each reply has to wait for the acknowledgement of its own write

@@ -78,12 +78,13 @@ func (t *Turn) Finish() *order.Term {
 }
 
 // mayWrite reports whether the session may write to a region now.
-func (s *Session) mayWrite(r *Region) bool { return !r.Ordered || s.Turn.held != nil }
+func (t *Turn) mayWrite(r *Region) bool { return !r.Ordered || t.held != nil }
+
+// needsNote reports whether another member has to learn the event and the client of a write to a region.
+func (t *Turn) needsNote(r *Region) bool { return r.Ordered && t.order.NotesWanted() }
 
 // writesPlainly reports whether a write to a region may bypass Session.do.
-func (s *Session) writesPlainly(r *Region) bool {
-	return !r.Ordered || (s.Turn.held != nil && !s.needsNote(r))
-}
+func (t *Turn) writesPlainly(r *Region) bool { return t.mayWrite(r) && !t.needsNote(r) }
 
 // lock takes the gate exclusively. What is written until unlock reaches other members as a whole.
 func (k *Keyspace) lock() {

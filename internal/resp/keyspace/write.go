@@ -14,14 +14,14 @@ import (
 
 // do carries out a write on the general path. k must own its name.
 func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
-	if !s.mayWrite(k.Region) {
+	if !s.Turn.mayWrite(k.Region) {
 		return cache.Reply{}, errNoTurn
 	}
 	s.NoteWrite(k.Region)
 	cmd.Key = k.Name
 	cmd.Caller |= s.caller
 	cmd.More = s.deferFlush(k.Region)
-	if s.needsNote(k.Region) {
+	if s.Turn.needsNote(k.Region) {
 		s.note(&cmd)
 	}
 	if cmd.Value.Form == cache.FormCollection {
@@ -65,7 +65,7 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 	if attr != nil {
 		event = s.space.events.bits(setAndExpire)
 	}
-	if s.script != nil || !s.writesPlainly(k.Region) { // the writes of a script are conditional, which Store.Put cannot be
+	if s.script != nil || !s.Turn.writesPlainly(k.Region) { // the writes of a script are conditional, which Store.Put cannot be
 		_, err := s.do(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: string(value)}, Attr: attr, Caller: event})
 		return err
 	}
