@@ -403,7 +403,9 @@ func (l *link) applyFor(caller uint64, now int64, r Region, c *cache.Change, o c
 		l.m.counters.unapplied.Add(1)
 		return nil
 	}
-	l.lastAttr = r.Attributes()
+	if o == cache.FromLateral { // an element of a sync may be applied outside the read loop, see stream.release
+		l.lastAttr = r.Attributes()
+	}
 	e := &c.Element
 	if e.Stamp.IsZero() { // the region would take it for a local write
 		l.m.counters.unapplied.Add(1)
