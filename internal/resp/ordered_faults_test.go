@@ -31,7 +31,7 @@ func TestOrderedPrimariesCrashInTurn(t *testing.T) {
 					time.Sleep(moment + time.Duration(offset)*hop/2)
 					r.excuse(primary)
 					c.crash(primary)
-					time.Sleep(200 * time.Millisecond)
+					r.awaitProgress()
 				}
 				r.end(time.Second)
 			})
@@ -51,7 +51,7 @@ func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 			c.crash(1)
 			c.net.Cut(orderedAddr(1), orderedAddr(behind))
 			c.net.HealAll()
-			time.Sleep(time.Second)
+			r.awaitProgress()
 			r.end(time.Second)
 		})
 	}
@@ -122,7 +122,7 @@ func TestOrderedFollowerCrashes(t *testing.T) {
 		time.Sleep(moment)
 		r.excuse(2)
 		c.crash(2)
-		time.Sleep(200 * time.Millisecond)
+		r.awaitProgress()
 		r.end(time.Second)
 	})
 }
@@ -155,7 +155,7 @@ func TestOrderedHostFallsSilent(t *testing.T) {
 				r.excuse(silent)
 				c.isolate(silent)
 				c.crash(silent)
-				time.Sleep(3 * time.Second)
+				r.awaitProgress()
 				r.end(3 * time.Second)
 			})
 		})
@@ -170,7 +170,7 @@ func TestOrderedLinksBreak(t *testing.T) {
 			time.Sleep(moment + time.Duration(host)*hop/2)
 			r.excuse(host)
 			c.net.Cut(orderedAddr(1), orderedAddr(host))
-			time.Sleep(200 * time.Millisecond)
+			r.awaitProgress()
 		}
 		r.end(time.Second)
 		if r.unknown > 0 {

@@ -46,6 +46,7 @@ type orderedCluster struct {
 type orderedHost struct {
 	node     *lateral.Node
 	edge     *memnet.Edge
+	kill     func() // ends the node without a handover
 	stopRESP func()
 }
 
@@ -103,7 +104,9 @@ func (c *orderedCluster) start(host int) {
 	}
 	log := slog.New(slog.NewTextHandler(hostLog{t, host}, nil))
 	edge := c.net.Host(orderedAddr(host)).Edge()
-	n, err := lateral.Open(context.Background(), lateral.Config{Service: "web", Host: fmt.Sprint("h", host), CCF: cfg, Network: edge, Logger: log})
+	life, kill := context.WithCancel(context.Background())
+	t.Cleanup(kill)
+	n, err := lateral.Open(life, lateral.Config{Service: "web", Host: fmt.Sprint("h", host), CCF: cfg, Network: edge, Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +136,7 @@ func (c *orderedCluster) start(host int) {
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { server.Run(ctx, ln) })
-	c.hosts[host] = &orderedHost{node: n, edge: edge, stopRESP: func() { stop(); running.Wait() }}
+	c.hosts[host] = &orderedHost{node: n, edge: edge, kill: kill, stopRESP: func() { stop(); running.Wait() }}
 }
 
 func (c *orderedCluster) awaitReady(host int) {
@@ -173,6 +176,7 @@ func (c *orderedCluster) crash(host int) {
 	h := c.hosts[host]
 	delete(c.hosts, host)
 	h.edge.Die()
+	h.kill()
 	var ending sync.WaitGroup
 	ending.Go(h.stopRESP)
 	ending.Go(func() { h.node.Close() })
@@ -283,6 +287,18 @@ func (r *race) state() (highest int, over bool) {
 	return r.highest, r.over
 }
 
+// awaitProgress returns when more writes have been answered than can have been under way.
+func (r *race) awaitProgress() {
+	before, _ := r.state()
+	for range 1000 {
+		time.Sleep(10 * time.Millisecond)
+		if highest, over := r.state(); over || highest >= before+40 {
+			return
+		}
+	}
+	r.c.t.Errorf("the writes do not go on after %d", before)
+}
+
 // write counts in two databases and appends to a list, in one transaction. A second run of a push stays
 // visible, whereas two increments can merge into one.
 func (r *race) write(host int, c *conn, pause time.Duration) {
@@ -313,7 +329,9 @@ func (r *race) write(host int, c *conn, pause time.Duration) {
 	}
 }
 
+// read slows down while its copy stands still, as most of the time of a failover would be spent on it.
 func (r *race) read(host int, c *conn) {
+	last, repeats := "", 0
 	for before, over := r.state(); !over; before, over = r.state() {
 		began := time.Now()
 		reply := try(c, "MULTI", "GET n", "LLEN log", "SELECT 1", "GET n", "SELECT 0", "EXEC")
@@ -333,7 +351,11 @@ func (r *race) read(host int, c *conn) {
 		if reply == "" {
 			return
 		}
-		time.Sleep(900 * time.Microsecond)
+		repeats++
+		if reply != last {
+			last, repeats = reply, 0
+		}
+		time.Sleep(900 * time.Microsecond * time.Duration(1+repeats/20))
 	}
 }
 
