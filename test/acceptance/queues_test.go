@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -141,6 +142,8 @@ func (q jobQueue) testKill(t *testing.T) {
 	killed.enqueue(quarter)
 	survivor.enqueue(quarter)
 	killed.producer.WaitLine("accepted "+killed.job(quarter+quarter/10), lab.Patience)
+	killed.worker.Signal(syscall.SIGSTOP) // else they may exit by themselves when their connections end
+	killed.producer.Signal(syscall.SIGSTOP)
 	killed.proc.Kill()
 	killed.worker.Kill()
 	killed.producer.Kill()
