@@ -27,19 +27,33 @@ type dependentWrite struct {
 	last  uint64 // the time of the latest write
 }
 
-// dependentWrites is direct-mapped, so a write displaces another rather than search. That loses a
-// collision only if a shard takes about as many other dependent writes while a change is on its way.
-type dependentWrites [128]dependentWrite
+// dependentWrites is a set-associative cache: a write displaces the oldest of its set. That loses a
+// collision only if a shard takes about 128 other dependent writes while a change is on its way.
+type dependentWrites [16][8]dependentWrite
 
 // kindBits is the width of a cache.Dependency in an id.
 const kindBits = 3
 
 // dependentID combines the hash of a key, a collection.MemberID or 0, and the kind. It is never 0.
 func dependentID(hash uint64, member uint32, kind cache.Dependency) uint64 {
-	return ((hash^uint64(member))+uint64(kind))<<kindBits | uint64(kind) // the sum gives each kind another slot
+	return ((hash^uint64(member))+uint64(kind))<<kindBits | uint64(kind) // the sum gives each kind another set
 }
 
-func (t *dependentWrites) slot(id uint64) *dependentWrite { return &t[id>>kindBits%uint64(len(t))] }
+// slot returns that of an id, or else the one that it is to take.
+func (t *dependentWrites) slot(id uint64) *dependentWrite {
+	set := &t[id>>kindBits%uint64(len(t))]
+	oldest := &set[0]
+	for i := range set {
+		w := &set[i]
+		if w.id == id {
+			return w
+		}
+		if w.last < oldest.last {
+			oldest = w
+		}
+	}
+	return oldest
+}
 
 // find returns nil if the write is not remembered.
 func (t *dependentWrites) find(hash uint64, member uint32, kind cache.Dependency) *dependentWrite {
