@@ -91,10 +91,13 @@ func TestReloadedDoor(t *testing.T) {
 		for _, step := range []struct {
 			text, opens string
 			mode        os.FileMode
-		}{{"other", "first", 0o644}, {"second", "second", 0o600}, {"", "second", 0o600}} {
-			os.WriteFile(f, []byte(step.text), 0o600)
+		}{{"other", "first", 0o644}, {"second", "second", 0o600}, {"", "second", 0o600}, {"third", "second", 0o644}, {"third", "third", 0o600}} {
+			if old, _ := os.ReadFile(f); string(old) != step.text { // else only its mode changes
+				os.WriteFile(f, []byte(step.text), 0o600)
+			}
 			os.Chmod(f, step.mode)
 			time.Sleep(2 * lookEvery)
+			synctest.Wait() // for the look of this instant
 			if got, _ := d.Enter("", step.opens); got != All {
 				t.Errorf("after %q (%o): %q does not open", step.text, step.mode, step.opens)
 			}

@@ -38,11 +38,12 @@ type keys struct {
 type stamp struct {
 	at   time.Time
 	size int64
+	mode os.FileMode // a file that was refused as too open is read again after a chmod
 }
 
 func stampOf(path string) (s stamp) {
 	if st, err := os.Stat(path); err == nil {
-		s = stamp{st.ModTime(), st.Size()}
+		s = stamp{st.ModTime(), st.Size(), st.Mode()}
 	}
 	return s
 }
