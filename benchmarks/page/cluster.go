@@ -128,7 +128,7 @@ func copyLate(to, from net.Conn, delay time.Duration) {
 	}
 }
 
-// startLateral starts nodes whose database 0 has some cacheattributes.
+// startLateral starts nodes with some cacheattributes for database 0.
 func (c *cluster) startLateral(settings string, hosts int, roundTrip time.Duration) {
 	ports := c.freePorts(2 * hosts)
 	var mesh []string

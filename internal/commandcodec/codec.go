@@ -28,7 +28,7 @@ func Flag(set bool) byte {
 // impliedWriter is the Stamp.Node that a record leaves out: that of all elements of an exact region.
 const impliedWriter = 1
 
-// AppendElement appends a record of package changelog, whose region number says whether it has attributes.
+// AppendElement appends a record of package changelog. Its region number says whether it has attributes.
 func AppendElement(b []byte, e cache.Element) []byte {
 	e.Value = e.Value.Encoded()
 	return changelog.Append(b, &cache.Change{Op: cache.Put, Element: e}, uint64(Flag(e.Attr != nil)), impliedWriter)

@@ -83,7 +83,7 @@
 //	45 priority-ack  uint64 number of the last priority frame applied
 //	46 loaded    JSON: regions of which the sender has a full copy, each with name and empty; adds to the earlier ones
 //	47 health    JSON, see type report: excluded, overruled, others, paused, deaf, stopping, ask, confirmed, ping, pong, copied, memory (limit, pressure, overflowed)
-//	48 order     a message of package order; only to peers whose hello has order
+//	48 order     a message of package order; only to peers with order in their hello
 //	49 stable    uint64 number of the last change that all members have which answer reads; all bits set: keep nothing for a relay
 //	50 relay     uint64 id of a lost primary; uvarint n; n texts: the regions of its log, if not sent before; uint64 number of the first; its records
 //

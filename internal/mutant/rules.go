@@ -368,7 +368,7 @@ const (
 	SyncDoesNotPassTheLog Rule = "SyncDoesNotPassTheLog"
 	// A comparison after a gap also exchanges the collections that are written meanwhile.
 	RepairIncludesBusyCollections Rule = "RepairIncludesBusyCollections"
-	// A request whose changes have survived the primary is not sent again.
+	// A request is not sent again if its changes have survived the primary.
 	RequestRunsOnce Rule = "RequestRunsOnce"
 	// A member without a full copy does not become the primary.
 	PrimaryIsLoaded Rule = "PrimaryIsLoaded"

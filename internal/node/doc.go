@@ -14,7 +14,7 @@
 //	acks.go         how long a write waits
 //	reads.go        what a miss asks, and when memory may not be read (outage.go, strict.go)
 //
-// The ordered engine (ordered.go) is a memory engine whose writes run on the primary, which package
+// The ordered engine (ordered.go) is a memory engine that runs its writes on the primary, which package
 // order chooses. ordered_partitions.go records the keys that both sides of a partition have written.
 //
 // The exact engine (exact.go) passes each command to package exact. exact_group.go runs its Raft

@@ -18,7 +18,7 @@ import (
 	"lateral/internal/valuecodec"
 )
 
-// An orderedEngine is the engine of a region with Mode=ordered: a replicated region whose writes run
+// An orderedEngine is the engine of a region with Mode=ordered: a replicated region that runs its writes
 // on the primary (package order). Reads are those of its memoryEngine.
 type orderedEngine struct{ *memoryEngine }
 

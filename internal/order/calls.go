@@ -56,7 +56,7 @@ type calls struct {
 	waiting  []*Call
 	sent     map[uint64]*Call
 	answered []*Call // some of sent, which wait for their position
-	orphans  []*Call // some of sent, whose link has ended and for which no barrier is under way
+	orphans  []*Call // some of sent: their link has ended, and no barrier is under way for them
 	buffer   []byte
 }
 
@@ -308,7 +308,7 @@ func (o *Order) finish(c *Call, reply []byte, err error, then *callbacks) {
 	then.add(func() { c.done(reply, err) })
 }
 
-// deliverAnswered delivers the replies whose changes have been applied here.
+// deliverAnswered delivers each reply once its changes have been applied here.
 func (o *Order) deliverAnswered(then *callbacks) {
 	var of *member
 	var intact uint64
@@ -374,7 +374,7 @@ func (o *Order) reviewCalls(now time.Time, then *callbacks) {
 // maxOvertaken is the size up to which a message is sure to count as small.
 const maxOvertaken = 64 << 10
 
-// resolve decides on calls whose link has ended, when a later barrier has been answered.
+// resolve decides on calls that have lost their link, when a later barrier has been answered.
 func (o *Order) resolve(orphans []*Call, barrierErr error) {
 	var then callbacks
 	defer then.run()

@@ -38,7 +38,7 @@
 // is ahead relays the rest (recovery.go). If it no longer has that, the other holds its clients back
 // and compares its regions. The same helps a member that has lost its link with a primary that resigns.
 //
-// The end mark of a group has the replies of its requests. An origin whose link has ended sends a
+// The end mark of a group has the replies of its requests. An origin that has lost its link sends a
 // barrier to the next primary. When that is answered, the origin has all of the old log that any
 // member has: a request has either left its mark, or had no effect and is sent again (calls.go). A
 // comparison brings no marks, so after one the requests are in doubt.

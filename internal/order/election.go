@@ -172,7 +172,7 @@ func (o *Order) patience(m *member) time.Duration {
 	}
 	other := o.members[m.state.Follows]
 	switch {
-	case other == nil: // a newcomer, whose link with the primary may be about to come up
+	case other == nil: // a newcomer: its link with the primary may be about to come up
 		return o.config.Silence
 	case other.link != nil, other.peer.Ended():
 		return o.config.LinkTimeout

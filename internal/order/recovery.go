@@ -166,7 +166,7 @@ func (o *Order) Lacking() string {
 	return ""
 }
 
-// Leader returns a node whose writes are to reach this member by its log alone, or nil if it is none.
+// Leader returns a node if its writes are to reach this member by its log alone, and else nil.
 // An element that a comparison brings earlier could be a part of a transaction.
 func (o *Order) Leader(node cache.NodeID) Peer {
 	o.mu.Lock()

@@ -63,7 +63,7 @@ func (t *Turn) Leave() {
 // Uncommitted reports whether replies have to wait for other members.
 func (t *Turn) Uncommitted() bool { return t.uncommitted != nil && !t.uncommitted.Alone() }
 
-// Finish leaves the turn. It returns the term whose commit the replies have to wait for, or nil.
+// Finish leaves the turn. It returns the term if the replies have to wait for its commit, and else nil.
 func (t *Turn) Finish() *order.Term {
 	term := t.uncommitted
 	if term == nil {
