@@ -24,6 +24,8 @@ type Status struct {
 	Warnings  []string         `json:"warnings,omitempty"`
 	Memory    MemoryStatus     `json:"memory,omitzero"`
 	Order     *OrderStatus     `json:"order,omitempty"` // nil without ordered regions
+
+	Persistence *PersistenceStatus `json:"persistence,omitempty"` // nil unless a region has Persist
 }
 
 // EndpointStatus is one lateral auxiliary of a node: a listener, a discovery group and the

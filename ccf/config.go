@@ -107,6 +107,11 @@ type Region struct {
 	RespMap      string        `json:"resp_map,omitempty"`
 	RespNotify   string        `json:"resp_notify,omitempty"`
 
+	// Persist keeps the region in the state directory, unless it is invalidated.
+	Persist       bool          `json:"persist,omitempty"`
+	PersistWait   time.Duration `json:"persist_wait_ns"` // for the other nodes' files, after all have stopped
+	statesPersist bool          // a file has the key
+
 	Founders   int  `json:"founders,omitempty"` // of an exact region; 0: automatic
 	LocalReads bool `json:"local_reads,omitempty"`
 	Witness    bool `json:"witness,omitempty"`

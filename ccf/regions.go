@@ -149,6 +149,7 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 	r.checkModeKeys(&g, b)
 	r.readExact(&g, b)
 	r.readOrdered(&g)
+	r.readPersist(&g, b)
 	r.checkRegion(&g, b, el)
 	r.c.blocks = append(r.c.blocks, b, el)
 	return g
@@ -163,8 +164,12 @@ func (r *reader) attributes(prefix string, s scope, base *block, native bool) *b
 	if base != nil && !fresh {
 		maps.Copy(b.set, base.set)
 	}
-	if mode := must(scopeCache, "Mode"); fresh && base != nil && base.set[mode].v != nil {
-		b.set[mode] = base.set[mode] // the class line resets JCS's attributes only
+	if fresh && base != nil { // the class line resets JCS's attributes only
+		for _, name := range []string{"Mode", "Persist", "PersistWait"} {
+			if k := must(scopeCache, name); base.set[k].v != nil {
+				b.set[k] = base.set[k]
+			}
+		}
 	}
 	r.fill(b, l)
 	if base == nil || !fresh {

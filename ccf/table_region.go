@@ -43,6 +43,10 @@ var cacheKeys = []*key{
 	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(coherence.Names()...).shown(ModeOrdered),
 	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. With a Mode the default is 100000."),
 	mine(scopeCache, "MaxBytes", tSize, "0", "Bytes of keys and values in memory; 0 is no limit. Tags (at most 16 of 255 bytes) are not counted."),
+	mine(scopeCache, "Persist", tBool, "false", "Keep the region in the state directory, so that it outlasts a stop or power failure of all nodes. In jcs.default it includes the Redis databases.").
+		notIn(coherence.Invalidate),
+	mine(scopeCache, "PersistWait", tTime, "30s", "After all nodes have stopped: how long the first to start waits for the others, which may have newer data.").least(0).
+		notIn(coherence.Exact),
 	mine(scopeCache, "Acks", tAcks, "0", "Peers that must hold a replicated value before a put succeeds: a number, all (every linked peer, at least one) or linked (those that keep up, possibly none). Mode=ordered always waits for those.").
 		notIn(coherence.Exact),
 	mine(scopeCache, "AckTimeout", tTime, "250ms", "How long a put waits for them; with linked or Mode=ordered it then leaves the late ones out.").least(1).

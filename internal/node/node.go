@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/mutant"
+	"lateral/internal/vfs"
 )
 
 // Config is what a node is opened from. Its fields are those of lateral.Config, and
@@ -32,6 +34,7 @@ type Config struct {
 	Logger   *slog.Logger
 	Now      func() time.Time
 	StateDir string
+	FS       vfs.FS // of the regions with Persist; nil is the machine's own
 
 	MaxMemory int64
 
@@ -65,7 +68,9 @@ type Node struct {
 	limiter       limiter
 	partitions    partitions
 	stateDir      string
-	roster        *roster // nil without stateDir or exact regions
+	fs            vfs.FS
+	dataLock      io.Closer // nil unless a region has Persist
+	roster        *roster   // nil without stateDir or exact regions
 
 	stopping atomic.Bool // sessions are being handed over
 	closed   atomic.Bool
@@ -95,7 +100,11 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if n.network == nil {
 		n.network = machine{}
 	}
+	n.fs = cmp.Or[vfs.FS](c.FS, vfs.OS{})
 	if err := n.configure(); err != nil {
+		return nil, err
+	}
+	if err := n.lockDataDir(); err != nil {
 		return nil, err
 	}
 	for _, a := range n.ccf.Auxiliaries {
@@ -107,6 +116,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 			for _, e := range n.endpoints {
 				e.closeSockets()
 			}
+			n.unlockDataDir()
 			return nil, err
 		}
 		n.endpoints = append(n.endpoints, e)
@@ -125,6 +135,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		for _, e := range n.endpoints {
 			e.closeSockets()
 		}
+		n.unlockDataDir()
 		return nil, err
 	}
 	n.start(ctx)
@@ -187,6 +198,7 @@ func (n *Node) start(ctx context.Context) {
 		n.recording.wait()
 		n.endRemotes()
 		n.keepOnDisk()
+		n.unlockDataDir()
 		close(n.done)
 	}()
 }

@@ -73,7 +73,8 @@ func databaseOf(c *ccf.Config, m keyspace.Mapping, flag string) ccf.Database {
 // else of any. A node that only sends cannot take part in an order, so its region is replicated.
 func databaseRegion(c *ccf.Config, mapped keyspace.Map) ccf.Region {
 	r := ccf.Region{MaxObjects: databaseObjects, UseLateral: true, Attr: cache.Attributes{Eternal: true, Lateral: true},
-		MaxMemoryIdle: -1, MaxSpoolPerRun: -1, AckTimeout: c.Default.AckTimeout, Where: c.Default.Where}
+		MaxMemoryIdle: -1, MaxSpoolPerRun: -1, AckTimeout: c.Default.AckTimeout, Where: c.Default.Where,
+		Persist: c.Default.Persist, PersistWait: c.Default.PersistWait}
 	var preferred []ccf.Region
 	for _, m := range mapped {
 		region, _ := c.Region(m.Region)

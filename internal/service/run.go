@@ -123,6 +123,9 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	if v.config, err = o.Load(v.files...); err != nil {
 		return nil, lns, err
 	}
+	if o.Persist {
+		v.config.PersistByDefault()
+	}
 	limit, from, err := v.bounds.choose(o.MaxMemory, v.config)
 	if err != nil {
 		return nil, lns, err

@@ -23,7 +23,8 @@ type Options struct {
 	Host     string         `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
 	Log      string         `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
 	LogLevel string         `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
-	StateDir string         `placeholder:"DIR" help:"Where the members of exact regions are recorded; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
+	Persist  bool           `help:"Keep the data in the state directory, so that it outlasts a stop or power failure of all hosts; as jcs.default.cacheattributes.Persist=true."`
+	StateDir string         `placeholder:"DIR" help:"Where the data and the members of exact regions are kept; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
 	BusyPoll *time.Duration `placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms; default 200us, or 0 under a quota of less than 2 CPUs."`
 
 	MaxMemory string `name:"maxmemory" placeholder:"SIZE" help:"Memory limit of the process, such as 512M, 2gb or 25%; 0 is none. Default: lateral.MaxMemory in the ccf, else the limit of the cgroup or ulimit, else half of the RAM."`

@@ -12,12 +12,15 @@ import (
 	"lateral/ccf"
 	"lateral/internal/coherence"
 	"lateral/internal/host"
+	"lateral/internal/node"
 )
 
 // stateDir returns the directory for what has to outlast a reboot, or "" if nothing has to.
 func (v *service) stateDir() string {
 	o := v.options
-	if !slices.ContainsFunc(v.config.Regions, func(r ccf.Region) bool { return coherence.Mode(r.Mode).Consensus() && r.Founders == 0 }) {
+	recordsMembers := func(r ccf.Region) bool { return coherence.Mode(r.Mode).Consensus() && r.Founders == 0 }
+	persists := node.Persists(v.config)
+	if !persists && !slices.ContainsFunc(v.config.Regions, recordsMembers) {
 		return ""
 	}
 	ofSystemd, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
@@ -34,6 +37,10 @@ func (v *service) stateDir() string {
 			dir = filepath.Join(dir, runtimeDir)
 		}
 		err = os.MkdirAll(dir, 0o700)
+	}
+	if err != nil && persists { // the node refuses to start: the runtime directory would not outlast a reboot
+		v.log.Error("no state directory for the data; set --state-dir", "error", err)
+		return ""
 	}
 	if err != nil {
 		v.log.Warn("no state directory: the members of exact regions are recorded in the runtime directory; set --state-dir", "error", err)

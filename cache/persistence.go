@@ -1,0 +1,20 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cache
+
+import "time"
+
+// PersistenceStatus says how a node keeps regions in its state directory.
+type PersistenceStatus struct {
+	Dir     string   `json:"dir"`
+	Regions []string `json:"regions"`
+	Bytes   int64    `json:"bytes"` // of the files
+	// Behind is the age of the oldest change that is not on the disk yet.
+	Behind       time.Duration `json:"behind_ns"`
+	Snapshots    uint64        `json:"snapshots"` // written since the start
+	LastSnapshot time.Time     `json:"last_snapshot,omitzero"`
+	// Problems say why a power failure would now lose more than the last second.
+	Problems []string `json:"problems,omitempty"`
+	// Warnings say what the start could not restore: damaged files, and nodes that stayed off.
+	Warnings []string `json:"warnings,omitempty"`
+}

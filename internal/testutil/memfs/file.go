@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package memfs
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+)
+
+type inode struct {
+	dir      bool
+	data     []byte
+	durable  []byte
+	unsynced []write // what makes durable into data, in order
+}
+
+// A write puts bytes at an offset, or makes that the size.
+type write struct {
+	offset    int64
+	bytes     []byte
+	truncates bool
+}
+
+func (w write) applyTo(data []byte) []byte {
+	end := int(w.offset) + len(w.bytes)
+	data = append(data, make([]byte, max(end-len(data), 0))...)
+	if w.truncates {
+		return data[:end]
+	}
+	copy(data[w.offset:], w.bytes)
+	return data
+}
+
+func (n *inode) change(w write) {
+	n.data = w.applyTo(n.data)
+	n.unsynced = append(n.unsynced, w)
+}
+
+func (n *inode) sync() {
+	for _, w := range n.unsynced {
+		n.durable = w.applyTo(n.durable)
+	}
+	n.unsynced = nil
+}
+
+func (n *inode) powerFail(random *rand.Rand) {
+	n.unsynced = n.unsynced[:random.IntN(len(n.unsynced)+1)]
+	if len(n.unsynced) > 0 {
+		n.unsynced[len(n.unsynced)-1].tear(random)
+	}
+	n.sync()
+	n.data = slices.Clone(n.durable)
+}
+
+// tear leaves a write whole, or its beginning, or zeros in place of its beginning or its end: a file
+// system may store the size before the data, and a disk its sectors in any order.
+func (w *write) tear(random *rand.Rand) {
+	cut := random.IntN(len(w.bytes) + 1)
+	switch random.IntN(4) {
+	case 0:
+		w.bytes = w.bytes[:cut]
+	case 1:
+		clear(w.bytes[cut:])
+	case 2:
+		clear(w.bytes[:cut])
+	}
+}
+
+type file struct {
+	m     mount
+	path  string
+	inode *inode
+}
+
+func (f file) ReadAt(p []byte, offset int64) (n int, err error) {
+	failed := f.m.do("read", f.path, func() error {
+		n, err = bytes.NewReader(f.inode.data).ReadAt(p, offset)
+		return nil
+	})
+	if failed != nil {
+		return 0, failed
+	}
+	return n, err
+}
+
+func (f file) WriteAt(p []byte, offset int64) (n int, err error) {
+	err = f.m.do("write", f.path, func() error {
+		if f.m.failure != nil {
+			return f.m.failure
+		}
+		n = len(p)
+		if f.m.capacity > 0 {
+			room := max(f.m.capacity-f.m.used(), 0) + int64(len(f.inode.data)) - offset
+			n = int(min(int64(n), max(room, 0)))
+		}
+		f.inode.change(write{offset: offset, bytes: slices.Clone(p[:n])})
+		if n < len(p) {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	return n, err
+}
+
+func (f file) Size() (size int64, err error) {
+	err = f.m.do("stat", f.path, func() error {
+		size = int64(len(f.inode.data))
+		return nil
+	})
+	return size, err
+}
+
+func (f file) Truncate(size int64) error {
+	return f.m.do("truncate", f.path, func() error {
+		f.inode.change(write{offset: size, truncates: true})
+		return nil
+	})
+}
+
+func (f file) Sync() error {
+	f.m.pause()
+	return f.m.do("sync", f.path, func() error {
+		if f.m.failure != nil {
+			return f.m.failure
+		}
+		f.m.syncs++
+		f.inode.sync()
+		return nil
+	})
+}
+
+func (f file) Close() error { return nil }

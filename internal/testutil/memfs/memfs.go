@@ -1,0 +1,310 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package memfs is a simulated disk. A power failure takes what was not synced, and tears the last
+// write. The disk can also be full, slow or damaged.
+package memfs
+
+import (
+	"io"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"lateral/internal/vfs"
+)
+
+// A Disk outlasts the processes that use it. Its methods may be called concurrently.
+type Disk struct {
+	mu       sync.Mutex // guards everything, also the files
+	boot     int        // mounts of an earlier one fail
+	names    map[string]*inode
+	durable  map[string]*inode // names, as of each directory's last sync
+	unsynced []rename          // what makes durable into names, in order
+	locks    map[string]bool
+	capacity int64 // 0 is unlimited
+	delay    time.Duration
+	failure  error
+	syncs    int
+}
+
+// A rename moves an inode. Without from it is a creation, and without to a removal.
+type rename struct {
+	from, to string
+	inode    *inode
+}
+
+// New returns an empty disk.
+func New() *Disk {
+	return &Disk{names: map[string]*inode{}, durable: map[string]*inode{}, locks: map[string]bool{}}
+}
+
+// Mount returns the file system for one process. It fails from the next Kill or PowerFail on, so that
+// the process may be ended afterwards without a trace.
+func (d *Disk) Mount() vfs.FS {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return mount{d, d.boot}
+}
+
+// Kill is the end of all processes. What they have written stays, and is still not synced.
+func (d *Disk) Kill() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.boot++
+	clear(d.locks)
+}
+
+// PowerFail is Kill, and keeps a random beginning of what was not synced, of names and of each file.
+func (d *Disk) PowerFail(random *rand.Rand) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.boot++
+	clear(d.locks)
+	for _, r := range d.unsynced[:random.IntN(len(d.unsynced)+1)] {
+		r.apply(d.durable)
+	}
+	d.names, d.unsynced = maps.Clone(d.durable), nil
+	for _, name := range slices.Sorted(maps.Keys(d.names)) {
+		d.names[name].powerFail(random)
+	}
+}
+
+// SetCapacity limits the bytes in all files; 0 is unlimited.
+func (d *Disk) SetCapacity(bytes int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.capacity = bytes
+}
+
+// SetDelay makes each sync take that long.
+func (d *Disk) SetDelay(delay time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.delay = delay
+}
+
+// SetFailure makes all writes and syncs of files fail with an error, or with nil succeed again.
+func (d *Disk) SetFailure(err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.failure = err
+}
+
+// Corrupt inverts one byte of a file.
+func (d *Disk) Corrupt(path string, offset int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n := d.names[path]
+	n.sync()
+	n.data[offset] ^= 0xff
+	n.durable[offset] ^= 0xff
+}
+
+// Clone returns a disk with copies of the files.
+func (d *Disk) Clone() *Disk {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	c := New()
+	for name, n := range d.names {
+		c.names[name] = &inode{dir: n.dir, data: slices.Clone(n.data), durable: slices.Clone(n.data)}
+	}
+	c.durable = maps.Clone(c.names)
+	return c
+}
+
+// Files returns the sizes of all files by their paths.
+func (d *Disk) Files() map[string]int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	sizes := map[string]int64{}
+	for name, n := range d.names {
+		if !n.dir {
+			sizes[name] = int64(len(n.data))
+		}
+	}
+	return sizes
+}
+
+// Used returns the bytes in all files.
+func (d *Disk) Used() int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.used()
+}
+
+// Syncs counts the syncs of files.
+func (d *Disk) Syncs() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.syncs
+}
+
+func (d *Disk) used() (bytes int64) {
+	for _, n := range d.names {
+		bytes += int64(len(n.data))
+	}
+	return bytes
+}
+
+func (d *Disk) change(r rename) {
+	r.apply(d.names)
+	d.unsynced = append(d.unsynced, r)
+}
+
+func (r rename) apply(names map[string]*inode) {
+	delete(names, r.from)
+	if r.to != "" {
+		names[r.to] = r.inode
+	}
+}
+
+func (d *Disk) children(dir string) (names []string) {
+	for name := range d.names {
+		if name != dir && filepath.Dir(name) == dir {
+			names = append(names, filepath.Base(name))
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+type mount struct {
+	*Disk
+	mounted int
+}
+
+// do runs an operation under the lock, unless the process has ended.
+func (m mount) do(op, path string, f func() error) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var err error = syscall.EIO
+	if m.mounted == m.boot {
+		err = f()
+	}
+	if err != nil {
+		return &fs.PathError{Op: op, Path: path, Err: err}
+	}
+	return nil
+}
+
+func (m mount) pause() {
+	m.mu.Lock()
+	delay := m.delay
+	m.mu.Unlock()
+	time.Sleep(delay)
+}
+
+func (m mount) OpenFile(path string, flag int) (f vfs.File, err error) {
+	err = m.do("open", path, func() error {
+		n := m.names[path]
+		switch {
+		case n != nil && flag&os.O_EXCL != 0:
+			return fs.ErrExist
+		case n != nil && flag&os.O_TRUNC != 0:
+			n.change(write{truncates: true})
+		case n != nil:
+		case flag&os.O_CREATE == 0, m.names[filepath.Dir(path)] == nil:
+			return fs.ErrNotExist
+		default:
+			n = new(inode)
+			m.change(rename{to: path, inode: n})
+		}
+		f = file{m, path, n}
+		return nil
+	})
+	return f, err
+}
+
+func (m mount) Rename(from, to string) error {
+	return m.do("rename", from, func() error {
+		n := m.names[from]
+		if n == nil {
+			return fs.ErrNotExist
+		}
+		if n.dir {
+			return syscall.EISDIR // not simulated
+		}
+		m.change(rename{from, to, n})
+		return nil
+	})
+}
+
+func (m mount) Remove(path string) error {
+	return m.do("remove", path, func() error {
+		if m.names[path] == nil {
+			return fs.ErrNotExist
+		}
+		if len(m.children(path)) > 0 {
+			return syscall.ENOTEMPTY
+		}
+		m.change(rename{from: path})
+		return nil
+	})
+}
+
+func (m mount) ReadDir(dir string) (names []string, err error) {
+	err = m.do("readdir", dir, func() error {
+		if m.names[dir] == nil {
+			return fs.ErrNotExist
+		}
+		names = m.children(dir)
+		return nil
+	})
+	return names, err
+}
+
+func (m mount) MkdirAll(dir string) error {
+	return m.do("mkdir", dir, func() error {
+		for ; m.names[dir] == nil; dir = filepath.Dir(dir) {
+			m.names[dir] = &inode{dir: true}
+			m.durable[dir] = m.names[dir]
+		}
+		return nil
+	})
+}
+
+func (m mount) SyncDir(dir string) error {
+	m.pause()
+	return m.do("sync", dir, func() error {
+		m.unsynced = slices.DeleteFunc(m.unsynced, func(r rename) bool {
+			inDir := filepath.Dir(r.from) == dir || filepath.Dir(r.to) == dir
+			if inDir {
+				r.apply(m.durable)
+			}
+			return inDir
+		})
+		return nil
+	})
+}
+
+type lock struct {
+	m    mount
+	path string
+}
+
+func (m mount) Lock(path string) (io.Closer, error) {
+	err := m.do("lock", path, func() error {
+		if m.locks[path] {
+			return vfs.ErrLocked
+		}
+		m.locks[path] = true
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return lock{m, path}, nil
+}
+
+func (l lock) Close() error {
+	return l.m.do("unlock", l.path, func() error {
+		delete(l.m.locks, l.path)
+		return nil
+	})
+}
