@@ -56,6 +56,7 @@ step_install() {
     unpack_network_tools
     npm_install npm "$axe"
     install_queues
+    if command -v micromamba >/dev/null; then step_servers; fi
   fi
 }
 
@@ -90,6 +91,18 @@ install_queues() {
   pip_install queues/arq "$arq" "$arq_redis_py" # it needs an older redis-py than the others have
   npm_install queues/node "${node[@]}"
   echo "$packages" >"$dir/installed"
+}
+
+# Needs micromamba. Without these servers, the tests that compare with them are skipped.
+step_servers() {
+  local name dir
+  for name in "${!server_@}"; do
+    dir=$tools/servers/${name#server_}
+    [ "$(cat "$dir/installed" 2>/dev/null)" != "${!name}" ] || continue
+    rm -rf "$dir"
+    micromamba create -q -y -p "$dir" --override-channels -c conda-forge "${!name}" >/dev/null
+    echo "${!name}" >"$dir/installed"
+  done
 }
 
 # The only step that needs more than package registries, so it runs on request. Without it, the

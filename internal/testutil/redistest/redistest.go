@@ -5,6 +5,7 @@
 package redistest
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -31,6 +32,7 @@ type Server struct {
 	t        testing.TB
 	cmd      *exec.Cmd
 	sentinel bool
+	program  string // "": redis-server in PATH
 }
 
 // Addr is where it listens.
@@ -50,7 +52,7 @@ func Start(t testing.TB, args ...string) *Server {
 func (s *Server) Start() {
 	s.t.Helper()
 	lab.Long(s.t)
-	bin, err := exec.LookPath("redis-server")
+	bin, err := exec.LookPath(cmp.Or(s.program, "redis-server"))
 	if err != nil {
 		lab.Missing(s.t, "needs redis-server and redis-cli: apt-get install redis-server")
 	}

@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redistest
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+)
+
+// A Newer names a server that is newer than Debian's Redis 7.0. ".ci/run servers" installs them.
+type Newer string
+
+// Their exact versions are in .ci/versions.
+const (
+	Redis74 Newer = "redis7" // the version that Lateral reports
+	Redis8  Newer = "redis8"
+	Valkey9 Newer = "valkey9"
+)
+
+// Program returns the path of the server, or skips the test if that is not installed.
+func (n Newer) Program(t testing.TB) string {
+	t.Helper()
+	lab.Long(t)
+	path := filepath.Join(lab.Tool(t, "servers"), string(n), "bin", "redis-server")
+	if _, err := os.Stat(path); err != nil {
+		t.Skipf("needs %s: run .ci/run servers", n)
+	}
+	return path
+}
+
+// Start is like the function Start.
+func (n Newer) Start(t testing.TB, args ...string) *Server {
+	t.Helper()
+	s := &Server{Port: lab.PortPair(t, busDistance), Args: args, Dir: t.TempDir(), t: t, program: n.Program(t)}
+	s.Start()
+	return s
+}
