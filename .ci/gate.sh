@@ -35,7 +35,7 @@ step_smoke() {
   real_processes
   seeded
   named test/acceptance TestPage TestInvalidate TestReplicate || status=1
-  named internal/resp TestAnswersAsRedisDoes Test{Types,Tiers,RemoteTierMerges,ExactTypes,Pipelines,Scenes,Messages,Scripts,Patterns}AsRedis || status=1
+  named internal/resp TestAnswersAsRedisDoes Test{Types,Sketches,Tiers,RemoteTierMerges,ExactTypes,Pipelines,Scenes,Messages,Scripts,Patterns}AsRedis || status=1
   named internal/resp/command TestScenariosAsRedis || status=1
   named internal/resp/script TestProgramsAsRedis TestCasesAsRedis || status=1
   subtests=JCS_3.2.1 named test/interop TestValues TestCommands || status=1

@@ -182,6 +182,9 @@ func (r *growthRun) timeCase(ctx context.Context, c growthCase) (t timing, err e
 	var times []time.Duration
 	for began := time.Now(); len(times) < mostRuns && time.Since(began) < runningTime; {
 		took, _, err := r.once(ctx, c, len(times)+1, false)
+		if r.server.lacksCommand(err) {
+			return t, nil
+		}
 		if err != nil {
 			return t, err
 		}

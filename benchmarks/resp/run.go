@@ -67,7 +67,21 @@ func (r *results) interleave(ctx context.Context, servers []*server, w workload)
 			})
 		}
 	}
+	for i, s := range servers {
+		if s.lacksCommand(errs[i]) {
+			log.Printf("%s: %s lacks the command, and is left out", w.name, s)
+			errs[i] = nil
+		}
+	}
 	return errors.Join(errs...)
+}
+
+// lacksCommand reports whether an error says that a rival is older than a command or an option.
+func (s *server) lacksCommand(err error) bool {
+	if err == nil || s.role != rival {
+		return false
+	}
+	return strings.Contains(err.Error(), "ERR unknown command") || strings.Contains(err.Error(), "ERR syntax error")
 }
 
 // run runs redis-benchmark once. That program exits with an error at the first error reply.
@@ -75,8 +89,12 @@ func (s *server) run(ctx context.Context, w workload, depth int) (sample, error)
 	ctx, cancel := context.WithTimeout(ctx, *timeout)
 	defer cancel()
 	n := w.requests(depth)
+	items := n + *clients*depth + 1
+	if w.effect == refilled {
+		items = *keys
+	}
 	if w.effect != steady {
-		if err := s.reset(ctx, w.data, n+*clients*depth+1); err != nil {
+		if err := s.reset(ctx, w.data, items); err != nil {
 			return sample{}, err
 		}
 	}

@@ -24,9 +24,10 @@ type workload struct {
 type effect int
 
 const (
-	steady effect = iota // filled once
-	grows                // cleared before each run
-	drains               // filled before each run, so that no pop finds it empty
+	steady   effect = iota // filled once
+	grows                  // cleared before each run
+	drains                 // filled before each run, so that no pop finds it empty
+	refilled               // filled with -keys items before each run
 )
 
 // A dataset is filled by a command that takes many items; without one, each item is a command.
@@ -50,10 +51,17 @@ var (
 	}}
 	rankings = dataset{nil, func(i int, _ string) []any { return []any{"ZADD", numbered("ranking", i), 1, "a", 2, "b", 3, "c"} }}
 	zset     = dataset{[]any{"ZADD", "myzset"}, func(i int, _ string) []any { return []any{i, numbered("element", i)} }}
+	sketches = dataset{nil, func(i int, _ string) []any {
+		return []any{"PFADD", fmt.Sprint("visitors:", i%2), numbered("element", i)}
+	}}
+	// The places are spread over one degree of longitude and latitude.
+	places = dataset{[]any{"GEOADD", "places"}, func(i int, _ string) []any {
+		return []any{13 + float64(i*7919%10007)/10007, 52 + float64(i*104729%9973)/9973, numbered("element", i)}
+	}}
 )
 
 // workloads are redis-benchmark's default list (one key for each collection), SET with EX,
-// MGET of ten keys, and writes to many small collections.
+// MGET of ten keys, writes to many small collections, and the commands that the list lacks.
 var workloads = []workload{
 	{"ping_inline", "", 1, nothing, steady},
 	{"ping_mbulk", "", 1, nothing, steady},
@@ -79,6 +87,19 @@ var workloads = []workload{
 	{"lrange_500", "LRANGE mylist 0 499", 125, list, steady},
 	{"lrange_600", "LRANGE mylist 0 599", 150, list, steady},
 	{"xadd", "XADD mystream * myfield VALUE", 4, nothing, grows},
+	{"set_ifeq", "SET key:__rand_int__ VALUE IFEQ VALUE", 1, values, steady},
+	{"delifeq", "DELIFEQ key:__rand_int__ VALUE", 8, values, refilled},
+	{"msetex", "MSETEX 10" + strings.Repeat(" key:__rand_int__ VALUE", 10) + " EX 3600", 8, values, steady},
+	{"pfadd", "PFADD visitors:0 element:__rand_int__", 1, sketches, steady},
+	{"pfadd_new", "PFADD visitors:0 element:__rand_int__", 2, nothing, grows},
+	{"pfadd_keys", "PFADD visitors:__rand_int__ element:__rand_int__", 2, nothing, grows},
+	{"pfcount", "PFCOUNT visitors:0", 2, sketches, steady},
+	{"pfcount_2", "PFCOUNT visitors:0 visitors:1", 50, sketches, steady},
+	{"pfmerge", "PFMERGE visitors:all visitors:0 visitors:1", 50, sketches, steady},
+	{"geoadd", "GEOADD places 13.5 52.5 element:__rand_int__", 4, places, refilled},
+	{"geopos", "GEOPOS places element:__rand_int__", 2, places, steady},
+	{"geodist", "GEODIST places element:__rand_int__ element:__rand_int__", 2, places, steady},
+	{"geosearch", "GEOSEARCH places FROMMEMBER element:__rand_int__ BYRADIUS 1 km COUNT 10 WITHDIST", 50, places, steady},
 }
 
 func workloadNames() (names []string) {

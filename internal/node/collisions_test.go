@@ -165,10 +165,15 @@ var races = []struct{ before, first, second, want string }{
 	{"SADD KEY a b c", "SPOP KEY 2", "", "pop"},
 	{"", "APPEND KEY x", "", "append"},
 	{"SET KEY a", "APPEND KEY x", "", "append"},
+	{"PFADD KEY a", "PFADD KEY b", "PFADD KEY c", "append"},
+	{"PFADD KEY" + manyElements(), "PFADD KEY a", "PFADD KEY c", "append"},
+	{"PFADD sketch b", "PFADD KEY a", "PFMERGE KEY sketch", "append"},
 	{"", "RPUSH KEY x", "", "append"},
 	{"RPUSH KEY a", "LPUSH KEY x", "", "append"},
 	{"XADD KEY * f v", "XADD KEY * f v", "", "append"},
 	{"", "SET KEY me NX PX 30000", "", "lock"},
+	{"SET KEY free", "SET KEY me IFEQ free", "SET KEY you IFEQ free", "lock"},
+	{"", "MSETEX 1 KEY me NX EX 30", "", "lock"},
 	{"SET KEY me NX; DEL KEY", "SETNX KEY me", "SETNX KEY me; DEL KEY", "lock"},
 
 	{"", "SET KEY a", "SET KEY b", ""},
@@ -189,6 +194,15 @@ var races = []struct{ before, first, second, want string }{
 	{"RPUSH KEY a b", "LPOP KEY", "RPUSH KEY c", ""},
 	{"SADD KEY a b", "SREM KEY a; SADD KEY c", "", ""},
 	{"ZADD KEY 1 a 2 b", "ZREMRANGEBYSCORE KEY 0 1", "", ""},
+}
+
+// manyElements make a HyperLogLog dense.
+func manyElements() string {
+	var b strings.Builder
+	for i := range 2000 {
+		fmt.Fprint(&b, " ", i)
+	}
+	return b.String()
 }
 
 func TestCollisions(t *testing.T) {

@@ -104,13 +104,15 @@ var intended = []struct {
 		case "COUNT":
 			return strings.HasPrefix(ours, "a reads #")
 		case "LIST":
-			return namesIn(regexp.MustCompile(`[a-z.]+`), ours, theirs, "lateral.", "setinfo", "touch") // the last two came with 7.2
+			return namesIn(regexp.MustCompile(`[a-z.]+`), ours, theirs, append(newerCommands, "lateral.", "setinfo", "touch")...) // these came with 7.2
 		case "DOCS":
 			return strings.HasPrefix(ours, "a reads "+strings.Split(theirs, " ")[2]+" ") && strings.Contains(ours, "summary ")
 		case "INFO":
 			if len(args) == 2 { // all of them
 				known := strings.Split(keySpecs(theirs), ";")
-				return !slices.ContainsFunc(strings.Split(keySpecs(ours), ";")[1:], func(s string) bool { return !slices.Contains(known, s) })
+				return !slices.ContainsFunc(strings.Split(keySpecs(ours), ";")[1:], func(s string) bool {
+					return !slices.Contains(known, s) && !slices.Contains(newerCommands, strings.Fields(s)[0])
+				})
 			}
 			return keySpecs(theirs) == keySpecs(ours)
 		}
@@ -127,6 +129,9 @@ var intended = []struct {
 		return false
 	}},
 }
+
+// newerCommands are those that Redis 7.0 does not list.
+var newerCommands = []string{"delifeq", "msetex"}
 
 var (
 	infoName   = regexp.MustCompile(`(?m)^[#a-z][A-Za-z0-9_ ]*`)

@@ -42,6 +42,7 @@ a CLIENT SETNAME anna|a CLIENT INFO|a CLIENT GETNAME|a COMMAND COUNT|a COMMAND L
 a SET k 1 EX 100|a PERSIST k|a EXPIRE k 100|a GETEX k PERSIST|a DECR k|a INCRBYFLOAT k 1|a APPEND k 1|a SETRANGE k 0 2|a SETBIT k 0 1|a COPY k c|a BITOP NOT c k|a EXPIRE k -1
 a HSETNX h f 1|a HINCRBY h f 1|a HINCRBYFLOAT h g 1|a HDEL h f|a HDEL h g|a SADD s 1 2|a SUNIONSTORE d s|a SINTERSTORE d s|a SDIFFSTORE d s|a SDIFFSTORE d s s|a SORT s STORE d|a SREM s 1|a SPOP s
 a ZADD z 0 a 0 b 0 c 0 d 0 e 0 f|a ZREMRANGEBYLEX z - [a|a ZINCRBY z 1 b|a ZRANGESTORE d z 0 1|a ZUNIONSTORE d 1 z|a ZINTERSTORE d 1 z|a ZDIFFSTORE d 1 z|a ZREMRANGEBYSCORE z 1 1|a ZREMRANGEBYRANK z 0 0|a ZREM z d|a ZPOPMIN z|a BZPOPMAX z 0
+a PFADD p|a PFADD p a|a PFADD p a|a PFCOUNT p|a PFMERGE q p|a GEOADD g 1 2 a|a GEOADD g NX 3 4 a|a GEOSEARCHSTORE d g FROMMEMBER a BYRADIUS 1 m|a GEORADIUSBYMEMBER g a 1 m STORE d|a GEORADIUS g 0 0 1 m STOREDIST d
 a LPUSH l a b c|a RPUSH l d|a EXPIRE l 100|a LSET l 0 x|a LINSERT l AFTER x y|a LREM l 0 y|a LTRIM l 0 2|a LPOP l|a RPOP l|a RPOPLPUSH l m|a XADD x 1 f v|a XADD x 2 f v|a XDEL x 1|a XTRIM x MAXLEN 0|a CONFIG SET notify-keyspace-events ""`},
 	{"notifications asked for", `a CONFIG SET notify-keyspace-events gKE|a CONFIG GET notify-keyspace-events|a CONFIG SET notify-keyspace-events ?|a CONFIG SET notify-keyspace-events ""`},
 }

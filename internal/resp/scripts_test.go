@@ -254,7 +254,7 @@ func TestScriptsWithin(t *testing.T) {
 	c.expect("nil", "GET", "k")
 	s.client(0, "2").expect("there", "GET", "k")
 	c.expect("[#0 #0]", "SCRIPT", "EXISTS", "x", "y")
-	if got := c.do("EVAL", `return redis.call("PFADD", "k", 1, "v")`, "0"); !strings.HasPrefix(got, "-ERR Unknown Redis command called from script: 'PFADD' (lateral: this type") {
+	if got := c.do("EVAL", `return redis.call("FCALL", "f", 0)`, "0"); !strings.HasPrefix(got, "-ERR Unknown Redis command called from script: 'FCALL' (lateral: functions") {
 		t.Error(got)
 	}
 	if got := c.do("EVAL", `return redis.call("get", KEYS[1])`, "1"); !strings.HasPrefix(got, "-ERR Number of keys") {

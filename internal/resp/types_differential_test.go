@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"lateral/internal/testutil/redistest"
 )
 
 // typeWords are the placeholders of typeShapes. Keys mostly have the type that a command wants.
@@ -21,6 +23,9 @@ var typeWords = map[string]string{
 	"$END": "LEFT RIGHT left UP", "$MM": "MIN MAX", "$OPT": "NX XX GT LT CH INCR", "$AGG": "SUM MIN MAX", "$ID": "1 2-1 3 3-5 9 0",
 	"$UNIT": "BYTE BIT", "$BIT": "0 1 1 2", "$OP": "AND OR XOR NOT", "$T": "u1 u4 i4 u8 i8 i16 u63 i64", "$AT": "0 3 #1 17",
 	"$OVER": "WRAP SAT FAIL", "$V": "0 1 -1 7 200 -200 70000 4611686018427387904 -4611686018427387904",
+	"$P": "p1 p1 p2 p3 b1 l1", "$G": "g1 g1 g1 g2 l1", "$LON": "13.4 -0.1 2.35 179.5 -179.5 0 181 x", "$LAT": "52.5 51.5 48.85 -33.9 66.6 80 86",
+	"$FAR": "0 1 400 1000 7000 50000 -1 x", "$LENGTH": "m km km KM mi ft yd", "$ORDER": "ASC DESC", "$WITH": "WITHCOORD WITHDIST WITHHASH",
+	"$IF": "NX XX CH", "$LIFE": "EX PX EXAT", "$TIME": "4000000000 4000000000 0 x",
 }
 
 var typeShapes = map[string]string{
@@ -38,6 +43,12 @@ BITFIELD $B OVERFLOW $OVER SET $T $AT $V GET $T $AT|BITFIELD $B OVERFLOW $OVER I
 	"lcs": `APPEND $B $M|APPEND $B $END|APPEND $B $OPT|LCS $B $B|LCS b1 b2 LEN|LCS b1 b2 IDX|LCS b2 b1 IDX MINMATCHLEN $N WITHMATCHLEN|LCS b1 b2 LEN IDX|LCS b1 b2 $M`,
 	"streams": `XADD $X 9-1-* f v|XRANGE $X - (0-0|XADD $X $ID f $M|XADD $X 9-* f $M g $M|XADD $X NOMKSTREAM MAXLEN $N 9-* f $M|XADD $X MINID $ID 9-* f $M|XTRIM $X MAXLEN = $N|XTRIM $X MINID $ID|XDEL $X $ID $ID|XLEN $X|XRANGE $X - +|XRANGE $X $ID $ID COUNT $N
 XREVRANGE $X + (2-1 COUNT $I|XREAD COUNT $N STREAMS $X $X $ID $ID|XREAD STREAMS $X $|TYPE $X`,
+	"HyperLogLog": `PFADD $P|PFADD $P $M|PFADD $P $M $V $OPT|PFCOUNT $P|PFCOUNT $P $P|PFMERGE $P|PFMERGE $P $P $P|GETRANGE $P 16 -1|DEL $P|EXPIRE $P 1000|PERSIST $P`,
+	// Each search that can find several places sorts them, and no two places are equally far from a centre.
+	"places": `GEOADD $G $LON 52.5 a|GEOADD $G $IF 9.99 $LAT b|GEOADD $G $IF $IF $LON 41.9 c -74 $LAT d|ZSCORE $G $M|ZREM $G $M|GEOPOS $G $M $M|GEOHASH $G $M $M|GEODIST $G $M $M|GEODIST $G a b $LENGTH
+GEOSEARCH $G FROMLONLAT $LON $LAT BYRADIUS $FAR $LENGTH $ORDER $WITH|GEOSEARCH $G FROMMEMBER $M BYBOX $FAR $FAR km COUNT $N $WITH $WITH|GEOSEARCH $G FROMLONLAT $LON $LAT BYBOX $FAR $FAR $LENGTH $ORDER
+GEOSEARCHSTORE $G $G FROMMEMBER $M BYRADIUS $FAR km|GEOSEARCHSTORE far $G FROMLONLAT $LON $LAT BYBOX $FAR $FAR km COUNT $N STOREDIST|ZRANGE far 0 -1|GEOSEARCH $G $WITH $ORDER $M $M $M
+GEORADIUS $G $LON $LAT $FAR $LENGTH $ORDER COUNT $N $WITH|GEORADIUS $G $LON $LAT $FAR km STORE $G|GEORADIUS_RO $G $LON $LAT $FAR km $ORDER|GEORADIUSBYMEMBER $G $M $FAR $LENGTH STOREDIST far|GEORADIUSBYMEMBER_RO $G $M $FAR mi $ORDER $WITH`,
 	"keys": `COPY $K $K|COPY $K $K REPLACE|MOVE $K x|RENAME $K $K|RENAMENX $K $K|TYPE $K|DEL $K|SET $K $M|EXPIRE $K 1000|PERSIST $K|EXPIRE $K 2000 NX|EXISTS $K|SCAN 0 COUNT 100 TYPE zset|OBJECT REFCOUNT lex|OBJECT NOSUCH $K|MEMORY USAGE nosuch SAMPLES $N|MEMORY USAGE
 SADD $K $M|SPOP $K 100|RPUSH $K $M|LPOP $K 100|ZADD $K 1 $M|HSET $K $M $M|HDEL $K $M|HLEN $K|HGET $K $M|HGETALL $K|HINCRBY $K $M 1|LRANGE $K 0 -1
 SORT $K|SORT $K ALPHA DESC LIMIT $I $I|SORT_RO $K BY w_* GET # GET o_*->f|SORT $K ALPHA GET w_* STORE $K`,
@@ -55,8 +66,36 @@ func TestExactTypesAsRedis(t *testing.T) {
 	typesAsRedis(t, dial(t, redis(t)), exactSite(t, 2, "0=X,2=X"), "0")
 }
 
+// The first node forwards its writes.
+func TestOrderedTypesAsRedis(t *testing.T) {
+	typesAsRedis(t, dial(t, redis(t)), siteBesidePrimary(t), "0")
+}
+
+func siteBesidePrimary(t *testing.T) *site {
+	s := orderedSite(t)
+	try(s.client(1, "0"), takeRole...)
+	return s
+}
+
+// conditionalShapes are of commands that Redis 7 lacks.
+var conditionalShapes = map[string]string{
+	"conditions": `SET $B $M|SET $B $M IFEQ $M|SET $B $M IFEQ $M GET|SET $B $M IFEQ $M $LIFE $TIME|SET $B $M KEEPTTL IFEQ $M|SET $B $M $IF IFEQ $M|DELIFEQ $B $M|DELIFEQ b1 lateral|MGET b1 b2|PERSIST $B
+MSETEX 1 $B $M|MSETEX 2 $B $M $B $M $IF|MSETEX 2 $B $M $B $M $LIFE $TIME|MSETEX 1 $B $M $LIFE $TIME $IF|MSETEX 2 $B $M $B $M $IF KEEPTTL|MSETEX 1 $B $M KEEPTTL EX 1000`,
+}
+
+func TestConditionsAsValkey(t *testing.T) {
+	theirs := dial(t, redistest.Valkey9.Start(t).Addr())
+	shapesAsRedis(t, conditionalShapes, theirs, newSite(t, 2), "0", "2")
+	shapesAsRedis(t, conditionalShapes, theirs, siteBesidePrimary(t), "0")
+	shapesAsRedis(t, conditionalShapes, theirs, exactSite(t, 2, "0=X,2=X"), "0")
+}
+
 func typesAsRedis(t *testing.T, theirs *conn, s *site, databases ...string) {
-	setUp := "FLUSHDB|SADD s1 a b 1|ZADD z1 1 a 2 b 2 c 7 1|ZADD lex 0 a 0 c 0 d|RPUSH l1 a b a 10 2|XADD x1 1-1 f v|SET b1 lateral|MSET w_a 3 w_b -1|HSET o_a f A|HSET h1"
+	shapesAsRedis(t, typeShapes, theirs, s, databases...)
+}
+
+func shapesAsRedis(t *testing.T, shapesByType map[string]string, theirs *conn, s *site, databases ...string) {
+	setUp := "FLUSHDB|GEOADD g1 13.4 52.5 a 9.99 53.55 b 12.5 41.9 c 151.2 -33.8 e|SADD s1 a b 1|ZADD z1 1 a 2 b 2 c 7 1|ZADD lex 0 a 0 c 0 d|RPUSH l1 a b a 10 2|XADD x1 1-1 f v|SET b1 lateral|MSET w_a 3 w_b -1|HSET o_a f A|HSET h1"
 	for i := range 70 {
 		setUp += fmt.Sprintf(" %d %d", i, i)
 	}
@@ -64,7 +103,7 @@ func typesAsRedis(t *testing.T, theirs *conn, s *site, databases ...string) {
 		flag.Set("rapid.seed", "1")
 		defer flag.Set("rapid.seed", "0")
 	}
-	for name, shapes := range typeShapes {
+	for name, shapes := range shapesByType {
 		t.Run(name, rapid.MakeCheck(func(rt *rapid.T) {
 			db, proto := rapid.SampledFrom(databases).Draw(rt, "database"), rapid.SampledFrom([]string{"2", "3"}).Draw(rt, "protocol")
 			theirs.SetDeadline(time.Now().Add(time.Minute)) // per check, however many there are

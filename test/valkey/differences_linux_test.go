@@ -45,9 +45,13 @@ func readDifferences(t *testing.T, paired bool) (all differences) {
 	return all
 }
 
+// wholeUnits are exempt from the lines for all units. Their tests of damaged and random values need only commands.
+var wholeUnits = []string{"hyperloglog", "geo"}
+
 // of returns a copy of the differences of a unit.
 func (ds differences) of(unit string) differences {
-	return slices.DeleteFunc(slices.Clone(ds), func(d difference) bool { return d.unit != unit && d.unit != "*" })
+	whole := slices.Contains(wholeUnits, unit)
+	return slices.DeleteFunc(slices.Clone(ds), func(d difference) bool { return d.unit != unit && (d.unit != "*" || whole) })
 }
 
 // find returns the first difference that names a test, or nil.

@@ -29,10 +29,10 @@ import (
 func TestMain(m *testing.M) { program.Main(m, cli.Main) }
 
 var units = strings.Fields(`type/string type/incr type/hash type/set type/zset type/list type/list-2 type/list-3
-	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort`)
+	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort hyperloglog geo`)
 
 // deniedTags are the suite's own marks of tests that need more than a server's commands.
-const deniedTags = "-needs:debug -needs:repl -needs:save -needs:config-maxmemory"
+const deniedTags = "-needs:debug -needs:pfdebug -needs:repl -needs:save -needs:config-maxmemory"
 
 // outcome matches the line that the suite prints for a test, and the explanation of a failure.
 var outcome = regexp.MustCompile(`(?m)^\[(ok|err|skip|ignore)\]: (.*?)(?: \(\d+ ms\)| in tests/\S+\n(.*))?$`)

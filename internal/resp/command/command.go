@@ -155,6 +155,8 @@ type Keys struct {
 	First, Last, Step int
 	// NumKeys is the position of an argument that says how many keys follow it.
 	NumKeys int
+	// Pairs says that each of those is followed by its value.
+	Pairs bool
 	// Find returns the range of keys at positions that depend on other arguments; first is 0 for none.
 	Find func(args [][]byte) (first, last int)
 }
@@ -183,14 +185,21 @@ func (k *Keys) each(args [][]byte, yield func([]byte) bool) {
 		return
 	}
 	first, last := k.movable(args)
-	eachInRange(args, first, last, 1, yield)
+	eachInRange(args, first, last, k.movableStep(), yield)
+}
+
+func (k *Keys) movableStep() int {
+	if k.Pairs {
+		return 2
+	}
+	return 1
 }
 
 func (k *Keys) movable(args [][]byte) (first, last int) {
 	switch {
 	case k.NumKeys != 0:
 		n, _ := wire.ParseInt(args[k.NumKeys]) // the command refuses what is no number
-		return k.NumKeys + 1, k.NumKeys + int(min(max(n, 0), int64(len(args))))
+		return k.NumKeys + 1, k.NumKeys + k.movableStep()*int(min(max(n, 0), int64(len(args))))
 	case k.Find != nil:
 		return k.Find(args)
 	}

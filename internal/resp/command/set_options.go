@@ -3,18 +3,23 @@
 package command
 
 import (
+	"lateral/cache"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
 )
 
-const setUsage = "[NX|XX] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]"
+const (
+	lifetimeUsage = "[EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]"
+	setUsage      = "[NX|XX|IFEQ value] [GET] " + lifetimeUsage
+)
 
 // setOptions are the options of SET.
 type setOptions struct {
-	nx, xx  bool // never both
-	get     bool
-	keepTTL bool // never with an expiry
-	expiry  expiry
+	nx, xx, compares bool   // at most one
+	expected         []byte // by IFEQ
+	get              bool
+	keepTTL          bool // never with an expiry
+	expiry           expiry
 }
 
 func parseSetOptions(args [][]byte) (o setOptions, err error) {
@@ -32,29 +37,49 @@ func parseSetOptions(args [][]byte) (o setOptions, err error) {
 			o.get = true
 		case isWord(args[0], "keepttl"):
 			o.keepTTL = true
+		case isWord(args[0], "ifeq") && len(args) > 1 && !o.compares:
+			o.compares, o.expected = true, args[1]
+			args = args[1:]
 		default:
 			return o, ErrSyntax
 		}
 		args = args[1:]
 	}
-	if (o.nx && o.xx) || (o.keepTTL && o.expiry.given()) {
+	switch {
+	case o.nx && o.xx, o.compares && (o.nx || o.xx), o.keepTTL && o.expiry.given():
 		return o, ErrSyntax
 	}
 	return o, nil
 }
 
-// allows reports whether NX and XX allow the write.
+// allows reports whether NX and XX allow the write. IFEQ needs a key too.
 func (o *setOptions) allows(exists bool) bool {
 	if exists {
 		return !o.nx
 	}
-	return !o.xx
+	return !o.xx && !o.compares
+}
+
+// change returns the write that the options ask for. deadline is that of their expiry.
+func (o *setOptions) change(old *keyspace.Value, value cache.Value, deadline int64) (change keyspace.Change) {
+	switch {
+	case o.keepTTL:
+		change = old.Overwrite(value)
+	case o.expiry.given():
+		change = old.ReplaceUntil(value, deadline)
+	default:
+		change = old.Replace(value)
+	}
+	if o.nx || o.compares {
+		return change.Depending(cache.Locks)
+	}
+	return change
 }
 
 // onlyLifetime returns the lifetime in ms if the options are an ordinary one and nothing else. Such
 // a write does not need the old value.
 func (o *setOptions) onlyLifetime() (ms int64, ok bool) {
-	conditional := o.nx || o.xx || o.get
+	conditional := o.nx || o.xx || o.compares || o.get
 	if conditional || !o.expiry.given() || o.expiry.absolute {
 		return 0, false
 	}
@@ -91,23 +116,28 @@ type expiry struct {
 func (e *expiry) given() bool { return e.unit != 0 }
 
 // parse reads the option at the start of args, and returns how many of them it has used. That is 0
-// for any other word, and for a second expiry.
+// for any other word, and for a second expiry of another kind.
 func (e *expiry) parse(args [][]byte) (used int) {
-	if len(args) < 2 || e.given() {
+	if len(args) < 2 {
 		return 0
 	}
+	var next expiry
 	switch word := args[0]; {
 	case isWord(word, "ex"):
-		*e = expiry{number: args[1], unit: seconds}
+		next = expiry{number: args[1], unit: seconds}
 	case isWord(word, "px"):
-		*e = expiry{number: args[1], unit: milliseconds}
+		next = expiry{number: args[1], unit: milliseconds}
 	case isWord(word, "exat"):
-		*e = expiry{number: args[1], unit: seconds, absolute: true}
+		next = expiry{number: args[1], unit: seconds, absolute: true}
 	case isWord(word, "pxat"):
-		*e = expiry{number: args[1], unit: milliseconds, absolute: true}
+		next = expiry{number: args[1], unit: milliseconds, absolute: true}
 	default:
 		return 0
 	}
+	if e.given() && (e.unit != next.unit || e.absolute != next.absolute) {
+		return 0
+	}
+	*e = next
 	return 2
 }
 

@@ -16,7 +16,7 @@ var stringCommands = []Command{
 	{Name: "GET", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runGet,
 		Usage: "key", Summary: "the text of a key"},
 	{Name: "SET", Arity: -3, Flags: Write | DenyOOM | Stores, Keys: oneKey, Run: runSet, Overwrites: setIgnoresOldValue,
-		Usage: "key value " + setUsage, Summary: "stores a text; NX and XX are decided on this node"},
+		Usage: "key value " + setUsage, Summary: "stores a text"},
 	{Name: "SETNX", Arity: 3, Flags: Write | DenyOOM | Stores, Keys: oneKey, Run: runSetNX,
 		Usage: "key value", Summary: "stores a text where nothing is"},
 	{Name: "LATERAL.FENCE", Arity: 3, Flags: ReadOnly | Linearizable, Keys: oneKey, Run: runFence,
@@ -112,7 +112,8 @@ func runGetRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 
 func setIgnoresOldValue(args [][]byte) bool {
 	return !slices.ContainsFunc(args[3:], func(arg []byte) bool {
-		return isWord(arg, "nx") || isWord(arg, "xx") || isWord(arg, "get") || isWord(arg, "keepttl")
+		conditional := isWord(arg, "nx") || isWord(arg, "xx") || isWord(arg, "ifeq")
+		return conditional || isWord(arg, "get") || isWord(arg, "keepttl")
 	})
 }
 
@@ -159,24 +160,14 @@ func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value cache.Valu
 	var existed, stored bool
 	err = ks.Update(key, func(old keyspace.Value) (change keyspace.Change, err error) {
 		existed = old.Found()
-		stored = o.allows(existed)
-		if o.get {
+		if o.get || o.compares {
 			previous, err = old.Text()
 		}
-		switch {
-		case err != nil || !stored:
+		stored = o.allows(existed) && (!o.compares || previous == text(o.expected))
+		if err != nil || !stored {
 			return change, err
-		case o.keepTTL:
-			change = old.Overwrite(value)
-		case o.expiry.given():
-			change = old.ReplaceUntil(value, deadline)
-		default:
-			change = old.Replace(value)
 		}
-		if o.nx {
-			change = change.Depending(cache.Locks)
-		}
-		return change, nil
+		return o.change(&old, value, deadline), nil
 	})
 	switch {
 	case o.get:

@@ -27,13 +27,15 @@ const (
 
 func dataGroups() []Group {
 	return []Group{
-		{"Strings", "string", slices.Concat(stringCommands, lcsCommands, counterCommands)},
+		{"Strings", "string", slices.Concat(stringCommands, conditionalCommands, lcsCommands, counterCommands)},
 		{"Keys", "keyspace", slices.Concat(keyCommands, expireCommands, copyCommands, databaseCommands)},
 		{"Hashes", "hash", hashCommands},
 		{"Sets", "set", slices.Concat(setCommands, setOperationCommands)},
 		{"Sorted sets", "sortedset", slices.Concat(sortedSetCommands, rangeCommands, sortedPopCommands, sortedOperationCommands)},
 		{"Lists", "list", slices.Concat(listCommands, listPopCommands, sortCommands)},
 		{"Bitmaps", "bitmap", slices.Concat(bitmapCommands, bitfieldCommands)},
+		{"HyperLogLog", "hyperloglog", hyperLogLogCommands},
+		{"Places", "geo", slices.Concat(geoCommands, geoSearchCommands)},
 		{"Streams", "stream", slices.Concat(streamCommands, streamReadCommands)},
 		{"Java values", "", javaCommands},
 		{GroupTransactions, "transaction", slices.Concat(watchCommands, scriptCommands)},
@@ -75,7 +77,7 @@ func (t *Table) All() []*Command {
 }
 
 // MaxName is the length of the longest name: Lookup converts names in an array on the stack.
-const MaxName = 16
+const MaxName = 24
 
 // Lookup finds a command by its name, in any case. It returns nil if there is none.
 func (t *Table) Lookup(name []byte) *Command {
@@ -129,8 +131,6 @@ func Unknown(args [][]byte) error {
 var hints = []struct{ names, hint string }{
 	{"xgroup xreadgroup xack xpending xclaim xautoclaim xinfo xsetid",
 		"streams have no consumer groups; read them with XREAD"},
-	{"pfadd pfcount pfmerge geoadd geopos geosearch",
-		"this type is not supported"},
 	{"hexpire hpexpire hexpireat hpexpireat httl hpttl hexpiretime hpexpiretime hpersist hgetex hsetex",
 		"a field has no lifetime of its own; give the hash one with EXPIRE, or each field a key"},
 	{"fcall function",

@@ -274,6 +274,11 @@ func (w *Writer) Double(f float64) {
 	} else {
 		digits = append(digits, FormatDouble(f)...)
 	}
+	w.Decimal(digits)
+}
+
+// Decimal writes a floating-point number that the caller has formatted.
+func (w *Writer) Decimal(digits []byte) {
 	if !w.RESP3 {
 		w.Bytes(digits)
 		return

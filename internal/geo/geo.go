@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package geo maps places on the earth to the scores that Redis gives them in a sorted set, and finds
+// the scores of an area.
+//
+// Longitudes from -180° to 180° and latitudes within ±85.05112878° are each divided into 2²⁶ steps.
+// A score interleaves the bits of the two, with the longitude's in the odd positions. So each cell of a
+// coarser grid is one range of scores. Distances are those on a sphere.
+package geo
+
+import "math"
+
+const (
+	maxLongitude = 180
+	maxLatitude  = 85.05112878 // where a square Mercator map ends
+	earthRadius  = 6372797.560856
+
+	finestLevel = 26 // a grid of a level has 2^level columns and rows
+	steps       = 1 << finestLevel
+
+	radiansPerDegree = math.Pi / 180
+)
+
+// A Point is a place, in degrees.
+type Point struct{ Longitude, Latitude float64 }
+
+// Valid reports whether the point has a score.
+func (p Point) Valid() bool {
+	return math.Abs(p.Longitude) <= maxLongitude && math.Abs(p.Latitude) <= maxLatitude
+}
+
+// Score returns the score of a valid point. On the eastern or northern edge of the map it is 2⁵² or more.
+func (p Point) Score() float64 {
+	return float64(interleave(stepOf(p.Longitude, maxLongitude), stepOf(p.Latitude, maxLatitude)))
+}
+
+// PointOf returns the middle of the cell that a score stands for. Any score gives a valid point.
+func PointOf(score float64) Point {
+	bits := uint64(int64(score))
+	return Point{middleOf(evenBits(bits>>1), maxLongitude), middleOf(evenBits(bits), maxLatitude)}
+}
+
+// Geohash returns the standard geohash of a point, on a map that reaches the poles. As in Redis it has
+// eleven characters, of which the last is always 0.
+func (p Point) Geohash() (hash [11]byte) {
+	const alphabet = "0123456789bcdefghjkmnpqrstuvwxyz"
+	bits := interleave(stepOf(p.Longitude, maxLongitude), stepOf(p.Latitude, 90))
+	for i := range len(hash) - 1 {
+		hash[i] = alphabet[bits>>(2*finestLevel-5*(i+1))%32]
+	}
+	hash[len(hash)-1] = alphabet[0]
+	return hash
+}
+
+// stepOf returns the step of a coordinate on an axis from -limit to limit, and continues beyond these.
+func stepOf(degrees, limit float64) int64 {
+	return int64(math.Floor((degrees + limit) / (2 * limit) * steps))
+}
+
+func middleOf(step uint64, limit float64) float64 {
+	// The conversions keep product and sum from being fused, so that all processors round alike.
+	low := float64(float64(step)/steps*(2*limit)) - limit
+	high := float64(float64(step+1)/steps*(2*limit)) - limit
+	if middle := (low + high) / 2; middle < limit {
+		return middle
+	}
+	return limit
+}
+
+func interleave(column, row int64) uint64 { return spread(uint64(column))<<1 | spread(uint64(row)) }
+
+// spread moves 32 bits to the even positions.
+func spread(n uint64) uint64 {
+	n = (n | n<<16) & 0x0000ffff0000ffff
+	n = (n | n<<8) & 0x00ff00ff00ff00ff
+	n = (n | n<<4) & 0x0f0f0f0f0f0f0f0f
+	n = (n | n<<2) & 0x3333333333333333
+	return (n | n<<1) & 0x5555555555555555
+}
+
+// evenBits is the inverse of spread.
+func evenBits(n uint64) uint64 {
+	n &= 0x5555555555555555
+	n = (n | n>>1) & 0x3333333333333333
+	n = (n | n>>2) & 0x0f0f0f0f0f0f0f0f
+	n = (n | n>>4) & 0x00ff00ff00ff00ff
+	n = (n | n>>8) & 0x0000ffff0000ffff
+	return (n | n>>16) & 0xffffffff
+}
+
+func radians(degrees float64) float64 { return float64(degrees * radiansPerDegree) }
+
+// Distance returns the metres between two points, by the haversine formula.
+func Distance(a, b Point) float64 {
+	if a.Longitude == b.Longitude {
+		return northSouth(a, b)
+	}
+	from, to := radians(a.Latitude), radians(b.Latitude)
+	across := math.Sin((radians(b.Longitude) - radians(a.Longitude)) / 2)
+	along := math.Sin((to - from) / 2)
+	haversine := along*along + math.Cos(from)*math.Cos(to)*across*across
+	return 2 * earthRadius * math.Asin(math.Sqrt(min(haversine, 1)))
+}
+
+// northSouth returns the metres between the parallels of two points.
+func northSouth(a, b Point) float64 {
+	return earthRadius * math.Abs(radians(b.Latitude)-radians(a.Latitude))
+}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package geo
+
+import (
+	"math"
+	"math/rand/v2"
+	"testing"
+)
+
+// The values are redis-server's.
+func TestKnownPlaces(t *testing.T) {
+	palermo, catania := Point{13.361389, 38.115556}, Point{15.087269, 37.502669}
+	if got := palermo.Score(); got != 3479099956230698 {
+		t.Errorf("score %f", got)
+	}
+	palermo, catania = PointOf(palermo.Score()), PointOf(catania.Score())
+	if palermo != (Point{13.36138933897018433, 38.11555639549629859}) {
+		t.Errorf("position %v", palermo)
+	}
+	if got := palermo.Geohash(); string(got[:]) != "sqc8b49rny0" {
+		t.Errorf("geohash %s", got)
+	}
+	if got := Distance(palermo, catania); math.Abs(got-166274.1516) > 1e-4 {
+		t.Errorf("distance %f", got)
+	}
+}
+
+func TestAnyScoreIsAValidPoint(t *testing.T) {
+	for _, score := range []float64{0, -1, 0.5, 1 << 52, 1 << 63, 1e300, math.Inf(1), math.Inf(-1)} {
+		if p := PointOf(score); !p.Valid() {
+			t.Errorf("%g: %v", score, p)
+		}
+	}
+}
+
+// coordinate is often at or near an end of its axis.
+func coordinate(random *rand.Rand, limit float64) float64 {
+	sign := float64(1 - 2*random.IntN(2))
+	switch random.IntN(5) {
+	case 0:
+		return sign * limit
+	case 1:
+		return sign * (limit - math.Pow(10, -6*random.Float64()))
+	}
+	return sign * limit * random.Float64()
+}
+
+// near returns a stored point that differs from another by up to so many degrees.
+func near(random *rand.Rand, p Point, degrees float64) (_ Point, score float64) {
+	p.Longitude = math.Remainder(p.Longitude+degrees*random.NormFloat64(), 360)
+	p.Latitude = max(min(p.Latitude+degrees*random.NormFloat64()/4, maxLatitude), -maxLatitude)
+	if random.IntN(20) == 0 {
+		p.Longitude = maxLongitude
+	}
+	return PointOf(p.Score()), p.Score()
+}
+
+// An area has the points that its definition names, each in exactly one of its ranges.
+func TestRangesCoverTheArea(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	metres := func() float64 {
+		return []float64{0, math.Inf(1), math.Pow(10, 8*random.Float64())}[min(random.IntN(30), 2)]
+	}
+	inside := 0
+	for range 5000 {
+		center := Point{coordinate(random, maxLongitude), coordinate(random, maxLatitude)}
+		width, height := metres(), metres()
+		area, defined := Circle(center, width), func(p Point) bool { return Distance(center, p) <= width }
+		if random.IntN(2) == 0 {
+			area = Box(center, width, height)
+			defined = func(p Point) bool {
+				return northSouth(center, p) <= height/2 && Distance(p, Point{center.Longitude, p.Latitude}) <= width/2
+			}
+		}
+		ranges := area.AppendRanges(nil)
+		for range 40 {
+			p, score := near(random, center, min(width, 3e7)/1e5*math.Pow(10, 2*random.Float64()-1))
+			if _, got := area.Contains(p); got != defined(p) {
+				t.Fatalf("%+v contains %v: %v", area, p, got)
+			}
+			covering := 0
+			for _, r := range ranges {
+				if r.From <= score && score < r.To {
+					covering++
+				}
+			}
+			if covering > 1 || (covering == 0 && defined(p)) {
+				t.Fatalf("%+v: %v is in %d of %v", area, p, covering, ranges)
+			}
+			if defined(p) {
+				inside++
+			}
+		}
+	}
+	if inside < 20_000 {
+		t.Errorf("only %d points were in their area", inside)
+	}
+}

@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package hll
+
+import (
+	"math"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+func numbers(from, to int) (elements [][]byte) {
+	for i := from; i < to; i++ {
+		elements = append(elements, []byte(strconv.Itoa(i)))
+	}
+	return elements
+}
+
+func sketchOf(t testing.TB, from, to int) string {
+	t.Helper()
+	sketch, _, err := Add([]byte(Empty), numbers(from, to))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(sketch)
+}
+
+func unionOf(t testing.TB, sketches ...string) *Union {
+	t.Helper()
+	var u Union
+	for _, s := range sketches {
+		if err := u.Add(s); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return &u
+}
+
+func TestEstimateIsWithinThreeStandardErrors(t *testing.T) {
+	for _, n := range []int{0, 1, 10, 1000, 5000, 50_000, 200_000} {
+		sketch := sketchOf(t, 0, n)
+		got, err := Estimate(sketch)
+		if err != nil || math.Abs(float64(got)-float64(n)) > 3*0.0081*float64(n) {
+			t.Errorf("%d elements: %d, %v", n, got, err)
+		}
+		if again, _ := Estimate(sketch); again != got || unionOf(t, sketch).Estimate() != got {
+			t.Errorf("%d elements: the estimates differ", n)
+		}
+		if IsDense(sketch) != (n > 1000) {
+			t.Errorf("%d elements: %d bytes", n, len(sketch))
+		}
+	}
+}
+
+func TestUnionEqualsTheSketchOfAllElements(t *testing.T) {
+	for _, n := range []int{10, 500, 1200, 20_000} {
+		merged := string(unionOf(t, sketchOf(t, 0, n), sketchOf(t, n/2, 2*n), Empty).Sketch())
+		if want := sketchOf(t, 0, 2*n); merged != want {
+			t.Errorf("%d elements: %d bytes differ from %d", 2*n, len(merged), len(want))
+		}
+	}
+}
+
+// Few registers and ranks make runs that are split and joined. Some ranks need the dense encoding.
+func TestRegistersKeepTheHighestRank(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 300 {
+		sketch, want := []byte(Empty), map[int]uint8{}
+		for range 40 {
+			index := []int{0, 130, 9000, registers - 8}[random.IntN(4)] + random.IntN(8)
+			rank := uint8(1 + random.IntN(2))
+			if random.IntN(100) == 0 {
+				rank = uint8(maxSparseValue + random.IntN(2))
+			}
+			next, raised, err := raise(sketch, index, rank)
+			if err != nil || raised != (rank > want[index]) {
+				t.Fatalf("raising %d from %d to %d: %v, %v", index, want[index], rank, raised, err)
+			}
+			sketch, want[index] = next, max(want[index], rank)
+		}
+		var model Union
+		for index, rank := range want {
+			model.groups[index/groupRegisters] |= uint64(rank) << (index % groupRegisters * registerBits)
+		}
+		if unionOf(t, string(sketch)).groups != model.groups {
+			t.Fatalf("%.80q does not have %v", sketch, want)
+		}
+	}
+}
+
+func TestMaxOfGroups(t *testing.T) {
+	for a := range uint64(registerMask + 1) {
+		for b := range uint64(registerMask + 1) {
+			const even, odd = 1 | 1<<12 | 1<<24 | 1<<36, 1<<6 | 1<<18 | 1<<30 | 1<<42
+			if got := maxOfGroups(a*even|b*odd, b*even|a*odd); got != max(a, b)*(even|odd) {
+				t.Fatalf("%d and %d: %x", a, b, got)
+			}
+		}
+	}
+}
+
+func TestInvalidStrings(t *testing.T) {
+	for sketch, want := range map[string]error{
+		"":                            ErrNoSketch,
+		"HYLL\x01":                    ErrNoSketch,
+		"HYLL\x02" + Empty[5:]:        ErrNoSketch,
+		denseHeader + "short":         ErrNoSketch,
+		sparseHeader:                  ErrCorrupt,
+		sparseHeader + "\x7f":         ErrCorrupt,
+		sparseHeader + "\x7f\xfe":     ErrCorrupt,
+		sparseHeader + "\x7f\xfe\x81": ErrCorrupt,
+		Empty + "\x40":                ErrCorrupt,
+		Empty + "\x00":                ErrCorrupt,
+	} {
+		_, err := Estimate(sketch)
+		if merged := new(Union).Add(sketch); err != want || merged != want {
+			t.Errorf("%q: %v and %v, want %v", sketch, err, merged, want)
+		}
+	}
+}
+
+func TestSaturatedSketch(t *testing.T) {
+	var u Union
+	u.addRun(0, run{registers, maxRank})
+	if got := u.Estimate(); got != math.MaxInt64 {
+		t.Errorf("estimate %d", got)
+	}
+}
+
+// Any string is refused or read. A valid sketch stays valid, and has the elements that were added.
+func FuzzSketch(f *testing.F) {
+	for _, n := range []int{0, 3, 1650, 3000} {
+		f.Add(sketchOf(f, 0, n), "a b c")
+	}
+	f.Add(Empty+"\x40", "")
+	f.Fuzz(func(t *testing.T, sketch, words string) {
+		var elements [][]byte
+		for word := range strings.SplitSeq(words, " ") {
+			elements = append(elements, []byte(word))
+		}
+		var before Union
+		invalid := before.Add(sketch)
+		had := Has(sketch, elements)
+		_, uncounted := Estimate(sketch)
+		next, changed, err := Add([]byte(sketch), elements)
+		if invalid != nil {
+			return
+		}
+		if uncounted != nil || err != nil || changed == had || !Has(string(next), elements) {
+			t.Fatalf("errors %v, %v; changed %v, had %v", uncounted, err, changed, had)
+		}
+		after := unionOf(t, string(next))
+		if unionOf(t, string(after.Sketch()), sketch).groups != after.groups {
+			t.Fatal("a register has fallen")
+		}
+	})
+}

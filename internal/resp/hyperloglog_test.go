@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+)
+
+func additions(key string, from, to int) []string {
+	request := []string{"PFADD", key}
+	for i := from; i < to; i++ {
+		request = append(request, fmt.Sprint("visitor ", i*i))
+	}
+	return request
+}
+
+// Both servers make the same bytes of the same elements, and each continues a sketch of the other.
+func TestSketchesAsRedis(t *testing.T) {
+	theirs, ours := dial(t, redis(t)), newSite(t, 2).client(0, "2")
+	both := func(args ...string) {
+		t.Helper()
+		if a, b := theirs.do(args...), ours.do(args...); a != b {
+			t.Fatalf("%.40q:\nRedis says   %.80q\nlateral says %.80q", args[:2], a, b)
+		}
+	}
+	compare := func(key string) {
+		t.Helper()
+		both("PFCOUNT", key)
+		both("GETRANGE", key, "0", "7") // the cached estimate follows
+		both("GETRANGE", key, "16", "-1")
+	}
+	added := 0
+	for size := 1; size < 200_000; size += 1 + size/4 {
+		both(additions("h", added, size)...)
+		compare("h")
+		added = size
+
+		both(additions("other", -size/50, 0)...)
+		both("PFCOUNT", "h", "other")
+		both("DEL", "merged")
+		both("PFMERGE", "merged", "h", "other")
+		compare("merged")
+
+		ofRedis, ofLateral := theirs.do("GET", "h"), ours.do("GET", "h")
+		theirs.expect("OK", "SET", "h", ofLateral)
+		ours.expect("OK", "SET", "h", ofRedis)
+		compare("h")
+	}
+}
+
+// In an ordered region no element is lost, while the sketch is sparse, becomes dense and is dense.
+func TestConcurrentAdditionsToASketch(t *testing.T) {
+	const clients, each, atOnce = 4, 800, 8
+	s := orderedSite(t)
+	var all sync.WaitGroup
+	for i := range clients {
+		c := s.client(i%2, "0")
+		all.Go(func() {
+			for from := i * each; from < (i+1)*each; from += atOnce {
+				if reply := c.do(additions("h", from, from+atOnce)...); reply[0] != '#' {
+					t.Error(reply)
+				}
+			}
+		})
+	}
+	all.Wait()
+	c := s.client(0, "0")
+	c.expect("#1", additions("alone", 0, clients*each)...)
+	for node := range 2 {
+		if s.client(node, "0").do("GET", "h") != c.do("GET", "alone") {
+			t.Errorf("node %d counts %s of %d", node, c.do("PFCOUNT", "h"), clients*each)
+		}
+	}
+}
