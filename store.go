@@ -78,6 +78,14 @@ func (s *Store) Len() int { return s.b.Len() }
 // Expiring counts those of them that have a lifetime.
 func (s *Store) Expiring() int { return s.b.Expiring() }
 
+// FieldStats counts the hashes in memory with a field that expires, and the fields that have expired
+// since the start.
+func (s *Store) FieldStats() (hashes int, expired uint64) { return s.b.FieldStats() }
+
+// Outdated names a node that holds the region and runs a release which knows neither lifetimes of
+// fields nor consumer groups. It returns "" if there is none.
+func (s *Store) Outdated() string { return s.b.Outdated() }
+
 // Gone returns how many values have left memory since the start because they were
 // over their lifetime, and because there was no room or they were not used.
 func (s *Store) Gone() (expired, evicted uint64) { return s.b.Gone() }

@@ -8,7 +8,8 @@ import "context"
 type Event struct {
 	Kind EventKind
 	// Op of Removed: Remove (one key or, if the key ends in Separator, all that begin with
-	// it), RemoveAll, RemoveGroup, RemoveTag.
+	// it), RemoveAll, RemoveGroup, RemoveTag. It is Expire if fields of a hash have expired: with Written
+	// if others are left, and with Expired if none is.
 	Op Op
 	// Element has Key and Stamp; for Written it is complete.
 	Element Element

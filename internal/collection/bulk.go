@@ -27,7 +27,7 @@ func (c *Collection) applyBulk(d *Delta, members []*Member, removed bool, now ui
 	for i, m := range members {
 		changes[i] = item{c.kind.key(m.Name), d.arena.lasting(m)}
 	}
-	changes = slices.DeleteFunc(newestOfEach(changes), func(it item) bool { return c.outdates(it.key, it.member) })
+	changes = slices.DeleteFunc(newestOfEach(changes), func(it item) bool { return c.outdates(it.key, it.member, removed) })
 	if len(changes) == 0 {
 		return
 	}
@@ -41,6 +41,9 @@ func (c *Collection) applyBulk(d *Delta, members []*Member, removed bool, now ui
 	if c.kind == SortedSet && len(displaced) > 0 {
 		c.byScore, _ = c.owner.rebuild(c.byScore, inScoreOrder(displaced), true)
 	}
+	if c.HasLifetimes() {
+		c.byScore, _ = c.owner.rebuild(c.byScore, inDeadlineOrder(displaced), true)
+	}
 	if !removed {
 		c.indexAll(changes)
 	} else if now != 0 && !mutant.Off(mutant.RemovedMemberLeavesTombstone) {
@@ -51,12 +54,15 @@ func (c *Collection) applyBulk(d *Delta, members []*Member, removed bool, now ui
 // indexAll is index for many members. It reorders them.
 func (c *Collection) indexAll(added []item) {
 	for _, it := range added {
-		c.newest = max(c.newest, it.member.stamp.Time)
+		c.newest = max(c.newest, it.member.changed())
 		c.bytes += it.member.size()
 		c.checksum += it.member.checksum()
 	}
 	if c.kind == SortedSet {
 		c.byScore, _ = c.owner.rebuild(c.byScore, inScoreOrder(added), false)
+	}
+	if c.kind == Hash {
+		c.byScore, _ = c.owner.rebuild(c.byScore, inDeadlineOrder(added), false)
 	}
 }
 
@@ -66,7 +72,7 @@ func (g *generation) addAll(o owner, tombstones []item, now uint64) {
 	g.members, displaced = o.rebuild(g.members, tombstones, false)
 	for _, it := range tombstones {
 		g.bytes += it.member.size()
-		g.newest = max(g.newest, it.member.stamp.Time)
+		g.newest = max(g.newest, it.member.stamp().Time)
 	}
 	for _, it := range displaced {
 		g.bytes -= it.member.size()
@@ -89,7 +95,7 @@ func newestOfEach(items []item) []item {
 		last := len(kept) - 1
 		if last < 0 || compareItems(kept[last], it) != 0 {
 			kept = append(kept, it)
-		} else if kept[last].member.stamp.Before(it.member.stamp) {
+		} else if it.member.supersedes(kept[last].member, false) {
 			kept[last] = it
 		}
 	}
@@ -100,6 +106,16 @@ func newestOfEach(items []item) []item {
 func inScoreOrder(items []item) []item {
 	for i := range items {
 		items[i].key = prefix(items[i].member.Value)
+	}
+	slices.SortFunc(items, compareItems)
+	return items
+}
+
+// inDeadlineOrder is inScoreOrder for a hash, and leaves out the members that are not timed.
+func inDeadlineOrder(items []item) []item {
+	items = slices.DeleteFunc(items, func(it item) bool { return !it.member.timed() })
+	for i := range items {
+		items[i].key = uint64(items[i].member.lifetime().deadline)
 	}
 	slices.SortFunc(items, compareItems)
 	return items

@@ -16,10 +16,10 @@ type Collection struct {
 	loans loans // active only in the copy that View or Edit.Base lends
 	header
 	byName   *node         // all members, each newer than header.cleared
-	byScore  *node         // the same members of a sorted set; else nil
+	byScore  *node         // the same members of a sorted set; of a hash the timed ones, by deadline
 	bytes    int           // the sum of their sizes
 	checksum uint64        // the sum of their checksums
-	newest   uint64        // no member has a later Stamp.Time
+	newest   uint64        // no member has a later stamp or lifetime (Member.changed)
 	removed  [2]generation // tombstones, the young ones first
 	forked   uint64        // newest as of Fork: later members are in no other collection
 	purged   uint64        // see Purged

@@ -53,6 +53,9 @@ func (d *Delta) begin(h header) {
 	d.written, d.removed = d.first[:0:2], d.first[2:2]
 }
 
+// Len counts the members and tombstones.
+func (d *Delta) Len() int { return len(d.written) + len(d.removed) }
+
 // Removes reports whether the delta has tombstones.
 func (d *Delta) Removes() bool { return len(d.removed) > 0 }
 
@@ -60,8 +63,11 @@ func (d *Delta) Removes() bool { return len(d.removed) > 0 }
 func (d *Delta) Newest() cache.Stamp {
 	newest := d.cleared
 	for m := range d.members {
-		if newest.Before(m.stamp) {
-			newest = m.stamp
+		if newest.Before(m.stamp()) {
+			newest = m.stamp()
+		}
+		if newest.Time < m.changed() {
+			newest = cache.Stamp{Time: m.changed()}
 		}
 	}
 	return newest
@@ -123,6 +129,9 @@ func Parts(v cache.Value) iter.Seq[cache.Value] {
 const (
 	flagRemoved = 1 << iota
 	flagSameStamp
+	flagTimed
+	flagGroupState
+	allFlags = 1<<iota - 1
 )
 
 // Value returns the encoded delta.
@@ -159,16 +168,19 @@ func (d *Delta) Append(b []byte) []byte {
 func (d *Delta) AppendMembers(b []byte) []byte {
 	var last cache.Stamp
 	for m, removed := range d.members {
-		var flags byte
+		flags := d.kind.extensionFlags(m)
 		if removed {
-			flags = flagRemoved
+			flags |= flagRemoved
 		}
-		if m.stamp == last {
+		if m.stamp() == last {
 			b = append(b, flags|flagSameStamp)
 		} else {
-			b = valuecodec.AppendStamp(append(b, flags), m.stamp)
+			b = valuecodec.AppendStamp(append(b, flags), m.stamp())
 		}
-		last = m.stamp
+		last = m.stamp()
+		if m.timed() {
+			b = m.lifetime().append(b, last)
+		}
 		b = valuecodec.AppendText(b, m.Name)
 		if !removed {
 			b = valuecodec.AppendText(b, m.Value)
@@ -195,34 +207,61 @@ func (k Kind) allows(value string) bool {
 	return true
 }
 
+func readHeader(r *valuecodec.Reader) header {
+	return header{kind: Kind(r.Byte()), cleared: r.Stamp(), born: r.Stamp(), lifeCutoff: r.Uvarint()}
+}
+
+// An encodedMember is a member with texts that are parts of an encoding.
+type encodedMember struct {
+	flags       byte
+	stamp       cache.Stamp
+	lifetime    lifetime // only with flagTimed
+	name, value string
+}
+
+// read replaces the member by the one that follows it.
+func (m *encodedMember) read(r *valuecodec.Reader) {
+	m.flags = r.Byte()
+	if m.flags > allFlags {
+		r.Fail("unknown flags")
+	}
+	if m.flags&flagSameStamp == 0 {
+		m.stamp = r.Stamp()
+	}
+	if m.flags&flagTimed != 0 {
+		m.lifetime = readLifetime(r, m.stamp)
+	}
+	m.name, m.value = r.Text(), ""
+	if m.flags&flagRemoved == 0 {
+		m.value = r.Text()
+	}
+}
+
 // Decode is the inverse of Encode. The delta does not refer to s.
 func Decode(s string) (*Delta, error) {
 	r := valuecodec.Reader{Rest: s}
 	d := new(Delta)
-	d.begin(header{kind: Kind(r.Byte()), cleared: r.Stamp(), born: r.Stamp(), lifeCutoff: r.Uvarint()})
+	d.begin(readHeader(&r))
 	if d.kind == None || d.kind > Stream {
 		r.Fail("unknown kind")
 	}
-	var stamp cache.Stamp
+	var m encodedMember
 	for r.Rest != "" {
-		flags := r.Byte()
-		if flags&flagSameStamp == 0 {
-			stamp = r.Stamp()
-		}
-		removed := flags&flagRemoved != 0
-		name, value := r.Text(), ""
-		if !removed {
-			value = r.Text()
-		}
+		m.read(&r)
+		removed := m.flags&flagRemoved != 0
 		switch {
-		case flags > flagRemoved|flagSameStamp:
-			r.Fail("unknown flags")
-		case !removed && !d.kind.allows(value):
+		case m.flags&flagTimed != 0 && d.kind != Hash:
+			r.Fail("a lifetime outside a hash")
+		case !removed && !d.kind.allows(m.value):
 			r.Fail("invalid score")
 		case len(d.written)+len(d.removed) == maxDecoded:
 			r.Fail("too many members")
 		}
-		d.add(newMember(name, value, stamp), removed)
+		if m.flags&flagTimed != 0 {
+			d.add(newTimedMember(m.name, m.value, m.stamp, m.lifetime), removed)
+		} else {
+			d.add(newMember(m.name, m.value, m.stamp), removed)
+		}
 	}
 	if r.Bad != "" {
 		return nil, fmt.Errorf("%w: %s", ErrEncoding, r.Bad)

@@ -27,9 +27,9 @@ func MemberID(name string) uint32 { return uint32(xxh3.HashString(name)) | 1 }
 // Dependency returns that of the last Increment, pop or push.
 func (e *Edit) Dependency() Dependency { return Dependency{e.depends, e.counted, e.read} }
 
-// Increment is Set for a value that was computed from the member's.
+// Increment is Set for a value that was computed from the member's. A field keeps its lifetime.
 func (e *Edit) Increment(name, value string) {
-	e.Set(name, value)
+	e.Rewrite(name, value)
 	e.depends = cache.Increments
 	e.counted, e.read = MemberID(name), e.baseStamp(name)
 }
@@ -41,11 +41,11 @@ func (e *Edit) baseStamp(name string) cache.Stamp {
 	}
 	if e.arena != nil {
 		if at := e.base.pointed(name); at != nil {
-			return at.member.stamp
+			return at.member.stamp()
 		}
 	}
 	if m := e.base.byName.find(e.base.kind.key(name), name); m != nil {
-		return m.stamp
+		return m.stamp()
 	}
 	return cache.Stamp{}
 }
@@ -75,7 +75,7 @@ func Written(v *cache.Value, s cache.Stamp) iter.Seq2[string, cache.Stamp] {
 		}
 		d, ok := v.Held.(*Delta)
 		for i := 0; ok && i < len(d.written); i++ {
-			ok = yield(d.written[i].Name, d.written[i].stamp)
+			ok = yield(d.written[i].Name, d.written[i].stamp())
 		}
 	}
 }
@@ -84,9 +84,9 @@ func Written(v *cache.Value, s cache.Stamp) iter.Seq2[string, cache.Stamp] {
 // stream, and that the collection has never had. It is zero if there is none.
 func (c *Collection) MissedPush(d *Delta, after, before uint64) (missed cache.Stamp) {
 	for _, m := range d.written {
-		inRange := max(after, missed.Time) < m.stamp.Time && m.stamp.Time <= before
-		if inRange && m.Name != "" && !c.outdates(c.kind.key(m.Name), m) {
-			missed = m.stamp
+		inRange := max(after, missed.Time) < m.stamp().Time && m.stamp().Time <= before
+		if inRange && m.Name != "" && !c.outdates(c.kind.key(m.Name), m, false) {
+			missed = m.stamp()
 		}
 	}
 	return missed
@@ -96,13 +96,13 @@ func (c *Collection) MissedPush(d *Delta, after, before uint64) (missed cache.St
 // removed again after it. It is zero if there is none.
 func (c *Collection) MissedPop(d *Delta, after uint64, node cache.NodeID) (missed cache.Stamp) {
 	for _, m := range d.removed {
-		if m.stamp.Node == node || m.stamp.Time <= max(after, missed.Time) {
+		if m.stamp().Node == node || m.stamp().Time <= max(after, missed.Time) {
 			continue
 		}
 		for _, g := range c.removed {
 			own := g.members.find(c.kind.key(m.Name), m.Name)
-			if own != nil && own.stamp.Node == node && m.stamp.Before(own.stamp) {
-				missed = m.stamp
+			if own != nil && own.stamp().Node == node && m.stamp().Before(own.stamp()) {
+				missed = m.stamp()
 			}
 		}
 	}

@@ -26,6 +26,8 @@
 // The name of a list item is its position, which is unique among all nodes (list.go). The value
 // of a member of a sorted set is its score (Score).
 //
+// A field of a hash may have a lifetime, which belongs to one version of its value (lifetime.go).
+//
 // A removed member leaves a tombstone until all nodes have it; see Collection.Purge.
 //
 // # Encoding
@@ -38,8 +40,14 @@
 //	stamp    first write of the collection
 //	uvarint  time up to which lifetimes are void
 //	members up to the end, in any order:
-//	  byte   1: removed, 2: has the stamp of the member before it
+//	  byte   1: removed, 2: has the stamp of the member before it, 4: has a lifetime,
+//	         8: belongs to a consumer group
 //	  stamp  unless 2
+//	  with 4, two uvarints: by how much the lifetime was set later than the time of the stamp,
+//	         and the deadline in ms since 1970, or 0 if it was taken back
 //	  text   name
 //	  text   value, unless 1
+//
+// Members with the flag 4 or 8 are extensions, which programs before mesh protocol 8 do not know
+// (extension.go).
 package collection

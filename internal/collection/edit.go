@@ -25,6 +25,7 @@ type Edit struct {
 	replaces bool             // then the base is empty
 	hurried  bool             // see Hurry
 	deferred bool             // see Defer
+	timed    bool             // a change has a lifetime
 	depends  cache.Dependency // with the next two the Dependency, apart so that they fill padding
 	counted  uint32
 	read     cache.Stamp
@@ -40,7 +41,8 @@ type Edit struct {
 
 type change struct {
 	*Member
-	removed bool
+	removed    bool
+	keepsStamp bool // only the lifetime is new
 }
 
 // Edit begins changes to the collection.
@@ -62,6 +64,7 @@ func (e *Edit) Begin(c *Collection) {
 	e.changes, e.index = e.first[:0], nil
 	e.ends = [2]uint64{}
 	e.hurried, e.deferred = false, false
+	e.timed = false
 	e.depends, e.counted = cache.Independent, 0
 }
 
@@ -75,12 +78,16 @@ func Replace(k Kind) *Edit {
 	return e
 }
 
-// Copy begins a replacement that has the members of the collection.
+// Copy begins a replacement that has the members of the collection, with their deadlines.
 func (c *Collection) Copy() *Edit {
 	e := Replace(c.kind)
 	e.changes = slices.Grow(e.changes, c.Len())
 	for m := range c.byName.all {
-		e.Add(m.Name, m.Value)
+		if deadline := m.Deadline(); deadline != 0 {
+			e.AddUntil(m.Name, m.Value, deadline)
+		} else {
+			e.Add(m.Name, m.Value)
+		}
 	}
 	return e
 }
@@ -169,7 +176,8 @@ func (e *Edit) get(name string) (value string, ok bool) {
 	return e.base.Get(name)
 }
 
-// Set writes a member and reports whether it is new. It copies name and value.
+// Set writes a member and reports whether it is new. It copies name and value. A field loses its
+// lifetime.
 func (e *Edit) Set(name, value string) (added bool) {
 	added = !e.uncount(name)
 	m := e.arena.member(name, value)
@@ -189,7 +197,7 @@ func (e *Edit) Add(name, value string) {
 func (e *Edit) Remove(name string) (found bool) {
 	found = e.uncount(name)
 	if found {
-		e.record(change{e.arena.member(name, ""), true})
+		e.record(change{Member: e.arena.member(name, ""), removed: true})
 	}
 	return found
 }
@@ -205,7 +213,7 @@ func (e *Edit) RemoveAt(rank int) *Member {
 // searches for nothing.
 func (e *Edit) RemoveMember(m *Member) {
 	e.len, e.bytes = e.len-1, e.bytes-m.size()
-	e.changes = append(e.changes, change{e.arena.member(m.Name, ""), true})
+	e.changes = append(e.changes, change{Member: e.arena.member(m.Name, ""), removed: true})
 }
 
 // RemoveRange is RemoveMember for the ranks [from, to), unless it defers them.
@@ -222,10 +230,14 @@ func (e *Edit) RemoveRange(from, to int) {
 // uncount takes a member out of len and bytes, and reports whether it is there.
 func (e *Edit) uncount(name string) (found bool) {
 	old, found := e.get(name)
-	if found {
-		e.len, e.bytes = e.len-1, e.bytes-len(name)-len(old)-memberOverhead
+	if !found {
+		return false
 	}
-	return found
+	e.len, e.bytes = e.len-1, e.bytes-len(name)-len(old)-memberOverhead
+	if e.timedMember(name) != nil {
+		e.bytes -= lifetimeOverhead
+	}
+	return true
 }
 
 func (e *Edit) record(ch change) {
@@ -255,7 +267,12 @@ func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeCutoff uint64) *Delta
 		d.born = s
 	}
 	for _, ch := range e.changes {
-		ch.stamp = s
+		if !ch.keepsStamp {
+			ch.setStamp(s)
+		}
+		if ch.timed() {
+			ch.lifetime().set = s.Time
+		}
 		d.add(ch.Member, ch.removed)
 	}
 	return d

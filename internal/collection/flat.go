@@ -10,7 +10,7 @@ import (
 
 // A small hash stays in the flat form of package fields, one string that is replicated whole.
 // That takes a third of the memory, and a node never holds a part of a session. Go programs
-// and nodes before mesh protocol 7 see all hashes in that form.
+// and nodes before mesh protocol 7 see all hashes in that form. It has no lifetimes of fields.
 const (
 	maxFlatFields = 64
 	maxFlatBytes  = 64 << 10
@@ -110,7 +110,7 @@ func (ed *FlatEditor) Edit(value string, s cache.Stamp, traced bool, f func(*Edi
 	e.Begin(Empty(Hash))
 	e.beginFlat(&ed.hash)
 	ok = e.Run(f)
-	staysFlat := e.len > 0 && e.small()
+	staysFlat := e.len > 0 && e.small() && !e.timed
 	if !ok || !staysFlat {
 		e.End()
 		return nil, false
@@ -146,6 +146,9 @@ func (e *Edit) baseCollection() *Collection {
 func (e *Edit) Flat(replaced cache.Stamp, always, traced bool) (v cache.Value, ok bool) {
 	small := e.small() || (always && e.len <= fields.MaxFields)
 	if e.Kind() != Hash || e.base.Len() > 0 || !small || e.len == 0 {
+		return v, false
+	}
+	if e.timed { // the flat form has no lifetimes
 		return v, false
 	}
 	var h fields.Hash
@@ -188,7 +191,7 @@ func fromFlat(h *fields.Hash) *Delta {
 	return d
 }
 
-// Flat returns a hash in flat form, unless it is too large for that.
+// Flat returns a hash in flat form, without the lifetimes of its fields, unless it is too large for that.
 func (c *Collection) Flat() (v cache.Value, ok bool) {
 	if c.kind != Hash || c.Len() > fields.MaxFields {
 		return v, false
@@ -196,7 +199,7 @@ func (c *Collection) Flat() (v cache.Value, ok bool) {
 	versions := make([]fields.Version, 0, c.Len())
 	for m, removed := range c.Whole().members {
 		if len(versions) < fields.MaxFields { // tombstones come last
-			versions = append(versions, fields.Version{Name: m.Name, Value: m.Value, Stamp: m.stamp, Removed: removed})
+			versions = append(versions, fields.Version{Name: m.Name, Value: m.Value, Stamp: m.stamp(), Removed: removed})
 		}
 	}
 	h := fields.FromVersions(c.cleared, versions)
@@ -206,10 +209,10 @@ func (c *Collection) Flat() (v cache.Value, ok bool) {
 
 // Flatten returns the element of a hash as a flat version that nodes before mesh protocol 7 can
 // merge. These take equal stamps for equal contents, so it gets a stamp that follows from its
-// contents, as the result of fields.Merge does.
+// contents, as the result of fields.Merge does. A hash with a field that expires has no such version.
 func Flatten(e cache.Element) (flat cache.Element, ok bool) {
 	c, ok := e.Value.Held.(*Collection)
-	if !ok || c.Len() == 0 {
+	if !ok || c.Len() == 0 || c.NextDeadline() != 0 {
 		return e, false
 	}
 	e.Value, ok = c.Flat()

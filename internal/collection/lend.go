@@ -43,7 +43,7 @@ func (c *Collection) lendValue(value string) string {
 // lend returns a member of the collection as a callback gets it.
 func (c *Collection) lend(m *Member) *Member {
 	if borrow.Checked && c.loans.active() {
-		return &Member{Name: m.Name, Value: c.lendValue(m.Value), stamp: m.stamp}
+		return m.withValue(c.lendValue(m.Value))
 	}
 	return m
 }

@@ -53,7 +53,16 @@ func prefix(s string) uint64 {
 // A Member is a field of a hash, a member of a set or an item of a list. Callers must not change it.
 type Member struct {
 	Name, Value string
-	stamp       cache.Stamp
+	time        uint64 // of its stamp, and timedBit
+	writer      cache.NodeID
+}
+
+// stamp returns the version of the value.
+func (m *Member) stamp() cache.Stamp { return cache.Stamp{Time: m.time &^ timedBit, Node: m.writer} }
+
+// setStamp keeps timedBit. A time that needs this bit is thousands of years ahead, and no clock follows it.
+func (m *Member) setStamp(s cache.Stamp) {
+	m.time, m.writer = m.time&timedBit|min(s.Time, timedBit-1), s.Node
 }
 
 // newMember copies name and value, which are parts of a request or a frame. Short ones share
@@ -75,7 +84,7 @@ func newMember(name, value string, s cache.Stamp) (m *Member) {
 		m, b = new(Member), make([]byte, size)
 	}
 	m.fill(b, name, value)
-	m.stamp = s
+	m.setStamp(s)
 	return m
 }
 
@@ -95,12 +104,21 @@ func withBytes[Array any]() (*Member, []byte) {
 // memberOverhead is the most that the encoding adds to a name and a value.
 const memberOverhead = 1 + 16 + 4 + 4
 
-func (m *Member) size() int { return len(m.Name) + len(m.Value) + memberOverhead }
+func (m *Member) size() int {
+	if m.timed() {
+		return len(m.Name) + len(m.Value) + memberOverhead + lifetimeOverhead
+	}
+	return len(m.Name) + len(m.Value) + memberOverhead
+}
 
 // checksum identifies a version of a member.
 func (m *Member) checksum() uint64 {
 	const odd = 0x9e3779b97f4a7c15
-	hi, lo := bits.Mul64(xxh3.HashString(m.Name)^m.stamp.Time*odd, (uint64(m.stamp.Node)<<1|1)*odd)
+	version := m.time
+	if m.timed() {
+		version += (m.lifetime().set*odd + uint64(m.lifetime().deadline)) * odd
+	}
+	hi, lo := bits.Mul64(xxh3.HashString(m.Name)^version*odd, (uint64(m.writer)<<1|1)*odd)
 	return hi ^ lo
 }
 

@@ -87,7 +87,7 @@ func (c *Collection) applyMembers(d *Delta, members []*Member, removed bool, now
 
 func (c *Collection) applyMember(d *Delta, m *Member, removed bool, now uint64) {
 	o, key := c.owner, c.kind.key(m.Name)
-	if c.outdates(key, m) {
+	if c.outdates(key, m, removed) {
 		return
 	}
 	if removed {
@@ -118,25 +118,25 @@ func (c *Collection) Continues(d *Delta) bool {
 // endedBy reports whether a removal of the key takes all members, whatever their stamps.
 func (h *header) endedBy(removal cache.Stamp) bool { return h.kind == Hash && !removal.Before(h.born) }
 
-// outdates reports whether the collection has this version of a member, or a newer one.
-func (c *Collection) outdates(key uint64, m *Member) bool {
-	if m.stamp.Time <= c.newest { // most writes are newer than all members, and need no lookup
+// outdates reports whether the collection has this version of a member or tombstone, or a newer one.
+func (c *Collection) outdates(key uint64, m *Member, removed bool) bool {
+	if m.stamp().Time <= c.newest { // most writes are newer than all members, and need no lookup
 		if old := c.byName.find(key, m.Name); old != nil {
 			if mutant.Off(mutant.LaterMemberChangeWins) {
 				return false
 			}
-			return !old.stamp.Before(m.stamp)
+			return !m.supersedes(old, removed)
 		}
 	}
 	for _, g := range c.removed {
-		if g.newest < m.stamp.Time {
+		if g.newest < m.stamp().Time {
 			continue // all of its tombstones are older: the usual case
 		}
 		if gone := g.members.find(key, m.Name); gone != nil {
-			return !gone.stamp.Before(m.stamp) || !c.cleared.Before(m.stamp)
+			return !m.supersedes(gone, false) || !c.cleared.Before(m.stamp())
 		}
 	}
-	return !c.cleared.Before(m.stamp)
+	return !c.cleared.Before(m.stamp())
 }
 
 func (c *Collection) put(o owner, key uint64, m *Member) {
@@ -159,10 +159,10 @@ func (c *Collection) overwritable(m *Member) *Member {
 		return nil // the member is new, or the edit has searched for another since
 	}
 	old := at.member
-	if old.stamp.Time <= c.forked {
+	if old.changed() <= c.forked {
 		return nil // it may be in a collection that a reader has
 	}
-	if len(old.Value) != len(m.Value) {
+	if len(old.Value) != len(m.Value) || old.timed() != m.timed() {
 		return nil // the size of its allocation is not known
 	}
 	if len(m.Value) > MaxMutable {
@@ -175,13 +175,19 @@ func (c *Collection) overwritable(m *Member) *Member {
 func (c *Collection) overwrite(old, m *Member) {
 	c.unindex(c.owner, old)
 	copy(unsafe.Slice(unsafe.StringData(old.Value), len(old.Value)), m.Value)
-	old.stamp = m.stamp
+	old.time, old.writer = m.time, m.writer
+	if m.timed() {
+		*old.lifetime() = *m.lifetime()
+	}
 	c.index(c.owner, old)
 }
 
 // index adds a member to everything but byName.
 func (c *Collection) index(o owner, m *Member) {
-	c.newest = max(c.newest, m.stamp.Time)
+	c.newest = max(c.newest, m.changed())
+	if m.timed() {
+		o.put(&c.byScore, uint64(m.lifetime().deadline), m)
+	}
 	if c.kind == SortedSet {
 		o.put(&c.byScore, prefix(m.Value), m)
 	}
@@ -197,15 +203,19 @@ func (c *Collection) unindex(o owner, old *Member) {
 	if c.kind == SortedSet {
 		o.remove(&c.byScore, prefix(old.Value), old.Name)
 	}
+	if old.timed() {
+		o.remove(&c.byScore, uint64(old.lifetime().deadline), old.Name)
+	}
 	c.bytes -= old.size()
 	c.checksum -= old.checksum()
 }
 
 func (g *generation) add(o owner, key uint64, m *Member, now uint64) {
-	if o.put(&g.members, key, m) == nil {
-		g.bytes += m.size()
+	g.bytes += m.size()
+	if old := o.put(&g.members, key, m); old != nil {
+		g.bytes -= old.size()
 	}
-	g.newest, g.until = max(g.newest, m.stamp.Time), max(g.until, now, m.stamp.Time)
+	g.newest, g.until = max(g.newest, m.stamp().Time), max(g.until, now, m.stamp().Time)
 }
 
 // Cut returns what is left after a removal of the whole key with the given stamp.
@@ -224,7 +234,7 @@ func (c *Collection) Cut(removal cache.Stamp) *Collection {
 		next.removed = c.removed
 		o := newOwner()
 		for m := range c.byName.all {
-			if removal.Before(m.stamp) {
+			if removal.Before(m.stamp()) {
 				next.put(o, c.kind.key(m.Name), m)
 			}
 		}

@@ -31,8 +31,8 @@ func (d *Delta) Plan(snapshot *Collection, now uint64) {
 		return
 	}
 	for m := range d.members {
-		if m.stamp.Before(p.oldest) {
-			p.oldest = m.stamp
+		if m.stamp().Before(p.oldest) {
+			p.oldest = m.stamp()
 		}
 	}
 	p.before = *p.after

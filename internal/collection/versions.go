@@ -30,11 +30,11 @@ func SharedSince(version uint64) uint64 {
 func (c *Collection) Shared(version cache.Stamp) *Delta {
 	d := c.Whole()
 	since := SharedSince(version.Time)
-	d.removed = slices.DeleteFunc(d.removed, func(m *Member) bool { return m.stamp.Time <= since })
+	d.removed = slices.DeleteFunc(d.removed, func(m *Member) bool { return m.stamp().Time <= since })
 	if c.RemovedBytes() <= SharedRemovedBytes {
 		return d
 	}
-	slices.SortStableFunc(d.removed, func(a, b *Member) int { return b.stamp.Compare(a.stamp) })
+	slices.SortStableFunc(d.removed, func(a, b *Member) int { return b.stamp().Compare(a.stamp()) })
 	size := 0
 	for i, m := range d.removed {
 		size += m.size()
@@ -60,7 +60,7 @@ func VersionOf(v cache.Value, s cache.Stamp) (Version, error) {
 	}
 	oldest, size := s.Time, 0
 	for _, m := range d.removed {
-		oldest = min(oldest, m.stamp.Time)
+		oldest = min(oldest, m.stamp().Time)
 		size += m.size()
 	}
 	horizon := SharedSince(s.Time)
@@ -84,7 +84,7 @@ func (v Version) Join(other Version) *Collection {
 func (v Version) without(other Version) *Delta {
 	d := v.whole.Whole()
 	d.written = slices.DeleteFunc(d.written, func(m *Member) bool {
-		inRange := m.stamp.Time <= other.horizon && !m.stamp.Before(other.whole.born)
+		inRange := m.changed() <= other.horizon && !m.stamp().Before(other.whole.born)
 		return inRange && !other.whole.Has(m.Name)
 	})
 	return d

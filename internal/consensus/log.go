@@ -126,6 +126,7 @@ func (m *member) apply(e *pb.Entry) error {
 	if err != nil {
 		return err
 	}
+	m.noteExtended()
 	m.answer(replies)
 	if own := m.requests.proposed; own.index == m.applied && own.term == m.appliedTerm {
 		m.requests.proposed = proposal{}

@@ -161,6 +161,7 @@ type replica struct {
 
 	leader, term         uint64
 	applied, appliedTerm uint64
+	extendedAt           uint64 // the last applied entry that touched extended data, or 0; see Extensible
 	clock                groupClock
 
 	leaderHeard int // tick

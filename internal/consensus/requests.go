@@ -300,6 +300,7 @@ func (m *member) execute() {
 		m.setClock(m.Wall())
 	}
 	r, now := &m.requests, m.now()
+	m.reportOutdated()
 	batch := m.Machine.Begin(now)
 	var reads []item
 	logged, size := r.logged, 0

@@ -15,7 +15,71 @@ const (
 	versionRelay     = 1 // kindRelay, beacon.Hears
 	versionCommitted = 1 // kindCommitted
 	versionStanding  = 1 // Current, Ready, Written, Electing, Spare, Released, Received, Forgotten
+	versionExtended  = 1 // the effects of an Extensible that is extended
 )
+
+// An Extensible is a Machine with optional data that members before versionExtended cannot apply. It creates
+// none while there is such a process, and none is admitted while the state or the log has any.
+type Extensible interface {
+	// Extended reports whether the state has such data, and whether the last call of Apply has touched any.
+	Extended() (state, effects bool)
+	// SetOutdated precedes each batch, with the name of such a process or "".
+	SetOutdated(name string)
+}
+
+func (m *member) extended() bool {
+	machine, ok := m.Machine.(Extensible)
+	if !ok {
+		return false
+	}
+	state, _ := machine.Extended()
+	return state
+}
+
+// noteExtended follows the application of a batch.
+func (m *member) noteExtended() {
+	if machine, ok := m.Machine.(Extensible); ok {
+		if _, effects := machine.Extended(); effects {
+			m.extendedAt = m.applied
+		}
+	}
+}
+
+// reportOutdated precedes the execution of a batch.
+func (m *member) reportOutdated() {
+	if machine, ok := m.Machine.(Extensible); ok {
+		machine.SetOutdated(m.outdated())
+	}
+}
+
+// needed returns the oldest version that this member admits as leader.
+func (m *member) needed() int {
+	if m.logIsExtended() || m.extended() {
+		return max(m.needs, versionExtended)
+	}
+	return m.needs
+}
+
+func (m *member) logIsExtended() bool { return m.extendedAt != 0 && m.extendedAt >= m.first() }
+
+// outdated returns the name of a member or a reachable process before versionExtended, or "".
+func (m *member) outdated() string {
+	for _, p := range m.peers {
+		if p.Version < versionExtended && (m.inGroup(p.id) || m.reachable(p)) {
+			return p.name()
+		}
+	}
+	return ""
+}
+
+// dropExtendedLog lets an outdated process join by a snapshot once only the log keeps it out.
+func (m *member) dropExtendedLog() {
+	if !m.logIsExtended() || m.extended() || m.outdated() == "" {
+		return
+	}
+	must(m.log.Compact(m.applied))
+	m.log.segments, m.log.open = nil, 0
+}
 
 // speaks reports whether both this member and a peer, which may be nil, have a version.
 func (m *member) speaks(p *peer, since int) bool {

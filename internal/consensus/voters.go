@@ -48,6 +48,7 @@ func (m *member) review() bool {
 }
 
 func (m *member) reviewLearners() bool {
+	m.dropExtendedLog()
 	for _, p := range m.peers {
 		if !m.inGroup(p.id) && m.reachable(p) && m.eligible(p) {
 			return m.change(pb.ConfChangeAddLearnerNode, p.id)
@@ -63,7 +64,7 @@ func (m *member) reviewLearners() bool {
 
 // eligible reports whether a process may be a member.
 func (m *member) eligible(p *peer) bool {
-	if p.Leaving || p.Version < m.needs || slices.Contains(m.forgotten, p.id) {
+	if p.Leaving || p.Version < m.needed() || slices.Contains(m.forgotten, p.id) {
 		return false
 	}
 	return p.group == 0 || p.group == m.group

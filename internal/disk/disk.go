@@ -17,6 +17,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
+	"lateral/internal/collection"
 	"lateral/internal/mutant"
 )
 
@@ -366,12 +367,15 @@ func (d *Disk) wakeUp() {
 	d.wakeLocked()
 }
 
-// over reports whether an element is older than its lifetime or the retention.
+// over reports whether an element is older than its lifetime, those of all its fields, or the retention.
 func (d *Disk) over(e *cache.Element, now int64) bool {
 	if d.c.ByStamp && now-e.Stamp.UnixMilli() > d.c.Retention.Milliseconds() {
 		return true
 	}
-	return e.State == cache.Live && e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now)
+	if e.State != cache.Live {
+		return false
+	}
+	return e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now) || collection.Over(&e.Value, now)
 }
 
 // coveredLocked reports whether a range tombstone covers an element that was read from the

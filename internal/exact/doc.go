@@ -3,7 +3,7 @@
 // Package exact holds a region with Mode=exact: the state that a group of package consensus
 // replicates. The leader executes commands in a Tx, which records their effects; every member,
 // the leader too, changes its copy only by applying committed effects. Nothing is evicted, and
-// elements expire by effects as well.
+// elements and the fields of hashes (extensions.go) expire by effects as well.
 //
 // A command takes this path:
 //

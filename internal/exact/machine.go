@@ -36,13 +36,24 @@ func (m machine) Begin(now int64) consensus.Batch {
 		}
 		tx.expire(e.Element)
 	}
+	for e := range m.state.byField.Scan {
+		if int64(e.order) > now || len(tx.effects) >= expireBytes {
+			break
+		}
+		if !tx.expired(e.Element) {
+			tx.expireFields(e.Element)
+		}
+	}
 	return batch{tx}
 }
 
 func (m machine) Due(now int64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	first, ok := m.state.byEnd.Min()
+	if first, ok := m.state.byEnd.Min(); ok && int64(first.order) <= now {
+		return true
+	}
+	first, ok := m.state.byField.Min()
 	return ok && int64(first.order) <= now
 }
 

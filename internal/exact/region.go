@@ -52,6 +52,7 @@ type Region struct {
 
 	c            Config
 	handler      atomic.Pointer[Handler]
+	outdated     atomic.Pointer[string] // see Outdated
 	hits, misses atomic.Uint64
 	scratch      []byte // for the effects of the current batch
 

@@ -18,13 +18,18 @@ import (
 
 // A state is the elements of a region. Its trees are copied on write, so a clone costs O(1).
 type state struct {
-	byHash *btree.BTreeG[entry]
-	byEnd  *btree.BTreeG[entry] // of the elements that expire
-	bytes  int64
-	weight int64                      // an estimate of the heap that the elements take
-	weigh  func(*cache.Element) int64 // nil in a clone, which is not weighed
-	last   uint64                     // the largest Stamp.Time given out
-	former *state                     // the state that this one is about to replace, or nil
+	byHash  *btree.BTreeG[entry]
+	byEnd   *btree.BTreeG[entry] // of the elements that expire
+	byField *btree.BTreeG[entry] // of the hashes with a field that expires, by the first
+	bytes   int64
+	weight  int64                      // an estimate of the heap that the elements take
+	weigh   func(*cache.Element) int64 // nil in a clone, which is not weighed
+	last    uint64                     // the largest Stamp.Time given out
+	former  *state                     // the state that this one is about to replace, or nil
+
+	extended      int  // elements with an extension
+	touched       bool // one of them was written or removed by the last call of apply
+	expiredFields uint64
 }
 
 type entry struct {
@@ -38,12 +43,12 @@ func newState() *state {
 		return btree.NewBTreeGOptions(func(a, b entry) bool { return a.order < b.order || a.order == b.order && a.key < b.key },
 			btree.Options{Degree: 16, NoLocks: true})
 	}
-	return &state{byHash: tree(), byEnd: tree()}
+	return &state{byHash: tree(), byEnd: tree(), byField: tree()}
 }
 
 // clone counts as a write to s.
 func (s *state) clone() *state {
-	return &state{byHash: s.byHash.Copy(), byEnd: s.byEnd.Copy(), bytes: s.bytes, last: s.last}
+	return &state{byHash: s.byHash.Copy(), byEnd: s.byEnd.Copy(), byField: s.byField.Copy(), extended: s.extended, bytes: s.bytes, last: s.last}
 }
 
 // hashOf is also the cursor of a scan, whose lower 19 bits belong to the caller. It is the same on
@@ -90,6 +95,7 @@ func (s *state) set(key string, e *cache.Element) (found bool) {
 	if at, ok := endOf(e); ok {
 		s.byEnd.Set(at)
 	}
+	s.indexExtensions(old.Element, e)
 	return found
 }
 
@@ -109,6 +115,8 @@ func (s *state) remove(op cache.Op, name string) (n int) {
 		s.weight = 0
 		s.byHash.Clear()
 		s.byEnd.Clear()
+		s.byField.Clear()
+		s.extended = 0
 	case op != cache.Remove || cache.IsPrefix(name):
 		for e := range s.byHash.Copy().Scan {
 			if covers(op, name, e.Element) {
@@ -137,11 +145,12 @@ func covers(op cache.Op, name string, e *cache.Element) bool {
 // version above kindBits, and one of these. A member stops at a tag that it does not know. A
 // release that writes a new one raises needsVersion of package consensus, which keeps older members out.
 const (
-	effectPlain   = iota // a put of a whole value, or a removal
-	effectDelta          // a put whose value is merged into the collection
-	effectLife           // a put that keeps the value
-	effectTouch          // the same, without an event
-	effectExpired        // a removal
+	effectPlain         = iota // a put of a whole value, or a removal
+	effectDelta                // a put whose value is merged into the collection
+	effectLife                 // a put that keeps the value
+	effectTouch                // the same, without an event
+	effectExpired              // a removal
+	effectFieldsExpired        // a removal of the fields that are due at the time in its value; see extensions.go
 )
 
 const (
@@ -157,7 +166,7 @@ func kindOf(tag uint64, op cache.Op) (uint64, error) {
 	}
 	switch {
 	case kind == effectPlain:
-	case kind == effectExpired && op == cache.Remove:
+	case (kind == effectExpired || kind == effectFieldsExpired) && op == cache.Remove:
 	case kind < effectExpired && op == cache.Put:
 	default:
 		return 0, fmt.Errorf("%w: a %s has the unknown kind %d", errEncoding, op, kind)
@@ -177,6 +186,7 @@ var errEncoding = errors.New("malformed data of an exact region")
 
 // apply replays effects. attr is shared by the elements that have equal attributes.
 func (s *state) apply(effects string, attr *cache.Attributes, notify func(cache.Event)) error {
+	s.touched = false
 	for effects != "" {
 		c, tag, rest, err := changelog.Decode(effects, writer, attr)
 		if err != nil {
@@ -188,7 +198,12 @@ func (s *state) apply(effects string, attr *cache.Attributes, notify func(cache.
 		}
 		effects, c.Element.Key = rest, strings.Clone(c.Element.Key)
 		event := cache.Event{Kind: cache.Removed, Op: c.Op, Element: c.Element, Origin: cache.FromLateral}
-		if c.Op == cache.Put {
+		if kind == effectFieldsExpired {
+			event, err = s.applyFieldsExpired(&c.Element)
+			if err != nil {
+				return fmt.Errorf("key %q: %w", c.Element.Key, err)
+			}
+		} else if c.Op == cache.Put {
 			e := c.Element
 			if e.Value, err = s.valueAfter(kind, &e); err != nil {
 				return fmt.Errorf("key %q: %w", e.Key, err)

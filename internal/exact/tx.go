@@ -84,16 +84,23 @@ func (tx *Tx) stamp() cache.Stamp {
 // Fence returns the fencing token of a write. It grows with every write of a region.
 func Fence(s cache.Stamp) int64 { return s.UnixMilli()*stampsPerMilli + int64(uint16(s.Time)) }
 
-func (tx *Tx) lives(e *cache.Element) bool {
-	return !e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, tx.now)
+func (tx *Tx) expired(e *cache.Element) bool {
+	return e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, tx.now)
 }
 
-// live returns nil for a key that is absent or expired.
+func (tx *Tx) lives(e *cache.Element) bool {
+	return !tx.expired(e) && !collection.Over(&e.Value, tx.now)
+}
+
+// live returns nil for a key that is absent or expired. A hash has no expired fields.
 func (tx *Tx) live(key string) *cache.Element {
 	e := tx.state.get(key)
-	if e != nil && !tx.lives(e) {
+	if e != nil && tx.expired(e) {
 		tx.expire(e)
 		return nil
+	}
+	if c := membersOf(e); c != nil && c.Due(tx.now) {
+		return tx.expireFields(e)
 	}
 	return e
 }
@@ -225,9 +232,15 @@ const (
 func (tx *Tx) AllowMoves(allow bool) { tx.moving = allow }
 
 func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
+	if held := membersOf(old); held != nil {
+		e.Value = held.KeepingLifetimes(e.Value)
+	}
 	var delta *collection.Delta
 	if e.Value.Form == cache.FormCollection {
 		if e.Value, delta, err = edited(&e, old); err != nil {
+			return err
+		}
+		if err := tx.checkExtension(&e, old); err != nil {
 			return err
 		}
 	}
@@ -283,6 +296,7 @@ func (tx *Tx) matching(op cache.Op, pattern string) (rep cache.Reply, err error)
 			rep.Keys = append(rep.Keys, e.key)
 		default:
 			rep.Elements = append(rep.Elements, *e.Element)
+			collection.DropExpired(&rep.Elements[len(rep.Elements)-1], tx.now)
 		}
 	}
 	slices.Sort(rep.Keys)

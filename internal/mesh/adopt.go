@@ -91,6 +91,9 @@ func (p *peer) set(l *link) {
 		p.known, p.left, p.at = l.peerHello, false, l.dialable()
 		p.shares = map[string]coherence.Mode{}
 		p.learnSharesLocked(l.peerHello.Regions)
+		if l.peerHello.Version < extensionVersion {
+			p.m.outdated.begun.Add(1)
+		}
 	}
 	p.announceLocked()
 	p.mu.Unlock()

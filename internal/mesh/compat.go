@@ -14,16 +14,22 @@ import (
 //   - a lifetime counts from the stamp;
 //   - a removal has its original version (Attributes.Written): the later one would delete
 //     everything written in between, first there and then on all members;
-//   - a hash is flat and whole;
+//   - a hash is flat and whole, unless a field has a lifetime;
 //   - of any other collection it learns only that what the key held before is gone.
 
 // record appends an element for the peer.
 func (l *link) record(b []byte, c *cache.Change) []byte {
 	sent := *c
 	if l.peerHello.Version < collectionVersion {
+		if isExtended(&sent.Element.Value) {
+			l.warnWithheld()
+		}
 		downgrade(&sent)
 	}
 	sent.Element.Value = sent.Element.Value.Encoded()
+	if l.peerHello.Version < extensionVersion {
+		l.withholdExtensions(&sent.Element.Value)
+	}
 	return changelog.Append(b, &sent, 0, 0)
 }
 

@@ -207,6 +207,8 @@ func (w *writer) changes() ([]byte, error) {
 	}
 	if l.peerHello.Version < collectionVersion {
 		w.head, records = l.downgradeLog(w.head, records)
+	} else if l.peerHello.Version < extensionVersion {
+		records = changelog.Convert(records, l.m.c.Log.Owner(), func(c *cache.Change, _ uint64) { l.withholdExtensions(&c.Element.Value) })
 	}
 	records = w.priority.withPlaceholders(records, first)
 	w.head = appendHeader(w.head, frameChanges, 8+len(records))

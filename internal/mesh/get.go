@@ -270,7 +270,7 @@ func (l *link) answer(s *scan) error {
 	defer l.lent.Add(-1)
 	reply := binary.BigEndian.AppendUint64(nil, number)
 	if r := l.m.held(name); r != nil && l.m.mayAnswer(r) { // a get creates no region
-		if c, ok := replyOf(r, l.m.c.Now().UnixMilli(), key); ok {
+		if c, ok := replyOf(r, l.m.c.Now().UnixMilli(), key); ok && !l.hidesFromGet(r, &c.Element.Value) {
 			reply = l.record(reply, &c)
 		}
 	}

@@ -132,6 +132,7 @@ type link struct {
 	beaten   time.Time // owned by the write loop: time of the last heartbeat
 	frontDue atomic.Bool
 	lent     atomic.Int64 // answers being read from memory
+	withheld atomic.Bool  // extensions, which has been logged
 	looks    atomic.Int64 // inspection requests of the peer being processed
 	beatDue  atomic.Bool
 	moreDue  atomic.Bool     // regions were created since the hello

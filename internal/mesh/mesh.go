@@ -305,6 +305,7 @@ type Mesh struct {
 	names       names
 	frontier    *converge.Frontier
 	looked      atomic.Int64 // Age at the last check for expected peers
+	outdated    outdatedLinks
 	plain       atomic.Int64 // linked peers without support for lifetimes apart from the value
 	apart       atomic.Bool  // there is a member that this node was never linked with
 	hasSessions atomic.Bool  // one of the regions has Acks

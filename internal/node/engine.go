@@ -72,6 +72,9 @@ type writer interface {
 	// CheckMemory makes room for a write that needs memory, or fails with cache.ErrMemory. It is cheap
 	// enough for every command. Region.Do calls it; a caller of DoLoaded has to.
 	CheckMemory() error
+	// Outdated names a member that cannot hold extensions (package collection), or returns "". It is
+	// cheap enough for every command.
+	Outdated() string
 	// SetMerger sets the function that merges concurrent writes to one key.
 	SetMerger(region.Merger)
 
@@ -137,6 +140,8 @@ type inspector interface {
 	Memory() (data, tombstones int64)
 	// Expiring counts the elements in memory that have a lifetime.
 	Expiring() int
+	// FieldStats counts the hashes in memory with a field that expires, and the fields that have expired.
+	FieldStats() (hashes int, expired uint64)
 	// Gone returns how many values have expired and how many were evicted since the start.
 	Gone() (expired, evicted uint64)
 	// Sizes and SampleReads are those of history.Region.

@@ -282,6 +282,10 @@ func (x *exactEngine) Memory() (data, tombstones int64) { return x.state.Memory(
 func (x *exactEngine) Expiring() int                    { return x.state.Expiring() }
 func (x *exactEngine) CheckMemory() error               { return x.n.limiter.check(true) }
 
+func (x *exactEngine) Outdated() string { return x.state.Outdated() }
+
+func (x *exactEngine) FieldStats() (hashes int, expired uint64) { return x.state.FieldStats() }
+
 func (x *exactEngine) Gone() (expired, evicted uint64) { return x.watchers.Gone() }
 func (x *exactEngine) Watch(room int) *region.Watcher  { return x.watchers.Watch(room) }
 

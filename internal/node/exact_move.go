@@ -32,7 +32,7 @@ func (x *exactEngine) importFrom(ctx context.Context, carrier *memoryEngine) err
 		for _, key := range keys {
 			now := x.n.now()
 			e, ok := carrier.Peek(now, key)
-			if ok && !yield(renewed(e, now)) {
+			if ok && !yield(renewed(e, now, x.state.Local().Now())) {
 				return
 			}
 		}
@@ -78,7 +78,7 @@ func (x *exactEngine) export() error {
 	keys, _ := tx.Scan(0, tx.Len())
 	for _, key := range keys {
 		if e, ok := tx.Get(key); ok {
-			failed = cmp.Or(failed, carrier.putAnew(renewed(e, tx.Now())))
+			failed = cmp.Or(failed, carrier.putAnew(renewed(e, tx.Now(), x.n.now())))
 		}
 	}
 	x.change.carrier.Store(carrier)
@@ -107,8 +107,11 @@ func (m *memoryEngine) putAnew(e cache.Element) error {
 }
 
 // renewed returns an element for a put into a region with another clock: with the lifetime that is
-// left at now, and without the versions of its fields.
-func renewed(e cache.Element, now int64) cache.Element {
+// left at now, and without the versions of its fields. there is the time on that clock, 0 if it has none yet.
+func renewed(e cache.Element, now, there int64) cache.Element {
+	if c, ok := e.Value.Held.(*collection.Collection); ok && c.HasLifetimes() && there != 0 {
+		e.Value = c.Postponed(there - now).Value()
+	}
 	attr := *e.Attr
 	if !attr.Eternal && attr.MaxLife > 0 {
 		attr.MaxLife = max(attr.MaxLife-time.Duration(now-e.LifeBegan())*time.Millisecond, time.Millisecond)

@@ -34,7 +34,7 @@ func (rs *regions) housekeep(ctx context.Context) error {
 }
 
 func (m *memoryEngine) housekeep(now time.Time) {
-	if m.Watched() {
+	if timed, _ := m.FieldStats(); timed > 0 || m.Watched() {
 		select {
 		case m.n.regions.watched <- struct{}{}:
 		default:
@@ -68,7 +68,7 @@ const (
 )
 
 // expire has the watchers of regions hear of the end of a life soon after it.
-// Housekeeping notices that there are any.
+// It also frees expired fields of hashes. Housekeeping notices that there are any.
 func (rs *regions) expire(ctx context.Context) error {
 	for {
 		select {
@@ -77,8 +77,11 @@ func (rs *regions) expire(ctx context.Context) error {
 		case <-rs.watched:
 		}
 		for watched := true; watched && ctx.Err() == nil; {
-			began := time.Now()
 			watched = false
+			for _, m := range rs.memories() { // this costs by what is due, so a longer pause would save nothing
+				watched = m.ExpireFields(rs.n.now(), -1) || watched
+			}
+			began := time.Now()
 			for _, m := range rs.memories() {
 				watched = m.ExpireDue(rs.n.now()) || watched
 			}

@@ -158,6 +158,19 @@ func (m *memoryEngine) Writable() bool {
 	return !m.n.closed.Load() && m.observed == "" && !m.handingOver()
 }
 
+// Outdated ignores the peers of a region that is not replicated, which are sent no values.
+func (m *memoryEngine) Outdated() string {
+	if m.digest == nil {
+		return ""
+	}
+	for _, e := range m.endpoints {
+		if name := e.mesh.Outdated(); name != "" {
+			return name
+		}
+	}
+	return ""
+}
+
 // maxPutText bounds key and value in PutText: copying more in vain would cost more than it saves.
 const maxPutText = 4 << 10
 

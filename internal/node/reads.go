@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/collection"
 	"lateral/internal/mutant"
 	"lateral/internal/region"
 )
@@ -117,6 +118,14 @@ func (m *memoryEngine) ask(ctx context.Context, key string, t region.Ticket) (ca
 }
 
 func (m *memoryEngine) askWith(ctx context.Context, key string, t region.Ticket, peers bool) (cache.Element, bool, error) {
+	e, ok, err := m.fetchAndFill(ctx, key, t, peers)
+	if ok && !collection.DropExpired(&e, m.n.now()) {
+		return cache.Element{}, false, err
+	}
+	return e, ok, err
+}
+
+func (m *memoryEngine) fetchAndFill(ctx context.Context, key string, t region.Ticket, peers bool) (cache.Element, bool, error) {
 	if !m.Asks() {
 		return cache.Element{}, false, nil
 	}
@@ -134,6 +143,9 @@ func (m *memoryEngine) askWith(ctx context.Context, key string, t region.Ticket,
 	expired := ok && !e.Stamp.IsZero() && e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), m.n.now(), m.n.now())
 	if expired && !mutant.Off(mutant.FetchedElementIsUnexpired) {
 		return cache.Element{}, false, nil // it ended while the other peers were waited for
+	}
+	if ok && collection.Over(&e.Value, m.n.now()) {
+		return cache.Element{}, false, nil
 	}
 	if ok {
 		m.NoteAuxHit()
@@ -243,7 +255,8 @@ func (m *memoryEngine) current(ctx context.Context, key string, t cache.Token) (
 	}
 	switch {
 	case newest.Stamp.Compare(t.Stamp) >= 0 && newest.State == cache.Live:
-		return newest, true, nil
+		exists := collection.DropExpired(&newest, m.n.now())
+		return newest, exists, nil
 	case newest.Stamp.Compare(t.Stamp) >= 0, !known && silent == 0 && (t.Removed || m.outlived(t)),
 		!known && m.Everywhere(t.Stamp): // so it was removed since, and that is forgotten by now
 		return cache.Element{}, false, nil

@@ -56,6 +56,8 @@
 // Patch changes some bytes in place, and holds back the versions of a long value from the log
 // (patch.go). A change of many members is merged before the shard is locked (plan.go).
 //
+// Each node removes the expired fields of a hash by itself, before any access (field_expiry.go).
+//
 // A removal of many keys (remove_many.go) first adds its range tombstone, which keeps out older
 // versions, and then sweeps one shard at a time.
 //

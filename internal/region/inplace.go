@@ -18,15 +18,16 @@ import (
 
 // An update is one write in place. The shard is locked for as long as the update is used.
 type update struct {
-	region  *Region
-	shard   *shard
-	entry   *entry // of the key; nil if it has none
-	slot    uint32 // of entry
-	hash    uint64 // of the key
-	turn    uint64 // of the clock, from nextStamp to send; only in a replicated region
-	now     int64
-	members int64 // membersWeight of the collection, as of ownCollection
-	more    bool  // see cache.Command.More
+	region   *Region
+	shard    *shard
+	entry    *entry // of the key; nil if it has none
+	slot     uint32 // of entry
+	hash     uint64 // of the key
+	turn     uint64 // of the clock, from nextStamp to send; only in a replicated region
+	now      int64
+	members  int64 // membersWeight of the collection, as of ownCollection
+	deadline int64 // its NextDeadline then
+	more     bool  // see cache.Command.More
 }
 
 // A changeLog is an auxiliary that keeps neither a change nor the bytes of its value, but copies
@@ -268,7 +269,7 @@ func (u *update) ownCollection() *collection.Collection {
 		u.entry.extra.object = u.collection().Fork()
 		u.entry.length |= privateBit
 	}
-	u.members = membersWeight(u.collection())
+	u.members, u.deadline = membersWeight(u.collection()), u.collection().NextDeadline()
 	return u.collection()
 }
 
@@ -300,10 +301,16 @@ func (u *update) restamp(stamp cache.Stamp, accessed int64, grown int, oldChecks
 		e.traits = t.traits.withWriter(e.traits, stamp.Node)
 		u.shard.rerank(t.policy, e, u.slot, cache.Live)
 	}
-	if !e.shared {
-		return
+	if e.shared {
+		u.replaceInDigest(old, oldChecksum, newChecksum)
 	}
-	// This computes cache.Element.Version of both, without making elements.
+}
+
+// replaceInDigest follows a change of a shared entry, which had the stamp old. It computes
+// cache.Element.Version of both versions, without making elements.
+func (u *update) replaceInDigest(old cache.Stamp, oldChecksum, newChecksum uint64) {
+	e := u.entry
+	stamp := e.stamp()
 	if e.attr.LifeFrom > cache.OwnLife {
 		old = cache.VersionOf(old, e.attr, cache.Live)
 		stamp = cache.VersionOf(stamp, e.attr, cache.Live)

@@ -159,7 +159,12 @@ func (u *update) canEditFlat() bool {
 
 // canEdit reports whether the entry is a collection that an Editor may change. An Editor leaves
 // the attributes as they are.
-func (u *update) canEdit() bool { return u.holdsOrdinary(cache.FormCollection) && u.keepsLife() }
+func (u *update) canEdit() bool {
+	if !u.holdsOrdinary(cache.FormCollection) || !u.keepsLife() {
+		return false
+	}
+	return !u.collection().Due(u.now) // expired fields must be removed first
+}
 
 // canReceive reports whether a foreign put directly follows the entry's version, and is live.
 //
@@ -213,6 +218,9 @@ func (u *update) canMergeDelta(key string, d *collection.Delta) bool {
 		return false // joinCollections would store other attributes
 	}
 	c := u.collection()
+	if c.Due(u.now) {
+		return false // expired fields must be removed first
+	}
 	if !c.Continues(d) {
 		return false // the key was replaced, or the collection may become a tombstone
 	}

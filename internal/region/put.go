@@ -72,6 +72,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 
 // putOwn stores a write of this node, with a stamp that is newer than all that the node has seen.
 func (r *Region) putOwn(c *cache.Command, w *write) (stamp cache.Stamp, stored bool) {
+	keepFieldLifetimes(c, w)
 	if isCollection(&c.Value) {
 		r.dropOutdatedPlan(c, w)
 		stamp, done := r.editCollection(c, w)

@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
+	"lateral/internal/collection"
 )
 
 // Get returns a live element from memory.
@@ -20,6 +21,11 @@ func (r *Region) Get(now int64, key string) (el cache.Element, ok bool) {
 	s := t.shard(hash)
 	t.rlock(s)
 	e, over := t.hit(s, key, hash, now)
+	if e != nil && over { // only some fields
+		t.runlock(s)
+		r.Expire(now, key)
+		return r.Get(now, key)
+	}
 	if e != nil {
 		e.load(&el)
 	}
@@ -99,7 +105,11 @@ func lend(use func(string), bytes string) {
 // Peek is Get for a caller that has counted its miss already: it notes no access.
 func (r *Region) Peek(now int64, key string) (cache.Element, bool) {
 	e, _ := r.Lookup(key)
-	return e, e.Attr != nil && e.State == cache.Live && !e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now)
+	if e.Attr == nil || e.State != cache.Live || e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now) {
+		return e, false
+	}
+	exists := collection.DropExpired(&e, now)
+	return e, exists
 }
 
 // Lookup returns what the region knows of a key, in any state, range tombstones
@@ -164,8 +174,9 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 	var rep cache.Reply
 	r.mem.each(func(rec record) bool {
 		switch {
-		case !rec.live(now) || !matches(rec.Key):
+		case !rec.live(now) || !matches(rec.Key) || collection.Over(&rec.Value, now):
 		case op == cache.GetMatching:
+			collection.DropExpired(&rec.Element, now)
 			rep.Elements = append(rep.Elements, rec.Element)
 		default:
 			rep.Keys = append(rep.Keys, rec.Key)

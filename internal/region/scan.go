@@ -87,7 +87,11 @@ func (s *shard) scanBucket(sc *scan, from uint32) {
 }
 
 func (e *entry) liveAt(now int64) bool {
-	return e.state == cache.Live && (e.attr.Eternal || !e.expired(now))
+	if e.state != cache.Live || (!e.attr.Eternal && e.expired(now)) {
+		return false
+	}
+	c := e.members()
+	return c == nil || !c.Over(now)
 }
 
 // RandomKey returns the key of a live element, each with the same probability. It draws a few times,

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/tidwall/btree"
 	"github.com/zeebo/xxh3"
 )
 
@@ -44,6 +45,8 @@ type shard struct {
 	lfu        frequencies        // used only with byFrequency
 	unsent     map[string]*unsent // by key; nil if empty
 	byTime     *timeIndex         // the table's, while that exists; else nil
+
+	deadlines *btree.BTreeG[fieldDeadline] // the live hashes with a field that expires; nil before the first
 
 	passes          atomic.Int32 // over the slots, that let go of the lock on their way
 	tally           tally

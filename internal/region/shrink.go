@@ -9,6 +9,7 @@ import "lateral/cache"
 // (JCS: ShrinkerThread.shrink, which spools these). A replicated region keeps idle elements, which
 // the next sync would bring back, and rewrites eternal ones after half of the retention.
 func (r *Region) Shrink(now int64) int {
+	r.ExpireFields(now, -1)
 	oldest := now - r.settings.Retention.Milliseconds()
 	horizon := max(now-r.remembered(), cache.Stamp{Time: r.stable()}.UnixMilli())
 	idle := r.settings.UseShrinker && !r.mode.Replicated() && r.settings.MaxMemoryIdle >= 0

@@ -49,6 +49,9 @@ type table struct {
 	evictions atomic.Uint64 // of live entries
 	unsent    atomic.Int64  // versions that patches hold back, in all shards
 
+	timedHashes   atomic.Int64 // those in shard.deadlines
+	expiredFields atomic.Uint64
+
 	forBudget  atomic.Uint64 // of evictions, those for a Budget, here or at a peer
 	overflowed atomic.Bool   // see Region.Overflowed
 }
@@ -95,7 +98,7 @@ func (t *table) runlock(s *shard) {
 }
 
 // hit returns the live entry of a key and counts the access. If it has expired, over is true and
-// the caller drops it.
+// the caller drops it. If fields of it have, it is returned with over, and nothing is counted.
 func (t *table) hit(s *shard, key string, hash uint64, now int64) (e *entry, over bool) {
 	e, _ = s.find(key, uint32(hash))
 	if e == nil || e.state != cache.Live {
@@ -105,6 +108,9 @@ func (t *table) hit(s *shard, key string, hash uint64, now int64) (e *entry, ove
 	if !e.attr.Eternal && e.expired(now) {
 		s.expired.Add(1)
 		return nil, true
+	}
+	if e.fieldsDue(now) {
+		return e, true
 	}
 	s.hits.Add(1)
 	t.touch(s, e, now)

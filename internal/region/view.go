@@ -23,7 +23,7 @@ func (r *Region) View(now int64, key string, kind collection.Kind, f func(*colle
 		return false
 	}
 	c, ok := e.extra.object.(*collection.Collection)
-	if !ok || c.Kind() != kind {
+	if !ok || c.Kind() != kind || c.Due(now) {
 		return false
 	}
 	s.hits.Add(1)

@@ -148,7 +148,7 @@ func (r *Region) Doubt() {
 
 // Notify passes on an event of elements that are held outside this package.
 func (ws *Watchers) Notify(e cache.Event) {
-	if e.Kind == cache.Expired {
+	if e.Kind == cache.Expired && e.Op != cache.Expire {
 		ws.expired.Add(1)
 	}
 	ws.send(&e)

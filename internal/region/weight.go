@@ -17,7 +17,7 @@ const (
 	ownAttrWeight    = 80 + 24     // attributes and traits that no other entry shares
 	collectionWeight = 320         // a collection without members, with its traits
 	memberWeight     = 64          // beyond Collection.Size
-	scoreWeight      = 28          // the second tree of a sorted set
+	scoreWeight      = 28          // the second tree of a sorted set, or of a hash with lifetimes
 )
 
 // allocated returns about how many bytes the runtime takes for an object of a size.
@@ -46,7 +46,7 @@ func membersWeight(c *collection.Collection) int64 {
 	if c.Kind() == collection.SortedSet {
 		each += scoreWeight
 	}
-	return int64(c.Len()*each + c.RemovedBytes())
+	return int64(c.Len()*each + c.Lifetimes()*scoreWeight + c.RemovedBytes())
 }
 
 func (e *entry) weight() int64 {
@@ -75,8 +75,11 @@ type tally struct {
 	unreported    int64 // the sum of the changes that the Budget does not have yet
 }
 
-// weigh adds an entry to the tally, or with the sign -1 takes it out.
+// weigh adds an entry to the tally and the index of deadlines, or with the sign -1 takes it out.
 func (t *table) weigh(s *shard, e *entry, sign int) {
+	if e.form == cache.FormCollection {
+		t.indexDeadline(s, e, sign)
+	}
 	if isLive(e.state) && isVolatile(e.attr) {
 		s.tally.volatile += sign
 		if !t.hadVolatile.Load() { // the load keeps the cache line shared
@@ -114,6 +117,7 @@ func (u *update) reweighEntry(grown int) {
 	var delta int64
 	if e.form == cache.FormCollection {
 		delta = int64(grown) + membersWeight(u.collection()) - u.members
+		u.region.mem.moveDeadline(u.shard, e.key(), u.deadline, u.collection().NextDeadline())
 	} else if grown != 0 {
 		delta = allocated(e.dataLen()) - allocated(e.dataLen()-grown)
 	}

@@ -22,12 +22,17 @@ type write struct {
 }
 
 // begin looks a key up for a zero write. The caller has locked its shard. It fills w in, because a
-// record is too large to be returned cheaply.
+// record is too large to be returned cheaply. What it finds has no expired fields.
 func (w *write) begin(r *Region, now int64, key string, hash uint64) {
 	r.mem.shard(hash).sendUnsent(r, key)
 	w.now, w.hash = now, hash
 	w.found = r.mem.peekInto(&w.prev, key, hash)
 	w.live = w.found && w.prev.live(now)
+	if c := w.prev.collection(); c != nil && w.live && c.Due(now) {
+		r.expireAllFields(now, key, hash)
+		*w = write{}
+		w.begin(r, now, key, hash)
+	}
 }
 
 // foundDead reports whether the key has a tombstone, a placeholder or an expired value.

@@ -124,17 +124,6 @@ func TestKillUser(t *testing.T) {
 	admin.expect("#0", "CLIENT", "KILL", "USER", "default")
 }
 
-// Lifetimes of fields are refused, with a hint what to do instead.
-func TestFieldsDoNotExpire(t *testing.T) {
-	c := newSite(t, 1).client(0, "2")
-	c.expect("#1", "HSET", "h", "f", "v")
-	for _, line := range []string{"HEXPIRE h 10 FIELDS 1 f", "HPEXPIRE h 10 FIELDS 1 f", "HTTL h FIELDS 1 f", "HPTTL h FIELDS 1 f", "HPERSIST h FIELDS 1 f"} {
-		if got := c.words(line); !strings.HasPrefix(got, "-ERR unknown command '") || !strings.Contains(got, "give the hash one with EXPIRE") {
-			t.Errorf("%s: %s", line, got)
-		}
-	}
-}
-
 // A read-only client cannot block others.
 func TestReaderPausesNobody(t *testing.T) {
 	s := newSite(t, 1, locked(t))

@@ -29,7 +29,7 @@ func dataGroups() []Group {
 	return []Group{
 		{"Strings", "string", slices.Concat(stringCommands, conditionalCommands, lcsCommands, counterCommands)},
 		{"Keys", "keyspace", slices.Concat(keyCommands, expireCommands, copyCommands, databaseCommands)},
-		{"Hashes", "hash", hashCommands},
+		{"Hashes", "hash", slices.Concat(hashCommands, fieldLifetimeCommands, fieldAccessCommands)},
 		{"Sets", "set", slices.Concat(setCommands, setOperationCommands)},
 		{"Sorted sets", "sortedset", slices.Concat(sortedSetCommands, rangeCommands, sortedPopCommands, sortedOperationCommands)},
 		{"Lists", "list", slices.Concat(listCommands, listPopCommands, sortCommands)},
@@ -131,8 +131,6 @@ func Unknown(args [][]byte) error {
 var hints = []struct{ names, hint string }{
 	{"xgroup xreadgroup xack xpending xclaim xautoclaim xinfo xsetid",
 		"streams have no consumer groups; read them with XREAD"},
-	{"hexpire hpexpire hexpireat hpexpireat httl hpttl hexpiretime hpexpiretime hpersist hgetex hsetex",
-		"a field has no lifetime of its own; give the hash one with EXPIRE, or each field a key"},
 	{"fcall function",
 		"functions are not supported; scripts are (EVAL)"},
 	{"cluster readonly readwrite asking",

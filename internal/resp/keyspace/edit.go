@@ -8,7 +8,7 @@ import (
 )
 
 // Edit changes the collection of a key; an absent key is an empty collection, and an empty one is
-// removed. event names the keyspace event. If f fails, nothing is changed.
+// removed. event names the keyspace event, or two with a + between them. If f fails, nothing is changed.
 //
 // f may be called several times, and under a lock of the region. So it must be quick, must not use
 // the session or write a reply, and must keep nothing of the collection but members that it removes.
@@ -86,6 +86,11 @@ func (v *Value) edit(kind collection.Kind) (*collection.Edit, error) {
 
 // Store replaces a key by a result of collection.Replace(kind), or removes it if that is empty.
 func (s *Session) Store(key []byte, kind collection.Kind, event string, result *collection.Edit) error {
+	if result.HasLifetimes() {
+		if err := s.Key(key).Region.CheckExtension(FieldLifetimes); err != nil {
+			return err
+		}
+	}
 	cmd := cache.Command{Op: cache.Remove}
 	if result.Len() > 0 {
 		cmd = cache.Command{Op: cache.Put, Value: result.Value(), Caller: s.space.events.bits(Event{classOf(kind), event})}

@@ -135,41 +135,60 @@ func (k *Keyspace) named(caller uint64) Event {
 	return k.events.known[number-1]
 }
 
-// Events returns the up to two events that Redis has for a change of a region.
-func (k *Keyspace) Events(change *cache.Event) [2]Event {
+// Events returns the up to three events that Redis has for a change of a region.
+func (k *Keyspace) Events(change *cache.Event) [3]Event {
+	if change.Op == cache.Expire {
+		return eventsOfFieldExpiry(change)
+	}
 	named := k.named(change.Caller)
 	switch change.Kind {
 	case cache.Expired:
-		return [2]Event{{classExpired, "expired"}}
+		return [3]Event{{classExpired, "expired"}}
 	case cache.Evicted:
-		return [2]Event{{classEvicted, "evicted"}}
+		return [3]Event{{classEvicted, "evicted"}}
 	case cache.Written:
 		return eventsOfWrite(change, named)
 	case cache.Removed:
 		return eventsOfRemoval(change, named)
 	}
-	return [2]Event{}
+	return [3]Event{}
 }
 
-func eventsOfWrite(change *cache.Event, named Event) [2]Event {
+func eventsOfWrite(change *cache.Event, named Event) [3]Event {
 	switch named {
 	case setAndExpire:
-		return [2]Event{{classString, "set"}, {classGeneric, "expire"}}
+		return [3]Event{{classString, "set"}, {classGeneric, "expire"}}
 	case Event{}:
-		return [2]Event{writeEvents[collection.KindOf(&change.Element.Value)]}
+		return [3]Event{writeEvents[collection.KindOf(&change.Element.Value)]}
 	}
-	return [2]Event{named}
+	first, second := named.split()
+	return [3]Event{first, second}
 }
 
-func eventsOfRemoval(change *cache.Event, named Event) [2]Event {
+// split returns the one or two events of a command.
+func (e Event) split() (first, second Event) {
+	before, after, _ := strings.Cut(e.Name, "+")
+	return Event{e.Class, before}, Event{e.Class, after}
+}
+
+func eventsOfFieldExpiry(change *cache.Event) [3]Event {
+	events := [3]Event{{classOf(collection.Hash), "hexpired"}}
+	if change.Kind == cache.Expired {
+		events[1] = Event{classGeneric, "del"}
+	}
+	return events
+}
+
+func eventsOfRemoval(change *cache.Event, named Event) [3]Event {
 	oneKey := change.Op == cache.Remove && !cache.IsPrefix(change.Element.Key)
 	if !oneKey || !change.Found {
-		return [2]Event{}
+		return [3]Event{}
 	}
 	if named.Class == classGeneric { // a key that is renamed or moved is not deleted
-		return [2]Event{named}
+		return [3]Event{named}
 	}
-	return [2]Event{named, {classGeneric, "del"}}
+	first, second := named.split()
+	return [3]Event{first, second, {classGeneric, "del"}}
 }
 
 // Caused reports whether the Caller of an event is this session. It may be called concurrently.

@@ -78,7 +78,11 @@ type Database struct {
 
 // Len counts the keys in memory.
 func (d *Database) Len() (n int) {
+	const promptly = 256 // hashes; more would hold up other clients
 	for _, r := range d.Regions {
+		if r.memory != nil {
+			r.memory.ExpireFields(r.Now(), promptly)
+		}
 		n += r.Len()
 	}
 	return n

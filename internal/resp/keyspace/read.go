@@ -149,6 +149,31 @@ func (h Hash) Get(name string) (value string, found bool) {
 	return fields.Lookup(h.flat, name)
 }
 
+// Deadline returns when a field expires, or 0, and whether it exists.
+func (h Hash) Deadline(name string) (deadline int64, found bool) {
+	if h.tree != nil {
+		return h.tree.Deadline(name)
+	}
+	_, found = fields.Lookup(h.flat, name)
+	return 0, found
+}
+
+// ViewHash is Session.View for both encodings of a hash.
+func ViewHash(s *Session, key []byte, f func(Hash)) error {
+	k := s.Key(key)
+	viewed := s.inPlace().view(k, collection.Hash, func(tree *collection.Collection) { f(Hash{tree: tree}) })
+	if viewed {
+		return nil
+	}
+	v := s.Lookup(k)
+	hash, err := v.Hash()
+	if err != nil {
+		return err
+	}
+	f(hash)
+	return nil
+}
+
 // Len counts the fields.
 func (h Hash) Len() int {
 	if h.tree != nil {

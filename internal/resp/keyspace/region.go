@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
+	"lateral/internal/resp/wire"
 )
 
 // A Region is a Store with the state that a Keyspace keeps for it.
@@ -69,6 +70,19 @@ func (r *Region) WritesThrough() bool { return r.Ordered && r.acks }
 
 // HasCommonVersions reports whether the primary can check a version that this member has watched.
 func (r *Region) HasCommonVersions() bool { return r.Ordered && r.tiers == nil }
+
+// CheckExtension precedes the creation of an extension (package collection), which what names in the plural.
+// It fails while a member could not hold one.
+func (r *Region) CheckExtension(what string) error {
+	name := r.Outdated()
+	if name == "" {
+		return nil
+	}
+	return wire.Error("ERR " + what + " need mesh protocol 8 on every node, and " + name + " runs an earlier release; upgrade it")
+}
+
+// FieldLifetimes is an argument of CheckExtension.
+const FieldLifetimes = "lifetimes of hash fields"
 
 // Flush sends peers the writes that an event loop has deferred.
 func (r *Region) Flush() { r.Tell() }

@@ -21,6 +21,10 @@ type Store interface {
 	Now() int64                    // ms since 1970, on the clock that lifetimes are judged by
 	Len() int
 	Expiring() int // of Len, the elements with a lifetime
+	// FieldStats counts the hashes with a field that expires, and the fields that have expired.
+	FieldStats() (hashes int, expired uint64)
+	// Outdated names a member that cannot hold extensions (package collection), or returns "".
+	Outdated() string
 	// Gone counts elements that were removed because they expired and because the region was
 	// full.
 	Gone() (expired, evicted uint64)

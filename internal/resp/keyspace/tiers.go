@@ -131,6 +131,9 @@ func readTiered(s *Session, k Key) (r reading) {
 		if e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), s.now, s.now) { // it has ended since
 			return r
 		}
+		if !collection.DropExpired(e, s.now) {
+			return r
+		}
 		return fetched
 	}
 	if s.loop != nil {

@@ -228,6 +228,11 @@ func (s *Session) Copy(v *Value, to Key, event string) error {
 		if err != nil {
 			return err
 		}
+		if members.NextDeadline() != 0 && to.Region != v.region {
+			if err := to.Region.CheckExtension(FieldLifetimes); err != nil {
+				return err
+			}
+		}
 		value = s.prepared.copyOf(members).Value() // its members are written now, and merge with nothing older
 	}
 	caller := s.space.events.bits(Event{classGeneric, event})

@@ -1,0 +1,224 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+	"unsafe"
+
+	"lateral/cache"
+	"lateral/internal/valuecodec"
+)
+
+// The versions of a field are ordered by the stamp of the value, and then by when the lifetime was set.
+// A change of the lifetime keeps the stamp. So it carries the value along for replicas that lack it, but
+// never replaces a concurrent write or undoes a concurrent removal.
+//
+// Each replica removes an expired field by its own clock (expiry.go). The tombstone has the version
+// of the field, and comes directly after it in this order: it keeps out that version and older ones,
+// and gives way to a lifetime that another replica has prolonged in time.
+
+// A lifetime says when a field expires.
+type lifetime struct {
+	deadline int64  // ms since 1970, the first at which the field is gone; or never
+	set      uint64 // the time (cache.Stamp.Time) of the change; not before the member's stamp
+}
+
+// never is the deadline of a lifetime that was taken back.
+const never = math.MaxInt64
+
+// lifetimeOverhead is the most that the encoding adds for a lifetime.
+const lifetimeOverhead = 9 + 9
+
+// A timedMember is a Member with a lifetime. A field of Member would move all members of all
+// collections to a larger size class.
+type timedMember struct {
+	Member
+	life lifetime
+}
+
+// timedBit is set in Member.time only if the member is the head of a timedMember.
+const timedBit = 1 << 63
+
+func (m *Member) timed() bool { return m.time&timedBit != 0 }
+
+// lifetime returns that of a timed member.
+func (m *Member) lifetime() *lifetime { return &(*timedMember)(unsafe.Pointer(m)).life }
+
+// newTimedMember is newMember with a lifetime.
+func newTimedMember(name, value string, s cache.Stamp, l lifetime) *Member {
+	var m *timedMember
+	var b []byte
+	switch size := len(name) + len(value); {
+	case size <= 16:
+		m, b = timedWithBytes[[16]byte]()
+	case size <= 32:
+		m, b = timedWithBytes[[32]byte]()
+	case size <= 64:
+		m, b = timedWithBytes[[64]byte]()
+	case size <= 128:
+		m, b = timedWithBytes[[128]byte]()
+	default:
+		m, b = new(timedMember), make([]byte, size)
+	}
+	m.fill(b, name, value)
+	m.time, m.life = timedBit, l
+	m.setStamp(s)
+	return &m.Member
+}
+
+func timedWithBytes[Array any]() (*timedMember, []byte) {
+	p := new(struct {
+		timedMember
+		bytes Array
+	})
+	return &p.timedMember, unsafe.Slice((*byte)(unsafe.Pointer(&p.bytes)), unsafe.Sizeof(p.bytes))
+}
+
+// withValue returns a member that differs only in its value. It copies no text.
+func (m *Member) withValue(value string) *Member {
+	other := *m
+	other.Value = value
+	if m.timed() {
+		return &(&timedMember{other, *m.lifetime()}).Member
+	}
+	return new(other)
+}
+
+// Deadline returns when a field expires, in ms since 1970, or 0 if it does not.
+func (m *Member) Deadline() int64 {
+	if !m.timed() || m.lifetime().deadline == never {
+		return 0
+	}
+	return m.lifetime().deadline
+}
+
+// changed returns the time of the last change of the value or the lifetime.
+func (m *Member) changed() uint64 {
+	if m.timed() {
+		return m.lifetime().set
+	}
+	return m.time
+}
+
+// supersedes reports whether m is a later version than old. ends says that m is a tombstone and old is not.
+func (m *Member) supersedes(old *Member, ends bool) bool {
+	if m.stamp() != old.stamp() {
+		return old.stamp().Before(m.stamp())
+	}
+	if !m.timed() || !old.timed() {
+		return m.timed()
+	}
+	ours, theirs := m.lifetime(), old.lifetime()
+	order := cmp.Or(cmp.Compare(ours.set, theirs.set), cmp.Compare(ours.deadline, theirs.deadline))
+	return order > 0 || (order == 0 && ends)
+}
+
+// append appends the encoding; s is the stamp of the member.
+func (l *lifetime) append(b []byte, s cache.Stamp) []byte {
+	b = binary.AppendUvarint(b, l.set-s.Time)
+	return binary.AppendUvarint(b, uint64(l.deadline%never))
+}
+
+func readLifetime(r *valuecodec.Reader, s cache.Stamp) lifetime {
+	l := lifetime{set: s.Time + r.Uvarint(), deadline: cmp.Or(int64(r.Uvarint()), never)}
+	if s.Time >= timedBit || l.set >= timedBit {
+		r.Fail("a lifetime that was set at no valid time")
+	}
+	return l
+}
+
+// Deadline returns that of a field, and whether the field exists.
+func (c *Collection) Deadline(name string) (deadline int64, found bool) {
+	if m := c.byName.find(c.kind.key(name), name); m != nil {
+		return m.Deadline(), true
+	}
+	return 0, false
+}
+
+// HasLifetimes reports whether a field has a lifetime, or one that was taken back.
+func (c *Collection) HasLifetimes() bool { return c.kind == Hash && c.byScore != nil }
+
+// Lifetimes counts those fields.
+func (c *Collection) Lifetimes() int {
+	if c.kind != Hash {
+		return 0
+	}
+	return c.byScore.len()
+}
+
+// HasLifetimes reports whether the edit has set a lifetime, or taken one back.
+func (e *Edit) HasLifetimes() bool { return e.timed }
+
+// Deadline returns that of a field, with the changes so far; 0 if it has none or does not exist.
+func (e *Edit) Deadline(name string) int64 {
+	if m := e.timedMember(name); m != nil {
+		return m.Deadline()
+	}
+	return 0
+}
+
+// timedMember returns a member, with the changes so far, if it is timed; else nil.
+func (e *Edit) timedMember(name string) *Member {
+	if !e.timed && !e.base.HasLifetimes() {
+		return nil
+	}
+	return e.findTimed(name)
+}
+
+func (e *Edit) findTimed(name string) (m *Member) {
+	if i := e.pending(name); i >= 0 {
+		m = e.changes[i].Member
+	} else if at := e.base.pointed(name); at != nil {
+		m = at.member
+	} else {
+		m = e.base.byName.find(Hash.key(name), name)
+	}
+	if m == nil || !m.timed() {
+		return nil
+	}
+	return m
+}
+
+// SetUntil is Set for a field of a hash that expires at a deadline, in ms since 1970. 0 is none.
+func (e *Edit) SetUntil(name, value string, deadline int64) (added bool) {
+	if deadline == 0 {
+		return e.Set(name, value)
+	}
+	added = !e.uncount(name)
+	e.record(change{Member: e.countTimed(name, value, cache.Stamp{}, deadline)})
+	return added
+}
+
+// AddUntil is SetUntil with the conditions of Add, for a deadline other than 0.
+func (e *Edit) AddUntil(name, value string, deadline int64) {
+	e.changes = append(e.changes, change{Member: e.countTimed(name, value, cache.Stamp{}, deadline)})
+}
+
+// Rewrite is Set, but a field keeps its lifetime.
+func (e *Edit) Rewrite(name, value string) (added bool) {
+	return e.SetUntil(name, value, e.Deadline(name))
+}
+
+// SetDeadline changes when a field expires, and reports whether the field exists. With 0 it never does.
+func (e *Edit) SetDeadline(name string, deadline int64) (found bool) {
+	value, found := e.get(name)
+	if !found {
+		return false
+	}
+	i := e.pending(name)
+	keepsStamp := i < 0 || e.changes[i].keepsStamp
+	e.uncount(name)
+	e.record(change{Member: e.countTimed(name, value, e.baseStamp(name), cmp.Or(deadline, never)), keepsStamp: keepsStamp})
+	return true
+}
+
+// countTimed makes a timed member, and adds it to len and bytes.
+func (e *Edit) countTimed(name, value string, s cache.Stamp, deadline int64) *Member {
+	m := e.arena.timedMember(name, value, s, lifetime{deadline: max(deadline, 1)})
+	e.len, e.bytes = e.len+1, e.bytes+m.size()
+	e.timed = true
+	return m
+}
