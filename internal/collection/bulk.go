@@ -37,6 +37,9 @@ func (c *Collection) applyBulk(d *Delta, members []*Member, removed bool, now ui
 	for _, old := range displaced {
 		c.bytes -= old.member.size()
 		c.checksum -= old.member.checksum()
+		if c.kind == Stream {
+			c.unindexPending(c.owner, old.member)
+		}
 	}
 	if c.kind == SortedSet && len(displaced) > 0 {
 		c.byScore, _ = c.owner.rebuild(c.byScore, inScoreOrder(displaced), true)
@@ -57,6 +60,9 @@ func (c *Collection) indexAll(added []item) {
 		c.newest = max(c.newest, it.member.changed())
 		c.bytes += it.member.size()
 		c.checksum += it.member.checksum()
+		if c.kind == Stream {
+			c.indexPending(c.owner, it.member)
+		}
 	}
 	if c.kind == SortedSet {
 		c.byScore, _ = c.owner.rebuild(c.byScore, inScoreOrder(added), false)

@@ -16,7 +16,7 @@ type Collection struct {
 	loans loans // active only in the copy that View or Edit.Base lends
 	header
 	byName   *node         // all members, each newer than header.cleared
-	byScore  *node         // the same members of a sorted set; of a hash the timed ones, by deadline
+	byScore  *node         // the members of a sorted set; the timed ones of a hash; the pending entries of a stream
 	bytes    int           // the sum of their sizes
 	checksum uint64        // the sum of their checksums
 	newest   uint64        // no member has a later stamp or lifetime (Member.changed)

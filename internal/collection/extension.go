@@ -4,6 +4,7 @@ package collection
 
 import (
 	"iter"
+	"strings"
 
 	"lateral/cache"
 	"lateral/internal/valuecodec"
@@ -16,10 +17,7 @@ import (
 // admitted to an exact region that has any.
 
 // isGroupState reports whether a name in a stream belongs to a consumer group.
-func isGroupState(name string) bool { return false }
-
-// hasGroupState reports whether a stream has such a member.
-func (c *Collection) hasGroupState() bool { return false }
+func isGroupState(name string) bool { return strings.HasPrefix(name, zeroID) }
 
 // extensionFlags returns the flags that mark a member as an extension, or 0.
 func (k Kind) extensionFlags(m *Member) byte {
@@ -34,7 +32,7 @@ func (k Kind) extensionFlags(m *Member) byte {
 
 // Extended reports whether a member is an extension. Tombstones do not count.
 func (c *Collection) Extended() bool {
-	return c.HasLifetimes() || (c.kind == Stream && c.hasGroupState())
+	return c.HasLifetimes() || c.HasGroups()
 }
 
 // HasExtensions reports whether the encoding of a collection or a delta has any, also among its tombstones.

@@ -190,6 +190,8 @@ func (c *Collection) index(o owner, m *Member) {
 	}
 	if c.kind == SortedSet {
 		o.put(&c.byScore, prefix(m.Value), m)
+	} else if c.kind == Stream {
+		c.indexPending(o, m)
 	}
 	c.bytes += m.size()
 	c.checksum += m.checksum()
@@ -202,6 +204,8 @@ func (c *Collection) unindex(o owner, old *Member) {
 	}
 	if c.kind == SortedSet {
 		o.remove(&c.byScore, prefix(old.Value), old.Name)
+	} else if c.kind == Stream {
+		c.unindexPending(o, old)
 	}
 	if old.timed() {
 		o.remove(&c.byScore, uint64(old.lifetime().deadline), old.Name)

@@ -6,21 +6,32 @@ import (
 	"cmp"
 	"encoding/binary"
 	"math"
+	"slices"
 	"strconv"
 	"unsafe"
 
+	"lateral/cache"
 	"lateral/internal/valuecodec"
 )
 
-// The entries of a stream are its members from rank 1 on. The name of one is its ID and, as in a
-// list, eight random bytes: two nodes may give out the same ID. The member of rank 0 has no name;
-// its value is the last ID given out, and it keeps a stream without entries in existence.
+// The entries of a stream are its last members. The name of one is its ID and, as in a list, eight
+// random bytes: two nodes may give out the same ID. Before them are the members of its consumer groups
+// (stream_groups.go). The member of rank 0 has no name; it keeps a stream without entries in existence,
+// and its value is the StreamState:
+//
+//	ID       the last one given out: two big-endian uint64
+//	uvarint  the number of entries ever added
+//	ID       the largest one that XDEL has removed, if there is any
+//
+// The first releases read and write only the first field, so the others may be missing.
 
-// An ID identifies an entry of a stream.
+// An ID identifies an entry of a stream. No entry has the zero ID.
 type ID struct{ Time, Seq uint64 }
 
 // MaxID is the largest ID.
 var MaxID = ID{math.MaxUint64, math.MaxUint64}
+
+const idSize = 16
 
 // String returns the ID as Redis writes it.
 func (id ID) String() string { return string(id.Append(make([]byte, 0, 41))) }
@@ -35,46 +46,151 @@ func (id ID) Compare(o ID) int {
 	return cmp.Or(cmp.Compare(id.Time, o.Time), cmp.Compare(id.Seq, o.Seq))
 }
 
-func parseID(s string) ID { return ID{prefix(s), prefix(s[min(len(s), 8):])} }
+func (id ID) appendBinary(b []byte) []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, id.Time), id.Seq)
+}
 
-// Entry returns the ID of an entry and its fields and values.
-func (m *Member) Entry() (id ID, words []string) {
+// skip returns what follows the first n bytes, which a malformed member may lack.
+func skip(s string, n int) string { return s[min(len(s), n):] }
+
+func parseID(s string) ID { return ID{prefix(s), prefix(skip(s, 8))} }
+
+// ID returns the ID of an entry.
+func (m *Member) ID() ID { return parseID(m.Name) }
+
+// AppendWords appends the fields and values of an entry.
+func (m *Member) AppendWords(words []string) []string {
 	for r := (valuecodec.Reader{Rest: m.Value}); r.Rest != ""; {
 		words = append(words, r.Text())
 	}
-	return parseID(m.Name), words
+	return words
 }
 
+// Entry returns the ID of an entry and its fields and values.
+func (m *Member) Entry() (id ID, words []string) { return m.ID(), m.AppendWords(nil) }
+
 // Entries counts the entries of a stream.
-func (c *Collection) Entries() int { return c.Len() - c.Seek(ID{}, false) }
+func (c *Collection) Entries() int { return c.Len() - c.firstEntry() }
+
+// firstEntry returns the rank of the first entry. Each trim asks for it.
+func (c *Collection) firstEntry() int {
+	if c.Len() > 1 && c.byName.items[0].member.Name == "" && c.byName.at(1).key > 0 {
+		return 1
+	}
+	return c.Seek(ID{}, true)
+}
 
 // Seek returns the rank of the first entry with at least an ID, or with after a larger one.
 func (c *Collection) Seek(id ID, after bool) int {
-	if id == (ID{}) && !after { // each trim asks for the first entry
-		if c.Has("") {
-			return 1
-		}
-		return 0
+	if id == (ID{}) && !after {
+		return c.firstEntry()
 	}
-	return c.Search(func(m *Member) bool {
-		order := parseID(m.Name).Compare(id)
-		return m.Name != "" && (order > 0 || (order == 0 && !after))
+	return c.byName.search(func(it item) bool {
+		if it.key != id.Time {
+			return it.key > id.Time
+		}
+		seq := it.member.ID().Seq
+		return seq > id.Seq || (seq == id.Seq && !after)
 	})
+}
+
+// EntryAt returns the entry of a rank. No write changes an entry, so even a callback may keep it.
+func (c *Collection) EntryAt(rank int) *Member { return c.byName.at(rank).member }
+
+// AppendEntries is EntryAt for the ranks [from, to).
+func (c *Collection) AppendEntries(entries []*Member, from, to int) []*Member {
+	entries = slices.Grow(entries, to-from)
+	c.byName.walk(from, to, false, func(m *Member) bool {
+		entries = append(entries, m)
+		return true
+	})
+	return entries
+}
+
+// FindEntry is EntryAt by ID. It returns nil if there is none.
+func (c *Collection) FindEntry(id ID) *Member {
+	rank := c.Seek(id, false)
+	if rank == c.Len() {
+		return nil
+	}
+	if m := c.EntryAt(rank); m.ID() == id {
+		return m
+	}
+	return nil
+}
+
+// TopID returns the ID of the last entry, zero if there is none.
+func (c *Collection) TopID() ID {
+	if c.Len() == 0 {
+		return ID{}
+	}
+	return c.EntryAt(c.Len() - 1).ID() // that of any other member reads as zero
 }
 
 // LastID returns the largest ID that a stream has had.
 func (c *Collection) LastID() ID {
-	given, _ := c.Get("")
-	if c.Len() > 0 {
-		given = max(given, c.At(c.Len()-1).Name) // an entry of another node may be ahead
+	state, _ := c.Get("")
+	given, top := parseID(state), c.TopID()
+	if top.Compare(given) > 0 { // an entry of another node may be ahead
+		return top
 	}
-	return parseID(given)
+	return given
+}
+
+// A StreamState is what a stream remembers of entries that it may have lost since.
+type StreamState struct {
+	LastID     ID    // see Collection.LastID
+	Added      int64 // entries, since the stream was created
+	MaxDeleted ID    // the largest that XDEL has removed; trimming does not count
+}
+
+func parseStreamState(value string) StreamState {
+	r := valuecodec.Reader{Rest: skip(value, idSize)}
+	s := StreamState{LastID: parseID(value)}
+	if r.Rest != "" {
+		s.Added = int64(r.Uvarint())
+		s.MaxDeleted = parseID(r.Rest)
+	}
+	return s
+}
+
+// StreamState returns the state of a stream.
+func (c *Collection) StreamState() StreamState {
+	value, _ := c.Get("")
+	s := parseStreamState(value)
+	s.LastID = c.LastID()
+	s.Added = max(s.Added, int64(c.Entries())) // of concurrent writers only one has counted
+	return s
+}
+
+// StreamStateWrittenAt reports whether the write with a stamp has set the state.
+func (c *Collection) StreamStateWrittenAt(s cache.Stamp) bool {
+	m := c.byName.find(0, "")
+	return m != nil && m.stamp() == s
+}
+
+// SetStreamState writes the state of a stream, which then exists even without entries.
+func (e *Edit) SetStreamState(s StreamState) {
+	value := s.LastID.appendBinary(make([]byte, 0, 2*idSize+binary.MaxVarintLen64))
+	value = binary.AppendUvarint(value, uint64(s.Added))
+	if s.MaxDeleted != (ID{}) {
+		value = s.MaxDeleted.appendBinary(value)
+	}
+	e.Set("", view(value))
 }
 
 // Append adds an entry to a stream. Without words it only uses up the ID.
 func (e *Edit) Append(id ID, words [][]byte) {
-	name := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 24), id.Time), id.Seq)
-	e.Set("", string(name))
+	old, _ := e.get("")
+	state := parseStreamState(old)
+	if len(old) <= idSize {
+		state.Added = int64(e.base.Entries())
+	}
+	state.LastID = id
+	if state.Added < math.MaxInt64 {
+		state.Added++
+	}
+	e.SetStreamState(state)
 	if len(words) == 0 {
 		return
 	}
@@ -82,5 +198,8 @@ func (e *Edit) Append(id ID, words [][]byte) {
 	for _, w := range words {
 		value = append(binary.AppendUvarint(value, uint64(len(w))), w...)
 	}
-	e.addItem(name, unsafe.String(&value[0], len(value)))
+	e.addItem(id.appendBinary(make([]byte, 0, idSize+8)), view(value))
 }
+
+// view returns bytes as a string, for a function that does not keep it.
+func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

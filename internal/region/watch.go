@@ -22,10 +22,11 @@ type Watchers struct {
 	all atomic.Pointer[[]*Watcher] // nil if there are none; the list is immutable
 }
 
-// watchers adds the functions of OnWrite, which are changed under mu as well.
+// watchers adds the functions of OnWrite and OnRemoval, which are changed under mu as well.
 type watchers struct {
 	Watchers
-	onWrite atomic.Pointer[func(key string)]
+	onWrite   atomic.Pointer[func(key string)]
+	onRemoval atomic.Pointer[func(key string, many bool)]
 }
 
 // A Watcher is a bounded queue of events; see cache.Watcher. One goroutine at a
@@ -170,6 +171,17 @@ func (r *Region) OnWrite(f func(key string)) {
 	r.watchers.onWrite.Store(&all)
 }
 
+// OnRemoval is OnWrite for removals, expiries and evictions. With many, any key may be gone.
+func (r *Region) OnRemoval(f func(key string, many bool)) {
+	r.watchers.mu.Lock()
+	defer r.watchers.mu.Unlock()
+	all := f
+	if earlier := r.watchers.onRemoval.Load(); earlier != nil {
+		all = func(key string, many bool) { (*earlier)(key, many); f(key, many) }
+	}
+	r.watchers.onRemoval.Store(&all)
+}
+
 // notifyKey calls the functions of OnWrite.
 func (r *Region) notifyKey(key string) {
 	if f := r.watchers.onWrite.Load(); f != nil {
@@ -206,6 +218,9 @@ func (r *Region) notifyWritten(c *cache.Command, rec *record, hash uint64, found
 }
 
 func (r *Region) notifyRemoved(c *cache.Command, op cache.Op, key string, s cache.Stamp, found bool) {
+	if f := r.watchers.onRemoval.Load(); f != nil && found {
+		(*f)(key, op != cache.Remove || cache.IsPrefix(key))
+	}
 	if !r.Watched() {
 		return
 	}
@@ -224,6 +239,9 @@ func (r *Region) notifyExpired(w *write) {
 func (r *Region) notifyGone(kind cache.EventKind, rec *record) {
 	if rec.State != cache.Live {
 		return
+	}
+	if f := r.watchers.onRemoval.Load(); f != nil {
+		(*f)(rec.Key, false)
 	}
 	if kind == cache.Expired {
 		r.watchers.expired.Add(1)

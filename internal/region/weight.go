@@ -46,7 +46,7 @@ func membersWeight(c *collection.Collection) int64 {
 	if c.Kind() == collection.SortedSet {
 		each += scoreWeight
 	}
-	return int64(c.Len()*each + c.Lifetimes()*scoreWeight + c.RemovedBytes())
+	return int64(c.Len()*each + (c.Lifetimes()+c.AllPending())*scoreWeight + c.RemovedBytes())
 }
 
 func (e *entry) weight() int64 {

@@ -17,13 +17,15 @@ import (
 	"lateral/internal/exact"
 	"lateral/internal/node"
 	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/memnet"
 )
 
 // A minority is the third of three hosts with an exact region, which a test cuts off.
 type minority struct {
 	*hall
-	net *memnet.Net
+	net  *memnet.Net
+	node *lateral.Node
 }
 
 func hostAddr(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}) }
@@ -51,9 +53,19 @@ func inMinority(t *testing.T, test func(t *testing.T, m minority)) {
 			store, _ := n.Store("R")
 			region = node.OfStore(store).Exact()
 		}
-		inHall(t, n, func(c *resp.Config) { c.Exact = func(string) *exact.Region { return region } }, func(t *testing.T, h *hall) {
+		asInAService := func(c *resp.Config) {
+			c.Exact = func(string) *exact.Region { return region }
+			c.Open = func(name string) (keyspace.Store, error) {
+				store, err := n.Store(name)
+				if err != nil {
+					return nil, err
+				}
+				return store.Unencoded(), nil
+			}
+		}
+		inHall(t, n, asInAService, func(t *testing.T, h *hall) {
 			time.Sleep(20 * time.Second)
-			test(t, minority{h, network})
+			test(t, minority{h, network, n})
 			network.HealAll()
 		})
 	})

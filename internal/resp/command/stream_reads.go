@@ -52,6 +52,24 @@ func parseStreamBound(arg []byte, seq uint64) (streamBound, error) {
 	return streamBound{id, open}, err
 }
 
+// parseStreamStart reads the lower end of a range.
+func parseStreamStart(arg []byte) (streamBound, error) {
+	b, err := parseStreamBound(arg, 0)
+	if b.open && b.id == collection.MaxID {
+		return b, wire.Error("ERR invalid start ID for the interval")
+	}
+	return b, err
+}
+
+// parseStreamEnd reads the upper end of a range.
+func parseStreamEnd(arg []byte) (streamBound, error) {
+	b, err := parseStreamBound(arg, math.MaxUint64)
+	if err == nil && b.open && b.id == (collection.ID{}) {
+		return b, wire.Error("ERR invalid end ID for the interval")
+	}
+	return b, err
+}
+
 // An xrange is XRANGE or XREVRANGE, with its arguments.
 type xrange struct {
 	reverse   bool
@@ -63,18 +81,13 @@ func (x *xrange) parse(first, last []byte, options [][]byte) (err error) {
 	if x.reverse {
 		first, last = last, first
 	}
-	x.low, err = parseStreamBound(first, 0)
+	x.low, err = parseStreamStart(first)
 	if err != nil {
 		return err
 	}
-	x.high, err = parseStreamBound(last, math.MaxUint64)
-	switch {
-	case err != nil:
+	x.high, err = parseStreamEnd(last)
+	if err != nil {
 		return err
-	case x.low.open && x.low.id == collection.MaxID:
-		return wire.Error("ERR invalid start ID for the interval")
-	case x.high.open && x.high.id == collection.ID{}:
-		return wire.Error("ERR invalid end ID for the interval")
 	}
 	x.count = math.MaxInt64
 	for ; len(options) > 0; options = options[2:] {
@@ -113,11 +126,32 @@ func (x xrange) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 func writeEntries(w *wire.Writer, stream *collection.Collection, from, to int, reverse bool) {
 	w.Array(to - from)
 	for m := range stream.Range(from, to, reverse) {
-		id, words := m.Entry()
-		w.Array(2)
-		w.Bulk(id.String())
-		w.Bulks(words)
+		writeEntry(w, m)
 	}
+}
+
+func writeEntry(w *wire.Writer, m *collection.Member) {
+	w.Array(2)
+	writeID(w, m.ID())
+	w.Bulks(m.AppendWords(make([]string, 0, 16)))
+}
+
+func writeID(w *wire.Writer, id collection.ID) { w.Bytes(id.Append(make([]byte, 0, maxIDLength))) }
+
+// beginStreams begins the reply of a read of so many streams. beginStream precedes the entries of each.
+func beginStreams(w *wire.Writer, n int) {
+	if w.RESP3 {
+		w.Map(n)
+	} else {
+		w.Array(n)
+	}
+}
+
+func beginStream(w *wire.Writer, key []byte) {
+	if !w.RESP3 {
+		w.Array(2)
+	}
+	w.Bytes(key)
 }
 
 func findStreams(args [][]byte) (first, last int) {
@@ -141,6 +175,10 @@ func parseXRead(args [][]byte) (x xread, err error) {
 		case isWord(args[0], "block"):
 			x.read.Blocks = true
 			x.read.Timeout, err = ParseMilliseconds(args[1])
+		case isWord(args[0], "group") && len(args) > 2:
+			err = wire.Error("ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.")
+		case isWord(args[0], "noack"):
+			err = wire.Error("ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.")
 		default:
 			err = ErrSyntax
 		}
@@ -177,6 +215,8 @@ func (x *xread) resolveIDs(streams []*collection.Collection) (after []collection
 			if stream.Entries() > 1 {
 				after[i], _ = stream.At(stream.Len() - 2).Entry()
 			}
+		case given == ">":
+			err = wire.Error("ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.")
 		default:
 			after[i], err = parseStreamID(given, 0)
 		}
@@ -227,20 +267,13 @@ func writeStreams(w *wire.Writer, keys [][]byte, streams []*collection.Collectio
 			withEntries = append(withEntries, i)
 		}
 	}
-	start := len(w.B)
-	switch {
-	case len(withEntries) == 0:
+	if len(withEntries) == 0 {
 		return false, nil
-	case w.RESP3:
-		w.Map(len(withEntries))
-	default:
-		w.Array(len(withEntries))
 	}
+	start := len(w.B)
+	beginStreams(w, len(withEntries))
 	for _, i := range withEntries {
-		if !w.RESP3 {
-			w.Array(2)
-		}
-		w.Bytes(keys[i])
+		beginStream(w, keys[i])
 		from := streams[i].Seek(after[i], true)
 		_, n := page(0, count, streams[i].Len()-from)
 		writeEntries(w, streams[i], from, from+n, false)

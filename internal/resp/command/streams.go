@@ -13,7 +13,7 @@ import (
 	"lateral/internal/resp/wire"
 )
 
-// Streams as logs of events, which job queues keep. There are no consumer groups.
+// Streams as logs of events, which job queues keep. Their consumer groups are in stream_groups.go.
 var streamCommands = []Command{
 	{Name: "XADD", Arity: -5, Flags: Write | DenyOOM | Series | Accumulates, Keys: oneKey, Run: runXAdd,
 		Usage:   "key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT n]] *|id field value [field value …]",
@@ -113,7 +113,7 @@ func (t *trimming) trim(e *collection.Edit, added int) int {
 	}
 	stream := e.Base()
 	entries := stream.Entries()
-	first := stream.Len() - entries // a member before them keeps the last ID
+	first := stream.Len() - entries // the members before them keep the last ID and the groups
 	overLength := int64(entries+added) - t.maxLen
 	belowMinID := int64(stream.Seek(t.minID, false) - first)
 	n := max(overLength, belowMinID)
@@ -205,28 +205,65 @@ func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		} else {
 			e.Append(id, rest[1:])
 		}
-		return nil
+		return checkRoomForGroups(e)
 	})
 	w.BulkOrNull(text(id.Append(make([]byte, 0, maxIDLength))), added)
 	return err
 }
 
+// groupReserve is the part of a collection that XADD leaves to consumer groups. A delivery needs room too,
+// so a stream that was filled up to the limit could not be drained.
+const groupReserve = collection.MaxBytes / 16
+
+func checkRoomForGroups(e *collection.Edit) error {
+	if e.Room() >= groupReserve || e.Freed() >= 0 || !e.Base().HasGroups() {
+		return nil
+	}
+	return wire.OverLimit("a stream with consumer groups may have %d MiB: trim it", (collection.MaxBytes-groupReserve+1<<19)>>20)
+}
+
 func runXDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	ids := make([]collection.ID, len(args)-2)
-	for i, arg := range args[2:] {
+	// Where writes have no order, a write of the state would bring back a stream that a peer is removing.
+	notes := ks.Key(args[1]).Region.OrdersWrites()
+	removed := 0
+	err := ks.Edit(args[1], collection.Stream, "xdel", func(e *collection.Edit) error {
+		largest, err := removeEntries(e, args[2:])
+		removed = e.Base().Len() - e.Len()
+		if removed > 0 && notes {
+			noteDeleted(e, largest)
+		}
+		return err
+	})
+	w.Int(int64(removed))
+	return err
+}
+
+// removeEntries returns the largest of some IDs that the stream has had an entry for.
+func removeEntries(e *collection.Edit, ids [][]byte) (largest collection.ID, err error) {
+	stream := e.Base()
+	if stream.Len() == 0 { // Redis does not read the IDs then
+		return largest, nil
+	}
+	for _, arg := range ids {
 		id, err := parseStreamID(text(arg), 0)
 		if err != nil {
-			return err
+			return largest, err
 		}
-		ids[i] = id
-	}
-	return editAndCount(ks, w, args[1], collection.Stream, "xdel", func(e *collection.Edit) int {
-		stream := e.Base()
-		for _, id := range ids {
-			for m := range stream.Range(stream.Seek(id, false), stream.Seek(id, true), false) {
-				e.Remove(m.Name) // an ID may be named twice
+		for m := range stream.Range(stream.Seek(id, false), stream.Seek(id, true), false) {
+			e.Remove(m.Name) // an ID may be named twice
+			if id.Compare(largest) > 0 {
+				largest = id
 			}
 		}
-		return stream.Len() - e.Len()
-	})
+	}
+	return largest, nil
+}
+
+// noteDeleted records the ID of a removed entry, from which consumer groups know that their lag is unknown.
+func noteDeleted(e *collection.Edit, id collection.ID) {
+	state := e.Base().StreamState()
+	if id.Compare(state.MaxDeleted) > 0 {
+		state.MaxDeleted = id
+		e.SetStreamState(state)
+	}
 }

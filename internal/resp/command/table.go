@@ -37,6 +37,7 @@ func dataGroups() []Group {
 		{"HyperLogLog", "hyperloglog", hyperLogLogCommands},
 		{"Places", "geo", slices.Concat(geoCommands, geoSearchCommands)},
 		{"Streams", "stream", slices.Concat(streamCommands, streamReadCommands)},
+		{"Consumer groups", "stream", slices.Concat(streamGroupCommands, streamDeliveryCommands, streamClaimCommands, streamInfoCommands)},
 		{"Java values", "", javaCommands},
 		{GroupTransactions, "transaction", slices.Concat(watchCommands, scriptCommands)},
 		{GroupPubSub, "pubsub", publishCommands},
@@ -129,8 +130,6 @@ func Unknown(args [][]byte) error {
 
 // hints say what to do instead of Redis commands that are not supported.
 var hints = []struct{ names, hint string }{
-	{"xgroup xreadgroup xack xpending xclaim xautoclaim xinfo xsetid",
-		"streams have no consumer groups; read them with XREAD"},
 	{"fcall function",
 		"functions are not supported; scripts are (EVAL)"},
 	{"cluster readonly readwrite asking",

@@ -36,6 +36,16 @@ func (s *Sender) holdsAny(target *Target, keys [][]byte) bool {
 	})
 }
 
+// isDue reports whether this member's copy of a region has anything for a read of a consumer group. While
+// it has not, the leader is spared the request, which may write and so would wake all other consumers.
+func (s *Sender) isDue(target *Target, read *keyspace.Read) bool {
+	ks := s.runner.Session
+	return slices.ContainsFunc(read.Keys, func(key []byte) bool {
+		e, found := target.region.Get(ks.Now(), ks.Key(key).Name)
+		return read.Due(&e, found)
+	})
+}
+
 // popIfEmpty carries out a blocking pop if this member sees no item for it. Other pops are sent with
 // the rest of the pipeline.
 func (s *Sender) popIfEmpty(target *Target, cmd *command.Command, args [][]byte) (answered bool) {
@@ -43,7 +53,7 @@ func (s *Sender) popIfEmpty(target *Target, cmd *command.Command, args [][]byte)
 		target.isQueue.Store(true)
 	}
 	read, blocks := s.waitOf(cmd, args)
-	if !blocks || s.holdsAny(target, read.Keys) {
+	if !blocks || read.Ready != nil || s.holdsAny(target, read.Keys) { // a group is read at least once
 		return false
 	}
 	s.Flush()
@@ -84,10 +94,14 @@ func (s *Sender) waitAfterFailure(target *Target, u unit, err error) (waited boo
 //
 // A pop that ends in doubt may have taken an item, so it cannot go on waiting. While this member sees
 // no item, it therefore only asks whether there is one.
-func (s *Sender) attempt(target *Target, cmd *command.Command, args, keys [][]byte) (outcome, error) {
+func (s *Sender) attempt(target *Target, cmd *command.Command, args [][]byte, read *keyspace.Read) (outcome, error) {
 	blocked := outcome{retry: args}
-	if cmd.Has(command.Write) && !s.holdsAny(target, keys) {
-		reply, err := s.callOne(target, append([][]byte{[]byte("EXISTS")}, keys...))
+	if read.Ready != nil {
+		if !s.isDue(target, read) {
+			return blocked, nil
+		}
+	} else if cmd.Has(command.Write) && !s.holdsAny(target, read.Keys) {
+		reply, err := s.callOne(target, append([][]byte{[]byte("EXISTS")}, read.Keys...))
 		switch {
 		case errors.Is(err, cache.ErrNoMajority), errors.Is(err, cache.ErrInDoubt):
 			return blocked, err
@@ -128,7 +142,7 @@ func (s *Sender) retryBlocked(target *Target, args [][]byte, timeout time.Durati
 	defer resume()
 	defer s.client.Resumed(cmd, args)
 	for { // the first attempt is made whatever the timeout is
-		o, err := s.attempt(target, cmd, args, read.Keys)
+		o, err := s.attempt(target, cmd, args, &read)
 		switch {
 		case o.blocks():
 		case err != nil:

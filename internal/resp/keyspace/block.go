@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/collection"
 	"lateral/internal/order"
 	"lateral/internal/resp/wire"
@@ -25,6 +26,25 @@ type Read struct {
 	Timeout     time.Duration // 0: for ever
 	// Try carries out the read on one key. It writes nothing unless it has answered.
 	Try func(ks *Session, w *wire.Writer, key []byte) (answered bool, err error)
+	// Ready is set for a read of a consumer group, which takes entries from a stream that stays. It reports
+	// whether Try would answer. Such a read is also tried, and fails, when a key is removed or replaced.
+	Ready func(stream *collection.Collection) bool
+}
+
+// takes reports whether the read is a write too.
+func (r *Read) takes() bool { return r.Kind != collection.Stream || r.Ready != nil }
+
+// Due reports whether the read is to be tried on an element, or on the absence of one.
+func (r *Read) Due(e *cache.Element, found bool) bool {
+	ofKind := found && collection.KindOf(&e.Value) == r.Kind
+	if r.Ready == nil {
+		return ofKind // as in Redis, it goes on waiting while the key has another type
+	}
+	if !ofKind {
+		return true
+	}
+	stream, err := collection.Of(e.Value, e.Stamp)
+	return err != nil || r.Ready(stream)
 }
 
 // A Waiter is a blocked Read.
@@ -67,6 +87,9 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 		if err := s.space.followWrites(k.Region); err != nil {
 			return false, err
 		}
+		if r.Ready != nil {
+			s.space.followRemovals(k.Region)
+		}
 		waiter.keys = append(waiter.keys, k)
 		waiter.regions = waiter.regions.With(k.Region)
 	}
@@ -76,8 +99,7 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	waiter.session = &Session{space: s.space, ctx: s.ctx, client: s.client, caller: s.caller, selected: s.selected}
 	waiter.session.Origin = s.Origin
 	waiter.session.writes.ever = s.writes.ever
-	takes := r.Kind != collection.Stream
-	if takes && slices.ContainsFunc(waiter.regions, func(r *Region) bool { return r.Ordered }) {
+	if r.takes() && slices.ContainsFunc(waiter.regions, func(r *Region) bool { return r.Ordered }) {
 		waiter.Term = s.Turn.held
 		waiter.session.Turn = Turn{order: s.Turn.order, held: waiter.Term}
 	}
@@ -111,6 +133,19 @@ func (k *Keyspace) followWrites(r *Region) error {
 	return nil
 }
 
+// followRemovals is followWrites for removals. A region that is followed by its events needs no more.
+func (k *Keyspace) followRemovals(r *Region) {
+	if r.memory == nil {
+		return
+	}
+	r.removalsFollowed.Do(func() {
+		r.memory.OnRemoval(func(name string, many bool) {
+			k.waiters.noteRemoval(Key{r, name}, many)
+			k.waiters.wakeIfDue()
+		})
+	})
+}
+
 // ServeWaiters carries out the blocked reads of keys that were written, if there are any.
 func (s *Session) ServeWaiters() {
 	if s.space.waiters.due.Load() {
@@ -131,7 +166,11 @@ func (k *Keyspace) serveWaitersLocked() {
 }
 
 func (k *Keyspace) serveQueueLocked(key Key, queue []*Waiter) {
+	absent := false
 	for _, w := range queue {
+		if absent && w.Ready == nil {
+			continue
+		}
 		if !w.regions.Loaded() { // the item may have been taken elsewhere
 			k.waiters.postponed.Store(true)
 			continue
@@ -141,13 +180,11 @@ func (k *Keyspace) serveQueueLocked(key Key, queue []*Waiter) {
 		}
 		w.session.now = key.Region.Now()
 		v := w.session.Lookup(key)
-		if !v.found {
-			return
-		}
-		if v.Kind() != w.Kind { // as in Redis, it goes on waiting
+		absent = !v.found
+		if !w.Due(&v.element, v.found) {
 			continue
 		}
-		w.reply.BeginReply(w.Kind == collection.Stream) // it takes nothing, so it can be repeated
+		w.reply.BeginReply(!w.takes()) // then it can be repeated
 		answered, err := w.Try(w.session, &w.reply, w.Keys[slices.Index(w.keys, key)])
 		if refusal := w.reply.EndReply(); err == nil {
 			err = refusal

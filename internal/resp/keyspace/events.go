@@ -38,6 +38,10 @@ const (
 	classEvicted = 'e'
 )
 
+// NoEvent is the name for a change of a stream that Redis does not report. A write without a name would be
+// reported as xadd.
+const NoEvent = "-"
+
 // setAndExpire stands for the two events of a SET with a lifetime.
 var setAndExpire = Event{classString, "set+expire"}
 
@@ -158,7 +162,12 @@ func eventsOfWrite(change *cache.Event, named Event) [3]Event {
 	switch named {
 	case setAndExpire:
 		return [3]Event{{classString, "set"}, {classGeneric, "expire"}}
+	case Event{classOf(collection.Stream), NoEvent}:
+		return [3]Event{}
 	case Event{}:
+		if changesOnlyGroups(&change.Element) {
+			return [3]Event{}
+		}
 		return [3]Event{writeEvents[collection.KindOf(&change.Element.Value)]}
 	}
 	first, second := named.split()

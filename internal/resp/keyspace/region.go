@@ -34,8 +34,9 @@ type Region struct {
 	keptDefault *cache.Attributes // the same for a write that does not override a concurrent EXPIRE
 	tiers       tiers             // nil if it has neither a disk nor a remote tier
 
-	followed  sync.Once   // see Keyspace.followWrites
-	wasLoaded atomic.Bool // it may have answered since BecameUnloaded last returned true
+	followed         sync.Once   // see Keyspace.followWrites
+	removalsFollowed sync.Once   // see Keyspace.followRemovals
+	wasLoaded        atomic.Bool // it may have answered since BecameUnloaded last returned true
 }
 
 func newRegion(b Backend, number int) *Region {

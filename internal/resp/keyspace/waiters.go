@@ -78,12 +78,25 @@ func (ws *waiters) noteWrite(k Key) {
 	}
 }
 
+// noteRemoval is noteWrite for the removal of a key, or of many.
+func (ws *waiters) noteRemoval(k Key, many bool) {
+	if !many {
+		ws.noteWrite(k)
+	} else if ws.count.Load() > 0 {
+		ws.markAllReady()
+	}
+}
+
 // noteEvents records the writes of peers and of other APIs.
 func (ws *waiters) noteEvents(r *Region, events []cache.Event) {
 	for i := range events {
 		switch e := &events[i]; e.Kind {
 		case cache.Written:
 			ws.noteWrite(Key{r, e.Element.Key})
+		case cache.Removed:
+			ws.noteRemoval(Key{r, e.Element.Key}, e.Op != cache.Remove || cache.IsPrefix(e.Element.Key))
+		case cache.Expired:
+			ws.noteRemoval(Key{r, e.Element.Key}, false)
 		case cache.Missed:
 			ws.markAllReady()
 		}

@@ -228,6 +228,11 @@ func (s *Session) Copy(v *Value, to Key, event string) error {
 		if err != nil {
 			return err
 		}
+		if members.HasGroups() && to.Region != v.region {
+			if err := to.Region.CheckGroups(); err != nil {
+				return err
+			}
+		}
 		if members.NextDeadline() != 0 && to.Region != v.region {
 			if err := to.Region.CheckExtension(FieldLifetimes); err != nil {
 				return err

@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"math/rand/v2"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/memnet"
+)
+
+// groupWords are the placeholders of groupShapes. An idle time is either none or far longer than a check.
+var groupWords = map[string]string{
+	"$X": "x1 x1 x1 x1 x1 x2 x2 l1 none", "$G": "g g g g g h h streams", "$C": "ann ann bob cy", "$N": "0 1 1 2 3 -1 100 x",
+	"$ID": "0 1 2 2-1 3 4 5 9 9-1 9-2 9-3 x", "$AT": "0 0 2 4 9-1 $ - + 99", "$NEW": "> > > > > 0 2 9-1 x",
+	"$LOW": "- - 2 (2-0 9 x", "$HIGH": "+ + 4 (4-0 (0-0", "$IDLE": "0 0 -1 300000 x", "$READ": "0 1 3 -1 -2",
+	"$OPT": "FORCE FORCE JUSTID JUSTID IDLE x",
+}
+
+const groupShapes = `XADD $X 9-* f $C|XADD $X 9-* f $C|XADD $X MAXLEN 3 9-* f v|XDEL $X $ID $ID|XTRIM $X MINID $ID|XTRIM $X MAXLEN 1
+XLEN $X|XRANGE $X - +|XREAD STREAMS $X $ID|XREAD STREAMS x1 >|COPY $X x2 REPLACE|RENAME x2 $X|XGROUP CREATE $X $G $AT|XGROUP CREATE $X $G $AT MKSTREAM
+XGROUP CREATE $X $G $AT ENTRIESREAD $READ|XGROUP SETID $X $G $AT|XGROUP SETID $X $G $AT ENTRIESREAD $READ|XGROUP DESTROY $X $G
+XGROUP DELCONSUMER $X $G $C|XGROUP SETID $X $G 0 $OPT|XGROUP DESTROY $X|XREADGROUP GROUP $G $C STREAMS $X $NEW
+XREADGROUP GROUP $G $C COUNT $N STREAMS $X $NEW|XREADGROUP GROUP g $C COUNT 1 STREAMS x1 >|XREADGROUP NOACK COUNT 1 GROUP $G $C STREAMS $X >
+XREADGROUP GROUP $G $C COUNT 1 STREAMS $X $X $NEW $NEW|XREADGROUP COUNT 1 COUNT 1 STREAMS $X >|XREADGROUP GROUP g c $OPT STREAMS $X >
+XACK $X $G $ID|XACK $X $G $ID $ID $ID|XPENDING $X $G|XPENDING $X $G $LOW $HIGH $N|XPENDING $X $G - + 9|XPENDING $X $G $LOW + 9 $C
+XPENDING $X $G IDLE $IDLE - + 9 $C|XPENDING $X $G IDLE 1 -|XCLAIM $X $G $C $IDLE $ID $ID|XCLAIM $X $G $C $IDLE $ID $ID $OPT $OPT
+XCLAIM $X $G $C 0 $ID $ID IDLE 600000|XCLAIM $X $G $C 0 $ID TIME 1000 RETRYCOUNT $N FORCE JUSTID LASTID $ID|XAUTOCLAIM $X $G $C $IDLE $LOW
+XAUTOCLAIM $X $G $C $IDLE $LOW COUNT $N $OPT|XAUTOCLAIM $X $G $C $IDLE - COUNT $N|XINFO STREAM $X|XINFO STREAM $X $OPT|XINFO GROUPS`
+
+// laterGroupShapes need Redis 7.4. Before, consumers were created and lags computed by other rules.
+const laterGroupShapes = `XINFO GROUPS $X|XINFO GROUPS x1|XINFO CONSUMERS $X $G|XINFO STREAM $X FULL|XINFO STREAM $X FULL COUNT $N
+XGROUP CREATECONSUMER $X $G $C|XREADGROUP GROUP $G $C STREAMS $X $AT|XREADGROUP GROUP g c STREAMS $X $X >|XSETID $X $AT
+XSETID $X $ID ENTRIESADDED $N|XSETID $X 9-9 ENTRIESADDED 50 MAXDELETEDID $ID`
+
+const groupSetUp = `FLUSHDB|RPUSH l1 a|XADD x1 1 f a|XADD x1 2 f b|XADD x1 3 f c|XADD x1 4 f d|XADD x1 5 f e|XGROUP CREATE x1 g 0
+XGROUP CREATE x1 h 0|XREADGROUP GROUP g ann COUNT 2 STREAMS x1 >|XGROUP CREATE x2 g 0 MKSTREAM`
+
+// unstable are the parts of replies that depend on time, or on how Redis stores a stream.
+var unstable = []struct {
+	pattern *regexp.Regexp
+	with    string
+}{
+	{regexp.MustCompile(`(idle|inactive|radix-tree-\w+) #\d+`), "$1"},
+	{regexp.MustCompile(`#\d{13}\b`), "a time"},
+	{regexp.MustCompile(`(\[\d+-\d+ \w+) #\d{1,5} `), "$1 short "},
+	{regexp.MustCompile(`(\[\d+-\d+ \w+) #6\d{5} `), "$1 long "},
+}
+
+func stable(reply string) string {
+	for _, u := range unstable {
+		reply = u.pattern.ReplaceAllString(reply, u.with)
+	}
+	return reply
+}
+
+// Random requests of consumer groups are answered as Redis answers them. With two nodes they go to both in turn,
+// and both then hold the same.
+func TestGroupsAsRedis(t *testing.T) {
+	theirs := dial(t, redis(t))
+	shapes := splitShapes(groupShapes)
+	if !regexp.MustCompile(`redis_version:(6|7\.[02])\.`).MatchString(theirs.do("INFO", "server")) {
+		shapes = append(shapes, splitShapes(laterGroupShapes)...)
+	}
+	ordered := &site{t: t, net: memnet.New(), more: "jcs.region.Rep.cacheattributes.Mode=ordered\n"}
+	ordered.add(1)
+	ordered.add(2)
+	for _, n := range ordered.nodes {
+		if err := n.WaitComplete(t.Context(), 2); err != nil {
+			t.Fatal(err)
+		}
+	}
+	exact := exactSite(t, 2, "0=X,2=X")
+	for name, nodes := range map[string][]*conn{
+		"local":   {newSite(t, 1).client(0, "0")},
+		"ordered": {ordered.client(0, "2"), ordered.client(1, "2")},
+		"exact":   {exact.client(0, "0"), exact.client(1, "0")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for seed := range lab.Count(30, 1000) {
+				groupsAsRedis(t, rand.New(rand.NewPCG(uint64(seed), 0)), shapes, theirs, nodes)
+			}
+		})
+	}
+}
+
+func groupsAsRedis(t *testing.T, random *rand.Rand, shapes []string, theirs *conn, nodes []*conn) {
+	anyOf := func(choices []string) string { return choices[random.IntN(len(choices))] }
+	protocol := anyOf([]string{"2", "3"})
+	for _, c := range append([]*conn{theirs}, nodes...) {
+		c.SetDeadline(time.Now().Add(time.Minute))
+		c.do("HELLO", protocol)
+	}
+	for _, line := range splitShapes(groupSetUp) {
+		theirs.words(line)
+		nodes[0].words(line)
+	}
+	var sent []string
+	for i := range 80 {
+		args := strings.Fields(anyOf(shapes))
+		for j, word := range args {
+			if choices := groupWords[word]; choices != "" {
+				args[j] = anyOf(strings.Fields(choices))
+			}
+		}
+		sent = append(sent, strings.Join(args, " "))
+		if a, b := stable(theirs.do(args...)), stable(nodes[i%len(nodes)].do(args...)); a != b {
+			t.Fatalf("%s\nRedis says   %s\nlateral says %s", strings.Join(sent, "\n"), a, b)
+		}
+	}
+	const whole = "XINFO STREAM x1 FULL COUNT 0"
+	if a, b := stable(nodes[0].words(whole)), stable(nodes[len(nodes)-1].words(whole)); a != b {
+		t.Fatalf("one node has %s\nthe other has %s", a, b)
+	}
+}

@@ -1,0 +1,191 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral"
+)
+
+func TestGroupsAreRefusedWithoutOneOrder(t *testing.T) {
+	s := newSite(t, 1)
+	for db, mode := range map[string]string{"1": "Inv has Mode=invalidate", "2": "Rep has Mode=replicate"} {
+		refused := " -> -ERR consumer groups need one order of writes, and region " + mode + ": use a region with Mode=ordered"
+		c := s.client(0, db)
+		c.dialogue("XADD s 1 f v -> 1-0")
+		for _, request := range splitShapes(`XGROUP CREATE s g 0|XREADGROUP GROUP g c STREAMS s >|XACK s g 1|XPENDING s g
+			XCLAIM s g c 0 1|XAUTOCLAIM s g c 0 0|XINFO STREAM s|XSETID s 2`) {
+			c.dialogue(request + refused)
+		}
+		s.client(0, "0").dialogue("XGROUP CREATE t"+db+" g 0 MKSTREAM -> OK", "MOVE t"+db+" "+db+refused, "EXISTS t"+db+" -> #1")
+	}
+}
+
+const readJob = "XREADGROUP GROUP g worker COUNT 1 BLOCK 60000 STREAMS jobs >"
+
+func job(id int) string { return fmt.Sprintf("[[jobs [[%d-0 [f v]]]]]", id) }
+
+func TestBlockedConsumersFollowThePrimary(t *testing.T) {
+	inOrderedCluster(t, 3, func(c *orderedCluster) {
+		three := c.client(3)
+		three.dialogue("XGROUP CREATE jobs g 0 MKSTREAM -> OK")
+		workers := []*conn{c.client(2), c.client(1), c.client(3)}
+		for _, w := range workers {
+			w.send(strings.Fields(readJob)...)
+			settle()
+		}
+		three.dialogue("XADD jobs 1 f v -> 1-0")
+		workers[0].reads(job(1))
+
+		try(c.client(2), takeRole...)
+		c.expectPrimary(2)
+		three.dialogue("XADD jobs 2 f v -> 2-0", "XADD jobs 3 f v -> 3-0")
+		if got := sorted(workers[1].answer() + " " + workers[2].answer()); got != sorted(job(2)+" "+job(3)) {
+			t.Errorf("after the handover: %s", got)
+		}
+
+		workers[1].send(strings.Fields(readJob)...)
+		settle()
+		c.crash(2)
+		three.dialogue("XADD jobs 4 f v -> 4-0")
+		workers[1].reads(job(4))
+		three.dialogue("XAUTOCLAIM jobs g heir 0 0 JUSTID -> [0-0 [1-0 2-0 3-0 4-0] []]")
+	})
+}
+
+// endsOfAGroup are requests after which a blocked consumer has nothing to wait for, and its error.
+var endsOfAGroup = map[string]string{
+	"XGROUP DESTROY jobs g": "-NOGROUP", "DEL jobs": "-NOGROUP", "FLUSHDB": "-NOGROUP", "RENAME jobs other": "-NOGROUP",
+	"PEXPIRE jobs 10": "-NOGROUP", "SET jobs text": "-WRONGTYPE",
+}
+
+func testEndsOfAGroup(t *testing.T, writer, worker *conn) {
+	for request, want := range endsOfAGroup {
+		try(writer, "DEL jobs", "XGROUP CREATE jobs g 0 MKSTREAM")
+		worker.send(strings.Fields(strings.Replace(readJob, "60000", "600000", 1))...)
+		settle()
+		writer.words(request)
+		if got := worker.answer(); !strings.HasPrefix(got, want) {
+			t.Errorf("after %s: %s, want %s", request, got, want)
+		}
+	}
+}
+
+func TestBlockedConsumerFailsWithItsGroup(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *orderedCluster) {
+		testEndsOfAGroup(t, c.client(1), c.client(2))
+		testEndsOfAGroup(t, c.client(2), c.client(1))
+	})
+	inMinority(t, func(t *testing.T, m minority) { testEndsOfAGroup(t, m.connect(), m.connect()) })
+}
+
+// testIdleConsumers has a worker poll for three seconds while others are blocked.
+func testIdleConsumers(t *testing.T, connect func() *conn, writes func() uint64) {
+	poller := connect()
+	poller.dialogue("XGROUP CREATE jobs g 0 MKSTREAM -> OK")
+	var blocked []*conn
+	for i := range 5 {
+		blocked = append(blocked, connect())
+		blocked[i].send(strings.Fields(strings.Replace(readJob, "worker", fmt.Sprint("blocked", i), 1))...)
+		settle()
+	}
+	before := writes()
+	for began := time.Now(); time.Since(began) < 2900*time.Millisecond; {
+		poller.dialogue("XREADGROUP GROUP g poller BLOCK 50 STREAMS jobs > -> nil", "XREADGROUP GROUP g poller STREAMS jobs 0 -> [[jobs []]]",
+			"XAUTOCLAIM jobs g poller 0 0 -> [0-0 [] []]", "XACK jobs g 1 -> #0")
+	}
+	if n := writes() - before; n != 3 {
+		t.Errorf("%d writes, want one for each second", n)
+	}
+	for i, c := range blocked {
+		poller.words(fmt.Sprintf("XADD jobs %d f v", i+1))
+		defer c.answer()
+	}
+	settle()
+	poller.dialogue("XREADGROUP GROUP g poller STREAMS jobs > -> nil")
+}
+
+// puts returns the counter of the writes to all regions of a node.
+func puts(n *lateral.Node) func() uint64 {
+	return func() (sum uint64) {
+		for _, r := range n.Status().Regions {
+			sum += r.Stats.Puts
+		}
+		return sum
+	}
+}
+
+func TestIdleConsumersHardlyWrite(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *orderedCluster) {
+		testIdleConsumers(t, func() *conn { return c.client(2) }, puts(c.hosts[1].node))
+	})
+	inMinority(t, func(t *testing.T, m minority) { testIdleConsumers(t, m.connect, puts(m.node)) })
+}
+
+func TestBlockedConsumerWaitsOutAMissingMajority(t *testing.T) {
+	inMinority(t, func(t *testing.T, m minority) {
+		c, worker := m.connect(), m.connect()
+		worker.dialogue(readJob + " -> -NOGROUP")
+		c.dialogue("XGROUP CREATE jobs g 0 MKSTREAM -> OK")
+		worker.send(strings.Fields(readJob)...)
+		settle()
+		m.cut()
+		time.Sleep(20 * time.Second)
+		m.net.HealAll()
+		time.Sleep(20 * time.Second)
+		c.dialogue("XADD jobs 1 f v -> 1-0")
+		worker.reads(job(1))
+	})
+}
+
+var groupRequests = []string{
+	"XGROUP CREATE k g 0 MKSTREAM", "XADD k 1 f v", "XREADGROUP GROUP g a STREAMS k >", "XREADGROUP GROUP g a STREAMS k 0",
+	"XCLAIM k g b 0 1", "XAUTOCLAIM k g a 0 0", "XACK k g 1", "XGROUP SETID k g 0", "XGROUP DELCONSUMER k g none",
+	"XGROUP DELCONSUMER k g b", "XSETID k 5", "XGROUP DESTROY k g", "DEL k",
+}
+
+func TestEventsOfGroups(t *testing.T) {
+	expect := func(subscriber, writer *conn, requests []string, events string) {
+		subscriber.dialogue("CONFIG SET notify-keyspace-events KA -> OK")
+		subscriber.expect("[subscribe __keyspace@0__:k #1]", "SUBSCRIBE", "__keyspace@0__:k")
+		settle()
+		try(writer, requests...)
+		for _, want := range strings.Fields(events) {
+			subscriber.reads("[message __keyspace@0__:k " + want + "]")
+		}
+	}
+	inOrderedCluster(t, 2, func(c *orderedCluster) {
+		for host := 1; host <= 2; host++ {
+			expect(c.client(host), c.client(2), groupRequests, `xgroup-create xadd xgroup-createconsumer xgroup-createconsumer
+				xgroup-setid xgroup-delconsumer xsetid xgroup-destroy del`)
+		}
+	})
+	inMinority(t, func(t *testing.T, m minority) { // its events have no names, but a delivery is no xadd
+		expect(m.connect(), m.connect(), append(groupRequests[:7:7], "DEL k"), "xadd xadd del")
+	})
+}
+
+// The rules of docs/coherence.md.
+func TestGroupsAfterAPartition(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *orderedCluster) {
+		one, two := c.client(1), c.client(2)
+		try(one, "XGROUP CREATE jobs g 0 MKSTREAM", "XADD jobs 1 f v", "XADD jobs 2 f v", "XREADGROUP GROUP g ann COUNT 1 STREAMS jobs >")
+		c.isolate(1)
+		one.dialogue("XACK jobs g 1 -> #1", "XREADGROUP GROUP g ann STREAMS jobs > -> "+job(2), "XADD jobs 3 f v -> 3-0", "XADD jobs 5 f v -> 5-0")
+		time.Sleep(5 * time.Second)
+		two.dialogue("XREADGROUP GROUP g bob STREAMS jobs > -> "+job(2), "XADD jobs 4 f v -> 4-0",
+			"XREADGROUP GROUP g bob STREAMS jobs > -> "+job(4), "XADD jobs 5 f v -> 5-0")
+		c.net.HealAll()
+		time.Sleep(5 * time.Second)
+		c.awaitOnePrimary()
+		for _, side := range []*conn{one, two} {
+			side.dialogue("XLEN jobs -> #6", "XPENDING jobs g -> [#2 2-0 4-0 [[bob 2]]]")
+		}
+		one.dialogue("XREADGROUP GROUP g ann COUNT 1 STREAMS jobs > -> [[jobs [[5-0 [f v]] [5-0 [f v]]]]]")
+		two.dialogue("XGROUP SETID jobs g 2 -> OK", "XREADGROUP GROUP g bob COUNT 1 STREAMS jobs > -> "+job(3))
+	})
+}
