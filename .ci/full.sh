@@ -21,7 +21,7 @@ step_jcs() { real_processes; with_race ./test/interop; }
 # The harness of the comparison with Redis, Hazelcast and Infinispan, with tiny counts.
 step_peers() { real_processes; with_race ./benchmarks/compare; }
 
-# Redis clients, with their own test suites.
+# Redis clients, with their own test suites, and redis_exporter under Prometheus.
 step_clients() { real_processes; LATERAL_EXHAUSTIVE=1 with_race ./test/clients; }
 
 # The cache, session and lock drivers of frameworks.

@@ -62,7 +62,7 @@ step_install() {
 
 need_for_full() {
   need iptables iptables; need netstat net-tools; need tcpdump tcpdump; need sysctl procps; need mkfs.ext4 e2fsprogs
-  need promtool prometheus; need chromium chromium; need tclsh tcl
+  need promtool prometheus; need chromium chromium; need tclsh tcl; need prometheus-redis-exporter prometheus-redis-exporter
   need systemd-analyze systemd; need dbus-daemon dbus; need rpm rpm; need buildah buildah; need xz xz-utils
   need mandoc mandoc; need zsh zsh; need fish fish; need shellcheck shellcheck
   python3 -m pip --version >/dev/null 2>&1 || missing+=(python3-pip)

@@ -43,6 +43,9 @@ type reader interface {
 	// Load is Find, and if nothing is found loads the value from its source.
 	Load(ctx context.Context, key string, from source) (cache.Element, error)
 
+	// Peek returns a live element from this node's memory for an operator. It counts as no access,
+	// and does not wait until the region is loaded.
+	Peek(now int64, key string) (cache.Element, bool)
 	// Len counts the elements in this node's memory.
 	Len() int
 	// Scan returns about n keys in this node's memory from a cursor on, and the next cursor.

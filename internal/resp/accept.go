@@ -82,6 +82,7 @@ func (s *Server) removeClient(c *client) {
 	s.mu.Unlock()
 	s.subscribers.removeAll(c)
 	s.tracking.remove(c)
+	s.monitors.remove(c)
 }
 
 // refuseConnection answers that there are too many clients. Under TLS it sends nothing: that would take

@@ -59,6 +59,9 @@ func (c *client) authenticate(user, password []byte) error {
 		return errPassword
 	}
 	c.readOnly.Store(rights == secret.Reads)
+	if rights == secret.Reads {
+		c.server.monitors.leave(c)
+	}
 	c.setAuthenticated(true)
 	return nil
 }

@@ -26,11 +26,13 @@ func (c *client) beginWait() {
 		c.session.Turn.Leave()
 	}
 	c.waiting.Store(true)
+	c.watch.pause()
 }
 
 func (c *client) endWait() {
 	c.lastActive.Store(c.server.second.Load())
 	c.waiting.Store(false)
+	c.watch.resume()
 }
 
 // beginBlocking is beginWait for a command that CLIENT UNBLOCK can end. The context ends with that, and

@@ -41,6 +41,7 @@ type client struct {
 	unauthenticatedSince      atomic.Int64 // Server.second plus one; 0: it is authenticated
 	readOnly                  atomic.Bool  // its user may only read
 	subscribed                atomic.Bool  // it is never closed as idle
+	monitoring                atomic.Bool  // it is one of Server.monitors
 	waiting                   atomic.Bool  // it is blocked, paused or waits for a load, and so not idle
 	// unblock ends the wait of a blocking command; nil if there is none.
 	unblock atomic.Pointer[context.CancelCauseFunc]
@@ -74,6 +75,7 @@ type client struct {
 	refusals      refusals
 	messages      heldMessages
 	tally         tally
+	watch         stopwatch
 }
 
 func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client {
@@ -104,6 +106,7 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	}
 	c.lastActive.Store(c.born)
 	c.markAuthenticated(s.config.Authenticator == nil)
+	c.watch.c = c
 	c.pushes.init(c)
 	c.output.init(c)
 	return c
@@ -147,6 +150,7 @@ func (c *client) write(b []byte, own bool) bool {
 // flush sends the replies. If the connection has ended, closing is set.
 func (c *client) flush() {
 	c.session.Release()
+	c.watch.answered()
 	c.awaitCommit()
 	c.tally.flush(&c.server.counts, c.session, c.in.Arrived)
 	c.session.SettleEvents()

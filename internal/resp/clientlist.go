@@ -19,8 +19,8 @@ import (
 func describe(c *client, own bool) string {
 	now := c.server.second.Load()
 	var b strings.Builder
-	fmt.Fprintf(&b, "id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=%d flags=N",
-		c.id, c.String(), c.localAddr(), &c.name, now-c.born, now-c.lastActive.Load())
+	fmt.Fprintf(&b, "id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=%d flags=%s",
+		c.id, c.String(), c.localAddr(), &c.name, now-c.born, now-c.lastActive.Load(), flagsOf(c))
 	cmd := c.tally.published.Load()
 	if own {
 		cmd = c.tally.command
@@ -37,9 +37,59 @@ func describe(c *client, own bool) string {
 		fmt.Fprintf(&b, " db=%d sub=%d psub=%d ssub=%d multi=%d user=%s redir=%d resp=%d",
 			c.session.Database().Index, len(names[byChannel]), len(names[byPattern]), len(names[byShardChannel]),
 			queued, c.user(), c.track.redirectID(), c.protocolVersion())
+	} else {
+		fmt.Fprintf(&b, " db=%d user=%s", c.tally.database.Load(), c.user())
 	}
 	fmt.Fprintf(&b, " lib-name=%s lib-ver=%s\n", &c.libName, &c.libVersion)
 	return b.String()
+}
+
+// flagsOf returns Redis's letter for the state of a client.
+func flagsOf(c *client) string {
+	switch {
+	case c.monitoring.Load():
+		return "O"
+	case c.subscribed.Load():
+		return "P"
+	case c.waiting.Load():
+		return "b"
+	}
+	return "N"
+}
+
+// A ClientInfo describes a connection.
+type ClientInfo struct {
+	ID                      uint64
+	Addr, Name, User        string
+	Library                 string // with its version
+	Flags                   string // as in CLIENT LIST
+	Command                 string // the last one, in lower case
+	Database                int
+	AgeSeconds, IdleSeconds int64
+}
+
+// Clients returns at most n clients, those that were active last first, and the number of all.
+func (s *Server) Clients(n int) (clients []ClientInfo, total int) {
+	type activity struct {
+		*client
+		second int64 // a copy, which does not change while they are sorted
+	}
+	var all []activity
+	for _, c := range s.allClients() {
+		all = append(all, activity{c, c.lastActive.Load()})
+	}
+	slices.SortFunc(all, func(a, b activity) int { return cmp.Or(cmp.Compare(b.second, a.second), cmp.Compare(a.id, b.id)) })
+	now := s.second.Load()
+	for _, c := range all[:min(n, len(all))] {
+		info := ClientInfo{ID: c.id, Addr: c.String(), Name: c.name.String(), User: c.user(), Flags: flagsOf(c.client),
+			Library: strings.TrimSpace(c.libName.String() + " " + c.libVersion.String()), Database: int(c.tally.database.Load()),
+			AgeSeconds: now - c.born, IdleSeconds: now - c.second}
+		if cmd := c.tally.published.Load(); cmd != nil {
+			info.Command = strings.ToLower(cmd.Name)
+		}
+		clients = append(clients, info)
+	}
+	return clients, len(all)
 }
 
 func runClientInfo(c *client, _ [][]byte) error {

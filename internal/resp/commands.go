@@ -18,7 +18,7 @@ func newTable() *command.Table {
 	return command.NewTable(map[string][]command.Command{
 		command.GroupTransactions: transactionCommands(),
 		command.GroupPubSub:       pubsubCommands(),
-		command.GroupConnection:   connectionCommands(),
+		command.GroupConnection:   append(connectionCommands(), diagnosisCommands()...),
 	})
 }
 
@@ -62,6 +62,7 @@ func (h commandHost) AdmitFromScript(cmd *command.Command, args [][]byte) error 
 		}
 	}
 	c.trackReads(cmd, args)
+	c.server.monitors.showFromScript(c, cmd, args)
 	return nil
 }
 

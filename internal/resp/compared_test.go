@@ -124,11 +124,28 @@ func TestTableAsRedis(t *testing.T) {
 		if c.do(ask...) == "[nil]" {
 			continue // it is Lateral's own, or newer than this Redis
 		}
-		theirs := strings.Join(strings.SplitN(keySpecs(c.do(ask...)), ";", 3)[:2], ";") // without its subcommands
-		if got := keySpecs(ours.do(ask...)); got != theirs {
-			t.Errorf("%s: Redis %s, lateral %s", row.Name, theirs, got)
+		asked := []string{row.Name}
+		for _, sub := range row.Subcommands() {
+			asked = append(asked, row.Name+"|"+sub)
+		}
+		for _, name := range asked {
+			theirs, got := c.do("COMMAND", "INFO", name), ours.do("COMMAND", "INFO", name)
+			if theirs != "[nil]" && outline(theirs) != outline(got) {
+				t.Errorf("%s: Redis %s, lateral %s", name, outline(theirs), outline(got))
+			}
 		}
 	}
+}
+
+// outline returns the name, arity and keys of the first command in an answer of COMMAND INFO, and the flags
+// on which clients and proxies act.
+func outline(answer string) string {
+	_, flags, _ := strings.Cut(answer[2:], "[")
+	flags, _, _ = strings.Cut(flags, "]")
+	kept := slices.DeleteFunc(strings.Fields(flags), func(flag string) bool {
+		return !slices.Contains(strings.Fields("readonly write admin pubsub blocking fast movablekeys"), flag)
+	})
+	return fmt.Sprint(strings.SplitN(keySpecs(answer), ";", 3)[1], kept)
 }
 
 // The documentation lists the same differences as the comparison.

@@ -54,9 +54,15 @@ type Config struct {
 	Exists   func(region string) bool
 
 	Authenticator *secret.Door // nil: no passwords
+	HasReader     bool         // the read-only user has a password
 	Service       string       // for INFO
 	Version       string
 	Node          string // id, for INFO and HELLO
+
+	// Status returns the node's status, and MeanLifetime an estimate of how long the keys of a region that
+	// expire have left. Both are for INFO, and may be nil.
+	Status       func() cache.Status
+	MeanLifetime func(region string) time.Duration
 
 	// Notify has the classes of keyspace notifications at the start (Redis:
 	// notify-keyspace-events). Notified is called with the classes that CONFIG SET chooses, to

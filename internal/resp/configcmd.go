@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,7 +52,10 @@ var setters = map[string]setter{
 		s.options.trackedKeys.Store(n)
 		s.tracking.shrink()
 	}),
-	"notify-keyspace-events": classesSetter,
+	"notify-keyspace-events":    classesSetter,
+	"slowlog-log-slower-than":   numberSetter(-1, math.MaxInt64, func(s *Server, n int64) { s.slowLog.micros.Store(n) }),
+	"slowlog-max-len":           numberSetter(0, math.MaxInt64, func(s *Server, n int64) { s.slowLog.setLength(n) }),
+	"latency-monitor-threshold": numberSetter(0, math.MaxInt64, func(s *Server, n int64) { s.spikes.millis.Store(n) }),
 }
 
 func numberSetter(least, most int64, set func(s *Server, n int64)) setter {
@@ -113,7 +117,7 @@ func classesSetter(s *Server, value string) (func(), error) {
 	}, nil
 }
 
-// reportedOptions returns the options that clients ask for. Those of Redis's persistence are reported as off.
+// reportedOptions returns the options that clients ask for.
 func (s *Server) reportedOptions() map[string]string {
 	databases := 0
 	for index := range s.space.Databases() {
@@ -123,13 +127,18 @@ func (s *Server) reportedOptions() map[string]string {
 		databases = max(databases, index+1)
 	}
 	memory := s.memoryStatus()
+	appendOnly := "no"
+	if s.nodeStatus().Persistence != nil {
+		appendOnly = "yes"
+	}
 	return map[string]string{
 		"appendfsync":                "everysec",
-		"appendonly":                 "no",
+		"appendonly":                 appendOnly,
 		"client-output-buffer-limit": fmt.Sprintf("normal 0 0 0 slave 0 0 0 pubsub %d 0 0", s.limits.Load().pushes),
 		"cluster-enabled":            "no",
 		"databases":                  strconv.Itoa(databases),
-		"latency-monitor-threshold":  "0",
+		"latency-monitor-threshold":  strconv.FormatInt(s.spikes.millis.Load(), 10),
+		"latency-tracking":           "yes",
 		"lua-time-limit":             strconv.FormatInt(s.config.ScriptTime.Milliseconds(), 10),
 		"maxclients":                 strconv.Itoa(s.maxClients()),
 		"maxmemory":                  strconv.FormatInt(memory.Limit, 10),
@@ -138,7 +147,8 @@ func (s *Server) reportedOptions() map[string]string {
 		"notify-keyspace-events":     formatClasses(s.options.notifyClasses()),
 		"proto-max-bulk-len":         strconv.Itoa(wire.MaxBulk),
 		"save":                       "",
-		"slowlog-log-slower-than":    "-1",
+		"slowlog-log-slower-than":    strconv.FormatInt(s.slowLog.micros.Load(), 10),
+		"slowlog-max-len":            strconv.FormatInt(s.slowLog.length.Load(), 10),
 		"tcp-keepalive":              "15",
 		"timeout":                    strconv.FormatInt(s.options.idleSeconds.Load(), 10),
 		"tracking-table-max-keys":    strconv.FormatInt(s.options.trackedKeys.Load(), 10),
@@ -155,7 +165,7 @@ func runConfig(c *client, args [][]byte) error {
 		c.out.OK()
 		return c.server.setOptions(rest)
 	case wire.IsWord(sub, "resetstat") && len(rest) == 0:
-		c.server.statsReset.Store(c.server.Status())
+		c.server.resetStats()
 		c.out.OK()
 	default:
 		return command.ErrSubcommand

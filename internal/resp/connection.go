@@ -27,9 +27,9 @@ func connectionCommands() []command.Command {
 				"REPLY|PAUSE|UNPAUSE|UNBLOCK|NO-EVICT|NO-TOUCH …",
 			Summary: "about connections; see Client-side caching. PAUSE has clients of this node wait"},
 		{Name: "COMMAND", Arity: -1, Flags: container, Control: command.Describe,
-			Usage: "[COUNT|LIST|INFO|DOCS|GETKEYS …]", Summary: "this table"},
+			Usage: "[COUNT|LIST|INFO|DOCS|GETKEYS|GETKEYSANDFLAGS …]", Summary: "this table"},
 		{Name: "CONFIG", Arity: -2, Flags: container, Control: onClient(runConfig), Admin: changesConfig,
-			Usage: "GET|SET|RESETSTAT …", Summary: "SET changes maxclients, timeout, tracking-table-max-keys and notify-keyspace-events"},
+			Usage: "GET|SET|RESETSTAT …", Summary: "reads settings, and changes some"},
 		{Name: "INFO", Arity: -1, Flags: ofConnection, Control: onClient(runInfo),
 			Usage: "[section …]", Summary: "server, clients, stats, keyspace"},
 	}
@@ -45,6 +45,7 @@ func runReset(c *client, _ [][]byte) error {
 	c.tx = transaction{}
 	c.server.subscribers.removeAll(c)
 	c.subscribed.Store(false)
+	c.server.monitors.leave(c)
 	c.stopTracking()
 	c.session.Reset()
 	c.name.set("")

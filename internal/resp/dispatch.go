@@ -15,15 +15,38 @@ import (
 
 // dispatch answers one request, or leaves it pending in the sender.
 func (c *client) dispatch(args [][]byte) {
-	cmd := c.lookup(args[0])
+	cmd := c.batch.command(0)
 	c.tally.request(&c.server.counts, cmd)
-	refusal := c.check(cmd, args)
+	row := cmd
+	if cmd != nil && cmd.Keyless != nil && len(args) == 2 {
+		row = cmd.Keyless
+	}
+	refusal := c.check(row, args)
+	runs := refusal == nil && (!c.tx.open || cmd.Has(command.NoQueue))
+	if runs && !cmd.Has(command.Executes) {
+		c.server.monitors.show(c, cmd, args)
+	}
+	before := len(c.batch.pending)
+	c.route(row, args, refusal)
+	if !runs {
+		return
+	}
+	if cmd.Has(command.Executes) { // it follows its commands
+		c.server.monitors.show(c, cmd, args)
+	}
+	series := before - len(c.batch.pending)
+	c.watch.ran(cmd, c.batch.pending[0], 1+series, c.batch.command(1))
+}
+
+// route forwards, refuses, queues or executes a request.
+func (c *client) route(cmd *command.Command, args [][]byte, refusal error) {
 	if c.sender != nil {
 		forwarded := refusal == nil && c.tryForward(cmd, args)
 		if forwarded {
 			return
 		}
 		c.sender.Flush() // replies keep the order of their requests
+		c.watch.answered()
 		if c.closing {
 			return
 		}
@@ -38,12 +61,15 @@ func (c *client) dispatch(args [][]byte) {
 	}
 }
 
-// lookup finds a command. A pipeline mostly repeats one, which spares the table.
-func (c *client) lookup(name []byte) *command.Command {
-	if last := c.tally.command; last != nil && wire.IsWord(name, last.Name) {
+// lookup finds the command of a request. A pipeline mostly repeats one, which spares the table.
+func (c *client) lookup(args [][]byte) *command.Command {
+	if len(args) == 0 {
+		return nil
+	}
+	if last := c.tally.command; last != nil && wire.IsWord(args[0], last.Name) {
 		return last
 	}
-	return c.server.table.Lookup(name)
+	return c.server.table.Lookup(args[0])
 }
 
 // check returns why a request is refused, or nil. The order of the cases is that of Redis.
@@ -85,6 +111,7 @@ func notForSubscribers(cmd *command.Command, args [][]byte) error {
 
 // refuse answers a request that is not carried out. In a transaction it makes EXEC fail.
 func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
+	c.tally.stats.rejected.Add(1)
 	malformed := cmd == nil || !cmd.Takes(len(args))
 	if malformed && isForeign(args) {
 		c.closeForeign()
@@ -139,6 +166,7 @@ func (c *client) carryOut(cmd *command.Command, args [][]byte) {
 		c.out.Truncate(from)
 		c.fail(err)
 	}
+	c.tally.noteReply(&c.server.counts, c.tally.command, c.out.B, from)
 }
 
 // admit waits until a request may run. After false it has been answered, or the connection is closing.
@@ -215,6 +243,9 @@ func (c *client) share(cmd *command.Command) {
 // on its key. It returns false if it has done nothing.
 func (c *client) runSeries(cmd *command.Command, args [][]byte) bool {
 	if c.replyMode != replyOn || c.track.on { // each request then needs its own steps of dispatch
+		return false
+	}
+	if c.server.monitors.active.Load() || c.server.slowLog.precise() {
 		return false
 	}
 	requests := c.batch.pending

@@ -53,6 +53,7 @@ func (c *client) forward(reach forward.Reach, cmd *command.Command, args [][]byt
 	case cmd.Has(command.Executes):
 		tx := c.tx
 		c.tx = transaction{}
+		c.watch.forwardsQueued(tx.queued)
 		c.sender.Exec(reach, &tx.watched, tx.queued)
 		c.track.forgetCaching()
 	default:
@@ -91,6 +92,11 @@ func (f forwardClient) SendReplies()                              { f.c.flushBef
 func (f forwardClient) Closing() bool                             { return f.c.closing }
 func (f forwardClient) GiveUp(cause error)                        { f.c.giveUp(cause) }
 func (f forwardClient) Unlocked(wait func())                      { f.c.unlocked(wait) }
+
+func (f forwardClient) Failed(name []byte) {
+	s := f.c.server
+	s.counts.commands[s.table.Lookup(name)].failed.Add(1)
+}
 
 func (f forwardClient) Resumed(cmd *command.Command, args [][]byte) {
 	f.c.invalidateBlockedRead(cmd, args)

@@ -17,6 +17,7 @@ func (s *Server) housekeeper() func() {
 	return func() {
 		now := int64(time.Since(s.started) / time.Second)
 		s.second.Store(now)
+		s.rates.update(&s.counts, s.uptime())
 		s.space.OpenUsed()
 		for _, r := range s.space.Regions() {
 			if _, evicted := r.Gone(); evicted > 0 && !warned[r] {
@@ -57,7 +58,7 @@ func (s *Server) closeIfOverdue(c *client, now int64) {
 
 func (s *Server) isIdle(c *client, now int64) bool {
 	timeout := s.options.idleSeconds.Load()
-	if timeout == 0 || c.subscribed.Load() || c.waiting.Load() {
+	if timeout == 0 || c.subscribed.Load() || c.monitoring.Load() || c.waiting.Load() {
 		return false
 	}
 	return now-c.lastActive.Load() > timeout

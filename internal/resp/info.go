@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
 )
 
@@ -33,6 +34,7 @@ var infoSections = []infoSection{
 		line("os", runtime.GOOS+" "+runtime.GOARCH)
 		line("process_id", os.Getpid())
 		line("run_id", s.config.Node)
+		line("tcp_port", s.port.Load())
 		line("server_time_usec", time.Now().UnixMicro())
 		line("uptime_in_seconds", up)
 		line("uptime_in_days", up/86400)
@@ -59,14 +61,17 @@ var infoSections = []infoSection{
 			line("loading", 0)
 		}
 		line("rdb_bgsave_in_progress", 0)
-		line("aof_enabled", 0)
+		writeLogOnDisk(s.nodeStatus().Persistence, line)
 	}},
 	{"Stats", func(s *Server, line func(string, any)) {
 		st := s.statusSinceReset()
 		line("total_connections_received", st.Connections)
 		line("total_commands_processed", total(st.Commands))
+		line("instantaneous_ops_per_sec", s.CommandRate())
 		line("total_net_input_bytes", st.In)
 		line("total_net_output_bytes", st.Out)
+		line("instantaneous_input_kbps", fmt.Sprintf("%.2f", float64(s.rates.in.perSecond.Load())/1024))
+		line("instantaneous_output_kbps", fmt.Sprintf("%.2f", float64(s.rates.out.perSecond.Load())/1024))
 		line("rejected_connections", st.Refused)
 		var expired, evicted uint64
 		for _, r := range s.space.Regions() {
@@ -86,31 +91,129 @@ var infoSections = []infoSection{
 		line("tracking_total_keys", st.TrackedKeys)
 		line("tracking_total_items", st.TrackedPairs)
 		line("tracking_total_prefixes", s.tracking.countPrefixes())
+		s.eachUsedDatabase(func(d *keyspace.Database, _ int) {
+			_, evicted := d.Base.Gone()
+			line(fmt.Sprint("lateral_database_", d.Index), fmt.Sprintf("region=%s,mode=%s,evicted=%d", d.Base.Name(), d.Base.Mode(), evicted))
+		})
 	}},
-	{"Replication", func(s *Server, line func(string, any)) {
-		line("role", "master")
-		line("connected_slaves", 0)
+	{"Replication", writeReplication},
+	{"CPU", func(_ *Server, line func(string, any)) {
+		if system, user, known := cpuTime(); known {
+			line("used_cpu_sys", fmt.Sprintf("%.6f", system.Seconds()))
+			line("used_cpu_user", fmt.Sprintf("%.6f", user.Seconds()))
+		}
 	}},
-	{"Commandstats", func(s *Server, line func(string, any)) {
-		eachNonZero(s.statusSinceReset().Commands, func(name string, n uint64) { line("cmdstat_"+name, fmt.Sprint("calls=", n)) })
-	}},
+	{"Modules", func(*Server, func(string, any)) {}},
+	{"Commandstats", writeCommandStats},
 	{"Errorstats", func(s *Server, line func(string, any)) {
 		eachNonZero(s.statusSinceReset().Errors, func(code string, n uint64) { line("errorstat_"+code, fmt.Sprint("count=", n)) })
 	}},
+	{"Latencystats", writeLatencyStats},
 	{"Cluster", func(s *Server, line func(string, any)) { line("cluster_enabled", 0) }},
 	{"Keyspace", func(s *Server, line func(string, any)) {
-		s.space.OpenUsed()
-		databases := s.space.Databases()
-		for _, index := range slices.Sorted(maps.Keys(databases)) {
-			d := databases[index]
-			n := d.Len()
-			if n > 0 {
-				_, evicted := d.Base.Gone() // evicted because the region was full
-				keys := fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0", n, min(d.Expiring(), n))
-				line(fmt.Sprintf("db%d", d.Index), fmt.Sprintf("%s,region=%s,evicted=%d", keys, d.Base.Name(), evicted))
+		s.eachUsedDatabase(func(d *keyspace.Database, keys int) {
+			// Exporters drop a line that has other fields than these.
+			line(fmt.Sprint("db", d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", keys, min(d.Expiring(), keys), s.meanLifetime(d)))
+		})
+	}},
+}
+
+// eachUsedDatabase reports the databases that have keys, in order.
+func (s *Server) eachUsedDatabase(report func(d *keyspace.Database, keys int)) {
+	s.space.OpenUsed()
+	databases := s.space.Databases()
+	for _, index := range slices.Sorted(maps.Keys(databases)) {
+		if keys := databases[index].Len(); keys > 0 {
+			report(databases[index], keys)
+		}
+	}
+}
+
+// meanLifetime estimates how many ms the keys of a database that expire have left.
+func (s *Server) meanLifetime(d *keyspace.Database) int64 {
+	var millis, keys float64
+	for _, r := range d.Regions {
+		n := float64(r.Expiring())
+		if n == 0 || s.config.MeanLifetime == nil {
+			continue
+		}
+		if mean := s.config.MeanLifetime(r.Name()); mean > 0 {
+			millis += n * float64(mean.Milliseconds())
+			keys += n
+		}
+	}
+	return int64(millis / max(keys, 1))
+}
+
+func (s *Server) nodeStatus() cache.Status {
+	if s.config.Status == nil {
+		return cache.Status{}
+	}
+	return s.config.Status()
+}
+
+// writeLogOnDisk reports persistence under the names of Redis's append-only file. p may be nil.
+func writeLogOnDisk(p *cache.PersistenceStatus, line func(string, any)) {
+	if p == nil {
+		line("aof_enabled", 0)
+		line("aof_last_write_status", "ok")
+		return
+	}
+	status := "ok"
+	if len(p.Problems) > 0 {
+		status = "err"
+	}
+	line("aof_enabled", 1)
+	line("aof_rewrites", p.Snapshots)
+	line("aof_last_write_status", status)
+	line("aof_current_size", p.Bytes)
+}
+
+// writeReplication counts the peers that WAIT can count in database 0. It does not list them, since
+// clients would connect to their addresses, at which no Redis protocol is served.
+func writeReplication(s *Server, line func(string, any)) {
+	st, region := s.nodeStatus(), s.space.Database(0).Base.Name()
+	peers := map[string]bool{}
+	for _, e := range st.Endpoints {
+		for _, l := range e.Links {
+			if l.Protocol == "mesh" && slices.Contains(l.Regions, region) {
+				peers[l.PeerID] = true
 			}
 		}
-	}},
+	}
+	line("role", "master")
+	line("connected_slaves", len(peers))
+	if st.Order != nil {
+		line("lateral_primary", st.Order.Primary)
+	}
+}
+
+func writeCommandStats(s *Server, line func(string, any)) {
+	requests := s.statusSinceReset().Commands
+	for _, cmd := range s.table.All() {
+		name, stats := strings.ToLower(cmd.Name), s.counts.commands[cmd]
+		if requests[name] == 0 {
+			continue
+		}
+		rejected := stats.rejected.Load()
+		calls := max(int64(requests[name])-rejected, 0)
+		micros := float64(stats.nanos.Load()) / 1000
+		line("cmdstat_"+name, fmt.Sprintf("calls=%d,usec=%.0f,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
+			calls, micros, micros/float64(max(calls, 1)), rejected, stats.failed.Load()))
+	}
+}
+
+func writeLatencyStats(s *Server, line func(string, any)) {
+	for _, cmd := range s.table.All() {
+		stats := s.counts.commands[cmd]
+		if stats.times.Load() == nil {
+			continue
+		}
+		h := stats.histogram()
+		micros := func(percent float64) float64 { return float64(h.percentile(percent)) / 1000 }
+		line("latency_percentiles_usec_"+strings.ToLower(cmd.Name),
+			fmt.Sprintf("p50=%.3f,p99=%.3f,p99.9=%.3f", micros(50), micros(99), micros(99.9)))
+	}
 }
 
 func writeMemory(s *Server, line func(string, any)) {
@@ -120,6 +223,7 @@ func writeMemory(s *Server, line func(string, any)) {
 	line("used_memory", m.HeapAlloc)
 	line("used_memory_human", megabytes(m.HeapAlloc))
 	line("used_memory_rss", m.Sys-m.HeapReleased)
+	line("used_memory_rss_human", megabytes(m.Sys-m.HeapReleased))
 	line("used_memory_peak", m.HeapSys) // the runtime's estimate of the largest heap so far
 	line("used_memory_peak_human", megabytes(m.HeapSys))
 	line("used_memory_dataset", st.Used())
@@ -131,6 +235,7 @@ func writeMemory(s *Server, line func(string, any)) {
 		line("maxmemory_human", megabytes(uint64(st.Limit)))
 	}
 	line("maxmemory_policy", evictionPolicy(&st))
+	line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(m.Sys-m.HeapReleased)/float64(m.HeapAlloc)))
 	line("mem_clients_normal", s.budget.used.Load())
 	line("mem_replication_backlog", st.Log)
 	line("lateral_dataset_limit", st.DataLimit)
@@ -191,7 +296,7 @@ func runInfo(c *client, args [][]byte) error {
 }
 
 func (section *infoSection) selectedBy(names [][]byte) bool {
-	byDefault := section.name != "Commandstats" // as in Redis
+	byDefault := section.name != "Commandstats" && section.name != "Latencystats" // as in Redis
 	if len(names) == 0 {
 		return byDefault
 	}

@@ -77,7 +77,7 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"`INFO` has an `avg_ttl` of 0 and fewer fields, plus `lateral_…`, `protocol_errors` and `client_output_buffer_limit_disconnections`", func(args []string, theirs, ours string) bool {
+	{"`INFO` has fewer fields, plus `lateral_…`, `protocol_errors` and `client_output_buffer_limit_disconnections`", func(args []string, theirs, ours string) bool {
 		return args[0] == "INFO" && namesIn(infoName, ours, theirs, "lateral_", "protocol_errors", "client_output_buffer_limit_disconnections")
 	}},
 	{"`CLIENT LIST` and `CLIENT INFO` have fewer fields", func(args []string, theirs, ours string) bool {
@@ -96,7 +96,10 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"`COMMAND` reports little beyond name, arity and keys", func(args []string, theirs, ours string) bool {
+	{"`READONLY` and `READWRITE` answer `OK`, as in Valkey", func(args []string, theirs, ours string) bool {
+		return strings.HasPrefix(args[0], "READ") && strings.Contains(theirs, "cluster support disabled") && ours == "a reads OK\n"
+	}},
+	{"`COMMAND` reports no tips, versions or complexities, fewer flags, and no `HELP` among the subcommands", func(args []string, theirs, ours string) bool {
 		if args[0] != "COMMAND" || len(args) == 1 {
 			return false
 		}
@@ -111,8 +114,12 @@ var intended = []struct {
 			if len(args) == 2 { // all of them
 				known := strings.Split(keySpecs(theirs), ";")
 				return !slices.ContainsFunc(strings.Split(keySpecs(ours), ";")[1:], func(s string) bool {
-					return !slices.Contains(known, s) && !slices.Contains(newerCommands, strings.Fields(s)[0])
+					subcommand := strings.Contains(s, "|") // TestTableAsRedis compares those
+					return !subcommand && !slices.Contains(known, s) && !slices.Contains(newerCommands, strings.Fields(s)[0])
 				})
+			}
+			if args[2] == "client" {
+				return strings.HasPrefix(keySpecs(ours), "0;client #-2 ")
 			}
 			return keySpecs(theirs) == keySpecs(ours)
 		}

@@ -113,7 +113,12 @@ func runExec(c *client, _ [][]byte) error {
 			c.out.NullArray()
 			return
 		}
-		err = c.runner.RunQueued(&c.out, tx.queued, func(q command.Request) { c.trackReads(q.Command, q.Args) })
+		watch := queuedWatch{c: c}
+		err = c.runner.RunQueued(&c.out, tx.queued, func(q command.Request) {
+			watch.next(q)
+			c.trackReads(q.Command, q.Args)
+		})
+		watch.next(command.Request{})
 		if tx.onlyStores() {
 			tx.watched.DropInvalidated(c.session)
 		}

@@ -100,6 +100,7 @@ func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
 	if cmd.Has(command.Executes) {
 		tx := c.tx
 		c.tx = transaction{}
+		c.watch.forwardsQueued(tx.queued)
 		c.sender.ExecOnPrimary(&tx.watched, tx.queued)
 		c.track.forgetCaching()
 	} else {

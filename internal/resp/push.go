@@ -83,6 +83,13 @@ func (p *pushes) write(done chan struct{}) {
 	}
 }
 
+// discard drops what is queued.
+func (p *pushes) discard() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.takeLocked()
+}
+
 // takeLocked empties the queue.
 func (p *pushes) takeLocked() (earlier [][]byte, last []byte) {
 	earlier, last = p.earlier, p.queue.B

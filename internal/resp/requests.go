@@ -17,13 +17,22 @@ import (
 // A batch is requests that are parsed before the first is carried out, so that their keys can be
 // prefetched. They are views of the input buffer.
 type batch struct {
-	all     [][][]byte
-	pending [][][]byte       // the end of all, from the current request on
-	keys    []string         // to prefetch
-	last    *command.Command // the last of them that ran under the shared gate
+	all      [][][]byte
+	pending  [][][]byte         // the end of all, from the current request on
+	commands []*command.Command // of all; nil for an unknown one
+	keys     []string           // to prefetch
+	last     *command.Command   // the last of them that ran under the shared gate
 }
 
 const maxBatch = keyspace.MaxSeries
+
+// command returns that of the current request, or of one that is ahead of it; nil if there is none.
+func (b *batch) command(ahead int) *command.Command {
+	if ahead >= len(b.pending) {
+		return nil
+	}
+	return b.commands[len(b.all)-len(b.pending)+ahead]
+}
 
 // serveAlone reads requests and answers them until the connection ends, in a goroutine that may block.
 func (c *client) serveAlone() {
@@ -98,6 +107,9 @@ func (c *client) turn() (open bool) {
 // runBatch reports whether more requests may have arrived.
 func (c *client) runBatch() (more bool) {
 	more, err := c.readBatch()
+	if len(c.batch.all) > 0 {
+		c.watch.start()
+	}
 	b := &c.batch
 	for b.pending = b.all; len(b.pending) > 0 && !c.closing; b.pending = b.pending[1:] {
 		c.runRequest(b.pending[0])
@@ -106,6 +118,9 @@ func (c *client) runBatch() (more bool) {
 	joinsNext := more && err == nil && !c.closing && c.sender.PendingForPrimary() // arguments stay until the next read
 	if c.sender.Pending() && !joinsNext {
 		c.settleForwarded(!more && err == nil)
+	}
+	if !c.sender.Pending() {
+		c.watch.lap()
 	}
 	if c.session.InLoop() {
 		c.polled.conn.FlushIfMany()
@@ -144,7 +159,9 @@ func (c *client) runRequest(args [][]byte) {
 		}
 	}
 	if len(c.out.B) >= wire.FlushSize {
+		c.watch.pause()
 		c.flush()
+		c.watch.resume()
 	}
 	if c.server.overdue.Load() {
 		c.sender.Flush()
@@ -156,6 +173,7 @@ func (c *client) runRequest(args [][]byte) {
 func (c *client) readBatch() (more bool, err error) {
 	b := &c.batch
 	b.all, b.keys = b.all[:0], b.keys[:0]
+	b.commands = b.commands[:0]
 	b.last = nil
 	c.session.BeginBatch()
 	for len(b.all) < maxBatch {
@@ -164,11 +182,13 @@ func (c *client) readBatch() (more bool, err error) {
 		if !more {
 			break
 		}
+		cmd := c.lookup(args)
 		b.all = append(b.all, args)
+		b.commands = append(b.commands, cmd)
 		if c.in.Unauthenticated { // the next request may be read with other limits
 			break
 		}
-		c.noteKey(args)
+		c.noteKey(cmd, args)
 	}
 	if len(b.keys) > 1 { // for one key there is nothing to overlap
 		c.session.Database().Base.Warm(b.keys)
@@ -177,12 +197,8 @@ func (c *client) readBatch() (more bool, err error) {
 }
 
 // noteKey adds the first key of a request to those that are prefetched.
-func (c *client) noteKey(args [][]byte) {
-	if len(args) < 2 {
-		return
-	}
-	cmd := c.lookup(args[0])
-	if cmd == nil || cmd.Keys.First != 1 {
+func (c *client) noteKey(cmd *command.Command, args [][]byte) {
+	if len(args) < 2 || cmd == nil || cmd.Keys.First != 1 {
 		return
 	}
 	key := c.session.Key(args[1])

@@ -134,6 +134,8 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 			}
 			return store.Unencoded(), nil
 		}}
+	c.Status = n.Status
+	c.MeanLifetime = func(name string) time.Duration { store, _ := n.Store(name); return node.OfStore(store).MeanLifetime() }
 	c.Order = node.OfNode(n).Order()
 	c.Exact = func(name string) *exact.Region { store, _ := n.Store(name); return node.OfStore(store).Exact() }
 	c.Memory = func(r keyspace.Store) *keyspace.Memory {

@@ -54,6 +54,11 @@ type Server struct {
 	tracking    tracking
 	options     options
 	counts      counts
+	rates       rates
+	slowLog     slowLog
+	spikes      spikes
+	monitors    monitors
+	port        atomic.Int64                     // of the first TCP listener; 0: there is none
 	countError  func(text string)                // counts.noteError, bound once for all clients
 	unread      atomic.Int64                     // bytes pending for all clients together
 	statsReset  atomic.Pointer[cache.RespStatus] // at the last CONFIG RESETSTAT
@@ -99,6 +104,8 @@ func New(c Config) (*Server, error) {
 	s.subscribers.init()
 	s.tracking.init(s)
 	s.options.init(&c)
+	s.slowLog.micros.Store(defaultSlowMicros)
+	s.slowLog.length.Store(defaultSlowLength)
 	s.setClasses(classes)
 	s.logFewerClients()
 	if c.Order != nil {
@@ -149,6 +156,9 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
 	background.Go(func() { sleep.Every(serving, loadingPoll, s.followLoading) })
 	for _, ln := range listeners {
+		if addr, ok := ln.Addr().(*net.TCPAddr); ok {
+			s.port.CompareAndSwap(0, int64(addr.Port))
+		}
 		accepting.Go(func() { s.accept(ctx, serving, ln) })
 	}
 	<-ctx.Done()

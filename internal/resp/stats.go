@@ -3,8 +3,10 @@
 package resp
 
 import (
+	"math"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/resp/command"
@@ -16,7 +18,7 @@ import (
 type counts struct {
 	connections, refused, hits, misses, slow, protocol, over, in, out atomic.Int64
 
-	commands map[*command.Command]*atomic.Int64 // nil: unknown ones
+	commands map[*command.Command]*commandStats // nil: unknown ones
 	errors   map[string]*atomic.Int64           // by code, and otherError
 }
 
@@ -31,9 +33,9 @@ const (
 )
 
 func (n *counts) init(t *command.Table) {
-	n.commands = map[*command.Command]*atomic.Int64{nil: {}}
+	n.commands = map[*command.Command]*commandStats{nil: {}}
 	for _, cmd := range t.All() {
-		n.commands[cmd] = &atomic.Int64{}
+		n.commands[cmd] = &commandStats{}
 	}
 	n.errors = map[string]*atomic.Int64{otherError: {}}
 	for _, code := range errorCodes {
@@ -54,25 +56,41 @@ func (n *counts) noteError(text string) {
 // tally has what a client adds to the server's counters, for several requests at a time.
 type tally struct {
 	command  *command.Command // of the last request; nil if that is unknown
-	counter  *atomic.Int64    // of that command; nil before the first request
+	stats    *commandStats    // of that command; nil before the first request
 	repeated int64            // such requests in a row that are not counted yet
 	read     int64            // bytes of requests that are counted
 
 	published atomic.Pointer[command.Command] // command as of the last flush, for CLIENT LIST
+	database  atomic.Int64                    // the selected one, likewise
 }
 
 func (t *tally) request(n *counts, cmd *command.Command) {
-	if t.counter == nil || cmd != t.command {
+	if t.stats == nil || cmd != t.command {
 		t.flushCommands()
 		t.command = cmd
-		t.counter = n.commands[cmd]
+		t.stats = n.commands[cmd]
 	}
 	t.repeated++
 }
 
+// statsOf returns the counters of a command, which is mostly that of the last request.
+func (t *tally) statsOf(n *counts, cmd *command.Command) *commandStats {
+	if cmd == t.command {
+		return t.stats
+	}
+	return n.commands[cmd]
+}
+
+// noteReply counts a command as failed if its reply, which begins at from, is an error.
+func (t *tally) noteReply(n *counts, cmd *command.Command, replies []byte, from int) {
+	if from < len(replies) && replies[from] == '-' {
+		t.statsOf(n, cmd).failed.Add(1)
+	}
+}
+
 func (t *tally) flushCommands() {
 	if t.repeated > 0 {
-		t.counter.Add(t.repeated)
+		t.stats.requests.Add(t.repeated)
 		t.repeated = 0
 	}
 }
@@ -83,6 +101,9 @@ func (t *tally) flush(n *counts, session *keyspace.Session, read int64) {
 	t.flushCommands()
 	if t.published.Load() != t.command {
 		t.published.Store(t.command)
+	}
+	if index := int64(session.Database().Index); t.database.Load() != index {
+		t.database.Store(index)
 	}
 	if session.Hits > 0 {
 		n.hits.Add(session.Hits)
@@ -116,12 +137,12 @@ func (s *Server) Status() *cache.RespStatus {
 		Commands:    make(map[string]uint64, len(n.commands)),
 		Errors:      make(map[string]uint64, len(n.errors)),
 	}
-	for cmd, counter := range n.commands {
+	for cmd, stats := range n.commands {
 		name := unknownCommand
 		if cmd != nil {
 			name = strings.ToLower(cmd.Name)
 		}
-		st.Commands[name] = load(counter)
+		st.Commands[name] = load(&stats.requests)
 	}
 	for code, counter := range n.errors {
 		st.Errors[code] = load(counter)
@@ -133,6 +154,47 @@ func (s *Server) Status() *cache.RespStatus {
 	st.Channels, st.Patterns = s.subscribers.count()
 	return st
 }
+
+func (s *Server) resetStats() {
+	s.statsReset.Store(s.Status())
+	for _, stats := range s.counts.commands {
+		stats.reset()
+	}
+}
+
+// rates are per second, over the last round of housekeeping.
+type rates struct {
+	commands, in, out rate
+	updated           time.Duration // only housekeeping uses it
+}
+
+type rate struct {
+	total     int64 // only housekeeping uses it
+	perSecond atomic.Int64
+}
+
+func (r *rates) update(n *counts, now time.Duration) {
+	seconds := (now - r.updated).Seconds()
+	if seconds <= 0 {
+		return
+	}
+	r.updated = now
+	var commands int64
+	for _, stats := range n.commands {
+		commands += stats.requests.Load()
+	}
+	r.commands.update(commands, seconds)
+	r.in.update(n.in.Load(), seconds)
+	r.out.update(n.out.Load(), seconds)
+}
+
+func (r *rate) update(total int64, seconds float64) {
+	r.perSecond.Store(int64(math.Round(float64(total-r.total) / seconds)))
+	r.total = total
+}
+
+// CommandRate returns how many requests arrived in the last second.
+func (s *Server) CommandRate() int64 { return s.rates.commands.perSecond.Load() }
 
 // statusSinceReset is Status as INFO reports it: since CONFIG RESETSTAT. Clients cannot reset what
 // monitoring reads.

@@ -111,6 +111,7 @@ func (v *service) openRESP(auth *secret.Door) (*resp.Server, error) {
 	return resp.New(resp.Config{Map: m, OnDemand: v.databases.onDemand, Exists: v.node.HasRegion,
 		Authenticator: auth, Service: v.options.Service, Version: lateral.Version, Node: v.node.Status().Node,
 		MaxClients: v.options.RespMaxClients, IdleTimeout: v.options.RespIdle, StopGrace: stopGrace, Logger: v.log, Mesh: v.node.Channels(), Notify: notify, Notified: v.saveNotifications,
+		HasReader: v.options.RespReadPasswordFile != "", Status: v.node.Status, MeanLifetime: v.meanLifetime,
 		Limit: memoryLimit{v}, ClientCeiling: clientCeiling(),
 		Order: node.OfNode(v.node).Order(), Exact: v.exactRegion, Memory: directMemory, Open: func(name string) (keyspace.Store, error) { return v.openRegion(name) }})
 }
@@ -216,4 +217,9 @@ func respMap(c *ccf.Config) string {
 func (v *service) exactRegion(name string) *exact.Region {
 	s, _ := v.node.Store(name) // it has been opened
 	return node.OfStore(s).Exact()
+}
+
+func (v *service) meanLifetime(name string) time.Duration {
+	s, _ := v.node.Store(name) // it has been opened
+	return node.OfStore(s).MeanLifetime()
 }

@@ -48,7 +48,13 @@ type Command struct {
 	// ForForwarding returns a request in a form that another member can run without this one's scripts.
 	ForForwarding func(r *Runner, args [][]byte) [][]byte
 
-	lowerName string // as errors and COMMAND have it; set by NewTable
+	// NewTable sets the rest.
+
+	// Keyless is the server's row for the subcommands that concern the node and not a key, or nil.
+	Keyless   *Command
+	lowerName string   // as errors and COMMAND have it
+	admin     bool     // it is one of adminCommands
+	parent    *Command // of a row that describes a subcommand
 }
 
 // A Flag says how a command is carried out. Those that Redis has too have its names.
@@ -86,6 +92,7 @@ const (
 	Probe            // shows clients whether data is served, so it waits for the database
 	Container        // has subcommands; their names begin Usage
 	Connection       // needs the client's connection, so it cannot be forwarded
+	Fast             // takes constant or logarithmic time; set by NewTable
 )
 
 // Has reports whether the command has any of some flags.

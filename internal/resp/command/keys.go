@@ -28,7 +28,7 @@ var keyCommands = []Command{
 
 var memoryCommands = []Command{
 	{Name: "MEMORY", Arity: -2, Flags: ReadOnly | Container, Keys: keyOfSubcommand, Run: runMemory,
-		Usage: "USAGE key [SAMPLES n]", Summary: "the bytes of a key and its encoded value, without indexes"},
+		Usage: "USAGE|STATS|DOCTOR|MALLOC-STATS|PURGE …", Summary: "the bytes of a key and its encoded value, or the memory of the node"},
 }
 
 func runDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

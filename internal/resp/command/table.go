@@ -54,17 +54,42 @@ type Table struct {
 // NewTable returns the commands of this package together with a server's, by the name of their group.
 func NewTable(ofServer map[string][]Command) *Table {
 	t := &Table{Groups: dataGroups(), byName: map[string]*Command{}}
+	fast := map[string]bool{}
+	for name := range strings.FieldsSeq(string(fastCommands)) {
+		fast[name] = true
+	}
 	for i := range t.Groups {
 		g := &t.Groups[i]
-		g.Commands = slices.Concat(ofServer[g.Name], g.Commands)
+		g.Commands = merge(ofServer[g.Name], g.Commands)
 		for j := range g.Commands {
 			cmd := &g.Commands[j]
 			cmd.Category = cmp.Or(cmd.Category, g.Category)
 			cmd.lowerName = strings.ToLower(cmd.Name)
+			cmd.admin = adminCommands.has(cmd.lowerName)
+			if fast[cmd.lowerName] {
+				cmd.Flags |= Fast
+			}
 			t.byName[cmd.Name] = cmd
 		}
 	}
 	return t
+}
+
+// merge joins the rows of a group. One of the server that has the name of a data command becomes its Keyless.
+func merge(ofServer, ofData []Command) []Command {
+	ofData = slices.Clone(ofData)
+	var own []Command
+	for _, row := range ofServer {
+		i := slices.IndexFunc(ofData, func(cmd Command) bool { return cmd.Name == row.Name })
+		if i < 0 {
+			own = append(own, row)
+			continue
+		}
+		row.Arity, row.Usage = 2, ofData[i].Usage
+		row.lowerName = strings.ToLower(row.Name)
+		ofData[i].Keyless = &row
+	}
+	return slices.Concat(own, ofData)
 }
 
 // All returns the commands in the order of their names.
@@ -132,11 +157,11 @@ func Unknown(args [][]byte) error {
 var hints = []struct{ names, hint string }{
 	{"fcall function",
 		"functions are not supported; scripts are (EVAL)"},
-	{"cluster readonly readwrite asking",
+	{"cluster asking",
 		"this is no Redis Cluster; every node of the mesh answers for every key: connect without cluster mode"},
 	{"replicaof slaveof psync sync replconf",
 		"nodes of the mesh find each other; there is nothing to replicate by hand"},
-	{"save bgsave bgrewriteaof shutdown debug monitor module acl swapdb migrate dump restore",
+	{"save bgsave bgrewriteaof shutdown debug swapdb migrate dump restore",
 		"lateral has no such thing"},
 }
 

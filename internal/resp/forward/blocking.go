@@ -149,7 +149,7 @@ func (s *Sender) retryBlocked(target *Target, args [][]byte, timeout time.Durati
 			s.fail(target, unit{commands: [][][]byte{args}}, err)
 			return
 		default:
-			s.deliver(target, &o)
+			s.deliver(target, &unit{commands: [][][]byte{args}}, &o)
 			return
 		}
 		args = o.retry

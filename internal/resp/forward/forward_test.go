@@ -80,6 +80,7 @@ func newOrigin(t testing.TB) *origin {
 
 func (o *origin) ReadOnly() bool                     { return false }
 func (o *origin) Track(*command.Command, [][]byte)   {}
+func (o *origin) Failed([]byte)                      {}
 func (o *origin) Resumed(*command.Command, [][]byte) {}
 func (o *origin) SendReplies()                       {}
 func (o *origin) Closing() bool                      { return o.closing }

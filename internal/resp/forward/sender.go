@@ -25,6 +25,8 @@ type Client interface {
 	Track(cmd *command.Command, args [][]byte)
 	// Resumed is called when a command that was suspended has been answered.
 	Resumed(cmd *command.Command, args [][]byte)
+	// Failed is called with the name of a command that the other member has answered with an error.
+	Failed(name []byte)
 	// SendReplies sends what has been written so far.
 	SendReplies()
 
@@ -270,7 +272,7 @@ func (s *Sender) answer(target *Target, units []unit, reply []byte, err error) (
 		if o.blocks() {
 			s.retryBlocked(target, o.retry, time.Duration(o.timeout))
 		} else {
-			s.deliver(target, &o)
+			s.deliver(target, &units[0], &o)
 		}
 	}
 	if len(s.out.B) >= wire.FlushSize {
@@ -295,7 +297,7 @@ func (s *Sender) answerFailure(target *Target, units []unit, err error) (rest []
 }
 
 // deliver writes the reply of a unit that has been committed, and publishes its messages.
-func (s *Sender) deliver(target *Target, o *outcome) {
+func (s *Sender) deliver(target *Target, u *unit, o *outcome) {
 	from := len(s.out.B)
 	for _, args := range o.publish {
 		if cmd := s.runner.Table.LookupValid(args); cmd != nil && cmd.Has(command.MayReplicate) {
@@ -305,6 +307,9 @@ func (s *Sender) deliver(target *Target, o *outcome) {
 	s.out.Truncate(from) // the outcome has their replies
 	if text, failed := strings.CutPrefix(o.reply, "-"); failed {
 		s.out.Error(strings.TrimSuffix(text, "\r\n")) // so that it is counted
+		if !u.multi {
+			s.client.Failed(u.commands[0][0])
+		}
 	} else {
 		s.out.B = append(s.out.B, o.reply...)
 	}

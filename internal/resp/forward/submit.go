@@ -45,7 +45,7 @@ func (s *Sender) TryAnswer(reply []byte) (answered bool) {
 		return false
 	}
 	for i := range outcomes {
-		s.deliver(s.target, &outcomes[i])
+		s.deliver(s.target, &s.units[i], &outcomes[i])
 	}
 	s.reset()
 	return true

@@ -2,6 +2,8 @@
 
 package keyspace
 
+import "time"
+
 // A Flusher sends what it has held back.
 type Flusher = interface{ Flush() }
 
@@ -43,8 +45,10 @@ func (s *Session) Share() {
 func (s *Session) share() {
 	acquired := s.space.gate.TryRLock()
 	if !acquired {
+		began := time.Now()
 		s.beforeContention()
 		s.space.gate.RLock()
+		s.Waited += time.Since(began)
 	}
 	s.shared = true
 	s.ReadClock()
@@ -70,8 +74,10 @@ func (s *Session) Lock() {
 	s.Release()
 	acquired := s.space.gate.TryLock()
 	if !acquired {
+		began := time.Now()
 		s.beforeContention()
 		s.space.gate.Lock()
+		s.Waited += time.Since(began)
 	}
 	s.space.beginGroup()
 	s.locked = true

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"lateral/internal/borrow"
 	"lateral/internal/order"
@@ -20,7 +21,9 @@ import (
 type Session struct {
 	// Hits and Misses count reads of keys. The owner of the session collects and resets them.
 	Hits, Misses int64
-	Turn         Turn
+	// Waited adds up the time for which the session has waited for others. Its owner resets it.
+	Waited time.Duration
+	Turn   Turn
 	// Origin is the Caller of the session on another member whose commands this one runs, or 0.
 	Origin uint64
 

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"math"
+	"math/bits"
+	"sync/atomic"
+	"time"
+)
+
+// commandStats are the counters of one command. CONFIG RESETSTAT clears all but requests.
+type commandStats struct {
+	requests atomic.Int64 // the refused ones included
+	nanos    atomic.Int64
+	times    atomic.Pointer[durations] // nil until it has run
+	rejected atomic.Int64              // before it ran
+	failed   atomic.Int64              // it ran, and answered with an error
+}
+
+func (st *commandStats) observe(each time.Duration, count int64) {
+	times := st.times.Load()
+	for times == nil {
+		st.times.CompareAndSwap(nil, new(durations))
+		times = st.times.Load()
+	}
+	times[bucketOf(each)].Add(count)
+	st.nanos.Add(int64(each) * count)
+}
+
+func (st *commandStats) reset() {
+	st.nanos.Store(0)
+	st.times.Store(nil)
+	st.rejected.Store(0)
+	st.failed.Store(0)
+}
+
+// durations counts nanoseconds in buckets whose width is at most an eighth of their values.
+type durations [(maxExponent + 2) << stepBits]atomic.Int64
+
+const (
+	stepBits    = 3  // a power of two has 8 buckets
+	maxExponent = 33 // the last bucket begins at two minutes, and has no end
+)
+
+func bucketOf(d time.Duration) int {
+	exponent := max(bits.Len64(uint64(d))-stepBits-1, 0)
+	if exponent > maxExponent {
+		return len(durations{}) - 1
+	}
+	return exponent<<stepBits + int(d>>exponent)
+}
+
+// upperBound is the longest duration of a bucket.
+func upperBound(bucket int) time.Duration {
+	exponent := max(bucket>>stepBits-1, 0)
+	return time.Duration(bucket-exponent<<stepBits+1)<<exponent - 1
+}
+
+// A histogram is a copy of durations.
+type histogram struct {
+	counts [len(durations{})]int64
+	total  int64
+}
+
+func (st *commandStats) histogram() *histogram {
+	h := new(histogram)
+	times := st.times.Load()
+	if times == nil {
+		return h
+	}
+	for i := range times {
+		h.counts[i] = times[i].Load()
+		h.total += h.counts[i]
+	}
+	return h
+}
+
+// percentile returns a duration that so many percent do not exceed.
+func (h *histogram) percentile(percent float64) time.Duration {
+	left := int64(math.Ceil(float64(h.total) * percent / 100))
+	for i, n := range h.counts {
+		left -= n
+		if left <= 0 {
+			return upperBound(i)
+		}
+	}
+	return 0
+}
+
+// cumulative returns pairs of microseconds and the number of durations up to them, as LATENCY HISTOGRAM
+// has them: at doubling bounds from 1,024 ns on, where that number grows.
+func (h *histogram) cumulative() (pairs [][2]int64) {
+	var sum, reported int64
+	for i, n := range h.counts {
+		sum += n
+		bound := upperBound(i) + 1
+		doubled := bound >= 1024 && bound&(bound-1) == 0
+		if doubled && sum > reported {
+			pairs = append(pairs, [2]int64{bound.Microseconds(), sum})
+			reported = sum
+		}
+	}
+	return pairs
+}
