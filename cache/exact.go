@@ -34,6 +34,16 @@ type ExactStatus struct {
 	Joining  bool     `json:"joining,omitempty"` // Problem is expected to end by itself
 	Pending  string   `json:"pending,omitempty"` // the members that lag, or whose votes are wanted and missing
 	Warnings []string `json:"warnings,omitempty"`
+
+	Disk *ExactDisk `json:"disk,omitempty"` // nil without Persist
+}
+
+// An ExactDisk is the files of one member of an exact region.
+type ExactDisk struct {
+	Dir     string `json:"dir"`
+	Bytes   int64  `json:"bytes"`
+	Problem string `json:"problem,omitempty"` // the disk is full, fails or is slow
+	Damage  string `json:"damage,omitempty"`  // what was wrong with the files at the start
 }
 
 // An ExactMember is a process that holds an exact region.

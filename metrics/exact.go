@@ -10,6 +10,7 @@ type exact struct {
 	*cache.ExactStatus
 	voters, missing, lag float64
 	leads                bool
+	disk                 cache.ExactDisk // zero without Persist
 }
 
 func exactsOf(st *cache.Status) (out []exact) {
@@ -28,6 +29,9 @@ func exactsOf(st *cache.Status) (out []exact) {
 				}
 			}
 		}
+		if x.Disk != nil {
+			x.disk = *x.Disk
+		}
 		x.leads = x.Leader == st.Host+"/"+st.Service
 		out = append(out, x)
 	}
@@ -42,4 +46,6 @@ var exactFamilies = []family[exact]{
 	gauge("exact_voters_missing", "Its unreachable voters.", largest, func(x *exact) float64 { return x.missing }),
 	gauge("exact_spare_hosts", "Hosts whose loss it survives.", largest, func(x *exact) float64 { return float64(x.SurvivesHosts) }),
 	gauge("exact_lag_entries", "Log entries that its slowest reachable member lacks.", largest, func(x *exact) float64 { return x.lag }),
+	yes("exact_disk_problem", "1 if its disk is full, fails or is slow here.", func(x *exact) bool { return x.disk.Problem != "" }),
+	gauge("exact_disk_bytes", "Bytes of its files; 0 without Persist.", largest, func(x *exact) float64 { return float64(x.disk.Bytes) }),
 }

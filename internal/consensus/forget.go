@@ -5,11 +5,15 @@ package consensus
 import (
 	"slices"
 
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
 	"lateral/internal/mutant"
 )
 
 // An operator can confirm at any member that an unreachable one has ended for good. Beacons carry
-// that to the leader, which then removes it even if fewer than minVoters remain.
+// that to the leader, which then removes it even if fewer than minVoters remain. The process that
+// follows a crashed one confirms the end of that one's id, which lets the other of two voters go on.
 
 // forget marks the unreachable members that have a name, and returns their ids.
 func (m *member) forget(name string) (ids []uint64) {
@@ -38,20 +42,53 @@ func (m *member) mergeForgotten() {
 	m.forgotten = slices.DeleteFunc(slices.Compact(all), func(id uint64) bool { return !m.forgettable(id) })
 }
 
-// survivesForgottenPartner reports whether this member is one of two voters and the other is
-// forgotten. Every committed entry is then in its log, and the other can commit none, so a
-// recovery loses nothing.
-func (m *member) survivesForgottenPartner() bool {
+// recordID has the id stored for the next process. Once its group works, the end of the predecessor
+// is of no more use.
+func (m *member) recordID() {
+	if m.connected() {
+		m.Ended = 0
+	}
+	if m.Enter != nil && m.applied > 0 && m.entered != m.id {
+		m.entered = m.id
+		m.Enter(m.id)
+	}
+}
+
+// hasEnded reports whether an operator or the next process of a member has said that it has.
+func (m *member) hasEnded(id uint64) bool {
+	if slices.Contains(m.forgotten, id) {
+		return true
+	}
+	succeeds := func(p *peer) bool { return p.Ended == id && p.group == 0 && !mutant.Off(mutant.SuccessorHealsPair) }
+	return m.forgettable(id) && m.find(succeeds) != nil
+}
+
+// survivesPartner reports whether this member is one of two voters and the other has ended. Every
+// committed entry is then in its log, and the other can commit none, so a recovery loses nothing.
+func (m *member) survivesPartner() bool {
 	voters := m.conf.GetVoters()
-	if !m.votes(m.id) || !slices.ContainsFunc(m.forgotten, m.votes) {
+	if !m.votes(m.id) || !slices.ContainsFunc(voters, m.hasEnded) {
 		return false
 	}
 	if len(voters) != 2 && !mutant.Off(mutant.ForgetRecoversPairsOnly) {
 		return false
 	}
-	if slices.ContainsFunc(m.unapplied(), isConfChange) {
+	if slices.ContainsFunc(m.unapplied(), m.mayBypass) {
 		return false
 	}
+	holdsOtherData := func(p *peer) bool {
+		return p.HasData && p.group != 0 && p.group != m.group && !slices.Contains(m.replaces, p.group)
+	}
 	_, err := m.recoverable()
-	return err == nil && m.rival() == nil
+	return err == nil && m.rival() == nil && m.find(holdsOtherData) == nil
+}
+
+// mayBypass reports whether an entry, if it was committed, allows a majority without this member.
+func (m *member) mayBypass(e *pb.Entry) bool {
+	if !isConfChange(e) || mutant.Off(mutant.ReplacedSurvivorWaits) {
+		return false
+	}
+	change := &pb.ConfChange{}
+	must(proto.Unmarshal(e.GetData(), change))
+	return change.GetType() == pb.ConfChangeAddNode || change.GetNodeId() == m.id
 }

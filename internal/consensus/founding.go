@@ -41,7 +41,7 @@ func (m *member) found() {
 // candidates returns the linked processes that can found a group, this one too, ordered by id.
 func (m *member) candidates() []*peer {
 	return slices.DeleteFunc(slices.Clone(m.peers), func(p *peer) bool {
-		linked := p.id == m.id || slices.Contains(m.linked, addrOf(p.id))
+		linked := p.id == m.id || slices.Contains(m.linked, p.addr())
 		return !linked || !m.reachable(p) || p.group != 0 || p.Leaving || p.Failed
 	})
 }
@@ -113,8 +113,8 @@ func (m *member) remember() {
 	var names []string
 	complete := m.connected() || mutant.Off(mutant.OnlyWorkingGroupForgets)
 	for _, id := range slices.Concat(m.conf.GetVoters(), m.conf.GetLearners()) {
-		if i, ok := m.search(addrOf(id)); ok {
-			names = append(names, m.peers[i].name())
+		if name, ok := m.knownName(id); ok {
+			names = append(names, name)
 		} else if !mutant.Off(mutant.UnknownMemberIsNotForgotten) {
 			complete = false
 		}

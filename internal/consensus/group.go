@@ -36,6 +36,7 @@ type Group struct {
 	out    outbox
 	logged struct {
 		failure *failure
+		disk    string // its problem
 		existed bool   // a group has worked here before
 		group   uint64 // the last that worked
 	}
@@ -51,17 +52,53 @@ const (
 	loggedReads = 512
 )
 
-// New returns a member that is in no group yet. Run must be called.
+// New returns a member that is in no group yet. Run must be called, and with a Disk first Open.
 func New(c Config, t Transport, log *slog.Logger) *Group {
 	g := &Group{out: outbox{transport: t}, log: log, started: time.Now(), wake: make(chan struct{}, 1), left: make(chan struct{}), done: make(chan struct{})}
 	g.closeLeft = sync.OnceFunc(func() { close(g.left) })
 	g.m = newMember(c, environment{send: g.out.add, hurry: g.out.hurry, keepLog: keepLog, loggedReads: loggedReads,
-		version: version, needs: needsVersion, rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+		offload: g.offload, version: version, needs: needsVersion, rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		monotonic: func() time.Duration { return time.Since(g.started) }})
 	g.status.Store(new(g.m.status()))
 	g.unready.Store(new(g.m.unready()))
 	g.logged.existed = c.Existed
 	return g
+}
+
+// Open reads the files of the Disk, if there is one, into the Machine. Unless it fails, Close must follow.
+func (g *Group) Open() (err error) {
+	g.turn.Lock()
+	defer g.turn.Unlock()
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("the files in %s contradict each other: %v", g.m.Disk.Dir, v)
+		}
+	}()
+	if err := g.m.open(); err != nil {
+		return err
+	}
+	g.clock.Store(int64(g.m.clock))
+	g.status.Store(new(g.m.status()))
+	g.unready.Store(new(g.m.unready()))
+	return nil
+}
+
+// Close writes what is queued for the disk, and closes the files. Run must have returned, if it was called.
+func (g *Group) Close() {
+	g.turn.Lock()
+	defer g.turn.Unlock()
+	if err := g.m.closeStore(); err != nil {
+		g.log.Warn("exact region could not write its last changes, of which none was acknowledged", "error", err)
+	}
+}
+
+// offload is that of the environment.
+func (g *Group) offload(work func(context.Context) (then func())) {
+	ctx := g.out.ctx
+	g.out.streams.Go(func() {
+		g.enqueue(0, event{run: work(ctx)})
+		g.Drive()
+	})
 }
 
 // Run serves until ctx ends or the member fails.
@@ -112,7 +149,7 @@ func (g *Group) keepAlive() {
 			last, stalled = now, 0
 		} else if stalled < requestTicks {
 			for _, msg := range *now {
-				g.out.transport.Send(addrOf(msg.to), appendToPacket(nil, &msg))
+				g.out.transport.Send(msg.addr, appendToPacket(nil, &msg))
 			}
 		}
 	}
@@ -121,7 +158,7 @@ func (g *Group) keepAlive() {
 func (m *member) busyMessages() (all []message) {
 	for _, p := range m.peers {
 		if m.leads() && p.id != m.id {
-			all = append(all, message{kind: kindBusy, from: m.id, to: p.id, group: m.group})
+			all = append(all, message{kind: kindBusy, from: m.process(), to: p.id, group: m.group, addr: p.addr()})
 		}
 	}
 	return all
@@ -133,6 +170,7 @@ func (g *Group) publish() {
 	g.unready.Store(new(g.m.unready()))
 	g.progress.Store(g.m.progress)
 	g.logLosses()
+	g.logDisk(st.Disk)
 	switch old, waited := g.status.Swap(&st), g.m.ticks-g.m.served; {
 	case g.m.leaving:
 	case old.Group != "" && old.Group != st.Group:
@@ -144,9 +182,26 @@ func (g *Group) publish() {
 	}
 }
 
-// logLosses logs a failure, and a group that is founded where another has been.
+// logDisk logs the beginning and the end of a problem.
+func (g *Group) logDisk(disk *cache.ExactDisk) {
+	if disk == nil || (disk.Problem == "") == (g.logged.disk == "") {
+		return
+	}
+	g.logged.disk = disk.Problem
+	if disk.Problem == "" {
+		g.log.Info("the disk of an exact region works again", "dir", disk.Dir)
+	} else {
+		g.log.Error("exact region has a problem with its disk", "problem", disk.Problem, "dir", disk.Dir)
+	}
+}
+
+// logLosses logs notices, a failure, and a group that is founded where another has been.
 func (g *Group) logLosses() {
 	m, logged := g.m, &g.logged
+	for _, n := range m.notices {
+		g.log.Log(context.Background(), n.level, n.text)
+	}
+	m.notices = nil
 	if m.failure != nil && m.failure != logged.failure {
 		g.log.Error("exact region failed", "error", m.failure.err)
 	}

@@ -15,7 +15,8 @@ import (
 // A member that leaves takes no new requests, waits for the answers to the others, and then
 // announces that it leaves. The leader removes it; a leader first passes the leadership on, for
 // which a successor may have to catch up. The member ends when its removal is committed, when no
-// other is left, or when nothing has advanced for stallTicks.
+// other is left, or when nothing has advanced for stallTicks. Members with disks that stop together
+// keep their votes, so that any majority of them can start again.
 
 const (
 	stallTicks = 200
@@ -23,6 +24,8 @@ const (
 	graceTicks = 40
 	// maxSuccessors keeps a process that crashes again and again from prolonging the wait for ever.
 	maxSuccessors = 16
+	// togetherTicks is how long a leader waits with the removal of a member with a disk, in case all stop.
+	togetherTicks = 4
 )
 
 // A departure is the state of a member that has been told to leave.
@@ -87,8 +90,10 @@ func (m *member) depart() {
 		d.done = true
 	case m.released():
 		d.done = true
+	case m.claim != nil: // the group, if it works, does so without this member
+		d.done = true
 	case !m.hasSuccessor():
-		d.last = m.isLast() || m.ticks-d.announcedAt > graceTicks
+		d.last = m.isLast() || m.stopsTogether() || m.ticks-d.announcedAt > graceTicks
 		d.done = d.last
 	case !m.votes(m.id) && m.leader == 0 && m.otherCopy() != nil:
 		d.done = stalled > abandonTicks
@@ -173,6 +178,17 @@ func (m *member) isLast() bool {
 	return m.find(func(p *peer) bool { return !p.Witness && m.inGroup(p.id) }) == nil
 }
 
+// stopsTogether reports whether all voters with a copy have a disk, and leave or are unreachable.
+func (m *member) stopsTogether() bool {
+	if m.store == nil || mutant.Off(mutant.JointStopKeepsVoters) {
+		return false
+	}
+	return !slices.ContainsFunc(m.peers, func(p *peer) bool {
+		stays := m.reachable(p) && !p.Leaving
+		return m.votes(p.id) && !p.Witness && (!p.Durable || stays)
+	})
+}
+
 func (m *member) otherCopy() *peer {
 	return m.find(func(p *peer) bool { return p.HasData && !p.Failed && (p.group == m.group || m.failure != nil) })
 }
@@ -202,7 +218,7 @@ func (m *member) handoverAdvances() (advances bool) {
 
 // handoverError says what the end of this member costs, or returns nil if that is nothing.
 func (m *member) handoverError() error {
-	if !m.hasData {
+	if !m.hasData || m.based { // with files it comes back as it is
 		return nil
 	}
 	why := cmp.Or(m.problem(), m.pending(), "its successor has disappeared")

@@ -77,12 +77,14 @@ func (m *member) learnCommits() {
 	}
 }
 
-func (m *member) unapplied() []*pb.Entry {
+func (m *member) unapplied() []*pb.Entry { return m.entriesAfter(m.applied) }
+
+func (m *member) entriesAfter(index uint64) []*pb.Entry {
 	_, last := m.last()
-	if last == m.applied {
+	if last == index {
 		return nil
 	}
-	entries, err := m.log.Entries(m.applied+1, last+1, math.MaxUint64)
+	entries, err := m.log.Entries(index+1, last+1, math.MaxUint64)
 	must(err)
 	return entries
 }
@@ -132,10 +134,17 @@ func (m *member) apply(e *pb.Entry) error {
 		m.requests.proposed = proposal{}
 		m.reply(own.reads)
 		m.reportCommitted(replies)
-	} else {
+	} else if now > m.now() || !m.appliesLate(e) {
 		m.setClock(now)
 	}
+	m.clockTerm = e.GetTerm()
 	return nil
+}
+
+// appliesLate reports whether a batch has waited through a time without a leader, and this member's
+// clock has counted that time from the clock of the same leader.
+func (m *member) appliesLate(e *pb.Entry) bool {
+	return e.GetIndex() <= m.loaded || e.GetTerm() == m.clockTerm && e.GetTerm() < m.term
 }
 
 // applyBatch returns replies that are valid until its next call.

@@ -167,6 +167,10 @@ func (m *machine) Apply(b []byte) error {
 		return errors.New("unknown effect")
 	}
 	w := m.w
+	if w.salvaging {
+		return nil
+	}
+	w.checkChain(m)
 	if m.batches <= w.batches {
 		return nil
 	}

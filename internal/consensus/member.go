@@ -3,6 +3,7 @@
 package consensus
 
 import (
+	"context"
 	"io"
 	"log/slog"
 	"math/rand/v2"
@@ -79,6 +80,11 @@ type Config struct {
 	Former   []string
 	// Existed says that an earlier process with this host and service was in a group.
 	Existed bool
+	// Enter stores the id with which this member is in a group. The next process with this host and
+	// service gets it as Ended, if it is certain that this one has. It must not block, and may be nil.
+	Enter func(id uint64)
+	Ended uint64
+	Disk  *Disk // nil: all state is in memory
 	// Expect, if not nil, is called when a few clients wait for each answer, so that the next packet
 	// or request is due within microseconds. It must not block.
 	Expect func()
@@ -89,8 +95,10 @@ type environment struct {
 	send      func(to Addr, m *message)
 	hurry     func() // sends what send has gathered, before the step ends
 	monotonic func() time.Duration
-	rand      *rand.Rand
-	keepLog   int // bytes of applied entries kept for members that lag
+	// offload runs work that waits for the disk, and then its result as an event of the member.
+	offload func(work func(context.Context) (then func()))
+	rand    *rand.Rand
+	keepLog int // bytes of applied entries kept for members that lag
 	// Replies of reads below this size go into the entry, which spares their origin a round trip.
 	loggedReads    int
 	version, needs int // see version.go
@@ -137,6 +145,12 @@ type member struct {
 	progress      uint64 // grows while a member catches up, here or from here
 	transferCount uint64
 
+	store   *store   // nil without a disk
+	places  []string // of the process that last wrote to it
+	blocked string   // diskObstacle at the last tick
+	entered uint64   // the last id given to Enter
+	notices []notice // not logged yet
+
 	replica
 }
 
@@ -158,11 +172,18 @@ type replica struct {
 	arrival   arrival
 	transfers []*transfer // of the leader
 	lag
+	onDisk
+	seats   map[uint64]seat // of the other members
+	resumed bool            // from the files of a predecessor
+	claim   *claim          // nil once it holds its seat
 
 	leader, term         uint64
 	applied, appliedTerm uint64
 	extendedAt           uint64 // the last applied entry that touched extended data, or 0; see Extensible
 	clock                groupClock
+	clockTerm            uint64 // of the last applied batch
+	loaded               uint64 // the last index that is from a predecessor's files
+	clockDue             bool   // no batch has counted the time for which the group was stopped
 
 	leaderHeard int // tick
 	leadsSince  int // tick
@@ -185,8 +206,11 @@ func (c groupClock) at(monotonic time.Duration) int64 {
 
 func (m *member) now() int64 { return m.clock.at(m.monotonic()) }
 
-func (m *member) setClock(ms int64) {
-	m.clock = groupClock(time.Duration(ms)*time.Millisecond - m.monotonic())
+func (m *member) setClock(ms int64) { m.clock = m.clockAt(ms) }
+
+// clockAt returns the clock that shows a time now.
+func (m *member) clockAt(ms int64) groupClock {
+	return groupClock(time.Duration(ms)*time.Millisecond - m.monotonic())
 }
 
 func newMember(c Config, env environment) *member {
@@ -216,12 +240,22 @@ func (m *member) start(group uint64, voters []uint64) {
 	if len(voters) > 0 {
 		m.applied, m.appliedTerm, m.term = 1, 1, 1
 		must(m.log.ApplySnapshot(m.snapshotHeader()))
-		must(m.log.SetHardState(&pb.HardState{Term: new(m.term), Commit: new(m.applied)}))
+		m.hard = &pb.HardState{Term: new(m.term), Commit: new(m.applied)}
+		must(m.log.SetHardState(m.hard))
 	}
+	m.startRaft()
+	if len(voters) > 0 && m.store != nil {
+		m.lastBatch = m.clock
+		m.rebase(true)
+	}
+}
+
+func (m *member) startRaft() {
 	var err error
 	m.raft, err = raft.NewRawNode(&raft.Config{ID: m.id, Storage: m.log, Applied: m.applied, Logger: quiet,
 		ElectionTick: quorumTicks, HeartbeatTick: 1, CheckQuorum: true, PreVote: true, StepDownOnRemoval: true,
-		DisableProposalForwarding: true, MaxSizePerMsg: batchBytes, MaxInflightMsgs: 256, MaxInflightBytes: 1 << 20})
+		DisableProposalForwarding: true, MaxSizePerMsg: batchBytes, MaxInflightMsgs: 256, MaxInflightBytes: 1 << 20,
+		AsyncStorageWrites: m.store != nil})
 	must(err)
 	m.leaderHeard, m.served, m.campaignAt = m.ticks, m.ticks, m.ticks+1+m.rand.IntN(leaderTicks)
 }
@@ -232,6 +266,10 @@ func (m *member) tick() {
 	m.ticks++
 	m.linked, m.unlinked = m.Peers()
 	m.route()
+	m.tendStore()
+	if m.raft != nil {
+		m.guardSeat()
+	}
 	m.mergeForgotten()
 	m.dropStaleArrival()
 	switch {
@@ -244,19 +282,25 @@ func (m *member) tick() {
 		m.postponeElection()
 		m.tendTransfers()
 		m.handOver()
+		m.escapeDisk()
 		m.reviewDue = true
 	case m.abandons(), m.outlived():
 		m.reset()
-	case m.survivesForgottenPartner():
+	case m.survivesPartner():
+		m.notify(slog.LevelInfo, "exact region goes on without %s, which has ended; no acknowledged write is lost", m.missingVoters())
 		m.recover()
+	case m.claim != nil:
+		m.pressClaim()
 	default:
 		m.elect()
 	}
+	m.blocked = m.diskObstacle()
 	m.measureLag()
 	m.beginDeparture()
 	m.announce()
 	m.depart()
 	m.remember()
+	m.recordID()
 	m.expireRequests()
 }
 
@@ -276,7 +320,7 @@ func (m *member) elect() {
 	if m.leader != 0 && m.ticks-m.leaderHeard >= leaderTicks {
 		m.raft.ForgetLeader()
 	}
-	if m.ticks >= m.campaignAt {
+	if m.ticks >= m.campaignAt && !m.awaitsDisk() {
 		m.learnCommits()
 		m.raft.Campaign() // without effect on a learner
 		slow := min((m.ticks-m.leaderHeard)/8, quorumTicks)
@@ -298,14 +342,23 @@ func (m *member) receive(msg *message) {
 	case msg.kind == kindRelay:
 		m.receiveRelayed(msg)
 		return
-	case msg.to != m.id:
+	case msg.to != m.id, m.claim != nil:
 		return
-	case m.raft == nil && msg.kind == kindRaft && m.mayJoin():
+	}
+	from, holds := m.sender(msg)
+	if !holds {
+		return
+	}
+	if m.raft == nil && msg.kind == kindRaft && m.mayJoin() {
 		m.start(msg.group, nil)
 	}
-	if m.raft == nil || msg.group != m.group {
-		return
+	if m.raft != nil && msg.group == m.group {
+		m.dispatch(from, msg)
 	}
+}
+
+// dispatch handles a message of a member of the group.
+func (m *member) dispatch(from uint64, msg *message) {
 	switch msg.kind {
 	case kindRaft:
 		m.receiveRaft(msg.raft)
@@ -316,11 +369,11 @@ func (m *member) receive(msg *message) {
 	case kindCommitted:
 		m.noteCommitted(msg.items)
 	case kindPart:
-		m.receivePart(msg.from, msg.part)
+		m.receivePart(from, msg.part)
 	case kindReceipt:
-		m.receiveReceipt(msg.from, msg.part)
+		m.receiveReceipt(from, msg.part)
 	case kindBusy:
-		if msg.from == m.leader {
+		if from == m.leader {
 			m.postponeElection()
 			m.requests.busyTerm = m.term
 		}
@@ -333,6 +386,10 @@ func (m *member) receiveRaft(in *pb.Message) {
 		if m.raft == nil {
 			return
 		}
+	}
+	if m.lacksAcknowledged(in) {
+		m.giveUpSeat(slog.LevelWarn, "its files lack entries that it had acknowledged")
+		return
 	}
 	m.raft.Step(in) // fails only for answers of members that were removed
 	switch in.GetType() {
@@ -352,13 +409,16 @@ func (m *member) receiveRaft(in *pb.Message) {
 }
 
 func (m *member) post(to uint64, msg *message) {
-	msg.from, msg.to, msg.group = m.id, to, m.group
+	msg.from, msg.to, msg.group = m.process(), to, m.group
 	if to == m.id {
-		m.receive(msg)
-	} else if via, ok := m.detourTo(addrOf(to)); ok {
-		m.sendThrough(via, addrOf(to), msg)
+		m.dispatch(to, msg)
+		return
+	}
+	addr := m.addrFor(to)
+	if via, ok := m.detourTo(addr); ok {
+		m.sendThrough(via, addr, msg)
 	} else {
-		m.send(addrOf(to), msg)
+		m.send(addr, msg)
 	}
 }
 
@@ -368,6 +428,7 @@ func (m *member) advance() {
 		m.handleReady()
 		m.forward()
 		if !m.lead() {
+			m.flush()
 			return
 		}
 	}
@@ -397,9 +458,10 @@ func (m *member) handle(rd raft.Ready) error {
 		}
 	}
 	must(m.log.Append(rd.Entries))
-	for _, e := range rd.Entries {
-		m.hasData = m.hasData || isBatch(e)
-		m.written = m.written || hasEffects(e)
+	m.noteEntries(rd.Entries)
+	var applied []*pb.Message // tell Raft, with a disk, what Advance does without
+	if m.store != nil {
+		applied = m.persist(&rd)
 	}
 	for _, out := range rd.Messages {
 		m.postRaft(out)
@@ -413,7 +475,19 @@ func (m *member) handle(rd raft.Ready) error {
 			return err
 		}
 	}
-	m.raft.Advance(rd)
+	if m.store == nil {
+		m.raft.Advance(rd)
+	}
+	m.deliver(applied)
 	m.compact()
 	return nil
+}
+
+// noteEntries follows each append to the log.
+func (m *member) noteEntries(entries []*pb.Entry) {
+	for _, e := range entries {
+		m.hasData = m.hasData || isBatch(e)
+		m.written = m.written || hasEffects(e)
+		m.loaded = min(m.loaded, e.GetIndex()-1)
+	}
 }

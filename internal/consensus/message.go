@@ -40,6 +40,7 @@ type message struct {
 	inner  *message
 
 	// Not encoded.
+	addr     Addr          // of the receiver; only keepAlive needs it
 	lazy     bool          // an append for which no request waits
 	extended bool          // see extend
 	delivery *atomic.Int32 // of a whole snapshot, which is streamed

@@ -30,6 +30,9 @@ type beacon struct {
 	LastIndex   uint64            `json:"last_index"`
 	Lags        map[uint64]uint64 `json:"lags,omitempty"`     // from the leader
 	Received    uint64            `json:"received,omitempty"` // parts of snapshots
+	Seat        uint64            `json:"seat,omitempty"`     // its id, if that is a predecessor's; see seats.go
+	Revision    uint64            `json:"revision,omitempty"` // of its files
+	Ended       uint64            `json:"ended,omitempty"`    // a predecessor's id that nothing resumes
 	memberLists
 }
 
@@ -39,9 +42,14 @@ type memberLists struct {
 	Forgotten []uint64 `json:"forgotten,omitempty"` // see forget.go
 	Spare     []uint64 `json:"spare,omitempty"`     // from the leader: learners whose votes are not wanted
 	Released  []uint64 `json:"released,omitempty"`  // from the leader: processes that may end
+	Accepts   []Addr   `json:"accepts,omitempty"`   // see seats.go
+	Refuses   []Addr   `json:"refuses,omitempty"`
 }
 
 func (r *memberLists) equal(o *memberLists) bool {
+	if !slices.Equal(r.Accepts, o.Accepts) || !slices.Equal(r.Refuses, o.Refuses) {
+		return false
+	}
 	return slices.Equal(r.Hears, o.Hears) && slices.Equal(r.Forgotten, o.Forgotten) && slices.Equal(r.Spare, o.Spare) && slices.Equal(r.Released, o.Released)
 }
 
@@ -58,13 +66,18 @@ type standing struct {
 	Written   bool   `json:"written,omitempty"`  // its log has had a batch with effects
 	Electing  bool   `json:"electing,omitempty"` // it reaches a majority and has no leader
 	Failed    bool   `json:"failed,omitempty"`   // see failure
+	Claiming  bool   `json:"claiming,omitempty"` // see seats.go
+	Durable   bool   `json:"durable,omitempty"`  // it has a disk
+	Disk      string `json:"disk,omitempty"`     // what is wrong with that
+	DiskFails bool   `json:"disk_fails,omitempty"`
 }
 
 // A peer is a process as its last beacon describes it. A member is among its own peers.
 type peer struct {
 	*beacon
-	id, group uint64
-	direct    bool // a beacon has come without a relay
+	process   uint64 // the id from which its messages come
+	id, group uint64 // id is its seat, or none of Raft's while it is not accepted
+	direct    bool   // a beacon has come without a relay
 
 	// Ticks.
 	met, heard, heardDirectly int
@@ -74,9 +87,15 @@ type peer struct {
 
 func (p *peer) name() string { return p.Host + "/" + p.Service }
 
+func (p *peer) addr() Addr { return addrOf(p.process) }
+
 func (m *member) standing() standing {
 	now := standing{Leader: m.executor(), Links: len(m.linked), HasData: m.hasData && !m.Witness, Preferred: m.preferred, Leaving: m.leaving,
 		Current: m.current, Ready: m.current && m.admitted, Written: m.written, Electing: m.electing(), Failed: m.failure != nil}
+	if m.store != nil {
+		now.Durable, now.Claiming = true, m.claim != nil
+		now.Disk, now.DiskFails = m.diskProblem(), m.store.err != nil
+	}
 	if m.ticks-m.viewSince >= settleTicks {
 		now.View = m.view
 	}
@@ -93,6 +112,7 @@ func (m *member) electing() bool {
 
 func (m *member) announce() {
 	now, lists := m.standing(), memberLists{Hears: m.relayable(), Forgotten: m.forgotten}
+	lists.Accepts, lists.Refuses = m.verdicts()
 	if m.leads() {
 		lists.Spare, lists.Released = m.spareLearners(), m.releasedPeers()
 	}
@@ -102,7 +122,13 @@ func (m *member) announce() {
 	}
 	b := &beacon{standing: now, memberLists: lists, Version: m.version, Needs: m.needs, Tick: m.ticks, Host: m.Host, Service: m.Service,
 		Founders: m.Founders, Witness: m.Witness, Replaces: m.replaces,
-		Applied: m.applied, AppliedTerm: m.appliedTerm, FirstIndex: m.first(), Received: m.received}
+		Applied: m.applied, AppliedTerm: m.appliedTerm, FirstIndex: m.first(), Received: m.received, Ended: m.Ended}
+	if m.store != nil {
+		b.Revision = m.store.durable
+	}
+	if m.id != m.process() {
+		b.Seat = m.id
+	}
 	if b.LastTerm, b.LastIndex = m.last(); m.leads() {
 		b.Lags = m.lags()
 	}
@@ -110,8 +136,8 @@ func (m *member) announce() {
 		b.Obstacle = m.obstacle(m.candidates())
 	}
 	m.announced = *b
-	m.hear(m.id, m.group, b)
-	msg := &message{kind: kindBeacon, from: m.id, group: m.group, beacon: b}
+	m.hear(m.process(), m.group, b)
+	msg := &message{kind: kindBeacon, from: m.process(), group: m.group, beacon: b}
 	for _, to := range m.linked {
 		m.send(to, msg)
 	}
@@ -134,10 +160,10 @@ func (m *member) lags() (lags map[uint64]uint64) {
 	return lags
 }
 
-func (m *member) hear(id, group uint64, b *beacon) {
-	i, known := m.search(addrOf(id))
+func (m *member) hear(process, group uint64, b *beacon) {
+	i, known := m.search(addrOf(process))
 	if !known {
-		m.peers = slices.Insert(m.peers, i, &peer{beacon: &beacon{Tick: math.MinInt}, id: id, met: m.ticks, behindSince: m.ticks})
+		m.peers = slices.Insert(m.peers, i, &peer{beacon: &beacon{Tick: math.MinInt}, process: process, met: m.ticks, behindSince: m.ticks})
 	}
 	if p := m.peers[i]; p.Tick < b.Tick {
 		if b.Leaving && !p.Leaving {
@@ -146,7 +172,8 @@ func (m *member) hear(id, group uint64, b *beacon) {
 		if p.Current && !b.Current {
 			p.behindSince = m.ticks
 		}
-		p.beacon, p.id, p.group, p.heard = b, id, group, m.ticks
+		p.beacon, p.process, p.group, p.heard = b, process, group, m.ticks
+		m.assignSeat(p)
 	}
 	switch {
 	case m.raft == nil:
@@ -158,7 +185,7 @@ func (m *member) hear(id, group uint64, b *beacon) {
 }
 
 func (m *member) search(a Addr) (int, bool) {
-	return slices.BinarySearchFunc(m.peers, a, func(p *peer, a Addr) int { return cmp.Compare(addrOf(p.id), a) })
+	return slices.BinarySearchFunc(m.peers, a, func(p *peer, a Addr) int { return cmp.Compare(p.addr(), a) })
 }
 
 // peerAt returns nil for a process that is unknown.
@@ -174,13 +201,18 @@ func (m *member) peer(id uint64) *peer {
 	if i, ok := m.search(addrOf(id)); ok && m.peers[i].id == id {
 		return m.peers[i]
 	}
+	for _, p := range m.peers {
+		if p.id == id {
+			return p
+		}
+	}
 	return nil
 }
 
 func (m *member) heardWithin(p *peer, ticks int) bool { return p != nil && m.ticks-p.heard <= ticks }
 
 func (m *member) reachable(p *peer) bool {
-	return m.heardWithin(p, reachTicks) && (p.id == m.id || m.hasRoute(addrOf(p.id)))
+	return m.heardWithin(p, reachTicks) && (p.id == m.id || m.hasRoute(p.addr()))
 }
 
 // find returns the first reachable other peer that matches, or nil.

@@ -65,7 +65,7 @@ func (m *member) promisesLeader(p *peer) bool {
 	if m.group != 0 && p.group != m.group {
 		return false
 	}
-	return (p.Leader != 0 || p.Electing) && p.id != m.id && m.hasRoute(addrOf(p.id))
+	return (p.Leader != 0 || p.Electing) && p.id != m.id && m.hasRoute(p.addr())
 }
 
 // isSpare reports whether the leader has no use for the vote of a learner.
@@ -80,7 +80,7 @@ func (m *member) isSpare(id uint64) bool {
 // catchingUp reports whether the group works, and this member cannot use it yet.
 func (m *member) catchingUp() bool {
 	switch {
-	case m.serves(), m.rival() != nil, m.failure != nil, m.newerLeader() != nil:
+	case m.serves(), m.rival() != nil, m.failure != nil, m.newerLeader() != nil, m.blocked != "":
 		return false
 	case !m.admitted:
 		return m.executor() != 0 || m.ticks < m.leaderNear
@@ -95,6 +95,8 @@ func (m *member) joining() bool {
 		return false
 	case m.catchingUp():
 		return true
+	case m.resumed && !m.admitted && !m.serves() && m.rival() == nil:
+		return m.ticks <= startTicks
 	case m.applied > 1 || m.rival() != nil:
 		return false
 	case m.raft != nil:
@@ -109,6 +111,8 @@ func (m *member) unready() string {
 	switch {
 	case m.failure != nil, m.newerLeader() != nil, m.joining(), m.expectsMembers():
 		return m.problem()
+	case m.diskProblem() != "":
+		return "this member falls behind, as " + m.diskProblem()
 	case m.serves() && !m.admitted && !mutant.Off(mutant.ReadyMemberVotes):
 		return "this member has caught up and does not vote yet"
 	}

@@ -72,7 +72,7 @@ func (m *member) renew() {
 	m.failSent("this member has left its group")
 	m.requests.queue, m.requests.proposed = nil, proposal{}
 	if !mutant.Off(mutant.EmptiedMemberGetsNewID) {
-		m.id = uint64(m.Addr)<<incarnationBits | uint64(uint16(m.id+1))
+		m.id = uint64(m.Addr)<<incarnationBits | uint64(uint16(m.process()+1))
 	}
 	m.replica = replica{served: m.served}
 }
@@ -123,18 +123,7 @@ func (m *member) recoverable() (risk string, err error) {
 // replaces drop theirs and join.
 func (m *member) recover() {
 	m.failSent("the group was recovered")
-	for _, e := range m.unapplied() { // the lost leader may have committed and answered them
-		if !isBatch(e) || mutant.Off(mutant.RecoveryKeepsLogTail) {
-			continue
-		}
-		now, _, err := m.applyBatch(e)
-		if err != nil { // then no member has applied it
-			break
-		}
-		if now > m.now() {
-			m.setClock(now)
-		}
-	}
+	m.applyTail()
 	ended := slices.Clone(m.replaces)
 	end := func(group uint64) {
 		if group != 0 && !slices.Contains(ended, group) {
@@ -150,4 +139,20 @@ func (m *member) recover() {
 	m.clock, m.hasData, m.written, m.replaces = clock, hasData, written, ended[max(0, len(ended)-maxReplaces):]
 	m.start(m.rand.Uint64()|1, []uint64{m.id})
 	m.raft.Campaign()
+}
+
+// applyTail applies the entries that are not known to be committed: the lost leader may have answered them.
+func (m *member) applyTail() {
+	for _, e := range m.unapplied() {
+		if !isBatch(e) || mutant.Off(mutant.RecoveryKeepsLogTail) {
+			continue
+		}
+		now, _, err := m.applyBatch(e)
+		if err != nil { // then no member has applied it
+			break
+		}
+		if now > m.now() {
+			m.setClock(now)
+		}
+	}
 }

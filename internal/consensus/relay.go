@@ -13,14 +13,14 @@ type detour struct{ to, via Addr }
 
 // hearsDirectly reports whether the beacons of a peer arrive without a relay.
 func (m *member) hearsDirectly(p *peer) bool {
-	return p.direct && m.ticks-p.heardDirectly <= reachTicks && slices.Contains(m.linked, addrOf(p.id))
+	return p.direct && m.ticks-p.heardDirectly <= reachTicks && slices.Contains(m.linked, p.addr())
 }
 
 // relayable returns the processes to which this member can pass messages on.
 func (m *member) relayable() (all []Addr) {
 	for _, p := range m.peers {
 		if m.speaks(p, versionRelay) && m.hearsDirectly(p) {
-			all = append(all, addrOf(p.id))
+			all = append(all, p.addr())
 		}
 	}
 	return all
@@ -43,8 +43,8 @@ func (m *member) routeThrough(suits func(*peer) bool) {
 			continue
 		}
 		for _, to := range via.Hears {
-			if m.needsDetour(to, addrOf(via.id)) {
-				m.detours = append(m.detours, detour{to, addrOf(via.id)})
+			if m.needsDetour(to, via.addr()) {
+				m.detours = append(m.detours, detour{to, via.addr()})
 			}
 		}
 	}
@@ -80,7 +80,7 @@ func (m *member) hasRoute(to Addr) bool {
 }
 
 func (m *member) sendThrough(via, to Addr, msg *message) {
-	m.send(via, &message{kind: kindRelay, from: m.id, to: uint64(to) << incarnationBits, inner: msg, delivery: msg.delivery})
+	m.send(via, &message{kind: kindRelay, from: m.process(), to: uint64(to) << incarnationBits, inner: msg, delivery: msg.delivery})
 }
 
 // receiveRelayed takes a message that has come through a third member, or passes it on.

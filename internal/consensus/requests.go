@@ -86,7 +86,7 @@ func (m *member) serves() bool { return m.connected() && m.caughtUp() }
 
 // connected reports whether this member follows a leader that executes requests.
 func (m *member) connected() bool {
-	if m.executor() == 0 {
+	if m.executor() == 0 || m.blocked != "" {
 		return false
 	}
 	if m.appliedTerm != m.term && !mutant.Off(mutant.RequestsWaitForAppliedTerm) {
@@ -271,8 +271,8 @@ func (m *member) lead() bool {
 	if m.raft.BasicStatus().LeadTransferee != 0 {
 		return false
 	}
-	due := false
-	if m.reviewDue {
+	due := m.clockDue && !m.Witness
+	if m.reviewDue && !due {
 		if m.reviewDue = false; m.review() {
 			return true
 		}
@@ -299,6 +299,7 @@ func (m *member) execute() {
 	if m.clock == 0 || mutant.Off(mutant.OnlyFirstLeaderReadsWallClock) {
 		m.setClock(m.Wall())
 	}
+	m.clockDue = false
 	r, now := &m.requests, m.now()
 	m.reportOutdated()
 	batch := m.Machine.Begin(now)

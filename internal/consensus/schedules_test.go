@@ -64,6 +64,98 @@ func schedule(seed uint64) *world {
 	return w
 }
 
+// powerSchedule is a schedule of members with disks. Whatever fails, no recovery may be needed.
+func powerSchedule(seed uint64) *world {
+	n := []int{2, 3, 3, 2, 3, 4, 5, 1}[seed%8]
+	w := newWorld(seed, n, n).withDisks()
+	w.keepLog, w.diskTime = 100<<w.rand.IntN(7), time.Millisecond<<w.rand.IntN(7)
+	if seed%5 == 0 && n > 2 {
+		w.witnesses = 1
+	}
+	w.startAll()
+	w.until(10*time.Second, w.allServe)
+	stopped := false
+	for range 4 {
+		w.client(&stopped)
+	}
+	w.run(time.Second + w.upTo(time.Second))
+	if seed%3 == 0 && n-w.witnesses > 1 && w.allCopiesVote() {
+		w.damageOne()
+	}
+	for range 8 {
+		w.disturbPower()
+		w.run(w.upTo(1500 * time.Millisecond))
+	}
+	stopped, w.lossy = true, 0
+	w.isolate()
+	w.mendDisks()
+	w.startAll()
+	w.until(30*time.Second, w.allServe)
+	for try := 0; ; try++ {
+		_, err := w.do(w.rand.IntN(n-w.witnesses), opRead)
+		if err == nil && w.allServe() {
+			break
+		} else if try == 5 {
+			w.fault("no service after the faults have ended: %v", err)
+			break
+		}
+		w.run(2 * time.Second)
+	}
+	if !w.linearizable() {
+		w.fault("the history is not linearizable")
+	}
+	return w
+}
+
+func (w *world) disturbPower() {
+	slots := w.rand.Perm(len(w.procs))
+	kind := w.rand.IntN(9)
+	w.note("fault %d in the order %v", kind, slots)
+	switch kind {
+	case 0, 1:
+		w.outage(slots, w.powerFail)
+	case 2:
+		w.outage(slots[:1+w.rand.IntN(len(slots))], w.powerFail)
+	case 3: // what the killed processes have not synced is lost later
+		w.outage(slots, w.kill)
+		w.outage(slots[:1+w.rand.IntN(len(slots))], w.powerFail)
+	case 4:
+		w.stopAll(slots, w.upTo(400*time.Millisecond))
+		w.outage(slots, w.powerFail)
+	case 5:
+		disk := w.disks[slots[0]]
+		disk.SetCapacity(max(disk.Used()-w.rand.Int64N(2000), 1))
+		w.after(w.upTo(3*time.Second), func() { disk.SetCapacity(0) })
+	default:
+		w.disturb()
+	}
+}
+
+// outage ends processes at once, and starts most of them again, one by one.
+func (w *world) outage(slots []int, end func(slot int)) {
+	for _, slot := range slots {
+		end(slot)
+	}
+	for _, slot := range slots {
+		w.run(w.upTo(500 * time.Millisecond))
+		if w.rand.IntN(8) > 0 {
+			w.start(slot)
+		}
+	}
+}
+
+// damageOne corrupts a file of one member, and waits until it has been replaced.
+func (w *world) damageOne() {
+	slot := w.rand.IntN(len(w.procs))
+	w.note("slot %d is damaged", slot)
+	w.powerFail(slot)
+	w.corrupt(slot, []string{".log", ".snap"}[w.rand.IntN(2)])
+	w.start(slot)
+	if !w.until(30*time.Second, w.allCopiesVote) {
+		w.fault("a damaged member is not replaced")
+	}
+}
+
 func (w *world) client(stopped *bool) {
 	continued := false
 	next := func() {
@@ -102,7 +194,7 @@ func (w *world) disturb() {
 			p.leaving, p.departure = false, nil
 			return
 		}
-		w.procs[slot] = nil
+		w.kill(slot)
 		if w.rand.IntN(4) > 0 {
 			w.start(slot)
 		}
@@ -117,6 +209,9 @@ func (w *world) disturb() {
 		w.lossy = w.rand.Float64() / 4
 	case 9:
 		p.skew, p.preferred = w.rand.Int64N(2e7)-1e7, !p.preferred
+		if p.store != nil { // only the wall clock can tell for how long all were stopped
+			p.skew = 0
+		}
 	default:
 		w.isolate()
 	}
@@ -186,7 +281,25 @@ func TestSchedules(t *testing.T) {
 	}
 }
 
+func TestSchedulesWithPowerFailures(t *testing.T) {
+	lab.Sequential(t)
+	var answered uint64
+	n := max(*rounds/4, 1)
+	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
+		w := powerSchedule(seed)
+		w.judge(t, seed)
+		answered += uint64(w.answered())
+	}
+	t.Logf("%d schedules, %d requests carried out", n, answered)
+	if n >= 25 && answered < 20*n {
+		t.Error("the schedules do too little to show anything")
+	}
+}
+
 func TestSeedRepeats(t *testing.T) {
+	if !reflect.DeepEqual(powerSchedule(1).history, powerSchedule(1).history) {
+		t.Error("a schedule with disks gives two histories")
+	}
 	for seed := range uint64(8) {
 		if !reflect.DeepEqual(schedule(seed).history, schedule(seed).history) {
 			t.Errorf("seed %d gives two histories", seed)

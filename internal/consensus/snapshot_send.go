@@ -225,7 +225,7 @@ func (m *member) tendTransfers() {
 
 // linkEnded reports whether a member has no link, and was not dialled again at once.
 func (m *member) linkEnded(id uint64) bool {
-	return !m.hasRoute(addrOf(id)) && !m.heardWithin(m.peer(id), replaceTicks)
+	return !m.hasRoute(m.addrFor(id)) && !m.heardWithin(m.peer(id), replaceTicks)
 }
 
 // wholeIsLost reports whether a receiver of version 0, which sends no receipts, will not get its snapshot.

@@ -23,10 +23,21 @@ func (m *member) problem() string {
 	if p := m.newerLeader(); p != nil {
 		return fmt.Sprintf("the leader %s writes version %d of the log, and this program reads version %d; upgrade it", p.name(), p.Needs, m.version)
 	}
+	if m.blocked != "" {
+		return m.blocked
+	}
 	if p := m.rival(); p != nil && m.leader == 0 {
-		return fmt.Sprintf("two groups were founded apart, and only that of %s has a leader; restart this process to join it, or recover the region here to replace it", p.name())
+		how := "restart this process"
+		if m.store != nil {
+			how += " without " + m.Disk.Dir
+		}
+		return fmt.Sprintf("two groups were founded apart, and only that of %s has a leader; %s to join it, "+
+			"or recover the region here to replace it", p.name(), how)
 	} else if p != nil {
 		return fmt.Sprintf("two groups were founded apart, and %s is in the other; recover the region on the side that is to stay", p.name())
+	}
+	if m.claim != nil {
+		return cmp.Or(m.claimObstacle(), "this member has restarted, and is taking its place in the group")
 	}
 	if m.isWitness(m.leader) {
 		return fmt.Sprintf("the witness %s leads, and no member with a copy has caught up with it; if that lasts and %s ended, recover the region", m.nameOf(m.leader), m.missingVoters())
@@ -40,9 +51,12 @@ func (m *member) problem() string {
 	if p := m.find(func(p *peer) bool { return p.Leader != 0 }); p != nil || m.leader != 0 {
 		return "this member has not reached the leader or not caught up with it"
 	}
+	if p := m.find(func(p *peer) bool { return p.Claiming && m.votes(p.id) }); p != nil && !m.electing() {
+		return fmt.Sprintf("%s has restarted and does not vote yet; its own status says why", p.name())
+	}
 	if voters := m.conf.GetVoters(); len(voters) > 0 {
 		if up, _ := m.reachableVoters(); up <= len(voters)/2 {
-			return fmt.Sprintf("%d of %d voters are reachable, %d are needed; missing: %s; if their processes have ended, recover the region", up, len(voters), len(voters)/2+1, m.missingVoters())
+			return fmt.Sprintf("%d of %d voters are reachable, %d are needed; missing: %s; %s", up, len(voters), len(voters)/2+1, m.missingVoters(), m.remedy())
 		}
 		return "a leader is being elected"
 	}
@@ -64,10 +78,26 @@ func (m *member) problem() string {
 }
 
 func (m *member) nameOf(id uint64) string {
-	if i, ok := m.search(addrOf(id)); ok {
-		return m.peers[i].name()
+	if name, ok := m.knownName(id); ok {
+		return name
 	}
 	return cache.NodeID(id).String()
+}
+
+func (m *member) knownName(id uint64) (string, bool) {
+	if p := cmp.Or(m.peer(id), m.peerAt(addrOf(id))); p != nil {
+		return p.name(), true
+	}
+	s, ok := m.seats[id]
+	return s.Name, ok
+}
+
+// remedy says what brings a lost majority back.
+func (m *member) remedy() string {
+	if m.store != nil || len(m.conf.GetVoters()) == 2 && m.Enter != nil {
+		return "start them, or if they have ended for good, recover the region"
+	}
+	return "if their processes have ended, recover the region"
 }
 
 func (m *member) missingVoters() string {
@@ -84,7 +114,7 @@ func (m *member) missingVoters() string {
 func (m *member) reachableVoters() (n int, byHost map[string]int) {
 	byHost = map[string]int{}
 	for _, id := range m.conf.GetVoters() {
-		if p := m.peer(id); m.reachable(p) {
+		if p := m.peer(id); m.reachable(p) && !p.Claiming {
 			byHost[p.Host]++
 			n++
 		}
@@ -115,12 +145,41 @@ func (m *member) status() cache.ExactStatus {
 		st.Warnings = append(st.Warnings, fmt.Sprintf("%d of the %d processes would found a second group if they restarted cut off from the others; Founders=%d rules that out, as does a state directory without Founders", need, n, n))
 	}
 	if p := m.find(func(p *peer) bool { return p.HasData && p.group != m.group }); p != nil && st.Problem == "" {
-		st.Warnings = append(st.Warnings, p.name()+" has the data of another group, which has no leader; restart it to drop that")
+		how := "restart it"
+		if p.Durable {
+			how += " without its files of the region"
+		}
+		st.Warnings = append(st.Warnings, p.name()+" has the data of another group, which has no leader; "+how+" to drop that")
 	}
+	m.describeDisks(&st)
 	if p := m.find(func(p *peer) bool { return p.Founders != m.Founders }); p != nil {
 		st.Warnings = append(st.Warnings, fmt.Sprintf("Founders is %d here and %d at %s; the larger counts", m.Founders, p.Founders, p.name()))
 	}
 	return st
+}
+
+func (m *member) describeDisks(st *cache.ExactStatus) {
+	if p := m.find(func(p *peer) bool { return p.Disk != "" }); p != nil {
+		st.Warnings = append(st.Warnings, fmt.Sprintf("%s falls behind, as %.500s", p.name(), p.Disk))
+	}
+	s := m.store
+	if s == nil {
+		return
+	}
+	if p := m.find(func(p *peer) bool { return !p.Durable && !p.Witness }); p != nil {
+		st.Warnings = append(st.Warnings, p.name()+" does not have Persist=true, so a stop of all members can lose writes or need a recovery")
+	}
+	snapshot, logs := s.files.Size()
+	st.Disk = &cache.ExactDisk{Dir: m.Disk.Dir, Bytes: snapshot + logs, Problem: m.diskProblem(), Damage: s.damage}
+	if st.Disk.Problem == "" && s.compactErr != nil {
+		st.Disk.Problem = fmt.Sprintf("its log grows, as no snapshot can be written (%v)", s.compactErr)
+	}
+	if st.Disk.Problem != "" {
+		st.Warnings = append(st.Warnings, "this member needs attention: "+st.Disk.Problem)
+	}
+	if s.damage != "" {
+		st.Warnings = append(st.Warnings, s.damage)
+	}
 }
 
 func (m *member) memberStatus() []cache.ExactMember {

@@ -103,8 +103,12 @@ func (m *message) extend(next *message) bool {
 
 // deciding returns the members of which each is a majority together with the leader. An entry is
 // committed once a majority has accepted it in its own term (Raft paper, 5.4.2), and a follower
-// reads the commit index only of an append that it accepts. So the append can announce the commit.
+// reads the commit index only of an append that it accepts. So the append can announce the commit,
+// unless the leader's own copy has yet to reach a disk.
 func (m *member) deciding() []uint64 {
+	if m.store != nil && !mutant.Off(mutant.EarlyCommitNeedsNoDisk) {
+		return nil
+	}
 	most := 3
 	if mutant.Off(mutant.EarlyCommitNeedsThreeVoters) {
 		most = 5

@@ -22,11 +22,14 @@ const (
 // and live ones last, as no step may lower the number of failures that the group survives by more
 // than it must.
 func (m *member) review() bool {
+	if due, stepped := m.shedSeats(); due {
+		return stepped
+	}
 	if m.reviewLearners() {
 		return true
 	}
 	wanted := m.wantedVoters()
-	if len(wanted) == 0 && m.Witness {
+	if len(wanted) == 0 && (m.Witness || m.stopsTogether()) {
 		return false
 	}
 	unwanted := slices.DeleteFunc(slices.Clone(m.conf.GetVoters()), func(id uint64) bool { return id == m.id || slices.Contains(wanted, id) })
@@ -50,6 +53,9 @@ func (m *member) review() bool {
 func (m *member) reviewLearners() bool {
 	m.dropExtendedLog()
 	for _, p := range m.peers {
+		if !p.seated() || p.Claiming {
+			continue
+		}
 		if !m.inGroup(p.id) && m.reachable(p) && m.eligible(p) {
 			return m.change(pb.ConfChangeAddLearnerNode, p.id)
 		}
@@ -103,7 +109,7 @@ func (m *member) retirement(id uint64, wanted []uint64) (_ pb.ConfChangeType, ok
 	}
 	switch {
 	case p.Leaving:
-		return pb.ConfChangeRemoveNode, true
+		return pb.ConfChangeRemoveNode, !p.Durable || m.ticks-p.leavingSince > togetherTicks
 	case len(m.conf.GetVoters()) > minVoters, p.Witness && slices.ContainsFunc(wanted, m.isWitness):
 		return pb.ConfChangeAddLearnerNode, true
 	}
@@ -223,6 +229,9 @@ func (m *member) restarted(p *peer) bool {
 // succeeds reports whether a leader that has to pass the leadership on can choose a member. One
 // that has just crashed counts as reachable for a while.
 func (m *member) succeeds(p *peer) bool {
+	if p.Disk != "" {
+		return false
+	}
 	if !m.leads() || !m.Witness && !m.leaving {
 		return true
 	}

@@ -43,6 +43,8 @@ type world struct {
 	bareReads bool       // batches that only read have no effects
 	snapshots int        // that were begun
 
+	hardware
+
 	history []porcupine.Operation
 	group   uint64 // the last that answered
 	clock   struct {
@@ -59,6 +61,7 @@ type process struct {
 	slot   int
 	paused time.Duration // until
 	skew   int64
+	jobs   []*job      // that wait for the disk
 	held   [9]*message // by slot: the last one sent, if it was lazy
 }
 
@@ -162,6 +165,7 @@ func (w *world) start(slot int) {
 		}}, environment{version: version - w.versions[slot], rand: w.rand, keepLog: w.keepLog, loggedReads: loggedReads * w.rand.IntN(2), monotonic: func() time.Duration { return w.now - born },
 		send: func(to Addr, m *message) { w.send(p, to, m) }, hurry: func() {}})
 	w.procs[slot], w.addrs[slot], w.silent[slot] = p, p.Addr, 0
+	w.equip(p)
 	var tick func()
 	tick = func() { p.advance(); p.tick(); w.on(p, tickInterval, tick) }
 	w.on(p, w.upTo(tickInterval), tick)
@@ -269,7 +273,8 @@ func (w *world) allServe() bool {
 func (w *world) leave(p *process) *departure {
 	p.leave()
 	w.until(patience, p.left)
-	w.procs[p.slot] = nil
+	must(p.closeStore())
+	w.kill(p.slot)
 	return p.departure
 }
 
@@ -288,7 +293,7 @@ func (w *world) submit(p *process, in input, then func(uint64, error)) {
 			out := newReader(reply).Uvarint64()
 			if err == nil {
 				w.history[i].Output, w.history[i].Return = out, int64(w.now)
-				if w.group != 0 && w.group != p.group {
+				if w.group != 0 && w.group != p.group && !w.recordsIDs {
 					w.fault("a second group answers")
 				}
 				w.group = p.group

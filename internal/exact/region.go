@@ -62,11 +62,14 @@ type Region struct {
 	waiters map[string][]chan struct{}
 }
 
-// New returns an empty region. Its Group must be run.
+// New returns an empty region. Its Group must be opened and run.
 func New(c Config) *Region {
 	r := &Region{c: c, scratch: make([]byte, scratchBytes), state: newState(), waiters: map[string][]chan struct{}{}}
 	r.state.weigh = c.Weigh
 	c.Group.Machine = machine{r}
+	if c.Group.Disk != nil {
+		c.Group.Disk.Size = r.encodedSize
+	}
 	r.Group = consensus.New(c.Group, c.Transport, c.Log)
 	return r
 }
@@ -231,6 +234,15 @@ func (r *Region) Memory() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.state.weight
+}
+
+// elementOverhead is about what an element takes in a snapshot beside its key and value.
+const elementOverhead = 16
+
+func (r *Region) encodedSize() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.state.bytes + elementOverhead*int64(r.state.byHash.Len())
 }
 
 // Expiring counts the elements that have a lifetime.

@@ -4,6 +4,7 @@ package mesh
 
 import (
 	"context"
+	"net"
 	"slices"
 	"sync"
 	"unsafe"
@@ -34,6 +35,9 @@ type ExactLink struct {
 	l      *link
 	region string
 }
+
+// LocalAddr returns the address of this node's end of the link.
+func (x ExactLink) LocalAddr() net.Addr { return x.l.conn.LocalAddr() }
 
 // ExactLinks returns the links to the peers of an exact region.
 func (m *Mesh) ExactLinks(region string) (links []ExactLink) {

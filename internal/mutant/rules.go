@@ -306,6 +306,38 @@ const (
 	WrittenGroupNeverGivesWay Rule = "WrittenGroupNeverGivesWay"
 	// Forgetting a voter recovers a group only if it had two.
 	ForgetRecoversPairsOnly Rule = "ForgetRecoversPairsOnly"
+	// A write to the files of a Raft member returns after its sync.
+	RaftLogIsSynced Rule = "RaftLogIsSynced"
+	// What a killed process has left in its Raft log is synced before it is relied on.
+	RaftLogIsSyncedWhenOpened Rule = "RaftLogIsSyncedWhenOpened"
+	// A bad record that others follow is damage.
+	RaftLogDamageIsNoTornTail Rule = "RaftLogDamageIsNoTornTail"
+	// Acknowledgements and votes are sent when what they promise is durable.
+	MessagesWaitForTheDisk Rule = "MessagesWaitForTheDisk"
+	// A new term or vote is written to the disk.
+	VotesAreDurable Rule = "VotesAreDurable"
+	// A leader with a disk does not announce a commit with the append.
+	EarlyCommitNeedsNoDisk Rule = "EarlyCommitNeedsNoDisk"
+	// The clock of a group counts the time for which all members were stopped.
+	DowntimeCounts Rule = "DowntimeCounts"
+	// A member with damaged files does not resume their id.
+	DamagedMemberGetsNewID Rule = "DamagedMemberGetsNewID"
+	// A leader with a full or slow disk passes the leadership on.
+	LeaderWithBadDiskHandsOver Rule = "LeaderWithBadDiskHandsOver"
+	// A process does not get a seat with files that are older than a member has seen them.
+	OutdatedCopyIsRefused Rule = "OutdatedCopyIsRefused"
+	// A member accepts no second process for a seat while the holder is reachable.
+	SeatHasOneHolder Rule = "SeatHasOneHolder"
+	// Of two processes with one seat, one becomes a new member.
+	CopyYieldsToOriginal Rule = "CopyYieldsToOriginal"
+	// Files from another place get their seat only if that leaves the holder no majority.
+	MovedMemberExcludesHolder Rule = "MovedMemberExcludesHolder"
+	// Members with disks that stop together are not removed.
+	JointStopKeepsVoters Rule = "JointStopKeepsVoters"
+	// One of two voters goes on when the next process of the other reports its end.
+	SuccessorHealsPair Rule = "SuccessorHealsPair"
+	// It does not if the other may have had a majority without it.
+	ReplacedSurvivorWaits Rule = "ReplacedSurvivorWaits"
 	// A dead voter is removed when it is forgotten, and before one that leaves.
 	DeadVotersGoFirst Rule = "DeadVotersGoFirst"
 	// A live voter is removed only if a majority of the others has just answered.

@@ -32,6 +32,7 @@ type exactEngine struct {
 	attr      *cache.Attributes
 	automatic bool // Founders is not set
 	witness   bool // this member votes, and holds no elements
+	persists  bool // Raft's state is on the disk (exact_disk.go)
 	state     *exact.Region
 	group     *consensus.Group // that of state
 
@@ -52,11 +53,15 @@ func (n *Node) openExact(c *ccf.Region) (*exactEngine, error) {
 	if err := region.CheckName(c.Name); err != nil {
 		return nil, err
 	}
-	x := &exactEngine{n: n, e: n.endpoints[i], name: c.Name, attr: &c.Attr, automatic: c.Founders == 0, witness: c.Witness}
+	x := &exactEngine{n: n, e: n.endpoints[i], name: c.Name, attr: &c.Attr, automatic: c.Founders == 0, witness: c.Witness,
+		persists: c.Persist}
 	x.links.Store(new([]mesh.ExactLink))
 	group, err := x.groupConfig(c.Founders)
 	if err != nil {
 		return nil, err
+	}
+	if c.Persist {
+		group.Disk = &consensus.Disk{FS: n.fs, Dir: x.dir(), Places: x.places}
 	}
 	x.state = exact.New(exact.Config{
 		Name:       c.Name,
@@ -74,6 +79,9 @@ func (n *Node) openExact(c *ccf.Region) (*exactEngine, error) {
 		Log:        n.log.With("region", c.Name),
 	})
 	x.group = x.state.Group
+	if err := x.group.Open(); err != nil {
+		return nil, fmt.Errorf("exact region %s: %w", x.name, err)
+	}
 	return x, nil
 }
 
@@ -92,7 +100,7 @@ func (x *exactEngine) groupConfig(founders int) (consensus.Config, error) {
 	}
 	if n.stateDir != "" && n.roster == nil {
 		var err error
-		n.roster, err = openRoster(n.stateDir, n.service, n.log)
+		n.roster, err = openRoster(n.fs, n.stateDir, n.service, n.log)
 		if err != nil && x.automatic { // with Founders the record only serves to warn of a loss
 			return c, err
 		}
@@ -100,6 +108,8 @@ func (x *exactEngine) groupConfig(founders int) (consensus.Config, error) {
 	if n.roster != nil {
 		c.Former, c.Existed = n.roster.members[x.name]
 		c.Remember = func(names []string) { n.roster.set(x.name, names) }
+		c.Ended = n.roster.ids.byRegion[x.name]
+		c.Enter = func(id uint64) { n.roster.setID(x.name, id) }
 	}
 	return c, nil
 }

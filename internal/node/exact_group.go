@@ -76,6 +76,7 @@ func (x *exactEngine) Stream(ctx context.Context, to consensus.Addr, message []b
 
 // runExact runs the groups, and puts each in force, until ctx ends.
 func (n *Node) runExact(ctx context.Context) {
+	n.setUnusedExactAside()
 	var all sync.WaitGroup
 	for _, x := range n.regions.groups() {
 		all.Go(func() { x.group.Run(ctx) })
@@ -84,6 +85,19 @@ func (n *Node) runExact(ctx context.Context) {
 		}
 	}
 	all.Wait()
+}
+
+// closeExact releases the files of the exact regions, if they have ended or have never run.
+func (n *Node) closeExact() {
+	for _, x := range n.regions.groups() {
+		x.group.Close()
+		if x.persists && x.change.leaving.Load() {
+			n.setExactAside(x.dir())
+		}
+	}
+	if n.roster != nil {
+		n.roster.ids.close()
+	}
 }
 
 // leaveExact hands all exact regions over. It waits for as long as their successors make
@@ -108,6 +122,9 @@ func (x *exactEngine) leave(log *slog.Logger) error {
 		log.Error("exact region was not handed over", "keys", keys, "error", err)
 		return fmt.Errorf("exact region %s: %w", x.name, err)
 	}
+	if x.persists {
+		return nil
+	}
 	if !last || keys == 0 || x.change.carrier.Load() != nil { // a carrier is handed over next
 		return nil
 	}
@@ -116,7 +133,7 @@ func (x *exactEngine) leave(log *slog.Logger) error {
 	if missing {
 		why = "unless an unreachable one still runs"
 	}
-	log.Warn("exact region ends with this node, "+why+": its keys, locks and queues are lost", "keys", keys)
+	log.Warn("exact region ends with this node, "+why+": its keys, locks and queues are lost; Persist=true would keep them", "keys", keys)
 	return nil
 }
 

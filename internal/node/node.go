@@ -132,6 +132,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err != nil {
 		n.endRemotes()
 		n.disks.end()
+		n.closeExact()
 		for _, e := range n.endpoints {
 			e.closeSockets()
 		}
@@ -198,6 +199,7 @@ func (n *Node) start(ctx context.Context) {
 		n.recording.wait()
 		n.endRemotes()
 		n.keepOnDisk()
+		n.closeExact()
 		n.unlockDataDir()
 		close(n.done)
 	}()

@@ -18,7 +18,9 @@ import (
 // stateDir returns the directory for what has to outlast a reboot, or "" if nothing has to.
 func (v *service) stateDir() string {
 	o := v.options
-	recordsMembers := func(r ccf.Region) bool { return coherence.Mode(r.Mode).Consensus() && r.Founders == 0 }
+	recordsMembers := func(r ccf.Region) bool { // a pair needs the record to go on after a crash
+		return coherence.Mode(r.Mode).Consensus() && (r.Founders == 0 || r.Founders == 2)
+	}
 	persists := node.Persists(v.config)
 	if !persists && !slices.ContainsFunc(v.config.Regions, recordsMembers) {
 		return ""

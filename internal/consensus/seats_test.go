@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"testing"
+	"time"
+)
+
+// distinct fails unless all running processes serve, each as a member of its own.
+func (w *world) distinct(t *testing.T, want uint64) {
+	t.Helper()
+	ids := map[uint64]bool{}
+	for slot, p := range w.procs {
+		if p == nil {
+			continue
+		}
+		w.goesOn(t, slot, want)
+		if ids[p.id] {
+			t.Fatalf("two processes have the id %x", p.id)
+		}
+		ids[p.id] = true
+	}
+}
+
+func TestCloneOfARunningMemberIsANewOne(t *testing.T) {
+	for members := 1; members <= 3; members++ {
+		w := onDisks(t, 1, members, members+1)
+		original, id := w.procs[0], w.procs[0].id
+		w.clone(0, members)
+		w.places[members] = w.places[0]
+		w.start(members)
+		w.distinct(t, 1)
+		if original.id != id {
+			t.Errorf("of %d members, the original has lost its seat", members)
+		}
+	}
+}
+
+func TestClonesStartTogether(t *testing.T) {
+	for seed := range uint64(12) {
+		members := 1 + int(seed%3)
+		w := onDisks(t, seed, members, members+1)
+		w.failAll()
+		w.clone(0, members)
+		w.places[members] = w.places[0]
+		for _, slot := range w.rand.Perm(members + 1) {
+			w.start(slot)
+			w.run(w.upTo(100 * time.Millisecond))
+		}
+		w.distinct(t, 1)
+	}
+}
+
+func TestCloneThatCannotSeeItsOriginal(t *testing.T) {
+	w := onDisks(t, 1, 2, 3)
+	w.cut[0][2], w.cut[2][0] = true, true
+	w.clone(0, 2)
+	w.places[2] = w.places[0]
+	w.start(2)
+	clone, original := w.procs[2], w.procs[0]
+	clone.version = 0 // nothing is relayed to it
+	for range 300 {
+		w.run(10 * time.Millisecond)
+		if holder := w.procs[1].peer(original.id); holder == nil || holder.addr() != original.Addr {
+			t.Fatal("the clone has the seat")
+		}
+	}
+}
+
+// Each side of the partition has two of three seats.
+func TestCloneBehindAPartitionMakesNoMajority(t *testing.T) {
+	w := onDisks(t, 1, 3, 4)
+	w.isolate(2, 3)
+	w.clone(0, 3)
+	w.run(2 * time.Second)
+	w.start(3)
+	w.run(10 * time.Second)
+	w.expect(t, 0, opIncr, 2)
+	w.refuses(t, 3, "another name, path or address")
+	w.refuses(t, 2, "")
+	w.isolate()
+	w.distinct(t, 2)
+}
+
+func TestMovedMembersGoOnWhenAllAreBack(t *testing.T) {
+	w := onDisks(t, 1, 3, 3)
+	w.failAll()
+	w.places = [9]string{"a", "b", "c"}
+	w.startAll()
+	w.distinct(t, 1)
+}
+
+// The backup and the member that was cut off both lack a write, and must not elect each other.
+func TestBackupDoesNotVote(t *testing.T) {
+	w := onDisks(t, 1, 3, 3)
+	backup := w.disks[0].Clone()
+	w.expect(t, 0, opIncr, 2)
+	w.run(time.Second)
+	w.isolate(2)
+	w.run(2 * time.Second)
+	w.expect(t, 0, opIncr, 3)
+	w.failAll()
+	w.disks[0] = backup
+	w.isolate()
+	w.start(0)
+	w.start(2)
+	w.run(10 * time.Second)
+	w.refuses(t, 2, "")
+	w.start(1)
+	w.distinct(t, 3)
+}
+
+func TestLeaderNoticesAShortenedLog(t *testing.T) {
+	w := onDisks(t, 1, 3, 3)
+	l, p := w.leader(), w.follower(1)
+	backup := w.disks[p.slot].Clone()
+	w.expect(t, p.slot, opIncr, 2) // too shortly before the end for a beacon
+	w.kill(p.slot)
+	w.disks[p.slot] = backup
+	for _, other := range []*process{l, w.follower(2)} {
+		other.seats[p.id] = seat{}
+	}
+	w.start(p.slot)
+	w.distinct(t, 2)
+	if w.procs[p.slot].id == p.id {
+		t.Error("it has kept its id")
+	}
+}
+
+func TestEarlierReleaseJoinsResumedMembers(t *testing.T) {
+	for members := 1; members <= 3; members++ {
+		w := onDisks(t, 1, members, members+1)
+		w.failAll()
+		for slot := range members {
+			w.start(slot)
+		}
+		w.goesOn(t, 0, 1)
+		w.disks[members], w.versions[members] = nil, 1
+		w.start(members)
+		w.run(5 * time.Second)
+		w.distinct(t, 1)
+		for _, p := range w.procs {
+			if addrOf(p.id) != p.Addr {
+				t.Errorf("of %d members, slot %d cannot be reached by its id", members, p.slot)
+			}
+		}
+	}
+}
+
+func TestChangeToWitnessDropsTheSeat(t *testing.T) {
+	w := newWorld(1, 3, 0).withDisks()
+	w.witnesses = 1
+	counted(t, w).run(time.Second)
+	id := w.procs[2].id
+	w.kill(2)
+	w.witnesses = 0
+	w.start(2)
+	w.distinct(t, 1)
+	if w.procs[2].id == id {
+		t.Error("the files of a witness pass for a copy")
+	}
+}

@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package raftlog
+
+import (
+	"context"
+	"errors"
+	"os"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// After its header a snapshot has records that begin with one of these and their number.
+const (
+	recordPiece = iota + 1
+	recordEnd
+)
+
+const (
+	writeBytes = 256 << 10
+	// syncBytes bounds what a sync of the log has to wait for, on file systems with one journal.
+	syncBytes = 4 << 20
+)
+
+// A Compaction is a snapshot that has yet to be written. The state is complete without it.
+type Compaction struct {
+	d      *directory
+	number uint64
+	base   *Base
+}
+
+// Run writes the snapshot and removes the files before it. The Log may be written meanwhile.
+func (c *Compaction) Run(ctx context.Context) error {
+	n := name{c.number, kindSnapshot, ""}
+	size, err := c.d.writeSnapshot(n, c.base, func() bool { return ctx.Err() == nil })
+	if err == nil {
+		err = c.d.finish(n)
+	}
+	if err != nil {
+		return err
+	}
+	c.d.setSize(n, size)
+	c.d.retire(c.number, false)
+	return nil
+}
+
+// writeSnapshot leaves the file synced and unfinished. goOn is called for each piece.
+func (d *directory) writeSnapshot(n name, base *Base, goOn func() bool) (size int64, err error) {
+	meta, err := proto.Marshal(base.Snapshot)
+	if err != nil {
+		return 0, err
+	}
+	w, err := d.create(n)
+	if err != nil {
+		return 0, err
+	}
+	w.add(appendBytes(appendNumbers(appendHeader(snapshotMagic, n.number), base.PriorIndex, base.PriorTerm), meta))
+	err = errors.Join(writePieces(w, base.Source, goOn), w.file.Close())
+	if err != nil {
+		d.fs.Remove(d.path(n.with(unfinished)))
+	}
+	return w.offset, err
+}
+
+func writePieces(w *recordWriter, source func([]byte) ([]byte, bool), goOn func() bool) error {
+	var record []byte
+	var pieces uint64
+	var synced int64
+	for more := source != nil; more; pieces++ {
+		if !goOn() {
+			return context.Canceled
+		}
+		record, more = source(appendNumbers(record[:0], recordPiece, pieces))
+		w.add(record)
+		if w.framed.Len() < writeBytes {
+			continue
+		}
+		err := w.write(0)
+		if err == nil && w.offset-synced >= syncBytes {
+			synced, err = w.offset, w.file.Sync()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	w.add(appendNumbers(nil, recordEnd, pieces))
+	if err := w.write(0); err != nil {
+		return err
+	}
+	return w.file.Sync()
+}
+
+// readSnapshot passes the pieces to add.
+func (d *directory) readSnapshot(n name, add func(piece []byte) error) (Position, error) {
+	r, err := d.read(n, os.O_RDONLY)
+	if err != nil {
+		return Position{}, err
+	}
+	defer r.file.Close()
+	_, header, err := r.header(snapshotMagic, n.number)
+	if err != nil {
+		return Position{}, err
+	}
+	at := Position{PriorIndex: header.Uvarint64(), PriorTerm: header.Uvarint64(), Snapshot: &pb.SnapshotMetadata{}}
+	err = proto.Unmarshal(takeBytes(header), at.Snapshot)
+	if err != nil || header.Bad != "" {
+		return Position{}, r.damaged("its header is malformed")
+	}
+	for pieces := uint64(0); ; pieces++ {
+		record, ok := r.next()
+		f := &fields{Rest: record}
+		kind, number := f.Uvarint64(), f.Uvarint64()
+		switch {
+		case !ok, f.Bad != "", number != pieces:
+			return Position{}, r.damaged("piece %d is missing, or fails its checksum", pieces)
+		case kind == recordEnd:
+			d.setSize(n, r.size)
+			return at, nil
+		}
+		if err := add(f.Rest); err != nil {
+			return Position{}, err
+		}
+	}
+}
