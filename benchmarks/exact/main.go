@@ -5,12 +5,17 @@
 //
 //	go build -o /tmp/lateral ./cmd/lateral
 //	go run ./benchmarks/exact -lateral /tmp/lateral -hazelcast hazelcast-5.3.8.jar
+//	go run ./benchmarks/exact -lateral /tmp/lateral -persist -dir /var/tmp -clients 50
 //
 // Each client has one connection and its own keys, and waits for every answer. Those of Redis are all at
 // the primary, those of etcd are spread over three members, and Lateral is measured both ways.
 // Redis gets the command and WAIT 1 0 in one pipeline. etcd's
 // log is in -dir, which should be a tmpfs. Hazelcast is driven by its Java client, and its "set" is
 // that of an IAtomicReference: the open edition has no CP map. A "lock" is taken and released.
+//
+// With -persist the systems are others, and -dir should be on a disk: redis-server with appendfsync
+// always, alone and with such a replica and WAIT, and exact regions with Persist of one to three
+// members. All of them share that one disk.
 package main
 
 import (
@@ -41,6 +46,7 @@ var (
 	rounds    = flag.Int("rounds", 5, "interleaved rounds, whose medians are reported; one more warms up")
 	only      = flag.String("only", "", "a part of the names of the rows to measure, such as set/48")
 	keys      = flag.Int("keys", 1, "of each client of Lateral, Redis and etcd, used in turn")
+	persist   = flag.Bool("persist", false, "measure writes that are synced to the disk of -dir")
 	crowds    = flag.String("clients", "1,8,48,384", "numbers of concurrent clients")
 )
 
@@ -62,6 +68,11 @@ func main() {
 		{"baseline, at the leader", *baseline, withArgs(*otherArgs, startAtLeader)},
 		{"baseline, spread", *baseline, withArgs(*otherArgs, startSpread)},
 		{"etcd", *etcd, startEtcd}, {"Hazelcast CP", *hazelcast, startHazelcast}}
+	if *persist {
+		all = []system{{"Redis, always", *redisPath, startSyncingRedis(1)}, {"Redis, always, WAIT 1", *redisPath, startSyncingRedis(2)},
+			{"Lateral, 1 member", *lateral, persisting(1, startSpread)}, {"2, at the leader", *lateral, persisting(2, startAtLeader)},
+			{"2, spread", *lateral, persisting(2, startSpread)}, {"3, spread", *lateral, persisting(3, startSpread)}}
+	}
 	if err := run(slices.DeleteFunc(all, func(s system) bool { return s.program == "" })); err != nil {
 		log.Fatal(err)
 	}

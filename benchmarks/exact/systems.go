@@ -34,6 +34,8 @@ var value = strings.Repeat("v", 100)
 type cluster struct {
 	program   string
 	args      string // more of them, for lateral run
+	size      int    // members of Lateral
+	persists  bool
 	dir       string
 	ports     []int
 	processes []*peer.Process
@@ -41,7 +43,7 @@ type cluster struct {
 }
 
 func newCluster(program string) (c *cluster, err error) {
-	c = &cluster{program: program}
+	c = &cluster{program: program, size: members}
 	if c.ports, err = peer.FreePorts(2 * members); err == nil {
 		c.dir, err = os.MkdirTemp(*parent, "exact")
 	}
@@ -97,14 +99,20 @@ func (c *cluster) settling(m measure) measure {
 }
 
 func startLateral(c *cluster) {
-	for i := range members {
+	more := ""
+	if c.persists {
+		more = "jcs.region.X.cacheattributes.Persist=true"
+		c.args += " --state-dir " + filepath.Join(c.dir, "state")
+	}
+	for i := range c.size {
 		c.write(fmt.Sprint(i, ".ccf"), fmt.Sprintf(`jcs.region.X.cacheattributes.Mode=exact
-jcs.region.X.cacheattributes.Founders=3
+jcs.region.X.cacheattributes.Founders=%d
 jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false
 jcs.auxiliary.LTCP.attributes.TcpListenerHost=127.0.0.1
 jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d
 jcs.auxiliary.LTCP.attributes.TcpServers=%s
-`, c.ports[members+i], c.addr(members+(i+1)%members)))
+%s
+`, c.size, c.ports[members+i], c.addr(members+(i+1)%c.size), more))
 		c.launch(c.program, "run --service n%[1]d --config %[2]s/%[1]d.ccf --runtime-dir %[2]s/run --resp %[3]s --resp-map 0=X %[4]s",
 			i, c.dir, c.addr(i), c.args)
 	}
@@ -117,9 +125,16 @@ func withArgs(args string, start func(*cluster) measure) func(*cluster) measure 
 	}
 }
 
+func persisting(size int, start func(*cluster) measure) func(*cluster) measure {
+	return func(c *cluster) measure {
+		c.size, c.persists = size, true
+		return start(c)
+	}
+}
+
 func startSpread(c *cluster) measure {
 	startLateral(c)
-	return drive(func(id int) client { return respClient(c.addr(id%members), false) })
+	return drive(func(id int) client { return respClient(c.addr(id%c.size), false) })
 }
 
 func startAtLeader(c *cluster) measure {
@@ -136,12 +151,25 @@ func startAtLeader(c *cluster) measure {
 	return drive(func(id int) client { return respClient(c.addr(int(leader[1][0]-'0')), false) })
 }
 
-func startRedis(c *cluster) measure {
-	for i, role := range []string{"", fmt.Sprint("replicaof 127.0.0.1 ", c.ports[0])} {
+func startRedis(c *cluster) measure { return startRedisServers(c, 2) }
+
+func startSyncingRedis(servers int) func(*cluster) measure {
+	return func(c *cluster) measure {
+		c.persists = true
+		return startRedisServers(c, servers)
+	}
+}
+
+// startRedisServers starts a primary, and a replica if there are to be two.
+func startRedisServers(c *cluster, servers int) measure {
+	for i, role := range []string{"", fmt.Sprint("replicaof 127.0.0.1 ", c.ports[0])}[:servers] {
+		if c.persists {
+			role += fmt.Sprintf("\nappendonly yes\nappendfsync always\nappendfilename %d.aof", i)
+		}
 		c.write(fmt.Sprint(i, ".conf"), fmt.Sprintf("bind 127.0.0.1\nport %d\ndir %s\nlogfile log\nsave \"\"\nrepl-diskless-sync-delay 0\n%s\n", c.ports[i], c.dir, role))
 		c.launch(c.program, "%s/%d.conf", c.dir, i)
 	}
-	return drive(func(id int) client { return respClient(c.addr(0), true) })
+	return drive(func(id int) client { return respClient(c.addr(0), servers > 1) })
 }
 
 func respClient(addr string, wait bool) client {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package consensus runs a self-assembling Raft group in memory, on go.etcd.io/raft.
+// Package consensus runs a self-assembling Raft group, in memory or with a disk, on go.etcd.io/raft.
 //
 // A member (member.go) is deterministic: it is driven by ticks, messages and requests, and has no
 // goroutine, socket or clock of its own. Group runs one on real time; the tests run many in a
@@ -22,14 +22,16 @@
 //
 // # Identity
 //
-// No state of Raft is on disk, so a member that loses its state takes a new id, and Raft sees a crash
-// without a restart. The upper 48 bits of an id are the Addr of the process.
+// A member that loses its state takes a new id, and Raft sees a crash without a restart. The upper
+// 48 bits of an id are the Addr of the process that made it. With a Disk the next process resumes
+// the state and claims the id; messages then name the process, and beacons say which id it holds.
 //
 // # The group's clock
 //
 // Each entry has a time. A leader continues from the last entry of its predecessor by its own
 // monotonic clock, counted from when it applied that entry. So the clock never runs faster than
-// real time, and only the first leader reads a wall clock.
+// real time, and only the first leader reads a wall clock. A member that resumes from a disk adds
+// what its wall clock has advanced since its last write, until it applies a new entry.
 //
 // # Files
 //
@@ -37,7 +39,10 @@
 //	recovery.go    its replacement, and a meeting of two groups
 //	voters.go      membership
 //	leave.go       a clean stop
-//	forget.go      members that an operator declares dead
+//	forget.go      members that an operator or their successor declares dead
+//	store.go       writes to the disk, and a disk that is full or slow
+//	resume.go      a start from the disk
+//	seats.go       which process holds an id; copied files
 //	readiness.go   lag, and when a member may be given work
 //	snapshot_*.go  the copy that a new member gets
 //	relay.go       the way around a broken link

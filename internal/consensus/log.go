@@ -144,7 +144,7 @@ func (m *member) apply(e *pb.Entry) error {
 // appliesLate reports whether a batch has waited through a time without a leader, and this member's
 // clock has counted that time from the clock of the same leader.
 func (m *member) appliesLate(e *pb.Entry) bool {
-	return e.GetIndex() <= m.loaded || e.GetTerm() == m.clockTerm && e.GetTerm() < m.term
+	return e.GetIndex() <= m.loaded || (e.GetTerm() == m.clockTerm && e.GetTerm() < m.term)
 }
 
 // applyBatch returns replies that are valid until its next call.

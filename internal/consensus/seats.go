@@ -79,7 +79,7 @@ func (m *member) assignSeat(p *peer) {
 	}
 	p.unseat()
 	holder := m.peer(id)
-	taken := id == m.id || m.reachable(holder) && !mutant.Off(mutant.SeatHasOneHolder)
+	taken := id == m.id || (m.reachable(holder) && !mutant.Off(mutant.SeatHasOneHolder))
 	if taken || m.hasOldFiles(p) {
 		return
 	}

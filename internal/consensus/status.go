@@ -94,7 +94,7 @@ func (m *member) knownName(id uint64) (string, bool) {
 
 // remedy says what brings a lost majority back.
 func (m *member) remedy() string {
-	if m.store != nil || len(m.conf.GetVoters()) == 2 && m.Enter != nil {
+	if m.store != nil || (len(m.conf.GetVoters()) == 2 && m.Enter != nil) {
 		return "start them, or if they have ended for good, recover the region"
 	}
 	return "if their processes have ended, recover the region"

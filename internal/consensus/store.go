@@ -240,7 +240,8 @@ func (m *member) tendStore() {
 // snapshot they have three times its size.
 func (m *member) compactionDue() bool {
 	s := m.store
-	if s.compacting || m.ticks < s.compactAt || len(s.queue) > 0 && s.queue[0].Base != nil {
+	hasBase := func(u raftlog.Update) bool { return u.Base != nil }
+	if s.compacting || m.ticks < s.compactAt || slices.ContainsFunc(s.queue, hasBase) {
 		return false
 	}
 	snapshot, logs := s.files.Size()

@@ -96,6 +96,20 @@ func TestFirstToStopWaitsForTheLast(t *testing.T) {
 	w.goesOn(t, 0, 2)
 }
 
+func TestRestartedMemberForgetsItsPartner(t *testing.T) {
+	w := onDisks(t, 1, 2, 2)
+	w.failAll()
+	w.start(0)
+	w.run(10 * time.Second)
+	w.refuses(t, 0, "waits for h1/s1")
+	w.procs[0].forget("h1/s1")
+	w.goesOn(t, 0, 1)
+	w.expect(t, 0, opIncr, 2)
+	w.powerFail(0)
+	w.startAll()
+	w.goesOn(t, 1, 2)
+}
+
 func TestClockCountsTheOutage(t *testing.T) {
 	w := onDisks(t, 1, 2, 2)
 	w.failAll()

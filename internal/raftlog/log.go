@@ -30,10 +30,6 @@ type tail struct {
 
 const saltBytes = 8
 
-// maxSpare bounds the zeros that are written ahead. A sync that does not change the size of its
-// file spares the file system a commit of its own journal.
-const maxSpare = 1 << 20
-
 // Progress returns a number that grows while Write does its work. It may be called by any goroutine.
 func (l *Log) Progress() uint64 { return l.progress.Load() }
 
@@ -75,7 +71,7 @@ func (l *Log) append(t *tail, updates []Update) error {
 	for i := range updates {
 		record = updates[i].append(record)
 	}
-	if cap(record) <= keptBuffer {
+	if cap(record) <= maxBuffer {
 		l.record = record
 	}
 	t.add(record)

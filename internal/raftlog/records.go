@@ -21,6 +21,15 @@ const (
 	snapshotMagic = "lateral raft snapshot\n"
 )
 
+// A record is read only as far as the file has it, so no length in a file needs a limit.
+const (
+	// maxBuffer keeps one large record from holding its memory for good.
+	maxBuffer = 4 << 20
+	// maxSpare bounds the zeros that are written ahead. A sync that does not change the size of its
+	// file spares the file system a commit of its own journal.
+	maxSpare = 1 << 20
+)
+
 // ErrVersion means that a later release has written a file.
 var ErrVersion = errors.New("unknown format")
 
@@ -58,9 +67,6 @@ func (w *recordWriter) skip(record []byte) {
 	w.framed.Reset()
 }
 
-// keptBuffer is the size up to which a buffer is reused.
-const keptBuffer = 4 << 20
-
 // write writes the added records. If the file has to grow, spare zeros follow them.
 func (w *recordWriter) write(spare int) error {
 	end := w.offset + int64(w.framed.Len())
@@ -73,7 +79,7 @@ func (w *recordWriter) write(spare int) error {
 	}
 	w.offset = end
 	w.framed.Reset()
-	if w.framed.Cap() > keptBuffer {
+	if w.framed.Cap() > maxBuffer {
 		w.framed = bytes.Buffer{}
 	}
 	return nil

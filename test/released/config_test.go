@@ -54,6 +54,9 @@ var (
 
 const orderedMode = "cacheattributes.Mode=ordered"
 
+// persist is left out for the releases, of which none has it.
+const persist = "cacheattributes.Persist=true"
+
 // auxiliaries has timeouts that no stall of a busy machine reaches. The clock check is off, since
 // a stall looks like skew.
 const auxiliaries = `jcs.default=
@@ -94,6 +97,9 @@ func configuration(l layout, program build, dir string) string {
 			"elementattributes=org.apache.jcs.engine.ElementAttributes",
 		}
 		for _, setting := range append(common, r.settings...) { // of two lines with one key the later counts
+			if setting == persist && program.lacks != 0 {
+				continue
+			}
 			if setting != orderedMode || program.has(release.Ordered) {
 				fmt.Fprintf(&b, "jcs.region.%s.%s\n", r.name, setting)
 			}

@@ -12,6 +12,7 @@
 //	TestSync            nodes that were written to while apart exchange what differs
 //	TestRollingUpgrade  three hosts are upgraded and rolled back in turn, under writes
 //	TestExactUpgrade    the same with an exact region, in which a lock is held
+//	TestExactPersist    an upgrade switches Persist on, all hosts crash, and are rolled back
 //	TestOrderedMesh     the release replicates the ordered regions of two new nodes, which say that
 //	                    there is no single order; verify, why and doctor work on them
 //	TestOrderedUpgrade  an upgrade makes regions ordered, and a rollback replicated again

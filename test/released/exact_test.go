@@ -47,6 +47,33 @@ func TestExactUpgrade(t *testing.T) {
 	})
 }
 
+// TestExactPersist switches Persist on with the upgrade. After a crash of all, the members have ids that
+// the release cannot reach, and a rollback must work all the same.
+func TestExactPersist(t *testing.T) {
+	eachRelease(t, release.Exact, func(t *testing.T, p pair) {
+		kept := region{exact.name, exact.auxiliaries, append([]string{persist}, exact.settings...)}
+		c := newCluster(t, layout{hosts: 2, regions: []region{kept}})
+		c.startAll(p.old)
+		c.awaitVoters()
+		fence := takeLock(t, c.nodes[0], "lock")
+		roll := func(b build) {
+			for _, n := range c.nodes {
+				n.stop()
+				n.start(b)
+				c.awaitVoters()
+				awaitAnswer(t, target{n, exact.name, "lock"}, fmt.Sprint("0 | ", fence), command("SETNX", "rival"), command("LATERAL.FENCE", "owner"))
+			}
+		}
+		roll(p.current)
+		for _, n := range c.nodes {
+			n.proc.Kill()
+		}
+		c.startAll(p.current)
+		c.awaitVoters()
+		roll(p.old)
+	})
+}
+
 // takeLock takes a lock for "owner" and returns its fencing token. An attempt with an open outcome
 // is safe to repeat, as only the holder gets a token.
 func takeLock(t *testing.T, n *node, key string) (fence int64) {
