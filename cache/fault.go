@@ -5,7 +5,7 @@ package cache
 // A Fault is a reason why clients get wrong answers or errors although all links may be up.
 // A mesh with a fault is not complete.
 type Fault struct {
-	Kind   string `json:"kind"`             // FaultSettings or FaultUnwritable
+	Kind   string `json:"kind"`             // FaultSettings, FaultUnwritable or FaultDisk
 	Region string `json:"region,omitempty"` // "" for the map of Redis databases
 	Key    string `json:"key,omitempty"`    // the setting that differs
 	Text   string `json:"text"`
@@ -15,6 +15,7 @@ type Fault struct {
 const (
 	FaultSettings   = "settings"   // nodes differ in a setting that changes answers
 	FaultUnwritable = "unwritable" // a region takes no writes
+	FaultDisk       = "disk"       // a node cannot keep its data in the state directory
 )
 
 // A SettingDifference is a setting that has another value at a peer.

@@ -2,7 +2,13 @@
 
 package cache
 
-import "time"
+import (
+	"errors"
+	"time"
+)
+
+// ErrNotPersisted is wrapped by the error of a node that has stopped without writing its last changes to the state directory.
+var ErrNotPersisted = errors.New("the last changes are not on disk")
 
 // PersistenceStatus says how a node keeps regions in its state directory.
 type PersistenceStatus struct {

@@ -41,6 +41,7 @@ type Log struct {
 	limit    int
 	chunks   []*chunk // oldest first
 	spare    [][]byte // buffers of dropped chunks; new ones would be half of a write's garbage
+	newest   uint64   // see Newest
 	reserved []byte   // see Reserve; or nil
 	next     uint64   // number of the next change; the first is 1
 	bytes    int      // of records
@@ -109,6 +110,7 @@ func (l *Log) Append(c *cache.Change) uint64 {
 	before := len(k.buf)
 	k.buf = Append(k.buf, c, region, l.owner)
 	k.count++
+	l.newest = max(l.newest, c.Element.Stamp.Time, c.Element.LifeTime())
 	l.bytes += len(k.buf) - before
 	seq := l.next
 	l.next++
@@ -118,6 +120,13 @@ func (l *Log) Append(c *cache.Change) uint64 {
 	}
 	l.tell()
 	return seq
+}
+
+// Newest returns the time of the newest version or lifetime that has been appended, or 0.
+func (l *Log) Newest() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.newest
 }
 
 // Reserve allocates the room for one large change, with so many bytes of key and value, in place of
@@ -268,6 +277,7 @@ func (l *Log) Status() cache.LogStatus {
 func (l *Log) Drop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.newest = 0
 	l.chunks, l.bytes, l.room = nil, 0, 0
 }
 

@@ -111,14 +111,17 @@ func (d *Delta) split(limit int) iter.Seq[*Delta] {
 }
 
 // Parts yields a value as it is, or in parts if it is a collection that exceeds cache.MaxValue.
-func Parts(v cache.Value) iter.Seq[cache.Value] {
+func Parts(v cache.Value) iter.Seq[cache.Value] { return PartsOf(v, cache.MaxValue) }
+
+// PartsOf is Parts with another limit.
+func PartsOf(v cache.Value, limit int) iter.Seq[cache.Value] {
 	return func(yield func(cache.Value) bool) {
 		c, ok := v.Held.(*Collection)
-		if !ok || c.Size() <= cache.MaxValue {
+		if !ok || c.Size() <= limit {
 			yield(v)
 			return
 		}
-		for part := range c.Whole().split(cache.MaxValue) {
+		for part := range c.Whole().split(limit) {
 			if !yield(part.Value()) {
 				return
 			}

@@ -37,6 +37,9 @@ func (m *Mesh) adopt(l *link) error {
 	if m.c.Linking != nil {
 		m.c.Linking(l.peerHello.forgot(), meeting)
 	}
+	if meeting == First {
+		m.dropBesideRelease(l)
+	}
 	if meeting == AfterGap {
 		p.excludeIfBehind()
 	}

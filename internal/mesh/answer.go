@@ -4,6 +4,7 @@ package mesh
 
 import (
 	"fmt"
+	"slices"
 
 	"lateral/cache"
 	"lateral/internal/converge"
@@ -63,7 +64,11 @@ func (s *syncer) compareSums(n uint64, sc *scan) error {
 	s.theirs = nil
 	p := part{g: converge.Range{From: int(from), To: int(to)}}
 	var ok bool
-	if p.r, ok = s.l.m.c.Region(name); !ok || p.r.Digest() == nil || p.r.Digest().Sum(p.g) == sum {
+	p.r, ok = s.l.m.c.Region(name)
+	if ok && !slices.Contains(s.their.regions, name) {
+		s.their.regions = append(s.their.regions, name)
+	}
+	if !ok || p.r.Digest() == nil || p.r.Digest().Sum(p.g) == sum {
 		return s.send(frameSame, ofSync(n))
 	}
 	if s.l.m.bootstraps.fresh(name) && s.l.m.empty(p.r) {

@@ -32,7 +32,7 @@
 // length (uvarint) and its bytes. Records are those of package changelog.
 //
 //	 1 hello     JSON: version, cluster, group, id, node, host, service, endpoint, pid, port, seat (of the listener: unique among open listeners), advertise,
-//	             local (the sender's address on this connection), receive (wants changes), messages (supports them), dial (number of the dial, 0 from a listener), now (ms), age (ms since the process began), regions,
+//	             local (the sender's address on this connection), receive (wants changes), messages (supports them), persists (keeps regions in files), dial (number of the dial, 0 from a listener), now (ms), age (ms since the process began), regions,
 //	             settings (database map, modes, limits and Acks with their lines, which the receiver compares with its own: settings.go), in_force (modes.go),
 //	             order (its order.State, if it may have ordered regions; such a region has the mode replicate, and ordered)
 //	 2 resume    byte (1: the sender has followed your log before), uint64 number of the last change of it that was applied
@@ -86,6 +86,8 @@
 //	48 order     a message of package order; only to peers with order in their hello
 //	49 stable    uint64 number of the last change that all members have which answer reads; all bits set: keep nothing for a relay
 //	50 relay     uint64 id of a lost primary; uvarint n; n texts: the regions of its log, if not sent before; uint64 number of the first; its records
+//	51 coverage  text region; byte (1: it answers clients, and is complete); uint64 time of the newest write in the sender's files while it lacks those of others, else 0;
+//	             byte (1: some of its data was restored); uint64 time of the newest evicted version; (uint64 time, uint64 writer) …: it has had all writes up to these
 //
 // Limits are checked before anything is allocated: a record of the largest value (changes,
 // reply, elements; 1 MiB more for order and relay), 256 KiB (hello, names, loaded), 1 MiB (row, message, priority), 4 MiB
@@ -153,6 +155,13 @@
 // without a version is a mark, not a change. Changes of ordered regions between two marks are applied
 // together, and never travel in priority frames. An element of a sync that is ahead of the primary's
 // log waits for that (order_stream.go).
+//
+// # Restored regions
+//
+// Frames of version 8. A node that has read a region from its files may hold what others have removed and
+// forgotten since. So each side sends its coverage, a version vector, when a link comes up and when a round
+// begins. Until their first rounds are complete, an element or member that the receiver has had, and has no trace
+// of, is answered with a tombstone in an elements frame (coverage.go). reunion.go has the wait for other members.
 //
 // # Heartbeat, skew, rows
 //

@@ -33,6 +33,8 @@ func (l *link) applyElements(s *scan) error {
 	}
 	now, n := l.m.c.Now().UnixMilli(), uint64(0)
 	ordered := l.m.servesOrdered(r)
+	denier := l.denierFor(r)
+	defer denier.send()
 	defer func() {
 		l.m.moved(name, Traffic{ElementsIn: n, BytesIn: uint64(size)})
 		l.m.bootstraps.progress(l, name, 0, n)
@@ -51,6 +53,10 @@ func (l *link) applyElements(s *scan) error {
 		}
 		rest = more
 		n++
+		kept := denier.filter(now, &c)
+		if !kept {
+			continue
+		}
 		early := ordered && l.holdsBack(r, &c)
 		if early {
 			continue
@@ -373,6 +379,9 @@ func (l *link) applyBatch(seq uint64) error {
 			if err := l.applyLogged(now, r, c); err != nil {
 				return err
 			}
+		}
+		if b.ahead[i] {
+			p.noteWritten(p.writtenAhead.Load())
 		}
 		p.received.Store(seq)
 		seq++

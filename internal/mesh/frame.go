@@ -88,13 +88,14 @@ const (
 	frameOrder                            // a message of package order
 	frameStable                           // how much of the sender's log all members have
 	frameRelay                            // records of a lost primary's log
+	frameCoverage                         // which writes a region of the sender has had
 )
 
 var frameTexts = [...]string{"?", "hello", "resume", "names", "changes", "ack", "beat", "row", "gap", "get", "reply",
 	"root", "same", "cells", "on", "keys", "want", "elements", "next", "which", "goaway", "shares", "round", "end", "ended", "touches", "take", "vote",
 	"ask", "lease", "hold", "held", "release",
 	"fill", "share", "later", "message", "reckon", "front", "replay", "look", "saw", "exact",
-	"fragment", "priority", "priority-ack", "loaded", "health", "order", "stable", "relay"}
+	"fragment", "priority", "priority-ack", "loaded", "health", "order", "stable", "relay", "coverage"}
 
 func (t frameType) String() string {
 	if int(t) < len(frameTexts) {

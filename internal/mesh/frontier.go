@@ -76,7 +76,7 @@ func (m *Mesh) Had(s cache.Stamp) bool {
 }
 
 // Single reports whether this node is the only member and no other is expected.
-func (m *Mesh) Single() bool { return m.frontier.Alone() }
+func (m *Mesh) Single() bool { return m.frontier.Alone() && !m.expectsFiles() }
 
 // Plain reports whether a linked peer supports neither collections nor lifetimes apart from
 // the value.
@@ -236,7 +236,7 @@ func (m *Mesh) awaitUnmet() {
 	if last != 0 && now-last < int64(m.c.Heartbeat/2) || !m.looked.CompareAndSwap(last, max(now, 1)) {
 		return
 	}
-	m.frontier.Await(m.unmet() != nil)
+	m.frontier.Await(m.unmet() != nil || m.expectsFiles())
 	m.apart.Store(m.neverLinked())
 }
 

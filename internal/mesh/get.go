@@ -300,7 +300,7 @@ func (g *gets) answered(l *link, s *scan) error {
 		return err
 	}
 	var a got
-	if s.Rest != "" {
+	if s.Rest != "" && !l.peer.isUnmerged() { // else it may be an element that was removed here
 		c, _, _, err := changelog.Decode(s.Rest, 0, nil)
 		if err != nil {
 			return fmt.Errorf("%w: a reply: %w", ErrProtocol, err)

@@ -123,6 +123,7 @@ type hello struct {
 	identity
 	Receive  bool         `json:"receive"`            // wants changes
 	Messages bool         `json:"messages,omitempty"` // supports message frames
+	Persists bool         `json:"persists,omitempty"` // keeps regions in files
 	Dial     uint64       `json:"dial"`               // number of this dial among all of the dialler's
 	Now      int64        `json:"now"`                // its wall clock, ms
 	Age      int64        `json:"age,omitempty"`      // ms since its process began; 0 if unknown
@@ -195,7 +196,7 @@ var (
 func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 	h := &hello{Version: Version, Cluster: m.c.Cluster, Group: m.c.Group, identity: m.identityOn(conn), Receive: m.c.Receive, Messages: m.c.Message != nil,
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact, Settings: m.c.Settings}
-	h.InForce = m.inForce()
+	h.InForce, h.Persists = m.inForce(), m.c.Persists
 	if m.order != nil {
 		h.Order = m.order.Hello()
 	}

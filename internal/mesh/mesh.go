@@ -216,6 +216,10 @@ type Config struct {
 	Ordered bool
 	Merging func(with string, began time.Time)
 
+	// Persists says that the node keeps regions in files. Atomic is that of order.Config.
+	Persists bool
+	Atomic   func(open bool)
+
 	Logger *slog.Logger
 
 	// Survey sends, listens and dials for a while, and returns which members this endpoint
@@ -294,6 +298,9 @@ type Mesh struct {
 	allAhead        atomic.Bool  // see WithdrawStable
 	rejoining       atomic.Bool
 	restartPursuits chan struct{} // pursuits are to start over
+
+	coverages coverages
+	reunion   reunion
 
 	order        *order.Order             // nil without Config.Ordered
 	orderedNames atomic.Pointer[[]string] // see orderedRegions

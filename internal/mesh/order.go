@@ -34,6 +34,7 @@ func (m *Mesh) newOrder() *order.Order {
 		Overdue:     m.overdue,
 		Lacking:     m.supervisor.wake,
 		Merging:     m.c.Merging,
+		Atomic:      m.c.Atomic,
 		Logger:      m.c.Logger,
 	})
 }

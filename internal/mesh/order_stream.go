@@ -72,6 +72,7 @@ func (p *peer) isIntactLocked() bool {
 // noteGap is called before the changes up to next count as received.
 func (l *link) noteGap(next uint64) {
 	p := l.peer
+	l.m.follow(p)
 	p.stream.mu.Lock()
 	defer p.stream.mu.Unlock()
 	p.mu.Lock()
@@ -101,7 +102,7 @@ func (l *link) applyLogged(now int64, r Region, c *cache.Change) error {
 	case changelog.IsMark(c):
 		return l.takeMark(now, c.Element.Value.Bytes)
 	case l.m.order == nil || !isOrderedRegion(r):
-		return l.apply(now, r, c, cache.FromLateral)
+		return l.applyInOrder(0, now, r, c)
 	case s.open:
 		s.staged = append(s.staged, staged{region: r, change: *c, caller: s.takeCaller(c)})
 		return nil
@@ -110,8 +111,19 @@ func (l *link) applyLogged(now int64, r Region, c *cache.Change) error {
 	gate.RLock() // a transaction that only reads runs here, and must see no change
 	defer gate.RUnlock()
 	s.newest = max(s.newest, timeOf(&c.Element))
-	return l.applyFor(s.takeCaller(c), now, r, c, cache.FromLateral)
+	return l.applyInOrder(s.takeCaller(c), now, r, c)
 }
+
+// applyInOrder applies a change in its place in the peer's log. The caller holds the lock of the stream.
+func (l *link) applyInOrder(caller uint64, now int64, r Region, c *cache.Change) error {
+	err := l.applyFor(caller, now, r, c, cache.FromLateral)
+	if err == nil {
+		l.peer.noteWritten(timeOf(&c.Element))
+	}
+	return err
+}
+
+func (p *peer) noteWritten(time uint64) { p.written.Store(max(p.written.Load(), time)) }
 
 // maxCallers bounds the notes of writes that have changed nothing.
 const maxCallers = 256
@@ -151,7 +163,7 @@ func (l *link) takeMark(now int64, mark string) error {
 		for i := range s.staged {
 			c := &s.staged[i]
 			s.newest = max(s.newest, timeOf(&c.change.Element))
-			if err := l.applyFor(c.caller, now, c.region, &c.change, cache.FromLateral); err != nil {
+			if err := l.applyInOrder(c.caller, now, c.region, &c.change); err != nil {
 				return err
 			}
 		}
@@ -360,6 +372,7 @@ func (l *link) takeRelay(in *scan) error {
 		substitute.regions = append(substitute.regions, boundRegion{name: name})
 	}
 	defer l.m.orderAdvanced()
+	defer l.m.follow(p)
 	return substitute.applyRecords(first, in.Rest)
 }
 

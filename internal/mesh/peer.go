@@ -185,35 +185,38 @@ type peer struct {
 	// mutex as idle.
 	adopting chan struct{}
 
-	mu      sync.Mutex // guards what follows
-	active  *link
-	known   hello                     // its last hello
-	row     row                       // its latest row
-	heard   time.Time                 // when the row arrived
-	news    chan struct{}             // closed and replaced when active or acked changes
-	left    bool                      // its last link ended with a goodbye
-	lostAt  time.Time                 // when its last link ended
-	at      string                    // address at which it could be dialled by its last link
-	shares  map[string]coherence.Mode // regions that it has → mode
-	lost    span                      // changes of our log that were replaced by a gap
-	healed  uint64                    // the end of lost up to which a complete round of syncs has recovered the changes
-	rounds  rounds                    // of syncs
-	health  peerHealth
-	gap     gapRecord
-	backlog backlog
-	reached time.Time // when a dial last connected; zero if its hellos have failed
+	mu        sync.Mutex // guards what follows
+	active    *link
+	known     hello                     // its last hello
+	row       row                       // its latest row
+	heard     time.Time                 // when the row arrived
+	news      chan struct{}             // closed and replaced when active or acked changes
+	left      bool                      // its last link ended with a goodbye
+	lostAt    time.Time                 // when its last link ended
+	at        string                    // address at which it could be dialled by its last link
+	shares    map[string]coherence.Mode // regions that it has → mode
+	lost      span                      // changes of our log that were replaced by a gap
+	healed    uint64                    // the end of lost up to which a complete round of syncs has recovered the changes
+	rounds    rounds                    // of syncs
+	health    peerHealth
+	gap       gapRecord
+	backlog   backlog
+	coverages peerCoverages
+	reached   time.Time // when a dial last connected; zero if its hellos have failed
 
 	stream stream
 	canary canary // how long changes take to reach it
 
-	watched  atomic.Bool   // the supervisor waits for its acknowledgements
-	ended    atomic.Bool   // discovery is notified that its process has ended
-	replaced atomic.Bool   // its successor has been logged
-	met      atomic.Bool   // this node has followed its log
-	received atomic.Uint64 // last change of its log that was applied here
-	replayed atomic.Uint64 // up to where its log was replayed for removals only
-	acked    atomic.Uint64 // last change of our log that it acknowledged
-	skew     atomic.Int64  // its clock minus ours, ns, to within half a round trip
+	watched      atomic.Bool   // the supervisor waits for its acknowledgements
+	ended        atomic.Bool   // discovery is notified that its process has ended
+	replaced     atomic.Bool   // its successor has been logged
+	met          atomic.Bool   // this node has followed its log
+	received     atomic.Uint64 // last change of its log that was applied here
+	written      atomic.Uint64 // time of the newest change of its log that was applied in its place
+	writtenAhead atomic.Uint64 // the same of priority frames
+	replayed     atomic.Uint64 // up to where its log was replayed for removals only
+	acked        atomic.Uint64 // last change of our log that it acknowledged
+	skew         atomic.Int64  // its clock minus ours, ns, to within half a round trip
 }
 
 func (p *peer) link() *link {

@@ -171,6 +171,7 @@ func (l *link) takePriority(s *scan) error {
 		if !bound.known || bound.name != name {
 			bound = l.m.bind(name)
 		}
+		l.peer.writtenAhead.Store(timeOf(&c.Element))
 		if !mutant.Off(mutant.PriorityChangesAreApplied) {
 			if err := l.apply(now, bound.Region, &c, cache.FromLateral); err != nil {
 				return err

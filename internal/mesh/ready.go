@@ -260,6 +260,9 @@ func (m *Mesh) lacks(region string, d *load, now time.Time) string {
 			return "comparing with " + p.name()
 		}
 	}
+	if why := m.awaitsFiles(region, now); why != "" {
+		return why
+	}
 	age := now.Sub(m.supervisor.since)
 	patient := age < readyPatience && (d.copied.IsZero() || now.Sub(m.lastHope(region, d)) < settleTime)
 	if patient {

@@ -158,6 +158,8 @@ func (l *link) handle(t frameType, p []byte) error {
 		return l.takeOrder(s)
 	case frameStable:
 		l.takeStable(s)
+	case frameCoverage:
+		return l.takeCoverage(s)
 	case frameRelay:
 		return l.takeRelay(s)
 	case frameChanges:

@@ -123,6 +123,9 @@ func (m *Mesh) become() {
 	}
 
 	m.restartLoads() // before Rejoined drops elements
+	for _, r := range m.c.Regions() {
+		m.WithdrawCoverage(r.Name())
+	}
 	was := m.absence()
 	dropped := m.dropStale() // removals by the members that refuse this node were missed
 	next := m.c.NewID()

@@ -66,22 +66,25 @@ func (p *peer) complete(n, lost uint64, regions []Region) {
 type round struct {
 	n         uint64
 	all       []Region
-	wanted    []part          // parts of them not compared yet
-	bootstrap Region          // a region that differs so much that it is bootstrapped
-	refused   map[string]bool // regions that the peer refused to send
-	front     uint64          // see converge.Frontier.Round
-	lost      uint64          // when the round began, the end of the changes of our log that the peer had missed
-	ended     bool            // all are compared; only the peer's confirmation is missing
-	heard     time.Time       // when it began, or when its last frame arrived
+	wanted    []part                   // parts of them not compared yet
+	bootstrap Region                   // a region that differs so much that it is bootstrapped
+	refused   map[string]bool          // regions that the peer refused to send
+	front     uint64                   // see converge.Frontier.Round
+	lost      uint64                   // when the round began, the end of the changes of our log that the peer had missed
+	coverages map[string]*peerCoverage // the peer's, as of its first answer; nil before
+	ended     bool                     // all are compared; only the peer's confirmation is missing
+	heard     time.Time                // when it began, or when its last frame arrived
 }
 
 // A theirRound is the state of a round that the peer started.
 type theirRound struct {
-	n, next uint64
-	front   uint64
-	lost    uint64 // as in round
-	heard   time.Time
-	late    bool // no progress for syncPatience: our round need not wait for it
+	n, next   uint64
+	front     uint64
+	lost      uint64 // as in round
+	heard     time.Time
+	coverages map[string]*peerCoverage // the peer's when it began
+	regions   []string                 // that it has compared
+	late      bool                     // no progress for syncPatience: our round need not wait for it
 }
 
 // beginRound starts a round if one is due and nothing prevents it.
@@ -114,6 +117,7 @@ func (s *syncer) beginRound() error {
 			s.round.wanted = append(s.round.wanted, part{r, converge.All})
 		}
 	}
+	s.l.queueCoverage()
 	return s.send(frameRound, binary.BigEndian.AppendUint64(binary.AppendUvarint(nil, n), s.l.m.c.Log.Next()))
 }
 
@@ -139,7 +143,8 @@ func (s *syncer) handleRound(t frameType, sc *scan) error {
 		s.l.peer.mu.Lock()
 		lost := s.l.peer.lost.to
 		s.l.peer.mu.Unlock()
-		s.their = &theirRound{n: n, next: next, lost: lost, front: s.l.m.frontier.Round(), heard: time.Now()}
+		s.their = &theirRound{n: n, next: next, lost: lost, front: s.l.m.frontier.Round(), heard: time.Now(), coverages: s.l.peer.knownCoverages()}
+		s.l.queueCoverage()
 	case frameEnd:
 		if err := sc.err(t); err != nil || s.crossed {
 			return err
@@ -156,6 +161,7 @@ func (s *syncer) handleRound(t frameType, sc *scan) error {
 		p.healed = max(p.healed, s.their.lost)
 		p.announceLocked()
 		p.mu.Unlock()
+		s.l.m.inheritCoverage(s.their.regions, s.their.coverages)
 		s.their, s.theirs, s.deferred = nil, nil, false
 		s.l.compared()
 		return s.send(frameEnded, binary.AppendUvarint(nil, n))
@@ -167,6 +173,8 @@ func (s *syncer) handleRound(t frameType, sc *scan) error {
 			s.round = nil
 			s.l.m.bootstraps.compared(o.all)
 			s.l.m.frontier.Synced(s.l.peer.id, o.front)
+			s.l.m.inheritCoverage(namesOf(o.all), o.coverages)
+			s.l.m.reunion.merged(s.l)
 			s.l.peer.complete(n, o.lost, o.all)
 			s.l.compared()
 		}
@@ -180,4 +188,11 @@ func (l *link) compared() {
 	l.m.ackers.wake()
 	l.m.supervisor.wake()
 	l.m.orderAdvanced()
+}
+
+func namesOf(regions []Region) (names []string) {
+	for _, r := range regions {
+		names = append(names, r.Name())
+	}
+	return names
 }

@@ -135,6 +135,8 @@ func (l *link) run(ctx context.Context) {
 	l.m.up(l)
 	l.frontDue.Store(true)
 	l.queueFrame(appendFrame(nil, frameResume, l.resume())) // queued first, so that it precedes the first change
+	l.m.reunion.linked(l)
+	l.queueCoverage()
 	var loops sync.WaitGroup
 	loops.Go(func() {
 		if err := l.write(ctx); err != nil {
@@ -150,6 +152,8 @@ func (l *link) run(ctx context.Context) {
 	if errors.Is(l.why(), ErrProtocol) {
 		l.m.counters.bad.Add(1)
 	}
+	l.m.follow(l.peer)
+	l.m.reunion.unlinked(l)
 	close(l.done)
 	l.m.down(l)
 }

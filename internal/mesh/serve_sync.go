@@ -86,6 +86,9 @@ func (s *syncer) handle(f syncFrame) error {
 		return nil // an answer to an abandoned sync
 	}
 	s.active(true, false)
+	if s.round != nil && s.round.coverages == nil {
+		s.round.coverages = s.l.peer.knownCoverages()
+	}
 	switch f.t {
 	case frameCells:
 		return s.takeCells(o, sc)

@@ -423,3 +423,29 @@ const (
 	// That time is longer once a dial has connected.
 	GraceCoversTheHellos Rule = "GraceCoversTheHellos"
 )
+
+// Regions that are kept in files.
+const (
+	// A block of the log is synced.
+	LogIsSynced Rule = "LogIsSynced"
+	// A block of the log has all of a transaction, or nothing.
+	BlockEndsBetweenTransactions Rule = "BlockEndsBetweenTransactions"
+	// A snapshot counts once the log is synced beyond its end.
+	SnapshotAwaitsTheLog Rule = "SnapshotAwaitsTheLog"
+	// A key that has left memory does not come back from the log.
+	JournalHasEvictions Rule = "JournalHasEvictions"
+	// A restored node waits for the members that may have newer files.
+	RestoredNodeAwaitsMembers Rule = "RestoredNodeAwaitsMembers"
+	// What a peer has restored is refused if it was removed here.
+	RestoredRemovalIsDenied Rule = "RestoredRemovalIsDenied"
+	// That holds for each member of a collection.
+	DenialTakesMembers Rule = "DenialTakesMembers"
+	// An element that has expired here, and was prolonged at the peer, is not refused.
+	DenialSparesProlonged Rule = "DenialSparesProlonged"
+	// A node that is filled by a peer refuses what that has removed.
+	CoverageIsInherited Rule = "CoverageIsInherited"
+	// Changes after a gap do not count as all changes up to them.
+	CoverageEndsAtGap Rule = "CoverageEndsAtGap"
+	// A node that returns to a running cluster drops the changes that had not reached it.
+	RunningClusterIsTheTruth Rule = "RunningClusterIsTheTruth"
+)

@@ -47,3 +47,11 @@ func (n *Node) unlockDataDir() {
 		n.dataLock.Close()
 	}
 }
+
+// fileSystemOf returns the machine's, unless the network is that of a simulated host with a disk.
+func fileSystemOf(network Network) vfs.FS {
+	if host, ok := network.(interface{ FS() vfs.FS }); ok {
+		return host.FS()
+	}
+	return vfs.OS{}
+}

@@ -103,8 +103,12 @@ func fileName(name string) string {
 // every element goes through, and starts the disks. The region is not in the table yet.
 func (m *memoryEngine) restore() error {
 	links := m.n.linkings()
+	newest := m.Settings().MaxObjects
+	if m.persists && m.n.persistence.found {
+		newest = 0 // the state directory has what memory held
+	}
 	for _, d := range m.disks {
-		life := d.Restore(m.Settings().MaxObjects, func(e cache.Element) {
+		life := d.Restore(newest, func(e cache.Element) {
 			_, err := m.Apply(m.n.now(), cache.Command{Op: cache.Merge, Origin: cache.FromDisk, Key: e.Key, Value: e.Value, Attr: e.Attr,
 				Stamp: e.Stamp, Accessed: e.Accessed, State: e.State})
 			if err == nil {
@@ -181,6 +185,12 @@ func (m *memoryEngine) doubt(d *regionDisk, forgot uint64) {
 	d.life.Store(nil)
 	d.unproven.Add(1)
 	d.Wipe()
+	if m.persists && m.n.persistence.found { // memory has nothing of that disk
+		return
+	}
+	for _, e := range m.endpoints {
+		e.mesh.WithdrawCoverage(m.Name())
+	}
 	m.n.log.Warn("elements restored from disk dropped: they may have been removed while this node was down",
 		"region", m.Name(), "auxiliary", d.name, "dropped", m.DropOlder(max(life.Until, life.Latest)))
 }

@@ -166,6 +166,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	}
 	mc.History, mc.Settings = n.answerPeer, e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
+	mc.Persists, mc.Atomic = n.persistence.store != nil, n.Atomic()
 	mc.Ordered, mc.Merging = e.isOrdered(), n.merging
 	mc.Exact, mc.ExactMessage, mc.InForce = e.exactNames(), e.receiveExact, e.inForce
 	if e.group.IsValid() {

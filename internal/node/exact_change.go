@@ -137,7 +137,7 @@ func (x *exactEngine) newCarrier() *memoryEngine {
 	c.Mode = ccf.ModeReplicate
 	c.MaxObjects, c.MaxBytes = -1, 0
 	c.Acks = int(cache.LinkedAcks)
-	c.UseShrinker = false
+	c.UseShrinker, c.Persist = false, false
 	carrier, err := x.n.openMemory(&c)
 	if err != nil { // the name is checked, and there is no disk or server
 		x.n.log.Error("the contents of a region cannot be kept while its mode is changed", "region", x.name, "error", err)

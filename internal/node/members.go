@@ -4,6 +4,7 @@ package node
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"lateral/cache"
@@ -31,6 +32,14 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 		}
 	}
 	gone = n.forgetExact(member, gone)
+	for _, e := range n.endpoints {
+		for _, name := range e.mesh.ForgetStored(member) {
+			name += "." + e.name
+			if !slices.ContainsFunc(gone, func(s cache.SilentMember) bool { return s.Name == name }) {
+				gone = append(gone, cache.SilentMember{Endpoint: e.name, Name: name})
+			}
+		}
+	}
 	if len(gone) == 0 {
 		return nil, fmt.Errorf("%w %.200q", cache.ErrNoMember, member)
 	}
@@ -80,6 +89,9 @@ func (m *memoryEngine) dropForgotten(forgot uint64) {
 		return
 	}
 	own := m.n.clock.Node
+	for _, e := range m.endpoints {
+		e.mesh.WithdrawCoverage(m.Name())
+	}
 	n := m.DropIf(func(s cache.Stamp) bool { return s.Node != own || s.Time <= was.Acked })
 	m.wipeDisks()
 	m.n.log.Info("elements are fetched again: they may have been removed while members took this node for dead", "region", m.Name(), "dropped", n)

@@ -41,6 +41,7 @@ type memoryEngine struct {
 	strict      *strict // nil without Strict
 	outage      *outage // nil with strict, and where a link that is down makes no difference
 	shrinkEvery time.Duration
+	persists    bool         // it has a journal
 	order       *order.Order // nil unless the region is ordered; see orderedEngine
 
 	flights flights

@@ -76,6 +76,10 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		m.outage = nil // leases cover it
 	}
 	s.Budget, s.Session = n.limiter.budget, m.session
+	m.persists = c.Persist && !mode.Invalidated() && m.observed == "" && n.persistence.store != nil
+	if m.persists {
+		s.Journal = n.persistence.store.Journal(c.Name)
+	}
 	m.askMembers(&s, cache.Acks(c.Acks))
 	m.bind(c, &s, mode)
 	m.Region, err = region.New(s, &n.clock, digest)

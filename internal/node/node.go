@@ -69,6 +69,7 @@ type Node struct {
 	partitions    partitions
 	stateDir      string
 	fs            vfs.FS
+	persistence   persistence
 	dataLock      io.Closer // nil unless a region has Persist
 	roster        *roster   // nil without stateDir or exact regions
 
@@ -100,13 +101,17 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if n.network == nil {
 		n.network = machine{}
 	}
-	n.fs = cmp.Or[vfs.FS](c.FS, vfs.OS{})
+	n.fs = cmp.Or[vfs.FS](c.FS, fileSystemOf(n.network))
 	if err := n.configure(); err != nil {
 		return nil, err
 	}
 	if err := n.lockDataDir(); err != nil {
 		return nil, err
 	}
+	if c.MaxMemory == 0 && n.ccf.MaxMemory != nil {
+		c.MaxMemory = *n.ccf.MaxMemory
+	}
+	n.openPersistence(c.MaxMemory)
 	for _, a := range n.ccf.Auxiliaries {
 		if a.Lateral == nil {
 			continue
@@ -121,13 +126,13 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		}
 		n.endpoints = append(n.endpoints, e)
 	}
-	if c.MaxMemory == 0 && n.ccf.MaxMemory != nil {
-		c.MaxMemory = *n.ccf.MaxMemory
-	}
 	n.SetMaxMemory(c.MaxMemory)
 	err := n.openRemotes()
 	if err == nil {
 		err = n.openRegions()
+	}
+	if err == nil {
+		err = n.loadFiles()
 	}
 	if err != nil {
 		n.endRemotes()
@@ -198,6 +203,7 @@ func (n *Node) start(ctx context.Context) {
 		n.closed.Store(true)
 		n.recording.wait()
 		n.endRemotes()
+		n.err = errors.Join(n.err, n.closePersistence())
 		n.keepOnDisk()
 		n.closeExact()
 		n.unlockDataDir()

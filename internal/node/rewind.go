@@ -91,6 +91,9 @@ func (n *Node) rewrite(m *memoryEngine, els []cache.Element, now int64, at *cach
 		}
 		m.Apply(now, cache.Command{Op: cache.Merge, Origin: cache.FromDisk, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: *at, Accessed: min(e.Accessed, now), State: e.State})
 	}
+	if len(els) > 0 && m.persists {
+		n.persistence.store.Compact() // the log has range tombstones with the later stamps
+	}
 	if len(els) > 0 {
 		m.wipeDisks() // they would keep the later stamps
 	}

@@ -29,6 +29,7 @@ func (n *Node) Status() cache.Status {
 		st.Regions = append(st.Regions, n.regionStatus(r))
 	}
 	st.Memory, st.Order = n.Memory(), n.orderStatus()
+	st.Persistence = n.persistenceStatus()
 	return st
 }
 

@@ -9,7 +9,7 @@ import (
 	"lateral/cache"
 )
 
-// Config is the mesh as an Order uses it. All fields are required. The functions must not block, and
+// Config is the mesh as an Order uses it. All fields but Atomic are required. The functions must not block, and
 // may be called under the locks of the Order.
 type Config struct {
 	ID   func() cache.NodeID // of this member, which changes when it rejoins
@@ -29,6 +29,8 @@ type Config struct {
 	Lacking func()
 	// Merging is called before the first change of a member that has had another primary since a time.
 	Merging func(with string, began time.Time)
+	// Atomic is called at the beginning and the end of each group, of this member or another. It may be nil.
+	Atomic func(open bool)
 
 	Logger *slog.Logger
 }

@@ -50,6 +50,13 @@ func (o *Order) Gate() *sync.RWMutex { return &o.gate }
 func (o *Order) Begin() {
 	o.group.term = o.Enter()
 	o.group.open.Store(true)
+	o.atomic(true)
+}
+
+func (o *Order) atomic(open bool) {
+	if o.config.Atomic != nil {
+		o.config.Atomic(open)
+	}
 }
 
 // Term returns that in which the current group began, or nil. It lasts for the group as for a writer.
@@ -75,6 +82,7 @@ func (o *Order) Changing() {
 
 // End ends a group, and sends it. The caller unlocks the gate next.
 func (o *Order) End() {
+	o.atomic(false)
 	g := &o.group
 	g.mu.Lock()
 	marked := g.marked
@@ -134,7 +142,9 @@ func (o *Order) commitAnswers() {
 func (o *Order) Apply(mark string, f func() error) error {
 	o.gate.Lock()
 	o.group.partial.Store(true)
+	o.atomic(true)
 	err := f()
+	o.atomic(false)
 	o.group.partial.Store(false)
 	o.gate.Unlock()
 	if err == nil && len(mark) > 1 {

@@ -56,6 +56,9 @@ func (r *Region) editCollection(c *cache.Command, w *write) (stamp cache.Stamp, 
 	}
 	delta := edit.Commit(onto, rec.Stamp, lifeCutoff)
 	next := r.mergeDelta(onto, delta, rec.Stamp.Time)
+	if continues {
+		w.merged = delta
+	}
 	if !continues || !w.prev.shared {
 		delta = edit.Whole() // peers may have nothing to apply a part to
 	}
@@ -169,8 +172,10 @@ func (r *Region) storeCollection(c *cache.Command, w *write, rec *record, next *
 		return
 	}
 	if rec.sharedStamp().IsZero() {
+		r.journalDrop(rec.Key)
 		r.mem.drop(rec.Key, w.hash)
 	} else {
+		r.journalWrite(w, rec)
 		r.mem.store(*rec, w.hash, w.now)
 	}
 	r.notifyRemoved(&put, cache.Remove, rec.Key, rec.Stamp, w.live)
@@ -187,6 +192,7 @@ func (r *Region) cutCollection(now int64, key string, removal cache.Stamp) {
 		return
 	}
 	next := w.prev.collection().Cut(removal)
+	w.merged = next.Unchanged() // its header has the removal
 	rec := record{Element: w.prev.Element}
 	rec.Attr = r.validLife(rec.Attr, next)
 	r.storeCollection(&cache.Command{Origin: cache.FromSync, Key: key, Stamp: rec.Stamp}, &w, &rec, next, nil)

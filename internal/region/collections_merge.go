@@ -53,8 +53,8 @@ func (r *Region) mergeCollection(c *cache.Command, w *write) (rep cache.Reply, d
 	if r.mergeNeedsSync(c, &current) {
 		r.resyncDue.Store(true)
 	}
-	rec, next := r.joinCollections(w.now, &current, &incoming)
-	next = next.Cut(rangeRemoval)
+	rec, joined, merged := r.joinCollections(w.now, &current, &incoming)
+	next := joined.Cut(rangeRemoval)
 	if text, ok := survivor(&current, &incoming, next); ok {
 		c.Op = cache.Put
 		c.Value = text.Value
@@ -71,6 +71,9 @@ func (r *Region) mergeCollection(c *cache.Command, w *write) (rep cache.Reply, d
 		w.prev.Value = rec.Value // at most its tombstones are new
 		r.mem.store(w.prev, w.hash, w.now)
 	default:
+		if next == joined {
+			w.merged = merged
+		}
 		r.storeCollection(c, w, &rec, next, nil)
 	}
 	return cache.Reply{Stamp: rec.Stamp}, true
@@ -155,6 +158,7 @@ func (r *Region) flattenForLegacyPeer(incoming *cache.Element, w *write) bool {
 	rec.Element = flat
 	r.clock.Observe(w.now, rec.Stamp)
 	r.updateDigest(&w.prev, &rec)
+	r.journalStore(&rec)
 	r.mem.store(rec, w.hash, w.now)
 	w.prev = rec
 	return true
@@ -190,8 +194,9 @@ func mergesByMember(current *cache.Element, c *cache.Command) bool {
 }
 
 // joinCollections merges two versions of which at least one is a collection; current may be zero.
-// Against one of another type a version counts as a removal of the key.
-func (r *Region) joinCollections(now int64, current, incoming *cache.Element) (rec record, next *collection.Collection) {
+// Against one of another type a version counts as a removal of the key. merged is the delta that
+// makes the current collection into next, or nil if there is none.
+func (r *Region) joinCollections(now int64, current, incoming *cache.Element) (rec record, next *collection.Collection, merged *collection.Delta) {
 	rec.Element = cache.Element{Key: incoming.Key, Stamp: incoming.Stamp, Accessed: max(current.Accessed, incoming.Accessed)}
 	if incoming.Stamp.Before(current.Stamp) {
 		rec.Stamp = current.Stamp
@@ -209,9 +214,9 @@ func (r *Region) joinCollections(now int64, current, incoming *cache.Element) (r
 	case delta == nil: // the incoming version is a removal
 		rec.Attr = current.Attr
 		if mutant.Off(mutant.KeyRemovalCutsOlderMembers) {
-			return rec, next
+			return rec, next, nil
 		}
-		return rec, next.Cut(incoming.Written())
+		return rec, next.Cut(incoming.Written()), nil
 	case next == nil: // the current one is
 		rec.Attr = r.collectionAttr(incoming, false)
 		next = collection.Empty(kind).Cut(current.Written())
@@ -220,13 +225,16 @@ func (r *Region) joinCollections(now int64, current, incoming *cache.Element) (r
 		next = collection.Empty(kind).Cut(next.Cleared())
 	case endedBefore(incoming, next.Born()):
 		rec.Attr = r.collectionAttr(current, false)
-		return rec, next
+		return rec, next, nil
 	case current.State != cache.Live && current.Stamp.Before(delta.Born()): // its lifetime ended with its last member
-		rec.Attr = r.collectionAttr(incoming, false)
+		rec.Attr, merged = r.collectionAttr(incoming, false), delta
 	default:
-		rec.Attr = r.laterLife(*current, *incoming)
+		rec.Attr, merged = r.laterLife(*current, *incoming), delta
 	}
-	return rec, r.mergeDelta(next, delta, r.clock.Reached(now))
+	if !isCollection(&current.Value) {
+		merged = nil
+	}
+	return rec, r.mergeDelta(next, delta, r.clock.Reached(now)), merged
 }
 
 // winningKind returns the type of the collection among two versions, or that of the newer one if

@@ -64,6 +64,11 @@
 // A write that gets into the log takes its stamp between Begin and End of the clock, so that no
 // time counts as settled while a change up to it is missing there.
 //
+// # Files
+//
+// A region with a Journal passes it the result of each change (journal.go), and repeats these after a restart
+// (restore.go). deny.go keeps out what a peer has restored and this node has removed meanwhile.
+//
 // # Memory
 //
 // Each shard keeps the weight of its entries (weight.go), and adds it to the Budget of the node

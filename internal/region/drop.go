@@ -10,16 +10,23 @@ import (
 )
 
 // DropIf is DropOlder of the elements with a stamp for which gone returns true.
-func (r *Region) DropIf(gone func(cache.Stamp) bool) (n int) {
+func (r *Region) DropIf(gone func(cache.Stamp) bool) (n int) { return r.dropIf(gone, false) }
+
+// DropChanges is DropIf, also of tombstones: peers bring back what these have replaced.
+func (r *Region) DropChanges(gone func(cache.Stamp) bool) (n int) { return r.dropIf(gone, true) }
+
+func (r *Region) dropIf(gone func(cache.Stamp) bool, tombstones bool) (n int) {
 	return r.mem.sweep(func(rec *record) verdict {
 		if hidden := rec.hidden; hidden != nil && hidden.state != cache.Tombstone && gone(hidden.stamp) {
 			r.removeFromDigest(rec)
 			rec.hidden = nil
 		}
-		if rec.State != cache.Live || !rec.shared || !gone(rec.Stamp) {
+		droppable := rec.State == cache.Live || (tombstones && rec.State == cache.Tombstone)
+		if !droppable || !rec.shared || !gone(rec.Stamp) {
 			return keep
 		}
 		r.removeFromDigest(rec)
+		r.journalDrop(rec.Key)
 		r.notifyGone(cache.Evicted, rec)
 		return drop
 	})
@@ -47,11 +54,12 @@ func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
 			return keep // a local value beats no write
 		}
 		r.removeFromDigest(rec)
+		r.journalDrop(rec.Key)
 		els = append(els, rec.Element)
 		return drop
 	})
 	els = append(els, r.ranges.takeAfter(time, r.digest)...)
-	for _, a := range []*atomic.Uint64{&r.forgot, &r.unseen, &r.evictedRemoval} {
+	for _, a := range []*atomic.Uint64{&r.forgot, &r.evicted, &r.unseen, &r.evictedRemoval} {
 		if was := a.Load(); was > time {
 			a.CompareAndSwap(was, time)
 		}
@@ -67,6 +75,7 @@ func (r *Region) DropAll(now int64) int {
 	n := 0
 	r.mem.clear(func(rec *record) {
 		r.removeFromDigest(rec)
+		r.journalDrop(rec.Key)
 		if rec.State == cache.Live {
 			n++
 		}

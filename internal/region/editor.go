@@ -19,7 +19,7 @@ type Editor struct {
 	stamp    cache.Stamp     // of the last change; the entry gets it in Close
 	size     int             // of the collection when the editor was opened, as the table counts it
 	checksum uint64          // of the collection then, as the digest counts it
-	encoded  []byte          // all changes as one delta; empty in a region that is not replicated
+	encoded  []byte          // all changes as one delta; empty without peers and journal
 }
 
 // maxEncoded is the size of its changes from which an Editor takes no more. It bounds the buffer
@@ -95,7 +95,7 @@ func (ed *Editor) apply(c *collection.Collection) {
 	ed.region.noteDependent(ed.shard, ed.hash, ed.edit.Dependency(), ed.entry.stamp(), ed.stamp)
 	delta := ed.edit.Commit(c, ed.stamp, 0)
 	ed.region.applyDelta(c, delta, ed.stamp.Time)
-	if !ed.entry.shared {
+	if !ed.entry.shared && ed.region.journal == nil {
 		return
 	}
 	if first {

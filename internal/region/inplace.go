@@ -247,6 +247,11 @@ func (u *update) receive(c *cache.Command) (stored bool) {
 	} else {
 		u.setBytes(c.Value.Bytes, c.Whole, c.Value.Held, c.Stamp, accessed)
 	}
+	if isDelta && r.journal != nil {
+		r.journalEntry(u.entry, delta.Encode())
+	} else {
+		r.journalEntry(u.entry, c.Value.Bytes)
+	}
 	return true
 }
 
@@ -333,6 +338,7 @@ func (u *update) nextStamp() cache.Stamp {
 // write that nextStamp began.
 func (u *update) send(replaced cache.Stamp, value string) {
 	r, e := u.region, u.entry
+	r.journalEntry(e, value)
 	if !e.shared { // the region is not replicated: see holdsOrdinary
 		return
 	}

@@ -39,7 +39,7 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 	if s.Quiet == 0 {
 		s.Quiet = DefaultQuiet
 	}
-	r := &Region{settings: s, clock: clock, digest: digest, seed: rand.Uint64(), interned: map[cache.Attributes]*cache.Attributes{}}
+	r := &Region{settings: s, clock: clock, journal: s.Journal, digest: digest, seed: rand.Uint64(), interned: map[cache.Attributes]*cache.Attributes{}}
 	r.attr = r.intern(&s.Attr)
 	r.keptAttr = r.withRegionLife(r.attr)
 	var laterals []Gates

@@ -166,6 +166,10 @@ func (u *update) holdBack(replaced cache.Stamp) PatchResult {
 // write of the key, so that peers get its versions in order. The caller has locked the shard.
 func (s *shard) sendUnsent(r *Region, key string) {
 	if held := s.unsent[key]; held != nil {
+		e, _ := s.find(key, uint32(hashOf(key, r.seed)))
+		if e != nil && e.state == cache.Live && e.stamp() == held.change.Element.Stamp { // else the journal has a later record
+			r.journalEntry(e, e.bytes())
+		}
 		r.log.Append(&held.change)
 		s.dropUnsent(r, held)
 	}

@@ -36,6 +36,7 @@ func (r *Region) recall(c *cache.Command, w *write) {
 	if rec.shared {
 		r.updateDigest(&record{}, &rec)
 	}
+	r.journalStore(&rec)
 	r.mem.store(rec, w.hash, w.now)
 	w.begin(r, w.now, c.Key, w.hash)
 }

@@ -74,6 +74,7 @@ type Settings struct {
 	Ordered bool
 
 	Auxiliaries []Binding // in lookup order
+	Journal     Journal   // nil unless the region is kept in files; see journal.go
 
 	// Join merges two versions of one key of which at least one has the form
 	// cache.FormHash; nil leaves it to the larger stamp alone. See join.go.
@@ -140,6 +141,11 @@ type Region struct {
 	log           changeLog // the only auxiliary if allowsInPlace and replicated, else nil
 	timeless      bool      // a read of an eternal element needs no clock
 
+	journal Journal // of the settings
+
+	// EndRestore sets these (ms), before the region is used; see oldestKept.
+	stoppedFor, graceEnds int64
+
 	findsCollisions bool // it is replicated, and not Ordered
 
 	sampler atomic.Pointer[readSampler] // nil unless SampleReads runs; beside the fields that Get reads anyway
@@ -157,6 +163,7 @@ type Region struct {
 
 	// These are times of stamps, and 0 for none. They only grow, but for TakeAfter and RecordStable.
 	evictedRemoval atomic.Uint64 // the newest tombstone that was evicted before all nodes had it; see resurrects
+	evicted        atomic.Uint64 // see Evicted
 	forgot         atomic.Uint64 // see Forgot
 	memberRemoved  atomic.Uint64 // when a collection last got a tombstone
 	unseen         atomic.Uint64 // see Unseen

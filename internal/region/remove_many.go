@@ -45,6 +45,9 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 	if foreign(c) {
 		r.count.received.Add(1)
 	}
+	if c.Origin != cache.LocalOnly || !r.mode.Replicated() {
+		r.journalRange(op, name, stamp)
+	}
 	r.sendRemoval(c, op, name, stamp)
 	r.notifyRemoved(c, op, name, stamp, n > 0)
 	return cache.Reply{Count: n, Found: n > 0, Stamp: stamp}

@@ -10,7 +10,7 @@ import "lateral/cache"
 // the next sync would bring back, and rewrites eternal ones after half of the retention.
 func (r *Region) Shrink(now int64) int {
 	r.ExpireFields(now, -1)
-	oldest := now - r.settings.Retention.Milliseconds()
+	oldest := r.oldestKept(now)
 	horizon := max(now-r.remembered(), cache.Stamp{Time: r.stable()}.UnixMilli())
 	idle := r.settings.UseShrinker && !r.mode.Replicated() && r.settings.MaxMemoryIdle >= 0
 	left := r.settings.MaxPerShrink
@@ -46,6 +46,7 @@ func (r *Region) Shrink(now int64) int {
 		case idle && left != 0 && now-rec.Accessed > r.settings.MaxMemoryIdle.Milliseconds():
 			left--
 			r.spool(rec)
+			r.journalDrop(rec.Key)
 			r.notifyGone(cache.Evicted, rec)
 		default:
 			if c := rec.collection(); c != nil && c.RemovedBytes() > 0 {

@@ -45,12 +45,16 @@ func (r *Region) Settle() (n int) {
 	if s == 0 {
 		return 0
 	}
-	n = r.mem.reap(s, func(rec *record) {
+	n = r.settleUpTo(s)
+	r.expireRanges(r.rangesStableUpTo())
+	return n
+}
+
+func (r *Region) settleUpTo(stable uint64) (dropped int) {
+	return r.mem.reap(stable, func(rec *record) {
 		r.removeFromDigest(rec)
 		r.Forget(rec.Stamp.Time)
 	})
-	r.expireRanges(r.rangesStableUpTo())
-	return n
 }
 
 // expireRanges drops the range tombstones from before a time (ms).
@@ -68,6 +72,9 @@ func (r *Region) recordEvicted(rec *record) {
 	s := rec.sharedStamp()
 	if !r.mode.Replicated() || s.IsZero() {
 		return
+	}
+	if rec.State == cache.Live {
+		storeMax(&r.evicted, s.Time)
 	}
 	r.Forget(s.Time) // of a value, too: what it replaced may be on a disk elsewhere
 	if s.Time <= r.stable() {
@@ -123,7 +130,7 @@ func (r *Region) remembered() int64 {
 
 // overAge reports whether a peer sends what is over the longest life.
 func (r *Region) overAge(now int64, c *cache.Command) bool {
-	return r.mode.Replicated() && now-c.Stamp.UnixMilli() > r.settings.Retention.Milliseconds()
+	return r.mode.Replicated() && c.Stamp.UnixMilli() < r.oldestKept(now)
 }
 
 // renewal returns the stamp with which this node is to write an element again
@@ -162,6 +169,7 @@ func (r *Region) renew(now int64, keys []string) {
 				rec.Stamp, rec.Attr = s, ownAttr(rec.Attr)
 				r.sendPut(&cache.Command{Op: cache.Put, Key: key}, &rec, old.Stamp, rec.emptyDelta())
 				r.updateDigest(&old, &rec)
+				r.journalWrite(&write{prev: old, found: true, live: true}, &rec)
 				r.mem.store(rec, hash, now)
 			}
 		}

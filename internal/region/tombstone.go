@@ -120,11 +120,16 @@ func (r *Region) leaveTombstone(w *write, key string, origin cache.Origin, stamp
 	}
 	if !r.mode.Replicated() || !rec.shared {
 		if w.found {
+			r.journalDrop(key)
 			r.mem.drop(key, w.hash)
 		}
 		return
 	}
+	if rec.State == cache.Forgotten {
+		storeMax(&r.evicted, rec.Stamp.Time) // a restart leaves no trace of it
+	}
 	r.updateDigest(prev, &rec)
+	r.journalStore(&rec)
 	r.mem.store(rec, w.hash, w.now)
 }
 
@@ -142,6 +147,9 @@ func (r *Region) tombstoneAttr(of *cache.Attributes) *cache.Attributes {
 // onEvict is the evictFunc of the region's table.
 func (r *Region) onEvict(rec record) (leavesMarker bool) {
 	r.removeFromDigest(&rec)
+	if rec.State == cache.Live {
+		r.journalDrop(rec.Key)
+	}
 	if !r.mayBeOutdated(&rec) {
 		r.spool(&rec)
 	}

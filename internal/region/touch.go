@@ -37,6 +37,7 @@ func (r *Region) forwardTouches() {
 		return
 	}
 	r.mem.onTouch = func(key string, at int64) {
+		r.journalTouch(key, at)
 		for _, to := range peers {
 			to.Touch(r.settings.Name, key, at)
 		}
@@ -46,9 +47,14 @@ func (r *Region) forwardTouches() {
 // Touched merges a peer's access, and reports whether it is later than the known one. It can
 // prolong an element that is idle here, but affects no removal, local value or absolute lifetime.
 func (r *Region) Touched(now int64, key string, at int64) bool {
-	if !r.mode.Replicated() {
-		return false
+	later := r.mode.Replicated() && r.touch(now, key, at)
+	if later {
+		r.journalTouch(key, at)
 	}
+	return later
+}
+
+func (r *Region) touch(now int64, key string, at int64) (later bool) {
 	hash := hashOf(key, r.seed)
 	s := r.mem.shard(hash)
 	s.mu.RLock()

@@ -19,6 +19,8 @@ type write struct {
 	prev  record // zero unless found
 	found bool   // memory has the key, in any state but evictedMarker
 	live  bool   // found, and prev is a value that has not expired
+
+	merged *collection.Delta // what makes the collection of prev into the new one; nil if nothing does
 }
 
 // begin looks a key up for a zero write. The caller has locked its shard. It fills w in, because a
@@ -54,6 +56,7 @@ func (r *Region) publish(c *cache.Command, w *write, rec *record, delta *collect
 
 // commit is the second half: it stores a live record and notifies the watchers.
 func (r *Region) commit(c *cache.Command, w *write, rec *record) {
+	r.journalWrite(w, rec)
 	r.mem.store(*rec, w.hash, w.now)
 	r.invalidateDiskCopies(c, rec)
 	r.notifyWritten(c, rec, w.hash, w.live)

@@ -46,6 +46,8 @@ type Config struct {
 	Exact func(region string) *exact.Region
 	// Order is that of the node's ordered regions; nil if it can have none.
 	Order *order.Order
+	// Atomic is called before and after writes that must reach the disk together. It may be nil.
+	Atomic func(open bool)
 	// Memory returns the memory of a result of Open. Both it and its result may be nil.
 	Memory func(keyspace.Store) *keyspace.Memory
 

@@ -20,7 +20,9 @@ import (
 	"lateral/internal/node"
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
+	"lateral/internal/vfs"
 )
 
 const orderedFile = `jcs.region.A.cacheattributes.Mode=ordered
@@ -41,6 +43,7 @@ type orderedCluster struct {
 	hosts   map[int]*orderedHost
 	file    func(host int) string
 	mapping func(host int) string
+	disks   map[int]*memfs.Disk
 }
 
 type orderedHost struct {
@@ -50,12 +53,19 @@ type orderedHost struct {
 	stopRESP func()
 }
 
+type edgeWithDisk struct {
+	*memnet.Edge
+	fs vfs.FS
+}
+
+func (e edgeWithDisk) FS() vfs.FS { return e.fs }
+
 func orderedAddr(host int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(host)}) }
 
 // inOrderedCluster runs a test on hosts 1 to n, of which the first is the primary.
 func inOrderedCluster(t *testing.T, n int, test func(c *orderedCluster), edit ...func(c *orderedCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &orderedCluster{t: t, net: memnet.New(), hosts: map[int]*orderedHost{}}
+		c := &orderedCluster{t: t, net: memnet.New(), hosts: map[int]*orderedHost{}, disks: map[int]*memfs.Disk{}}
 		c.file = func(int) string { return orderedFile }
 		c.mapping = func(int) string { return orderedMap }
 		for _, e := range edit {
@@ -106,7 +116,11 @@ func (c *orderedCluster) start(host int) {
 	edge := c.net.Host(orderedAddr(host)).Edge()
 	life, kill := context.WithCancel(context.Background())
 	t.Cleanup(kill)
-	n, err := lateral.Open(life, lateral.Config{Service: "web", Host: fmt.Sprint("h", host), CCF: cfg, Network: edge, Logger: log})
+	if c.disks[host] == nil {
+		c.disks[host] = memfs.New()
+	}
+	n, err := lateral.Open(life, lateral.Config{Service: "web", Host: fmt.Sprint("h", host), CCF: cfg, Logger: log,
+		Network: edgeWithDisk{edge, c.disks[host].Mount()}, StateDir: "/state"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,7 +139,8 @@ func (c *orderedCluster) start(host int) {
 		b := node.OfStore(r.(*lateral.Store))
 		return &keyspace.Memory{Region: b.DirectMemory(), Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
 	}
-	server, err := resp.New(resp.Config{Map: m, Mesh: n.Channels(), Order: node.OfNode(n).Order(), Open: open, Memory: memory, Logger: log})
+	server, err := resp.New(resp.Config{Map: m, Mesh: n.Channels(), Order: node.OfNode(n).Order(), Atomic: node.OfNode(n).Atomic(),
+		Open: open, Memory: memory, Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,6 +191,7 @@ func (c *orderedCluster) crash(host int) {
 	h := c.hosts[host]
 	delete(c.hosts, host)
 	h.edge.Die()
+	c.disks[host].Kill()
 	h.kill()
 	var ending sync.WaitGroup
 	ending.Go(h.stopRESP)

@@ -89,6 +89,7 @@ func New(c Config) (*Server, error) {
 		OnDemand:   c.OnDemand,
 		Exists:     c.Exists,
 		Order:      c.Order,
+		Atomic:     c.Atomic,
 		FetchLimit: s.replyLimit,
 		OnEvents:   s.handleEvents,
 		Logger:     c.Logger,

@@ -13,6 +13,9 @@ import (
 // for a moment while it is founded or elects a leader.
 const faultGrace = 3 * time.Second
 
+// diskReminder is how often a lasting fault of the disk is logged.
+const diskReminder = 30 * time.Second
+
 // A faultLog logs the beginning and the end of each fault of the mesh. The zero value is ready.
 type faultLog struct {
 	open map[cache.Fault]*openFault // by all but the text, which changes with the details
@@ -44,7 +47,10 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 		case fault.Kind == cache.FaultSettings:
 			log.Warn("settings differ", "difference", text)
 			o.logged = text
-		case now.Sub(o.since) >= faultGrace:
+		case fault.Kind == cache.FaultDisk && now.Sub(o.since) >= diskReminder:
+			log.Error("the data is still not safe on disk", "because", text) // the node has logged the beginning, unless its disk hangs
+			o.since = now
+		case fault.Kind != cache.FaultDisk && now.Sub(o.since) >= faultGrace:
 			log.Error("region takes no writes", "region", fault.Region, "because", text)
 			o.since, o.logged = now, text
 		}

@@ -105,6 +105,9 @@ func faults(nodes []cache.Status) (list []cache.Fault) {
 		}
 	}
 	for _, n := range nodes {
+		if p := n.Persistence; p != nil && len(p.Problems) > 0 {
+			list = append(list, cache.Fault{Kind: cache.FaultDisk, Text: fmt.Sprintf("%s/%s: %s", n.Host, n.Service, strings.Join(p.Problems, "; "))})
+		}
 		for i := range n.Regions {
 			if text := unwritable(&n, &n.Regions[i]); text != "" {
 				list = append(list, cache.Fault{Kind: cache.FaultUnwritable, Region: n.Regions[i].Region, Text: text})

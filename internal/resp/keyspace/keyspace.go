@@ -31,6 +31,8 @@ type Config struct {
 
 	// Order is required if a region is ordered. Its gate is then that of the Keyspace.
 	Order *order.Order
+	// Atomic is order.Config.Atomic for a node without an Order. It may be nil.
+	Atomic func(open bool)
 
 	// FetchLimit returns how many bytes one request may read from tiers and peers at present.
 	FetchLimit func() int

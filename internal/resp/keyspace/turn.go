@@ -95,12 +95,16 @@ func (k *Keyspace) lock() {
 func (k *Keyspace) beginGroup() {
 	if k.config.Order != nil {
 		k.config.Order.Begin()
+	} else if k.config.Atomic != nil {
+		k.config.Atomic(true)
 	}
 }
 
 func (k *Keyspace) unlock() {
 	if k.config.Order != nil {
 		k.config.Order.End()
+	} else if k.config.Atomic != nil {
+		k.config.Atomic(false)
 	}
 	k.gate.Unlock()
 }

@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"lateral/cache"
+)
+
+// Deny replaces members of the delta by the least tombstones that take them: those that a replica has had,
+// and has no trace of. It spares one with a lifetime that was changed after known, which may have expired there.
+// It returns these tombstones, or nil if there are none, and whether any is of a member without a lifetime.
+func (d *Delta) Deny(replica *Collection, had func(cache.Stamp) bool, known uint64) (removals *Delta, lasting bool) {
+	removals = &Delta{header: d.header}
+	var kept []*Member
+	for _, m := range d.written {
+		key, stamp := d.kind.key(m.Name), m.stamp()
+		traced := replica.byName.find(key, m.Name) != nil || replica.outdates(key, m, false)
+		if traced || !had(stamp) || m.changed() > max(known, stamp.Time) {
+			kept = append(kept, m)
+			continue
+		}
+		stamp.Node++
+		removals.removed = append(removals.removed, newMember(m.Name, "", stamp))
+		lasting = lasting || m.Deadline() == 0
+	}
+	if len(removals.removed) == 0 {
+		return nil, false
+	}
+	d.written, d.removed = kept, append(d.removed, removals.removed...)
+	return removals, lasting
+}

@@ -1,0 +1,325 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/converge"
+	"lateral/internal/mutant"
+)
+
+// A node that keeps regions in files also records the members that do. After a restart its regions answer no
+// client until they have been compared with a cluster that is running, or with all of those members, or until
+// a time is over. The members that it has not met by then are missing, and are not waited for again.
+
+// A Member is a node that keeps files, under a name that outlasts its process.
+type Member struct {
+	Name    string `json:"name"`
+	Node    string `json:"node"`              // its last process
+	Until   int64  `json:"until,omitempty"`   // when the last link ended (ms); 0 while there is one
+	Missing bool   `json:"missing,omitempty"` // this node serves without its data
+}
+
+// Stored is what a node has recorded of an endpoint before it stopped.
+type Stored struct {
+	Node      cache.NodeID // its last process
+	End       time.Time    // of the files
+	Clean     bool         // the node has written all that it had
+	Wait      time.Duration
+	Members   []Member
+	Coverages map[string]converge.Coverage // of each region that is restored
+}
+
+const (
+	// memberMemory is how long a member without a link is remembered.
+	memberMemory = 30 * 24 * time.Hour
+	// missingPatience is how long after the start tombstones are kept for members that have not come back.
+	missingPatience = 24 * time.Hour
+)
+
+// A reunion is the state of the members that keep files. Its lock is taken last.
+type reunion struct {
+	stored Stored // does not change after Restore
+
+	mu       sync.Mutex // guards what follows
+	members  map[string]*Member
+	together map[string]int64 // by name: until when (ms) a member was linked before its present process
+	awaited  map[string]bool  // names; empty once the wait is over
+	deadline time.Time
+}
+
+func memberName(h *hello) string { return h.Host + "/" + h.Service }
+
+// Restore is called before Run by a node that has read its files.
+func (m *Mesh) Restore(s Stored) {
+	u := &m.reunion
+	u.stored, u.deadline = s, time.Now().Add(s.Wait)
+	for _, member := range s.Members {
+		if member.Name == m.c.Host+"/"+m.c.Service { // the files are a copy of a peer's
+			continue
+		}
+		if member.Until == 0 {
+			member.Until = s.End.UnixMilli()
+		}
+		u.add(member)
+		if !member.Missing && !mutant.Off(mutant.RestoredNodeAwaitsMembers) {
+			u.awaited[member.Name] = true
+		}
+	}
+	for region, c := range s.Coverages {
+		own := m.coverages.ofLocked(region)
+		own.Merge(&c)
+		own.Restored = true
+	}
+}
+
+func (u *reunion) add(member Member) {
+	if u.members == nil {
+		u.members, u.together, u.awaited = map[string]*Member{}, map[string]int64{}, map[string]bool{}
+	}
+	if len(u.members) < converge.MaxMembers {
+		u.members[member.Name] = &member
+	}
+}
+
+// linked records a peer that keeps files.
+func (u *reunion) linked(l *link) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	h := &l.peerHello
+	next := Member{Name: memberName(h), Node: cache.NodeID(h.Node).String()}
+	if was := u.members[next.Name]; was != nil {
+		next.Missing = was.Missing
+		if was.Node != next.Node {
+			u.together[next.Name] = was.Until
+		}
+	}
+	delete(u.members, next.Name)
+	if h.Persists && h.Receive {
+		u.add(next)
+	} else {
+		delete(u.awaited, next.Name)
+	}
+}
+
+func (u *reunion) unlinked(l *link) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	member := u.members[memberName(&l.peerHello)]
+	if member != nil && member.Node == cache.NodeID(l.peerHello.Node).String() {
+		member.Until = l.m.c.Now().UnixMilli()
+	}
+}
+
+// merged is called when a round of this node is complete.
+func (u *reunion) merged(l *link) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	name := memberName(&l.peerHello)
+	delete(u.awaited, name)
+	if member := u.members[name]; member != nil && member.Missing {
+		member.Missing = false
+		l.m.c.Logger.Info("a node that was missing is back, and its data is merged", "node", name)
+	}
+}
+
+// lastTogether returns until when (ms) this node was linked with an earlier process of a peer, or 0.
+func (u *reunion) lastTogether(l *link) int64 {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.together[memberName(&l.peerHello)]
+}
+
+// Members returns the other nodes that keep files, by name.
+func (m *Mesh) Members() (list []Member) {
+	u, oldest := &m.reunion, m.c.Now().Add(-memberMemory).UnixMilli()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(u.members)) {
+		member := u.members[name]
+		ranWithout := member.Until != 0 && member.Until < oldest && m.Age() > time.Hour
+		if ranWithout {
+			delete(u.members, name)
+			continue
+		}
+		list = append(list, *member)
+	}
+	return list
+}
+
+// ForgetStored ends the wait for members without a link that have a name or are on a host, and returns them.
+func (m *Mesh) ForgetStored(nameOrHost string) (names []string) {
+	u := &m.reunion
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(u.members)) {
+		matches := name == nameOrHost || strings.HasPrefix(name, nameOrHost+"/") || strings.HasPrefix(nameOrHost, name+".")
+		if matches && u.members[name].Until != 0 {
+			delete(u.members, name)
+			delete(u.awaited, name)
+			names = append(names, name)
+		}
+	}
+	m.supervisor.wake()
+	return names
+}
+
+// lacksMembers reports whether a member may have newer files than this node has met.
+func (u *reunion) lacksMembers() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, member := range u.members {
+		if member.Missing {
+			return true
+		}
+	}
+	return len(u.awaited) > 0
+}
+
+// expectsFiles reports whether tombstones are kept for a member that may come back with its files.
+func (m *Mesh) expectsFiles() bool { return m.Age() < missingPatience && m.reunion.lacksMembers() }
+
+// stoppedAt is peerCoverage.stopped.
+func (m *Mesh) stoppedAt(region string) uint64 {
+	stored, restored := m.reunion.stored.Coverages[region]
+	if !restored || (m.isFilled(region) && !m.reunion.lacksMembers()) {
+		return 0
+	}
+	return max(stored.Newest(), 1)
+}
+
+// continuesFiles reports whether a peer's region goes back to the same writes as this node's files. One that
+// has begun empty, as after the loss of a disk, says nothing about what the other members have.
+func (m *Mesh) continuesFiles(region string, theirs *converge.Coverage) bool {
+	stored := m.reunion.stored.Coverages[region]
+	return len(stored.Writers) == 0 || stored.Common(theirs) != 0
+}
+
+// isRunning reports whether a region has been compared with the copy of a peer that has not stopped with this node,
+// or has merged the files of the others already.
+func (p *peer) isRunning(region string) bool {
+	if !p.donated(region) {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.known.Version < coverageVersion {
+		return p.known.Now-p.known.Age < p.m.reunion.stored.End.UnixMilli()
+	}
+	_, restored := p.m.reunion.stored.Coverages[region]
+	return p.coverages.related[region] || !restored
+}
+
+// isReuniting reports whether a peer's region is restored, and does not answer clients yet.
+func (p *peer) isReuniting(region string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	theirs := p.coverages.regions[region]
+	return theirs != nil && theirs.stopped != 0 && !p.hasCopyLocked(region)
+}
+
+// awaitsFiles says which members a region waits for, or returns "". It is called with supervisor.mu.
+func (m *Mesh) awaitsFiles(region string, now time.Time) string {
+	u, peers := &m.reunion, m.linked()
+	running := slices.ContainsFunc(peers, func(p *peer) bool { return p.isRunning(region) })
+	_, restored := u.stored.Coverages[region]
+	reuniting := slices.IndexFunc(peers, func(p *peer) bool { return p.isReuniting(region) })
+	if !restored && !running && reuniting >= 0 {
+		return "waiting with " + peers[reuniting].name() + " for the files of other nodes"
+	}
+	if r, ok := m.held(region).(PersistentRegion); !ok || !r.Persists() {
+		return ""
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if running && restored {
+		clear(u.awaited)
+	}
+	names := slices.Sorted(maps.Keys(u.awaited))
+	if len(names) == 0 || running {
+		return ""
+	}
+	if left := u.deadline.Sub(now); left > 0 {
+		return fmt.Sprintf("waiting up to %v for %s, which may have newer data on disk", left.Round(time.Second), strings.Join(names, ", "))
+	}
+	for _, name := range names {
+		u.members[name].Missing = true
+		m.c.Logger.Warn("going on without a node that has not started", "node", name, "effect", u.members[name].Effect())
+	}
+	clear(u.awaited)
+	return ""
+}
+
+// Effect says what it means that a member is missing.
+func (member *Member) Effect() string {
+	since := "its last start"
+	if member.Until != 0 {
+		since = time.UnixMilli(member.Until).UTC().Format(time.DateTime + " MST")
+	}
+	return fmt.Sprintf("writes and deletions that %s has received since %s are missing until it is back", member.Name, since)
+}
+
+// dropUnreplicated is called with the first coverage of a peer. If that has gone on after this node's crash, the
+// last changes in the files that it lacks are dropped: its clients have seen the data without them.
+func (m *Mesh) dropUnreplicated(l *link, region string, theirs *peerCoverage) {
+	s := &m.reunion.stored
+	own, restored := s.Coverages[region]
+	r, ok := m.held(region).(PersistentRegion)
+	if !ok || !restored || s.Clean || !theirs.serving {
+		return
+	}
+	if m.isFilled(region) || !s.wasOutlivedBy(l, theirs) || mutant.Off(mutant.RunningClusterIsTheTruth) {
+		return
+	}
+	m.WithdrawCoverage(region)
+	since := s.End.Add(-2 * m.c.LinkTimeout).UnixMilli()
+	dropped := r.DropChanges(func(stamp cache.Stamp) bool {
+		known := own.Writers[stamp.Node] != 0 || stamp.Node == s.Node
+		return known && stamp.UnixMilli() >= since && !theirs.Covers(stamp)
+	})
+	if dropped > 0 {
+		m.c.Logger.Info("changes that had not reached the running cluster are dropped", "region", region, "keys", dropped)
+	}
+}
+
+// wasOutlivedBy reports whether a process that was linked at the end of the files is the peer's, or has
+// written well after that.
+func (s *Stored) wasOutlivedBy(l *link, theirs *peerCoverage) bool {
+	later := cache.StampAt(s.End.Add(staleBy).UnixMilli(), 0).Time
+	for _, member := range s.Members {
+		var node id
+		if member.Until != 0 || node.UnmarshalText([]byte(member.Node)) != nil {
+			continue
+		}
+		if node == l.peerHello.Node || theirs.Writers[cache.NodeID(node)] > later {
+			return true
+		}
+	}
+	return false
+}
+
+// dropBesideRelease drops what is restored if a peer of an earlier release has forgotten newer removals,
+// since that cannot refuse it.
+func (m *Mesh) dropBesideRelease(l *link) {
+	if l.peerHello.Version >= coverageVersion {
+		return
+	}
+	end := cache.StampAt(m.reunion.stored.End.UnixMilli(), 0).Time
+	for region, forgotten := range l.peerHello.forgot() {
+		_, restored := m.reunion.stored.Coverages[region]
+		r, ok := m.held(region).(PersistentRegion)
+		if !ok || !restored || guarded(end) >= forgotten.Removed || m.isFilled(region) {
+			continue
+		}
+		m.WithdrawCoverage(region)
+		dropped := r.DropIf(func(s cache.Stamp) bool { return guarded(s.Time) <= end })
+		m.c.Logger.Info("restored elements are fetched again: a peer of an earlier release may have removed some", "region", region, "keys", dropped)
+	}
+}

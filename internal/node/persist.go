@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/converge"
+	"lateral/internal/persist"
+)
+
+// persistence keeps the node's local, replicated and ordered regions with Persist in files.
+type persistence struct {
+	store    *persist.Store // nil unless a region has Persist
+	found    bool           // there were files at the start
+	warnings []string       // of the start
+}
+
+// The bounds of the queue for the disk, which is a sixteenth of the memory limit.
+const minPersistQueue, maxPersistQueue = 2 << 20, 64 << 20
+
+// openPersistence precedes the endpoints and regions.
+func (n *Node) openPersistence(maxMemory int64) {
+	if n.dataLock == nil {
+		return
+	}
+	queue := int64(maxPersistQueue)
+	if maxMemory > 0 {
+		queue = min(max(maxMemory/16, minPersistQueue), maxPersistQueue)
+	}
+	store := persist.New(persist.Config{FS: n.fs, Dir: n.dataDir(), Owner: n.clock.Node, MaxQueue: int(queue), Now: n.wall, Log: n.log,
+		Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot})
+	n.persistence = persistence{store: store, found: store.HasFiles()}
+}
+
+// Atomic returns the function that is called before and after writes which must reach the disk together,
+// or nil. The order of ordered regions calls it by itself.
+func (n *Node) Atomic() func(open bool) {
+	if n.persistence.store == nil {
+		return nil
+	}
+	return n.persistence.store.Atomic
+}
+
+// Persists is that of mesh.PersistentRegion.
+func (m *memoryEngine) Persists() bool { return m.persists }
+
+func (n *Node) persistent() []*memoryEngine {
+	return slices.DeleteFunc(slices.Clone(n.regions.memories()), func(m *memoryEngine) bool { return !m.persists })
+}
+
+// keepsTombstones reports whether any other node may hold what a region has removed.
+func (m *memoryEngine) keepsTombstones() bool {
+	return slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.mesh.Members()) > 0 })
+}
+
+func (n *Node) persistBytes() (sum int64) {
+	for _, m := range n.persistent() {
+		sum += m.Bytes(m.keepsTombstones())
+	}
+	return sum
+}
+
+func (n *Node) snapshot(s *persist.Snapshot) error {
+	for _, m := range n.persistent() {
+		if err := s.Region(m.Name()); err != nil {
+			return err
+		}
+		if err := m.Snapshot(s, m.keepsTombstones(), s.Flush); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stable returns the version time up to which the members of all endpoints have every change.
+func (n *Node) stable() (least uint64) {
+	for i, e := range n.endpoints {
+		if s := e.mesh.Stable(); i == 0 || s < least {
+			least = s
+		}
+	}
+	return least
+}
+
+// The names of the notes begin with one of these, and go on with the endpoint, and then the region. A coverage
+// has two, so that a block repeats only the few writers that are active.
+const (
+	membersNote = "members\x00"
+	earlierNote = "earlier\x00"
+	recentNote  = "recent\x00"
+)
+
+func (n *Node) persistNotes() map[string]string {
+	notes := map[string]string{}
+	boundary := cache.StampAt(n.wall().Truncate(time.Hour).UnixMilli(), 0).Time
+	for _, e := range n.endpoints {
+		members, _ := json.Marshal(e.mesh.Members())
+		notes[membersNote+e.name] = string(members)
+		for region, recent := range e.mesh.Coverages() {
+			if settings, _ := n.ccf.Region(region); !settings.Persist {
+				continue
+			}
+			earlier := converge.Coverage{Writers: maps.Clone(recent.Writers)}
+			maps.DeleteFunc(earlier.Writers, func(_ cache.NodeID, time uint64) bool { return time >= boundary })
+			maps.DeleteFunc(recent.Writers, func(_ cache.NodeID, time uint64) bool { return time < boundary })
+			notes[earlierNote+e.name+"\x00"+region] = string(earlier.Append(nil))
+			notes[recentNote+e.name+"\x00"+region] = string(recent.Append(nil))
+		}
+	}
+	return notes
+}
+
+// closePersistence writes the last changes, when nothing changes the regions any more.
+func (n *Node) closePersistence() error {
+	store := n.persistence.store
+	if store == nil {
+		return nil
+	}
+	for _, m := range n.persistent() {
+		m.SendAllHeld()
+		if m.digest == nil && !m.attr.Eternal && m.attr.MaxIdle > 0 {
+			store.Compact() // the log of a local region has no accesses
+		}
+	}
+	if err := store.Close(); err != nil {
+		return fmt.Errorf("%w: %w", cache.ErrNotPersisted, err)
+	}
+	for _, m := range n.persistent() {
+		m.kept.Store(true)
+	}
+	return nil
+}
+
+func (n *Node) persistenceStatus() *cache.PersistenceStatus {
+	p := &n.persistence
+	if p.store == nil {
+		return nil
+	}
+	files := p.store.Status()
+	st := &cache.PersistenceStatus{Dir: n.dataDir(), Regions: []string{}, Bytes: files.Bytes, Behind: files.Behind,
+		Snapshots: files.Snapshots, LastSnapshot: files.LastSnapshot, Warnings: slices.Clone(p.warnings)}
+	for _, m := range n.persistent() {
+		st.Regions = append(st.Regions, m.Name())
+	}
+	if files.Problem != "" {
+		st.Problems = append(st.Problems, files.Problem)
+	}
+	for _, e := range n.endpoints {
+		for _, member := range e.mesh.Members() {
+			if member.Missing {
+				st.Warnings = append(st.Warnings, member.Effect())
+			}
+		}
+	}
+	st.Warnings = slices.Compact(st.Warnings)
+	return st
+}

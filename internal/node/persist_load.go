@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/converge"
+	"lateral/internal/host"
+	"lateral/internal/mesh"
+	"lateral/internal/persist"
+	"lateral/internal/valuecodec"
+	"lateral/internal/vfs"
+)
+
+// maxFilesAhead is how far the clock may be behind the files. Beyond any time zone it is the clock of a machine
+// without a battery, by which all data would get dates that make it expire once the clock is set.
+const maxFilesAhead = 26 * time.Hour
+
+// A restoring region is a persist.Target.
+type restoring struct {
+	m   *memoryEngine
+	now int64
+}
+
+func (r restoring) Restore(kind byte, c *cache.Change) error { return r.m.Restore(r.now, kind, c) }
+func (r restoring) EndBlock(stable uint64)                   { r.m.LimitRestore(stable) }
+
+// loadFiles restores the regions, which have been opened and are not used yet, and begins to write.
+func (n *Node) loadFiles() error {
+	p := &n.persistence
+	if p.store == nil {
+		return nil
+	}
+	began := time.Now()
+	loaded, err := p.store.Load(func(name string) persist.Target {
+		if m := n.openPersistent(name); m != nil {
+			return restoring{m, n.now()}
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("state directory: %w", err)
+	}
+	stopped := n.wall().Sub(loaded.End)
+	if !loaded.End.IsZero() && stopped < -maxFilesAhead {
+		p.store.Abandon()
+		return fmt.Errorf("the clock says %s, but the data in %s is from %s: set the clock; or if it was wrong then, move that directory away",
+			n.wall().UTC().Format(time.DateTime), n.dataDir(), loaded.End.UTC().Format(time.DateTime))
+	}
+	n.warnOfFiles(&loaded)
+	if loaded.End.IsZero() {
+		p.store.Start()
+		return nil
+	}
+	for _, e := range n.endpoints {
+		e.mesh.Restore(e.stored(&loaded))
+	}
+	p.store.Start()
+	keys := 0
+	for _, m := range n.persistent() {
+		m.EndRestore(n.now(), stopped)
+		keys += m.Len()
+		if m.Evicted() != 0 { // a lower limit; the log would bring those keys back, even if they are deleted
+			p.store.Compact()
+		}
+		if len(m.disks) > 0 {
+			m.NoteWipedDisks() // they may lack what memory has now
+		}
+	}
+	n.log.Info("data restored", "dir", n.dataDir(), "keys", keys, "written", loaded.End.UTC().Format(time.RFC3339), "clean_stop", loaded.Clean,
+		"torn_bytes", loaded.Torn, "took", time.Since(began).Round(time.Millisecond))
+	return nil
+}
+
+// openPersistent returns a region that the files name, or nil if it is not kept in them any more.
+func (n *Node) openPersistent(name string) *memoryEngine {
+	settings, declared := n.ccf.Region(name)
+	unservedDatabase := !declared && strings.HasPrefix(name, ccf.DatabasePrefix)
+	if !settings.Persist || unservedDatabase {
+		return nil
+	}
+	if _, err := n.regions.get(name); err != nil {
+		return nil
+	}
+	all := n.persistent()
+	if i := slices.IndexFunc(all, func(m *memoryEngine) bool { return m.Name() == name }); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
+func (n *Node) warnOfFiles(loaded *persist.Loaded) {
+	p := &n.persistence
+	if len(loaded.Damage) > 0 {
+		p.warnings = append(p.warnings, fmt.Sprintf("damaged files are kept in %s (%s); what they lack comes from peers, or is lost without any",
+			loaded.AsideDir, strings.Join(loaded.Damage, "; ")))
+	}
+	if len(loaded.Unused) > 0 {
+		p.warnings = append(p.warnings, fmt.Sprintf("the data of %s is not restored, because this node does not keep such a region; its files are kept in %s",
+			strings.Join(loaded.Unused, ", "), loaded.AsideDir))
+	}
+	if _, real := n.fs.(vfs.OS); real && host.InMemory(n.dataDir()) {
+		p.warnings = append(p.warnings, n.dataDir()+" is in memory, and does not outlast a reboot; choose a state directory on a disk")
+	}
+	for _, warning := range p.warnings {
+		n.log.Warn(warning)
+	}
+}
+
+// stored returns what the notes say of the endpoint.
+func (e *endpoint) stored(loaded *persist.Loaded) mesh.Stored {
+	s := mesh.Stored{Node: loaded.Owner, End: loaded.End, Clean: loaded.Clean, Coverages: map[string]converge.Coverage{}}
+	json.Unmarshal([]byte(loaded.Notes[membersNote+e.name]), &s.Members) // it is empty if the endpoint is new
+	for name := range loaded.Notes {
+		// A region that has become empty has no records, but must refuse what it has removed.
+		if region, ok := strings.CutPrefix(name, recentNote+e.name+"\x00"); ok {
+			e.n.openPersistent(region)
+		}
+	}
+	for _, m := range e.n.persistent() {
+		if m.digest == nil || m.replica(e) == nil {
+			continue
+		}
+		var all converge.Coverage
+		for _, prefix := range []string{earlierNote, recentNote} {
+			part := converge.ReadCoverage(&valuecodec.Reader{Rest: loaded.Notes[prefix+e.name+"\x00"+m.Name()]})
+			all.Merge(&part)
+		}
+		if loaded.Holes {
+			all = converge.Coverage{}
+		}
+		settings, _ := e.n.ccf.Region(m.Name())
+		s.Coverages[m.Name()], s.Wait = all, max(s.Wait, settings.PersistWait)
+	}
+	return s
+}

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package persist keeps the regions of a node in a snapshot and a log. It stores the records that regions
+// give it, in order, and a few named notes; it does not know what either means.
+//
+//	Append ──▶ queue ──every 200 ms──▶ one block, synced ──▶ N.log
+//	Config.Snapshot ─────────────────▶ blocks ─────────────▶ N.snapshot
+//
+// Append only copies into memory. One goroutine writes the log (writer.go), and another a snapshot, while the
+// regions are being changed (snapshot.go). Snapshot N begins after log N, and gets its name when that log is
+// synced beyond its end. The data is then the newest snapshot, followed by the logs from its number on.
+//
+// A block is applied whole or not at all, and ends where no transaction is open. So the files always hold the
+// state of one moment. If the disk falls too far behind, the queue is dropped; the next log then continues no
+// other, and counts only once its snapshot is complete. Until then the files keep the earlier moment.
+//
+// # Damage
+//
+// A block is synced before the next is written, and the last changes are followed by an empty block. So a bad
+// block at the very end is a torn write, and is cut off; any other is damage. The logs are read up to the first
+// damage, and of a snapshot all blocks that are intact. The files are then moved to a directory of their own, once
+// a new snapshot has what was read (load.go).
+//
+// # Format, version 1
+//
+// Numbers are big-endian, checksums CRC-32C, and a text is its length (uvarint) and its bytes. A file begins with
+//
+//	8 bytes  "LATERAL\n"
+//	uint32   version
+//	uint32   salt, random
+//	int64    of a log: the length of the one before it; 0 for the very first, -1 if it continues none
+//	uint32   checksum of the above
+//
+// and each block with
+//
+//	4 bytes  "LTRB"
+//	uint64   length of the content
+//	uint32   checksum of the content
+//	uint32   checksum of the salt, the block's offset and the above, so that no value can pass for a block
+//
+// The content is
+//
+//	byte     1 in the last block of a snapshot, and of a process that has stopped cleanly
+//	int64    ms since 1970
+//	uint64   the writer that the records leave out
+//	uint64   version time up to which all nodes had every change
+//	uvarint  n, and n texts: the names of the regions, by their numbers
+//	uvarint  n, and n pairs of texts: the notes that have changed
+//	records up to the end, each a byte for its kind and a record of package changelog
+package persist

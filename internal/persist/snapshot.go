@@ -1,0 +1,228 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package persist
+
+import (
+	"errors"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/changelog"
+	"lateral/internal/mutant"
+)
+
+const (
+	snapshotBlock = 256 << 10
+	// A snapshot is synced as it grows, so that no sync of the log has to wait for all of it.
+	snapshotSync = 8 << 20
+
+	// A snapshot is written when the files are twice as large as it would be, and so much more. The larger
+	// allowance holds for a while after each, or a busy small region would do nothing but write snapshots.
+	allowance      = 256 << 10
+	busyAllowance  = 64 << 20
+	snapshotPause  = 10 * time.Second
+	snapshotRetry  = 5 * time.Second
+	estimateMargin = 64 << 10
+)
+
+// A Snapshot is one that is being written.
+type Snapshot struct {
+	store   *Store
+	file    *file
+	aborted atomic.Bool
+	region  string
+	records []byte
+	synced  int64
+}
+
+// Region begins the records of a region.
+func (s *Snapshot) Region(name string) error {
+	err := s.writeBlock(false)
+	s.region = name
+	return err
+}
+
+// Append copies a record into memory.
+func (s *Snapshot) Append(kind byte, c cache.Change) {
+	s.records = changelog.Append(append(s.records, kind), &c, 0, s.store.c.Owner)
+}
+
+// Flush writes what has been appended, if that is enough for a block.
+func (s *Snapshot) Flush() error {
+	if len(s.records) < snapshotBlock {
+		return nil
+	}
+	return s.writeBlock(false)
+}
+
+func (s *Snapshot) writeBlock(last bool) error {
+	if s.aborted.Load() {
+		return errAborted
+	}
+	if len(s.records) == 0 && !last {
+		return nil
+	}
+	h := s.store.newHead()
+	h.last, h.regions = last, []string{s.region}
+	end, err := s.file.writeBlock(h.encode(), [][]byte{s.records})
+	if err != nil {
+		return err
+	}
+	s.file.size, s.records = end, s.records[:0]
+	s.store.progress.Add(1)
+	if !last && end-s.synced < snapshotSync {
+		return nil
+	}
+	s.synced = end
+	return s.file.Sync()
+}
+
+func (s *Snapshot) write() error {
+	err := s.store.c.Snapshot(s)
+	if err == nil {
+		err = s.writeBlock(true)
+	}
+	s.records = nil
+	return errors.Join(err, s.file.Close())
+}
+
+// compaction is the part of the writer that replaces the files by a snapshot.
+type compaction struct {
+	running  *Snapshot
+	finished chan error // of running; nil if there is none
+	complete *Snapshot  // waits for the log to be synced beyond its end, or is nil
+
+	rotated  bool    // the log has been begun for a snapshot that is not committed yet
+	estimate int64   // Config.Bytes when the last snapshot began
+	scale    float64 // from Config.Bytes to the size of the last snapshot; 0 before the first
+	lastAt   time.Time
+	failedAt time.Time
+	aside    []string // files to be kept in asideDir rather than removed
+	asideDir string
+}
+
+func (w *writer) isSnapshotDue() bool {
+	if w.running != nil || w.complete != nil || w.pending != nil {
+		return false
+	}
+	if time.Since(w.failedAt) < snapshotRetry {
+		return false
+	}
+	if w.log == nil || w.orphaned || w.compact.Load() {
+		return true
+	}
+	expected := float64(w.c.Bytes() + estimateMargin)
+	if w.scale != 0 {
+		expected *= w.scale
+	}
+	excess := w.older + w.log.size - 2*int64(expected)
+	return excess > busyAllowance || (excess > allowance && time.Since(w.lastAt) >= snapshotPause)
+}
+
+func (w *writer) beginSnapshot() {
+	if w.pending != nil {
+		return
+	}
+	if w.log == nil || !w.rotated {
+		if err := w.rotate(); err != nil {
+			w.snapshotFailed(err)
+			return
+		}
+		w.rotated = true
+	}
+	if w.orphaned {
+		w.queue.accept()
+	}
+	f, err := createFile(w.c.FS, w.path(w.number, temporarySuffix), 0)
+	if err != nil {
+		w.snapshotFailed(err)
+		return
+	}
+	w.compact.Store(false)
+	snapshot, finished := &Snapshot{store: w.Store, file: f}, make(chan error, 1)
+	w.running, w.finished, w.estimate = snapshot, finished, w.c.Bytes()
+	go func() { finished <- snapshot.write() }()
+}
+
+func (w *writer) endSnapshot(err error) {
+	snapshot := w.running
+	w.running, w.finished = nil, nil
+	if err != nil {
+		w.c.FS.Remove(snapshot.file.path)
+		w.snapshotFailed(err)
+		return
+	}
+	w.complete = snapshot
+	if mutant.Off(mutant.SnapshotAwaitsTheLog) {
+		w.commit()
+	}
+}
+
+func (w *writer) abortSnapshot() {
+	if w.running != nil {
+		w.running.aborted.Store(true)
+		<-w.finished
+		w.complete, w.running, w.finished = w.running, nil, nil
+	}
+	if w.complete != nil {
+		w.c.FS.Remove(w.complete.file.path)
+		w.complete = nil
+	}
+}
+
+func (w *writer) snapshotFailed(err error) {
+	w.failedAt = time.Now()
+	w.compact.Store(true)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.bloated = err
+}
+
+// commit gives the complete snapshot its name, and removes the files before it.
+func (w *writer) commit() {
+	f, fsys := w.complete.file, w.c.FS
+	w.complete = nil
+	err := fsys.Rename(f.path, w.path(w.number, snapshotSuffix))
+	if err == nil {
+		err = fsys.SyncDir(w.c.Dir)
+	}
+	if err != nil {
+		fsys.Remove(f.path)
+		w.snapshotFailed(err)
+		return
+	}
+	w.rotated, w.orphaned = false, false
+	w.older, w.lastAt = f.size, time.Now()
+	w.scale = float64(f.size+estimateMargin) / float64(w.estimate+estimateMargin)
+	err = w.removeBefore(w.number)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.bloated, w.unsynced = err, time.Time{}
+	w.status.Bytes = w.older + w.log.size
+	w.status.Snapshots++
+	w.status.LastSnapshot = w.c.Now()
+}
+
+func (w *writer) removeBefore(number uint64) error {
+	fsys := w.c.FS
+	if len(w.aside) > 0 {
+		if err := fsys.MkdirAll(w.asideDir); err != nil {
+			return err
+		}
+	}
+	for len(w.aside) > 0 {
+		if err := fsys.Rename(w.aside[0], filepath.Join(w.asideDir, filepath.Base(w.aside[0]))); err != nil {
+			return err
+		}
+		w.aside = w.aside[1:]
+	}
+	files, err := w.list()
+	for _, f := range files {
+		if f.number < number {
+			err = errors.Join(err, fsys.Remove(f.path))
+		}
+	}
+	return err
+}

@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package persist
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/vfs"
+)
+
+// MaxBehind is how long a change may take to reach the disk.
+const MaxBehind = time.Second
+
+// Config is what a Store is made from. Its functions are called by the Store's own goroutines.
+type Config struct {
+	FS       vfs.FS
+	Dir      string       // exists, and is used by no other Store
+	Owner    cache.NodeID // the writer of most records
+	MaxQueue int          // bytes that may wait for the disk; twice as many for a moment
+	Now      func() time.Time
+	Log      *slog.Logger
+
+	// Notes returns what is stored beside the records. It describes no more than has been appended.
+	Notes func() map[string]string
+	// Stable returns the version time up to which all nodes have every change, or 0.
+	Stable func() uint64
+	// Bytes estimates the size of a snapshot.
+	Bytes func() int64
+	// Snapshot appends all that the regions hold.
+	Snapshot func(*Snapshot) error
+}
+
+// A Store is the files of one node. Load, Start and Close are called in this order; the other methods may be called
+// at any time, and concurrently.
+type Store struct {
+	c        Config
+	queue    queue
+	compact  atomic.Bool   // a snapshot is wanted
+	progress atomic.Uint64 // counts the writes of both goroutines
+	writer   writer
+	stop     chan struct{}
+	done     chan struct{} // closed when the writer has ended
+
+	mu       sync.Mutex // guards what follows
+	regions  []string   // by their numbers
+	status   Status     // without Behind and Problem
+	unsynced time.Time  // of the oldest change that has left the queue and is not durable; zero if there is none
+	failure  error      // of the last write to the log
+	bloated  error      // of the last snapshot
+}
+
+// Status is the state of a Store.
+type Status struct {
+	Bytes        int64
+	Behind       time.Duration
+	Snapshots    uint64
+	LastSnapshot time.Time
+	Problem      string // why the files fall behind or grow; "" if they do not
+}
+
+// New returns a Store that ignores records until Start.
+func New(c Config) *Store {
+	s := &Store{c: c, stop: make(chan struct{}), done: make(chan struct{})}
+	s.queue.owner, s.queue.limit, s.queue.wake = c.Owner, c.MaxQueue, make(chan struct{}, 1)
+	s.writer.Store = s
+	return s
+}
+
+// A Journal is the log as one region appends to it.
+type Journal struct {
+	queue  *queue
+	region uint64
+}
+
+// Journal returns that of a region.
+func (s *Store) Journal(region string) *Journal {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.regions = append(s.regions, region)
+	return &Journal{&s.queue, uint64(len(s.regions) - 1)}
+}
+
+// Append copies a record into memory. It never waits for the disk.
+func (j *Journal) Append(kind byte, c cache.Change) { j.queue.append(j.region, kind, &c) }
+
+// Atomic marks the beginning or the end of a transaction: its records reach the disk together. Only one is open at a time.
+func (s *Store) Atomic(open bool) { s.queue.atomic(open) }
+
+// Compact has a snapshot written soon, at the latest by Close.
+func (s *Store) Compact() { s.compact.Store(true) }
+
+// Start begins to write.
+func (s *Store) Start() {
+	s.queue.accept()
+	go s.writer.run()
+}
+
+// closePatience is how long Close waits for a disk that finishes nothing.
+const closePatience = 30 * time.Second
+
+// Close writes what is left. After an error the files have an earlier state.
+func (s *Store) Close() error {
+	close(s.stop)
+	tick := time.NewTicker(closePatience)
+	defer tick.Stop()
+	for {
+		before := s.progress.Load()
+		select {
+		case <-s.done:
+			return s.writer.result
+		case <-tick.C:
+		}
+		if s.progress.Load() == before { // nothing interrupts a system call
+			return fmt.Errorf("the disk of %s has finished no write for %v", s.c.Dir, closePatience)
+		}
+	}
+}
+
+// Status does not wait for the disk.
+func (s *Store) Status() Status {
+	queued, dropped := s.queue.oldest()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st := s.status
+	if oldest := cmp.Or(s.unsynced, queued); !oldest.IsZero() {
+		st.Behind = time.Since(oldest)
+	}
+	const effect = "; the changes of the last %v are in memory only"
+	behind := st.Behind.Round(time.Second)
+	switch failure := cmp.Or(s.failure, s.bloated); {
+	case s.failure != nil, failure != nil && st.Behind > MaxBehind:
+		st.Problem = fmt.Sprintf("the data cannot be written: %v"+effect, failure, behind)
+	case dropped, st.Behind > MaxBehind:
+		st.Problem = fmt.Sprintf("the disk of %s does not keep up"+effect, s.c.Dir, behind)
+	case failure != nil:
+		st.Problem = fmt.Sprintf("the log keeps growing, because no snapshot can be written: %v", failure)
+	}
+	return st
+}
+
+func (s *Store) newHead() head {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return head{time: s.c.Now().UnixMilli(), owner: s.c.Owner, regions: slices.Clip(s.regions)}
+}
+
+const (
+	logSuffix       = ".log"
+	snapshotSuffix  = ".snapshot"
+	temporarySuffix = ".snapshot~"
+)
+
+func (s *Store) path(number uint64, suffix string) string {
+	return filepath.Join(s.c.Dir, fmt.Sprintf("%08d%s", number, suffix))
+}
+
+var errAborted = errors.New("aborted")
