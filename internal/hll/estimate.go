@@ -46,7 +46,7 @@ var (
 
 func count(sketch string) (int64, error) {
 	if IsDense(sketch) {
-		return countDense(sketch), nil
+		return countDense(sketch[headerSize:]), nil
 	}
 	h := histogram{0: registers}
 	err := eachRun(sketch, func(_ int, r run) {
@@ -57,12 +57,6 @@ func count(sketch string) (int64, error) {
 		return 0, err
 	}
 	return h.estimate(), nil
-}
-
-func countDense(sketch string) int64 {
-	var u Union
-	u.addDense(sketch)
-	return u.Estimate()
 }
 
 // A histogram counts the registers by their value.

@@ -81,20 +81,32 @@ func TestRegistersKeepTheHighestRank(t *testing.T) {
 		}
 		var model Union
 		for index, rank := range want {
-			model.groups[index/groupRegisters] |= uint64(rank) << (index % groupRegisters * registerBits)
+			raiseDense(model.body[:], index, rank)
 		}
-		if unionOf(t, string(sketch)).groups != model.groups {
+		if unionOf(t, string(sketch)).body != model.body {
 			t.Fatalf("%.80q does not have %v", sketch, want)
 		}
 	}
 }
 
-func TestMaxOfGroups(t *testing.T) {
-	for a := range uint64(registerMask + 1) {
-		for b := range uint64(registerMask + 1) {
-			const even, odd = 1 | 1<<12 | 1<<24 | 1<<36, 1<<6 | 1<<18 | 1<<30 | 1<<42
-			if got := maxOfGroups(a*even|b*odd, b*even|a*odd); got != max(a, b)*(even|odd) {
-				t.Fatalf("%d and %d: %x", a, b, got)
+// Every pair of values meets at every position of a block.
+func TestMergeTakesTheLargerRegister(t *testing.T) {
+	const values, positions = registerMask + 1, 32
+	random := rand.New(rand.NewPCG(1, 2))
+	for round := range values * values * positions / registers {
+		var a, b, want Union
+		for position := range positions {
+			for block, shuffled := range random.Perm(registers / positions) {
+				pair, index := round*registers/positions+shuffled, block*positions+position
+				raiseDense(a.body[:], index, uint8(pair%values))
+				raiseDense(b.body[:], index, uint8(pair/values))
+				raiseDense(want.body[:], index, uint8(max(pair%values, pair/values)))
+			}
+		}
+		for _, order := range [][2]*Union{{&a, &b}, {&b, &a}} {
+			merged, other := order[0].encodeDense(), string(order[1].encodeDense())
+			if !Merge(merged, other) || Merge(merged, other) || string(merged) != string(want.encodeDense()) {
+				t.Fatalf("round %d", round)
 			}
 		}
 	}
@@ -122,7 +134,9 @@ func TestInvalidStrings(t *testing.T) {
 
 func TestSaturatedSketch(t *testing.T) {
 	var u Union
-	u.addRun(0, run{registers, maxRank})
+	for index := range registers {
+		raiseDense(u.body[:], index, maxRank)
+	}
 	if got := u.Estimate(); got != math.MaxInt64 {
 		t.Errorf("estimate %d", got)
 	}
@@ -141,6 +155,9 @@ func FuzzSketch(f *testing.F) {
 		}
 		var before Union
 		invalid := before.Add(sketch)
+		if err := Validate(sketch); err != invalid {
+			t.Fatalf("%v, but %v", err, invalid)
+		}
 		had := Has(sketch, elements)
 		_, uncounted := Estimate(sketch)
 		next, changed, err := Add([]byte(sketch), elements)
@@ -151,7 +168,7 @@ func FuzzSketch(f *testing.F) {
 			t.Fatalf("errors %v, %v; changed %v, had %v", uncounted, err, changed, had)
 		}
 		after := unionOf(t, string(next))
-		if unionOf(t, string(after.Sketch()), sketch).groups != after.groups {
+		if unionOf(t, string(after.Sketch()), sketch).body != after.body {
 			t.Fatal("a register has fallen")
 		}
 	})

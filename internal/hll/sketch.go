@@ -28,7 +28,7 @@ const (
 )
 
 // DenseSize is the length of every dense sketch.
-const DenseSize = headerSize + registers*registerBits/8
+const DenseSize = headerSize + bodySize
 
 // Empty is the sketch of no elements.
 const Empty = sparseHeader + "\x7f\xff"
@@ -115,29 +115,6 @@ func toDense(sparse []byte) ([]byte, error) {
 		return nil, err
 	}
 	return u.encodeDense(), nil
-}
-
-// window returns the first of two bytes that contain a register, and the register's position in them.
-func window(index int) (at, shift int) {
-	bit := index * registerBits
-	at = min(bit/8, DenseSize-headerSize-2) // the last register lies in the last byte
-	return at, bit - 8*at
-}
-
-func denseValue(body string, index int) uint8 {
-	at, shift := window(index)
-	pair := uint16(body[at]) | uint16(body[at+1])<<8
-	return uint8(pair>>shift) & registerMask
-}
-
-func raiseDense(body []byte, index int, rank uint8) (raised bool) {
-	at, shift := window(index)
-	pair := binary.LittleEndian.Uint16(body[at:])
-	if uint8(pair>>shift)&registerMask >= rank {
-		return false
-	}
-	binary.LittleEndian.PutUint16(body[at:], pair&^(registerMask<<shift)|uint16(rank)<<shift)
-	return true
 }
 
 // place returns the register of an element, and its rank.

@@ -42,6 +42,8 @@ func TestSketchesAsRedis(t *testing.T) {
 		both("DEL", "merged")
 		both("PFMERGE", "merged", "h", "other")
 		compare("merged")
+		both("PFMERGE", "total", "other", "h")
+		compare("total")
 
 		ofRedis, ofLateral := theirs.do("GET", "h"), ours.do("GET", "h")
 		theirs.expect("OK", "SET", "h", ofLateral)

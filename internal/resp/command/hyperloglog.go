@@ -47,7 +47,10 @@ func runPFAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		}
 	}
 	if dense {
-		changed, err := addToDense(ks, key, elements)
+		changed, err := editDense(ks, key, func(sketch []byte) bool {
+			_, changed, _ := hll.Add(sketch, elements) // it cannot fail
+			return changed
+		})
 		if err != errNotDense {
 			w.IntOf(changed)
 			return err
@@ -61,8 +64,8 @@ func runPFAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 // errNotDense says that a key has been replaced since it was read.
 var errNotDense = errors.New("no dense sketch")
 
-// addToDense changes a dense sketch in place.
-func addToDense(ks *keyspace.Session, key []byte, elements [][]byte) (changed bool, err error) {
+// editDense changes a dense sketch in place.
+func editDense(ks *keyspace.Session, key []byte, edit func(sketch []byte) (changed bool)) (changed bool, err error) {
 	dense := false
 	_, err = ks.Patch(key, "pfadd", keyspace.Patch{
 		Length: func(present int) (int, error) {
@@ -74,7 +77,7 @@ func addToDense(ks *keyspace.Session, key []byte, elements [][]byte) (changed bo
 		Write: func(sketch []byte) bool {
 			changed, dense = false, hll.IsDense(text(sketch))
 			if dense {
-				_, changed, _ = hll.Add(sketch, elements) // it cannot fail
+				changed = edit(sketch)
 			}
 			return changed
 		},
@@ -130,15 +133,6 @@ func readSketch(ks *keyspace.Session, key []byte, use func(sketch string) error)
 	return sketchError(err)
 }
 
-func addSketches(ks *keyspace.Session, union *hll.Union, keys [][]byte) error {
-	for _, key := range keys {
-		if err := readSketch(ks, key, union.Add); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func runPFCount(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if len(args) > 2 {
 		return countUnion(ks, w, args[1:])
@@ -154,28 +148,75 @@ func runPFCount(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 
 func countUnion(ks *keyspace.Session, w *wire.Writer, keys [][]byte) error {
 	var union hll.Union
-	if err := addSketches(ks, &union, keys); err != nil {
-		return err
+	for _, key := range keys {
+		if err := readSketch(ks, key, union.Add); err != nil {
+			return err
+		}
 	}
 	w.Int(union.Estimate())
 	return nil
 }
 
+// fewSketches is how many are merged under a lock of the region.
+const fewSketches = 32
+
 func runPFMerge(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	dense := false
+	err := readSketch(ks, args[1], func(sketch string) error {
+		dense = hll.IsDense(sketch)
+		return hll.Validate(sketch)
+	})
+	if err != nil {
+		return err
+	}
+	sources, err := validSketches(ks, make([]string, 0, fewSketches), args[2:])
+	if err != nil {
+		return sketchError(err)
+	}
 	w.OK()
-	err := ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {
-		var union hll.Union
-		present, err := sketchOf(&old)
-		if err == nil {
-			err = union.Add(present)
+	if dense && len(sources) <= fewSketches {
+		always := ks.Keyspace().NamesEvents() // Redis has an event even if nothing changes
+		_, err := editDense(ks, args[1], func(sketch []byte) (changed bool) {
+			for _, source := range sources {
+				merged := hll.Merge(sketch, source)
+				changed = changed || merged
+			}
+			return changed || always
+		})
+		if err != errNotDense {
+			return err
 		}
+	}
+	return sketchError(ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) { return mergedWith(&old, sources) }))
+}
+
+// validSketches appends the sketches of some keys.
+func validSketches(ks *keyspace.Session, sketches []string, keys [][]byte) ([]string, error) {
+	for _, key := range keys {
+		v := ks.Get(key)
+		sketch, err := sketchOf(&v)
 		if err == nil {
-			err = addSketches(ks, &union, args[2:])
+			err = hll.Validate(sketch)
 		}
 		if err != nil {
-			return keyspace.Change{}, err
+			return nil, err
 		}
-		return rewriteSketch(&old, union.Sketch())
-	})
-	return sketchError(err)
+		sketches = append(sketches, sketch)
+	}
+	return sketches, nil
+}
+
+func mergedWith(old *keyspace.Value, sources []string) (keyspace.Change, error) {
+	var union hll.Union
+	present, err := sketchOf(old)
+	if err == nil {
+		err = union.Add(present)
+	}
+	for i := 0; i < len(sources) && err == nil; i++ {
+		err = union.Add(sources[i])
+	}
+	if err != nil {
+		return keyspace.Change{}, err
+	}
+	return rewriteSketch(old, union.Sketch())
 }

@@ -70,6 +70,9 @@ type eventNames struct {
 // NameEvents says whether writes are to carry the names that Events returns.
 func (k *Keyspace) NameEvents(enabled bool) { k.events.enabled.Store(enabled) }
 
+// NamesEvents reports whether a client of this node or of another may be subscribed to events.
+func (k *Keyspace) NamesEvents() bool { return k.events.enabled.Load() || k.events.wantedElsewhere() }
+
 // bits returns the bits of a Caller that name an event.
 func (n *eventNames) bits(e Event) uint64 {
 	if e.Name == "" || (!n.enabled.Load() && !n.wantedElsewhere()) {
