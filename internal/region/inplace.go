@@ -74,6 +74,24 @@ func (r *Region) PutBytes(now int64, key, value string, attr *cache.Attributes, 
 	return ok
 }
 
+// SwapBytes is PutBytes for a key that holds an expected text, which makes the write a dependent one.
+func (r *Region) SwapBytes(now int64, key, expected, value string, attr *cache.Attributes, more bool) bool {
+	var u update
+	locked := u.begin(r, now, key, more)
+	if !locked {
+		return false
+	}
+	ok := u.canSwap(key, expected, value, attr)
+	if ok {
+		read := u.entry.stamp()
+		u.shard.hits.Add(1)
+		u.overwrite(value, "", nil)
+		u.noteDependent(collection.Dependency{Kind: cache.Locks}, read)
+	}
+	u.end(ok)
+	return ok
+}
+
 // Count replaces a text by the decimal number that next makes of it, and keeps its lifetime. next
 // runs under the shard's lock and must not keep the text. If Count returns false it has done
 // nothing: next has returned false, or the caller must use Apply.

@@ -111,6 +111,14 @@ func (u *update) canPut(key string, size int, attr *cache.Attributes) bool {
 	return u.holdsOrdinary(cache.FormBytes) && u.hasAttr(attr)
 }
 
+// canSwap is canPut for an entry that must hold a text.
+func (u *update) canSwap(key, expected, value string, attr *cache.Attributes) bool {
+	if max(len(expected), len(value)) > maxPrivate {
+		return false // too long to compare or copy under the lock
+	}
+	return !u.absent() && u.canPut(key, len(key)+len(value), attr) && u.entry.bytes() == expected
+}
+
 // canAdd is canPut for a key that is absent.
 func (u *update) canAdd(key string, attr *cache.Attributes) bool {
 	r := u.region

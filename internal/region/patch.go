@@ -28,6 +28,8 @@ type Patch struct {
 	Write func(b []byte) (changed bool)
 	// MayHoldBack says that the caller will call SendHeld if the result is PatchHeld.
 	MayHoldBack bool
+	// Frequent says that such patches come in long series, so that a short value is held back too.
+	Frequent bool
 }
 
 // A PatchResult says what Region.Patch has done.
@@ -87,7 +89,7 @@ func (u *update) patch(p Patch) PatchResult {
 	replaced := e.stamp()
 	u.restamp(u.nextStamp(), u.now, length-present, 0, 0)
 	u.noteDependent(collection.Dependency{Kind: cache.Appends}, replaced)
-	if e.shared && p.MayHoldBack && length > MaxSentAtOnce {
+	if e.shared && p.MayHoldBack && (p.Frequent || length > MaxSentAtOnce) {
 		return u.holdBack(replaced)
 	}
 	if held := u.shard.unsent[e.key()]; held != nil { // its bytes have just changed

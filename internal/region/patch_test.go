@@ -172,3 +172,21 @@ func TestPeerPlansALargeDelta(t *testing.T) {
 		t.Errorf("%d objects are allocated under the lock; digests %x and %x", objects, peer.digest.Load(), g.digest.Load())
 	}
 }
+
+func TestFrequentPatchesOfAShortValueAreSentAsOne(t *testing.T) {
+	g, peer := replica(t, 1), replica(t, 2)
+	g.PutBytes(g.now, "k", "a", nil, false)
+	g.sendTo(peer)
+	for range 3 {
+		g.Patch(g.now, "k", false, Patch{
+			Length:      func(present int) (int, bool) { return present, true },
+			Write:       func(b []byte) bool { b[0]++; return true },
+			MayHoldBack: true,
+			Frequent:    true,
+		})
+	}
+	g.SendHeld("k")
+	if sent := g.sendTo(peer); len(sent) != 1 || sent[0].Element.Value.Bytes != "d" {
+		t.Errorf("sent %v", sent)
+	}
+}

@@ -26,7 +26,7 @@ func TestFrequentCommandsDoNotAllocate(t *testing.T) {
 		"SET k value", "GET k", "GET absent", "MGET k absent", "MSET k value j value", "EXISTS k", "STRLEN k", "TTL k", "TYPE k",
 		"SET t value EX 100", "SETEX t 100 value", "INCR n", "DECRBY n 1", "SETBIT bits 9 1", "SETRANGE bits 0 ab",
 		"HGET h f1", "HEXISTS h f1", "HLEN h", "SISMEMBER s m1", "SADD s m1", "SREM s absent", "ZSCORE z m1", "ZCARD z", "LLEN l",
-		"PFADD p 1", "PFCOUNT p", "GEOADD g 1 2 m1", "GEOPOS g m1", "GEODIST g m1 m2", "MSETEX 2 t value u value EX 100",
+		"SET k value IFEQ value", "PFADD p 1", "PFCOUNT p", "GEOADD g 1 2 m1", "GEOPOS g m1", "GEODIST g m1 m2", "MSETEX 2 t value u value EX 100",
 	} {
 		args := resptest.Words(request)
 		cmd := c.Table.LookupValid(args)

@@ -81,6 +81,7 @@ func editDense(ks *keyspace.Session, key []byte, edit func(sketch []byte) (chang
 			}
 			return changed
 		},
+		Frequent: true, // every third of the first 100,000 elements changes a sketch
 	})
 	if err == nil && !dense {
 		return false, errNotDense

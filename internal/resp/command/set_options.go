@@ -80,11 +80,21 @@ func (o *setOptions) change(old *keyspace.Value, value cache.Value, deadline int
 // a write does not need the old value.
 func (o *setOptions) onlyLifetime() (ms int64, ok bool) {
 	conditional := o.nx || o.xx || o.compares || o.get
-	if conditional || !o.expiry.given() || o.expiry.absolute {
+	if conditional {
 		return 0, false
 	}
-	n, _ := wire.ParseInt(o.expiry.number)
-	return n * o.expiry.unit, n > 0 && n <= keyspace.MaxLifetime/seconds
+	return o.expiry.ordinary()
+}
+
+// onlyComparison reports whether the options are IFEQ and at most an ordinary lifetime. ms is 0 without one.
+func (o *setOptions) onlyComparison() (ms int64, ok bool) {
+	if !o.compares || o.get || o.keepTTL {
+		return 0, false
+	}
+	if !o.expiry.given() {
+		return 0, true
+	}
+	return o.expiry.ordinary()
 }
 
 func parseGetEXOptions(args [][]byte) (e expiry, persist bool, err error) {
@@ -114,6 +124,15 @@ type expiry struct {
 }
 
 func (e *expiry) given() bool { return e.unit != 0 }
+
+// ordinary returns the ms of a valid lifetime that counts from now.
+func (e *expiry) ordinary() (ms int64, ok bool) {
+	if !e.given() || e.absolute {
+		return 0, false
+	}
+	n, _ := wire.ParseInt(e.number)
+	return n * e.unit, n > 0 && n <= keyspace.MaxLifetime/seconds
+}
 
 // parse reads the option at the start of args, and returns how many of them it has used. That is 0
 // for any other word, and for a second expiry of another kind.

@@ -131,6 +131,13 @@ func runSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		w.OK()
 		return ks.PutFor(key, value, ms)
 	}
+	if ms, ok := o.onlyComparison(); ok {
+		swapped := keyspace.TrySwap(ks, key, o.expected, value, ms)
+		if swapped {
+			w.OK()
+			return nil
+		}
+	}
 	return setValue(ks, w, key, cache.Value{Bytes: string(value)}, &o)
 }
 

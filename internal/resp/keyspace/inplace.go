@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/borrow"
 	"lateral/internal/collection"
 	"lateral/internal/region"
 )
@@ -97,6 +98,29 @@ func (s inPlacePath) put(k Key, value string, attr *cache.Attributes) (done bool
 	}
 	done = m.PutBytes(s.now, k.Name, value, attr, s.InLoop())
 	if done {
+		s.wrote(k.Region)
+	}
+	return done
+}
+
+// TrySwap stores a string if the key holds an expected one, with a lifetime of so many ms or, for 0, the
+// region's. It takes only the path in place: after false nothing has changed, and the caller uses Update.
+func TrySwap(session *Session, key, expected, value []byte, ms int64) (done bool) {
+	s, k := session.inPlace(), session.Key(key)
+	if ms != 0 && s.atomic { // as in put
+		return false
+	}
+	m := s.writableMemory(k.Region)
+	if m == nil {
+		return false
+	}
+	var attr *cache.Attributes
+	if ms != 0 {
+		attr = s.lastLifetime.of(k.Region, ms)
+	}
+	done = m.SwapBytes(s.now, k.Name, borrow.String(expected), borrow.String(value), attr, s.InLoop())
+	if done {
+		s.Hits++
 		s.wrote(k.Region)
 	}
 	return done

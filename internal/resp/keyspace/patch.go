@@ -19,6 +19,8 @@ type Patch struct {
 	// Write changes the string, which has been padded with zeros, and reports whether it has. It must
 	// not keep b.
 	Write func(b []byte) (changed bool)
+	// Frequent has the patches gathered for peers even if the string is short.
+	Frequent bool
 }
 
 // Patch changes a string and keeps its lifetime; an absent key is an empty string. It returns the
@@ -62,6 +64,7 @@ func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
 			return n, err == nil
 		},
 		Write:       p.Write,
+		Frequent:    p.Frequent,
 		MayHoldBack: !k.Region.acks && !s.Turn.Uncommitted() && !s.grouped, // else the reply waits for peers
 	})
 	if result == region.PatchDeclined {
