@@ -191,6 +191,9 @@ func (r *Region) cutCollection(now int64, key string, removal cache.Stamp) {
 	if w.prev.collection() == nil || !w.prev.shared {
 		return
 	}
+	if collection.LosesLaterChanges(&w.prev.Value, removal) {
+		r.resyncDue.Store(true) // another replica may have kept them
+	}
 	next := w.prev.collection().Cut(removal)
 	w.merged = next.Unchanged() // its header has the removal
 	rec := record{Element: w.prev.Element}

@@ -30,7 +30,7 @@ func (r *Region) mergeCollection(c *cache.Command, w *write) (rep cache.Reply, d
 		return cache.Reply{Stamp: w.prev.Stamp}, true
 	}
 	if !isCollection(&c.Value) {
-		if replacesCollection(&incoming, &w.prev) {
+		if replacesCollection(&incoming, &w.prev) || r.followsEmptied(&incoming, &w.prev) {
 			return rep, false
 		}
 		flattened := r.flattenForLegacyPeer(&incoming, w)
@@ -55,6 +55,9 @@ func (r *Region) mergeCollection(c *cache.Command, w *write) (rep cache.Reply, d
 	}
 	rec, joined, merged := r.joinCollections(w.now, &current, &incoming)
 	next := joined.Cut(rangeRemoval)
+	if r.removalNeedsSync(&current, &incoming, next.Cleared()) || r.removalNeedsSync(&incoming, &current, next.Cleared()) {
+		r.resyncDue.Store(true)
+	}
 	if text, ok := survivor(&current, &incoming, next); ok {
 		c.Op = cache.Put
 		c.Value = text.Value
@@ -93,9 +96,24 @@ func (r *Region) mergeNeedsSync(c *cache.Command, current *cache.Element) bool {
 	if current.Attr == nil {
 		return !c.Replaced.IsZero() // it changes a collection that is not here: a sync brings the rest
 	}
-	// The sync may have gone one way only, and the peer lacks the result of this merge.
-	mixesForms := isCollection(&current.Value) != isCollection(&c.Value)
-	return c.Origin == cache.FromSync && mixesForms && !r.hasLegacyPeer()
+	if isCollection(&current.Value) == isCollection(&c.Value) || r.hasLegacyPeer() {
+		return false
+	}
+	if c.Origin == cache.FromSync {
+		return true // it may have gone one way only, and the peer lacks the result of this merge
+	}
+	// A flat hash becomes a collection here. Its writer may never get the change that makes it one there.
+	return c.Value.Form == cache.FormHash && current.State == cache.Tombstone
+}
+
+// removalNeedsSync reports whether replicas may differ because a removal of the key has taken one of two
+// merged versions. Another replica may have kept its later changes, or may keep the other version flat.
+func (r *Region) removalNeedsSync(taken, other *cache.Element, removal cache.Stamp) bool {
+	if collection.LosesLaterChanges(&taken.Value, removal) {
+		return true
+	}
+	h, ok := taken.Value.Held.(history)
+	return ok && other.Value.Form == cache.FormHash && !removal.Before(h.Born()) && !r.hasLegacyPeer()
 }
 
 // loadCollection is mergeCollection where whole values replace each other: for a copy from a disk
@@ -137,6 +155,12 @@ func replacesCollection(incoming *cache.Element, prev *record) bool {
 		return prev.State != cache.Live
 	}
 	return prev.Stamp.Before(written)
+}
+
+// followsEmptied reports whether a version comes after an emptied collection that all nodes have had. Its
+// writer may have purged that, and keeps a new hash in flat form.
+func (r *Region) followsEmptied(incoming *cache.Element, prev *record) bool {
+	return prev.State == cache.Tombstone && prev.Stamp.Before(incoming.Written()) && r.Everywhere(prev.Stamp)
 }
 
 // bothHashes reports whether a flat hash meets the collection in prev, and that is a hash too.

@@ -73,11 +73,16 @@ var infoSections = []infoSection{
 		line("instantaneous_input_kbps", fmt.Sprintf("%.2f", float64(s.rates.in.perSecond.Load())/1024))
 		line("instantaneous_output_kbps", fmt.Sprintf("%.2f", float64(s.rates.out.perSecond.Load())/1024))
 		line("rejected_connections", st.Refused)
-		var expired, evicted uint64
+		var expired, evicted, expiredFields uint64
+		timedHashes := 0
 		for _, r := range s.space.Regions() {
 			e, o := r.Gone()
 			expired, evicted = expired+e, evicted+o
+			hashes, fields := r.FieldStats()
+			timedHashes, expiredFields = timedHashes+hashes, expiredFields+fields
 		}
+		line("lateral_subexpiry", timedHashes)
+		line("expired_subkeys", expiredFields)
 		line("expired_keys", expired)
 		line("evicted_keys", evicted)
 		line("keyspace_hits", st.Hits)

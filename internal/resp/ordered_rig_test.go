@@ -17,6 +17,7 @@ import (
 
 	"lateral"
 	"lateral/ccf"
+	"lateral/internal/exact"
 	"lateral/internal/node"
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
@@ -44,6 +45,8 @@ type orderedCluster struct {
 	file    func(host int) string
 	mapping func(host int) string
 	disks   map[int]*memfs.Disk
+
+	together int // hosts that start at once, as the founders of an exact region must; 0: one after the other
 }
 
 type orderedHost struct {
@@ -71,6 +74,7 @@ func inOrderedCluster(t *testing.T, n int, test func(c *orderedCluster), edit ..
 		for _, e := range edit {
 			e(c)
 		}
+		n = max(n, c.together)
 		for a := 1; a <= n+1; a++ {
 			for b := 1; b < a; b++ {
 				c.delay(a, b, hop)
@@ -83,8 +87,13 @@ func inOrderedCluster(t *testing.T, n int, test func(c *orderedCluster), edit ..
 				c.crash(host)
 			}
 		}()
-		for host := 1; host <= n; host++ {
+		for host := 1; host <= c.together; host++ {
 			c.start(host)
+		}
+		for host := 1; host <= n; host++ {
+			if host > c.together {
+				c.start(host)
+			}
 			c.awaitReady(host)
 		}
 		c.awaitOnePrimary()
@@ -137,10 +146,14 @@ func (c *orderedCluster) start(host int) {
 	}
 	memory := func(r keyspace.Store) *keyspace.Memory {
 		b := node.OfStore(r.(*lateral.Store))
+		if b.DirectMemory() == nil {
+			return nil
+		}
 		return &keyspace.Memory{Region: b.DirectMemory(), Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
 	}
+	exactOf := func(name string) *exact.Region { store, _ := n.Store(name); return node.OfStore(store).Exact() }
 	server, err := resp.New(resp.Config{Map: m, Mesh: n.Channels(), Order: node.OfNode(n).Order(), Atomic: node.OfNode(n).Atomic(),
-		Open: open, Memory: memory, Logger: log})
+		Open: open, Memory: memory, Exact: exactOf, Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}

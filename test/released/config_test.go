@@ -50,6 +50,8 @@ var (
 	// logged is replicated, so its disk also holds tombstones and is restored only with the proof
 	// in state.json.
 	logged = region{"Logged", "DC,LTCP", []string{"cacheattributes.DiskUsagePatternName=UPDATE"}}
+	// remote has a redis-server on the loopback interface of its host behind it.
+	remote = region{"Remote", "VC", nil}
 )
 
 const orderedMode = "cacheattributes.Mode=ordered"
@@ -76,6 +78,12 @@ jcs.auxiliary.DC=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheFactory
 jcs.auxiliary.DC.attributes=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheAttributes
 `
 
+const remoteTier = `jcs.auxiliary.VC=lateral.remote.ValkeyCacheFactory
+jcs.auxiliary.VC.attributes.FailoverServers=127.0.0.1:6379
+jcs.auxiliary.VC.attributes.GetTimeoutMillis=50000
+jcs.auxiliary.VC.attributes.DrainTimeout=50s
+`
+
 // configuration returns the ccf for a build whose files are in dir. Regions are Redis databases in
 // the order of the layout.
 func configuration(l layout, program build, dir string) string {
@@ -88,6 +96,9 @@ func configuration(l layout, program build, dir string) string {
 	for db, r := range l.regions {
 		if strings.HasPrefix(r.name, ccf.DatabasePrefix) && program.has(release.Databases) {
 			continue
+		}
+		if r.name == remote.name {
+			b.WriteString(remoteTier)
 		}
 		fmt.Fprintf(&b, "jcs.region.%s=%s\n", r.name, r.auxiliaries)
 		common := []string{

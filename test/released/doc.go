@@ -19,6 +19,8 @@
 //	TestStateDirectory  either build waits for the members that the other has recorded
 //	TestDiskUpgrade     the release's disk files open whole
 //	TestDiskRollback    the release opens files that the working tree has written to
+//	TestExtensions…     lifetimes of hash fields are refused beside the release; if it comes later, to a mesh,
+//	                    an exact region or the tiers, it never serves a field that has one
 //	TestCommandLine     the program of either build operates the other's service
 //	TestPublicAPI       apidiff finds no incompatible change in the public packages
 //

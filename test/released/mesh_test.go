@@ -56,9 +56,9 @@ func replicate(l *ledger, from, to *node) {
 }
 
 // must does an action, which has to succeed.
-func must(t *testing.T, at target, act action) string {
+func must(t *testing.T, at target, actions ...action) string {
 	t.Helper()
-	answer, err := at.perform(act)
+	answer, err := at.perform(actions...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,6 +54,16 @@ type fieldEnd struct {
 // maxFieldDeadline is the latest that Redis takes, in ms since 1970.
 const maxFieldDeadline = 1<<46 - 1
 
+// clockOffset is Region.Ahead, unless that is only the jitter of an exact region's clock. Seconds are
+// rounded up, so one ms of it would turn the time that a client has set into the next second.
+func clockOffset(r *keyspace.Region) int64 {
+	const jitter = 250 // ms
+	if ahead := r.Ahead(); max(ahead, -ahead) > jitter {
+		return ahead
+	}
+	return 0
+}
+
 func (e expire) parseFieldEnd(r *keyspace.Region, arg []byte) (end fieldEnd, err error) {
 	n, err := ParseInt(arg)
 	if err != nil {
@@ -72,7 +82,7 @@ func (e expire) parseFieldEnd(r *keyspace.Region, arg []byte) (end fieldEnd, err
 	}
 	end.deadline = base + n*e.unit
 	if e.absolute {
-		end.deadline += r.Ahead()
+		end.deadline += clockOffset(r)
 	}
 	end.over = end.deadline <= now
 	return end, nil
@@ -167,7 +177,7 @@ func (e expire) reportFields(ks *keyspace.Session, w *wire.Writer, args [][]byte
 	r := ks.Key(args[1]).Region
 	base := r.Now()
 	if e.absolute {
-		base = r.Ahead()
+		base = clockOffset(r)
 	}
 	return keyspace.ViewHash(ks, args[1], func(hash keyspace.Hash) {
 		w.Array(len(names))

@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/release"
+)
+
+// Lifetimes of hash fields stand for all extensions of package collection.
+
+const farDeadline = "4000000000000"
+
+var (
+	setTimed    = command("HSETEX", "PXAT", farDeadline, "FIELDS", 1, "timed", "1")
+	expireField = command("HPEXPIREAT", farDeadline, "FIELDS", 1, "plain")
+	deadlines   = command("HPEXPIRETIME", "FIELDS", 2, "plain", "timed")
+)
+
+const withTimed = "map[plain:1 timed:1] | [-1 " + farDeadline + "]"
+
+// awaitRefused waits until each action fails, and names a node as the reason. None may succeed.
+func awaitRefused(t *testing.T, at target, reason *node, actions ...action) {
+	t.Helper()
+	for _, act := range actions {
+		lab.Eventually(t, lab.Patience, func() error {
+			answer, err := at.perform(act)
+			if err == nil {
+				t.Fatalf("%s answers %s beside %s", at.node, answer, reason)
+			}
+			if !strings.Contains(err.Error(), reason.member()+" runs an earlier release") {
+				return err
+			}
+			return nil
+		})
+	}
+}
+
+// TestExtensionsInMesh has the release join two nodes that hold lifetimes, and leave again.
+func TestExtensionsInMesh(t *testing.T) {
+	eachRelease(t, 0, func(t *testing.T, p pair) {
+		c := newCluster(t, layout{hosts: 2, regions: []region{plain, ordered}})
+		current, old := c.nodes[0], c.nodes[1]
+		current.start(p.current)
+		current.awaitReady()
+		here, there := target{current, plain.name, "h"}, target{old, plain.name, "h"}
+		must(t, here, command("HSET", "plain", "1"), setTimed)
+		old.start(p.old)
+		c.awaitMesh()
+		current.proc.WaitLine("is not sent hash fields with a lifetime", lab.Patience)
+		for _, r := range current.layout.regions {
+			awaitRefused(t, target{current, r.name, "h"}, old, setTimed, expireField)
+		}
+
+		// The log has a field with a lifetime, and then one without.
+		must(t, here, command("HINCRBY", "timed", 0), command("HSET", "later", "1"))
+		if p.Has(release.Collections) {
+			awaitAnswer(t, there, "map[later:1 plain:1]", fields)
+		} else {
+			must(t, target{current, plain.name, "mark"}, command("SET", "v"))
+			awaitAnswer(t, target{old, plain.name, "mark"}, "v", command("GET"))
+			awaitAnswer(t, there, "map[]", fields)
+		}
+		must(t, there, command("HSET", "theirs", "1"))
+		awaitAnswer(t, here, "map[later:1 plain:1 theirs:1 timed:1] | [-1 "+farDeadline+"]", fields, deadlines)
+		must(t, here, command("HPERSIST", "FIELDS", 1, "timed"))
+		awaitAnswer(t, there, "map[later:1 plain:1 theirs:1 timed:1]", fields)
+		for _, n := range c.nodes {
+			if log := strings.Join(n.proc.Lines(), "\n"); strings.Contains(log, "change was refused") || strings.Contains(log, "protocol error") {
+				t.Errorf("%s has logged:\n%s", n, log)
+			}
+		}
+
+		old.stop()
+		old.start(p.current)
+		c.awaitMesh()
+		awaitAnswer(t, there, "1", setTimed)
+		awaitAnswer(t, here, "[-1 "+farDeadline+"]", deadlines)
+	})
+}
+
+// TestExtensionsInExactRegion upgrades the last member of a group, and rolls it back.
+func TestExtensionsInExactRegion(t *testing.T) {
+	eachRelease(t, release.Exact, func(t *testing.T, p pair) {
+		c := newCluster(t, layout{hosts: 3, regions: []region{exact}})
+		last, at := c.nodes[2], target{c.nodes[0], exact.name, "h"}
+		c.startAll(p.current)
+		c.awaitVoters()
+		must(t, at, command("HSET", "plain", "1"), setTimed)
+
+		last.stop()
+		last.start(p.old)
+		lab.Eventually(t, lab.Patience, func() error { // until the leader knows of it
+			if _, err := at.perform(setTimed); err == nil {
+				return errors.New("lifetimes are accepted")
+			}
+			return nil
+		})
+		awaitRefused(t, at, last, setTimed, expireField)
+		awaitAnswer(t, at, withTimed, fields, deadlines)
+		if answer, err := (target{last, exact.name, "h"}).perform(command("HLEN")); err == nil {
+			t.Fatalf("%s answers %s", last, answer)
+		}
+
+		must(t, at, command("HSET", "timed", "2"))
+		c.awaitVoters()
+		awaitAnswer(t, target{last, exact.name, "h"}, "map[plain:1 timed:2]", fields)
+		awaitRefused(t, at, last, setTimed, expireField)
+
+		last.stop()
+		last.start(p.current)
+		c.awaitVoters()
+		awaitAnswer(t, at, "1 | "+withTimed, setTimed, fields, deadlines)
+	})
+}
+
+// TestExtensionsInTiers rolls back a node with lifetimes on its disk and in its remote tier. The release
+// finds no such hash, and keeps the others. One without collections treats it like any collection: it sets
+// the file aside, and takes the value in a remote tier for no hash.
+func TestExtensionsInTiers(t *testing.T) {
+	eachRelease(t, 0, func(t *testing.T, p pair) {
+		n := newCluster(t, layout{hosts: 1, regions: []region{swapped, spilled, logged, remote}}).nodes[0]
+		n.host.Start("redis-server", "--bind", "127.0.0.1", "--save", "", "--dir", n.host.Dir).WaitLine("Ready to accept", lab.Patience)
+		each := func(key string, f func(target)) {
+			for _, r := range n.layout.regions {
+				f(target{n, r.name, key})
+			}
+		}
+		n.start(p.current)
+		n.awaitReady()
+		each("h", func(at target) { must(t, at, command("HSET", "plain", "1"), setTimed) })
+		each("other", func(at target) { must(t, at, command("HSET", "plain", "1")) })
+		n.stop()
+		n.start(p.current)
+		each("h", func(at target) { awaitAnswer(t, at, withTimed, fields, deadlines) })
+		n.stop()
+
+		n.start(p.old)
+		if p.Has(release.Collections) {
+			each("other", func(at target) { awaitAnswer(t, at, "map[plain:1]", fields) })
+		}
+		each("h", func(at target) {
+			got, err := at.perform(command("EXISTS"), fields, command("HSET", "anew", "1"), fields)
+			opaque := !p.Has(release.Collections) && strings.Contains(fmt.Sprint(err), "WRONGTYPE")
+			if want := "0 | map[] | 1 | map[anew:1]"; got != want && !opaque {
+				t.Errorf("%s: got %q, %v; want %q", at.region, got, err, want)
+			}
+		})
+		n.stop()
+		if rejected, _ := filepath.Glob(n.path("disk/*/*/elements.db.*")); len(rejected) > 0 && p.Has(release.Collections) {
+			t.Errorf("%s has set files aside: %v", n, rejected)
+		}
+	})
+}
