@@ -378,7 +378,7 @@ func (p *peer) owes(region string, d *load, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.active
-	if l == nil || !l.peerHello.Receive || !p.shares[region].Replicated() || p.rounds.regions[region] > 0 {
+	if l == nil || !l.peerHello.Receive || !p.shares[region].Replicated() || p.isComparedLocked(region) {
 		return false
 	}
 	heard := l.syncHeard.Load()

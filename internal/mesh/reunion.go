@@ -323,3 +323,11 @@ func (m *Mesh) dropBesideRelease(l *link) {
 		m.c.Logger.Info("restored elements are fetched again: a peer of an earlier release may have removed some", "region", region, "keys", dropped)
 	}
 }
+
+// isComparedLocked reports whether a region that is being loaded needs no further round with the peer. A restored one
+// needs that of either side: the first may only join two versions of a hash, of which the second removes a field.
+func (p *peer) isComparedLocked(region string) bool {
+	_, restored := p.m.reunion.stored.Coverages[region]
+	needsTheirs := restored && p.known.Version >= coverageVersion
+	return p.rounds.regions[region] > 0 && (p.rounds.through > 0 || !needsTheirs)
+}

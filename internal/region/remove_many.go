@@ -40,6 +40,7 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 			return cache.Reply{Stamp: stamp}
 		}
 		n = r.applyRangeTombstone(now, op, name, stamp)
+		r.mem.evict() // of tombstones
 		r.noteLateRemoval(c.Origin, n > 0)
 	}
 	if foreign(c) {
@@ -99,7 +100,6 @@ func (r *Region) sweep(judge func(rec *record) verdict) (n int) {
 		}
 		return v
 	})
-	r.mem.evict() // of tombstones
 	return n
 }
 

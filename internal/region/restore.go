@@ -15,6 +15,7 @@ import (
 // The journal must ignore what it is given meanwhile. EndRestore follows the last record.
 func (r *Region) Restore(now int64, kind byte, c *cache.Change) error {
 	e := &c.Element
+	r.mem.restoring = true
 	if kind == recordTouched {
 		r.touch(now, e.Key, e.Stamp.UnixMilli())
 		return nil
@@ -104,6 +105,7 @@ const renewalGrace = 7 * 24 * time.Hour
 
 // EndRestore drops what has expired while the node was stopped, and applies the bounds.
 func (r *Region) EndRestore(now int64, stopped time.Duration) {
+	r.mem.restoring = false
 	if stopped > r.settings.Retention/4 {
 		r.stoppedFor, r.graceEnds = stopped.Milliseconds(), now+renewalGrace.Milliseconds()
 	}

@@ -49,6 +49,8 @@ type table struct {
 	evictions atomic.Uint64 // of live entries
 	unsent    atomic.Int64  // versions that patches hold back, in all shards
 
+	restoring bool // the records of a journal say what was evicted; set only before the region is used
+
 	timedHashes   atomic.Int64 // those in shard.deadlines
 	expiredFields atomic.Uint64
 
@@ -202,7 +204,7 @@ func (t *table) store(rec record, hash uint64, now int64) {
 func (t *table) storeAt(s *shard, e *entry, slot uint32, rec *record, hash uint64, now int64) *entry {
 	fresh, size := e == nil, int64(len(rec.Key)+rec.Value.Size())
 	if fresh {
-		if t.policy == byFrequency && t.maxObjects > 0 {
+		if t.policy == byFrequency && t.maxObjects > 0 && !t.restoring {
 			t.makeRoom(s, rec.Attr)
 		}
 		if !s.ranked && t.ranksEarly() {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/node"
 )
 
 const persistentFile = "jcs.default.cacheattributes.Persist=true\n" + orderedFile
@@ -348,4 +349,45 @@ func TestCopiedDirectoryIsAnotherNode(t *testing.T) {
 			t.Errorf("%d nodes", nodes)
 		}
 	})
+}
+
+// The log of a running peer arrives before the comparison has brought what was written earlier.
+func TestInterruptedMergeLosesNothing(t *testing.T) {
+	shortLog := func(c *orderedCluster) {
+		c.file = func(int) string { return persistentFile + "jcs.auxiliary.LTCP.attributes.LogBytes=1M\n" }
+	}
+	inOrderedCluster(t, 2, func(c *orderedCluster) {
+		c.client(1).run("SELECT 3", "SET first 1")
+		time.Sleep(time.Second)
+		c.isolate(2)
+		writer := c.client(1)
+		writer.run("SELECT 3", "SET missed 1")
+		for range 40 { // more than the log holds
+			writer.run("SET ballast " + strings.Repeat("x", 60<<10))
+		}
+		writer.run("DEL ballast")
+		time.Sleep(10 * time.Second)
+		c.disks[1].SetFailure(errors.New("broken")) // so that the files of h2 have the last writes
+		c.delay(1, 2, 400*time.Millisecond)
+		c.net.HealAll()
+		for range 10_000 {
+			writer.run("INCR busy")
+			time.Sleep(10 * time.Millisecond)
+			if r, _ := c.hosts[2].node.Store("Rep"); node.OfStore(r).Len() > 1 {
+				break
+			}
+		}
+		c.isolate(2)
+		time.Sleep(time.Second)
+		c.powerFail(1, 2)
+		c.disks[1].SetFailure(nil)
+		c.delay(1, 2, hop)
+		c.net.HealAll()
+		c.boot(1, 2)
+		for host := range c.hosts {
+			client := c.client(host)
+			client.run("SELECT 3", "DEL busy")
+			client.expectContents("first=1; missed=1")
+		}
+	}, shortLog)
 }
