@@ -71,7 +71,9 @@ func main() {
 	if *persist {
 		all = []system{{"Redis, always", *redisPath, startSyncingRedis(1)}, {"Redis, always, WAIT 1", *redisPath, startSyncingRedis(2)},
 			{"Lateral, 1 member", *lateral, persisting(1, startSpread)}, {"2, at the leader", *lateral, persisting(2, startAtLeader)},
-			{"2, spread", *lateral, persisting(2, startSpread)}, {"3, spread", *lateral, persisting(3, startSpread)}}
+			{"2, spread", *lateral, persisting(2, startSpread)}, {"3, spread", *lateral, persisting(3, startSpread)},
+			{"baseline, 1 member", *baseline, withArgs(*otherArgs, persisting(1, startSpread))},
+			{"baseline, 2, spread", *baseline, withArgs(*otherArgs, persisting(2, startSpread))}}
 	}
 	if err := run(slices.DeleteFunc(all, func(s system) bool { return s.program == "" })); err != nil {
 		log.Fatal(err)

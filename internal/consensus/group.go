@@ -26,6 +26,7 @@ type Group struct {
 	progress  atomic.Uint64
 	busy      atomic.Pointer[[]message] // for keepAlive, replaced at each tick
 	wake      chan struct{}
+	alarm     *time.Timer   // see environment.wakeAfter
 	left      chan struct{} // closed when Leave may return
 	closeLeft func()
 	done      chan struct{} // closed when the member has stopped
@@ -56,8 +57,10 @@ const (
 func New(c Config, t Transport, log *slog.Logger) *Group {
 	g := &Group{out: outbox{transport: t}, log: log, started: time.Now(), wake: make(chan struct{}, 1), left: make(chan struct{}), done: make(chan struct{})}
 	g.closeLeft = sync.OnceFunc(func() { close(g.left) })
+	g.alarm = time.NewTimer(gatherTime)
 	g.m = newMember(c, environment{send: g.out.add, hurry: g.out.hurry, keepLog: keepLog, loggedReads: loggedReads,
-		offload: g.offload, version: version, needs: needsVersion, rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+		offload: g.offload, wakeAfter: func(d time.Duration) { g.alarm.Reset(d) },
+		version: version, needs: needsVersion, rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		monotonic: func() time.Duration { return time.Since(g.started) }})
 	g.status.Store(new(g.m.status()))
 	g.unready.Store(new(g.m.unready()))
@@ -119,6 +122,7 @@ func (g *Group) Run(ctx context.Context) {
 		case <-ticker.C:
 			tick = true
 		case <-held.C:
+		case <-g.alarm.C:
 		case <-g.wake:
 			runtime.Gosched() // clients that are about to add a request go first
 		}

@@ -53,6 +53,7 @@ func (w *world) equip(p *process) {
 		return
 	}
 	p.Disk = &Disk{FS: fusedFS{w.disks[slot].Mount(), w, slot}, Dir: diskDir, Places: func() []string { return []string{w.places[slot]} }}
+	p.wakeAfter = func(d time.Duration) { w.on(p, d, func() {}) }
 	p.offload = func(work func(context.Context) func()) {
 		j := &job{work}
 		p.jobs = append(p.jobs, j)

@@ -134,6 +134,7 @@ func (m *member) apply(e *pb.Entry) error {
 		m.requests.proposed = proposal{}
 		m.reply(own.reads)
 		m.reportCommitted(replies)
+		m.gather(&m.requests.all, own.size, len(m.requests.queue)+len(m.requests.unsent))
 	} else if now > m.now() || !m.appliesLate(e) {
 		m.setClock(now)
 	}

@@ -95,6 +95,7 @@ type environment struct {
 	send      func(to Addr, m *message)
 	hurry     func() // sends what send has gathered, before the step ends
 	monotonic func() time.Duration
+	wakeAfter func(time.Duration) // has advance called, in place of an earlier such wish
 	// offload runs work that waits for the disk, and then its result as an event of the member.
 	offload func(work func(context.Context) (then func()))
 	rand    *rand.Rand

@@ -28,12 +28,14 @@ type requests struct {
 	// gathering holds further requests back until the leader's next entry or heartbeat. They could
 	// not be executed before that entry is acknowledged, and share a packet with the acknowledgement.
 	gathering bool
-	moved     int    // the most requests that this step has sent, executed or applied at once
-	applied   []item // the replies in the last entry
-	busyTerm  uint64 // the term whose leader was executing a slow request when it was last heard
+	moved     int       // the most requests that this step has sent, executed or applied at once
+	applied   []item    // the replies in the last entry
+	own       gathering // of a follower's unsent requests
+	busyTerm  uint64    // the term whose leader was executing a slow request when it was last heard
 
 	// Of the leader.
 	queue    []item
+	all      gathering // of the queue
 	proposed proposal
 	logged   []item   // room for the replies of a batch
 	reached  []uint64 // the members that have been sent the proposed entry
@@ -42,6 +44,7 @@ type requests struct {
 // A proposal is the batch that awaits its commit.
 type proposal struct {
 	term, index       uint64
+	size              int      // in requests
 	reads             []item   // replies that are not in the entry
 	awaited, deciding []uint64 // see traffic.go
 }
@@ -108,7 +111,10 @@ func (m *member) forward() {
 	if len(r.unsent) == 0 || !m.caughtUp() || r.gathering && len(r.sent) > 0 && !m.leads() {
 		return
 	}
-	// Waiting for the next requests of clients that were just answered gains 10 to 20 % of throughput
+	if !m.leads() && m.gathers(&r.own, len(r.unsent)) {
+		return
+	}
+	// Without a disk, waiting for the next requests of clients that were just answered gains 10 to 20 % of throughput
 	// with 8 to 16 of them, and costs milliseconds when they do not come.
 	r.gathering, r.moved = true, max(r.moved, len(r.sent)+len(r.unsent))
 	items, size := r.queue, 0
@@ -229,12 +235,16 @@ func (m *member) noteCommitted(replies []item) {
 func (m *member) answer(replies []item) {
 	r := &m.requests
 	r.moved = max(r.moved, len(replies))
+	sent := len(r.sent)
 	for i := range replies {
 		if c := m.sentCall(&replies[i]); c != nil {
 			c.finish(replies[i].data, nil)
 		}
 	}
 	r.sent = slices.DeleteFunc(r.sent, (*call).finished)
+	if !m.leads() {
+		m.gather(&r.own, sent-len(r.sent), len(r.unsent))
+	}
 }
 
 // reply sends replies to their origins.
@@ -287,6 +297,9 @@ func (m *member) lead() bool {
 	if len(r.queue) == 0 && !due {
 		return false
 	}
+	if m.gathers(&r.all, len(r.queue)) {
+		return false
+	}
 	if m.quickOnly && slices.ContainsFunc(r.queue, func(q item) bool { return m.Machine.Slow(q.data) }) {
 		m.postponed = true
 		return false
@@ -319,7 +332,7 @@ func (m *member) execute() {
 		}
 	}
 	n := len(reads) + len(logged)
-	r.proposed = proposal{m.term, m.applied + 1, reads, m.awaited(r.queue[:n]), m.deciding()}
+	r.proposed = proposal{m.term, m.applied + 1, n, reads, m.awaited(r.queue[:n]), m.deciding()}
 	r.reached = r.reached[:0]
 	r.queue, r.moved = slices.Delete(r.queue, 0, n), max(r.moved, len(r.queue))
 	if mutant.Off(mutant.ReadsWaitForCommit) {

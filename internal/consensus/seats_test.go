@@ -55,17 +55,18 @@ func TestClonesStartTogether(t *testing.T) {
 func TestCloneThatCannotSeeItsOriginal(t *testing.T) {
 	w := onDisks(t, 1, 2, 3)
 	w.cut[0][2], w.cut[2][0] = true, true
-	w.clone(0, 2)
+	w.cut[1][2] = true
+	w.clone(0, 2) // of an idle member, so its files are not older
 	w.places[2] = w.places[0]
 	w.start(2)
-	clone, original := w.procs[2], w.procs[0]
-	clone.version = 0 // nothing is relayed to it
+	original := w.procs[0]
 	for range 300 {
 		w.run(10 * time.Millisecond)
 		if holder := w.procs[1].peer(original.id); holder == nil || holder.addr() != original.Addr {
 			t.Fatal("the clone has the seat")
 		}
 	}
+	w.expect(t, 1, opIncr, 2)
 }
 
 // Each side of the partition has two of three seats.

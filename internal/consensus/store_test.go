@@ -272,6 +272,7 @@ func TestFullDiskOfOneOfThree(t *testing.T) {
 	l, p := w.leader(), w.follower(1)
 	w.disks[l.slot].SetFailure(syscall.ENOSPC)
 	w.expect(t, p.slot, opIncr, 2)
+	w.expect(t, p.slot, opRead, 2) // needs another leader
 	if st := l.status(); !strings.Contains(l.unready(), "no space left") || !strings.Contains(st.Disk.Problem, "no space left") {
 		t.Errorf("%q, %+v", l.unready(), st.Disk)
 	}
@@ -307,6 +308,28 @@ func TestSlowDiskIsReported(t *testing.T) {
 	w.slowDisks[l.slot] = 0
 	w.run(time.Minute)
 	w.goesOn(t, l.slot, 2)
+}
+
+func TestClientsShareOneSync(t *testing.T) {
+	const clients, each = 16, 30
+	w := onDisks(t, 1, 1, 1)
+	answered, before := 0, w.disks[0].Syncs()
+	var ask func(left int)
+	ask = func(left int) {
+		w.submit(w.procs[0], input{op: opIncr}, func(uint64, error) {
+			answered++
+			if left > 1 {
+				w.after(w.upTo(300*time.Microsecond), func() { ask(left - 1) })
+			}
+		})
+	}
+	for range clients {
+		ask(each)
+	}
+	w.until(time.Second, func() bool { return answered == clients*each })
+	if syncs := w.disks[0].Syncs() - before; answered != clients*each || syncs > each*3/2 {
+		t.Errorf("%d syncs for %d requests of %d clients", syncs, answered, clients)
+	}
 }
 
 func TestFilesStaySmall(t *testing.T) {

@@ -62,6 +62,7 @@ func (n *Node) openExact(c *ccf.Region) (*exactEngine, error) {
 	}
 	if c.Persist {
 		group.Disk = &consensus.Disk{FS: n.fs, Dir: x.dir(), Places: x.places}
+		group.Expect = nil // a sync lasts longer than a poll
 	}
 	x.state = exact.New(exact.Config{
 		Name:       c.Name,
