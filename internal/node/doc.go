@@ -20,6 +20,8 @@
 // The exact engine (exact.go) passes each command to package exact. exact_group.go runs its Raft
 // group, and exact_change.go and exact_move.go change a region to or from that mode.
 //
+// persist.go keeps the memory engines with Persist in the state directory, and persist_load.go restores them.
+//
 // limit.go divides the memory limit, and refuses writes for this node or a smaller peer.
 //
 // A member becomes known in:
