@@ -52,6 +52,9 @@ type commands struct {
 	Keygen keygenCmd  `cmd:"" help:"Create or rotate a cluster secret."`
 	Demo   demo.Cmd   `cmd:"" help:"Run and demonstrate a four-process cluster on loopback."`
 
+	Backup backupCmd `cmd:"" help:"Write the Redis databases to an RDB file."`
+	Import importCmd `cmd:"" help:"Load an RDB file, or copy and follow a running Redis."`
+
 	Recover recoverCmd `cmd:"" help:"Let an exact region go on after the loss of its majority."`
 
 	Bench bench.Cmd `cmd:"" help:"Measure a cluster: throughput, propagation, recovery, what a failure loses."`

@@ -150,6 +150,8 @@ type inspector interface {
 	// Sizes and SampleReads are those of history.Region.
 	Sizes(yield func(key string, bytes int) bool)
 	SampleReads() (stop func() (keys []string, weight int))
+	// NewImage prepares an Image. A caveat says what it may lack.
+	NewImage(ctx context.Context) (_ Image, caveat string, err error)
 	// Watch opens a queue of at most room events.
 	Watch(room int) *region.Watcher
 	// Fronted notes that a listener serves the region, which logs evictions by itself.

@@ -21,13 +21,14 @@ const (
 
 // accept accepts connections until ctx ends. serving is the context of their commands.
 func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
+	_, trusted := ln.(trustedListener)
 	pause := firstPause
 	for {
 		conn, err := ln.Accept()
 		switch {
 		case err == nil:
 			pause = firstPause
-			s.serve(serving, conn)
+			s.serve(serving, conn, trusted)
 		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 			return
 		default: // out of descriptors, most likely
@@ -39,8 +40,8 @@ func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 }
 
 // serve gives a connection to an event loop, or else to a goroutine of its own.
-func (s *Server) serve(ctx context.Context, conn net.Conn) {
-	c := s.addClient(ctx, conn)
+func (s *Server) serve(ctx context.Context, conn net.Conn, trusted bool) {
+	c := s.addClient(ctx, conn, trusted)
 	if c == nil {
 		refuseConnection(conn)
 		return
@@ -55,7 +56,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) {
 }
 
 // addClient returns a client for a connection, or nil if there are too many.
-func (s *Server) addClient(ctx context.Context, conn net.Conn) *client {
+func (s *Server) addClient(ctx context.Context, conn net.Conn, trusted bool) *client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.clients) >= s.maxClients() {
@@ -68,6 +69,10 @@ func (s *Server) addClient(ctx context.Context, conn net.Conn) *client {
 	s.counts.connections.Add(1)
 	s.lastID++
 	c := newClient(ctx, s, s.lastID, conn)
+	if trusted {
+		c.trusted = true
+		c.markAuthenticated(true)
+	}
 	s.clients[c.id] = c
 	if !c.authenticated {
 		s.addUnauthenticatedLocked(c)

@@ -27,13 +27,14 @@ import (
 // arrives after the reply to UNSUBSCRIBE.
 type client struct {
 	// These never change.
-	server *Server
-	id     uint64
-	conn   net.Conn
-	socket *rawsock.Socket // conn, if an event loop can serve it; else nil
-	ip     netip.Addr
-	born   int64              // in Server.second
-	cancel context.CancelFunc // of the session's context
+	server  *Server
+	id      uint64
+	conn    net.Conn
+	socket  *rawsock.Socket // conn, if an event loop can serve it; else nil
+	ip      netip.Addr
+	born    int64              // in Server.second
+	cancel  context.CancelFunc // of the session's context
+	trusted bool               // it needs no password, and is never closed as idle; see Trusted
 
 	// Other goroutines read these while the client works.
 	name, libName, libVersion label
@@ -73,6 +74,7 @@ type client struct {
 	subscriptions subscriptions
 	track         trackState
 	refusals      refusals
+	sync          syncOptions
 	messages      heldMessages
 	tally         tally
 	watch         stopwatch

@@ -19,6 +19,7 @@ func newTable() *command.Table {
 		command.GroupTransactions: transactionCommands(),
 		command.GroupPubSub:       pubsubCommands(),
 		command.GroupConnection:   append(connectionCommands(), diagnosisCommands()...),
+		command.GroupBackup:       backupCommands(),
 	})
 }
 

@@ -17,6 +17,14 @@ import (
 // notCompared are the commands, or subcommands, that the comparison with a real redis-server
 // leaves out, with the reason.
 var notCompared = []struct{ name, why string }{
+	{"SAVE", "test/transfer has it with real servers"},
+	{"BGSAVE", "its reply depends on the time; see TestSave"},
+	{"LASTSAVE", "its reply depends on the time; see TestSave"},
+	{"SYNC", "test/transfer has it with real servers"},
+	{"REPLCONF", "test/transfer has it with real servers"},
+	{"MIGRATE", "test/transfer has it with real servers"},
+	{"LATERAL.BACKUP", "it is not Redis's"},
+	{"LATERAL.LAYOUT", "it is not Redis's"},
 	{"CLIENT SETINFO", "came with Redis 7.2, and Debian's is 7.0"},
 	{"CLIENT NO-TOUCH", "came with Redis 7.2"},
 }

@@ -11,6 +11,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/exact"
 	"lateral/internal/order"
+	"lateral/internal/resp/backup"
 	"lateral/internal/resp/keyspace"
 	"lateral/secret"
 )
@@ -50,6 +51,12 @@ type Config struct {
 	Atomic func(open bool)
 	// Memory returns the memory of a result of Open. Both it and its result may be nil.
 	Memory func(keyspace.Store) *keyspace.Memory
+
+	// Image and RegionStatus serve backups and imports, which are refused if they are nil. SaveDir is the
+	// directory of SAVE's file; it is made when first needed.
+	Image        backup.Source
+	RegionStatus func(region string) cache.RegionStatus
+	SaveDir      string
 
 	// OnDemand and Exists are those of keyspace.Config.
 	OnDemand map[int]string

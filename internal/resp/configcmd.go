@@ -136,6 +136,8 @@ func (s *Server) reportedOptions() map[string]string {
 		"appendonly":                 appendOnly,
 		"client-output-buffer-limit": fmt.Sprintf("normal 0 0 0 slave 0 0 0 pubsub %d 0 0", s.limits.Load().pushes),
 		"cluster-enabled":            "no",
+		"dbfilename":                 dumpFile,
+		"dir":                        s.config.SaveDir,
 		"databases":                  strconv.Itoa(databases),
 		"latency-monitor-threshold":  strconv.FormatInt(s.spikes.millis.Load(), 10),
 		"latency-tracking":           "yes",

@@ -52,7 +52,7 @@ func runReset(c *client, _ [][]byte) error {
 	c.replyMode = replyOn
 	c.setProtocol(false)
 	c.readOnly.Store(false)
-	c.setAuthenticated(c.server.config.Authenticator == nil)
+	c.setAuthenticated(c.server.config.Authenticator == nil || c.trusted)
 	c.out.Simple("RESET")
 	return nil
 }

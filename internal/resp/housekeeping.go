@@ -58,6 +58,9 @@ func (s *Server) closeIfOverdue(c *client, now int64) {
 
 func (s *Server) isIdle(c *client, now int64) bool {
 	timeout := s.options.idleSeconds.Load()
+	if c.trusted {
+		return false
+	}
 	if timeout == 0 || c.subscribed.Load() || c.monitoring.Load() || c.waiting.Load() {
 		return false
 	}

@@ -60,7 +60,7 @@ var infoSections = []infoSection{
 		} else {
 			line("loading", 0)
 		}
-		line("rdb_bgsave_in_progress", 0)
+		s.saver.describe(line)
 		writeLogOnDisk(s.nodeStatus().Persistence, line)
 	}},
 	{"Stats", func(s *Server, line func(string, any)) {

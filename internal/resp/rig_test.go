@@ -24,6 +24,7 @@ import (
 	"lateral/internal/exact"
 	"lateral/internal/node"
 	"lateral/internal/resp"
+	"lateral/internal/resp/backup"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
@@ -138,6 +139,11 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 	c.MeanLifetime = func(name string) time.Duration { store, _ := n.Store(name); return node.OfStore(store).MeanLifetime() }
 	c.Order = node.OfNode(n).Order()
 	c.Exact = func(name string) *exact.Region { store, _ := n.Store(name); return node.OfStore(store).Exact() }
+	regionOf := func(name string) *node.Region { store, _ := n.Store(name); return node.OfStore(store) }
+	c.Image = func(ctx context.Context, name string) (backup.Image, string, error) {
+		return regionOf(name).NewImage(ctx)
+	}
+	c.SaveDir = filepath.Join(t.TempDir(), "saved")
 	c.Memory = func(r keyspace.Store) *keyspace.Memory {
 		if store, ok := r.(*lateral.Store); ok && node.OfStore(store).DirectMemory() != nil {
 			b := node.OfStore(store)

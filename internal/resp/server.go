@@ -63,6 +63,9 @@ type Server struct {
 	unread      atomic.Int64                     // bytes pending for all clients together
 	statsReset  atomic.Pointer[cache.RespStatus] // at the last CONFIG RESETSTAT
 
+	saver   saver
+	sending chan struct{} // full while a snapshot is sent to a client
+
 	foreignLog, loadingLog, memoryLog logLimiter
 }
 
@@ -81,6 +84,7 @@ func New(c Config) (*Server, error) {
 		started: time.Now(),
 		clients: map[uint64]*client{},
 	}
+	s.saver.server, s.sending = s, make(chan struct{}, 1)
 	s.budget.holders = map[*account]bool{}
 	s.fitLimits()
 	s.space, err = keyspace.New(keyspace.Config{
@@ -170,6 +174,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	s.drain(cancel)
 	cancel()
 	background.Wait()
+	s.saver.background.Wait()
 	return nil
 }
 

@@ -87,6 +87,7 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 		}
 		lns = append(lns, ln)
 	}
+	lns = append(lns, v.listenForCommands()...)
 	v.resp.Store(api)
 	g, ctx := errgroup.WithContext(ctx)
 	e.watchFiles(ctx, g, v.log)
@@ -112,6 +113,7 @@ func (v *service) openRESP(auth *secret.Door) (*resp.Server, error) {
 		Authenticator: auth, Service: v.options.Service, Version: lateral.Version, Node: v.node.Status().Node,
 		MaxClients: v.options.RespMaxClients, IdleTimeout: v.options.RespIdle, StopGrace: stopGrace, Logger: v.log, Mesh: v.node.Channels(), Notify: notify, Notified: v.saveNotifications,
 		HasReader: v.options.RespReadPasswordFile != "", Status: v.node.Status, MeanLifetime: v.meanLifetime,
+		Image: v.regionImage, RegionStatus: v.regionStatus, SaveDir: v.saveDir(),
 		Limit: memoryLimit{v}, ClientCeiling: clientCeiling(),
 		Order: node.OfNode(v.node).Order(), Atomic: node.OfNode(v.node).Atomic(),
 		Exact: v.exactRegion, Memory: directMemory, Open: func(name string) (keyspace.Store, error) { return v.openRegion(name) }})

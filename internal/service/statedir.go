@@ -25,19 +25,8 @@ func (v *service) stateDir() string {
 	if !persists && !slices.ContainsFunc(v.config.Regions, recordsMembers) {
 		return ""
 	}
-	ofSystemd, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
-	if dir := cmp.Or(o.StateDir, ofSystemd); dir != "" {
-		return dir
-	}
-	if o.OwnRuntimeDir && !host.InMemory(o.RuntimeDir) {
-		return o.RuntimeDir
-	}
-	dir, err := userStateDir()
-	if err == nil {
-		if o.OwnRuntimeDir { // several clusters on one machine may have the same services
-			runtimeDir, _ := filepath.Abs(o.RuntimeDir)
-			dir = filepath.Join(dir, runtimeDir)
-		}
+	dir, given, err := o.findStateDir()
+	if err == nil && !given {
 		err = os.MkdirAll(dir, 0o700)
 	}
 	if err != nil && persists { // the node refuses to start: the runtime directory would not outlast a reboot
@@ -49,6 +38,23 @@ func (v *service) stateDir() string {
 		return o.RuntimeDir
 	}
 	return dir
+}
+
+// findStateDir chooses the state directory, and makes nothing. Unless it is given, it may not exist yet.
+func (o *Options) findStateDir() (dir string, given bool, err error) {
+	ofSystemd, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
+	if dir := cmp.Or(o.StateDir, ofSystemd); dir != "" {
+		return dir, true, nil
+	}
+	if o.OwnRuntimeDir && !host.InMemory(o.RuntimeDir) {
+		return o.RuntimeDir, true, nil
+	}
+	dir, err = userStateDir()
+	if o.OwnRuntimeDir { // several clusters on one machine may have the same services
+		runtimeDir, _ := filepath.Abs(o.RuntimeDir)
+		dir = filepath.Join(dir, runtimeDir)
+	}
+	return dir, false, err
 }
 
 // userStateDir also applies to root: the packaged service could not read files that root had created

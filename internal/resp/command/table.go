@@ -23,6 +23,7 @@ const (
 	GroupTransactions = "Transactions and scripts"
 	GroupPubSub       = "Pub/sub"
 	GroupConnection   = "Connection and service"
+	GroupBackup       = "Backup and moving keys"
 )
 
 func dataGroups() []Group {
@@ -38,6 +39,7 @@ func dataGroups() []Group {
 		{"Places", "geo", slices.Concat(geoCommands, geoSearchCommands)},
 		{"Streams", "stream", slices.Concat(streamCommands, streamReadCommands)},
 		{"Consumer groups", "stream", slices.Concat(streamGroupCommands, streamDeliveryCommands, streamClaimCommands, streamInfoCommands)},
+		{GroupBackup, "keyspace", dumpCommands},
 		{"Java values", "", javaCommands},
 		{GroupTransactions, "transaction", slices.Concat(watchCommands, scriptCommands)},
 		{GroupPubSub, "pubsub", publishCommands},
@@ -159,9 +161,9 @@ var hints = []struct{ names, hint string }{
 		"functions are not supported; scripts are (EVAL)"},
 	{"cluster asking",
 		"this is no Redis Cluster; every node of the mesh answers for every key: connect without cluster mode"},
-	{"replicaof slaveof psync sync replconf",
-		"nodes of the mesh find each other; there is nothing to replicate by hand"},
-	{"save bgsave bgrewriteaof shutdown debug swapdb migrate dump restore",
+	{"replicaof slaveof psync",
+		"nodes of the mesh find each other; there is nothing to replicate by hand; lateral import and lateral backup move data in and out"},
+	{"bgrewriteaof shutdown debug swapdb",
 		"lateral has no such thing"},
 }
 

@@ -10,11 +10,12 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A Newer names a server that is newer than Debian's Redis 7.0. ".ci/run servers" installs them.
+// A Newer names a server that is not Debian's Redis 7.0. ".ci/run servers" installs them.
 type Newer string
 
 // Their exact versions are in .ci/versions.
 const (
+	Redis6  Newer = "redis6" // older, for its files and its replication stream
 	Redis74 Newer = "redis7" // the version that Lateral reports
 	Redis8  Newer = "redis8"
 	Valkey9 Newer = "valkey9"

@@ -57,7 +57,10 @@ func (s *Server) Start() {
 		lab.Missing(s.t, "needs redis-server and redis-cli: apt-get install redis-server")
 	}
 	args := append([]string{"--port", strconv.Itoa(s.Port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", s.Dir,
-		"--logfile", filepath.Join(s.Dir, "log"), "--enable-debug-command", "yes"}, s.Args...)
+		"--logfile", filepath.Join(s.Dir, "log")}, s.Args...)
+	if !strings.Contains(s.program, string(Redis6)) { // that allows DEBUG anyway
+		args = append(args, "--enable-debug-command", "yes")
+	}
 	if s.sentinel {
 		args = append([]string{filepath.Join(s.Dir, "sentinel.conf"), "--sentinel"}, s.Args...)
 	}

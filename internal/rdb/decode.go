@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rdb
+
+import (
+	"math"
+	"strconv"
+)
+
+// value reads a value of a type.
+func (in *input) value(encoding byte) (v Value) {
+	in.room = MaxValue
+	b := builder{in: in}
+	if in.version.ofValkey() && encoding > typeStreamActive {
+		b.readValkey(encoding)
+	} else {
+		b.read(encoding)
+	}
+	if b.Kind != List && in.err == nil {
+		b.checkDistinct()
+	}
+	return b.Value
+}
+
+// A builder collects a value.
+type builder struct {
+	Value
+	in *input
+}
+
+func (b *builder) read(encoding byte) {
+	in := b.in
+	switch encoding {
+	case typeString:
+		b.Text = in.text()
+		in.charge(len(b.Text) - memberCost)
+	case typeList:
+		b.plain(List, func() Member { return Member{Name: in.text()} })
+	case typeSet:
+		b.plain(Set, func() Member { return Member{Name: in.text()} })
+	case typeSortedText:
+		b.plain(SortedSet, func() Member { return Member{Name: in.text(), Score: b.textScore()} })
+	case typeSorted:
+		b.plain(SortedSet, func() Member { return Member{Name: in.text(), Score: math.Float64frombits(in.little(8))} })
+	case typeHash:
+		b.plain(Hash, func() Member { return Member{Name: in.text(), Value: in.text()} })
+	case typeListZiplist:
+		b.packed(List, ziplist, 1)
+	case typeListZiplists:
+		b.Kind = List
+		in.repeat(func() { b.packed(List, ziplist, 1) })
+	case typeListListpacks:
+		b.Kind = List
+		in.repeat(b.listNode)
+	case typeSetIntset:
+		b.packed(Set, intset, 1)
+	case typeSetListpack:
+		b.packed(Set, listpack, 1)
+	case typeSortedZiplist:
+		b.packed(SortedSet, ziplist, 2)
+	case typeSortedListpack:
+		b.packed(SortedSet, listpack, 2)
+	case typeHashZipmap:
+		b.packed(Hash, zipmap, 2)
+	case typeHashZiplist:
+		b.packed(Hash, ziplist, 2)
+	case typeHashListpack:
+		b.packed(Hash, listpack, 2)
+	case typeHashTimesEarly:
+		b.hashWithTimes(1)
+	case typeHashTimes:
+		b.hashWithTimes(in.milliseconds())
+	case typeHashPackTimesEarly:
+		b.packed(Hash, listpack, 3)
+	case typeHashPackTimes:
+		in.milliseconds() // the earliest of the times
+		b.packed(Hash, listpack, 3)
+	case typeStream, typeStreamCounted, typeStreamActive, typeStreamProducers, typeStreamReleased:
+		b.Kind, b.Stream = Stream, in.stream(encoding)
+	case typeModule, typeModuleOld:
+		in.unsupported("the module type %s", moduleName(in.length()))
+	case typeArray:
+		in.unsupported("the array type of Redis 8.8")
+	default:
+		in.unsupported("type %d of RDB version %d", encoding, in.version)
+	}
+}
+
+func (b *builder) readValkey(encoding byte) {
+	in := b.in
+	if encoding != typeValkeyHashTimes {
+		in.unsupported("type %d of Valkey's RDB version %d", encoding, in.version)
+		return
+	}
+	b.plain(Hash, func() Member {
+		m := Member{Name: in.text(), Value: in.text()}
+		if at := in.milliseconds(); at != noValkeyTime {
+			m.Expires = max(at, 1)
+		}
+		return m
+	})
+}
+
+const noValkeyTime = -1
+
+func (b *builder) add(m Member) {
+	b.in.charge(len(m.Name) + len(m.Value))
+	if math.IsNaN(m.Score) || m.Expires < 0 {
+		b.in.damaged("member %.64q has no valid score or lifetime", m.Name)
+	}
+	b.Members = append(b.Members, m)
+}
+
+func (b *builder) plain(kind Kind, member func() Member) {
+	b.Kind = kind
+	b.in.repeat(func() { b.add(member()) })
+}
+
+// hashWithTimes reads fields that each begin with 0, or with when they expire, counted from 1 at the earliest.
+func (b *builder) hashWithTimes(earliest int64) {
+	in := b.in
+	b.plain(Hash, func() Member {
+		after := int64(in.length())
+		m := Member{Name: in.text(), Value: in.text()}
+		if after != 0 {
+			m.Expires = earliest + after - 1
+		}
+		return m
+	})
+}
+
+// packed reads a compact encoding that has so many words for each member.
+func (b *builder) packed(kind Kind, unpack packing, width int) {
+	b.Kind = kind
+	var words [3]string
+	n := 0
+	ok := unpack(b.in.text(), func(word string) bool {
+		words[n] = word
+		n = (n + 1) % width
+		if n == 0 {
+			b.add(b.memberOf(words[:width]))
+		}
+		return b.in.err == nil
+	})
+	if !ok || n != 0 {
+		b.in.damaged("a compact encoding is not valid")
+	}
+}
+
+func (b *builder) memberOf(words []string) Member {
+	m := Member{Name: words[0]}
+	switch b.Kind {
+	case SortedSet:
+		m.Score = scoreOf(words[1])
+	case Hash:
+		m.Value = words[1]
+	}
+	if len(words) == 3 {
+		at, err := strconv.ParseInt(words[2], 10, 64)
+		if err != nil {
+			b.in.damaged("field %.64q has no valid lifetime", m.Name)
+		}
+		m.Expires = at
+	}
+	return m
+}
+
+// listNode reads a listpack, or one item that is too large for it.
+func (b *builder) listNode() {
+	const oneItem, manyItems = 1, 2
+	switch container := b.in.length(); container {
+	case oneItem:
+		b.add(Member{Name: b.in.text()})
+	case manyItems:
+		b.packed(List, listpack, 1)
+	default:
+		b.in.damaged("a part of a list has the unknown encoding %d", container)
+	}
+}
+
+// scoreOf returns NaN for a text that is no number.
+func scoreOf(text string) float64 {
+	score, err := strconv.ParseFloat(text, 64)
+	if err != nil {
+		return math.NaN()
+	}
+	return score
+}
+
+func (b *builder) textScore() float64 {
+	switch length := b.in.byte(); length {
+	case 253:
+		return math.NaN()
+	case 254:
+		return math.Inf(1)
+	case 255:
+		return math.Inf(-1)
+	default:
+		return scoreOf(b.in.raw(uint64(length)))
+	}
+}
+
+func (b *builder) checkDistinct() {
+	name, found := repeated(b.Members, func(m *Member) string { return m.Name })
+	if found {
+		b.in.damaged("member %.64q occurs twice", name)
+	}
+}
+
+// repeated returns a name that two items have.
+func repeated[T any](items []T, nameOf func(*T) string) (name string, found bool) {
+	if len(items) < 2 {
+		return "", false
+	}
+	seen := make(map[string]struct{}, len(items))
+	for i := range items {
+		name = nameOf(&items[i])
+		seen[name] = struct{}{}
+		if len(seen) <= i {
+			return name, true
+		}
+	}
+	return "", false
+}
+
+// moduleName returns the nine characters that the id of a module's type has above its version.
+func moduleName(id uint64) string {
+	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
+	var name [9]byte
+	for i := range name {
+		name[i] = alphabet[id>>(58-6*i)&63]
+	}
+	return string(name[:])
+}

@@ -1,0 +1,223 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rdb
+
+import (
+	"encoding/binary"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+)
+
+// An input reads the lengths and strings of a file or a payload. After the first error every read
+// returns zero, so loops check err.
+type input struct {
+	from    io.Reader // nil: buf has all
+	buf     []byte
+	at      int    // in buf, of the next byte
+	before  int64  // bytes that precede buf
+	sum     uint64 // of those
+	version Version
+	room    int // what the current value may still take; see MaxValue
+	notes   []string
+	err     error
+}
+
+const bufferSize = 256 << 10
+
+func (in *input) offset() int64 { return in.before + int64(in.at) }
+
+func (in *input) fail(err error) {
+	if in.err == nil {
+		in.err = err
+	}
+}
+
+func (in *input) damaged(format string, args ...any) {
+	in.fail(fmt.Errorf("%w: %s", ErrDamaged, fmt.Sprintf(format, args...)))
+}
+
+func (in *input) unsupported(format string, args ...any) {
+	in.fail(fmt.Errorf("%s is %w", fmt.Sprintf(format, args...), ErrUnsupported))
+}
+
+// charge counts a member of the current value.
+func (in *input) charge(bytes int) {
+	in.room -= bytes + memberCost
+	if in.room < 0 {
+		in.fail(ErrTooLarge)
+	}
+}
+
+// fill reads until the buffer has n bytes, at most bufferSize.
+func (in *input) fill(n int) {
+	if in.from == nil {
+		in.damaged("it ends early")
+		return
+	}
+	in.sum = updateSum(in.sum, in.buf[:in.at])
+	in.before += int64(in.at)
+	kept := copy(in.buf, in.buf[in.at:])
+	got, err := io.ReadAtLeast(in.from, in.buf[kept:cap(in.buf)], n-kept)
+	in.buf, in.at = in.buf[:kept+got], 0
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
+		in.damaged("it ends early")
+	} else if err != nil {
+		in.fail(err)
+	}
+}
+
+// take returns n bytes, which are valid until the next read, or nil after an error.
+func (in *input) take(n int) []byte {
+	if in.err == nil && len(in.buf)-in.at < n {
+		in.fill(n)
+	}
+	if in.err != nil {
+		return nil
+	}
+	in.at += n
+	return in.buf[in.at-n : in.at]
+}
+
+// little reads an unsigned number of up to eight bytes, the lowest first.
+func (in *input) little(size int) uint64 {
+	var b [8]byte
+	copy(b[:], in.take(size))
+	return binary.LittleEndian.Uint64(b[:])
+}
+
+// big is little with the highest byte first.
+func (in *input) big(size int) uint64 {
+	var b [8]byte
+	copy(b[8-size:], in.take(size))
+	return binary.BigEndian.Uint64(b[:])
+}
+
+func (in *input) byte() byte          { return byte(in.little(1)) }
+func (in *input) milliseconds() int64 { return int64(in.little(8)) }
+
+// signed extends the sign of a number of so many bytes.
+func signed(n uint64, size int) int64 { return int64(n<<(64-8*size)) >> (64 - 8*size) }
+
+// The first byte of a length.
+const (
+	length14      = 0x40
+	length32      = 0x80
+	length64      = 0x81
+	lengthSpecial = 0xc0 // no length: the lower bits name an encoding of a string
+	specialLZF    = 3    // the numbers below it are integers of 1, 2 and 4 bytes
+)
+
+func (in *input) lengthOrSpecial() (n uint64, special bool) {
+	switch first := in.byte(); {
+	case first < length14:
+		return uint64(first), false
+	case first < length32:
+		return uint64(first&^length14)<<8 | uint64(in.byte()), false
+	case first == length32:
+		return in.big(4), false
+	case first == length64:
+		return in.big(8), false
+	case first >= lengthSpecial:
+		return uint64(first &^ lengthSpecial), true
+	}
+	in.damaged("a length has an unknown encoding")
+	return 0, false
+}
+
+func (in *input) length() uint64 {
+	n, special := in.lengthOrSpecial()
+	if special {
+		in.damaged("a string stands in place of a length")
+		return 0
+	}
+	return n
+}
+
+// repeat reads a count, and calls f so often, up to the first error.
+func (in *input) repeat(f func()) {
+	for n := in.length(); n > 0 && in.err == nil; n-- {
+		f()
+	}
+}
+
+func (in *input) text() string {
+	n, special := in.lengthOrSpecial()
+	switch {
+	case !special:
+		return in.raw(n)
+	case n < specialLZF:
+		return strconv.FormatInt(signed(in.little(1<<n), 1<<n), 10)
+	case n == specialLZF:
+		return in.compressed()
+	}
+	in.damaged("a string has the unknown encoding %d", n)
+	return ""
+}
+
+// raw reads a string. Its memory grows as the bytes arrive.
+func (in *input) raw(n uint64) string {
+	if n <= bufferSize {
+		return string(in.take(int(n)))
+	}
+	if n > maxPacked {
+		in.fail(ErrTooLarge)
+	}
+	var b strings.Builder
+	for n > 0 && in.err == nil {
+		piece := min(n, bufferSize)
+		b.Write(in.take(int(piece)))
+		n -= piece
+	}
+	return b.String()
+}
+
+func (in *input) compressed() string {
+	packedSize := in.length()
+	size := in.length()
+	packed := in.raw(packedSize)
+	if size > maxPacked {
+		in.fail(ErrTooLarge)
+	}
+	if in.err != nil {
+		return ""
+	}
+	plain, ok := decompress(packed, int(size))
+	if !ok {
+		in.damaged("a compressed string is not valid")
+	}
+	return plain
+}
+
+// decompress reads LZF. A control byte below 32 precedes a run of literal bytes. Any other has the length
+// of a repetition in its upper three bits, and the upper bits of the distance in the lower five.
+func decompress(packed string, size int) (plain string, ok bool) {
+	const bestRatio = 88 // three bytes stand for 264 at most
+	if size > bestRatio*len(packed) {
+		return "", false
+	}
+	out := make([]byte, 0, size)
+	for c := (cursor{rest: packed}); c.rest != ""; {
+		control := int(c.little(1))
+		if control < 32 {
+			out = append(out, c.take(uint64(control)+1)...)
+		} else {
+			n := control >> 5
+			if n == 7 {
+				n += int(c.little(1))
+			}
+			from := len(out) - (control&31)<<8 - int(c.little(1)) - 1
+			if from < 0 {
+				return "", false
+			}
+			for i := range n + 2 { // the source may overlap what is appended
+				out = append(out, out[from+i])
+			}
+		}
+		if c.short || len(out) > size {
+			return "", false
+		}
+	}
+	return string(out), len(out) == size
+}

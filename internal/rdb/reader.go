@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rdb
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// A Reader reads a file, key by key. It may read ahead, but never waits for more than the file has.
+type Reader struct {
+	in       input
+	database int
+	streamed int // see StreamDatabase
+}
+
+// NewReader returns a Reader of a file from its first byte on.
+func NewReader(from io.Reader) *Reader {
+	return &Reader{in: input{from: from, buf: make([]byte, 0, bufferSize)}}
+}
+
+// Offset returns how many bytes have been decoded.
+func (r *Reader) Offset() int64 { return r.in.offset() }
+
+// Version returns that of the file, once Next has been called.
+func (r *Reader) Version() Version { return r.in.version }
+
+// Notes names what has been skipped or changed so far.
+func (r *Reader) Notes() []string { return r.in.notes }
+
+func (in *input) note(text string) {
+	if len(in.notes) < maxNotes && !slices.Contains(in.notes, text) {
+		in.notes = append(in.notes, text)
+	}
+}
+
+// Next returns the next key, also if it has expired. After the last it checks the file's checksum, and
+// returns io.EOF. Any other error says where in the file it was found.
+func (r *Reader) Next() (Entry, error) {
+	in := &r.in
+	if in.version == 0 {
+		r.header()
+	}
+	var expires int64
+	for in.err == nil {
+		switch op := in.byte(); {
+		case in.err != nil:
+		case op == opExpiresMs:
+			expires = max(in.milliseconds(), 1)
+		case op == opExpires:
+			expires = max(1000*int64(in.little(4)), 1)
+		case op >= opFirst:
+			r.opcode(op)
+		default:
+			e := Entry{Database: r.database, Key: in.text(), Expires: expires}
+			e.Value = in.value(op)
+			if in.err != nil {
+				return Entry{}, fmt.Errorf("key %.100q of database %d, at byte %d: %w", e.Key, e.Database, in.offset(), in.err)
+			}
+			if !e.Empty() { // old servers have written such keys, and newer ones skip them
+				return e, nil
+			}
+			expires = 0
+		}
+	}
+	if in.err == io.EOF {
+		return Entry{}, io.EOF
+	}
+	return Entry{}, fmt.Errorf("at byte %d: %w", in.offset(), in.err)
+}
+
+const headerSize = 9
+
+func (r *Reader) header() {
+	in := &r.in
+	header := string(in.take(headerSize))
+	digits, ofValkey := strings.CutPrefix(header, "VALKEY")
+	ofRedis := false
+	if !ofValkey {
+		digits, ofRedis = strings.CutPrefix(header, "REDIS")
+	}
+	n, err := strconv.ParseUint(digits, 10, 16)
+	in.version = Version(n)
+	if err != nil || ofValkey == ofRedis {
+		in.damaged("it does not begin as an RDB file does")
+	} else if !in.version.known() || in.version.ofValkey() != ofValkey {
+		in.unsupported("the format %s", header)
+	}
+}
+
+func (r *Reader) opcode(op byte) {
+	in := &r.in
+	switch op {
+	case opSelect:
+		n := in.length()
+		if n > maxDatabase {
+			in.damaged("there is no database %d", n)
+		}
+		r.database = int(n)
+	case opAux:
+		name := in.text()
+		value := in.text()
+		r.aux(name, value)
+	case opResize:
+		in.length()
+		in.length()
+	case opSlotInfo:
+		in.length()
+		in.length()
+		in.length()
+	case opIdle:
+		in.length()
+	case opFrequency:
+		in.byte()
+	case opFunction:
+		in.note(fmt.Sprintf("skipped the function library %.64q", libraryName(in.text())))
+	case opFunctionOld:
+		in.unsupported("a function of a release candidate of Redis 7.0")
+	case opModuleData:
+		r.skipModuleData()
+	case opKeyMetadata:
+		if in.version.ofValkey() {
+			in.unsupported("a slot migration in progress")
+		} else {
+			in.unsupported("metadata that a module has attached to a key")
+		}
+	case opEnd:
+		r.end()
+	default:
+		in.unsupported("opcode %d of RDB version %d", op, in.version)
+	}
+}
+
+func (r *Reader) aux(name, value string) {
+	switch {
+	case name == "repl-stream-db":
+		r.streamed, _ = strconv.Atoi(value)
+	case name == "lua":
+		r.in.note("skipped cached scripts, which clients send again")
+	case name == "aof-base" && value == "1":
+		r.in.note("this is the base of an append-only file: the writes in its incremental files are not in it")
+	}
+}
+
+// StreamDatabase returns the database that is selected in the replication stream after a snapshot. A
+// primary begins with SELECT, but a replica passes its own primary's stream on as it is.
+func StreamDatabase(snapshot io.ReaderAt) int {
+	r := NewReader(io.NewSectionReader(snapshot, 0, bufferSize))
+	r.Next() // the settings precede the keys; the reader of those reports any damage
+	return max(r.streamed, 0)
+}
+
+// libraryName finds the name in a first line such as "#!lua name=sessions".
+func libraryName(code string) string {
+	line, _, _ := strings.Cut(code, "\n")
+	_, name, _ := strings.Cut(line, "name=")
+	name, _, _ = strings.Cut(name, " ")
+	return name
+}
+
+// skipModuleData reads what a module keeps apart from keys, such as the definition of a search index. Each
+// item of it begins with its type.
+func (r *Reader) skipModuleData() {
+	const end, signedInt, unsignedInt, float, double, text = 0, 1, 2, 3, 4, 5
+	in := &r.in
+	in.note("skipped the settings of the module type " + moduleName(in.length()))
+	for item := in.length(); item != end; item = in.length() {
+		switch item {
+		case signedInt, unsignedInt:
+			in.length()
+		case float:
+			in.take(4)
+		case double:
+			in.take(8)
+		case text:
+			in.text()
+		default:
+			in.damaged("a module's data has the unknown item %d", item)
+		}
+	}
+}
+
+// firstWithSum is the first version of a file that ends with a checksum.
+const firstWithSum = 5
+
+func (r *Reader) end() {
+	in := &r.in
+	if in.version >= firstWithSum {
+		computed := updateSum(in.sum, in.buf[:in.at])
+		stored := in.little(8)
+		if stored == 0 {
+			in.note("the file has no checksum (rdbchecksum no), so damage may go unnoticed")
+		} else if stored != computed {
+			in.damaged("the checksum is wrong")
+		}
+	}
+	in.fail(io.EOF)
+}
+
+// ErrPayload refuses a payload before its value is read.
+var ErrPayload = errors.New("the version or the checksum of the payload is wrong")
+
+const trailerSize = 2 + 8
+
+// DecodePayload reads a result of DUMP. The value shares no memory with it.
+func DecodePayload(payload []byte) (Value, error) {
+	size := len(payload) - trailerSize
+	if size < 0 {
+		return Value{}, ErrPayload
+	}
+	in := input{buf: payload[:size], version: Version(binary.LittleEndian.Uint16(payload[size:]))}
+	if !in.version.known() || binary.LittleEndian.Uint64(payload[size+2:]) != updateSum(0, payload[:size+2]) {
+		return Value{}, ErrPayload
+	}
+	v := in.value(in.byte())
+	if v.Empty() || in.at != size {
+		in.damaged("the payload is not one value")
+	}
+	if in.err != nil {
+		return Value{}, in.err
+	}
+	return v, nil
+}
+
+// PayloadVersion returns the version of a valid payload.
+func PayloadVersion(payload string) Version {
+	c := cursor{rest: payload[max(len(payload)-trailerSize, 0):]}
+	return Version(c.little(2))
+}

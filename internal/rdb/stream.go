@@ -1,0 +1,329 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rdb
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// A stream's entries are in nodes. A node is an ID and a listpack of these elements:
+//
+//	head    live entries, deleted entries, number of fields, their names, 0
+//	entry   flags, time and sequence as differences to the node's ID, fields, number of elements so far
+//
+// The fields of an entry are the values for the names of the head, or a count and so many pairs.
+const (
+	entryDeleted    = 1
+	entryHeadFields = 2
+)
+
+const idSize = 16
+
+// ReleasedOwner is the consumer that gets the pending entries which XNACK of Redis 8.8 has left without one.
+const ReleasedOwner = "released"
+
+func (in *input) id() ID    { return ID{in.length(), in.length()} }
+func (in *input) rawID() ID { return ID{in.big(8), in.big(8)} }
+
+func (in *input) stream(encoding byte) *StreamValue {
+	s := &StreamValue{}
+	in.repeat(func() { in.streamNode(s) })
+	length := in.length()
+	s.LastID, s.Added = in.id(), length
+	if encoding >= typeStreamCounted {
+		in.id() // of the first entry
+		s.MaxDeleted = in.id()
+		s.Added = in.length()
+	}
+	if length != uint64(len(s.Entries)) {
+		in.damaged("a stream of %d entries has %d", length, len(s.Entries))
+	} else if length > 0 && s.Entries[length-1].ID.Compare(s.LastID) > 0 {
+		in.damaged("an entry of a stream is beyond its last ID")
+	}
+	in.repeat(func() { s.Groups = append(s.Groups, in.group(encoding)) })
+	if name, found := repeated(s.Groups, func(g *Group) string { return g.Name }); found {
+		in.damaged("group %.64q occurs twice", name)
+	}
+	if encoding >= typeStreamProducers {
+		in.skipProducers()
+	}
+	return s
+}
+
+func (in *input) streamNode(s *StreamValue) {
+	key := []byte(in.text())
+	r := newListpackReader(in.text())
+	if len(key) != idSize {
+		in.damaged("a node of a stream has no ID")
+		return
+	}
+	base := ID{binary.BigEndian.Uint64(key), binary.BigEndian.Uint64(key[8:])}
+	live := r.number()
+	r.number() // deleted entries
+	names := in.words(r, r.number())
+	r.number()
+	for r.more() && in.err == nil {
+		room := in.room
+		flags := r.number()
+		e := StreamEntry{ID: ID{base.Time + uint64(r.number()), base.Seq + uint64(r.number())}}
+		if flags&entryHeadFields != 0 {
+			e.Words = in.valuesFor(r, names)
+		} else {
+			e.Words = in.words(r, 2*r.number())
+		}
+		r.number()
+		if flags&entryDeleted != 0 {
+			in.room = room
+			continue
+		}
+		in.addEntry(s, e)
+		live--
+	}
+	if live != 0 || !r.complete() {
+		in.damaged("a node of a stream is not valid")
+	}
+}
+
+// wordCost is what a word of an entry counts with, beyond its bytes.
+const wordCost = 1
+
+func (in *input) words(r *listpackReader, n int64) (words []string) {
+	for ; n > 0 && r.more() && in.err == nil; n-- {
+		word := r.next()
+		in.charge(len(word) + wordCost - memberCost)
+		words = append(words, word)
+	}
+	if n != 0 {
+		r.fail()
+	}
+	return words
+}
+
+func (in *input) valuesFor(r *listpackReader, names []string) []string {
+	values := in.words(r, int64(len(names)))
+	words := make([]string, 0, 2*len(values))
+	for i, value := range values {
+		in.charge(len(names[i]) + wordCost - memberCost)
+		words = append(words, names[i], value)
+	}
+	return words
+}
+
+func (in *input) addEntry(s *StreamValue, e StreamEntry) {
+	var previous ID
+	if n := len(s.Entries); n > 0 {
+		previous = s.Entries[n-1].ID
+	}
+	if len(e.Words) == 0 || e.ID.Compare(previous) <= 0 {
+		in.damaged("an entry of a stream is empty or out of order")
+	}
+	in.charge(idSize)
+	s.Entries = append(s.Entries, e)
+}
+
+func (in *input) group(encoding byte) Group {
+	g := Group{Name: in.text(), LastID: in.id(), Read: UnknownRead}
+	in.charge(len(g.Name) + idSize)
+	if encoding >= typeStreamCounted {
+		g.Read = max(int64(in.length()), UnknownRead)
+	}
+	in.repeat(func() {
+		in.charge(idSize)
+		g.Pending = append(g.Pending, Pending{ID: in.rawID(), Delivered: in.milliseconds(), Deliveries: in.length()})
+	})
+	slices.SortFunc(g.Pending, func(a, b Pending) int { return a.ID.Compare(b.ID) })
+	owned := make([]bool, len(g.Pending))
+	in.repeat(func() {
+		c := Consumer{Name: in.text(), Seen: in.milliseconds()}
+		c.Active = c.Seen
+		if encoding >= typeStreamActive {
+			c.Active = in.milliseconds()
+		}
+		in.charge(len(c.Name) + idSize)
+		in.assignPending(&g, owned, c.Name)
+		g.Consumers = append(g.Consumers, c)
+	})
+	if encoding >= typeStreamReleased {
+		in.assignReleased(&g, owned)
+	}
+	if name, found := repeated(g.Consumers, func(c *Consumer) string { return c.Name }); found {
+		in.damaged("consumer %.64q occurs twice", name)
+	}
+	if slices.Contains(owned, false) { // an ID that occurs twice has one without
+		in.damaged("group %.64q has a pending entry without a consumer", g.Name)
+	}
+	return g
+}
+
+// assignPending reads the IDs of a consumer's pending entries, and returns how many there are.
+func (in *input) assignPending(g *Group, owned []bool, consumer string) (n int) {
+	in.repeat(func() {
+		i, found := slices.BinarySearchFunc(g.Pending, in.rawID(), func(p Pending, id ID) int { return p.ID.Compare(id) })
+		if !found || owned[i] {
+			in.damaged("consumer %.64q has an entry that is not pending for it", consumer)
+			return
+		}
+		owned[i], g.Pending[i].Consumer = true, consumer
+		n++
+	})
+	return n
+}
+
+func (in *input) assignReleased(g *Group, owned []bool) {
+	released := in.assignPending(g, owned, ReleasedOwner)
+	if released == 0 {
+		return
+	}
+	if !slices.ContainsFunc(g.Consumers, func(c Consumer) bool { return c.Name == ReleasedOwner }) {
+		g.Consumers = append(g.Consumers, Consumer{Name: ReleasedOwner, Active: -1})
+	}
+	in.note("stream entries that XNACK has released are pending for the consumer " + ReleasedOwner + ", and can be claimed at once")
+}
+
+// skipProducers reads what Redis 8.6 keeps to recognise a repeated XADD.
+func (in *input) skipProducers() {
+	in.length() // for how long
+	in.length() // how many for each producer
+	in.repeat(func() {
+		in.text()
+		in.repeat(func() {
+			in.text()
+			in.id()
+		})
+		in.note("skipped the message IDs of idempotent producers (XADD IDMP)")
+	})
+	in.length() // two counters
+	in.length()
+}
+
+// A written node ends at the limits that servers have by default.
+const (
+	nodeEntries = 100
+	nodeBytes   = 4096
+)
+
+func (o *output) id(id ID) {
+	o.length(id.Time)
+	o.length(id.Seq)
+}
+
+func (o *output) rawID(id ID) {
+	o.b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(o.b, id.Time), id.Seq)
+}
+
+func (o *output) stream(s *StreamValue) {
+	nodes := splitIntoNodes(s.Entries)
+	o.count(len(nodes))
+	var w listpackWriter
+	for _, entries := range nodes {
+		o.count(idSize)
+		o.rawID(entries[0].ID)
+		packed := packNode(&w, entries)
+		o.count(len(packed))
+		o.b = append(o.b, packed...)
+		o.spill()
+	}
+	o.count(len(s.Entries))
+	o.id(s.LastID)
+	if o.version >= Redis7 {
+		var first ID
+		if len(s.Entries) > 0 {
+			first = s.Entries[0].ID
+		}
+		o.id(first)
+		o.id(s.MaxDeleted)
+		o.length(s.Added)
+	}
+	o.count(len(s.Groups))
+	for i := range s.Groups {
+		o.group(&s.Groups[i])
+	}
+}
+
+func splitIntoNodes(entries []StreamEntry) (nodes [][]StreamEntry) {
+	from, size := 0, 0
+	for i, e := range entries {
+		for _, word := range e.Words {
+			size += len(word)
+		}
+		if size >= nodeBytes || i+1-from == nodeEntries || i+1 == len(entries) {
+			nodes = append(nodes, entries[from:i+1])
+			from, size = i+1, 0
+		}
+	}
+	return nodes
+}
+
+func packNode(w *listpackWriter, entries []StreamEntry) []byte {
+	head := entries[0]
+	w.reset()
+	w.number(int64(len(entries)))
+	w.number(0)
+	w.number(int64(len(head.Words) / 2))
+	for i := 0; i < len(head.Words); i += 2 {
+		w.text(head.Words[i])
+	}
+	w.number(0)
+	for _, e := range entries {
+		before := w.count
+		short := sameFields(e.Words, head.Words)
+		if short {
+			w.number(entryHeadFields)
+		} else {
+			w.number(0)
+		}
+		w.number(int64(e.ID.Time - head.ID.Time))
+		w.number(int64(e.ID.Seq - head.ID.Seq))
+		if !short {
+			w.number(int64(len(e.Words) / 2))
+		}
+		for i, word := range e.Words {
+			if !short || i%2 == 1 {
+				w.text(word)
+			}
+		}
+		w.number(int64(w.count - before))
+	}
+	return w.finish()
+}
+
+func sameFields(a, b []string) bool {
+	if len(a) != len(b) {
+		return false
+	}
+	for i := 0; i < len(a); i += 2 {
+		if a[i] != b[i] {
+			return false
+		}
+	}
+	return true
+}
+
+func (o *output) group(g *Group) {
+	o.text(g.Name)
+	o.id(g.LastID)
+	if o.version >= Redis7 {
+		o.length(uint64(g.Read))
+	}
+	owned := map[string][]ID{}
+	o.count(len(g.Pending))
+	for _, p := range g.Pending {
+		o.rawID(p.ID)
+		o.little(uint64(p.Delivered))
+		o.length(p.Deliveries)
+		owned[p.Consumer] = append(owned[p.Consumer], p.ID)
+	}
+	o.count(len(g.Consumers))
+	for _, c := range g.Consumers {
+		o.text(c.Name)
+		o.little(uint64(c.Seen))
+		if o.version >= Valkey8 {
+			o.little(uint64(c.Active))
+		}
+		o.count(len(owned[c.Name]))
+		for _, id := range owned[c.Name] {
+			o.rawID(id)
+		}
+	}
+}

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rdb
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A Kind is the type of a value.
+type Kind uint8
+
+// The kinds.
+const (
+	String Kind = iota
+	List
+	Set
+	SortedSet
+	Hash
+	Stream
+)
+
+// An Entry is a key with its value.
+type Entry struct {
+	Database int
+	Key      string
+	Expires  int64 // ms since 1970; 0: never
+	Value
+}
+
+// A Value is independent of its encoding. Only the field of its kind is set.
+type Value struct {
+	Kind    Kind
+	Text    string
+	Members []Member // of a list, a set, a sorted set or a hash; those of a list may repeat
+	Stream  *StreamValue
+}
+
+// A Member is an item of a list, a member of a set or a sorted set, or a field of a hash.
+type Member struct {
+	Name    string  // of a list: the item
+	Value   string  // of a field
+	Score   float64 // never NaN
+	Expires int64   // of a field, in ms since 1970; 0: never
+}
+
+// HasFieldLifetimes reports whether the value is a hash with a field that expires.
+func (v *Value) HasFieldLifetimes() bool {
+	return slices.ContainsFunc(v.Members, func(m Member) bool { return m.Expires != 0 })
+}
+
+// Empty reports whether the value is a collection without members, which no server keeps. A stream
+// exists without entries.
+func (v *Value) Empty() bool { return v.Kind != String && v.Kind != Stream && len(v.Members) == 0 }
+
+// An ID identifies an entry of a stream.
+type ID struct{ Time, Seq uint64 }
+
+// Compare orders IDs.
+func (id ID) Compare(o ID) int {
+	return cmp.Or(cmp.Compare(id.Time, o.Time), cmp.Compare(id.Seq, o.Seq))
+}
+
+// A StreamValue is a stream with its consumer groups.
+type StreamValue struct {
+	Entries    []StreamEntry // by ID
+	LastID     ID            // no entry has a larger one
+	MaxDeleted ID
+	Added      uint64 // entries since the stream began
+	Groups     []Group
+}
+
+// A StreamEntry has fields and values in turn, at least one of each.
+type StreamEntry struct {
+	ID    ID
+	Words []string
+}
+
+// UnknownRead is the Group.Read of a group that has not counted its entries.
+const UnknownRead = -1
+
+// A Group is a consumer group.
+type Group struct {
+	Name      string
+	LastID    ID
+	Read      int64     // entries, or UnknownRead
+	Pending   []Pending // by ID
+	Consumers []Consumer
+}
+
+// A Pending is an entry that was delivered and not acknowledged.
+type Pending struct {
+	ID         ID
+	Consumer   string // one of the group's
+	Delivered  int64  // ms since 1970
+	Deliveries uint64
+}
+
+// A Consumer has its times in ms since 1970. Active is -1 if it has never been given an entry.
+type Consumer struct {
+	Name         string
+	Seen, Active int64
+}

@@ -1,0 +1,271 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package respclient is the client's side of RESP2, for copying keys between servers. Unlike the usual
+// libraries it hands out the raw stream, on which a snapshot and the writes after it arrive.
+package respclient
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	// maxLine bounds a status, an error or a length; the longest, an error of a script, has some hundred bytes.
+	maxLine = 64 << 10
+	// maxReply bounds a reply, or a command of a replication stream. It has room for two of the largest values.
+	maxReply = 132 << 20
+	// maxDepth bounds arrays within arrays; a transaction of stream commands has five levels.
+	maxDepth = 8
+)
+
+// replyCost is what an element counts with towards maxReply, beyond its bytes.
+const replyCost = 48
+
+// ErrProtocol is wrapped if the other side does not speak RESP2, or exceeds a limit. The error has none of its bytes.
+var ErrProtocol = errors.New("the answer is not in the Redis protocol")
+
+// An Error is an error reply.
+type Error string
+
+func (e Error) Error() string { return string(e) }
+
+// Is reports whether an error is a reply that begins with a word.
+func Is(err error, word string) bool {
+	reply, ok := errors.AsType[Error](err)
+	return ok && strings.HasPrefix(string(reply), word)
+}
+
+// A Reply is any reply.
+type Reply struct {
+	Type  byte   // '+', '-', ':', '$' or '*'; 0 for null
+	Text  string // also of an integer
+	Items []Reply
+}
+
+// Null reports whether there is no value.
+func (r Reply) Null() bool { return r.Type == 0 }
+
+// Int returns an integer, or 0.
+func (r Reply) Int() int64 {
+	n, _ := strconv.ParseInt(r.Text, 10, 64)
+	return n
+}
+
+// Err returns an error reply, or the first one in an array, as an Error.
+func (r Reply) Err() error {
+	if r.Type == '-' {
+		return Error(r.Text)
+	}
+	for _, item := range r.Items {
+		if err := item.Err(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Texts returns those of the items.
+func (r Reply) Texts() []string {
+	texts := make([]string, len(r.Items))
+	for i, item := range r.Items {
+		texts[i] = item.Text
+	}
+	return texts
+}
+
+// Field returns a value of a reply of INFO, or "".
+func (r Reply) Field(name string) string {
+	_, rest, _ := strings.Cut("\n"+r.Text, "\n"+name+":")
+	value, _, _ := strings.Cut(rest, "\r")
+	return value
+}
+
+// A Reader reads replies.
+type Reader struct {
+	*bufio.Reader
+	// Decoded counts the bytes that Line and Reply have read.
+	Decoded int64
+	room    int
+}
+
+// NewReader returns a Reader of a stream.
+func NewReader(from io.Reader) *Reader { return &Reader{Reader: bufio.NewReaderSize(from, maxLine)} }
+
+// Line returns the next line that is not empty. A server sends empty ones while it prepares a snapshot.
+func (r *Reader) Line() (string, error) {
+	for {
+		line, err := r.ReadSlice('\n')
+		if err == bufio.ErrBufferFull {
+			return "", ErrProtocol
+		}
+		if err != nil {
+			return "", err
+		}
+		r.Decoded += int64(len(line))
+		if text := strings.TrimRight(string(line), "\r\n"); text != "" {
+			return text, nil
+		}
+	}
+}
+
+// Reply reads one. An error reply is no error.
+func (r *Reader) Reply() (Reply, error) {
+	r.room = maxReply
+	return r.reply(0)
+}
+
+func (r *Reader) reply(depth int) (Reply, error) {
+	line, err := r.Line()
+	if err != nil {
+		return Reply{}, err
+	}
+	reply := Reply{Type: line[0]}
+	r.room -= replyCost + len(line)
+	if r.room < 0 {
+		return Reply{}, errTooLong
+	}
+	if strings.IndexByte("+-:", reply.Type) >= 0 {
+		reply.Text = line[1:]
+		return reply, nil
+	}
+	n, err := strconv.Atoi(line[1:])
+	switch {
+	case err != nil || n < -1 || depth == maxDepth:
+		return Reply{}, ErrProtocol
+	case reply.Type != '$' && reply.Type != '*':
+		return Reply{}, ErrProtocol
+	case n == -1:
+		return Reply{}, nil
+	case reply.Type == '$':
+		reply.Text, err = r.bulk(n)
+		return reply, err
+	}
+	for range n {
+		item, err := r.reply(depth + 1)
+		if err != nil {
+			return Reply{}, err
+		}
+		reply.Items = append(reply.Items, item)
+	}
+	return reply, nil
+}
+
+var errTooLong = fmt.Errorf("%w, or has more than %d MiB", ErrProtocol, maxReply>>20)
+
+// bulk reads a string. Its memory grows as the bytes arrive.
+func (r *Reader) bulk(n int) (string, error) {
+	if n > r.room {
+		return "", errTooLong
+	}
+	r.room -= n
+	var b strings.Builder
+	for left := n + 2; left > 0; {
+		piece, err := r.Peek(min(left, r.Size()))
+		if err != nil {
+			return "", err
+		}
+		b.Write(piece)
+		r.Discard(len(piece))
+		left -= len(piece)
+	}
+	r.Decoded += int64(n) + 2
+	text, ended := strings.CutSuffix(b.String(), "\r\n")
+	if !ended {
+		return "", ErrProtocol
+	}
+	return text, nil
+}
+
+// A Conn is a connection to a server. One goroutine may send while another reads.
+type Conn struct {
+	*Reader
+	conn net.Conn
+	out  *bufio.Writer
+}
+
+// New returns a client on a connection. Each read and write fails after timeout without progress; 0 is never.
+func New(conn net.Conn, timeout time.Duration) *Conn {
+	timed := timedConn{conn, timeout}
+	return &Conn{Reader: NewReader(timed), conn: conn, out: bufio.NewWriterSize(timed, bufferSize)}
+}
+
+const bufferSize = 64 << 10
+
+// Close ends the connection, and with it a read that waits.
+func (c *Conn) Close() { c.conn.Close() }
+
+// Send queues a request. Flush reports its error.
+func (c *Conn) Send(words ...string) {
+	c.head('*', len(words))
+	for _, word := range words {
+		c.head('$', len(word))
+		c.out.WriteString(word)
+		c.out.WriteString("\r\n")
+	}
+}
+
+func (c *Conn) head(mark byte, n int) {
+	b := strconv.AppendInt(append(c.out.AvailableBuffer(), mark), int64(n), 10)
+	c.out.Write(append(b, '\r', '\n'))
+}
+
+// Flush sends the queued requests.
+func (c *Conn) Flush() error { return c.out.Flush() }
+
+// Do sends a request and returns its reply. An error reply is an Error.
+func (c *Conn) Do(words ...string) (Reply, error) {
+	replies, err := c.Pipeline(words)
+	if err != nil {
+		return Reply{}, err
+	}
+	return replies[0], replies[0].Err()
+}
+
+// Pipeline sends requests together, and returns their replies. An error reply is no error.
+func (c *Conn) Pipeline(requests ...[]string) ([]Reply, error) {
+	for _, words := range requests {
+		c.Send(words...)
+	}
+	if err := c.Flush(); err != nil {
+		return nil, err
+	}
+	replies := make([]Reply, len(requests))
+	for i := range replies {
+		var err error
+		replies[i], err = c.Reply()
+		if err != nil {
+			return nil, err
+		}
+	}
+	return replies, nil
+}
+
+type timedConn struct {
+	conn    net.Conn
+	timeout time.Duration
+}
+
+func (t timedConn) Read(b []byte) (int, error) {
+	if t.timeout > 0 {
+		t.conn.SetReadDeadline(time.Now().Add(t.timeout))
+	}
+	return t.conn.Read(b)
+}
+
+func (t timedConn) Write(b []byte) (written int, err error) {
+	for written < len(b) && err == nil {
+		if t.timeout > 0 {
+			t.conn.SetWriteDeadline(time.Now().Add(t.timeout))
+		}
+		var n int
+		n, err = t.conn.Write(b[written:min(len(b), written+bufferSize)])
+		written += n
+	}
+	return written, err
+}

@@ -1,0 +1,301 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package transfer
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"lateral/internal/cli"
+	"lateral/internal/respclient"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/program"
+	"lateral/internal/testutil/redistest"
+)
+
+func TestMain(m *testing.M) { program.Main(m, cli.Main) }
+
+const patience = time.Minute
+
+// A server is a kind of source, with what it can do.
+type server struct {
+	name           string
+	start          func(testing.TB, ...string) *redistest.Server
+	backupFor      string
+	fieldLifetimes bool
+}
+
+var (
+	redis7  = server{"Redis 7.0", redistest.Start, "redis7", false}
+	redis8  = server{"Redis 8", redistest.Redis8.Start, "redis8", true}
+	valkey9 = server{"Valkey 9", redistest.Valkey9.Start, "valkey9", true}
+	servers = []server{
+		{"Redis 6", redistest.Redis6.Start, "redis6", false}, redis7,
+		{"Redis 7.4", redistest.Redis74.Start, "redis7.4", true}, redis8, valkey9,
+	}
+)
+
+func (s server) startSource(t *testing.T, args ...string) *redistest.Server {
+	return s.start(t, append([]string{"--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb"}, args...)...)
+}
+
+// load starts the server with a file, of which it checks every encoding.
+func (s server) load(t *testing.T, file string) *client {
+	loaded := s.start(t, "--dir", filepath.Dir(file), "--dbfilename", filepath.Base(file), "--sanitize-dump-payload", "yes")
+	return dial(t, loaded.Addr())
+}
+
+// A process is a run of the program.
+type process struct {
+	t      *testing.T
+	cmd    *exec.Cmd
+	ended  chan struct{}
+	mu     sync.Mutex
+	output bytes.Buffer
+}
+
+func (p *process) Write(b []byte) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.output.Write(b)
+}
+
+func (p *process) String() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.output.String()
+}
+
+func start(t *testing.T, args ...string) *process {
+	p := &process{t: t, cmd: exec.Command("lateral", args...), ended: make(chan struct{})}
+	p.cmd.Stdout, p.cmd.Stderr = p, p
+	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := p.cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		p.cmd.Wait()
+		close(p.ended)
+	}()
+	t.Cleanup(func() {
+		p.cmd.Process.Kill()
+		<-p.ended
+		if strings.Contains(p.String(), "DATA RACE") {
+			t.Errorf("%s:\n%s", args, p)
+		}
+	})
+	return p
+}
+
+// await waits until the process has printed a text so many times.
+func (p *process) await(text string, times int) {
+	p.t.Helper()
+	lab.Eventually(p.t, patience, func() error {
+		select {
+		case <-p.ended:
+			p.t.Fatalf("%s has ended before %q:\n%s", p.cmd.Args, text, p)
+		default:
+		}
+		if strings.Count(p.String(), text) < times {
+			return fmt.Errorf("%s has not printed %q:\n%s", p.cmd.Args, text, p)
+		}
+		return nil
+	})
+}
+
+// expect waits for the end of the process, and checks its exit status and parts of its output.
+func (p *process) expect(status int, texts ...string) {
+	p.t.Helper()
+	select {
+	case <-p.ended:
+	case <-time.After(patience):
+		p.t.Fatalf("%s does not end:\n%s", p.cmd.Args, p)
+	}
+	if got := p.cmd.ProcessState.ExitCode(); got != status {
+		p.t.Fatalf("%s: exit status %d:\n%s", p.cmd.Args, got, p)
+	}
+	for _, text := range texts {
+		if !strings.Contains(p.String(), text) {
+			p.t.Errorf("%s has not printed %q:\n%s", p.cmd.Args, text, p)
+		}
+	}
+}
+
+func (p *process) interrupt() *process {
+	p.cmd.Process.Signal(os.Interrupt)
+	return p
+}
+
+// A service is one node, with a runtime directory of its own.
+type service struct {
+	t         *testing.T
+	dir, addr string
+}
+
+// mixed has database 0 ordered, database 1 exact, and the keys that begin with "x:" in an exact region.
+const mixed = `jcs.region.Exact.cacheattributes.Mode=exact
+jcs.region.Exact.cacheattributes.RespMap=1
+jcs.region.Locks.cacheattributes.Mode=exact
+jcs.region.Locks.cacheattributes.RespMap=x:*
+`
+
+func startServices(t *testing.T, n int, config string, args ...string) (all []*service) {
+	lab.Long(t)
+	var peers []string
+	for range n {
+		peers = append(peers, "127.0.0.1:"+strconv.Itoa(lab.Port(t)))
+	}
+	for i, own := range peers {
+		dir, err := os.MkdirTemp("", "transfer") // that of the test is too long for a socket
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { os.RemoveAll(dir) })
+		_, port, _ := net.SplitHostPort(own)
+		text := config + fmt.Sprintf("jcs.default.cacheattributes.Founders=%d\njcs.region.Unused.cacheattributes.Mode=ordered\n", n)
+		for _, line := range []string{"UdpDiscoveryEnabled=false", "TcpListenerHost=127.0.0.1", "TcpListenerPort=" + port, "TcpServers=" + strings.Join(peers, ",")} {
+			text += "jcs.auxiliary.LTCP.attributes." + line + "\n"
+		}
+		s := &service{t, dir, "127.0.0.1:" + strconv.Itoa(lab.Port(t))}
+		file := writeFile(t, filepath.Join(dir, "cache.ccf"), text)
+		s.run(append([]string{"run", "--service", "s", "--host", fmt.Sprint("h", i), "--config", file, "--state-dir", dir, "--resp", s.addr}, args...)...)
+		all = append(all, s)
+	}
+	for _, s := range all {
+		s.run("mesh", "--wait", "40s", "--nodes", strconv.Itoa(n)).expect(0)
+		s.run("ready", "--wait", "40s").expect(0)
+	}
+	return all
+}
+
+func startService(t *testing.T, config string, args ...string) *service {
+	return startServices(t, 1, config, args...)[0]
+}
+
+func (s *service) run(args ...string) *process {
+	return start(s.t, append(args, "--runtime-dir", s.dir)...)
+}
+
+func writeFile(t *testing.T, path, text string) string {
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// A client ends the test at any error.
+type client struct {
+	t *testing.T
+	*respclient.Conn
+}
+
+func dial(t *testing.T, addr string) *client {
+	conn, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &client{t, respclient.New(conn, patience)}
+	t.Cleanup(c.Close)
+	return c
+}
+
+func (c *client) do(words ...string) respclient.Reply {
+	c.t.Helper()
+	reply, err := c.Do(words...)
+	if err != nil {
+		c.t.Fatalf("%.100q: %v", words, err)
+	}
+	return reply
+}
+
+// script runs requests that are separated by semicolons.
+func (c *client) script(lines string) {
+	c.t.Helper()
+	for line := range strings.SplitSeq(lines, ";") {
+		c.do(strings.Fields(line)...)
+	}
+}
+
+func (c *client) until(line, want string) {
+	c.t.Helper()
+	lab.Eventually(c.t, patience, func() error {
+		if got := c.do(strings.Fields(line)...).Text; got != want {
+			return fmt.Errorf("%s: %q, want %q", line, got, want)
+		}
+		return nil
+	})
+}
+
+// A proxy is a network that can fail.
+type proxy struct {
+	addr string
+
+	mu    sync.Mutex
+	down  bool
+	conns []net.Conn
+}
+
+func newProxy(t *testing.T, to string) *proxy {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &proxy{addr: ln.Addr().String()}
+	t.Cleanup(func() {
+		ln.Close()
+		p.setDown(true)
+	})
+	go func() {
+		for {
+			conn, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			p.connect(conn, to)
+		}
+	}()
+	return p
+}
+
+func (p *proxy) connect(near net.Conn, to string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	far, err := net.Dial("tcp", to)
+	if err != nil {
+		near.Close()
+		return
+	}
+	p.conns = append(p.conns, near, far)
+	for _, way := range [][2]net.Conn{{near, far}, {far, near}} {
+		go func() {
+			io.Copy(way[0], way[1])
+			way[0].Close()
+		}()
+	}
+	if p.down {
+		near.Close()
+		far.Close()
+	}
+}
+
+// setDown breaks all connections, and says whether new ones break too.
+func (p *proxy) setDown(down bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.down = down
+	for _, conn := range p.conns {
+		conn.Close()
+	}
+	p.conns = nil
+}

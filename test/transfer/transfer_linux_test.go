@@ -1,0 +1,290 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package transfer
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/redistest"
+)
+
+const caughtUp = "caught up: move"
+
+// expectEverywhere checks the data on all nodes, and in a server that has loaded a backup of the last.
+func expectEverywhere(t *testing.T, s server, nodes []*service, want map[string]string) {
+	t.Helper()
+	if len(want) < 100 {
+		t.Fatalf("the source has only %d keys", len(want))
+	}
+	for _, node := range nodes {
+		expectEqual(t, node.addr, contents(dial(t, node.addr), s), want)
+	}
+	file := filepath.Join(t.TempDir(), "out.rdb")
+	nodes[len(nodes)-1].run("backup", file, "--for", s.backupFor).expect(0, fmt.Sprint("wrote ", len(want), " keys"))
+	expectEqual(t, "the backup", contents(s.load(t, file), s), want)
+}
+
+func TestFileGoesInAndOutUnchanged(t *testing.T) {
+	for _, s := range servers {
+		t.Run(s.name, func(t *testing.T) {
+			source := s.startSource(t, "--list-compress-depth", "1")
+			c := dial(t, source.Addr())
+			newWriter(1, s).fill(c, 400)
+			settle(c)
+			c.do("SAVE")
+			node := startService(t, mixed)
+			node.run("import", filepath.Join(source.Dir, "dump.rdb")).expect(0, "imported")
+			expectEverywhere(t, s, []*service{node}, contents(c, s))
+		})
+	}
+}
+
+func TestBusyServerIsFollowed(t *testing.T) {
+	for i, s := range servers {
+		t.Run(s.name, func(t *testing.T) {
+			source := s.startSource(t, "--repl-diskless-sync", []string{"yes", "no"}[i%2])
+			c, w := dial(t, source.Addr()), newWriter(uint64(2+i), s)
+			w.fill(c, 150)
+			nodes := startServices(t, 2, mixed)
+			network := newProxy(t, source.Addr())
+
+			ctx, stopWriting := context.WithCancel(t.Context())
+			var writing errgroup.Group
+			writing.Go(func() error {
+				for ctx.Err() == nil {
+					if err := w.write(c.Conn); err != nil {
+						return err
+					}
+					c.Do("WAIT", "1", "20") // a slow machine must be able to catch up
+				}
+				return nil
+			})
+			importing := nodes[i%2].run("import", "redis://"+network.addr)
+			importing.await(caughtUp, 1)
+			watcher := dial(t, source.Addr())
+			for range 3 {
+				awaitWrites(watcher, 12)
+				network.setDown(false)
+			}
+			awaitWrites(watcher, 12)
+			stopWriting()
+			if err := writing.Wait(); err != nil {
+				t.Fatal(err)
+			}
+			settle(c)
+			importing.interrupt().expect(0, "writes after them")
+			if full := watcher.do("INFO", "stats").Field("sync_full"); full != "1" {
+				t.Errorf("%s snapshots", full)
+			}
+			expectEverywhere(t, s, nodes, contents(c, s))
+		})
+	}
+}
+
+// awaitWrites waits until a writer has made so many more rounds in database 0.
+func awaitWrites(c *client, rounds int64) {
+	goal := c.do("GET", "in").Int() + rounds
+	lab.Eventually(c.t, patience, func() error {
+		if n := c.do("GET", "in").Int(); n < goal {
+			return fmt.Errorf("round %d of %d", n, goal)
+		}
+		return nil
+	})
+}
+
+// A followed is a source that an import has caught up with.
+type followed struct {
+	server         *redistest.Server
+	source, target *client
+	network        *proxy
+	*process
+}
+
+func follow(t *testing.T, s server, config string, args ...string) *followed {
+	f := &followed{server: s.startSource(t, args...)}
+	node := startService(t, config)
+	f.source, f.target = dial(t, f.server.Addr()), dial(t, node.addr)
+	f.network = newProxy(t, f.server.Addr())
+	f.source.script("SET first 1")
+	f.process = node.run("import", "redis://"+f.network.addr)
+	f.await(caughtUp, 1)
+	return f
+}
+
+func TestSessionThatIsRenewedDuringAnOutageStays(t *testing.T) {
+	f := follow(t, redis8, "")
+	f.source.script("MULTI; SET session anna PX 4000; HSET h a 1 b 2; HPEXPIRE h 4000 FIELDS 1 a; EXEC")
+	f.target.until("HGET h b", "2")
+	f.network.setDown(true)
+	f.source.script("EXPIRE session 1000; HPERSIST h FIELDS 1 a")
+	f.target.until("EXISTS session", "0")
+	f.target.until("HEXISTS h a", "0")
+	f.await("connection with the source is lost", 1)
+	f.network.setDown(false)
+	f.await(caughtUp, 2)
+	f.interrupt().expect(0)
+	f.target.until("GET session", "anna")
+	f.target.until("HGET h a", "1")
+}
+
+func TestFlushes(t *testing.T) {
+	f := follow(t, redis7, mixed)
+	f.source.script("SET x:lock 1; SELECT 1; SET one 1; SELECT 2; SET two 2; SELECT 1; MULTI; FLUSHDB; SET after 1; EXEC")
+	f.target.script("SELECT 1")
+	f.target.until("GET after", "1")
+	f.target.until("EXISTS one", "0")
+	f.target.until("GET x:lock", "1")
+	f.source.script("SELECT 0; FLUSHDB")
+	f.target.until("EXISTS x:lock", "0")
+	f.target.script("SELECT 2")
+	f.target.until("GET two", "2")
+	f.source.script("FLUSHALL")
+	f.target.until("DBSIZE", "0")
+	f.source.script("SWAPDB 0 1")
+	f.expect(2, "SWAPDB", "may lack keys")
+}
+
+func TestCommandsThatTheServiceLacks(t *testing.T) {
+	f := follow(t, redis8, "")
+	f.source.script("XADD t 1-1 a b; XADD t 2-1 a b; XDELEX t IDS 1 1-1; XADD t KEEPREF MAXLEN 9 3-1 a b; XADD t 4-1 a b; RENAME t u")
+	f.target.until("XLEN u", "3")
+	f.source.do("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() return 1 end)")
+	f.await("skipped FUNCTION", 1)
+	f.source.script("VADD vectors VALUES 1 1 a")
+	f.expect(2, "XDELEX is not applied as it is", `key "vectors" of database 0: the module type vectorset is not supported`)
+}
+
+func TestOverrunBacklogIsCopiedAgain(t *testing.T) {
+	f := follow(t, redis7, "", "--repl-backlog-size", "16384")
+	f.network.setDown(true)
+	f.await("connection with the source is lost", 1)
+	for i := range 200 {
+		f.source.do("SET", fmt.Sprint("k", i%10), strings.Repeat("v", 10_000))
+	}
+	f.source.script("DEL first")
+	f.network.setDown(false)
+	f.await("copied again", 1)
+	f.await(caughtUp, 2)
+	f.interrupt().expect(0, "imported 10 keys")
+	f.target.until("DBSIZE", "10")
+}
+
+func TestRestartedSourceClearsNothing(t *testing.T) {
+	f := follow(t, redis7, "")
+	f.server.Kill()
+	f.server.Start()
+	f.expect(2, "has restarted")
+	f.target.until("GET first", "1")
+}
+
+func TestStopWithoutTheSourceSaysSo(t *testing.T) {
+	f := follow(t, redis7, "")
+	f.network.setDown(true)
+	f.interrupt().expect(2, "its last writes may be missing")
+}
+
+func TestEvictionEndsTheImport(t *testing.T) {
+	f := follow(t, redis7, "jcs.region.Small=\njcs.region.Small.cacheattributes.MaxObjects=3\njcs.region.Small.cacheattributes.RespMap=0\n")
+	f.source.script("MSET a 1 b 2 c 3 d 4")
+	f.expect(2, "region Small is full", "MaxObjects")
+}
+
+func TestPasswordAndTLS(t *testing.T) {
+	ca, cert, key, _ := redistest.Papers(t)
+	port := strconv.Itoa(lab.Port(t))
+	source := redis7.startSource(t, "--tls-port", port, "--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", ca)
+	dial(t, source.Addr()).script("SET k v; ACL SETUSER mover on >secret ~* +@all")
+	password := writeFile(t, filepath.Join(t.TempDir(), "password"), "secret\n")
+	node := startService(t, "", "--resp-password-file", password)
+	url := "rediss://mover@127.0.0.1:" + port
+	node.run("import", url, "--password-file", password).expect(2, "certificate", "nothing was changed")
+	node.run("import", url, "--ca", ca, "--cert", cert, "--key", key).expect(2, "WRONGPASS", "--password-file")
+	importing := node.run("import", url, "--ca", ca, "--cert", cert, "--key", key, "--password-file", password)
+	importing.await(caughtUp, 1)
+	importing.interrupt().expect(0, "imported 1 key")
+}
+
+func TestServerThatAllowsNoReplica(t *testing.T) {
+	source := redis7.startSource(t, "--rename-command", "PSYNC", "", "--rename-command", "SYNC", "")
+	c := dial(t, source.Addr())
+	newWriter(9, redis7).fill(c, 100)
+	settle(c)
+	node := startService(t, "")
+	node.run("import", "redis://"+source.Addr()).expect(2, "allows no replica", "--once", "nothing was changed")
+	node.run("import", "redis://"+source.Addr(), "--once").expect(0, "read one by one")
+	expectEqual(t, "the service", contents(dial(t, node.addr), redis7), contents(c, redis7))
+}
+
+func TestMigrateInAndOut(t *testing.T) {
+	for _, s := range servers {
+		t.Run(s.name, func(t *testing.T) {
+			source := s.startSource(t, "--sanitize-dump-payload", "yes")
+			c := dial(t, source.Addr())
+			newWriter(10, s).fill(c, 100)
+			settle(c)
+			want := contents(c, s)
+			node := startServices(t, 2, mixed)[1]
+			own := dial(t, node.addr)
+			migrate := func(from *client, to string) {
+				host, port, _ := net.SplitHostPort(to)
+				for _, database := range databases {
+					from.do("SELECT", strconv.Itoa(database))
+					keys := from.do("KEYS", "[^x]*").Texts()
+					if database == 0 {
+						keys = from.do("KEYS", "*").Texts()
+					}
+					from.do(append([]string{"MIGRATE", host, port, "", strconv.Itoa(database), "60000", "KEYS"}, keys...)...)
+				}
+				expectEqual(t, "after MIGRATE", contents(from, s), nil)
+			}
+			migrate(c, node.addr)
+			expectEqual(t, "the service", contents(own, s), want)
+			migrate(own, source.Addr())
+			expectEqual(t, "the server", contents(c, s), want)
+		})
+	}
+}
+
+// The default backup loads everywhere, whichever tool has asked for it.
+func TestToolsOfRedis(t *testing.T) {
+	node := startService(t, mixed)
+	own := dial(t, node.addr)
+	newWriter(11, redis7).fill(own, 100)
+	settle(own)
+	want := contents(own, redis7)
+	own.script("SAVE")
+	saved := filepath.Join(own.do("CONFIG", "GET", "dir").Items[1].Text, own.do("CONFIG", "GET", "dbfilename").Items[1].Text)
+	host, port, _ := net.SplitHostPort(node.addr)
+	for _, s := range servers[1:] {
+		t.Run(s.name, func(t *testing.T) {
+			expectEqual(t, "SAVE", contents(s.load(t, saved), redis7), want)
+		})
+	}
+	t.Run("redis-cli", func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "cli.rdb")
+		replica := redis7.startSource(t)
+		if out, err := exec.Command("redis-cli", "-h", host, "-p", port, "--rdb", file).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		expectEqual(t, "--rdb", contents(redis7.load(t, file), redis7), want)
+
+		c := dial(t, replica.Addr())
+		c.script("SET own 1; REPLICAOF " + host + " " + port)
+		replica.Until("it is refused", func() bool {
+			log, _ := os.ReadFile(filepath.Join(replica.Dir, "log"))
+			return strings.Contains(string(log), "MASTER aborted replication with an error: ERR lateral has no replicas")
+		})
+		c.until("GET own", "1")
+	})
+}
