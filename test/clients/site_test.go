@@ -59,14 +59,20 @@ const lateAcks = "jcs.region.Sessions.cacheattributes.AckTimeout=20s\n"
 // added to the page's ccf.
 func newSite(t *testing.T, lines ...string) *site {
 	t.Helper()
-	l := lab.New(t, lab.Options{Hosts: 3, Route: netip.MustParsePrefix("224.0.0.0/4")})
-	s := &site{Lab: l, t: t, a: l.Hosts[0], b: l.Hosts[1], browser: l.Hosts[2], services: map[*lab.Host]*lab.Proc{}}
+	s := newHosts(t)
 	for _, h := range []*lab.Host{s.a, s.b} {
 		write(t, filepath.Join(h.Dir, "sessions.ccf"), snippet(t, "sessions.ccf")+lateAcks+strings.Join(lines, "\n")+"\n")
 		s.start(h)
 	}
 	s.complete()
 	return s
+}
+
+// newHosts returns a site without services.
+func newHosts(t *testing.T) *site {
+	t.Helper()
+	l := lab.New(t, lab.Options{Hosts: 3, Route: netip.MustParsePrefix("224.0.0.0/4")})
+	return &site{Lab: l, t: t, a: l.Hosts[0], b: l.Hosts[1], browser: l.Hosts[2], services: map[*lab.Host]*lab.Proc{}}
 }
 
 // start starts the service of a host by the page's command, and with a socket
@@ -110,7 +116,12 @@ func socket(h *lab.Host) string { return filepath.Join(h.Dir, "resp.sock") }
 // snippet is the block of docs/frameworks.md behind a mark.
 func snippet(t *testing.T, mark string) string {
 	t.Helper()
-	doc, err := os.ReadFile("../../docs/frameworks.md")
+	return snippetOf(t, "frameworks.md", mark)
+}
+
+func snippetOf(t *testing.T, page, mark string) string {
+	t.Helper()
+	doc, err := os.ReadFile("../../docs/" + page)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +129,7 @@ func snippet(t *testing.T, mark string) string {
 	_, rest, ok2 := strings.Cut(rest, "\n")
 	text, _, ok3 := strings.Cut(rest, "```\n")
 	if !ok || !ok2 || !ok3 {
-		t.Fatalf("docs/frameworks.md has no block %s", mark)
+		t.Fatalf("docs/%s has no block %s", page, mark)
 	}
 	return text
 }
