@@ -4,11 +4,8 @@ package command
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
-
-	"lateral/internal/resp/wire"
 )
 
 // A Group is a row of the table of commands in the manual.
@@ -132,48 +129,4 @@ func (t *Table) LookupValid(args [][]byte) *Command {
 		return nil
 	}
 	return cmd
-}
-
-// maxEcho is how many bytes of a client's word an error repeats.
-const maxEcho = 128
-
-// Unknown returns the error for a command name that is not in the table.
-func Unknown(args [][]byte) error {
-	name := prefix(args[0], maxEcho)
-	var b strings.Builder
-	b.Grow(2 * maxEcho)
-	b.WriteString("ERR unknown command '")
-	b.Write(name)
-	b.WriteString("', with args beginning with: ")
-	for _, arg := range args[1:] {
-		if b.Len() > maxEcho {
-			break
-		}
-		fmt.Fprintf(&b, "'%s' ", prefix(arg, maxEcho))
-	}
-	b.WriteString(hint(name))
-	return wire.Error(b.String())
-}
-
-// hints say what to do instead of Redis commands that are not supported.
-var hints = []struct{ names, hint string }{
-	{"fcall function",
-		"functions are not supported; scripts are (EVAL)"},
-	{"cluster asking",
-		"this is no Redis Cluster; every node of the mesh answers for every key: connect without cluster mode"},
-	{"replicaof slaveof psync",
-		"nodes of the mesh find each other; there is nothing to replicate by hand; lateral import and lateral backup move data in and out"},
-	{"bgrewriteaof shutdown debug swapdb",
-		"lateral has no such thing"},
-}
-
-// hint returns what to do instead of a Redis command that is not supported, or "".
-func hint(name []byte) string {
-	lower := strings.ToLower(text(prefix(name, maxEcho)))
-	for _, h := range hints {
-		if slices.Contains(strings.Fields(h.names), lower) {
-			return "(lateral: " + h.hint + "; see docs/resp.md)"
-		}
-	}
-	return ""
 }
