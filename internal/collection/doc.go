@@ -24,7 +24,8 @@
 // into it later by nodes that had not received the removal, as in package fields.
 //
 // The name of a list item is its position, which is unique among all nodes (list.go). The value
-// of a member of a sorted set is its score (Score).
+// of a member of a sorted set is its score (Score). A stream has members for its entries (stream.go) and
+// for its consumer groups (stream_groups.go).
 //
 // A field of a hash may have a lifetime, which belongs to one version of its value (lifetime.go).
 //

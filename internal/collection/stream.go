@@ -77,7 +77,7 @@ func (c *Collection) firstEntry() int {
 	if c.Len() > 1 && c.byName.items[0].member.Name == "" && c.byName.at(1).key > 0 {
 		return 1
 	}
-	return c.Seek(ID{}, true)
+	return c.byName.rank(0, afterGroups)
 }
 
 // Seek returns the rank of the first entry with at least an ID, or with after a larger one.

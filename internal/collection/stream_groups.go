@@ -30,6 +30,7 @@ const (
 	consumerPrefix = zeroID + "c"
 	groupPrefix    = zeroID + "g"
 	pendingPrefix  = zeroID + "p"
+	afterGroups    = "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01" // the least ID of an entry
 
 	// nameRoom is the stack space for a name; one that needs more is allocated.
 	nameRoom = 128
@@ -114,16 +115,31 @@ func (c *Collection) unindexPending(o owner, m *Member) {
 	}
 }
 
-// withPrefix returns the ranks [from, to) of the members that have a key, and names with a prefix.
-func (n *node) withPrefix(key uint64, prefix string) (from, to int) {
-	from = n.search(func(it item) bool { return it.key > key || (it.key == key && it.member.Name >= prefix) })
-	to = n.search(func(it item) bool {
-		if it.key != key {
-			return it.key > key
+// rank counts the members before a key and a name.
+func (n *node) rank(key uint64, name string) (rank int) {
+	for n != nil {
+		i, found := n.seek(key, name)
+		if n.children == nil {
+			return rank + i
 		}
-		return it.member.Name > prefix && !strings.HasPrefix(it.member.Name, prefix)
-	})
-	return from, to
+		rank += sizeOf(n.children[:i])
+		if found {
+			break
+		}
+		n = n.children[i].node
+	}
+	return rank
+}
+
+// withPrefix returns the ranks [from, to) of the members that have a key, and names that begin with some
+// bytes. It overwrites these, of which the first is not 0xff.
+func (n *node) withPrefix(key uint64, prefix []byte) (from, to int) {
+	from = n.rank(key, view(prefix))
+	for prefix[len(prefix)-1] == 0xff {
+		prefix = prefix[:len(prefix)-1]
+	}
+	prefix[len(prefix)-1]++
+	return from, n.rank(key, view(prefix))
 }
 
 // HasGroups reports whether the collection is a stream with any member of a consumer group.
@@ -155,18 +171,24 @@ func (c *Collection) Group(name string) (g Group, found bool) {
 
 // Groups returns the consumer groups of a stream, in the order of their names.
 func (c *Collection) Groups() (groups []Group) {
-	from, to := c.byName.withPrefix(0, groupPrefix)
+	from, to := c.byName.withPrefix(0, []byte(groupPrefix))
 	for m := range c.Range(from, to, false) {
 		groups = append(groups, parseGroup(m.Name[len(groupPrefix):], m.Value))
 	}
 	return groups
 }
 
+// ConsumerCount counts the consumers of a group, but for those that a merge has removed.
+func (c *Collection) ConsumerCount(group string) int {
+	from, to := c.byName.withPrefix(0, consumerName(make([]byte, 0, nameRoom), group, ""))
+	return to - from
+}
+
 // Consumers returns the consumers of a group, in the order of their names. Each pending entry has its
 // owner among them, even if a merge has removed that and kept the entry.
 func (c *Collection) Consumers(group string) (consumers []Consumer) {
 	names := string(consumerName(nil, group, ""))
-	from, to := c.byName.withPrefix(0, names)
+	from, to := c.byName.withPrefix(0, []byte(names))
 	owned := 0
 	for m := range c.Range(from, to, false) {
 		consumer := parseConsumer(m.Name[len(names):], m.Value)
@@ -199,13 +221,13 @@ type PendingList struct {
 
 // Pending returns the pending entries of a group.
 func (c *Collection) Pending(group string) PendingList {
-	from, to := c.byName.withPrefix(0, view(pendingNames(make([]byte, 0, nameRoom), group)))
+	from, to := c.byName.withPrefix(0, pendingNames(make([]byte, 0, nameRoom), group))
 	return PendingList{c, c.byName, from, to}
 }
 
 // PendingOf returns those of one consumer.
 func (c *Collection) PendingOf(group, consumer string) PendingList {
-	from, to := c.byScore.withPrefix(ownerKey(consumer), view(pendingNames(make([]byte, 0, nameRoom), group)))
+	from, to := c.byScore.withPrefix(ownerKey(consumer), pendingNames(make([]byte, 0, nameRoom), group))
 	return PendingList{c, c.byScore, from, to}
 }
 
@@ -230,10 +252,7 @@ func (l PendingList) From(id ID, after bool) PendingList {
 	if after {
 		name = append(name, 0)
 	}
-	rank := l.tree.search(func(it item) bool {
-		return it.key > first.key || (it.key == first.key && it.member.Name >= view(name))
-	})
-	l.from = min(max(l.from, rank), l.to)
+	l.from = min(max(l.from, l.tree.rank(first.key, view(name))), l.to)
 	return l
 }
 
@@ -259,8 +278,8 @@ func (e *Edit) SetGroup(g Group) {
 // ClearGroup removes the consumers and pending entries of a group, which the edit must not have changed.
 // It may defer them, as RemoveRange does.
 func (e *Edit) ClearGroup(name string) {
-	e.RemoveRange(e.base.byName.withPrefix(0, view(consumerName(nil, name, ""))))
-	e.RemoveRange(e.base.byName.withPrefix(0, view(pendingNames(nil, name))))
+	e.RemoveRange(e.base.byName.withPrefix(0, consumerName(nil, name, "")))
+	e.RemoveRange(e.base.byName.withPrefix(0, pendingNames(nil, name)))
 }
 
 // RemoveGroup is ClearGroup, and removes the group itself. It reports whether that was there.

@@ -4,9 +4,9 @@ package collection
 
 import (
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sort"
-	"strings"
 )
 
 // A node is the root of a copy-on-write B+ tree, ordered by key and then by the member's name.
@@ -69,23 +69,49 @@ func (n *node) seek(key uint64, name string) (i int, found bool) {
 		i++
 	}
 	ties := i
+	if i < len(items) && items[len(items)-1].key == key {
+		ties = len(items)
+	}
 	for ties < len(items) && items[ties].key == key {
 		ties++
 	}
-	for i < ties {
-		switch middle := (i + ties) / 2; strings.Compare(items[middle].member.Name, name) {
-		case 0:
-			return middle, true
-		case -1:
-			i = middle + 1
-		default:
+	if ties-i > manyTies && n.children == nil {
+		load(items[i:ties])
+	}
+	for ties-i > 1 { // not by strings.Compare, for which the name would escape to the heap
+		if middle := (i + ties) / 2; items[middle].member.Name <= name {
+			i = middle
+		} else {
 			ties = middle
+		}
+	}
+	if i < ties {
+		nearest := items[i].member.Name
+		if nearest == name {
+			return i, true
+		}
+		if nearest < name {
+			i++
 		}
 	}
 	if n.children != nil && i > 0 {
 		i--
 	}
 	return i, false
+}
+
+// manyTies is the number of equal keys from which it pays to load all their members, as among the pending
+// entries of a stream. These cache misses overlap, and those of a binary search do not.
+const manyTies = 7
+
+func load(items []item) {
+	loaded := 0
+	for _, it := range items {
+		if name := it.member.Name; name != "" {
+			loaded += int(name[len(name)-1])
+		}
+	}
+	runtime.KeepAlive(loaded)
 }
 
 func (n *node) find(key uint64, name string) *Member {

@@ -218,13 +218,10 @@ func runXAck(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	err := ks.Edit(args[1], collection.Stream, keyspace.NoEvent, func(e *collection.Edit) error {
 		acknowledged = 0
 		group := text(args[2])
-		if _, found := e.Base().Group(group); !found {
-			return nil
-		}
 		for _, arg := range args[3:] {
 			id, err := parseStreamID(text(arg), 0)
 			if err != nil {
-				return err
+				return ifGroupExists(e, group, err)
 			}
 			removed := e.RemovePending(group, id)
 			if removed {
@@ -234,6 +231,14 @@ func runXAck(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return nil
 	})
 	w.Int(int64(acknowledged))
+	return err
+}
+
+// ifGroupExists returns an error of XACK. Without the group Redis answers 0, and does not read the IDs.
+func ifGroupExists(e *collection.Edit, group string, err error) error {
+	if _, found := e.Base().Group(group); !found {
+		return nil
+	}
 	return err
 }
 

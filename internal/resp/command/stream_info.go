@@ -274,7 +274,7 @@ func (s *streamInfo) writeGroups() {
 	s.w.Array(len(groups))
 	for _, g := range groups {
 		s.named(g.Name, 5)
-		s.number("consumers", int64(len(s.stream.Consumers(g.Name))))
+		s.number("consumers", int64(s.stream.ConsumerCount(g.Name)))
 		s.number("pending", int64(s.stream.Pending(g.Name).Len()))
 		s.progress(g)
 	}
