@@ -15,7 +15,7 @@ import (
 var (
 	growth   = flag.Bool("growth", false, "time every command at two sizes instead, and list those that grow faster than in Redis")
 	sizes    = flag.String("sizes", "10000,1000000", "with -growth: the two numbers of keys or members")
-	dataOnly = flag.String("data", "keys,string,hash,set,zset,list,stream", "with -growth: the data sets")
+	dataOnly = flag.String("data", "keys,string,hash,set,zset,list,stream,groups", "with -growth: the data sets")
 )
 
 const (
@@ -44,7 +44,7 @@ func runGrowth(ctx context.Context, dir string, specs []spec) error {
 	if err != nil || len(both) != 2 || both[0] < 1000 {
 		return errors.Join(err, errors.New("-sizes takes two numbers from 1000 on"))
 	}
-	names, err := subset("data", *dataOnly, "keys", "string", "hash", "set", "zset", "list", "stream")
+	names, err := subset("data", *dataOnly, "keys", "string", "hash", "set", "zset", "list", "stream", "groups")
 	if err != nil {
 		return err
 	}
@@ -69,6 +69,9 @@ func runGrowth(ctx context.Context, dir string, specs []spec) error {
 
 func compareGrowth(ctx context.Context, dir string, ours, theirs spec, sets []dataSet, both [2]int) (rows []growthRow, err error) {
 	for _, set := range sets {
+		if set.name == "groups" && !ours.hasGroups() {
+			continue
+		}
 		var results [2][2][]timing // by server and size
 		for i, size := range both {
 			for j, sp := range []spec{ours, theirs} {

@@ -92,7 +92,7 @@ func (set *dataSet) additions(key string, from, to int) (requests [][]string) {
 		switch set.name {
 		case "string":
 			return [][]string{{"APPEND", key, strings.Repeat("12345678", to-from)}}
-		case "stream":
+		case "stream", "groups":
 			requests = append(requests, []string{"XADD", key, fmt.Sprintf("%d-1", i), "f", "v"})
 		case "keys", "hash":
 			words = append(words, memberName(i), "1")
@@ -101,6 +101,12 @@ func (set *dataSet) additions(key string, from, to int) (requests [][]string) {
 		default:
 			words = append(words, memberName(i))
 		}
+	}
+	if set.name == "groups" && from == 0 {
+		requests = append(requests, []string{"XGROUP", "CREATE", key, "g", "0"})
+	}
+	if set.name == "groups" { // with a tenth of the entries pending, a million fit into one collection
+		requests = append(requests, []string{"XREADGROUP", "GROUP", "g", "c", "COUNT", strconv.Itoa((to - from) / 10), "STREAMS", key, ">"})
 	}
 	if words != nil {
 		requests = append(requests, words)

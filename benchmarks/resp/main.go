@@ -6,6 +6,7 @@
 //
 //	go run ./benchmarks/resp                                    SET and GET, then memory
 //	go run ./benchmarks/resp -tests all -depths 16 -memory 0    every data type
+//	go run ./benchmarks/resp -tests group -ordered -memory 0    consumer groups
 //	go run ./benchmarks/resp -procs 1,2 -setups alone           GOMAXPROCS
 //	go run ./benchmarks/resp -servers lateral -baseline FILE    two builds of Lateral
 //	go run ./benchmarks/resp -growth -setups alone              every command at two sizes
@@ -45,13 +46,14 @@ var (
 	keys     = flag.Int("keys", 100_000, "distinct keys, and members of a hash, set or sorted set")
 	size     = flag.Int("size", 100, "bytes of a value")
 	memory   = flag.Int("memory", 1_000_000, "keys with which memory is measured; 0 skips it")
-	tests    = flag.String("tests", "set,get", "all, none, or some of "+strings.Join(workloadNames(), ","))
+	tests    = flag.String("tests", "set,get", "all, none, group (all group_…), or some of "+strings.Join(workloadNames(), ","))
 	depths   = flag.String("depths", "1,16,64", "pipeline depths")
 	timeout  = flag.Duration("timeout", time.Minute, "limit of one run")
 	verbose  = flag.Bool("v", false, "also print rate, spread, CPU time and p99 of every server")
 
 	products = flag.String("servers", "", "some of redis,valkey,lateral; default: those that are installed")
 	setups   = flag.String("setups", "local,alone,pair", "setups of Lateral")
+	ordered  = flag.Bool("ordered", false, "make the region of alone and pair ordered, as consumer groups need")
 	procs    = flag.String("procs", "", "values of GOMAXPROCS for Lateral, such as 1,2; default: all cores")
 	lateral  = flag.String("lateral", "", "lateral binary; default: built from this tree")
 	baseline = flag.String("baseline", "", "a second lateral binary to compare with")

@@ -11,6 +11,7 @@ import (
 	"log"
 	"math"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,6 +43,9 @@ func (r *results) collect(ctx context.Context, dir string, todo []workload) erro
 }
 
 func (r *results) interleave(ctx context.Context, servers []*server, w workload) error {
+	if w.needsGroups() {
+		servers = slices.DeleteFunc(slices.Clone(servers), func(s *server) bool { return !s.hasGroups() })
+	}
 	errs := make([]error, len(servers))
 	each := func(step func(*server) error) {
 		for i, s := range servers {

@@ -86,6 +86,9 @@ func (s *server) command(i int, ports []int) (*exec.Cmd, error) {
 	if s.setup == pair {
 		text += fmt.Sprintf("jcs.auxiliary.LTCP.attributes.TcpServers=127.0.0.1:%d\n", ports[1-i])
 	}
+	if *ordered && s.setup != local {
+		text += "jcs.region.Rep.cacheattributes.Mode=ordered\njcs.region.Rep1.cacheattributes.Mode=ordered\n"
+	}
 	file := s.socket(i) + ".ccf"
 	cmd := exec.Command(s.binary, "run", "--service", fmt.Sprint("n", i), "--config", file, "--runtime-dir", filepath.Join(s.dir, "run"),
 		"--resp", s.socket(i), "--resp-map", "0="+region+",1="+region+"1")

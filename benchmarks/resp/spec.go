@@ -38,6 +38,8 @@ type spec struct {
 func (s spec) String() string {
 	name := s.product
 	switch {
+	case s.role != rival && s.setup != local && *ordered:
+		name += ", ordered, " + map[string]string{alone: "alone", pair: "two nodes"}[s.setup]
 	case s.role != rival:
 		name += ", " + map[string]string{local: "local", alone: "replicated, alone", pair: "two nodes"}[s.setup]
 	case s.setup == pair:
@@ -47,6 +49,11 @@ func (s spec) String() string {
 		name += fmt.Sprintf(", GOMAXPROCS=%d", s.procs)
 	}
 	return name
+}
+
+// hasGroups reports whether the server has consumer groups, which a replicated region refuses.
+func (s spec) hasGroups() bool {
+	return s.role == rival || (s.role == subject && (s.setup == local || *ordered))
 }
 
 // nodes is the number of processes, each of which holds all data.

@@ -60,6 +60,19 @@ var (
 	}}
 )
 
+// groupStream returns a stream with the IDs 1-1, 1-2, … and a group. With delivered its entries are pending.
+func groupStream(delivered bool) dataset {
+	return dataset{item: func(i int, v string) []any {
+		switch {
+		case i == 0:
+			return []any{"XGROUP", "CREATE", "jobs", "g", 0, "MKSTREAM"}
+		case delivered && i%1000 == 999:
+			return []any{"XREADGROUP", "GROUP", "g", fmt.Sprint("worker", i/1000%10), "STREAMS", "jobs", ">"}
+		}
+		return []any{"XADD", "jobs", fmt.Sprint("1-", i), "myfield", v}
+	}}
+}
+
 // workloads are redis-benchmark's default list (one key for each collection), SET with EX,
 // MGET of ten keys, writes to many small collections, and the commands that the list lacks.
 var workloads = []workload{
@@ -87,6 +100,13 @@ var workloads = []workload{
 	{"lrange_500", "LRANGE mylist 0 499", 125, list, steady},
 	{"lrange_600", "LRANGE mylist 0 599", 150, list, steady},
 	{"xadd", "XADD mystream * myfield VALUE", 4, nothing, grows},
+	{"group_read", "XREADGROUP GROUP g worker0 COUNT 1 STREAMS jobs >", 5, groupStream(false), refilled},
+	{"group_history", "XREADGROUP GROUP g worker0 COUNT 1 STREAMS jobs 1-__rand_int__", 4, groupStream(true), steady},
+	{"group_ack", "XACK jobs g 1-__rand_int__", 4, groupStream(true), refilled},
+	{"group_claim", "XCLAIM jobs g other 0 1-__rand_int__", 4, groupStream(true), steady},
+	{"group_autoclaim", "XAUTOCLAIM jobs g other 0 1-__rand_int__ COUNT 10", 25, groupStream(true), steady},
+	{"group_pending", "XPENDING jobs g 1-__rand_int__ + 10", 8, groupStream(true), steady},
+	{"group_info", "XINFO GROUPS jobs", 4, groupStream(true), steady},
 	{"set_ifeq", "SET key:__rand_int__ VALUE IFEQ VALUE", 1, values, steady},
 	{"delifeq", "DELIFEQ key:__rand_int__ VALUE", 8, values, refilled},
 	{"msetex", "MSETEX 10" + strings.Repeat(" key:__rand_int__ VALUE", 10) + " EX 3600", 8, values, steady},
@@ -110,11 +130,14 @@ func workloadNames() (names []string) {
 }
 
 func chooseWorkloads(text string) ([]workload, error) {
-	names, err := subset("tests", text, append(workloadNames(), "all", "none")...)
+	names, err := subset("tests", text, append(workloadNames(), "all", "none", "group")...)
 	return slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool {
-		return !slices.Contains(names, w.name) && !slices.Contains(names, "all")
+		asGroup := w.needsGroups() && slices.Contains(names, "group")
+		return !asGroup && !slices.Contains(names, w.name) && !slices.Contains(names, "all")
 	}), err
 }
+
+func (w workload) needsGroups() bool { return strings.HasPrefix(w.name, "group_") }
 
 // requests is the length of a run: a whole number of pipelines for each client.
 func (w workload) requests(depth int) int {
