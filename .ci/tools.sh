@@ -68,6 +68,7 @@ need_for_full() {
   python3 -m pip --version >/dev/null 2>&1 || missing+=(python3-pip)
   need_packages python3-redis python3-flask-session
   need_packages php-{cli,redis,nrk-predis} php-illuminate-{bus,cache,events,queue,redis,session} php-symfony-{cache,http-foundation,lock,rate-limiter,semaphore}
+  need_packages php-symfony-{event-dispatcher,messenger,redis-messenger}
   need_packages ruby-{sidekiq,actioncable,rack-attack,redis-actionpack,redis-namespace}
 }
 
@@ -82,7 +83,7 @@ unpack_network_tools() {
 }
 
 install_queues() {
-  local python=("$celery" "$rq" "$huey" "$dramatiq" "$redis_py") dir=$tools/queues
+  local python=("$celery" "$rq" "$huey" "$dramatiq" "$faststream" "$taskiq" "$taskiq_redis" "$redis_py") dir=$tools/queues
   local node=("$bullmq" "$ioredis" "$bull" "$bee_queue" "$socket_io" "$socket_io_client" "$socket_io_streams")
   local packages="${python[*]} $arq $arq_redis_py ${node[*]}"
   [ "$(cat "$dir/installed" 2>/dev/null)" != "$packages" ] || return 0

@@ -37,6 +37,11 @@ type jobQueue struct {
 	reserved string
 	// unreserved is how many jobs a worker may hold that Redis has no copy of.
 	unreserved int
+
+	// stream and group are set if the library uses a consumer group. Its program then has two more roles:
+	// "hold" prints "took LINE" and never finishes the job, and "claim" is a worker that takes over jobs
+	// which have been pending for a second.
+	stream, group string
 }
 
 func (q jobQueue) jobs() int {
@@ -60,11 +65,21 @@ end
 local function hashes(prefix, ids, field)
 	return each(ids, function(id) return call('HGET', prefix .. id, field) end)
 end
+local function pending(stream, group)
+	return each(call('XPENDING', stream, group, '-', '+', 100000), function(p)
+		return table.concat(call('XRANGE', stream, p[1], p[1])[1][2])
+	end)
+end
 return `
+
+func withGroup(name string, command []string, stream, group string) jobQueue {
+	reserved := fmt.Sprintf("pending(%q, %q)", stream, group)
+	return jobQueue{name: name, command: command, reserved: reserved, stream: stream, group: group}
+}
 
 func jobQueues(t *testing.T) []jobQueue {
 	packages := lab.Tool(t, "queues")
-	if _, err := os.Stat(packages + "/arq"); err != nil {
+	if _, err := os.Stat(packages + "/py/taskiq"); err != nil {
 		lab.Missing(t, "needs the job queues that .ci/run full install provides")
 	}
 	source := filepath.Join(lab.Root(t), "test/acceptance/queues")
@@ -99,6 +114,9 @@ func jobQueues(t *testing.T) []jobQueue {
 				return table.concat(fields('dramatiq:default.msgs', call('SMEMBERS', key)))
 			end)`},
 		{name: "socket.io", command: node("socket.io"), reserved: `{}`, broadcast: true},
+		withGroup("symfony", []string{"php", source + "/messenger.php"}, "messages", "symfony"),
+		withGroup("faststream", python("py", "faststream"), "jobs", "workers"),
+		withGroup("taskiq", python("py", "taskiq"), "taskiq", "taskiq"),
 	}
 }
 
@@ -109,6 +127,9 @@ func TestJobQueues(t *testing.T) {
 		t.Run(q.name, func(t *testing.T) {
 			t.Run("race", q.testRace)
 			t.Run("kill", q.testKill)
+			if q.group != "" {
+				t.Run("claim", q.testClaim)
+			}
 		})
 	}
 }
@@ -165,6 +186,35 @@ func (q jobQueue) testKill(t *testing.T) {
 		len(accepted(killed, survivor)), ranBefore, len(missing()), len(q.reservedJobs(t, conn)))
 }
 
+// testClaim kills the primary, and a worker on its host in the middle of a job.
+func (q jobQueue) testClaim(t *testing.T) {
+	killed, survivor := startQueueHosts(t)
+	killed.worker, _ = killed.startRole(q, "hold")
+	survivor.producer, survivor.input = survivor.startRole(q, "produce")
+	killed.worker.WaitLine("ready", lab.Patience)
+	survivor.enqueue(1)
+	held := survivor.job(0)
+	killed.worker.WaitLine("took "+held, lab.Patience)
+	killed.worker.Kill()
+	killed.proc.Kill()
+
+	conn := survivor.client()
+	defer conn.Close()
+	lab.Eventually(t, lab.Patience, func() error {
+		wanted := redis.XPendingExtArgs{Stream: q.stream, Group: q.group, Idle: time.Second, Start: "-", End: "+", Count: 2}
+		idle, err := conn.XPendingExt(t.Context(), &wanted).Result()
+		if len(idle) != 1 {
+			return fmt.Errorf("idle entries: %v, %v", idle, err)
+		}
+		return nil
+	})
+	survivor.worker, _ = survivor.startRole(q, "claim")
+	survivor.enqueue(1) // taskiq claims only after it has read a job
+	survivor.worker.WaitLine("ran "+held, lab.Patience)
+	awaitJobs(t, func() int { return q.reservedJobs(t, conn)[held] })
+	checkOnce(t, ran(survivor))
+}
+
 var jobName = regexp.MustCompile(`job-oxgw\d\d-\d{5}`)
 
 func (q jobQueue) reservedJobs(t *testing.T, conn *redis.Client) jobCounts {
@@ -188,10 +238,14 @@ type queueHost struct {
 	enqueued         int
 }
 
-func (q jobQueue) start(t *testing.T) (primary, follower *queueHost) {
+func startQueueHosts(t *testing.T) (primary, follower *queueHost) {
 	c := newOrderedCluster(t, 2, 2)
 	first := c.awaitPrimary()
-	primary, follower = &queueHost{unit: first}, &queueHost{unit: c.after(first)}
+	return &queueHost{unit: first}, &queueHost{unit: c.after(first)}
+}
+
+func (q jobQueue) start(t *testing.T) (primary, follower *queueHost) {
+	primary, follower = startQueueHosts(t)
 	for _, h := range []*queueHost{primary, follower} {
 		h.producer, h.input = h.startRole(q, "produce")
 		h.worker, _ = h.startRole(q, "work")
