@@ -11,6 +11,7 @@ import (
 
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/redistest"
 )
 
 // groupWords are the placeholders of groupShapes. An idle time is either none or far longer than a check.
@@ -60,12 +61,13 @@ func stable(reply string) string {
 
 // Random requests of consumer groups are answered as Redis answers them. With two nodes they go to both in turn,
 // and both then hold the same.
-func TestGroupsAsRedis(t *testing.T) {
-	theirs := dial(t, redis(t))
-	shapes := splitShapes(groupShapes)
-	if !regexp.MustCompile(`redis_version:(6|7\.[02])\.`).MatchString(theirs.do("INFO", "server")) {
-		shapes = append(shapes, splitShapes(laterGroupShapes)...)
-	}
+func TestGroupsAsRedis(t *testing.T) { compareGroups(t, dial(t, redis(t)), splitShapes(groupShapes)) }
+
+func TestGroupsAsRedis74(t *testing.T) {
+	compareGroups(t, dial(t, redistest.Redis74.Start(t).Addr()), splitShapes(groupShapes+"|"+laterGroupShapes))
+}
+
+func compareGroups(t *testing.T, theirs *conn, shapes []string) {
 	ordered := &site{t: t, net: memnet.New(), more: "jcs.region.Rep.cacheattributes.Mode=ordered\n"}
 	ordered.add(1)
 	ordered.add(2)

@@ -23,8 +23,8 @@ type counts struct {
 }
 
 // errorCodes are the first words of our errors.
-var errorCodes = []string{"ERR", "EXECABORT", "LOADING", "NOAUTH", "NOPERM", "NOPROTO", "NOREPLICAS", "NOSCRIPT", "NOTBUSY",
-	"OOM", "READONLY", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
+var errorCodes = []string{"BUSYGROUP", "ERR", "EXECABORT", "LOADING", "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO",
+	"NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
 
 // Names for commands and errors that have no counter of their own.
 const (

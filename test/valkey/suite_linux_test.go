@@ -29,6 +29,7 @@ import (
 func TestMain(m *testing.M) { program.Main(m, cli.Main) }
 
 var units = strings.Fields(`type/string type/incr type/hash type/set type/zset type/list type/list-2 type/list-3
+	type/stream type/stream-cgroups
 	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort dump hyperloglog geo`)
 
 // deniedTags are the suite's own marks of tests that need more than a server's commands.

@@ -17,6 +17,7 @@
 // The Executor knows no clients. So it leaves two things to the origin: messages, which must not
 // be seen before the writes are committed, and the wait of a blocking command, which is repeated
 // whenever one of its keys changes. A blocked client therefore survives the loss of that member.
+// A read of a consumer group is repeated only when the origin's own copy has an entry for it.
 //
 // The PrimaryExecutor leaves only the messages. A blocking pop waits at the primary, so that the clients
 // of all members are served in the order of their arrival, and is sent to the next primary if that goes.

@@ -9,6 +9,7 @@ array set ::shim_settings {
     zset-max-listpack-entries 128  zset-max-listpack-value 64
     set-max-listpack-entries 128   set-max-listpack-value 64   set-max-intset-entries 512
     list-max-listpack-size -2      list-compress-depth 0
+    stream-node-max-entries 100
     save {}
 }
 
