@@ -16,6 +16,7 @@
 //	TestOrderedMesh     the release replicates the ordered regions of two new nodes, which say that
 //	                    there is no single order; verify, why and doctor work on them
 //	TestOrderedUpgrade  an upgrade makes regions ordered, and a rollback replicated again
+//	TestGroupsInMesh    consumer groups are refused beside the release, which gets streams without them
 //	TestStateDirectory  either build waits for the members that the other has recorded
 //	TestDiskUpgrade     the release's disk files open whole
 //	TestDiskRollback    the release opens files that the working tree has written to
