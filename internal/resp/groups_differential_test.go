@@ -30,7 +30,7 @@ XREADGROUP GROUP $G $C COUNT $N STREAMS $X $NEW|XREADGROUP GROUP g $C COUNT 1 ST
 XREADGROUP GROUP $G $C COUNT 1 STREAMS $X $X $NEW $NEW|XREADGROUP COUNT 1 COUNT 1 STREAMS $X >|XREADGROUP GROUP g c $OPT STREAMS $X >
 XACK $X $G $ID|XACK $X $G $ID $ID $ID|XPENDING $X $G|XPENDING $X $G $LOW $HIGH $N|XPENDING $X $G - + 9|XPENDING $X $G $LOW + 9 $C
 XPENDING $X $G IDLE $IDLE - + 9 $C|XPENDING $X $G IDLE 1 -|XCLAIM $X $G $C $IDLE $ID $ID|XCLAIM $X $G $C $IDLE $ID $ID $OPT $OPT
-XCLAIM $X $G $C 0 $ID $ID IDLE 600000|XCLAIM $X $G $C 0 $ID TIME 1000 RETRYCOUNT $N FORCE JUSTID LASTID $ID|XAUTOCLAIM $X $G $C $IDLE $LOW
+XCLAIM $X $G $C 0 $ID $ID IDLE 600000|XCLAIM $X $G $C 0 $ID TIME 1500000000000 RETRYCOUNT $N FORCE JUSTID LASTID $ID|XAUTOCLAIM $X $G $C $IDLE $LOW
 XAUTOCLAIM $X $G $C $IDLE $LOW COUNT $N $OPT|XAUTOCLAIM $X $G $C $IDLE - COUNT $N|XINFO STREAM $X|XINFO STREAM $X $OPT|XINFO GROUPS`
 
 // laterGroupShapes need Redis 7.4. Before, consumers were created and lags computed by other rules.
@@ -49,7 +49,7 @@ var unstable = []struct {
 	{regexp.MustCompile(`(idle|inactive|radix-tree-\w+) #\d+`), "$1"},
 	{regexp.MustCompile(`#\d{13}\b`), "a time"},
 	{regexp.MustCompile(`(\[\d+-\d+ \w+) #\d{1,5} `), "$1 short "},
-	{regexp.MustCompile(`(\[\d+-\d+ \w+) #6\d{5} `), "$1 long "},
+	{regexp.MustCompile(`(\[\d+-\d+ \w+) #\d{6,} `), "$1 long "},
 }
 
 func stable(reply string) string {

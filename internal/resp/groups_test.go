@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/memnet"
 )
 
 func TestGroupsAreRefusedWithoutOneOrder(t *testing.T) {
@@ -188,4 +191,38 @@ func TestGroupsAfterAPartition(t *testing.T) {
 		one.dialogue("XREADGROUP GROUP g ann COUNT 1 STREAMS jobs > -> [[jobs [[5-0 [f v]] [5-0 [f v]]]]]")
 		two.dialogue("XGROUP SETID jobs g 2 -> OK", "XREADGROUP GROUP g bob COUNT 1 STREAMS jobs > -> "+job(3))
 	})
+}
+
+// Memory holds one key, so the stream is on disk whenever another has been written.
+func TestGroupsOnDiskOutliveARestart(t *testing.T) {
+	const disk = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache"
+	s := &site{t: t, net: memnet.New(), more: fmt.Sprintf(`jcs.region.Dsk=DC
+jcs.region.Dsk.cacheattributes.MaxObjects=1
+jcs.auxiliary.DC=%[1]sFactory
+jcs.auxiliary.DC.attributes=%[1]sAttributes
+jcs.auxiliary.DC.attributes.DiskPath=%[2]s
+`, disk, t.TempDir())}
+	start := func() *conn {
+		s.add(1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=Dsk") })
+		return s.client(len(s.nodes)-1, "0")
+	}
+	c, worker := start(), s.client(0, "0")
+	const evict = "SET other v -> OK"
+	c.dialogue("XGROUP CREATE jobs g 0 MKSTREAM -> OK", evict)
+	worker.send(strings.Fields(readJob)...)
+	c.blocked(1)
+	c.dialogue(evict, "XADD jobs 1 f v -> 1-0", evict, "XADD jobs 2 f v -> 2-0", evict)
+	worker.reads(job(1))
+	if err := s.nodes[0].Close(); err != nil {
+		t.Fatal(err)
+	}
+	c = start()
+	c.dialogue("XREADGROUP GROUP g worker STREAMS jobs 0 -> "+job(1), evict, readJob+" -> "+job(2), evict, "XACK jobs g 1 2 -> #2")
+	worker = s.client(1, "0")
+	worker.send(strings.Fields(readJob)...)
+	c.blocked(1)
+	c.dialogue("DEL jobs -> #1")
+	if got := worker.answer(); !strings.HasPrefix(got, "-NOGROUP") {
+		t.Errorf("after DEL: %s", got)
+	}
 }
