@@ -123,25 +123,25 @@ func (f *follower) keepUp(ctx context.Context) error {
 
 // drain applies what the source has taken until now.
 func (f *follower) drain(ticks <-chan time.Time) error {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	stalled := time.AfterFunc(drainTime, cancel)
-	defer stalled.Stop()
 	stopped := time.Now()
+	deadline := stopped.Add(drainTime)
 	f.goalTime = time.Time{}
 	// Writes that go on may spread a stale key to others. Those get some time too.
 	for f.reached.Before(stopped) || (!f.stale.repaired(f.stale.mark()) && time.Since(stopped) < currentTime) {
 		f.report(Draining, f.applied, f.goal)
-		if ctx.Err() != nil {
+		if time.Now().After(deadline) {
 			return advise("if the source had writers until the end, import again with --flush",
 				"%s does not answer, so its last writes may be missing", f.control.source.Address)
 		}
 		before := f.result.Commands + f.result.Recopied
-		if err := f.step(ctx, ticks); err != nil {
+		ctx, cancel := context.WithDeadline(context.Background(), deadline)
+		err := f.step(ctx, ticks)
+		cancel()
+		if err != nil {
 			return err
 		}
 		if f.result.Commands+f.result.Recopied > before {
-			stalled.Reset(drainTime)
+			deadline = time.Now().Add(drainTime)
 		}
 	}
 	if !f.stale.repaired(f.stale.mark()) {

@@ -201,8 +201,13 @@ func (c *census) checkRoom(existing Policy) error {
 			return advise("add --merge to keep those that the source lacks, or --flush to clear all databases first",
 				"region %s is not empty; it has keys: %d", name, r.Keys)
 		}
-		if r.MaxKeys >= 0 && keys > r.MaxKeys {
+		switch {
+		case r.MaxKeys < 0 || keys == 0:
+		case keys > r.MaxKeys:
 			return advise("raise its MaxObjects", "region %s has MaxObjects=%d, and would get %d keys", name, r.MaxKeys, keys)
+		case existing == Merge && r.Keys+keys > r.MaxKeys: // its own keys would be evicted
+			return advise("raise its MaxObjects, or use --flush",
+				"region %s has MaxObjects=%d, and would get up to %d keys beside its %d", name, r.MaxKeys, keys, r.Keys)
 		}
 	}
 	return nil

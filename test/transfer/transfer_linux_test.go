@@ -12,9 +12,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"lateral/internal/respclient"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
 )
@@ -213,6 +215,80 @@ func TestPasswordAndTLS(t *testing.T) {
 	importing := node.run("import", url, "--ca", ca, "--cert", cert, "--key", key, "--password-file", password)
 	importing.await(caughtUp, 1)
 	importing.interrupt().expect(0, "imported 1 key")
+}
+
+func TestReaderTakesNoCopy(t *testing.T) {
+	dir := t.TempDir()
+	node := startService(t, "", "--resp-password-file", writeFile(t, filepath.Join(dir, "all"), "writing-secret\n"),
+		"--resp-read-password-file", writeFile(t, filepath.Join(dir, "read"), "reading-secret\n"))
+	c := dial(t, node.addr)
+	c.script("AUTH reader reading-secret; DUMP k; LASTSAVE")
+	host, port, _ := net.SplitHostPort(node.addr)
+	for _, line := range []string{"SAVE", "BGSAVE", "SYNC", "LATERAL.BACKUP {}", "RESTORE k 0 x", "MIGRATE " + host + " " + port + " k 0 1 COPY"} {
+		if _, err := c.Do(strings.Fields(line)...); !respclient.Is(err, "NOPERM") {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+}
+
+// A replica's stream has no SELECT after its snapshot.
+func TestReplicaAsTheSource(t *testing.T) {
+	primary := redis7.startSource(t)
+	replica := redis7.startSource(t, "--replicaof", strings.Replace(primary.Addr(), ":", " ", 1))
+	replica.Until("it is linked", func() bool { return strings.Contains(replica.CLI("INFO"), "master_link_status:up") })
+	c := dial(t, primary.Addr())
+	c.script("SELECT 3; SET before 1; WAIT 1 0")
+	node := startService(t, "")
+	importing := node.run("import", "redis://"+replica.Addr())
+	importing.await(caughtUp, 1)
+	c.script("SET after 1; WAIT 1 0")
+	importing.interrupt().expect(0)
+	own := dial(t, node.addr)
+	own.script("SELECT 3")
+	own.until("EXISTS before after", "2")
+}
+
+// There are many more keys than memory and the disk's queue hold.
+func TestRegionWithADisk(t *testing.T) {
+	const disk = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache"
+	source := redis7.startSource(t)
+	dial(t, source.Addr()).script("DEBUG POPULATE 30000")
+	node := startService(t, "jcs.region.Large=DC\njcs.region.Large.cacheattributes.MaxObjects=100\njcs.region.Large.cacheattributes.RespMap=0\n"+
+		"jcs.auxiliary.DC="+disk+"Factory\njcs.auxiliary.DC.attributes="+disk+"Attributes\n"+
+		"jcs.auxiliary.DC.attributes.MaxKeySize=100000\njcs.auxiliary.DC.attributes.DiskPath="+t.TempDir()+"\n")
+	node.run("import", "redis://"+source.Addr(), "--once").expect(0, "imported 30000 keys")
+	file := filepath.Join(t.TempDir(), "out.rdb")
+	node.run("backup", file).expect(0)
+	if got, want := redis7.load(t, file).do("DEBUG", "DIGEST").Text, source.CLI("DEBUG", "DIGEST"); got != want {
+		t.Errorf("digest %s, want %s", got, want)
+	}
+}
+
+// TestManyKeys logs how long an import and a backup take, and the longest that a write waits during the backup.
+func TestManyKeys(t *testing.T) {
+	keys := strconv.Itoa(lab.Count(20_000, 1_000_000))
+	source := redis7.startSource(t)
+	dial(t, source.Addr()).script("DEBUG POPULATE " + keys + " key 100; SAVE")
+	node := startService(t, "")
+	began := time.Now()
+	node.run("import", filepath.Join(source.Dir, "dump.rdb")).expect(0, "imported "+keys)
+	t.Logf("import of %s keys: %v", keys, time.Since(began))
+
+	c, longest := dial(t, node.addr), time.Duration(0)
+	began = time.Now()
+	backup := node.run("backup", filepath.Join(t.TempDir(), "out.rdb"))
+	for running := true; running; {
+		sent := time.Now()
+		c.do("SET", "key:0", "v")
+		longest = max(longest, time.Since(sent))
+		select {
+		case <-backup.ended:
+			running = false
+		case <-time.After(time.Millisecond):
+		}
+	}
+	backup.expect(0, "wrote "+keys)
+	t.Logf("backup: %v; longest write: %v", time.Since(began), longest)
 }
 
 func TestServerThatAllowsNoReplica(t *testing.T) {
