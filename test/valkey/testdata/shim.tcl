@@ -3,14 +3,14 @@
 # Runs as the first unit, in the interpreter of those that follow. It answers the commands with
 # which the suite prepares Valkey's internals, and which Lateral refuses because it has none.
 
-# Thresholds of Valkey's encodings and its snapshot schedule. Tests size their data by them.
+# Thresholds of Valkey's encodings, its snapshot schedule and its checks of payloads. Tests size their data by them.
 array set ::shim_settings {
     hash-max-listpack-entries 512  hash-max-listpack-value 64
     zset-max-listpack-entries 128  zset-max-listpack-value 64
     set-max-listpack-entries 128   set-max-listpack-value 64   set-max-intset-entries 512
     list-max-listpack-size -2      list-compress-depth 0
     stream-node-max-entries 100
-    save {}
+    save {}                        sanitize-dump-payload yes
 }
 
 rename ::valkey::__dispatch__ ::valkey::shim_send
