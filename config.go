@@ -31,9 +31,13 @@ type Config struct {
 	// Now is the wall clock, by which writes are stamped and elements expire;
 	// nil is time.Now. Tests have clocks that are off.
 	Now func() time.Time
-	// StateDir is where a node with exact regions records their other members, in one small
-	// file per Service, so that it founds no second group after a restart behind a partition.
-	// Without it such a region needs three processes to start, or Founders.
+	// StateDir is a directory on a disk, the same at every start. Regions with Persist=true, as in
+	// the file of lateral init, keep their data in its subdirectory Service + ".data", which only
+	// the owner can read; without a StateDir, Open fails for them.
+	//
+	// A node with exact regions also records their other members there, so that it founds no
+	// second group after a restart behind a partition. Without it such a region needs three
+	// processes to start, or Founders.
 	StateDir string
 	// MaxMemory is the memory limit of the node in bytes; 0 is lateral.MaxMemory of the ccf, or
 	// none. Elements may take 57 % of it. Beyond that, those with a lifetime are evicted, and if

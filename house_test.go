@@ -98,7 +98,7 @@ var importRules = map[string]struct {
 	"test/interop":                {nil, "it has only tests"},
 	"test/interop/jdk":            {nil, "it only starts Java and Maven for tests"},
 	"test/valkey":                 {nil, "it has only tests"},
-	"lateraltest":                 {[]string{"cache", "ccf", "internal/testutil/memnet"}, "it runs whole nodes and looks at them as their users do"},
+	"lateraltest":                 {[]string{"cache", "ccf", "internal/testutil/memnet", "internal/testutil/memfs", "internal/vfs"}, "it runs whole nodes and looks at them as their users do"},
 	"httpsession":                 {[]string{"cache", "fields"}, "it is one more program that embeds a node"},
 	"scsstore":                    {[]string{"cache"}, "it is one more program that embeds a node"},
 	"test/api":                    {[]string{"", "cache", "ccf", "fields", "httpsession", "lateraltest", "metrics", "scsstore", "secret", "web"}, "it looks at what programs use"},

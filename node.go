@@ -25,7 +25,8 @@ type ownHandle = node.OwnHandle
 // is wrong with the files, with file and line; a port that is taken is an
 // error that names its owner. After an error nothing is left open.
 //
-// Open does not wait for peers. Calls on an ordered, replicated or exact region wait
+// Open reads the data of regions with Persist, but does not wait for peers.
+// Calls on an ordered, replicated or exact region wait
 // until it has the cluster's data, and fail with cache.ErrLoading after four seconds.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	n, err := node.Open(ctx, node.Config{Service: c.Service, Host: c.Host, Files: c.Files, CCF: c.CCF, Network: c.Network, Logger: c.Logger, Now: c.Now,
@@ -45,6 +46,9 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 // Then peers are sent what they have not acknowledged (for at most a second)
 // and a goodbye. When it returns every goroutine of the node has ended and
 // every socket is closed. It returns why the node had ended before, if it had.
+//
+// Last, the remaining changes of regions with Persist are written. If that fails, or the disk
+// finishes nothing for 30 seconds, the error wraps cache.ErrNotPersisted.
 //
 // When the context of Open ends the node ends in the same way, but for the
 // handover: nothing is waited for.
@@ -100,8 +104,8 @@ func (n *Node) Ready() error { return n.n.Ready() }
 // says what is missing.
 func (n *Node) WaitReady(ctx context.Context) error { return n.n.WaitReady(ctx) }
 
-// Progress returns a number that changes while regions are being loaded or handed
-// over. A supervisor may extend its time limits for as long as it does.
+// Progress returns a number that changes while regions are being loaded, handed over, or
+// written by Close. A supervisor may extend its time limits for as long as it does.
 func (n *Node) Progress() uint64 { return n.n.Progress() }
 
 // Barrier returns when every linked peer has applied what was written on this

@@ -23,4 +23,6 @@ type PersistenceStatus struct {
 	Problems []string `json:"problems,omitempty"`
 	// Warnings say what the start could not restore: damaged files, and nodes that stayed off.
 	Warnings []string `json:"warnings,omitempty"`
+	// Missing are the nodes that stayed off, as HOST/SERVICE. Each also has a warning.
+	Missing []string `json:"missing,omitempty"`
 }

@@ -7,14 +7,14 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"slices"
 	"testing"
 	"time"
 
 	"lateral"
 	"lateral/ccf"
-	"lateral/internal/coherence"
+	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
+	"lateral/internal/vfs"
 )
 
 // MaxNodes of a cluster.
@@ -53,7 +53,6 @@ type Cluster struct {
 	net   *memnet.Net
 	files []ccf.Source
 	nodes []*member
-	state string // StateDir of all nodes
 }
 
 // A member is what runs on a host.
@@ -61,7 +60,16 @@ type member struct {
 	node *lateral.Node // nil: killed or stopped
 	edge *memnet.Edge
 	cut  context.CancelFunc
+	disk *memfs.Disk // has its state directory, and outlasts its nodes
 }
+
+// A machine is the network and the disk of a node.
+type machine struct {
+	*memnet.Edge
+	fs vfs.FS
+}
+
+func (m machine) FS() vfs.FS { return m.fs }
 
 // New starts a cluster and returns when its mesh is complete and each node is
 // ready. It ends with the test. The files are what every node reads, a
@@ -76,12 +84,9 @@ func New(t testing.TB, nodes int, files ...ccf.Source) *Cluster {
 		files = []ccf.Source{{Name: "lateraltest.ccf", Data: []byte(Default)}}
 	}
 	c := &Cluster{t: t, net: memnet.New(), files: files}
-	if cfg, err := ccf.Parse(files...); err == nil && slices.ContainsFunc(cfg.Regions, func(r ccf.Region) bool { return coherence.Mode(r.Mode).Consensus() }) {
-		c.state = t.TempDir() // other clusters need no file system
-	}
 	t.Cleanup(c.close)
 	for range nodes {
-		c.nodes = append(c.nodes, &member{})
+		c.nodes = append(c.nodes, &member{disk: memfs.New()})
 		c.start(len(c.nodes) - 1)
 	}
 	c.WaitComplete()
@@ -108,8 +113,9 @@ func (c *Cluster) start(i int) {
 	m, name := c.nodes[i], fmt.Sprint("node", i)
 	m.edge = c.net.Host(addr(i)).Edge()
 	ctx, cut := context.WithCancel(context.Background())
-	n, err := lateral.Open(ctx, lateral.Config{Service: name, Host: fmt.Sprint("host", i), CCF: cfg, Network: m.edge, StateDir: c.state,
-		Logger: slog.New(slog.NewTextHandler(c.t.Output(), nil)).With("node", i)})
+	n, err := lateral.Open(ctx, lateral.Config{Service: name, Host: fmt.Sprint("host", i), CCF: cfg, StateDir: "/state",
+		Network: machine{m.edge, m.disk.Mount()},
+		Logger:  slog.New(slog.NewTextHandler(c.t.Output(), nil)).With("node", i)})
 	if err != nil {
 		cut()
 		c.t.Fatal(err)

@@ -31,4 +31,7 @@
 // bandwidth, and knows addresses only: TcpServers and DnsPeers by name find nothing. All nodes
 // share one clock and one process, so a killed node's goroutines end in an orderly way, though
 // nothing of it reaches the network.
+//
+// Each host has a state directory in memory, which is empty in a new cluster. Regions with Persist
+// outlast Stop, and Kill except for the changes of the last second.
 package lateraltest

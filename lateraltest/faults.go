@@ -66,6 +66,7 @@ func (c *Cluster) Kill(i int) {
 	c.Node(i)
 	m := c.nodes[i]
 	m.edge.Die()
+	m.disk.Kill()
 	m.cut()
 	m.node.Close() // its goroutines end; the network hears nothing of it
 	m.node = nil
@@ -82,8 +83,8 @@ func (c *Cluster) Stop(i int) error {
 }
 
 // Restart starts a node on the host of one that was killed or stopped, with an
-// empty memory, and returns it. One that runs is killed first. It does not wait
-// until the node is linked: see WaitComplete.
+// empty memory but for its regions with Persist, and returns it. One that runs is
+// killed first. It does not wait until the node is linked: see WaitComplete.
 func (c *Cluster) Restart(i int) *lateral.Node {
 	c.t.Helper()
 	c.check(i)

@@ -31,6 +31,7 @@ var levels = struct {
 	link     *level[link]
 	memory   *level[memory]
 	shares   *level[cache.RegionMemory]
+	persist  *level[persistence]
 }{
 	newLevel(nil, nodeInfos, nodeFamilies),
 	newLevel([]string{"reason"}, nil, reasonFamilies),
@@ -43,6 +44,7 @@ var levels = struct {
 	newLevel([]string{"endpoint", "peer"}, linkInfos, linkFamilies),
 	newLevel(nil, nil, memoryFamilies),
 	newLevel([]string{"region"}, nil, regionMemoryFamilies),
+	newLevel(nil, nil, persistenceFamilies),
 }
 
 // Families lists all metrics, in the order of the documentation.
@@ -51,6 +53,7 @@ func Families() (out []Family) {
 	out = append(out, levels.reasons.list()...)
 	out = append(out, levels.memory.list()...)
 	out = append(out, levels.shares.list()...)
+	out = append(out, levels.persist.list()...)
 	out = append(out, callFamilies()...)
 	out = append(out, listResp()...)
 	out = append(out, logLevel.list()...)
@@ -93,6 +96,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	levels.link.describe(out)
 	levels.memory.describe(out)
 	levels.shares.describe(out)
+	levels.persist.describe(out)
 	out <- propagationDesc
 }
 
@@ -117,6 +121,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	levels.remote.collect(out, rows(remotesOf(&st), func(r *remote) []string { return []string{c.regionName(r.region), r.Name} }))
 	levels.memory.collect(out, rows([]memory{st.Memory}, func(*memory) []string { return nil }))
 	levels.shares.collect(out, rows(st.Memory.Regions, func(r *cache.RegionMemory) []string { return []string{c.regionName(r.Region)} }))
+	levels.persist.collect(out, rows(persistenceOf(&st), func(*persistence) []string { return nil }))
 	levels.link.collect(out, peers)
 	propagate(out, peers)
 }

@@ -18,6 +18,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/verdict"
 )
@@ -30,9 +31,10 @@ type watch struct {
 	net        *memnet.Net
 	nodes      []*lateral.Node
 	collectors []*Collector
-	gone       map[int]bool // by position: its process has ended
-	observes   bool         // it cannot be written to
-	each       func()       // called between two scrapes
+	disks      map[byte]*memfs.Disk // by host
+	gone       map[int]bool         // by position: its process has ended
+	observes   bool                 // it cannot be written to
+	each       func()               // called between two scrapes
 	scrapes    int
 	series     map[string][]string
 	expect     []any // the expected results of Prometheus
@@ -53,7 +55,7 @@ func newWatch(t *testing.T, clocks ...time.Duration) *watch {
 }
 
 func emptyWatch(t *testing.T) *watch {
-	return &watch{t: t, net: memnet.New(), series: map[string][]string{}, gone: map[int]bool{}}
+	return &watch{t: t, net: memnet.New(), series: map[string][]string{}, gone: map[int]bool{}, disks: map[byte]*memfs.Disk{}}
 }
 
 func (w *watch) add(n *lateral.Node) {

@@ -22,6 +22,9 @@ import (
 	"lateral/internal/jcs"
 	"lateral/internal/mesh"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/memfs"
+	"lateral/internal/testutil/memnet"
+	"lateral/internal/vfs"
 	"lateral/secret"
 )
 
@@ -55,13 +58,24 @@ func (w *watch) start(host byte, lines ...string) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	n, err := lateral.Open(context.Background(), lateral.Config{Service: "groupware", Host: fmt.Sprint("oxgw0", host), CCF: c,
-		Network: w.net.Host(addr(int(host))).Edge(), Logger: slog.New(slog.DiscardHandler)})
+	if w.disks[host] == nil {
+		w.disks[host] = memfs.New()
+	}
+	n, err := lateral.Open(context.Background(), lateral.Config{Service: "groupware", Host: fmt.Sprint("oxgw0", host), CCF: c, StateDir: "/state",
+		Network: machine{w.net.Host(addr(int(host))).Edge(), w.disks[host].Mount()}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	w.add(n)
 }
+
+// A machine is a network with a disk.
+type machine struct {
+	*memnet.Edge
+	fs vfs.FS
+}
+
+func (m machine) FS() vfs.FS { return m.fs }
 
 // put writes some sessions of 4 KB on one node.
 func (w *watch) put(node, count int) {
@@ -206,6 +220,34 @@ var stories = map[string]func(w *watch, dir string){
 		w.each = nil
 		w.nodes[0].SetMaxMemory(1 << 30)
 		w.pass(12 * time.Minute)
+		w.alarms()
+	},
+	"a full state directory": func(w *watch, _ string) {
+		w.start(1, sessions+".Persist=true")
+		w.pass(2 * time.Minute)
+		w.disks[1].SetCapacity(1)
+		w.pass(3 * time.Minute)
+		w.alarms("LateralNotPersisting", "LateralMeshIncomplete")
+		w.disks[1].SetCapacity(0)
+		w.pass(2 * time.Minute)
+		w.alarms()
+	},
+	"a host stays off": func(w *watch, _ string) {
+		for host := range byte(2) {
+			w.start(host+1, sessions+".Persist=true")
+		}
+		w.pass(2 * time.Minute)
+		for _, n := range w.nodes {
+			n.Close()
+		}
+		w.nodes, w.collectors = nil, nil
+		w.start(1, sessions+".Persist=true")
+		w.pass(7 * time.Minute)
+		w.alarms("LateralDataMissing")
+		if _, err := w.nodes[0].Forget("oxgw02/groupware"); err != nil {
+			w.t.Fatal(err)
+		}
+		w.pass(2 * time.Minute)
 		w.alarms()
 	},
 	"disks": func(w *watch, dir string) {

@@ -45,14 +45,14 @@ func imageOf(t *testing.T) (im image) {
 		word, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 		var err error
 		switch word {
-		case "", "#", "ARG", "EXPOSE", "WORKDIR":
+		case "", "#", "ARG", "ENV", "EXPOSE", "WORKDIR":
 		case "FROM":
 			if rest != "scratch" && rest != "scratch AS tmp" {
 				t.Errorf("FROM %s: there is more in the image than the program", rest)
 			}
 		case "COPY":
 			f := strings.Fields(rest)
-			if f[len(f)-1] == "/" { // of the stage that makes /tmp: TestImage looks at it
+			if f[0] == "--from=tmp" { // the empty directories: TestImage looks at them
 				continue
 			}
 			im.copies = append(im.copies, [2]string{strings.ReplaceAll(f[len(f)-2], "${TARGETARCH}", "amd64"), f[len(f)-1]})
@@ -389,8 +389,12 @@ func TestImage(t *testing.T) {
 		t.Errorf("/tmp: %v %v: what an engine mounts there takes its mode when the container starts again", st, err)
 	}
 	files, err := filepath.Glob(root + "/*/*/*")
-	if err != nil || len(files) != 1 {
+	if err != nil || !slices.Equal(files, []string{root + "/usr/bin/lateral", root + "/var/lib/lateral"}) {
 		t.Errorf("in the image are %q %v", files, err)
+	}
+	var state syscall.Stat_t
+	if err := syscall.Stat(root+"/var/lib/lateral", &state); err != nil || state.Uid != 65532 {
+		t.Errorf("the state directory belongs to %d: %v", state.Uid, err)
 	}
 	if text, err := os.ReadFile(root + "/licenses/lateral"); err != nil || !strings.Contains(string(text), "\ngolang.org/x/net v") {
 		t.Errorf("the licences in the image: %d bytes, %v", len(text), err)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -88,6 +89,8 @@ type Ready struct {
 	Reasons []cache.Reason `json:"reasons,omitempty"`
 	Error   *Failure       `json:"error,omitempty"` // the same as readable text, and for clients of the other paths
 	Notes   []string       `json:"notes,omitempty"` // problems of a node that is ready all the same
+	// Disk has the problems and warnings of the regions with Persist. They leave a node ready.
+	Disk []string `json:"disk,omitempty"`
 }
 
 // ready is for load balancers.
@@ -97,8 +100,12 @@ func (f *Front) ready(w http.ResponseWriter, r *http.Request) {
 	if f.Reasons != nil {
 		reasons = f.Reasons(&st)
 	}
+	var disk []string
+	if p := st.Persistence; p != nil {
+		disk = slices.Concat(p.Problems, p.Warnings)
+	}
 	if len(reasons) == 0 {
-		answer(w, http.StatusOK, Ready{Ready: true, Notes: st.Alone()})
+		answer(w, http.StatusOK, Ready{Ready: true, Notes: st.Alone(), Disk: disk})
 		return
 	}
 	var why []string
@@ -107,5 +114,5 @@ func (f *Front) ready(w http.ResponseWriter, r *http.Request) {
 	}
 	failure := failureOf(fmt.Errorf("%w: %s", cache.ErrNotReady, strings.Join(why, "; ")))
 	failure.advise(w)
-	answer(w, failure.Status, Ready{Reasons: reasons, Error: failure})
+	answer(w, failure.Status, Ready{Reasons: reasons, Error: failure, Disk: disk})
 }

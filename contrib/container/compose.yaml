@@ -40,12 +40,14 @@ x-lateral: &lateral
   healthcheck:
     test: [CMD, /usr/bin/lateral, ready]
     interval: 5s
-  volumes:
-    - ./cache.ccf:/etc/lateral/cache.ccf:ro
 
 services:
-  pod1: *pod
-  pod2: *pod
+  pod1:
+    <<: *pod
+    hostname: host1 # with Persist=true, nodes wait for each other by this name
+  pod2:
+    <<: *pod
+    hostname: host2
   web1:
     <<: *web
     network_mode: "service:pod1"
@@ -57,6 +59,13 @@ services:
   lateral1:
     <<: *lateral
     network_mode: "service:pod1"
+    volumes: ["./cache.ccf:/etc/lateral/cache.ccf:ro", "state1:/var/lib/lateral"]
   lateral2:
     <<: *lateral
     network_mode: "service:pod2"
+    volumes: ["./cache.ccf:/etc/lateral/cache.ccf:ro", "state2:/var/lib/lateral"]
+
+# The state directories, for Persist=true in cache.ccf.
+volumes:
+  state1:
+  state2:

@@ -60,7 +60,7 @@ spec:
       # 45 s at 100 Mbit/s. A pod ends as soon as that is done.
       terminationGracePeriodSeconds: 180
       securityContext:
-        fsGroup: 65532 # lets Lateral read the Secret
+        fsGroup: 65532 # lets Lateral read the Secret, and write to its state directory
       affinity:
         podAntiAffinity: # a machine that fails takes one holder of a session with it, not both
           # Preferred, as a rolling update needs room for one more pod. With more machines than pods, require it.
@@ -110,6 +110,7 @@ spec:
             - {name: config, mountPath: /etc/lateral, readOnly: true}
             - {name: secret, mountPath: /run/secrets/lateral, readOnly: true}
             - {name: tmp, mountPath: /tmp}
+            - {name: state, mountPath: /var/lib/lateral}
       containers:
         - name: web
           image: web # yours
@@ -122,6 +123,10 @@ spec:
           secret: {secretName: lateral, defaultMode: 0440}
         - name: tmp # sockets of lateral mesh, get and stats
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
+        # The state directory ends with its pod. For Persist=true make this Deployment a StatefulSet with
+        # podManagementPolicy: Parallel, since pods wait for each other, and this volume a volumeClaimTemplate.
+        - name: state
+          emptyDir: {}
 ---
 # Draining machines evicts one pod at a time, and the next only when its replacement is ready.
 apiVersion: policy/v1

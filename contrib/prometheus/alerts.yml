@@ -29,7 +29,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} sees an incomplete mesh"
-          description: "A link is down, a setting differs, or a region takes no writes. lateral mesh on a host says which and why."
+          description: "A link is down, a setting differs, a region takes no writes, or a disk fails. lateral mesh on a host says which and why."
 
       - alert: LateralRegionUnwritable
         expr: lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0
@@ -174,6 +174,22 @@ groups:
         annotations:
           summary: "Two nodes increment, pop, append to or lock one key of {{ $labels.region }} concurrently"
           description: "Counters, locks and queues go wrong. lateral doctor names the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."
+
+      - alert: LateralNotPersisting
+        expr: lateral_persist_problem == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot keep its data on disk"
+          description: "The disk of its state directory is full, failing or slow; lateral stats says which. Do not stop the service: it catches up by itself."
+
+      - alert: LateralDataMissing
+        expr: lateral_persist_missing_nodes > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} serves without the data of {{ $value }} nodes"
+          description: "They stayed off after all nodes had stopped; lateral mesh names them. Start them, or remove them with lateral forget."
 
       - alert: LateralDiskFails
         expr: lateral_disk_works == 0 or increase(lateral_disk_harmed_total[1h]) > 0

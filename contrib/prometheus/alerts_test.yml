@@ -264,3 +264,16 @@ tests:
         eval_time: 3m
         exp_samples:
           - {labels: '{alertname="LateralMemoryRefusing",instance="b"}', value: 1}
+
+  - name: the disk of a is full, that of b was slow for a moment, and c serves without a node
+    interval: 1m
+    input_series:
+      - {series: 'lateral_persist_problem{instance="a"}', values: '0 1x20'}
+      - {series: 'lateral_persist_problem{instance="b"}', values: '0x9 1 0x10'}
+      - {series: 'lateral_persist_missing_nodes{instance="c"}', values: '1x21'}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="LateralNotPersisting",instance="a"}', value: 1}
+          - {labels: '{alertname="LateralDataMissing",instance="c"}', value: 1}

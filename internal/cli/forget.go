@@ -106,10 +106,12 @@ func (c *forgetCmd) show(out *console.Screen, list []silence) {
 		switch {
 		case c.Member != "":
 			text = fmt.Sprintf("%d elements dropped", x.Dropped)
+		case x.ID == "":
+			text = "the data on its disk is missing"
 		case x.Strict:
 			text += ", strict regions bypass memory"
 		}
-		t.Add(x.Service, x.Endpoint, console.OrDash(x.Name), x.ID, text)
+		t.Add(x.Service, x.Endpoint, console.OrDash(x.Name), console.OrDash(x.ID), text)
 	}
 	out.Table("", t)
 	if c.Member == "" {

@@ -69,6 +69,8 @@ func manual(m *kong.Application, date time.Time) string {
 	p.macro("SH", "ENVIRONMENT")
 	p.terms([][2]string{
 		{"LATERAL_RUNTIME_DIR", "Directory of the services' sockets, in place of /run/lateral for root, $XDG_RUNTIME_DIR/lateral for others."},
+		{"STATE_DIRECTORY", "State directory of lateral run without --state-dir; systemd sets it."},
+		{"XDG_STATE_HOME", "Takes the place of ~/.local/state, in which the default state directory is."},
 		{"NO_COLOR", "Disables colours if set and not empty. Colours are used only on a terminal."},
 	})
 	p.macro("SH", "FILES")
@@ -76,6 +78,7 @@ func manual(m *kong.Application, date time.Time) string {
 		{"/etc/lateral/NAME/*.ccf", "Configuration of the service lateral@NAME of systemd; cache.ccf is read first. lateral config reference prints every key."},
 		{"/etc/lateral/NAME/flags", "LATERAL_FLAGS=…: further flags of its lateral run."},
 		{"/run/lateral/NAME.sock", "Control socket of a running service; it grants full access."},
+		{"/var/lib/lateral/NAME/NAME.data", "Data of the regions with Persist=true. Outside systemd it is in ~/.local/state/lateral."},
 		{"/usr/share/doc/lateral/docs", "The manual; README.md in the directory above lists its pages."},
 	})
 	p.macro("SH", "SEE ALSO")

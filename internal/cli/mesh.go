@@ -23,8 +23,8 @@ type meshCmd struct {
 func (*meshCmd) Help() string {
 	return `Queries the services on this host, which know the links of all members.
 Exit status: 0 every expected link is up (and --nodes is met); 1 something is
-missing, nodes differ in a setting that changes answers, or a region takes no
-writes; 2 no service answered.
+missing, nodes differ in a setting that changes answers, a region takes no writes,
+or a service cannot keep its data on disk; 2 no service answered.
 
 So that a setting can be changed host by host, --wait prints different settings
 but does not fail for them in the first ten minutes of a service on this host.

@@ -41,6 +41,7 @@ type readiness struct {
 	Ready   bool           `json:"ready"`
 	Reasons []cache.Reason `json:"reasons,omitempty"`
 	Notes   []string       `json:"notes,omitempty"` // faults that do not make it unready
+	Disk    []string       `json:"disk,omitempty"`  // likewise, of the regions with Persist
 	Error   string         `json:"error,omitempty"` // why it did not answer
 }
 
@@ -97,7 +98,7 @@ func readinessOf(ctx context.Context, c *web.Client) readiness {
 	if err != nil {
 		return readiness{Service: c.Service, Error: err.Error()}
 	}
-	return readiness{Service: c.Service, Ready: r.Ready, Reasons: r.Reasons, Notes: r.Notes}
+	return readiness{Service: c.Service, Ready: r.Ready, Reasons: r.Reasons, Notes: r.Notes, Disk: r.Disk}
 }
 
 func livenessOf(ctx context.Context, c *web.Client) readiness {
@@ -129,6 +130,9 @@ func (c *readyCmd) print(s *console.Screen, list []readiness) {
 		}
 		for _, why := range r.Notes {
 			s.Printf("%s is %s: %s\n", r.Service, s.Paint(console.Yellow, "alone"), why)
+		}
+		for _, text := range r.Disk {
+			s.Printf("%s has a %s: %s\n", r.Service, s.Paint(console.Yellow, "warning about its data on disk"), text)
 		}
 		for _, why := range r.Reasons {
 			s.Printf("%s is %s: %s\n", r.Service, s.Paint(console.Yellow, "not ready"), why)

@@ -20,9 +20,9 @@ type runCmd struct {
 func (*runCmd) Help() string {
 	return `On SIGTERM or SIGINT the service delivers the answers under way, hands over what
 only it holds, leaves the cluster and exits with status 0. It waits as long as a
-peer makes progress; if the hand-over does not finish, the exit status is 1. A
-second signal stops it at once. SIGHUP reloads the files and logs each changed
-key and whether it needs a restart.
+peer makes progress; if the hand-over does not finish, or with Persist the last
+changes cannot be written, the exit status is 1. A second signal stops it at once.
+SIGHUP reloads the files and logs each changed key and whether it needs a restart.
 
 Under systemd it supports Type=notify and notify-reload, socket activation,
 WatchdogSec= and journal priorities (journalctl -p warning).
@@ -41,7 +41,7 @@ func (c *runCmd) Run(ctx context.Context, s *console.Streams) error {
 	if r := (service.Reported{}); !errors.As(err, &r) {
 		return err
 	}
-	if errors.Is(err, cache.ErrNotReplicated) {
+	if errors.Is(err, cache.ErrNotReplicated) || errors.Is(err, cache.ErrNotPersisted) {
 		return console.No
 	}
 	return console.ExitStatus(2)

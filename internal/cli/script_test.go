@@ -44,6 +44,7 @@ func TestScripts(t *testing.T) {
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("LATERAL_RUNTIME_DIR", filepath.Join(e.WorkDir, "run"))
 			e.Setenv("XDG_RUNTIME_DIR", "")
+			e.Setenv("XDG_STATE_HOME", filepath.Join(e.WorkDir, "home"))
 			repository, err := filepath.Abs(root)
 			if err != nil {
 				return err

@@ -88,7 +88,7 @@ func runSession(t *testing.T, session []block) {
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--mount", "--pid", "--mount-proc", "--uts", "--fork", "--kill-child", "--propagation", "private", "bash", "-c", script.String())
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "HOME="+dir, "PATH="+bin+":"+os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0", "LC_ALL=C.UTF-8",
-		"LATERAL_RUNTIME_DIR=", "XDG_RUNTIME_DIR=", "CHECKOUT="+root)
+		"LATERAL_RUNTIME_DIR=", "XDG_RUNTIME_DIR=", "XDG_STATE_HOME=", "STATE_DIRECTORY=", "CHECKOUT="+root)
 	cmd.WaitDelay = 10 * time.Second
 	out, err := cmd.CombinedOutput()
 	if exit := cmd.ProcessState; exit != nil && (exit.ExitCode() == 9 || strings.HasPrefix(string(out), "unshare:")) {

@@ -84,6 +84,7 @@ func printStats(s *console.Screen, st cache.Status) {
 	}
 	s.Table("  ", t)
 	printMemory(s, &st.Memory)
+	printPersistence(s, st.Persistence, st.Now)
 	printEvents(s, st.Regions)
 	if len(java) > 0 {
 		s.Printf("  with jcs-…: Java nodes share the region. They have no versions and no authentication; on each, the last write to arrive wins\n")
@@ -127,6 +128,23 @@ func printMemory(s *console.Screen, m *cache.MemoryStatus) {
 	if m.Full || m.Refusing || m.Evictions+m.Refusals > 0 {
 		s.Printf("    largest: %s\n", inspect.MemoryFillers(m))
 		s.Printf("    since the start: %d evicted, %d writes refused\n", m.Evictions, m.Refusals)
+	}
+}
+
+// printPersistence prints the state of the files of regions with Persist, if there are any.
+func printPersistence(s *console.Screen, p *cache.PersistenceStatus, now time.Time) {
+	if p == nil {
+		return
+	}
+	s.Printf("  on disk: %s\n", inspect.PersistenceText(p, now))
+	if len(p.Regions) > 0 {
+		s.Printf("    regions: %s\n", console.Printable(strings.Join(p.Regions, ", ")))
+	}
+	for _, problem := range p.Problems {
+		s.Printf("    %s\n", s.Paint(console.Red, problem))
+	}
+	for _, warning := range p.Warnings {
+		s.Printf("    %s\n", s.Paint(console.Yellow, warning))
 	}
 }
 

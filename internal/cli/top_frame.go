@@ -63,6 +63,7 @@ func (f *frame) draw(now, before *look) []byte {
 	var b bytes.Buffer
 	s := &console.Screen{Writer: &b, Colours: f.colours, Width: f.width}
 	f.summary(s, now)
+	f.persistence(s, now)
 	f.hour(s, now.hour)
 	s.Printf("\n")
 	rows := rowsOf(now, before)
@@ -110,6 +111,24 @@ func (f *frame) summary(s *console.Screen, now *look) {
 		c = console.Red
 	}
 	s.Printf("%s\n", s.Paint(c, f.cut(text)))
+}
+
+// persistence prints a line for each service that keeps regions on disk.
+func (f *frame) persistence(s *console.Screen, now *look) {
+	for _, n := range now.nodes {
+		p := n.Persistence
+		if p == nil {
+			continue
+		}
+		color, text := console.Faint, inspect.PersistenceText(p, n.Now)
+		switch {
+		case len(p.Problems) > 0:
+			color, text = console.Red, p.Problems[0]
+		case len(p.Warnings) > 0:
+			color, text = console.Yellow, p.Warnings[0]
+		}
+		s.Printf("%s\n", s.Paint(color, f.cut(console.Printable(n.Service+" on disk: "+text))))
+	}
 }
 
 func (f *frame) regions(s *console.Screen, rows []topRow) {

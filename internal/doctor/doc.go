@@ -35,6 +35,7 @@
 //	advertised        peers are told an address that leads here
 //	security          the files of secrets; nodes that were refused without one
 //	disk-tier         directories of regions on disk: writable, with room
+//	persistence       state directories are written, private, on a disk, with room; peers persist too
 //	remote-tier       servers of regions answer, take the password, tell of changes
 //	clock             this host's clock, by those of linked members
 //	peer-address-changed    links with peers that files name are where their names lead

@@ -14,6 +14,10 @@ func OfFault(f cache.Fault) Finding {
 		return Finding{Severity: Warning, Saw: f.Text, Why: "clients get different answers from these nodes",
 			Do: "give all nodes the same value, and restart those that changed one at a time; a reload does not apply it"}
 	}
+	if f.Kind == cache.FaultDisk {
+		return Finding{Severity: Failure, Saw: f.Text, Why: "the files of that node fall behind its memory, or fill their disk",
+			Do: "make room in its state directory, or repair the disk; the service catches up by itself, so do not stop it"}
+	}
 	return Finding{Severity: Warning, Saw: f.Text, Why: "every write to the region fails there",
 		Do: "follow the message; lateral mesh lists missing nodes and links"}
 }

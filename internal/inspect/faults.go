@@ -45,11 +45,14 @@ func (r *Report) modesDiffer(region string) bool {
 
 // faultsText continues the summary of a report with faults.
 func (r *Report) faultsText() (text string) {
-	settings, regions := 0, map[string]bool{}
+	settings, disks, regions := 0, 0, map[string]bool{}
 	for _, f := range r.Faults {
-		if f.Kind == cache.FaultSettings {
+		switch f.Kind {
+		case cache.FaultSettings:
 			settings++
-		} else {
+		case cache.FaultDisk:
+			disks++
+		default:
 			regions[f.Region] = true
 		}
 	}
@@ -58,6 +61,9 @@ func (r *Report) faultsText() (text string) {
 	}
 	if len(regions) > 0 {
 		text += ", " + console.Count(len(regions), "unwritable region")
+	}
+	if disks > 0 {
+		text += ", " + console.Count(disks, "disk problem")
 	}
 	return text
 }

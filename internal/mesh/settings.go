@@ -35,6 +35,7 @@ type RegionSettings struct {
 	Acks       cache.Setting `json:"acks,omitzero"`
 	Strict     cache.Setting `json:"strict,omitzero"`
 	Lifetime   cache.Setting `json:"lifetime,omitzero"`
+	Persist    cache.Setting `json:"persist,omitzero"`
 	Witness    bool          `json:"witness,omitempty"`
 	Tiered     bool          `json:"tiered,omitempty"` // a disk or a server keeps what memory evicts
 }
@@ -198,6 +199,7 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 	add("Acks", "0", a.Acks, b.Acks, "whether a write succeeds, and whether the next read finds it, depends on the node")
 	add("Strict", "false", a.Strict, b.Strict, "a node that is not strict can serve a value after its removal")
 	add("lifetime", "unlimited", a.Lifetime, b.Lifetime, "") // an element takes its lifetime with it
+	add(verdict.PersistKey, "false", a.Persist, b.Persist, "")
 	return list
 }
 

@@ -5,12 +5,17 @@ package node
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 
 	"lateral/ccf"
 	"lateral/internal/vfs"
 )
+
+// ErrStateDir is wrapped by the error of a node that cannot use its state directory.
+var ErrStateDir = errors.New("state directory")
 
 // Persists reports whether a configuration keeps any region in the state directory.
 func Persists(c *ccf.Config) bool {
@@ -27,9 +32,13 @@ func (n *Node) lockDataDir() (err error) {
 		return nil
 	}
 	if n.stateDir == "" {
-		return errors.New("a region has Persist=true, but the node has no state directory: set StateDir")
+		return errors.New("a region has Persist=true, but the node has no state directory: " +
+			"set lateral.Config.StateDir, or Persist=false in the ccf to keep the data in memory only")
 	}
 	err = n.fs.MkdirAll(n.dataDir())
+	if err == nil {
+		err = n.makePrivate(n.dataDir())
+	}
 	if err == nil {
 		n.dataLock, err = n.fs.Lock(filepath.Join(n.dataDir(), "lock"))
 	}
@@ -37,8 +46,24 @@ func (n *Node) lockDataDir() (err error) {
 		return fmt.Errorf("%s is in use by another node: give each its own service name or state directory", n.dataDir())
 	}
 	if err != nil {
-		return fmt.Errorf("state directory: %w", err)
+		return fmt.Errorf("%w: %w", ErrStateDir, err)
 	}
+	return nil
+}
+
+// makePrivate closes a directory to other users. A copy, or the fsGroup of a volume in Kubernetes, leaves it open.
+func (n *Node) makePrivate(dir string) error {
+	if _, real := n.fs.(vfs.OS); !real || runtime.GOOS == "windows" {
+		return nil
+	}
+	info, err := os.Stat(dir)
+	if err != nil || !info.IsDir() || info.Mode().Perm()&0o077 == 0 {
+		return err
+	}
+	if err := os.Chmod(dir, 0o700); err != nil { // #nosec G302 -- it is a directory
+		return fmt.Errorf("other users have access to the data, and that cannot be changed: %w", err)
+	}
+	n.log.Warn("other users had access to the data; its directory is now private", "dir", dir, "mode", info.Mode().Perm().String())
 	return nil
 }
 

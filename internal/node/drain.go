@@ -62,7 +62,7 @@ func (n *Node) lost(left []leftover) error {
 			log.Info("no peer took over the region: it is on disk for the next start")
 		case l.Last && l.elements == 0:
 		case l.Last:
-			log.Warn("this is the last node with the region: its elements in memory end with it")
+			log.Warn("this is the last node with the region: its elements in memory end with it; Persist=true or --persist would keep them")
 		default:
 			log.Error("a region was not handed over", "held_by", l.Held, "lacking", l.Lacking, "unacknowledged", l.Changes)
 			errs = append(errs, fmt.Errorf("%w: region %s, with %d elements, is held in full by %d peers, and not by %s: %d changes of this node have not been acknowledged",

@@ -155,5 +155,8 @@ func (n *Node) Progress() (sum uint64) {
 	for _, e := range n.endpoints {
 		sum += e.mesh.SyncProgress()
 	}
+	if store := n.persistence.store; store != nil && n.closed.Load() { // earlier, its writes would hide a sync that is stuck
+		sum += store.Progress()
+	}
 	return sum + n.exactProgress()
 }

@@ -17,6 +17,13 @@ func (n *Node) Silent() []cache.SilentMember {
 	out := []cache.SilentMember{}
 	for _, e := range n.endpoints {
 		out = append(out, e.mesh.Silent()...)
+		for _, member := range e.mesh.Members() {
+			name := member.Name + "." + e.name
+			listed := slices.ContainsFunc(out, func(s cache.SilentMember) bool { return s.Name == name })
+			if member.Missing && member.Until != 0 && !listed {
+				out = append(out, cache.SilentMember{Endpoint: e.name, Name: name})
+			}
+		}
 	}
 	return out
 }

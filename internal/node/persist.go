@@ -153,11 +153,11 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 	}
 	for _, e := range n.endpoints {
 		for _, member := range e.mesh.Members() {
-			if member.Missing {
-				st.Warnings = append(st.Warnings, member.Effect())
+			if member.Missing && !slices.Contains(st.Missing, member.Name) {
+				st.Missing = append(st.Missing, member.Name)
+				st.Warnings = append(st.Warnings, member.Effect()+"; start it, or if it is gone for good, on each host: lateral forget "+member.Name)
 			}
 		}
 	}
-	st.Warnings = slices.Compact(st.Warnings)
 	return st
 }

@@ -125,6 +125,9 @@ func (s *Store) Close() error {
 	}
 }
 
+// Progress changes for as long as the disk finishes writes.
+func (s *Store) Progress() uint64 { return s.progress.Load() }
+
 // Status does not wait for the disk.
 func (s *Store) Status() Status {
 	queued, dropped := s.queue.oldest()

@@ -83,9 +83,7 @@ func (w *writer) noticeOverflow() {
 	w.log.Close()
 	w.older += w.log.size
 	w.log, w.pending, w.orphaned = nil, nil, true
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.unsynced = cmp.Or(w.unsynced, since)
+	w.noteUnsynced(since)
 }
 
 // write writes and syncs the next block, and reports whether the log has all that was appended before the call.
@@ -114,6 +112,8 @@ func (w *writer) nextBlock(last bool) *block {
 		notes, w.notesAt = w.c.Notes(), time.Now() // first, so that they describe no more than the block has
 	}
 	stable := w.c.Stable()
+	queued, _ = w.queue.oldest()
+	w.noteUnsynced(queued) // before the records leave the queue, or Status would take them for durable
 	b := new(block)
 	b.records, b.all = w.queue.take()
 	b.head = w.newHead()
@@ -122,10 +122,14 @@ func (w *writer) nextBlock(last bool) *block {
 		maps.DeleteFunc(notes, func(name, value string) bool { return w.notes[name] == value })
 		b.head.notes = notes
 	}
+	w.noteUnsynced(b.records.since)
+	return b
+}
+
+func (w *writer) noteUnsynced(since time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.unsynced = cmp.Or(w.unsynced, b.records.since)
-	return b
+	w.unsynced = cmp.Or(w.unsynced, since)
 }
 
 // sync writes the pending block. After a failure it writes all of it again, since a failed sync leaves it

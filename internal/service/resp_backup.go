@@ -32,7 +32,7 @@ func (v *service) listenForCommands() []net.Listener {
 // saveDir returns the directory of dump.rdb, or "". Each service has its own, since those of a host share a
 // state directory.
 func (v *service) saveDir() string {
-	dir, _, err := v.options.findStateDir()
+	dir, err := v.options.dirForData()
 	if err == nil {
 		dir, err = filepath.Abs(filepath.Join(dir, v.options.Service+".dump"))
 	}

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"lateral"
 	"lateral/cache"
@@ -21,6 +22,7 @@ import (
 	"lateral/internal/ccffiles"
 	"lateral/internal/console"
 	"lateral/internal/host"
+	"lateral/internal/node"
 	"lateral/metrics"
 	"lateral/web"
 )
@@ -69,7 +71,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 		return errors.Join(err, <-http)
 	}
 	v.log.Info("started", "service", o.Service, "socket", lns.all.Addr().String(), "files", v.files)
-	notify, endNotifying := v.notifySystemd()
+	notify, endNotifying := v.notifySystemd(v.condition)
 	defer endNotifying()
 	logCtx, stopLog := context.WithCancel(ctx)
 	var logging sync.WaitGroup
@@ -92,6 +94,10 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 	switch {
 	case err != nil:
 		return errors.Join(err, closed)
+	case errors.Is(closed, cache.ErrNotPersisted):
+		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the files have an earlier state, so the last changes are lost unless a peer has them",
+			Do: "make room in the state directory or repair its disk, and start this service again while its peers are still running"})
+		return Reported{closed}
 	case errors.Is(closed, cache.ErrNotReplicated):
 		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the hand-over did not finish, so what only this node held is lost",
 			Do: "stop one service at a time, with lateral ready on the others before the next; or give a peer longer to make progress with DrainTimeout"})
@@ -159,9 +165,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 		lns.all.Close()
 		return nil, lns, err
 	}
-	// Background: after SIGTERM the node still hands over its changes.
-	v.node, err = lateral.Open(context.Background(), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
-		Now: o.Now, StateDir: v.stateDir(), MaxMemory: limit})
+	v.node, err = v.openNode(limit)
 	if err != nil {
 		lns.all.Close()
 		lns.view.Close()
@@ -170,6 +174,29 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	watchFragmentation(&fragmentation{node: v.node})
 	v.recordHistory()
 	return v, lns, nil
+}
+
+// openNode returns when the node has read its files.
+func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
+	o := v.options
+	dir, err := v.stateDir()
+	if err != nil {
+		return nil, err
+	}
+	if node.Persists(v.config) {
+		v.log.Info("keeping data on disk", "state_dir", dir)
+		// The node reports no progress yet, and a restart would only begin to read again.
+		_, end := v.notifySystemd(func() condition { return condition{unready: "reading the data in " + dir, patient: true} })
+		defer end()
+	}
+	// Background: after SIGTERM the node still hands over its changes.
+	n, err := lateral.Open(context.Background(), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
+		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
+	if errors.Is(err, node.ErrStateDir) {
+		return nil, stateDirProblem(err)
+	}
+	v.opened = time.Now()
+	return n, err
 }
 
 // protectSecrets turns core dumps off if the service will hold secrets in

@@ -78,6 +78,7 @@ type service struct {
 	inherited   inherited
 	bounds      memoryBounds
 	node        *lateral.Node
+	opened      time.Time // when the node had read its files
 	calls       *metrics.Calls
 	http        *listeners
 	databases   databases

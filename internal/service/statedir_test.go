@@ -5,11 +5,14 @@ package service
 import (
 	"log/slog"
 	"os"
+	"os/user"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
 	"lateral/ccf"
+	"lateral/web"
 )
 
 func TestStateDir(t *testing.T) {
@@ -40,9 +43,31 @@ func TestStateDir(t *testing.T) {
 			t.Setenv("STATE_DIRECTORY", c.systemd)
 			t.Setenv("XDG_STATE_HOME", c.xdg)
 			v := service{options: &c.options, config: &ccf.Config{Regions: []ccf.Region{c.region}}, log: slog.New(slog.DiscardHandler)}
-			if got := v.stateDir(); got != c.want {
-				t.Errorf("%q, want %q", got, c.want)
+			if got, err := v.stateDir(); got != c.want || err != nil {
+				t.Errorf("%q, %v, want %q", got, err, c.want)
 			}
 		})
+	}
+}
+
+// TestDataHasOneDirectory: a service finds its data however it is started.
+func TestDataHasOneDirectory(t *testing.T) {
+	account, err := user.LookupId(strconv.Itoa(os.Getuid()))
+	if err != nil || account.HomeDir == "" {
+		t.Skip("needs an account with a home directory")
+	}
+	t.Setenv("STATE_DIRECTORY", "")
+	t.Setenv("XDG_STATE_HOME", "")
+	want := filepath.Join(account.HomeDir, ".local", "state", "lateral")
+	for _, home := range []string{account.HomeDir, ""} {
+		t.Setenv("HOME", home)
+		for _, o := range []Options{{RuntimeDir: web.SystemDir}, {RuntimeDir: web.SystemDir + "/", OwnRuntimeDir: true}, {RuntimeDir: "/run/user/7"}} {
+			if got, err := o.dirForData(); got != want || err != nil {
+				t.Errorf("HOME=%s, runtime directory %s: %q, %v, want %q", home, o.RuntimeDir, got, err, want)
+			}
+		}
+	}
+	if got, _ := (Options{StateDir: "relative"}).dirForData(); !filepath.IsAbs(got) {
+		t.Errorf("other commands cannot find %q", got)
 	}
 }

@@ -8,10 +8,13 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
+
+	"lateral/ccf"
 )
 
 const (
@@ -26,10 +29,10 @@ const (
 // A condition is what systemd needs to know of a service.
 type condition struct {
 	unready  string // why; "": it is ready
-	progress uint64 // changes while regions are loaded or handed over
-	// forOthers says that only more nodes are missing (--ready-nodes). A restart would not help, and
-	// would lose what this one holds.
-	forOthers bool
+	progress uint64 // changes while regions are loaded, handed over, or written at the stop
+	// patient says that a restart would not help: only more nodes are missing (--ready-nodes), or the
+	// service reads its files or waits for those of others (PersistWait).
+	patient bool
 }
 
 // An event is a change that the service itself makes.
@@ -62,12 +65,12 @@ type notifier struct {
 }
 
 // notifySystemd starts a notifier, if systemd has asked for notifications. notify does not block.
-func (v *service) notifySystemd() (notify func(event), end func()) {
+func (v *service) notifySystemd(inspect func() condition) (notify func(event), end func()) {
 	if os.Getenv("NOTIFY_SOCKET") == "" {
 		return func(event) {}, func() {}
 	}
 	watchdog, _ := daemon.SdWatchdogEnabled(false) // 0 if WATCHDOG_USEC is no number: systemd did not set it
-	n := &notifier{log: v.log, inspect: v.condition, watchdog: watchdog, send: func(state string) error {
+	n := &notifier{log: v.log, inspect: inspect, watchdog: watchdog, send: func(state string) error {
 		_, err := daemon.SdNotify(false, state)
 		return err
 	}}
@@ -80,9 +83,22 @@ func (v *service) condition() condition {
 	if err := v.node.Ready(); err != nil {
 		c.unready = cmp.Or(c.unready, err.Error())
 	} else {
-		c.forOthers = c.unready != "" && len(st.Reasons()) == 0
+		c.patient = c.unready != "" && len(st.Reasons()) == 0
+	}
+	if time.Since(v.opened) < persistWait(v.config) {
+		c.patient = true
 	}
 	return c
+}
+
+// persistWait returns for how long after the start a region may wait for the files of other nodes.
+func persistWait(c *ccf.Config) (longest time.Duration) {
+	for _, r := range slices.Concat([]ccf.Region{c.Default}, c.Regions) {
+		if r.Persist {
+			longest = max(longest, r.PersistWait)
+		}
+	}
+	return longest
 }
 
 func (n *notifier) start() (notify func(event), end func()) {
@@ -168,7 +184,8 @@ func (n *notifier) update(c condition, interval time.Duration) {
 	}
 	advances := c.progress != n.progress
 	n.progress = c.progress
-	if n.awaited && (advances || c.forOthers) || n.stopping && advances {
+	startGoesOn := n.awaited && (advances || c.patient)
+	if startGoesOn || (n.stopping && advances) {
 		states = append(states, fmt.Sprint("EXTEND_TIMEOUT_USEC=", extension.Microseconds()))
 	}
 	if n.watchdog > 0 {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"lateral/ccf"
 )
 
 // A manager stands for systemd, and for the service that a notifier inspects.
@@ -109,10 +111,17 @@ func TestReloadEndsWhenReady(t *testing.T) {
 }
 
 func TestWaitForOtherNodesDoesNotTimeOut(t *testing.T) {
-	withManager(t, condition{unready: "1 of 2", forOthers: true}, func(m *manager) {
+	withManager(t, condition{unready: "1 of 2", patient: true}, func(m *manager) {
 		m.expect("STATUS=not ready: 1 of 2", extend, keepAlive)
 		m.expect(extend, keepAlive)
 	})
+}
+
+func TestPersistWaitCountsOnlyWithPersist(t *testing.T) {
+	c := &ccf.Config{Default: ccf.Region{PersistWait: time.Hour}, Regions: []ccf.Region{{Persist: true, PersistWait: 5 * time.Minute}}}
+	if got := persistWait(c); got != 5*time.Minute {
+		t.Error(got)
+	}
 }
 
 func TestHangingServiceSendsNoKeepAlive(t *testing.T) {

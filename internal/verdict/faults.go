@@ -15,6 +15,9 @@ import (
 // ModeKey is the Key of a difference in the mode of a region.
 const ModeKey = "Mode"
 
+// PersistKey is the Key of a difference in whether a region is kept on disk.
+const PersistKey = "Persist"
+
 // NoOrderedMode stands in place of the line of a peer's Mode, if no line could make that ordered.
 const NoOrderedMode = "an earlier release, which has no Mode=ordered"
 

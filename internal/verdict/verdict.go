@@ -39,7 +39,21 @@ func Of(nodes ...cache.Status) cache.MeshStatus {
 	v.st.Faults = faults(nodes)
 	v.st.Notes = append(v.st.Notes, fewRemarks(nodes)...)
 	v.st.Notes = append(v.st.Notes, incompleteRegions(nodes)...)
+	v.st.Notes = append(v.st.Notes, unrestored(nodes)...)
 	return v.judge()
+}
+
+// unrestored lists what the start of some nodes could not restore from disk.
+func unrestored(nodes []cache.Status) (notes []string) {
+	for _, n := range nodes {
+		if n.Persistence == nil {
+			continue
+		}
+		for _, warning := range n.Persistence.Warnings {
+			notes = append(notes, n.Host+"/"+n.Service+": "+warning)
+		}
+	}
+	return notes
 }
 
 func incompleteRegions(nodes []cache.Status) (notes []string) {

@@ -45,8 +45,9 @@ const dialTime = 1500 * time.Millisecond
 func (*Cmd) Help() string {
 	return `Checks what a cluster needs from this host: interfaces, multicast routes and
 delivery, reachability of members, ports, packet filter, name resolution, file
-limits, disk space, disk and remote tiers, the cluster secret, Java nodes and the
-configuration. It changes nothing and uses only the configured interfaces.
+limits, disk space, the state directory, disk and remote tiers, the cluster secret,
+Java nodes and the configuration. It changes nothing and uses only the configured
+interfaces.
 
 Each finding has an observation, its consequence ("why:") and a remedy: "run:" is
 a command that fixes it now, "do:" has manual steps and how to make the fix
@@ -108,7 +109,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 		o.Checks = append(o.Checks, noService(c.NoService(web.SystemDir)))
 	}
 	if len(running) > 0 {
-		o.Checks = append(o.Checks, memory(running, host.RAM()))
+		o.Checks = append(o.Checks, memory(running, host.RAM()), persistence(running))
 		o.Checks = append(o.Checks, clocks(running), regionsAlike(running, services), peersMoved(running, services, host.SystemLookup))
 		o.Last = append(o.Last, links(running), exactRegions(running), c.health())
 	}

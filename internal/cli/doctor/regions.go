@@ -25,6 +25,7 @@ func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
 		for _, fault := range verdict.Of(running...).Faults {
 			i := slices.IndexFunc(out, func(f doctor.Finding) bool { return slices.Contains(f.About, fault.Region) })
 			switch {
+			case fault.Kind == cache.FaultDisk: // check persistence has it
 			case strings.Contains(fault.Text, verdict.NoOrderedMode):
 				f := doctor.OfFault(fault)
 				f.Do = "upgrade those nodes, one at a time"
