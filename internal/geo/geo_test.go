@@ -6,6 +6,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // The values are redis-server's.
@@ -58,6 +60,7 @@ func near(random *rand.Rand, p Point, degrees float64) (_ Point, score float64) 
 
 // An area has the points that its definition names, each in exactly one of its ranges.
 func TestRangesCoverTheArea(t *testing.T) {
+	lab.Sequential(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	metres := func() float64 {
 		return []float64{0, math.Inf(1), math.Pow(10, 8*random.Float64())}[min(random.IntN(30), 2)]

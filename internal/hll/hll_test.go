@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 func numbers(from, to int) (elements [][]byte) {
@@ -38,6 +40,7 @@ func unionOf(t testing.TB, sketches ...string) *Union {
 }
 
 func TestEstimateIsWithinThreeStandardErrors(t *testing.T) {
+	lab.Sequential(t)
 	for _, n := range []int{0, 1, 10, 1000, 5000, 50_000, 200_000} {
 		sketch := sketchOf(t, 0, n)
 		got, err := Estimate(sketch)
@@ -54,6 +57,7 @@ func TestEstimateIsWithinThreeStandardErrors(t *testing.T) {
 }
 
 func TestUnionEqualsTheSketchOfAllElements(t *testing.T) {
+	lab.Sequential(t)
 	for _, n := range []int{10, 500, 1200, 20_000} {
 		merged := string(unionOf(t, sketchOf(t, 0, n), sketchOf(t, n/2, 2*n), Empty).Sketch())
 		if want := sketchOf(t, 0, 2*n); merged != want {
@@ -64,6 +68,7 @@ func TestUnionEqualsTheSketchOfAllElements(t *testing.T) {
 
 // Few registers and ranks make runs that are split and joined. Some ranks need the dense encoding.
 func TestRegistersKeepTheHighestRank(t *testing.T) {
+	lab.Sequential(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 300 {
 		sketch, want := []byte(Empty), map[int]uint8{}
@@ -91,6 +96,7 @@ func TestRegistersKeepTheHighestRank(t *testing.T) {
 
 // Every pair of values meets at every position of a block.
 func TestMergeTakesTheLargerRegister(t *testing.T) {
+	lab.Sequential(t)
 	const values, positions = registerMask + 1, 32
 	random := rand.New(rand.NewPCG(1, 2))
 	for round := range values * values * positions / registers {
