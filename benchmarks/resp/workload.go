@@ -49,6 +49,12 @@ var (
 	sessions = dataset{nil, func(i int, v string) []any {
 		return []any{"HSET", numbered("session", i), "user", i, "seen", i, "data", v}
 	}}
+	timedHash = dataset{nil, func(i int, v string) []any {
+		return []any{"HSETEX", "myhash", "EX", 3600, "FIELDS", 1, numbered("element", i), v}
+	}}
+	timedSessions = dataset{nil, func(i int, v string) []any {
+		return []any{"HSETEX", numbered("session", i), "EX", 3600, "FIELDS", 3, "user", i, "seen", i, "data", v}
+	}}
 	rankings = dataset{nil, func(i int, _ string) []any { return []any{"ZADD", numbered("ranking", i), 1, "a", 2, "b", 3, "c"} }}
 	zset     = dataset{[]any{"ZADD", "myzset"}, func(i int, _ string) []any { return []any{i, numbered("element", i)} }}
 	sketches = dataset{nil, func(i int, _ string) []any {
@@ -110,6 +116,14 @@ var workloads = []workload{
 	{"set_ifeq", "SET key:__rand_int__ VALUE IFEQ VALUE", 1, values, steady},
 	{"delifeq", "DELIFEQ key:__rand_int__ VALUE", 8, values, refilled},
 	{"msetex", "MSETEX 10" + strings.Repeat(" key:__rand_int__ VALUE", 10) + " EX 3600", 8, values, steady},
+	{"hsetex", "HSETEX myhash EX 3600 FIELDS 1 element:__rand_int__ VALUE", 2, timedHash, steady},
+	{"hsetex_keys", "HSETEX session:__rand_int__ EX 3600 FIELDS 1 data VALUE", 2, timedSessions, steady},
+	{"hexpire", "HEXPIRE myhash 3600 FIELDS 1 element:__rand_int__", 2, timedHash, steady},
+	{"hexpire_keys", "HEXPIRE session:__rand_int__ 3600 FIELDS 1 data", 2, timedSessions, steady},
+	{"hgetex", "HGETEX myhash EX 3600 FIELDS 1 element:__rand_int__", 2, timedHash, steady},
+	{"httl", "HTTL myhash FIELDS 1 element:__rand_int__", 2, timedHash, steady},
+	{"hpersist", "HPERSIST myhash FIELDS 1 element:__rand_int__", 8, timedHash, refilled},
+	{"hgetdel", "HGETDEL myhash FIELDS 1 element:__rand_int__", 8, timedHash, refilled},
 	{"pfadd", "PFADD visitors:0 element:__rand_int__", 1, sketches, steady},
 	{"pfadd_new", "PFADD visitors:0 element:__rand_int__", 2, nothing, grows},
 	{"pfadd_keys", "PFADD visitors:__rand_int__ element:__rand_int__", 2, nothing, grows},

@@ -121,7 +121,7 @@ func inScoreOrder(items []item) []item {
 func inDeadlineOrder(items []item) []item {
 	items = slices.DeleteFunc(items, func(it item) bool { return !it.member.timed() })
 	for i := range items {
-		items[i].key = uint64(items[i].member.lifetime().deadline)
+		items[i].key = items[i].member.deadlineKey()
 	}
 	slices.SortFunc(items, compareItems)
 	return items

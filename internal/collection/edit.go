@@ -230,14 +230,17 @@ func (e *Edit) RemoveRange(from, to int) {
 // uncount takes a member out of len and bytes, and reports whether it is there.
 func (e *Edit) uncount(name string) (found bool) {
 	old, found := e.get(name)
-	if !found {
-		return false
+	if found {
+		e.uncountFound(name, old)
 	}
-	e.len, e.bytes = e.len-1, e.bytes-len(name)-len(old)-memberOverhead
+	return found
+}
+
+func (e *Edit) uncountFound(name, value string) {
+	e.len, e.bytes = e.len-1, e.bytes-len(name)-len(value)-memberOverhead
 	if e.timedMember(name) != nil {
 		e.bytes -= lifetimeOverhead
 	}
-	return true
 }
 
 func (e *Edit) record(ch change) {

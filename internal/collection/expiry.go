@@ -12,17 +12,17 @@ func (c *Collection) NextDeadline() int64 {
 	if !c.HasLifetimes() {
 		return 0
 	}
-	return int64(c.byScore.items[0].key % never)
+	return c.byScore.items[0].deadline() % never
 }
 
 // Due reports whether a field has expired at a time, in ms since 1970.
 func (c *Collection) Due(now int64) bool {
-	return c.HasLifetimes() && int64(c.byScore.items[0].key) <= now
+	return c.HasLifetimes() && c.byScore.items[0].deadline() <= now
 }
 
 // Over reports whether the collection is a hash that has nothing but expired fields.
 func (c *Collection) Over(now int64) bool {
-	return c.Due(now) && c.byScore.size == c.Len() && int64(c.byScore.at(c.Len()-1).key) <= now
+	return c.Due(now) && c.byScore.size == c.Len() && c.byScore.at(c.Len()-1).deadline() <= now
 }
 
 // Expiry returns the delta that removes the expired fields: up to limit, the earliest first.
@@ -103,7 +103,7 @@ func (c *Collection) Postponed(ms int64) *Collection {
 	d := c.Whole()
 	for i, m := range d.written {
 		if m.Deadline() != 0 {
-			d.written[i] = newTimedMember(m.Name, m.Value, m.stamp(), lifetime{max(m.Deadline()+ms, 1), m.changed()})
+			d.written[i] = newTimedMember(m.Name, m.Value, m.stamp(), lifetime{validDeadline(m.Deadline() + ms), m.changed()})
 		}
 	}
 	return d.Collect()

@@ -5,7 +5,6 @@ package collection
 import (
 	"cmp"
 	"encoding/binary"
-	"math"
 	"unsafe"
 
 	"lateral/cache"
@@ -27,7 +26,22 @@ type lifetime struct {
 }
 
 // never is the deadline of a lifetime that was taken back.
-const never = math.MaxInt64
+// It is later than any that Redis takes, and leaves room for tieBits.
+const never = 1<<(64-tieBits) - 1
+
+// tieBits of a name's hash follow the deadline in a key of the second tree. Fields often share a
+// deadline, and a search would have to load each of them for its name.
+const tieBits = 17
+
+// deadlineKey places a timed member in the second tree.
+func (m *Member) deadlineKey() uint64 {
+	return uint64(m.lifetime().deadline)<<tieBits | Hash.key(m.Name)&(1<<tieBits-1)
+}
+
+func (it item) deadline() int64 { return int64(it.key >> tieBits) }
+
+// validDeadline returns the nearest deadline that is one.
+func validDeadline(deadline int64) int64 { return min(max(deadline, 1), never-1) }
 
 // lifetimeOverhead is the most that the encoding adds for a lifetime.
 const lifetimeOverhead = 9 + 9
@@ -124,8 +138,8 @@ func (l *lifetime) append(b []byte, s cache.Stamp) []byte {
 
 func readLifetime(r *valuecodec.Reader, s cache.Stamp) lifetime {
 	l := lifetime{set: s.Time + r.Uvarint(), deadline: cmp.Or(int64(r.Uvarint()), never)}
-	if s.Time >= timedBit || l.set >= timedBit {
-		r.Fail("a lifetime that was set at no valid time")
+	if s.Time >= timedBit || l.set >= timedBit || l.deadline > never {
+		r.Fail("a lifetime with a time out of range")
 	}
 	return l
 }
@@ -188,13 +202,13 @@ func (e *Edit) SetUntil(name, value string, deadline int64) (added bool) {
 		return e.Set(name, value)
 	}
 	added = !e.uncount(name)
-	e.record(change{Member: e.countTimed(name, value, cache.Stamp{}, deadline)})
+	e.record(change{Member: e.countTimed(name, value, cache.Stamp{}, validDeadline(deadline))})
 	return added
 }
 
 // AddUntil is SetUntil with the conditions of Add, for a deadline other than 0.
 func (e *Edit) AddUntil(name, value string, deadline int64) {
-	e.changes = append(e.changes, change{Member: e.countTimed(name, value, cache.Stamp{}, deadline)})
+	e.changes = append(e.changes, change{Member: e.countTimed(name, value, cache.Stamp{}, validDeadline(deadline))})
 }
 
 // Rewrite is Set, but a field keeps its lifetime.
@@ -210,14 +224,19 @@ func (e *Edit) SetDeadline(name string, deadline int64) (found bool) {
 	}
 	i := e.pending(name)
 	keepsStamp := i < 0 || e.changes[i].keepsStamp
-	e.uncount(name)
-	e.record(change{Member: e.countTimed(name, value, e.baseStamp(name), cmp.Or(deadline, never)), keepsStamp: keepsStamp})
+	e.uncountFound(name, value)
+	if deadline == 0 {
+		deadline = never
+	} else {
+		deadline = validDeadline(deadline)
+	}
+	e.record(change{Member: e.countTimed(name, value, e.baseStamp(name), deadline), keepsStamp: keepsStamp})
 	return true
 }
 
 // countTimed makes a timed member, and adds it to len and bytes.
 func (e *Edit) countTimed(name, value string, s cache.Stamp, deadline int64) *Member {
-	m := e.arena.timedMember(name, value, s, lifetime{deadline: max(deadline, 1)})
+	m := e.arena.timedMember(name, value, s, lifetime{deadline: deadline})
 	e.len, e.bytes = e.len+1, e.bytes+m.size()
 	e.timed = true
 	return m

@@ -35,7 +35,7 @@ func checkDeadlines(t testing.TB, c *Collection) {
 			continue
 		}
 		timed++
-		if c.byScore.find(uint64(m.lifetime().deadline), m.Name) != m {
+		if c.byScore.find(m.deadlineKey(), m.Name) != m {
 			t.Fatalf("%q is not under its deadline", m.Name)
 		}
 		if m.Deadline() != 0 && (next == 0 || m.Deadline() < next) {
@@ -206,7 +206,7 @@ func FuzzLifetimes(f *testing.F) {
 	f.Add(c.Encode(), int64(10))
 	f.Add(expire(c, 10).Encode(), int64(1))
 	f.Fuzz(func(t *testing.T, encoded string, now int64) {
-		now &= 1<<62 - 1
+		now &= never >> 1
 		e := cache.Element{Value: cache.Value{Bytes: encoded, Form: cache.FormCollection}}
 		over := Over(&e.Value, now)
 		exists := DropExpired(&e, now)

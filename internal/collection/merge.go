@@ -186,7 +186,7 @@ func (c *Collection) overwrite(old, m *Member) {
 func (c *Collection) index(o owner, m *Member) {
 	c.newest = max(c.newest, m.changed())
 	if m.timed() {
-		o.put(&c.byScore, uint64(m.lifetime().deadline), m)
+		o.put(&c.byScore, m.deadlineKey(), m)
 	}
 	if c.kind == SortedSet {
 		o.put(&c.byScore, prefix(m.Value), m)
@@ -208,7 +208,7 @@ func (c *Collection) unindex(o owner, old *Member) {
 		c.unindexPending(o, old)
 	}
 	if old.timed() {
-		o.remove(&c.byScore, uint64(old.lifetime().deadline), old.Name)
+		o.remove(&c.byScore, old.deadlineKey(), old.Name)
 	}
 	c.bytes -= old.size()
 	c.checksum -= old.checksum()

@@ -139,6 +139,14 @@ func TestEventsOfFieldCommands(t *testing.T) {
 	})
 }
 
+func TestPipelinedFieldCommands(t *testing.T) {
+	c := newSite(t, 1).client(0, "2")
+	c.dialogue("HSETEX h EX 100 FIELDS 3 a 1 b 2 c 3 -> #1", "SADD s a -> #1",
+		"HPERSIST h FIELDS 1 a -> [#1]", "HPERSIST h FIELDS 2 b -> -ERR The `numfields`", "HPERSIST h FIELDS 2 a b -> [#-1 #1]",
+		"HPERSIST s FIELDS 2 a -> -WRONGTYPE", "HPERSIST s FIELDS 1 a -> -WRONGTYPE", "HPERSIST s FIELDS 1 a -> -WRONGTYPE",
+		"HGETDEL h FIELDS 1 a -> [1]", "HGETDEL h FIELDS 2 a b -> [nil 2]", "HGETDEL h FIELDS 1 c -> [3]", "HGETDEL h FIELDS 1 c -> [nil]")
+}
+
 func TestGoProgramsSeeFieldsExpire(t *testing.T) {
 	inEachMode(t, func(c *orderedCluster, reader int) {
 		c.client(1).dialogue("HSETEX h PX 20 FIELDS 1 short 1 -> #1", "HSETEX h EX 100 FIELDS 2 kept 2 changed 3 -> #1")
@@ -218,6 +226,24 @@ func (c *orderedCluster) fieldsOn(host int) string {
 		all += " " + client.do("HGETALL", key) + client.words("HPEXPIRETIME "+key+" FIELDS 3 1 2 3")
 	}
 	return all
+}
+
+// The log has no record of an expiry, and its deadlines are over when it is read.
+func TestFieldLifetimesOutlastAPowerFailure(t *testing.T) {
+	for _, database := range []string{"0", "2", "3"} {
+		inPersistentCluster(t, 2, func(c *orderedCluster) {
+			c.client(1).run("SELECT "+database, "HSETEX h EX 5 FIELDS 3 short 1 prolonged 2 persisted 3", "HSETEX only EX 5 FIELDS 1 a 1",
+				"HPEXPIREAT h 4000000000000 FIELDS 1 prolonged", "HPERSIST h FIELDS 1 persisted", "HSETEX reborn PX 1 FIELDS 1 a 1", "EXPIRE reborn 9")
+			time.Sleep(time.Second)
+			c.client(1).run("SELECT "+database, "HSET reborn b 2")
+			time.Sleep(2 * time.Second)
+			c.powerFail(1, 2)
+			time.Sleep(time.Minute)
+			c.boot(1, 2)
+			c.client(1).dialogue("SELECT "+database+" -> OK", "DBSIZE -> #2", "HGETALL reborn -> [b 2]",
+				"HPEXPIRETIME h FIELDS 3 short prolonged persisted -> [#-2 #4000000000000 #-1]")
+		})
+	}
 }
 
 func TestFieldsExpireOnDisk(t *testing.T) {

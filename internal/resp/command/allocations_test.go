@@ -18,7 +18,8 @@ func TestFrequentCommandsDoNotAllocate(t *testing.T) {
 	}
 	c := newClient(t, "Local", true)
 	for i := range 500 {
-		for _, request := range []string{"HSET h f%d 1", "SADD s m%d", "ZADD z 1 m%d", "RPUSH l %d", "PFADD p %d", "GEOADD g 1 2 m%d"} {
+		for _, request := range []string{"HSET h f%d 1", "SADD s m%d", "ZADD z 1 m%d", "RPUSH l %d", "PFADD p %d", "GEOADD g 1 2 m%d",
+			"HSETEX e EX 100 FIELDS 1 f%d 1"} {
 			c.Do(resptest.Words(fmt.Sprintf(request, i)))
 		}
 	}
@@ -27,6 +28,7 @@ func TestFrequentCommandsDoNotAllocate(t *testing.T) {
 		"SET t value EX 100", "SETEX t 100 value", "INCR n", "DECRBY n 1", "SETBIT bits 9 1", "SETRANGE bits 0 ab",
 		"HGET h f1", "HEXISTS h f1", "HLEN h", "SISMEMBER s m1", "SADD s m1", "SREM s absent", "ZSCORE z m1", "ZCARD z", "LLEN l",
 		"SET k value IFEQ value", "PFADD p 1", "PFCOUNT p", "GEOADD g 1 2 m1", "GEOPOS g m1", "GEODIST g m1 m2", "MSETEX 2 t value u value EX 100",
+		"HSETEX e EX 100 FIELDS 1 f1 2", "HEXPIRE e 100 FIELDS 1 f1", "HTTL e FIELDS 1 f1", "HGET e f1",
 	} {
 		args := resptest.Words(request)
 		cmd := c.Table.LookupValid(args)

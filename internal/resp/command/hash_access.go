@@ -19,7 +19,7 @@ var fieldAccessCommands = []Command{
 		Summary: "writes fields with a lifetime"},
 	{Name: "HGETEX", Arity: -5, Flags: Write, Keys: oneKey, Run: runHGetEx,
 		Usage: "key [EX s|PX ms|EXAT t|PXAT t|PERSIST] " + fieldsUsage, Summary: "the values of fields, which get another lifetime"},
-	{Name: "HGETDEL", Arity: -5, Flags: Write, Keys: oneKey, Run: runHGetDel,
+	{Name: "HGETDEL", Arity: -5, Flags: Write | Series, Keys: oneKey, Run: runHGetDel, Member: firstCountedField,
 		Usage: "key " + fieldsUsage, Summary: "the values of fields, which are removed"},
 }
 

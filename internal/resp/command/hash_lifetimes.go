@@ -3,6 +3,7 @@
 package command
 
 import (
+	"cmp"
 	"slices"
 
 	"lateral/internal/collection"
@@ -29,9 +30,12 @@ var fieldLifetimeCommands = []Command{
 		Usage: "key " + fieldsUsage, Summary: "when each field expires"},
 	{Name: "HPEXPIRETIME", Arity: -5, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: milliseconds, absolute: true}.reportFields,
 		Usage: "key " + fieldsUsage, Summary: "the same in milliseconds"},
-	{Name: "HPERSIST", Arity: -5, Flags: Write, Keys: oneKey, Run: runHPersist,
+	{Name: "HPERSIST", Arity: -5, Flags: Write | Series, Keys: oneKey, Run: runHPersist, Member: firstCountedField,
 		Usage: "key " + fieldsUsage, Summary: "takes the lifetimes of fields back"},
 }
+
+// firstCountedField is firstField after FIELDS and a number.
+func firstCountedField(args [][]byte) []byte { return args[4] }
 
 // What these commands answer for each field.
 const (
@@ -172,7 +176,8 @@ func editEachField(ks *keyspace.Session, w *wire.Writer, key []byte, event strin
 func (e expire) reportFields(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	names, err := parseOnlyFields(args[2:])
 	if err != nil {
-		return wrongTypeOr(ks, args[1], err)
+		_, wrongType := hashOf(ks, args[1])
+		return cmp.Or(wrongType, err)
 	}
 	r := ks.Key(args[1]).Region
 	base := r.Now()
@@ -210,12 +215,10 @@ func persistField(e *collection.Edit, name string) int8 {
 	return fieldChanged
 }
 
-// wrongTypeOr returns the error of a request with invalid arguments. Redis checks the type of the key first.
+// wrongTypeOr returns the error of a write with invalid arguments. Redis checks the type of the key first.
+// That is done by an edit without changes, since a Series must not read.
 func wrongTypeOr(ks *keyspace.Session, key []byte, invalid error) error {
-	if _, err := hashOf(ks, key); err != nil {
-		return err
-	}
-	return invalid
+	return cmp.Or(ks.Edit(key, collection.Hash, "", func(*collection.Edit) error { return nil }), invalid)
 }
 
 const (
