@@ -112,7 +112,7 @@ step_checkouts() {
   local name repository dir
   for name in "${!checkout_@}"; do
     repository=${!name%@*}
-    dir=${LATERAL_CHECKOUTS:-$tools/checkouts}/${repository#*/}
+    dir=${LATERAL_CHECKOUTS:-$tools/checkouts}/${repository#*/}${name//[!0-9]/} # digits name a second version
     git init -q "$dir"
     git -C "$dir" fetch -q --depth 1 "https://github.com/$repository" "${!name#*@}"
     git -C "$dir" checkout -q FETCH_HEAD

@@ -12,7 +12,7 @@ import (
 )
 
 // Commands create no extensions (package collection) while Outdated names a peer. One that joins later is
-// sent collections without them. Its digest then differs from the others', which starts no sync.
+// sent collections without them. Its digest then differs from the others', so each round of syncs sends those keys.
 
 // extensionVersion is the first version that can hold extensions.
 const extensionVersion = 8

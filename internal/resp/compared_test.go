@@ -39,6 +39,9 @@ func requests(t *testing.T) (out [][]string) {
 			out = append(out, strings.Fields(shape))
 		}
 	}
+	for _, shape := range splitShapes(fieldShapes) {
+		out = append(out, strings.Fields(shape))
+	}
 	for _, p := range pipelines {
 		for line := range strings.SplitSeq(p, "|") {
 			out = append(out, strings.Fields(line))
@@ -67,6 +70,9 @@ func unknownToRedis(t *testing.T) (names []string) {
 	for _, step := range scenarioSteps(t) {
 		name := strings.Fields(step.Request)[0]
 		asRedis[name] = asRedis[name] || step.AsRedis
+	}
+	for _, shape := range splitShapes(fieldShapes) { // compared with Redis 8
+		asRedis[strings.Fields(shape)[0]] = true
 	}
 	for _, name := range slices.Sorted(maps.Keys(asRedis)) {
 		if !asRedis[name] {

@@ -30,7 +30,7 @@ func TestMain(m *testing.M) { program.Main(m, cli.Main) }
 
 var units = strings.Fields(`type/string type/incr type/hash type/set type/zset type/list type/list-2 type/list-3
 	type/stream type/stream-cgroups
-	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort dump hyperloglog geo`)
+	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort dump hyperloglog geo hashexpire`)
 
 // deniedTags are the suite's own marks of tests that need more than a server's commands.
 const deniedTags = "-needs:debug -needs:pfdebug -needs:repl -needs:save -needs:config-maxmemory"
@@ -48,10 +48,7 @@ func TestSuiteBesidePrimary(t *testing.T) { runSuite(t, true) }
 
 func runSuite(t *testing.T, paired bool) {
 	lab.Long(t)
-	suite := filepath.Join(lab.Checkouts(t), "valkey")
-	if _, err := os.Stat(filepath.Join(suite, "runtest")); err != nil {
-		t.Skip("needs a checkout of valkey: run .ci/run checkouts")
-	}
+	suiteOf(t, units[0])
 	start := func(t *testing.T) (port string) { return startService(t, "testdata/cache.ccf") }
 	if paired {
 		start = startFollower
@@ -62,7 +59,7 @@ func runSuite(t *testing.T, paired bool) {
 		t.Run(filepath.Base(unit), func(t *testing.T) {
 			t.Parallel()
 			listed := differences.of(filepath.Base(unit))
-			out := runUnit(t, suite, i, start(t), listed)
+			out := runUnit(t, suiteOf(t, unit), i, start(t), listed)
 			for _, m := range outcome.FindAllStringSubmatch(out, -1) {
 				switch status, name, d := m[1], m[2], listed.find(m[2]); {
 				case status == "ignore":
@@ -90,16 +87,29 @@ func runSuite(t *testing.T, paired bool) {
 	}
 }
 
+// suiteOf returns the checkout that a unit is run from, or skips the test.
+func suiteOf(t *testing.T, unit string) string {
+	name := "valkey"
+	if unit == "hashexpire" {
+		name = "valkey9"
+	}
+	suite := filepath.Join(lab.Checkouts(t), name)
+	if _, err := os.Stat(filepath.Join(suite, "runtest")); err != nil {
+		t.Skipf("needs a checkout of %s: run .ci/run checkouts", name)
+	}
+	return suite
+}
+
 // runUnit returns the output of the suite for units[i].
 func runUnit(t *testing.T, suite string, i int, port string, listed differences) string {
-	// The suite finds units relative to its directory tests.
-	shim, err := filepath.Rel(resolved(t, filepath.Join(suite, "tests")), resolved(t, "testdata"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	suite = withShims(t, suite)
 	cmd := exec.CommandContext(t.Context(), "sh", "runtest", "--host", "127.0.0.1", "--port", port, "--baseport", strconv.Itoa(21111+32*i),
 		"--durable", "--ignore-encoding", "--ignore-digest", "--dont-pre-clean", "--dont-clean", "--timeout", "500", "--tags", deniedTags,
-		"--single", shim+"/shim", "--single", "unit/"+units[i])
+		"--single", "lateral/shim")
+	if _, err := os.Stat("testdata/" + units[i] + ".tcl"); err == nil { // the unit has a shim of its own
+		cmd.Args = append(cmd.Args, "--single", "lateral/"+units[i])
+	}
+	cmd.Args = append(cmd.Args, "--single", "unit/"+units[i])
 	for _, d := range listed {
 		if d.skip {
 			cmd.Args = append(cmd.Args, "--skiptest", "/"+d.pattern.String())
@@ -113,15 +123,20 @@ func runUnit(t *testing.T, suite string, i int, port string, listed differences)
 	return string(out)
 }
 
-func resolved(t *testing.T, path string) string {
-	path, err := filepath.Abs(path)
-	if err == nil {
-		path, err = filepath.EvalSymlinks(path)
+// withShims returns a copy of the suite that has testdata as tests/lateral, since it runs no unit from elsewhere.
+func withShims(t *testing.T, suite string) string {
+	dir := t.TempDir()
+	err := errors.Join(
+		os.CopyFS(filepath.Join(dir, "tests"), os.DirFS(filepath.Join(suite, "tests"))),
+		os.CopyFS(filepath.Join(dir, "tests", "lateral"), os.DirFS("testdata")))
+	for _, name := range []string{"runtest", "src", "utils"} {
+		original, failure := filepath.Abs(filepath.Join(suite, name))
+		err = errors.Join(err, failure, os.Symlink(original, filepath.Join(dir, name)))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	return path
+	return dir
 }
 
 func freeAddr(t *testing.T) *net.TCPAddr {
