@@ -75,7 +75,11 @@ func (n *node) seek(key uint64, name string) (i int, found bool) {
 	for ties < len(items) && items[ties].key == key {
 		ties++
 	}
-	if ties-i > manyTies && n.children == nil {
+	switch {
+	case ties-i <= manyTies:
+	case name < items[i+1].member.Name: // the head of a queue, or the groups before their pending entries
+		ties = i + 1
+	case n.children == nil:
 		load(items[i:ties])
 	}
 	for ties-i > 1 { // not by strings.Compare, for which the name would escape to the heap
@@ -182,6 +186,8 @@ func (n *node) walk(from, to int, reverse bool, yield func(*Member) bool) bool {
 			first = n.size - passed
 		}
 		switch {
+		case first >= to && !reverse:
+			return true
 		case first >= to || first+size <= from:
 		case n.children == nil:
 			if !yield(n.items[i].member) {
