@@ -41,7 +41,7 @@ func (in *input) stream(encoding byte) *StreamValue {
 	} else if length > 0 && s.Entries[length-1].ID.Compare(s.LastID) > 0 {
 		in.damaged("an entry of a stream is beyond its last ID")
 	}
-	in.repeat(func() { s.Groups = append(s.Groups, in.group(encoding)) })
+	in.repeat(func() { s.Groups = append(s.Groups, in.group(encoding, s)) })
 	if name, found := repeated(s.Groups, func(g *Group) string { return g.Name }); found {
 		in.damaged("group %.64q occurs twice", name)
 	}
@@ -122,11 +122,27 @@ func (in *input) addEntry(s *StreamValue, e StreamEntry) {
 	s.Entries = append(s.Entries, e)
 }
 
-func (in *input) group(encoding byte) Group {
-	g := Group{Name: in.text(), LastID: in.id(), Read: UnknownRead}
+// readUpTo returns the Group.Read that Redis assumes in an encoding without counters, where the present
+// entries count as all that were added.
+func (s *StreamValue) readUpTo(id ID) int64 {
+	switch {
+	case len(s.Entries) == 0, id.Compare(s.Entries[0].ID) < 0:
+		return 0
+	case id == s.LastID:
+		return int64(len(s.Entries))
+	case id == s.Entries[0].ID:
+		return 1
+	}
+	return UnknownRead
+}
+
+func (in *input) group(encoding byte, s *StreamValue) Group {
+	g := Group{Name: in.text(), LastID: in.id()}
 	in.charge(len(g.Name) + idSize)
 	if encoding >= typeStreamCounted {
 		g.Read = max(int64(in.length()), UnknownRead)
+	} else {
+		g.Read = s.readUpTo(g.LastID)
 	}
 	in.repeat(func() {
 		in.charge(idSize)
