@@ -15,6 +15,7 @@ import (
 
 	"lateral"
 	"lateral/cache"
+	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/resptest"
 )
@@ -308,6 +309,7 @@ func addUnderLock(t *testing.T, r *lateral.Region[string]) {
 func TestOrderedScenarios(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *orderedCluster) {
 		alone := &orderedCluster{t: c.t, net: memnet.New(), hosts: map[int]*orderedHost{}, file: c.file, mapping: c.mapping}
+		alone.disks = map[int]*memfs.Disk{}
 		alone.start(1)
 		defer alone.crash(1)
 		alone.awaitReady(1)
