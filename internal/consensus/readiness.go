@@ -109,10 +109,10 @@ func (m *member) joining() bool {
 // no reason: processes that are started one after the other would wait for each other.
 func (m *member) unready() string {
 	switch {
-	case m.failure != nil, m.newerLeader() != nil, m.joining(), m.expectsMembers():
-		return m.problem()
 	case m.diskProblem() != "":
 		return "this member falls behind, as " + m.diskProblem()
+	case m.failure != nil, m.newerLeader() != nil, m.joining(), m.expectsMembers():
+		return m.problem()
 	case m.serves() && !m.admitted && !mutant.Off(mutant.ReadyMemberVotes):
 		return "this member has caught up and does not vote yet"
 	}

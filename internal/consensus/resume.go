@@ -20,11 +20,30 @@ import (
 type Disk struct {
 	FS  vfs.FS
 	Dir string // used by no other member
-	// Size, if not nil, returns a number that is about proportional to the size of a snapshot.
-	Size func() int64
+	// State, if not nil, takes the place of the Machine for the snapshots in the files.
+	State Stored
 	// Places, if not nil, returns names of this process that a successor has too, and that no copy on
 	// another machine has while this one runs. It must not block. They may be unknown without a link.
 	Places func() []string
+}
+
+// Stored is the part of a Machine that a Disk needs.
+type Stored interface {
+	Snapshot() Source
+	Load() Loader
+	// Size returns a number that is about proportional to the size of a snapshot.
+	Size() int64
+}
+
+type unsized struct{ Machine }
+
+func (unsized) Size() int64 { return 0 }
+
+func (m *member) stored() Stored {
+	if m.Disk.State == nil || m.Witness {
+		return unsized{m.Machine}
+	}
+	return m.Disk.State
 }
 
 // A note is what the files have beside Raft's state and that of the Machine.
@@ -63,7 +82,7 @@ func (m *member) open() error {
 	if m.Disk == nil {
 		return nil
 	}
-	loader := m.Machine.Load()
+	loader := m.stored().Load()
 	files, state, err := raftlog.Open(m.Disk.FS, m.Disk.Dir, loader.Add)
 	if err != nil {
 		return err
@@ -102,7 +121,7 @@ func (m *member) resume(n *note, state *raftlog.State) {
 	m.seats, m.places = n.Seats, n.Places
 	m.claim = &claim{released: n.Released}
 	m.resumed, m.based = true, true
-	m.store.note, m.store.baseSize = state.Note, m.dataSize()
+	m.store.note, m.store.baseSize = state.Note, m.stored().Size()
 
 	m.conf, m.applied, m.appliedTerm = state.Snapshot.GetConfState(), state.Snapshot.GetIndex(), state.Snapshot.GetTerm()
 	m.term, m.hard = state.Term, &pb.HardState{Term: new(state.Term), Vote: new(state.Vote), Commit: new(max(state.Commit, m.applied))}

@@ -24,6 +24,7 @@ import (
 const (
 	slowTicks       = 40  // without progress of a write, after which the disk counts as slow
 	rewriteTicks    = 10  // after which a failed write is repeated
+	resnapshotTicks = 60  // the same, if it has a snapshot
 	recompactTicks  = 200 // after which a failed compaction is repeated
 	maxHeldMessages = 256 // for other members, per write; Raft repeats what is not answered
 )
@@ -145,7 +146,7 @@ func (m *member) queueUpdate(u raftlog.Update) {
 // rebase queues a snapshot of the applied state. Unless it replaces the files, it only compacts them.
 func (m *member) rebase(replaces bool) {
 	s := m.store
-	base := &raftlog.Base{Source: m.Machine.Snapshot(), Replaces: replaces, SetsAside: s.setAside}
+	base := &raftlog.Base{Source: m.stored().Snapshot(), Replaces: replaces, SetsAside: s.setAside}
 	base.Position = raftlog.Position{Snapshot: m.snapshotHeader().Metadata, PriorIndex: m.applied, PriorTerm: m.appliedTerm}
 	if m.Witness { // it may be the only member that has applied entries
 		base.PriorIndex = m.first() - 1
@@ -155,15 +156,8 @@ func (m *member) rebase(replaces bool) {
 		s.revision++
 	}
 	m.based, s.setAside = true, false
-	s.note, s.baseSize = m.encodeNote(), m.dataSize()
+	s.note, s.baseSize = m.encodeNote(), m.stored().Size()
 	m.queueUpdate(raftlog.Update{Note: s.note, Entries: m.entriesAfter(base.PriorIndex), Base: base})
-}
-
-func (m *member) dataSize() int64 {
-	if m.Disk.Size == nil {
-		return 0
-	}
-	return m.Disk.Size()
 }
 
 // flush starts a write, if there is something to write.
@@ -172,12 +166,43 @@ func (m *member) flush() {
 	if s == nil || s.writing > 0 || len(s.queue) == 0 || m.ticks < s.retryAt {
 		return
 	}
+	if s.err != nil && slices.ContainsFunc(s.queue, replacesFiles) {
+		m.renewBase()
+	}
 	updates := slices.Clip(s.queue)
+	if len(updates) == 0 {
+		return
+	}
 	s.writing, s.advancedAt = len(updates), m.ticks
 	m.offload(func(context.Context) func() {
 		n, compaction, err := s.files.Write(updates)
 		return func() { m.wrote(n, compaction, err) }
 	})
+}
+
+func replacesFiles(u raftlog.Update) bool { return u.Base != nil && u.Base.Replaces }
+
+// renewBase follows a failed write of a snapshot, whose Source cannot be read again. A new one takes
+// the place of all that is queued.
+func (m *member) renewBase() {
+	s := m.store
+	var waiting []*pb.Message
+	for i, u := range s.queue {
+		if s.held[i].raft == m.raft {
+			waiting = append(waiting, s.held[i].messages...)
+		}
+		if u.Base != nil {
+			s.setAside = s.setAside || u.Base.SetsAside
+			s.compacting = s.compacting && u.Base.Replaces
+		}
+	}
+	s.queue, s.held = nil, nil
+	if !m.based { // the queue was that of an earlier id
+		s.err, s.revision = nil, s.durable
+		return
+	}
+	m.rebase(true)
+	m.hold(waiting)
 }
 
 // wrote ends a write.
@@ -186,6 +211,9 @@ func (m *member) wrote(n int, compaction *raftlog.Compaction, err error) {
 	s.writing, s.err, s.slow = 0, err, m.ticks-s.advancedAt > slowTicks
 	if err != nil {
 		s.retryAt = m.ticks + rewriteTicks
+		if slices.ContainsFunc(s.queue, replacesFiles) {
+			s.retryAt = m.ticks + resnapshotTicks
+		}
 		return
 	}
 	for i, held := range s.held[:n] {
@@ -246,7 +274,7 @@ func (m *member) compactionDue() bool {
 	}
 	snapshot, logs := s.files.Size()
 	needed := snapshot
-	if size := m.dataSize(); size < s.baseSize {
+	if size := m.stored().Size(); size < s.baseSize {
 		needed = int64(float64(snapshot) * float64(size) / float64(s.baseSize))
 	}
 	if m.Witness {
@@ -270,15 +298,15 @@ func (m *member) seal() {
 	}
 }
 
-// closeStore writes what is queued, when no write is under way or can begin. The outcome of the last
-// is unknown, and repeating it would take entries out of the log for a moment.
+// closeStore writes what is queued, when no write is under way or can begin. Nothing in the queue
+// was acknowledged, so it is dropped if the last write has failed or its outcome is unknown.
 func (m *member) closeStore() error {
 	s := m.store
 	if s == nil {
 		return nil
 	}
 	defer s.files.Close()
-	if s.writing > 0 || m.ticks == 0 {
+	if s.writing > 0 || s.err != nil || m.ticks == 0 {
 		return nil
 	}
 	if m.based && m.claim == nil {

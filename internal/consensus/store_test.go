@@ -296,6 +296,23 @@ func TestFullDiskOfOneOfTwoRefusesCommands(t *testing.T) {
 	w.goesOn(t, 0, 2)
 }
 
+func TestSnapshotThatDidNotFitIsWrittenWhole(t *testing.T) {
+	w := onDisks(t, 1, 1, 2)
+	w.ballast = 600 << 10
+	w.disks[1].SetCapacity(300 << 10)
+	w.start(1)
+	w.run(10 * time.Second)
+	if why := w.procs[1].unready(); !strings.Contains(why, "no space left") {
+		t.Errorf("it says %q", why)
+	}
+	w.expect(t, 0, opIncr, 2)
+	w.disks[1].SetCapacity(0)
+	w.goesOn(t, 1, 2)
+	w.failAll()
+	w.startAll()
+	w.goesOn(t, 1, 2)
+}
+
 func TestSlowDiskIsReported(t *testing.T) {
 	w := onDisks(t, 1, 3, 3)
 	l, p := w.leader(), w.follower(1)

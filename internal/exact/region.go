@@ -68,7 +68,7 @@ func New(c Config) *Region {
 	r.state.weigh = c.Weigh
 	c.Group.Machine = machine{r}
 	if c.Group.Disk != nil {
-		c.Group.Disk.Size = r.encodedSize
+		c.Group.Disk.State = stored{machine{r}}
 	}
 	r.Group = consensus.New(c.Group, c.Transport, c.Log)
 	return r
@@ -234,15 +234,6 @@ func (r *Region) Memory() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.state.weight
-}
-
-// elementOverhead is about what an element takes in a snapshot beside its key and value.
-const elementOverhead = 16
-
-func (r *Region) encodedSize() int64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.state.bytes + elementOverhead*int64(r.state.byHash.Len())
 }
 
 // Expiring counts the elements that have a lifetime.

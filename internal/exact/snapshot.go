@@ -99,9 +99,34 @@ func (l *loader) Commit() {
 	l.r.notifyLocked(cache.Event{Kind: cache.Missed})
 }
 
+// stored is a Region as its files use it. They leave no garbage behind, and so need no pacer.
+type stored struct{ m machine }
+
+func (s stored) Snapshot() consensus.Source {
+	return (&cursor{state: s.m.clone(), garbage: pacer{off: true}}).appendPiece
+}
+
+func (s stored) Load() consensus.Loader {
+	l := s.m.Load().(*loader)
+	l.garbage.off = true
+	return l
+}
+
+// elementOverhead is about what an element takes in a snapshot beside its key and value.
+const elementOverhead = 16
+
+func (s stored) Size() int64 {
+	s.m.mu.Lock()
+	defer s.m.mu.Unlock()
+	return s.m.state.bytes + elementOverhead*int64(s.m.state.byHash.Len())
+}
+
 // A pacer collects the garbage of a transfer early. A link leaves a copy of each frame behind, and
 // the runtime would let these grow to the size of the heap.
-type pacer struct{ bytes int64 }
+type pacer struct {
+	bytes int64
+	off   bool
+}
 
 // minGarbage spares small regions any extra collection.
 const minGarbage = 8 << 20
@@ -110,7 +135,7 @@ const minGarbage = 8 << 20
 // On a busy machine the transfer outruns a collection, so several times that may gather.
 func (p *pacer) add(bytes int, stateBytes int64) {
 	p.bytes += int64(bytes)
-	if p.bytes >= max(minGarbage, stateBytes/16) {
+	if !p.off && p.bytes >= max(minGarbage, stateBytes/16) {
 		p.bytes = 0
 		go runtime.GC()
 	}

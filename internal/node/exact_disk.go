@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"lateral/cache"
 	"lateral/internal/raftlog"
 )
 
@@ -25,6 +26,24 @@ func (x *exactEngine) places() (places []string) {
 	}
 	slices.Sort(places)
 	return slices.Compact(places)
+}
+
+// describeExactDisks adds the exact regions with Persist to a status.
+func (n *Node) describeExactDisks(st *cache.PersistenceStatus) {
+	for _, x := range n.regions.groups() {
+		disk := x.group.Status().Disk
+		if disk == nil {
+			continue
+		}
+		st.Regions = append(st.Regions, x.name)
+		st.Bytes += disk.Bytes
+		if disk.Problem != "" {
+			st.Problems = append(st.Problems, "exact region "+x.name+": "+disk.Problem)
+		}
+		if disk.Damage != "" {
+			st.Warnings = append(st.Warnings, disk.Damage)
+		}
+	}
 }
 
 // setUnusedExactAside keeps the files of a region that has lost Persist or Mode=exact from coming

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,18 +22,18 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// An exactPairOnDisks is two hosts with the exact region X and Persist.
+// An exactPairOnDisks is two hosts with the exact region X and Persist. A third disk is a clone of the first host.
 type exactPairOnDisks struct {
 	t     *testing.T
 	net   *memnet.Net
-	disks [2]*memfs.Disk
-	nodes [2]*node.Node
+	disks []*memfs.Disk
+	nodes [3]*node.Node
 	kill  context.CancelFunc
 	log   lockedLog
 }
 
 func newExactPairOnDisks(t *testing.T) *exactPairOnDisks {
-	p := &exactPairOnDisks{t: t, net: memnet.New(), disks: [2]*memfs.Disk{memfs.New(), memfs.New()}}
+	p := &exactPairOnDisks{t: t, net: memnet.New(), disks: []*memfs.Disk{memfs.New(), memfs.New()}}
 	p.start()
 	t.Cleanup(p.powerFail)
 	return p
@@ -45,7 +46,7 @@ func (p *exactPairOnDisks) start() {
 	for i, disk := range p.disks {
 		c, err := ccf.Parse(ccf.Source{Name: "x.ccf", Data: []byte(lines)})
 		if err == nil {
-			p.nodes[i], err = node.Open(ctx, node.Config{Host: fmt.Sprint("h", i), CCF: c, StateDir: "/state", FS: disk.Mount(),
+			p.nodes[i], err = node.Open(ctx, node.Config{Host: fmt.Sprint("h", i%2), CCF: c, StateDir: "/state", FS: disk.Mount(),
 				Network: exactHost(p.net, byte(i+1)).Edge(), Logger: slog.New(slog.NewTextHandler(&p.log, nil))})
 		}
 		if err != nil {
@@ -60,7 +61,7 @@ func (p *exactPairOnDisks) powerFail() {
 		disk.PowerFail(rand.New(rand.NewPCG(1, 2)))
 	}
 	p.kill()
-	for _, n := range p.nodes {
+	for _, n := range p.nodes[:len(p.disks)] {
 		<-n.Done()
 	}
 }
@@ -100,6 +101,27 @@ func TestExactFilesFollowTheData(t *testing.T) {
 	})
 }
 
+func TestExactCloneWithTheSameNameIsAThirdMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newExactPairOnDisks(t)
+		p.must(0, cache.Put, "key", "kept")
+		p.powerFail()
+		p.disks = append(p.disks, p.disks[0].Clone())
+		p.start()
+		time.Sleep(10 * time.Second)
+		for i := range p.disks {
+			if got := p.must(i, cache.Get, "key", "").Element.Value.Bytes; got != "kept" {
+				t.Errorf("node %d has %q", i, got)
+			}
+		}
+		st := p.nodes[1].Status()
+		i := slices.IndexFunc(st.Regions, func(r cache.RegionStatus) bool { return r.Exact != nil })
+		if group := st.Regions[i].Exact; len(group.Members) != 3 || group.SurvivesVoters != 1 {
+			t.Errorf("%+v\n%s", group, &p.log.text)
+		}
+	})
+}
+
 func TestExactRegionReportsAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newExactPairOnDisks(t)
@@ -114,6 +136,9 @@ func TestExactRegionReportsAFullDisk(t *testing.T) {
 		}
 		if p.nodes[1].Ready() == nil || !p.log.has("problem with its disk") {
 			t.Errorf("it is ready, or silent:\n%s", &p.log.text)
+		}
+		if st := p.nodes[1].Status().Persistence; !strings.Contains(fmt.Sprint(st.Problems), "exact region X") {
+			t.Errorf("%+v", st)
 		}
 		p.disks[1].SetFailure(nil)
 		time.Sleep(5 * time.Second)

@@ -159,5 +159,6 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 			}
 		}
 	}
+	n.describeExactDisks(st)
 	return st
 }

@@ -34,7 +34,7 @@ const saltBytes = 8
 func (l *Log) Progress() uint64 { return l.progress.Load() }
 
 // Write makes some of the updates durable, from the first on, and returns how many. After an error
-// that is none, and the call can be repeated. If the last of them has a Base that replaces nothing,
+// that is none, and the call can be repeated, with a new Base in place of one that Replaces. If the last of them has a Base that replaces nothing,
 // the caller completes the compaction.
 func (l *Log) Write(updates []Update) (n int, c *Compaction, err error) {
 	for i, u := range slices.Backward(updates) {

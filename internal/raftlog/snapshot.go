@@ -47,6 +47,10 @@ func (c *Compaction) Run(ctx context.Context) error {
 
 // writeSnapshot leaves the file synced and unfinished. goOn is called for each piece.
 func (d *directory) writeSnapshot(n name, base *Base, goOn func() bool) (size int64, err error) {
+	if base.spent {
+		return 0, errors.New("a snapshot cannot be written twice")
+	}
+	base.spent = true
 	meta, err := proto.Marshal(base.Snapshot)
 	if err != nil {
 		return 0, err

@@ -27,12 +27,14 @@ type Update struct {
 // A Base is the state of the machine at one index.
 type Base struct {
 	Position
-	// Source appends the next piece of the state. It is nil if there are none.
+	// Source appends the next piece of the state. It is nil if there are none, and is read once.
 	Source func(b []byte) (_ []byte, more bool)
 	// Replaces says that the earlier updates do not lead to this state.
 	Replaces bool
 	// SetsAside keeps the files that are replaced, with the suffix ".old".
 	SetsAside bool
+
+	spent bool // Source has been read from
 }
 
 // A Position says where a snapshot belongs in the log.
