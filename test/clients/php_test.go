@@ -24,7 +24,7 @@ import (
 var phpLeft = []struct{ why, tests string }{
 	{"consumer groups, XINFO", "XGroup XAck XReadGroup XPending XClaim XInfo XInfoEmptyStream"},
 	{"GEO, HyperLogLog", "GeoAdd GeoRadius GeoRadiusByMember NestedNullArray PFCommands"},
-	{"DUMP, SLOWLOG, SWAPDB, ACL", "DumpRestore Slowlog SwapDB Acl"},
+	{"SLOWLOG, SWAPDB, ACL", "Slowlog SwapDB Acl"},
 	{"needs a value of 256 MiB", "Bitsets"},
 	{"OBJECT ENCODING has one answer for each type", "Object"},
 	{"INFO says nothing of dumps", "Info"},
