@@ -3,6 +3,7 @@
 package web
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/hex"
@@ -41,8 +42,9 @@ type Listing struct {
 // A Listed key has a readable name, and an ID for requests about it. A name would not do in a
 // URL: browsers normalise dots in paths, and a key need not be UTF-8.
 type Listed struct {
-	ID   string `json:"id"`
-	Name Name   `json:"name"`
+	ID    string `json:"id"`
+	Name  Name   `json:"name"`
+	Facts *Facts `json:"facts,omitempty"` // nil without a Browser
 }
 
 // A Name is a key in readable form. Different keys may have the same.
@@ -112,7 +114,7 @@ func (b *board) keys(w http.ResponseWriter, r *http.Request) {
 	slices.Sort(rep.Keys)
 	out := Listing{Region: region, Keys: []Listed{}, Total: len(rep.Keys)}
 	for _, k := range rep.Keys[:min(int(limit), len(rep.Keys))] {
-		out.Keys = append(out.Keys, Listed{idOf(k), nameOf(k, maxText)})
+		out.Keys = append(out.Keys, b.listed(region, k))
 	}
 	answer(w, http.StatusOK, out)
 }
@@ -133,9 +135,10 @@ func (b *board) target(q url.Values) (region, key string, err error) {
 type Shown struct {
 	Element        // without key and value
 	Name    Name   `json:"name"`
-	Kind    string `json:"kind"` // text, tree (Java's, a hash) or hex
+	Kind    string `json:"kind"` // text, json, tree (Java's, a hash), table (in Facts) or hex
 	Text    string `json:"text"`
-	Cut     bool   `json:"cut,omitempty"` // the value is longer
+	Cut     bool   `json:"cut,omitempty"`   // the value is longer
+	Facts   *Facts `json:"facts,omitempty"` // nil without a Browser
 }
 
 func (b *board) element(w http.ResponseWriter, r *http.Request) {
@@ -150,14 +153,29 @@ func (b *board) element(w http.ResponseWriter, r *http.Request) {
 	}
 	s := Shown{Element: metaOf(e), Name: nameOf(e.Key, maxText)}
 	s.Element.Key, s.KeyEncoding, s.Group = "", "", ""
-	s.Kind, s.Text, s.Cut = b.show(e.Value)
+	if b.Browser != nil {
+		s.Facts = b.Browser.facts(&e, maxRows)
+		s.Bytes = s.Facts.Bytes
+	}
+	if s.Facts != nil && s.Facts.Columns != nil {
+		s.Kind = "table"
+	} else {
+		s.Kind, s.Text, s.Cut = b.show(e.Value)
+	}
 	answer(w, http.StatusOK, s)
 }
 
 // look finds an element in memory of this node without counting as an access: it neither keeps
-// the element alive nor counts as a hit. Exception: a key that no pattern can match is read by
-// a normal Get.
+// the element alive nor counts as a hit. Exception: without a Browser, a key that no pattern can
+// match is read by a normal Get.
 func (b *board) look(r *http.Request, region, key string) (cache.Element, error) {
+	if b.Browser != nil {
+		e, found := b.Browser.Peek(region, key)
+		if !found {
+			return e, missed(cache.Command{Region: region, Key: key})
+		}
+		return e, nil
+	}
 	c := cache.Command{Op: cache.GetMatching, Origin: cache.LocalOnly, Region: region, Pattern: regexp.QuoteMeta(cache.KeyText(key))}
 	if !utf8.ValidString(c.Pattern) {
 		c.Op, c.Key, c.Pattern = cache.Get, key, ""
@@ -186,11 +204,27 @@ func (b *board) show(v cache.Value) (kind, text string, cut bool) {
 		}
 	}
 	if utf8.ValidString(v.Bytes) {
+		if indented, ok := indentedJSON(v.Bytes); ok {
+			text, cut = start(indented, maxText)
+			return "json", text, cut
+		}
 		text, cut = start(v.Bytes, maxText)
 		return "text", text, cut
 	}
 	n := min(len(v.Bytes), maxHex)
 	return "hex", hex.Dump([]byte(v.Bytes[:n])), n < len(v.Bytes)
+}
+
+// indentedJSON indents a short JSON object or array, and changes nothing else of it.
+func indentedJSON(text string) (indented string, ok bool) {
+	const maxBrackets = 1000 // the indentation grows with the square of the depth
+	structured := strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")
+	if !structured || len(text) > maxText || strings.Count(text, "{")+strings.Count(text, "[") > maxBrackets {
+		return "", false
+	}
+	var b bytes.Buffer
+	err := json.Indent(&b, []byte(text), "", "  ")
+	return b.String(), err == nil
 }
 
 // start returns at most n bytes of valid UTF-8.

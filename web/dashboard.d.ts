@@ -3,7 +3,7 @@
 // The JSON that the dashboard receives. The Go types of the same names, in packages web,
 // cache and internal/history, document the fields.
 
-interface Hello { writes: boolean, feed: string[], more: number, history?: boolean, diagnose?: boolean }
+interface Hello { writes: boolean, feed: string[], more: number, history?: boolean, diagnose?: boolean, tree?: boolean }
 interface View {
   now: string, host: string, service: string, version: string, complete: boolean, expected: number, present: number, nodes: number
   warnings: Warning[], grids: Grid[], missing: MissingView[], java: JavaView[], losses: LossView[], disputes: DisputeView[]
@@ -21,12 +21,21 @@ interface LossView { service: string, kind: string, way: string, region?: string
 interface DisputeView { service: string, region: string, key: string, nodes: string[], gap_ms: number, last: string }
 interface ServiceView {
   name: string, pid?: number, endpoints: string[], up: number, want: number, heard?: string, stale?: boolean, asked?: boolean
-  version?: string, started?: string, unready?: string[], error?: string
+  version?: string, started?: string, unready?: string[], error?: string, node?: string, load?: Load
 }
+interface Load {
+  process: number, limit: number, data: number, data_limit: number, full?: boolean, refusing?: boolean, operations: number, clients?: number
+  ordered?: boolean, primary?: boolean, persists?: boolean, disk_bytes?: number, disk_problems?: string[], disk_warnings?: string[]
+}
+interface RedisClients { served: boolean, total: number, clients: ClientView[] | null, slow: SlowCommand[] | null }
+interface ClientView {
+  id: number, addr: string, name: string, user: string, library: string, flags: string, command: string, database: number, age_s: number, idle_s: number
+}
+interface SlowCommand { id: number, at: string, took_ns: number, words: string[], addr: string, name: string }
 interface RegionView {
   region: string, service: string, here?: boolean, mode: string, elements: number, max_objects: number, bytes: number, hits: number, gets: number
   evictions: number, expired: number, disks?: number, on_disk?: number, disk_bytes?: number, lag_ms: number, changes: number
-  stale_most_ns?: number, stale_now_ns?: number, unready?: string, trouble?: string, exact?: ExactStatus
+  stale_most_ns?: number, stale_now_ns?: number, unready?: string, trouble?: string, exact?: ExactStatus, databases?: string[]
 }
 interface ExactStatus {
   members: { name: string, role: string, witness?: boolean, reachable: boolean, lag: number }[]
@@ -34,9 +43,12 @@ interface ExactStatus {
 }
 
 interface Name { key: string, group?: string, binary?: boolean, cut?: boolean }
-interface Listed { id: string, name: Name }
+interface Facts { type: string, members?: number, columns?: string[], rows?: string[][], bytes: number, left_ms?: number }
+interface Listed { id: string, name: Name, facts?: Facts }
+interface Folder extends Listed { keys: number }
+interface TreeLevel { folders: Folder[], keys: Listed[], omitted: number, scanned: number, next?: string }
 interface Shown {
-  name: Name, kind: 'text' | 'tree' | 'hex', text: string, cut?: boolean, bytes: number, form: string, written: string, accessed: string
+  name: Name, kind: 'text' | 'tree' | 'hex' | 'json' | 'table', facts?: Facts, text: string, cut?: boolean, bytes: number, form: string, written: string, accessed: string
   stamp: string, eternal: boolean, max_life_s: number, max_idle_s: number, lateral: boolean, tags?: string[]
 }
 interface Holding {
@@ -46,7 +58,7 @@ interface Holding {
 interface Verification {
   regions: { region: string, verdict: string, total?: number, more?: boolean, why?: string[], differences?: { key: string, lacked: string[] }[] }[]
 }
-interface Change { at: string, region: string, name: Name, kind: string, op?: string, peer?: boolean, bytes?: number }
+interface Change { at: string, region: string, name: Name, kind: string, op?: string, peer?: boolean, node?: string, bytes?: number }
 interface Batch { events: Change[], missed?: number }
 
 type Level = 0 | 1 | 2
@@ -65,6 +77,8 @@ interface Share extends Listed { region: string, value: number, elements: number
 /** The answers to GET requests, by path. */
 interface Answers {
   keys: { keys: Listed[], total: number }
+  tree: TreeLevel
+  clients: RedisClients
   element: Shown
   why: { held: Holding[], why: string[], do: string }
   health: Health

@@ -33,6 +33,10 @@ type Dashboard struct {
 	Writes func(r *http.Request) bool
 	// History is lateral.Node.History. nil: the page has no overview, plots or memory analysis.
 	History *history.Monitor
+	// Browser lets the page show keys as a tree, with their types and lifetimes. It may be nil.
+	Browser *Browser
+	// Clients returns at most so many Redis clients and slow commands. It may be nil.
+	Clients func(most int) RedisClients
 	// Diagnose returns what lateral doctor --cluster prints; it may be nil. It makes all
 	// members send and dial, so it is offered only where Writes allows actions.
 	Diagnose func(ctx context.Context) (string, error)
@@ -94,6 +98,10 @@ func (f *Front) dashboard(m *http.ServeMux) {
 	m.HandleFunc("GET /dashboard/element", b.element)
 	m.HandleFunc("GET /dashboard/why", b.why)
 	m.HandleFunc("POST /dashboard/act", b.act)
+	m.HandleFunc("GET /dashboard/clients", b.clients)
+	if b.Browser != nil {
+		m.HandleFunc("GET /dashboard/tree", b.tree)
+	}
 	if b.History != nil {
 		m.HandleFunc("GET /dashboard/health", b.health)
 		m.HandleFunc("GET /dashboard/timeline", b.timeline)
@@ -194,8 +202,15 @@ func (d *Dashboard) make(ctx context.Context, last *frame) {
 			d.frame = f
 		}
 	}()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookTime)
+	ctx = context.WithoutCancel(ctx)
+	var loads []history.Load
+	if d.History != nil {
+		loads = d.History.Loads(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookTime)
 	defer cancel()
-	data, _ := json.Marshal(d.Look(ctx)) // a View has only plain fields
-	f.data, f.at = data, time.Now()      // after Look: a slow one is not followed by the next at once
+	view := d.Look(ctx)
+	view.addLoads(loads)
+	data, _ := json.Marshal(view)   // a View has only plain fields
+	f.data, f.at = data, time.Now() // after Look: a slow one is not followed by the next at once
 }

@@ -42,6 +42,8 @@
 //	GET    /dashboard/events                       server-sent events: hello (Hello), view (View) each second, feed (Batch)
 //	                                               of the regions named with feed=REGION, of all with feed alone
 //	GET    /dashboard/keys                         Listing; region, pattern, limit
+//	GET    /dashboard/tree                         TreeLevel; region, prefix (id of a Folder), cursor
+//	GET    /dashboard/clients                      RedisClients
 //	GET    /dashboard/element                      Shown; region, id (of Listing); does not count as an access
 //	GET    /dashboard/why                          cache.Explanation and a remedy; region, id or key
 //	GET    /dashboard/health                       the four answers of the overview, with findings

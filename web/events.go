@@ -34,6 +34,7 @@ type Hello struct {
 
 	History  bool `json:"history,omitempty"`  // the node records a history
 	Diagnose bool `json:"diagnose,omitempty"` // the action diagnose exists
+	Tree     bool `json:"tree,omitempty"`     // there is a Browser
 }
 
 // events streams a View each second, and the changes of the regions that are asked for with
@@ -47,6 +48,7 @@ func (b *board) events(w http.ResponseWriter, r *http.Request) {
 	}
 	defer b.leave()
 	hello := Hello{Writes: b.writes(r), Feed: []string{}, History: b.History != nil, Diagnose: b.Diagnose != nil}
+	hello.Tree = b.Browser != nil
 	if q := r.URL.Query(); q.Has("feed") {
 		var err error
 		if hello.Feed, hello.More, err = b.wanted(q["feed"]); err != nil {

@@ -27,7 +27,8 @@ type FeedEvent struct {
 	Kind   string    `json:"kind"` // written, removed, expired, evicted, missed
 	Op     string    `json:"op,omitempty"`
 	Name   Name      `json:"name"`
-	Peer   bool      `json:"peer"` // it was made on another node
+	Peer   bool      `json:"peer"`           // it was made on another node
+	Node   string    `json:"node,omitempty"` // the id of the node that made it
 	Bytes  int       `json:"bytes,omitempty"`
 	Stamp  string    `json:"stamp,omitempty"`
 }
@@ -119,9 +120,10 @@ func feedEvent(now time.Time, region string, e *cache.Event) FeedEvent {
 	case cache.Removed:
 		v.Op = e.Op.String()
 	case cache.Written:
-		v.Bytes = len(e.Element.Value.Bytes)
+		v.Bytes = e.Element.Value.Size()
 	}
 	v.Stamp = e.Element.Stamp.String()
+	v.Node = e.Element.Stamp.Node.String()
 	v.Name = nameOf(e.Element.Key, maxFeedKey)
 	return v
 }

@@ -64,7 +64,7 @@ type share struct {
 func shares(list []history.Share) []share {
 	out := make([]share, len(list))
 	for i, s := range list {
-		out[i] = share{Listed{idOf(s.Key), nameOf(s.Key, maxName)}, s.Region, s.Value, s.Elements}
+		out[i] = share{Listed{ID: idOf(s.Key), Name: nameOf(s.Key, maxName)}, s.Region, s.Value, s.Elements}
 	}
 	return out
 }

@@ -36,6 +36,7 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 		v.Grids = append(v.Grids, g)
 		for k, member := range e.Members {
 			s := v.service(cmp.Or(member.Host, member.Addr), cmp.Or(member.Service, "?"), member.PID)
+			s.Node = member.Node
 			s.Endpoints = append(s.Endpoints, strings.TrimSpace(member.Endpoint+" "+member.Addr))
 			s.Up, s.Want, s.Stale, s.Heard = s.Up+g.Members[k].Up, s.Want+g.Members[k].Want, s.Stale || member.Stale, member.Heard.UTC()
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/history"
 )
 
 // MaxGrid is the largest number of members of a group that is drawn as a matrix; of a larger
@@ -128,6 +129,9 @@ type ServiceView struct {
 	Started   time.Time `json:"started,omitzero"`
 	Unready   []string  `json:"unready,omitempty"`
 	Error     string    `json:"error,omitempty"` // why it did not answer
+
+	Node string        `json:"node,omitempty"` // its id
+	Load *history.Load `json:"load,omitempty"` // nil if it reports none
 }
 
 // A RegionView is a region of one of the services that were asked.
@@ -154,4 +158,6 @@ type RegionView struct {
 	Trouble    string        `json:"trouble,omitempty"` // counters of events that should be rare
 
 	Exact *cache.ExactStatus `json:"exact,omitempty"`
+
+	Databases []string `json:"databases,omitempty"` // the numbers of Redis databases, and prefixes with a star, that are mapped to it
 }

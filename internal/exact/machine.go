@@ -60,6 +60,7 @@ func (m machine) Due(now int64) bool {
 func (m machine) Apply(effects []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.leads = m.Group.Status().Leader == m.name
 	before := m.state.weight
 	err := m.state.apply(text(effects), m.c.Attr, m.notifyLocked)
 	m.grown(m.state.weight - before)

@@ -51,6 +51,7 @@ type Region struct {
 	Group *consensus.Group
 
 	c            Config
+	name         string // host/service
 	handler      atomic.Pointer[Handler]
 	outdated     atomic.Pointer[string] // see Outdated
 	hits, misses atomic.Uint64
@@ -59,12 +60,14 @@ type Region struct {
 	mu      sync.Mutex // guards the fields below
 	state   *state
 	stats   cache.Stats
+	leads   bool // as of the last batch
 	waiters map[string][]chan struct{}
 }
 
 // New returns an empty region. Its Group must be opened and run.
 func New(c Config) *Region {
 	r := &Region{c: c, scratch: make([]byte, scratchBytes), state: newState(), waiters: map[string][]chan struct{}{}}
+	r.name = c.Group.Host + "/" + c.Group.Service
 	r.state.weigh = c.Weigh
 	c.Group.Machine = machine{r}
 	if c.Group.Disk != nil {
@@ -197,13 +200,16 @@ func (r *Region) Changes(keys ...string) (changed <-chan struct{}, stop func()) 
 }
 
 func (r *Region) notifyLocked(e cache.Event) {
-	switch e.Kind {
-	case cache.Written:
-		r.stats.Puts++
-	case cache.Removed:
-		r.stats.Removes++
-	case cache.Expired:
+	switch {
+	case e.Kind == cache.Expired:
 		r.stats.Expired++
+	case e.Kind == cache.Missed:
+	case !r.leads:
+		r.stats.Received++
+	case e.Kind == cache.Written:
+		r.stats.Puts++
+	case e.Kind == cache.Removed:
+		r.stats.Removes++
 	}
 	r.c.Notify(e)
 	wake(r.waiters[e.Element.Key])
@@ -249,7 +255,7 @@ func (r *Region) Count(hits, misses uint64) {
 	r.misses.Add(misses)
 }
 
-// Describe fills in size, counters and group. Writes of all members count.
+// Describe fills in size, counters and group. A write counts on the leader, and as received elsewhere.
 func (r *Region) Describe(st *cache.RegionStatus) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -216,3 +216,43 @@ func TestRemedy(t *testing.T) {
 		check("149", "a client removed")
 	})
 }
+
+// The figures of a healthy cluster count each replica once, show no lag that comes from heartbeats, and stay
+// when a host fails.
+func TestFiguresOfAHealthyCluster(t *testing.T) {
+	run(t, 3, func(t *testing.T, c cluster) {
+		c.do(1, cache.Put, "k", strings.Repeat("v", 999))
+		time.Sleep(10 * time.Second)
+		tl := c.timeline(0, history.Selection{Span: 10})
+		if age := slices.Max(values(t, tl, history.TopicAgreement, "at most")); age > 0.1 {
+			t.Errorf("changes are unconfirmed for %v s", age)
+		}
+		c.Kill(2)
+		time.Sleep(4 * time.Second)
+		tl = c.timeline(0, history.Selection{Span: 10})
+		if sizes := values(t, tl, "size", "Sessions"); slices.Min(sizes) != 1000 || slices.Max(sizes) != 1000 {
+			t.Errorf("the sizes are %v", sizes)
+		}
+		if age := slices.Max(values(t, tl, history.TopicAgreement, "at most")); age < 2 {
+			t.Errorf("after the failure changes are unconfirmed for %v s", age)
+		}
+	})
+}
+
+func TestLoads(t *testing.T) {
+	run(t, 2, func(t *testing.T, c cluster) {
+		c.Delay(1, 2, 20*time.Millisecond)
+		for range 50 {
+			c.do(1, cache.Put, "k", "v")
+			time.Sleep(100 * time.Millisecond)
+		}
+		loads := c.Node(0).History().Loads(t.Context())
+		if len(loads) != 2 || loads[0].Name != "host0/node0" || loads[1].Name != "host1/node1" { // the third records nothing
+			t.Fatalf("%+v", loads)
+		}
+		l := loads[1]
+		if math.Abs(float64(l.Operations)-10) > 1.5 || l.Data == 0 || l.Delays["host2/node2"] < 20*time.Millisecond {
+			t.Errorf("%+v", l)
+		}
+	})
+}

@@ -30,12 +30,14 @@ const (
 // A request is what members ask each other, as JSON. Unknown fields are ignored.
 type request struct {
 	Pulse     bool   `json:"pulse,omitempty"`
+	Load      bool   `json:"load,omitempty"` // with the pulse
 	Checksums bool   `json:"checksums,omitempty"`
 	Query     *query `json:"query,omitempty"`
 }
 
 type response struct {
 	Pulse     pulse             `json:"pulse,omitzero"`
+	Load      *Load             `json:"load,omitempty"`
 	Checksums map[string]string `json:"checksums,omitempty"` // by region
 	Reports   []report          `json:"reports,omitempty"`
 }
@@ -118,6 +120,9 @@ func (m *Monitor) Answer(data []byte) ([]byte, error) {
 	switch q := r.Query; {
 	case r.Pulse:
 		a.Pulse = m.pulse(m.source.Endpoints())
+		if r.Load {
+			a.Load = m.load()
+		}
 	case r.Checksums:
 		a.Checksums = m.checksums()
 	case q == nil || q.Points < 1 || q.Points > maxPoints || q.Step < 1 || q.Step > day || q.From < 0 || q.From > maxTime || len(q.Metrics) > maxSeries:

@@ -36,7 +36,7 @@ type Tile struct {
 type pulse struct {
 	Findings    []Finding     `json:"findings,omitempty"`
 	Delay       time.Duration `json:"delay,omitempty"`  // of its slowest link
-	Behind      time.Duration `json:"behind,omitempty"` // age of the stable time
+	Behind      time.Duration `json:"behind,omitempty"` // age of the stable time, which released versions show
 	Unconfirmed bool          `json:"unconfirmed,omitempty"`
 }
 
@@ -129,7 +129,7 @@ func (m *Monitor) askPulses(ctx context.Context) {
 		}
 		s.asking = true
 		all.Go(func() {
-			a := p.ask(ctx, request{Pulse: true})
+			a := p.ask(ctx, request{Pulse: true, Load: true})
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			s.answer, s.at, s.asking = a, time.Now(), false
@@ -137,14 +137,14 @@ func (m *Monitor) askPulses(ctx context.Context) {
 	}
 }
 
-// Health merges the present state of this node and of all members that are linked with it.
-func (m *Monitor) Health(ctx context.Context) Health {
+// refreshPulses asks the peers, and waits a moment for their answers.
+func (m *Monitor) refreshPulses(ctx context.Context) {
 	m.mu.Lock()
 	wait := pulseWait
-	if time.Since(m.watched) > 2*askTimeout { // there are no recent answers to fall back on
+	if time.Since(m.pulsed) > 2*askTimeout { // there are no recent answers to fall back on
 		wait = askTimeout / 2
 	}
-	m.watched = time.Now()
+	m.pulsed = time.Now()
 	m.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -158,15 +158,21 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	case <-m.ended:
 	case <-ctx.Done():
 	}
+}
+
+// Health merges the present state of this node and of all members that are linked with it.
+func (m *Monitor) Health(ctx context.Context) Health {
+	m.refreshPulses(ctx)
 	sum := m.pulse(m.source.Endpoints())
 	findings, absent := observedBy(m.name, sum.Findings), absences{}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.watched = time.Now()
 	for _, id := range slices.Sorted(maps.Keys(m.pulses)) {
 		p := m.pulses[id]
 		absent.add(p.name, p.err)
 		findings = append(findings, observedBy(p.name, p.Pulse.Findings)...)
-		sum.Delay, sum.Behind, sum.Unconfirmed = max(sum.Delay, p.Pulse.Delay), max(sum.Behind, p.Pulse.Behind), sum.Unconfirmed || p.Pulse.Unconfirmed
+		sum.Delay, sum.Unconfirmed = max(sum.Delay, p.Pulse.Delay), sum.Unconfirmed || p.Pulse.Unconfirmed
 	}
 	sum.Findings = mergeFindings(findings)
 	slices.SortFunc(sum.Findings, func(a, b Finding) int {
@@ -177,7 +183,7 @@ func (m *Monitor) Health(ctx context.Context) Health {
 
 func tiles(sum *pulse, members int, replicas comparison) []Tile {
 	mesh := Tile{TopicMesh, "Mesh", OK, "All links up", count(members, "member")}
-	agreement := Tile{TopicAgreement, "Agreement", OK, "In sync", "replicated to all members up to " + Seconds.Format(sum.Behind.Seconds()) + " ago"}
+	agreement := Tile{TopicAgreement, "Agreement", OK, "In sync", "all peers confirm changes within " + Seconds.Format(sum.Delay.Seconds())}
 	loss := Tile{TopicLoss, "Loss", OK, "Nothing lost", "no evictions, no dropped changes"}
 	speed := Tile{TopicSpeed, "Speed", OK, "Nothing slow", "slowest link: " + Seconds.Format(sum.Delay.Seconds())}
 	if members == 1 {

@@ -95,7 +95,11 @@ type Monitor struct {
 	copies   map[string]*backup
 	pulses   map[cache.NodeID]*peerPulse
 	watched  time.Time // of the last call of Health
+	pulsed   time.Time // of the last call of refreshPulses
 	replicas comparison
+	clients  func() (n int, served bool) // may be nil
+	own      *Load                       // as of ownAt
+	ownAt    time.Time
 }
 
 // New returns the monitor of a node. It records while Run runs.

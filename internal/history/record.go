@@ -178,7 +178,7 @@ func (r *recorder) mesh(endpoints []Endpoint) {
 	var refused, malformed, bytes int64
 	for _, e := range endpoints {
 		refused, malformed, bytes = refused+e.Refused, malformed+e.ProtocolErrors, bytes+e.BytesOut
-		raise(key{metric: behind}, float64(e.Stable.Millis)/1000)
+		raise(key{metric: behind}, e.unconfirmed().Seconds())
 	}
 	r.counter(key{faults, "refused connections"}, uint64(refused))
 	r.counter(key{faults, "protocol errors"}, uint64(malformed))
@@ -206,6 +206,23 @@ func (r *recorder) mesh(endpoints []Endpoint) {
 		}
 	}
 	r.times, r.peers = times, peers
+}
+
+// unconfirmed returns the age of the oldest change that a peer may lack. The stable time advances with
+// heartbeats and so is seconds old on healthy links, whose own delays say more.
+func (e *Endpoint) unconfirmed() (age time.Duration) {
+	stable := time.Duration(e.Stable.Millis) * time.Millisecond
+	if stable > behindBeats*e.Heartbeat {
+		return stable
+	}
+	for i := range e.Links {
+		l := &e.Links[i]
+		if l.Down != "" || e.stalled(l) {
+			return stable
+		}
+		age = max(age, l.Delay)
+	}
+	return age
 }
 
 func bucketKey(m metric, i int) key { return key{m, strconv.Itoa(i)} }

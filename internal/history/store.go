@@ -20,7 +20,7 @@ const (
 	roundTrip metric = "roundtrip" // of replication, by histogram bucket
 	delay     metric = "delay"     // by peer
 	down      metric = "down"      // by peer: 1 if a link to it is missing or stalled
-	behind    metric = "behind"    // age of the stable time
+	behind    metric = "behind"    // see Endpoint.unconfirmed
 	faults    metric = "faults"    // by kind
 	process   metric = "process"   // bytes that the Go runtime holds
 	sent      metric = "sent"      // bytes to peers

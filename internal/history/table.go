@@ -25,6 +25,14 @@ func (t table) merge(k key, values []float32) {
 	}
 }
 
+// raise keeps the larger values.
+func (t table) raise(k key, values []float32) {
+	row := t.row(k, len(values))
+	for i, v := range values {
+		row[i] = max(row[i], v)
+	}
+}
+
 // total combines all labels of a metric.
 func (t table) total(m metric, points int) []float32 {
 	sum := table{}

@@ -124,7 +124,11 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 			if k.metric == process || k.metric == sent || k.metric == behind {
 				k.label = name
 			}
-			sum.merge(k, values)
+			if k.metric == size { // a sum would count every replica, and fall when a host fails
+				sum.raise(k, values)
+			} else {
+				sum.merge(k, values)
+			}
 		}
 		out.Events = append(out.Events, observedBy(name, r.Events)...)
 	}
@@ -143,12 +147,12 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 func charts(p plotter, overview bool) []Chart {
 	out := []Chart{
 		{TopicMesh, "Members that cannot reach a peer", Count, 2, p.byLabel(down)},
-		{TopicAgreement, "Age of unconfirmed changes", Seconds, 10, []Line{p.line("at most", p.sum(behind))}},
+		{TopicAgreement, "Age of unconfirmed changes", Seconds, 1, []Line{p.line("at most", p.sum(behind))}},
 		{TopicLoss, "Evicted or dropped elements, and collisions", Rate, 1, p.byLabel(lost)},
 		{TopicSpeed, "Replication lag by peer", Seconds, 0.1, p.byLabel(delay)},
 		{"operations", "Operations", Rate, 1, []Line{p.line("reads", p.sum(gets)), p.line("writes", p.sum(writes))}},
 		{"hits", "Hit ratio", Ratio, 1, p.hitRatio()},
-		{"size", "Keys and values by region", Bytes, 1024, p.byLabel(size)},
+		{"size", "Keys and values by region, on the fullest node", Bytes, 1024, p.byLabel(size)},
 	}
 	if overview {
 		return out

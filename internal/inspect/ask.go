@@ -57,7 +57,7 @@ func (p *Locator) Services(name string) ([]*web.Client, error) {
 			return []*web.Client{c}, nil
 		}
 	}
-	do := "start it with lateral run --service " + name + ", or name its directory with --runtime-dir"
+	do := StartAdvice(name) + ", or name its directory with --runtime-dir"
 	if len(all) > 0 {
 		do += "\nrunning: " + Names(all)
 	}

@@ -56,6 +56,17 @@ func (x *Exact) Roles() string {
 	return strings.Join(all, ", ")
 }
 
+// GoodNews returns those of the notes that only describe the groups of exact regions, and ask for nothing.
+func (r *Report) GoodNews() (notes []string) {
+	for _, x := range r.Exact {
+		notes = append(notes, "exact region "+x.Region+": "+x.Roles())
+		if x.Problem == "" { // a warning of its own says so if it survives nothing
+			notes = append(notes, x.Summary())
+		}
+	}
+	return notes
+}
+
 // addExact adds the groups of exact regions. The report is incomplete while a member catches up or
 // a wanted vote is missing, as a stop could then cost the only copy.
 func (r *Report) addExact(nodes []cache.Status) {

@@ -72,3 +72,8 @@ func BehindText(l cache.LinkStatus) string {
 func LeaseName(l cache.LeaseStatus) string {
 	return PartyName(cache.Party{Host: l.Host, Service: l.Service, Endpoint: l.Endpoint, Addr: l.Addr})
 }
+
+// StartAdvice says how to start a service, by hand or from a package.
+func StartAdvice(service string) string {
+	return "start it with lateral run --service " + service + " --config FILE, or with systemctl start lateral@" + service
+}

@@ -305,12 +305,11 @@ func (x *exactEngine) SampleReads() (stop func() (keys []string, weight int)) {
 }
 
 // The copies are equal by construction, nothing is evicted, and Java nodes do not share the
-// region. So there is no digest, and no report on what fills a cache.
+// region. So there is no digest.
 
-func (x *exactEngine) Checksum() string                       { return "" }
-func (x *exactEngine) describeReplica(*cache.RegionStatus)    {}
-func (x *exactEngine) Sizes(func(key string, bytes int) bool) {}
-func (x *exactEngine) Fronted()                               {}
+func (x *exactEngine) Checksum() string                    { return "" }
+func (x *exactEngine) describeReplica(*cache.RegionStatus) {}
+func (x *exactEngine) Fronted()                            {}
 
 func (x *exactEngine) askJava(context.Context, cache.Command) ([]cache.JavaHeld, error) {
 	return []cache.JavaHeld{}, nil

@@ -67,6 +67,21 @@ func (n monitored) Endpoints() (out []history.Endpoint) {
 	return out
 }
 
+func (n monitored) Describe(l *history.Load) {
+	st := n.Status()
+	l.PID = st.PID
+	l.Limit, l.DataLimit = st.Memory.Limit, st.Memory.DataLimit
+	l.Data = st.Memory.Used()
+	l.Full, l.Refusing = st.Memory.Full, st.Memory.Refusing
+	if st.Order != nil {
+		l.Ordered, l.Primary = true, st.Order.IsPrimary
+	}
+	if p := st.OnDisk(); p != nil {
+		l.Persists, l.DiskBytes = true, p.Bytes
+		l.DiskProblems, l.DiskWarnings = p.Problems, p.Warnings
+	}
+}
+
 func (n monitored) Regions() (out []history.Region) {
 	for _, r := range n.regions.all() {
 		out = append(out, r)

@@ -108,7 +108,7 @@ func (ed *Editor) apply(c *collection.Collection) {
 // Close publishes the changes, unlocks the shard and reports whether there were any.
 func (ed *Editor) Close() (changed bool) {
 	u := ed.update // a copy: the editor belongs to the shard's next writer once that is unlocked
-	u.shard.hits.Add(ed.edits)
+	u.shard.edits += ed.edits
 	changed = ed.changes > 0
 	if changed {
 		c := u.collection()
@@ -161,7 +161,7 @@ func (u *update) editFlat(f func(*collection.Edit) bool) (done, changed bool) {
 		return false, false
 	}
 	if value == nil { // f has only read
-		u.shard.hits.Add(1)
+		u.shard.edits++
 		u.region.mem.touch(u.shard, e, u.now)
 		return true, false
 	}

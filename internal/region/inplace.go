@@ -230,10 +230,10 @@ func (u *update) overwrite(value, whole string, object any) {
 }
 
 // rewrite stores bytes that were computed from the old ones, if canRewrite allows it. They are in
-// the shard's scratch, and not empty. The read of the old ones counts as a hit.
+// the shard's scratch, and not empty.
 func (u *update) rewrite(value []byte) {
 	r, e := u.region, u.entry
-	u.shard.hits.Add(1)
+	u.shard.edits++
 	if e.attr == r.attr {
 		e.traits = r.mem.traits.get(r.keptAttr, e.writer, extra{})
 	}

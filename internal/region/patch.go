@@ -75,7 +75,7 @@ func (u *update) patch(p Patch) PatchResult {
 	if !ok || length == 0 || !u.fits(int(e.keyLen)+length) {
 		return PatchDeclined
 	}
-	u.shard.hits.Add(1)
+	u.shard.edits++
 	changed := p.Write(e.mutableBytes(length))
 	if !changed && length == present {
 		r.mem.touch(u.shard, e, u.now)

@@ -36,6 +36,26 @@ func (r *Region) Get(now int64, key string) (el cache.Element, ok bool) {
 	return el, e != nil
 }
 
+// Probe is Get for a caller that is about to write, or reads again what it has counted. It is an access
+// of the element, but neither a hit nor a miss unless something has expired.
+func (r *Region) Probe(now int64, key string) (el cache.Element, ok bool) {
+	t, hash := r.mem, hashOf(key, r.seed)
+	s := t.shard(hash)
+	t.rlock(s)
+	e, _ := s.find(key, uint32(hash))
+	ok = e != nil && e.state == cache.Live
+	if ok && (!e.liveAt(now) || e.fieldsDue(now)) {
+		t.runlock(s)
+		return r.Get(now, key) // which removes what has expired
+	}
+	if ok {
+		t.touch(s, e, now)
+		e.load(&el)
+	}
+	t.runlock(s)
+	return el, ok
+}
+
 // A Lookup is the result of Read.
 type Lookup uint8
 

@@ -28,6 +28,7 @@ type shard struct {
 	hits, misses atomic.Uint64 // in the cache line that the lock has made exclusive
 	tick         atomic.Uint64 // last access time handed out
 	puts         uint64
+	edits        uint64   // writes in place that have read the value; they are accesses, but no hits
 	_            [64]byte // every read writes the fields above, and only reads those below
 
 	index      []uint32               // a cell for each entry; linear probing; a power of two long, 1/16 to 5/8 full

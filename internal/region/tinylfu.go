@@ -148,7 +148,7 @@ func (s *shard) findColdest() (slot uint32, found bool) {
 // age halves all counters if that is due, so that what was popular long ago can be displaced.
 func (s *shard) age() {
 	f := &s.lfu
-	accesses := s.hits.Load() + f.evicted[0] + f.evicted[1]
+	accesses := s.hits.Load() + s.edits + f.evicted[0] + f.evicted[1]
 	if accesses-f.aged < uint64(agingPeriod*s.count()) {
 		return
 	}

@@ -128,7 +128,7 @@ func (s *Server) reportedOptions() map[string]string {
 	}
 	memory := s.memoryStatus()
 	appendOnly := "no"
-	if s.nodeStatus().Persistence != nil {
+	if s.nodeStatus().OnDisk() != nil {
 		appendOnly = "yes"
 	}
 	return map[string]string{

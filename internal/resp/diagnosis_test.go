@@ -245,3 +245,20 @@ func TestInfoOfPersistence(t *testing.T) {
 	s.client(0, "0").expect("[appendonly yes]", "CONFIG", "GET", "appendonly")
 	newSite(t, 1).client(0, "0").matches(`aof_enabled:0\r`, "INFO persistence")
 }
+
+func TestWritesAreNoReadsOfTheRegion(t *testing.T) {
+	s := newSite(t, 1)
+	c := s.client(0, "2")
+	for range 3 { // the first round creates the keys, the others change them in place
+		for _, line := range []string{"INCR n", "HSET h f v", "SADD s m", "APPEND a x", "SET k v NX", "LPUSH l x", "LPOP l"} {
+			c.words(line)
+		}
+	}
+	c.words("GET n")
+	c.words("HGET none f")
+	for _, r := range s.nodes[0].Status().Regions {
+		if st := r.Stats; r.Region == "Rep" && (st.Hits != 1 || st.Misses != 1) {
+			t.Errorf("%d hits and %d misses", st.Hits, st.Misses)
+		}
+	}
+}

@@ -41,6 +41,12 @@
 // were missed, or a region has dropped its contents because of a gap, every tracking client gets
 // a message that clears its cache.
 //
+// # What operators see
+//
+// A stopwatch (timing.go) measures each client's commands for INFO, SLOWLOG and LATENCY. MONITOR
+// (monitor.go) costs a request one atomic load while no client uses it. Both show requests only as
+// Command.Redacted returns them.
+//
 // # The stop
 //
 // The listeners are closed first. After Config.StopGrace no more requests are read; those that have

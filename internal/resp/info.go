@@ -61,7 +61,7 @@ var infoSections = []infoSection{
 			line("loading", 0)
 		}
 		s.saver.describe(line)
-		writeLogOnDisk(s.nodeStatus().Persistence, line)
+		writeLogOnDisk(s.nodeStatus().OnDisk(), line)
 	}},
 	{"Stats", func(s *Server, line func(string, any)) {
 		st := s.statusSinceReset()
@@ -150,11 +150,11 @@ func (s *Server) meanLifetime(d *keyspace.Database) int64 {
 	return int64(millis / max(keys, 1))
 }
 
-func (s *Server) nodeStatus() cache.Status {
+func (s *Server) nodeStatus() *cache.Status {
 	if s.config.Status == nil {
-		return cache.Status{}
+		return &cache.Status{}
 	}
-	return s.config.Status()
+	return new(s.config.Status())
 }
 
 // writeLogOnDisk reports persistence under the names of Redis's append-only file. p may be nil.

@@ -138,7 +138,8 @@ var intended = []struct {
 }
 
 // newerCommands are those that Redis 7.0 does not list.
-var newerCommands = []string{"delifeq", "msetex"}
+var newerCommands = strings.Fields(`delifeq msetex hexpire hexpireat hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat
+	hpexpiretime hpttl hsetex httl`)
 
 var (
 	infoName   = regexp.MustCompile(`(?m)^[#a-z][A-Za-z0-9_ ]*`)

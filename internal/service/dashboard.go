@@ -107,6 +107,9 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 			}
 		}
 	}
+	for _, n := range r.GoodNews() {
+		seen[n] = true
+	}
 	for _, n := range r.Notes {
 		if !seen[n] {
 			seen[n] = true
@@ -122,6 +125,7 @@ func addHosts(hosts []web.HostView, g inspect.Group, grid web.Grid) []web.HostVi
 		name := cmp.Or(m.Host, m.Addr)
 		var s *web.ServiceView
 		hosts, s = hostService(hosts, name, cmp.Or(m.Service, "?"), m.PID)
+		s.Node = m.Node
 		s.Endpoints = append(s.Endpoints, strings.TrimSpace(m.Endpoint+" "+m.Addr))
 		s.Up += grid.Members[i].Up
 		s.Want += grid.Members[i].Want

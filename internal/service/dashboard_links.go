@@ -98,8 +98,8 @@ func remedy(a, b linkEnd, refused []cache.Stranger) string {
 }
 
 func restartRemedy(e linkEnd) string {
-	return fmt.Sprintf("no member is linked with %s/%s: check on %s whether it runs (lateral mesh); if not, start it with lateral run --service %s, if so, lateral doctor. It reconnects automatically",
-		e.host(), e.Service, e.host(), e.Service)
+	return fmt.Sprintf("no member is linked with %s/%s: check on %s whether it runs (lateral mesh). If so, run lateral doctor there; "+
+		"if not, %s. It reconnects automatically", e.host(), e.Service, e.host(), inspect.StartAdvice(e.Service))
 }
 
 // linkReports are what both ends report about each link, by the ids of sender

@@ -116,7 +116,7 @@ func TestViewMissing(t *testing.T) {
 		says  string
 	}{
 		{"killed", "a", "ac bc ca cb", "sum usm mms", "no member is linked with hc/s: check on hc"},
-		{"killed, its neighbour here", "ab", "ac bc ca cb", "sum usm mms", "start it with lateral run --service s"},
+		{"killed, its neighbour here", "ab", "ac bc ca cb", "sum usm mms", "start it with lateral run --service s --config FILE, or with systemctl start lateral@s"},
 		{"one way", "ab", "ab", "smu msu uus", "both run, so check the network between ha and hb"},
 		{"one pair", "a", "bc cb", "suu usm ums", "is TCP 10.0.0.3:1 allowed?"},
 		{"cut off from all", "a", "ab ba ac ca bc cb", "smm msm mms", "no member is linked with"},

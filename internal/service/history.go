@@ -20,6 +20,13 @@ func (v *service) recordHistory() {
 		}
 		return total
 	})
+	v.node.History().CountClients(func() (n int, served bool) {
+		st := v.respStatus()
+		if st == nil {
+			return 0, false
+		}
+		return st.Clients, true
+	})
 }
 
 // recordHTTP counts and times the commands of the HTTP API.

@@ -92,6 +92,7 @@ const gridStates = `[...document.querySelectorAll("#grids table")].flatMap(t => 
 // victim, and no others, to be missing.
 func states(t *testing.T, p *tab, want map[string]int, missing string) {
 	t.Helper()
+	p.wait(`[...document.querySelectorAll("#grids td.up .lag")].every(e => /^\d/.test(e.textContent))`) // each sender has reported
 	var cells []string
 	if err := p.eval(gridStates, &cells); err != nil {
 		t.Fatal(err)
@@ -104,7 +105,7 @@ func states(t *testing.T, p *tab, want map[string]int, missing string) {
 		if concerned != (f[2] == "missing") {
 			t.Errorf("cell %s", c)
 		}
-		if f[2] == "up" && (!strings.Contains(f[3], "mesh") || !strings.Contains(f[3], "ms") && !strings.Contains(f[3], " s") && !strings.Contains(f[3], "lag ?")) {
+		if f[2] == "up" && (!strings.Contains(f[3], "mesh") || !strings.Contains(f[3], "ms") && !strings.Contains(f[3], " s")) {
 			t.Errorf("cell %s has neither lag nor protocol", c)
 		}
 	}
@@ -190,7 +191,7 @@ func followed(t *testing.T, l *live, p *tab, d *door) {
 	other := l.Procs[2] // its changes come by the mesh
 	l.put(other, "SessionCache", hostile[0], cache.Value{Bytes: "again"})
 	l.put(l.Procs[0], "User", "424242:3", cache.Value{Bytes: "own"})
-	p.wait(`[...document.querySelectorAll("#feed tbody tr")].some(r => r.textContent.includes("<img src=x") && r.textContent.includes("a peer"))`)
+	p.wait(`[...document.querySelectorAll("#feed tbody tr")].some(r => r.textContent.includes("<img src=x") && r.textContent.includes("a peer, oxgw02/groupware"))`)
 	p.wait(`[...document.querySelectorAll("#feed tbody tr")].some(r => r.textContent.includes("424242:3") && r.textContent.includes("this node"))`)
 	p.run(`document.querySelector("#feed-go").click()`)
 	p.wait(`document.querySelector("#feed-said").textContent.startsWith("Stopped")`)
@@ -203,7 +204,7 @@ func keyboard(t *testing.T, l *live, p *tab, d *door) {
 	defer p.run(`location.hash = "#mesh"`)
 	p.wait(judged + `.includes("Mesh complete")`)
 	var seen []string
-	for range 8 {
+	for range 9 {
 		press(p, "Tab", 9)
 		var at string
 		if err := p.eval(`document.activeElement.textContent + "|" + getComputedStyle(document.activeElement).outlineStyle`, &at); err != nil {
@@ -211,7 +212,7 @@ func keyboard(t *testing.T, l *live, p *tab, d *door) {
 		}
 		seen = append(seen, at)
 	}
-	want := []string{"Skip to content|solid", "Overview|solid", "History|solid", "Memory|solid", "Mesh|solid", "Regions|solid", "Keys|solid", "Changes|solid"}
+	want := []string{"Skip to content|solid", "Overview|solid", "Hosts|solid", "History|solid", "Memory|solid", "Mesh|solid", "Regions|solid", "Keys|solid", "Changes|solid"}
 	if !slices.Equal(seen, want) {
 		t.Errorf("Tab leads to %q, want %q", seen, want)
 	}
@@ -245,7 +246,7 @@ func fits(t *testing.T, p *tab, d *door) {
 	for _, width := range []int{390, 320} {
 		p.open(fmt.Sprintf("%sdashboard/?%d", d.url(), width), width, 844, false, true)
 		p.wait(judged + `.includes(" links")`) // complete again once the killed member has timed out
-		for _, view := range []string{"overview", "history", "memory", "mesh", "regions", "keys", "changes"} {
+		for _, view := range []string{"overview", "nodes", "history", "memory", "mesh", "regions", "keys", "changes"} {
 			p.run(`location.hash = "#` + view + `"`)
 			switch view {
 			case "keys":

@@ -33,14 +33,14 @@ jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d
 const static = "jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false\njcs.auxiliary.LTCP.attributes.TcpServers="
 
 // serveOn runs a service on a host of the lab and returns its socket.
-func serveOn(t *testing.T, h *lab.Host, port int, more string) (socket string, p *lab.Proc) {
+func serveOn(t *testing.T, h *lab.Host, port int, more string, flags ...string) (socket string, p *lab.Proc) {
 	t.Helper()
 	file := filepath.Join(h.Dir, "cache.ccf")
 	if err := os.WriteFile(file, []byte(fmt.Sprintf(apart, port)+more), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	dir := filepath.Join(h.Dir, "run")
-	p = h.Start("lateral", "run", "--service", "groupware", "--host", h.Name, "--config", file, "--runtime-dir", dir)
+	p = h.Start("lateral", append([]string{"run", "--service", "groupware", "--host", h.Name, "--config", file, "--runtime-dir", dir}, flags...)...)
 	p.WaitLine("msg=started", patience)
 	return filepath.Join(dir, "groupware.sock"), p
 }

@@ -22,7 +22,7 @@ type difference struct {
 
 type differences []difference
 
-var differenceLine = regexp.MustCompile(`^(fail|skip|paired) +(\S+) +(.+)$`)
+var differenceLine = regexp.MustCompile(`^(fail|skip|paired|skip-paired) +(\S+) +(.+)$`)
 
 func readDifferences(t *testing.T, paired bool) (all differences) {
 	text, err := os.ReadFile("testdata/differences.txt")
@@ -37,9 +37,9 @@ func readDifferences(t *testing.T, paired bool) (all differences) {
 			reason = strings.Trim(line, "[]")
 		case m == nil || reason == "":
 			t.Fatalf("differences.txt: cannot read %q", line)
-		case m[1] == "paired" && !paired:
+		case strings.HasSuffix(m[1], "paired") && !paired:
 		default:
-			all = append(all, difference{reason: reason, skip: m[1] == "skip", unit: m[2], pattern: regexp.MustCompile(m[3])})
+			all = append(all, difference{reason: reason, skip: strings.HasPrefix(m[1], "skip"), unit: m[2], pattern: regexp.MustCompile(m[3])})
 		}
 	}
 	return all

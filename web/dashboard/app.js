@@ -9,10 +9,13 @@ import * as feed from './feed.js'
 import * as overview from './overview.js'
 import * as history from './history.js'
 import * as memory from './memory.js'
+import * as hosts from './hosts.js'
 
 /** The views that need the node's history. Each makes requests only while it is visible. */
 const recorded = new Map(Object.entries({ overview, history, memory }))
-const allViews = [...recorded.keys(), 'mesh', 'regions', 'keys', 'changes']
+const allViews = [...recorded.keys(), 'nodes', 'mesh', 'regions', 'keys', 'changes']
+/** @param {string} name */
+const polling = name => name === 'nodes' ? hosts : recorded.get(name)
 let views = allViews
 let current = ''
 let connected = false
@@ -26,7 +29,7 @@ function received({ event, data }) {
   switch (event) {
     case 'hello':
       views = allViews.filter(name => data.history || !recorded.has(name))
-      keys.allow(data.writes)
+      keys.allow(data)
       overview.allow(data)
       feed.begin(data)
       connected = true
@@ -55,7 +58,7 @@ function lost(why) {
 
 function disconnect() {
   connected = false
-  recorded.get(current)?.stop()
+  polling(current)?.stop()
 }
 
 /** @param {View} v */
@@ -65,8 +68,10 @@ function draw(v) {
   mesh.note(v)
   regions.learn(v.regions)
   keys.learn(v.regions)
-  feed.learn(v.regions)
+  feed.learn(v)
   for (const view of recorded.values()) view.learn(v)
+  if (current === 'nodes') hosts.show(v)
+  if (current === 'keys') keys.enter()
   if (current === 'mesh') mesh.show(v)
   if (current === 'regions') regions.show()
 }
@@ -112,6 +117,7 @@ function banners(warnings) {
   fill($('#banners'), shown, key, w => el('p', { class: 'banner ' + w.kind }, el('strong', {}, kinds[w.kind] + ': '), el('span')),
     (p, w) => put($('span', p), line(w.text)))
   $('#notes').hidden = shown.length === 0
+  mark($('#notes'), 'class', shown.some(w => w.kind === 'fault') ? 'fault' : shown.every(w => w.kind === 'loopback') ? 'quiet' : '')
   put($('#notes summary'), (shown.some(w => w.kind === 'fault') ? 'Fault · ' : '') +
     (shown.some(w => w.kind === 'memory') ? 'Memory is full · ' : '') +
     (shown.some(w => w.kind === 'secret' || w.kind === 'loopback') ? 'No cluster secret · ' : '') + shown.length + (shown.length === 1 ? ' note' : ' notes'))
@@ -133,8 +139,8 @@ function route(focus) {
     if (name === current) link.setAttribute('aria-current', 'page')
     else link.removeAttribute('aria-current')
   }
-  recorded.get(before)?.stop()
-  if (connected) recorded.get(current)?.start()
+  polling(before)?.stop()
+  if (connected) polling(current)?.start()
   if (last) draw(last)
   if (current === before) return
   $('#notes').toggleAttribute('open', current === 'mesh')

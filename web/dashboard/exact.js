@@ -19,10 +19,17 @@ function section(region) {
 /** @param {number} n @param {string} noun */
 const count = (n, noun) => `${n} ${noun}${n === 1 ? '' : 's'}`
 
+/** @param {ExactStatus} g */
+function summary(g) {
+  if (g.problem) return 'Refuses commands: ' + line(g.problem)
+  if (g.survives_voters === 0) return '! Works, but the loss of one more voter stops it'
+  return `${g.survives_hosts === 0 ? '! ' : ''}Survives the loss of ${count(g.survives_voters, 'voter')} or ${count(g.survives_hosts, 'host')}`
+}
+
 /** @param {HTMLElement} box @param {ExactStatus} g */
 function update(box, g) {
-  put($('p', box), g.problem ? 'Refuses commands: ' + line(g.problem) : `Survives the loss of ${count(g.survives_voters, 'voter')} or ${count(g.survives_hosts, 'host')}`)
-  mark($('p', box), 'class', g.problem ? 'bad' : 'up')
+  put($('p', box), summary(g))
+  mark($('p', box), 'class', g.problem ? 'bad' : g.survives_hosts === 0 ? 'warn' : 'up')
   fill($('ul', box), g.warnings ?? [], text => text, text => el('li', {}, line(text)))
   fill($('tbody', box), g.members, m => m.name, () => cells(3), (tr, m) => {
     put(tr.children[0], line(m.name))

@@ -34,8 +34,13 @@ function follow() {
   reopen(on ? String(new URLSearchParams({ feed: region })) : '')
 }
 
-/** @param {RegionView[]} list */
-export function learn(list) {
+/** The names of the nodes, by their ids. @type {Map<string | undefined, string>} */
+let names = new Map()
+
+/** @param {View} v */
+export function learn(v) {
+  const list = v.regions
+  names = new Map(v.hosts.flatMap(h => h.services.filter(s => s.node).map(s => [s.node, `${h.name}/${s.name}`])))
   offer($('#feed-form select'), ['', ...list.filter(r => r.here).map(r => r.region)])
 }
 
@@ -62,9 +67,12 @@ export function add(batch) {
 const draw = () => fill($('#feed tbody'), rows, e => e, row)
 
 /** @param {Change} e */
+const peer = e => 'a peer' + (names.has(e.node) ? ', ' + line(names.get(e.node) ?? '') : '')
+
+/** @param {Change} e */
 function row(e) {
   const many = e.op && e.op !== 'remove'
   const texts = [line(e.region), e.kind === 'missed' ? '' : many && !e.name.key ? 'everything' : (many ? e.op?.replace('remove-', '') + ' ' : '') + nameOf(e.name),
-    e.kind === 'missed' ? 'some changes were missed' : many ? 'bulk removal' : e.kind, e.kind === 'missed' ? '' : e.peer ? 'a peer' : 'this node', e.kind === 'written' ? number(e.bytes ?? 0) : '']
+    e.kind === 'missed' ? 'some changes were missed' : many ? 'bulk removal' : e.kind, e.kind === 'missed' ? '' : e.peer ? peer(e) : 'this node', e.kind === 'written' ? number(e.bytes ?? 0) : '']
   return el('tr', { class: e.kind }, el('th', { scope: 'row' }, el('time', { datetime: e.at }, clock(e.at))), ...texts.map((t, i) => el('td', { class: i === 4 ? 'number' : undefined }, el('bdi', {}, t))))
 }

@@ -3,14 +3,18 @@
 import { $, put, field, offer, clock } from './dom.js'
 import { get } from './ask.js'
 import { Plots } from './plot.js'
-import { Poll, timelinePause } from './poll.js'
+import { Poll, timelinePause, fittingSpan } from './poll.js'
 import { showFindings, showNotes } from './findings.js'
 import { format } from './units.js'
 
 const maxEvents = 200
+const hour = 3600
+let fitted = hour // the period until the user chooses one
 
 /** The selection lives in the URL, so that it survives a reload and can be shared. @returns {Record<string, string>} */
-const selection = () => ({ span: '3600', ...Object.fromEntries(new URLSearchParams(location.hash.split('?')[1])) })
+const selection = () => ({ span: String(fitted), ...Object.fromEntries(new URLSearchParams(location.hash.split('?')[1])) })
+
+const chosen = () => new URLSearchParams(location.hash.split('?')[1]).has('span')
 
 /** @param {Record<string, string>} changes '' removes a parameter */
 function select(changes) {
@@ -23,7 +27,11 @@ const poll = new Poll(() => get('timeline', selection()), show, error => put($('
 let regions = []
 let end = 0 // of what is shown
 
-export const start = () => { poll.start() }
+export function start() {
+  if (!chosen()) fitted = hour
+  poll.start()
+}
+
 export const stop = () => poll.stop()
 
 /** @param {View} v */
@@ -40,6 +48,11 @@ export function init() {
 
 /** @param {Timeline} t */
 function show(t) {
+  if (!chosen()) {
+    const before = fitted
+    fitted = fittingSpan(t)
+    if (fitted < before) return 0
+  }
   const s = selection()
   end = t.from + t.points * t.step
   for (const b of $('#spans').querySelectorAll('button')) b.setAttribute('aria-pressed', String(!s.end && b.value === s.span))

@@ -1,10 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, field, offer, visible, line, nameOf, bytes, number, date, millis } from './dom.js'
+import { $, el, put, fill, field, visible, line, nameOf, bytes, number, date, millis } from './dom.js'
 import { get, act, confirmed, message } from './ask.js'
 import { explain } from './why.js'
+import { Branch, keyRow, lifetime } from './tree.js'
 
 let writes = false
+let hasTree = false
+let begun = false // something has been listed or shown
+/** The regions of this node. @type {RegionView[]} */
+let regions = []
+let listings = 0 // only the latest one is shown
 let asked = 0 // only the answer to the latest request is shown
 
 /** @param {string} name */
@@ -15,20 +21,36 @@ const say = text => put($('#keys-said'), text)
 
 export function init() {
   $('#keys-form').addEventListener('submit', e => { e.preventDefault(); list() })
-  input('region').addEventListener('change', forget)
+  input('region').addEventListener('change', list)
   $('#verify').onclick = verify
   $('#clear').onclick = clear
 }
 
-/** @param {boolean} yes */
-export function allow(yes) {
-  writes = yes
-  $('#keys-actions').hidden = !yes
+/** @param {Hello} hello */
+export function allow(hello) {
+  writes = hello.writes
+  hasTree = Boolean(hello.tree)
+  $('#keys-actions').hidden = !writes
 }
 
 /** Offers the regions of this service. @param {RegionView[]} list */
 export function learn(list) {
-  offer(input('region'), list.filter(r => r.here).map(r => r.region))
+  regions = list.filter(r => r.here)
+  fill(input('region'), regions, r => r.region, r => el('option', { value: r.region }, line(label(r))))
+}
+
+/** @param {RegionView} r */
+function label(r) {
+  const mapped = r.databases?.map(name => name.endsWith('*') ? name : 'database ' + name)
+  return mapped ? `${mapped.join(', ')} (${r.region})` : r.region
+}
+
+/** Opens the view, the first time, on the region with the most keys. */
+export function enter() {
+  if (begun || !regions.length) return
+  const fullest = regions.reduce((a, b) => b.elements > a.elements || (b.elements === a.elements && b.databases?.includes('0')) ? b : a)
+  input('region').value = fullest.region
+  list()
 }
 
 /** Lists the keys of a region. @param {string} name */
@@ -49,6 +71,8 @@ export function open(where, k) {
 }
 
 function forget() {
+  begun = true
+  listings++
   $('#keys-list').replaceChildren()
   $('#element').hidden = true
   say('')
@@ -68,19 +92,35 @@ function pattern() {
 }
 
 async function list() {
-  const mine = ++asked
   const where = region()
   forget()
+  const mine = listings
+  /** @type {import('./tree.js').Open} */
+  const open = (k, button) => { show(where, k, button) }
+  if (hasTree && input('text').value === '') {
+    await browse(where, open)
+    return
+  }
   say('Loading …')
   try {
     const found = await get('keys', { region: where, pattern: pattern(), limit: input('limit').value })
-    if (mine !== asked) return
-    $('#keys-list').replaceChildren(...found.keys.map(k => el('li', {}, el('button', { type: 'button', class: 'key', onclick: e => show(where, k, e.currentTarget) }, nameOf(k.name)))))
+    if (mine !== listings) return
+    $('#keys-list').replaceChildren(...found.keys.map(k => keyRow(k, open)))
     say(found.total === 0 ? `This service holds no such key in ${where}.`
       : found.keys.length < found.total ? `The first ${number(found.keys.length)} of ${number(found.total)} keys in this service.` : found.total === 1 ? '1 key in this service.' : `${number(found.total)} keys in this service.`)
   } catch (err) {
-    if (mine === asked) say(message(err))
+    if (mine === listings) say(message(err))
   }
+}
+
+/** Shows a region as a tree of prefixes. @param {string} where @param {import('./tree.js').Open} open */
+async function browse(where, open) {
+  const mine = listings
+  const elements = () => regions.find(r => r.region === where)?.elements ?? 0
+  const root = new Branch($('#keys-list'), { region: where, prefix: '', elements, open, wanted: () => mine === listings })
+  if (!await root.load() || mine !== listings) return
+  const n = root.cursor ? elements() : root.scanned
+  say(n === 0 ? `This service holds no key in ${line(where)}.` : `${number(n)} ${n === 1 ? 'key' : 'keys'} in this service, by prefix, with type, size and lifetime.`)
 }
 
 /** @param {string} where @param {Listed} k @param {EventTarget | null} [button] */
@@ -107,17 +147,32 @@ async function show(where, k, button) {
 
 /** @param {number} s */
 const life = s => s < 0 ? 'unlimited' : millis(s * 1000)
-const kinds = { text: 'as text', tree: 'as a tree', hex: 'as bytes' }
+const kinds = { text: 'as text', tree: 'as a tree', hex: 'as bytes', json: 'as indented JSON', table: 'as a table' }
 
 /** @param {Shown} e */
 function element(e) {
-  const facts = [['Value', `${bytes(e.bytes)}, ${e.form}, shown ${kinds[e.kind]}${e.cut ? ' (truncated)' : ''}`],
+  const facts = [['Value', `${bytes(e.bytes)}, ${e.facts?.type ?? e.form}, shown ${kinds[e.kind]}${e.cut ? ' (truncated)' : ''}`],
     ['Written', date(e.written)], ['Last access', date(e.accessed)], ['Version', e.stamp],
-    ['Lifetime', e.eternal ? 'eternal' : `${life(e.max_life_s)}, idle ${life(e.max_idle_s)}`], ['Replicated', e.lateral ? 'yes' : 'no']]
+    ['Lifetime', e.eternal ? 'no expiry' : (e.facts?.left_ms === undefined ? '' : lifetime(e.facts) + ' left of ') + life(e.max_life_s) + (e.max_idle_s > 0 ? ', idle ' + life(e.max_idle_s) : '')], ['Replicated', e.lateral ? 'yes' : 'no']]
   if (e.tags?.length) facts.push(['Tags', e.tags.join(', ')])
   if (e.name.binary) facts.push(['Key', 'not UTF-8: invalid bytes are replaced'])
-  return [el('pre', { role: 'region', tabindex: '0', 'aria-label': 'Value' }, visible(e.text)),
+  const box = { role: 'region', tabindex: '0', 'aria-label': 'Value' }
+  return [...e.facts?.columns ? members(e.facts, box) : [el('pre', box, visible(e.text))],
     el('dl', {}, ...facts.flatMap(([name, text]) => [el('dt', {}, name), el('dd', {}, line(text))]))]
+}
+
+/** @type {Record<string, [string, string]>} */
+const nouns = { hash: ['field', 'fields'], list: ['item', 'items'], stream: ['entry', 'entries'] }
+
+/** @type {Record<string, string>} */
+const which = { list: 'The first ', zset: 'The lowest ', stream: 'The latest ' }
+
+/** Shows a hash, set, sorted set, list or stream as a table. @param {Facts} f @param {Record<string, string>} box */
+function members({ type, members = 0, columns = [], rows = [] }, box) {
+  const all = `${number(members)} ${(nouns[type] ?? ['member', 'members'])[members === 1 ? 0 : 1]}`
+  return [el('p', { class: 'legend' }, rows.length < members ? `${which[type] ?? ''}${rows.length} of ${all}` : all),
+    el('div', { ...box, class: 'scroll members' }, el('table', {}, el('thead', {}, el('tr', {}, ...columns.map(c => el('th', { scope: 'col' }, c)))),
+      el('tbody', {}, ...rows.map(row => el('tr', {}, ...row.map(text => el('td', {}, el('bdi', {}, visible(text)))))))))]
 }
 
 /**
@@ -140,6 +195,7 @@ async function remove(where, k) {
   if (!await confirmed('Remove a key?', `${name} of region ${line(where)} will be removed on every member of the cluster.`, 'Remove')) return
   await perform({ do: 'remove', region: where, id: k.id }, d => d.found ? `${name} was removed.` : `${name} no longer existed.`)
   $('#element').hidden = true
+  document.querySelector('#keys-list [aria-current]')?.closest('li')?.setAttribute('hidden', '')
   input('text').focus()
 }
 
@@ -147,6 +203,7 @@ async function clear() {
   const where = region()
   if (!await confirmed('Clear a region?', `Everything in region ${line(where)} will be removed on every member of the cluster.`, 'Clear', where)) return
   await perform({ do: 'clear', region: where }, d => `${number(d.count)} elements of ${where} were removed here, and the other members clear it too.`)
+  listings++
   $('#keys-list').replaceChildren()
   $('#element').hidden = true
 }

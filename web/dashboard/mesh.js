@@ -3,6 +3,7 @@
 import { $, el, put, mark, fill, cells, millis, number, clock, date, line, announce } from './dom.js'
 import * as exact from './exact.js'
 import * as order from './order.js'
+import { table } from './table.js'
 
 const longest = 50 // lines of history
 /** The previous state of each service and missing link. @type {Map<string, string> | undefined} */
@@ -114,9 +115,18 @@ function cell(td, c) {
   mark(td, 'class', c.state)
   put(td.children[0], sign)
   put(td.children[1], ' ' + word + ' ')
-  put(td.children[2], c.state === 'missing' ? 'missing' : c.state !== 'up' ? '' : c.lag_ms === undefined ? 'lag ?' : (c.most ? '≤ ' : '') + millis(c.lag_ms) + (c.changes ? `, ${c.changes}` : ''))
+  put(td.children[2], c.state === 'missing' ? 'missing' : c.state === 'up' ? lag(c) : '')
   mark(td.children[2], 'aria-hidden', String(c.state === 'missing'))
   put(td.children[3], c.protocol ? ' ' + c.protocol : '')
+}
+
+/** A bound that comes from heartbeats is up to three of them on a healthy link, and says nothing then. */
+const normalBound = 3000 // ms
+
+/** @param {Cell} c */
+function lag(c) {
+  if (c.lag_ms === undefined || (c.most && c.lag_ms < normalBound)) return ''
+  return (c.most ? '≤ ' : '') + millis(c.lag_ms) + (c.changes ? `, ${c.changes}` : '')
 }
 
 /** @param {View} v */
@@ -128,27 +138,6 @@ function java(v) {
     d => d.service + '|' + d.region + '|' + d.key, d => [d.key, d.region, d.service, d.nodes.join(', '), millis(d.gap_ms), clock(d.last)])
   table($('#java-losses'), 'Changes not exchanged with Java nodes, or unreadable for some', ['Service', 'What', 'Direction', 'Region', 'Count', 'Class', 'Why', 'Last key', 'Last'], v.losses,
     l => [l.service, l.kind, l.way, l.region, l.class, l.why].join('|'), l => [l.service, l.kind === 'untold' ? 'not sent' : l.kind, l.way, l.region || '–', number(l.count), l.class || '–', l.why, l.key || '–', clock(l.last)])
-}
-
-/**
- * Shows a list as a table, or nothing if it is empty.
- * @template T
- * @param {HTMLElement} box
- * @param {string} name
- * @param {string[]} heads
- * @param {T[]} list
- * @param {(row: T) => string} key
- * @param {(row: T) => string[]} texts
- */
-function table(box, name, heads, list, key, texts) {
-  box.hidden = !list.length
-  if (!list.length) return
-  if (!box.firstChild) {
-    const id = box.id + '-h'
-    box.append(el('h3', { id }, name), el('div', { class: 'scroll', role: 'region', tabindex: '0', 'aria-labelledby': id },
-      el('table', {}, el('caption', { class: 'unseen' }, name), el('thead', {}, el('tr', {}, ...heads.map(h => el('th', { scope: 'col' }, h)))), el('tbody'))))
-  }
-  fill($('tbody', box), list, key, () => cells(heads.length), (tr, row) => texts(row).forEach((text, i) => put(tr.children[i], line(text))))
 }
 
 /** @param {View} v */
@@ -165,7 +154,7 @@ function hosts(v) {
 }
 
 /** @param {ServiceView} s @param {string} now */
-function state(s, now) {
+export function state(s, now) {
   if (s.error) return ['does not answer: ' + s.error, 'bad']
   if (s.unready?.length) return ['not ready: ' + s.unready.join('; '), 'bad']
   if (s.asked) return ['running', 'up']

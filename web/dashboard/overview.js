@@ -3,7 +3,7 @@
 import { $, el, put, mark, line, field, offer, announce } from './dom.js'
 import { get, act, message } from './ask.js'
 import { Plots } from './plot.js'
-import { Poll, timelinePause } from './poll.js'
+import { Poll, timelinePause, fittingSpan } from './poll.js'
 import { showFindings, showNotes, signs } from './findings.js'
 import { explain } from './why.js'
 
@@ -106,10 +106,8 @@ function showHealth(h) {
 
 /** @param {Timeline} t */
 function showTimeline(t) {
-  const first = t.charts[0].lines[0].values.findIndex(v => v >= 0)
-  const recorded = first < 0 ? 0 : (t.points - first) * t.step
   const before = span
-  span = [120, 300, 900, 1800].find(s => recorded < s) ?? hour
+  span = fittingSpan(t)
   if (span < before) return 0
   plots.show(t)
   showFindings($('#recent'), t.events.slice(-maxEvents).reverse(), false)

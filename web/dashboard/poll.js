@@ -37,3 +37,10 @@ export class Poll {
 
 /** Returns the pause between two timelines: each costs every member a query. @param {Timeline} t */
 export const timelinePause = t => Math.max(2000, t.step * 500, t.members.length * 100)
+
+/** Returns the shortest usual period, up to an hour, that has all that was recorded. @param {Timeline} t */
+export function fittingSpan(t) {
+  const first = t.charts[0].lines[0].values.findIndex(v => v >= 0)
+  const recorded = first < 0 ? 0 : (t.points - first) * t.step
+  return [120, 300, 900, 1800].find(s => recorded < s) ?? 3600
+}

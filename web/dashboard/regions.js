@@ -12,6 +12,7 @@ const lag = r => r.lag_ms * 1e6 + r.changes
  */
 const columns = [
   ['Region', r => r.region, r => r.region],
+  ['Redis database', r => r.databases?.join(', ') ?? '–', r => r.databases?.join() ?? '~'],
   ['Service', r => r.service, r => r.service],
   ['Mode', r => r.mode, r => r.mode],
   ['State', r => r.unready ? 'not ready: ' + r.unready : 'ready', r => r.unready ?? ''],
@@ -79,7 +80,7 @@ export function show() {
   })
   fill($('#regions-table tbody'), list, r => r.region + '|' + r.service, row, (tr, r) => {
     columns.forEach(([, text], i) => i > 0 && put(tr.children[i], line(text(r))))
-    mark(tr.children[3], 'class', r.unready ? 'bad' : 'up')
+    mark(tr.children[4], 'class', r.unready ? 'bad' : 'up')
   })
   put($('#regions-count'), `${list.length} of ${all.length} regions on this host. Lag is that of the slowest peer. Staleness: current ≤ maximum if a link fails.`)
 }

@@ -46,13 +46,15 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	from := len(w.B)
 	w.BeginReply(cmd.Has(ReadOnly) && !cmd.Has(Script))
 	hits, misses := r.Session.Hits, r.Session.Misses
+	writes := cmd.Flags&(Write|Script) == Write
+	r.Session.Writing = writes
 	var err error
 	if cmd.Run != nil {
 		err = cmd.Run(r.Session, w, args)
 	} else {
 		err = cmd.Control(r, w, args)
 	}
-	if cmd.Flags&(Write|Script) == Write { // what a write looks up is no read
+	if writes { // what a write looks up is no read
 		r.Session.Hits, r.Session.Misses = hits, misses
 	}
 	if refusal := w.EndReply(); err == nil {

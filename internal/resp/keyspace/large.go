@@ -123,7 +123,7 @@ func (s *Session) PrepareCopy(from, to Key, replace bool) (end func()) {
 		return func() {}
 	}
 	if !replace {
-		if _, taken := to.Region.Get(s.now, to.Name); taken {
+		if _, taken := to.Region.probe(s.now, to.Name); taken {
 			return func() {}
 		}
 	}

@@ -18,7 +18,7 @@ func (s *Session) Lookup(k Key) (v Value) {
 	if k.Region.tiers != nil {
 		return lookupTiered(s, k)
 	}
-	v.element, v.found = k.Region.Get(s.now, k.Name)
+	v.element, v.found = k.find(s)
 	if s.script != nil {
 		s.script.noteRead(k, condition{stamp: v.element.Stamp})
 	}

@@ -60,6 +60,22 @@ func newRegion(b Backend, number int) *Region {
 	}
 }
 
+// probe is Get without a hit or a miss in the region's counters, where its memory allows that.
+func (r *Region) probe(now int64, name string) (cache.Element, bool) {
+	if r.memory != nil {
+		return r.memory.Probe(now, name)
+	}
+	return r.Get(now, name)
+}
+
+// find reads a key from memory. For a command that writes, that is no read.
+func (k Key) find(s *Session) (cache.Element, bool) {
+	if s.Writing {
+		return k.Region.probe(s.now, k.Name)
+	}
+	return k.Region.Get(s.now, k.Name)
+}
+
 // OftenWaits reports whether the region's settings make most commands wait for a peer or a tier.
 func (r *Region) OftenWaits() bool { return r.acks || r.waits || r.asks }
 

@@ -21,6 +21,8 @@ import (
 type Session struct {
 	// Hits and Misses count reads of keys. The owner of the session collects and resets them.
 	Hits, Misses int64
+	// Writing says that the current command writes, so that the regions do not count its lookups as reads.
+	Writing bool
 	// Waited adds up the time for which the session has waited for others. Its owner resets it.
 	Waited time.Duration
 	Turn   Turn

@@ -58,7 +58,7 @@ func (s *Session) Fetch(key []byte) error {
 	if !k.Region.asks {
 		return nil
 	}
-	if _, found := k.Region.Get(k.Region.Now(), k.Name); found {
+	if _, found := k.Region.probe(k.Region.Now(), k.Name); found {
 		return nil
 	}
 	s.MayWait()
@@ -121,7 +121,7 @@ func lookupTiered(s *Session, k Key) Value {
 // from the tiers. It keeps the gate meanwhile.
 func readTiered(s *Session, k Key) (r reading) {
 	r.generation = k.Region.tiers.Generation(k.Name)
-	r.element, r.found = k.Region.Get(s.now, k.Name)
+	r.element, r.found = k.find(s)
 	if r.found {
 		return r
 	}

@@ -38,7 +38,7 @@ func versionOf(k Key) (v version) {
 	if k.Region.invalidated {
 		removals = k.Region.Removals(k.Name) // before the element: a removal between the two counts
 	}
-	e, _ := k.Region.Get(k.Region.Now(), k.Name)
+	e, _ := k.Region.probe(k.Region.Now(), k.Name)
 	if k.Region.Ordered { // the primary compares it, and is sent the stamp alone
 		return version{stamp: e.Version()}
 	}

@@ -100,7 +100,7 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 	old := s.Lookup(k)
 	inMemory := old.found
 	if len(s.fetched) > 0 && k.Region.tiers == nil { // an element that was fetched is not what the write will find
-		_, inMemory = k.Region.Get(s.now, k.Name)
+		_, inMemory = k.Region.probe(s.now, k.Name)
 	}
 	exclusive := false
 	defer func() {

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { $, el, put, mark, fill, cells, bytes, number, millis, clock, line } from './dom.js'
+import { get } from './ask.js'
+import { Poll } from './poll.js'
+import { table } from './table.js'
+import { format } from './units.js'
+import { state } from './mesh.js'
+
+const clientsPause = 2000 // ms
+const poll = new Poll(() => get('clients', {}), showClients, error => put($('#clients-error'), error))
+
+export const start = () => { poll.start() }
+export const stop = () => poll.stop()
+
+/** Shows a row for each node. @param {View} v */
+export function show(v) {
+  const list = v.hosts.flatMap(h => h.services.map(s => ({ ...s, host: h.name })))
+  fill($('#loads tbody'), list, s => `${s.host}|${s.name}|${s.pid}`, row, (tr, s) => {
+    const l = s.load
+    const here = s.host === v.host && s.name === v.service
+    const texts = [[`${s.host}/${s.name}` + (here ? ' (this)' : ''), ''], state(s, v.now),
+      ...l ? [role(l), memory(l), [process(l), 'number'], [format(l.operations, 'rate'), 'number'],
+        [l.clients === undefined ? '–' : number(l.clients), 'number'], disk(l)]
+        : ['', '', 'number', 'number', 'number', ''].map(kind => ['–', kind])]
+    texts.forEach(([text, kind], i) => {
+      put(tr.children[i].firstChild ?? tr.children[i], line(text))
+      mark(tr.children[i], 'class', kind)
+    })
+    const bar = $('.bar', tr)
+    bar.hidden = !l?.data_limit
+    if (l?.data_limit) $('i', bar).style.width = Math.min(100 * l.data / l.data_limit, 100) + '%'
+  })
+}
+
+function row() {
+  const tr = cells(8)
+  const heads = $('#loads thead tr').children
+  for (const [i, cell] of [...tr.children].entries()) {
+    cell.append(el('span'))
+    mark(cell, 'data-head', heads[i].textContent ?? '')
+  }
+  tr.children[3].append(el('span', { class: 'bar', 'aria-hidden': 'true' }, el('i')))
+  return tr
+}
+
+/** @param {Load} l */
+const role = l => l.primary ? ['primary', 'strong'] : [l.ordered ? 'secondary' : '–', '']
+
+/** @param {Load} l */
+function memory(l) {
+  if (!l.data_limit) return [bytes(l.data) + ', no limit', '']
+  const text = `${bytes(l.data)} of ${bytes(l.data_limit)}, ${Math.round(100 * l.data / l.data_limit)} %`
+  if (l.refusing) return [text + ': writes are refused', 'bad']
+  return l.full ? [text + ': full', 'warn'] : [text, '']
+}
+
+/** @param {Load} l */
+const process = l => bytes(l.process) + (l.limit ? ' of ' + bytes(l.limit) : '')
+
+/** @param {Load} l */
+function disk(l) {
+  if (l.disk_problems?.length) return ['failing: ' + l.disk_problems.join('; '), 'bad']
+  if (!l.persists) return ['no, in memory only', '']
+  const kept = 'yes' + (l.disk_bytes ? ', ' + bytes(l.disk_bytes) : '')
+  return l.disk_warnings?.length ? [`${kept}; ${l.disk_warnings.join('; ')}`, 'warn'] : [kept, 'up']
+}
+
+/** @type {Record<string, string>} */
+const states = { b: 'blocked', P: 'subscribed', O: 'monitors' }
+
+/** The clients of a unix socket all have its path. @param {string} addr */
+const address = addr => addr.includes('/') ? 'unix socket' : addr
+
+/** @param {number} s */
+const seconds = s => s < 60 ? s + ' s' : millis(s * 1000)
+
+/** @param {RedisClients} all */
+function showClients({ served, total, clients, slow }) {
+  const listed = (clients ?? []).sort((a, b) => a.id - b.id)
+  table($('#clients'), 'Clients of this node', ['Address', 'Name', 'Library', 'User', 'Database', 'Last command', 'State', 'Idle', 'Age'], listed, c => c.id,
+    c => [address(c.addr), c.name || '–', c.library || '–', c.user, String(c.database), c.command.toUpperCase() || '–', states[c.flags] ?? 'connected', seconds(c.idle_s), seconds(c.age_s)])
+  put($('#clients-said'), !served ? 'This node does not serve the Redis protocol.' : total === 0 ? 'No Redis client is connected to this node.'
+    : listed.length < total ? `The ${listed.length} most recently active of ${number(total)} clients.` : '')
+  table($('#slow'), 'Slow commands on this node', ['Time', 'Took', 'Command', 'Client'], slow ?? [], e => e.id + e.at,
+    e => [clock(e.at), format(e.took_ns / 1e9, 'seconds'), [e.words.join(' '), 'words'], e.name || address(e.addr)])
+  put($('#slow-said'), served && !slow ? 'The slow log of this node is empty.' : '')
+  return clientsPause
+}

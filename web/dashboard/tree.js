@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { $, el, put, fill, nameOf, line, number, bytes, millis } from './dom.js'
+import { get, message } from './ask.js'
+
+/** @typedef {(key: Listed, button: EventTarget | null) => void} Open */
+
+/** @param {Facts} f */
+export const lifetime = f => f.left_ms === undefined ? 'no expiry' : millis(f.left_ms)
+
+/** Makes the row of a key, with its type, size and lifetime. @param {Listed} k @param {Open} open */
+export function keyRow(k, open) {
+  const f = k.facts
+  const facts = f ? [el('span', { class: 'type' }, f.type), el('span', { class: 'size' }, bytes(f.bytes)), el('span', { class: 'left' }, lifetime(f))] : []
+  return el('li', {}, el('button', { type: 'button', class: 'key', onclick: e => open(k, e.currentTarget) }, el('bdi', {}, nameOf(k.name)), ...facts.flatMap(e => [' ', e])))
+}
+
+/** A Branch shows what lies directly below a prefix. It scans a large region in parts, as the user asks for them. */
+export class Branch {
+  /** @type {Map<string, Folder>} */
+  folders = new Map()
+  /** @type {Map<string, Listed>} */
+  keys = new Map()
+  scanned = 0
+  omitted = 0
+  cursor = ''
+
+  /**
+   * @param {HTMLElement} list
+   * @param {{region: string, prefix: string, elements: () => number, open: Open, wanted: () => boolean}} of
+   */
+  constructor(list, of) {
+    this.list = list
+    this.of = of
+    this.note = el('li', { class: 'more' }, el('span'), ' ', el('button', { type: 'button', class: 'link', onclick: () => this.load() }, 'Scan more'))
+  }
+
+  /** Scans the next part. It returns false if that has failed. */
+  async load() {
+    const more = $('button', this.note)
+    more.hidden = true
+    this.draw('Scanning …')
+    try {
+      this.add(await get('tree', { region: this.of.region, prefix: this.of.prefix, cursor: this.cursor }))
+    } catch (err) {
+      this.draw(message(err))
+      return false
+    }
+    more.hidden = !this.cursor
+    this.draw([this.omitted && `${number(this.omitted)} more keys are not listed; search for them above.`,
+      this.cursor && `${number(this.scanned)} of ${number(Math.max(this.of.elements(), this.scanned))} keys were scanned.`].filter(Boolean).join(' '))
+    return true
+  }
+
+  /** @param {TreeLevel} level */
+  add(level) {
+    for (const f of level.folders) this.folders.set(f.id, { ...f, keys: f.keys + (this.folders.get(f.id)?.keys ?? 0) })
+    for (const k of level.keys) this.keys.set(k.id, k)
+    // A key that was alone with its prefix in one part belongs to the folder of another.
+    for (const k of this.keys.values()) {
+      const folder = [...this.folders.values()].find(f => textOf(k.name).startsWith(f.name.key))
+      if (!folder) continue
+      folder.keys++
+      this.keys.delete(k.id)
+    }
+    this.scanned += level.scanned
+    this.omitted += level.omitted
+    this.cursor = level.next ?? ''
+  }
+
+  /** @param {string} note */
+  draw(note) {
+    if (!this.of.wanted()) return
+    put($('span', this.note), note)
+    /** @type {(Folder | Listed | null)[]} */
+    const rows = [...sorted(this.folders), ...sorted(this.keys), ...note ? [null] : []]
+    fill(this.list, rows, r => !r ? '' : ('keys' in r ? 'folder ' : 'key ') + r.id,
+      r => !r ? this.note : 'keys' in r ? this.folderRow(r) : keyRow(r, this.of.open),
+      (li, r) => { if (r && 'keys' in r) put($('summary small', li), this.count(r.keys)) })
+  }
+
+  /** Extrapolates from the part that was scanned. @param {number} keys */
+  count(keys) {
+    const all = keys * Math.max(this.of.elements() / this.scanned, 1)
+    return (this.cursor ? 'about ' + number(Number(all.toPrecision(2))) : number(keys)) + ' keys'
+  }
+
+  /** @param {Folder} f */
+  folderRow(f) {
+    const list = el('ul', { class: 'plain' })
+    const details = el('details', {}, el('summary', {}, el('bdi', {}, line(f.name.key)), ' ', el('small')), list)
+    details.addEventListener('toggle', () => new Branch(list, { ...this.of, prefix: f.id }).load(), { once: true })
+    return el('li', {}, details)
+  }
+}
+
+/** @param {Name} n */
+const textOf = n => (n.group ? n.group + '/' : '') + n.key
+
+const collator = new Intl.Collator('en', { numeric: true })
+
+/** @template {Listed} T @param {Map<string, T>} all */
+const sorted = all => [...all.values()].sort((a, b) => collator.compare(textOf(a.name), textOf(b.name)))

@@ -1,0 +1,202 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"lateral/cache"
+)
+
+// A Browser reads the memory of a node for the page. None of its calls counts as an access. They are
+// made only for regions that exist.
+type Browser struct {
+	// Scan returns about n keys from a cursor on, and the next cursor, 0 at the end.
+	Scan func(region string, from uint64, n int) (keys []string, next uint64)
+	Peek func(region, key string) (cache.Element, bool)
+	// Now is the clock of lifetimes, in ms since 1970.
+	Now func() int64
+	// Contents describes a value, with at most so many rows.
+	Contents func(v cache.Value, rows int) Contents
+}
+
+// Contents are the type of a value and, if it has members, some of them.
+type Contents struct {
+	Type    string     `json:"type"` // as the command TYPE has it, or java
+	Members int        `json:"members,omitempty"`
+	Columns []string   `json:"columns,omitempty"`
+	Rows    [][]string `json:"rows,omitempty"`
+}
+
+// Facts are what a list shows beside a key.
+type Facts struct {
+	Contents
+	Bytes int    `json:"bytes"`             // of the value
+	Left  *int64 `json:"left_ms,omitempty"` // of its lifetime; nil if it has none
+}
+
+// Limits of the tree and of a table.
+const (
+	maxScanned  = 200_000 // keys for one request, which takes some 30 ms
+	scanStep    = 4096
+	maxBranches = 5000 // that one request counts apart
+	maxFolders  = 200
+	maxRows     = 200
+	maxCell     = 1 << 10 // bytes
+)
+
+func (b *Browser) facts(e *cache.Element, rows int) *Facts {
+	f := &Facts{Contents: b.Contents(e.Value, rows), Bytes: e.Value.Size()}
+	if at, expires := e.Ends(); expires {
+		f.Left = new(max(at-1-b.Now(), 0))
+	}
+	for _, row := range f.Rows {
+		for i := range row {
+			row[i] = cellText(row[i])
+		}
+	}
+	return f
+}
+
+// cellText returns the beginning of a member as text, or in hexadecimal if it is not UTF-8.
+func cellText(member string) string {
+	text := member
+	if !utf8.ValidString(member) {
+		text = "0x" + hex.EncodeToString([]byte(member[:min(len(member), maxCell)]))
+	}
+	if short, cut := start(text, maxCell); cut {
+		return short + " …"
+	}
+	return text
+}
+
+// listed returns a key for a list, with its facts if there is a Browser and the key still exists.
+func (b *board) listed(region, key string) Listed {
+	k := Listed{ID: idOf(key), Name: nameOf(key, maxText)}
+	if b.Browser == nil {
+		return k
+	}
+	if e, found := b.Browser.Peek(region, key); found {
+		k.Facts = b.Browser.facts(&e, 0)
+	}
+	return k
+}
+
+// A TreeLevel is what lies directly below a prefix, among the keys that one request has scanned.
+type TreeLevel struct {
+	Folders []Folder `json:"folders"` // the largest
+	Keys    []Listed `json:"keys"`
+	Omitted int      `json:"omitted"` // keys with the prefix that are in neither list
+	Scanned int      `json:"scanned"`
+	Next    string   `json:"next,omitempty"` // the cursor for the rest of the region; a number of JSON would lose digits
+}
+
+// A Folder is a prefix that several keys have.
+type Folder struct {
+	Listed
+	Keys int `json:"keys"`
+}
+
+// A branch is the keys that continue a prefix alike, up to the next colon.
+type branch struct {
+	keys  int
+	first string
+}
+
+// A sorter puts the keys with a prefix into branches.
+type sorter struct {
+	prefix   string
+	branches map[string]*branch // by their prefix
+	leaves   []string           // keys without a further colon; at most maxBranches
+	matched  int
+}
+
+func (s *sorter) add(key string) {
+	text := cache.KeyText(key)
+	rest, below := strings.CutPrefix(text, s.prefix)
+	if !below {
+		return
+	}
+	s.matched++
+	// A colon at the very start does not count: Django's keys begin with ":1:".
+	skipped := min(len(rest), 1)
+	colon := strings.IndexByte(rest[skipped:], ':')
+	if colon < 0 {
+		if len(s.leaves) < maxBranches {
+			s.leaves = append(s.leaves, key)
+		}
+		return
+	}
+	prefix := text[:len(s.prefix)+skipped+colon+1]
+	if b := s.branches[prefix]; b != nil {
+		b.keys++
+	} else if len(s.branches) < maxBranches {
+		s.branches[prefix] = &branch{1, key}
+	}
+}
+
+// finish returns the largest branches, and the keys that are shown by themselves.
+func (s *sorter) finish() (folders []Folder, keys []string) {
+	keys, folders = s.leaves, []Folder{}
+	larger := func(a, b string) int { return cmp.Or(s.branches[b].keys-s.branches[a].keys, strings.Compare(a, b)) }
+	for _, prefix := range slices.SortedFunc(maps.Keys(s.branches), larger) {
+		switch b := s.branches[prefix]; {
+		case b.keys == 1 || len(prefix) > maxName:
+			keys = append(keys, b.first)
+		case len(folders) < maxFolders:
+			folders = append(folders, Folder{Listed{ID: idOf(prefix), Name: nameOf(cache.PlainKey(prefix), maxName)}, b.keys})
+		}
+	}
+	slices.Sort(keys)
+	return folders, keys[:min(len(keys), defaultKeys)]
+}
+
+// tree answers with a TreeLevel. The keys are in the order of their hashes, so a part of a region is a fair sample.
+func (b *board) tree(w http.ResponseWriter, r *http.Request) {
+	q := r.URL.Query()
+	region := q.Get("region")
+	prefix, prefixErr := base64.RawURLEncoding.DecodeString(q.Get("prefix"))
+	cursor, cursorErr := strconv.ParseUint(cmp.Or(q.Get("cursor"), "0"), 10, 64)
+	if prefixErr != nil || cursorErr != nil {
+		fail(w, fmt.Errorf("%w: prefix and cursor are those of an earlier answer", ErrRequest))
+		return
+	}
+	if err := b.front.known(region); err != nil {
+		fail(w, err)
+		return
+	}
+	s := sorter{prefix: string(prefix), branches: map[string]*branch{}}
+	level := TreeLevel{Keys: []Listed{}}
+	for range maxScanned / scanStep {
+		var keys []string
+		keys, cursor = b.Browser.Scan(region, cursor, scanStep)
+		level.Scanned += len(keys)
+		for _, key := range keys {
+			s.add(key)
+		}
+		if cursor == 0 {
+			break
+		}
+	}
+	if cursor != 0 {
+		level.Next = strconv.FormatUint(cursor, 10)
+	}
+	folders, keys := s.finish()
+	level.Folders, level.Omitted = folders, s.matched-len(keys)
+	for _, f := range folders {
+		level.Omitted -= f.Keys
+	}
+	for _, key := range keys {
+		level.Keys = append(level.Keys, b.listed(region, key))
+	}
+	answer(w, http.StatusOK, level)
+}
