@@ -21,6 +21,10 @@
 //
 //	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -v -run TestJobQueues -timeout 1h
 //
+// TestKillOfAll ends two and three hosts with kill -9 under load, and starts them in a random order. For 100 rounds:
+//
+//	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -v -run TestKillOfAll -timeout 1h
+//
 // TestMemoryCap writes 5 GiB of cache entries to three services that may each map 512 MiB.
 //
 // TestRestartsInTurn restarts two and three hosts with 100,000 sessions under load, waiting only for

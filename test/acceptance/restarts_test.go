@@ -28,7 +28,8 @@ import (
 )
 
 var restartRounds = flag.Int("rounds", 0,
-	"how many restarts TestRestartsInTurn makes (default: 4), and how often TestOneOrder has each fault (default: 1)")
+	"how many restarts TestRestartsInTurn makes (default: 4), how often TestOneOrder has each fault (default: 1), "+
+		"and the rounds of TestKillOfAll (default: 3, or 100 with LATERAL_EXHAUSTIVE)")
 
 // The databases of restartsCCF.
 const (

@@ -19,6 +19,7 @@ var trapsElsewhere = map[string]string{
 	"services": "../../internal/cli/testdata/doctor.txtar", // no fault: it lists what was not checked
 	"clocks":   "cluster_linux_test.go", "mtu": "cluster_linux_test.go",
 	"exact": "../exact/cluster_test.go", "health": "health_linux_test.go", "memory": "health_linux_test.go",
+	"persistence": "persistence_linux_test.go",
 }
 
 // checkNames finds the names of checks in the source.

@@ -1,0 +1,282 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package acceptance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"lateral/internal/testutil/lab"
+)
+
+// TestKillOfAll ends all hosts with kill -9 while each writes to an ordered and a replicated database, and starts
+// them in a random order. As soon as a host is ready, it must have all that the nodes had reported as on disk.
+// The page cache outlasts a process, so writes that were not synced are left to the simulated disk.
+func TestKillOfAll(t *testing.T) {
+	for _, hosts := range []int{2, 3} {
+		t.Run(fmt.Sprint(hosts, " hosts"), func(t *testing.T) {
+			c := &powerCuts{t: t, random: rand.New(rand.NewPCG(1, uint64(hosts))), nodes: newKeepers(t, hosts, "")}
+			for db := range c.settled {
+				c.settled[db] = keySet{}
+			}
+			c.startAll()
+			for round := range cmp.Or(*restartRounds, lab.Count(3, 100)) {
+				c.writeAndKill(round)
+				c.startAll()
+			}
+			t.Logf("%d transactions were acknowledged, %d reported as on disk, and %d restored", c.acked, c.durable, c.restored)
+		})
+	}
+}
+
+type keySet = map[string]bool
+
+// powerCuts is a cluster with what is known of its data.
+type powerCuts struct {
+	t       *testing.T
+	random  *rand.Rand
+	nodes   []*keeper
+	settled [keptDatabases]keySet // the keys that all hosts had after the last start
+	writers []*rotator            // since then
+
+	acked, durable, restored int
+}
+
+// keysPerWriter bounds the data: beyond it a writer deletes a key for each that it creates.
+const keysPerWriter = 300
+
+// A rotator writes transactions to one database of a host, one at a time.
+type rotator struct {
+	name    string // new in each round
+	db      int
+	acked   atomic.Int64 // transactions
+	failed  atomic.Bool
+	durable int // of these, how many all hosts have reported as on disk
+
+	// Of run, until it returns.
+	queue []string // keys to delete, the oldest first
+	sent  []rotation
+	err   error
+}
+
+// A rotation is a transaction that creates a key, and deletes another unless that is "".
+type rotation struct{ created, deleted string }
+
+// run writes until the first error.
+func (w *rotator) run(ctx context.Context, client *redis.Client) {
+	defer w.failed.Store(true)
+	for w.err == nil {
+		r := rotation{created: fmt.Sprint("k:", w.name, ":", len(w.sent))}
+		if len(w.queue) >= keysPerWriter {
+			r.deleted, w.queue = w.queue[0], w.queue[1:]
+		}
+		w.queue, w.sent = append(w.queue, r.created), append(w.sent, r)
+		tx := client.TxPipeline()
+		tx.Set(ctx, r.created, sessionValue(r.created), 0)
+		if r.deleted != "" {
+			tx.Del(ctx, r.deleted)
+		}
+		tx.HIncrBy(ctx, "transactions", w.name, 1)
+		_, w.err = tx.Exec(ctx)
+		if w.err == nil {
+			w.acked.Add(1)
+		}
+	}
+}
+
+func (c *powerCuts) writeAndKill(round int) {
+	ctx, stop := context.WithCancel(c.t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	c.writers = nil
+	for db, settled := range c.settled {
+		old := slices.Sorted(maps.Keys(settled)) // most are deleted on another host than that of their creation
+		c.random.Shuffle(len(old), func(i, j int) { old[i], old[j] = old[j], old[i] })
+		for i, n := range c.nodes {
+			share := old[i*len(old)/len(c.nodes) : (i+1)*len(old)/len(c.nodes)]
+			w := &rotator{name: fmt.Sprint(round, "-", i), db: db, queue: slices.Clone(share)}
+			c.writers = append(c.writers, w)
+			running.Go(func() { w.run(ctx, n.dbs[db]) })
+		}
+	}
+	c.awaitWrites(50 + c.random.IntN(keysPerWriter))
+	for _, w := range c.writers {
+		w.durable = int(w.acked.Load())
+	}
+	awaitDisks(c.t, c.nodes...)
+	c.awaitWrites(c.random.IntN(100)) // the kill meets the log in any phase
+	for _, i := range c.random.Perm(len(c.nodes)) {
+		c.nodes[i].proc.Signal(syscall.SIGKILL)
+	}
+	for _, n := range c.nodes {
+		n.awaitEnd()
+	}
+}
+
+// awaitWrites waits until each writer has had more transactions acknowledged.
+func (c *powerCuts) awaitWrites(more int) {
+	before := make([]int64, len(c.writers))
+	for i, w := range c.writers {
+		before[i] = w.acked.Load()
+	}
+	for i, w := range c.writers {
+		lab.Eventually(c.t, lab.Patience, func() error {
+			if w.failed.Load() {
+				c.t.Fatalf("writer %s of database %d has failed before the kill: %v", w.name, w.db, w.err)
+			}
+			if w.acked.Load() < before[i]+int64(more) {
+				return fmt.Errorf("writer %s of database %d is stuck", w.name, w.db)
+			}
+			return nil
+		})
+	}
+}
+
+// startAll starts the hosts, and judges what they have.
+func (c *powerCuts) startAll() {
+	order := c.random.Perm(len(c.nodes))
+	for position, i := range order {
+		c.nodes[i].start()
+		comesLate := c.random.IntN(2) == 0
+		if position == 0 && comesLate && c.writers != nil {
+			c.nodes[i].awaitWaiting()
+		}
+	}
+	for _, i := range order {
+		c.nodes[i].awaitReady()
+		for db := range c.settled {
+			if err := c.judge(db, c.read(c.nodes[i], db)); err != nil {
+				c.t.Fatalf("%s, database %d, started in the order %v: %v", c.nodes[i].Name, db, order, err)
+			}
+		}
+	}
+	c.nodes[0].mustRun("mesh", "--wait", "1m", "--nodes", strconv.Itoa(len(c.nodes)))
+	for db := range c.settled {
+		c.settle(db)
+	}
+}
+
+// contents are those of a database on one host.
+type contents struct {
+	keys         keySet
+	transactions map[string]int // by writer
+}
+
+func (c *powerCuts) read(n *keeper, db int) contents {
+	ctx, got := c.t.Context(), contents{keySet{}, map[string]int{}}
+	keys, err := n.dbs[db].Keys(ctx, "k:*").Result()
+	must(c.t, err)
+	for batch := range slices.Chunk(keys, 500) {
+		values, err := n.dbs[db].MGet(ctx, batch...).Result()
+		must(c.t, err)
+		for i, key := range batch {
+			if values[i] != sessionValue(key) {
+				c.t.Fatalf("%s has %q in %s", n.Name, values[i], key)
+			}
+			got.keys[key] = true
+		}
+	}
+	counts, err := n.dbs[db].HGetAll(ctx, "transactions").Result()
+	must(c.t, err)
+	for name, text := range counts {
+		got.transactions[name], err = strconv.Atoi(text)
+		must(c.t, err)
+	}
+	return got
+}
+
+// judge compares contents with the transactions that they must have, and those that they may have. An ordered
+// database must have exactly as many of each writer as its counter says.
+func (c *powerCuts) judge(db int, got contents) error {
+	required, allowed := maps.Clone(c.settled[db]), maps.Clone(c.settled[db])
+	for _, w := range c.writers {
+		if w.db != db {
+			continue
+		}
+		count := got.transactions[w.name]
+		if count < w.durable || count > len(w.sent) {
+			return fmt.Errorf("it has %d transactions of %s; %d were on disk, and %d were sent", count, w.name, w.durable, len(w.sent))
+		}
+		certain, possible := w.sent[:w.durable], w.sent
+		if db == orderedDB {
+			certain, possible = w.sent[:count], w.sent[:count]
+		}
+		for _, r := range possible {
+			allowed[r.created] = true
+		}
+		for _, r := range certain {
+			required[r.created] = true
+			delete(allowed, r.deleted)
+		}
+		for _, r := range possible {
+			delete(required, r.deleted)
+		}
+	}
+	return errors.Join(beyond("are lost", required, got.keys), beyond("have come back, or are a part of a transaction", got.keys, allowed))
+}
+
+// beyond returns an error that names the keys of a that are not in b.
+func beyond(what string, a, b keySet) error {
+	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(a)), func(key string) bool { return b[key] })
+	if len(keys) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%d keys %s: %s", len(keys), what, strings.Join(keys[:min(len(keys), 10)], " "))
+}
+
+// settle waits until all hosts are equal, and takes their keys as the beginning of the next round.
+func (c *powerCuts) settle(db int) {
+	var first contents
+	lab.Eventually(c.t, lab.Patience, func() error {
+		first = c.read(c.nodes[0], db)
+		for _, n := range c.nodes[1:] {
+			other := c.read(n, db)
+			if !maps.Equal(first.keys, other.keys) || !maps.Equal(first.transactions, other.transactions) {
+				return fmt.Errorf("database %d differs between %s and %s", db, c.nodes[0].Name, n.Name)
+			}
+		}
+		return nil
+	})
+	must(c.t, c.judge(db, first))
+	c.settled[db] = first.keys
+	for _, w := range c.writers {
+		if w.db == db {
+			c.acked += int(w.acked.Load())
+			c.durable += w.durable
+			c.restored += first.transactions[w.name]
+		}
+	}
+}
+
+// awaitDisks waits until each node reports that all its changes from before the call are on its disk.
+func awaitDisks(t *testing.T, nodes ...*keeper) {
+	t.Helper()
+	mark := time.Now()
+	for _, n := range nodes {
+		lab.Eventually(t, lab.Patience, func() error {
+			asked := time.Now()
+			st, err := n.http.Status(t.Context())
+			if err == nil && asked.Add(-st.Persistence.Behind).Before(mark) {
+				return fmt.Errorf("the disk of %s is %v behind", n.Name, st.Persistence.Behind)
+			}
+			return err
+		})
+	}
+}

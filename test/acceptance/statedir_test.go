@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package acceptance
+
+import (
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+)
+
+// TestFullStateDirectory has the state directory on a small file system that only its host sees.
+func TestFullStateDirectory(t *testing.T) {
+	n := newKeepers(t, 1, "")[0]
+	must(t, os.Mkdir(n.path("state"), 0o700))
+	n.Run("mount", "-t", "tmpfs", "-o", "size=4m,ro", "none", n.path("state"))
+	n.launch()
+	n.proc.WaitLine("read-only file system", lab.Patience)
+	n.proc.WaitLine("give --state-dir", lab.Patience)
+	if status := n.awaitEnd(); status != 2 {
+		t.Errorf("with a read-only directory the exit status is %d", status)
+	}
+
+	n.Run("mount", "-o", "remount,rw", n.path("state"))
+	fill := func() { n.Run("sh", "-c", "! head -c 8M /dev/zero > state/ballast") }
+	n.start()
+	n.awaitReady()
+	n.writeSessions(orderedDB, 0, 100)
+	fill()
+	n.writeSessions(orderedDB, 100, 200)
+	n.awaitOutput("mesh", 1, "1 disk problem")
+	n.awaitOutput("ready", 0, "no space left on device")
+	n.awaitOutput("stats", 0, "in memory only")
+	n.expectSessions(orderedDB, 0, 200)
+
+	n.Run("rm", "state/ballast")
+	n.awaitOutput("mesh", 0, "mesh complete")
+	awaitDisks(t, n)
+	n.proc.Kill()
+	n.start()
+	n.awaitReady()
+	n.expectSessions(orderedDB, 0, 200)
+
+	fill()
+	n.writeSessions(orderedDB, 200, 300)
+	n.proc.Signal(syscall.SIGTERM)
+	n.proc.WaitLine("the last changes are not on disk", lab.Patience)
+	if status := n.awaitEnd(); status != 1 {
+		t.Errorf("after a stop on a full disk the exit status is %d", status)
+	}
+	n.start() // the disk is still full
+	n.awaitReady()
+	n.expectSessions(orderedDB, 0, 200)
+}
+
+// TestMissingHost: one of two hosts stays off, and the operator removes it as the message says.
+func TestMissingHost(t *testing.T) {
+	nodes := newKeepers(t, 2, "")
+	a, b := nodes[0], nodes[1]
+	a.start()
+	b.start()
+	a.mustRun("mesh", "--wait", "1m", "--nodes", "2")
+	a.awaitReady()
+	b.awaitReady()
+	b.writeSessions(orderedDB, 0, 10)
+	for _, n := range nodes {
+		n.proc.Signal(syscall.SIGTERM)
+		if status := n.awaitEnd(); status != 0 {
+			t.Fatalf("%s ends with status %d", n.Name, status)
+		}
+	}
+	a.Run("sed", "-i", "s/PersistWait=10m/PersistWait=1s/", "cache.ccf")
+	a.start()
+	a.awaitReady()
+	a.expectSessions(orderedDB, 0, 10)
+	name := b.Name + "/web"
+	a.awaitOutput("mesh", 0, "lateral forget "+name)
+	a.awaitOutput("ready", 0, "lateral forget "+name)
+	a.awaitOutput("doctor", 1, "its files may have newer data")
+	a.awaitOutput("forget", 1, name)
+	a.mustRun("forget", name)
+	if out := a.mustRun("mesh"); strings.Contains(out, name) {
+		t.Error(out)
+	}
+}
+
+// TestPersistBesideDiskTier: what memory has no room for is on the tier, and a restart restores both parts.
+func TestPersistBesideDiskTier(t *testing.T) {
+	n := newKeepers(t, 1, `jcs.region.Plain=DC,LTCP
+jcs.region.Plain.cacheattributes.MaxObjects=50
+jcs.auxiliary.DC=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheFactory
+jcs.auxiliary.DC.attributes=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheAttributes
+jcs.auxiliary.DC.attributes.DiskPath=tier
+`)[0]
+	n.start()
+	n.awaitReady()
+	n.writeSessions(replicatedDB, 0, 200)
+	deleted := []string{sessionKey(0), sessionKey(199)}
+	must(t, n.dbs[replicatedDB].Del(t.Context(), deleted...).Err())
+	n.proc.Signal(syscall.SIGTERM)
+	if status := n.awaitEnd(); status != 0 {
+		t.Fatalf("exit status %d", status)
+	}
+	n.start()
+	n.awaitReady()
+	n.expectSessions(replicatedDB, 1, 199)
+	if found, err := n.dbs[replicatedDB].Exists(t.Context(), deleted...).Result(); found != 0 || err != nil {
+		t.Errorf("%d deleted keys are back: %v", found, err)
+	}
+}
+
+func (n *keeper) writeSessions(db, from, to int) {
+	n.t.Helper()
+	for i := from; i < to; i++ {
+		must(n.t, n.dbs[db].Set(n.t.Context(), sessionKey(i), sessionValue(sessionKey(i)), 0).Err())
+	}
+}
+
+func (n *keeper) expectSessions(db, from, to int) {
+	n.t.Helper()
+	for i := from; i < to; i++ {
+		if got, err := n.dbs[db].Get(n.t.Context(), sessionKey(i)).Result(); got != sessionValue(sessionKey(i)) {
+			n.t.Fatalf("%s has %q in %s: %v", n.Name, got, sessionKey(i), err)
+		}
+	}
+}
