@@ -40,21 +40,26 @@ type pair struct {
 	old, current build
 }
 
+func currentBuild(t *testing.T) build {
+	path, err := exec.LookPath("lateral") // this test binary: see TestMain
+	if err != nil {
+		t.Fatal(err)
+	}
+	return build{"current", path, 0}
+}
+
 // eachRelease runs a subtest for every release that has the features.
 func eachRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair)) {
 	lab.Long(t)
 	t.Parallel()
-	current, err := exec.LookPath("lateral") // this test binary: see TestMain
-	if err != nil {
-		t.Fatal(err)
-	}
+	current := currentBuild(t)
 	for _, r := range release.All {
 		if !r.Has(needs) {
 			continue
 		}
 		t.Run(r.Name, func(t *testing.T) {
 			t.Parallel()
-			test(t, pair{r, build{r.Name, r.Program(t), ^r.Features}, build{"current", current, 0}})
+			test(t, pair{r, build{r.Name, r.Program(t), ^r.Features}, current})
 		})
 	}
 }

@@ -25,6 +25,9 @@
 //	TestCommandLine     the program of either build operates the other's service
 //	TestPublicAPI       apidiff finds no incompatible change in the public packages
 //
+// TestPersistBesideRelease restarts a node with Persist beside a release that has removed keys meanwhile.
+// TestPersistFormat opens a snapshot and a log of format version 1 from testdata.
+//
 // The tests judge by data that is read back. They wait for conditions and never for a time, and
 // the services' timeouts are long, so the verdict does not depend on the machine's speed.
 //

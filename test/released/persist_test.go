@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/program"
+)
+
+// TestPersistBesideRelease: a node comes back with files that have what a release has removed since.
+func TestPersistBesideRelease(t *testing.T) {
+	eachRelease(t, 0, func(t *testing.T, p pair) {
+		kept := region{plain.name, plain.auxiliaries, []string{persist}}
+		c := newCluster(t, layout{hosts: 2, regions: []region{kept}})
+		current, old := c.nodes[0], c.nodes[1]
+		current.start(p.current)
+		old.start(p.old)
+		c.awaitMesh()
+		l := newLedger(t, kept, samplesOf(p.Release))
+		for _, end := range []func(){current.stop, func() { current.proc.Kill() }} {
+			l.create(current)
+			l.create(old)
+			l.await(c.nodes...)
+			current.awaitDisk()
+			end()
+			l.change(old) // it removes some of the samples
+			current.start(p.current)
+			current.proc.WaitLine("data restored", lab.Patience)
+			c.awaitMesh()
+			l.await(c.nodes...)
+			l.check(old)
+		}
+
+		// The files alone fill a release.
+		current.awaitDisk()
+		old.proc.Kill()
+		current.proc.Kill()
+		current.start(p.current)
+		current.awaitReady()
+		l.check(current)
+		old.start(p.old)
+		c.awaitMesh()
+		l.await(c.nodes...)
+	})
+}
+
+// awaitDisk waits until the node reports all its changes as on disk, and returns that report.
+func (n *node) awaitDisk() (p *cache.PersistenceStatus) {
+	n.t.Helper()
+	lab.Eventually(n.t, lab.Patience, func() error {
+		st, err := n.http.Status(n.t.Context())
+		if err != nil {
+			return err
+		}
+		p = st.Persistence
+		if p.Behind > 0 {
+			return fmt.Errorf("the disk of %s is %v behind", n, p.Behind)
+		}
+		return nil
+	})
+	return p
+}
+
+var writeFormat = flag.Bool("write-format", false, "write the files of TestPersistFormat, if they do not exist")
+
+// formatDir has a snapshot and a log of format version 1. They are never written again: a new version gets its own.
+const formatDir = "testdata/persist-v1"
+
+// formatKeys are those in formatDir, with the commands before and after the snapshot.
+var formatKeys = []struct {
+	key           string
+	snapshot, log action
+	read          action
+	want          string
+}{
+	{"string", command("SET", "old"), command("APPEND", "er"), command("GET"), "older"},
+	{"counter", command("INCRBY", 40), command("INCRBY", 2), command("GET"), "42"},
+	{"untouched", command("SET", "\x00\xff"), nil, command("GET"), "\x00\xff"},
+	{"new", nil, command("SET", "v"), command("GET"), "v"},
+	{"deleted", command("SET", "v"), command("DEL"), command("EXISTS"), "0"},
+	{"expired", command("SET", "v"), command("EXPIRE", days(1)), command("EXISTS"), "0"},
+	{"lifetime", command("SET", "v"), command("EXPIREAT", 4102444800), command("EXPIRETIME"), "4102444800"},
+	{"hash", command("HSET", "a", 1, "b", 2), command("HDEL", "a"), fields, "map[b:2]"},
+	{"set", command("SADD", "a", "b"), command("SADD", "c"), members, "[a b c]"},
+	{"sorted", command("ZADD", 2, "a", 3, "b"), command("ZADD", 1, "b"), command("ZRANGE", 0, -1, "WITHSCORES"), "[b 1 a 2]"},
+	{"list", command("RPUSH", "a", "b", "c"), command("LPOP"), command("LRANGE", 0, -1), "[b c]"},
+	{"stream", command("XADD", "1-1", "f", "a"), command("XADD", "2-1", "f", "b"), command("XRANGE", "-", "+"), "[[1-1 [f a]] [2-1 [f b]]]"},
+	{"tagged", put("v", &cache.Attributes{Eternal: true, Tags: mustJoin("t")}), nil, get, "v #t"},
+}
+
+func mustJoin(tags ...string) string {
+	joined, err := cache.JoinTags(tags...)
+	if err != nil {
+		panic(err)
+	}
+	return joined
+}
+
+var formatRegions = []region{
+	{"Local", "", []string{persist}},
+	{"Replicated", "LTCP", []string{persist}},
+	{"Ordered", "LTCP", []string{persist, orderedMode}},
+}
+
+// TestPersistFormat opens files that were written once.
+func TestPersistFormat(t *testing.T) {
+	lab.Long(t)
+	if _, err := os.Stat(formatDir); err != nil && *writeFormat {
+		writeFormatFiles(t)
+	}
+	n := newCluster(t, layout{hosts: 1, regions: formatRegions}).nodes[0]
+	if err := os.CopyFS(n.path("state/s.data"), os.DirFS(formatDir)); err != nil {
+		t.Fatal(err)
+	}
+	n.start(currentBuild(t))
+	n.awaitReady()
+	for _, r := range formatRegions {
+		for _, k := range formatKeys {
+			if got, err := (target{n, r.name, k.key}).perform(k.read); got != k.want {
+				t.Errorf("%s of %s is %q, want %q: %v", k.key, r.name, got, k.want, err)
+			}
+		}
+	}
+	if warnings := fmt.Sprint(n.awaitDisk().Warnings); strings.Contains(warnings, "are kept in") {
+		t.Error(warnings)
+	}
+}
+
+func writeFormatFiles(t *testing.T) {
+	n := newCluster(t, layout{hosts: 1, regions: formatRegions}).nodes[0]
+	n.writeFile("clock", "-87600h") // a node refuses files from the future
+	t.Setenv(program.ClockFile, n.path("clock"))
+	defer os.Remove(n.path("clock"))
+	n.start(currentBuild(t))
+	n.awaitReady()
+	do := func(region, key string, act action) {
+		if act == nil {
+			return
+		}
+		if _, err := (target{n, region, key}).perform(act); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, r := range formatRegions {
+		for _, k := range formatKeys {
+			do(r.name, k.key, k.snapshot)
+		}
+	}
+	do("Local", "ballast", command("SET", strings.Repeat("b", 1<<20))) // its removal makes a snapshot due
+	do("Local", "ballast", command("DEL"))
+	lab.Eventually(t, lab.Patience, func() error {
+		if n.awaitDisk().Snapshots == 0 {
+			return fmt.Errorf("%s has written no snapshot", n)
+		}
+		return nil
+	})
+	for _, r := range formatRegions {
+		for _, k := range formatKeys {
+			do(r.name, k.key, k.log)
+		}
+	}
+	n.stop()
+	if err := os.CopyFS(formatDir, os.DirFS(n.path("state/s.data"))); err != nil {
+		t.Fatal(err)
+	}
+	os.Remove(filepath.Join(formatDir, "lock"))
+}
