@@ -69,6 +69,9 @@ func TestChild(t *testing.T) {
 		}
 		Run(t, Make(seed), nil)
 	}
+	if max(o.From, o.From+(o.Count-1)*o.Step) >= firstPowerSeed {
+		Run(t, Make(firstPowerSeed), nil)
+	}
 	out := json.NewEncoder(os.Stdout)
 	sum := report{Faults: map[string]int{}}
 	tell := func() {

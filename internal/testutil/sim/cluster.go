@@ -45,6 +45,7 @@ type cluster struct {
 	acting  sync.WaitGroup // applications
 	trace   trace
 	ordered orderedRun
+	power   powerRun
 	dir     string // of all disks; "": there are none
 }
 
@@ -87,6 +88,8 @@ type life struct {
 	stopRESP func()
 	leaving  atomic.Bool  // a step has begun to end it
 	closing  atomic.Int64 // stop: when it began to hang up on its clients
+
+	power powerLife
 }
 
 func (h *host) wallClock() time.Time {
@@ -132,6 +135,9 @@ func newCluster(p *Plan, log *slog.Logger) *cluster {
 	for i := 1; i <= MaxNodes; i++ {
 		c.hosts[i].addr = netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})
 		c.net.Host(c.hosts[i].addr)
+	}
+	if p.persists() {
+		c.newDisks()
 	}
 	c.owner.Store(1)
 	c.net.Lead(floating, func(netip.Addr) netip.Addr {
@@ -202,7 +208,7 @@ func (c *cluster) start(n int) error {
 	if c.at(n) != nil {
 		return fmt.Errorf("node %d runs already", n)
 	}
-	cfg, err := c.p.config(n)
+	cfg, err := c.p.config(n, func(host int) bool { return c.at(host) != nil })
 	if err != nil {
 		return err
 	}
@@ -216,18 +222,26 @@ func (c *cluster) start(n int) error {
 		out: &outlet{host: c.net.Host(h.addr).Process(), slow: &h.slow}}
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
-	l.node, err = lateral.Open(ctx, lateral.Config{Service: "sim", Host: fmt.Sprint("h", n), CCF: cfg, Network: l.out,
-		Now: h.wallClock, Logger: c.log.With("node", l)})
+	config := lateral.Config{Service: "sim", Host: fmt.Sprint("h", n), CCF: cfg, Network: l.out, Now: h.wallClock, Logger: c.log.With("node", l)}
+	if c.p.persists() {
+		config.Network, config.StateDir = outletWithDisk{l.out, c.power.disks[n].Mount()}, stateDir
+	}
+	l.node, err = lateral.Open(ctx, config)
 	if err != nil {
 		stop()
 		return err
 	}
 	l.member = l.id()
-	if c.p.isOrdered() {
+	if c.p.isOrdered() || c.p.persists() {
 		if err := c.serveRESP(l); err != nil {
 			return errors.Join(err, l.node.Close())
 		}
+	}
+	if c.p.isOrdered() {
 		defer c.race(l)
+	}
+	if c.p.persists() {
+		defer c.use(l)
 	}
 	c.mu.Lock()
 	c.lives = append(c.lives, l)

@@ -38,6 +38,13 @@ jcs.region.OrdB=LTCP
 jcs.region.OrdB.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
 jcs.region.OrdB.cacheattributes.MaxObjects=100000
 jcs.region.OrdB.cacheattributes.Mode=ordered
+jcs.region.Kept=LTCP
+jcs.region.Kept.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
+jcs.region.Kept.cacheattributes.MaxObjects=100000
+jcs.region.KeptOrd=LTCP
+jcs.region.KeptOrd.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
+jcs.region.KeptOrd.cacheattributes.MaxObjects=100000
+jcs.region.KeptOrd.cacheattributes.Mode=ordered
 jcs.region.Inv=LTCP
 jcs.region.Inv.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
 jcs.region.Inv.cacheattributes.MemoryCacheName=org.apache.jcs.engine.memory.lru.LRUMemoryCache
@@ -58,8 +65,8 @@ var baseConfig = sync.OnceValues(func() (*ccf.Config, error) {
 	return ccf.Parse(ccf.Source{Name: "sim.ccf", Data: []byte(ccfText)})
 })
 
-// config is what node n is opened from.
-func (p *Plan) config(n int) (*ccf.Config, error) {
+// config is what node n is opened from. runs reports whether a host has a node.
+func (p *Plan) config(n int, runs func(host int) bool) (*ccf.Config, error) {
 	base, err := baseConfig()
 	if p.onDisk(n) {
 		base, err = diskConfig()
@@ -74,7 +81,7 @@ func (p *Plan) config(n int) (*ccf.Config, error) {
 	for i := 1; i <= p.Nodes; i++ {
 		outside := p.outer(i) == i
 		switch {
-		case i == n:
+		case i == n, s.Discovered && !runs(i):
 		case outside && (i == 1 || !s.OneSeed):
 			l.TcpServers = append(l.TcpServers, fmt.Sprintf("10.0.0.%d:57462", i))
 		case !outside && p.outer(i) == p.outer(n) && p.outer(n) != n: // they may have no other member in common
@@ -104,6 +111,11 @@ func (p *Plan) config(n int) (*ccf.Config, error) {
 				return nil, err
 			}
 			r.Acks = int(acks)
+		case "Kept", "KeptOrd":
+			r.Persist, r.PersistWait = n != s.Bystander, persistWait
+			if n == s.Bystander {
+				r.MaxObjects = s.Bound
+			}
 		case "Str":
 			r.Lease = s.Lease
 		case "Inv":

@@ -83,6 +83,21 @@
 // With partitions, one-way and partial cuts and pauses as well (flavour ordered-cuts): copies converge,
 // sessions and log-outs hold, no popped item returns, and all nodes agree on one primary afterwards.
 //
+// Of regions with Persist on 1, 2, 3 or 5 hosts with simulated disks (flavours power and power-ordered). Hosts stop,
+// are killed or lose power, singly and all, also while they read their files, merge them or write a snapshot. They
+// stay off while removals are forgotten, and come back in any order, in time or after the others have gone on. One
+// disk may be slow, full, failing, damaged, emptied or cloned, and one host may have no files and little room.
+// Clients write keys, members of every type, transactions and lifetimes, and read all of it (judge_power.go):
+//
+//   - A change is kept if a node that held it has stopped cleanly, or has gone on for a second with a good disk.
+//   - A node shows every write that is kept, and undoes no such removal. That is not asked while it says that a member
+//     is missing, or after a host without its own files has started with no cluster to fill it. It is asked again
+//     once all hosts have been back.
+//   - What had reached only the disk of a host that crashed does not appear in the cluster that has gone on.
+//   - No part of a transaction is seen in an ordered region, or on a single host.
+//   - Lifetimes count the time in which hosts were off.
+//   - At the end the copies agree, and the files are current and within three times the data, plus 512 KiB.
+//
 // # What a seed repeats
 //
 // The plan is a function of the seed alone. The order of goroutines, of select
@@ -103,6 +118,7 @@
 //
 //	go test -run TestSchedules -rounds 100000 -timeout 0  # one process per core
 //	go test -run TestSchedules -seed 4711                 # repeat one schedule
+//	LATERAL_EXHAUSTIVE=1 go test -run TestPersistence     # 1,000 schedules with simulated disks
 //	LATERAL_FULL=1 go test -run TestMutants               # switch each rule off in turn
 //	LATERAL_FULL=1 go test -run TestMutants/VoteBinds     # or one
 //	go test -run TestStories -update                      # rewrite testdata/*.story

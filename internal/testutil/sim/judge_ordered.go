@@ -289,7 +289,7 @@ func (l *life) linksTo(other *life) bool {
 
 // primariesDiffer says why the nodes do not agree on one primary, or returns "".
 func (c *cluster) primariesDiffer(nodes []*life) string {
-	if !c.p.isOrdered() {
+	if !c.p.isOrdered() && !c.p.has("KeptOrd") {
 		return ""
 	}
 	names := map[string]bool{}

@@ -28,6 +28,8 @@ var flavours = []struct {
 }{
 	{orderedFlavour, 0, (*maker).ordered},
 	{cutsFlavour, 0, (*maker).orderedCuts},
+	{powerFlavour, 0, (*maker).power},
+	{orderedPowerFlavour, 0, (*maker).orderedPower},
 	{"replicated", 34, (*maker).replicated},
 	{"bounded", 18, (*maker).bounded},
 	{"invalidated", 24, (*maker).invalidated},
@@ -49,6 +51,20 @@ var flavours = []struct {
 // mean, and with that the seeds that catch mutants.
 var reserved = map[uint64]string{10: orderedFlavour, 60: orderedFlavour, 35: cutsFlavour}
 
+// Plans with persistent regions last for minutes, so they begin after the seeds that every commit runs.
+const firstPowerSeed = 10_045
+
+// reservedFor returns the flavour that has reserved a seed, or "".
+func reservedFor(seed uint64) string {
+	switch {
+	case seed >= firstPowerSeed && seed%100 == 45:
+		return powerFlavour
+	case seed >= firstPowerSeed && seed%100 == 95:
+		return orderedPowerFlavour
+	}
+	return reserved[seed%100]
+}
+
 const (
 	// setupTime is by when the first nodes have been started.
 	setupTime = 20 * time.Millisecond
@@ -67,7 +83,7 @@ func Make(seed uint64) *Plan {
 		total += f.share
 	}
 	at := m.IntN(total)
-	name := reserved[seed%100]
+	name := reservedFor(seed)
 	for _, f := range flavours {
 		at -= f.share
 		if f.name == name || (name == "" && at < 0) {

@@ -26,7 +26,11 @@ func (l *life) order() *order.Order { return node.OfNode(l.node).Order() }
 
 // serveRESP gives a node the RESP listener that the service would.
 func (c *cluster) serveRESP(l *life) error {
-	databases, err := keyspace.ParseMap("0=OrdA,1=OrdB")
+	mapping := "0=OrdA,1=OrdB"
+	if c.p.persists() {
+		mapping = "0=" + c.p.Set.Regions[0]
+	}
+	databases, err := keyspace.ParseMap(mapping)
 	if err != nil {
 		return err
 	}
@@ -42,7 +46,7 @@ func (c *cluster) serveRESP(l *life) error {
 		return &keyspace.Memory{Region: b.DirectMemory(), Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
 	}
 	server, err := resp.New(resp.Config{Map: databases, Mesh: l.node.Channels(), Order: l.order(), Open: open, Memory: memory,
-		Logger: c.log.With("node", l)})
+		Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)})
 	if err != nil {
 		return err
 	}

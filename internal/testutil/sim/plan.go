@@ -44,6 +44,11 @@ type Settings struct {
 	Lease       time.Duration // of Str
 	OneSeed     bool          // every node lists the first only
 	Floating    bool          // and an address that has an owner in turn
+
+	// With persistent regions.
+	Discovered bool          // a node lists only those that run at its start, as if multicast had found them
+	Sync       time.Duration // that a good disk takes
+	Bystander  int           // the host without Persist, which holds Bound keys; 0 if there is none
 }
 
 // DefaultSettings are what a story starts from.
@@ -78,6 +83,13 @@ func DefaultSettings() Settings {
 //	skew N TIME             the wall clock of node N is off by so much
 //	disk N                  node N, before its start, has a disk for Rep and Top
 //	wipe N                  the disk of node N is emptied, unless the node runs
+//	misfire N TIME          with persistent regions, like the next six: the power fails so long after N begins to start
+//	strand N TIME           N is cut off for so long, and then its power fails
+//	ballast                 a client overwrites a key until the logs are due for a snapshot
+//	sicken N HOW, cure N    the disk of N becomes slow, full or failing, and good again
+//	damage N                a byte in one of its files is inverted
+//	erase N                 it gets an empty disk
+//	clone M N               it gets a copy of the disk of M
 //	own N                   the floating address moves to the host of node N; its connections end
 //	spread                  the floating address leads each dial to another host
 //	behind N M              node N, before its start, is in a container on the host of node M: others see M's

@@ -51,11 +51,7 @@ func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 		for _, s := range p.Steps {
 			time.Sleep(s.At - c.now())
 			c.notice()
-			if s.isOp() {
-				c.acting.Go(func() { c.act(s) })
-			} else if s.Verb == "start" && c.at(s.node(0)) != nil {
-				continue // two faults drawn for one node
-			} else if err := c.fault(s); err != nil {
+			if err := c.step(s); err != nil {
 				c.breaks("step %q: %v", s, err)
 			}
 		}
@@ -64,7 +60,11 @@ func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 		c.acting.Wait()
 		c.working.Wait()
 		r.Settled = c.settle()
-		c.judge()
+		if p.persists() {
+			c.judgePower()
+		} else {
+			c.judge()
+		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		r.Broken, r.Trace, r.Ops = c.broken, c.trace.sum, len(c.ops)+len(c.ordered.calls)
@@ -81,6 +81,19 @@ func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 		}
 	})
 	return r
+}
+
+func (c *cluster) step(s Step) error {
+	switch {
+	case c.p.persists():
+		return c.powerStep(s)
+	case s.isOp():
+		c.acting.Go(func() { c.act(s) })
+		return nil
+	case s.Verb == "start" && c.at(s.node(0)) != nil:
+		return nil // two faults drawn for one node
+	}
+	return c.fault(s)
 }
 
 // calm ends every fault.

@@ -1,0 +1,266 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"lateral/internal/persist"
+	"lateral/internal/testutil/memfs"
+	"lateral/internal/vfs"
+)
+
+const (
+	stateDir = "/state"
+	never    = time.Duration(math.MaxInt64)
+	// cureTime is by when the files are current again after a disk has recovered.
+	cureTime = 8 * time.Second
+)
+
+// powerRun is the state of a plan with persistent regions. cluster.mu guards what follows the disks.
+type powerRun struct {
+	random *rand.Rand // for the steps only
+	disks  [MaxNodes + 1]*memfs.Disk
+
+	sick     [MaxNodes + 1]period // the last time in which a disk may have been behind
+	lacking  [MaxNodes + 1]bool   // its files are damaged, gone or another host's, and have not been filled
+	blind    []period             // in which a host with such files may have taken them for the cluster's
+	items    []*item
+	views    []*view
+	counters [MaxNodes + 1][]*change
+}
+
+type period struct{ from, to time.Duration }
+
+func (p period) has(at time.Duration) bool { return p.from <= at && at < p.to }
+
+// powerLife is what the judge knows of a life. cluster.mu guards it.
+type powerLife struct {
+	serves   time.Duration // since when it has been ready; 0 before
+	stranded time.Duration // since when it has been cut off; 0 if it is not
+	kept     time.Duration // its files have all that it held before this time; set at its end
+	damaged  bool          // its files have been harmed since
+	warned   time.Duration // when it last said that data may be missing
+}
+
+// outletWithDisk is how a node finds its simulated disk.
+type outletWithDisk struct {
+	*outlet
+	fs vfs.FS
+}
+
+func (o outletWithDisk) FS() vfs.FS { return o.fs }
+
+func (c *cluster) newDisks() {
+	c.power.random = rand.New(rand.NewPCG(c.p.Seed, 0xd15c))
+	for n := 1; n <= c.p.Nodes; n++ {
+		c.setDisk(n, memfs.New())
+	}
+}
+
+func (c *cluster) setDisk(n int, disk *memfs.Disk) {
+	disk.SetDelay(c.p.Set.Sync)
+	c.power.disks[n] = disk
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.power.lacking[n] = true
+}
+
+// powerStep carries out a step of a plan with persistent regions.
+func (c *cluster) powerStep(s Step) error {
+	c.note(s.String())
+	switch s.Verb {
+	case "start":
+		return c.boot(s.node(0))
+	case "misfire":
+		c.misfire(s.node(0), s.time(1))
+	case "stop":
+		c.shutDown(s.node(0))
+	case "exit", "crash":
+		c.kill(s.node(0), s.Verb)
+	case "strand":
+		c.strand(s.node(0), s.time(1))
+	case "ballast":
+		c.acting.Go(c.writeBallast)
+	case "sicken":
+		c.sickenDisk(s.node(0), s.Args[1])
+	case "cure":
+		c.cureDisk(s.node(0))
+	case "damage":
+		c.harm(s.node(0))
+		c.damage(c.power.disks[s.node(0)])
+	case "erase":
+		c.harm(s.node(0))
+		c.setDisk(s.node(0), memfs.New())
+	case "clone":
+		c.harm(s.node(1))
+		c.setDisk(s.node(1), c.power.disks[s.node(0)].Clone())
+	default:
+		return c.fault(s)
+	}
+	return nil
+}
+
+// note adds a line to the history.
+func (c *cluster) note(text string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.trace.add(text)
+	c.ordered.calls = append(c.ordered.calls, &call{kind: note, request: text, began: c.now(), ended: c.now()})
+}
+
+// livesOf returns those of a host, when the last has ended.
+func (c *cluster) livesOf(n int) []*life {
+	c.mu.Lock()
+	lives := slices.DeleteFunc(slices.Clone(c.lives), func(l *life) bool { return l.host != n })
+	c.mu.Unlock()
+	for _, l := range lives {
+		<-l.gone
+	}
+	return lives
+}
+
+func (c *cluster) boot(n int) error {
+	c.livesOf(n)
+	c.mu.Lock()
+	if founder := c.now() < time.Second; !founder && (c.power.lacking[n] || n == c.p.Set.Bystander) {
+		c.power.blind = append(c.power.blind, period{c.now(), never})
+	}
+	c.power.lacking[n] = false
+	c.mu.Unlock()
+	return c.start(n)
+}
+
+// misfire has the power fail during a start, or else right after it.
+func (c *cluster) misfire(n int, after time.Duration) {
+	c.livesOf(n)
+	random, disk := rand.New(rand.NewPCG(c.power.random.Uint64(), 0)), c.power.disks[n]
+	failure := time.AfterFunc(after+time.Microsecond, func() { disk.PowerFail(random) })
+	err := c.start(n)
+	failed := !failure.Stop()
+	if err != nil && !failed {
+		c.breaks("start %d: %v", n, err)
+	}
+	c.kill(n, "crash")
+}
+
+// shutDown stops a node as the service does, and does not wait for that.
+func (c *cluster) shutDown(n int) {
+	l := c.at(n)
+	if l == nil || l.leaving.Swap(true) {
+		return
+	}
+	c.working.Go(func() {
+		l.node.AwaitSuccessors(c.ctx())
+		l.stopRESP()
+		c.seal(l)
+		c.end(n, "stop")
+	})
+}
+
+func (c *cluster) kill(n int, how string) {
+	l := c.at(n)
+	if l == nil || l.leaving.Swap(true) {
+		return
+	}
+	c.seal(l)
+	if how == "crash" {
+		c.power.disks[n].PowerFail(c.power.random)
+	} else {
+		c.power.disks[n].Kill()
+	}
+	c.end(n, how)
+}
+
+// seal notes what the files of a life are sure to have if it ends now.
+func (c *cluster) seal(l *life) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	l.power.kept = c.now() - persist.MaxBehind
+	if sick := c.power.sick[l.host]; sick.has(c.now()) {
+		l.power.kept = sick.from - persist.MaxBehind
+	}
+	if l.power.stranded != 0 {
+		l.power.kept = min(l.power.kept, l.power.stranded-spreadTime)
+	}
+}
+
+func (c *cluster) strand(n int, lasts time.Duration) {
+	l := c.at(n)
+	if l == nil {
+		return
+	}
+	c.mu.Lock()
+	l.power.stranded = c.now()
+	c.mu.Unlock()
+	c.blockHost(n, true)
+	time.Sleep(lasts)
+	c.kill(n, "crash")
+	c.blockHost(n, false)
+}
+
+func (c *cluster) sickenDisk(n int, how string) {
+	disk := c.power.disks[n]
+	c.mu.Lock()
+	sick := &c.power.sick[n]
+	if !sick.has(c.now()) {
+		sick.from = c.now()
+	}
+	sick.to = never
+	c.mu.Unlock()
+	switch how {
+	case "slow":
+		disk.SetDelay(1500 * time.Millisecond)
+	case "full":
+		disk.SetCapacity(disk.Used() + 1 + c.power.random.Int64N(2000))
+	default:
+		disk.SetFailure(syscall.EIO)
+	}
+}
+
+func (c *cluster) cureDisk(n int) {
+	disk := c.power.disks[n]
+	disk.SetDelay(c.p.Set.Sync)
+	disk.SetCapacity(0)
+	disk.SetFailure(nil)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.power.sick[n].to = c.now() + cureTime
+}
+
+// harm precedes a change to the files of a host that is off.
+func (c *cluster) harm(n int) {
+	lives := c.livesOf(n)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.power.lacking[n] = true
+	for _, l := range lives {
+		l.power.damaged = true
+	}
+}
+
+// dataFiles returns the sizes of the logs and snapshots that are in use, by their paths.
+func dataFiles(disk *memfs.Disk) map[string]int64 {
+	files := disk.Files()
+	maps.DeleteFunc(files, func(path string, size int64) bool { return size == 0 || strings.Contains(path, "/damaged-") })
+	return files
+}
+
+// damage inverts one byte.
+func (c *cluster) damage(disk *memfs.Disk) {
+	files := dataFiles(disk)
+	if len(files) == 0 {
+		return
+	}
+	path := slices.Sorted(maps.Keys(files))[c.power.random.IntN(len(files))]
+	offset := c.power.random.Int64N(files[path])
+	c.note(fmt.Sprintf("byte %d of %d in %s", offset, files[path], path))
+	disk.Corrupt(path, offset)
+}
