@@ -7,15 +7,17 @@ import (
 )
 
 // Deny replaces members of the delta by the least tombstones that take them: those that a replica has had,
-// and has no trace of. It spares one with a lifetime that was changed after known, which may have expired there.
+// and does not hold. It spares one with a lifetime that was changed after known, which may have expired there.
 // It returns these tombstones, or nil if there are none, and whether any is of a member without a lifetime.
 func (d *Delta) Deny(replica *Collection, had func(cache.Stamp) bool, known uint64) (removals *Delta, lasting bool) {
 	removals = &Delta{header: d.header}
 	var kept []*Member
 	for _, m := range d.written {
 		key, stamp := d.kind.key(m.Name), m.stamp()
-		traced := replica.byName.find(key, m.Name) != nil || replica.outdates(key, m, false)
-		if traced || !had(stamp) || m.changed() > max(known, stamp.Time) {
+		held := replica.byName.find(key, m.Name) != nil
+		forgotten := had(stamp) && m.changed() <= max(known, stamp.Time)
+		// A tombstone is no protection: the merge of this delta may purge it first.
+		if held || (!forgotten && !replica.outdates(key, m, false)) {
 			kept = append(kept, m)
 			continue
 		}

@@ -208,6 +208,9 @@ func (s *syncer) takeNext(o *asking) error {
 	if first && o.unfound > 0 && s.repairs() && !mutant.Off(mutant.RepairIncludesBusyCollections) {
 		o.addBusyCollections(o.began.Add(-s.l.m.c.LinkTimeout))
 	}
+	if first && o.unfound > 0 {
+		s.repeatIfMerging(o)
+	}
 	for o.open < window && len(o.wants) > 0 {
 		if err := s.want(o); err != nil {
 			return err

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"lateral/cache"
 	"lateral/internal/converge"
@@ -39,27 +38,43 @@ type PersistentRegion interface {
 type coverages struct {
 	mu        sync.Mutex // guards what follows
 	regions   map[string]*converge.Coverage
-	withdrawn map[string]bool // regions that have dropped what they had, and not been compared since
-	inUse     bool            // some node has restored or keeps a region
+	withdrawn map[string]bool   // regions that have dropped what they had, and not been compared since
+	drops     map[string]uint64 // how often each has been withdrawn
+	inUse     bool              // some node has restored or keeps a region
 }
 
 // A peerCoverage is the content of a coverage frame.
 type peerCoverage struct {
 	converge.Coverage
-	serving bool   // the region answers clients there, and holds all of the cluster's data
-	stopped uint64 // if the peer lacks the files of other members: the newest write in its own; else 0
+	serving bool     // the region answers clients there, and holds all of the cluster's data
+	stopped uint64   // if the peer lacks the files of other members: the newest write in its own; else 0
+	lossy   bool     // it has evicted, and keeps no files: it may be far smaller than the others
+	lacking []Member // that it waits for, or has gone on without
+
+	// The state of this node when the frame arrived.
+	from    *peer
+	basis   basis
+	loading bool // the region was not filled
 }
+
+// isWhole reports whether the peer serves all that the cluster has.
+func (c *peerCoverage) isWhole() bool { return c.serving && len(c.lacking) == 0 }
+
+// A basis is what a comparison has made up for: the gaps in a peer's log, and the drops of a region.
+type basis struct{ gaps, drops uint64 }
 
 // peerCoverages is what a peer has sent. It is guarded by peer.mu.
 type peerCoverages struct {
 	regions map[string]*peerCoverage // the last of each
 	first   map[string]*peerCoverage // from before anything was merged
 	related map[string]bool          // regions of which its first frame had writes in common with ours
+	lapsed  map[string]bool          // regions of which it has withdrawn some of its first coverage
+	bases   map[string]basis         // of the last round that has brought all of its writes
 }
 
 func (cs *coverages) ofLocked(region string) *converge.Coverage {
 	if cs.regions == nil {
-		cs.regions, cs.withdrawn = map[string]*converge.Coverage{}, map[string]bool{}
+		cs.regions, cs.withdrawn, cs.drops = map[string]*converge.Coverage{}, map[string]bool{}, map[string]uint64{}
 	}
 	if cs.regions[region] == nil {
 		cs.regions[region] = new(converge.Coverage)
@@ -79,8 +94,19 @@ func (m *Mesh) follow(p *peer) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	for region := range p.rounds.regions {
-		cs.ofLocked(region).Raise(cache.NodeID(p.known.Node), written)
+		if p.isFollowedLocked(region, cs.drops[region]) {
+			cs.ofLocked(region).Raise(cache.NodeID(p.known.Node), written)
+		}
 	}
+}
+
+// isFollowedLocked reports whether the comparisons of a region have brought what the peer's log has not.
+func (p *peer) isFollowedLocked(region string, drops uint64) bool {
+	theirs, compared := p.coverages.regions[region], p.coverages.bases[region]
+	if theirs == nil {
+		return true
+	}
+	return compared.drops == drops && (!theirs.lossy || compared.gaps == p.gap.count)
 }
 
 // Coverages returns which writes each replicated region has had.
@@ -121,6 +147,7 @@ func (m *Mesh) WithdrawCoverage(region string) {
 	c := cs.ofLocked(region)
 	*c = converge.Coverage{Restored: c.Restored}
 	cs.withdrawn[region] = true
+	cs.drops[region]++
 }
 
 // coverageFrames returns a frame for each replicated region. Nodes that have never met one with files send none.
@@ -135,23 +162,36 @@ func (l *link) coverageFrames() (frames [][]byte) {
 	if !inUse && !l.peerHello.Persists {
 		return nil
 	}
-	all := m.Coverages()
+	all, lacking := m.Coverages(), m.reunion.encodeLacking()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		c := all[name]
-		payload := append(valuecodec.AppendText(nil, name), 0)
-		if m.holdsAll(name, &c) {
-			payload[len(payload)-1] = 1
-		}
+		payload := append(valuecodec.AppendText(nil, name), m.coverageFlags(name, &c))
 		payload = binary.BigEndian.AppendUint64(payload, m.stoppedAt(name))
-		frames = append(frames, c.Append(payload))
+		frames = append(frames, c.Append(valuecodec.AppendText(payload, lacking)))
 	}
 	return frames
 }
 
-// holdsAll reports whether a region answers clients, and lacks nothing that a peer's files would bring.
-func (m *Mesh) holdsAll(region string, c *converge.Coverage) bool {
+// The flags of a coverage frame; see peerCoverage.
+const (
+	coverageServing = 1 << iota
+	coverageLossy
+)
+
+func (m *Mesh) coverageFlags(region string, c *converge.Coverage) byte {
+	switch {
+	case !m.persists(region) && c.Evicted != 0:
+		return coverageLossy
+	case m.isFilled(region) && m.Incomplete(region) == "":
+		return coverageServing
+	}
+	return 0
+}
+
+// persists reports whether this node keeps a region in files.
+func (m *Mesh) persists(region string) bool {
 	r, ok := m.held(region).(PersistentRegion)
-	return ok && m.isFilled(region) && m.Incomplete(region) == "" && (r.Persists() || c.Evicted == 0)
+	return ok && r.Persists()
 }
 
 // queueCoverage precedes the frames of a sync that are sent next, and the answers to gets.
@@ -167,7 +207,9 @@ func (l *link) queueCoverage() {
 
 func (l *link) takeCoverage(s *scan) error {
 	name := s.TextUpTo(cache.MaxRegion)
-	theirs := &peerCoverage{serving: s.Byte()&1 != 0, stopped: s.Uint64()}
+	flags := s.Byte()
+	theirs := &peerCoverage{serving: flags&coverageServing != 0, lossy: flags&coverageLossy != 0, stopped: s.Uint64(), from: l.peer}
+	theirs.lacking = readLacking(s)
 	theirs.Coverage = converge.ReadCoverage(&s.Reader)
 	if err := s.err(frameCoverage); err != nil {
 		return err
@@ -180,7 +222,10 @@ func (l *link) takeCoverage(s *scan) error {
 	maps.DeleteFunc(theirs.Writers, ahead)
 	m.coverages.mu.Lock()
 	m.coverages.inUse = true
+	theirs.basis.drops = m.coverages.drops[name]
 	m.coverages.mu.Unlock()
+	theirs.loading = m.held(name) == nil || !m.isFilled(name)
+	m.learnMembers(name, theirs)
 	related := m.continuesFiles(name, &theirs.Coverage)
 	first := l.peer.learnCoverage(name, theirs, related)
 	if first && related {
@@ -195,6 +240,7 @@ func (p *peer) learnCoverage(region string, c *peerCoverage, related bool) (firs
 	cs := &p.coverages
 	if cs.regions == nil {
 		cs.regions, cs.first, cs.related = map[string]*peerCoverage{}, map[string]*peerCoverage{}, map[string]bool{}
+		cs.lapsed, cs.bases = map[string]bool{}, map[string]basis{}
 	}
 	first = cs.regions[region] == nil
 	if first && len(cs.regions) >= maxNames {
@@ -203,7 +249,9 @@ func (p *peer) learnCoverage(region string, c *peerCoverage, related bool) (firs
 	if first {
 		cs.first[region], cs.related[region] = c, related
 	}
+	c.basis.gaps = p.gap.count
 	cs.regions[region] = c
+	cs.lapsed[region] = cs.lapsed[region] || cs.first[region].Exceeds(&c.Coverage)
 	return first
 }
 
@@ -217,26 +265,71 @@ func (p *peer) knownCoverages() map[string]*peerCoverage {
 // inheritCoverage ends a round of either side that has compared some regions. theirs is from before it did.
 func (m *Mesh) inheritCoverage(compared []string, theirs map[string]*peerCoverage) {
 	holdsBack := func(p *peer) bool { return p.stream.holding.Load() }
-	if slices.ContainsFunc(m.allPeers(), holdsBack) {
-		return // some elements of the round have not been applied yet
+	applied := !slices.ContainsFunc(m.allPeers(), holdsBack) // else some elements of the round still wait
+	for _, region := range compared {
+		if theirs[region] != nil {
+			m.inherit(region, theirs[region], applied)
+		} else if applied {
+			m.coverages.mu.Lock()
+			delete(m.coverages.withdrawn, region)
+			m.coverages.mu.Unlock()
+		}
 	}
-	cs := &m.coverages
+}
+
+func (m *Mesh) inherit(region string, theirs *peerCoverage, applied bool) {
+	p, cs, persists := theirs.from, &m.coverages, m.persists(region)
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	for _, region := range compared {
-		c := cs.ofLocked(region)
-		if theirs[region] != nil && !mutant.Off(mutant.CoverageIsInherited) {
-			c.Merge(&theirs[region].Coverage)
-		}
-		delete(cs.withdrawn, region)
+	own, gained := cs.ofLocked(region), theirs.Clone()
+	if theirs.basis.drops != cs.drops[region] {
+		return // what the round has brought may have been dropped since
 	}
+	if theirs.lossy && persists && !mutant.Off(mutant.SmallPeerPassesNoCoverage) {
+		// This node would take what the peer has evicted for removed; see denierFor.
+		maps.DeleteFunc(gained.Writers, func(writer cache.NodeID, time uint64) bool { return own.Writers[writer] < min(time, theirs.Evicted) })
+		gained.Evicted = 0
+	}
+	if writer := cache.NodeID(p.known.Node); gained.Writers[writer] == theirs.Writers[writer] {
+		p.coverages.bases[region] = theirs.basis
+	}
+	if !applied {
+		return
+	}
+	if !mutant.Off(mutant.CoverageIsInherited) {
+		own.Merge(&gained)
+	}
+	delete(cs.withdrawn, region)
 }
 
 // isUnmergedLocked reports whether the peer may hold restored elements of a region that have been removed here.
 func (p *peer) isUnmergedLocked(region string) bool {
 	theirs := p.coverages.regions[region]
-	compared := p.rounds.regions[region] > 0 && p.rounds.through > 0
-	return theirs != nil && theirs.Restored && !compared
+	return theirs != nil && theirs.Restored && !p.hasBothRoundsLocked(region)
+}
+
+func (p *peer) hasBothRoundsLocked(region string) bool {
+	return p.rounds.regions[region] > 0 && p.rounds.through > 0
+}
+
+// maxRepeats bounds the syncs that one round repeats.
+const maxRepeats = 4
+
+// repeatIfMerging compares a part again in which elements have changed between the sketch and the search, as by the
+// merge with a third node. One side would else inherit the coverage of members that it lacks, and deny them.
+func (s *syncer) repeatIfMerging(o *asking) {
+	m, name := s.l.m, o.r.Name()
+	theirs := s.l.peer.knownCoverages()[name]
+	if theirs == nil || theirs.isWhole() || s.round.repeats == maxRepeats {
+		return
+	}
+	whole := m.isFilled(name) && !m.reunion.lacksMembers()
+	if !whole && s.l.peer.isUnmerged() {
+		s.round.repeats++
+		s.round.wanted = append(s.round.wanted, o.part)
+	}
 }
 
 // isUnmerged is isUnmergedLocked for any region.
@@ -249,72 +342,4 @@ func (p *peer) isUnmerged() bool {
 		}
 	}
 	return p.rounds.done == 0 && len(p.coverages.regions) > 0
-}
-
-// staleBy is how much newer than a peer's files the data here must be for evictions to count as removals.
-const staleBy = 2 * time.Second
-
-// A denier refuses the elements of one frame that have been removed here. A nil denier refuses none.
-type denier struct {
-	l       *link
-	region  PersistentRegion
-	own     converge.Coverage
-	known   int64  // ms up to which this node knows what has happened at the peer
-	payload []byte // of the elements frame with the denials; nil without any
-}
-
-// denierFor returns nil unless the peer may hold what has been removed here.
-func (l *link) denierFor(r Region) *denier {
-	p := l.peer
-	p.mu.Lock()
-	theirs, unmerged := p.coverages.first[r.Name()], p.isUnmergedLocked(r.Name())
-	p.mu.Unlock()
-	persistent, ok := r.(PersistentRegion)
-	if !unmerged || !ok || mutant.Off(mutant.RestoredRemovalIsDenied) {
-		return nil
-	}
-	d := &denier{l: l, region: persistent, own: l.m.coveragesOf(r)[r.Name()]}
-	if !d.own.Exceeds(&theirs.Coverage) {
-		return nil
-	}
-	d.known = max(cache.Stamp{Time: d.own.Common(&theirs.Coverage)}.UnixMilli(), l.m.reunion.lastTogether(l))
-	// An evicted key may have been deleted afterwards. But a small replica must not empty a larger one.
-	stale := theirs.stopped != 0 && d.own.Newest() > theirs.stopped+cache.StampAt(staleBy.Milliseconds(), 0).Time
-	if stale && persistent.Persists() {
-		d.own.Evicted = 0
-	}
-	return d
-}
-
-func (d *denier) had(s cache.Stamp) bool { return s.Time > d.own.Evicted && d.own.Covers(s) }
-
-// filter takes out of an element what has been removed, and reports whether anything is left.
-func (d *denier) filter(now int64, c *cache.Change) bool {
-	if d == nil || c.Op != cache.Put {
-		return true
-	}
-	denial, denied := d.region.Deny(now, &c.Element, d.had, d.known)
-	if !denied {
-		return true
-	}
-	if len(d.payload)+denial.Element.Value.Size() > syncFrameSize {
-		d.send()
-	}
-	if d.payload == nil {
-		d.payload = valuecodec.AppendText(nil, d.region.Name())
-	}
-	d.payload = d.l.record(d.payload, &denial)
-	return !c.Element.Stamp.IsZero()
-}
-
-// send queues the denials ahead of the end of the round. They are shorter than what the peer has sent.
-func (d *denier) send() {
-	if d == nil || d.payload == nil {
-		return
-	}
-	d.l.mu.Lock()
-	d.l.ordered.force(appendFrame(nil, frameElements, d.payload))
-	d.l.mu.Unlock()
-	d.l.wake()
-	d.payload = nil
 }

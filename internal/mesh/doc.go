@@ -86,7 +86,8 @@
 //	48 order     a message of package order; only to peers with order in their hello
 //	49 stable    uint64 number of the last change that all members have which answer reads; all bits set: keep nothing for a relay
 //	50 relay     uint64 id of a lost primary; uvarint n; n texts: the regions of its log, if not sent before; uint64 number of the first; its records
-//	51 coverage  text region; byte (1: it answers clients, and is complete); uint64 time of the newest write in the sender's files while it lacks those of others, else 0;
+//	51 coverage  text region; byte (1: it answers clients, and is complete; 2: it has evicted, and keeps no files); uint64 time of the newest write in the sender's files while it lacks those of others, else 0;
+//	             text: JSON of the members that it waits for or misses (name, until, missing), or empty;
 //	             byte (1: some of its data was restored); uint64 time of the newest evicted version; (uint64 time, uint64 writer) …: it has had all writes up to these
 //
 // Limits are checked before anything is allocated: a record of the largest value (changes,
@@ -161,7 +162,7 @@
 // Frames of version 8. A node that has read a region from its files may hold what others have removed and
 // forgotten since. So each side sends its coverage, a version vector, when a link comes up and when a round
 // begins. Until their first rounds are complete, an element or member that the receiver has had, and has no trace
-// of, is answered with a tombstone in an elements frame (coverage.go). reunion.go has the wait for other members.
+// of, is answered with a tombstone in an elements frame (denial.go). reunion.go has the wait for other members.
 //
 // # Heartbeat, skew, rows
 //

@@ -168,6 +168,8 @@ func extremes() [][]byte {
 		fr(framePriority), fr(framePriority, most), fr(framePriority, uint64(1), "State", put(cache.Put, "k"), "none", put(cache.Remove, "k")), fr(framePriority, most, "State"),
 		fr(framePriorityAck), fr(framePriorityAck, most), fr(frameLoaded), fr(frameLoaded, []byte(`[{"name":"State"},{"name":"User","empty":true},{}]`)), fr(frameLoaded, []byte(`{}`)),
 		fr(frameHealth), fr(frameHealth, []byte(`{"excluded":"\u001b[2J","others":-1,"ask":18446744073709551615,"ping":1,"overruled":true}`)),
+		fr(frameCoverage), fr(frameCoverage, "State", []byte{3}, most, `[{"name":"h/s","missing":true},{}]`, []byte{1}, most, most, most),
+		fr(frameCoverage, "none", []byte{0}, uint64(0), `[{"name":"\u001b"}]`, []byte{0}, uint64(0)),
 		fr(frameGoaway), fr(frameGoaway, []byte(`{"reason":"\u001b]0;x\u0007","leaving":true}`)),
 	}
 }

@@ -22,7 +22,7 @@ import (
 // A Member is a node that keeps files, under a name that outlasts its process.
 type Member struct {
 	Name    string `json:"name"`
-	Node    string `json:"node"`              // its last process
+	Node    string `json:"node"`              // its last process; "" if only a peer has met it
 	Until   int64  `json:"until,omitempty"`   // when the last link ended (ms); 0 while there is one
 	Missing bool   `json:"missing,omitempty"` // this node serves without its data
 }
@@ -52,17 +52,22 @@ type reunion struct {
 	members  map[string]*Member
 	together map[string]int64 // by name: until when (ms) a member was linked before its present process
 	awaited  map[string]bool  // names; empty once the wait is over
+	met      map[string]bool  // names of those that this process has been compared with
+	running  map[string]bool  // restored regions that have been compared with a running cluster
 	deadline time.Time
 }
 
 func memberName(h *hello) string { return h.Host + "/" + h.Service }
 
+// storedName is the name of this node as a Member.
+func (m *Mesh) storedName() string { return m.c.Host + "/" + m.c.Service }
+
 // Restore is called before Run by a node that has read its files.
 func (m *Mesh) Restore(s Stored) {
 	u := &m.reunion
-	u.stored, u.deadline = s, time.Now().Add(s.Wait)
+	u.stored, u.deadline, u.running = s, time.Now().Add(s.Wait), map[string]bool{}
 	for _, member := range s.Members {
-		if member.Name == m.c.Host+"/"+m.c.Service { // the files are a copy of a peer's
+		if member.Name == m.storedName() { // the files are a copy of a peer's
 			continue
 		}
 		if member.Until == 0 {
@@ -83,6 +88,7 @@ func (m *Mesh) Restore(s Stored) {
 func (u *reunion) add(member Member) {
 	if u.members == nil {
 		u.members, u.together, u.awaited = map[string]*Member{}, map[string]int64{}, map[string]bool{}
+		u.met = map[string]bool{}
 	}
 	if len(u.members) < converge.MaxMembers {
 		u.members[member.Name] = &member
@@ -97,7 +103,7 @@ func (u *reunion) linked(l *link) {
 	next := Member{Name: memberName(h), Node: cache.NodeID(h.Node).String()}
 	if was := u.members[next.Name]; was != nil {
 		next.Missing = was.Missing
-		if was.Node != next.Node {
+		if was.Node != next.Node && was.Node != "" {
 			u.together[next.Name] = was.Until
 		}
 	}
@@ -124,7 +130,12 @@ func (u *reunion) merged(l *link) {
 	defer u.mu.Unlock()
 	name := memberName(&l.peerHello)
 	delete(u.awaited, name)
-	if member := u.members[name]; member != nil && member.Missing {
+	member := u.members[name]
+	if member == nil {
+		return
+	}
+	u.met[name] = true
+	if member.Missing {
 		member.Missing = false
 		l.m.c.Logger.Info("a node that was missing is back, and its data is merged", "node", name)
 	}
@@ -147,6 +158,7 @@ func (m *Mesh) Members() (list []Member) {
 		ranWithout := member.Until != 0 && member.Until < oldest && m.Age() > time.Hour
 		if ranWithout {
 			delete(u.members, name)
+			delete(u.awaited, name)
 			continue
 		}
 		list = append(list, *member)
@@ -213,8 +225,17 @@ func (p *peer) isRunning(region string) bool {
 	if p.known.Version < coverageVersion {
 		return p.known.Now-p.known.Age < p.m.reunion.stored.End.UnixMilli()
 	}
+	if theirs := p.coverages.regions[region]; theirs != nil && theirs.lossy && !mutant.Off(mutant.SmallPeerEndsNoWait) {
+		return false
+	}
 	_, restored := p.m.reunion.stored.Coverages[region]
 	return p.coverages.related[region] || !restored
+}
+
+// isRunningWhole is isRunning for a peer that lacks no member.
+func (p *peer) isRunningWhole(region string) bool {
+	theirs := p.knownCoverages()[region]
+	return p.isRunning(region) && (theirs == nil || len(theirs.lacking) == 0)
 }
 
 // isReuniting reports whether a peer's region is restored, and does not answer clients yet.
@@ -234,27 +255,41 @@ func (m *Mesh) awaitsFiles(region string, now time.Time) string {
 	if !restored && !running && reuniting >= 0 {
 		return "waiting with " + peers[reuniting].name() + " for the files of other nodes"
 	}
-	if r, ok := m.held(region).(PersistentRegion); !ok || !r.Persists() {
+	if !m.persists(region) {
 		return ""
 	}
+	whole := slices.ContainsFunc(peers, func(p *peer) bool { return p.isRunningWhole(region) })
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if running && restored {
-		clear(u.awaited)
-	}
 	names := slices.Sorted(maps.Keys(u.awaited))
+	if running && restored {
+		u.running[region] = true
+		if !whole { // that cluster may know nothing of them
+			m.goOnWithoutLocked(names)
+		}
+		if len(u.running) == len(u.stored.Coverages) { // the peer may have only some of the regions
+			clear(u.awaited)
+		}
+	}
 	if len(names) == 0 || running {
 		return ""
 	}
 	if left := u.deadline.Sub(now); left > 0 {
 		return fmt.Sprintf("waiting up to %v for %s, which may have newer data on disk", left.Round(time.Second), strings.Join(names, ", "))
 	}
-	for _, name := range names {
-		u.members[name].Missing = true
-		m.c.Logger.Warn("going on without a node that has not started", "node", name, "effect", u.members[name].Effect())
-	}
+	m.goOnWithoutLocked(names)
 	clear(u.awaited)
 	return ""
+}
+
+// goOnWithoutLocked marks members as missing. It is called with reunion.mu.
+func (m *Mesh) goOnWithoutLocked(names []string) {
+	for _, name := range names {
+		if member := m.reunion.members[name]; member != nil && !member.Missing {
+			member.Missing = true
+			m.c.Logger.Warn("going on without a node that has not started", "node", name, "effect", member.Effect())
+		}
+	}
 }
 
 // Effect says what it means that a member is missing.
@@ -264,64 +299,6 @@ func (member *Member) Effect() string {
 		since = time.UnixMilli(member.Until).UTC().Format(time.DateTime + " MST")
 	}
 	return fmt.Sprintf("writes and deletions that %s has received since %s are missing until it is back", member.Name, since)
-}
-
-// dropUnreplicated is called with the first coverage of a peer. If that has gone on after this node's crash, the
-// last changes in the files that it lacks are dropped: its clients have seen the data without them.
-func (m *Mesh) dropUnreplicated(l *link, region string, theirs *peerCoverage) {
-	s := &m.reunion.stored
-	own, restored := s.Coverages[region]
-	r, ok := m.held(region).(PersistentRegion)
-	if !ok || !restored || s.Clean || !theirs.serving {
-		return
-	}
-	if m.isFilled(region) || !s.wasOutlivedBy(l, theirs) || mutant.Off(mutant.RunningClusterIsTheTruth) {
-		return
-	}
-	m.WithdrawCoverage(region)
-	since := s.End.Add(-2 * m.c.LinkTimeout).UnixMilli()
-	dropped := r.DropChanges(func(stamp cache.Stamp) bool {
-		known := own.Writers[stamp.Node] != 0 || stamp.Node == s.Node
-		return known && stamp.UnixMilli() >= since && !theirs.Covers(stamp)
-	})
-	if dropped > 0 {
-		m.c.Logger.Info("changes that had not reached the running cluster are dropped", "region", region, "keys", dropped)
-	}
-}
-
-// wasOutlivedBy reports whether a process that was linked at the end of the files is the peer's, or has
-// written well after that.
-func (s *Stored) wasOutlivedBy(l *link, theirs *peerCoverage) bool {
-	later := cache.StampAt(s.End.Add(staleBy).UnixMilli(), 0).Time
-	for _, member := range s.Members {
-		var node id
-		if member.Until != 0 || node.UnmarshalText([]byte(member.Node)) != nil {
-			continue
-		}
-		if node == l.peerHello.Node || theirs.Writers[cache.NodeID(node)] > later {
-			return true
-		}
-	}
-	return false
-}
-
-// dropBesideRelease drops what is restored if a peer of an earlier release has forgotten newer removals,
-// since that cannot refuse it.
-func (m *Mesh) dropBesideRelease(l *link) {
-	if l.peerHello.Version >= coverageVersion {
-		return
-	}
-	end := cache.StampAt(m.reunion.stored.End.UnixMilli(), 0).Time
-	for region, forgotten := range l.peerHello.forgot() {
-		_, restored := m.reunion.stored.Coverages[region]
-		r, ok := m.held(region).(PersistentRegion)
-		if !ok || !restored || guarded(end) >= forgotten.Removed || m.isFilled(region) {
-			continue
-		}
-		m.WithdrawCoverage(region)
-		dropped := r.DropIf(func(s cache.Stamp) bool { return guarded(s.Time) <= end })
-		m.c.Logger.Info("restored elements are fetched again: a peer of an earlier release may have removed some", "region", region, "keys", dropped)
-	}
 }
 
 // isComparedLocked reports whether a region that is being loaded needs no further round with the peer. A restored one

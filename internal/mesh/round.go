@@ -72,6 +72,7 @@ type round struct {
 	front     uint64                   // see converge.Frontier.Round
 	lost      uint64                   // when the round began, the end of the changes of our log that the peer had missed
 	coverages map[string]*peerCoverage // the peer's, as of its first answer; nil before
+	repeats   int                      // see repeatIfMerging
 	ended     bool                     // all are compared; only the peer's confirmation is missing
 	heard     time.Time                // when it began, or when its last frame arrived
 }

@@ -446,6 +446,12 @@ const (
 	CoverageIsInherited Rule = "CoverageIsInherited"
 	// Changes after a gap do not count as all changes up to them.
 	CoverageEndsAtGap Rule = "CoverageEndsAtGap"
+	// A node with files does not count as had what a small peer without files has evicted.
+	SmallPeerPassesNoCoverage Rule = "SmallPeerPassesNoCoverage"
+	// Such a peer is no running cluster, beside which a restored node would not wait.
+	SmallPeerEndsNoWait Rule = "SmallPeerEndsNoWait"
+	// A restored node also waits for the members that only its peers know.
+	PeersNameLackingMembers Rule = "PeersNameLackingMembers"
 	// A node that returns to a running cluster drops the changes that had not reached it.
 	RunningClusterIsTheTruth Rule = "RunningClusterIsTheTruth"
 )

@@ -20,6 +20,9 @@ func (r *Region) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, k
 		return denial, false
 	}
 	held, _, found := r.lookup(e.Key)
+	if e.LifeTime() == e.Stamp.Time && had(e.Stamp) && e.Attr.MaxIdle <= 0 { // the lifetime has come with that version
+		known = max(known, e.LifeBegan())
+	}
 	if !found && (mayHaveExpired(e, known) || r.isOnDisk(e.Key)) {
 		return denial, false
 	}

@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/converge"
+	"lateral/internal/mutant"
+	"lateral/internal/valuecodec"
+)
+
+// A denial deletes data at a peer. So a node claims only what it is sure to have had, and less of that
+// against a cluster that it joins.
+
+// staleBy is how much newer than a peer's files the data here must be for evictions to count as removals.
+const staleBy = 2 * time.Second
+
+// A denier refuses the elements of one frame that have been removed here. A nil denier refuses none.
+type denier struct {
+	l       *link
+	region  PersistentRegion
+	own     converge.Coverage
+	known   int64  // ms up to which this node knows what has happened at the peer
+	current bool   // the peer has had no write that this node lacks, so no lifetime is unknown
+	payload []byte // of the elements frame with the denials; nil without any
+}
+
+// denierFor returns nil unless the peer may hold what has been removed here.
+func (l *link) denierFor(r Region) *denier {
+	p, name := l.peer, r.Name()
+	p.mu.Lock()
+	theirs, latest, lapsed := p.coverages.first[name], p.coverages.regions[name], p.coverages.lapsed[name]
+	merged := p.hasBothRoundsLocked(name)
+	p.mu.Unlock()
+	persistent, ok := r.(PersistentRegion)
+	if merged || theirs == nil || !ok || mutant.Off(mutant.RestoredRemovalIsDenied) {
+		return nil
+	}
+	if !latest.Restored && !persistent.Persists() { // a peer without files may pass on what a third has restored
+		return nil
+	}
+	d := &denier{l: l, region: persistent, own: l.m.coveragesOf(r)[name]}
+	d.current = !latest.Exceeds(&d.own)
+	d.narrow(theirs)
+	if !d.own.Exceeds(&theirs.Coverage) && !lapsed {
+		return nil
+	}
+	d.known = max(cache.Stamp{Time: d.own.Common(&theirs.Coverage)}.UnixMilli(), l.m.reunion.lastTogether(l))
+	// An evicted key may have been deleted afterwards. But a small replica must not empty a larger one.
+	stale := theirs.stopped != 0 && d.own.Newest() > theirs.stopped+cache.StampAt(staleBy.Milliseconds(), 0).Time
+	if stale && persistent.Persists() {
+		d.own.Evicted = 0
+	}
+	return d
+}
+
+// narrow leaves a node that joins a running cluster the coverage of its files. What it has inherited since is
+// the cluster's own, and writes may have hidden a collection from that comparison.
+func (d *denier) narrow(theirs *peerCoverage) {
+	if !theirs.loading || !theirs.isWhole() {
+		return
+	}
+	stored := d.l.m.reunion.stored.Coverages[d.region.Name()]
+	for writer, time := range d.own.Writers {
+		d.own.Writers[writer] = min(time, stored.Writers[writer])
+	}
+	peer := cache.NodeID(d.l.peerHello.Node)
+	if d.own.Writers[peer] > theirs.Writers[peer] { // its clock has been set back
+		d.own.Writers[peer] = 0
+	}
+}
+
+// knownOf returns until when (ms) this node knows what has prolonged an element. Accesses are in no coverage.
+func (d *denier) knownOf(e *cache.Element) int64 {
+	idles := e.Attr != nil && !e.Attr.Eternal && e.Attr.MaxIdle > 0
+	if d.current && !idles {
+		return max(d.known, cache.Stamp{Time: d.own.Newest()}.UnixMilli())
+	}
+	return d.known
+}
+
+func (d *denier) had(s cache.Stamp) bool { return s.Time > d.own.Evicted && d.own.Covers(s) }
+
+// filter takes out of an element what has been removed, and reports whether anything is left.
+func (d *denier) filter(now int64, c *cache.Change) bool {
+	if d == nil || c.Op != cache.Put {
+		return true
+	}
+	denial, denied := d.region.Deny(now, &c.Element, d.had, d.knownOf(&c.Element))
+	if !denied {
+		return true
+	}
+	if len(d.payload)+denial.Element.Value.Size() > syncFrameSize {
+		d.send()
+	}
+	if d.payload == nil {
+		d.payload = valuecodec.AppendText(nil, d.region.Name())
+	}
+	d.payload = d.l.record(d.payload, &denial)
+	return !c.Element.Stamp.IsZero()
+}
+
+// send queues the denials ahead of the end of the round. They are shorter than what the peer has sent.
+func (d *denier) send() {
+	if d == nil || d.payload == nil {
+		return
+	}
+	d.l.mu.Lock()
+	d.l.ordered.force(appendFrame(nil, frameElements, d.payload))
+	d.l.mu.Unlock()
+	d.l.wake()
+	d.payload = nil
+}

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"lateral/internal/mutant"
+)
+
+// The files of a host that has been off for long do not name the members that have joined since, and these
+// may have the newest data. So coverage frames name the members that the sender lacks.
+
+// The bounds of that list.
+const (
+	maxLacking      = 16
+	maxLackingBytes = 24 << 10
+)
+
+// encodeLacking returns the members that are awaited or missing as JSON, or "" if there are none.
+func (u *reunion) encodeLacking() string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	var list []Member
+	for _, name := range slices.Sorted(maps.Keys(u.members)) {
+		if member := u.members[name]; member.Missing || u.awaited[name] {
+			list = append(list, Member{Name: name, Until: member.Until, Missing: member.Missing})
+		}
+	}
+	for n := min(len(list), maxLacking); n > 0; n-- {
+		if text, _ := json.Marshal(list[:n]); len(text) <= maxLackingBytes {
+			return string(text)
+		}
+	}
+	return ""
+}
+
+func readLacking(s *scan) (list []Member) {
+	text := s.TextUpTo(maxLackingBytes)
+	if text == "" {
+		return nil
+	}
+	err := json.Unmarshal([]byte(text), &list)
+	unprintable := func(member Member) bool { return clean(member.Name, 2*maxName+1) != member.Name }
+	if err != nil || len(list) > maxLacking || slices.ContainsFunc(list, unprintable) {
+		s.Fail("a bad list of members")
+	}
+	return list
+}
+
+// learnMembers has a node wait for the members that a peer waits for, and miss those that it misses. A node that
+// serves does so only if the peer's data is new to it, or if it lacks members itself.
+func (m *Mesh) learnMembers(region string, theirs *peerCoverage) {
+	r, u := m.held(region), &m.reunion
+	if r == nil || len(theirs.lacking) == 0 || mutant.Off(mutant.PeersNameLackingMembers) {
+		return
+	}
+	own := m.coveragesOf(r)[region]
+	if !theirs.loading && own.Common(&theirs.Coverage) != 0 && !u.lacksMembers() {
+		return
+	}
+	_, restored := u.stored.Coverages[region]
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, member := range theirs.lacking {
+		if member.Name == m.storedName() || u.met[member.Name] {
+			continue
+		}
+		if u.members[member.Name] == nil {
+			u.add(Member{Name: member.Name, Until: cmp.Or(member.Until, m.c.Now().UnixMilli())})
+		}
+		switch {
+		case member.Missing, !theirs.loading:
+			m.goOnWithoutLocked([]string{member.Name})
+		case restored && u.members[member.Name] != nil:
+			u.awaited[member.Name] = true
+		}
+	}
+}
