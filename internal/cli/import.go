@@ -93,6 +93,8 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 		server, err = c.server()
 	} else {
 		file, err = c.open(s.In)
+	}
+	if file != nil {
 		defer file.Close()
 	}
 	if err == nil {
