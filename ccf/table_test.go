@@ -243,6 +243,7 @@ func TestDefaults(t *testing.T) {
 		Auxiliaries:[LTCP]
 		MaxObjects:100
 		AckTimeout:250ms
+		PersistWait:30s
 		WhenLinkDown:serve
 		StaleMax:10s
 		Lease:2s
