@@ -52,7 +52,7 @@ func imageOf(t *testing.T) (im image) {
 			}
 		case "COPY":
 			f := strings.Fields(rest)
-			if f[0] == "--from=tmp" { // the empty directories: TestImage looks at them
+			if f[len(f)-1] == "/" || f[0] == "--from=tmp" { // the stage of the empty directories: TestImage looks at them
 				continue
 			}
 			im.copies = append(im.copies, [2]string{strings.ReplaceAll(f[len(f)-2], "${TARGETARCH}", "amd64"), f[len(f)-1]})

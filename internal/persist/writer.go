@@ -113,7 +113,7 @@ func (w *writer) nextBlock(last bool) *block {
 	}
 	stable := w.c.Stable()
 	queued, _ = w.queue.oldest()
-	w.noteUnsynced(queued) // before the records leave the queue, or Status would take them for durable
+	earlier := w.noteUnsynced(queued) // before the records leave the queue, or Status would take them for durable
 	b := new(block)
 	b.records, b.all = w.queue.take()
 	b.head = w.newHead()
@@ -122,14 +122,19 @@ func (w *writer) nextBlock(last bool) *block {
 		maps.DeleteFunc(notes, func(name, value string) bool { return w.notes[name] == value })
 		b.head.notes = notes
 	}
-	w.noteUnsynced(b.records.since)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.unsynced = cmp.Or(earlier, b.records.since) // an open transaction has stayed in the queue
 	return b
 }
 
-func (w *writer) noteUnsynced(since time.Time) {
+// noteUnsynced records a change that is not durable unless there is an older one, which it returns.
+func (w *writer) noteUnsynced(since time.Time) (earlier time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.unsynced = cmp.Or(w.unsynced, since)
+	earlier = w.unsynced
+	w.unsynced = cmp.Or(earlier, since)
+	return earlier
 }
 
 // sync writes the pending block. After a failure it writes all of it again, since a failed sync leaves it
