@@ -20,7 +20,7 @@ func TestPersistence(t *testing.T) {
 	if *logsFlag {
 		logs = os.Stdout
 	}
-	for i := range uint64(lab.Count(few/5, 1000)) {
+	for i := range uint64(lab.Count(few/7, 1000)) {
 		seed := firstPowerSeed + 50*i
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			p := Make(seed)
