@@ -66,7 +66,7 @@ func (m *Mesh) learnMembers(region string, theirs *peerCoverage) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, member := range theirs.lacking {
-		if member.Name == m.storedName() || u.met[member.Name] {
+		if member.Name == m.storedName() || u.met[member.Name] != "" {
 			continue
 		}
 		if u.members[member.Name] == nil {

@@ -50,10 +50,10 @@ type reunion struct {
 
 	mu       sync.Mutex // guards what follows
 	members  map[string]*Member
-	together map[string]int64 // by name: until when (ms) a member was linked before its present process
-	awaited  map[string]bool  // names; empty once the wait is over
-	met      map[string]bool  // names of those that this process has been compared with
-	running  map[string]bool  // restored regions that have been compared with a running cluster
+	together map[string]int64  // by name: until when (ms) a member was linked before its present process
+	awaited  map[string]bool   // names; empty once the wait is over
+	met      map[string]string // by name: the last process that this one has been compared with
+	running  map[string]bool   // restored regions that have been compared with a running cluster
 	deadline time.Time
 }
 
@@ -88,7 +88,7 @@ func (m *Mesh) Restore(s Stored) {
 func (u *reunion) add(member Member) {
 	if u.members == nil {
 		u.members, u.together, u.awaited = map[string]*Member{}, map[string]int64{}, map[string]bool{}
-		u.met = map[string]bool{}
+		u.met = map[string]string{}
 	}
 	if len(u.members) < converge.MaxMembers {
 		u.members[member.Name] = &member
@@ -103,7 +103,9 @@ func (u *reunion) linked(l *link) {
 	next := Member{Name: memberName(h), Node: cache.NodeID(h.Node).String()}
 	if was := u.members[next.Name]; was != nil {
 		next.Missing = was.Missing
-		if was.Node != next.Node && was.Node != "" {
+		_, seen := u.together[next.Name]
+		merged := !seen || u.met[next.Name] == was.Node // else its link has ended before all had arrived
+		if was.Node != next.Node && was.Node != "" && merged {
 			u.together[next.Name] = was.Until
 		}
 	}
@@ -134,7 +136,7 @@ func (u *reunion) merged(l *link) {
 	if member == nil {
 		return
 	}
-	u.met[name] = true
+	u.met[name] = member.Node
 	if member.Missing {
 		member.Missing = false
 		l.m.c.Logger.Info("a node that was missing is back, and its data is merged", "node", name)

@@ -109,3 +109,25 @@ func TestMemberRemovedJustBeforeAReturn(t *testing.T) {
 		}
 	})
 }
+
+func TestBriefLinkDeniesNoProlongedKey(t *testing.T) {
+	for _, lasts := range []time.Duration{120, 170, 220} {
+		inPersistentCluster(t, 2, func(c *orderedCluster) {
+			c.inDatabase(1, "3").run("SET session 1 EX 10")
+			c.stop(1)
+			c.inDatabase(2, "3").run("EXPIRE session 9000")
+			c.stop(2)
+			c.boot(1)
+			c.inDatabase(1, "3").run("SET other 1")
+			time.Sleep(2 * time.Minute)
+			c.delay(1, 2, 25*time.Millisecond)
+			c.delay(2, 1, 25*time.Millisecond)
+			c.start(2)
+			time.Sleep(lasts * time.Millisecond)
+			c.crash(2)
+			time.Sleep(10 * time.Second)
+			c.boot(2)
+			c.inDatabase(2, "3").expectContents("other=1; session=1")
+		})
+	}
+}

@@ -92,7 +92,7 @@
 //   - A change is kept if a node that held it has stopped cleanly, or has gone on for a second with a good disk.
 //   - A node shows every write that is kept, and undoes no such removal. That is not asked while it says that a member
 //     is missing, or after a host without its own files has started with no cluster to fill it. It is asked again
-//     once all hosts have been back.
+//     once all hosts have been back, except of the removals on a host that only a small peer without files has filled.
 //   - What had reached only the disk of a host that crashed does not appear in the cluster that has gone on.
 //   - No part of a transaction is seen in an ordered region, or on a single host.
 //   - Lifetimes count the time in which hosts were off.

@@ -154,6 +154,9 @@ func (c *cluster) judgeItem(it *item, views []*view) {
 		}
 	}
 	written, removed, prolonged := c.keptSince(it.written), c.keptSince(it.removed), c.keptSince(it.prolonged)
+	if it.removed != nil && c.isFilledBySmallPeer(it.removed) {
+		removed = never
+	}
 	for _, v := range views {
 		found := 0
 		for _, part := range it.parts {
@@ -180,6 +183,14 @@ func (c *cluster) judgeItem(it *item, views []*view) {
 		c.breaksLocked("persistence: at %v %s %s [%s]", v.began, v.life, why, it.written.call)
 		return
 	}
+}
+
+// isFilledBySmallPeer reports whether the node that made a change may have had its data from a small peer without
+// files only. It then cannot know which writes it has had, and denies none.
+func (c *cluster) isFilledBySmallPeer(ch *change) bool {
+	small := c.p.Set.Bystander != 0 && c.p.Set.Bound < 100
+	blind := slices.ContainsFunc(c.power.blind, func(b period) bool { return b.has(ch.began) })
+	return small && (blind || ch.life.power.warned != 0)
 }
 
 // isAtomic reports whether transactions are. Peers apply those of a replicated region change by change.
