@@ -180,6 +180,7 @@ func TestSendTimeout(t *testing.T) {
 		if took := time.Since(began); took < 20*time.Second || took > 23*time.Second {
 			t.Errorf("a client that does not read is closed after %v", took)
 		}
+		synctest.Wait() // the client is counted before it is closed
 		if _, err := deaf.read(); err == nil {
 			t.Error("a closed client reads on")
 		}

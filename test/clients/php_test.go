@@ -22,9 +22,7 @@ import (
 // phpLeft are the tests of phpredis' class Redis that do not pass, by what they
 // use.
 var phpLeft = []struct{ why, tests string }{
-	{"consumer groups, XINFO", "XGroup XAck XReadGroup XPending XClaim XInfo XInfoEmptyStream"},
-	{"GEO, HyperLogLog", "GeoAdd GeoRadius GeoRadiusByMember NestedNullArray PFCommands"},
-	{"SLOWLOG, SWAPDB, ACL", "Slowlog SwapDB Acl"},
+	{"SWAPDB, ACL", "SwapDB Acl"},
 	{"needs a value of 256 MiB", "Bitsets"},
 	{"OBJECT ENCODING has one answer for each type", "Object"},
 	{"INFO says nothing of dumps", "Info"},
