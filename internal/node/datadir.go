@@ -24,7 +24,12 @@ func Persists(c *ccf.Config) bool {
 }
 
 // dataDir is where the regions with Persist are kept.
-func (n *Node) dataDir() string { return filepath.Join(n.stateDir, fileName(n.service)+".data") }
+func (n *Node) dataDir() string { return DataDir(n.stateDir, n.service) }
+
+// DataDir is where a service keeps its regions with Persist.
+func DataDir(stateDir, service string) string {
+	return filepath.Join(stateDir, fileName(service)+".data")
+}
 
 // lockDataDir makes dataDir and locks it until unlockDataDir, if a region needs it.
 func (n *Node) lockDataDir() (err error) {

@@ -27,6 +27,7 @@ const minPersistQueue, maxPersistQueue = 2 << 20, 64 << 20
 // openPersistence precedes the endpoints and regions.
 func (n *Node) openPersistence(maxMemory int64) {
 	if n.dataLock == nil {
+		n.setFilesAside()
 		return
 	}
 	queue := int64(maxPersistQueue)

@@ -5,6 +5,7 @@ package node
 import (
 	"encoding/json"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -140,4 +141,23 @@ func (e *endpoint) stored(loaded *persist.Loaded) mesh.Stored {
 		s.Coverages[m.Name()], s.Wait = all, max(s.Wait, settings.PersistWait)
 	}
 	return s
+}
+
+// setFilesAside is loadFiles for a node without Persist.
+func (n *Node) setFilesAside() {
+	store := persist.New(persist.Config{FS: n.fs, Dir: n.dataDir(), Now: n.wall})
+	if n.stateDir == "" || !store.HasFiles() {
+		return
+	}
+	lock, err := n.fs.Lock(filepath.Join(n.dataDir(), "lock"))
+	if err != nil { // they are another node's
+		return
+	}
+	defer lock.Close()
+	dir, err := store.SetAside()
+	if err != nil {
+		n.log.Warn("cannot set unused data aside; remove it before Persist is switched on again", "dir", n.dataDir(), "error", err)
+		return
+	}
+	n.log.Warn("Persist is off, so the data on disk is not restored; to get it back, move its files up one directory and switch Persist on", "kept_in", dir)
 }

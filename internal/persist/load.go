@@ -349,11 +349,11 @@ func (l *loader) target(region string) Target {
 
 // setAside has all files kept. They stay where they are until a snapshot has what was read of them.
 func (l *loader) setAside() {
-	name := "unused-"
+	reason := "unused"
 	if len(l.Damage) > 0 {
-		name = "damaged-"
+		reason = "damaged"
 	}
-	l.AsideDir = filepath.Join(l.c.Dir, name+l.c.Now().UTC().Format("20060102-150405"))
+	l.AsideDir = l.newAsideDir(reason)
 	l.asideDir, l.Clean = l.AsideDir, l.Clean && len(l.Damage) == 0
 	files, _ := l.list()
 	for _, f := range files {
@@ -362,4 +362,23 @@ func (l *loader) setAside() {
 	l.Abandon()
 	l.log, l.orphaned = nil, true
 	l.unsynced = time.Now()
+}
+
+func (s *Store) newAsideDir(reason string) string {
+	return filepath.Join(s.c.Dir, reason+s.c.Now().UTC().Format("-20060102-150405"))
+}
+
+// SetAside takes the place of Load, Start and Close for a node that keeps nothing. It moves the files to a directory,
+// which it returns: a later start must not take them for the data, since they lack all that is written until then.
+func (s *Store) SetAside() (dir string, err error) {
+	files, err := s.list()
+	if err != nil {
+		return "", err
+	}
+	w := &s.writer
+	w.asideDir = s.newAsideDir("unused")
+	for _, f := range files {
+		w.aside = append(w.aside, f.path)
+	}
+	return w.asideDir, errors.Join(w.removeBefore(0), s.c.FS.SyncDir(s.c.Dir))
 }

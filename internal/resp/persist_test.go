@@ -391,3 +391,19 @@ func TestInterruptedMergeLosesNothing(t *testing.T) {
 		}
 	}, shortLog)
 }
+
+func TestFilesDoNotOutlastARunWithoutPersist(t *testing.T) {
+	inPersistentCluster(t, 1, func(c *orderedCluster) {
+		c.client(1).run("SET session 1")
+		c.stop(1)
+		c.file = func(int) string { return orderedFile }
+		c.boot(1)
+		c.stop(1)
+		c.file = func(int) string { return persistentFile }
+		c.boot(1)
+		c.client(1).expectContents("")
+		if files := fmt.Sprint(c.disks[1].Files()); !strings.Contains(files, "/unused-") {
+			t.Errorf("the files are %s", files)
+		}
+	})
+}

@@ -33,9 +33,21 @@ func (v *service) stateDir() (string, error) {
 		return coherence.Mode(r.Mode).Consensus() && (r.Founders == 0 || r.Founders == 2)
 	}
 	if !slices.ContainsFunc(v.config.Regions, recordsMembers) {
-		return "", nil
+		return v.options.dirWithData(), nil
 	}
 	return v.dirForMembers(), nil
+}
+
+// dirWithData returns the directory in which a run with Persist has left files, which the node sets aside; or "".
+func (o *Options) dirWithData() string {
+	dir, err := o.dirForData()
+	if err == nil {
+		_, err = os.Stat(node.DataDir(dir, o.Service))
+	}
+	if err != nil {
+		return ""
+	}
+	return dir
 }
 
 // dirForData makes nothing. It has no fallback: the runtime directory would not outlast a reboot, and a
