@@ -159,5 +159,7 @@ type RegionView struct {
 
 	Exact *cache.ExactStatus `json:"exact,omitempty"`
 
-	Databases []string `json:"databases,omitempty"` // the numbers of Redis databases, and prefixes with a star, that are mapped to it
+	// Databases are the numbers of the Redis databases, and prefixes with a star, that are mapped to it. The
+	// pointer keeps the type comparable.
+	Databases *[]string `json:"databases,omitempty"`
 }

@@ -24,7 +24,9 @@ func (v *service) dashboard() *web.Dashboard {
 		view := look(ctx)
 		for i := range view.Regions {
 			if r := &view.Regions[i]; r.Here {
-				r.Databases = v.databases.of(r.Region)
+				if names := v.databases.of(r.Region); names != nil {
+					r.Databases = &names
+				}
 			}
 		}
 		return view

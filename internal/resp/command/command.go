@@ -166,6 +166,8 @@ type Keys struct {
 	Pairs bool
 	// Find returns the range of keys at positions that depend on other arguments; first is 0 for none.
 	Find func(args [][]byte) (first, last int)
+	// Usual is where Find mostly finds the only key, for COMMAND INFO; 0 if there is no such position.
+	Usual int
 }
 
 var (

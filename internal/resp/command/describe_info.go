@@ -122,9 +122,13 @@ func writeInfo(w *wire.Writer, cmd *Command) {
 	w.Bulk(cmd.lowerName)
 	w.Int(int64(cmd.Arity))
 	writeWords(w, "", cmd.reportedFlags())
-	w.Int(int64(cmd.Keys.First))
-	w.Int(int64(cmd.Keys.Last))
-	w.Int(int64(cmd.Keys.Step))
+	fixed := cmd.Keys
+	if fixed.Usual != 0 {
+		fixed = Keys{First: fixed.Usual, Last: fixed.Usual, Step: 1}
+	}
+	w.Int(int64(fixed.First))
+	w.Int(int64(fixed.Last))
+	w.Int(int64(fixed.Step))
 	writeWords(w, "@", cmd.categories())
 	w.Set(0) // tips, which are for clients of a Redis Cluster
 	specs := cmd.keySpecs()

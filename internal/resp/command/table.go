@@ -36,7 +36,7 @@ func dataGroups() []Group {
 		{"Places", "geo", slices.Concat(geoCommands, geoSearchCommands)},
 		{"Streams", "stream", slices.Concat(streamCommands, streamReadCommands)},
 		{"Consumer groups", "stream", slices.Concat(streamGroupCommands, streamDeliveryCommands, streamClaimCommands, streamInfoCommands)},
-		{GroupBackup, "keyspace", dumpCommands},
+		{GroupBackup, "", dumpCommands},
 		{"Java values", "", javaCommands},
 		{GroupTransactions, "transaction", slices.Concat(watchCommands, scriptCommands)},
 		{GroupPubSub, "pubsub", publishCommands},
