@@ -65,13 +65,18 @@ func applying(traits []trait) (names []string) {
 // the subcommands of a container.
 func (cmd *Command) accesses(flag Flag) bool { return cmd.Has(flag) && !cmd.Has(Script|Container) }
 
+// changesKeys is also true of MIGRATE, which removes keys by commands of its own and so needs no flag Write.
+func (cmd *Command) changesKeys() bool {
+	return cmd.accesses(Write) || (cmd.Category == "keyspace" && cmd.Has(MayReplicate))
+}
+
 func (cmd *Command) hasMovableKeys() bool {
 	return !cmd.Has(Container) && (cmd.Keys.NumKeys != 0 || cmd.Keys.Find != nil || cmd.Has(Indirect))
 }
 
 func (cmd *Command) reportedFlags() []string {
 	return applying([]trait{
-		{"write", cmd.accesses(Write)},
+		{"write", cmd.changesKeys()},
 		{"readonly", cmd.Has(ReadOnly) && !cmd.Has(Container)},
 		{"denyoom", cmd.accesses(DenyOOM)},
 		{"admin", cmd.admin},
@@ -89,7 +94,7 @@ func (cmd *Command) reportedFlags() []string {
 func (cmd *Command) categories() []string {
 	return applying([]trait{
 		{"read", cmd.accesses(ReadOnly)},
-		{"write", cmd.accesses(Write)},
+		{"write", cmd.changesKeys()},
 		{cmd.Category, cmd.Category != ""},
 		{"admin", cmd.admin},
 		{"fast", cmd.Has(Fast)},
