@@ -79,6 +79,8 @@ func (n *node) seek(key uint64, name string) (i int, found bool) {
 	case ties-i <= manyTies:
 	case name < items[i+1].member.Name: // the head of a queue, or the groups before their pending entries
 		ties = i + 1
+	case name >= items[ties-1].member.Name: // the next entry of a stream within one millisecond
+		i = ties - 1
 	case n.children == nil:
 		load(items[i:ties])
 	}
