@@ -10,6 +10,7 @@ import (
 	"errors"
 	"net"
 	"strconv"
+	"syscall"
 	"time"
 
 	"lateral/internal/rdb"
@@ -129,6 +130,9 @@ func (m *mover) send(ctx context.Context, key string, lifetime int64, payload st
 func (m *mover) connect(ctx context.Context) error {
 	dialer := net.Dialer{Timeout: m.Timeout}
 	conn, err := dialer.DialContext(ctx, "tcp", m.Address)
+	if errors.Is(err, syscall.ECONNREFUSED) { // Redis notices that at its first write
+		return respclient.Error("IOERR error or timeout writing to target instance")
+	}
 	if err != nil {
 		return respclient.Error("IOERR error or timeout connecting to the client")
 	}

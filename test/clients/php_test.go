@@ -25,8 +25,7 @@ var phpLeft = []struct{ why, tests string }{
 	{"SWAPDB, ACL", "SwapDB Acl"},
 	{"needs a value of 256 MiB", "Bitsets"},
 	{"OBJECT ENCODING has one answer for each type", "Object"},
-	{"INFO says nothing of dumps", "Info"},
-	{"WAIT counts peers, where INFO tells of no replicas", "Wait"},
+	{"INFO lacks rdb_changes_since_last_save", "Info"},
 }
 
 // phpSuite has the source of the php-redis that is installed, from Debian, and

@@ -44,9 +44,7 @@ var intended = []struct{ spec, why string }{
 	{"should HScan", "HSCAN answers with all at once"},
 	{"ConfigSet|ConfigRewrite|MinIdleConns", "CONFIG SET changes three keys"},
 	{"should Object$", "expects OBJECT FREQ to follow maxmemory-policy, which CONFIG SET does not change"},
-	{"Info cpu", "INFO has no such section"},
 	{"Conn TxPipeline", "uses SWAPDB"},
-	{"should Save", "waits for SAVE"},
 	{"CommandGetKeys$|Command Tips|filter commands by", "COMMAND tells less"},
 	{"big message payload", "publishes before its subscription is confirmed: a server with one thread forgives it"},
 	{"DebugObject|module loadex|returns latencies|reset all latencies|reset latencies", "fails on redis-server 7.0 too: DEBUG and MODULE are off"},
@@ -101,8 +99,8 @@ func TestSuiteGoRedis(t *testing.T) {
 	for why, n := range counts {
 		t.Logf("%4d %s", n, why)
 	}
-	if counts["passed"] < 390 {
-		t.Errorf("%d specs passed; there were 390", counts["passed"])
+	if counts["passed"] < 435 {
+		t.Errorf("%d specs passed; there were 435", counts["passed"])
 	}
 }
 
