@@ -65,7 +65,8 @@ func (n *Node) makePrivate(dir string) error {
 	if err != nil || !info.IsDir() || info.Mode().Perm()&0o077 == 0 {
 		return err
 	}
-	if err := os.Chmod(dir, 0o700); err != nil { // #nosec G302 -- it is a directory
+	err = os.Chmod(dir, 0o700) // #nosec G302 -- it is a directory
+	if err != nil {
 		return fmt.Errorf("other users have access to the data, and that cannot be changed: %w", err)
 	}
 	n.log.Warn("other users had access to the data; its directory is now private", "dir", dir, "mode", info.Mode().Perm().String())
