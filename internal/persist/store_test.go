@@ -265,6 +265,7 @@ func TestBlockHasWholeTransactions(t *testing.T) {
 		g.write(0)
 		g.Atomic(true)
 		g.set(2, 2)
+		g.Compact() // the snapshot has that half
 		time.Sleep(5 * time.Second)
 		if st := g.Status(); st.Problem != "" {
 			t.Errorf("a long script is reported as %q", st.Problem)

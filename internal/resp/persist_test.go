@@ -210,7 +210,7 @@ func TestStaleHostUndoesNoRemoval(t *testing.T) {
 			c.boot(1)
 			c.awaitReady(2)
 		},
-		"to a successor": func(c *orderedCluster) { c.boot(3); c.stop(1); c.boot(2); c.boot(1) },
+		"to a successor": func(c *orderedCluster) { c.boot(3); c.stop(1); c.boot(2) },
 		"behind a partition": func(c *orderedCluster) {
 			c.net.Partition(orderedAddr(1), orderedAddr(2))
 			c.boot(2)

@@ -169,7 +169,7 @@ var Raft = []Test{
 	{mutant.ReplacedSurvivorWaits, "internal/consensus", "TestSurvivorThatWasBeingRemovedWaits"},
 	{mutant.LogIsSynced, "internal/resp", "TestDataOutlastsAnyStop"},
 	{mutant.BlockEndsBetweenTransactions, "internal/persist", "TestBlockHasWholeTransactions"},
-	{mutant.SnapshotAwaitsTheLog, "internal/persist", "TestFilesHoldOneMoment"},
+	{mutant.SnapshotAwaitsTheLog, "internal/persist", "TestBlockHasWholeTransactions"},
 	{mutant.JournalHasEvictions, "internal/region", "TestJournalRestoresTheRegion"},
 	{mutant.RestoredNodeAwaitsMembers, "internal/resp", "TestHostGoesOnWithoutAnother"},
 	{mutant.RestoredRemovalIsDenied, "internal/resp", "TestStaleHostUndoesNoRemoval"},
