@@ -84,7 +84,7 @@ func TestSystemd(t *testing.T) {
 		"doctor sees 0 failures, keygen 1", "runs as lateral CapEff=0000000000000000 NoNewPrivs=1 Seccomp=2", "its state can be written to, lateral 700", "the other host has v",
 		"warnings: some, 0 that are none, 0 with a number", "killed, and back with v", "watched, and left alone", "stuck, and started again",
 		"restarted behind its socket, and ready", "each command counted once, 0 errors",
-		"upgraded 1.1.0, runs 1.0.0", "restarted 1.1.0", "stopped success 0 and the other one active, sockets a.sock a.view", "goodbye",
+		"upgraded 1.1.0, runs 1.0.0", "restarted 1.1.0", "stopped success 0 and the other one active, sockets a.resp a.sock a.view", "goodbye",
 		"broken: 1", "removed, and inactive, cache.ccf is kept", "end",
 	} {
 		if !strings.Contains(out, "## "+want) {
