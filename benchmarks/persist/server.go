@@ -166,7 +166,7 @@ func (s *server) settle(ctx context.Context) error {
 	return err
 }
 
-// isRewriting reports whether redis-server has a child process, whose time cpu does not count.
+// isRewriting reports whether redis-server has a child process; cpu does not count the time of that.
 func (s *server) isRewriting(ctx context.Context) bool {
 	return s.kind == redisAOF && strings.Contains(s.conns[0].Info(ctx, "persistence").Val(), "aof_rewrite_in_progress:1")
 }

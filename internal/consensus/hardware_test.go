@@ -133,7 +133,7 @@ func (w *world) corrupt(slot int, suffix string) {
 	}
 }
 
-// allCopiesVote reports whether all processes serve in one group, whose voters all run.
+// allCopiesVote reports whether all processes serve in one group, and all its voters run.
 func (w *world) allCopiesVote() bool {
 	l := w.leader()
 	if l == nil || slices.Contains(w.procs, nil) || !w.allServe() {

@@ -109,7 +109,7 @@ func (m *member) sender(msg *message) (id uint64, holds bool) {
 	return id, holds && (msg.kind != kindRaft || msg.raft.GetFrom() == id)
 }
 
-// verdicts returns the processes of this group whose claims this member accepts, and those that it refuses for good.
+// verdicts returns the processes of this group with claims that this member accepts, and those that it refuses for good.
 func (m *member) verdicts() (accepts, refuses []Addr) {
 	for _, p := range m.peers {
 		switch {

@@ -182,7 +182,7 @@ func (m *member) flush() {
 
 func replacesFiles(u raftlog.Update) bool { return u.Base != nil && u.Base.Replaces }
 
-// renewBase follows a failed write of a snapshot, whose Source cannot be read again. A new one takes
+// renewBase follows a failed write of a snapshot; its Source cannot be read again. A new one takes
 // the place of all that is queued.
 func (m *member) renewBase() {
 	s := m.store

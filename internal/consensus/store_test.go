@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 )
 
-// onDisks returns a group with disks in the first slots, whose counter is 1. The other slots are spare.
+// onDisks returns a group with disks in the first slots, and with the counter at 1. The other slots are spare.
 func onDisks(t *testing.T, seed uint64, members, slots int) *world {
 	t.Helper()
 	w := newWorld(seed, slots, 0).withDisks()

@@ -209,7 +209,7 @@ func (r *recorder) mesh(endpoints []Endpoint) {
 }
 
 // unconfirmed returns the age of the oldest change that a peer may lack. The stable time advances with
-// heartbeats and so is seconds old on healthy links, whose own delays say more.
+// heartbeats and so is seconds old on healthy links, where their own delays say more.
 func (e *Endpoint) unconfirmed() (age time.Duration) {
 	stable := time.Duration(e.Stable.Millis) * time.Millisecond
 	if stable > behindBeats*e.Heartbeat {

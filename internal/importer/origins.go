@@ -8,7 +8,7 @@ type origins map[part]int
 
 type part struct{ region, prefix string }
 
-// claim refuses a key whose part has keys of another database. With nil it accepts all.
+// claim refuses a key if its part has keys of another database. With nil it accepts all.
 func (o origins) claim(t *target, p place) error {
 	if o == nil {
 		return nil

@@ -48,7 +48,7 @@ type stream struct {
 	running sync.WaitGroup
 }
 
-// A resync ends a stream whose source has overrun its backlog, and begins a new snapshot.
+// A resync ends a stream if the source has overrun its backlog, and begins a new snapshot.
 type resync struct{ *link }
 
 func (resync) Error() string { return "the source cannot continue" }
