@@ -24,11 +24,11 @@ var notFromOthers = map[string]string{
 	"internal/textenc":      "it reads local files, and is fuzzed through ccf",
 }
 
-// TestDecoders: what reads bytes of others is in the table of docs/security.md,
+// TestDecoders: what reads bytes of others is in the table of CONTRIBUTING.md,
 // with fuzz targets that there are, and limits in one block, each with a reason.
 func TestDecoders(t *testing.T) {
 	lab.Sequential(t)
-	doc, err := os.ReadFile("docs/security.md")
+	doc, err := os.ReadFile("CONTRIBUTING.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestDecoders(t *testing.T) {
 	}
 	for pkg, name := range readers {
 		if notFromOthers[pkg] == "" && !listed[pkg] {
-			t.Errorf("%s: %s reads bytes, and the package is not in the table of decoders in docs/security.md: give it limits and a fuzz target", pkg, name)
+			t.Errorf("%s: %s reads bytes, and the package is not in the table of decoders in CONTRIBUTING.md: give it limits and a fuzz target", pkg, name)
 		}
 	}
 	if len(listed) < 13 {
