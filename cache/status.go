@@ -49,6 +49,7 @@ type EndpointStatus struct {
 	// JavaNodes are those seen in the discovery group, with or without connections.
 	JavaNodes  []JavaNode `json:"java_nodes,omitempty"`
 	ListenOnly bool       `json:"listen_only,omitempty"` // it is an observer: see Observed
+	Standalone bool       `json:"standalone,omitempty"`  // it has no port and takes no peers
 	Observed   *Observed  `json:"observed,omitempty"`
 	// Relayed is what a bridge (Bridge=true) has forwarded between generations.
 	Relayed []Relayed `json:"relayed,omitempty"`

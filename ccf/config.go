@@ -216,10 +216,12 @@ type Lateral struct {
 	UdpTTL              int        `json:"udp_ttl"` // 0 is the system's, 1
 
 	// Keys of Lateral's own.
-	ClusterName       string        `json:"cluster_name"`   // "" is "default"
-	Interface         []string      `json:"interface"`      // names for multicast; "*" is all; none lets the routes decide
-	AdvertiseHost     string        `json:"advertise_host"` // "" lets peers take the packet's source
-	DnsPeers          []string      `json:"dns_peers"`      // name:port, or the name of an SRV record
+	ClusterName       string        `json:"cluster_name"`         // "" is "default"
+	Interface         []string      `json:"interface"`            // names for multicast; "*" is all; none lets the routes decide
+	AdvertiseHost     string        `json:"advertise_host"`       // "" lets peers take the packet's source
+	DnsPeers          []string      `json:"dns_peers"`            // name:port, or the name of an SRV record
+	InvitedBy         []string      `json:"invited_by,omitempty"` // host:port of nodes of the cluster; after the first link they may go away
+	Standalone        bool          `json:"standalone,omitempty"` // no listener, no discovery and no peers
 	LogBytes          int64         `json:"log_bytes"`
 	Bridge            bool          `json:"bridge"`      // relay between generations of JCS
 	ListenOnly        bool          `json:"listen_only"` // observe Java nodes, and change nothing
@@ -233,6 +235,7 @@ type Lateral struct {
 	// Which nodes may join. Relative paths have been joined with the
 	// directory of the ccf.
 	ClusterSecretFile         string         `json:"cluster_secret_file"`
+	ClusterSecret             string         `json:"-"` // the text of such a file, in its place
 	CertFile                  string         `json:"cert_file"`
 	KeyFile                   string         `json:"key_file"`
 	CAFile                    string         `json:"ca_file"`

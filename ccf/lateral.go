@@ -34,6 +34,8 @@ func (r *reader) lateral(b *block) *Lateral {
 		Interface:              b.list(s, "Interface"),
 		AdvertiseHost:          b.text(s, "AdvertiseHost"),
 		DnsPeers:               b.list(s, "DnsPeers"),
+		InvitedBy:              b.list(s, "InvitedBy"),
+		Standalone:             b.bool(s, "Standalone"),
 		LogBytes:               look[int64](b, s, "LogBytes"),
 		Bridge:                 b.bool(s, "Bridge"),
 		ListenOnly:             b.bool(s, "ListenOnly"),
@@ -55,6 +57,7 @@ func (r *reader) lateral(b *block) *Lateral {
 			l.Interface, l.Where["Interface"] = only, l.Where["UdpDiscoveryInterface"]
 		}
 	}
+	r.checkStandalone(b, l)
 	r.checkNames(b, l)
 	r.checkGroup(b, l)
 	r.security(b, l)
@@ -112,7 +115,7 @@ func (r *reader) checkPeers(b *block, l *Lateral) {
 			r.tell(b, Note, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String(), "routers never pass it on: nodes must be on one network segment",
 				"choose a 239.x.x.x address and UdpTTL to reach further")
 		}
-	} else if len(l.TcpServers)+len(l.DnsPeers) == 0 && len(b.failed) == 0 {
+	} else if !l.listsPeers() && !l.Standalone && len(b.failed) == 0 {
 		r.tell(b, Warning, "UdpDiscoveryEnabled", "no discovery, no TcpServers, no DnsPeers", "this endpoint finds no peer; one that knows it may still connect",
 			"enable discovery or list peers")
 	}
@@ -132,11 +135,31 @@ func (r *reader) checkPeers(b *block, l *Lateral) {
 	if slices.Contains(l.Interface, "*") && len(l.Interface) > 1 {
 		r.tell(b, Warning, "Interface", strings.Join(l.Interface, ","), "* is every interface already", "write * alone, or the names alone")
 	}
+	for _, p := range l.InvitedBy {
+		if _, bad := readServer(g4, p); bad != nil {
+			r.tell(b, Error, "InvitedBy", quote(p), "it is not host:port", "write the address as the invitation has it, such as 10.0.0.1:7462")
+		}
+	}
 	for _, p := range l.DnsPeers {
 		if _, bad := readServer(g4, p); bad != nil && !strings.HasPrefix(p, "_") {
 			r.tell(b, Error, "DnsPeers", quote(p), "it is neither name:port nor an SRV record", "write name:port, or _lateral._tcp.name")
 		}
 	}
+}
+
+func (l *Lateral) listsPeers() bool { return len(l.TcpServers)+len(l.DnsPeers)+len(l.InvitedBy) > 0 }
+
+// checkStandalone turns discovery off, and refuses lines that ask for peers.
+func (r *reader) checkStandalone(b *block, l *Lateral) {
+	if !l.Standalone {
+		return
+	}
+	discovers := l.UdpDiscoveryEnabled && b.written(scopeLateral, "UdpDiscoveryEnabled")
+	if l.listsPeers() || discovers || l.ListenOnly {
+		r.tell(b, Error, "Standalone", "Standalone=true beside peers or discovery", "a standalone node links with no other", "remove one of the lines")
+	}
+	l.UdpDiscoveryEnabled = false
+	b.imply(must(scopeLateral, "UdpDiscoveryEnabled"), false, l.Where["Standalone"])
 }
 
 // checkTimes checks that timeouts are positive and consistent.

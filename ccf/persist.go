@@ -2,6 +2,8 @@
 
 package ccf
 
+import "slices"
+
 // readPersist reads the keys that keep a region in the state directory.
 func (r *reader) readPersist(g *Region, b *block) {
 	g.Persist = b.bool(scopeCache, "Persist")
@@ -15,5 +17,19 @@ func (c *Config) PersistByDefault() {
 	for i := range c.Regions {
 		r := &c.Regions[i]
 		r.Persist = r.Persist || !r.statesPersist
+	}
+}
+
+// PersistDatabases is PersistByDefault for the regions of Databases alone.
+func (c *Config) PersistDatabases() {
+	if c.Default.statesPersist {
+		return
+	}
+	for _, list := range [][]Region{c.Regions, c.OnDemand} {
+		for i := range list {
+			r := &list[i]
+			isDatabase := slices.ContainsFunc(c.Databases, func(d Database) bool { return d.Region == r.Name })
+			r.Persist = r.Persist || isDatabase && !r.statesPersist
+		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
+
+	"lateral/secret"
 )
 
 // security reads which nodes may join in an endpoint.
@@ -29,6 +31,7 @@ func (r *reader) security(b *block, l *Lateral) {
 		r.tell(b, Error, have[0], strings.Join(have, " and ")+" without "+strings.Join(lack, " and "), "certificate authentication needs all three",
 			"write the missing ones, or rely on ClusterSecretFile alone")
 	}
+	r.readSecret(b, l)
 	l.AllowUnauthenticatedPeers = b.bool(s, "AllowUnauthenticatedPeers")
 	switch {
 	case l.AllowUnauthenticatedPeers && l.Secured():
@@ -60,4 +63,22 @@ func (r *reader) security(b *block, l *Lateral) {
 }
 
 // Secured reports whether links are authenticated, by a secret or certificates.
-func (l *Lateral) Secured() bool { return l.ClusterSecretFile != "" || l.CertFile != "" }
+func (l *Lateral) Secured() bool {
+	return l.ClusterSecretFile != "" || l.ClusterSecret != "" || l.CertFile != ""
+}
+
+// readSecret reads a secret that is not in a file of its own. Its findings never quote it.
+func (r *reader) readSecret(b *block, l *Lateral) {
+	if !b.written(scopeLateral, "ClusterSecret") {
+		return
+	}
+	l.ClusterSecret = b.text(scopeLateral, "ClusterSecret")
+	if _, err := secret.Parse([]byte(l.ClusterSecret)); err != nil {
+		r.tell(b, Error, "ClusterSecret", strings.TrimPrefix(err.Error(), "line 1: "), "the node does not start without a usable secret",
+			"use the secret that lateral keygen wrote; to name its file, write ClusterSecretFile")
+	}
+	if l.ClusterSecretFile != "" {
+		r.tell(b, Error, "ClusterSecret", "a secret beside ClusterSecretFile at "+l.Where["ClusterSecretFile"].String(),
+			"it is unclear which one the cluster has", "remove one of the two")
+	}
+}

@@ -71,6 +71,9 @@ var lateralKeys = []*key{
 	mine(scopeLateral, "Interface", tList, "", "Multicast interfaces; * is all, empty follows the routes.").shown("eth0"),
 	mine(scopeLateral, "AdvertiseHost", tString, "", "Address that peers dial; empty is the source address.").shown("10.0.0.1"),
 	mine(scopeLateral, "DnsPeers", tList, "", "Peers as name:port or SRV records, resolved periodically.").shown("peers.example.org:57462"),
+	mine(scopeLateral, "InvitedBy", tList, "", "Written by lateral join: host:port of a node of the cluster, needed until the first link. Data that this node has kept outside the cluster is set aside.").
+		shown("10.0.0.1:7462"),
+	mine(scopeLateral, "Standalone", tBool, "false", "The node has no peers, and opens no port for them."),
 	mine(scopeLateral, "LogBytes", tSize, "64M", "Buffer for unsent changes; a peer that falls behind it is resynced.").least(64 << 10),
 	mine(scopeLateral, "HeartbeatInterval", tTime, "1s", "Heartbeat period of a link.").least(10),
 	mine(scopeLateral, "MaxClockSkew", tTime, "500ms", "A peer whose clock is further ahead is refused, as its writes would always win; 0 is off.").least(0),
@@ -80,6 +83,7 @@ var lateralKeys = []*key{
 	mine(scopeLateral, "Bridge", tBool, "false", "Relay between JCS generations; on one node only."),
 	mine(scopeLateral, "ListenOnly", tBool, "false", "Observe Java nodes; local writes are refused."),
 	mine(scopeLateral, "ClusterSecretFile", tString, "", "File from lateral keygen; authenticates and encrypts peer traffic.").shown("/etc/lateral/cluster.secret"),
+	mine(scopeLateral, "ClusterSecret", tString, "", "The secret itself, in place of that file. Write ${VARIABLE}, since others can read a cache.ccf.").hidden(),
 	mine(scopeLateral, "CertFile", tString, "", "Own certificate (PEM) for links; needs KeyFile and CAFile.").shown("/etc/lateral/node.pem"),
 	mine(scopeLateral, "KeyFile", tString, "", "Its private key.").shown("/etc/lateral/node.key"),
 	mine(scopeLateral, "CAFile", tString, "", "A CA that signs only members.").shown("/etc/lateral/ca.pem"),

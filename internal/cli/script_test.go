@@ -49,6 +49,8 @@ func TestScripts(t *testing.T) {
 			if err != nil {
 				return err
 			}
+			e.Setenv("XDG_CONFIG_HOME", filepath.Join(e.WorkDir, "config"))
+			e.Setenv("CONFIGURATION_DIRECTORY", filepath.Join(e.WorkDir, "system"))
 			e.Setenv("ROOT", repository)
 			e.Setenv("NOTIFY_SOCKET", "")
 			e.Setenv("GORACE", "atexit_sleep_ms=0") // else each command takes a second to end

@@ -55,6 +55,14 @@ func (e *endpoint) openAuthenticator() (*authenticator, error) {
 		}
 		s.ring, s.guard = r, r
 	}
+	if c.ClusterSecret != "" {
+		list, err := secret.Parse([]byte(c.ClusterSecret))
+		if err != nil {
+			return nil, fmt.Errorf("%s: ClusterSecret: %w", c.Where["ClusterSecret"], err)
+		}
+		s.ring = secret.NewRing(now, list...)
+		s.guard = s.ring
+	}
 	if c.CertFile != "" {
 		p, err := secret.OpenPKI(c.CertFile, c.KeyFile, c.CAFile, now)
 		if err != nil {
@@ -230,7 +238,9 @@ func (s *authenticator) client(ctx context.Context, raw net.Conn, err error) (ne
 }
 
 // javaMay reports whether an endpoint speaks with Java nodes at all.
-func javaMay(c *ccf.Lateral) bool { return !c.Secured() || c.AllowUnauthenticatedJCS }
+func javaMay(c *ccf.Lateral) bool {
+	return !c.Standalone && (!c.Secured() || c.AllowUnauthenticatedJCS)
+}
 
 // javaFrom reports whether a Java node may be at an address.
 func javaFrom(c *ccf.Lateral, a netip.Addr) bool {

@@ -33,7 +33,7 @@ type endpoint struct {
 	c    *ccf.Lateral
 
 	group    netip.AddrPort // invalid without discovery
-	listener net.Listener   // nil with Receive=false
+	listener net.Listener   // nil with Receive=false or Standalone=true
 	conn     beacon.Conn    // nil without discovery
 	runConn  func(context.Context) error
 	disc     *discovery.Discoverer
@@ -67,7 +67,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	}
 	id := e.newID()
 	self := discovery.Self{ID: id, Node: n.clock.Node, Cluster: e.cluster(), Host: n.host, Service: n.service, Endpoint: e.name,
-		PID: n.pid, Port: port, AdvertiseHost: e.c.AdvertiseHost, Receive: e.c.Receive}
+		PID: n.pid, Port: port, AdvertiseHost: e.c.AdvertiseHost, Receive: e.listener != nil}
 	if javaMay(e.c) {
 		e.openJava(a, id, port)
 	}
@@ -116,7 +116,7 @@ func (e *endpoint) newID() cache.NodeID {
 
 // openSockets opens the listener, whose port it returns, and the group.
 func (e *endpoint) openSockets() (port int, err error) {
-	if e.c.Receive {
+	if e.c.Receive && !e.c.Standalone {
 		e.listener, err = e.n.network.Listen(e.c.TcpListenerHost, e.c.TcpListenerPort)
 		if err != nil {
 			return 0, portError(e.c, err)
@@ -163,6 +163,9 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	mc.Refuse, mc.Linking, mc.Survey, mc.Question = e.auth.refuseLink, e.linking, e.surveyed, link.Question
 	if network, ok := n.network.(promptNetwork); ok {
 		mc.Settle = network.DiscoveryTime()
+	}
+	if c.Standalone {
+		mc.Settle = time.Nanosecond // there are no peers to look for; 0 would be the default
 	}
 	mc.History, mc.Settings = n.answerPeer, e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined

@@ -64,7 +64,7 @@ func (m *memoryEngine) describeReplica(st *cache.RegionStatus) {
 // status adds what discovery knows to what the mesh says.
 func (e *endpoint) status() cache.EndpointStatus {
 	st := e.mesh.Status()
-	st.Discovery = e.discovery()
+	st.Discovery, st.Standalone = e.discovery(), e.c.Standalone
 	if e.java != nil {
 		e.java.status(&st)
 	}
@@ -101,6 +101,9 @@ func (e *endpoint) discovery() string {
 	}
 	if len(e.c.TcpServers) > 0 {
 		parts = append(parts, "static "+strings.Join(e.c.TcpServers, ", "))
+	}
+	if len(e.c.InvitedBy) > 0 {
+		parts = append(parts, "invited by "+strings.Join(e.c.InvitedBy, ", "))
 	}
 	if len(e.c.DnsPeers) > 0 {
 		parts = append(parts, "DNS "+strings.Join(e.c.DnsPeers, ", "))

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"lateral/ccf"
-	"lateral/internal/ccffiles"
 	"lateral/internal/console"
 	"lateral/internal/inspect"
 )
@@ -42,11 +41,8 @@ func (v *service) reload() {
 	} else if l := v.level.Level(); l != before {
 		v.log.Log(context.Background(), max(l, slog.LevelInfo), "reload: applied", "setting", "log level", "was", before, "is", l)
 	}
-	files, err := ccffiles.Expand(v.options.Config)
-	var now *ccf.Config
-	if err == nil {
-		now, err = v.options.Load(files...)
-	}
+	options := v.given.clone()
+	plan, err := options.Resolve()
 	if err != nil {
 		if list := (ccf.Errors)(nil); errors.As(err, &list) {
 			for _, f := range list {
@@ -58,6 +54,7 @@ func (v *service) reload() {
 		v.log.Error("reload: not applied, the current configuration stays in effect")
 		return
 	}
+	now := plan.Config
 	for _, f := range newFindings(v.config.Findings, now.Findings) {
 		level := slog.LevelWarn
 		if f.Severity == ccf.Note {
@@ -70,7 +67,7 @@ func (v *service) reload() {
 		v.log.Warn("reload: needs a restart", "key", d.key, "at", d.at, "was", d.was, "is", d.is, "inherited_by", d.inherited)
 	}
 	v.logLeases()
-	v.log.Info("reload: done", "files", len(files), "applied", 0, "need_restart", len(diff))
+	v.log.Info("reload: done", "files", len(plan.Files), "applied", 0, "need_restart", len(diff))
 }
 
 // newFindings returns the findings on the new files that the old ones did not

@@ -19,7 +19,6 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/ccffiles"
 	"lateral/internal/console"
 	"lateral/internal/host"
 	"lateral/internal/node"
@@ -70,7 +69,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 		stopHTTP()
 		return errors.Join(err, <-http)
 	}
-	v.log.Info("started", "service", o.Service, "socket", lns.all.Addr().String(), "files", v.files)
+	v.log.Info("started", "service", o.Service, "socket", lns.all.Addr().String(), "files", v.plan.Files)
 	notify, endNotifying := v.notifySystemd(v.condition)
 	defer endNotifying()
 	logCtx, stopLog := context.WithCancel(ctx)
@@ -119,30 +118,17 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	if err := v.enableBusyPoll(); err != nil {
 		return nil, lns, err
 	}
-	v.log.Info("starting", "service", o.Service, "version", lateral.Version, "pid", os.Getpid())
+	v.log.Info("starting", "service", cmp.Or(o.Service, DefaultName), "version", lateral.Version, "pid", os.Getpid())
 	if v.inherited, err = o.inherit(); err != nil {
 		return nil, lns, err
 	}
-	if v.files, err = ccffiles.Expand(o.Config); err != nil {
+	v.given = o.clone()
+	if v.plan, err = o.Resolve(); err != nil {
 		return nil, lns, err
 	}
-	if v.config, err = o.Load(v.files...); err != nil {
-		return nil, lns, err
-	}
-	if o.Persist {
-		v.config.PersistByDefault()
-	}
-	limit, from, err := v.bounds.choose(o.MaxMemory, v.config)
-	if err != nil {
-		return nil, lns, err
-	}
-	v.adoptLimit(limit, from)
+	v.config, v.databases = v.plan.Config, v.plan.databases
+	v.adoptLimit(v.plan.MaxMemory, v.plan.MemorySource)
 	v.config.MaxMemory = nil // else the node would prefer it to --maxmemory 0
-	if len(o.Resp) > 0 {
-		if v.databases, err = planDatabases(v.config, o.RespMap); err != nil {
-			return nil, lns, err
-		}
-	}
 	var regions []string
 	for _, r := range v.config.Regions {
 		regions = append(regions, r.Name)
@@ -165,7 +151,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 		lns.all.Close()
 		return nil, lns, err
 	}
-	v.node, err = v.openNode(limit)
+	v.node, err = v.openNode(v.plan.MaxMemory)
 	if err != nil {
 		lns.all.Close()
 		lns.view.Close()

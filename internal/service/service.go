@@ -18,8 +18,10 @@ import (
 // Options are the settings of a service. Their tags are the flags of lateral
 // run.
 type Options struct {
-	Service  string         `required:"" placeholder:"NAME" help:"Name of this service in the cluster, and of its socket."`
-	Config   []string       `required:"" placeholder:"FILE" sep:"none" help:"A cache.ccf, or a directory: all *.ccf in it, cache.ccf first. The first file has jcs.default."`
+	File     string         `arg:"" optional:"" help:"The same as --config."`
+	Service  string         `placeholder:"NAME" help:"Name of this node on its host, and of its sockets and data; default lateral."`
+	Config   []string       `placeholder:"FILE" sep:"none" help:"A cache.ccf, or a directory: all *.ccf in it, cache.ccf first. Default: ./cache.ccf, else ~/.config/lateral, else /etc/lateral, else none."`
+	Join     string         `placeholder:"INVITATION" help:"Be a node of the cluster of this invitation, without a file (lateral invite --print); @FILE reads it from a file."`
 	Host     string         `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
 	Log      string         `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
 	LogLevel string         `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
@@ -33,6 +35,8 @@ type Options struct {
 	httpOptions
 	respOptions
 	readyOptions
+
+	NoDefaultPort bool `kong:"-"` // a server opens no port for Redis clients by itself
 
 	RuntimeDir    string           `kong:"-"` // directory of the sockets
 	OwnRuntimeDir bool             `kong:"-"` // it is not the default
@@ -69,9 +73,10 @@ type respOptions struct {
 
 // A service is a running node and all that serves it to others.
 type service struct {
-	options     *Options
-	files       []string
-	config      *ccf.Config
+	given       Options  // before Resolve
+	options     *Options // after it
+	plan        *Plan
+	config      *ccf.Config // of plan
 	level       slog.LevelVar
 	log         *slog.Logger
 	logQueue    *logQueue

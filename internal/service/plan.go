@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"lateral/ccf"
+	"lateral/internal/ccffiles"
+	"lateral/internal/console"
+	"lateral/internal/host"
+	"lateral/internal/invitation"
+)
+
+const (
+	// DefaultName is that of a service without --service, as in the library.
+	DefaultName = "lateral"
+	// DefaultAddress is where a server listens for Redis clients.
+	DefaultAddress = "127.0.0.1:6379"
+)
+
+// builtIn stands for the cache.ccf of a service that has none.
+var builtIn = ccf.Source{Name: "built-in", Data: []byte("jcs.default.cacheattributes.Mode=ordered\njcs.default.cacheattributes.Persist=true\n")}
+
+// A Plan is what a service decides before it opens anything.
+type Plan struct {
+	// Server is set unless both a name and a cache.ccf were given. A server listens for Redis
+	// clients and keeps their databases on disk without being asked to.
+	Server bool
+	Files  []string    // empty if the built-in configuration applies
+	Config *ccf.Config // with the regions of the databases
+
+	MaxMemory    int64 // 0 is no limit
+	MemorySource string
+
+	databases databases
+}
+
+// Standalone reports whether the node opens no port for peers.
+func (p *Plan) Standalone() bool {
+	return !slices.ContainsFunc(p.Config.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && !a.Lateral.Standalone })
+}
+
+// clone returns options that Resolve may change.
+func (o *Options) clone() Options {
+	c := *o
+	c.Config, c.Resp, c.HTTP = slices.Clone(o.Config), slices.Clone(o.Resp), slices.Clone(o.HTTP)
+	c.Define = maps.Clone(o.Define)
+	return c
+}
+
+// Resolve reads the files, and changes o to the flags that take effect. It opens no socket and
+// writes nothing. With errors in the files (ccf.Errors) the plan has what could be read.
+func (o *Options) Resolve() (*Plan, error) {
+	if err := o.applyHabits(); err != nil {
+		return nil, err
+	}
+	p := &Plan{Server: o.Service == "" || len(o.Config) == 0}
+	o.Service = cmp.Or(o.Service, DefaultName)
+	if p.Server && len(o.Resp) == 0 && !o.NoDefaultPort {
+		o.Resp = []string{DefaultAddress}
+	}
+	var err error
+	p.Files, err = o.files()
+	if err != nil {
+		return nil, err
+	}
+	p.Config, err = o.load(p.Files)
+	if p.Config == nil {
+		return nil, err
+	}
+	if err != nil {
+		return p, err
+	}
+	if o.Persist {
+		p.Config.PersistByDefault()
+	}
+	p.MaxMemory, p.MemorySource, err = memoryBounds(host.MemoryBounds()).choose(o.MaxMemory, p.Config)
+	if err != nil || len(o.Resp) == 0 && !p.Server {
+		return p, err
+	}
+	p.databases, err = planDatabases(p.Config, o.RespMap)
+	if p.Server {
+		p.Config.PersistDatabases()
+	}
+	return p, err
+}
+
+func (o *Options) files() ([]string, error) {
+	if len(o.Config) == 0 {
+		return ccffiles.Default()
+	}
+	return ccffiles.Expand(o.Config)
+}
+
+// load reads the files, or the built-in configuration, with the overrides of --join and -D.
+func (o *Options) load(files []string) (*ccf.Config, error) {
+	overrides, err := o.joinKeys()
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(overrides, o.Define)
+	if len(files) > 0 {
+		return ccf.Options{Overrides: overrides}.Load(files...)
+	}
+	ofEndpoint := func(key string) bool { return strings.HasPrefix(key, invitation.Endpoint) }
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(overrides)), ofEndpoint) {
+		overrides[invitation.Endpoint+"Standalone"] = "true"
+	}
+	c, err := ccf.Options{Overrides: overrides}.Parse(builtIn)
+	c.Files = []string{}
+	return c, err
+}
+
+func (o *Options) joinKeys() (map[string]string, error) {
+	if o.Join == "" {
+		return map[string]string{}, nil
+	}
+	v, err := invitation.Read(o.Join)
+	if errors.Is(err, invitation.ErrNone) {
+		return nil, &console.Problem{Saw: "--join: " + err.Error(), Why: "an address is not enough: a node needs the cluster's name and secret", Err: err,
+			Do: "run lateral invite on a host of the cluster, and paste its line here; a cluster without a secret lists its hosts in TcpServers"}
+	}
+	if err != nil {
+		return nil, &console.Problem{Saw: "--join: " + err.Error(), Do: "lateral invite on a host of the cluster prints the invitation again", Err: err}
+	}
+	return v.Overrides(), nil
+}
