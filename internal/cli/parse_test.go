@@ -69,7 +69,7 @@ func TestParseAgreesWithKong(t *testing.T) {
 	t.Parallel()
 	ours, theirs := newTrial(parse), newTrial((*kong.Kong).Parse)
 	random := rand.New(rand.NewPCG(1, 2))
-	unseen := []string{"must be one of", "missing flags", `expected "<`, "expected one of", "used together", "unknown flag"}
+	unseen := []string{"must be one of", `expected "<`, "expected one of", "used together", "unknown flag"}
 	for _, node := range allCommands(ours.parser.Model.Node) {
 		for i := range 100 {
 			args := randomLine(random, node, i%6)
