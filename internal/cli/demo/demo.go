@@ -1,43 +1,37 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package demo runs two hosts with three caches each on loopback and shows what
-// they do.
+// Package demo runs two hosts with three caches each on loopback, shows what they do
+// (steps.go), and then keeps them busy for the user to try (live.go, traffic.go).
 package demo
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"log/slog"
-	"net"
-	"net/http"
 	"runtime"
-	"strings"
-	"time"
 
 	"lateral/internal/cli/loopback"
 	"lateral/internal/console"
-	"lateral/internal/inspect"
-	"lateral/web"
 )
 
 type Cmd struct {
-	Once bool `help:"Exit after the last step; exit status 0 only if every step succeeded."`
-	Keep bool `help:"Keep the services' files and logs, and print their location."`
-	JSON bool `name:"json" help:"Print JSON; implies --once."`
+	Once bool   `help:"Exit after the last step; exit status 0 only if every step succeeded."`
+	Port uint16 `default:"6379" placeholder:"N" help:"The first port to try for Redis clients; each host takes the next free one."`
+	Keep bool   `help:"Keep the nodes' files and logs, and print their location."`
+	JSON bool   `name:"json" help:"Print JSON; implies --once."`
 }
 
 func (*Cmd) Help() string {
 	return `Two hosts, oxgw01 and oxgw02, are two loopback addresses of this machine. Each
-runs a groupware with its session cache and an admindaemon, as processes of
-their own, from the stock files of Open-Xchange. You see the mesh form, an
-update that the other three services drop, a session that is read on the other
-host, a service killed with kill -9, and its return.
+runs two nodes, a groupware with its session cache and an admindaemon, from the
+stock files of Open-Xchange. You see the mesh form, an update that the other
+three nodes drop, a session that is read on the other host, a node killed with
+kill -9, and its return.
 
-It needs no privileges, multicasts on loopback only, and ends its processes
-whatever happens to it.
+Then the cluster is yours to try: each host has a port for Redis clients, a
+dashboard shows light traffic, and Enter kills a host and brings it back.
+
+It needs no privileges, uses loopback only, and ends its nodes whatever happens
+to it.
 
 Examples:
 
@@ -47,115 +41,78 @@ Examples:
 
 func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 	runtime.LockOSThread() // the kernel kills child processes when the thread that started them ends
-	st, err := loopback.New(c.Keep)
+	site, err := loopback.New(c.Keep)
 	if err != nil {
 		return err
 	}
-	d := &demo{Site: st, s: s, quiet: c.JSON, report: report{OK: true, Steps: []step{}}}
-	defer func() { err = errors.Join(err, st.Close()) }()
-	d.say("%s\n\n", st.Describe())
-	if !c.Once && !c.JSON {
-		url, stop, err := d.dashboard()
-		if err != nil {
-			return err
-		}
-		defer stop()
-		d.url = url
-		d.say("Dashboard: %s\n\n", url)
+	defer func() { err = errors.Join(err, site.Close()) }()
+	d := &demo{Site: site, s: s, quiet: c.JSON, report: report{OK: true, Steps: []step{}}}
+	if c.Once || c.JSON {
+		d.details = true
+		return d.once(ctx)
 	}
-	for _, show := range []func(context.Context) step{d.form, d.update, d.session, d.kill, d.comeBack} {
-		got := show(ctx)
-		d.report.Steps = append(d.report.Steps, got)
-		d.printStep(got)
-		if !got.OK {
-			d.report.OK = false
-			d.logs()
-			break // the next steps would fail for the same reason
-		}
+	l, err := newLive(d, int(c.Port))
+	if err != nil {
+		return err
 	}
-	if c.JSON {
+	d.show(ctx)
+	switch {
+	case ctx.Err() != nil:
+		return nil
+	case !d.report.OK:
+		d.logs()
+		return console.No
+	}
+	return l.run(ctx)
+}
+
+// once shows the steps, and reports whether all have succeeded.
+func (d *demo) once(ctx context.Context) error {
+	d.show(ctx)
+	if d.quiet {
 		d.report.Mesh = d.Report(ctx)
-		if err := s.Out.JSON(d.report); err != nil {
+		if err := d.s.Out.JSON(d.report); err != nil {
 			return err
 		}
 	}
 	if !d.report.OK {
+		d.logs()
 		return console.No
 	}
 	d.say("%s\n", d.s.Out.Paint(console.Green, "every step succeeded"))
-	if !c.Once && !c.JSON {
-		d.watch(ctx)
-	}
 	return nil
 }
 
-// printStep prints the outcome of a step.
-func (d *demo) printStep(s step) {
-	mark := d.s.Out.Paint(console.Green, "✓")
-	if !s.OK {
-		mark = d.s.Out.Paint(console.Red, "✗")
+// show takes the steps up to the first that fails; the next would fail for the same reason.
+func (d *demo) show(ctx context.Context) {
+	d.say("Two hosts on loopback, %s and %s, each with a groupware and an admindaemon\n", d.Hosts[0].Name, d.Hosts[1].Name)
+	d.say("that run the stock cache.ccf files of Open-Xchange:\n\n")
+	if d.details {
+		d.say("%s\n", d.Describe())
 	}
-	d.say("%s %s: %s\n\n", mark, s.Step, s.Saw)
+	for _, take := range []func(context.Context) step{d.form, d.update, d.session, d.kill, d.comeBack} {
+		got := take(ctx)
+		d.report.Steps = append(d.report.Steps, got)
+		d.report.OK = got.OK
+		if ctx.Err() == nil {
+			d.say("%s %s: %s\n", d.mark(got.OK), got.Step, got.Saw)
+		}
+		if !got.OK {
+			return
+		}
+	}
 }
 
-// logs prints the end of each service's log.
+func (d *demo) mark(ok bool) string {
+	if ok {
+		return d.s.Out.Paint(console.Green, "✓")
+	}
+	return d.s.Out.Paint(console.Red, "✗")
+}
+
+// logs prints the end of each node's log.
 func (d *demo) logs() {
 	for _, p := range d.Procs {
 		d.s.Err.Printf("%s\n%s\n", d.s.Err.Paint(console.Bold, "log of "+p.Name()), p.Tail())
 	}
-}
-
-// watch shows the mesh until the user ends the demo.
-func (d *demo) watch(ctx context.Context) {
-	var how strings.Builder
-	how.WriteString("\nThe services keep running; Ctrl-C stops them. Query them from another terminal:\n\n")
-	for _, h := range d.Hosts {
-		fmt.Fprintf(&how, "  lateral mesh --runtime-dir %s\n", h.Runtime)
-	}
-	fmt.Fprintf(&how, "\nDashboard: %s\n", d.url)
-	d.say("%s\n", how.String())
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	p := &console.Progress{Screen: d.s.Out}
-	for first := true; ; first = false {
-		r := d.Report(ctx)
-		switch {
-		case ctx.Err() != nil:
-			d.say("ending the services\n")
-			return
-		case !d.s.Out.Terminal:
-			p.Say(r.Summary())
-		case !first: // the first time the previous output stays readable
-			page := *d.s.Out
-			var b bytes.Buffer
-			page.Writer = &b
-			inspect.Print(&page, r)
-			d.say("\x1b[H\x1b[2J%s%s", b.String(), how.String())
-		}
-		select {
-		case <-ctx.Done():
-		case <-tick.C:
-		}
-	}
-}
-
-// dashboardAddr is the address of the dashboard. If it is taken, another port
-// is used.
-const dashboardAddr = "127.0.0.1:57480"
-
-// dashboard serves the dashboard of the first service, which the demo never
-// kills, to browsers of this machine.
-func (d *demo) dashboard() (url string, stop func(), err error) {
-	ln, err := net.Listen("tcp", dashboardAddr)
-	if err != nil {
-		ln, err = net.Listen("tcp", "127.0.0.1:0")
-	}
-	if err != nil {
-		return "", nil, err
-	}
-	log := slog.New(slog.NewTextHandler(io.Discard, nil))
-	s := &http.Server{Handler: web.Showcase(d.Procs[0].Socket(), log), ReadHeaderTimeout: 5 * time.Second, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}
-	ended := make(chan struct{})
-	go func() { defer close(ended); s.Serve(ln) }()
-	return "http://" + ln.Addr().String() + "/", func() { s.Close(); <-ended }, nil
 }

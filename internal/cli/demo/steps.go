@@ -32,10 +32,10 @@ type report struct {
 // A demo is a cluster with the steps that were shown.
 type demo struct {
 	*loopback.Site
-	s      *console.Streams
-	quiet  bool   // JSON
-	url    string // of the dashboard, which is read-only
-	report report
+	s       *console.Streams
+	quiet   bool // JSON
+	details bool // the addresses and the missing links are printed too
+	report  report
 }
 
 func (d *demo) say(format string, args ...any) {
@@ -52,7 +52,7 @@ func failed(name, format string, args ...any) step {
 	return step{Step: name, Saw: fmt.Sprintf(format, args...)}
 }
 
-// form starts the services and shows how the mesh forms.
+// form starts the nodes and shows how the mesh forms.
 func (d *demo) form(ctx context.Context) step {
 	const name = "the mesh forms by itself"
 	for _, p := range d.Procs {
@@ -61,43 +61,40 @@ func (d *demo) form(ctx context.Context) step {
 		}
 	}
 	r, t, ok := d.complete(ctx)
-	if ok { // nodes that start together look for an earlier one for a second
-		loopback.Until(ctx, loopback.FormTimeout, 10*time.Millisecond, func() bool {
-			r = d.Report(ctx)
-			return r.AllReady()
-		})
-	}
-	d.say("\n")
-	if !d.quiet {
-		inspect.Print(d.s.Out, r)
-		d.say("\n")
-	}
 	if !ok {
+		if !d.quiet {
+			inspect.Print(d.s.Out, r)
+		}
 		return failed(name, "after %s: %s, where %d links are expected%s", loopback.Round(t), r.Summary(), allLinks, d.ended())
 	}
-	return step{name, true, t.Seconds(), fmt.Sprintf("%d of %d links, %d processes, %s after the last start", r.Present, r.Expected, r.Nodes, loopback.Round(t))}
+	d.ready(ctx) // nodes that start together look for an earlier one for a second
+	return step{name, true, t.Seconds(), fmt.Sprintf("%d of %d links, %d nodes, after %s", r.Present, r.Expected, r.Nodes, loopback.Round(t))}
 }
 
-// complete waits until the mesh has all links, and shows its progress.
+// complete waits until the mesh has all links.
 func (d *demo) complete(ctx context.Context) (r *inspect.Report, t time.Duration, ok bool) {
-	p := &console.Progress{Screen: d.s.Out}
-	began, last := time.Now(), ""
+	return d.await(ctx, d.linked)
+}
+
+// ready also waits until all nodes have the data of their peers.
+func (d *demo) ready(ctx context.Context) (r *inspect.Report, t time.Duration, ok bool) {
+	return d.await(ctx, func(r *inspect.Report) bool { return d.linked(r) && r.AllReady() })
+}
+
+func (d *demo) linked(r *inspect.Report) bool {
+	return r.Complete && r.Expected == allLinks && len(r.Services) == len(d.Procs)
+}
+
+// await waits for a state of the mesh. It fails at once if a node has ended.
+func (d *demo) await(ctx context.Context, reached func(*inspect.Report) bool) (r *inspect.Report, t time.Duration, ok bool) {
 	t, ok = loopback.Until(ctx, loopback.FormTimeout, 10*time.Millisecond, func() bool {
 		r = d.Report(ctx)
-		if now := r.Summary(); now != last && !d.quiet {
-			p.Say(fmt.Sprintf("  %6s  %s", time.Since(began).Round(time.Millisecond), now))
-			last = now
-		}
-		return d.ended() != "" || r.Complete && r.Expected == allLinks && len(r.Services) == len(d.Procs)
+		return d.ended() != "" || reached(r)
 	})
-	ok = ok && d.ended() == ""
-	if !d.quiet {
-		p.End()
-	}
-	return r, t, ok
+	return r, t, ok && d.ended() == ""
 }
 
-// ended lists the services that have ended by themselves.
+// ended lists the nodes that have ended by themselves.
 func (d *demo) ended() (text string) {
 	for _, p := range d.Procs {
 		if !p.Running() {
@@ -107,7 +104,7 @@ func (d *demo) ended() (text string) {
 	return text
 }
 
-// update changes a value that all four services hold. The other three drop
+// update changes a value that all four nodes hold. The other three drop
 // theirs.
 func (d *demo) update(ctx context.Context) step {
 	const name, region, key = "an update invalidates the others", "User", "424242:3"
@@ -122,7 +119,6 @@ func (d *demo) update(ctx context.Context) step {
 		}
 	}
 	writer := d.Procs[1] // an admindaemon changes users
-	d.say("region %s, key %s: all four services hold v1; %s updates it to v2\n", region, key, writer.Name())
 	if _, err := writer.Do(ctx, cache.Command{Op: cache.Update, Region: region, Key: key, Value: cache.Value{Bytes: "v2"}}); err != nil {
 		return failed(name, "%v", err)
 	}
@@ -139,17 +135,16 @@ func (d *demo) update(ctx context.Context) step {
 	if !ok || !writer.Holds(ctx, region, key, "v2") {
 		return failed(name, "after %s these still hold v1: %s", loopback.Round(t), strings.Join(late, ", "))
 	}
-	return step{name, true, t.Seconds(), fmt.Sprintf("%s holds v2, the other three dropped v1 within %s", writer.Name(), loopback.Round(t))}
+	return step{name, true, t.Seconds(), fmt.Sprintf("%s holds v2, three nodes dropped v1 in %s", writer.Name(), loopback.Round(t))}
 }
 
-const sessions, sessionKey = "SessionCache", "4c1f09"
+const sessions, sessionKey, signOn = "SessionCache", "4c1f09", "anna at oxgw01"
 
 // session puts a session on one host and reads it on the other.
 func (d *demo) session(ctx context.Context) step {
 	const name = "a session is read on the other host"
 	from, to := d.Procs[0], d.Procs[2]
-	d.say("region %s, key %s: put on %s\n", sessions, sessionKey, from.Name())
-	return d.travels(ctx, name, from, to, sessionKey, "anna, signed on at oxgw01")
+	return d.travels(ctx, name, from, to, sessionKey, signOn)
 }
 
 func (d *demo) travels(ctx context.Context, name string, from, to *loopback.Proc, key, value string) step {
@@ -165,11 +160,10 @@ func (d *demo) travels(ctx context.Context, name string, from, to *loopback.Proc
 
 const awayKey = "77ab12"
 
-// kill ends a service with kill -9. The others report the missing links.
+// kill ends a node with kill -9. The others report the missing links.
 func (d *demo) kill(ctx context.Context) step {
 	const name = "kill -9 is noticed"
 	victim := d.Procs[2]
-	d.say("kill -9 %d (%s)\n", victim.Cmd.Process.Pid, victim.Name())
 	victim.Kill()
 	var r *inspect.Report
 	t, ok := loopback.Until(ctx, loopback.FormTimeout, 5*time.Millisecond, func() bool {
@@ -177,7 +171,9 @@ func (d *demo) kill(ctx context.Context) step {
 		return !r.Complete && r.Expected == allLinks && len(r.Missing) == 4
 	})
 	for _, m := range r.Missing {
-		d.say("  missing: %s – %s: %s\n", inspect.PartyName(m.From), inspect.PartyName(m.To), m.Reason)
+		if d.details {
+			d.say("  missing: %s – %s: %s\n", inspect.PartyName(m.From), inspect.PartyName(m.To), m.Reason)
+		}
 		ok = ok && m.Reason != ""
 	}
 	if !ok {
@@ -187,10 +183,11 @@ func (d *demo) kill(ctx context.Context) step {
 	if _, err := d.Procs[0].Do(ctx, cache.Command{Op: cache.Put, Region: sessions, Key: awayKey, Value: cache.Value{Bytes: "bert"}}); err != nil {
 		return failed(name, "put while it is away: %v", err)
 	}
-	return step{name, true, t.Seconds(), fmt.Sprintf("%d of %d links left, the other 4 with their reasons, after %s", r.Present, r.Expected, loopback.Round(t))}
+	return step{name, true, t.Seconds(), fmt.Sprintf("%d of %d links left without %s, after %s",
+		r.Present, r.Expected, victim.Name(), loopback.Round(t))}
 }
 
-// comeBack starts the service again. The mesh becomes complete, and the service
+// comeBack starts the node again. The mesh becomes complete, and the node
 // gets the sessions that it missed.
 func (d *demo) comeBack(ctx context.Context) step {
 	const name = "its return heals everything"
@@ -198,17 +195,16 @@ func (d *demo) comeBack(ctx context.Context) step {
 	if err := p.Start(); err != nil {
 		return failed(name, "%v", err)
 	}
-	d.say("%s is started again (%d)\n", p.Name(), p.Cmd.Process.Pid)
 	r, t, ok := d.complete(ctx)
 	if !ok {
 		return failed(name, "after %s: %s%s", loopback.Round(t), r.Summary(), d.ended())
 	}
 	more, ok := loopback.Until(ctx, loopback.ReachTimeout, time.Millisecond, func() bool {
-		return p.Holds(ctx, sessions, sessionKey, "anna, signed on at oxgw01") && p.Holds(ctx, sessions, awayKey, "bert")
+		return p.Holds(ctx, sessions, sessionKey, signOn) && p.Holds(ctx, sessions, awayKey, "bert")
 	})
 	if !ok {
 		return failed(name, "the mesh is complete, but after %s more the sessions are not back", loopback.Round(more))
 	}
-	return step{name, true, (t + more).Seconds(), fmt.Sprintf("%d of %d links after %s; the old session and the one put meanwhile are there %s later",
-		r.Present, r.Expected, loopback.Round(t), loopback.Round(more))}
+	return step{name, true, (t + more).Seconds(), fmt.Sprintf("%d of %d links, and every session, after %s",
+		r.Present, r.Expected, loopback.Round(t+more))}
 }
