@@ -15,10 +15,23 @@ import (
 // Showcase serves the dashboard of the service behind a socket, and nothing else of it, under
 // the names of this machine. Nothing can be changed through it.
 func Showcase(socket string, log *slog.Logger) http.Handler {
-	p := &httputil.ReverseProxy{
+	p := socketProxy(socket, false, log)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if shows(w, r) {
+			p.ServeHTTP(w, r)
+		}
+	})
+}
+
+// socketProxy passes requests on to the socket of a service. Without writes it marks them as read-only.
+func socketProxy(socket string, writes bool, log *slog.Logger) http.Handler {
+	return &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "http", "lateral", "lateral"
-			r.Out.Header.Set(readOnlyHeader, "true")
+			r.Out.Header.Del("Origin") // it was checked against this host, and would not match the socket's name
+			if !writes {
+				r.Out.Header.Set(readOnlyHeader, "true")
+			}
 		},
 		Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			var d net.Dialer
@@ -31,11 +44,6 @@ func Showcase(socket string, log *slog.Logger) http.Handler {
 				Why: "what is shown comes from it", Do: "see whether it runs: lateral mesh"})
 		},
 	}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if shows(w, r) {
-			p.ServeHTTP(w, r)
-		}
-	})
 }
 
 // shows refuses all requests except reading the dashboard under a name of this machine.

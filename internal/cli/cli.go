@@ -30,14 +30,17 @@ type command interface {
 
 // commands is the command line. The order is that of the help.
 type commands struct {
-	Init   initCmd    `cmd:"" help:"Write a cache.ccf to start with."`
-	Run    runCmd     `cmd:"" help:"Run one service in the foreground."`
-	Mesh   meshCmd    `cmd:"" help:"Show every link of every service on this host, and what is missing."`
-	Ready  readyCmd   `cmd:"" help:"Check whether local services are ready for traffic."`
-	Verify verifyCmd  `cmd:"" help:"Compare the replicas of regions on all members."`
-	Why    whyCmd     `cmd:"" help:"Explain the state of a key on every member."`
-	Stats  statsCmd   `cmd:"" help:"Show regions and endpoints: sizes, hits, lag."`
-	Top    topCmd     `cmd:"" help:"Show regions and links, refreshed continuously."`
+	Init   initCmd   `cmd:"" help:"Write a cache.ccf to start with."`
+	Run    runCmd    `cmd:"" help:"Run one service in the foreground."`
+	Mesh   meshCmd   `cmd:"" help:"Show every link of every service on this host, and what is missing."`
+	Ready  readyCmd  `cmd:"" help:"Check whether local services are ready for traffic."`
+	Verify verifyCmd `cmd:"" help:"Compare the replicas of regions on all nodes."`
+	Why    whyCmd    `cmd:"" help:"Explain the state of a key on every node."`
+	Stats  statsCmd  `cmd:"" help:"Show regions and endpoints: sizes, hits, lag."`
+	Top    topCmd    `cmd:"" help:"Show regions and links, refreshed continuously."`
+
+	Dashboard dashboardCmd `cmd:"" help:"Serve the dashboard on a loopback port, and print its address."`
+
 	Get    getCmd     `cmd:"" help:"Print the value of a key."`
 	Touch  touchCmd   `cmd:"" help:"Reset the idle time of a key."`
 	Take   takeCmd    `cmd:"" help:"Print the value of a key and remove it, for one caller only."`
@@ -45,12 +48,12 @@ type commands struct {
 	Rm     rmCmd      `cmd:"" help:"Remove a key, a prefix or a group."`
 	Keys   keysCmd    `cmd:"" help:"List the keys of a region."`
 	Clear  clearCmd   `cmd:"" help:"Remove everything from a region."`
-	Forget forgetCmd  `cmd:"" help:"List unreachable members, or remove one from the cluster."`
+	Forget forgetCmd  `cmd:"" help:"List unreachable peers, or remove one from the cluster."`
 	Config configCmd  `cmd:"" help:"Check, show and explain cache.ccf files."`
 	Ports  portsCmd   `cmd:"" help:"List the configured ports, for firewalls."`
 	Doctor doctor.Cmd `cmd:"" help:"Check this host: interfaces, routes, multicast, ports, name, files."`
 	Keygen keygenCmd  `cmd:"" help:"Create or rotate a cluster secret."`
-	Demo   demo.Cmd   `cmd:"" help:"Run and demonstrate a four-process cluster on loopback."`
+	Demo   demo.Cmd   `cmd:"" help:"Run a cluster of two hosts on loopback, to watch and to try."`
 
 	Backup backupCmd `cmd:"" help:"Write the Redis databases to an RDB file."`
 	Import importCmd `cmd:"" help:"Load an RDB file, or copy and follow a running Redis."`

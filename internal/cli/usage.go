@@ -21,6 +21,8 @@ func normalize(args []string) []string {
 		return args
 	}
 	switch args[0] {
+	case "ui":
+		return append([]string{"dashboard"}, args[1:]...)
 	case "help":
 		return append(append([]string{}, args[1:]...), "--help")
 	case "--version", "-version", "-V":

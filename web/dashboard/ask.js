@@ -16,6 +16,17 @@ export const message = err => err instanceof Error ? err.message : String(err)
 
 const key = 'lateral-token'
 
+// lateral dashboard prints a URL with a token. A fragment is never sent, and the token leaves the address bar at once.
+// Unlike a cookie, the storage is not shared with other ports of this host.
+function takeToken() {
+  if (!location.hash.startsWith('#token=')) return false
+  sessionStorage.setItem(key, location.hash.slice('#token='.length))
+  history.replaceState(null, '', location.pathname)
+  return true
+}
+takeToken()
+addEventListener('hashchange', () => { if (takeToken()) location.reload() })
+
 /** @param {Record<string, string>} more */
 export function headers(more = {}) {
   const token = sessionStorage.getItem(key)
@@ -37,7 +48,7 @@ export function signIn() {
     const input = field('#token', 'token')
     input.value = ''
     d.addEventListener('close', () => {
-      sessionStorage.setItem(key, input.value.trim())
+      sessionStorage.setItem(key, input.value.trim().replace(/^http.*#token=/, ''))
       asking = undefined
       done()
     }, { once: true })

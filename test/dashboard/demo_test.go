@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package dashboard
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+
+	"lateral/internal/respclient"
+	"lateral/internal/sleep"
+	"lateral/internal/testutil/lab"
+)
+
+// A terminal is a command of lateral that a user has started, with its input and the lines of its output.
+type terminal struct {
+	t     *testing.T
+	in    io.WriteCloser
+	lines chan string
+}
+
+// startCommand starts lateral. At the end of the test SIGTERM must end it with status 0.
+func startCommand(t *testing.T, args ...string) *terminal {
+	cmd := exec.Command("lateral", args...)
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, printed := io.Pipe()
+	cmd.Stdout = printed
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	c := &terminal{t, in, make(chan string, 1000)}
+	go func() {
+		for scanner := bufio.NewScanner(out); scanner.Scan(); {
+			c.lines <- scanner.Text()
+		}
+	}()
+	t.Cleanup(func() {
+		cmd.Process.Signal(syscall.SIGTERM)
+		if err := cmd.Wait(); err != nil {
+			t.Errorf("lateral %s: %v", args[0], err)
+		}
+		printed.Close()
+	})
+	return c
+}
+
+// expect skips lines until one matches, and returns the submatches.
+func (c *terminal) expect(pattern string) []string {
+	c.t.Helper()
+	for late := time.After(patience); ; {
+		select {
+		case line := <-c.lines:
+			c.t.Log(line)
+			if m := regexp.MustCompile(pattern).FindStringSubmatch(line); m != nil {
+				return m[1:]
+			}
+		case <-late:
+			c.t.Fatalf("no line matches %s", pattern)
+		}
+	}
+}
+
+// answers repeats a Redis request until it gets a reply.
+func answers(t *testing.T, port, want string, request ...string) {
+	t.Helper()
+	lab.Eventually(t, patience, func() error {
+		conn, err := net.Dial("tcp", "127.0.0.1:"+port)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		reply, err := respclient.New(conn, patience).Do(request...)
+		if err != nil || reply.Text != want {
+			return fmt.Errorf("%v on %s: %+v, %v", request, port, reply, err)
+		}
+		return nil
+	})
+}
+
+// TestLiveDemo follows the lines that lateral demo prints, and opens lateral dashboard on one of its hosts.
+func TestLiveDemo(t *testing.T) {
+	b := chromium(t)
+	taken, err := net.Listen("tcp", "127.0.0.1:0") // stands for a Redis
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	usual := strconv.Itoa(taken.Addr().(*net.TCPAddr).Port)
+	demo := startCommand(t, "demo", "--port", usual)
+	first, second := demo.expect(`redis-cli -p (\d+) SET greeting`)[0], demo.expect(`redis-cli -p (\d+) GET greeting`)[0]
+	dir, url := demo.expect(`lateral mesh --runtime-dir (.*)`)[0], demo.expect(`^Dashboard: (.*)`)[0]
+	demo.expect(`^Press Enter to kill host oxgw02`)
+	if first == usual || second == first {
+		t.Fatalf("ports %s and %s, while %s is taken", first, second, usual)
+	}
+	answers(t, first, "OK", "SET", "greeting", "hello")
+	answers(t, second, "hello", "GET", "greeting")
+
+	p := b.tab()
+	if *pictures {
+		sleep.For(t.Context(), 115*time.Second) // fills the plots
+	}
+	p.open(url, 1280, 680, false, false)
+	p.wait(tile("mesh", "All links up") + "&&" + tile("loss", "Nothing lost") + "&&" + tile("agreement", "In sync"))
+	p.wait(shows("#load", `reads [1-9]\S*/s writes [1-9]`) + `&& document.querySelector("#notes").className === "quiet"`)
+	p.save("live.png")
+	p.run(`location.hash = "#regions"`)
+	p.wait(shows("#regions-count", `^\d of \d\d regions`))
+
+	fmt.Fprintln(demo.in)
+	demo.expect(`down: oxgw02/groupware, oxgw02/admindaemon; 2 of 4 nodes run`)
+	p.wait(judged + `.includes("Mesh incomplete")`)
+	answers(t, first, "OK", "SET", "meanwhile", "yes")
+	fmt.Fprintln(demo.in)
+	demo.expect(`back after .*: 7 of 7 links, 4 nodes`)
+	answers(t, second, "yes", "GET", "meanwhile")
+
+	pid, _ := strconv.Atoi(demo.expect(`kill -9 (\d+)`)[0])
+	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	demo.expect(`down: oxgw02/groupware; 3 of 4 nodes run`)
+	fmt.Fprintln(demo.in)
+	demo.expect(`back after .*: 7 of 7 links, 4 nodes`)
+	relayed(t, b, dir)
+}
+
+// relayed opens the addresses that lateral dashboard prints: they need no typing, and do not stay in the address bar.
+func relayed(t *testing.T, b *browser, dir string) {
+	const address = `(http://127\.0\.0\.1:\d+/)(#token=\w+)`
+	reads := startCommand(t, "ui", "--port", "0", "--service", "groupware", "--runtime-dir", dir).expect(address)
+	p := b.tab()
+	p.open(reads[0], 1280, 900, false, false)
+	p.wait(`document.querySelector("#token").open && document.querySelector("#who").textContent === ""`)
+	p.open(reads[0]+reads[1], 1280, 900, false, false)
+	p.wait(judged + `.includes("7 of 7 links, 4 nodes") && !location.href.includes("token") && document.querySelector("#doctor").hidden`)
+
+	writes := startCommand(t, "dashboard", "--write", "--port", "0", "--service", "groupware", "--runtime-dir", dir).expect(address)
+	p.open(writes[0]+writes[1], 1280, 900, false, false)
+	p.wait(`location.href === "` + writes[0] + `dashboard/" && !document.querySelector("#doctor").hidden`)
+	p.run(`document.querySelector("#doctor button").click()`)
+	p.wait(shows("#doctor pre", `failures?`))
+	p.do("Page.navigate", object{"url": "about:blank"})
+}

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"crypto/subtle"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"path"
+	"path/filepath"
+	"strings"
+)
+
+// A Relay brings the dashboard of a service from its socket to a loopback port. Any user and any
+// web page can reach such a port, so all but the page's own files need a token.
+type Relay struct {
+	Dir, Service string // the runtime directory, and the name of the service
+	// Token must be sent as a bearer token. The page takes it from the fragment of its URL, #token=….
+	// An empty one admits no request.
+	Token  string
+	Writes bool // the dashboard's actions are allowed
+}
+
+// Handler serves the dashboard, and nothing else of the service, under the names of this machine.
+func (y Relay) Handler(log *slog.Logger) http.Handler {
+	socket := filepath.Join(y.Dir, y.Service+viewSuffix)
+	if y.Writes {
+		socket = filepath.Join(y.Dir, y.Service+suffix)
+	}
+	proxy := socketProxy(socket, y.Writes, log)
+	return guard(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case !y.allows(r):
+			refuse(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: fmt.Sprintf("%s %.100s", r.Method, r.URL.Path),
+				Why: "only the dashboard is served here", Do: "its actions need lateral dashboard --write; use the command line for all else"})
+		case open(r) || y.hasToken(r):
+			proxy.ServeHTTP(w, r)
+		default:
+			w.Header().Set("WWW-Authenticate", "Bearer")
+			w.Header().Set("Connection", "close")
+			refuse(w, &Failure{Status: http.StatusUnauthorized, Code: "no_entry", Saw: "no token, or a wrong one",
+				Why: "other users of this machine can reach this port", Do: "open the whole address that lateral dashboard has printed"})
+		}
+	}), func(*http.Request) bool { return true })
+}
+
+// allows reports whether a request is one of the dashboard, and within the rights of the relay.
+func (y Relay) allows(r *http.Request) bool {
+	if r.Method == http.MethodPost {
+		return y.Writes && r.URL.Path == "/dashboard/act"
+	}
+	p := r.URL.Path
+	within := p == "/" || p == "/dashboard/" || path.Dir(path.Clean(p)) == "/dashboard"
+	return within && r.Method == http.MethodGet
+}
+
+func (y Relay) hasToken(r *http.Request) bool {
+	word, bearer := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	return bearer && word != "" && subtle.ConstantTimeCompare([]byte(word), []byte(y.Token)) == 1
+}
