@@ -8,10 +8,11 @@ interface View {
   now: string, host: string, service: string, version: string, complete: boolean, expected: number, present: number, nodes: number
   warnings: Warning[], grids: Grid[], missing: MissingView[], java: JavaView[], losses: LossView[], disputes: DisputeView[]
   hosts: { name: string, services: ServiceView[] }[], regions: RegionView[], stable: string[], order?: OrderStatus
+  settings_differ?: boolean, standalone?: boolean
 }
 interface OrderStatus { primary?: string, is_primary?: boolean, problem?: string, partitions?: Partition[] }
 interface Partition { with: string, began: string, ended: string, collisions: number, keys?: string[] }
-interface Warning { kind: 'secret' | 'loopback' | 'note' | 'fault' | 'memory', text: string }
+interface Warning { kind: 'secret' | 'loopback' | 'note' | 'remark' | 'fault' | 'memory', text: string }
 interface Grid { cluster: string, group: string, expected: number, present: number, members: GridMember[], rows?: Cell[][] }
 interface GridMember { name: string, addr?: string, pid?: number, stale?: boolean, up: number, want: number }
 interface Cell { state: 'self' | 'up' | 'missing' | 'none', protocol?: string, lag_ms?: number, most?: boolean, changes?: number }

@@ -35,6 +35,8 @@ type View struct {
 	Stable   []string      `json:"stable"` // per endpoint, the time up to which all changes are replicated to all members, in words
 
 	Order *cache.OrderStatus `json:"order,omitempty"` // of the service that answers; nil without ordered regions
+
+	SettingsDiffer bool `json:"settings_differ,omitempty"` // one of the faults is a setting that changes answers
 }
 
 // The kinds of warnings.
@@ -43,7 +45,8 @@ const (
 	WarnLoopback = "loopback" // there is no secret, but only this machine can connect
 	WarnMemory   = "memory"   // a service is at its memory limit
 	WarnNote     = "note"
-	WarnFault    = "fault" // a cache.Fault: the mesh is not complete
+	WarnRemark   = "remark" // settings differ, and change no answer
+	WarnFault    = "fault"  // a cache.Fault: the mesh is not complete
 )
 
 // A Warning is shown above everything else.

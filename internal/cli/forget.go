@@ -13,17 +13,17 @@ import (
 )
 
 type forgetCmd struct {
-	Member  string `arg:"" optional:"" help:"HOST/SERVICE, HOST/SERVICE.ENDPOINT or a member id."`
+	Member  string `arg:"" optional:"" name:"peer" help:"HOST/SERVICE, HOST/SERVICE.ENDPOINT or an id from the list."`
 	Service string `placeholder:"NAME" help:"This service only; default all on this host."`
 	JSON    bool   `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
 
 func (*forgetCmd) Help() string {
-	return `An unreachable member may still be running behind a partition, so tombstones
-are kept for it and strict regions bypass memory. Without MEMBER, lists the
-unreachable members. With MEMBER, declares to the whole cluster that its process
-has ended. If it is in fact alive, it rejoins as a new member.
+	return `An unreachable peer may still be running behind a partition, so tombstones
+are kept for it and strict regions bypass memory. Without PEER, lists the
+unreachable peers. With PEER, declares to the whole cluster that this node
+has ended. If it is in fact alive, it rejoins as a new node.
 
 Not needed after a clean shutdown, or a restart on the same host and port.
 Exit status: 0 done or none is unreachable, 1 some are unreachable, 2 error.
@@ -94,10 +94,10 @@ func (c *forgetCmd) ask(ctx context.Context) ([]silence, error) {
 
 func (c *forgetCmd) show(out *console.Screen, list []silence) {
 	if len(list) == 0 {
-		out.Printf("no unreachable members\n")
+		out.Printf("no unreachable peers\n")
 		return
 	}
-	t := &console.Table{Head: []string{"service", "endpoint", "member", "id", "effect"}}
+	t := &console.Table{Head: []string{"node", "endpoint", "peer", "id", "effect"}}
 	if c.Member != "" {
 		t.Head[4] = "forgotten"
 	}
@@ -115,6 +115,6 @@ func (c *forgetCmd) show(out *console.Screen, list []silence) {
 	}
 	out.Table("", t)
 	if c.Member == "" {
-		out.Printf("once its machine is gone for good: lateral forget MEMBER\n")
+		out.Printf("once its machine is gone for good: lateral forget PEER\n")
 	}
 }

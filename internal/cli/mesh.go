@@ -14,25 +14,25 @@ import (
 
 type meshCmd struct {
 	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for a complete mesh, showing progress."`
-	Nodes   int           `placeholder:"N" help:"Also require at least N known processes."`
-	Service string        `placeholder:"NAME" help:"Ask this service only."`
+	Nodes   int           `placeholder:"N" help:"Also require at least N known nodes."`
+	Service string        `placeholder:"NAME" help:"Ask this node only."`
 	JSON    bool          `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
 
 func (*meshCmd) Help() string {
-	return `Queries the services on this host, which know the links of all members.
+	return `Queries the nodes on this host, which know the links of all their peers.
 Exit status: 0 every expected link is up (and --nodes is met); 1 something is
 missing, nodes differ in a setting that changes answers, a region takes no writes,
-or a service cannot keep its data on disk; 2 no service answered.
+or a node cannot keep its data on disk; 2 no node answered.
 
 So that a setting can be changed host by host, --wait prints different settings
-but does not fail for them in the first ten minutes of a service on this host.
+but does not fail for them in the first ten minutes of a node on this host.
 
 Examples:
 
   lateral mesh
-  lateral mesh --wait 30s --nodes 4       in a start script: two hosts, two services each
+  lateral mesh --wait 30s --nodes 4       in a start script: two hosts, two nodes each
   lateral mesh --json | jq '.missing'`
 }
 

@@ -20,8 +20,8 @@ type statsCmd struct {
 }
 
 func (*statsCmd) Help() string {
-	return `Shows each service's regions with sizes and counters, its endpoints with the lag
-of each peer, and changes that could not be exchanged with Java nodes. An observer
+	return `Shows each node's regions with sizes and counters, its peers with the lag
+of each, and changes that could not be exchanged with Java nodes. An observer
 (ListenOnly) adds each Java node's traffic and the number of conflicting keys.
 --json prints the same as GET /v1/status.
 
@@ -68,52 +68,82 @@ func (c *statsCmd) Run(ctx context.Context, s *console.Streams) error {
 	return nil
 }
 
-// printStats prints the status of a service.
+// printStats prints the status of a node.
 func printStats(s *console.Screen, st cache.Status) {
 	s.Printf("%s  pid %d, version %s, up %s\n", s.Paint(console.Bold, st.Host+"/"+st.Service), st.PID, st.Version, st.Now.Sub(st.Started).Round(time.Second))
-	t := &console.Table{Head: []string{"region", "mode", "elements", "bytes", "hits", "misses", "puts", "removes", "evicted", "expired", "received", "outdated", "synced"},
-		Right: map[int]bool{2: true, 3: true, 4: true, 5: true, 6: true, 7: true, 8: true, 9: true, 10: true, 11: true, 12: true}}
-	java := javaRegions(&st)
+	printMemory(s, &st.Memory)
+	printPersistence(s, st.Persistence, st.Now)
+	if len(st.Warnings) > 0 {
+		s.Printf("  %s\n", s.Paint(console.Yellow, fmt.Sprintf("configuration messages: %d (lateral config check)", len(st.Warnings))))
+	}
+	printRegions(s, &st)
+	printEvents(s, st.Regions)
+	printDisks(s, st.Regions)
+	printRemotes(s, st.Regions)
+	for i := range st.Endpoints {
+		printEndpoint(s, &st.Endpoints[i], st.Now)
+	}
+}
+
+// printSection prints a table under a heading, unless it has no rows.
+func printSection(s *console.Screen, heading string, t *console.Table) {
+	if len(t.Rows) > 0 {
+		s.Printf("\n  %s\n", s.Paint(console.Bold, heading))
+		s.Table("  ", t)
+	}
+}
+
+// printRegions prints the sizes and counters of regions. Those of replication are left out while all are zero.
+func printRegions(s *console.Screen, st *cache.Status) {
+	const ownColumns = 10
+	t := &console.Table{Right: map[int]bool{}, Head: []string{"region", "mode", "elements", "bytes", "hits", "misses",
+		"puts", "removes", "evicted", "expired", "received", "outdated", "synced"}}
+	for i := 2; i < len(t.Head); i++ {
+		t.Right[i] = true
+	}
+	java, replicated := javaRegions(st), false
 	for _, r := range st.Regions {
 		x := r.Stats
 		mode := r.Mode
 		if gens := java[r.Region]; len(gens) > 0 {
 			mode += " with " + strings.Join(gens, ", ")
 		}
-		t.Add(r.Region, mode, r.Elements, console.Bytes(r.Bytes), x.Hits+x.AuxHits, x.Misses, x.Puts, x.Removes, x.Evictions, x.Expired+x.Shrunk, x.Received, x.Stale, x.SyncIn)
+		t.Add(r.Region, mode, r.Elements, console.Bytes(r.Bytes), x.Hits+x.AuxHits, x.Misses,
+			x.Puts, x.Removes, x.Evictions, x.Expired+x.Shrunk, x.Received, x.Stale, x.SyncIn)
+		replicated = replicated || x.Received+x.Stale+x.SyncIn > 0
 	}
-	s.Table("  ", t)
-	printMemory(s, &st.Memory)
-	printPersistence(s, st.Persistence, st.Now)
-	printEvents(s, st.Regions)
+	for !replicated && len(t.Head) > ownColumns {
+		t.Drop(len(t.Head) - 1)
+	}
+	printSection(s, "Regions, with counts since the start", t)
+	if replicated {
+		s.Printf("  %s\n", s.Paint(console.Faint, "received: changes from peers; outdated: ignored, as a newer version was here; synced: copied to catch up"))
+	}
 	if len(java) > 0 {
 		s.Printf("  with jcs-…: Java nodes share the region. They have no versions and no authentication; on each, the last write to arrive wins\n")
 	}
-	printDisks(s, st.Regions)
-	printRemotes(s, st.Regions)
-	for _, e := range st.Endpoints {
-		s.Printf("  endpoint %s, cluster %s, listens on %s, %s\n", s.Paint(console.Bold, e.Endpoint), e.Cluster, console.OrDash(e.Listen), e.Discovery)
-		s.Printf("    log: %s of %s, changes %d to %d\n", console.Bytes(int64(e.Log.Bytes)), console.Bytes(int64(e.Log.Limit)), e.Log.First, e.Log.Next)
-		s.Printf("    %s\n", inspect.StableText(e.Stable))
-		for _, l := range e.Leases {
-			if l.Why != "" {
-				s.Printf("    %s: no lease from %s: %s\n", s.Paint(console.Yellow, "strict regions bypass memory"), inspect.LeaseName(l), l.Why)
-			}
-		}
-		printObserved(s, &e, st.Now)
-		printLosses(s, &e, st.Now)
-		if len(e.Links) == 0 {
-			continue
-		}
-		t := &console.Table{Head: []string{"peer", "protocol", "dir", "lag", "behind", "shared regions", "clock skew", "up"}, Right: map[int]bool{5: true}}
-		for _, l := range e.Links {
-			t.Add(inspect.PartyName(l.To), l.Protocol, l.Direction, inspect.LagText(l.Lag), inspect.BehindText(l), len(l.Regions), l.Skew.Round(time.Millisecond), st.Now.Sub(l.Since).Round(time.Second))
-		}
+}
+
+// printEndpoint prints one port of a node with its peers.
+func printEndpoint(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
+	s.Printf("\n  %s, cluster %s, listens on %s, %s\n", s.Paint(console.Bold, "Peers of endpoint "+e.Endpoint), e.Cluster, console.OrDash(e.Listen), e.Discovery)
+	t := &console.Table{Head: []string{"peer", "protocol", "dir", "lag", "behind", "shared regions", "clock skew", "up"}, Right: map[int]bool{5: true}}
+	for _, l := range e.Links {
+		t.Add(inspect.PartyName(l.To), l.Protocol, l.Direction, inspect.LagText(l.Lag), inspect.BehindText(l, e.Stable),
+			len(l.Regions), l.Skew.Round(time.Millisecond), now.Sub(l.Since).Round(time.Second))
+	}
+	if len(t.Rows) > 0 {
 		s.Table("    ", t)
 	}
-	if len(st.Warnings) > 0 {
-		s.Printf("  %s\n", s.Paint(console.Yellow, fmt.Sprintf("configuration messages: %d (lateral config check)", len(st.Warnings))))
+	s.Printf("    %s\n", inspect.StableText(e.Stable))
+	s.Printf("    recent changes, kept for peers that reconnect: %s of %s\n", console.Bytes(int64(e.Log.Bytes)), console.Bytes(int64(e.Log.Limit)))
+	for _, l := range e.Leases {
+		if l.Why != "" {
+			s.Printf("    %s: no lease from %s: %s\n", s.Paint(console.Yellow, "strict regions bypass memory"), inspect.LeaseName(l), l.Why)
+		}
 	}
+	printObserved(s, e, now)
+	printLosses(s, e, now)
 }
 
 // printMemory prints the use of the memory limit, unless the service is of a version that has none.
@@ -160,9 +190,7 @@ func printDisks(s *console.Screen, regions []cache.RegionStatus) {
 			t.Add(r.Region, d.Name, d.Elements, console.Bytes(d.Bytes), console.Bytes(d.FileBytes), d.Hits, d.Misses, d.Written, d.Evicted, d.Lost, d.Queued, strings.Join(inspect.DiskEvents(d), ", "))
 		}
 	}
-	if len(t.Rows) > 0 {
-		s.Table("  ", t)
-	}
+	printSection(s, "Disk tiers", t)
 }
 
 // lossNames explain each kind of loss.
@@ -277,9 +305,7 @@ func printRemotes(s *console.Screen, regions []cache.RegionStatus) {
 			t.Add(r.Region, d.Name, inspect.ServerText(d), d.Hits, d.Misses, d.Written, d.Removed, d.Invalidations, d.Dropped, d.Lost, d.Queued, d.Lag.Round(time.Millisecond), strings.Join(inspect.RemoteEvents(d), ", "))
 		}
 	}
-	if len(t.Rows) > 0 {
-		s.Table("  ", t)
-	}
+	printSection(s, "Remote tiers", t)
 }
 
 // printEvents prints the rare events of each region.
@@ -296,7 +322,5 @@ func printEvents(s *console.Screen, regions []cache.RegionStatus) {
 		}
 		t.Add(r.Region, most, now, strings.Join(parts, ", "))
 	}
-	if len(t.Rows) > 0 {
-		s.Table("  ", t)
-	}
+	printSection(s, "Staleness and rare events", t)
 }

@@ -21,7 +21,7 @@ type topCmd struct {
 	Sort     string        `enum:"region,elements,bytes,gets,hits,puts,removes,evicted,received,stale" default:"gets" placeholder:"COLUMN" help:"Sort regions by region, elements, bytes, gets, hits, puts, removes, evicted, received or stale."`
 	Interval time.Duration `default:"2s" placeholder:"DUR" help:"Time between updates."`
 	N        int           `short:"n" placeholder:"N" help:"Print N reports and exit. Without a terminal the default is 1."`
-	Service  string        `placeholder:"NAME" help:"This service only; default all of this host."`
+	Service  string        `placeholder:"NAME" help:"This node only; default all of this host."`
 	inspect.Locator
 
 	hour *hour
@@ -29,7 +29,7 @@ type topCmd struct {
 
 func (*topCmd) Help() string {
 	return `Shows the dashboard's overview of the cluster (mesh, agreement, loss and speed,
-each with its last hour), then the regions and links of the local services, and
+each with its last hour), then the regions and links of the local nodes, and
 conflicting keys of observed Java nodes (ListenOnly). Keys: r e b g h p d v c s
 sort by a column, q quits. A narrow window has fewer columns. With -n, or if the
 output is not a terminal, it prints one report per interval.

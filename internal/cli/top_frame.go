@@ -23,7 +23,7 @@ var disputeRanks = []int{3, 0, 0, 1, 2}
 // disputes lists the keys to which Java nodes gave different values, the last
 // written first. An endpoint with ListenOnly finds them.
 func (f *frame) disputes(now *look) *console.Table {
-	t := &console.Table{Head: []string{"service", "region", "disputed key", "Java nodes, last writer first", "apart"}, Right: map[int]bool{4: true}}
+	t := &console.Table{Head: []string{"node", "region", "disputed key", "Java nodes, last writer first", "apart"}, Right: map[int]bool{4: true}}
 	for _, n := range now.nodes {
 		for _, e := range n.Endpoints {
 			if e.Observed == nil || e.Observed.Crossed == 0 {
@@ -64,7 +64,7 @@ func (f *frame) draw(now, before *look) []byte {
 	s := &console.Screen{Writer: &b, Colours: f.colours, Width: f.width}
 	f.summary(s, now)
 	f.persistence(s, now)
-	f.hour(s, now.hour)
+	f.hour(s, now)
 	s.Printf("\n")
 	rows := rowsOf(now, before)
 	f.by.order(rows)
@@ -94,12 +94,12 @@ func (f *frame) summary(s *console.Screen, now *look) {
 		}
 	}
 	if len(now.nodes) == 0 {
-		s.Printf("%s\n", s.Paint(console.Red, f.cut("no service answers")))
+		s.Printf("%s\n", s.Paint(console.Red, f.cut("no node answers")))
 		return
 	}
 	r := inspect.Report{MeshStatus: now.mesh}
 	c := console.Green
-	text := fmt.Sprintf("%s  services here: %d, %s", at.Format("15:04:05"), len(now.nodes), r.Summary())
+	text := fmt.Sprintf("%s  nodes here: %d, %s", at.Format("15:04:05"), len(now.nodes), r.Summary())
 	if len(now.silent) > 0 {
 		text += ", not answering: " + strings.Join(now.silent, ", ")
 	}
@@ -165,7 +165,7 @@ func (f *frame) regions(s *console.Screen, rows []topRow) {
 var linkRanks = []int{2, 0, 0, 3, 1, 4}
 
 func (f *frame) links(now *look) *console.Table {
-	t := &console.Table{Head: []string{"service", "peer", "lag", "behind", "latency (p50, p99, max)", "clock skew"}}
+	t := &console.Table{Head: []string{"node", "peer", "lag", "behind", "latency (p50, p99, max)", "clock skew"}}
 	for _, n := range now.nodes {
 		for _, e := range n.Endpoints {
 			for _, l := range e.Links {
@@ -173,7 +173,7 @@ func (f *frame) links(now *look) *console.Table {
 				if l.Lag.Millis > 1000 && l.Lag.Changes > 0 {
 					lag.Color = console.Yellow
 				}
-				t.Add(n.Service, console.Printable(inspect.PartyName(l.To)), lag, inspect.BehindText(l), inspect.TravelText(l.Travel.Minute), skewText(l))
+				t.Add(n.Service, console.Printable(inspect.PartyName(l.To)), lag, inspect.BehindText(l, e.Stable), inspect.TravelText(l.Travel.Minute), skewText(l))
 			}
 		}
 	}

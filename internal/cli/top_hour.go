@@ -12,6 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/console"
 	"lateral/internal/history"
+	"lateral/internal/inspect"
 	"lateral/web"
 )
 
@@ -57,13 +58,14 @@ var levelCells = map[history.Level]console.Cell{
 }
 
 // hour prints the four answers with their plots, then the worst finding and the latest events.
-func (f *frame) hour(s *console.Screen, h *hour) {
+func (f *frame) hour(s *console.Screen, now *look) {
+	h := now.hour
 	if h == nil || f.height > 0 && f.height < 20 { // a low window is left to the regions
 		return
 	}
 	line := func(c console.Color, text string) { s.Printf("%s\n", s.Paint(c, f.cut(console.Printable(text)))) }
 	if h.err != nil {
-		line(console.Faint, "no history (the service may be an older version): "+h.err.Error())
+		line(console.Faint, "no history (the node may be an older version): "+h.err.Error())
 		return
 	}
 	cells := 30
@@ -76,6 +78,7 @@ func (f *frame) hour(s *console.Screen, h *hour) {
 		if i < 0 {
 			continue
 		}
+		tile = now.corrected(tile)
 		chart, state := &h.timeline.Charts[i], levelCells[tile.Level]
 		state.Text += tile.Headline
 		plot, peak := sparkline(chart, cells)
@@ -92,6 +95,21 @@ func (f *frame) hour(s *console.Screen, h *hour) {
 	for _, e := range h.timeline.Events[max(len(h.timeline.Events)-topEvents, 0):] {
 		line(console.Faint, time.Unix(e.Since, 0).Format(time.TimeOnly)+"  "+e.Saw)
 	}
+}
+
+// corrected keeps a tile from being green beside a fault that only the status of nodes shows.
+// The dashboard's overview.js does the same.
+func (l *look) corrected(t history.Tile) history.Tile {
+	if t.Level != history.OK {
+		return t
+	}
+	switch {
+	case t.Topic == history.TopicMesh && !l.mesh.Complete:
+		t.Level, t.Headline, t.Detail = history.Failure, "Incomplete", "lateral mesh says why"
+	case t.Topic == history.TopicAgreement && inspect.SettingsDiffer(l.mesh.Faults):
+		t.Level, t.Headline, t.Detail = history.Failure, "Settings differ", "nodes may answer differently; lateral mesh names the settings"
+	}
+	return t
 }
 
 // sparkline draws the maximum of a chart's lines. A dot is a time without data.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"lateral/cache"
 	"lateral/internal/history"
 )
 
@@ -33,6 +34,16 @@ func TestTopHour(t *testing.T) {
 	for line := range strings.Lines(text) {
 		if utf8.RuneCountInString(line) > 80 {
 			t.Errorf("too wide: %s", line)
+		}
+	}
+}
+
+// TestTilesBesideFaults: nodes with different database maps have all links, and equal regions.
+func TestTilesBesideFaults(t *testing.T) {
+	l := &look{mesh: cache.MeshStatus{Faults: []cache.Fault{{Kind: cache.FaultSettings}}}}
+	for topic, want := range map[string]string{history.TopicMesh: "Incomplete", history.TopicAgreement: "Settings differ", history.TopicLoss: ""} {
+		if got := l.corrected(history.Tile{Topic: topic}); got.Headline != want || (got.Level == history.OK) != (want == "") {
+			t.Errorf("%+v, want %q", got, want)
 		}
 	}
 }

@@ -84,7 +84,7 @@ type column struct {
 }
 
 var columns = []column{
-	{name: "service", head: "service", rank: 5, text: func(r *topRow) string { return r.service }},
+	{name: "service", head: "node", rank: 5, text: func(r *topRow) string { return r.service }},
 	{name: "region", head: "region", key: 'r', text: func(r *topRow) string { return console.Printable(r.now.Region) }},
 	{name: "mode", head: "mode", rank: 7, text: func(r *topRow) string { return r.now.Mode }},
 	{name: "elements", head: "elements", key: 'e', rank: 1, right: true, text: func(r *topRow) string { return fmt.Sprint(r.now.Elements) },

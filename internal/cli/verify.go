@@ -16,14 +16,14 @@ import (
 
 type verifyCmd struct {
 	Region string `arg:"" optional:"" help:"This region only."`
-	Repair bool   `help:"Repair differences by a sync with every member, and verify again."`
+	Repair bool   `help:"Repair differences by a sync with every peer, and verify again."`
 	inspect.Selector
 }
 
 func (*verifyCmd) Help() string {
-	return `Compares the replicated regions of all members while writes continue. "Equal"
-means that every member has every write made before the command. Differences are
-listed by key and member. If a member does not answer, the result is never
+	return `Compares the replicated regions of all nodes while writes continue. "Equal"
+means that every node has every write made before the command. Differences are
+listed by key and node. If a node does not answer, the result is never
 "equal". Exit status: 0 equal, 1 different, 2 unknown or not applicable.
 
 On an observer (ListenOnly) it lists the keys that Java nodes wrote concurrently
@@ -117,11 +117,11 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 		if r.More {
 			n = "at least " + n
 		}
-		s.Printf("%s: %s\n", name, s.Paint(console.Red, fmt.Sprintf("different in %s elements; %d of %d members answered, at %s", n, asked, len(r.Members), r.At.Format(time.RFC3339Nano))))
+		s.Printf("%s: %s\n", name, s.Paint(console.Red, fmt.Sprintf("different in %s elements; %d of %d nodes answered, at %s", n, asked, len(r.Members), r.At.Format(time.RFC3339Nano))))
 	default:
 		text := "not applicable"
 		if len(r.Members) > 0 {
-			text = fmt.Sprintf("unknown: %d of %d members answered", asked, len(r.Members))
+			text = fmt.Sprintf("unknown: %d of %d nodes answered", asked, len(r.Members))
 		}
 		s.Printf("%s: %s\n", name, s.Paint(console.Yellow, text))
 	}
@@ -131,7 +131,7 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 	if len(r.Differences) == 0 {
 		return
 	}
-	t := &console.Table{Head: []string{"key", "member", "holds", "version", "writer"}}
+	t := &console.Table{Head: []string{"key", "node", "holds", "version", "writer"}}
 	for _, d := range r.Differences {
 		key := d.String()
 		for _, h := range d.Held {

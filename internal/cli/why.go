@@ -51,7 +51,7 @@ func (c *whyCmd) Run(ctx context.Context, s *console.Streams) error {
 
 func printExplanation(s *console.Screen, x *cache.Explanation) {
 	s.Printf("%s in region %s (%s)\n", s.Paint(console.Bold, console.Escape(x.KeyName.String())), console.Escape(x.Region), x.Mode)
-	t := &console.Table{Head: []string{"member", "holds", "version", "writer", "age", "left", "last access", "bytes"}, Right: map[int]bool{7: true}}
+	t := &console.Table{Head: []string{"node", "holds", "version", "writer", "age", "left", "last access", "bytes"}, Right: map[int]bool{7: true}}
 	for _, h := range x.Held {
 		if h.Err != "" {
 			t.Add(h.Member, console.Cell{Text: h.Err, Color: console.Yellow}, "", "", "", "", "", "")

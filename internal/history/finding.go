@@ -58,6 +58,7 @@ const (
 	kindStalled   = "stalled"
 	kindApart     = "apart"
 	kindRefusing  = "refusing"
+	kindFragile   = "fragile"
 	kindBehind    = "behind"
 	kindDiffer    = "differ"
 	kindEvicting  = "evicting"
@@ -74,22 +75,24 @@ const (
 // The effect of a missing link and the first step, here and in lateral doctor.
 const (
 	LinkWhy = "changes are not delivered between the ends of a missing link"
-	LinkDo  = "lateral doctor --cluster tests each pair of members in both directions"
+	LinkDo  = "lateral doctor --cluster tests each pair of nodes in both directions"
 )
 
 // advice has the texts of each kind. NAME stands for the subject.
 var advice = map[string]struct{ topic, headline, why, do string }{
 	kindDown:     {TopicMesh, "Links missing", LinkWhy, "check that NAME is running; it reconnects by itself. " + LinkDo},
-	kindStalled:  {TopicMesh, "Link stalled", "the process is paused or overloaded, or the network drops its packets; the link is closed after LinkTimeout", LinkDo},
+	kindStalled:  {TopicMesh, "Link stalled", "the node is paused or overloaded, or the network drops its packets; the link is closed after LinkTimeout", LinkDo},
 	kindApart:    {TopicMesh, "Isolated", LinkWhy, "run lateral doctor on NAME"},
-	kindRefusing: {TopicMesh, "Commands refused", "every command needs one group with a majority of its voters", "start or reconnect the missing members. If their processes have ended: lateral recover NAME"},
-	kindBehind: {TopicAgreement, "Not confirmed", "that member may serve stale values, and tombstones are kept until it has caught up",
+	kindRefusing: {TopicMesh, "Commands refused", "every command needs one group with a majority of its voters", "start or reconnect the missing nodes. If they have ended for good: lateral recover NAME"},
+	kindFragile: {TopicMesh, "No spare host", "the region has lost voters, and the loss of one more host can stop it",
+		"start the node that has left, or one on another host; lateral mesh lists the voters"},
+	kindBehind: {TopicAgreement, "Not confirmed", "that node may serve stale values, and tombstones are kept until it has caught up",
 		"restore its links. If it is gone for good: lateral forget NAME"},
-	kindDiffer: {TopicAgreement, "Replicas differ", "clients get different answers from different members", "lateral verify NAME lists the keys; --repair resyncs them"},
+	kindDiffer: {TopicAgreement, "Replicas differ", "clients get different answers from different nodes", "lateral verify NAME lists the keys; --repair resyncs them"},
 	kindEvicting: {TopicLoss, "Evicting", "the region is full, so elements are removed before they expire; an evicted session is a logged-out user",
-		"raise MaxObjects or MaxBytes of NAME on all members, or maxmemory if their memory is full; or shorten the lifetime of its elements"},
+		"raise MaxObjects or MaxBytes of NAME on all nodes, or maxmemory if their memory is full; or shorten the lifetime of its elements"},
 	kindDropped: {TopicLoss, "Region cleared", "invalidations may have been missed, so the region was emptied rather than served stale; reads miss until it is refilled",
-		"look for a crashed member or a missing link at that time; a larger LogBytes covers longer outages"},
+		"look for a crashed node or a missing link at that time; a larger LogBytes covers longer outages"},
 	kindSkewed: {TopicLoss, "Changes rejected", "the writer's clock is more than MaxClockSkew ahead", "synchronise the clocks; lateral doctor --cluster shows their offsets"},
 	kindTier:   {TopicLoss, "Writes dropped", "the disk or remote tier is failing or cannot keep up", "lateral doctor checks the tiers; lateral stats shows their queues"},
 	kindColliding: {TopicLoss, "Writes collide", "in a replicated region each node decides alone, so counters, locks and queues go wrong",
@@ -97,8 +100,8 @@ var advice = map[string]struct{ topic, headline, why, do string }{
 	kindPartition: {TopicLoss, "Partition merged", "each side had its own primary, so a lock may have been granted twice, or a job run twice",
 		"lateral mesh lists the keys. Where that must not happen, use Mode=exact"},
 	kindSlow: {TopicSpeed, "Slow peer", "reads there are stale for that long, and writes that wait for acknowledgements are delayed",
-		"check CPU, swap and network of NAME; of two members that report each other, begin with the one that more members report"},
-	kindExcluded: {TopicSpeed, "Left out", "writes with Acks=linked go on without that member; it is unready and holds its own clients back until it has caught up",
+		"check CPU, swap and network of NAME; of two nodes that report each other, begin with the one that more peers report"},
+	kindExcluded: {TopicSpeed, "Left out", "writes with Acks=linked go on without that node; it is unready and holds its own clients back until it has caught up",
 		"check CPU, swap and network of NAME; lateral doctor --cluster tests whether large packets pass"},
 	kindRequests: {TopicSpeed, "Slow requests", "requests wait for acknowledgements, a disk, a remote tier or the CPU", "look for a slow peer first, then at the load of NAME"},
 }
@@ -191,9 +194,9 @@ func Remedy(e *cache.Explanation) string {
 	}
 	switch {
 	case own.Bypassed || slices.ContainsFunc(e.Held, func(h cache.Holding) bool { return h.Err != "" }):
-		return "a member is unreachable. " + LinkDo
+		return "a peer is unreachable. " + LinkDo
 	case coherence.Mode(e.Mode).Replicated() && slices.ContainsFunc(e.Held, differs):
-		return "the members differ. If that lasts: " + strings.ReplaceAll(advice[kindDiffer].do, "NAME", e.Region)
+		return "the nodes differ. If that lasts: " + strings.ReplaceAll(advice[kindDiffer].do, "NAME", e.Region)
 	case own.State == cache.KnownLive:
 		return "if this value is stale, its source was changed without an update or removal of the key: remove the key, and fix that writer"
 	case own.Removed() || own.State == cache.KnownForgotten:

@@ -76,6 +76,11 @@ func (m *Monitor) pulse(endpoints []Endpoint) (p pulse) {
 	for _, f := range append(linkFindings(m.name, endpoints), m.replicas.findings()...) {
 		p.Findings = append(p.Findings, m.journal.observe(now, f))
 	}
+	for _, f := range m.recorder.findings {
+		if f.Kind == kindRefusing || f.Kind == kindFragile { // states, which end with the sample that finds them gone
+			p.Findings = append(p.Findings, m.journal.observe(now, f))
+		}
+	}
 	for _, f := range m.journal {
 		if f.Kind == kindColliding && m.recorder.regions[f.Subject].collisions == 0 {
 			continue // it is from before a restart, which may have changed the mode
@@ -182,16 +187,16 @@ func (m *Monitor) Health(ctx context.Context) Health {
 }
 
 func tiles(sum *pulse, members int, replicas comparison) []Tile {
-	mesh := Tile{TopicMesh, "Mesh", OK, "All links up", count(members, "member")}
+	mesh := Tile{TopicMesh, "Mesh", OK, "All links up", count(members, "node")}
 	agreement := Tile{TopicAgreement, "Agreement", OK, "In sync", "all peers confirm changes within " + Seconds.Format(sum.Delay.Seconds())}
 	loss := Tile{TopicLoss, "Loss", OK, "Nothing lost", "no evictions, no dropped changes"}
 	speed := Tile{TopicSpeed, "Speed", OK, "Nothing slow", "slowest link: " + Seconds.Format(sum.Delay.Seconds())}
 	if members == 1 {
-		mesh.Headline, mesh.Detail = "Single node", "no other Lateral member is linked"
+		mesh.Headline, mesh.Detail = "Single node", "no Lateral peer is linked"
 		agreement.Headline, agreement.Detail, speed.Detail = "No replicas", "nothing to compare", "no links to measure"
 	}
 	if sum.Unconfirmed {
-		agreement.Level, agreement.Headline, agreement.Detail = Warning, advice[kindBehind].headline, "waiting for all members to confirm the latest changes"
+		agreement.Level, agreement.Headline, agreement.Detail = Warning, advice[kindBehind].headline, "waiting for all peers to confirm the latest changes"
 	} else {
 		agreement.Detail += replicas.summary()
 	}

@@ -166,3 +166,43 @@ func TestExactRegionWithoutMajority(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+// An exactFake is a node with one exact region.
+type exactFake struct {
+	fake
+	now   time.Time
+	group cache.ExactStatus
+}
+
+func (f *exactFake) Now() time.Time    { return f.now }
+func (f *exactFake) Regions() []Region { return []Region{f} }
+func (f *exactFake) Counters() cache.RegionStatus {
+	return cache.RegionStatus{Region: "R", Exact: &f.group}
+}
+
+// TestExactRegionOnTheMeshTile: all links may be up while a region has lost its spare host, or its majority.
+func TestExactRegionOnTheMeshTile(t *testing.T) {
+	f := &exactFake{now: time.Unix(epoch, 0)}
+	m := New("a", "1", f)
+	for i, c := range []struct {
+		group cache.ExactStatus
+		want  string
+	}{
+		{cache.ExactStatus{}, "All links up"}, // two hosts, as it was set up
+		{cache.ExactStatus{SurvivesHosts: 1}, "All links up"},
+		{cache.ExactStatus{}, "No spare host"},
+		{cache.ExactStatus{Problem: "no majority"}, "Commands refused"},
+		{cache.ExactStatus{SurvivesHosts: 1}, "All links up"},
+	} {
+		f.group = c.group
+		for range 2 {
+			f.now = f.now.Add(time.Second)
+			m.record()
+		}
+		p := m.pulse(nil)
+		p.Findings = mergeFindings(observedBy("a", p.Findings))
+		if got := tiles(&p, 2, m.replicas)[0]; got.Headline != c.want {
+			t.Errorf("step %d: %+v, want %s", i, got, c.want)
+		}
+	}
+}

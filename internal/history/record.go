@@ -39,6 +39,8 @@ type regionTotals struct {
 	gets, hits, writes, evicted, dropped, skewed, unstored, conflicts, collisions, tierErrors uint64
 
 	refusing bool // an exact region cannot carry out commands
+	robust   bool // it has at some time been able to survive the loss of a host
+	fragile  bool // it works, but has lost that ability
 }
 
 func newRecorder() recorder {
@@ -123,6 +125,10 @@ func totalsOf(st *cache.RegionStatus) regionTotals {
 func (r *recorder) region(st *cache.RegionStatus) {
 	name := st.Region
 	is, was := totalsOf(st), r.regions[name]
+	if x := st.Exact; x != nil {
+		is.robust = was.robust || x.SurvivesHosts > 0
+		is.fragile = is.robust && x.Problem == "" && x.SurvivesHosts == 0
+	}
 	r.regions[name] = is
 	r.values[key{size, name}] = float32(st.Bytes)
 	r.rate(key{gets, name}, is.gets, was.gets)
@@ -135,6 +141,9 @@ func (r *recorder) region(st *cache.RegionStatus) {
 	}
 	if is.refusing && was.refusing { // an election is over before the second sample
 		found(kindRefusing, Failure, "refuses commands", st.Exact.Problem)
+	}
+	if is.fragile && was.fragile {
+		found(kindFragile, Warning, "has no spare host", "")
 	}
 	if r.rate(key{lost, name}, is.evicted, was.evicted) > 0 {
 		level := Warning

@@ -146,7 +146,7 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 
 func charts(p plotter, overview bool) []Chart {
 	out := []Chart{
-		{TopicMesh, "Members that cannot reach a peer", Count, 2, p.byLabel(down)},
+		{TopicMesh, "Nodes that cannot reach a peer", Count, 2, p.byLabel(down)},
 		{TopicAgreement, "Age of unconfirmed changes", Seconds, 1, []Line{p.line("at most", p.sum(behind))}},
 		{TopicLoss, "Evicted or dropped elements, and collisions", Rate, 1, p.byLabel(lost)},
 		{TopicSpeed, "Replication lag by peer", Seconds, 0.1, p.byLabel(delay)},
@@ -166,7 +166,7 @@ func charts(p plotter, overview bool) []Chart {
 		{"roundtrip", "Replication latency", Seconds, 1e-3, p.percentiles(roundTrip)},
 		{"sent", "Bytes sent to peers per second", Bytes, 1024, p.byLabel(sent)},
 		{"faults", "Faults", Rate, 1, p.byLabel(faults)},
-		{"members", "Members reporting", Count, 2, []Line{p.line("members", p.recorded)}},
+		{"members", "Nodes reporting", Count, 2, []Line{p.line("nodes", p.recorded)}},
 	}...)
 }
 

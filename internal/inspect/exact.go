@@ -56,10 +56,12 @@ func (x *Exact) Roles() string {
 	return strings.Join(all, ", ")
 }
 
+func (x *Exact) rolesNote() string { return "exact region " + x.Region + ": " + x.Roles() }
+
 // GoodNews returns those of the notes that only describe the groups of exact regions, and ask for nothing.
 func (r *Report) GoodNews() (notes []string) {
 	for _, x := range r.Exact {
-		notes = append(notes, "exact region "+x.Region+": "+x.Roles())
+		notes = append(notes, x.rolesNote())
 		if x.Problem == "" { // a warning of its own says so if it survives nothing
 			notes = append(notes, x.Summary())
 		}

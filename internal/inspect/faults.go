@@ -67,3 +67,8 @@ func (r *Report) faultsText() (text string) {
 	}
 	return text
 }
+
+// SettingsDiffer reports whether nodes differ in a setting that changes answers.
+func SettingsDiffer(faults []cache.Fault) bool {
+	return slices.ContainsFunc(faults, func(f cache.Fault) bool { return f.Kind == cache.FaultSettings })
+}

@@ -78,7 +78,7 @@ func javaLimits(nodes []cache.Status) (notes []string) {
 }
 
 func observerNote(n *cache.Status, e *cache.EndpointStatus) string {
-	note := fmt.Sprintf("%s/%s %s is an observer (ListenOnly): not a member of the mesh; only Java nodes open connections to it", n.Host, n.Service, e.Endpoint)
+	note := fmt.Sprintf("%s/%s %s is an observer (ListenOnly): not part of the mesh; only Java nodes open connections to it", n.Host, n.Service, e.Endpoint)
 	if o := e.Observed; o != nil && o.Crossed > 0 {
 		note += fmt.Sprintf("; the nodes disagree on %d of %d keys: lateral verify --service %s", o.Crossed, o.Keys, n.Service)
 	}

@@ -5,6 +5,7 @@ package inspect
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -12,14 +13,31 @@ import (
 	"lateral/internal/console"
 )
 
-// printReplicated prints for each endpoint of this host up to which time all
-// members have all changes. It leaves out endpoints that only await the first
-// progress report of a connected peer, which needs no action.
-func printReplicated(s *console.Screen, list []Replicated) {
-	for _, e := range list {
-		if e.Stable.Known || !e.Stable.Linked || e.Stable.Holder == "" {
-			s.Printf("%s: %s\n", e.Name, StableText(e.Stable))
+// printReplicated prints for each endpoint of this host up to which time all peers have all
+// changes, unless that is as usual.
+func printReplicated(s *console.Screen, r *Report) {
+	for _, e := range r.Replicated {
+		st := e.Stable
+		current := st.Linked && (!st.Known || st.Millis < 2*usualDelay.Milliseconds())
+		alone := st.Holder == ""
+		if (alone && !r.Complete) || (!alone && !current) {
+			s.Printf("%s: %s\n", e.Name, StableText(st))
 		}
+	}
+}
+
+// printNotes prints the notes. The voters of an exact region continue the line about what it survives.
+func printNotes(s *console.Screen, r *Report) {
+	notes := slices.Clone(r.Notes)
+	for _, x := range r.Exact {
+		summary, roles := slices.Index(notes, x.Summary()), slices.Index(notes, x.rolesNote())
+		if x.Problem == "" && summary >= 0 && roles >= 0 {
+			notes[summary] += ": " + x.Roles()
+			notes = slices.Delete(notes, roles, roles+1)
+		}
+	}
+	for _, n := range notes {
+		s.Printf("%s\n", n)
 	}
 }
 
@@ -44,20 +62,22 @@ func Print(s *console.Screen, r *Report) {
 		s.Table("  ", t)
 	}
 	s.Printf("\n")
-	printReplicated(s, r.Replicated)
+	printReplicated(s, r)
 	printOrders(s, r.Order)
-	for _, n := range r.Notes {
-		s.Printf("%s\n", n)
-	}
+	printNotes(s, r)
 	for _, f := range r.Faults {
 		s.Printf("%s\n", s.Paint(console.Red, f.Text))
 	}
-	c := console.Red
-	if r.Complete {
-		c = console.Green
+	c, hint := console.Green, r.hint()
+	switch {
+	case !r.Complete:
+		c = console.Red
+	case hint != "": // it may be complete only because the others are unknown
+		c = console.Yellow
+		hint = s.Paint(c, hint)
 	}
-	if h := r.hint(); h != "" {
-		s.Printf("%s\n", h)
+	if hint != "" {
+		s.Printf("%s\n", hint)
 	}
 	s.Printf("%s\n", s.Paint(c, r.Summary()))
 }
@@ -82,7 +102,7 @@ func printGroup(s *console.Screen, g Group) {
 	}
 	s.Printf("%s in cluster %s: %s\n", groupName(g.Group), g.Cluster, s.Paint(c, fmt.Sprintf("%d of %d links", g.Present, g.Expected)))
 	if len(g.Members) > widest {
-		s.Printf("  %d members\n", len(g.Members))
+		s.Printf("  %d nodes\n", len(g.Members))
 		return
 	}
 	names := make([]string, len(g.Members))

@@ -28,6 +28,8 @@ type Report struct {
 	linked    bool // it would be complete without its faults
 	restarted bool // see justStarted
 	unready   bool // one of the services is
+	oneHost   bool // all known nodes are on this host
+	refusing  bool // a neighbour was refused in the last minutes
 }
 
 // AllReady reports whether every service that answered is ready.
@@ -77,6 +79,7 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r.Groups = groups(expected)
 	r.addExact(nodes)
 	r.Order = orders(nodes)
+	r.oneHost, r.refusing = onOneHost(nodes), refusesNeighbours(nodes)
 	r.linked, r.restarted = len(r.Missing) == 0, justStarted(nodes)
 	if r.Nodes < wanted {
 		r.linked = false
@@ -137,15 +140,41 @@ func (r *Report) Summary() string {
 // hint names the command that helps if links or nodes are missing.
 func (r *Report) hint() string {
 	switch {
+	case r.Complete && r.refusing:
+		return "refused neighbours are not counted. If they should be peers: lateral doctor"
 	case r.Complete && r.Nodes == 1 && r.Expected == 0:
 		return "only this node is known. If there should be others: lateral doctor"
+	case r.Complete && r.oneHost:
+		return "this host only: no peer on another host is known. If there should be one: lateral doctor"
 	case r.Complete, r.linked:
 		return ""
 	}
 	return "to find the cause, run lateral doctor here and on the missing host"
 }
 
-// nodesText is the number of processes that are known.
+// onOneHost reports whether some nodes are on one host, and know no peer of Lateral or Java elsewhere.
+func onOneHost(nodes []cache.Status) bool {
+	hosts := map[string]bool{}
+	for _, n := range nodes {
+		for _, e := range n.Endpoints {
+			if slices.ContainsFunc(e.Links, func(l cache.LinkStatus) bool { return l.Protocol != "mesh" }) {
+				return false // Java nodes do not name their hosts
+			}
+			for _, m := range e.Members {
+				hosts[m.Host] = true
+			}
+		}
+	}
+	return len(hosts) == 1
+}
+
+func refusesNeighbours(nodes []cache.Status) bool {
+	return slices.ContainsFunc(nodes, func(n cache.Status) bool {
+		return slices.ContainsFunc(n.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Security.Strangers) > 0 })
+	})
+}
+
+// nodesText is the number of nodes that are known.
 func (r *Report) nodesText() string {
 	if r.Nodes < r.Wanted {
 		return fmt.Sprintf("%d of %s", r.Nodes, console.Count(r.Wanted, "node"))

@@ -39,13 +39,13 @@ func LagText(l cache.Lag) string {
 func StableText(s cache.StableStatus) string {
 	switch {
 	case s.Holder == "":
-		return "no other member is known"
+		return "no peer is known"
 	case !s.Known:
 		return "waiting for the first progress report of " + s.Holder + " (normal just after start)"
 	case !s.Linked:
 		return fmt.Sprintf("tombstones of the last %s are kept for %s, which is unreachable (gone for good? lateral forget)", msText(s.Millis), s.Holder)
 	}
-	return fmt.Sprintf("replicated to all members up to %s ago (slowest: %s)", msText(s.Millis), s.Holder)
+	return fmt.Sprintf("replicated to all peers up to %s ago (slowest: %s)", msText(s.Millis), s.Holder)
 }
 
 func msText(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }
@@ -56,16 +56,31 @@ func TravelText(s cache.Spread) string {
 	if s.Count == 0 {
 		return ""
 	}
-	round := func(d time.Duration) time.Duration { return d.Round(max(d/100, time.Microsecond)) }
+	round := func(d time.Duration) time.Duration { // to three digits
+		unit := time.Microsecond
+		for d/unit >= 1000 {
+			unit *= 10
+		}
+		return d.Round(unit)
+	}
 	return fmt.Sprintf("%v, %v, %v", round(s.P50), round(s.P99), round(s.Max))
 }
 
-// BehindText is how far a peer is behind, as it reports itself.
-func BehindText(l cache.LinkStatus) string {
-	if l.Protocol != "mesh" || l.Behind.Millis < 0 {
+// usualDelay is the age that reports of progress reach on healthy links, as they come with heartbeats.
+const usualDelay = 3 * time.Second
+
+// BehindText is how far a peer is behind at most, as it reports itself. While a third node is
+// unreachable the report is about that one, and so it is left out.
+func BehindText(l cache.LinkStatus, s cache.StableStatus) string {
+	switch {
+	case l.Protocol != "mesh", l.Behind.Millis < 0:
 		return ""
+	case s.Holder != "" && !s.Linked:
+		return ""
+	case l.Lag.Changes == 0 && l.Behind.Millis < usualDelay.Milliseconds():
+		return "no"
 	}
-	return msText(l.Behind.Millis)
+	return "≤ " + msText(l.Behind.Millis)
 }
 
 // LeaseName names the member that grants a lease.
@@ -75,5 +90,8 @@ func LeaseName(l cache.LeaseStatus) string {
 
 // StartAdvice says how to start a service, by hand or from a package.
 func StartAdvice(service string) string {
+	if service == "lateral" {
+		return "start it with lateral run, or with systemctl start lateral"
+	}
 	return "start it with lateral run --service " + service + " --config FILE, or with systemctl start lateral@" + service
 }

@@ -14,6 +14,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/doctor"
 	"lateral/internal/inspect"
+	"lateral/internal/verdict"
 	"lateral/web"
 )
 
@@ -28,7 +29,7 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 			v := newView(append([]inspect.Answer{own}, inspect.Ask(ctx, others)...))
 			if err != nil {
 				v.Complete = false
-				v.Warnings = append(v.Warnings, web.Warning{Kind: web.WarnNote, Text: "the other services of this host cannot be asked: " + err.Error()})
+				v.Warnings = append(v.Warnings, web.Warning{Kind: web.WarnNote, Text: "the other nodes of this host cannot be asked: " + err.Error()})
 			}
 			return v
 		},
@@ -53,6 +54,7 @@ func newView(answers []inspect.Answer) web.View {
 	r, nodes := inspect.Merge(answers, 0)
 	v := web.View{Now: own.Now.UTC(), Host: own.Host, Service: own.Service, Version: own.Version, Complete: r.Complete, Expected: r.Expected, Present: r.Present, Nodes: r.Nodes,
 		Warnings: warnings(r, nodes), Grids: []web.Grid{}, Missing: []web.MissingView{}, Java: []web.JavaView{}, Losses: []web.LossView{}, Disputes: []web.DisputeView{}, Hosts: []web.HostView{}, Regions: []web.RegionView{}, Stable: []string{}}
+	v.SettingsDiffer = inspect.SettingsDiffer(r.Faults)
 	v.AddOrder(&own)
 	d := newLinkReports(nodes)
 	for _, g := range r.Groups {
@@ -106,6 +108,10 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 				out = append(out, web.Warning{Kind: web.WarnLoopback, Text: where + "no cluster secret; only this machine reaches it"})
 			}
 		}
+	}
+	for _, n := range verdict.FewRemarks(nodes) {
+		seen[n] = true
+		out = append(out, web.Warning{Kind: web.WarnRemark, Text: n})
 	}
 	for _, n := range r.GoodNews() {
 		seen[n] = true

@@ -84,7 +84,7 @@ func remedy(a, b linkEnd, refused []cache.Stranger) string {
 	lonely := func(e linkEnd) bool { return e.links == 0 && !e.alive }
 	switch {
 	case lonely(a) && lonely(b):
-		return fmt.Sprintf("no member is linked with either: check that %s and %s are running and have a network (on each: lateral mesh, lateral doctor)", inspect.PartyName(a.Party), inspect.PartyName(b.Party))
+		return fmt.Sprintf("no peer is linked with either: check that %s and %s are running and have a network (on each: lateral mesh, lateral doctor)", inspect.PartyName(a.Party), inspect.PartyName(b.Party))
 	case lonely(a):
 		return restartRemedy(a)
 	case lonely(b):
@@ -98,7 +98,7 @@ func remedy(a, b linkEnd, refused []cache.Stranger) string {
 }
 
 func restartRemedy(e linkEnd) string {
-	return fmt.Sprintf("no member is linked with %s/%s: check on %s whether it runs (lateral mesh). If so, run lateral doctor there; "+
+	return fmt.Sprintf("no peer is linked with %s/%s: check on %s whether it runs (lateral mesh). If so, run lateral doctor there; "+
 		"if not, %s. It reconnects automatically", e.host(), e.Service, e.host(), inspect.StartAdvice(e.Service))
 }
 

@@ -92,7 +92,8 @@ func Remarks(nodes ...cache.Status) (list []string) {
 // maxRemarks is how many remarks a verdict lists. Services of different kinds have dozens.
 const maxRemarks = 3
 
-func fewRemarks(nodes []cache.Status) []string {
+// FewRemarks returns the Remarks as a verdict has them among its notes.
+func FewRemarks(nodes []cache.Status) []string {
 	list := Remarks(nodes...)
 	if len(list) <= maxRemarks {
 		return list
@@ -127,6 +128,9 @@ func unwritable(n *cache.Status, r *cache.RegionStatus) string {
 	}
 	if r.Exact != nil {
 		why = cmp.Or(why, r.Exact.Problem) // released services report only that
+	}
+	if r.Exact != nil && strings.Contains(why, "recover the region") {
+		why += " (lateral recover " + r.Region + ")"
 	}
 	switch {
 	case why == "":

@@ -37,7 +37,7 @@ func Of(nodes ...cache.Status) cache.MeshStatus {
 	}
 	v.expectSiblings()
 	v.st.Faults = faults(nodes)
-	v.st.Notes = append(v.st.Notes, fewRemarks(nodes)...)
+	v.st.Notes = append(v.st.Notes, FewRemarks(nodes)...)
 	v.st.Notes = append(v.st.Notes, incompleteRegions(nodes)...)
 	v.st.Notes = append(v.st.Notes, unrestored(nodes)...)
 	return v.judge()

@@ -116,7 +116,7 @@ func states(t *testing.T, p *tab, want map[string]int, missing string) {
 
 // complete: six endpoints of one group, three of the other.
 func complete(t *testing.T, l *live, p *tab, d *door) {
-	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 processes")`)
+	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 nodes")`)
 	p.wait(`document.querySelectorAll("#grids td").length === 45 && document.querySelectorAll("#grids td.up").length === 36`)
 	states(t, p, map[string]int{"self": 9, "up": 36}, "")
 	p.wait(`[...document.querySelectorAll("#banners p")].some(b => b.textContent.includes("No cluster secret"))`)
@@ -127,7 +127,7 @@ func complete(t *testing.T, l *live, p *tab, d *door) {
 func regionsView(t *testing.T, l *live, p *tab, d *door) {
 	p.run(`location.hash = "#regions"`)
 	p.wait(`document.querySelector("#regions-table tbody").textContent.includes("SessionCache")`)
-	p.run(`document.querySelector("#regions-filter [name=used]").click()`)
+	p.run(`(box => box.checked || box.click())(document.querySelector("#regions-filter [name=used]"))`)
 	p.wait(`[...document.querySelectorAll("#regions-table tbody tr")].some(r => r.textContent.includes("SessionCache") && r.textContent.includes("48"))`)
 	p.run(`[...document.querySelectorAll("#regions-table th button")].find(b => b.textContent === "Elements").click()`)
 	p.wait(`document.querySelector("#regions-table th[aria-sort=descending]").textContent === "Elements" && document.querySelector("#regions-table tbody tr").textContent.includes("SessionCache")`)
@@ -227,7 +227,7 @@ func missed(t *testing.T, l *live, p *tab, d *door) {
 	p.wait(judged + `.includes("Mesh incomplete 11 of 18 links")`)
 	p.wait(`document.querySelectorAll("#grids td.missing").length === 14`)
 	states(t, p, map[string]int{"self": 9, "up": 22, "missing": 14}, victim)
-	p.wait(`document.querySelectorAll("#missing li").length === 7 && [...document.querySelectorAll("#missing .card")].every(c => c.textContent.includes("What to do: no member is linked with ` + victim + `"))`)
+	p.wait(`document.querySelectorAll("#missing li").length === 7 && [...document.querySelectorAll("#missing .card")].every(c => c.textContent.includes("What to do: no peer is linked with ` + victim + `"))`)
 	p.wait(`document.querySelector("#announce").textContent.includes("missing")`)
 	p.wait(`document.querySelectorAll("#mesh-log li").length > 0 && document.title.startsWith("✗")`)
 	clean(t, p, d)
@@ -354,7 +354,7 @@ func TestDashboardSecured(t *testing.T) {
 	d := l.showcase()
 	p := b.tab()
 	p.open(d.url()+"#mesh", 1280, 900, false, false)
-	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 processes")`)
+	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 nodes")`)
 	p.wait(`document.querySelectorAll("#grids td.up").length === 36`)
 	states(t, p, map[string]int{"self": 9, "up": 36}, "")
 	missed(t, l, p, d)
@@ -363,7 +363,7 @@ func TestDashboardSecured(t *testing.T) {
 			l.start(q)
 		}
 	}
-	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 processes")`)
+	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 nodes")`)
 	p.wait(`document.querySelectorAll("#hosts tbody tr").length === 6 && !document.querySelector("#banners").textContent.includes("No cluster secret")`)
 	clean(t, p, d)
 	l.fill()

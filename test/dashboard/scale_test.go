@@ -76,7 +76,7 @@ func TestDashboardLarge(t *testing.T) {
 	p.open(d.url()+"dashboard/#changes", 1280, 900, false, false)
 	p.do("Performance.enable", object{"timeDomain": "threadTicks"})
 	for _, step := range [][3]string{
-		{"overview", `location.hash = "#overview"`, `document.querySelector("#load .plot") && document.querySelector("#tile-mesh").textContent.includes("100 members")`},
+		{"overview", `location.hash = "#overview"`, `document.querySelector("#load .plot") && document.querySelector("#tile-mesh").textContent.includes("100 nodes")`},
 		{"regions", `location.hash = "#regions"`, `document.querySelectorAll("#regions-table tbody tr").length === 200`},
 		{"mesh", `location.hash = "#mesh"`, `document.querySelectorAll("#hosts tbody tr").length === 100`},
 		{"exact region", `location.hash = "#mesh"`, `/Region0.*1 voter or 0 hosts.*<b>avoterlag 7blearnerunreachable/.test(document.querySelector("#exact").textContent)`},

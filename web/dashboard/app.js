@@ -50,7 +50,7 @@ function received({ event, data }) {
 /** @param {string} why */
 function lost(why) {
   verdict('lost', 'Connection lost', why + '. Reconnecting.' + (last ? ` Showing the state of ${clock(last.now)}.` : '') +
-    (last && last.nodes > 1 && views.includes('history') ? ' The dashboards of the other members have the history, too.' : ''))
+    (last && last.nodes > 1 && views.includes('history') ? ' The dashboards of its peers have the history, too.' : ''))
   document.body.classList.toggle('stale', Boolean(last))
   disconnect()
   feed.lost()
@@ -78,12 +78,12 @@ function draw(v) {
 
 /** Shows whether the mesh is complete. Only a current view may say so. @param {View} v */
 function judge(v) {
-  const nodes = v.nodes + (v.nodes === 1 ? ' process' : ' processes')
+  const nodes = v.nodes + (v.nodes === 1 ? ' node' : ' nodes')
   if (!v.complete) {
     const n = v.expected - v.present
     verdict('bad', 'Mesh incomplete', `${v.present} of ${v.expected} links, ${nodes}` + (n > 0 ? `, ${n} missing` : '; see the notes'))
   } else if (v.expected === 0) {
-    verdict('wait', 'Single node', 'no other member is known')
+    verdict('wait', 'Single node', 'no peer is known')
   } else {
     verdict('good', 'Mesh complete', `${v.present} of ${v.expected} links, ${nodes}`)
   }
@@ -101,7 +101,7 @@ function verdict(state, word, text) {
   if (document.title !== title) document.title = title
 }
 
-const kinds = { fault: 'Fault', memory: 'Memory', secret: 'No cluster secret', loopback: 'No cluster secret', note: 'Note' }
+const kinds = { fault: 'Fault', memory: 'Memory', secret: 'No cluster secret', loopback: 'No cluster secret', note: 'Note', remark: 'Note' }
 
 /** The warnings that were announced. @type {Set<string> | undefined} */
 let known
@@ -117,7 +117,7 @@ function banners(warnings) {
   fill($('#banners'), shown, key, w => el('p', { class: 'banner ' + w.kind }, el('strong', {}, kinds[w.kind] + ': '), el('span')),
     (p, w) => put($('span', p), line(w.text)))
   $('#notes').hidden = shown.length === 0
-  mark($('#notes'), 'class', shown.some(w => w.kind === 'fault') ? 'fault' : shown.every(w => w.kind === 'loopback') ? 'quiet' : '')
+  mark($('#notes'), 'class', shown.some(w => w.kind === 'fault') ? 'fault' : shown.every(w => w.kind === 'loopback' || w.kind === 'remark') ? 'quiet' : '')
   put($('#notes summary'), (shown.some(w => w.kind === 'fault') ? 'Fault · ' : '') +
     (shown.some(w => w.kind === 'memory') ? 'Memory is full · ' : '') +
     (shown.some(w => w.kind === 'secret' || w.kind === 'loopback') ? 'No cluster secret · ' : '') + shown.length + (shown.length === 1 ? ' note' : ' notes'))

@@ -13,20 +13,20 @@ function section(region) {
   const title = 'Exact region ' + line(region)
   return el('div', {}, el('h3', {}, title), el('p'), el('ul', { class: 'plain' }),
     el('div', { class: 'scroll', role: 'group', tabindex: '0', 'aria-label': title },
-      el('table', {}, el('thead', {}, el('tr', {}, ...['Member', 'Role', 'State'].map(head => el('th', { scope: 'col' }, head)))), el('tbody'))))
+      el('table', {}, el('thead', {}, el('tr', {}, ...['Node', 'Role', 'State'].map(head => el('th', { scope: 'col' }, head)))), el('tbody'))))
 }
 
 /** @param {number} n @param {string} noun */
 const count = (n, noun) => `${n} ${noun}${n === 1 ? '' : 's'}`
 
-/** @param {ExactStatus} g */
+/** @param {ExactStatus & {region: string}} g */
 function summary(g) {
-  if (g.problem) return 'Refuses commands: ' + line(g.problem)
+  if (g.problem) return 'Refuses commands: ' + line(g.problem + (g.problem.includes('recover the region') ? ` (lateral recover ${g.region})` : ''))
   if (g.survives_voters === 0) return '! Works, but the loss of one more voter stops it'
   return `${g.survives_hosts === 0 ? '! ' : ''}Survives the loss of ${count(g.survives_voters, 'voter')} or ${count(g.survives_hosts, 'host')}`
 }
 
-/** @param {HTMLElement} box @param {ExactStatus} g */
+/** @param {HTMLElement} box @param {ExactStatus & {region: string}} g */
 function update(box, g) {
   put($('p', box), summary(g))
   mark($('p', box), 'class', g.problem ? 'bad' : g.survives_hosts === 0 ? 'warn' : 'up')

@@ -106,8 +106,8 @@ async function list() {
     const found = await get('keys', { region: where, pattern: pattern(), limit: input('limit').value })
     if (mine !== listings) return
     $('#keys-list').replaceChildren(...found.keys.map(k => keyRow(k, open)))
-    say(found.total === 0 ? `This service holds no such key in ${where}.`
-      : found.keys.length < found.total ? `The first ${number(found.keys.length)} of ${number(found.total)} keys in this service.` : found.total === 1 ? '1 key in this service.' : `${number(found.total)} keys in this service.`)
+    say(found.total === 0 ? `This node holds no such key in ${where}.`
+      : found.keys.length < found.total ? `The first ${number(found.keys.length)} of ${number(found.total)} keys on this node.` : found.total === 1 ? '1 key on this node.' : `${number(found.total)} keys on this node.`)
   } catch (err) {
     if (mine === listings) say(message(err))
   }
@@ -120,7 +120,7 @@ async function browse(where, open) {
   const root = new Branch($('#keys-list'), { region: where, prefix: '', elements, open, wanted: () => mine === listings })
   if (!await root.load() || mine !== listings) return
   const n = root.cursor ? elements() : root.scanned
-  say(n === 0 ? `This service holds no key in ${line(where)}.` : `${number(n)} ${n === 1 ? 'key' : 'keys'} in this service, by prefix, with type, size and lifetime.`)
+  say(n === 0 ? `This node holds no key in ${line(where)}.` : `${number(n)} ${n === 1 ? 'key' : 'keys'} on this node, by prefix, with type, size and lifetime.`)
 }
 
 /** @param {string} where @param {Listed} k @param {EventTarget | null} [button] */
@@ -192,7 +192,7 @@ async function perform(action, describe) {
 /** @param {string} where @param {Listed} k */
 async function remove(where, k) {
   const name = nameOf(k.name)
-  if (!await confirmed('Remove a key?', `${name} of region ${line(where)} will be removed on every member of the cluster.`, 'Remove')) return
+  if (!await confirmed('Remove a key?', `${name} of region ${line(where)} will be removed on every node of the cluster.`, 'Remove')) return
   await perform({ do: 'remove', region: where, id: k.id }, d => d.found ? `${name} was removed.` : `${name} no longer existed.`)
   $('#element').hidden = true
   document.querySelector('#keys-list [aria-current]')?.closest('li')?.setAttribute('hidden', '')
@@ -201,8 +201,8 @@ async function remove(where, k) {
 
 async function clear() {
   const where = region()
-  if (!await confirmed('Clear a region?', `Everything in region ${line(where)} will be removed on every member of the cluster.`, 'Clear', where)) return
-  await perform({ do: 'clear', region: where }, d => `${number(d.count)} elements of ${where} were removed here, and the other members clear it too.`)
+  if (!await confirmed('Clear a region?', `Everything in region ${line(where)} will be removed on every node of the cluster.`, 'Clear', where)) return
+  await perform({ do: 'clear', region: where }, d => `${number(d.count)} elements of ${where} were removed here, and its peers clear it too.`)
   listings++
   $('#keys-list').replaceChildren()
   $('#element').hidden = true
@@ -210,7 +210,7 @@ async function clear() {
 
 async function verify() {
   const where = region()
-  if (!await confirmed('Compare replicas?', `All members compare their replicas of region ${line(where)}. Nothing is changed; it costs some traffic.`, 'Compare')) return
+  if (!await confirmed('Compare replicas?', `All nodes compare their replicas of region ${line(where)}. Nothing is changed; it costs some traffic.`, 'Compare')) return
   await perform({ do: 'verify', region: where }, verdicts)
 }
 

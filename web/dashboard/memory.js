@@ -29,7 +29,7 @@ export async function start() {
     rank($('#top-prefixes'), u.prefixes, 'bytes', s => keys.choose(s.region, s.name.key.endsWith(')') ? '' : s.name.key)) // "(other)" is no prefix
     rank($('#top-largest'), u.largest, 'bytes', s => keys.open(s.region, s))
     rank($('#top-hottest'), u.hottest, 'rate', s => keys.open(s.region, s))
-    put($('#memory-said'), `This service at ${clock(Date.now())}: ${number(u.elements)} elements` +
+    put($('#memory-said'), `This node at ${clock(Date.now())}: ${number(u.elements)} elements` +
       (u.scanned < u.elements ? `, of which ${number(u.scanned)} were scanned; prefixes are extrapolated, and larger keys may exist.` : '.') + ' Sizes are those of keys and values.')
   } catch (err) {
     if (mine === request) put($('#memory-said'), message(err))

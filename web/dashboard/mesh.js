@@ -78,7 +78,7 @@ function update(box, g) {
   const where = (g.group ? 'Group ' + g.group : 'Static peers') + ', cluster ' + g.cluster
   put($('h3', box), where)
   const sum = $('.grid-sum', box)
-  put(sum, `${g.present} of ${g.expected} links, ${g.members.length} members` + (g.rows ? '' : ': too many for a matrix'))
+  put(sum, `${g.present} of ${g.expected} links, ${g.members.length} ${g.members.length === 1 ? 'node' : 'nodes'}` + (g.rows ? '' : ': too many for a matrix'))
   mark(sum, 'class', 'grid-sum ' + (g.present < g.expected ? 'bad' : 'up'))
   put($('caption', box), `Links: ${where}. A row sends to a column.`)
   /** @param {GridMember} m @param {number} i */
@@ -136,7 +136,7 @@ function java(v) {
     l => [l.from, l.to, l.protocol, l.direction, millis(l.lag_ms) + (l.changes ? `, ${l.changes} changes` : '')])
   table($('#java-disputes'), 'Keys with conflicting values on Java nodes', ['Key', 'Region', 'Observed by', 'Nodes and hashes of values, last writer first', 'Interval', 'Last'], v.disputes,
     d => d.service + '|' + d.region + '|' + d.key, d => [d.key, d.region, d.service, d.nodes.join(', '), millis(d.gap_ms), clock(d.last)])
-  table($('#java-losses'), 'Changes not exchanged with Java nodes, or unreadable for some', ['Service', 'What', 'Direction', 'Region', 'Count', 'Class', 'Why', 'Last key', 'Last'], v.losses,
+  table($('#java-losses'), 'Changes not exchanged with Java nodes, or unreadable for some', ['Node', 'What', 'Direction', 'Region', 'Count', 'Class', 'Why', 'Last key', 'Last'], v.losses,
     l => [l.service, l.kind, l.way, l.region, l.class, l.why].join('|'), l => [l.service, l.kind === 'untold' ? 'not sent' : l.kind, l.way, l.region || '–', number(l.count), l.class || '–', l.why, l.key || '–', clock(l.last)])
 }
 

@@ -54,7 +54,7 @@ export function init() {
   $('#doctor button').onclick = async () => {
     const out = $('#doctor pre')
     out.hidden = false
-    put(out, 'Testing all members; this takes a few seconds …')
+    put(out, 'Testing all nodes; this takes a few seconds …')
     put(out, await act({ do: 'diagnose' }).catch(message))
   }
 }
@@ -80,12 +80,25 @@ function unknown(reason) {
   }
 }
 
+/**
+ * Keeps a tile from being green beside what only the view has: faults, and links between nodes that report no health.
+ * lateral top does the same.
+ * @param {Tile} t
+ * @returns {Tile}
+ */
+function corrected(t) {
+  if (t.level !== 0 || !view) return t
+  if (t.topic === 'mesh' && !view.complete) {
+    const detail = view.warnings.some(w => w.kind === 'fault') ? 'a fault; see the notes' : `${view.present} of ${view.expected} links`
+    return { ...t, level: 2, headline: 'Incomplete', detail }
+  }
+  if (t.topic === 'agreement' && view.settings_differ) return { ...t, level: 2, headline: 'Settings differ', detail: 'nodes may answer differently; see the notes' }
+  return t
+}
+
 /** @param {Health} h */
 function showHealth(h) {
-  // The matrix also has links between members that report no health.
-  /** @type {Tile[]} */
-  const tiles = h.tiles.map(t => t.topic === 'mesh' && t.level === 0 && view && !view.complete
-    ? { ...t, level: 2, headline: 'Incomplete', detail: view.warnings.some(w => w.kind === 'fault') ? 'a fault; see the notes' : `${view.present} of ${view.expected} links` } : t)
+  const tiles = h.tiles.map(corrected)
   for (const t of tiles) {
     const box = $('#tile-' + t.topic)
     mark(box, 'class', 'tile level' + t.level)

@@ -13,7 +13,7 @@ const lag = r => r.lag_ms * 1e6 + r.changes
 const columns = [
   ['Region', r => r.region, r => r.region],
   ['Redis database', r => r.databases?.join(', ') ?? '–', r => r.databases?.join() ?? '~'],
-  ['Service', r => r.service, r => r.service],
+  ['Node', r => r.service, r => r.service],
   ['Mode', r => r.mode, r => r.mode],
   ['State', r => r.unready ? 'not ready: ' + r.unready : 'ready', r => r.unready ?? ''],
   ['Elements', r => number(r.elements) + (r.max_objects > 0 ? ' / ' + number(r.max_objects) : ''), r => r.elements, true],
@@ -33,6 +33,10 @@ function stale(r) {
   return millis((r.stale_now_ns ?? 0) / 1e6) + ' ≤ ' + millis(r.stale_most_ns / 1e6)
 }
 
+const manyIdle = 12
+/** @param {RegionView} r */
+const inUse = r => Boolean(r.elements || r.gets || r.evictions || r.unready || r.trouble)
+
 /** @type {RegionView[]} */
 let all = []
 let by = 0
@@ -41,7 +45,12 @@ let down = false
 let open
 
 /** @param {RegionView[]} list */
-export function learn(list) { all = list }
+export function learn(list) {
+  // Stock files declare dozens of regions, which would hide the few that are in use.
+  const idle = list.filter(r => !inUse(r)).length
+  if (!all.length && idle > manyIdle && idle < list.length) field('#regions-filter', 'used').toggleAttribute('checked', true)
+  all = list
+}
 
 /** @param {(region: string) => void} browse */
 export function init(browse) {
@@ -73,7 +82,7 @@ export function show() {
   const used = field('#regions-filter', 'used').matches(':checked')
   const name = field('#regions-filter', 'name').value.toLowerCase()
   const order = columns[by][2]
-  const list = all.filter(r => r.region.toLowerCase().includes(name) && (!used || r.elements || r.gets || r.evictions || r.unready || r.trouble))
+  const list = all.filter(r => r.region.toLowerCase().includes(name) && (!used || inUse(r)))
   list.sort((a, b) => {
     const [x, y] = [order(a), order(b)]
     return (x < y ? -1 : x > y ? 1 : 0) * (down ? -1 : 1) || a.region.localeCompare(b.region) || a.service.localeCompare(b.service)

@@ -36,7 +36,7 @@ export class Stream {
   /** @param {number} generation */
   async run(generation) {
     for (let pause = 250; generation === this.generation; pause = Math.min(pause * 2, longest)) {
-      let why = 'the service closed the connection'
+      let why = 'the node closed the connection'
       try {
         await this.once(generation, () => { pause = 250 })
       } catch (err) {
