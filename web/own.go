@@ -19,6 +19,7 @@ import (
 func NodeView(st cache.Status, m cache.MeshStatus) View {
 	v := View{Now: st.Now.UTC(), Host: st.Host, Service: st.Service, Version: st.Version, Complete: m.Complete, Expected: m.Expected, Present: m.Present, Nodes: m.Nodes,
 		Warnings: FaultWarnings(m.Faults), Grids: []Grid{}, Missing: []MissingView{}, Java: []JavaView{}, Losses: []LossView{}, Disputes: []DisputeView{}, Hosts: []HostView{}, Regions: []RegionView{}, Stable: []string{}}
+	v.SettingsDiffer = slices.ContainsFunc(m.Faults, func(f cache.Fault) bool { return f.Kind == cache.FaultSettings })
 	v.AddJava(&st)
 	v.AddOrder(&st)
 	for _, l := range m.Missing {
@@ -27,6 +28,7 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 	for i := range st.Endpoints {
 		e := &st.Endpoints[i]
 		switch s := e.Security; {
+		case e.Standalone: // it has no port
 		case s.Open != "":
 			v.Warnings = append(v.Warnings, Warning{Kind: WarnSecret, Text: "endpoint " + e.Endpoint + ": " + s.Open})
 		case len(s.Secrets) == 0 && s.CertFile == "":

@@ -126,6 +126,10 @@ func printRegions(s *console.Screen, st *cache.Status) {
 
 // printEndpoint prints one port of a node with its peers.
 func printEndpoint(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
+	if e.Standalone {
+		s.Printf("\n  %s\n", inspect.StandaloneText)
+		return
+	}
 	s.Printf("\n  %s, cluster %s, listens on %s, %s\n", s.Paint(console.Bold, "Peers of endpoint "+e.Endpoint), e.Cluster, console.OrDash(e.Listen), e.Discovery)
 	t := &console.Table{Head: []string{"peer", "protocol", "dir", "lag", "behind", "shared regions", "clock skew", "up"}, Right: map[int]bool{5: true}}
 	for _, l := range e.Links {

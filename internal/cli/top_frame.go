@@ -100,6 +100,9 @@ func (f *frame) summary(s *console.Screen, now *look) {
 	r := inspect.Report{MeshStatus: now.mesh}
 	c := console.Green
 	text := fmt.Sprintf("%s  nodes here: %d, %s", at.Format("15:04:05"), len(now.nodes), r.Summary())
+	if now.mesh.Complete && inspect.AllStandalone(now.nodes) {
+		text = fmt.Sprintf("%s  nodes here: %d, standalone", at.Format("15:04:05"), len(now.nodes))
+	}
 	if len(now.silent) > 0 {
 		text += ", not answering: " + strings.Join(now.silent, ", ")
 	}

@@ -97,7 +97,7 @@ func (f *frame) hour(s *console.Screen, now *look) {
 	}
 }
 
-// corrected keeps a tile from being green beside a fault that only the status of nodes shows.
+// corrected adds to a green tile what only the status of nodes shows: faults, and that they are standalone.
 // The dashboard's overview.js does the same.
 func (l *look) corrected(t history.Tile) history.Tile {
 	if t.Level != history.OK {
@@ -106,6 +106,8 @@ func (l *look) corrected(t history.Tile) history.Tile {
 	switch {
 	case t.Topic == history.TopicMesh && !l.mesh.Complete:
 		t.Level, t.Headline, t.Detail = history.Failure, "Incomplete", "lateral mesh says why"
+	case t.Topic == history.TopicMesh && inspect.AllStandalone(l.nodes):
+		t.Headline, t.Detail = "Standalone", "to add a host: lateral invite"
 	case t.Topic == history.TopicAgreement && inspect.SettingsDiffer(l.mesh.Faults):
 		t.Level, t.Headline, t.Detail = history.Failure, "Settings differ", "nodes may answer differently; lateral mesh names the settings"
 	}

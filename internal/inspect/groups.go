@@ -20,6 +20,8 @@ type Group struct {
 	Present  int                `json:"present"`
 	Members  []cache.Member     `json:"members"`
 	Missing  map[[2]string]bool `json:"-"` // links, by the keys of their ends, in both directions
+
+	Standalone bool `json:"-"` // it is one endpoint that takes no peers
 }
 
 // groups counts the links of each group separately.
@@ -54,6 +56,7 @@ func groups(nodes []cache.Status) []Group {
 			part = append(part, n)
 			for _, e := range n.Endpoints {
 				mg.add(e.Members)
+				mg.Standalone = e.Standalone
 			}
 		}
 		v := verdict.Of(part...)

@@ -9,6 +9,19 @@ import (
 	"lateral/cache"
 )
 
+// StandaloneText describes a standalone node, for which no peer is missing.
+const StandaloneText = "standalone, with no port for peers. To add a host: lateral invite"
+
+// Standalone reports whether a node has endpoints, and none of them takes peers.
+func Standalone(st *cache.Status) bool {
+	return len(st.Endpoints) > 0 && !slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return !e.Standalone })
+}
+
+// AllStandalone reports whether there are nodes, and all are standalone.
+func AllStandalone(nodes []cache.Status) bool {
+	return len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n cache.Status) bool { return !Standalone(&n) })
+}
+
 // isolated reports whether an endpoint knows no peer, of Lateral or Java.
 func isolated(e cache.EndpointStatus) bool {
 	return !e.ListenOnly && len(e.Members) == 1 && len(e.Links) == 0 && len(e.JavaDown) == 0
@@ -33,7 +46,7 @@ func expectIsolated(nodes []cache.Status) []cache.Status {
 	for i, st := range nodes {
 		out[i].Endpoints = slices.Clone(st.Endpoints)
 		for j, e := range st.Endpoints {
-			if e.Group != "" || !isolated(e) {
+			if e.Group != "" || e.Standalone || !isolated(e) {
 				continue
 			}
 			row := cache.Row{ID: e.ID, Down: map[string]string{}}
@@ -53,7 +66,10 @@ func expectIsolated(nodes []cache.Status) []cache.Status {
 func namesakes(nodes []cache.Status, e cache.EndpointStatus) (list []cache.Member) {
 	for _, st := range nodes {
 		for _, o := range st.Endpoints {
-			if self := memberIndex(o.Members, o.ID); self >= 0 && memberIndex(o.Members, e.ID) < 0 && !o.ListenOnly && o.Cluster == e.Cluster && o.Endpoint == e.Endpoint {
+			if o.ListenOnly || o.Standalone || o.Cluster != e.Cluster || o.Endpoint != e.Endpoint {
+				continue
+			}
+			if self := memberIndex(o.Members, o.ID); self >= 0 && memberIndex(o.Members, e.ID) < 0 {
 				list = append(list, o.Members[self])
 			}
 		}

@@ -63,7 +63,9 @@ func Print(s *console.Screen, r *Report) {
 	}
 	s.Printf("\n")
 	printReplicated(s, r)
-	printOrders(s, r.Order)
+	if !r.alone {
+		printOrders(s, r.Order)
+	}
 	printNotes(s, r)
 	for _, f := range r.Faults {
 		s.Printf("%s\n", s.Paint(console.Red, f.Text))
@@ -96,6 +98,10 @@ const widest = 16
 
 // printGroup prints a group as a matrix of its members.
 func printGroup(s *console.Screen, g Group) {
+	if g.Standalone && len(g.Members) > 0 {
+		s.Printf("%s/%s is %s\n", g.Members[0].Host, g.Members[0].Service, StandaloneText)
+		return
+	}
 	c := console.Green
 	if g.Present < g.Expected {
 		c = console.Red

@@ -29,6 +29,7 @@ type Report struct {
 	restarted bool // see justStarted
 	unready   bool // one of the services is
 	oneHost   bool // all known nodes are on this host
+	alone     bool // all nodes are standalone
 	refusing  bool // a neighbour was refused in the last minutes
 }
 
@@ -69,7 +70,9 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 		nodes = append(nodes, h.Status)
 		r.Notes = slices.Concat(r.Notes, unserved(h.Status), remoteTiers(h.Status), fullNotes(h.Status))
 		for _, e := range h.Status.Endpoints {
-			r.Replicated = append(r.Replicated, replicated(h.Status, e))
+			if !e.Standalone {
+				r.Replicated = append(r.Replicated, replicated(h.Status, e))
+			}
 		}
 	}
 	notes := append(r.Notes, javaLimits(nodes)...)
@@ -79,6 +82,7 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r.Groups = groups(expected)
 	r.addExact(nodes)
 	r.Order = orders(nodes)
+	r.alone = AllStandalone(nodes)
 	r.oneHost, r.refusing = onOneHost(nodes), refusesNeighbours(nodes)
 	r.linked, r.restarted = len(r.Missing) == 0, justStarted(nodes)
 	if r.Nodes < wanted {
@@ -140,6 +144,8 @@ func (r *Report) Summary() string {
 // hint names the command that helps if links or nodes are missing.
 func (r *Report) hint() string {
 	switch {
+	case r.alone: // its line says how to add a host
+		return ""
 	case r.Complete && r.refusing:
 		return "refused neighbours are not counted. If they should be peers: lateral doctor"
 	case r.Complete && r.Nodes == 1 && r.Expected == 0:

@@ -55,11 +55,14 @@ func newView(answers []inspect.Answer) web.View {
 	v := web.View{Now: own.Now.UTC(), Host: own.Host, Service: own.Service, Version: own.Version, Complete: r.Complete, Expected: r.Expected, Present: r.Present, Nodes: r.Nodes,
 		Warnings: warnings(r, nodes), Grids: []web.Grid{}, Missing: []web.MissingView{}, Java: []web.JavaView{}, Losses: []web.LossView{}, Disputes: []web.DisputeView{}, Hosts: []web.HostView{}, Regions: []web.RegionView{}, Stable: []string{}}
 	v.SettingsDiffer = inspect.SettingsDiffer(r.Faults)
+	v.Standalone = inspect.AllStandalone(nodes)
 	v.AddOrder(&own)
 	d := newLinkReports(nodes)
 	for _, g := range r.Groups {
 		grid, up := d.grid(g)
-		v.Grids = append(v.Grids, grid)
+		if !g.Standalone {
+			v.Grids = append(v.Grids, grid)
+		}
 		v.Hosts = addHosts(v.Hosts, g, grid)
 		v.Missing = append(v.Missing, d.missing(g, up, nodes)...)
 	}
@@ -101,6 +104,7 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 			where := n.Host + "/" + n.Service + " " + e.Endpoint + ": "
 			switch {
 			case e.ListenOnly: // connections to it cannot change the cluster
+			case e.Standalone: // it has no port
 			case s.Open != "":
 				seen["endpoint "+e.Endpoint+": "+s.Open] = true
 				out = append(out, web.Warning{Kind: web.WarnSecret, Text: where + s.Open})

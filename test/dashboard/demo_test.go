@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"syscall"
@@ -137,6 +138,31 @@ func TestLiveDemo(t *testing.T) {
 	fmt.Fprintln(demo.in)
 	demo.expect(`back after .*: 7 of 7 links, 4 nodes`)
 	relayed(t, b, dir)
+}
+
+// TestStandaloneDashboard: a node without peers has no warning, and says how to get one.
+func TestStandaloneDashboard(t *testing.T) {
+	p := chromium(t).tab()
+	dir, err := os.MkdirTemp("", "ls")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	file := filepath.Join(dir, "cache.ccf")
+	text := "jcs.region.R=LTCP\njcs.region.R.cacheattributes.Mode=ordered\njcs.auxiliary.LTCP.attributes.Standalone=true\n"
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	startCommand(t, "run", "--service", "one", "--config", file, "--runtime-dir", dir, "--state-dir", dir, "--log-level", "error")
+	if out, err := exec.Command("lateral", "mesh", "--wait", "60s", "--runtime-dir", dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	p.open(startCommand(t, "dashboard", "--port", "0", "--runtime-dir", dir).expect(`(http:\S+)`)[0], 1280, 900, false, false)
+	p.wait(tile("mesh", "✓ Standalone") + "&&" + tile("agreement", "✓") + "&&" + judged + `.includes("lateral invite")`)
+	p.wait(`document.querySelector("#notes").hidden`)
+	p.run(`location.hash = "#mesh"`)
+	p.wait(shows("#mesh", `This node is standalone`) + `&& !document.querySelector("#grids table")`)
+	p.do("Page.navigate", object{"url": "about:blank"})
 }
 
 // relayed opens the addresses that lateral dashboard prints: they need no typing, and do not stay in the address bar.

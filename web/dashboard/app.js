@@ -82,6 +82,8 @@ function judge(v) {
   if (!v.complete) {
     const n = v.expected - v.present
     verdict('bad', 'Mesh incomplete', `${v.present} of ${v.expected} links, ${nodes}` + (n > 0 ? `, ${n} missing` : '; see the notes'))
+  } else if (v.standalone) {
+    verdict('good', 'Standalone', 'no port for peers; to add a host, run lateral invite')
   } else if (v.expected === 0) {
     verdict('wait', 'Single node', 'no peer is known')
   } else {

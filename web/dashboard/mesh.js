@@ -36,6 +36,8 @@ export function note(v) {
 
 /** @param {View} v */
 export function show(v) {
+  $('#standalone').hidden = !v.standalone
+  $('#grids-legend').hidden = $('#stable-h').hidden = Boolean(v.standalone)
   missing(v.missing)
   fill($('#grids'), v.grids, g => g.cluster + '|' + g.group, grid, update)
   order.show(v.order)

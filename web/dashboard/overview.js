@@ -92,6 +92,7 @@ function corrected(t) {
     const detail = view.warnings.some(w => w.kind === 'fault') ? 'a fault; see the notes' : `${view.present} of ${view.expected} links`
     return { ...t, level: 2, headline: 'Incomplete', detail }
   }
+  if (t.topic === 'mesh' && view.standalone) return { ...t, headline: 'Standalone', detail: 'to add a host: lateral invite' }
   if (t.topic === 'agreement' && view.settings_differ) return { ...t, level: 2, headline: 'Settings differ', detail: 'nodes may answer differently; see the notes' }
   return t
 }
