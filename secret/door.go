@@ -3,6 +3,7 @@
 package secret
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/subtle"
@@ -27,7 +28,8 @@ var ErrWord = errors.New("wrong password or token")
 // A Door authenticates the clients of an API by the password or token in a private file. Its
 // methods may be called concurrently.
 type Door struct {
-	all, reads string // files; "": there is none
+	all, reads string             // files; "": there is none
+	fixed      *[sha256.Size]byte // the hash of a password for full access that is in no file
 	now        func() time.Time
 	words      atomic.Pointer[lines]
 	guesses    guesses
@@ -50,9 +52,21 @@ func OpenDoor(all, reads string, now func() time.Time) (*Door, error) {
 	return d, d.Reload()
 }
 
+// NewDoor is OpenDoor for a password for full access that is not in a file, given as its SHA-256.
+func NewDoor(all [sha256.Size]byte, reads string, now func() time.Time) (*Door, error) {
+	if now == nil {
+		now = time.Now
+	}
+	d := &Door{fixed: &all, reads: reads, now: now}
+	return d, d.Reload()
+}
+
 // Reload reads the files again. After an error the old passwords stay valid.
 func (d *Door) Reload() error {
 	w := &lines{stamps: d.stamps()}
+	if d.fixed != nil {
+		w.all, w.hasAll = *d.fixed, true
+	}
 	for _, f := range []struct {
 		path string
 		sum  *[sha256.Size]byte
@@ -68,7 +82,7 @@ func (d *Door) Reload() error {
 		*f.sum, *f.any = sha256.Sum256([]byte(word)), true
 	}
 	if w.hasAll && w.hasReads && w.all == w.reads {
-		return errors.New(d.reads + " and " + d.all + " have the same password: read-only clients would have full access")
+		return errors.New(d.reads + " and " + cmp.Or(d.all, "the default user") + " have the same password: read-only clients would have full access")
 	}
 	d.words.Store(w)
 	return nil

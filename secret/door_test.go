@@ -4,6 +4,7 @@ package secret
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -130,5 +131,20 @@ func TestCertificate(t *testing.T) {
 	os.Chmod(c.key, 0o640)
 	if err := c.Reload(); !errors.Is(err, ErrLoose) {
 		t.Errorf("a loose key: %v", err)
+	}
+}
+
+func TestPasswordInMemory(t *testing.T) {
+	d, err := NewDoor(sha256.Sum256([]byte("full")), wordFile(t, "read"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for word, want := range map[string]Rights{"full": All, "read": Reads, "": Nothing} {
+		if got, _ := d.Enter("127.0.0.1:1", word); got != want {
+			t.Errorf("%q: rights %v, want %v", word, got, want)
+		}
+	}
+	if _, err := NewDoor(sha256.Sum256([]byte("same")), wordFile(t, "same"), nil); err == nil {
+		t.Error("the reader has the password for full access")
 	}
 }

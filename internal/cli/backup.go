@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -117,7 +119,16 @@ func replaceFile(path string, write func(io.Writer) error) error {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return &console.Problem{Saw: path + " is not a regular file", Do: "name a file, or - for standard output"}
 	}
-	return backup.WriteFile(path, write)
+	err := backup.WriteFile(path, write)
+	failed, ok := errors.AsType[*fs.PathError](err)
+	if !ok || failed.Op != "open" {
+		return err
+	}
+	dir := filepath.Dir(path) // the error names a temporary file in it
+	if errors.Is(err, fs.ErrNotExist) {
+		return &console.Problem{Saw: "no backup: there is no directory " + dir, Do: "make it, or name a file elsewhere", Err: err}
+	}
+	return &console.Problem{Saw: fmt.Sprintf("no backup: directory %s: %v", dir, failed.Err), Do: "name a file elsewhere", Err: err}
 }
 
 // copyChecked copies a file, and decodes it on the way: a backup that does not load is found out now.

@@ -10,6 +10,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
@@ -30,51 +31,69 @@ type command interface {
 
 // commands is the command line. The order is that of the help.
 type commands struct {
-	Init   initCmd   `cmd:"" help:"Write a cache.ccf to start with."`
-	Run    runCmd    `cmd:"" help:"Run one service in the foreground."`
-	Mesh   meshCmd   `cmd:"" help:"Show every link of every service on this host, and what is missing."`
-	Ready  readyCmd  `cmd:"" help:"Check whether local services are ready for traffic."`
-	Verify verifyCmd `cmd:"" help:"Compare the replicas of regions on all nodes."`
-	Why    whyCmd    `cmd:"" help:"Explain the state of a key on every node."`
-	Stats  statsCmd  `cmd:"" help:"Show regions and endpoints: sizes, hits, lag."`
-	Top    topCmd    `cmd:"" help:"Show regions and links, refreshed continuously."`
+	Run  runCmd   `cmd:"" group:"start" help:"Run a Redis server, or the service of a cache.ccf, in the foreground."`
+	Stop stopCmd  `cmd:"" group:"start" help:"Stop a service of this host, and wait until it has ended."`
+	Init initCmd  `cmd:"" group:"start" help:"Write a cache.ccf to start with."`
+	Demo demo.Cmd `cmd:"" group:"start" help:"Run a cluster of two hosts on loopback, to watch and to try."`
 
-	Dashboard dashboardCmd `cmd:"" help:"Serve the dashboard on a loopback port, and print its address."`
+	Dashboard dashboardCmd `cmd:"" group:"watch" help:"Serve the dashboard on a loopback port, and print its address."`
+	Top       topCmd       `cmd:"" group:"watch" help:"Show regions and links, refreshed continuously."`
+	Stats     statsCmd     `cmd:"" group:"watch" help:"Show regions and endpoints: sizes, hits, lag."`
+	Mesh      meshCmd      `cmd:"" group:"watch" help:"Show every link of every service on this host, and what is missing."`
+	Ready     readyCmd     `cmd:"" group:"watch" help:"Check whether local services are ready for traffic."`
+	Verify    verifyCmd    `cmd:"" group:"watch" help:"Compare the replicas of regions on all nodes."`
+	Why       whyCmd       `cmd:"" group:"watch" help:"Explain the state of a key on every node."`
 
-	Get    getCmd     `cmd:"" help:"Print the value of a key."`
-	Touch  touchCmd   `cmd:"" help:"Reset the idle time of a key."`
-	Take   takeCmd    `cmd:"" help:"Print the value of a key and remove it, for one caller only."`
-	Put    putCmd     `cmd:"" help:"Store a value."`
-	Rm     rmCmd      `cmd:"" help:"Remove a key, a prefix or a group."`
-	Keys   keysCmd    `cmd:"" help:"List the keys of a region."`
-	Clear  clearCmd   `cmd:"" help:"Remove everything from a region."`
-	Forget forgetCmd  `cmd:"" help:"List unreachable peers, or remove one from the cluster."`
-	Config configCmd  `cmd:"" help:"Check, show and explain cache.ccf files."`
-	Ports  portsCmd   `cmd:"" help:"List the configured ports, for firewalls."`
-	Doctor doctor.Cmd `cmd:"" help:"Check this host: interfaces, routes, multicast, ports, name, files."`
-	Keygen keygenCmd  `cmd:"" help:"Create or rotate a cluster secret."`
-	Demo   demo.Cmd   `cmd:"" help:"Run a cluster of two hosts on loopback, to watch and to try."`
+	Backup backupCmd `cmd:"" group:"data" help:"Write the Redis databases to an RDB file."`
+	Import importCmd `cmd:"" group:"data" help:"Load an RDB file, or copy and follow a running Redis."`
+	Get    getCmd    `cmd:"" group:"data" help:"Print the value of a key."`
+	Put    putCmd    `cmd:"" group:"data" help:"Store a value."`
+	Rm     rmCmd     `cmd:"" group:"data" help:"Remove a key, a prefix or a group."`
+	Keys   keysCmd   `cmd:"" group:"data" help:"List the keys of a region."`
+	Take   takeCmd   `cmd:"" group:"data" help:"Print the value of a key and remove it, for one caller only."`
+	Touch  touchCmd  `cmd:"" group:"data" help:"Reset the idle time of a key."`
+	Clear  clearCmd  `cmd:"" group:"data" help:"Remove everything from a region."`
 
-	Backup backupCmd `cmd:"" help:"Write the Redis databases to an RDB file."`
-	Import importCmd `cmd:"" help:"Load an RDB file, or copy and follow a running Redis."`
+	Doctor   doctor.Cmd  `cmd:"" group:"operate" help:"Check this host: interfaces, routes, multicast, ports, name, files."`
+	Config   configCmd   `cmd:"" group:"operate" help:"Check, show and explain cache.ccf files."`
+	Ports    portsCmd    `cmd:"" group:"operate" help:"List the configured ports, for firewalls."`
+	Keygen   keygenCmd   `cmd:"" group:"operate" help:"Create or rotate a cluster secret."`
+	Forget   forgetCmd   `cmd:"" group:"operate" help:"List unreachable peers, or remove one from the cluster."`
+	Recover  recoverCmd  `cmd:"" group:"operate" help:"Let an exact region go on after the loss of its majority."`
+	Loglevel loglevelCmd `cmd:"" group:"operate" help:"Show or change the log level of running services."`
+	Bench    bench.Cmd   `cmd:"" group:"operate" help:"Measure a cluster: throughput, propagation, recovery, what a failure loses."`
 
-	Recover recoverCmd `cmd:"" help:"Let an exact region go on after the loss of its majority."`
-
-	Bench bench.Cmd `cmd:"" help:"Measure a cluster: throughput, propagation, recovery, what a failure loses."`
-
-	Loglevel loglevelCmd `cmd:"" help:"Show or change the log level of running services."`
-
-	Completion completionCmd `cmd:"" help:"Print a shell completion script."`
-	Complete   completeCmd   `cmd:"" hidden:"" help:"Print completions for the completion script."`
-	Man        manCmd        `cmd:"" help:"Print the manual page."`
-	Version    versionCmd    `cmd:"" help:"Print the version."`
+	Completion completionCmd `cmd:"" group:"other" help:"Print a shell completion script."`
+	Complete   completeCmd   `cmd:"" group:"other" hidden:"" help:"Print completions for the completion script."`
+	Man        manCmd        `cmd:"" group:"other" help:"Print the manual page."`
+	Version    versionCmd    `cmd:"" group:"other" help:"Print the version."`
 }
 
 // newParser returns the parser of the command line, from which help, manual
 // page and completion are made, too.
 func newParser(cli *commands) *kong.Kong {
-	return kong.Must(cli, kong.Name("lateral"), kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 100}),
-		kong.Description("A clustered cache that assembles itself. Services find each other by multicast, connect over TCP and keep their regions coherent, as their cache.ccf says.\n\nTry it: lateral demo"))
+	parser := kong.Must(cli, kong.Name("lateral"), kong.Description(description), commandGroups, kong.Help(printHelp),
+		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 100}))
+	declareVariables(parser)
+	return parser
+}
+
+const (
+	tagline     = "Lateral is one Redis for all your hosts, with no server in the middle."
+	description = `lateral run serves Redis clients at 127.0.0.1:6379, and lateral invite adds a host. It also runs the
+cluster of a cache.ccf (JCS). To see one at work: lateral demo`
+)
+
+var commandGroups = kong.Groups{
+	"start": "Start and stop:", "watch": "Watch a cluster:", "data": "Read, write and move data:", "operate": "Check and repair:", "other": "Other:",
+}
+
+// printHelp begins the help of the program with what it is.
+func printHelp(options kong.HelpOptions, c *kong.Context) error {
+	if c.Selected() == nil {
+		fmt.Fprintf(c.Stdout, "%s\n\n", tagline)
+	}
+	return kong.DefaultHelpPrinter(options, c)
 }
 
 // Main carries out the command line of this process and returns its exit
@@ -83,7 +102,11 @@ func Main(now func() time.Time) int {
 	var cli commands
 	cli.Run.Now = now
 	s := console.Streams{In: os.Stdin, Out: console.NewScreen(os.Stdout), Err: console.NewScreen(os.Stderr)}
-	line, err := parse(newParser(&cli), normalize(os.Args[1:]))
+	parser, args := newParser(&cli), os.Args[1:]
+	if len(args) == 0 { // the help, with the status of a command that was not carried out
+		parser.Exit, args = func(int) { os.Exit(2) }, []string{"--help"}
+	}
+	line, err := parseLine(parser, args, os.Getenv)
 	if err != nil {
 		s.Err.Problem(usage(line, err))
 		return 2

@@ -97,6 +97,9 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 	if file != nil {
 		defer file.Close()
 	}
+	if file != nil && err == nil {
+		err = c.checkKind(file)
+	}
 	if err == nil {
 		config.Target, err = c.DialRESP(ctx)
 	}
@@ -118,10 +121,14 @@ func (c *importCmd) open(in io.Reader) (*os.File, error) {
 		if err != nil {
 			return nil, err
 		}
-		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+		info, err := f.Stat()
+		if err == nil && info.Mode().IsRegular() {
 			return f, nil
 		}
 		defer f.Close()
+		if err == nil && info.IsDir() {
+			return nil, &console.Problem{Saw: c.Source + " is a directory, not an RDB file", Do: "name the dump.rdb in it"}
+		}
 		in = f
 	}
 	f, err := os.CreateTemp(c.TempDir, "lateral-import")
@@ -131,6 +138,36 @@ func (c *importCmd) open(in io.Reader) (*os.File, error) {
 	os.Remove(f.Name())
 	_, err = io.Copy(f, in)
 	return f, err
+}
+
+// checkKind refuses a file that is no RDB file at all.
+func (c *importCmd) checkKind(f *os.File) error {
+	start := make([]byte, len("VALKEY"))
+	n, err := f.ReadAt(start, 0)
+	if err != nil && err != io.EOF {
+		return err
+	}
+	text := string(start[:n])
+	if strings.HasPrefix(text, "REDIS") || text == "VALKEY" {
+		return nil
+	}
+	name := c.Source
+	if name == "-" {
+		name = "standard input"
+	}
+	p := &console.Problem{Saw: name + " is not an RDB file", Why: "nothing was changed",
+		Do: "name a file that SAVE or lateral backup has written, or a running server: redis://HOST:PORT"}
+	switch {
+	case n == 0:
+		p.Saw += ": it is empty"
+	case text[0] == '*':
+		p.Saw += ": it has commands, as an append-only file does"
+	case strings.HasPrefix(text, "\x1f\x8b"):
+		p.Saw, p.Do = p.Saw+": it is compressed", "zcat FILE | lateral import -"
+	default:
+		p.Saw += ": it does not begin as an RDB file does"
+	}
+	return p
 }
 
 func (c *importCmd) server() (*importer.Source, error) {

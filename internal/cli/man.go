@@ -51,11 +51,11 @@ func manual(m *kong.Application, date time.Time) string {
 	p := &page{}
 	fmt.Fprintf(p, ".TH LATERAL 1 %s \"Lateral %s\"\n", date.Format(time.DateOnly), roff(lateral.Version)) // the date is not escaped
 	p.macro("SH", "NAME")
-	p.text("lateral - a clustered cache that assembles itself")
+	p.text("lateral - a Redis server and clustered cache that assembles itself")
 	p.macro("SH", "SYNOPSIS")
 	p.text("lateral COMMAND [ARGUMENTS] [FLAGS]")
 	p.macro("SH", "DESCRIPTION")
-	p.paragraphs(m.Help)
+	p.paragraphs(tagline + "\n\n" + m.Help)
 	p.macro("SH", "COMMANDS")
 	for _, c := range m.Leaves(true) {
 		p.command(c)
@@ -69,12 +69,16 @@ func manual(m *kong.Application, date time.Time) string {
 	p.macro("SH", "ENVIRONMENT")
 	p.terms([][2]string{
 		{"LATERAL_RUNTIME_DIR", "Directory of the services' sockets, in place of /run/lateral for root, $XDG_RUNTIME_DIR/lateral for others."},
+		{"LATERAL_SERVICE", "The name for lateral run, and the service that other commands ask."},
+		{"LATERAL_PORT, LATERAL_CONFIG, …", "Each flag of lateral run has a variable, which counts unless the flag is given. Commas separate several addresses or files."},
 		{"STATE_DIRECTORY", "State directory of lateral run without --state-dir; systemd sets it."},
 		{"XDG_STATE_HOME", "Takes the place of ~/.local/state, in which the default state directory is."},
 		{"NO_COLOR", "Disables colours if set and not empty. Colours are used only on a terminal."},
 	})
 	p.macro("SH", "FILES")
 	p.terms([][2]string{
+		{"./cache.ccf, ~/.config/lateral/*.ccf, /etc/lateral/*.ccf", "Configuration of lateral run without --config; the first place that has any counts."},
+		{"/etc/lateral/flags", "Flags and variables of the unit lateral.service."},
 		{"/etc/lateral/NAME/*.ccf", "Configuration of the service lateral@NAME of systemd; cache.ccf is read first. lateral config reference prints every key."},
 		{"/etc/lateral/NAME/flags", "LATERAL_FLAGS=…: further flags of its lateral run."},
 		{"/run/lateral/NAME.sock", "Control socket of a running service; it grants full access."},

@@ -75,7 +75,7 @@ func TestExamples(t *testing.T) {
 			own = own || strings.HasPrefix(line+" ", "lateral "+c.Path()+" ")
 			parser := newParser(&commands{})
 			kong.Exit(func(int) { t.Errorf("%s: ends at once", line) }).Apply(parser)
-			if _, err := parse(parser, words[1:]); err != nil {
+			if _, err := parseLine(parser, words[1:], environment("")); err != nil {
 				t.Errorf("%s: %v", line, err)
 			}
 		}

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/alecthomas/kong"
+
+	"lateral/internal/redisconf"
 )
 
 // What running text and tables say in backticks is often a part of a command:
@@ -130,6 +132,9 @@ func child(node *kong.Node, name string) *kong.Node {
 
 // has reports whether a command takes a flag, long or short.
 func has(node *kong.Node, flag string) bool {
+	if name, long := strings.CutPrefix(flag, "--"); long && node.Name == "run" && redisconf.Known(name) {
+		return true
+	}
 	for _, group := range node.AllFlags(false) {
 		for _, f := range group {
 			if "--"+f.Name == flag || f.Short != 0 && "-"+string(f.Short) == flag {

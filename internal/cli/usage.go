@@ -12,6 +12,7 @@ import (
 
 	"lateral/ccf"
 	"lateral/internal/console"
+	"lateral/internal/redisconf"
 )
 
 // normalize translates common spellings of other programs, such as help and
@@ -25,7 +26,7 @@ func normalize(args []string) []string {
 		return append([]string{"dashboard"}, args[1:]...)
 	case "help":
 		return append(append([]string{}, args[1:]...), "--help")
-	case "--version", "-version", "-V":
+	case "--version", "-version", "-V", "-v":
 		return append([]string{"version"}, args[1:]...)
 	}
 	return args
@@ -35,6 +36,8 @@ func normalize(args []string) []string {
 // where our name is valid.
 var foreignWords = map[string][]string{
 	"--ttl": {"--max-life"}, "--expire": {"--max-life"}, "--time": {"--duration", "--wait"}, "--timeout": {"--wait"},
+	"--password": {"--requirepass"}, "--pass": {"--requirepass"}, "--listen": {"--resp"}, "--socket": {"--unixsocket"}, "--name": {"--service"},
+	"server": {"run"}, "shutdown": {"stop"},
 	"start": {"run"}, "serve": {"run"}, "status": {"mesh"}, "set": {"put"}, "del": {"rm"}, "delete": {"rm"}, "remove": {"rm"}, "list": {"keys"}, "ls": {"keys"},
 }
 
@@ -66,6 +69,9 @@ func usage(line *kong.Context, err error) error {
 		}
 	}
 	do := command + " --help shows usage and examples"
+	if m := unexpected.FindStringSubmatch(err.Error()); m != nil && line.Selected() == nil && isServerArgument(m[2]) {
+		text, do = m[2]+" needs a command", "write lateral run before it"
+	}
 	if negative.MatchString(text) {
 		do = "write -- before an argument that begins with a dash, after all flags: lateral put REGION KEY -- -5"
 	}
@@ -76,6 +82,12 @@ func usage(line *kong.Context, err error) error {
 		}
 	}
 	return &console.Problem{Saw: text, Do: do, Err: err}
+}
+
+// isServerArgument reports whether redis-server would take a word as its first argument.
+func isServerArgument(word string) bool {
+	name, isFlag := strings.CutPrefix(word, "--")
+	return (isFlag && redisconf.Known(name)) || strings.HasSuffix(word, ".conf") || strings.HasSuffix(word, ".ccf")
 }
 
 var microsecondDefault = regexp.MustCompile(`default \d+us\b`)

@@ -79,6 +79,9 @@ type Config struct {
 	Notify   string
 	Notified func(classes string)
 
+	// Options are set at the start, by the names of CONFIG SET.
+	Options map[string]string
+
 	// Limit is Redis's maxmemory; nil is none. The limits below are lowered to fit into it (budget.go).
 	Limit MemoryLimit
 	// ClientCeiling is for how many clients the process has descriptors; 0 is not known.

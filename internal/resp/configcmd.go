@@ -101,6 +101,38 @@ func maxMemorySetter(s *Server, value string) (func(), error) {
 
 var errUnchangeable = errors.New("lateral does not let clients change it")
 
+// equivalents say how a service gets what an option of Redis sets.
+var equivalents = []struct{ options, instead string }{
+	{"save appendonly appendfsync", "Persist in the cache.ccf keeps data on disk, as lateral run does by default; SAVE writes an RDB file"},
+	{"dir dbfilename", "start the service with --dir; lateral backup writes an RDB file anywhere"},
+	{"maxmemory-policy", "keys with a lifetime are evicted at maxmemory; MaxBytes in the cache.ccf evicts others too"},
+	{"requirepass", "start the service with --resp-password-file, which is read again when it changes"},
+	{"port bind unixsocket unixsocketperm tls-port", "start the service with the flag of this name"},
+	{"protected-mode", "a password is always required beyond loopback"},
+	{"loglevel", "run lateral loglevel"},
+	{"lua-time-limit busy-reply-threshold", "start the service with --busy-reply-threshold"},
+	{"databases", "RespMap in the cache.ccf maps further databases to regions"},
+	{"maxmemory-clients client-output-buffer-limit", "the limits of clients follow maxmemory"},
+}
+
+// equivalentOf returns the end of an error about an option; "" if it has no equivalent.
+func equivalentOf(name string) string {
+	for _, e := range equivalents {
+		if slices.Contains(strings.Fields(e.options), name) {
+			return " (lateral: " + e.instead + ")"
+		}
+	}
+	return ""
+}
+
+// CheckNotifications returns an error unless classes is a value of notify-keyspace-events.
+func CheckNotifications(classes string) error {
+	if _, err := parseClasses(classes); err != nil {
+		return fmt.Errorf("keyspace notifications %.40q: %w", classes, err)
+	}
+	return nil
+}
+
 func classesSetter(s *Server, value string) (func(), error) {
 	classes, err := parseClasses(value)
 	if err != nil {
@@ -201,9 +233,9 @@ func (s *Server) setOptions(pairs [][]byte) error {
 		switch set := setters[name]; {
 		case set == nil:
 			if _, known := s.reportedOptions()[name]; !known {
-				return wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'", name))
+				return wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'%s", name, equivalentOf(name)))
 			}
-			err = errUnchangeable
+			err = fmt.Errorf("%w%s", errUnchangeable, equivalentOf(name))
 		case changes[name] != nil:
 			err = errors.New("duplicate parameter")
 		default:

@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"net"
@@ -15,7 +16,7 @@ import (
 // It replaces a socket file on which no process listens.
 func Listen(addr string) (net.Listener, error) {
 	if strings.Contains(addr, "/") {
-		return listenUnix(addr)
+		return ListenUnix(addr, Private)
 	}
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -24,9 +25,18 @@ func Listen(addr string) (net.Listener, error) {
 	return ln, nil
 }
 
-// listenUnix opens a unix socket that only this user can open, from its first moment. A file
+// Access says which users can connect to a unix socket.
+type Access struct {
+	Mode  fs.FileMode
+	Group int // -1 is the group that a new file gets
+}
+
+// Private admits only the user of this process.
+var Private = Access{Mode: 0o600, Group: -1}
+
+// ListenUnix opens a unix socket that has its access from its first moment. A file
 // left over by a process that has ended is replaced.
-func listenUnix(path string) (net.Listener, error) {
+func ListenUnix(path string, access Access) (net.Listener, error) {
 	if conn, err := net.Dial("unix", path); err == nil {
 		conn.Close()
 		return nil, fmt.Errorf("RESP socket %s: another process listens on it", path)
@@ -34,7 +44,7 @@ func listenUnix(path string) (net.Listener, error) {
 	if st, err := os.Lstat(path); err == nil && st.Mode()&fs.ModeSocket == 0 {
 		return nil, fmt.Errorf("RESP socket %s: the file exists and is no socket", path)
 	}
-	ln, err := bindUnix(path)
+	ln, err := bindUnix(path, access)
 	if err != nil {
 		return nil, fmt.Errorf("RESP socket %s: %w", path, err)
 	}
@@ -43,7 +53,7 @@ func listenUnix(path string) (net.Listener, error) {
 
 // bindUnix makes the socket in a private directory and moves it to its path once its mode is
 // set: a client that connected before that would stay connected.
-func bindUnix(path string) (net.Listener, error) {
+func bindUnix(path string, access Access) (net.Listener, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(path), ".")
 	if err != nil {
 		return nil, err
@@ -55,7 +65,7 @@ func bindUnix(path string) (net.Listener, error) {
 		return nil, err
 	}
 	ln.SetUnlinkOnClose(false)
-	err = os.Chmod(inside, 0o600)
+	err = access.apply(inside)
 	if err == nil {
 		err = os.Rename(inside, path)
 	}
@@ -64,6 +74,16 @@ func bindUnix(path string) (net.Listener, error) {
 		return nil, err
 	}
 	return &unixSocket{ln, path}, nil
+}
+
+func (a Access) apply(path string) error {
+	if a.Group >= 0 {
+		err := os.Chown(path, -1, a.Group)
+		if err != nil && a.Group != os.Getegid() { // a sandbox may forbid the call, which the group of the process does not need
+			return fmt.Errorf("it cannot get the group %d, which the user of the service must be in: %w", a.Group, errors.Unwrap(err))
+		}
+	}
+	return os.Chmod(path, a.Mode)
 }
 
 // A unixSocket removes its file when it is closed.

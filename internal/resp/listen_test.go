@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"lateral/internal/resp"
@@ -56,5 +57,25 @@ func TestSocketIsPrivate(t *testing.T) {
 	}
 	if left, _ := os.ReadDir(filepath.Dir(path)); len(left) > 0 {
 		t.Errorf("left over: %v", left)
+	}
+}
+
+func TestSocketForAGroup(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "s")
+	group := os.Getegid()
+	if os.Geteuid() == 0 {
+		group = 33
+	}
+	ln, err := resp.ListenUnix(path, resp.Access{Mode: 0o660, Group: group})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	info, err := os.Stat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := int(info.Sys().(*syscall.Stat_t).Gid); got != group || info.Mode().Perm() != 0o660 {
+		t.Errorf("group %d, mode %v", got, info.Mode())
 	}
 }

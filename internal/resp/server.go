@@ -112,6 +112,11 @@ func New(c Config) (*Server, error) {
 	s.slowLog.micros.Store(defaultSlowMicros)
 	s.slowLog.length.Store(defaultSlowLength)
 	s.setClasses(classes)
+	for name, value := range c.Options {
+		if err := s.setOptions([][]byte{[]byte(name), []byte(value)}); err != nil {
+			return nil, err
+		}
+	}
 	s.logFewerClients()
 	if c.Order != nil {
 		s.servePrimary()

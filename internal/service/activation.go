@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/coreos/go-systemd/v22/activation"
 
@@ -21,8 +22,8 @@ type inherited map[string]net.Listener
 func (o *Options) inherit() (inherited, error) { return o.adopt(activation.Files(true)) }
 
 // adopt assigns sockets to the APIs, and closes the files. A socket belongs to the flag that names
-// its address. Any other is added to --http if its name is http, and else to --resp. The flags
-// then hold the sockets' own addresses, by which the need for a password is judged.
+// its address. Any other is added to --http if its name is http, and else to --resp. After Resolve
+// the flags hold the sockets' own addresses, by which the need for a password is judged.
 func (o *Options) adopt(files []*os.File) (inherited, error) {
 	all := inherited{}
 	o.HTTP, o.Resp = slices.Clone(o.HTTP), slices.Clone(o.Resp)
@@ -34,13 +35,10 @@ func (o *Options) adopt(files []*os.File) (inherited, error) {
 		}
 		addr := ln.Addr().String()
 		all[addr] = ln
-		matches := func(flag string) bool { return sameAddress(flag, ln.Addr()) }
-		http, resp := slices.IndexFunc(o.HTTP, matches), slices.IndexFunc(o.Resp, matches)
+		o.activated = append(o.activated, ln.Addr())
+		claimed := claim("--http", o.HTTP, ln.Addr()) || claim("--resp", o.Resp, ln.Addr())
 		switch {
-		case http >= 0:
-			o.HTTP[http] = addr
-		case resp >= 0:
-			o.Resp[resp] = addr
+		case claimed:
 		case f.Name() == "http":
 			o.HTTP = append(o.HTTP, addr)
 		default:
@@ -48,6 +46,19 @@ func (o *Options) adopt(files []*os.File) (inherited, error) {
 		}
 	}
 	return all, nil
+}
+
+// claim reports whether a value of a flag names a socket, and replaces it by the socket's address. A URL says more than
+// that, and is left to Resolve.
+func claim(flag string, values []string, socket net.Addr) bool {
+	i := slices.IndexFunc(values, func(value string) bool {
+		a, err := parseAddress(flag, value)
+		return err == nil && sameAddress(a.target, socket)
+	})
+	if i >= 0 && !strings.Contains(values[i], "://") {
+		values[i] = socket.String()
+	}
+	return i >= 0
 }
 
 func listenerOf(f *os.File) (net.Listener, error) {

@@ -2,10 +2,257 @@
 
 package service
 
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"lateral/ccf"
+	"lateral/internal/console"
+	"lateral/internal/node"
+	"lateral/internal/redisconf"
+)
+
+// habitOptions are the flags of redis-server. They are read as the lines of a redis.conf are.
+type habitOptions struct {
+	Port            string   `placeholder:"N" help:"Port for Redis clients; default 6379, and 0 is no TCP."`
+	Bind            []string `placeholder:"ADDR" sep:"none" help:"Addresses of that port; default 127.0.0.1. * is all of IPv4, ::* all of IPv6, and -ADDR is left out if the host lacks it. Beyond loopback a password is required."`
+	RequirePass     string   `name:"requirepass" placeholder:"PASSWORD" help:"Password of Redis clients. Other users can see arguments, so prefer --resp-password-file or the variable."`
+	DataDir         string   `name:"dir" placeholder:"DIR" help:"The same as --state-dir."`
+	UnixSocket      string   `name:"unixsocket" placeholder:"FILE" help:"Serve Redis clients at a unix socket; with --port at both."`
+	UnixSocketPerm  string   `name:"unixsocketperm" placeholder:"MODE" help:"Octal mode of that socket and those of --resp; default 600."`
+	UnixSocketGroup string   `name:"unixsocketgroup" placeholder:"GROUP" help:"Their group, one that this user is in."`
+	RedisLine       []string `placeholder:"LINE" sep:"none" help:"Any other line of a redis.conf. It may be written as a flag too: --appendonly yes."`
+}
+
+// habits are what Resolve has made of those flags, of a redis.conf and of the addresses.
+type habits struct {
+	redis         *redisconf.Settings
+	findings      []ccf.Finding
+	password      *redisconf.Password // nil if there is none, or if it is in RespPasswordFile
+	respAddresses []address           // those of Resp, unless that has the default
+	httpAddresses []address           // those of HTTP
+	activated     []net.Addr          // the sockets of systemd
+}
+
+// origin returns the flag or the variable that has set an option.
+func (o *Options) origin(flag string) string { return cmp.Or(o.Origins[flag], "--"+flag) }
+
 // applyHabits turns the flags and files of a Redis server into those of Lateral.
 func (o *Options) applyHabits() error {
 	if o.File != "" {
 		o.Config, o.File = append([]string{o.File}, o.Config...), ""
+	}
+	if err := o.takeRedisFiles(); err != nil {
+		return err
+	}
+	lines, err := o.redisLines()
+	if err != nil {
+		return err
+	}
+	o.redis, err = redisconf.Load(o.RedisFiles, lines)
+	if err != nil {
+		return err
+	}
+	o.findings = slices.Clone(o.redis.Findings)
+	o.applyLimits()
+	if err := o.applyStorage(); err != nil {
+		return err
+	}
+	return o.applyListeners()
+}
+
+// takeRedisFiles moves each redis.conf from Config to RedisFiles.
+func (o *Options) takeRedisFiles() error {
+	var others []string
+	for _, path := range o.Config {
+		ofRedis, err := redisconf.Recognize(path)
+		switch {
+		case err != nil:
+			return err
+		case ofRedis:
+			o.RedisFiles = append(slices.Clip(o.RedisFiles), path)
+		default:
+			others = append(others, path)
+		}
+	}
+	o.Config = others
+	return nil
+}
+
+func (o *Options) redisLines() (lines []redisconf.Line, err error) {
+	for _, text := range o.RedisLine {
+		l, err := redisconf.ParseLine(ccf.Pos{}, text)
+		if err != nil {
+			p := console.ProblemOf(err)
+			return nil, &console.Problem{Saw: o.origin("redis-line") + ": " + p.Saw, Do: p.Do}
+		}
+		l.Pos.File = o.origin(l.Name)
+		lines = append(lines, l)
+	}
+	add := func(name, value string) {
+		if value != "" {
+			lines = append(lines, redisconf.Line{Pos: ccf.Pos{File: o.origin(name)}, Name: name, Args: []string{value}})
+		}
+	}
+	add("port", o.Port)
+	add("bind", strings.ReplaceAll(strings.Join(o.Bind, " "), ",", " "))
+	add("requirepass", o.RequirePass)
+	add("dir", o.DataDir)
+	add("unixsocket", o.UnixSocket)
+	add("unixsocketperm", o.UnixSocketPerm)
+	add("unixsocketgroup", o.UnixSocketGroup)
+	return lines, nil
+}
+
+// yields reports whether an option takes the value of a directive: there is such a line, and no flag of its own.
+func (o *Options) yields(flag, directive string) bool {
+	return o.redis.Has(directive) && o.Origins[flag] == ""
+}
+
+func (o *Options) applyLimits() {
+	s := o.redis
+	if s.Has("maxmemory") && o.MaxMemory == "" {
+		o.MaxMemory = strconv.FormatInt(s.MaxMemory, 10)
+	}
+	if o.yields("resp-max-clients", "maxclients") {
+		o.RespMaxClients = s.MaxClients
+	}
+	if o.yields("resp-idle", "timeout") {
+		o.RespIdle = s.IdleTimeout
+	}
+	if o.yields("log-level", "loglevel") {
+		o.LogLevel = s.LogLevel
+	}
+	if o.yields("log", "log-format") {
+		o.Log = s.LogFormat
+	}
+	o.RespNotify = cmp.Or(o.RespNotify, s.Notify)
+}
+
+const persistKey = "jcs.default.cacheattributes.Persist"
+
+func (o *Options) applyStorage() error {
+	s := o.redis
+	o.Persist = o.Persist || s.Persist
+	if s.Volatile && !o.Persist {
+		define := map[string]string{persistKey: "false"}
+		maps.Copy(define, o.Define)
+		o.Define = define
+	}
+	switch {
+	case s.Dir == "":
+	case o.StateDir != "":
+		if s.HasFlag("dir") && filepath.Clean(s.Dir) != filepath.Clean(o.StateDir) {
+			return &console.Problem{Saw: "--dir and --state-dir name different directories", Why: "they are one setting", Do: "give one of them"}
+		}
+	case s.HasFlag("dir"), mayCreateIn(s.Dir), o.hasDataIn(s.Dir):
+		o.StateDir = s.Dir
+	default: // the directory of a packaged Redis belongs to its user
+		o.note(ccf.Warning, "dir", "this user cannot write to "+s.Dir+", so the default state directory is used", "name another with --dir")
+	}
+	if s.Has("dir") || len(o.RedisFiles) > 0 {
+		o.pointOutRedisData()
+	}
+	return nil
+}
+
+func (o *Options) hasDataIn(dir string) bool {
+	return exists(node.DataDir(dir, cmp.Or(o.Service, DefaultName)))
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// mayCreateIn reports whether this user may make files in a directory, after making it if it is missing.
+func mayCreateIn(dir string) bool {
+	for !exists(dir) && filepath.Dir(dir) != dir {
+		dir = filepath.Dir(dir)
+	}
+	return writable(dir)
+}
+
+// pointOutRedisData names files that Redis would load. An append-only file is the newer of the two.
+func (o *Options) pointOutRedisData() {
+	severity := ccf.Warning
+	if o.StateDir != "" && o.hasDataIn(o.StateDir) { // an earlier start has warned
+		severity = ccf.Note
+	}
+	f := ccf.Finding{File: o.redis.Snapshot, Severity: severity, Saw: "this data of Redis is not loaded"}
+	if i := slices.IndexFunc(o.redis.AOF, exists); i >= 0 {
+		f.File = o.redis.AOF[i]
+		f.Do = "copy it from the running Redis with lateral import redis://HOST:PORT, or SAVE there and run lateral import " + o.redis.Snapshot
+	} else if exists(f.File) {
+		f.Do = "once the service runs: lateral import " + f.File
+	} else {
+		return
+	}
+	o.findings = append(o.findings, f)
+}
+
+// note adds a finding about a directive.
+func (o *Options) note(severity ccf.Severity, directive, saw, do string) {
+	o.findings = append(o.findings, o.redis.Finding(severity, directive, saw, "", do))
+}
+
+// place names the flag or the line of a directive.
+func (o *Options) place(directive string) string {
+	if o.redis.HasFlag(directive) {
+		return o.redis.Where(directive).File
+	}
+	return o.redis.Where(directive).String() + ": " + directive
+}
+
+// refuse returns an error about a directive.
+func (o *Options) refuse(directive, saw, why, do string) error {
+	return ccf.Errors{o.redis.Finding(ccf.Error, directive, saw, why, do)}
+}
+
+// logHabits applies what a redis.conf says about the log, and logs the findings about it. The node would
+// show them as warnings for as long as it runs.
+func (v *service) logHabits() error {
+	if err := v.setLevel(); err != nil {
+		return err
+	}
+	o := v.options
+	v.log = newLog(o.Log, v.logQueue, &v.level)
+	v.logStart()
+	v.config.Findings = newFindings(o.findings, v.config.Findings)
+	for _, f := range o.findings {
+		level := slog.LevelWarn
+		if f.Severity == ccf.Note {
+			level = slog.LevelInfo
+		}
+		v.log.Log(context.Background(), level, f.String())
+	}
+	return nil
+}
+
+// finishHabits checks what depends on the ccf files, and adds the findings about flags and redis.conf to theirs.
+func (o *Options) finishHabits(p *Plan) error {
+	p.Config.Findings = append(p.Config.Findings, o.findings...)
+	for _, path := range p.Files {
+		ofRedis, err := redisconf.Recognize(path)
+		if err != nil {
+			return err
+		}
+		if ofRedis {
+			return &console.Problem{Saw: path + " is a redis.conf", Why: "among the *.ccf of a directory its lines would be skipped",
+				Do: "rename it, and name it with --config"}
+		}
+	}
+	inClear := func(a ccf.Auxiliary) bool { return a.Lateral != nil && !a.Lateral.Standalone && !a.Lateral.Secured() }
+	if directive := o.redis.EncryptsPeers(); directive != "" && slices.ContainsFunc(p.Config.Auxiliaries, inClear) {
+		return o.refuse(directive, "the links between hosts are not encrypted", "the cluster has no secret", "make one with lateral invite or lateral keygen")
 	}
 	return nil
 }

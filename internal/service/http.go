@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"lateral/cache"
-	"lateral/internal/console"
 	"lateral/internal/jcs"
 	"lateral/web"
 )
@@ -23,15 +22,15 @@ func readJava(v cache.Value) web.Reading {
 
 // listenHTTP opens the TCP listeners of the HTTP API.
 func (o *Options) listenHTTP(from inherited) (*listeners, error) {
-	e, err := openListeners("--http", o.HTTP, o.HTTPTokenFile, o.HTTPReadTokenFile, o.HTTPCert, o.HTTPKey)
+	e, err := o.httpListeners().open()
 	if err != nil {
 		return nil, err
 	}
-	for _, addr := range o.HTTP {
-		ln, err := from.listen(addr, func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) })
+	for _, a := range e.addresses {
+		ln, err := from.listen(a.target, func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) })
 		if err != nil {
 			e.close()
-			return nil, &console.Problem{Saw: "--http " + addr + ": " + err.Error(), Why: "the HTTP API would be unreachable", Do: "give --http HOST:PORT, an address of this host whose port no other process has", Err: err}
+			return nil, listenProblem(a, err, "the HTTP API would be unreachable", "--http")
 		}
 		e.lns = append(e.lns, ln)
 	}
@@ -65,13 +64,13 @@ func (v *service) serveHTTP(ctx context.Context, lns sockets, activated *activat
 	g.Go(func() error { return f.ServeView(ctx, lns.view, v.log) })
 	e := v.http
 	e.watchFiles(ctx, g, v.log)
-	in := web.Entrance{Door: e.auth}
-	if e.cert != nil {
-		in.TLS = e.cert.Config("http/1.1")
-	}
 	for i, ln := range e.lns {
-		v.log.Info("serving HTTP", "addr", ln.Addr().String(), "tls", e.cert != nil, "token", e.auth != nil)
-		e.warnPlaintext(v.log, "--http", v.options.HTTP[i])
+		in := web.Entrance{Door: e.auth}
+		if e.encrypts(e.addresses[i]) {
+			in.TLS = e.cert.Config("http/1.1")
+		}
+		v.log.Info("serving HTTP", "addr", ln.Addr().String(), "tls", in.TLS != nil, "token", e.auth != nil)
+		e.warnPlaintext(v.log, "--http", e.addresses[i])
 		g.Go(func() error {
 			if v.inherited[v.options.HTTP[i]] == nil {
 				return f.ServeTCP(ctx, ln, in, v.log)

@@ -53,7 +53,7 @@ func (o *Options) clone() Options {
 	return c
 }
 
-// Resolve reads the files, and changes o to the flags that take effect. It opens no socket and
+// Resolve reads the files, and changes o to the flags that take effect. It listens nowhere and
 // writes nothing. With errors in the files (ccf.Errors) the plan has what could be read.
 func (o *Options) Resolve() (*Plan, error) {
 	if err := o.applyHabits(); err != nil {
@@ -64,7 +64,10 @@ func (o *Options) Resolve() (*Plan, error) {
 	if p.Server && len(o.Resp) == 0 && !o.NoDefaultPort {
 		o.Resp = []string{DefaultAddress}
 	}
-	var err error
+	err := o.checkListeners()
+	if err != nil {
+		return nil, err
+	}
 	p.Files, err = o.files()
 	if err != nil {
 		return nil, err
@@ -73,6 +76,7 @@ func (o *Options) Resolve() (*Plan, error) {
 	if p.Config == nil {
 		return nil, err
 	}
+	err = cmp.Or(o.finishHabits(p), err)
 	if err != nil {
 		return p, err
 	}

@@ -55,7 +55,7 @@ func (v *service) reload() {
 		return
 	}
 	now := plan.Config
-	for _, f := range newFindings(v.config.Findings, now.Findings) {
+	for _, f := range newFindings(slices.Concat(v.config.Findings, v.options.findings), now.Findings) {
 		level := slog.LevelWarn
 		if f.Severity == ccf.Note {
 			level = slog.LevelInfo
@@ -66,8 +66,12 @@ func (v *service) reload() {
 	for _, d := range diff {
 		v.log.Warn("reload: needs a restart", "key", d.key, "at", d.at, "was", d.was, "is", d.is, "inherited_by", d.inherited)
 	}
+	directives := options.redis.Differences(v.options.redis)
+	for _, name := range directives { // without the values, which may be passwords
+		v.log.Warn("reload: needs a restart", "key", name)
+	}
 	v.logLeases()
-	v.log.Info("reload: done", "files", len(plan.Files), "applied", 0, "need_restart", len(diff))
+	v.log.Info("reload: done", "files", len(plan.Files), "applied", 0, "need_restart", len(diff)+len(directives))
 }
 
 // newFindings returns the findings on the new files that the old ones did not

@@ -55,39 +55,20 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	failed := make(chan error, 1)
 	c := &respServer{failed: failed, cancel: cancel, done: make(chan struct{})}
-	f := &v.options.respOptions
-	e, err := openListeners("--resp", f.Resp, f.RespPasswordFile, f.RespReadPasswordFile, f.RespCert, f.RespKey)
-	if err != nil {
-		cancel()
-		return nil, err
-	}
-	if len(f.Resp) == 0 {
+	e := v.clients
+	if len(e.addresses) == 0 {
 		close(c.done)
 		return c, nil
 	}
 	api, err := v.openRESP(e.auth)
+	if err == nil {
+		err = v.listenRESP()
+	}
 	if err != nil {
 		cancel()
 		return nil, err
 	}
-	var lns []net.Listener
-	for _, addr := range v.options.Resp {
-		ln, err := v.inherited.listen(addr, resp.Listen)
-		if err != nil {
-			cancel()
-			for _, l := range lns {
-				l.Close()
-			}
-			return nil, err
-		}
-		v.log.Info("serving RESP", "addr", ln.Addr().String(), "tls", e.cert != nil, "password", e.auth != nil)
-		e.warnPlaintext(v.log, "--resp", addr)
-		if e.cert != nil && ln.Addr().Network() == "tcp" {
-			ln = tls.NewListener(ln, e.cert.Config())
-		}
-		lns = append(lns, ln)
-	}
-	lns = append(lns, v.listenForCommands()...)
+	lns := slices.Concat(e.lns, v.listenForCommands())
 	v.resp.Store(api)
 	g, ctx := errgroup.WithContext(ctx)
 	e.watchFiles(ctx, g, v.log)
@@ -99,6 +80,48 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 		}
 	}()
 	return c, nil
+}
+
+// prepareRESP reads the passwords and certificates of Redis clients, so that a wrong file is found before the node opens.
+func (v *service) prepareRESP() (err error) {
+	v.clients, err = v.options.respListeners().open()
+	if err == nil && v.clients.cert != nil {
+		v.clientTLS, err = clientTLS(v.clients.cert, v.options.redis.TLS)
+	}
+	return err
+}
+
+func (v *service) listenRESP() error {
+	e := v.clients
+	for _, a := range e.addresses {
+		ln, err := v.inherited.listen(a.target, func(string) (net.Listener, error) { return v.options.listenAt(a) })
+		if err != nil {
+			e.close()
+			return err
+		}
+		v.log.Info("serving RESP", "addr", ln.Addr().String(), "tls", e.encrypts(a), "password", e.auth != nil)
+		e.warnPlaintext(v.log, "--resp", a)
+		if e.encrypts(a) {
+			ln = tls.NewListener(ln, v.clientTLS)
+		}
+		e.lns = append(e.lns, ln)
+	}
+	return nil
+}
+
+func (o *Options) listenAt(a address) (net.Listener, error) {
+	if a.isSocket() {
+		access, err := o.socketAccess()
+		if err != nil {
+			return nil, err
+		}
+		return resp.ListenUnix(a.target, access)
+	}
+	ln, err := net.Listen(a.network, a.target)
+	if err != nil {
+		return nil, listenProblem(a, err, "Redis clients could not reach this service", "--port")
+	}
+	return ln, nil
 }
 
 func (v *service) openRESP(auth *secret.Door) (*resp.Server, error) {
@@ -114,6 +137,7 @@ func (v *service) openRESP(auth *secret.Door) (*resp.Server, error) {
 		MaxClients: v.options.RespMaxClients, IdleTimeout: v.options.RespIdle, StopGrace: stopGrace, Logger: v.log, Mesh: v.node.Channels(), Notify: notify, Notified: v.saveNotifications,
 		HasReader: v.options.RespReadPasswordFile != "", Status: v.node.Status, MeanLifetime: v.meanLifetime,
 		Image: v.regionImage, RegionStatus: v.regionStatus, SaveDir: v.saveDir(),
+		Options: v.options.redis.Options, ScriptTime: v.options.redis.ScriptTime,
 		Limit: memoryLimit{v}, ClientCeiling: clientCeiling(),
 		Order: node.OfNode(v.node).Order(), Atomic: node.OfNode(v.node).Atomic(),
 		Exact: v.exactRegion, Memory: directMemory, Open: func(name string) (keyspace.Store, error) { return v.openRegion(name) }})

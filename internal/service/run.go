@@ -118,15 +118,19 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	if err := v.enableBusyPoll(); err != nil {
 		return nil, lns, err
 	}
-	v.log.Info("starting", "service", cmp.Or(o.Service, DefaultName), "version", lateral.Version, "pid", os.Getpid())
 	if v.inherited, err = o.inherit(); err != nil {
 		return nil, lns, err
 	}
 	v.given = o.clone()
-	if v.plan, err = o.Resolve(); err != nil {
+	v.plan, err = o.Resolve()
+	if err != nil {
+		v.logStart()
 		return nil, lns, err
 	}
 	v.config, v.databases = v.plan.Config, v.plan.databases
+	if err := v.logHabits(); err != nil {
+		return nil, lns, err
+	}
 	v.adoptLimit(v.plan.MaxMemory, v.plan.MemorySource)
 	v.config.MaxMemory = nil // else the node would prefer it to --maxmemory 0
 	var regions []string
@@ -135,6 +139,9 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	}
 	v.calls = metrics.NewCalls(regions...)
 	v.protectSecrets()
+	if err := v.prepareRESP(); err != nil {
+		return nil, lns, err
+	}
 	if v.http, err = o.listenHTTP(v.inherited); err != nil {
 		return nil, lns, err
 	}
@@ -160,6 +167,10 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	watchFragmentation(&fragmentation{node: v.node})
 	v.recordHistory()
 	return v, lns, nil
+}
+
+func (v *service) logStart() {
+	v.log.Info("starting", "service", cmp.Or(v.options.Service, DefaultName), "version", lateral.Version, "pid", os.Getpid())
 }
 
 // openNode returns when the node has read its files.
@@ -190,7 +201,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 func (v *service) protectSecrets() {
 	secured := func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Lateral.Secured() }
 	o := v.options
-	if !slices.ContainsFunc(v.config.Auxiliaries, secured) && o.HTTPTokenFile+o.HTTPReadTokenFile+o.HTTPKey+o.RespPasswordFile+o.RespReadPasswordFile+o.RespKey == "" {
+	if !slices.ContainsFunc(v.config.Auxiliaries, secured) && !o.HasPassword() && o.HTTPTokenFile+o.HTTPReadTokenFile+o.HTTPKey+o.RespKey == "" {
 		return
 	}
 	if err := disableCoreDumps(); err != nil {

@@ -3,6 +3,7 @@
 package service
 
 import (
+	"crypto/tls"
 	"log/slog"
 	"net"
 	"sync/atomic"
@@ -18,23 +19,29 @@ import (
 // Options are the settings of a service. Their tags are the flags of lateral
 // run.
 type Options struct {
-	File     string         `arg:"" optional:"" help:"The same as --config."`
+	File     string         `arg:"" optional:"" help:"A cache.ccf or a redis.conf; the same as --config."`
 	Service  string         `placeholder:"NAME" help:"Name of this node on its host, and of its sockets and data; default lateral."`
-	Config   []string       `placeholder:"FILE" sep:"none" help:"A cache.ccf, or a directory: all *.ccf in it, cache.ccf first. Default: ./cache.ccf, else ~/.config/lateral, else /etc/lateral, else none."`
+	Config   []string       `placeholder:"FILE" sep:"none" help:"A cache.ccf, a redis.conf, or a directory: all *.ccf in it, cache.ccf first. May be repeated. Default: ./cache.ccf, else ~/.config/lateral, else /etc/lateral, else none."`
 	Join     string         `placeholder:"INVITATION" help:"Be a node of the cluster of this invitation, without a file (lateral invite --print); @FILE reads it from a file."`
 	Host     string         `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
 	Log      string         `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
 	LogLevel string         `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
-	Persist  bool           `help:"Keep the data in the state directory, so that it outlasts a stop or power failure of all hosts; as jcs.default.cacheattributes.Persist=true."`
-	StateDir string         `placeholder:"DIR" help:"Where the data and the members of exact regions are kept; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
+	Persist  bool           `group:"Memory and disk:" help:"Keep the data in the state directory, so that it outlasts a stop or power failure of all hosts; as jcs.default.cacheattributes.Persist=true."`
+	StateDir string         `group:"Memory and disk:" placeholder:"DIR" help:"Where the data and the members of exact regions are kept; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
 	BusyPoll *time.Duration `placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms; default 200us, or 0 under a quota of less than 2 CPUs."`
 
-	MaxMemory string `name:"maxmemory" placeholder:"SIZE" help:"Memory limit of the process, such as 512M, 2gb or 25%; 0 is none. Default: lateral.MaxMemory in the ccf, else the limit of the cgroup or ulimit, else half of the RAM."`
+	MaxMemory string `group:"Memory and disk:" name:"maxmemory" placeholder:"SIZE" help:"Memory limit of the process, such as 512M, 2gb or 25%; 0 is none. Default: lateral.MaxMemory in the ccf, else the limit of the cgroup or ulimit, else half of the RAM."`
 
 	ccffiles.Properties
-	httpOptions
-	respOptions
 	readyOptions
+	habitOptions `group:"As in redis-server:"`
+	respOptions  `group:"Redis clients:"`
+	httpOptions  `group:"HTTP API and dashboard:"`
+
+	// Origins has the flag or the variable that has set an option, by the name of the flag.
+	Origins    map[string]string `kong:"-"`
+	RedisFiles []string          `kong:"-"` // Resolve moves each redis.conf from Config to here
+	habits     `kong:"-"`
 
 	NoDefaultPort bool `kong:"-"` // a server opens no port for Redis clients by itself
 
@@ -51,7 +58,7 @@ type readyOptions struct {
 // httpOptions are those of the HTTP API by TCP. It offers what the service's
 // socket does, except profiles and the log level.
 type httpOptions struct {
-	HTTP              []string `name:"http" placeholder:"ADDR" sep:"none" help:"Also serve the HTTP API and the dashboard at HOST:PORT. May be repeated. Requires a token beyond loopback."`
+	HTTP              []string `name:"http" placeholder:"ADDR" sep:"none" help:"Also serve the HTTP API and the dashboard at PORT or HOST:PORT. May be repeated. Requires a token beyond loopback."`
 	HTTPTokenFile     string   `name:"http-token-file" placeholder:"FILE" help:"Private file whose first line is the bearer token for full access."`
 	HTTPReadTokenFile string   `name:"http-read-token-file" placeholder:"FILE" help:"Private file whose first line is a read-only token, for monitoring."`
 	HTTPCert          string   `name:"http-cert" placeholder:"FILE" help:"TLS certificate (PEM, with its chain) for --http. Reloaded when it changes."`
@@ -60,8 +67,8 @@ type httpOptions struct {
 
 // respOptions are those of the RESP API.
 type respOptions struct {
-	Resp                 []string      `placeholder:"ADDR" sep:"none" help:"Serve clients of the Redis protocol at HOST:PORT, or at the path of a unix socket. May be repeated."`
-	RespMap              string        `placeholder:"MAP" help:"Which region a database or a key prefix is: 0=SessionCache,1=User,sess:*=SessionCache. Default: RespMap of the regions in the ccf."`
+	Resp                 []string      `placeholder:"ADDR" sep:"none" help:"Serve Redis clients at PORT, HOST:PORT, a redis://, rediss:// or unix:// URL, or the path of a socket. :PORT is all addresses with a password, else loopback. May be repeated."`
+	RespMap              string        `placeholder:"MAP" help:"Which region a database or a key prefix is: 0=SessionCache,sess:*=SessionCache. Default: RespMap of the regions in the ccf."`
 	RespNotify           string        `placeholder:"CLASSES" help:"Keyspace notifications from the start on, as in Redis' notify-keyspace-events: Egx for expired and removed keys. Default: RespNotify of the regions in the ccf, else what CONFIG SET chose before the last restart."`
 	RespPasswordFile     string        `placeholder:"FILE" help:"Private file whose first line RESP clients must AUTH with. Required beyond loopback."`
 	RespReadPasswordFile string        `placeholder:"FILE" help:"Private file with the password of the read-only user 'reader'."`
@@ -86,6 +93,8 @@ type service struct {
 	opened      time.Time // when the node had read its files
 	calls       *metrics.Calls
 	http        *listeners
+	clients     *listeners  // of RESP
+	clientTLS   *tls.Config // nil without a certificate
 	databases   databases
 	resp        atomic.Pointer[resp.Server]
 	stopping    atomic.Bool // it has been told to stop, and may still serve clients

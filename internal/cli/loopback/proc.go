@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -67,6 +68,7 @@ func (p *Proc) Start() error {
 	cmd := exec.Command(program, "run", "--service", p.Service, "--host", p.Host.Name,
 		"--config", filepath.Join(p.Host.Dir, p.Service), "--runtime-dir", p.Host.Runtime)
 	cmd.Args = append(cmd.Args, p.Args...)
+	cmd.Env = slices.DeleteFunc(os.Environ(), isFlagVariable)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, childAttr()
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start of %s: %w", p.Name(), err)
@@ -166,4 +168,10 @@ func (p *Proc) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 func (p *Proc) Holds(ctx context.Context, region, key, value string) bool {
 	rep, err := p.Do(ctx, cache.Command{Op: cache.Get, Origin: cache.LocalOnly, Region: region, Key: key})
 	return err == nil && rep.Found == (value != "") && rep.Element.Value.Bytes == value
+}
+
+// isFlagVariable reports whether an entry of the environment may set a flag of lateral run. It is meant for the user's own
+// service: with its invitation, a process here would join that cluster.
+func isFlagVariable(entry string) bool {
+	return strings.HasPrefix(entry, "LATERAL_")
 }

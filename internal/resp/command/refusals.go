@@ -28,7 +28,7 @@ var Refusals = []Refusal{
 	{"failover",
 		"the nodes choose the primary themselves; stop a service to make it hand its role over"},
 	{"shutdown",
-		"stop the service with systemctl or SIGTERM; it hands its data over first"},
+		"stop the service with `lateral stop`, systemctl or SIGTERM; it hands its data over first"},
 	{"bgrewriteaof waitaof",
 		"there is no append-only file; `Persist` keeps a region on disk, and WAIT counts the peers that hold a write"},
 	{"swapdb",

@@ -21,7 +21,7 @@ func (p *Reader) inline() (args [][]byte, ok bool, err error) {
 	if end > p.line() {
 		return nil, false, fmt.Errorf("%w: too big inline request", ErrProtocol)
 	}
-	args, ok = split(bytes.TrimSuffix(line[:end], []byte("\r")))
+	args, ok = Split(bytes.TrimSuffix(line[:end], []byte("\r")))
 	if !ok {
 		return nil, false, fmt.Errorf("%w: unbalanced quotes in request", ErrProtocol)
 	}
@@ -30,9 +30,9 @@ func (p *Reader) inline() (args [][]byte, ok bool, err error) {
 
 func isSpace(c byte) bool { return c == ' ' || '\t' <= c && c <= '\r' || c == 0 }
 
-// split splits a line into words (Redis: sdssplitargs); ok is false if a quote is not closed,
+// Split splits a line into words (Redis: sdssplitargs); ok is false if a quote is not closed,
 // or closed in the middle of a word.
-func split(line []byte) (words [][]byte, ok bool) {
+func Split(line []byte) (words [][]byte, ok bool) {
 	for {
 		for len(line) > 0 && isSpace(line[0]) {
 			line = line[1:]

@@ -5,3 +5,7 @@
 package service
 
 func disableCoreDumps() error { return nil }
+
+func writable(string) bool { return true }
+
+func readableByAll(string) bool { return false }

@@ -1,0 +1,226 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redisconf
+
+import (
+	"crypto/sha256"
+	"crypto/tls"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+	"time"
+	"unicode/utf16"
+
+	"lateral/ccf"
+)
+
+// load reads text as redis.conf. others are pairs of a path and a text.
+func load(text string, others ...string) (*Settings, error) {
+	files := fstest.MapFS{"redis.conf": {Data: []byte(text)}}
+	for pair := range slices.Chunk(others, 2) {
+		files[pair[0]] = &fstest.MapFile{Data: []byte(pair[1])}
+	}
+	r := &reader{read: files.ReadFile, glob: files.Glob}
+	return r.load([]string{"redis.conf"}, nil)
+}
+
+func mustLoad(t *testing.T, text string, others ...string) *Settings {
+	t.Helper()
+	s, err := load(text, others...)
+	if err != nil {
+		t.Fatalf("%q: %v", text, err)
+	}
+	return s
+}
+
+func sum(word string) *Password {
+	s := sha256.Sum256([]byte(word))
+	return &s
+}
+
+func TestValues(t *testing.T) {
+	password := func(s *Settings) any { return s.Password }
+	memory := func(s *Settings) any { return s.MaxMemory }
+	disk := func(s *Settings) any { return [2]bool{s.Persist, s.Volatile} }
+	for _, c := range []struct {
+		text string
+		get  func(*Settings) any
+		want any
+	}{
+		{"port 1\nPORT\t'2'", func(s *Settings) any { return s.Port }, 2},
+		{"bind 127.0.0.1 -::1", func(s *Settings) any { return s.Bind }, []Address{{"127.0.0.1", false}, {"::1", true}}},
+		{`bind "* -::*"`, func(s *Settings) any { return s.Bind }, []Address{{"0.0.0.0", false}, {"::", true}}},
+		{"unixsocketperm 770", func(s *Settings) any { return s.SocketMode }, fs.FileMode(0o770)},
+		{"unixsocket s\ndir a\ndir b", func(s *Settings) any { return s.UnixSocket }, filepath.Join("a", "b", "s")},
+		{"timeout 30", func(s *Settings) any { return s.IdleTimeout }, 30 * time.Second},
+		{"lua-time-limit 200", func(s *Settings) any { return s.ScriptTime }, 200 * time.Millisecond},
+		{"loglevel WARNING", func(s *Settings) any { return s.LogLevel }, "warn"},
+		{"slowlog-max-len 7", func(s *Settings) any { return s.Options }, map[string]string{"slowlog-max-len": "7"}},
+		{"maxmemory 1g", memory, int64(1e9)},
+		{"maxmemory 1GB", memory, int64(1 << 30)},
+		{"maxmemory 1mb", memory, int64(ccf.MinMemory)},
+		{"appendonly no", disk, [2]bool{false, false}},
+		{"save 60 1\nsave ''", disk, [2]bool{false, true}},
+		{"save ''\nappendonly yes", disk, [2]bool{true, false}},
+		{"save 900 1 300 10", disk, [2]bool{true, false}},
+		{"requirepass a#b", password, sum("a#b")},
+		{`requirepass "a \"b\"\x21\n"`, password, sum("a \"b\"!\n")},
+		{`requirepass 'a\'\n'`, password, sum(`a'\n`)},
+		{"requirepass a\nrequirepass \"\"", password, (*Password)(nil)},
+		{"user default on >a ~* &* +@all", password, sum("a")},
+		{fmt.Sprintf("requirepass a\nuser default on sanitize-payload #%x ~* &* +@all", *sum("a")), password, sum("a")},
+		{"requirepass a\nuser default on nopass ~* &* +@all\nuser old off", password, sum("a")},
+		{"tls-port 1\ntls-ca-cert-file ca\ntls-protocols TLSv1.3", func(s *Settings) any { return s.TLS },
+			TLS{Port: 1, CAFile: "ca", ClientAuth: tls.RequireAndVerifyClientCert, MinVersion: tls.VersionTLS13}},
+		{`rename-command DEBUG ""`, func(s *Settings) any { return len(s.Findings) }, 0},
+	} {
+		if got := c.get(mustLoad(t, c.text)); !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%q: got %v, want %v", c.text, got, c.want)
+		}
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	const secure = "tls-port 1\ntls-auth-clients no\n"
+	for text, want := range map[string]string{
+		"requirepas hunter2":                                  "did you mean requirepass",
+		"requirepass=hunter2":                                 "without = or :",
+		"requirepass hunter2 # ours":                          "more than one value",
+		`requirepass "hunter2`:                                "unbalanced",
+		"requirepass “hunter2”":                               "typographic",
+		"requirepass\u00a0hunter2":                            "invisible",
+		"requirepass hunter2\u200b":                           "invisible",
+		"requirepass":                                         "missing",
+		"user app on >hunter2 ~* &* +@all":                    "cannot be applied",
+		"user default off":                                    "cannot be applied",
+		"user default on ~* &* +@all":                         "cannot be applied",
+		"user default on >hunter2 ~* +@all":                   "cannot be applied",
+		"user default on >hunter2 >b ~* &* +@all":             "cannot be applied",
+		"user default on nopass ~* &* +@all -flushall":        "cannot be applied",
+		"user default on >a ~* &* +@all\nrequirepass hunter2": "another password",
+		"aclfile none":                                        "none",
+		`rename-command FLUSHALL ""`:                          "cannot be renamed",
+		"rename-command CONFIG hunter2":                       "cannot be renamed",
+		"tls-port 1":                                          "no authority",
+		secure + "tls-ciphers HIGH":                           "ciphers",
+		secure + "tls-key-file-pass hunter2":                  "encrypted keys",
+		secure + "tls-auth-clients-user CN":                   "cannot be applied",
+		"tls-future yes":                                      "unknown directive",
+		"enable-future no":                                    "unknown directive",
+		"protected-mode on":                                   "one of yes, no",
+		"unixsocketperm 1770":                                 "octal",
+		"bind 127.0.0.1 # only here":                          "not an address",
+		"bind 127.0.0.1:6379":                                 "not an address",
+		"port 06379":                                          "not a number",
+		"maxmemory 1.5gb":                                     "not a size",
+		"maxmemory 99999999999gb":                             "not a size",
+		"save 60":                                             "pairs",
+		"slaveof 10.0.0.1 6379":                               "lateral invite",
+		"cluster-enabled yes":                                 "no Redis Cluster",
+		"loadmodule /x.so":                                    "modules",
+		"include redis.conf":                                  "includes itself",
+		"include none.conf":                                   "none.conf",
+	} {
+		_, err := load(text)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%q: %v; want %q, and no password", text, err, want)
+		}
+	}
+}
+
+func TestOtherFiles(t *testing.T) {
+	s := mustLoad(t, "port 1\ntimeout 1\ndir etc\ninclude conf.d/*.conf\ninclude none/*\ntimeout 4\naclfile users",
+		"etc/conf.d/a.conf", "port 2\ntimeout 2", "etc/conf.d/b.conf", "port 3", "etc/conf.d/.#b.conf", "nonsense",
+		"etc/users", "user default on >a ~* &* +@all\n")
+	if s.Port != 3 || s.IdleTimeout != 4*time.Second || !reflect.DeepEqual(s.Password, sum("a")) {
+		t.Errorf("%+v", s)
+	}
+	if _, err := load("aclfile users", "users", "user app on nopass"); err == nil {
+		t.Error("a user of an aclfile is skipped")
+	}
+}
+
+func TestSavedByEditors(t *testing.T) {
+	const text = "# ours\n  requirepass a\nport 7\n"
+	wide := []byte{0xff, 0xfe}
+	for _, unit := range utf16.Encode([]rune(text)) {
+		wide = append(wide, byte(unit), byte(unit>>8))
+	}
+	for _, saved := range []string{"\ufeff" + text, string(wide), text + "\x1a", strings.TrimSpace(text),
+		strings.ReplaceAll(text, "\n", "\r\n"), strings.ReplaceAll(text, "\n", "\r"), strings.ReplaceAll(text, "\n", "\u2028")} {
+		known, _ := recognize("x", []byte(saved))
+		if s := mustLoad(t, saved); !known || s.Port != 7 || !reflect.DeepEqual(s.Password, sum("a")) {
+			t.Errorf("%q: recognized %v, %+v", saved, known, s)
+		}
+	}
+}
+
+func TestRecognize(t *testing.T) {
+	for text, want := range map[string]bool{
+		"bind ::1": true, "requirepas x\nPort 1": true, "requirepass a=b": true,
+		"": false, "port=1": false, "port : 1": false, "port 1\njcs.default=": false, "TcpServers=a": false,
+	} {
+		if got, err := recognize("x.conf", []byte(text)); got != want || err != nil {
+			t.Errorf("%q: %v, %v", text, got, err)
+		}
+	}
+	if _, err := recognize("x", []byte("jcs.default=\nrequirepass a")); err == nil {
+		t.Error("a password in a ccf is skipped")
+	}
+}
+
+func TestUsualFileIsQuiet(t *testing.T) {
+	s, err := Load([]string{"testdata/usual.conf"}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = "without effect here: tcp-backlog, daemonize, logfile, dbfilename, repl-*, lazyfree-*, client-output-buffer-limit, hz"
+	if len(s.Findings) != 1 || s.Findings[0].Severity != ccf.Note || s.Findings[0].Saw != want {
+		t.Errorf("%v", s.Findings)
+	}
+}
+
+func TestDifferencesAreWarnings(t *testing.T) {
+	for _, text := range []string{"maxmemory-policy allkeys-lru", "maxmemory-policy noeviction", "appendonly yes\nappendfsync always",
+		"min-replicas-to-write 1", "databases 17", "tls-cert-file c", "maxmemory 1mb"} {
+		if found := mustLoad(t, text).Findings; len(found) != 1 || found[0].Severity != ccf.Warning {
+			t.Errorf("%q: %v", text, found)
+		}
+	}
+}
+
+func TestDifferences(t *testing.T) {
+	got := mustLoad(t, "port 1\n\nhz 5\nrequirepass a").Differences(mustLoad(t, "hz 5\nrequirepass b\ntimeout 1"))
+	if !slices.Equal(got, []string{"port", "requirepass", "timeout"}) {
+		t.Errorf("%q", got)
+	}
+}
+
+// FuzzLoad: whatever precedes it, a password is applied or the file is refused. Any word survives Quote.
+func FuzzLoad(f *testing.F) {
+	usual, err := os.ReadFile("testdata/usual.conf")
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(string(usual), "a")
+	f.Add("user default on nopass ~* &* +@all\ninclude *\n", "\"\\ \x00\xff")
+	f.Add("tls-port 1\ntls-auth-clients no\naclfile other\nsave \"\"\nmaxmemory 1k\nbind * -::*", "#")
+	f.Fuzz(func(t *testing.T, text, word string) {
+		load(text)
+		recognize("x", []byte(text))
+		l, err := ParseLine(ccf.Pos{}, "requirepass "+Quote(word))
+		if err == nil && !slices.Equal(l.Args, []string{word}) {
+			t.Fatalf("%q came back as %q", word, l.Args)
+		}
+		s, err := load("include other\nrequirepass "+Quote(word), "other", text)
+		if err == nil && word != "" && !reflect.DeepEqual(s.Password, sum(word)) {
+			t.Fatalf("the password is not applied: %+v", s)
+		}
+	})
+}
