@@ -28,6 +28,10 @@ func (r *reader) readAuxiliaries() {
 		defined[builtinName] = entry{}
 		r.builtinEndpoint()
 	}
+	if r.diskLine.key != "" {
+		defined[builtinDiskName] = entry{}
+		r.builtinDisk()
+	}
 	read := len(r.c.Auxiliaries)
 	for _, name := range names {
 		e := defined[name]
@@ -79,6 +83,9 @@ func (r *reader) undefined(name string, e entry, defined []string) {
 		return
 	}
 	do := meant(name, defined, "remove "+printable(name)+" from the list, or restore its jcs.auxiliary."+printable(name)+" line")
+	if name == builtinDiskName && !r.modes {
+		do += "; in a file with a Mode its DiskPath is enough"
+	}
 	if len(splitList(name)) > 1 {
 		do = "separate the names by commas"
 	}

@@ -36,6 +36,7 @@ type block struct {
 	native  bool
 	implied map[*key]setting // follows from other keys; overrides set and is not inherited
 	failed  []*key           // written with an unusable value, which has been reported
+	origins map[Pos]origin   // of all lines of the files
 	dropped bool             // JCS cannot construct this auxiliary, and runs without it
 }
 
@@ -83,6 +84,7 @@ func (r *reader) fill(b *block, l *lineGroup) {
 			continue
 		}
 		if first, twice := before[k]; twice {
+			r.sheet.ignored = append(r.sheet.ignored, first)
 			r.say(Warning, e, fmt.Sprintf("the same attribute as %s at %s", printable(first.key), first.pos),
 				"JCS uses either of them; here the last one applies", "remove one of the two lines")
 		}
@@ -96,10 +98,18 @@ func (r *reader) store(b *block, k *key, sp *spelling, strict bool, e entry) {
 	if k.idle != "" && !b.quiet {
 		r.say(Note, e, "accepted, not needed", k.idle, "leave it for JCS, or remove it")
 	}
+	r.stored[e.key] = true
+	guarded := k.scope == scopeLateral && guardOf(k.name()) != nil
+	if guarded {
+		r.guarded = append(r.guarded, e)
+	}
 	own := b.native || sp.gens == 0 || k.own&b.gen != 0 && sp.typ == tList
-	if own && r.sheet.incomplete[e.pos] && e.pos.Line > 0 {
+	if own && r.sheet.incomplete[e.key] && (e.pos.Line > 0 || guarded) {
 		// An empty ClusterSecretFile, for one, would turn authentication off.
 		r.say(Error, e, "part of the value is missing", notGuessed, "write the whole value in this line")
+	}
+	if guarded && r.sheet.origins[e.pos].short && javaTrim(r.sheet.raw[e.key]) == "" {
+		r.say(Error, e, "the value is missing", notGuessed, "write it in this line, or remove the line")
 	}
 	var v any
 	var bad *problem
@@ -121,6 +131,9 @@ func (r *reader) store(b *block, k *key, sp *spelling, strict bool, e entry) {
 			bad.severity, bad.why = Warning, b.withoutGroup()
 		}
 		r.badValue(e, *bad)
+	}
+	if names, ok := v.([]string); ok && b.native && k.name() == "DnsPeers" {
+		v = withPort(names, r.listenerPort(b))
 	}
 	if v == nil {
 		b.failed = append(b.failed, k)

@@ -85,7 +85,7 @@ func TestFindings(t *testing.T) {
 		{g13, a + "LinkTimeout=1s", "error: |healthy links would be cut"},
 		{g13, a + "MemberTimeout=5s", "error: |between two announcements"},
 		{g13, a + "HeartbeatInterval=often", "error: |write it as 10s"},
-		{g13, a + "Clustername=x", "warning: |did you mean ClusterName?"},
+		{g13, a + "Clustername=x", "error: |write " + a + "ClusterName"},
 		{g13, a + "DnsPeers=_lateral._tcp.example.org, peers.example.org:57462", ""},
 		{g13, a + "DnsPeers=peers.example.org", "error: |neither name:port"},
 		{g13, a + "CertFile=a\n" + a + "KeyFile=b", "error: |CertFile and KeyFile without CAFile"},

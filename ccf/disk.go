@@ -5,9 +5,61 @@ package ccf
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"lateral/cache"
 )
+
+// builtinDiskName is the disk tier that needs no class, only its DiskPath.
+const builtinDiskName = "DC"
+
+// findBuiltinDisk decides whether the files have the built-in disk tier. In a file of JCS, a list
+// that names an auxiliary without a class keeps JCS's meaning.
+func (r *reader) findBuiltinDisk() {
+	const head = "jcs.auxiliary." + builtinDiskName
+	l := r.groups[head+".attributes"]
+	if l == nil || l.class != nil || r.sheet.has(head) {
+		return
+	}
+	at := slices.IndexFunc(l.lines, func(e entry) bool { return strings.EqualFold(place(e.key).attr, "DiskPath") })
+	listed, classes := false, false
+	for i, e := range r.sheet.entries {
+		isList := r.paths[i].part == partDefault || r.paths[i].part == partRegion
+		listed = listed || (isList && slices.Contains(splitList(e.value), builtinDiskName))
+		g, _ := genOf(javaTrim(e.value))
+		classes = classes || g != 0
+	}
+	if at >= 0 && (r.modes || (!listed && !classes)) {
+		r.diskLine, r.diskAll = l.lines[at], !listed
+	}
+}
+
+// withBuiltinDisk adds the built-in disk tier to jcs.default and to the regions that have its list.
+// An exact region can have no tier.
+func (r *reader) withBuiltinDisk(prefix string, b *block, auxiliaries []string) []string {
+	ownList := prefix != "jcs.default" && r.sheet.has(prefix)
+	if !r.diskAll || ownList || b.text(scopeCache, "Mode") == ModeExact {
+		return auxiliaries
+	}
+	return append([]string{builtinDiskName}, auxiliaries...)
+}
+
+// builtinDisk reads the attributes of the built-in disk tier. Only MaxDiskBytes bounds it by default.
+func (r *reader) builtinDisk() {
+	b := &block{prefix: "jcs.auxiliary." + builtinDiskName + ".attributes", scopes: []scope{scopeDisk, scopeIndexed},
+		gen: r.gen, native: true, set: map[*key]setting{}, pos: r.diskLine.pos}
+	r.fill(b, r.groups[b.prefix])
+	if !b.written(scopeIndexed, "MaxKeySize") {
+		b.imply(must(scopeIndexed, "MaxKeySize"), int64(-1), Pos{})
+	}
+	d := r.disk(b)
+	if b.dropped {
+		return
+	}
+	r.c.blocks = append(r.c.blocks, b)
+	r.c.Auxiliaries = append(r.c.Auxiliaries, Auxiliary{Name: builtinDiskName, Kind: cache.Disk, Generation: r.gen.String(),
+		Factory: r.gen.root() + "auxiliary.disk.indexed.IndexedDiskCacheFactory", Where: b.pos, Disk: d})
+}
 
 // kept reports whether a kind of disk cache is what the disk tier keeps.
 func (m *maker) kept() bool {

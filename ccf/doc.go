@@ -7,10 +7,12 @@
 // Parsing has these steps:
 //
 //  1. lex.go splits a file into entries.
-//  2. entries.go merges the files of a service and expands ${}.
+//  2. entries.go merges the files of a service, short.go gives short keys
+//     their prefix, and variables.go expands ${}.
 //  3. place.go assigns each key to a region, an auxiliary or a pool.
 //  4. block.go reads the values: value.go by JCS's rules, own.go by Lateral's.
 //  5. regions.go, mode.go and auxiliaries.go build and cross-check the Config.
+//  6. guard.go refuses a secret, certificate or cluster name that has no effect.
 //
 // Keys are declared once, in table.go and its two parts, and in process.go.
 //

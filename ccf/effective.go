@@ -13,7 +13,7 @@ import (
 type Setting struct {
 	Key    string `json:"key"`
 	Value  string `json:"value"`
-	Source string `json:"source"` // file:line, or "default"
+	Source string `json:"source"` // file:line, with the environment variables that the line uses, or "default"
 	Doc    string `json:"doc"`
 }
 
@@ -27,13 +27,22 @@ func (c *Config) Effective() []Setting {
 	var list []Setting
 	for _, b := range c.blocks {
 		if b.head != "" {
-			list = append(list, Setting{b.head, b.value, b.pos.String(), b.doc})
+			list = append(list, Setting{b.head, b.value, b.source(b.pos), b.doc})
 		}
 		for _, s := range b.scopes {
 			list = append(list, b.effective(s)...)
 		}
 	}
 	return list
+}
+
+// source names a line and the environment variables in it.
+func (b *block) source(p Pos) string {
+	names := b.origins[p].environment
+	if len(names) == 0 {
+		return p.String()
+	}
+	return p.String() + ", environment " + printable(strings.Join(names, ", "))
 }
 
 func (b *block) effective(s scope) []Setting {
@@ -47,7 +56,7 @@ func (b *block) effective(s scope) []Setting {
 		if sp == nil || k.idle != "" && !written {
 			continue
 		}
-		e := Setting{Key: sp.name, Value: sp.def, Source: st.pos.String(), Doc: k.doc}
+		e := Setting{Key: sp.name, Value: sp.def, Source: b.source(st.pos), Doc: k.doc}
 		if b.prefix != "" {
 			e.Key = b.prefix + "." + sp.name
 		}

@@ -4,10 +4,9 @@ package ccf
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
-	"os"
-	"os/user"
 	"regexp"
 	"slices"
 	"strings"
@@ -23,32 +22,75 @@ type sheet struct {
 	index   map[string]int  // key → place in entries
 	named   map[string]bool // keys that some ${} names
 
-	incomplete map[Pos]bool // values on the next line, or with an undefined ${}
+	raw        map[string]string // key → value before ${} is replaced
+	undefined  map[string]string // key → its first ${} without a value
+	incomplete map[string]bool   // keys with the value on the next line, or with an undefined ${}
+	origins    map[Pos]origin
+	ignored    []entry // lines and overrides that are not in entries
 
-	headless bool // the first file could not be read
+	headless  bool // the first file could not be read
+	shortKeys bool // some short key applies
+	shortOnly bool // the files have short keys, and none of JCS
+}
+
+// An origin is how a line came by its key and value.
+type origin struct {
+	short       bool     // the key is written without its prefix
+	environment []string // the variables of the environment in its value
 }
 
 // read merges the files of a service and expands ${}.
 func (o Options) read(fs *findings, files []Source) *sheet {
-	s := &sheet{fs: fs, index: map[string]int{}, named: map[string]bool{}, incomplete: map[Pos]bool{}}
+	s := &sheet{fs: fs, index: map[string]int{}, named: map[string]bool{}, raw: map[string]string{},
+		undefined: map[string]string{}, incomplete: map[string]bool{}, origins: map[Pos]origin{}}
+	lists := make([][]entry, len(files))
 	for i, f := range files {
-		list, ok := s.decode(f)
-		if i == 0 {
-			s.headless = !ok
-			for _, e := range list {
-				s.put(e)
-			}
+		list, ok := s.decode(f, i == 0)
+		lists[i] = list
+		s.headless = s.headless || (i == 0 && !ok)
+	}
+	var overrides []entry
+	for _, k := range slices.Sorted(maps.Keys(o.Overrides)) {
+		overrides = append(overrides, entry{k, o.Overrides[k], Pos{File: "override"}})
+	}
+	v := takeSurvey(lists, overrides)
+	allowed := len(lists) > 0 && v.allowsShortKeys(lists[0])
+	for i, list := range lists {
+		if allowed {
+			list = s.lengthen(list, v)
+		}
+		if i > 0 {
+			s.addLater(s.lastOfEach(list))
 			continue
 		}
-		s.addLater(list)
-	}
-	for _, k := range slices.Sorted(maps.Keys(o.Overrides)) {
-		if strings.HasPrefix(k, "jcs") {
-			s.put(entry{k, o.Overrides[k], Pos{File: "override"}})
+		for _, e := range s.lastOfEach(list) {
+			s.put(e)
 		}
 	}
-	s.expand(o.Overrides)
+	s.shortKeys = slices.ContainsFunc(s.entries, func(e entry) bool { return s.origins[e.pos].short })
+	s.shortOnly = s.shortKeys && !v.jcsKeys
+	for _, e := range overrides {
+		s.override(e, v)
+	}
+	if s.shortOnly {
+		s.complete(files[0].Name)
+	}
+	for _, e := range s.entries {
+		s.raw[e.key] = e.value
+	}
+	s.expand(o)
 	return s
+}
+
+// override applies a system property. One that is no key of JCS only defines a variable.
+func (s *sheet) override(e entry, v *survey) {
+	switch _, full := v.short(e); {
+	case strings.HasPrefix(e.key, "jcs"):
+		s.put(e)
+	case full != "":
+		s.ignored = append(s.ignored, e)
+		s.fs.add(Warning, e.pos, e.key, "this defines a variable that no line uses", "nothing reads it", "write -D "+full+"=…")
+	}
 }
 
 func (s *sheet) put(e entry) {
@@ -74,15 +116,17 @@ func (s *sheet) get(key string) (entry, bool) {
 // need not be ISO-8859-1.
 var modeKey = regexp.MustCompile(`(?i)(^|[\r\n])[^#!\r\n]*\.cacheattributes\.mode\b`)
 
-// decode reads one file. Of a key that is written twice the last line applies.
-func (s *sheet) decode(f Source) ([]entry, bool) {
-	data, isUTF8, ok := s.text(f)
+// shortModeKey is modeKey for the short key.
+var shortModeKey = regexp.MustCompile(`(?i)(^|[\r\n])[\s\pZ]*mode[\s\pZ=:]+\W?(ordered|replicate|invalidate|local|\{)`)
+
+// decode reads the lines of one file.
+func (s *sheet) decode(f Source, first bool) ([]entry, bool) {
+	data, isUTF8, ok := s.text(f, first)
 	if !ok {
 		return nil, false
 	}
 	lines := s.lex(f.Name, data)
 	var list []entry
-	at := map[string]int{}
 	for _, e := range lines {
 		if clean := textenc.Trim(asUTF8(e.key)); clean != e.key && (isUTF8 || pasted(e.key) != "" && isOwnKey(clean)) {
 			e.key = clean
@@ -94,7 +138,18 @@ func (s *sheet) decode(f Source) ([]entry, bool) {
 			continue
 		}
 		s.checkText(e)
+		list = append(list, e)
+	}
+	return list, true
+}
+
+// lastOfEach keeps the last line of a key that is written twice in a file.
+func (s *sheet) lastOfEach(lines []entry) []entry {
+	var list []entry
+	at := map[string]int{}
+	for _, e := range lines {
 		if i, twice := at[e.key]; twice {
+			s.ignored = append(s.ignored, list[i])
 			s.fs.add(Warning, e.pos, e.key, "written before, at "+list[i].pos.String(), "the last one applies", "remove one of the two lines")
 			list[i] = e
 			continue
@@ -102,10 +157,8 @@ func (s *sheet) decode(f Source) ([]entry, bool) {
 		at[e.key] = len(list)
 		list = append(list, e)
 	}
-	return list, true
+	return list
 }
-
-var variable = regexp.MustCompile(`\$\{([^${}\n]*)\}`)
 
 // lex returns the entries of a file. A value that stands alone on the line
 // after its key is reported and, as in JCS, not used.
@@ -127,8 +180,9 @@ func (s *sheet) lex(name string, data []byte) []entry {
 		e.pos.File = name
 		bare := bytes.IndexByte(l.text, '=') <= 0 && !strings.Contains(e.key, "jcs.region") && place(e.key).part == partOther &&
 			textenc.Trim(asUTF8(e.key+e.value)) != "" && !variables[e.key]
-		if bare && last.value == "" && e.pos.Line == last.pos.Line+1 && place(last.key).part != partOther {
-			s.incomplete[last.pos] = true
+		if bare && e.pos.Line == last.pos.Line+1 && isValueOf(last, e) {
+			_, full := lookUpShort(last.key)
+			s.incomplete[cmp.Or(full, last.key)], s.incomplete[last.key] = true, true
 			s.fs.explain(last.pos, s.fs.warnOnce("next line", last, "the value is on the next line",
 				"the key is empty, as in JCS: an attribute has its default, and regions run without such an auxiliary", `put key and value on one line, or end the first with \`))
 			continue
@@ -137,8 +191,21 @@ func (s *sheet) lex(name string, data []byte) []entry {
 	}
 }
 
+// isValueOf reports whether a line without = is probably the value of the line before it, and not a
+// key that is followed by a blank or a colon.
+func isValueOf(before, e entry) bool {
+	if before.value != "" {
+		return false
+	}
+	if k, _ := lookUpShort(e.key); k != nil && e.value != "" {
+		return false
+	}
+	k, _ := lookUpShort(before.key)
+	return k != nil || place(before.key).part != partOther
+}
+
 // text decodes a file, and refuses what cannot be a properties file.
-func (s *sheet) text(f Source) (data []byte, isUTF8, ok bool) {
+func (s *sheet) text(f Source, first bool) (data []byte, isUTF8, ok bool) {
 	if f.lost {
 		return nil, false, false
 	}
@@ -151,12 +218,26 @@ func (s *sheet) text(f Source) (data []byte, isUTF8, ok bool) {
 		s.fs.add(Error, Pos{f.Name, lineAt(data[:i])}, "", "a NUL byte", "the file is binary, damaged or in an unknown encoding", "name the right file, or save it as UTF-8")
 		return nil, false, false
 	}
-	native := bytes.Contains(bytes.ToLower(data), []byte(".mode")) && modeKey.Match(data)
+	native := isNative(data, first)
 	if found != "" && !native {
 		s.fs.add(Warning, Pos{f.Name, 1}, "", found, "Lateral reads it, but JCS misreads it", "save the file with the encoding ANSI, or UTF-8 without a byte order mark")
 	}
 	return data, native || found == textenc.UTF16, true
 }
+
+// isNative reports whether a file has a Mode, or is a first file without any key of JCS.
+func isNative(data []byte, first bool) bool {
+	lower := bytes.ToLower(data)
+	if bytes.Contains(lower, []byte(".mode")) && modeKey.Match(data) {
+		return true
+	}
+	if bytes.Contains(lower, []byte("org.apache.")) {
+		return false
+	}
+	return shortModeKey.Match(data) || (first && !jcsKey.Match(data))
+}
+
+var jcsKey = regexp.MustCompile(`(^|[\r\n])[^#!\r\n]*jcs\.`)
 
 // isOwnKey reports whether a key sets an attribute that only Lateral has.
 func isOwnKey(text string) bool {
@@ -212,77 +293,8 @@ func (s *sheet) addLater(list []entry) {
 			s.put(e)
 			continue
 		}
+		s.ignored = append(s.ignored, e)
 		s.fs.warnOnce("later file", e, saw, "what an earlier file defines is ignored here; the other lines apply",
 			"remove these lines; if this is a backup or another program's file, move it out of the directory or name the files one by one")
-	}
-}
-
-// systemProperty returns the equivalent of a property that every JVM defines.
-func systemProperty(name string) (value string, ok bool) {
-	switch name {
-	case "user.dir":
-		value, _ = os.Getwd() // without one, the name is reported as undefined
-	case "user.home":
-		if value, _ = os.UserHomeDir(); value == "" {
-			value = currentUser().HomeDir
-		}
-	case "user.name":
-		value = currentUser().Username
-	case "java.io.tmpdir":
-		value = os.TempDir()
-	case "file.separator":
-		value = string(os.PathSeparator)
-	case "path.separator":
-		value = string(os.PathListSeparator)
-	}
-	return value, value != ""
-}
-
-func currentUser() user.User {
-	if u, err := user.Current(); err == nil {
-		return *u
-	}
-	return user.User{}
-}
-
-// expand replaces ${} in all values. Every value is looked up as written, so
-// nothing is replaced twice whatever the order.
-func (s *sheet) expand(overrides map[string]string) {
-	raw := slices.Clone(s.entries)
-	for i, e := range raw {
-		var undefined []string
-		value, err := substitute(e.value, func(name string) string {
-			s.named[name] = true
-			if v, ok := overrides[name]; ok {
-				return v
-			}
-			if v, ok := systemProperty(name); ok {
-				return v
-			}
-			if j, ok := s.index[name]; ok {
-				return raw[j].value
-			}
-			undefined = append(undefined, printable(name))
-			return ""
-		})
-		if len(undefined) > 0 {
-			name, why := undefined[0], "it counts as empty"
-			if strings.HasSuffix(strings.ToLower(e.key), ".diskpath") {
-				why += ", so the regions run without a disk"
-				if value != "" {
-					why = "it counts as empty, so the files go to " + quote(value)
-				}
-			}
-			s.incomplete[e.pos] = true
-			s.fs.explain(e.pos, s.fs.warnOnce(name+why, e, "${"+name+"} is not defined", why, "add a line "+name+"=…, or pass -D "+name+"=…"))
-		}
-		switch err {
-		case errUnclosed:
-			s.incomplete[e.pos] = true
-			s.fs.explain(e.pos, s.fs.add(Warning, e.pos, e.key, err.Error(), "the value is used as written, as in JCS", "add the }"))
-		case errTooLong:
-			s.fs.add(Error, e.pos, e.key, err.Error(), "no setting is that long; it counts as empty", "write the value itself")
-		}
-		s.entries[i].value = value
 	}
 }

@@ -144,6 +144,26 @@ func (fs *findings) warnOnce(cause string, e entry, saw, why, do string) int {
 	return i
 }
 
+// refuse makes an error of a line, in the place of its warnings and notes, which may quote a secret.
+func (fs *findings) refuse(e entry, saw, why, do string) {
+	refusal := Finding{e.pos.File, e.pos.Line, e.key, Error, saw, why, do}
+	found := false
+	for i, f := range fs.list {
+		if f.File != e.pos.File || f.Line != e.pos.Line || (f.Line == 0 && f.Key != e.key) {
+			continue
+		}
+		found = true
+		if f.Severity != Error {
+			fs.list[i] = refusal
+			delete(fs.repeats, i)
+		}
+	}
+	if !found {
+		delete(fs.explained, e.pos)
+		fs.add(Error, e.pos, e.key, saw, why, do)
+	}
+}
+
 // explain marks finding i as the root cause of whatever else is wrong in a line.
 func (fs *findings) explain(p Pos, i int) {
 	if i < 0 || p.Line == 0 {
@@ -183,7 +203,7 @@ func (fs *findings) split(files []string) (errs Errors, rest []Finding) {
 			Why: fmt.Sprintf("the limit is %d", maxFindings), Do: "fix the first ones and check again"})
 	}
 	sortFindings(fs.list, files)
-	for _, f := range fs.list {
+	for _, f := range slices.CompactFunc(fs.list, func(a, b Finding) bool { return a == b && a.Severity == Error }) {
 		if f.Severity == Error {
 			errs = append(errs, f)
 		} else {

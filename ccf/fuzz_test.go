@@ -21,6 +21,7 @@ func FuzzParse(f *testing.F) {
 		f.Add([]byte(x.text), []byte(nil), "x", "")
 	}
 	p := base(g13)
+	f.Add([]byte("TcpServers=a,[::1]\nDiskPath=d\nmode: local\nClusterName=${x}"), []byte("Acks=1\nx=${x}\ncluster.secret=y"), "MaxBytes", "1")
 	for _, s := range []string{
 		"\x00", "\xff\xfe", "\xef\xbb\xbf", "jcs.region.", "jcs.region.=", "jcs.default.", "jcs.default.cacheattributes", "jcs.auxiliary.", "jcs.auxiliary.=x\njcs.default=,",
 		"jcs.auxiliary..attributes.=", "jcs.region..cacheattributes.=", "thread_pool.", "thread_pool..=", "thread_pool.a.=1", "registry.host=", "jcs.remotecache.serverattributes.=",
@@ -51,6 +52,7 @@ func FuzzParse(f *testing.F) {
 		}
 		c.Effective()
 		c.Region("x")
+		c.DatabaseRegion("x")
 		if n := len(CheckHost(Service{"a", c}, Service{"b", c})); n > maxFindings+1 {
 			t.Fatal(n, "findings")
 		}

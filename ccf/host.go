@@ -26,7 +26,7 @@ func CheckHost(services ...Service) []Finding {
 	services = slices.DeleteFunc(slices.Clone(services), func(s Service) bool { return s.Config == nil })
 	for i, s := range services {
 		files = append(files, s.Config.Files...)
-		for _, f := range slices.Concat(s.Config.errs, s.Config.Findings) {
+		for _, f := range slices.Concat(s.Config.errs, s.Config.Findings, s.Config.remarks()) {
 			fs.add(f.Severity, Pos{f.File, f.Line}, f.Key, f.Saw, f.Why, f.Do)
 		}
 		for _, other := range services[:i] {
@@ -38,6 +38,18 @@ func CheckHost(services ...Service) []Finding {
 	all := slices.Concat(errs, rest)
 	sortFindings(all, files)
 	return all
+}
+
+// remarks are the findings that depend on how a Config is used, as far as Findings lacks them.
+func (c *Config) remarks() []Finding {
+	if len(c.errs) > 0 {
+		return nil
+	}
+	list := c.DatabaseFindings()
+	if f, ok := c.Unlinked(); ok {
+		list = append(list, f)
+	}
+	return slices.DeleteFunc(list, func(f Finding) bool { return slices.Contains(c.Findings, f) })
 }
 
 // laterals are the peer auxiliaries of a service.

@@ -26,6 +26,8 @@ type Options struct {
 	// Overrides stand for Java's system properties: those that start with
 	// "jcs" replace or add keys, and ${name} looks here first.
 	Overrides map[string]string
+	// LookupEnv is where ${name} looks last; nil is os.LookupEnv.
+	LookupEnv func(name string) (value string, ok bool)
 }
 
 // Load reads the files of one service, of which only the first may set

@@ -3,6 +3,7 @@
 package ccf
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,6 +23,11 @@ type reader struct {
 	mapped   map[string]string // RespMap item → region
 	laterals []string          // names of the lateral auxiliaries that the files define
 	builtin  Pos               // the first Mode that needs the built-in endpoint
+	diskLine entry             // the DiskPath of the built-in disk tier, if there is one
+	diskAll  bool              // no list names that tier, so regions have it by default
+
+	stored  map[string]bool // keys that set an attribute
+	guarded []entry         // the lines among them that set a guard of an endpoint
 }
 
 func (r *reader) say(s Severity, e entry, saw, why, do string) {
@@ -29,21 +35,29 @@ func (r *reader) say(s Severity, e entry, saw, why, do string) {
 }
 
 func (o Options) parse(fs *findings, files []Source) (*Config, error) {
-	r := &reader{fs: fs, sheet: o.read(fs, files), c: &Config{}, groups: map[string]*lineGroup{}, mapped: map[string]string{}}
+	r := &reader{fs: fs, sheet: o.read(fs, files), c: &Config{}, groups: map[string]*lineGroup{}, mapped: map[string]string{},
+		stored: map[string]bool{}}
 	for _, f := range files {
 		r.c.Files = append(r.c.Files, f.Name)
 	}
 	r.sort()
 	r.gen = r.generation()
+	r.findBuiltinDisk()
 	r.readDefault()
 	r.readRegions()
 	r.readAuxiliaries()
 	r.checkExactEndpoints()
 	r.checkOrderedEndpoints()
+	r.checkSharing()
+	r.checkNamesOfRegions()
 	r.readProcess()
 	r.readPools()
 	if r.checkSkeleton() {
 		r.strays()
+		r.checkGuards()
+	}
+	for _, b := range r.c.blocks {
+		b.origins = r.sheet.origins
 	}
 	r.c.errs, r.c.Findings = fs.split(r.c.Files)
 	if len(r.c.errs) > 0 {
@@ -149,9 +163,11 @@ func (r *reader) checkSkeleton() bool {
 	case len(r.paths) == 0:
 		r.fs.add(Warning, whole, "", "nothing is set in this file", "all regions are memory only, with 100 elements", "check that it is the right file, and that its lines are not commented out")
 	case !slices.ContainsFunc(r.paths, func(p keyPath) bool { return p.part != partOther }):
-		r.say(Error, r.sheet.entries[0], "no key in this file starts with jcs.default, jcs.region or jcs.auxiliary", "this is not a cache.ccf", "name the right file; keys are case-sensitive and have no quotes")
+		first := r.sheet.entries[0]
+		r.say(Error, first, "no key in this file is a short key or starts with jcs.default, jcs.region or jcs.auxiliary", "this is not a cache.ccf",
+			cmp.Or(shortAdvice(first.key), "name the right file; keys are case-sensitive and have no quotes"))
 		return false
-	case !r.sheet.has("jcs.default") && !r.modes:
+	case !r.sheet.has("jcs.default") && !r.modes && !r.diskAll:
 		r.fs.add(Warning, whole, "jcs.default", "missing", "regions that are not declared are memory only", "add the line jcs.default= to confirm that")
 	}
 	return true
@@ -167,11 +183,17 @@ func (r *reader) unknownKey(e entry) {
 		start, do = "comment", "start a comment with #"
 	case resemblesMaxMemory(e.key):
 		start, do = e.key, maxMemoryHint
+	case !inJCS && shortAdvice(e.key) != "":
+		do = shortAdvice(e.key)
 	case !inJCS || slices.Contains(heads, start) || Nearest(start, heads) != "":
 	case strings.HasSuffix(javaTrim(e.value), "Factory") || segment(e.key, 2) == "attributes":
 		do = "did you mean jcs.auxiliary." + printable(name) + "?"
 	case e.key == start || strings.HasSuffix(segment(e.key, 2), "attributes"):
 		start, do = "region", "did you mean jcs.region."+printable(name)+"?"
+	}
+	if r.sheet.shortOnly && start != "comment" { // it may be another program's file, with lines about security
+		r.say(Error, e, "unknown key", "nothing reads it", do)
+		return
 	}
 	r.fs.warnOnce("key "+start, e, "unknown key", "nothing reads it", do)
 }

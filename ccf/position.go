@@ -2,13 +2,20 @@
 
 package ccf
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // Position returns the line that gives a region an attribute such as "MaxObjects" or
 // "IsLateral", which may be a line of jcs.default. It is the zero Pos if no line does. A region
-// that no file declares has the lines of jcs.default.
+// that no file declares has the lines of jcs.default, and a database those that it takes.
 func (c *Config) Position(region, attribute string) Pos {
 	heads := []string{"jcs.system." + region, "jcs.region." + region}
+	declared := slices.ContainsFunc(c.blocks, func(b *block) bool { return slices.Contains(heads, b.head) })
+	if !declared && strings.HasPrefix(region, DatabasePrefix) {
+		return c.databasePosition(attribute)
+	}
 	if !slices.ContainsFunc(c.Regions, func(r Region) bool { return r.Name == region }) {
 		heads = []string{"jcs.default"}
 	}
@@ -23,6 +30,15 @@ func (c *Config) Position(region, attribute string) Pos {
 		}
 	}
 	return Pos{}
+}
+
+// databasePosition returns the line of jcs.default that databases take for an attribute.
+func (c *Config) databasePosition(attribute string) Pos {
+	at := c.Position("", attribute)
+	if slices.ContainsFunc(c.inherit(nil).left, func(l leftLine) bool { return l.pos == at }) {
+		return Pos{}
+	}
+	return at
 }
 
 // A Database says which region a database or a key prefix of Redis clients is.

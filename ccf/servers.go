@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -16,7 +17,7 @@ import (
 func (r *reader) servers(b *block, k *key, e entry) []string {
 	g, raw := b.gen, e.value
 	if b.native {
-		g, raw = g4, strings.Join(splitList(raw), ",")
+		g, raw = g4, strings.Join(withPort(splitList(raw), r.listenerPort(b)), ",")
 	}
 	peers, said := readServers(g, raw)
 	for _, t := range said {
@@ -34,6 +35,36 @@ func (r *reader) servers(b *block, k *key, e entry) []string {
 			r.fs.explain(e.pos, r.fs.add(t.severity, e.pos, e.key, "peer list: "+saw, t.why, do))
 		} else {
 			r.say(t.severity, e, t.saw, t.why, t.do)
+		}
+	}
+	return peers
+}
+
+// listenerPort returns the port of the built-in endpoint, which may be set after its peers.
+func (r *reader) listenerPort(b *block) string {
+	k := must(scopeLateral, "TcpListenerPort")
+	for _, e := range slices.Backward(r.groups[b.prefix].lines) {
+		if !strings.EqualFold(place(e.key).attr, k.name()) {
+			continue
+		}
+		if port, bad := readOwn(k, &k.spell[0], e.value); bad == nil {
+			return fmt.Sprint(port)
+		}
+	}
+	return strconv.Itoa(builtinPort)
+}
+
+// withPort adds a port to the peers that are an address or a host name alone.
+func withPort(peers []string, port string) []string {
+	for i, peer := range peers {
+		if _, bad := readServer(g4, peer); bad == nil {
+			continue
+		}
+		host := strings.TrimSuffix(strings.TrimPrefix(peer, "["), "]")
+		_, err := netip.ParseAddr(host)
+		isName := hostName.MatchString(peer) && strings.Trim(peer, "0123456789.-") != "" && peer[0] != '_' // _ begins an SRV record
+		if (err == nil || isName) && port != "0" {
+			peers[i] = net.JoinHostPort(host, port)
 		}
 	}
 	return peers

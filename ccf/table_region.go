@@ -41,13 +41,13 @@ var memoryPolicies = []struct {
 // cacheKeys: JCS engine.CompositeCacheAttributes.
 var cacheKeys = []*key{
 	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(coherence.Names()...).shown(ModeOrdered),
-	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. With a Mode the default is 100000."),
-	mine(scopeCache, "MaxBytes", tSize, "0", "Bytes of keys and values in memory; 0 is no limit. Tags (at most 16 of 255 bytes) are not counted."),
-	mine(scopeCache, "Persist", tBool, "false", "Keep the region in the state directory, so that it outlasts a stop or power failure of all nodes. In jcs.default it includes the Redis databases.").
+	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. See Modes."),
+	mine(scopeCache, "MaxBytes", tSize, "0", "Bytes of keys and values in memory, without tags; 0 is no limit."),
+	mine(scopeCache, "Persist", tBool, "false", "Keep the region in the state directory, through a stop of all nodes.").
 		notIn(coherence.Invalidate),
 	mine(scopeCache, "PersistWait", tTime, "30s", "After all nodes have stopped: how long the first to start waits for the others, which may have newer data.").least(0).
 		notIn(coherence.Exact),
-	mine(scopeCache, "Acks", tAcks, "0", "Peers that must hold a replicated value before a put succeeds: a number, all (every linked peer, at least one) or linked (those that keep up, possibly none). Mode=ordered always waits for those.").
+	mine(scopeCache, "Acks", tAcks, "0", "Peers that must hold a replicated value before a put succeeds: a number, all (at least one) or linked (those that keep up, as with Mode=ordered).").
 		notIn(coherence.Exact),
 	mine(scopeCache, "AckTimeout", tTime, "250ms", "How long a put waits for them; with linked or Mode=ordered it then leaves the late ones out.").least(1).
 		notIn(coherence.Exact),
@@ -89,7 +89,7 @@ var cacheKeys = []*key{
 
 // elementKeys: JCS engine.ElementAttributes.
 var elementKeys = []*key{
-	row(scopeElement, gAll, "IsEternal", tBool, "true", "true disables the two lifetimes below."),
+	row(scopeElement, gAll, "IsEternal", tBool, "true", "true disables the two lifetimes below. With a Mode, a lifetime implies false."),
 	row(scopeElement, g13, "MaxLifeSeconds", tSeconds, "-1", "Lifetime since the put; -1 is none.").
 		or(g2to3, "MaxLife", tSeconds, "-1").or(g4, "MaxLife", tISO, "-1"),
 	row(scopeElement, g13to3, "IdleTime", tSeconds, "-1", "Seconds since the last access; -1 is none.").

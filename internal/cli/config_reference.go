@@ -48,12 +48,18 @@ func configuration(list []ccf.KeyDoc) string {
 	var scopes []string
 	used, ignored := map[string][]ccf.KeyDoc{}, map[string][]string{}
 	for _, k := range list {
+		if k.Scope == "Indexed disk" || k.Scope == "Block disk" { // their keys have one prefix
+			k.Scope = "Disk"
+		}
 		if !slices.Contains(scopes, k.Scope) {
 			scopes = append(scopes, k.Scope)
 		}
-		if k.Status == "honoured" {
+		listed := func(other ccf.KeyDoc) bool { return other.Key == k.Key }
+		switch {
+		case slices.ContainsFunc(used[k.Scope], listed):
+		case k.Status == "honoured":
 			used[k.Scope] = append(used[k.Scope], k)
-		} else {
+		default:
 			ignored[k.Scope] = append(ignored[k.Scope], "`"+k.Name+"`")
 		}
 	}

@@ -234,6 +234,10 @@ func (b block) judge() error {
 // judgeCCF accepts a ccf without errors and warnings. It adds the declarations
 // that a part of a file lacks.
 func judgeCCF(text string) error {
+	whole, err := ccf.Parse(ccf.Source{Name: "block", Data: []byte(text)})
+	if err == nil && len(whole.Findings) == 0 {
+		return nil
+	}
 	if !regexp.MustCompile(`(?m)^jcs\.default\s*=`).MatchString(text) {
 		add := map[string]string{
 			"jcs.default": "",

@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 
 	"lateral/cache"
 	"lateral/internal/mesh"
@@ -11,7 +12,7 @@ import (
 
 // await waits for the acknowledgements that a write of the application is to
 // have. Peers hold what was written only where values are replicated, so elsewhere
-// there is nothing to wait for. began is that of mesh.Write.
+// a caller that asks for any gets an error. began is that of mesh.Write.
 func (m *memoryEngine) await(ctx context.Context, op cache.Op, want cache.Acks, began int64) error {
 	if m.strict != nil && removes(op) && want != cache.NoAcks {
 		return m.strict.settle(ctx)
@@ -21,8 +22,11 @@ func (m *memoryEngine) await(ctx context.Context, op cache.Op, want cache.Acks, 
 			return err
 		}
 	}
+	if m.digest == nil && writes(op) {
+		return m.checkAcks(want)
+	}
 	want = m.acksOf(want)
-	if want == cache.NoAcks || m.digest == nil || !writes(op) {
+	if want == cache.NoAcks || !writes(op) {
 		return nil
 	}
 	for _, e := range m.endpoints {
@@ -34,6 +38,22 @@ func (m *memoryEngine) await(ctx context.Context, op cache.Op, want cache.Acks, 
 		}
 	}
 	return nil
+}
+
+// checkAcks returns an error if a caller asks for acknowledgements in a region that sends no values.
+// A local region has no linked peer, so it has the acknowledgements of all of those.
+func (m *memoryEngine) checkAcks(want cache.Acks) error {
+	switch {
+	case want == cache.RegionAcks, want == cache.NoAcks, m.digest != nil:
+		return nil
+	case len(m.endpoints) > 0:
+		return fmt.Errorf("%w: region %s is invalidated, so peers hold no values and acknowledge none; use Mode=ordered or Mode=replicate",
+			cache.ErrNotReplicated, m.Name())
+	case want == cache.LinkedAcks:
+		return nil
+	}
+	return fmt.Errorf("%w: region %s is local, so no peer can acknowledge a write; use Mode=ordered or Mode=replicate",
+		cache.ErrNotReplicated, m.Name())
 }
 
 // Awaits reports whether writes are to be acknowledged by peers or a remote tier, or, in

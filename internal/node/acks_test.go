@@ -5,6 +5,7 @@ package node_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -120,4 +121,30 @@ func TestAcksOfNewRegion(t *testing.T) {
 		}
 		c.close()
 	})
+}
+
+// A caller that asks for acknowledgements gets an error from a region that cannot give them.
+func TestAcksThatCannotBeGiven(t *testing.T) {
+	for mode, accepted := range map[string][]cache.Acks{
+		"Mode=local":            {cache.RegionAcks, cache.NoAcks, cache.LinkedAcks},
+		"Mode=invalidate":       {cache.RegionAcks, cache.NoAcks},
+		"Mode=ordered":          {cache.RegionAcks, cache.NoAcks, cache.LinkedAcks},
+		"Mode=exact Founders=1": {cache.RegionAcks, cache.NoAcks, cache.LinkedAcks},
+	} {
+		inBubble(t, func(c *cluster) {
+			c.run("1/web", regionLines(mode))
+			for _, op := range []cache.Op{cache.Put, cache.Remove} {
+				for _, acks := range []cache.Acks{cache.RegionAcks, cache.NoAcks, cache.LinkedAcks, cache.AllAcks, 1} {
+					var want error
+					if !slices.Contains(accepted, acks) {
+						want = cache.ErrNotReplicated
+					}
+					_, err := c.nodes["1/web"].Do(c.t.Context(), cache.Command{Op: op, Region: "R", Key: "k", Acks: acks})
+					if !errors.Is(err, want) {
+						t.Errorf("%s, %s with acks %q: %v, want %v", mode, op, acks, err, want)
+					}
+				}
+			}
+		})
+	}
 }

@@ -134,7 +134,30 @@ func (x *exactEngine) do(ctx context.Context, c cache.Command, await bool) (cach
 			return cache.Reply{}, fmt.Errorf("%s in region %s: %w", c.Op, x.name, err)
 		}
 	}
-	return x.execute(ctx, &c)
+	rep, err := x.execute(ctx, &c)
+	if err == nil && writes(c.Op) && c.Op != cache.Take { // the caller of a take must get the element
+		err = x.checkAcks(c.Acks)
+	}
+	return rep, err
+}
+
+// checkAcks returns an error if a caller asks for more peers than a committed write is known to have
+// reached, which are the others of a majority.
+func (x *exactEngine) checkAcks(want cache.Acks) error {
+	if want <= 0 && want != cache.AllAcks {
+		return nil
+	}
+	voters := 0
+	for _, m := range x.group.Status().Members {
+		if m.Role == "leader" || m.Role == "voter" {
+			voters++
+		}
+	}
+	if need := max(int(want), 1); need > voters/2 {
+		return fmt.Errorf("%w: region %s is exact, and a write waits for a majority of its %d voters; peers required: %d, in that majority: %d",
+			cache.ErrNotReplicated, x.name, voters, need, voters/2)
+	}
+	return nil
 }
 
 func (x *exactEngine) execute(ctx context.Context, c *cache.Command) (cache.Reply, error) {

@@ -167,6 +167,9 @@ func (n *Node) configure() (err error) {
 	for _, f := range n.ccf.Findings {
 		n.log.Log(context.Background(), levelOf(f.Severity), f.String())
 	}
+	if f, ok := n.ccf.Unlinked(); ok {
+		n.log.Log(context.Background(), levelOf(f.Severity), f.String())
+	}
 	return nil
 }
 

@@ -106,9 +106,6 @@ func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode) mesh.Regi
 
 // position returns the line of the first of some attributes that is written for a region.
 func position(c *ccf.Config, r *ccf.Region, attributes ...string) (at ccf.Pos) {
-	if slices.ContainsFunc(c.OnDemand, func(o ccf.Region) bool { return o.Name == r.Name }) {
-		return at // it takes nothing from jcs.default
-	}
 	for _, name := range attributes {
 		at = cmp.Or(at, c.Position(r.Name, name))
 	}

@@ -109,6 +109,9 @@ func (m *memoryEngine) take(ctx context.Context, c *cache.Command) (e cache.Elem
 	if err := m.refuses(c); err != nil {
 		return e, false, err
 	}
+	if err := m.checkAcks(c.Acks); err != nil { // first, as the element would be lost with the error
+		return e, false, err
+	}
 	for range takeTries {
 		e, ok, err = m.takeOnce(ctx, c)
 		if !errors.Is(err, errNewer) {

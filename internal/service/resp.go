@@ -202,7 +202,7 @@ func (v *service) warnSmallRegions(m keyspace.Map) {
 		if i := slices.IndexFunc(v.config.Regions, func(r ccf.Region) bool { return r.Name == x.Region }); i >= 0 {
 			most = v.config.Regions[i].MaxObjects
 		}
-		if most <= few {
+		if most >= 0 && most <= few {
 			v.log.Warn("a region that RESP clients write to holds few elements, and evicts the others; set its MaxObjects", "region", x.Region, "MaxObjects", most)
 		}
 	}

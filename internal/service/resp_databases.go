@@ -7,15 +7,11 @@ import (
 	"slices"
 	"strconv"
 
-	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/resp/keyspace"
 )
 
-const (
-	defaultDatabases = 16        // as in Redis
-	databaseObjects  = 1_000_000 // MaxObjects of a database's region that no file declares
-)
+const defaultDatabases = 16 // as in Redis
 
 // databases says which region each RESP database and key prefix is.
 type databases struct {
@@ -32,11 +28,13 @@ func planDatabases(c *ccf.Config, flag string) (d databases, err error) {
 			return d, err
 		}
 	}
+	var regions []string
 	for _, m := range d.mapped {
 		c.Databases = append(c.Databases, databaseOf(c, m, flag))
+		regions = append(regions, m.Region)
 	}
 	d.onDemand = map[int]string{}
-	settings := databaseRegion(c, d.mapped)
+	settings := c.DatabaseRegion(regions...)
 	for index := range defaultDatabases {
 		if slices.ContainsFunc(d.mapped, func(m keyspace.Mapping) bool { return m.Prefix == "" && m.Database == index }) {
 			continue
@@ -52,6 +50,7 @@ func planDatabases(c *ccf.Config, flag string) (d databases, err error) {
 		}
 		d.mapped = append(d.mapped, keyspace.Mapping{Database: index, Region: settings.Name})
 	}
+	c.Findings = append(c.Findings, c.DatabaseFindings()...) // the node logs them
 	return d, nil
 }
 
@@ -65,33 +64,4 @@ func databaseOf(c *ccf.Config, m keyspace.Mapping, flag string) ccf.Database {
 		d.Where = "RespMap at " + c.Position(m.Region, "RespMap").String()
 	}
 	return d
-}
-
-// databaseRegion returns settings that suit a framework's cache. They are not those of
-// jcs.default, which often has 100 objects, a short lifetime or invalidation. The region is
-// ordered, over the endpoint of the other ordered regions, else over the first of a mapped region,
-// else of any. A node that only sends cannot take part in an order, so its region is replicated.
-func databaseRegion(c *ccf.Config, mapped keyspace.Map) ccf.Region {
-	r := ccf.Region{MaxObjects: databaseObjects, UseLateral: true, Attr: cache.Attributes{Eternal: true, Lateral: true},
-		MaxMemoryIdle: -1, MaxSpoolPerRun: -1, AckTimeout: c.Default.AckTimeout, Where: c.Default.Where,
-		Persist: c.Default.Persist, PersistWait: c.Default.PersistWait}
-	var preferred []ccf.Region
-	for _, m := range mapped {
-		region, _ := c.Region(m.Region)
-		preferred = append(preferred, region)
-	}
-	declared := slices.Concat([]ccf.Region{c.Default}, c.Regions)
-	ordered := slices.DeleteFunc(slices.Clone(declared), func(r ccf.Region) bool { return r.Mode != ccf.ModeOrdered })
-	for _, region := range slices.Concat(ordered, preferred, declared) {
-		for _, name := range region.Auxiliaries {
-			if a, _ := c.Auxiliary(name); a.Lateral != nil && !a.Lateral.ListenOnly {
-				r.Mode, r.Auxiliaries = ccf.ModeOrdered, []string{name}
-				if !a.Lateral.Receive {
-					r.Mode = ccf.ModeReplicate
-				}
-				return r
-			}
-		}
-	}
-	return r
 }

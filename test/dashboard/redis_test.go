@@ -147,7 +147,7 @@ func TestDashboardOfRedisHosts(t *testing.T) {
 	}
 
 	p.open(d.url()+"dashboard/?#regions", 1280, 720, false, false)
-	p.wait(shows("#regions-table", `RespDB1 1 oxgw0./groupware ordered ready 1,507 / 1,000,000 \S+ KiB no gets`))
+	p.wait(shows("#regions-table", `RespDB1 1 oxgw0./groupware ordered ready 1,507 \S+ KiB no gets`))
 	p.run(`location.hash = "#history"`)
 	p.wait(shows("#period", " 1 s per point"))
 

@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ccf
+
+import (
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// A guard is a key that keeps other nodes out. A line that tries to set one and has no effect is an
+// error, because the service would start open.
+type guard struct {
+	name  string
+	typos int      // letters by which a key may differ from it
+	words []string // what people write in its place, in lower case
+}
+
+var guards = []guard{
+	{"ClusterSecretFile", 3, []string{"secretfile", "secretpath", "clusterkeyfile"}},
+	{"ClusterSecret", 2, []string{"secret", "sharedsecret", "clusterkey", "clusterpassword"}},
+	{"ClusterName", 2, []string{"cluster", "clusterid"}},
+	{"CertFile", 1, []string{"certificate", "certificatefile", "tlscertfile"}},
+	{"KeyFile", 1, []string{"tlskeyfile"}},
+	{"CAFile", 1, []string{"cacertfile", "tlscacertfile"}},
+	{clientPassword, 1, nil},
+}
+
+// clientPassword is the key of redis.conf. It has no equivalent in a ccf.
+const clientPassword = "requirepass"
+
+// letters returns the letters of a text in lower case.
+func letters(text string) string {
+	return strings.Map(func(r rune) rune {
+		if r > unicode.MaxASCII || !unicode.IsLetter(r) {
+			return -1
+		}
+		return unicode.ToLower(r)
+	}, text)
+}
+
+// guardOf returns the guard that a key sets or resembles, whatever its prefix, or nil.
+func guardOf(key string) *guard {
+	if strings.HasPrefix(key, "//") || strings.HasPrefix(key, ";") { // meant as a comment
+		return nil
+	}
+	prefix, name := "", strings.TrimRight(key, ".")
+	if i := strings.LastIndexByte(name, '.'); i >= 0 {
+		prefix, name = letters(name[:i]), name[i+1:]
+	}
+	name = letters(name)
+	ours := prefix == "" || strings.HasPrefix(prefix, "jcs") || strings.HasPrefix(prefix, processPrefix)
+	for i, g := range guards {
+		want := strings.ToLower(g.name)
+		spreadOut := strings.HasPrefix(want, "cluster") && strings.HasSuffix(prefix+name, want) // cluster.secret.file
+		misspelt := len(name) <= len(want)+g.typos && len(name) >= len(want)-g.typos && distance(name, want) <= g.typos
+		if spreadOut || misspelt || (ours && slices.Contains(g.words, name)) {
+			return &guards[i]
+		}
+	}
+	return nil
+}
+
+// checkGuards refuses the lines that try to set a guard and have no effect.
+func (r *reader) checkGuards() {
+	for _, e := range r.sheet.ignored {
+		r.checkGuard(e, true)
+	}
+	for i, e := range r.sheet.entries {
+		switch {
+		case r.stored[e.key], r.declares(e, r.paths[i]):
+		case r.paths[i].part == partOther && r.sheet.named[e.key]:
+			r.checkGuardVariable(e)
+		default:
+			r.checkGuard(e, false)
+		}
+	}
+}
+
+// declares reports whether a line declares a region or an auxiliary, which may have any name.
+func (r *reader) declares(e entry, p keyPath) bool {
+	switch p.part {
+	case partAuxiliary:
+		return strings.HasSuffix(javaTrim(e.value), "Factory")
+	case partRegion:
+		return !slices.ContainsFunc(readList(e.value), func(name string) bool {
+			return !r.sheet.has("jcs.auxiliary."+name) && name != builtinName && name != builtinDiskName
+		})
+	}
+	return false
+}
+
+// checkGuard refuses one line that has no effect. With superseded, another line takes its place.
+func (r *reader) checkGuard(e entry, superseded bool) {
+	g := guardOf(e.key)
+	if g == nil || (javaTrim(e.value) == "" && !r.sheet.incomplete[e.key]) {
+		return
+	}
+	p := place(e.key)
+	definition, defined := r.sheet.get("jcs.auxiliary." + p.name)
+	wellPlaced := p.part == partAttributes && p.attr == g.name
+	if wellPlaced && defined && javaTrim(definition.value) == valkeyFactory && byName(scopeValkey, g.name) != nil {
+		return // a certificate for a remote tier
+	}
+	ofOtherEndpoint := wellPlaced && !superseded && r.isLateral(p.name)
+	spare := ofOtherEndpoint && (g.name != "ClusterSecret" || len(r.guarded) > 0) // an invitation is meant to apply
+	if r.closed(g) && (spare || r.repeats(e, g) || r.replacedInFile(e)) {
+		return
+	}
+	saw, do := "this line has no effect", "write "+r.endpointPrefix()+g.name
+	switch {
+	case g.name == clientPassword:
+		do = "pass --requirepass or --resp-password-file to lateral run"
+	case superseded && e.pos.Line > 0:
+		saw, do = "another line or an earlier file sets this key, so this line has no effect", "keep one of the lines"
+	case ofOtherEndpoint:
+		saw = "no region uses " + printable(p.name) + ", so this line has no effect"
+		do = "name that auxiliary in jcs.default or give the regions a Mode; or " + do
+	}
+	r.fs.refuse(e, saw, "the service does not start without a protection that its files ask for", do)
+}
+
+// closed reports whether every endpoint has the protection of a guard.
+func (r *reader) closed(g *guard) bool {
+	return !slices.ContainsFunc(r.c.Auxiliaries, func(a Auxiliary) bool {
+		if a.Lateral == nil || a.Lateral.Secured() {
+			return false
+		}
+		return g.name != "ClusterName" || a.Lateral.ClusterName == ""
+	})
+}
+
+// repeats reports whether a line that applies gives a guard the same value, as the original of a
+// backup does.
+func (r *reader) repeats(e entry, g *guard) bool {
+	return slices.ContainsFunc(r.guarded, func(other entry) bool {
+		return guardOf(other.key) == g && (javaTrim(other.value) == javaTrim(e.value) || r.sheet.raw[other.key] == e.value)
+	})
+}
+
+// replacedInFile reports whether a later line of the same file sets the same key.
+func (r *reader) replacedInFile(e entry) bool {
+	return slices.ContainsFunc(r.guarded, func(other entry) bool {
+		return strings.EqualFold(other.key, e.key) && other.pos.File == e.pos.File
+	})
+}
+
+// checkGuardVariable warns of a variable that looks like a short key, while that key is not set.
+func (r *reader) checkGuardVariable(e entry) {
+	k, _ := lookUpShort(e.key)
+	g := guardOf(e.key)
+	if k != nil && g != nil && strings.HasPrefix(g.name, "Cluster") && !r.closed(g) {
+		r.say(Warning, e, "a variable, as another line has ${"+printable(e.key)+"}", "it does not set "+g.name,
+			"if it should, add "+r.endpointPrefix()+g.name+"=${"+printable(e.key)+"}")
+	}
+}
+
+// endpointPrefix begins the keys of the first endpoint.
+func (r *reader) endpointPrefix() string {
+	for _, a := range r.c.Auxiliaries {
+		if a.Lateral != nil {
+			return "jcs.auxiliary." + printable(a.Name) + ".attributes."
+		}
+	}
+	return scopeTexts[scopeLateral].prefix
+}

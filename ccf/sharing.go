@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ccf
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+)
+
+// sharing returns the Mode of a region, or what JCS's keys amount to.
+func (c *Config) sharing(r Region) string {
+	if r.Mode != "" {
+		return r.Mode
+	}
+	mode := ModeLocal
+	for _, name := range r.Auxiliaries {
+		a, _ := c.Auxiliary(name)
+		if a.Lateral == nil {
+			continue
+		}
+		sendsValues := a.Lateral.AllowPut && !a.Lateral.IssueRemoveOnPut
+		if sendsValues && r.UseLateral && r.Attr.Lateral {
+			return ModeReplicate
+		}
+		mode = ModeInvalidate
+	}
+	return mode
+}
+
+// regionKey returns the key that declares a region or jcs.default.
+func regionKey(r Region) string {
+	if r.Name == "" {
+		return "jcs.default"
+	}
+	return "jcs.region." + r.Name
+}
+
+// Unlinked returns a finding if no region has an endpoint. It is a note, as a file may mean that, and
+// a warning if there is no file.
+func (c *Config) Unlinked() (f Finding, ok bool) {
+	if len(c.errs) > 0 || slices.ContainsFunc(c.Auxiliaries, func(a Auxiliary) bool { return a.Lateral != nil }) {
+		return f, false
+	}
+	f = Finding{Severity: Note, Saw: "no region is shared", Why: "this node links with no peer, and its data is its own",
+		Do: "to share regions, write jcs.default.cacheattributes.Mode=ordered in a cache.ccf"}
+	if len(c.Files) == 0 {
+		f.Severity, f.Saw = Warning, "there is no configuration, so no region is shared"
+		return f, true
+	}
+	f.File = c.Files[0]
+	return f, true
+}
+
+// ownLine returns the line of a region or of jcs.default itself that sets an attribute.
+func (r *reader) ownLine(g Region, name string) (entry, bool) {
+	heads := []string{regionKey(g), "jcs.system." + g.Name}
+	for _, head := range heads {
+		l := r.groups[head+".cacheattributes"]
+		if l == nil {
+			continue
+		}
+		for _, e := range slices.Backward(l.lines) {
+			if r.stored[e.key] && strings.EqualFold(place(e.key).attr, name) {
+				return e, true
+			}
+		}
+	}
+	return entry{}, false
+}
+
+// checkSharing reports the settings of regions that their auxiliaries do not bear out.
+func (r *reader) checkSharing() {
+	all := slices.Concat([]Region{r.c.Default}, r.c.Regions)
+	// A release starts with Acks that it ignores, so only files that none of them reads are refused.
+	severity := Warning
+	if r.sheet.shortKeys || slices.ContainsFunc(all, func(g Region) bool { return g.Mode == ModeOrdered }) {
+		severity = Error
+	}
+	inherited := slices.ContainsFunc(r.c.Regions, func(g Region) bool { return g.Acks != 0 && r.c.sharing(g) == ModeReplicate })
+	for _, g := range all {
+		r.checkKeepsNothing(g)
+		if g.Name != "" || !inherited {
+			r.checkAcks(g, severity)
+		}
+	}
+}
+
+func (r *reader) checkAcks(g Region, severity Severity) {
+	e, ok := r.ownLine(g, "Acks")
+	if !ok {
+		return
+	}
+	k := must(scopeCache, "Acks")
+	acks, _ := readOwn(k, &k.spell[0], e.value)
+	if acks == nil || acks == int64(0) {
+		return
+	}
+	demanded := acks != int64(cache.LinkedAcks)
+	switch mode := r.c.sharing(g); {
+	case mode == ModeOrdered && demanded:
+		r.say(Note, e, "Acks with Mode=ordered", "a write waits for all nodes that are ready, and succeeds if there is no other",
+			"remove the line, or write Mode=replicate to refuse writes without a peer")
+	case mode == ModeInvalidate, mode == ModeLocal && demanded:
+		r.say(severity, e, "Acks in a region that sends no values to peers", "no peer can acknowledge a write",
+			"remove the line, or write Mode=replicate")
+	}
+}
+
+// checkKeepsNothing warns of MaxObjects=0 without a tier, since in MaxBytes and in Redis 0 is no limit.
+func (r *reader) checkKeepsNothing(g Region) {
+	e, ok := r.ownLine(g, "MaxObjects")
+	if !ok || g.MaxObjects != 0 || strings.HasPrefix(javaTrim(e.value), "-") { // that has its own warning
+		return
+	}
+	tiered := slices.ContainsFunc(g.Auxiliaries, func(name string) bool {
+		a, _ := r.c.Auxiliary(name)
+		return a.Disk != nil || a.Remote != nil
+	})
+	if !tiered {
+		r.say(Warning, e, "MaxObjects=0 without a disk or remote tier", "the region keeps nothing: 0 does not mean unlimited",
+			"write how many elements it may hold")
+	}
+}
+
+// checkNamesOfRegions warns of a name that differs from another, or from that of a database, only by case.
+func (r *reader) checkNamesOfRegions() {
+	const databases = 16
+	seen := map[string]string{}
+	for i := range databases {
+		name := fmt.Sprint(DatabasePrefix, i)
+		seen[strings.ToLower(name)] = name
+	}
+	for _, g := range r.c.Regions {
+		folded := strings.ToLower(g.Name)
+		first := cmp.Or(seen[folded], g.Name)
+		seen[folded] = first
+		if first != g.Name {
+			r.fs.add(Warning, g.Where, regionKey(g), "region "+printable(g.Name)+" differs from "+printable(first)+" only by case",
+				"they are two regions, each with its own settings and keys", "spell them alike, or choose another name")
+		}
+	}
+}
