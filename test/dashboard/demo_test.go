@@ -115,7 +115,7 @@ func TestLiveDemo(t *testing.T) {
 	if *pictures {
 		sleep.For(t.Context(), 115*time.Second) // fills the plots
 	}
-	p.open(url, 1280, 680, false, false)
+	p.open(url, 1280, 690, false, false)
 	p.wait(tile("mesh", "All links up") + "&&" + tile("loss", "Nothing lost") + "&&" + tile("agreement", "In sync"))
 	p.wait(shows("#load", `reads [1-9]\S*/s writes [1-9]`) + `&& document.querySelector("#notes").className === "quiet"`)
 	p.save("live.png")

@@ -34,8 +34,10 @@ function stale(r) {
 }
 
 const manyIdle = 12
+/** Syncs and gaps happen to all regions of a link. @param {RegionView} r */
+const remarkable = r => r.trouble?.split(', ').some(event => !/ (gaps?|syncs?)$/.test(event))
 /** @param {RegionView} r */
-const inUse = r => Boolean(r.elements || r.gets || r.evictions || r.unready || r.trouble)
+const inUse = r => Boolean(r.elements || r.gets || r.evictions || r.unready || remarkable(r))
 
 /** @type {RegionView[]} */
 let all = []

@@ -97,7 +97,8 @@ func runGroupware(ctx context.Context, groupware, admindaemon *loopback.Proc) {
 			admin.Do(ctx, user)
 		}
 		session := cache.Value{Bytes: user.Value.Bytes + " has opened " + strings.Repeat("a folder, ", rand.N(40)) + "the inbox"}
-		front.Do(ctx, cache.Command{Op: cache.Put, Region: sessions, Key: fmt.Sprintf("%06x", number*410687), Value: session})
+		id := fmt.Sprintf("%s:%06x", groupware.Host.Name, number*410687) // as behind a load balancer with sticky sessions
+		front.Do(ctx, cache.Command{Op: cache.Put, Region: sessions, Key: id, Value: session})
 		sleep.For(ctx, 3*pace())
 	}
 }
