@@ -250,7 +250,7 @@ func (c *Config) notInherited(left []leftLine) Finding {
 	}
 	return Finding{File: first.pos.File, Line: first.pos.Line, Key: first.key, Severity: severity,
 		Saw: "Redis databases do not take " + strings.Join(lines, ", ") + " from jcs.default",
-		Why: "they take what restricts them only from short keys, or with Mode=ordered in jcs.default", Do: do}
+		Why: "they are never invalidated, and take limits only from short keys or with Mode=ordered in jcs.default", Do: do}
 }
 
 // definesEndpoint reports whether a class defines a lateral auxiliary, so that short keys do not apply.

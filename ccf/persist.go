@@ -29,7 +29,7 @@ func (c *Config) PersistDatabases() {
 		for i := range list {
 			r := &list[i]
 			isDatabase := slices.ContainsFunc(c.Databases, func(d Database) bool { return d.Region == r.Name })
-			r.Persist = r.Persist || isDatabase && !r.statesPersist
+			r.Persist = r.Persist || (isDatabase && !r.statesPersist)
 		}
 	}
 }

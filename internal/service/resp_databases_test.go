@@ -3,7 +3,9 @@
 package service
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"lateral/ccf"
@@ -35,3 +37,27 @@ jcs.region.RespDB2.cacheattributes.Mode=local
 		t.Errorf("the declaration of RespDB2 is ignored: %+v", r)
 	}
 }
+
+// The node logs the findings of its configuration, so they must include those about databases.
+func TestDatabaseFindingsAreLogged(t *testing.T) {
+	c, err := ccf.Parse(ccf.Source{Name: "test.ccf", Data: []byte(`jcs.default.cacheattributes.Mode=replicate
+jcs.default.cacheattributes.MaxBytes=1M
+jcs.region.Users.cacheattributes.Mode=invalidate
+`)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := planDatabases(c, "1=Users"); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"database 1 is region Users, which is invalidated", "do not take MaxBytes=1M"} {
+		if said := fmt.Sprint(c.Findings); !strings.Contains(said, want) {
+			t.Errorf("%q is not in %s", want, said)
+		}
+	}
+	if checked := ccf.CheckHost(ccf.Service{Name: "s", Config: c}); !slices.Equal(slices.SortedFunc(slices.Values(c.Findings), byLine), checked) {
+		t.Errorf("the check says %v, and the log %v", checked, c.Findings)
+	}
+}
+
+func byLine(a, b ccf.Finding) int { return a.Line - b.Line }
