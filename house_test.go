@@ -85,10 +85,11 @@ var importRules = map[string]struct {
 	"internal/console":            {[]string{"ccf", "web"}, "it prints errors of files and of requests, and knows no command"},
 	"internal/ccffiles":           {[]string{"ccf", "internal/console"}, "files are found without running or asking a service"},
 	"internal/service":            {[]string{"internal/redisconf", "internal/invitation", "internal/resp/backup", "internal/host", "internal/rawsock", "internal/node", "internal/exact", "cache", "ccf", "fields", "internal/ccffiles", "internal/console", "internal/inspect", "internal/jcs", "internal/verdict", "internal/resp", "internal/resp/keyspace", "metrics", "secret", "web", "internal/collection", "internal/doctor"}, "a service runs without the command line that starts it"},
-	"internal/cli":                {[]string{"internal/redisconf", "internal/invitation", "internal/importer", "internal/rdb", "internal/respclient", "internal/resp/backup", "cache", "ccf", "internal/ccffiles", "internal/cli/bench", "internal/cli/demo", "internal/cli/doctor", "internal/collection", "internal/console", "internal/inspect", "internal/jcs", "internal/verdict", "internal/service", "internal/textenc", "secret", "web", "internal/history"}, "a command asks a running service by its socket; it has no node of its own"},
+	"internal/cli":                {[]string{"internal/redisconf", "internal/invitation", "internal/importer", "internal/rdb", "internal/respclient", "internal/resp/backup", "cache", "ccf", "internal/ccffiles", "internal/cli/bench", "internal/cli/demo", "internal/cli/doctor", "internal/cli/preflight", "internal/collection", "internal/console", "internal/inspect", "internal/jcs", "internal/verdict", "internal/service", "internal/textenc", "secret", "web", "internal/history"}, "a command asks a running service by its socket; it has no node of its own"},
 	"internal/cli/bench":          {[]string{"cache", "internal/cli/loopback", "internal/console", "internal/inspect", "internal/plot", "web"}, "it measures services from outside, as clients see them"},
 	"internal/cli/demo":           {[]string{"cache", "internal/cli/loopback", "internal/console", "internal/inspect", "internal/respclient", "internal/sleep", "web"}, "it shows only what users could do and see themselves"},
-	"internal/cli/doctor":         {[]string{"beacon", "cache", "ccf", "internal/ccffiles", "internal/console", "internal/discovery", "internal/doctor", "internal/host", "internal/inspect", "internal/jcs", "internal/verdict", "secret", "web", "internal/history"}, "it lends internal/doctor the checks that need files, running services or a protocol"},
+	"internal/cli/doctor":         {[]string{"beacon", "cache", "ccf", "internal/ccffiles", "internal/cli/preflight", "internal/console", "internal/discovery", "internal/doctor", "internal/host", "internal/inspect", "internal/jcs", "internal/verdict", "secret", "web", "internal/history"}, "it lends internal/doctor the checks that need files, running services or a protocol"},
+	"internal/cli/preflight":      {[]string{"cache", "ccf", "internal/ccffiles", "internal/console", "internal/inspect", "internal/service", "secret", "web"}, "it takes the steps of a start, is handed the parser of flags, and prints nothing"},
 	"internal/cli/loopback":       {[]string{"cache", "ccf/stock", "internal/console", "internal/inspect", "web"}, "it runs the program as processes"},
 	"internal/inspect":            {[]string{"cache", "ccf", "internal/console", "internal/verdict", "web"}, "it knows running services by their sockets alone, and neither their nodes nor the commands that print its reports"},
 	"test/clients":                {nil, "it has only tests"},
@@ -337,7 +338,8 @@ func TestSwitches(t *testing.T) {
 		t.Fatal(err)
 	}
 	variable := regexp.MustCompile(`LATERAL_[A-Z_]+`)
-	ofProduct := []string{"LATERAL_RUNTIME_DIR", "LATERAL_FLAGS", "LATERAL_STAGE", "LATERAL_ARCH", "LATERAL_VERSION"}
+	ofProduct := []string{"LATERAL_RUNTIME_DIR", "LATERAL_FLAGS", "LATERAL_STAGE", "LATERAL_ARCH", "LATERAL_VERSION",
+		"LATERAL_JOIN", "LATERAL_BIND", "LATERAL_REQUIREPASS"}
 	known := slices.Concat(ofProduct, variable.FindAllString(string(guide), -1), []string{lab.Child})
 	sources(t, func(path string, f *ast.File, _ *token.FileSet) {
 		isTest := strings.HasSuffix(path, "_test.go") || within(filepath.ToSlash(path), "internal/testutil", "test")

@@ -5,26 +5,22 @@
 package main
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 // An image is what the Containerfile says.
@@ -32,7 +28,10 @@ type image struct {
 	copies          [][2]string // from, to: the program, its licences
 	uid, gid        uint32
 	entrypoint, cmd []string
+	env             []string
 }
+
+const stateDir = "/var/lib/lateral"
 
 // imageOf reads a Containerfile of the few instructions that ours has.
 func imageOf(t *testing.T) (im image) {
@@ -45,7 +44,9 @@ func imageOf(t *testing.T) (im image) {
 		word, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 		var err error
 		switch word {
-		case "", "#", "ARG", "ENV", "EXPOSE", "WORKDIR":
+		case "", "#", "ARG", "EXPOSE", "VOLUME", "WORKDIR":
+		case "ENV":
+			im.env = append(im.env, rest)
 		case "FROM":
 			if rest != "scratch" && rest != "scratch AS tmp" {
 				t.Errorf("FROM %s: there is more in the image than the program", rest)
@@ -82,7 +83,6 @@ func imageOf(t *testing.T) (im image) {
 type manifest struct {
 	Kind     string
 	Metadata struct{ Name string }
-	Data     map[string]string
 	Spec     struct {
 		ClusterIP                string `yaml:"clusterIP"`
 		PublishNotReadyAddresses bool   `yaml:"publishNotReadyAddresses"`
@@ -126,15 +126,11 @@ func sidecar(t *testing.T, k map[string]manifest) container {
 	return pod.InitContainers[0]
 }
 
-// manifests returns the documents of kubernetes.yaml by kind.
-func manifests(t *testing.T) map[string]manifest {
+// manifests returns the documents of a file by kind.
+func manifests(t *testing.T, name string) map[string]manifest {
 	t.Helper()
-	text, err := os.ReadFile("../contrib/container/kubernetes.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
 	out := map[string]manifest{}
-	for d := yaml.NewDecoder(bytes.NewReader(text)); ; {
+	for d := yaml.NewDecoder(strings.NewReader(example(t, name))); ; {
 		var m manifest
 		if err := d.Decode(&m); errors.Is(err, io.EOF) {
 			return out
@@ -145,7 +141,7 @@ func manifests(t *testing.T) map[string]manifest {
 	}
 }
 
-// settings are the lines of a ccf that say something.
+// settings are the lines of a unit that say something.
 func settings(text string) (out []string) {
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
@@ -155,213 +151,81 @@ func settings(text string) (out []string) {
 	return out
 }
 
-// TestContainerFiles: what compose and Kubernetes run is the same, and fits the image.
+// A composed is a service of compose.yaml.
+type composed struct {
+	Hostname    string
+	Command     []string
+	Environment map[string]string
+	Volumes     []string
+	ReadOnly    bool     `yaml:"read_only"`
+	DependsOn   []string `yaml:"depends_on"`
+	Networks    map[string]struct{ Aliases []string }
+	Healthcheck struct{ Test []string }
+}
+
+func composeServices(t *testing.T) map[string]composed {
+	t.Helper()
+	var compose struct{ Services map[string]composed }
+	if err := yaml.Unmarshal([]byte(example(t, "compose.yaml")), &compose); err != nil {
+		t.Fatal(err)
+	}
+	return compose.Services
+}
+
+func example(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile("../contrib/container/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// inviteCommand returns the arguments with which the head of an example makes its invitation. The last is the peers' name.
+func inviteCommand(t *testing.T, name string) []string {
+	t.Helper()
+	command := regexp.MustCompile(`invite --print --address [a-z-]+`).FindString(example(t, name))
+	if command == "" {
+		t.Fatalf("%s does not say how to make its invitation", name)
+	}
+	return strings.Fields(command)
+}
+
+// TestContainerFiles: the examples fit the image, and their invitations name all of their nodes.
 func TestContainerFiles(t *testing.T) {
-	im, k := imageOf(t), manifests(t)
-	plain, err := os.ReadFile("../contrib/container/cache.ccf")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ccf := settings(string(plain))
-	if got := settings(k["ConfigMap"].Data["cache.ccf"]); !reflect.DeepEqual(got, ccf) {
-		t.Errorf("the ConfigMap has another ccf:\n%s", strings.Join(got, "\n"))
-	}
-	peers := k["Service"]
-	if want := "jcs.auxiliary.LTCP.attributes.DnsPeers=" + peers.Metadata.Name + ":57462"; ccf[len(ccf)-1] != want || peers.Spec.ClusterIP != "None" || !peers.Spec.PublishNotReadyAddresses {
-		t.Errorf("peers are found by %s, and the service is %+v", ccf[len(ccf)-1], peers)
-	}
+	im, k, set := imageOf(t), manifests(t, "kubernetes.yaml"), manifests(t, "statefulset.yaml")
 	beside := sidecar(t, k)
-	if s := beside.SecurityContext; s.User != im.uid || s.Group != im.gid || !s.ReadOnly {
-		t.Errorf("securityContext %+v, image %+v", s, im)
-	}
-	if !reflect.DeepEqual(beside.Args[:len(im.cmd)], im.cmd) || k["NetworkPolicy"].Kind == "" {
-		t.Errorf("arguments %q, image %q", beside.Args, im.cmd)
-	}
-	text, err := os.ReadFile("../contrib/container/compose.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var compose struct {
-		Services map[string]struct {
-			Command     []string
-			ReadOnly    bool     `yaml:"read_only"`
-			NetworkMode string   `yaml:"network_mode"`
-			DependsOn   []string `yaml:"depends_on"`
-			Networks    map[string]struct{ Aliases []string }
-			Healthcheck struct{ Test []string }
+	for file, c := range map[string]container{"kubernetes.yaml": beside, "statefulset.yaml": set["StatefulSet"].Spec.Template.Spec.Containers[0]} {
+		peers := manifests(t, file)["Service"] // the last one
+		if name := inviteCommand(t, file)[3]; name != peers.Metadata.Name || peers.Spec.ClusterIP != "None" || !peers.Spec.PublishNotReadyAddresses {
+			t.Errorf("%s: peers are found by %s, and the service is %+v", file, name, peers)
+		}
+		if s := c.SecurityContext; s.User != im.uid || s.Group != im.gid || !s.ReadOnly {
+			t.Errorf("%s: securityContext %+v, image %+v", file, s, im)
+		}
+		if join := c.Env[0]; join.Name != "LATERAL_JOIN" || join.Value != "" {
+			t.Errorf("%s: the invitation is not from a Secret: %+v", file, join)
 		}
 	}
-	if err := yaml.Unmarshal(text, &compose); err != nil {
-		t.Fatal(err)
+	if k["NetworkPolicy"].Kind == "" {
+		t.Error("kubernetes.yaml has no NetworkPolicy")
 	}
-	for _, n := range []string{"1", "2"} {
-		s, web, holds := compose.Services["lateral"+n], compose.Services["web"+n], compose.Services["pod"+n]
-		if web.NetworkMode != "service:pod"+n || holds.NetworkMode != "" || !slices.Contains(holds.Networks["default"].Aliases, peers.Metadata.Name) {
-			t.Errorf("the network of host %s is web's %q, or %+v: a new image of web would take it from Lateral", n, web.NetworkMode, holds)
+	services := composeServices(t)
+	for _, name := range []string{"lateral1", "lateral2"} {
+		s := services[name]
+		if !slices.Contains(s.Networks["default"].Aliases, inviteCommand(t, "compose.yaml")[3]) {
+			t.Errorf("the invitation does not lead to %s: %+v", name, s.Networks)
 		}
-		if !slices.Equal(web.DependsOn, []string{"lateral" + n}) {
-			t.Errorf("web%s depends on %q: it would be stopped after its Lateral", n, web.DependsOn)
+		if !slices.Contains(services["web"].DependsOn, name) {
+			t.Errorf("web would be stopped after %s", name)
 		}
-		if want := append(beside.Args[:len(beside.Args):len(beside.Args)], "--ready-nodes", "2"); !reflect.DeepEqual(s.Command, want) || !s.ReadOnly || s.NetworkMode != "service:pod"+n || s.Healthcheck.Test[1] != beside.ReadinessProbe.Exec.Command[0] {
+		if s.Hostname != name || len(s.Volumes) != 1 || !strings.HasSuffix(s.Volumes[0], ":"+stateDir) {
+			t.Errorf("%s would not find its data again: %+v", name, s)
+		}
+		if !s.ReadOnly || !slices.Equal(s.Healthcheck.Test[1:], beside.ReadinessProbe.Exec.Command) {
 			t.Errorf("compose runs %+v", s)
 		}
 	}
-}
-
-// A pod is a host in whose empty root, as the image's user, commands run.
-type pod struct {
-	t    *testing.T
-	host *lab.Host
-	im   image
-	root string
-}
-
-// newPod makes the root that the Containerfile describes, with what an engine
-// mounts: the ConfigMap, /tmp and resolv.conf.
-func newPod(t *testing.T, h *lab.Host, im image, dist, ccf, nameserver string) *pod {
-	t.Helper()
-	p := &pod{t, h, im, t.TempDir()}
-	for _, dir := range []string{"etc/lateral", "tmp"} {
-		if err := os.MkdirAll(filepath.Join(p.root, dir), 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for dir := p.root; dir != os.TempDir() && dir != "/"; dir = filepath.Dir(dir) {
-		if err := os.Chmod(dir, 0o755); err != nil { // the way there
-			t.Fatal(err)
-		}
-	}
-	err := errors.Join(
-		place(filepath.Join(dist, im.copies[0][0]), filepath.Join(p.root, im.copies[0][1]), 0o755, time.Now()),
-		place(filepath.Join(dist, im.copies[1][0]), filepath.Join(p.root, im.copies[1][1]), 0o644, time.Now()),
-		os.Chmod(filepath.Join(p.root, "tmp"), 0o777|os.ModeSticky),
-		os.WriteFile(filepath.Join(p.root, "etc/lateral/cache.ccf"), []byte(ccf), 0o644),
-		os.WriteFile(filepath.Join(p.root, "etc/resolv.conf"), []byte("nameserver "+nameserver+"\noptions timeout:1\n"), 0o644))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return p
-}
-
-// mountSecret adds a ccf that names a secret's file, and that file as the kubelet makes it with
-// fsGroup: root's, readable by the group, behind a symbolic link.
-func (p *pod) mountSecret(ccf string, s secret.Secret) {
-	p.t.Helper()
-	_, name, _ := strings.Cut(strings.TrimSpace(ccf), "ClusterSecretFile=")
-	link := filepath.Join(p.root, name)
-	target := filepath.Join("..data", filepath.Base(link))
-	file := filepath.Join(filepath.Dir(link), target)
-	err := errors.Join(
-		os.WriteFile(filepath.Join(p.root, "etc/lateral/secret.ccf"), []byte(ccf), 0o644),
-		os.MkdirAll(filepath.Dir(file), 0o755),
-		os.WriteFile(file, []byte(secret.Text([]secret.Secret{s}, time.Now())), 0o400),
-		os.Chown(file, 0, int(p.im.gid)),
-		os.Chmod(file, 0o440),
-		os.Symlink(target, link))
-	if err != nil {
-		p.t.Fatal(err)
-	}
-}
-
-// start runs a command of the image.
-func (p *pod) start(program string, args ...string) *lab.Proc {
-	p.t.Helper()
-	c := exec.Command(program, args...)
-	c.Dir, c.Env = "/", []string{}
-	c.SysProcAttr = &syscall.SysProcAttr{Chroot: p.root, Credential: &syscall.Credential{Uid: p.im.uid, Gid: p.im.gid}}
-	proc, err := p.host.StartCmd(c)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	return proc
-}
-
-// exec runs the program to its end, as `kubectl exec` does.
-func (p *pod) exec(args ...string) string {
-	p.t.Helper()
-	proc := p.start(p.im.entrypoint[0], args...)
-	if err := proc.Wait(2 * lab.Patience); err != nil {
-		p.t.Errorf("%q: %v\n%s", args, err, strings.Join(proc.Lines(), "\n"))
-	}
-	return strings.Join(proc.Lines(), "\n")
-}
-
-// retry repeats a command until it succeeds, and returns its output.
-func (p *pod) retry(args ...string) (out string) {
-	p.t.Helper()
-	lab.Eventually(p.t, lab.Patience, func() error {
-		proc := p.start(p.im.entrypoint[0], args...)
-		err := proc.Wait(lab.Patience)
-		if out = strings.Join(proc.Lines(), "\n"); err != nil {
-			return fmt.Errorf("%q: %w\n%s", args, err, out)
-		}
-		return nil
-	})
-	return out
-}
-
-// TestPods runs what kubernetes.yaml says in two hosts that hear no multicast,
-// in an empty root, as its user: they find each other by DNS, are ready, and share a session, with one in the place of a pod that was lost, too.
-func TestPods(t *testing.T) {
-	t.Parallel()
-	if os.Getuid() != 0 {
-		lab.Missing(t, "needs root")
-	}
-	im, k := imageOf(t), manifests(t)
-	l := lab.New(t, lab.Options{Hosts: 4, NoRoute: true})
-	beside := sidecar(t, k)
-	ns := l.Hosts[2].Addr.String()
-	dns := serveDNS(t, l.Hosts[2], k["Service"].Metadata.Name)
-	dist, _ := versions(t)
-	clusterSecret := secret.New()
-	var pods []*pod
-	var procs []*lab.Proc
-	start := func(h *lab.Host) *pod {
-		p := newPod(t, h, im, dist, k["ConfigMap"].Data["cache.ccf"], ns)
-		p.mountSecret(k["ConfigMap"].Data["secret.ccf"], clusterSecret)
-		dns.add(h.Addr)
-		procs = append(procs, p.start(im.entrypoint[0], beside.Args...))
-		return p
-	}
-	for _, h := range l.Hosts[:2] {
-		pods = append(pods, start(h))
-	}
-	probe := beside.ReadinessProbe.Exec.Command
-	redis := strings.TrimPrefix(k["Deployment"].Spec.Template.Spec.Containers[0].Env[0].Value, "redis://")
-	for i, p := range pods {
-		p.retry(beside.StartupProbe.Exec.Command[1:]...)
-		procs[i].WaitLine(`msg="serving RESP" addr=`+redis, lab.Patience) // what web is told to dial
-		p.exec("mesh", "--wait", "1m", "--nodes", "2")
-		p.exec(append(probe[1:len(probe):len(probe)], "--wait", "1m")...)
-	}
-	pods[0].retry("put", "SessionCache", "4711", "anna", "--acks", "1") // a stalled peer misses AckTimeout
-	if got := pods[1].exec("get", "SessionCache", "4711"); got != "anna" {
-		t.Errorf("the other pod has %q", got)
-	}
-	if dns.asked() == 0 {
-		t.Error("nobody asked DNS")
-	}
-	procs[1].Kill() // DNS goes on naming it, as if its machine were gone
-	next := start(l.Hosts[3])
-	procs[2].WaitLine(`msg="link up"`, lab.Patience)
-	if got := next.retry("get", "SessionCache", "4711"); got != "anna" {
-		t.Errorf("the pod in the place of one that was lost has %q", got)
-	}
-
-	live := beside.LivenessProbe.Exec.Command
-	next.exec(live[1:]...)
-	procs[2].Stop()
-	if err := next.start(live[0], live[1:]...).Wait(lab.Patience); err == nil || errors.Is(err, lab.ErrRunning) {
-		t.Errorf("the liveness probe of a pod that hangs: %v", err)
-	}
-	procs[2].Cont()
-
-	// Scaled to one.
-	procs[2].Signal(syscall.SIGTERM)
-	if err := procs[2].Wait(lab.Patience); err != nil {
-		t.Errorf("a pod ends with %v", err)
-	}
-	pods[0].retry("put", "SessionCache", "4712", "bob")
 }
 
 // TestImage builds the image, where there is buildah.
@@ -380,8 +244,8 @@ func TestImage(t *testing.T) {
 		return strings.TrimSpace(string(out))
 	}
 	run("build", "--layers", "--isolation", "chroot", "-f", "../contrib/container/Containerfile", "-t", "lateral", dist) // as podman does
-	says := run("inspect", "--type", "image", "--format", "{{.OCIv1.Config.User}} {{.OCIv1.Config.Entrypoint}} {{.OCIv1.Config.Cmd}}", "localhost/lateral")
-	if want := "65532:65532 [/usr/bin/lateral] [run --service web --config /etc/lateral]"; says != want {
+	says := run("inspect", "--type", "image", "--format", "{{.OCIv1.Config.User}} {{.OCIv1.Config.Entrypoint}} {{.OCIv1.Config.Cmd}} {{.OCIv1.Config.Volumes}}", "localhost/lateral")
+	if want := "65532:65532 [/usr/bin/lateral] [run --image-defaults] map[/var/lib/lateral:{}]"; says != want {
 		t.Errorf("the image has %q, want %q", says, want)
 	}
 	root := run("mount", run("from", "localhost/lateral"))

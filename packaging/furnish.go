@@ -14,11 +14,15 @@ import (
 // the same place below /usr/share/doc/lateral.
 var shown = []string{"LICENSE", "*.md", "docs/*.md", "docs/*/*.png", "docs/*/*.svg", "benchmarks/results/*.txt", "contrib/*/*"}
 
+// installed are the files of this directory that nfpm.yaml names.
+var installed = []string{"lateral.service", "lateral.socket", "lateral@.service", "lateral@.socket", "flags",
+	"sysusers.conf", "tmpfiles.conf", "postinst", "prerm", "postrm"}
+
 // furnish puts beside the program what else is in a package, with the modes
 // and times that it has there.
 func (j *job) furnish(stage string) error {
 	here := filepath.Join(root(), "packaging")
-	for _, name := range []string{"lateral@.service", "lateral@.socket", "sysusers.conf", "tmpfiles.conf", "postinst", "prerm", "postrm"} {
+	for _, name := range installed {
 		if err := place(filepath.Join(here, name), filepath.Join(stage, name), 0o644, j.when); err != nil {
 			return err
 		}

@@ -8,9 +8,9 @@ section: net
 priority: optional
 maintainer: The Lateral maintainers <maintainers@lateral.invalid>
 description: |
-  Clustered cache that assembles itself
-  Services hold their data in memory, find each other by multicast, link over
-  TCP and stay coherent, as their cache.ccf says.
+  Redis-compatible clustered cache that assembles itself
+  A Redis server on each host, all with the same data. Nodes find each other by
+  multicast or by address, link over TCP, and also run the cache.ccf of JCS.
 license: Apache-2.0
 umask: 0o022
 contents:
@@ -19,6 +19,11 @@ contents:
   - {src: "${LATERAL_STAGE}/lateral@.service", dst: "/usr/lib/systemd/system/lateral@.service", packager: rpm, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/lateral@.socket", dst: "/lib/systemd/system/lateral@.socket", packager: deb, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/lateral@.socket", dst: "/usr/lib/systemd/system/lateral@.socket", packager: rpm, file_info: {mode: 0644}}
+  - {src: "${LATERAL_STAGE}/lateral.service", dst: /lib/systemd/system/lateral.service, packager: deb, file_info: {mode: 0644}}
+  - {src: "${LATERAL_STAGE}/lateral.service", dst: /usr/lib/systemd/system/lateral.service, packager: rpm, file_info: {mode: 0644}}
+  - {src: "${LATERAL_STAGE}/lateral.socket", dst: /lib/systemd/system/lateral.socket, packager: deb, file_info: {mode: 0644}}
+  - {src: "${LATERAL_STAGE}/lateral.socket", dst: /usr/lib/systemd/system/lateral.socket, packager: rpm, file_info: {mode: 0644}}
+  - {src: "${LATERAL_STAGE}/flags", dst: /usr/share/lateral/flags, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/sysusers.conf", dst: /usr/lib/sysusers.d/lateral.conf, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/tmpfiles.conf", dst: /usr/lib/tmpfiles.d/lateral.conf, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/lateral.1.gz", dst: /usr/share/man/man1/lateral.1.gz, file_info: {mode: 0644}}

@@ -85,6 +85,7 @@ func TestInstall(t *testing.T) {
 	old, new := versions(t)
 	inOverlay(t, "deb.sh", []string{"dpkg", "setpriv"}, []string{filepath.Join(old, "lateral_1.0.0_amd64.deb"), filepath.Join(new, "lateral_1.1.0_amd64.deb")}, []string{
 		"## installed lateral 1.0.0 (commit 0123abc,", "## user lateral:/:/usr/sbin/nologin", "## etc 750 root lateral",
+		"## flags 640 root lateral, default service enabled",
 		"## runs as lateral with capabilities 0000000000000000", "## got v", "## upgraded lateral 1.1.0 (", "## still v", "## old one ended 0",
 		"## restarted 1.1.0", "## new one ended 0", "## reloaded", "## licences in copyright: golang.org/x/net v", "## log 1.1.0", "## removed 0 files left", "## kept cache.ccf, state elements.db", "## purged, and kept cache.ccf", "## purged, and left 0 of state, 1 of others",
 	})
@@ -95,7 +96,8 @@ func TestInstallRPM(t *testing.T) {
 	t.Parallel()
 	old, new := versions(t)
 	inOverlay(t, "rpm.sh", []string{"rpm"}, []string{filepath.Join(old, "lateral-1.0.0-1.x86_64.rpm"), filepath.Join(new, "lateral-1.1.0-1.x86_64.rpm")}, []string{
-		"## installed lateral 1.0.0 (commit 0123abc,", "## user lateral:/:/usr/sbin/nologin", "## etc 750 root lateral", "## unit 644 root", "## page 2026-11-18",
+		"## installed lateral 1.0.0 (commit 0123abc,", "## user lateral:/:/usr/sbin/nologin", "## etc 750 root lateral", "## unit 644 root", "## default service enabled",
+		"## page 2026-11-18",
 		"## verified 0 differences", "## upgraded lateral 1.1.0 (", "## licences /usr/share/licenses/lateral/LICENSES", "## removed 0 files left", "## kept cache.ccf", "## links 0, state web",
 	})
 }
@@ -170,19 +172,44 @@ func TestUnit(t *testing.T) {
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		lab.Missing(t, "needs systemd-analyze")
 	}
-	text, err := os.ReadFile("lateral@.service")
+	analyze(t, "lateral", "lateral")
+	analyze(t, "lateral@", "lateral@groupware")
+}
+
+// TestUnitsAlike: the default service differs from the instances in nothing but its names.
+func TestUnitsAlike(t *testing.T) {
+	read := func(name string) string {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.Join(settings(string(text)), "\n")
+	}
+	names := strings.NewReplacer("cache service %i", "cache", "ConditionPathExistsGlob=/etc/lateral/%i/*.ccf\n", "",
+		"--service %i --config /etc/lateral/%i ", "", "/%i/flags", "/flags", "%i", "lateral")
+	for _, kind := range []string{".service", ".socket"} {
+		if got, want := read("lateral"+kind), names.Replace(read("lateral@"+kind)); got != want {
+			t.Errorf("lateral%s has\n%s\nwant\n%s", kind, got, want)
+		}
+	}
+}
+
+// analyze checks the service and socket files with a prefix, as the units of a name.
+func analyze(t *testing.T, prefix, name string) {
+	t.Helper()
+	text, err := os.ReadFile(prefix + ".service")
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	unit := filepath.Join(dir, "lateral@groupware.service")
+	unit := filepath.Join(dir, name+".service")
 	// verify wants the program to be there.
 	text = bytes.ReplaceAll(text, []byte("/usr/bin/lateral"), []byte("/bin/true"))
 	if err := os.WriteFile(unit, text, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	socket := filepath.Join(dir, "lateral@groupware.socket")
-	if err := place("lateral@.socket", socket, 0o644, time.Now()); err != nil {
+	socket := filepath.Join(dir, name+".socket")
+	if err := place(prefix+".socket", socket, 0o644, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := exec.Command("systemd-analyze", "verify", "--man=no", unit, socket).CombinedOutput(); err != nil || len(out) > 0 {

@@ -70,14 +70,48 @@ func TestSystemd(t *testing.T) {
 	if os.Getuid() != 0 {
 		lab.Missing(t, "needs root")
 	}
-	for _, file := range []string{"/lib/systemd/systemd", "/usr/bin/networkctl", "/usr/bin/dbus-daemon", "/usr/bin/dpkg", "/usr/bin/nsenter", "/usr/bin/redis-cli"} {
+	for _, file := range []string{"/lib/systemd/systemd", "/usr/bin/networkctl", "/usr/bin/dbus-daemon", "/usr/bin/dpkg",
+		"/usr/bin/nsenter", "/usr/bin/redis-cli", "/usr/bin/redis-server"} {
 		if _, err := os.Stat(file); err != nil {
-			lab.Missing(t, "needs "+file+", of Debian's systemd, dbus, util-linux and redis-tools")
+			lab.Missing(t, "needs "+file+", of Debian's systemd, dbus, util-linux, redis-server and redis-tools")
 		}
 	}
 	old, next := versions(t)
-	out := boot(t, "systemd.sh", filepath.Join(old, "lateral_1.0.0_amd64.deb"), filepath.Join(next, "lateral_1.1.0_amd64.deb"))
+	packages := []string{filepath.Join(old, "lateral_1.0.0_amd64.deb"), filepath.Join(next, "lateral_1.1.0_amd64.deb")}
+	t.Run("instances", func(t *testing.T) { testInstances(t, packages) })
+	t.Run("default", func(t *testing.T) { testDefaultService(t, packages) })
+}
+
+// testDefaultService takes lateral.service from its installation to a cluster, through a reboot, and to its purge.
+func testDefaultService(t *testing.T, packages []string) {
+	t.Parallel()
+	out := boot(t, "reboot.sh", "default.sh", packages...)
 	for _, want := range []string{
+		"port taken: inactive, disabled, advice 1", "doctor names the holder", "on another port PONG", "purged: 0 left",
+		"policy: inactive, enabled", "installed: active, enabled, PONG, next steps 2", "listens on 127.0.0.1:6379\n",
+		"ports: tcp 127.0.0.1 6379\n", "standalone: doctor 0, check 0",
+		"unreadable password: 2", "closed directory: 2", "read-only directory: 2", "hidden directory: 2",
+		"a stranger is refused", "a client gets PONG, and no secret", "behind its socket: PONG",
+		"invited: lateral 600, active", "alone: doctor 0", "the other host has before", "first host: doctor 0, check 0, cluster 0",
+		"ports: tcp * 7462", "rebooted: active, before, after", "the other host is back with after",
+		"upgrade advises 1, runs 1.0.0", "removed: inactive, kept cache.ccf cluster.secret\n", "purged again: 0 left",
+		"joined: active, enabled, has after", "joined host: doctor 0, check 0", "end",
+	} {
+		if !strings.Contains(out, "## "+want) {
+			t.Errorf("not seen: %s", want)
+		}
+	}
+	if t.Failed() {
+		t.Logf("%s", out)
+	}
+}
+
+func testInstances(t *testing.T, packages []string) {
+	t.Parallel()
+	out := boot(t, "boot.sh", "systemd.sh", packages...)
+	for _, want := range []string{
+		"keygen gives it to lateral 600", "config check: 2, 1", "doctor: 2, 1", "flags: 2, 1",
+		"an upgrade leaves the default service inactive and disabled",
 		"boots systemd ", "user lateral:/:/usr/sbin/nologin", "knows lateral@.service disabled enabled", "without files: inactive, no",
 		"fails: 2, do chown ", "is active running, enabled enabled", "kept by networkd: 224.0.0.0/8 dev eth0 proto static scope link  for ip route add 224.0.0.0/8 dev eth0",
 		`linked "complete":true`, "down, do networkctl up eth0", `up, and "check":"multicast-route","severity":"ok"`,
@@ -103,15 +137,16 @@ func TestSystemd(t *testing.T) {
 	}
 }
 
-// boot runs a script of testdata under a systemd of its own, and returns what it printed.
-func boot(t *testing.T, script string, packages ...string) string {
+// boot runs a script of testdata under a systemd of its own, and returns what it printed. machine is
+// boot.sh, or reboot.sh to run the script in two boots.
+func boot(t *testing.T, machine, script string, packages ...string) string {
 	t.Helper()
 	group := cgroup(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	dir := t.TempDir()
 	c := exec.CommandContext(ctx, "unshare", append([]string{"--mount", "--net", "--pid", "--uts", "--ipc", "--cgroup", "--fork", "--kill-child", "--propagation", "private",
-		"sh", "testdata/boot.sh", dir, "testdata/" + script}, packages...)...)
+		"sh", "testdata/" + machine, dir, "testdata/" + script}, packages...)...)
 	c.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(group.Fd())}
 	c.WaitDelay = 10 * time.Second
 	said, err := c.CombinedOutput()

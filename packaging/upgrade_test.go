@@ -122,7 +122,7 @@ func TestRollingUpgrade(t *testing.T) {
 	old := releasedPackage(t, release.Latest())
 	_, dist := versions(t)
 	next := filepath.Join(dist, "lateral_1.1.0_amd64.deb")
-	ccf, err := os.ReadFile("../contrib/container/cache.ccf")
+	ccf, err := os.ReadFile("testdata/released.ccf")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-# Pods whose application has a Lateral beside it: it speaks to Redis at
-# 127.0.0.1:6379. Pods find each other by DNS.
+# Lateral as a sidecar: each pod of the application has a Redis server at 127.0.0.1:6379, and all have
+# the same data, in memory. statefulset.yaml keeps it on disk.
 #
-#   lateral keygen cluster.secret
-#   kubectl create secret generic lateral --from-file=cluster.secret
+#   kubectl create secret generic lateral --from-literal=invitation="$(lateral invite --print --address lateral-peers)"
 #   kubectl apply -f kubernetes.yaml
-#   kubectl exec POD -c lateral -- /usr/bin/lateral mesh
+#   kubectl exec POD -c lateral -- lateral mesh
 apiVersion: v1
 kind: Service
 metadata:
@@ -15,71 +14,38 @@ spec:
   publishNotReadyAddresses: true # a pod becomes ready by what its peers hold, so it must be found before
   selector: {app: web}
   ports:
-    - {name: lateral, port: 57462}
----
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: lateral
-data:
-  # The text of contrib/container/cache.ccf. With Mode=ordered a session is on every other ready pod
-  # before it is answered, and a pod that is the only one still takes logins.
-  cache.ccf: |
-    jcs.default=LTCP
-    jcs.default.cacheattributes.MaxObjects=100000
-    jcs.default.elementattributes.IsEternal=false
-    jcs.default.elementattributes.IsLateral=false
-    jcs.default.elementattributes.MaxLifeSeconds=3600
-    jcs.region.SessionCache=LTCP
-    jcs.region.SessionCache.cacheattributes.Mode=ordered
-    jcs.region.SessionCache.elementattributes.IsEternal=false
-    jcs.region.SessionCache.elementattributes.IdleTime=3600
-    jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
-    jcs.auxiliary.LTCP.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
-    jcs.auxiliary.LTCP.attributes.TcpListenerPort=57462
-    jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false
-    jcs.auxiliary.LTCP.attributes.DnsPeers=lateral-peers:57462
-  secret.ccf: |
-    jcs.auxiliary.LTCP.attributes.ClusterSecretFile=/run/secrets/lateral/cluster.secret
+    - {name: lateral, port: 7462}
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: web
 spec:
-  replicas: 2 # with one, the sessions end with its pod
+  replicas: 2 # with one, the data ends with its pod
   selector:
     matchLabels: {app: web}
   strategy:
-    rollingUpdate: {maxUnavailable: 0, maxSurge: 1} # one more before one less: sessions always have a second holder
+    rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
   template:
     metadata:
       labels: {app: web}
     spec:
-      # For web, and then for Lateral, which hands the sessions over: its whole memory limit takes
-      # 45 s at 100 Mbit/s. A pod ends as soon as that is done.
-      terminationGracePeriodSeconds: 180
-      securityContext:
-        fsGroup: 65532 # lets Lateral read the Secret, and write to its state directory
+      terminationGracePeriodSeconds: 180 # for web, and then for the hand-over: 512Mi take 45 s at 100 Mbit/s
       affinity:
-        podAntiAffinity: # a machine that fails takes one holder of a session with it, not both
-          # Preferred, as a rolling update needs room for one more pod. With more machines than pods, require it.
+        podAntiAffinity: # one machine must not have all copies
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels: {app: web}
-      # A sidecar (Kubernetes 1.29 or later): it starts before web and is stopped after it, so
-      # that requests in flight still find their sessions while a pod ends.
-      initContainers:
+      initContainers: # a sidecar (Kubernetes 1.29 or later) starts before web and is stopped after it
         - name: lateral
           image: lateral
           restartPolicy: Always
-          # Without --ready-nodes: as long as DNS names a pod whose machine is gone, one in its place would not be ready.
-          args: [run, --service, web, --config, /etc/lateral, --resp, "127.0.0.1:6379", --resp-map, 0=SessionCache]
-          ports:
-            - {name: lateral, containerPort: 57462}
+          args: [run, -D, jcs.default.cacheattributes.Persist=false] # these pods have no lasting name or volume
+          env:
+            - {name: LATERAL_JOIN, valueFrom: {secretKeyRef: {name: lateral, key: invitation}}}
           startupProbe: # web starts once this answers
             exec: {command: [/usr/bin/lateral, ready, --live]}
             periodSeconds: 1
@@ -87,7 +53,6 @@ spec:
             failureThreshold: 60
           livenessProbe: # fails if the node hangs; passes while it loads or has no peers
             exec: {command: [/usr/bin/lateral, ready, --live]}
-            periodSeconds: 10
             timeoutSeconds: 6
             failureThreshold: 6
           readinessProbe:
@@ -102,33 +67,20 @@ spec:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
             seccompProfile: {type: RuntimeDefault}
-          resources:
-            # Lateral takes the memory limit as its maxmemory, and a cache fills it: request all of it.
+          resources: # Lateral takes the memory limit as its maxmemory, and a cache fills it
             requests: {cpu: 100m, memory: 512Mi}
             limits: {memory: 512Mi}
           volumeMounts:
-            - {name: config, mountPath: /etc/lateral, readOnly: true}
-            - {name: secret, mountPath: /run/secrets/lateral, readOnly: true}
             - {name: tmp, mountPath: /tmp}
-            - {name: state, mountPath: /var/lib/lateral}
       containers:
         - name: web
           image: web # yours
           env:
             - {name: REDIS_URL, value: "redis://127.0.0.1:6379"}
       volumes:
-        - name: config
-          configMap: {name: lateral}
-        - name: secret
-          secret: {secretName: lateral, defaultMode: 0440}
-        - name: tmp # sockets of lateral mesh, get and stats
+        - name: tmp # sockets of lateral ready, mesh and stats
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
-        # The state directory ends with its pod. For Persist=true make this Deployment a StatefulSet with
-        # podManagementPolicy: Parallel, since pods wait for each other, and this volume a volumeClaimTemplate.
-        - name: state
-          emptyDir: {}
 ---
-# Draining machines evicts one pod at a time, and the next only when its replacement is ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -138,7 +90,6 @@ spec:
   selector:
     matchLabels: {app: web}
 ---
-# The secret keeps strangers out of the cluster; this keeps them off its port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -152,6 +103,6 @@ spec:
         - podSelector:
             matchLabels: {app: web}
       ports:
-        - {port: 57462}
+        - {port: 7462}
     - ports:
         - {port: 8080} # the application's own

@@ -15,6 +15,7 @@ import (
 type runCmd struct {
 	service.Options
 	inspect.Locator
+	ImageDefaults bool `help:"The command of the container image: with files in /etc/lateral, the same as --service web --config /etc/lateral."`
 }
 
 func (*runCmd) Help() string {
@@ -37,6 +38,9 @@ Examples:
 
 func (c *runCmd) Run(ctx context.Context, s *console.Streams) error {
 	c.Options.RuntimeDir, c.OwnRuntimeDir = c.Dir(), c.Chosen()
+	if c.ImageDefaults {
+		c.applyImageDefaults(s.Err)
+	}
 	err := service.Run(ctx, &c.Options, s.Err)
 	if r := (service.Reported{}); !errors.As(err, &r) {
 		return err

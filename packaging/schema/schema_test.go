@@ -24,7 +24,12 @@ import (
 // TestKubernetes wants each document to be of the kind it says, with no field
 // twice and none that this kind has not.
 func TestKubernetes(t *testing.T) {
-	text, err := os.ReadFile("../../contrib/container/kubernetes.yaml")
+	checkKinds(t, "kubernetes.yaml", 4)
+	checkKinds(t, "statefulset.yaml", 3)
+}
+
+func checkKinds(t *testing.T, name string, kinds int) {
+	text, err := os.ReadFile("../../contrib/container/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +40,7 @@ func TestKubernetes(t *testing.T) {
 			t.Fatalf("document %d: %v", i, err)
 		}
 		into, known := map[string]any{
-			"v1 Service": &corev1.Service{}, "v1 ConfigMap": &corev1.ConfigMap{}, "apps/v1 Deployment": &appsv1.Deployment{},
+			"v1 Service": &corev1.Service{}, "apps/v1 StatefulSet": &appsv1.StatefulSet{}, "apps/v1 Deployment": &appsv1.Deployment{},
 			"networking.k8s.io/v1 NetworkPolicy": &networkingv1.NetworkPolicy{}, "policy/v1 PodDisruptionBudget": &policyv1.PodDisruptionBudget{},
 		}[head.APIVersion+" "+head.Kind]
 		if !known {
@@ -54,8 +59,11 @@ func TestKubernetes(t *testing.T) {
 		if d, ok := into.(*appsv1.Deployment); ok {
 			orderly(t, d.Spec.Template.Spec)
 		}
+		if s, ok := into.(*appsv1.StatefulSet); ok {
+			persistent(t, s.Spec)
+		}
 	}
-	if len(seen) != 5 {
+	if len(seen) != kinds {
 		t.Errorf("seen: %v", seen)
 	}
 }
@@ -75,20 +83,25 @@ func orderly(t *testing.T, pod corev1.PodSpec) {
 	if pod.Affinity == nil || pod.Affinity.PodAntiAffinity == nil {
 		t.Error("without anti-affinity all holders of a session may share a machine")
 	}
-	group := pod.InitContainers[0].SecurityContext.RunAsGroup
+}
+
+// persistent wants pods that start together, each with a volume that it can write to.
+func persistent(t *testing.T, set appsv1.StatefulSetSpec) {
+	t.Helper()
+	pod := set.Template.Spec
+	group := pod.Containers[0].SecurityContext.RunAsGroup
 	if pod.SecurityContext == nil || *pod.SecurityContext.FSGroup != *group {
-		t.Error("without fsGroup Lateral cannot read its Secret")
+		t.Error("without fsGroup Lateral cannot write to its volume")
 	}
-	for _, v := range pod.Volumes {
-		if v.Secret != nil && *v.Secret.DefaultMode != 0o440 {
-			t.Errorf("Lateral refuses a secret of mode %o", *v.Secret.DefaultMode)
-		}
+	if set.PodManagementPolicy != appsv1.ParallelPodManagement || len(set.VolumeClaimTemplates) != 1 {
+		t.Errorf("policy %q, %d volumes: the first pod would wait for the second, or have no data", set.PodManagementPolicy, len(set.VolumeClaimTemplates))
 	}
 }
 
 // TestCompose has the loader of compose judge the file by its schema.
 func TestCompose(t *testing.T) {
-	options, err := cli.NewProjectOptions([]string{"../../contrib/container/compose.yaml"}, cli.WithName("lateral"))
+	options, err := cli.NewProjectOptions([]string{"../../contrib/container/compose.yaml"}, cli.WithName("lateral"),
+		cli.WithEnv([]string{"LATERAL_JOIN=invitation", "REDIS_PASSWORD=password"}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +109,7 @@ func TestCompose(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if names := project.ServiceNames(); len(names) != 6 {
+	if names := project.ServiceNames(); len(names) != 3 {
 		t.Errorf("services %v", names)
 	}
 }

@@ -8,9 +8,9 @@
 set -eu
 ip link set lo up
 layer=$1/layer root=$1/layer/root
-mkdir "$1/out" "$layer"
-mount -t tmpfs tmpfs "$layer"
-mkdir "$layer/up" "$layer/work" "$root"
+mkdir -p "$1/out" "$layer"
+mountpoint -q "$layer" || mount -t tmpfs tmpfs "$layer" # reboot.sh keeps it from one boot to the next
+mkdir -p "$layer/up" "$layer/work" "$root"
 mount -t overlay overlay -o "lowerdir=/,upperdir=$layer/up,workdir=$layer/work" "$root"
 # As systemd's documents ask of a container: /sys that can't be written (so there is no udev), a /dev and a cgroup of its own.
 mount -t proc proc "$root/proc"
@@ -30,7 +30,11 @@ mkdir "$root/dev/shm" "$root/dev/pts"
 mount -t devpts -o newinstance,ptmxmode=0666,mode=620 devpts "$root/dev/pts"
 ln -s pts/ptmx "$root/dev/ptmx"
 ln -s /proc/self/fd "$root/dev/fd"
-rm -rf "$root"/etc/systemd/system "$root"/etc/systemd/network "$root"/var/log/journal "$root"/etc/rc?.d
+if [ ! -e "$root/etc/systemd/system/script.service" ]; then # the first boot
+	rm -rf "$root"/etc/systemd/system "$root"/etc/systemd/network "$root"/var/log/journal "$root"/etc/rc?.d
+	rm -rf "$root"/etc/lateral "$root"/var/lib/lateral "$root"/usr/sbin/policy-rc.d
+	rm -f "$root"/var/lib/man-db/auto-update # its trigger reads all pages of the machine
+fi
 mkdir -p "$root/etc/systemd/system" "$root/etc/systemd/network" "$root/out"
 mount --bind "$1/out" "$root/out"
 : >"$root/etc/machine-id"
@@ -47,8 +51,8 @@ After=basic.target
 Type=oneshot
 Environment=LC_ALL=C
 ExecStart=/bin/sh /run/inside.sh
-StandardOutput=file:/out/log
-StandardError=file:/out/log
+StandardOutput=append:/out/log
+StandardError=append:/out/log
 TimeoutStartSec=8min
 END
 cp "$2" "$root/run/inside.sh"

@@ -20,6 +20,7 @@ dpkg -i /run/lateral_1.0.0_amd64.deb >/run/dpkg 2>&1 || { cat /run/dpkg; exit 1;
 say installed "$(lateral version)"
 say user "$(getent passwd lateral | cut -d: -f1,6,7)"
 say etc "$(stat -c '%a %U %G' /etc/lateral)"
+say flags "$(stat -c '%a %U %G' /etc/lateral/flags)", default service "$(systemctl is-enabled lateral)"
 mkdir /etc/lateral/web
 printf 'jcs.default=LTCP\njcs.region.R=LTCP\njcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory\njcs.auxiliary.LTCP.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes\njcs.auxiliary.LTCP.attributes.TcpListenerHost=127.0.0.1\njcs.auxiliary.LTCP.attributes.TcpListenerPort=57462\njcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false\n' >/etc/lateral/web/cache.ccf
 start web
@@ -46,4 +47,4 @@ say removed "$(ls /usr/bin/lateral /lib/systemd/system/lateral@.service 2>/dev/n
 say kept "$(ls /etc/lateral/web)", state "$(ls /var/cache/lateral/web)"
 dpkg -P lateral >/run/dpkg 2>&1 || { cat /run/dpkg; exit 1; }
 say purged, and kept "$(ls /etc/lateral/web)"
-say purged, and left "$(ls -d /var/lib/lateral /var/cache/lateral /run/lateral $wants/lateral@* 2>/dev/null | wc -l)" of state, "$(ls $wants | grep -c other)" of others
+say purged, and left "$(ls -d /var/lib/lateral /var/cache/lateral /run/lateral $wants/lateral* /etc/lateral/flags /run/lateral-clients 2>/dev/null | wc -l)" of state, "$(ls $wants | grep -c other)" of others

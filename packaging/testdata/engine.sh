@@ -25,49 +25,51 @@ say engine "$(docker version -f '{{.Server.Version}}'), $(docker-compose version
 docker build -q -f ../contrib/container/Containerfile -t lateral "$2"
 CGO_ENABLED=0 go build -o "$dir/web" ./testdata/web
 printf 'FROM scratch\nCOPY web /web\nENTRYPOINT ["/web"]\n' >"$dir/Containerfile"
-docker build -q -f "$dir/Containerfile" -t web -t "$(sed -n 's/^  image: \(.*pause.*\)/\1/p' $file)" "$dir"
+docker build -q -f "$dir/Containerfile" -t web "$dir"
+LATERAL_JOIN=$(docker run --rm lateral invite --print --address lateral) REDIS_PASSWORD=0123456789abcdef
+export LATERAL_JOIN REDIS_PASSWORD
 
 compose() { timeout 60 docker-compose -p lateral -f $file "$@"; }
 id() { compose ps -qa "$1" 2>/dev/null || compose ps -q "$1"; } # docker-compose 1.29 lists what is stopped, too
 until_is() { wait_for sh -c 'docker inspect -f "$2" "$1" | grep -qx "$3"' is "$(id "$1")" "$2" "$3"; }
 lat() { docker exec "$(id "$1")" /usr/bin/lateral "$2" --wait 40s; }
-ask() { docker exec "$(id "$1")" /web "$2" | tr -d '\r' | grep -v '^+OK\|^\$'; }
+ask() { docker exec -e "REDIS_URL=redis://:$REDIS_PASSWORD@$1:6379" "$(id web)" /web "$2" | tr -d '\r' | grep -v '^+OK\|^\$'; }
 compose up -d
-lat lateral1 ready
+docker exec "$(id lateral1)" lateral mesh --wait 40s --nodes 2
 say "$(lat lateral1 mesh | tail -1)"
-docker exec "$(id web1)" /web 'SET s anna EX 600' >/dev/null
-say "the other has $(ask web2 'GET s')"
+docker exec "$(id web)" /web 'SET s anna EX 600' >/dev/null
+say "the other has $(ask lateral2 'GET s')"
 for n in 1 2; do until_is lateral$n '{{.State.Health.Status}}' healthy; done
 say healthy
 
 kill -9 "$(docker inspect -f '{{.State.Pid}}' "$(id lateral1)")"
 until_is lateral1 '{{.RestartCount}} {{.State.Running}}' '1 true'
 lat lateral1 ready
-say "killed by the kernel, and back with $(ask web1 'GET s')"
+say "killed by the kernel, and back with $(ask lateral1 'GET s')"
 docker kill "$(id lateral1)" >/dev/null
 compose up -d
 lat lateral1 ready
-say "killed by hand, and up with $(ask web1 'GET s')"
+say "killed by hand, and up with $(ask lateral1 'GET s')"
 
 fresh() { printf 'FROM %s\nLABEL build=%s\n' "$1" "$2" | docker build -q -t "$1" -; }
-old=$(id web1)
+old=$(id web)
 fresh web 2
 compose up -d
-[ "$(id web1)" = "$old" ] || say "a new image of web, and there is $(ask web1 'GET s') and $(ask web2 'GET s')"
+[ "$(id web)" = "$old" ] || say "a new image of web, and there is $(ask lateral1 'GET s') and $(ask lateral2 'GET s')"
 old=$(id lateral1)
 fresh lateral 2
 for n in 1 2; do
 	compose up -d lateral$n
 	lat lateral$n ready
 done
-[ "$(id lateral1)" = "$old" ] || say "a new image of Lateral, and there is $(ask web1 'GET s') and $(ask web2 'GET s')"
+[ "$(id lateral1)" = "$old" ] || say "a new image of Lateral, and there is $(ask lateral1 'GET s') and $(ask lateral2 'GET s')"
 compose stop lateral2
 say "stopped $(docker inspect -f '{{.State.ExitCode}}' "$(id lateral2)")"
 
 kill $dockerd
 wait $dockerd || true
 engine
-compose up -d # it may have started what is in a pod before the pod
+compose up -d
 for n in 1 2; do lat lateral$n ready; done
 say "the engine again: $(lat lateral1 mesh | tail -1)"
 compose down

@@ -11,6 +11,7 @@ say installed "$(lateral version)"
 say user "$(getent passwd lateral | cut -d: -f1,6,7)"
 say etc "$(stat -c '%a %U %G' /etc/lateral)"
 say unit "$(stat -c '%a %U' '/usr/lib/systemd/system/lateral@.service')"
+say default service "$(systemctl is-enabled lateral)"
 say page "$(zcat /usr/share/man/man1/lateral.1.gz | sed -n 's/^\.TH LATERAL 1 \(\S*\) .*/\1/p')"
 say verified "$($rpm -V lateral | wc -l)" differences
 mkdir /etc/lateral/web

@@ -29,12 +29,13 @@ wait_for configured
 ip addr add 10.0.0.1/24 dev eth0 2>/dev/null && say "networkd did not configure it"
 
 # Installed, and two services.
-rm -f /var/lib/man-db/auto-update # its trigger reads all pages of the machine
 dpkg -i /run/lateral_1.0.0_amd64.deb
+systemctl disable --now lateral
 say user "$(getent passwd lateral | cut -d: -f1,6,7)"
 say knows "$(systemctl list-unit-files --no-legend 'lateral@.service' | tr -s ' ')"
 lateral keygen /etc/lateral/secret
-chgrp lateral /etc/lateral/secret
+say "keygen gives it to $(stat -c '%U %a' /etc/lateral/secret)"
+chown root:lateral /etc/lateral/secret
 for service in a b far; do
 	mkdir -p /etc/lateral/$service
 	cat >/etc/lateral/$service/cache.ccf <<END
@@ -57,7 +58,8 @@ jcs.auxiliary.DISK=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheFactory
 jcs.auxiliary.DISK.attributes=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheAttributes
 jcs.auxiliary.DISK.attributes.DiskPath=/var/lib/lateral/a
 END
-lateral config check /etc/lateral/a
+lateral config check /etc/lateral/a >/run/check || say "config check: $?, $(grep -c 'secret: permission denied' /run/check)"
+lateral doctor --config /etc/lateral/a >/run/doctor || say "doctor: $?, $(grep -c '^✗ security .*secret: permission denied' /run/doctor)"
 chmod 640 /etc/lateral/secret
 systemctl start lateral@missing
 say "without files: $(prop missing ActiveState), $(prop missing ConditionResult)"
@@ -71,6 +73,12 @@ eval "$mend"
 cp /etc/lateral/secret /run/far.secret
 sed -i s,/etc/lateral/secret,/run/far.secret, /etc/lateral/far/cache.ccf
 systemctl reset-failed lateral@a
+lateral config check /etc/lateral/a
+
+# The flags of a service are checked with its files.
+echo 'LATERAL_FLAGS=--resp 0.0.0.0:6379 --resp-map 0=Sesions' >/etc/lateral/b/flags
+lateral config check /etc/lateral/b >/run/check || say "flags: $?, $(grep -c 'flags: error: .*without a password' /run/check)"
+rm /etc/lateral/b/flags
 
 # No route for multicast: doctor says so, and what it says is done.
 systemctl enable --now lateral@a lateral@b
@@ -164,6 +172,7 @@ fi
 # Upgraded: what runs goes on, until it is restarted.
 dpkg -i /run/lateral_1.1.0_amd64.deb >/run/dpkg
 grep 'systemctl restart' /run/dpkg
+say "an upgrade leaves the default service $(systemctl is-active lateral) and $(systemctl is-enabled lateral)"
 wait_for lateral mesh --nodes 3
 say "upgraded $(lateral version | cut -d' ' -f2), runs $(lateral stats --json --service b | sed -n 's/.*"version": *"\([^"]*\)".*/\1/p' | head -1)"
 systemctl restart lateral@b

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command web stands for the application of compose.yaml, and for what holds a pod's network: it waits, or
+// Command web stands for the application of compose.yaml: it waits, or
 // sends one line to where REDIS_URL says and prints what is answered.
 package main
 
@@ -9,9 +9,9 @@ import (
 	"io"
 	"log"
 	"net"
+	"net/url"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 )
 
@@ -22,10 +22,15 @@ func main() {
 		<-stop
 		return
 	}
-	c, err := net.Dial("tcp", strings.TrimPrefix(os.Getenv("REDIS_URL"), "redis://"))
+	server, err := url.Parse(os.Getenv("REDIS_URL"))
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Fprintf(c, "%s\r\nQUIT\r\n", os.Args[1])
+	c, err := net.Dial("tcp", server.Host)
+	if err != nil {
+		log.Fatal(err)
+	}
+	password, _ := server.User.Password()
+	fmt.Fprintf(c, "AUTH %s\r\n%s\r\nQUIT\r\n", password, os.Args[1])
 	io.Copy(os.Stdout, c)
 }
