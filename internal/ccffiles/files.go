@@ -156,16 +156,6 @@ func (p Properties) Load(files ...string) (*ccf.Config, error) {
 	return ccf.Options{Overrides: p.Define}.Load(files...)
 }
 
-// LoadSets reads the files of services.
-func (p Properties) LoadSets(list []Set) []ccf.Service {
-	var out []ccf.Service
-	for _, s := range list {
-		c, _ := p.Load(s.Files...) // its errors are among the findings of CheckHost
-		out = append(out, ccf.Service{Name: s.Service, Config: c})
-	}
-	return out
-}
-
 // Position is the place in a file that sets an attribute of an auxiliary, or
 // that declares the auxiliary if none does.
 func Position(a ccf.Auxiliary, key string) ccf.Pos {

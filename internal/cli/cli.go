@@ -100,7 +100,7 @@ func printHelp(options kong.HelpOptions, c *kong.Context) error {
 // status. now is the clock of lateral run; nil is that of the machine.
 func Main(now func() time.Time) int {
 	var cli commands
-	cli.Run.Now = now
+	cli.Run.Now, cli.Doctor.Parse = now, RunOptions
 	s := console.Streams{In: os.Stdin, Out: console.NewScreen(os.Stdout), Err: console.NewScreen(os.Stderr)}
 	parser, args := newParser(&cli), os.Args[1:]
 	if len(args) == 0 { // the help, with the status of a command that was not carried out

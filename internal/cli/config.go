@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 
 	"lateral/ccf"
 	"lateral/internal/ccffiles"
+	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
 	"lateral/secret"
 )
@@ -31,22 +33,22 @@ func (*configCmd) Help() string {
 
 // hostFiles are arguments that name the files of all services of a host.
 type hostFiles struct {
-	Paths   []string `arg:"" optional:"" name:"file" help:"Files (those of one directory are one service), or directories: of a service, or of services."`
+	Paths   []string `arg:"" optional:"" name:"file" help:"Files (those of one directory are one service), or directories: of a service, or of services. Default: the services of the package, else what lateral run would use."`
 	Service []string `placeholder:"NAME=FILE,…" sep:"none" help:"The files of one service, if they are in several directories."`
 	ccffiles.Properties
 }
 
-// sets returns the files by service.
-func (h *hostFiles) sets() ([]ccffiles.Set, error) {
+// services returns those that are named, or else those that would run on this host.
+func (h *hostFiles) services() ([]preflight.Service, error) {
+	finder := preflight.Finder{Parse: RunOptions, Properties: h.Properties}
 	if len(h.Paths)+len(h.Service) == 0 {
-		return nil, &console.Problem{Saw: "no file is named", Do: "name files or directories, such as /opt/open-xchange/etc/groupware and …/admindaemon"}
+		return finder.Default(), nil
 	}
-	list, err := ccffiles.Sets(h.Paths)
+	more, err := ccffiles.Named(h.Service)
 	if err != nil {
 		return nil, err
 	}
-	more, err := ccffiles.Named(h.Service)
-	return append(list, more...), err
+	return finder.Named(h.Paths, more...)
 }
 
 type checkCmd struct {
@@ -57,10 +59,12 @@ type checkCmd struct {
 func (*checkCmd) Help() string {
 	return `Lints the files of one host: each by itself, those of a service together, and
 services against each other (equal ports, other groups on one port, regions that
-are wired differently). Exit status: 0 clean, 1 warnings, 2 errors.
+are wired differently). Of a packaged service it also checks the flags file, and
+what the user lateral may read and write. Exit status: 0 clean, 1 warnings, 2 errors.
 
 Examples:
 
+  lateral config check
   lateral config check cache.ccf
   lateral config check /opt/open-xchange/etc/{groupware,admindaemon}
   lateral config check --service web=a.ccf,b.ccf --service admin=c.ccf --json`
@@ -78,14 +82,15 @@ type lint struct {
 type lintService struct {
 	Service string   `json:"service"`
 	Files   []string `json:"files"`
+	Flags   string   `json:"flags,omitempty"` // the flags file of a packaged service
 }
 
 func (c *checkCmd) Run(_ context.Context, s *console.Streams) error {
-	list, err := c.sets()
+	list, err := c.services()
 	if err != nil {
 		return err
 	}
-	l := c.check(list)
+	l := check(list)
 	if c.JSON {
 		if err := s.Out.JSON(l); err != nil {
 			return err
@@ -102,14 +107,16 @@ func (c *checkCmd) Run(_ context.Context, s *console.Streams) error {
 	return nil
 }
 
-func (c *checkCmd) check(list []ccffiles.Set) lint {
+func check(list []preflight.Service) lint {
 	l := lint{Services: []lintService{}, Findings: []ccf.Finding{}}
 	for _, s := range list {
-		l.Services = append(l.Services, lintService{s.Service, s.Files})
+		l.Services = append(l.Services, lintService{s.Name, append([]string{}, s.Files...), s.FlagsFile})
 	}
-	services := c.LoadSets(list)
-	l.Findings = append(l.Findings, ccf.CheckHost(services...)...)
-	l.Findings = append(l.Findings, checkSecrets(services)...)
+	l.Findings = append(l.Findings, ccf.CheckHost(preflight.Configs(list)...)...)
+	for _, s := range list {
+		l.Findings = append(l.Findings, s.Findings()...)
+	}
+	l.Findings = append(l.Findings, checkSecrets(list)...)
 	for _, f := range l.Findings {
 		switch f.Severity {
 		case ccf.Error:
@@ -123,13 +130,13 @@ func (c *checkCmd) check(list []ccffiles.Set) lint {
 	return l
 }
 
-// checkSecrets reads the cluster secrets that the files name. An unreadable one
-// is only a warning: the check may run on another host, or as another user.
-func checkSecrets(services []ccf.Service) (list []ccf.Finding) {
+// checkSecrets reads the cluster secrets of services of which only the files are known. An
+// unreadable one is only a warning: the check may run on another host, or as another user.
+func checkSecrets(services []preflight.Service) (list []ccf.Finding) {
 	seen := map[string]bool{"": true}
 	for _, v := range services {
 		for _, a := range v.Config.Auxiliaries {
-			if a.Lateral == nil || seen[a.Lateral.ClusterSecretFile] {
+			if v.Complete || a.Lateral == nil || seen[a.Lateral.ClusterSecretFile] {
 				continue
 			}
 			seen[a.Lateral.ClusterSecretFile] = true
@@ -155,7 +162,11 @@ func printLint(s *console.Screen, l lint) {
 		s.Printf("\n")
 	}
 	for _, v := range l.Services {
-		s.Printf("service %s: %s\n", v.Service, strings.Join(v.Files, ", "))
+		files := cmp.Or(strings.Join(v.Files, ", "), "no cache.ccf")
+		if v.Flags != "" {
+			files += ", " + v.Flags
+		}
+		s.Printf("service %s: %s\n", v.Service, files)
 	}
 	c := console.Green
 	switch {

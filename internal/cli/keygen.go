@@ -7,8 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"time"
 
+	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
 	"lateral/secret"
 )
@@ -22,9 +25,14 @@ type keygenCmd struct {
 }
 
 func (*keygenCmd) Help() string {
-	return `Writes a new 256-bit secret to FILE, readable by its owner only. An existing file
-is not overwritten. Copy it to every node and set ClusterSecretFile=FILE in
-cache.ccf. Running nodes reload the file when it changes.
+	return `For a new cluster, lateral invite makes the secret and takes it to the other hosts.
+
+keygen writes a new 256-bit secret to FILE, readable by its owner only; in
+/etc/lateral, root gives it to the user lateral. An existing file is not
+overwritten. Running nodes reload the file when it changes. Copy it to every host,
+and name it in cache.ccf:
+
+  jcs.auxiliary.LTCP.attributes.ClusterSecretFile=FILE
 
 To add a secret to a running cluster without losing its data, restart host by
 host twice: first with AllowUnauthenticatedPeers=true as well, then without it.
@@ -40,9 +48,12 @@ Examples:
   lateral keygen --drop /etc/lateral/cluster.secret`
 }
 
-const addingSteps = `Copy it to every host and name it in ClusterSecretFile. If the cluster is running, keep its data this way (docs/security.md):
+const addingSteps = `Copy it to every host and name it in cache.ccf:
+  jcs.auxiliary.LTCP.attributes.ClusterSecretFile=%s
+If the cluster is running, keep its data this way (docs/security.md):
   1. set AllowUnauthenticatedPeers=true as well, and restart host by host;
-  2. remove that line, and restart host by host again.`
+  2. remove that line, and restart host by host again.
+`
 
 func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {
 	if !c.Add && !c.Turn && !c.Drop && !c.Show {
@@ -54,8 +65,8 @@ func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {
 			return err
 		}
 		s.Out.Printf("%s: a new cluster secret, fingerprint %s\n", c.File, k.Fingerprint())
-		s.Err.Printf("%s\n", addingSteps)
-		return nil
+		s.Err.Printf(addingSteps, absolute(c.File))
+		return giveToService(c.File)
 	}
 	user := secret.Me()
 	if user == 0 { // the file belongs to the user of the services, and stays with that user
@@ -83,6 +94,26 @@ func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {
 		return fmt.Errorf("%s is unchanged: %w", c.File, err)
 	}
 	printSecrets(s.Out, c.File, list)
+	return nil
+}
+
+func absolute(path string) string {
+	abs, err := filepath.Abs(path)
+	if err != nil {
+		return path
+	}
+	return abs
+}
+
+// giveToService makes the user of the packaged services the owner of a file that root has made in their directory.
+func giveToService(path string) error {
+	owner := preflight.OwnerFor(absolute(path))
+	if owner == nil || os.Geteuid() != 0 {
+		return nil
+	}
+	if err := os.Lchown(path, owner.UID, owner.GID); err != nil {
+		return &console.Problem{Saw: err.Error(), Why: "the service cannot read the secret", Do: "chown " + owner.Name + " " + path, Err: err}
+	}
 	return nil
 }
 

@@ -5,11 +5,11 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"lateral/ccf"
 	"lateral/internal/ccffiles"
+	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
 )
 
@@ -20,10 +20,13 @@ type portsCmd struct {
 
 func (*portsCmd) Help() string {
 	return `Lists the ports of each service. Between cluster hosts a firewall must allow TCP
-to each listener from any source port, and UDP to each group and its port.
+to each port for peers from any source port, and UDP to each group and its port.
+The ports for Redis and HTTP clients are flags, so they are listed only without
+arguments, or for a directory with a flags file.
 
 Examples:
 
+  lateral ports
   lateral ports /opt/open-xchange/etc
   lateral ports groupware/cache.ccf groupware/sessioncache.ccf --json`
 }
@@ -31,7 +34,7 @@ Examples:
 // A portUse is a port that a service listens on.
 type portUse struct {
 	Service  string `json:"service"`
-	Endpoint string `json:"endpoint"`
+	Endpoint string `json:"endpoint"` // redis or http for clients
 	Protocol string `json:"protocol"` // tcp, udp
 	Address  string `json:"address"`  // of the listener, "*" for all; or of the multicast group
 	Port     int    `json:"port"`
@@ -39,20 +42,28 @@ type portUse struct {
 	At       string `json:"at"` // file and line
 }
 
+var clientUses = map[string]string{preflight.Redis: "Redis clients", preflight.HTTP: "HTTP API and dashboard"}
+
 func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
-	list, err := c.sets()
+	list, err := c.services()
 	if err != nil {
 		return err
 	}
 	uses, errs := []portUse{}, ccf.Errors(nil)
-	for _, set := range list {
-		cfg, err := c.Load(set.Files...)
-		if e := (ccf.Errors)(nil); errors.As(err, &e) {
-			errs = append(errs, e...)
+	for _, v := range list {
+		for _, f := range slices.Concat(ccf.CheckHost(v.Service), v.Flags) {
+			if f.Severity == ccf.Error {
+				errs = append(errs, f)
+			}
 		}
-		for _, a := range cfg.Auxiliaries {
-			if a.Lateral != nil {
-				uses = append(uses, portsOf(set.Service, a)...)
+		for _, l := range v.Listeners {
+			if l.Port != 0 {
+				uses = append(uses, portUse{v.Name, l.API, "tcp", cmp.Or(l.Host, "*"), l.Port, clientUses[l.API], l.At})
+			}
+		}
+		for _, a := range v.Config.Auxiliaries {
+			if a.Lateral != nil && !a.Lateral.Standalone {
+				uses = append(uses, portsOf(v.Name, a)...)
 			}
 		}
 	}

@@ -24,14 +24,14 @@
 //	neighbours        other members heard; lent by the caller, no protocol is known here
 //	peer-names        names of configured peers lead to hosts other than this
 //	peers             each member can be dialled, and takes packets as large as ours
-//	hostname          does not lead to loopback
+//	hostname          does not lead to loopback, where Java nodes are concerned
 //	file-limit        enough files for the links
 //	disk-space        room where services write
 //	config            what other rooms found, handed in as values
 //
 // and those lent by the caller, which knows files and services; before neighbours:
 //
-//	services          none answers and no files are named: what was not looked at
+//	services          none answers and no files are named: what was checked in their place
 //	advertised        peers are told an address that leads here
 //	security          the files of secrets; nodes that were refused without one
 //	disk-tier         directories of regions on disk: writable, with room

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"lateral/internal/host"
@@ -45,6 +46,8 @@ type Port struct {
 	At      string // where it is configured
 	Service string
 	Free    string // command that has the configuration name no address; "" if there is none
+
+	ForClients bool // peers do not connect to it, and systemd may hold it for the service
 }
 
 // A Neighbour is another member that was heard.
@@ -91,6 +94,10 @@ type Options struct {
 	// Last are further ones that come after peers: what they find may follow
 	// from what cannot be reached.
 	Last []Check
+	// Standalone leaves out the interfaces: no service links with another.
+	Standalone bool
+	// NoJava leaves out the host's name, which only Java nodes announce.
+	NoJava bool
 	// Timeout bounds each check; 0 is DefaultTimeout.
 	Timeout time.Duration
 	// Identity names this machine; nil asks it.
@@ -155,7 +162,10 @@ func await(ctx context.Context, result <-chan []Finding) []Finding {
 // builtin returns the checks that the options ask for.
 func builtin(o Options, m machine) []Check {
 	s := &scene{Options: o, machine: m, heard: &ear{done: make(chan struct{})}}
-	checks := []Check{{Name: "interfaces", Run: s.interfaces}}
+	var checks []Check
+	if !o.Standalone {
+		checks = append(checks, Check{Name: "interfaces", Run: s.interfaces})
+	}
 	if len(o.Groups) > 0 {
 		checks = append(checks,
 			Check{Name: "multicast-route", DependsOn: []string{"interfaces"}, Run: s.routes},
@@ -166,7 +176,10 @@ func builtin(o Options, m machine) []Check {
 			Check{Name: "snooping", DependsOn: []string{"interfaces"}, Run: s.snooping})
 	}
 	if len(o.Ports) > 0 {
-		checks = append(checks, Check{Name: "listener-ports", Run: s.ports}, Check{Name: "packet-filter", Run: s.inbound})
+		checks = append(checks, Check{Name: "listener-ports", Run: s.ports})
+	}
+	if slices.ContainsFunc(o.Ports, func(p Port) bool { return !p.ForClients }) {
+		checks = append(checks, Check{Name: "packet-filter", Run: s.inbound})
 	}
 	if len(o.Groups) > 0 {
 		checks = append(checks, Check{Name: "udp-port", Run: s.shared})
@@ -184,7 +197,10 @@ func builtin(o Options, m machine) []Check {
 		checks = append(checks, Check{Name: "peers", DependsOn: []string{"interfaces", "peer-names"}, Run: s.reach})
 	}
 	checks = append(checks, o.Last...)
-	checks = append(checks, Check{Name: "hostname", DependsOn: []string{"interfaces"}, Run: s.hostname}, Check{Name: "file-limit", Run: s.files})
+	if !o.NoJava {
+		checks = append(checks, Check{Name: "hostname", DependsOn: []string{"interfaces"}, Run: s.hostname})
+	}
+	checks = append(checks, Check{Name: "file-limit", Run: s.files})
 	if len(o.Places) > 0 {
 		checks = append(checks, Check{Name: "disk-space", Run: s.disks})
 	}

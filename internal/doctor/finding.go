@@ -142,3 +142,16 @@ func causes(checks []Check) map[string]map[string]bool {
 	}
 	return all
 }
+
+// WithoutMulticast returns the report of a cluster that links by address, for which a lack of multicast is no fault.
+func (r Report) WithoutMulticast() Report {
+	findings := slices.Clone(r.Findings)
+	for i, f := range findings {
+		if f.Check == checkMulticast && f.Severity != Ok {
+			findings[i] = Finding{Check: f.Check, Saw: f.Saw + "; these hosts link by address, and do not need it"}
+		}
+	}
+	waived := newReport(nil, findings)
+	waived.Surveys = r.Surveys
+	return waived
+}

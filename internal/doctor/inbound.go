@@ -20,7 +20,7 @@ func (s *scene) inbound(ctx context.Context) []Finding {
 	}
 	var out []Finding
 	for _, p := range s.Ports {
-		if p.Addr.IsLoopback() {
+		if p.Addr.IsLoopback() || p.ForClients {
 			continue
 		}
 		dev := s.entry(p.Service)

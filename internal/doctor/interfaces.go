@@ -94,7 +94,7 @@ func (s *scene) examine(name string) Finding {
 		f.Saw = fmt.Sprintf("interface %s is up but has no carrier", name)
 		f.Why = "no packet leaves or enters through it"
 		f.Do = "plug in the cable, or look at the switch port or the virtual network behind it"
-	case !i.Multicast && !i.Loopback:
+	case !i.Multicast && !i.Loopback && len(s.Groups) > 0:
 		f.Saw = fmt.Sprintf("interface %s has its multicast flag off", name)
 		f.Why = "the kernel joins no groups on it, so discovery does not work there"
 		f.Run = []string{"ip link set dev " + name + " multicast on"}

@@ -43,7 +43,10 @@ func (s *scene) port(p Port) Finding {
 		return f
 	}
 	owners, err := s.owners("tcp", p.Addr, p.Port)
-	ours := func(o host.Process) bool { return slices.Contains(s.OwnPIDs, o.PID) }
+	ours := func(o host.Process) bool {
+		activates := p.ForClients && o.PID == 1 && o.Name == "systemd"
+		return activates || slices.Contains(s.OwnPIDs, o.PID)
+	}
 	others := slices.DeleteFunc(slices.Clone(owners), ours)
 	switch {
 	case errors.Is(err, host.ErrFree):

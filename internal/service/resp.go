@@ -212,20 +212,27 @@ func (v *service) warnSmallRegions(m keyspace.Map) {
 // created from jcs.default, so a typing error would put sessions into a region
 // of the wrong name.
 func (v *service) warnUndeclaredRegions(m keyspace.Map) {
+	for _, x := range m {
+		if text := undeclaredRegion(v.config, x.Region); text != "" {
+			v.log.Warn(text, "region", x.Region)
+		}
+	}
+}
+
+// undeclaredRegion returns the warning about a mapped region, or "" if it is declared.
+func undeclaredRegion(c *ccf.Config, region string) string {
 	var names []string
-	for _, r := range v.config.Regions {
+	for _, r := range c.Regions {
 		names = append(names, r.Name)
 	}
-	for _, x := range m {
-		if slices.Contains(names, x.Region) {
-			continue
-		}
-		text := "--resp-map: no file declares region " + x.Region + ", which is made from jcs.default"
-		if near := ccf.Nearest(x.Region, names); near != "" {
-			text += "; did you mean " + near + "?"
-		}
-		v.log.Warn(text, "region", x.Region)
+	if slices.Contains(names, region) {
+		return ""
 	}
+	text := "--resp-map: no file declares region " + region + ", which is made from jcs.default"
+	if near := ccf.Nearest(region, names); near != "" {
+		text += "; did you mean " + near + "?"
+	}
+	return text
 }
 
 // respMap joins the RespMap attributes of the regions.

@@ -22,6 +22,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/ccffiles"
+	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
 	"lateral/internal/doctor"
 	"lateral/internal/host"
@@ -30,13 +31,15 @@ import (
 )
 
 type Cmd struct {
-	Config  []string      `placeholder:"FILE" sep:"none" help:"A cache.ccf or a directory; files of one directory are one service. Default: the files of the running services."`
+	Config  []string      `placeholder:"FILE" sep:"none" help:"A cache.ccf or a directory; files of one directory are one service. Default: the running services and those of the package, else what lateral run would use."`
 	Timeout time.Duration `default:"3s" help:"Timeout for the checks, which run concurrently."`
 	Listen  time.Duration `default:"1500ms" help:"How long to listen for members if no running service knows them. They announce themselves every 10 s."`
 	Cluster bool          `help:"Test multicast and TCP between all members, through a running service."`
 	JSON    bool          `name:"json" help:"Print JSON."`
 	ccffiles.Properties
 	inspect.Locator
+
+	Parse preflight.Parser `kong:"-"`
 }
 
 // dialTime is the time for connecting to discovered members.
@@ -47,7 +50,8 @@ func (*Cmd) Help() string {
 delivery, reachability of members, ports, packet filter, name resolution, file
 limits, disk space, the state directory, disk and remote tiers, the cluster secret,
 Java nodes and the configuration. It changes nothing and uses only the configured
-interfaces.
+interfaces. Of a packaged service it also checks the flags file, and what the user
+lateral may read and write.
 
 Each finding has an observation, its consequence ("why:") and a remedy: "run:" is
 a command that fixes it now, "do:" has manual steps and how to make the fix
@@ -72,23 +76,23 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 		return c.survey(ctx, s)
 	}
 	running := c.running(ctx)
-	list, err := ccffiles.Sets(c.Config)
+	list, unseen, err := c.services(running)
 	if err != nil {
 		return err
 	}
-	o := doctor.Options{Timeout: max(c.Timeout, c.Listen+dialTime)}
-	if len(c.Config) == 0 {
-		list, o.Config = runningFiles(running)
-	}
-	services := c.LoadSets(list)
+	services := preflight.Configs(list)
+	o := doctor.Options{Timeout: max(c.Timeout, c.Listen+dialTime), Config: unseen,
+		Standalone: allStandalone(services), NoJava: !concernsJava(running, services)}
 	for _, f := range ccf.CheckHost(services...) {
 		if f.Severity != ccf.Note {
 			o.Config = append(o.Config, fileFinding(f, services))
 		}
 	}
-	for _, v := range services {
+	for _, v := range list {
+		o.Config = append(o.Config, startFindings(v.Flags)...)
+		addListeners(&o, v)
 		for _, a := range v.Config.Auxiliaries {
-			if a.Lateral != nil {
+			if a.Lateral != nil && !a.Lateral.Standalone {
 				addAuxiliary(&o, v.Name, a, running)
 			}
 		}
@@ -104,12 +108,13 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	o.Places = append(o.Places, doctor.Place{Path: dir, For: "sockets of services", Need: 1 << 20})
-	o.Checks = append(o.Checks, advertisedAddresses(services), security(running, services), diskTier(running, services), remoteTier(running, services))
+	o.Checks = append(o.Checks, advertisedAddresses(services), security(running, list), diskTier(running, list),
+		remoteTier(running, services), persistence(running, list...))
 	if len(running) == 0 && len(c.Config) == 0 {
-		o.Checks = append(o.Checks, noService(c.NoService(web.SystemDir)))
+		o.Checks = append(o.Checks, noService(c.NoService(web.SystemDir), list))
 	}
 	if len(running) > 0 {
-		o.Checks = append(o.Checks, memory(running, host.RAM()), persistence(running))
+		o.Checks = append(o.Checks, memory(running, host.RAM()))
 		o.Checks = append(o.Checks, clocks(running), regionsAlike(running, services), peersMoved(running, services, host.SystemLookup))
 		o.Last = append(o.Last, links(running), exactRegions(running), c.health())
 	}
@@ -129,12 +134,12 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 // survey has the members of the running services' groups test each other.
-func (c *Cmd) survey(ctx context.Context, s *console.Streams) error {
+func (c *Cmd) survey(parent context.Context, s *console.Streams) error {
 	cs, err := c.Services("")
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
+	ctx, cancel := context.WithTimeout(parent, inspect.MembersTimeout)
 	defer cancel()
 	found := make([][]cache.Survey, len(cs))
 	errs := make([]error, len(cs))
@@ -151,6 +156,9 @@ func (c *Cmd) survey(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	r := doctor.Cluster(surveys)
+	if list, _, _ := c.services(c.running(parent)); len(list) > 0 && !needMulticast(list) {
+		r = r.WithoutMulticast()
+	}
 	if c.JSON {
 		err = s.Out.JSON(r)
 	} else if err = doctor.WriteTable(s.Out, r.Surveys); err == nil {
@@ -214,17 +222,22 @@ func fileFinding(f ccf.Finding, services []ccf.Service) doctor.Finding {
 func addAuxiliary(o *doctor.Options, service string, a ccf.Auxiliary, running []cache.Status) {
 	l := a.Lateral
 	runs := slices.ContainsFunc(running, func(st cache.Status) bool { return st.Service == service })
-	for i, list := range [][]string{l.TcpServers, l.DnsPeers} {
+	lists := [][]string{l.TcpServers, l.DnsPeers}
+	if !hasLinks(running, service) { // the inviting host is needed for the first link only
+		lists = append(lists, l.InvitedBy)
+	}
+	for i, list := range lists {
 		for _, p := range list {
 			name, port, err := net.SplitHostPort(p)
 			n, errPort := strconv.ParseUint(port, 10, 16)
 			if err != nil || errPort != nil {
 				continue // the name of an SRV record
 			}
-			o.Peers = append(o.Peers, doctor.Peer{Host: name, Port: uint16(n), At: ccffiles.Position(a, []string{"TcpServers", "DnsPeers"}[i]).String(), Service: service})
+			at := ccffiles.Position(a, []string{"TcpServers", "DnsPeers", "InvitedBy"}[i])
+			o.Peers = append(o.Peers, doctor.Peer{Host: name, Port: uint16(n), At: at.String(), Service: service})
 		}
 	}
-	if l.UdpDiscoveryEnabled {
+	if l.UdpDiscoveryEnabled && !linksByAddress(a) {
 		o.Groups = append(o.Groups, doctor.Group{Addr: netip.AddrPortFrom(l.UdpDiscoveryAddr, uint16(l.UdpDiscoveryPort)),
 			Interfaces: l.Interface, At: ccffiles.Position(a, "UdpDiscoveryAddr").String(), Service: service, Cluster: l.ClusterName, TTL: l.UdpTTL, Running: runs,
 			Set: func(key, value string) string { return setValue(a, key, value) }})

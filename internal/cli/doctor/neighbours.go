@@ -20,6 +20,7 @@ import (
 	"lateral/beacon"
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/cli/preflight"
 	"lateral/internal/discovery"
 	"lateral/internal/doctor"
 	"lateral/internal/host"
@@ -134,10 +135,17 @@ func listen(ctx context.Context, services []ccf.Service, most time.Duration) ([]
 
 // ringOf opens the cluster secret of an endpoint; nil if it has none.
 func ringOf(l *ccf.Lateral) (*secret.Ring, error) {
+	if l.ClusterSecret != "" {
+		list, err := secret.Parse([]byte(l.ClusterSecret))
+		if err != nil {
+			return nil, err
+		}
+		return secret.NewRing(nil, list...), nil
+	}
 	if l.ClusterSecretFile == "" {
 		return nil, nil
 	}
-	return fileUser("", nil).OpenRing(l.ClusterSecretFile, nil)
+	return fileUser(preflight.Service{}, nil).OpenRing(l.ClusterSecretFile, nil)
 }
 
 // waitForAll returns when all members have probably answered, or when ctx ends.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
 	"lateral/internal/doctor"
 	"lateral/internal/host"
@@ -22,10 +23,12 @@ import (
 // logRoom is how much the log of a busy service grows beyond the size of its data before a snapshot replaces it.
 const logRoom = 64 << 20
 
-// persistence checks the state directories of running services. Of the others the directory is not known,
-// since it depends on how they are started.
-func persistence(running []cache.Status) doctor.Check {
+// persistence checks the state directories of running services, and of those with known flags.
+func persistence(running []cache.Status, services ...preflight.Service) doctor.Check {
 	return doctor.Check{Name: "persistence", Run: func(context.Context) (out []doctor.Finding) {
+		for _, v := range services {
+			out = append(out, startFindings(v.State)...)
+		}
 		for i := range running {
 			st := &running[i]
 			found := unequalPersist(st)

@@ -3,11 +3,14 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"lateral/cache"
+	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
 	"lateral/internal/doctor"
 	"lateral/internal/history"
@@ -18,13 +21,17 @@ import (
 // maxMissing bounds the missing links that are listed.
 const maxMissing = 8
 
-// noService lists what was not checked because no service answers and no files
+// noService says what was checked because no service answers and no files
 // are named. It is no fault of the host if none runs.
-func noService(why error) doctor.Check {
+func noService(why error, checked []preflight.Service) doctor.Check {
+	var names []string
+	for _, v := range checked {
+		names = append(names, v.Name+" ("+cmp.Or(strings.Join(v.Files, ", "), "no cache.ccf")+")")
+	}
 	return doctor.Check{Name: "services", Run: func(context.Context) []doctor.Finding {
 		p := console.ProblemOf(why)
-		return []doctor.Finding{{Saw: "groups, ports, members and the secret are not checked: no files are named, and " + p.Saw,
-			Details: []string{"lateral doctor --config FILE checks them, even without a running service", p.Why}}}
+		return []doctor.Finding{{Saw: "checked what would start here, " + strings.Join(names, " and ") + ": no files are named, and " + p.Saw,
+			Details: []string{"lateral doctor --config FILE checks other files", p.Why}}}
 	}}
 }
 

@@ -14,21 +14,27 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/ccffiles"
+	"lateral/internal/cli/preflight"
 	"lateral/internal/doctor"
 	"lateral/secret"
 )
 
 // security checks the secrets and certificates of the services, and reports the
 // peers that they refused.
-func security(running []cache.Status, services []ccf.Service) doctor.Check {
+func security(running []cache.Status, list []preflight.Service) doctor.Check {
+	services := preflight.Configs(list)
 	return doctor.Check{Name: "security", Run: func(context.Context) (out []doctor.Finding) {
 		proven := 0
-		for _, v := range services {
+		for _, v := range list {
+			if len(v.Secrets) > 0 {
+				out = append(out, startFindings(v.Secrets)...)
+				continue
+			}
 			for _, a := range v.Config.Auxiliaries {
-				if a.Lateral == nil {
+				if a.Lateral == nil || a.Lateral.Standalone {
 					continue
 				}
-				f := checkEndpoint(a, fileUser(v.Name, running))
+				f := checkEndpoint(a, fileUser(v, running))
 				if f == nil {
 					proven++
 					continue
@@ -74,11 +80,14 @@ func makePrivate(path string, err error) []string {
 }
 
 // fileUser is the user for whom the files of a service must be readable and
-// private: that of its process. If it does not run, it is the present user, or
+// private: that of its unit or its process. If it does not run, it is the present user, or
 // the owner of each file if that is root.
-func fileUser(service string, running []cache.Status) secret.User {
+func fileUser(v preflight.Service, running []cache.Status) secret.User {
+	if v.Account != nil {
+		return secret.User(v.Account.UID)
+	}
 	for _, st := range running {
-		if st.Service == service {
+		if st.Service == v.Name {
 			return secret.UserOf(fmt.Sprintf("/proc/%d", st.PID))
 		}
 	}
@@ -119,6 +128,8 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 		return nil
 	}
 	return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%sno cluster secret for %s, which listens on TCP port %d beyond loopback", at, a.Name, l.TcpListenerPort),
-		Why: "anyone who reaches the port can join, and read, change and remove everything in its regions", Do: "run lateral keygen, copy the file to all nodes, and set ClusterSecretFile in their cache.ccf;\n" +
+		Why: "anyone who reaches the port can join, and read, change and remove everything in its regions",
+		Do: "run lateral keygen, copy the file to all nodes, and name it in their cache.ccf:\n" +
+			"    jcs.auxiliary." + a.Name + ".attributes.ClusterSecretFile=cluster.secret\n" +
 			"a running cluster needs AllowUnauthenticatedPeers=true until all nodes have it (docs/security.md)"}
 }

@@ -13,13 +13,14 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
 	"lateral/internal/doctor"
 )
 
 // diskTier checks the directories of disk tiers, and reports the faults of
 // running ones.
-func diskTier(running []cache.Status, services []ccf.Service) doctor.Check {
+func diskTier(running []cache.Status, services []preflight.Service) doctor.Check {
 	return doctor.Check{Name: "disk-tier", Run: func(context.Context) (out []doctor.Finding) {
 		for _, st := range running {
 			for _, r := range st.Regions {
@@ -32,6 +33,10 @@ func diskTier(running []cache.Status, services []ccf.Service) doctor.Check {
 			}
 		}
 		for _, v := range services {
+			if found := startFindings(v.Disks); len(found) > 0 {
+				out = append(out, found...)
+				continue
+			}
 			for _, a := range v.Config.Auxiliaries {
 				if a.Disk != nil {
 					out = append(out, checkDisk(v.Name, a))

@@ -1,0 +1,150 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package preflight
+
+import (
+	"regexp"
+	"strings"
+)
+
+const blanks = " \t\r\n"
+
+var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+
+// parseEnvironment reads a file as EnvironmentFile= does (systemd.exec(5)). It also returns the numbers of
+// the lines that are neither a comment nor an assignment, which systemd skips.
+func parseEnvironment(text string) (variables map[string]string, skipped []int) {
+	variables = map[string]string{}
+	rest := strings.TrimLeft(text, blanks)
+	for rest != "" {
+		number := 1 + strings.Count(text[:len(text)-len(rest)], "\n")
+		line := rest[:lineEnd(rest)]
+		name, _, assigns := strings.Cut(line, "=")
+		switch {
+		case line[0] == '#' || line[0] == ';':
+			rest = rest[len(line):]
+		case !assigns:
+			skipped = append(skipped, number)
+			rest = rest[len(line):]
+		default:
+			var value string
+			value, rest = cutValue(rest[len(name)+1:])
+			name = strings.TrimRight(name, blanks)
+			if variableName.MatchString(name) {
+				variables[name] = value
+			} else {
+				skipped = append(skipped, number)
+			}
+		}
+		rest = strings.TrimLeft(rest, blanks)
+	}
+	return variables, skipped
+}
+
+func lineEnd(text string) int {
+	if i := strings.IndexAny(text, "\r\n"); i >= 0 {
+		return i
+	}
+	return len(text)
+}
+
+// cutValue reads what follows the equals sign: any number of quoted parts, and then plain text.
+func cutValue(text string) (value, rest string) {
+	var b strings.Builder
+	for {
+		text = strings.TrimLeft(text, " \t")
+		var part string
+		switch {
+		case strings.HasPrefix(text, "'"):
+			part, text, _ = strings.Cut(text[1:], "'")
+		case strings.HasPrefix(text, `"`):
+			part, text = cutDoubleQuoted(text[1:])
+		default:
+			part, text = cutPlain(text)
+			return b.String() + part, text
+		}
+		b.WriteString(part)
+	}
+}
+
+func cutDoubleQuoted(text string) (value, rest string) {
+	var out []byte
+	for i := 0; i < len(text); i++ {
+		escapes := text[i] == '\\' && i+1 < len(text)
+		switch {
+		case text[i] == '"':
+			return string(out), text[i+1:]
+		case escapes && text[i+1] == '\n':
+			i++
+		case escapes && strings.ContainsRune("\"\\`$", rune(text[i+1])):
+			i++
+			out = append(out, text[i])
+		default:
+			out = append(out, text[i])
+		}
+	}
+	return string(out), ""
+}
+
+// cutPlain reads to the end of a line that no backslash continues. Quotes have no meaning here.
+func cutPlain(text string) (value, rest string) {
+	var out []byte
+	kept := 0 // the length without trailing blanks
+	for i := 0; i < len(text); i++ {
+		switch text[i] {
+		case '\n', '\r':
+			return string(out[:kept]), text[i:]
+		case ' ', '\t':
+			out = append(out, text[i])
+			continue
+		case '\\':
+			i++
+			if i < len(text) && text[i] != '\n' && text[i] != '\r' {
+				out = append(out, text[i])
+			}
+		default:
+			out = append(out, text[i])
+		}
+		kept = len(out)
+	}
+	return string(out[:kept]), ""
+}
+
+// splitWords splits a variable as $NAME in ExecStart= does: at blanks, except in quotes and after a backslash.
+func splitWords(text string) (words []string) {
+	for {
+		text = strings.TrimLeft(text, blanks)
+		if text == "" {
+			return words
+		}
+		var word string
+		word, text = cutWord(text)
+		words = append(words, word)
+	}
+}
+
+func cutWord(text string) (word, rest string) {
+	var out []byte
+	var quote byte // that is open, or 0
+	for i := 0; i < len(text); i++ {
+		c := text[i]
+		switch {
+		case c == '\\':
+			i++
+			if i < len(text) {
+				out = append(out, text[i])
+			}
+		case quote != 0 && c == quote:
+			quote = 0
+		case quote != 0:
+			out = append(out, c)
+		case c == '"' || c == '\'':
+			quote = c
+		case strings.IndexByte(blanks, c) >= 0:
+			return string(out), text[i:]
+		default:
+			out = append(out, c)
+		}
+	}
+	return string(out), ""
+}
