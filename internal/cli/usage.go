@@ -36,7 +36,7 @@ func normalize(args []string) []string {
 // where our name is valid.
 var foreignWords = map[string][]string{
 	"--ttl": {"--max-life"}, "--expire": {"--max-life"}, "--time": {"--duration", "--wait"}, "--timeout": {"--wait"},
-	"--password": {"--requirepass"}, "--pass": {"--requirepass"}, "--listen": {"--resp"}, "--socket": {"--unixsocket"}, "--name": {"--service"},
+	"-p": {"--port"}, "--password": {"--requirepass"}, "--pass": {"--requirepass"}, "--listen": {"--resp"}, "--socket": {"--unixsocket"}, "--name": {"--service"},
 	"server": {"run"}, "shutdown": {"stop"},
 	"start": {"run"}, "serve": {"run"}, "status": {"mesh"}, "set": {"put"}, "del": {"rm"}, "delete": {"rm"}, "remove": {"rm"}, "list": {"keys"}, "ls": {"keys"},
 }

@@ -3,6 +3,7 @@
 package redisconf
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -84,14 +85,14 @@ var choices = map[string]string{
 	"appendfsync": "always everysec no", "appendonly": "yes no", "cluster-enabled": "yes no", "daemonize": "yes no",
 	"enable-debug-command": "yes no local", "enable-module-command": "yes no local", "enable-protected-configs": "yes no local",
 	"hide-user-data-from-log": "yes no", "protected-mode": "yes no",
-	"log-format": "legacy logfmt json", "loglevel": "debug verbose notice warning nothing",
+	"log-format": "legacy logfmt json", "loglevel": "debug verbose notice warning nothing info warn error",
 	"maxmemory-policy": "noeviction allkeys-lru allkeys-lfu allkeys-lrm allkeys-random " +
 		"volatile-lru volatile-lfu volatile-lrm volatile-random volatile-ttl",
 	"tls-auth-clients": "yes no optional", "tls-cluster": "yes no", "tls-replication": "yes no", "tls-session-caching": "yes no",
 }
 
 var (
-	logLevels  = map[string]string{"debug": "debug", "verbose": "info", "notice": "info", "warning": "warn", "nothing": "error"}
+	logLevels  = map[string]string{"verbose": "info", "notice": "info", "warning": "warn", "nothing": "error"}
 	logFormats = map[string]string{"legacy": "text", "logfmt": "text", "json": "json"}
 )
 
@@ -127,7 +128,7 @@ func (r *reader) set(l Line) (err error) {
 	case "maxmemory":
 		r.MaxMemory, err = size(value)
 	case "loglevel":
-		r.LogLevel = logLevels[value]
+		r.LogLevel = cmp.Or(logLevels[value], value)
 	case "log-format":
 		r.LogFormat = logFormats[value]
 	case "user":

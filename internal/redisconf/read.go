@@ -12,6 +12,7 @@
 package redisconf
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -263,11 +264,11 @@ func recognize(path string, data []byte) (bool, error) {
 		switch {
 		case strings.HasPrefix(name, "jcs."), strings.HasPrefix(name, "lateral."):
 			keys++
+		case slices.Contains(unmistakable, name) && !bytes.Contains(bytes.ToLower(data), []byte("${"+name+"}")):
+			directives++
+			restriction = Line{Pos: ccf.Pos{File: path, Line: i + 1}, Name: name}
 		case Known(name) && !isAssignment(text):
 			directives++
-			if slices.Contains(unmistakable, name) {
-				restriction = Line{Pos: ccf.Pos{File: path, Line: i + 1}, Name: name}
-			}
 		}
 	}
 	if keys > 0 && restriction.Name != "" {
@@ -280,7 +281,7 @@ func recognize(path string, data []byte) (bool, error) {
 	return keys == 0 && directives > 0, nil
 }
 
-// unmistakable are the restrictions that no ccf has as the name of a variable.
+// unmistakable are the restrictions that are no keys of a ccf even with =, unless it uses them as variables.
 var unmistakable = []string{"requirepass", "aclfile", "rename-command", "protected-mode", "tls-port", "tls-auth-clients", "unixsocketperm"}
 
 // isAssignment reports whether a line is NAME=VALUE or NAME: VALUE, as in a ccf.

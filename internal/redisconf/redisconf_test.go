@@ -163,15 +163,19 @@ func TestSavedByEditors(t *testing.T) {
 
 func TestRecognize(t *testing.T) {
 	for text, want := range map[string]bool{
-		"bind ::1": true, "requirepas x\nPort 1": true, "requirepass a=b": true,
+		"bind ::1": true, "requirepas x\nPort 1": true, "requirepass a=b": true, "requirepass=a": true,
+		"requirepass=a\njcs.auxiliary.R.attributes.Password=${requirepass}": false,
+
 		"": false, "port=1": false, "port : 1": false, "port 1\njcs.default=": false, "TcpServers=a": false,
 	} {
 		if got, err := recognize("x.conf", []byte(text)); got != want || err != nil {
 			t.Errorf("%q: %v, %v", text, got, err)
 		}
 	}
-	if _, err := recognize("x", []byte("jcs.default=\nrequirepass a")); err == nil {
-		t.Error("a password in a ccf is skipped")
+	for _, line := range []string{"requirepass a", "requirepass=a"} {
+		if _, err := recognize("x", []byte("jcs.default=\n"+line)); err == nil {
+			t.Errorf("%s in a ccf is skipped", line)
+		}
 	}
 }
 

@@ -176,7 +176,8 @@ func (r *reader) finishTLS() {
 	t.ClientAuth = clientAuth[strings.ToLower(r.word("tls-auth-clients"))]
 	t.NoResumption = r.is("tls-session-caching", "no") || r.Has("tls-session-cache-timeout")
 	if t.ClientAuth != tls.NoClientCert && t.CAFile+t.CADir == "" {
-		r.fail(r.last["tls-port"], advise("clients need a certificate, and no authority is named", "set tls-ca-cert-file, or tls-auth-clients no"))
+		r.fail(r.last["tls-port"], advise("clients must show a certificate, as in Redis, and no authority is named",
+			"set tls-ca-cert-file or tls-auth-clients no, beside tls-cert-file and tls-key-file"))
 	}
 	r.chooseVersion()
 	for _, name := range []string{"tls-ciphers", "tls-ciphersuites"} {
