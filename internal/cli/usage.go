@@ -25,7 +25,7 @@ func normalize(args []string) []string {
 	case "ui":
 		return append([]string{"dashboard"}, args[1:]...)
 	case "help":
-		return append(append([]string{}, args[1:]...), "--help")
+		return append(slices.Clone(normalize(args[1:])), "--help")
 	case "--version", "-version", "-V", "-v":
 		return append([]string{"version"}, args[1:]...)
 	}

@@ -27,7 +27,7 @@ type Options struct {
 	Log      string         `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
 	LogLevel string         `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
 	Persist  bool           `group:"Memory and disk:" help:"Keep the data in the state directory, so that it outlasts a stop or power failure of all hosts; as jcs.default.cacheattributes.Persist=true."`
-	StateDir string         `group:"Memory and disk:" placeholder:"DIR" help:"Where the data and the members of exact regions are kept; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
+	StateDir string         `group:"Memory and disk:" placeholder:"DIR" help:"Where the data and the voters of exact regions are kept; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
 	BusyPoll *time.Duration `placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms; default 200us, or 0 under a quota of less than 2 CPUs."`
 
 	MaxMemory string `group:"Memory and disk:" name:"maxmemory" placeholder:"SIZE" help:"Memory limit of the process, such as 512M, 2gb or 25%; 0 is none. Default: lateral.MaxMemory in the ccf, else the limit of the cgroup or ulimit, else half of the RAM."`
@@ -52,7 +52,7 @@ type Options struct {
 
 // readyOptions say when a service is ready.
 type readyOptions struct {
-	ReadyNodes int `placeholder:"N" help:"Ready (GET /readyz) only once the mesh was complete with at least N processes. Default: once its regions are filled."`
+	ReadyNodes int `placeholder:"N" help:"Ready (GET /readyz) only once the mesh was complete with at least N nodes. Default: once its regions are filled."`
 }
 
 // httpOptions are those of the HTTP API by TCP. It offers what the service's

@@ -113,7 +113,7 @@ func TestLiveDemo(t *testing.T) {
 
 	p := b.tab()
 	if *pictures {
-		sleep.For(t.Context(), 115*time.Second) // fills the plots
+		sleep.For(t.Context(), 100*time.Second) // fills most of the plots, which then show two minutes
 	}
 	p.open(url, 1280, 690, false, false)
 	p.wait(tile("mesh", "All links up") + "&&" + tile("loss", "Nothing lost") + "&&" + tile("agreement", "In sync"))

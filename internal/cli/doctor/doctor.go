@@ -33,8 +33,8 @@ import (
 type Cmd struct {
 	Config  []string      `placeholder:"FILE" sep:"none" help:"A cache.ccf or a directory; files of one directory are one service. Default: the running services and those of the package, else what lateral run would use."`
 	Timeout time.Duration `default:"3s" help:"Timeout for the checks, which run concurrently."`
-	Listen  time.Duration `default:"1500ms" help:"How long to listen for members if no running service knows them. They announce themselves every 10 s."`
-	Cluster bool          `help:"Test multicast and TCP between all members, through a running service."`
+	Listen  time.Duration `default:"1500ms" help:"How long to listen for peers if no running node knows them. They announce themselves every 10 s."`
+	Cluster bool          `help:"Test multicast and TCP between all nodes, through a running one."`
 	JSON    bool          `name:"json" help:"Print JSON."`
 	ccffiles.Properties
 	inspect.Locator
@@ -47,7 +47,7 @@ const dialTime = 1500 * time.Millisecond
 
 func (*Cmd) Help() string {
 	return `Checks what a cluster needs from this host: interfaces, multicast routes and
-delivery, reachability of members, ports, packet filter, name resolution, file
+delivery, reachability of peers, ports, packet filter, name resolution, file
 limits, disk space, the state directory, disk and remote tiers, the cluster secret,
 Java nodes and the configuration. It changes nothing and uses only the configured
 interfaces. Of a packaged service it also checks the flags file, and what the user
@@ -57,7 +57,7 @@ Each finding has an observation, its consequence ("why:") and a remedy: "run:" i
 a command that fixes it now, "do:" has manual steps and how to make the fix
 permanent. Findings that only follow from another are hidden.
 
-With --cluster all members test each other, which takes a few seconds. Tables show
+With --cluster all nodes test each other, which takes a few seconds. Tables show
 multicast, TCP, maximum packet size and clock offset for each pair and direction.
 
 Most checks work without root; the others say so.
