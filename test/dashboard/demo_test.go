@@ -95,12 +95,10 @@ func answers(t *testing.T, port, want string, request ...string) {
 // TestLiveDemo follows the lines that lateral demo prints, and opens lateral dashboard on one of its hosts.
 func TestLiveDemo(t *testing.T) {
 	b := chromium(t)
-	taken, err := net.Listen("tcp", "127.0.0.1:0") // stands for a Redis
-	if err != nil {
-		t.Fatal(err)
+	const usual = "26479"                                                // below the ports of outgoing connections, one of which could take that of a killed node
+	if redis, err := net.Listen("tcp", "127.0.0.1:"+usual); err == nil { // otherwise it is taken already
+		defer redis.Close()
 	}
-	defer taken.Close()
-	usual := strconv.Itoa(taken.Addr().(*net.TCPAddr).Port)
 	demo := startCommand(t, "demo", "--port", usual)
 	first, second := demo.expect(`redis-cli -p (\d+) SET greeting`)[0], demo.expect(`redis-cli -p (\d+) GET greeting`)[0]
 	dir, url := demo.expect(`lateral mesh --runtime-dir (.*)`)[0], demo.expect(`^Dashboard: (.*)`)[0]
