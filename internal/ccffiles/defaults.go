@@ -35,7 +35,8 @@ func UserDir() string {
 func Default() ([]string, error) {
 	_, err := os.Lstat(mainFile)
 	if err == nil {
-		return []string{mainFile}, nil
+		path, err := filepath.Abs(mainFile)
+		return []string{path}, err
 	}
 	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
 		return nil, fmt.Errorf("looking for %s: %w", mainFile, err)

@@ -31,10 +31,12 @@ type command interface {
 
 // commands is the command line. The order is that of the help.
 type commands struct {
-	Run  runCmd   `cmd:"" group:"start" help:"Run a Redis server, or the service of a cache.ccf, in the foreground."`
-	Stop stopCmd  `cmd:"" group:"start" help:"Stop a service of this host, and wait until it has ended."`
-	Init initCmd  `cmd:"" group:"start" help:"Write a cache.ccf to start with."`
-	Demo demo.Cmd `cmd:"" group:"start" help:"Run a cluster of two hosts on loopback, to watch and to try."`
+	Run    runCmd    `cmd:"" group:"start" help:"Run a Redis server, or the service of a cache.ccf, in the foreground."`
+	Invite inviteCmd `cmd:"" group:"start" help:"Print the line that adds a host; the first time, make the cluster and its secret."`
+	Join   joinCmd   `cmd:"" group:"start" help:"Make this host a part of the cluster of an invitation."`
+	Stop   stopCmd   `cmd:"" group:"start" help:"Stop a service of this host, and wait until it has ended."`
+	Init   initCmd   `cmd:"" group:"start" help:"Write a cache.ccf to start with."`
+	Demo   demo.Cmd  `cmd:"" group:"start" help:"Run a cluster of two hosts on loopback, to watch and to try."`
 
 	Dashboard dashboardCmd `cmd:"" group:"watch" help:"Serve the dashboard on a loopback port, and print its address."`
 	Top       topCmd       `cmd:"" group:"watch" help:"Show regions and links, refreshed continuously."`

@@ -18,13 +18,21 @@ import (
 //go:embed init.ccf
 var initialConfig string
 
+const initAdvice = `wrote %[1]s; with this file on each host, run:
+  lateral run%[2]s
+Any host of this network with such a file joins, staging too, and can read and flush everything.
+To keep others out, first give the cluster a name and a secret:
+  lateral invite%[2]s
+`
+
 type initCmd struct {
 	File string `arg:"" optional:"" default:"cache.ccf" help:"File to write, a directory for cache.ccf, or - for standard output."`
 }
 
 func (*initCmd) Help() string {
-	return `Writes a configuration that works unchanged on two or more hosts of one network.
-An existing file is never overwritten.
+	return `Writes a configuration to edit, which works unchanged on two or more hosts of one
+network. It has no secret, so every host that runs it joins; lateral invite adds
+one. An existing file is never overwritten. A Redis server needs no such file.
 
 Examples:
 
@@ -47,7 +55,11 @@ func (c *initCmd) Run(_ context.Context, s *console.Streams) error {
 	case err != nil:
 		return &console.Problem{Saw: err.Error(), Do: "name a file in a directory that you can write to", Err: err}
 	}
-	s.Out.Printf("wrote %s; with this file on each host, run:\n  lateral run --service web --config %s\n", path, shellWord(path))
+	config := " --config " + shellWord(path)
+	if path == "cache.ccf" {
+		config = ""
+	}
+	s.Out.Printf(initAdvice, path, config)
 	return nil
 }
 
@@ -68,7 +80,7 @@ func createFile(path, text string) error {
 	return nil
 }
 
-var plainWord = regexp.MustCompile(`^[\w./-]+$`)
+var plainWord = regexp.MustCompile(`^[\w./:@,+%-]+$`)
 
 // shellWord quotes a text for a command that the user may paste.
 func shellWord(s string) string {

@@ -19,7 +19,11 @@ type runCmd struct {
 }
 
 func (*runCmd) Help() string {
-	return `On SIGTERM or SIGINT the service delivers the answers under way, hands over what
+	return `Without flags it is a Redis server at 127.0.0.1:6379, which keeps its data on disk
+and joins no other host; lateral invite adds one. With both --service and a
+cache.ccf in --config, it serves Redis clients and keeps data only if asked to.
+
+On SIGTERM or SIGINT the service delivers the answers under way, hands over what
 only it holds, leaves the cluster and exits with status 0. It waits as long as a
 peer makes progress; if the hand-over does not finish, or with Persist the last
 changes cannot be written, the exit status is 1. A second signal stops it at once.
@@ -30,10 +34,11 @@ WatchdogSec= and journal priorities (journalctl -p warning).
 
 Examples:
 
+  lateral run
+  lateral run --port 6380 --maxmemory 256mb --dir /srv/lateral
+  lateral run /etc/redis/redis.conf
   lateral run --service groupware --config /opt/open-xchange/etc/groupware
-  lateral run --service groupware --config cache.ccf --config sessioncache.ccf
-  lateral run --service admindaemon --config etc/admindaemon/cache.ccf --log json
-  lateral run --service web --config cache.ccf --resp 127.0.0.1:6379 --resp-map 0=SessionCache,1=User`
+  lateral run --service web --config cache.ccf --resp 127.0.0.1:6379`
 }
 
 func (c *runCmd) Run(ctx context.Context, s *console.Streams) error {

@@ -126,6 +126,11 @@ func (d *Discoverer) Bind(addr string, id cache.NodeID) {
 	d.do(func(now time.Time) bool { return d.table.bind(now, addr, id) })
 }
 
+// Suggest has addresses count as those of Config.Static do, until the next call.
+func (d *Discoverer) Suggest(addrs []string) {
+	d.do(func(time.Time) bool { return d.table.suggest(addrs) })
+}
+
 // Again returns the next configured or resolved address to dial again although it has already
 // led to a member or to this endpoint, or "" if there is none. Behind a floating address, a
 // load balancer or a DNS name, another member may answer each time.

@@ -14,12 +14,13 @@ const maxAnswers = 1024
 
 // A seed is an address from the configuration or from DNS.
 type seed struct {
-	addr   string
-	source string       // Static, DNS
-	name   string       // DNS: the name that was looked up
-	id     cache.NodeID // the member that answered at it; 0: unknown
-	own    bool         // it led to this endpoint
-	looked time.Time    // when again last returned it
+	addr      string
+	source    string       // Static, DNS
+	name      string       // DNS: the name that was looked up
+	id        cache.NodeID // the member that answered at it; 0: unknown
+	own       bool         // it led to this endpoint
+	suggested bool         // by Suggest, which may take it back
+	looked    time.Time    // when again last returned it
 }
 
 // plant adds the addresses of the configuration.
@@ -29,6 +30,20 @@ func (t *table) plant(addrs []string) {
 			t.seeds = append(t.seeds, &seed{addr: a, source: Static})
 		}
 	}
+}
+
+// suggest replaces the suggested addresses.
+func (t *table) suggest(addrs []string) (changed bool) {
+	n := len(t.seeds)
+	t.seeds = slices.DeleteFunc(t.seeds, func(s *seed) bool { return s.suggested && !slices.Contains(addrs, s.addr) })
+	changed = len(t.seeds) != n
+	for _, a := range addrs {
+		if !t.planted(a) {
+			t.seeds = append(t.seeds, &seed{addr: a, source: Static, suggested: true})
+			changed = true
+		}
+	}
+	return changed
 }
 
 // answered replaces the addresses of a DNS name.

@@ -112,7 +112,7 @@ func (m *Mesh) readHello(in *input) (*hello, error) {
 	t, p, err := readFrame(in, nil)
 	switch {
 	case errors.Is(err, io.EOF):
-		return nil, errors.New("the peer closed the connection instead of saying hello")
+		return nil, errNoHello
 	case err != nil:
 		return nil, fmt.Errorf("hello: %w", err)
 	case t == frameGoaway:
@@ -210,6 +210,8 @@ func (m *Mesh) refused(conn net.Conn, err error) {
 // is open.
 var errKnock = errors.New("it was closed before anything was sent")
 
+var errNoHello = errors.New("the peer closed the connection instead of saying hello")
+
 // errCheck is a load balancer's HTTP health check, which is repeated every second.
 var errCheck = errors.New("it speaks HTTP, which the mesh port does not serve: check the port by TCP, or /readyz where that is served")
 
@@ -262,6 +264,9 @@ func (m *Mesh) welcome(ctx context.Context, conn net.Conn) (_ *link, e error) {
 	}
 	in := newInput(conn)
 	h, err := m.readHello(in)
+	if errors.Is(err, errNoHello) && conn != raw { // lateral join has tried the secret
+		return nil, errKnock
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -50,7 +50,9 @@ type endpoint struct {
 	linkings atomic.Uint64 // links that began to come up
 }
 
-func (e *endpoint) cluster() string { return cmp.Or(e.c.ClusterName, "default") }
+func (e *endpoint) cluster() string { return clusterOf(e.c) }
+
+func clusterOf(c *ccf.Lateral) string { return cmp.Or(c.ClusterName, "default") }
 
 // openEndpoint opens the sockets of a lateral auxiliary.
 func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
@@ -86,6 +88,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 		dc.Static, dc.DNS = nil, nil // it does not dial
 	}
 	e.disc = discovery.New(dc)
+	e.disc.Suggest(e.required(e.startMembership()))
 	e.doubt = &mesh.OutageTracker{Directory: directory{e.disc, e}, Settle: e.c.HeartbeatInterval}
 	e.log = changelog.New(n.clock.Node, int(e.c.LogBytes))
 	mc := e.meshConfig(id)
@@ -182,7 +185,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 func (n *Node) siblings(of string) (out []cache.Sibling) {
 	for _, a := range n.ccf.Auxiliaries {
 		if a.Lateral != nil && a.Name != of && a.Lateral.UdpDiscoveryEnabled && !a.Lateral.ListenOnly {
-			out = append(out, cache.Sibling{Endpoint: a.Name, Cluster: cmp.Or(a.Lateral.ClusterName, "default"),
+			out = append(out, cache.Sibling{Endpoint: a.Name, Cluster: clusterOf(a.Lateral),
 				Group: a.Lateral.Group(), Receive: a.Lateral.Receive})
 		}
 	}
@@ -208,6 +211,7 @@ func (e *endpoint) run(ctx context.Context) error {
 		return err
 	})
 	g.Go(func() error { return e.auth.run(ctx) })
+	g.Go(func() error { e.keepMembership(ctx); return nil })
 	e.auth.logStart()
 	if e.java != nil {
 		g.Go(func() error { return e.java.run(ctx) })

@@ -47,31 +47,33 @@ type Config struct {
 // A Node is one service's member of the cluster. Its methods may be called by
 // many goroutines at once.
 type Node struct {
-	version       string
-	loaderFailed  func(value any, stack []byte) error
-	service, host string
-	pid           int
-	files         []string
-	started       time.Time
-	ccf           *ccf.Config
-	network       Network
-	log           *slog.Logger
-	wall          func() time.Time // of steady
-	steady        steadyClock
-	clock         cache.Clock
-	regions       regions
-	channels      Channels
-	endpoints     []*endpoint
-	disks         disks
-	remotes       remotes
-	recording     recording
-	limiter       limiter
-	partitions    partitions
-	stateDir      string
-	fs            vfs.FS
-	persistence   persistence
-	dataLock      io.Closer // nil unless a region has Persist
-	roster        *roster   // nil without stateDir or exact regions
+	version          string
+	loaderFailed     func(value any, stack []byte) error
+	service, host    string
+	pid              int
+	files            []string
+	started          time.Time
+	ccf              *ccf.Config
+	network          Network
+	log              *slog.Logger
+	wall             func() time.Time // of steady
+	steady           steadyClock
+	clock            cache.Clock
+	regions          regions
+	channels         Channels
+	endpoints        []*endpoint
+	disks            disks
+	remotes          remotes
+	recording        recording
+	limiter          limiter
+	partitions       partitions
+	stateDir         string
+	fs               vfs.FS
+	persistence      persistence
+	dataLock         io.Closer  // nil unless a region has Persist
+	membership       membership // as it was at the start
+	membershipFailed bool       // the last attempt to record it; only the first endpoint makes them
+	roster           *roster    // nil without stateDir or exact regions
 
 	stopping atomic.Bool // sessions are being handed over
 	closed   atomic.Bool
@@ -106,6 +108,10 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		return nil, err
 	}
 	if err := n.lockDataDir(); err != nil {
+		return nil, err
+	}
+	if err := n.claimDataDir(); err != nil {
+		n.unlockDataDir()
 		return nil, err
 	}
 	if c.MaxMemory == 0 && n.ccf.MaxMemory != nil {

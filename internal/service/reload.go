@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/console"
 	"lateral/internal/inspect"
@@ -55,6 +56,15 @@ func (v *service) reload() {
 		return
 	}
 	now := plan.Config
+	if v.plan.Server && !isAuthenticated(v.config) && isAuthenticated(now) {
+		why := v.whyNoRestart(plan)
+		v.restarts = why == ""
+		if v.restarts {
+			v.log.Info("reload: the files name a cluster; restarting to be a part of it", "files", plan.Files)
+			return
+		}
+		v.log.Warn("reload: the files name a cluster, but the node does not restart by itself", "because", why)
+	}
 	for _, f := range newFindings(slices.Concat(v.config.Findings, v.options.findings), now.Findings) {
 		level := slog.LevelWarn
 		if f.Severity == ccf.Note {
@@ -72,6 +82,29 @@ func (v *service) reload() {
 	}
 	v.logLeases()
 	v.log.Info("reload: done", "files", len(plan.Files), "applied", 0, "need_restart", len(diff)+len(directives))
+}
+
+func isAuthenticated(c *ccf.Config) bool {
+	return slices.ContainsFunc(c.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Lateral.Secured() })
+}
+
+// whyNoRestart says what a restart within this process would lose, or returns "".
+func (v *service) whyNoRestart(next *Plan) string {
+	st := v.node.Status()
+	inMemory := func(r cache.RegionStatus) bool {
+		before, _ := v.config.Region(r.Region)
+		after, _ := next.Config.Region(r.Region)
+		return r.Elements > 0 && !(before.Persist && after.Persist)
+	}
+	switch {
+	case len(v.inherited) > 0 || os.Getenv("NOTIFY_SOCKET") != "":
+		return "systemd runs it: use systemctl restart"
+	case slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Links) > 0 }):
+		return "it would lose its present peers"
+	case slices.ContainsFunc(st.Regions, inMemory):
+		return "it would lose the keys that are not kept on disk (Persist)"
+	}
+	return ""
 }
 
 // newFindings returns the findings on the new files that the old ones did not

@@ -11,14 +11,12 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
 
 	"lateral"
 	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/console"
 	"lateral/internal/host"
 	"lateral/internal/node"
@@ -39,7 +37,16 @@ func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
 	screen := *stderr
 	screen.Writer = queue
 
-	err := o.run(ctx, &screen, queue)
+	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) }) // a second signal ends the process at once
+	hup := make(chan os.Signal, 1)
+	signal.Notify(hup, syscall.SIGHUP)
+	defer signal.Stop(hup)
+
+	err := errRestart
+	for errors.Is(err, errRestart) {
+		options := o.clone()
+		err = options.run(ctx, &screen, queue, hup)
+	}
 	if r := (Reported{}); err == nil || errors.As(err, &r) {
 		return err
 	}
@@ -47,12 +54,10 @@ func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
 	return Reported{err}
 }
 
-func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQueue) error {
-	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) }) // a second signal ends the process at once
-	hup := make(chan os.Signal, 1)
-	signal.Notify(hup, syscall.SIGHUP)
-	defer signal.Stop(hup)
+// errRestart ends a run that the next one follows in the same process.
+var errRestart = errors.New("the service restarts")
 
+func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQueue, hup <-chan os.Signal) error {
 	v, lns, err := o.open(queue)
 	if err != nil {
 		return err
@@ -70,6 +75,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 		return errors.Join(err, <-http)
 	}
 	v.log.Info("started", "service", o.Service, "socket", lns.all.Addr().String(), "files", v.plan.Files)
+	v.welcome(stderr)
 	notify, endNotifying := v.notifySystemd(v.condition)
 	defer endNotifying()
 	logCtx, stopLog := context.WithCancel(ctx)
@@ -103,6 +109,8 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 		return Reported{closed}
 	case closed != nil:
 		return fmt.Errorf("service %s ended: %w", o.Service, closed)
+	case v.restarts && ctx.Err() == nil:
+		return errRestart
 	}
 	return nil
 }
@@ -199,9 +207,8 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 // protectSecrets turns core dumps off if the service will hold secrets in
 // memory.
 func (v *service) protectSecrets() {
-	secured := func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Lateral.Secured() }
 	o := v.options
-	if !slices.ContainsFunc(v.config.Auxiliaries, secured) && !o.HasPassword() && o.HTTPTokenFile+o.HTTPReadTokenFile+o.HTTPKey+o.RespKey == "" {
+	if !isAuthenticated(v.config) && !o.HasPassword() && o.HTTPTokenFile+o.HTTPReadTokenFile+o.HTTPKey+o.RespKey == "" {
 		return
 	}
 	if err := disableCoreDumps(); err != nil {
@@ -227,6 +234,9 @@ func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan erro
 		case <-hup:
 			notify(reloadBegins)
 			v.reload()
+			if v.restarts {
+				return nil
+			}
 			v.node.History().Mark("reread its configuration")
 			notify(reloadEnds)
 		}

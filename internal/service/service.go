@@ -97,6 +97,7 @@ type service struct {
 	clientTLS   *tls.Config // nil without a certificate
 	databases   databases
 	resp        atomic.Pointer[resp.Server]
+	restarts    bool        // it stops in order to start again with other files
 	stopping    atomic.Bool // it has been told to stop, and may still serve clients
 	wasComplete atomic.Bool // the mesh was complete once; see reasons
 }

@@ -123,9 +123,10 @@ func (c *cluster) calm() {
 // set for a value that was removed and written again meanwhile, or two nodes gave the
 // same lock to two clients and one of these was over before the nodes heard of each other.
 // Flat hashes, and values of different types, get versions that depend on the order of arrival.
+// And a key that has expired stays in a digest until its node sweeps, which each does at a time of its own.
 func (p *Plan) quiet() time.Duration {
 	q := p.Set.LinkTimeout + 15*time.Second
-	if slices.Contains(p.Set.Regions, "Top") || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool {
+	if slices.Contains(p.Set.Regions, "Top") || p.Flavour == powerFlavour || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool {
 		return slices.Contains([]string{"crash", "exit", "stop", "roll", "end", "touch", "lock"}, s.Verb) || slices.Contains(s.Args, "hash") || slices.Contains(s.Args, "c:any")
 	}) {
 		q += 2 * 90 * time.Second

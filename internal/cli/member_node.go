@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/ccffiles"
+	"lateral/internal/console"
+	"lateral/internal/inspect"
+	"lateral/internal/service"
+	"lateral/web"
+)
+
+const packagedUnit = "lateral.service"
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// packageInstalled reports whether the files of SystemDir are those of the package's unit.
+func packageInstalled() bool {
+	hasUnit := func(dir string) bool { return exists(filepath.Join(dir, packagedUnit)) }
+	return ccffiles.SystemDir() == "/etc/lateral" && slices.ContainsFunc([]string{"/usr/lib/systemd/system", "/lib/systemd/system"}, hasUnit)
+}
+
+// findNode looks for the running node that has the files, or that has none and would take them.
+func (m *member) findNode(ctx context.Context) {
+	running, _ := web.Discover(m.Dir())
+	for _, a := range inspect.Ask(ctx, running) {
+		hasFile := slices.ContainsFunc(a.Status.Files, func(name string) bool { return sameFile(name, m.path) })
+		wouldTake := len(a.Status.Files) == 0 && !m.named && (len(running) == 1 || a.Status.Service == service.DefaultName)
+		if a.Err == nil && (hasFile || wouldTake) {
+			m.node, m.status = a.Client, a.Status
+		}
+	}
+}
+
+func sameFile(a, b string) bool {
+	first, err := os.Stat(a)
+	second, err2 := os.Stat(b)
+	return err == nil && err2 == nil && os.SameFile(first, second)
+}
+
+// keys counts those of the node, as it was before the files were changed.
+func (m *member) keys() (n int) {
+	for _, r := range m.status.Regions {
+		n += r.Elements
+	}
+	return n
+}
+
+// activate has the local node run with the files, if it can, and says what is left to do otherwise.
+func (m *member) activate(ctx context.Context, s *console.Streams, changed bool) (runs bool, err error) {
+	switch {
+	case m.node != nil && !changed && hasSecret(&m.status):
+		return true, nil
+	case m.packaged && exists("/run/systemd/system"):
+		return true, m.restartUnit(ctx, s)
+	case m.node == nil:
+		s.Err.Printf("Start the node of this host with: %s\n", m.runCommand())
+		return false, nil
+	}
+	restarted, err := m.restartInPlace(ctx)
+	if restarted {
+		s.Err.Printf("The node of this host has restarted with them.\n")
+	} else if err == nil {
+		s.Err.Printf("The running node does not use them yet; its log says why. Stop it, and start it with: %s\n", m.runCommand())
+	}
+	return restarted, err
+}
+
+func (m *member) runCommand() string {
+	if m.named {
+		return "lateral run --config " + shellWord(m.path)
+	}
+	return "lateral run"
+}
+
+func hasSecret(st *cache.Status) bool {
+	return slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Security.Secrets) > 0 })
+}
+
+func (m *member) restartUnit(ctx context.Context, s *console.Streams) error {
+	s.Err.Printf("Restarting %s; it also starts after a reboot.\n", packagedUnit)
+	for _, verb := range []string{"enable", "restart"} {
+		out, err := exec.CommandContext(ctx, "systemctl", verb, packagedUnit).CombinedOutput()
+		if err != nil {
+			return &console.Problem{Saw: fmt.Sprintf("systemctl %s %s: %v", verb, packagedUnit, err), Why: strings.TrimSpace(string(out)), Err: err,
+				Do: "journalctl -u lateral -p warning says why; then run this command again"}
+		}
+	}
+	m.findNode(ctx)
+	return nil
+}
+
+const (
+	// reloadPatience is how long a node may take to begin its restart.
+	reloadPatience = 5 * time.Second
+	// restartPatience is how long it may then take to write its data, and to read it again.
+	restartPatience = 5 * time.Minute
+)
+
+// restartInPlace sends SIGHUP, at which a server that has been alone takes up a new cluster.
+func (m *member) restartInPlace(ctx context.Context) (restarted bool, err error) {
+	pid, err := processOf(inspect.Answer{Client: m.node, Status: m.status})
+	if err != nil {
+		return false, nil // it runs in a container
+	}
+	process, err := os.FindProcess(pid)
+	if err != nil {
+		return false, err
+	}
+	defer process.Release()
+	if err := process.Signal(syscall.SIGHUP); err != nil {
+		return false, fmt.Errorf("service %s, pid %d: %w", m.status.Service, pid, err)
+	}
+	_, began := m.await(ctx, reloadPatience, func(st *cache.Status) bool { return st.Stopping || st.Node != m.status.Node })
+	if !began {
+		return false, nil
+	}
+	ended := func() bool { return process.Signal(syscall.Signal(0)) != nil || isZombie(pid) }
+	st, _ := m.await(ctx, restartPatience, func(st *cache.Status) bool { return hasSecret(st) || ended() })
+	if !hasSecret(st) {
+		return false, &console.Problem{Saw: "the node has stopped, and has not started with the new files", Why: "its output says why",
+			Do: "mend that, start it with " + m.runCommand() + ", and run this command again"}
+	}
+	return true, nil
+}
+
+// await asks the node for its status until that is as wanted. The status is empty while it does not answer.
+func (m *member) await(ctx context.Context, patience time.Duration, wanted func(*cache.Status) bool) (*cache.Status, bool) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	poll := time.NewTicker(50 * time.Millisecond)
+	defer poll.Stop()
+	for {
+		var st cache.Status
+		if m.node != nil {
+			st, _ = m.node.Status(ctx)
+		}
+		if ctx.Err() == nil && wanted(&st) {
+			return &st, true
+		}
+		select {
+		case <-ctx.Done():
+			return &st, false
+		case <-poll.C:
+		}
+	}
+}

@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package invitation
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"regexp"
+	"slices"
+	"sync"
+	"time"
+
+	"lateral/internal/host"
+	"lateral/secret"
+)
+
+// maxOwn keeps the line short on a host with many addresses.
+const maxOwn = 4
+
+// hostOnly matches the interfaces of local containers and virtual machines, which other hosts do not reach.
+var hostOnly = regexp.MustCompile(`^(docker|br-|veth|virbr|cni|podman|lx[cd]br|flannel|cali|kube-)`)
+
+// OwnAddresses returns those at which other hosts are likely to reach a port: IPv4 before IPv6, and private before public.
+func OwnAddresses(interfaces []host.Interface, port int) []string {
+	var list []netip.Addr
+	for _, i := range interfaces {
+		for _, p := range i.Addrs {
+			if i.Up && !i.Loopback && !hostOnly.MatchString(i.Name) && p.Addr().IsGlobalUnicast() {
+				list = append(list, p.Addr())
+			}
+		}
+	}
+	if slices.ContainsFunc(list, netip.Addr.Is4) {
+		list = slices.DeleteFunc(list, netip.Addr.Is6)
+	}
+	rank := map[bool]int{true: 0, false: 1}
+	slices.SortStableFunc(list, func(a, b netip.Addr) int { return cmp.Compare(rank[a.IsPrivate()], rank[b.IsPrivate()]) })
+	var out []string
+	for _, a := range list[:min(len(list), maxOwn)] {
+		out = append(out, netip.AddrPortFrom(a, uint16(port)).String())
+	}
+	return out
+}
+
+// ErrRefused is wrapped by the error of Reach if a node answers, but does not share the secret.
+var ErrRefused = errors.New("it does not accept the invitation")
+
+// reachTime bounds a connection with its handshake.
+const reachTime = 3 * time.Second
+
+// Reach returns the first address at which a node proves that it has the secret.
+func (v Invitation) Reach(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, reachTime)
+	defer cancel()
+	ring := secret.NewRing(nil, v.Secret)
+	errs := make([]error, len(v.Addresses))
+	var dials sync.WaitGroup
+	for i, address := range v.Addresses {
+		dials.Go(func() { errs[i] = handshake(ctx, ring, address) })
+	}
+	dials.Wait()
+	if i := slices.Index(errs, nil); i >= 0 {
+		return v.Addresses[i], nil
+	}
+	return "", errors.Join(errs...)
+}
+
+func handshake(ctx context.Context, ring *secret.Ring, address string) error {
+	raw, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return err
+	}
+	defer raw.Close()
+	conn, err := ring.Client(ctx, raw)
+	switch {
+	case err == nil:
+		conn.Close()
+		return nil
+	case ctx.Err() != nil:
+		return fmt.Errorf("%s: %w", address, err)
+	}
+	return fmt.Errorf("%s: %w: %w", address, ErrRefused, err)
+}
