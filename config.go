@@ -19,13 +19,27 @@ var (
 	Commit  = ""
 )
 
-// Config is what a node is opened from.
+// Config is what a node is opened from. Regions and the cluster are described by fields, by the
+// cache.ccf files that lateral run reads, or by both; then a field replaces the line of a file.
+// With neither, every region is local and holds 100 elements.
 type Config struct {
-	Service string   // name of this process in the cluster: groupware, admindaemon, …; "" is "lateral"
-	Host    string   // name of this machine in the cluster; "" is the hostname
-	Files   []string // cache.ccf files, the one with jcs.default first
+	Service string // name of this node on its host; "" is "lateral"
+	Host    string // name of this machine in the cluster; "" is the hostname
 
-	CCF     *ccf.Config  // in place of Files: what was read already
+	// Regions are created at once. Without Files, any other is ordered and is created when it is
+	// first used, and all are kept on disk if there is a StateDir.
+	Regions []RegionConfig
+
+	// Without Files and the five fields that follow, the node is standalone: it opens no port.
+
+	Join    string   // an invitation from lateral invite, which has a cluster's name, secret and address
+	Cluster string   // only nodes with the same name link; "" is "default"
+	Secret  string   // the text of a file from lateral keygen; without one, anyone who reaches the port can join
+	Peers   []string // host or host:port; one leads to the others. Without any, multicast finds them
+	Listen  string   // the address for peers; "" is ":7462", or the port of the invitation
+
+	Files   []string     // cache.ccf files, the one with jcs.default first
+	CCF     *ccf.Config  // in place of all from Regions to Files: what was read already
 	Network Network      // "" is the machine's own
 	Logger  *slog.Logger // nil is slog.Default()
 	// Now is the wall clock, by which writes are stamped and elements expire;
@@ -44,6 +58,18 @@ type Config struct {
 	// there are none, writes fail with cache.ErrMemory. The node does not set Go's own limit
 	// (debug.SetMemoryLimit).
 	MaxMemory int64
+}
+
+// A RegionConfig describes a region. Give it the same values on all nodes.
+type RegionConfig struct {
+	Name string // "RespDB0" is database 0 of the nodes that serve Redis clients
+	Mode string // ccf.ModeOrdered, ModeReplicate, ModeExact, ModeInvalidate or ModeLocal; "" is ordered
+
+	MaxObjects int   // beyond that, keys are evicted; 0 is 100,000, and no limit in a Redis database
+	MaxBytes   int64 // likewise, of keys and values; 0 is no limit
+
+	MaxLife time.Duration // a key expires that long after its write, in whole seconds; 0 is never
+	MaxIdle time.Duration // likewise after its last use
 }
 
 // A Network is where a node's sockets come from. The machine's own is the

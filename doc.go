@@ -2,15 +2,17 @@
 
 // Package lateral embeds a node of the Lateral clustered cache in a Go program.
 //
-// A node reads the cache.ccf files of a service, finds the other services of
-// the cluster by multicast (or static lists, DNS, and what the others know),
-// links with each of them and keeps the regions coherent:
+// A node holds named regions of keys and values in its own memory, and keeps them
+// coherent with those of its peers:
 //
-//	n, err := lateral.Open(ctx, lateral.Config{Service: "groupware", Files: []string{"cache.ccf"}})
+//	n, err := lateral.Open(ctx, lateral.Config{
+//		Regions: []lateral.RegionConfig{{Name: "Users", MaxLife: time.Hour}},
+//		Join:    os.Getenv("LATERAL_JOIN"), // from lateral invite; without it the node runs alone
+//	})
 //	if err != nil { … }
 //	defer n.Close()
-//	users, err := lateral.In(n, "User", lateral.Text)
-//	users.Put(ctx, "424242:3", "anna")
+//	users, err := lateral.In(n, "Users", lateral.JSON[User]())
+//	err = users.Put(ctx, "42", User{Name: "Anna"})
 //
 // All goroutines of a node start in Open and have ended when Close returns.
 //
@@ -21,6 +23,11 @@
 // Lock, Modify and Take are right for all nodes that are linked. In a partition
 // each side goes on, and the sides merge afterwards. docs/coherence.md compares
 // the modes.
+//
+// # Exact regions
+//
+// With Mode=exact a majority of the nodes decides every call, so a lock is never
+// granted twice, not even in a partition. Without a majority the calls fail.
 //
 // # The path of a miss
 //

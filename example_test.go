@@ -8,6 +8,7 @@ import (
 	"log"
 	"log/slog"
 	"net/http"
+	"time"
 
 	"lateral"
 	"lateral/ccf"
@@ -15,27 +16,27 @@ import (
 
 // A node of one: the same calls work with peers.
 func ExampleOpen() {
-	cfg, err := ccf.Parse(ccf.Source{Name: "cache.ccf", Data: []byte("jcs.default=\njcs.default.cacheattributes.MaxObjects=1000\n")})
-	if err != nil {
-		log.Fatal(err)
-	}
+	type User struct{ Name string }
 	ctx := context.Background()
-	n, err := lateral.Open(ctx, lateral.Config{Service: "web", CCF: cfg, Logger: slog.New(slog.DiscardHandler)})
+	n, err := lateral.Open(ctx, lateral.Config{
+		Regions: []lateral.RegionConfig{{Name: "Users", MaxLife: time.Hour}},
+		Logger:  slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer n.Close()
 
-	users, err := lateral.In(n, "User", lateral.Text)
+	users, err := lateral.In(n, "Users", lateral.JSON[User]())
 	if err != nil {
 		log.Fatal(err)
 	}
-	if err := users.Put(ctx, "424242:3", "anna"); err != nil {
+	if err := users.Put(ctx, "42", User{Name: "Anna"}); err != nil {
 		log.Fatal(err)
 	}
-	v, ok, err := users.Get(ctx, "424242:3")
-	fmt.Println(v, ok, err)
-	// Output: anna true <nil>
+	user, ok, err := users.Get(ctx, "42")
+	fmt.Println(user.Name, ok, err)
+	// Output: Anna true <nil>
 }
 
 // A read cache in front of a database: what is loaded is kept until a caller, on any node,

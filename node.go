@@ -29,7 +29,11 @@ type ownHandle = node.OwnHandle
 // Calls on an ordered, replicated or exact region wait
 // until it has the cluster's data, and fail with cache.ErrLoading after four seconds.
 func Open(ctx context.Context, c Config) (*Node, error) {
-	n, err := node.Open(ctx, node.Config{Service: c.Service, Host: c.Host, Files: c.Files, CCF: c.CCF, Network: c.Network, Logger: c.Logger, Now: c.Now,
+	settings, err := c.settings()
+	if err != nil {
+		return nil, err
+	}
+	n, err := node.Open(ctx, node.Config{Service: c.Service, Host: c.Host, Files: c.Files, CCF: settings, Network: c.Network, Logger: c.Logger, Now: c.Now,
 		StateDir: c.StateDir, MaxMemory: c.MaxMemory, Version: Version,
 		LoaderFailed: func(value any, stack []byte) error { return &PanicError{Value: value, Stack: stack} }})
 	if err != nil {

@@ -135,8 +135,6 @@ func (m *member) parse() error {
 	case len(endpoints) != 1:
 		return &console.Problem{Saw: fmt.Sprintf("%s has %s for peers, and an invitation is for one", m.path, console.Count(len(endpoints), "endpoint")),
 			Do: "copy the files to each host, and secure them with lateral keygen (docs/security.md); or name a new file with --config"}
-	case endpoints[0].Lateral.Standalone:
-		return &console.Problem{Saw: endpoints[0].Lateral.Where["Standalone"].String() + ": Standalone=true", Do: "remove that line"}
 	case endpoints[0].Lateral.CertFile != "":
 		return &console.Problem{Saw: m.path + " authenticates hosts by certificates of your own", Why: "an invitation carries only a secret",
 			Do: "give the other host the file, and a certificate of the same authority"}
@@ -223,6 +221,9 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 		if err := m.parse(); err != nil {
 			return false, err
 		}
+	}
+	if l = m.endpoint.Lateral; l.Standalone {
+		return false, &console.Problem{Saw: l.Where["Standalone"].String() + ": Standalone=true", Why: "the node would take no peer", Do: "remove that line"}
 	}
 	if len(secrets) == 0 { // first, so that no cache.ccf names a secret that is not there
 		err = m.writeSecret(v.Secret)

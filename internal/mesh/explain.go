@@ -35,8 +35,8 @@ func (l *link) askKnown(ctx context.Context, region string, keys []string) (map[
 	return out, nil
 }
 
-// writerName returns the name of the node whose versions have this node id, or "" if unknown.
-func (m *Mesh) writerName(node cache.NodeID) string {
+// WriterName returns the name of the node whose versions have this node id, or "" if unknown.
+func (m *Mesh) WriterName(node cache.NodeID) string {
 	if node == m.c.Node {
 		return m.c.Host + "/" + m.c.Service
 	}
@@ -81,7 +81,7 @@ func (m *Mesh) Explain(ctx context.Context, region, key string) []cache.Holding 
 	}
 	all.Wait()
 	for i := range out {
-		out[i].Writer = m.writerName(out[i].Stamp.Node)
+		out[i].Writer = m.WriterName(out[i].Stamp.Node)
 	}
 	return out
 }

@@ -61,7 +61,11 @@ func (m *Mesh) prove(ctx context.Context, conn net.Conn, head [len(Magic)]byte) 
 		return nil, unproven{err}
 	}
 	proven()
-	if _, err = io.ReadFull(safe, head[:]); err == nil && string(head[:]) != Magic {
+	_, err = io.ReadFull(safe, head[:])
+	if errors.Is(err, io.EOF) { // lateral join has tried the secret
+		err = errKnock
+	}
+	if err == nil && string(head[:]) != Magic {
 		err = fmt.Errorf("%w: under TLS it opens with % x", ErrProtocol, head)
 	}
 	if err != nil {
@@ -112,7 +116,7 @@ func (m *Mesh) readHello(in *input) (*hello, error) {
 	t, p, err := readFrame(in, nil)
 	switch {
 	case errors.Is(err, io.EOF):
-		return nil, errNoHello
+		return nil, errors.New("the peer closed the connection instead of saying hello")
 	case err != nil:
 		return nil, fmt.Errorf("hello: %w", err)
 	case t == frameGoaway:
@@ -210,8 +214,6 @@ func (m *Mesh) refused(conn net.Conn, err error) {
 // is open.
 var errKnock = errors.New("it was closed before anything was sent")
 
-var errNoHello = errors.New("the peer closed the connection instead of saying hello")
-
 // errCheck is a load balancer's HTTP health check, which is repeated every second.
 var errCheck = errors.New("it speaks HTTP, which the mesh port does not serve: check the port by TCP, or /readyz where that is served")
 
@@ -264,9 +266,6 @@ func (m *Mesh) welcome(ctx context.Context, conn net.Conn) (_ *link, e error) {
 	}
 	in := newInput(conn)
 	h, err := m.readHello(in)
-	if errors.Is(err, errNoHello) && conn != raw { // lateral join has tried the secret
-		return nil, errKnock
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -160,7 +160,7 @@ func (v *verifying) difference(key string, t []known, without []int) cache.Diffe
 	d := cache.Difference{KeyName: cache.NameKey(key), Raw: key}
 	for i, k := range t {
 		h := cache.Holding{Member: v.Members[i].Name, Own: i == 0, Known: k.of[key]}
-		h.Writer = v.m.writerName(h.Stamp.Node)
+		h.Writer = v.m.WriterName(h.Stamp.Node)
 		d.Held = append(d.Held, h)
 	}
 	for _, i := range without {

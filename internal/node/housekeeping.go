@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -49,8 +50,22 @@ func (m *memoryEngine) housekeep(now time.Time) {
 	m.refill()
 	m.warnFull()
 	m.logCollisions(now)
+	m.logFlush()
 	m.checkMode()
 	m.shrinkIfDue(now)
+}
+
+// logFlush leaves a trace on every node. In an ordered region the writer is the primary, whichever node had the client.
+func (m *memoryEngine) logFlush() {
+	flush := m.TakeFlush()
+	if flush == nil {
+		return
+	}
+	writer := ""
+	for _, e := range m.endpoints {
+		writer = cmp.Or(writer, e.mesh.WriterName(flush.Writer))
+	}
+	m.n.log.Info("region flushed", "region", m.Name(), "keys", flush.Keys, "written_by", cmp.Or(writer, flush.Writer.String()))
 }
 
 func (m *memoryEngine) shrinkIfDue(now time.Time) {

@@ -172,6 +172,8 @@ type Region struct {
 	evictedShared atomic.Bool // an element that peers may keep was evicted; Lacks clears it
 	resyncDue     atomic.Bool // replicas may differ; ResyncDue clears it
 
+	flush atomic.Pointer[Flush] // the last one, until TakeFlush
+
 	merger atomic.Pointer[Merger] // nil if there is none
 
 	partition atomic.Pointer[PartitionWatch] // nil unless sides are being merged

@@ -42,6 +42,9 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 		n = r.applyRangeTombstone(now, op, name, stamp)
 		r.mem.evict() // of tombstones
 		r.noteLateRemoval(c.Origin, n > 0)
+		if op == cache.RemoveAll && n > 0 {
+			r.flush.Store(&Flush{Keys: n, Writer: stamp.Node})
+		}
 	}
 	if foreign(c) {
 		r.count.received.Add(1)
@@ -53,6 +56,15 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 	r.notifyRemoved(c, op, name, stamp, n > 0)
 	return cache.Reply{Count: n, Found: n > 0, Stamp: stamp}
 }
+
+// A Flush has emptied a replicated region.
+type Flush struct {
+	Keys   int
+	Writer cache.NodeID
+}
+
+// TakeFlush returns the last flush since the previous call, or nil.
+func (r *Region) TakeFlush() *Flush { return r.flush.Swap(nil) }
 
 // admitRange reports whether a foreign removal of many is to be applied, and counts one that is
 // not. It advances the clock.

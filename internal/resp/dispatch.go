@@ -26,6 +26,9 @@ func (c *client) dispatch(args [][]byte) {
 	if runs && !cmd.Has(command.Executes) {
 		c.server.monitors.show(c, cmd, args)
 	}
+	if refusal == nil && cmd.Has(command.Flushes) {
+		c.server.log.Info("a client flushes", "command", cmd.Name, "client", c.String())
+	}
 	before := len(c.batch.pending)
 	c.route(row, args, refusal)
 	if !runs {

@@ -76,6 +76,7 @@ const (
 	Indirect                        // reads keys under names that it computes
 	Accumulates                     // counts or appends, so a repetition has a second effect
 	Stores                          // only stores strings, as a transaction that fills a cache does
+	Flushes                         // empties databases, so the log names its client
 	Linearizable                    // is never answered from the local copy of a forwarded region
 	DenyOOM                         // may need more memory, so it is refused at the limit; unlike in Redis, a move is not
 

@@ -19,9 +19,9 @@ var databaseCommands = []Command{
 		Summary: "any key"},
 	{Name: "DBSIZE", Arity: 1, Flags: ReadOnly | Slow, Run: runDBSize,
 		Summary: "how many keys this node holds in memory"},
-	{Name: "FLUSHDB", Arity: -1, Flags: Write | Atomic | Slow, Run: flush((*keyspace.Session).ClearDatabase),
+	{Name: "FLUSHDB", Arity: -1, Flags: Write | Atomic | Slow | Flushes, Run: flush((*keyspace.Session).ClearDatabase),
 		Usage: "[ASYNC|SYNC]", Summary: "clears the region that the database is mapped to, everywhere; keys with a mapped prefix stay"},
-	{Name: "FLUSHALL", Arity: -1, Flags: Write | Atomic | Slow | OtherDatabases, Run: flush((*keyspace.Session).ClearAll),
+	{Name: "FLUSHALL", Arity: -1, Flags: Write | Atomic | Slow | OtherDatabases | Flushes, Run: flush((*keyspace.Session).ClearAll),
 		Usage: "[ASYNC|SYNC]", Summary: "clears all mapped regions, everywhere"},
 }
 

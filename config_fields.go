@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lateral
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral/ccf"
+	"lateral/internal/invitation"
+)
+
+// The fields of Config become keys of a cache.ccf, so that both have the same rules and defaults.
+
+func (c *Config) hasCluster() bool {
+	return c.Join+c.Cluster+c.Secret+c.Listen != "" || len(c.Peers) > 0
+}
+
+// settings returns nil if the node is to read Files by itself.
+func (c *Config) settings() (*ccf.Config, error) {
+	if !c.hasCluster() && len(c.Regions) == 0 {
+		return c.CCF, nil
+	}
+	if c.CCF != nil {
+		return nil, errors.New("lateral: Config.CCF cannot be combined with Regions, Join, Cluster, Secret, Peers or Listen")
+	}
+	keys, err := c.clusterKeys()
+	if err != nil {
+		return nil, err
+	}
+	for i, r := range c.Regions {
+		if err := r.check(c.Regions[:i]); err != nil {
+			return nil, fmt.Errorf("lateral: Config.Regions[%d]: %w", i, err)
+		}
+		maps.Copy(keys, r.keys())
+	}
+	if len(c.Files) > 0 {
+		return ccf.Options{Overrides: keys}.Load(c.Files...)
+	}
+	if !c.hasCluster() {
+		keys[invitation.Endpoint+"Standalone"] = "true"
+	}
+	defaults := fmt.Sprintf("jcs.default.cacheattributes.Mode=ordered\njcs.default.cacheattributes.Persist=%t\n", c.StateDir != "")
+	settings, err := ccf.Options{Overrides: keys}.Parse(ccf.Source{Name: "lateral.Config", Data: []byte(defaults)})
+	if err != nil {
+		return nil, err
+	}
+	settings.Files = []string{}
+	for i, r := range settings.Regions { // a Redis database has the capacity that it has in lateral run
+		_, limited := keys[regionKey(r.Name, "MaxObjects")]
+		if strings.HasPrefix(r.Name, ccf.DatabasePrefix) && !limited {
+			settings.Regions[i].MaxObjects = settings.DatabaseRegion().MaxObjects
+		}
+	}
+	return settings, nil
+}
+
+func (c *Config) clusterKeys() (map[string]string, error) {
+	keys := map[string]string{}
+	if c.Join != "" {
+		if c.Cluster+c.Secret != "" {
+			return nil, errors.New("lateral: Config.Join has the cluster's name and secret; leave Cluster and Secret empty")
+		}
+		v, err := invitation.Parse(c.Join)
+		if err != nil {
+			return nil, fmt.Errorf("lateral: Config.Join: %w", err)
+		}
+		keys = v.Overrides()
+	}
+	set := func(name, value string) {
+		if value != "" {
+			keys[invitation.Endpoint+name] = value
+		}
+	}
+	set("ClusterName", c.Cluster)
+	set("ClusterSecret", c.Secret)
+	set("TcpServers", strings.Join(c.Peers, ","))
+	if c.Listen != "" {
+		host, port, err := net.SplitHostPort(c.Listen)
+		if err != nil {
+			return nil, fmt.Errorf("lateral: Config.Listen: %w; write :7462, or HOST:PORT", err)
+		}
+		set("TcpListenerHost", host)
+		set("TcpListenerPort", port)
+	}
+	return keys, nil
+}
+
+func (r RegionConfig) check(earlier []RegionConfig) error {
+	switch {
+	case r.Name == "":
+		return errors.New("it has no Name")
+	case strings.Contains(r.Name, "attributes"):
+		return fmt.Errorf(`the name %q contains "attributes", which no region's may`, r.Name)
+	case slices.ContainsFunc(earlier, func(e RegionConfig) bool { return e.Name == r.Name }):
+		return fmt.Errorf("%s is there twice", r.Name)
+	case r.MaxObjects < 0, r.MaxBytes < 0, r.MaxLife < 0, r.MaxIdle < 0:
+		return fmt.Errorf("%s has a negative limit; 0 is the default", r.Name)
+	case r.MaxLife%time.Second != 0, r.MaxIdle%time.Second != 0:
+		return fmt.Errorf("the lifetimes of %s are not whole seconds; write 30 * time.Second, for example", r.Name)
+	}
+	return nil
+}
+
+func regionKey(region, attribute string) string {
+	return "jcs.region." + region + ".cacheattributes." + attribute
+}
+
+func (r RegionConfig) keys() map[string]string {
+	keys := map[string]string{regionKey(r.Name, "Mode"): cmp.Or(r.Mode, ccf.ModeOrdered)}
+	set := func(key string, value int64) {
+		if value != 0 {
+			keys[key] = strconv.FormatInt(value, 10)
+		}
+	}
+	set(regionKey(r.Name, "MaxObjects"), int64(r.MaxObjects))
+	set(regionKey(r.Name, "MaxBytes"), r.MaxBytes)
+	set("jcs.region."+r.Name+".elementattributes.MaxLifeSeconds", int64(r.MaxLife/time.Second))
+	set("jcs.region."+r.Name+".elementattributes.IdleTime", int64(r.MaxIdle/time.Second))
+	return keys
+}
