@@ -34,7 +34,7 @@ type Config struct {
 
 	Join    string   // an invitation from lateral invite, which has a cluster's name, secret and address
 	Cluster string   // only nodes with the same name link; "" is "default"
-	Secret  string   // the text of a file from lateral keygen; without one, anyone who reaches the port can join
+	Secret  string   // the text of a file from lateral keygen; without one, any host that reaches the port can join
 	Peers   []string // host or host:port; one leads to the others. Without any, multicast finds them
 	Listen  string   // the address for peers; "" is ":7462", or the port of the invitation
 

@@ -39,13 +39,14 @@ type memberFlags struct {
 // A member is the files by which this host belongs to a cluster, and the node that uses them.
 type member struct {
 	inspect.Locator
-	path       string       // the cache.ccf, which may not exist yet
-	sources    []ccf.Source // its text first
-	endpoint   ccf.Auxiliary
-	customized bool // it has settings that the file of lateral join would lack
-	packaged   bool // it is that of lateral.service
-	named      bool // --config has chosen it
-	meshPort   int  // 0: that of the file
+	path        string       // the cache.ccf, which may not exist yet
+	sources     []ccf.Source // its text first
+	endpoint    ccf.Auxiliary
+	customized  bool // it has settings that the file of lateral join would lack
+	impliesMode bool // it has short keys only, which apply beside full ones only with a Mode
+	packaged    bool // it is that of lateral.service
+	named       bool // --config has chosen it
+	meshPort    int  // 0: that of the file
 
 	node   *web.Client // nil if none runs
 	status cache.Status
@@ -94,8 +95,8 @@ func (f *memberFlags) openMember(ctx context.Context) (*member, error) {
 // files returns those that the node reads, or the one that it will read.
 func (f *memberFlags) files() ([]string, error) {
 	dir := f.Config
-	switch info, err := os.Stat(dir); {
-	case dir != "" && (err == nil && !info.IsDir() || err != nil && strings.HasSuffix(dir, ".ccf")):
+	switch {
+	case isFileName(dir):
 		return []string{dir}, nil
 	case dir != "":
 	case packageInstalled() && os.Geteuid() == 0:
@@ -111,6 +112,15 @@ func (f *memberFlags) files() ([]string, error) {
 		return files, nil
 	}
 	return []string{filepath.Join(dir, "cache.ccf")}, nil
+}
+
+// isFileName goes by the suffix for a path that does not exist yet.
+func isFileName(path string) bool {
+	info, err := os.Stat(path)
+	if err != nil {
+		return strings.HasSuffix(path, ".ccf")
+	}
+	return !info.IsDir()
 }
 
 // hasOwnSettings reports whether a file sets more than invite and join do, apart from its endpoint.
@@ -140,6 +150,7 @@ func (m *member) parse() error {
 			Do: "give the other host the file, and a certificate of the same authority"}
 	}
 	m.endpoint = endpoints[0]
+	m.impliesMode = c.Default.Mode != "" && c.Position("", "Mode").Line == 0
 	return nil
 }
 
@@ -184,7 +195,7 @@ func (m *member) accepts(v invitation.Invitation) (already bool, err error) {
 		return false, err
 	}
 	name, shared := m.clusterName(), slices.Contains(secrets, v.Secret)
-	if name != "" && name != v.Cluster || len(secrets) > 0 && !shared {
+	if (name != "" && name != v.Cluster) || (len(secrets) > 0 && !shared) {
 		return false, &console.Problem{Saw: fmt.Sprintf("this host has the name or secret of another cluster, %s", cmp.Or(name, "in "+m.secretPath())),
 			Why: "nothing was changed, since the hosts of that one would lose this one",
 			Do:  fmt.Sprintf("to move it, stop its node, remove %s and %s, and paste the line again", m.path, m.secretPath())}
@@ -215,6 +226,9 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 	if err != nil {
 		return false, err
 	}
+	if lines != "" && m.impliesMode {
+		lines = "Mode=ordered\n" + lines
+	}
 	if lines != "" {
 		text, _ := textenc.Decode(m.sources[0].Data)
 		m.sources[0].Data = slices.Concat(bytes.TrimRight(text, "\r\n"), []byte("\n\n# The cluster of this host. \"lateral invite\" prints the line that adds another.\n"+lines))
@@ -222,7 +236,7 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 			return false, err
 		}
 	}
-	if l = m.endpoint.Lateral; l.Standalone {
+	if l := m.endpoint.Lateral; l.Standalone {
 		return false, &console.Problem{Saw: l.Where["Standalone"].String() + ": Standalone=true", Why: "the node would take no peer", Do: "remove that line"}
 	}
 	if len(secrets) == 0 { // first, so that no cache.ccf names a secret that is not there

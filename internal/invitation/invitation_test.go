@@ -34,13 +34,13 @@ func TestDamageIsNamedWithoutTheSecret(t *testing.T) {
 	v := New("shop", []string{"10.0.0.1:7462"})
 	line, key := v.Text(), v.Secret.Text()
 	damaged := map[string]string{
-		"10.0.0.1": "no invitation",
-		strings.Replace(line, key, key[1:], 1):               "secret",
-		strings.Replace(line, "shop", "%24%7BHOME%7D", 1):    "name",
-		strings.Replace(line, "shop", "a%0Ab", 1):            "name",
-		strings.Replace(line, "10.0.0.1", "0.0.0.0", 1):      "HOST:PORT",
-		line + strings.Repeat(",10.0.0.2:1", MaxAddresses):   "more than",
-		line + strings.Repeat(" ", maxText):                  "more than",
+		"10.0.0.1":                             "no invitation",
+		strings.Replace(line, key, key[1:], 1): "secret",
+		strings.Replace(line, "shop", "%24%7BHOME%7D", 1):  "name",
+		strings.Replace(line, "shop", "a%0Ab", 1):          "name",
+		strings.Replace(line, "10.0.0.1", "0.0.0.0", 1):    "HOST:PORT",
+		line + strings.Repeat(",10.0.0.2:1", MaxAddresses): "more than",
+		line + strings.Repeat(" ", maxText):                "more than",
 	}
 	for end := len(scheme); end <= strings.LastIndex(line, ":")+1; end++ {
 		damaged[line[:end]] = "cut off"

@@ -153,7 +153,7 @@ func (e *endpoint) startMembership() membership {
 // keepMembership records the peers, and looks for those of an invited node, until ctx ends.
 func (e *endpoint) keepMembership(ctx context.Context) {
 	records := e.isFirst() && e.n.recordsMembership()
-	if e.c.Standalone || !records && len(e.c.InvitedBy) == 0 {
+	if e.c.Standalone || (!records && len(e.c.InvitedBy) == 0) {
 		return
 	}
 	m := e.startMembership()

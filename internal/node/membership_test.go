@@ -38,7 +38,9 @@ func (s *site) invitedBy(host int) string {
 	return invitation.Invitation{Cluster: "shop", Secret: s.secret, Addresses: []string{hostAddr(host).String() + ":7462"}}.Text()
 }
 
-func (s *site) founding() string { return invitation.Invitation{Cluster: "shop", Secret: s.secret}.Text() }
+func (s *site) founding() string {
+	return invitation.Invitation{Cluster: "shop", Secret: s.secret}.Text()
+}
 
 func (s *site) open(host int, join string) (*lateral.Node, error) {
 	name := fmt.Sprint(host)

@@ -84,7 +84,7 @@ func (o *Options) Resolve() (*Plan, error) {
 		p.Config.PersistByDefault()
 	}
 	p.MaxMemory, p.MemorySource, err = memoryBounds(host.MemoryBounds()).choose(o.MaxMemory, p.Config)
-	if err != nil || len(o.Resp) == 0 && !p.Server {
+	if err != nil || (len(o.Resp) == 0 && !p.Server) {
 		return p, err
 	}
 	p.databases, err = planDatabases(p.Config, o.RespMap)
