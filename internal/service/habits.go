@@ -5,6 +5,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"net"
@@ -237,9 +238,15 @@ func (v *service) logHabits() error {
 	return nil
 }
 
-// finishHabits checks what depends on the ccf files, and adds the findings about flags and redis.conf to theirs.
+// finishHabits adds the findings about flags and redis.conf to those of the ccf files.
 func (o *Options) finishHabits(p *Plan) error {
-	p.Config.Findings = append(p.Config.Findings, o.findings...)
+	err := o.checkBesideCCF(p)
+	refusals, _ := errors.AsType[ccf.Errors](err)
+	p.Config.Findings = slices.Concat(p.Config.Findings, o.findings, refusals)
+	return err
+}
+
+func (o *Options) checkBesideCCF(p *Plan) error {
 	for _, path := range p.Files {
 		ofRedis, err := redisconf.Recognize(path)
 		if err != nil {

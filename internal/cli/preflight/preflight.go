@@ -19,6 +19,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/ccffiles"
 	"lateral/internal/inspect"
+	"lateral/internal/redisconf"
 	"lateral/internal/service"
 	"lateral/web"
 )
@@ -101,7 +102,7 @@ func (f Finder) Named(paths []string, more ...ccffiles.Set) ([]Service, error) {
 	for _, set := range sets {
 		dir := filepath.Dir(set.Files[0])
 		u, ok := unitIn(dir)
-		if ok && len(set.Files) == len(ccffiles.In(dir)) {
+		if ok && len(set.Files) == len(ccffiles.In(dir)) && !slices.ContainsFunc(set.Files, hasRedisLines) {
 			list = append(list, f.unit(u))
 		} else {
 			list = append(list, f.files(set))
@@ -158,7 +159,30 @@ func (f Finder) Stopped(running []Service) []Service {
 	})
 }
 
+func hasRedisLines(path string) bool {
+	is, err := redisconf.Recognize(path)
+	return is || err != nil
+}
+
+// server returns the service of files among which is a redis.conf, which stands for flags.
+func (f Finder) server(set ccffiles.Set) Service {
+	s := start{origin: set.Files[slices.IndexFunc(set.Files, hasRedisLines)], env: variables(os.Environ())}
+	for _, path := range set.Files {
+		s.args = append(s.args, "--config="+path)
+	}
+	v := f.resolve(s)
+	for _, path := range set.Files {
+		if !slices.Contains(v.Files, path) {
+			v.Files = append(v.Files, path)
+		}
+	}
+	return v
+}
+
 func (f Finder) files(set ccffiles.Set) Service {
+	if slices.ContainsFunc(set.Files, hasRedisLines) {
+		return f.server(set)
+	}
 	c, _ := f.Load(set.Files...) // its errors are among the findings of ccf.CheckHost
 	return Service{Service: ccf.Service{Name: set.Service, Config: c}, Files: set.Files}
 }
