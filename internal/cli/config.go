@@ -14,6 +14,7 @@ import (
 	"lateral/internal/ccffiles"
 	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
+	"lateral/internal/redisconf"
 	"lateral/secret"
 )
 
@@ -201,6 +202,11 @@ func (c *showCmd) Run(_ context.Context, s *console.Streams) error {
 	files, err := ccffiles.Expand(c.Paths)
 	if err != nil {
 		return err
+	}
+	for _, path := range files {
+		if ofRedis, _ := redisconf.Recognize(path); ofRedis {
+			return &console.Problem{Saw: path + " is a redis.conf, which has no keys to show", Do: "lateral config check " + path + " says which lines count"}
+		}
 	}
 	cfg, err := c.Load(files...)
 	list := []ccf.Setting{}

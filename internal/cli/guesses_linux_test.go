@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+)
+
+// A guess is what a Redis user types without having read the manual.
+type guess struct {
+	start string // a shell command that goes on running; "" is none
+	ask   string // one that is repeated until it prints want
+	want  string
+}
+
+const (
+	ping       = "redis-cli PING"
+	ccfOfPeers = "printf 'jcs.default.cacheattributes.Mode=ordered\\nTcpServers=${PEERS}\\n' > cache.ccf; "
+)
+
+var guesses = []guess{
+	{"", "lateral", `\A.*Redis`},
+	{"", "lateral --help", `(?s)\A[^\n]*Redis.*Start and stop:.*Watch a cluster:`},
+	{"", "lateral -v", `^lateral \d`},
+	{"lateral run", ping, "PONG"},
+	{"lateral run --resp :6379", ping + "; ss -ltnH", `PONG\n.* 127.0.0.1:6379 .*\n\z`},
+	{"lateral run --resp :6379 --requirepass x", "redis-cli -h 10.77.0.1 -a x PING", "PONG"},
+	{"lateral init; lateral run --service web", ping + "; lateral loglevel", "PONG\nweb"},
+	{"lateral init; lateral run --config cache.ccf", ping, "PONG"},
+	{"lateral init; mv cache.ccf my.ccf; lateral run my.ccf", ping + "; lateral stats --json", `(?s)PONG.*my\.ccf`},
+	{"lateral run --port 6380 --maxmemory 256mb --requirepass x", "redis-cli -p 6380 -a x CONFIG GET maxmemory", "268435456"},
+	{"lateral run --bind '*' -::1 --requirepass x", "ss -ltnH4; ss -ltnH6", `\A.* 0.0.0.0:6379 .*\n.* \[::1\]:6379 .*\n\z`},
+	{"", "lateral run --join 10.77.0.2", "lateral invite"},
+	{"printf 'port 6380\\nrequirepass x\\n' > redis.conf; lateral run --config redis.conf", "redis-cli -p 6380 PING", "NOAUTH"},
+	{"", "printf 'hz 5\\n' > redis.conf; lateral config check redis.conf", "without effect here: hz"},
+	{fmt.Sprintf("lateral init; mv cache.ccf my.ccf; %s=web %s=my.ccf %s=6380 lateral run", variableOf("service"), variableOf("config"), variableOf("resp")),
+		"redis-cli -p 6380 PING; lateral stats --service web --json", `(?s)PONG.*my\.ccf`},
+	{"", ccfOfPeers + "PEERS=10.77.0.2:7462 lateral config show cache.ccf", `TcpServers.*10\.77\.0\.2:7462`},
+	{"lateral run --resp 6380", "redis-cli -p 6380 PING", "PONG"},
+	{"lateral run --resp redis://127.0.0.1:6379", ping, "PONG"},
+	{"redis-server --save ''", ping + " && lateral run --resp 127.0.0.1:6379", `(?s)held by pid \d+ \(redis-server\).*--port`},
+	{`sh -c "$(lateral init 2>&1 | grep -o 'lateral run[^;,#]*' | head -1 | sed 's/   .*//')"`, ping + "; grep -c Redis cache.ccf; grep -c exact cache.ccf", `PONG\n[1-9]\d*\n[1-9]`},
+	{"lateral demo", ping, "PONG"},
+	{"lateral run", "lateral stop && " + ping, `(?s)stopped lateral.*refused`},
+	{"lateral run", "timeout 1 lateral dashboard", `http://127\.0\.0\.1:\d+`},
+	{"lateral run", "timeout 1 lateral ui", `http://127\.0\.0\.1:\d+`},
+	{"lateral run", "redis-cli CONFIG SET maxmemory 256mb; redis-cli SAVE; timeout 1 redis-cli MONITOR", `\AOK\nOK\nOK\n`},
+	{"lateral run", "redis-cli SHUTDOWN", "lateral stop"},
+}
+
+// TestGuesses runs each on a host of its own, where port 6379 is free.
+func TestGuesses(t *testing.T) {
+	lab.Long(t)
+	for _, tool := range []string{"redis-cli", "redis-server", "ss"} {
+		if _, err := exec.LookPath(tool); err != nil {
+			lab.Missing(t, "needs "+tool)
+		}
+	}
+	for i, g := range guesses {
+		t.Run(fmt.Sprint(i), g.try)
+	}
+}
+
+func (g guess) try(t *testing.T) {
+	h := lab.New(t, lab.Options{Hosts: 1, Route: netip.MustParsePrefix("224.0.0.0/4")}).Hosts[0]
+	env := append(os.Environ(), "HOME="+h.Dir, "TMPDIR="+h.Dir, "XDG_CONFIG_HOME=", "XDG_STATE_HOME=",
+		"LATERAL_RUNTIME_DIR="+filepath.Join(h.Dir, "run"))
+	if g.start != "" {
+		// The last command takes the place of the shell, so that it ends with the test.
+		last := strings.LastIndex(g.start, "; ") + 1
+		cmd := exec.Command("sh", "-c", g.start[:last]+" exec env "+g.start[last:])
+		cmd.Dir, cmd.Env = h.Dir, env
+		if _, err := h.StartCmd(cmd); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := regexp.MustCompile("(?m)" + g.want)
+	lab.Eventually(t, lab.Patience, func() error {
+		cmd := h.Command("timeout", "20", "sh", "-c", g.ask)
+		cmd.Env = env
+		out, _ := cmd.CombinedOutput()
+		if !want.Match(out) {
+			return fmt.Errorf("after %q, %q printed:\n%s", g.start, g.ask, out)
+		}
+		return nil
+	})
+}
