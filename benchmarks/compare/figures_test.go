@@ -126,6 +126,11 @@ func TestMerge(t *testing.T) {
 	if got := fmt.Sprint(r.Figures); err != nil || len(r.Notes) != 1 || got != "map[get1:map[jcs13:[1] lateral:[5]] join:map[lateral:[4]]]" {
 		t.Errorf("figures %s, notes %q, error %v", got, r.Notes, err)
 	}
+	newer.Machine = "another"
+	err = r.merge(newer)
+	if err != nil || len(r.Notes) != 1 || !strings.HasSuffix(r.Notes[0], " on another") {
+		t.Errorf("the same command on another machine: notes %q, error %v", r.Notes, err)
+	}
 }
 
 func TestWriteFiles(t *testing.T) {

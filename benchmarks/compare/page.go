@@ -68,12 +68,12 @@ func (r *report) merge(newer *report) error {
 		maps.Copy(r.Figures[id], byEngine)
 	}
 	note := fmt.Sprintf("the figures of `%s` are from a separate run", newer.Command)
+	// The run has replaced the figures of an earlier one with the same command, on whichever machine.
+	r.Notes = slices.DeleteFunc(r.Notes, func(n string) bool { return strings.HasPrefix(n, note) })
 	if newer.Machine != r.Machine {
 		note += " on " + newer.Machine
 	}
-	if !slices.Contains(r.Notes, note) {
-		r.Notes = append(r.Notes, note)
-	}
+	r.Notes = append(r.Notes, note)
 	return nil
 }
 

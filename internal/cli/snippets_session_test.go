@@ -50,8 +50,14 @@ func runSession(t *testing.T, session []block) {
 		}
 	}
 	for _, b := range session {
-		if _, err := exec.LookPath("redis-cli"); err != nil && strings.Contains(b.text, "redis-cli ") {
-			lab.Missing(t, "needs redis-cli")
+		needed := map[string]bool{
+			"redis-cli": b.isDialogue() || strings.Contains(b.text, "redis-cli "),
+			"curl":      strings.Contains(b.text, "curl "),
+		}
+		for tool, is := range needed {
+			if _, err := exec.LookPath(tool); err != nil && is {
+				lab.Missing(t, "needs "+tool)
+			}
 		}
 	}
 	self, err := os.Executable()
@@ -69,6 +75,13 @@ func runSession(t *testing.T, session []block) {
 	for _, b := range session {
 		if b.says != "" {
 			script.WriteString("set -e\n" + b.says + "\nset +e\n")
+		}
+		if b.isDialogue() {
+			for _, turn := range b.turns() {
+				steps = append(steps, turn.console(b))
+				script.WriteString("printf '\\001'\n" + turn.shell() + "\n")
+			}
+			continue
 		}
 		if b.lang == "sh" {
 			steps = append(steps, b)
@@ -88,7 +101,8 @@ func runSession(t *testing.T, session []block) {
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--mount", "--pid", "--mount-proc", "--uts", "--fork", "--kill-child", "--propagation", "private", "bash", "-c", script.String())
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "HOME="+dir, "PATH="+bin+":"+os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0", "LC_ALL=C.UTF-8",
-		"LATERAL_RUNTIME_DIR=", "XDG_RUNTIME_DIR=", "XDG_STATE_HOME=", "STATE_DIRECTORY=", "CHECKOUT="+root)
+		"LATERAL_RUNTIME_DIR=", "XDG_RUNTIME_DIR=", "XDG_STATE_HOME=", "STATE_DIRECTORY=", "CHECKOUT="+root,
+		"XDG_CONFIG_HOME=", "CONFIGURATION_DIRECTORY="+filepath.Join(dir, "etc")) // not the files of an installed node
 	cmd.WaitDelay = 10 * time.Second
 	out, err := cmd.CombinedOutput()
 	if exit := cmd.ProcessState; exit != nil && (exit.ExitCode() == 9 || strings.HasPrefix(string(out), "unshare:")) {

@@ -30,7 +30,8 @@ package cli
 //	properties  a cache.ccf, whole or in part (a part has no jcs.default): no error, no warning
 //	json        is JSON
 //	text        is to be looked at, or with <!-- doctor: TRAP --> above it what
-//	            the doctor says of a trap: test/doctor compares
+//	            the doctor says of a trap: test/doctor compares. With
+//	            <!-- session --> it is a dialogue with two hosts: snippets_dialogue_test.go
 //
 // With <!-- client: NAME --> above it a block of any language is one that the
 // tests of clients use word for word.
@@ -201,6 +202,9 @@ func (b block) judge() error {
 		}
 	default:
 		return fmt.Errorf("the comment above says %q; write one of: run, session, script: NAME, not run: why, given, doctor: TRAP, client: NAME", b.mark)
+	}
+	if b.isDialogue() {
+		return b.judgeDialogue()
 	}
 	if (b.mark == "run" || b.mark == "session") && b.lang != "sh" && b.lang != "console" {
 		return fmt.Errorf("only sh and console run by themselves")

@@ -26,6 +26,25 @@
 // 48 bits of an id are the Addr of the process that made it. With a Disk the next process resumes
 // the state and claims the id; messages then name the process, and beacons say which id it holds.
 //
+// A restarted process votes only when the others have accepted it. They accept one process for each
+// member, and none with older files than they have seen. Behind a partition a clone looks like a restart,
+// so a member with another host name, state directory or IP address waits until the original can have no
+// majority. Two clones cannot be recognised: one that has the original's address too and is cut off from
+// it, and one of the only voter that starts without reaching it.
+//
+// Without a Disk, a restarted service finds its former id in SERVICE.ids and confirms that it has ended,
+// so the survivor of exactly two voters goes on with its own copy, if Founders is unset or 2. The names
+// of the last group are in SERVICE.members; a service without Persist that cannot write to its state
+// directory keeps that file in the runtime directory, and warns. A firewall that rejects connections
+// hides listed peers from a founder.
+//
+// At most one witness votes. It keeps the last 4 to 8 MiB of the log, and more for a voter that lags.
+// When all other members have restarted without a Disk, the state starts empty.
+//
+// A member that could not read the leader's log stays outside, and asks for an upgrade. One of a release
+// without versions sends and gets its copy in one piece. When one of a release without a Disk joins
+// members that have resumed from their files, the leader forms the group again and sends each a new copy.
+//
 // # The group's clock
 //
 // Each entry has a time. A leader continues from the last entry of its predecessor by its own

@@ -27,4 +27,5 @@
 // The source continues from its own backlog. If it has overrun that, it is evidently still in use, and
 // everything is copied again. If it has another history, as after a restart, the import ends: applications
 // may have moved to the target, and an empty source must not clear that.
+// With --merge nothing may be cleared, so an overrun, FLUSHDB and FLUSHALL end the import too.
 package importer

@@ -65,6 +65,22 @@
 // and Make converts back; Text and Parse do the same for texts; Tree prints any value for
 // people.
 //
+// Nested dates and byte[] (base64) in JSON are written back as Strings, and a map with other keys than
+// Strings reads as an array of pairs. JSON input is limited to 16 MiB, 131,072 values and depth 64,
+// without duplicate keys or set members. A value with a text that would be far larger than its stream
+// reads as the stream. A String key that looks like the name of another type is named java:String:…, and
+// names over 64 KiB are not visible to Redis clients.
+//
+// # Faults of JCS that Lateral works around
+//
+//   - All generations lose messages that arrive before their regions exist, so messages are delayed for 2
+//     s after each dial.
+//   - JCS 1.3 cannot list keys before 1.3.3.
+//   - JCS 2 may refer to any object that it has ever sent. Lateral keeps 64 MiB of them.
+//   - JCS 3.2.1 abandons a link if a write blocks for 1 s, so Lateral reads up to 64 MiB ahead.
+//   - The listener of JCS 3.2.1 and 4 dies on bytes of another protocol, so unknown addresses are probed
+//     with a harmless message of JCS 3.
+//
 // # Versions
 //
 // JCS has no versions: the last change to arrive wins. In Lateral, the version of an element

@@ -150,6 +150,25 @@
 // so, and waits for a loaded peer that does not (handover.go). One goroutine, the supervisor, draws
 // these conclusions and keeps each peer's report current (supervise.go).
 //
+// Two hosts that lag only with each other, and keep up with a third, may both go on as if their link were
+// down; until that is clear, after about a second, one of them holds its clients. A host that knew itself
+// to be the sick one, and then loses all links, holds them for LinkTimeout. Where Java nodes are spoken
+// to, an address that accepts a connection and is silent for 2.3 s counts as one of them, and delays no
+// start further.
+//
+// # Membership
+//
+// A member is one run of a process, not an address: members may share an address (NAT, load balancer) or
+// pass it on. Configured addresses are dialled again every 10 s, in case they lead to further members.
+//
+// A member leaves by a clean shutdown, by lateral forget, or when its successor connects. A successor has
+// the same port in the same network namespace, or the same host and service name while the old addresses
+// refuse connections or lead elsewhere. A crashed node without a listener (Receive=false) has no
+// recognizable successor.
+//
+// A live member that was removed by mistake rejoins by itself. It keeps its unreplicated writes and
+// clears its invalidated regions. Invalidations that it made in between are lost.
+//
 // # Ordered regions
 //
 // Frames of version 8. Package order chooses a primary, and order.go lends it the links. A removal
@@ -320,6 +339,10 @@
 // Frame types and JSON fields are only ever added, and unknown fields are ignored. A frame
 // type that version 1 does not have is sent only to peers whose hello has a version that
 // includes it. The version rises with every such addition.
+//
+// Version 7 has collections, and version 8 all that the sections above assign to it, the settings in the
+// hello, and lifetimes of fields and consumer groups, which are withheld from peers with a lower version
+// (compat.go).
 //
 // # Example
 //

@@ -43,6 +43,24 @@
 // member has: a request has either left its mark, or had no effect and is sent again (calls.go). A
 // comparison brings no marks, so after one the requests are in doubt.
 //
+// # Limits
+//
+//   - A request that cannot be forwarded makes its own node the primary: one that also needs a region of
+//     another mode or its connection (such as INFO in MULTI, or a script whose result the client caches),
+//     one that waits for a remote tier, one from a node with another map of databases, and one of more
+//     than 16 MiB.
+//   - SCRIPT and CLIENT PAUSE concern one node, so SCRIPT KILL does not reach a script that was
+//     forwarded. PUBLISH in a forwarded transaction or script answers with the number of subscribers on
+//     the primary.
+//   - If the primary is lost while a node is loading or left out, reads may wait, and the outcome of
+//     writes under way may be unknown. A slow primary may hold a node's reads back briefly. A node that
+//     starts takes the role only when it is loaded.
+//   - When the primary changes, the blocked clients of each other node keep their order, but the nodes
+//     come in any order.
+//   - All ordered regions of a node share one endpoint, which must send and receive.
+//   - A node with protocol 7 or less, or with Mode=replicate, replicates the region but writes on its
+//     own, as does a Java node. For the first two, lateral mesh reports that there is no single order.
+//
 // # Messages
 //
 // A message begins with its kind. Numbers are uvarints, and a text is its length and its bytes.

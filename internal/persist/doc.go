@@ -21,6 +21,20 @@
 // damage, and of a snapshot all blocks that are intact. The files are then moved to a directory of their own, once
 // a new snapshot has what was read (load.go).
 //
+// # Corner cases
+//
+//   - A transaction reaches a node's files whole or not at all. The other nodes of a replicated region
+//     get it change by change, so a part of it can be left while its own node is missing; in an ordered
+//     region that takes a failure during a merge.
+//   - A node cannot know whether a key that it has evicted was deleted afterwards, so a host that returns
+//     may lose such keys. If only a small node without Persist has filled a host, a returning host can
+//     undo its deletions.
+//   - Deleting a hash also takes the fields that a separated host has added. Old files can undo the
+//     deletion of a key that a Java or send-only node wrote.
+//   - Nodes with protocol 7 or less cannot refuse what they have deleted. A node that starts beside one
+//     that has deleted anything fetches the region from it.
+//   - A local region keeps the times of reads, for IdleTime, only at a clean stop.
+//
 // # Format, version 1
 //
 // Numbers are big-endian, checksums CRC-32C, and a text is its length (uvarint) and its bytes. A file begins with

@@ -26,4 +26,24 @@
 // begins with a random salt of its file and its number. A bad record is a torn tail if no later
 // beginning follows it in the last log. Anything else is damage: the files get the suffix
 // ".damaged", and are never removed.
+//
+// # Why goleveldb's journal
+//
+// The files have to be checksummed, outlast a torn write, and run on the simulated disk of the tests.
+// Each candidate was built into a program that has etcd's raft, bbolt and net/http already, and wrote 500
+// synced records of 4 KiB. All took 0.25 to 0.45 ms a record on a busy machine, as did a plain file, so
+// speed did not decide.
+//
+//	library                          adds                checksums              torn tail        own file system
+//	etcd wal 3.7.5                   5.7 MB, 22 modules  yes                    repairs it       no
+//	pebble record 2.1.7              4.1 MB, 20 modules  yes                    reports it       yes
+//	hashicorp/raft-wal 0.4.0         0.4 MB, 16 modules  read only at the tail  cuts it off      yes
+//	tidwall/wal 1.2.1                0.2 MB, 5 modules   no                     refuses to open  no
+//	bbolt 1.5.0                      0.3 MB              not of data            has none         no
+//	goleveldb journal 1.0.0 (2019)   25 kB, 1 module     yes                    reports it       yes
+//
+// The first two, which are best kept, also link Prometheus's client, which package lateral must not bring
+// into a program. goleveldb is the only other that meets the three needs. Its last release is old; the
+// part in use is one file, for LevelDB's fixed log format, which pebble's record reads too. Only
+// records.go imports it.
 package raftlog

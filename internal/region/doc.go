@@ -53,6 +53,10 @@
 // A peer's put that a dependent write of this node has missed is counted as a collision
 // (collisions.go). An ordered region has none, except between the sides of a partition (partition.go).
 //
+// A node remembers up to 128 dependent writes for each shard, and logs up to 16 prefixes of a region. It
+// counts increments of a string, field or score; conditional writes; pops and moves; and appends, which
+// include XADD, SETBIT and PFADD.
+//
 // Patch changes some bytes in place, and holds back the versions of a long value from the log
 // (patch.go). A change of many members is merged before the shard is locked (plan.go).
 //
@@ -64,6 +68,36 @@
 // A write that gets into the log takes its stamp between Begin and End of the clock, so that no
 // time counts as settled while a change up to it is missing there.
 //
+// # Corner cases of merging
+//
+//   - If the later of two concurrent writes expires before any peer has it, the earlier remains. Idle
+//     time is judged by each node. Setting a clock back extends no lifetime, and versions more than a
+//     minute ahead are rejected.
+//   - Eternal elements are renewed in the background. They end after 90 days while a member is
+//     unreachable, or if the region has two endpoints. Such a region also keeps every tombstone for its
+//     longest lifetime, plus 2 %.
+//   - Tombstones evict no elements. At their limit the oldest is dropped, and a peer that returns with
+//     older data is asked to delete what is gone here.
+//   - A removal of a hash takes concurrently written fields too; HDEL takes only fields that its node has
+//     received. A hash that expires on one side of a partition is removed on both, with all fields
+//     written meanwhile. Clearing a region can spare older fields of a small hash that is written
+//     elsewhere at that moment.
+//   - The lifetime of a field belongs to the value that it was set for, and of two lifetimes the later
+//     wins. A field returns if another node has prolonged it in time. A concurrent HINCRBY keeps the
+//     lifetime that it has seen, or none.
+//   - While a member is unreachable, each collection remembers 4 MiB of removed or expired members (some
+//     80,000); older removals can be undone. A collection that expires on one side of a partition stays
+//     if the other side has prolonged it since, unless the first had also removed from it.
+//   - A sync, a disk and a remote tier transfer a whole collection. A node that had evicted it shows only
+//     the latest changes for about a second.
+//   - Adding a member that exists is a write, also for WATCH, unless the region is ordered.
+//   - Of a stream, two entries with one ID are delivered together and acknowledged as one. Of two changes
+//     to a pending entry, or of the removal and the use of a group or consumer, the later holds. A
+//     removed consumer is listed for as long as it owns entries of the other side. The counters
+//     entries-added, entries-read and lag may lack what one side has done.
+//   - Replicas can differ if their limits differ, or if elements with different lifetimes evict each
+//     other.
+//
 // # Files
 //
 // A region with a Journal passes it the result of each change (journal.go), and repeats these after a restart
@@ -74,6 +108,19 @@
 // Each shard keeps the weight of its entries (weight.go), and adds it to the Budget of the node
 // (budget.go). That chooses victims among all regions (victims.go), and has peers evict them too
 // (notice.go). At a region's own bounds volatile.go puts the elements with a lifetime first.
+//
+// The victim is the least recently used of a sample, and a key that was read counts as a minute younger
+// than one that was only written. Keys read in the last 30 s go only if their kind holds more than a
+// sixteenth (caches) or half (sessions) of the space and little else. The smallest regions are spared
+// while together they hold up to an eighth of the space, until the larger ones have only a few keys in
+// use left. A service gives data up to half less while the heap is fragmented, as when large values
+// replace small ones.
+//
+// A peer keeps an evicted key that it has written or read meanwhile, and a sync brings that back, so
+// replicas can differ for some 10 s after a burst. Java nodes, and those with protocol 7 or less, take an
+// eviction for a removal. Two sides of a partition that do not fit into memory together stay apart. A
+// node that cannot hold an exact region gives up its copy, stays unready and tries again; the group works
+// without its vote.
 //
 // # Lock order
 //

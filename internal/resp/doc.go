@@ -47,6 +47,59 @@
 // (monitor.go) costs a request one atomic load while no client uses it. Both show requests only as
 // Command.Redacted returns them.
 //
+// A command's time includes the round trip to the primary or leader, and the wait for Acks or a storage
+// tier. It excludes the time in which the client is blocked, paused or waits for another client, and the
+// primary's wait for the other nodes. Pipelined repetitions of a fast command are timed together and
+// share that time equally, because the clock costs a fifth of such a command. So do commands that are
+// sent to another node together. If such a group is slow, the log names its first command that is not
+// fast, or else its last. With a threshold below 1,000 µs each command that runs on this node is timed
+// alone. The slow log takes at most 4 MiB, and MONITOR cuts a request after 64 KiB.
+//
+// In INFO, avg_ttl is estimated from 200 keys, and keyspace_hits and keyspace_misses count no writes.
+// Subcommands count under their command, and the commands of a script under EVAL.
+//
+// # While a region loads
+//
+// EXEC waits for all regions of its transaction, and -LOADING discards it; after a WATCH that got
+// -LOADING, the next EXEC fails. The rest of a pipeline is refused without a further wait. A script that
+// selects a database which is not loaded starts again when it is; within MULTI, or after a write, that
+// call fails at once. Blocked pops take nothing.
+//
+// # Finer differences from Redis
+//
+//   - In a transaction, a subcommand's arguments are checked at EXEC, and PUBSUB counts only this node.
+//     With Acks, -NOREPLICAS replaces the whole reply of EXEC.
+//   - OBJECT IDLETIME counts from the last write.
+//   - RENAME, MOVE and SMOVE notify of the destination first, and XADD reports no xtrim. In a replicated
+//     region, pipelined writes to one collection travel as one change, for which peers report one event.
+//   - PFCOUNT does not store its estimate in the value, so it is no write for WATCH or for peers. Nor is
+//     a PFMERGE that leaves a dense HyperLogLog as it is, while notifications are off. Peers are sent a
+//     whole HyperLogLog whenever an addition changes it: about 32,000 times for the first 100,000
+//     elements, and 60,000 times for the first million.
+//   - A search of places without ASC, DESC or COUNT may list them in another order, and with ANY choose
+//     others. It also finds places at exactly 180° east. STOREDIST may differ in the last digit.
+//   - A consumer that gets nothing renews its idle and seen-time at most once a second, so that polling
+//     causes few writes. Deliveries, claims and acknowledgements are writes for WATCH and tracking. A
+//     pending entry counts 75 bytes and the names of its group and its consumer. radix-tree-keys and
+//     radix-tree-nodes are estimates. A replicated or invalidated region refuses XINFO and XSETID too,
+//     and a stream with groups that is copied into it.
+//   - Each node removes an expired field by its own clock: within 100 ms, or a second if no other field
+//     had a lifetime. That is reported as hexpired and fails WATCH, and CLIENT PAUSE does not delay it. A
+//     field outside memory expires without an event. An exact region uses the group's clock, and takes
+//     absolute times as times on it while that is within 250 ms of the host's. Go and HTTP show no
+//     lifetimes of fields; a hash that is read and put back keeps those of the fields that have not
+//     changed.
+//
+// # Large keys
+//
+// A copy or removal of more than 4,096 members is computed while other clients are served; only other
+// edits of that collection wait. All clients wait for it in a transaction or script, in an exact or
+// strict region, for LMPOP, ZMPOP and their blocking forms, and if a peer writes to the collection at the
+// same time. EXPIRE, PERSIST and RENAME of a string send peers its value. Changes of parts of a long
+// string are gathered for 1 ms, and another for each 128 KiB; with Acks, and off the in-place path, each
+// of them copies the string. In a region with a disk, the first call of a SCAN builds an index of the
+// keys in memory, which is freed when it has been unused for a minute.
+//
 // # The stop
 //
 // The listeners are closed first. After Config.StopGrace no more requests are read; those that have

@@ -21,6 +21,13 @@
 //
 //	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -v -run TestJobQueues -timeout 1h
 //
+// In TestJobQueues the libraries have their default Redis settings, with a producer and a worker on each
+// host, and each job must run once. A second run kills the primary with the producer and the worker of
+// its host. Every accepted job then runs or stays reserved, but for those that a worker of huey or Celery
+// had just taken. The libraries that use consumer groups get 1,000 jobs and a third run, in which a
+// worker is killed with the primary in the middle of a job, and one on the other host must claim it after
+// a second. Package test/exact runs Celery, RQ, Sidekiq and BullMQ in exact regions.
+//
 // TestKillOfAll ends two and three hosts with kill -9 under load, and starts them in a random order. For 100 rounds:
 //
 //	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -v -run TestKillOfAll -timeout 1h

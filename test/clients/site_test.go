@@ -52,16 +52,25 @@ type site struct {
 	services map[*lab.Host]*lab.Proc
 }
 
+// sessionsCCF names databases 0 and 1, so that tests can inspect them and change their modes. Its values are the defaults.
+const sessionsCCF = `jcs.region.Sessions.cacheattributes.Mode=ordered
+jcs.region.Sessions.cacheattributes.MaxObjects=1000000
+jcs.region.Sessions.cacheattributes.RespMap=0
+jcs.region.Cache.cacheattributes.Mode=ordered
+jcs.region.Cache.cacheattributes.MaxObjects=1000000
+jcs.region.Cache.cacheattributes.RespMap=1
+`
+
 // lateAcks has no write refused because a busy machine answers late.
 const lateAcks = "jcs.region.Sessions.cacheattributes.AckTimeout=20s\n"
 
 // newSite starts both services and waits until they are linked. Lines are
-// added to the page's ccf.
+// added to sessionsCCF.
 func newSite(t *testing.T, lines ...string) *site {
 	t.Helper()
 	s := newHosts(t)
 	for _, h := range []*lab.Host{s.a, s.b} {
-		write(t, filepath.Join(h.Dir, "sessions.ccf"), snippet(t, "sessions.ccf")+lateAcks+strings.Join(lines, "\n")+"\n")
+		write(t, filepath.Join(h.Dir, "sessions.ccf"), sessionsCCF+lateAcks+strings.Join(lines, "\n")+"\n")
 		s.start(h)
 	}
 	s.complete()
@@ -75,7 +84,7 @@ func newHosts(t *testing.T) *site {
 	return &site{Lab: l, t: t, a: l.Hosts[0], b: l.Hosts[1], browser: l.Hosts[2], services: map[*lab.Host]*lab.Proc{}}
 }
 
-// start starts the service of a host by the page's command, and with a socket
+// start starts the service of a host by the page's command, with the host's file, and with a socket
 // file besides, by which a program on the other host reaches it as well.
 func (s *site) start(h *lab.Host) {
 	s.t.Helper()
@@ -83,6 +92,7 @@ func (s *site) start(h *lab.Host) {
 	if words[0] != "lateral" {
 		s.t.Fatalf("docs/frameworks.md runs %q", words)
 	}
+	words = append(words, "--service", "web", "--config", "sessions.ccf", "--resp", "127.0.0.1:6379")
 	s.services[h] = h.Start(binary, append(words[1:], "--runtime-dir", filepath.Join(h.Dir, "run"), "--resp", socket(h))...)
 }
 

@@ -104,12 +104,21 @@ func observations(output string) map[string]string {
 	return byDriver
 }
 
+// databases gives a mode to the two databases that docs/frameworks.md uses.
+const databases = `jcs.region.Sessions.cacheattributes.Mode=%[1]s
+jcs.region.Sessions.cacheattributes.MaxObjects=1000000
+jcs.region.Sessions.cacheattributes.RespMap=0
+jcs.region.Cache.cacheattributes.Mode=%[1]s
+jcs.region.Cache.cacheattributes.MaxObjects=1000000
+jcs.region.Cache.cacheattributes.RespMap=1
+`
+
 // acks lets a scenario read a replicated region on one node right after writing on the other.
 const acks = `jcs.region.Cache.cacheattributes.Acks=linked
 jcs.region.Sessions.cacheattributes.Acks=linked
 `
 
-// loopback is added to the documented ccf. The timeouts allow for a loaded machine.
+// loopback is added to databases. The timeouts allow for a loaded machine.
 const loopback = `jcs.region.Cache.cacheattributes.AckTimeout=20s
 jcs.region.Sessions.cacheattributes.AckTimeout=20s
 jcs.auxiliary.LTCP.attributes.LinkTimeout=1m
@@ -121,15 +130,7 @@ jcs.auxiliary.LTCP.attributes.TcpServers=127.0.0.1:%d
 
 // startServices starts two linked services whose regions have a mode, and returns their RESP ports.
 func startServices(t *testing.T, binary, mode string) (ports []string) {
-	_, block, ok := strings.Cut(read(t, "../../docs/frameworks.md"), "<!-- client: sessions.ccf -->\n```properties\n")
-	if !ok {
-		t.Fatal("docs/frameworks.md has no sessions.ccf")
-	}
-	block, _, _ = strings.Cut(block, "```")
-	block = regexp.MustCompile(`Mode=\w+`).ReplaceAllString(block, "Mode="+mode)
-	if !strings.Contains(block, "Sessions.cacheattributes.Mode=") || !strings.Contains(block, "Cache.cacheattributes.Mode=") {
-		t.Fatalf("sessions.ccf of docs/frameworks.md does not name the modes of Sessions and Cache:\n%s", block)
-	}
+	block := fmt.Sprintf(databases, mode)
 	if mode == "replicate" {
 		block += acks
 	}

@@ -33,4 +33,28 @@
 //
 // To add a release, add a row to All in internal/testutil/release. If it brings a new type of
 // value, add a Feature there and a row to samples in samples_test.go.
+//
+// # What the released builds do with newer data
+//
+// While a node with a protocol below 8 is a member, the commands that create lifetimes of hash fields or
+// consumer groups fail in replicated, ordered and exact regions, and name that node. If it joins later:
+//
+//   - In a replicated or ordered region it is sent the key without these fields and groups, and the
+//     sender logs a warning. Protocol 5 is sent nothing of such a hash. The other nodes keep everything,
+//     the replicas count as different, and each comparison sends those keys again.
+//   - In an invalidated region a peer answers its get as a miss.
+//   - It is not admitted to an exact region, and stays unready until the region has no such data.
+//   - On a disk or remote tier, protocol 7 takes the key for a miss, and a write replaces it. So it does
+//     with a hash that remembers an expired field or a lifetime that was taken back. Protocol 5 sets the
+//     disk's file aside, and takes a remote value for a string.
+//
+// Such a node is never left out, is sent large values and snapshots whole, goes on writing when a peer's
+// memory is full, and does not answer a node that it rejects. Only its modes are compared with those of
+// its peers. It counts the marks of a primary in lateral_unapplied_changes_total, though no data is
+// missing.
+//
+// Beside 282077b, EXPIRE and its relatives rewrite the value and can overwrite a concurrent write, and a
+// hash that is removed and written again may get back a concurrently written field. That build creates
+// unmapped databases from jcs.default, has no history for the dashboard, and must be restarted to rejoin
+// after lateral forget.
 package released

@@ -1,4 +1,34 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package valkey runs Valkey's own test suite against a service.
+//
+//	.ci/run checkouts
+//	LATERAL_FULL=1 go test -v ./test/valkey
+//
+// Twenty-five units of the suite (commit 55bbbe09) run unmodified, each against one service: string,
+// incr, hash, set, zset, list, list-2, list-3, stream, stream-cgroups, expire, keyspace, scan, multi,
+// scripting, pubsub, tracking, protocol, introspection, bitops, bitfield, hyperloglog, geo, dump and
+// sort. They run again against an ordered node that is not the primary, where two more tests differ: WAIT
+// counts the other node, and MONITOR does not show the commands of a script that runs there. The run
+// needs Tcl, and fails on any failure that testdata/differences.txt does not list.
+//
+//	1,599  Pass
+//	  188  Need FUNCTION
+//	   23  Need other missing commands: SWAPDB, ACL …
+//	   28  Need settings that CONFIG lacks or cannot change
+//	   11  Expect Valkey's reply where it differs from Redis 7, or share such a test's name
+//	    8  Read missing fields of INFO or CLIENT LIST
+//	    6  Expect ~ to trim a stream inexactly
+//	   13  Other behaviour, such as one BCAST message per key
+//	   67  Left out: fuzz, corruption, crash and sandbox escape tests
+//
+// The suite's tags exclude another 196 tests or blocks, which need DEBUG, replicas, snapshots, maxmemory,
+// gigabytes of memory or a server of their own. Encodings are not checked, so a test of only an encoding
+// passes trivially. In the suite's client, testdata/shim.tcl answers FUNCTION FLUSH, and CONFIG for save
+// and Valkey's encoding thresholds. Every other command reaches the service.
+//
+// The unit hashexpire comes from Valkey 9.0.4, and is counted apart. Of its 350 tests for one server, 316
+// pass. Of the others, 24 expect an error text or an event where Valkey differs from Redis 8, 8 expect an
+// expired field to linger, and 2 need a replica or a new server. Its shim, testdata/hashexpire.tcl,
+// renames two counters of INFO and answers DEBUG SET-ACTIVE-EXPIRE.
 package valkey

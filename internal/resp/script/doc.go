@@ -27,6 +27,9 @@
 // length of some tables with holes, the sign of NaN, and the last digit of functions such as
 // math.exp. Lua 5.1 specifies none of them.
 //
+// Unlike in Redis, hexadecimal numbers with a point are refused, and so is a line comment that begins
+// with a bracket and an equals sign; and string.format does not cut a string at a zero byte.
+//
 // # Limits
 //
 // A script comes from a client, so its time and memory are limited. Compiling cannot be
@@ -40,4 +43,8 @@
 //     strings check that.
 //   - Pattern matching and sorting count their steps.
 //   - The size of arrays, the nesting of calls and the results of unpack are limited.
+//
+// Calls nest 20,000 deep and pcalls 200 deep, and unpack returns at most 7,999 values, as in Redis. A
+// source has at most 1 MiB, 250,000 tokens, 2,000 functions, 1,000 levels of nesting, about 30,000
+// operations in one loop, and about 200 locals in one function.
 package script

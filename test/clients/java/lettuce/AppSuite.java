@@ -8,7 +8,7 @@ import java.util.*;
 import java.util.concurrent.*;
 
 /**
- * Sends the commands that docs/migration.md lists for Open-Xchange App Suite 8, with its names of keys.
+ * Sends the commands that test/clients/doc.go lists for Open-Xchange App Suite 8, with its names of keys.
  * It stands for one middleware process. Its arguments are servers, and a line is "#N SERVER OPERATION WORD…",
  * where SERVER counts from 0.
  */

@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+// A dialogue is a block of text in a session, with a line for each turn. Two spaces part a command from
+// what it prints, in which … stands for anything. testdata/hosts.sh has the hosts and the events.
+//
+//	web1> GET k                   "v"                  redis-cli on a host
+//	web1$ lateral invite          …join INVITATION…    a shell on a host
+//	(web1 crashes)                                     an event
+//
+// INVITATION and TOKEN stand for what the last command with that word in its answer has printed.
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// A turn is one line of a dialogue.
+type turn struct {
+	host    string // empty for an event
+	redis   bool
+	command string
+	answer  string
+}
+
+var turnForm = regexp.MustCompile(`^(\w+)([>$]) (.+?)(?: {2,}(.+))?$`)
+
+// placeholders have the sed expression that finds each in a command's output.
+var placeholders = map[string]string{
+	"INVITATION": `s#.*\(lateral://[^ \x27]*\).*#\1#p`,
+	"TOKEN":      `s/.*"token": *"\([^"]*\)".*/\1/p`,
+}
+
+func (b block) isDialogue() bool { return b.lang == "text" && b.mark == "session" }
+
+func (b block) turns() (list []turn) {
+	for line := range strings.Lines(b.text) {
+		line = strings.TrimSpace(line)
+		m := turnForm.FindStringSubmatch(line)
+		if m == nil {
+			list = append(list, turn{command: line})
+			continue
+		}
+		list = append(list, turn{host: m[1], redis: m[2] == ">", command: m[3], answer: m[4]})
+	}
+	return list
+}
+
+// judgeDialogue checks the form of each line, and the calls of lateral.
+func (b block) judgeDialogue() error {
+	for _, turn := range b.turns() {
+		if turn.host == "" && !strings.HasPrefix(turn.command, "(") {
+			return fmt.Errorf("%q is neither a command on a host nor an event in parentheses", turn.command)
+		}
+		for _, call := range calls(block{lang: "sh", text: turn.command}) {
+			if err := knows(call); err != nil {
+				return fmt.Errorf("%s: %w", turn.command, err)
+			}
+		}
+	}
+	return nil
+}
+
+// shell returns the line of a session's script that plays the turn.
+func (u turn) shell() string {
+	if u.host == "" {
+		return "event " + strings.Trim(u.command, "()")
+	}
+	if u.redis {
+		return fmt.Sprintf("redis %s <<< '%s'", u.host, u.command)
+	}
+	command, then := u.command, ""
+	for word, find := range placeholders {
+		command = strings.ReplaceAll(command, word, "$"+word)
+		if strings.Contains(u.answer, word) {
+			then = fmt.Sprintf("; %s=$(sed -n '%s' /run/said | head -1)", word, find)
+		}
+	}
+	return fmt.Sprintf(`ssh %s "%s" > /run/said 2>&1 || echo "exit status $?" >> /run/said; cat /run/said%s`, u.host, command, then)
+}
+
+// console returns the turn as a block that can compare its output.
+func (u turn) console(in block) block {
+	answer := u.answer
+	for word := range placeholders {
+		answer = strings.ReplaceAll(answer, word, "…")
+	}
+	return block{page: in.page, line: in.line, lang: "console", text: "$ " + u.command + "\n" + answer + "\n"}
+}
+
+func TestDialogue(t *testing.T) {
+	b := block{lang: "text", mark: "session", text: "web1> GET k    \"v\"\n(web1 crashes)\nweb2$ lateral rm R k\n"}
+	want := []turn{{"web1", true, "GET k", `"v"`}, {command: "(web1 crashes)"}, {host: "web2", command: "lateral rm R k"}}
+	if got := b.turns(); fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("the turns are %v, want %v", got, want)
+	}
+	if err := b.judge(); err != nil {
+		t.Error(err)
+	}
+	if want[0].console(b).compare(prompt+"(nil)\n") == nil {
+		t.Error("another answer is accepted")
+	}
+	for _, text := range []string{"web1 crashes\n", "web1$ lateral mush\n"} {
+		b.text = text
+		if b.judge() == nil {
+			t.Errorf("%q is accepted", text)
+		}
+	}
+}

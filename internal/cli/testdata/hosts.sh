@@ -1,0 +1,125 @@
+# SPDX-License-Identifier: Apache-2.0
+# Hosts for the sessions of the manual (TestSessions). Each is a network namespace with a name and a home of its own.
+# Their ssh, sudo, systemctl and dpkg are stand-ins.
+
+mkdir -p /run/bin
+PATH=/run/bin:$PATH
+
+cat > /run/bin/ssh <<'END'
+#!/bin/sh
+host=$1; shift
+cd /run/$host/home
+export HOME=$PWD SSH_HOST=$host LATERAL_RUNTIME_DIR=/run/$host/run STATE_DIRECTORY=/run/$host/state
+exec ip netns exec $host unshare --uts sh -c "hostname $host; $*"
+END
+
+# It knows stop and restart. The files of lateral@NAME are in /run/etc/NAME.
+cat > /run/bin/systemctl <<'END'
+#!/bin/sh
+service=${2#lateral@}; file=/run/$SSH_HOST/$service
+if [ -f $file.pid ]; then
+  kill $(cat $file.pid) 2> /dev/null
+  while kill -0 $(cat $file.pid) 2> /dev/null; do sleep 0.02; done
+  rm $file.pid
+fi
+[ $1 = restart ] || exit 0
+if [ $service = lateral ]; then
+  lateral run >> $file.log 2>&1 &
+else
+  lateral run --service $service --config /run/etc/$service >> $file.log 2>&1 &
+fi
+echo $! > $file.pid
+END
+
+printf '#!/bin/sh\nexec "$@"\n' > /run/bin/sudo
+printf '#!/bin/sh\ntest "$1" = -i\n' > /run/bin/dpkg
+chmod 755 /run/bin/*
+
+# hosts FIRST SECOND makes two hosts, 10.0.0.1 and 10.0.0.2, with a route for multicast.
+hosts() {
+  local host n=0
+  ip netns add $1; ip netns add $2
+  ip link add eth0 netns $1 type veth peer name eth0 netns $2
+  for host in $1 $2; do
+    n=$((n + 1))
+    mkdir -p /run/$host/home
+    ip -n $host addr add 10.0.0.$n/24 dev eth0
+    ip -n $host link set lo up; ip -n $host link set eth0 up
+    ip -n $host route add 224.0.0.0/4 dev eth0
+  done
+}
+
+# cluster [PAGE [WORD]] starts web1 and web2 as one cluster. Their files get the keys that the page shows, but for those with the word.
+cluster() {
+  local host
+  hosts web1 web2
+  ssh web1 lateral invite | ssh web2 lateral join -
+  for host in web1 web2; do
+    if [ -n "$1" ]; then
+      grep '^jcs\.' $CHECKOUT/docs/$1 | grep -v "${2:-^$}" | awk '!seen[$0]++' >> /run/$host/home/.config/lateral/cache.ccf
+    fi
+    ssh $host systemctl restart lateral
+  done
+  settle
+}
+
+# beside makes this machine oxgw01, with Open-Xchange's files and no route for multicast, beside an oxgw02 that runs them.
+beside() {
+  local n service
+  hostname oxgw01
+  mkdir -p /opt/open-xchange /run/oxgw02/home
+  cp -r $CHECKOUT/ccf/stock /opt/open-xchange/etc
+  ip netns add oxgw02
+  ip link add eth0 type veth peer name eth0 netns oxgw02
+  ip addr add 10.0.0.1/24 dev eth0; ip -n oxgw02 addr add 10.0.0.2/24 dev eth0
+  for n in "" "-n oxgw02"; do ip $n link set lo up; ip $n link set eth0 up; done
+  ip -n oxgw02 route add 224.0.0.0/8 dev eth0
+  cp -r $CHECKOUT/ccf/stock /run/etc
+  for service in groupware admindaemon; do ssh oxgw02 systemctl restart lateral@$service; done
+}
+
+# redis HOST sends the command on standard input.
+redis() { ssh $1 redis-cli --no-raw; }
+
+# settle waits until web1 and web2 are linked and ready.
+settle() {
+  local host said
+  for host in web1 web2; do
+    if ! said=$(ssh $host 'lateral ready --wait 30s && lateral mesh --wait 30s --nodes 2' 2>&1); then
+      echo "$said"; tail -n 20 /run/$host/lateral.log
+      return 1
+    fi
+  done
+}
+
+# unlinked HOST waits until the host has noticed that its peer is gone.
+unlinked() { while ssh $1 lateral mesh > /dev/null 2>&1; do sleep 0.1; done; }
+
+crash() {
+  local host pid pids=
+  for host; do pids="$pids $(cat /run/$host/lateral.pid)"; done
+  kill -9 $pids
+  for pid in $pids; do while kill -0 $pid 2> /dev/null; do sleep 0.02; done; done
+}
+
+start() {
+  local host
+  for host; do ssh $host systemctl restart lateral; done
+  settle
+}
+
+# event does what a line in parentheses of an example says.
+event() {
+  case "$*" in
+    web?" crashes") crash $1; sleep 2 ;;
+    web?" stops") ssh $1 systemctl stop lateral ;;
+    web?" starts" | web?" starts with its old files") start $1 ;;
+    "web1 restarts, and then web2") start web1 && start web2 ;;
+    "web1 stops, and both start") ssh web1 systemctl stop lateral; start web2 web1 ;;
+    "both hosts crash at once, and start") crash web1 web2; start web2 web1 ;;
+    "a second later both hosts crash, and start") sleep 1; crash web1 web2; start web2 web1 ;;
+    "the network fails") ip -n web1 route add blackhole 10.0.0.2; ip -n web2 route add blackhole 10.0.0.1; unlinked web1; unlinked web2 ;;
+    "the network is back") ip -n web1 route del 10.0.0.2; ip -n web2 route del 10.0.0.1; settle && ssh web1 lateral verify --repair > /dev/null; : ;;
+    *) echo "hosts.sh has no event: $*"; return 1 ;;
+  esac
+}
