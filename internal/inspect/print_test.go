@@ -63,6 +63,7 @@ func TestHints(t *testing.T) {
 	}{
 		{cache.EndpointStatus{Members: []cache.Member{here, there}}, ""},
 		{cache.EndpointStatus{Members: []cache.Member{here, here}}, "this host only"},
+		{cache.EndpointStatus{Members: []cache.Member{here, here}, Links: []cache.LinkStatus{{Protocol: "mesh", Local: "10.0.0.1:1", Remote: "10.0.0.2:2"}}}, ""},
 		{cache.EndpointStatus{Members: []cache.Member{here, here}, Links: []cache.LinkStatus{{Protocol: "jcs-3"}}}, ""},
 		{cache.EndpointStatus{Members: []cache.Member{here, there}, Security: refused}, "refused neighbours are not counted"},
 	} {

@@ -5,6 +5,7 @@ package inspect
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"lateral/cache"
@@ -166,12 +167,21 @@ func onOneHost(nodes []cache.Status) bool {
 			if slices.ContainsFunc(e.Links, func(l cache.LinkStatus) bool { return l.Protocol != "mesh" }) {
 				return false // Java nodes do not name their hosts
 			}
+			if slices.ContainsFunc(e.Links, leavesHost) {
+				return false // cloned machines have one name
+			}
 			for _, m := range e.Members {
 				hosts[m.Host] = true
 			}
 		}
 	}
 	return len(hosts) == 1
+}
+
+func leavesHost(l cache.LinkStatus) bool {
+	local, _ := netip.ParseAddrPort(l.Local)
+	remote, _ := netip.ParseAddrPort(l.Remote)
+	return local.Addr() != remote.Addr() && !remote.Addr().IsLoopback()
 }
 
 func refusesNeighbours(nodes []cache.Status) bool {

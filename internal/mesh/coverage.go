@@ -209,7 +209,7 @@ func (l *link) takeCoverage(s *scan) error {
 	name := s.TextUpTo(cache.MaxRegion)
 	flags := s.Byte()
 	theirs := &peerCoverage{serving: flags&coverageServing != 0, lossy: flags&coverageLossy != 0, stopped: s.Uint64(), from: l.peer}
-	theirs.lacking = readLacking(s)
+	theirs.lacking = l.recognizeSelf(readLacking(s))
 	theirs.Coverage = converge.ReadCoverage(&s.Reader)
 	if err := s.err(frameCoverage); err != nil {
 		return err

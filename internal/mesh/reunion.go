@@ -5,6 +5,7 @@ package mesh
 import (
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -57,7 +58,31 @@ type reunion struct {
 	deadline time.Time
 }
 
-func memberName(h *hello) string { return h.Host + "/" + h.Service }
+// memberName is the name of the peer as a Member. A peer with this node's own name, as on a cloned machine, is named
+// with its address: else neither would wait for the other's files.
+func (l *link) memberName() string {
+	name := l.peerHello.Host + "/" + l.peerHello.Service
+	if name != l.m.storedName() {
+		return name
+	}
+	return TwinName(l.peerHello.Host, l.peerHello.Service, l.conn.RemoteAddr().String())
+}
+
+// TwinName is the name of a Member at host:port that has the host name and service of this node.
+func TwinName(host, service, address string) string {
+	at, _ := netip.ParseAddrPort(address)
+	return host + "@" + at.Addr().Unmap().String() + "/" + service
+}
+
+// recognizeSelf gives this node its own name in a list of the peer.
+func (l *link) recognizeSelf(list []Member) []Member {
+	for i := range list {
+		if list[i].Name == TwinName(l.m.c.Host, l.m.c.Service, l.conn.LocalAddr().String()) {
+			list[i].Name = l.m.storedName()
+		}
+	}
+	return list
+}
 
 // storedName is the name of this node as a Member.
 func (m *Mesh) storedName() string { return m.c.Host + "/" + m.c.Service }
@@ -100,7 +125,7 @@ func (u *reunion) linked(l *link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	h := &l.peerHello
-	next := Member{Name: memberName(h), Node: cache.NodeID(h.Node).String()}
+	next := Member{Name: l.memberName(), Node: cache.NodeID(h.Node).String()}
 	if was := u.members[next.Name]; was != nil {
 		next.Missing = was.Missing
 		_, seen := u.together[next.Name]
@@ -120,7 +145,7 @@ func (u *reunion) linked(l *link) {
 func (u *reunion) unlinked(l *link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	member := u.members[memberName(&l.peerHello)]
+	member := u.members[l.memberName()]
 	if member != nil && member.Node == cache.NodeID(l.peerHello.Node).String() {
 		member.Until = l.m.c.Now().UnixMilli()
 	}
@@ -130,7 +155,7 @@ func (u *reunion) unlinked(l *link) {
 func (u *reunion) merged(l *link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	name := memberName(&l.peerHello)
+	name := l.memberName()
 	delete(u.awaited, name)
 	member := u.members[name]
 	if member == nil {
@@ -147,7 +172,7 @@ func (u *reunion) merged(l *link) {
 func (u *reunion) lastTogether(l *link) int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.together[memberName(&l.peerHello)]
+	return u.together[l.memberName()]
 }
 
 // Members returns the other nodes that keep files, by name.

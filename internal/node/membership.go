@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"lateral/ccf"
+	"lateral/internal/mesh"
 	"lateral/internal/sleep"
 	"lateral/internal/vfs"
 )
@@ -182,6 +183,7 @@ func (e *endpoint) renew(was membership) membership {
 	for _, peer := range e.disc.Members() {
 		if peer.ID != 0 && !peer.Stale && len(peer.Addrs) > 0 {
 			known[peer.Host+"/"+peer.Service] = peer.Addrs
+			known[mesh.TwinName(peer.Host, peer.Service, peer.Addrs[0])] = peer.Addrs
 		}
 	}
 	for _, peer := range e.mesh.Members() {

@@ -3,6 +3,7 @@
 package node_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -27,6 +28,7 @@ type site struct {
 	*cluster
 	dir    string
 	secret secret.Secret
+	name   string // of all hosts; "": each has its own
 }
 
 func newSite(t *testing.T) *site {
@@ -46,7 +48,7 @@ func (s *site) open(host int, join string) (*lateral.Node, error) {
 	name := fmt.Sprint(host)
 	s.stop(host)
 	s.procs[name] = s.net.Host(hostAddr(host)).Edge()
-	n, err := lateral.Open(context.Background(), lateral.Config{Host: "h" + name, Join: join, Regions: []lateral.RegionConfig{{Name: "R"}},
+	n, err := lateral.Open(context.Background(), lateral.Config{Host: cmp.Or(s.name, "h"+name), Join: join, Regions: []lateral.RegionConfig{{Name: "R"}},
 		StateDir: filepath.Join(s.dir, name), Network: noMulticast{s.procs[name]}, Logger: slog.New(slog.NewTextHandler(logTo{s.t, name}, nil))})
 	if err == nil {
 		s.nodes[name] = n
@@ -172,5 +174,35 @@ func TestClusterOutlivesTheInvitingHost(t *testing.T) {
 		s.start(3, s.invitedBy(1))
 		s.wait(2) // complete, so the silent address counts no more
 		s.expectKeys(3, "session")
+	})
+}
+
+func TestHostsWithOneNameWaitForEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.name = "ubuntu"
+		s.start(1, s.founding())
+		s.start(2, s.invitedBy(1))
+		s.wait(2)
+		s.put("1", "R", "a", "1")
+		s.stop(1)
+		s.put("2", "R", "b", "2")
+		s.stop(2)
+
+		n := s.start(1, s.founding())
+		time.Sleep(10 * time.Second)
+		if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "ubuntu@10.0.0.2/lateral") {
+			t.Errorf("without the newer files: %v", err)
+		}
+		began := time.Now()
+		s.start(2, s.invitedBy(1))
+		s.expectKeys(1, "a", "b")
+		s.expectKeys(2, "a", "b")
+		time.Sleep(time.Second)
+		for name, n := range s.nodes {
+			if missing := n.Status().Persistence.Missing; len(missing) > 0 || time.Since(began) > 10*time.Second {
+				t.Errorf("host %s misses %q after %v", name, missing, time.Since(began))
+			}
+		}
 	})
 }
