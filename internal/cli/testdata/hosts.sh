@@ -95,6 +95,16 @@ settle() {
 # unlinked HOST waits until the host has noticed that its peer is gone.
 unlinked() { while ssh $1 lateral mesh > /dev/null 2>&1; do sleep 0.1; done; }
 
+# merged waits for up to 20 s until the replicas are equal.
+merged() {
+  local try
+  for try in $(seq 100); do
+    if ssh web1 lateral verify > /dev/null 2>&1; then return 0; fi
+    sleep 0.2
+  done
+  ssh web1 lateral verify
+}
+
 crash() {
   local host pid pids=
   for host; do pids="$pids $(cat /run/$host/lateral.pid)"; done
@@ -119,7 +129,7 @@ event() {
     "both hosts crash at once, and start") crash web1 web2; start web2 web1 ;;
     "a second later both hosts crash, and start") sleep 1; crash web1 web2; start web2 web1 ;;
     "the network fails") ip -n web1 route add blackhole 10.0.0.2; ip -n web2 route add blackhole 10.0.0.1; unlinked web1; unlinked web2 ;;
-    "the network is back") ip -n web1 route del 10.0.0.2; ip -n web2 route del 10.0.0.1; settle && ssh web1 lateral verify --repair > /dev/null; : ;;
+    "the network is back") ip -n web1 route del 10.0.0.2; ip -n web2 route del 10.0.0.1; settle && merged ;;
     *) echo "hosts.sh has no event: $*"; return 1 ;;
   esac
 }
