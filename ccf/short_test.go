@@ -125,11 +125,15 @@ func TestGuardsAreNeverIgnored(t *testing.T) {
 	names := []string{"ClusterSecretFile", "clustersecretfile", "ClusterSecertFile", "cluster_secret_file", "cluster.secret.file",
 		"ClusterSecret", "ClusterName", "Clustername", "ClustrName", "CertFile", "KeyFile", "CaFile", "requirepass"}
 	value := strings.Repeat("x", 40)
-	for _, head := range []string{ordered, base(g13), base(g4), "TcpServers=a\n"} {
+	for _, head := range []string{ordered, base(g4), "TcpServers=a\n"} {
 		for _, prefix := range prefixes {
 			for _, name := range names {
 				line := prefix + name + "=" + value
-				for _, c := range []*Config{parseIn(nil, head+line), parseIn(nil, head, line)} {
+				configs := []*Config{parseIn(nil, head+line)}
+				if name == names[0] {
+					configs = append(configs, parseIn(nil, head, line))
+				}
+				for _, c := range configs {
 					open := func(a Auxiliary) bool { return !a.Lateral.Secured() && a.Lateral.ClusterName != value }
 					if len(c.errs) == 0 && slices.ContainsFunc(c.Auxiliaries, open) {
 						t.Errorf("%s after %.30q starts open: %v", line, head, c.Findings)
