@@ -150,7 +150,11 @@ func (r *recorder) region(st *cache.RegionStatus) {
 		if coherence.Mode(st.Mode).Replicated() { // there may be no source to load the element from again
 			level = Failure
 		}
-		found(kindEvicting, level, "is evicting", fmt.Sprintf("it holds %d elements (MaxObjects=%d) in %s", st.Elements, st.MaxObjects, Bytes.Format(float64(st.Bytes))))
+		holds := fmt.Sprintf("it holds %d elements", st.Elements)
+		if st.MaxObjects >= 0 {
+			holds += fmt.Sprintf(" (MaxObjects=%d)", st.MaxObjects)
+		}
+		found(kindEvicting, level, "is evicting", holds+" in "+Bytes.Format(float64(st.Bytes)))
 	}
 	if r.rate(key{lost, name}, is.dropped, was.dropped) > 0 {
 		found(kindDropped, Warning, "was cleared", "")

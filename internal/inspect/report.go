@@ -114,7 +114,11 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 func fullNotes(st cache.Status) (notes []string) {
 	for _, r := range st.Regions {
 		if coherence.Mode(r.Mode).Replicated() && r.Stats.Evictions > 0 {
-			notes = append(notes, fmt.Sprintf("%s/%s: region %s is full: %d elements were evicted since the start (MaxObjects=%d)", st.Host, st.Service, r.Region, r.Stats.Evictions, r.MaxObjects))
+			note := fmt.Sprintf("%s/%s: region %s is full: %d elements were evicted since the start", st.Host, st.Service, r.Region, r.Stats.Evictions)
+			if r.MaxObjects >= 0 {
+				note += fmt.Sprintf(" (MaxObjects=%d)", r.MaxObjects)
+			}
+			notes = append(notes, note)
 		}
 	}
 	return notes

@@ -175,7 +175,11 @@ func (m *memoryEngine) capacityReasons(own *cache.Known) []string {
 	if own.State != cache.KnownAbsent || s.Stats.Evictions == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("the region has been full: %d evicted since the start (MaxObjects=%d)", s.Stats.Evictions, s.MaxObjects)}
+	reason := fmt.Sprintf("the region has been full: %d evicted since the start", s.Stats.Evictions)
+	if s.MaxObjects >= 0 {
+		reason += fmt.Sprintf(" (MaxObjects=%d)", s.MaxObjects)
+	}
+	return []string{reason}
 }
 
 // diskReasons says what the disks of a region have of a key, beside memory.
