@@ -70,7 +70,7 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	if m.customized {
-		s.Err.Printf("If the other host has no cache.ccf yet, copy %s to it first: all hosts need the same regions.\n", m.path)
+		s.Err.Printf("If the other host has no cache.ccf yet, copy %s to it first: all hosts need the same settings.\n", m.path)
 	}
 	s.Err.Printf("Allow TCP port %d between the hosts. Then paste this on each other host; it has the cluster's secret:\n\n", m.port())
 	if m.packaged { // sudo logs its arguments

@@ -123,11 +123,12 @@ func isFileName(path string) bool {
 	return !info.IsDir()
 }
 
-// hasOwnSettings reports whether a file sets more than invite and join do, apart from its endpoint.
+// hasOwnSettings reports whether a file sets more than invite and join do, apart from ports and peers.
 func hasOwnSettings(text []byte) bool {
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
-		if !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, invitation.Endpoint) && !strings.Contains(memberConfig, line) {
+		ofHost := strings.HasPrefix(line, invitation.Endpoint) && !strings.HasPrefix(line, invitation.Endpoint+"UdpDiscovery")
+		if !strings.HasPrefix(line, "#") && !ofHost && !strings.Contains(memberConfig, line) {
 			return true
 		}
 	}

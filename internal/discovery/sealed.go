@@ -40,6 +40,9 @@ const (
 	tagSize    = 4 // of the tag before a sealed section
 )
 
+// unnamedCluster is the cluster of nodes without a ClusterName.
+const unnamedCluster = "default"
+
 // clusterTag lets a node without the secret tell its own cluster from others in the group.
 func clusterTag(cluster string) []byte {
 	sum := sha256.Sum256([]byte("lateral cluster " + cluster))
@@ -120,7 +123,9 @@ func (d *Discoverer) unopened(front []byte, flags byte, why error) unproven {
 // refuse reports a packet that failed authentication.
 func (d *Discoverer) refuse(from beacon.Source, u unproven) {
 	addr := from.Addr.Addr()
-	if d.cfg.Refuse != nil {
+	// Named installations may share a network for good. A node without a name may have missed its invitation.
+	neighbouring := u.kind != 0 && !u.ours && d.cfg.Self.Cluster != unnamedCluster
+	if d.cfg.Refuse != nil && !neighbouring {
 		d.cfg.Refuse(addr, u)
 	}
 	switch {

@@ -98,9 +98,10 @@ func TestOtherClusterHoldsNoNodeBack(t *testing.T) {
 		for i, lines := range []string{c.secretLine(), "", c.secretLine()} {
 			c.run(fmt.Sprint(i+1, "/web"), regionLines("Mode=replicate")+endpointLines(fmt.Sprint("ClusterName=c", i))+lines)
 		}
+		unnamed := c.run("4/web", regionLines("Mode=replicate"))
 		time.Sleep(1500 * time.Millisecond)
 		for name, n := range c.nodes {
-			if n.Ready() != nil || !n.Mesh().Complete || strangers(n) == "" {
+			if n.Ready() != nil || !n.Mesh().Complete || (strangers(n) != "") != (n == unnamed) {
 				t.Errorf("%s: ready %v, missing %v, refused %q", name, n.Ready(), n.Mesh().Missing, strangers(n))
 			}
 		}

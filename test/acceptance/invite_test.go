@@ -106,6 +106,9 @@ func TestInvitation(t *testing.T) {
 			a.expectSessions(0, 0, written)
 			b.expectSessions(0, 0, written)
 			staging.awaitOutput("mesh", 0, "1 node")
+			if out := a.mustRun("mesh"); strings.Contains(out, "refused") {
+				t.Errorf("the other installation is reported:\n%s", out)
+			}
 
 			must(t, b.dbs[0].FlushAll(t.Context()).Err())
 			b.proc.WaitLine(`msg="a client flushes" command=FLUSHALL client=127.0.0.1:`, lab.Patience)
