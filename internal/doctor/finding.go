@@ -147,7 +147,8 @@ func causes(checks []Check) map[string]map[string]bool {
 func (r Report) WithoutMulticast() Report {
 	findings := slices.Clone(r.Findings)
 	for i, f := range findings {
-		if f.Check == checkMulticast && f.Severity != Ok {
+		ofMulticast := f.Check == checkMulticast || f.Why == whyNoAnnouncements
+		if ofMulticast && f.Severity != Ok {
 			findings[i] = Finding{Check: f.Check, Saw: f.Saw + "; these hosts link by address, and do not need it"}
 		}
 	}

@@ -29,8 +29,9 @@ ip -n far addr add 10.0.0.2/24 dev eth0
 ip -n far link set lo up
 ip -n far link set eth0 up
 far() { LATERAL_RUNTIME_DIR=/run/far ip netns exec far "$@"; }
-start_far() {
-	ip netns exec far lateral run --host far --runtime-dir /run/far --state-dir /var/lib/far --join @/root/invitation >>/run/far.log 2>&1 &
+start_far() { # the hosts share their files, so this one must not look into /etc/lateral
+	CONFIGURATION_DIRECTORY=/etc/far ip netns exec far lateral run --host far --runtime-dir /run/far --state-dir /var/lib/far \
+		--join @/root/invitation >>/run/far.log 2>&1 &
 	far_pid=$!
 }
 far_has() { [ "$(far redis-cli get "$1")" = "$1" ]; }
