@@ -27,6 +27,11 @@ const (
 	ccfOfPeers = "printf 'jcs.default.cacheattributes.Mode=ordered\\nTcpServers=${PEERS}\\n' > cache.ccf; "
 )
 
+// firstLine returns a shell command that ends another once that has printed a word.
+func firstLine(command, word string) string {
+	return fmt.Sprintf(": >out; %s >out 2>&1 & while kill -0 $! && ! grep %s out; do sleep 0.1; done; kill $!; wait", command, word)
+}
+
 var guesses = []guess{
 	{"", "lateral", `\A.*Redis`},
 	{"", "lateral --help", `(?s)\A[^\n]*Redis.*Start and stop:.*Watch a cluster:`},
@@ -51,10 +56,12 @@ var guesses = []guess{
 	{`sh -c "$(lateral init 2>&1 | grep -o 'lateral run[^;,#]*' | head -1 | sed 's/   .*//')"`, ping + "; grep -c Redis cache.ccf; grep -c exact cache.ccf", `PONG\n[1-9]\d*\n[1-9]`},
 	{"lateral demo", ping, "PONG"},
 	{"lateral run", "lateral stop && " + ping, `(?s)stopped lateral.*refused`},
-	{"lateral run", "timeout 1 lateral dashboard", `http://127\.0\.0\.1:\d+`},
-	{"lateral run", "timeout 1 lateral ui", `http://127\.0\.0\.1:\d+`},
+	{"lateral run", firstLine("lateral dashboard", "http"), `http://127\.0\.0\.1:\d+`},
+	{"lateral run", firstLine("lateral ui", "http"), `http://127\.0\.0\.1:\d+`},
 	{"lateral run", "redis-cli CONFIG SET maxmemory 256mb; redis-cli SAVE; timeout 1 redis-cli MONITOR", `\AOK\nOK\nOK\n`},
 	{"lateral run", "redis-cli SHUTDOWN", "lateral stop"},
+	{"lateral run", "redis-cli -n 2 SET lock mine NX PX 100", "^OK"},
+	{"echo jcs.region.RespDB2.cacheattributes.Mode=exact > cache.ccf; lateral run", "redis-cli -n 2 SET lock mine NX", "set Founders"},
 }
 
 // TestGuesses runs each on a host of its own, where port 6379 is free.
