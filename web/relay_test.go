@@ -55,7 +55,7 @@ func TestRelay(t *testing.T) {
 		{reads, "GET", here + "/dashboard/clients", "T", "", 200},
 		{reads, "GET", "http://localhost:9000/dashboard/clients", "T", "", 200}, // through a tunnel
 		{reads, "GET", here + "/dashboard/clients", "", "", 401},
-		{reads, "GET", here + "/dashboard/events", "t", "", 401},
+		{reads, "GET", here + "/dashboard/clients", "t", "", 401},
 		{reads, "GET", here + "/dashboard/keys?region=r&token=T", "", "", 401},
 		{reads, "GET", "http://rebound.example:7480/dashboard/clients", "T", "", 421},
 		{reads, "POST", here + "/dashboard/act", "T", here, 403},
