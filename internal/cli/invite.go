@@ -33,7 +33,7 @@ Examples:
 
   lateral invite
   lateral invite --name shop --address 10.0.0.1
-  sudo lateral invite | ssh web2 sudo lateral join -
+  lateral invite | ssh web2 lateral join -
   lateral invite --print --address lateral-peers`
 }
 

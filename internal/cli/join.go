@@ -39,7 +39,7 @@ Examples:
 
   lateral join lateral://shop:SECRET@10.0.0.1:7462
   lateral join @invitation.txt
-  ssh web1 sudo lateral invite | sudo lateral join -`
+  lateral join - < invitation.txt`
 }
 
 func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
