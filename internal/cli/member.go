@@ -57,6 +57,9 @@ jcs.default.cacheattributes.Mode=ordered
 jcs.default.cacheattributes.Persist=true
 `
 
+// clusterComment stands directly above ClusterName. By it, doctor knows that the first host needs no multicast.
+const clusterComment = "# The cluster of this host. \"lateral invite\" prints the line that adds another.\n"
+
 const secretFile = "cluster.secret"
 
 func (f *memberFlags) openMember(ctx context.Context) (*member, error) {
@@ -227,12 +230,13 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 	if err != nil {
 		return false, err
 	}
-	if lines != "" && m.impliesMode {
-		lines = "Mode=ordered\n" + lines
-	}
 	if lines != "" {
 		text, _ := textenc.Decode(m.sources[0].Data)
-		m.sources[0].Data = slices.Concat(bytes.TrimRight(text, "\r\n"), []byte("\n\n# The cluster of this host. \"lateral invite\" prints the line that adds another.\n"+lines))
+		lines = "\n\n" + clusterComment + lines
+		if m.impliesMode {
+			lines = "\n\nMode=ordered" + lines
+		}
+		m.sources[0].Data = slices.Concat(bytes.TrimRight(text, "\r\n"), []byte(lines))
 		if err := m.parse(); err != nil {
 			return false, err
 		}
