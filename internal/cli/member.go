@@ -258,7 +258,8 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 
 func (m *member) writeSecret(s secret.Secret) error {
 	path := m.secretPath()
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { // #nosec G301 -- the service may run as another user
+	// #nosec G301 -- the service may run as another user
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
 	err := vfs.ReplaceFile(vfs.OS{}, path, []byte(secret.Text([]secret.Secret{s}, time.Now())))
