@@ -5,6 +5,7 @@ package service
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -152,7 +153,9 @@ func missingText(list []cache.MissingLink) string {
 func reasonsText(why []cache.Reason) string {
 	var parts []string
 	for _, r := range why {
-		parts = append(parts, r.Why)
+		if !slices.Contains(parts, r.Why) { // each region gives the reason of its endpoint
+			parts = append(parts, r.Why)
+		}
 	}
 	return strings.Join(parts, "; ")
 }

@@ -31,7 +31,7 @@ func TestStateLog(t *testing.T) {
 	for range 5 {
 		lacks.Missing = append(lacks.Missing, cache.MissingLink{From: cache.Party{Host: "a", Service: "s", Endpoint: "L"}, To: cache.Party{Host: "b", Service: "s", Endpoint: "L"}, Reason: "refused"})
 	}
-	waits := []cache.Reason{{Name: cache.ReasonRegion, Why: "region S waits"}, {Name: cache.ReasonMesh, Why: "alone"}}
+	waits := []cache.Reason{{Name: cache.ReasonRegion, Why: "region S waits"}, {Region: "S", Why: "alone"}, {Region: "U", Why: "alone"}}
 	region := func(ready bool) cache.Status {
 		return cache.Status{Regions: []cache.RegionStatus{{Region: "S", Mode: "replicate", Ready: ready, Elements: 7}, {Region: "U", Mode: "invalidate", Ready: true}}}
 	}
