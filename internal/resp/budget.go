@@ -25,6 +25,7 @@ type budget struct {
 	overdrawn *account          // nil: any client may overdraw
 	waiters   int
 	freed     chan struct{} // closed when waiters should check again; nil if none has asked for it
+	spare     spareBuffer
 }
 
 // A buffer is one of the kinds of memory that a client holds.
@@ -126,6 +127,7 @@ func (a *account) resize(kind buffer, size int, spare int64, mayRefuse bool) (gr
 	a.addLocked(more)
 	var victims []victim
 	if more > 0 {
+		b.fitSpareLocked()
 		victims = b.shedLocked()
 	}
 	b.mu.Unlock()

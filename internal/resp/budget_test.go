@@ -24,7 +24,7 @@ import (
 const share = 4 << 20
 
 // testLimit is a memory limit of which clients have a tenth.
-type testLimit struct{ bytes atomic.Int64 }
+type testLimit struct{ bytes, largeBuffers atomic.Int64 }
 
 func (l *testLimit) Status() cache.MemoryStatus {
 	return cache.MemoryStatus{Limit: l.bytes.Load(), ClientLimit: l.bytes.Load() / 10, Policy: "volatile-lru"}
@@ -32,7 +32,7 @@ func (l *testLimit) Status() cache.MemoryStatus {
 func (l *testLimit) Parse(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }
 func (l *testLimit) Set(bytes int64)                  { l.bytes.Store(bytes) }
 
-func (l *testLimit) Prepare(int) {}
+func (l *testLimit) Prepare(int) { l.largeBuffers.Add(1) }
 
 func limited(c *resp.Config) {
 	l := &testLimit{}
@@ -122,6 +122,38 @@ func TestEveryLongReplyIsRefused(t *testing.T) {
 		c.expect("#60", "SCARD", "set")
 		c.expect("#60", "ZCARD", "zset")
 		c.expectHeld(0, 512<<10)
+	})
+}
+
+func TestLargeRepliesShareOneBuffer(t *testing.T) {
+	l := &testLimit{}
+	l.Set(10 * share)
+	inTime(t, func(c *resp.Config) { c.Limit = l }, func(t *testing.T, h *hall) {
+		c, slow := h.connect(), h.connect()
+		a, b := strings.Repeat("a", share/8), strings.Repeat("b", share/8)
+		c.expect("OK", "SET", "a", a)
+		c.expect("OK", "SET", "b", b)
+		l.largeBuffers.Store(0)
+		get := func(key, value string, buffers int64) {
+			t.Helper()
+			got := c.do("GET", key)
+			synctest.Wait()
+			if got != value || l.largeBuffers.Load() != buffers {
+				t.Fatalf("GET %s: %.10q, after %d buffers, want %d", key, got, l.largeBuffers.Load(), buffers)
+			}
+		}
+		get("a", a, 1)
+		get("b", b, 1)
+
+		slow.send("GET", "a")
+		synctest.Wait()
+		get("b", b, 2)
+		if got, err := slow.read(); got != a {
+			t.Fatalf("a reply that was read late: %.10q, %v", got, err)
+		}
+
+		time.Sleep(time.Minute)
+		get("a", a, 3)
 	})
 }
 

@@ -111,7 +111,8 @@
 // Package wire limits single requests. Here are limited: clients (MaxClients), pending bytes
 // per client (PushLimit for messages, OutputLimit for replies; see output.go), tracked keys
 // (TrackedKeys), commands and bytes of a transaction, channels and prefixes. These limits shrink with the
-// memory limit (limits.go), and a budget bounds the buffers of all clients together (budget.go).
+// memory limit (limits.go), and a budget bounds the buffers of all clients together (budget.go). Large replies
+// reuse one buffer (spare.go).
 //
 // # Not protected against
 //

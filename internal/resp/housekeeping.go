@@ -18,6 +18,7 @@ func (s *Server) housekeeper() func() {
 		now := int64(time.Since(s.started) / time.Second)
 		s.second.Store(now)
 		s.rates.update(&s.counts, s.uptime())
+		s.budget.expireSpare(now)
 		s.space.OpenUsed()
 		for _, r := range s.space.Regions() {
 			if _, evicted := r.Gone(); evicted > 0 && !warned[r] {

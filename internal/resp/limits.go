@@ -228,15 +228,27 @@ func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
 		}
 		c.session.Hits, c.session.Misses = hits, misses
 		c.session.Release()
-		granted := c.awaitReserved(replyBuffer, size, &deadline)
-		if !granted {
+		buffer := c.awaitReplyBuffer(size, &deadline)
+		if buffer == nil {
 			from = len(c.out.B)
 			c.fail(wire.ErrNoRoom)
 			return from
 		}
-		c.out.B = append(make([]byte, 0, size), c.out.B...)
+		c.out.B = append(buffer, c.out.B...)
 		c.share(cmd)
 	}
+}
+
+// awaitReplyBuffer returns an empty buffer that is charged to the client, or nil after the deadline.
+func (c *client) awaitReplyBuffer(size int, deadline *time.Time) []byte {
+	if spare := c.reserveSpare(size); spare != nil {
+		return spare
+	}
+	granted := c.awaitReserved(replyBuffer, size, deadline)
+	if !granted {
+		return nil
+	}
+	return make([]byte, 0, size)
 }
 
 // awaitReserved is reserve, after a wait if need be.

@@ -34,8 +34,8 @@ type output struct {
 
 // A chunk is pending output, at the end of a buffer that may be larger.
 type chunk struct {
-	b    []byte
-	held int // the capacity of that buffer
+	b      []byte
+	buffer []byte
 }
 
 const (
@@ -68,16 +68,19 @@ func (o *output) add(b []byte, own bool) error {
 	if o.err != nil {
 		return o.err
 	}
-	held := cap(b)
+	buffer := b
 	if o.direct != nil && !o.running {
 		n, err := o.direct(b)
 		o.err = err
+		if n == len(b) && own {
+			o.c.server.recycle(buffer)
+		}
 		if n == len(b) || err != nil {
 			return err
 		}
 		b = b[n:]
 	}
-	o.keepLocked(chunk{b, held}, own)
+	o.keepLocked(chunk{b, buffer}, own)
 	if !o.running {
 		o.running = true
 		o.noteProgress()
@@ -98,10 +101,11 @@ func (o *output) keepLocked(rest chunk, own bool) {
 	}
 	if !own || len(b) < outputChunk {
 		room := max(len(b), min(o.size, outputChunk)) // the first buffer is small: most answers are written at once
-		rest = chunk{append(make([]byte, 0, room), b...), room}
+		buffer := append(make([]byte, 0, room), b...)
+		rest = chunk{buffer, buffer}
 	}
 	o.queue = append(o.queue, rest)
-	o.holdLocked(rest.held)
+	o.holdLocked(cap(rest.buffer))
 }
 
 func (o *output) holdLocked(more int) {
@@ -114,7 +118,7 @@ func (o *output) run() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for len(o.queue) > 0 && o.err == nil {
-		b, held := o.queue[0].b, o.queue[0].held
+		b, buffer := o.queue[0].b, o.queue[0].buffer
 		o.queue[0] = chunk{}
 		o.queue = o.queue[1:]
 		for len(b) > 0 && o.err == nil {
@@ -135,7 +139,8 @@ func (o *output) run() {
 			o.size -= len(b)
 			o.c.server.unread.Add(-int64(len(b)))
 		}
-		o.holdLocked(-held)
+		o.holdLocked(-cap(buffer))
+		o.c.server.recycle(buffer)
 	}
 	for _, unsent := range o.queue {
 		o.size -= len(unsent.b)
