@@ -408,6 +408,8 @@ const (
 	LinkedPrimariesStop Rule = "LinkedPrimariesStop"
 	// A primary that finds another in its place does not answer the writes under way.
 	DeposedPrimaryDoesNotAnswer Rule = "DeposedPrimaryDoesNotAnswer"
+	// It also learns that from the successor's followers, and after it has resigned.
+	HelloRevealsSuccessor Rule = "HelloRevealsSuccessor"
 	// A primary resigns when its writes have ended.
 	ResignationAwaitsWrites Rule = "ResignationAwaitsWrites"
 	// The next primary acts when it and its followers have the log of the one that has resigned.

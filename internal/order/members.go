@@ -75,6 +75,10 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 			o.merged = now
 			then.add(func() { o.config.Merging(p.Name(), began) })
 		}
+		if o.wasDeposed(m, hello) && !mutant.Off(mutant.HelloRevealsSuccessor) {
+			o.endTerm()
+			o.doubts.Add(1)
+		}
 		state := *hello
 		state.Merged = false // else the first heartbeat would count as a change
 		o.takeState(m, state)
@@ -103,6 +107,30 @@ func (o *Order) wasApart(m *member, theirs *State) (began time.Time, apart bool)
 		return m.heardAt, differ || theirs.Merged // it may have changed sides on an earlier link
 	}
 	return m.heardAt, bothAct && !m.state.Served // else the link before this one has shown it
+}
+
+// wasDeposed reports whether a member that links has gone on under a later primary, without changes that
+// writes here still wait for it to have. Its acknowledgement would then say nothing of their order.
+//
+// This member may have resigned already, or may never link with its successor: a primary that wakes from
+// a pause meets the others one by one.
+func (o *Order) wasDeposed(m *member, theirs *State) bool {
+	if o.servedClaim == 0 || m.gone {
+		return false
+	}
+	term := theirs.term()
+	if term <= o.servedClaim || term == m.state.term() || theirs.Follows == o.config.ID() {
+		return false
+	}
+	successor := o.members[theirs.Follows]
+	if successor != nil && successor.claims() && successor.state.Claim == term { // it acts only with this member's log
+		return false
+	}
+	end := o.state.Wrote
+	if o.state.Served {
+		end = o.config.Logged()
+	}
+	return m.peer.Progress().Acked < end
 }
 
 // Unlinked is called when nothing more is read from a link.

@@ -43,6 +43,8 @@ type Order struct {
 	commits []commit      // by position
 	calls   calls
 
+	servedClaim uint64 // that of this member's last term; 0 before the first
+
 	announced []byte    // the last state message
 	reviewed  time.Time // zero while reviews are not periodic
 	resumed   time.Time // the end of the last pause of this process

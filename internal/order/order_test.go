@@ -139,6 +139,64 @@ func TestDeposedPrimaryDoesNotAnswer(t *testing.T) {
 	}
 }
 
+// An acknowledger has this member's log up to a position.
+type acknowledger struct {
+	fakePeer
+	acked *uint64
+}
+
+func (p acknowledger) Progress() Progress { return Progress{Awaited: true, Acked: *p.acked} }
+
+// The primary 1 waits for the members 2 and 3 to acknowledge change 9. Its link with 2 is replaced.
+func TestWritesUnderWayWhenAMemberReturns(t *testing.T) {
+	follower := State{Fitness: Fit, Epoch: 1, Follows: 1, Consents: 1}
+	successor := State{Fitness: Fit, Epoch: 2, Claim: 2, Served: true, Acting: true}
+	followerOfThird := State{Fitness: Fit, Epoch: 2, Follows: 3, Consents: 2}
+	for name, x := range map[string]struct {
+		resigns bool
+		third   *State // nil: its link has ended
+		acked   uint64
+		hello   State
+		want    error
+	}{
+		"it still follows":                    {acked: 8, hello: follower},
+		"it has taken over":                   {acked: 8, hello: successor, want: errDeposed},
+		"it has taken over from one resigned": {resigns: true, acked: 8, hello: successor, want: errDeposed},
+		"it is the heir, and has the log":     {resigns: true, acked: 9, hello: successor},
+		"it follows a successor out of sight": {acked: 8, hello: followerOfThird, want: errDeposed},
+		"it follows one behind a silent link": {third: &follower, acked: 8, hello: followerOfThird, want: errDeposed},
+		"it follows the linked heir":          {resigns: true, third: &successor, acked: 8, hello: followerOfThird},
+	} {
+		ofSecond, ofThird := x.acked, uint64(8)
+		o, second, toSecond, toThird := newMember(1), acknowledger{fakePeer{2}, &ofSecond}, &fakeLink{}, &fakeLink{}
+		o.Linked(second, toSecond, &State{Fitness: Fit})
+		o.Linked(acknowledger{fakePeer{3}, &ofThird}, toThird, &State{Fitness: Fit})
+		o.review()
+		o.Receive(2, stateOf(follower))
+		o.Receive(3, stateOf(follower))
+		o.review()
+		var results []error
+		o.Enter().Commit(func(err error) { results = append(results, err) })
+		o.Leave()
+		if x.resigns {
+			o.SetFitness(Behind)
+			o.review()
+		}
+		o.Unlinked(2, toSecond)
+		if x.third == nil {
+			o.Unlinked(3, toThird)
+		} else {
+			o.Receive(3, stateOf(*x.third))
+		}
+		o.Linked(second, &fakeLink{}, &x.hello)
+		ofSecond, ofThird = 9, 9
+		o.Advanced()
+		if len(results) != 1 || results[0] != x.want {
+			t.Errorf("%s: the write ends with %v, want %v", name, results, x.want)
+		}
+	}
+}
+
 func TestHeirWaitsForTheLog(t *testing.T) {
 	o := newMember(1)
 	resigned := State{Fitness: Stopping, Epoch: 1, Resigned: 1, Heir: 1, Wrote: 10, Follows: 1, Consents: 2}

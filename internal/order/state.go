@@ -71,6 +71,14 @@ func (p Position) missesSeen(other Position) bool {
 	return !p.Linked && !other.Linked && max(p.Read, p.Seen) < other.Seen
 }
 
+// term returns the claim under which the member's writes run, or 0.
+func (s *State) term() uint64 {
+	if s.Served {
+		return s.Claim
+	}
+	return s.Consents
+}
+
 func (s *State) position(primary cache.NodeID) (Position, bool) {
 	i := slices.IndexFunc(s.Lost, func(p Position) bool { return p.Primary == primary })
 	if i < 0 {

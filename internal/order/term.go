@@ -95,6 +95,7 @@ func (o *Order) beginTerm() {
 	t := &Term{order: o, claim: o.state.Claim, doubts: o.doubts.Load()}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	o.state.Served, o.state.Acting = true, true
+	o.servedClaim = t.claim
 	o.term.Store(t)
 	close(o.acted)
 	o.acted = make(chan struct{})

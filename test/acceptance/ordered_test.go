@@ -130,7 +130,7 @@ func (c *orderedCluster) faults(r *race) (all []fault) {
 	var paused time.Time
 	pause := func(u *unit) {
 		late := r.connectLate(u)
-		u.proc.Stop()
+		r.betweenPushes(u.proc.Stop)
 		paused = time.Now()
 		r.awaitProgress(u)
 		late.send()
@@ -219,4 +219,34 @@ func (c *orderedCluster) undergo(r *race, u *unit, f fault) *unit {
 	write, read := r.takeSlowest()
 	c.t.Logf("%s: on other hosts the slowest write took %v, the slowest read %v", f.name, write, read)
 	return primary
+}
+
+// TestPausedPrimaryDoesNotAnswer pauses the primary with a write that it has run and could not send. When it
+// wakes, it reaches only the host that follows its successor.
+func TestPausedPrimaryDoesNotAnswer(t *testing.T) {
+	c := newOrderedCluster(t, 3, 3)
+	old := c.awaitPrimary()
+	client := old.client()
+	defer client.Close()
+	old.CableOut()
+	result := make(chan error, 1)
+	go func() { result <- client.Incr(t.Context(), "tickets").Err() }()
+	lab.Eventually(t, lab.Patience, func() error { return client.Get(t.Context(), "tickets").Err() })
+	old.proc.Stop()
+
+	successor := c.after(old)
+	other := successor.client()
+	defer other.Close()
+	if ticket, err := other.Incr(t.Context(), "tickets").Result(); ticket != 1 {
+		t.Fatalf("the others begin with ticket %d: %v", ticket, err)
+	}
+	if !successor.order().IsPrimary {
+		successor = c.after(successor)
+	}
+	c.Partition(old.Host, successor.Host)
+	old.CableIn()
+	old.proc.Cont()
+	if err := <-result; err == nil || !mayHaveRun(err) {
+		t.Fatalf("the paused primary has given out ticket 1 too: %v", err)
+	}
 }

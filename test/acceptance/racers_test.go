@@ -30,6 +30,7 @@ type race struct {
 	racers  []*racer
 	history *writeHistory
 	values  atomic.Int64 // makes each written value unique
+	pushing sync.RWMutex // shared during each push; see betweenPushes
 
 	mu                        sync.Mutex
 	slowestWrite, slowestRead time.Duration // on hosts without a fault
@@ -96,6 +97,14 @@ func (r *race) rush() {
 	time.Sleep(5 * time.Millisecond)
 }
 
+// betweenPushes calls f while no push is under way. A push that a primary has run and not sent when it is
+// paused merges as after a partition. Other writes have no effect then, as later ones replace them.
+func (r *race) betweenPushes(f func()) {
+	r.pushing.Lock()
+	defer r.pushing.Unlock()
+	f()
+}
+
 // takeSlowest returns the longest waits since its last call.
 func (r *race) takeSlowest() (write, read time.Duration) {
 	r.mu.Lock()
@@ -141,6 +150,10 @@ func (c *racer) attempt(slowest *time.Duration, request func(context.Context) er
 }
 
 func (c *racer) write(kind writeKind) bool {
+	if kind == push {
+		c.pushing.RLock()
+		defer c.pushing.RUnlock()
+	}
 	return c.attempt(&c.slowestWrite, func(ctx context.Context) error {
 		w := writeRequest{kind: kind, value: fmt.Sprint(c.values.Add(1)), host: c.unit.Name}
 		began := time.Now()

@@ -114,6 +114,7 @@ var Proofs = []Test{
 	{mutant.PrimaryIsLoaded, "internal/order", "TestNewcomerDoesNotTakeOver"},
 	{mutant.LinkedPrimariesStop, "internal/order", "TestDeposedPrimaryDoesNotAnswer"},
 	{mutant.DeposedPrimaryDoesNotAnswer, "internal/order", "TestDeposedPrimaryDoesNotAnswer"},
+	{mutant.HelloRevealsSuccessor, "internal/order", "TestWritesUnderWayWhenAMemberReturns"},
 	{mutant.ResignationAwaitsWrites, "internal/order", "TestResignationAwaitsWrites"},
 	{mutant.HeirHasTheLog, "internal/order", "TestHeirWaitsForTheLog"},
 	{mutant.SuccessorCollectsWrites, "internal/resp", "TestOrderedSuccessorCollectsWrites"},
