@@ -51,7 +51,7 @@ type Config struct {
 	//
 	// A node with exact regions also records their other members there, so that it founds no
 	// second group after a restart behind a partition. Without it such a region needs three
-	// processes to start, or Founders.
+	// processes to start, or Founders, unless the node is standalone.
 	StateDir string
 	// MaxMemory is the memory limit of the node in bytes; 0 is lateral.MaxMemory of the ccf, or
 	// none. Elements may take 57 % of it. Beyond that, those with a lifetime are evicted, and if

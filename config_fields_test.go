@@ -62,6 +62,19 @@ func TestClusterOfFields(t *testing.T) {
 	})
 }
 
+func TestStandaloneNodeFoundsItsExactRegion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		regions := []lateral.RegionConfig{{Name: "Locks", Mode: ccf.ModeExact}}
+		for cluster, founds := range map[string]bool{"": true, "shop": false} {
+			n := openOn(t, memnet.New(), "10.0.0.1", lateral.Config{Regions: regions, Cluster: cluster})
+			locks, _ := lateral.In(n, "Locks", lateral.Text)
+			if err := locks.Put(t.Context(), "report", "mine"); (err == nil) != founds {
+				t.Errorf("alone in cluster %q: %v", cluster, err)
+			}
+		}
+	})
+}
+
 func TestFieldReplacesLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "cache.ccf")

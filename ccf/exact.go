@@ -2,7 +2,10 @@
 
 package ccf
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // MaxExactBytes is the default and the largest MaxBytes of an exact region, which a new member
 // receives as one snapshot.
@@ -32,8 +35,7 @@ func (r *reader) readExact(g *Region, b *block) {
 	case g.Witness:
 		r.say(Note, line, "Witness=true", "this process votes, but has no copy of the region and refuses its commands", "set it on one process only, on a host of its own")
 	case g.Founders == 0:
-		r.say(Note, line, "Mode=exact", "commands are refused until two hosts or three processes with this region have met; three hosts survive the loss of one, but of two neither can go on alone",
-			"beside two hosts run a third process anywhere, with Witness=true and no data; for a single process set Founders=1")
+		r.automatic = append(r.automatic, exactLine{g.Name, line})
 	case g.Founders == 1:
 		r.say(Note, line, "Founders=1", "each process that starts without a link founds its own group and grants the same locks", "use it only where one process holds the region")
 	case g.Founders == 2:
@@ -42,6 +44,29 @@ func (r *reader) readExact(g *Region, b *block) {
 		r.say(Note, line, "Mode=exact", fmt.Sprintf("commands are refused until %d processes with this region have met; on three hosts it survives the loss of one, on two it may not", g.Founders),
 			"set Founders to the number of processes, if that is another")
 	}
+}
+
+// An exactLine is the one that makes a region exact.
+type exactLine struct {
+	region string
+	entry
+}
+
+// noteFounding says when the exact regions without Founders begin to work. On a standalone node they do at once.
+func (r *reader) noteFounding() {
+	for _, line := range r.automatic {
+		g, _ := r.c.Region(line.region)
+		if slices.ContainsFunc(g.Auxiliaries, r.isStandalone) {
+			continue
+		}
+		r.say(Note, line.entry, "Mode=exact", "commands are refused until two hosts or three processes with this region have met; three hosts survive the loss of one, but of two neither can go on alone",
+			"beside two hosts run a third process anywhere, with Witness=true and no data; for a single process set Founders=1")
+	}
+}
+
+func (r *reader) isStandalone(auxiliary string) bool {
+	a, _ := r.c.Auxiliary(auxiliary)
+	return a.Lateral != nil && a.Lateral.Standalone
 }
 
 // checkExactEndpoints refuses endpoints over which members could not all link with each other.

@@ -28,6 +28,8 @@ type reader struct {
 
 	stored  map[string]bool // keys that set an attribute
 	guarded []entry         // the lines among them that set a guard of an endpoint
+
+	automatic []exactLine // of the exact regions without Founders
 }
 
 func (r *reader) say(s Severity, e entry, saw, why, do string) {
@@ -47,6 +49,7 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	r.readRegions()
 	r.readAuxiliaries()
 	r.checkExactEndpoints()
+	r.noteFounding()
 	r.checkOrderedEndpoints()
 	r.checkSharing()
 	r.checkNamesOfRegions()

@@ -61,6 +61,7 @@ var guesses = []guess{
 	{"lateral run", "redis-cli CONFIG SET maxmemory 256mb; redis-cli SAVE; timeout 1 redis-cli MONITOR", `\AOK\nOK\nOK\n`},
 	{"lateral run", "redis-cli SHUTDOWN", "lateral stop"},
 	{"lateral run", "redis-cli -n 2 SET lock mine NX PX 100", "^OK"},
+	{"lateral run -D jcs.region.RespDB2.cacheattributes.Mode=exact", "redis-cli -n 2 SET lock mine NX", "OK"},
 	{"echo jcs.region.RespDB2.cacheattributes.Mode=exact > cache.ccf; lateral run", "redis-cli -n 2 SET lock mine NX", "set Founders"},
 }
 

@@ -67,7 +67,8 @@ func (m *member) obstacle(all []*peer) string {
 	for _, p := range all {
 		need = max(need, p.Founders)
 	}
-	if m.Founders == 0 && m.Remember == nil { // without a record, two of three members could restart and found a group
+	needsCompany := m.Founders == 0 && !m.Standalone
+	if needsCompany && m.Remember == nil { // without a record, two of three members could restart and found a group
 		if !mutant.Off(mutant.PairNeedsRecord) {
 			need = max(need, minVoters)
 		}
@@ -94,7 +95,7 @@ func (m *member) obstacle(all []*peer) string {
 		return fmt.Sprintf("waiting for %s, where the group from before the restart may still work; if they have ended for good, recover the region", strings.Join(absent, ", "))
 	case m.unlinked != "" && !mutant.Off(mutant.NoFoundingBesideUnlinked):
 		return fmt.Sprintf("waiting for a link to %s, where a group may exist; if it is no member, remove it from the list of peers or set Founders, and if it has ended, recover the region", m.unlinked)
-	case m.Founders == 0 && len(all) < minVoters && !twoHosts:
+	case needsCompany && len(all) < minVoters && !twoHosts:
 		return "no other host with the region is linked; start one, or set Founders to the number of processes if this host is the only one"
 	case !slices.ContainsFunc(all, func(p *peer) bool { return !p.Witness }):
 		return "all linked processes are witnesses; set Witness=true on one only"

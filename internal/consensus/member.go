@@ -68,6 +68,7 @@ type Config struct {
 	Addr          Addr
 	Host, Service string
 	Founders      int  // processes that the first group needs; 0: see founding.go
+	Standalone    bool // no other process can link with it, so it founds a group alone
 	Witness       bool // see witness.go
 	Machine       Machine
 	Wall          func() int64 // ms since 1970

@@ -90,14 +90,15 @@ func (n *Node) openExact(c *ccf.Region) (*exactEngine, error) {
 func (x *exactEngine) groupConfig(founders int) (consensus.Config, error) {
 	n := x.n
 	c := consensus.Config{
-		Addr:     consensus.AddrOf(n.clock.Node),
-		Host:     n.host,
-		Service:  n.service,
-		Founders: founders,
-		Witness:  x.witness,
-		Wall:     func() int64 { return n.now() - n.Ahead() },
-		Peers:    x.peers,
-		Expect:   rawsock.ExpectAnswer,
+		Addr:       consensus.AddrOf(n.clock.Node),
+		Host:       n.host,
+		Service:    n.service,
+		Founders:   founders,
+		Witness:    x.witness,
+		Standalone: x.e.c.Standalone,
+		Wall:       func() int64 { return n.now() - n.Ahead() },
+		Peers:      x.peers,
+		Expect:     rawsock.ExpectAnswer,
 	}
 	if n.stateDir != "" && n.roster == nil {
 		var err error
