@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/release"
 )
 
 // cgroup is a new control group of version 2, in which a systemd may make its
@@ -80,23 +81,30 @@ func TestSystemd(t *testing.T) {
 	packages := []string{filepath.Join(old, "lateral_1.0.0_amd64.deb"), filepath.Join(next, "lateral_1.1.0_amd64.deb")}
 	t.Run("instances", func(t *testing.T) { testInstances(t, packages) })
 	t.Run("default", func(t *testing.T) { testDefaultService(t, packages) })
+	t.Run("released", func(t *testing.T) { testUpgradeOfRelease(t, packages[1]) })
 }
 
-// testDefaultService takes lateral.service from its installation to a cluster, through a reboot, and to its purge.
-func testDefaultService(t *testing.T, packages []string) {
+// testUpgradeOfRelease installs a package over that of the last release, which has no default service.
+func testUpgradeOfRelease(t *testing.T, next string) {
 	t.Parallel()
-	out := boot(t, "reboot.sh", "default.sh", packages...)
-	for _, want := range []string{
-		"port taken: inactive, disabled, advice 1", "doctor names the holder", "on another port PONG", "purged: 0 left",
-		"policy: inactive, enabled", "installed: active, enabled, PONG, next steps 2", "listens on 127.0.0.1:6379\n",
-		"ports: tcp 127.0.0.1 6379\n", "standalone: doctor 0, check 0",
-		"unreadable password: 2", "closed directory: 2", "read-only directory: 2", "hidden directory: 2",
-		"a stranger is refused", "a client gets PONG, and no secret", "behind its socket: PONG",
-		"invited: lateral 600, active", "alone: doctor 0", "the other host has before", "first host: doctor 0, check 0, cluster 0",
-		"ports: tcp * 7462", "rebooted: active, before, after", "the other host is back with after",
-		"upgrade advises 1, runs 1.0.0", "removed: inactive, kept cache.ccf cluster.secret\n", "purged again: 0 left",
-		"joined: active, enabled, has after", "joined host: doctor 0, check 0", "end",
-	} {
+	dir := t.TempDir()
+	pack := exec.CommandContext(t.Context(), "go", "run", "./packaging", "-arch", "amd64", "-format", "deb", "-version", "0.9.0", "-out", dir)
+	pack.Dir = release.Latest().Source(t)
+	if said, err := pack.CombinedOutput(); err != nil {
+		t.Fatalf("the package of the release: %v\n%s", err, said)
+	}
+	out := boot(t, "reboot.sh", "released.sh", filepath.Join(dir, "lateral_0.9.0_amd64.deb"), next)
+	expectSaid(t, out,
+		"upgraded: runs 0.9.0, has value, advice 1, default service inactive, disabled",
+		"doctor warns of security, and sees 0 failures",
+		"restarted: runs 1.1.0, region has again",
+		"rebooted: runs 1.1.0, PONG, default service inactive, disabled")
+}
+
+// expectSaid checks the lines that a script has printed with say.
+func expectSaid(t *testing.T, out string, lines ...string) {
+	t.Helper()
+	for _, want := range lines {
 		if !strings.Contains(out, "## "+want) {
 			t.Errorf("not seen: %s", want)
 		}
@@ -106,10 +114,33 @@ func testDefaultService(t *testing.T, packages []string) {
 	}
 }
 
+// testDefaultService takes lateral.service from its installation to a cluster, through a reboot, and to its purge.
+func testDefaultService(t *testing.T, packages []string) {
+	t.Parallel()
+	out := boot(t, "reboot.sh", "default.sh", packages...)
+	expectSaid(t, out,
+		"port taken: inactive, disabled, advice 1", "doctor names the holder", "on another port PONG", "purged: 0 left",
+		"policy: inactive, enabled", "installed: active, enabled, PONG, next steps 2", "listens on 127.0.0.1:6379\n",
+		"ports: tcp 127.0.0.1 6379\n", "standalone: doctor 0, check 0",
+		"unreadable password: 2", "closed directory: 2", "read-only directory: 2", "hidden directory: 2",
+		"a stranger is refused", "a client gets PONG, and no secret", "behind its socket: PONG",
+		"invited: lateral 600, active", "alone: doctor 0", "the other host has before", "first host: doctor 0, check 0, cluster 0",
+		"ports: tcp * 7462", "rebooted: active, before, after", "the other host is back with after",
+		"upgrade advises 1, runs 1.0.0", "removed: inactive, kept cache.ccf cluster.secret\n", "purged again: 0 left",
+		"joined: active, enabled, has after", "joined host: doctor 0, check 0", "end")
+}
+
 func testInstances(t *testing.T, packages []string) {
 	t.Parallel()
 	out := boot(t, "boot.sh", "systemd.sh", packages...)
-	for _, want := range []string{
+	for _, not := range []string{"r can be written to", "c can be written to", "b can be written to", "networkd did not configure it", "started with a broken file"} {
+		for line := range strings.Lines(out) {
+			if strings.HasPrefix(line, "## ") && strings.Contains(line, not) {
+				t.Errorf("seen: %s", line)
+			}
+		}
+	}
+	expectSaid(t, out,
 		"keygen gives it to lateral 600", "config check: 2, 1", "doctor: 2, 1", "flags: 2, 1",
 		"an upgrade leaves the default service inactive and disabled",
 		"boots systemd ", "user lateral:/:/usr/sbin/nologin", "knows lateral@.service disabled enabled", "without files: inactive, no",
@@ -119,22 +150,7 @@ func testInstances(t *testing.T, packages []string) {
 		"warnings: some, 0 that are none, 0 with a number", "killed, and back with v", "watched, and left alone", "stuck, and started again",
 		"restarted behind its socket, and ready", "each command counted once, 0 errors",
 		"upgraded 1.1.0, runs 1.0.0", "restarted 1.1.0", "stopped success 0 and the other one active, sockets a.resp a.sock a.view", "goodbye",
-		"broken: 1", "removed, and inactive, cache.ccf is kept", "end",
-	} {
-		if !strings.Contains(out, "## "+want) {
-			t.Errorf("not seen: %s", want)
-		}
-	}
-	for _, not := range []string{"r can be written to", "c can be written to", "b can be written to", "networkd did not configure it", "started with a broken file"} {
-		for line := range strings.Lines(out) {
-			if strings.HasPrefix(line, "## ") && strings.Contains(line, not) {
-				t.Errorf("seen: %s", line)
-			}
-		}
-	}
-	if t.Failed() {
-		t.Logf("%s", out)
-	}
+		"broken: 1", "removed, and inactive, cache.ccf is kept", "end")
 }
 
 // boot runs a script of testdata under a systemd of its own, and returns what it printed. machine is
