@@ -32,7 +32,7 @@
 // Until then its followers and a claimant wait for it, and the primary waits for its acknowledgements,
 // since it may still answer reads.
 //
-// A primary that was paused has given up nobody, so its writes under way still wait. They end in doubt when
+// A primary that was paused has given up no member, so its writes under way still wait. They end in doubt when
 // a member returns that has gone on under a later primary without them. Their changes merge as after a
 // partition.
 //
