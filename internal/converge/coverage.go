@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"maps"
+	"math"
 	"slices"
 
 	"lateral/cache"
@@ -68,11 +69,33 @@ func (c *Coverage) Exceeds(other *Coverage) bool {
 }
 
 // Common returns the time of the newest write that two replicas have both had, or 0.
-func (c *Coverage) Common(other *Coverage) (newest uint64) {
+func (c *Coverage) Common(other *Coverage) uint64 { return c.commonBefore(other, math.MaxUint64) }
+
+// commonBefore is Common among the writers of which the last common write is before a time.
+func (c *Coverage) commonBefore(other *Coverage, end uint64) (newest uint64) {
 	for writer, time := range c.Writers {
-		newest = max(newest, min(time, other.Writers[writer]))
+		if common := min(time, other.Writers[writer]); common < end {
+			newest = max(newest, common)
+		}
 	}
 	return newest
+}
+
+// CompleteUntil returns a time up to which this replica has had all the writes of another. It is at most that
+// of Common, which alone proves nothing: a third replica may have brought that write to both.
+func (c *Coverage) CompleteUntil(other *Coverage) uint64 {
+	until := c.Common(other)
+	for writer, theirs := range other.Writers {
+		own, known := c.Writers[writer]
+		if own >= theirs {
+			continue
+		}
+		if !known { // when it began to write is not recorded
+			own = c.commonBefore(other, theirs)
+		}
+		until = min(until, own)
+	}
+	return until
 }
 
 // Newest returns the time of the newest write that the replica has had, or 0.

@@ -47,13 +47,24 @@ func (l *link) denierFor(r Region) *denier {
 	if !d.own.Exceeds(&theirs.Coverage) && !lapsed {
 		return nil
 	}
-	d.known = max(cache.Stamp{Time: d.own.Common(&theirs.Coverage)}.UnixMilli(), l.m.reunion.lastTogether(l))
+	d.known = max(d.completeUntil(theirs, latest), l.m.reunion.lastTogether(l))
 	// An evicted key may have been deleted afterwards. But a small replica must not empty a larger one.
 	stale := theirs.stopped != 0 && d.own.Newest() > theirs.stopped+cache.StampAt(staleBy.Milliseconds(), 0).Time
 	if stale && persistent.Persists() {
 		d.own.Evicted = 0
 	}
 	return d
+}
+
+// completeUntil returns a time (ms) up to which this node has had all the writes that the peer has.
+func (d *denier) completeUntil(first, latest *peerCoverage) int64 {
+	h := &d.l.peerHello
+	until := cache.Stamp{Time: min(d.own.Common(&first.Coverage), d.own.CompleteUntil(&latest.Coverage))}.UnixMilli()
+	peer := cache.NodeID(h.Node)
+	if d.own.Writers[peer] == 0 && latest.Writers[peer] != 0 { // its process has written since it began
+		until = min(until, h.Now-h.Age)
+	}
+	return until
 }
 
 // narrow leaves a node that joins a running cluster the coverage of its files. What it has inherited since is

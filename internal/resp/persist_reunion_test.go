@@ -131,3 +131,48 @@ func TestBriefLinkDeniesNoProlongedKey(t *testing.T) {
 		})
 	}
 }
+
+// Host 3 has prolonged a key that has expired on the others, and merges with host 2 before it meets host 1.
+// The writes that it then has in common with host 1 do not show that they were ever together.
+func TestWritesFromAThirdHostDenyNoProlongedKey(t *testing.T) {
+	for name, restarts := range map[string]bool{"in its files": true, "by the running process": false} {
+		t.Run(name, func(t *testing.T) {
+			inPersistentCluster(t, 3, func(c *orderedCluster) {
+				c.inDatabase(1, "3").run("SET session 1 EX 100")
+				time.Sleep(time.Second)
+				c.stop(1)
+				c.stop(2)
+				if !restarts {
+					c.stop(3)
+					c.boot(3)
+				}
+				c.inDatabase(3, "3").run("EXPIRE session 9000")
+				if restarts {
+					c.stop(3)
+				}
+				c.net.Partition(orderedAddr(1), orderedAddr(3))
+				c.net.Partition(orderedAddr(2), orderedAddr(3))
+				time.Sleep(2 * time.Minute)
+				c.boot(1, 2)
+				c.inDatabase(1, "3").run("SET early 1")
+				time.Sleep(time.Second)
+				if restarts {
+					c.start(3)
+				} else {
+					c.inDatabase(3, "3").run("SET late 1")
+				}
+				c.net.Partition(orderedAddr(1), orderedAddr(2))
+				c.net.Heal(orderedAddr(2), orderedAddr(3))
+				time.Sleep(20 * time.Second)
+				c.inDatabase(1, "3").run("SET apart 1")
+				c.net.Heal(orderedAddr(1), orderedAddr(3))
+				time.Sleep(20 * time.Second)
+				c.net.HealAll()
+				time.Sleep(time.Minute)
+				for host := range c.hosts {
+					c.inDatabase(host, "3").expect("1", "GET", "session")
+				}
+			})
+		})
+	}
+}
