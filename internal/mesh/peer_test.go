@@ -188,6 +188,7 @@ func TestFetch(t *testing.T) {
 		if _, ok, took := fetch("none"); ok || took != 300*time.Millisecond {
 			t.Errorf("a lost peer: %v after %v", ok, took)
 		}
+		synctest.Wait() // the get returns before the peer has lost its link
 		// A read of sessions is repeated on the link that follows one that has ended, because
 		// the two ends do not decide at the same moment which of two links survives.
 		first, _ := greet(t, n, 5, a)
