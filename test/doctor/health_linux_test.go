@@ -66,11 +66,14 @@ func TestFullMemory(t *testing.T) {
 	c := web.NewClient("s", filepath.Join(dir, "s.sock"))
 	t.Cleanup(c.Close)
 	value := cache.Value{Bytes: strings.Repeat("v", 100<<10)}
-	var refusal error
-	for key := 0; key < 1000 && refusal == nil; key++ {
-		_, refusal = c.Do(t.Context(), cache.Command{Op: cache.Put, Region: "Jobs", Key: fmt.Sprint(key), Value: value})
-	}
-	if refusal == nil {
+	key := 0
+	fill := func() {
+		for ; key < 1000; key++ {
+			_, err := c.Do(t.Context(), cache.Command{Op: cache.Put, Region: "Jobs", Key: fmt.Sprint(key), Value: value})
+			if err != nil {
+				return
+			}
+		}
 		t.Fatal("100 MB were stored")
 	}
 	says := func(parts ...string) func() error {
@@ -83,7 +86,10 @@ func TestFullMemory(t *testing.T) {
 			return nil
 		}
 	}
-	lab.Eventually(t, time.Minute, says("memory s: memory is full and nothing can be evicted", "most of it is in Jobs", "remove keys"))
+	lab.Eventually(t, time.Minute, func() error {
+		fill() // again, since the room that was set aside for gaps in the heap comes back
+		return says("memory s: memory is full and nothing can be evicted", "most of it is in Jobs", "remove keys")()
+	})
 	_, err := c.Do(t.Context(), cache.Command{Op: cache.RemoveAll, Region: "Jobs"})
 	must(t, err)
 	lab.Eventually(t, 2*time.Minute, says("memory s: data takes"))
