@@ -29,6 +29,10 @@ type Test struct {
 	Command string // the name of the function, and any flags for it
 }
 
+// maxTries bounds the runs of a test without its rule. The ids of nodes and the order of goroutines are random,
+// and some rules matter only for some of them, as when the node with the larger id dials.
+const maxTries = 25
+
 // Run has a subtest for each rule, which requires the rule's test to pass with all rules on, and
 // to fail with this one off. It builds one binary per package. It skips unless the run is full.
 func Run(t *testing.T, tests []Test) {
@@ -46,6 +50,9 @@ func Run(t *testing.T, tests []Test) {
 				passed[control] = true
 			}
 			out, err := r.run(t, test)
+			for try := 1; err == nil && try < maxTries; try++ {
+				out, err = r.run(t, test)
+			}
 			if err == nil || !strings.Contains(out, "--- FAIL: "+test.name()+" ") {
 				t.Fatalf("%s in %s reports no failure without this rule: %v\n%s", test.Command, test.Package, err, out)
 			}
