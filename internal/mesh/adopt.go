@@ -19,7 +19,7 @@ func (m *Mesh) adopt(l *link) error {
 	old := p.link()
 	if old != nil {
 		m.counters.duplicates.Add(1)
-		if !old.ended() && !prefer(l, old) {
+		if !old.ended() && !mayReplace(l, old) {
 			return errDuplicate
 		}
 		old.goaway(goaway{Reason: errDuplicate.Error(), Duplicate: true})
@@ -74,6 +74,15 @@ func (p *peer) meeting(old *link) Meeting {
 		return AfterGap
 	}
 	return First
+}
+
+// mayReplace is prefer, except that a listener refuses a dial that only finds out which member answers. What is
+// under way on the old link would be lost. The dialler need not decide that too, as it gets no hello then.
+func mayReplace(l, old *link) bool {
+	if !l.out && l.dialNumber() == 0 {
+		return false
+	}
+	return prefer(l, old)
 }
 
 // prefer reports whether a new link replaces the old one. The link dialled by the smaller id

@@ -57,9 +57,9 @@ func (e errElsewhere) Error() string {
 // caller, which must serve it; neither the timeout for opening nor the end of ctx closes it
 // then (ctx may end because of what this dial found out).
 //
-// id is the wanted member, or 0 if its id is unknown. If another member answered at this
-// address last time, the dial gets number 0, so that it does not replace the existing link
-// with that member.
+// id is the wanted member, or 0 if its id is unknown. If it is unknown, or another member
+// answered at this address last time, the dial gets number 0, so that it does not replace an
+// existing link with the member that answers.
 func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave) (*link, error) {
 	m.counters.dialled.Add(1)
 	dctx, cancel := context.WithTimeout(ctx, m.c.OpenTimeout)
@@ -78,7 +78,7 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 	defer cancel()
 	stop := context.AfterFunc(dctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
 	number := uint64(0)
-	if !m.ledElsewhere(addr, id) {
+	if id != anyone && !m.ledElsewhere(addr, id) {
 		number = m.dials.Add(1)
 	}
 	l, err := m.introduce(conn, number)

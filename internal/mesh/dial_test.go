@@ -115,3 +115,27 @@ func TestMeeting(t *testing.T) {
 		}
 	})
 }
+
+// What is under way on a link is lost when that is replaced: requests of exact regions, and published messages.
+func TestDialAgainKeepsTheLink(t *testing.T) {
+	for _, ids := range [][2]cache.NodeID{{1, 2}, {2, 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			n := memnet.New()
+			a, b := newStation(t, n, 1, ids[0]), newStation(t, n, 2, ids[1])
+			a.run()
+			b.run()
+			b.knows(a)
+			settled(t, time.Second, a, b)
+			first, dialled := a.peer(b.id).link(), a.counters.dialled.Load()
+			a.book.mu.Lock()
+			a.book.again = b.addr
+			a.book.mu.Unlock()
+			time.Sleep(3 * againEvery)
+			if a.counters.dialled.Load() == dialled || a.peer(b.id).link() != first {
+				t.Errorf("%d has dialled %d %d times, and its link has ended with: %v", a.id, b.id, a.counters.dialled.Load()-dialled, first.why())
+			}
+			a.close()
+			b.close()
+		})
+	}
+}

@@ -102,7 +102,8 @@
 //
 // Both ends may dial at once. Of two links the one dialled by the smaller id is kept; of two
 // dialled by the same side, the one with the larger dial number (prefer). Both ends compute
-// this from the two hellos, so they reach the same result without negotiating.
+// this from the two hellos, so they reach the same result without negotiating. A dial with the
+// number 0 only finds out which member answers; a listener that has a link with the dialler refuses it.
 //
 // There are never two links: an end holds one link per peer, and adopts a second only after
 // the first has ended and its last frame is applied. There is never none for long: an end

@@ -32,6 +32,7 @@ type book struct {
 	mu      sync.Mutex // guards what follows
 	peers   map[cache.NodeID]Peer
 	fixed   []Peer // known by address only
+	again   string // a configured address that has led to a member
 	up      map[cache.NodeID]int
 	bound   map[string]cache.NodeID
 	trace   []string
@@ -123,7 +124,11 @@ func (b *book) forget(id cache.NodeID) {
 
 func (b *book) Ended(id cache.NodeID) { b.forget(id) }
 
-func (b *book) Again() string { return "" }
+func (b *book) Again() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.again
+}
 
 func (b *book) Unreachable(string, error) {}
 
