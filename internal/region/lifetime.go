@@ -45,7 +45,7 @@ func (r *Region) setLifeLocked(now int64, c *cache.Command, hash uint64) cache.R
 	live := rec.Attr != nil && rec.live(now)
 	otherAttr := live && c.SeenAttr != nil && *rec.Attr != *c.SeenAttr
 	if r.conflicts(c, &w) || otherAttr {
-		return cache.Reply{Conflict: true, Found: live, Element: w.prev.Element, Stamp: w.prev.Stamp}
+		return cache.Reply{Conflict: true, Found: w.live, Element: w.prev.Element, Stamp: w.prev.Stamp}
 	}
 	if !live {
 		return cache.Reply{}

@@ -84,3 +84,21 @@ func TestWriteOfAnEvictedKeyChecksGeneration(t *testing.T) {
 		}
 	}
 }
+
+// The writer takes a found element from the reply, and reads the tiers again only if there is none.
+func TestConflictOfAnExpireFindsNoEvictedElement(t *testing.T) {
+	for _, mode := range []Mode{Local, Replicate} {
+		g := open(t, mode, swap(1))
+		g.put("k", "1")
+		read, _ := g.Get(g.now, "k")
+		generation := g.Generation("k")
+		g.expireIn("k", second)
+		g.now++
+		g.put("other", "v")
+		rep := g.do(cache.Command{Op: cache.Expire, Key: "k", Attr: &cache.DefaultAttributes, Value: read.Value, Stamp: read.Stamp,
+			Seen: &read.Stamp, SeenAttr: read.Attr, SeenGeneration: generation})
+		if !rep.Conflict || rep.Found {
+			t.Errorf("%s: %+v", mode, rep)
+		}
+	}
+}
