@@ -164,6 +164,19 @@ func joinLife(older, newer *cache.Element) *cache.Attributes {
 	return attr
 }
 
+// withOwnLife gives a join the lifetime of own, the latest version of this node, unless another was set
+// later. Times are in milliseconds, so only its writer knows the order of lifetimes that were set within one.
+func withOwnLife(joined cache.Element, own *cache.Element) cache.Element {
+	if !liveWithMembers(&joined) || joined.Stamp.Time != own.Stamp.Time {
+		return joined
+	}
+	attr := joinLife(own, &joined)
+	if attr != joined.Attr {
+		joined.Attr, joined.Stamp = attr, above(joined.Stamp, 0)
+	}
+	return joined
+}
+
 // above returns a stamp that is larger than s and smaller than its writer's next.
 func above(s cache.Stamp, checksum uint64) cache.Stamp {
 	node := s.Node + cache.NodeID(1+checksum>>24+checksum&(1<<24-1))
@@ -245,7 +258,7 @@ func (t *Tier) joinFields(written *cache.Element, hash map[string]string) (joine
 			versions = append(versions, versions[i])
 		}
 	}
-	joined = t.resolve(versions)
+	joined = withOwnLife(t.resolve(versions), written)
 	if joined.Stamp.IsZero() {
 		return joined, nil
 	}

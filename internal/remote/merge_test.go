@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/collection"
+	"lateral/internal/testutil/redistest"
 )
 
 const epoch = 1_700_000_000_000
@@ -111,6 +112,36 @@ func TestJoinTakesLaterLifetime(t *testing.T) {
 	if got := stored(joined, own); namesOf(got) != "a b" || got.Attr.MaxLife != time.Hour {
 		t.Errorf("%q with %+v", namesOf(got), got.Attr)
 	}
+}
+
+// Within a millisecond a node creates a set, reads its join with the removal before it, and gives that a lifetime.
+func TestOwnLifetimeWinsWithinAMillisecond(t *testing.T) {
+	end, created := deleted(1, 1), edited(cache.Element{}, 1, 2, "a")
+	own := stored(end, created)
+	attr := cache.DefaultAttributes
+	attr.Eternal, attr.MaxLife = false, time.Hour
+	own.Attr = &attr
+	check := func(t *testing.T, got cache.Element) {
+		if namesOf(got) != "a" || got.Attr.MaxLife != time.Hour {
+			t.Errorf("%q with %+v", namesOf(got), got.Attr)
+		}
+	}
+	t.Run("written", func(t *testing.T) {
+		hash := map[string]string{}
+		for _, e := range []cache.Element{end, created, own} {
+			hash[fieldOf(&e)] = encodeValue(&e)
+		}
+		got, _ := away(t, Config{}).joinFields(&own, hash)
+		check(t, got)
+	})
+	t.Run("queued", func(t *testing.T) {
+		tier := run(t, Config{Addrs: []string{redistest.Start(t).Addr()}}, false).works()
+		got, err := tier.read(t.Context(), "k", end, created, own)
+		if err != nil {
+			t.Fatal(err)
+		}
+		check(t, got)
+	})
 }
 
 // The server has another node's set, which this node removes and creates again before anything is written.

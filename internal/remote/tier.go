@@ -253,6 +253,9 @@ func (t *Tier) read(ctx context.Context, key string, unwritten ...cache.Element)
 	versions := versionsOf(key, hash)
 	foreign := len(versions) < len(hash)
 	e = t.resolve(append(versions, unwritten...))
+	if len(unwritten) > 0 {
+		e = withOwnLife(e, &unwritten[len(unwritten)-1])
+	}
 	e.Key = key
 	tooLarge := len(e.Value.Bytes) > cache.MaxValue
 	if foreign || tooLarge {

@@ -44,6 +44,24 @@ func TestTiersAsRedis(t *testing.T) {
 	}
 }
 
+// The join of a new key with its removal invalidates the copy that EXPIRE has read, often within a millisecond.
+func TestLifetimeReachesTheRemoteTier(t *testing.T) {
+	s := tieredSite(t, "VC", 2, redistest.Start(t).Addr())
+	s.awaitTiers()
+	c, random := s.client(0, "0"), rand.New(rand.NewPCG(1, 1))
+	writes := splitShapes("HSET k f v|SADD k m|RPUSH k m|ZADD k 1 m|XADD k * f v")
+	between := splitShapes("MSET a 1 b 1 c 1|EXISTS k|PING")
+	for round := range 1000 {
+		for _, line := range []string{"DEL k", writes[round%len(writes)], "EXPIRE k 100000"} {
+			c.words(line)
+			c.words(between[random.IntN(len(between))])
+		}
+		if ttl := c.do("TTL", "k"); strings.HasPrefix(ttl, "#-") {
+			t.Fatalf("round %d: TTL is %s", round, ttl)
+		}
+	}
+}
+
 // awaitTiers waits until the remote tiers of all nodes are connected.
 func (s *site) awaitTiers() {
 	lab.Eventually(s.t, time.Minute, func() error {
