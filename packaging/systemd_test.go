@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -87,9 +88,10 @@ func TestSystemd(t *testing.T) {
 // testUpgradeOfRelease installs a package over that of the last release, which has no default service.
 func testUpgradeOfRelease(t *testing.T, next string) {
 	t.Parallel()
-	dir := t.TempDir()
-	pack := exec.CommandContext(t.Context(), "go", "run", "./packaging", "-arch", "amd64", "-format", "deb", "-version", "0.9.0", "-out", dir)
-	pack.Dir = release.Latest().Source(t)
+	dir, source := t.TempDir(), release.Latest().Source(t)
+	pack := exec.CommandContext(t.Context(), "go", "run", "-overlay", licenceOverlay(t, source), "./packaging",
+		"-arch", "amd64", "-format", "deb", "-version", "0.9.0", "-out", dir)
+	pack.Dir = source
 	if said, err := pack.CombinedOutput(); err != nil {
 		t.Fatalf("the package of the release: %v\n%s", err, said)
 	}
@@ -99,6 +101,24 @@ func testUpgradeOfRelease(t *testing.T, next string) {
 		"doctor warns of security, and sees 0 failures",
 		"restarted: runs 1.1.0, region has again",
 		"rebooted: runs 1.1.0, PONG, default service inactive, disabled")
+}
+
+// licenceOverlay returns an overlay with which a release's packager finds Go's licence wherever Go is
+// installed. Without it, GOROOT has to sort before the module cache.
+func licenceOverlay(t *testing.T, source string) string {
+	dir, original := t.TempDir(), filepath.Join(source, "packaging", "licences.go")
+	text, err := os.ReadFile(original)
+	if err != nil {
+		t.Fatal(err)
+	}
+	corrected, overlay := filepath.Join(dir, "licences.go"), filepath.Join(dir, "overlay.json")
+	err = errors.Join(
+		os.WriteFile(corrected, []byte(strings.Replace(string(text), "{{.Root}}", "{{context.GOROOT}}", 1)), 0o600),
+		os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace": {%q: %q}}`, original, corrected), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return overlay
 }
 
 // expectSaid checks the lines that a script has printed with say.
