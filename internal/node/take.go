@@ -125,6 +125,7 @@ func (m *memoryEngine) take(ctx context.Context, c *cache.Command) (e cache.Elem
 var errNewer = errors.New("a newer version is known")
 
 func (m *memoryEngine) takeOnce(ctx context.Context, c *cache.Command) (e cache.Element, ok bool, err error) {
+	generation := m.Generation(c.Key)
 	e, ok = m.Get(m.n.now(), c.Key)
 	held := ok
 	if !ok {
@@ -137,7 +138,7 @@ func (m *memoryEngine) takeOnce(ctx context.Context, c *cache.Command) (e cache.
 	case m.Mode().Invalidated():
 		return cache.Element{}, false, fmt.Errorf("%w: region %s is not replicated, so nodes cannot agree on a take", cache.ErrNotReplicated, m.Name())
 	case m.Mode() == coherence.Local, held && common.Stamp.Compare(e.Stamp) < 0: // no other node has this version
-		_, err = m.takeOut(c, e, cache.LocalOnly)
+		_, err = m.takeOut(c, cache.Command{Origin: cache.LocalOnly, Seen: &e.Stamp, SeenGeneration: generation})
 	case common.Stamp.Compare(e.Stamp) > 0:
 		err = errNewer
 	default:
@@ -149,14 +150,10 @@ func (m *memoryEngine) takeOnce(ctx context.Context, c *cache.Command) (e cache.
 	return e, true, nil
 }
 
-// takeOut removes the version that was seen, if it is still what is there; or
-// was never there, because memory has no room for it.
-func (m *memoryEngine) takeOut(c *cache.Command, e cache.Element, o cache.Origin) (removal cache.Stamp, err error) {
-	seen := &e.Stamp
-	if _, live := m.Peek(m.n.now(), c.Key); !live {
-		seen = new(cache.Stamp)
-	}
-	rep, err := m.Apply(m.n.now(), cache.Command{Op: cache.Remove, Origin: o, Key: c.Key, Seen: seen, Caller: c.Caller})
+// takeOut removes the key of a take, with the origin and under the condition that remove has.
+func (m *memoryEngine) takeOut(c *cache.Command, remove cache.Command) (removal cache.Stamp, err error) {
+	remove.Op, remove.Key, remove.Caller = cache.Remove, c.Key, c.Caller
+	rep, err := m.Apply(m.n.now(), remove)
 	if err == nil && rep.Conflict {
 		err = errNewer
 	}
@@ -186,7 +183,11 @@ func (m *memoryEngine) contend(caller context.Context, c *cache.Command, e cache
 		m.giveBack(voters, ballot)
 		return false, refusal(m, c.Key, &t)
 	}
-	removal, err := m.takeOut(c, e, cache.Application)
+	seen := e.Stamp
+	if _, live := m.Peek(m.n.now(), c.Key); !live { // memory has no room for it, and the votes exclude other takers
+		seen = cache.Stamp{}
+	}
+	removal, err := m.takeOut(c, cache.Command{Origin: cache.Application, Seen: &seen})
 	if err != nil {
 		m.giveBack(voters, ballot)
 		return false, err

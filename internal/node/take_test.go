@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"lateral/cache"
@@ -216,6 +218,77 @@ func TestTakeAgain(t *testing.T) {
 			if v, ok, err := to.Take(c.t.Context(), "k"); !ok || err != nil || v != fmt.Sprint(i) {
 				c.t.Fatalf("round %d: %q, %v, %v", i, v, ok, err)
 			}
+		}
+	})
+}
+
+// A take without votes has one winner too. The second taker runs at each moment in turn at which the
+// first reads the clock.
+func TestTakeOnceWithoutVotes(t *testing.T) {
+	for name, region := range map[string]string{"local region": "Loc", "local value": "Rep", "only on disk": "Kept"} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			inBubble(t, func(c *cluster) { c.interleaveTakes(region, onDisk(dir, "jcs.region.Kept.cacheattributes.MaxObjects=0")) })
+		})
+	}
+}
+
+func (c *cluster) interleaveTakes(region string, lines []string) {
+	var winners, countdown atomic.Int64
+	var second sync.WaitGroup
+	take := func() {
+		_, found, err := c.in("1", region).Take(c.t.Context(), "k")
+		if err != nil {
+			c.t.Error(err)
+		}
+		if found {
+			winners.Add(1)
+		}
+	}
+	c.now = func(string) func() time.Time {
+		return func() time.Time {
+			if countdown.Add(-1) == 0 {
+				second.Go(take)
+				for i := 0; i < 100_000 && winners.Load() == 0; i++ { // it may wait for a lock that the first holds
+					runtime.Gosched()
+				}
+			}
+			return time.Now()
+		}
+	}
+	c.sessionNodes(1, lines...)
+	for moment := int64(1); ; moment++ {
+		c.local("1", region, "k", "v")
+		c.written("1", "Kept")
+		synctest.Wait()
+		countdown.Store(moment)
+		take()
+		interrupted := countdown.Swap(0) <= 0
+		second.Wait()
+		if won := winners.Swap(0); won != 1 {
+			c.t.Errorf("moment %d: %d winners", moment, won)
+		}
+		if !interrupted {
+			return
+		}
+	}
+}
+
+// A node holds elements before it is loaded. If it is killed then, its takers get ErrLoading, and
+// the element is left to the others.
+func TestTakeBeforeLoad(t *testing.T) {
+	inBubble(t, func(c *cluster) {
+		c.sessionNodes(2, sessionRegion)
+		c.put("1", "Rep", "k", "v")
+		c.slow(20*time.Millisecond, 3, 1, 2)
+		c.own(3, sessionRegion)
+		c.until(time.Second, "copied", func() bool { return c.region("3", "Rep").Elements == 1 })
+		c.die("3")
+		if _, ok, err := c.in("3", "Rep").Take(c.t.Context(), "k"); ok || !errors.Is(err, cache.ErrLoading) {
+			c.t.Errorf("the node that was not loaded: %v, %v", ok, err)
+		}
+		if won, refused := c.takers(rand.New(rand.NewPCG(1, 6)), 2, "k"); won != 1 || refused != 0 {
+			c.t.Errorf("the others: %d winners, %d refused", won, refused)
 		}
 	})
 }

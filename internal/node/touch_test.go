@@ -25,6 +25,11 @@ func (c *cluster) sessionNodes(n int, lines ...string) {
 		c.own(i, lines...)
 	}
 	c.within(2*time.Second, n)
+	for _, node := range c.nodes { // a complete mesh comes earlier, and a fault would meet a node that still loads
+		if err := node.WaitReady(c.t.Context()); err != nil {
+			c.t.Fatal(err)
+		}
+	}
 }
 
 // here reports whether a node holds a live element, without asking a peer and without an
