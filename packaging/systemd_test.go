@@ -85,10 +85,10 @@ func TestSystemd(t *testing.T) {
 	t.Run("released", func(t *testing.T) { testUpgradeOfRelease(t, packages[1]) })
 }
 
-// testUpgradeOfRelease installs a package over that of the last release, which has no default service.
+// testUpgradeOfRelease installs a package over that of the last release that has no default service.
 func testUpgradeOfRelease(t *testing.T, next string) {
 	t.Parallel()
-	dir, source := t.TempDir(), release.Latest().Source(t)
+	dir, source := t.TempDir(), release.LatestWithout(release.Invitations).Source(t)
 	pack := exec.CommandContext(t.Context(), "go", "run", "-overlay", licenceOverlay(t, source), "./packaging",
 		"-arch", "amd64", "-format", "deb", "-version", "0.9.0", "-out", dir)
 	pack.Dir = source

@@ -5,7 +5,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -126,8 +125,6 @@ func TestRollingUpgrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Both builds read the file, and the release has no ordered regions.
-	ccf = bytes.Replace(ccf, []byte("Mode=ordered"), []byte("Mode=replicate\njcs.region.SessionCache.cacheattributes.Acks=linked"), 1)
 	const multicast = "jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr=224.0.0.1\njcs.auxiliary.LTCP.attributes.UdpDiscoveryPort=6780\njcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=true\njcs.auxiliary.LTCP.attributes.DnsPeers=\n"
 	var all []*station
 	for _, h := range l.Hosts {

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# A service of the last release's package, upgraded under a systemd that runs as process 1. reboot.sh runs this script in two boots.
+# A service of a release's package that has no default service, upgraded under a systemd that runs as process 1. reboot.sh runs this script in two boots.
 set -eu
 say() { echo "## $*"; }
 trap '[ $? = 0 ] || journalctl --no-pager -o short-monotonic | tail -80' EXIT

@@ -50,11 +50,16 @@ func currentBuild(t *testing.T) build {
 
 // eachRelease runs a subtest for every release that has the features.
 func eachRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair)) {
+	eachReleaseWithout(t, needs, 0, test)
+}
+
+// eachReleaseWithout is eachRelease for those that have none of some other features.
+func eachReleaseWithout(t *testing.T, needs, lacks release.Feature, test func(*testing.T, pair)) {
 	lab.Long(t)
 	t.Parallel()
 	current := currentBuild(t)
 	for _, r := range release.All {
-		if !r.Has(needs) {
+		if !r.Has(needs) || r.Features&lacks != 0 {
 			continue
 		}
 		t.Run(r.Name, func(t *testing.T) {
@@ -81,6 +86,7 @@ type layout struct {
 	hosts   int
 	regions []region
 	secured bool
+	invited bool // lateral invite and lateral join write the configuration
 }
 
 // A cluster has one node on each host of a lab.
@@ -154,7 +160,9 @@ func (n *node) writeFile(name, text string) {
 // start runs a build, and returns when its sockets are open.
 func (n *node) start(b build) {
 	n.t.Helper()
-	n.writeFile("cache.ccf", configuration(n.layout, b, n.host.Dir))
+	if !n.layout.invited {
+		n.writeFile("cache.ccf", configuration(n.layout, b, n.host.Dir))
+	}
 	cmd := exec.Command(b.path, "run", "--service", "s", "--host", n.host.Name, "--config", n.path("cache.ccf"),
 		"--runtime-dir", n.path("run"), "--resp", n.path("resp"))
 	// As under systemd. The flag --state-dir is not in every release.

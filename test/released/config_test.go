@@ -56,7 +56,7 @@ var (
 
 const orderedMode = "cacheattributes.Mode=ordered"
 
-// persist is left out for the releases, of which none has it.
+// persist is left out for a build without release.Persist.
 const persist = "cacheattributes.Persist=true"
 
 // auxiliaries has timeouts that no stall of a busy machine reaches. The clock check is off, since
@@ -108,7 +108,7 @@ func configuration(l layout, program build, dir string) string {
 			"elementattributes=org.apache.jcs.engine.ElementAttributes",
 		}
 		for _, setting := range append(common, r.settings...) { // of two lines with one key the later counts
-			if setting == persist && program.lacks != 0 {
+			if setting == persist && !program.has(release.Persist) {
 				continue
 			}
 			if setting != orderedMode || program.has(release.Ordered) {

@@ -4,8 +4,11 @@
 // git history. The tests need LATERAL_FULL=1, a clone with those commits and, except for
 // TestPublicAPI, root on Linux.
 //
-// For each release:
+// For each release that has, or lacks, what the test is about:
 //
+//	TestDefaultCluster  the two hosts of invite and join, with either build as the primary: transactions,
+//	                    scripts and TTLs from both hosts, and a crash of the primary
+//	TestDefaultFiles    either build opens the other's snapshot and log whole, after a stop and after a crash
 //	TestMixedMesh       both builds in one mesh, with and without a secret: replication, removals,
 //	                    invalidation, leases, remote gets, takes and messages, in both directions
 //	TestFill            an empty node of either build is filled by the other
@@ -13,6 +16,7 @@
 //	TestRollingUpgrade  three hosts are upgraded and rolled back in turn, under writes
 //	TestExactUpgrade    the same with an exact region, in which a lock is held
 //	TestExactPersist    an upgrade switches Persist on, all hosts crash, and are rolled back
+//	TestExactFiles      either build opens the other's Raft files whole
 //	TestOrderedMesh     the release replicates the ordered regions of two new nodes, which say that
 //	                    there is no single order; verify, why and doctor work on them
 //	TestOrderedUpgrade  an upgrade makes regions ordered, and a rollback replicated again

@@ -47,8 +47,8 @@ func TestExactUpgrade(t *testing.T) {
 	})
 }
 
-// TestExactPersist switches Persist on with the upgrade. After a crash of all, the members have ids that
-// the release cannot reach, and a rollback must work all the same.
+// TestExactPersist switches Persist on with the upgrade, if the release lacks it. After a crash of all, the
+// members have ids that such a release cannot reach, and a rollback must work all the same.
 func TestExactPersist(t *testing.T) {
 	eachRelease(t, release.Exact, func(t *testing.T, p pair) {
 		kept := region{exact.name, exact.auxiliaries, append([]string{persist}, exact.settings...)}
@@ -71,6 +71,24 @@ func TestExactPersist(t *testing.T) {
 		c.startAll(p.current)
 		c.awaitVoters()
 		roll(p.old)
+	})
+}
+
+// TestExactFiles changes the build after a crash of all members, so that the data comes from the files alone.
+func TestExactFiles(t *testing.T) {
+	eachRelease(t, release.Persist, func(t *testing.T, p pair) {
+		kept := region{exact.name, exact.auxiliaries, append([]string{persist}, exact.settings...)}
+		c := newCluster(t, layout{hosts: 2, regions: []region{kept}})
+		l := newLedger(t, kept, samplesOf(p.Release))
+		for _, b := range []build{p.old, p.current, p.old} {
+			c.startAll(b)
+			c.awaitVoters()
+			l.await(c.nodes...)
+			l.write(c.nodes[0])
+			for _, n := range c.nodes {
+				n.proc.Kill()
+			}
+		}
 	})
 }
 

@@ -46,7 +46,7 @@ func awaitRefused(t *testing.T, at target, reason *node, actions ...action) {
 
 // TestExtensionsInMesh has the release join two nodes that hold lifetimes, and leave again.
 func TestExtensionsInMesh(t *testing.T) {
-	eachRelease(t, 0, func(t *testing.T, p pair) {
+	eachReleaseWithout(t, 0, release.Extensions, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 2, regions: []region{plain, ordered}})
 		current, old := c.nodes[0], c.nodes[1]
 		current.start(p.current)
@@ -89,7 +89,7 @@ func TestExtensionsInMesh(t *testing.T) {
 
 // TestExtensionsInExactRegion upgrades the last member of a group, and rolls it back.
 func TestExtensionsInExactRegion(t *testing.T) {
-	eachRelease(t, release.Exact, func(t *testing.T, p pair) {
+	eachReleaseWithout(t, release.Exact, release.Extensions, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, regions: []region{exact}})
 		last, at := c.nodes[2], target{c.nodes[0], exact.name, "h"}
 		c.startAll(p.current)
@@ -126,7 +126,7 @@ func TestExtensionsInExactRegion(t *testing.T) {
 // finds no such hash, and keeps the others. One without collections treats it like any collection: it sets
 // the file aside, and takes the value in a remote tier for no hash.
 func TestExtensionsInTiers(t *testing.T) {
-	eachRelease(t, 0, func(t *testing.T, p pair) {
+	eachReleaseWithout(t, 0, release.Extensions, func(t *testing.T, p pair) {
 		n := newCluster(t, layout{hosts: 1, regions: []region{swapped, spilled, logged, remote}}).nodes[0]
 		n.host.Start("redis-server", "--bind", "127.0.0.1", "--save", "", "--dir", n.host.Dir).WaitLine("Ready to accept", lab.Patience)
 		each := func(key string, f func(target)) {

@@ -19,15 +19,17 @@ func xgroup(subcommand string, args ...any) action {
 	}
 }
 
+// claim makes an entry pending in the group g.
+func claim(id string) action { return command("XCLAIM", "g", "worker", 0, id, "FORCE", "JUSTID") }
+
 // TestGroupsInMesh has the release join a node that holds a consumer group, and write to its stream.
 func TestGroupsInMesh(t *testing.T) {
-	eachRelease(t, release.Collections, func(t *testing.T, p pair) {
+	eachReleaseWithout(t, release.Collections, release.Extensions, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 2, regions: []region{ordered}})
 		current, old := c.nodes[0], c.nodes[1]
 		current.start(p.current)
 		current.awaitReady()
 		here, there := target{current, ordered.name, "jobs"}, target{old, ordered.name, "jobs"}
-		claim := func(id string) action { return command("XCLAIM", "g", "worker", 0, id, "FORCE", "JUSTID") }
 		must(t, here, command("XADD", "1", "f", "a"), command("XADD", "2", "f", "b"), command("XDEL", "2"))
 		must(t, here, xgroup("CREATE", "g", 0), claim("1"))
 
@@ -54,7 +56,7 @@ func TestGroupsInMesh(t *testing.T) {
 
 // TestGroupsInExactRegion has a new leader and one follower of the release.
 func TestGroupsInExactRegion(t *testing.T) {
-	eachRelease(t, release.Exact, func(t *testing.T, p pair) {
+	eachReleaseWithout(t, release.Exact, release.Extensions, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, regions: []region{exact}})
 		last, at := c.nodes[2], target{c.nodes[0], exact.name, "jobs"}
 		c.startAll(p.current)

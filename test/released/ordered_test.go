@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/release"
 )
 
 var orderedRegions = []region{database0, database1, ordered}
@@ -24,7 +25,7 @@ const noOrder = "there is no single order of writes"
 // TestOrderedMesh has two new nodes, so that one of them forwards its writes, which the primary logs
 // between marks.
 func TestOrderedMesh(t *testing.T) {
-	eachRelease(t, 0, func(t *testing.T, p pair) {
+	eachReleaseWithout(t, 0, release.Ordered, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, regions: orderedRegions})
 		old, current := c.nodes[0], c.nodes[1:]
 		old.start(p.old)
@@ -149,8 +150,8 @@ func (n *node) awaitNoOrder(old *node) {
 	}
 }
 
-// TestOrderedUpgrade replaces every process twice, as TestRollingUpgrade does. A release hands no region
-// without Acks over, so the databases are not written to on a node while it stops.
+// TestOrderedUpgrade replaces every process twice, as TestRollingUpgrade does. A release without ordered regions hands
+// only those with Acks over, so the databases are not written to on a node while it stops.
 func TestOrderedUpgrade(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, secured: true, regions: orderedRegions})

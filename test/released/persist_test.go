@@ -23,6 +23,7 @@ func TestPersistBesideRelease(t *testing.T) {
 		kept := region{plain.name, plain.auxiliaries, []string{persist}}
 		c := newCluster(t, layout{hosts: 2, regions: []region{kept}})
 		current, old := c.nodes[0], c.nodes[1]
+		old.layout.regions = []region{plain} // it has no files, whatever the release
 		current.start(p.current)
 		old.start(p.old)
 		c.awaitMesh()

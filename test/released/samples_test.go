@@ -137,6 +137,11 @@ var samples = []sample{
 		create: do(command("XADD", "1-1", "a", 1), command("XADD", "2-0", "b", 2, "c", 3)), created: "stream | [[1-1 [a 1]] [2-0 [b 2 c 3]]]",
 		change: do(command("XDEL", "1-1"), command("XADD", "2-*", "d", 4)), changed: "stream | [[2-0 [b 2 c 3]] [2-1 [d 4]]]",
 	},
+	{
+		name: "timed-fields", needs: release.Extensions, read: do(fields, deadlines),
+		create: do(command("HSET", "plain", 1), setTimed), created: withTimed,
+		change: do(expireField, command("HPERSIST", "FIELDS", 1, "timed")), changed: "map[plain:1 timed:1] | [" + farDeadline + " -1]",
+	},
 }
 
 // samplesOf returns the samples that a release can store.

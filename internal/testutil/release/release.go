@@ -4,6 +4,8 @@
 // tests that run them beside the working tree's build.
 package release
 
+import "slices"
+
 // A Feature is something that not every release has.
 type Feature uint
 
@@ -20,6 +22,12 @@ const (
 	Databases
 	// Ordered is regions with Mode=ordered.
 	Ordered
+	// Persist is regions that are kept in the state directory: by a snapshot and a log, or by the files of Raft.
+	Persist
+	// Extensions are lifetimes of hash fields, and consumer groups.
+	Extensions
+	// Invitations are lateral invite and lateral join, and the package's default service.
+	Invitations
 )
 
 // A Release is a commit with which later builds stay compatible.
@@ -33,10 +41,18 @@ type Release struct {
 var All = []Release{
 	{Name: "282077b", Commit: "282077be44b222cdc6d154a945a3948b10871713"},                                                        // mesh protocol 5
 	{Name: "513e499", Commit: "513e49909365eaf49bf7bfa4417d8237b1f28164", Features: Collections | Lifetimes | Exact | Databases}, // mesh protocol 7
+	{Name: "c582e3b", Commit: "c582e3be86d2d70d7cc80759736019956625565d", // mesh protocol 8; snapshot, log and Raft files of version 1
+		Features: Collections | Lifetimes | Exact | Databases | Ordered | Persist | Extensions | Invitations},
 }
 
 // Latest returns the newest release.
 func Latest() Release { return All[len(All)-1] }
+
+// LatestWithout returns the newest release that lacks a feature.
+func LatestWithout(f Feature) Release {
+	first := slices.IndexFunc(All, func(r Release) bool { return r.Has(f) })
+	return All[first-1]
+}
 
 // Has reports whether the release has all of the features.
 func (r Release) Has(f Feature) bool { return r.Features&f == f }

@@ -15,13 +15,15 @@ var _ = func(a cache.Acks) int { return int(a) }
 var _ func(cache.Acks) string = cache.Acks.String
 
 const _ cache.Acks = cache.AllAcks
+const _ cache.Dependency = cache.Appends
 const _ cache.Origin = cache.Application
 
-var _ = func(x *cache.Attributes) (bool, bool, bool, bool, time.Duration, time.Duration, int, string) {
-	return x.Eternal, x.Spool, x.Lateral, x.Remote, x.MaxLife, x.MaxIdle, x.Size, x.Tags
+var _ = func(x *cache.Attributes) (bool, bool, bool, bool, time.Duration, time.Duration, int, string, uint64, cache.Stamp) {
+	return x.Eternal, x.Spool, x.Lateral, x.Remote, x.MaxLife, x.MaxIdle, x.Size, x.Tags, x.LifeFrom, x.Written
 }
 var _ func(*cache.Attributes, int64, int64, int64) bool = (*cache.Attributes).Expired
 var _ func(*cache.Attributes, string) bool = (*cache.Attributes).Tagged
+var _ func(*cache.Attributes, *cache.Element) *cache.Attributes = (*cache.Attributes).WithLife
 var _ = func(a cache.Auxiliary, b interface {
 	Fetch(ctx context.Context, region string, key string) (cache.Element, bool, error)
 	Note(c cache.Change)
@@ -35,15 +37,20 @@ var _ = func(x *cache.Change) (cache.Op, string, cache.Element, uint64, cache.St
 var _ func(string) error = cache.CheckTag
 var _ func(string) error = cache.CheckTags
 var _ = func(x *cache.Clock) (cache.NodeID, time.Duration) { return x.Node, x.MaxAhead }
+var _ func(*cache.Clock, int64) int64 = (*cache.Clock).Ahead
 var _ func(*cache.Clock) uint64 = (*cache.Clock).Begin
 var _ func(*cache.Clock, uint64) = (*cache.Clock).End
 var _ func(*cache.Clock, int64) cache.Stamp = (*cache.Clock).Next
 var _ func(*cache.Clock, int64, cache.Stamp) bool = (*cache.Clock).Observe
 var _ func(*cache.Clock, int64) uint64 = (*cache.Clock).Reached
+var _ func(*cache.Clock, int64) = (*cache.Clock).Restart
 var _ func(*cache.Clock, int64) uint64 = (*cache.Clock).Settled
 var _ func(*cache.Clock) uint64 = (*cache.Clock).Skewed
-var _ = func(x *cache.Command) (cache.Op, cache.Origin, string, string, string, cache.Value, string, *cache.Attributes, cache.Stamp, uint64, cache.Acks, cache.Token, *cache.Stamp, uint64, bool, cache.Stamp, int64, cache.State) {
-	return x.Op, x.Origin, x.Region, x.Key, x.Pattern, x.Value, x.Whole, x.Attr, x.Stamp, x.Hash, x.Acks, x.Token, x.Seen, x.Caller, x.More, x.Replaced, x.Accessed, x.State
+var _ = func(x *cache.Collision) (string, string, uint64, time.Time) { return x.Kind, x.Prefix, x.Count, x.Last }
+var _ func(cache.Collision) string = cache.Collision.Action
+var _ func(cache.Collision) string = cache.Collision.Effect
+var _ = func(x *cache.Command) (cache.Op, cache.Origin, cache.Dependency, string, string, string, cache.Value, string, *cache.Attributes, cache.Stamp, uint64, cache.Acks, cache.Token, *cache.Stamp, *cache.Attributes, uint64, uint64, bool, cache.Stamp, int64, cache.State) {
+	return x.Op, x.Origin, x.Depends, x.Region, x.Key, x.Pattern, x.Value, x.Whole, x.Attr, x.Stamp, x.Hash, x.Acks, x.Token, x.Seen, x.SeenAttr, x.SeenGeneration, x.Caller, x.More, x.Replaced, x.Accessed, x.State
 }
 
 const _ = cache.Crossed
@@ -51,6 +58,10 @@ const _ = cache.Crossed
 var _ *cache.Attributes = &cache.DefaultAttributes
 
 const _ time.Duration = cache.DefaultMaxAhead
+
+var _ = func(a cache.Dependency) uint8 { return uint8(a) }
+var _ func(cache.Dependency) string = cache.Dependency.String
+
 const _ cache.DialFailure = cache.DialFailed
 
 var _ = func(a cache.DialFailure) string { return string(a) }
@@ -67,8 +78,8 @@ var _ func(cache.Difference) string = cache.Difference.String
 const _ cache.Sameness = cache.Different
 const _ cache.Kind = cache.Disk
 
-var _ = func(x *cache.DiskStatus) (string, string, bool, string, int, int, int64, int64, int, int64, int, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
-	return x.Name, x.Path, x.Works, x.Why, x.Elements, x.Tombstones, x.Bytes, x.FileBytes, x.MaxElements, x.MaxBytes, x.Queued, x.Hits, x.Misses, x.Expired, x.Written, x.Removed, x.Evicted, x.Lost, x.Wiped, x.Harmed, x.Packed, x.Failures, x.Restored, x.Unproven
+var _ = func(x *cache.DiskStatus) (string, string, bool, string, string, string, int, int, int64, int64, int, int64, int, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
+	return x.Name, x.Path, x.Works, x.Why, x.Fault, x.Cause, x.Elements, x.Tombstones, x.Bytes, x.FileBytes, x.MaxElements, x.MaxBytes, x.Queued, x.Hits, x.Misses, x.Expired, x.Written, x.Removed, x.Evicted, x.Lost, x.Wiped, x.Harmed, x.Packed, x.Failures, x.Restored, x.Unproven
 }
 var _ = func(x *cache.Dispute) (string, cache.KeyName, string, time.Duration, []cache.Said) {
 	return x.Region, x.KeyName, x.Kind, x.Gap, x.Said
@@ -80,18 +91,34 @@ var _ = func(a cache.Do) func(context.Context, cache.Command) (cache.Reply, erro
 var _ = func(x *cache.Element) (string, cache.Value, *cache.Attributes, cache.Stamp, int64, cache.State) {
 	return x.Key, x.Value, x.Attr, x.Stamp, x.Accessed, x.State
 }
-var _ = func(x *cache.EndpointStatus) (string, string, string, string, string, string, []cache.Member, []cache.LinkStatus, []cache.Row, cache.LogStatus, map[string]int64, cache.StableStatus, []cache.LeaseStatus, map[string]string, []cache.JavaNode, bool, *cache.Observed, []cache.Relayed, []cache.JavaLoss, cache.Security, map[string]string) {
-	return x.Endpoint, x.ID, x.Cluster, x.Listen, x.Group, x.Discovery, x.Members, x.Links, x.Matrix, x.Log, x.Counters, x.Stable, x.Leases, x.JavaDown, x.JavaNodes, x.ListenOnly, x.Observed, x.Relayed, x.JavaLosses, x.Security, x.Others
+var _ func(*cache.Element) (int64, bool) = (*cache.Element).Ends
+var _ func(*cache.Element, *cache.Element) *cache.Attributes = (*cache.Element).JoinLife
+var _ func(*cache.Element, *cache.Element) bool = (*cache.Element).LaterLife
+var _ func(*cache.Element) int64 = (*cache.Element).LifeBegan
+var _ func(*cache.Element) uint64 = (*cache.Element).LifeTime
+var _ func(*cache.Element) *cache.Attributes = (*cache.Element).PlainAttr
+var _ func(*cache.Element) cache.Stamp = (*cache.Element).Version
+var _ func(*cache.Element) cache.Stamp = (*cache.Element).Written
+var _ = func(x *cache.EndpointStatus) (string, string, string, string, string, string, []cache.Member, []cache.LinkStatus, []cache.Row, cache.LogStatus, map[string]int64, cache.StableStatus, []cache.LeaseStatus, map[string]string, []cache.JavaNode, bool, bool, *cache.Observed, []cache.Relayed, []cache.JavaLoss, cache.Security, string, bool, map[string]string) {
+	return x.Endpoint, x.ID, x.Cluster, x.Listen, x.Group, x.Discovery, x.Members, x.Links, x.Matrix, x.Log, x.Counters, x.Stable, x.Leases, x.JavaDown, x.JavaNodes, x.ListenOnly, x.Standalone, x.Observed, x.Relayed, x.JavaLosses, x.Security, x.Apart, x.Served, x.Others
 }
 
 const _ cache.Sameness = cache.Equal
 
 var _ *error = &cache.ErrClosed
+var _ *error = &cache.ErrFull
+var _ *error = &cache.ErrInDoubt
 var _ *error = &cache.ErrKey
+var _ *error = &cache.ErrLoading
+var _ *error = &cache.ErrMemory
+var _ *error = &cache.ErrModeChange
+var _ *error = &cache.ErrNoMajority
 var _ *error = &cache.ErrNoMember
 var _ *error = &cache.ErrNoRegion
 var _ *error = &cache.ErrNotCurrent
+var _ *error = &cache.ErrNotPersisted
 var _ *error = &cache.ErrNotReady
+var _ *error = &cache.ErrNotRecovered
 var _ *error = &cache.ErrNotReplicated
 var _ *error = &cache.ErrObserved
 var _ *error = &cache.ErrStopping
@@ -106,13 +133,27 @@ var _ = func(a cache.EventKind) uint8 { return uint8(a) }
 var _ func(cache.EventKind) string = cache.EventKind.String
 
 const _ cache.EventKind = cache.Evicted
+
+var _ = func(x *cache.ExactDisk) (string, int64, string, string) { return x.Dir, x.Bytes, x.Problem, x.Damage }
+var _ = func(x *cache.ExactMember) (string, string, bool, bool, uint64) {
+	return x.Name, x.Role, x.Witness, x.Reachable, x.Lag
+}
+var _ = func(x *cache.ExactStatus) (string, string, uint64, uint64, []cache.ExactMember, int, int, string, bool, string, []string, *cache.ExactDisk) {
+	return x.Group, x.Leader, x.Term, x.Applied, x.Members, x.SurvivesVoters, x.SurvivesHosts, x.Problem, x.Joining, x.Pending, x.Warnings, x.Disk
+}
+
+const _ cache.Op = cache.Expire
 const _ cache.EventKind = cache.Expired
 
 var _ = func(x *cache.Explanation) (string, string, time.Time, cache.KeyName, []cache.Holding, []cache.TierHolding, []string) {
 	return x.Region, x.Mode, x.At, x.KeyName, x.Held, x.Remote, x.Why
 }
 var _ func(cache.Explanation) string = cache.Explanation.String
+var _ = func(x *cache.Fault) (string, string, string, string) { return x.Kind, x.Region, x.Key, x.Text }
 
+const _ = cache.FaultDisk
+const _ = cache.FaultSettings
+const _ = cache.FaultUnwritable
 const _ cache.State = cache.Floor
 
 var _ func(cache.Op, string) string = cache.FloorKey
@@ -124,6 +165,7 @@ var _ = func(a cache.Form) uint8 { return uint8(a) }
 
 const _ cache.Form = cache.FormByteArray
 const _ cache.Form = cache.FormBytes
+const _ cache.Form = cache.FormCollection
 const _ cache.Form = cache.FormHash
 const _ cache.Form = cache.FormJava
 const _ cache.Origin = cache.FromDisk
@@ -143,6 +185,8 @@ var _ func(*cache.Holding) cache.Stamp = (*cache.Holding).Newest
 var _ func(*cache.Holding) bool = (*cache.Holding).Removed
 
 const _ = cache.InTurn
+const _ cache.Dependency = cache.Increments
+const _ cache.Dependency = cache.Independent
 
 var _ func(string) bool = cache.IsPrefix
 var _ = func(x *cache.JavaHeld) (string, string, string, []string, []cache.Element, string) {
@@ -169,8 +213,8 @@ const _ cache.Op = cache.Keys
 
 var _ func(string) []string = cache.KeysOfText
 var _ = func(a cache.Kind) uint8 { return uint8(a) }
-var _ = func(x *cache.Known) (cache.KnownState, cache.Stamp, int, int64, bool, time.Duration, time.Duration, time.Duration, cache.Stamp, string, cache.Stamp, *cache.Refused, uint64, int64, int64, bool, string, bool, string, bool, bool, int64, int64) {
-	return x.State, x.Stamp, x.Bytes, x.Accessed, x.Eternal, x.MaxLife, x.MaxIdle, x.Left, x.Hidden, x.Floor, x.FloorAt, x.Refused, x.Stable, x.Retention, x.Clock, x.Room, x.Mode, x.Strict, x.Outage, x.Bypassed, x.Held, x.Lease, x.Invalid
+var _ = func(x *cache.Known) (cache.KnownState, cache.Stamp, int, uint64, int64, bool, time.Duration, time.Duration, time.Duration, cache.Stamp, string, cache.Stamp, *cache.Refused, uint64, int64, int64, bool, string, bool, string, bool, bool, int64, int64) {
+	return x.State, x.Stamp, x.Bytes, x.Checksum, x.Accessed, x.Eternal, x.MaxLife, x.MaxIdle, x.Left, x.Hidden, x.Floor, x.FloorAt, x.Refused, x.Stable, x.Retention, x.Clock, x.Room, x.Mode, x.Strict, x.Outage, x.Bypassed, x.Held, x.Lease, x.Invalid
 }
 var _ func(*cache.Known) cache.Stamp = (*cache.Known).Newest
 var _ func(*cache.Known) bool = (*cache.Known).Removed
@@ -194,24 +238,28 @@ const _ cache.Kind = cache.Lateral
 var _ = func(x *cache.LeaseStatus) (string, string, string, string, string, time.Duration, time.Duration, string) {
 	return x.Host, x.Service, x.Endpoint, x.ID, x.Addr, x.Held, x.Granted, x.Why
 }
-var _ = func(x *cache.LinkStatus) (cache.Party, cache.Party, string, string, string, string, string, time.Time, cache.Lag, cache.Behind, cache.Propagation, []string, map[string]string, time.Duration, []cache.Sibling) {
-	return x.From, x.To, x.PeerID, x.Local, x.Remote, x.Direction, x.Protocol, x.Since, x.Lag, x.Behind, x.Travel, x.Regions, x.Differ, x.Skew, x.Siblings
+var _ = func(x *cache.LinkStatus) (cache.Party, cache.Party, string, string, string, string, string, time.Time, cache.Lag, cache.Behind, cache.Propagation, []string, map[string]string, time.Duration, []cache.Sibling, string, []cache.SettingDifference) {
+	return x.From, x.To, x.PeerID, x.Local, x.Remote, x.Direction, x.Protocol, x.Since, x.Lag, x.Behind, x.Travel, x.Regions, x.Differ, x.Skew, x.Siblings, x.Trouble, x.Differences
 }
 
 const _ cache.Acks = cache.LinkedAcks
 const _ cache.State = cache.Live
 const _ cache.Origin = cache.LocalOnly
+const _ cache.Dependency = cache.Locks
 
 var _ = func(x *cache.LogStatus) (uint64, uint64, int, int) { return x.First, x.Next, x.Bytes, x.Limit }
 
 const _ = cache.LossClass
 const _ = cache.LossRefused
 const _ = cache.LossUntold
+const _ = cache.MaxCollisions
 const _ = cache.MaxDifferences
 const _ = cache.MaxGroup
 const _ = cache.MaxJavaLosses
 const _ = cache.MaxKey
 const _ = cache.MaxLatest
+const _ = cache.MaxPartitionCollisions
+const _ = cache.MaxPartitionKeys
 const _ = cache.MaxRegion
 const _ = cache.MaxTag
 const _ = cache.MaxTags
@@ -221,11 +269,15 @@ const _ = cache.MaxValue
 var _ = func(x *cache.Member) (string, string, string, string, string, []string, int, string, string, time.Time, bool, bool, string) {
 	return x.ID, x.Host, x.Service, x.Endpoint, x.Addr, x.Also, x.PID, x.Node, x.Source, x.Heard, x.Stale, x.Receive, x.Role
 }
+var _ = func(x *cache.MemoryStatus) (int64, int64, int64, int64, int64, int64, int64, int64, []cache.RegionMemory, string, bool, bool, string, uint64, uint64, uint64) {
+	return x.Limit, x.DataLimit, x.LogLimit, x.ClientLimit, x.Data, x.Tombstones, x.Overhead, x.Log, x.Regions, x.Policy, x.Full, x.Refusing, x.Peer, x.Evictions, x.SessionEvictions, x.Refusals
+}
+var _ func(*cache.MemoryStatus) int64 = (*cache.MemoryStatus).Used
 
 const _ cache.Op = cache.Merge
 
-var _ = func(x *cache.MeshStatus) (bool, int, int, int, []cache.LinkStatus, []cache.MissingLink, []string) {
-	return x.Complete, x.Expected, x.Present, x.Nodes, x.Links, x.Missing, x.Notes
+var _ = func(x *cache.MeshStatus) (bool, int, int, int, []cache.LinkStatus, []cache.MissingLink, []cache.Fault, []string) {
+	return x.Complete, x.Expected, x.Present, x.Nodes, x.Links, x.Missing, x.Faults, x.Notes
 }
 
 const _ cache.EventKind = cache.Missed
@@ -248,14 +300,32 @@ var _ = func(x *cache.ObservedRegion) (string, uint64, uint64, uint64, uint64, u
 }
 var _ = func(a cache.Op) uint8 { return uint8(a) }
 var _ func(cache.Op) string = cache.Op.String
+var _ = func(x *cache.OrderStatus) (string, string, bool, string, []cache.Partition) {
+	return x.Endpoint, x.Primary, x.IsPrimary, x.Problem, x.Partitions
+}
+var _ func(*cache.OrderStatus) string = (*cache.OrderStatus).PrimaryText
+var _ func(string) string = cache.OrderedLine
 var _ = func(a cache.Origin) uint8 { return uint8(a) }
+
+const _ = cache.OwnLife
+
 var _ func(string) (cache.Acks, error) = cache.ParseAcks
 var _ func(string) (cache.Stamp, error) = cache.ParseStamp
 var _ func(string) (cache.Token, error) = cache.ParseToken
+var _ = func(x *cache.Partition) (string, time.Time, time.Time, int, []string) {
+	return x.With, x.Began, x.Ended, x.Collisions, x.Keys
+}
+var _ func(*cache.Partition) string = (*cache.Partition).Summary
 var _ = func(x *cache.Party) (string, string, string, string, int) {
 	return x.Host, x.Service, x.Endpoint, x.Addr, x.PID
 }
+var _ = func(x *cache.PersistenceStatus) (string, []string, int64, time.Duration, uint64, time.Time, []string, []string, []string) {
+	return x.Dir, x.Regions, x.Bytes, x.Behind, x.Snapshots, x.LastSnapshot, x.Problems, x.Warnings, x.Missing
+}
 var _ func(string) string = cache.PlainKey
+
+const _ cache.Dependency = cache.Pops
+
 var _ = func(x *cache.Propagation) (cache.Spread, cache.Spread, cache.Histogram) {
 	return x.Minute, x.All, x.Times
 }
@@ -278,15 +348,16 @@ var _ = func(x *cache.Refused) (cache.Stamp, time.Time, string) { return x.Stamp
 const _ cache.Acks = cache.RegionAcks
 
 var _ = func(x *cache.RegionLag) (uint64, uint64, int64) { return x.Changes, x.Bytes, x.Millis }
-var _ = func(x *cache.RegionStatus) (string, string, []string, string, int, int, int, int64, string, bool, string, cache.Stats, time.Duration, time.Duration, []cache.DiskStatus, []cache.RemoteStatus, bool, time.Duration) {
-	return x.Region, x.Mode, x.Auxiliaries, x.Policy, x.MaxObjects, x.Elements, x.Tombstones, x.Bytes, x.Digest, x.Ready, x.Unready, x.Stats, x.StaleMost, x.StaleNow, x.Disks, x.Remotes, x.Strict, x.Lease
+var _ = func(x *cache.RegionMemory) (string, int64, int64) { return x.Region, x.Data, x.Tombstones }
+var _ = func(x *cache.RegionStatus) (string, string, []string, string, int, int, int, int64, string, bool, string, cache.Stats, string, string, []cache.Collision, string, time.Duration, time.Duration, []cache.DiskStatus, []cache.RemoteStatus, *cache.ExactStatus, bool, time.Duration) {
+	return x.Region, x.Mode, x.Auxiliaries, x.Policy, x.MaxObjects, x.Elements, x.Tombstones, x.Bytes, x.Digest, x.Ready, x.Unready, x.Stats, x.Incomplete, x.Unwritable, x.Collisions, x.ModeAt, x.StaleMost, x.StaleNow, x.Disks, x.Remotes, x.Exact, x.Strict, x.Lease
 }
-var _ = func(x *cache.RegionVerdict) (string, string, cache.Sameness, time.Time, []cache.VerifyMember, []cache.Difference, int, bool, bool, bool, []cache.Dispute, int, []string) {
-	return x.Region, x.Endpoint, x.Verdict, x.At, x.Members, x.Differences, x.Total, x.More, x.Repaired, x.Observed, x.Disputes, x.InTurn, x.Why
+var _ = func(x *cache.RegionVerdict) (string, string, cache.Sameness, time.Time, []cache.VerifyMember, []cache.Difference, int, bool, bool, bool, []cache.Dispute, int, []string, []string) {
+	return x.Region, x.Endpoint, x.Verdict, x.At, x.Members, x.Differences, x.Total, x.More, x.Repaired, x.Observed, x.Disputes, x.InTurn, x.Why, x.Settings
 }
 var _ = func(x *cache.Relayed) (string, string, int64) { return x.From, x.To, x.Changes }
-var _ = func(x *cache.RemoteStatus) (string, string, string, bool, string, time.Duration, []string, bool, int, time.Duration, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
-	return x.Name, x.Servers, x.Mode, x.Works, x.Why, x.Missing, x.Tracked, x.Through, x.Queued, x.Lag, x.Hits, x.Misses, x.Expired, x.Written, x.Removed, x.Lost, x.Wiped, x.Failures, x.Invalidations, x.Kept, x.Dropped, x.Gaps, x.Odd
+var _ = func(x *cache.RemoteStatus) (string, string, string, bool, string, time.Duration, []string, string, string, bool, int, time.Duration, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
+	return x.Name, x.Servers, x.Mode, x.Works, x.Why, x.Missing, x.Tracked, x.Refuses, x.Cause, x.Through, x.Queued, x.Lag, x.Hits, x.Misses, x.Expired, x.Written, x.Removed, x.Lost, x.Wiped, x.Failures, x.Invalidations, x.Kept, x.Dropped, x.Gaps, x.Odd
 }
 
 const _ cache.Kind = cache.RemoteTier
@@ -296,8 +367,8 @@ const _ cache.Op = cache.RemoveGroup
 const _ cache.Op = cache.RemoveTag
 const _ cache.EventKind = cache.Removed
 
-var _ = func(x *cache.Reply) (bool, cache.Element, []cache.Element, []string, int, cache.Stamp, bool) {
-	return x.Found, x.Element, x.Elements, x.Keys, x.Count, x.Stamp, x.Conflict
+var _ = func(x *cache.Reply) (bool, cache.Element, []cache.Element, []string, int, cache.Stamp, bool, cache.Stamp) {
+	return x.Found, x.Element, x.Elements, x.Keys, x.Count, x.Stamp, x.Conflict, x.Gone
 }
 var _ = func(x *cache.RespStatus) (int, int, int, int, int, int, int, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, map[string]uint64, map[string]uint64) {
 	return x.Clients, x.MaxClients, x.Tracking, x.TrackedKeys, x.TrackedPairs, x.Channels, x.Patterns, x.Connections, x.Refused, x.Slow, x.Protocol, x.Over, x.Hits, x.Misses, x.In, x.Out, x.Commands, x.Errors
@@ -307,12 +378,16 @@ var _ = func(x *cache.Row) (string, time.Time, []string, map[string]string) {
 }
 var _ = func(x *cache.Said) (string, string, string, time.Time) { return x.Node, x.ID, x.Value, x.At }
 var _ = func(a cache.Sameness) string { return string(a) }
-var _ = func(x *cache.Security) ([]string, string, string, string, string, []cache.Stranger) {
-	return x.Secrets, x.CertFile, x.Ends, x.Java, x.Open, x.Strangers
+var _ = func(x *cache.Security) ([]string, string, string, string, string, []cache.Stranger, bool) {
+	return x.Secrets, x.CertFile, x.Ends, x.Java, x.Open, x.Strangers, x.Optional
 }
 
 const _ = cache.Separator
 
+var _ = func(x *cache.Setting) (string, string) { return x.Value, x.Where }
+var _ = func(x *cache.SettingDifference) (string, string, cache.Setting, cache.Setting, string) {
+	return x.Region, x.Key, x.Here, x.There, x.Effect
+}
 var _ = func(x *cache.Sibling) (string, string, string, bool) {
 	return x.Endpoint, x.Cluster, x.Group, x.Receive
 }
@@ -337,12 +412,14 @@ var _ func(cache.Stamp) int64 = cache.Stamp.UnixMilli
 var _ func(*cache.Stamp, []byte) error = (*cache.Stamp).UnmarshalText
 var _ func(int64, cache.NodeID) cache.Stamp = cache.StampAt
 var _ = func(a cache.State) uint8 { return uint8(a) }
-var _ = func(x *cache.Stats) (uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
-	return x.Hits, x.AuxHits, x.Misses, x.Expired, x.Puts, x.Removes, x.Evictions, x.Shrunk, x.Received, x.Stale, x.Overwrites, x.Filtered, x.Skewed, x.Gaps, x.GapDrops, x.Fills, x.RejectedFills, x.Bypassed, x.Unleased, x.SyncIn, x.SyncOut, x.SyncRounds, x.SyncBytesIn, x.SyncBytesOut, x.SyncLastBytes
+var _ = func(x *cache.Stats) (uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
+	return x.Hits, x.AuxHits, x.Misses, x.Expired, x.Puts, x.Removes, x.Evictions, x.Shrunk, x.Received, x.Stale, x.Overwrites, x.Filtered, x.Skewed, x.Gaps, x.GapDrops, x.Fills, x.RejectedFills, x.Bypassed, x.Unleased, x.Collisions, x.SyncIn, x.SyncOut, x.SyncRounds, x.SyncBytesIn, x.SyncBytesOut, x.SyncLastBytes
 }
-var _ = func(x *cache.Status) (string, string, string, int, string, time.Time, time.Time, bool, []string, []cache.EndpointStatus, []cache.RegionStatus, []string) {
-	return x.Version, x.Host, x.Service, x.PID, x.Node, x.Started, x.Now, x.Stopping, x.Files, x.Endpoints, x.Regions, x.Warnings
+var _ = func(x *cache.Status) (string, string, string, int, string, time.Time, time.Time, bool, []string, []cache.EndpointStatus, []cache.RegionStatus, []string, cache.MemoryStatus, *cache.OrderStatus, *cache.PersistenceStatus) {
+	return x.Version, x.Host, x.Service, x.PID, x.Node, x.Started, x.Now, x.Stopping, x.Files, x.Endpoints, x.Regions, x.Warnings, x.Memory, x.Order, x.Persistence
 }
+var _ func(*cache.Status) []string = (*cache.Status).Alone
+var _ func(*cache.Status) *cache.PersistenceStatus = (*cache.Status).OnDisk
 var _ func(*cache.Status) []cache.Reason = (*cache.Status).Reasons
 var _ func(*cache.Status) []string = (*cache.Status).Unready
 var _ = func(x *cache.Stranger) (string, string, int64, time.Time) { return x.Addr, x.Why, x.Count, x.Last }
@@ -350,8 +427,8 @@ var _ func(cache.Stranger) string = cache.Stranger.String
 var _ = func(x *cache.Survey) (string, string, time.Time, []cache.Surveyed) {
 	return x.Cluster, x.Group, x.At, x.Members
 }
-var _ = func(x *cache.Surveyed) (cache.Party, string, bool, string, string, []cache.SurveyedInterface, []cache.SurveyedPacket, []cache.SurveyedDial, []string, map[string]string, map[string]time.Duration) {
-	return x.Party, x.ID, x.Receive, x.Asked, x.Why, x.Interfaces, x.Heard, x.Reached, x.Linked, x.Regions, x.Skew
+var _ = func(x *cache.Surveyed) (cache.Party, string, bool, string, string, []cache.SurveyedInterface, []cache.SurveyedPacket, []cache.SurveyedDial, []string, map[string]string, map[string]time.Duration, []cache.Fault) {
+	return x.Party, x.ID, x.Receive, x.Asked, x.Why, x.Interfaces, x.Heard, x.Reached, x.Linked, x.Regions, x.Skew, x.Faults
 }
 var _ func(*cache.Surveyed, *cache.Surveyed, error) = (*cache.Surveyed).Take
 var _ = func(x *cache.SurveyedDial) (string, string, string, time.Duration, cache.DialFailure, string, int, int) {
@@ -393,11 +470,14 @@ const _ cache.Sameness = cache.Unknown
 const _ cache.Op = cache.Update
 
 var _ = func(x *cache.Value) (string, any, cache.Form) { return x.Bytes, x.Held, x.Form }
+var _ func(*cache.Value) cache.Value = (*cache.Value).Encoded
+var _ func(*cache.Value) int = (*cache.Value).Size
 var _ = func(x *cache.Verification) (cache.Sameness, []cache.RegionVerdict) { return x.Verdict, x.Regions }
 var _ func(*cache.Verification) = (*cache.Verification).Sum
 var _ = func(x *cache.VerifyMember) (string, string, string, int, string) {
 	return x.Name, x.ID, x.Digest, x.Elements, x.Why
 }
+var _ func(cache.Stamp, *cache.Attributes, cache.State) cache.Stamp = cache.VersionOf
 var _ = func(a cache.Watcher, b interface {
 	Close()
 	Next(ctx context.Context) ([]cache.Event, error)

@@ -17,12 +17,22 @@ var _ = func(x *ccf.Auxiliary) (string, cache.Kind, string, string, *ccf.Lateral
 	return x.Name, x.Kind, x.Factory, x.Generation, x.Lateral, x.Disk, x.Remote, x.Other, x.Serializer, x.Key, x.Cipher, x.Where
 }
 var _ func(...ccf.Service) []ccf.Finding = ccf.CheckHost
-var _ = func(x *ccf.Config) ([]string, ccf.Region, []ccf.Region, []ccf.Auxiliary, []ccf.Finding) {
-	return x.Files, x.Default, x.Regions, x.Auxiliaries, x.Findings
+var _ = func(x *ccf.Config) ([]string, ccf.Region, []ccf.Region, []ccf.Auxiliary, []ccf.Finding, *int64, []ccf.Region, []ccf.Database) {
+	return x.Files, x.Default, x.Regions, x.Auxiliaries, x.Findings, x.MaxMemory, x.OnDemand, x.Databases
 }
 var _ func(*ccf.Config, string) (ccf.Auxiliary, bool) = (*ccf.Config).Auxiliary
+var _ func(*ccf.Config) []ccf.Finding = (*ccf.Config).DatabaseFindings
+var _ func(*ccf.Config, ...string) ccf.Region = (*ccf.Config).DatabaseRegion
 var _ func(*ccf.Config) []ccf.Setting = (*ccf.Config).Effective
+var _ func(*ccf.Config) = (*ccf.Config).PersistByDefault
+var _ func(*ccf.Config) = (*ccf.Config).PersistDatabases
+var _ func(*ccf.Config, string, string) ccf.Pos = (*ccf.Config).Position
 var _ func(*ccf.Config, string) (ccf.Region, bool) = (*ccf.Config).Region
+var _ func(*ccf.Config) (ccf.Finding, bool) = (*ccf.Config).Unlinked
+var _ = func(x *ccf.Database) (string, string, string) { return x.Name, x.Region, x.Where }
+
+const _ = ccf.DatabasePrefix
+
 var _ = func(x *ccf.Disk) (string, int, int64, int, time.Duration, int, bool, bool, string) {
 	return x.Path, x.MaxElements, x.MaxBytes, x.MaxPurgatorySize, x.ShutdownSpoolTimeLimit, x.OptimizeAtRemoveCount, x.OptimizeOnShutdown, x.ClearDiskOnStartup, x.Restore
 }
@@ -40,25 +50,35 @@ var _ func(ccf.Finding) string = ccf.Finding.String
 var _ = func(x *ccf.KeyDoc) (string, string, string, string, []string, string, string, string, bool, []ccf.Spelling) {
 	return x.Scope, x.Key, x.Name, x.Type, x.Words, x.Default, x.Doc, x.Status, x.Own, x.Spelled
 }
-var _ = func(x *ccf.Lateral) ([]string, int, string, bool, bool, bool, bool, bool, bool, time.Duration, time.Duration, int, bool, netip.Addr, int, int, string, []string, string, []string, int64, bool, bool, time.Duration, time.Duration, time.Duration, time.Duration, time.Duration, time.Duration, string, string, string, string, bool, []netip.Prefix, map[string]ccf.Pos) {
-	return x.TcpServers, x.TcpListenerPort, x.TcpListenerHost, x.Receive, x.AllowGet, x.PutOnlyMode, x.AllowPut, x.IssueRemoveOnPut, x.FilterRemoveByHashCode, x.SocketTimeOut, x.OpenTimeOut, x.ZombieQueueMaxSize, x.UdpDiscoveryEnabled, x.UdpDiscoveryAddr, x.UdpDiscoveryPort, x.UdpTTL, x.ClusterName, x.Interface, x.AdvertiseHost, x.DnsPeers, x.LogBytes, x.Bridge, x.ListenOnly, x.HeartbeatInterval, x.LinkTimeout, x.MaxClockSkew, x.AnnounceInterval, x.MemberTimeout, x.DrainTimeout, x.ClusterSecretFile, x.CertFile, x.KeyFile, x.CAFile, x.AllowUnauthenticatedJCS, x.AllowJCSFrom, x.Where
+var _ = func(x *ccf.Lateral) ([]string, int, string, bool, bool, bool, bool, bool, bool, time.Duration, time.Duration, int, bool, netip.Addr, int, int, string, []string, string, []string, []string, bool, int64, bool, bool, time.Duration, time.Duration, time.Duration, time.Duration, time.Duration, time.Duration, string, string, string, string, string, bool, bool, []netip.Prefix, map[string]ccf.Pos) {
+	return x.TcpServers, x.TcpListenerPort, x.TcpListenerHost, x.Receive, x.AllowGet, x.PutOnlyMode, x.AllowPut, x.IssueRemoveOnPut, x.FilterRemoveByHashCode, x.SocketTimeOut, x.OpenTimeOut, x.ZombieQueueMaxSize, x.UdpDiscoveryEnabled, x.UdpDiscoveryAddr, x.UdpDiscoveryPort, x.UdpTTL, x.ClusterName, x.Interface, x.AdvertiseHost, x.DnsPeers, x.InvitedBy, x.Standalone, x.LogBytes, x.Bridge, x.ListenOnly, x.HeartbeatInterval, x.LinkTimeout, x.MaxClockSkew, x.AnnounceInterval, x.MemberTimeout, x.DrainTimeout, x.ClusterSecretFile, x.ClusterSecret, x.CertFile, x.KeyFile, x.CAFile, x.AllowUnauthenticatedPeers, x.AllowUnauthenticatedJCS, x.AllowJCSFrom, x.Where
 }
 var _ func(*ccf.Lateral) string = (*ccf.Lateral).Group
 var _ func(*ccf.Lateral) bool = (*ccf.Lateral).Secured
 var _ func(...string) (*ccf.Config, error) = ccf.Load
+
+const _ = ccf.MaxExactBytes
+const _ = ccf.MinMemory
+const _ = ccf.ModeExact
+const _ = ccf.ModeInvalidate
+const _ = ccf.ModeLocal
+const _ = ccf.ModeOrdered
+const _ = ccf.ModeReplicate
+
 var _ func(string, []string) string = ccf.Nearest
 
 const _ ccf.Severity = ccf.Note
 
-var _ = func(x *ccf.Options) map[string]string { return x.Overrides }
+var _ = func(x *ccf.Options) (map[string]string, func(string) (string, bool)) { return x.Overrides, x.LookupEnv }
 var _ func(ccf.Options, ...string) (*ccf.Config, error) = ccf.Options.Load
 var _ func(ccf.Options, ...ccf.Source) (*ccf.Config, error) = ccf.Options.Parse
 var _ func(...ccf.Source) (*ccf.Config, error) = ccf.Parse
+var _ func(string) (int64, error) = ccf.ParseMemory
 var _ = func(x *ccf.Pos) (string, int) { return x.File, x.Line }
 var _ func(ccf.Pos) string = ccf.Pos.String
 var _ func() []ccf.KeyDoc = ccf.Reference
-var _ = func(x *ccf.Region) (string, []string, int, int64, int, time.Duration, string, time.Duration, string, bool, time.Duration, string, bool, time.Duration, time.Duration, int, int, bool, bool, bool, bool, cache.Attributes, ccf.Pos) {
-	return x.Name, x.Auxiliaries, x.MaxObjects, x.MaxBytes, x.Acks, x.AckTimeout, x.WhenLinkDown, x.StaleMax, x.RespMap, x.Strict, x.Lease, x.Policy, x.UseShrinker, x.ShrinkerInterval, x.MaxMemoryIdle, x.MaxSpoolPerRun, x.SpoolChunk, x.DiskUpdate, x.UseLateral, x.UseRemote, x.UseDisk, x.Attr, x.Where
+var _ = func(x *ccf.Region) (string, []string, string, int, int64, int, time.Duration, string, time.Duration, string, string, bool, time.Duration, int, bool, bool, bool, time.Duration, string, bool, time.Duration, time.Duration, int, int, bool, bool, bool, bool, cache.Attributes, ccf.Pos) {
+	return x.Name, x.Auxiliaries, x.Mode, x.MaxObjects, x.MaxBytes, x.Acks, x.AckTimeout, x.WhenLinkDown, x.StaleMax, x.RespMap, x.RespNotify, x.Persist, x.PersistWait, x.Founders, x.LocalReads, x.Witness, x.Strict, x.Lease, x.Policy, x.UseShrinker, x.ShrinkerInterval, x.MaxMemoryIdle, x.MaxSpoolPerRun, x.SpoolChunk, x.DiskUpdate, x.UseLateral, x.UseRemote, x.UseDisk, x.Attr, x.Where
 }
 var _ = func(x *ccf.Remote) ([]string, string, bool, bool, time.Duration, int, string, string, string, bool, string, string, string, int, string, int64, int64, time.Duration, time.Duration, time.Duration, map[string]ccf.Pos) {
 	return x.Servers, x.MasterName, x.GetOnly, x.WriteThrough, x.GetTimeout, x.ZombieQueueMaxSize, x.UserName, x.PasswordFile, x.SentinelPasswordFile, x.UseTLS, x.CAFile, x.CertFile, x.KeyFile, x.Database, x.KeyPrefix, x.MaxValueBytes, x.MaxQueuedBytes, x.HeartbeatInterval, x.LinkTimeout, x.DrainTimeout, x.Where

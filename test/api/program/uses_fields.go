@@ -14,18 +14,30 @@ import (
 var _ func(string) int = fields.Count
 var _ func(string, cache.Stamp) (fields.Hash, error) = fields.Decode
 var _ *error = &fields.ErrHash
+var _ func(cache.Stamp, []fields.Version) fields.Hash = fields.FromVersions
 
 type _ = fields.Hash
 
 var _ func(*fields.Hash) iter.Seq2[string, string] = (*fields.Hash).All
+var _ func(*fields.Hash, []byte) []byte = (*fields.Hash).AppendValue
+var _ func(*fields.Hash) fields.Hash = (*fields.Hash).Clone
 var _ func(*fields.Hash, string) (string, bool) = (*fields.Hash).Get
 var _ func(*fields.Hash) int = (*fields.Hash).Len
 var _ func(*fields.Hash, string, bool) bool = (*fields.Hash).Remove
 var _ func(*fields.Hash) = (*fields.Hash).Renew
+var _ func(*fields.Hash, string, cache.Stamp) error = (*fields.Hash).Reset
 var _ func(*fields.Hash, string, string) (bool, error) = (*fields.Hash).Set
+var _ func(*fields.Hash, string) cache.Stamp = (*fields.Hash).Stamp
 var _ func(*fields.Hash) cache.Value = (*fields.Hash).Value
+var _ func(*fields.Hash) (cache.Stamp, []fields.Version) = (*fields.Hash).Versions
 var _ func(cache.Element, cache.Element) (cache.Value, cache.NodeID, bool) = fields.Join
 var _ func(string, string) (string, bool) = fields.Lookup
 
 const _ = fields.MaxFields
 const _ = fields.MaxRemoved
+
+var _ func(cache.Element, cache.Element) (cache.Element, bool) = fields.Merge
+var _ func(string, cache.Stamp, func(name string, s cache.Stamp) bool) = fields.Stamps
+var _ = func(x *fields.Version) (string, string, cache.Stamp, bool) {
+	return x.Name, x.Value, x.Stamp, x.Removed
+}

@@ -23,6 +23,8 @@ var _ *lateral.Codec[[]byte] = &lateral.Bytes
 
 type _ = lateral.Channels
 
+var _ func(*lateral.Channels, func(question string) string) = (*lateral.Channels).Answer
+var _ func(*lateral.Channels, context.Context, string) []string = (*lateral.Channels).Ask
 var _ func(*lateral.Channels, func(channel string, message string)) func() = (*lateral.Channels).Hear
 var _ func(*lateral.Channels, string, string) int = (*lateral.Channels).Publish
 var _ = func(a lateral.Codec[string], b interface {
@@ -32,18 +34,35 @@ var _ = func(a lateral.Codec[string], b interface {
 	a, b = b, a
 }
 var _ *string = &lateral.Commit
-var _ = func(x *lateral.Config) (string, string, []string, *ccf.Config, lateral.Network, *slog.Logger, func() time.Time) {
-	return x.Service, x.Host, x.Files, x.CCF, x.Network, x.Logger, x.Now
+var _ = func(x *lateral.Config) (string, string, []lateral.RegionConfig, string, string, string, []string, string, []string, *ccf.Config, lateral.Network, *slog.Logger, func() time.Time, string, int64) {
+	return x.Service, x.Host, x.Regions, x.Join, x.Cluster, x.Secret, x.Peers, x.Listen, x.Files, x.CCF, x.Network, x.Logger, x.Now, x.StateDir, x.MaxMemory
 }
 var _ *error = &lateral.ErrJava
+var _ *error = &lateral.ErrLockLost
 var _ *error = &lateral.ErrOutcomeUnknown
 var _ = func(x *lateral.Event[string]) (cache.EventKind, string, bool, string, bool, cache.Stamp) {
 	return x.Kind, x.Key, x.Many, x.Value, x.Peer, x.Stamp
 }
+
+type _ = lateral.History
+
+var _ func(*lateral.History, []byte) ([]byte, error) = (*lateral.History).Answer
+var _ func(*lateral.History, func() (n int, served bool)) = (*lateral.History).CountClients
+var _ func(*lateral.History, string, func() uint64) = (*lateral.History).CountRequests
+var _ func(*lateral.History, string) = (*lateral.History).Mark
+var _ func(*lateral.History, time.Duration, uint64) = (*lateral.History).Observe
+var _ func(*lateral.History, cache.Partition) = (*lateral.History).Partition
+var _ func(*lateral.History, context.Context) = (*lateral.History).Run
 var _ func(*lateral.Node, string, lateral.Codec[string]) (*lateral.Region[string], error) = lateral.In[string]
 var _ func(cache.MeshStatus, int) error = lateral.Incomplete
 var _ func() lateral.Codec[string] = lateral.JSON[string]
 var _ *lateral.Codec[any] = &lateral.Java
+
+type _ = lateral.Lock
+
+var _ func(*lateral.Lock, context.Context, time.Duration) error = (*lateral.Lock).Extend
+var _ func(*lateral.Lock) int64 = (*lateral.Lock).Fence
+var _ func(*lateral.Lock, context.Context) error = (*lateral.Lock).Unlock
 var _ = func(a lateral.Network, b interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 	Listen(host string, port int) (net.Listener, error)
@@ -56,6 +75,7 @@ type _ = lateral.Node
 
 var _ func(*lateral.Node, context.Context, cache.Command) ([]cache.JavaHeld, error) = (*lateral.Node).AskJava
 var _ func(*lateral.Node, string) (cache.Attributes, error) = (*lateral.Node).Attributes
+var _ func(*lateral.Node, context.Context) = (*lateral.Node).AwaitSuccessors
 var _ func(*lateral.Node, context.Context) error = (*lateral.Node).Barrier
 var _ func(*lateral.Node) *lateral.Channels = (*lateral.Node).Channels
 var _ func(*lateral.Node) error = (*lateral.Node).Close
@@ -63,8 +83,16 @@ var _ func(*lateral.Node, context.Context, cache.Command) (cache.Reply, error) =
 var _ func(*lateral.Node) <-chan struct{} = (*lateral.Node).Done
 var _ func(*lateral.Node, context.Context, string, string) (cache.Explanation, error) = (*lateral.Node).Explain
 var _ func(*lateral.Node, string) ([]cache.SilentMember, error) = (*lateral.Node).Forget
+var _ func(*lateral.Node, string) bool = (*lateral.Node).HasRegion
+var _ func(*lateral.Node) *lateral.History = (*lateral.Node).History
+var _ func(*lateral.Node) int64 = (*lateral.Node).MaxMemory
+var _ func(*lateral.Node) cache.MemoryStatus = (*lateral.Node).Memory
 var _ func(*lateral.Node) cache.MeshStatus = (*lateral.Node).Mesh
+var _ func(*lateral.Node) uint64 = (*lateral.Node).Progress
 var _ func(*lateral.Node) error = (*lateral.Node).Ready
+var _ func(*lateral.Node, context.Context, string, bool) (string, error) = (*lateral.Node).Recover
+var _ func(*lateral.Node, int64) = (*lateral.Node).SetMaxMemory
+var _ func(*lateral.Node, int64) = (*lateral.Node).SetMemoryOverhead
 var _ func(*lateral.Node) []cache.SilentMember = (*lateral.Node).Silent
 var _ func(*lateral.Node) cache.Status = (*lateral.Node).Status
 var _ func(*lateral.Node, string) (*lateral.Store, error) = (*lateral.Node).Store
@@ -87,6 +115,8 @@ var _ func(*lateral.Region[string], context.Context, string, func(ctx context.Co
 var _ func(*lateral.Region[string], context.Context, string, func(ctx context.Context) (v string, version uint64, err error)) (string, error) = (*lateral.Region[string]).GetOrLoadVersion
 var _ func(*lateral.Region[string]) iter.Seq[string] = (*lateral.Region[string]).Keys
 var _ func(*lateral.Region[string]) int = (*lateral.Region[string]).Len
+var _ func(*lateral.Region[string], context.Context, string, time.Duration) (*lateral.Lock, error) = (*lateral.Region[string]).Lock
+var _ func(*lateral.Region[string], context.Context, string, func(old string, found bool) (string, error)) (string, error) = (*lateral.Region[string]).Modify
 var _ func(*lateral.Region[string]) string = (*lateral.Region[string]).Name
 var _ func(*lateral.Region[string], context.Context, string, string) error = (*lateral.Region[string]).Put
 var _ func(*lateral.Region[string], context.Context, string, string, cache.Acks) error = (*lateral.Region[string]).PutAcks
@@ -101,27 +131,43 @@ var _ func(*lateral.Region[string], func(key string, ours string, theirs string)
 var _ func(*lateral.Region[string]) cache.RegionStatus = (*lateral.Region[string]).Stats
 var _ func(*lateral.Region[string], context.Context, string) (string, bool, error) = (*lateral.Region[string]).Take
 var _ func(*lateral.Region[string], context.Context, string) (bool, error) = (*lateral.Region[string]).Touch
+var _ func(*lateral.Region[string], context.Context, string, time.Duration) (*lateral.Lock, bool, error) = (*lateral.Region[string]).TryLock
 var _ func(*lateral.Region[string], context.Context, string, func(ctx context.Context) error) error = (*lateral.Region[string]).Update
 var _ func(*lateral.Region[string], context.Context, string, func(ctx context.Context) (version uint64, err error)) error = (*lateral.Region[string]).UpdateVersion
 var _ func(*lateral.Region[string], context.Context) iter.Seq2[lateral.Event[string], error] = (*lateral.Region[string]).Watch
+var _ = func(x *lateral.RegionConfig) (string, string, int, int64, time.Duration, time.Duration) {
+	return x.Name, x.Mode, x.MaxObjects, x.MaxBytes, x.MaxLife, x.MaxIdle
+}
 
 type _ = lateral.Store
 
 var _ func(*lateral.Store, context.Context, int) int = (*lateral.Store).Acked
 var _ func(*lateral.Store) bool = (*lateral.Store).Acks
+var _ func(*lateral.Store) int64 = (*lateral.Store).Ahead
 var _ func(*lateral.Store) bool = (*lateral.Store).Asks
 var _ func(*lateral.Store) *cache.Attributes = (*lateral.Store).Attributes
 var _ func(*lateral.Store, context.Context) error = (*lateral.Store).Await
+var _ func(*lateral.Store, context.Context) error = (*lateral.Store).AwaitLoaded
+var _ func(*lateral.Store, context.Context, int64) error = (*lateral.Store).AwaitSince
+var _ func(*lateral.Store) error = (*lateral.Store).CheckMemory
 var _ func(*lateral.Store, context.Context, cache.Command) (cache.Reply, error) = (*lateral.Store).Do
+var _ func(*lateral.Store) int = (*lateral.Store).Expiring
+var _ func(*lateral.Store) (int, uint64) = (*lateral.Store).FieldStats
+var _ func(*lateral.Store, string) uint64 = (*lateral.Store).Generation
 var _ func(*lateral.Store, int64, string) (cache.Element, bool) = (*lateral.Store).Get
+var _ func(*lateral.Store) (uint64, uint64) = (*lateral.Store).Gone
 var _ func(*lateral.Store) int = (*lateral.Store).Len
+var _ func(*lateral.Store, int64) bool = (*lateral.Store).Loaded
 var _ func(*lateral.Store) string = (*lateral.Store).Mode
 var _ func(*lateral.Store) string = (*lateral.Store).Name
 var _ func(*lateral.Store) int64 = (*lateral.Store).Now
+var _ func(*lateral.Store) string = (*lateral.Store).Outdated
 var _ func(*lateral.Store, context.Context, string, int, *cache.Attributes, uint64, bool) error = (*lateral.Store).Put
+var _ func(*lateral.Store, string) uint64 = (*lateral.Store).Removals
 var _ func(*lateral.Store, uint64, int) []string = (*lateral.Store).Sample
 var _ func(*lateral.Store, uint64, int) ([]string, uint64) = (*lateral.Store).Scan
 var _ func(*lateral.Store) = (*lateral.Store).Tell
+var _ func(*lateral.Store) *lateral.Store = (*lateral.Store).Unencoded
 var _ func(*lateral.Store) bool = (*lateral.Store).Waits
 var _ func(*lateral.Store, []string) = (*lateral.Store).Warm
 var _ func(*lateral.Store, int) (cache.Watcher, error) = (*lateral.Store).Watch

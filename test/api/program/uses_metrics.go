@@ -46,11 +46,16 @@ var _ func(*slog.Logger, ...prometheus.Collector) http.Handler = metrics.Handler
 const _ metrics.Kind = metrics.Histogram
 
 var _ = func(a metrics.Kind) string { return string(a) }
+var _ = func(x *metrics.Log) func() uint64 { return x.Dropped }
+var _ func(metrics.Log, chan<- prometheus.Metric) = metrics.Log.Collect
+var _ func(metrics.Log, chan<- *prometheus.Desc) = metrics.Log.Describe
 var _ func(metrics.Config) *metrics.Collector = metrics.New
 var _ func(...string) *metrics.Calls = metrics.NewCalls
 var _ = func(x *metrics.Resp) func() *cache.RespStatus { return x.Status }
 var _ func(metrics.Resp, chan<- prometheus.Metric) = metrics.Resp.Collect
 var _ func(metrics.Resp, chan<- *prometheus.Desc) = metrics.Resp.Describe
+
+const _ = metrics.SampleRate
 
 type _ = metrics.Timer
 

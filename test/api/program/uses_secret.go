@@ -49,6 +49,7 @@ const _ = secret.MaxSealed
 
 var _ func() secret.User = secret.Me
 var _ func() secret.Secret = secret.New
+var _ func([32]byte, string, func() time.Time) (*secret.Door, error) = secret.NewDoor
 var _ func(func() time.Time, ...secret.Secret) *secret.Ring = secret.NewRing
 
 const _ secret.Rights = secret.Nothing

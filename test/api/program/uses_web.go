@@ -20,6 +20,9 @@ import (
 var _ = func(x *web.Action) (string, string, string) { return x.Do, x.Region, x.ID }
 var _ = func(x *web.Alive) bool { return x.Alive }
 var _ = func(x *web.Batch) ([]web.FeedEvent, int) { return x.Events, x.Missed }
+var _ = func(x *web.Browser) (func(string, uint64, int) ([]string, uint64), func(string, string) (cache.Element, bool), func() int64, func(cache.Value, int) web.Contents) {
+	return x.Scan, x.Peek, x.Now, x.Contents
+}
 var _ = func(x *web.Cell) (string, string, *int64, bool, uint64, string) {
 	return x.State, x.Protocol, x.Lag, x.Most, x.Changes, x.Why
 }
@@ -30,20 +33,27 @@ const _ = web.CellSelf
 const _ = web.CellUp
 
 var _ = func(x *web.Client) (string, string) { return x.Service, x.Socket }
+var _ func(*web.Client, context.Context) error = (*web.Client).Alive
 var _ func(*web.Client, context.Context, string, string, bool) ([]web.JavaHeld, error) = (*web.Client).AskJava
 var _ func(*web.Client) = (*web.Client).Close
+var _ func(*web.Client, context.Context, string, any) error = (*web.Client).Dashboard
 var _ func(*web.Client, context.Context, cache.Command) (cache.Reply, error) = (*web.Client).Do
 var _ func(*web.Client, context.Context, string, string) (cache.Explanation, error) = (*web.Client).Explain
 var _ func(*web.Client, context.Context, string) ([]cache.SilentMember, error) = (*web.Client).Forget
 var _ func(*web.Client, context.Context) (web.LogLevel, error) = (*web.Client).LogLevel
 var _ func(*web.Client, context.Context) (web.Ready, error) = (*web.Client).Ready
+var _ func(*web.Client, context.Context, string, bool) (web.Recovery, error) = (*web.Client).Recover
 var _ func(*web.Client, context.Context, string) (web.LogLevel, error) = (*web.Client).SetLogLevel
 var _ func(*web.Client, context.Context) ([]cache.SilentMember, error) = (*web.Client).Silent
 var _ func(*web.Client, context.Context) (cache.Status, error) = (*web.Client).Status
 var _ func(*web.Client, context.Context) ([]cache.Survey, error) = (*web.Client).Survey
 var _ func(*web.Client, context.Context, string, bool) (cache.Verification, error) = (*web.Client).Verify
-var _ = func(x *web.Dashboard) (func(context.Context) web.View, func(string, int) (cache.Watcher, error), func(cache.Value) (string, bool), func(*http.Request) bool) {
-	return x.Look, x.Watch, x.Tree, x.Writes
+var _ = func(x *web.ClientView) (uint64, string, string, string, string, string, string, int, int64, int64) {
+	return x.ID, x.Addr, x.Name, x.User, x.Library, x.Flags, x.Command, x.Database, x.Age, x.Idle
+}
+var _ = func(x *web.Contents) (string, int, []string, [][]string) { return x.Type, x.Members, x.Columns, x.Rows }
+var _ = func(x *web.Dashboard) (func(context.Context) web.View, func(string, int) (cache.Watcher, error), func(cache.Value) (string, bool), func(*http.Request) bool, any, *web.Browser, func(int) web.RedisClients, func(context.Context) (string, error)) {
+	return x.Look, x.Watch, x.Tree, x.Writes, x.History, x.Browser, x.Clients, x.Diagnose
 }
 var _ func(string) ([]*web.Client, error) = web.Discover
 var _ = func(x *web.DisputeView) (string, string, string, []string, int64, time.Time) {
@@ -59,17 +69,20 @@ var _ func(cache.Element) web.Element = web.ElementOf
 var _ = func(x *web.Entrance) (*secret.Door, *tls.Config) { return x.Door, x.TLS }
 var _ *error = &web.ErrRequest
 var _ *error = &web.ErrRunning
+var _ = func(x *web.Facts) (web.Contents, int, *int64) { return x.Contents, x.Bytes, x.Left }
 var _ = func(x *web.Failure) (int, string, string, string, string) {
 	return x.Status, x.Code, x.Saw, x.Why, x.Do
 }
 var _ func(*web.Failure) string = (*web.Failure).Error
 var _ func(*web.Failure) error = (*web.Failure).Unwrap
-var _ = func(x *web.FeedEvent) (time.Time, string, string, string, web.Name, bool, int, string) {
-	return x.At, x.Region, x.Kind, x.Op, x.Name, x.Peer, x.Bytes, x.Stamp
+var _ func([]cache.Fault) []web.Warning = web.FaultWarnings
+var _ = func(x *web.FeedEvent) (time.Time, string, string, string, web.Name, bool, string, int, string) {
+	return x.At, x.Region, x.Kind, x.Op, x.Name, x.Peer, x.Node, x.Bytes, x.Stamp
 }
 var _ func(web.FeedEvent) string = web.FeedEvent.String
-var _ = func(x *web.Front) (cache.Do, func() cache.Status, func(string) (cache.Attributes, error), func(context.Context, string, bool) (cache.Verification, error), func(context.Context) []cache.Survey, func(context.Context, string, string) (cache.Explanation, error), func(context.Context, cache.Command) ([]cache.JavaHeld, error), func(cache.Value) web.Reading, func(*cache.Status) []cache.Reason, http.Handler, web.Members, web.Level, *web.Dashboard) {
-	return x.Do, x.Status, x.Attributes, x.Verify, x.Survey, x.Explain, x.AskJava, x.Read, x.Reasons, x.Metrics, x.Members, x.Level, x.Dashboard
+var _ = func(x *web.Folder) (web.Listed, int) { return x.Listed, x.Keys }
+var _ = func(x *web.Front) (cache.Do, func() cache.Status, func(string) (cache.Attributes, error), func(context.Context, string, bool) (cache.Verification, error), func(context.Context) []cache.Survey, func(context.Context, string, bool) (string, error), func(context.Context, string, string) (cache.Explanation, error), func(context.Context, cache.Command) ([]cache.JavaHeld, error), func(cache.Value) web.Reading, func(*cache.Status) []cache.Reason, func(), http.Handler, web.Members, web.Level, *web.Dashboard) {
+	return x.Do, x.Status, x.Attributes, x.Verify, x.Survey, x.Recover, x.Explain, x.AskJava, x.Read, x.Reasons, x.Probe, x.Metrics, x.Members, x.Level, x.Dashboard
 }
 var _ func(*web.Front) http.Handler = (*web.Front).Admin
 var _ func(*web.Front) http.Handler = (*web.Front).Handler
@@ -82,7 +95,9 @@ var _ = func(x *web.Grid) (string, string, int, int, []web.GridMember, [][]web.C
 var _ = func(x *web.GridMember) (string, string, int, bool, bool, int, int) {
 	return x.Name, x.Addr, x.PID, x.Stale, x.Asked, x.Up, x.Want
 }
-var _ = func(x *web.Hello) (bool, []string, int) { return x.Writes, x.Feed, x.More }
+var _ = func(x *web.Hello) (bool, []string, int, bool, bool, bool) {
+	return x.Writes, x.Feed, x.More, x.History, x.Diagnose, x.Tree
+}
 var _ = func(x *web.HostView) (string, []web.ServiceView) { return x.Name, x.Services }
 var _ = func(x *web.JavaHeld) (string, string, string, []web.Key, []web.Element, string) {
 	return x.Addr, x.Generation, x.ID, x.Keys, x.Elements, x.Error
@@ -100,7 +115,7 @@ var _ = func(a web.Level, b interface {
 }) {
 	a, b = b, a
 }
-var _ = func(x *web.Listed) (string, web.Name) { return x.ID, x.Name }
+var _ = func(x *web.Listed) (string, web.Name, *web.Facts) { return x.ID, x.Name, x.Facts }
 var _ func(string, string) (net.Listener, error) = web.Listen
 var _ func(string, string) (net.Listener, error) = web.ListenView
 var _ = func(x *web.Listing) (string, []web.Listed, int) { return x.Region, x.Keys, x.Total }
@@ -123,29 +138,47 @@ var _ func(string, string) *web.Client = web.NewClient
 var _ func(*cache.Status, *cache.RegionStatus) web.RegionView = web.NodeRegion
 var _ func(cache.Status, cache.MeshStatus) web.View = web.NodeView
 var _ = func(x *web.Reading) (string, string, bool) { return x.Type, x.Text, x.OK }
-var _ = func(x *web.Ready) (bool, []cache.Reason, *web.Failure) { return x.Ready, x.Reasons, x.Error }
-var _ = func(x *web.RegionView) (string, string, bool, string, int, int, int64, uint64, uint64, uint64, uint64, int, int, int64, int64, uint64, time.Duration, time.Duration, string, string) {
-	return x.Region, x.Service, x.Here, x.Mode, x.Elements, x.MaxObjects, x.Bytes, x.Hits, x.Gets, x.Evictions, x.Expired, x.Disks, x.OnDisk, x.DiskBytes, x.Lag, x.Changes, x.StaleMost, x.StaleNow, x.Unready, x.Trouble
+var _ = func(x *web.Ready) (bool, []cache.Reason, *web.Failure, []string, []string) {
+	return x.Ready, x.Reasons, x.Error, x.Notes, x.Disk
 }
+var _ = func(x *web.Recovery) (bool, string) { return x.Recovered, x.Risk }
+var _ = func(x *web.RedisClients) (bool, int, []web.ClientView, []web.SlowCommand) {
+	return x.Served, x.Total, x.Clients, x.Slow
+}
+var _ = func(x *web.RegionView) (string, string, bool, string, int, int, int64, uint64, uint64, uint64, uint64, int, int, int64, int64, uint64, time.Duration, time.Duration, string, string, *cache.ExactStatus, *[]string) {
+	return x.Region, x.Service, x.Here, x.Mode, x.Elements, x.MaxObjects, x.Bytes, x.Hits, x.Gets, x.Evictions, x.Expired, x.Disks, x.OnDisk, x.DiskBytes, x.Lag, x.Changes, x.StaleMost, x.StaleNow, x.Unready, x.Trouble, x.Exact, x.Databases
+}
+var _ = func(x *web.Relay) (string, string, string, bool) { return x.Dir, x.Service, x.Token, x.Writes }
+var _ func(web.Relay, *slog.Logger) http.Handler = web.Relay.Handler
 var _ func(string) string = web.RuntimeDir
-var _ = func(x *web.ServiceView) (string, int, []string, int, int, time.Time, bool, bool, string, time.Time, []string, string) {
-	return x.Name, x.PID, x.Endpoints, x.Up, x.Want, x.Heard, x.Stale, x.Asked, x.Version, x.Started, x.Unready, x.Error
+var _ = func(x *web.ServiceView) (string, int, []string, int, int, time.Time, bool, bool, string, time.Time, []string, string, string, any) {
+	return x.Name, x.PID, x.Endpoints, x.Up, x.Want, x.Heard, x.Stale, x.Asked, x.Version, x.Started, x.Unready, x.Error, x.Node, x.Load
 }
 var _ func(string, *slog.Logger) http.Handler = web.Showcase
-var _ = func(x *web.Shown) (web.Element, web.Name, string, string, bool) {
-	return x.Element, x.Name, x.Kind, x.Text, x.Cut
+var _ = func(x *web.Shown) (web.Element, web.Name, string, string, bool, *web.Facts) {
+	return x.Element, x.Name, x.Kind, x.Text, x.Cut, x.Facts
 }
 var _ func(*web.Shown) (cache.Value, error) = (*web.Shown).Content
+var _ = func(x *web.SlowCommand) (int64, time.Time, time.Duration, []string, string, string) {
+	return x.ID, x.At, x.Took, x.Words, x.Addr, x.Name
+}
 
 const _ = web.SystemDir
 
-var _ = func(x *web.View) (time.Time, string, string, string, bool, int, int, int, []web.Warning, []web.Grid, []web.MissingView, []web.JavaView, []web.LossView, []web.DisputeView, []web.HostView, []web.RegionView, []string) {
-	return x.Now, x.Host, x.Service, x.Version, x.Complete, x.Expected, x.Present, x.Nodes, x.Warnings, x.Grids, x.Missing, x.Java, x.Losses, x.Disputes, x.Hosts, x.Regions, x.Stable
+var _ = func(x *web.TreeLevel) ([]web.Folder, []web.Listed, int, int, string) {
+	return x.Folders, x.Keys, x.Omitted, x.Scanned, x.Next
+}
+var _ = func(x *web.View) (time.Time, string, string, string, bool, int, int, int, []web.Warning, []web.Grid, []web.MissingView, []web.JavaView, []web.LossView, []web.DisputeView, []web.HostView, []web.RegionView, []string, *cache.OrderStatus, bool, bool) {
+	return x.Now, x.Host, x.Service, x.Version, x.Complete, x.Expected, x.Present, x.Nodes, x.Warnings, x.Grids, x.Missing, x.Java, x.Losses, x.Disputes, x.Hosts, x.Regions, x.Stable, x.Order, x.SettingsDiffer, x.Standalone
 }
 var _ func(*web.View, *cache.Status) = (*web.View).AddJava
+var _ func(*web.View, *cache.Status) = (*web.View).AddOrder
 
+const _ = web.WarnFault
 const _ = web.WarnLoopback
+const _ = web.WarnMemory
 const _ = web.WarnNote
+const _ = web.WarnRemark
 const _ = web.WarnSecret
 
 var _ = func(x *web.Warning) (string, string) { return x.Kind, x.Text }

@@ -110,7 +110,13 @@ func (f *file) qualify(p *types.Package) string {
 	return p.Name()
 }
 
+// isInternal reports whether a program cannot spell a type.
+func isInternal(t types.Type) bool { return strings.Contains(t.String(), "lateral/internal/") }
+
 func (f *file) text(t types.Type) string {
+	if isInternal(t) {
+		return "any"
+	}
 	if s, ok := t.(*types.Signature); ok {
 		t = types.NewSignatureType(nil, nil, nil, unnamed(s.Params()), unnamed(s.Results()), s.Variadic())
 	}
@@ -199,7 +205,7 @@ func (f *file) typ(name string, o *types.TypeName) {
 	byValue := types.NewMethodSet(t)
 	for m := range methods.Methods() {
 		fn := m.Obj().(*types.Func)
-		if !fn.Exported() {
+		if !fn.Exported() || isInternal(fn.Signature()) {
 			continue
 		}
 		recv := "(*" + name + ")"

@@ -1,0 +1,245 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/release"
+)
+
+var databases = []region{database0, database1}
+
+// patient keeps a stall of the machine from counting as a partition, or as clock skew.
+const patient = `jcs.auxiliary.LTCP.attributes.LinkTimeout=2m
+jcs.auxiliary.LTCP.attributes.MaxClockSkew=0
+`
+
+// newDefaultCluster starts a host for each build. The first invites the others, and is the primary.
+func newDefaultCluster(t *testing.T, builds ...build) *cluster {
+	c := newCluster(t, layout{hosts: len(builds), regions: databases, invited: true})
+	line := ""
+	for i, n := range c.nodes {
+		if i == 0 {
+			line = n.enter(builds[i], "invite")
+		} else {
+			n.enter(builds[i], "join", line)
+		}
+		n.start(builds[i])
+		n.awaitReady()
+	}
+	c.awaitMesh()
+	return c
+}
+
+// enter runs invite or join, and returns what it prints.
+func (n *node) enter(b build, args ...string) string {
+	n.t.Helper()
+	out, err := n.run(b, append(args, "--config", n.path("cache.ccf"))...)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	written, err := os.ReadFile(n.path("cache.ccf"))
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.writeFile("cache.ccf", string(written)+patient)
+	return out
+}
+
+func (n *node) awaitPrimary() {
+	n.t.Helper()
+	lab.Eventually(n.t, lab.Patience, func() error {
+		st, err := n.http.Status(n.t.Context())
+		if err == nil && !st.Order.IsPrimary {
+			return fmt.Errorf("%s is not the primary: %+v", n, *st.Order)
+		}
+		return err
+	})
+}
+
+func script(source string, args ...any) action {
+	return func(at target) (string, error) {
+		reply, err := at.node.resp[at.region].Eval(at.node.t.Context(), source, []string{at.key}, args...).Result()
+		return fmt.Sprint(reply), err
+	}
+}
+
+// transaction runs commands, in which @ stands for the key, between MULTI and EXEC.
+func transaction(commands ...string) action {
+	return func(at target) (string, error) {
+		ctx := at.node.t.Context()
+		_, err := at.node.resp[at.region].TxPipelined(ctx, func(tx redis.Pipeliner) error {
+			for _, text := range commands {
+				var args []any
+				for word := range strings.FieldsSeq(text) {
+					args = append(args, strings.ReplaceAll(word, "@", at.key))
+				}
+				tx.Do(ctx, args...)
+			}
+			return nil
+		})
+		return "", err
+	}
+}
+
+// limit counts in a key that gets its TTL when it is created.
+func limit(milliseconds int) action {
+	return script("redis.call('SET', KEYS[1], 0, 'PX', ARGV[1], 'NX') return redis.call('INCR', KEYS[1])", milliseconds)
+}
+
+// databaseSamples are written by transactions and scripts, or need one order of writes.
+var databaseSamples = []sample{
+	{
+		name: "limiter", read: do(command("GET"), daysLeft),
+		create: do(limit(1000 * days(3))), created: "1 | 3 days",
+		change: do(limit(1000 * days(7))), changed: "2 | 3 days",
+	},
+	{
+		name: "renewed", read: do(fields, daysLeft),
+		create: do(transaction("HSET @ a 1", fmt.Sprint("EXPIRE @ ", days(1)))), created: "map[a:1] | 1 days",
+		change: do(transaction("HSET @ b 2", fmt.Sprint("EXPIRE @ ", days(2)))), changed: "map[a:1 b:2] | 2 days",
+	},
+	{
+		name: "consumers", read: do(command("XPENDING", "g")),
+		create: do(command("XADD", "1", "f", "a"), command("XADD", "2", "f", "b"), xgroup("CREATE", "g", 0), claim("1")), created: "[1 1-0 1-0 [[worker 1]]]",
+		change: do(claim("2"), command("XACK", "g", "1")), changed: "[1 2-0 2-0 [[worker 1]]]",
+	},
+	{
+		name: "moved", read: do(command("LRANGE", 0, -1), daysLeft),
+		create: do(transaction("RPUSH @.new a b", fmt.Sprint("EXPIRE @.new ", days(4)), "RENAME @.new @")), created: "[a b] | 4 days",
+		change: do(transaction("RPUSH @.new c", "LMOVE @.new @ LEFT LEFT")), changed: "[c a b] | 4 days",
+	},
+}
+
+func databaseLedgers(t *testing.T, p pair) (ledgers []*ledger) {
+	for _, r := range databases {
+		ledgers = append(ledgers, newLedger(t, r, append(samplesOf(p.Release), databaseSamples...)))
+	}
+	return ledgers
+}
+
+func TestDefaultCluster(t *testing.T) {
+	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
+		p.bothWays(t, func(t *testing.T, first, second build) {
+			c := newDefaultCluster(t, first, second)
+			primary, follower := c.nodes[0], c.nodes[1]
+			ledgers := databaseLedgers(t, p)
+			for _, n := range []*node{follower, primary} {
+				primary.awaitPrimary()
+				for _, l := range ledgers {
+					l.write(n)
+					l.await(c.nodes...)
+				}
+				transact(t, database0, n, c.nodes)
+				expireAndReuse(t, n, c.nodes)
+			}
+			count(t, database0, c.nodes)
+			for _, n := range c.nodes {
+				awaitEqual(t, n, database0)
+				awaitEqual(t, n, database1)
+				n.checkNothingRefused()
+			}
+
+			c.awaitMesh()
+			primary.proc.Kill()
+			follower.awaitPrimary()
+			for _, l := range ledgers {
+				l.check(follower)
+				l.write(follower)
+			}
+			primary.start(first)
+			c.awaitMesh()
+			for _, l := range ledgers {
+				l.await(c.nodes...)
+			}
+		})
+	})
+}
+
+// expireAndReuse lets keys expire on all hosts, and writes them again. Nothing of the old values may return.
+func expireAndReuse(t *testing.T, n *node, all []*node) {
+	t.Helper()
+	counter := func(on *node) target { return target{on, database0.name, "brief-counter-" + n.host.Name} }
+	hash := func(on *node) target { return target{on, database0.name, "brief-hash-" + n.host.Name} }
+	must(t, counter(n), transaction("INCR @", "PEXPIRE @ 50"))
+	must(t, hash(n), transaction("HSET @ old 1", "PEXPIRE @ 50"))
+	for _, reader := range all {
+		awaitAnswer(t, counter(reader), "0", command("EXISTS"))
+		awaitAnswer(t, hash(reader), "0", command("EXISTS"))
+	}
+	must(t, counter(n), limit(1000*days(1)))
+	must(t, hash(n), command("HSET", "new", 1))
+	for _, reader := range all {
+		awaitAnswer(t, counter(reader), "1 | 1 days", command("GET"), daysLeft)
+		awaitAnswer(t, hash(reader), "map[new:1] | no TTL", fields, daysLeft)
+	}
+}
+
+// TestDefaultFiles ends both hosts before the other build starts, so that the data comes from the files alone.
+func TestDefaultFiles(t *testing.T) {
+	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
+		for name, end := range map[string]func(*node){"stop": (*node).stop, "crash": func(n *node) { n.proc.Kill() }} {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				c := newDefaultCluster(t, p.old, p.old)
+				ledgers := databaseLedgers(t, p)
+				for _, next := range []build{p.current, p.old} {
+					c.fillFiles(ledgers)
+					for _, n := range c.nodes {
+						end(n)
+					}
+					c.startAll(next)
+					c.awaitMesh()
+					for _, n := range c.nodes {
+						n.checkFiles(ledgers)
+					}
+				}
+			})
+		}
+	})
+}
+
+// fillFiles leaves every sample in a snapshot, and changes of it in the log that follows.
+func (c *cluster) fillFiles(ledgers []*ledger) {
+	writer := c.nodes[1]
+	for _, l := range ledgers {
+		l.write(writer)
+	}
+	before := writer.awaitDisk().Snapshots
+	must(c.t, target{writer, database0.name, "ballast"}, command("SET", strings.Repeat("b", 4<<20)), command("DEL"))
+	lab.Eventually(c.t, lab.Patience, func() error {
+		if writer.awaitDisk().Snapshots == before {
+			return fmt.Errorf("%s has written no snapshot", writer)
+		}
+		return nil
+	})
+	for _, l := range ledgers {
+		l.write(writer)
+		l.await(c.nodes...)
+	}
+	for _, n := range c.nodes {
+		n.awaitDisk()
+	}
+}
+
+func (n *node) checkFiles(ledgers []*ledger) {
+	n.t.Helper()
+	for _, l := range ledgers {
+		l.check(n)
+	}
+	for _, pattern := range []string{"state/s.data?*", "state/s.data/*-*"} {
+		if aside, _ := filepath.Glob(n.path(pattern)); len(aside) > 0 {
+			n.t.Errorf("%s has set files aside: %v", n, aside)
+		}
+	}
+}
