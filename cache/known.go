@@ -35,7 +35,7 @@ type Known struct {
 	Refused *Refused `json:"refused,omitempty"` // the last change of the key that was refused
 
 	Stable    uint64 `json:"stable,omitempty"`     // tombstones up to this time (Stamp.Time) may be purged here
-	Retention int64  `json:"retention_ms"`         // the longest lifetime of any element
+	Retention int64  `json:"retention_ms"`         // how long a tombstone is kept at most
 	Clock     int64  `json:"clock_ms"`             // of the node
 	Room      bool   `json:"room"`                 // the region is not full, so nothing is evicted at present
 	Mode      string `json:"mode"`                 // local, invalidate, replicate

@@ -21,7 +21,7 @@ type Coverage struct {
 	Writers map[cache.NodeID]uint64
 	// Evicted is the time of the newest version that may be missing for lack of room.
 	Evicted uint64
-	// Restored says that some of the data has come from a node's files.
+	// Restored says that some of the data has come from a node's files, or that a member has lapsed (Frontier.Lapse).
 	Restored bool
 }
 

@@ -29,7 +29,7 @@ import (
 //  2. The F of a member counts only if the member's set of members includes all that this
 //     node counts. That is how a joiner is acknowledged: S does not advance until all
 //     members have added it to their sets.
-//  3. An unreachable member continues to count, however long. It stops to count when its
+//  3. An unreachable member continues to count until Lapse. It stops to count when its
 //     process has certainly ended (it has shut down cleanly, or its successor proves it)
 //     and this node, after nothing more of it could arrive at either end, has compared all
 //     regions with every other member: all then have what any has of it.
@@ -53,11 +53,12 @@ type Frontier struct {
 	self      cache.NodeID
 	members   map[cache.NodeID]*member // without self
 	gone      map[cache.NodeID]*departed
-	tick      uint64 // orders the rounds of syncs and the events that they must follow
-	version   uint64 // of what Set returns
-	unmet     bool   // see Await
-	withdrawn bool   // see Withdraw
-	roll      *roll  // of some version
+	lapsed    map[cache.NodeID]bool // see Lapse
+	tick      uint64                // orders the rounds of syncs and the events that they must follow
+	version   uint64                // of what Set returns
+	unmet     bool                  // see Await
+	withdrawn bool                  // see Withdraw
+	roll      *roll                 // of some version
 }
 
 // A member is a node that counts.
@@ -101,7 +102,7 @@ const MaxMembers = 4096
 
 // NewFrontier returns the frontier of an endpoint that knows no members.
 func NewFrontier(self cache.NodeID) *Frontier {
-	return &Frontier{self: self, members: map[cache.NodeID]*member{}, gone: map[cache.NodeID]*departed{}, version: 1}
+	return &Frontier{self: self, members: map[cache.NodeID]*member{}, gone: map[cache.NodeID]*departed{}, lapsed: map[cache.NodeID]bool{}, version: 1}
 }
 
 // Linked adds a member. It must be called before anything is sent on the link. It returns
@@ -113,6 +114,7 @@ func (f *Frontier) Linked(id cache.NodeID, receives bool) bool {
 	if f.gone[id] != nil || id == f.self {
 		return false
 	}
+	delete(f.lapsed, id)
 	m := f.meet(id)
 	switch {
 	case m == nil: // S does not advance while there are so many
@@ -281,7 +283,7 @@ func (f *Frontier) Alone() bool {
 func (f *Frontier) Counts(id cache.NodeID) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.members[id] != nil || f.gone[id] != nil || id == f.self
+	return f.members[id] != nil || f.gone[id] != nil || f.lapsed[id] || id == f.self
 }
 
 // Ended reports whether a member's process is known to have ended.
@@ -292,9 +294,21 @@ func (f *Frontier) Ended(id cache.NodeID) bool {
 	return m != nil && m.Standing != Counting || f.gone[id] != nil
 }
 
-// Forget removes a member that has been unreachable for so long that all it holds has expired.
-func (f *Frontier) Forget(id cache.NodeID) {
-	f.change(id, func(m *member) { f.release(m) })
+// Lapse stops counting a member that has long been unreachable. It is not reported as ended, and
+// counts again from its next link: each side of a partition would else have the other drop its data.
+// The caller must then keep out what has been removed meanwhile (Coverage).
+func (f *Frontier) Lapse(id cache.NodeID) {
+	f.change(id, func(m *member) {
+		switch {
+		case m.linked:
+		case m.Standing != Counting:
+			f.release(m)
+		default:
+			delete(f.members, id)
+			f.lapsed[id] = true
+			f.version++
+		}
+	})
 }
 
 // change updates a member, if the id is one, and then the derived values.

@@ -212,6 +212,7 @@ func (f *Frontier) takeSet(m *member, set []Member) {
 		d := f.gone[s.ID]
 		switch {
 		case s.ID == f.self:
+		case f.lapsed[s.ID] && s.Standing == Counting:
 		case d != nil:
 			if s.Standing != Gone && !d.listed { // the member knows it from others
 				d.listed = true
@@ -227,6 +228,7 @@ func (f *Frontier) takeSet(m *member, set []Member) {
 // learn adds a member that another one counts.
 func (f *Frontier) learn(s Member) {
 	known := f.members[s.ID] != nil
+	delete(f.lapsed, s.ID)
 	m := f.meet(s.ID)
 	if m == nil {
 		return

@@ -28,7 +28,7 @@ type Config struct {
 	Trust  Trust
 	// ByStamp is for replicated regions: tombstones are stored, too.
 	ByStamp   bool
-	Retention time.Duration // ByStamp: the longest lifetime of any element
+	Retention time.Duration // ByStamp: how long tombstones are kept
 
 	MaxElements    int   // < 0 is unlimited
 	MaxBytes       int64 // of their keys and records; the file may take three times that; ≤ 0 is unlimited
@@ -367,13 +367,10 @@ func (d *Disk) wakeUp() {
 	d.wakeLocked()
 }
 
-// over reports whether an element is older than its lifetime, those of all its fields, or the retention.
+// over reports whether an element or all its fields have expired, or a tombstone is older than the retention.
 func (d *Disk) over(e *cache.Element, now int64) bool {
-	if d.c.ByStamp && now-e.Stamp.UnixMilli() > d.c.Retention.Milliseconds() {
-		return true
-	}
 	if e.State != cache.Live {
-		return false
+		return d.c.ByStamp && d.forgotten(e.Stamp, now)
 	}
 	return e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now) || collection.Over(&e.Value, now)
 }

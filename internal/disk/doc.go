@@ -14,7 +14,7 @@
 //
 // Elements and removals on disk have stamps, and the larger stamp wins, in whatever order they
 // arrive. With Config.ByStamp (replicated regions) removals are stored as tombstones and range
-// tombstones for the retention, and nothing older than the retention is returned. Otherwise a
+// tombstones for the retention. Otherwise a
 // removal deletes the element and leaves nothing, since no other node has it.
 //
 // # Files

@@ -124,16 +124,20 @@ func TestLifetimes(t *testing.T) {
 		t.Errorf("%+v", st)
 	}
 	pass(time.Hour)
-	holds(t, d, "long", "") // the longest lifetime of the region
+	holds(t, d, "long", "v")
 	pass(2 * time.Minute)
 	d.expire("")
 	d.write()
-	if st := d.Status(); st.Elements != 0 || st.Tombstones != 0 {
+	if st := d.Status(); st.Elements != 1 || st.Tombstones != 0 {
 		t.Errorf("%+v", st)
 	}
 	d.Close()
 	d = Open(c)
-	d.Restore(-1, func(e cache.Element) { t.Errorf("%q is remembered", e.Key) })
+	d.Restore(-1, func(e cache.Element) {
+		if e.Key != "long" {
+			t.Errorf("%q is remembered", e.Key)
+		}
+	})
 	if len(d.floors) > 0 || d.Status().Harmed > 0 {
 		t.Errorf("%v, %+v", d.floors, d.Status())
 	}

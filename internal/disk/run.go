@@ -296,8 +296,7 @@ func (d *Disk) collect(gone *[]cache.Element, e *cache.Element, now int64) {
 	}
 }
 
-// forgotten reports whether a tombstone need not be kept any more: all that it covers is older
-// than the longest lifetime, allowing for differences between clocks.
+// forgotten reports whether a tombstone is older than the retention, allowing for differences between clocks.
 func (d *Disk) forgotten(s cache.Stamp, now int64) bool {
 	return now-s.UnixMilli() > (d.c.Retention + d.c.Retention/50).Milliseconds()
 }

@@ -34,8 +34,9 @@ func (m *Mesh) adopt(l *link) error {
 		}
 	}
 	meeting := p.meeting(old)
+	forgot := m.endSilence(p, &l.peerHello)
 	if m.c.Linking != nil {
-		m.c.Linking(l.peerHello.forgot(), meeting)
+		m.c.Linking(forgot, meeting)
 	}
 	if meeting == First {
 		m.dropBesideRelease(l)

@@ -4,8 +4,8 @@ package mesh
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -91,9 +91,8 @@ func TestReckonedCount(t *testing.T) {
 	serves(true)
 }
 
-// After the retention an unreachable member is forgotten, unless there are strict regions,
-// whose elements it may still remove.
-func TestForgetSilent(t *testing.T) {
+// An unreachable member lapses, unless there are strict regions, whose elements it may still remove.
+func TestSilentMemberLapses(t *testing.T) {
 	for _, strict := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			l, _, stop := loneLink()
@@ -101,16 +100,22 @@ func TestForgetSilent(t *testing.T) {
 			if strict {
 				l.m.Strict(time.Minute)
 			}
-			l.m.c.Retention = time.Hour
 			l.m.frontier.Linked(9, true)
 			l.m.frontier.Unlinked(9)
-			ctx, end := context.WithTimeout(t.Context(), 3*time.Hour)
-			defer end()
-			if err := l.m.forgetSilent(ctx); err != nil {
-				t.Fatal(err)
+			countsAfter := func(d time.Duration) bool {
+				l.m.c.Now = func() time.Time { return time.Now().Add(d) }
+				l.m.reviewSilences()
+				set, _, _, _ := l.m.frontier.Set()
+				return slices.ContainsFunc(set, func(m converge.Member) bool { return m.ID == 9 })
 			}
-			if gone := l.m.frontier.Ended(9); gone == strict {
-				t.Errorf("strict %v: forgotten %v", strict, gone)
+			if !countsAfter(0) || !countsAfter(MaxAbsence) {
+				t.Errorf("strict %v: it lapses early", strict)
+			}
+			if counts := countsAfter(MaxAbsence + time.Second); counts != strict {
+				t.Errorf("strict %v: counts %v", strict, counts)
+			}
+			if l.m.frontier.Ended(9) {
+				t.Errorf("strict %v: it would be refused", strict)
 			}
 		})
 	}

@@ -94,3 +94,35 @@ func (l *link) appendState(frames []byte, region, key string) []byte {
 	}
 	return appendFrame(frames, frameElements, l.record(valuecodec.AppendText(nil, region), &c))
 }
+
+// agelessVersion is the first version that drops no element for its age, and always sends its coverage.
+// The builds up to c582e3b need old elements rewritten (package region).
+const agelessVersion = 9
+
+// DropsByAge reports whether a peer before agelessVersion is linked.
+func (m *Mesh) DropsByAge() bool {
+	for _, p := range m.linked() {
+		if l := p.link(); l != nil && l.peerHello.Version < agelessVersion {
+			return true
+		}
+	}
+	return false
+}
+
+// Owns reports whether this node rewrites a writer's elements for such peers: it is the writer, or no
+// linked peer from agelessVersion on is the writer or has a smaller id.
+func (m *Mesh) Owns(writer cache.NodeID) bool {
+	if writer == m.c.Node {
+		return true
+	}
+	for _, p := range m.linked() {
+		l := p.link()
+		if l == nil || l.peerHello.Version < agelessVersion {
+			continue
+		}
+		if n := cache.NodeID(l.peerHello.Node); n == writer || n < m.c.Node {
+			return false
+		}
+	}
+	return true
+}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/converge"
@@ -32,6 +33,10 @@ type PersistentRegion interface {
 	DropIf(gone func(cache.Stamp) bool) int
 	// DropChanges is DropIf, also of tombstones.
 	DropChanges(gone func(cache.Stamp) bool) int
+	// Refillable reports whether the peers of one endpoint can replace all of the region.
+	Refillable() bool
+	// SetFilesAside keeps the node's files, which end at a time, apart from all later changes.
+	SetFilesAside(end time.Time)
 }
 
 // coverages has those of the regions. Its lock is taken last.
@@ -59,6 +64,11 @@ type peerCoverage struct {
 
 // isWhole reports whether the peer serves all that the cluster has.
 func (c *peerCoverage) isWhole() bool { return c.serving && len(c.lacking) == 0 }
+
+// lacks reports whether the peer waits for a member, or has gone on without its files.
+func (c *peerCoverage) lacks(name string) bool {
+	return slices.ContainsFunc(c.lacking, func(member Member) bool { return member.Name == name })
+}
 
 // A basis is what a comparison has made up for: the gaps in a peer's log, and the drops of a region.
 type basis struct{ gaps, drops uint64 }
@@ -150,7 +160,7 @@ func (m *Mesh) WithdrawCoverage(region string) {
 	cs.drops[region]++
 }
 
-// coverageFrames returns a frame for each replicated region. Nodes that have never met one with files send none.
+// coverageFrames returns a frame for each replicated region. An older peer gets none unless some node keeps files.
 func (l *link) coverageFrames() (frames [][]byte) {
 	m := l.m
 	m.coverages.mu.Lock()
@@ -159,7 +169,7 @@ func (l *link) coverageFrames() (frames [][]byte) {
 	if l.peerHello.Version < coverageVersion || !m.c.Receive || !l.peerHello.Receive {
 		return nil
 	}
-	if !inUse && !l.peerHello.Persists {
+	if !inUse && !l.peerHello.Persists && l.peerHello.Version < agelessVersion {
 		return nil
 	}
 	all, lacking := m.Coverages(), m.reunion.encodeLacking()
@@ -228,7 +238,11 @@ func (l *link) takeCoverage(s *scan) error {
 	m.learnMembers(name, theirs)
 	related := m.continuesFiles(name, &theirs.Coverage)
 	first := l.peer.learnCoverage(name, theirs, related)
-	if first && related {
+	if !first || !related {
+		return nil
+	}
+	refilled := m.refillIfOutdated(l, name, theirs)
+	if !refilled {
 		m.dropUnreplicated(l, name, theirs)
 	}
 	return nil
@@ -341,5 +355,10 @@ func (p *peer) isUnmerged() bool {
 			return true
 		}
 	}
-	return p.rounds.done == 0 && len(p.coverages.regions) > 0
+	for _, theirs := range p.coverages.regions {
+		if p.rounds.regions == nil && (theirs.Restored || p.known.Persists || p.m.c.Persists) {
+			return true
+		}
+	}
+	return false
 }

@@ -38,7 +38,7 @@ func (l *link) denierFor(r Region) *denier {
 	if merged || theirs == nil || !ok || mutant.Off(mutant.RestoredRemovalIsDenied) {
 		return nil
 	}
-	if !latest.Restored && !persistent.Persists() { // a peer without files may pass on what a third has restored
+	if !latest.Restored && !persistent.Persists() && !l.m.expectsOldData(name) { // a peer without files may pass on what a third has restored
 		return nil
 	}
 	d := &denier{l: l, region: persistent, own: l.m.coveragesOf(r)[name]}
@@ -74,6 +74,9 @@ func (d *denier) narrow(theirs *peerCoverage) {
 		return
 	}
 	stored := d.l.m.reunion.stored.Coverages[d.region.Name()]
+	if d.l.m.refills.has(d.region.Name()) {
+		stored = converge.Coverage{}
+	}
 	for writer, time := range d.own.Writers {
 		d.own.Writers[writer] = min(time, stored.Writers[writer])
 	}

@@ -34,6 +34,7 @@
 //	 1 hello     JSON: version, cluster, group, id, node, host, service, endpoint, pid, port, seat (of the listener: unique among open listeners), advertise,
 //	             local (the sender's address on this connection), receive (wants changes), messages (supports them), persists (keeps regions in files), dial (number of the dial, 0 from a listener), now (ms), age (ms since the process began), regions,
 //	             settings (database map, modes, limits and Acks with their lines, which the receiver compares with its own: settings.go), in_force (modes.go),
+//	             silent (from version 9: id → ms since which that member has had no link with the sender),
 //	             order (its order.State, if it may have ordered regions; such a region has the mode replicate, and ordered)
 //	 2 resume    byte (1: the sender has followed your log before), uint64 number of the last change of it that was applied
 //	 3 names     uvarint n; texts: the regions numbered n, n+1, … in the sender's log
@@ -183,6 +184,9 @@
 // forgotten since. So each side sends its coverage, a version vector, when a link comes up and when a round
 // begins. Until their first rounds are complete, an element or member that the receiver has had, and has no trace
 // of, is answered with a tombstone in an elements frame (denial.go). reunion.go has the wait for other members.
+//
+// From version 9 on, nodes without files send their coverage too. Two processes that have had no link for MaxAbsence
+// merge in the same way (lapse.go), and files of that age give way to a cluster that has gone on (refill.go).
 //
 // # Heartbeat, skew, rows
 //
@@ -352,11 +356,11 @@
 //
 //	> 4c 54 52 31                    "LTR1"
 //	> 01 00 00 00 de                 hello
-//	  {"version":8,"cluster":"default","id":"0000000000000001","node":"0000000000000100",
+//	  {"version":9,"cluster":"default","id":"0000000000000001","node":"0000000000000100",
 //	  "host":"h1","service":"admindaemon","endpoint":"LTCP","pid":9,"port":57461,
 //	  "receive":true,"dial":1,"now":946684800000,"age":1,"regions":[]}
 //	< 01 00 00 01 6e                 hello
-//	  {"version":8,"cluster":"default","group":"224.0.0.1:6780","id":"0000000000000002",
+//	  {"version":9,"cluster":"default","group":"224.0.0.1:6780","id":"0000000000000002",
 //	  "node":"0000000000000200","host":"h2","service":"groupware","endpoint":"LTCP","pid":7,"port":32768,
 //	  "seat":"memnet 10.0.0.2:32768","local":"10.0.0.2",
 //	  "receive":true,"dial":0,"now":946684800000,"age":1,"regions":[{"name":"User","mode":"invalidate"},

@@ -3,7 +3,6 @@
 package mesh
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"time"
@@ -87,22 +86,6 @@ func guarded(t uint64) uint64 {
 		return t - lag
 	}
 	return 0
-}
-
-// Owns reports whether this node is responsible for what a writer wrote: it is the writer, or
-// the writer is not linked and no linked peer has a smaller id.
-func (m *Mesh) Owns(writer cache.NodeID) bool {
-	if writer == m.c.Node {
-		return true
-	}
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil {
-			if n := cache.NodeID(l.peerHello.Node); n == writer || n < m.c.Node {
-				return false
-			}
-		}
-	}
-	return true
 }
 
 // counts makes a link's peer a member before anything is sent to it.
@@ -250,41 +233,5 @@ func (l *link) wantRound() {
 	if l.m.frontier.Wants(l.peer.id, t.asked) {
 		t.asked = l.m.frontier.Round()
 		l.syncShared()
-	}
-}
-
-// forgetSilent drops members from the frontier that had no link for the whole retention: their
-// elements are no longer valid. With strict regions none is dropped, since it may still be
-// removing elements; see Forget.
-func (m *Mesh) forgetSilent(ctx context.Context) error {
-	tick := time.NewTicker(m.c.Retention / 100)
-	defer tick.Stop()
-	silent := map[cache.NodeID]time.Time{}
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
-		if m.leases.want.Load() != 0 {
-			continue
-		}
-		set, _, _, _ := m.frontier.Set()
-		linked := map[cache.NodeID]bool{m.me(): true}
-		for _, p := range m.linked() {
-			linked[p.id] = true
-		}
-		for _, s := range set {
-			since, known := silent[s.ID]
-			switch {
-			case linked[s.ID]:
-				delete(silent, s.ID)
-			case !known:
-				silent[s.ID] = time.Now()
-			case time.Since(since) > m.c.Retention:
-				m.frontier.Forget(s.ID)
-				delete(silent, s.ID)
-			}
-		}
 	}
 }

@@ -79,7 +79,7 @@ func (p *peer) sharedRegions() map[string]coherence.Mode {
 
 // Version of the protocol. A node can talk to all versions up to its own; unknown fields of a
 // hello are ignored.
-const Version = 8
+const Version = 9
 
 // leaseVersion is the first version with leases and holds.
 const leaseVersion = 2
@@ -134,6 +134,7 @@ type hello struct {
 	Siblings []cache.Sibling `json:"siblings,omitempty"`
 	Settings *Settings       `json:"settings,omitempty"` // nil before version 8
 	Order    *order.State    `json:"order,omitempty"`    // nil if it has no ordered regions
+	Silent   map[id]int64    `json:"silent,omitempty"`   // since when (ms) members have had no link with it
 }
 
 type regionInfo struct {
@@ -197,6 +198,7 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 	h := &hello{Version: Version, Cluster: m.c.Cluster, Group: m.c.Group, identity: m.identityOn(conn), Receive: m.c.Receive, Messages: m.c.Message != nil,
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact, Settings: m.c.Settings}
 	h.InForce, h.Persists = m.inForce(), m.c.Persists
+	h.Silent = m.reviewSilences()
 	if m.order != nil {
 		h.Order = m.order.Hello()
 	}

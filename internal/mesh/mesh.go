@@ -197,7 +197,6 @@ type Config struct {
 	DialGrace   time.Duration // 300 ms: how long the larger id waits for the smaller to dial; < 0: not at all
 	MaxSkew     time.Duration // 0: not checked. A peer whose clock is further ahead is refused
 	Settle      time.Duration // 1 s: how long a node without a full copy looks for peers
-	Retention   time.Duration // 90 days: a member without a link for longer has no valid elements any more
 
 	Now func() time.Time // the wall clock, for versions, lifetimes and heartbeats; nil is time.Now
 	// HeardClock is called with the time on a peer's clock (ms since 1970), even if the peer
@@ -301,6 +300,9 @@ type Mesh struct {
 
 	coverages coverages
 	reunion   reunion
+	refills   refills
+	silences  silences
+	began     time.Time // by Config.Now
 
 	order        *order.Order             // nil without Config.Ordered
 	orderedNames atomic.Pointer[[]string] // see orderedRegions

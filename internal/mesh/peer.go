@@ -178,7 +178,8 @@ func (m *Mesh) goodbye(p *peer, h *hello) goaway {
 type peer struct {
 	m       *Mesh
 	id      cache.NodeID
-	touched time.Time // last looked up; guarded by Mesh.mu
+	touched time.Time   // last looked up; guarded by Mesh.mu
+	lapsed  atomic.Bool // see lapse.go
 
 	// adopting is held while one link replaces another. It is a channel because its holder
 	// waits for the old link to end, and synctest does not count a goroutine that waits for a

@@ -182,7 +182,7 @@ func (m *Mesh) Members() (list []Member) {
 	defer u.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(u.members)) {
 		member := u.members[name]
-		ranWithout := member.Until != 0 && member.Until < oldest && m.Age() > time.Hour
+		ranWithout := member.Until != 0 && member.Until < oldest && m.c.Now().Sub(m.began) > time.Hour
 		if ranWithout {
 			delete(u.members, name)
 			delete(u.awaited, name)
@@ -223,7 +223,9 @@ func (u *reunion) lacksMembers() bool {
 }
 
 // expectsFiles reports whether tombstones are kept for a member that may come back with its files.
-func (m *Mesh) expectsFiles() bool { return m.Age() < missingPatience && m.reunion.lacksMembers() }
+func (m *Mesh) expectsFiles() bool {
+	return m.c.Now().Sub(m.began) < missingPatience && m.reunion.lacksMembers()
+}
 
 // stoppedAt is peerCoverage.stopped.
 func (m *Mesh) stoppedAt(region string) uint64 {

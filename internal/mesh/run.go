@@ -29,7 +29,6 @@ func New(c Config) *Mesh {
 	def(&c.SyncEvery, time.Minute)
 	def(&c.DialGrace, 300*time.Millisecond)
 	def(&c.Settle, settleTime)
-	def(&c.Retention, 90*24*time.Hour)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -51,6 +50,7 @@ func New(c Config) *Mesh {
 			m.self.Seat = s.Seat()
 		}
 	}
+	m.began, m.silences.lapsed = c.Now().Round(0), map[id]bool{}
 	m.often = rate.NewLimiter(1, 5)
 	m.samples.due.Store(true)
 	m.touches.poke = make(chan struct{}, 1)
@@ -90,7 +90,7 @@ func (m *Mesh) Run(ctx context.Context) error {
 	if m.c.Listener != nil {
 		g.Go(func() error { return m.accept(work) })
 	}
-	g.Go(func() error { return m.forgetSilent(work) })
+	g.Go(func() error { return m.watchSilences(work) })
 	g.Go(func() error {
 		select {
 		case <-ctx.Done():

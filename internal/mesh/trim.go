@@ -39,7 +39,7 @@ func (m *Mesh) trimOnce() (long bool) {
 	st := m.c.Log.Status()
 	read := st.Next - 1
 	for _, p := range m.peers {
-		if p.reads() {
+		if p.reads() && !m.frontier.Ended(p.id) {
 			read = min(read, p.acked.Load())
 		}
 	}
@@ -53,5 +53,5 @@ func (m *Mesh) trimOnce() (long bool) {
 func (p *peer) reads() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.known.ID != 0 && p.known.Receive
+	return p.known.ID != 0 && p.known.Receive && !p.lapsed.Load()
 }

@@ -3,8 +3,6 @@
 package mesh
 
 import (
-	"slices"
-
 	"lateral/cache"
 	"lateral/internal/mutant"
 )
@@ -23,7 +21,7 @@ func (m *Mesh) dropUnreplicated(l *link, region string, theirs *peerCoverage) {
 	if m.isFilled(region) || !s.wasOutlivedBy(l, theirs) || mutant.Off(mutant.RunningClusterIsTheTruth) {
 		return
 	}
-	if slices.ContainsFunc(theirs.lacking, func(member Member) bool { return member.Name == m.storedName() }) {
+	if theirs.lacks(m.storedName()) {
 		return // it has never had all that is in these files, and says so
 	}
 	m.WithdrawCoverage(region)

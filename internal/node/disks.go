@@ -73,7 +73,7 @@ func (n *Node) openDisk(a *ccf.Auxiliary, s *region.Settings, mode coherence.Mod
 	c := a.Disk
 	return &regionDisk{name: a.Name, c: c, swap: swap,
 		Disk: disk.Open(disk.Config{Dir: filepath.Join(c.Path, fileName(n.service), fileName(s.Name)), Region: s.Name,
-			Trust: trust(c, mode), ByStamp: mode.Replicated(), Retention: s.LongestLife(),
+			Trust: trust(c, mode), ByStamp: mode.Replicated(), Retention: s.TierRetention(),
 			MaxElements: c.MaxElements, MaxBytes: c.MaxBytes, MaxQueued: c.MaxPurgatorySize,
 			PackAtRemovals: c.OptimizeAtRemoveCount, PackAtEnd: c.OptimizeOnShutdown, Clear: c.ClearDiskOnStartup,
 			Now: n.wall, Log: n.log.With("auxiliary", a.Name)})}

@@ -143,17 +143,7 @@ func (m *memoryEngine) askMembers(s *region.Settings, acks cache.Acks) {
 	s.TakesNotices = func() bool {
 		return !slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return !peers.TakesNotices() })
 	}
-	s.Owns = func(writer cache.NodeID) bool {
-		if m.order != nil { // a rewrite on another member could undo a write
-			return m.order.Acts()
-		}
-		for _, peers := range meshes {
-			if !peers.Owns(writer) {
-				return false
-			}
-		}
-		return true
-	}
+	s.MaxAbsence, s.Renews = mesh.MaxAbsence, m.renews
 }
 
 // bind decides what a region writes to, and asks on a miss, in the order of the ccf.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"lateral/cache"
@@ -19,6 +20,8 @@ type persistence struct {
 	store    *persist.Store // nil unless a region has Persist
 	found    bool           // there were files at the start
 	warnings []string       // of the start
+
+	outdated atomic.Pointer[string] // the warning of SetFilesAside
 }
 
 // The bounds of the queue for the disk, which is a sixteenth of the memory limit.
@@ -50,6 +53,21 @@ func (n *Node) Atomic() func(open bool) {
 
 // Persists is that of mesh.PersistentRegion.
 func (m *memoryEngine) Persists() bool { return m.persists }
+
+// Refillable is that of mesh.PersistentRegion.
+func (m *memoryEngine) Refillable() bool { return m.persists && len(m.endpoints) == 1 }
+
+// SetFilesAside is that of mesh.PersistentRegion.
+func (m *memoryEngine) SetFilesAside(end time.Time) {
+	p := &m.n.persistence
+	dir := p.store.Supersede()
+	warning := fmt.Sprintf("this node has been off since %s, for longer than deletions are remembered, so it takes the data of the cluster; "+
+		"its old files are kept in %s, and can be removed", end.UTC().Format(time.DateOnly), dir)
+	first := p.outdated.CompareAndSwap(nil, &warning)
+	if first {
+		m.n.log.Warn(warning)
+	}
+}
 
 func (n *Node) persistent() []*memoryEngine {
 	return slices.DeleteFunc(slices.Clone(n.regions.memories()), func(m *memoryEngine) bool { return !m.persists })
@@ -97,8 +115,11 @@ const (
 	recentNote  = "recent\x00"
 )
 
+// dayNote changes daily, so that the files of an idle node do not look like those of one that was off.
+const dayNote = "day"
+
 func (n *Node) persistNotes() map[string]string {
-	notes := map[string]string{}
+	notes := map[string]string{dayNote: n.wall().UTC().Format(time.DateOnly)}
 	boundary := cache.StampAt(n.wall().Truncate(time.Hour).UnixMilli(), 0).Time
 	for _, e := range n.endpoints {
 		members, _ := json.Marshal(e.mesh.Members())
@@ -148,6 +169,9 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 		Snapshots: files.Snapshots, LastSnapshot: files.LastSnapshot, Warnings: slices.Clone(p.warnings)}
 	for _, m := range n.persistent() {
 		st.Regions = append(st.Regions, m.Name())
+	}
+	if warning := p.outdated.Load(); warning != nil {
+		st.Warnings = append(st.Warnings, *warning)
 	}
 	if files.Problem != "" {
 		st.Problems = append(st.Problems, files.Problem)

@@ -66,7 +66,7 @@ func (n *Node) loadFiles() error {
 	p.store.Start()
 	keys := 0
 	for _, m := range n.persistent() {
-		m.EndRestore(n.now(), stopped)
+		m.EndRestore(n.now())
 		keys += m.Len()
 		if m.Evicted() != 0 { // a lower limit; the log would bring those keys back, even if they are deleted
 			p.store.Compact()

@@ -141,7 +141,7 @@ func publicRoots() (*x509.CertPool, error) {
 // openTier makes a remote tier of a region that is about to be made.
 func (m *memoryEngine) openTier(name string, on *remoteServer, s *region.Settings, mode coherence.Mode) *regionTier {
 	return &regionTier{name: name, s: on, Tier: on.Tier(remote.TierConfig{Region: s.Name, ByStamp: mode.Replicated(),
-		Retention: s.LongestLife(), Attr: m.attr, Hear: tierView{m}})}
+		Retention: s.TierRetention(), Attr: m.attr, Hear: tierView{m}})}
 }
 
 // runTiers connects the region with its remote tiers. It is not in the table yet.

@@ -354,6 +354,7 @@ func (l *loader) setAside() {
 		reason = "damaged"
 	}
 	l.AsideDir = l.newAsideDir(reason)
+	l.keptIn = l.AsideDir
 	l.asideDir, l.Clean = l.AsideDir, l.Clean && len(l.Damage) == 0
 	files, _ := l.list()
 	for _, f := range files {
@@ -380,5 +381,5 @@ func (s *Store) SetAside() (dir string, err error) {
 	for _, f := range files {
 		w.aside = append(w.aside, f.path)
 	}
-	return w.asideDir, errors.Join(w.removeBefore(0), s.c.FS.SyncDir(s.c.Dir))
+	return w.asideDir, w.moveAside()
 }

@@ -81,8 +81,7 @@ func (q *queue) grow(need int) bool {
 	}
 	late := q.bytes > q.limit && time.Since(q.since) > MaxBehind
 	if late || q.bytes-min(q.large, 2*cache.MaxValue) > 2*q.limit {
-		q.accepting, q.dropped = false, q.since
-		q.batch, q.large, q.whole = batch{}, 0, 0
+		q.dropLocked(q.since)
 		return false
 	}
 	if q.bytes == 0 {
@@ -100,6 +99,18 @@ func (q *queue) grow(need int) bool {
 	}
 	q.chunks = append(q.chunks, chunk)
 	return true
+}
+
+// drop ends the log as an overflow does.
+func (q *queue) drop() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.dropLocked(time.Now())
+}
+
+func (q *queue) dropLocked(since time.Time) {
+	q.accepting, q.dropped = false, since
+	q.batch, q.large, q.whole = batch{}, 0, 0
 }
 
 // atomic marks the beginning or the end of a transaction.

@@ -205,18 +205,34 @@ func (w *writer) commit() {
 	w.status.LastSnapshot = w.c.Now()
 }
 
-func (w *writer) removeBefore(number uint64) error {
-	fsys := w.c.FS
-	if len(w.aside) > 0 {
-		if err := fsys.MkdirAll(w.asideDir); err != nil {
-			return err
+// listSuperseded marks the files before a number to be kept, once Supersede has been called.
+func (w *writer) listSuperseded(number uint64) error {
+	w.mu.Lock()
+	dir := w.keptIn
+	w.mu.Unlock()
+	if dir == "" || w.asideDir != "" {
+		return nil
+	}
+	files, err := w.list()
+	if err != nil {
+		return err
+	}
+	w.asideDir = dir
+	for _, f := range files {
+		if f.number < number {
+			w.aside = append(w.aside, f.path)
 		}
 	}
-	for len(w.aside) > 0 {
-		if err := fsys.Rename(w.aside[0], filepath.Join(w.asideDir, filepath.Base(w.aside[0]))); err != nil {
-			return err
-		}
-		w.aside = w.aside[1:]
+	return nil
+}
+
+func (w *writer) removeBefore(number uint64) error {
+	fsys := w.c.FS
+	if err := w.listSuperseded(number); err != nil {
+		return err
+	}
+	if err := w.moveAside(); err != nil {
+		return err
 	}
 	files, err := w.list()
 	for _, f := range files {
@@ -225,4 +241,22 @@ func (w *writer) removeBefore(number uint64) error {
 		}
 	}
 	return err
+}
+
+// moveAside syncs the directories, because a start removes files that a power failure has brought back.
+func (w *writer) moveAside() error {
+	fsys := w.c.FS
+	if len(w.aside) == 0 {
+		return nil
+	}
+	if err := fsys.MkdirAll(w.asideDir); err != nil {
+		return err
+	}
+	for len(w.aside) > 0 {
+		if err := fsys.Rename(w.aside[0], filepath.Join(w.asideDir, filepath.Base(w.aside[0]))); err != nil {
+			return err
+		}
+		w.aside = w.aside[1:]
+	}
+	return errors.Join(fsys.SyncDir(w.asideDir), fsys.SyncDir(w.c.Dir))
 }

@@ -56,6 +56,7 @@ type Store struct {
 	unsynced time.Time  // of the oldest change that has left the queue and is not durable; zero if there is none
 	failure  error      // of the last write to the log
 	bloated  error      // of the last snapshot
+	keptIn   string     // where the files go that Load has read; "" unless they are set aside
 }
 
 // Status is the state of a Store.
@@ -97,6 +98,17 @@ func (s *Store) Atomic(open bool) { s.queue.atomic(open) }
 
 // Compact has a snapshot written soon, at the latest by Close.
 func (s *Store) Compact() { s.compact.Store(true) }
+
+// Supersede keeps all later records out of the present files. A snapshot replaces these, and until then they stay
+// valid. Those of the first call are then moved to the directory that it returns. It does not wait for the disk.
+func (s *Store) Supersede() (dir string) {
+	s.mu.Lock()
+	s.keptIn = cmp.Or(s.keptIn, s.newAsideDir("outdated"))
+	dir = s.keptIn
+	s.mu.Unlock()
+	s.queue.drop()
+	return dir
+}
 
 // Start begins to write.
 func (s *Store) Start() {

@@ -54,9 +54,6 @@ func (r *Region) compare(now int64, c *cache.Command, current cache.Stamp) verdi
 	if !newer {
 		return drop
 	}
-	if peer && r.overAge(now, c) {
-		return drop // the tombstone of its removal may have been purged
-	}
 	if mutant.Off(mutant.RangeTombstoneRefusesOlder) {
 		return keep
 	}

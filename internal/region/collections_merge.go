@@ -195,7 +195,6 @@ func (r *Region) admitCollection(c *cache.Command, w *write, current *cache.Elem
 	switch {
 	case !followed:
 		r.count.skewed.Add(1)
-	case r.overAge(w.now, c): // the tombstone of its removal may have been purged
 	case !cut.Before(c.Stamp): // a range tombstone covers it
 	case !mergesByMember(current, c) && !current.Written().Before(c.Stamp): // a newer value or removal took all of it
 	case r.mem.evictedNewer(c.Key, w.hash, c.Stamp):

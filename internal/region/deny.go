@@ -16,7 +16,7 @@ import (
 // at the peer. had reports whether a version has been on this node, and was not evicted. Lifetimes and
 // accesses up to known (ms) have been here too. If nothing is left of the element, its stamp is zero.
 func (r *Region) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64) (denial cache.Change, denied bool) {
-	if e.State != cache.Live || r.overAge(now, &cache.Command{Stamp: e.Stamp}) {
+	if e.State != cache.Live {
 		return denial, false
 	}
 	held, _, found := r.lookup(e.Key)

@@ -73,9 +73,7 @@
 //   - If the later of two concurrent writes expires before any peer has it, the earlier remains. Idle
 //     time is judged by each node. Setting a clock back extends no lifetime, and versions more than a
 //     minute ahead are rejected.
-//   - Eternal elements are renewed in the background. They end after 90 days while a member is
-//     unreachable, or if the region has two endpoints. Such a region also keeps every tombstone for its
-//     longest lifetime, plus 2 %.
+//   - A region with two endpoints has no stable time, and keeps every tombstone for the retention, plus 2 %.
 //   - Tombstones evict no elements. At their limit the oldest is dropped, and a peer that returns with
 //     older data is asked to delete what is gone here.
 //   - A removal of a hash takes concurrently written fields too; HDEL takes only fields that its node has

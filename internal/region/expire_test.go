@@ -176,7 +176,7 @@ func TestRetention(t *testing.T) {
 	}
 	g.pass(10*second + 10*second/50)
 	g.Shrink(g.now)
-	if st := g.Status(); st.Tombstones != 5 || st.Elements != 0 { // values go first
+	if st := g.Status(); st.Tombstones != 5 || st.Elements != 1 {
 		t.Errorf("%+v", st)
 	}
 	g.now++
@@ -187,22 +187,20 @@ func TestRetention(t *testing.T) {
 	g.mustAudit()
 }
 
-// Nothing in a replicated region is eternal: what is over the longest life
-// goes, and does not come back from a peer. Eternal elements are written anew
-// by one node when half of it is over, and so live on.
-func TestLongestLife(t *testing.T) {
+// Old elements stay, and are taken from peers. For an older build one node writes them anew.
+func TestRenewal(t *testing.T) {
 	day := int64(24 * 3600 * 1000)
 	for _, c := range []struct {
 		attr cache.Attributes
 		want int64 // days
 	}{{cache.Attributes{Eternal: true}, 90}, {cache.Attributes{}, 90}, {cache.Attributes{MaxLife: second}, 1}, {cache.Attributes{MaxLife: 48 * 3600 * second}, 2}} {
 		s := Settings{Attr: c.attr}
-		if got := s.retention().Milliseconds(); got != c.want*day {
-			t.Errorf("%+v lives %d days", c.attr, got/day)
+		if got := s.TierRetention().Milliseconds(); got != c.want*day {
+			t.Errorf("%+v keeps tombstones for %d days", c.attr, got/day)
 		}
 	}
 	stable := uint64(0)
-	g := open(t, Replicate, Settings{MaxObjects: -1, Owns: func(writer cache.NodeID) bool { return writer == 2 }, Stable: func() uint64 { return stable }})
+	g := open(t, Replicate, Settings{MaxObjects: -1, Renews: func(writer cache.NodeID) bool { return writer == 2 }, Stable: func() uint64 { return stable }})
 	for _, key := range []string{"own", "of 2", "of 3"} {
 		writer := cache.NodeID(3)
 		if key == "of 2" {
@@ -230,9 +228,30 @@ func TestLongestLife(t *testing.T) {
 	g.pass(time.Duration(45*day) * time.Millisecond)
 	g.Shrink(g.now)
 	g.see("of 2", "v")
-	g.see("of 3", "")
-	g.arrives("of 3", "v", at(1, 3))
-	g.see("of 3", "")
+	g.see("of 3", "v")
+	g.arrives("late", "v", at(1, 3))
+	g.see("late", "v")
+	if e := g.shares()["of 3"]; e.Stamp != at(1, 3) {
+		t.Errorf("written anew without need: %+v", e)
+	}
+	g.mustAudit()
+}
+
+func TestRenewalKeepsTheLifetime(t *testing.T) {
+	stable := uint64(0)
+	g := open(t, Replicate, Settings{MaxObjects: -1, Retention: 10 * time.Hour, Renews: func(cache.NodeID) bool { return true }, Stable: func() uint64 { return stable }})
+	g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("v"), Attr: lasting(50 * time.Hour)})
+	for range 50 {
+		g.pass(time.Hour)
+		stable = cache.StampAt(g.now-1, 0).Time
+		g.Shrink(g.now)
+		if e := g.shares()["k"]; g.now-e.Stamp.UnixMilli() > (10 * time.Hour).Milliseconds() {
+			t.Fatalf("an older build would drop %+v", e)
+		}
+	}
+	g.see("k", "v")
+	g.pass(second)
+	g.see("k", "")
 	g.mustAudit()
 }
 

@@ -6,8 +6,8 @@ import "lateral/cache"
 
 // A removal is remembered, as a tombstone or a range tombstone, until one of two things
 // is known: that every node that holds the region has it (Settings.Stable), or
-// that it is older than anything that it may have removed (Retention). There
-// is no third: where a bound of the tombstones pushes one out earlier, what a
+// that the members which lack it no longer count (retention); deny.go covers their return.
+// Where a bound of the tombstones pushes one out earlier, what a
 // peer still has of it is distinguished by what this node has had (resurrects).
 
 // stable returns up to where removals need not be remembered.

@@ -195,10 +195,7 @@ func (u *update) canReceive(c *cache.Command, accessed int64) bool {
 	if !e.stamp().Before(c.Stamp) {
 		return false // a duplicate or an Expire: the value stays
 	}
-	if e.attr.Expired(c.Stamp.UnixMilli(), accessed, u.now) {
-		return false // it may have to be applied as a removal
-	}
-	return !u.region.overAge(u.now, c) // else admit refuses it
+	return !e.attr.Expired(c.Stamp.UnixMilli(), accessed, u.now) // else it may have to be applied as a removal
 }
 
 // canReplaceValue reports whether a put that canReceive allows leaves nothing of the entry's bytes.

@@ -156,7 +156,7 @@ func TestJournalRestoresTheRegion(t *testing.T) {
 			if err := records.restore(restored.Region, g.now); err != nil {
 				t.Fatalf("seed %d, %s: %v", seed, name, err)
 			}
-			restored.EndRestore(g.now, 0)
+			restored.EndRestore(g.now)
 			got, want := strings.Join(restored.describe(), "\n"), strings.Join(g.describe(), "\n")
 			if got != want {
 				t.Fatalf("seed %d: %s gives\n%s\nbut the region has\n%s", seed, name, got, want)
@@ -201,7 +201,7 @@ func FuzzRestore(f *testing.F) {
 	f.Fuzz(func(t *testing.T, records []byte, replicated bool) {
 		g := journalRig(t, map[bool]uint64{true: 1}[replicated], nil, 7)
 		tape(records).restore(g.Region, g.now)
-		g.EndRestore(g.now, 0)
+		g.EndRestore(g.now)
 		g.mustAudit()
 	})
 }

@@ -15,7 +15,7 @@ import (
 func (r *Region) Known(now int64, key string) cache.Known {
 	set := &r.settings
 	k := cache.Known{
-		State: cache.KnownAbsent, Mode: r.mode.String(), Stable: r.stable(), Retention: set.Retention.Milliseconds(),
+		State: cache.KnownAbsent, Mode: r.mode.String(), Stable: r.stable(), Retention: r.retention().Milliseconds(),
 		Clock: now, Held: r.Held(key), Refused: r.refusals.last(hashOf(key, r.seed)),
 	}
 	live, _, bytes := r.mem.size()
@@ -53,9 +53,6 @@ func (r *Region) Known(now int64, key string) cache.Known {
 		e = rec.sharedElement()
 	}
 	Describe(&k, now, &e)
-	if e.State == cache.Live && r.overAge(now, &cache.Command{Stamp: e.Stamp}) {
-		k.State = cache.KnownExpired
-	}
 	return k
 }
 

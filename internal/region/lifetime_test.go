@@ -249,7 +249,7 @@ func TestProlongedOutlivesRetention(t *testing.T) {
 			g.pass(5 * time.Minute)
 			g.Shrink(g.now)
 		}
-		if _, ok := g.Get(g.now, "k"); ok != alone {
+		if _, ok := g.Get(g.now, "k"); !ok {
 			t.Errorf("alone %v: found %v", alone, ok)
 		}
 	}

@@ -32,10 +32,7 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 	if err := CheckName(s.Name); err != nil {
 		return nil, err
 	}
-	s.Retention = s.retention()
-	if s.Owns == nil {
-		s.Owns = func(writer cache.NodeID) bool { return writer == clock.Node }
-	}
+	s.Retention = s.TierRetention()
 	if s.Quiet == 0 {
 		s.Quiet = DefaultQuiet
 	}

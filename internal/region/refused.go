@@ -53,7 +53,6 @@ func (f *refusals) last(hash uint64) *cache.Refused {
 const (
 	whySkewed         = "its clock is further ahead than MaxAhead: following it would make its writes win for as long"
 	whyOlder          = "a newer version is stored here"
-	whyOverAge        = "it is older than the region's longest lifetime: its tombstone may be gone"
 	whyRangeTombstone = "a newer removal of many means it"
 	whyResurrects     = "it was removed here, and its tombstone was dropped over the limit while a member was unreachable"
 )
@@ -68,8 +67,6 @@ func (r *Region) recordRefusal(now int64, c *cache.Command, has cache.Stamp, fol
 		return // it came twice
 	case c.Stamp.Compare(has) < 0:
 		why = whyOlder
-	case r.overAge(now, c):
-		why = whyOverAge
 	case has.IsZero() && c.Stamp.Time <= r.evictedRemoval.Load():
 		why = whyResurrects
 	}

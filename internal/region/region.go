@@ -23,15 +23,17 @@ type Settings struct {
 	MaxMemoryIdle time.Duration // < 0 is unlimited; not in replicated regions
 	MaxPerShrink  int           // elements that one pass may drop for idleness; < 0 is unlimited
 
-	// Retention is the longest life of anything in a replicated region, and so
-	// how long a removal is remembered if not every node is known to have it.
-	// 0 is EternalLife if elements are eternal or have no longest life, else
-	// that or DefaultRetention, whichever is longer.
+	// Retention is how long a replicated region keeps a tombstone that not every node is known
+	// to have. 0 is LongRetention if its elements have no MaxLife, else that or DefaultRetention,
+	// whichever is longer.
 	Retention time.Duration
 
-	// Owns reports whether this node rewrites the eternal elements of a writer after half of the
-	// Retention. With nil it rewrites its own.
-	Owns func(writer cache.NodeID) bool
+	// MaxAbsence is how long a member without a link counts. Unless the node is Alone, tombstones
+	// are kept for at least that long, since an element may have a longer lifetime than its region.
+	MaxAbsence time.Duration
+
+	// Renews reports whether this node rewrites the old elements of a writer (compat.go). nil is never.
+	Renews func(writer cache.NodeID) bool
 
 	// Stable returns up to which time (cache.Stamp.Time) every node that holds
 	// the region has every change of it, 0 if that is not known of any: so far
@@ -81,26 +83,22 @@ type Settings struct {
 	Join Join
 }
 
-// Longest lives. There is no eternity: a node that was cut off for longer than
-// removals are remembered must have nothing left that was removed.
+// The defaults of Settings.Retention.
 const (
 	DefaultRetention = 24 * time.Hour
-	EternalLife      = 90 * 24 * time.Hour
+	LongRetention    = 90 * 24 * time.Hour
 )
 
-func (s *Settings) retention() time.Duration {
+// TierRetention returns Retention or its default. Disks and remote tiers keep tombstones for that long.
+func (s *Settings) TierRetention() time.Duration {
 	switch {
 	case s.Retention > 0:
 		return s.Retention
 	case s.Attr.Eternal || s.Attr.MaxLife <= 0:
-		return EternalLife
+		return LongRetention
 	}
 	return max(s.Attr.MaxLife, DefaultRetention)
 }
-
-// LongestLife returns for how long anything in the region lives at most, and a
-// removal is remembered that not every node is known to have.
-func (s *Settings) LongestLife() time.Duration { return s.retention() }
 
 // DefaultQuiet is the time after which a silent link is dead, and that for
 // which its regions are served nevertheless.
@@ -120,7 +118,7 @@ type Binding struct {
 // A Region is a named cache. Its methods may be called by many goroutines.
 type Region struct {
 	// New sets the fields down to timeless, and they never change.
-	settings     Settings // with Retention, Owns and Quiet filled in
+	settings     Settings // with Retention and Quiet filled in
 	mode         coherence.Mode
 	tiered       bool              // it has a disk or a remote tier
 	tierMerges   bool              // an auxiliary has MergesMembers
@@ -142,9 +140,6 @@ type Region struct {
 	timeless      bool      // a read of an eternal element needs no clock
 
 	journal Journal // of the settings
-
-	// EndRestore sets these (ms), before the region is used; see oldestKept.
-	stoppedFor, graceEnds int64
 
 	findsCollisions bool // it is replicated, and not Ordered
 

@@ -5,7 +5,6 @@ package region
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"lateral/cache"
 	"lateral/internal/collection"
@@ -100,28 +99,13 @@ func (r *Region) LimitRestore(stable uint64) {
 	}
 }
 
-// renewalGrace is how long restored elements are kept beyond the retention, so that they can be renewed.
-const renewalGrace = 7 * 24 * time.Hour
-
 // EndRestore drops what has expired while the node was stopped, and applies the bounds.
-func (r *Region) EndRestore(now int64, stopped time.Duration) {
+func (r *Region) EndRestore(now int64) {
 	r.mem.restoring = false
-	if stopped > r.settings.Retention/4 {
-		r.stoppedFor, r.graceEnds = stopped.Milliseconds(), now+renewalGrace.Milliseconds()
-	}
 	if r.mem.hadVolatile.Load() || r.mem.timedHashes.Load() > 0 {
 		r.Shrink(now)
 	}
 	r.mem.evict()
-}
-
-// oldestKept returns the time (ms) of the oldest write that is within the retention.
-func (r *Region) oldestKept(now int64) int64 {
-	oldest := now - r.settings.Retention.Milliseconds()
-	if now < r.graceEnds {
-		return oldest - r.stoppedFor - renewalGrace.Milliseconds()
-	}
-	return oldest
 }
 
 // Bytes estimates the size of a Snapshot.

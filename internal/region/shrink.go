@@ -7,11 +7,12 @@ import "lateral/cache"
 // Shrink is one pass of housekeeping, and returns how many entries it dropped: expired elements,
 // tombstones of both kinds beyond the retention, and with the shrinker elements idle for MaxMemoryIdle
 // (JCS: ShrinkerThread.shrink, which spools these). A replicated region keeps idle elements, which
-// the next sync would bring back, and rewrites eternal ones after half of the retention.
+// the next sync would bring back.
 func (r *Region) Shrink(now int64) int {
 	r.ExpireFields(now, -1)
-	oldest := r.oldestKept(now)
-	horizon := max(now-r.remembered(), cache.Stamp{Time: r.stable()}.UnixMilli())
+	renews := r.renewsInPass()
+	oldest := now - r.remembered()
+	horizon := max(oldest, cache.Stamp{Time: r.stable()}.UnixMilli())
 	idle := r.settings.UseShrinker && !r.mode.Replicated() && r.settings.MaxMemoryIdle >= 0
 	left := r.settings.MaxPerShrink
 	var again, over, purgeable []string
@@ -25,14 +26,17 @@ func (r *Region) Shrink(now int64) int {
 			if !past(rec.State, rec.Attr, rec.Stamp, now, horizon) {
 				return keep
 			}
+			if rec.State == cache.Tombstone && rec.Accessed >= horizon && rec.Stamp.UnixMilli() < oldest {
+				return keep // the expiry or denial of an old element has its stamp, but is recent
+			}
 			if rec.State == cache.Tombstone {
 				r.Forget(rec.Stamp.Time)
 			}
-		case !rec.live(now), r.mode.Replicated() && rec.shared && rec.Stamp.UnixMilli() < oldest:
+		case !rec.live(now):
 			if rec.hidden != nil {
 				return keep // its place in the digest is not over yet
 			}
-			if rec.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated() && !rec.live(now) {
+			if rec.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated() {
 				over = append(over, rec.Key) // its tombstone may have a stamp of its own, see expiryStamp
 				return keep
 			}
@@ -52,7 +56,7 @@ func (r *Region) Shrink(now int64) int {
 			if c := rec.collection(); c != nil && c.RemovedBytes() > 0 {
 				purgeable = append(purgeable, rec.Key)
 			}
-			if r.mode.Replicated() && len(again) < maxRenewed && !r.renewal(now, rec).IsZero() {
+			if len(again) < maxRenewed && r.needsRenewal(now, rec) && renews(rec.Stamp.Node) {
 				again = append(again, rec.Key)
 			}
 			return keep
@@ -68,7 +72,7 @@ func (r *Region) Shrink(now int64) int {
 		r.purgeCollection(now, key)
 	}
 	if r.mode.Replicated() {
-		r.expireRanges(max(now-r.remembered(), r.rangesStableUpTo()))
+		r.expireRanges(max(oldest, r.rangesStableUpTo()))
 	}
 	r.mem.evict() // of tombstones
 	r.renew(now, again)

@@ -3,6 +3,8 @@
 package region
 
 import (
+	"time"
+
 	"lateral/cache"
 	"lateral/internal/mutant"
 )
@@ -122,57 +124,17 @@ func (r *Region) Lacks() bool {
 	return r.evictedShared.Load() && !r.full(0) && r.evictedShared.Swap(false)
 }
 
-// remembered is how long tombstones are kept at most: the longest lifetime plus more than the
-// permitted clock skew.
+// retention is how long a tombstone is kept that not every member is known to have.
+func (r *Region) retention() time.Duration {
+	s := &r.settings
+	if s.Retention >= s.MaxAbsence || (s.Alone != nil && s.Alone()) {
+		return s.Retention
+	}
+	return s.MaxAbsence
+}
+
+// remembered is the retention in ms, with a margin for clocks that differ.
 func (r *Region) remembered() int64 {
-	return (r.settings.Retention + r.settings.Retention/50).Milliseconds()
-}
-
-// overAge reports whether a peer sends what is over the longest life.
-func (r *Region) overAge(now int64, c *cache.Command) bool {
-	return r.mode.Replicated() && c.Stamp.UnixMilli() < r.oldestKept(now)
-}
-
-// renewal returns the stamp with which this node is to write an element again
-// that is eternal, or was prolonged, zero if it is not. The stamp is older than
-// anything that this node may not have received: what another member writes or
-// removes meanwhile wins, and while a member is cut off nothing is renewed.
-func (r *Region) renewal(now int64, rec *record) cache.Stamp {
-	s := cache.Stamp{Time: r.stable(), Node: r.clock.Node}
-	half := r.settings.Retention.Milliseconds() / 2
-	if !rec.Attr.Eternal && rec.Attr.LifeFrom <= cache.OwnLife {
-		return cache.Stamp{}
-	}
-	if !rec.shared || rec.State != cache.Live || now-rec.Stamp.UnixMilli() <= half {
-		return cache.Stamp{}
-	}
-	if r.settings.Alone != nil && r.settings.Alone() {
-		s.Time = r.clock.Reached(now)
-	}
-	if s.UnixMilli()-rec.Stamp.UnixMilli() <= half/2 || !r.settings.Owns(rec.Stamp.Node) {
-		return cache.Stamp{}
-	}
-	return s
-}
-
-// maxRenewed is how many elements one pass of housekeeping rewrites.
-const maxRenewed = 10_000
-
-// renew rewrites the elements whose renewal is still due.
-func (r *Region) renew(now int64, keys []string) {
-	for _, key := range keys {
-		hash := hashOf(key, r.seed)
-		r.mem.lock(hash)
-		if old, found := r.mem.peek(key, hash); found {
-			if s := r.renewal(now, &old); !s.IsZero() {
-				rec := old
-				rec.Stamp, rec.Attr = s, ownAttr(rec.Attr)
-				r.sendPut(&cache.Command{Op: cache.Put, Key: key}, &rec, old.Stamp, rec.emptyDelta())
-				r.updateDigest(&old, &rec)
-				r.journalWrite(&write{prev: old, found: true, live: true}, &rec)
-				r.mem.store(rec, hash, now)
-			}
-		}
-		r.mem.unlock(hash)
-	}
+	retention := r.retention().Milliseconds()
+	return retention + retention/50
 }

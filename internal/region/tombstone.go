@@ -3,6 +3,8 @@
 package region
 
 import (
+	"math"
+
 	"lateral/cache"
 	"lateral/internal/mutant"
 )
@@ -25,11 +27,10 @@ func (r *Region) shortensLife(rec, prev *record) bool {
 
 // lifeEnd returns when the life of an element is over (ms), however much it is used.
 func (r *Region) lifeEnd(e *cache.Element) int64 {
-	end := e.Stamp.UnixMilli() + r.settings.Retention.Milliseconds()
 	if a := e.Attr; !a.Eternal && a.MaxLife > 0 {
-		end = min(end, e.LifeBegan()+a.MaxLife.Milliseconds())
+		return e.LifeBegan() + a.MaxLife.Milliseconds()
 	}
-	return end
+	return math.MaxInt64
 }
 
 // expiryLeavesTombstone reports whether an expired element must leave a tombstone. Where it need
@@ -48,8 +49,7 @@ func (r *Region) expiryLeavesTombstone(now int64, rec *record) bool {
 		return false
 	}
 	onlyIdle := now <= r.lifeEnd(&rec.Element) // it may be in use elsewhere
-	tooOld := rec.Stamp.UnixMilli() < now-r.remembered()
-	if everywhere || onlyIdle || tooOld {
+	if everywhere || onlyIdle {
 		r.Forget(rec.Stamp.Time) // a node that comes back with elements from a disk may have the older one
 		return false
 	}

@@ -31,7 +31,7 @@ func FuzzField(f *testing.F) {
 			if err != nil || again.Stamp != e.Stamp || again.State != e.State || e.State == cache.Live && *again.Attr != *e.Attr {
 				t.Errorf("%q is %+v, then %+v, %v", field, e, again, err)
 			}
-			ends(&e, time.Now().UnixMilli(), 24*time.Hour, time.Hour)
+			ends(&e, time.Now().UnixMilli(), time.Hour)
 		}
 		if k, s, ok := readFloor(field); ok {
 			if k2, s2, ok := readFloor(k.field(s)); !ok || k2 != k || s2 != s {

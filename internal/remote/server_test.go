@@ -44,8 +44,8 @@ func TestReadable(t *testing.T) {
 		t.Errorf("older versions are there still: %q", got)
 	}
 	var ms int64
-	if fmt.Sscan(srv.CLI("PTTL", "lateral:aux:4711"), &ms); ms < 23*3600_000 || ms > 24*3600_000+1 {
-		t.Errorf("its expiry is in %d ms, not the region's longest life", ms)
+	if fmt.Sscan(srv.CLI("PTTL", "lateral:aux:4711"), &ms); ms < 290*365*24*3600_000 {
+		t.Errorf("its expiry is in %d ms, though it is eternal", ms)
 	}
 	life := cache.Attributes{Lateral: true, Remote: true, Spool: true, MaxLife: time.Minute, MaxIdle: -1}
 	r.Note(cache.Change{Op: cache.Put, Region: auxtest.Region, Element: cache.Element{Key: "short", Value: cache.Value{Bytes: "v"}, Attr: &life, Stamp: r.m.Stamp()}})

@@ -39,7 +39,7 @@ type TierConfig struct {
 	// ByStamp is for replicated regions: what memory has is kept unless the server has
 	// something newer.
 	ByStamp   bool
-	Retention time.Duration     // the longest lifetime of any element
+	Retention time.Duration     // ByStamp: how long the removal of a key is kept
 	Attr      *cache.Attributes // of strings that other programs write
 	Hear      Region
 }
@@ -174,9 +174,9 @@ func (t *Tier) Look(ctx context.Context, key string) (e cache.Element, state cac
 	return e, cache.KnownLive, waits, nil
 }
 
-// over reports whether an element is older than its lifetime or the retention.
+// over reports whether an element has expired.
 func (t *Tier) over(e *cache.Element, now int64) bool {
-	return e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now) || now-e.Stamp.UnixMilli() > t.c.Retention.Milliseconds()
+	return e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now)
 }
 
 // waiting returns the queued element of a key if it is still valid, that is, unless the server

@@ -163,7 +163,7 @@ func (t *tracker) sign(ctx context.Context, cl valkey.Client) error {
 	ask := func() (string, error) { return cl.Do(ctx, cl.B().Hget().Key(k).Field(datasetField).Build()).ToString() }
 	name, err := ask()
 	if isNil(err) && !t.s.c.GetOnly {
-		cl.DoMulti(ctx, cl.B().Hsetnx().Key(k).Field(datasetField).Value(rand.Text()).Build(), cl.B().Pexpire().Key(k).Milliseconds(datasetLife.Milliseconds()).Build())
+		cl.DoMulti(ctx, cl.B().Hsetnx().Key(k).Field(datasetField).Value(rand.Text()).Build(), cl.B().Pexpire().Key(k).Milliseconds(never.Milliseconds()).Build())
 		name, err = ask()
 	}
 	if _, answered := valkey.IsValkeyErr(err); err != nil && !answered && !isNil(err) {
@@ -176,6 +176,3 @@ func (t *tracker) sign(ctx context.Context, cl valkey.Client) error {
 	t.dataset = name
 	return nil
 }
-
-// datasetLife is the expiry of a database's name; a new name counts as a gap.
-const datasetLife = 90 * 24 * time.Hour

@@ -141,14 +141,17 @@ func newest(fields []string) (field string, e cache.Element, older []string) {
 // how long removals must be remembered to recognise outdated writes.
 const late = 30 * time.Minute
 
-// ends returns when (ms) a version may be deleted. retention is the longest lifetime of any
-// element; removals are remembered for forget.
-func ends(e *cache.Element, now int64, retention, forget time.Duration) int64 {
+// never is the expiry of a key without an end: about 292 years. Unlike PERSIST it needs no further
+// permission, and lets a server with a volatile-* policy evict the key.
+const never = time.Duration(1<<63 - 1)
+
+// ends returns when (ms) a version may be deleted. Removals are remembered for forget.
+func ends(e *cache.Element, now int64, forget time.Duration) int64 {
 	at := e.Stamp.UnixMilli()
 	if e.State == cache.Tombstone {
 		return max(at, now) + forget.Milliseconds()
 	}
-	end := at + retention.Milliseconds()
+	end := at + never.Milliseconds()
 	if a := e.Attr; a != nil && !a.Eternal {
 		if a.MaxLife > 0 {
 			end = min(end, at+a.MaxLife.Milliseconds())

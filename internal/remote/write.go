@@ -182,7 +182,7 @@ func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, names []string, now 
 
 // expiring sets the expiry of a key relative to now: the server's clock may differ.
 func (t *Tier) expiring(cl valkey.Client, k string, e *cache.Element, now int64) valkey.Completed {
-	return cl.B().Pexpire().Key(k).Milliseconds(max(ends(e, now, t.c.Retention, t.forget())-now, 1)).Build()
+	return cl.B().Pexpire().Key(k).Milliseconds(max(ends(e, now, t.forget())-now, 1)).Build()
 }
 
 // wrote updates the counters, and records that the next invalidation of the key is caused by
@@ -237,7 +237,7 @@ func (t *Tier) addFloors(ctx context.Context, fs floors) error {
 	for k, s := range fs {
 		set = set.FieldValue(k.field(s), "")
 	}
-	res := cl.DoMulti(ctx, set.Build(), cl.B().Pexpire().Key(t.hash).Milliseconds(max(t.c.Retention, 2*late).Milliseconds()).Build(), cl.B().Hkeys().Key(t.hash).Build())
+	res := cl.DoMulti(ctx, set.Build(), cl.B().Pexpire().Key(t.hash).Milliseconds(never.Milliseconds()).Build(), cl.B().Hkeys().Key(t.hash).Build())
 	for _, r := range res[:2] {
 		if err := r.Error(); err != nil {
 			t.s.judge(err)

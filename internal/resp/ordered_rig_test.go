@@ -46,6 +46,8 @@ type orderedCluster struct {
 	mapping func(host int) string
 	disks   map[int]*memfs.Disk
 
+	configure func(host int, config *lateral.Config) // may be nil
+
 	together int // hosts that start at once, as the founders of an exact region must; 0: one after the other
 }
 
@@ -128,8 +130,12 @@ func (c *orderedCluster) start(host int) {
 	if c.disks[host] == nil {
 		c.disks[host] = memfs.New()
 	}
-	n, err := lateral.Open(life, lateral.Config{Service: "web", Host: fmt.Sprint("h", host), CCF: cfg, Logger: log,
-		Network: edgeWithDisk{edge, c.disks[host].Mount()}, StateDir: "/state"})
+	config := lateral.Config{Service: "web", Host: fmt.Sprint("h", host), CCF: cfg, Logger: log,
+		Network: edgeWithDisk{edge, c.disks[host].Mount()}, StateDir: "/state"}
+	if c.configure != nil {
+		c.configure(host, &config)
+	}
+	n, err := lateral.Open(life, config)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,18 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import "lateral/cache"
+
+// renews is region.Settings.Renews, which the builds up to c582e3b need. It is asked only in a region with a stable
+// time, and so with one endpoint.
+func (m *memoryEngine) renews(writer cache.NodeID) bool {
+	peers := m.endpoints[0].mesh
+	switch {
+	case !peers.DropsByAge():
+		return false
+	case m.order != nil: // a rewrite on another member could undo a write
+		return m.order.Acts()
+	}
+	return peers.Owns(writer)
+}

@@ -1,0 +1,178 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"lateral"
+	"lateral/internal/invitation"
+)
+
+const (
+	wholeDay         = 24 * time.Hour
+	housekeepingPass = 1100 * time.Millisecond
+)
+
+// An agingCluster has wall clocks that skip days, since a day of heartbeats would take seconds to simulate.
+type agingCluster struct {
+	*orderedCluster
+	today  atomic.Int64
+	frozen atomic.Int64 // a host whose clock skips nothing, or 0
+
+	want map[string]wantedKey // what one Redis would have
+}
+
+type wantedKey struct {
+	value string // as in conn.contents
+	ends  int    // the first day without it, or 0
+}
+
+// invited in place of a file stands for the cluster that lateral invite and lateral join make.
+const invited = ""
+
+func inAgingCluster(t *testing.T, hosts int, file string, test func(c *agingCluster)) {
+	c := &agingCluster{want: map[string]wantedKey{}}
+	line := invitation.New("shop", []string{orderedAddr(1).String() + ":7462"})
+	configure := func(host int, config *lateral.Config) {
+		config.Now = func() time.Time { return c.now(host) }
+		if file != invited {
+			return
+		}
+		config.CCF, config.Regions = nil, []lateral.RegionConfig{{Name: "RespDB0"}}
+		if host == 1 {
+			config.Cluster, config.Secret = line.Cluster, line.Secret.Text()
+		} else {
+			config.Join = line.Text()
+		}
+	}
+	inOrderedCluster(t, hosts, func(*orderedCluster) { test(c) }, func(o *orderedCluster) {
+		c.orderedCluster, o.configure = o, configure
+		if strings.Contains(file, "Mode=exact") {
+			o.together = hosts
+		}
+		if file == invited {
+			o.mapping = func(int) string { return "0=RespDB0" }
+			return
+		}
+		o.file = func(host int) string { return strings.ReplaceAll(file, "HOST", fmt.Sprint(host)) }
+		o.mapping = func(int) string { return "0=Aging" }
+	})
+}
+
+func (c *agingCluster) now(host int) time.Time {
+	if c.frozen.Load() == int64(host) {
+		return time.Now()
+	}
+	return time.Now().Add(time.Duration(c.today.Load()) * wholeDay)
+}
+
+func (c *agingCluster) day() int { return int(c.today.Load()) }
+
+// skip lets days pass, with a pass of housekeeping after at most ten.
+func (c *agingCluster) skip(days int) {
+	for ; days > 0; days -= 10 {
+		c.today.Add(int64(min(days, 10)))
+		time.Sleep(housekeepingPass)
+	}
+}
+
+func (c *agingCluster) run(host int, requests ...string) {
+	c.t.Helper()
+	client := c.client(host)
+	defer client.Close()
+	client.run(requests...)
+}
+
+// lastHost is not the primary of a new cluster.
+func (c *agingCluster) lastHost() int { return slices.Max(slices.Collect(maps.Keys(c.hosts))) }
+
+// untilNoon is a TTL in seconds that ends half a day before some days are over, so that no check is near it.
+func untilNoon(days int) string { return fmt.Sprint(days*86400 - 43200) }
+
+// writeLasting writes keys of each type, and with each kind of TTL, on day 0.
+func (c *agingCluster) writeLasting(host int) {
+	year := untilNoon(365)
+	c.run(host, "SET plain 1", "SET ex 1 EX "+year, "SETEX setex "+year+" 1", "SET expire 1", "EXPIRE expire "+year, "SET persisted 1 EX 60",
+		"PERSIST persisted", "SET decade 1 EX "+untilNoon(3650), "HSET hash a 1 b 2", "HSET field a 1", "HEXPIRE field "+year+" FIELDS 1 a",
+		"SADD set a b", "ZADD zset 1 a", "RPUSH list a b", "XADD stream 1-1 f v", "SET session 1", "SET lease 1 EX "+untilNoon(3650))
+	c.want = map[string]wantedKey{"plain": {"1", 0}, "ex": {"1", 365}, "setex": {"1", 365}, "expire": {"1", 365}, "persisted": {"1", 0},
+		"decade": {"1", 0}, "hash": {"1 2 a b", 0}, "field": {"1 a", 365}, "set": {"a b", 0}, "zset": {"[a 1]", 0}, "list": {"[a b]", 0},
+		"stream": {"[[1-1 [f v]]]", 0}, "session": {"1", 0}, "lease": {"1", 0}}
+	time.Sleep(3 * time.Second)
+}
+
+// removeSome removes keys and members of writeLasting.
+func (c *agingCluster) removeSome(host int) {
+	c.run(host, "DEL session lease zset", "HDEL hash a", "SREM set a", "LPOP list", "SET later 1")
+	for _, key := range []string{"session", "lease", "zset"} {
+		delete(c.want, key)
+	}
+	maps.Copy(c.want, map[string]wantedKey{"hash": {"2 b", 0}, "set": {"b", 0}, "list": {"[b]", 0}, "later": {"1", 0}})
+}
+
+// overflowLog makes sure that a host which is cut off cannot catch up from the log of another.
+func (c *agingCluster) overflowLog(host int) {
+	for range 40 {
+		c.run(host, "SET ballast "+strings.Repeat("x", 60<<10))
+	}
+	c.run(host, "DEL ballast")
+}
+
+// check compares some hosts, or all, with one Redis.
+func (c *agingCluster) check(hosts ...int) {
+	c.t.Helper()
+	var lines []string
+	for _, key := range slices.Sorted(maps.Keys(c.want)) {
+		if k := c.want[key]; k.ends == 0 || c.day() < k.ends {
+			lines = append(lines, key+"="+k.value)
+		}
+	}
+	if len(hosts) == 0 {
+		hosts = slices.Sorted(maps.Keys(c.hosts))
+	}
+	for _, host := range hosts {
+		client := c.client(host)
+		if got, want := client.contents(), strings.Join(lines, "; "); got != want {
+			c.t.Fatalf("on day %d h%d has\n%s\nand should have\n%s", c.day(), host, got, want)
+		}
+		client.Close()
+	}
+}
+
+// lose ends a host without a sign to the others.
+func (c *agingCluster) lose(host int) {
+	for other := 1; other <= 5; other++ {
+		if other != host {
+			c.net.Partition(orderedAddr(host), orderedAddr(other))
+		}
+	}
+	c.crash(host)
+	time.Sleep(12 * time.Second)
+}
+
+func (c *agingCluster) restartInTurn() {
+	for _, host := range slices.Sorted(maps.Keys(c.hosts)) {
+		c.stop(host)
+		c.boot(host)
+	}
+}
+
+// expectAside checks which hosts have set their files aside, and that these say so.
+func (c *agingCluster) expectAside(hosts ...int) {
+	c.t.Helper()
+	time.Sleep(time.Second)
+	for host, h := range c.hosts {
+		kept := strings.Contains(fmt.Sprint(c.disks[host].Files()), "/outdated-")
+		said := strings.Contains(fmt.Sprint(h.node.Mesh()), "/outdated-")
+		if want := slices.Contains(hosts, host); kept != want || said != want {
+			c.t.Errorf("h%d: files set aside %v, reported %v", host, kept, said)
+		}
+	}
+}
