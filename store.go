@@ -61,6 +61,16 @@ func (s *Store) Waits() bool { return s.b.Strict() }
 // Now returns the node's clock, ms since 1970.
 func (s *Store) Now() int64 { return s.n.Now() }
 
+// Freeze begins a transaction, and returns its time. Until Thaw no region of the node evicts an element, or
+// removes one that is live at that time, and Scan lists the keys of that time. A second caller waits.
+func (s *Store) Freeze() (now int64) { return s.n.Freeze() }
+
+// Thaw ends Freeze.
+func (s *Store) Thaw() { s.n.Thaw() }
+
+// Check returns the error with which Do would refuse a write, apart from that of CheckMemory.
+func (s *Store) Check(c cache.Command) error { return s.b.CheckWrite(c) }
+
 // Ahead returns by how many ms the node's clock is ahead of the machine's, because that was set back.
 func (s *Store) Ahead() int64 { return s.n.Ahead() }
 
@@ -149,15 +159,15 @@ func (s *Store) Tell() { s.b.Tell() }
 // the last comes once, or, in a region with a disk, again if it is written meanwhile. A call
 // may return fewer keys, or none, before the end.
 func (s *Store) Scan(from uint64, n int) (keys []string, next uint64) {
-	return s.b.ScanAll(s.n.Now(), from, n)
+	return s.b.ScanAll(s.n.Instant(), from, n)
 }
 
 // Sample returns about n keys in memory from a place on in the order of a hash.
 func (s *Store) Sample(from uint64, n int) (keys []string) {
-	keys, next := s.b.Scan(s.n.Now(), from, n)
+	keys, next := s.b.Scan(s.n.Instant(), from, n)
 	for len(keys) < n && next != 0 { // a call ends early among many removed or expired keys
 		var more []string
-		more, next = s.b.Scan(s.n.Now(), next, n-len(keys))
+		more, next = s.b.Scan(s.n.Instant(), next, n-len(keys))
 		keys = append(keys, more...)
 	}
 	return keys

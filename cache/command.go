@@ -87,6 +87,12 @@ type Command struct {
 	// More says that the caller will write more, and will call Mesh.Tell after the last write:
 	// until then this change need not be sent to peers.
 	More bool
+	// Checked says that the write has been admitted together with others, so that lack of room must not
+	// refuse it any more.
+	Checked bool
+	// Now, unless 0, is the time of the transaction or command that a write belongs to (ms since 1970, on the
+	// node's clock). It decides whether the element has expired, and a new lifetime counts from it.
+	Now int64
 
 	Replaced Stamp // Put from a peer: the version that it replaced there
 	Accessed int64 // Merge, Put from another node: last access known there

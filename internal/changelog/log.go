@@ -46,6 +46,9 @@ type Log struct {
 	next     uint64   // number of the next change; the first is 1
 	bytes    int      // of records
 	room     int      // bytes allocated for chunks, which the limit applies to
+	grouping bool     // see Group
+	group    int      // of room, the bytes that the open group has allocated
+	excess   int      // by which room may exceed the limit, for a large group
 	numbers  map[string]uint64
 	names    []string
 	last     uint64        // the region of the last change, which mostly is that of the next
@@ -82,7 +85,7 @@ func (l *Log) SetLimit(limit int) {
 	defer l.mu.Unlock()
 	l.limit = limit
 	drop := 0
-	for l.room > limit && drop < len(l.chunks)-1 {
+	for l.room > limit+l.excess && drop < len(l.chunks)-1 {
 		l.release(l.chunks[drop])
 		drop++
 	}
@@ -204,8 +207,9 @@ func (l *Log) chunk(n int) *chunk {
 		reserved, l.reserved = l.reserved, nil
 		size = cap(reserved)
 	}
+	l.allowFor(size)
 	drop := 0
-	for l.room+size > l.limit && drop < len(l.chunks) {
+	for l.room+size > l.limit+l.excess && drop < len(l.chunks) {
 		l.release(l.chunks[drop])
 		drop++
 	}
@@ -226,6 +230,22 @@ func (l *Log) chunk(n int) *chunk {
 	l.room += cap(k.buf)
 	l.chunks = append(append(make([]*chunk, 0, len(l.chunks)-drop+1), l.chunks[drop:]...), k)
 	return k
+}
+
+// Group is called before and after changes that readers need all of. They come faster than a link
+// takes them, so the log exceeds its limit for them, until as much again has been appended.
+func (l *Log) Group(open bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.grouping, l.group = open, 0
+}
+
+// allowFor adjusts the excess before a chunk is added.
+func (l *Log) allowFor(size int) {
+	if l.grouping {
+		l.group += size
+	}
+	l.excess = max(l.excess-size, l.group-l.limit/2, 0)
 }
 
 // release accounts for a chunk that is dropped.

@@ -28,6 +28,7 @@ func (m *Mesh) newOrder() *order.Order {
 		Name:        m.name(),
 		Silence:     m.primarySilence(),
 		LinkTimeout: m.c.LinkTimeout,
+		Now:         m.c.Now,
 		Logged:      m.Logged,
 		Mark:        m.appendMark,
 		Tell:        m.Tell,

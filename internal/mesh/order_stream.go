@@ -92,7 +92,13 @@ func (l *link) noteGap(next uint64) {
 func (m *Mesh) appendMark(mark string) {
 	c := cache.Change{Op: cache.Remove, Region: m.orderedRegions()[0], More: true}
 	c.Element.Value.Bytes = mark
+	if mark == order.BeginMark {
+		m.c.Log.Group(true)
+	}
 	m.Append(&c)
+	if order.IsEndMark(mark) {
+		m.c.Log.Group(false)
+	}
 }
 
 // applyLogged applies or stages a change of the peer's log. The caller holds the lock of the stream.
@@ -107,12 +113,17 @@ func (l *link) applyLogged(now int64, r Region, c *cache.Change) error {
 		s.staged = append(s.staged, staged{region: r, change: *c, caller: s.takeCaller(c)})
 		return nil
 	}
-	gate := l.m.order.Gate()
-	gate.RLock() // a transaction that only reads runs here, and must see no change
-	defer gate.RUnlock()
+	if !isEviction(c) { // a region postpones that by itself, and the link of a primary must not wait for a script
+		gate := l.m.order.Gate()
+		gate.RLock() // a transaction that only reads runs here, and must see no change
+		defer gate.RUnlock()
+	}
 	s.newest = max(s.newest, timeOf(&c.Element))
 	return l.applyInOrder(s.takeCaller(c), now, r, c)
 }
+
+// isEviction reports whether a change of an ordered region is the notice of an eviction.
+func isEviction(c *cache.Change) bool { return c.Op == cache.Remove && c.Hash != 0 }
 
 // applyInOrder applies a change in its place in the peer's log. The caller holds the lock of the stream.
 func (l *link) applyInOrder(caller uint64, now int64, r Region, c *cache.Change) error {

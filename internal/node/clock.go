@@ -86,6 +86,15 @@ func (n *Node) now() int64 { return n.steady.millis() }
 // Now is the node's clock, ms since 1970.
 func (n *Node) Now() int64 { return n.now() }
 
+// Freeze is that of region.Budget, for all regions of the node.
+func (n *Node) Freeze() int64 { return n.limiter.budget.Freeze() }
+
+// Thaw ends Freeze.
+func (n *Node) Thaw() { n.limiter.budget.Thaw() }
+
+// Instant is Now, but stands still between Freeze and Thaw.
+func (n *Node) Instant() int64 { return n.limiter.budget.Instant(n.now()) }
+
 // Ahead returns by how many ms that is ahead of the machine's clock, because that was set back.
 func (n *Node) Ahead() int64 {
 	_, ahead := n.steady.read()

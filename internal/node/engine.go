@@ -72,6 +72,8 @@ type writer interface {
 	PutText(key, value string) bool
 	// Writable reports whether Region.Do would accept a write of the application.
 	Writable() bool
+	// CheckWrite returns the error with which Region.DoLoaded would refuse a write.
+	CheckWrite(c cache.Command) error
 	// CheckMemory makes room for a write that needs memory, or fails with cache.ErrMemory. It is cheap
 	// enough for every command. Region.Do calls it; a caller of DoLoaded has to.
 	CheckMemory() error

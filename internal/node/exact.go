@@ -204,6 +204,7 @@ func (x *exactEngine) ScanAll(now int64, from uint64, n int) (keys []string, nex
 func (x *exactEngine) PutText(key, value string) bool          { return false }
 func (x *exactEngine) Writable() bool                          { return !x.n.closed.Load() }
 func (x *exactEngine) SetMerger(region.Merger)                 {}
+func (x *exactEngine) CheckWrite(c cache.Command) error        { return x.check(c) }
 func (x *exactEngine) CheckAtomic() error                      { return nil }
 func (x *exactEngine) Strict() bool                            { return false }
 func (x *exactEngine) Awaits() bool                            { return false }

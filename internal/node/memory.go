@@ -86,7 +86,7 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 	if err := m.refuses(&c); err != nil {
 		return rep, err
 	}
-	if stores(c.Op) {
+	if stores(c.Op) && !c.Checked {
 		if err := m.checkRoom(&c, await); err != nil {
 			return rep, fmt.Errorf("%s in region %s: %w", c.Op, m.Name(), err)
 		}
@@ -107,6 +107,10 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 	}
 	reads := c.Op == cache.Get || c.Op == cache.Touch
 	now := m.n.now()
+	if c.Now != 0 && c.Now < now {
+		m.n.clock.Reached(now) // the version is of the present
+		c.Attr, now = shortened(c.Attr, now-c.Now), c.Now
+	}
 	switch {
 	case m.strict != nil:
 		rep, err = m.strictApply(now, c)
@@ -127,6 +131,16 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 		return cache.Reply{Found: found, Stamp: e.Stamp}, err
 	}
 	return cache.Reply{Found: found, Element: e}, err
+}
+
+// shortened returns attributes with a lifetime that began so many ms before its write.
+func shortened(a *cache.Attributes, ms int64) *cache.Attributes {
+	if a == nil || a.Eternal || a.MaxLife <= 0 || a.LifeFrom != 0 {
+		return a
+	}
+	rest := *a
+	rest.MaxLife = max(a.MaxLife-time.Duration(ms)*time.Millisecond, time.Millisecond)
+	return &rest
 }
 
 // refuses returns the error of a command that the region's state does not allow. A write during
@@ -153,6 +167,16 @@ func (m *memoryEngine) check(c cache.Command) error {
 		return err
 	}
 	return m.refuses(&c)
+}
+
+func (m *memoryEngine) CheckWrite(c cache.Command) error {
+	if err := m.check(c); err != nil || !stores(c.Op) {
+		return err
+	}
+	if err := m.checkRoom(&c, false); err != nil {
+		return fmt.Errorf("%s in region %s: %w", c.Op, m.Name(), err)
+	}
+	return nil
 }
 
 func (m *memoryEngine) Writable() bool {

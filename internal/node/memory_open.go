@@ -56,6 +56,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	mode := m.chooseEndpoints(c)
 	if c.Mode == ccf.ModeOrdered && mode.Replicated() {
 		m.order = m.endpoints[0].mesh.Order()
+		s.LogTime = m.order.LogTime
 	}
 	var digest region.Digest // stays a nil interface where there is none
 	if mode.Replicated() {

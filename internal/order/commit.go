@@ -31,6 +31,14 @@ var (
 // Alone reports whether the writes of a term may be answered at once, as there is no other member.
 func (t *Term) Alone() bool { return !t.order.company.Load() && !t.doubted() }
 
+// Err returns an error if another member is known to have acted as the primary since the term began.
+func (t *Term) Err() error {
+	if t.doubted() {
+		return errDeposed
+	}
+	return nil
+}
+
 func (t *Term) doubted() bool { return t.doubts != t.order.doubts.Load() }
 
 // Commit calls done when all that has been written so far may be answered, or with cache.ErrInDoubt.

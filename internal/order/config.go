@@ -19,6 +19,7 @@ type Config struct {
 	Silence     time.Duration // after which a link with a claimant is ended
 	LinkTimeout time.Duration
 
+	Now    func() time.Time  // the clock of lifetimes
 	Logged func() uint64     // the end of this member's log
 	Mark   func(mark string) // appends a mark to the log, without waking its readers
 	Tell   func()            // wakes them

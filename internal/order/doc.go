@@ -47,14 +47,20 @@
 // member has: a request has either left its mark, or had no effect and is sent again (calls.go). A
 // comparison brings no marks, so after one the requests are in doubt.
 //
+// # Time
+//
+// Only the primary's clock ends a lifetime. Its heartbeats place that clock in its log (logtime.go), and a
+// follower removes what had expired by the last such place that it has applied.
+//
 // # Limits
 //
 //   - A request that cannot be forwarded makes its own node the primary: one that also needs a region of
 //     another mode or its connection (such as INFO in MULTI, or a script whose result the client caches),
 //     one that waits for a remote tier, one from a node with another map of databases, and one of more
 //     than 16 MiB.
-//   - SCRIPT and CLIENT PAUSE concern one node, so SCRIPT KILL does not reach a script that was
-//     forwarded. PUBLISH in a forwarded transaction or script answers with the number of subscribers on
+//   - SCRIPT LOAD and CLIENT PAUSE concern one node. SCRIPT KILL reaches the others (scripts.go), unless a
+//     script on a follower keeps that from reading its link.
+//     PUBLISH in a forwarded transaction or script answers with the number of subscribers on
 //     the primary.
 //   - If the primary is lost while a node is loading or left out, reads may wait, and the outcome of
 //     writes under way may be unknown. A slow primary may hold a node's reads back briefly. A node that
@@ -69,7 +75,7 @@
 //
 // A message begins with its kind. Numbers are uvarints, and a text is its length and its bytes.
 //
-//	1 state     JSON of State; a claimant and its peers repeat it as a heartbeat
+//	1 state     JSON of State, and of a primary its Tick; a claimant and its peers repeat it as a heartbeat
 //	2 request   id, claim of the primary, byte Service, payload up to the end
 //	3 reply     id, byte status (0 done, 1 not run, 2 unsuited, 3 in doubt), position in the log, reply up to the end
 //	4 withdraw  id of a request that is parked

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/gate"
 	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
@@ -38,17 +39,25 @@ const (
 	endMark   = 2
 )
 
+// IsEndMark reports whether a mark of this member ends a group.
+func IsEndMark(mark string) bool { return mark[0] == endMark }
+
 // maxRecorded is the largest reply that an end mark includes. A request with a larger one is in doubt
 // if the primary is lost before it has answered.
 const maxRecorded = 1 << 20
 
 // Gate returns the lock under which ordered regions are read and written: shared for one change, and
 // exclusively, between Begin and End, for several that belong together.
-func (o *Order) Gate() *sync.RWMutex { return &o.gate }
+func (o *Order) Gate() *gate.Gate { return &o.gate }
 
 // Begin begins a group. The caller has locked the gate exclusively.
 func (o *Order) Begin() {
 	o.group.term = o.Enter()
+	o.Resume()
+}
+
+// Resume begins the group that follows Suspend.
+func (o *Order) Resume() {
 	o.group.open.Store(true)
 	o.atomic(true)
 }
@@ -82,6 +91,15 @@ func (o *Order) Changing() {
 
 // End ends a group, and sends it. The caller unlocks the gate next.
 func (o *Order) End() {
+	o.Suspend()
+	if o.group.term != nil {
+		o.group.term = nil
+		o.Leave()
+	}
+}
+
+// Suspend sends the group so far, and keeps its term. Earlier requests then need not wait for a long script.
+func (o *Order) Suspend() {
 	o.atomic(false)
 	g := &o.group
 	g.mu.Lock()
@@ -100,10 +118,6 @@ func (o *Order) End() {
 	}
 	if marked || answered {
 		o.config.Tell()
-	}
-	if g.term != nil {
-		g.term = nil
-		o.Leave()
 	}
 }
 

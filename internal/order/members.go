@@ -20,6 +20,7 @@ type member struct {
 	link    Link  // nil while it has none
 	ordered bool  // it takes part in elections
 	state   State // the last that it has sent
+	tick    Tick  // its earliest that has not been reached here; zero if there is none
 
 	lostAt  time.Time // when its last link ended
 	heardAt time.Time // when that link had last delivered something
@@ -233,20 +234,33 @@ func (o *Order) watch(m *member, now time.Time, then *callbacks) {
 // announce sends the state where it is news, or is due as a heartbeat.
 func (o *Order) announce(now time.Time) {
 	text, _ := json.Marshal(&o.state) // numbers cannot fail
-	message := append([]byte{stateMessage}, text...)
-	changed := !bytes.Equal(message, o.announced)
-	o.announced = message
+	changed := !bytes.Equal(text, o.announced)
+	o.announced = text
 	if changed {
 		o.config.Logger.Debug("state of the order", "id", uint64(o.config.ID()), "state", text)
 	}
+	var message []byte
 	for _, m := range o.members {
 		if !m.votes() {
 			continue
 		}
 		due := !m.watched.IsZero() && now.Sub(m.beaten) >= o.config.Silence/beatsPerSilence && m.link.Idle()
 		if changed || due || m.beaten.IsZero() {
+			if message == nil {
+				message = o.heartbeat(now)
+			}
 			m.link.Send(message, true)
 			m.beaten = now
 		}
 	}
+}
+
+func (o *Order) heartbeat(now time.Time) []byte {
+	h := heartbeat{State: o.state}
+	if h.Acting {
+		o.renewTick(now)
+		h.Tick = o.ticks.own
+	}
+	text, _ := json.Marshal(&h)
+	return append([]byte{stateMessage}, text...)
 }

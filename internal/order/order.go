@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/gate"
 	"lateral/internal/valuecodec"
 )
 
@@ -20,10 +21,11 @@ type Order struct {
 	config Config
 	poke   chan struct{} // a review is due
 
-	gate  sync.RWMutex
+	gate  gate.Gate
 	group group
 	queue queue
 	notes notes
+	ticks ticks
 
 	term    atomic.Pointer[Term] // nil unless this member acts
 	writers atomic.Int64         // between Enter and Leave
@@ -32,6 +34,7 @@ type Order struct {
 	stable  atomic.Uint64        // see Stable
 	fitness atomic.Uint32
 	lacking atomic.Pointer[string]
+	busy    atomic.Bool // see PrimaryBusy
 
 	mu      sync.Mutex // guards the fields below, and those of members and calls
 	closed  bool
@@ -40,12 +43,13 @@ type Order struct {
 	primary *member       // the one that this member follows; nil: none, or itself
 	wanting int           // callers and calls that wait until this member acts
 	acted   chan struct{} // closed and replaced when a term begins
-	commits []commit      // by position
+	kills   []*kill
+	commits []commit // by position
 	calls   calls
 
 	servedClaim uint64 // that of this member's last term; 0 before the first
 
-	announced []byte    // the last state message
+	announced []byte    // the last state, as JSON
 	reviewed  time.Time // zero while reviews are not periodic
 	resumed   time.Time // the end of the last pause of this process
 	vacant    time.Time // since when no primary acts; zero while one does
@@ -63,6 +67,7 @@ func New(c Config) *Order {
 	o.calls.sent = map[uint64]*Call{}
 	o.stable.Store(KeepNothing)
 	o.vacant = time.Now()
+	o.ticks.own.Time = 1 // see compatTick
 	return o
 }
 
@@ -121,9 +126,11 @@ func (o *Order) review() (next time.Duration) {
 	o.state.Fitness = Fitness(o.fitness.Load())
 	unsettled := o.reviewMembers(now, &then)
 	o.reviewNotes()
+	o.reviewScripts(&then)
 	o.reviewLost(now)
 	o.elect(now)
 	o.reviewVacancy(now)
+	o.reviewTick()
 	o.announce(now)
 	o.advanceLocked(&then)
 	o.reviewCommits(now, &then)
@@ -193,11 +200,13 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 	r := valuecodec.Reader{Rest: message}
 	switch r.Byte() {
 	case stateMessage:
-		var s State
-		if err := json.Unmarshal([]byte(r.Rest), &s); err != nil {
+		var h heartbeat
+		if err := json.Unmarshal([]byte(r.Rest), &h); err != nil {
 			return errMessage
 		}
-		o.takeState(m, s)
+		o.takeState(m, h.State)
+		o.receiveTick(m, h.Tick)
+		o.reviewScripts(&then)
 	case requestMessage:
 		o.takeRequest(m, &r)
 	case replyMessage:
@@ -220,6 +229,9 @@ func (o *Order) Status() cache.OrderStatus {
 	st := cache.OrderStatus{Primary: o.primaryName(), IsPrimary: o.state.Acting}
 	if st.Primary == "" && o.state.Fitness.serves() && time.Since(o.vacant) > o.config.Silence {
 		st.Problem = "no node has been the primary for " + time.Since(o.vacant).Round(time.Second).String() + ", so writes wait"
+	}
+	if name := o.busyMember(); name != "" {
+		st.Problem = "a script on " + name + " has passed busy-reply-threshold, so commands are refused; SCRIPT KILL ends it"
 	}
 	return st
 }

@@ -39,7 +39,7 @@ func (l *fakeLink) Abandon(error)               {}
 func newMember(id cache.NodeID) *Order {
 	o := New(Config{
 		ID: func() cache.NodeID { return id }, Node: id, Name: id.String(), Silence: time.Hour, LinkTimeout: 2 * time.Hour,
-		Logged: func() uint64 { return 9 }, Mark: func(string) {}, Tell: func() {}, Lacking: func() {},
+		Now: time.Now, Logged: func() uint64 { return 9 }, Mark: func(string) {}, Tell: func() {}, Lacking: func() {},
 		Overdue: func(uint64, time.Duration, []Peer) {}, Merging: func(string, time.Time) {}, Logger: slog.New(slog.DiscardHandler),
 	})
 	o.SetFitness(Fit)
@@ -68,8 +68,8 @@ func FuzzReceive(f *testing.F) {
 			o.Receive(2, message)
 			o.Apply(message, func() error { return nil })
 			o.review()
-			for jobs := o.queue.swap(nil); len(jobs) > 0; {
-				jobs = o.runGroup(jobs)
+			for o.queue.pending() {
+				o.runGroup()
 			}
 		}
 		o.Unlinked(2, link)

@@ -114,6 +114,7 @@ type job struct {
 	withdraw  requestKey
 	abandon   Link // it has ended, and its parked requests with it
 	endOfTerm bool // all parked requests go to the next primary
+	tick      bool // see renewTick
 }
 
 // queue has the jobs in the order of their arrival. So a barrier follows whatever came by an earlier link.
@@ -122,8 +123,9 @@ type queue struct {
 	poke     chan struct{}
 	parked   map[requestKey]*Request // guarded by the gate
 
-	mu   sync.Mutex // guards jobs; no lock is taken under it
+	mu   sync.Mutex // guards what follows; no lock is taken under it
 	jobs []job
+	next int // the index of the first that has not been taken
 }
 
 func (q *queue) push(j job) {
@@ -136,13 +138,39 @@ func (q *queue) push(j job) {
 	}
 }
 
-// swap returns the jobs, and takes an empty buffer for the next.
-func (q *queue) swap(empty []job) []job {
+func (q *queue) pending() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	jobs := q.jobs
-	q.jobs = empty
-	return jobs
+	return q.next < len(q.jobs)
+}
+
+// pop takes one job at a time, so that those behind a long script can still be sent back.
+func (q *queue) pop() (j job, found bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.next == len(q.jobs) {
+		return j, false
+	}
+	j, q.jobs[q.next] = q.jobs[q.next], job{}
+	q.next++
+	if 2*q.next >= len(q.jobs) {
+		q.jobs, q.next = slices.Delete(q.jobs, 0, q.next), 0
+	}
+	return j, true
+}
+
+// takeRequests takes the requests of clients out of the queue.
+func (q *queue) takeRequests() (taken []*Request) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.jobs = slices.DeleteFunc(q.jobs, func(j job) bool {
+		ofClient := j.request != nil && j.request.service != barrier
+		if ofClient {
+			taken = append(taken, j.request)
+		}
+		return ofClient
+	})
+	return taken
 }
 
 func (o *Order) takeRequest(from *member, in *valuecodec.Reader) {
@@ -150,6 +178,9 @@ func (o *Order) takeRequest(from *member, in *valuecodec.Reader) {
 	r.link, r.id = from.link, in.Uvarint64()
 	r.claim = in.Uvarint64()
 	r.service = Service(in.Byte())
+	if o.state.Busy {
+		o.wake() // it is sent back
+	}
 	if in.Bad == "" {
 		r.Payload = bytesOf(in.Rest)
 		o.queue.push(job{request: r})
@@ -170,37 +201,39 @@ func bytesOf(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)
 const maxGroupJobs = 32
 
 func (o *Order) serve(ctx context.Context) {
-	var jobs []job
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-o.queue.poke:
 		}
-		jobs = o.queue.swap(jobs[:0])
-		for rest := jobs; len(rest) > 0; {
-			rest = o.runGroup(rest)
+		for more := o.queue.pending(); more; {
+			more = o.runGroup()
 		}
-		clear(jobs)
 	}
 }
 
-func (o *Order) runGroup(jobs []job) (rest []job) {
+func (o *Order) runGroup() (more bool) {
 	o.gate.Lock()
 	defer o.gate.Unlock()
 	o.Begin()
 	defer o.End()
-	for done := 0; len(jobs) > 0 && done < maxGroupJobs && o.group.bytes < maxRecorded; done++ {
-		o.runJob(&jobs[0])
-		jobs = jobs[1:]
+	for done := 0; done < maxGroupJobs && o.group.bytes < maxRecorded; done++ {
+		j, found := o.queue.pop()
+		if !found {
+			return false
+		}
+		o.runJob(&j)
 	}
-	return jobs
+	return o.queue.pending()
 }
 
 func (o *Order) runJob(j *job) {
 	switch {
 	case j.request != nil:
 		o.runRequest(j.request)
+	case j.tick:
+		o.runTickJob()
 	case j.withdraw.id != 0:
 		o.unpark(o.queue.parked[j.withdraw])
 	default:

@@ -46,6 +46,12 @@ type State struct {
 	Heir     cache.NodeID `json:"heir,omitempty"`
 	Wrote    uint64       `json:"wrote,omitempty"` // the end of its log
 
+	// Of long scripts (scripts.go), by gate.Hold.ID.
+	Script uint64 `json:"script,omitempty"` // the one that runs on it
+	Busy   bool   `json:"busy,omitempty"`   // that one has passed the threshold
+	Kills  uint64 `json:"kills,omitempty"`  // the one that it asks another member to end
+	Killed uint64 `json:"killed,omitempty"` // the last one that it has ended at such a request
+
 	Merged bool `json:"merged,omitempty"` // only in a hello: it has just ended a partition
 
 	Lost []Position `json:"lost,omitempty"` // until the next primary acts

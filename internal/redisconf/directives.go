@@ -158,17 +158,11 @@ func (r *reader) setClientOption(l Line, value string) (err error) {
 	case "timeout":
 		n, err = number(value, 0, maxInt)
 		r.IdleTimeout = time.Duration(n) * time.Second
-	case "busy-reply-threshold":
-		n, err = number(value, 0, maxInt)
-		r.ScriptTime = time.Duration(n) * time.Millisecond
-		if err == nil && n == 0 { // a script always has a limit
-			return errUnused
-		}
 	case "notify-keyspace-events":
 		r.Notify = value
 	case "slowlog-log-slower-than":
 		return r.setOption(l, -1, maxInt)
-	case "slowlog-max-len", "latency-monitor-threshold":
+	case "slowlog-max-len", "latency-monitor-threshold", "busy-reply-threshold":
 		return r.setOption(l, 0, maxInt)
 	case "tracking-table-max-keys":
 		n, err = number(value, 0, maxInt)

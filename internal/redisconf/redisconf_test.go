@@ -59,7 +59,7 @@ func TestValues(t *testing.T) {
 		{"unixsocketperm 770", func(s *Settings) any { return s.SocketMode }, fs.FileMode(0o770)},
 		{"unixsocket s\ndir a\ndir b", func(s *Settings) any { return s.UnixSocket }, filepath.Join("a", "b", "s")},
 		{"timeout 30", func(s *Settings) any { return s.IdleTimeout }, 30 * time.Second},
-		{"lua-time-limit 200", func(s *Settings) any { return s.ScriptTime }, 200 * time.Millisecond},
+		{"lua-time-limit 200", func(s *Settings) any { return s.Options["busy-reply-threshold"] }, "200"},
 		{"loglevel WARNING", func(s *Settings) any { return s.LogLevel }, "warn"},
 		{"slowlog-max-len 7", func(s *Settings) any { return s.Options }, map[string]string{"slowlog-max-len": "7"}},
 		{"maxmemory 1g", memory, int64(1e9)},

@@ -35,7 +35,6 @@ type Settings struct {
 
 	MaxClients  int
 	IdleTimeout time.Duration
-	ScriptTime  time.Duration
 	Notify      string
 	LogLevel    string            // a level of lateral run
 	LogFormat   string            // text or json

@@ -37,6 +37,8 @@ type Budget struct {
 
 	evictions, sessionEvictions atomic.Uint64
 
+	freeze freeze
+
 	readsWanted int64 // when SendReads was last called with true (ms)
 
 	mu      sync.Mutex // held to evict, and to add a region; taken before a shard's lock
@@ -181,8 +183,15 @@ func (b *Budget) exceeded(margin int64) bool {
 // maxMargin bounds how far below the limit caches are evicted, so that not every write has to.
 const maxMargin = 64 << 10
 
-// evict reports whether the regions are within the limit afterwards.
+// evict reports whether the regions are within the limit afterwards. During a freeze it reports
+// whether they can be expected to be.
 func (b *Budget) evict() (fits bool) {
+	allowed := b.freeze.beginEviction()
+	if !allowed {
+		b.freeze.overBudget.Store(true)
+		return !b.stuck.Load() || !b.exceeded(0)
+	}
+	defer b.freeze.endEviction()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.over.Store(false) // first, so that no concurrent Add is missed

@@ -187,7 +187,8 @@ func (r *Region) cutCollection(now int64, key string, removal cache.Stamp) {
 	r.mem.lock(hash)
 	defer r.mem.unlock(hash)
 	var w write
-	w.begin(r, now, key, hash)
+	w.begin(r, r.horizon(now), key, hash)
+	w.now = now
 	if w.prev.collection() == nil || !w.prev.shared {
 		return
 	}

@@ -25,7 +25,7 @@ func (r *Region) mergeCollection(c *cache.Command, w *write) (rep cache.Reply, d
 		r.resyncDue.Store(true) // the peer lacks the members
 		return cache.Reply{Stamp: w.prev.Stamp}, true
 	}
-	if sharesExpiry(&incoming, &w.prev.Element, w.now) {
+	if sharesExpiry(&incoming, &w.prev.Element, w.logTime) {
 		r.count.stale.Add(1)
 		return cache.Reply{Stamp: w.prev.Stamp}, true
 	}

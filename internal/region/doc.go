@@ -60,7 +60,8 @@
 // Patch changes some bytes in place, and holds back the versions of a long value from the log
 // (patch.go). A change of many members is merged before the shard is locked (plan.go).
 //
-// Each node removes the expired fields of a hash by itself, before any access (field_expiry.go).
+// Each node removes the expired fields of a hash by itself, before any access (field_expiry.go). During a
+// transaction (freeze.go), and ahead of the primary's log, it only hides what is due (expire.go).
 //
 // A removal of many keys (remove_many.go) first adds its range tombstone, which keeps out older
 // versions, and then sweeps one shard at a time.
@@ -122,7 +123,7 @@
 //
 // # Lock order
 //
-//  1. Budget.mu, table.evicting, or timeIndex.use.
+//  1. The freeze, and then Budget.mu, table.evicting, or timeIndex.use.
 //  2. A shard: its gate, then its mu (spin.go). Only the holder of evicting locks two shards.
 //  3. rangeTombstones.mu.
 //  4. The locks of auxiliaries and the digest, of watchers, held keys, versions, refusals,

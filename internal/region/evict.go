@@ -18,6 +18,11 @@ func (t *table) evict() {
 }
 
 func (t *table) evictToBounds() {
+	allowed := t.budget.freeze.beginEviction()
+	if !allowed {
+		return
+	}
+	defer t.budget.freeze.endEviction()
 	t.evicting.Lock()
 	defer t.evicting.Unlock()
 	for more := true; more && t.full(); {

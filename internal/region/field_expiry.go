@@ -86,6 +86,7 @@ func (r *Region) ExpireFields(now int64, hashes int) (timed bool) {
 	if r.mem.timedHashes.Load() == 0 {
 		return false
 	}
+	now = r.horizon(now)
 	for i := range r.mem.shards {
 		for more := true; more && hashes != 0; {
 			more = r.expireEarliest(&r.mem.shards[i], now)
@@ -126,6 +127,7 @@ func (r *Region) expireFieldsLocked(now int64, key string, hash uint64, limit in
 		r.expireLocked(&write{now: now, hash: hash, prev: u.entry.record(), found: true})
 		return
 	}
+	r.noteExpiry(now)
 	expiry := u.collection().Expiry(now, limit)
 	r.mem.expiredFields.Add(uint64(expiry.Len()))
 	if expiry.Len() < u.collection().Len() {

@@ -48,7 +48,7 @@ func (r *Region) joinPut(c *cache.Command, w *write) {
 	if !w.found {
 		return
 	}
-	expired := w.prev.State == cache.Live && !w.prev.live(w.now)
+	expired := w.prev.State == cache.Live && !w.live
 	if expired && w.prev.Stamp.Before(c.Stamp) {
 		return // its writer saw the element live: a lifetime that ended only here takes no fields
 	}
@@ -87,7 +87,7 @@ func (r *Region) joinInto(c *cache.Command, w *write, incoming *cache.Element) b
 	if isCollection(&prev.Value) && incoming.Value.Form != cache.FormHash {
 		return false // mergeCollection has decided
 	}
-	older, newer := prev.forJoin(prev.live(w.now)), *incoming
+	older, newer := prev.forJoin(w.live), *incoming
 	if newer.Stamp.Before(older.Stamp) {
 		older, newer = newer, older
 	}

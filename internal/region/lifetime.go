@@ -120,7 +120,7 @@ func (r *Region) mergeLifetime(c *cache.Command, w *write) (done, stored bool) {
 		return false, false
 	}
 	if prev.Stamp.Before(c.Stamp) {
-		if !restarts(c.Attr, prev.Attr) && prev.live(w.now) {
+		if !restarts(c.Attr, prev.Attr) && w.live {
 			c.Attr = incoming.JoinLife(&prev.Element)
 		}
 		return false, false
@@ -141,8 +141,8 @@ func (r *Region) mergeLifetime(c *cache.Command, w *write) (done, stored bool) {
 	rec := *prev
 	rec.Attr = prev.Attr.WithLife(&incoming)
 	r.storeLifetime(c, w, &rec)
-	if !rec.live(w.now) {
-		r.expireLocked(&write{now: w.now, hash: w.hash, prev: rec, found: true})
+	if !rec.live(w.logTime) {
+		r.expireLocked(&write{now: w.logTime, hash: w.hash, prev: rec, found: true})
 	}
 	return true, true
 }

@@ -47,6 +47,11 @@ func (r *Region) receiveNotice(now int64, c *cache.Command) {
 		return
 	}
 	t, hash := r.mem, hashOf(c.Key, r.seed)
+	allowed := t.budget.freeze.beginNotice(r, c)
+	if !allowed {
+		return
+	}
+	defer t.budget.freeze.endEviction()
 	s := t.shard(hash)
 	s.lock()
 	defer s.unlock()

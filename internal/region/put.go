@@ -46,7 +46,7 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 // unlocking it.
 func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.Reply, stored bool) {
 	var w write
-	w.begin(r, now, c.Key, hash)
+	w.beginCommand(r, now, c, hash)
 	if r.tiered && !w.found {
 		r.recall(c, &w)
 	}
@@ -155,10 +155,10 @@ func (r *Region) putAdmitted(c *cache.Command, w *write) (stamp cache.Stamp, sto
 		return r.storePut(c, w, &rec), true // the put counts as an access, as in JCS
 	}
 	rec.Accessed = lastAccessOf(w.now, c)
-	if !fromPeer(c.Origin) || rec.live(w.now) {
+	if !fromPeer(c.Origin) || rec.live(w.logTime) {
 		return r.storePut(c, w, &rec), true
 	}
-	onlyIdle := w.now <= r.lifeEnd(&rec.Element)
+	onlyIdle := w.logTime <= r.lifeEnd(&rec.Element)
 	if !w.found && (c.Replaced.IsZero() || onlyIdle) {
 		// This node may have dropped it already. It would come back with every sync until the
 		// peer's clock has come as far.

@@ -21,7 +21,7 @@ func (r *Region) Get(now int64, key string) (el cache.Element, ok bool) {
 	s := t.shard(hash)
 	t.rlock(s)
 	e, over := t.hit(s, key, hash, now)
-	if e != nil && over { // only some fields
+	if e != nil && over && e.fieldsDue(r.horizon(now)) {
 		t.runlock(s)
 		r.Expire(now, key)
 		return r.Get(now, key)
@@ -30,10 +30,21 @@ func (r *Region) Get(now int64, key string) (el cache.Element, ok bool) {
 		e.load(&el)
 	}
 	t.runlock(s)
+	if e != nil && over { // fields that are due, and may not be removed yet
+		return withoutDueFields(el, now)
+	}
 	if over {
 		r.expire(now, key, hash)
 	}
 	return el, e != nil
+}
+
+func withoutDueFields(el cache.Element, now int64) (cache.Element, bool) {
+	exists := collection.DropExpired(&el, now)
+	if !exists {
+		return cache.Element{}, false
+	}
+	return el, true
 }
 
 // Probe is Get for a caller that is about to write, or reads again what it has counted. It is an access

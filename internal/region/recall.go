@@ -38,7 +38,7 @@ func (r *Region) recall(c *cache.Command, w *write) {
 	}
 	r.journalStore(&rec)
 	r.mem.store(rec, w.hash, w.now)
-	w.begin(r, w.now, c.Key, w.hash)
+	w.beginCommand(r, w.now, c, w.hash)
 }
 
 func (r *Region) dependsOnDiskCopy(c *cache.Command) bool {

@@ -74,6 +74,9 @@ type Settings struct {
 	// Ordered says that the callers of a replicated region give its writes one order, so that it need
 	// not look for collisions (collisions.go).
 	Ordered bool
+	// LogTime returns the time that the log of an ordered region has reached here: no change is still to
+	// come that its writer made earlier. On the primary that is now. nil is always now.
+	LogTime func(now int64) int64
 
 	Auxiliaries []Binding // in lookup order
 	Journal     Journal   // nil unless the region is kept in files; see journal.go
@@ -163,6 +166,8 @@ type Region struct {
 	memberRemoved  atomic.Uint64 // when a collection last got a tombstone
 	unseen         atomic.Uint64 // see Unseen
 	doubted        atomic.Uint64 // see Doubts
+
+	expiredAt atomic.Uint64 // see ExpiredAfter
 
 	evictedShared atomic.Bool // an element that peers may keep was evicted; Lacks clears it
 	resyncDue     atomic.Bool // replicas may differ; ResyncDue clears it

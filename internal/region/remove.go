@@ -29,7 +29,7 @@ func (r *Region) remove(now int64, c *cache.Command) cache.Reply {
 
 func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Reply {
 	var w write
-	w.begin(r, now, c.Key, hash)
+	w.beginCommand(r, now, c, hash)
 	prev := &w.prev
 	if r.conflicts(c, &w) && !mutant.Off(mutant.RemovalChecksCondition) {
 		return cache.Reply{Conflict: true, Found: w.live, Element: prev.Element, Stamp: prev.Stamp}

@@ -101,10 +101,10 @@ func (r *Region) LimitRestore(stable uint64) {
 
 // EndRestore drops what has expired while the node was stopped, and applies the bounds.
 func (r *Region) EndRestore(now int64) {
-	r.mem.restoring = false
 	if r.mem.hadVolatile.Load() || r.mem.timedHashes.Load() > 0 {
 		r.Shrink(now)
 	}
+	r.mem.restoring = false
 	r.mem.evict()
 }
 

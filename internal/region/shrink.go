@@ -15,6 +15,8 @@ func (r *Region) Shrink(now int64) int {
 	horizon := max(oldest, cache.Stamp{Time: r.stable()}.UnixMilli())
 	idle := r.settings.UseShrinker && !r.mode.Replicated() && r.settings.MaxMemoryIdle >= 0
 	left := r.settings.MaxPerShrink
+	expiry := r.horizon(now)
+	r.noteExpiry(expiry)
 	var again, over, purgeable []string
 	n := r.mem.sweep(func(rec *record) verdict {
 		if u := rec.hidden; u != nil && past(u.state, u.attr, u.stamp, now, horizon) {
@@ -32,7 +34,7 @@ func (r *Region) Shrink(now int64) int {
 			if rec.State == cache.Tombstone {
 				r.Forget(rec.Stamp.Time)
 			}
-		case !rec.live(now):
+		case !rec.live(expiry):
 			if rec.hidden != nil {
 				return keep // its place in the digest is not over yet
 			}
@@ -42,12 +44,12 @@ func (r *Region) Shrink(now int64) int {
 			}
 			r.dropFromDisks(cache.Remove, rec.Key, rec.Stamp)
 			r.notifyGone(cache.Expired, rec)
-			leavesTombstone := r.expiryLeavesTombstone(now, rec)
+			leavesTombstone := r.expiryLeavesTombstone(expiry, rec)
 			if leavesTombstone {
 				r.digestAsTombstone(rec)
 				return tombstone
 			}
-		case idle && left != 0 && now-rec.Accessed > r.settings.MaxMemoryIdle.Milliseconds():
+		case idle && left != 0 && expiry-rec.Accessed > r.settings.MaxMemoryIdle.Milliseconds():
 			left--
 			r.spool(rec)
 			r.journalDrop(rec.Key)
@@ -89,7 +91,7 @@ func (r *Region) ExpireDue(now int64) (watched bool) {
 		return false
 	}
 	var over []string
-	r.mem.due(now, func(key string) { over = append(over, key) })
+	r.mem.due(r.horizon(now), func(key string) { over = append(over, key) })
 	for _, key := range over {
 		r.expire(now, key, hashOf(key, r.seed))
 	}

@@ -166,7 +166,8 @@ func (s *shard) age() {
 // shard has its share. Writers of different shards then do not wait for each other in evict.
 func (t *table) makeRoom(s *shard, arriving *cache.Attributes) {
 	full := t.elements.Load() >= int64(t.maxObjects) && s.elements() >= max(t.maxObjects/len(t.shards), 1)
-	if full && !t.isMixed(s, arriving) {
+	frozen := t.budget.freeze.at.Load() != 0
+	if full && !frozen && !t.isMixed(s, arriving) {
 		t.evictForBounds(s, s.victim())
 	}
 }

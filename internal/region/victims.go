@@ -238,7 +238,7 @@ func (r *Region) sample(to []candidate, now int64, n int) []candidate {
 		s.mu.RLock()
 		steps += t.walkEvictable(s, min(perShard, n-found), func(e *entry, slot uint32) {
 			x := candidate{region: r, shard: s, slot: slot, time: e.time, heat: t.heat(e)}
-			if !e.expired(now) {
+			if !e.expired(r.horizon(now)) {
 				x.order = x.heat
 			}
 			to = append(to, x)
@@ -286,6 +286,7 @@ func (r *Region) evictCandidate(now int64, x candidate) (gone, evicted bool) {
 	if !t.evictable(e) || e.time != x.time || t.heat(e) != x.heat {
 		return false, false
 	}
+	now = r.horizon(now)
 	if e.expired(now) {
 		var w write
 		w.begin(r, now, e.key(), hashOf(e.key(), r.seed))

@@ -14,11 +14,12 @@ import (
 //
 // The command is not a field: it would escape to the heap together with the strings of prev.
 type write struct {
-	now   int64  // ms since 1970
-	hash  uint64 // of the key
-	prev  record // zero unless found
-	found bool   // memory has the key, in any state but evictedMarker
-	live  bool   // found, and prev is a value that has not expired
+	now     int64  // ms since 1970
+	logTime int64  // by which the lifetime of a foreign version is judged
+	hash    uint64 // of the key
+	prev    record // zero unless found
+	found   bool   // memory has the key, in any state but evictedMarker
+	live    bool   // found, and prev is a value that has not expired
 
 	merged *collection.Delta // what makes the collection of prev into the new one; nil if nothing does
 }
@@ -27,7 +28,7 @@ type write struct {
 // record is too large to be returned cheaply. What it finds has no expired fields.
 func (w *write) begin(r *Region, now int64, key string, hash uint64) {
 	r.mem.shard(hash).sendUnsent(r, key)
-	w.now, w.hash = now, hash
+	w.now, w.logTime, w.hash = now, now, hash
 	w.found = r.mem.peekInto(&w.prev, key, hash)
 	w.live = w.found && w.prev.live(now)
 	if c := w.prev.collection(); c != nil && w.live && c.Due(now) {
@@ -35,6 +36,33 @@ func (w *write) begin(r *Region, now int64, key string, hash uint64) {
 		*w = write{}
 		w.begin(r, now, key, hash)
 	}
+}
+
+// beginCommand is begin for a put or a removal. A change from the log of an ordered region finds the key
+// as its writer did, however late it arrives: expired if the change creates it anew, and otherwise live.
+func (w *write) beginCommand(r *Region, now int64, c *cache.Command, hash uint64) {
+	if !r.settings.Ordered || !foreign(c) {
+		w.begin(r, now, c.Key, hash)
+		return
+	}
+	logTime := r.logTime(now)
+	w.begin(r, logTime, c.Key, hash)
+	if written := c.Stamp.UnixMilli(); w.live && written > logTime && recreates(c, &w.prev) {
+		*w = write{}
+		w.begin(r, written, c.Key, hash)
+	}
+	w.now, w.logTime = now, logTime
+}
+
+// recreates reports whether the writer of a peer's put has kept nothing of an element.
+func recreates(c *cache.Command, prev *record) bool {
+	if c.Op == cache.Remove || !c.Replaced.IsZero() {
+		return false
+	}
+	if h, ok := c.Value.Held.(history); ok {
+		return prev.Stamp.Before(h.Born())
+	}
+	return prev.Stamp.Before(c.Stamp)
 }
 
 // foundDead reports whether the key has a tombstone, a placeholder or an expired value.

@@ -22,7 +22,7 @@ var errHungUp = errors.New("the client has closed the connection")
 // beginWait releases the gate and the event loop. Until endWait the client does not count as idle.
 func (c *client) beginWait() {
 	c.session.MayWait()
-	if !c.session.InTransaction() { // whose commands do not wait, and may be followed by writes
+	if !c.session.Transaction().Active() { // whose commands do not wait, and may be followed by writes
 		c.session.Turn.Leave()
 	}
 	c.waiting.Store(true)

@@ -117,7 +117,7 @@ func TestEveryLongReplyIsRefused(t *testing.T) {
 		c.expectError("more than 2 MiB", "EVAL", "return #redis.call('lrange', 'list', 0, -1)", "0")
 		c.expect("OK", "MULTI")
 		c.expect("QUEUED", "LRANGE", "list", "0", "-1")
-		c.expectError("the transaction was carried out", "EXEC")
+		c.expectError("more than 2 MiB", "EXEC")
 		c.expect("#60", "LLEN", "list")
 		c.expect("#60", "SCARD", "set")
 		c.expect("#60", "ZCARD", "zset")

@@ -96,12 +96,11 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	c.out = wire.Writer{Failed: s.countError, Room: (*replyRoom)(c)}
 	c.adoptLimits()
 	c.runner = command.Runner{
-		Session:    c.session,
-		Table:      s.table,
-		Host:       commandHost{c},
-		Scripts:    &s.scripts,
-		ScriptTime: s.config.ScriptTime,
-		Logger:     s.log,
+		Session: c.session,
+		Table:   s.table,
+		Host:    commandHost{c},
+		Scripts: &s.scripts,
+		Logger:  s.log,
 	}
 	if s.router != nil {
 		c.sender = s.router.NewSender(forwardClient{c}, &c.runner, &c.out)

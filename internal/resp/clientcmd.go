@@ -145,7 +145,7 @@ const (
 // runClientReply is CLIENT REPLY ON|OFF|SKIP.
 func runClientReply(c *client, args [][]byte) error {
 	switch mode := args[0]; {
-	case c.session.InTransaction():
+	case c.session.Transaction().Active():
 		return wire.Error("ERR CLIENT REPLY is not possible within a transaction: each of its commands has an answer")
 	case wire.IsWord(mode, "on"):
 		c.replyMode = replyOn

@@ -100,9 +100,8 @@ type Config struct {
 	PushLimit int
 	// AnswerLimit bounds a reply that is made of many values; 256 MiB.
 	AnswerLimit int
-	// ScriptTime is the time after which a script is ended (Redis: busy-reply-threshold, after which
-	// it refuses other clients); 5 s.
-	ScriptTime time.Duration
+	// ExactScriptTime is the time after which a script of an exact region is undone; 2 s, which is also the most.
+	ExactScriptTime time.Duration
 	// TrackedKeys bounds the keys in client caches (Redis: tracking-table-max-keys); 1,000,000.
 	TrackedKeys int
 
@@ -119,7 +118,7 @@ func (c Config) withDefaults() Config {
 	c.OutputLimit = cmp.Or(c.OutputLimit, 256<<20)
 	c.PushLimit = cmp.Or(c.PushLimit, 8<<20)
 	c.AnswerLimit = cmp.Or(c.AnswerLimit, 256<<20)
-	c.ScriptTime = cmp.Or(c.ScriptTime, 5*time.Second)
+	c.ExactScriptTime = cmp.Or(c.ExactScriptTime, 2*time.Second)
 	c.TrackedKeys = cmp.Or(c.TrackedKeys, 1_000_000)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"lateral/internal/resp/command"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
 )
 
@@ -52,11 +53,20 @@ var setters = map[string]setter{
 		s.options.trackedKeys.Store(n)
 		s.tracking.shrink()
 	}),
+	"busy-reply-threshold":      busySetter,
+	"lua-time-limit":            busySetter,
 	"notify-keyspace-events":    classesSetter,
 	"slowlog-log-slower-than":   numberSetter(-1, math.MaxInt64, func(s *Server, n int64) { s.slowLog.micros.Store(n) }),
 	"slowlog-max-len":           numberSetter(0, math.MaxInt64, func(s *Server, n int64) { s.slowLog.setLength(n) }),
 	"latency-monitor-threshold": numberSetter(0, math.MaxInt64, func(s *Server, n int64) { s.spikes.millis.Store(n) }),
 }
+
+// defaultBusyThreshold is that of Redis.
+const defaultBusyThreshold = 5 * time.Second
+
+var busySetter = numberSetter(0, math.MaxInt64, func(s *Server, ms int64) {
+	s.space.SetBusyThreshold(time.Duration(min(ms, keyspace.MaxLifetime)) * time.Millisecond)
+})
 
 func numberSetter(least, most int64, set func(s *Server, n int64)) setter {
 	return func(s *Server, value string) (func(), error) {
@@ -110,7 +120,6 @@ var equivalents = []struct{ options, instead string }{
 	{"port bind unixsocket unixsocketperm tls-port", "start the service with the flag of this name"},
 	{"protected-mode", "a password is always required beyond loopback"},
 	{"loglevel", "run lateral loglevel"},
-	{"lua-time-limit busy-reply-threshold", "start the service with --busy-reply-threshold"},
 	{"databases", "RespMap in the cache.ccf maps further databases to regions"},
 	{"maxmemory-clients client-output-buffer-limit", "the limits of clients follow maxmemory"},
 }
@@ -159,6 +168,7 @@ func (s *Server) reportedOptions() map[string]string {
 		databases = max(databases, index+1)
 	}
 	memory := s.memoryStatus()
+	busyThreshold := strconv.FormatInt(s.space.BusyThreshold().Milliseconds(), 10)
 	appendOnly := "no"
 	if s.nodeStatus().OnDisk() != nil {
 		appendOnly = "yes"
@@ -166,6 +176,7 @@ func (s *Server) reportedOptions() map[string]string {
 	return map[string]string{
 		"appendfsync":                "everysec",
 		"appendonly":                 appendOnly,
+		"busy-reply-threshold":       busyThreshold,
 		"client-output-buffer-limit": fmt.Sprintf("normal 0 0 0 slave 0 0 0 pubsub %d 0 0", s.limits.Load().pushes),
 		"cluster-enabled":            "no",
 		"dbfilename":                 dumpFile,
@@ -173,7 +184,7 @@ func (s *Server) reportedOptions() map[string]string {
 		"databases":                  strconv.Itoa(databases),
 		"latency-monitor-threshold":  strconv.FormatInt(s.spikes.millis.Load(), 10),
 		"latency-tracking":           "yes",
-		"lua-time-limit":             strconv.FormatInt(s.config.ScriptTime.Milliseconds(), 10),
+		"lua-time-limit":             busyThreshold,
 		"maxclients":                 strconv.Itoa(s.maxClients()),
 		"maxmemory":                  strconv.FormatInt(memory.Limit, 10),
 		"maxmemory-clients":          strconv.FormatInt(memory.ClientLimit, 10),

@@ -104,7 +104,7 @@ func runMemoryOfNode(c *client, args [][]byte) error {
 		c.out.Verbatim(fmt.Sprintf("Go heap: %d bytes allocated in %d objects, %d in use, %d idle, %d returned to the system; %d collections\n",
 			m.HeapAlloc, m.HeapObjects, m.HeapInuse, m.HeapIdle, m.HeapReleased, m.NumGC))
 	case wire.IsWord(sub, "purge"):
-		if !c.session.InTransaction() { // in which all clients would wait for the collection
+		if !c.session.Transaction().Active() { // in which all clients would wait for the collection
 			c.session.MayWait()
 			debug.FreeOSMemory()
 		}

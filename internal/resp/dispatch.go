@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/resp/command"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
 )
 
@@ -97,6 +98,8 @@ func (c *client) check(cmd *command.Command, args [][]byte) error {
 		return wire.Error("ERR Command not allowed inside a transaction")
 	case c.inSubscriberMode() && !cmd.Has(command.Subscriber):
 		return notForSubscribers(cmd, args)
+	case c.server.space.Busy() && cmd.Has(command.ReadOnly|command.Write|command.Probe|command.Executes):
+		return keyspace.ErrScriptBusy
 	case cmd.Has(command.DenyOOM), cmd.Has(command.Executes) && c.tx.needsMemory():
 		return c.session.CheckMemory()
 	}
@@ -120,9 +123,9 @@ func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 		c.closeForeign()
 		return
 	}
-	if (why == command.ErrArity || errors.Is(why, cache.ErrMemory)) && cmd.Has(command.Executes) {
+	if (why == command.ErrArity || why == keyspace.ErrScriptBusy || errors.Is(why, cache.ErrMemory)) && cmd.Has(command.Executes) {
 		c.tx = transaction{}
-		c.out.Error("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(command.ReplyOf(cmd.Named(why)), "ERR "))
+		c.out.Error(string(command.Aborted(cmd.Named(why))))
 		return
 	}
 	if c.tx.open {
@@ -203,14 +206,15 @@ func (c *client) fetch(cmd *command.Command, args [][]byte) error {
 func (c *client) run(cmd *command.Command, args [][]byte) (from int) {
 	from = len(c.out.B)
 	switch {
-	case cmd.Has(command.Script):
-		return c.runScript(cmd, args)
+	case cmd.Has(command.Script | command.Executes):
+		return c.runRestartable(cmd, args)
 	case cmd.Has(command.Atomic), c.writesSeveral(cmd, args):
-		c.session.Lock()
-		c.runner.Run(cmd, &c.out, args)
-		c.session.Unlock()
+		c.runExclusively(cmd, args)
 	case cmd.TouchesData():
-		c.share(cmd)
+		if err := c.share(cmd); err != nil {
+			c.fail(err)
+			return from
+		}
 		done := cmd.Has(command.Series) && c.runSeries(cmd, args)
 		switch {
 		case done:
@@ -227,6 +231,15 @@ func (c *client) run(cmd *command.Command, args [][]byte) (from int) {
 	return from
 }
 
+func (c *client) runExclusively(cmd *command.Command, args [][]byte) {
+	if err := c.session.LockUnlessBusy(); err != nil {
+		c.fail(err)
+		return
+	}
+	defer c.session.Unlock()
+	c.runner.Run(cmd, &c.out, args)
+}
+
 // writesSeveral reports whether a request writes several keys of ordered regions, which is one step there.
 func (c *client) writesSeveral(cmd *command.Command, args [][]byte) bool {
 	return cmd.Keys.Last < 0 && len(args) > 2 && cmd.Has(command.Write) && c.session.Turn.Held()
@@ -234,12 +247,12 @@ func (c *client) writesSeveral(cmd *command.Command, args [][]byte) bool {
 
 // share takes the gate, shared. A client keeps it through a pipeline, and with it the time at which it
 // took it. A write reads the clock again after another command, which may have been slow.
-func (c *client) share(cmd *command.Command) {
+func (c *client) share(cmd *command.Command) error {
 	if c.session.Sharing() && cmd != c.batch.last && cmd.Has(command.Write) {
 		c.session.ReadClock()
 	}
 	c.batch.last = cmd
-	c.session.Share()
+	return c.session.ShareUnlessBusy()
 }
 
 // runSeries carries out the current request together with the following ones that repeat its command

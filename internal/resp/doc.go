@@ -62,8 +62,8 @@
 //
 // EXEC waits for all regions of its transaction, and -LOADING discards it; after a WATCH that got
 // -LOADING, the next EXEC fails. The rest of a pipeline is refused without a further wait. A script that
-// selects a database which is not loaded starts again when it is; within MULTI, or after a write, that
-// call fails at once. Blocked pops take nothing.
+// selects a database which is not loaded starts again when it is, with its transaction.
+// Blocked pops take nothing.
 //
 // # Finer differences from Redis
 //
@@ -83,7 +83,8 @@
 //     pending entry counts 75 bytes and the names of its group and its consumer. radix-tree-keys and
 //     radix-tree-nodes are estimates. A replicated or invalidated region refuses XINFO and XSETID too,
 //     and a stream with groups that is copied into it.
-//   - Each node removes an expired field by its own clock: within 100 ms, or a second if no other field
+//   - Each node removes an expired field itself, in an ordered region by the primary's clock:
+//     within 100 ms, or a second if no other field
 //     had a lifetime. That is reported as hexpired and fails WATCH, and CLIENT PAUSE does not delay it. A
 //     field outside memory expires without an event. An exact region uses the group's clock, and takes
 //     absolute times as times on it while that is within 250 ms of the host's. Go and HTTP show no
@@ -117,5 +118,5 @@
 // # Not protected against
 //
 // A client with write permission can read and change all mapped regions, list and close
-// connections, and block others by a script for ScriptTime.
+// connections, and block others by a script until that is killed.
 package resp

@@ -20,7 +20,7 @@ func (s *Server) serveExact(r *keyspace.Region) forward.Route {
 	executor := forward.NewExecutor(forward.ExecutorConfig{
 		Region:      r,
 		Table:       s.table,
-		ScriptTime:  s.config.ScriptTime,
+		ScriptTime:  s.config.ExactScriptTime,
 		AnswerLimit: s.replyLimit,
 		MaxMessages: exact.MaxWrite,
 		Logger:      s.log,

@@ -27,7 +27,10 @@ jcs.region.Near.cacheattributes.Mode=exact
 jcs.region.Near.cacheattributes.LocalReads=true
 `, nodes)}
 	for i := range nodes {
-		s.add(i+1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap(mapping); c.ScriptTime = 800 * time.Millisecond })
+		s.add(i+1, func(c *resp.Config) {
+			c.Map, _ = keyspace.ParseMap(mapping)
+			c.ExactScriptTime = 800 * time.Millisecond
+		})
 	}
 	for i := range nodes {
 		for _, db := range []string{"0", "2"} {

@@ -50,7 +50,7 @@ func limitsFor(c *Config, m *cache.MemoryStatus) *limits {
 	l.request = share / 3
 	l.reply = min(l.reply, share/2)
 	l.output = min(l.output, share/2)
-	l.transaction = min(l.transaction, share/2)
+	l.transaction = share / 2
 	l.pushes = min(l.pushes, max(share/4, command.MaxMessage+wire.FlushSize)) // the largest message is still delivered
 	l.tracking = share / 4
 	l.clients = int(min(int64(l.clients), m.Limit/memoryPerClient))
@@ -72,6 +72,17 @@ func (s *Server) fitLimits() {
 }
 
 func (s *Server) replyLimit() int { return s.limits.Load().reply }
+
+// transactionLimit returns the bytes that the writes of a transaction may take before its commit. That copies them
+// into the regions, the log and the queue for the disk, so they get a quarter of the room that data has left.
+func (s *Server) transactionLimit() int {
+	m := s.memoryStatus()
+	if m.Limit == 0 {
+		return maxQueuedBytes
+	}
+	free := m.DataLimit - m.Data - m.Tombstones - m.Overhead
+	return int(min(m.ClientLimit+free/4, math.MaxInt))
+}
 
 // maxClients is the option of that name, as far as descriptors and memory allow.
 func (s *Server) maxClients() int {
@@ -223,6 +234,11 @@ func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
 		lackedRoom := c.out.Wanted > 0 && len(c.out.B) == from
 		size := c.out.Wanted
 		c.out.Wanted = 0
+		if !lackedRoom && cmd.ReadsSeveral(args) && c.session.Sharing() && c.session.Overtaken() {
+			c.out.Truncate(from)
+			c.session.Hits, c.session.Misses = hits, misses
+			c.runExclusively(cmd, args)
+		}
 		if !lackedRoom {
 			return from
 		}
@@ -235,7 +251,7 @@ func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
 			return from
 		}
 		c.out.B = append(buffer, c.out.B...)
-		c.share(cmd)
+		c.session.Share()
 	}
 }
 

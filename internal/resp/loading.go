@@ -140,34 +140,48 @@ func (c *client) waitForRegions(regions keyspace.Regions) (err error) {
 	return err
 }
 
-// runScript carries out a script outside a transaction, and returns where its reply begins. A script
+// runRestartable carries out a script or a transaction, and returns where its reply begins. A script
 // that has met a region that is not loaded starts again when that is, and one that has met an
 // ordered region when this member is the primary.
-func (c *client) runScript(cmd *command.Command, args [][]byte) (from int) {
+func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) {
 	c.session.Release() // the script is compiled before it takes the gate
 	for range keyspace.MaxTries {
 		from = len(c.out.B)
+		c.session.Preempt = c.preemption(cmd, args)
 		c.runner.Run(cmd, &c.out, args)
-		if c.session.TakeCancellation() != nil {
-			c.out.Truncate(from)
-			if err := c.session.AcquireTurn(); err != nil {
-				c.fail(err)
-				return from
-			}
-			continue
-		}
-		missing := c.session.TakeMissing()
-		if missing == nil {
+		c.session.Preempt = 0
+		why := c.session.Transaction().TakeCancellation()
+		if why == nil {
 			return from
 		}
 		c.out.Truncate(from)
-		loaded := c.awaitLoaded(c.regionsOf(cmd, args).With(missing))
-		if !loaded {
+		if why == keyspace.ErrPreempted {
+			c.sender.SendToPrimary(cmd, args)
+			c.sender.Flush()
+			return len(c.out.B)
+		}
+		ready := c.prepareRestart(why, c.regionsOf(cmd, args))
+		if !ready {
+			c.endTransaction()
 			return len(c.out.B)
 		}
 	}
+	c.endTransaction()
 	c.fail(keyspace.ErrLoading)
 	return len(c.out.B)
+}
+
+// prepareRestart waits for what a cancelled script has lacked: a region beside some others, or the turn. After false
+// the request has been answered.
+func (c *client) prepareRestart(why error, regions keyspace.Regions) (ready bool) {
+	if missing, ok := why.(keyspace.Unloaded); ok {
+		return c.awaitLoaded(regions.With(missing.Region))
+	}
+	err := c.session.AcquireTurn()
+	if err != nil {
+		c.fail(err)
+	}
+	return err == nil
 }
 
 func (s *Server) logLoading(why error) {

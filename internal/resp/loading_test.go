@@ -156,10 +156,13 @@ func TestLoadingAndTransactions(t *testing.T) {
 		l.unload("P")
 		c.dialogue("MULTI -> OK", "SET k 1 -> QUEUED", "EXEC -> "+loading, "GET k -> nil")
 
-		// A script that has written is not repeated.
+		// A script that has written starts again, too.
 		l.load("P")
 		l.unload("B")
-		c.dialogue("EVAL redis.call('incr','n')redis.call('select',1)return_redis.pcall('get','n') 0 -> "+loading, "GET n -> 1")
+		c.dialogue("EVAL redis.call('incr','n')redis.call('select',1)return_redis.pcall('get','n') 0 -> "+loading, "GET n -> nil")
+		time.Sleep(time.Minute) // the pipeline has ended
+		time.AfterFunc(time.Second, func() { l.load("B") })
+		c.dialogue("MULTI -> OK", "INCR n -> QUEUED", "EVAL redis.call('select',1)return_redis.call('incr','m') 0 -> QUEUED", "EXEC -> [#1 #1]")
 	})
 }
 

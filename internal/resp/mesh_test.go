@@ -267,11 +267,13 @@ func TestWatchBeforeFilling(t *testing.T) {
 // A crossed region receives a removal just before it stores a value.
 type crossed struct{ keyspace.Store }
 
-func (r crossed) Put(ctx context.Context, whole string, keyLen int, attr *cache.Attributes, caller uint64, more bool) error {
-	if _, err := r.Do(ctx, cache.Command{Op: cache.Remove, Key: whole[:keyLen]}); err != nil {
-		return err
+func (r crossed) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	if c.Op == cache.Put {
+		if _, err := r.Store.Do(ctx, cache.Command{Op: cache.Remove, Key: c.Key}); err != nil {
+			return cache.Reply{}, err
+		}
 	}
-	return r.Store.Put(ctx, whole, keyLen, attr, caller, more)
+	return r.Store.Do(ctx, c)
 }
 
 // TestFilledBesideRemoval: a removal that arrives while EXEC stores a value that was read

@@ -34,9 +34,9 @@ type transaction struct {
 
 // The limits of a transaction.
 const (
-	maxQueued      = 1 << 16  // commands
-	maxQueuedBytes = 64 << 20 // of their arguments
-	sliceHeader    = 24       // counted for each argument
+	maxQueuedBytes = 1 << 30 // without a memory limit; Redis has that for a client's requests
+	requestBytes   = 32      // counted for each command
+	sliceHeader    = 24      // counted for each argument
 )
 
 // runnable reports whether EXEC would carry out the queued commands.
@@ -63,9 +63,9 @@ func runMulti(c *client, _ [][]byte) error {
 
 // queue keeps a command until EXEC.
 func (c *client) queue(cmd *command.Command, args [][]byte) {
-	size, most := c.tx.bytes+wire.Size(args)+sliceHeader*len(args), c.server.limits.Load().transaction
-	if len(c.tx.queued) == maxQueued || size > most {
-		c.refuse(cmd, args, wire.OverLimit("the transaction is too large: at most %d commands of %d MiB together", maxQueued, most>>20))
+	size, most := c.tx.bytes+requestBytes+wire.Size(args)+sliceHeader*len(args), c.server.limits.Load().transaction
+	if size > most {
+		c.refuse(cmd, args, wire.OverLimit("the transaction is too large: maxmemory leaves %d MiB for its commands", most>>20))
 		return
 	}
 	granted := c.awaitReserved(queuedCommands, size, new(time.Time))
@@ -80,6 +80,13 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 	}
 	c.tx.queued = append(c.tx.queued, command.Request{Command: cmd, Args: kept})
 	c.out.Simple("QUEUED")
+}
+
+// endTransaction drops a transaction that cannot run. Without one, the watched keys stay.
+func (c *client) endTransaction() {
+	if c.tx.open {
+		c.tx = transaction{}
+	}
 }
 
 func runDiscard(c *client, _ [][]byte) error {
@@ -108,21 +115,32 @@ func runExec(c *client, _ [][]byte) error {
 	if err != nil {
 		return err
 	}
-	c.session.Atomically(func() {
+	err = tx.run(c)
+	if c.session.Transaction().Cancelled() { // runRestartable repeats it
+		c.tx = tx
+		return nil
+	}
+	c.track.forgetCaching()
+	return err
+}
+
+// run carries out the queued commands.
+func (tx *transaction) run(c *client) error {
+	return c.runner.Exec(&c.out, tx.queued, func() error {
 		if tx.watched.Changed() {
 			c.out.NullArray()
-			return
+			return nil
 		}
 		watch := queuedWatch{c: c}
-		err = c.runner.RunQueued(&c.out, tx.queued, func(q command.Request) {
+		err := c.runner.RunQueued(&c.out, tx.queued, func(q command.Request) {
 			watch.next(q)
 			c.trackReads(q.Command, q.Args)
 		})
 		watch.next(command.Request{})
-		if tx.onlyStores() {
-			tx.watched.DropInvalidated(c.session)
+		if tx.onlyStores() && tx.watched.Size() > 0 {
+			watched := tx.watched
+			c.session.Transaction().AtCommit(0, func() { watched.DropInvalidated(c.session) })
 		}
-		c.track.forgetCaching()
+		return err
 	})
-	return err
 }

@@ -26,7 +26,6 @@ func (s *Server) servePrimary() {
 	executor := forward.NewPrimaryExecutor(forward.PrimaryConfig{
 		Keyspace:    s.space,
 		Table:       s.table,
-		ScriptTime:  s.config.ScriptTime,
 		AnswerLimit: s.replyLimit,
 		Receivers:   s.subscribers.receivers,
 		Logger:      s.log,
@@ -112,7 +111,7 @@ func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
 	}
 }
 
-var errNotPrimary = errors.New("this node is not the primary, so a script that has written to another region cannot write to an ordered one")
+var errNotPrimary = errors.New("this node is not the primary, so a script beside commands of the connection must name its keys of ordered regions in KEYS")
 
 // admitToOrder is called before a command of a script that has not named a key of an ordered region.
 func (c *client) admitToOrder(cmd *command.Command, args [][]byte) error {
@@ -123,8 +122,21 @@ func (c *client) admitToOrder(cmd *command.Command, args [][]byte) error {
 	if taken {
 		return nil
 	}
-	c.session.CancelScript(errNotPrimary) // runScript starts it again
+	c.session.Transaction().Cancel(errNotPrimary) // see prepareRestart
 	return errNotPrimary
+}
+
+// preemption returns after how long a script that only reads goes to the primary, or 0. Here it would keep the
+// primary's log from being applied, and this member would be left out.
+func (c *client) preemption(cmd *command.Command, args [][]byte) time.Duration {
+	o := c.server.config.Order
+	if o == nil || o.Acts() || c.session.Turn.Held() || c.track.on {
+		return 0
+	}
+	if !cmd.Has(command.Script) || !forward.MayMove(c.session, cmd, args) {
+		return 0
+	}
+	return 100 * time.Millisecond
 }
 
 // errTermEnded ends the wait of a blocked pop, which then goes to the next primary.

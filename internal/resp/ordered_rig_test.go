@@ -47,6 +47,7 @@ type orderedCluster struct {
 	disks   map[int]*memfs.Disk
 
 	configure func(host int, config *lateral.Config) // may be nil
+	limit     resp.MemoryLimit                       // of the listeners; may be nil
 
 	together int // hosts that start at once, as the founders of an exact region must; 0: one after the other
 }
@@ -117,13 +118,35 @@ func (l hostLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
+// withNap gives a script the function nap(ms), in which virtual time passes. It takes steps of 10 ms, after each of which
+// the script's meter reads the clock.
+const withNap = `local function nap(ms)
+  for left = ms, 1, -10 do redis.log(redis.LOG_WARNING, 'nap ' .. math.min(left, 10)) for i = 1, 20 do end end
+end `
+
+type napHandler struct{ slog.Handler }
+
+func (h napHandler) Handle(ctx context.Context, r slog.Record) error {
+	ms := 0
+	for a := range r.Attrs {
+		if a.Key == "text" {
+			fmt.Sscanf(strings.Trim(a.Value.String(), `"'`), "nap %d", &ms)
+		}
+	}
+	if ms == 0 {
+		return h.Handler.Handle(ctx, r)
+	}
+	time.Sleep(time.Duration(ms) * time.Millisecond)
+	return nil
+}
+
 func (c *orderedCluster) start(host int) {
 	t := c.t
 	cfg, err := ccf.Parse(ccf.Source{Name: "test.ccf", Data: []byte(c.file(host))})
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := slog.New(slog.NewTextHandler(hostLog{t, host}, nil))
+	log := slog.New(napHandler{slog.NewTextHandler(hostLog{t, host}, nil)})
 	edge := c.net.Host(orderedAddr(host)).Edge()
 	life, kill := context.WithCancel(context.Background())
 	t.Cleanup(kill)
@@ -159,7 +182,7 @@ func (c *orderedCluster) start(host int) {
 	}
 	exactOf := func(name string) *exact.Region { store, _ := n.Store(name); return node.OfStore(store).Exact() }
 	server, err := resp.New(resp.Config{Map: m, Mesh: n.Channels(), Order: node.OfNode(n).Order(), Atomic: node.OfNode(n).Atomic(),
-		Open: open, Memory: memory, Exact: exactOf, Logger: log})
+		Open: open, Memory: memory, Exact: exactOf, Limit: c.limit, Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}

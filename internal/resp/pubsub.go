@@ -145,6 +145,12 @@ func (c *client) publish(channel, message string, shard bool) (receivers int, er
 	if strings.HasPrefix(channel, reserved) {
 		return 0, wire.Error("ERR channels that begin with " + reserved[1:] + " are those of the nodes")
 	}
+	if tx := c.session.Transaction(); tx.Active() {
+		postponed := tx.AtCommit(len(channel)+len(message), func() { c.publish(channel, message, shard) })
+		if postponed {
+			return s.subscribers.receivers(channel, shard), nil
+		}
+	}
 	receivers = s.subscribers.deliver(kind, channel, message)
 	if s.config.Mesh != nil {
 		c.messages.publish(s.config.Mesh, meshChannel, message, c.session.Turn.Uncommitted())

@@ -85,7 +85,7 @@ func countSubscribers(c *client, what string, channels [][]byte) error {
 func listEverywhere(c *client, q listingQuery) (all listing, err error) {
 	all = c.server.subscribers.list(&q)
 	mesh := c.server.config.Mesh
-	if mesh == nil || c.session.InTransaction() {
+	if mesh == nil || c.session.Transaction().Active() {
 		return all, nil
 	}
 	question, err := json.Marshal(q)

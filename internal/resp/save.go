@@ -225,7 +225,7 @@ func runBackgroundSave(c *client, args [][]byte) error {
 		return errSaving
 	case !reserved:
 		return reply(c, scheduled, nil)
-	case c.session.InTransaction(): // the snapshot waits for the gate
+	case c.session.Transaction().Active(): // the snapshot waits for the gate
 		v.background.Go(func() { v.save() })
 		return reply(c, scheduled, nil)
 	}

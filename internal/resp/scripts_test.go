@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
 
@@ -199,7 +198,7 @@ func TestScriptAndPeer(t *testing.T) {
 		{mine + `redis.call("set", KEYS[1], "mine") else return 0 end`, "#0", "you"},
 		{mine + `redis.call("append", KEYS[1], "x") else return 0 end`, "#0", "you"},
 		{`local v = redis.call("get", KEYS[1]) redis.pcall("set", KEYS[1], v .. "2") return v`, "you", "you2"},
-		{`redis.call("set", "first", 1) if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`, "#1", "nil"}, // it has written: it is not repeated
+		{`redis.call("set", "first", 1) if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`, "#0", "you"},
 	} {
 		c.expect("OK", "SET", "lock", "me")
 		peer := func() {
@@ -216,18 +215,11 @@ func TestScriptAndPeer(t *testing.T) {
 	}
 }
 
-// TestScriptEnds: an endless script is ended, by its time limit or by SCRIPT KILL, and other
+// TestScriptEnds: an endless script is ended by SCRIPT KILL, and other
 // clients are served then.
 func TestScriptEnds(t *testing.T) {
 	const forever = `while true do pcall(function() end) end`
-	s := newSite(t, 1, func(c *resp.Config) { c.ScriptTime = 50 * time.Millisecond })
-	c := s.client(0, "0")
-	if got := c.do("EVAL", forever, "0"); !strings.Contains(got, "it ran for too long") {
-		t.Error(got)
-	}
-	c.expect("OK", "SET", "k", "v")
-
-	s = newSite(t, 1)
+	s := newSite(t, 1, func(c *resp.Config) { c.Options = map[string]string{"busy-reply-threshold": "0"} })
 	runs, waits, kills := s.client(0, "0"), s.client(0, "0"), s.client(0, "0")
 	kills.expect("-NOTBUSY No scripts in execution right now.", "SCRIPT", "KILL")
 	runs.send("EVAL", forever, "0")

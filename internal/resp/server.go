@@ -88,15 +88,16 @@ func New(c Config) (*Server, error) {
 	s.budget.holders = map[*account]bool{}
 	s.fitLimits()
 	s.space, err = keyspace.New(keyspace.Config{
-		Map:        c.Map,
-		Open:       s.openRegion,
-		OnDemand:   c.OnDemand,
-		Exists:     c.Exists,
-		Order:      c.Order,
-		Atomic:     c.Atomic,
-		FetchLimit: s.replyLimit,
-		OnEvents:   s.handleEvents,
-		Logger:     c.Logger,
+		Map:              c.Map,
+		Open:             s.openRegion,
+		OnDemand:         c.OnDemand,
+		Exists:           c.Exists,
+		Order:            c.Order,
+		Atomic:           c.Atomic,
+		FetchLimit:       s.replyLimit,
+		TransactionLimit: s.transactionLimit,
+		OnEvents:         s.handleEvents,
+		Logger:           c.Logger,
 	})
 	if err != nil {
 		return nil, err
@@ -109,6 +110,7 @@ func New(c Config) (*Server, error) {
 	s.subscribers.init()
 	s.tracking.init(s)
 	s.options.init(&c)
+	s.space.SetBusyThreshold(defaultBusyThreshold)
 	s.slowLog.micros.Store(defaultSlowMicros)
 	s.slowLog.length.Store(defaultSlowLength)
 	s.setClasses(classes)
@@ -172,6 +174,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 		accepting.Go(func() { s.accept(ctx, serving, ln) })
 	}
 	<-ctx.Done()
+	s.space.StopScripts()
 	for _, ln := range listeners {
 		ln.Close()
 	}
@@ -183,7 +186,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	return nil
 }
 
-// Probe returns unless commands hang on the gate. A script holds it for Config.ScriptTime at most.
+// Probe returns unless commands hang on the gate.
 func (s *Server) Probe() { s.space.Probe() }
 
 // allClients returns the clients, in no order.

@@ -137,8 +137,8 @@ func (v *service) openRESP(auth *secret.Door) (*resp.Server, error) {
 		MaxClients: v.options.RespMaxClients, IdleTimeout: v.options.RespIdle, StopGrace: stopGrace, Logger: v.log, Mesh: v.node.Channels(), Notify: notify, Notified: v.saveNotifications,
 		HasReader: v.options.RespReadPasswordFile != "", Status: v.node.Status, MeanLifetime: v.meanLifetime,
 		Image: v.regionImage, RegionStatus: v.regionStatus, SaveDir: v.saveDir(),
-		Options: v.options.redis.Options, ScriptTime: v.options.redis.ScriptTime,
-		Limit: memoryLimit{v}, ClientCeiling: clientCeiling(),
+		Options: v.options.redis.Options,
+		Limit:   memoryLimit{v}, ClientCeiling: clientCeiling(),
 		Order: node.OfNode(v.node).Order(), Atomic: node.OfNode(v.node).Atomic(),
 		Exact: v.exactRegion, Memory: directMemory, Open: func(name string) (keyspace.Store, error) { return v.openRegion(name) }})
 }

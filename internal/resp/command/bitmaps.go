@@ -36,8 +36,12 @@ func editBitmap(ks *keyspace.Session, key []byte, bits int64, write func(b []byt
 // parseBitOffset reads the position of the first of width bits, given in units of so many bits.
 func parseBitOffset(arg []byte, unit, width int64) (int64, error) {
 	n, ok := wire.ParseInt(arg)
-	if !ok || n < 0 || n > (8*wire.MaxBulk-width)/unit {
-		return 0, wire.Error("ERR bit offset is not an integer or out of range")
+	const outOfRange = "ERR bit offset is not an integer or out of range"
+	if !ok || n < 0 || n >= 1<<32/unit {
+		return 0, wire.Error(outOfRange)
+	}
+	if n > (8*wire.MaxBulk-width)/unit { // Redis has longer strings
+		return 0, wire.LimitError(outOfRange)
 	}
 	return n * unit, nil
 }

@@ -119,7 +119,7 @@ func runRandomKey(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
 }
 
 func runDBSize(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
-	w.Int(int64(ks.Database().Len()))
+	w.Int(int64(ks.Len()))
 	return nil
 }
 

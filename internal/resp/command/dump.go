@@ -26,7 +26,7 @@ const (
 func runDump(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	key := ks.Key(args[1])
 	v := ks.Lookup(key)
-	value, found, err := Export(&v, ClockOf(key.Region))
+	value, found, err := Export(&v, ClockOf(ks.RegionOf(args[1])))
 	if err != nil || !found {
 		w.Null()
 		return err
@@ -81,7 +81,7 @@ type restoration struct {
 	deadline int64 // on the region's clock; 0: none
 }
 
-func parseRestoration(r *keyspace.Region, args [][]byte, absolute bool) (it restoration, err error) {
+func parseRestoration(r keyspace.RegionAt, args [][]byte, absolute bool) (it restoration, err error) {
 	lifetime, err := ParseInt(args[2])
 	if err != nil {
 		return it, err
@@ -107,7 +107,7 @@ func runRestore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	region := ks.Key(args[1]).Region
+	region := ks.RegionOf(args[1])
 	it, invalid := parseRestoration(region, args, o.absolute)
 	w.OK()
 	return ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {

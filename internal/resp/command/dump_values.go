@@ -18,7 +18,12 @@ import (
 type Clock struct{ Now, Ahead int64 }
 
 // ClockOf reads the clock of a region.
-func ClockOf(r *keyspace.Region) Clock { return Clock{r.Now(), r.Ahead()} }
+func ClockOf[R interface {
+	Now() int64
+	Ahead() int64
+}](r R) Clock {
+	return Clock{r.Now(), r.Ahead()}
+}
 
 var exportedKinds = [...]rdb.Kind{
 	collection.None:      rdb.String,
@@ -108,7 +113,7 @@ func exportStream(all *collection.Collection, at Clock) *rdb.StreamValue {
 
 // imported returns the value of a Put that replaces a key of a region. It does not exist if all its fields
 // have expired.
-func imported(v *rdb.Value, r *keyspace.Region) (_ cache.Value, exists bool, err error) {
+func imported(v *rdb.Value, r keyspace.RegionAt) (_ cache.Value, exists bool, err error) {
 	var e *collection.Edit
 	switch v.Kind {
 	case rdb.String:
@@ -139,7 +144,7 @@ func imported(v *rdb.Value, r *keyspace.Region) (_ cache.Value, exists bool, err
 	return e.Value(), e.Len() > 0, nil
 }
 
-func importHash(v *rdb.Value, r *keyspace.Region) (*collection.Edit, error) {
+func importHash(v *rdb.Value, r keyspace.RegionAt) (*collection.Edit, error) {
 	e, at := collection.Replace(collection.Hash), ClockOf(r)
 	for _, f := range v.Members {
 		deadline := at.onRegion(min(f.Expires, maxFieldDeadline))
@@ -155,7 +160,7 @@ func importHash(v *rdb.Value, r *keyspace.Region) (*collection.Edit, error) {
 	return e, nil
 }
 
-func importStream(s *rdb.StreamValue, r *keyspace.Region) (*collection.Edit, error) {
+func importStream(s *rdb.StreamValue, r keyspace.RegionAt) (*collection.Edit, error) {
 	if len(s.Groups) > 0 {
 		if err := r.CheckGroups(); err != nil {
 			return nil, err

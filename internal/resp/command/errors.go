@@ -73,11 +73,29 @@ func helpOrRefuse(cmd *Command, w *wire.Writer, args [][]byte) {
 	}
 }
 
+// isRefusal reports whether Redis might have carried out a command that has failed with an error.
+func isRefusal(err error) bool {
+	if _, ofRedis := err.(wire.Error); ofRedis {
+		return err == errTooLong || err == keyspace.ErrLoading
+	}
+	return !errors.Is(err, cache.ErrMemory) // as in Redis, that comes before the first write
+}
+
+func discardedReply(cause error) string {
+	reply := ReplyOf(cause)
+	if !strings.HasPrefix(reply, "ERR ") { // clients compare the others
+		return reply
+	}
+	return reply + " (nothing was written)"
+}
+
 // ReplyOf returns the text of an error reply. An error of a region gets the code on which clients act.
 func ReplyOf(err error) string {
-	switch err.(type) {
+	switch err := err.(type) {
 	case wire.Error, wire.LimitError:
 		return err.Error()
+	case keyspace.Discarded:
+		return discardedReply(err.Cause)
 	}
 	switch {
 	case errors.Is(err, cache.ErrLoading):

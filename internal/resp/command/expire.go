@@ -37,7 +37,7 @@ var expireCommands = []Command{
 }
 
 // deadlineOf converts a client's time to ms since 1970 on the clock of a region.
-func deadlineOf(r *keyspace.Region, n, unit int64, absolute bool) (int64, error) {
+func deadlineOf(r keyspace.RegionAt, n, unit int64, absolute bool) (int64, error) {
 	if n > math.MaxInt64/unit || n < math.MinInt64/unit {
 		return 0, errExpireTime
 	}
@@ -71,7 +71,7 @@ func (e expire) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	deadline, err := deadlineOf(ks.Key(args[1]).Region, n, e.unit, e.absolute)
+	deadline, err := deadlineOf(ks.RegionOf(args[1]), n, e.unit, e.absolute)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (e expire) report(ks *keyspace.Session, w *wire.Writer, args [][]byte) erro
 	case e.absolute:
 		w.Int(rounded(deadline - key.Region.Ahead()))
 	default:
-		w.Int(rounded(max(deadline-key.Region.Now(), 0)))
+		w.Int(rounded(v.TimeLeft(deadline)))
 	}
 	return nil
 }

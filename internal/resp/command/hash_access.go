@@ -46,7 +46,7 @@ const (
 
 func (p presence) allows(exists bool) bool { return p == anyPresence || exists == (p == mustExist) }
 
-func (q *fieldRequest) parse(r *keyspace.Region, args [][]byte) (err error) {
+func (q *fieldRequest) parse(r keyspace.RegionAt, args [][]byte) (err error) {
 	for len(args) > 0 && err == nil {
 		args, err = q.parseOption(r, args[0], args[1:])
 	}
@@ -56,7 +56,7 @@ func (q *fieldRequest) parse(r *keyspace.Region, args [][]byte) (err error) {
 	return err
 }
 
-func (q *fieldRequest) parseOption(r *keyspace.Region, word []byte, args [][]byte) (rest [][]byte, err error) {
+func (q *fieldRequest) parseOption(r keyspace.RegionAt, word []byte, args [][]byte) (rest [][]byte, err error) {
 	words, without := 1, "PERSIST"
 	if q.sets {
 		words, without = 2, "KEEPTTL"
@@ -149,7 +149,7 @@ func (q *fieldRequest) set(e *collection.Edit, name, value string) {
 }
 
 func runHSetEx(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	r, q := ks.Key(args[1]).Region, fieldRequest{sets: true}
+	r, q := ks.RegionOf(args[1]), fieldRequest{sets: true}
 	if err := q.parse(r, args[2:]); err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func runHSetEx(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runHGetEx(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	r, q := ks.Key(args[1]).Region, fieldRequest{}
+	r, q := ks.RegionOf(args[1]), fieldRequest{}
 	if err := q.parse(r, args[2:]); err != nil {
 		return wrongTypeOr(ks, args[1], err)
 	}

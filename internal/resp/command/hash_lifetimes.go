@@ -60,7 +60,7 @@ const maxFieldDeadline = 1<<46 - 1
 
 // clockOffset is Region.Ahead, unless that is only the jitter of an exact region's clock. Seconds are
 // rounded up, so one ms of it would turn the time that a client has set into the next second.
-func clockOffset(r *keyspace.Region) int64 {
+func clockOffset(r keyspace.RegionAt) int64 {
 	const jitter = 250 // ms
 	if ahead := r.Ahead(); max(ahead, -ahead) > jitter {
 		return ahead
@@ -68,7 +68,7 @@ func clockOffset(r *keyspace.Region) int64 {
 	return 0
 }
 
-func (e expire) parseFieldEnd(r *keyspace.Region, arg []byte) (end fieldEnd, err error) {
+func (e expire) parseFieldEnd(r keyspace.RegionAt, arg []byte) (end fieldEnd, err error) {
 	n, err := ParseInt(arg)
 	if err != nil {
 		return end, err
@@ -93,7 +93,7 @@ func (e expire) parseFieldEnd(r *keyspace.Region, arg []byte) (end fieldEnd, err
 }
 
 // check fails if the end is one that a member of the region could not hold.
-func (end fieldEnd) check(r *keyspace.Region) error {
+func (end fieldEnd) check(r keyspace.RegionAt) error {
 	if end.over {
 		return nil
 	}
@@ -119,7 +119,7 @@ func (end fieldEnd) apply(e *collection.Edit, name string) int8 {
 
 // runOnFields is HEXPIRE, HPEXPIRE, HEXPIREAT or HPEXPIREAT.
 func (e expire) runOnFields(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	r := ks.Key(args[1]).Region
+	r := ks.RegionOf(args[1])
 	end, err := e.parseFieldEnd(r, args[2])
 	if err != nil {
 		return wrongTypeOr(ks, args[1], err)
@@ -179,7 +179,7 @@ func (e expire) reportFields(ks *keyspace.Session, w *wire.Writer, args [][]byte
 		_, wrongType := hashOf(ks, args[1])
 		return cmp.Or(wrongType, err)
 	}
-	r := ks.Key(args[1]).Region
+	r := ks.RegionOf(args[1])
 	base := r.Now()
 	if e.absolute {
 		base = clockOffset(r)

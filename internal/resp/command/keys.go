@@ -32,6 +32,9 @@ var memoryCommands = []Command{
 }
 
 func runDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	if err := ks.Transaction().CheckWrites(args[1:], 1); err != nil {
+		return err
+	}
 	var n int64
 	for _, key := range args[1:] {
 		found, err := ks.Delete(key)

@@ -3,8 +3,11 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
+	"slices"
+	"strings"
 	"time"
 
 	"lateral/internal/resp/keyspace"
@@ -18,7 +21,7 @@ type Runner struct {
 	Table      *Table
 	Host       Host
 	Scripts    *Scripts
-	ScriptTime time.Duration // after which a script is ended
+	ScriptTime time.Duration // after which a script is ended; 0 is never
 	Logger     *slog.Logger
 }
 
@@ -48,6 +51,7 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	hits, misses := r.Session.Hits, r.Session.Misses
 	writes := cmd.Flags&(Write|Script) == Write
 	r.Session.Writing = writes
+	r.Session.Transaction().NextCommand()
 	var err error
 	if cmd.Run != nil {
 		err = cmd.Run(r.Session, w, args)
@@ -70,6 +74,7 @@ func (r *Runner) failCommand(cmd *Command, w *wire.Writer, args [][]byte, err er
 	switch named, isNamed := err.(namedError); {
 	case err == keyspace.ErrDeclined:
 	case err == wire.ErrNoRoom: // the owner of the writer's Room runs it again, or answers
+		r.Session.Transaction().Refuse(err)
 	case err == ErrSubcommand:
 		helpOrRefuse(cmd, w, args)
 	case isNamed:
@@ -81,15 +86,38 @@ func (r *Runner) failCommand(cmd *Command, w *wire.Writer, args [][]byte, err er
 
 // Fail writes an error as a reply.
 func (r *Runner) Fail(w *wire.Writer, err error) {
+	if isRefusal(err) {
+		r.Session.Transaction().Refuse(err)
+	}
 	r.Host.Failed(err)
 	w.Error(ReplyOf(err))
 }
 
-// RunQueued carries out all commands of a transaction, even if their replies become too long. before is
-// called with each.
+// Exec answers a transaction, which body carries out by RunQueued. Unless a command needs the connection,
+// body may be called again.
+func (r *Runner) Exec(w *wire.Writer, queued []Request, body func() error) (err error) {
+	from := len(w.B)
+	repeatable := !slices.ContainsFunc(queued, func(q Request) bool { return q.Command.Has(Connection) })
+	failure := r.Session.Transaction().Run(repeatable, func() {
+		w.Truncate(from)
+		err = body()
+	})
+	err = cmp.Or(failure, err)
+	if discarded, ok := err.(keyspace.Discarded); ok {
+		r.Host.Failed(discarded.Cause)
+		return Aborted(discarded.Cause)
+	}
+	return err
+}
+
+// Aborted returns the reply of an EXEC that has written nothing.
+func Aborted(why error) wire.Error {
+	return wire.Error("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(ReplyOf(why), "ERR "))
+}
+
+// RunQueued carries out the commands of a transaction. before is called with each.
 func (r *Runner) RunQueued(w *wire.Writer, queued []Request, before func(Request)) error {
-	from, tooLong := len(w.B), false
-	refusals := w.Refusals
+	from, refusals, tx := len(w.B), w.Refusals, r.Session.Transaction()
 	w.Array(len(queued))
 	for _, q := range queued {
 		before(q)
@@ -98,13 +126,14 @@ func (r *Runner) RunQueued(w *wire.Writer, queued []Request, before func(Request
 		} else {
 			r.Run(q.Command, w, q.Args)
 		}
-		tooLong = tooLong || len(w.B)-from > w.Limit || w.Refusals != refusals
-		if tooLong {
-			w.Truncate(from)
+		if w.Allows(len(w.B)-from) != nil || w.Refusals != refusals {
+			err := wire.OverLimit("its answers would have more than %d MiB: ask for less at once", w.Limit>>20)
+			tx.Refuse(err)
+			return keyspace.Discarded{Cause: err}
 		}
-	}
-	if tooLong {
-		return wire.OverLimit("the transaction was carried out; its answers have more than %d MiB: ask for less at once", w.Limit>>20)
+		if err := tx.Doomed(); err != nil {
+			return err
+		}
 	}
 	return nil
 }

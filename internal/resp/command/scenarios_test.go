@@ -46,6 +46,47 @@ func TestScenarios(t *testing.T) {
 	}
 }
 
+// A transaction answers as its commands would one by one, and its commit leaves what they would. The steps
+// after it show that.
+func TestScenariosInTransactions(t *testing.T) {
+	scenarios := resptest.ReadScenarios(t, scenarioFiles)
+	for _, region := range []string{"Local", "Replicated"} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newClient(t, region, true)
+			for _, size := range []int{1, 2, 3, 7, 1000} {
+				for _, scenario := range scenarios {
+					c.Do(resptest.Words("SELECT 0"))
+					c.Do(resptest.Words("FLUSHALL"))
+					for len(scenario) > 0 {
+						scenario = playTransaction(t, c, scenario, size)
+					}
+				}
+			}
+		})
+	}
+}
+
+// playTransaction plays up to size steps, and returns the rest. A step that fails or waits is played alone.
+func playTransaction(t *testing.T, c *resptest.Client, steps resptest.Scenario, size int) (rest resptest.Scenario) {
+	n := 0
+	for n < min(size, len(steps)) && steps[n].Reply != "blocked" && !strings.HasPrefix(steps[n].Reply, "-") {
+		n++
+	}
+	play := func() {
+		for _, step := range steps[:max(n, 1)] {
+			step.Check(t, c.Do(resptest.Words(step.Request)))
+		}
+	}
+	if n == 0 {
+		play()
+		return steps[1:]
+	}
+	if err := c.Session.Transaction().Run(true, play); err != nil {
+		t.Errorf("%s: %v", steps[0].Where, err)
+	}
+	return steps[n:]
+}
+
 func TestEveryCommandHasAScenario(t *testing.T) {
 	table := command.NewTable(nil)
 	untested := table.All()

@@ -3,6 +3,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -96,17 +97,22 @@ func splitScriptArguments(args [][]byte) (keys, argv [][]byte, err error) {
 }
 
 func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]byte) error {
-	from := len(w.B)
-	for range keyspace.MaxTries {
+	ks, from := r.Session, len(w.B)
+	prepare := func() *scriptHost {
 		host := &scriptHost{runner: r, readOnly: e.readOnly || sc.ReadOnly, reply: wire.Writer{Failed: w.Failed, Limit: w.Limit}}
-		host.run = sc.Prepare(context.WithoutCancel(r.Session.Context()), host, keys, argv)
-		restart := r.Session.RunScript(&host.Script, host.run, func() { host.run.Do(w, r.ScriptTime) })
-		if !restart {
-			return nil
-		}
-		w.Truncate(from)
+		host.run = sc.Prepare(context.WithoutCancel(ks.Context()), host, keys, argv)
+		return host
 	}
-	return keyspace.ErrBusy
+	host, tx := prepare(), ks.Transaction() // outside the gate
+	return tx.Run(true, func() {
+		if host == nil {
+			w.Truncate(from)
+			host = prepare()
+		}
+		killed := host.Run(ks, host.run, func() { host.run.Do(w, r.ScriptTime) })
+		tx.Refuse(cmp.Or(killed, host.run.Refusal()))
+		host = nil
+	})
 }
 
 // A scriptHost carries out the commands of one run of a script.
@@ -137,6 +143,9 @@ func (h *scriptHost) Call(args [][]byte) []byte {
 		h.runner.Fail(&h.reply, err)
 	} else {
 		h.runner.Run(cmd, &h.reply, args)
+	}
+	if doomed := h.runner.Session.Transaction().Doomed(); doomed != nil {
+		h.run.Cancel(doomed)
 	}
 	return h.reply.B
 }
@@ -213,13 +222,9 @@ func runScript(r *Runner, w *wire.Writer, args [][]byte) error {
 }
 
 func killScript(r *Runner, w *wire.Writer) error {
-	running, killed := r.Session.Keyspace().KillScript(script.ErrKilled)
-	switch {
-	case !running:
-		return wire.Error("NOTBUSY No scripts in execution right now.")
-	case !killed:
-		return wire.Error("UNKILLABLE Sorry the script already executed write commands against the dataset. " +
-			"It ends by itself after " + r.ScriptTime.String() + " at most.")
+	killed, err := keyspace.KillScript(r.Session)
+	if !killed {
+		return cmp.Or[error](err, wire.Error("NOTBUSY No scripts in execution right now."))
 	}
 	w.OK()
 	return nil

@@ -99,7 +99,7 @@ func runWait(r *Runner, w *wire.Writer, args [][]byte) error {
 		return err
 	}
 	ctx := r.Session.Context()
-	if r.Session.InTransaction() { // other clients wait for the end of the transaction
+	if r.Session.Transaction().Active() { // other clients wait for the end of the transaction
 		timeout = -1
 	}
 	if timeout != 0 {

@@ -172,5 +172,5 @@ func (e *expiry) deadline(ks *keyspace.Session, key []byte) (int64, error) {
 	if n <= 0 {
 		return 0, errExpireTime
 	}
-	return deadlineOf(ks.Key(key).Region, n, e.unit, e.absolute)
+	return deadlineOf(ks.RegionOf(key), n, e.unit, e.absolute)
 }

@@ -264,6 +264,9 @@ func runMSetNX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func putAll(ks *keyspace.Session, pairs [][]byte) error {
+	if err := ks.Transaction().CheckWrites(pairs, 2); err != nil {
+		return err
+	}
 	for i := 0; i < len(pairs); i += 2 {
 		if err := ks.Put(pairs[i], pairs[i+1]); err != nil {
 			return err

@@ -148,3 +148,9 @@ func (cmd *Command) Redacted(args [][]byte) [][]byte {
 	}
 	return shown
 }
+
+// ReadsSeveral reports whether a request may read more than one key by name.
+func (cmd *Command) ReadsSeveral(args [][]byte) bool {
+	k := &cmd.Keys
+	return len(args) > 2 && (k.First != k.Last || k.NumKeys != 0 || cmd.Has(Indirect))
+}

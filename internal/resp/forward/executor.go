@@ -169,11 +169,15 @@ func (x *Executor) run() {
 		x.out.Array(len(x.unit.commands))
 	}
 	x.runner.ScriptTime = x.config.ScriptTime
+	written := x.tx.Written()
 	for _, args := range x.unit.commands {
 		if err := x.runCommand(args); err != nil {
 			x.tx.Abort(err)
 			return
 		}
+	}
+	if refusal := x.session.Refusal(); refusal != nil && x.tx.Written() > written {
+		x.tx.Abort(errors.New(strings.TrimPrefix(refusal.Error(), "ERR ")))
 	}
 }
 

@@ -104,6 +104,11 @@ func ordersOnly(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool 
 	return !f.bound
 }
 
+// MayMove reports whether a script that runs on this member could run on the primary instead.
+func MayMove(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
+	return ordersOnly(ks, cmd, args)
+}
+
 // orderPath is the Path to the primary.
 type orderPath struct{ order *order.Order }
 
@@ -213,7 +218,13 @@ func (s *Sender) appendPrimarySettings(b []byte) []byte {
 
 // failOnPrimary answers a unit that has no outcome. Client libraries take a closed connection for what it
 // is after a failover of Redis: the command may have run.
-func (s *Sender) failOnPrimary(err error) {
+func (s *Sender) failOnPrimary(u *unit, err error) {
+	if err == order.ErrBusy {
+		err = keyspace.ErrScriptBusy
+	}
+	if err == keyspace.ErrScriptBusy && u.multi {
+		err = command.Aborted(err)
+	}
 	if errors.Is(err, cache.ErrInDoubt) {
 		s.client.CloseInDoubt(err)
 		return

@@ -22,7 +22,6 @@ import (
 type PrimaryConfig struct {
 	Keyspace    *keyspace.Keyspace
 	Table       *command.Table
-	ScriptTime  time.Duration
 	AnswerLimit func() int // bytes of one reply
 	// Receivers counts the subscribers of this member that a message will reach. A script needs a number
 	// before the origin has published anything.
@@ -60,12 +59,11 @@ var (
 func NewPrimaryExecutor(c PrimaryConfig, id uint64) *PrimaryExecutor {
 	x := &PrimaryExecutor{config: c, session: c.Keyspace.NewSession(context.Background(), id, primaryHost{})}
 	x.runner = command.Runner{
-		Session:    x.session,
-		Table:      c.Table,
-		Host:       primaryHost{x},
-		Scripts:    &command.Scripts{Private: true}, // the origin has replaced the hashes that it knows
-		ScriptTime: c.ScriptTime,
-		Logger:     c.Logger,
+		Session: x.session,
+		Table:   c.Table,
+		Host:    primaryHost{x},
+		Scripts: &command.Scripts{Private: true}, // the origin has replaced the hashes that it knows
+		Logger:  c.Logger,
 	}
 	return x
 }
@@ -107,6 +105,7 @@ func (x *PrimaryExecutor) configure(settings string) (database int64, ok bool) {
 func (x *PrimaryExecutor) handleUnits(in *valuecodec.Reader, database int64) {
 	began := time.Now()
 	var reply []byte
+	x.session.Preempt = 0
 	for {
 		err := x.runUnit(in, database)
 		waiter := x.session.TakeWaiter()
@@ -125,6 +124,7 @@ func (x *PrimaryExecutor) handleUnits(in *valuecodec.Reader, database int64) {
 			return
 		}
 		x.session.ServeWaiters()
+		x.session.Preempt = 1 // a slow script sends the group so far, which must have the answer for these writes
 		if err != nil || in.Rest == "" || len(reply) >= maxBatchBytes || time.Since(began) >= timeSlice {
 			x.request.Answer(reply)
 			return
@@ -176,9 +176,9 @@ func (x *PrimaryExecutor) runUnit(in *valuecodec.Reader, database int64) error {
 	case changed:
 		x.out.NullArray()
 	case u.multi:
-		ks.Atomically(func() { x.runTransaction(requests) })
+		x.runTransaction(requests)
 	case len(requests) == 1:
-		x.runner.Run(requests[0].Command, &x.out, requests[0].Args)
+		x.runCommand(requests[0])
 	default:
 		return errBadUnit
 	}
@@ -188,12 +188,22 @@ func (x *PrimaryExecutor) runUnit(in *valuecodec.Reader, database int64) error {
 	return x.cancellation()
 }
 
-// cancellation returns why a script has ended before its first write.
+func (x *PrimaryExecutor) runCommand(q command.Request) {
+	several := q.Command.Has(command.Atomic) || q.Command.ReadsSeveral(q.Args)
+	if several && !q.Command.Has(command.Script) {
+		x.session.Lock()
+		defer x.session.Unlock()
+	}
+	x.runner.Run(q.Command, &x.out, q.Args)
+}
+
+// cancellation returns why a script has to start again.
 func (x *PrimaryExecutor) cancellation() error {
-	if x.session.TakeMissing() != nil {
+	why := x.session.Transaction().TakeCancellation()
+	if errors.Is(why, cache.ErrLoading) {
 		return errUnloaded
 	}
-	return x.session.TakeCancellation()
+	return why
 }
 
 // admit fails unless all regions of a request are ordered here too, and loaded.
@@ -229,7 +239,11 @@ func (x *PrimaryExecutor) watchedChanged(keys []watchedKey) (bool, error) {
 }
 
 func (x *PrimaryExecutor) runTransaction(requests []command.Request) {
-	if err := x.runner.RunQueued(&x.out, requests, func(command.Request) {}); err != nil {
+	err := x.runner.Exec(&x.out, requests, func() error {
+		x.published = 0
+		return x.runner.RunQueued(&x.out, requests, func(command.Request) {})
+	})
+	if err != nil {
 		x.out.Truncate(0)
 		x.runner.Fail(&x.out, err)
 	}
@@ -251,7 +265,7 @@ func (primaryHost) Interruptible(ctx context.Context) (context.Context, func()) 
 	return ctx, cancel
 }
 
-// AdmitFromScript keeps a script from what only its origin has. It starts again there, if it can.
+// AdmitFromScript keeps a script from what only its origin has. It starts again there.
 func (h primaryHost) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 	ks := h.x.session
 	if h.x.readOnly {
@@ -268,12 +282,8 @@ func (h primaryHost) AdmitFromScript(cmd *command.Command, args [][]byte) error 
 	if h.x.request.Local() {
 		return nil
 	}
-	cancelled := ks.CancelScript(errBound)
-	isShared := func(r *keyspace.Region) bool { return r.Replicated() }
-	if cancelled || !cmd.Regions(nil, ks, args).All(isShared) {
-		return errBound
-	}
-	return nil
+	ks.Transaction().Cancel(errBound)
+	return errBound
 }
 
 // Publish leaves a message to the origin: it must not be seen before the commit.
@@ -290,6 +300,10 @@ func (h primaryHost) Publish(args [][]byte, shard bool) (receivers int, err erro
 	for i, arg := range args {
 		kept[i] = bytes.Clone(arg)
 	}
-	x.outcome.publish = append(x.outcome.publish, kept)
+	publish := func() { x.outcome.publish = append(x.outcome.publish, kept) }
+	postponed := x.session.Transaction().AtCommit(wire.Size(args), publish)
+	if !postponed {
+		publish()
+	}
 	return x.config.Receivers(borrow.String(args[1]), shard), nil
 }

@@ -332,7 +332,7 @@ func (s *Sender) fail(target *Target, u unit, err error) {
 		return
 	}
 	if target == s.router.primary {
-		s.failOnPrimary(err)
+		s.failOnPrimary(&u, err)
 		return
 	}
 	isQueue := target.isQueue.Load()

@@ -151,21 +151,21 @@ func (s *Session) ServeWaiters() {
 	if s.space.waiters.due.Load() {
 		s.Lock()
 		defer s.Unlock()
-		s.space.serveWaitersLocked()
+		s.space.serveWaitersLocked(s.now)
 	}
 }
 
-func (k *Keyspace) serveWaitersLocked() {
+func (k *Keyspace) serveWaitersLocked(now int64) {
 	for {
 		key, queue, ok := k.waiters.next()
 		if !ok {
 			return
 		}
-		k.serveQueueLocked(key, queue)
+		k.serveQueueLocked(now, key, queue)
 	}
 }
 
-func (k *Keyspace) serveQueueLocked(key Key, queue []*Waiter) {
+func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 	absent := false
 	for _, w := range queue {
 		if absent && w.Ready == nil {
@@ -178,7 +178,7 @@ func (k *Keyspace) serveQueueLocked(key Key, queue []*Waiter) {
 		if w.Term != nil && w.Term != k.config.Order.Term() { // it is on its way to the next primary
 			continue
 		}
-		w.session.now = key.Region.Now()
+		w.session.now = now
 		v := w.session.Lookup(key)
 		absent = !v.found
 		if !w.Due(&v.element, v.found) {
@@ -216,7 +216,10 @@ func (w *Waiter) Delegate(deliver func(reply []byte, err error)) (withdraw func(
 func (k *Keyspace) serveWaiters() {
 	k.lock()
 	defer k.unlock()
-	k.serveWaitersLocked()
+	base := k.Database(0).Base
+	now := base.Freeze()
+	defer base.Thaw()
+	k.serveWaitersLocked(now)
 }
 
 // Wait returns when the read has been served, or has been withdrawn because ctx ended. It does not

@@ -24,7 +24,9 @@
 //     A change of many members takes this path too, but is computed outside the gate (large.go).
 //   - A tier (tiers.go). What memory lacks is fetched from disks, remote tiers or peers before the
 //     command starts. A key that has left memory or changed since is read from the tiers again.
-//   - A transaction (tx.go). A command that was forwarded to the leader of an exact region runs in a
+//   - A draft (transaction.go). MULTI and scripts write to a private view, and take the paths above
+//     at their commit.
+//   - A Tx (tx.go). A command that was forwarded to the leader of an exact region runs in a
 //     Tx, by the general path. One that was forwarded to the primary takes the paths above.
 //
 // # The gate
@@ -33,6 +35,9 @@
 // keys. Nothing waits under the gate, except a write to a strict region within EXEC or a script, for
 // its lease at most, that second read of a tier, and a Scan by type that reads a disk. A session keeps
 // the shared gate from one request to the next, until it calls Release or MayWait.
+//
+// A session reads the clock when it takes the gate (clock.go), and nothing expires or is evicted while
+// it holds that exclusively.
 //
 // With ordered regions the gate is that of package order. What is written under one exclusive hold is
 // then a group, which other members apply at once under their own gates.

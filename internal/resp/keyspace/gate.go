@@ -2,7 +2,11 @@
 
 package keyspace
 
-import "time"
+import (
+	"time"
+
+	"lateral/internal/gate"
+)
 
 // A Flusher sends what it has held back.
 type Flusher = interface{ Flush() }
@@ -38,20 +42,60 @@ func (s *Session) MayWait() {
 // Share takes the gate, shared, unless the session holds it.
 func (s *Session) Share() {
 	if !s.shared && !s.grouped {
-		s.share()
+		s.acquire(gate.Shared, false)
 	}
 }
 
-func (s *Session) share() {
-	acquired := s.space.gate.TryRLock()
-	if !acquired {
-		began := time.Now()
-		s.beforeContention()
-		s.space.gate.RLock()
-		s.Waited += time.Since(began)
+// ShareUnlessBusy is Share for the beginning of a command. It fails with ErrScriptBusy.
+func (s *Session) ShareUnlessBusy() error {
+	if s.shared || s.grouped {
+		return nil
 	}
-	s.shared = true
-	s.ReadClock()
+	return s.acquire(gate.Shared, true)
+}
+
+// acquire can fail only with unlessBusy.
+func (s *Session) acquire(access gate.Access, unlessBusy bool) error {
+	if s.grouped {
+		s.freeze()
+		return nil
+	}
+	s.Release()
+	acquired := s.space.gate.Try(access) || awaitGate(s, access, unlessBusy)
+	switch {
+	case !acquired:
+		return ErrScriptBusy
+	case access == gate.Shared:
+		s.shared = true
+		s.ReadClock()
+	default:
+		s.space.beginGroup()
+		s.locked = true
+		s.freeze()
+	}
+	return nil
+}
+
+func awaitGate(s *Session, access gate.Access, unlessBusy bool) (acquired bool) {
+	began := time.Now()
+	defer func() { s.Waited += time.Since(began) }()
+	if s.loop != nil {
+		s.loop.Flush() // peers must not wait for writes that have been answered
+	}
+	for {
+		hold := s.space.gate.Acquire(access)
+		if hold == nil {
+			return true
+		}
+		s.MayWait() // another client of this loop may be about to send SCRIPT KILL
+		if !unlessBusy {
+			hold.Await()
+		}
+		ended := hold.AwaitUnlessBusy()
+		if !ended {
+			return false
+		}
+	}
 }
 
 // Sharing reports whether the session holds the gate, shared.
@@ -65,27 +109,15 @@ func (s *Session) Release() {
 	}
 }
 
-// Lock takes the gate exclusively, until Unlock.
-func (s *Session) Lock() {
-	if s.grouped {
-		s.ReadClock()
-		return
-	}
-	s.Release()
-	acquired := s.space.gate.TryLock()
-	if !acquired {
-		began := time.Now()
-		s.beforeContention()
-		s.space.gate.Lock()
-		s.Waited += time.Since(began)
-	}
-	s.space.beginGroup()
-	s.locked = true
-	s.ReadClock()
-}
+// Lock takes the gate exclusively. Nothing expires or is evicted until Unlock.
+func (s *Session) Lock() { s.acquire(gate.Exclusive, false) }
+
+// LockUnlessBusy is Lock for the beginning of a command. It fails with ErrScriptBusy.
+func (s *Session) LockUnlessBusy() error { return s.acquire(gate.Exclusive, true) }
 
 // Unlock ends Lock.
 func (s *Session) Unlock() {
+	s.thaw()
 	if s.grouped {
 		return
 	}
@@ -93,53 +125,17 @@ func (s *Session) Unlock() {
 	s.space.unlock()
 }
 
-// ReadClock renews Now.
-func (s *Session) ReadClock() { s.now = s.selected.db.Base.Now() }
-
-// beforeContention prepares a loop for a wait at the gate.
-func (s *Session) beforeContention() {
-	if s.loop == nil {
-		return
-	}
-	s.loop.Flush() // peers must not wait for writes that have been answered
-	script := s.space.script.Load()
-	if script == nil || script.session == s {
-		return
-	}
-	select {
-	case <-script.done:
-	case <-script.slow: // another client of this loop may be about to send SCRIPT KILL
-		s.MayWait()
-	}
-}
-
-// Atomically calls f while no other session of the Keyspace touches data. Calls may be nested.
-func (s *Session) Atomically(f func()) {
-	if s.atomic {
-		f()
-		return
-	}
-	s.Lock()
-	s.atomic = true
-	defer func() {
-		s.atomic = false
-		s.Unlock()
-	}()
-	f()
-}
-
-// InTransaction reports whether a transaction or script runs. Its commands must not wait.
-func (s *Session) InTransaction() bool { return s.atomic }
-
-// Probe returns unless commands hang on the gate.
+// Probe returns unless commands hang on the gate. Behind a long script they do not: they are refused.
 func (k *Keyspace) Probe() {
-	k.gate.RLock()
-	defer k.gate.RUnlock()
+	hold := k.gate.Acquire(gate.Shared)
+	if hold == nil {
+		k.gate.RUnlock()
+	}
 }
 
 // Contended reports whether the gate is held exclusively, or a session waits for that. It is for tests.
 func (k *Keyspace) Contended() bool {
-	acquired := k.gate.TryRLock()
+	acquired := k.gate.Try(gate.Shared)
 	if acquired {
 		k.gate.RUnlock()
 	}

@@ -20,21 +20,15 @@ func (s *Session) inPlace() inPlacePath { return inPlacePath{s} }
 
 // memory returns the memory of a region if the session may use it now, and nil otherwise.
 func (s inPlacePath) memory(r *Region) *Memory {
-	if s.script != nil { // it has to see the version of what it reads
+	if s.draft != nil || s.guard != nil { // a transaction reads its own writes, and needs the versions of the rest
 		return nil
 	}
 	if len(s.fetched) > 0 { // a miss in memory may be a hit there
 		return nil
 	}
-	if s.space.forwards && s.mayHaveForeignClock() {
-		return nil
-	}
+
 	return r.memory
 }
-
-// mayHaveForeignClock reports whether now may be the time of a forwarded region, by which no other
-// region's lifetimes may be judged. A transaction may have selected another database since.
-func (s inPlacePath) mayHaveForeignClock() bool { return s.selected.db.Base.Forwarded || s.atomic }
 
 // writableMemory is memory for a write. wrote must follow its success.
 func (s inPlacePath) writableMemory(r *Region) *Memory {
@@ -89,7 +83,7 @@ func (s inPlacePath) view(k Key, kind collection.Kind, f func(*collection.Collec
 }
 
 func (s inPlacePath) put(k Key, value string, attr *cache.Attributes) (done bool) {
-	if attr != nil && s.atomic { // now stands still, and the lifetime would count from the start of the transaction
+	if attr != nil && s.frozen > 0 { // the lifetime would count from its stamp, which may be later than now
 		return false
 	}
 	m := s.writableMemory(k.Region)
@@ -107,7 +101,7 @@ func (s inPlacePath) put(k Key, value string, attr *cache.Attributes) (done bool
 // region's. It takes only the path in place: after false nothing has changed, and the caller uses Update.
 func TrySwap(session *Session, key, expected, value []byte, ms int64) (done bool) {
 	s, k := session.inPlace(), session.Key(key)
-	if ms != 0 && s.atomic { // as in put
+	if ms != 0 && s.frozen > 0 { // as in put
 		return false
 	}
 	m := s.writableMemory(k.Region)

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/gate"
 	"lateral/internal/order"
 )
 
@@ -36,6 +37,8 @@ type Config struct {
 
 	// FetchLimit returns how many bytes one request may read from tiers and peers at present.
 	FetchLimit func() int
+	// TransactionLimit returns how many bytes the writes of one transaction may take at present. nil is any.
+	TransactionLimit func() int
 	// OnEvents is called with the changes of a region, in their order, once WatchEvents has been called.
 	OnEvents func(r *Region, events []cache.Event)
 	Logger   *slog.Logger
@@ -46,7 +49,6 @@ type Config struct {
 type Keyspace struct {
 	config   Config
 	prefixes []Prefix  // longest first
-	forwards bool      // a mapped region is forwarded
 	fallback *Database // stands for every database that is not open; nil except in a TxSession
 	mapSum   uint64    // see MapSum
 	nonce    uint64    // in the Caller of each write, to distinguish it from those of other APIs
@@ -54,8 +56,13 @@ type Keyspace struct {
 	opening sync.Mutex // held to replace open, and to start watching regions
 	open    atomic.Pointer[catalog]
 
-	gate   *sync.RWMutex          // see the package comment
+	gate   *gate.Gate             // see the package comment
 	script atomic.Pointer[Script] // the one that holds the gate, or nil
+
+	draft draft // of the transaction that holds the gate
+
+	busyThreshold atomic.Int64 // a time.Duration
+	stopping      atomic.Bool
 
 	large    largeEdits
 	waiters  waiters
@@ -114,7 +121,6 @@ func New(c Config) (*Keyspace, error) {
 		if err != nil {
 			return nil, fmt.Errorf("database %s: %w", m.from(), err)
 		}
-		k.forwards = k.forwards || r.Forwarded
 		if m.Prefix != "" {
 			k.prefixes = append(k.prefixes, Prefix{m.Prefix, r})
 		} else {
@@ -139,7 +145,8 @@ func newKeyspace(c Config) *Keyspace {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	k := &Keyspace{config: c, nonce: (rand.Uint64() & callerMask) >> nonceShift}
-	k.gate = new(sync.RWMutex)
+	k.gate = new(gate.Gate)
+	k.draft.reset()
 	if c.Order != nil {
 		k.gate, k.events.order = c.Order.Gate(), c.Order
 	}

@@ -54,7 +54,8 @@ func (s *Session) beginLarge(k Key) {
 	s.MayWait()
 	s.space.large.mu.Lock()
 	s.space.large.current.Store(&largeEdit{k, make(chan struct{})})
-	s.Atomically(func() {}) // waits for the edits that began without seeing this one
+	s.Lock() // waits for the edits that began without seeing this one
+	s.Unlock()
 }
 
 func (l *largeEdits) end() {

@@ -160,7 +160,7 @@ func TestLargeEditIsRepeatedAfterAnotherWrite(t *testing.T) {
 		c, other := resptest.NewClient(k), resptest.NewClient(k)
 		fill(c, "SADD s", "m%d")
 		err := removeAllBut(c, 10, func() {
-			other.Session.Atomically(func() { do(other, "SADD s a b c") }) // a transaction does not wait
+			other.Session.Transaction().Run(true, func() { do(other, "SADD s a b c") }) // a transaction does not wait
 		})
 		if size := do(c, "SCARD s"); err != nil || size != "10" {
 			t.Errorf("error %v, %s members", err, size)

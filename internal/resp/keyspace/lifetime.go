@@ -29,6 +29,11 @@ func (v *Value) Deadline() (at int64, expires bool) {
 	return at, e.Attr.MaxLife > 0 || e.Attr.MaxIdle > 0
 }
 
+// TimeLeft returns the ms up to a Deadline. A lifetime that was set after the time of the command is whole.
+func (v *Value) TimeLeft(deadline int64) int64 {
+	return max(deadline-max(v.now, v.element.LifeBegan()), 0)
+}
+
 // HasOwnLifetime reports whether the value was given a lifetime other than the region's default.
 func (v *Value) HasOwnLifetime() bool {
 	attr, defaults := v.element.Attr, v.region.defaults
@@ -40,11 +45,10 @@ func (v *Value) HasOwnLifetime() bool {
 
 // ExpireAt gives a value that was found a lifetime. If the time is over, the key is removed.
 func (v *Value) ExpireAt(at int64) Change {
-	now := v.region.Now()
-	if at <= now {
+	if at <= v.now {
 		return v.Remove()
 	}
-	return Change{action: setLifetime, attr: v.region.expiringIn(at - now), event: Event{classGeneric, "expire"}}
+	return Change{action: setLifetime, attr: v.region.expiringIn(at - v.now), event: Event{classGeneric, "expire"}}
 }
 
 // Persist returns a value that was found to the region's default lifetime.
@@ -74,7 +78,7 @@ func (v *Value) remainingLifetime(in *Region) *cache.Attributes {
 	if !expires || !v.HasOwnLifetime() {
 		return nil
 	}
-	return in.expiringIn(at - v.region.Now())
+	return in.expiringIn(at - v.now)
 }
 
 // expiringIn returns the attributes of an element that expires so many ms after its write. The

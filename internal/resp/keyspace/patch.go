@@ -87,7 +87,7 @@ func (s *Session) Inspect(k Key) Value {
 	if m := s.inPlace().memory(k.Region); m != nil {
 		if head, ok := m.Head(s.now, k.Name); ok {
 			s.Hits++
-			return Value{element: head, region: k.Region, found: true}
+			return Value{element: head, region: k.Region, now: s.now, found: true}
 		}
 	}
 	return s.Lookup(k)

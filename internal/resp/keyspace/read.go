@@ -14,23 +14,37 @@ func (s *Session) Get(key []byte) Value { return s.Lookup(s.Key(key)) }
 
 // Lookup reads a resolved key, from memory, from a tier or from what Fetch has brought.
 func (s *Session) Lookup(k Key) (v Value) {
-	v.region = k.Region
+	v.region, v.now = k.Region, s.NowIn(k.Region)
+	if s.draft != nil {
+		if e, written := s.draft.lookup(k); written {
+			return v.drafted(s, e)
+		}
+	}
 	if k.Region.tiers != nil {
 		return lookupTiered(s, k)
 	}
 	v.element, v.found = k.find(s)
-	if s.script != nil {
-		s.script.noteRead(k, condition{stamp: v.element.Stamp})
-	}
+	s.draft.noteRead(k, condition{stamp: v.element.Stamp})
 	if !v.found && len(s.fetched) > 0 {
 		fetched := s.fetched[k]
 		v.element, v.found = fetched.element, fetched.found
 	}
 	if !v.found || !exists(&v.element) {
 		s.Misses++
-		return Value{region: k.Region}
+		return Value{region: k.Region, now: v.now}
 	}
 	s.Hits++
+	return v
+}
+
+// drafted returns an absent value with the element of a draft, which may be nil.
+func (v Value) drafted(s *Session, e *cache.Element) Value {
+	if e == nil {
+		s.Misses++
+		return v
+	}
+	s.Hits++
+	v.element, v.found = *e, true
 	return v
 }
 

@@ -4,13 +4,13 @@ package keyspace
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"lateral/cache"
 	"lateral/internal/coherence"
-	"lateral/internal/resp/wire"
 )
 
 // A Region is a Store with the state that a Keyspace keeps for it.
@@ -68,6 +68,11 @@ func (r *Region) probe(now int64, name string) (cache.Element, bool) {
 	return r.Get(now, name)
 }
 
+func (k Key) inMemory(now int64) bool {
+	_, found := k.Region.probe(now, k.Name)
+	return found
+}
+
 // find reads a key from memory. For a command that writes, that is no read.
 func (k Key) find(s *Session) (cache.Element, bool) {
 	if s.Writing {
@@ -95,7 +100,7 @@ func (r *Region) CheckExtension(what string) error {
 	if name == "" {
 		return nil
 	}
-	return wire.Error("ERR " + what + " need mesh protocol 8 on every node, and " + name + " runs an earlier release; upgrade it")
+	return errors.New(what + " need mesh protocol 8 on every node, and " + name + " runs an earlier release; upgrade it")
 }
 
 // FieldLifetimes is an argument of CheckExtension.

@@ -30,13 +30,35 @@ func (l lister) visible(r *Region, name string) (key string, ok bool) {
 	return key, ok && l.space.RegionOf(l.selected.db, key) == r
 }
 
+// drafting reports whether a transaction has written what the regions do not have yet.
+func (l lister) drafting() bool { return l.draft != nil && len(l.draft.steps) > 0 }
+
+// names is Store.Scan as the session sees it.
+func (l lister) names(r *Region, from uint64, n int) (names []string, next uint64) {
+	if l.drafting() {
+		return l.draft.scan(l.now, r, from, n)
+	}
+	return r.Scan(from, n)
+}
+
+// Len is Database.Len as the session sees it.
+func (s *Session) Len() (n int) {
+	if s.draft == nil || len(s.draft.steps) == 0 {
+		return s.selected.db.Len()
+	}
+	for _, r := range s.selected.db.Regions {
+		n += s.draft.len(s.now, r)
+	}
+	return n
+}
+
 // Keys calls f with each key of the selected database that this node holds, in memory or on disk.
 func (s *Session) Keys(f func(key string)) {
 	for _, r := range s.selected.db.Regions {
 		var position uint64
 		for more := true; more; more = position != 0 {
 			var names []string
-			names, position = r.Scan(position, math.MaxInt)
+			names, position = lister{s}.names(r, position, math.MaxInt)
 			for _, name := range names {
 				key, ok := lister{s}.visible(r, name)
 				if ok {
@@ -69,7 +91,7 @@ func (l lister) scan(cursor uint64, count int, kind string, match func(key strin
 	for index < len(regions) {
 		r := regions[index]
 		var names []string
-		names, position = r.Scan(position, count-len(keys))
+		names, position = l.names(r, position, count-len(keys))
 		keys = slices.Grow(keys, len(names))
 		for _, name := range names {
 			key, ok := l.visible(r, name)
@@ -94,6 +116,11 @@ func (l lister) scan(cursor uint64, count int, kind string, match func(key strin
 }
 
 func (l lister) hasKind(r *Region, name, kind string) bool {
+	if l.drafting() {
+		if e, written := l.draft.lookup(Key{r, name}); written {
+			return e != nil && collection.KindOf(&e.Value).String() == kind
+		}
+	}
 	e, found := r.Get(l.now, name)
 	if !found && r.asks {
 		e, found = l.readFromDisk(r, name)
@@ -133,7 +160,7 @@ func (s *Session) RandomKey() (key string, found bool) {
 }
 
 func (l lister) randomKeyOf(r *Region) (key string, found bool) {
-	if r.Len() == 0 && !r.mayHaveDisk() {
+	if r.Len() == 0 && !r.mayHaveDisk() && !l.drafting() {
 		return "", false
 	}
 	if m := l.inPlace().memory(r); m != nil {
@@ -156,7 +183,7 @@ func (l lister) firstKeyOf(r *Region) (key string, found bool) {
 	var position uint64
 	for more := true; more; more = position != 0 {
 		var names []string
-		names, position = r.Scan(position, sampleSize)
+		names, position = l.names(r, position, sampleSize)
 		for _, name := range names {
 			if key, ok := l.visible(r, name); ok {
 				return key, true
@@ -172,6 +199,9 @@ func (l lister) sampleKeys(r *Region) (keys []string) {
 		names = append(names, r.Sample(0, sampleSize)...)
 		slices.Sort(names)
 		names = slices.Compact(names)
+	}
+	if l.drafting() {
+		names = l.draft.sample(r, names)
 	}
 	for _, name := range names {
 		if key, ok := l.visible(r, name); ok {

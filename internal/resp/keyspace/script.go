@@ -6,32 +6,30 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"lateral/cache"
+	"lateral/internal/gate"
 	"lateral/internal/resp/wire"
 )
 
-// A Script is one run of a script, as the data sees it.
-//
-// The script holds the gate exclusively, so no other client of this node runs between its
-// commands. Peers may interfere: a write by a peer can arrive after the script has read a key
-// and before it writes it. So the first write of a key is conditional on what the script has
-// read of it, and if it fails the script starts again, as EXEC after WATCH would. That makes
-// "delete the lock if it is mine" one conditional write. A script that has already written
-// something is not repeated; its later writes apply to what is there then.
+// A Script is one run of a script within a Transaction. It may take any time, so this file decides what
+// other clients see meanwhile, and how it is ended.
 type Script struct {
 	session     *Session
 	interpreter Interpreter
 	began       Selection // the session's; the regions of its database were loaded then
-	nested      bool      // in a transaction, which cannot start again
 
-	read    map[Key]condition // of what has been read and not yet written
-	wrote   atomic.Bool       // other sessions read it, to decide whether the script may be killed
-	restart bool
-
-	slow chan struct{} // closed when the script has turned out to be slow
-	done chan struct{} // closed when it has ended
+	state atomic.Int32 // other goroutines kill it
+	hold  *gate.Hold   // nil until it is slow
 }
+
+// The states of a Script.
+const (
+	scriptRuns = iota
+	scriptKilled
+	scriptEnded
+)
 
 // An Interpreter runs a script.
 type Interpreter interface {
@@ -39,148 +37,155 @@ type Interpreter interface {
 	Cancel(why error)
 }
 
-var errRestart = errors.New("a key was written by a peer while the script ran")
+// Replies with the words of Redis, since many programs compare the whole text.
+const (
+	ErrLoading    = wire.Error("LOADING Redis is loading the dataset in memory")
+	ErrScriptBusy = wire.Error("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")
+	errKilled     = wire.Error("ERR Script killed by user with SCRIPT KILL...")
+)
 
-// RunScript calls run atomically, with sc as the state of its reads and writes. It reports whether
-// the script has to start again; it has written nothing then. A SELECT lasts until run returns.
-func (s *Session) RunScript(sc *Script, interpreter Interpreter, run func()) (restart bool) {
-	*sc = Script{
-		session:     s,
-		interpreter: interpreter,
-		began:       s.selected,
-		nested:      s.atomic,
-		read:        map[Key]condition{},
-		slow:        make(chan struct{}),
-		done:        make(chan struct{}),
+// ErrPreempted cancels a script that has run for Session.Preempt.
+var ErrPreempted = errors.New("the script is slow, and starts again where it holds up less")
+
+var errStopping = errors.New("the script was ended because the node stops")
+
+// Run calls run as a part of the session's transaction. It returns an error if the script was killed.
+// A SELECT lasts until then.
+func (sc *Script) Run(s *Session, interpreter Interpreter, run func()) error {
+	*sc = Script{session: s, interpreter: interpreter, began: s.selected}
+	s.script = sc
+	s.space.script.Store(sc)
+	defer sc.end()
+	run()
+	unharmed := sc.state.CompareAndSwap(scriptRuns, scriptEnded)
+	if !unharmed {
+		return errKilled
 	}
-	s.Atomically(func() {
-		s.script = sc
-		s.space.script.Store(sc)
-		defer sc.end()
-		run()
-	})
-	return sc.restart
+	return nil
 }
 
 func (sc *Script) end() {
-	s := sc.session
-	s.space.script.Store(nil)
-	close(sc.done)
+	s, k := sc.session, sc.session.space
+	k.script.Store(nil)
 	s.script = nil
 	s.selected = sc.began
+	if sc.hold != nil {
+		k.shorten()
+	}
 }
 
 // InScript reports whether a script runs the current command.
 func (s *Session) InScript() bool { return s.script != nil }
 
-// Slow is called once if the script is slow. Other goroutines then take over the event loop of its
-// session and those that wait for the gate, so that SCRIPT KILL can be read.
-func (sc *Script) Slow() {
-	close(sc.slow)
-	sc.session.MayWait()
+// stopPatience is for how long a script may run while the node stops.
+const stopPatience = 5 * time.Second
+
+// Poll is called every few milliseconds once the script is slow. It returns the heap that its writes hold.
+func (sc *Script) Poll(took time.Duration) (held int) {
+	s, k := sc.session, sc.session.space
+	if s.draft == nil { // an exact region has a time limit
+		return 0
+	}
+	if s.Preempt > 0 && took >= s.Preempt {
+		s.Transaction().Cancel(ErrPreempted)
+		return s.draft.bytes
+	}
+	if sc.hold == nil {
+		s.MayWait() // another client of the event loop may be about to send SCRIPT KILL
+		sc.hold = k.prolong(sc.kill)
+	}
+	if threshold := k.BusyThreshold(); threshold > 0 && took >= threshold && !sc.hold.Busy() {
+		k.config.Logger.Warn("a script has passed busy-reply-threshold; other clients get BUSY until it ends, or SCRIPT KILL ends it",
+			"client", s.Client(), "threshold", threshold)
+		sc.hold.SetBusy()
+		k.holdChanged()
+	}
+	if k.stopping.Load() && took >= stopPatience {
+		sc.interpreter.Cancel(errStopping)
+	}
+	if err := s.Transaction().checkRoom(); err != nil { // peers may fill memory, and nothing is evicted
+		sc.interpreter.Cancel(err)
+	}
+	return s.draft.bytes
 }
 
-// noteRead keeps the name: a script's arguments are its own copies.
-func (sc *Script) noteRead(k Key, seen condition) {
-	if _, known := sc.read[k]; !known {
-		sc.read[k] = seen
-	}
+func (sc *Script) kill() (killed bool) {
+	sc.state.CompareAndSwap(scriptRuns, scriptKilled)
+	sc.interpreter.Cancel(errKilled)
+	return sc.state.Load() == scriptKilled
 }
-
-// write carries out a write of the script, conditional on what the script has read of the key.
-func (sc *Script) write(k Key, cmd cache.Command) (cache.Reply, error) {
-	if sc.session.cancellation != nil || sc.session.missing != nil { // pcall may have caught that, and it will start again
-		return cache.Reply{}, errRestart
-	}
-	callerRepeats := cmd.Seen != nil // it is Session.update
-	seen, wasRead := sc.read[k]
-	if wasRead {
-		seen.imposeOn(&cmd)
-	}
-	reply, err := k.Region.Do(sc.session.ctx, cmd)
-	if err != nil {
-		return reply, err
-	}
-	if !reply.Conflict {
-		delete(sc.read, k)
-		sc.wrote.Store(true)
-		return reply, nil
-	}
-	if !wasRead {
-		return reply, nil
-	}
-	if !sc.wrote.Load() {
-		sc.restart = true
-		sc.interpreter.Cancel(errRestart)
-		return reply, errRestart
-	}
-	delete(sc.read, k)
-	if callerRepeats {
-		return reply, nil
-	}
-	cmd.Seen = nil
-	return k.Region.Do(sc.session.ctx, cmd)
-}
-
-// ErrLoading has the words of Redis, since many programs compare the whole text. The reason is in
-// the log and in INFO.
-const ErrLoading = wire.Error("LOADING Redis is loading the dataset in memory")
 
 // LeftDatabase reports whether the script has selected another database than the one it began in.
 func (sc *Script) LeftDatabase() bool { return sc.session.selected.db != sc.began.db }
 
 // RequireLoaded fails if a command of the script needs a region of another database that is not
-// loaded. A script cannot wait, as it holds the gate. If it can start again it is cancelled, and
-// CancelScript ends the running script if it can start again, and reports whether it has.
-// TakeCancellation then returns why.
-func (s *Session) CancelScript(why error) (cancelled bool) {
-	sc := s.script
-	if sc.nested || sc.wrote.Load() {
-		return false
-	}
-	s.cancellation = why
-	sc.interpreter.Cancel(why)
-	return true
-}
-
-// TakeCancellation returns why CancelScript has ended the last script, or nil.
-func (s *Session) TakeCancellation() error {
-	why := s.cancellation
-	s.cancellation = nil
-	return why
-}
-
-// TakeMissing returns the region.
+// loaded. A script cannot wait, as it holds the gate, so it is cancelled with an Unloaded.
 func (sc *Script) RequireLoaded(needed Regions) error {
 	for _, r := range needed {
-		if slices.Contains(sc.began.db.Regions, r) || !r.unloaded() {
-			continue
+		if !slices.Contains(sc.began.db.Regions, r) && r.unloaded() {
+			sc.session.Transaction().Cancel(Unloaded{r})
+			return ErrLoading
 		}
-		if !sc.nested && !sc.wrote.Load() {
-			sc.session.missing = r
-			sc.interpreter.Cancel(cache.ErrLoading)
-		}
-		return ErrLoading
 	}
 	return nil
 }
 
-// TakeMissing returns the region for which the last script was cancelled, or nil.
-func (s *Session) TakeMissing() *Region {
-	r := s.missing
-	s.missing = nil
-	return r
+// An Unloaded cancels a script that has to wait for a region.
+type Unloaded struct{ Region *Region }
+
+func (Unloaded) Error() string { return cache.ErrLoading.Error() }
+func (Unloaded) Unwrap() error { return cache.ErrLoading }
+
+// Cancel refuses the running script. If its transaction can start again it ends, and TakeCancellation returns why.
+func (t Transaction) Cancel(why error) {
+	t.Refuse(why)
+	if t.s.repeatable {
+		t.s.cancellation = why
+		t.s.script.interpreter.Cancel(why)
+	}
 }
 
-// KillScript cancels the running script, unless it has written something.
-func (k *Keyspace) KillScript(why error) (running, killed bool) {
-	sc := k.script.Load()
-	if sc == nil {
-		return false, false
-	}
-	if sc.wrote.Load() {
-		return true, false
-	}
-	sc.interpreter.Cancel(why)
-	return true, true
+// Cancelled reports whether TakeCancellation has a reason to return.
+func (t Transaction) Cancelled() bool { return t.s.cancellation != nil }
+
+// TakeCancellation returns why the last transaction has to start again, or nil. It has had no effect then.
+func (t Transaction) TakeCancellation() error {
+	why := t.s.cancellation
+	t.s.cancellation = nil
+	return why
 }
+
+// KillScript ends the script that runs on this node, or else a slow one on another member, and reports
+// whether it has. Nothing that the script has written remains.
+func KillScript(s *Session) (killed bool, err error) {
+	k := s.space
+	if sc := k.script.Load(); sc != nil {
+		hold := k.gate.Hold()
+		killed = sc.kill()
+		if killed && hold != nil { // so that the next command is not refused
+			s.MayWait()
+			hold.Await()
+		}
+		return killed, nil
+	}
+	if k.config.Order == nil || s.atomic {
+		return false, nil
+	}
+	s.MayWait()
+	s.Turn.Leave()
+	return k.config.Order.KillScript(s.ctx)
+}
+
+// Busy reports whether a script has passed the threshold, on this node or on the primary.
+func (k *Keyspace) Busy() bool {
+	return k.gate.Hold().Busy() || (k.config.Order != nil && k.config.Order.PrimaryBusy())
+}
+
+// BusyThreshold returns after how long a script makes the Keyspace busy; 0 is never.
+func (k *Keyspace) BusyThreshold() time.Duration { return time.Duration(k.busyThreshold.Load()) }
+
+// SetBusyThreshold changes that.
+func (k *Keyspace) SetBusyThreshold(d time.Duration) { k.busyThreshold.Store(int64(d)) }
+
+// StopScripts keeps an endless script from holding up the stop of the node.
+func (k *Keyspace) StopScripts() { k.stopping.Store(true) }

@@ -28,6 +28,8 @@ type Session struct {
 	Turn   Turn
 	// Origin is the Caller of the session on another member whose commands this one runs, or 0.
 	Origin uint64
+	// Preempt is after how long a script is cancelled with ErrPreempted; 0 is never.
+	Preempt time.Duration
 
 	space    *Keyspace
 	ctx      context.Context
@@ -41,13 +43,18 @@ type Session struct {
 	locked  bool      // it holds the gate exclusively
 	grouped bool      // its caller holds the gate exclusively; see InGroup
 	atomic  bool      // a transaction or script runs, and no other session of the Keyspace touches data
-	now     int64     // ms; read when the gate is taken, so that a pipeline reads the clock once
+	now     int64     // ms of the node's clock; read when the gate is taken, so that a pipeline reads the clock once
+	frozen  int       // the depth of calls of Lock; now stands still meanwhile
 	loaded  *Database // a database with all regions loaded; reset for each batch and each wait
 
 	// Of the current request.
+	draft        *draft          // of the transaction that runs; nil in a Tx, and during the commit
+	repeatable   bool            // that transaction can start again
+	refusal      error           // see Transaction.Refuse
+	committing   bool            // the writes are those of a draft
+	guard        *condition      // of the next write, which fails with errRestart
 	script       *Script         // that is running
-	missing      *Region         // for which a script was cancelled before its first write
-	cancellation error           // why else a script was cancelled before its first write
+	cancellation error           // see Transaction.Cancel
 	series       series          // see RunSeries
 	prepared     preparedCopy    // see PrepareCopy
 	waiter       *Waiter         // registered by Block, and not yet taken
@@ -81,9 +88,6 @@ func (s *Session) Context() context.Context { return s.ctx }
 
 // Client returns the address of the client.
 func (s *Session) Client() string { return s.client.String() }
-
-// Now returns the time of the current command, in ms since 1970.
-func (s *Session) Now() int64 { return s.now }
 
 // A Selection is the outcome of a client's last SELECT.
 type Selection struct {

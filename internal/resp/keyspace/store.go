@@ -49,6 +49,11 @@ type Store interface {
 	// Put stores a value under a key; whole is the key followed by the value. It does not wait
 	// for acknowledgements. caller is reported to watchers; more is as in cache.Command.
 	Put(ctx context.Context, whole string, keyLen int, attr *cache.Attributes, caller uint64, more bool) error
+	// Check returns the error with which Do would refuse a write.
+	Check(c cache.Command) error
+	// Freeze returns the time of the node, and suspends expiry and eviction in all its regions until Thaw.
+	Freeze() (now int64)
+	Thaw()
 	// CheckMemory makes room for a write that needs memory, or fails with cache.ErrMemory. Do and Put
 	// do not check that.
 	CheckMemory() error

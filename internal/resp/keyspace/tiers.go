@@ -39,8 +39,8 @@ type reading struct {
 	err        error  // a tier did not answer: reads take that for a miss, and writes that depend on the key fail
 }
 
-func (r reading) value(in *Region) Value {
-	v := Value{region: in, generation: r.generation, err: r.err}
+func (r reading) value(in *Region, now int64) Value {
+	v := Value{region: in, now: now, generation: r.generation, err: r.err}
 	if r.found && exists(&r.element) {
 		v.element, v.found = r.element, true
 	}
@@ -105,10 +105,8 @@ func search(ctx context.Context, k Key, origin cache.Origin) (r reading) {
 // lookupTiered is Lookup in a region with tiers.
 func lookupTiered(s *Session, k Key) Value {
 	r := readTiered(s, k)
-	if s.script != nil {
-		s.script.noteRead(k, condition{r.element.Stamp, r.generation})
-	}
-	v := r.value(k.Region)
+	s.draft.noteRead(k, condition{r.element.Stamp, r.generation})
+	v := r.value(k.Region, s.now)
 	if v.found {
 		s.Hits++
 	} else {

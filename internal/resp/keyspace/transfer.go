@@ -19,7 +19,7 @@ func (k *Keyspace) Still(f func()) {
 
 // ValueOf returns a live element of the region as a read at a time would.
 func (r *Region) ValueOf(e *cache.Element, now int64) Value {
-	v := Value{element: *e, region: r}
+	v := Value{element: *e, region: r, now: now}
 	v.found = exists(e) && collection.DropExpired(&v.element, now)
 	return v
 }

@@ -5,6 +5,7 @@ package keyspace
 import (
 	"errors"
 
+	"lateral/internal/gate"
 	"lateral/internal/order"
 )
 
@@ -107,6 +108,34 @@ func (k *Keyspace) unlock() {
 		k.config.Atomic(false)
 	}
 	k.gate.Unlock()
+}
+
+// prolong makes the exclusive lock a gate.Hold. The holder writes to no region until shorten, so the group so far
+// goes to other members and to the disk.
+func (k *Keyspace) prolong(kill func() bool) *gate.Hold {
+	if k.config.Order != nil {
+		k.config.Order.Suspend()
+	} else if k.config.Atomic != nil {
+		k.config.Atomic(false)
+	}
+	defer k.holdChanged()
+	return k.gate.Prolong(kill)
+}
+
+func (k *Keyspace) shorten() {
+	k.gate.Shorten()
+	k.holdChanged()
+	if k.config.Order != nil {
+		k.config.Order.Resume()
+	} else {
+		k.beginGroup()
+	}
+}
+
+func (k *Keyspace) holdChanged() {
+	if k.config.Order != nil {
+		k.config.Order.HoldChanged()
+	}
 }
 
 // InGroup calls f, for a session that runs forwarded commands. The caller is an order.Handler, so the

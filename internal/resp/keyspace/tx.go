@@ -81,9 +81,12 @@ func (t *TxSession) Begin(tx Tx, multi bool) {
 	t.tx = tx
 	t.now = tx.Now()
 	t.atomic = multi
-	t.waiter = nil
+	t.waiter, t.refusal = nil, nil
 	t.Hits, t.Misses = 0, 0
 }
+
+// Refusal returns the first that Transaction.Refuse has recorded since Begin, or nil.
+func (t *TxSession) Refusal() error { return t.refusal }
 
 // End releases the Tx.
 func (t *TxSession) End() { t.tx = nil }
@@ -126,6 +129,8 @@ func (s txStore) tx() Tx {
 }
 
 func (s txStore) Now() int64                                    { return s.session.tx.Now() }
+func (s txStore) Freeze() int64                                 { return s.Now() }
+func (s txStore) Thaw()                                         {}
 func (s txStore) Ahead() int64                                  { return s.session.tx.Ahead() }
 func (s txStore) Loaded(int64) bool                             { return true }
 func (s txStore) Len() int                                      { return s.tx().Len() }

@@ -20,6 +20,7 @@ const ErrWrongType = wire.Error("WRONGTYPE Operation against a key holding the w
 type Value struct {
 	element cache.Element // meaningless unless found
 	region  *Region
+	now     int64 // when it was read, on the clock of the region
 	found   bool
 
 	// These are set only in a region with tiers; see reading.
@@ -117,11 +118,10 @@ func (v *Value) Replace(next cache.Value) Change { return Change{action: put, va
 
 // ReplaceUntil stores a value that expires at a time. If that is over, the key is removed.
 func (v *Value) ReplaceUntil(next cache.Value, at int64) Change {
-	now := v.region.Now()
-	if at <= now {
+	if at <= v.now {
 		return v.Remove()
 	}
-	return Change{action: put, value: next, attr: v.region.expiringIn(at - now), event: setAndExpire}
+	return Change{action: put, value: next, attr: v.region.expiringIn(at - v.now), event: setAndExpire}
 }
 
 // Overwrite stores a value and keeps the lifetime.

@@ -14,11 +14,15 @@ import (
 
 // do carries out a write on the general path. k must own its name.
 func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
+	if s.draft != nil {
+		return cache.Reply{}, s.Transaction().write(k, &cmd, &cache.Element{})
+	}
 	if !s.Turn.mayWrite(k.Region) {
 		return cache.Reply{}, errNoTurn
 	}
 	s.NoteWrite(k.Region)
-	cmd.Key = k.Name
+	cmd.Key, cmd.Now = k.Name, s.now
+	cmd.Checked = s.committing
 	cmd.Caller |= s.caller
 	cmd.More = s.deferFlush(k.Region)
 	if s.Turn.needsNote(k.Region) {
@@ -30,10 +34,15 @@ func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
 	if len(s.fetched) > 0 {
 		s.forgetFetched(k, cmd.Op)
 	}
-	if s.script != nil {
-		return s.script.write(k, cmd)
+	if s.guard == nil {
+		return k.Region.Do(s.ctx, cmd)
 	}
-	return k.Region.Do(s.ctx, cmd)
+	s.guard.imposeOn(&cmd)
+	reply, err := k.Region.Do(s.ctx, cmd)
+	if reply.Conflict {
+		return reply, errRestart
+	}
+	return reply, err
 }
 
 // forgetFetched keeps later commands of a transaction from finding what a write has replaced.
@@ -65,7 +74,7 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 	if attr != nil {
 		event = s.space.events.bits(setAndExpire)
 	}
-	if s.script != nil || !s.Turn.writesPlainly(k.Region) { // the writes of a script are conditional, which Store.Put cannot be
+	if s.draft != nil || (attr != nil && s.frozen > 0) || !s.Turn.writesPlainly(k.Region) { // Store.Put has its own time
 		_, err := s.do(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: string(value)}, Attr: attr, Caller: event})
 		return err
 	}
@@ -117,11 +126,15 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 		if old.err != nil {
 			return old.err
 		}
+		old.now = s.now // it moves while a large edit or a retry waits for the gate
 		change, err := decide(old)
 		if err != nil || change.action == keep {
 			return err
 		}
 		cmd := s.commandFor(&change, &old.element, inMemory && old.generation == 0)
+		if s.draft != nil {
+			return s.Transaction().write(k, &cmd, &old.element)
+		}
 		seen := condition{generation: old.generation}
 		if inMemory {
 			seen.stamp = old.element.Stamp
@@ -132,7 +145,7 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 			return err
 		}
 		if !reply.Found && k.Region.tiers != nil { // it may have left memory
-			old = readTiered(s, k).value(k.Region)
+			old = readTiered(s, k).value(k.Region, s.now)
 			inMemory = old.found
 			continue
 		}
@@ -202,8 +215,10 @@ func (s *Session) UpdateInt(key []byte, next func(old string, found bool) (int64
 func (s *Session) Delete(key []byte) (found bool, err error) {
 	k := s.Key(key).Clone()
 	elsewhere := s.fetched[k].found
-	if k.Region.tiers != nil {
-		elsewhere = readTiered(s, k).value(k.Region).found
+	if s.draft != nil {
+		elsewhere = s.Lookup(k).found
+	} else if k.Region.tiers != nil {
+		elsewhere = readTiered(s, k).value(k.Region, s.now).found
 	}
 	reply, err := s.do(k, cache.Command{Op: cache.Remove})
 	return reply.Found || elsewhere, err

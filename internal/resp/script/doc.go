@@ -32,11 +32,11 @@
 //
 // # Limits
 //
-// A script comes from a client, so its time and memory are limited. Compiling cannot be
+// A script comes from a client, so its memory is limited, and it can be ended. Compiling cannot be
 // interrupted, and its cost is counted beforehand (budget.go, constants.go). A run has a meter
 // (meter.go):
 //
-//   - Every 16 instructions the clock is read. A run ends when its time is over, when
+//   - Every 16 instructions the clock is read. A run ends when a time that it was given is over, when
 //     it is cancelled, or when the heap and the stacks of the process have grown by 128 MiB,
 //     or by a sixteenth of the runtime's soft memory limit.
 //   - A string has at most MaxString bytes. Concatenation and the functions that make long

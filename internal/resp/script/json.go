@@ -3,7 +3,6 @@
 package script
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -30,7 +29,7 @@ var jsonFuncs = map[string]lua.LGFunction{
 	"encode": func(l *lua.LState) int {
 		var b strings.Builder
 		if err := encode(l, &b, checkAny(l, 1), 0); err != nil {
-			l.RaiseError("%v", err)
+			raiseError(l, err)
 		}
 		l.Push(lua.LString(b.String()))
 		return 1
@@ -63,7 +62,7 @@ func sequence(t *lua.LTable) (most, n int, ok bool) {
 func encode(l *lua.LState, b *strings.Builder, v lua.LValue, depth int) error {
 	step(l)
 	if b.Len() > MaxString {
-		return errors.New("resulting string too large")
+		return errTooLarge
 	}
 	switch v := v.(type) {
 	case lua.LBool:

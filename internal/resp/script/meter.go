@@ -19,9 +19,11 @@ func (f failure) Error() string { return string(f) }
 
 // Reasons why a script was ended.
 var (
-	ErrKilled error = failure("Script killed by user with SCRIPT KILL.")
-	ErrTime         = errors.New("it ran for too long")
-	ErrMemory       = errors.New("not enough memory")
+	ErrTime   = errors.New("it ran for too long")
+	ErrMemory = errors.New("not enough memory")
+
+	errTooLarge = errors.New("resulting string too large")
+	errResult   = errors.New("the script returned too much, or a table within itself")
 )
 
 const (
@@ -51,8 +53,9 @@ type meter struct {
 
 	wanted atomic.Pointer[error] // why Cancel was called
 	begun  time.Time
-	most   time.Duration
-	slow   func() // called once when the run turns out to be slow
+	most   time.Duration                       // 0: no limit
+	poll   func(took time.Duration) (held int) // see Host
+	held   uint64                              // its last result
 	steps  int
 	bytes  int // made since the last check
 	total  int // bytes of arguments, replies and strings made
@@ -72,8 +75,8 @@ func (m *meter) count(args [][]byte) {
 // by the time that it had to make tables.
 func (m *meter) wasLight() bool { return m.total < lightBytes && time.Since(m.begun) < slowAfter }
 
-func (m *meter) start(most time.Duration, slow func()) {
-	m.begun, m.most, m.slow = time.Now(), most, slow
+func (m *meter) start(most time.Duration, poll func(time.Duration) int) {
+	m.begun, m.most, m.poll = time.Now(), most, poll
 	m.heapDue = heapEvery
 	m.heap() // the heap is measured from here on
 }
@@ -107,18 +110,18 @@ func (m *meter) look() {
 		return
 	}
 	took := time.Since(m.begun) // reads one clock, where time.Now reads two
-	if took > m.most {
+	if m.most > 0 && took > m.most {
 		m.end(ErrTime)
 		return
 	}
-	if m.slow != nil && took > slowAfter {
-		m.slow()
-		m.slow = nil
+	if took < m.heapDue {
+		return
 	}
-	if took >= m.heapDue {
-		m.heapDue = took + heapEvery
-		m.heap()
+	m.heapDue = took + heapEvery
+	if took >= slowAfter {
+		m.held = uint64(m.poll(took))
 	}
+	m.heap()
 }
 
 // heap ends the run when the heap has grown beyond what a collection would leave. Other
@@ -133,7 +136,8 @@ func (m *meter) heap() {
 		m.allowance = min(maxMemory, heap[3].Value.Uint64()/memoryShare)
 		m.heapMost = max(used, heap[1].Value.Uint64()) + stack + m.allowance
 	}
-	if used+stack > m.heapMost {
+	const heldFactor = 4 // the host's figure is an estimate, and garbage grows with the heap
+	if used+stack > m.heapMost+heldFactor*m.held {
 		m.end(ErrMemory)
 	}
 }
@@ -149,10 +153,18 @@ func step(l *lua.LState) {
 	}
 }
 
+// raiseError raises an error, and records it if it is that of a limit.
+func raiseError(l *lua.LState, err error) {
+	if m, ok := l.Context().(*meter); ok && err == errTooLarge {
+		m.run.refusal = err
+	}
+	l.RaiseError("%v", err)
+}
+
 // made is called by functions that have made a string or array, or are about to, of n bytes.
 func made(l *lua.LState, n int) {
 	if n > MaxString || n < 0 {
-		l.RaiseError("resulting string too large")
+		raiseError(l, errTooLarge)
 	}
 	if m, ok := l.Context().(*meter); ok {
 		if m.allowance < maxMemory && m.allowance > 0 && uint64(n) > m.allowance {

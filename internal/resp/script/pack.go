@@ -4,7 +4,6 @@ package script
 
 import (
 	"encoding/binary"
-	"errors"
 	"math"
 	"strconv"
 
@@ -18,7 +17,7 @@ var packFuncs = map[string]lua.LGFunction{
 		for i := range l.GetTop() {
 			var err error
 			if b, err = pack(l, b, l.Get(i+1), 0); err != nil {
-				l.RaiseError("%v", err)
+				raiseError(l, err)
 			}
 		}
 		l.Push(lua.LString(b))
@@ -80,7 +79,7 @@ func head(b []byte, fix byte, most int, wide [3]byte, n int) []byte {
 func pack(l *lua.LState, b []byte, v lua.LValue, depth int) (_ []byte, err error) {
 	step(l)
 	if len(b) > MaxString {
-		return nil, errors.New("resulting string too large")
+		return nil, errTooLarge
 	}
 	switch v := v.(type) {
 	case lua.LBool:
@@ -327,7 +326,7 @@ func fields(l *lua.LState, format string, do func(f field)) {
 				f.size = given
 			}
 			if f.size > MaxString {
-				l.RaiseError("resulting string too large")
+				raiseError(l, errTooLarge)
 			}
 		default:
 			l.RaiseError("invalid format option '%c'", f.kind)

@@ -9,6 +9,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"time"
 
@@ -55,8 +56,9 @@ type Host interface {
 	// until the next call.
 	Call(args [][]byte) []byte
 	Log(level int, text string)
-	// Slow is called once if the script turns out to be slow.
-	Slow()
+	// Poll is called every few milliseconds once the script is slow. It returns how many bytes the host holds for
+	// the script, which have a limit of their own.
+	Poll(took time.Duration) (held int)
 }
 
 // A Run is one execution of a script. Prepare does all that can be done in advance, so that
@@ -67,6 +69,8 @@ type Run struct {
 	meter  meter
 	three  bool // see RESP3
 	random generator
+
+	refusal error // a limit that has raised an error, which the script may have caught
 
 	states    []*lua.LState // by depth of protected calls; nil after Do
 	depth     int           // protected calls in progress
@@ -86,19 +90,19 @@ func (s *Script) Prepare(ctx context.Context, host Host, keys, argv [][]byte) *R
 // runOf returns the run that uses a state.
 func runOf(l *lua.LState) *Run { return l.Context().(*meter).run }
 
-// Cancel ends the script soon, with an error of this package. It may be called concurrently.
+// Cancel ends the script soon. It may be called concurrently.
 func (r *Run) Cancel(why error) { r.meter.wanted.Store(&why) }
 
-// Do runs the script for most time at most, and writes what it returns. It is called once.
+// Do runs the script for most time at most, or with 0 to its end, and writes what it returns. It is called once.
 func (r *Run) Do(w *wire.Writer, most time.Duration) {
-	r.meter.start(most, r.host.Slow)
+	r.meter.start(most, r.host.Poll)
 	l := r.state(0)
 	l.Push(baseFrame)
 	l.Push(l.NewFunctionFromProto(r.s.proto))
 	thrown := protect(l)
 	switch {
 	case r.meter.why != nil:
-		w.Error(fmt.Sprintf("ERR Error running script (call to f_%s): %v", r.s.Sum, r.meter.why))
+		w.Error(fmt.Sprintf("ERR Error running script (call to f_%s): %v", r.s.Sum, strings.TrimPrefix(r.meter.why.Error(), "ERR ")))
 	case thrown != nil:
 		w.Error(r.failed(thrown))
 	default:
@@ -107,11 +111,15 @@ func (r *Run) Do(w *wire.Writer, most time.Duration) {
 		written := r.write(w, l.Get(1), 0, &left)
 		if !written {
 			w.B = w.B[:from]
-			w.Error("ERR the script returned too much, or a table within itself")
+			r.refusal = errResult
+			w.Error("ERR " + errResult.Error())
 		}
 	}
 	r.release()
 }
+
+// Refusal returns what has ended the run or failed a part of it, and would not have in Redis; or nil.
+func (r *Run) Refusal() error { return cmp.Or(r.meter.why, r.refusal) }
 
 // failed returns the reply for a script that ended with an error.
 func (r *Run) failed(thrown lua.LValue) string {

@@ -16,7 +16,7 @@ type host string
 
 func (h host) Call([][]byte) []byte { return []byte(h) }
 func (host) Log(int, string)        {}
-func (host) Slow()                  {}
+func (host) Poll(time.Duration) int { return 0 }
 
 func run(t testing.TB, text string, h host, argv ...string) string {
 	s, err := Compile([]byte(text))

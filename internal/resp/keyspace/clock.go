@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+// A command, transaction or script has one time, by which it reads, writes and counts lifetimes.
+
+// Now is NowIn for the region of the selected database.
+func (s *Session) Now() int64 { return s.NowIn(s.selected.db.Base) }
+
+// NowIn returns the time of the current command on the clock of a region, in ms since 1970.
+func (s *Session) NowIn(r *Region) int64 {
+	if r.Forwarded {
+		return r.Now()
+	}
+	return s.now
+}
+
+// ReadClock renews Now, unless the session holds the gate exclusively.
+func (s *Session) ReadClock() {
+	if s.frozen > 0 {
+		return
+	}
+	base := s.selected.db.Base
+	s.now = base.Now()
+	if base.Forwarded {
+		s.now -= base.Ahead()
+	}
+}
+
+func (s *Session) freeze() {
+	if s.frozen == 0 {
+		s.now = s.selected.db.Base.Freeze()
+	}
+	s.frozen++
+}
+
+func (s *Session) thaw() {
+	s.frozen--
+	if s.frozen == 0 {
+		s.selected.db.Base.Thaw()
+	}
+}
+
+// Overtaken reports whether a key of the selected database may have been removed by a later time than Now.
+// A read of several keys under the shared gate may then have seen two instants.
+func (s *Session) Overtaken() bool {
+	for _, r := range s.selected.db.Regions {
+		if r.memory != nil && r.memory.ExpiredAfter(s.now) {
+			return true
+		}
+	}
+	return false
+}
+
+// A RegionAt is a region at the time of a command.
+type RegionAt struct {
+	*Region
+	now int64
+}
+
+// Now returns that time.
+func (r RegionAt) Now() int64 { return r.now }
+
+// RegionOf returns the region of a key of the selected database.
+func (s *Session) RegionOf(key []byte) RegionAt {
+	r := s.Key(key).Region
+	return RegionAt{r, s.NowIn(r)}
+}
