@@ -245,7 +245,7 @@ func (l *Log) allowFor(size int) {
 	if l.grouping {
 		l.group += size
 	}
-	l.excess = max(l.excess-size, l.group-l.limit/2, 0)
+	l.excess = max(l.excess-size, l.group-l.piece, 0)
 }
 
 // release accounts for a chunk that is dropped.

@@ -10,11 +10,31 @@ type Changes struct {
 	counted uint32
 	kind    Kind
 	depends cache.Dependency
+	large   bool // the first edit exceeds mostBytes
 }
+
+// The bounds of Extend: of all changes, and of each edit.
+const (
+	mostChanges = 64
+	mostBytes   = 1 << 10
+)
 
 // Changes returns those of an edit that is not in place.
 func (e *Edit) Changes() Changes {
-	return Changes{append([]change(nil), e.changes...), e.counted, e.Kind(), e.depends}
+	return Changes{append([]change(nil), e.changes...), e.counted, e.Kind(), e.depends, e.Size() > mostBytes}
+}
+
+// Extend adds the changes of the next edit while they are few and small, and reports whether it has. The
+// Dependency stays that of the first.
+func (c *Changes) Extend(next *Edit) (extended bool) {
+	if c.kind != next.Kind() || next.replaces || next.Len() == 0 {
+		return false
+	}
+	if len(c.list)+len(next.changes) > mostChanges || next.Size() > mostBytes || c.large {
+		return false
+	}
+	c.list = append(c.list, next.changes...)
+	return true
 }
 
 // Kind returns the type of their collection; that of the zero Changes is None.

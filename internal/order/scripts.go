@@ -5,15 +5,18 @@ package order
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
+
+	"lateral/cache"
 )
 
 // A member announces a script that holds its gate for long. Heartbeats need no gate, so they go on, and
 // carry the request to end it.
 
 // ErrBusy ends a call that has had no effect, because a script of the primary has passed the threshold.
-var ErrBusy = errors.New("the primary is busy running a script")
+var ErrBusy = fmt.Errorf("%w: the primary is busy running a script", cache.ErrLoading)
 
 // PrimaryBusy reports whether that is so, and the primary is another member.
 func (o *Order) PrimaryBusy() bool { return o.busy.Load() }

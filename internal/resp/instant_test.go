@@ -6,8 +6,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"lateral/internal/node"
+	"lateral/internal/resp"
+	"lateral/internal/resp/keyspace"
 )
 
 // A specimen is a kind of key, with two writes that keep its lifetime.
@@ -104,6 +109,28 @@ func TestNothingExpiresWithinAScript(t *testing.T) {
 			on(host).expect("#"+at, "PEXPIRETIME", "at")
 		}
 	})
+}
+
+// Another goroutine, whose clock is later, removes a key between two reads of one command.
+func TestReadOfSeveralKeysSeesOneInstant(t *testing.T) {
+	var then atomic.Pointer[func()]
+	s := newSite(t, 1, func(c *resp.Config) {
+		open, memory := c.Open, c.Memory
+		c.Open = func(name string) (keyspace.Store, error) {
+			r, err := open(name)
+			return disturbed{r, &then}, err
+		}
+		c.Memory = func(r keyspace.Store) *keyspace.Memory { return memory(r.(disturbed).Store) }
+	})
+	store, err := s.nodes[0].Store("Rep")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := s.client(0, "2")
+	c.run("SADD s a", "EXPIRE s 1000")
+	then.Store(new(func() { node.OfStore(store).DirectMemory().Expire(store.Now()+2_000_000, "s") }))
+	c.expect("[]", "SDIFF", "s", "s")
+	c.expect("#0", "EXISTS", "s")
 }
 
 func TestNothingIsEvictedWithinATransaction(t *testing.T) {

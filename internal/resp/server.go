@@ -180,6 +180,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	}
 	accepting.Wait()
 	s.drain(cancel)
+	s.space.Still(func() {}) // a forwarded script gets its reply, or the next primary would run it again
 	cancel()
 	background.Wait()
 	s.saver.background.Wait()

@@ -66,7 +66,7 @@ func TestLongScriptRunsToItsEnd(t *testing.T) {
 	}
 }
 
-const endless = withNap + `redis.call('lpop', 'list') redis.call('publish', 'news', 1) redis.call('flushall')
+const endless = withNap + `redis.call('lpop', 'list') redis.call('publish', 'news', 1) redis.call('flushdb')
 while true do redis.call('incr', 'n') nap(10) end`
 
 func TestEndlessScriptIsKilledFromAnyHost(t *testing.T) {
@@ -100,6 +100,17 @@ func TestEndlessScriptEndsWithItsHost(t *testing.T) {
 			c.expectEverywhere("list=[a b]; n=1")
 		})
 	}
+}
+
+func TestStopEndsAForwardedScript(t *testing.T) {
+	inPersistentCluster(t, 2, func(c *orderedCluster) {
+		runs := c.client(2)
+		runs.send("EVAL", endless, "0")
+		time.Sleep(8 * time.Second)
+		c.stop(1)
+		expectPrefix(t, runs.answer(), "-ERR the script was ended because the node stops")
+		runs.expect("#1", "INCR", "n")
+	})
 }
 
 // On a follower it would hold up the primary's log, and with that the request to end it.

@@ -27,8 +27,9 @@ type draft struct {
 
 // A draftKey is what a key will hold.
 type draftKey struct {
-	element cache.Element // its stamps only order the writes of the draft
-	last    *stepValue    // of its last write
+	element cache.Element    // its stamps only order the writes of the draft
+	pending *collection.Edit // makes its value, if that is ever read
+	last    *stepValue       // of its last write
 
 	// The fork is changed in place unless the current command may still be reading it.
 	fork    *collection.Collection
@@ -58,6 +59,9 @@ func (d *draft) lookup(k Key) (e *cache.Element, written bool) {
 		key.command, key.lookups = d.command, 0
 	}
 	key.lookups++
+	if key.pending != nil {
+		key.element.Value, key.pending = d.edited(key), nil
+	}
 	return &key.element, true
 }
 
@@ -90,9 +94,9 @@ func (d *draft) write(s *Session, k Key, cmd *cache.Command, old *cache.Element)
 			d.keys[k] = key
 			d.bytes += entryBytes
 		}
-		merged := d.record(k, key, cmd, old)
+		needsStep := d.record(k, key, cmd, old, s.space.NamesEvents())
 		d.preview(s.now, k, key, cmd, old)
-		if merged && !s.space.NamesEvents() {
+		if !needsStep {
 			return
 		}
 		next.value = key.last
@@ -101,19 +105,26 @@ func (d *draft) write(s *Session, k Key, cmd *cache.Command, old *cache.Element)
 	d.bytes += stepBytes + len(k.Name)
 }
 
-// record sets key.last. It reports whether it has merged the write into the previous one, so that a series of
-// increments or appends keeps one value.
-func (d *draft) record(k Key, key *draftKey, cmd *cache.Command, old *cache.Element) (merged bool) {
+// record puts a write into key.last, where it can together with the previous one. So a series of increments keeps
+// one value, and one of pushes is few records in the log. named says that each write needs its keyspace event.
+func (d *draft) record(k Key, key *draftKey, cmd *cache.Command, old *cache.Element, named bool) (needsStep bool) {
 	if d.supersedes(k, key.last, cmd) {
 		d.bytes += len(cmd.Value.Bytes) - len(key.last.value.Bytes)
 		key.last.value = cmd.Value
-		return true
+		return named
+	}
+	edit, isEdit := cmd.Value.Held.(*collection.Edit)
+	if isEdit && !named && key.last != nil && k.Region.OrdersWrites() {
+		extended := key.last.changes.Extend(edit)
+		if extended {
+			d.bytes += edit.Weight()
+			return false
+		}
 	}
 	v := &stepValue{attr: cmd.Attr, depends: cmd.Depends}
 	v.ends, _ = old.Ends()
 	key.last = v
 	d.bytes += valueBytes
-	edit, isEdit := cmd.Value.Held.(*collection.Edit)
 	switch {
 	case cmd.Op == cache.Expire:
 	case !isEdit:
@@ -126,7 +137,7 @@ func (d *draft) record(k Key, key *draftKey, cmd *cache.Command, old *cache.Elem
 		v.changes, v.attr = edit.Changes(), nil
 		d.bytes += edit.Weight()
 	}
-	return false
+	return true
 }
 
 // supersedes reports whether a write stores a string in the same way as the last write of its key.
@@ -158,26 +169,29 @@ func (d *draft) preview(now int64, k Key, key *draftKey, cmd *cache.Command, old
 		if !edit.Replaces() {
 			e.Stamp.Time = max(present.Time, old.Stamp.Time+1)
 		}
-		e.Value = d.edited(key, edit, e.Stamp)
+		if key.element.Value.Form == cache.FormBytes {
+			d.bytes += forkBytes
+		}
 	}
-	key.element = e
+	if key.element.Value.Form == cache.FormHash && cmd.Op == cache.Put {
+		d.bytes -= len(key.element.Value.Bytes) // see edited
+	}
+	key.element, key.pending = e, edit
 }
 
-// edited returns the result of an edit, in the encoding that the region will choose.
-func (d *draft) edited(key *draftKey, edit *collection.Edit, stamp cache.Stamp) cache.Value {
+// edited returns the result of the pending edit, in the encoding that the region will choose.
+func (d *draft) edited(key *draftKey) cache.Value {
+	edit := key.pending
 	if flat, ok := edit.Flat(cache.Stamp{}, false, false); ok {
-		d.bytes += len(flat.Bytes) - len(key.element.Value.Bytes)
+		d.bytes += len(flat.Bytes)
 		return flat
 	}
 	members := edit.Base()
-	if key.fork == nil {
-		d.bytes += forkBytes
-	}
 	if members != key.fork || key.lookups > 1 {
 		members = members.Fork()
 	}
 	key.fork = members
-	members.Apply(edit.Commit(members, stamp, 0), 0)
+	members.Apply(edit.Commit(members, key.element.Stamp, 0), 0)
 	return members.Value()
 }
 

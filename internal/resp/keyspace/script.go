@@ -72,6 +72,9 @@ func (sc *Script) end() {
 	if sc.hold != nil {
 		k.shorten()
 	}
+	if sc.hold != nil && s.grouped {
+		k.config.Order.Changing() // the log then has the reply even without writes, so no later primary repeats a killed script
+	}
 }
 
 // InScript reports whether a script runs the current command.
