@@ -41,17 +41,19 @@ func dataSets() (sets []dataSet) {
 
 // untimed are the commands that have no case, with the reason.
 var untimed = map[string]string{
-	"AUTH":           "the servers have no password",
-	"QUIT":           "it ends the connection",
-	"SAVE":           "test/transfer times snapshots",
-	"BGSAVE":         "the same",
-	"SYNC":           "the same",
-	"LATERAL.BACKUP": "the same",
-	"LATERAL.LAYOUT": "test/transfer times imports",
-	"RESTORE":        "the same",
-	"REPLCONF":       "it only precedes SYNC",
-	"MIGRATE":        "it needs a second server",
-	"LATERAL.FENCE":  "it needs an exact region",
+	"AUTH":            "the servers have no password",
+	"QUIT":            "it ends the connection",
+	"SAVE":            "test/transfer times snapshots",
+	"BGSAVE":          "the same",
+	"SYNC":            "the same",
+	"LATERAL.BACKUP":  "the same",
+	"LATERAL.LAYOUT":  "test/transfer times imports",
+	"LATERAL.IMPORT":  "the same",
+	"LATERAL.CHANGED": "the same",
+	"RESTORE":         "the same",
+	"REPLCONF":        "it only precedes SYNC",
+	"MIGRATE":         "it needs a second server",
+	"LATERAL.FENCE":   "it needs an exact region",
 }
 
 // withoutCase returns those of some commands that no case times.

@@ -29,6 +29,7 @@ type importCmd struct {
 	Once         bool   `help:"Copy a snapshot of the server, and do not follow it."`
 	Merge        bool   `xor:"existing" help:"Keep the keys that the service has, unless the source has them too."`
 	Flush        bool   `xor:"existing" help:"Clear all databases of the cluster first."`
+	Evict        bool   `help:"Give up keys that have a TTL if the memory does not hold all."`
 	PasswordFile string `placeholder:"FILE" help:"File whose first line is the server's password; default $$REDISCLI_AUTH."`
 	CA           string `name:"ca" placeholder:"FILE" help:"Authorities (PEM) of the server's certificate; default the system's."`
 	Cert         string `placeholder:"FILE" help:"Client certificate (PEM), if the server asks for one."`
@@ -38,9 +39,10 @@ type importCmd struct {
 }
 
 func (*importCmd) Help() string {
-	return `The whole source is checked first: damage, a module's type or too many keys for
-a region leave the service as it is. Databases that are not empty need --merge
-or --flush.
+	return `The whole source is checked first: damage, a module's type, an append-only file
+or too little room on any host leave the cluster as it is. Databases that are
+not empty need --merge or --flush. Their clients wait while the keys are stored,
+and so see the old data or the new.
 
 A server is then followed as by a replica. When the command says "caught up",
 move the applications to Lateral, and then press Ctrl-C: it applies the server's
@@ -81,7 +83,7 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importView) (r importer.Result, err error) {
-	config := importer.Config{TempDir: c.TempDir, Progress: view.show, Note: func(text string) { view.announce("note: " + text) }}
+	config := importer.Config{Evict: c.Evict, TempDir: c.TempDir, Progress: view.show, Note: func(text string) { view.announce("note: " + text) }}
 	if c.Merge {
 		config.Existing = importer.Merge
 	} else if c.Flush {
@@ -98,7 +100,7 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 		defer file.Close()
 	}
 	if file != nil && err == nil {
-		err = c.checkKind(file)
+		err = checkKind(file, c.Source)
 	}
 	if err == nil {
 		config.Target, err = c.DialRESP(ctx)
@@ -127,7 +129,7 @@ func (c *importCmd) open(in io.Reader) (*os.File, error) {
 		}
 		defer f.Close()
 		if err == nil && info.IsDir() {
-			return nil, &console.Problem{Saw: c.Source + " is a directory, not an RDB file", Do: "name the dump.rdb in it"}
+			return nil, directoryProblem(f)
 		}
 		in = f
 	}
@@ -136,38 +138,10 @@ func (c *importCmd) open(in io.Reader) (*os.File, error) {
 		return nil, err
 	}
 	os.Remove(f.Name())
-	_, err = io.Copy(f, in)
-	return f, err
-}
-
-// checkKind refuses a file that is no RDB file at all.
-func (c *importCmd) checkKind(f *os.File) error {
-	start := make([]byte, len("VALKEY"))
-	n, err := f.ReadAt(start, 0)
-	if err != nil && err != io.EOF {
-		return err
+	if _, err := io.Copy(f, in); err != nil {
+		return f, &importer.Error{Err: err, Do: "name a directory with room for the data with --temp-dir"}
 	}
-	text := string(start[:n])
-	if strings.HasPrefix(text, "REDIS") || text == "VALKEY" {
-		return nil
-	}
-	name := c.Source
-	if name == "-" {
-		name = "standard input"
-	}
-	p := &console.Problem{Saw: name + " is not an RDB file", Why: "nothing was changed",
-		Do: "name a file that SAVE or lateral backup has written, or a running server: redis://HOST:PORT"}
-	switch {
-	case n == 0:
-		p.Saw += ": it is empty"
-	case text[0] == '*':
-		p.Saw += ": it has commands, as an append-only file does"
-	case strings.HasPrefix(text, "\x1f\x8b"):
-		p.Saw, p.Do = p.Saw+": it is compressed", "zcat FILE | lateral import -"
-	default:
-		p.Saw += ": it does not begin as an RDB file does"
-	}
-	return p
+	return f, nil
 }
 
 func (c *importCmd) server() (*importer.Source, error) {
@@ -234,6 +208,8 @@ func importProblem(err error, changed bool) error {
 	}
 	if advised, ok := errors.AsType[*importer.Error](err); ok {
 		p.Do = advised.Do
+	} else if errors.Is(err, rdb.ErrAppendOnly) {
+		p.Do = appendOnlyRemedy
 	} else if errors.Is(err, rdb.ErrUnsupported) || errors.Is(err, rdb.ErrTooLarge) {
 		p.Do = "remove such keys from the source, or from a copy of it"
 	}
@@ -275,6 +251,16 @@ func progressText(p importer.Progress) string {
 		return fmt.Sprintf("reading: %d of about %d keys", p.Done, p.Total)
 	case importer.Checking:
 		return fmt.Sprintf("checking: %s of %s", console.Bytes(p.Done), console.Bytes(p.Total))
+	case importer.Sending:
+		return fmt.Sprintf("sending: %s of %s", console.Bytes(p.Done), console.Bytes(p.Total))
+	case importer.Measuring:
+		return fmt.Sprintf("measuring: %d of %d keys", p.Done, p.Total)
+	case importer.Waiting:
+		return "waiting for another import"
+	case importer.Saving:
+		return "saving the present keys"
+	case importer.Undoing:
+		return fmt.Sprintf("putting the previous keys back: %d", p.Done)
 	case importer.Loading:
 		return fmt.Sprintf("loading: %d of %d keys", p.Done, p.Total)
 	case importer.CatchingUp, importer.Draining:

@@ -68,14 +68,14 @@ func sizeOf(e *cache.Element) int64 {
 	return int64(len(e.Key) + e.Value.Size())
 }
 
-// elementWeight is the heap of an element apart from its key and value, with its places in the trees.
-const elementWeight = 200
+// ElementWeight is the heap of an element apart from its key and value, with its places in the trees.
+const ElementWeight = 200
 
 func (s *state) weightOf(e *cache.Element) int64 {
 	if e == nil || s.weigh == nil {
 		return 0
 	}
-	return elementWeight + s.weigh(e)
+	return ElementWeight + s.weigh(e)
 }
 
 // set stores an element, or with nil removes it, and reports whether there was one.

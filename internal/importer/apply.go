@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"lateral/internal/resp/command"
-	"lateral/internal/respclient"
 	"lateral/internal/sleep"
 )
 
@@ -19,8 +18,16 @@ import (
 type sent struct {
 	*write
 	keys    []place
+	guarded []string // the request, if it is not the words of the write; see guard
 	refusal error
 	refused string // the name of what was: the command, or the transaction that has it
+}
+
+// A sentUnit has at least one write.
+type sentUnit struct {
+	writes      []sent
+	transaction bool
+	probes      []probe
 }
 
 // applyUnits applies units in batches. A batch ends where a repair is due, and before a write to whole databases.
@@ -56,7 +63,7 @@ var specials = map[string]func(*follower, *write) error{
 	"FLUSHALL": (*follower).flushAll,
 	"FLUSHDB":  (*follower).flushDatabase,
 	"SWAPDB": func(*follower, *write) error {
-		return advise("import again with --flush", "the source has run SWAPDB, which the service cannot")
+		return advise(startOver, "the source has run SWAPDB, which the service cannot")
 	},
 	"FUNCTION": func(f *follower, _ *write) error {
 		f.note("skipped FUNCTION: the service has no functions")
@@ -76,7 +83,7 @@ func (f *follower) applySpecial(ctx context.Context, u *unit) error {
 			f.result.Commands++
 			err = apply(f, &u.writes[i])
 		} else {
-			err = f.applyBatch(ctx, []unit{{writes: u.writes[i : i+1]}})
+			err = f.applyBatch(ctx, []unit{{writes: u.writes[i : i+1], end: u.end}})
 		}
 		if err != nil {
 			return err
@@ -86,6 +93,9 @@ func (f *follower) applySpecial(ctx context.Context, u *unit) error {
 }
 
 func (f *follower) mayFlush(w *write) error {
+	if f.caughtUp {
+		return advise(startOver, "the source has run %s, which is not applied: applications may have moved to Lateral", w.name)
+	}
 	if f.config.Existing == Merge {
 		return advise("import again", "the source has run %s, which would also remove the keys that --merge has kept", w.name)
 	}
@@ -118,30 +128,57 @@ func (f *follower) flushDatabase(w *write) error {
 
 // applyBatch sends the writes of units, and then looks at the outcomes in their order.
 func (f *follower) applyBatch(ctx context.Context, units []unit) error {
-	batch := make([][]sent, len(units))
-	for i := range units {
-		for j := range units[i].writes {
-			s, err := f.prepare(ctx, &units[i].writes[j])
-			if err != nil {
-				return err
-			}
-			batch[i] = append(batch[i], s)
-		}
+	batch, err := f.prepareBatch(ctx, units)
+	if err != nil {
+		return err
 	}
-	before := time.Now().UnixMilli()
-	if err := f.target.run(units, batch); err != nil {
+	if err := f.target.run(batch); err != nil {
 		return err
 	}
 	const clockError = 100 // of a region against this process
 	after := time.Now().UnixMilli() + clockError
-	for _, writes := range batch {
-		for i := range writes {
-			if err := f.account(&writes[i], before, after); err != nil {
+	for _, u := range batch {
+		for i := range u.writes {
+			if err := f.account(&u.writes[i], f.since.UnixMilli(), after); err != nil {
 				return err
+			}
+		}
+		for i := range u.probes {
+			p := &u.probes[i]
+			f.noteVersion(p)
+			if p.after.Null() {
+				f.deadlines.forgetEmptied(p.place, after)
 			}
 		}
 	}
 	return nil
+}
+
+func (f *follower) prepareBatch(ctx context.Context, units []unit) (batch []sentUnit, err error) {
+	written := map[place]bool{}
+	for _, u := range units {
+		var out sentUnit
+		for i := range u.writes {
+			s, err := f.prepare(ctx, &u.writes[i])
+			if err != nil {
+				return nil, err
+			}
+			f.guard(ctx, &s, u.end, written)
+			out.writes = append(out.writes, s)
+			if s.guarded != nil { // removals alone are no transaction, which two regions might have to refuse
+				continue
+			}
+			out.transaction = u.transaction
+			for _, p := range s.keys {
+				written[p] = true
+			}
+		}
+		if len(out.writes) > 0 {
+			out.probes = f.target.probesOf(out.writes)
+			batch = append(batch, out)
+		}
+	}
+	return batch, nil
 }
 
 func (f *follower) prepare(ctx context.Context, w *write) (s sent, err error) {
@@ -210,14 +247,17 @@ func (f *follower) askForKeys(ctx context.Context, w *write) (keys []place, err 
 	return keys, nil
 }
 
-// account notes the outcome of a write that the target has handled between two times.
+// account notes the outcome of a write that both servers have handled between two times.
 func (f *follower) account(s *sent, before, after int64) error {
 	f.result.Commands++
 	if len(s.keys) == 0 {
 		return f.accountKeyless(s)
 	}
 	if s.name != "DEL" && s.name != "UNLINK" && s.name != "HDEL" { // these may be expiry
-		f.result.LastWrite = time.UnixMilli(before)
+		f.result.LastWrite = time.Now()
+	}
+	if s.guarded != nil && s.refusal != nil && s.refused == s.name { // a repair would remove the key whatever it holds
+		return fmt.Errorf("the service refuses to remove %v: %w", s.keys[0], s.refusal)
 	}
 	late := !s.independent() && slices.ContainsFunc(s.keys, func(p place) bool { return f.deadlines.passed(p, s.write, after) })
 	if s.refusal == nil {
@@ -254,53 +294,4 @@ func firstWords(err error) string {
 		}
 	}
 	return text
-}
-
-// run sends a batch, and sets the refusals of its writes.
-func (t *target) run(units []unit, batch [][]sent) error {
-	var requests [][]string
-	spans := make([][2]int, len(batch)) // of the requests of each unit
-	selected := t.selected
-	use := func(database int) {
-		if database != selected {
-			requests = append(requests, []string{"SELECT", strconv.Itoa(database)})
-			selected = database
-		}
-	}
-	for i, writes := range batch {
-		if len(writes) == 0 {
-			continue
-		}
-		use(writes[0].database)
-		spans[i][0] = len(requests)
-		if units[i].transaction {
-			requests = append(requests, []string{"MULTI"})
-		}
-		for _, w := range writes {
-			use(w.database)
-			requests = append(requests, w.words)
-		}
-		if units[i].transaction {
-			requests = append(requests, []string{"EXEC"})
-		}
-		spans[i][1] = len(requests)
-		if selected != writes[0].database { // a transaction that is refused selects nothing
-			selected = -1
-		}
-	}
-	t.selected, t.changed = selected, true
-	replies, err := t.conn.Pipeline(requests...)
-	if err != nil {
-		return serviceError(err)
-	}
-	for i, writes := range batch {
-		refusal := respclient.Reply{Items: replies[spans[i][0]:spans[i][1]]}.Err()
-		for j := range writes {
-			writes[j].refusal, writes[j].refused = refusal, writes[j].name
-			if units[i].transaction {
-				writes[j].refused = "a transaction"
-			}
-		}
-	}
-	return nil
 }

@@ -78,14 +78,21 @@ func (d *deadlines) passed(p place, w *write, now int64) bool {
 	return true
 }
 
-// purge forgets the deadlines before a time. The source has sent all writes of that time.
-func (d *deadlines) purge(before int64) {
-	maps.DeleteFunc(d.keys, func(_ uint64, at int64) bool { return at < before })
-	for key, fields := range d.fields {
-		maps.DeleteFunc(fields, func(_ string, at int64) bool { return at < before })
-		if len(fields) == 0 {
-			delete(d.fields, key)
-		}
+// forgetEmptied forgets a key that a write has left absent, unless it may have expired by a time. The source
+// sends a removal for those, however late.
+func (d *deadlines) forgetEmptied(p place, now int64) {
+	if d.keys[p.hash()] > now && len(d.fields[p.hash()]) == 0 {
+		d.forget(p)
+	}
+}
+
+func (d *deadlines) forgetFields(p place, words []string, step int) {
+	fields := d.fields[p.hash()]
+	for i := 0; i < len(words); i += step {
+		delete(fields, words[i])
+	}
+	if len(fields) == 0 {
+		delete(d.fields, p.hash())
 	}
 }
 
@@ -146,7 +153,7 @@ func (w *write) independent() bool {
 	return false
 }
 
-// apply follows a write that the target has taken, no earlier than at now. It has a valid form, and keys are its own.
+// apply follows a write that the source has run no earlier than at now. It has a valid form, and keys are its own.
 func (d *deadlines) apply(w *write, keys []place, now int64) {
 	switch w.name {
 	case "DEL", "UNLINK", "MSET":
@@ -173,9 +180,11 @@ func (d *deadlines) apply(w *write, keys []place, now int64) {
 	case "RESTORE":
 		d.restore(keys[0], w.words, now)
 	case "HDEL":
-		for _, name := range w.words[2:] {
-			delete(d.fields[keys[0].hash()], name)
-		}
+		d.forgetFields(keys[0], w.words[2:], 1)
+	case "HSET", "HMSET":
+		d.forgetFields(keys[0], w.words[2:], 2)
+	case "HPERSIST":
+		d.forgetFields(keys[0], w.words[min(4, len(w.words)):], 1)
 	case "HEXPIRE", "HPEXPIRE", "HEXPIREAT", "HPEXPIREAT", "HSETEX", "HGETEX":
 		d.expireFields(keys[0], w, now)
 	}

@@ -3,12 +3,12 @@
 // Package importer copies the keys of an RDB file, or of a running Redis or Valkey, into a service. It is a
 // client of both, so every write takes the path of its region's mode.
 //
-//	source ──PSYNC──▶ snapshot (a temporary file) ──check──▶ load ─────────▶ target
+//	source ──PSYNC──▶ snapshot (a temporary file) ──check──▶ upload ───────▶ target
 //	        └───────▶ backlog (a temporary file) ──▶ units ──▶ follower ───▶
 //	        ◀───────────────── DUMP of stale keys ──────────── repair ─────▶
 //
-// A snapshot is read twice. The first pass finds damage, unsupported types and lack of room, so that nothing
-// is changed in these cases. The backlog takes the source's writes meanwhile, since the source drops a
+// A snapshot is checked for damage and unsupported types, and then sent to the service, which loads it whole or
+// not at all (package restore). The backlog takes the source's writes meanwhile, since the source drops a
 // replica that does not read.
 //
 // # Stale keys
@@ -22,10 +22,16 @@
 // follower has reached exactly that offset (repair.go). So no command is applied twice, or left out. If that
 // fails too, the import ends with an error.
 //
+// # After catching up
+//
+// From then on applications may write to the target, so nothing clears it: FLUSHDB and FLUSHALL end the import,
+// as they do from the start with --merge. What the source removes by expiry or eviction stays if an application
+// has renewed it (removals.go), which shows in the key's version (versions.go). A client's deletion cannot be
+// told from these within a second of the key's deadline, or while the source evicts.
+//
 // # A broken connection
 //
-// The source continues from its own backlog. If it has overrun that, it is evidently still in use, and
-// everything is copied again. If it has another history, as after a restart, the import ends: applications
-// may have moved to the target, and an empty source must not clear that.
-// With --merge nothing may be cleared, so an overrun, FLUSHDB and FLUSHALL end the import too.
+// The source continues from its own backlog. If it has overrun that, everything is copied again, provided that
+// the target may still be cleared. If it has another history, as after a restart, the import ends: an empty
+// source must not clear the target.
 package importer

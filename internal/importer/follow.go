@@ -27,8 +27,11 @@ type follower struct {
 	goalTime time.Time // zero: there is no goal
 	goalMark int       // of those keys; -1 until goal is applied
 	reached  time.Time // the last goalTime for which it has
-	purged   time.Time
+	since    time.Time // the source has run the writes that are not applied yet after this time
 }
+
+// startOver is the remedy for an import that has ended while applications may have been moving.
+const startOver = "if no application has moved to Lateral, import again with --flush; --merge keeps their keys, unless the source has them too"
 
 func (j *job) follow(ctx context.Context, from *Source) error {
 	c := &control{source: from}
@@ -42,7 +45,7 @@ func (j *job) follow(ctx context.Context, from *Source) error {
 			"or import a file that the provider has exported"}
 	}
 	for existing := j.config.Existing; err == nil && l != nil; existing = Flush {
-		f := &follower{job: j, control: c, applied: l.offset, purged: time.Now()}
+		f := &follower{job: j, control: c, applied: l.offset, since: l.asked}
 		l, err = f.run(ctx, l, existing)
 	}
 	return err
@@ -64,13 +67,13 @@ func (f *follower) run(ctx context.Context, l *link, existing Policy) (next *lin
 		return nil, err
 	}
 	_, overrun := errors.AsType[resync](err)
-	if overrun && f.config.Existing != Merge && ctx.Err() == nil {
+	if overrun && f.config.Existing != Merge && !f.caughtUp && ctx.Err() == nil {
 		f.note("the source has overrun its backlog (repl-backlog-size), so everything is copied again")
 		return next, nil
 	}
 	next.conn.Close()
 	if overrun {
-		err = advise("raise its repl-backlog-size, and import again", "the source has overrun its backlog, so writes are missing")
+		err = advise("raise its repl-backlog-size; "+startOver, "the source has overrun its backlog, so writes are missing")
 	}
 	return nil, err
 }
@@ -113,6 +116,7 @@ func (f *follower) keepUp(ctx context.Context) error {
 		case !f.stream.connected.Load():
 			f.report(Disconnected, f.applied, 0)
 		case time.Since(f.reached) < currentTime:
+			f.caughtUp = true
 			f.report(CaughtUp, f.applied, f.goal)
 		default:
 			f.report(CatchingUp, f.applied, f.goal)
@@ -130,7 +134,7 @@ func (f *follower) drain(ticks <-chan time.Time) error {
 	for f.reached.Before(stopped) || (!f.stale.repaired(f.stale.mark()) && time.Since(stopped) < currentTime) {
 		f.report(Draining, f.applied, f.goal)
 		if time.Now().After(deadline) {
-			return advise("if the source had writers until the end, import again with --flush",
+			return advise("if the source had no writers at the end, nothing; "+startOver,
 				"%s does not answer, so its last writes may be missing", f.control.source.Address)
 		}
 		before := f.result.Commands + f.result.Recopied
@@ -145,7 +149,7 @@ func (f *follower) drain(ticks <-chan time.Time) error {
 		}
 	}
 	if !f.stale.repaired(f.stale.mark()) {
-		return advise("stop the writers, and import again with --flush", "the source is still being written, and some keys have not been copied again")
+		return advise("stop the writers; "+startOver, "the source is still being written, and some keys have not been copied again")
 	}
 	return f.target.checkLosses()
 }
@@ -216,6 +220,9 @@ func (f *follower) setGoal(ctx context.Context) error {
 		return nil
 	}
 	f.goal, err = offsetOf(info)
+	if !f.caughtUp { // earlier evictions do not count
+		f.sampleEvictions(ctx)
+	}
 	f.goalTime, f.goalMark = asked, -1
 	return err
 }
@@ -231,9 +238,5 @@ func (f *follower) checkGoal() {
 		return
 	}
 	f.reached, f.goalTime = f.goalTime, time.Time{}
-	const purgeInterval, clockError = time.Minute, 10 * time.Minute
-	if time.Since(f.purged) > purgeInterval {
-		f.purged = time.Now()
-		f.deadlines.purge(f.reached.Add(-clockError).UnixMilli())
-	}
+	f.since = f.reached
 }

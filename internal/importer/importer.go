@@ -26,6 +26,7 @@ const (
 type Config struct {
 	Target   net.Conn // to the service; the import closes it
 	Existing Policy
+	Evict    bool   // keys with a lifetime may be evicted for lack of memory
 	TempDir  string // "": the system's
 
 	// Progress is called some times a second, and Note once with each thing that an operator should know. They
@@ -42,7 +43,12 @@ const (
 	Receiving    Phase = iota // a snapshot; Done and Total are bytes
 	Scanning                  // a source that allows no replica; they are keys
 	Checking                  // they are bytes
+	Sending                   // the snapshot to the service; they are bytes
+	Measuring                 // they are keys
+	Waiting                   // for another import
+	Saving                    // what the service has
 	Loading                   // they are keys
+	Undoing                   // a load that has failed
 	CatchingUp                // they are offsets of the replication stream
 	CaughtUp                  // the target has had all writes of the source at some moment of the last seconds
 	Disconnected              // from the source
@@ -86,6 +92,9 @@ type job struct {
 	target    *target
 	deadlines *deadlines // nil unless it follows
 	origins   origins    // the same
+	versions  versions
+	source    sourceState
+	caughtUp  bool // that has been reported, so applications may write to the target
 	result    Result
 
 	shown     Phase
@@ -94,6 +103,7 @@ type job struct {
 
 func run(c Config, work func(*job) error) (Result, error) {
 	j := &job{config: c, target: newTarget(c.Target)}
+	j.target.mayEvict = c.Evict
 	defer j.target.conn.Close()
 	err := j.target.readLayout()
 	if err == nil {
@@ -103,7 +113,7 @@ func run(c Config, work func(*job) error) (Result, error) {
 	return j.result, err
 }
 
-// File loads a file. If ctx ends first, that is an error.
+// File loads a file. If ctx ends before the first change, that is an error.
 func File(ctx context.Context, c Config, f *os.File) (Result, error) {
 	return run(c, func(j *job) error { return j.load(ctx, f, c.Existing) })
 }

@@ -16,6 +16,7 @@ import (
 	"lateral/internal/coherence"
 	"lateral/internal/exact"
 	"lateral/internal/rdb"
+	"lateral/internal/resp/restore"
 )
 
 // load checks a whole file, and then stores its keys.
@@ -28,35 +29,22 @@ func (j *job) load(ctx context.Context, f *os.File, existing Policy) error {
 	c := census{job: j, keys: map[string]int{}, shared: map[uint64]sharedKey{}}
 	err = j.eachEntry(ctx, io.NewSectionReader(f, 0, size), func(e *rdb.Entry, offset int64) error {
 		j.report(Checking, offset, size)
+		j.deadlines.learn(e)
 		return c.add(e)
 	})
 	if err == nil {
-		err = c.checkRoom(existing)
+		err = j.target.readLayout()
 	}
-	if err == nil && existing == Flush {
-		err = j.target.flushAll()
-	}
-	if err != nil {
-		return err
-	}
-	j.result.Keys, j.result.Expired = 0, 0
-	err = j.eachEntry(ctx, io.NewSectionReader(f, 0, size), func(e *rdb.Entry, _ int64) error {
-		j.report(Loading, int64(j.result.Keys+j.result.Expired), int64(c.total))
-		j.deadlines.learn(e)
-		if expired(e) {
-			j.result.Expired++
-			return nil
-		}
-		j.result.Keys++
-		return j.target.store(e)
-	})
-	if err == nil {
-		err = j.target.settle()
+	if err == nil && existing == Refuse {
+		err = c.checkEmpty()
 	}
 	if err != nil {
 		return err
 	}
-	return j.target.checkLosses()
+	if !j.target.layout.LoadsFiles {
+		return j.storeEach(ctx, io.NewSectionReader(f, 0, size), existing, &c)
+	}
+	return j.upload(ctx, io.NewSectionReader(f, 0, size), existing, c.total)
 }
 
 func expired(e *rdb.Entry) bool { return e.Expires != 0 && e.Expires <= time.Now().UnixMilli() }
@@ -69,7 +57,7 @@ func (j *job) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb.Entry
 			for _, text := range r.Notes() {
 				j.note("%s", text)
 			}
-			return nil
+			return r.CheckEnd()
 		}
 		if err == nil {
 			err = f(&e, r.Offset())
@@ -157,7 +145,7 @@ func (c *census) checkFits(e *rdb.Entry, region string) error {
 	if len(e.Key) > cache.MaxKey-escape {
 		return fmt.Errorf("%v is longer than %d KiB", p, cache.MaxKey>>10)
 	}
-	if mode.Consensus() && sizeOf(&e.Value, memberCost) > exact.MaxWrite {
+	if mode.Consensus() && e.Size(memberCost) > exact.MaxWrite {
 		return advise("map it to an ordered region", "%v has more than the %d MiB that one write to the exact region %s may have",
 			p, exact.MaxWrite>>20, region)
 	}
@@ -170,44 +158,14 @@ func (c *census) checkFits(e *rdb.Entry, region string) error {
 	return nil
 }
 
-// sizeOf returns the bytes of a value, with so many for each member.
-func sizeOf(v *rdb.Value, overhead int) int {
-	size := len(v.Text)
-	for i := range v.Members {
-		size += len(v.Members[i].Name) + len(v.Members[i].Value) + overhead
-	}
-	if v.Stream == nil {
-		return size
-	}
-	for _, e := range v.Stream.Entries {
-		size += overhead
-		for _, word := range e.Words {
-			size += len(word)
-		}
-	}
-	return size
-}
-
-func (c *census) checkRoom(existing Policy) error {
-	t := c.job.target
-	if err := t.readLayout(); err != nil {
-		return err
-	}
+func (c *census) checkEmpty() error {
+	regions := c.job.target.layout.Regions
 	// A source that is followed may yet write to any database, or clear all.
 	follows := c.job.deadlines != nil
-	for _, name := range slices.Sorted(maps.Keys(t.layout.Regions)) {
-		r, keys := t.layout.Regions[name], c.keys[name]
-		if existing == Refuse && r.Keys > 0 && (keys > 0 || follows) {
-			return advise("add --merge to keep those that the source lacks, or --flush to clear all databases first",
-				"region %s is not empty; it has keys: %d", name, r.Keys)
-		}
-		switch {
-		case r.MaxKeys < 0 || keys == 0:
-		case keys > r.MaxKeys:
-			return advise("raise its MaxObjects", "region %s has MaxObjects=%d, and would get %d keys", name, r.MaxKeys, keys)
-		case existing == Merge && r.Keys+keys > r.MaxKeys: // its own keys would be evicted
-			return advise("raise its MaxObjects, or use --flush",
-				"region %s has MaxObjects=%d, and would get up to %d keys beside its %d", name, r.MaxKeys, keys, r.Keys)
+	for _, name := range slices.Sorted(maps.Keys(regions)) {
+		if keys := regions[name].Keys; keys > 0 && (c.keys[name] > 0 || follows) {
+			refusal := restore.NotEmpty(name, int64(keys))
+			return &Error{refusal, refusal.Remedy}
 		}
 	}
 	return nil

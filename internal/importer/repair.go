@@ -124,7 +124,8 @@ func (f *follower) fetch(ctx context.Context) error {
 func (f *follower) storeRepairs() error {
 	s := &f.stale
 	byDatabase := func(a, b place) int { return a.database - b.database }
-	for _, p := range slices.SortedFunc(maps.Keys(s.fetched), byDatabase) {
+	keys := slices.SortedFunc(maps.Keys(s.fetched), byDatabase)
+	for _, p := range keys {
 		var err error
 		if e := s.fetched[p]; e == nil {
 			f.deadlines.forget(p)
@@ -139,5 +140,8 @@ func (f *follower) storeRepairs() error {
 	}
 	f.result.Recopied += len(s.fetched)
 	s.fetched, s.stored = nil, s.taken
-	return f.target.settle()
+	if err := f.target.settle(); err != nil {
+		return err
+	}
+	return f.noteStored(keys)
 }

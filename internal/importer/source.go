@@ -70,9 +70,10 @@ func (s *Source) greeting() []string {
 // A link is a connection on which the source sends its writes.
 type link struct {
 	conn    *respclient.Conn
-	history string // the source's replication ID
-	offset  int64  // of the first byte of the writes
-	full    bool   // a snapshot comes first
+	history string    // the source's replication ID
+	offset  int64     // of the first byte of the writes
+	asked   time.Time // before the source has begun its snapshot
+	full    bool      // a snapshot comes first
 }
 
 // errNoReplica is wrapped if a source refuses PSYNC for good.
@@ -91,8 +92,8 @@ func (s *Source) replicate(ctx context.Context, history string, offset int64) (*
 	}
 	conn.Do("REPLCONF", "capa", "eof", "capa", "psync2") // if this is refused, PSYNC is too, or works without
 	conn.Do("REPLCONF", "version", "9.0.0")              // else Valkey 9 takes this for a replica that cannot load field lifetimes
+	l := &link{conn: conn, history: history, offset: offset, asked: time.Now()}
 	reply, err := conn.Do(request...)
-	l := &link{conn: conn, history: history, offset: offset}
 	if err == nil {
 		err = l.accept(strings.Fields(reply.Text))
 	}
@@ -250,6 +251,9 @@ func (j *job) inspect(ctx context.Context, c *control) error {
 	}
 	const tolerance = 1000
 	theirs, known := timeOf(replies[1])
+	if known {
+		j.source.ahead = max(theirs-before, 0)
+	}
 	if known && (theirs < before-tolerance || theirs > time.Now().UnixMilli()+tolerance) {
 		j.note("the clocks of the source and this host differ by %v, and so will lifetimes", time.Duration(theirs-before)*time.Millisecond)
 	}

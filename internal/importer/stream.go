@@ -40,6 +40,7 @@ type stream struct {
 
 	connected atomic.Bool
 	history   atomic.Value // the string of the latest link
+	received  atomic.Int64 // an offset
 	applied   atomic.Int64 // the offset that the source is sent, so that its WAIT covers the target
 
 	source  *Source
@@ -109,7 +110,7 @@ func (s *stream) receive(ctx context.Context, l *link) error {
 			return resync{next}
 		case next.full:
 			next.conn.Close()
-			return advise("if applications still use the source, import again with --flush",
+			return advise(startOver,
 				"%s has restarted, or has dropped its backlog; the service has its writes up to the loss of the connection", s.source.Address)
 		}
 		l = next
@@ -136,6 +137,7 @@ func (s *stream) receiveFrom(ctx context.Context, l *link) error {
 	for {
 		n, broken := l.conn.Read(buf)
 		l.offset += int64(n)
+		s.received.Store(l.offset)
 		err := s.backlog.append(buf[:n])
 		if err != nil || broken != nil {
 			return err

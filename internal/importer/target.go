@@ -20,6 +20,7 @@ type target struct {
 	conn     *respclient.Conn
 	selected int // -1: not known
 	changed  bool
+	mayEvict bool
 
 	layout  backup.Layout
 	read    time.Time         // when the layout was
@@ -40,8 +41,8 @@ type place struct {
 func (p place) String() string { return fmt.Sprintf("key %.100q of database %d", p.key, p.database) }
 
 const (
-	// targetTimeout outlasts the waits of a command for an election or a load.
-	targetTimeout = 2 * time.Minute
+	// targetTimeout outlasts the waits of a command for an election or for another import.
+	targetTimeout = 10 * time.Minute
 	// A batch is small enough for the socket and the service to hold its replies while it is being sent.
 	batchCommands = 512
 	batchBytes    = 4 << 20
@@ -201,7 +202,7 @@ func (t *target) checkLosses() error {
 		}
 		queued := 0
 		for name, r := range t.layout.Regions {
-			if r.Lost > t.lost[name] {
+			if r.Lost > t.lost[name] && !t.mayEvict {
 				return advise(moreRoom, "region %s is full, and has evicted keys: %d", name, r.Lost-t.lost[name])
 			}
 			queued = max(queued, r.Queued)

@@ -71,6 +71,12 @@ func (c *Channels) Answer(f func(question string) string) {
 // Ask returns what the linked nodes answer to a question before ctx ends; those
 // without anything to say are left out.
 func (c *Channels) Ask(ctx context.Context, question string) (answers []string) {
+	answers, _ = c.askAll(ctx, question)
+	return slices.DeleteFunc(answers, func(a string) bool { return a == "" })
+}
+
+// askAll is Ask with the empty answers, and with the number of nodes that have given none.
+func (c *Channels) askAll(ctx context.Context, question string) (answers []string, silent int) {
 	in := make(chan string, 256)
 	c.mu.Lock()
 	c.asked++
@@ -86,17 +92,16 @@ func (c *Channels) Ask(ctx context.Context, question string) (answers []string) 
 		delete(c.waiting, id)
 	}()
 	head := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(c.n.clock.Node)), id)
-	for range c.Publish(channelAsk, string(head)+question) {
+	asked := c.Publish(channelAsk, string(head)+question)
+	for range asked {
 		select {
 		case a := <-in:
-			if a != "" {
-				answers = append(answers, a)
-			}
+			answers = append(answers, a)
 		case <-ctx.Done():
-			return answers
+			return answers, asked - len(answers)
 		}
 	}
-	return answers
+	return answers, 0
 }
 
 func (c *Channels) deliver(channel, message string) {
@@ -109,6 +114,10 @@ func (c *Channels) deliver(channel, message string) {
 			(*h)(channel, message)
 		}
 	case len(message) < askHead:
+	case channel == channelAsk && strings.HasPrefix(message[askHead:], importQuestion):
+		go func() { // the answer waits for clients, and they may wait for this link
+			c.Publish(channelAnswer, message[:askHead]+c.n.holds.Answer(message[askHead+len(importQuestion):]))
+		}()
 	case channel == channelAsk:
 		text := ""
 		if answer != nil {

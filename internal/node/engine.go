@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/bulk"
 	"lateral/internal/coherence"
 	"lateral/internal/exact"
 	"lateral/internal/region"
@@ -29,6 +30,7 @@ type engine interface {
 	loader
 	inspector
 	participant
+	importTarget
 }
 
 // A reader answers what Region.Read and Region.Get do not find in memory.
@@ -176,4 +178,23 @@ type participant interface {
 	housekeep(now time.Time)
 	// recover is Node.Recover for this region.
 	recover(ctx context.Context, confirm bool) (risk string, err error)
+}
+
+// An importTarget is the region as an import uses it (package bulk).
+type importTarget interface {
+	// setHeld makes clients wait, or ends that. whyImporting says why they do, or returns "".
+	setHeld(held bool)
+	whyImporting() string
+	// Marked and Evictable are those of region.Region.
+	Marked() bool
+	Evictable() int64
+	// maxBytes is 0 without a limit.
+	maxBytes() int64
+	// sizeOf measures a result of region.Stored, and fails if one write cannot carry it. ownLife is that of
+	// region.EntryWeight.
+	sizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error)
+	// pace waits until peers and tiers can take more writes.
+	pace(ctx context.Context)
+	// settleImport is bulk.Node.Settle for this region. It waits for slow peers until ctx ends.
+	settleImport(ctx context.Context) (version uint64, err error)
 }

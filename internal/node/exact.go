@@ -42,6 +42,7 @@ type exactEngine struct {
 
 	links    atomic.Pointer[[]mesh.ExactLink] // as of the last call of peers; never nil
 	leaving  atomic.Bool                      // the node is stopping, and leaves the group
+	held     atomic.Bool                      // by an import
 	refusing atomic.Bool                      // clients are refused until whyRefusing returns ""
 }
 
@@ -251,7 +252,9 @@ func (x *exactEngine) Acked(context.Context, int) int {
 }
 
 // Loaded asks the group every time, which costs one atomic load: a member can fall behind again.
-func (x *exactEngine) Loaded(int64) bool { return !x.refusing.Load() && x.group.Unready() == "" }
+func (x *exactEngine) Loaded(int64) bool {
+	return !x.refusing.Load() && !x.held.Load() && x.group.Unready() == ""
+}
 
 func (x *exactEngine) LoadedNow() bool {
 	if x.refusing.Load() && x.whyRefusing() == "" {

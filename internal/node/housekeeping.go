@@ -28,6 +28,7 @@ func (rs *regions) housekeep(ctx context.Context) error {
 		}
 		last = now
 		rs.n.rewind()
+		rs.n.holds.Expire()
 		for _, r := range rs.all() {
 			r.housekeep(rs.n.wall())
 		}

@@ -32,7 +32,7 @@ func (n *Node) awaitLoaded(ctx context.Context, e engine) error {
 	defer tick.Stop()
 	for {
 		signal := e.loadSignal() // before the check, so that no signal is missed
-		if e.LoadedNow() {
+		if loadedFor(ctx, e) {
 			return nil
 		}
 		select {
@@ -52,7 +52,7 @@ func loadingError(e engine) error {
 	if why := e.modeRefusal(); why != "" {
 		return fmt.Errorf("%w: %s: %s", cache.ErrModeChange, e.Name(), why)
 	}
-	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, e.Name(), cmp.Or(e.whyLoading(), "it is catching up"))
+	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, e.Name(), cmp.Or(e.whyLoading(), e.whyImporting(), "it is catching up"))
 }
 
 // whySeparated says why a node that has just started may be cut off from its cluster, or returns
@@ -75,7 +75,7 @@ func (m *memoryEngine) LoadedNow() bool {
 }
 
 func (m *memoryEngine) loadedUntil() int64 {
-	if m.starting.Load() {
+	if m.starting.Load() || m.held.Load() || m.Marked() {
 		return 0
 	}
 	until := int64(mesh.Always)

@@ -49,6 +49,7 @@ type memoryEngine struct {
 	absence atomic.Pointer[absence] // the last one, as long as it may matter
 
 	starting   atomic.Bool  // clients are refused until whyStarting returns ""
+	held       atomic.Bool  // by an import
 	nextShrink atomic.Int64 // ms of Node.Now
 	leftover   atomic.Bool  // it has sessions that no peer took over, see Node.drain
 	kept       atomic.Bool  // all of memory is on disk, for the next start

@@ -18,6 +18,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/bulk"
 	"lateral/internal/mutant"
 	"lateral/internal/vfs"
 )
@@ -61,6 +62,7 @@ type Node struct {
 	clock            cache.Clock
 	regions          regions
 	channels         Channels
+	holds            *bulk.Holds
 	endpoints        []*endpoint
 	disks            disks
 	remotes          remotes
@@ -95,6 +97,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.regions.table.Store(&regionTable{byName: map[string]*Region{}})
 	n.wall = n.steady.now
 	n.limiter.open(n.now)
+	n.openHolds()
 	n.regions.awake.Store(n.now())
 	n.regions.watched = make(chan struct{}, 1)
 	if n.log == nil {

@@ -48,7 +48,7 @@ func (n *Node) regionStatus(r *Region) cache.RegionStatus {
 	r.describeReplica(&st)
 	st.Unready = r.unready()
 	st.Ready = st.Unready == ""
-	st.Unwritable = cmp.Or(r.modeRefusal(), r.unwritable())
+	st.Unwritable = cmp.Or(r.modeRefusal(), abandonedImport(r), r.unwritable())
 	return st
 }
 

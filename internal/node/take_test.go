@@ -228,7 +228,9 @@ func TestTakeOnceWithoutVotes(t *testing.T) {
 	for name, region := range map[string]string{"local region": "Loc", "local value": "Rep", "only on disk": "Kept"} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			inBubble(t, func(c *cluster) { c.interleaveTakes(region, onDisk(dir, "jcs.region.Kept.cacheattributes.MaxObjects=0")) })
+			inBubble(t, func(c *cluster) {
+				c.interleaveTakes(region, onDisk(dir, "jcs.region.Kept.cacheattributes.MaxObjects=0"))
+			})
 		})
 	}
 }

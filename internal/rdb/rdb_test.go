@@ -283,7 +283,10 @@ func FuzzFile(f *testing.F) {
 		f.Add(fixture(f, name))
 	}
 	f.Fuzz(func(t *testing.T, file []byte) {
-		entries, _, _ := readAll(bytes.NewReader(file))
+		entries, r, err := readAll(bytes.NewReader(file))
+		if err == nil {
+			r.CheckEnd()
+		}
 		for i := range entries {
 			checkRewritten(t, &entries[i].Value)
 		}

@@ -143,7 +143,7 @@ func (r *Reader) aux(name, value string) {
 	case name == "lua":
 		r.in.note("skipped cached scripts, which clients send again")
 	case name == "aof-base" && value == "1":
-		r.in.note("this is the base of an append-only file: the writes in its incremental files are not in it")
+		r.in.fail(fmt.Errorf("this is the base of %w, and lacks the writes in its incremental files", ErrAppendOnly))
 	}
 }
 

@@ -101,3 +101,21 @@ type Consumer struct {
 	Name         string
 	Seen, Active int64
 }
+
+// Size returns the bytes of the value, with so many for each member.
+func (v *Value) Size(overhead int) int {
+	size := len(v.Text)
+	for i := range v.Members {
+		size += len(v.Members[i].Name) + len(v.Members[i].Value) + overhead
+	}
+	if v.Stream == nil {
+		return size
+	}
+	for _, e := range v.Stream.Entries {
+		size += overhead
+		for _, word := range e.Words {
+			size += len(word)
+		}
+	}
+	return size
+}

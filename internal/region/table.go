@@ -32,6 +32,7 @@ type table struct {
 	budget      *Budget                    // never nil
 	hasCopies   bool                       // what is evicted is still on a disk, in a remote tier, or at its source
 	hadVolatile atomic.Bool                // an element has had a lifetime
+	marked      atomic.Bool                // see Region.Marked
 	shards      []shard                    // a power of two of them
 	traits      traitCache                 // also keeps what every read needs out of the cache line of the counters
 

@@ -77,6 +77,9 @@ type tally struct {
 
 // weigh adds an entry to the tally and the index of deadlines, or with the sign -1 takes it out.
 func (t *table) weigh(s *shard, e *entry, sign int) {
+	if e.key() == ImportMarker {
+		t.marked.Store(sign > 0 && e.state == cache.Live)
+	}
 	if e.form == cache.FormCollection {
 		t.indexDeadline(s, e, sign)
 	}

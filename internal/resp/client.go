@@ -75,6 +75,7 @@ type client struct {
 	track         trackState
 	refusals      refusals
 	sync          syncOptions
+	upload        upload
 	messages      heldMessages
 	tally         tally
 	watch         stopwatch

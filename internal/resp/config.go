@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/bulk"
 	"lateral/internal/exact"
 	"lateral/internal/order"
 	"lateral/internal/resp/backup"
@@ -57,6 +58,8 @@ type Config struct {
 	Image        backup.Source
 	RegionStatus func(region string) cache.RegionStatus
 	SaveDir      string
+	// Bulk loads the files of imports, which are refused if it is nil.
+	Bulk bulk.Node
 
 	// OnDemand and Exists are those of keyspace.Config.
 	OnDemand map[int]string

@@ -137,6 +137,9 @@ func (c *client) waitForRegions(regions keyspace.Regions) (err error) {
 	defer cancel(nil)
 	defer c.watchConnection(cancel)()
 	c.unlocked(func() { err = regions.AwaitLoaded(ctx) })
+	for c.upload.job != nil && errors.Is(err, cache.ErrLoading) && ctx.Err() == nil { // an import that follows its source outwaits another
+		c.unlocked(func() { err = regions.AwaitLoaded(ctx) })
+	}
 	return err
 }
 

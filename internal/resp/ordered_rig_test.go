@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,10 +17,12 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/exact"
 	"lateral/internal/node"
 	"lateral/internal/resp"
+	"lateral/internal/resp/backup"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
@@ -45,6 +48,7 @@ type orderedCluster struct {
 	file    func(host int) string
 	mapping func(host int) string
 	disks   map[int]*memfs.Disk
+	dir     string // of the files of imports
 
 	configure func(host int, config *lateral.Config) // may be nil
 	limit     resp.MemoryLimit                       // of the listeners; may be nil
@@ -72,6 +76,7 @@ func orderedAddr(host int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0,
 func inOrderedCluster(t *testing.T, n int, test func(c *orderedCluster), edit ...func(c *orderedCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &orderedCluster{t: t, net: memnet.New(), hosts: map[int]*orderedHost{}, disks: map[int]*memfs.Disk{}}
+		c.dir = t.TempDir()
 		c.file = func(int) string { return orderedFile }
 		c.mapping = func(int) string { return orderedMap }
 		for _, e := range edit {
@@ -181,7 +186,13 @@ func (c *orderedCluster) start(host int) {
 		return &keyspace.Memory{Region: b.DirectMemory(), Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
 	}
 	exactOf := func(name string) *exact.Region { store, _ := n.Store(name); return node.OfStore(store).Exact() }
+	regionOf := func(name string) *node.Region { store, _ := n.Store(name); return node.OfStore(store) }
+	image := func(ctx context.Context, name string) (backup.Image, string, error) {
+		return regionOf(name).NewImage(ctx)
+	}
+	status := func(name string) cache.RegionStatus { return regionOf(name).Status() }
 	server, err := resp.New(resp.Config{Map: m, Mesh: n.Channels(), Order: node.OfNode(n).Order(), Atomic: node.OfNode(n).Atomic(),
+		Bulk: node.OfNode(n).Bulk(), Image: image, RegionStatus: status, SaveDir: filepath.Join(c.dir, fmt.Sprint("h", host)),
 		Open: open, Memory: memory, Exact: exactOf, Limit: c.limit, Logger: log})
 	if err != nil {
 		t.Fatal(err)
@@ -190,9 +201,13 @@ func (c *orderedCluster) start(host int) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	trusted, err := edge.Listen("", trustedPort)
+	if err != nil {
+		t.Fatal(err)
+	}
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { server.Run(ctx, ln) })
+	running.Go(func() { server.Run(ctx, ln, resp.Trusted(trusted)) })
 	c.hosts[host] = &orderedHost{node: n, edge: edge, kill: kill, stopRESP: func() { stop(); running.Wait() }}
 }
 

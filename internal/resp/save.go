@@ -36,6 +36,8 @@ func backupCommands() []command.Command {
 			Summary: "moves keys to another server; one that is written meanwhile is sent again"},
 		{Name: "LATERAL.BACKUP", Arity: 2, Flags: alone, Control: onClient(runBackup), Admin: always,
 			Usage: "options", Summary: "serves lateral backup"},
+		{Name: "LATERAL.IMPORT", Arity: -2, Flags: alone, Control: onClient(runImport), Admin: always,
+			Usage: "step [argument]", Summary: "serves lateral import; ABANDON lets clients use what an import that was cut off has left"},
 		{Name: "LATERAL.LAYOUT", Arity: 1, Flags: ofConnection, Control: onClient(runLayout),
 			Summary: "the regions of databases and prefixes, as JSON; it serves lateral import"},
 	}

@@ -63,6 +63,7 @@ type Server struct {
 	unread      atomic.Int64                     // bytes pending for all clients together
 	statsReset  atomic.Pointer[cache.RespStatus] // at the last CONFIG RESETSTAT
 
+	imports imports
 	saver   saver
 	sending chan struct{} // full while a snapshot is sent to a client
 
@@ -120,6 +121,9 @@ func New(c Config) (*Server, error) {
 		}
 	}
 	s.logFewerClients()
+	if c.Bulk != nil {
+		c.Bulk.Holds().SetDrain(s.awaitAdmitted)
+	}
 	if c.Order != nil {
 		s.servePrimary()
 	}
@@ -175,6 +179,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	}
 	<-ctx.Done()
 	s.space.StopScripts()
+	s.imports.close()
 	for _, ln := range listeners {
 		ln.Close()
 	}

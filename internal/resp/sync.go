@@ -147,8 +147,10 @@ func runLayout(c *client, _ [][]byte) error {
 	if c.server.config.RegionStatus == nil {
 		return errNoBackups
 	}
-	layout, err := json.Marshal(backup.LayoutOf(c.server.space, c.server.config.RegionStatus))
-	c.out.Bytes(layout)
+	layout := backup.LayoutOf(c.server.space, c.server.config.RegionStatus)
+	layout.LoadsFiles = c.server.config.Bulk != nil
+	text, err := json.Marshal(layout)
+	c.out.Bytes(text)
 	return err
 }
 

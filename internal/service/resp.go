@@ -136,7 +136,7 @@ func (v *service) openRESP(auth *secret.Door) (*resp.Server, error) {
 		Authenticator: auth, Service: v.options.Service, Version: lateral.Version, Node: v.node.Status().Node,
 		MaxClients: v.options.RespMaxClients, IdleTimeout: v.options.RespIdle, StopGrace: stopGrace, Logger: v.log, Mesh: v.node.Channels(), Notify: notify, Notified: v.saveNotifications,
 		HasReader: v.options.RespReadPasswordFile != "", Status: v.node.Status, MeanLifetime: v.meanLifetime,
-		Image: v.regionImage, RegionStatus: v.regionStatus, SaveDir: v.saveDir(),
+		Image: v.regionImage, RegionStatus: v.regionStatus, SaveDir: v.saveDir(), Bulk: node.OfNode(v.node).Bulk(),
 		Options: v.options.redis.Options,
 		Limit:   memoryLimit{v}, ClientCeiling: clientCeiling(),
 		Order: node.OfNode(v.node).Order(), Atomic: node.OfNode(v.node).Atomic(),

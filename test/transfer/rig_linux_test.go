@@ -246,7 +246,8 @@ type proxy struct {
 	conns []net.Conn
 }
 
-func newProxy(t *testing.T, to string) *proxy {
+// newProxy leads to an address, except that its first connections may lead to others.
+func newProxy(t *testing.T, to string, first ...string) *proxy {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -262,7 +263,9 @@ func newProxy(t *testing.T, to string) *proxy {
 			if err != nil {
 				return
 			}
-			p.connect(conn, to)
+			first = append(first, to)
+			p.connect(conn, first[0])
+			first = first[1:]
 		}
 	}()
 	return p

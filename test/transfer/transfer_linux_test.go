@@ -114,13 +114,25 @@ type followed struct {
 }
 
 func follow(t *testing.T, s server, config string, args ...string) *followed {
-	f := &followed{server: s.startSource(t, args...)}
+	f := startFollowing(t, s.startSource(t, args...), config)
+	f.await(caughtUp, 1)
+	return f
+}
+
+// followBehind returns an import that cannot catch up: its INFO reaches another server than its PSYNC.
+func followBehind(t *testing.T, config string, args ...string) *followed {
+	f := startFollowing(t, redis7.startSource(t, args...), config, redis7.startSource(t).Addr())
+	f.await("do not move the applications yet", 1)
+	return f
+}
+
+func startFollowing(t *testing.T, source *redistest.Server, config string, first ...string) *followed {
+	f := &followed{server: source}
 	node := startService(t, config)
 	f.source, f.target = dial(t, f.server.Addr()), dial(t, node.addr)
-	f.network = newProxy(t, f.server.Addr())
+	f.network = newProxy(t, f.server.Addr(), first...)
 	f.source.script("SET first 1")
 	f.process = node.run("import", "redis://"+f.network.addr)
-	f.await(caughtUp, 1)
 	return f
 }
 
@@ -140,8 +152,8 @@ func TestSessionThatIsRenewedDuringAnOutageStays(t *testing.T) {
 	f.target.until("HGET h a", "1")
 }
 
-func TestFlushes(t *testing.T) {
-	f := follow(t, redis7, mixed)
+func TestFlushesBeforeCatchingUp(t *testing.T) {
+	f := followBehind(t, mixed)
 	f.source.script("SET x:lock 1; SELECT 1; SET one 1; SELECT 2; SET two 2; SELECT 1; MULTI; FLUSHDB; SET after 1; EXEC")
 	f.target.script("SELECT 1")
 	f.target.until("GET after", "1")
@@ -168,16 +180,14 @@ func TestCommandsThatTheServiceLacks(t *testing.T) {
 }
 
 func TestOverrunBacklogIsCopiedAgain(t *testing.T) {
-	f := follow(t, redis7, "", "--repl-backlog-size", "16384")
+	f := followBehind(t, "", "--repl-backlog-size", "16384")
 	f.network.setDown(true)
 	f.await("connection with the source is lost", 1)
-	for i := range 200 {
-		f.source.do("SET", fmt.Sprint("k", i%10), strings.Repeat("v", 10_000))
-	}
+	f.overrunBacklog()
 	f.source.script("DEL first")
 	f.network.setDown(false)
 	f.await("copied again", 1)
-	f.await(caughtUp, 2)
+	f.await(caughtUp, 1)
 	f.interrupt().expect(0, "imported 10 keys")
 	f.target.until("DBSIZE", "10")
 }

@@ -12,6 +12,8 @@ type Layout struct {
 	Databases map[int]string    `json:"databases"` // the regions of those that are open
 	Prefixes  []Prefix          `json:"prefixes"`  // the longest first
 	Regions   map[string]Region `json:"regions"`
+
+	LoadsFiles bool `json:"loads_files"` // the node has LATERAL.IMPORT and LATERAL.CHANGED
 }
 
 // A Prefix sends keys to a region, in every database.

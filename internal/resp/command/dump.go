@@ -4,6 +4,7 @@ package command
 
 import (
 	"errors"
+	"fmt"
 
 	"lateral/internal/rdb"
 	"lateral/internal/resp/keyspace"
@@ -16,6 +17,8 @@ var dumpCommands = []Command{
 	{Name: "RESTORE", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey, Category: "keyspace", Run: runRestore, SlowIf: restoresMuch,
 		Usage:   "key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s] [FREQ n]",
 		Summary: "stores what DUMP of Redis, Valkey or Lateral has returned; IDLETIME and FREQ have no effect"},
+	{Name: "LATERAL.CHANGED", Arity: 2, Flags: ReadOnly | Linearizable, Keys: oneKey, Category: "keyspace", Run: runChanged,
+		Usage: "key", Summary: "16 hexadecimal digits that grow with each committed change of a key or its lifetime; it serves lateral import"},
 }
 
 const (
@@ -34,6 +37,16 @@ func runDump(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	payload, err := rdb.Payload(&value, value.LowestVersion())
 	w.Bytes(payload)
 	return err
+}
+
+func runChanged(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	v := ks.Lookup(ks.Key(args[1]))
+	if v.Found() {
+		w.Bytes(fmt.Appendf(nil, "%016x", v.Changed()))
+	} else {
+		w.Null()
+	}
+	return nil
 }
 
 // quickPayload is the size up to which a payload is decoded in an event loop.
@@ -117,7 +130,7 @@ func runRestore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		if invalid != nil {
 			return keyspace.Change{}, invalid
 		}
-		value, exists, err := imported(&it.value, region)
+		value, exists, err := Import(&it.value, region)
 		switch {
 		case err != nil:
 			return keyspace.Change{}, err

@@ -111,9 +111,9 @@ func exportStream(all *collection.Collection, at Clock) *rdb.StreamValue {
 	return s
 }
 
-// imported returns the value of a Put that replaces a key of a region. It does not exist if all its fields
+// Import returns the value of a Put that replaces a key of a region. It does not exist if all its fields
 // have expired.
-func imported(v *rdb.Value, r keyspace.RegionAt) (_ cache.Value, exists bool, err error) {
+func Import(v *rdb.Value, r keyspace.RegionAt) (_ cache.Value, exists bool, err error) {
 	var e *collection.Edit
 	switch v.Kind {
 	case rdb.String:

@@ -96,6 +96,9 @@ func (s *Sender) waitAfterFailure(target *Target, u unit, err error) (waited boo
 // no item, it therefore only asks whether there is one.
 func (s *Sender) attempt(target *Target, cmd *command.Command, args [][]byte, read *keyspace.Read) (outcome, error) {
 	blocked := outcome{retry: args}
+	if err := target.region.WhyUnloaded(); err != nil { // an import may have stored the item, and not yet the rest
+		return blocked, err
+	}
 	if read.Ready != nil {
 		if !s.isDue(target, read) {
 			return blocked, nil

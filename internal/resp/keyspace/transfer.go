@@ -31,3 +31,18 @@ func (c Change) Restored() Change {
 	}
 	return c
 }
+
+// Resolve is Session.Key for a key of any database.
+func (k *Keyspace) Resolve(database int, key string) (Key, error) {
+	d := k.Database(int64(database))
+	if d == nil {
+		return Key{}, ErrDatabase
+	}
+	return Key{k.RegionOf(d, key), nameOf(key)}, nil
+}
+
+// Changed returns the version time at which a value that was found was last written or given a lifetime.
+func (v *Value) Changed() uint64 { return max(v.element.Stamp.Time, v.element.Attr.LifeFrom) }
+
+// Present returns the region at the time of its clock.
+func (r *Region) Present() RegionAt { return RegionAt{r, r.Now()} }

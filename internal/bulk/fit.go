@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bulk
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// A Plan is what an import is going to write.
+type Plan struct {
+	Growth map[string]Size // by region
+	Clears bool            // those regions are cleared first
+	Evicts bool            // elements with a lifetime may be evicted
+}
+
+// A RoomError says which limit a Plan exceeds.
+type RoomError struct{ Text, Remedy string }
+
+func (e *RoomError) Error() string { return e.Text }
+
+func noRoom(remedy, format string, args ...any) error {
+	return &RoomError{fmt.Sprintf(format, args...), remedy}
+}
+
+func mebibytes(n int64) float64 { return float64(n) / (1 << 20) }
+
+// Regions returns their names, sorted.
+func (p *Plan) Regions() []string { return slices.Sorted(maps.Keys(p.Growth)) }
+
+// Check returns a RoomError unless the plan fits every node.
+func (p *Plan) Check(reports []Report) error {
+	for i := range reports {
+		for _, region := range p.Regions() {
+			if err := p.checkBounds(&reports[i], region, p.Growth[region]); err != nil {
+				return err
+			}
+		}
+		if err := p.checkMemory(&reports[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// markerBytes is more than a marker counts against MaxBytes.
+const markerBytes = 32
+
+// Markable returns the regions in which a marker neither displaces an element nor is displaced.
+func (p *Plan) Markable(reports []Report) []string {
+	return slices.DeleteFunc(p.Regions(), func(region string) bool {
+		growth := p.Growth[region]
+		growth.Grow(Size{Keys: 1, Bytes: markerBytes}, Size{})
+		return slices.ContainsFunc(reports, func(r Report) bool {
+			return r.Regions[region].Tiered || p.checkBounds(&r, region, growth) != nil
+		})
+	})
+}
+
+func (p *Plan) checkBounds(r *Report, region string, growth Size) error {
+	u, stores := r.Regions[region]
+	if !stores || u.Tiered {
+		return nil
+	}
+	if p.Clears {
+		u.Size = Size{}
+	}
+	tooMany := u.MaxKeys >= 0 && u.Keys+growth.Keys > u.MaxKeys
+	switch {
+	case tooMany && u.Keys == 0:
+		return noRoom("raise its MaxObjects", "on %s, region %s has MaxObjects=%d, and would get %d keys", r.Name, region, u.MaxKeys, growth.Keys)
+	case tooMany:
+		return noRoom("raise its MaxObjects, or use --flush",
+			"on %s, region %s has MaxObjects=%d, and would get %d more beside its %d keys", r.Name, region, u.MaxKeys, growth.Keys, u.Keys)
+	case u.MaxBytes > 0 && u.Bytes+growth.Bytes > u.MaxBytes:
+		return noRoom("raise its MaxBytes", "on %s, region %s has MaxBytes=%d, and would have %d bytes", r.Name, region, u.MaxBytes, u.Bytes+growth.Bytes)
+	}
+	return nil
+}
+
+// overdraft is the part of its limit by which a node may be overfilled. Writes are refused only beyond the
+// limit, so the backup of a full node has a little more than that.
+const overdraft = 128
+
+func (p *Plan) checkMemory(r *Report) error {
+	after := r.Used
+	for region, u := range r.Regions {
+		if p.Clears || u.Tiered {
+			after.Memory -= u.Memory
+			after.Evictable -= u.Evictable
+		}
+		if !u.Tiered {
+			after.Memory += p.Growth[region].Memory
+			after.Evictable += p.Growth[region].Evictable
+		}
+	}
+	if r.Limit == 0 || after.Memory <= r.Limit {
+		return nil
+	}
+	remedy := "raise its --maxmemory"
+	if after.permanent() <= r.Limit+r.Limit/overdraft {
+		if p.Evicts || after.Evictable <= 0 {
+			return nil
+		}
+		remedy += ", or add --evict to give up keys that have a TTL"
+	}
+	return noRoom(remedy, "the data needs %.1f MiB, and the maxmemory of %s leaves %.1f MiB for data", mebibytes(after.Memory), r.Name, mebibytes(r.Limit))
+}
+
+// Verify compares the reports during an import with those before it. It returns a RoomError if a node has
+// run out of room against the plan, as when its limit is lowered or another region grows.
+func (p *Plan) Verify(before, now []Report) error {
+	const remedy = "raise the region's limits, or --maxmemory"
+	for _, r := range now {
+		if r.Limit > 0 && r.Used.permanent() > r.Limit+2*r.Limit/overdraft {
+			return noRoom(remedy, "%s has run out of memory", r.Name)
+		}
+		i := slices.IndexFunc(before, func(earlier Report) bool { return earlier.Name == r.Name })
+		if i < 0 || p.Evicts {
+			continue
+		}
+		for region, u := range r.Regions {
+			if earlier := before[i].Regions[region]; u.Lost > earlier.Lost {
+				return noRoom(remedy, "on %s, region %s is full, and has evicted keys: %d", r.Name, region, u.Lost-earlier.Lost)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bulk
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// holdsWith returns Holds whose peers always answer the same, and whether they hold a region.
+func holdsWith(silent int, answers ...string) (_ *Holds, held *bool) {
+	held = new(bool)
+	return NewHolds(Config{
+		Ask:    func(context.Context, string) ([]string, int) { return answers, silent },
+		Hold:   func(regions []string, _ bool) { *held = len(regions) > 0 },
+		Report: func([]string, bool) Report { return Report{} },
+	}), held
+}
+
+const holdRequest = `{"owner":1,"regions":["A"]}`
+
+func TestLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, held := holdsWith(0)
+		for i, step := range []struct {
+			question string
+			then     time.Duration
+			held     bool
+		}{
+			{holdRequest, LeaseTime, true},
+			{holdRequest, LeaseTime, true},
+			{`{"owner":2,"release":true}`, 0, true},
+			{`{"owner":2,"regions":["A"]}`, 1, false},
+			{holdRequest, 0, true},
+			{`{"owner":1,"release":true}`, 0, false},
+			{holdRequest, 0, false},
+		} {
+			h.Answer(step.question)
+			time.Sleep(step.then)
+			h.Expire()
+			if *held != step.held {
+				t.Errorf("step %d: held is %v", i, *held)
+			}
+		}
+	})
+}
+
+func TestHoldIsOnAllNodesOrNone(t *testing.T) {
+	h, held := holdsWith(0, `{"busy":true}`)
+	if _, err := h.Acquire(t.Context(), []string{"A"}); !errors.Is(err, ErrBusy) || *held {
+		t.Errorf("beside another import: %v, held %v", err, *held)
+	}
+	h, held = holdsWith(1)
+	if _, err := h.Acquire(t.Context(), []string{"A"}); err == nil || *held {
+		t.Errorf("with a silent node: %v, held %v", err, *held)
+	}
+	h, _ = holdsWith(0, "")
+	if s, err := h.Survey(t.Context(), nil); err != nil || s.Outdated != 1 {
+		t.Errorf("with an earlier build: %+v, %v", s, err)
+	}
+}

@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package transfer
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// settle returns when the target has all that the source has run.
+func (f *followed) settle() {
+	f.target.until("GET settled", f.source.do("INCR", "settled").Text)
+}
+
+func (f *followed) expectReplies(replies map[string]string) {
+	f.t.Helper()
+	f.settle()
+	for line, want := range replies {
+		if got := f.target.do(strings.Fields(line)...).Text; got != want {
+			f.t.Errorf("%s: %q, want %q", line, got, want)
+		}
+	}
+}
+
+// The source removes nothing until its keys are read, so the order of events does not depend on time.
+func TestExpiryOfTheSourceSparesRenewedKeys(t *testing.T) {
+	for _, s := range servers {
+		t.Run(s.name, func(t *testing.T) {
+			f := follow(t, s, mixed)
+			f.source.script("DEBUG SET-ACTIVE-EXPIRE 0; SET renewed 1 PX 300; SET x:renewed 1 PX 300; PSETEX kept 300 1; SET over 1 PX 300; SET logout 1 EX 1000")
+			f.settle()
+			f.target.script("SET renewed 2 EX 1000; SET x:renewed 2 EX 1000; SET kept 2; EXPIRE logout 2000")
+			f.source.until("EXISTS renewed x:renewed kept over", "0")
+			f.source.script("DEL logout")
+			f.expectReplies(map[string]string{"EXISTS renewed kept": "2", "GET x:renewed": "2", "EXISTS over logout": "0"})
+			if s.fieldLifetimes {
+				f.source.script("MULTI; HSET h a 1 b 1 c 1; HPEXPIRE h 1000 FIELDS 2 a b; HSET last a 1; HPEXPIRE last 1000 FIELDS 1 a; EXEC")
+				f.settle()
+				f.target.script("HSETEX h EX 1000 FIELDS 1 a 2; HSET last a 2")
+				f.source.script("DEBUG SET-ACTIVE-EXPIRE 1")
+				f.source.until("EXISTS last", "0")
+				f.source.until("HLEN h", "1")
+				f.source.script("HDEL h c")
+				f.expectReplies(map[string]string{"HGET h a": "2", "HLEN h": "1", "HGET last a": "2"})
+			}
+			f.interrupt().expect(0)
+		})
+	}
+}
+
+func TestEvictionOfTheSourceSparesChangedKeys(t *testing.T) {
+	f := follow(t, redis7, mixed, "--maxmemory-policy", "allkeys-random")
+	f.source.script("SET renewed 1 EX 1000; SET changed 1; SET x:changed 1; HSET both a 1; SADD set a; SADD set b; SET x:plain 1")
+	f.settle()
+	f.target.script("EXPIRE renewed 2000; INCR changed; INCR x:changed; HSET both b 1")
+	f.source.script("HSET both c 1")
+	f.settle()
+	f.source.script("CONFIG SET maxmemory 1")
+	f.source.until("DBSIZE", "0")
+	f.source.script("CONFIG SET maxmemory 0")
+	f.expectReplies(map[string]string{"EXISTS renewed changed both": "3", "GET x:changed": "2", "EXISTS first set": "0", "EXISTS x:plain": "0"})
+	f.interrupt().expect(0, "may be evicting")
+}
+
+func (f *followed) overrunBacklog() {
+	for i := range 200 {
+		f.source.do("SET", fmt.Sprint("k", i%10), strings.Repeat("v", 10_000))
+	}
+}
+
+func TestNothingIsClearedAfterCatchingUp(t *testing.T) {
+	for _, event := range []string{"FLUSHALL", "FLUSHDB", "SWAPDB 0 1", "overrun"} {
+		t.Run(event, func(t *testing.T) {
+			f := follow(t, redis7, "", "--repl-backlog-size", "16384")
+			f.target.script("SET moved 1")
+			if event == "overrun" {
+				f.network.setDown(true)
+				f.overrunBacklog()
+				f.network.setDown(false)
+			} else {
+				f.source.script("MULTI; " + event + "; SET after 1; EXEC")
+			}
+			f.expect(2, strings.Fields(event)[0], "if no application has moved")
+			f.target.until("EXISTS first moved", "2")
+		})
+	}
+}
+
+func TestAppendOnlyFilesAreRefusedByName(t *testing.T) {
+	node := startService(t, "")
+	own := dial(t, node.addr)
+	own.script("SET own 1")
+	for _, s := range servers {
+		for _, preamble := range []string{"yes", "no"} {
+			t.Run(s.name+" "+preamble, func(t *testing.T) {
+				source := s.startSource(t, "--aof-use-rdb-preamble", preamble, "--appendfsync", "always")
+				c := dial(t, source.Addr())
+				c.script("SET old 1; CONFIG SET appendonly yes")
+				source.Until("it has the file", func() bool { return c.do("INFO").Field("aof_rewrite_in_progress") == "0" })
+				c.script("SET new 1")
+				top, _ := filepath.Glob(filepath.Join(source.Dir, "appendonly*"))
+				parts, _ := filepath.Glob(filepath.Join(source.Dir, "appendonlydir", "*"))
+				for _, path := range append(parts, top[0], source.Dir) {
+					start(t, "import", path, "--flush", "--runtime-dir", node.dir).expect(2, "append-only file", "nothing was changed", "--appendonly yes")
+				}
+			})
+		}
+	}
+	own.until("GET own", "1")
+}
