@@ -64,7 +64,8 @@ func TestPause(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second)
 		reads.expect("PONG", "PING")
-		admin.expect("OK", "CLIENT", "PAUSE", "9223372036854775807")
+		admin.expect("-ERR timeout is out of range", "CLIENT", "PAUSE", "9223372036854775807")
+		admin.expect("OK", "CLIENT", "PAUSE", "9000000000000000000")
 		reads.send("PING") // does not keep Run from returning
 		synctest.Wait()
 	})

@@ -78,6 +78,8 @@
 //     elements, and 60,000 times for the first million.
 //   - A search of places without ASC, DESC or COUNT may list them in another order, and with ANY choose
 //     others. It also finds places at exactly 180° east. STOREDIST may differ in the last digit.
+//   - A sorted set holds a score of -0 as 0. LSET refuses every index beyond the list, and BITFIELD saturates every
+//     number below its range to the minimum, also where Redis overflows.
 //   - A consumer that gets nothing renews its idle and seen-time at most once a second, so that polling
 //     causes few writes. Deliveries, claims and acknowledgements are writes for WATCH and tracking. A
 //     pending entry counts 75 bytes and the names of its group and its consumer. radix-tree-keys and

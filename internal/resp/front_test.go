@@ -383,7 +383,7 @@ func TestLargeValues(t *testing.T) {
 	if got := c.do("GET", "big"); got != big {
 		t.Errorf("%d bytes come back of %d", len(got), len(big))
 	}
-	c.expect("-ERR string exceeds maximum allowed size (64 MiB)", "SETRANGE", "big", "67108863", "xx")
+	c.expect("-ERR string exceeds maximum allowed size (proto-max-bulk-len)", "SETRANGE", "big", "67108863", "xx")
 }
 
 func TestRunEndsWithItsContext(t *testing.T) {

@@ -29,6 +29,7 @@ type listing struct {
 type listingQuery struct {
 	What    string // channels, numsub, numpat, shardchannels, shardnumsub
 	Pattern []byte // of channels
+	All     bool   // no pattern was given; * alone misses the empty name
 	Of      [][]byte
 }
 
@@ -55,7 +56,7 @@ func runPubSub(c *client, args [][]byte) error {
 }
 
 func listChannels(c *client, what string, pattern [][]byte) error {
-	q := listingQuery{What: what, Pattern: []byte("*")}
+	q := listingQuery{What: what, Pattern: []byte("*"), All: len(pattern) == 0}
 	if len(pattern) > 0 {
 		q.Pattern = pattern[0]
 	}
@@ -131,7 +132,7 @@ func (s *subscribers) list(q *listingQuery) (l listing) {
 	switch what {
 	case "channels":
 		for name := range channels {
-			if command.MatchGlob(string(q.Pattern), name) {
+			if q.All || command.MatchGlob(string(q.Pattern), name) {
 				l.Names = append(l.Names, []byte(name))
 			}
 		}

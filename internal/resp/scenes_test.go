@@ -223,7 +223,7 @@ func TestMessagesAsRedis(t *testing.T) {
 			who := rapid.SampledFrom([]string{"a", "b"}).Draw(rt, "who")
 			args := strings.Fields(rapid.SampledFrom(messageShapes).Draw(rt, "command"))
 			for i, word := range args[1:] {
-				if pool := map[string][]string{"C": {"x", "y", "news.1"}, "G": {"x", "news.*", "?", "[xy]", "*"}, "V": {"v", "one"}}[word]; pool != nil {
+				if pool := map[string][]string{"C": {"x", "y", "news.1", ""}, "G": {"x", "news.*", "?", "[xy]", "*", ""}, "V": {"v", "one", ""}}[word]; pool != nil {
 					args[i+1] = rapid.SampledFrom(pool).Draw(rt, word)
 				}
 			}

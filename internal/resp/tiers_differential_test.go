@@ -123,7 +123,7 @@ func (r *tierRun) compare(requests int) {
 func (r *tierRun) draw(shapes []string) []string {
 	args := strings.Fields(shapes[r.random.IntN(len(shapes))])
 	for i, word := range args {
-		if choices := strings.Fields(typeWords[word]); len(choices) > 0 {
+		if choices := choicesOf(typeWords[word]); typeWords[word] != "" {
 			args[i] = choices[r.random.IntN(len(choices))]
 		}
 	}

@@ -18,7 +18,7 @@ import (
 // typeWords are the placeholders of typeShapes. Keys mostly have the type that a command wants.
 var typeWords = map[string]string{
 	"$S": "s1 s1 s2 s2 s3 z1", "$Z": "z1 z1 z1 z2 z2 z3 s1", "$L": "l1 l1 l1 l2 l3 s1", "$X": "x1 x1 x1 x2 l1", "$H": "h1 h1 h2", "$B": "b1 b1 b2 l1",
-	"$K": "s1 z1 l1 x1 h1 b1 none", "$M": "a b c d e 1 2 10", "$N": "0 1 2 3 -1 -2 -3 9 -9 100 x", "$I": "0 1 2 3 -1 -2 -9 9 17",
+	"$K": "s1 z1 l1 x1 h1 b1 none", "$M": "a b c d e 1 2 10 ''", "$N": "0 1 2 3 -1 -2 -3 9 -9 100 x '' 4294967296", "$I": "0 1 2 3 -1 -2 -9 9 17",
 	"$F": "0 1 2 2.5 -1.25 1e3 inf -inf 7 nan 0x1F", "$R": "0 1 (1 2.5 (2.5 -inf +inf +inf (inf x", "$LEX": "- + [a (a [c (d [ x",
 	"$END": "LEFT RIGHT left UP", "$MM": "MIN MAX", "$OPT": "NX XX GT LT CH INCR", "$AGG": "SUM MIN MAX", "$ID": "1 2-1 3 3-5 9 0",
 	"$UNIT": "BYTE BIT", "$BIT": "0 1 1 2", "$OP": "AND OR XOR NOT", "$T": "u1 u4 i4 u8 i8 i16 u63 i64", "$AT": "0 3 #1 17",
@@ -30,10 +30,10 @@ var typeWords = map[string]string{
 
 var typeShapes = map[string]string{
 	"sets": `SADD $S $M $M $M|SADD $S $M|SREM $S $M $M|SCARD $S|SMEMBERS $S|SISMEMBER $S $M|SMISMEMBER $S $M $M|SRANDMEMBER $S 100|SPOP $S 100|SPOP $S 0|SPOP $S -1|SPOP none
-SMOVE $S $S $M|SSCAN $S 0 COUNT 100|SSCAN $S 0 COUNT 100 MATCH 1*|SUNION $S $S|SINTER $S $S|SDIFF $S $S $S|SUNIONSTORE $S $S $S|SINTERSTORE $S $S $S|SDIFFSTORE $S $S $S|SINTERCARD 2 $S $S LIMIT $N|SINTERCARD $N $S`,
+SMOVE $S $S $M|SSCAN $S 0 COUNT 100|SSCAN $S 0 COUNT 100 MATCH 1*|SSCAN $S 0 COUNT 100 MATCH $M|SUNION $S $S|SINTER $S $S|SDIFF $S $S $S|SUNIONSTORE $S $S $S|SINTERSTORE $S $S $S|SDIFFSTORE $S $S $S|SINTERCARD 2 $S $S LIMIT $N|SINTERCARD $N $S`,
 	"sorted sets": `ZADD $Z $F $M $F $M|ZADD $Z $OPT $F $M|ZADD $Z $OPT $OPT $F $M|ZADD $Z $OPT $F $M $F $M|ZINCRBY $Z $F $M|ZREM $Z $M $M|ZCARD $Z|ZSCORE $Z $M|ZMSCORE $Z $M $M|ZRANK $Z $M|ZREVRANK $Z $M|ZCOUNT $Z $R $R
 ZRANGE $Z $N $N WITHSCORES|ZRANGE $Z $N $N REV|ZRANGE $Z $R $R BYSCORE LIMIT $N $N|ZRANGE $Z $R $R BYSCORE REV LIMIT $I $I|ZRANGE $Z 0 1 LIMIT 0 $I|ZREVRANGE $Z $N $N|ZRANGEBYSCORE $Z $R $R WITHSCORES|ZREVRANGEBYSCORE $Z $R $R|ZRANGESTORE $Z $Z $I $I
-ZREMRANGEBYRANK $Z $N $N|ZREMRANGEBYSCORE $Z $R $R|ZPOPMIN $Z|ZPOPMAX $Z $N|ZMPOP 2 $Z $Z $MM COUNT $N|BZPOPMIN $Z $Z 1|BZPOPMAX $Z $N|BZMPOP 1 2 $Z $Z $MM|ZRANDMEMBER $Z 100 WITHSCORES|ZSCAN $Z 0
+ZREMRANGEBYRANK $Z $N $N|ZREMRANGEBYSCORE $Z $R $R|ZPOPMIN $Z|ZPOPMAX $Z $N|ZMPOP 2 $Z $Z $MM COUNT $N|BZPOPMIN $Z $Z 1|BZPOPMAX $Z $N|BZMPOP 1 2 $Z $Z $MM|ZRANDMEMBER $Z 100 WITHSCORES|ZSCAN $Z 0|ZSCAN $Z 0 MATCH $M
 ZUNION 2 $Z $Z WEIGHTS 2 0.5 AGGREGATE $AGG WITHSCORES|ZINTER 2 $Z $Z AGGREGATE $AGG WITHSCORES|ZDIFF 2 $Z $Z WITHSCORES|ZUNIONSTORE $Z $N $Z $Z|ZINTERSTORE $Z 2 $Z $Z WEIGHTS 1 2|ZDIFFSTORE $Z 2 $Z $Z|ZINTERCARD 2 $Z $Z LIMIT $N
 ZADD lex 0 $M 0 $M|ZLEXCOUNT lex $LEX $LEX|ZRANGEBYLEX lex $LEX $LEX LIMIT $I $I|ZREVRANGEBYLEX lex $LEX $LEX|ZREMRANGEBYLEX lex $LEX $LEX|ZRANGE lex $LEX $LEX BYLEX WITHSCORES`,
 	"lists": `LPUSH $L $M $M|RPUSH $L $M $M $M|LPUSHX $L $M|RPUSHX $L $M|LPOP $L|RPOP $L $N|LMPOP $N $L $L $END|LMPOP 2 $L $L $END COUNT $N|LMOVE $L $L $END $END|RPOPLPUSH $L $L|BLPOP $L $L 1|BRPOP $L $N|BLMPOP 1 1 $L $END COUNT 2
@@ -53,6 +53,9 @@ GEORADIUS $G $LON $LAT $FAR $LENGTH $ORDER COUNT $N $WITH|GEORADIUS $G $LON $LAT
 SADD $K $M|SPOP $K 100|RPUSH $K $M|LPOP $K 100|ZADD $K 1 $M|HSET $K $M $M|HDEL $K $M|HLEN $K|HGET $K $M|HGETALL $K|HINCRBY $K $M 1|LRANGE $K 0 -1
 SORT $K|SORT $K ALPHA DESC LIMIT $I $I|SORT_RO $K BY w_* GET # GET o_*->f|SORT $K ALPHA GET w_* STORE $K`,
 }
+
+// choicesOf splits the choices for a placeholder. Two single quotes are the empty string.
+func choicesOf(words string) []string { return strings.Split(strings.ReplaceAll(words, "''", ""), " ") }
 
 func splitShapes(s string) []string {
 	return strings.FieldsFunc(s, func(r rune) bool { return r == '|' || r == '\n' })
@@ -117,7 +120,7 @@ func shapesAsRedis(t *testing.T, shapesByType map[string]string, theirs *conn, s
 				args := strings.Fields(rapid.SampledFrom(splitShapes(shapes)).Draw(rt, "command"))
 				for i, word := range args {
 					if choices := typeWords[word]; choices != "" {
-						args[i] = rapid.SampledFrom(strings.Fields(choices)).Draw(rt, word)
+						args[i] = rapid.SampledFrom(choicesOf(choices)).Draw(rt, word)
 					}
 				}
 				if len(databases) == 1 && (args[0] == "MOVE" || args[0] == "COPY" && strings.Contains(strings.ToUpper(strings.Join(args, " ")), " DB")) {

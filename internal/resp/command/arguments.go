@@ -4,8 +4,6 @@ package command
 
 import (
 	"math"
-	"strconv"
-	"strings"
 	"time"
 
 	"lateral/internal/borrow"
@@ -51,6 +49,15 @@ func parseNegatable(arg []byte) (int64, error) {
 	return n, err
 }
 
+// parseDatabase reads the number of a database, which need not exist.
+func parseDatabase(arg []byte) (int64, error) {
+	n, err := ParseInt(arg)
+	if n < math.MinInt32 || n > math.MaxInt32 {
+		return 0, wire.Error("ERR value is out of range, value must between -2147483648 and 2147483647")
+	}
+	return n, err
+}
+
 // parseCount reads a number of members. No collection has more than the result can say.
 func parseCount(arg []byte, least int64, otherwise error) (int, error) {
 	n, ok := wire.ParseInt(arg)
@@ -82,39 +89,30 @@ func parseEnd(arg []byte, head, tail string) (collection.End, error) {
 	return 0, ErrSyntax
 }
 
-// exactDigits is how many decimal digits a float64 always holds exactly.
-const exactDigits = 15
-
-// parseScore reads a number as C's strtod does, but for NaN and what is out of range.
-func parseScore(s string) (float64, bool) {
-	n, digits := int64(0), 0
-	for ; digits < min(len(s), exactDigits) && s[digits]-'0' <= 9; digits++ {
-		n = 10*n + int64(s[digits]-'0')
-	}
-	if digits == len(s) { // most scores are whole numbers
-		return float64(n), s != ""
-	}
-	f, err := strconv.ParseFloat(s, 64)
-	if err != nil && strings.ContainsAny(s, "xX") { // Go wants an exponent after hexadecimal digits
-		f, err = strconv.ParseFloat(s+"p0", 64)
-	}
-	return f, err == nil && !math.IsNaN(f) && !strings.Contains(s, "_")
-}
-
-const errNegativeTimeout = wire.Error("ERR timeout is negative")
+const (
+	errNegativeTimeout = wire.Error("ERR timeout is negative")
+	errLongTimeout     = wire.Error("ERR timeout is out of range")
+)
 
 // parseSeconds reads the timeout of a blocking command; 0 is none. now is in ms.
 func parseSeconds(arg []byte, now int64) (time.Duration, error) {
-	s, ok := parseScore(text(arg))
+	s, inRange, ok := parseDouble(text(arg))
+	ms := math.Ceil(s * 1000)
+	if ok && !inRange { // Redis reads a long double
+		_, ok = parseFloat(text(arg))
+		if !math.Signbit(s) {
+			ms = max(ms, 1)
+		}
+	}
 	switch {
 	case !ok:
 		return 0, wire.Error("ERR timeout is not a float or out of range")
-	case s < 0:
+	case ms < 0:
 		return 0, errNegativeTimeout
-	case s*1000 >= float64(math.MaxInt64-now):
-		return 0, wire.Error("ERR timeout is out of range")
+	case ms >= float64(math.MaxInt64-now):
+		return 0, errLongTimeout
 	}
-	return time.Duration(min(math.Ceil(s*1000), keyspace.MaxLifetime)) * time.Millisecond, nil
+	return time.Duration(min(ms, keyspace.MaxLifetime)) * time.Millisecond, nil
 }
 
 // ParseMilliseconds reads a timeout, or returns Redis's error.
@@ -125,6 +123,8 @@ func ParseMilliseconds(arg []byte) (time.Duration, error) {
 		return 0, wire.Error("ERR timeout is not an integer or out of range")
 	case ms < 0:
 		return 0, errNegativeTimeout
+	case ms > math.MaxInt64-time.Now().UnixMilli():
+		return 0, errLongTimeout
 	}
 	return time.Duration(min(ms, keyspace.MaxLifetime)) * time.Millisecond, nil
 }

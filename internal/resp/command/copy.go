@@ -126,7 +126,7 @@ func runMove(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func keyInDatabase(ks *keyspace.Session, number, key []byte) (keyspace.Key, error) {
-	n, err := ParseInt(number)
+	n, err := parseDatabase(number)
 	if err != nil {
 		return keyspace.Key{}, err
 	}

@@ -109,7 +109,11 @@ const (
 )
 
 func parseFloat(s string) (*big.Float, bool) {
-	if s == "" || len(s) > maxFloatLength || strings.ContainsAny(s, "_ xXpPiInN") {
+	if len(s) <= maxFloatLength && strings.ContainsAny(s, "xX") {
+		f, ok := parseScore(s)
+		return big.NewFloat(f).SetPrec(floatPrecision), ok
+	}
+	if s == "" || len(s) > maxFloatLength || strings.ContainsAny(s, "_ pPiInN") {
 		return nil, false
 	}
 	if e := strings.IndexAny(s, "eE"); e >= 0 {

@@ -31,7 +31,7 @@ const maxKeys = 10_000_000
 func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	var found []string
 	ks.Keys(func(key string) {
-		if len(found) < maxKeys && MatchGlob(text(args[1]), key) {
+		if len(found) < maxKeys && matchName(text(args[1]), key) {
 			found = append(found, key)
 		}
 	})
@@ -59,8 +59,8 @@ func scansManyKeys(args [][]byte) bool {
 }
 
 func parseCursor(arg []byte) (uint64, error) {
-	cursor, err := strconv.ParseUint(text(arg), 10, 64)
-	if err != nil {
+	cursor, ok := parseUnsigned(text(arg))
+	if !ok {
 		return 0, errCursor
 	}
 	return cursor, nil
@@ -74,8 +74,9 @@ func writeScanned(w *wire.Writer, cursor uint64, words []string) {
 
 // scanOptions are those of SCAN, HSCAN, SSCAN and ZSCAN.
 type scanOptions struct {
-	pattern string // "": any
+	pattern string
 	kind    string // "": any
+	noKind  bool   // TYPE "", which no key has
 	count   int
 }
 
@@ -85,7 +86,7 @@ const (
 )
 
 func parseScanOptions(args [][]byte, withType bool) (o scanOptions, err error) {
-	o.count = defaultScanCount
+	o.pattern, o.count = "*", defaultScanCount
 	for ; len(args) >= 2; args = args[2:] {
 		switch word, value := args[0], args[1]; {
 		case isWord(word, "count"):
@@ -100,7 +101,7 @@ func parseScanOptions(args [][]byte, withType bool) (o scanOptions, err error) {
 		case isWord(word, "match"):
 			o.pattern = text(value)
 		case isWord(word, "type") && withType:
-			o.kind = strings.ToLower(text(value))
+			o.kind, o.noKind = strings.ToLower(text(value)), len(value) == 0
 		default:
 			return o, ErrSyntax
 		}
@@ -111,7 +112,10 @@ func parseScanOptions(args [][]byte, withType bool) (o scanOptions, err error) {
 	return o, nil
 }
 
-func (o *scanOptions) matches(name string) bool { return o.pattern == "" || MatchGlob(o.pattern, name) }
+func (o *scanOptions) matches(name string) bool { return !o.noKind && matchName(o.pattern, name) }
+
+// matchName is MatchGlob for KEYS and the scans, in which a lone * matches the empty name too.
+func matchName(pattern, name string) bool { return pattern == "*" || MatchGlob(pattern, name) }
 
 func runRandomKey(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
 	w.BulkOrNull(ks.RandomKey())

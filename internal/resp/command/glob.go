@@ -6,6 +6,9 @@ package command
 // looks at each byte of the pattern at most once per byte of the text, so no pattern costs
 // more than the product of both lengths.
 func MatchGlob(pattern, text string) bool {
+	if text == "" {
+		return pattern == "" // in Redis not even * matches it
+	}
 	p, t := 0, 0
 	star, mark := -1, 0 // after the last *, and where in the text it was tried
 	for t < len(text) {

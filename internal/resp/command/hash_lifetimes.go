@@ -4,6 +4,7 @@ package command
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"lateral/internal/collection"
@@ -252,10 +253,11 @@ func cutFields(args [][]byte, words int, invalid error) (fields, rest [][]byte, 
 	if len(args) == 0 {
 		return nil, nil, errFieldsCutOff
 	}
-	n, err := parseCount(args[0], 1, invalid)
-	if err != nil {
-		return nil, nil, err
+	count, ok := wire.ParseInt(args[0])
+	if !ok || count < 1 || count > math.MaxInt32 {
+		return nil, nil, invalid
 	}
+	n := int(count)
 	if n > (len(args)-1)/words {
 		return nil, nil, errFieldsCutOff
 	}

@@ -163,7 +163,7 @@ func runLInsert(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runLRem(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	count, err := ParseInt(args[2])
+	count, err := parseNegatable(args[2])
 	if err != nil {
 		return err
 	}

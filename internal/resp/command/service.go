@@ -68,7 +68,7 @@ func runEcho(_ *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runSelect(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	n, err := ParseInt(args[1])
+	n, err := parseDatabase(args[1])
 	if err != nil {
 		return err
 	}

@@ -178,7 +178,7 @@ func (s *sorter) weigh(ks *keyspace.Session, member string) (sortItem, error) {
 	if s.alpha || s.unsorted || weight == "" {
 		return sortItem{text: member, word: weight}, nil
 	}
-	number, ok := parseScore(strings.TrimLeft(weight, " "))
+	number, ok := parseScore(strings.TrimLeft(weight, cSpace))
 	if !ok {
 		return sortItem{}, wire.Error("ERR One or more scores can't be converted into double")
 	}

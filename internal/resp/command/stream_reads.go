@@ -202,11 +202,16 @@ func waitOfXRead(_ int64, args [][]byte) (keyspace.Read, error) {
 	return x.read, err
 }
 
-// resolveIDs returns for each stream the ID after which entries are read. It replaces $ in the
+// resolve returns each stream, and the ID after which its entries are read. It replaces $ in the
 // request, since a forwarded command is repeated while it waits, and must not move on.
-func (x *xread) resolveIDs(streams []*collection.Collection) (after []collection.ID, err error) {
-	after = make([]collection.ID, len(streams))
-	for i, stream := range streams {
+func (x *xread) resolve(ks *keyspace.Session) (streams []*collection.Collection, after []collection.ID, err error) {
+	streams, after = make([]*collection.Collection, len(x.ids)), make([]collection.ID, len(x.ids))
+	for i, key := range x.read.Keys {
+		stream, err := ks.Members(key, collection.Stream)
+		if err != nil {
+			return nil, nil, err
+		}
+		streams[i] = stream
 		switch given := text(x.ids[i]); {
 		case given == "$", given == "+" && stream.Entries() == 0:
 			after[i] = stream.LastID()
@@ -221,10 +226,10 @@ func (x *xread) resolveIDs(streams []*collection.Collection) (after []collection
 			after[i], err = parseStreamID(given, 0)
 		}
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
-	return after, nil
+	return streams, after, nil
 }
 
 func runXRead(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -233,11 +238,7 @@ func runXRead(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return err
 	}
 	keys, count := x.read.Keys, cmp.Or(x.count, -1)
-	streams, err := membersOfAll(ks, keys, collection.Stream)
-	if err != nil {
-		return err
-	}
-	after, err := x.resolveIDs(streams)
+	streams, after, err := x.resolve(ks)
 	if err != nil {
 		return err
 	}

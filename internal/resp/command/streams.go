@@ -5,7 +5,6 @@ package command
 import (
 	"cmp"
 	"math"
-	"strconv"
 	"strings"
 
 	"lateral/internal/collection"
@@ -29,11 +28,11 @@ const errStreamID = wire.Error("ERR Invalid stream ID specified as stream comman
 // parseStreamID reads time-seq, or time alone, which then has the given seq.
 func parseStreamID(s string, seq uint64) (collection.ID, error) {
 	first, second, both := strings.Cut(s, "-")
-	ms, err := strconv.ParseUint(first, 10, 64)
-	if both && err == nil {
-		seq, err = strconv.ParseUint(second, 10, 64)
+	ms, ok := parseUnsigned(first)
+	if both && ok {
+		seq, ok = parseUnsigned(second)
 	}
-	if err != nil {
+	if !ok {
 		return collection.ID{}, errStreamID
 	}
 	return collection.ID{Time: ms, Seq: seq}, nil
@@ -150,8 +149,6 @@ func parseWantedID(arg string, now int64) (w wantedID, err error) {
 		return w, err
 	case w.anySeq && strings.Contains(arg, "-"):
 		return w, errStreamID
-	case !w.anySeq && w.id == collection.ID{}:
-		return w, wire.Error("ERR The ID specified in XADD must be greater than 0-0")
 	}
 	return w, nil
 }
@@ -181,12 +178,17 @@ func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	if len(rest) < 3 || len(rest)%2 == 0 {
+	if len(rest) == 0 {
 		return ErrArity
 	}
 	wanted, err := parseWantedID(text(rest[0]), ks.Now())
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
+	case len(rest) < 3 || len(rest)%2 == 0:
+		return ErrArity
+	case !wanted.anySeq && wanted.id == collection.ID{}:
+		return wire.Error("ERR The ID specified in XADD must be greater than 0-0")
 	}
 	var id collection.ID
 	var added bool

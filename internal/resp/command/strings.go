@@ -275,7 +275,7 @@ func putAll(ks *keyspace.Session, pairs [][]byte) error {
 	return nil
 }
 
-const errTooLong = wire.Error("ERR string exceeds maximum allowed size (64 MiB)")
+const errTooLong = wire.Error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
 
 func runAppend(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	value := args[2]

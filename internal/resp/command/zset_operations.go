@@ -152,9 +152,9 @@ func (c *combination) parseAggregate(arg []byte) error {
 	case isWord(arg, "sum"):
 		c.aggregate = sumOfScores
 	case isWord(arg, "min"):
-		c.aggregate = math.Min
+		c.aggregate = lowerScore
 	case isWord(arg, "max"):
-		c.aggregate = math.Max
+		c.aggregate = higherScore
 	default:
 		return ErrSyntax
 	}
@@ -162,6 +162,27 @@ func (c *combination) parseAggregate(arg []byte) error {
 }
 
 func sumOfScores(a, b float64) float64 { return zeroForNaN(a + b) }
+
+// lowerScore and higherScore ignore a b that is NaN, unlike min and max.
+func lowerScore(a, b float64) float64 {
+	if b < a {
+		return b
+	}
+	return a
+}
+
+func higherScore(a, b float64) float64 { return -lowerScore(-a, -b) }
+
+// bySize returns the indexes of the inputs in the order in which Redis aggregates them, the smallest first.
+// Rounding and infinities make a sum depend on it.
+func bySize(sets []*collection.Collection) []int {
+	order := make([]int, len(sets))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return sets[a].Len() - sets[b].Len() })
+	return order
+}
 
 // zeroForNaN is Redis's rule for the sum of opposite infinities, and for infinity times 0.
 func zeroForNaN(f float64) float64 {
@@ -179,24 +200,28 @@ func (c *combination) of(sets []*collection.Collection) (result []*collection.Me
 		}
 		return result
 	}
-	total := map[string]float64{}
+	total, order := map[string]float64{}, bySize(sets)
 	add := func(name, value string, weight float64) {
-		score := zeroForNaN(collection.ParseScore(value) * weight)
-		if before, seen := total[name]; seen {
+		score := collection.ParseScore(value) * weight
+		before, seen := total[name]
+		if !seen || c.op == union {
+			score = zeroForNaN(score)
+		}
+		if seen {
 			score = c.aggregate(before, score)
 		}
 		total[name] = score
 	}
 	if c.op == union {
-		for i, set := range sets {
-			for m := range set.All() {
+		for _, i := range order {
+			for m := range sets[i].All() {
 				add(m.Name, m.Value, c.weights[i])
 			}
 		}
 	} else {
 		for m := range intersection.of(sets) {
-			for i, set := range sets {
-				value, _ := set.Get(m.Name)
+			for _, i := range order {
+				value, _ := sets[i].Get(m.Name)
 				add(m.Name, value, c.weights[i])
 			}
 		}

@@ -4,9 +4,6 @@ package command
 
 import (
 	"cmp"
-	"errors"
-	"math"
-	"strconv"
 	"strings"
 
 	"lateral/internal/collection"
@@ -93,9 +90,8 @@ func parseRanks(first, last []byte, reverse bool) (selection, error) {
 // A member at the bound comes after a closed lower end, and after an open upper one.
 func scoreBound(s string, upper bool) func(*collection.Member) bool {
 	s, open := strings.CutPrefix(s, "(")
-	bound, err := strconv.ParseFloat(cmp.Or(strings.TrimLeft(s, " "), "0"), 64) // as C's strtod
-	malformed := err != nil && !errors.Is(err, strconv.ErrRange)
-	if malformed || math.IsNaN(bound) {
+	bound, _, ok := parseDouble(strings.TrimLeft(cmp.Or(s, "0"), cSpace))
+	if !ok {
 		return nil
 	}
 	value, boundIsAfter := collection.Score(bound), open == upper

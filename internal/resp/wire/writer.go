@@ -260,7 +260,15 @@ func FormatDouble(f float64) string {
 	switch size := math.Abs(f); {
 	case math.IsInf(f, 0) || math.IsNaN(f):
 		return strings.ToLower(strings.TrimPrefix(strconv.FormatFloat(f, 'f', 0, 64), "+"))
-	case size == 0 || size >= 1e-6 && size < 1e19:
+	case size > 1<<62:
+		const maxZeros = 7 // that Redis appends to the digits
+		plain := strconv.FormatFloat(f, 'f', -1, 64)
+		if len(plain)-len(strings.TrimRight(plain, "0")) <= maxZeros {
+			return plain
+		}
+	case size >= 1<<53:
+		return strconv.FormatInt(int64(f), 10)
+	case size == 0 || size >= 1e-6:
 		return strconv.FormatFloat(f, 'f', -1, 64)
 	}
 	return strings.Replace(strconv.FormatFloat(f, 'e', -1, 64), "e-0", "e-", 1)
