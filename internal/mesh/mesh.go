@@ -183,8 +183,8 @@ type Config struct {
 	// whether it has created the region. It may be nil.
 	Offered func(region string) bool
 
-	// Unidentified returns a configured address that the directory leaves out, although a member
-	// that is slow to answer may listen there; or "". It may be nil.
+	// Unidentified returns a configured address for which regions wait whatever the directory says, as a
+	// member there may be slow to answer or about to start; or "". It may be nil.
 	Unidentified func() string
 
 	Started time.Time // the time from which leases are counted, the same for all endpoints of a process; zero: now

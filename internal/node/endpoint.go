@@ -154,8 +154,8 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		Clock: &n.clock, MaxSkew: c.MaxClockSkew, Now: n.wall, HeardClock: n.steady.heard, Logger: n.log.With("endpoint", e.name)}
 	if e.java != nil {
 		mc.Other, mc.Followed = e.serveJava, func() bool { return e.java.links.Any() }
-		mc.Unidentified = e.java.links.Unidentified
 	}
+	mc.Unidentified = e.unidentified
 	if c.ListenOnly {
 		mc.Listener, mc.Receive = nil, false // javaSide.run accepts
 	}

@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -48,10 +47,8 @@ func (n *Node) firstEndpoint() *ccf.Lateral {
 	return nil
 }
 
-// recordsMembership is false on simulated disks, where a write more would change every seeded schedule.
 func (n *Node) recordsMembership() bool {
-	_, real := n.fs.(vfs.OS)
-	return real && n.dataLock != nil && n.firstEndpoint() != nil
+	return n.dataLock != nil && n.firstEndpoint() != nil
 }
 
 // claimDataDir makes the locked data directory that of this node's cluster.
@@ -66,7 +63,7 @@ func (n *Node) claimDataDir() error {
 	}
 	path := filepath.Join(n.dataDir(), membershipFile)
 	var was membership
-	text, err := os.ReadFile(path)
+	text, err := vfs.ReadFile(n.fs, path)
 	if err == nil {
 		err = json.Unmarshal(text, &was)
 	}
@@ -139,6 +136,20 @@ func (e *endpoint) required(m membership) []string {
 		return nil
 	}
 	return invited[:min(len(invited), 1)]
+}
+
+// unidentified is mesh.Config.Unidentified. The inviting host counts until the first link even if it refuses
+// connections: it may be restarting, while hosts that this node cannot know of go on with the data.
+func (e *endpoint) unidentified() string {
+	for _, address := range e.required(e.startMembership()) {
+		if e.linkings.Load() == 0 && e.mesh.Led(address) == mesh.NotYet {
+			return address
+		}
+	}
+	if e.java == nil {
+		return ""
+	}
+	return e.java.links.Unidentified()
 }
 
 func (e *endpoint) isFirst() bool { return e.c == e.n.firstEndpoint() }

@@ -159,6 +159,23 @@ func TestInvitedNodeMissesItsClusterUntilTheFirstLink(t *testing.T) {
 	})
 }
 
+func TestInvitedNodeWaitsForRestartOfInviter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.start(1, s.invitedBy(1)) // its own invitation does not hold it back
+		s.put("1", "R", "session", "anna")
+		s.stop(1)
+		n := s.start(2, s.invitedBy(1))
+		time.Sleep(20 * time.Second)
+		if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "10.0.0.1:7462") {
+			t.Errorf("without the cluster's data: %v", err)
+		}
+		s.start(1, s.founding())
+		s.wait(2)
+		s.expectKeys(2, "session")
+	})
+}
+
 func TestClusterOutlivesTheInvitingHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
