@@ -110,7 +110,7 @@ var importRules = map[string]struct {
 	"test/api":                    {[]string{"", "cache", "ccf", "fields", "httpsession", "lateraltest", "metrics", "scsstore", "secret", "web"}, "it looks at what programs use"},
 	"packaging":                   {nil, "it builds the program, and is no part of it"},
 	"internal/testutil/lab":       {nil, "test hosts run any program"},
-	"internal/testutil/sim":       {[]string{"cache", "ccf", "beacon", "fields", "internal/testutil/memnet", "internal/testutil/memfs", "internal/vfs", "internal/persist", "internal/collection", "internal/node", "internal/order", "internal/resp", "internal/resp/keyspace"}, "it judges whole nodes by what their users see"},
+	"internal/testutil/sim":       {[]string{"cache", "ccf", "beacon", "fields", "internal/testutil/memnet", "internal/testutil/memfs", "internal/vfs", "internal/persist", "internal/collection", "internal/node", "internal/order", "internal/resp", "internal/resp/keyspace", "internal/invitation"}, "it judges whole nodes by what their users see"},
 	"internal/testutil/program":   {[]string{"internal/testutil/lab"}, "it is handed the program's main function"},
 	"internal/testutil/hostile":   {nil, "an attack is bytes"},
 	"internal/testutil/memnet":    {[]string{"beacon", "internal/host"}, "a twin of the network edges and nothing more"},

@@ -62,4 +62,4 @@ step_lint() {
 }
 
 # Clusters in the fault simulator, from fixed seeds.
-step_schedules() { named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 3000; }
+step_schedules() { named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 4000; }

@@ -53,9 +53,7 @@ type member struct {
 }
 
 const memberConfig = `# "lateral config reference" lists all keys. Give all hosts the same regions and limits.
-jcs.default.cacheattributes.Mode=ordered
-jcs.default.cacheattributes.Persist=true
-`
+` + invitation.Regions
 
 // clusterComment stands directly above ClusterName. By it, doctor knows that the first host needs no multicast.
 const clusterComment = "# The cluster of this host. \"lateral invite\" prints the line that adds another.\n"

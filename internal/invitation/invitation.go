@@ -208,6 +208,11 @@ func (v Invitation) Port() int {
 	return port
 }
 
+// Regions are the lines of a cache.ccf that a host has unless it brings a file of its own.
+const Regions = `jcs.default.cacheattributes.Mode=ordered
+jcs.default.cacheattributes.Persist=true
+`
+
 // Endpoint begins the keys of the built-in endpoint.
 const Endpoint = "jcs.auxiliary.LTCP.attributes."
 

@@ -24,7 +24,7 @@ const (
 )
 
 // builtIn stands for the cache.ccf of a service that has none.
-var builtIn = ccf.Source{Name: "built-in", Data: []byte("jcs.default.cacheattributes.Mode=ordered\njcs.default.cacheattributes.Persist=true\n")}
+var builtIn = ccf.Source{Name: "built-in", Data: []byte(invitation.Regions)}
 
 // A Plan is what a service decides before it opens anything.
 type Plan struct {

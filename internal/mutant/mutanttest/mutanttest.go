@@ -15,11 +15,11 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A Schedule is a schedule of package sim that breaks a promise without a rule.
+// A Schedule is a rule without which a plan of package sim breaks a promise. The plan is saved there, as
+// testdata/mutants/RULE.plan.
 type Schedule struct {
 	Rule    mutant.Rule
-	Flavour string // of the schedules to search if a change of the code has altered this one; "": all
-	Seed    uint64
+	Flavour string // of the schedules to search if the saved plan no longer does; "": all
 }
 
 // A Test is a test function that fails without a rule.

@@ -15,7 +15,7 @@ import (
 // browsers and packages.
 func Full() bool { return os.Getenv("LATERAL_FULL") != "" }
 
-// Long skips such a test unless the run is full: go test ./... is to take about a minute.
+// Long skips such a test unless the run is full: go test ./... is to stay quick.
 func Long(t testing.TB) {
 	t.Helper()
 	if !Full() {

@@ -24,8 +24,19 @@ type orders struct {
 	Until             time.Time   // not longer; zero: to the end
 	Stop              bool        // at the first that is broken
 	Traces            bool        // tell of every run
+	Logs              bool        // print what the nodes log
 	Flavour           string      // of these only, if not ""
 	Without           mutant.Rule // the rule that is off, in a binary with the tag mutants
+	Saved             *Plan       // if not nil, seeds draw only the order of goroutines and what clients send
+}
+
+func (o *orders) plan(seed uint64) *Plan {
+	if o.Saved == nil {
+		return Make(seed)
+	}
+	p := *o.Saved
+	p.Seed = seed
+	return &p
 }
 
 // A report is a line of what a child prints.
@@ -61,16 +72,8 @@ func TestChild(t *testing.T) {
 	if err := json.Unmarshal([]byte(text), &o); err != nil {
 		t.Fatal(err)
 	}
-	Run(t, Make(0), nil) // what is made once in a process is made now
-	for _, flavour := range []string{"disks", orderedFlavour} {
-		seed := uint64(1)
-		for Make(seed).Flavour != flavour {
-			seed++
-		}
-		Run(t, Make(seed), nil)
-	}
-	if max(o.From, o.From+(o.Count-1)*o.Step) >= firstPowerSeed {
-		Run(t, Make(firstPowerSeed), nil)
+	for _, flavour := range []string{"everything", "disks", orderedFlavour, powerFlavour, defaultFlavour} {
+		Run(t, plansOf(flavour, 1)[0], nil) // what is made once in a process is made now
 	}
 	out := json.NewEncoder(os.Stdout)
 	sum := report{Faults: map[string]int{}}
@@ -80,12 +83,12 @@ func TestChild(t *testing.T) {
 	}
 	for i := range o.Count {
 		seed := o.From + i*o.Step
-		p := Make(seed)
+		p := o.plan(seed)
 		if o.Flavour != "" && p.Flavour != o.Flavour {
 			continue
 		}
 		awaitIdle()
-		r := Run(t, p, nil)
+		r := Run(t, p, logWriter(o.Logs))
 		sum.Ran++
 		sum.Ops += r.Ops
 		sum.Slowest = max(sum.Slowest, r.Settled)

@@ -134,9 +134,12 @@ func newCluster(p *Plan, log *slog.Logger) *cluster {
 	c.net.Seed(p.Seed + 1)
 	for i := 1; i <= MaxNodes; i++ {
 		c.hosts[i].addr = netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})
+		if p.isDefault() {
+			c.hosts[i].addr = defaultAddr(i)
+		}
 		c.net.Host(c.hosts[i].addr)
 	}
-	if p.persists() {
+	if p.hasStateDir() {
 		c.newDisks()
 	}
 	c.owner.Store(1)
@@ -219,12 +222,15 @@ func (c *cluster) start(n int) error {
 	c.started++
 	c.mu.Unlock()
 	l := &life{number: number, host: n, began: c.now(), seen: map[string]*sight{}, gone: make(chan struct{}),
-		out: &outlet{host: c.net.Host(h.addr).Process(), slow: &h.slow}}
+		out: &outlet{host: c.net.Host(h.addr).Process(), slow: &h.slow, multicast: c.p.Set.Multicast}}
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
 	config := lateral.Config{Service: "sim", Host: fmt.Sprint("h", n), CCF: cfg, Network: l.out, Now: h.wallClock, Logger: c.log.With("node", l)}
-	if c.p.persists() {
+	if c.p.hasStateDir() {
 		config.Network, config.StateDir = outletWithDisk{l.out, c.power.disks[n].Mount()}, stateDir
+	}
+	if c.p.isDefault() {
+		config.MaxMemory, config.Now = defaultMemory, ticking(h.wallClock, c.p.Set.Tick)
 	}
 	l.node, err = lateral.Open(ctx, config)
 	if err != nil {

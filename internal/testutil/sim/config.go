@@ -67,6 +67,9 @@ var baseConfig = sync.OnceValues(func() (*ccf.Config, error) {
 
 // config is what node n is opened from. runs reports whether a host has a node.
 func (p *Plan) config(n int, runs func(host int) bool) (*ccf.Config, error) {
+	if p.isDefault() {
+		return DefaultConfig(n > 1)
+	}
 	base, err := baseConfig()
 	if p.onDisk(n) {
 		base, err = diskConfig()

@@ -73,7 +73,7 @@
 // Through stops, crashes (of the successor too), joins, silent hosts, broken links and delays (flavour ordered):
 //
 //   - The writes of counters, a lock and a queue with blocked consumers are linearizable. None runs
-//     twice or is lost, and no two nodes act as the primary. The search for an order is bounded (maxSearch).
+//     twice or is lost, and no two nodes act as the primary.
 //   - A read sees the writes that were answered before it, and no part of a transaction.
 //   - A healthy host answers: reads at once, and writes within a second of a crash and three seconds of
 //     a host's silence. While a primary is slow, or a slow or broken link meets a second trouble, no host
@@ -82,6 +82,18 @@
 //
 // With partitions, one-way and partial cuts and pauses as well (flavour ordered-cuts): copies converge,
 // sessions and log-outs hold, no popped item returns, and all nodes agree on one primary afterwards.
+//
+// Of the cluster that lateral invite and lateral join make (flavour default, over half of all schedules): mostly two
+// hosts with the product's own settings, TLS and simulated disks, with and without multicast. Clocks differ a little,
+// and advance while a command runs. It has the judges and the troubles of flavour ordered, except that a host ends
+// only while all others serve. All hosts may also stop under load, or crash after a second without writes.
+// Its clients do more (default_clients.go, default_keys.go):
+//
+//   - Transactions, scripts and renames move amounts between keys, whose sum stays the same in every read.
+//   - A job of a list or of a consumer group has one worker, and ends where the answered calls have brought it.
+//   - A transaction or script sees one instant, so a rate limiter never lacks its TTL.
+//   - A key ends when its TTL does. One that is renewed in its last moments, or renamed, has its value and its
+//     TTL on every host as soon as that is answered, and at the end.
 //
 // Of regions with Persist on 1, 2, 3 or 5 hosts with simulated disks (flavours power and power-ordered). Hosts stop,
 // are killed or lose power, singly and all, also while they read their files, merge them or write a snapshot. They
@@ -98,6 +110,8 @@
 //   - Lifetimes count the time in which hosts were off.
 //   - At the end the copies agree, and the files are current and within three times the data, plus 512 KiB.
 //
+// The search for a linearization is bounded (maxSearch). A history that it cannot decide fails.
+//
 // # What a seed repeats
 //
 // The plan is a function of the seed alone. The order of goroutines, of select
@@ -111,13 +125,13 @@
 //
 // # Not imitated
 //
-// TLS, multicast (every node lists the others; discovery by datagrams
-// has its own tests), peers of older versions, and processes that stop without their host.
+// Peers of older versions, the event loops of the RESP server, and processes that stop without their host.
+// Only flavour default has TLS and multicast; in the others every node lists its peers.
 //
 // # Running it
 //
 //	go test -run TestSchedules -rounds 100000 -timeout 0  # one process per core
-//	go test -run TestSchedules -seed 4711                 # repeat one schedule
+//	go test -run TestSchedules -seed 4711                 # repeat one schedule; -logs adds what nodes log
 //	LATERAL_EXHAUSTIVE=1 go test -run TestPersistence     # 1,000 schedules with simulated disks
 //	LATERAL_FULL=1 go test -run TestMutants               # switch each rule off in turn
 //	LATERAL_FULL=1 go test -run TestMutants/VoteBinds     # or one
@@ -126,6 +140,8 @@
 // The flag -flavour selects schedules of one kind (make.go), and -duration ends -rounds early.
 //
 // A mutant is the program with one rule switched off (package mutant), which some schedule must
-// detect. Schedules rarely hit the races that some rules guard against, such as those for deleting
+// detect. That schedule's plan is saved in testdata/mutants, so Make may change freely. If a plan no longer
+// detects its mutant, TestMutants searches for another, which -update saves.
+// Schedules rarely hit the races that some rules guard against, such as those for deleting
 // tombstones, so TestMutantsProven checks these mutants with tests of other packages.
 package sim

@@ -20,10 +20,13 @@ import (
 // judgeOrdered is called when the cluster has settled, and no application runs.
 func (c *cluster) judgeOrdered() {
 	final := map[string]cache.Element{}
-	for _, e := range c.contents(c.alive()[0], "OrdA") {
+	for _, e := range c.contents(c.alive()[0], c.p.Set.Regions[0]) {
 		final[e.Key] = e
 	}
 	c.judgeRemovals(final)
+	if c.p.isDefault() {
+		c.judgeDefault()
+	}
 	if c.p.Flavour == cutsFlavour {
 		return
 	}
@@ -105,7 +108,7 @@ func (c *cluster) judgeService(o *call) {
 	case sick && (o.answered() || strings.HasPrefix(o.reply, "-LOADING")):
 	case !o.answered():
 		c.breaks("availability: %s", o)
-	case o.kind == read && took > 0:
+	case o.kind == read && !o.opens && took > 0:
 		c.breaks("availability: a read has waited on a healthy host: %s", o)
 	case took > max(pause, usualWrite):
 		c.breaks("availability: a write has waited for longer than %v: %s", max(pause, usualWrite), o)
@@ -121,10 +124,10 @@ func (c *cluster) judgeRead(o *call) {
 	if o.object == "ledger" && slices.Min(o.counts()) != slices.Max(o.counts()) {
 		c.breaks("atomicity: %s", o)
 	}
-	if o.kind != read {
+	object := strings.Replace(o.object, "watch", "ledger", 1)
+	if o.kind != read || !slices.Contains([]string{"count", "go", "ledger"}, object) {
 		return
 	}
-	object := strings.Replace(o.object, "watch", "ledger", 1)
 	for _, w := range c.ordered.calls {
 		earlier := w.object == object && w.kind != read && w.answered() && w.ended < o.began
 		if earlier && w.counts()[0] > o.counts()[0] {
@@ -177,32 +180,15 @@ func (c *cluster) judgeLinearizable(final map[string]cache.Element) {
 			}
 			history = append(history, op)
 		}
-		if isIllegal(history) {
-			c.breaks("order: the writes of %s, which is %.100q in the end, are not linearizable", object, last.reply)
+		if err := checkLinearizable(redisObject, history, maxSearch); err != nil {
+			c.breaks("order: the writes of %s, which is %.100q in the end: %v", object, last.reply, err)
 		}
 	}
-}
-
-// maxSearch bounds the steps of porcupine, since a timeout never comes in virtual time. Each call without an
-// answer doubles the search.
-const maxSearch = 200_000
-
-// isIllegal is false for a history that cannot be decided within maxSearch.
-func isIllegal(history []porcupine.Operation) bool {
-	steps, bounded := 0, redisObject
-	bounded.Step = func(state, input, output any) (bool, any) {
-		steps++
-		if steps > maxSearch {
-			return true, state
-		}
-		return redisObject.Step(state, input, output)
-	}
-	return !porcupine.CheckOperations(bounded, history)
 }
 
 // finalGo returns the counter of the Go API without its encoding.
 func (c *cluster) finalGo() string {
-	region, err := lateral.In(c.alive()[0].node, "OrdA", lateral.Text)
+	region, err := lateral.In(c.alive()[0].node, c.p.Set.Regions[0], lateral.Text)
 	if err != nil {
 		return err.Error()
 	}

@@ -23,13 +23,14 @@ type maker struct {
 // Flavours are kinds of plans: which regions there are and what is done most.
 var flavours = []struct {
 	name  string
-	share int // of the seeds that no flavour has reserved
+	share int // of the seeds
 	make  func(*maker)
 }{
-	{orderedFlavour, 0, (*maker).ordered},
-	{cutsFlavour, 0, (*maker).orderedCuts},
-	{powerFlavour, 0, (*maker).power},
-	{orderedPowerFlavour, 0, (*maker).orderedPower},
+	{defaultFlavour, 215, (*maker).defaultCluster},
+	{orderedFlavour, 3, (*maker).ordered},
+	{cutsFlavour, 2, (*maker).orderedCuts},
+	{powerFlavour, 2, (*maker).power},
+	{orderedPowerFlavour, 2, (*maker).orderedPower},
 	{"replicated", 34, (*maker).replicated},
 	{"bounded", 18, (*maker).bounded},
 	{"invalidated", 24, (*maker).invalidated},
@@ -45,24 +46,6 @@ var flavours = []struct {
 	{"restarts", 12, (*maker).restarts},
 	{"sick", 8, (*maker).sick},
 	{"turmoil", 4, (*maker).turmoil},
-}
-
-// reserved gives flavours the seeds with certain last two digits. A share would change what all other seeds
-// mean, and with that the seeds that catch mutants.
-var reserved = map[uint64]string{10: orderedFlavour, 60: orderedFlavour, 35: cutsFlavour}
-
-// Plans with persistent regions last for minutes, so they begin after the seeds that every commit runs.
-const firstPowerSeed = 10_045
-
-// reservedFor returns the flavour that has reserved a seed, or "".
-func reservedFor(seed uint64) string {
-	switch {
-	case seed >= firstPowerSeed && seed%100 == 45:
-		return powerFlavour
-	case seed >= firstPowerSeed && seed%100 == 95:
-		return orderedPowerFlavour
-	}
-	return reserved[seed%100]
 }
 
 const (
@@ -83,10 +66,9 @@ func Make(seed uint64) *Plan {
 		total += f.share
 	}
 	at := m.IntN(total)
-	name := reservedFor(seed)
 	for _, f := range flavours {
 		at -= f.share
-		if f.name == name || (name == "" && at < 0) {
+		if at < 0 {
 			m.p.Flavour = f.name
 			f.make(m)
 			break
@@ -172,7 +154,7 @@ func (m *maker) delays() {
 }
 
 func (m *maker) add(at time.Duration, verb string, args ...any) {
-	s := Step{At: at, Verb: verb}
+	s := Step{At: at, Verb: verb, Args: make([]string, 0, len(args))}
 	for _, a := range args {
 		s.Args = append(s.Args, fmt.Sprint(a))
 	}

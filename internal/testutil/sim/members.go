@@ -125,7 +125,7 @@ func membersOf(e *cache.Element) (names []string, values map[string]string) {
 
 // visible is what clients can see of a value: replicas purge tombstones at different times.
 func visible(e *cache.Element) string {
-	if kind := collection.KindOf(&e.Value); kind == collection.Set || (isCollection(e.Key) && kind != collection.None) {
+	if kind := collection.KindOf(&e.Value); kind == collection.Set || e.Value.Form == cache.FormCollection || (isCollection(e.Key) && kind != collection.None) {
 		return fmt.Sprint(membersOf(e))
 	}
 	return e.Value.Bytes

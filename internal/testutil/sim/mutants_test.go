@@ -3,15 +3,20 @@
 package sim
 
 import (
+	"os"
 	"testing"
 
 	"lateral/internal/mutant/mutanttest"
 	"lateral/internal/testutil/lab"
 )
 
-// searchSeeds bounds the search for a schedule that catches a mutant whose known seed no longer
-// does. Seeds of another flavour count, but are not run.
-const searchSeeds = 100_000
+const (
+	// replays bounds the runs of a saved plan. Any change of the code may alter the order of goroutines that
+	// its own seed gives, so it is repeated with others.
+	replays = 200
+	// searchSeeds bounds the search for a new plan. Seeds of another flavour count, but are not run.
+	searchSeeds = 400_000
+)
 
 // TestMutants switches each rule off in turn and requires a schedule to fail that passes with it.
 func TestMutants(t *testing.T) {
@@ -24,22 +29,36 @@ func TestMutants(t *testing.T) {
 			if binary == "" {
 				binary = buildIn(t, dir, "mutants")
 			}
-			caught, ok := firstBroken(t, binary, orders{From: m.Seed, Count: 1, Without: m.Rule})
-			if !ok {
-				caught, ok = firstBroken(t, binary, orders{From: m.Seed + 1, Count: searchSeeds, Flavour: m.Flavour, Without: m.Rule})
-			}
-			if !ok {
-				t.Fatalf("no schedule of the %d seeds from %d on fails without this rule", searchSeeds, m.Seed)
-			}
-			if control, broken := firstBroken(t, binary, orders{From: caught.Seed, Count: 1}); broken {
-				t.Fatalf("seed %d fails with all rules on: %s", control.Seed, control.Broken[0])
-			}
-			if caught.Seed != m.Seed {
-				progress("%s is caught by seed %d; put that into mutanttest.Schedules to spare the search", m.Rule, caught.Seed)
-			}
-			t.Logf("seed %d: %.200s", caught.Seed, caught.Broken[0])
+			catchMutant(t, binary, m)
 		})
 	}
+}
+
+func catchMutant(t *testing.T, binary string, m mutanttest.Schedule) {
+	var attempts []orders
+	file := planFile(m.Rule)
+	if _, err := os.Stat(file); err == nil {
+		saved := loadPlan(t, file)
+		attempts = []orders{{Saved: saved, From: saved.Seed, Count: 1}, {Saved: saved, From: saved.Seed + 1, Count: replays}}
+	}
+	for _, o := range append(attempts, orders{From: 1, Count: searchSeeds, Flavour: m.Flavour}) {
+		o.Without = m.Rule
+		caught, ok := firstBroken(t, binary, o)
+		if !ok {
+			continue
+		}
+		if control, broken := firstBroken(t, binary, orders{Saved: o.Saved, From: caught.Seed, Count: 1}); broken {
+			t.Fatalf("the plan fails with all rules on: %s\n%s", control.Broken[0], control.Plan)
+		}
+		if *updateFlag {
+			savePlan(t, file, o.plan(caught.Seed))
+		} else if o.Saved == nil {
+			progress("%s does not catch its mutant, but seed %d does; -update saves that plan", file, caught.Seed)
+		}
+		t.Logf("%.200s", caught.Broken[0])
+		return
+	}
+	t.Fatalf("neither %s nor a schedule of the first %d seeds fails without this rule", file, searchSeeds)
 }
 
 // firstBroken runs schedules until one breaks a promise. A process that fails in another way

@@ -4,7 +4,6 @@ package sim
 
 import (
 	"context"
-	"errors"
 	"net"
 	"sync/atomic"
 	"time"
@@ -18,6 +17,8 @@ type outlet struct {
 	host *memnet.Host
 	dead atomic.Bool
 	slow *atomic.Int64 // ns before each read, of the machine
+
+	multicast bool // its datagrams reach other hosts
 }
 
 func (o *outlet) Listen(_ string, port int) (net.Listener, error) {
@@ -43,9 +44,18 @@ func (o *outlet) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return &slowConn{c.(halfCloser), o}, nil
 }
 
-func (o *outlet) Multicast(beacon.Config) (beacon.Conn, func(context.Context) error, error) {
-	return nil, nil, errors.New("sim: nodes find each other by their lists")
+func (o *outlet) Multicast(c beacon.Config) (beacon.Conn, func(context.Context) error, error) {
+	group, err := o.host.Multicast(c.Group)
+	if err != nil || o.multicast {
+		return group, nil, err
+	}
+	return filtered{group}, nil, nil
 }
+
+// filtered is a group in a network that drops multicast, as that of most clouds does.
+type filtered struct{ beacon.Conn }
+
+func (filtered) Send([]byte) error { return nil }
 
 type listener struct {
 	net.Listener

@@ -4,6 +4,7 @@ package sim
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -23,14 +24,18 @@ const (
 	pauseForSilence = 3 * time.Second
 )
 
-func (p *Plan) isOrdered() bool { return p.has("OrdA") }
+func (p *Plan) isOrdered() bool { return p.has("OrdA") || p.isDefault() }
 
 // orderedCluster replaces the settings and the starts that have been drawn.
 func (m *maker) orderedCluster() {
 	s := DefaultSettings()
 	s.Regions, s.LinkTimeout, s.Member = []string{"OrdA", "OrdB"}, 5*time.Second, 3*time.Minute
 	s.Log = []int{64, 4096}[m.pick(25, 75)]
-	m.p.Set, m.p.Steps, m.p.Nodes = s, nil, []int{2, 3, 5}[m.pick(40, 45, 15)]
+	m.startHosts(s, []int{2, 3, 5}[m.pick(40, 45, 15)])
+}
+
+func (m *maker) startHosts(s Settings, hosts int) {
+	m.p.Set, m.p.Steps, m.p.Nodes = s, nil, hosts
 	m.warm, m.span = loadTime, 200*time.Millisecond
 	m.eachWay(func(a, b int) {
 		m.add(0, "delay", a, b, m.between(100*time.Microsecond, 5*time.Millisecond).Round(10*time.Microsecond))
@@ -76,6 +81,9 @@ func (m *maker) orderedTrouble(breaks, longDelays bool) (lasts time.Duration) {
 	at, gap := m.span, m.roughly(0, 1500*time.Millisecond)
 	kill := []string{"crash", "exit"}[m.IntN(2)]
 	slowest := 170 * time.Millisecond
+	if m.p.isDefault() { // with TLS a dial takes four round trips
+		slowest = 40 * time.Millisecond
+	}
 	if longDelays {
 		slowest = 700 * time.Millisecond
 	}
@@ -142,6 +150,8 @@ type orderedRun struct {
 	calls    []*call
 	sessions []string     // keys that have been written, and that no client has tried to remove
 	excited  atomic.Int64 // until when clients hurry, as something has just happened
+	quiet    atomic.Int64 // until when clients send nothing
+	facts    []fact
 }
 
 // recovered is by when a host that was left out serves again: its probation and some round trips.
@@ -226,6 +236,11 @@ func (c *cluster) restart(l *life, others []*life, how string, gap time.Duration
 	if !slices.ContainsFunc(others, serves) {
 		return
 	}
+	// A host that returns and first meets another new process merges its files with that, which may bring back a
+	// write that the running host never had. Flavour power-ordered has such merges.
+	if c.p.isDefault() && !c.allServe() {
+		return
+	}
 	l.leaving.Store(true)
 	isBehind := func(o *life) bool { return o.node.Ready() != nil }
 	compares := l.order().Acts() && slices.ContainsFunc(others, isBehind)
@@ -237,18 +252,31 @@ func (c *cluster) restart(l *life, others []*life, how string, gap time.Duration
 		time.AfterFunc(gap, func() { c.blockHost(l.host, false) })
 	case "stop":
 		c.noteTrouble(pauseForCrash, trouble{pause: pauseForCrash})
-		l.node.AwaitSuccessors(c.ctx())
-		l.closing.Store(int64(c.now()))
-		l.stopRESP()
 	default:
 		c.noteTrouble(pauseForCrash, trouble{pause: pauseForCrash, compares: compares})
 	}
-	c.end(l.host, how)
+	c.endService(l, how)
 	time.Sleep(gap)
 	<-l.gone
 	if err := c.start(l.host); err != nil {
 		c.breaks("start %d: %v", l.host, err)
 	}
+}
+
+// endService ends a node with its RESP server and its disk.
+func (c *cluster) endService(l *life, how string) {
+	switch disk := c.power.disks[l.host]; {
+	case how == "stop":
+		l.node.AwaitSuccessors(c.ctx())
+		l.closing.Store(int64(c.now()))
+		l.stopRESP()
+	case disk == nil:
+	case how == "crash":
+		disk.PowerFail(rand.New(rand.NewPCG(c.p.Seed, uint64(l.number))))
+	default:
+		disk.Kill()
+	}
+	c.end(l.host, how)
 }
 
 func (c *cluster) blockHost(n int, block bool) {

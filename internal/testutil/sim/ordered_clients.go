@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"lateral"
 	"lateral/cache"
@@ -42,6 +43,9 @@ const (
 	create
 	remove
 	read
+	claim // of a job
+	finish
+	update // any other write
 )
 
 // A call is a request of an application to ordered regions, and its outcome.
@@ -55,13 +59,19 @@ type call struct {
 	began, ended time.Duration
 	waits        time.Duration // that it asks for
 	ready        bool          // its node had been ready before
+	opens        bool          // it may be the first use of a database on its node, which then asks its peers for it
 
 	reply string
 	err   error // with one, the call may or may not have had an effect
 }
 
 // refused reports whether the call has been answered with an error, and so has had no effect.
-func (o *call) refused() bool { return o.err == nil && strings.HasPrefix(o.reply, "-") }
+func (o *call) refused() bool { return o.err == nil && isError(o.reply) }
+
+// isError tells an error from a negative number.
+func isError(reply string) bool {
+	return len(reply) > 1 && reply[0] == '-' && !unicode.IsDigit(rune(reply[1]))
+}
 
 func (o *call) answered() bool { return o.err == nil && !o.refused() }
 
@@ -82,11 +92,17 @@ type application struct {
 	serial int
 	conn   *respConn // nil until it is needed, and after it has failed
 	holds  string    // its last token for the lock
+
+	hasGroup bool // it knows that the consumer group exists
+	hasRead  bool // from database 1
 }
 
 // race starts the applications of a node. They end with it, or with the plan.
 func (c *cluster) race(l *life) {
 	jobs := []func(*application){(*application).write, (*application).write, (*application).read, (*application).consume}
+	if c.p.isDefault() {
+		jobs = []func(*application){(*application).write, (*application).work, (*application).useTTL, (*application).inspect, (*application).takeJob}
+	}
 	for i, job := range jobs {
 		draw := rand.New(rand.NewPCG(c.p.Seed, uint64(l.number*len(jobs)+i)))
 		a := &application{Rand: draw, c: c, life: l, name: fmt.Sprint(l, "-", i)}
@@ -134,6 +150,7 @@ var errKilled = errors.New("its process has been killed")
 // record carries out a call and adds it to the history.
 func (a *application) record(o *call, do func() (string, error)) *call {
 	c := a.c
+	time.Sleep(time.Duration(c.ordered.quiet.Load()) - c.now())
 	o.life, o.began, o.ready = a.life, c.now(), a.life.wasReady()
 	o.reply, o.err = do()
 	o.ended = c.now()
@@ -149,7 +166,7 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 
 // send records a pipeline. Its reply is that of the last request, or else all of them.
 func (a *application) send(o *call, requests ...string) *call {
-	o.request = strings.Join(requests, "; ")
+	o.request = strings.Replace(strings.Join(requests, "; "), batchScript, "script ", 1)
 	return a.record(o, func() (string, error) {
 		replies, err := a.pipeline(requests)
 		if err != nil {
@@ -159,7 +176,7 @@ func (a *application) send(o *call, requests ...string) *call {
 		if slices.Contains(requests, "EXEC") {
 			return replies[len(replies)-1], nil
 		}
-		if i := slices.IndexFunc(replies, func(reply string) bool { return strings.HasPrefix(reply, "-") }); i >= 0 {
+		if i := slices.IndexFunc(replies, isError); i >= 0 {
 			return replies[i], nil
 		}
 		return strings.Join(replies, " "), nil
@@ -182,7 +199,7 @@ func (a *application) pipeline(requests []string) (replies []string, err error) 
 // embedded records a call of the Go API in the first database.
 func (a *application) embedded(o *call, do func(*lateral.Region[string]) (string, error)) *call {
 	return a.record(o, func() (string, error) {
-		region, err := lateral.In(a.life.node, "OrdA", lateral.Text)
+		region, err := lateral.In(a.life.node, a.c.p.Set.Regions[0], lateral.Text)
 		if err != nil {
 			return "", err
 		}
@@ -321,6 +338,8 @@ func (a *application) read() {
 			return value, err
 		})
 	default:
-		a.send(&call{object: "ledger", kind: read}, "MULTI", "GET n", "LLEN c:log", "SELECT 1", "GET n", "SELECT 0", "EXEC")
+		o := &call{object: "ledger", kind: read, opens: a.c.p.isDefault() && !a.hasRead}
+		a.send(o, "MULTI", "GET n", "LLEN c:log", "SELECT 1", "GET n", "SELECT 0", "EXEC")
+		a.hasRead = a.hasRead || o.answered()
 	}
 }

@@ -27,8 +27,12 @@ func (l *life) order() *order.Order { return node.OfNode(l.node).Order() }
 // serveRESP gives a node the RESP listener that the service would.
 func (c *cluster) serveRESP(l *life) error {
 	mapping := "0=OrdA,1=OrdB"
-	if c.p.persists() {
+	if c.p.hasStateDir() {
 		mapping = "0=" + c.p.Set.Regions[0]
+	}
+	var onDemand map[int]string
+	if c.p.isDefault() {
+		onDemand = map[int]string{1: c.p.Set.Regions[1]}
 	}
 	databases, err := keyspace.ParseMap(mapping)
 	if err != nil {
@@ -46,7 +50,7 @@ func (c *cluster) serveRESP(l *life) error {
 		return &keyspace.Memory{Region: b.DirectMemory(), Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
 	}
 	server, err := resp.New(resp.Config{Map: databases, Mesh: l.node.Channels(), Order: l.order(), Open: open, Memory: memory,
-		Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)})
+		OnDemand: onDemand, Exists: l.node.HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)})
 	if err != nil {
 		return err
 	}

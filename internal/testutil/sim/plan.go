@@ -49,6 +49,11 @@ type Settings struct {
 	Discovered bool          // a node lists only those that run at its start, as if multicast had found them
 	Sync       time.Duration // that a good disk takes
 	Bystander  int           // the host without Persist, which holds Bound keys; 0 if there is none
+
+	// Of a default cluster, which takes nothing of its ccf from a plan.
+	Multicast bool          // the network passes it
+	Tick      time.Duration // by which each reading advances a wall clock
+	Sweeps    bool          // the run lasts until expired keys are swept, which doubles its cost, and compares digests too
 }
 
 // DefaultSettings are what a story starts from.
@@ -79,6 +84,8 @@ func DefaultSettings() Settings {
 //	lag ROLE WAYS TIME FOR  the ways in, out or both of its host have such a delay for a while
 //	cut ROLE WITH WAYS FOR  they drop all packets, with one other host or with all
 //	pause ROLE FOR          it stands still
+//	outage HOW APART GAP    all hosts of a default cluster end by stop, exit or crash, APART after each other, and
+//	                        are started GAP later
 //	slow N TIME             node N waits so long before each read; 0s ends it
 //	skew N TIME             the wall clock of node N is off by so much
 //	disk N                  node N, before its start, has a disk for Rep and Top
@@ -126,7 +133,8 @@ var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, 
 	"heal": {0, 2}, "reset": {2, 2}, "delay": {3, 3}, "slow": {2, 2}, "skew": {2, 2}, "put": {4, 6}, "touch": {4, 4}, "field": {5, 5}, "add": {5, 5}, "drop": {5, 5}, "lock": {6, 6}, "unlock": {5, 5}, "remove": {3, 3}, "clear": {2, 2},
 	"get": {3, 3}, "take": {3, 3}, "update": {5, 5}, "change": {5, 5}, "load": {5, 5}, "look": {0, 0}, "show": {1, 1}, "equal": {1, 1}, "wait": {1, 1}, "own": {1, 1}, "spread": {0, 0}, "disk": {1, 1}, "wipe": {1, 1}, "behind": {2, 2},
 	"rate": {3, 3}, "hole": {3, 3}, "roll": {4, 64}, "client": {3, 3},
-	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {4, 4}, "pause": {2, 2}}
+	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {4, 4}, "pause": {2, 2}, "outage": {3, 3},
+	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "sicken": {2, 2}, "cure": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2}}
 
 func parseStep(words []string) (Step, error) {
 	background := len(words) > 0 && words[0] == "go"

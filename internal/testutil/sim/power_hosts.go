@@ -87,8 +87,6 @@ func (c *cluster) powerStep(s Step) error {
 		c.kill(s.node(0), s.Verb)
 	case "strand":
 		c.strand(s.node(0), s.time(1))
-	case "ballast":
-		c.acting.Go(c.writeBallast)
 	case "sicken":
 		c.sickenDisk(s.node(0), s.Args[1])
 	case "cure":

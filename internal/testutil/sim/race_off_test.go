@@ -5,4 +5,4 @@
 package sim
 
 // few is how many schedules go test runs by itself.
-const few = 40
+const few = 26

@@ -102,7 +102,7 @@ func (c *cluster) calm() {
 	for i := range c.hosts {
 		c.hosts[i].slow.Store(0)
 		for j := range c.hosts {
-			if i > 0 && j > 0 {
+			if i > 0 && j > 0 && i != j {
 				c.net.SetDelay(c.hosts[i].addr, c.hosts[j].addr, time.Millisecond)
 			}
 		}
@@ -126,8 +126,8 @@ func (c *cluster) calm() {
 // And a key that has expired stays in a digest until its node sweeps, which each does at a time of its own.
 func (p *Plan) quiet() time.Duration {
 	q := p.Set.LinkTimeout + 15*time.Second
-	if slices.Contains(p.Set.Regions, "Top") || p.Flavour == powerFlavour || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool {
-		return slices.Contains([]string{"crash", "exit", "stop", "roll", "end", "touch", "lock"}, s.Verb) || slices.Contains(s.Args, "hash") || slices.Contains(s.Args, "c:any")
+	if slices.Contains(p.Set.Regions, "Top") || p.Flavour == powerFlavour || p.Set.Sweeps || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool {
+		return slices.Contains([]string{"crash", "exit", "stop", "roll", "end", "outage", "touch", "lock"}, s.Verb) || slices.Contains(s.Args, "hash") || slices.Contains(s.Args, "c:any")
 	}) {
 		q += 2 * 90 * time.Second
 	}
@@ -186,6 +186,9 @@ func (c *cluster) digestsDiffer(nodes []*life) string {
 	type sum struct {
 		digest  string
 		waiting bool
+	}
+	if c.p.isDefault() && !c.p.Set.Sweeps {
+		return ""
 	}
 	first := map[string]sum{}
 	for _, l := range nodes {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/anishathalye/porcupine"
 
@@ -35,12 +34,12 @@ func (c *cluster) judgeSessions() {
 		histories[o.key()] = append(histories[o.key()], porcupine.Operation{ClientId: i, Input: o, Call: int64(o.call), Output: o, Return: ret})
 	}
 	for key, h := range histories {
-		if porcupine.CheckOperationsTimeout(sessionModel, h, 10*time.Second) == porcupine.Illegal {
+		if err := checkLinearizable(sessionModel, h, maxSearch); err != nil {
 			said := ""
 			for _, op := range h {
 				said += fmt.Sprintf("\n    %s", op.Input)
 			}
-			c.breaksLocked("sessions: what the client of %s was told is not linearizable:%s", key, said)
+			c.breaksLocked("sessions: what the client of %s was told: %v:%s", key, err, said)
 		}
 	}
 }

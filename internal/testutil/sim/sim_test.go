@@ -46,7 +46,7 @@ func TestSchedules(t *testing.T) {
 		if err != nil || to < from {
 			t.Fatalf("-seed %s: want a number or two, as in 4711 or 1-99: %v", text, err)
 		}
-		children(t, build(t), orders{From: from, Count: to - from + 1, Traces: !many, Flavour: *flavourFlag}, func(r report) { tellSchedule(t, r) })
+		children(t, build(t), orders{From: from, Count: to - from + 1, Traces: !many, Logs: *logsFlag, Flavour: *flavourFlag}, func(r report) { tellSchedule(t, r) })
 		return
 	}
 	if *roundsFlag > 0 {

@@ -17,7 +17,7 @@ import (
 	"lateral/cache"
 )
 
-var update = flag.Bool("update", false, "write what the stories print into their files")
+var updateFlag = flag.Bool("update", false, "write what the stories print into their files, and save the plans that catch mutants")
 
 // TestStories tells every story of testdata: a line is a setting (set NAME
 // VALUE) or a step in the words of Step, and what it prints follows, each line
@@ -37,7 +37,7 @@ func TestStories(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { got = tell(t, string(want)) })
 			switch {
 			case got == string(want):
-			case *update:
+			case *updateFlag:
 				err = os.WriteFile(name, []byte(got), 0o600)
 			default:
 				t.Errorf("%s now goes\n%s\n(-update writes it)", name, got)

@@ -5,7 +5,6 @@ package sim
 import (
 	"fmt"
 	"math"
-	"time"
 
 	"github.com/anishathalye/porcupine"
 )
@@ -44,12 +43,12 @@ func (c *cluster) judgeStrict() {
 		histories[o.key()] = append(histories[o.key()], op)
 	}
 	for key, h := range histories {
-		if porcupine.CheckOperationsTimeout(register, h, 10*time.Second) == porcupine.Illegal {
+		if err := checkLinearizable(register, h, maxSearch); err != nil {
 			said := ""
 			for _, op := range h {
 				said += fmt.Sprintf("\n    %s", op.Input)
 			}
-			c.breaksLocked("strict: what was served of %s is not linearizable:%s", key, said)
+			c.breaksLocked("strict: what was served of %s: %v:%s", key, err, said)
 		}
 	}
 }

@@ -1,0 +1,171 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// judgeDefault judges the objects of default_clients.go, by the history and by what each host answers in the end.
+func (c *cluster) judgeDefault() {
+	for _, l := range c.alive() {
+		a := &application{c: c, life: l}
+		for _, f := range c.ordered.facts {
+			a.verify(f)
+		}
+		a.finalRead("bank", bankReads...)
+		a.verify(absent(&call{request: "the last TTL"}, "limiter"))
+		c.judgeJobs(l, "jobs", a.listStages())
+		c.judgeJobs(l, "events", a.streamStages())
+		a.hangUp()
+	}
+	for _, o := range c.ordered.calls {
+		if why := o.wrongReply(); why != "" {
+			c.breaks("%s: %s", why, o)
+		}
+	}
+}
+
+// finalRead returns the words of a reply, which a cluster that has settled must give.
+func (a *application) finalRead(object string, requests ...string) []string {
+	o := a.send(&call{object: object, kind: read}, requests...)
+	if !o.answered() {
+		a.c.breaks("availability: in the end %s", o)
+	}
+	return strings.Fields(o.reply)
+}
+
+// wrongReply says why no Redis server could give a reply, whatever others have done, or returns "".
+func (o *call) wrongReply() string {
+	switch {
+	case !o.answered():
+	case o.object == "bank" && o.kind == read:
+		sum := 0
+		for _, n := range o.counts() {
+			sum += n
+		}
+		if sum != 0 {
+			return fmt.Sprint("atomicity: the sum is ", sum)
+		}
+	case o.object == "limiter":
+		return o.wrongLimit()
+	case o.kind == finish && o.reply != "1":
+		return "once: the worker's job was not active"
+	}
+	return ""
+}
+
+// wrongLimit judges a TTL, some counts, and the TTL again. A write has the reply of its SET before them.
+func (o *call) wrongLimit() string {
+	words := strings.Fields(o.reply)
+	if o.kind == update {
+		words = words[1:]
+	}
+	before, counts, after := words[0], words[1:len(words)-1], words[len(words)-1]
+	switch {
+	case before == "-1" || after == "-1":
+		return "TTL: the limiter has none"
+	case before != after, (before == "-2") != (counts[0] == "nil"):
+		return "TTL: time has passed within a transaction or script"
+	case countOf(counts[len(counts)-1]) != countOf(counts[0])+len(counts)-1:
+		return "atomicity: the counts are not consecutive"
+	}
+	return ""
+}
+
+// A stage is how far a job has come.
+type stage int
+
+const (
+	waiting stage = iota
+	active
+	done
+)
+
+func (s stage) String() string { return [...]string{"waiting", "active", "done"}[s] }
+
+// listStages returns where each job is.
+func (a *application) listStages() map[string][]stage {
+	stages := map[string][]stage{}
+	for s := range done + 1 {
+		for _, job := range a.finalRead("jobs", fmt.Sprint("LRANGE ", s, " 0 -1")) {
+			stages[job] = append(stages[job], s)
+		}
+	}
+	return stages
+}
+
+// streamStages takes an entry for done if the group has passed it, and it is not pending.
+func (a *application) streamStages() map[string][]stage {
+	stages := map[string][]stage{}
+	entries := a.finalRead("events", "XRANGE events - +") // an ID, a field and a job each
+	if len(entries) == 0 || len(entries)%3 != 0 {
+		return stages
+	}
+	var pending []string
+	delivered := -1
+	group := a.finalRead("events", "XINFO GROUPS events")
+	if i := slices.Index(group, "last-delivered-id"); i >= 0 {
+		delivered = slices.Index(entries, group[i+1])
+		pending = a.finalRead("events", "XPENDING events g - + 100000")
+	}
+	for i := 0; i < len(entries); i += 3 {
+		job, s := entries[i+2], waiting
+		if slices.Contains(pending, entries[i]) {
+			s = active
+		} else if i <= delivered {
+			s = done
+		}
+		stages[job] = append(stages[job], s)
+	}
+	return stages
+}
+
+// judgeJobs wants each job in one place: the one to which the calls have brought it. A call without an answer
+// may have moved one job by one stage.
+func (c *cluster) judgeJobs(l *life, object string, stages map[string][]stage) {
+	calls := slices.DeleteFunc(slices.Clone(c.ordered.calls), func(o *call) bool { return o.object != object || o.refused() })
+	pushes, claims, finishes := map[string]*call{}, map[string]*call{}, map[string]*call{}
+	openClaims := 0
+	for _, o := range calls {
+		switch {
+		case o.kind == push:
+			pushes[o.arg] = o
+		case o.kind == finish:
+			finishes[o.arg] = o
+		case o.kind != claim, o.reply == "nil":
+		case o.err != nil:
+			openClaims++
+		case claims[o.claimed()] != nil:
+			c.breaks("once: a job has two workers: %s, and %s", claims[o.claimed()], o)
+		default:
+			claims[o.claimed()] = o
+		}
+	}
+	for job := range stages {
+		if pushes[job] == nil {
+			c.breaks("%s: %s has %s, which was never accepted", object, l, job)
+		}
+	}
+	for job, pushed := range pushes {
+		got, want := stages[job], []stage{waiting}
+		switch finished := finishes[job]; {
+		case finished != nil && finished.answered():
+			want = []stage{done}
+		case finished != nil:
+			want = []stage{active, done}
+		case claims[job] != nil:
+			want = []stage{active}
+		case len(got) == 0 && !pushed.answered():
+			continue
+		case slices.Contains(got, active) && openClaims > 0:
+			openClaims--
+			want = []stage{active}
+		}
+		if len(got) != 1 || !slices.Contains(want, got[0]) {
+			c.breaks("%s: %s has %s as %v, want one of %v", object, l, job, got, want)
+		}
+	}
+}

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"errors"
+
+	"github.com/anishathalye/porcupine"
+)
+
+// maxSearch bounds the steps of porcupine, since a timeout never comes in virtual time. Each call without an
+// answer doubles the search.
+const maxSearch = 2_000_000
+
+var (
+	errIllegal   = errors.New("the history is not linearizable")
+	errUndecided = errors.New("the search for an order of the history has reached its limit")
+)
+
+// checkLinearizable returns nil only if it has found an order within so many steps.
+func checkLinearizable(model porcupine.Model, history []porcupine.Operation, limit int) error {
+	steps, bounded := 0, model
+	bounded.Step = func(state, input, output any) (bool, any) {
+		steps++
+		if steps > limit {
+			return false, state
+		}
+		return model.Step(state, input, output)
+	}
+	switch {
+	case porcupine.CheckOperations(bounded, history):
+		return nil
+	case steps > limit:
+		return errUndecided
+	}
+	return errIllegal
+}
