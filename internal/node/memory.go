@@ -109,8 +109,11 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 	reads := c.Op == cache.Get || c.Op == cache.Touch
 	now := m.n.now()
 	if c.Now != 0 && c.Now < now {
-		m.n.clock.Reached(now) // the version is of the present
-		c.Attr, now = shortened(c.Attr, now-c.Now), c.Now
+		m.n.clock.Reached(now)             // the version is of the present
+		if !m.Settings().Ordered { // such a region counts from c.Now by itself
+			c.Attr = region.Shortened(c.Attr, now-c.Now)
+		}
+		now = c.Now
 	}
 	switch {
 	case m.strict != nil:
@@ -132,16 +135,6 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 		return cache.Reply{Found: found, Stamp: e.Stamp}, err
 	}
 	return cache.Reply{Found: found, Element: e}, err
-}
-
-// shortened returns attributes with a lifetime that began so many ms before its write.
-func shortened(a *cache.Attributes, ms int64) *cache.Attributes {
-	if a == nil || a.Eternal || a.MaxLife <= 0 || a.LifeFrom != 0 {
-		return a
-	}
-	rest := *a
-	rest.MaxLife = max(a.MaxLife-time.Duration(ms)*time.Millisecond, time.Millisecond)
-	return &rest
 }
 
 // refuses returns the error of a command that the region's state does not allow. A write during

@@ -38,8 +38,9 @@ func (r *Region) editCollection(c *cache.Command, w *write) (stamp cache.Stamp, 
 	if !continues {
 		onto = w.newCollection(edit)
 	}
-	rec := record{Element: cache.Element{Key: c.Key, Attr: ownAttr(r.attributes(c.Attr)), Accessed: w.now}}
+	rec := record{Element: cache.Element{Key: c.Key, Accessed: w.now}}
 	rec.Stamp = r.clock.Next(w.now)
+	rec.Attr = ownAttr(r.attributesAt(c, rec.Stamp))
 	if continues && w.live && !edit.Replaces() {
 		rec.Attr = w.prev.Attr // the command may have read it before a peer's EXPIRE arrived
 	}

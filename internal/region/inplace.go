@@ -143,6 +143,9 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 	if c.Value.Form != cache.FormBytes {
 		return stamp, false // hashes are joined, collections edited, and update.put stores no other form
 	}
+	if r.countsFromCommand(c) {
+		return stamp, false // its attributes depend on its stamp
+	}
 	if !u.canPut(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr) {
 		return stamp, false
 	}

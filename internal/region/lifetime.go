@@ -3,6 +3,8 @@
 package region
 
 import (
+	"time"
+
 	"lateral/cache"
 	"lateral/internal/mutant"
 )
@@ -19,6 +21,30 @@ import (
 
 // hasLegacyPeer reports whether a member knows no lifetime apart from the value (Settings.Plain).
 func (r *Region) hasLegacyPeer() bool { return r.settings.Plain != nil && r.settings.Plain() }
+
+// Shortened returns attributes with a lifetime that began so many ms before its write.
+func Shortened(a *cache.Attributes, ms int64) *cache.Attributes {
+	if a == nil || a.Eternal || a.MaxLife <= 0 || a.LifeFrom != 0 {
+		return a
+	}
+	rest := *a
+	rest.MaxLife = max(a.MaxLife-time.Duration(ms)*time.Millisecond, time.Millisecond)
+	return &rest
+}
+
+// countsFromCommand reports whether a new lifetime counts from Command.Now, and not from the stamp, which
+// follows the fastest clock of the cluster. In an ordered region only the primary's clock decides.
+func (r *Region) countsFromCommand(c *cache.Command) bool {
+	return r.settings.Ordered && c.Now != 0 && c.Attr != nil && c.Attr.LifeFrom == 0
+}
+
+// attributesAt returns the attributes of a write of this node that has got a stamp.
+func (r *Region) attributesAt(c *cache.Command, stamp cache.Stamp) *cache.Attributes {
+	if ahead := stamp.UnixMilli() - c.Now; ahead > 0 && r.countsFromCommand(c) {
+		return r.attributes(Shortened(c.Attr, ahead))
+	}
+	return r.attributes(c.Attr)
+}
 
 // setLife is Op Expire: it gives a live element another lifetime.
 func (r *Region) setLife(now int64, c *cache.Command) cache.Reply {
@@ -50,7 +76,8 @@ func (r *Region) setLifeLocked(now int64, c *cache.Command, hash uint64) cache.R
 	if !live {
 		return cache.Reply{}
 	}
-	life := cache.Element{Attr: r.attributes(c.Attr), Stamp: r.clock.Next(now)}
+	life := cache.Element{Stamp: r.clock.Next(now)}
+	life.Attr = r.attributesAt(c, life.Stamp)
 	rec.Attr = rec.Attr.WithLife(&life)
 	rec.Accessed = max(rec.Accessed, now)
 

@@ -86,6 +86,9 @@ func (r *Region) putOwn(c *cache.Command, w *write) (stamp cache.Stamp, stored b
 	var rec record
 	r.fillRecord(&rec, w.now, c)
 	rec.Stamp = r.clock.Next(w.now)
+	if r.countsFromCommand(c) {
+		rec.Attr = r.attributesAt(c, rec.Stamp)
+	}
 	rec.Attr = ownAttr(rec.Attr)
 	if r.needsPlainLife(rec.Attr, w) {
 		rec.Attr = rec.PlainAttr()
