@@ -87,8 +87,8 @@ type Command struct {
 	// More says that the caller will write more, and will call Mesh.Tell after the last write:
 	// until then this change need not be sent to peers.
 	More bool
-	// Checked says that the write has been admitted together with others, so that lack of room must not
-	// refuse it any more.
+	// Checked says that the write has been admitted together with others, so that neither lack of room nor
+	// the beginning of a stop refuses it any more.
 	Checked bool
 	// Now, unless 0, is the time of the transaction or command that a write belongs to (ms since 1970, on the
 	// node's clock). It decides whether the element has expired, and a new lifetime counts from it.

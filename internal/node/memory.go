@@ -109,7 +109,7 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 	reads := c.Op == cache.Get || c.Op == cache.Touch
 	now := m.n.now()
 	if c.Now != 0 && c.Now < now {
-		m.n.clock.Reached(now)             // the version is of the present
+		m.n.clock.Reached(now)     // the version is of the present
 		if !m.Settings().Ordered { // such a region counts from c.Now by itself
 			c.Attr = region.Shortened(c.Attr, now-c.Now)
 		}
@@ -148,7 +148,7 @@ func (m *memoryEngine) refuses(c *cache.Command) error {
 	case m.observed != "":
 		return fmt.Errorf("%w: %s in region %s: endpoint %s listens to its cluster (ListenOnly) and must not change it; "+
 			"write on one of that cluster's own nodes", cache.ErrObserved, c.Op, m.Name(), m.observed)
-	case c.Origin == cache.Application && m.handingOver():
+	case c.Origin == cache.Application && m.handingOver() && !c.Checked:
 		return fmt.Errorf("%w: %s in region %s", cache.ErrStopping, c.Op, m.Name())
 	}
 	return nil

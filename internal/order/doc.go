@@ -59,7 +59,7 @@
 //     one that waits for a remote tier, one from a node with another map of databases, and one of more
 //     than 16 MiB.
 //   - SCRIPT LOAD and CLIENT PAUSE concern one node. SCRIPT KILL reaches the others (scripts.go), unless a
-//     script on a follower keeps that from reading its link.
+//     script in a database of another mode keeps a follower from reading its link.
 //     PUBLISH in a forwarded transaction or script answers with the number of subscribers on
 //     the primary.
 //   - If the primary is lost while a node is loading or left out, reads may wait, and the outcome of

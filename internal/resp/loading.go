@@ -9,6 +9,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/mutant"
 	"lateral/internal/resp/command"
+	"lateral/internal/resp/forward"
 	"lateral/internal/resp/keyspace"
 )
 
@@ -150,7 +151,7 @@ func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) 
 	c.session.Release() // the script is compiled before it takes the gate
 	for range keyspace.MaxTries {
 		from = len(c.out.B)
-		c.session.Preempt = c.preemption(cmd, args)
+		c.session.Preempt = c.preemption()
 		c.runner.Run(cmd, &c.out, args)
 		c.session.Preempt = 0
 		why := c.session.Transaction().TakeCancellation()
@@ -158,7 +159,7 @@ func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) 
 			return from
 		}
 		c.out.Truncate(from)
-		if why == keyspace.ErrPreempted {
+		if why == keyspace.ErrPreempted && !c.track.on && forward.MayMove(c.session, cmd, args) {
 			c.sender.SendToPrimary(cmd, args)
 			c.sender.Flush()
 			return len(c.out.B)

@@ -126,14 +126,14 @@ func (c *client) admitToOrder(cmd *command.Command, args [][]byte) error {
 	return errNotPrimary
 }
 
-// preemption returns after how long a script that only reads goes to the primary, or 0. Here it would keep the
-// primary's log from being applied, and this member would be left out.
-func (c *client) preemption(cmd *command.Command, args [][]byte) time.Duration {
+// preemption returns after how long a script that only reads starts again on the primary, or 0. Here it would keep
+// the link from being read, and with that the primary's log and SCRIPT KILL.
+func (c *client) preemption() time.Duration {
 	o := c.server.config.Order
-	if o == nil || o.Acts() || c.session.Turn.Held() || c.track.on {
+	if o == nil || o.Acts() || c.session.Turn.Held() {
 		return 0
 	}
-	if !cmd.Has(command.Script) || !forward.MayMove(c.session, cmd, args) {
+	if !slices.ContainsFunc(c.session.Database().Regions, func(r *keyspace.Region) bool { return r.Ordered }) {
 		return 0
 	}
 	return 100 * time.Millisecond

@@ -115,15 +115,37 @@ func TestStopEndsAForwardedScript(t *testing.T) {
 
 // On a follower it would hold up the primary's log, and with that the request to end it.
 func TestEndlessReadOfAFollowerIsKilledFromThePrimary(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *orderedCluster) {
-		runs, kills := c.client(2), c.client(1)
-		runs.send("EVAL_RO", withNap+"while true do nap(10) end", "0")
-		time.Sleep(50 * time.Millisecond)
-		kills.run("SET k 1")
-		time.Sleep(20 * time.Second)
-		kills.expect("OK", "SCRIPT", "KILL")
-		expectPrefix(t, runs.answer(), "-ERR Error running script")
-		runs.expect("1", "GET", "k")
+	script := []string{"EVAL_RO", withNap + "while true do nap(10) end", "0"}
+	for _, before := range [][]string{{"PING"}, {"HELLO 3", "CLIENT TRACKING on"}, {"MULTI"}, {"MULTI", "CLIENT ID"}} {
+		inPersistentCluster(t, 2, func(c *orderedCluster) {
+			runs, kills := c.client(2), c.client(1)
+			runs.run(before...)
+			runs.send(script...)
+			if before[0] == "MULTI" {
+				runs.answer()
+				runs.send("EXEC")
+			}
+			time.Sleep(50 * time.Millisecond)
+			kills.do("SET", "k", "1")
+			time.Sleep(20 * time.Second)
+			kills.expect("OK", "SCRIPT", "KILL")
+			if got := runs.answer(); !strings.Contains(got, "Script killed") {
+				t.Errorf("after %q: %s", before, got)
+			}
+			runs.expect("#1", "INCR", "n")
+		})
+	}
+}
+
+func TestFullRegionRefusesAWholeTransaction(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *orderedCluster) {
+		client := c.client(2)
+		client.run("MSET a 1 b 1")
+		expectPrefix(t, try(client, "MULTI", "INCR a", "DEL absent", "SET lock 1 EX 60", "EXEC"), "-EXECABORT")
+		expectPrefix(t, try(client, "MULTI", "DEL b", "SET lock 1 EX 60", "EXEC"), "[#1 OK]")
+		client.expectContents("a=1; lock=1")
+	}, func(c *orderedCluster) {
+		c.file = func(int) string { return orderedFile + "jcs.region.A.cacheattributes.MaxObjects=2\n" }
 	})
 }
 

@@ -3,6 +3,7 @@
 package command
 
 import (
+	"lateral/cache"
 	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
@@ -32,7 +33,7 @@ var memoryCommands = []Command{
 }
 
 func runDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	if err := ks.Transaction().CheckWrites(args[1:], 1); err != nil {
+	if err := ks.Transaction().CheckWrites(cache.Remove, args[1:], 1); err != nil {
 		return err
 	}
 	var n int64

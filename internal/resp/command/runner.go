@@ -93,12 +93,11 @@ func (r *Runner) Fail(w *wire.Writer, err error) {
 	w.Error(ReplyOf(err))
 }
 
-// Exec answers a transaction, which body carries out by RunQueued. Unless a command needs the connection,
+// Exec answers a transaction, which body carries out by RunQueued. If it is Repeatable,
 // body may be called again.
 func (r *Runner) Exec(w *wire.Writer, queued []Request, body func() error) (err error) {
 	from := len(w.B)
-	repeatable := !slices.ContainsFunc(queued, func(q Request) bool { return q.Command.Has(Connection) })
-	failure := r.Session.Transaction().Run(repeatable, func() {
+	failure := r.Session.Transaction().Run(Repeatable(queued), func() {
 		w.Truncate(from)
 		err = body()
 	})
@@ -108,6 +107,11 @@ func (r *Runner) Exec(w *wire.Writer, queued []Request, body func() error) (err 
 		return Aborted(discarded.Cause)
 	}
 	return err
+}
+
+// Repeatable reports whether a transaction can start again: none of its commands acts on the connection.
+func Repeatable(queued []Request) bool {
+	return !slices.ContainsFunc(queued, func(q Request) bool { return q.Command.Has(Connection) })
 }
 
 // Aborted returns the reply of an EXEC that has written nothing.

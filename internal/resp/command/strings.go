@@ -264,7 +264,7 @@ func runMSetNX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func putAll(ks *keyspace.Session, pairs [][]byte) error {
-	if err := ks.Transaction().CheckWrites(pairs, 2); err != nil {
+	if err := ks.Transaction().CheckWrites(cache.Put, pairs, 2); err != nil {
 		return err
 	}
 	for i := 0; i < len(pairs); i += 2 {

@@ -74,7 +74,7 @@ func runMSetEX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if !conditional && !o.keepTTL && !o.expiry.given() {
 		return putAll(ks, pairs)
 	}
-	err = ks.Transaction().CheckWrites(pairs, 2)
+	err = ks.Transaction().CheckWrites(cache.Put, pairs, 2)
 	ms, plain := o.onlyLifetime()
 	for i := 0; i < len(pairs) && err == nil; i += 2 {
 		if plain {

@@ -90,8 +90,12 @@ func PlaceOfTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, queue
 	for key := range watched.All() {
 		f.bound = f.bound || !key.Region.HasCommonVersions()
 	}
+	repeatable := command.Repeatable(queued)
 	command.Preview(ks, queued, func(q command.Request) error {
 		f.add(ks, q.Command, q.Args)
+		if !repeatable && q.Command.Has(command.Script) && ks.Database().Base.Ordered {
+			f.writes = true // should it be slow, it could not start again as the primary
+		}
 		return nil
 	})
 	return f.place()
@@ -104,9 +108,9 @@ func ordersOnly(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool 
 	return !f.bound
 }
 
-// MayMove reports whether a script that runs on this member could run on the primary instead.
+// MayMove reports whether a request is a script that could be sent to the primary.
 func MayMove(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
-	return ordersOnly(ks, cmd, args)
+	return cmd.Has(command.Script) && ordersOnly(ks, cmd, args)
 }
 
 // orderPath is the Path to the primary.

@@ -15,11 +15,12 @@ import (
 // can: no region, link, file, tier or watcher is involved before the commit (commit.go). So it is undone by
 // being dropped.
 type draft struct {
-	keys    map[Key]*draftKey // that it has written; nil for one that it has removed
-	cleared Regions
-	read    map[Key]condition // what it has found of keys that others can write meanwhile
-	steps   []step
-	effects []func() // see Transaction.AtCommit
+	keys     map[Key]*draftKey // that it has written; nil for one that it has removed
+	cleared  Regions
+	relieved Regions           // in which it has removed a key, or given one a lifetime
+	read     map[Key]condition // what it has found of keys that others can write meanwhile
+	steps    []step
+	effects  []func() // see Transaction.AtCommit
 
 	bytes   int    // an estimate of its heap
 	command uint64 // counts its commands
@@ -81,6 +82,9 @@ func (d *draft) write(s *Session, k Key, cmd *cache.Command, old *cache.Element)
 	key, known := d.keys[k]
 	if !known {
 		d.bytes += keyBytes
+	}
+	if !slices.Contains(d.relieved, k.Region) && relieves(s.now, k, cmd) {
+		d.relieved = append(d.relieved, k.Region)
 	}
 	switch cmd.Op {
 	case cache.RemoveAll:
@@ -256,9 +260,17 @@ func (d *draft) sample(r *Region, names []string) []string {
 	return names
 }
 
+// relieves reports whether a write frees the room of a key, or lets that be evicted.
+func relieves(now int64, k Key, cmd *cache.Command) bool {
+	if cmd.Op == cache.Remove {
+		return k.inMemory(now)
+	}
+	return cmd.Op == cache.RemoveAll || (cmd.Attr != nil && !cmd.Attr.Eternal)
+}
+
 // makesRoom reports whether a region that is full now may have room for a key by the commit.
 func (d *draft) makesRoom(k Key) bool {
-	return d.keys[k] != nil || slices.ContainsFunc(d.steps, func(st step) bool { return st.key.Region == k.Region && st.op != cache.Put })
+	return d.keys[k] != nil || slices.Contains(d.relieved, k.Region)
 }
 
 // hasEffect reports whether a commit would do anything.
@@ -274,5 +286,5 @@ func (d *draft) reset() {
 	clear(d.keys)
 	clear(d.read)
 	clear(d.steps)
-	*d = draft{keys: d.keys, read: d.read, steps: d.steps[:0]}
+	*d = draft{keys: d.keys, read: d.read, steps: d.steps[:0], relieved: d.relieved[:0]}
 }

@@ -89,7 +89,7 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 	if s.draft == nil { // an exact region has a time limit
 		return 0
 	}
-	if s.Preempt > 0 && took >= s.Preempt {
+	if s.Preempt > 0 && took >= s.Preempt && s.repeatable {
 		s.Transaction().Cancel(ErrPreempted)
 		return s.draft.bytes
 	}

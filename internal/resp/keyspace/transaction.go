@@ -169,13 +169,13 @@ func (t Transaction) checkRoom() error {
 
 // CheckWrites returns the error for one of the keys that a command is about to store or remove, so that it fails
 // before the first. They are step arguments apart.
-func (t Transaction) CheckWrites(keys [][]byte, step int) error {
+func (t Transaction) CheckWrites(op cache.Op, keys [][]byte, step int) error {
 	for i := 0; i < len(keys) && len(keys) > step; i += step {
 		k := t.s.Key(keys[i])
 		if len(k.Name) <= cache.MaxKey && len(t.s.space.prefixes) == 0 { // else the region refuses all or none
 			continue
 		}
-		if err := k.Region.Check(cache.Command{Op: cache.Remove, Key: k.Name}); err != nil {
+		if err := k.Region.Check(cache.Command{Op: op, Key: k.Name}); err != nil {
 			return err
 		}
 	}

@@ -274,6 +274,11 @@ func (s *Session) ClearDatabase() error { return s.clear(s.selected.db.Base) }
 func (s *Session) ClearAll() error {
 	s.space.OpenUsed()
 	for _, r := range s.space.Regions() {
+		if err := r.Check(cache.Command{Op: cache.RemoveAll}); err != nil {
+			return err
+		}
+	}
+	for _, r := range s.space.Regions() {
 		if err := s.clear(r); err != nil {
 			return err
 		}
