@@ -54,8 +54,7 @@ func (s *Session) beginLarge(k Key) {
 	s.MayWait()
 	s.space.large.mu.Lock()
 	s.space.large.current.Store(&largeEdit{k, make(chan struct{})})
-	s.Lock() // waits for the edits that began without seeing this one
-	s.Unlock()
+	s.space.Still(func() {}) // waits for the edits that began without seeing this one
 }
 
 func (l *largeEdits) end() {
