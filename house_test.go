@@ -22,8 +22,8 @@ import (
 
 // importRules says which other packages of this module a package may import, and why it
 // must not import more. The root package and cmd may import all, and all may import
-// internal/mutant and internal/borrow, which check nothing in normal builds, and
-// internal/coherence, which only names the modes.
+// internal/mutant, internal/invariant and internal/borrow, which check nothing in normal
+// builds, and internal/coherence, which only names the modes.
 var importRules = map[string]struct {
 	may []string
 	why string
@@ -129,7 +129,7 @@ var importRules = map[string]struct {
 }
 
 // universal lists the packages that every package may import.
-var universal = []string{"internal/borrow", "internal/coherence", "internal/mutant"}
+var universal = []string{"internal/borrow", "internal/coherence", "internal/invariant", "internal/mutant"}
 
 // never lists imports that shipped code of any package must not have.
 var never = map[string]string{
