@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/jcs"
+	"lateral/internal/store/collection"
 )
 
 // Java is the codec of what Java nodes understand: Put takes a string, []byte,

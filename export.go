@@ -6,8 +6,8 @@ import (
 	"context"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/region"
+	"lateral/internal/store/collection"
 )
 
 // Inside a node a collection is a tree. Programs get bytes, as for every other value.

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/jcs"
 	"lateral/internal/node"
 	"lateral/internal/region"
+	"lateral/internal/store/collection"
 )
 
 // A Region is a named cache of values of one type, on one node. It may be used

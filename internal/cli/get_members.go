@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/console"
+	"lateral/internal/store/collection"
 )
 
 func isCollection(v cache.Value) bool {

@@ -17,8 +17,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/mutant"
+	"lateral/internal/store/collection"
 )
 
 // Config configures a Disk.

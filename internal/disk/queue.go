@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A kind says what a note does.

@@ -13,9 +13,9 @@ import (
 	"unsafe"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/commandcodec"
 	"lateral/internal/consensus"
+	"lateral/internal/store/collection"
 )
 
 func newMachine() machine {

@@ -8,7 +8,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 	"lateral/internal/valuecodec"
 )
 

@@ -7,8 +7,8 @@ import (
 	"runtime"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/consensus"
+	"lateral/internal/store/collection"
 	"lateral/internal/valuecodec"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A state is the elements of a region. Its trees are copied on write, so a clone costs O(1).

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A Tx is a private view of a region at one time of the group's clock. On the leader its writes

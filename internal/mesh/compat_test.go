@@ -10,7 +10,7 @@ import (
 	"lateral/cache"
 	"lateral/fields"
 	"lateral/internal/changelog"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 	"lateral/internal/testutil/memnet"
 )
 

@@ -5,7 +5,7 @@ package mesh
 import (
 	"lateral/cache"
 	"lateral/internal/changelog"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 	"lateral/internal/valuecodec"
 )
 

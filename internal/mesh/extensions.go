@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // Commands create no extensions (package collection) while Outdated names a peer. One that joins later is

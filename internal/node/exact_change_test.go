@@ -15,7 +15,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/fields"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 var (

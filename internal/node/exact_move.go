@@ -11,8 +11,8 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
-	"lateral/internal/collection"
 	"lateral/internal/mutant"
+	"lateral/internal/store/collection"
 )
 
 var errModeReturned = errors.New("a node with another mode has joined")

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/mutant"
 	"lateral/internal/region"
+	"lateral/internal/store/collection"
 )
 
 // Get returns a live element from memory, if the region's memory may be looked

@@ -8,7 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A node whose clock was ahead has given versions that win over all writes until that time has

@@ -10,7 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A keepingLog breaks the contract of changeLog: it keeps the value of a change.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // check tests a command against the limits, and decodes its collection. It needs no lock.

@@ -4,8 +4,8 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/mutant"
+	"lateral/internal/store/collection"
 )
 
 // A collection may expire on one side of a partition after the other side has prolonged it. The later

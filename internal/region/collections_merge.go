@@ -4,8 +4,8 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/mutant"
+	"lateral/internal/store/collection"
 )
 
 // mergeCollection takes in a put or a removal with a foreign stamp, where that or what is held is a

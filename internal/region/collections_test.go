@@ -10,7 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 func replicas(t *testing.T, s Settings) (a, b *rig) {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A write that depends on what it read (cache.Dependency) collides with an earlier write of a peer

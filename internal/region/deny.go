@@ -4,8 +4,8 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/mutant"
+	"lateral/internal/store/collection"
 )
 
 // A peer that has restored a region from its files may hold what was removed while it was off, and those

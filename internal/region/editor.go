@@ -5,7 +5,7 @@ package region
 import (
 	"lateral/cache"
 	"lateral/internal/borrow"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // An Editor changes one collection in place, and holds the lock of its shard until Close. All its

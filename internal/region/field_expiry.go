@@ -8,7 +8,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // The expired fields of a hash are removed before it is read or written, and by ExpireFields. Peers and

@@ -6,7 +6,7 @@ import (
 	"unsafe"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // An Image is the memory of a region at one moment. It shares the keys and values with the region, which

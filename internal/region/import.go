@@ -4,7 +4,7 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // ImportMarker is the key of the element that a region has while an import rewrites it (package bulk). It is

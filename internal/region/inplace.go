@@ -7,7 +7,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // Most writes add a key, or change a live element that their writer knew and keep its attributes.

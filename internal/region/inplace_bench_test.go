@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // BenchmarkWrite has one case for each path that a write can take in a replicated region.

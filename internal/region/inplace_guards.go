@@ -7,7 +7,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // These are the preconditions of the in-place path. Each guard says what the general path would do

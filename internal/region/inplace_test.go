@@ -11,7 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 	"lateral/internal/testutil/lab"
 )
 

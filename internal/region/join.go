@@ -4,7 +4,7 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A Join merges two versions of a key where the larger stamp alone would lose

@@ -5,8 +5,8 @@ package region
 import (
 	"lateral/cache"
 	"lateral/internal/borrow"
-	"lateral/internal/collection"
 	"lateral/internal/mutant"
+	"lateral/internal/store/collection"
 )
 
 // A journal gets the result of each change, whatever its origin, under the lock of the key's shard.

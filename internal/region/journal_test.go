@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/fields"
 	"lateral/internal/changelog"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 	"lateral/internal/testutil/lab"
 )
 

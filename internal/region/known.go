@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // Known returns what the region knows of a key, or of a range tombstone by its name. It

@@ -8,7 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A patch changes some bytes of a value in place, and costs by them. But peers take only whole

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // replica returns a replicated region that has the in-place path.

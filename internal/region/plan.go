@@ -4,7 +4,7 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A large change of a collection is merged before its shard is locked; see collection.Delta.Plan.

@@ -9,7 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // Get returns a live element from memory.

@@ -4,8 +4,8 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/mutant"
+	"lateral/internal/store/collection"
 )
 
 // A localTier is a disk, which answers at once for a key that it does not have.

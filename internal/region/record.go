@@ -4,7 +4,7 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A verdict is what becomes of an element.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // Restore repeats a record of a Journal or a Snapshot, and sends nothing. It keeps no string of the change.

@@ -4,8 +4,8 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/mutant"
+	"lateral/internal/store/collection"
 )
 
 // sendPut passes a put to the auxiliaries, as Fanout says. It returns what peers were sent: the

@@ -4,7 +4,7 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // View is Get for a short read of a collection, after which writes can still change it in place.

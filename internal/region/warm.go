@@ -6,7 +6,7 @@ import (
 	"unsafe"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // WarmAtOnce is how many keys Warm prefetches, at most.

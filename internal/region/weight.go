@@ -6,7 +6,7 @@ import (
 	"math/bits"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // The weight of an entry is an estimate of the heap that it takes. TestWeightFollowsHeap compares

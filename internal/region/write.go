@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A write is what the steps of one write on the general path share: the time, and what the key held

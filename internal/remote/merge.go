@@ -11,8 +11,8 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/mutant"
+	"lateral/internal/store/collection"
 )
 
 // hasMembers reports whether a version is a hash or a collection, which may have been emptied.

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/store/collection"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
 )

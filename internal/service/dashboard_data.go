@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/node"
+	"lateral/internal/store/collection"
 	"lateral/web"
 )
 

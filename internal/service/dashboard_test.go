@@ -11,9 +11,9 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
-	"lateral/internal/collection"
 	"lateral/internal/inspect"
 	"lateral/internal/jcs"
+	"lateral/internal/store/collection"
 	"lateral/web"
 )
 

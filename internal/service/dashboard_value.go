@@ -8,9 +8,9 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
-	"lateral/internal/collection"
 	"lateral/internal/console"
 	"lateral/internal/jcs"
+	"lateral/internal/store/collection"
 )
 
 // maxShown bounds the fields or members that are shown.

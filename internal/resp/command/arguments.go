@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"lateral/internal/borrow"
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // text is an argument as a string, for as long as the request is carried out.

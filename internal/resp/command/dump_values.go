@@ -6,9 +6,9 @@ import (
 	"math"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/rdb"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/store/collection"
 )
 
 // The values of a region in the terms of package rdb, and back.

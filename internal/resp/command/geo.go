@@ -8,10 +8,10 @@ import (
 	"math/bits"
 	"strconv"
 
-	"lateral/internal/collection"
 	"lateral/internal/geo"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // Places are members of a sorted set, with the scores of package geo.

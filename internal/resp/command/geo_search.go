@@ -6,10 +6,10 @@ import (
 	"cmp"
 	"slices"
 
-	"lateral/internal/collection"
 	"lateral/internal/geo"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 const (

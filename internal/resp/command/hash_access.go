@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // The commands that read or write fields and decide on their end in one step.

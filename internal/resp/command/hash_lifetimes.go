@@ -7,9 +7,9 @@ import (
 	"math"
 	"slices"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 const fieldsUsage = "FIELDS n field [field …]"

@@ -5,10 +5,10 @@ package command
 import (
 	"strings"
 
-	"lateral/internal/collection"
 	"lateral/internal/jcs"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // Values that Java nodes share have types that Redis does not know. They are read as strings.

@@ -4,9 +4,9 @@ package command
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // keyOfSubcommand is the key that follows the name of a subcommand.

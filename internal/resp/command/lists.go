@@ -6,9 +6,9 @@ import (
 	"cmp"
 	"iter"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 var listCommands = []Command{

@@ -3,9 +3,9 @@
 package command
 
 import (
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // What the commands of hashes, sets, sorted sets, lists and streams have in common.

@@ -3,9 +3,9 @@
 package command
 
 import (
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // The commands that take members from an end of a list or a sorted set, and their blocking forms.

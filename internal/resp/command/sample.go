@@ -7,9 +7,9 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // Scans and random members of hashes, sets and sorted sets.

@@ -6,9 +6,9 @@ import (
 	"iter"
 	"slices"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 var setOperationCommands = []Command{

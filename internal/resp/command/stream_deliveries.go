@@ -5,9 +5,9 @@ package command
 import (
 	"math"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 var streamDeliveryCommands = []Command{

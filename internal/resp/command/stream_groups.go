@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"math"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // Consumer groups share the entries of a stream among workers.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strconv"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 var streamInfoCommands = []Command{

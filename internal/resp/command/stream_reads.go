@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 var streamReadCommands = []Command{

@@ -7,9 +7,9 @@ import (
 	"math"
 	"strings"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // Streams as logs of events, which job queues keep. Their consumer groups are in stream_groups.go.

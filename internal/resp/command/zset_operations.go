@@ -8,9 +8,9 @@ import (
 	"math"
 	"slices"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 var destinationAndSources = Keys{First: 1, Last: 1, Step: 1, NumKeys: 2}

@@ -6,9 +6,9 @@ import (
 	"cmp"
 	"strings"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 var rangeCommands = []Command{

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/order"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // A session that writes to a key carries out the reads that wait for it, the oldest first, before

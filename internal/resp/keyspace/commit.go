@@ -7,7 +7,7 @@ import (
 	"errors"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A commit repeats the writes of a draft on the regions, by the paths of single commands. Each has passed the

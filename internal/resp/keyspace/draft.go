@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A draft has the writes of a transaction or script until it ends. Its own commands read them, and nothing else

@@ -4,7 +4,7 @@ package keyspace
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // Edit changes the collection of a key; an absent key is an empty collection, and an empty one is

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/order"
+	"lateral/internal/store/collection"
 )
 
 // A region reports that a key was written or removed, not by which command. So a session puts the

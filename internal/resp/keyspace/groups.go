@@ -4,8 +4,8 @@ package keyspace
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // OrdersWrites reports whether all writes of the region have one order: it is ordered, exact or local.

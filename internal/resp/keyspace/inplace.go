@@ -8,8 +8,8 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
-	"lateral/internal/collection"
 	"lateral/internal/region"
+	"lateral/internal/store/collection"
 )
 
 // inPlacePath tries the accesses of a session in place. If it declines one, nothing has changed, and the

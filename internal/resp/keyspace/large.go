@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A change of many members is computed from a snapshot, outside the event loop, the gate and the

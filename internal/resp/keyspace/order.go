@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/collection"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // FewMembers is the size up to which Redis keeps a collection as an array. Programs have come

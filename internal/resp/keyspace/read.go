@@ -6,7 +6,7 @@ import (
 	"lateral/cache"
 	"lateral/fields"
 	"lateral/internal/borrow"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // Get reads a key of the selected database.

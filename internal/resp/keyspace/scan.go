@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // A cursor has a region of the database and the position in it at which to continue. It has 53

@@ -6,8 +6,8 @@ import (
 	"errors"
 
 	"lateral/internal/borrow"
-	"lateral/internal/collection"
 	"lateral/internal/region"
+	"lateral/internal/store/collection"
 )
 
 // A series is requests of a pipeline that repeat a command on one collection, as a producer or a

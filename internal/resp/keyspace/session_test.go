@@ -10,8 +10,8 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
-	"lateral/internal/collection"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/store/collection"
 	"lateral/internal/testutil/resptest"
 )
 

@@ -7,10 +7,10 @@ import (
 	"errors"
 
 	"lateral/cache"
-	"lateral/internal/collection"
 	"lateral/internal/mutant"
 	"lateral/internal/region"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // A key of a region with tiers can leave memory at any time, so a miss there proves nothing, and a

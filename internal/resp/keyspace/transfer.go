@@ -4,7 +4,7 @@ package keyspace
 
 import (
 	"lateral/cache"
-	"lateral/internal/collection"
+	"lateral/internal/store/collection"
 )
 
 // What copying keys to and from other servers needs.

@@ -7,9 +7,9 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
-	"lateral/internal/collection"
 	"lateral/internal/jcs"
 	"lateral/internal/resp/wire"
+	"lateral/internal/store/collection"
 )
 
 // ErrWrongType refuses a command on a key of another type.
