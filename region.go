@@ -11,7 +11,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/jcs"
 	"lateral/internal/node"
-	"lateral/internal/region"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
 
@@ -85,14 +85,14 @@ func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err erro
 		now = r.now()
 	}
 	bytes, held, result, direct := r.b.Read(ctx, now, key)
-	if result == region.Hit && r.text {
+	if result == store.Hit && r.text {
 		*any(&v).(*string) = bytes
 		return v, true, nil
 	}
 	if v, ok := held.(V); ok {
 		return v, true, nil
 	}
-	if result == region.Hit {
+	if result == store.Hit {
 		return r.value(cache.Element{Key: key, Value: cache.Value{Bytes: bytes}})
 	}
 	if !direct {
@@ -107,7 +107,7 @@ func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err erro
 		}
 	}
 	var e cache.Element
-	if result == region.UseGet {
+	if result == store.UseGet {
 		e, ok = r.b.Get(r.now(), key)
 	}
 	if !ok {

@@ -22,9 +22,12 @@ func (v Violation) Error() string { return "invariant violated: " + string(v) }
 // call a checking function directly. Shipped code calls it only under Enabled.
 func Check(holds bool, format string, args ...any) {
 	if !holds {
-		panic(Violation(fmt.Sprintf(format, args...)))
+		Fail(format, args...)
 	}
 }
+
+// Fail is a Check that does not hold. It is for hot paths, where the arguments of Check would allocate.
+func Fail(format string, args ...any) { panic(Violation(fmt.Sprintf(format, args...))) }
 
 // Catch runs f and returns the violation with which it panics, or "". It is for the tests of checks.
 func Catch(f func()) (violation Violation) {

@@ -4,12 +4,8 @@ package mutant
 
 // Versions, removals and lifetimes.
 const (
-	// Of two versions of a key, the one with the larger stamp stays.
-	MergeKeepsLargerStamp Rule = "MergeKeepsLargerStamp"
 	// A clock advances beyond the stamps that it observes.
 	ClockFollowsStamps Rule = "ClockFollowsStamps"
-	// The removal of a key from a replicated region leaves a tombstone.
-	RemovalLeavesTombstone Rule = "RemovalLeavesTombstone"
 	// The removal of many keys leaves a range tombstone.
 	RemovalLeavesRangeTombstone Rule = "RemovalLeavesRangeTombstone"
 	// A version that a range tombstone covers is not admitted.
@@ -18,8 +14,6 @@ const (
 	BoundKeepsLargestStamps Rule = "BoundKeepsLargestStamps"
 	// Tombstones do not count towards the bound on elements.
 	TombstonesHaveOwnBound Rule = "TombstonesHaveOwnBound"
-	// A version that was evicted still keeps the older ones out.
-	EvictedVersionRefusesOlder Rule = "EvictedVersionRefusesOlder"
 	// A later lifetime does not carry its value over a newer value.
 	LifetimeCarriesNoValue Rule = "LifetimeCarriesNoValue"
 	// Of two lifetimes of a key, the one that was set later counts.
@@ -42,8 +36,6 @@ const (
 const (
 	// At its bounds a region evicts the elements with a lifetime first.
 	BoundEvictsVolatileFirst Rule = "BoundEvictsVolatileFirst"
-	// The memory limit evicts no element without a lifetime.
-	OnlyVolatileIsEvicted Rule = "OnlyVolatileIsEvicted"
 	// The memory limit evicts caches before sessions.
 	CachesAreEvictedBeforeSessions Rule = "CachesAreEvictedBeforeSessions"
 	// Reads are sent to the peers, so that none of them evicts what is in use.

@@ -116,7 +116,7 @@ func (m *memoryEngine) restore() error {
 			}
 		})
 		m.n.clock.Observe(m.n.now(), cache.Stamp{Time: life.Latest}) // not all of it may be in memory
-		m.Forget(life.Forgot)
+		m.Merge().Forget(life.Forgot)
 		if life.Latest != 0 {
 			d.life.Store(&life)
 		}

@@ -11,6 +11,7 @@ import (
 	"lateral/internal/coherence"
 	"lateral/internal/exact"
 	"lateral/internal/region"
+	"lateral/internal/region/merge"
 )
 
 // An engine holds the elements of one region. A memoryEngine has them in package region, with
@@ -83,7 +84,7 @@ type writer interface {
 	// cheap enough for every command.
 	Outdated() string
 	// SetMerger sets the function that merges concurrent writes to one key.
-	SetMerger(region.Merger)
+	SetMerger(merge.Merger)
 
 	// check returns the error with which do would refuse a command before it changes anything.
 	check(c cache.Command) error
@@ -185,13 +186,13 @@ type importTarget interface {
 	// setHeld makes clients wait, or ends that. whyImporting says why they do, or returns "".
 	setHeld(held bool)
 	whyImporting() string
-	// Marked and Evictable are those of region.Region.
+	// Marked and Evictable are those of store.Table.
 	Marked() bool
 	Evictable() int64
 	// maxBytes is 0 without a limit.
 	maxBytes() int64
-	// sizeOf measures a result of region.Stored, and fails if one write cannot carry it. ownLife is that of
-	// region.EntryWeight.
+	// sizeOf measures a result of store.Stored, and fails if one write cannot carry it. ownLife is that of
+	// store.EntryWeight.
 	sizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error)
 	// pace waits until peers and tiers can take more writes.
 	pace(ctx context.Context)

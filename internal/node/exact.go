@@ -19,6 +19,8 @@ import (
 	"lateral/internal/mesh"
 	"lateral/internal/rawsock"
 	"lateral/internal/region"
+	"lateral/internal/region/merge"
+	"lateral/internal/store"
 )
 
 // An exactEngine is the engine of a region with Mode=exact. Its elements are in package exact, and
@@ -37,7 +39,7 @@ type exactEngine struct {
 	group     *consensus.Group // that of state
 
 	watchers region.Watchers
-	sampler  region.Sampler
+	sampler  store.Sampler
 	change   modeChange
 
 	links    atomic.Pointer[[]mesh.ExactLink] // as of the last call of peers; never nil
@@ -73,7 +75,7 @@ func (n *Node) openExact(c *ccf.Region) (*exactEngine, error) {
 		LocalReads: c.LocalReads,
 		Check:      func(c cache.Command) error { return region.Check(x.name, c) },
 		Notify:     x.watchers.Notify,
-		Weigh:      func(e *cache.Element) int64 { return region.Weight(e.Key, &e.Value) },
+		Weigh:      func(e *cache.Element) int64 { return store.Weight(e.Key, &e.Value) },
 		Grown:      n.limiter.budget.Add,
 		Room:       n.limiter.roomForCopy,
 		Group:      group,
@@ -204,7 +206,7 @@ func (x *exactEngine) ScanAll(now int64, from uint64, n int) (keys []string, nex
 
 func (x *exactEngine) PutText(key, value string) bool          { return false }
 func (x *exactEngine) Writable() bool                          { return !x.n.closed.Load() }
-func (x *exactEngine) SetMerger(region.Merger)                 {}
+func (x *exactEngine) SetMerger(merge.Merger)                  {}
 func (x *exactEngine) CheckWrite(c cache.Command) error        { return x.check(c) }
 func (x *exactEngine) CheckAtomic() error                      { return nil }
 func (x *exactEngine) Strict() bool                            { return false }
@@ -370,7 +372,7 @@ func (x *exactEngine) recover(ctx context.Context, confirm bool) (risk string, e
 func (x *exactEngine) housekeep(now time.Time) {
 	x.checkMode()
 	if carrier := x.change.carrier.Load(); carrier != nil {
-		carrier.Settle()
+		carrier.Merge().Settle()
 		carrier.shrinkIfDue(now)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"lateral/internal/bulk"
 	"lateral/internal/exact"
 	"lateral/internal/region"
+	"lateral/internal/store"
 )
 
 // An exact region has no marker and evicts nothing, and its writes wait for the group by themselves.
@@ -35,7 +36,7 @@ func (x *exactEngine) maxBytes() int64 {
 
 func (x *exactEngine) sizeOf(key string, v cache.Value, _, _ bool) (bulk.Size, error) {
 	const framing = 4 << 10 // more than a write takes beside its key and value
-	size := bulk.Size{Keys: 1, Bytes: int64(len(key) + v.Size()), Memory: exact.ElementWeight + region.Weight(key, &v)}
+	size := bulk.Size{Keys: 1, Bytes: int64(len(key) + v.Size()), Memory: exact.ElementWeight + store.Weight(key, &v)}
 	if size.Bytes+framing > exact.MaxWrite {
 		return size, fmt.Errorf("%w: one write to the exact region %s may have %d MiB", cache.ErrTooLarge, x.name, exact.MaxWrite>>20)
 	}

@@ -36,7 +36,7 @@ func (rs *regions) housekeep(ctx context.Context) error {
 }
 
 func (m *memoryEngine) housekeep(now time.Time) {
-	if timed, _ := m.FieldStats(); timed > 0 || m.Watched() {
+	if timed, _ := m.FieldStats(); timed > 0 || m.Watchers().Watched() {
 		select {
 		case m.n.regions.watched <- struct{}{}:
 		default:
@@ -44,7 +44,7 @@ func (m *memoryEngine) housekeep(now time.Time) {
 	}
 	m.dropLost()
 	m.warn()
-	m.Settle()
+	m.Merge().Settle()
 	m.compare()
 	m.watchDisks()
 	m.tellAlone()
@@ -120,8 +120,8 @@ const compareEvery = 10 * time.Second
 // comparison brings elements here, the second takes them to peers that could not get them
 // while this node had no room.
 func (m *memoryEngine) compare() {
-	due := m.ResyncDue() || m.compareAgain
-	m.compareAgain = time.Since(m.compared) >= compareEvery && m.Lacks()
+	due := m.Merge().ResyncDue() || m.compareAgain
+	m.compareAgain = time.Since(m.compared) >= compareEvery && m.Merge().Lacks()
 	if m.compareAgain {
 		m.compared = time.Now()
 	}
@@ -139,7 +139,7 @@ func (m *memoryEngine) warnFull() {
 	if m.loggedFull || m.digest == nil || m.fronted.Load() {
 		return
 	}
-	if m.EvictedForBounds() {
+	if m.Table().EvictedForBounds() {
 		m.loggedFull = true
 		m.n.log.Warn("a region whose values are replicated is full and evicts elements; if they are sessions, raise its MaxObjects or MaxBytes",
 			"region", m.Name(), "elements", m.Len(), "max_objects", m.Settings().MaxObjects, "max_bytes", m.Settings().MaxBytes)
@@ -153,7 +153,7 @@ func (m *memoryEngine) warnFull() {
 func (m *memoryEngine) warn() {
 	now := m.bypass()
 	if now && !m.warned {
-		m.Doubt()
+		m.Watchers().Doubt()
 	}
 	m.warned = now
 }

@@ -8,7 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/disk"
-	"lateral/internal/region"
+	"lateral/internal/store"
 )
 
 // An Image is what a region held at one moment, in memory and on disks. It is a backup.Image.
@@ -21,7 +21,7 @@ type Image interface {
 
 type memoryImage struct {
 	engine *memoryEngine
-	memory *region.Image
+	memory *store.Image
 	disks  []*disk.Image
 }
 

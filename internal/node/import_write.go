@@ -15,6 +15,7 @@ import (
 	"lateral/internal/coherence"
 	"lateral/internal/order"
 	"lateral/internal/region"
+	"lateral/internal/store"
 )
 
 // An importWriter is the node as an import uses it. All regions that it is given exist.
@@ -45,11 +46,11 @@ func (w importWriter) Measure(p *bulk.Put) (size, replaced bulk.Size, err error)
 	if err := r.check(cache.Command{Op: cache.Put, Key: p.Key, Value: p.Value}); err != nil {
 		return size, replaced, err
 	}
-	value := region.Stored(p.Value, now)
-	volatile := p.Expires != 0 || region.IsVolatile(r.Attributes())
+	value := store.Stored(p.Value, now)
+	volatile := p.Expires != 0 || store.IsVolatile(r.Attributes())
 	size, err = r.sizeOf(p.Key, value, volatile, volatile)
 	if old, found := r.Peek(now, p.Key); found {
-		replaced, _ = r.sizeOf(p.Key, old.Value, region.IsVolatile(old.Attr), false) // the least that it may take
+		replaced, _ = r.sizeOf(p.Key, old.Value, store.IsVolatile(old.Attr), false) // the least that it may take
 	}
 	return size, replaced, err
 }

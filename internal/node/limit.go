@@ -16,7 +16,7 @@ import (
 	"lateral/internal/changelog"
 	"lateral/internal/mesh"
 	"lateral/internal/mutant"
-	"lateral/internal/region"
+	"lateral/internal/store"
 )
 
 // The shares of the memory limit, in percent. The rest is for the runtime, syncs in
@@ -37,9 +37,9 @@ func share(limit, percent int64) int64 { return max(limit/100*percent, min(limit
 func ClientLimit(limit int64) int64 { return share(limit, clientShare) }
 
 // A limiter keeps the node within its memory limit, and the cluster within that of its smallest
-// member. The regions evict by themselves (region.Budget); this adds what peers report.
+// member. The regions evict by themselves (store.Budget); this adds what peers report.
 type limiter struct {
-	budget *region.Budget
+	budget *store.Budget
 	poke   chan struct{} // has room for one: a report has changed
 
 	limit    atomic.Int64           // 0 is none
@@ -52,7 +52,7 @@ type limiter struct {
 }
 
 func (l *limiter) open(now func() int64) {
-	l.budget = region.NewBudget(now)
+	l.budget = store.NewBudget(now)
 	l.poke = make(chan struct{}, 1)
 }
 
@@ -104,7 +104,7 @@ func (m *memoryEngine) checkRoom(c *cache.Command, ofApplication bool) error {
 	if ofApplication {
 		return m.CheckMemory()
 	}
-	if c.Origin == cache.Application && m.NoRoomFor(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr) {
+	if c.Origin == cache.Application && m.Table().NoRoomFor(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr) {
 		return errOnlyPermanent
 	}
 	return nil
@@ -161,7 +161,7 @@ func (n *Node) watchMemory(ctx context.Context) {
 			due = true
 		}
 		was := refusing
-		refusing = n.exchangeReports() >= region.Refusing
+		refusing = n.exchangeReports() >= store.Refusing
 		if refusing && (due || !was) {
 			review.Reset(refusingReviewEvery)
 		} else if due {
@@ -171,20 +171,20 @@ func (n *Node) watchMemory(ctx context.Context) {
 }
 
 // exchangeReports sends the peers this node's pressure, which it returns, and follows theirs.
-func (n *Node) exchangeReports() region.Pressure {
+func (n *Node) exchangeReports() store.Pressure {
 	l := &n.limiter
 	limit, own := l.limit.Load(), l.budget.Pressure()
 	report := mesh.Memory{Overflowed: n.overflowed()}
-	if own > region.Relaxed {
+	if own > store.Relaxed {
 		report.Limit, report.Pressure = limit, uint8(own)
 	}
-	highest := region.Relaxed
+	highest := store.Relaxed
 	var full *string
 	var overflowed []string
 	for _, e := range n.endpoints {
 		e.mesh.SetMemory(report)
 		for _, peer := range e.mesh.PeerMemories() {
-			highest = max(highest, region.Pressure(peer.Pressure))
+			highest = max(highest, store.Pressure(peer.Pressure))
 			overflowed = slices.AppendSeq(overflowed, strings.Lines(peer.Overflowed))
 			if stopsWrites(peer.Memory, limit) && (full == nil || peer.Name < *full) {
 				full = &peer.Name
@@ -192,11 +192,11 @@ func (n *Node) exchangeReports() region.Pressure {
 		}
 	}
 	for _, m := range n.regions.memories() {
-		m.ReviewOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Name()+"\n"))
+		m.Table().ReviewOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Name()+"\n"))
 	}
 	l.fullPeer.Store(full)
-	l.peerFull.Store(highest >= region.Full)
-	l.budget.SendReads(max(own, highest) >= region.HalfFull)
+	l.peerFull.Store(highest >= store.Full)
+	l.budget.SendReads(max(own, highest) >= store.HalfFull)
 	return own
 }
 
@@ -206,7 +206,7 @@ const maxOverflowed = 8 << 10
 // overflowed is mesh.Memory.Overflowed.
 func (n *Node) overflowed() (names string) {
 	for _, m := range n.regions.memories() {
-		if m.digest != nil && m.Overflowed() && len(names) < maxOverflowed {
+		if m.digest != nil && m.Table().Overflowed() && len(names) < maxOverflowed {
 			names += m.Name() + "\n"
 		}
 	}
@@ -219,9 +219,9 @@ func stopsWrites(peer mesh.Memory, limit int64) bool {
 	if mutant.Off(mutant.FullPeerStopsWrites) {
 		return false
 	}
-	pressure := region.Pressure(peer.Pressure)
+	pressure := store.Pressure(peer.Pressure)
 	smaller := limit == 0 || peer.Limit < limit
-	return pressure >= region.Overfull || (pressure == region.Refusing && smaller)
+	return pressure >= store.Overfull || (pressure == store.Refusing && smaller)
 }
 
 // Memory returns the memory limit and what counts against it.
@@ -231,7 +231,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	st := cache.MemoryStatus{
 		Limit: limit, DataLimit: share(limit, dataShare), LogLimit: share(limit, logShare), ClientLimit: ClientLimit(limit),
 		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.refusals.Load(), Overhead: l.overhead.Load(),
-		Full: pressure >= region.Full || l.peerFull.Load(), Refusing: pressure >= region.Refusing,
+		Full: pressure >= store.Full || l.peerFull.Load(), Refusing: pressure >= store.Refusing,
 	}
 	if peer := l.fullPeer.Load(); peer != nil && !st.Refusing {
 		st.Refusing, st.Peer = true, *peer
@@ -256,7 +256,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 // policy is cache.MemoryStatus.Policy. It concerns the regions that Redis clients use.
 func (n *Node) policy() string {
 	for _, m := range n.regions.memories() {
-		if m.fronted.Load() && m.Overflowed() {
+		if m.fronted.Load() && m.Table().Overflowed() {
 			return "allkeys-lru"
 		}
 	}

@@ -66,7 +66,7 @@ func (m *memoryEngine) ScanAll(now int64, from uint64, n int) (keys []string, ne
 	}
 	var found []disk.Dated
 	inPiece := func(at int64, key string) { found = append(found, disk.Dated{At: at, Key: key}) }
-	end := m.Since(now, at, n, inPiece)
+	end := m.Table().Since(now, at, n, inPiece)
 	inMemory := len(found)
 	for _, d := range m.disks {
 		onDisk, last := d.Since(at, max(n, inMemory))
@@ -81,7 +81,7 @@ func (m *memoryEngine) ScanAll(now int64, from uint64, n int) (keys []string, ne
 		}
 	}
 	if end == math.MaxInt64 { // no later piece would find what a put has taken from the disks meanwhile
-		m.Since(now, at, math.MaxInt, inPiece)
+		m.Table().Since(now, at, math.MaxInt, inPiece)
 	}
 	slices.SortFunc(found, func(a, b disk.Dated) int { return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.At, b.At)) })
 	for i, k := range found {

@@ -75,7 +75,7 @@ func (m *memoryEngine) LoadedNow() bool {
 }
 
 func (m *memoryEngine) loadedUntil() int64 {
-	if m.starting.Load() || m.held.Load() || m.Marked() {
+	if m.starting.Load() || m.held.Load() || m.Table().Marked() {
 		return 0
 	}
 	until := int64(mesh.Always)

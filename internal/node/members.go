@@ -66,7 +66,7 @@ func (e *endpoint) linking(forgot map[string]mesh.Forgotten, meeting mesh.Meetin
 		if meeting == mesh.First {
 			m.dropForgotten(f.Removed)
 		}
-		m.Forget(f.Removed)
+		m.Merge().Forget(f.Removed)
 		for _, d := range m.disks {
 			d.Alone(false)
 			if d.c.Restore != "ALWAYS" && m.digest != nil && meeting == mesh.First {

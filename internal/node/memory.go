@@ -24,6 +24,8 @@ import (
 // The mesh, Java nodes and remote tiers apply their changes to it directly.
 type memoryEngine struct {
 	*region.Region
+	tableView
+	replicaView
 
 	// These fields do not change after openMemory.
 	n           *Node

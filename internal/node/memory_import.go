@@ -9,8 +9,8 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/bulk"
-	"lateral/internal/region"
 	"lateral/internal/sleep"
+	"lateral/internal/store"
 )
 
 func (m *memoryEngine) setHeld(held bool) { m.held.Store(held) }
@@ -31,7 +31,7 @@ func (m *memoryEngine) maxBytes() int64 {
 }
 
 func (m *memoryEngine) sizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error) {
-	size := bulk.Size{Keys: 1, Bytes: int64(len(key) + v.Size()), Memory: region.EntryWeight(key, &v, ownLife)}
+	size := bulk.Size{Keys: 1, Bytes: int64(len(key) + v.Size()), Memory: store.EntryWeight(key, &v, ownLife)}
 	if volatile {
 		size.Evictable = size.Memory
 	}

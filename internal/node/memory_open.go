@@ -16,6 +16,7 @@ import (
 	"lateral/internal/mesh"
 	"lateral/internal/mutant"
 	"lateral/internal/region"
+	"lateral/internal/region/merge"
 )
 
 // defaultShrink is how often housekeeping looks at a region without a shrinker.
@@ -58,7 +59,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		m.order = m.endpoints[0].mesh.Order()
 		s.LogTime = m.order.LogTime
 	}
-	var digest region.Digest // stays a nil interface where there is none
+	var digest merge.Digest // stays a nil interface where there is none
 	if mode.Replicated() {
 		m.session = m.acks != cache.NoAcks
 		m.digest = converge.New(xxh3.HashString("lateral digest " + m.endpoints[len(m.endpoints)-1].cluster()))
@@ -90,6 +91,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		}
 		return nil, err
 	}
+	m.tableView, m.replicaView = m.Table(), m.Merge()
 	if err := m.restore(); err != nil {
 		return nil, err
 	}

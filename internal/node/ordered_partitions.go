@@ -14,7 +14,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
-	"lateral/internal/region"
+	"lateral/internal/region/merge"
 	"lateral/internal/sleep"
 )
 
@@ -74,7 +74,7 @@ func (n *Node) merging(with string, began time.Time) {
 	n.log.Warn("a partition has ended: each side had a primary of its own, so locks and counters were per side",
 		"with", with, "lasted", lasted.Round(time.Millisecond))
 	now := n.now()
-	watch := &region.PartitionWatch{After: now - lasted.Milliseconds(), Until: now,
+	watch := &merge.PartitionWatch{After: now - lasted.Milliseconds(), Until: now,
 		Collided: func(name, key string) { n.partitions.collided(p, name, key) }}
 	ordered := slices.DeleteFunc(slices.Clone(n.regions.memories()), func(m *memoryEngine) bool { return m.order == nil })
 	for _, m := range ordered {
@@ -111,7 +111,7 @@ func (ps *partitions) collided(p *partition, name, key string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if p.count(id) {
-		p.name(name + " " + region.Redacted(key))
+		p.name(name + " " + merge.Redacted(key))
 	}
 }
 

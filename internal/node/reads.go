@@ -258,7 +258,7 @@ func (m *memoryEngine) current(ctx context.Context, key string, t cache.Token) (
 		exists := collection.DropExpired(&newest, m.n.now())
 		return newest, exists, nil
 	case newest.Stamp.Compare(t.Stamp) >= 0, !known && silent == 0 && (t.Removed || m.outlived(t)),
-		!known && m.Everywhere(t.Stamp): // so it was removed since, and that is forgotten by now
+		!known && m.Merge().Everywhere(t.Stamp): // so it was removed since, and that is forgotten by now
 		return cache.Element{}, false, nil
 	}
 	have := "nothing"

@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/region"
+	"lateral/internal/store"
 )
 
 // A Region is a region of the node, as package lateral and the listeners use it. Most of its
@@ -25,19 +26,19 @@ type Region struct {
 
 // Read is the fast path of a get: region.Region.Read with all of the engine's checks. If ok is
 // false it has done nothing, and the caller continues with AwaitLoaded, Current and Get.
-func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string, held any, result region.Lookup, ok bool) {
+func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string, held any, result store.Lookup, ok bool) {
 	m := r.hits
 	if m == nil || !m.LoadedNow() {
-		return "", nil, region.UseGet, false
+		return "", nil, store.UseGet, false
 	}
 	if m.digest != nil && hasToken(ctx) { // memory may be older than the token's write
-		return "", nil, region.UseGet, false
+		return "", nil, store.UseGet, false
 	}
 	if m.strict != nil { // the lease is checked after the read
-		return "", nil, region.UseGet, true
+		return "", nil, store.UseGet, true
 	}
 	if m.outage != nil && m.bypassAt(now) {
-		return "", nil, region.UseGet, true
+		return "", nil, store.UseGet, true
 	}
 	if m.order != nil {
 		m.order.AwaitWhole()
@@ -57,7 +58,7 @@ func (r *Region) Get(now int64, key string) (cache.Element, bool) {
 // Warm prefetches what Get and Do need for some keys.
 func (r *Region) Warm(keys []string) {
 	if r.hits != nil {
-		r.hits.Warm(keys)
+		r.hits.Table().Warm(keys)
 	}
 }
 

@@ -41,7 +41,7 @@ func (n *Node) rewind() {
 	}
 	limit, count := cache.StampAt(now, 0).Time, 0
 	for _, m := range n.regions.memories() {
-		m.RecordStable()
+		m.Merge().RecordStable()
 	}
 	for _, e := range n.endpoints {
 		e.mesh.WithdrawStable(limit)

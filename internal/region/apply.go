@@ -38,7 +38,7 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 		return r.put(now, c), nil
 	case cache.Remove:
 		if isNotice(c) {
-			r.receiveNotice(now, c)
+			r.mem.EvictOlder(now, c.Key, c.Stamp, heatOf(c.Hash))
 			return cache.Reply{}, nil
 		}
 		if cache.IsPrefix(c.Key) {
@@ -54,7 +54,7 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 	case cache.Keys, cache.GetMatching:
 		return r.matching(now, c.Op, c.Pattern)
 	case cache.Merge:
-		return r.merge(now, c)
+		return r.applyMerge(now, c)
 	case cache.Expire:
 		return r.setLife(now, c), nil
 	}
@@ -74,8 +74,8 @@ func (r *Region) commandError(c *cache.Command, err error) error {
 	return fmt.Errorf("%s in region %s: %w", c.Op, r.settings.Name, err)
 }
 
-// merge takes in an element as another node knows it.
-func (r *Region) merge(now int64, c *cache.Command) (cache.Reply, error) {
+// applyMerge takes in an element as another node knows it.
+func (r *Region) applyMerge(now int64, c *cache.Command) (cache.Reply, error) {
 	if !foreign(c) {
 		return cache.Reply{}, fmt.Errorf("merge in region %s: %q has no stamp, so no replica can order it",
 			r.settings.Name, c.Key)

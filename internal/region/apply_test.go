@@ -147,16 +147,6 @@ func TestAttributes(t *testing.T) {
 		if e, _ := g.Get(g.now, "k"); e.Attr.Size != 7 {
 			t.Error("the region holds the caller's attributes, which may change")
 		}
-		for size := range 3 * maxInterned {
-			own.Size = size
-			g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("1"), Attr: &own})
-			if e, _ := g.Get(g.now, "k"); e.Attr.Size != size {
-				t.Fatalf("size %d: %+v", size, e.Attr)
-			}
-		}
-		if n := len(g.interned); n > maxInterned {
-			t.Errorf("%d attributes kept", n)
-		}
 	})
 }
 
@@ -176,7 +166,7 @@ func TestPlainKeysAndValuesAreCopied(t *testing.T) {
 		g := open(t, Local, s)
 		key := big[:16]
 		g.put(key, "")
-		rec, _ := g.mem.peek(key, hashOf(key, g.seed))
+		rec, _ := g.mem.Peek(key, g.mem.Hash(key))
 		if unsafe.StringData(rec.Key) == unsafe.StringData(key) {
 			t.Errorf("%s keeps alive the text the key was cut from", g.policyName())
 		}
@@ -311,5 +301,21 @@ func TestHashFilter(t *testing.T) {
 		if _, ok := g.Get(g.now, "k"); ok {
 			t.Error("a value without bytes was taken for the empty one")
 		}
+	}
+}
+
+// A whole that is not key and value is not kept.
+func TestWholeIsLookedAt(t *testing.T) {
+	g := open(t, Replicate, Settings{MaxObjects: -1})
+	own, other := "keyvalue", "keyother"
+	for _, whole := range []string{other, "keyvalue!", "key", own[3:], string([]byte(own))} {
+		g.Apply(g.now, cache.Command{Op: cache.Put, Key: own[:3], Value: text(own[3:]), Whole: whole})
+		if e, ok := g.Get(g.now, "key"); !ok || e.Key != "key" || e.Value.Bytes != "value" {
+			t.Errorf("%q: %q is %q", whole, e.Key, e.Value.Bytes)
+		}
+	}
+	g.Apply(g.now, cache.Command{Op: cache.Put, Key: own[:3], Whole: own})
+	if e, _ := g.Get(g.now, "key"); e.Value.Bytes != "" {
+		t.Errorf("a value that is empty is %q", e.Value.Bytes)
 	}
 }

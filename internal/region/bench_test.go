@@ -4,6 +4,7 @@ package region
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"runtime"
 	"strings"
 	"sync"
@@ -175,7 +176,7 @@ func overhead(t rapid.TB, n, maxObjects int) float64 {
 		r.Apply(base, cache.Command{Op: cache.Put, Key: fmt.Sprintf("user:%011d", i), Value: value})
 	}
 	used := heap() - before
-	if live, _, bytes := r.mem.size(); live != n || bytes != int64(n)*116 {
+	if live, _, bytes := r.mem.Counts(); live != n || bytes != int64(n)*116 {
 		t.Fatalf("%d elements of %d bytes", live, bytes)
 	}
 	runtime.KeepAlive(r)
@@ -225,5 +226,26 @@ func TestAllocations(t *testing.T) {
 		if n > 1 {
 			t.Errorf("%s: %.1f allocations per put", c.name, n)
 		}
+	}
+}
+
+// BenchmarkWarm looks up keys sixteen at a time, with and without.
+func BenchmarkWarm(b *testing.B) {
+	for _, warm := range []bool{false, true} {
+		b.Run(fmt.Sprint(warm), func(b *testing.B) {
+			r := benchRegion(b, Replicate, Settings{MaxObjects: -1})
+			keys, _ := benchFill(r, 1<<17)
+			rand.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
+			b.ResetTimer()
+			for i := 0; i < b.N; i += 16 {
+				batch := keys[i&(1<<17-1):][:16]
+				if warm {
+					r.mem.Warm(batch)
+				}
+				for _, key := range batch {
+					r.Get(base, key)
+				}
+			}
+		})
 	}
 }

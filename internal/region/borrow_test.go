@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
 
@@ -46,10 +47,10 @@ func TestKeptStringsAreOverwritten(t *testing.T) {
 		})
 	}
 	for name, lend := range map[string]func(r *Region, keep func(string)){
-		"Borrow, private": func(r *Region, keep func(string)) { r.Borrow(base, "text", keep) },
+		"Borrow, private": func(r *Region, keep func(string)) { r.mem.Borrow(base, "text", keep) },
 		"Borrow, shared": func(r *Region, keep func(string)) {
 			r.Get(base, "text")
-			r.Borrow(base, "text", keep)
+			r.mem.Borrow(base, "text", keep)
 		},
 		"Count": func(r *Region, keep func(string)) {
 			r.Count(base, "text", false, func(old string) (int64, bool) {
@@ -58,11 +59,11 @@ func TestKeptStringsAreOverwritten(t *testing.T) {
 			})
 		},
 		"OnWrite, in place": func(r *Region, keep func(string)) {
-			r.OnWrite(keep)
+			r.watchers.OnWrite(keep)
 			r.PutBytes(base, "old", "v", nil, false)
 		},
 		"OnWrite, general": func(r *Region, keep func(string)) {
-			r.OnWrite(keep)
+			r.watchers.OnWrite(keep)
 			r.Apply(base, cache.Command{Op: cache.Update, Key: "old", Value: text("v")})
 		},
 		"View": func(r *Region, keep func(string)) {
@@ -117,7 +118,7 @@ func (q *request) end() {
 }
 
 func TestPutBytesAndCountKeepNoArgument(t *testing.T) {
-	for _, size := range []int{0, 1, 100, maxPrivate - 1, maxPrivate + 1} {
+	for _, size := range []int{0, 1, 100, store.MaxPrivate - 1, store.MaxPrivate + 1} {
 		g := &rig{t: t, now: base}
 		g.Region = replicatedTo(t, &g.peers)
 		var q request
@@ -175,7 +176,7 @@ func TestEditKeepsNoArgument(t *testing.T) {
 
 func TestSampleOfReadsKeepsNoArgument(t *testing.T) {
 	r := replicatedTo(t, new(recorder))
-	stop := r.SampleReads()
+	stop := r.mem.Sampler().Start()
 	var q request
 	r.Get(base, q.arg("key"))
 	q.end()

@@ -10,30 +10,10 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/region/merge"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
-
-// auditTally weighs a shard anew. Every test that audits a table so checks the accounting too.
-func (s *shard) auditTally() error {
-	want := tally{spare: s.tally.spare, unreported: s.tally.unreported}
-	for slot := range s.used {
-		switch e := s.at(slot); {
-		case e.free():
-		case !isLive(e.state):
-			want.dead += e.weight()
-		case isVolatile(e.attr):
-			want.volatile++
-			want.volatileBytes += e.weight()
-			want.live += e.weight()
-		default:
-			want.live += e.weight()
-		}
-	}
-	if s.tally != want {
-		return fmt.Errorf("the tally is %+v, the entries give %+v", s.tally, want)
-	}
-	return nil
-}
 
 var forAnHour = &cache.Attributes{Lateral: true, Spool: true, MaxLife: time.Hour}
 
@@ -82,8 +62,8 @@ func TestBoundsSpareKeysWithoutLifetime(t *testing.T) {
 				t.Helper()
 				g.putMany("job", 50, 10, nil)
 				g.putMany("page", many, 10, forAnHour)
-				if jobs, pages := g.holds("job"), g.holds("page"); jobs != 50 || pages < 40 || g.Overflowed() {
-					t.Fatalf("%d jobs, %d pages, overflowed: %v", jobs, pages, g.Overflowed())
+				if jobs, pages := g.holds("job"), g.holds("page"); jobs != 50 || pages < 40 || g.mem.Overflowed() {
+					t.Fatalf("%d jobs, %d pages, overflowed: %v", jobs, pages, g.mem.Overflowed())
 				}
 				g.mustAudit()
 			}
@@ -92,13 +72,13 @@ func TestBoundsSpareKeysWithoutLifetime(t *testing.T) {
 			g.putMany("forever", many, 10, nil)
 			g.pass(time.Second)
 			g.putMany("lock", 1, 10, forAnHour)
-			if !g.Overflowed() || g.holds("lock") != 1 {
-				t.Fatalf("overflowed: %v, %d locks", g.Overflowed(), g.holds("lock"))
+			if !g.mem.Overflowed() || g.holds("lock") != 1 {
+				t.Fatalf("overflowed: %v, %d locks", g.mem.Overflowed(), g.holds("lock"))
 			}
 			g.mustAudit()
 
 			g.do(cache.Command{Op: cache.RemoveAll})
-			g.ReviewOverflow(false)
+			g.mem.ReviewOverflow(false)
 			spared()
 		})
 	}
@@ -110,45 +90,15 @@ func TestNoRoomAmongKeysWithoutLifetime(t *testing.T) {
 	if g.PutBytes(g.now, "page", "v", forAnHour, false) {
 		t.Error("a put in place has not left the decision to its caller")
 	}
-	if !g.NoRoomFor("page", 5, forAnHour) || g.NoRoomFor("job1", 5, forAnHour) || g.NoRoomFor("job10", 5, nil) {
+	if !g.mem.NoRoomFor("page", 5, forAnHour) || g.mem.NoRoomFor("job1", 5, forAnHour) || g.mem.NoRoomFor("job10", 5, nil) {
 		t.Error("only a new key with a lifetime has no room")
 	}
 }
 
-func TestBudgetTakesExpiredElementsFirst(t *testing.T) {
-	var g *rig
-	b := NewBudget(func() int64 { return g.now })
-	g = bare(t, Local, Settings{MaxObjects: -1, Budget: b})
-	g.putMany("old", 500, 1000, forAnHour)
-	g.pass(time.Second)
-	g.putMany("brief", 500, 1000, &cache.Attributes{MaxLife: time.Second})
-	g.pass(time.Minute)
-	data, _ := g.Memory()
-	b.SetLimit(data * 9 / 10)
-	if evicted, _ := b.Evictions(); g.holds("old") != 500 || evicted != 0 || g.Len() > 900 {
-		t.Errorf("%d evicted, %d of 500 left, %d in all", evicted, g.holds("old"), g.Len())
-	}
-}
-
-func TestManySmallElementsDoNotFillTheSample(t *testing.T) {
-	now := int64(base)
-	b := NewBudget(func() int64 { return now })
-	pages := bare(t, Replicate, Settings{MaxObjects: -1, Budget: b})
-	small := bare(t, Replicate, Settings{MaxObjects: -1, Budget: b})
-	pages.putMany("page", 200, 20_000, forAnHour)
-	small.pass(time.Minute)
-	now = small.now
-	small.putMany("k", 10_000, 10, forAnHour)
-	b.SetLimit(4 << 20)
-	if small.Len() != 10_000 || pages.Len() > 170 {
-		t.Errorf("%d small elements and %d older large ones are left", small.Len(), pages.Len())
-	}
-}
-
 func TestBudgetSpoolsWhatADiskTakes(t *testing.T) {
-	b := NewBudget(func() int64 { return base })
+	b := store.NewBudget(func() int64 { return base })
 	b.SetLimit(100 << 10)
-	g := open(t, Replicate, Settings{MaxObjects: -1, Budget: b, Stable: func() uint64 { return 1 << 62 }})
+	g := open(t, Replicate, Settings{MaxObjects: -1, Budget: b, Peers: merge.Peers{Stable: func() uint64 { return 1 << 62 }}})
 	g.putMany("k", 300, 1000, nil)
 	spooled := strings.Count(g.disk.take(), "put ")
 	if !b.Admit() || g.Len() > 100 || spooled < 200 {
@@ -188,12 +138,12 @@ func TestWeightFollowsHeap(t *testing.T) {
 			}
 		},
 	} {
-		g := bare(t, Local, Settings{MaxObjects: -1, Budget: NewBudget(nil)})
+		g := bare(t, Local, Settings{MaxObjects: -1, Budget: store.NewBudget(nil)})
 		before := liveHeap()
 		fill(g)
 		heap := liveHeap() - before
-		g.reweigh()
-		weight, _ := g.Memory()
+		g.mem.Budget().SetLimit(1 << 40) // which weighs what belongs to no entry
+		weight, _ := g.mem.Memory()
 		if ratio := float64(weight) / float64(heap); ratio < 0.9 || ratio > 1.25 {
 			t.Errorf("%s: the weight is %d, the heap %d", name, weight, heap)
 		}

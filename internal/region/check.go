@@ -7,6 +7,8 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/region/merge"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
 
@@ -19,7 +21,7 @@ func check(c *cache.Command) error {
 		return tooLarge("value", len(c.Value.Bytes), cache.MaxValue)
 	case len(c.Pattern) > cache.MaxKey:
 		return tooLarge("pattern", len(c.Pattern), cache.MaxKey)
-	case isCollection(&c.Value):
+	case store.IsCollection(&c.Value):
 		err := decodeCollection(c)
 		if err != nil {
 			return err
@@ -81,7 +83,7 @@ func tooLarge(what string, has, may int) error {
 }
 
 func checkKeyAndTags(c *cache.Command) error {
-	if tags := tagsOf(c); tags != "" {
+	if tags := merge.TagsOf(c); tags != "" {
 		return errors.Join(cache.CheckTags(tags), checkKey(c.Key))
 	}
 	return checkKey(c.Key)

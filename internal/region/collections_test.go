@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
+	"lateral/internal/region/merge"
 	"lateral/internal/store/collection"
 )
 
@@ -95,20 +96,20 @@ func TestConcurrentChangesOfASet(t *testing.T) {
 func TestChangeOfAnEvictedCollectionAsksForASync(t *testing.T) {
 	a, b := replicas(t, Settings{MaxObjects: 1})
 	a.editSet("x")
-	if exchangeLogs(a, b); b.ResyncDue() {
+	if exchangeLogs(a, b); b.merge.ResyncDue() {
 		t.Error("a new collection needs no sync")
 	}
 	b.put("other", "v")
 	a.now++
 	a.editSet("y")
-	if exchangeLogs(a, b); !b.ResyncDue() || a.digest.Load() == b.digest.Load() {
+	if exchangeLogs(a, b); !b.merge.ResyncDue() || a.digest.Load() == b.digest.Load() {
 		t.Error("a part of the set passes for all of it")
 	}
 }
 
 func TestCollectionsCountTowardsBytes(t *testing.T) {
 	var stable uint64
-	g, _ := replicas(t, Settings{Stable: func() uint64 { return stable }})
+	g, _ := replicas(t, Settings{Peers: merge.Peers{Stable: func() uint64 { return stable }}})
 	large := strings.Repeat("m", 1000)
 	g.editSet("x " + large)
 	g.editSet("-" + large)
@@ -116,8 +117,8 @@ func TestCollectionsCountTowardsBytes(t *testing.T) {
 		t.Errorf("%d bytes with a tombstone of 1000", n)
 	}
 	stable = g.clock.Reached(g.now)
-	if g.Shrink(g.now); g.Status().Bytes > 100 || g.Forgot() == 0 {
-		t.Errorf("%d bytes after the purge, forgot up to %d", g.Status().Bytes, g.Forgot())
+	if g.Shrink(g.now); g.Status().Bytes > 100 || g.merge.Forgot() == 0 {
+		t.Errorf("%d bytes after the purge, forgot up to %d", g.Status().Bytes, g.merge.Forgot())
 	}
 	if g.editSet("-x"); g.Status().Bytes != 0 || g.Len() != 0 {
 		t.Errorf("%+v", g.Status())

@@ -85,8 +85,8 @@ func TestLateRemovalReachesDisk(t *testing.T) {
 	if got := g.disk.take(); got != "remove k, remove-group g" {
 		t.Errorf("told %q", got)
 	}
-	if g.Forgot() != at(600, 2).Time {
-		t.Errorf("forgot %d", g.Forgot())
+	if g.merge.Forgot() != at(600, 2).Time {
+		t.Errorf("forgot %d", g.merge.Forgot())
 	}
 }
 
@@ -96,39 +96,39 @@ func TestForgot(t *testing.T) {
 	s := swap(2)
 	s.Stable = func() uint64 { return stable }
 	g := open(t, Replicate, s)
+	g.reopen(0, 1)
 	g.put("k", "v")
-	if g.Forgot() != 0 {
-		t.Error(g.Forgot())
+	if g.merge.Forgot() != 0 {
+		t.Error(g.merge.Forgot())
 	}
 	first := g.remove("k").Stamp
-	if g.Forgot() > first.Time {
-		t.Error(g.Forgot())
+	if g.merge.Forgot() > first.Time {
+		t.Error(g.merge.Forgot())
 	}
 	stable = first.Time
-	g.Settle()
-	if g.Forgot() != first.Time {
-		t.Errorf("%d, want %d", g.Forgot(), first.Time)
+	g.merge.Settle()
+	if g.merge.Forgot() != first.Time {
+		t.Errorf("%d, want %d", g.merge.Forgot(), first.Time)
 	}
 	g.now += 10
 	pushed := g.remove("k2").Stamp
 	g.now += 10
-	g.mem.maxDead = 0
-	g.put("a", "v") // the bound of the tombstones pushes it out
-	if g.Forgot() != pushed.Time {
-		t.Errorf("%d, want %d", g.Forgot(), pushed.Time)
+	g.remove("a") // the bound of the tombstones pushes it out
+	if g.merge.Forgot() != pushed.Time {
+		t.Errorf("%d, want %d", g.merge.Forgot(), pushed.Time)
 	}
 	g.now += 10
 	floor := g.do(cache.Command{Op: cache.RemoveGroup, Key: "g"}).Stamp
 	stable = floor.Time + 1<<20
-	g.Settle()
-	if g.Forgot() < floor.Time {
-		t.Errorf("%d, want %d at least", g.Forgot(), floor.Time)
+	g.merge.Settle()
+	if g.merge.Forgot() < floor.Time {
+		t.Errorf("%d, want %d at least", g.merge.Forgot(), floor.Time)
 	}
-	g.Forget(1)
-	if g.Forgot() < floor.Time {
+	g.merge.Forget(1)
+	if g.merge.Forgot() < floor.Time {
 		t.Error("it falls")
 	}
-	if l := open(t, Local, swap(2)); l.Forgot() != 0 {
+	if l := open(t, Local, swap(2)); l.merge.Forgot() != 0 {
 		t.Error("of a local region")
 	}
 }
@@ -149,7 +149,7 @@ func TestDropOlder(t *testing.T) {
 	g.see("k2", "")
 	g.see("k3", "v")
 	var want sum
-	g.Each(func(e cache.Element) bool { want.Add(e.Key, e.Stamp); return true })
+	g.merge.Each(func(e cache.Element) bool { want.Add(e.Key, e.Stamp); return true })
 	if g.digest != want {
 		t.Error("the digest is not that of what is there")
 	}

@@ -4,9 +4,9 @@ package region
 
 import (
 	"slices"
-	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/store"
 )
 
 // DropIf is DropOlder of the elements with a stamp for which gone returns true.
@@ -16,19 +16,19 @@ func (r *Region) DropIf(gone func(cache.Stamp) bool) (n int) { return r.dropIf(g
 func (r *Region) DropChanges(gone func(cache.Stamp) bool) (n int) { return r.dropIf(gone, true) }
 
 func (r *Region) dropIf(gone func(cache.Stamp) bool, tombstones bool) (n int) {
-	return r.mem.sweep(func(rec *record) verdict {
-		if hidden := rec.hidden; hidden != nil && hidden.state != cache.Tombstone && gone(hidden.stamp) {
-			r.removeFromDigest(rec)
-			rec.hidden = nil
+	return r.mem.Sweep(func(rec *store.Record) store.Verdict {
+		if hidden := rec.Hidden; hidden != nil && hidden.State != cache.Tombstone && gone(hidden.Stamp) {
+			r.merge.RemoveFromDigest(rec)
+			rec.Hidden = nil
 		}
 		droppable := rec.State == cache.Live || (tombstones && rec.State == cache.Tombstone)
-		if !droppable || !rec.shared || !gone(rec.Stamp) {
-			return keep
+		if !droppable || !rec.Shared || !gone(rec.Stamp) {
+			return store.Keep
 		}
-		r.removeFromDigest(rec)
-		r.journalDrop(rec.Key)
-		r.notifyGone(cache.Evicted, rec)
-		return drop
+		r.merge.RemoveFromDigest(rec)
+		r.journal.dropped(rec.Key)
+		r.watchers.notifyGone(cache.Evicted, rec)
+		return store.Drop
 	})
 }
 
@@ -41,29 +41,24 @@ func (r *Region) DropOlder(time uint64) (n int) {
 // TakeAfter takes out all changes after a version time, without sending anything, and returns them
 // by stamp. It is for a node with a clock that was ahead: they would beat all writes until then.
 func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
-	r.mem.sweep(func(rec *record) verdict {
-		if hidden := rec.hidden; hidden != nil && hidden.stamp.Time > time { // what peers hold is older, and obsolete
-			r.removeFromDigest(rec)
-			els = append(els, cache.Element{Key: rec.Key, Attr: hidden.attr, Stamp: hidden.stamp, State: cache.Tombstone})
-			return drop
+	r.mem.Sweep(func(rec *store.Record) store.Verdict {
+		if hidden := rec.Hidden; hidden != nil && hidden.Stamp.Time > time { // what peers hold is older, and obsolete
+			r.merge.RemoveFromDigest(rec)
+			els = append(els, cache.Element{Key: rec.Key, Attr: hidden.Attr, Stamp: hidden.Stamp, State: cache.Tombstone})
+			return store.Drop
 		}
 		if rec.Stamp.Time <= time && rec.LifeTime() <= time {
-			return keep
+			return store.Keep
 		}
-		if r.mode.Replicated() && !rec.shared {
-			return keep // a local value beats no write
+		if r.mode.Replicated() && !rec.Shared {
+			return store.Keep // a local value beats no write
 		}
-		r.removeFromDigest(rec)
-		r.journalDrop(rec.Key)
+		r.merge.RemoveFromDigest(rec)
+		r.journal.dropped(rec.Key)
 		els = append(els, rec.Element)
-		return drop
+		return store.Drop
 	})
-	els = append(els, r.ranges.takeAfter(time, r.digest)...)
-	for _, a := range []*atomic.Uint64{&r.forgot, &r.evicted, &r.unseen, &r.evictedRemoval} {
-		if was := a.Load(); was > time {
-			a.CompareAndSwap(was, time)
-		}
-	}
+	els = append(els, r.merge.Rewind(time)...)
 	slices.SortFunc(els, func(a, b cache.Element) int { return a.Stamp.Compare(b.Stamp) })
 	return els
 }
@@ -73,16 +68,41 @@ func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
 func (r *Region) DropAll(now int64) int {
 	r.invalidateAll(now)
 	n := 0
-	r.mem.clear(func(rec *record) {
-		r.removeFromDigest(rec)
-		r.journalDrop(rec.Key)
+	r.mem.Clear(func(rec *store.Record) {
+		r.merge.RemoveFromDigest(rec)
+		r.journal.dropped(rec.Key)
 		if rec.State == cache.Live {
 			n++
 		}
 	})
-	r.dropFromDisks(cache.RemoveAll, "", r.clock.Next(now))
+	r.aux.dropFromDisks(cache.RemoveAll, "", r.clock.Next(now))
 	r.count.gaps.Add(1)
 	r.count.gapDrops.Add(uint64(n))
-	r.Doubt()
+	r.watchers.Doubt()
 	return n
 }
+
+// Doubts reports whether a peer's Unseen says that members had versions which this node has not had.
+// Those may have replaced the elements that are in memory now, which are then not spooled when they are
+// evicted. What disks have is the caller's to drop.
+func (r *Region) Doubts(unseen uint64) bool {
+	if !r.mode.Replicated() || unseen <= r.merge.Stable() {
+		return false
+	}
+	r.NoteWipedDisks()
+	var newest uint64
+	r.mem.Each(func(rec store.Record) bool {
+		if rec.State == cache.Live {
+			newest = max(newest, rec.Stamp.Time)
+		}
+		return true
+	})
+	r.aux.doubted.Raise(newest)
+	return true
+}
+
+// NoteWipedDisks makes Doubted true, with a time that no element has.
+func (r *Region) NoteWipedDisks() { r.aux.doubted.Raise(1) }
+
+// Doubted reports whether disks may lack what memory holds, see Doubts.
+func (r *Region) Doubted() bool { return r.aux.doubted.Load() > 0 }

@@ -17,8 +17,7 @@ type Editor struct {
 	edits    uint64          // calls of Edit that returned true
 	changes  uint64          // of these, those that changed a member; from the first on, a write is begun
 	stamp    cache.Stamp     // of the last change; the entry gets it in Close
-	size     int             // of the collection when the editor was opened, as the table counts it
-	checksum uint64          // of the collection then, as the digest counts it
+	checksum uint64          // of the collection when the editor was opened, as the digest counts it
 	encoded  []byte          // all changes as one delta; empty without peers and journal
 }
 
@@ -43,22 +42,22 @@ func (r *Region) OpenEditor(now int64, key string, more bool) *Editor {
 
 // editor hands the update over to the shard's Editor.
 func (u *update) editor() *Editor {
-	c := u.ownCollection()
-	ed := &u.shard.reused().editor
+	c := u.OwnCollection()
+	ed := &u.scratch().editor
 	ed.update = *u
 	ed.edits, ed.changes = 0, 0
-	ed.size, ed.checksum = c.Size(), c.Checksum()
+	ed.checksum = c.Checksum()
 	return ed
 }
 
 // Collection returns the collection, for prefetching. The caller must not keep it beyond Close, nor
 // a value beyond the next Edit.
-func (ed *Editor) Collection() *collection.Collection { return ed.collection() }
+func (ed *Editor) Collection() *collection.Collection { return ed.Cursor.Collection() }
 
 // Edit changes the collection as f says; see collection.Edit.Run for what f may keep. It returns
 // false, having changed nothing, if f does or the change needs the general path.
 func (ed *Editor) Edit(kind collection.Kind, f func(*collection.Edit) bool) bool {
-	c, edit := ed.collection(), &ed.edit
+	c, edit := ed.Collection(), &ed.edit
 	if c.Kind() != kind {
 		return false // the caller answers with an error, or replaces the key
 	}
@@ -73,7 +72,7 @@ func (ed *Editor) Edit(kind collection.Kind, f func(*collection.Edit) bool) bool
 	if edit.Len() == 0 {
 		return false // an emptied collection becomes a tombstone
 	}
-	if !ed.fits(int(ed.entry.keyLen) + c.Size() + edit.Size() + len(ed.encoded)) {
+	if !ed.fits(len(ed.Entry.Key()) + c.Size() + edit.Size() + len(ed.encoded)) {
 		return false // the sum bounds both the collection and the record in the log
 	}
 	ed.edits++
@@ -92,10 +91,10 @@ func (ed *Editor) apply(c *collection.Collection) {
 	} else {
 		ed.stamp = ed.region.clock.Next(ed.now)
 	}
-	ed.region.noteDependent(ed.shard, ed.hash, ed.edit.Dependency(), ed.entry.stamp(), ed.stamp)
+	ed.region.collisions.NoteDependent(ed.hash, ed.edit.Dependency(), ed.Entry.Stamp(), ed.stamp)
 	delta := ed.edit.Commit(c, ed.stamp, 0)
-	ed.region.applyDelta(c, delta, ed.stamp.Time)
-	if !ed.entry.shared && ed.region.journal == nil {
+	ed.region.members.Apply(c, delta, ed.stamp.Time)
+	if !ed.Entry.IsShared() && ed.region.journal == nil {
 		return
 	}
 	if first {
@@ -108,19 +107,20 @@ func (ed *Editor) apply(c *collection.Collection) {
 // Close publishes the changes, unlocks the shard and reports whether there were any.
 func (ed *Editor) Close() (changed bool) {
 	u := ed.update // a copy: the editor belongs to the shard's next writer once that is unlocked
-	u.shard.edits += ed.edits
+	u.CountEdits(ed.edits)
 	changed = ed.changes > 0
 	if changed {
-		c := u.collection()
-		replaced := u.entry.stamp()
-		u.restamp(ed.stamp, u.now, c.Size()-ed.size, ed.checksum, c.Checksum())
+		c := u.Collection()
+		replaced := u.Entry.Stamp()
+		u.CollectionChanged()
+		u.restamp(ed.stamp, u.now, ed.checksum, c.Checksum())
 		u.send(replaced, borrow.String(ed.encoded))
-		u.shard.puts += ed.changes - 1 // end counts the last
+		u.CountPuts(ed.changes - 1) // end counts the last
 	} else if ed.edits > 0 {
-		u.region.mem.touch(u.shard, u.entry, u.now)
+		u.Touch(u.now)
 	}
 	ed.edit.End()
-	ed.entry = nil
+	ed.Entry = nil
 	ed.encoded = ed.encoded[:0]
 	if cap(ed.encoded) > 2*maxEncoded {
 		ed.encoded = nil
@@ -152,20 +152,20 @@ func (r *Region) Edit(now int64, key string, kind collection.Kind, more bool, f 
 }
 
 func (u *update) editFlat(f func(*collection.Edit) bool) (done, changed bool) {
-	s, e := u.shard.reused(), u.entry
+	s, e := u.scratch(), u.Entry
 	if s.flat == nil {
 		s.flat = new(collection.FlatEditor)
 	}
-	value, ok := s.flat.Edit(e.bytes(), e.stamp(), e.shared, f)
-	if !ok || !u.fits(int(e.keyLen)+len(value)) {
+	value, ok := s.flat.Edit(e.Bytes(), e.Stamp(), e.IsShared(), f)
+	if !ok || !u.fits(len(e.Key())+len(value)) {
 		return false, false
 	}
 	if value == nil { // f has only read
-		u.shard.edits++
-		u.region.mem.touch(u.shard, e, u.now)
+		u.CountEdits(1)
+		u.Touch(u.now)
 		return true, false
 	}
-	read := e.stamp()
+	read := e.Stamp()
 	u.rewrite(value)
 	u.noteDependent(s.flat.Dependency(), read)
 	return true, true

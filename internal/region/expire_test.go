@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/region/merge"
 )
 
 const second = time.Second
@@ -200,7 +201,7 @@ func TestRenewal(t *testing.T) {
 		}
 	}
 	stable := uint64(0)
-	g := open(t, Replicate, Settings{MaxObjects: -1, Renews: func(writer cache.NodeID) bool { return writer == 2 }, Stable: func() uint64 { return stable }})
+	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{Renews: func(writer cache.NodeID) bool { return writer == 2 }, Stable: func() uint64 { return stable }}})
 	for _, key := range []string{"own", "of 2", "of 3"} {
 		writer := cache.NodeID(3)
 		if key == "of 2" {
@@ -239,7 +240,7 @@ func TestRenewal(t *testing.T) {
 
 func TestRenewalKeepsTheLifetime(t *testing.T) {
 	stable := uint64(0)
-	g := open(t, Replicate, Settings{MaxObjects: -1, Retention: 10 * time.Hour, Renews: func(cache.NodeID) bool { return true }, Stable: func() uint64 { return stable }})
+	g := open(t, Replicate, Settings{MaxObjects: -1, Retention: 10 * time.Hour, Peers: merge.Peers{Renews: func(cache.NodeID) bool { return true }, Stable: func() uint64 { return stable }}})
 	g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("v"), Attr: lasting(50 * time.Hour)})
 	for range 50 {
 		g.pass(time.Hour)

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/store"
 )
 
 // Asks reports whether a miss may go to any auxiliary at all.
@@ -72,15 +73,12 @@ func (r *Region) isCurrent(e *cache.Element) bool {
 	if !r.mode.Replicated() {
 		return true
 	}
-	hash := hashOf(e.Key, r.seed)
-	r.mem.lock(hash)
-	rec, ok := r.mem.peek(e.Key, hash)
-	r.mem.unlock(hash)
+	rec, ok := r.mem.Lookup(e.Key)
 	tags := ""
 	if e.Attr != nil {
 		tags = e.Attr.Tags
 	}
-	return !(ok && e.Stamp.Before(rec.Stamp)) && r.ranges.verdictOn(e.Key, tags, e.Stamp) == keep
+	return !(ok && e.Stamp.Before(rec.Stamp)) && !r.merge.Covers(e.Key, tags, e.Stamp)
 }
 
 // Keep hands the disks what memory holds, whatever their pattern: before the node ends (JCS:
@@ -89,9 +87,9 @@ func (r *Region) isCurrent(e *cache.Element) bool {
 // with the bytes of its key and value; false ends it. No lock is held meanwhile, so
 // it may wait. The list of keys takes 16 bytes for each element. It returns how many the disks were handed.
 func (r *Region) Keep(before func(bytes int) bool) (kept int) {
-	live, _, _ := r.mem.size()
+	live, _, _ := r.mem.Counts()
 	keys := make([]string, 0, live)
-	r.mem.each(func(rec record) bool {
+	r.mem.Each(func(rec store.Record) bool {
 		if rec.State == cache.Live {
 			keys = append(keys, rec.Key)
 		}
@@ -99,27 +97,43 @@ func (r *Region) Keep(before func(bytes int) bool) (kept int) {
 	})
 	slices.Sort(keys)
 	for _, key := range keys {
-		hash := hashOf(key, r.seed)
-		r.mem.lock(hash)
-		rec, ok := r.mem.peek(key, hash)
-		r.mem.unlock(hash)
+		hash := r.mem.Hash(key)
+		r.mem.Lock(hash)
+		rec, ok := r.mem.Peek(key, hash)
+		r.mem.Unlock(hash)
 		if !ok || rec.State != cache.Live {
 			continue
 		}
 		if !before(len(key) + rec.Value.Size()) {
 			break
 		}
-		r.mem.lock(hash)
-		rec, ok = r.mem.peek(key, hash) // it may be gone by now, and its removal on disk
+		r.mem.Lock(hash)
+		rec, ok = r.mem.Peek(key, hash) // it may be gone by now, and its removal on disk
 		if ok {
-			handed := r.handToDisks(&rec, func(b *Binding) bool {
+			handed := r.aux.handToDisks(&rec, func(b *Binding) bool {
 				return b.Kind == cache.Disk && rec.Attr.Spool && (b.UseDisk || !b.DiskUpdate)
 			})
 			if handed {
 				kept++
 			}
 		}
-		r.mem.unlock(hash)
+		r.mem.Unlock(hash)
 	}
 	return kept
+}
+
+// Beside reports whether an element on disk is valid and its key is not in memory.
+func (r *Region) Beside(e *cache.Element) bool {
+	_, _, known := r.lookup(e.Key)
+	return !known && r.isCurrent(e)
+}
+
+// Lists reports whether a scan returns the key of an element on disk: it is valid and not in memory,
+// or the key is live there. A get may have brought it since Since has passed its time.
+func (r *Region) Lists(now int64, e *cache.Element) bool {
+	rec, _, known := r.lookup(e.Key)
+	if known {
+		return rec.Live(now)
+	}
+	return r.isCurrent(e)
 }

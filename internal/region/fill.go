@@ -7,6 +7,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/mutant"
+	"lateral/internal/region/merge"
 )
 
 // Fill keeps a value that was loaded after t was taken, unless the key has
@@ -42,7 +43,7 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 		if c.Origin == cache.FromDisk {
 			return false, nil
 		}
-		if c.Stamp.Time <= r.stable() {
+		if c.Stamp.Time <= r.merge.Stable() {
 			return false, nil // since it was asked for, its removal may have come and been forgotten
 		}
 		if c.Origin == cache.FromRemote {
@@ -51,33 +52,33 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 		r.put(now, &c)
 		return true, nil
 	}
-	hasRoom := r.mem.budget.Admit()
-	hash := hashOf(c.Key, r.seed)
-	r.mem.lock(hash)
+	hasRoom := r.mem.Budget().Admit()
+	hash := r.mem.Hash(c.Key)
+	r.mem.Lock(hash)
 	admitted := hasRoom && r.admitFill(now, &c, version, hash, t)
 	if admitted {
 		_, stored = r.putLocked(now, &c, hash)
 	}
-	r.mem.unlock(hash)
+	r.mem.Unlock(hash)
 	if !stored {
 		r.count.rejected.Add(1)
 		return false, nil
 	}
 	r.count.fills.Add(1)
-	r.mem.evict()
+	r.mem.Evict()
 	return true, nil
 }
 
 // fillReplica merges a remote tier's copy into a replicated region. That is no change of the key, so
 // its generation stays. After a change the copy may be older than a version that was evicted since.
 func (r *Region) fillReplica(now int64, c *cache.Command, t Ticket) (stored bool) {
-	hash := hashOf(c.Key, r.seed)
-	r.mem.lock(hash)
+	hash := r.mem.Hash(c.Key)
+	r.mem.Lock(hash)
 	if !r.invalid.void(hash, t) {
 		_, stored = r.putLocked(now, c, hash)
 	}
-	r.mem.unlock(hash)
-	r.mem.evict()
+	r.mem.Unlock(hash)
+	r.mem.Evict()
 	return stored
 }
 
@@ -90,7 +91,7 @@ func (r *Region) admitFill(now int64, c *cache.Command, version, hash uint64, t 
 	if r.invalid.void(hash, t) && !mutant.Off(mutant.FillNeedsTicket) {
 		return false
 	}
-	tooSoon := foreign(c) && fromPeer(c.Origin) && t.last != 0 && now-t.last <= r.settings.Quiet.Milliseconds()
+	tooSoon := foreign(c) && merge.FromPeer(c.Origin) && t.last != 0 && now-t.last <= r.settings.Quiet.Milliseconds()
 	if tooSoon && !mutant.Off(mutant.PeerFillNeedsQuietTime) {
 		return false
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/store"
 )
 
 // heldKeys are the keys that are kept out of memory while their source changes.
@@ -63,17 +64,17 @@ func (r *Region) Hold(now int64, key string) {
 		r.invalidateAll(now)
 		r.dropRange(cache.Remove, key)
 	} else {
-		hash := hashOf(key, r.seed)
-		r.mem.lock(hash)
+		hash := r.mem.Hash(key)
+		r.mem.Lock(hash)
 		r.invalid.add(hash, now)
-		var w write
-		w.begin(r, now, key, hash)
-		if w.found {
+		var w store.Write
+		r.begin(&w, now, key, hash)
+		if w.Found {
 			r.forgetLocally(&w)
 		}
-		r.mem.unlock(hash)
+		r.mem.Unlock(hash)
 	}
-	r.dropFromDisks(cache.Remove, key, r.clock.Next(now))
+	r.aux.dropFromDisks(cache.Remove, key, r.clock.Next(now))
 }
 
 // Release ends a Hold. What was loaded before is not kept after it either.
@@ -81,10 +82,10 @@ func (r *Region) Release(now int64, key string) {
 	if cache.IsPrefix(key) {
 		r.invalidateAll(now)
 	} else {
-		hash := hashOf(key, r.seed)
-		r.mem.lock(hash)
+		hash := r.mem.Hash(key)
+		r.mem.Lock(hash)
 		r.invalid.add(hash, now)
-		r.mem.unlock(hash)
+		r.mem.Unlock(hash)
 	}
 	r.holds.add(key, -1)
 }

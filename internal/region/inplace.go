@@ -7,6 +7,8 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
+	"lateral/internal/region/merge"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
 
@@ -18,16 +20,12 @@ import (
 
 // An update is one write in place. The shard is locked for as long as the update is used.
 type update struct {
-	region   *Region
-	shard    *shard
-	entry    *entry // of the key; nil if it has none
-	slot     uint32 // of entry
-	hash     uint64 // of the key
-	turn     uint64 // of the clock, from nextStamp to send; only in a replicated region
-	now      int64
-	members  int64 // membersWeight of the collection, as of ownCollection
-	deadline int64 // its NextDeadline then
-	more     bool  // see cache.Command.More
+	store.Cursor
+	region *Region
+	hash   uint64 // of the key
+	turn   uint64 // of the clock, from nextStamp to send; only in a replicated region
+	now    int64
+	more   bool // see cache.Command.More
 }
 
 // A changeLog is an auxiliary that keeps neither a change nor the bytes of its value, but copies
@@ -46,7 +44,16 @@ type scratch struct {
 // maxDigits is the length of the longest int64 in decimal.
 const maxDigits = len("-9223372036854775808")
 
-func (s *shard) reused() *scratch {
+// A shardState is what the in-place path keeps for a shard of the table, under its lock.
+type shardState struct {
+	scratch *scratch           // nil until an update needs it
+	unsent  map[string]*unsent // by key; nil if empty
+}
+
+func (r *Region) shard(hash uint64) *shardState { return &r.shards[r.mem.ShardOf(hash)] }
+
+func (u *update) scratch() *scratch {
+	s := u.region.shard(u.hash)
 	if s.scratch == nil {
 		s.scratch = new(scratch)
 	}
@@ -57,7 +64,7 @@ func (s *shard) reused() *scratch {
 // false it has done nothing, and the caller must use Apply.
 func (r *Region) PutBytes(now int64, key, value string, attr *cache.Attributes, more bool) bool {
 	var whole string
-	if len(value) > maxPrivate && r.InPlace() { // too long to copy under the lock
+	if len(value) > store.MaxPrivate && r.InPlace() { // too long to copy under the lock
 		whole = key + value
 		value = whole[len(key):]
 	}
@@ -83,8 +90,8 @@ func (r *Region) SwapBytes(now int64, key, expected, value string, attr *cache.A
 	}
 	ok := u.canSwap(key, expected, value, attr)
 	if ok {
-		read := u.entry.stamp()
-		u.shard.hits.Add(1)
+		read := u.Entry.Stamp()
+		u.CountHit()
 		u.overwrite(value, "", nil)
 		u.noteDependent(collection.Dependency{Kind: cache.Locks}, read)
 	}
@@ -105,12 +112,12 @@ func (r *Region) Count(now int64, key string, more bool, next func(old string) (
 		u.end(false)
 		return false
 	}
-	old := borrow.Lend(u.entry.bytes())
+	old := borrow.Lend(u.Entry.Bytes())
 	n, ok := next(old)
 	borrow.Revoke(old)
 	if ok {
-		read := u.entry.stamp()
-		u.rewrite(strconv.AppendInt(u.shard.reused().digits[:0], n, 10))
+		read := u.Entry.Stamp()
+		u.rewrite(strconv.AppendInt(u.scratch().digits[:0], n, 10))
 		u.noteDependent(collection.Dependency{Kind: cache.Increments}, read)
 	}
 	u.end(ok)
@@ -126,10 +133,10 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 	if c.Op != cache.Put {
 		return stamp, false // PutIfAbsent must answer with the element that it finds; Update is rare
 	}
-	u := update{region: r, shard: r.mem.shard(hash), hash: hash, now: now, more: c.More}
-	u.entry, u.slot = u.shard.find(c.Key, uint32(hash))
-	if !u.absent() {
-		stamp = u.entry.stamp()
+	u := update{region: r, hash: hash, now: now, more: c.More}
+	u.Seek(r.mem, c.Key, hash)
+	if !u.Absent() {
+		stamp = u.Entry.Stamp()
 	}
 	if c.Seen != nil && *c.Seen != stamp {
 		return stamp, false // a conflict is answered with the element
@@ -151,13 +158,13 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 	}
 	u.put(c.Key, c.Value.Bytes, c.Whole, c.Value.Held, c.Attr)
 	u.noteDependent(collection.Dependency{Kind: c.Depends}, stamp)
-	return u.entry.stamp(), true
+	return u.Entry.Stamp(), true
 }
 
-// noteDependent follows a write of the entry, which had the version read.
+// NoteDependent follows a write of the entry, which had the version read.
 func (u *update) noteDependent(d collection.Dependency, read cache.Stamp) {
 	if d.Kind != cache.Independent {
-		u.region.noteDependent(u.shard, u.hash, d, read, u.entry.stamp())
+		u.region.collisions.NoteDependent(u.hash, d, read, u.Entry.Stamp())
 	}
 }
 
@@ -170,14 +177,13 @@ func (u *update) begin(r *Region, now int64, key string, more bool) (locked bool
 	u.region = r
 	u.now = now
 	u.more = more
-	u.hash = hashOf(key, r.seed)
-	u.shard = r.mem.shard(u.hash)
-	u.shard.lock()
-	if r.Watched() { // a watcher may have come, and read the key, since the unlocked check
-		u.shard.unlock()
+	u.hash = r.mem.Hash(key)
+	r.mem.Lock(u.hash)
+	if r.watchers.Watched() { // a watcher may have come, and read the key, since the unlocked check
+		r.mem.Unlock(u.hash)
 		return false
 	}
-	u.entry, u.slot = u.shard.find(key, uint32(u.hash))
+	u.Seek(r.mem, key, u.hash)
 	return true
 }
 
@@ -185,61 +191,49 @@ func (u *update) begin(r *Region, now int64, key string, more bool) (locked bool
 func (u *update) end(stored bool) {
 	if stored {
 		u.region.invalid.add(u.hash, u.now)
-		u.shard.puts++
-		u.region.notifyKey(u.entry.key())
+		u.CountPuts(1)
+		u.region.watchers.notifyKey(u.Entry.Key())
 	}
-	u.shard.unlock()
-	u.region.mem.evict()
+	u.region.mem.Unlock(u.hash)
+	u.region.mem.Evict()
 }
 
 // put stores bytes, if canPut allows it. whole is that of cache.Command, object the Go value.
 func (u *update) put(key, value, whole string, object any, attr *cache.Attributes) {
-	if !u.absent() {
+	if !u.Absent() {
 		u.overwrite(value, whole, object)
 		return
 	}
 	r := u.region
-	var rec record
-	private := whole == "" && value != "" && len(key)+len(value) <= maxPrivate
-	if private {
-		rec.whole = privateCopy(key, value)
-	} else {
-		rec.whole = joined(key, value, whole)
-	}
-	rec.Key = rec.whole[:len(key)]
-	rec.Value.Bytes = rec.whole[len(key):]
+	var rec store.Record
+	rec.Whole = whole
 	rec.Value.Held = object
-	rec.Attr = r.attributes(attr)
+	rec.Attr = r.attrs.Of(attr)
 	rec.Stamp = u.nextStamp()
 	rec.Accessed = u.now
-	rec.shared = r.mode.Replicated()
+	rec.Shared = r.mode.Replicated()
 
-	u.entry = r.mem.storeAt(u.shard, u.entry, u.slot, &rec, u.hash, u.now)
-	if rec.shared {
-		r.digest.Add(rec.Key, rec.Stamp)
-	}
-	if private {
-		u.entry.length |= privateBit
+	u.Insert(&rec, key, value, u.hash)
+	if rec.Shared {
+		r.merge.ReplaceInDigest(rec.Key, cache.Stamp{}, rec.Stamp)
 	}
 	u.send(cache.Stamp{}, rec.Value.Bytes)
 }
 
 // overwrite replaces the bytes of the entry by a write of this node.
 func (u *update) overwrite(value, whole string, object any) {
-	replaced := u.entry.stamp()
+	replaced := u.Entry.Stamp()
 	stamp := u.nextStamp()
-	u.setBytes(value, whole, object, stamp, u.now)
-	u.send(replaced, u.entry.bytes())
+	u.SetBytes(value, whole, object)
+	u.restamp(stamp, u.now, 0, 0)
+	u.send(replaced, u.Entry.Bytes())
 }
 
 // rewrite stores bytes that were computed from the old ones, if canRewrite allows it. They are in
 // the shard's scratch, and not empty.
 func (u *update) rewrite(value []byte) {
-	r, e := u.region, u.entry
-	u.shard.edits++
-	if e.attr == r.attr {
-		e.traits = r.mem.traits.get(r.keptAttr, e.writer, extra{})
-	}
+	u.CountEdits(1)
+	u.KeepLife()
 	u.overwrite(borrow.String(value), "", nil)
 	borrow.Release(value)
 }
@@ -247,7 +241,7 @@ func (u *update) rewrite(value []byte) {
 // receive applies a peer's put, if that directly follows the version held here.
 func (u *update) receive(c *cache.Command) (stored bool) {
 	r := u.region
-	accessed := lastAccessOf(u.now, c)
+	accessed := merge.LastAccessOf(u.now, c)
 	if !u.canReceive(c, accessed) {
 		return false
 	}
@@ -261,73 +255,37 @@ func (u *update) receive(c *cache.Command) (stored bool) {
 	// This comes last because it is the only precondition that changes something.
 	followed := r.clock.Observe(u.now, c.Stamp)
 	if !followed {
-		return false // the writer's clock is too far ahead, and admit refuses the put
+		return false // the writer's clock is too far ahead, and the merge refuses the put
 	}
 	if isDelta {
-		u.mergeDelta(delta, c.Stamp, max(accessed, u.entry.lastAccess()))
+		u.mergeDelta(delta, c.Stamp, max(accessed, u.Entry.LastAccess()))
 	} else {
-		u.setBytes(c.Value.Bytes, c.Whole, c.Value.Held, c.Stamp, accessed)
+		u.SetBytes(c.Value.Bytes, c.Whole, c.Value.Held)
+		u.restamp(c.Stamp, accessed, 0, 0)
 	}
 	if isDelta && r.journal != nil {
-		r.journalEntry(u.entry, delta.Encode())
+		r.journal.changedInPlace(u.Entry, delta.Encode())
 	} else {
-		r.journalEntry(u.entry, c.Value.Bytes)
+		r.journal.changedInPlace(u.Entry, c.Value.Bytes)
 	}
 	return true
 }
 
 func (u *update) mergeDelta(d *collection.Delta, stamp cache.Stamp, accessed int64) {
 	arrived := u.region.clock.Reached(u.now)
-	c := u.ownCollection()
-	size, checksum := c.Size(), c.Checksum()
-	u.region.applyDelta(c, d, arrived)
-	u.restamp(stamp, accessed, c.Size()-size, checksum, c.Checksum())
+	c := u.OwnCollection()
+	checksum := c.Checksum()
+	u.region.members.Apply(c, d, arrived)
+	u.CollectionChanged()
+	u.restamp(stamp, accessed, checksum, c.Checksum())
 }
 
-// collection returns that of an entry of cache.FormCollection.
-func (u *update) collection() *collection.Collection {
-	return u.entry.extra.object.(*collection.Collection)
-}
-
-// ownCollection returns the collection for a change in place: a fork, if a reader may have it.
-func (u *update) ownCollection() *collection.Collection {
-	if !u.entry.private() {
-		u.entry.extra.object = u.collection().Fork()
-		u.entry.length |= privateBit
-	}
-	u.members, u.deadline = membersWeight(u.collection()), u.collection().NextDeadline()
-	return u.collection()
-}
-
-// setBytes replaces the value of an entry that is no collection.
-func (u *update) setBytes(value, whole string, object any, stamp cache.Stamp, accessed int64) {
-	e := u.entry
-	before := e.dataLen()
-	e.setValue(value, whole)
-	if e.extra != nil {
-		e.extra.object = object
-	} else if object != nil {
-		e.traits = u.region.mem.traits.get(e.attr, e.writer, extra{object: object})
-	}
-	u.restamp(stamp, accessed, e.dataLen()-before, 0, 0)
-}
-
-// restamp gives the entry the stamp of its new value, and brings the table's counters, the order of
-// eviction and the digest up to date. The checksums are those of a collection, else 0.
-func (u *update) restamp(stamp cache.Stamp, accessed int64, grown int, oldChecksum, newChecksum uint64) {
-	t, e := u.region.mem, u.entry
-	old := e.stamp()
-	e.time = stamp.Time
-	t.recordWrite(u.shard, e, accessed, u.now)
-	if grown != 0 { // the counter is shared by all shards
-		t.bytes.Add(int64(grown))
-	}
-	u.reweighEntry(grown)
-	if stamp.Node != old.Node { // the writer decides ties in the heap
-		e.traits = t.traits.withWriter(e.traits, stamp.Node)
-		u.shard.rerank(t.policy, e, u.slot, cache.Live)
-	}
-	if e.shared {
+// restamp gives the entry the stamp of its new value, and brings the digest up to date. The checksums
+// are those of a collection, else 0.
+func (u *update) restamp(stamp cache.Stamp, accessed int64, oldChecksum, newChecksum uint64) {
+	old := u.Entry.Stamp()
+	u.Restamp(stamp, accessed, u.now)
+	if u.Entry.IsShared() {
 		u.replaceInDigest(old, oldChecksum, newChecksum)
 	}
 }
@@ -335,15 +293,15 @@ func (u *update) restamp(stamp cache.Stamp, accessed int64, grown int, oldChecks
 // replaceInDigest follows a change of a shared entry, which had the stamp old. It computes
 // cache.Element.Version of both versions, without making elements.
 func (u *update) replaceInDigest(old cache.Stamp, oldChecksum, newChecksum uint64) {
-	e := u.entry
-	stamp := e.stamp()
-	if e.attr.LifeFrom > cache.OwnLife {
-		old = cache.VersionOf(old, e.attr, cache.Live)
-		stamp = cache.VersionOf(stamp, e.attr, cache.Live)
+	e := u.Entry
+	stamp := e.Stamp()
+	if e.Attr().LifeFrom > cache.OwnLife {
+		old = cache.VersionOf(old, e.Attr(), cache.Live)
+		stamp = cache.VersionOf(stamp, e.Attr(), cache.Live)
 	}
 	old.Node ^= cache.NodeID(oldChecksum)
 	stamp.Node ^= cache.NodeID(newChecksum)
-	u.region.digest.Replace(e.key(), old, stamp)
+	u.region.merge.ReplaceInDigest(e.Key(), old, stamp)
 }
 
 // nextStamp begins a write of this node. send must follow: until then the clock settles no later
@@ -358,25 +316,25 @@ func (u *update) nextStamp() cache.Stamp {
 // send appends the entry to the log, with its bytes or an encoded delta as the value, and ends the
 // write that nextStamp began.
 func (u *update) send(replaced cache.Stamp, value string) {
-	r, e := u.region, u.entry
-	r.journalEntry(e, value)
-	if !e.shared { // the region is not replicated: see holdsOrdinary
+	r, e := u.region, u.Entry
+	r.journal.changedInPlace(e, value)
+	if !e.IsShared() { // the region is not replicated: see holdsOrdinary
 		return
 	}
-	if u.shard.unsent != nil {
-		u.shard.sendUnsent(r, e.key())
+	if r.shard(u.hash).unsent != nil {
+		r.sendUnsent(e.Key(), u.hash)
 	}
-	c := &u.shard.reused().change
+	c := &u.scratch().change
 	c.Op = cache.Put
 	c.Region = r.settings.Name
 	c.Replaced = replaced
 	c.More = u.more
 	el := &c.Element
-	el.Key = e.key()
+	el.Key = e.Key()
 	el.Value.Bytes = borrow.Lend(value)
-	el.Value.Form = e.form
-	el.Attr = e.attr
-	el.Stamp = e.stamp()
+	el.Value.Form = e.Form()
+	el.Attr = e.Attr()
+	el.Stamp = e.Stamp()
 	el.Accessed = u.now
 	r.log.Append(c)
 	borrow.Revoke(el.Value.Bytes)

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 	"lateral/internal/testutil/lab"
 )
@@ -45,10 +46,10 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 	g.Region, _ = New(s, &cache.Clock{Node: 2}, &g.digest)
 	g.allowsInPlace = g.allowsInPlace && taken != nil
 	written := ""
-	g.OnWrite(func(key string) { written += key })
-	limited := *g.attr
+	g.watchers.OnWrite(func(key string) { written += key })
+	limited := *g.attrs.Default
 	limited.Eternal, limited.MaxLife, limited.LifeFrom = false, 300*time.Millisecond, cache.StampAt(base, 0).Time
-	attrs := []*cache.Attributes{nil, {Lateral: true, MaxLife: 30 * time.Millisecond}, {Lateral: true, MaxIdle: 20 * time.Millisecond}, {Eternal: true}, g.keptAttr, g.keptAttr, &limited}
+	attrs := []*cache.Attributes{nil, {Lateral: true, MaxLife: 30 * time.Millisecond}, {Lateral: true, MaxIdle: 20 * time.Millisecond}, {Eternal: true}, g.attrs.Kept, g.attrs.Kept, &limited}
 	for step := range 80 {
 		g.now += rnd.Int64N(8)
 		c := cache.Command{Op: cache.Put, Key: fmt.Sprint(rnd.IntN(4)), Value: text(strings.Repeat("v", rnd.IntN(7)*rnd.IntN(90))), Attr: attrs[(int(seed)+step/20)%len(attrs)]}
@@ -64,8 +65,8 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 		if seed%3 == 0 && rnd.IntN(10) > 0 && change(edit) {
 			name, c.Value, direct = "Edit", edit.Value(), func() bool { done, _ := g.Edit(g.now, c.Key, collection.Set, false, change); return done }
 		} else if live && rnd.IntN(3) == 0 {
-			if name, c.Value, c.Attr = "Count", text("7"), old.Attr; *c.Attr == *g.attr {
-				c.Attr = g.keptAttr
+			if name, c.Value, c.Attr = "Count", text("7"), old.Attr; *c.Attr == *g.attrs.Default {
+				c.Attr = g.attrs.Kept
 			}
 			c.Depends = cache.Increments
 			direct = func() bool { return g.Count(g.now, c.Key, false, func(string) (int64, bool) { return 7, true }) }
@@ -98,8 +99,8 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 		again := func(e *collection.Edit) bool { e.Set(remove, ""); return true }
 		if name == "Edit" && kind > 12 { // with no read in between
 			if done, _ := g.Edit(g.now, c.Key, collection.Set, false, again); !done {
-				if rec, _, _ := g.lookup(c.Key); rec.collection() != nil && rec.live(g.now) {
-					edit = rec.collection().Edit()
+				if rec, _, _ := g.lookup(c.Key); rec.Collection() != nil && rec.Live(g.now) {
+					edit = rec.Collection().Edit()
 					again(edit)
 					g.do(cache.Command{Op: cache.Put, Key: c.Key, Value: edit.Value(), Attr: rec.Attr})
 				}
@@ -111,7 +112,7 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 		rec, _, _ := g.lookup(c.Key)
 		st := g.Status()
 		st.Stats.Hits = 0 // Count and Edit include the read
-		trace = append(trace, fmt.Sprint(rep.Stamp, rep.Conflict, rec.Value.Encoded().Bytes, rec.Attr, rec.Version(), rec.Accessed, rec.shared, rec.shortensLife, g.digest.Load(), g.peers.take(), st, written))
+		trace = append(trace, fmt.Sprint(rep.Stamp, rep.Conflict, rec.Value.Encoded().Bytes, rec.Attr, rec.Version(), rec.Accessed, rec.Shared, rec.ShortensLife, g.digest.Load(), g.peers.take(), st, written))
 	}
 	g.mustAudit()
 	return trace
@@ -130,7 +131,7 @@ func TestEditCopiesNothingBetweenReads(t *testing.T) {
 		}
 	})
 	rec, _, _ := r.lookup("h")
-	if v, _ := rec.collection().Get("7"); v != "new" || n > 0 && !raceEnabled {
+	if v, _ := rec.Collection().Get("7"); v != "new" || n > 0 && !raceEnabled {
 		t.Errorf("%q after %v allocations, want none", v, n)
 	}
 }
@@ -139,7 +140,7 @@ func TestBytesAreReusedUntilAReaderKeepsThem(t *testing.T) {
 	r, borrowed := benchRegion(t, Local, Settings{MaxObjects: -1}), ""
 	if n := testing.AllocsPerRun(100, func() {
 		r.PutBytes(base, "k", "first", nil, false)
-		r.Borrow(base, "k", func(string) {})
+		r.mem.Borrow(base, "k", func(string) {})
 	}); n > 0 && !raceEnabled {
 		t.Errorf("%v allocations", n)
 	}
@@ -148,12 +149,12 @@ func TestBytesAreReusedUntilAReaderKeepsThem(t *testing.T) {
 		"Get":  func() string { e, _ := r.Get(base, "k"); return e.Value.Bytes },
 		"Peek": func() string { e, _ := r.Peek(base, "k"); return e.Value.Bytes },
 	} {
-		for _, size := range []int{1, 6, 7, 8, 31, 32, 47, 48, maxPrivate - 1, maxPrivate + 1, 0} {
+		for _, size := range []int{1, 6, 7, 8, 31, 32, 47, 48, store.MaxPrivate - 1, store.MaxPrivate + 1, 0} {
 			old, next := strings.Repeat("a", size), strings.Repeat("b", size)
 			r.PutBytes(base, "k", old, nil, false)
 			kept := read()
 			r.PutBytes(base, "k", next, nil, false)
-			if r.Borrow(base, "k", func(s string) { borrowed = strings.Clone(s) }); kept != old || borrowed != next {
+			if r.mem.Borrow(base, "k", func(s string) { borrowed = strings.Clone(s) }); kept != old || borrowed != next {
 				t.Errorf("%s of %d bytes has %.9q, the region %.9q", name, size, kept, borrowed)
 			}
 		}
@@ -170,11 +171,12 @@ func TestReplicaChangesInPlaceAfterRemoveAll(t *testing.T) {
 		edit := set.Edit()
 		edit.Set(fmt.Sprint(i), "")
 		d := edit.Commit(set, at(1+i, 1), 0)
-		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "s", Value: d.Value(), Attr: g.keptAttr, Stamp: at(1+i, 1), Replaced: last})
+		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "s", Value: d.Value(), Attr: g.attrs.Kept, Stamp: at(1+i, 1), Replaced: last})
 		set, last = set.Merge(d, 0), at(1+i, 1)
 	}
-	hash := hashOf("s", g.seed)
-	if e, _ := g.mem.shard(hash).find("s", uint32(hash)); !e.private() || e.share().(*collection.Collection).Checksum() != set.Checksum() {
+	var held store.Cursor
+	held.Seek(g.mem, "s", g.mem.Hash("s"))
+	if !held.Entry.Private() || held.Collection().Checksum() != set.Checksum() {
 		t.Error("the replica has copied the set, or has another one")
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
+	"lateral/internal/region/merge"
 )
 
 // A node of TestHashesConverge: a region and what it has told its peers.
@@ -194,12 +195,12 @@ func TestHashKeepsBothFields(t *testing.T) {
 // does what a caller writes whole.
 func TestFieldCrossesRemoval(t *testing.T) {
 	const trip = 10 * time.Millisecond
-	g := open(t, Replicate, Settings{MaxObjects: -1, Join: fields.Merge, Unanswered: func(writer cache.NodeID) time.Duration {
+	g := open(t, Replicate, Settings{MaxObjects: -1, Join: fields.Merge, Peers: merge.Peers{Unanswered: func(writer cache.NodeID) time.Duration {
 		if writer != 2 {
 			t.Errorf("asked for writer %v", writer)
 		}
 		return trip
-	}})
+	}}})
 	var h fields.Hash
 	if _, err := h.Set("seen", "now"); err != nil {
 		t.Fatal(err)

@@ -6,6 +6,8 @@ import (
 	"lateral/cache"
 	"lateral/internal/borrow"
 	"lateral/internal/mutant"
+	"lateral/internal/region/merge"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
 
@@ -31,92 +33,100 @@ const (
 	recordTouched             // an access, at the time of the stamp
 )
 
-// journalWrite records what a write on the general path is about to store.
-func (r *Region) journalWrite(w *write, rec *record) {
-	if r.journal == nil {
+// A journal makes the records of a region. A nil one is that of a region without files.
+type journal struct {
+	to     Journal
+	region string
+	node   cache.NodeID
+	merge  *merge.Layer // nil unless the region has local versions beside shared ones
+}
+
+// written records what a write on the general path is about to store.
+func (j *journal) written(w *store.Write, rec *store.Record) {
+	if j == nil {
 		return
 	}
-	if r.mode.Replicated() && !rec.shared {
-		r.journalLocal(rec)
+	if j.merge != nil && !rec.Shared {
+		j.local(rec)
 		return
 	}
-	members, delta := rec.collection(), w.merged
-	if members != nil && members == w.prev.collection() {
+	members, delta := rec.Collection(), w.Merged
+	if members != nil && members == w.Prev.Collection() {
 		delta = members.Unchanged()
 	}
-	followsJournal := w.prev.shared || !r.mode.Replicated()
+	followsJournal := w.Prev.Shared || j.merge == nil
 	if members == nil || delta == nil || !followsJournal {
-		appendElement(r.journal, rec.Element)
+		appendElement(j.to, rec.Element)
 		return
 	}
 	kind := byte(recordRefilled)
-	if w.live {
+	if w.Live {
 		kind = recordMerged
 	}
 	e := rec.Element
 	e.Value = delta.Value()
-	r.journal.Append(kind, changeOf(e))
+	j.to.Append(kind, changeOf(e))
 }
 
-// journalLocal records a change that stays on this node. It must not reach peers after a restart, so
+// local records a change that stays on this node. It must not reach peers after a restart, so
 // only the tombstone that it may have sent them is kept.
-func (r *Region) journalLocal(rec *record) {
-	if hidden := rec.hidden; hidden != nil && hidden.state == cache.Tombstone {
-		appendElement(r.journal, rec.sharedElement())
+func (j *journal) local(rec *store.Record) {
+	if hidden := rec.Hidden; hidden != nil && hidden.State == cache.Tombstone {
+		appendElement(j.to, rec.SharedElement())
 		return
 	}
-	storeMax(&r.evicted, rec.sharedStamp().Time)
-	r.journalDrop(rec.Key)
+	j.merge.NoteMissing(rec.SharedStamp())
+	j.dropped(rec.Key)
 }
 
-// journalStore records an element that is stored without a write.
-func (r *Region) journalStore(rec *record) {
+// stored records an element that is stored without a write.
+func (j *journal) stored(rec *store.Record) {
 	switch {
-	case r.journal == nil:
+	case j == nil:
 	case rec.State == cache.Forgotten:
-		r.journalDrop(rec.Key)
+		j.dropped(rec.Key)
 	default:
-		r.journalWrite(new(write), rec)
+		j.written(new(store.Write), rec)
 	}
 }
 
-func (r *Region) journalDrop(key string) {
-	if r.journal != nil && !mutant.Off(mutant.JournalHasEvictions) {
-		r.journal.Append(recordDropped, cache.Change{Op: cache.Remove, Element: cache.Element{Key: key}})
+func (j *journal) dropped(key string) {
+	if j != nil && !mutant.Off(mutant.JournalHasEvictions) {
+		j.to.Append(recordDropped, cache.Change{Op: cache.Remove, Element: cache.Element{Key: key}})
 	}
 }
 
-// journalRange follows the sweep, so that the records of all that it has removed come before it.
-func (r *Region) journalRange(op cache.Op, name string, stamp cache.Stamp) {
-	if r.journal != nil {
-		r.journal.Append(recordRange, r.removal(op, name, stamp))
+// rangeRemoved follows the sweep, so that the records of all that it has removed come before it.
+func (j *journal) rangeRemoved(op cache.Op, name string, stamp cache.Stamp) {
+	if j != nil {
+		j.to.Append(recordRange, removalOf(j.region, op, name, stamp))
 	}
 }
 
-func (r *Region) journalTouch(key string, at int64) {
-	if r.journal != nil {
-		r.journal.Append(recordTouched, cache.Change{Op: cache.Remove, Element: cache.Element{Key: key, Stamp: cache.StampAt(at, r.clock.Node)}})
+func (j *journal) touched(key string, at int64) {
+	if j != nil {
+		j.to.Append(recordTouched, cache.Change{Op: cache.Remove, Element: cache.Element{Key: key, Stamp: cache.StampAt(at, j.node)}})
 	}
 }
 
-// journalEntry records a write in place. value is the entry's bytes, or an encoded delta.
-func (r *Region) journalEntry(e *entry, value string) {
-	if r.journal == nil {
+// changedInPlace records a write in place. value is the entry's bytes, or an encoded delta.
+func (j *journal) changedInPlace(e *store.Entry, value string) {
+	if j == nil {
 		return
 	}
 	kind := byte(recordStored)
-	if e.form == cache.FormCollection {
+	if e.Form() == cache.FormCollection {
 		kind = recordMerged
 	}
-	c := e.change(borrow.Lend(value))
-	r.journal.Append(kind, c)
+	c := entryChange(e, borrow.Lend(value))
+	j.to.Append(kind, c)
 	borrow.Revoke(c.Element.Value.Bytes)
 }
 
-// change returns a live entry as a put of a value, without sharing the entry's own.
-func (e *entry) change(value string) cache.Change {
-	return cache.Change{Op: cache.Put, Element: cache.Element{Key: e.key(), Value: cache.Value{Bytes: value, Form: e.form},
-		Attr: e.attr, Stamp: e.stamp(), Accessed: e.lastAccess()}}
+// entryChange returns a live entry as a put of a value, without sharing the entry's own.
+func entryChange(e *store.Entry, value string) cache.Change {
+	return cache.Change{Op: cache.Put, Element: cache.Element{Key: e.Key(), Value: cache.Value{Bytes: value, Form: e.Form()},
+		Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess()}}
 }
 
 func changeOf(e cache.Element) cache.Change {
@@ -128,7 +138,7 @@ func changeOf(e cache.Element) cache.Change {
 
 // appendElement appends all of an element; a large collection takes several records.
 func appendElement(to Journal, e cache.Element) {
-	if !isCollection(&e.Value) {
+	if !store.IsCollection(&e.Value) {
 		to.Append(recordStored, changeOf(e))
 		return
 	}
@@ -140,41 +150,19 @@ func appendElement(to Journal, e cache.Element) {
 	}
 }
 
-const (
-	// journalPart bounds the memory that the encoding of a collection takes.
-	journalPart = 1 << 20
-	// Snapshot locks a shard for so many entries at a time, and copies values of up to so many bytes under the lock.
-	snapshotSlots    = 256
-	snapshotMaxBytes = maxPrivate
-)
+// journalPart bounds the memory that the encoding of a collection takes.
+const journalPart = 1 << 20
 
 // Snapshot appends all that the region holds, with or without its tombstones. It calls flush often, while
 // it holds no lock, and ends at its first error.
 func (r *Region) Snapshot(to Journal, tombstones bool, flush func() error) error {
-	for _, e := range r.ranges.elements() {
+	for _, e := range r.merge.Ranges() {
 		op, name, _ := cache.SplitFloor(e.Key)
-		to.Append(recordRange, r.removal(op, name, e.Stamp))
+		to.Append(recordRange, r.aux.removal(op, name, e.Stamp))
 	}
-	for i := range r.mem.shards {
-		if err := r.snapshotShard(&r.mem.shards[i], to, tombstones, flush); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (r *Region) snapshotShard(s *shard, to Journal, tombstones bool, flush func() error) error {
-	s.passes.Add(1)
-	defer s.passes.Add(-1)
 	var others []cache.Element
-	for from, more := uint32(0), true; more; from += snapshotSlots {
-		others = others[:0]
-		s.rlock()
-		for slot := from; slot < min(from+snapshotSlots, s.used); slot++ {
-			others = r.snapshotEntry(s.at(slot), to, others)
-		}
-		more = from+snapshotSlots < s.used
-		s.mu.RUnlock()
+	visit := func(e *store.Entry) { others = r.snapshotEntry(e, to, others) }
+	return r.mem.Walk(visit, func() error {
 		for _, e := range others {
 			if e.State == cache.Live || (e.State == cache.Tombstone && tombstones) {
 				appendElement(to, e)
@@ -183,26 +171,21 @@ func (r *Region) snapshotShard(s *shard, to Journal, tombstones bool, flush func
 				return err
 			}
 		}
-		if err := flush(); err != nil {
-			return err
-		}
-	}
-	return nil
+		others = others[:0]
+		return flush()
+	})
 }
 
 // snapshotEntry appends a short value at once, and returns anything else among others.
-func (r *Region) snapshotEntry(e *entry, to Journal, others []cache.Element) []cache.Element {
-	if e.free() || e.state == evictedMarker {
+func (r *Region) snapshotEntry(e *store.Entry, to Journal, others []cache.Element) []cache.Element {
+	if r.mode.Replicated() && !e.IsShared() && e.Hidden() == nil {
 		return others
 	}
-	if r.mode.Replicated() && !e.shared && e.hidden() == nil {
+	ordinary := e.HasValue() && e.Form() != cache.FormCollection && e.Hidden() == nil
+	if ordinary && e.Size() <= store.MaxPrivate {
+		to.Append(recordStored, entryChange(e, e.Bytes()))
 		return others
 	}
-	ordinary := e.state == cache.Live && e.form != cache.FormCollection && e.hidden() == nil
-	if ordinary && e.dataLen() <= snapshotMaxBytes {
-		to.Append(recordStored, e.change(e.bytes()))
-		return others
-	}
-	rec := e.record()
-	return append(others, rec.sharedElement())
+	rec := e.Record()
+	return append(others, rec.SharedElement())
 }

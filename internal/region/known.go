@@ -15,10 +15,10 @@ import (
 func (r *Region) Known(now int64, key string) cache.Known {
 	set := &r.settings
 	k := cache.Known{
-		State: cache.KnownAbsent, Mode: r.mode.String(), Stable: r.stable(), Retention: r.retention().Milliseconds(),
-		Clock: now, Held: r.Held(key), Refused: r.refusals.last(hashOf(key, r.seed)),
+		State: cache.KnownAbsent, Mode: r.mode.String(), Stable: r.merge.Stable(), Retention: set.RetentionOf(set.Retention).Milliseconds(),
+		Clock: now, Held: r.Held(key), Refused: r.refusals.Last(r.mem.Hash(key)),
 	}
-	live, _, bytes := r.mem.size()
+	live, _, bytes := r.mem.Counts()
 	k.Room = (set.MaxObjects < 0 || live < set.MaxObjects) && (set.MaxBytes <= 0 || bytes < set.MaxBytes)
 	rec, isRange, found := r.lookup(key)
 	if isRange {
@@ -26,17 +26,17 @@ func (r *Region) Known(now int64, key string) cache.Known {
 			k.State, k.Stamp = cache.KnownFloor, rec.Stamp
 		}
 		// A removal of everything makes older ones needless.
-		if s, _ := r.ranges.get(cache.RemoveAll, ""); !s.IsZero() {
-			k.Floor, k.FloorAt = cache.NameKey(cache.FloorKey(cache.RemoveAll, "")).String(), s
+		if all, found := r.merge.Range(cache.RemoveAll, ""); found {
+			k.Floor, k.FloorAt = cache.NameKey(all.Key).String(), all.Stamp
 		}
 		return k
 	}
-	k.Invalid = r.invalid.lastOf(hashOf(key, r.seed))
+	k.Invalid = r.invalid.lastOf(r.mem.Hash(key))
 	tags := ""
-	if e := rec.sharedElement(); found && e.Attr != nil {
+	if e := rec.SharedElement(); found && e.Attr != nil {
 		tags = e.Attr.Tags
 	}
-	if s, op, name := r.ranges.newestCovering(key, tags); !s.IsZero() {
+	if s, op, name := r.merge.NewestRange(key, tags); !s.IsZero() {
 		k.Floor, k.FloorAt = cache.NameKey(cache.FloorKey(op, name)).String(), s
 	}
 	if !found {
@@ -44,13 +44,13 @@ func (r *Region) Known(now int64, key string) cache.Known {
 	}
 	e := rec.Element
 	if r.mode.Replicated() {
-		if rec.hidden != nil || !rec.shared {
+		if rec.Hidden != nil || !rec.Shared {
 			k.Hidden = rec.Stamp
 		}
-		if rec.sharedStamp().IsZero() {
+		if rec.SharedStamp().IsZero() {
 			return k
 		}
-		e = rec.sharedElement()
+		e = rec.SharedElement()
 	}
 	Describe(&k, now, &e)
 	return k
@@ -101,10 +101,4 @@ func (v *invalidations) lastOf(hash uint64) int64 {
 		last = max(last, p[stripeOf(hash)].at.Load())
 	}
 	return last
-}
-
-// Size is the number of elements in memory, in any state.
-func (r *Region) Size() int {
-	live, dead, _ := r.mem.size()
-	return live + dead
 }

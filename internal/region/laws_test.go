@@ -13,6 +13,8 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/cache"
+	"lateral/internal/region/merge"
+	"lateral/internal/store"
 )
 
 // lawKeys are few, so that deliveries meet: plain, of prefixes, of groups.
@@ -64,7 +66,7 @@ var allFloors = []string{cache.FloorKey(cache.RemoveAll, ""), cache.FloorKey(cac
 // bounded opens a replicated region of at most n elements in so many shards.
 func bounded(t rapid.TB, n, shards int) *rig {
 	g := open(t, Replicate, Settings{MaxObjects: n})
-	g.mem = newTable(byStamp, shards, n, 0, g.seed, g.onEvict)
+	g.reopen(shards, 0)
 	return g
 }
 
@@ -78,7 +80,7 @@ func ideal(all []cache.Command) map[string]cache.Element {
 	}
 	below := func(key string, e cache.Element, op cache.Op) bool {
 		for floor, f := range newest {
-			if o, name, ok := cache.SplitFloor(floor); ok && o == op && floor != key && e.Stamp.Compare(f.Stamp) <= 0 && inRange(op, name, key, e.Attr) {
+			if o, name, ok := cache.SplitFloor(floor); ok && o == op && floor != key && e.Stamp.Compare(f.Stamp) <= 0 && merge.InRange(op, name, key, e.Attr) {
 				return true
 			}
 		}
@@ -142,7 +144,7 @@ func TestMergeLaws(t *testing.T) {
 		all := deliveries(t)
 		want := ideal(all)
 		c := &cluster{t: t}
-		for i, shards := range []int{1, 1, manyShards} {
+		for i, shards := range []int{1, 1, store.MaxShards} {
 			g := bounded(t, n, shards)
 			g.deliver(t, all, rapid.Int().Draw(t, "order"))
 			if got := g.shares(); n < 0 && !same(got, want) {
@@ -174,8 +176,8 @@ func TestDigestFollows(t *testing.T) {
 			UseShrinker: true, MaxMemoryIdle: 2 * second, MaxPerShrink: -1,
 		}
 		g := open(t, rapid.SampledFrom([]Mode{Replicate, Replicate, Invalidate, Local}).Draw(t, "mode"), s)
-		if tab := g.mem; rapid.Bool().Draw(t, "many shards") {
-			g.mem = newTable(tab.policy, manyShards, tab.maxObjects, tab.maxBytes, g.seed, g.onEvict)
+		if rapid.Bool().Draw(t, "many shards") {
+			g.reopen(store.MaxShards, 0)
 		}
 		attrs := []*cache.Attributes{nil, {Lateral: true, MaxLife: 3 * second}, {Lateral: true, MaxIdle: 2 * second}, {Eternal: true},
 			tagged(cache.DefaultAttributes, "x"), tagged(cache.Attributes{Spool: true, MaxLife: 3 * second}, "x", "y")}

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/cache"
+	"lateral/internal/region/merge"
 )
 
 // A cluster is some replicas that send each other what they change, in order,
@@ -219,7 +220,7 @@ func TestShortenedLifeStaysOver(t *testing.T) {
 // With a member that knows no lifetime apart from the value it is written as
 // that member knows it.
 func TestLifetimeForOldMembers(t *testing.T) {
-	g := open(t, Replicate, Settings{MaxObjects: -1, Plain: func() bool { return true }})
+	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{Plain: func() bool { return true }}})
 	before := g.put("k", "v").Stamp
 	g.pass(time.Second)
 	if !g.expireIn("k", time.Minute) {
@@ -241,7 +242,7 @@ func TestLifetimeForOldMembers(t *testing.T) {
 // What is prolonged again and again outlives the retention.
 func TestProlongedOutlivesRetention(t *testing.T) {
 	alone := false
-	g := open(t, Replicate, Settings{MaxObjects: -1, Retention: time.Hour, Alone: func() bool { return alone }})
+	g := open(t, Replicate, Settings{MaxObjects: -1, Retention: time.Hour, Peers: merge.Peers{Alone: func() bool { return alone }}})
 	for _, alone = range []bool{true, false} {
 		g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("v"), Attr: lasting(10 * time.Minute)})
 		for range 30 {

@@ -136,7 +136,7 @@ func TestLocalValueHides(t *testing.T) {
 	if e := g.shares()["k"]; e.Stamp != s || e.State != cache.Tombstone {
 		t.Errorf("Each offers %+v", e)
 	}
-	later := g.remembered() + 1000
+	later := g.settings.Retention.Milliseconds()*102/100 + 1000
 	g.now += later
 	g.Shrink(g.now)
 	g.see("k", "own") // the tombstone is past, the value is not

@@ -5,9 +5,12 @@ package region
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 
 	"lateral/cache"
 	"lateral/internal/mutant"
+	"lateral/internal/region/merge"
+	"lateral/internal/store"
 )
 
 // CheckName returns an error if no region can have that name.
@@ -28,7 +31,7 @@ func Check(region string, c cache.Command) error {
 
 // New makes a region. The clock is shared by all regions of a node; digest is
 // only used by a replicated region and may be nil for others.
-func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
+func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 	if err := CheckName(s.Name); err != nil {
 		return nil, err
 	}
@@ -36,9 +39,7 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 	if s.Quiet == 0 {
 		s.Quiet = DefaultQuiet
 	}
-	r := &Region{settings: s, clock: clock, journal: s.Journal, digest: digest, seed: rand.Uint64(), interned: map[cache.Attributes]*cache.Attributes{}}
-	r.attr = r.intern(&s.Attr)
-	r.keptAttr = r.withRegionLife(r.attr)
+	r := &Region{settings: s, clock: clock}
 	var laterals []Gates
 	for _, b := range s.Auxiliaries {
 		if b.Kind == cache.Lateral {
@@ -46,52 +47,69 @@ func New(s Settings, clock *cache.Clock, digest Digest) (*Region, error) {
 			r.filterByHash = r.filterByHash || b.FilterRemoveByHashCode
 		}
 		r.tiered = r.tiered || b.Kind != cache.Lateral
-		r.tierMerges = r.tierMerges || b.MergesMembers
+		r.members.TierMerges = r.members.TierMerges || b.MergesMembers
 		r.hasRemote = r.hasRemote || b.Kind == cache.RemoteTier
-		if b.Kind == cache.Disk {
-			r.spills = s.MaxObjects >= 0 || s.MaxBytes > 0 || (s.Budget != nil && s.Budget.limit.Load() > 0)
-		}
 	}
 	r.mode = ModeOf(&s.Attr, laterals)
 	if r.mode.Replicated() && digest == nil {
 		return nil, fmt.Errorf("region %s: a replicated region needs a digest", s.Name)
 	}
-	r.findsCollisions = r.mode.Replicated() && !s.Ordered
-	r.versions.seed, r.versions.retention = r.seed, s.Retention
+	r.aux = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr, bindings: s.Auxiliaries, takesNotices: s.TakesNotices}
+	r.versions.seed, r.versions.retention = rand.Uint64(), s.Retention
 	if r.mode.Invalidated() && r.Asks() {
 		r.invalid.counters() // what was removed before the first ticket counts for Quiet
 	}
-	r.openMemory()
-	r.forwardTouches()
-	if s.Budget != nil {
-		r.mem.budget = s.Budget
-		s.Budget.register(r)
-	}
+	r.open(r.tableConfig(), digest)
 	return r, nil
 }
 
-func (r *Region) openMemory() {
-	p := byAccess
+func (r *Region) tableConfig() store.Config {
+	p := store.ByAccess
 	switch r.policyName() {
 	case "tinylfu":
-		p = byFrequency
+		p = store.ByFrequency
 	case "stamp":
-		p = byStamp
+		p = store.ByStamp
 		if mutant.Off(mutant.BoundKeepsLargestStamps) {
-			p = byAccess
+			p = store.ByAccess
 		}
 	case "fifo":
-		p = byArrival
+		p = store.ByArrival
 	case "mru":
-		p = byMRU
+		p = store.ByMRU
 	}
 	s := &r.settings
-	r.mem = newTable(p, shardsFor(s.MaxObjects), s.MaxObjects, s.MaxBytes, r.seed, r.onEvict)
-	r.mem.hasCopies = r.hasCopies()
-	for i := range r.mem.shards {
-		r.mem.shards[i].sparesPermanent = r.mem.sparesPermanent()
+	return store.Config{
+		Policy: p, MaxObjects: s.MaxObjects, MaxBytes: s.MaxBytes, Seed: r.versions.seed, Attr: s.Attr,
+		Budget: s.Budget, Session: s.Session, HasCopies: r.aux.hasCopies(), Marker: ImportMarker,
+		Hooks: store.Hooks{
+			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.aux.sendNotice, Touched: r.forwardTouches(), LogTime: s.LogTime,
+			Spared: func() { r.merge.NoteUnequalEviction() },
+		},
 	}
-	r.chooseInPlace(p)
-	ignoresAccessTime := p == byStamp || (p == byFrequency && !s.UseShrinker)
-	r.timeless = r.attr.Eternal && ignoresAccessTime
+}
+
+// open makes the table, and the parts that stand on it.
+func (r *Region) open(c store.Config, digest merge.Digest) {
+	s := &r.settings
+	r.mem = store.New(c)
+	r.attrs = r.mem.Attributes()
+	if r.mode.Replicated() {
+		if !s.Ordered {
+			r.collisions = merge.NewCollisions(r.mem, r.clock.Node)
+		}
+		bounded := s.MaxObjects >= 0 || s.MaxBytes > 0 || r.mem.Budget().Limited()
+		hasDisk := slices.ContainsFunc(s.Auxiliaries, func(b Binding) bool { return b.Kind == cache.Disk })
+		r.merge = merge.New(merge.Config{
+			Region: s.Name, Table: r.mem, Clock: r.clock, Digest: digest, Peers: s.Peers, Refusals: &r.refusals, Collisions: r.collisions,
+			Join: s.Join, Retention: s.Retention, Spills: bounded && hasDisk, TierMerges: r.members.TierMerges,
+		})
+		r.members.Layer = r.merge
+	}
+	if s.Journal != nil {
+		r.journal = &journal{to: s.Journal, region: s.Name, node: r.clock.Node, merge: r.merge}
+	}
+	r.chooseInPlace(c.Policy)
+	ignoresAccessTime := c.Policy == store.ByStamp || (c.Policy == store.ByFrequency && !s.UseShrinker)
+	r.timeless = s.Attr.Eternal && ignoresAccessTime
 }

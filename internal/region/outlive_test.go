@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/region/merge"
 )
 
 // What has replaced something with a longer life leaves a tombstone when it is over, until
@@ -30,7 +31,7 @@ func TestOutlivedLeavesTombstone(t *testing.T) {
 		for _, read := range []bool{false, true} {
 			t.Run(name, func(t *testing.T) {
 				stable := uint64(0)
-				g := open(t, Replicate, Settings{MaxObjects: -1, Attr: cache.Attributes{MaxLife: 5 * second, Lateral: true}, Stable: func() uint64 { return stable }})
+				g := open(t, Replicate, Settings{MaxObjects: -1, Attr: cache.Attributes{MaxLife: 5 * second, Lateral: true}, Peers: merge.Peers{Stable: func() uint64 { return stable }}})
 				c.before(g)
 				g.pass(time.Millisecond)
 				written := g.putFor("k", short)
@@ -49,15 +50,15 @@ func TestOutlivedLeavesTombstone(t *testing.T) {
 				g.mustAudit()
 				stable = cache.StampAt(g.now, 0).Time
 				if read {
-					g.Settle()
+					g.merge.Settle()
 				} else {
 					g.Shrink(g.now)
 				}
 				if g.Status().Tombstones != 0 {
 					t.Error("it is not forgotten when all have it")
 				}
-				if covers := c.purgeQueue > 0 || c.seen; (g.Forgot() >= written) != covers {
-					t.Errorf("what is forgotten is said to be from before %d, this one is of %d", g.Forgot(), written)
+				if covers := c.purgeQueue > 0 || c.seen; (g.merge.Forgot() >= written) != covers {
+					t.Errorf("what is forgotten is said to be from before %d, this one is of %d", g.merge.Forgot(), written)
 				}
 				g.mustAudit()
 			})
@@ -71,7 +72,7 @@ func TestArrivesOver(t *testing.T) {
 		Attr: &cache.Attributes{MaxLife: 5 * second, Lateral: true, Spool: true}}
 	g.do(over)
 	g.wantSent("", "remove k", "") // an older one may be there
-	if st := g.Status(); st.Tombstones != 0 || g.ResyncDue() {
+	if st := g.Status(); st.Tombstones != 0 || g.merge.ResyncDue() {
 		t.Errorf("what is over and finds nothing is remembered: %+v", st)
 	}
 	g.arrives("k", "old", at(-10_000, 3))
@@ -80,14 +81,14 @@ func TestArrivesOver(t *testing.T) {
 	g.do(over)
 	g.see("k", "")
 	g.wantSent("", "remove k", "")
-	if st := g.Status(); st.Tombstones != 1 || !g.ResyncDue() {
+	if st := g.Status(); st.Tombstones != 1 || !g.merge.ResyncDue() {
 		t.Errorf("%+v", st)
 	}
 	g.arrives("k", "old", at(-10_000, 3))
 	g.see("k", "")
 	over.Key, over.Attr = "idle", &cache.Attributes{MaxIdle: 5 * second, Lateral: true}
 	g.arrives("idle", "old", at(-10_000, 3))
-	if g.do(over); g.ResyncDue() { // it may be in use elsewhere
+	if g.do(over); g.merge.ResyncDue() { // it may be in use elsewhere
 		t.Error("what is idle removes")
 	}
 	g.mustAudit()
@@ -112,32 +113,32 @@ func TestArrivesOverBeforeOlder(t *testing.T) {
 // where more than memory holds is on disks does the latter count.
 func TestUnseen(t *testing.T) {
 	stable := uint64(0)
-	g := open(t, Replicate, Settings{MaxObjects: 2, Stable: func() uint64 { return stable }})
+	g := open(t, Replicate, Settings{MaxObjects: 2, Peers: merge.Peers{Stable: func() uint64 { return stable }}})
 	first := g.put("a", "v").Stamp.Time
 	stable = first
 	g.put("b", "v")
 	g.put("c", "v")
-	if u := g.Unseen(); u != 0 {
+	if u := g.merge.Unseen(); u != 0 {
 		t.Errorf("%d: all have what was pushed out, up to %d", u, first)
 	}
 	g.put("d", "v")
-	b := g.Unseen()
-	if b <= first || g.Forgot() < b {
-		t.Errorf("%d was pushed out, after %d; %d is forgotten", b, first, g.Forgot())
+	b := g.merge.Unseen()
+	if b <= first || g.merge.Forgot() < b {
+		t.Errorf("%d was pushed out, after %d; %d is forgotten", b, first, g.merge.Forgot())
 	}
 	g.remove("c")
 	g.remove("d")
 	e := g.putFor("e", cache.Attributes{MaxLife: second})
 	g.pass(2 * second)
-	if g.Shrink(g.now); g.Unseen() != e {
-		t.Errorf("%d, but what was over last is of %d", g.Unseen(), e)
+	if g.Shrink(g.now); g.merge.Unseen() != e {
+		t.Errorf("%d, but what was over last is of %d", g.merge.Unseen(), e)
 	}
 	if g.Doubts(stable) || g.Doubted() {
 		t.Error("what all have is doubted")
 	}
 	g.disk.take()
 	g.put("f", "v")
-	if !g.Doubts(g.Unseen()) || !g.Doubted() {
+	if !g.Doubts(g.merge.Unseen()) || !g.Doubted() {
 		t.Error("what was not seen here is not doubted")
 	}
 	g.pass(time.Millisecond)

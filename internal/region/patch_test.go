@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"lateral/cache"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
 
@@ -55,10 +56,10 @@ func TestPatchesReachAPeerInOrder(t *testing.T) {
 		var model []byte
 		var read, readThen string
 		for range 100 {
-			switch at := random.IntN(1 + []int{40, maxPrivate, 2 * MaxSentAtOnce}[random.IntN(3)]); random.IntN(12) {
+			switch at := random.IntN(1 + []int{40, store.MaxPrivate, 2 * MaxSentAtOnce}[random.IntN(3)]); random.IntN(12) {
 			case 0:
 				model = []byte(strings.Repeat("p", at))
-				c := cache.Command{Op: cache.Put, Key: "k", Value: text(string(model)), Attr: g.keptAttr}
+				c := cache.Command{Op: cache.Put, Key: "k", Value: text(string(model)), Attr: g.attrs.Kept}
 				g.allowsInPlace = random.IntN(2) == 0
 				g.do(c)
 				g.allowsInPlace = true
@@ -146,7 +147,7 @@ func TestPlanIsOutdatedByAWrite(t *testing.T) {
 		g.sendTo(peer)
 		for _, r := range []*rig{g, peer} {
 			rec, _, _ := r.lookup("k")
-			if c := rec.collection(); c == nil || c.Len() != edit.Len() || r.digest.Load() != g.digest.Load() {
+			if c := rec.Collection(); c == nil || c.Len() != edit.Len() || r.digest.Load() != g.digest.Load() {
 				t.Errorf("after %s: node %d lacks the replacement", between.Op, r.clock.Node)
 			}
 		}
@@ -166,7 +167,10 @@ func TestPeerPlansALargeDelta(t *testing.T) {
 	peer.planForeign(peer.now, &c)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	peer.putLocked(peer.now, &c, hashOf("k", peer.seed))
+	hash := peer.mem.Hash("k")
+	peer.mem.Lock(hash)
+	peer.putLocked(peer.now, &c, hash)
+	peer.mem.Unlock(hash)
 	runtime.ReadMemStats(&after)
 	if objects := after.Mallocs - before.Mallocs; objects > 200 || peer.digest.Load() != g.digest.Load() {
 		t.Errorf("%d objects are allocated under the lock; digests %x and %x", objects, peer.digest.Load(), g.digest.Load())

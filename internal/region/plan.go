@@ -4,6 +4,8 @@ package region
 
 import (
 	"lateral/cache"
+	"lateral/internal/region/merge"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
 
@@ -15,9 +17,9 @@ import (
 func (r *Region) Plan(now int64, key string, edit *collection.Edit) (end func()) {
 	turn := r.clock.Begin()
 	encoded := edit.Plan(r.clock.Next(now), r.mode.Replicated())
-	r.reserveInLog(len(key) + encoded)
+	r.aux.reserveInLog(len(key) + encoded)
 	return func() {
-		r.reserveInLog(0)
+		r.aux.reserveInLog(0)
 		r.clock.End(turn)
 	}
 }
@@ -25,8 +27,8 @@ func (r *Region) Plan(now int64, key string, edit *collection.Edit) (end func())
 // A reserver is an auxiliary that can allocate the room for a large change before it is sent that.
 type reserver interface{ Reserve(bytes int) }
 
-func (r *Region) reserveInLog(bytes int) {
-	for _, b := range r.settings.Auxiliaries {
+func (x *auxiliaries) reserveInLog(bytes int) {
+	for _, b := range x.bindings {
 		if log, ok := b.Aux.(reserver); ok {
 			log.Reserve(bytes)
 		}
@@ -35,15 +37,15 @@ func (r *Region) reserveInLog(bytes int) {
 
 // dropOutdatedPlan makes the members of an edit get a new stamp if their planned one is not newer
 // than all that the key has seen: a value, a lifetime or a removal.
-func (r *Region) dropOutdatedPlan(c *cache.Command, w *write) {
+func (r *Region) dropOutdatedPlan(c *cache.Command, w *store.Write) {
 	edit := c.Value.Held.(*collection.Edit)
 	planned := edit.Planned()
 	if planned.IsZero() {
 		return
 	}
-	latest := max(w.prev.Stamp.Time, r.ranges.newestOver(c.Key, tagsOf(c)).Time)
-	if w.found {
-		latest = max(latest, w.prev.Attr.LifeFrom)
+	latest := max(w.Prev.Stamp.Time, r.merge.RemovedUpTo(c.Key, merge.TagsOf(c)).Time)
+	if w.Found {
+		latest = max(latest, w.Prev.Attr.LifeFrom)
 	}
 	if latest >= planned.Time {
 		edit.Unplan()
@@ -57,13 +59,13 @@ func (r *Region) planForeign(now int64, c *cache.Command) {
 		return
 	}
 	snapshot := collection.Empty(delta.Kind())
-	if !r.keepsRemovedMembers() {
+	if !r.members.KeepsRemoved() {
 		delta.Plan(snapshot, 0)
 		return
 	}
-	if r.mode.Replicated() && fromPeer(c.Origin) {
+	if r.mode.Replicated() && merge.FromPeer(c.Origin) {
 		rec, _, _ := r.lookup(c.Key)
-		if held := rec.collection(); held != nil && held.Kind() == delta.Kind() {
+		if held := rec.Collection(); held != nil && held.Kind() == delta.Kind() {
 			snapshot = held
 		}
 	}

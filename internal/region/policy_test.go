@@ -4,11 +4,13 @@ package region
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"testing"
 
 	"lateral/cache"
+	"lateral/internal/store"
 	"lateral/internal/testutil/lab"
 )
 
@@ -71,10 +73,10 @@ func TestPolicies(t *testing.T) {
 
 // Over many shards the order is exact to the millisecond.
 func TestPolicyOfManyShards(t *testing.T) {
-	const n = 3 * fewObjects / 2
+	const n = 6144
 	for policy, hot := range map[string]bool{"lru": true, "fifo": false} {
 		g := open(t, Local, Settings{MaxObjects: n, Policy: policy})
-		if len(g.mem.shards) != manyShards {
+		if g.mem.ShardOf(math.MaxUint64) != store.MaxShards-1 {
 			t.Fatal("one shard")
 		}
 		var script []string
@@ -178,11 +180,9 @@ func TestMaxObjects(t *testing.T) {
 // Removals evict no element: tombstones have a bound of their own, in the order
 // of their stamps.
 func TestBoundOfTombstones(t *testing.T) {
-	for _, shards := range []int{1, manyShards} {
+	for _, shards := range []int{1, store.MaxShards} {
 		g := open(t, Replicate, Settings{MaxObjects: 10})
-		tab := newTable(byStamp, shards, 10, 0, g.seed, g.onEvict)
-		tab.maxDead = 20
-		g.mem = tab
+		g.reopen(shards, 20)
 		for i := range 10 {
 			g.put(fmt.Sprint("k", i), "v")
 		}
@@ -271,13 +271,13 @@ func TestFrequencyAdapts(t *testing.T) {
 		hits := 0
 		for i := range 30_000 {
 			key := fmt.Sprint(phase.key(i))
-			if _, _, result := r.Read(0, key); result == Miss {
+			if _, _, result := r.Read(0, key); result == store.Miss {
 				r.PutBytes(base, key, "", nil, false)
 			} else if i >= 20_000 {
 				hits++
 			}
 		}
-		if err := r.mem.audit(); hits/100 < phase.percent || err != nil {
+		if err := auditTable(r.mem); hits/100 < phase.percent || err != nil {
 			t.Errorf("%s: %d %% hits, want %d: %v", phase.name, hits/100, phase.percent, err)
 		}
 	}

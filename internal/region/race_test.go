@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"lateral/cache"
+	"lateral/internal/store"
 )
 
 // Many goroutines do everything at once; afterwards digest, index, heap and
@@ -31,16 +32,14 @@ func TestConcurrently(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c.s.Retention, c.s.UseShrinker, c.s.MaxMemoryIdle, c.s.MaxPerShrink = second, true, second, -1
 			g := open(t, c.m, c.s)
-			if tab := g.mem; len(tab.shards) == 1 { // many shards, even for a small bound
-				g.mem = newTable(tab.policy, manyShards, tab.maxObjects, tab.maxBytes, g.seed, g.onEvict)
-			}
+			g.reopen(store.MaxShards, 0) // many shards, even for a small bound
 			var wg sync.WaitGroup
 			for worker := range 6 {
 				wg.Go(func() { g.hammer(uint64(worker)) })
 			}
 			wg.Wait()
 			g.mustAudit()
-			if live, _, _ := g.mem.size(); c.s.MaxObjects > 0 && live > c.s.MaxObjects {
+			if live, _, _ := g.mem.Counts(); c.s.MaxObjects > 0 && live > c.s.MaxObjects {
 				t.Errorf("%d elements", live)
 			}
 			// Ordinary life goes on, and a last pass empties everything.
@@ -100,12 +99,12 @@ func (g *rig) hammer(worker uint64) {
 			case 1:
 				g.Shrink(now)
 			case 2:
-				g.Each(func(e cache.Element) bool { return rng.IntN(20) > 0 })
+				g.merge.Each(func(e cache.Element) bool { return rng.IntN(20) > 0 })
 			case 3:
 				c.Op = cache.GetMatching
 			case 4:
 				g.Lookup(key)
-				g.Warm([]string{key, "p0:0", "p1:1", "p2:2"})
+				g.mem.Warm([]string{key, "p0:0", "p1:1", "p2:2"})
 			case 5:
 				g.DropAll(g.now)
 			}

@@ -5,6 +5,8 @@ package region
 import (
 	"lateral/cache"
 	"lateral/internal/mutant"
+	"lateral/internal/region/merge"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
 
@@ -16,7 +18,7 @@ type localTier interface {
 // recall brings an element back from a disk before a put that depends on it. Otherwise a peer's
 // change would pass for the whole collection, and replace it on the disk. The shard stays locked,
 // since the element would be evicted again at once; the caller evicts afterwards.
-func (r *Region) recall(c *cache.Command, w *write) {
+func (r *Region) recall(c *cache.Command, w *store.Write) {
 	if !r.dependsOnDiskCopy(c) {
 		return
 	}
@@ -24,28 +26,28 @@ func (r *Region) recall(c *cache.Command, w *write) {
 	if !found {
 		return
 	}
-	rec := record{Element: e, shared: r.mode.Replicated()}
-	rec.Attr = r.attributes(e.Attr)
-	if isCollection(&e.Value) {
+	rec := store.Record{Element: e, Shared: r.mode.Replicated()}
+	rec.Attr = r.attrs.Of(e.Attr)
+	if store.IsCollection(&e.Value) {
 		members, err := collection.Of(e.Value, e.Stamp)
 		if err != nil {
 			return
 		}
-		rec.Value = members.Cut(r.ranges.newestOver(e.Key, e.Attr.Tags)).Value()
+		rec.Value = members.Cut(r.merge.RemovedUpTo(e.Key, e.Attr.Tags)).Value()
 	}
-	if rec.shared {
-		r.updateDigest(&record{}, &rec)
+	if rec.Shared {
+		r.merge.UpdateDigest(&store.Record{}, &rec)
 	}
-	r.journalStore(&rec)
-	r.mem.store(rec, w.hash, w.now)
-	w.beginCommand(r, w.now, c, w.hash)
+	r.journal.stored(&rec)
+	r.mem.Store(rec, w.Hash, w.Now)
+	r.beginCommand(w, w.Now, c, w.Hash)
 }
 
 func (r *Region) dependsOnDiskCopy(c *cache.Command) bool {
 	if c.Op == cache.PutIfAbsent {
 		return true
 	}
-	if !r.mode.Replicated() || !fromPeer(c.Origin) || mutant.Off(mutant.ChangeMergesWithDiskCopy) {
+	if !r.mode.Replicated() || !merge.FromPeer(c.Origin) || mutant.Off(mutant.ChangeMergesWithDiskCopy) {
 		return false
 	}
 	return collection.KindOf(&c.Value) != collection.None
@@ -59,9 +61,17 @@ func (r *Region) diskCopy(key string) (e cache.Element, found bool) {
 			continue
 		}
 		e, state := disk.Look(key)
-		if state == cache.KnownLive && r.ranges.verdictOn(key, e.Attr.Tags, e.Stamp) == keep {
+		if state == cache.KnownLive && !r.merge.Covers(key, e.Attr.Tags, e.Stamp) {
 			return e, true
 		}
 	}
 	return e, false
+}
+
+// Deny is that of merge.Layer, with the region's disks.
+func (r *Region) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64) (denial cache.Change, denied bool) {
+	return r.merge.Deny(now, e, had, known, func(key string) bool {
+		_, found := r.diskCopy(key)
+		return found
+	})
 }

@@ -33,7 +33,7 @@ func TestPeerChangeMergesWithDiskCopy(t *testing.T) {
 	a.now += 2
 	a.editSet("z -y")
 	exchangeLogs(a, b)
-	if got := b.members(); got != "x z" || b.ResyncDue() {
+	if got := b.members(); got != "x z" || b.merge.ResyncDue() {
 		t.Errorf("the peer has %q", got)
 	}
 	b.mustAudit()
@@ -69,7 +69,7 @@ func TestWriteOfAnEvictedKeyChecksGeneration(t *testing.T) {
 		for _, mode := range []Mode{Local, Replicate} {
 			g := open(t, mode, swap(1))
 			other := "other"
-			for stripeOf(hashOf(other, g.seed)) == stripeOf(hashOf("k", g.seed)) {
+			for stripeOf(g.mem.Hash(other)) == stripeOf(g.mem.Hash("k")) {
 				other += "+"
 			}
 			seen := g.put("k", "1").Stamp

@@ -3,12 +3,13 @@
 package region
 
 import (
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/coherence"
+	"lateral/internal/region/merge"
+	"lateral/internal/store"
 )
 
 // Settings are what a region is made from.
@@ -28,51 +29,22 @@ type Settings struct {
 	// whichever is longer.
 	Retention time.Duration
 
-	// MaxAbsence is how long a member without a link counts. Unless the node is Alone, tombstones
-	// are kept for at least that long, since an element may have a longer lifetime than its region.
-	MaxAbsence time.Duration
-
-	// Renews reports whether this node rewrites the old elements of a writer (compat.go). nil is never.
-	Renews func(writer cache.NodeID) bool
-
-	// Stable returns up to which time (cache.Stamp.Time) every node that holds
-	// the region has every change of it, 0 if that is not known of any: so far
-	// removals need not be remembered. nil is always 0.
-	Stable func() uint64
-
-	// Had reports whether what was written with a stamp has been here. It is asked
-	// about what a peer holds and this node does not, where the removal may be
-	// forgotten (see Region.resurrects). nil is always.
-	Had func(s cache.Stamp) bool
-
-	// Unanswered returns for how long after its arrival here a removal by a peer
-	// cannot have been answered there and be known to a caller of this node: with
-	// acknowledgements by all, a round trip. nil is never.
-	Unanswered func(writer cache.NodeID) time.Duration
-
-	// Alone reports whether no other member holds the region, or is expected to:
-	// nothing can have been missed then. nil is never.
-	Alone func() bool
-
-	// Plain reports whether a member holds the region that knows no lifetime
-	// apart from the value. Then Expire writes the element as a put does. nil is
-	// never.
-	Plain func() bool
+	merge.Peers
 
 	// Quiet is for how long nothing may have been invalidated before an
 	// invalidated region keeps what a peer answers: as long as a peer may go
 	// on without receiving a removal. 0 is DefaultQuiet.
 	Quiet time.Duration
 
-	Budget  *Budget // shared by the regions of a node; may be nil
-	Session bool    // the Budget evicts from other regions first
+	Budget  *store.Budget // shared by the regions of a node; may be nil
+	Session bool          // the Budget evicts from other regions first
 
 	// TakesNotices reports whether every member knows a notice of eviction from a removal
 	// (notice.go). nil is never.
 	TakesNotices func() bool
 
 	// Ordered says that the callers of a replicated region give its writes one order, so that it need
-	// not look for collisions (collisions.go).
+	// not look for collisions.
 	Ordered bool
 	// LogTime returns the time that the log of an ordered region has reached here: no change is still to
 	// come that its writer made earlier. On the primary that is now. nil is always now.
@@ -82,8 +54,8 @@ type Settings struct {
 	Journal     Journal   // nil unless the region is kept in files; see journal.go
 
 	// Join merges two versions of one key of which at least one has the form
-	// cache.FormHash; nil leaves it to the larger stamp alone. See join.go.
-	Join Join
+	// cache.FormHash; nil leaves it to the larger stamp alone.
+	Join merge.Join
 }
 
 // The defaults of Settings.Retention.
@@ -123,69 +95,39 @@ type Region struct {
 	// New sets the fields down to timeless, and they never change.
 	settings     Settings // with Retention and Quiet filled in
 	mode         coherence.Mode
-	tiered       bool              // it has a disk or a remote tier
-	tierMerges   bool              // an auxiliary has MergesMembers
-	hasRemote    bool              // it has a remote tier
-	spills       bool              // what memory has no room for goes to a disk
-	filterByHash bool              // a lateral has FilterRemoveByHashCode
-	attr         *cache.Attributes // the region's own; elements with equal ones have this pointer
-	keptAttr     *cache.Attributes // attr with cache.OwnLife, for a write that keeps the lifetime
-	clock        *cache.Clock      // shared by all regions of the node
-	seed         uint64            // of the hashes of keys
+	tiered       bool         // it has a disk or a remote tier
+	hasRemote    bool         // it has a remote tier
+	filterByHash bool         // a lateral has FilterRemoveByHashCode
+	clock        *cache.Clock // shared by all regions of the node
 
-	// digest counts the digestVersion of every entry, and every range tombstone. It changes under
-	// the same lock as these. Only a replicated region uses it.
-	digest Digest
+	mem        *store.Table
+	attrs      *store.Attributes // of mem
+	merge      *merge.Layer      // nil in a region that does not merge
+	members    merge.Members
+	collisions *merge.Collisions // nil unless it merges, and is not Ordered
+	journal    *journal          // nil unless it is kept in files
 
-	mem           *table
 	allowsInPlace bool      // the settings allow the in-place path: see chooseInPlace
 	log           changeLog // the only auxiliary if allowsInPlace and replicated, else nil
 	timeless      bool      // a read of an eternal element needs no clock
 
-	journal Journal // of the settings
-
-	findsCollisions bool // it is replicated, and not Ordered
-
-	sampler atomic.Pointer[readSampler] // nil unless SampleReads runs; beside the fields that Get reads anyway
-
-	ranges   rangeTombstones // empty unless the region is replicated
+	shards   [store.MaxShards]shardState
+	aux      auxiliaries
 	count    counts
 	invalid  invalidations // every put and removal adds to them, under the lock of its key
 	versions versions
-	watchers watchers
+	watchers Watchers
 	holds    heldKeys
-	refusals refusals
-	expired  expiredVersions
+	refusals merge.Refusals
 
-	collisions collisions
-
-	// These are times of stamps, and 0 for none. They only grow, but for TakeAfter and RecordStable.
-	evictedRemoval atomic.Uint64 // the newest tombstone that was evicted before all nodes had it; see resurrects
-	evicted        atomic.Uint64 // see Evicted
-	forgot         atomic.Uint64 // see Forgot
-	memberRemoved  atomic.Uint64 // when a collection last got a tombstone
-	unseen         atomic.Uint64 // see Unseen
-	doubted        atomic.Uint64 // see Doubts
-
-	expiredAt atomic.Uint64 // see ExpiredAfter
-
-	evictedShared atomic.Bool // an element that peers may keep was evicted; Lacks clears it
-	resyncDue     atomic.Bool // replicas may differ; ResyncDue clears it
-
-	flush atomic.Pointer[Flush] // the last one, until TakeFlush
-
-	merger atomic.Pointer[Merger] // nil if there is none
-
-	partition atomic.Pointer[PartitionWatch] // nil unless sides are being merged
-
-	internMu sync.RWMutex
-	interned map[cache.Attributes]*cache.Attributes // guarded by internMu, at most maxInterned
+	unsent atomic.Int64          // versions that patches hold back, in all shards
+	flush  atomic.Pointer[Flush] // the last one, until TakeFlush
 }
 
 // counts are the part of cache.Stats that the region keeps itself.
 type counts struct {
-	removes, auxHits, shrunk, received, stale, overwrites atomic.Uint64
-	filtered, gapDrops, fills, rejected, skewed, gaps     atomic.Uint64
+	removes, auxHits, shrunk, received        atomic.Uint64
+	filtered, gapDrops, fills, rejected, gaps atomic.Uint64
 }
 
 // policyName is what really decides: LHMLRU keeps the order of LRU in another
@@ -211,6 +153,18 @@ func (r *Region) Mode() coherence.Mode { return r.mode }
 // Settings returns what the region was made from.
 func (r *Region) Settings() Settings { return r.settings }
 
+// Table returns the region's memory, for reads and figures. Writes go through the region.
+func (r *Region) Table() *store.Table { return r.mem }
+
+// Merge returns the merge layer, which is nil in a region that does not merge.
+func (r *Region) Merge() *merge.Layer { return r.merge }
+
+// Collisions returns the latest collisions, the most recent first, and the number of all since the start.
+func (r *Region) Collisions() (recent []cache.Collision, total uint64) { return r.collisions.Recent() }
+
+// Watchers returns the receivers of the region's events.
+func (r *Region) Watchers() *Watchers { return &r.watchers }
+
 // Status returns the region as people and machines see it.
 func (r *Region) Status() cache.RegionStatus {
 	st := cache.RegionStatus{
@@ -220,10 +174,11 @@ func (r *Region) Status() cache.RegionStatus {
 	for _, b := range r.settings.Auxiliaries {
 		st.Auxiliaries = append(st.Auxiliaries, b.Name)
 	}
-	st.Elements, st.Tombstones, st.Bytes = r.mem.size()
-	st.Tombstones += int(r.ranges.count.Load())
+	st.Elements, st.Tombstones, st.Bytes = r.mem.Counts()
+	ranges, _ := r.merge.Counts()
+	st.Tombstones += ranges
 	st.Stats = r.Stats()
-	st.Collisions, st.Stats.Collisions = r.Collisions()
+	st.Collisions, st.Stats.Collisions = r.collisions.Recent()
 	return st
 }
 
@@ -232,10 +187,15 @@ func (r *Region) Stats() cache.Stats {
 	c := &r.count
 	s := cache.Stats{
 		Removes: c.removes.Load(), AuxHits: c.auxHits.Load(), Shrunk: c.shrunk.Load(),
-		Received: c.received.Load(), Stale: c.stale.Load(), Overwrites: c.overwrites.Load(),
-		Filtered: c.filtered.Load(), GapDrops: c.gapDrops.Load(),
-		Fills: c.fills.Load(), RejectedFills: c.rejected.Load(), Skewed: c.skewed.Load(), Gaps: c.gaps.Load(),
+		Received: c.received.Load(), Filtered: c.filtered.Load(), GapDrops: c.gapDrops.Load(),
+		Fills: c.fills.Load(), RejectedFills: c.rejected.Load(), Gaps: c.gaps.Load(),
 	}
-	r.mem.stats(&s)
+	s.Stale, s.Skewed = r.refusals.Counts()
+	_, s.Overwrites = r.merge.Counts()
+	r.mem.AddStats(&s)
 	return s
 }
+
+// ImportMarker is the key of the element that a region has while an import rewrites it (package bulk). It is
+// cache.GroupKey("lateral", "import").
+const ImportMarker = "\x00g\x07lateralimport"

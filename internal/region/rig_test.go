@@ -18,6 +18,8 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
+	"lateral/internal/invariant"
+	"lateral/internal/store"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -178,7 +180,7 @@ func (g *rig) pass(d time.Duration) { g.now += d.Milliseconds() }
 // shares lists what Each offers.
 func (g *rig) shares() map[string]cache.Element {
 	all := map[string]cache.Element{}
-	g.Each(func(e cache.Element) bool {
+	g.merge.Each(func(e cache.Element) bool {
 		if _, twice := all[e.Key]; twice {
 			g.t.Errorf("Each offers %q twice", e.Key)
 		}
@@ -198,66 +200,21 @@ func (g *rig) audit() error {
 	if got := g.digest.Load(); got != want {
 		return fmt.Errorf("digest %x, but what is there sums up to %x", got, want)
 	}
-	return g.mem.audit()
+	return auditTable(g.mem)
 }
 
-// audit checks index, heap, slots and counters against each other.
-func (t *table) audit() error {
-	var n, dead, traces, bytes, deadBytes int64
-	for i := range t.shards {
-		s := &t.shards[i]
-		outside, before := 0, n
-		if err := s.auditTally(); err != nil {
-			return err
-		}
-		for slot := range s.used {
-			e := s.at(slot)
-			if e.free() {
-				continue
-			}
-			h, pos := s.heapOf(e.state), 0
-			if s.ranked {
-				pos = int(s.pos[slot])
-			}
-			if isLive(e.state) {
-				n, bytes = n+1, bytes+e.size()
-			} else {
-				dead, deadBytes = dead+1, deadBytes+e.size()
-				if e.state == evictedMarker {
-					traces++
-				}
-			}
-			switch f, at := s.find(e.key(), e.hash); {
-			case f != e || at != slot:
-				return fmt.Errorf("the index does not lead to %q", e.key())
-			case !s.ranked, t.policy == byFrequency && s.pos[slot] == unranked:
-				outside++
-			case pos >= len(h.slots) || h.slots[pos] != slot:
-				return fmt.Errorf("%q is not at %d in its heap", e.key(), pos)
-			case pos > 0 && s.before(slot, h.ranks[pos], h.slots[(pos-1)/2], h.ranks[(pos-1)/2]):
-				return fmt.Errorf("%q is smaller than its parent in the heap", e.key())
-			case t.policy != byFrequency && s.order(t.policy, e) < h.ranks[pos]:
-				return fmt.Errorf("%q has rank %d, which is no lower bound of %d", e.key(), h.ranks[pos], s.order(t.policy, e))
-			}
-		}
-		cells := 0
-		for _, c := range s.index {
-			if c != 0 {
-				cells++
-			}
-		}
-		if cells != s.count() || int(n-before) != s.elements() || len(s.live.ranks)+len(s.dead.ranks)+outside != s.count() {
-			return fmt.Errorf("%d cells, %d in the heaps, %d slots of which %d free", cells, s.count(), s.used, len(s.free))
-		}
-	}
-	if t.elements.Load() != n || t.dead.Load() != dead || t.bytes.Load() != bytes || t.deadBytes.Load() != deadBytes || t.markers.Load() != traces {
-		return fmt.Errorf("counted %d and %d dead (%d and %d bytes), there are %d and %d (%d and %d)",
-			t.elements.Load(), t.dead.Load(), t.bytes.Load(), t.deadBytes.Load(), n, dead, bytes, deadBytes)
-	}
-	if t.full() && n > 0 || t.tooManyTombstones() {
-		return fmt.Errorf("over its bounds: %d elements, %d bytes", n, bytes)
+func auditTable(t *store.Table) error {
+	if violation := invariant.Catch(t.Check); violation != "" {
+		return violation
 	}
 	return nil
+}
+
+// reopen gives an empty region another number of shards and bound of tombstones; 0 is the default.
+func (g *rig) reopen(shards int, tombstones int64) {
+	c := g.tableConfig()
+	c.Shards, c.MaxTombstones = shards, tombstones
+	g.open(c, &g.digest)
 }
 
 func (g *rig) mustAudit() {

@@ -7,15 +7,17 @@ import (
 	"testing"
 
 	"lateral/cache"
+	"lateral/internal/region/merge"
+	"lateral/internal/store"
 	"lateral/internal/testutil/lab"
 )
 
 // What every node has need not be remembered, and only that.
 func TestSettle(t *testing.T) {
-	for _, shards := range []int{1, manyShards} {
+	for _, shards := range []int{1, store.MaxShards} {
 		stable := uint64(0)
-		g := open(t, Replicate, Settings{MaxObjects: -1, Stable: func() uint64 { return stable }})
-		g.mem = newTable(byStamp, shards, -1, 0, g.seed, g.onEvict)
+		g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{Stable: func() uint64 { return stable }}})
+		g.reopen(shards, 0)
 		for i := range 500 {
 			key := fmt.Sprint("k", i)
 			g.put(key, "v")
@@ -30,20 +32,20 @@ func TestSettle(t *testing.T) {
 		g.now++
 		last := g.do(cache.Command{Op: cache.Remove, Key: "p:"}).Stamp
 		before := g.Status()
-		if g.Settle() != 0 || before.Tombstones != 333+3 {
+		if g.merge.Settle() != 0 || before.Tombstones != 333+3 {
 			t.Fatalf("%+v", before)
 		}
 		stable = at(250, 0).Time // of the 250 before: 166 are dead
-		if n := g.Settle(); n != 166 {
+		if n := g.merge.Settle(); n != 166 {
 			t.Errorf("%d went", n)
 		}
 		g.mustAudit()
 		stable = last.Time // floors go with the millisecond after theirs
-		if n := g.Settle(); n != 333-166 || g.Status().Tombstones != 1 {
+		if n := g.merge.Settle(); n != 333-166 || g.Status().Tombstones != 1 {
 			t.Errorf("%d went, %+v", n, g.Status())
 		}
 		stable = at(last.UnixMilli()-base+1, 0).Time
-		if g.Settle(); g.Status().Tombstones != 0 || g.Status().Elements != 167 {
+		if g.merge.Settle(); g.Status().Tombstones != 0 || g.Status().Elements != 167 {
 			t.Errorf("%+v", g.Status())
 		}
 		g.mustAudit()
@@ -69,26 +71,14 @@ func TestSettle(t *testing.T) {
 	}
 }
 
-// The purgeQueue of a shard are bounded by what it holds.
-func TestGravesAreBounded(t *testing.T) {
-	g := open(t, Replicate, Settings{MaxObjects: -1})
-	for range 10_000 {
-		g.put("k", "v")
-		g.remove("k")
-	}
-	if n := len(g.mem.shard(hashOf("k", g.seed)).purgeQueue.list); n > 2+minPurgeQueue+1 {
-		t.Errorf("%d graves of one tombstone", n)
-	}
-}
-
 // Tombstones have a bound of their own. What one that it pushed out had removed
 // does not come back from a member that was away: that is told to remove it.
 // What this node never had is taken, however old, and nothing that it holds goes.
 func TestForgottenRemovalHolds(t *testing.T) {
 	for _, known := range []bool{false, true} {
 		stable, had := uint64(0), at(100, 0)
-		g := open(t, Replicate, Settings{MaxObjects: 3, Stable: func() uint64 { return stable }, Had: func(s cache.Stamp) bool { return s.Before(had) }})
-		g.mem.maxDead = 2
+		g := open(t, Replicate, Settings{MaxObjects: 3, Peers: merge.Peers{Stable: func() uint64 { return stable }, Had: func(s cache.Stamp) bool { return s.Before(had) }}})
+		g.reopen(0, 2)
 		g.arrives("k", "v", at(1, 2))
 		g.arrives("lives", "v", at(1, 3))
 		g.now += 200
@@ -110,8 +100,10 @@ func TestForgottenRemovalHolds(t *testing.T) {
 		if !known {
 			g.see("k", "")
 		}
-		g.RecordStable()
-		if stable = 0; known == g.resurrects(&cache.Command{Origin: cache.FromSync, Stamp: at(1, 2)}, false) {
+		g.merge.RecordStable()
+		stable = 0
+		rep = g.do(cache.Command{Op: cache.Put, Origin: cache.FromSync, Key: "absent", Stamp: at(1, 2)})
+		if known != rep.Gone.IsZero() {
 			t.Errorf("all have the removal: %v; the verdict changes when the stable time is withdrawn", known)
 		}
 		g.arrives("new", "v", at(101, 2))
@@ -127,11 +119,12 @@ func TestForgottenFloors(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	g.arrives("p0:1", "v", at(1, 2))
 	g.put("lives", "v")
+	const maxRangeTombstones = 1 << 16
 	for i := range maxRangeTombstones + 1 {
 		g.now++
 		g.do(cache.Command{Op: cache.Remove, Key: fmt.Sprintf("p%d:", i)})
 	}
-	if n := g.ranges.count.Load(); n > maxRangeTombstones {
+	if n, _ := g.merge.Counts(); n > maxRangeTombstones {
 		t.Errorf("%d floors", n)
 	}
 	g.see("lives", "v")
@@ -145,7 +138,7 @@ func TestForgottenFloors(t *testing.T) {
 // what is known by then.
 func TestLateRemovals(t *testing.T) {
 	stable := at(1000, 0).Time
-	g := open(t, Replicate, Settings{MaxObjects: -1, Stable: func() uint64 { return stable }})
+	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{Stable: func() uint64 { return stable }}})
 	g.now += 2000
 	for _, key := range []string{"k", "g:1", "g:2", "newer"} {
 		g.arrives(key, "v", at(10, 2))
@@ -161,9 +154,9 @@ func TestLateRemovals(t *testing.T) {
 		g.see(key, "")
 	}
 	g.see("newer", "v")
-	g.Settle()
+	g.merge.Settle()
 	stable = at(1999, 0).Time
-	if g.Settle(); g.Status().Tombstones == 0 {
+	if g.merge.Settle(); g.Status().Tombstones == 0 {
 		t.Error("forgotten before all have met it")
 	}
 	g.arrives("k", "v", at(10, 2))
@@ -171,7 +164,7 @@ func TestLateRemovals(t *testing.T) {
 	g.see("k", "")
 	g.see("g:1", "")
 	stable = at(2001, 0).Time
-	if g.Settle(); g.Status().Tombstones != 0 {
+	if g.merge.Settle(); g.Status().Tombstones != 0 {
 		t.Errorf("%+v", g.Status())
 	}
 	g.mustAudit()
@@ -186,18 +179,18 @@ func TestLacks(t *testing.T) {
 		g.now++
 	}
 	g.remove("x") // evicts nothing
-	if g.Lacks() {
+	if g.merge.Lacks() {
 		t.Error("nothing was pushed out")
 	}
 	g.put("c", "v")
-	if g.Lacks() {
+	if g.merge.Lacks() {
 		t.Error("there is no room")
 	}
 	g.remove("b")
-	if !g.Lacks() {
+	if !g.merge.Lacks() {
 		t.Error("a may be somewhere")
 	}
-	if g.Lacks() {
+	if g.merge.Lacks() {
 		t.Error("it was said already")
 	}
 }

@@ -99,7 +99,7 @@ func TestTagsOfWhatHides(t *testing.T) {
 		g.now++
 		g.do(cache.Command{Op: cache.RemoveTag, Key: "x"})
 		g.see("k", c.see)
-		if e, shared := g.Shared("k"); !shared || e.State != c.state || e.Stamp != s {
+		if e, shared := g.merge.Shared("k"); !shared || e.State != c.state || e.Stamp != s {
 			t.Errorf("peers have %q, hidden by %q: %+v %v", c.peers, c.hides, e, shared)
 		}
 		g.mustAudit()
@@ -120,7 +120,7 @@ func TestTagsOfWhatHides(t *testing.T) {
 	g.now++
 	g.do(cache.Command{Op: cache.RemoveTag, Key: "x"})
 	g.see("k", "")
-	if e, shared := g.Shared("k"); !shared || e.State != cache.Tombstone {
+	if e, shared := g.merge.Shared("k"); !shared || e.State != cache.Tombstone {
 		t.Errorf("%+v %v", e, shared)
 	}
 	g.mustAudit()
@@ -130,7 +130,7 @@ func TestTagsOfWhatHides(t *testing.T) {
 func TestWatchTag(t *testing.T) {
 	g := open(t, Invalidate, Settings{MaxObjects: -1})
 	g.putTagged("k", "v", "x")
-	w := g.Watch(9)
+	w := g.watchers.Watch(9)
 	defer w.Close()
 	g.do(cache.Command{Op: cache.RemoveTag, Key: "x"})
 	if got, err := w.Next(t.Context()); err != nil || len(got) != 1 || got[0].Kind != cache.Removed || got[0].Op != cache.RemoveTag || got[0].Element.Key != "x" || !got[0].Found {

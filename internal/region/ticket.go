@@ -2,9 +2,7 @@
 
 package region
 
-import (
-	"sync/atomic"
-)
+import "sync/atomic"
 
 // A Ticket is taken before a value is loaded from where it comes from, and
 // handed in with it. Whatever invalidates the key in between makes it void, so
@@ -79,7 +77,7 @@ func (v *invalidations) remove(hash uint64, now int64) {
 // for, here or by a peer, whether the key was there or not. A removal of another key may
 // count, too.
 func (r *Region) Removals(key string) uint64 {
-	return r.invalid.epoch.Load() + r.invalid.counters()[stripeOf(hashOf(key, r.seed))].gone.Load()
+	return r.invalid.epoch.Load() + r.invalid.counters()[stripeOf(r.mem.Hash(key))].gone.Load()
 }
 
 // Generation returns a number that grows with each put, removal and new lifetime of the key, in
@@ -88,7 +86,7 @@ func (r *Region) Generation(key string) uint64 {
 	if !r.tiered {
 		return 0
 	}
-	return r.invalid.generation(hashOf(key, r.seed))
+	return r.invalid.generation(r.mem.Hash(key))
 }
 
 func (v *invalidations) generation(hash uint64) uint64 {
@@ -100,11 +98,8 @@ func (v *invalidations) generation(hash uint64) uint64 {
 func (r *Region) invalidateAll(now int64) {
 	r.invalid.epochAt.Store(now)
 	r.invalid.epoch.Add(1)
-	for i := range uint64(manyShards) {
-		r.mem.lock(i << 32)
-		r.mem.unlock(i << 32)
-	}
+	r.mem.LockEach(func(int) {})
 }
 
 // Ticket is to be taken before a value of the key is loaded.
-func (r *Region) Ticket(key string) Ticket { return r.invalid.ticket(hashOf(key, r.seed)) }
+func (r *Region) Ticket(key string) Ticket { return r.invalid.ticket(r.mem.Hash(key)) }

@@ -260,7 +260,7 @@ func TestTicket(t *testing.T) {
 // apart returns a key that shares no counter with another one.
 func (g *rig) apart(key string) string {
 	other := "other"
-	for stripeOf(hashOf(other, g.seed)) == stripeOf(hashOf(key, g.seed)) {
+	for stripeOf(g.mem.Hash(other)) == stripeOf(g.mem.Hash(key)) {
 		other += "!"
 	}
 	return other

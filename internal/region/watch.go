@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
+	"lateral/internal/store"
 )
 
 // Watchers receive the events of a region, also of one that holds its elements outside this
@@ -20,11 +21,8 @@ type Watchers struct {
 
 	mu  sync.Mutex                 // held to change all
 	all atomic.Pointer[[]*Watcher] // nil if there are none; the list is immutable
-}
 
-// watchers adds the functions of OnWrite and OnRemoval, which are changed under mu as well.
-type watchers struct {
-	Watchers
+	// These are changed under mu as well.
 	onWrite   atomic.Pointer[func(key string)]
 	onRemoval atomic.Pointer[func(key string, many bool)]
 }
@@ -44,9 +42,6 @@ type Watcher struct {
 // MaxWatch is the most events that a watcher may ask to be held for it: each
 // keeps its value in memory.
 const MaxWatch = 1 << 20
-
-// Watch opens a queue of at most room events of this region. Close it.
-func (r *Region) Watch(room int) *Watcher { return r.watchers.Watch(room) }
 
 // Watch opens a queue of at most room events. Close it.
 func (ws *Watchers) Watch(room int) *Watcher {
@@ -131,19 +126,16 @@ func (w *Watcher) add(e *cache.Event) {
 	}
 }
 
-// Gone returns how many values have left memory since the start because they were
-// over their lifetime, and because there was no room or they were not used.
-func (r *Region) Gone() (expired, evicted uint64) { return r.watchers.Gone() }
-
-// Gone returns the counts of Region.Gone.
+// Gone returns how many values have left memory since the start because they were over their
+// lifetime, and because there was no room or they were not used.
 func (ws *Watchers) Gone() (expired, evicted uint64) {
 	return ws.expired.Load(), ws.evicted.Load()
 }
 
 // Doubt notifies the watchers that what they know of the region may be wrong.
-func (r *Region) Doubt() {
-	if r.Watched() {
-		r.notify(cache.Event{Kind: cache.Missed})
+func (ws *Watchers) Doubt() {
+	if ws.Watched() {
+		ws.send(&cache.Event{Kind: cache.Missed})
 	}
 }
 
@@ -157,43 +149,40 @@ func (ws *Watchers) Notify(e cache.Event) {
 
 // OnWrite has f called with the key of every later put, under its lock. f must not keep the key.
 // Unlike a watcher it allows changes in place.
-func (r *Region) OnWrite(f func(key string)) {
+func (ws *Watchers) OnWrite(f func(key string)) {
 	if borrow.Checked {
 		unchecked := f
-		f = func(key string) { lend(unchecked, key) }
+		f = func(key string) { store.Lend(unchecked, key) }
 	}
-	r.watchers.mu.Lock()
-	defer r.watchers.mu.Unlock()
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
 	all := f
-	if earlier := r.watchers.onWrite.Load(); earlier != nil {
+	if earlier := ws.onWrite.Load(); earlier != nil {
 		all = func(key string) { (*earlier)(key); f(key) }
 	}
-	r.watchers.onWrite.Store(&all)
+	ws.onWrite.Store(&all)
 }
 
 // OnRemoval is OnWrite for removals, expiries and evictions. With many, any key may be gone.
-func (r *Region) OnRemoval(f func(key string, many bool)) {
-	r.watchers.mu.Lock()
-	defer r.watchers.mu.Unlock()
+func (ws *Watchers) OnRemoval(f func(key string, many bool)) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
 	all := f
-	if earlier := r.watchers.onRemoval.Load(); earlier != nil {
+	if earlier := ws.onRemoval.Load(); earlier != nil {
 		all = func(key string, many bool) { (*earlier)(key, many); f(key, many) }
 	}
-	r.watchers.onRemoval.Store(&all)
+	ws.onRemoval.Store(&all)
 }
 
 // notifyKey calls the functions of OnWrite.
-func (r *Region) notifyKey(key string) {
-	if f := r.watchers.onWrite.Load(); f != nil {
+func (ws *Watchers) notifyKey(key string) {
+	if f := ws.onWrite.Load(); f != nil {
 		(*f)(key)
 	}
 }
 
 // Watched reports whether there are watchers, so that no event is built without.
-func (r *Region) Watched() bool { return r.watchers.all.Load() != nil }
-
-// notify sends an event to the watchers. It is called under the element's lock, after the store.
-func (r *Region) notify(e cache.Event) { r.watchers.send(&e) }
+func (ws *Watchers) Watched() bool { return ws.all.Load() != nil }
 
 func (ws *Watchers) send(e *cache.Event) {
 	if p := ws.all.Load(); p != nil {
@@ -205,50 +194,50 @@ func (ws *Watchers) send(e *cache.Event) {
 
 // notifyWritten reports a put. The element is taken from memory, which owns its
 // strings: those of the command may be parts of a large frame.
-func (r *Region) notifyWritten(c *cache.Command, rec *record, hash uint64, found bool) {
-	r.notifyKey(rec.Key)
-	if !r.Watched() {
+func (r *Region) notifyWritten(c *cache.Command, rec *store.Record, hash uint64, found bool) {
+	r.watchers.notifyKey(rec.Key)
+	if !r.watchers.Watched() {
 		return
 	}
 	e := rec.Element
-	if kept, ok := r.mem.peek(c.Key, hash); ok {
+	if kept, ok := r.mem.Peek(c.Key, hash); ok {
 		e = kept.Element
 	}
-	r.notify(cache.Event{Kind: cache.Written, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
+	r.watchers.send(&cache.Event{Kind: cache.Written, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
 }
 
-func (r *Region) notifyRemoved(c *cache.Command, op cache.Op, key string, s cache.Stamp, found bool) {
-	if f := r.watchers.onRemoval.Load(); f != nil && found {
+func (ws *Watchers) notifyRemoved(c *cache.Command, op cache.Op, key string, s cache.Stamp, found bool) {
+	if f := ws.onRemoval.Load(); f != nil && found {
 		(*f)(key, op != cache.Remove || cache.IsPrefix(key))
 	}
-	if !r.Watched() {
+	if !ws.Watched() {
 		return
 	}
 	e := cache.Element{Key: strings.Clone(key), Stamp: s, State: cache.Tombstone}
-	r.notify(cache.Event{Kind: cache.Removed, Op: op, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
+	ws.send(&cache.Event{Kind: cache.Removed, Op: op, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
 }
 
 // notifyExpired reports an expiry that a write or a removal was the first to notice.
-func (r *Region) notifyExpired(w *write) {
-	if w.foundDead() {
-		r.notifyGone(cache.Expired, &w.prev)
+func (ws *Watchers) notifyExpired(w *store.Write) {
+	if w.FoundDead() {
+		ws.notifyGone(cache.Expired, &w.Prev)
 	}
 }
 
 // notifyGone reports an eviction or an expiry.
-func (r *Region) notifyGone(kind cache.EventKind, rec *record) {
+func (ws *Watchers) notifyGone(kind cache.EventKind, rec *store.Record) {
 	if rec.State != cache.Live {
 		return
 	}
-	if f := r.watchers.onRemoval.Load(); f != nil {
+	if f := ws.onRemoval.Load(); f != nil {
 		(*f)(rec.Key, false)
 	}
 	if kind == cache.Expired {
-		r.watchers.expired.Add(1)
+		ws.expired.Add(1)
 	} else {
-		r.watchers.evicted.Add(1)
+		ws.evicted.Add(1)
 	}
-	if r.Watched() {
-		r.notify(cache.Event{Kind: kind, Element: cache.Element{Key: rec.Key, Stamp: rec.Stamp}})
+	if ws.Watched() {
+		ws.send(&cache.Event{Kind: kind, Element: cache.Element{Key: rec.Key, Stamp: rec.Stamp}})
 	}
 }

@@ -53,7 +53,7 @@ func TestWatch(t *testing.T) {
 			life := cache.DefaultAttributes
 			life.Eternal, life.MaxLife = false, time.Minute
 			g := open(t, m, Settings{MaxObjects: -1, Attr: life, Policy: "lru"})
-			w := g.Watch(100)
+			w := g.watchers.Watch(100)
 			defer w.Close()
 			expect := func(want string) {
 				t.Helper()
@@ -87,7 +87,7 @@ func TestWatch(t *testing.T) {
 
 func TestWatchHearsOfEviction(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: 1})
-	w := g.Watch(100)
+	w := g.watchers.Watch(100)
 	g.do(cache.Command{Op: cache.Put, Key: "a"})
 	g.now++
 	g.do(cache.Command{Op: cache.Put, Key: "b"})
@@ -97,14 +97,14 @@ func TestWatchHearsOfEviction(t *testing.T) {
 	w.Close()
 	w.Close()
 	g.do(cache.Command{Op: cache.Put, Key: "c"})
-	if got := heard(t, w); got != "" || g.Watched() {
+	if got := heard(t, w); got != "" || g.watchers.Watched() {
 		t.Errorf("after Close it heard %q", got)
 	}
 }
 
 func TestSlowWatcherHearsOfItsGap(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
-	slow, quick := g.Watch(3), g.Watch(100)
+	slow, quick := g.watchers.Watch(3), g.watchers.Watch(100)
 	defer slow.Close()
 	defer quick.Close()
 	for i := range 5 {
@@ -159,7 +159,7 @@ func TestExpiryIsHeard(t *testing.T) {
 		if g.ExpireDue(g.now) {
 			t.Error("watched by nobody")
 		}
-		w := g.Watch(100)
+		w := g.watchers.Watch(100)
 		defer w.Close()
 		heard := func(want string) {
 			t.Helper()

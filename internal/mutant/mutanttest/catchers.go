@@ -6,9 +6,7 @@ import "lateral/internal/mutant"
 
 // Schedules are the rules that TestMutants of package sim checks.
 var Schedules = []Schedule{
-	{mutant.MergeKeepsLargerStamp, "replicated"},
 	{mutant.ClockFollowsStamps, "replicated"},
-	{mutant.RemovalLeavesTombstone, "replicated"},
 	{mutant.RemovalLeavesRangeTombstone, "replicated"},
 	{mutant.RangeTombstoneRefusesOlder, "replicated"},
 	{mutant.SyncAtFirstMeeting, ""},
@@ -68,9 +66,7 @@ var Proofs = []Test{
 	{mutant.EvictedTombstoneHolds, "internal/region", "TestForgottenRemovalHolds"},
 	{mutant.UnseenElementIsAdmitted, "internal/region", "TestForgottenRemovalHolds"},
 	{mutant.TombstonesHaveOwnBound, "internal/region", "TestBoundOfTombstones"},
-	{mutant.EvictedVersionRefusesOlder, "internal/region", "TestBoundOfBytes"},
 	{mutant.BoundEvictsVolatileFirst, "internal/region", "TestBoundsSpareKeysWithoutLifetime"},
-	{mutant.OnlyVolatileIsEvicted, "internal/node", "TestFloodOfCacheEntries"},
 	{mutant.CachesAreEvictedBeforeSessions, "internal/node", "TestFloodOfCacheEntries"},
 	{mutant.ReadsReachEvictingPeer, "internal/node", "TestFloodOfCacheEntries"},
 	{mutant.EarlyReadsCount, "internal/node", "TestReadsBeforeAFloodCount"},

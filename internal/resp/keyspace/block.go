@@ -125,7 +125,7 @@ func (k *Keyspace) followWrites(r *Region) error {
 		return k.WatchEvents()
 	}
 	r.followed.Do(func() { // unlike a watcher, this leaves writes in place possible
-		r.memory.OnWrite(func(name string) {
+		r.memory.Watchers().OnWrite(func(name string) {
 			k.waiters.noteWrite(Key{r, name})
 			k.waiters.wakeIfDue()
 		})
@@ -139,7 +139,7 @@ func (k *Keyspace) followRemovals(r *Region) {
 		return
 	}
 	r.removalsFollowed.Do(func() {
-		r.memory.OnRemoval(func(name string, many bool) {
+		r.memory.Watchers().OnRemoval(func(name string, many bool) {
 			k.waiters.noteRemoval(Key{r, name}, many)
 			k.waiters.wakeIfDue()
 		})

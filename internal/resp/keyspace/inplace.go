@@ -8,7 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
-	"lateral/internal/region"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
 
@@ -52,13 +52,13 @@ func (s inPlacePath) read(k Key, use func(string)) (found, done bool) {
 		return false, false
 	}
 	s.sampler.begin(m)
-	_, _, result := m.Borrow(s.now, k.Name, use)
+	_, _, result := m.Table().Borrow(s.now, k.Name, use)
 	switch result {
-	case region.Hit:
+	case store.Hit:
 		s.sampler.end(m, false)
 		s.Hits++
 		return true, true
-	case region.Miss:
+	case store.Miss:
 		if k.Region.tiers != nil {
 			return false, false
 		}

@@ -63,7 +63,7 @@ func newRegion(b Backend, number int) *Region {
 // probe is Get without a hit or a miss in the region's counters, where its memory allows that.
 func (r *Region) probe(now int64, name string) (cache.Element, bool) {
 	if r.memory != nil {
-		return r.memory.Probe(now, name)
+		return r.memory.Table().Probe(now, name)
 	}
 	return r.Get(now, name)
 }

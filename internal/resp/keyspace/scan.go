@@ -164,7 +164,7 @@ func (l lister) randomKeyOf(r *Region) (key string, found bool) {
 		return "", false
 	}
 	if m := l.inPlace().memory(r); m != nil {
-		if name, drawn := m.RandomKey(l.now); drawn {
+		if name, drawn := m.Table().RandomKey(l.now); drawn {
 			key, found = l.visible(r, name)
 		}
 		if found {

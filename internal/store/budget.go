@@ -1,0 +1,305 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"lateral/internal/mutant"
+)
+
+// A Budget bounds the heap that the tables of a node take together. Whichever goroutine finds it
+// exceeded evicts, so no writer outruns the eviction. Its methods may be called concurrently, but
+// except for Add not under the lock of a shard.
+//
+// Four marks apply, in this order:
+//
+//	half of the limit  reads are sent to peers, for the choice of victims (victims.go)
+//	limit              Admit evicts, and refuses if it cannot
+//	limit and slack    any write evicts, a peer's too; below it, the writer's evictions are on their way
+//	ceilings           peers' writes are refused (OverCeiling)
+type Budget struct {
+	// Every write reads these, and few change them.
+	limit      atomic.Int64 // 0 is none
+	grain      atomic.Int64 // by how much a shard's weight may change before it is added to used
+	sendsReads atomic.Bool  // see SendReads
+	over       atomic.Bool  // used exceeds the limit; only a hint
+	stuck      atomic.Bool  // the last attempt to evict found no victim
+	lowered    atomic.Int64 // what remained above a limit when that was set; the ceilings count from it
+	_          [64]byte
+	used       atomic.Int64
+	_          [64]byte
+
+	now     func() int64
+	changed chan struct{} // has room for one
+	tables  atomic.Pointer[[]*Table]
+
+	evictions, sessionEvictions atomic.Uint64
+
+	freeze freeze
+
+	readsWanted int64 // when SendReads was last called with true (ms)
+
+	mu      sync.Mutex // held to evict, and to add a table; taken before a shard's lock
+	pools   [classes]pool
+	refills int
+	sources []source // the memory of sourcesOf
+}
+
+// unlimitedGrain is the grain without a limit, where nothing depends on the sum.
+const unlimitedGrain = 1 << 20
+
+// noBudget is that of a table that is given none. It never has a limit.
+var noBudget = NewBudget(func() int64 { return 0 })
+
+// NewBudget returns a Budget without a limit. now is the clock of the tables, in ms.
+func NewBudget(now func() int64) *Budget {
+	b := &Budget{now: now, changed: make(chan struct{}, 1)}
+	b.grain.Store(unlimitedGrain)
+	b.tables.Store(new([]*Table))
+	return b
+}
+
+func (b *Budget) register(t *Table) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	all := append(*b.tables.Load(), t) // readers of the former list do not see the new place
+	b.tables.Store(&all)
+}
+
+// limitStep is how much SetLimit evicts before it lets writers in.
+const limitStep = 256 << 10
+
+// SetLimit changes the limit, and evicts what exceeds it. One caller at a time.
+func (b *Budget) SetLimit(limit int64) {
+	b.lowered.Store(0)
+	if limit <= 0 {
+		b.limit.Store(0)
+		b.grain.Store(unlimitedGrain)
+		b.Review()
+		return
+	}
+	b.grain.Store(limit >> 16)
+	b.reweigh()
+	for step := b.used.Load() - limitStep; step > limit; step -= limitStep {
+		b.limit.Store(step)
+		fits := b.evict()
+		if !fits {
+			break
+		}
+	}
+	b.lowered.Store(b.used.Load())
+	b.limit.Store(limit)
+	b.Review()
+}
+
+// Add counts memory, or with a negative number releases it.
+func (b *Budget) Add(bytes int64) {
+	used, limit := b.used.Add(bytes), b.limit.Load()
+	if limit == 0 {
+		return
+	}
+	if used > limit && !b.over.Load() {
+		b.over.Store(true)
+	}
+	if used > limit/2 && !b.sendsReads.Load() {
+		b.signal()
+	}
+}
+
+// Changed receives when Pressure may have risen.
+func (b *Budget) Changed() <-chan struct{} { return b.changed }
+
+func (b *Budget) signal() {
+	select {
+	case b.changed <- struct{}{}:
+	default:
+	}
+}
+
+// recordsReads is true far below the limit, too: a flood fills memory sooner than the keys in use are read again.
+func (b *Budget) recordsReads() bool { return b.limit.Load() > 0 || b.sendsReads.Load() }
+
+// SendReads says whether the peers need this node's reads. They are then sent the recent ones at once.
+// That takes a pass over all elements, so sending goes on for a while after the need. One caller at a time.
+func (b *Budget) SendReads(wanted bool) {
+	now := b.now()
+	if !wanted {
+		if now-b.readsWanted > readBonus {
+			b.sendsReads.Store(false)
+		}
+		return
+	}
+	b.readsWanted = now
+	sent := b.sendsReads.Swap(true)
+	if sent || mutant.Off(mutant.EarlyReadsCount) {
+		return
+	}
+	for _, t := range *b.tables.Load() {
+		t.sendRecentReads(now)
+	}
+}
+
+// Admit reports whether a write that needs memory may be carried out, and makes room for it. Within
+// the limit it costs one load.
+func (b *Budget) Admit() bool { return !b.over.Load() || b.evict() }
+
+func slack(limit int64) int64 { return limit / 64 }
+
+// afterWrite evicts if a write has gone beyond the slack.
+func (b *Budget) afterWrite() {
+	if !b.over.Load() {
+		return
+	}
+	if limit := b.limit.Load(); b.used.Load() > limit+slack(limit) {
+		b.evict()
+	}
+}
+
+// Review corrects the sum, and evicts what exceeds the limit. It is for housekeeping.
+func (b *Budget) Review() {
+	if b.limit.Load() > 0 {
+		b.reweigh()
+	}
+	fits := b.evict()
+	if fits {
+		b.lowered.Store(0)
+	}
+}
+
+func (b *Budget) reweigh() {
+	for _, t := range *b.tables.Load() {
+		t.reweigh()
+	}
+}
+
+// exceeded reports whether more is used than the limit, less a margin.
+func (b *Budget) exceeded(margin int64) bool {
+	limit := b.limit.Load()
+	return limit > 0 && b.used.Load() > limit-margin
+}
+
+// maxMargin bounds how far below the limit caches are evicted, so that not every write has to.
+const maxMargin = 64 << 10
+
+// evict reports whether the tables are within the limit afterwards. During a freeze it reports
+// whether they can be expected to be.
+func (b *Budget) evict() (fits bool) {
+	allowed := b.freeze.beginEviction()
+	if !allowed {
+		b.freeze.overBudget.Store(true)
+		return !b.stuck.Load() || !b.exceeded(0)
+	}
+	defer b.freeze.endEviction()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.over.Store(false) // first, so that no concurrent Add is missed
+	fits = true
+	if b.exceeded(0) {
+		fits = b.evictLocked(b.now())
+	}
+	if b.exceeded(0) {
+		b.over.Store(true)
+	}
+	if b.stuck.Load() == fits {
+		b.stuck.Store(!fits)
+		b.signal()
+	}
+	return fits
+}
+
+func (b *Budget) evictLocked(now int64) (fits bool) {
+	first, second := caches, sessions
+	if mutant.Off(mutant.CachesAreEvictedBeforeSessions) {
+		first, second = second, first
+	}
+	margin := min(b.limit.Load()/1024, maxMargin)
+	for more := true; more && b.exceeded(margin); {
+		more = b.evictOne(now, first)
+		if !more && b.exceeded(0) {
+			more = b.evictOne(now, second)
+		}
+	}
+	return !b.exceeded(0)
+}
+
+// A Pressure says how close a node is to its limit. Wire numbers: only append to this list.
+type Pressure uint8
+
+// The levels of pressure.
+const (
+	Relaxed  Pressure = iota
+	HalfFull          // reads are to be sent, by all members
+	Full              // writes evict
+	Refusing          // nothing can be evicted
+	Overfull          // nothing can be evicted, and the slack is used up, too
+)
+
+// Pressure returns the present level.
+func (b *Budget) Pressure() Pressure {
+	used, limit := b.used.Load(), b.limit.Load()
+	stuck := b.stuck.Load()
+	switch {
+	case limit == 0 || used <= limit/2:
+		return Relaxed
+	case used < limit-2*slack(limit):
+		return HalfFull
+	case used <= limit || !stuck:
+		return Full
+	case used <= limit+slack(limit):
+		return Refusing
+	}
+	return Overfull
+}
+
+// Evictions counts the elements that were evicted for the limit, and those of session tables among them.
+func (b *Budget) Evictions() (all, sessions uint64) {
+	return b.evictions.Load(), b.sessionEvictions.Load()
+}
+
+// A node that can evict nothing has its peers refuse writes. What comes nevertheless is refused
+// beyond these parts of the limit, and stays with the sender. The log gets further than a sync: it
+// brings what was on its way, and the removals that make room.
+const (
+	syncCeilingPart = 8
+	minSyncHeadroom = 1 << 20
+	logCeilingPart  = 3
+	minLogHeadroom  = 32 << 20
+)
+
+func syncHeadroom(limit int64) int64 { return max(limit/syncCeilingPart, minSyncHeadroom) }
+
+// MakeRoom evicts for memory that is not counted yet, and reports whether that stays below the ceiling of a sync.
+func (b *Budget) MakeRoom(bytes int64) bool {
+	limit := b.limit.Load()
+	if limit == 0 || bytes <= 0 {
+		return true
+	}
+	b.Add(bytes)
+	defer b.Add(-bytes)
+	return b.Admit() || b.used.Load() <= max(limit, b.lowered.Load())+syncHeadroom(limit)
+}
+
+// Limited reports whether there is a limit.
+func (b *Budget) Limited() bool { return b.limit.Load() > 0 }
+
+// FarOverLimit reports whether the limit is exceeded by more than a sync may add.
+func (b *Budget) FarOverLimit() bool {
+	limit := b.limit.Load()
+	return limit > 0 && b.used.Load() > limit+syncHeadroom(limit)
+}
+
+// OverCeiling reports whether nothing can be evicted, and the ceiling of a sync, or else that of the log, is passed.
+func (b *Budget) OverCeiling(sync bool) bool {
+	return b.stuck.Load() && b.used.Load() > b.ceiling(sync)
+}
+
+func (b *Budget) ceiling(sync bool) int64 {
+	limit := b.limit.Load()
+	headroom := max(limit/logCeilingPart, minLogHeadroom)
+	if sync {
+		headroom = syncHeadroom(limit)
+	}
+	return max(limit, b.lowered.Load()) + headroom
+}

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"testing"
+	"time"
+
+	"lateral/cache"
+)
+
+func TestBudgetTakesExpiredElementsFirst(t *testing.T) {
+	var g *fixture
+	b := NewBudget(func() int64 { return g.now })
+	g = open(t, Config{Policy: ByFrequency, MaxObjects: -1, Budget: b})
+	g.putMany("old", 500, 1000, forAnHour)
+	g.pass(time.Second)
+	g.putMany("brief", 500, 1000, &cache.Attributes{MaxLife: time.Second})
+	g.pass(time.Minute)
+	data, _ := g.Memory()
+	b.SetLimit(data * 9 / 10)
+	if evicted, _ := b.Evictions(); g.holds("old") != 500 || evicted != 0 || g.Len() > 900 {
+		t.Errorf("%d evicted, %d of 500 left, %d in all", evicted, g.holds("old"), g.Len())
+	}
+}
+
+func TestManySmallElementsDoNotFillTheSample(t *testing.T) {
+	now := int64(base)
+	b := NewBudget(func() int64 { return now })
+	pages := open(t, Config{Policy: ByStamp, MaxObjects: -1, Budget: b})
+	small := open(t, Config{Policy: ByStamp, MaxObjects: -1, Budget: b})
+	pages.putMany("page", 200, 20_000, forAnHour)
+	small.pass(time.Minute)
+	now = small.now
+	small.putMany("k", 10_000, 10, forAnHour)
+	b.SetLimit(4 << 20)
+	if small.Len() != 10_000 || pages.Len() > 170 {
+		t.Errorf("%d small elements and %d older large ones are left", small.Len(), pages.Len())
+	}
+}
+
+func TestBudgetEvictsOnlyWhatMayBeLost(t *testing.T) {
+	for hasCopies, want := range map[bool]int{false: 100, true: 0} {
+		b := NewBudget(func() int64 { return base })
+		g := open(t, Config{MaxObjects: -1, Budget: b, HasCopies: hasCopies})
+		g.putMany("job", 100, 1000, nil)
+		g.putMany("page", 100, 1000, forAnHour)
+		b.SetLimit(1000)
+		if g.holds("job") != want || g.holds("page") != 0 || b.Admit() != hasCopies {
+			t.Errorf("copies: %v; %d jobs and %d pages are left", hasCopies, g.holds("job"), g.holds("page"))
+		}
+	}
+}
+
+func TestEvictOlderWaitsForThaw(t *testing.T) {
+	spared := 0
+	b := NewBudget(func() int64 { return base })
+	g := open(t, Config{MaxObjects: -1, Budget: b, Hooks: Hooks{Spared: func() { spared++ }}})
+	g.putMany("old", 1, 1, forAnHour)
+	between := g.clock.Next(g.now)
+	g.putMany("new", 1, 1, forAnHour)
+	b.Freeze()
+	g.EvictOlder(g.now, "old0", between, g.now)
+	g.EvictOlder(g.now, "new0", between, g.now)
+	frozen := g.Len()
+	b.Thaw()
+	if frozen != 2 || g.holds("old") != 0 || g.holds("new") != 1 || spared != 1 {
+		t.Errorf("%d elements during the freeze, %d after it, %d spared", frozen, g.Len(), spared)
+	}
+}

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+func (t *Table) slots() (n int) {
+	for i := range t.shards {
+		n += int(t.shards[i].used)
+	}
+	return n
+}
+
+func TestLargeElementsTakeThePlaceOfSlots(t *testing.T) {
+	const limit = 4 << 20
+	var g *fixture
+	b := NewBudget(func() int64 { return g.now })
+	g = open(t, Config{Policy: ByFrequency, MaxObjects: -1, Budget: b})
+	b.SetLimit(limit)
+	g.putMany("job", 100, 4, nil)
+	g.putMany("small", 50_000, 4, forAnHour)
+	for round := range 4 {
+		g.pass(time.Second)
+		g.putMany(fmt.Sprint("large", round, ":"), 300, 8000, forAnHour)
+		b.Review()
+	}
+	g.Check()
+	if jobs, slots := g.holds("job"), g.slots(); jobs != 100 || slots > g.Len()+MaxShards*minSparse {
+		t.Errorf("%d jobs; %d slots for %d elements", jobs, slots, g.Len())
+	}
+}
+
+func TestCompactionKeepsElementsAndOrder(t *testing.T) {
+	for name, policy := range map[string]Policy{"stamp": ByStamp, "tinylfu": ByFrequency, "lru": ByAccess, "fifo": ByArrival} {
+		t.Run(name, func(t *testing.T) {
+			g := open(t, Config{MaxObjects: 2000, Policy: policy})
+			g.putMany("k", 2100, 1, nil) // the evictions build the heaps
+			for i := 0; i < 2100; i += 2 {
+				key := fmt.Sprint("k", i)
+				g.Drop(key, g.Hash(key))
+			}
+			g.remove("k2001")
+			s := &g.shards[0]
+			describe := func() (all []string) {
+				g.Each(func(rec Record) bool {
+					all = append(all, fmt.Sprint(rec.Key, rec.State, g.holdsKey(rec.Key)))
+					return true
+				})
+				for _, slot := range s.live.slots {
+					all = append(all, s.at(slot).Key())
+				}
+				for _, x := range s.purgeQueue.list {
+					if s.holdsTombstone(x) {
+						all = append(all, s.at(x.slot).Key())
+					}
+				}
+				return all
+			}
+			before := fmt.Sprint(describe())
+			s.compact()
+			if after := fmt.Sprint(describe()); after != before || int(s.used) != s.count() {
+				t.Errorf("%d slots for %d entries; the same as before: %v", s.used, s.count(), after == before)
+			}
+			g.putMany("more", 3000, 1, nil)
+			if g.Len() != 2000 {
+				t.Errorf("%d elements", g.Len())
+			}
+		})
+	}
+}
+
+func (t *Table) holdsKey(key string) bool {
+	_, found := t.Peek(key, t.Hash(key))
+	return found
+}
+
+func TestNoCompactionDuringAPass(t *testing.T) {
+	g := open(t, Config{Policy: ByFrequency, MaxObjects: 2000})
+	g.putMany("k", 1000, 1, nil)
+	g.remove("k0")
+	seen := 0
+	g.Each(func(Record) bool {
+		g.shards[0].compact() // as if in a pause
+		seen++
+		return true
+	})
+	if seen != 999 {
+		t.Errorf("%d of 999 elements were seen", seen)
+	}
+}

@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"lateral/cache"
+	"lateral/internal/invariant"
+	"lateral/internal/store/collection"
+)
+
+// A Cursor changes the entry of one key in place: with one lookup, and no copy of an element. It keeps
+// the counters, the weights and the order of eviction true. It is valid while the key is locked.
+type Cursor struct {
+	Entry *Entry // nil if the key has none
+
+	table *Table
+	shard *shard
+	slot  uint32
+
+	// Of the collection, as of OwnCollection.
+	size     int
+	weight   int64 // see membersWeight
+	deadline int64
+}
+
+// Seek points the cursor at a key, which the caller has locked.
+func (c *Cursor) Seek(t *Table, key string, hash uint64) {
+	c.table, c.shard = t, t.shard(hash)
+	c.Entry, c.slot = c.shard.find(key, uint32(hash))
+}
+
+// Absent reports whether the key has no version. An eviction marker is none.
+func (c *Cursor) Absent() bool { return c.Entry == nil || c.Entry.state == evictedMarker }
+
+// MayHaveNoRoom reports whether the writer of a new element has to ask Table.NoRoomFor, which needs other
+// locks than that of this key.
+func (c *Cursor) MayHaveNoRoom(size int, attr *cache.Attributes) bool {
+	return c.shard.tally.volatile == 0 && c.table.displaces(size, attr)
+}
+
+// Touch notes an access that has changed nothing.
+func (c *Cursor) Touch(now int64) { c.table.touch(c.shard, c.Entry, now) }
+
+// CountHit counts a read.
+func (c *Cursor) CountHit() { c.shard.hits.Add(1) }
+
+// CountEdits counts writes that have read the value. They are accesses, but no hits.
+func (c *Cursor) CountEdits(n uint64) { c.shard.edits += n }
+
+// CountPuts counts writes.
+func (c *Cursor) CountPuts(n uint64) { c.shard.puts += n }
+
+// Insert stores an element of cache.FormBytes under an absent key. It copies key and value into rec, unless
+// rec.Whole has them.
+func (c *Cursor) Insert(rec *Record, key, value string, hash uint64) {
+	private := rec.Whole == "" && value != "" && len(key)+len(value) <= MaxPrivate
+	if private {
+		rec.Whole = privateCopy(key, value)
+	} else {
+		rec.Whole = joined(key, value, rec.Whole)
+	}
+	rec.Key = rec.Whole[:len(key)]
+	rec.Value.Bytes = rec.Whole[len(key):]
+	c.Entry = c.table.storeAt(c.shard, c.Entry, c.slot, rec, hash, rec.Accessed)
+	if private {
+		c.Entry.length |= privateBit
+	}
+}
+
+// SetBytes replaces a value that is no collection. whole is that of cache.Command, object the Go value.
+func (c *Cursor) SetBytes(value, whole string, object any) {
+	e := c.Entry
+	before := e.dataLen()
+	e.setValue(value, whole)
+	if e.extra != nil {
+		e.extra.object = object
+	} else if object != nil {
+		e.traits = c.table.traits.get(e.attr, e.writer, extra{object: object})
+	}
+	if e.dataLen() != before {
+		c.bytesResized(before)
+	}
+}
+
+// PatchBytes pads the value with zeros to a length, and has write change it. It reports whether either has.
+func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (changed bool) {
+	e := c.Entry
+	before := e.dataLen()
+	changed = write(e.mutableBytes(length))
+	if e.dataLen() != before {
+		c.bytesResized(before)
+		changed = true
+	}
+	if changed && e.extra != nil {
+		e.extra.object = nil // the Go value was made from the old bytes
+	}
+	return changed
+}
+
+func (c *Cursor) bytesResized(before int) {
+	after := c.Entry.dataLen()
+	c.resized(after-before, allocated(after)-allocated(before))
+}
+
+func (c *Cursor) resized(bytes int, weight int64) {
+	if bytes != 0 { // the counter is shared by all shards
+		c.table.bytes.Add(int64(bytes))
+	}
+	if weight != 0 {
+		c.table.addWeight(c.shard, c.Entry, weight)
+	}
+}
+
+// KeepLife replaces Attributes.Default by Attributes.Kept, in an entry whose bytes are rewritten.
+func (c *Cursor) KeepLife() {
+	if t, e := c.table, c.Entry; e.attr == t.attrs.Default {
+		e.traits = t.traits.get(t.attrs.Kept, e.writer, extra{})
+	}
+}
+
+// Collection returns that of an entry of cache.FormCollection, for reading.
+func (c *Cursor) Collection() *collection.Collection {
+	return c.Entry.extra.object.(*collection.Collection)
+}
+
+// OwnCollection returns the collection for a change in place: a fork, if a reader may have it.
+// CollectionChanged follows the change.
+func (c *Cursor) OwnCollection() *collection.Collection {
+	if !c.Entry.Private() {
+		c.Entry.extra.object = c.Collection().Fork()
+		c.Entry.length |= privateBit
+	}
+	own := c.Collection()
+	c.size = own.Size()
+	c.weight = membersWeight(own)
+	c.deadline = own.NextDeadline()
+	return own
+}
+
+// CollectionChanged accounts for the changes since OwnCollection.
+func (c *Cursor) CollectionChanged() {
+	own := c.Collection()
+	grown := own.Size() - c.size
+	c.table.moveDeadline(c.shard, c.Entry.Key(), c.deadline, own.NextDeadline())
+	c.resized(grown, int64(grown)+membersWeight(own)-c.weight)
+}
+
+// Restamp gives the entry the stamp of its new value, and counts that write as an access.
+func (c *Cursor) Restamp(stamp cache.Stamp, accessed, now int64) {
+	t, e := c.table, c.Entry
+	if invariant.Enabled {
+		c.shard.checkLocked()
+	}
+	e.time = stamp.Time
+	t.recordWrite(c.shard, e, accessed, now)
+	if stamp.Node != e.writer { // the writer decides ties in the heap
+		e.traits = t.traits.withWriter(e.traits, stamp.Node)
+		c.shard.rerank(t.policy, e, c.slot, cache.Live)
+	}
+}

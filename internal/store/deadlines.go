@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import "github.com/tidwall/btree"
+
+// A fieldDeadline is the place of a hash in the index of its shard.
+type fieldDeadline struct {
+	at  int64 // when its first field expires
+	key string
+}
+
+func (a fieldDeadline) before(b fieldDeadline) bool {
+	return a.at < b.at || (a.at == b.at && a.key < b.key)
+}
+
+// fieldsDue reports whether the entry is a hash with an expired field.
+func (e *Entry) fieldsDue(now int64) bool {
+	c := e.members()
+	return c != nil && c.Due(now)
+}
+
+// moveDeadline keeps the index true when the next deadline of a live hash changes; 0 is none.
+func (t *Table) moveDeadline(s *shard, key string, from, to int64) {
+	if from == to {
+		return
+	}
+	if s.deadlines == nil {
+		s.deadlines = btree.NewBTreeGOptions(fieldDeadline.before, btree.Options{Degree: 16, NoLocks: true})
+	}
+	if from == 0 {
+		t.timedHashes.Add(1)
+	} else {
+		s.deadlines.Delete(fieldDeadline{from, key})
+	}
+	if to == 0 {
+		t.timedHashes.Add(-1)
+	} else {
+		s.deadlines.Set(fieldDeadline{to, key})
+	}
+}
+
+// indexDeadline adds an entry to the index, or with the sign -1 takes it out.
+func (t *Table) indexDeadline(s *shard, e *Entry, sign int) {
+	c := e.members()
+	switch {
+	case c == nil || !isLive(e.state):
+	case sign > 0:
+		t.moveDeadline(s, e.Key(), 0, c.NextDeadline())
+	default:
+		t.moveDeadline(s, e.Key(), c.NextDeadline(), 0)
+	}
+}
+
+// FieldStats counts the hashes in memory with a field that expires, and the fields that have expired
+// since the start.
+func (t *Table) FieldStats() (hashes int, expired uint64) {
+	return int(t.timedHashes.Load()), t.expiredFields.Load()
+}
+
+// ExpireFields calls expire up to so many times, or with a negative number as often as needed, with a hash
+// that has expired fields. That must remove some, and runs under the lock of the key. The result is
+// whether any field has a lifetime.
+func (t *Table) ExpireFields(now int64, calls int, expire func(now int64, key string)) (timed bool) {
+	if t.timedHashes.Load() == 0 {
+		return false
+	}
+	now = t.Horizon(now)
+	for i := range t.shards {
+		for more := true; more && calls != 0; {
+			more = t.shards[i].expireEarliest(now, expire)
+			if more {
+				calls--
+			}
+		}
+	}
+	t.Evict() // of tombstones
+	return true
+}
+
+// expireEarliest passes the first hash in the index to expire, if that is due.
+func (s *shard) expireEarliest(now int64, expire func(now int64, key string)) (due bool) {
+	s.lock()
+	defer s.unlock()
+	if s.deadlines == nil {
+		return false
+	}
+	first, found := s.deadlines.Min()
+	if !found || first.at > now {
+		return false
+	}
+	expire(now, first.key)
+	return true
+}
+
+// CountExpiredFields adds to the count of FieldStats.
+func (t *Table) CountExpiredFields(n int) { t.expiredFields.Add(uint64(n)) }

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"math"
+	"sync/atomic"
+)
+
+// An element that is due is hidden from each reader by that reader's time. It is removed only by the
+// horizon, since a write that has found it live may still be on its way: in a log, or in a
+// transaction.
+
+// Horizon returns the time by which elements and fields may be removed.
+func (t *Table) Horizon(now int64) int64 {
+	if at := t.budget.freeze.at.Load(); at != 0 {
+		now = min(now, at)
+	}
+	return t.LogTime(now)
+}
+
+// LogTime is that of Hooks, or now for files that are being read: no log continues them.
+func (t *Table) LogTime(now int64) int64 {
+	if t.hooks.LogTime == nil || t.restoring {
+		return now
+	}
+	return t.hooks.LogTime(now)
+}
+
+// NoteExpiry precedes the removal of something that is due at a time.
+func (t *Table) NoteExpiry(at int64) { t.expiredAt.Raise(uint64(at)) }
+
+// MayExpire reports whether an element or a field has had a lifetime.
+func (t *Table) MayExpire() bool { return t.hadVolatile.Load() || t.timedHashes.Load() > 0 }
+
+// ExpiredAfter reports whether something may have been removed that was still live at a time.
+func (t *Table) ExpiredAfter(at int64) bool { return int64(t.expiredAt.Load()) > at }
+
+// Expire drops the elements of some keys, or their fields, as far as they are over their lifetime.
+func (t *Table) Expire(now int64, keys ...string) {
+	for _, key := range keys {
+		t.expire(now, key, t.Hash(key))
+	}
+	if len(keys) > 0 {
+		t.Evict() // of tombstones
+	}
+}
+
+// expire drops an element that a read found over its lifetime, unless a writer was faster.
+func (t *Table) expire(now int64, key string, hash uint64) {
+	t.Lock(hash)
+	defer t.Unlock(hash)
+	t.hooks.Expire(t.Horizon(now), key, hash)
+}
+
+// ExpireDue is Expire for all elements that are due. It skips shards that can have none. One caller at a time.
+func (t *Table) ExpireDue(now int64) {
+	var keys []string
+	horizon := t.Horizon(now)
+	for i := range t.shards {
+		t.shards[i].due(horizon, func(key string) { keys = append(keys, key) })
+	}
+	t.Expire(now, keys...)
+}
+
+func (s *shard) due(now int64, over func(key string)) {
+	s.mu.RLock() // readers do not use ends, and one pass runs at a time
+	defer s.mu.RUnlock()
+	if now < s.ends {
+		return
+	}
+	next := int64(math.MaxInt64)
+	for slot := range s.used {
+		e := s.at(slot)
+		if e.free() || e.attr.Eternal || !isLive(e.state) {
+			continue
+		}
+		el := e.Record()
+		if at, ok := el.Ends(); ok && at <= now {
+			over(el.Key)
+		} else if ok {
+			next = min(next, at)
+		}
+	}
+	s.ends = next
+}
+
+// A HighWater is a time that concurrent writers raise.
+type HighWater struct{ atomic.Uint64 }
+
+// Raise makes it at least a value.
+func (h *HighWater) Raise(to uint64) {
+	for done := false; !done; {
+		old := h.Load()
+		if to <= old {
+			return
+		}
+		done = h.CompareAndSwap(old, to)
+	}
+}

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+)
+
+// Limits of the keys that a readSampler holds.
+const (
+	maxSampled      = 1024
+	maxSampledBytes = 256 << 10
+)
+
+// A readSampler keeps a uniform sample of the keys that are read. Whenever it is full it
+// drops half of them and halves its rate, so its cost hardly grows with the load.
+type readSampler struct {
+	mask atomic.Uint32 // one read in mask+1 is kept
+
+	mu    sync.Mutex // guards the fields below
+	keys  []string
+	bytes int
+}
+
+func (s *readSampler) note(key string) {
+	if rand.Uint32()&s.mask.Load() != 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keys = append(s.keys, strings.Clone(key))
+	s.bytes += len(key)
+	if len(s.keys) < maxSampled && s.bytes < maxSampledBytes {
+		return
+	}
+	s.mask.Store(s.mask.Load()<<1 | 1)
+	s.keys = slices.DeleteFunc(s.keys, func(k string) bool {
+		drop := rand.Uint32()&1 == 0
+		if drop {
+			s.bytes -= len(k)
+		}
+		return drop
+	})
+}
+
+// A Sampler samples the keys that are read. The zero value is idle.
+type Sampler struct {
+	current atomic.Pointer[readSampler] // nil unless a sample is being taken
+}
+
+// Start samples the keys of reads until stop is called, which returns the sample and the number of
+// reads that each of its keys stands for. A second call ends the first sample.
+func (s *Sampler) Start() (stop func() (keys []string, weight int)) {
+	sample := new(readSampler)
+	s.current.Store(sample)
+	return func() ([]string, int) {
+		s.current.CompareAndSwap(sample, nil)
+		sample.mu.Lock()
+		defer sample.mu.Unlock()
+		return slices.Clone(sample.keys), int(sample.mask.Load()) + 1
+	}
+}
+
+func (s *Sampler) active() bool { return s.current.Load() != nil }
+
+// Sampler returns that of the table's reads.
+func (t *Table) Sampler() *Sampler { return &t.sampler }
+
+// Note counts a read of a key, which it does not keep.
+func (s *Sampler) Note(key string) {
+	if current := s.current.Load(); current != nil {
+		current.note(key)
+	}
+}

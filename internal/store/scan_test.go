@@ -1,0 +1,191 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+)
+
+// Every key that is there all the time comes once, whatever else is written.
+func TestScan(t *testing.T) {
+	lab.Sequential(t)
+	for _, m := range []Policy{ByFrequency, ByStamp} {
+		for _, size := range []int{0, 1, 70, 5000} {
+			g := open(t, Config{Policy: m, MaxObjects: -1})
+			for i := range size {
+				g.put(fmt.Sprint("k", i), "")
+			}
+			seen, calls := map[string]int{}, 0
+			for from, more := uint64(0), true; more; calls++ {
+				var keys []string
+				keys, from = g.Scan(g.now, from, 10)
+				for _, k := range keys {
+					if k[0] == 'k' {
+						seen[k]++
+					}
+				}
+				if from&(1<<19-1) != 0 {
+					t.Fatalf("place %x", from)
+				}
+				more = from != 0
+				g.put(fmt.Sprint("new", calls), "")
+			}
+			for k, n := range seen {
+				if n != 1 {
+					t.Errorf("%v, %d keys: %s came %d times", m, size, k, n)
+				}
+			}
+			if len(seen) != size || calls > size/8+1 || calls < size/14 {
+				t.Errorf("%v: %d of %d keys in %d calls", m, len(seen), size, calls)
+			}
+		}
+	}
+}
+
+func (g *fixture) putKeys(prefix string, from, to int) {
+	for i := from; i < to; i++ {
+		g.put(fmt.Sprint(prefix, i), "")
+	}
+}
+
+func (g *fixture) removeKeys(prefix string, from, to int) {
+	for i := from; i < to; i++ {
+		g.remove(fmt.Sprint(prefix, i))
+	}
+}
+
+func (g *fixture) cells() (n int) {
+	for i := range g.shards {
+		n += len(g.shards[i].index)
+	}
+	return n
+}
+
+// Between the calls of a scan the index grows and shrinks by large factors.
+func TestScanWhileIndexIsResized(t *testing.T) {
+	var grown, shrunk int
+	for seed := range lab.Count[uint64](4, 100) {
+		random := rand.New(rand.NewPCG(seed, 1))
+		g := open(t, Config{Policy: ByFrequency, MaxObjects: fewObjects}) // one shard, which few keys resize
+		const lasting = 60
+		g.putKeys("k", 0, lasting)
+		seen, passing := map[string]int{}, 0
+		for from, more := uint64(0), true; more; more = from != 0 {
+			cells := g.cells()
+			next := random.IntN(2) * random.IntN(1500)
+			g.putKeys("passing", passing, next)
+			g.removeKeys("passing", next, passing)
+			passing = next
+			if g.cells() > cells {
+				grown++
+			} else if g.cells() < cells {
+				shrunk++
+			}
+			var keys []string
+			keys, from = g.Scan(g.now, from, 1+random.IntN(4+passing/10))
+			for _, key := range keys {
+				seen[key]++
+			}
+		}
+		for i := range lasting {
+			if key := fmt.Sprint("k", i); seen[key] != 1 {
+				t.Errorf("seed %d: %s came %d times", seed, key, seen[key])
+			}
+		}
+	}
+	if grown < 4 || shrunk < 4 {
+		t.Errorf("the index grew %d times and shrank %d times", grown, shrunk)
+	}
+}
+
+// A call passes over a bounded number of entries that are not live, and an emptied region has few cells.
+func TestScanCostsByItsKeys(t *testing.T) {
+	const size = 20_000
+	g := open(t, Config{Policy: ByStamp, MaxObjects: -1})
+	g.putKeys("k", 0, size)
+	g.removeKeys("k", 200, size)
+	calls, found := 0, 0
+	for from, more := uint64(0), true; more; more = from != 0 {
+		var keys []string
+		keys, from = g.Scan(g.now, from, 10)
+		calls++
+		found += len(keys)
+	}
+	if least := size / 2 / (minSkips + 10*skipsPerKey); found != 200 || calls < least {
+		t.Errorf("%d keys in %d calls, want 200 in at least %d", found, calls, least)
+	}
+
+	g = open(t, Config{Policy: ByFrequency, MaxObjects: -1})
+	g.putKeys("k", 0, size)
+	g.removeKeys("k", 10, size)
+	if g.cells() > MaxShards*smallIndex {
+		t.Errorf("%d cells for 10 keys", g.cells())
+	}
+}
+
+func TestSampleIsUniformAndCheap(t *testing.T) {
+	const keys, each = 50, 200
+	g := open(t, Config{Policy: ByStamp, MaxObjects: -1})
+	g.putKeys("k", 0, 10*keys)
+	g.removeKeys("k", keys, 10*keys)
+	source, numbers := rand.NewPCG(1, 2), 0
+	drawn := map[string]int{}
+	g.sample(keys*each, func() uint64 { numbers++; return source.Uint64() }, func(e *Entry) bool {
+		drawn[e.Key()]++
+		return true
+	})
+	for i := range keys { // 100 is seven standard deviations off
+		if n := drawn[fmt.Sprint("k", i)]; n < each/2 || n > each*3/2 {
+			t.Errorf("k%d was drawn %d times", i, n)
+		}
+	}
+	if len(drawn) != keys || numbers > 50*keys*each {
+		t.Errorf("%d keys were drawn with %d random numbers", len(drawn), numbers)
+	}
+	if key, found := open(t, Config{Policy: ByFrequency, MaxObjects: -1}).RandomKey(g.now); found {
+		t.Errorf("an empty region has %q", key)
+	}
+}
+
+// The index by time follows puts, removals and evictions, and goes when it is not used.
+func TestSinceFollowsWrites(t *testing.T) {
+	for _, m := range []Policy{ByFrequency, ByStamp} {
+		random := rand.New(rand.NewPCG(1, 3))
+		g := open(t, Config{Policy: m, MaxObjects: 50})
+		for step := range 1000 {
+			g.now += random.Int64N(2)
+			key := fmt.Sprint("k", random.IntN(100))
+			switch {
+			case step%300 == 299:
+				g.Clear(func(*Record) {})
+			case random.IntN(3) == 0:
+				g.remove(key)
+			default:
+				g.put(key, "")
+			}
+			if step%50 != 49 {
+				continue
+			}
+			var got []string
+			for from := int64(0); from != math.MaxInt64; {
+				from = g.Since(g.now, from, 3, func(_ int64, key string) { got = append(got, key) })
+			}
+			want, _ := g.Scan(g.now, 0, math.MaxInt)
+			slices.Sort(got)
+			slices.Sort(want)
+			if !slices.Equal(got, want) {
+				t.Fatalf("%v, step %d: %v, want %v", m, step, got, want)
+			}
+		}
+		g.DropIdleTimeIndex(g.now + timeIndexIdle)
+		if g.byTime.keys != nil {
+			t.Errorf("%v: the unused index stays", m)
+		}
+	}
+}

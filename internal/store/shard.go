@@ -1,0 +1,214 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/tidwall/btree"
+)
+
+// A chunk is the entries that are allocated at once, so that growth never copies. With the
+// runtime's header of 8 bytes it fills the size class of 8 KiB.
+type chunk struct {
+	_       [8]byte // aligns the entries, so that fewer span two cache lines
+	entries [chunkSize]Entry
+}
+
+const chunkSize = 170
+
+// A shard is a part of a table under one lock: an open-addressing index over entries in chunks, and
+// two heaps of them in the order of eviction. mu guards the entries and all fields that are not
+// atomic.
+type shard struct {
+	gate         sync.Mutex // see spin.go; taken before mu
+	mu           sync.RWMutex
+	hits, misses atomic.Uint64 // in the cache line that the lock has made exclusive
+	tick         atomic.Uint64 // last access time handed out
+	puts         uint64
+	edits        uint64   // writes in place that have read the value; they are accesses, but no hits
+	_            [64]byte // every read writes the fields above, and only reads those below
+
+	index      []uint32               // a cell for each entry; linear probing; a power of two long, 1/16 to 5/8 full
+	slotMask   uint32                 // the bits of a cell that hold the slot; the longest index so far, less one
+	chunks     []*chunk               // an entry keeps its slot, and so its address, until it is removed or compact runs
+	layout     atomic.Pointer[layout] // index and chunks for Warm, which takes no lock
+	free       []uint32               // the slots below used that have no entry
+	used       uint32                 // slots ever taken
+	valueless  int                    // entries that are not live
+	ranked     bool                   // pos and the heaps are built; until then they are empty
+	pos        []uint32               // by slot: its place in a heap; apart from the entries, which sifting would load
+	live       evictHeap              // of elements; with ByFrequency, of those in the window
+	dead       evictHeap              // of tombstones, and of what else has no value
+	purgeQueue purgeQueue
+	lfu        frequencies // used only with ByFrequency
+	byTime     *timeIndex  // the table's, while that exists; else nil
+
+	deadlines *btree.BTreeG[fieldDeadline] // the live hashes with a field that expires; nil before the first
+
+	passes          atomic.Int32 // over the slots, that let go of the lock on their way
+	tally           tally
+	sparesPermanent bool // see volatile.go; changed under Table.evicting, too
+
+	// ends is a time (ms) before which no element expires; 0 is not known. Writers lower it, and
+	// due, of which one call runs at a time, sets it under the read lock.
+	ends    int64
+	expired atomic.Uint64 // reads that found an expired element
+	_       [64]byte
+}
+
+func (s *shard) at(slot uint32) *Entry { return &s.chunks[slot/chunkSize].entries[slot%chunkSize] }
+
+// cell is what the index holds: slot+1 in the bits of slotMask, and above them what is left of the
+// hash, so that probing hardly ever loads a wrong entry. An empty cell is 0.
+func (s *shard) cell(hash, slot uint32) uint32 { return hash&^s.slotMask | (slot + 1) }
+
+func (s *shard) slotIn(cell uint32) uint32 { return cell&s.slotMask - 1 }
+
+// find returns the entry of key and its slot, or nil.
+func (s *shard) find(key string, hash uint32) (*Entry, uint32) {
+	if len(s.index) == 0 {
+		return nil, 0
+	}
+	mask := uint32(len(s.index) - 1)
+	for i := hash & mask; ; i = (i + 1) & mask {
+		c := s.index[i]
+		if c == 0 {
+			return nil, 0
+		}
+		if (c^hash)&^s.slotMask != 0 {
+			continue
+		}
+		if e := s.at(s.slotIn(c)); e.Key() == key {
+			return e, s.slotIn(c)
+		}
+	}
+}
+
+// insert takes a slot for a key that is not there yet. The caller fills it.
+func (s *shard) insert(hash uint32) (*Entry, uint32) {
+	if s.count()+1 > len(s.index)/8*5 {
+		s.resize(max(8, 2*len(s.index)))
+	}
+	var slot uint32
+	if n := len(s.free); n > 0 {
+		slot, s.free = s.free[n-1], s.free[:n-1]
+	} else {
+		slot = s.used
+		s.used++
+		if s.ranked {
+			s.pos = append(s.pos, unranked)
+		}
+		if int(slot/chunkSize) == len(s.chunks) {
+			s.addChunks()
+		}
+	}
+	e := s.at(slot)
+	e.hash = hash
+	s.place(slot, hash)
+	return e, slot
+}
+
+// addChunks gives a large shard several chunks at once. Chunks outlive the values that are allocated
+// between them, so single ones would cut that part of the heap into pieces too short for a large value.
+func (s *shard) addChunks() {
+	const part, most = 8, 16
+	for range min(1+len(s.chunks)/part, most) {
+		s.chunks = append(s.chunks, new(chunk))
+	}
+	s.publishLayout()
+}
+
+func (s *shard) place(slot, hash uint32) {
+	mask := uint32(len(s.index) - 1)
+	i := hash & mask
+	for s.index[i] != 0 {
+		i = (i + 1) & mask
+	}
+	s.index[i] = s.cell(hash, slot)
+}
+
+// smallIndex is the length up to which an index does not shrink. A longer one does, because a scan
+// and a sample cost by its empty cells, too.
+const smallIndex = 256
+
+// resize builds an index of another length.
+func (s *shard) resize(cells int) {
+	old, oldMask := s.index, s.slotMask
+	s.index = make([]uint32, cells)
+	s.slotMask = max(s.slotMask, uint32(cells-1))
+	if int(s.used) <= len(old) { // the order of memory is the faster one, unless most slots are free
+		for slot := range s.used {
+			if e := s.at(slot); !e.free() {
+				s.place(slot, e.hash)
+			}
+		}
+	} else {
+		for _, c := range old {
+			if c != 0 {
+				slot := c&oldMask - 1
+				s.place(slot, s.at(slot).hash)
+			}
+		}
+	}
+	s.publishLayout()
+}
+
+func (s *shard) publishLayout() { s.layout.Store(&layout{s.index, s.chunks, s.slotMask}) }
+
+// count returns the number of entries, in any state.
+func (s *shard) count() int { return int(s.used) - len(s.free) }
+
+func (s *shard) elements() int { return s.count() - s.valueless }
+
+// access returns a time of access larger than those before it.
+func (s *shard) access(now int64) uint64 {
+	t := uint64(now) << tickBits
+	if last := s.tick.Load(); t > last {
+		s.tick.Store(t)
+		return t
+	}
+	return s.tick.Add(1)
+}
+
+// remove takes an entry out of index and heap and gives its slot back.
+func (s *shard) remove(slot uint32) {
+	e := s.at(slot)
+	mask := uint32(len(s.index) - 1)
+	i := e.hash & mask
+	for s.index[i] != s.cell(e.hash, slot) {
+		i = (i + 1) & mask
+	}
+	// Backward shift: move up whatever probing would no longer reach.
+	for j := (i + 1) & mask; s.index[j] != 0; j = (j + 1) & mask {
+		home := s.at(s.slotIn(s.index[j])).hash & mask
+		if (j-home)&mask >= (j-i)&mask {
+			s.index[i] = s.index[j]
+			i = j
+		}
+	}
+	s.index[i] = 0
+	s.unrank(s.heapOf(e.state), slot)
+	s.byTime.remove(e)
+	*e = Entry{}
+	s.free = append(s.free, slot)
+	if len(s.index) > smallIndex && s.count() < len(s.index)/16 {
+		s.resize(len(s.index) / 4)
+	}
+}
+
+// clear empties the shard and gives its memory back.
+func (s *shard) clear() {
+	s.index, s.slotMask = nil, 0
+	s.chunks = nil
+	s.free, s.used = nil, 0
+	s.ranked, s.pos = false, nil
+	s.purgeQueue = purgeQueue{}
+	s.lfu = frequencies{}
+	s.layout.Store(nil)
+	for _, h := range [...]*evictHeap{&s.live, &s.dead} {
+		h.slots, h.ranks = nil, nil
+		h.least.Store(0)
+	}
+}

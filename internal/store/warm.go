@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"unsafe"
+
+	"lateral/cache"
+	"lateral/internal/store/collection"
+)
+
+// WarmAtOnce is how many keys Warm prefetches, at most.
+const WarmAtOnce = 32
+
+// A layout is the arrays of a shard, published whenever one of them is replaced.
+type layout struct {
+	index    []uint32
+	chunks   []*chunk
+	slotMask uint32
+}
+
+// Warm prefetches what lookups of some keys need. A key's cell in the index, its entry and its
+// bytes are three dependent cache misses, which are most of a lookup; here those of all keys
+// overlap.
+//
+// It takes no locks, which would cost as much as it saves. Its racy reads are of single words,
+// for which the memory model promises some written value, and only choose what to prefetch.
+//
+//go:norace
+func (t *Table) Warm(keys []string) {
+	var all [WarmAtOnce]struct {
+		l    *layout
+		e    *Entry
+		hash uint32
+	}
+	n := 0
+	for _, key := range keys[:min(len(keys), WarmAtOnce)] {
+		hash := t.Hash(key)
+		if l := t.shard(hash).layout.Load(); l != nil {
+			prefetch(uintptr(unsafe.Pointer(&l.index[int(hash)&(len(l.index)-1)])))
+			all[n].l, all[n].hash = l, uint32(hash)
+			n++
+		}
+	}
+	for i := range n {
+		all[i].e = all[i].l.likely(all[i].hash)
+		if all[i].e != nil {
+			prefetch(uintptr(unsafe.Pointer(all[i].e)))
+			prefetch(uintptr(unsafe.Pointer(&all[i].e.mark)))
+		}
+	}
+	var trees [WarmAtOnce]*traits
+	found := 0
+	for i := range n {
+		if e := all[i].e; e != nil {
+			for at, end := uintptr(0), uintptr(min(e.length&^privateBit, 256)); at < end; at += 64 {
+				prefetch(uintptr(unsafe.Pointer(e.data)) + at)
+			}
+			if t := e.traits; t != nil && e.form == cache.FormCollection {
+				prefetch(uintptr(unsafe.Pointer(t)))
+				trees[found] = t
+				found++
+			}
+		}
+	}
+	if found > 1 {
+		warmCollections(trees[:found])
+	}
+}
+
+// warmCollections continues Warm to the roots of trees. An extra that has held a collection never
+// holds another type, so its racy read cannot mix two.
+//
+// Pipelined ZADD on 100,000 small sorted sets is 1.13 to 1.3 times as fast with it
+// (benchmarks/resp -tests zadd_keys).
+//
+//go:norace
+func warmCollections(all []*traits) {
+	for depth := range collection.RootDepth {
+		for _, t := range all {
+			if t.extra == nil {
+				continue
+			}
+			if c, _ := t.extra.object.(*collection.Collection); c != nil {
+				for _, p := range c.RootAddresses(depth) {
+					if p != 0 {
+						prefetch(p)
+					}
+				}
+			}
+		}
+	}
+}
+
+// likely returns the entry that find would compare first, or nil.
+//
+//go:norace
+func (l *layout) likely(hash uint32) *Entry {
+	mask := uint32(len(l.index) - 1)
+	for i := range uint32(32) {
+		c := l.index[(hash+i)&mask]
+		slot := c&l.slotMask - 1
+		switch {
+		case c == 0:
+			return nil
+		case (c^hash)&^l.slotMask == 0 && int(slot/chunkSize) < len(l.chunks):
+			return &l.chunks[slot/chunkSize].entries[slot%chunkSize]
+		}
+	}
+	return nil
+}
