@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package lateral_test
+package house
 
 import (
 	"flag"
@@ -15,15 +15,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"lateral/internal/testutil/lab"
 )
 
 var update = flag.Bool("update", false, "lower the numbers in "+densePath)
 
 // densePath lists the files that are older than the check, each with the number of dense
 // statements that it may have. The numbers only go down.
-const densePath = "testdata/dense.txt"
+const densePath = "test/house/testdata/dense.txt"
 
 // A finding is a statement that holds more than one decision.
 type finding struct {
@@ -84,7 +82,7 @@ func readAllowance(t *testing.T) map[string]int {
 // TestOneDecisionPerStatement keeps dense statements out of new files, and keeps older files from
 // getting more.
 func TestOneDecisionPerStatement(t *testing.T) {
-	lab.Sequential(t)
+	inRoot(t)
 	allowed := readAllowance(t)
 	remaining := map[string]int{}
 	sources(t, func(path string, f *ast.File, fset *token.FileSet) {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package lateral_test
+package house
 
 import (
 	"go/ast"
@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"lateral/internal/testutil/lab"
 )
 
 var decodes = regexp.MustCompile(`^(Decode|Parse|Open|decode|parse)([A-Z]|$)`)
@@ -27,7 +25,7 @@ var notFromOthers = map[string]string{
 // TestDecoders: what reads bytes of others is in the table of CONTRIBUTING.md,
 // with fuzz targets that there are, and limits in one block, each with a reason.
 func TestDecoders(t *testing.T) {
-	lab.Sequential(t)
+	inRoot(t)
 	doc, err := os.ReadFile("CONTRIBUTING.md")
 	if err != nil {
 		t.Fatal(err)

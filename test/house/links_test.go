@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package lateral_test
+package house
 
 import (
 	"os"
@@ -29,6 +29,7 @@ func anchors(text string) map[string]bool {
 // lead to a file that is there, and to a heading in it: a claim's link to its
 // figure, for one.
 func TestLinks(t *testing.T) {
+	inRoot(t)
 	pages, err := filepath.Glob("docs/*.md")
 	if err != nil {
 		t.Fatal(err)

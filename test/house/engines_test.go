@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package lateral_test
+package house
 
 import (
 	"go/ast"
@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"lateral/internal/testutil/lab"
 )
 
 // engineNames lists the identifiers by which code could find out which engine a region has, with
@@ -69,7 +67,7 @@ func namesEngine(root ast.Node) bool {
 
 // TestCallersDoNotAskForTheEngine keeps the choice of a region's engine in one place.
 func TestCallersDoNotAskForTheEngine(t *testing.T) {
-	lab.Sequential(t)
+	inRoot(t)
 	sources(t, func(name string, f *ast.File, fset *token.FileSet) {
 		name = filepath.ToSlash(name)
 		if dir := path.Dir(name); (dir != "." && dir != "internal/node") || strings.HasSuffix(name, "_test.go") {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package lateral_test
+package house
 
 import (
 	"encoding/json"
@@ -103,6 +103,7 @@ var importRules = map[string]struct {
 	"test/acceptance":             {nil, "it sees the program from outside"},
 	"test/dashboard":              {nil, "it has only tests"},
 	"test/exact":                  {nil, "it has only tests"},
+	"test/house":                  {nil, "it has only tests"},
 	"test/doctor":                 {nil, "it has only tests"},
 	"test/interop":                {nil, "it has only tests"},
 	"test/interop/jdk":            {nil, "it only starts Java and Maven for tests"},
@@ -194,7 +195,7 @@ func within(path string, roots ...string) bool {
 // TestDirection keeps the direction of imports: each package may be read, and
 // tested, without those above it.
 func TestDirection(t *testing.T) {
-	lab.Sequential(t)
+	inRoot(t)
 	for _, p := range packages(t) {
 		dir := p.dir()
 		if dir == "" || within(dir, "cmd", "benchmarks", "examples") {
@@ -202,7 +203,7 @@ func TestDirection(t *testing.T) {
 		}
 		rule, ruled := importRules[dir]
 		if !ruled {
-			t.Errorf("package %s has no rule: say in house_test.go what it may import, and why no more", dir)
+			t.Errorf("package %s has no rule: say in test/house/house_test.go what it may import, and why no more", dir)
 			continue
 		}
 		for _, imp := range p.Imports {
@@ -219,7 +220,7 @@ func TestDirection(t *testing.T) {
 
 // TestForbiddenImports applies never to all code that ends up in a user's program.
 func TestForbiddenImports(t *testing.T) {
-	lab.Sequential(t)
+	inRoot(t)
 	for _, p := range packages(t) {
 		if within(p.dir(), "benchmarks", "examples", "test", "lateraltest", "internal/testutil", "internal/host/hosttest", "internal/mutant/mutanttest") {
 			continue
@@ -240,7 +241,7 @@ func TestForbiddenImports(t *testing.T) {
 
 // TestDaemonOnly keeps what is the program's out of the library.
 func TestDaemonOnly(t *testing.T) {
-	lab.Sequential(t)
+	inRoot(t)
 	for _, p := range packages(t) {
 		if p.ImportPath == "lateral/metrics" || p.ImportPath == "lateral/internal/service" || strings.HasPrefix(p.ImportPath, "lateral/cmd/") {
 			continue
@@ -291,7 +292,7 @@ func sources(t *testing.T, visit func(path string, f *ast.File, fset *token.File
 // one line, files are short enough to be read, functions fit a screen or two, and
 // nothing runs because a package was imported.
 func TestSourceFiles(t *testing.T) {
-	lab.Sequential(t)
+	inRoot(t)
 	sources(t, func(path string, f *ast.File, fset *token.FileSet) {
 		if len(f.Comments) == 0 || !strings.Contains(f.Comments[0].Text(), "SPDX-License-Identifier: Apache-2.0") &&
 			!strings.Contains(f.Comments[0].List[0].Text, "SPDX-License-Identifier: Apache-2.0") {
@@ -320,7 +321,7 @@ func TestSourceFiles(t *testing.T) {
 
 // TestPackageComments requires a comment for each package.
 func TestPackageComments(t *testing.T) {
-	lab.Sequential(t)
+	inRoot(t)
 	documented := map[string]bool{}
 	sources(t, func(path string, f *ast.File, _ *token.FileSet) {
 		dir := filepath.Dir(path)
@@ -338,7 +339,7 @@ func TestPackageComments(t *testing.T) {
 // TestSwitches keeps the environment variables of tests few and documented. What concerns
 // one package is a flag of its tests.
 func TestSwitches(t *testing.T) {
-	lab.Sequential(t)
+	inRoot(t)
 	guide, err := os.ReadFile("CONTRIBUTING.md")
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package lateral_test
+package house
 
 import (
 	"go/ast"
@@ -11,8 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"lateral/internal/testutil/lab"
 )
 
 // persons are words for people in places where comments tend to mean nodes, peers and
@@ -25,7 +23,6 @@ var people = regexp.MustCompile(`(?i)\b(users?|people|operators?|readers?|develo
 // personal has how many comments of a package may have such words, because they speak of
 // people there or were written before this rule. The numbers only go down.
 var personal = map[string]int{
-	".":                     1,
 	"httpsession":           1,
 	"internal/doctor":       2,
 	"internal/host":         4,
@@ -34,13 +31,14 @@ var personal = map[string]int{
 	"internal/testutil/sim": 23,
 	"scsstore":              1,
 	"test/clients":          1,
+	"test/house":            1,
 	"test/interop":          1,
 	"web":                   2,
 }
 
 // TestComments: programs are no persons. "A peer that", not "who".
 func TestComments(t *testing.T) {
-	lab.Sequential(t)
+	inRoot(t)
 	found := map[string][]string{}
 	sources(t, func(file string, f *ast.File, fset *token.FileSet) {
 		dir := filepath.ToSlash(filepath.Dir(file))
@@ -61,6 +59,7 @@ func TestComments(t *testing.T) {
 
 // TestErrorKeys: an error in a log line has the key "error", by which all are found.
 func TestErrorKeys(t *testing.T) {
+	inRoot(t)
 	calls := 0
 	sources(t, func(file string, f *ast.File, fset *token.FileSet) {
 		if strings.HasSuffix(file, "_test.go") {
