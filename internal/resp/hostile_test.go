@@ -125,6 +125,7 @@ func TestHostile(t *testing.T) {
 	for _, at := range attacks(scale) {
 		t.Run(at.name, func(t *testing.T) {
 			inTime(t, func(c *resp.Config) {
+				c.Limit = new(testLimit)
 				c.MaxClients, c.PushLimit, c.AnswerLimit, c.OutputLimit, c.TrackedKeys, c.SendTimeout = ofAttack, pushes, answers, unread, 20_000*scale, 20*time.Second
 			}, func(t *testing.T, h *hall) {
 				a := &attacker{hall: h, scale: scale}
