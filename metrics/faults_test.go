@@ -17,10 +17,10 @@ import (
 
 	"lateral"
 	"lateral/cache"
+	"lateral/internal/health"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
-	"lateral/internal/verdict"
 )
 
 const scrapeEvery = 30 * time.Second
@@ -60,7 +60,7 @@ func emptyWatch(t *testing.T) *watch {
 
 func (w *watch) add(n *lateral.Node) {
 	w.nodes = append(w.nodes, n)
-	w.collectors = append(w.collectors, New(Config{Status: n.Status, Mesh: func(st cache.Status) cache.MeshStatus { return verdict.Of(st) }}))
+	w.collectors = append(w.collectors, New(Config{Status: n.Status, Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }}))
 }
 
 // pass lets time pass while sessions are written and everything is scraped.

@@ -18,8 +18,8 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/ccf/stock"
+	"lateral/internal/health"
 	"lateral/internal/testutil/memnet"
-	"lateral/internal/verdict"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -68,7 +68,7 @@ func TestNode(t *testing.T) {
 				}
 			}
 		}
-		got := gather(t, New(Config{Status: n.Status, Mesh: func(st cache.Status) cache.MeshStatus { return verdict.Of(st) }}))
+		got := gather(t, New(Config{Status: n.Status, Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }}))
 		for name, want := range map[string]float64{"lateral_ready{}": 1, "lateral_mesh_complete{}": 1, "lateral_mesh_nodes{}": 2,
 			`lateral_region_elements{region="SessionCache"}`: 1, `lateral_region_puts_total{region="SessionCache"}`: 1} {
 			if v := value(got[name]); v != want {

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/term"
 
 	"lateral/internal/console"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
-	"lateral/internal/verdict"
 	"lateral/web"
 )
 
@@ -101,7 +101,7 @@ func (c *topCmd) look(ctx context.Context) (*look, error) {
 		c.hour = c.hour.refreshed(ctx, best)
 		l.hour = c.hour
 	}
-	l.mesh = verdict.Of(l.nodes...)
+	l.mesh = health.Mesh(l.nodes...)
 	return l, nil
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/console"
-	"lateral/internal/verdict"
+	"lateral/internal/health"
 )
 
 // changeTime is for how long after the start of a service a difference in settings is taken for
@@ -40,7 +40,7 @@ func (r *Report) AllowChange() {
 }
 
 func (r *Report) modesDiffer(region string) bool {
-	return slices.ContainsFunc(r.Faults, func(f cache.Fault) bool { return f.Region == region && f.Key == verdict.ModeKey })
+	return slices.ContainsFunc(r.Faults, func(f cache.Fault) bool { return f.Region == region && f.Key == health.ModeKey })
 }
 
 // faultsText continues the summary of a report with faults.

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/verdict"
+	"lateral/internal/health"
 )
 
 // A Group is a discovery group of a cluster, with the links that it should have
@@ -59,7 +59,7 @@ func groups(nodes []cache.Status) []Group {
 				mg.Standalone = e.Standalone
 			}
 		}
-		v := verdict.Of(part...)
+		v := health.Mesh(part...)
 		mg.Expected, mg.Present = v.Expected, v.Present
 		for _, m := range v.Missing {
 			a, b := PartyKey(m.From), PartyKey(m.To)

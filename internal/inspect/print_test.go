@@ -9,7 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/console"
-	"lateral/internal/verdict"
+	"lateral/internal/health"
 )
 
 // TestPrint: waiting for a connected peer is not reported, and the command
@@ -98,7 +98,7 @@ func TestTravelText(t *testing.T) {
 // TestRecoverIsNamed: advice to recover a region has the command.
 func TestRecoverIsNamed(t *testing.T) {
 	group := &cache.ExactStatus{Problem: "if their processes have ended, recover the region"}
-	faults := verdict.Of(cache.Status{Regions: []cache.RegionStatus{{Region: "Locks", Exact: group}}}).Faults
+	faults := health.Mesh(cache.Status{Regions: []cache.RegionStatus{{Region: "Locks", Exact: group}}}).Faults
 	if len(faults) != 1 || !strings.HasSuffix(faults[0].Text, "(lateral recover Locks)") {
 		t.Error(faults)
 	}

@@ -11,7 +11,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/coherence"
 	"lateral/internal/console"
-	"lateral/internal/verdict"
+	"lateral/internal/health"
 	"lateral/web"
 )
 
@@ -78,7 +78,7 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	}
 	notes := append(r.Notes, javaLimits(nodes)...)
 	expected := expectIsolated(nodes)
-	r.MeshStatus = verdict.Of(expected...)
+	r.MeshStatus = health.Mesh(expected...)
 	r.Notes = append(r.Notes, notes...)
 	r.Groups = groups(expected)
 	r.addExact(nodes)

@@ -29,7 +29,7 @@ const (
 	maxReason  = 1 << 10                 // bytes of a peer's text that are logged or displayed
 
 	maxName       = 255          // bytes of a name that identifies a member: it appears in logs, tables and every row
-	maxSiblings   = 64           // siblings per hello that verdict.Of looks for
+	maxSiblings   = 64           // siblings per hello that health.Mesh looks for
 	maxNamesFrame = maxHello / 2 // the size at which a frame of names is sent: half of the limit
 	maxMessage    = 1<<20 + 16   // a message with its channel: a slow link can queue at least a few of them
 )

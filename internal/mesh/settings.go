@@ -11,7 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
-	"lateral/internal/verdict"
+	"lateral/internal/health"
 )
 
 // Settings are those settings of a node that its peers compare with their own. They are part of
@@ -172,13 +172,13 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 	b, wholeThere := there.region(name)
 	mode := a.mode()
 	if mode == coherence.Ordered && b.mode().Replicated() && there.version < orderedVersion {
-		b.Mode.Where = verdict.NoOrderedMode
+		b.Mode.Where = health.NoOrderedMode
 	}
 	switch {
 	case mode == "" || b.mode() == "":
 		return nil
 	case mode != b.mode():
-		return []cache.SettingDifference{{Region: name, Key: verdict.ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.mode(), here, there)}}
+		return []cache.SettingDifference{{Region: name, Key: health.ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.mode(), here, there)}}
 	case !wholeHere || !wholeThere || mode == coherence.Local || a.Witness || b.Witness:
 		return nil
 	}
@@ -199,7 +199,7 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 	add("Acks", "0", a.Acks, b.Acks, "whether a write succeeds, and whether the next read finds it, depends on the node")
 	add("Strict", "false", a.Strict, b.Strict, "a node that is not strict can serve a value after its removal")
 	add("lifetime", "unlimited", a.Lifetime, b.Lifetime, "") // an element takes its lifetime with it
-	add(verdict.PersistKey, "false", a.Persist, b.Persist, "")
+	add(health.PersistKey, "false", a.Persist, b.Persist, "")
 	return list
 }
 

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/health"
 	"lateral/internal/testutil/memnet"
-	"lateral/internal/verdict"
 )
 
 // two starts two linked stations.
@@ -324,14 +324,14 @@ func TestPartialPartition(t *testing.T) {
 		settled(t, time.Second, all...)
 		time.Sleep(time.Second)
 		for _, s := range all {
-			if v := verdict.Of(status(s)); !v.Complete || v.Expected != 3 {
+			if v := health.Mesh(status(s)); !v.Complete || v.Expected != 3 {
 				t.Errorf("%d before: %+v", s.id, v)
 			}
 		}
 		n.Partition(at(1), at(3))
 		time.Sleep(15 * time.Second)
 		for _, s := range all {
-			v := verdict.Of(status(s))
+			v := health.Mesh(status(s))
 			if v.Complete || v.Present != 2 || len(v.Missing) != 1 || v.Missing[0].From.Host+v.Missing[0].To.Host != "h1h3" ||
 				!strings.Contains(v.Missing[0].Reason, "does not answer") {
 				t.Errorf("%d: %+v", s.id, v)
@@ -341,7 +341,7 @@ func TestPartialPartition(t *testing.T) {
 		settled(t, 5*time.Second, all...)
 		time.Sleep(time.Second)
 		for _, s := range all {
-			if v := verdict.Of(status(s)); !v.Complete {
+			if v := health.Mesh(status(s)); !v.Complete {
 				t.Errorf("%d after: %+v", s.id, v)
 			}
 			if d := s.Mesh.Status().Matrix; len(d) != 3 || len(d[0].Down)+len(d[1].Down)+len(d[2].Down) != 0 {

@@ -16,8 +16,8 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/health"
 	"lateral/internal/mesh"
-	"lateral/internal/verdict"
 )
 
 // observed is a cluster file of JCS; more lines belong to the auxiliary.
@@ -84,7 +84,7 @@ func TestObserver(t *testing.T) {
 		if err != nil || rep.Element.Value.Bytes != "v" {
 			t.Errorf("%+v, %v", rep, err)
 		}
-		if m := verdict.Of(a.Status(), b.Status(), o.Status(), other.Status()); !m.Complete || m.Expected != 1 || m.Nodes != 4 {
+		if m := health.Mesh(a.Status(), b.Status(), o.Status(), other.Status()); !m.Complete || m.Expected != 1 || m.Nodes != 4 {
 			t.Errorf("asked together: %+v", m)
 		}
 		if v, err := o.Verify(context.Background(), "", false); err != nil || v.Verdict != cache.Unknown || len(v.Regions) != 2 || !v.Regions[0].Observed {

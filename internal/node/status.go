@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/health"
 	"lateral/internal/mesh"
-	"lateral/internal/verdict"
 )
 
 // Status returns the node as it sees itself and its cluster.
@@ -154,7 +154,7 @@ func (m *memoryEngine) stale() (most, now time.Duration) {
 }
 
 // Mesh returns whether the mesh is complete, as far as this node can tell.
-func (n *Node) Mesh() cache.MeshStatus { return verdict.Of(n.Status()) }
+func (n *Node) Mesh() cache.MeshStatus { return health.Mesh(n.Status()) }
 
 // WaitComplete returns when at least the given number of nodes (processes, this one included)
 // are known and every link between them is up, or when ctx ends. See package lateral.

@@ -13,8 +13,8 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/doctor"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
-	"lateral/internal/verdict"
 	"lateral/web"
 )
 
@@ -113,7 +113,7 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 			}
 		}
 	}
-	for _, n := range verdict.FewRemarks(nodes) {
+	for _, n := range health.FewRemarks(nodes) {
 		seen[n] = true
 		out = append(out, web.Warning{Kind: web.WarnRemark, Text: n})
 	}

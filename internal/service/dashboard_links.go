@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
-	"lateral/internal/verdict"
 	"lateral/web"
 )
 
@@ -27,7 +27,7 @@ func (d linkReports) missing(g inspect.Group, up []int, nodes []cache.Status) []
 		links[inspect.MemberKey(m)] = up[i]
 	}
 	var out []web.MissingView
-	for _, m := range verdict.Of(part...).Missing {
+	for _, m := range health.Mesh(part...).Missing {
 		end := func(p cache.Party) linkEnd {
 			i := slices.IndexFunc(g.Members, func(o cache.Member) bool { return inspect.MemberKey(o) == inspect.PartyKey(p) })
 			if i < 0 {

@@ -9,16 +9,16 @@ import (
 
 	"lateral"
 	"lateral/cache"
+	"lateral/internal/health"
 	"lateral/internal/node"
 	"lateral/internal/resp/keyspace"
-	"lateral/internal/verdict"
 	"lateral/metrics"
 )
 
 // metrics serves scrapes of Prometheus.
 func (v *service) metrics() http.Handler {
 	return metrics.Handler(v.log, v.calls, metrics.Resp{Status: v.respStatus}, metrics.Log{Dropped: v.logQueue.dropped.Load}, metrics.New(metrics.Config{Status: v.node.Status,
-		Mesh: func(st cache.Status) cache.MeshStatus { return verdict.Of(st) }, Reasons: v.reasons}))
+		Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }, Reasons: v.reasons}))
 }
 
 // respStatus is the status of the RESP API, nil if there is none.

@@ -12,8 +12,8 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/coherence"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
-	"lateral/internal/verdict"
 )
 
 // reasons lists why this service should not get requests yet. With
@@ -25,7 +25,7 @@ func (v *service) reasons(st *cache.Status) []cache.Reason {
 	if v.options.ReadyNodes <= 0 || v.wasComplete.Load() {
 		return why
 	}
-	links := verdict.Of(*st)
+	links := health.Mesh(*st)
 	links.Faults = nil // a setting could never be changed host by host
 	err := lateral.Incomplete(links, v.options.ReadyNodes)
 	if err == nil {
@@ -89,7 +89,7 @@ func (v *service) logState(ctx context.Context) {
 		if st.Stopping || v.stopping.Load() {
 			return
 		}
-		c.update(time.Now(), &st, verdict.Of(st), v.reasons(&st))
+		c.update(time.Now(), &st, health.Mesh(st), v.reasons(&st))
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

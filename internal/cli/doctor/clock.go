@@ -14,8 +14,8 @@ import (
 	"lateral/cache"
 	"lateral/internal/console"
 	"lateral/internal/doctor"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
-	"lateral/internal/verdict"
 )
 
 // clockOff is the difference of two clocks from which a warning is due: half of
@@ -92,7 +92,7 @@ func aheadOf(d time.Duration) string {
 // refusedClocks reports the links that are missing because one end is too far
 // ahead. The reason that services give for it names the attribute MaxClockSkew.
 func refusedClocks(running []cache.Status) (all []doctor.Finding) {
-	for _, m := range verdict.Of(running...).Missing {
+	for _, m := range health.Mesh(running...).Missing {
 		saw, _, _ := strings.Cut(m.Reason, " (MaxClockSkew)")
 		if saw == m.Reason {
 			continue

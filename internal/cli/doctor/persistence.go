@@ -15,9 +15,9 @@ import (
 	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
 	"lateral/internal/doctor"
+	"lateral/internal/health"
 	"lateral/internal/host"
 	"lateral/internal/inspect"
-	"lateral/internal/verdict"
 )
 
 // logRoom is how much the log of a busy service grows beyond the size of its data before a snapshot replaces it.
@@ -95,7 +95,7 @@ func unequalPersist(st *cache.Status) (out []doctor.Finding) {
 	for _, e := range st.Endpoints {
 		for _, l := range e.Links {
 			for _, d := range l.Differences {
-				if d.Key != verdict.PersistKey {
+				if d.Key != health.PersistKey {
 					continue
 				}
 				text := fmt.Sprintf("Persist is %s in %s, and %s in %s/%s", d.Here.Value, st.Service, d.There.Value, l.To.Host, l.To.Service)

@@ -14,7 +14,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/coherence"
 	"lateral/internal/doctor"
-	"lateral/internal/verdict"
+	"lateral/internal/health"
 )
 
 // regionsAlike checks that linked members have the same settings for the regions that they
@@ -22,15 +22,15 @@ import (
 func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
 	return doctor.Check{Name: "regions", Run: func(context.Context) []doctor.Finding {
 		out := otherModes(running, services)
-		for _, fault := range verdict.Of(running...).Faults {
+		for _, fault := range health.Mesh(running...).Faults {
 			i := slices.IndexFunc(out, func(f doctor.Finding) bool { return slices.Contains(f.About, fault.Region) })
 			switch {
 			case fault.Kind == cache.FaultDisk: // check persistence has it
-			case strings.Contains(fault.Text, verdict.NoOrderedMode):
+			case strings.Contains(fault.Text, health.NoOrderedMode):
 				f := doctor.OfFault(fault)
 				f.Do = "upgrade those nodes, one at a time"
 				out = append(out, f)
-			case fault.Key == verdict.ModeKey && i >= 0:
+			case fault.Key == health.ModeKey && i >= 0:
 				out[i].Details = append(out[i].Details, fault.Text)
 			case fault.Kind == cache.FaultSettings || !lacksMajority(running, fault.Region):
 				out = append(out, doctor.OfFault(fault))
@@ -72,7 +72,7 @@ func sharedRegions(running []cache.Status) (n int, remarks []string) {
 			}
 		}
 	}
-	return len(shared), verdict.Remarks(running...)
+	return len(shared), health.Remarks(running...)
 }
 
 // otherModes finds the regions that are replicated on one side of a link and invalidated on the

@@ -13,9 +13,9 @@ import (
 	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
 	"lateral/internal/doctor"
+	"lateral/internal/health"
 	"lateral/internal/history"
 	"lateral/internal/inspect"
-	"lateral/internal/verdict"
 )
 
 // maxMissing bounds the missing links that are listed.
@@ -40,7 +40,7 @@ func noService(why error, checked []preflight.Service) doctor.Check {
 func links(running []cache.Status) doctor.Check {
 	return doctor.Check{Name: "links", DependsOn: []string{"interfaces", "multicast-route", "multicast-loop", "rp-filter", "packet-filter", "security", "clock", "peers"},
 		Run: func(context.Context) []doctor.Finding {
-			v := verdict.Of(running...)
+			v := health.Mesh(running...)
 			f := doctor.Finding{Saw: fmt.Sprintf("%d of %d links are up", v.Present, v.Expected)}
 			if len(v.Missing) == 0 { // faults are listed with the regions
 				return []doctor.Finding{f}

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package verdict decides from the status of nodes whether their mesh is complete, and names what is
+// Package health decides from the status of nodes whether their mesh is complete, and names what is
 // missing or wrong. It reads only cache.Status, so a node and a command that asks several agree.
-package verdict
+package health
 
 import (
 	"cmp"
@@ -14,7 +14,7 @@ import (
 	"lateral/cache"
 )
 
-// Of decides whether the mesh is complete, from the status of one or more nodes. Every
+// Mesh decides whether the mesh is complete, from the status of one or more nodes. Every
 // two members of a group must have a link, and both ends must report it; a pair of which
 // neither end has reported counts as missing. A link between two nodes that were both asked is
 // listed once, as seen by the one that dialled. A complete mesh has no fault either (faults.go).
@@ -22,7 +22,7 @@ import (
 // Members that share no region are linked too: deleting tombstones and strict leases both rely
 // on every member knowing all others, and to a third member a link that is missing on purpose
 // would look broken.
-func Of(nodes ...cache.Status) cache.MeshStatus {
+func Mesh(nodes ...cache.Status) cache.MeshStatus {
 	v := &verdict{members: map[string]cache.Member{}, rows: map[string]cache.Row{}, groups: map[string][]string{},
 		links: map[pair]cache.LinkStatus{}, processes: map[string]bool{}, judged: map[pair]bool{},
 		siblings: map[string][]cache.Sibling{}, asked: map[string]bool{}, troubles: map[pair]string{}}

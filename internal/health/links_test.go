@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package verdict
+package health
 
 import (
 	"slices"
@@ -26,7 +26,7 @@ func TestVerdictOwnWord(t *testing.T) {
 		for _, e := range order {
 			nodes = append(nodes, cache.Status{Endpoints: []cache.EndpointStatus{e}})
 		}
-		if st := Of(nodes...); st.Complete || st.Present != 2 || st.Expected != 3 {
+		if st := Mesh(nodes...); st.Complete || st.Present != 2 || st.Expected != 3 {
 			t.Errorf("%+v", st)
 		}
 	}
@@ -37,7 +37,7 @@ func TestVerdictOpen(t *testing.T) {
 	open := func(name, listen string) cache.EndpointStatus {
 		return cache.EndpointStatus{Endpoint: name, Listen: listen, Security: cache.Security{Open: "no cluster secret: whoever …"}}
 	}
-	got := Of(cache.Status{Endpoints: []cache.EndpointStatus{open("A", "[::]:1"), {Endpoint: "B"}, open("C", "[::]:3")}}, cache.Status{Endpoints: []cache.EndpointStatus{open("D", "[::]:4")}}).Notes
+	got := Mesh(cache.Status{Endpoints: []cache.EndpointStatus{open("A", "[::]:1"), {Endpoint: "B"}, open("C", "[::]:3")}}, cache.Status{Endpoints: []cache.EndpointStatus{open("D", "[::]:4")}}).Notes
 	want := []string{"endpoint A: no cluster secret: whoever …", "endpoint C: no cluster secret either, so the same holds of TCP [::]:3", "endpoint D: no cluster secret either, so the same holds of TCP [::]:4"}
 	if !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
