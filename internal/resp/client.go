@@ -103,7 +103,7 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 		Scripts: &s.scripts,
 		Logger:  s.log,
 	}
-	if s.router != nil {
+	if s.forwards() {
 		c.sender = s.router.NewSender(forwardClient{c}, &c.runner, &c.out)
 	}
 	c.lastActive.Store(c.born)

@@ -17,16 +17,13 @@ import (
 // serveExact lets this member run the commands of a region while it leads, and returns the route to the
 // leader.
 func (s *Server) serveExact(r *keyspace.Region) forward.Route {
-	executor := forward.NewExecutor(forward.ExecutorConfig{
+	handle := forward.NewTxHandler(s.executorConfig(), forward.TxConfig{
 		Region:      r,
-		Table:       s.table,
 		ScriptTime:  s.config.ExactScriptTime,
-		AnswerLimit: s.replyLimit,
 		MaxMessages: exact.MaxWrite,
-		Logger:      s.log,
 	})
 	state := s.config.Exact(r.Name())
-	state.Handle(func(tx *exact.Tx, request []byte) []byte { return executor.Handle(exactTx{tx}, request) })
+	state.Handle(func(tx *exact.Tx, request []byte) []byte { return handle(exactTx{tx}, request) })
 	return exactRoute{state}
 }
 

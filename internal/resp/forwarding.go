@@ -11,13 +11,19 @@ import (
 	"lateral/internal/sleep"
 )
 
+// forwards reports whether commands may run on other members.
+func (s *Server) forwards() bool { return s.router.Forwards() || s.primary != nil }
+
+func (s *Server) executorConfig() forward.ExecutorConfig {
+	return forward.ExecutorConfig{Table: s.table, AnswerLimit: s.replyLimit, Logger: s.log}
+}
+
 // tryForward takes a request that has passed the checks, if it may have to run on another member.
 func (c *client) tryForward(cmd *command.Command, args [][]byte) (taken bool) {
-	router := c.server.router
-	if router.Forwards() {
+	if c.server.router.Forwards() {
 		taken = c.tryExact(cmd, args)
 	}
-	return taken || (router.Primary() != nil && c.tryOrdered(cmd, args))
+	return taken || (c.server.primary != nil && c.tryOrdered(cmd, args))
 }
 
 func (c *client) tryExact(cmd *command.Command, args [][]byte) (taken bool) {

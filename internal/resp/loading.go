@@ -8,8 +8,8 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/mutant"
+	"lateral/internal/order/redis"
 	"lateral/internal/resp/command"
-	"lateral/internal/resp/forward"
 	"lateral/internal/resp/keyspace"
 )
 
@@ -159,8 +159,8 @@ func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) 
 			return from
 		}
 		c.out.Truncate(from)
-		if why == keyspace.ErrPreempted && !c.track.on && forward.MayMove(c.session, cmd, args) {
-			c.sender.SendToPrimary(cmd, args)
+		if why == keyspace.ErrPreempted && !c.track.on && redis.MayMove(c.session, cmd, args) {
+			c.sender.Add(c.server.primary, cmd, args)
 			c.sender.Flush()
 			return len(c.out.B)
 		}

@@ -150,7 +150,7 @@ func (p *polled) commit() {
 	p.term = nil
 	p.called = true
 	p.state = callSent
-	p.conn.FlushAfterPoll(p.c.server.router.Primary())
+	p.conn.FlushAfterPoll(p.c.server.primary)
 	term.Commit(p.ended)
 }
 

@@ -5,65 +5,57 @@ package resp
 import (
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"time"
 
 	"lateral/internal/order"
+	"lateral/internal/order/redis"
 	"lateral/internal/resp/command"
-	"lateral/internal/resp/forward"
 	"lateral/internal/resp/keyspace"
 )
 
 // Ordered regions, for a client. On the primary its writes take the usual path, and their replies wait
 // for one commit. On another member they are forwarded.
 
-// executorID is the session of forwarded commands. Those of clients count up from 1.
-const executorID = math.MaxUint32
-
 // servePrimary lets this member run the commands of others while it is the primary.
 func (s *Server) servePrimary() {
-	executor := forward.NewPrimaryExecutor(forward.PrimaryConfig{
-		Keyspace:    s.space,
-		Table:       s.table,
-		AnswerLimit: s.replyLimit,
-		Receivers:   s.subscribers.receivers,
-		Logger:      s.log,
-	}, executorID)
-	s.config.Order.Handle(order.RESP, executor.Handle)
+	config := redis.Config{Keyspace: s.space, Receivers: s.subscribers.receivers}
+	s.config.Order.Handle(order.RESP, redis.NewHandler(s.executorConfig(), config))
 }
 
-func (c *client) placeOf(cmd *command.Command, args [][]byte) forward.Place {
+func (c *client) pendingForPrimary() bool { return c.sender.PendingFor(c.server.primary) }
+
+func (c *client) placeOf(cmd *command.Command, args [][]byte) redis.Place {
 	switch {
 	case c.tx.open && cmd.Has(command.Executes) && c.tx.runnable():
-		return forward.PlaceOfTransaction(c.session, &c.tx.watched, c.tx.queued)
+		return redis.PlaceOfTransaction(c.session, &c.tx.watched, c.tx.queued)
 	case c.tx.open:
-		return forward.Anywhere
+		return redis.Anywhere
 	case cmd.Has(command.Write):
-		return forward.PlaceOf(c.session, cmd, args)
-	case c.sender.PendingForPrimary() && c.morePipelined() && c.sender.JoinsPending(cmd, args):
-		return forward.OnPrimary
+		return redis.PlaceOf(c.session, cmd, args)
+	case c.pendingForPrimary() && c.morePipelined() && redis.JoinsPending(c.session, cmd, args):
+		return redis.OnPrimary
 	}
-	return forward.Anywhere
+	return redis.Anywhere
 }
 
 // tryOrdered takes a request that has passed the checks, if it needs the primary.
 func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	place := c.placeOf(cmd, args)
-	if place == forward.Anywhere {
+	if place == redis.Anywhere {
 		return false
 	}
 	if c.track.on && c.cachesScript(cmd) {
-		place = forward.AsPrimary
+		place = redis.AsPrimary
 	}
-	if place == forward.AsPrimary || !c.sender.PendingForPrimary() {
+	if place == redis.AsPrimary || !c.pendingForPrimary() {
 		c.sender.Flush()
 	}
 	admitted := !c.closing && c.admit(cmd, args)
 	if !admitted {
 		return true
 	}
-	if place == forward.AsPrimary {
+	if place == redis.AsPrimary {
 		c.runAsPrimary(cmd, args)
 		return true
 	}
@@ -100,10 +92,10 @@ func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
 		tx := c.tx
 		c.tx = transaction{}
 		c.watch.forwardsQueued(tx.queued)
-		c.sender.ExecOnPrimary(&tx.watched, tx.queued)
+		c.sender.AddTransaction(c.server.primary, &tx.watched, tx.queued)
 		c.track.forgetCaching()
 	} else {
-		c.sender.SendToPrimary(cmd, args)
+		c.sender.Add(c.server.primary, cmd, args)
 		c.track.afterCommand()
 	}
 	if c.replyMode != replyOn { // its reply has to be there to be dropped
@@ -115,7 +107,7 @@ var errNotPrimary = errors.New("this node is not the primary, so a script beside
 
 // admitToOrder is called before a command of a script that has not named a key of an ordered region.
 func (c *client) admitToOrder(cmd *command.Command, args [][]byte) error {
-	if forward.PlaceOf(c.session, cmd, args) == forward.Anywhere {
+	if redis.PlaceOf(c.session, cmd, args) == redis.Anywhere {
 		return nil
 	}
 	taken := c.session.Turn.Take()
@@ -153,7 +145,7 @@ func (c *client) awaitItem(w *keyspace.Waiter, cmd *command.Command, args [][]by
 	if timeout > 0 {
 		timeout = max(timeout-time.Since(began), 1)
 	}
-	c.sender.BlockOnPrimary(cmd, args, timeout)
+	c.sender.Block(c.server.primary, cmd, args, timeout)
 }
 
 // withTermOf returns a context that also ends with the term in which a read has blocked.

@@ -115,7 +115,7 @@ func (c *client) runBatch() (more bool) {
 		c.runRequest(b.pending[0])
 	}
 	b.pending = nil
-	joinsNext := more && err == nil && !c.closing && c.sender.PendingForPrimary() // arguments stay until the next read
+	joinsNext := more && err == nil && !c.closing && c.pendingForPrimary() // arguments stay until the next read
 	if c.sender.Pending() && !joinsNext {
 		c.settleForwarded(!more && err == nil)
 	}

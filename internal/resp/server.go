@@ -16,6 +16,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/coherence"
 	"lateral/internal/netconn"
+	"lateral/internal/order/redis"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/eventloop"
 	"lateral/internal/resp/forward"
@@ -30,7 +31,8 @@ type Server struct {
 	space   *keyspace.Keyspace
 	table   *command.Table
 	scripts command.Scripts
-	router  *forward.Router // nil if no region is forwarded or ordered
+	router  *forward.Router
+	primary forward.Target // nil if no region is ordered
 	loops   *eventloop.Group
 
 	served  sync.WaitGroup  // the goroutines of clients that no loop has served
@@ -103,8 +105,11 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.router = forward.NewRouter(s.space, s.serveExact, c.Order)
-	s.scripts.KeepText = s.router != nil
+	s.router = forward.NewRouter(s.space, s.serveExact)
+	if c.Order != nil {
+		s.primary = redis.NewTarget(c.Order)
+	}
+	s.scripts.KeepText = s.forwards()
 	s.stopped, s.stop = context.WithCancelCause(context.Background())
 	s.counts.init(s.table)
 	s.countError = s.counts.noteError

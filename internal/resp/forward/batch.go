@@ -22,7 +22,7 @@ func (r *Router) RunBatch(ctx context.Context, region *keyspace.Region, commands
 	for len(commands) > 0 {
 		request := valuecodec.AppendText(nil, string(settings))
 		for i := range commands {
-			u := unit{commands: commands[i : i+1]}
+			u := Unit{Commands: commands[i : i+1]}
 			request = u.append(request)
 		}
 		reply, err := target.Call(ctx, request, true)

@@ -18,16 +18,17 @@ const (
 	ownDatabase
 )
 
-// A unit is carried out atomically: one command, or a transaction.
-type unit struct {
-	multi    bool
-	watched  []watchedKey
-	commands [][][]byte // exactly one unless multi
+// A Unit is carried out atomically: one command, or a transaction.
+type Unit struct {
+	Multi    bool
+	Watched  []WatchedKey
+	Commands [][][]byte // exactly one unless Multi
 }
 
-type watchedKey struct {
-	name    string
-	version cache.Stamp
+// A WatchedKey must still have its version when a transaction runs.
+type WatchedKey struct {
+	Name    string // from Target.WatchedName
+	Version cache.Stamp
 }
 
 // An outcome is the result of a unit.
@@ -89,23 +90,23 @@ func readCommands(r *valuecodec.Reader) [][][]byte {
 	return commands
 }
 
-func (u *unit) append(b []byte) []byte {
-	b = appendFlag(b, u.multi)
-	b = binary.AppendUvarint(b, uint64(len(u.watched)))
-	for _, w := range u.watched {
-		b = valuecodec.AppendText(b, w.name)
-		b = valuecodec.AppendStamp(b, w.version)
+func (u *Unit) append(b []byte) []byte {
+	b = appendFlag(b, u.Multi)
+	b = binary.AppendUvarint(b, uint64(len(u.Watched)))
+	for _, w := range u.Watched {
+		b = valuecodec.AppendText(b, w.Name)
+		b = valuecodec.AppendStamp(b, w.Version)
 	}
-	return appendCommands(b, u.commands)
+	return appendCommands(b, u.Commands)
 }
 
-func readUnit(r *valuecodec.Reader) (u unit) {
-	u.multi = readFlag(r)
+func readUnit(r *valuecodec.Reader) (u Unit) {
+	u.Multi = readFlag(r)
 	for n := r.Uvarint(); n > 0 && r.Bad == ""; n-- {
 		name := r.Text()
-		u.watched = append(u.watched, watchedKey{name, r.Stamp()})
+		u.Watched = append(u.Watched, WatchedKey{name, r.Stamp()})
 	}
-	u.commands = readCommands(r)
+	u.Commands = readCommands(r)
 	return u
 }
 
@@ -131,4 +132,10 @@ func readOutcome(r *valuecodec.Reader) (o outcome) {
 // firstOutcome reads the reply to a request of one unit.
 func firstOutcome(reply []byte) outcome {
 	return readOutcome(&valuecodec.Reader{Rest: borrow.String(reply)})
+}
+
+// ReplyOf returns the reply to a request of one unit that is answered after Executor.Handle has returned.
+func ReplyOf(text []byte) []byte {
+	o := outcome{reply: borrow.String(text)}
+	return o.append(nil)
 }

@@ -6,11 +6,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"lateral/cache"
@@ -21,239 +18,149 @@ import (
 	"lateral/internal/valuecodec"
 )
 
-// A Tx is the view of a region in which one request runs.
-type Tx interface {
-	keyspace.Tx
-	// Atomically calls f, and takes its writes back if it aborts or exceeds a limit.
-	Atomically(f func()) error
-	// Written returns the size of the writes so far.
-	Written() int
+// A Scope is the way in which a mode makes a unit atomic. It embeds a Caller.
+type Scope interface {
+	command.Host
+	caller() *Caller
+
+	// Configure is given what Target.AppendSettings has written. After an error no unit runs.
+	Configure(settings string) error
+	// Run carries out a unit, and writes its reply to Caller.Out. After an error the unit has had no
+	// effect and has no outcome, and the request ends.
+	Run(u Unit, wellFormed bool) error
+	// EndUnit is called when the outcome of a unit has been recorded. It returns how many bytes of writes
+	// wait for the end of the request.
+	EndUnit() (written int)
 }
+
+// ErrBadUnit is the error for a unit that is malformed, or has an unknown command.
+var ErrBadUnit = errors.New("the leader of the exact region does not know this command; run the same version on all members")
 
 // ExecutorConfig configures an Executor. All fields are required.
 type ExecutorConfig struct {
-	Region      *keyspace.Region
 	Table       *command.Table
-	ScriptTime  time.Duration // for all scripts of a command or transaction
-	AnswerLimit func() int    // bytes of its reply, at present
-	MaxMessages int           // bytes that it may publish
+	AnswerLimit func() int // bytes of one reply, at present
 	Logger      *slog.Logger
 }
 
-// An Executor carries out the requests of all members' clients for one region. One goroutine at a
-// time may use it.
+// An Executor carries out the requests of all members' clients. One goroutine at a time may use it.
 type Executor struct {
-	config  ExecutorConfig
-	session *keyspace.TxSession
-	runner  command.Runner
-	out     wire.Writer
-
-	settings string // of the last request; session, out and readOnly are set up for them
-	readOnly bool
-
-	// Of the current unit.
-	tx        Tx
-	unit      unit
-	outcome   outcome
-	published int    // bytes in outcome.publish
-	runUnit   func() // x.run, bound once: a closure for Tx.Atomically would be allocated for each unit
+	scope       Scope
+	caller      *Caller
+	answerLimit func() int
 }
 
-const (
-	// maxScriptTime is well below the time for which other clients wait for a reply.
-	maxScriptTime = 2 * time.Second
-	// timeSlice is the time after which a pipeline is interrupted. Its origin sends the rest again.
-	timeSlice = 50 * time.Millisecond
-)
-
-var errBadUnit = errors.New("the leader of the exact region does not know this command; run the same version on all members")
-
-// NewExecutor returns an Executor.
-func NewExecutor(c ExecutorConfig) *Executor {
-	c.ScriptTime = min(c.ScriptTime, maxScriptTime)
-	x := &Executor{config: c, session: keyspace.NewTxSession(c.Region)}
-	x.runner = command.Runner{
-		Session: x.session.Session,
+// NewExecutor returns an Executor that runs commands in the session of a Scope.
+func NewExecutor(c ExecutorConfig, scope Scope, session *keyspace.Session) *Executor {
+	x := &Executor{scope: scope, caller: scope.caller(), answerLimit: c.AnswerLimit}
+	x.caller.Runner = command.Runner{
+		Session: session,
 		Table:   c.Table,
-		Host:    executorHost{x},
+		Host:    scope,
 		Scripts: &command.Scripts{Private: true}, // the origin has replaced the hashes that it knows
 		Logger:  c.Logger,
 	}
-	x.runUnit = x.run
 	return x
 }
 
-// Handle carries out the first units of a request, and returns their outcomes.
-func (x *Executor) Handle(tx Tx, request []byte) (reply []byte) {
-	began := time.Now()
-	x.out.Limit = min(x.config.AnswerLimit(), cache.MaxValue)
-	lent := borrow.Lend(borrow.String(request))
-	defer borrow.Revoke(lent)
-	r := valuecodec.Reader{Rest: lent}
-	x.configure(r.Text())
-	x.tx = tx
-	defer x.release()
-	for {
-		x.handleUnit(&r)
-		reply = slices.Grow(reply, len(x.out.B)+16)
-		reply = x.outcome.append(reply)
-		if r.Rest == "" || x.outcome.blocks() { // later commands must not overtake a blocked one
-			return reply
-		}
-		if len(reply)+tx.Written() >= maxBatchBytes || time.Since(began) >= timeSlice {
-			return reply
-		}
-	}
-}
+// timeSlice is the time after which a pipeline is interrupted. Its origin sends the rest again.
+const timeSlice = 50 * time.Millisecond
 
-// release drops what refers to the request and its Tx.
-func (x *Executor) release() {
-	x.session.End()
-	x.tx = nil
-	x.unit = unit{}
-	x.outcome = outcome{}
-	if cap(x.out.B) > wire.MaxKeptBuffer {
-		x.out.B = nil
+// Handle carries out the first units of a request, and returns their outcomes. An error is that of the
+// Scope, and concerns the unit after these.
+func (x *Executor) Handle(request string) (reply []byte, err error) {
+	began := time.Now()
+	in := valuecodec.Reader{Rest: request}
+	if err := x.configure(in.Text()); err != nil {
+		return nil, err
+	}
+	c := x.caller
+	defer c.release()
+	for {
+		c.reset()
+		u := readUnit(&in)
+		if err := x.scope.Run(u, in.Bad == ""); err != nil {
+			return reply, err
+		}
+		reply = c.appendOutcome(reply)
+		written := x.scope.EndUnit()
+		if in.Rest == "" || c.outcome.blocks() { // later commands must not overtake a blocked one
+			return reply, nil
+		}
+		if len(reply)+written >= maxBatchBytes || time.Since(began) >= timeSlice {
+			return reply, nil
+		}
 	}
 }
 
 // configure is the inverse of the settings in Sender.encode.
-func (x *Executor) configure(settings string) {
-	if settings == x.settings {
-		return
-	}
-	x.settings = strings.Clone(settings)
-	r := valuecodec.Reader{Rest: x.settings}
-	x.out.RESP3 = readFlag(&r)
-	x.readOnly = readFlag(&r)
-	x.session.ResetMapping(readFlag(&r))
-	for r.Rest != "" {
-		text := r.Text()
-		kind := r.Byte()
-		if kind != ownDatabase {
-			x.session.MapPrefix(text, kind == ownPrefix)
-		} else if index, err := strconv.Atoi(text); err == nil {
-			x.session.MapDatabase(index)
-		}
+func (x *Executor) configure(settings string) error {
+	c, r := x.caller, valuecodec.Reader{Rest: settings}
+	c.Out.RESP3 = readFlag(&r)
+	c.ReadOnly = readFlag(&r)
+	c.Out.Limit = min(x.answerLimit(), cache.MaxValue)
+	return x.scope.Configure(r.Rest)
+}
+
+// A Caller stands for the client of a request, which has no connection here. It is the part of a
+// command.Host that all scopes share.
+type Caller struct {
+	Runner   command.Runner
+	ReadOnly bool // the user may only read
+
+	// Of the current unit.
+	Out       wire.Writer
+	Published int // bytes of its messages; the Scope counts them
+	outcome   outcome
+}
+
+func (c *Caller) caller() *Caller { return c }
+
+// reset drops the results of a unit.
+func (c *Caller) reset() {
+	c.outcome, c.Published = outcome{}, 0
+	c.Out.Truncate(0)
+}
+
+// release drops what refers to the request.
+func (c *Caller) release() {
+	c.outcome = outcome{}
+	if cap(c.Out.B) > wire.MaxKeptBuffer {
+		c.Out.B = nil
 	}
 }
 
-func (x *Executor) handleUnit(r *valuecodec.Reader) {
-	x.unit = readUnit(r)
-	x.outcome = outcome{}
-	x.published = 0
-	x.out.Truncate(0)
-	x.session.Begin(x.tx, x.unit.multi)
-	err := errBadUnit
-	if r.Bad == "" {
-		err = x.tx.Atomically(x.runUnit)
-	}
-	if err != nil {
-		x.outcome = outcome{}
-		x.out.Truncate(0)
-		x.runner.Fail(&x.out, fmt.Errorf("%w; nothing was written", err))
-	}
-	x.outcome.reply = borrow.String(x.out.B)
-	x.outcome.hits = uint64(x.session.Hits)
-	x.outcome.misses = uint64(x.session.Misses)
+func (c *Caller) appendOutcome(reply []byte) []byte {
+	ks := c.Runner.Session
+	c.outcome.reply = borrow.String(c.Out.B)
+	c.outcome.hits, c.outcome.misses = uint64(ks.Hits), uint64(ks.Misses)
+	return c.outcome.append(slices.Grow(reply, len(c.Out.B)+16))
 }
 
-func (x *Executor) run() {
-	for _, w := range x.unit.watched {
-		if e, _ := x.tx.Get(w.name); e.Version() != w.version {
-			x.out.NullArray()
-			return
-		}
-	}
-	if x.unit.multi {
-		x.out.Array(len(x.unit.commands))
-	}
-	x.runner.ScriptTime = x.config.ScriptTime
-	written := x.tx.Written()
-	for _, args := range x.unit.commands {
-		if err := x.runCommand(args); err != nil {
-			x.tx.Abort(err)
-			return
-		}
-	}
-	if refusal := x.session.Refusal(); refusal != nil && x.tx.Written() > written {
-		x.tx.Abort(errors.New(strings.TrimPrefix(refusal.Error(), "ERR ")))
-	}
-}
+// PublishAtOrigin leaves a message to the origin, since it must not be seen before the commit. It keeps args.
+func (c *Caller) PublishAtOrigin(args [][]byte) { c.outcome.publish = append(c.outcome.publish, args) }
 
-func (x *Executor) runCommand(args [][]byte) error {
-	cmd := x.config.Table.LookupValid(args)
-	switch {
-	case cmd == nil:
-		return errBadUnit
-	case !canForward(cmd):
-		return keyspace.ErrCrossRegion
-	case cmd.Has(command.Script):
-		began := time.Now()
-		x.runner.Run(cmd, &x.out, args)
-		x.runner.ScriptTime -= time.Since(began)
-	default:
-		x.session.AllowMoves(!cmd.Has(command.DenyOOM))
-		x.runner.Run(cmd, &x.out, args)
-	}
-	if x.runner.ScriptTime <= 0 {
-		return fmt.Errorf("scripts in an exact region may run for %v", x.config.ScriptTime)
-	}
-	if len(x.out.B) > x.out.Limit {
-		return fmt.Errorf("%w: answers of more than %d MiB", cache.ErrTooLarge, x.out.Limit>>20)
-	}
-	if waiter := x.session.TakeWaiter(); waiter != nil {
-		x.outcome.retry = args
-		x.outcome.timeout = uint64(waiter.Timeout)
-	}
-	return nil
-}
-
-// executorHost is the command.Host of an Executor, which has no connection.
-type executorHost struct{ x *Executor }
-
-func (executorHost) Failed(error)     {} // the origin counts the reply
-func (executorHost) Subscribed() bool { return false }
-func (executorHost) Unwatch()         {}
-
-func (executorHost) Interruptible(ctx context.Context) (context.Context, func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	cancel() // nothing may wait in a Tx
-	return ctx, cancel
-}
-
-func (h executorHost) AdmitFromScript(cmd *command.Command, args [][]byte) error {
-	if cmd.UsesAllDatabases() {
-		return h.x.tx.Abort(keyspace.ErrCrossRegion)
-	}
-	if h.x.readOnly {
-		return cmd.CheckReadOnlyUser(args)
-	}
-	return nil
-}
-
-// Publish leaves a message to the origin: it must not be seen before the commit.
-func (h executorHost) Publish(args [][]byte, _ bool) (receivers int, err error) {
-	x := h.x
-	x.published += wire.Size(args)
-	if x.published > x.config.MaxMessages {
-		x.outcome.publish = nil
-		x.tx.Abort(fmt.Errorf("%w: messages of more than %d MiB", cache.ErrTooLarge, x.config.MaxMessages>>20))
-		return 0, nil
-	}
+// CloneArgs returns a copy of a command that outlasts its request or script.
+func CloneArgs(args [][]byte) [][]byte {
 	kept := make([][]byte, len(args))
 	for i, arg := range args {
 		kept[i] = bytes.Clone(arg)
 	}
-	x.outcome.publish = append(x.outcome.publish, kept)
-	return 0, nil
+	return kept
 }
 
-// Watch answers with the versions of the keys in place of a reply of RESP; see Sender.Watch.
-func (h executorHost) Watch(w *wire.Writer, keys [][]byte) error {
-	for _, key := range keys {
-		v := h.x.session.Get(key)
-		w.B = valuecodec.AppendStamp(w.B, v.Version())
-	}
-	return nil
+// Failed does nothing, as the origin counts the reply.
+func (*Caller) Failed(error) {}
+
+// Subscribed reports false.
+func (*Caller) Subscribed() bool { return false }
+
+// Unwatch does nothing, as the origin has the watched keys.
+func (*Caller) Unwatch() {}
+
+// Interruptible returns a context that has ended: the requests of other clients wait behind this one.
+func (*Caller) Interruptible(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	return ctx, cancel
 }

@@ -21,11 +21,11 @@ import (
 
 // A direct is a Route to an Executor in the same process, over a local region: no Raft.
 type direct struct {
-	executor *forward.Executor
-	tx       resptest.Tx
-	calls    int
-	failure  error // of every call, if not nil
-	changed  chan struct{}
+	handle  func(forward.Tx, []byte) []byte
+	tx      resptest.Tx
+	calls   int
+	failure error // of every call, if not nil
+	changed chan struct{}
 }
 
 func (d *direct) Call(_ context.Context, request []byte, _ bool) ([]byte, error) {
@@ -33,7 +33,7 @@ func (d *direct) Call(_ context.Context, request []byte, _ bool) ([]byte, error)
 	if d.failure != nil {
 		return nil, d.failure
 	}
-	return d.executor.Handle(&d.tx, request), nil
+	return d.handle(&d.tx, request), nil
 }
 
 func (d *direct) Submit(request []byte, slow bool, done func([]byte, error)) {
@@ -68,12 +68,10 @@ func newOrigin(t testing.TB) *origin {
 	o := &origin{Client: resptest.NewClient(space), route: &direct{changed: make(chan struct{}, 1)}}
 	router := forward.NewRouter(space, func(r *keyspace.Region) forward.Route {
 		o.route.tx.Store = r.Store
-		o.route.executor = forward.NewExecutor(forward.ExecutorConfig{
-			Region: r, Table: o.Table, ScriptTime: time.Minute, MaxMessages: 1 << 20, Logger: slog.New(slog.DiscardHandler),
-			AnswerLimit: func() int { return 1 << 20 },
-		})
+		config := forward.ExecutorConfig{Table: o.Table, Logger: slog.New(slog.DiscardHandler), AnswerLimit: func() int { return 1 << 20 }}
+		o.route.handle = forward.NewTxHandler(config, forward.TxConfig{Region: r, ScriptTime: time.Minute, MaxMessages: 1 << 20})
 		return o.route
-	}, nil)
+	})
 	o.sender = router.NewSender(o, &o.Runner, &o.Out)
 	return o
 }
@@ -294,7 +292,7 @@ func (r *recorder) Call(ctx context.Context, request []byte, slow bool) ([]byte,
 func FuzzRequest(f *testing.F) {
 	o := newOrigin(f)
 	seeds := &recorder{Route: o.route}
-	router := forward.NewRouter(o.Session.Keyspace(), func(*keyspace.Region) forward.Route { return seeds }, nil)
+	router := forward.NewRouter(o.Session.Keyspace(), func(*keyspace.Region) forward.Route { return seeds })
 	o.sender = router.NewSender(o, &o.Runner, &o.Out)
 	o.pipeline("SET k v", "GET k", "XREAD BLOCK 1 STREAMS s $")
 	o.watch("WATCH k")
@@ -306,7 +304,7 @@ func FuzzRequest(f *testing.F) {
 	f.Add([]byte{})
 	f.Add([]byte("\x00\x00\x00\xff\xff\xff\xff\xff\xff\xff\xff\x7f"))
 	f.Fuzz(func(t *testing.T, request []byte) {
-		if reply := o.route.executor.Handle(&o.route.tx, request); len(reply) == 0 {
+		if reply := o.route.handle(&o.route.tx, request); len(reply) == 0 {
 			t.Errorf("%q has no reply", request)
 		}
 	})

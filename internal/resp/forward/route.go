@@ -3,34 +3,14 @@
 package forward
 
 import (
-	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strconv"
-	"sync/atomic"
 
-	"lateral/internal/order"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/valuecodec"
 )
-
-// A Path leads to the member that runs some commands, which may be this one. Its methods may be called
-// concurrently.
-//
-// A call that fails with cache.ErrNoMajority has had no effect; after cache.ErrInDoubt that is not known.
-type Path interface {
-	// Call has that member's executor handle a request, which it keeps. With slow, that does not happen
-	// in a goroutine that others depend on. The reply must not be changed.
-	Call(ctx context.Context, request []byte, slow bool) (reply []byte, err error)
-	// Submit is one attempt of Call without waiting. The request leaves with the next Flush. done is
-	// called once, by any goroutine, with the arguments for Result.
-	Submit(request []byte, slow bool, done func(raw []byte, err error))
-	Flush()
-	// Result returns what Call would, or ErrNotRun.
-	Result(raw []byte, err error) ([]byte, error)
-}
 
 // A Route is the Path of one forwarded region, with this member's copy of it.
 type Route interface {
@@ -46,42 +26,18 @@ type Route interface {
 	Count(hits, misses uint64)
 }
 
-// ErrNotRun is the result of an attempt that has had no effect, and that Call would repeat.
-var ErrNotRun = errors.New("the request was not run")
-
-// A Target is where commands are sent: the leader of a forwarded region, or the primary of all ordered ones.
-type Target struct {
-	Path
-
-	// These are zero for the primary.
-	route   Route
-	region  *keyspace.Region
-	mapping []byte      // which keys are the region's, as the end of a request's settings
-	isQueue atomic.Bool // a client of this node has sent it a blocking pop; see Sender.fail
-}
-
-// A Router finds the Target of a request. It is immutable.
+// A Router finds the Target of a request for a forwarded region. It is immutable.
 type Router struct {
-	targets map[*keyspace.Region]*Target
-	order   *order.Order // with primary, nil if no region is ordered
-	primary *Target
+	targets map[*keyspace.Region]*leader
 }
 
-// NewRouter returns a Router for the forwarded and the ordered regions of a Keyspace, or nil if there are
-// none. o may be nil.
-func NewRouter(space *keyspace.Keyspace, routeOf func(*keyspace.Region) Route, o *order.Order) *Router {
-	router := &Router{targets: map[*keyspace.Region]*Target{}, order: o}
+// NewRouter returns a Router for the forwarded regions of a Keyspace.
+func NewRouter(space *keyspace.Keyspace, routeOf func(*keyspace.Region) Route) *Router {
+	router := &Router{targets: map[*keyspace.Region]*leader{}}
 	for _, r := range space.Regions() {
 		if r.Forwarded {
-			route := routeOf(r)
-			router.targets[r] = &Target{Path: route, route: route, region: r, mapping: encodeMapping(space, r)}
+			router.targets[r] = &leader{Route: routeOf(r), region: r, mapping: encodeMapping(space, r)}
 		}
-	}
-	if o != nil {
-		router.primary = &Target{Path: orderPath{o}}
-	}
-	if !router.Forwards() && o == nil {
-		return nil
 	}
 	return router
 }
@@ -172,10 +128,10 @@ func (r *Router) RunsHere(reach Reach, cmd *command.Command) bool {
 		return true
 	}
 	plainRead := cmd.Has(command.ReadOnly) && !cmd.Has(command.Script|command.Linearizable)
-	return plainRead && !reach.others && r.targets[reach.region].route.ReadsLocally()
+	return plainRead && !reach.others && r.targets[reach.region].ReadsLocally()
 }
 
-// canForward reports whether an Executor runs a command.
+// canForward reports whether a txScope runs a command.
 func canForward(cmd *command.Command) bool {
 	return !cmd.Has(command.Connection|command.Selects) && !cmd.UsesAllDatabases()
 }

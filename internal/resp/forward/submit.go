@@ -14,12 +14,12 @@ import (
 // then either TryAnswer or Answer. The commands stay pending until then.
 
 // Target returns where the pending commands go.
-func (s *Sender) Target() *Target { return s.target }
+func (s *Sender) Target() Target { return s.target }
 
 // NoteWrite notifies the session of the pending commands, which may take it out of its loop.
-func (s *Sender) NoteWrite() { s.noteWrite(s.target) }
+func (s *Sender) NoteWrite() { s.target.NoteWrite(s.runner.Session) }
 
-// Submit sends the pending commands with the next Flush of their Target. done is as in Route.Submit,
+// Submit sends the pending commands with the next Flush of their Target. done is as in Path.Submit,
 // and may be called before Submit returns.
 func (s *Sender) Submit(done func(raw []byte, err error)) {
 	target := s.target
@@ -51,7 +51,7 @@ func (s *Sender) TryAnswer(reply []byte) (answered bool) {
 	return true
 }
 
-// Answer answers the pending commands from a Route.Result, and sends again what has not been carried
+// Answer answers the pending commands from a Path.Result, and sends again what has not been carried
 // out. It may wait.
 func (s *Sender) Answer(reply []byte, err error) {
 	s.NoteWrite()

@@ -17,18 +17,8 @@ import (
 // majorityPoll is how often a blocked read is tried while its region has no majority.
 const majorityPoll = 100 * time.Millisecond
 
-// waitOf returns the read of a command that would block if its keys were empty. A request with an
-// error does not block; the other member reports it.
-func (s *Sender) waitOf(cmd *command.Command, args [][]byte) (read keyspace.Read, blocks bool) {
-	if !cmd.Has(command.Blocking) {
-		return read, false
-	}
-	read, err := cmd.ParseWait(s.runner.Session.Now(), args)
-	return read, err == nil && read.Blocks
-}
-
 // holdsAny reports whether this member's copy of a region has one of some keys.
-func (s *Sender) holdsAny(target *Target, keys [][]byte) bool {
+func (s *Sender) holdsAny(target *leader, keys [][]byte) bool {
 	ks := s.runner.Session
 	return slices.ContainsFunc(keys, func(key []byte) bool {
 		_, found := target.region.Get(ks.Now(), ks.Key(key).Name)
@@ -38,7 +28,7 @@ func (s *Sender) holdsAny(target *Target, keys [][]byte) bool {
 
 // isDue reports whether this member's copy of a region has anything for a read of a consumer group. While
 // it has not, the leader is spared the request, which may write and so would wake all other consumers.
-func (s *Sender) isDue(target *Target, read *keyspace.Read) bool {
+func (s *Sender) isDue(target *leader, read *keyspace.Read) bool {
 	ks := s.runner.Session
 	return slices.ContainsFunc(read.Keys, func(key []byte) bool {
 		e, found := target.region.Get(ks.Now(), ks.Key(key).Name)
@@ -46,21 +36,20 @@ func (s *Sender) isDue(target *Target, read *keyspace.Read) bool {
 	})
 }
 
-// popIfEmpty carries out a blocking pop if this member sees no item for it. Other pops are sent with
-// the rest of the pipeline.
-func (s *Sender) popIfEmpty(target *Target, cmd *command.Command, args [][]byte) (answered bool) {
-	if !target.isQueue.Load() { // a store for each pop would make the workers contend
-		target.isQueue.Store(true)
+// BlocksAtOnce reports true for a pop if this member sees no item for it. Other pops are sent with the
+// rest of the pipeline.
+func (l *leader) BlocksAtOnce(s *Sender, cmd *command.Command, args [][]byte) (time.Duration, bool) {
+	if !cmd.Has(command.Write) {
+		return 0, false
 	}
-	read, blocks := s.waitOf(cmd, args)
-	if !blocks || read.Ready != nil || s.holdsAny(target, read.Keys) { // a group is read at least once
-		return false
+	if !l.isQueue.Load() { // a store for each pop would make the workers contend
+		l.isQueue.Store(true)
 	}
-	s.Flush()
-	if !s.client.Closing() {
-		s.retryBlocked(target, args, read.Timeout)
+	read, blocks := s.WaitOf(cmd, args)
+	if !blocks || read.Ready != nil { // a group is read at least once
+		return 0, false
 	}
-	return true
+	return read.Timeout, !s.holdsAny(l, read.Keys)
 }
 
 // mayRepeat reports whether a command has failed for lack of a majority, and without an effect.
@@ -73,18 +62,18 @@ func mayRepeat(cmd *command.Command, err error) bool {
 
 // waitAfterFailure waits out the timeout of a blocking read that has failed, if it is known to have
 // taken nothing, and answers it. It does nothing for all other units.
-func (s *Sender) waitAfterFailure(target *Target, u unit, err error) (waited bool) {
-	if s.client.Closing() || u.multi {
+func (s *Sender) waitAfterFailure(target *leader, u Unit, err error) (waited bool) {
+	if u.Multi {
 		return false
 	}
-	args := u.commands[0]
+	args := u.Commands[0]
 	cmd := s.runner.Table.LookupValid(args)
 	if !mayRepeat(cmd, err) {
 		return false
 	}
-	read, blocks := s.waitOf(cmd, args)
+	read, blocks := s.WaitOf(cmd, args)
 	if blocks {
-		s.retryBlocked(target, args, read.Timeout)
+		target.Block(s, cmd, args, read.Timeout)
 	}
 	return blocks
 }
@@ -94,7 +83,7 @@ func (s *Sender) waitAfterFailure(target *Target, u unit, err error) (waited boo
 //
 // A pop that ends in doubt may have taken an item, so it cannot go on waiting. While this member sees
 // no item, it therefore only asks whether there is one.
-func (s *Sender) attempt(target *Target, cmd *command.Command, args [][]byte, read *keyspace.Read) (outcome, error) {
+func (s *Sender) attempt(target *leader, cmd *command.Command, args [][]byte, read *keyspace.Read) (outcome, error) {
 	blocked := outcome{retry: args}
 	if err := target.region.WhyUnloaded(); err != nil { // an import may have stored the item, and not yet the rest
 		return blocked, err
@@ -124,35 +113,30 @@ func (s *Sender) attempt(target *Target, cmd *command.Command, args [][]byte, re
 	return outcome{}, err
 }
 
-// retryBlocked repeats a blocking command whenever one of its keys changes, and answers it.
-func (s *Sender) retryBlocked(target *Target, args [][]byte, timeout time.Duration) {
+// Block repeats a blocking command whenever one of its keys changes, and answers it.
+func (l *leader) Block(s *Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	ks := s.runner.Session
 	ks.MayWait()
-	cmd := s.runner.Table.LookupValid(args)
-	if cmd == nil {
-		s.runner.Fail(s.out, errBadUnit)
-		return
-	}
-	read, _ := s.waitOf(cmd, args)
+	read, _ := s.WaitOf(cmd, args)
 	var names []string
 	for _, key := range read.Keys {
 		names = append(names, ks.Key(key).Name)
 	}
-	changed, unwatch := target.route.Changes(names...)
+	changed, unwatch := l.Changes(names...)
 	defer unwatch()
 	s.client.SendReplies() // to earlier requests
 	ctx, resume := s.client.Suspend(timeout)
 	defer resume()
 	defer s.client.Resumed(cmd, args)
 	for { // the first attempt is made whatever the timeout is
-		o, err := s.attempt(target, cmd, args, &read)
+		o, err := s.attempt(l, cmd, args, &read)
 		switch {
 		case o.blocks():
 		case err != nil:
-			s.fail(target, unit{commands: [][][]byte{args}}, err)
+			s.fail(l, Unit{Commands: [][][]byte{args}}, err)
 			return
 		default:
-			s.deliver(target, &unit{commands: [][][]byte{args}}, &o)
+			s.deliver(l, &Unit{Commands: [][][]byte{args}}, &o)
 			return
 		}
 		args = o.retry
