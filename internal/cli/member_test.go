@@ -14,16 +14,18 @@ import (
 	"lateral/internal/console"
 	"lateral/internal/inspect"
 	"lateral/internal/service"
+	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/sim"
 )
 
-// TestSimulatorHasTheDefaults compares its cluster with what lateral run makes of the files of invite and join.
-func TestSimulatorHasTheDefaults(t *testing.T) {
+// TestTestClustersHaveTheDefaults compares the simulator and package cluster with
+// what lateral run makes of the files of invite and join.
+func TestTestClustersHaveTheDefaults(t *testing.T) {
 	unused := net.JoinHostPort("127.0.0.1", fmt.Sprint(lab.Port(t)))
 	var line strings.Builder
 	streams := &console.Streams{Out: &console.Screen{Writer: &line}, Err: &console.Screen{Writer: io.Discard}}
-	for _, joined := range []bool{false, true} {
+	for i, joined := range []bool{false, true} {
 		flags := memberFlags{Config: t.TempDir(), MeshPort: 7462, Locator: inspect.Locator{RuntimeDir: t.TempDir()}}
 		enter := (&inviteCmd{Name: "sim", Address: []string{unused}, memberFlags: flags}).Run
 		if joined {
@@ -42,6 +44,13 @@ func TestSimulatorHasTheDefaults(t *testing.T) {
 		}
 		if got, want := portableSettings(t, simulated), portableSettings(t, plan.Config); got != want {
 			t.Errorf("the simulator has\n%s\nand a host\n%s", got, want)
+		}
+		virtual, _, err := new(cluster.Options).Settings(i + 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, want := portableSettings(t, virtual), portableSettings(t, plan.Config); got != want {
+			t.Errorf("package cluster has\n%s\nand a host\n%s", got, want)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/internal/invitation"
+	"lateral/internal/testutil/cluster"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 
 // An agingCluster has wall clocks that skip days, since a day of heartbeats would take seconds to simulate.
 type agingCluster struct {
-	*orderedCluster
+	*cluster.Cluster
 	today  atomic.Int64
 	frozen atomic.Int64 // a host whose clock skips nothing, or 0
 
@@ -30,7 +30,7 @@ type agingCluster struct {
 }
 
 type wantedKey struct {
-	value string // as in conn.contents
+	value string // as in contentsOf
 	ends  int    // the first day without it, or 0
 }
 
@@ -39,30 +39,17 @@ const invited = ""
 
 func inAgingCluster(t *testing.T, hosts int, file string, test func(c *agingCluster)) {
 	c := &agingCluster{want: map[string]wantedKey{}}
-	line := invitation.New("shop", []string{orderedAddr(1).String() + ":7462"})
-	configure := func(host int, config *lateral.Config) {
+	o := cluster.Options{Hosts: hosts, Together: strings.Contains(file, "Mode=exact")}
+	o.ConfigureNode = func(host int, config *lateral.Config) {
 		config.Now = func() time.Time { return c.now(host) }
-		if file != invited {
-			return
-		}
-		config.CCF, config.Regions = nil, []lateral.RegionConfig{{Name: "RespDB0"}}
-		if host == 1 {
-			config.Cluster, config.Secret = line.Cluster, line.Secret.Text()
-		} else {
-			config.Join = line.Text()
-		}
 	}
-	inOrderedCluster(t, hosts, func(*orderedCluster) { test(c) }, func(o *orderedCluster) {
-		c.orderedCluster, o.configure = o, configure
-		if strings.Contains(file, "Mode=exact") {
-			o.together = hosts
-		}
-		if file == invited {
-			o.mapping = func(int) string { return "0=RespDB0" }
-			return
-		}
-		o.file = func(host int) string { return strings.ReplaceAll(file, "HOST", fmt.Sprint(host)) }
-		o.mapping = func(int) string { return "0=Aging" }
+	if file != invited {
+		o.Uninvited, o.Map = true, cluster.Same("0=Aging")
+		o.File = func(host int) string { return strings.ReplaceAll(file, "HOST", fmt.Sprint(host)) }
+	}
+	cluster.Run(t, o, func(started *cluster.Cluster) {
+		c.Cluster = started
+		test(c)
 	})
 }
 
@@ -84,14 +71,14 @@ func (c *agingCluster) skip(days int) {
 }
 
 func (c *agingCluster) run(host int, requests ...string) {
-	c.t.Helper()
-	client := c.client(host)
+	c.T.Helper()
+	client := c.Client(host)
 	defer client.Close()
-	client.run(requests...)
+	client.Run(requests...)
 }
 
 // lastHost is not the primary of a new cluster.
-func (c *agingCluster) lastHost() int { return slices.Max(slices.Collect(maps.Keys(c.hosts))) }
+func (c *agingCluster) lastHost() int { return slices.Max(slices.Collect(maps.Keys(c.Nodes))) }
 
 // untilNoon is a TTL in seconds that ends half a day before some days are over, so that no check is near it.
 func untilNoon(days int) string { return fmt.Sprint(days*86400 - 43200) }
@@ -127,7 +114,7 @@ func (c *agingCluster) overflowLog(host int) {
 
 // check compares some hosts, or all, with one Redis.
 func (c *agingCluster) check(hosts ...int) {
-	c.t.Helper()
+	c.T.Helper()
 	var lines []string
 	for _, key := range slices.Sorted(maps.Keys(c.want)) {
 		if k := c.want[key]; k.ends == 0 || c.day() < k.ends {
@@ -135,12 +122,12 @@ func (c *agingCluster) check(hosts ...int) {
 		}
 	}
 	if len(hosts) == 0 {
-		hosts = slices.Sorted(maps.Keys(c.hosts))
+		hosts = slices.Sorted(maps.Keys(c.Nodes))
 	}
 	for _, host := range hosts {
-		client := c.client(host)
-		if got, want := client.contents(), strings.Join(lines, "; "); got != want {
-			c.t.Fatalf("on day %d h%d has\n%s\nand should have\n%s", c.day(), host, got, want)
+		client := c.Client(host)
+		if got, want := contentsOf(client), strings.Join(lines, "; "); got != want {
+			c.T.Fatalf("on day %d h%d has\n%s\nand should have\n%s", c.day(), host, got, want)
 		}
 		client.Close()
 	}
@@ -150,29 +137,29 @@ func (c *agingCluster) check(hosts ...int) {
 func (c *agingCluster) lose(host int) {
 	for other := 1; other <= 5; other++ {
 		if other != host {
-			c.net.Partition(orderedAddr(host), orderedAddr(other))
+			c.Partition(host, other)
 		}
 	}
-	c.crash(host)
+	c.Kill(host)
 	time.Sleep(12 * time.Second)
 }
 
 func (c *agingCluster) restartInTurn() {
-	for _, host := range slices.Sorted(maps.Keys(c.hosts)) {
-		c.stop(host)
-		c.boot(host)
+	for _, host := range slices.Sorted(maps.Keys(c.Nodes)) {
+		c.Stop(host)
+		c.Boot(host)
 	}
 }
 
 // expectAside checks which hosts have set their files aside, and that these say so.
 func (c *agingCluster) expectAside(hosts ...int) {
-	c.t.Helper()
+	c.T.Helper()
 	time.Sleep(time.Second)
-	for host, h := range c.hosts {
-		kept := strings.Contains(fmt.Sprint(c.disks[host].Files()), "/outdated-")
-		said := strings.Contains(fmt.Sprint(h.node.Mesh()), "/outdated-")
+	for host, h := range c.Nodes {
+		kept := strings.Contains(fmt.Sprint(c.Disks[host].Files()), "/outdated-")
+		said := strings.Contains(fmt.Sprint(h.Mesh()), "/outdated-")
 		if want := slices.Contains(hosts, host); kept != want || said != want {
-			c.t.Errorf("h%d: files set aside %v, reported %v", host, kept, said)
+			c.T.Errorf("h%d: files set aside %v, reported %v", host, kept, said)
 		}
 	}
 }

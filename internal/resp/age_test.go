@@ -32,9 +32,9 @@ func (c *agingCluster) workDay() {
 type footprint struct{ memory, log, files int64 }
 
 func (f *footprint) measure(c *agingCluster) {
-	for host, h := range c.hosts {
-		m := h.node.Memory()
-		*f = footprint{max(f.memory, m.Data+m.Tombstones), max(f.log, m.Log), max(f.files, c.disks[host].Used())}
+	for host, h := range c.Nodes {
+		m := h.Memory()
+		*f = footprint{max(f.memory, m.Data+m.Tombstones), max(f.log, m.Log), max(f.files, c.Disks[host].Used())}
 	}
 }
 
@@ -51,15 +51,15 @@ func TestFourHundredDays(t *testing.T) {
 		"one of three is lost": {3, events{20: lose(3)}},
 		"one of two is lost":   {2, events{20: lose(1)}},
 		"one is lost and forgotten": {3, events{20: lose(3), 21: func(c *agingCluster) {
-			for _, h := range c.hosts {
-				if _, err := h.node.Forget("h3/web"); err != nil {
-					c.t.Error(err)
+			for _, h := range c.Nodes {
+				if _, err := h.Forget("h3/lateral"); err != nil {
+					c.T.Error(err)
 				}
 			}
 		}}},
-		"one is replaced, with restarts": {2, events{20: lose(2), 22: func(c *agingCluster) { c.boot(3) },
+		"one is replaced, with restarts": {2, events{20: lose(2), 22: func(c *agingCluster) { c.Boot(3) },
 			60: restart, 100: restart, 170: restart, 240: restart, 310: restart,
-			385: func(c *agingCluster) { c.powerFail(1, 3); c.boot(3, 1) }}},
+			385: func(c *agingCluster) { c.PowerFail(1, 3); c.Boot(3, 1) }}},
 	}
 	for name, story := range stories {
 		t.Run(name, func(t *testing.T) {
@@ -141,12 +141,12 @@ func TestLongTTLInShortLivedRegion(t *testing.T) {
 		c.run(2, "SET kept 1 EX "+untilNoon(365), "SET removed 1 EX "+untilNoon(365))
 		c.want["kept"] = wantedKey{"1", 365}
 		time.Sleep(3 * time.Second)
-		c.isolate(2)
+		c.Isolate(2)
 		time.Sleep(12 * time.Second)
 		c.run(1, "DEL removed")
 		c.overflowLog(1)
 		c.skip(30)
-		c.net.HealAll()
+		c.Heal()
 		time.Sleep(30 * time.Second)
 		c.check()
 	})
@@ -158,10 +158,10 @@ func TestOutdatedHostIsRefilled(t *testing.T) {
 		leave, meanwhile func(c *agingCluster)
 		away             []int
 	}{
-		"stopped":        {2, func(c *agingCluster) { c.stop(2) }, func(*agingCluster) {}, []int{2}},
+		"stopped":        {2, func(c *agingCluster) { c.Stop(2) }, func(*agingCluster) {}, []int{2}},
 		"lost primary":   {2, func(c *agingCluster) { c.lose(1) }, (*agingCluster).restartInTurn, []int{1}},
-		"to a successor": {2, func(c *agingCluster) { c.stop(1) }, func(c *agingCluster) { c.boot(3); c.stop(2) }, []int{1}},
-		"two of three":   {3, func(c *agingCluster) { c.stop(2); c.stop(3) }, func(*agingCluster) {}, []int{2, 3}},
+		"to a successor": {2, func(c *agingCluster) { c.Stop(1) }, func(c *agingCluster) { c.Boot(3); c.Stop(2) }, []int{1}},
+		"two of three":   {3, func(c *agingCluster) { c.Stop(2); c.Stop(3) }, func(*agingCluster) {}, []int{2, 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inAgingCluster(t, story.hosts, invited, func(c *agingCluster) {
@@ -171,29 +171,29 @@ func TestOutdatedHostIsRefilled(t *testing.T) {
 				c.skip(10)
 				story.meanwhile(c)
 				c.skip(190)
-				c.net.HealAll()
-				c.boot(story.away...)
+				c.Heal()
+				c.Boot(story.away...)
 				c.check()
 				c.expectAside(story.away...)
 
 				// The new files have the cluster's data, and the old ones are as they were.
 				host := story.away[0]
-				for other := range c.hosts {
-					c.powerFail(other)
+				for other := range c.Nodes {
+					c.PowerFail(other)
 				}
-				c.boot(host)
+				c.Boot(host)
 				c.check()
-				c.stop(host)
-				c.disks[host] = outdatedFiles(c.t, c.disks[host])
-				c.boot(host)
-				c.client(host).expect("#3", "EXISTS", "plain", "session", "zset", "later")
+				c.Stop(host)
+				c.Disks[host] = outdatedFiles(c.T, c.Disks[host])
+				c.Boot(host)
+				c.Client(host).Expect("#3", "EXISTS", "plain", "session", "zset", "later")
 			})
 		})
 	}
 }
 
 // outdatedFiles returns a disk with the files that were set aside in place of the present ones.
-func outdatedFiles(t *testing.T, from *memfs.Disk) *memfs.Disk {
+func outdatedFiles(t testing.TB, from *memfs.Disk) *memfs.Disk {
 	to := memfs.New()
 	for path := range from.Files() {
 		dir, _, outdated := strings.Cut(path, "/outdated-")
@@ -219,27 +219,27 @@ func TestOldFilesThatAreKept(t *testing.T) {
 		c.run(host, "SET fresh 1")
 		c.want["fresh"] = wantedKey{value: "1"}
 	}
-	allOff := func(c *agingCluster) { c.stop(2); c.removeSome(1); c.stop(1); c.skip(200) }
+	allOff := func(c *agingCluster) { c.Stop(2); c.removeSome(1); c.Stop(1); c.skip(200) }
 	for name, story := range map[string]func(c *agingCluster){
-		"all were off":              func(c *agingCluster) { allOff(c); c.boot(1, 2) },
-		"the newer starts first":    func(c *agingCluster) { allOff(c); c.boot(1); write(c, 1); c.boot(2) },
-		"the older runs for months": func(c *agingCluster) { allOff(c); c.boot(2); c.skip(100); write(c, 2); c.boot(1) },
+		"all were off":              func(c *agingCluster) { allOff(c); c.Boot(1, 2) },
+		"the newer starts first":    func(c *agingCluster) { allOff(c); c.Boot(1); write(c, 1); c.Boot(2) },
+		"the older runs for months": func(c *agingCluster) { allOff(c); c.Boot(2); c.skip(100); write(c, 2); c.Boot(1) },
 		"the other has lost its disk": func(c *agingCluster) {
 			allOff(c)
-			delete(c.disks, 2)
-			c.boot(2)
+			delete(c.Disks, 2)
+			c.Boot(2)
 			c.skip(100)
 			write(c, 2)
-			c.boot(1)
+			c.Boot(1)
 		},
-		"an idle host crashes": func(c *agingCluster) { c.skip(200); c.crash(2); c.removeSome(1); c.boot(2) },
+		"an idle host crashes": func(c *agingCluster) { c.skip(200); c.Kill(2); c.removeSome(1); c.Boot(2) },
 		"it starts behind a partition": func(c *agingCluster) {
 			c.lose(2)
 			c.removeSome(1)
 			c.skip(200)
-			c.boot(2)
+			c.Boot(2)
 			write(c, 2)
-			c.net.HealAll()
+			c.Heal()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -264,10 +264,10 @@ func TestRunningHostReturnsAfterMonths(t *testing.T) {
 		},
 		"suspended": func(c *agingCluster, away int) { c.frozen.Store(int64(away)) },
 		"to a successor": func(c *agingCluster, away int) {
-			c.net.Partition(orderedAddr(away), orderedAddr(4))
-			c.boot(4)
+			c.Partition(away, 4)
+			c.Boot(4)
 			for host := 1; host < away; host++ {
-				c.stop(host)
+				c.Stop(host)
 			}
 		},
 	}
@@ -277,16 +277,16 @@ func TestRunningHostReturnsAfterMonths(t *testing.T) {
 				t.Run(fmt.Sprint(mode, "/", name, "/", hosts), func(t *testing.T) {
 					inAgingCluster(t, hosts, file, func(c *agingCluster) {
 						c.writeLasting(1)
-						c.isolate(hosts)
+						c.Isolate(hosts)
 						time.Sleep(12 * time.Second)
 						c.removeSome(1)
 						c.overflowLog(1)
 						story(c, hosts)
 						c.skip(200)
 						c.frozen.Store(0)
-						c.net.HealAll()
+						c.Heal()
 						time.Sleep(30 * time.Second)
-						c.awaitOnePrimary()
+						c.AwaitPrimary()
 						c.check()
 					})
 				})

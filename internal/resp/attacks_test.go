@@ -23,7 +23,7 @@ const (
 func raw(name, s, stat, by string, most int) attack {
 	return attack{name, stat, by, most, func(a *attacker) {
 		c := a.connect()
-		go io.Copy(io.Discard, c.r)
+		go io.Copy(io.Discard, c.In)
 		a.say(c, s)
 	}}
 }
@@ -33,7 +33,7 @@ func poured(name, stat, by string, most, n int, request func(i int) []string, be
 	return attack{name, stat, by, most, func(a *attacker) {
 		c := a.connect()
 		for _, line := range before {
-			c.words(line)
+			c.Words(line)
 		}
 		a.pour(c, n, request)
 	}}
@@ -81,7 +81,7 @@ func attacks(scale int) []attack {
 		}},
 		{"20 messages of 1 MiB, never read", slow, "1", 3 << 20, func(a *attacker) {
 			listens, tells := a.connect(), a.connect()
-			listens.words("SUBSCRIBE news")
+			listens.Words("SUBSCRIBE news")
 			a.pour(tells, 20, func(int) []string { return []string{"PUBLISH", "news", strings.Repeat("v", 1<<20-4)} })
 		}},
 		poured("a value of 1 MiB, 1,000 times in one answer", limits, "1", 1<<20, 1, func(int) []string {
@@ -116,13 +116,13 @@ func attacks(scale int) []attack {
 		poured("tracked keys of 64 KiB", tracked, fmt.Sprint(256*keys>>16), 300*keys, keys/128, func(i int) []string { return []string{"GET", wide(1<<16, i)} }, "HELLO 3", "CLIENT TRACKING on"),
 		{"1,000 clients that track a key and go", tracked, "1000", 1 << 20, func(a *attacker) {
 			stays := a.connect()
-			stays.words("HELLO 3")
-			stays.words("CLIENT TRACKING on")
+			stays.Words("HELLO 3")
+			stays.Words("CLIENT TRACKING on")
 			for i := range 1000 {
 				c := a.open()
-				c.words("HELLO 3")
-				c.words("CLIENT TRACKING on")
-				c.do("GET", wide(16, i))
+				c.Words("HELLO 3")
+				c.Words("CLIENT TRACKING on")
+				c.Do("GET", wide(16, i))
 				c.Close()
 			}
 		}},

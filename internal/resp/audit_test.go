@@ -14,6 +14,7 @@ import (
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/script"
 	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
 )
 
 // A commandDoc is an entry of COMMAND DOCS.
@@ -126,16 +127,16 @@ var furtherForms = map[string][]string{
 }
 
 // refusalOf runs a request on fresh data, and returns its error or "".
-func (c *conn) refusalOf(data string, request []string) string {
+func refusalOf(c *respconn.Conn, data string, request []string) string {
 	c.SetDeadline(time.Now().Add(time.Minute))
 	setUp := splitShapes("FLUSHALL|" + data)
 	for _, line := range setUp {
-		c.send(strings.Fields(line)...)
+		c.Send(strings.Fields(line)...)
 	}
 	for range setUp {
-		c.answer()
+		c.Receive()
 	}
-	if reply := c.do(request...); strings.HasPrefix(reply, "-") && !strings.HasPrefix(reply, "-1") {
+	if reply := c.Do(request...); strings.HasPrefix(reply, "-") && !strings.HasPrefix(reply, "-1") {
 		return reply
 	}
 	return ""
@@ -149,7 +150,7 @@ func TestEveryDataCommandOfTheReportedVersion(t *testing.T) {
 	if !strings.Contains(server.CLI("INFO", "server"), "redis_version:"+minor) {
 		t.Fatalf("the server is no Redis %s", minor)
 	}
-	theirs, ours := dial(t, server.Addr()), newSite(t, 1).client(0, "0")
+	theirs, ours := respconn.Dial(t, server.Addr()), newSite(t, 1).client(0, "0")
 	docs := commandDocs(t, server)
 	for _, doc := range slices.Collect(maps.Values(docs)) {
 		maps.Copy(docs, doc.Subcommands)
@@ -164,7 +165,7 @@ func TestEveryDataCommandOfTheReportedVersion(t *testing.T) {
 		accepted := map[string]bool{} // by word; true if Redis has run a request with it
 		for _, form := range append(allForms(name, doc.Arguments), furtherForms[name]...) {
 			request := strings.Fields(strings.ToUpper(strings.Replace(name, "|", " ", 1)) + " " + form)
-			want, got := theirs.refusalOf(auditData[doc.Group], request), ours.refusalOf(auditData[doc.Group], request)
+			want, got := refusalOf(theirs, auditData[doc.Group], request), refusalOf(ours, auditData[doc.Group], request)
 			if got != want {
 				t.Errorf("%s:\nRedis says   %s\nlateral says %s", request, want, got)
 			}
@@ -196,7 +197,7 @@ func TestEveryCommandIsServedOrExplained(t *testing.T) {
 			if table[strings.ToUpper(name)] {
 				continue
 			}
-			if reply := ours.do(name); !strings.Contains(reply, "(lateral: ") {
+			if reply := ours.Do(name); !strings.Contains(reply, "(lateral: ") {
 				t.Errorf("%s of %s: %s", name, newer, reply)
 			}
 		}
@@ -210,11 +211,11 @@ func TestRefusalsSayWhatToDo(t *testing.T) {
 		"REPLICAOF NO ONE": "run lateral import", "SHUTDOWN": "systemctl", "JSON.SET k $ 1": "cjson", "ft.search i q": "keep a Redis",
 		"MODULE LOAD x": "EVAL", "ACL SETUSER u": "--resp-password-file", "SWAPDB 0 1": "RENAME",
 	} {
-		if got := c.words(request); !strings.HasPrefix(got, "-ERR ") || !strings.Contains(got, want) {
+		if got := c.Words(request); !strings.HasPrefix(got, "-ERR ") || !strings.Contains(got, want) {
 			t.Errorf("%s: %s", request, got)
 		}
 	}
-	c.expect("-ERR unknown command 'JSONS.SET', with args beginning with: ", "JSONS.SET")
+	c.Expect("-ERR unknown command 'JSONS.SET', with args beginning with: ", "JSONS.SET")
 }
 
 // The manual has the refusals, and none of them is of a command that is served.

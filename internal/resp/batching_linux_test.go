@@ -110,11 +110,11 @@ func TestWritesAreGathered(t *testing.T) {
 	}
 	io.WriteString(a, all.String())
 	for range n {
-		if got := a.answer(); got != "OK" {
+		if got := a.Receive(); got != "OK" {
 			t.Fatal(got)
 		}
 	}
-	b.until("v", "GET", fmt.Sprint("k", n-1))
+	b.Until("v", "GET", fmt.Sprint("k", n-1))
 	<-r.news
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -131,13 +131,13 @@ func TestGatheredBeforeWait(t *testing.T) {
 	r.on(nil, func(n int) { untold <- n })
 	a := s.client(0, "2")
 	io.WriteString(a, "SET k v\r\nWAIT 1 0\r\n")
-	if got := a.answer() + a.answer(); got != "OK#1" {
+	if got := a.Receive() + a.Receive(); got != "OK#1" {
 		t.Fatal(got)
 	}
 	if n := <-untold; n != 0 {
 		t.Errorf("it waits for peers to which %d writes were not sent", n)
 	}
-	a.expect("OK", "SET", "k", "w")
+	a.Expect("OK", "SET", "k", "w")
 	r.mu.Lock()
 	if r.wakes != 1 {
 		t.Errorf("%d writes were sent by themselves, want the last", r.wakes)
@@ -152,14 +152,14 @@ func TestGatheredBeforeGate(t *testing.T) {
 			t.Parallel()
 			s, r := tellers(t)
 			alone, a := s.client(0, "2"), s.client(0, "2")
-			alone.words("DBSIZE") // has its own goroutine from here on
-			alone.words("MULTI")
-			alone.words("SET x 1")
+			alone.Words("DBSIZE") // has its own goroutine from here on
+			alone.Words("MULTI")
+			alone.Words("SET x 1")
 			r.on(func(key string) {
 				switch key {
 				case "a": // in the loop, which holds the gate
-					alone.send("EXEC")
-					for end := time.Now().Add(20 * time.Second); !s.fronts[0].Exclusive(); {
+					alone.Send("EXEC")
+					for end := time.Now().Add(20 * time.Second); !s.nodes[0].Server.Exclusive(); {
 						if time.Now().After(end) {
 							t.Error("no transaction wants to begin")
 							return
@@ -175,9 +175,9 @@ func TestGatheredBeforeGate(t *testing.T) {
 			}, nil)
 			io.WriteString(a, requests)
 			for range strings.Count(requests, "\n") {
-				a.answer()
+				a.Receive()
 			}
-			alone.answer()
+			alone.Receive()
 		})
 	}
 }

@@ -31,7 +31,7 @@ func BenchmarkPipeline(b *testing.B) {
 					}
 					batches = append(batches, in.String())
 				}
-				c.do("DEL", "none")
+				c.Do("DEL", "none")
 				size := map[string]int{"SET": len("+OK\r\n"), "GET": len("$100\r\n\r\n") + 100}[cmd]
 				b.ReportAllocs()
 				b.ResetTimer()
@@ -40,11 +40,11 @@ func BenchmarkPipeline(b *testing.B) {
 					io.WriteString(c, batches[i%len(batches)])
 					if size == 0 {
 						for range 16 {
-							c.answer()
+							c.Receive()
 						}
 						continue
 					}
-					if _, err := io.ReadFull(c.r, buf[:16*size]); err != nil {
+					if _, err := io.ReadFull(c.In, buf[:16*size]); err != nil {
 						b.Fatal(err)
 					}
 				}

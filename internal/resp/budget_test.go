@@ -17,7 +17,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
-	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/respconn"
 )
 
 // share is that of the clients in these tests; one request may have a third of it, and one reply half.
@@ -41,25 +41,25 @@ func limited(c *resp.Config) {
 }
 
 // infoField returns a field of INFO.
-func (c *conn) infoField(name string) string {
-	_, rest, _ := strings.Cut(c.do("INFO"), "\n"+name+":")
+func infoField(c *respconn.Conn, name string) string {
+	_, rest, _ := strings.Cut(c.Do("INFO"), "\n"+name+":")
 	value, _, _ := strings.Cut(rest, "\r")
 	return value
 }
 
 // expectHeld checks what all clients hold when they can do no more.
-func (c *conn) expectHeld(least, most int) {
-	c.t.Helper()
+func expectHeld(c *respconn.Conn, least, most int) {
+	c.T.Helper()
 	synctest.Wait()
-	if n, err := strconv.Atoi(c.infoField("mem_clients_normal")); err != nil || n < least || n > most {
-		c.t.Errorf("clients hold %d bytes (%v), want %d to %d", n, err, least, most)
+	if n, err := strconv.Atoi(infoField(c, "mem_clients_normal")); err != nil || n < least || n > most {
+		c.T.Errorf("clients hold %d bytes (%v), want %d to %d", n, err, least, most)
 	}
 }
 
-func (c *conn) expectError(part string, args ...string) {
-	c.t.Helper()
-	if got := c.do(args...); !strings.HasPrefix(got, "-") || !strings.Contains(got, part) {
-		c.t.Errorf("%.40q: %.100q, want an error with %q", args[0], got, part)
+func expectError(c *respconn.Conn, part string, args ...string) {
+	c.T.Helper()
+	if got := c.Do(args...); !strings.HasPrefix(got, "-") || !strings.Contains(got, part) {
+		c.T.Errorf("%.40q: %.100q, want an error with %q", args[0], got, part)
 	}
 }
 
@@ -67,19 +67,19 @@ func TestMaxMemoryOption(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		c := h.connect()
 		large := strings.Repeat("v", share/2)
-		if got := c.infoField("maxmemory") + " " + c.infoField("maxmemory_policy"); got != "41943040 volatile-lru" {
+		if got := infoField(c, "maxmemory") + " " + infoField(c, "maxmemory_policy"); got != "41943040 volatile-lru" {
 			t.Error(got)
 		}
-		c.expectError("that maxmemory allows", "SET", "k", large)
-		c.expect("OK", "MULTI")
-		c.expectError("that maxmemory allows", "SET", "k", large)
-		c.expectError("EXECABORT", "EXEC")
-		c.expectError("maxmemory allows at most 320 clients", "CONFIG", "SET", "maxclients", "321")
-		c.expectError("CONFIG SET failed", "CONFIG", "SET", "maxmemory", "much")
+		expectError(c, "that maxmemory allows", "SET", "k", large)
+		c.Expect("OK", "MULTI")
+		expectError(c, "that maxmemory allows", "SET", "k", large)
+		expectError(c, "EXECABORT", "EXEC")
+		expectError(c, "maxmemory allows at most 320 clients", "CONFIG", "SET", "maxclients", "321")
+		expectError(c, "CONFIG SET failed", "CONFIG", "SET", "maxmemory", "much")
 
-		c.expect("OK", "CONFIG", "SET", "maxmemory", "0")
-		c.expect("OK", "SET", "k", large)
-		if got := c.infoField("maxmemory_policy") + " " + c.infoField("maxclients"); got != "noeviction 10000" {
+		c.Expect("OK", "CONFIG", "SET", "maxmemory", "0")
+		c.Expect("OK", "SET", "k", large)
+		if got := infoField(c, "maxmemory_policy") + " " + infoField(c, "maxclients"); got != "noeviction 10000" {
 			t.Error(got)
 		}
 	})
@@ -88,12 +88,12 @@ func TestMaxMemoryOption(t *testing.T) {
 func TestMaxClientsFitsDescriptors(t *testing.T) {
 	inTime(t, func(c *resp.Config) { c.ClientCeiling = 2 }, func(t *testing.T, h *hall) {
 		c := h.connect()
-		h.connect().expect("PONG", "PING")
-		if got := h.connect().answer(); got != "-ERR max number of clients reached" {
+		h.connect().Expect("PONG", "PING")
+		if got := h.connect().Receive(); got != "-ERR max number of clients reached" {
 			t.Error(got)
 		}
-		c.expectError("open files allows at most 2", "CONFIG", "SET", "maxclients", "3")
-		c.expect("OK", "CONFIG", "SET", "maxclients", "1")
+		expectError(c, "open files allows at most 2", "CONFIG", "SET", "maxclients", "3")
+		c.Expect("OK", "CONFIG", "SET", "maxclients", "1")
 	})
 }
 
@@ -102,26 +102,26 @@ func TestEveryLongReplyIsRefused(t *testing.T) {
 		c := h.connect()
 		for i := range 60 {
 			text := fmt.Sprint(i, strings.Repeat("v", 50_000))
-			c.do("RPUSH", "list", text)
-			c.do("HSET", "hash", fmt.Sprint(i), text)
-			c.do("SADD", "set", text)
-			c.do("ZADD", "zset", "1", text)
-			c.do("XADD", "stream", "*", "f", text)
+			c.Do("RPUSH", "list", text)
+			c.Do("HSET", "hash", fmt.Sprint(i), text)
+			c.Do("SADD", "set", text)
+			c.Do("ZADD", "zset", "1", text)
+			c.Do("XADD", "stream", "*", "f", text)
 		}
-		c.do("SET", "k", strings.Repeat("v", 50_000))
+		c.Do("SET", "k", strings.Repeat("v", 50_000))
 		for _, line := range []string{"LRANGE list 0 -1", "HGETALL hash", "HVALS hash", "SMEMBERS set", "ZRANGE zset 0 -1",
 			"XRANGE stream - +", "SRANDMEMBER set -99", "SORT list ALPHA", "MGET" + strings.Repeat(" k", 60),
 			"LPOP list 60", "SPOP set 60", "ZPOPMIN zset 60", "LMPOP 1 list LEFT COUNT 60"} {
-			c.expectError("more than 2 MiB", strings.Fields(line)...)
+			expectError(c, "more than 2 MiB", strings.Fields(line)...)
 		}
-		c.expectError("more than 2 MiB", "EVAL", "return #redis.call('lrange', 'list', 0, -1)", "0")
-		c.expect("OK", "MULTI")
-		c.expect("QUEUED", "LRANGE", "list", "0", "-1")
-		c.expectError("more than 2 MiB", "EXEC")
-		c.expect("#60", "LLEN", "list")
-		c.expect("#60", "SCARD", "set")
-		c.expect("#60", "ZCARD", "zset")
-		c.expectHeld(0, 512<<10)
+		expectError(c, "more than 2 MiB", "EVAL", "return #redis.call('lrange', 'list', 0, -1)", "0")
+		c.Expect("OK", "MULTI")
+		c.Expect("QUEUED", "LRANGE", "list", "0", "-1")
+		expectError(c, "more than 2 MiB", "EXEC")
+		c.Expect("#60", "LLEN", "list")
+		c.Expect("#60", "SCARD", "set")
+		c.Expect("#60", "ZCARD", "zset")
+		expectHeld(c, 0, 512<<10)
 	})
 }
 
@@ -131,12 +131,12 @@ func TestLargeRepliesShareOneBuffer(t *testing.T) {
 	inTime(t, func(c *resp.Config) { c.Limit = l }, func(t *testing.T, h *hall) {
 		c, slow := h.connect(), h.connect()
 		a, b := strings.Repeat("a", share/8), strings.Repeat("b", share/8)
-		c.expect("OK", "SET", "a", a)
-		c.expect("OK", "SET", "b", b)
+		c.Expect("OK", "SET", "a", a)
+		c.Expect("OK", "SET", "b", b)
 		l.largeBuffers.Store(0)
 		get := func(key, value string, buffers int64) {
 			t.Helper()
-			got := c.do("GET", key)
+			got := c.Do("GET", key)
 			synctest.Wait()
 			if got != value || l.largeBuffers.Load() != buffers {
 				t.Fatalf("GET %s: %.10q, after %d buffers, want %d", key, got, l.largeBuffers.Load(), buffers)
@@ -145,10 +145,10 @@ func TestLargeRepliesShareOneBuffer(t *testing.T) {
 		get("a", a, 1)
 		get("b", b, 1)
 
-		slow.send("GET", "a")
+		slow.Send("GET", "a")
 		synctest.Wait()
 		get("b", b, 2)
-		if got, err := slow.read(); got != a {
+		if got, err := slow.TryReceive(); got != a {
 			t.Fatalf("a reply that was read late: %.10q, %v", got, err)
 		}
 
@@ -171,42 +171,42 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 					c.Write(piece)
 					time.Sleep(10 * time.Millisecond)
 				}
-				stored, _ := c.read()
-				c.send("GET", "k")
+				stored, _ := c.TryReceive()
+				c.Send("GET", "k")
 				time.Sleep(100 * time.Millisecond)
-				if got, err := c.read(); stored != "OK" || got != value {
+				if got, err := c.TryReceive(); stored != "OK" || got != value {
 					t.Errorf("%.80q, %.80q, %v", stored, got, err)
 				}
 			})
 		}
 		for range 50 {
-			observer.expectHeld(0, share)
+			expectHeld(observer, 0, share)
 			time.Sleep(17 * time.Millisecond)
 		}
 		clients.Wait()
-		observer.expectHeld(0, share/4)
+		expectHeld(observer, 0, share/4)
 	})
 }
 
 func TestClientThatHoldsMemoryIsClosedWhenOthersWait(t *testing.T) {
 	value := strings.Repeat("v", share*3/10)
-	for name, hold := range map[string]func(c *conn){
-		"a reply":        func(c *conn) { c.send("GET", "k") },
-		"half a request": func(c *conn) { fmt.Fprintf(c, "*2\r\n$4\r\nECHO\r\n$%d\r\n%s", len(value), value) },
-		"a transaction":  func(c *conn) { c.do("MULTI"); c.do("ECHO", value[:share/5]); c.do("ECHO", value[:share/5]) },
+	for name, hold := range map[string]func(c *respconn.Conn){
+		"a reply":        func(c *respconn.Conn) { c.Send("GET", "k") },
+		"half a request": func(c *respconn.Conn) { fmt.Fprintf(c, "*2\r\n$4\r\nECHO\r\n$%d\r\n%s", len(value), value) },
+		"a transaction":  func(c *respconn.Conn) { c.Do("MULTI"); c.Do("ECHO", value[:share/5]); c.Do("ECHO", value[:share/5]) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inTime(t, limited, func(t *testing.T, h *hall) {
 				c := h.connect()
-				c.expect("OK", "SET", "k", value)
+				c.Expect("OK", "SET", "k", value)
 				for range 2 {
 					hold(h.connect())
 					synctest.Wait()
 				}
 				time.Sleep(20 * time.Second)
-				c.expectHeld(share*3/10, share) // they stay while no client waits
-				c.expect(value, "GET", "k")
-				if got := c.infoField("client_output_buffer_limit_disconnections"); got == "0" {
+				expectHeld(c, share*3/10, share) // they stay while no client waits
+				c.Expect(value, "GET", "k")
+				if got := infoField(c, "client_output_buffer_limit_disconnections"); got == "0" {
 					t.Error("no client was closed")
 				}
 			})
@@ -217,19 +217,19 @@ func TestClientThatHoldsMemoryIsClosedWhenOthersWait(t *testing.T) {
 func TestBlockedReadersOfOneEntryTakeTurns(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		writer, value := h.connect(), strings.Repeat("v", share/8)
-		var readers []*conn
+		var readers []*respconn.Conn
 		for range 20 {
 			c := h.connect()
-			c.send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
+			c.Send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
 			readers = append(readers, c)
 		}
 		synctest.Wait()
-		writer.expect("1-1", "XADD", "s", "1-1", "f", value)
-		writer.expectHeld(share/8, share)
+		writer.Expect("1-1", "XADD", "s", "1-1", "f", value)
+		expectHeld(writer, share/8, share)
 		var reading sync.WaitGroup
 		for _, c := range readers {
 			reading.Go(func() {
-				if got, err := c.read(); !strings.Contains(got, value) {
+				if got, err := c.TryReceive(); !strings.Contains(got, value) {
 					t.Errorf("%.80q, %v", got, err)
 				}
 			})
@@ -242,18 +242,18 @@ func TestSlowSubscribersShareOneLimit(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		publisher, reader := h.connect(), h.connect()
 		for range 20 {
-			h.connect().do("SUBSCRIBE", "news")
+			h.connect().Do("SUBSCRIBE", "news")
 		}
-		reader.do("SUBSCRIBE", "news")
+		reader.Do("SUBSCRIBE", "news")
 		message := strings.Repeat("m", 50_000)
 		for range 15 { // below the limit of one subscriber
-			publisher.do("PUBLISH", "news", message)
-			if got := reader.answer(); !strings.Contains(got, message) {
+			publisher.Do("PUBLISH", "news", message)
+			if got := reader.Receive(); !strings.Contains(got, message) {
 				t.Fatalf("%.80q", got)
 			}
-			publisher.expectHeld(0, share*5/4)
+			expectHeld(publisher, 0, share*5/4)
 		}
-		if left, _ := strconv.Atoi(publisher.do("PUBLISH", "news", "")[1:]); left < 3 || left > 8 {
+		if left, _ := strconv.Atoi(publisher.Do("PUBLISH", "news", "")[1:]); left < 3 || left > 8 {
 			t.Errorf("%d subscribers are left", left)
 		}
 	})
@@ -262,13 +262,13 @@ func TestSlowSubscribersShareOneLimit(t *testing.T) {
 func TestTrackingFitsMemoryLimit(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		c, observer := h.connect(), h.connect()
-		c.expect("OK", "CLIENT", "TRACKING", "ON")
-		go io.Copy(io.Discard, c.r)
+		c.Expect("OK", "CLIENT", "TRACKING", "ON")
+		go io.Copy(io.Discard, c.In)
 		for i := range 200 {
-			c.send("GET", fmt.Sprint(i, strings.Repeat("k", 10_000)))
+			c.Send("GET", fmt.Sprint(i, strings.Repeat("k", 10_000)))
 		}
 		synctest.Wait()
-		if keys, _ := strconv.Atoi(observer.infoField("tracking_total_keys")); keys < 90 || keys > share/4/10_000+1 {
+		if keys, _ := strconv.Atoi(infoField(observer, "tracking_total_keys")); keys < 90 || keys > share/4/10_000+1 {
 			t.Errorf("%d keys are tracked", keys)
 		}
 	})
@@ -276,21 +276,21 @@ func TestTrackingFitsMemoryLimit(t *testing.T) {
 
 func TestExactRepliesFollowMaxMemory(t *testing.T) {
 	t.Parallel()
-	s := &site{t: t, net: memnet.New(), more: "jcs.region.X.cacheattributes.Mode=exact\njcs.region.X.cacheattributes.Founders=1\n"}
+	s := emptySite(t, "jcs.region.X.cacheattributes.Mode=exact\njcs.region.X.cacheattributes.Founders=1\n")
 	s.add(1, func(c *resp.Config) {
 		limited(c)
 		c.Map, _ = keyspace.ParseMap("0=X")
 	})
 	c := s.client(0, "0")
-	c.until("OK", "SET", "k", strings.Repeat("v", 50_000))
+	c.Until("OK", "SET", "k", strings.Repeat("v", 50_000))
 	many := strings.Fields("MGET" + strings.Repeat(" k", 60))
-	c.expectError("more than 2 MiB", many...)
-	c.expect("OK", "CONFIG", "SET", "maxmemory", "0")
-	if got := c.do(many...); len(got) < 60*50_000 {
+	expectError(c, "more than 2 MiB", many...)
+	c.Expect("OK", "CONFIG", "SET", "maxmemory", "0")
+	if got := c.Do(many...); len(got) < 60*50_000 {
 		t.Errorf("without a limit: %.100s", got)
 	}
-	c.expect("OK", "SET", "brief", "v", "EX", "100")
-	if got := c.infoField("db0"); !strings.HasPrefix(got, "keys=2,expires=1,") {
+	c.Expect("OK", "SET", "brief", "v", "EX", "100")
+	if got := infoField(c, "db0"); !strings.HasPrefix(got, "keys=2,expires=1,") {
 		t.Error(got)
 	}
 }
@@ -301,11 +301,11 @@ func TestFetchesFollowMaxMemory(t *testing.T) {
 	all := []string{"MGET"}
 	for i := range 6 {
 		all = append(all, fmt.Sprint("k", i))
-		c.until("OK", "SET", all[i+1], strings.Repeat("v", share/5))
+		c.Until("OK", "SET", all[i+1], strings.Repeat("v", share/5))
 	}
-	c.expectError("what this reads from other nodes has more than 2 MiB", all...)
-	c.expect("OK", "CONFIG", "SET", "maxmemory", "0")
-	if got := c.do(all...); len(got) < share {
+	expectError(c, "what this reads from other nodes has more than 2 MiB", all...)
+	c.Expect("OK", "CONFIG", "SET", "maxmemory", "0")
+	if got := c.Do(all...); len(got) < share {
 		t.Errorf("without a limit: %.100s", got)
 	}
 }
@@ -314,9 +314,9 @@ func TestInfoCountsKeysWithALifetime(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		c := h.connect()
 		for _, line := range []string{"SET a v", "SET b v EX 9", "SET c v EX 9", "PERSIST c", "RPUSH d v", "EXPIRE d 9", "SET e v EX 9", "DEL e"} {
-			c.do(strings.Fields(line)...)
+			c.Do(strings.Fields(line)...)
 		}
-		if got := c.infoField("db0"); !strings.HasPrefix(got, "keys=4,expires=2,") {
+		if got := infoField(c, "db0"); !strings.HasPrefix(got, "keys=4,expires=2,") {
 			t.Error(got)
 		}
 	})

@@ -12,13 +12,14 @@ import (
 
 	"lateral/internal/resp"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
 )
 
 // answered returns what arrives at a connection within a second.
-func answered(c *conn) string {
+func answered(c *respconn.Conn) string {
 	c.SetReadDeadline(time.Now().Add(time.Second))
 	defer c.SetReadDeadline(time.Time{})
-	s, err := c.read()
+	s, err := c.TryReceive()
 	if err != nil {
 		return "nothing"
 	}
@@ -30,43 +31,43 @@ func answered(c *conn) string {
 func TestPause(t *testing.T) {
 	inTime(t, func(c *resp.Config) { c.IdleTimeout = 20 * time.Second }, func(t *testing.T, h *hall) {
 		admin, reads, writes := h.connect(), h.connect(), h.connect()
-		admin.expect("OK", "SET", "k", "v")
-		writes.expect("OK", "MULTI")
-		writes.expect("QUEUED", "SET", "k", "w")
-		admin.expect("OK", "CLIENT", "PAUSE", "10000", "WRITE")
-		admin.expect("OK", "CLIENT", "PAUSE", "5000", "WRITE") // the later end counts
+		admin.Expect("OK", "SET", "k", "v")
+		writes.Expect("OK", "MULTI")
+		writes.Expect("QUEUED", "SET", "k", "w")
+		admin.Expect("OK", "CLIENT", "PAUSE", "10000", "WRITE")
+		admin.Expect("OK", "CLIENT", "PAUSE", "5000", "WRITE") // the later end counts
 		began := time.Now()
-		writes.send("EXEC")
-		reads.expect("v", "GET", "k")
-		reads.expect("OK", "MULTI")
-		reads.expect("QUEUED", "GET", "k")
-		reads.expect("[v]", "EXEC")
-		if got := writes.answer(); got != "[OK]" || time.Since(began) != 10*time.Second {
+		writes.Send("EXEC")
+		reads.Expect("v", "GET", "k")
+		reads.Expect("OK", "MULTI")
+		reads.Expect("QUEUED", "GET", "k")
+		reads.Expect("[v]", "EXEC")
+		if got := writes.Receive(); got != "[OK]" || time.Since(began) != 10*time.Second {
 			t.Errorf("%s after %v", got, time.Since(began))
 		}
-		reads.expect("w", "GET", "k")
+		reads.Expect("w", "GET", "k")
 
-		admin.expect("OK", "CLIENT", "PAUSE", "60000", "WRITE")
-		admin.expect("OK", "CLIENT", "PAUSE", "60000")
-		admin.expect("OK", "CLIENT", "PAUSE", "30000", "WRITE") // ALL counts
-		reads.send("PING")
-		writes.send("PUBLISH", "news", "v")
+		admin.Expect("OK", "CLIENT", "PAUSE", "60000", "WRITE")
+		admin.Expect("OK", "CLIENT", "PAUSE", "60000")
+		admin.Expect("OK", "CLIENT", "PAUSE", "30000", "WRITE") // ALL counts
+		reads.Send("PING")
+		writes.Send("PUBLISH", "news", "v")
 		if a, b := answered(reads), answered(writes); a != "nothing" || b != "nothing" {
 			t.Errorf("a pause for all: %s, %s", a, b)
 		}
 		for range 40 { // longer than the idle timeout
-			admin.do("CLIENT", "ID") // it is not idle
+			admin.Do("CLIENT", "ID") // it is not idle
 			time.Sleep(time.Second)
 		}
-		admin.expect("OK", "CLIENT", "UNPAUSE")
+		admin.Expect("OK", "CLIENT", "UNPAUSE")
 		if a, b := answered(reads), answered(writes); a != "PONG" || b != "#0" {
 			t.Errorf("the pause has been ended: %s, %s", a, b)
 		}
 		time.Sleep(3 * time.Second)
-		reads.expect("PONG", "PING")
-		admin.expect("-ERR timeout is out of range", "CLIENT", "PAUSE", "9223372036854775807")
-		admin.expect("OK", "CLIENT", "PAUSE", "9000000000000000000")
-		reads.send("PING") // does not keep Run from returning
+		reads.Expect("PONG", "PING")
+		admin.Expect("-ERR timeout is out of range", "CLIENT", "PAUSE", "9223372036854775807")
+		admin.Expect("OK", "CLIENT", "PAUSE", "9000000000000000000")
+		reads.Send("PING") // does not keep Run from returning
 		synctest.Wait()
 	})
 }
@@ -76,22 +77,22 @@ func TestPause(t *testing.T) {
 func TestUnblock(t *testing.T) {
 	inTime(t, func(c *resp.Config) { c.IdleTimeout = 40 * time.Second }, func(t *testing.T, h *hall) {
 		waits, other := h.connect(), h.connect()
-		id := waits.do("CLIENT", "ID")[1:]
-		other.expect("#0", "CLIENT", "UNBLOCK", id)
+		id := waits.Do("CLIENT", "ID")[1:]
+		other.Expect("#0", "CLIENT", "UNBLOCK", id)
 		for how, want := range map[string]string{"TIMEOUT": "#0", "ERROR": "-UNBLOCKED client unblocked via CLIENT UNBLOCK"} {
-			waits.send("WAIT", "3", "0")
+			waits.Send("WAIT", "3", "0")
 			synctest.Wait()
-			other.expect("1", "ECHO", other.stat("blocked_clients"))
+			other.Expect("1", "ECHO", statOf(other, "blocked_clients"))
 			for range 2 { // longer than the idle timeout
 				time.Sleep(30 * time.Second)
-				other.expect("PONG", "PING")
+				other.Expect("PONG", "PING")
 			}
-			other.expect("#1", "CLIENT", "UNBLOCK", id, how)
-			if got := waits.answer(); got != want {
+			other.Expect("#1", "CLIENT", "UNBLOCK", id, how)
+			if got := waits.Receive(); got != want {
 				t.Errorf("%s: %s", how, got)
 			}
-			other.expect("#0", "CLIENT", "UNBLOCK", id)
-			other.expect("0", "ECHO", other.stat("blocked_clients"))
+			other.Expect("#0", "CLIENT", "UNBLOCK", id)
+			other.Expect("0", "ECHO", statOf(other, "blocked_clients"))
 		}
 	})
 }
@@ -100,10 +101,10 @@ func TestUnblock(t *testing.T) {
 func TestHelp(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
 	for name, sub := range map[string]string{"CLIENT": "TRACKING", "COMMAND": "GETKEYS", "CONFIG": "SET", "PUBSUB": "NUMSUB", "SCRIPT": "KILL"} {
-		if got := c.do(name, "NOSUCH"); got != "-ERR unknown subcommand 'NOSUCH'. Try "+name+" HELP." {
+		if got := c.Do(name, "NOSUCH"); got != "-ERR unknown subcommand 'NOSUCH'. Try "+name+" HELP." {
 			t.Error(got)
 		}
-		if got := c.do(name, "HELP"); !strings.HasPrefix(got, "["+name) || !strings.Contains(got, " "+sub+" ") {
+		if got := c.Do(name, "HELP"); !strings.HasPrefix(got, "["+name) || !strings.Contains(got, " "+sub+" ") {
 			t.Errorf("%s HELP: %s", name, got)
 		}
 	}
@@ -112,26 +113,26 @@ func TestHelp(t *testing.T) {
 // TestKillUser: connections can be closed by their user.
 func TestKillUser(t *testing.T) {
 	s := newSite(t, 1, locked(t))
-	admin, reads := dial(t, s.socks[0]), dial(t, s.socks[0])
-	reads.expect("OK", "AUTH", "reader", "look")
-	if got := reads.do("CLIENT", "INFO"); !strings.Contains(got, "user=reader") {
+	admin, reads := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
+	reads.Expect("OK", "AUTH", "reader", "look")
+	if got := reads.Do("CLIENT", "INFO"); !strings.Contains(got, "user=reader") {
 		t.Error(got)
 	}
-	admin.expect("OK", "AUTH", "secret")
-	admin.expect("#1", "CLIENT", "KILL", "USER", "reader")
-	if s, err := reads.read(); err == nil {
+	admin.Expect("OK", "AUTH", "secret")
+	admin.Expect("#1", "CLIENT", "KILL", "USER", "reader")
+	if s, err := reads.TryReceive(); err == nil {
 		t.Errorf("it is still there: %s", s)
 	}
-	admin.expect("#0", "CLIENT", "KILL", "USER", "default")
+	admin.Expect("#0", "CLIENT", "KILL", "USER", "default")
 }
 
 // A read-only client cannot block others.
 func TestReaderPausesNobody(t *testing.T) {
 	s := newSite(t, 1, locked(t))
-	c := dial(t, s.socks[0])
-	c.expect("OK", "AUTH", "reader", "look")
+	c := respconn.Dial(t, s.socks[0])
+	c.Expect("OK", "AUTH", "reader", "look")
 	for _, line := range []string{"CLIENT PAUSE 1", "CLIENT UNPAUSE", "CLIENT UNBLOCK 1"} {
-		if got := c.words(line); got != "-NOPERM this user has no permissions to run the 'client' command" {
+		if got := c.Words(line); got != "-NOPERM this user has no permissions to run the 'client' command" {
 			t.Errorf("%s: %s", line, got)
 		}
 	}
@@ -141,31 +142,31 @@ func TestClientThatHangsUpInWaitIsDropped(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1)
 	gone, other := s.client(0, "2"), s.client(0, "2")
-	gone.expect("OK", "SET", "k", "v")
-	gone.send("WAIT", "5", "0")
-	other.untilInfo("blocked_clients:1")
+	gone.Expect("OK", "SET", "k", "v")
+	gone.Send("WAIT", "5", "0")
+	untilInfo(other, "blocked_clients:1")
 	gone.Close()
-	other.untilInfo("connected_clients:1")
+	untilInfo(other, "connected_clients:1")
 }
 
 // A pause that is over does not widen the next one, and replies to earlier requests are not held.
 func TestPauseHoldsOnlyWhatItNames(t *testing.T) {
 	s := newSite(t, 1)
 	c, operator := s.client(0, "0"), s.client(0, "0")
-	operator.expect("OK", "CLIENT", "PAUSE", "0", "ALL")
-	operator.expect("OK", "CLIENT", "PAUSE", "600000", "WRITE")
+	operator.Expect("OK", "CLIENT", "PAUSE", "0", "ALL")
+	operator.Expect("OK", "CLIENT", "PAUSE", "600000", "WRITE")
 	io.WriteString(c, "GET k\r\nSET k v\r\n")
-	c.next("nil")
-	operator.expect("nil", "GET", "k")
-	operator.expect("OK", "CLIENT", "UNPAUSE")
-	c.next("OK")
+	expectNext(c, "nil")
+	operator.Expect("nil", "GET", "k")
+	operator.Expect("OK", "CLIENT", "UNPAUSE")
+	expectNext(c, "OK")
 }
 
 // untilInfo waits until INFO clients has a line.
-func (c *conn) untilInfo(line string) {
-	c.t.Helper()
-	lab.Eventually(c.t, time.Minute, func() error {
-		if info := c.do("INFO", "clients"); !strings.Contains(info, line+"\r\n") {
+func untilInfo(c *respconn.Conn, line string) {
+	c.T.Helper()
+	lab.Eventually(c.T, time.Minute, func() error {
+		if info := c.Do("INFO", "clients"); !strings.Contains(info, line+"\r\n") {
 			return fmt.Errorf("no %s in %s", line, info)
 		}
 		return nil

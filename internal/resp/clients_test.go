@@ -20,7 +20,7 @@ import (
 // goRedis connects go-redis to node i.
 func (s *site) goRedis(i, db, protocol int) *goredis.Client {
 	c := goredis.NewClient(&goredis.Options{Network: "unix", Addr: s.socks[i], DB: db, Protocol: protocol})
-	s.t.Cleanup(func() { c.Close() })
+	s.T.Cleanup(func() { c.Close() })
 	return c
 }
 
@@ -39,7 +39,7 @@ func TestGoRedis(t *testing.T) {
 	for _, protocol := range []int{2, 3} {
 		t.Run(fmt.Sprint("RESP", protocol), func(t *testing.T) {
 			s := newSite(t, 2)
-			s.t = t
+			s.T = t
 			a, b := s.goRedis(0, 2, protocol), s.goRedis(1, 2, protocol)
 			ctx := t.Context()
 			check := func(err error) {
@@ -146,9 +146,9 @@ func TestValkeyGoCaching(t *testing.T) {
 func TestClientListNamesOthers(t *testing.T) {
 	s := newSite(t, 1)
 	a, b := s.client(0, "0"), s.client(0, "0")
-	a.expect("OK", "CLIENT", "SETNAME", "anna")
-	a.expect("OK", "CLIENT", "SETINFO", "LIB-NAME", "hand")
-	if got := b.do("CLIENT", "LIST"); strings.Count(got, " name=anna age=") != 1 || strings.Count(got, " lib-name=hand lib-ver=\n") != 1 {
+	a.Expect("OK", "CLIENT", "SETNAME", "anna")
+	a.Expect("OK", "CLIENT", "SETINFO", "LIB-NAME", "hand")
+	if got := b.Do("CLIENT", "LIST"); strings.Count(got, " name=anna age=") != 1 || strings.Count(got, " lib-name=hand lib-ver=\n") != 1 {
 		t.Errorf("a client is listed to others without its name:\n%s", got)
 	}
 }
@@ -157,8 +157,8 @@ func TestClientListNamesOthers(t *testing.T) {
 func TestLongNumbers(t *testing.T) {
 	s := newSite(t, 1)
 	c := s.client(0, "0")
-	c.expect("OK", "SET", "n", strings.Repeat("9", 300))
-	if got := c.do("INCRBYFLOAT", "n", "-1"+strings.Repeat("0", 299)); !strings.HasPrefix(got, "89999999") {
+	c.Expect("OK", "SET", "n", strings.Repeat("9", 300))
+	if got := c.Do("INCRBYFLOAT", "n", "-1"+strings.Repeat("0", 299)); !strings.HasPrefix(got, "89999999") {
 		t.Errorf("300 digits: %s", got)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"lateral/internal/resp"
 	"lateral/internal/resp/command"
+	"lateral/internal/testutil/respconn"
 	"lateral/internal/testutil/resptest"
 )
 
@@ -132,11 +133,11 @@ func TestEveryCommandIsCompared(t *testing.T) {
 // Commands that Redis has too have the same arity and keys as there: clients that ask COMMAND
 // send keys to the right node, and proxies know what they forward.
 func TestTableAsRedis(t *testing.T) {
-	c := dial(t, redis(t))
-	ours := dial(t, newSite(t, 1).socks[0])
+	c := respconn.Dial(t, redis(t))
+	ours := respconn.Dial(t, newSite(t, 1).socks[0])
 	for _, row := range resp.Rows() {
 		ask := []string{"COMMAND", "INFO", row.Name}
-		if c.do(ask...) == "[nil]" {
+		if c.Do(ask...) == "[nil]" {
 			continue // it is Lateral's own, or newer than this Redis
 		}
 		asked := []string{row.Name}
@@ -144,7 +145,7 @@ func TestTableAsRedis(t *testing.T) {
 			asked = append(asked, row.Name+"|"+sub)
 		}
 		for _, name := range asked {
-			theirs, got := c.do("COMMAND", "INFO", name), ours.do("COMMAND", "INFO", name)
+			theirs, got := c.Do("COMMAND", "INFO", name), ours.Do("COMMAND", "INFO", name)
 			if theirs != "[nil]" && outline(theirs) != outline(got) {
 				t.Errorf("%s: Redis %s, lateral %s", name, outline(theirs), outline(got))
 			}

@@ -19,6 +19,7 @@ import (
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
 )
 
 // redis starts a real server on a socket of its own. Without one the test is skipped, or fails
@@ -147,19 +148,19 @@ func TestAnswersAsRedisDoes(t *testing.T) {
 			t.Run("database "+db+" RESP"+proto, func(t *testing.T) {
 				s := newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Database: 0, Region: "Loc"}, {Database: 2, Region: "Rep"}} })
 				rapid.Check(t, func(rt *rapid.T) {
-					theirs, ours := dial(t, real), dial(t, s.socks[0])
+					theirs, ours := respconn.Dial(t, real), respconn.Dial(t, s.socks[0])
 					defer theirs.Close()
 					defer ours.Close()
 					reset := func() {
-						theirs.do("HELLO", proto)
-						ours.do("HELLO", proto)
-						ours.do("SELECT", db)
+						theirs.Do("HELLO", proto)
+						ours.Do("HELLO", proto)
+						ours.Do("SELECT", db)
 					}
 					reset()
-					theirs.do("FLUSHALL")
-					ours.do("FLUSHALL")
-					theirs.do("SCRIPT", "FLUSH")
-					ours.do("SCRIPT", "FLUSH")
+					theirs.Do("FLUSHALL")
+					ours.Do("FLUSHALL")
+					theirs.Do("SCRIPT", "FLUSH")
+					ours.Do("SCRIPT", "FLUSH")
 					open, apart := false, 50
 					for range rapid.IntRange(1, 60).Draw(rt, "requests") {
 						args := request(rt)
@@ -188,7 +189,7 @@ func TestAnswersAsRedisDoes(t *testing.T) {
 						if args[0] == "SELECT" && db != "0" && len(args) > 1 && args[1] == "0" {
 							continue // another region here, the same one there
 						}
-						a, b := theirs.do(args...), ours.do(args...)
+						a, b := theirs.Do(args...), ours.Do(args...)
 						if args[0] == "RESET" {
 							reset()
 						}

@@ -3,118 +3,72 @@
 package resp_test
 
 import (
-	"fmt"
 	"io"
-	"log/slog"
-	"net/netip"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"lateral"
-	"lateral/ccf"
-	"lateral/internal/exact"
-	"lateral/internal/node"
-	"lateral/internal/resp"
-	"lateral/internal/resp/keyspace"
-	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
 )
 
-// A minority is the third of three hosts with an exact region, which a test cuts off.
-type minority struct {
-	*hall
-	net  *memnet.Net
-	node *lateral.Node
-}
+// minority is the host that a test of inMinority cuts off.
+const minority = 3
 
-func hostAddr(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}) }
-
-func (m minority) cut() {
-	m.net.Partition(hostAddr(3), hostAddr(1))
-	m.net.Partition(hostAddr(3), hostAddr(2))
-}
-
-func inMinority(t *testing.T, test func(t *testing.T, m minority)) {
-	synctest.Test(t, func(t *testing.T) {
-		cfg, err := ccf.Parse(ccf.Source{Name: "test.ccf", Data: []byte(file + "jcs.region.R.cacheattributes.Mode=exact\njcs.region.R.cacheattributes.Founders=3\n")})
-		if err != nil {
-			t.Fatal(err)
-		}
-		network := memnet.New()
-		var n *lateral.Node
-		var region *exact.Region
-		for i := 1; i <= 3; i++ {
-			n, err = lateral.Open(t.Context(), lateral.Config{Service: "web", Host: fmt.Sprint("h", i), CCF: cfg, Network: network.Host(hostAddr(i)).Edge(), Logger: slog.New(slog.DiscardHandler)})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer n.Close()
-			store, _ := n.Store("R")
-			region = node.OfStore(store).Exact()
-		}
-		asInAService := func(c *resp.Config) {
-			c.Exact = func(string) *exact.Region { return region }
-			c.Open = func(name string) (keyspace.Store, error) {
-				store, err := n.Store(name)
-				if err != nil {
-					return nil, err
-				}
-				return store.Unencoded(), nil
-			}
-		}
-		inHall(t, n, asInAService, func(t *testing.T, h *hall) {
-			time.Sleep(20 * time.Second)
-			test(t, minority{h, network, n})
-			network.HealAll()
-		})
+// inMinority runs a test on three hosts, whose database 0 is the exact region R.
+func inMinority(t *testing.T, test func(m *cluster.Cluster)) {
+	const lines = "jcs.region.R.cacheattributes.Mode=exact\njcs.region.R.cacheattributes.Founders=3\n"
+	o := cluster.Options{Hosts: 3, Together: true, File: cluster.Same(lines), Map: cluster.Same("0=R")}
+	cluster.Run(t, o, func(m *cluster.Cluster) {
+		time.Sleep(20 * time.Second)
+		test(m)
 	})
 }
 
 func TestBlockingReadsWaitOutAMissingMajority(t *testing.T) {
-	inMinority(t, func(t *testing.T, m minority) {
-		c := m.connect()
-		c.expect("#1", "RPUSH", "full", "job")
-		m.cut()
+	inMinority(t, func(m *cluster.Cluster) {
+		c := m.Client(minority)
+		c.Expect("#1", "RPUSH", "full", "job")
+		m.Isolate(minority)
 		for _, line := range []string{"BLPOP q 3", "BLPOP q full 3", "BLMOVE q r LEFT LEFT 3", "BZMPOP 3 1 z MIN", "XREAD BLOCK 3000 STREAMS s $"} {
-			takes(t, 3*time.Second, func() { c.dialogue(line + " -> nil") })
+			takes(t, 3*time.Second, func() { dialogue(c, line+" -> nil") })
 		}
-		time.AfterFunc(time.Minute, m.net.HealAll)
-		c.dialogue("BLPOP full 0 -> [full job]", "BLPOP q -1 -> -ERR timeout is negative", "BLMOVE q r UP LEFT 0 -> -ERR syntax")
+		time.AfterFunc(time.Minute, m.Heal)
+		dialogue(c, "BLPOP full 0 -> [full job]", "BLPOP q -1 -> -ERR timeout is negative", "BLMOVE q r UP LEFT 0 -> -ERR syntax")
 	})
 }
 
 func TestErrorsWithoutMajority(t *testing.T) {
-	inMinority(t, func(t *testing.T, m minority) {
-		c := m.connect()
-		c.expect("OK", "SET", "k", "v")
-		m.cut()
-		c.dialogue("SET k w -> -INDOUBT")
-		c.dialogue("SET k w -> -CLUSTERDOWN")
+	inMinority(t, func(m *cluster.Cluster) {
+		c := m.Client(minority)
+		c.Expect("OK", "SET", "k", "v")
+		m.Isolate(minority)
+		dialogue(c, "SET k w -> -INDOUBT")
+		dialogue(c, "SET k w -> -CLUSTERDOWN")
 	})
 }
 
 func TestErrorsWithoutMajorityInAQueue(t *testing.T) {
-	inMinority(t, func(t *testing.T, m minority) {
-		c, counting, acking, popping, unlocking := m.connect(), m.connect(), m.connect(), m.connect(), m.connect()
-		c.dialogue("RPUSH q a b -> #2", "BRPOP q 1 -> [q b]")
-		m.cut()
-		counting.send("INCR", "n")
-		acking.send("HDEL", "unacked", "b")
-		unlocking.send("EVAL", "return redis.call('del', KEYS[1])", "1", "lock")
-		popping.send("BRPOP", "q", "0")
-		if got := counting.answer(); !strings.HasPrefix(got, "-INDOUBT") {
+	inMinority(t, func(m *cluster.Cluster) {
+		c, counting, acking, popping, unlocking := m.Client(minority), m.Client(minority), m.Client(minority), m.Client(minority), m.Client(minority)
+		dialogue(c, "RPUSH q a b -> #2", "BRPOP q 1 -> [q b]")
+		m.Isolate(minority)
+		counting.Send("INCR", "n")
+		acking.Send("HDEL", "unacked", "b")
+		unlocking.Send("EVAL", "return redis.call('del', KEYS[1])", "1", "lock")
+		popping.Send("BRPOP", "q", "0")
+		if got := counting.Receive(); !strings.HasPrefix(got, "-INDOUBT") {
 			t.Errorf("INCR: %s", got)
 		}
-		for _, closed := range []*conn{acking, popping, unlocking} {
+		for _, closed := range []*respconn.Conn{acking, popping, unlocking} {
 			closed.SetReadDeadline(time.Now().Add(10 * time.Second))
-			if got, err := closed.read(); err != io.EOF {
+			if got, err := closed.TryReceive(); err != io.EOF {
 				t.Errorf("got %q, %v; want a closed connection", got, err)
 			}
 		}
 		const refused = " -> -LOADING region R"
 		takes(t, time.Second, func() {
-			c.dialogue("HDEL unacked b"+refused, "GET k"+refused, "WATCH k"+refused, "MULTI -> OK", "INCR n -> QUEUED", "EXEC"+refused)
+			dialogue(c, "HDEL unacked b"+refused, "GET k"+refused, "WATCH k"+refused, "MULTI -> OK", "INCR n -> QUEUED", "EXEC"+refused)
 		})
 	})
 }

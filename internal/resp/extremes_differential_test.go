@@ -15,6 +15,7 @@ import (
 
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
 )
 
 // extremes take the place of any argument.
@@ -59,17 +60,17 @@ return all`
 // Each argument of each data command is replaced by empty and extreme ones. The reply and the effect are those of
 // Redis 7.4, or of Redis 8 or Valkey 9, which have more commands and fewer overflows.
 func TestExtremesAsRedis(t *testing.T) {
-	var servers []*conn
+	var servers []*respconn.Conn
 	for _, server := range []redistest.Newer{redistest.Redis74, redistest.Redis8, redistest.Valkey9} {
-		servers = append(servers, dial(t, server.Start(t, "--proto-max-bulk-len", "64mb").Addr()))
+		servers = append(servers, respconn.Dial(t, server.Start(t, "--proto-max-bulk-len", "64mb").Addr()))
 	}
-	for name, ours := range map[string]*conn{"local": newSite(t, 1).client(0, "0"), "ordered": siteBesidePrimary(t).client(0, "0")} {
+	for name, ours := range map[string]*respconn.Conn{"local": newSite(t, 1).client(0, "0"), "ordered": siteBesidePrimary(t).client(0, "0")} {
 		t.Run(name, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, uint64(len(name))))
-			first, own := &subject{conn: servers[0]}, &subject{conn: ours}
+			first, own := &subject{Conn: servers[0]}, &subject{Conn: ours}
 			for _, args := range extremeRequests(random) {
 				want, got := first.try(args), own.try(args)
-				agrees := func(c *conn) bool { return (&subject{conn: c}).try(args).matches(args, got) }
+				agrees := func(c *respconn.Conn) bool { return (&subject{Conn: c}).try(args).matches(args, got) }
 				if !want.matches(args, got) && !slices.ContainsFunc(servers[1:], agrees) {
 					t.Errorf("%q:\nRedis says   %.300q\nlateral says %.300q", args, want, got)
 				}
@@ -148,7 +149,7 @@ func hasNoFixedReply(args []string) bool {
 
 // A subject is a server on which each request finds the data of extremeSetUp.
 type subject struct {
-	*conn
+	*respconn.Conn
 	prepared bool
 }
 
@@ -157,18 +158,18 @@ type outcome struct{ reply, state string }
 func (s *subject) try(args []string) outcome {
 	s.SetDeadline(time.Now().Add(time.Minute))
 	if !s.prepared {
-		try(s.conn, splitShapes(extremeSetUp)...)
+		s.Conn.Try(splitShapes(extremeSetUp)...)
 	}
 	var reply string
 	if slices.Contains(args, "BLOCK") {
-		s.do("MULTI")
-		s.do(args...)
-		reply = s.do("EXEC")
+		s.Do("MULTI")
+		s.Do(args...)
+		reply = s.Do("EXEC")
 	} else {
-		reply = s.withoutBlocking(args)
+		reply = withoutBlocking(s.Conn, args)
 	}
 	distances := slices.Contains(args, "STOREDIST") // their last digit depends on the C library
-	state := s.do(slices.Concat([]string{"EVAL", stateScript, fmt.Sprint(len(args) - 1)}, args[1:], []string{fmt.Sprint(distances)})...)
+	state := s.Do(slices.Concat([]string{"EVAL", stateScript, fmt.Sprint(len(args) - 1)}, args[1:], []string{fmt.Sprint(distances)})...)
 	s.prepared = strings.HasPrefix(reply, "-ERR") && args[0][0] != 'X' // a refused command may have created a consumer
 	return outcome{stable(reply), state}
 }

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
 )
 
 // Relative times are either over or longer than any other, and no reply has the time that is left.
@@ -31,7 +32,7 @@ HSET $H $F $V|HSETNX $H $F $V|HINCRBY $H $F 1|HINCRBYFLOAT $H $F 0.5|HDEL $H $F|
 // Random requests on fields with lifetimes are answered as Redis 8 answers them, and a second node
 // then holds the same.
 func TestFieldLifetimesAsRedis(t *testing.T) {
-	theirs := dial(t, redistest.Redis8.Start(t).Addr())
+	theirs := respconn.Dial(t, redistest.Redis8.Start(t).Addr())
 	if flag.Lookup("rapid.seed").Value.String() == "0" {
 		flag.Set("rapid.seed", "1")
 		defer flag.Set("rapid.seed", "0")
@@ -42,16 +43,16 @@ func TestFieldLifetimesAsRedis(t *testing.T) {
 	t.Run("exact", fieldsAsRedis(theirs, exact.client(0, "0"), exact.client(1, "0")))
 }
 
-func fieldsAsRedis(theirs, ours, peer *conn) func(*testing.T) {
+func fieldsAsRedis(theirs, ours, peer *respconn.Conn) func(*testing.T) {
 	setUp := "FLUSHDB|SET text v|HSET h1 a 1 b 2|HSET big"
 	for i := range 70 {
 		setUp += " " + wide(1, i%10) + strings.Repeat("0", i/10) + " 1"
 	}
 	return rapid.MakeCheck(func(t *rapid.T) {
-		compare := func(c *conn, args []string) {
+		compare := func(c *respconn.Conn, args []string) {
 			c.SetDeadline(time.Now().Add(time.Minute))
 			theirs.SetDeadline(time.Now().Add(time.Minute))
-			if a, b := theirs.do(args...), c.do(args...); !alike(args, a, b) {
+			if a, b := theirs.Do(args...), c.Do(args...); !alike(args, a, b) {
 				t.Fatalf("%q:\nRedis says   %s\nlateral says %s", args, a, b)
 			}
 		}
@@ -68,7 +69,7 @@ func fieldsAsRedis(theirs, ours, peer *conn) func(*testing.T) {
 			compare(ours, args)
 		}
 		for key := range strings.FieldsSeq("h1 h2 big") {
-			for _, c := range []*conn{ours, peer} {
+			for _, c := range []*respconn.Conn{ours, peer} {
 				if c != nil {
 					compare(c, []string{"HGETALL", key})
 					compare(c, strings.Fields("HPEXPIRETIME "+key+" FIELDS 4 a b c 7"))

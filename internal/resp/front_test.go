@@ -3,7 +3,6 @@
 package resp_test
 
 import (
-	"bufio"
 	"context"
 	"crypto/sha1"
 	"encoding/hex"
@@ -23,6 +22,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/respconn"
 	"lateral/lateraltest"
 	"lateral/secret"
 )
@@ -30,33 +30,33 @@ import (
 func TestRegionsAreDatabasesAndPrefixes(t *testing.T) {
 	s := newSite(t, 1)
 	local, replicated := s.client(0, "0"), s.client(0, "2")
-	local.expect("OK", "SET", "k", "local")
-	replicated.expect("nil", "GET", "k")
-	replicated.expect("OK", "SET", "k", "replicated")
-	local.expect("local", "GET", "k")
+	local.Expect("OK", "SET", "k", "local")
+	replicated.Expect("nil", "GET", "k")
+	replicated.Expect("OK", "SET", "k", "replicated")
+	local.Expect("local", "GET", "k")
 	if rep, err := s.nodes[0].Do(t.Context(), cache.Command{Op: cache.Get, Region: "Rep", Key: "k"}); err != nil || rep.Element.Value.Bytes != "replicated" {
 		t.Errorf("the region has %+v, %v", rep.Element, err)
 	}
-	local.expect("-ERR DB index is out of range", "SELECT", "-1")
-	local.expect("[k]", "KEYS", "*")
+	local.Expect("-ERR DB index is out of range", "SELECT", "-1")
+	local.Expect("[k]", "KEYS", "*")
 	// A key of the prefix is the same one in every database.
-	local.do("SET", "ses:1", "x")
-	replicated.expect("x", "GET", "ses:1")
-	if got := sorted(replicated.do("KEYS", "*")); got != "k ses:1" {
+	local.Do("SET", "ses:1", "x")
+	replicated.Expect("x", "GET", "ses:1")
+	if got := sorted(replicated.Do("KEYS", "*")); got != "k ses:1" {
 		t.Errorf("keys of a database and the prefixes: %s", got)
 	}
-	local.expect("#2", "DBSIZE")
-	if got := sorted(local.do("SCAN", "0", "COUNT", "1000")); got != "0 k ses:1" {
+	local.Expect("#2", "DBSIZE")
+	if got := sorted(local.Do("SCAN", "0", "COUNT", "1000")); got != "0 k ses:1" {
 		t.Errorf("scan: %s", got)
 	}
 	// Keys with a special meaning in JCS are plain keys here.
 	for _, key := range []string{"p:", "", "\x00gx"} {
-		local.expect("OK", "SET", key, "v")
-		local.expect("v", "GET", key)
+		local.Expect("OK", "SET", key, "v")
+		local.Expect("v", "GET", key)
 	}
-	local.expect("OK", "SET", "p:1", "stays")
-	local.expect("#1", "DEL", "p:")
-	local.expect("stays", "GET", "p:1")
+	local.Expect("OK", "SET", "p:1", "stays")
+	local.Expect("#1", "DEL", "p:")
+	local.Expect("stays", "GET", "p:1")
 }
 
 func TestParseMap(t *testing.T) {
@@ -77,12 +77,12 @@ func TestScanInPieces(t *testing.T) {
 	for _, db := range []string{"0", "2"} {
 		c := s.client(0, db)
 		for i := range 1500 {
-			c.expect("OK", "SET", fmt.Sprint("key", i), "v")
+			c.Expect("OK", "SET", fmt.Sprint("key", i), "v")
 		}
 		seen, cursor, calls := map[string]int{}, "0", 0
 		for {
 			calls++
-			parts := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(c.do("SCAN", cursor, "COUNT", "100", "MATCH", "key*")))
+			parts := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(c.Do("SCAN", cursor, "COUNT", "100", "MATCH", "key*")))
 			for _, k := range parts[1:] {
 				seen[k]++
 			}
@@ -114,35 +114,35 @@ func TestCountersAreAtomicOnANode(t *testing.T) {
 			c := s.client(0, db)
 			wg.Go(func() {
 				for range 200 {
-					c.do("INCR", "n")
-					c.do("HINCRBY", "h", "f", "1")
+					c.Do("INCR", "n")
+					c.Do("HINCRBY", "h", "f", "1")
 				}
 			})
 		}
 		wg.Wait()
 		c := s.client(0, db)
-		c.expect("1600", "GET", "n")
-		c.expect("1600", "HGET", "h", "f")
+		c.Expect("1600", "GET", "n")
+		c.Expect("1600", "HGET", "h", "f")
 	}
 }
 
 func TestTransactions(t *testing.T) {
 	s := newSite(t, 1)
 	a, b := s.client(0, "2"), s.client(0, "2")
-	a.expect("OK", "WATCH", "k")
-	b.expect("OK", "SET", "k", "other")
-	a.expect("OK", "MULTI")
-	a.expect("QUEUED", "SET", "k", "mine")
-	a.expect("nil", "EXEC")
-	a.expect("other", "GET", "k")
+	a.Expect("OK", "WATCH", "k")
+	b.Expect("OK", "SET", "k", "other")
+	a.Expect("OK", "MULTI")
+	a.Expect("QUEUED", "SET", "k", "mine")
+	a.Expect("nil", "EXEC")
+	a.Expect("other", "GET", "k")
 	// A change by a peer, or by another API, counts as well.
-	a.expect("OK", "WATCH", "k")
+	a.Expect("OK", "WATCH", "k")
 	if _, err := s.nodes[0].Do(t.Context(), cache.Command{Op: cache.Remove, Region: "Rep", Key: "k"}); err != nil {
 		t.Fatal(err)
 	}
-	a.expect("OK", "MULTI")
-	a.expect("QUEUED", "PING")
-	a.expect("nil", "EXEC")
+	a.Expect("OK", "MULTI")
+	a.Expect("QUEUED", "PING")
+	a.Expect("nil", "EXEC")
 	// No client sees a partial transaction.
 	stop, done := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -153,7 +153,7 @@ func TestTransactions(t *testing.T) {
 				return
 			default:
 			}
-			if got := b.do("MGET", "x", "y"); got != "[nil nil]" && got[1:len(got)/2] != got[len(got)/2+1:len(got)-1] {
+			if got := b.Do("MGET", "x", "y"); got != "[nil nil]" && got[1:len(got)/2] != got[len(got)/2+1:len(got)-1] {
 				t.Errorf("half of a transaction: %s", got)
 				return
 			}
@@ -162,9 +162,9 @@ func TestTransactions(t *testing.T) {
 	for i := range 300 {
 		v := fmt.Sprint(1000 + i)
 		for _, line := range []string{"MULTI", "SET x " + v, "SET y " + v} {
-			a.words(line)
+			a.Words(line)
 		}
-		a.expect("[OK OK]", "EXEC")
+		a.Expect("[OK OK]", "EXEC")
 	}
 	close(stop)
 	<-done
@@ -204,30 +204,30 @@ func TestLockScripts(t *testing.T) {
     `
 	prolong := `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("pexpire", KEYS[1], ARGV[2]) else return 0 end`
 	for _, script := range []string{release, redisPy} {
-		c.expect("OK", "SET", "lock", "me", "NX", "PX", "60000")
-		c.expect("nil", "SET", "lock", "you", "NX", "PX", "60000")
-		c.expect("#0", "EVAL", script, "1", "lock", "you")
-		c.expect("#1", "EVAL", script, "1", "lock", "me")
-		c.expect("#0", "EVAL", script, "1", "lock", "me")
+		c.Expect("OK", "SET", "lock", "me", "NX", "PX", "60000")
+		c.Expect("nil", "SET", "lock", "you", "NX", "PX", "60000")
+		c.Expect("#0", "EVAL", script, "1", "lock", "you")
+		c.Expect("#1", "EVAL", script, "1", "lock", "me")
+		c.Expect("#0", "EVAL", script, "1", "lock", "me")
 	}
-	sum := c.do("SCRIPT", "LOAD", release)
+	sum := c.Do("SCRIPT", "LOAD", release)
 	if h := sha1.Sum([]byte(release)); sum != hex.EncodeToString(h[:]) {
 		t.Errorf("the script's hash is %s", sum)
 	}
-	c.do("SET", "lock", "me")
-	c.expect("[#1 #0]", "SCRIPT", "EXISTS", sum, "x")
-	c.expect("#1", "EVALSHA", sum, "1", "lock", "me")
-	c.expect("-NOSCRIPT No matching script. Please use EVAL.", "EVALSHA", "0000", "1", "lock", "me")
-	c.do("SET", "lock", "me")
-	c.expect("#0", "EVAL", extend, "1", "lock", "me", "5000", "0") // there is no expiry to extend
-	c.expect("#0", "EVAL", prolong, "1", "lock", "you", "100000")
+	c.Do("SET", "lock", "me")
+	c.Expect("[#1 #0]", "SCRIPT", "EXISTS", sum, "x")
+	c.Expect("#1", "EVALSHA", sum, "1", "lock", "me")
+	c.Expect("-NOSCRIPT No matching script. Please use EVAL.", "EVALSHA", "0000", "1", "lock", "me")
+	c.Do("SET", "lock", "me")
+	c.Expect("#0", "EVAL", extend, "1", "lock", "me", "5000", "0") // there is no expiry to extend
+	c.Expect("#0", "EVAL", prolong, "1", "lock", "you", "100000")
 	began := time.Now()
-	c.expect("#1", "EVAL", prolong, "1", "lock", "me", "100000")
-	c.expectTTL("lock", 100, began)
-	c.expect("#1", "EVAL", extend, "1", "lock", "me", "100000", "0")
-	c.expectTTL("lock", 200, began)
-	c.expect("#1", "EVAL", extend, "1", "lock", "me", "50000", "1")
-	c.expectTTL("lock", 50, began)
+	c.Expect("#1", "EVAL", prolong, "1", "lock", "me", "100000")
+	expectTTL(c, "lock", 100, began)
+	c.Expect("#1", "EVAL", extend, "1", "lock", "me", "100000", "0")
+	expectTTL(c, "lock", 200, began)
+	c.Expect("#1", "EVAL", extend, "1", "lock", "me", "50000", "1")
+	expectTTL(c, "lock", 50, began)
 }
 
 // locked configures passwords.
@@ -250,87 +250,87 @@ func locked(t *testing.T) func(c *resp.Config) {
 // TestReader: a read-only client has no way to change anything.
 func TestReader(t *testing.T) {
 	s := newSite(t, 1, locked(t))
-	all, c := dial(t, s.socks[0]), dial(t, s.socks[0])
-	all.expect("OK", "AUTH", "secret")
-	all.expect("OK", "SET", "k", "v")
-	c.expect("-WRONGPASS invalid username-password pair or user is disabled.", "AUTH", "look")
-	c.expect("OK", "AUTH", "reader", "look")
-	c.expect("v", "GET", "k")
+	all, c := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
+	all.Expect("OK", "AUTH", "secret")
+	all.Expect("OK", "SET", "k", "v")
+	c.Expect("-WRONGPASS invalid username-password pair or user is disabled.", "AUTH", "look")
+	c.Expect("OK", "AUTH", "reader", "look")
+	c.Expect("v", "GET", "k")
 	for _, ask := range []string{"SET k w", "DEL k", "GETEX k EX 1", "FLUSHALL", "EVAL x 0", "PUBLISH a b", "SPUBLISH a b", "CONFIG SET timeout 1", "CONFIG RESETSTAT", "CLIENT KILL ID 1", "MSET k w", "HSET h f v", "SCRIPT FLUSH"} {
-		if got := c.do(strings.Fields(ask)...); !strings.HasPrefix(got, "-NOPERM") {
+		if got := c.Do(strings.Fields(ask)...); !strings.HasPrefix(got, "-NOPERM") {
 			t.Errorf("%s: %s", ask, got)
 		}
 	}
-	c.expect("OK", "MULTI")
-	if got := c.do("SET", "k", "w"); !strings.HasPrefix(got, "-NOPERM") {
+	c.Expect("OK", "MULTI")
+	if got := c.Do("SET", "k", "w"); !strings.HasPrefix(got, "-NOPERM") {
 		t.Error(got)
 	}
-	if got := c.do("EXEC"); !strings.HasPrefix(got, "-EXECABORT") {
+	if got := c.Do("EXEC"); !strings.HasPrefix(got, "-EXECABORT") {
 		t.Error(got)
 	}
-	all.expect("v", "GET", "k")
-	c.expect("OK", "AUTH", "secret")
-	c.expect("OK", "SET", "k", "w")
+	all.Expect("v", "GET", "k")
+	c.Expect("OK", "AUTH", "secret")
+	c.Expect("OK", "SET", "k", "w")
 }
 
 // TestGuessing: after too many wrong passwords the right one is refused too, on any connection
 // of that address, while authenticated clients stay connected.
 func TestGuessing(t *testing.T) {
 	s := newSite(t, 1, locked(t))
-	in, c := dial(t, s.socks[0]), dial(t, s.socks[0])
-	in.expect("OK", "AUTH", "secret")
+	in, c := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
+	in.Expect("OK", "AUTH", "secret")
 	for range 10 {
-		c.expect("-WRONGPASS invalid username-password pair or user is disabled.", "AUTH", "wrong")
+		c.Expect("-WRONGPASS invalid username-password pair or user is disabled.", "AUTH", "wrong")
 	}
 	for _, ask := range [][]string{{"AUTH", "secret"}, {"HELLO", "3", "AUTH", "default", "secret"}} {
-		if got := dial(t, s.socks[0]).do(ask...); !strings.HasPrefix(got, "-WRONGPASS too many wrong passwords") {
+		if got := respconn.Dial(t, s.socks[0]).Do(ask...); !strings.HasPrefix(got, "-WRONGPASS too many wrong passwords") {
 			t.Errorf("%v: %s", ask, got)
 		}
 	}
-	in.expect("nil", "GET", "k")
+	in.Expect("nil", "GET", "k")
 }
 
 func TestPassword(t *testing.T) {
 	s := newSite(t, 1, locked(t))
-	c := dial(t, s.socks[0])
-	c.expect("-NOAUTH Authentication required.", "GET", "k")
-	c.expect("-WRONGPASS invalid username-password pair or user is disabled.", "AUTH", "wrong")
-	c.expect("-WRONGPASS invalid username-password pair or user is disabled.", "HELLO", "3", "AUTH", "other", "secret")
-	c.expect("OK", "AUTH", "secret")
-	c.expect("nil", "GET", "k")
-	c.expect("RESET", "RESET")
-	c.expect("-NOAUTH Authentication required.", "GET", "k")
-	if got := c.do("HELLO", "3", "AUTH", "default", "secret", "SETNAME", "me"); !strings.HasPrefix(got, "{server redis") {
+	c := respconn.Dial(t, s.socks[0])
+	c.Expect("-NOAUTH Authentication required.", "GET", "k")
+	c.Expect("-WRONGPASS invalid username-password pair or user is disabled.", "AUTH", "wrong")
+	c.Expect("-WRONGPASS invalid username-password pair or user is disabled.", "HELLO", "3", "AUTH", "other", "secret")
+	c.Expect("OK", "AUTH", "secret")
+	c.Expect("nil", "GET", "k")
+	c.Expect("RESET", "RESET")
+	c.Expect("-NOAUTH Authentication required.", "GET", "k")
+	if got := c.Do("HELLO", "3", "AUTH", "default", "secret", "SETNAME", "me"); !strings.HasPrefix(got, "{server redis") {
 		t.Error(got)
 	}
-	c.expect("me", "CLIENT", "GETNAME")
-	stranger := dial(t, s.socks[0])
+	c.Expect("me", "CLIENT", "GETNAME")
+	stranger := respconn.Dial(t, s.socks[0])
 	io.WriteString(stranger, "*1\r\n$20000\r\n")
-	if got := stranger.answer(); got != "-ERR Protocol error: unauthenticated bulk length" {
+	if got := stranger.Receive(); got != "-ERR Protocol error: unauthenticated bulk length" {
 		t.Error(got)
 	}
 }
 
 func TestMaxClients(t *testing.T) {
 	s := newSite(t, 1, func(c *resp.Config) { c.MaxClients = 2 })
-	a, b := dial(t, s.socks[0]), dial(t, s.socks[0])
-	a.expect("PONG", "PING")
-	b.expect("PONG", "PING")
-	if got := dial(t, s.socks[0]).answer(); got != "-ERR max number of clients reached" {
+	a, b := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
+	a.Expect("PONG", "PING")
+	b.Expect("PONG", "PING")
+	if got := respconn.Dial(t, s.socks[0]).Receive(); got != "-ERR max number of clients reached" {
 		t.Error(got)
 	}
-	a.expect("OK", "CONFIG", "SET", "maxclients", "3")
-	dial(t, s.socks[0]).expect("PONG", "PING")
+	a.Expect("OK", "CONFIG", "SET", "maxclients", "3")
+	respconn.Dial(t, s.socks[0]).Expect("PONG", "PING")
 }
 
 // A subscriber that does not read costs PushLimit bytes at most, and is then disconnected.
 func TestSlowSubscriber(t *testing.T) {
 	s := newSite(t, 1, func(c *resp.Config) { c.PushLimit = 64 << 10 })
 	slow, fast := s.client(0, "0"), s.client(0, "0")
-	slow.expect("[subscribe c #1]", "SUBSCRIBE", "c")
+	slow.Expect("[subscribe c #1]", "SUBSCRIBE", "c")
 	message := strings.Repeat("x", 10_000)
 	for i := 0; ; i++ {
-		if fast.do("PUBLISH", "c", message) == "#0" {
+		if fast.Do("PUBLISH", "c", message) == "#0" {
 			break
 		}
 		if i > 10_000 {
@@ -356,7 +356,7 @@ func TestProtocolErrorsEndTheConnection(t *testing.T) {
 	if got, _ := io.ReadAll(c); string(got) != "+PONG\r\n-ERR Protocol error: expected '$', got ':'\r\n" {
 		t.Errorf("%q", got)
 	}
-	s.client(0, "0").expect("nil", "GET", "k")
+	s.client(0, "0").Expect("nil", "GET", "k")
 }
 
 func TestPipeline(t *testing.T) {
@@ -379,11 +379,11 @@ func TestLargeValues(t *testing.T) {
 	s := newSite(t, 1)
 	c := s.client(0, "2")
 	big := strings.Repeat("0123456789abcdef", 1<<20) // 16 MiB
-	c.expect("OK", "SET", "big", big)
-	if got := c.do("GET", "big"); got != big {
+	c.Expect("OK", "SET", "big", big)
+	if got := c.Do("GET", "big"); got != big {
 		t.Errorf("%d bytes come back of %d", len(got), len(big))
 	}
-	c.expect("-ERR string exceeds maximum allowed size (proto-max-bulk-len)", "SETRANGE", "big", "67108863", "xx")
+	c.Expect("-ERR string exceeds maximum allowed size (proto-max-bulk-len)", "SETRANGE", "big", "67108863", "xx")
 }
 
 func TestRunEndsWithItsContext(t *testing.T) {
@@ -401,8 +401,8 @@ func TestRunEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- f.Run(ctx, ln) }()
-	c := dial(t, path)
-	c.expect("PONG", "PING")
+	c := respconn.Dial(t, path)
+	c.Expect("PONG", "PING")
 	if _, err := resp.Listen(path); err == nil {
 		t.Error("two listen on one socket")
 	}
@@ -410,7 +410,7 @@ func TestRunEndsWithItsContext(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if _, err := c.read(); err == nil {
+	if _, err := c.TryReceive(); err == nil {
 		t.Error("the connection outlives the front")
 	}
 }
@@ -449,12 +449,12 @@ func TestAhead(t *testing.T) {
 		go func() { done <- f.Run(ctx, ln) }()
 		ours, theirs := net.Pipe()
 		ln <- theirs
-		in := &conn{t, ours, bufio.NewReader(ours)}
+		in := respconn.New(t, ours)
 		large := strings.Repeat("x", 20000) // unauthenticated clients may send 16384
 		go fmt.Fprintf(ours, "AUTH secret\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$20000\r\n%s\r\nPEXPIRE k 50\r\nSTRLEN k\r\nWAIT 1 100\r\nSTRLEN k\r\nNONE\r\nPING\r\nQUIT\r\nPING\r\n", large)
 		var got []string
 		for {
-			s, err := in.read()
+			s, err := in.TryReceive()
 			if err != nil {
 				break
 			}

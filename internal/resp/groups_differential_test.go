@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"lateral/internal/testutil/lab"
-	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
 )
 
 // groupWords are the placeholders of groupShapes. An idle time is either none or far longer than a check.
@@ -61,14 +61,16 @@ func stable(reply string) string {
 
 // Random requests of consumer groups are answered as Redis answers them. With two nodes they go to both in turn,
 // and both then hold the same.
-func TestGroupsAsRedis(t *testing.T) { compareGroups(t, dial(t, redis(t)), splitShapes(groupShapes)) }
-
-func TestGroupsAsRedis74(t *testing.T) {
-	compareGroups(t, dial(t, redistest.Redis74.Start(t).Addr()), splitShapes(groupShapes+"|"+laterGroupShapes))
+func TestGroupsAsRedis(t *testing.T) {
+	compareGroups(t, respconn.Dial(t, redis(t)), splitShapes(groupShapes))
 }
 
-func compareGroups(t *testing.T, theirs *conn, shapes []string) {
-	ordered := &site{t: t, net: memnet.New(), more: "jcs.region.Rep.cacheattributes.Mode=ordered\n"}
+func TestGroupsAsRedis74(t *testing.T) {
+	compareGroups(t, respconn.Dial(t, redistest.Redis74.Start(t).Addr()), splitShapes(groupShapes+"|"+laterGroupShapes))
+}
+
+func compareGroups(t *testing.T, theirs *respconn.Conn, shapes []string) {
+	ordered := emptySite(t, "jcs.region.Rep.cacheattributes.Mode=ordered\n")
 	ordered.add(1)
 	ordered.add(2)
 	for _, n := range ordered.nodes {
@@ -77,7 +79,7 @@ func compareGroups(t *testing.T, theirs *conn, shapes []string) {
 		}
 	}
 	exact := exactSite(t, 2, "0=X,2=X")
-	for name, nodes := range map[string][]*conn{
+	for name, nodes := range map[string][]*respconn.Conn{
 		"local":   {newSite(t, 1).client(0, "0")},
 		"ordered": {ordered.client(0, "2"), ordered.client(1, "2")},
 		"exact":   {exact.client(0, "0"), exact.client(1, "0")},
@@ -90,16 +92,16 @@ func compareGroups(t *testing.T, theirs *conn, shapes []string) {
 	}
 }
 
-func groupsAsRedis(t *testing.T, random *rand.Rand, shapes []string, theirs *conn, nodes []*conn) {
+func groupsAsRedis(t *testing.T, random *rand.Rand, shapes []string, theirs *respconn.Conn, nodes []*respconn.Conn) {
 	anyOf := func(choices []string) string { return choices[random.IntN(len(choices))] }
 	protocol := anyOf([]string{"2", "3"})
-	for _, c := range append([]*conn{theirs}, nodes...) {
+	for _, c := range append([]*respconn.Conn{theirs}, nodes...) {
 		c.SetDeadline(time.Now().Add(time.Minute))
-		c.do("HELLO", protocol)
+		c.Do("HELLO", protocol)
 	}
 	for _, line := range splitShapes(groupSetUp) {
-		theirs.words(line)
-		nodes[0].words(line)
+		theirs.Words(line)
+		nodes[0].Words(line)
 	}
 	var sent []string
 	for i := range 80 {
@@ -110,12 +112,12 @@ func groupsAsRedis(t *testing.T, random *rand.Rand, shapes []string, theirs *con
 			}
 		}
 		sent = append(sent, strings.Join(args, " "))
-		if a, b := stable(theirs.do(args...)), stable(nodes[i%len(nodes)].do(args...)); a != b {
+		if a, b := stable(theirs.Do(args...)), stable(nodes[i%len(nodes)].Do(args...)); a != b {
 			t.Fatalf("%s\nRedis says   %s\nlateral says %s", strings.Join(sent, "\n"), a, b)
 		}
 	}
 	const whole = "XINFO STREAM x1 FULL COUNT 0"
-	if a, b := stable(nodes[0].words(whole)), stable(nodes[len(nodes)-1].words(whole)); a != b {
+	if a, b := stable(nodes[0].Words(whole)), stable(nodes[len(nodes)-1].Words(whole)); a != b {
 		t.Fatalf("one node has %s\nthe other has %s", a, b)
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"lateral"
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
-	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
 )
 
 func TestGroupsAreRefusedWithoutOneOrder(t *testing.T) {
@@ -19,12 +20,12 @@ func TestGroupsAreRefusedWithoutOneOrder(t *testing.T) {
 	for db, mode := range map[string]string{"1": "Inv has Mode=invalidate", "2": "Rep has Mode=replicate"} {
 		refused := " -> -ERR consumer groups need one order of writes, and region " + mode + ": use a region with Mode=ordered"
 		c := s.client(0, db)
-		c.dialogue("XADD s 1 f v -> 1-0")
+		dialogue(c, "XADD s 1 f v -> 1-0")
 		for _, request := range splitShapes(`XGROUP CREATE s g 0|XREADGROUP GROUP g c STREAMS s >|XACK s g 1|XPENDING s g
 			XCLAIM s g c 0 1|XAUTOCLAIM s g c 0 0|XINFO STREAM s|XSETID s 2`) {
-			c.dialogue(request + refused)
+			dialogue(c, request+refused)
 		}
-		s.client(0, "0").dialogue("XGROUP CREATE t"+db+" g 0 MKSTREAM -> OK", "MOVE t"+db+" "+db+refused, "EXISTS t"+db+" -> #1")
+		dialogue(s.client(0, "0"), "XGROUP CREATE t"+db+" g 0 MKSTREAM -> OK", "MOVE t"+db+" "+db+refused, "EXISTS t"+db+" -> #1")
 	}
 }
 
@@ -33,30 +34,30 @@ const readJob = "XREADGROUP GROUP g worker COUNT 1 BLOCK 60000 STREAMS jobs >"
 func job(id int) string { return fmt.Sprintf("[[jobs [[%d-0 [f v]]]]]", id) }
 
 func TestBlockedConsumersFollowThePrimary(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *orderedCluster) {
-		three := c.client(3)
-		three.dialogue("XGROUP CREATE jobs g 0 MKSTREAM -> OK")
-		workers := []*conn{c.client(2), c.client(1), c.client(3)}
+	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+		three := c.Client(3)
+		dialogue(three, "XGROUP CREATE jobs g 0 MKSTREAM -> OK")
+		workers := []*respconn.Conn{c.Client(2), c.Client(1), c.Client(3)}
 		for _, w := range workers {
-			w.send(strings.Fields(readJob)...)
+			w.Send(strings.Fields(readJob)...)
 			settle()
 		}
-		three.dialogue("XADD jobs 1 f v -> 1-0")
-		workers[0].reads(job(1))
+		dialogue(three, "XADD jobs 1 f v -> 1-0")
+		expectReplies(workers[0], job(1))
 
-		try(c.client(2), takeRole...)
-		c.expectPrimary(2)
-		three.dialogue("XADD jobs 2 f v -> 2-0", "XADD jobs 3 f v -> 3-0")
-		if got := sorted(workers[1].answer() + " " + workers[2].answer()); got != sorted(job(2)+" "+job(3)) {
+		c.Client(2).Try(takeRole...)
+		expectPrimary(c, 2)
+		dialogue(three, "XADD jobs 2 f v -> 2-0", "XADD jobs 3 f v -> 3-0")
+		if got := sorted(workers[1].Receive() + " " + workers[2].Receive()); got != sorted(job(2)+" "+job(3)) {
 			t.Errorf("after the handover: %s", got)
 		}
 
-		workers[1].send(strings.Fields(readJob)...)
+		workers[1].Send(strings.Fields(readJob)...)
 		settle()
-		c.crash(2)
-		three.dialogue("XADD jobs 4 f v -> 4-0")
-		workers[1].reads(job(4))
-		three.dialogue("XAUTOCLAIM jobs g heir 0 0 JUSTID -> [0-0 [1-0 2-0 3-0 4-0] []]")
+		c.Kill(2)
+		dialogue(three, "XADD jobs 4 f v -> 4-0")
+		expectReplies(workers[1], job(4))
+		dialogue(three, "XAUTOCLAIM jobs g heir 0 0 JUSTID -> [0-0 [1-0 2-0 3-0 4-0] []]")
 	})
 }
 
@@ -66,50 +67,50 @@ var endsOfAGroup = map[string]string{
 	"PEXPIRE jobs 10": "-NOGROUP", "SET jobs text": "-WRONGTYPE",
 }
 
-func testEndsOfAGroup(t *testing.T, writer, worker *conn) {
+func testEndsOfAGroup(t *testing.T, writer, worker *respconn.Conn) {
 	for request, want := range endsOfAGroup {
-		try(writer, "DEL jobs", "XGROUP CREATE jobs g 0 MKSTREAM")
-		worker.send(strings.Fields(strings.Replace(readJob, "60000", "600000", 1))...)
+		writer.Try("DEL jobs", "XGROUP CREATE jobs g 0 MKSTREAM")
+		worker.Send(strings.Fields(strings.Replace(readJob, "60000", "600000", 1))...)
 		settle()
-		writer.words(request)
-		if got := worker.answer(); !strings.HasPrefix(got, want) {
+		writer.Words(request)
+		if got := worker.Receive(); !strings.HasPrefix(got, want) {
 			t.Errorf("after %s: %s, want %s", request, got, want)
 		}
 	}
 }
 
 func TestBlockedConsumerFailsWithItsGroup(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		testEndsOfAGroup(t, c.client(1), c.client(2))
-		testEndsOfAGroup(t, c.client(2), c.client(1))
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		testEndsOfAGroup(t, c.Client(1), c.Client(2))
+		testEndsOfAGroup(t, c.Client(2), c.Client(1))
 	})
-	inMinority(t, func(t *testing.T, m minority) { testEndsOfAGroup(t, m.connect(), m.connect()) })
+	inMinority(t, func(m *cluster.Cluster) { testEndsOfAGroup(t, m.Client(minority), m.Client(minority)) })
 }
 
 // testIdleConsumers has a worker poll for three seconds while others are blocked.
-func testIdleConsumers(t *testing.T, connect func() *conn, writes func() uint64) {
+func testIdleConsumers(t *testing.T, connect func() *respconn.Conn, writes func() uint64) {
 	poller := connect()
-	poller.dialogue("XGROUP CREATE jobs g 0 MKSTREAM -> OK")
-	var blocked []*conn
+	dialogue(poller, "XGROUP CREATE jobs g 0 MKSTREAM -> OK")
+	var blocked []*respconn.Conn
 	for i := range 5 {
 		blocked = append(blocked, connect())
-		blocked[i].send(strings.Fields(strings.Replace(readJob, "worker", fmt.Sprint("blocked", i), 1))...)
+		blocked[i].Send(strings.Fields(strings.Replace(readJob, "worker", fmt.Sprint("blocked", i), 1))...)
 		settle()
 	}
 	before := writes()
 	for began := time.Now(); time.Since(began) < 2900*time.Millisecond; {
-		poller.dialogue("XREADGROUP GROUP g poller BLOCK 50 STREAMS jobs > -> nil", "XREADGROUP GROUP g poller STREAMS jobs 0 -> [[jobs []]]",
+		dialogue(poller, "XREADGROUP GROUP g poller BLOCK 50 STREAMS jobs > -> nil", "XREADGROUP GROUP g poller STREAMS jobs 0 -> [[jobs []]]",
 			"XAUTOCLAIM jobs g poller 0 0 -> [0-0 [] []]", "XACK jobs g 1 -> #0")
 	}
 	if n := writes() - before; n != 3 {
 		t.Errorf("%d writes, want one for each second", n)
 	}
 	for i, c := range blocked {
-		poller.words(fmt.Sprintf("XADD jobs %d f v", i+1))
-		defer c.answer()
+		poller.Words(fmt.Sprintf("XADD jobs %d f v", i+1))
+		defer c.Receive()
 	}
 	settle()
-	poller.dialogue("XREADGROUP GROUP g poller STREAMS jobs > -> nil")
+	dialogue(poller, "XREADGROUP GROUP g poller STREAMS jobs > -> nil")
 }
 
 // puts returns the counter of the writes to all regions of a node.
@@ -123,25 +124,27 @@ func puts(n *lateral.Node) func() uint64 {
 }
 
 func TestIdleConsumersHardlyWrite(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		testIdleConsumers(t, func() *conn { return c.client(2) }, puts(c.hosts[1].node))
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		testIdleConsumers(t, func() *respconn.Conn { return c.Client(2) }, puts(c.Nodes[1].Node))
 	})
-	inMinority(t, func(t *testing.T, m minority) { testIdleConsumers(t, m.connect, puts(m.node)) })
+	inMinority(t, func(m *cluster.Cluster) {
+		testIdleConsumers(t, func() *respconn.Conn { return m.Client(minority) }, puts(m.Nodes[minority].Node))
+	})
 }
 
 func TestBlockedConsumerWaitsOutAMissingMajority(t *testing.T) {
-	inMinority(t, func(t *testing.T, m minority) {
-		c, worker := m.connect(), m.connect()
-		worker.dialogue(readJob + " -> -NOGROUP")
-		c.dialogue("XGROUP CREATE jobs g 0 MKSTREAM -> OK")
-		worker.send(strings.Fields(readJob)...)
+	inMinority(t, func(m *cluster.Cluster) {
+		c, worker := m.Client(minority), m.Client(minority)
+		dialogue(worker, readJob+" -> -NOGROUP")
+		dialogue(c, "XGROUP CREATE jobs g 0 MKSTREAM -> OK")
+		worker.Send(strings.Fields(readJob)...)
 		settle()
-		m.cut()
+		m.Isolate(minority)
 		time.Sleep(20 * time.Second)
-		m.net.HealAll()
+		m.Heal()
 		time.Sleep(20 * time.Second)
-		c.dialogue("XADD jobs 1 f v -> 1-0")
-		worker.reads(job(1))
+		dialogue(c, "XADD jobs 1 f v -> 1-0")
+		expectReplies(worker, job(1))
 	})
 }
 
@@ -152,77 +155,77 @@ var groupRequests = []string{
 }
 
 func TestEventsOfGroups(t *testing.T) {
-	expect := func(subscriber, writer *conn, requests []string, events string) {
-		subscriber.dialogue("CONFIG SET notify-keyspace-events KA -> OK")
-		subscriber.expect("[subscribe __keyspace@0__:k #1]", "SUBSCRIBE", "__keyspace@0__:k")
+	expect := func(subscriber, writer *respconn.Conn, requests []string, events string) {
+		dialogue(subscriber, "CONFIG SET notify-keyspace-events KA -> OK")
+		subscriber.Expect("[subscribe __keyspace@0__:k #1]", "SUBSCRIBE", "__keyspace@0__:k")
 		settle()
-		try(writer, requests...)
+		writer.Try(requests...)
 		for _, want := range strings.Fields(events) {
-			subscriber.reads("[message __keyspace@0__:k " + want + "]")
+			expectReplies(subscriber, "[message __keyspace@0__:k "+want+"]")
 		}
 	}
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		for host := 1; host <= 2; host++ {
-			expect(c.client(host), c.client(2), groupRequests, `xgroup-create xadd xgroup-createconsumer xgroup-createconsumer
+			expect(c.Client(host), c.Client(2), groupRequests, `xgroup-create xadd xgroup-createconsumer xgroup-createconsumer
 				xgroup-setid xgroup-delconsumer xsetid xgroup-destroy del`)
 		}
 	})
-	inMinority(t, func(t *testing.T, m minority) { // its events have no names, but a delivery is no xadd
-		expect(m.connect(), m.connect(), append(groupRequests[:7:7], "DEL k"), "xadd xadd del")
+	inMinority(t, func(m *cluster.Cluster) { // its events have no names, but a delivery is no xadd
+		expect(m.Client(minority), m.Client(minority), append(groupRequests[:7:7], "DEL k"), "xadd xadd del")
 	})
 }
 
 // The rules of docs/coherence.md.
 func TestGroupsAfterAPartition(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		one, two := c.client(1), c.client(2)
-		try(one, "XGROUP CREATE jobs g 0 MKSTREAM", "XADD jobs 1 f v", "XADD jobs 2 f v", "XREADGROUP GROUP g ann COUNT 1 STREAMS jobs >")
-		c.isolate(1)
-		one.dialogue("XACK jobs g 1 -> #1", "XREADGROUP GROUP g ann STREAMS jobs > -> "+job(2), "XADD jobs 3 f v -> 3-0", "XADD jobs 5 f v -> 5-0")
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		one, two := c.Client(1), c.Client(2)
+		one.Try("XGROUP CREATE jobs g 0 MKSTREAM", "XADD jobs 1 f v", "XADD jobs 2 f v", "XREADGROUP GROUP g ann COUNT 1 STREAMS jobs >")
+		c.Isolate(1)
+		dialogue(one, "XACK jobs g 1 -> #1", "XREADGROUP GROUP g ann STREAMS jobs > -> "+job(2), "XADD jobs 3 f v -> 3-0", "XADD jobs 5 f v -> 5-0")
 		time.Sleep(5 * time.Second)
-		two.dialogue("XREADGROUP GROUP g bob STREAMS jobs > -> "+job(2), "XADD jobs 4 f v -> 4-0",
+		dialogue(two, "XREADGROUP GROUP g bob STREAMS jobs > -> "+job(2), "XADD jobs 4 f v -> 4-0",
 			"XREADGROUP GROUP g bob STREAMS jobs > -> "+job(4), "XADD jobs 5 f v -> 5-0")
-		c.net.HealAll()
+		c.Heal()
 		time.Sleep(5 * time.Second)
-		c.awaitOnePrimary()
-		for _, side := range []*conn{one, two} {
-			side.dialogue("XLEN jobs -> #6", "XPENDING jobs g -> [#2 2-0 4-0 [[bob 2]]]")
+		c.AwaitPrimary()
+		for _, side := range []*respconn.Conn{one, two} {
+			dialogue(side, "XLEN jobs -> #6", "XPENDING jobs g -> [#2 2-0 4-0 [[bob 2]]]")
 		}
-		one.dialogue("XREADGROUP GROUP g ann COUNT 1 STREAMS jobs > -> [[jobs [[5-0 [f v]] [5-0 [f v]]]]]")
-		two.dialogue("XGROUP SETID jobs g 2 -> OK", "XREADGROUP GROUP g bob COUNT 1 STREAMS jobs > -> "+job(3))
+		dialogue(one, "XREADGROUP GROUP g ann COUNT 1 STREAMS jobs > -> [[jobs [[5-0 [f v]] [5-0 [f v]]]]]")
+		dialogue(two, "XGROUP SETID jobs g 2 -> OK", "XREADGROUP GROUP g bob COUNT 1 STREAMS jobs > -> "+job(3))
 	})
 }
 
 // Memory holds one key, so the stream is on disk whenever another has been written.
 func TestGroupsOnDiskOutliveARestart(t *testing.T) {
 	const disk = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache"
-	s := &site{t: t, net: memnet.New(), more: fmt.Sprintf(`jcs.region.Dsk=DC
+	s := emptySite(t, fmt.Sprintf(`jcs.region.Dsk=DC
 jcs.region.Dsk.cacheattributes.MaxObjects=1
 jcs.auxiliary.DC=%[1]sFactory
 jcs.auxiliary.DC.attributes=%[1]sAttributes
 jcs.auxiliary.DC.attributes.DiskPath=%[2]s
-`, disk, t.TempDir())}
-	start := func() *conn {
+`, disk, t.TempDir()))
+	start := func() *respconn.Conn {
 		s.add(1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=Dsk") })
 		return s.client(len(s.nodes)-1, "0")
 	}
 	c, worker := start(), s.client(0, "0")
 	const evict = "SET other v -> OK"
-	c.dialogue("XGROUP CREATE jobs g 0 MKSTREAM -> OK", evict)
-	worker.send(strings.Fields(readJob)...)
-	c.blocked(1)
-	c.dialogue(evict, "XADD jobs 1 f v -> 1-0", evict, "XADD jobs 2 f v -> 2-0", evict)
-	worker.reads(job(1))
+	dialogue(c, "XGROUP CREATE jobs g 0 MKSTREAM -> OK", evict)
+	worker.Send(strings.Fields(readJob)...)
+	awaitBlocked(c, 1)
+	dialogue(c, evict, "XADD jobs 1 f v -> 1-0", evict, "XADD jobs 2 f v -> 2-0", evict)
+	expectReplies(worker, job(1))
 	if err := s.nodes[0].Close(); err != nil {
 		t.Fatal(err)
 	}
 	c = start()
-	c.dialogue("XREADGROUP GROUP g worker STREAMS jobs 0 -> "+job(1), evict, readJob+" -> "+job(2), evict, "XACK jobs g 1 2 -> #2")
+	dialogue(c, "XREADGROUP GROUP g worker STREAMS jobs 0 -> "+job(1), evict, readJob+" -> "+job(2), evict, "XACK jobs g 1 2 -> #2")
 	worker = s.client(1, "0")
-	worker.send(strings.Fields(readJob)...)
-	c.blocked(1)
-	c.dialogue("DEL jobs -> #1")
-	if got := worker.answer(); !strings.HasPrefix(got, "-NOGROUP") {
+	worker.Send(strings.Fields(readJob)...)
+	awaitBlocked(c, 1)
+	dialogue(c, "DEL jobs -> #1")
+	if got := worker.Receive(); !strings.HasPrefix(got, "-NOGROUP") {
 		t.Errorf("after DEL: %s", got)
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"lateral/internal/resp"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
 )
 
 var costs = flag.String("costs", "", "write what each attack costs, at full size, to this file")
@@ -38,29 +39,29 @@ type attacker struct {
 	*hall
 	scale int // 1, or 50 at full size
 	sent  int
-	conns []*conn
+	conns []*respconn.Conn
 	held  int // at its maximum
 }
 
 // measure measures memory that is released before run returns.
 func (a *attacker) measure() { a.held = held() }
 
-func (a *attacker) connect() *conn {
+func (a *attacker) connect() *respconn.Conn {
 	c := a.open()
 	a.conns = append(a.conns, c)
 	return c
 }
 
 // say sends bytes, as far as the server reads them, and reads no answer.
-func (a *attacker) say(c *conn, s string) {
+func (a *attacker) say(c *respconn.Conn, s string) {
 	a.sent += len(s)
 	go io.WriteString(c, s)
 	synctest.Wait()
 }
 
 // pour sends n requests and reads the answers.
-func (a *attacker) pour(c *conn, n int, request func(i int) []string) {
-	go io.Copy(io.Discard, c.r)
+func (a *attacker) pour(c *respconn.Conn, n int, request func(i int) []string) {
+	go io.Copy(io.Discard, c.In)
 	for i := 0; i < n; {
 		var b strings.Builder
 		for ; i < n && b.Len() < 1<<16; i++ {
@@ -130,15 +131,15 @@ func TestHostile(t *testing.T) {
 			}, func(t *testing.T, h *hall) {
 				a := &attacker{hall: h, scale: scale}
 				other := h.connect()
-				other.expect("OK", "SET", "big", strings.Repeat("v", 1<<20))
-				other.expect("#1", "HSET", "hash", "f", strings.Repeat("v", 1<<20))
-				other.expect("0", "ECHO", other.stat(at.stat))
+				other.Expect("OK", "SET", "big", strings.Repeat("v", 1<<20))
+				other.Expect("#1", "HSET", "hash", "f", strings.Repeat("v", 1<<20))
+				other.Expect("0", "ECHO", statOf(other, at.stat))
 				before := held()
 				cpu, allocated := spent()
 				at.run(a)
 				cpu2, allocated2 := spent()
 				k := cost{attack: at, conns: len(a.conns), sent: a.sent, held: max(held(), a.held) - before, cpu: cpu2 - cpu, allocated: allocated2 - allocated}
-				if got := other.stat(at.stat); got != at.by {
+				if got := statOf(other, at.stat); got != at.by {
 					t.Errorf("%s: %s is %s, want %s", at.name, at.stat, got, at.by)
 				}
 				if most := at.most + perConn*len(a.conns) + noise; k.held > most {
@@ -149,13 +150,13 @@ func TestHostile(t *testing.T) {
 				}
 				a.conns = nil
 				synctest.Wait()
-				other.expect("OK", "SCRIPT", "FLUSH") // scripts are meant to outlive their connection
+				other.Expect("OK", "SCRIPT", "FLUSH") // scripts are meant to outlive their connection
 				if k.left = held() - before; k.left > 2<<20 && k.left > k.held/8 {
 					t.Errorf("%s: %d bytes are left when they have gone, of %d", at.name, k.left, k.held)
 				}
-				other.expect("1", "ECHO", other.stat("connected_clients"))
-				other.expect("OK", "SET", "k", "v")
-				other.expect("v", "GET", "k")
+				other.Expect("1", "ECHO", statOf(other, "connected_clients"))
+				other.Expect("OK", "SET", "k", "v")
+				other.Expect("v", "GET", "k")
 				all = append(all, k)
 			})
 		})

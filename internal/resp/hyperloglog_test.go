@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+
+	"lateral/internal/testutil/respconn"
 )
 
 func additions(key string, from, to int) []string {
@@ -18,10 +20,10 @@ func additions(key string, from, to int) []string {
 
 // Both servers make the same bytes of the same elements, and each continues a sketch of the other.
 func TestSketchesAsRedis(t *testing.T) {
-	theirs, ours := dial(t, redis(t)), newSite(t, 2).client(0, "2")
+	theirs, ours := respconn.Dial(t, redis(t)), newSite(t, 2).client(0, "2")
 	both := func(args ...string) {
 		t.Helper()
-		if a, b := theirs.do(args...), ours.do(args...); a != b {
+		if a, b := theirs.Do(args...), ours.Do(args...); a != b {
 			t.Fatalf("%.40q:\nRedis says   %.80q\nlateral says %.80q", args[:2], a, b)
 		}
 	}
@@ -45,9 +47,9 @@ func TestSketchesAsRedis(t *testing.T) {
 		both("PFMERGE", "total", "other", "h")
 		compare("total")
 
-		ofRedis, ofLateral := theirs.do("GET", "h"), ours.do("GET", "h")
-		theirs.expect("OK", "SET", "h", ofLateral)
-		ours.expect("OK", "SET", "h", ofRedis)
+		ofRedis, ofLateral := theirs.Do("GET", "h"), ours.Do("GET", "h")
+		theirs.Expect("OK", "SET", "h", ofLateral)
+		ours.Expect("OK", "SET", "h", ofRedis)
 		compare("h")
 	}
 }
@@ -61,7 +63,7 @@ func TestConcurrentAdditionsToASketch(t *testing.T) {
 		c := s.client(i%2, "0")
 		all.Go(func() {
 			for from := i * each; from < (i+1)*each; from += atOnce {
-				if reply := c.do(additions("h", from, from+atOnce)...); reply[0] != '#' {
+				if reply := c.Do(additions("h", from, from+atOnce)...); reply[0] != '#' {
 					t.Error(reply)
 				}
 			}
@@ -69,10 +71,10 @@ func TestConcurrentAdditionsToASketch(t *testing.T) {
 	}
 	all.Wait()
 	c := s.client(0, "0")
-	c.expect("#1", additions("alone", 0, clients*each)...)
+	c.Expect("#1", additions("alone", 0, clients*each)...)
 	for node := range 2 {
-		if s.client(node, "0").do("GET", "h") != c.do("GET", "alone") {
-			t.Errorf("node %d counts %s of %d", node, c.do("PFCOUNT", "h"), clients*each)
+		if s.client(node, "0").Do("GET", "h") != c.Do("GET", "alone") {
+			t.Errorf("node %d counts %s of %d", node, c.Do("PFCOUNT", "h"), clients*each)
 		}
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"lateral/internal/node"
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
 )
 
 // A specimen is a kind of key, with two writes that keep its lifetime.
@@ -34,10 +36,10 @@ func asCall(request string) string {
 }
 
 // withDeadlines is contents with the time at which each specimen expires.
-func withDeadlines(c *conn) string {
-	all := strings.ReplaceAll(c.contents(), "xxxxxxxxxx", "")
+func withDeadlines(c *respconn.Conn) string {
+	all := strings.ReplaceAll(contentsOf(c), "xxxxxxxxxx", "")
 	for _, s := range specimens {
-		all += " " + c.words("PEXPIRETIME "+s.key)
+		all += " " + c.Words("PEXPIRETIME "+s.key)
 	}
 	return all
 }
@@ -46,24 +48,24 @@ func withDeadlines(c *conn) string {
 func TestFollowerAppliesAtThePrimarysTime(t *testing.T) {
 	for name, wait := range map[string]time.Duration{"renewed": 990 * time.Millisecond, "created again": 1010 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
-			inPersistentCluster(t, 2, func(c *orderedCluster) {
-				primary, follower := c.client(1), c.client(2)
+			inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+				primary, follower := c.Client(1), c.Client(2)
 				first := []string{"HSET fields old 1 kept 1", "HPEXPIRE fields 1000 FIELDS 1 old"}
 				second := []string{"HINCRBY fields old 1", "HEXPIRE fields 900 FIELDS 1 old"}
 				for _, s := range specimens {
 					first = append(first, s.first, "PEXPIRE "+s.key+" 1000")
 					second = append(second, s.second, "EXPIRE "+s.key+" 900")
 				}
-				try(primary, first...)
+				primary.Try(first...)
 				time.Sleep(wait)
-				c.delay(1, 2, 100*time.Millisecond)
+				c.Delay(1, 2, 100*time.Millisecond)
 				written := make(chan string)
-				go func() { written <- try(primary, second...) }()
+				go func() { written <- primary.Try(second...) }()
 				time.Sleep(50 * time.Millisecond)
 				for _, s := range specimens {
-					follower.expect("#0", "EXISTS", s.key)
+					follower.Expect("#0", "EXISTS", s.key)
 				}
-				follower.expectContents("fields=1 kept")
+				expectContents(follower, "fields=1 kept")
 				<-written
 				want := withDeadlines(primary)
 				if renewed := strings.Contains(want, "counter=11"); renewed != (name == "renewed") {
@@ -78,11 +80,11 @@ func TestFollowerAppliesAtThePrimarysTime(t *testing.T) {
 }
 
 func TestFollowerRemovesByTheTimeOfAnIdleLog(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *orderedCluster) {
-		follower := c.client(2)
-		follower.run("SET a 1 PX 100", "HSET h f 1", "HPEXPIRE h 100 FIELDS 1 f")
+	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+		follower := c.Client(2)
+		follower.Run("SET a 1 PX 100", "HSET h f 1", "HPEXPIRE h 100 FIELDS 1 f")
 		time.Sleep(time.Minute)
-		follower.expect("#0", "DBSIZE")
+		follower.Expect("#0", "DBSIZE")
 	})
 }
 
@@ -96,17 +98,17 @@ func TestNothingExpiresWithinAScript(t *testing.T) {
 	local after = look()
 	redis.call('set', 'at', 1, 'pxat', ARGV[1])
 	return {before == after, redis.call('incr', 'n')}`
-	inBothModes(t, 2, func(c *orderedCluster, on func(int) *conn) {
-		for host := range c.hosts {
-			on(host).run("CONFIG SET notify-keyspace-events KEA")
+	inBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
+		for host := range c.Nodes {
+			on(host).Run("CONFIG SET notify-keyspace-events KEA")
 		}
 		client, at := on(2), fmt.Sprint(time.Now().Add(time.Hour).UnixMilli())
-		client.run("SET n 5 PX 500", "HSET h f 1", "HPEXPIRE h 500 FIELDS 1 f")
-		client.expect("[#1 #6]", "EVAL", script, "0", at)
+		client.Run("SET n 5 PX 500", "HSET h f 1", "HPEXPIRE h 500 FIELDS 1 f")
+		client.Expect("[#1 #6]", "EVAL", script, "0", at)
 		time.Sleep(10 * time.Millisecond)
-		for host := range c.hosts {
-			on(host).expectContents("at=1")
-			on(host).expect("#"+at, "PEXPIRETIME", "at")
+		for host := range c.Nodes {
+			expectContents(on(host), "at=1")
+			on(host).Expect("#"+at, "PEXPIRETIME", "at")
 		}
 	})
 }
@@ -127,25 +129,25 @@ func TestReadOfSeveralKeysSeesOneInstant(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := s.client(0, "2")
-	c.run("SADD s a", "EXPIRE s 1000")
+	c.Run("SADD s a", "EXPIRE s 1000")
 	then.Store(new(func() { node.OfStore(store).DirectMemory().Expire(store.Now()+2_000_000, "s") }))
-	c.expect("[]", "SDIFF", "s", "s")
-	c.expect("#0", "EXISTS", "s")
+	c.Expect("[]", "SDIFF", "s", "s")
+	c.Expect("#0", "EXISTS", "s")
 }
 
 func TestNothingIsEvictedWithinATransaction(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		client := c.client(2)
-		client.run("HSET h old 1", "EXPIRE h 100", "MULTI")
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		client.Run("HSET h old 1", "EXPIRE h 100", "MULTI")
 		for i := range 10 {
-			client.run(fmt.Sprintf("SET filler%d 1 EX 100", i))
+			client.Run(fmt.Sprintf("SET filler%d 1 EX 100", i))
 		}
-		client.run("HSET h new 2", "EXEC")
-		for host := range c.hosts {
-			c.client(host).dialogue("HLEN h -> #2", "TTL h -> #100", "DBSIZE -> #4")
+		client.Run("HSET h new 2", "EXEC")
+		for host := range c.Nodes {
+			dialogue(c.Client(host), "HLEN h -> #2", "TTL h -> #100", "DBSIZE -> #4")
 		}
-	}, func(c *orderedCluster) {
-		c.file = func(int) string { return orderedFile + "jcs.region.A.cacheattributes.MaxObjects=4\n" }
+	}, func(c *cluster.Options) {
+		c.File = cluster.Same(orderedFile + "jcs.region.A.cacheattributes.MaxObjects=4\n")
 	})
 }
 
@@ -170,22 +172,22 @@ func randomProgram(random *rand.Rand) (parts []string) {
 
 func TestRandomProgramsWhileKeysExpire(t *testing.T) {
 	for seed := range uint64(4) {
-		inPersistentCluster(t, 2, func(c *orderedCluster) {
+		inPersistentCluster(t, 2, func(c *cluster.Cluster) {
 			random := rand.New(rand.NewPCG(seed, 1))
-			clients := []*conn{c.client(1), c.client(2)}
-			c.delay(1, 2, time.Duration(1+10*seed)*time.Millisecond)
-			clients[seed%2].run("CONFIG SET notify-keyspace-events " + []string{"KEA", "K"}[seed/2])
+			clients := []*respconn.Conn{c.Client(1), c.Client(2)}
+			c.Delay(1, 2, time.Duration(1+10*seed)*time.Millisecond)
+			clients[seed%2].Run("CONFIG SET notify-keyspace-events " + []string{"KEA", "K"}[seed/2])
 			for round := range 100 {
 				client, parts := clients[random.IntN(2)], randomProgram(random)
 				last := []string{"EVAL", withNap + strings.Join(parts, ""), "0"}
 				if random.IntN(2) == 0 {
 					s := specimens[random.IntN(len(specimens))]
-					client.run("MULTI", s.first, "PEXPIRE "+s.key+" 20")
-					client.expect("QUEUED", last...)
-					client.run(s.second)
+					client.Run("MULTI", s.first, "PEXPIRE "+s.key+" 20")
+					client.Expect("QUEUED", last...)
+					client.Run(s.second)
 					last = []string{"EXEC"}
 				}
-				reply := client.do(last...)
+				reply := client.Do(last...)
 				one, two := withDeadlines(clients[0]), withDeadlines(clients[1])
 				if one != two || strings.Contains(one, "#-1") || strings.Contains(reply, "ERR") {
 					t.Fatalf("seed %d, round %d: %.200q answers %s, and leaves\n%s\n%s", seed, round, parts, reply, one, two)

@@ -9,16 +9,16 @@ import (
 
 func TestMemoryUsageCountsKeyAndValue(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
-	c.expect("OK", "SET", "key", "value")
-	c.expect("#8", "MEMORY", "USAGE", "key")
+	c.Expect("OK", "SET", "key", "value")
+	c.Expect("#8", "MEMORY", "USAGE", "key")
 }
 
 func TestClientListNamesTheLastCommand(t *testing.T) {
 	s := newSite(t, 1)
 	c, other := s.client(0, "0"), s.client(0, "0")
-	other.expect("nil", "GET", "k")
-	c.expect("#0", "CLIENT", "KILL", "MAXAGE", "3600")
-	if list := c.do("CLIENT", "LIST"); !strings.Contains(list, " cmd=get ") || !strings.Contains(list, " cmd=client ") {
+	other.Expect("nil", "GET", "k")
+	c.Expect("#0", "CLIENT", "KILL", "MAXAGE", "3600")
+	if list := c.Do("CLIENT", "LIST"); !strings.Contains(list, " cmd=get ") || !strings.Contains(list, " cmd=client ") {
 		t.Error(list)
 	}
 }
@@ -26,13 +26,13 @@ func TestClientListNamesTheLastCommand(t *testing.T) {
 func TestSmallerTrackingTableDropsKeys(t *testing.T) {
 	s := newSite(t, 1)
 	c, tracker := s.client(0, "0"), s.client(0, "0")
-	tracker.expect("OK", "CLIENT", "TRACKING", "on")
-	tracker.do("MGET", "a", "b", "c")
-	c.expect("OK", "CONFIG", "SET", "tracking-table-max-keys", "2")
+	tracker.Expect("OK", "CLIENT", "TRACKING", "on")
+	tracker.Do("MGET", "a", "b", "c")
+	c.Expect("OK", "CONFIG", "SET", "tracking-table-max-keys", "2")
 	for range 2 {
-		if info := c.do("INFO", "stats"); !strings.Contains(info, "tracking_total_keys:2\r") {
+		if info := c.Do("INFO", "stats"); !strings.Contains(info, "tracking_total_keys:2\r") {
 			t.Error(info)
 		}
-		tracker.do("GET", "d")
+		tracker.Do("GET", "d")
 	}
 }

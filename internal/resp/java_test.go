@@ -22,60 +22,60 @@ func TestJavaValues(t *testing.T) {
 		{"date", "86400000", "1970-01-02T00:00:00Z"}, {"bytes", "\x00\xff", "\x00\xff"},
 		{"list", `["a", 1]`, `["a",1]`}, {"set", `["a"]`, `["a"]`}, {"map", `{"k": 2.5}`, `{"k":2.5}`},
 	} {
-		c.expect("OK", "LATERAL.SET", "k-"+v.kind, strings.ToUpper(v.kind), v.text)
-		c.expect(v.back, "GET", "k-"+v.kind)
-		c.expect("string", "TYPE", "k-"+v.kind)
-		other.until(v.back, "GET", "k-"+v.kind)
-		other.expect(v.kind, "LATERAL.TYPE", "k-"+v.kind)
+		c.Expect("OK", "LATERAL.SET", "k-"+v.kind, strings.ToUpper(v.kind), v.text)
+		c.Expect(v.back, "GET", "k-"+v.kind)
+		c.Expect("string", "TYPE", "k-"+v.kind)
+		other.Until(v.back, "GET", "k-"+v.kind)
+		other.Expect(v.kind, "LATERAL.TYPE", "k-"+v.kind)
 	}
-	c.expect("[42 nil 9000000000]", "MGET", "k-int", "none", "k-long")
-	c.expect("#2", "STRLEN", "k-int")
-	c.expect("00000000", "GETRANGE", "k-long", "2", "-1")
+	c.Expect("[42 nil 9000000000]", "MGET", "k-int", "none", "k-long")
+	c.Expect("#2", "STRLEN", "k-int")
+	c.Expect("00000000", "GETRANGE", "k-long", "2", "-1")
 
 	// Computed values keep the type, or nothing is written.
-	c.expect("#43", "INCR", "k-int")
-	c.expect("int", "LATERAL.TYPE", "k-int")
-	other.until("43", "GET", "k-int")
-	c.expect("#9000000010", "INCRBY", "k-long", "10")
-	c.expect("long", "LATERAL.TYPE", "k-long")
-	c.expect("4.0", "INCRBYFLOAT", "k-double", "2")
-	c.expect("4.0", "GET", "k-double")
-	c.expect("double", "LATERAL.TYPE", "k-double")
-	c.expect("#3", "APPEND", "k-int", "7")
-	c.expect("int", "LATERAL.TYPE", "k-int")
+	c.Expect("#43", "INCR", "k-int")
+	c.Expect("int", "LATERAL.TYPE", "k-int")
+	other.Until("43", "GET", "k-int")
+	c.Expect("#9000000010", "INCRBY", "k-long", "10")
+	c.Expect("long", "LATERAL.TYPE", "k-long")
+	c.Expect("4.0", "INCRBYFLOAT", "k-double", "2")
+	c.Expect("4.0", "GET", "k-double")
+	c.Expect("double", "LATERAL.TYPE", "k-double")
+	c.Expect("#3", "APPEND", "k-int", "7")
+	c.Expect("int", "LATERAL.TYPE", "k-int")
 	const not = "; SET replaces it by a text, LATERAL.SET by any type"
-	c.expect("-ERR the value is a Java int, which 2147483648 is not"+not, "INCRBY", "k-int", "2147483211")
-	c.expect("-ERR the value is a Java int, which 437.5 is not"+not, "INCRBYFLOAT", "k-int", "0.5")
-	c.expect("437", "GET", "k-int")
-	c.expect("-ERR value is not an integer or out of range", "INCR", "k-boolean")
-	c.expect("-ERR value is not an integer or out of range", "INCR", "k-list")
-	c.expect("-ERR the value is a Java list, which cannot be changed in part; SET replaces it by a text, LATERAL.SET by any type", "APPEND", "k-list", "x")
-	c.expect("#3", "APPEND", "k-bytes", "x")
-	c.expect("bytes", "LATERAL.TYPE", "k-bytes")
+	c.Expect("-ERR the value is a Java int, which 2147483648 is not"+not, "INCRBY", "k-int", "2147483211")
+	c.Expect("-ERR the value is a Java int, which 437.5 is not"+not, "INCRBYFLOAT", "k-int", "0.5")
+	c.Expect("437", "GET", "k-int")
+	c.Expect("-ERR value is not an integer or out of range", "INCR", "k-boolean")
+	c.Expect("-ERR value is not an integer or out of range", "INCR", "k-list")
+	c.Expect("-ERR the value is a Java list, which cannot be changed in part; SET replaces it by a text, LATERAL.SET by any type", "APPEND", "k-list", "x")
+	c.Expect("#3", "APPEND", "k-bytes", "x")
+	c.Expect("bytes", "LATERAL.TYPE", "k-bytes")
 
 	// SET always writes a string.
-	c.expect("437", "SET", "k-int", "7", "GET")
-	c.expect("string", "LATERAL.TYPE", "k-int")
-	c.expect("9000000010", "GETSET", "k-long", "x")
-	c.expect("true", "GETDEL", "k-boolean")
-	c.expect("nil", "LATERAL.TYPE", "k-boolean")
+	c.Expect("437", "SET", "k-int", "7", "GET")
+	c.Expect("string", "LATERAL.TYPE", "k-int")
+	c.Expect("9000000010", "GETSET", "k-long", "x")
+	c.Expect("true", "GETDEL", "k-boolean")
+	c.Expect("nil", "LATERAL.TYPE", "k-boolean")
 
 	// LATERAL.SET has the options of SET, and refuses invalid values.
-	c.expect("nil", "LATERAL.SET", "k-int", "int", "8", "NX")
+	c.Expect("nil", "LATERAL.SET", "k-int", "int", "8", "NX")
 	began := time.Now()
-	c.expect("7", "LATERAL.SET", "k-int", "int", "8", "XX", "GET", "EX", "100")
-	c.expectTTL("k-int", 100, began)
-	c.expect("#9", "INCR", "k-int")
-	c.expectTTL("k-int", 100, began)
-	c.expect("-ERR not the text of such a value: \"x\" is no int (invalid syntax)", "LATERAL.SET", "k-int", "int", "x")
-	if got := c.do("LATERAL.SET", "k-int", "person", "Ann"); !strings.HasPrefix(got, `-ERR not the text of such a value: there is no type "person"`) {
+	c.Expect("7", "LATERAL.SET", "k-int", "int", "8", "XX", "GET", "EX", "100")
+	expectTTL(c, "k-int", 100, began)
+	c.Expect("#9", "INCR", "k-int")
+	expectTTL(c, "k-int", 100, began)
+	c.Expect("-ERR not the text of such a value: \"x\" is no int (invalid syntax)", "LATERAL.SET", "k-int", "int", "x")
+	if got := c.Do("LATERAL.SET", "k-int", "person", "Ann"); !strings.HasPrefix(got, `-ERR not the text of such a value: there is no type "person"`) {
 		t.Error(got)
 	}
-	c.expect("-ERR syntax error", "LATERAL.SET", "k-int", "int", "1", "BAD")
-	c.expect("9", "GET", "k-int")
-	c.expect("#1", "HSET", "h", "f", "v")
-	c.expect("hash", "LATERAL.TYPE", "h")
-	c.expect("-WRONGTYPE Operation against a key holding the wrong kind of value", "LATERAL.TREE", "h")
+	c.Expect("-ERR syntax error", "LATERAL.SET", "k-int", "int", "1", "BAD")
+	c.Expect("9", "GET", "k-int")
+	c.Expect("#1", "HSET", "h", "f", "v")
+	c.Expect("hash", "LATERAL.TYPE", "h")
+	c.Expect("-WRONGTYPE Operation against a key holding the wrong kind of value", "LATERAL.TREE", "h")
 }
 
 // TestJavaObjects: an object that only Java can read is returned as bytes, can be described as
@@ -91,11 +91,11 @@ func TestJavaObjects(t *testing.T) {
 	if _, err := s.nodes[0].Do(t.Context(), cache.Command{Op: cache.Put, Region: "Rep", Key: "p", Value: v}); err != nil {
 		t.Fatal(err)
 	}
-	c.expect(v.Bytes, "GET", "p")
-	c.expect("com.example.Person", "LATERAL.TYPE", "p")
-	if got := c.do("LATERAL.TREE", "p"); !strings.Contains(got, `name = "Ann"`) {
+	c.Expect(v.Bytes, "GET", "p")
+	c.Expect("com.example.Person", "LATERAL.TYPE", "p")
+	if got := c.Do("LATERAL.TREE", "p"); !strings.Contains(got, `name = "Ann"`) {
 		t.Error(got)
 	}
-	c.expect("-ERR the value is a Java com.example.Person, which cannot be changed in part; SET replaces it by a text, LATERAL.SET by any type", "APPEND", "p", "x")
-	c.expect("com.example.Person", "LATERAL.TYPE", "p")
+	c.Expect("-ERR the value is a Java com.example.Person, which cannot be changed in part; SET replaces it by a text, LATERAL.SET by any type", "APPEND", "p", "x")
+	c.Expect("com.example.Person", "LATERAL.TYPE", "p")
 }

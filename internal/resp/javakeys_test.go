@@ -31,15 +31,15 @@ func TestJavaKeys(t *testing.T) {
 	}
 	c, ear := s.client(0, "2"), s.client(0, "2")
 	names := []string{"java:Integer:42", "java:Integer:x", "java:String:java:Integer:42", id}
-	for _, list := range []string{c.do("KEYS", "*"), strings.TrimSuffix(strings.TrimPrefix(c.do("SCAN", "0", "COUNT", "1000"), "[0 "), "]")} {
+	for _, list := range []string{c.Do("KEYS", "*"), strings.TrimSuffix(strings.TrimPrefix(c.Do("SCAN", "0", "COUNT", "1000"), "[0 "), "]")} {
 		got := strings.Fields(strings.Trim(list, "[]"))
 		if slices.Sort(got); !slices.Equal(got, names) {
 			t.Errorf("listed are %q, want %q", got, names)
 		}
 	}
-	c.expect("["+id+"]", "KEYS", "java:com.example.*")
+	c.Expect("["+id+"]", "KEYS", "java:com.example.*")
 	for i, want := range []string{"integer", "plain", "text", "object"} {
-		c.expect(want, "GET", names[i])
+		c.Expect(want, "GET", names[i])
 	}
 
 	// Writes by other clients and by this one are notified and counted as for any key.
@@ -50,25 +50,25 @@ func TestJavaKeys(t *testing.T) {
 		}
 		return rep.Element.Value.Bytes
 	}
-	c.expect("OK", "CONFIG", "SET", "notify-keyspace-events", "KEA")
-	ear.expect("[subscribe __keyevent@2__:set #1]", "SUBSCRIBE", "__keyevent@2__:set")
-	c.expect("OK", "SET", "java:Integer:42", "1")
-	if got := ear.answer(); got != "[message __keyevent@2__:set java:Integer:42]" {
+	c.Expect("OK", "CONFIG", "SET", "notify-keyspace-events", "KEA")
+	ear.Expect("[subscribe __keyevent@2__:set #1]", "SUBSCRIBE", "__keyevent@2__:set")
+	c.Expect("OK", "SET", "java:Integer:42", "1")
+	if got := ear.Receive(); got != "[message __keyevent@2__:set java:Integer:42]" {
 		t.Errorf("heard %s", got)
 	}
-	c.expect("#2", "INCR", "java:Integer:42")
+	c.Expect("#2", "INCR", "java:Integer:42")
 	if got := held(number); got != "2" {
 		t.Errorf("Integer 42 has %q", got)
 	}
 	if got := held("java:Integer:42"); got != "text" {
 		t.Errorf("the String has %q", got)
 	}
-	c.expect("OK", "SET", "java:String:java:Integer:42", "other")
+	c.Expect("OK", "SET", "java:String:java:Integer:42", "other")
 	if got := held("java:Integer:42"); got != "other" {
 		t.Errorf("the String has %q", got)
 	}
-	c.expect("#2", "DEL", "java:Integer:42", id)
-	c.expect("[nil nil other]", "MGET", "java:Integer:42", id, "java:String:java:Integer:42")
+	c.Expect("#2", "DEL", "java:Integer:42", id)
+	c.Expect("[nil nil other]", "MGET", "java:Integer:42", id, "java:String:java:Integer:42")
 	if got := held(cache.GroupKey("g", number)); got != "grouped" {
 		t.Errorf("the group's has %q", got)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/internal/resp"
+	"lateral/internal/testutil/respconn"
 	"lateral/lateraltest"
 )
 
@@ -35,7 +36,7 @@ func TestLifetimesBesideWrites(t *testing.T) {
 				a, b := one.connect(), two.connect()
 				for i, s := range append(scenes, scenes...) {
 					words := strings.NewReplacer("K", fmt.Sprint("key", i), "AT", fmt.Sprint(time.Now().Add(2*time.Hour).Unix()))
-					do := func(c *conn, line string) string { return c.words(words.Replace(line)) }
+					do := func(c *respconn.Conn, line string) string { return c.Words(words.Replace(line)) }
 					do(a, s.first)
 					do(a, "EXPIRE K 9000")
 					time.Sleep(time.Second)
@@ -76,12 +77,12 @@ func TestLifetimeOfHashWrittenAgain(t *testing.T) {
 			inHall(t, c.Node(1), edit, func(t *testing.T, two *hall) {
 				a, b := one.connect(), two.connect()
 				for range 300 {
-					a.words("DEL k")
+					a.Words("DEL k")
 					time.Sleep(time.Second)
-					a.expect("#1", "HSET", "k", "f", "v")
-					a.expect("#1", "EXPIRE", "k", "9000")
+					a.Expect("#1", "HSET", "k", "f", "v")
+					a.Expect("#1", "EXPIRE", "k", "9000")
 					time.Sleep(time.Second)
-					if x, y := a.do("TTL", "k"), b.do("TTL", "k"); x != "#8999" || y != x {
+					if x, y := a.Do("TTL", "k"), b.Do("TTL", "k"); x != "#8999" || y != x {
 						t.Fatalf("it lives for %s and %s seconds", x, y)
 					}
 				}

@@ -18,6 +18,7 @@ import (
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
 )
 
 const loading = "-LOADING Redis is loading the dataset in memory"
@@ -106,7 +107,7 @@ func TestLoadingRefusesWhatUsesTheRegion(t *testing.T) {
 		whileLoading(t, func(t *testing.T, h *hall, l *loads) {
 			l.unload(c.unloaded)
 			for _, line := range c.lines {
-				takes(t, node.LoadTimeout, func() { h.connect().dialogue(line + " -> " + loading) })
+				takes(t, node.LoadTimeout, func() { dialogue(h.connect(), line+" -> "+loading) })
 			}
 		})
 	}
@@ -117,15 +118,15 @@ func TestLoadingLeavesTheRestAlone(t *testing.T) {
 		l.unload("A")
 		c, subscriber := h.connect(), h.connect()
 		takes(t, 0, func() {
-			subscriber.dialogue("SUBSCRIBE ch -> [subscribe ch #1]", "PING -> [pong ]")
-			c.dialogue("ECHO a -> a", "CLIENT SETNAME a -> OK", "PUBLISH ch m -> #1", "MULTI -> OK", "SET k 1 -> QUEUED", "DISCARD -> OK", "EXEC -> -ERR EXEC without",
+			dialogue(subscriber, "SUBSCRIBE ch -> [subscribe ch #1]", "PING -> [pong ]")
+			dialogue(c, "ECHO a -> a", "CLIENT SETNAME a -> OK", "PUBLISH ch m -> #1", "MULTI -> OK", "SET k 1 -> QUEUED", "DISCARD -> OK", "EXEC -> -ERR EXEC without",
 				"SET p:k 1 -> OK", "SELECT 1 -> OK", "PING -> PONG", "INCR n -> #1", "DBSIZE -> #2", "FLUSHDB -> OK")
 		})
-		if got := c.stat("loading") + " " + c.stat("lateral_loading_reason"); !strings.HasPrefix(got, "1 ") || !strings.HasSuffix(got, ": A") {
+		if got := statOf(c, "loading") + " " + statOf(c, "lateral_loading_reason"); !strings.HasPrefix(got, "1 ") || !strings.HasSuffix(got, ": A") {
 			t.Errorf("INFO says loading:%s", got)
 		}
 		l.load("A")
-		if got := c.stat("loading"); got != "0" {
+		if got := statOf(c, "loading"); got != "0" {
 			t.Errorf("INFO says loading:%s", got)
 		}
 	})
@@ -141,7 +142,7 @@ func TestCommandsWaitForTheLoad(t *testing.T) {
 		} {
 			l.unload(name)
 			time.AfterFunc(time.Second, func() { l.load(name) })
-			takes(t, time.Second, func() { c.dialogue(lines...) })
+			takes(t, time.Second, func() { dialogue(c, lines...) })
 		}
 	})
 }
@@ -150,19 +151,19 @@ func TestLoadingAndTransactions(t *testing.T) {
 	whileLoading(t, func(t *testing.T, h *hall, l *loads) {
 		c := h.connect()
 		l.unload("P")
-		c.dialogue("MULTI -> OK", "SET k 1 -> QUEUED", "SET p:k 1 -> QUEUED", "EXEC -> "+loading, "GET k -> nil", "WATCH p:k -> "+loading)
+		dialogue(c, "MULTI -> OK", "SET k 1 -> QUEUED", "SET p:k 1 -> QUEUED", "EXEC -> "+loading, "GET k -> nil", "WATCH p:k -> "+loading)
 		l.load("P")
-		c.dialogue("MULTI -> OK", "SET k 1 -> QUEUED", "EXEC -> nil", "WATCH p:k -> OK")
+		dialogue(c, "MULTI -> OK", "SET k 1 -> QUEUED", "EXEC -> nil", "WATCH p:k -> OK")
 		l.unload("P")
-		c.dialogue("MULTI -> OK", "SET k 1 -> QUEUED", "EXEC -> "+loading, "GET k -> nil")
+		dialogue(c, "MULTI -> OK", "SET k 1 -> QUEUED", "EXEC -> "+loading, "GET k -> nil")
 
 		// A script that has written starts again, too.
 		l.load("P")
 		l.unload("B")
-		c.dialogue("EVAL redis.call('incr','n')redis.call('select',1)return_redis.pcall('get','n') 0 -> "+loading, "GET n -> nil")
+		dialogue(c, "EVAL redis.call('incr','n')redis.call('select',1)return_redis.pcall('get','n') 0 -> "+loading, "GET n -> nil")
 		time.Sleep(time.Minute) // the pipeline has ended
 		time.AfterFunc(time.Second, func() { l.load("B") })
-		c.dialogue("MULTI -> OK", "INCR n -> QUEUED", "EVAL redis.call('select',1)return_redis.call('incr','m') 0 -> QUEUED", "EXEC -> [#1 #1]")
+		dialogue(c, "MULTI -> OK", "INCR n -> QUEUED", "EVAL redis.call('select',1)return_redis.call('incr','m') 0 -> QUEUED", "EXEC -> [#1 #1]")
 	})
 }
 
@@ -175,14 +176,14 @@ func TestPipelineWaitsOnce(t *testing.T) {
 		go io.WriteString(c, strings.Repeat("MGET k p:k\r\n", n))
 		takes(t, node.LoadTimeout, func() {
 			for range n {
-				if got := c.answer(); got != loading {
+				if got := c.Receive(); got != loading {
 					t.Fatal(got)
 				}
 			}
 		})
 		time.Sleep(time.Second)
 		for range 2 { // a client that repeats a command waits each time
-			takes(t, node.LoadTimeout, func() { c.expect(loading, "GET", "k") })
+			takes(t, node.LoadTimeout, func() { c.Expect(loading, "GET", "k") })
 		}
 	})
 }
@@ -190,28 +191,28 @@ func TestPipelineWaitsOnce(t *testing.T) {
 func TestNoPopForAClientThatLeftDuringTheLoad(t *testing.T) {
 	whileLoading(t, func(t *testing.T, h *hall, l *loads) {
 		c, leaving := h.connect(), h.open()
-		c.expect("#1", "RPUSH", "q", "job")
+		c.Expect("#1", "RPUSH", "q", "job")
 		l.unload("A")
-		leaving.send("LPOP", "q")
+		leaving.Send("LPOP", "q")
 		synctest.Wait()
 		leaving.Close()
 		synctest.Wait()
 		l.load("A")
 		time.Sleep(time.Second)
-		c.expect("#1", "LLEN", "q")
+		c.Expect("#1", "LLEN", "q")
 	})
 }
 
 func TestBlockedPopWaitsForTheLoad(t *testing.T) {
 	whileLoading(t, func(t *testing.T, h *hall, l *loads) {
 		c, worker := h.connect(), h.connect()
-		worker.send("BLMOVE", "q", "p:q", "LEFT", "LEFT", "0")
+		worker.Send("BLMOVE", "q", "p:q", "LEFT", "LEFT", "0")
 		synctest.Wait()
 		l.unload("P")
-		c.dialogue("RPUSH q job -> #1", "LLEN q -> #1")
+		dialogue(c, "RPUSH q job -> #1", "LLEN q -> #1")
 		time.AfterFunc(time.Minute, func() { l.load("P") })
 		takes(t, time.Minute, func() {
-			if got := worker.answer(); got != "job" {
+			if got := worker.Receive(); got != "job" {
 				t.Error(got)
 			}
 		})
@@ -221,15 +222,15 @@ func TestBlockedPopWaitsForTheLoad(t *testing.T) {
 func TestUnloadedRegionClearsClientCaches(t *testing.T) {
 	whileLoading(t, func(t *testing.T, h *hall, l *loads) {
 		c := h.connect()
-		c.do("HELLO", "3")
-		c.dialogue("CLIENT TRACKING on -> OK", "GET k -> nil")
+		c.Do("HELLO", "3")
+		dialogue(c, "CLIENT TRACKING on -> OK", "GET k -> nil")
 		l.unload("B") // it has cached nothing of this one
 		time.Sleep(time.Second)
-		c.expect("a", "ECHO", "a")
+		c.Expect("a", "ECHO", "a")
 		l.unload("A")
-		c.send("GET", "other") // invalidations pass a waiting command
+		c.Send("GET", "other") // invalidations pass a waiting command
 		takes(t, 0, func() {
-			if got := c.answer(); got != ">invalidate nil<" {
+			if got := c.Receive(); got != ">invalidate nil<" {
 				t.Error(got)
 			}
 		})
@@ -240,7 +241,7 @@ func TestUnloadedRegionClearsClientCaches(t *testing.T) {
 func TestLoadingBlocksNoOtherClient(t *testing.T) {
 	l := &loads{}
 	s := newSite(t, 1, l.wrap)
-	var waiting []*conn
+	var waiting []*respconn.Conn
 	l.unload("Rep")
 	for i := range 8 {
 		c := s.client(0, "2")
@@ -253,10 +254,10 @@ func TestLoadingBlocksNoOtherClient(t *testing.T) {
 		}
 		return nil
 	})
-	s.client(0, "0").dialogue("MSET a 1 b 2 -> OK", "GET a -> 1")
+	dialogue(s.client(0, "0"), "MSET a 1 b 2 -> OK", "GET a -> 1")
 	l.load("Rep")
 	for _, c := range waiting {
-		if got := c.answer() + c.answer() + c.answer(); got != "#1#1#2" {
+		if got := c.Receive() + c.Receive() + c.Receive(); got != "#1#1#2" {
 			t.Error(got)
 		}
 	}

@@ -11,16 +11,17 @@ import (
 	"time"
 
 	"lateral/internal/resp"
+	"lateral/internal/testutil/respconn"
 )
 
 // others are as many clients as there are loops, so that each loop has one.
-func others(s *site) []*conn {
-	s.t.Helper()
-	_, loops := s.fronts[0].Watched()
+func others(s *site) []*respconn.Conn {
+	s.T.Helper()
+	_, loops := s.nodes[0].Server.Watched()
 	if loops == 0 {
-		s.t.Fatal("no loop serves the first client")
+		s.T.Fatal("no loop serves the first client")
 	}
-	out := make([]*conn, loops)
+	out := make([]*respconn.Conn, loops)
 	for i := range out {
 		out[i] = s.client(0, "0")
 	}
@@ -29,14 +30,14 @@ func others(s *site) []*conn {
 
 // watched waits until the loops serve this many clients.
 func watched(s *site, want int) {
-	s.t.Helper()
+	s.T.Helper()
 	got := 0
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); {
-		if got, _ = s.fronts[0].Watched(); got == want {
+		if got, _ = s.nodes[0].Server.Watched(); got == want {
 			return
 		}
 	}
-	s.t.Fatalf("loops serve %d clients, want %d", got, want)
+	s.T.Fatalf("loops serve %d clients, want %d", got, want)
 }
 
 // A client that does not read its answers does not block the others of its loop, and gets all
@@ -45,19 +46,19 @@ func TestLoopAndDeafClient(t *testing.T) {
 	s := newSite(t, 1)
 	deaf := s.client(0, "0")
 	value := strings.Repeat("v", 1<<20)
-	deaf.expect("OK", "SET", "big", value)
+	deaf.Expect("OK", "SET", "big", value)
 	rest := others(s)
 	const asked = 50
 	io.WriteString(deaf, strings.Repeat("GET big\r\n", asked))
 	for _, c := range rest {
-		c.expect("PONG", "PING")
+		c.Expect("PONG", "PING")
 	}
 	for i := range asked {
-		if got := deaf.answer(); got != value {
+		if got := deaf.Receive(); got != value {
 			t.Fatalf("answer %d has %d bytes", i, len(got))
 		}
 	}
-	deaf.expect("PONG", "PING")
+	deaf.Expect("PONG", "PING")
 }
 
 // Requests that wait for a peer, or scan a region, are carried out beside the loop.
@@ -66,15 +67,15 @@ func TestLoopAndWaiting(t *testing.T) {
 		t.Run(strings.Fields(request)[0], func(t *testing.T) {
 			s := newSite(t, 1)
 			c := s.client(0, "0")
-			id := c.do("CLIENT", "ID")
+			id := c.Do("CLIENT", "ID")
 			rest := others(s)
 			watched(s, 1+len(rest))
-			c.send(strings.Fields(request)...)
+			c.Send(strings.Fields(request)...)
 			watched(s, len(rest))
 			for _, other := range rest {
-				other.expect("PONG", "PING")
+				other.Expect("PONG", "PING")
 			}
-			rest[0].expect("#1", "CLIENT", "KILL", "ID", id[1:])
+			rest[0].Expect("#1", "CLIENT", "KILL", "ID", id[1:])
 			if _, err := io.ReadAll(c); err != nil {
 				t.Error("the connection of the killed client does not end: ", err)
 			}
@@ -87,14 +88,14 @@ func TestLoopAndPause(t *testing.T) {
 	s := newSite(t, 1)
 	c := s.client(0, "0")
 	rest := others(s)
-	rest[0].expect("OK", "CLIENT", "PAUSE", "600000", "WRITE")
-	c.send("SET", "k", "v")
+	rest[0].Expect("OK", "CLIENT", "PAUSE", "600000", "WRITE")
+	c.Send("SET", "k", "v")
 	watched(s, len(rest))
 	for _, other := range rest {
-		other.expect("nil", "GET", "k")
+		other.Expect("nil", "GET", "k")
 	}
-	rest[0].expect("OK", "CLIENT", "UNPAUSE")
-	if got := c.answer(); got != "OK" {
+	rest[0].Expect("OK", "CLIENT", "UNPAUSE")
+	if got := c.Receive(); got != "OK" {
 		t.Error(got)
 	}
 }
@@ -104,25 +105,25 @@ func TestLoopAndPause(t *testing.T) {
 func TestLoopAndDeafSubscriber(t *testing.T) {
 	s := newSite(t, 1, func(c *resp.Config) { c.PushLimit = 64 << 20 })
 	deaf := s.client(0, "0")
-	deaf.expect("[subscribe c #1]", "SUBSCRIBE", "c")
+	deaf.Expect("[subscribe c #1]", "SUBSCRIBE", "c")
 	rest := others(s)
 	message := strings.Repeat("m", 1<<19)
 	const sent = 16
 	for range sent {
-		if got := rest[0].do("PUBLISH", "c", message); got != "#1" {
+		if got := rest[0].Do("PUBLISH", "c", message); got != "#1" {
 			t.Fatal(got)
 		}
 	}
 	io.WriteString(deaf, "PING\r\n")
 	for _, c := range rest {
-		c.expect("PONG", "PING")
+		c.Expect("PONG", "PING")
 	}
 	for range sent {
-		if got, want := deaf.answer(), "[message c "+message+"]"; got != want {
+		if got, want := deaf.Receive(), "[message c "+message+"]"; got != want {
 			t.Fatalf("%.40s", got)
 		}
 	}
-	if got := deaf.answer(); got != "[pong ]" {
+	if got := deaf.Receive(); got != "[pong ]" {
 		t.Error(got)
 	}
 }
@@ -130,15 +131,15 @@ func TestLoopAndDeafSubscriber(t *testing.T) {
 // No connection leaves a descriptor open, whether or not a loop served it.
 func TestLoopDescriptors(t *testing.T) {
 	s := newSite(t, 1)
-	s.client(0, "0").expect("PONG", "PING") // opens the loops
+	s.client(0, "0").Expect("PONG", "PING") // opens the loops
 	before := descriptors(t)
 	for i := range 60 {
 		c := s.client(0, "0")
 		switch i % 3 {
 		case 0:
-			c.expect("OK", "QUIT")
+			c.Expect("OK", "QUIT")
 		case 1:
-			c.do("KEYS", "*")
+			c.Do("KEYS", "*")
 		}
 		c.Close()
 	}
@@ -169,20 +170,20 @@ func TestLoopManyClients(t *testing.T) {
 		go func() {
 			for n := range 200 {
 				key, value := fmt.Sprint("k", i), fmt.Sprint("v", n)
-				c.send("SET", key, value)
-				c.send("GET", key)
+				c.Send("SET", key, value)
+				c.Send("GET", key)
 				if n == 100 && i%4 == 0 {
-					c.send("DBSIZE")
+					c.Send("DBSIZE")
 				}
 				want := []string{"OK", value}
 				for _, w := range want {
-					if got, err := c.read(); got != w {
+					if got, err := c.TryReceive(); got != w {
 						done <- fmt.Errorf("client %d, round %d: %q, %v, want %q", i, n, got, err, w)
 						return
 					}
 				}
 				if n == 100 && i%4 == 0 {
-					c.read()
+					c.TryReceive()
 				}
 			}
 			done <- nil
@@ -198,17 +199,17 @@ func TestLoopManyClients(t *testing.T) {
 // A request that arrives while a busy loop turns idle is answered.
 func TestLoopAfterBursts(t *testing.T) {
 	s := newSite(t, 1)
-	clients := make([]*conn, 16)
+	clients := make([]*respconn.Conn, 16)
 	for i := range clients {
 		clients[i] = s.client(0, "0")
 	}
 	for range 500 {
 		for _, c := range clients {
-			c.send("PING")
+			c.Send("PING")
 		}
 		for _, c := range clients {
-			c.next("PONG")
+			expectNext(c, "PONG")
 		}
-		clients[0].expect("PONG", "PING")
+		clients[0].Expect("PONG", "PING")
 	}
 }

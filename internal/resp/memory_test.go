@@ -6,6 +6,6 @@ import "testing"
 
 func TestUnchangedCollectionNeedsNoAcks(t *testing.T) {
 	c := newSite(t, 1).client(0, "3")
-	c.do("SADD", "s", "a") // stored, though no peer acknowledges it
-	c.dialogue("SCARD s -> #1", "SREM s missing -> #0")
+	c.Do("SADD", "s", "a") // stored, though no peer acknowledges it
+	dialogue(c, "SCARD s -> #1", "SREM s missing -> #0")
 }

@@ -18,10 +18,10 @@ func TestCommandsAtTheMemoryLimit(t *testing.T) {
 		t.Run("database "+db, func(t *testing.T) {
 			c, queued := s.client(0, db), s.client(0, db)
 			s.nodes[0].SetMaxMemory(0)
-			c.dialogue("RPUSH q a b c d e -> #5", "SADD s m -> #1", "SET k v -> OK")
-			queued.dialogue("MULTI -> OK", "SET late v -> QUEUED")
+			dialogue(c, "RPUSH q a b c d e -> #5", "SADD s m -> #1", "SET k v -> OK")
+			dialogue(queued, "MULTI -> OK", "SET late v -> QUEUED")
 			s.nodes[0].SetMaxMemory(1)
-			c.dialogue(
+			dialogue(c,
 				"SET n v -> "+oom,
 				"RPUSH q f -> "+oom,
 				"INCR n -> "+oom,
@@ -35,16 +35,16 @@ func TestCommandsAtTheMemoryLimit(t *testing.T) {
 				"EVAL return_redis.call('set','lock',redis.call('lpop','q')) 0 -> OK",
 				"GET lock -> c",
 			)
-			c.dialogue("MULTI -> OK", "SET n v -> "+oom, "EXEC -> -EXECABORT")
-			c.dialogue("MULTI -> OK", "LPOP q -> QUEUED", "EXEC -> [d]")
-			queued.dialogue("EXEC -> -EXECABORT Transaction discarded because of: OOM", "EXISTS late n -> #0")
+			dialogue(c, "MULTI -> OK", "SET n v -> "+oom, "EXEC -> -EXECABORT")
+			dialogue(c, "MULTI -> OK", "LPOP q -> QUEUED", "EXEC -> [d]")
+			dialogue(queued, "EXEC -> -EXECABORT Transaction discarded because of: OOM", "EXISTS late n -> #0")
 		})
 	}
 }
 
 func TestMovesInAFullExactRegion(t *testing.T) {
 	c := exactSite(t, 1, "0=R,2=Small").client(0, "2")
-	c.dialogue(
+	dialogue(c,
 		"RPUSH q a b c -> #3",
 		"SET k v -> OK",
 		"SET third v -> -OOM",
@@ -60,8 +60,8 @@ func TestNoRoomAmongKeysWithoutLifetime(t *testing.T) {
 		c := h.connect()
 		const maxObjects = 100
 		for i := range maxObjects {
-			c.expect("OK", "SET", fmt.Sprint("job", i), "v")
+			c.Expect("OK", "SET", fmt.Sprint("job", i), "v")
 		}
-		c.dialogue("SET page v EX 60 -> -OOM", "DEL job0 -> #1", "SET page v EX 60 -> OK", "SET other v EX 60 -> OK", "EXISTS page job1 -> #1")
+		dialogue(c, "SET page v EX 60 -> -OOM", "DEL job0 -> #1", "SET page v EX 60 -> OK", "SET other v EX 60 -> OK", "EXISTS page job1 -> #1")
 	})
 }

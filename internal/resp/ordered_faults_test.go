@@ -7,16 +7,19 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
 )
 
 const moment = 30 * time.Millisecond
 
 func TestOrderedWritesHaveOneOrder(t *testing.T) {
-	forClusterSizes(t, func(c *orderedCluster, n int) {
-		r := c.race(hostsUpTo(n)...)
+	forClusterSizes(t, func(c *cluster.Cluster, n int) {
+		r := newRace(c, cluster.UpTo(n)...)
 		time.Sleep(moment)
 		roundTrips := min(n-1, 2)
-		r.end(time.Duration(roundTrips) * 2 * hop)
+		r.end(time.Duration(roundTrips) * 2 * cluster.Hop)
 	})
 }
 
@@ -24,13 +27,13 @@ func TestOrderedPrimariesCrashInTurn(t *testing.T) {
 	for offset := range 4 {
 		t.Run(fmt.Sprint("offset ", offset), func(t *testing.T) {
 			t.Parallel()
-			forClusterSizes(t, func(c *orderedCluster, n int) {
-				r := c.race(hostsUpTo(n)...)
+			forClusterSizes(t, func(c *cluster.Cluster, n int) {
+				r := newRace(c, cluster.UpTo(n)...)
 				for range n - 1 {
-					primary := c.awaitOnePrimary()
-					time.Sleep(moment + time.Duration(offset)*hop/2)
+					primary := c.AwaitPrimary()
+					time.Sleep(moment + time.Duration(offset)*cluster.Hop/2)
 					r.excuse(primary)
-					c.crash(primary)
+					c.Kill(primary)
 					r.awaitProgress()
 				}
 				r.end(time.Second)
@@ -42,15 +45,15 @@ func TestOrderedPrimariesCrashInTurn(t *testing.T) {
 // The primary's last changes reach the third host only.
 func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 	for _, behind := range []int{2, 3} {
-		inOrderedCluster(t, 3, func(c *orderedCluster) {
-			r := c.race(1, 2, 3)
+		withTwoDatabases(t, 3, func(c *cluster.Cluster) {
+			r := newRace(c, 1, 2, 3)
 			time.Sleep(moment)
-			c.net.Block(orderedAddr(1), orderedAddr(behind))
+			c.Block(1, behind)
 			time.Sleep(moment)
 			r.excuse(1)
-			c.crash(1)
-			c.net.Cut(orderedAddr(1), orderedAddr(behind))
-			c.net.HealAll()
+			c.Kill(1)
+			c.Net.Cut(cluster.Addr(1), cluster.Addr(behind))
+			c.Heal()
 			r.awaitProgress()
 			r.end(time.Second)
 		})
@@ -60,19 +63,19 @@ func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 // The primary has gone on without a slow host, so the third one has kept nothing to relay. The comparison
 // takes longer than the slow host obeys an exclusion by a node that has ended.
 func TestOrderedLaggardComparesFirst(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *orderedCluster) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		const keys = 20
-		writer, reader := c.client(1), c.client(2)
-		c.delay(1, 2, 600*time.Millisecond)
+		writer, reader := c.Client(1), c.Client(2)
+		c.Delay(1, 2, 600*time.Millisecond)
 		for i := range keys {
-			writer.expect("OK", "SET", fmt.Sprint("k", i), strings.Repeat("x", 50_000))
+			writer.Expect("OK", "SET", fmt.Sprint("k", i), strings.Repeat("x", 50_000))
 		}
-		c.net.SetRate(orderedAddr(3), orderedAddr(2), 100_000)
-		c.crash(1)
+		c.Net.SetRate(cluster.Addr(3), cluster.Addr(2), 100_000)
+		c.Kill(1)
 		time.Sleep(moment)
 		got := "-LOADING"
 		for i := 0; i < 300 && strings.HasPrefix(got, "-LOADING"); i++ {
-			got = reader.do("DBSIZE")
+			got = reader.Do("DBSIZE")
 			time.Sleep(100 * time.Millisecond)
 		}
 		if got != fmt.Sprint("#", keys) {
@@ -84,11 +87,11 @@ func TestOrderedLaggardComparesFirst(t *testing.T) {
 // The end of a fourth host makes the others compare their regions, one after the other, while the log is on
 // its way to the third.
 func TestOrderedSyncDoesNotPassTheLog(t *testing.T) {
-	inOrderedCluster(t, 4, func(c *orderedCluster) {
-		c.delay(1, 3, 100*time.Millisecond)
-		r := c.race(1, 2, 3)
+	withTwoDatabases(t, 4, func(c *cluster.Cluster) {
+		c.Delay(1, 3, 100*time.Millisecond)
+		r := newRace(c, 1, 2, 3)
 		time.Sleep(moment)
-		c.crash(4)
+		c.Kill(4)
 		time.Sleep(300 * time.Millisecond)
 		r.end(time.Second)
 	})
@@ -96,19 +99,19 @@ func TestOrderedSyncDoesNotPassTheLog(t *testing.T) {
 
 // The transaction fills several frames, between which time passes on a narrow link.
 func TestOrderedTransactionArrivesInParts(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		const keys = 20
-		c.net.SetRate(orderedAddr(1), orderedAddr(2), 10<<20)
+		c.Net.SetRate(cluster.Addr(1), cluster.Addr(2), 10<<20)
 		requests := []string{"MULTI"}
 		for i := range keys {
 			requests = append(requests, fmt.Sprint("SET k", i, " ", strings.Repeat("x", 50_000)))
 		}
-		writer, reader := c.client(1), c.client(2)
-		go try(writer, append(requests, "EXEC")...)
+		writer, reader := c.Client(1), c.Client(2)
+		go writer.Try(append(requests, "EXEC")...)
 		size := "#0"
 		for i := 0; i < 1000 && size == "#0"; i++ {
 			time.Sleep(time.Millisecond)
-			size = reader.do("DBSIZE")
+			size = reader.Do("DBSIZE")
 		}
 		if size != fmt.Sprint("#", keys) {
 			t.Errorf("the other host has %s of %d keys", size, keys)
@@ -117,11 +120,11 @@ func TestOrderedTransactionArrivesInParts(t *testing.T) {
 }
 
 func TestOrderedFollowerCrashes(t *testing.T) {
-	forClusterSizes(t, func(c *orderedCluster, n int) {
-		r := c.race(hostsUpTo(n)...)
+	forClusterSizes(t, func(c *cluster.Cluster, n int) {
+		r := newRace(c, cluster.UpTo(n)...)
 		time.Sleep(moment)
 		r.excuse(2)
-		c.crash(2)
+		c.Kill(2)
 		r.awaitProgress()
 		r.end(time.Second)
 	})
@@ -129,14 +132,14 @@ func TestOrderedFollowerCrashes(t *testing.T) {
 
 func TestOrderedRollingRestart(t *testing.T) {
 	for _, n := range []int{2, 3} {
-		inOrderedCluster(t, n, func(c *orderedCluster) {
-			r := c.race(hostsUpTo(n)...)
+		inOrderedCluster(t, n, func(c *cluster.Cluster) {
+			r := newRace(c, cluster.UpTo(n)...)
 			for host := 1; host <= n; host++ {
 				time.Sleep(moment)
 				r.excuse(host)
-				c.stop(host)
-				c.start(host)
-				c.awaitReady(host)
+				c.Stop(host)
+				c.Start(host)
+				c.AwaitReady(host)
 				r.join(host)
 			}
 			time.Sleep(moment)
@@ -149,12 +152,12 @@ func TestOrderedHostFallsSilent(t *testing.T) {
 	for _, silent := range []int{1, 2} {
 		t.Run(fmt.Sprint("h", silent), func(t *testing.T) {
 			t.Parallel()
-			forClusterSizes(t, func(c *orderedCluster, n int) {
-				r := c.race(hostsUpTo(n)...)
+			forClusterSizes(t, func(c *cluster.Cluster, n int) {
+				r := newRace(c, cluster.UpTo(n)...)
 				time.Sleep(moment)
 				r.excuse(silent)
-				c.isolate(silent)
-				c.crash(silent)
+				c.Isolate(silent)
+				c.Kill(silent)
 				r.awaitProgress()
 				r.end(3 * time.Second)
 			})
@@ -163,31 +166,31 @@ func TestOrderedHostFallsSilent(t *testing.T) {
 }
 
 func TestOrderedLinksBreak(t *testing.T) {
-	forClusterSizes(t, func(c *orderedCluster, n int) {
-		r := c.race(hostsUpTo(n)...)
+	forClusterSizes(t, func(c *cluster.Cluster, n int) {
+		r := newRace(c, cluster.UpTo(n)...)
 		r.excuse(1) // either end may hold its clients back until the other has caught up
 		for host := 2; host <= n; host++ {
-			time.Sleep(moment + time.Duration(host)*hop/2)
+			time.Sleep(moment + time.Duration(host)*cluster.Hop/2)
 			r.excuse(host)
-			c.net.Cut(orderedAddr(1), orderedAddr(host))
+			c.Net.Cut(cluster.Addr(1), cluster.Addr(host))
 			r.awaitProgress()
 		}
 		r.end(time.Second)
 		if r.unknown > 0 {
-			c.t.Errorf("%d writes have failed", r.unknown)
+			c.T.Errorf("%d writes have failed", r.unknown)
 		}
 	})
 }
 
 // The next link takes two round trips, which is longer than a host may take to answer a dial.
 func TestOrderedSlowLinkBreaks(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		c.delay(1, 2, 170*time.Millisecond)
-		c.delay(2, 1, 170*time.Millisecond)
-		c.net.Cut(orderedAddr(1), orderedAddr(2))
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		c.Delay(1, 2, 170*time.Millisecond)
+		c.Delay(2, 1, 170*time.Millisecond)
+		c.Net.Cut(cluster.Addr(1), cluster.Addr(2))
 		for range 60 {
 			time.Sleep(moment)
-			if c.hosts[2].node.Status().Order.IsPrimary {
+			if c.Nodes[2].Status().Order.IsPrimary {
 				t.Fatal("both hosts are the primary")
 			}
 		}
@@ -196,18 +199,18 @@ func TestOrderedSlowLinkBreaks(t *testing.T) {
 
 func TestOrderedSlowMemberReadsNothingOld(t *testing.T) {
 	for _, n := range []int{2, 3} {
-		inOrderedCluster(t, n, func(c *orderedCluster) {
-			r := c.race(hostsUpTo(n)...)
+		withTwoDatabases(t, n, func(c *cluster.Cluster) {
+			r := newRace(c, cluster.UpTo(n)...)
 			time.Sleep(moment)
 			r.excuse(2)
-			c.delay(1, 2, 600*time.Millisecond)
+			c.Delay(1, 2, 600*time.Millisecond)
 			time.Sleep(1200 * time.Millisecond)
 			during, _ := r.state()
 			time.Sleep(moment)
 			if after, _ := r.state(); after < during+5 {
-				c.t.Errorf("%d writes in %v beside a slow host", after-during, moment)
+				c.T.Errorf("%d writes in %v beside a slow host", after-during, moment)
 			}
-			c.delay(1, 2, hop)
+			c.Delay(1, 2, cluster.Hop)
 			r.end(time.Second)
 		})
 	}
@@ -215,29 +218,29 @@ func TestOrderedSlowMemberReadsNothingOld(t *testing.T) {
 
 func TestOrderedPartition(t *testing.T) {
 	for _, n := range []int{2, 3} {
-		inOrderedCluster(t, n, func(c *orderedCluster) {
-			one, two := c.client(1), c.client(2)
-			one.expect("OK", "MSET", "old1", "x", "old2", "x")
-			c.isolate(1)
+		withTwoDatabases(t, n, func(c *cluster.Cluster) {
+			one, two := c.Client(1), c.Client(2)
+			one.Expect("OK", "MSET", "old1", "x", "old2", "x")
+			c.Isolate(1)
 			began := time.Now()
-			for i, side := range []*conn{one, two} {
-				side.expect("OK", "SET", fmt.Sprint("new", i+1), "y")
-				side.expect("#1", "DEL", fmt.Sprint("old", i+1))
-				side.expect("OK", "SET", "lock", fmt.Sprint(i+1), "NX")
+			for i, side := range []*respconn.Conn{one, two} {
+				side.Expect("OK", "SET", fmt.Sprint("new", i+1), "y")
+				side.Expect("#1", "DEL", fmt.Sprint("old", i+1))
+				side.Expect("OK", "SET", "lock", fmt.Sprint(i+1), "NX")
 			}
 			time.Sleep(5 * time.Second)
 			apart := time.Since(began)
-			c.net.HealAll()
+			c.Heal()
 			time.Sleep(5 * time.Second)
-			c.awaitOnePrimary()
-			for host, h := range c.hosts {
-				c.client(host).expect("[nil nil y y 2]", "MGET", "old1", "old2", "new1", "new2", "lock")
-				list := h.node.Status().Order.Partitions
+			c.AwaitPrimary()
+			for host, h := range c.Nodes {
+				c.Client(host).Expect("[nil nil y y 2]", "MGET", "old1", "old2", "new1", "new2", "lock")
+				list := h.Status().Order.Partitions
 				if len(list) != 1 || (list[0].Ended.Sub(list[0].Began)-apart).Abs() > 3*time.Second {
-					c.t.Errorf("h%d reports %+v after a partition of %v", host, list, apart)
+					c.T.Errorf("h%d reports %+v after a partition of %v", host, list, apart)
 				}
 			}
-			r := c.race(hostsUpTo(n)...)
+			r := newRace(c, cluster.UpTo(n)...)
 			time.Sleep(moment)
 			r.end(moment)
 		})

@@ -10,23 +10,22 @@ import (
 
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
-	"lateral/internal/testutil/memnet"
 )
 
 // These tests have real sockets, so that event loops serve the clients.
 
 // orderedSite has two nodes. Database 0 is ordered, but for the exact keys x:*.
 func orderedSite(t *testing.T) *site {
-	s := &site{t: t, net: memnet.New(), more: `jcs.region.O.cacheattributes.Mode=ordered
+	s := emptySite(t, `jcs.region.O.cacheattributes.Mode=ordered
 jcs.region.X.cacheattributes.Mode=exact
 jcs.region.X.cacheattributes.Founders=2
-`}
+`)
 	for i := range 2 {
 		s.add(i+1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=O,x:*=X") })
 	}
 	for _, key := range []string{"x:ready", "ready"} { // the exact region needs the link
 		for i := range 2 {
-			s.client(i, "0").until("#0", "DEL", key)
+			s.client(i, "0").Until("#0", "DEL", key)
 		}
 	}
 	return s
@@ -36,8 +35,8 @@ var takeRole = []string{"MULTI", "CLIENT ID", "DEL none", "EXEC"}
 
 func TestOrderedCommitBeforeForwardedCommand(t *testing.T) {
 	s := orderedSite(t)
-	try(s.client(0, "0"), takeRole...)
-	if got := try(s.client(0, "0"), "SET a 1", "INCR x:n"); got != "#1" {
+	s.client(0, "0").Try(takeRole...)
+	if got := s.client(0, "0").Try("SET a 1", "INCR x:n"); got != "#1" {
 		t.Errorf("the command after a write as the primary: %q", got)
 	}
 }
@@ -51,8 +50,8 @@ func TestOrderedPipelinesThroughHandovers(t *testing.T) {
 		racing.Go(func() {
 			for range rounds {
 				var both sync.WaitGroup
-				both.Go(func() { try(mover, takeRole...) })
-				if _, ok := number(try(c, slices.Repeat([]string{"INCR n"}, depth)...)); !ok {
+				both.Go(func() { mover.Try(takeRole...) })
+				if _, ok := number(c.Try(slices.Repeat([]string{"INCR n"}, depth)...)); !ok {
 					t.Error("a pipeline was not answered")
 				}
 				both.Wait()
@@ -61,6 +60,6 @@ func TestOrderedPipelinesThroughHandovers(t *testing.T) {
 	}
 	racing.Wait()
 	for i := range 2 {
-		s.client(i, "0").expect(fmt.Sprint(clients*rounds*depth), "GET", "n")
+		s.client(i, "0").Expect(fmt.Sprint(clients*rounds*depth), "GET", "n")
 	}
 }

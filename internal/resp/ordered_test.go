@@ -15,31 +15,31 @@ import (
 
 	"lateral"
 	"lateral/cache"
-	"lateral/internal/testutil/memfs"
-	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
 	"lateral/internal/testutil/resptest"
 )
 
-func (c *orderedCluster) expectPrimary(want int) {
-	c.t.Helper()
-	if got := c.awaitOnePrimary(); got != want {
-		c.t.Errorf("the primary is h%d, and not h%d", got, want)
+func expectPrimary(c *cluster.Cluster, want int) {
+	c.T.Helper()
+	if got := c.AwaitPrimary(); got != want {
+		c.T.Errorf("the primary is h%d, and not h%d", got, want)
 	}
 }
 
 // settle lets everything arrive that is under way.
-func settle() { time.Sleep(10 * hop) }
+func settle() { time.Sleep(10 * cluster.Hop) }
 
 func TestOrderedPipelineIsOneRoundTrip(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		for host := range c.hosts {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		for host := range c.Nodes {
 			var requests []string
 			for i := range 20 {
 				requests = append(requests, fmt.Sprint("SET k ", i), "GET k")
 			}
 			began := time.Now()
-			got := try(c.client(host), requests...)
-			if took := time.Since(began); got != "19" || took != 2*hop {
+			got := c.Client(host).Try(requests...)
+			if took := time.Since(began); got != "19" || took != 2*cluster.Hop {
 				t.Errorf("h%d: %q after %v", host, got, took)
 			}
 		}
@@ -47,92 +47,92 @@ func TestOrderedPipelineIsOneRoundTrip(t *testing.T) {
 }
 
 func TestOrderedBlockedClientsAreServedInOrder(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *orderedCluster) {
-		var workers []*conn
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		var workers []*respconn.Conn
 		for _, host := range []int{2, 1, 3, 2, 1} {
-			w := c.client(host)
-			w.send("BLPOP", "jobs", "0")
+			w := c.Client(host)
+			w.Send("BLPOP", "jobs", "0")
 			workers = append(workers, w)
 			settle()
 		}
 		workers[3].Close()
 		settle()
-		c.client(3).expect("#5", "RPUSH", "jobs", "a", "b", "c", "d", "e")
+		c.Client(3).Expect("#5", "RPUSH", "jobs", "a", "b", "c", "d", "e")
 		for i, want := range map[int]string{0: "a", 1: "b", 2: "c", 4: "d"} {
-			if got := workers[i].answer(); got != "[jobs "+want+"]" {
+			if got := workers[i].Receive(); got != "[jobs "+want+"]" {
 				t.Errorf("worker %d got %s, want %s", i, got, want)
 			}
 		}
-		c.client(2).expect("[e]", "LRANGE", "jobs", "0", "-1")
+		c.Client(2).Expect("[e]", "LRANGE", "jobs", "0", "-1")
 	})
 }
 
 func TestOrderedBlockedClientTimesOut(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		worker := c.client(2)
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		worker := c.Client(2)
 		began := time.Now()
-		worker.expect("nil", "BLMOVE", "jobs", "taken", "LEFT", "LEFT", "3")
-		if took := time.Since(began); took != 3*time.Second+2*hop {
+		worker.Expect("nil", "BLMOVE", "jobs", "taken", "LEFT", "LEFT", "3")
+		if took := time.Since(began); took != 3*time.Second+2*cluster.Hop {
 			t.Errorf("it waited for %v", took)
 		}
-		c.client(1).expect("#1", "RPUSH", "jobs", "a")
-		worker.expect("#1", "LLEN", "jobs")
+		c.Client(1).Expect("#1", "RPUSH", "jobs", "a")
+		worker.Expect("#1", "LLEN", "jobs")
 	})
 }
 
 func TestOrderedBlockedClientsFollowThePrimary(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *orderedCluster) {
-		workers := []*conn{c.client(1), c.client(2), c.client(3)}
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		workers := []*respconn.Conn{c.Client(1), c.Client(2), c.Client(3)}
 		for _, w := range workers {
-			w.send("BRPOP", "jobs", "60")
+			w.Send("BRPOP", "jobs", "60")
 		}
 		settle()
-		try(c.client(2), takeRole...)
-		c.expectPrimary(2)
-		c.client(3).expect("#3", "RPUSH", "jobs", "x", "x", "x")
+		c.Client(2).Try(takeRole...)
+		expectPrimary(c, 2)
+		c.Client(3).Expect("#3", "RPUSH", "jobs", "x", "x", "x")
 		for _, w := range workers {
-			if got := w.answer(); got != "[jobs x]" {
+			if got := w.Receive(); got != "[jobs x]" {
 				t.Errorf("after the handover: %s", got)
 			}
 		}
-		workers[0].send("BRPOP", "jobs", "60")
+		workers[0].Send("BRPOP", "jobs", "60")
 		settle()
-		c.crash(2)
-		c.client(3).expect("#1", "RPUSH", "jobs", "y")
-		if got := workers[0].answer(); got != "[jobs y]" {
+		c.Kill(2)
+		c.Client(3).Expect("#1", "RPUSH", "jobs", "y")
+		if got := workers[0].Receive(); got != "[jobs y]" {
 			t.Errorf("after the crash: %s", got)
 		}
 	})
 }
 
 func TestOrderedWatch(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		one, two := c.client(1), c.client(2)
-		one.expect("#1", "HSET", "h", "f", "1")
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		one, two := c.Client(1), c.Client(2)
+		one.Expect("#1", "HSET", "h", "f", "1")
 		for change, want := range map[string]string{"GET other": "[#1]", "HSET h f 2": "nil", "EXPIRE h 100": "nil", "SET absent x": "nil"} {
-			try(one, "DEL done absent")
-			two.expect("OK", "WATCH", "h", "absent")
-			one.words(change)
-			if got := try(two, "MULTI", "INCR done", "EXEC"); got != want {
+			one.Try("DEL done absent")
+			two.Expect("OK", "WATCH", "h", "absent")
+			one.Words(change)
+			if got := two.Try("MULTI", "INCR done", "EXEC"); got != want {
 				t.Errorf("after %s: %s, want %s", change, got, want)
 			}
 		}
-		c.expectPrimary(1)
+		expectPrimary(c, 1)
 	})
 }
 
 func TestOrderedTransactionSelects(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		two := c.client(2)
-		try(two, "MULTI", "SET k a", "SELECT 1", "SET k b", "EXEC")
-		two.expect("b", "GET", "k")
-		two.expect("OK", "WATCH", "k")
-		two.expect("OK", "SET", "k", "c")
-		if got := try(two, "MULTI", "SELECT 0", "SET k d", "EXEC", "GET k"); got != "c" {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		two := c.Client(2)
+		two.Try("MULTI", "SET k a", "SELECT 1", "SET k b", "EXEC")
+		two.Expect("b", "GET", "k")
+		two.Expect("OK", "WATCH", "k")
+		two.Expect("OK", "SET", "k", "c")
+		if got := two.Try("MULTI", "SELECT 0", "SET k d", "EXEC", "GET k"); got != "c" {
 			t.Errorf("after a transaction that has not run: %s", got)
 		}
-		two.expect("#0", "MOVE", "k", "0")
-		c.expectPrimary(1)
+		two.Expect("#0", "MOVE", "k", "0")
+		expectPrimary(c, 1)
 	})
 }
 
@@ -144,60 +144,60 @@ func TestOrderedRequestsThatNeedTheirNode(t *testing.T) {
 		"script of another database": {"SELECT 2", "SET mine x", `EVAL "redis.call('SELECT', 0) pcall(redis.call, 'INCR', 'n')" 0`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inOrderedCluster(t, 2, func(c *orderedCluster) {
-				try(c.client(2), requests...)
+			inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+				c.Client(2).Try(requests...)
 				for host, want := range map[int]string{1: "nil", 2: "x"} {
-					conn := c.client(host)
-					conn.expect("1", "GET", "n")
-					if got := try(conn, "SELECT 2", "GET mine"); got != want {
+					conn := c.Client(host)
+					conn.Expect("1", "GET", "n")
+					if got := conn.Try("SELECT 2", "GET mine"); got != want {
 						t.Errorf("the local region of h%d has %s", host, got)
 					}
 				}
-				c.expectPrimary(2)
+				expectPrimary(c, 2)
 			})
 		})
 	}
 }
 
 func TestOrderedNodesWithDifferentMaps(t *testing.T) {
-	swapped := func(c *orderedCluster) {
-		c.mapping = func(host int) string { return map[int]string{1: "0=A,1=B", 2: "0=B,1=A"}[host] }
+	swapped := func(c *cluster.Options) {
+		c.Map = func(host int) string { return map[int]string{1: "0=A,1=B", 2: "0=B,1=A"}[host] }
 	}
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		var racing sync.WaitGroup
-		for host := range c.hosts {
-			conn := c.client(host)
-			conn.expect("OK", "SELECT", fmt.Sprint(host-1))
+		for host := range c.Nodes {
+			conn := c.Client(host)
+			conn.Expect("OK", "SELECT", fmt.Sprint(host-1))
 			racing.Go(func() {
 				for range 20 {
-					conn.do("INCR", "n")
+					conn.Do("INCR", "n")
 				}
 			})
 		}
 		racing.Wait()
-		c.client(1).expect("40", "GET", "n")
-		c.client(2).expect("nil", "GET", "n")
+		c.Client(1).Expect("40", "GET", "n")
+		c.Client(2).Expect("nil", "GET", "n")
 	}, swapped)
 }
 
 // A subscriber on any host finds the writes that came before a message.
 func TestOrderedMessageFollowsItsWrites(t *testing.T) {
 	for _, publisher := range []int{1, 2} {
-		inOrderedCluster(t, 3, func(c *orderedCluster) {
-			c.delay(1, 3, 20*hop)
-			subscriber, reader := c.client(3), c.client(3)
-			subscriber.expect("[subscribe news #1]", "SUBSCRIBE", "news")
+		cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+			c.Delay(1, 3, 20*cluster.Hop)
+			subscriber, reader := c.Client(3), c.Client(3)
+			subscriber.Expect("[subscribe news #1]", "SUBSCRIBE", "news")
 			for i, requests := range [][]string{
 				{"SET k 0", "PUBLISH news 0"},
 				{"MULTI", "PUBLISH news 1", "SET k 1", "EXEC"},
 				{`EVAL "redis.call('PUBLISH', 'news', 2) redis.call('SET', KEYS[1], 2)" 1 k`},
 			} {
-				writer := c.client(publisher)
-				go try(writer, requests...)
-				if got := subscriber.answer(); got != fmt.Sprintf("[message news %d]", i) {
+				writer := c.Client(publisher)
+				go writer.Try(requests...)
+				if got := subscriber.Receive(); got != fmt.Sprintf("[message news %d]", i) {
 					t.Fatal(got)
 				}
-				reader.expect(fmt.Sprint(i), "GET", "k")
+				reader.Expect(fmt.Sprint(i), "GET", "k")
 				time.Sleep(moment)
 			}
 		})
@@ -205,23 +205,23 @@ func TestOrderedMessageFollowsItsWrites(t *testing.T) {
 }
 
 func TestOrderedScriptCountsSubscribers(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		for host := range c.hosts {
-			c.client(host).expect("[psubscribe n* #1]", "PSUBSCRIBE", "n*")
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		for host := range c.Nodes {
+			c.Client(host).Expect("[psubscribe n* #1]", "PSUBSCRIBE", "n*")
 		}
-		c.client(2).expect("#1", "EVAL", "redis.call('SET', KEYS[1], 1) return redis.call('PUBLISH', 'news', 1)", "1", "k")
+		c.Client(2).Expect("#1", "EVAL", "redis.call('SET', KEYS[1], 1) return redis.call('PUBLISH', 'news', 1)", "1", "k")
 	})
 }
 
 func TestOrderedEventsHaveTheirNames(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		subscriber, two := c.client(2), c.client(2)
-		two.expect("OK", "CONFIG", "SET", "notify-keyspace-events", "KA")
-		subscriber.expect("[subscribe __keyspace@0__:k #1]", "SUBSCRIBE", "__keyspace@0__:k")
-		for _, writer := range []*conn{two, c.client(1)} {
-			try(writer, "INCR k", "APPEND k 1", "DEL k", "RPUSH k a", "LPOP k")
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		subscriber, two := c.Client(2), c.Client(2)
+		two.Expect("OK", "CONFIG", "SET", "notify-keyspace-events", "KA")
+		subscriber.Expect("[subscribe __keyspace@0__:k #1]", "SUBSCRIBE", "__keyspace@0__:k")
+		for _, writer := range []*respconn.Conn{two, c.Client(1)} {
+			writer.Try("INCR k", "APPEND k 1", "DEL k", "RPUSH k a", "LPOP k")
 			for _, want := range strings.Fields("incrby append del rpush lpop del") {
-				if got := subscriber.answer(); got != "[message __keyspace@0__:k "+want+"]" {
+				if got := subscriber.Receive(); got != "[message __keyspace@0__:k "+want+"]" {
 					t.Errorf("%s, want %s", got, want)
 				}
 			}
@@ -230,34 +230,34 @@ func TestOrderedEventsHaveTheirNames(t *testing.T) {
 }
 
 func TestOrderedNoLoop(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		two := c.client(2)
-		try(two, "HELLO 3", "CLIENT TRACKING on NOLOOP", "GET own", "GET other")
-		two.expect("OK", "SET", "own", "x")
-		c.client(1).expect("OK", "SET", "other", "x")
-		if got := two.answer(); got != ">invalidate [other]<" {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		two := c.Client(2)
+		two.Try("HELLO 3", "CLIENT TRACKING on NOLOOP", "GET own", "GET other")
+		two.Expect("OK", "SET", "own", "x")
+		c.Client(1).Expect("OK", "SET", "other", "x")
+		if got := two.Receive(); got != ">invalidate [other]<" {
 			t.Error(got)
 		}
 	})
 }
 
 func TestOrderedScriptIsTracked(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		two := c.client(2)
-		try(two, "HELLO 3", "CLIENT TRACKING on", `EVAL "return redis.call('GET', 'read')" 0`)
-		c.client(1).expect("OK", "SET", "read", "x")
-		if got := two.answer(); got != ">invalidate [read]<" {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		two := c.Client(2)
+		two.Try("HELLO 3", "CLIENT TRACKING on", `EVAL "return redis.call('GET', 'read')" 0`)
+		c.Client(1).Expect("OK", "SET", "read", "x")
+		if got := two.Receive(); got != ">invalidate [read]<" {
 			t.Error(got)
 		}
 	})
 }
 
 func TestOrderedGoAPI(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *orderedCluster) {
+	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		ctx := context.Background()
 		regions := map[int]*lateral.Region[string]{}
-		for host, h := range c.hosts {
-			r, err := lateral.In(h.node, "A", lateral.Text)
+		for host, h := range c.Nodes {
+			r, err := lateral.In(h.Node, "A", lateral.Text)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -284,11 +284,11 @@ func TestOrderedGoAPI(t *testing.T) {
 		if takers != 1 {
 			t.Errorf("%d hosts have taken one token", takers)
 		}
-		c.client(2).expect("#15", "STRLEN", "tally")
+		c.Client(2).Expect("#15", "STRLEN", "tally")
 		if err := regions[2].Put(ctx, strings.Repeat("k", cache.MaxKey+1), "v"); !errors.Is(err, cache.ErrKey) && !errors.Is(err, cache.ErrTooLarge) {
 			t.Errorf("a key that is too long: %v", err)
 		}
-		c.expectPrimary(1)
+		expectPrimary(c, 1)
 	})
 }
 
@@ -307,19 +307,16 @@ func addUnderLock(t *testing.T, r *lateral.Region[string]) {
 
 // The scenarios of all commands are answered by a node that forwards as they are by one alone.
 func TestOrderedScenarios(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		alone := &orderedCluster{t: c.t, net: memnet.New(), hosts: map[int]*orderedHost{}, file: c.file, mapping: c.mapping}
-		alone.disks = map[int]*memfs.Disk{}
-		alone.start(1)
-		defer alone.crash(1)
-		alone.awaitReady(1)
-		c.delay(1, 2, 0)
-		c.delay(2, 1, 0)
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		alone := cluster.New(c.T, c.Options)
+		alone.Boot(1)
+		c.Delay(1, 2, 0)
+		c.Delay(2, 1, 0)
 		for _, scenario := range resptest.ReadScenarios(t, "command/testdata/*.txt") {
-			theirs, ours := alone.client(1), c.client(2)
-			try(theirs, "FLUSHALL")
-			try(ours, "FLUSHALL")
-			try(c.client(1), takeRole...)
+			theirs, ours := alone.Client(1), c.Client(2)
+			theirs.Try("FLUSHALL")
+			ours.Try("FLUSHALL")
+			c.Client(1).Try(takeRole...)
 			for _, step := range scenario {
 				if step.Reply == "blocked" || strings.HasPrefix(step.Request, "WAIT ") {
 					continue
@@ -328,19 +325,19 @@ func TestOrderedScenarios(t *testing.T) {
 				for _, word := range resptest.Words(step.Request) {
 					args = append(args, string(word))
 				}
-				if a, b := theirs.do(args...), ours.do(args...); !alike(args, a, b) && !varies(args) {
+				if a, b := theirs.Do(args...), ours.Do(args...); !alike(args, a, b) && !varies(args) {
 					t.Errorf("%s: %s\nalone:     %s\nforwarded: %s", step.Where, step.Request, a, b)
 				}
 			}
 			synctest.Wait()
 		}
-	}, func(c *orderedCluster) { c.mapping = func(int) string { return "0=A,1=B" } })
+	}, func(c *cluster.Options) { c.Map = cluster.Same("0=A,1=B") })
 }
 
 func TestOrderedWaitInTransaction(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		for host := range c.hosts {
-			if got := try(c.client(host), "MULTI", "SET a 1", "WAIT 0 0", "SET b 1", "EXEC"); !strings.HasSuffix(got, " OK]") {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		for host := range c.Nodes {
+			if got := c.Client(host).Try("MULTI", "SET a 1", "WAIT 0 0", "SET b 1", "EXEC"); !strings.HasSuffix(got, " OK]") {
 				t.Errorf("h%d: %s", host, got)
 			}
 		}
@@ -348,36 +345,36 @@ func TestOrderedWaitInTransaction(t *testing.T) {
 }
 
 func TestOrderedScanStaysOnItsNode(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *orderedCluster) {
-		two := c.client(2)
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		two := c.Client(2)
 		for i := range 200 {
-			c.client(1).do("SET", fmt.Sprint("k", i), "v")
+			c.Client(1).Do("SET", fmt.Sprint("k", i), "v")
 		}
-		want := two.do("SCAN", "0", "COUNT", "50")
+		want := two.Do("SCAN", "0", "COUNT", "50")
 		io.WriteString(two, "SET k0 v\r\nSCAN 0 COUNT 50\r\nPING\r\n")
-		two.answer()
-		if got := two.answer(); got != want {
+		two.Receive()
+		if got := two.Receive(); got != want {
 			t.Errorf("within a pipeline %s, alone %s", got, want)
 		}
 	})
 }
 
 func TestOrderedBlockedClientsOutlastHandovers(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *orderedCluster) {
-		var workers []*conn
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		var workers []*respconn.Conn
 		for range 8 {
-			w := c.client(3)
-			w.send("BLPOP", "jobs", "0")
+			w := c.Client(3)
+			w.Send("BLPOP", "jobs", "0")
 			workers = append(workers, w)
 			settle()
 		}
 		for i := range 12 {
-			try(c.client(1+i%2), takeRole...)
+			c.Client(1 + i%2).Try(takeRole...)
 			time.Sleep(3 * time.Second)
 		}
-		c.client(1).words("RPUSH jobs 0 1 2 3 4 5 6 7")
+		c.Client(1).Words("RPUSH jobs 0 1 2 3 4 5 6 7")
 		for i, w := range workers {
-			if got := w.answer(); got != fmt.Sprintf("[jobs %d]", i) {
+			if got := w.Receive(); got != fmt.Sprintf("[jobs %d]", i) {
 				t.Errorf("worker %d got %s", i, got)
 			}
 		}

@@ -16,22 +16,24 @@ import (
 
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
 )
 
 // pipelined sends n requests before it reads the first answer, as redis-py,
 // go-redis and phpredis do with a pipeline.
-func pipelined(c *conn, n int, request func(i int) string, want string) {
-	c.t.Helper()
+func pipelined(c *respconn.Conn, n int, request func(i int) string, want string) {
+	c.T.Helper()
 	var b strings.Builder
 	for i := range n {
 		b.WriteString(request(i))
 	}
 	if _, err := io.WriteString(c, b.String()); err != nil {
-		c.t.Fatalf("the pipeline is not taken: %v", err)
+		c.T.Fatalf("the pipeline is not taken: %v", err)
 	}
 	for i := range n {
-		if got := c.answer(); got != want {
-			c.t.Fatalf("answer %d of %d is %.60q, want %.60q", i, n, got, want)
+		if got := c.Receive(); got != want {
+			c.T.Fatalf("answer %d of %d is %.60q, want %.60q", i, n, got, want)
 		}
 	}
 }
@@ -46,23 +48,23 @@ func TestPipelineBeforeAnswers(t *testing.T) {
 		s := newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Region: region}} })
 		for network, addr := range map[string]string{"unix": s.socks[0], "tcp": s.ports[0]} {
 			t.Run(region+"/"+network, func(t *testing.T) {
-				c := dial(t, addr)
-				c.do("SET", "k", value) // NOREPLICAS of Ses: it is stored all the same
+				c := respconn.Dial(t, addr)
+				c.Do("SET", "k", value) // NOREPLICAS of Ses: it is stored all the same
 				if region == "Loc" {
 					pipelined(c, 5*n, func(i int) string { return fmt.Sprintf("SET n %d\r\n", i) }, "OK")
 				}
-				pipelined(c, n, func(int) string { return "GET k\r\n" }, value)
+				pipelined(c, n, cluster.Same("GET k\r\n"), value)
 
 				io.WriteString(c, strings.Repeat("GET k\r\n", n)+"QUIT\r\n")
-				all, err := io.ReadAll(c.r)
+				all, err := io.ReadAll(c.In)
 				if want := n*len("$1000\r\n"+value+"\r\n") + len("+OK\r\n"); err != nil || len(all) != want {
 					t.Errorf("before QUIT: %d bytes, %v, want %d", len(all), err, want)
 				}
 
-				c = dial(t, addr)
+				c = respconn.Dial(t, addr)
 				io.WriteString(c, strings.Repeat("GET k\r\n", n))
 				c.Conn.(interface{ CloseWrite() error }).CloseWrite()
-				all, err = io.ReadAll(c.r)
+				all, err = io.ReadAll(c.In)
 				if want := n * len("$1000\r\n"+value+"\r\n"); err != nil || len(all) != want {
 					t.Errorf("after its side was closed: %d bytes, %v, want %d", len(all), err, want)
 				}
@@ -80,9 +82,9 @@ func TestOutputLimit(t *testing.T) {
 	inTime(t, edit, func(t *testing.T, h *hall) {
 		deaf, reads, other := h.connect(), h.connect(), h.connect()
 		value := strings.Repeat("v", 1000)
-		other.expect("OK", "SET", "k", value)
+		other.Expect("OK", "SET", "k", value)
 		request := strings.Repeat("GET k\r\n", 1000)
-		send := func(c *conn) (n int) {
+		send := func(c *respconn.Conn) (n int) {
 			for range 10 {
 				if _, err := io.WriteString(c, request); err != nil {
 					return n
@@ -94,7 +96,7 @@ func TestOutputLimit(t *testing.T) {
 		sent := make(chan int)
 		go func() { sent <- send(reads) }()
 		for range 10_000 {
-			if got := reads.answer(); got != value {
+			if got := reads.Receive(); got != value {
 				t.Fatalf("%.40q", got)
 			}
 		}
@@ -109,7 +111,7 @@ func TestOutputLimit(t *testing.T) {
 		if took := time.Since(began); took < 5*time.Second || took > 8*time.Second {
 			t.Errorf("closed after %v", took)
 		}
-		other.expect("1", "ECHO", other.stat("client_output_buffer_limit_disconnections"))
+		other.Expect("1", "ECHO", statOf(other, "client_output_buffer_limit_disconnections"))
 		if got := log.count("output limit reached"); got != 1 {
 			t.Errorf("%d lines in the log: %s", got, log.text())
 		}
@@ -147,30 +149,30 @@ func TestOtherProtocols(t *testing.T) {
 	var log logged
 	s := newSite(t, 1, func(c *resp.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	const body = "Host: 127.0.0.1:6379\r\nContent-Type: text/plain\r\n\r\nSET page 1\r\n*3\r\n$3\r\nSET\r\n$4\r\npage\r\n$1\r\n1\r\nFLUSHALL\r\nQUIT\r\n"
-	first := dial(t, s.socks[0])
-	first.expect("OK", "SET", "kept", "v")
+	first := respconn.Dial(t, s.socks[0])
+	first.Expect("OK", "SET", "kept", "v")
 	for _, text := range []string{
 		"POST / HTTP/1.1\r\n" + body, "post / http/1.1\r\n" + body, "GET / HTTP/1.1\r\n" + body, "HEAD /x HTTP/1.1\r\n" + body, "OPTIONS * HTTP/1.1\r\n" + body,
 		"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + body, "PUT /k HTTP/1.0\r\n" + body, "GET k\r\n" + body, "*1\r\n$4\r\nPOST\r\n" + body, "*2\r\n$5\r\nHost:\r\n$1\r\nx\r\n" + body,
 		hello, "\x00\x03\x00\x08\x21\x12\xa4\x42\nSET page 1\n", "MULTI\r\nPOST / HTTP/1.1\r\n" + body,
 	} {
 		for _, addr := range []string{s.socks[0], s.ports[0]} {
-			c := dial(t, addr)
+			c := respconn.Dial(t, addr)
 			io.WriteString(c, text)
-			all, err := io.ReadAll(c.r)
+			all, err := io.ReadAll(c.In)
 			if _, reset := err.(*net.OpError); err != nil && !reset || strings.Contains(string(all), "unknown command") {
 				t.Errorf("%.30q is answered with %q, %v", text, all, err)
 			}
 		}
 	}
-	first.expect("nil", "GET", "page")
-	first.expect("v", "GET", "kept")
-	first.expect("26", "ECHO", first.stat("protocol_errors"))
+	first.Expect("nil", "GET", "page")
+	first.Expect("v", "GET", "kept")
+	first.Expect("26", "ECHO", statOf(first, "protocol_errors"))
 	if got := log.count("HTTP or TLS"); got != 1 {
 		t.Errorf("%d lines in the log", got)
 	}
 	// Typing errors get an answer.
-	if got := first.words("POSTS k"); !strings.HasPrefix(got, "-ERR unknown command 'POSTS'") {
+	if got := first.Words("POSTS k"); !strings.HasPrefix(got, "-ERR unknown command 'POSTS'") {
 		t.Error(got)
 	}
 }

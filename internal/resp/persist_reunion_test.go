@@ -7,127 +7,130 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
 )
 
 // withBystander gives host 3 a file of its own, without Persist.
-func withBystander(file, mapping string) func(*orderedCluster) {
-	return func(c *orderedCluster) {
-		c.file = func(host int) string { return map[bool]string{true: file, false: persistentFile}[host == 3] }
-		c.mapping = func(host int) string { return map[bool]string{true: mapping, false: orderedMap}[host == 3] }
+func withBystander(file, mapping string) func(*cluster.Options) {
+	return func(c *cluster.Options) {
+		c.File = func(host int) string { return map[bool]string{true: file, false: persistentFile}[host == 3] }
+		c.Map = func(host int) string { return map[bool]string{true: mapping, false: orderedMap}[host == 3] }
 	}
 }
 
-func (c *orderedCluster) inDatabase(host int, database string) *conn {
-	client := c.client(host)
-	client.run("SELECT " + database)
+func inDatabase(c *cluster.Cluster, host int, database string) *respconn.Conn {
+	client := c.Client(host)
+	client.Run("SELECT " + database)
 	return client
 }
 
-func (c *orderedCluster) expectMissing(host int, member string) {
-	c.t.Helper()
-	if said := fmt.Sprint(c.persistence(host).Warnings); !strings.Contains(said, member) {
-		c.t.Errorf("h%d does not say that %s is missing, but %s", host, member, said)
+func expectMissing(c *cluster.Cluster, host int, member string) {
+	c.T.Helper()
+	if said := fmt.Sprint(persistenceOf(c, host).Warnings); !strings.Contains(said, member) {
+		c.T.Errorf("h%d does not say that %s is missing, but %s", host, member, said)
 	}
 }
 
 func TestSmallPeerWithoutFiles(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *orderedCluster) {
-		c.inDatabase(1, "3").run("SET early 1")
+	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+		inDatabase(c, 1, "3").Run("SET early 1")
 		time.Sleep(time.Second)
-		c.stop(2)
+		c.Stop(2)
 		for i := range 20 {
-			c.inDatabase(1+i%2*2, "3").run(fmt.Sprintf("SET key%d 1", i))
+			inDatabase(c, 1+i%2*2, "3").Run(fmt.Sprintf("SET key%d 1", i))
 		}
 		time.Sleep(time.Second)
-		c.stop(1)
-		c.boot(2)
-		c.expectMissing(2, "h1/web")
-		c.inDatabase(2, "3").run("SET late 1")
-		c.stop(3)
-		c.boot(1)
+		c.Stop(1)
+		c.Boot(2)
+		expectMissing(c, 2, "h1/lateral")
+		inDatabase(c, 2, "3").Run("SET late 1")
+		c.Stop(3)
+		c.Boot(1)
 		time.Sleep(3 * time.Second)
-		for host := range c.hosts {
-			c.inDatabase(host, "3").expect("#22", "DBSIZE")
+		for host := range c.Nodes {
+			inDatabase(c, host, "3").Expect("#22", "DBSIZE")
 		}
 	}, withBystander(orderedFile+"jcs.region.Rep.cacheattributes.MaxObjects=4\n", orderedMap))
 }
 
 func TestStaleHostWaitsForALaterMember(t *testing.T) {
-	inBothModes(t, 2, func(c *orderedCluster, on func(int) *conn) {
-		on(1).run("SET session 1", "SET kept 1")
-		c.stop(2)
-		c.boot(3)
-		c.stop(1)
-		on(3).run("DEL session")
-		c.stop(3)
-		c.start(1)
-		c.start(2)
+	inBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
+		on(1).Run("SET session 1", "SET kept 1")
+		c.Stop(2)
+		c.Boot(3)
+		c.Stop(1)
+		on(3).Run("DEL session")
+		c.Stop(3)
+		c.Start(1)
+		c.Start(2)
 		time.Sleep(20 * time.Second)
-		for host := range c.hosts {
-			if c.hosts[host].node.Ready() == nil {
-				c.t.Errorf("h%d does not wait for h3", host)
+		for host := range c.Nodes {
+			if c.Nodes[host].Ready() == nil {
+				c.T.Errorf("h%d does not wait for h3", host)
 			}
 		}
 		time.Sleep(15 * time.Second)
-		c.expectMissing(1, "h3/web")
-		c.expectMissing(2, "h3/web")
-		c.boot(3)
+		expectMissing(c, 1, "h3/lateral")
+		expectMissing(c, 2, "h3/lateral")
+		c.Boot(3)
 		time.Sleep(3 * time.Second)
-		for host := range c.hosts {
-			on(host).expectContents("kept=1")
-			if said := c.persistence(host).Warnings; len(said) > 0 {
-				c.t.Errorf("h%d still says %s", host, said)
+		for host := range c.Nodes {
+			expectContents(on(host), "kept=1")
+			if said := persistenceOf(c, host).Warnings; len(said) > 0 {
+				c.T.Errorf("h%d still says %s", host, said)
 			}
 		}
 	})
 }
 
 func TestEmptyHostSaysWhatItsSourceLacks(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *orderedCluster) {
-		c.client(1).run("SET session 1")
-		c.stop(2)
-		c.client(1).run("DEL session")
-		c.stop(1)
-		c.boot(3)
-		c.boot(2)
-		c.expectMissing(2, "h1/web")
-		c.expectMissing(3, "h1/web")
+	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+		c.Client(1).Run("SET session 1")
+		c.Stop(2)
+		c.Client(1).Run("DEL session")
+		c.Stop(1)
+		c.Boot(3)
+		c.Boot(2)
+		expectMissing(c, 2, "h1/lateral")
+		expectMissing(c, 3, "h1/lateral")
 	})
 }
 
 // The tombstone of a member stays until its collection is next written, which the merge with a stale copy does.
 func TestMemberRemovedJustBeforeAReturn(t *testing.T) {
-	inBothModes(t, 2, func(c *orderedCluster, on func(int) *conn) {
+	inBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
 		for pause := time.Duration(0); pause < 4*time.Second; pause += 500 * time.Millisecond {
-			on(1).run("SADD set kept gone")
-			c.stop(2)
-			on(1).run("SREM set gone")
+			on(1).Run("SADD set kept gone")
+			c.Stop(2)
+			on(1).Run("SREM set gone")
 			time.Sleep(pause)
-			c.boot(2)
-			on(1).expectContents("set=kept")
-			on(2).expectContents("set=kept")
+			c.Boot(2)
+			expectContents(on(1), "set=kept")
+			expectContents(on(2), "set=kept")
 		}
 	})
 }
 
 func TestBriefLinkDeniesNoProlongedKey(t *testing.T) {
 	for _, lasts := range []time.Duration{120, 170, 220} {
-		inPersistentCluster(t, 2, func(c *orderedCluster) {
-			c.inDatabase(1, "3").run("SET session 1 EX 10")
-			c.stop(1)
-			c.inDatabase(2, "3").run("EXPIRE session 9000")
-			c.stop(2)
-			c.boot(1)
-			c.inDatabase(1, "3").run("SET other 1")
+		inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+			inDatabase(c, 1, "3").Run("SET session 1 EX 10")
+			c.Stop(1)
+			inDatabase(c, 2, "3").Run("EXPIRE session 9000")
+			c.Stop(2)
+			c.Boot(1)
+			inDatabase(c, 1, "3").Run("SET other 1")
 			time.Sleep(2 * time.Minute)
-			c.delay(1, 2, 25*time.Millisecond)
-			c.delay(2, 1, 25*time.Millisecond)
-			c.start(2)
+			c.Delay(1, 2, 25*time.Millisecond)
+			c.Delay(2, 1, 25*time.Millisecond)
+			c.Start(2)
 			time.Sleep(lasts * time.Millisecond)
-			c.crash(2)
+			c.Kill(2)
 			time.Sleep(10 * time.Second)
-			c.boot(2)
-			c.inDatabase(2, "3").expectContents("other=1; session=1")
+			c.Boot(2)
+			expectContents(inDatabase(c, 2, "3"), "other=1; session=1")
 		})
 	}
 }
@@ -137,40 +140,40 @@ func TestBriefLinkDeniesNoProlongedKey(t *testing.T) {
 func TestWritesFromAThirdHostDenyNoProlongedKey(t *testing.T) {
 	for name, restarts := range map[string]bool{"in its files": true, "by the running process": false} {
 		t.Run(name, func(t *testing.T) {
-			inPersistentCluster(t, 3, func(c *orderedCluster) {
-				c.inDatabase(1, "3").run("SET session 1 EX 100")
+			inPersistentCluster(t, 3, func(c *cluster.Cluster) {
+				inDatabase(c, 1, "3").Run("SET session 1 EX 100")
 				time.Sleep(time.Second)
-				c.stop(1)
-				c.stop(2)
+				c.Stop(1)
+				c.Stop(2)
 				if !restarts {
-					c.stop(3)
-					c.boot(3)
+					c.Stop(3)
+					c.Boot(3)
 				}
-				c.inDatabase(3, "3").run("EXPIRE session 9000")
+				inDatabase(c, 3, "3").Run("EXPIRE session 9000")
 				if restarts {
-					c.stop(3)
+					c.Stop(3)
 				}
-				c.net.Partition(orderedAddr(1), orderedAddr(3))
-				c.net.Partition(orderedAddr(2), orderedAddr(3))
+				c.Partition(1, 3)
+				c.Partition(2, 3)
 				time.Sleep(2 * time.Minute)
-				c.boot(1, 2)
-				c.inDatabase(1, "3").run("SET early 1")
+				c.Boot(1, 2)
+				inDatabase(c, 1, "3").Run("SET early 1")
 				time.Sleep(time.Second)
 				if restarts {
-					c.start(3)
+					c.Start(3)
 				} else {
-					c.inDatabase(3, "3").run("SET late 1")
+					inDatabase(c, 3, "3").Run("SET late 1")
 				}
-				c.net.Partition(orderedAddr(1), orderedAddr(2))
-				c.net.Heal(orderedAddr(2), orderedAddr(3))
+				c.Partition(1, 2)
+				c.Net.Heal(cluster.Addr(2), cluster.Addr(3))
 				time.Sleep(20 * time.Second)
-				c.inDatabase(1, "3").run("SET apart 1")
-				c.net.Heal(orderedAddr(1), orderedAddr(3))
+				inDatabase(c, 1, "3").Run("SET apart 1")
+				c.Net.Heal(cluster.Addr(1), cluster.Addr(3))
 				time.Sleep(20 * time.Second)
-				c.net.HealAll()
+				c.Heal()
 				time.Sleep(time.Minute)
-				for host := range c.hosts {
-					c.inDatabase(host, "3").expect("1", "GET", "session")
+				for host := range c.Nodes {
+					inDatabase(c, host, "3").Expect("1", "GET", "session")
 				}
 			})
 		})

@@ -3,17 +3,12 @@
 package resp_test
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
-	"net"
-	"net/netip"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,13 +16,12 @@ import (
 
 	"lateral"
 	"lateral/ccf"
-	"lateral/internal/exact"
-	"lateral/internal/node"
 	"lateral/internal/resp"
-	"lateral/internal/resp/backup"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/service/databases"
+	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
-	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/respconn"
 )
 
 func TestMain(m *testing.M) {
@@ -63,23 +57,25 @@ jcs.auxiliary.LTCP.attributes.IssueRemoveOnPut=false
 // regions maps the databases of a site, and keys with a prefix.
 const regions = "0=Loc,1=Inv,2=Rep,3=Ses,ses:*=Ses"
 
-// A site is some nodes on a network in memory, each with a RESP listener on a unix socket and
-// one on a loopback port.
+// A site is a cluster in real time whose nodes serve on real sockets, as the event loop and client
+// libraries need. Its lists count the nodes from 0.
 type site struct {
-	t       testing.TB
-	net     *memnet.Net
+	*cluster.Cluster
 	started bool   // the first nodes are up
 	more    string // lines of the ccf
-	nodes   []*lateral.Node
+	nodes   []*cluster.Node
 	socks   []string
 	ports   []string // the same by TCP
-	fronts  []*resp.Server
-	stops   []func() // each stops a Front and waits for it
+}
+
+// emptySite has no nodes yet, and more lines for their ccf.
+func emptySite(t testing.TB, more string) *site {
+	return &site{Cluster: cluster.New(t, cluster.Options{}), more: more}
 }
 
 func newSite(t testing.TB, nodes int, edit ...func(c *resp.Config)) *site {
 	t.Helper()
-	s := &site{t: t, net: memnet.New()}
+	s := emptySite(t, "")
 	for i := range nodes {
 		s.add(i+1, edit...)
 	}
@@ -94,21 +90,8 @@ func newSite(t testing.TB, nodes int, edit ...func(c *resp.Config)) *site {
 	return s
 }
 
-// network spares the first nodes of a site the second in which they would look for earlier ones.
-type network struct {
-	*memnet.Edge
-	late bool
-}
-
-func (n network) DiscoveryTime() time.Duration {
-	if n.late {
-		return time.Second
-	}
-	return time.Millisecond
-}
-
 func (s *site) add(i int, edit ...func(c *resp.Config)) {
-	t := s.t
+	t := s.T
 	cfg, err := ccf.Parse(ccf.Source{Name: "test.ccf", Data: []byte(file + s.more)})
 	if err != nil {
 		t.Fatal(err)
@@ -116,47 +99,22 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 	late, _ := cfg.Region("Rep")
 	late.Name = "RespDB9"
 	cfg.OnDemand = []ccf.Region{late}
-	log := slog.New(slog.DiscardHandler)
-	n, err := lateral.Open(context.Background(), lateral.Config{Service: "web", Host: fmt.Sprint("h", i), CCF: cfg,
-		Network: network{s.net.Host(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})).Edge(), s.started}, Logger: log})
+	machine := cluster.Machine{Addr: cluster.Addr(i)}
+	if !s.started {
+		machine.Discovery = time.Millisecond
+	}
+	n, err := s.Open(machine, lateral.Config{Service: "web", Host: fmt.Sprint("h", i), CCF: cfg, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { n.Close() })
 	m, err := keyspace.ParseMap(regions)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := resp.Config{Map: m, OnDemand: map[int]string{9: late.Name}, Exists: n.HasRegion, Mesh: n.Channels(), Service: "web", Version: "test", Logger: log,
-		Open: func(name string) (keyspace.Store, error) {
-			store, err := n.Store(name)
-			if err != nil {
-				return nil, err
-			}
-			return store.Unencoded(), nil
-		}}
-	c.Status = n.Status
-	c.MeanLifetime = func(name string) time.Duration { store, _ := n.Store(name); return node.OfStore(store).MeanLifetime() }
-	c.Order = node.OfNode(n).Order()
-	c.Exact = func(name string) *exact.Region { store, _ := n.Store(name); return node.OfStore(store).Exact() }
-	regionOf := func(name string) *node.Region { store, _ := n.Store(name); return node.OfStore(store) }
-	c.Image = func(ctx context.Context, name string) (backup.Image, string, error) {
-		return regionOf(name).NewImage(ctx)
-	}
-	c.SaveDir = filepath.Join(t.TempDir(), "saved")
-	c.Memory = func(r keyspace.Store) *keyspace.Memory {
-		if store, ok := r.(*lateral.Store); ok && node.OfStore(store).DirectMemory() != nil {
-			b := node.OfStore(store)
-			return &keyspace.Memory{Region: b.DirectMemory(), Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
-		}
-		return nil
-	}
+	c := n.ServerConfig(databases.Plan{Mapped: m, OnDemand: map[int]string{9: late.Name}})
+	c.Service, c.Version, c.SaveDir = "web", "test", filepath.Join(t.TempDir(), "saved")
 	for _, e := range edit {
 		e(&c)
-	}
-	f, err := resp.New(c)
-	if err != nil {
-		t.Fatal(err)
 	}
 	path := filepath.Join(t.TempDir(), "s")
 	ln, err := resp.Listen(path)
@@ -167,155 +125,26 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, stop := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- f.Run(ctx, ln, tcp) }()
-	end := sync.OnceFunc(func() {
-		stop()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	})
-	t.Cleanup(end)
-	s.stops = append(s.stops, end)
-	s.nodes, s.socks, s.ports, s.fronts = append(s.nodes, n), append(s.socks, path), append(s.ports, tcp.Addr().String()), append(s.fronts, f)
-}
-
-// A conn is a client that shows answers as text.
-type conn struct {
-	t testing.TB
-	net.Conn
-	r *bufio.Reader
-}
-
-// dial connects to the path of a unix socket, or to HOST:PORT.
-func dial(t testing.TB, addr string) *conn {
-	t.Helper()
-	network := "tcp"
-	if strings.Contains(addr, "/") {
-		network = "unix"
-	}
-	c, err := net.Dial(network, addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(time.Minute)) // a test that hangs shows where
-	return &conn{t, c, bufio.NewReader(c)}
+	n.Serve(c, ln, tcp)
+	t.Cleanup(n.StopServer) // while the node runs, and before its directories go
+	s.nodes, s.socks, s.ports = append(s.nodes, n), append(s.socks, path), append(s.ports, tcp.Addr().String())
 }
 
 // client connects to node i, from 0, and chooses a database.
-func (s *site) client(i int, db string) *conn {
-	s.t.Helper()
-	c := dial(s.t, s.socks[i])
-	c.expect("OK", "SELECT", db)
+func (s *site) client(i int, db string) *respconn.Conn {
+	s.T.Helper()
+	c := respconn.Dial(s.T, s.socks[i])
+	c.Expect("OK", "SELECT", db)
 	return c
 }
 
-func (c *conn) send(args ...string) {
-	c.t.Helper()
-	var b strings.Builder
-	fmt.Fprintf(&b, "*%d\r\n", len(args))
-	for _, a := range args {
-		fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(a), a)
-	}
-	if _, err := io.WriteString(c, b.String()); err != nil {
-		c.t.Fatalf("%q: %v", args, err)
-	}
-}
-
-// do sends a request and returns the answer.
-func (c *conn) do(args ...string) string {
-	c.t.Helper()
-	c.send(args...)
-	return c.answer()
-}
-
-// words is do with words separated by spaces.
-func (c *conn) words(line string) string { c.t.Helper(); return c.do(strings.Fields(line)...) }
-
-func (c *conn) expect(want string, args ...string) {
-	c.t.Helper()
-	if got := c.do(args...); got != want {
-		c.t.Errorf("%q: got %s, want %s", args, got, want)
-	}
-}
-
-func (c *conn) answer() string {
-	c.t.Helper()
-	s, err := c.read()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return s
-}
-
-// read returns one answer as text: strings as they are, errors with a minus, arrays in
-// brackets, maps in braces, pushes with >.
-func (c *conn) read() (string, error) {
-	line, err := c.r.ReadString('\n')
-	if err != nil {
-		return "", err
-	}
-	line = strings.TrimSuffix(line, "\r\n")
-	rest := line[1:]
-	switch line[0] {
-	case '+', ',', '#', '(':
-		return rest, nil
-	case ':':
-		return "#" + rest, nil
-	case '-':
-		return line, nil
-	case '_':
-		return "nil", nil
-	case '$', '=':
-		n, _ := strconv.Atoi(rest)
-		if n < 0 {
-			return "nil", nil
-		}
-		b := make([]byte, n+2)
-		if _, err := io.ReadFull(c.r, b); err != nil {
-			return "", err
-		}
-		return string(b[:n]), nil
-	}
-	n, _ := strconv.Atoi(rest)
-	if n < 0 {
-		return "nil", nil
-	}
-	frame := map[byte]string{'*': "[]", '~': "()", '%': "{}", '>': "><"}[line[0]]
-	if line[0] == '%' {
-		n *= 2
-	}
-	parts := make([]string, n)
-	for i := range parts {
-		if parts[i], err = c.read(); err != nil {
-			return "", err
-		}
-	}
-	return frame[:1] + strings.Join(parts, " ") + frame[1:], nil
-}
-
-// until repeats a request until the answer is as wanted: changes reach the other node soon,
-// but not at once.
-func (c *conn) until(want string, args ...string) {
-	c.t.Helper()
-	got := ""
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); {
-		if got = c.do(args...); got == want {
-			return
-		}
-	}
-	c.t.Fatalf("%q: still %s, want %s", args, got, want)
-}
-
 // expectTTL checks that a key was given a lifetime of so many seconds, not before since.
-func (c *conn) expectTTL(key string, seconds int, since time.Time) {
-	c.t.Helper()
-	got := c.do("TTL", key)
+func expectTTL(c *respconn.Conn, key string, seconds int, since time.Time) {
+	c.T.Helper()
+	got := c.Do("TTL", key)
 	least := seconds - int(time.Since(since).Seconds()+0.6) // TTL rounds to the nearest second
 	if n, err := strconv.Atoi(strings.TrimPrefix(got, "#")); err != nil || n < least || n > seconds {
-		c.t.Errorf("TTL %s: got %s, want %d to %d", key, got, least, seconds)
+		c.T.Errorf("TTL %s: got %s, want %d to %d", key, got, least, seconds)
 	}
 }
 

@@ -11,13 +11,13 @@ import (
 // TestCursorOfAnotherDatabase: a scan that continues with a cursor of another database ends.
 func TestCursorOfAnotherDatabase(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
-	c.expect("OK", "SET", "k", "v")
+	c.Expect("OK", "SET", "k", "v")
 	for _, cursor := range []string{"5", "255", "99999999999", "9007199254740991", "18446744073709551615"} {
 		for calls := 0; cursor != "0"; calls++ {
 			if calls == 1000 {
 				t.Fatalf("it does not end: %s", cursor)
 			}
-			cursor = strings.Trim(strings.Fields(c.do("SCAN", cursor))[0], "[]")
+			cursor = strings.Trim(strings.Fields(c.Do("SCAN", cursor))[0], "[]")
 		}
 	}
 }
@@ -27,11 +27,11 @@ func TestRandomKey(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
 	const keys, each = 10, 200
 	for i := range keys {
-		c.expect("OK", "SET", fmt.Sprint("k", i), "v")
+		c.Expect("OK", "SET", fmt.Sprint("k", i), "v")
 	}
 	drawn := map[string]int{}
 	for range keys * each {
-		drawn[c.do("RANDOMKEY")]++
+		drawn[c.Do("RANDOMKEY")]++
 	}
 	for i := range keys { // 100 is more than seven standard deviations off
 		if n := drawn[fmt.Sprint("k", i)]; n < each/2 || n > each*3/2 {

@@ -12,6 +12,7 @@ import (
 
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/respconn"
 )
 
 // scenes show what random requests of one connection cannot: messages between connections, and
@@ -53,21 +54,21 @@ a LPUSH l a b c|a RPUSH l d|a EXPIRE l 100|a LSET l 0 x|a LINSERT l AFTER x y|a 
 
 // A play is two connections to one server.
 type play struct {
-	conns map[string]*conn
+	conns map[string]*respconn.Conn
 	multi map[string]bool // where an answer to PING would be QUEUED
 	ended map[string]bool
 	n     int
 }
 
 func newPlay(t *testing.T, path, proto, db string) *play {
-	p := &play{conns: map[string]*conn{}, multi: map[string]bool{}, ended: map[string]bool{}}
+	p := &play{conns: map[string]*respconn.Conn{}, multi: map[string]bool{}, ended: map[string]bool{}}
 	for _, who := range []string{"a", "b"} {
-		c := dial(t, path)
-		c.do("HELLO", proto)
-		c.do("SELECT", db)
+		c := respconn.Dial(t, path)
+		c.Do("HELLO", proto)
+		c.Do("SELECT", db)
 		p.conns[who] = c
 	}
-	p.conns["a"].do("FLUSHALL")
+	p.conns["a"].Do("FLUSHALL")
 	return p
 }
 
@@ -86,7 +87,7 @@ func (p *play) close() {
 // do sends a request on one connection, and returns what each of them then reads.
 func (p *play) do(who string, args []string) string {
 	c := p.conns[who]
-	c.send(args...)
+	c.Send(args...)
 	switch args[0] {
 	case "MULTI":
 		p.multi[who] = true
@@ -123,7 +124,7 @@ func (p *play) heard(who string) string {
 }
 
 func (p *play) next(who string) string {
-	s, err := p.conns[who].read()
+	s, err := p.conns[who].TryReceive()
 	if err != nil {
 		p.ended[who] = true
 		return "the end"
@@ -151,12 +152,12 @@ func TestPipelinesAsRedis(t *testing.T) {
 	for _, p := range pipelines {
 		for _, proto := range []string{"2", "3"} {
 			read := func(path string) (all []string) {
-				c := dial(t, path)
+				c := respconn.Dial(t, path)
 				defer c.Close()
-				c.do("HELLO", proto)
+				c.Do("HELLO", proto)
 				fmt.Fprint(c, strings.ReplaceAll(p, "|", "\r\n")+"\r\nECHO end\r\n")
 				for {
-					s, err := c.read()
+					s, err := c.TryReceive()
 					if err != nil {
 						return append(all, "the end")
 					}

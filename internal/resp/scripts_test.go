@@ -14,6 +14,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/respconn"
 )
 
 // luaTexts are scripts with one key and two arguments. The first ones are those of libraries:
@@ -147,17 +148,17 @@ var luaTexts = []string{
 
 // TestScriptsAsRedis: each script returns the same as in Redis, and leaves the same data.
 func TestScriptsAsRedis(t *testing.T) {
-	theirs, s := dial(t, redis(t)), newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Database: 0, Region: "Rep"}} })
-	ours := dial(t, s.socks[0])
+	theirs, s := respconn.Dial(t, redis(t)), newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Database: 0, Region: "Rep"}} })
+	ours := respconn.Dial(t, s.socks[0])
 	for _, proto := range []string{"2", "3"} {
-		theirs.do("HELLO", proto)
-		ours.do("HELLO", proto)
+		theirs.Do("HELLO", proto)
+		ours.Do("HELLO", proto)
 		for _, text := range luaTexts {
 			args := []string{"EVAL", text, "1", "key", "val", "100"}
-			if a, b := theirs.do(args...), ours.do(args...); !alike(args, a, b) {
+			if a, b := theirs.Do(args...), ours.Do(args...); !alike(args, a, b) {
 				t.Errorf("RESP%s: %s\nRedis says   %.300s\nlateral says %.300s", proto, text, a, b)
 			}
-			if a, b := theirs.do("GET", "key"), ours.do("GET", "key"); a != b {
+			if a, b := theirs.Do("GET", "key"), ours.Do("GET", "key"); a != b {
 				t.Errorf("after %s: Redis has %q, lateral %q", text, a, b)
 			}
 		}
@@ -200,15 +201,15 @@ func TestScriptAndPeer(t *testing.T) {
 		{`local v = redis.call("get", KEYS[1]) redis.pcall("set", KEYS[1], v .. "2") return v`, "you", "you2"},
 		{`redis.call("set", "first", 1) if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`, "#0", "you"},
 	} {
-		c.expect("OK", "SET", "lock", "me")
+		c.Expect("OK", "SET", "lock", "me")
 		peer := func() {
 			if _, err := s.nodes[0].Do(context.Background(), cache.Command{Op: cache.Put, Region: "Rep", Key: "lock", Value: cache.Value{Bytes: "you"}}); err != nil {
 				t.Error(err)
 			}
 		}
 		then.Store(&peer)
-		c.expect(x.answer, "EVAL", x.script, "1", "lock", "me")
-		c.expect(x.left, "GET", "lock")
+		c.Expect(x.answer, "EVAL", x.script, "1", "lock", "me")
+		c.Expect(x.left, "GET", "lock")
 		if then.Load() != nil {
 			t.Errorf("%s has read nothing", x.script)
 		}
@@ -221,14 +222,14 @@ func TestScriptEnds(t *testing.T) {
 	const forever = `while true do pcall(function() end) end`
 	s := newSite(t, 1, func(c *resp.Config) { c.Options = map[string]string{"busy-reply-threshold": "0"} })
 	runs, waits, kills := s.client(0, "0"), s.client(0, "0"), s.client(0, "0")
-	kills.expect("-NOTBUSY No scripts in execution right now.", "SCRIPT", "KILL")
-	runs.send("EVAL", forever, "0")
-	waits.send("GET", "k") // it may share a goroutine with the one that kills
-	kills.until("OK", "SCRIPT", "KILL")
-	if got := runs.answer(); !strings.Contains(got, "Script killed by user with SCRIPT KILL") {
+	kills.Expect("-NOTBUSY No scripts in execution right now.", "SCRIPT", "KILL")
+	runs.Send("EVAL", forever, "0")
+	waits.Send("GET", "k") // it may share a goroutine with the one that kills
+	kills.Until("OK", "SCRIPT", "KILL")
+	if got := runs.Receive(); !strings.Contains(got, "Script killed by user with SCRIPT KILL") {
 		t.Error(got)
 	}
-	if got := waits.answer(); got != "nil" {
+	if got := waits.Receive(); got != "nil" {
 		t.Error(got)
 	}
 }
@@ -237,19 +238,19 @@ func TestScriptEnds(t *testing.T) {
 func TestScriptsWithin(t *testing.T) {
 	s := newSite(t, 1)
 	c := s.client(0, "0")
-	c.expect("-ERR Write commands are not allowed from read-only scripts. script: "+c.do("SCRIPT", "LOAD", `return redis.call("set", "k", 1)`)+", on @user_script:1.", "EVAL_RO", `return redis.call("set", "k", 1)`, "0")
-	c.expect("OK", "MULTI")
-	c.expect("QUEUED", "EVAL", `return redis.call("incr", KEYS[1])`, "1", "n")
-	c.expect("QUEUED", "GET", "n")
-	c.expect("[#1 1]", "EXEC")
-	c.expect("OK", "EVAL", `redis.call("select", 2) return redis.call("set", KEYS[1], "there")`, "1", "k")
-	c.expect("nil", "GET", "k")
-	s.client(0, "2").expect("there", "GET", "k")
-	c.expect("[#0 #0]", "SCRIPT", "EXISTS", "x", "y")
-	if got := c.do("EVAL", `return redis.call("FCALL", "f", 0)`, "0"); !strings.HasPrefix(got, "-ERR Unknown Redis command called from script: 'FCALL' (lateral: functions") {
+	c.Expect("-ERR Write commands are not allowed from read-only scripts. script: "+c.Do("SCRIPT", "LOAD", `return redis.call("set", "k", 1)`)+", on @user_script:1.", "EVAL_RO", `return redis.call("set", "k", 1)`, "0")
+	c.Expect("OK", "MULTI")
+	c.Expect("QUEUED", "EVAL", `return redis.call("incr", KEYS[1])`, "1", "n")
+	c.Expect("QUEUED", "GET", "n")
+	c.Expect("[#1 1]", "EXEC")
+	c.Expect("OK", "EVAL", `redis.call("select", 2) return redis.call("set", KEYS[1], "there")`, "1", "k")
+	c.Expect("nil", "GET", "k")
+	s.client(0, "2").Expect("there", "GET", "k")
+	c.Expect("[#0 #0]", "SCRIPT", "EXISTS", "x", "y")
+	if got := c.Do("EVAL", `return redis.call("FCALL", "f", 0)`, "0"); !strings.HasPrefix(got, "-ERR Unknown Redis command called from script: 'FCALL' (lateral: functions") {
 		t.Error(got)
 	}
-	if got := c.do("EVAL", `return redis.call("get", KEYS[1])`, "1"); !strings.HasPrefix(got, "-ERR Number of keys") {
+	if got := c.Do("EVAL", `return redis.call("get", KEYS[1])`, "1"); !strings.HasPrefix(got, "-ERR Number of keys") {
 		t.Error(got)
 	}
 }
@@ -258,17 +259,17 @@ func TestScriptsWithin(t *testing.T) {
 // that another one has loaded.
 func TestLoadedScriptsStay(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
-	sum := c.do("SCRIPT", "LOAD", "return 'loaded'")
+	sum := c.Do("SCRIPT", "LOAD", "return 'loaded'")
 	for i := range 1500 {
-		c.expect(fmt.Sprint("#", i), "EVAL", fmt.Sprint("return ", i), "0")
+		c.Expect(fmt.Sprint("#", i), "EVAL", fmt.Sprint("return ", i), "0")
 	}
-	c.expect("loaded", "EVALSHA", sum, "0")
-	c.expect("[#0 #1]", "SCRIPT", "EXISTS", strings.Repeat("0", 40), sum)
+	c.Expect("loaded", "EVALSHA", sum, "0")
+	c.Expect("[#0 #1]", "SCRIPT", "EXISTS", strings.Repeat("0", 40), sum)
 }
 
 // TestPatternsAsRedis: patterns find, capture and replace the same as in Redis.
 func TestPatternsAsRedis(t *testing.T) {
-	theirs, ours := dial(t, redis(t)), dial(t, newSite(t, 1).socks[0])
+	theirs, ours := respconn.Dial(t, redis(t)), respconn.Dial(t, newSite(t, 1).socks[0])
 	item := rapid.SampledFrom(strings.Fields(`a b . %a %d %s %w %p %l %u %x %c %z %A %D %W [ab] [^a] [a-c] [%d_] [^%s] []] [^]] [a-] [%a-z] %. %% %[ %bab %b() %f[%w] %f[^a] %1 ( ) () ^ $ (a) (.-) (%w+) - [ %`))
 	suffix := rapid.SampledFrom([]string{"", "", "", "*", "+", "-", "?"})
 	text := rapid.StringOfN(rapid.SampledFrom([]rune("aabbcA1_ ().%-]\n")), 0, 12, -1)
@@ -285,7 +286,7 @@ func TestPatternsAsRedis(t *testing.T) {
 			pattern.WriteString(item.Draw(rt, "item") + suffix.Draw(rt, "suffix"))
 		}
 		args := []string{"EVAL", script, "0", text.Draw(rt, "text"), pattern.String(), with.Draw(rt, "replacement")}
-		if a, b := theirs.do(args...), ours.do(args...); a != b {
+		if a, b := theirs.Do(args...), ours.Do(args...); a != b {
 			rt.Fatalf("%q in %q with %q:\nRedis says   %s\nlateral says %s", args[4], args[3], args[5], a, b)
 		}
 	})

@@ -28,27 +28,27 @@ func TestSeriesAsSingleCommands(t *testing.T) {
 		{"", "XRANGE @ - +", []string{"XADD @ ##-* a #", "XADD @ MAXLEN # 7#-* b #"}},
 	} {
 		for _, size := range []int{3, 1100} {
-			if c.do("DEL", "series", "single"); kind.fill != "" {
-				c.fill(kind.fill, "series", size)
-				c.fill(kind.fill, "single", size)
+			if c.Do("DEL", "series", "single"); kind.fill != "" {
+				fillCollection(c, kind.fill, "series", size)
+				fillCollection(c, kind.fill, "single", size)
 			}
 			for range 25 {
 				lines := number.ReplaceAllStringFunc(strings.Repeat(kind.writes[rnd.IntN(len(kind.writes))]+"\r\n", 1+rnd.IntN(9)),
 					func(string) string { return strconv.Itoa(rnd.IntN(8)) })
 				var want []string
 				for line := range strings.Lines(strings.ReplaceAll(lines, "@", "single")) {
-					want = append(want, c.do(append([]string{"EVAL", "return redis.pcall(unpack(ARGV))", "0"}, strings.Fields(line)...)...))
+					want = append(want, c.Do(append([]string{"EVAL", "return redis.pcall(unpack(ARGV))", "0"}, strings.Fields(line)...)...))
 				}
 				io.WriteString(c, strings.ReplaceAll(lines, "@", "series"))
 				for i := range want {
-					if got := c.answer(); got != want[i] {
+					if got := c.Receive(); got != want[i] {
 						t.Fatalf("answer %d to %q is %s, want %s", i, lines, got, want[i])
 					}
 				}
 			}
-			want, read := c.words(strings.ReplaceAll(kind.read, "@", "single")), strings.Fields(strings.ReplaceAll(kind.read, "@", "series"))
-			c.expect(want, read...)
-			peer.until(want, read...)
+			want, read := c.Words(strings.ReplaceAll(kind.read, "@", "single")), strings.Fields(strings.ReplaceAll(kind.read, "@", "series"))
+			c.Expect(want, read...)
+			peer.Until(want, read...)
 		}
 	}
 }
@@ -57,14 +57,14 @@ func TestSeriesAsSingleCommands(t *testing.T) {
 func TestNoValueIsReadHalfWritten(t *testing.T) {
 	s := newSite(t, 2)
 	c, wg := s.client(0, "2"), sync.WaitGroup{}
-	c.fill("HSET", "large", 100)
+	fillCollection(c, "HSET", "large", 100)
 	for node := range 2 {
 		r := s.client(node, "2")
-		r.do("KEYS", "*") // it leaves the writer's event loop
+		r.Do("KEYS", "*") // it leaves the writer's event loop
 		wg.Go(func() {
 			for range 200 {
 				for _, read := range []string{"GET text", "HGET small f", "HGET large f"} {
-					if got := r.words(read); strings.Contains(got, "A") && strings.Contains(got, "B") {
+					if got := r.Words(read); strings.Contains(got, "A") && strings.Contains(got, "B") {
 						t.Errorf("%s: %s", read, got)
 					}
 				}
@@ -73,16 +73,16 @@ func TestNoValueIsReadHalfWritten(t *testing.T) {
 	}
 	pipelined(c, 3000, func(i int) string {
 		return []string{"SET text ", "HMSET small f ", "HMSET large f "}[i%3] + strings.Repeat("AB"[i%2:][:1], 900) + "\r\n"
-	}, c.do("SET", "text", ""))
+	}, c.Do("SET", "text", ""))
 	wg.Wait()
 }
 
 func TestBlockedReadSeesEachWriteOfASeries(t *testing.T) {
 	s := newSite(t, 1)
 	writer, reader := s.client(0, "2"), s.client(0, "2")
-	writer.words("XADD x 1-1 f v")
-	reader.send("XREAD", "BLOCK", "0", "STREAMS", "x", "$")
-	writer.blocked(1)
+	writer.Words("XADD x 1-1 f v")
+	reader.Send("XREAD", "BLOCK", "0", "STREAMS", "x", "$")
+	awaitBlocked(writer, 1)
 	io.WriteString(writer, "XADD x MAXLEN 1 2-1 f v\r\nXADD x MAXLEN 1 3-1 f v\r\n")
-	reader.reads("[[x [[2-1 [f v]]]]]")
+	expectReplies(reader, "[[x [[2-1 [f v]]]]]")
 }

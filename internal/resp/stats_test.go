@@ -9,19 +9,20 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/resp"
+	"lateral/internal/testutil/respconn"
 )
 
 // status waits until the status is as wanted: requests are counted before they are answered,
 // sent bytes are not.
 func status(s *site, want func(st *cache.RespStatus) bool) *cache.RespStatus {
-	s.t.Helper()
+	s.T.Helper()
 	for range 1 << 20 {
-		if st := s.fronts[0].Status(); want(st) {
+		if st := s.nodes[0].Server.Status(); want(st) {
 			return st
 		}
 	}
-	st := s.fronts[0].Status()
-	s.t.Errorf("%+v", st)
+	st := s.nodes[0].Server.Status()
+	s.T.Errorf("%+v", st)
 	return st
 }
 
@@ -31,20 +32,20 @@ func TestStatus(t *testing.T) {
 	a := s.client(0, "0")
 	sent := len("SELECT 0") + len("*2\r\n$6\r\n\r\n$1\r\n\r\n") - 1
 	for _, line := range []string{"SET k v", "set k v", "GET k", "GET none", "NOSUCH", "nosuch2 a", "GET", "INCR k", "HGET k f", "MULTI", "GET k", "NOSUCH", "EXEC", "SUBSCRIBE c d", "PSUBSCRIBE p*", "PING"} {
-		a.words(line)
+		a.Words(line)
 		if line == "SUBSCRIBE c d" {
-			a.answer()
+			a.Receive()
 		}
 	}
 	b := s.client(0, "0")
-	b.words("HELLO 3")
-	b.words("CLIENT TRACKING ON")
-	b.words("GET k")
-	b.words("SET k " + strings.Repeat("x", 1000))
-	b.answer() // the invalidation of what it has cached
+	b.Words("HELLO 3")
+	b.Words("CLIENT TRACKING ON")
+	b.Words("GET k")
+	b.Words("SET k " + strings.Repeat("x", 1000))
+	b.Receive() // the invalidation of what it has cached
 	s.client(0, "0")
-	full := dial(t, s.socks[0])
-	if got := full.answer(); !strings.Contains(got, "max number") {
+	full := respconn.Dial(t, s.socks[0])
+	if got := full.Receive(); !strings.Contains(got, "max number") {
 		t.Error(got)
 	}
 	st := status(s, func(st *cache.RespStatus) bool { return st.Commands["set"] == 3 && st.Out > 100 })
@@ -70,17 +71,17 @@ func TestStatus(t *testing.T) {
 		t.Errorf("%d bytes in, %d out", st.In, st.Out)
 	}
 	// Clients cannot reset what monitoring reads.
-	b.words("CONFIG RESETSTAT")
-	if n := b.stat("total_commands_processed"); n != "1" { // CONFIG RESETSTAT itself, which is counted after its answer
+	b.Words("CONFIG RESETSTAT")
+	if n := statOf(b, "total_commands_processed"); n != "1" { // CONFIG RESETSTAT itself, which is counted after its answer
 		t.Errorf("after CONFIG RESETSTAT %s commands", n)
 	}
-	if st := s.fronts[0].Status(); st.Commands["set"] != 3 {
+	if st := s.nodes[0].Server.Status(); st.Commands["set"] != 3 {
 		t.Errorf("%d of set after CONFIG RESETSTAT", st.Commands["set"])
 	}
-	if info := b.words("INFO commandstats"); !strings.Contains(info, "cmdstat_info:calls=") || strings.Contains(info, "cmdstat_set") {
+	if info := b.Words("INFO commandstats"); !strings.Contains(info, "cmdstat_info:calls=") || strings.Contains(info, "cmdstat_set") {
 		t.Error(info)
 	}
-	if info := b.words("INFO"); strings.Contains(info, "cmdstat") || !strings.Contains(info, "total_error_replies:0") {
+	if info := b.Words("INFO"); strings.Contains(info, "cmdstat") || !strings.Contains(info, "total_error_replies:0") {
 		t.Error(info)
 	}
 }
@@ -88,13 +89,13 @@ func TestStatus(t *testing.T) {
 // Every error is counted by a known code.
 func TestErrorCodes(t *testing.T) {
 	s := newSite(t, 1, locked(t))
-	a := dial(t, s.socks[0])
+	a := respconn.Dial(t, s.socks[0])
 	for _, line := range []string{"GET k", "AUTH no", "HELLO 4", "AUTH secret", "EVALSHA x 0", "CLIENT PAUSE x"} {
-		if got := a.words(line); !strings.HasPrefix(got, "-") && line != "AUTH secret" {
+		if got := a.Words(line); !strings.HasPrefix(got, "-") && line != "AUTH secret" {
 			t.Errorf("%s: %s", line, got)
 		}
 	}
-	if st := s.fronts[0].Status(); st.Errors["other"] != 0 || st.Errors["NOAUTH"] == 0 || st.Errors["WRONGPASS"] == 0 || st.Errors["NOSCRIPT"] == 0 {
+	if st := s.nodes[0].Server.Status(); st.Errors["other"] != 0 || st.Errors["NOAUTH"] == 0 || st.Errors["WRONGPASS"] == 0 || st.Errors["NOSCRIPT"] == 0 {
 		t.Errorf("%v", st.Errors)
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/store/collection"
 	"lateral/internal/testutil/lab"
-	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/respconn"
 )
 
 // Workers pop jobs while the Front stops. Each job is delivered or stays in the queue.
@@ -28,10 +28,10 @@ func TestStopDeliversPoppedJobs(t *testing.T) {
 	for name, start := range map[string]func(t *testing.T) *site{
 		"Rep": func(t *testing.T) *site { return newSite(t, 1, mapped("0=Rep")) },
 		"Ses": func(t *testing.T) *site {
-			s := &site{t: t, net: memnet.New(), more: "jcs.region.Ses.cacheattributes.AckTimeout=1m\n"} // no stall of the machine fails a write
+			s := emptySite(t, "jcs.region.Ses.cacheattributes.AckTimeout=1m\n") // no stall of the machine fails a write
 			s.add(1, mapped("0=Ses"))
 			s.add(2, mapped("0=Ses"))
-			s.client(0, "0").until("OK", "SET", "linked", "yes")
+			s.client(0, "0").Until("OK", "SET", "linked", "yes")
 			return s
 		},
 		"X": func(t *testing.T) *site { return exactSite(t, 2, "0=X,2=Small") },
@@ -39,13 +39,13 @@ func TestStopDeliversPoppedJobs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := start(t)
-			s.client(0, "0").expect(fmt.Sprint("#", jobs), append([]string{"RPUSH", "q"}, strings.Fields(strings.Repeat("job ", jobs))...)...)
+			s.client(0, "0").Expect(fmt.Sprint("#", jobs), append([]string{"RPUSH", "q"}, strings.Fields(strings.Repeat("job ", jobs))...)...)
 			var delivered atomic.Int64
 			var workers sync.WaitGroup
 			for i, requests := range []string{"BLPOP q 0\r\n", "LPOP q\r\n", strings.Repeat("LPOP q\r\n", 10), "MULTI\r\nLPOP q\r\nEXEC\r\n"} {
 				for _, addr := range []string{s.socks[0], s.ports[0]} {
-					c := dial(t, addr)
-					c.expect("PONG", "PING")
+					c := respconn.Dial(t, addr)
+					c.Expect("PONG", "PING")
 					workers.Go(func() {
 						defer c.Close()
 						if err := work(c, requests, &delivered); !errors.Is(err, io.EOF) {
@@ -60,7 +60,7 @@ func TestStopDeliversPoppedJobs(t *testing.T) {
 				}
 				return nil
 			})
-			s.stops[0]()
+			s.nodes[0].StopServer()
 			workers.Wait()
 			left := 0
 			if rep, err := s.nodes[0].Do(t.Context(), cache.Command{Op: cache.Get, Region: name, Key: "q"}); err != nil {
@@ -81,11 +81,11 @@ func mapped(text string) func(*resp.Config) {
 }
 
 // work repeats some requests and counts the jobs that it gets, until an answer is an error.
-func work(c *conn, requests string, delivered *atomic.Int64) error {
+func work(c *respconn.Conn, requests string, delivered *atomic.Int64) error {
 	for {
 		io.WriteString(c, requests) // the answers tell whether it failed
 		for range strings.Count(requests, "\n") {
-			answer, err := c.read()
+			answer, err := c.TryReceive()
 			if err != nil {
 				return err
 			}
@@ -102,16 +102,16 @@ func TestStopDoesNotResetConnections(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1)
 	value := strings.Repeat("x", 16<<20)
-	c := dial(t, s.ports[0])
-	c.expect("OK", "SET", "k", value)
-	c.send("GETDEL", "k")
-	c.r.Peek(1)
+	c := respconn.Dial(t, s.ports[0])
+	c.Expect("OK", "SET", "k", value)
+	c.Send("GETDEL", "k")
+	c.In.Peek(1)
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
-	stopping.Go(s.stops[0])
-	dial(t, s.socks[0]).r.Peek(1) // returns when the stop has ended this connection
+	stopping.Go(s.nodes[0].StopServer)
+	respconn.Dial(t, s.socks[0]).In.Peek(1) // returns when the stop has ended this connection
 	io.WriteString(c, strings.Repeat("PING\r\n", 1<<20))
-	if got, err := c.read(); got != value {
+	if got, err := c.TryReceive(); got != value {
 		t.Errorf("got %d bytes: %v", len(got), err)
 	}
 	c.Close()
@@ -121,18 +121,18 @@ func TestStopReleasesWaitingClients(t *testing.T) {
 	whileLoading(t, func(t *testing.T, h *hall, l *loads) {
 		idle, blocked, paused, loader, waiting := h.connect(), h.connect(), h.connect(), h.connect(), h.connect()
 		l.unload("B")
-		loader.expect("OK", "SELECT", "1")
-		loader.send("GET", "k")
+		loader.Expect("OK", "SELECT", "1")
+		loader.Send("GET", "k")
 		io.WriteString(blocked, "BLPOP q 0\r\nECHO later\r\n")
-		waiting.send("WAIT", "1", "0")
+		waiting.Send("WAIT", "1", "0")
 		synctest.Wait()
-		paused.expect("OK", "CLIENT", "PAUSE", "100000")
-		paused.send("RPUSH", "q", "job")
+		paused.Expect("OK", "CLIENT", "PAUSE", "100000")
+		paused.Send("RPUSH", "q", "job")
 		synctest.Wait()
 		h.stop()
 		takes(t, 0, func() {
-			for c, want := range map[*conn]string{idle: "", blocked: "", paused: "", loader: loading + "\r\n", waiting: ":0\r\n"} {
-				if got, err := io.ReadAll(c.r); string(got) != want || err != nil {
+			for c, want := range map[*respconn.Conn]string{idle: "", blocked: "", paused: "", loader: loading + "\r\n", waiting: ":0\r\n"} {
+				if got, err := io.ReadAll(c.In); string(got) != want || err != nil {
 					t.Errorf("got %q, %v; want %q", got, err, want)
 				}
 			}
@@ -143,14 +143,14 @@ func TestStopReleasesWaitingClients(t *testing.T) {
 func TestStopTimes(t *testing.T) {
 	inTime(t, func(c *resp.Config) { c.StopGrace = time.Second }, func(t *testing.T, h *hall) {
 		late, deaf := h.connect(), h.connect()
-		late.expect("PONG", "PING") // the region is loaded
-		deaf.send("PING")
+		late.Expect("PONG", "PING") // the region is loaded
+		deaf.Send("PING")
 		h.stop()
 		time.Sleep(time.Second / 2)
-		late.expect("PONG", "PING")
+		late.Expect("PONG", "PING")
 		wantEnd(t, "a client that reads", late, time.Second/2, time.Second)
 		time.Sleep(11 * time.Second)
-		if got, err := deaf.read(); err == nil {
+		if got, err := deaf.TryReceive(); err == nil {
 			t.Errorf("a client that does not read was waited for: %s", got)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
 )
 
 // tierShapes add flushes, lifetimes and transactions to typeShapes. A lifetime is either far longer
@@ -30,7 +31,7 @@ func TestTiersAsRedis(t *testing.T) {
 	for i, tier := range slices.Concat(diskTiers, remoteTiers) {
 		t.Run(tier, func(t *testing.T) {
 			t.Parallel()
-			theirs, server := dial(t, redis(t)), ""
+			theirs, server := respconn.Dial(t, redis(t)), ""
 			if strings.Contains(tier, "VC") {
 				server = redistest.Start(t).Addr()
 			}
@@ -53,10 +54,10 @@ func TestLifetimeReachesTheRemoteTier(t *testing.T) {
 	between := splitShapes("MSET a 1 b 1 c 1|EXISTS k|PING")
 	for round := range 1000 {
 		for _, line := range []string{"DEL k", writes[round%len(writes)], "EXPIRE k 100000"} {
-			c.words(line)
-			c.words(between[random.IntN(len(between))])
+			c.Words(line)
+			c.Words(between[random.IntN(len(between))])
 		}
-		if ttl := c.do("TTL", "k"); strings.HasPrefix(ttl, "#-") {
+		if ttl := c.Do("TTL", "k"); strings.HasPrefix(ttl, "#-") {
 			t.Fatalf("round %d: TTL is %s", round, ttl)
 		}
 	}
@@ -64,7 +65,7 @@ func TestLifetimeReachesTheRemoteTier(t *testing.T) {
 
 // awaitTiers waits until the remote tiers of all nodes are connected.
 func (s *site) awaitTiers() {
-	lab.Eventually(s.t, time.Minute, func() error {
+	lab.Eventually(s.T, time.Minute, func() error {
 		for _, n := range s.nodes {
 			for _, r := range n.Status().Regions {
 				if len(r.Remotes) > 0 && !r.Remotes[0].Works {
@@ -79,7 +80,7 @@ func (s *site) awaitTiers() {
 // A tierRun sends the same random requests to Redis and to Lateral.
 type tierRun struct {
 	t            *testing.T
-	theirs, ours *conn
+	theirs, ours *respconn.Conn
 	random       *rand.Rand
 	sent         []string
 }
@@ -112,8 +113,8 @@ func (r *tierRun) compare(requests int) {
 			r.transaction(common)
 		case "PEXPIRE":
 			r.both(args...)
-			r.theirs.until("#0", "EXISTS", args[1])
-			r.ours.until("#0", "EXISTS", args[1])
+			r.theirs.Until("#0", "EXISTS", args[1])
+			r.ours.Until("#0", "EXISTS", args[1])
 		default:
 			r.both(args...)
 		}
@@ -131,7 +132,7 @@ func (r *tierRun) draw(shapes []string) []string {
 }
 
 func (r *tierRun) both(args ...string) {
-	r.check(args, r.theirs.withoutBlocking(args), r.ours.withoutBlocking(args))
+	r.check(args, withoutBlocking(r.theirs, args), withoutBlocking(r.ours, args))
 }
 
 func (r *tierRun) check(args []string, theirs, ours string) {
@@ -154,9 +155,9 @@ func (r *tierRun) transaction(shapes []string) {
 
 // compareLifetimes compares the lifetimes of the keys to within 10,000 s.
 func (r *tierRun) compareLifetimes() {
-	rounded := func(c *conn, key string) string {
+	rounded := func(c *respconn.Conn, key string) string {
 		var ttl int
-		fmt.Sscanf(c.do("TTL", key), "#%d", &ttl)
+		fmt.Sscanf(c.Do("TTL", key), "#%d", &ttl)
 		if ttl > 5000 {
 			return fmt.Sprint((ttl+5000)/10000, "0000 s")
 		}
@@ -172,8 +173,8 @@ func TestRemoteTierMergesAsRedis(t *testing.T) {
 	for _, tier := range remoteTiers {
 		t.Run(tier, func(t *testing.T) {
 			t.Parallel()
-			theirs, server := dial(t, redis(t)), redistest.Start(t).Addr()
-			var nodes []*conn
+			theirs, server := respconn.Dial(t, redis(t)), redistest.Start(t).Addr()
+			var nodes []*respconn.Conn
 			for range 2 {
 				s := tieredSite(t, tier, 100, server)
 				s.awaitTiers()
@@ -187,14 +188,14 @@ func TestRemoteTierMergesAsRedis(t *testing.T) {
 						lines = splitShapes(fmt.Sprintf("SREM s %[1]d-%[2]d|HDEL h %[1]d-%[2]d|ZREM z %[1]d-%[2]d|LREM l 1 %[1]d-%[2]d", i, round-1))
 					}
 					for _, line := range lines {
-						theirs.words(line)
-						c.words(line)
+						theirs.Words(line)
+						c.Words(line)
 					}
 				}
 			}
 			for _, read := range splitShapes("SORT s ALPHA|HLEN h|ZRANGE z 0 -1|SORT l ALPHA") {
 				for _, c := range nodes {
-					c.until(theirs.words(read), strings.Fields(read)...)
+					c.Until(theirs.Words(read), strings.Fields(read)...)
 				}
 			}
 		})

@@ -12,7 +12,6 @@ import (
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/lab"
-	"lateral/internal/testutil/memnet"
 )
 
 // diskTiers are the auxiliaries and the pattern of the regions with a disk.
@@ -32,7 +31,7 @@ func tieredSite(t *testing.T, tier string, inMemory int, server string, edit ...
 		lines = append(lines, "jcs.auxiliary.VC=lateral.remote.ValkeyCacheFactory", "jcs.auxiliary.VC.attributes.FailoverServers="+server,
 			"jcs.auxiliary.VC.attributes.GetTimeoutMillis=20000", "jcs.auxiliary.VC.attributes.DrainTimeout=1ms")
 	}
-	s := &site{t: t, net: memnet.New(), more: strings.Join(lines, "\n") + "\n"}
+	s := emptySite(t, strings.Join(lines, "\n")+"\n")
 	s.add(1, append(edit, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=T") })...)
 	return s
 }
@@ -45,24 +44,24 @@ func TestKeyLeavesMemoryDuringARequest(t *testing.T) {
 			c := tieredSite(t, tier, 1, "").client(0, "0")
 			exec := func(want, lines string) {
 				t.Helper()
-				c.do("MULTI")
+				c.Do("MULTI")
 				for _, line := range splitShapes(lines) {
-					c.words(line)
+					c.Words(line)
 				}
-				c.expect(want, "EXEC")
+				c.Expect(want, "EXEC")
 			}
-			c.words("RPUSH list a b")
+			c.Words("RPUSH list a b")
 			exec("[OK #3 OK #4]", "SET new 1|RPUSH list c|SET new 2|RPUSH list d")
-			c.expect("#5", "EVAL", push, "2", "new", "list")
-			c.expect("#1", "EVAL", "return redis.call('GET', 'new') + 0", "0")
+			c.Expect("#5", "EVAL", push, "2", "new", "list")
+			c.Expect("#1", "EVAL", "return redis.call('GET', 'new') + 0", "0")
 			exec("[#1 OK #1 OK #0 OK #1 #0]", "EXPIRE list 1000|SET new 1|PERSIST list|SET new 1|PERSIST list|SET new 1|DEL list|LLEN list")
 
-			c.words("SET watched 1")
-			c.words("WATCH watched")
+			c.Words("SET watched 1")
+			c.Words("WATCH watched")
 			exec("[OK]", "SET new 1")
-			c.words("WATCH watched")
-			c.words("INCR watched")
-			c.words("SET new 1")
+			c.Words("WATCH watched")
+			c.Words("INCR watched")
+			c.Words("SET new 1")
 			exec("nil", "SET new 2")
 		})
 	}
@@ -79,15 +78,15 @@ func TestConcurrentWritesOfEvictedKeys(t *testing.T) {
 				c := s.client(0, "0")
 				all.Go(func() {
 					for range rounds {
-						c.words("INCR count")
-						c.words("RPUSH list x")
+						c.Words("INCR count")
+						c.Words("RPUSH list x")
 					}
 				})
 			}
 			all.Wait()
 			c := s.client(0, "0")
-			c.expect(fmt.Sprint(clients*rounds), "GET", "count")
-			c.expect(fmt.Sprint("#", clients*rounds), "LLEN", "list")
+			c.Expect(fmt.Sprint(clients*rounds), "GET", "count")
+			c.Expect(fmt.Sprint("#", clients*rounds), "LLEN", "list")
 		})
 	}
 }
@@ -97,18 +96,18 @@ func TestLifetimeReachesTheDisk(t *testing.T) {
 	for _, tier := range diskTiers {
 		t.Run(tier, func(t *testing.T) {
 			c := tieredSite(t, tier, 2, "").client(0, "0")
-			evict := func() { c.words("MSET a 1 b 1 c 1") }
+			evict := func() { c.Words("MSET a 1 b 1 c 1") }
 			for _, write := range splitShapes("SET k v|HSET k f v|SADD k m|RPUSH k x") {
 				for _, onDisk := range []bool{false, true} {
-					c.words(write)
+					c.Words(write)
 					if onDisk {
 						evict()
 					}
-					c.words("SET newer 1")
-					c.expect("#1", "EXPIRE", "k", "3600")
+					c.Words("SET newer 1")
+					c.Expect("#1", "EXPIRE", "k", "3600")
 					evict()
-					c.expect("#0", "EXPIRE", "k", "10", "NX")
-					c.expect("#1", "DEL", "k")
+					c.Expect("#0", "EXPIRE", "k", "10", "NX")
+					c.Expect("#1", "DEL", "k")
 				}
 			}
 		})
@@ -118,11 +117,11 @@ func TestLifetimeReachesTheDisk(t *testing.T) {
 // Nothing listens at the server's address. A counter may exist there, so it does not start again.
 func TestUnreachableRemoteTier(t *testing.T) {
 	c := tieredSite(t, "VC", 10, fmt.Sprint("127.0.0.1:", lab.Port(t))).client(0, "0")
-	c.expect("nil", "GET", "count")
-	if reply := c.words("INCR count"); !strings.HasPrefix(reply, "-ERR the remote tier does not answer") {
+	c.Expect("nil", "GET", "count")
+	if reply := c.Words("INCR count"); !strings.HasPrefix(reply, "-ERR the remote tier does not answer") {
 		t.Errorf("INCR: %s", reply)
 	}
-	c.expect("OK", "SET", "count", "5")
-	c.expect("#6", "INCR", "count")
-	c.expect("#1", "DEL", "count")
+	c.Expect("OK", "SET", "count", "5")
+	c.Expect("#6", "INCR", "count")
+	c.Expect("#1", "DEL", "count")
 }

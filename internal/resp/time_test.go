@@ -16,6 +16,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/respconn"
 	"lateral/lateraltest"
 )
 
@@ -56,40 +57,40 @@ func inHall(t *testing.T, node *lateral.Node, edit func(c *resp.Config), test fu
 	}
 }
 
-func (h *hall) connect() *conn {
+func (h *hall) connect() *respconn.Conn {
 	c := h.open()
 	h.t.Cleanup(func() { c.Close() })
 	return c
 }
 
 // open connects; the caller closes it.
-func (h *hall) open() *conn {
+func (h *hall) open() *respconn.Conn {
 	ours, theirs := net.Pipe()
 	h.ln <- theirs
-	return &conn{h.t, ours, bufio.NewReader(ours)}
+	return &respconn.Conn{Conn: ours, T: h.t, In: bufio.NewReader(ours)}
 }
 
 // wantEnd waits until a connection is closed, and expects that between two moments from now;
 // data before it is dropped.
-func wantEnd(t *testing.T, name string, c *conn, least, most time.Duration) {
+func wantEnd(t *testing.T, name string, c *respconn.Conn, least, most time.Duration) {
 	t.Helper()
 	began := time.Now()
 	c.SetReadDeadline(began.Add(2 * most))
-	_, err := io.Copy(io.Discard, c.r)
+	_, err := io.Copy(io.Discard, c.In)
 	if took := time.Since(began); err != nil || took < least || took > most {
 		t.Errorf("%s: it ended after %v with %v, want between %v and %v", name, took, err, least, most)
 	}
 }
 
-// stat returns a field of INFO.
-func (c *conn) stat(name string) string {
-	c.t.Helper()
-	for line := range strings.SplitSeq(c.do("INFO"), "\r\n") {
+// statOf returns a field of INFO.
+func statOf(c *respconn.Conn, name string) string {
+	c.T.Helper()
+	for line := range strings.SplitSeq(c.Do("INFO"), "\r\n") {
 		if v, ok := strings.CutPrefix(line, name+":"); ok {
 			return v
 		}
 	}
-	c.t.Fatalf("INFO does not say %s", name)
+	c.T.Fatalf("INFO does not say %s", name)
 	return ""
 }
 
@@ -98,15 +99,15 @@ func (c *conn) stat(name string) string {
 func TestStrangersGo(t *testing.T) {
 	inTime(t, func(c *resp.Config) { locked(t)(c) }, func(t *testing.T, h *hall) {
 		in, out, silent := h.connect(), h.connect(), h.connect()
-		in.expect("OK", "AUTH", "secret")
-		out.expect("OK", "AUTH", "secret")
+		in.Expect("OK", "AUTH", "secret")
+		out.Expect("OK", "AUTH", "secret")
 		time.Sleep(5 * time.Second)
 		wantEnd(t, "silent", silent, 4*time.Second, 6*time.Second)
 		time.Sleep(time.Minute)
-		in.expect("nil", "GET", "k")
-		out.expect("RESET", "RESET")
+		in.Expect("nil", "GET", "k")
+		out.Expect("RESET", "RESET")
 		wantEnd(t, "reset", out, 9*time.Second, 12*time.Second)
-		in.expect("nil", "GET", "k")
+		in.Expect("nil", "GET", "k")
 	})
 }
 
@@ -115,23 +116,23 @@ func TestStrangersGo(t *testing.T) {
 func TestIdleTimeout(t *testing.T) {
 	inTime(t, func(c *resp.Config) { c.IdleTimeout = time.Minute }, func(t *testing.T, h *hall) {
 		idle, busy, listens, tells := h.connect(), h.connect(), h.connect(), h.connect()
-		idle.expect("PONG", "PING")
-		listens.expect("[subscribe news #1]", "SUBSCRIBE", "news")
+		idle.Expect("PONG", "PING")
+		listens.Expect("[subscribe news #1]", "SUBSCRIBE", "news")
 		for range 59 {
-			busy.expect("PONG", "PING")
-			tells.expect("PONG", "PING")
+			busy.Expect("PONG", "PING")
+			tells.Expect("PONG", "PING")
 			time.Sleep(time.Second)
 		}
 		wantEnd(t, "idle", idle, 0, 3*time.Second)
 		for range 10 {
-			busy.expect("PONG", "PING")
-			tells.expect("#1", "PUBLISH", "news", "v")
-			if got := listens.answer(); got != "[message news v]" {
+			busy.Expect("PONG", "PING")
+			tells.Expect("#1", "PUBLISH", "news", "v")
+			if got := listens.Receive(); got != "[message news v]" {
 				t.Errorf("a subscriber read %s", got)
 			}
 			time.Sleep(59 * time.Second)
 		}
-		listens.expect("[unsubscribe news #0]", "UNSUBSCRIBE")
+		listens.Expect("[unsubscribe news #0]", "UNSUBSCRIBE")
 		wantEnd(t, "listens no longer", listens, 59*time.Second, 63*time.Second)
 	})
 }
@@ -140,20 +141,20 @@ func TestIdleTimeout(t *testing.T) {
 func TestConfigTimeout(t *testing.T) {
 	inTime(t, func(c *resp.Config) {}, func(t *testing.T, h *hall) {
 		there, admin := h.connect(), h.connect()
-		there.expect("PONG", "PING")
+		there.Expect("PONG", "PING")
 		time.Sleep(10 * time.Minute)
-		admin.expect("[timeout 0]", "CONFIG", "GET", "timeout")
-		there.expect("PONG", "PING")
-		admin.expect("OK", "CONFIG", "SET", "timeout", "30")
-		admin.expect("[timeout 30]", "CONFIG", "GET", "timeout")
+		admin.Expect("[timeout 0]", "CONFIG", "GET", "timeout")
+		there.Expect("PONG", "PING")
+		admin.Expect("OK", "CONFIG", "SET", "timeout", "30")
+		admin.Expect("[timeout 30]", "CONFIG", "GET", "timeout")
 		wantEnd(t, "there", there, 29*time.Second, 33*time.Second)
 		wantEnd(t, "the client that set it", admin, 0, 3*time.Second)
 		comes := h.connect()
 		wantEnd(t, "comes", comes, 29*time.Second, 33*time.Second)
 		admin = h.connect()
-		admin.expect("OK", "CONFIG", "SET", "timeout", "0")
+		admin.Expect("OK", "CONFIG", "SET", "timeout", "0")
 		time.Sleep(10 * time.Minute)
-		admin.expect("PONG", "PING")
+		admin.Expect("PONG", "PING")
 	})
 }
 
@@ -162,29 +163,29 @@ func TestConfigTimeout(t *testing.T) {
 func TestSendTimeout(t *testing.T) {
 	inTime(t, func(c *resp.Config) { c.SendTimeout = 20 * time.Second }, func(t *testing.T, h *hall) {
 		deaf, slow, other := h.connect(), h.connect(), h.connect()
-		other.expect("OK", "SET", "k", strings.Repeat("v", 1<<20))
-		deaf.send("GET", "k")
+		other.Expect("OK", "SET", "k", strings.Repeat("v", 1<<20))
+		deaf.Send("GET", "k")
 		synctest.Wait() // the answer is being written
 		began := time.Now()
 		for range 18 {
 			time.Sleep(time.Second)
-			other.expect("0", "ECHO", other.stat("client_output_buffer_limit_disconnections"))
+			other.Expect("0", "ECHO", statOf(other, "client_output_buffer_limit_disconnections"))
 		}
-		slow.send("GET", "k")
-		if got := slow.answer(); len(got) != 1<<20 {
+		slow.Send("GET", "k")
+		if got := slow.Receive(); len(got) != 1<<20 {
 			t.Errorf("%d bytes", len(got))
 		}
-		for other.stat("client_output_buffer_limit_disconnections") == "0" && time.Since(began) < time.Minute {
+		for statOf(other, "client_output_buffer_limit_disconnections") == "0" && time.Since(began) < time.Minute {
 			time.Sleep(time.Second)
 		}
 		if took := time.Since(began); took < 20*time.Second || took > 23*time.Second {
 			t.Errorf("a client that does not read is closed after %v", took)
 		}
 		synctest.Wait() // the client is counted before it is closed
-		if _, err := deaf.read(); err == nil {
+		if _, err := deaf.TryReceive(); err == nil {
 			t.Error("a closed client reads on")
 		}
-		other.expect("1", "ECHO", other.stat("client_output_buffer_limit_disconnections"))
+		other.Expect("1", "ECHO", statOf(other, "client_output_buffer_limit_disconnections"))
 	})
 }
 
@@ -193,14 +194,14 @@ func TestSendTimeout(t *testing.T) {
 func TestSendTimeoutOfMessages(t *testing.T) {
 	inTime(t, func(c *resp.Config) { c.SendTimeout = 20 * time.Second }, func(t *testing.T, h *hall) {
 		deaf, other := h.connect(), h.connect()
-		deaf.expect("[subscribe news #1]", "SUBSCRIBE", "news")
-		other.expect("#1", "PUBLISH", "news", "v")
+		deaf.Expect("[subscribe news #1]", "SUBSCRIBE", "news")
+		other.Expect("#1", "PUBLISH", "news", "v")
 		synctest.Wait()
 		time.Sleep(19 * time.Second)
-		other.expect("#1", "PUBLISH", "news", "v")
+		other.Expect("#1", "PUBLISH", "news", "v")
 		time.Sleep(4 * time.Second)
-		other.expect("#0", "PUBLISH", "news", "v")
-		other.expect("1", "ECHO", other.stat("client_output_buffer_limit_disconnections"))
+		other.Expect("#0", "PUBLISH", "news", "v")
+		other.Expect("1", "ECHO", statOf(other, "client_output_buffer_limit_disconnections"))
 	})
 }
 
@@ -217,7 +218,7 @@ func TestSetAsksNobody(t *testing.T) {
 			conn := h.connect()
 			for line, ways := range map[string]time.Duration{"SET a v": 2, "SET b v EX 100": 2, "SETEX c 100 v": 2, "SET d v NX": 4, "SET e v KEEPTTL": 4, "GET f": 2} {
 				began := time.Now()
-				conn.words(line)
+				conn.Words(line)
 				if took := time.Since(began); took < ways*way || took >= (ways+1)*way {
 					t.Errorf("%s: %v, want %v and a little", line, took, ways*way)
 				}

@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
 )
 
 // typeWords are the placeholders of typeShapes. Keys mostly have the type that a command wants.
@@ -63,20 +64,22 @@ func splitShapes(s string) []string {
 
 // Random requests on values of all types are answered as Redis answers them, and a second node
 // then holds the same.
-func TestTypesAsRedis(t *testing.T) { typesAsRedis(t, dial(t, redis(t)), newSite(t, 2), "0", "2") }
+func TestTypesAsRedis(t *testing.T) {
+	typesAsRedis(t, respconn.Dial(t, redis(t)), newSite(t, 2), "0", "2")
+}
 
 func TestExactTypesAsRedis(t *testing.T) {
-	typesAsRedis(t, dial(t, redis(t)), exactSite(t, 2, "0=X,2=X"), "0")
+	typesAsRedis(t, respconn.Dial(t, redis(t)), exactSite(t, 2, "0=X,2=X"), "0")
 }
 
 // The first node forwards its writes.
 func TestOrderedTypesAsRedis(t *testing.T) {
-	typesAsRedis(t, dial(t, redis(t)), siteBesidePrimary(t), "0")
+	typesAsRedis(t, respconn.Dial(t, redis(t)), siteBesidePrimary(t), "0")
 }
 
 func siteBesidePrimary(t *testing.T) *site {
 	s := orderedSite(t)
-	try(s.client(1, "0"), takeRole...)
+	s.client(1, "0").Try(takeRole...)
 	return s
 }
 
@@ -87,17 +90,17 @@ MSETEX 1 $B $M|MSETEX 2 $B $M $B $M $IF|MSETEX 2 $B $M $B $M $LIFE $TIME|MSETEX 
 }
 
 func TestConditionsAsValkey(t *testing.T) {
-	theirs := dial(t, redistest.Valkey9.Start(t).Addr())
+	theirs := respconn.Dial(t, redistest.Valkey9.Start(t).Addr())
 	shapesAsRedis(t, conditionalShapes, theirs, newSite(t, 2), "0", "2")
 	shapesAsRedis(t, conditionalShapes, theirs, siteBesidePrimary(t), "0")
 	shapesAsRedis(t, conditionalShapes, theirs, exactSite(t, 2, "0=X,2=X"), "0")
 }
 
-func typesAsRedis(t *testing.T, theirs *conn, s *site, databases ...string) {
+func typesAsRedis(t *testing.T, theirs *respconn.Conn, s *site, databases ...string) {
 	shapesAsRedis(t, typeShapes, theirs, s, databases...)
 }
 
-func shapesAsRedis(t *testing.T, shapesByType map[string]string, theirs *conn, s *site, databases ...string) {
+func shapesAsRedis(t *testing.T, shapesByType map[string]string, theirs *respconn.Conn, s *site, databases ...string) {
 	setUp := "FLUSHDB|GEOADD g1 13.4 52.5 a 9.99 53.55 b 12.5 41.9 c 151.2 -33.8 e|SADD s1 a b 1|ZADD z1 1 a 2 b 2 c 7 1|ZADD lex 0 a 0 c 0 d|RPUSH l1 a b a 10 2|XADD x1 1-1 f v|SET b1 lateral|MSET w_a 3 w_b -1|HSET o_a f A|HSET h1"
 	for i := range 70 {
 		setUp += fmt.Sprintf(" %d %d", i, i)
@@ -113,8 +116,8 @@ func shapesAsRedis(t *testing.T, shapesByType map[string]string, theirs *conn, s
 			ours := s.client(0, db)
 			defer ours.Close()
 			for _, line := range splitShapes("HELLO " + proto + "|" + setUp) {
-				theirs.words(line)
-				ours.words(line)
+				theirs.Words(line)
+				ours.Words(line)
 			}
 			for range rapid.IntRange(1, 40).Draw(rt, "requests") {
 				args := strings.Fields(rapid.SampledFrom(splitShapes(shapes)).Draw(rt, "command"))
@@ -126,12 +129,12 @@ func shapesAsRedis(t *testing.T, shapesByType map[string]string, theirs *conn, s
 				if len(databases) == 1 && (args[0] == "MOVE" || args[0] == "COPY" && strings.Contains(strings.ToUpper(strings.Join(args, " ")), " DB")) {
 					continue // an exact region refuses them before it reads the number
 				}
-				if a, b := theirs.withoutBlocking(args), ours.withoutBlocking(args); !alike(args, a, b) {
+				if a, b := withoutBlocking(theirs, args), withoutBlocking(ours, args); !alike(args, a, b) {
 					rt.Fatalf("%q:\nRedis says   %s\nlateral says %s", args, a, b)
 				}
 			}
 			if db == "2" {
-				ours.expect("#1", "WAIT", "1", "0")
+				ours.Expect("#1", "WAIT", "1", "0")
 				if a, b := s.contents(0), s.contents(1); !maps.Equal(a, b) {
 					rt.Fatalf("the writer has %v\nits peer has   %v", a, b)
 				}
@@ -141,13 +144,13 @@ func shapesAsRedis(t *testing.T, shapesByType map[string]string, theirs *conn, s
 }
 
 // withoutBlocking sends a blocking command within a transaction.
-func (c *conn) withoutBlocking(args []string) string {
+func withoutBlocking(c *respconn.Conn, args []string) string {
 	if args[0][0] != 'B' || args[0][1] == 'I' {
-		return c.do(args...)
+		return c.Do(args...)
 	}
-	c.do("MULTI")
-	c.do(args...)
-	return c.do("EXEC")
+	c.Do("MULTI")
+	c.Do(args...)
+	return c.Do("EXEC")
 }
 
 // contents returns value and end of all keys of the replicated region on a node.
@@ -155,8 +158,8 @@ func (s *site) contents(node int) map[string]string {
 	c, all := s.client(node, "2"), map[string]string{}
 	defer c.Close()
 	reads := map[string]string{"string": "GET %s", "hash": "HGETALL %s", "set": "SMEMBERS %s", "zset": "ZRANGE %s 0 -1 WITHSCORES", "list": "LRANGE %s 0 -1", "stream": "XRANGE %s - +"}
-	for key := range strings.FieldsSeq(sorted(c.do("KEYS", "*"))) {
-		all[key] = c.words(fmt.Sprintf(reads[c.do("TYPE", key)], key)) + " " + c.do("PEXPIRETIME", key)
+	for key := range strings.FieldsSeq(sorted(c.Do("KEYS", "*"))) {
+		all[key] = c.Words(fmt.Sprintf(reads[c.Do("TYPE", key)], key)) + " " + c.Do("PEXPIRETIME", key)
 	}
 	return all
 }

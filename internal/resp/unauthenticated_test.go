@@ -3,7 +3,6 @@
 package resp_test
 
 import (
-	"bufio"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -18,10 +17,11 @@ import (
 
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/respconn"
 )
 
 // ended waits until the other side has closed a connection.
-func ended(t *testing.T, c *conn) {
+func ended(t *testing.T, c *respconn.Conn) {
 	t.Helper()
 	if b, err := io.ReadAll(c); err != nil || len(b) > 0 {
 		t.Errorf("it is not closed: %q, %v", b, err)
@@ -32,47 +32,47 @@ func ended(t *testing.T, c *conn) {
 // there are; authenticated ones stay.
 func TestStrangersMakeRoom(t *testing.T) {
 	s := newSite(t, 1, locked(t), func(c *resp.Config) { c.MaxClients = 4 })
-	var in []*conn
+	var in []*respconn.Conn
 	enter := func() {
-		c := dial(t, s.socks[0])
-		c.expect("OK", "AUTH", "secret")
+		c := respconn.Dial(t, s.socks[0])
+		c.Expect("OK", "AUTH", "secret")
 		in = append(in, c)
 	}
 	enter()
 	enter()
-	first := dial(t, s.socks[0])
+	first := respconn.Dial(t, s.socks[0])
 	for range 50 {
-		dial(t, s.socks[0])
+		respconn.Dial(t, s.socks[0])
 	}
 	ended(t, first)
 	enter()
 	enter()
-	if got := dial(t, s.socks[0]).answer(); got != "-ERR max number of clients reached" {
+	if got := respconn.Dial(t, s.socks[0]).Receive(); got != "-ERR max number of clients reached" {
 		t.Errorf("full of clients: %s", got)
 	}
 	for _, c := range in {
-		c.expect("PONG", "PING")
+		c.Expect("PONG", "PING")
 	}
-	in[0].expect("RESET", "RESET") // unauthenticated again, and disconnected if there are too many
-	dial(t, s.socks[0]).expect("OK", "AUTH", "secret")
+	in[0].Expect("RESET", "RESET") // unauthenticated again, and disconnected if there are too many
+	respconn.Dial(t, s.socks[0]).Expect("OK", "AUTH", "secret")
 	ended(t, in[0])
-	in[1].expect("PONG", "PING")
+	in[1].Expect("PONG", "PING")
 }
 
 // TestStrangersAreBounded: their number per address is limited, and the oldest is
 // disconnected.
 func TestStrangersAreBounded(t *testing.T) {
 	s := newSite(t, 1, locked(t))
-	in, first := dial(t, s.socks[0]), dial(t, s.socks[0])
-	in.expect("OK", "AUTH", "secret")
-	first.expect("-NOAUTH Authentication required.", "PING") // it has been accepted
-	var last *conn
+	in, first := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
+	in.Expect("OK", "AUTH", "secret")
+	first.Expect("-NOAUTH Authentication required.", "PING") // it has been accepted
+	var last *respconn.Conn
 	for range resp.MaxUnauthenticatedOfOne {
-		last = dial(t, s.socks[0])
+		last = respconn.Dial(t, s.socks[0])
 	}
 	ended(t, first)
-	last.expect("OK", "AUTH", "secret")
-	in.expect("PONG", "PING")
+	last.Expect("OK", "AUTH", "secret")
+	in.Expect("PONG", "PING")
 }
 
 // TestFullOfTLS: at the limit of connections, a client that connects and sends nothing blocks
@@ -94,17 +94,17 @@ func TestFullOfTLS(t *testing.T) {
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- f.Run(ctx, tls.NewListener(raw, selfSigned(t))) }()
-	secured := func() *conn {
+	secured := func() *respconn.Conn {
 		c, err := tls.Dial("tcp", raw.Addr().String(), &tls.Config{InsecureSkipVerify: true})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { c.Close() })
 		c.SetDeadline(time.Now().Add(time.Minute))
-		return &conn{t, c, bufio.NewReader(c)}
+		return respconn.New(t, c)
 	}
 	in := secured()
-	in.expect("PONG", "PING")
+	in.Expect("PONG", "PING")
 	silent, err := net.Dial("tcp", raw.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -114,8 +114,8 @@ func TestFullOfTLS(t *testing.T) {
 	if _, err := silent.Read(make([]byte, 1)); err != io.EOF {
 		t.Errorf("the limit is reached, and the client is not refused: %v", err)
 	}
-	in.expect("OK", "CONFIG", "SET", "maxclients", "2")
-	secured().expect("PONG", "PING")
+	in.Expect("OK", "CONFIG", "SET", "maxclients", "2")
+	secured().Expect("PONG", "PING")
 	stop()
 	if err := <-done; err != nil {
 		t.Error(err)

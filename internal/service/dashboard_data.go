@@ -24,7 +24,7 @@ func (v *service) dashboard() *web.Dashboard {
 		view := look(ctx)
 		for i := range view.Regions {
 			if r := &view.Regions[i]; r.Here {
-				if names := v.databases.of(r.Region); names != nil {
+				if names := v.databases.Of(r.Region); names != nil {
 					r.Databases = &names
 				}
 			}
@@ -34,25 +34,6 @@ func (v *service) dashboard() *web.Dashboard {
 	d.Browser = &web.Browser{Scan: v.scanRegion, Peek: v.peekElement, Now: node.OfNode(v.node).Now, Contents: contentsOf}
 	d.Clients = v.clientsView
 	return d
-}
-
-// of returns the numbers of the databases and the prefixes that are mapped to a region.
-func (d *databases) of(region string) (names []string) {
-	for _, m := range d.mapped {
-		switch {
-		case m.Region != region:
-		case m.Prefix != "":
-			names = append(names, m.Prefix+"*")
-		default:
-			names = append(names, strconv.Itoa(m.Database))
-		}
-	}
-	for index, name := range d.onDemand {
-		if name == region {
-			names = append(names, strconv.Itoa(index))
-		}
-	}
-	return names
 }
 
 func (v *service) scanRegion(region string, from uint64, n int) (keys []string, next uint64) {

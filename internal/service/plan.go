@@ -14,6 +14,7 @@ import (
 	"lateral/internal/console"
 	"lateral/internal/host"
 	"lateral/internal/invitation"
+	"lateral/internal/service/databases"
 )
 
 const (
@@ -37,7 +38,7 @@ type Plan struct {
 	MaxMemory    int64 // 0 is no limit
 	MemorySource string
 
-	databases databases
+	databases databases.Plan
 }
 
 // Standalone reports whether the node opens no port for peers.
@@ -87,7 +88,7 @@ func (o *Options) Resolve() (*Plan, error) {
 	if err != nil || (len(o.Resp) == 0 && !p.Server) {
 		return p, err
 	}
-	p.databases, err = planDatabases(p.Config, o.RespMap)
+	p.databases, err = databases.NewPlan(p.Config, o.RespMap)
 	if p.Server {
 		p.Config.PersistDatabases()
 	}

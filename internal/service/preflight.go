@@ -40,7 +40,7 @@ func (o *Options) PersistenceDirs(p *Plan) ([]string, error) {
 
 // MapWarnings describes the regions of --resp-map that no file declares.
 func (p *Plan) MapWarnings() (texts []string) {
-	for _, x := range p.databases.mapped {
+	for _, x := range p.databases.Mapped {
 		if text := undeclaredRegion(p.Config, x.Region); text != "" {
 			texts = append(texts, text)
 		}

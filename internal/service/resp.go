@@ -17,10 +17,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"lateral"
 	"lateral/ccf"
-	"lateral/internal/exact"
-	"lateral/internal/node"
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
 	"lateral/secret"
@@ -125,22 +122,21 @@ func (o *Options) listenAt(a address) (net.Listener, error) {
 }
 
 func (v *service) openRESP(auth *secret.Door) (*resp.Server, error) {
-	m := v.databases.mapped
+	m := v.databases.Mapped
 	v.warnUndeclaredRegions(m)
 	v.warnSmallRegions(m)
 	notify, err := v.notifications()
 	if err != nil {
 		return nil, err
 	}
-	return resp.New(resp.Config{Map: m, OnDemand: v.databases.onDemand, Exists: v.node.HasRegion,
-		Authenticator: auth, Service: v.options.Service, Version: lateral.Version, Node: v.node.Status().Node,
-		MaxClients: v.options.RespMaxClients, IdleTimeout: v.options.RespIdle, StopGrace: stopGrace, Logger: v.log, Mesh: v.node.Channels(), Notify: notify, Notified: v.saveNotifications,
-		HasReader: v.options.RespReadPasswordFile != "", Status: v.node.Status, MeanLifetime: v.meanLifetime,
-		Image: v.regionImage, RegionStatus: v.regionStatus, SaveDir: v.saveDir(), Bulk: node.OfNode(v.node).Bulk(),
-		Options: v.options.redis.Options,
-		Limit:   memoryLimit{v}, ClientCeiling: clientCeiling(),
-		Order: node.OfNode(v.node).Order(), Atomic: node.OfNode(v.node).Atomic(),
-		Exact: v.exactRegion, Memory: directMemory, Open: func(name string) (keyspace.Store, error) { return v.openRegion(name) }})
+	o, c := v.options, v.databases.ServerConfig(v.node)
+	c.Open, c.Memory = v.openRegion, directMemory
+	c.Service, c.Logger, c.SaveDir, c.Options = o.Service, v.log, v.saveDir(), o.redis.Options
+	c.Authenticator, c.HasReader = auth, o.RespReadPasswordFile != ""
+	c.Notify, c.Notified = notify, v.saveNotifications
+	c.Limit, c.MaxClients, c.ClientCeiling = memoryLimit{v}, o.RespMaxClients, clientCeiling()
+	c.IdleTimeout, c.StopGrace = o.RespIdle, stopGrace
+	return resp.New(c)
 }
 
 // notificationsFile keeps the classes of keyspace notifications that CONFIG SET
@@ -233,27 +229,4 @@ func undeclaredRegion(c *ccf.Config, region string) string {
 		text += "; did you mean " + near + "?"
 	}
 	return text
-}
-
-// respMap joins the RespMap attributes of the regions.
-func respMap(c *ccf.Config) string {
-	var parts []string
-	for _, r := range c.Regions {
-		for from := range strings.SplitSeq(r.RespMap, ",") {
-			if from = strings.TrimSpace(from); from != "" {
-				parts = append(parts, from+"="+r.Name)
-			}
-		}
-	}
-	return strings.Join(parts, ",")
-}
-
-func (v *service) exactRegion(name string) *exact.Region {
-	s, _ := v.node.Store(name) // it has been opened
-	return node.OfStore(s).Exact()
-}
-
-func (v *service) meanLifetime(name string) time.Duration {
-	s, _ := v.node.Store(name) // it has been opened
-	return node.OfStore(s).MeanLifetime()
 }

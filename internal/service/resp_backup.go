@@ -3,15 +3,11 @@
 package service
 
 import (
-	"context"
 	"net"
 	"path/filepath"
 
-	"lateral/cache"
 	"lateral/internal/inspect"
-	"lateral/internal/node"
 	"lateral/internal/resp"
-	"lateral/internal/resp/backup"
 )
 
 // listenForCommands opens the socket by which lateral backup and lateral import reach the databases. Like the
@@ -41,14 +37,3 @@ func (v *service) saveDir() string {
 	}
 	return dir
 }
-
-func (v *service) openedRegion(name string) *node.Region {
-	s, _ := v.node.Store(name) // the listener has opened it
-	return node.OfStore(s)
-}
-
-func (v *service) regionImage(ctx context.Context, name string) (backup.Image, string, error) {
-	return v.openedRegion(name).NewImage(ctx)
-}
-
-func (v *service) regionStatus(name string) cache.RegionStatus { return v.openedRegion(name).Status() }

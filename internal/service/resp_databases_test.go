@@ -10,6 +10,7 @@ import (
 
 	"lateral/ccf"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/service/databases"
 )
 
 func TestPlanDatabases(t *testing.T) {
@@ -23,9 +24,9 @@ jcs.region.RespDB2.cacheattributes.Mode=local
 	if err != nil {
 		t.Fatal(err)
 	}
-	d, err := planDatabases(c, "")
+	d, err := databases.NewPlan(c, "")
 	want := keyspace.Map{{Database: 1, Region: "Users"}, {Prefix: "user:", Region: "Users"}, {Region: "RespDB0"}, {Database: 2, Region: "RespDB2"}}
-	if err != nil || !slices.Equal(d.mapped, want) || len(d.onDemand) != 13 || d.onDemand[15] != "RespDB15" {
+	if err != nil || !slices.Equal(d.Mapped, want) || len(d.OnDemand) != 13 || d.OnDemand[15] != "RespDB15" {
 		t.Fatalf("%+v, %v", d, err)
 	}
 	for _, name := range []string{"RespDB0", "RespDB15"} {
@@ -47,7 +48,7 @@ jcs.region.Users.cacheattributes.Mode=invalidate
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := planDatabases(c, "1=Users"); err != nil {
+	if _, err := databases.NewPlan(c, "1=Users"); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"database 1 is region Users, which is invalidated", "do not take MaxBytes=1M"} {

@@ -13,6 +13,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/ccffiles"
 	"lateral/internal/resp"
+	"lateral/internal/service/databases"
 	"lateral/metrics"
 )
 
@@ -95,7 +96,7 @@ type service struct {
 	http        *listeners
 	clients     *listeners  // of RESP
 	clientTLS   *tls.Config // nil without a certificate
-	databases   databases
+	databases   databases.Plan
 	resp        atomic.Pointer[resp.Server]
 	restarts    bool        // it stops in order to start again with other files
 	stopping    atomic.Bool // it has been told to stop, and may still serve clients

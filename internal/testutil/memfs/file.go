@@ -25,6 +25,9 @@ type write struct {
 
 func (w write) applyTo(data []byte) []byte {
 	end := int(w.offset) + len(w.bytes)
+	if end > cap(data) {
+		data = slices.Grow(data, max(end-len(data), len(data))) // append alone would copy a long log five times
+	}
 	data = append(data, make([]byte, max(end-len(data), 0))...)
 	if w.truncates {
 		return data[:end]

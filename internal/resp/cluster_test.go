@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/cluster"
+)
+
+// TestDefaultCluster takes the cluster of invite and join through the events of its life.
+func TestDefaultCluster(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		count := 0
+		countEverywhere := func(followers string) {
+			t.Helper()
+			if got := fmt.Sprint(c.Followers()); followers != "" && got != followers {
+				t.Errorf("the followers are %s, want %s", got, followers)
+			}
+			for _, host := range c.Running() {
+				count++
+				inDatabase(c, host, "15").Expect(fmt.Sprint("#", count), "INCR", "n")
+			}
+		}
+		countEverywhere("[2]")
+		c.Kill(1)
+		countEverywhere("[]")
+		c.Boot(1, 3)
+		countEverywhere("[1 3]")
+		c.Restart(3)
+		countEverywhere("[1 3]")
+		time.Sleep(time.Second) // for the disks
+		c.PowerFail(1, 2, 3)
+		c.Boot(1, 2, 3)
+		countEverywhere("")
+	})
+}

@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"fmt"
+	"net/netip"
+	"path/filepath"
+
+	"lateral"
+	"lateral/ccf"
+	"lateral/internal/invitation"
+	"lateral/internal/resp"
+	"lateral/internal/service/databases"
+)
+
+// Options say how a cluster differs from that of invite and join.
+type Options struct {
+	Hosts    int  // that Run starts; 0 is 2
+	Together bool // they start at once, as the founders of an exact region must
+
+	// Uninvited hosts have no cluster name and no secret, and find each other by multicast alone.
+	Uninvited bool
+
+	File func(host int) string // a cache.ccf, in place of the regions of lateral join
+	Map  func(host int) string // --resp-map
+
+	ConfigureNode   func(host int, config *lateral.Config)
+	ConfigureServer func(host int, config *resp.Config)
+}
+
+// Same gives all hosts one File or Map.
+func Same(text string) func(host int) string { return func(int) string { return text } }
+
+// memoryLimit stands for the limit that a service derives from the host's RAM.
+const memoryLimit = 4 << 30
+
+// invited is what lateral invite prints on host 1.
+var invited = invitation.New("sim", []string{netip.AddrPortFrom(Addr(1), invitation.DefaultPort).String()})
+
+// Settings returns those of a host. A test of package cli compares the default with what the
+// commands and lateral run make.
+func (o *Options) Settings(host int) (*ccf.Config, databases.Plan, error) {
+	file, mapping := invitation.Regions, ""
+	if o.File != nil {
+		file = o.File(host)
+	}
+	if o.Map != nil {
+		mapping = o.Map(host)
+	}
+	settings, err := ccf.Options{Overrides: o.clusterKeys(host)}.Parse(ccf.Source{Name: "test.ccf", Data: []byte(file)})
+	if err != nil {
+		return nil, databases.Plan{}, err
+	}
+	plan, err := databases.NewPlan(settings, mapping)
+	return settings, plan, err
+}
+
+func (o *Options) clusterKeys(host int) map[string]string {
+	if o.Uninvited {
+		return nil
+	}
+	v := invited
+	if host == 1 {
+		v.Addresses = nil
+	}
+	return v.Overrides()
+}
+
+func hostName(host int) string { return fmt.Sprint("h", host) }
+
+func (o *Options) nodeConfig(host int, settings *ccf.Config) lateral.Config {
+	config := lateral.Config{Host: hostName(host), CCF: settings, StateDir: "/state", MaxMemory: memoryLimit}
+	if o.ConfigureNode != nil {
+		o.ConfigureNode(host, &config)
+	}
+	return config
+}
+
+func (c *Cluster) serve(host int, plan databases.Plan) {
+	n := c.Nodes[host]
+	config := n.ServerConfig(plan)
+	config.SaveDir = filepath.Join(c.Dir(), hostName(host))
+	if c.ConfigureServer != nil {
+		c.ConfigureServer(host, &config)
+	}
+	public, err := n.Edge.Listen("", RedisPort)
+	c.check(err)
+	trusted, err := n.Edge.Listen("", TrustedPort)
+	c.check(err)
+	n.Serve(config, public, resp.Trusted(trusted))
+}
