@@ -95,11 +95,11 @@ func (m *Mesh) newWaiter(w Write) waiter {
 // A tally is the state of a write at the peers that count for it.
 type tally struct {
 	have, need int
-	late       []*peer
+	late       []*Member
 }
 
 func (w *waiter) count() (t tally) {
-	peers := w.m.linked()
+	peers := w.m.roster.Linked()
 	t.late = peers[:0]
 	for _, p := range peers {
 		p.mu.Lock()
@@ -117,7 +117,7 @@ func (w *waiter) count() (t tally) {
 	return t
 }
 
-func (w *waiter) countsLocked(p *peer) bool {
+func (w *waiter) countsLocked(p *Member) bool {
 	if p.active == nil || !p.known.Receive || !p.shares[w.Region].Replicated() {
 		return false
 	}
@@ -130,11 +130,11 @@ func (w *waiter) countsLocked(p *peer) bool {
 	return true
 }
 
-func (w *waiter) hasLocked(p *peer) bool {
+func (w *waiter) hasLocked(p *Member) bool {
 	if p.hasLocked(w.Change) {
 		return true
 	}
-	return p.active.hasAhead(w.Change) && (w.large == 0 || p.hasLocked(w.large)) && sessionAcks(w.m.held(w.Region)) != cache.NoAcks
+	return p.active.hasAhead(w.Change) && (w.large == 0 || p.hasLocked(w.large)) && sessionAcks(w.m.Held(w.Region)) != cache.NoAcks
 }
 
 // timedOut excludes the late peers or gives up, unless the delay is not their fault.
@@ -169,13 +169,13 @@ func (w *waiter) timedOut() {
 
 // largeAdvances reports whether the caller's large value is still being sent, or has been since
 // the last timeout.
-func (w *waiter) largeAdvances(late []*peer) bool {
+func (w *waiter) largeAdvances(late []*Member) bool {
 	if w.large == 0 {
 		return false
 	}
 	sent := uint64(0)
 	for _, p := range late {
-		if l := p.link(); l != nil {
+		if l := p.Link(); l != nil {
 			sent += l.fragmentsOut.Load()
 		}
 	}
@@ -185,7 +185,7 @@ func (w *waiter) largeAdvances(late []*peer) bool {
 }
 
 // unpausedHosts returns the hosts of the peers that do not blame their own process.
-func unpausedHosts(peers []*peer) hostSet {
+func unpausedHosts(peers []*Member) hostSet {
 	hosts := hostSet{}
 	for _, p := range peers {
 		p.mu.Lock()
@@ -199,11 +199,11 @@ func unpausedHosts(peers []*peer) hostSet {
 
 func (w *waiter) failure(t tally, cause error) error {
 	if w.isolated {
-		return fmt.Errorf("%w: stored here and on its way, but no peer acknowledges the changes of %s: %w", cache.ErrNotReplicated, w.m.name(), cause)
+		return fmt.Errorf("%w: stored here and on its way, but no peer acknowledges the changes of %s: %w", cache.ErrNotReplicated, w.m.Name(), cause)
 	}
 	var names []string
 	for _, p := range t.late {
-		names = append(names, p.name())
+		names = append(names, p.Name())
 	}
 	slices.Sort(names)
 	return fmt.Errorf("%w: stored here and on its way, but only %d of %d peers have acknowledged it, and not %s: %w",
@@ -247,7 +247,7 @@ func (m *Mesh) Acked(ctx context.Context, region string, change uint64, want int
 // without a link; Status reports whether the mesh is complete.
 func (m *Mesh) Barrier(ctx context.Context) error {
 	last := m.Logged()
-	for _, p := range m.linked() {
+	for _, p := range m.roster.Linked() {
 		if err := p.waitHolds(ctx, last); err != nil && ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", err, ctx.Err())
 		}

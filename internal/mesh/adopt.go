@@ -3,8 +3,6 @@
 package mesh
 
 import (
-	"time"
-
 	"lateral/cache"
 	"lateral/internal/coherence"
 )
@@ -12,11 +10,11 @@ import (
 // adopt makes a link whose hellos are exchanged the only link to its peer, or returns
 // errDuplicate. Both sides decide by the same rule (prefer), so that of two links dialled at
 // once the same one survives on both.
-func (m *Mesh) adopt(l *link) error {
-	p := m.peer(cache.NodeID(l.peerHello.ID))
+func (m *Mesh) adopt(l *Link) error {
+	p := m.roster.ensure(cache.NodeID(l.peerHello.ID))
 	p.adopting <- struct{}{}
 	defer func() { <-p.adopting }()
-	old := p.link()
+	old := p.Link()
 	if old != nil {
 		m.counters.duplicates.Add(1)
 		if !old.ended() && !mayReplace(l, old) {
@@ -46,11 +44,14 @@ func (m *Mesh) adopt(l *link) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock() // so that farewell sees every link adopted before closing was set
-	if m.closing || m.between || l.own.ID != id(m.me()) {
+	if m.closing || m.between || l.own.ID != id(m.ID()) {
 		return cache.ErrClosed
 	}
-	m.peers[p.id], p.touched = p, time.Now()
+	m.roster.keep(p)
 	l.peer, l.replaces = p, meeting == Instead
+	for _, create := range m.linkStates {
+		l.states = append(l.states, create(l))
+	}
 	m.linkLease(p, l, false)
 	p.set(l)
 	l.moreDue.Store(true) // a region may have been created, or put in force, since the hello
@@ -67,7 +68,7 @@ const (
 )
 
 // meeting returns the Meeting of a new link; old is the link that it replaces, or nil.
-func (p *peer) meeting(old *link) Meeting {
+func (p *Member) meeting(old *Link) Meeting {
 	switch {
 	case old != nil:
 		return Instead
@@ -79,7 +80,7 @@ func (p *peer) meeting(old *link) Meeting {
 
 // mayReplace is prefer, except that a listener refuses a dial that only finds out which member answers. What is
 // under way on the old link would be lost. The dialler need not decide that too, as it gets no hello then.
-func mayReplace(l, old *link) bool {
+func mayReplace(l, old *Link) bool {
 	if !l.out && l.dialNumber() == 0 {
 		return false
 	}
@@ -88,7 +89,7 @@ func mayReplace(l, old *link) bool {
 
 // prefer reports whether a new link replaces the old one. The link dialled by the smaller id
 // is kept; of two dialled by the same side, the later one.
-func prefer(l, old *link) bool {
+func prefer(l, old *Link) bool {
 	if l.bySmaller() != old.bySmaller() {
 		return l.bySmaller()
 	}
@@ -96,7 +97,7 @@ func prefer(l, old *link) bool {
 }
 
 // set makes l (or nil) the peer's link and wakes the goroutines that wait for a change of it.
-func (p *peer) set(l *link) {
+func (p *Member) set(l *Link) {
 	p.mu.Lock()
 	p.m.plain.Add(l.plain() - p.active.plain())
 	p.active = l

@@ -46,7 +46,7 @@ func TestAdoptionWaits(t *testing.T) {
 		old, _, stop := loneLink()
 		defer stop()
 		m := old.m
-		next := func(dial uint64) *link {
+		next := func(dial uint64) *Link {
 			return m.newLink(void{}, true, &hello{identity: identity{ID: 1}, Dial: dial}, &hello{identity: identity{ID: 2}}, newInput(void{}))
 		}
 		if err := m.adopt(next(0)); !errors.Is(err, errDuplicate) {
@@ -55,17 +55,17 @@ func TestAdoptionWaits(t *testing.T) {
 		l, done := next(2), make(chan error, 1)
 		go func() { done <- m.adopt(l) }()
 		synctest.Wait()
-		if len(done) != 0 || old.peer.link() != old || old.farewell == "" {
+		if len(done) != 0 || old.peer.Link() != old || old.farewell == "" {
 			t.Fatal("the old one has not ended")
 		}
 		old.peer.received.Store(5)
 		close(old.done)
-		if err := <-done; err != nil || old.peer.link() != l || l.resume()[8] != 5 {
+		if err := <-done; err != nil || old.peer.Link() != l || l.resume()[8] != 5 {
 			t.Errorf("%v, resume % x", err, l.resume())
 		}
 		// what still arrives on the old link must not change the peer's state
 		m.down(old)
-		if old.peer.link() != l {
+		if old.peer.Link() != l {
 			t.Error("the end of the old link ended the new one")
 		}
 		m.closing = true
@@ -109,7 +109,7 @@ func TestSlowAdoptionIsKept(t *testing.T) {
 		defer stop()
 		old.m.c.Dial = n.Host(at(1)).Dial
 		type result struct {
-			l   *link
+			l   *Link
 			err error
 		}
 		done := make(chan result, 1)
@@ -125,7 +125,7 @@ func TestSlowAdoptionIsKept(t *testing.T) {
 		}
 		close(old.done)
 		r := <-done
-		if r.err != nil || old.peer.link() != r.l {
+		if r.err != nil || old.peer.Link() != r.l {
 			t.Fatalf("%v", r.err)
 		}
 		if _, _, err := readFrame(r.l.in, nil); err != nil { // the peer's resume: no deadline is left
@@ -215,7 +215,7 @@ func TestAdoptionsQueue(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if l := old.peer.link(); l.dialNumber() != 7 {
+		if l := old.peer.Link(); l.dialNumber() != 7 {
 			t.Errorf("dial %d is kept", l.dialNumber())
 		}
 	})

@@ -21,12 +21,12 @@ type answering struct {
 }
 
 // answer handles a frame of a sync that the peer started.
-func (s *syncer) answer(t frameType, n uint64, sc *scan) error {
+func (s *syncer) answer(t FrameType, n uint64, sc *Payload) error {
 	if s.crossed {
 		return nil // of a round that the peer has given up in the meantime
 	}
 	if s.their == nil {
-		return fmt.Errorf("%w: a %s outside of a round", ErrProtocol, t)
+		return fmt.Errorf("%w: a %s outside of a round", ErrProtocol, sc.Frame.Name)
 	}
 	s.active(false, true)
 	switch t {
@@ -37,7 +37,7 @@ func (s *syncer) answer(t frameType, n uint64, sc *scan) error {
 	}
 	a := s.theirs
 	if a == nil || a.n != n {
-		return fmt.Errorf("%w: a %s of sync %d, which was not agreed on", ErrProtocol, t, n)
+		return fmt.Errorf("%w: a %s of sync %d, which was not agreed on", ErrProtocol, sc.Frame.Name, n)
 	}
 	switch t {
 	case frameWhich:
@@ -50,12 +50,12 @@ func (s *syncer) answer(t frameType, n uint64, sc *scan) error {
 
 // compareSums answers the first step of a sync: same if the sums are equal, otherwise our
 // sketch.
-func (s *syncer) compareSums(n uint64, sc *scan) error {
+func (s *syncer) compareSums(n uint64, sc *Payload) error {
 	name := sc.TextUpTo(cache.MaxRegion)
 	from, to := sc.Uvarint64(), sc.Uvarint64()
 	level, salt := int(sc.Byte()), sc.Uint64()
 	sum := converge.Sum{sc.Uint64(), sc.Uint64()}
-	if err := sc.err(frameRoot); err != nil {
+	if err := sc.Err(); err != nil {
 		return err
 	}
 	if from > to || to > converge.Buckets || level > converge.MaxLevel {
@@ -82,9 +82,9 @@ func (s *syncer) compareSums(n uint64, sc *scan) error {
 }
 
 // find looks up the elements that only this node has, by their digest words.
-func (s *syncer) find(a *answering, sc *scan) error {
+func (s *syncer) find(a *answering, sc *Payload) error {
 	words := readWords(sc, converge.CellsOf(converge.MaxLevel))
-	if err := sc.err(frameWhich); err != nil {
+	if err := sc.Err(); err != nil {
 		return err
 	}
 	a.found, a.ended = converge.Find(a.r.Digest(), a.r, a.g, a.salt, words, sendable), false
@@ -114,12 +114,12 @@ func (s *syncer) list(a *answering) error {
 }
 
 // give sends the elements that the peer asked for.
-func (s *syncer) give(a *answering, sc *scan) error {
+func (s *syncer) give(a *answering, sc *Payload) error {
 	var keys []string
 	for sc.Rest != "" {
 		keys = append(keys, sc.TextUpTo(cache.MaxKey))
 	}
-	if err := sc.err(frameWant); err != nil {
+	if err := sc.Err(); err != nil {
 		return err
 	}
 	if err := s.sendElements(a.r, keys); err != nil {

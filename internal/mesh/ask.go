@@ -91,10 +91,10 @@ func (p *part) sketch(level int, salt uint64) converge.Sketch {
 }
 
 // takeCells compares the peer's sketch with the local one.
-func (s *syncer) takeCells(o *asking, sc *scan) error {
+func (s *syncer) takeCells(o *asking, sc *Payload) error {
 	level := int(sc.Byte())
 	cells := converge.Sketch(readWords(sc, converge.CellsOf(converge.MaxLevel)))
-	if err := sc.err(frameCells); err != nil {
+	if err := sc.Err(); err != nil {
 		return err
 	}
 	if level != o.level || len(cells) != converge.CellsOf(level) || o.mine != nil || o.filling {
@@ -171,7 +171,7 @@ func (s *syncer) inVain(o *asking) error {
 }
 
 // takeKeys compares the peer's list of keys with the region and collects those to request.
-func (s *syncer) takeKeys(o *asking, sc *scan) error {
+func (s *syncer) takeKeys(o *asking, sc *Payload) error {
 	if o.mine == nil || o.listed {
 		return fmt.Errorf("%w: keys that were not asked for", ErrProtocol)
 	}
@@ -185,7 +185,7 @@ func (s *syncer) takeKeys(o *asking, sc *scan) error {
 			o.wants = append(o.wants, e.Key)
 		}
 	}
-	if err := sc.err(frameKeys); err != nil {
+	if err := sc.Err(); err != nil {
 		return err
 	}
 	return s.send(frameOn, ofSync(o.n))

@@ -33,7 +33,7 @@ func (m *Mesh) stableStatus() (st cache.StableStatus) {
 			st.Holder = p.Host + "/" + p.Service + "." + p.Endpoint
 		}
 	} else if id != 0 {
-		st.Holder, st.Linked = m.memberName(id), linked
+		st.Holder, st.Linked = m.roster.NameOf(id), linked
 	}
 	return st
 }
@@ -41,8 +41,8 @@ func (m *Mesh) stableStatus() (st cache.StableStatus) {
 // holder returns the member that holds the stable time back. A member without a link is
 // preferred, because the linked ones may be waiting for it as well.
 func (m *Mesh) holder() (id cache.NodeID, linked bool) {
-	up := map[cache.NodeID]bool{m.me(): true}
-	for _, p := range m.linked() {
+	up := map[cache.NodeID]bool{m.ID(): true}
+	for _, p := range m.roster.Linked() {
 		up[p.id] = true
 	}
 	set, _, _, _ := m.frontier.Set()
@@ -62,7 +62,7 @@ func (m *Mesh) holder() (id cache.NodeID, linked bool) {
 // Silence returns the longest time for which removals by a linked peer may not have reached
 // this node. ok is false if that is unknown for one of them.
 func (m *Mesh) Silence() (d time.Duration, ok bool) {
-	for _, p := range m.linked() {
+	for _, p := range m.roster.Linked() {
 		heard := m.behind(p.id).Heard
 		if heard < 0 {
 			return 0, false

@@ -191,12 +191,12 @@ func (c *canary) status() cache.Propagation {
 
 // timed records that a peer has acknowledged the changes after one number, up to and including
 // another.
-func (p *peer) timed(after, upTo uint64) {
+func (p *Member) timed(after, upTo uint64) {
 	p.m.samples.between(after, upTo, func(at time.Time) { p.noteTrip(time.Since(at), true) })
 }
 
 // noteTrip records a measurement, unless a pause of this process is part of it.
-func (p *peer) noteTrip(d time.Duration, change bool) {
+func (p *Member) noteTrip(d time.Duration, change bool) {
 	if !p.m.pausedWithin(d) {
 		p.canary.note(d, change)
 	}

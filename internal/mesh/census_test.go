@@ -15,7 +15,7 @@ import (
 )
 
 // strictLink is a loneLink whose mesh has a strict region and is old enough to serve it.
-func strictLink(t *testing.T) *link {
+func strictLink(t *testing.T) *Link {
 	t.Helper()
 	l, _, stop := loneLink()
 	t.Cleanup(stop)
@@ -25,7 +25,7 @@ func strictLink(t *testing.T) *link {
 	return l
 }
 
-func (l *link) grantedBy(t *testing.T) {
+func (l *Link) grantedBy(t *testing.T) {
 	t.Helper()
 	p := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(l.m.Age())), uint64(time.Minute))
 	if err := l.takeLease(newScan(string(p))); err != nil {
@@ -33,7 +33,7 @@ func (l *link) grantedBy(t *testing.T) {
 	}
 }
 
-func (l *link) reckoned(t *testing.T, set ...converge.Member) {
+func (l *Link) reckoned(t *testing.T, set ...converge.Member) {
 	t.Helper()
 	_, p, err := readFrame(bytes.NewReader(appendMemberSet(nil, set)), nil)
 	if err == nil {
@@ -58,7 +58,7 @@ func TestLeaseBehindReckon(t *testing.T) {
 		if got := l.grant(nil, cur); len(got) != 0 {
 			t.Fatal("a lease is granted before the peer has the member set")
 		}
-		if f := l.front(nil, 0); len(f) == 0 || frameType(f[0]) != frameReckon {
+		if f := l.front(nil, 0); len(f) == 0 || FrameType(f[0]) != frameReckon {
 			t.Fatalf("the member set is not sent: % x", f)
 		}
 		if got := l.grant(nil, cur); len(got) == 0 {

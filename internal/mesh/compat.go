@@ -18,7 +18,7 @@ import (
 //   - of any other collection it learns only that what the key held before is gone.
 
 // record appends an element for the peer.
-func (l *link) record(b []byte, c *cache.Change) []byte {
+func (l *Link) record(b []byte, c *cache.Change) []byte {
 	sent := *c
 	if l.peerHello.Version < collectionVersion {
 		if isExtended(&sent.Element.Value) {
@@ -63,7 +63,7 @@ func removedAt(e *cache.Element) cache.Stamp {
 
 // downgradeLog converts records of the log one to one. For the change of a collection, which
 // becomes a record without effect, a frame with the key's present state is appended to frames.
-func (l *link) downgradeLog(frames, records []byte) (_, converted []byte) {
+func (l *Link) downgradeLog(frames, records []byte) (_, converted []byte) {
 	type element struct {
 		region uint64
 		key    string
@@ -79,7 +79,7 @@ func (l *link) downgradeLog(frames, records []byte) (_, converted []byte) {
 	return frames, converted
 }
 
-func (l *link) appendState(frames []byte, region, key string) []byte {
+func (l *Link) appendState(frames []byte, region, key string) []byte {
 	r, ok := l.m.c.Region(region)
 	if !ok || r.Digest() == nil {
 		return frames
@@ -92,7 +92,7 @@ func (l *link) appendState(frames []byte, region, key string) []byte {
 	if !shared || collection.KindOf(&e.Value) == collection.None {
 		return frames // what replaced the collection has a record of its own
 	}
-	return appendFrame(frames, frameElements, l.record(valuecodec.AppendText(nil, region), &c))
+	return AppendFrame(frames, frameElements, l.record(valuecodec.AppendText(nil, region), &c))
 }
 
 // agelessVersion is the first version that drops no element for its age, and always sends its coverage.
@@ -100,9 +100,9 @@ func (l *link) appendState(frames []byte, region, key string) []byte {
 const agelessVersion = 9
 
 // DropsByAge reports whether a peer before agelessVersion is linked.
-func (m *Mesh) DropsByAge() bool {
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil && l.peerHello.Version < agelessVersion {
+func (r *Roster) DropsByAge() bool {
+	for _, p := range r.Linked() {
+		if l := p.Link(); l != nil && l.peerHello.Version < agelessVersion {
 			return true
 		}
 	}
@@ -111,16 +111,16 @@ func (m *Mesh) DropsByAge() bool {
 
 // Owns reports whether this node rewrites a writer's elements for such peers: it is the writer, or no
 // linked peer from agelessVersion on is the writer or has a smaller id.
-func (m *Mesh) Owns(writer cache.NodeID) bool {
-	if writer == m.c.Node {
+func (r *Roster) Owns(writer cache.NodeID) bool {
+	if writer == r.c.Node {
 		return true
 	}
-	for _, p := range m.linked() {
-		l := p.link()
+	for _, p := range r.Linked() {
+		l := p.Link()
 		if l == nil || l.peerHello.Version < agelessVersion {
 			continue
 		}
-		if n := cache.NodeID(l.peerHello.Node); n == writer || n < m.c.Node {
+		if n := cache.NodeID(l.peerHello.Node); n == writer || n < r.c.Node {
 			return false
 		}
 	}

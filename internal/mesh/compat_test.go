@@ -49,7 +49,7 @@ func TestRemovalToOldPeer(t *testing.T) {
 	removed, won := cache.StampAt(5, 1), cache.StampAt(9, 2)
 	c := cache.Change{Op: cache.Remove, Element: cache.Element{Key: "k", Attr: &cache.Attributes{Written: removed}, Stamp: won, State: cache.Tombstone}}
 	for version, want := range map[int]cache.Stamp{collectionVersion - 1: removed, collectionVersion: won} {
-		l := &link{peerHello: hello{Version: version}}
+		l := &Link{peerHello: hello{Version: version}}
 		got, _, _, err := changelog.Decode(string(l.record(nil, &c)), 0, nil)
 		if err != nil || got.Element.Stamp != want || got.Element.Written() != removed {
 			t.Errorf("version %d is sent a removal at %s, written at %s, %v; want %s", version, got.Element.Stamp, got.Element.Written(), err, want)
@@ -72,7 +72,7 @@ func nextReply(t *testing.T, in *input) []byte {
 }
 
 func TestCollectionsToOldPeer(t *testing.T) {
-	old, floor, written := &link{peerHello: hello{Version: collectionVersion - 1}}, cache.StampAt(5, 1), cache.StampAt(9, 1)
+	old, floor, written := &Link{peerHello: hello{Version: collectionVersion - 1}}, cache.StampAt(5, 1), cache.StampAt(9, 1)
 	sent := func(kind collection.Kind) cache.Change {
 		base := collection.Empty(kind).Cut(floor)
 		e := base.Edit()

@@ -51,13 +51,13 @@ type coverages struct {
 // A peerCoverage is the content of a coverage frame.
 type peerCoverage struct {
 	converge.Coverage
-	serving bool     // the region answers clients there, and holds all of the cluster's data
-	stopped uint64   // if the peer lacks the files of other members: the newest write in its own; else 0
-	lossy   bool     // it has evicted, and keeps no files: it may be far smaller than the others
-	lacking []Member // that it waits for, or has gone on without
+	serving bool           // the region answers clients there, and holds all of the cluster's data
+	stopped uint64         // if the peer lacks the files of other members: the newest write in its own; else 0
+	lossy   bool           // it has evicted, and keeps no files: it may be far smaller than the others
+	lacking []StoredMember // that it waits for, or has gone on without
 
 	// The state of this node when the frame arrived.
-	from    *peer
+	from    *Member
 	basis   basis
 	loading bool // the region was not filled
 }
@@ -67,7 +67,7 @@ func (c *peerCoverage) isWhole() bool { return c.serving && len(c.lacking) == 0 
 
 // lacks reports whether the peer waits for a member, or has gone on without its files.
 func (c *peerCoverage) lacks(name string) bool {
-	return slices.ContainsFunc(c.lacking, func(member Member) bool { return member.Name == name })
+	return slices.ContainsFunc(c.lacking, func(member StoredMember) bool { return member.Name == name })
 }
 
 // A basis is what a comparison has made up for: the gaps in a peer's log, and the drops of a region.
@@ -93,7 +93,7 @@ func (cs *coverages) ofLocked(region string) *converge.Coverage {
 }
 
 // follow adds what has been applied of a peer's log. It is called before that stops being contiguous.
-func (m *Mesh) follow(p *peer) {
+func (m *Mesh) follow(p *Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.isIntactLocked() && !mutant.Off(mutant.CoverageEndsAtGap) {
@@ -111,7 +111,7 @@ func (m *Mesh) follow(p *peer) {
 }
 
 // isFollowedLocked reports whether the comparisons of a region have brought what the peer's log has not.
-func (p *peer) isFollowedLocked(region string, drops uint64) bool {
+func (p *Member) isFollowedLocked(region string, drops uint64) bool {
 	theirs, compared := p.coverages.regions[region], p.coverages.bases[region]
 	if theirs == nil {
 		return true
@@ -125,7 +125,7 @@ func (m *Mesh) Coverages() map[string]converge.Coverage {
 }
 
 func (m *Mesh) coveragesOf(regions ...Region) map[string]converge.Coverage {
-	for _, p := range m.allPeers() {
+	for _, p := range m.roster.All() {
 		m.follow(p)
 	}
 	own := m.c.Log.Newest()
@@ -161,7 +161,7 @@ func (m *Mesh) WithdrawCoverage(region string) {
 }
 
 // coverageFrames returns a frame for each replicated region. An older peer gets none unless some node keeps files.
-func (l *link) coverageFrames() (frames [][]byte) {
+func (l *Link) coverageFrames() (frames [][]byte) {
 	m := l.m
 	m.coverages.mu.Lock()
 	inUse := m.coverages.inUse || m.c.Persists
@@ -200,28 +200,28 @@ func (m *Mesh) coverageFlags(region string, c *converge.Coverage) byte {
 
 // persists reports whether this node keeps a region in files.
 func (m *Mesh) persists(region string) bool {
-	r, ok := m.held(region).(PersistentRegion)
+	r, ok := m.Held(region).(PersistentRegion)
 	return ok && r.Persists()
 }
 
 // queueCoverage precedes the frames of a sync that are sent next, and the answers to gets.
-func (l *link) queueCoverage() {
+func (l *Link) queueCoverage() {
 	frames := l.coverageFrames()
 	l.mu.Lock()
 	for _, payload := range frames {
-		l.queue.force(appendFrame(nil, frameCoverage, payload))
+		l.queue.force(AppendFrame(nil, frameCoverage, payload))
 	}
 	l.mu.Unlock()
-	l.wake()
+	l.Wake()
 }
 
-func (l *link) takeCoverage(s *scan) error {
+func (l *Link) takeCoverage(s *Payload) error {
 	name := s.TextUpTo(cache.MaxRegion)
 	flags := s.Byte()
 	theirs := &peerCoverage{serving: flags&coverageServing != 0, lossy: flags&coverageLossy != 0, stopped: s.Uint64(), from: l.peer}
 	theirs.lacking = l.recognizeSelf(readLacking(s))
 	theirs.Coverage = converge.ReadCoverage(&s.Reader)
-	if err := s.err(frameCoverage); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	m, now := l.m, l.m.c.Now().UnixMilli()
@@ -234,7 +234,7 @@ func (l *link) takeCoverage(s *scan) error {
 	m.coverages.inUse = true
 	theirs.basis.drops = m.coverages.drops[name]
 	m.coverages.mu.Unlock()
-	theirs.loading = m.held(name) == nil || !m.isFilled(name)
+	theirs.loading = m.Held(name) == nil || !m.isFilled(name)
 	m.learnMembers(name, theirs)
 	related := m.continuesFiles(name, &theirs.Coverage)
 	first := l.peer.learnCoverage(name, theirs, related)
@@ -248,7 +248,7 @@ func (l *link) takeCoverage(s *scan) error {
 	return nil
 }
 
-func (p *peer) learnCoverage(region string, c *peerCoverage, related bool) (first bool) {
+func (p *Member) learnCoverage(region string, c *peerCoverage, related bool) (first bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	cs := &p.coverages
@@ -270,7 +270,7 @@ func (p *peer) learnCoverage(region string, c *peerCoverage, related bool) (firs
 }
 
 // knownCoverages returns the last that the peer has sent. They never change.
-func (p *peer) knownCoverages() map[string]*peerCoverage {
+func (p *Member) knownCoverages() map[string]*peerCoverage {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return maps.Clone(p.coverages.regions)
@@ -278,8 +278,8 @@ func (p *peer) knownCoverages() map[string]*peerCoverage {
 
 // inheritCoverage ends a round of either side that has compared some regions. theirs is from before it did.
 func (m *Mesh) inheritCoverage(compared []string, theirs map[string]*peerCoverage) {
-	holdsBack := func(p *peer) bool { return p.stream.holding.Load() }
-	applied := !slices.ContainsFunc(m.allPeers(), holdsBack) // else some elements of the round still wait
+	holdsBack := func(p *Member) bool { return p.stream.holding.Load() }
+	applied := !slices.ContainsFunc(m.roster.All(), holdsBack) // else some elements of the round still wait
 	for _, region := range compared {
 		if theirs[region] != nil {
 			m.inherit(region, theirs[region], applied)
@@ -319,12 +319,12 @@ func (m *Mesh) inherit(region string, theirs *peerCoverage, applied bool) {
 }
 
 // isUnmergedLocked reports whether the peer may hold restored elements of a region that have been removed here.
-func (p *peer) isUnmergedLocked(region string) bool {
+func (p *Member) isUnmergedLocked(region string) bool {
 	theirs := p.coverages.regions[region]
 	return theirs != nil && theirs.Restored && !p.hasBothRoundsLocked(region)
 }
 
-func (p *peer) hasBothRoundsLocked(region string) bool {
+func (p *Member) hasBothRoundsLocked(region string) bool {
 	return p.rounds.regions[region] > 0 && p.rounds.through > 0
 }
 
@@ -347,7 +347,7 @@ func (s *syncer) repeatIfMerging(o *asking) {
 }
 
 // isUnmerged is isUnmergedLocked for any region.
-func (p *peer) isUnmerged() bool {
+func (p *Member) isUnmerged() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for region := range p.rounds.regions {

@@ -19,7 +19,7 @@ const staleBy = 2 * time.Second
 
 // A denier refuses the elements of one frame that have been removed here. A nil denier refuses none.
 type denier struct {
-	l       *link
+	l       *Link
 	region  PersistentRegion
 	own     converge.Coverage
 	known   int64  // ms up to which this node knows what has happened at the peer
@@ -28,7 +28,7 @@ type denier struct {
 }
 
 // denierFor returns nil unless the peer may hold what has been removed here.
-func (l *link) denierFor(r Region) *denier {
+func (l *Link) denierFor(r Region) *denier {
 	p, name := l.peer, r.Name()
 	p.mu.Lock()
 	theirs, latest, lapsed := p.coverages.first[name], p.coverages.regions[name], p.coverages.lapsed[name]
@@ -122,8 +122,8 @@ func (d *denier) send() {
 		return
 	}
 	d.l.mu.Lock()
-	d.l.ordered.force(appendFrame(nil, frameElements, d.payload))
+	d.l.ordered.force(AppendFrame(nil, frameElements, d.payload))
 	d.l.mu.Unlock()
-	d.l.wake()
+	d.l.Wake()
 	d.payload = nil
 }

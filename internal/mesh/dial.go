@@ -18,7 +18,7 @@ import (
 
 // dialAny tries addresses in turn until one leads to an adopted link with member id, or with
 // any member if id is 0. A link with another member that is found on the way is kept as well.
-func (m *Mesh) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t *leave) (*link, error) {
+func (m *Mesh) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t *leave) (*Link, error) {
 	var why error // the last error that concerns the member itself
 	for _, a := range addrs {
 		l, err := m.dial(ctx, a, id, t)
@@ -28,13 +28,13 @@ func (m *Mesh) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t *
 			return l, nil
 		case err == nil:
 			m.serveLink(l)
-			err = errElsewhere{a, l.peer.name()}
+			err = errElsewhere{a, l.peer.Name()}
 		case errors.Is(err, cache.ErrClosed), id == 0 && errors.Is(err, errSelf):
 			return nil, err
 		case errors.Is(err, errSelf):
 			err = errElsewhere{a, "this node itself"}
 		case errors.As(err, &linked) && id != 0 && linked.id != 0 && linked.id != id:
-			err = errElsewhere{a, m.peer(linked.id).name()}
+			err = errElsewhere{a, m.roster.ensure(linked.id).Name()}
 		case errors.Is(err, errDuplicate):
 			return nil, err
 		}
@@ -60,7 +60,7 @@ func (e errElsewhere) Error() string {
 // id is the wanted member, or 0 if its id is unknown. If it is unknown, or another member
 // answered at this address last time, the dial gets number 0, so that it does not replace an
 // existing link with the member that answers.
-func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave) (*link, error) {
+func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave) (*Link, error) {
 	m.counters.dialled.Add(1)
 	dctx, cancel := context.WithTimeout(ctx, m.c.OpenTimeout)
 	conn, err := m.c.Dial(dctx, addr)
@@ -93,8 +93,8 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 	}
 	switch {
 	case errors.Is(err, errSelf):
-		m.answered(addr, answer{id: m.me(), behind: errors.Is(err, errBehind)})
-		m.c.Directory.Bind(addr, m.me())
+		m.answered(addr, answer{id: m.ID(), behind: errors.Is(err, errBehind)})
+		m.c.Directory.Bind(addr, m.ID())
 	case errors.Is(err, errDuplicate):
 		m.turnedAway(addr, err)
 	case err == nil:
@@ -105,7 +105,7 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 		case errors.Is(err, errDead):
 			m.turnAway(conn, goaway{Reason: err.Error()})
 		case errors.Is(err, cache.ErrClosed): // otherwise the peer would take this for a crash
-			m.turnAway(conn, m.goodbye(m.peer(cache.NodeID(l.peerHello.ID)), &l.peerHello))
+			m.turnAway(conn, m.goodbye(m.roster.ensure(cache.NodeID(l.peerHello.ID)), &l.peerHello))
 		}
 		m.leads(addr, cache.NodeID(l.peerHello.ID))
 	}
@@ -131,7 +131,7 @@ func wantsSecret(err error) bool {
 // for ever.
 func (m *Mesh) turnedAway(addr string, err error) {
 	var dup linkedAlready
-	if errors.As(err, &dup) && m.hasLink(dup.id) {
+	if errors.As(err, &dup) && m.roster.HasLink(dup.id) {
 		m.leads(addr, dup.id)
 	}
 }
@@ -160,7 +160,7 @@ func dialError(addr string, err error) error {
 }
 
 // introduce exchanges the hellos on the dialling side.
-func (m *Mesh) introduce(conn net.Conn, number uint64) (*link, error) {
+func (m *Mesh) introduce(conn net.Conn, number uint64) (*Link, error) {
 	own := m.hello(conn, number)
 	conn.SetDeadline(time.Now().Add(m.c.OpenTimeout))
 	if err := rawsock.WriteSmall(conn, appendJSON([]byte(Magic), frameHello, own)); err != nil {

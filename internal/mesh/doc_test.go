@@ -38,7 +38,7 @@ func readDump(t *testing.T) (dialler, listener []byte) {
 	return dialler, listener
 }
 
-func skipRows(t *testing.T, in *input) (frameType, []byte) {
+func skipRows(t *testing.T, in *input) (FrameType, []byte) {
 	for {
 		ft, p, err := readFrame(in, nil)
 		if err != nil {
@@ -68,14 +68,14 @@ func TestDumpInDoc(t *testing.T) {
 		in := newInput(c)
 		for left := heard; len(left) > 0; {
 			ft, p := skipRows(t, in)
-			f := appendFrame(nil, ft, p)
+			f := AppendFrame(nil, ft, p)
 			if !bytes.HasPrefix(left, f) {
 				t.Fatalf("the %s that a node sends is\n% x %q\nthe comment goes on with\n% x", ft, f, p, left[:min(len(left), len(f))])
 			}
 			left = left[len(f):]
 		}
 		synctest.Wait()
-		if got := s.peer(1).acked.Load(); got != 1 {
+		if got := s.roster.ensure(1).acked.Load(); got != 1 {
 			t.Errorf("acknowledged are %d changes", got)
 		}
 		s.close()

@@ -17,7 +17,7 @@ func (s *syncer) sendElements(r Region, keys []string) error {
 	p := valuecodec.AppendText(nil, r.Name())
 	empty, n := len(p), uint64(0)
 	flush := func() error {
-		s.l.m.moved(r.Name(), Traffic{ElementsOut: n, BytesOut: uint64(headerSize + len(p))})
+		s.l.m.moved(r.Name(), Traffic{ElementsOut: n, BytesOut: uint64(HeaderSize + len(p))})
 		n = 0
 		return s.send(frameElements, p)
 	}

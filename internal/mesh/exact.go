@@ -32,7 +32,7 @@ const (
 // An ExactLink is the link to a peer that holds an exact region.
 type ExactLink struct {
 	Node   cache.NodeID
-	l      *link
+	l      *Link
 	region string
 }
 
@@ -40,9 +40,9 @@ type ExactLink struct {
 func (x ExactLink) LocalAddr() net.Addr { return x.l.conn.LocalAddr() }
 
 // ExactLinks returns the links to the peers of an exact region.
-func (m *Mesh) ExactLinks(region string) (links []ExactLink) {
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil && slices.Contains(l.peerHello.Exact, region) {
+func (r *Roster) ExactLinks(region string) (links []ExactLink) {
+	for _, p := range r.Linked() {
+		if l := p.Link(); l != nil && slices.Contains(l.peerHello.Exact, region) {
 			links = append(links, ExactLink{cache.NodeID(l.peerHello.Node), l, region})
 		}
 	}
@@ -52,10 +52,10 @@ func (m *Mesh) ExactLinks(region string) (links []ExactLink) {
 // Unlinked names a live member that discovery knows and that has no link, or returns "". With
 // listed that includes configured addresses that are silent, rather than refuse connections.
 func (m *Mesh) Unlinked(listed bool) string {
-	linked := m.linked()
+	linked := m.roster.Linked()
 	for _, p := range m.c.Directory.Peers() {
 		switch {
-		case p.ID == m.me(), slices.ContainsFunc(linked, func(o *peer) bool { return o.id == p.ID }):
+		case p.ID == m.ID(), slices.ContainsFunc(linked, func(o *Member) bool { return o.id == p.ID }):
 		case m.absent(&trace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, ""):
 		case p.ID != 0 && !p.Stale && p.Receive:
 			return p.Host + "/" + p.Service
@@ -68,9 +68,9 @@ func (m *Mesh) Unlinked(listed bool) string {
 
 // frame overwrites b.
 func (x ExactLink) frame(b []byte, kind byte, data []byte) []byte {
-	b = slices.Grow(b[:0], headerSize+3+len(x.region)+len(data))[:headerSize]
+	b = slices.Grow(b[:0], HeaderSize+3+len(x.region)+len(data))[:HeaderSize]
 	b = append(valuecodec.AppendText(append(b, kind), x.region), data...)
-	appendHeader(b[:0], frameExact, len(b)-headerSize)
+	AppendHeader(b[:0], frameExact, len(b)-HeaderSize)
 	return b
 }
 
@@ -82,7 +82,7 @@ func (x ExactLink) Send(message []byte) bool {
 	f := exactFrames.Get().(*[]byte)
 	defer exactFrames.Put(f)
 	*f = x.frame(*f, exactWhole, message)
-	return x.l.tryFrame(*f) || x.l.queueFrame(slices.Clone(*f))
+	return x.l.tryFrame(*f) || x.l.Queue(slices.Clone(*f))
 }
 
 var exactFrames = sync.Pool{New: func() any { return new([]byte) }}
@@ -109,7 +109,7 @@ func (x ExactLink) Stream(ctx context.Context, message []byte) bool {
 func (x ExactLink) sendPart(ctx context.Context, kind byte, part []byte) bool {
 	select {
 	case x.l.bulk <- x.frame(nil, kind, part):
-		x.l.wake()
+		x.l.Wake()
 		return true
 	case <-x.l.done:
 	case <-ctx.Done():
@@ -117,10 +117,10 @@ func (x ExactLink) sendPart(ctx context.Context, kind byte, part []byte) bool {
 	return false
 }
 
-func (l *link) takeExact(s *scan) error {
+func (l *Link) takeExact(s *Payload) error {
 	kind, region := s.Byte(), s.TextUpTo(cache.MaxRegion)
 	if s.Bad != "" || kind > exactLast || !slices.Contains(l.m.c.Exact, region) || len(l.exactParts) > maxExact {
-		return protocolErrorf("an exact frame that is malformed, too long, or for a region that is not exact here")
+		return ProtocolErrorf("an exact frame that is malformed, too long, or for a region that is not exact here")
 	}
 	var message []byte
 	switch kind {
@@ -136,7 +136,7 @@ func (l *link) takeExact(s *scan) error {
 		message, l.exactParts = l.exactParts, nil
 	}
 	if err := l.m.c.ExactMessage(region, cache.NodeID(l.peerHello.Node), message); err != nil {
-		return protocolErrorf("exact region %s: %v", region, err)
+		return ProtocolErrorf("exact region %s: %v", region, err)
 	}
 	return nil
 }

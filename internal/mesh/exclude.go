@@ -47,30 +47,30 @@ type exclusion struct {
 }
 
 // skipsLocked reports whether writes and gets go on without the peer.
-func (p *peer) skipsLocked() bool {
+func (p *Member) skipsLocked() bool {
 	x := &p.health.exclusion
 	return x.cause != "" && !x.awaited
 }
 
-func (p *peer) skips() bool {
+func (p *Member) skips() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.skipsLocked()
 }
 
 // exclude lets writes go on without a peer, unless it is too old to be told. timeout may be 0.
-func (p *peer) exclude(cause string, timeout time.Duration) {
+func (p *Member) exclude(cause string, timeout time.Duration) {
 	p.mu.Lock()
 	fresh := p.excludeLocked(cause, timeout)
 	p.mu.Unlock()
 	if fresh && !p.m.isHolding() { // a node that holds back is the sick one, and must not blame others
-		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.name(), "because", cause)
+		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.Name(), "because", cause)
 	}
 	p.m.ackers.wake()
 	p.m.supervisor.wake()
 }
 
-func (p *peer) excludeLocked(cause string, timeout time.Duration) (fresh bool) {
+func (p *Member) excludeLocked(cause string, timeout time.Duration) (fresh bool) {
 	x := &p.health.exclusion
 	able := p.known.Version >= healthVersion
 	fresh = able && x.cause == ""
@@ -94,7 +94,7 @@ func (x *exclusion) startOver() {
 }
 
 // excludeIfBehind is called when a peer is linked again. Writes have gone on without it meanwhile.
-func (p *peer) excludeIfBehind() {
+func (p *Member) excludeIfBehind() {
 	logged := p.m.Logged()
 	p.mu.Lock()
 	behind := len(p.health.loaded) > 0 && p.acked.Load() < logged
@@ -106,7 +106,7 @@ func (p *peer) excludeIfBehind() {
 
 // reviewExclusionLocked takes the next step towards admitting an excluded peer, and reports
 // whether that was the last.
-func (p *peer) reviewExclusionLocked(now time.Time, logged uint64) (admitted bool) {
+func (p *Member) reviewExclusionLocked(now time.Time, logged uint64) (admitted bool) {
 	x := &p.health.exclusion
 	if x.cause == "" {
 		return false
@@ -148,7 +148,7 @@ func (p *peer) reviewExclusionLocked(now time.Time, logged uint64) (admitted boo
 // unreachedLocked returns the link to an excluded peer if the news has not got through it for
 // LinkTimeout. Ending that link bounds how long the peer answers from an old copy: on the next
 // one the news goes first.
-func (p *peer) unreachedLocked(now time.Time) *link {
+func (p *Member) unreachedLocked(now time.Time) *Link {
 	x, l := &p.health.exclusion, p.active
 	if l == nil || x.cause == "" || x.answered || p.health.in.Pong >= x.ping {
 		return nil
@@ -165,7 +165,7 @@ func (x *exclusion) sample(now time.Time, logged uint64) {
 }
 
 // keepsUpLocked reports whether the peer speaks for this node's health.
-func (p *peer) keepsUpLocked() bool {
+func (p *Member) keepsUpLocked() bool {
 	h := &p.health
 	loaded := len(h.loaded) > 0 || p.known.Version < healthVersion
 	return p.active != nil && loaded && h.exclusion.cause == "" && h.in.Excluded == ""
@@ -182,7 +182,7 @@ const (
 
 // ruleLocked judges this node's exclusion by a peer. own is the report for that peer; both ends
 // reach matching results from the two reports.
-func (p *peer) ruleLocked(own *report) ruling {
+func (p *Member) ruleLocked(own *report) ruling {
 	theirs := &p.health.in
 	mutual := own.Excluded != ""
 	ownFault, theirFault := own.blame() > theirs.blame(), theirs.blame() > own.blame()
@@ -218,14 +218,14 @@ func (r *report) blame() int {
 }
 
 // goesFirstLocked breaks a tie, by host first so that all nodes of one host go on.
-func (p *peer) goesFirstLocked() bool {
-	return cmp.Or(cmp.Compare(p.m.c.Host, p.known.Host), cmp.Compare(p.m.me(), p.id)) < 0
+func (p *Member) goesFirstLocked() bool {
+	return cmp.Or(cmp.Compare(p.m.c.Host, p.known.Host), cmp.Compare(p.m.ID(), p.id)) < 0
 }
 
 // holdsUsLocked returns why the peer makes this node hold its clients back, or "". That outlasts
 // a link by the time that the next takes to come up, so a node with flapping links stays unready.
 // A node that is plainly the sick one allows for a next link that is slow to come up.
-func (p *peer) holdsUsLocked(now time.Time) string {
+func (p *Member) holdsUsLocked(now time.Time) string {
 	h := &p.health
 	outlasts := settleTime
 	if h.in.Others > h.out.Others {
@@ -246,13 +246,13 @@ func (p *peer) holdsUsLocked(now time.Time) string {
 }
 
 // excludedFor returns why the peer is the sick one of the two, or "".
-func (p *peer) excludedFor() string {
+func (p *Member) excludedFor() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.excludedForLocked()
 }
 
-func (p *peer) excludedForLocked() string {
+func (p *Member) excludedForLocked() string {
 	if p.holdsUsLocked(time.Now()) != "" {
 		return ""
 	}
@@ -261,7 +261,7 @@ func (p *peer) excludedForLocked() string {
 
 // trouble returns what is wrong with a link of the peer, or "". The link may have ended since the
 // caller found it, and must not look healthy for that.
-func (p *peer) trouble(l *link) string {
+func (p *Member) trouble(l *Link) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	h := &p.health
@@ -269,7 +269,7 @@ func (p *peer) trouble(l *link) string {
 	case p.excludedForLocked() != "":
 		return fmt.Sprintf("%s does not keep up, and holds its clients back: %s", p.known.name(), h.exclusion.cause)
 	case p.holdsUsLocked(time.Now()) != "":
-		return fmt.Sprintf("%s does not keep up with %s, and holds its clients back", p.m.name(), p.known.name())
+		return fmt.Sprintf("%s does not keep up with %s, and holds its clients back", p.m.Name(), p.known.name())
 	case p.flapsLocked(l):
 		return fmt.Sprintf("the link has broken %d times in a row; lateral doctor --cluster tests whether large packets pass", h.failed)
 	}

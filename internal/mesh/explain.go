@@ -10,7 +10,7 @@ import (
 )
 
 // askKnown asks a peer what it knows of the keys, with as many keys per frame as fit.
-func (l *link) askKnown(ctx context.Context, region string, keys []string) (map[string]cache.Known, error) {
+func (l *Link) askKnown(ctx context.Context, region string, keys []string) (map[string]cache.Known, error) {
 	out := make(map[string]cache.Known, len(keys))
 	for len(keys) > 0 {
 		q, room := inspectRequest{Kind: lookKeys, Region: region}, maxLookBytes
@@ -25,7 +25,7 @@ func (l *link) askKnown(ctx context.Context, region string, keys []string) (map[
 			return nil, err
 		}
 		if len(a.Known) != len(q.Keys) {
-			return nil, protocolErrorf("%d answers to a request for %d keys", len(a.Known), len(q.Keys))
+			return nil, ProtocolErrorf("%d answers to a request for %d keys", len(a.Known), len(q.Keys))
 		}
 		for i, k := range a.Known {
 			out[keys[i]] = k
@@ -35,37 +35,19 @@ func (l *link) askKnown(ctx context.Context, region string, keys []string) (map[
 	return out, nil
 }
 
-// WriterName returns the name of the node whose versions have this node id, or "" if unknown.
-func (m *Mesh) WriterName(node cache.NodeID) string {
-	if node == m.c.Node {
-		return m.c.Host + "/" + m.c.Service
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, p := range m.peers {
-		p.mu.Lock()
-		k := p.known
-		p.mu.Unlock()
-		if cache.NodeID(k.Node) == node && node != 0 {
-			return k.Host + "/" + k.Service
-		}
-	}
-	return ""
-}
-
 // Explain asks all linked peers that have the region, in any mode, what they know of a key.
 // The first result is this node's own.
 func (m *Mesh) Explain(ctx context.Context, region, key string) []cache.Holding {
-	own := cache.Holding{Member: m.name(), Own: true, Known: cache.Known{State: cache.KnownAbsent}}
-	if k, knows := m.held(region).(Knower); knows {
+	own := cache.Holding{Member: m.Name(), Own: true, Known: cache.Known{State: cache.KnownAbsent}}
+	if k, knows := m.Held(region).(Knower); knows {
 		own.Known = k.Known(m.c.Now().UnixMilli(), key)
 	}
 	out := []cache.Holding{own}
-	var links []*link
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil && p.sharedRegions()[region] != "" {
+	var links []*Link
+	for _, p := range m.roster.Linked() {
+		if l := p.Link(); l != nil && p.sharedRegions()[region] != "" {
 			links = append(links, l)
-			out = append(out, cache.Holding{Member: p.name(), Known: cache.Known{State: cache.KnownAbsent}})
+			out = append(out, cache.Holding{Member: p.Name(), Known: cache.Known{State: cache.KnownAbsent}})
 		}
 	}
 	var all sync.WaitGroup
@@ -81,7 +63,7 @@ func (m *Mesh) Explain(ctx context.Context, region, key string) []cache.Holding 
 	}
 	all.Wait()
 	for i := range out {
-		out[i].Writer = m.WriterName(out[i].Stamp.Node)
+		out[i].Writer = m.roster.WriterName(out[i].Stamp.Node)
 	}
 	return out
 }

@@ -3,8 +3,6 @@
 package mesh
 
 import (
-	"maps"
-	"slices"
 	"sync/atomic"
 
 	"lateral/cache"
@@ -30,9 +28,7 @@ func (m *Mesh) Outdated() string {
 	if begun == m.outdated.gone.Load() {
 		return ""
 	}
-	m.mu.Lock()
-	peers := slices.Collect(maps.Values(m.peers))
-	m.mu.Unlock()
+	peers := m.roster.All()
 	for _, p := range peers {
 		name, linked := p.outdated()
 		if name != "" && (linked || m.mayRun(p)) {
@@ -44,7 +40,7 @@ func (m *Mesh) Outdated() string {
 }
 
 // outdated returns the name of the peer if Outdated is to consider it.
-func (p *peer) outdated() (name string, linked bool) {
+func (p *Member) outdated() (name string, linked bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.left || !p.known.Receive || p.known.Version >= extensionVersion {
@@ -54,7 +50,7 @@ func (p *peer) outdated() (name string, linked bool) {
 }
 
 // withholdExtensions takes them out of an encoded value.
-func (l *link) withholdExtensions(v *cache.Value) {
+func (l *Link) withholdExtensions(v *cache.Value) {
 	if v.Form != cache.FormCollection || !collection.HasExtensions(v.Bytes) {
 		return
 	}
@@ -67,17 +63,17 @@ func (l *link) withholdExtensions(v *cache.Value) {
 }
 
 // warnWithheld logs once for each link.
-func (l *link) warnWithheld() {
+func (l *Link) warnWithheld() {
 	first := l.withheld.CompareAndSwap(false, true)
 	if first {
 		l.m.c.Logger.Warn("a peer runs an earlier release, and is not sent hash fields with a lifetime or consumer groups; upgrade it",
-			"peer", l.name(), "protocol", l.peerHello.Version)
+			"peer", l.Name(), "protocol", l.peerHello.Version)
 	}
 }
 
 // hidesFromGet reports whether a get of the peer is answered as a miss. In a region that is not replicated
 // it would keep what is left of a value as if that were all.
-func (l *link) hidesFromGet(r Region, v *cache.Value) bool {
+func (l *Link) hidesFromGet(r Region, v *cache.Value) bool {
 	return l.peerHello.Version < extensionVersion && r.Digest() == nil && isExtended(v)
 }
 

@@ -22,7 +22,7 @@ func (s *syncer) dropRound() {
 	s.round, s.ours = nil, nil
 	s.l.m.bootstraps.lost(s.l)
 	s.l.m.pokeSyncs()
-	s.l.syncShared()
+	s.l.RequestRound()
 }
 
 // A region that is empty here, or that differs almost completely and has never been up to
@@ -50,7 +50,7 @@ type bootstraps struct {
 // A regionBootstrap is the bootstrap of one region.
 type regionBootstrap struct {
 	todo  []converge.Range  // chunks not assigned to a peer
-	given map[*link]*giving // chunks being sent
+	given map[*Link]*giving // chunks being sent
 	done  int
 }
 
@@ -71,12 +71,12 @@ const (
 
 // next returns the chunk that a link is to request for a region, if any. With begin it starts
 // a bootstrap if none is under way.
-func (f *bootstraps) next(l *link, region string, begin bool) (converge.Range, turn) {
+func (f *bootstraps) next(l *Link, region string, begin bool) (converge.Range, turn) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	a := f.active[region]
 	if a == nil && begin {
-		a = &regionBootstrap{todo: converge.All.Split(chunks), given: map[*link]*giving{}}
+		a = &regionBootstrap{todo: converge.All.Split(chunks), given: map[*Link]*giving{}}
 		f.active[region] = a
 	}
 	switch {
@@ -100,7 +100,7 @@ func (f *bootstraps) next(l *link, region string, begin bool) (converge.Range, t
 }
 
 // gave records that a link's chunk has arrived, or, if not whole, that it will not.
-func (f *bootstraps) gave(l *link, region string, whole bool) {
+func (f *bootstraps) gave(l *Link, region string, whole bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	a := f.active[region]
@@ -129,7 +129,7 @@ func (f *bootstraps) gave(l *link, region string, whole bool) {
 }
 
 // progress adds to the size of a link's chunk and to the number of elements received.
-func (f *bootstraps) progress(l *link, region string, of, came uint64) {
+func (f *bootstraps) progress(l *Link, region string, of, came uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if a := f.active[region]; a != nil && a.given[l] != nil {
@@ -170,7 +170,7 @@ func (f *bootstraps) compared(regions []Region) {
 }
 
 // lost takes back the chunks of a link that has ended.
-func (f *bootstraps) lost(l *link) {
+func (f *bootstraps) lost(l *Link) {
 	f.mu.Lock()
 	var regions []string
 	for name, a := range f.active {
@@ -217,8 +217,8 @@ func (s *syncer) bootstrap(r Region) (turn, error) {
 
 // hasBetterDonor reports whether a region that is still to be filled should not be requested from
 // a peer, because that has stood still lately and another with a full copy has not.
-func (m *Mesh) hasBetterDonor(region string, than *peer) bool {
-	paused := func(p *peer) bool {
+func (m *Mesh) hasBetterDonor(region string, than *Member) bool {
+	paused := func(p *Member) bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		return p.health.in.Paused
@@ -226,7 +226,7 @@ func (m *Mesh) hasBetterDonor(region string, than *peer) bool {
 	if !paused(than) || m.isFilled(region) || !m.bootstraps.fresh(region) {
 		return false
 	}
-	return slices.ContainsFunc(m.linked(), func(p *peer) bool { return !paused(p) && p.hasCopy(region) })
+	return slices.ContainsFunc(m.roster.Linked(), func(p *Member) bool { return !paused(p) && p.hasCopy(region) })
 }
 
 // filled ends the request for a chunk.
@@ -243,21 +243,21 @@ func (s *syncer) filled(whole bool) {
 
 // pokeSyncs makes every link check whether its sync can continue.
 func (m *Mesh) pokeSyncs() {
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil {
+	for _, p := range m.roster.Linked() {
+		if l := p.Link(); l != nil {
 			l.pokeSync()
 		}
 	}
 }
 
 // takeShare records the size of a chunk.
-func (s *syncer) takeShare(o *asking, sc *scan) error {
+func (s *syncer) takeShare(o *asking, sc *Payload) error {
 	of := sc.Uvarint64()
 	s.l.m.bootstraps.progress(s.l, o.r.Name(), of, 0)
 	if s.l.peerHello.Version < healthVersion { // others say so in a loaded frame
 		s.l.m.noteDonor(o.r.Name(), s.l.peer)
 	}
-	return sc.err(frameShare)
+	return sc.Err()
 }
 
 // takeLater handles a peer that is itself being bootstrapped. If this side wanted to compare
@@ -273,10 +273,10 @@ func (s *syncer) takeLater(o *asking) error {
 }
 
 // giveShare streams a chunk to a peer that is being bootstrapped.
-func (s *syncer) giveShare(n uint64, sc *scan) error {
+func (s *syncer) giveShare(n uint64, sc *Payload) error {
 	name := sc.TextUpTo(cache.MaxRegion)
 	from, to := sc.Uvarint64(), sc.Uvarint64()
-	if err := sc.err(frameFill); err != nil {
+	if err := sc.Err(); err != nil {
 		return err
 	}
 	if from > to || to > converge.Buckets {

@@ -51,7 +51,7 @@ func TestFillInShares(t *testing.T) {
 		j, all := donors(t, n, 3, elements)
 		j.run()
 		until(t, time.Minute, "synced with all", func() bool {
-			return j.peer(1).syncedSince(0) && j.peer(2).syncedSince(0) && j.peer(3).syncedSince(0)
+			return j.roster.ensure(1).syncedSince(0) && j.roster.ensure(2).syncedSince(0) && j.roster.ensure(3).syncedSince(0)
 		})
 		sum := uint64(0)
 		for _, s := range all {
@@ -87,7 +87,7 @@ func TestFillSurvivesDonors(t *testing.T) {
 		all[1].kill()
 		all[0].put(all[0].state, "key7", "new")
 		j.put(j.state, "key8", "own")
-		until(t, time.Minute, "filled", func() bool { return equal(j, all[0]) && j.peer(1).syncedSince(0) })
+		until(t, time.Minute, "filled", func() bool { return equal(j, all[0]) && j.roster.ensure(1).syncedSince(0) })
 		if e, _ := j.state.Get(0, "key7"); e.Value.Bytes != "new" {
 			t.Errorf("%+v", e)
 		}
@@ -103,7 +103,7 @@ func TestFillOfNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
-		until(t, time.Second, "synced", func() bool { return a.peer(2).syncedSince(0) && b.peer(1).syncedSince(0) })
+		until(t, time.Second, "synced", func() bool { return a.roster.ensure(2).syncedSince(0) && b.roster.ensure(1).syncedSince(0) })
 		full := newStation(t, n, 3, 3)
 		for i := range 500 {
 			full.keep(full.state, fmt.Sprint("k", i))
@@ -120,12 +120,12 @@ func TestFillOfNothing(t *testing.T) {
 // Chunks are neither lost nor sent twice when links end.
 func TestShares(t *testing.T) {
 	f := bootstraps{active: map[string]*regionBootstrap{}, filled: map[string]bool{}}
-	a, b, c := &link{}, &link{}, &link{}
+	a, b, c := &Link{}, &Link{}, &Link{}
 	if _, turn := f.next(a, "r", false); turn != compares {
 		t.Error("nothing is to be filled")
 	}
 	seen := map[converge.Range]int{}
-	take := func(l *link) turn {
+	take := func(l *Link) turn {
 		g, turn := f.next(l, "r", true)
 		if turn == asks {
 			seen[g]++

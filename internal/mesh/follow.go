@@ -18,10 +18,10 @@ import (
 
 // applyElements merges the elements of a sync. It runs in the read loop, so a sync can never
 // fill a queue.
-func (l *link) applyElements(s *scan) error {
-	size := headerSize + len(s.Rest)
+func (l *Link) applyElements(s *Payload) error {
+	size := HeaderSize + len(s.Rest)
 	name := s.TextUpTo(cache.MaxRegion)
-	if err := s.err(frameElements); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	l.m.counters.syncBytesIn.Add(int64(size))
@@ -74,7 +74,7 @@ type resume struct {
 	read uint64
 }
 
-func (l *link) resume() []byte {
+func (l *Link) resume() []byte {
 	var b [9]byte
 	if l.peer.met.Load() {
 		b[0] = 1
@@ -85,7 +85,7 @@ func (l *link) resume() []byte {
 
 // position turns the peer's resume, once received, into a cursor. A peer that wants no changes
 // gets no cursor, and so no gap either.
-func (l *link) position(buf []byte) (*changelog.Cursor, []byte) {
+func (l *Link) position(buf []byte) (*changelog.Cursor, []byte) {
 	select {
 	case r := <-l.resumeAt:
 		if l.peerHello.Receive {
@@ -100,7 +100,7 @@ func (l *link) position(buf []byte) (*changelog.Cursor, []byte) {
 // that has never read it, which spares that peer a gap.
 const replayLimit = 1 << 20
 
-func (l *link) follow(r resume, buf []byte) (*changelog.Cursor, []byte) {
+func (l *Link) follow(r resume, buf []byte) (*changelog.Cursor, []byte) {
 	log := l.m.c.Log
 	st := log.Status()
 	if !r.met {
@@ -122,7 +122,7 @@ func (l *link) follow(r resume, buf []byte) (*changelog.Cursor, []byte) {
 			l.peer.ack(r.read)
 			// A changes frame without a record gives the peer its position. From now on it has
 			// met this node, and a broken link before the first change is not a gap.
-			return cur, binary.BigEndian.AppendUint64(appendHeader(buf, frameChanges, 8), r.read+1)
+			return cur, binary.BigEndian.AppendUint64(AppendHeader(buf, frameChanges, 8), r.read+1)
 		}
 	}
 	return l.skip(r.read+1, buf)
@@ -131,7 +131,7 @@ func (l *link) follow(r resume, buf []byte) (*changelog.Cursor, []byte) {
 // replay sends the whole log to a peer that has never met this node, for the removals in it.
 // The peer must not take values from it: another member may have removed them since, and that
 // tombstone may be purged already. A sync brings the current elements.
-func (l *link) replay(buf []byte) (*changelog.Cursor, []byte) {
+func (l *Link) replay(buf []byte) (*changelog.Cursor, []byte) {
 	next := l.m.c.Log.Next()
 	cur, err := l.m.c.Log.Cursor(1)
 	if err != nil {
@@ -141,18 +141,18 @@ func (l *link) replay(buf []byte) (*changelog.Cursor, []byte) {
 	if next > 1 {
 		l.peer.skipped(1, next)
 	}
-	return cur, binary.BigEndian.AppendUint64(appendHeader(buf, frameReplay, 8), next)
+	return cur, binary.BigEndian.AppendUint64(AppendHeader(buf, frameReplay, 8), next)
 }
 
 // takeReplay handles the start of a replay: the peer's whole log follows, of which only
 // removals count up to the given number.
-func (l *link) takeReplay(s *scan) error {
+func (l *Link) takeReplay(s *Payload) error {
 	next := s.Uint64()
-	if err := s.err(frameReplay); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	if read := l.peer.received.Load(); next == 0 || l.replayed != 0 || read != 0 {
-		return protocolErrorf("a replay up to change %d, of which %d were read", next, read)
+		return ProtocolErrorf("a replay up to change %d, of which %d were read", next, read)
 	}
 	l.replayed = next
 	if next > 1 {
@@ -162,14 +162,14 @@ func (l *link) takeReplay(s *scan) error {
 	l.peer.met.Store(true)
 	l.m.frontier.Gap(l.peer.id)
 	if !mutant.Off(mutant.SyncAtFirstMeeting) {
-		l.syncShared()
+		l.RequestRound()
 	}
 	return nil
 }
 
 // skip gives up on changes that the peer has not read: it sends a gap, and a sync recovers the
 // values.
-func (l *link) skip(from uint64, buf []byte) (*changelog.Cursor, []byte) {
+func (l *Link) skip(from uint64, buf []byte) (*changelog.Cursor, []byte) {
 	next := l.m.c.Log.Next()
 	cur, err := l.m.c.Log.Cursor(next)
 	for err != nil { // meanwhile the log has moved on by more than it holds
@@ -178,7 +178,7 @@ func (l *link) skip(from uint64, buf []byte) (*changelog.Cursor, []byte) {
 	}
 	l.m.counters.gaps.Add(1)
 	l.peer.skipped(from, next)
-	return cur, binary.BigEndian.AppendUint64(appendHeader(buf, frameGap, 8), next)
+	return cur, binary.BigEndian.AppendUint64(AppendHeader(buf, frameGap, 8), next)
 }
 
 // changes returns the next records. It appends their header and the region names that they need
@@ -209,7 +209,7 @@ func (w *writer) changes() ([]byte, error) {
 			more = more[1:]
 			w.names++
 		}
-		w.head = appendFrame(w.head, frameNames, p)
+		w.head = AppendFrame(w.head, frameNames, p)
 	}
 	if l.peerHello.Version < collectionVersion {
 		w.head, records = l.downgradeLog(w.head, records)
@@ -217,15 +217,15 @@ func (w *writer) changes() ([]byte, error) {
 		records = changelog.Convert(records, l.m.c.Log.Owner(), func(c *cache.Change, _ uint64) { l.withholdExtensions(&c.Element.Value) })
 	}
 	records = w.priority.withPlaceholders(records, first)
-	w.head = appendHeader(w.head, frameChanges, 8+len(records))
+	w.head = AppendHeader(w.head, frameChanges, 8+len(records))
 	w.head = binary.BigEndian.AppendUint64(w.head, first)
 	return records, nil
 }
 
-func (l *link) takeResume(s *scan) error {
+func (l *Link) takeResume(s *Payload) error {
 	met := s.Take(1)
 	r := resume{met: met == "\x01", read: s.Uint64()}
-	if err := s.err(frameResume); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	if l.resumed {
@@ -233,11 +233,11 @@ func (l *link) takeResume(s *scan) error {
 	}
 	l.resumed = true
 	l.resumeAt <- r // never blocks: the capacity is 1
-	l.wake()
+	l.Wake()
 	return nil
 }
 
-func (l *link) takeNames(s *scan) error {
+func (l *Link) takeNames(s *Payload) error {
 	if from := s.Uvarint64(); from != uint64(len(l.regions)) {
 		return fmt.Errorf("%w: names from number %d, expected %d", ErrProtocol, from, len(l.regions))
 	}
@@ -252,12 +252,12 @@ func (l *link) takeNames(s *scan) error {
 		names[i] = l.regions[i].name
 	}
 	l.peer.stream.learnNames(names)
-	return s.err(frameNames)
+	return s.Err()
 }
 
 // region returns the region with a number of the peer's log, or nil if this endpoint does not
 // have it.
-func (l *link) region(n uint64) (Region, error) {
+func (l *Link) region(n uint64) (Region, error) {
 	if n >= uint64(len(l.regions)) {
 		return nil, fmt.Errorf("%w: a change in region number %d, %d have names", ErrProtocol, n, len(l.regions))
 	}
@@ -292,7 +292,7 @@ type batch struct {
 // enough to fit its cache.
 const batched = 16
 
-func (l *link) applyChanges(s *scan) error {
+func (l *Link) applyChanges(s *Payload) error {
 	seq := s.Uint64()
 	p := l.peer
 	misplaced := seq == 0 || seq > p.received.Load()+1
@@ -312,7 +312,7 @@ func (l *link) applyChanges(s *scan) error {
 }
 
 // applyRecords applies records of the peer's log, of which the first has number seq.
-func (l *link) applyRecords(seq uint64, records string) error {
+func (l *Link) applyRecords(seq uint64, records string) error {
 	stream := &l.peer.stream
 	stream.mu.Lock()
 	defer stream.mu.Unlock()
@@ -331,7 +331,7 @@ func (l *link) applyRecords(seq uint64, records string) error {
 }
 
 // decode decodes the next changes, from number seq on, into the batch.
-func (l *link) decode(rest string, seq uint64) (string, uint64, error) {
+func (l *Link) decode(rest string, seq uint64) (string, uint64, error) {
 	owner := cache.NodeID(l.peerHello.Node)
 	b := &l.batch
 	for b.n = 0; b.n < batched && rest != ""; b.n, seq = b.n+1, seq+1 {
@@ -358,7 +358,7 @@ func (l *link) decode(rest string, seq uint64) (string, uint64, error) {
 }
 
 // applyBatch applies the decoded batch, whose first change has number seq.
-func (l *link) applyBatch(seq uint64) error {
+func (l *Link) applyBatch(seq uint64) error {
 	p, b := l.peer, &l.batch
 	now := l.m.c.Now().UnixMilli()
 	b.warm()
@@ -404,12 +404,12 @@ func (b *batch) warm() {
 
 // apply hands a change to a region. A refused change is counted and does not end the link, unless
 // there is no memory for it: the peer must not take it for applied, and sends it again later.
-func (l *link) apply(now int64, r Region, c *cache.Change, o cache.Origin) error {
+func (l *Link) apply(now int64, r Region, c *cache.Change, o cache.Origin) error {
 	return l.applyFor(0, now, r, c, o)
 }
 
 // applyFor is apply with the caller that watchers of the region see.
-func (l *link) applyFor(caller uint64, now int64, r Region, c *cache.Change, o cache.Origin) error {
+func (l *Link) applyFor(caller uint64, now int64, r Region, c *cache.Change, o cache.Origin) error {
 	if r == nil || !l.m.c.Receive {
 		l.m.counters.unapplied.Add(1)
 		return nil
@@ -433,7 +433,7 @@ func (l *link) applyFor(caller uint64, now int64, r Region, c *cache.Change, o c
 	if err != nil {
 		l.m.counters.unapplied.Add(1)
 		if l.m.often.Allow() {
-			l.m.c.Logger.Warn("a peer's change was refused", "peer", l.name(), "region", r.Name(), "error", err)
+			l.m.c.Logger.Warn("a peer's change was refused", "peer", l.Name(), "region", r.Name(), "error", err)
 		}
 	}
 	return nil
@@ -442,9 +442,9 @@ func (l *link) applyFor(caller uint64, now int64, r Region, c *cache.Change, o c
 // gap handles changes that the peer's log no longer has and this node has not read. A sync
 // brings back values. Invalidated regions may be stale and are emptied. A node that does not
 // receive misses nothing.
-func (l *link) gap(s *scan) error {
+func (l *Link) gap(s *Payload) error {
 	next := s.Uint64()
-	if err := s.err(frameGap); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	if read := l.peer.received.Load(); next <= read || next == read+1 {
@@ -455,7 +455,7 @@ func (l *link) gap(s *scan) error {
 	l.peer.met.Store(true)
 	l.m.frontier.Gap(l.peer.id)
 	l.ackDue.Store(true)
-	l.wake()
+	l.Wake()
 	if !l.m.c.Receive {
 		return nil
 	}
@@ -464,9 +464,9 @@ func (l *link) gap(s *scan) error {
 		dropped = l.m.dropStale()
 	}
 	l.m.c.Logger.Info("changes of a peer were missed; resyncing and emptying invalidated regions",
-		"peer", l.name(), "dropped", dropped)
+		"peer", l.Name(), "dropped", dropped)
 	if !mutant.Off(mutant.SyncAfterGap) {
-		l.syncShared()
+		l.RequestRound()
 	}
 	return nil
 }

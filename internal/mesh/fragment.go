@@ -22,7 +22,7 @@ const fragmentSize = 128 << 10
 // isOrdered reports whether a queued frame has to use the ordered lane. Published messages
 // always do, because a small one must not overtake a large one.
 func isOrdered(frame []byte) bool {
-	return len(frame) > fragmentSize || frameType(frame[0]) == frameMessage
+	return len(frame) > fragmentSize || FrameType(frame[0]) == frameMessage
 }
 
 func sizeOf(buffers net.Buffers) (n int) {
@@ -48,27 +48,27 @@ func cutFront(to, from net.Buffers, n int) (front, rest net.Buffers) {
 }
 
 // takeFragment adds bytes to the ordered lane and handles the frames that they complete.
-func (l *link) takeFragment(p []byte) error {
+func (l *Link) takeFragment(p []byte) error {
 	l.m.counters.fragmentBytesIn.Add(int64(len(p)))
 	l.fragmentHeard.Store(time.Now().UnixNano())
 	buf := append(l.fragments, p...)
 	l.fragments = nil
 	rest := buf
-	for len(rest) >= headerSize {
-		t, n, err := parseHeader(rest)
+	for len(rest) >= HeaderSize {
+		t, n, err := l.m.frames.parseHeader(rest)
 		if err != nil {
 			return err
 		}
 		if t == frameFragment {
-			return protocolErrorf("a fragment within fragments")
+			return ProtocolErrorf("a fragment within fragments")
 		}
-		if len(rest) < headerSize+n {
+		if len(rest) < HeaderSize+n {
 			break
 		}
-		if err := l.handle(t, rest[headerSize:headerSize+n]); err != nil {
+		if err := l.handle(t, rest[HeaderSize:HeaderSize+n]); err != nil {
 			return err
 		}
-		rest = rest[headerSize+n:]
+		rest = rest[HeaderSize+n:]
 	}
 	l.fragments = keepIncomplete(buf, rest)
 	return nil
@@ -83,9 +83,9 @@ func keepIncomplete(buf, rest []byte) []byte {
 	if len(rest) < len(buf) {
 		buf = buf[:copy(buf, rest)]
 	}
-	if len(buf) < headerSize || cap(buf)-len(buf) >= fragmentSize {
+	if len(buf) < HeaderSize || cap(buf)-len(buf) >= fragmentSize {
 		return buf
 	}
-	declared := headerSize + int(binary.BigEndian.Uint32(buf[1:]))
+	declared := HeaderSize + int(binary.BigEndian.Uint32(buf[1:]))
 	return append(make([]byte, 0, min(2*len(buf), declared)+fragmentSize), buf...)
 }

@@ -36,7 +36,7 @@ func TestFragmentsAreReassembled(t *testing.T) {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
 		}
-		state := l.m.held("State").(*shelf)
+		state := l.m.Held("State").(*shelf)
 		if got := state.ops(); !slices.Equal(got, want) || len(l.fragments) > 0 {
 			t.Errorf("seed %d: applied %v, want %v; %d bytes are left", seed, got, want, len(l.fragments))
 		}
@@ -63,7 +63,7 @@ func TestRulingsMatch(t *testing.T) {
 		}
 	}
 	rule := func(host, peerHost string, own, theirs report) ruling {
-		p := &peer{m: &Mesh{c: Config{Host: host}}}
+		p := &Member{m: &Mesh{c: Config{Host: host}}}
 		p.known.Host, p.health.in = peerHost, theirs
 		return p.ruleLocked(&own)
 	}

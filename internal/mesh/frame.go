@@ -10,7 +10,6 @@ import (
 
 	"lateral/internal/changelog"
 	"lateral/internal/netconn"
-	"lateral/internal/valuecodec"
 )
 
 // Magic opens every connection of this protocol.
@@ -34,127 +33,149 @@ const (
 	maxMessage    = 1<<20 + 16   // a message with its channel: a slow link can queue at least a few of them
 )
 
-// A frameType is the type of a frame. These are wire numbers: only append to the list.
-type frameType byte
+// A FrameType is the type of a frame. These are wire numbers: none is ever used for another frame.
+type FrameType byte
 
 const (
-	frameHello       frameType = iota + 1 // identity of the sender (JSON)
-	frameResume                           // how far the sender has read the receiver's log
-	frameNames                            // numbers of regions in the sender's log
-	frameChanges                          // records of the sender's log
-	frameAck                              // how far the receiver's log is applied
-	frameBeat                             // heartbeat with the sender's clock
-	frameRow                              // the sender's links (JSON)
-	frameGap                              // changes that the receiver has not read are lost
-	frameGet                              // requests an element
-	frameReply                            // the element, or a miss
-	frameRoot                             // sync, asker: sum of the digest of a region
-	frameSame                             // sync, answerer: the sum is the same
-	frameCells                            // sync, answerer: sketch of the digest
-	frameOn                               // sync, asker: requests one more frame of keys
-	frameKeys                             // sync, answerer: keys and versions for the requested hashes
-	frameWant                             // sync, asker: keys whose elements it lacks
-	frameElements                         // sync, both: elements
-	frameNext                             // sync, answerer: the step is complete
-	frameWhich                            // sync, asker: hashes that only the answerer has
-	frameGoaway                           // the sender closes this link, with the reason
-	frameShares                           // regions created since the hello (JSON)
-	frameRound                            // sync, asker: starts comparing all regions
-	frameEnd                              // sync, asker: all are compared
-	frameEnded                            // sync, answerer: what it lacked is merged
-	frameTouches                          // elements that were read recently
-	frameTake                             // requests a vote to take an element out exactly once
-	frameVote                             // the vote, or the reason for a refusal
-	frameAsk                              // requests a lease
-	frameLease                            // grants it
-	frameHold                             // keep this key out of memory
-	frameHeld                             // the key is out of memory
-	frameRelease                          // ends a hold
-	frameFill                             // bootstrap, asker: requests all elements of some buckets
-	frameShare                            // bootstrap, answerer: number of elements that follow
-	frameLater                            // sync, answerer: it is itself being bootstrapped
-	frameMessage                          // for clients that subscribe to a channel
-	frameReckon                           // members that the sender waits for before it purges a tombstone
-	frameFront                            // the sender's frontier, and what it knows of the others'
-	frameReplay                           // the whole log follows; values come by a sync
-	frameLook                             // inspection request (JSON)
-	frameSaw                              // inspection response (JSON)
-	frameExact                            // a message of an exact region, or a part of one
-	frameFragment                         // bytes of the ordered lane
-	framePriority                         // changes of session regions, ahead of their place in the log
-	framePriorityAck                      // how far these are applied
-	frameLoaded                           // regions of which the sender has a full copy (JSON)
-	frameHealth                           // whether the sender waits for the receiver, and more (JSON)
-	frameOrder                            // a message of package order
-	frameStable                           // how much of the sender's log all members have
-	frameRelay                            // records of a lost primary's log
-	frameCoverage                         // which writes a region of the sender has had
+	frameHello       FrameType = 1  // identity of the sender (JSON)
+	frameResume      FrameType = 2  // how far the sender has read the receiver's log
+	frameNames       FrameType = 3  // numbers of regions in the sender's log
+	frameChanges     FrameType = 4  // records of the sender's log
+	frameAck         FrameType = 5  // how far the receiver's log is applied
+	frameBeat        FrameType = 6  // heartbeat with the sender's clock
+	frameRow         FrameType = 7  // the sender's links (JSON)
+	frameGap         FrameType = 8  // changes that the receiver has not read are lost
+	frameGet         FrameType = 9  // requests an element
+	frameReply       FrameType = 10 // the element, or a miss
+	frameRoot        FrameType = 11 // sync, asker: sum of the digest of a region
+	frameSame        FrameType = 12 // sync, answerer: the sum is the same
+	frameCells       FrameType = 13 // sync, answerer: sketch of the digest
+	frameOn          FrameType = 14 // sync, asker: requests one more frame of keys
+	frameKeys        FrameType = 15 // sync, answerer: keys and versions for the requested hashes
+	frameWant        FrameType = 16 // sync, asker: keys whose elements it lacks
+	frameElements    FrameType = 17 // sync, both: elements
+	frameNext        FrameType = 18 // sync, answerer: the step is complete
+	frameWhich       FrameType = 19 // sync, asker: hashes that only the answerer has
+	frameGoaway      FrameType = 20 // the sender closes this link, with the reason
+	frameShares      FrameType = 21 // regions created since the hello (JSON)
+	frameRound       FrameType = 22 // sync, asker: starts comparing all regions
+	frameEnd         FrameType = 23 // sync, asker: all are compared
+	frameEnded       FrameType = 24 // sync, answerer: what it lacked is merged
+	frameTouches     FrameType = 25 // elements that were read recently
+	frameTake        FrameType = 26 // requests a vote to take an element out exactly once
+	frameVote        FrameType = 27 // the vote, or the reason for a refusal
+	frameAsk         FrameType = 28 // requests a lease
+	frameLease       FrameType = 29 // grants it
+	frameHold        FrameType = 30 // keep this key out of memory
+	frameHeld        FrameType = 31 // the key is out of memory
+	frameRelease     FrameType = 32 // ends a hold
+	frameFill        FrameType = 33 // bootstrap, asker: requests all elements of some buckets
+	frameShare       FrameType = 34 // bootstrap, answerer: number of elements that follow
+	frameLater       FrameType = 35 // sync, answerer: it is itself being bootstrapped
+	frameMessage     FrameType = 36 // for clients that subscribe to a channel
+	frameReckon      FrameType = 37 // members that the sender waits for before it purges a tombstone
+	frameFront       FrameType = 38 // the sender's frontier, and what it knows of the others'
+	frameReplay      FrameType = 39 // the whole log follows; values come by a sync
+	frameLook        FrameType = 40 // inspection request (JSON)
+	frameSaw         FrameType = 41 // inspection response (JSON)
+	frameExact       FrameType = 42 // a message of an exact region, or a part of one
+	frameFragment    FrameType = 43 // bytes of the ordered lane
+	framePriority    FrameType = 44 // changes of session regions, ahead of their place in the log
+	framePriorityAck FrameType = 45 // how far these are applied
+	frameLoaded      FrameType = 46 // regions of which the sender has a full copy (JSON)
+	frameHealth      FrameType = 47 // whether the sender waits for the receiver, and more (JSON)
+	frameOrder       FrameType = 48 // a message of package order
+	frameStable      FrameType = 49 // how much of the sender's log all members have
+	frameRelay       FrameType = 50 // records of a lost primary's log
+	frameCoverage    FrameType = 51 // which writes a region of the sender has had
 )
 
-var frameTexts = [...]string{"?", "hello", "resume", "names", "changes", "ack", "beat", "row", "gap", "get", "reply",
-	"root", "same", "cells", "on", "keys", "want", "elements", "next", "which", "goaway", "shares", "round", "end", "ended", "touches", "take", "vote",
-	"ask", "lease", "hold", "held", "release",
-	"fill", "share", "later", "message", "reckon", "front", "replay", "look", "saw", "exact",
-	"fragment", "priority", "priority-ack", "loaded", "health", "order", "stable", "relay", "coverage"}
-
-func (t frameType) String() string {
-	if int(t) < len(frameTexts) {
-		return frameTexts[t]
+// linkFrames returns the frames that this package receives itself.
+func linkFrames() []Frame {
+	return []Frame{
+		{Type: frameHello, Name: "hello", Limit: maxHello, Receive: (*Link).takeSecondHello},
+		{Type: frameResume, Name: "resume", Receive: (*Link).takeResume},
+		{Type: frameNames, Name: "names", Limit: maxHello, Receive: (*Link).takeNames},
+		{Type: frameChanges, Name: "changes", Limit: maxData, Receive: (*Link).applyChanges},
+		{Type: frameAck, Name: "ack", Receive: (*Link).takeAck},
+		{Type: frameBeat, Name: "beat", Receive: (*Link).heartbeat},
+		{Type: frameRow, Name: "row", Limit: maxRow, Receive: (*Link).takeRow},
+		{Type: frameGap, Name: "gap", Receive: (*Link).gap},
+		{Type: frameGet, Name: "get", Limit: maxGet, Receive: (*Link).answer},
+		{Type: frameReply, Name: "reply", Limit: maxData, Receive: (*Link).takeReply},
+		{Type: frameRoot, Name: "root", Receive: (*Link).queueSync},
+		{Type: frameSame, Name: "same", Receive: (*Link).queueSync},
+		{Type: frameCells, Name: "cells", Limit: maxSketch, Receive: (*Link).queueSync},
+		{Type: frameOn, Name: "on", Receive: (*Link).queueSync},
+		{Type: frameKeys, Name: "keys", Limit: maxKeys, Receive: (*Link).queueSync},
+		{Type: frameWant, Name: "want", Limit: maxKeys, Receive: (*Link).queueSync},
+		{Type: frameElements, Name: "elements", Limit: maxData, Receive: (*Link).applyElements},
+		{Type: frameNext, Name: "next", Receive: (*Link).queueSync},
+		{Type: frameWhich, Name: "which", Limit: maxSketch, Receive: (*Link).queueSync},
+		{Type: frameGoaway, Name: "goaway", Receive: (*Link).takeGoaway},
+		{Type: frameShares, Name: "shares", Limit: maxHello, Receive: (*Link).takeShares},
+		{Type: frameRound, Name: "round", Receive: (*Link).queueSync},
+		{Type: frameEnd, Name: "end", Receive: (*Link).queueSync},
+		{Type: frameEnded, Name: "ended", Receive: (*Link).queueSync},
+		{Type: frameTouches, Name: "touches", Limit: maxGet, Receive: (*Link).takeTouches},
+		{Type: frameTake, Name: "take", Limit: maxGet, Receive: (*Link).takeBallot},
+		{Type: frameVote, Name: "vote", Receive: (*Link).takeVote},
+		{Type: frameAsk, Name: "ask", Receive: (*Link).takeAsk},
+		{Type: frameLease, Name: "lease", Receive: (*Link).takeLease},
+		{Type: frameHold, Name: "hold", Limit: maxGet, Receive: (*Link).takeHold},
+		{Type: frameHeld, Name: "held", Receive: (*Link).takeHeld},
+		{Type: frameRelease, Name: "release", Receive: (*Link).takeRelease},
+		{Type: frameFill, Name: "fill", Receive: (*Link).queueSync},
+		{Type: frameShare, Name: "share", Receive: (*Link).queueSync},
+		{Type: frameLater, Name: "later", Receive: (*Link).queueSync},
+		{Type: frameMessage, Name: "message", Limit: maxMessage, Receive: (*Link).takeMessage},
+		{Type: frameReckon, Name: "reckon", Receive: (*Link).takeMemberSet},
+		{Type: frameFront, Name: "front", Receive: (*Link).takeFront},
+		{Type: frameReplay, Name: "replay", Receive: (*Link).takeReplay},
+		{Type: frameLook, Name: "look", Limit: maxSketch, Receive: (*Link).takeLook},
+		{Type: frameSaw, Name: "saw", Limit: maxSketch, Receive: (*Link).takeSaw},
+		{Type: frameExact, Name: "exact", Limit: maxMessage, Receive: (*Link).takeExact},
+		{Type: frameFragment, Name: "fragment", Limit: maxKeys},
+		{Type: framePriority, Name: "priority", Limit: maxMessage, Receive: (*Link).takePriority},
+		{Type: framePriorityAck, Name: "priority-ack", Receive: (*Link).takePriorityAck},
+		{Type: frameLoaded, Name: "loaded", Limit: maxHello, Receive: (*Link).takeLoaded},
+		{Type: frameHealth, Name: "health", Receive: (*Link).takeHealth},
+		{Type: frameOrder, Name: "order", Limit: maxData + maxMessage, Receive: (*Link).takeOrder},
+		{Type: frameStable, Name: "stable", Receive: (*Link).takeStable},
+		{Type: frameRelay, Name: "relay", Limit: maxData + maxMessage, Receive: (*Link).takeRelay},
+		{Type: frameCoverage, Name: "coverage", Receive: (*Link).takeCoverage},
 	}
-	return fmt.Sprintf("type %d", byte(t))
-}
-
-// limit returns the longest payload of a frame.
-func (t frameType) limit() int {
-	switch t {
-	case frameHello:
-		return maxHello
-	case frameRow:
-		return maxRow
-	case frameChanges, frameReply, frameElements:
-		return maxData
-	case frameOrder, frameRelay:
-		return maxData + maxMessage
-	case frameCells, frameWhich, frameLook, frameSaw:
-		return maxSketch
-	case frameKeys, frameWant, frameFragment:
-		return maxKeys
-	case frameMessage, frameExact, framePriority:
-		return maxMessage
-	case frameGet, frameTouches, frameTake, frameHold:
-		return maxGet
-	case frameNames, frameShares, frameLoaded:
-		return maxHello
-	}
-	return maxControl
 }
 
 // ErrProtocol is wrapped by every error about the contents of a peer's frames.
 var ErrProtocol = errors.New("protocol error")
 
-func protocolErrorf(format string, args ...any) error {
+// ProtocolErrorf returns an error that wraps ErrProtocol.
+func ProtocolErrorf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrProtocol}, args...)...)
 }
 
-const headerSize = 5
+// HeaderSize is the size of a frame without its payload.
+const HeaderSize = 5
 
-// appendFrame appends a frame with the payload.
-func appendFrame(b []byte, t frameType, payload []byte) []byte {
-	return append(appendHeader(b, t, len(payload)), payload...)
+// AppendFrame appends a frame with the payload.
+func AppendFrame(b []byte, t FrameType, payload []byte) []byte {
+	return append(AppendHeader(b, t, len(payload)), payload...)
 }
 
-func appendHeader(b []byte, t frameType, n int) []byte {
+// AppendHeader appends the start of a frame with a payload of n bytes.
+func AppendHeader(b []byte, t FrameType, n int) []byte {
 	return binary.BigEndian.AppendUint32(append(b, byte(t)), uint32(n))
 }
 
-// readFrame reads one frame into buf. The buffer grows as needed up to the limit of the
+// read reads one frame into buf. The buffer grows as needed up to the limit of the
 // frame's type, and never beyond twice what has arrived.
-func readFrame(r io.Reader, buf []byte) (frameType, []byte, error) {
-	var head [headerSize]byte
+func (ft *frameTable) read(r io.Reader, buf []byte) (FrameType, []byte, error) {
+	var head [HeaderSize]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return 0, buf, err
 	}
-	t, n, err := parseHeader(head[:])
+	t, n, err := ft.parseHeader(head[:])
 	if err != nil {
 		return 0, buf, err
 	}
@@ -163,13 +184,14 @@ func readFrame(r io.Reader, buf []byte) (frameType, []byte, error) {
 }
 
 // parseHeader returns the type of a frame and the length of its payload.
-func parseHeader(head []byte) (frameType, int, error) {
-	t, n := frameType(head[0]), int(binary.BigEndian.Uint32(head[1:]))
-	if t == 0 || int(t) >= len(frameTexts) {
-		return 0, 0, fmt.Errorf("%w: a frame of unknown %s", ErrProtocol, t)
+func (ft *frameTable) parseHeader(head []byte) (FrameType, int, error) {
+	t, n := FrameType(head[0]), int(binary.BigEndian.Uint32(head[1:]))
+	f := ft[t]
+	if f == nil {
+		return 0, 0, fmt.Errorf("%w: a frame of unknown type %d", ErrProtocol, t)
 	}
-	if n > t.limit() {
-		return 0, 0, fmt.Errorf("%w: a %s frame declares %d bytes, at most %d are allowed", ErrProtocol, t, n, t.limit())
+	if n > f.Limit {
+		return 0, 0, fmt.Errorf("%w: a %s frame declares %d bytes, at most %d are allowed", ErrProtocol, f.Name, n, f.Limit)
 	}
 	return t, n, nil
 }
@@ -195,16 +217,4 @@ func readBody(r io.Reader, buf []byte, n int) ([]byte, error) {
 		}
 	}
 	return buf, nil
-}
-
-// A scan reads fields from a payload.
-type scan struct{ valuecodec.Reader }
-
-func newScan(payload string) *scan { return &scan{valuecodec.Reader{Rest: payload}} }
-
-func (s *scan) err(t frameType) error {
-	if s.Bad != "" {
-		return fmt.Errorf("%w: a %s frame that ends in the middle of a field", ErrProtocol, t)
-	}
-	return nil
 }

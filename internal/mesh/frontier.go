@@ -56,16 +56,14 @@ func (m *Mesh) Had(s cache.Stamp) bool {
 	if s.Node == m.c.Node || s.Time <= guarded(f) {
 		return true
 	}
-	m.mu.Lock()
 	var ids []cache.NodeID
-	for id, p := range m.peers {
+	for _, p := range m.roster.All() {
 		p.mu.Lock()
 		if cache.NodeID(p.known.Node) == s.Node {
-			ids = append(ids, id)
+			ids = append(ids, p.id)
 		}
 		p.mu.Unlock()
 	}
-	m.mu.Unlock()
 	for _, id := range ids {
 		if heard, _ := m.frontier.Progress(id); s.Time <= heard {
 			return true
@@ -89,7 +87,7 @@ func guarded(t uint64) uint64 {
 }
 
 // counts makes a link's peer a member before anything is sent to it.
-func (m *Mesh) counts(l *link) error {
+func (m *Mesh) counts(l *Link) error {
 	if !m.frontier.Linked(cache.NodeID(l.peerHello.ID), l.peerHello.Receive) {
 		return errDead
 	}
@@ -99,7 +97,7 @@ func (m *Mesh) counts(l *link) error {
 // front appends the frontier for the peer. It is queued behind the changes and everything else
 // that was read from memory before, so a peer that receives F has received all data older than
 // F.
-func (l *link) front(buf []byte, nextRead uint64) []byte {
+func (l *Link) front(buf []byte, nextRead uint64) []byte {
 	if !l.frontDue.Swap(false) || l.peerHello.Version < frontVersion {
 		return buf
 	}
@@ -113,7 +111,7 @@ func (l *link) front(buf []byte, nextRead uint64) []byte {
 		buf = appendMemberSet(buf, set)
 	}
 	t.f, t.everywhere = frontier, everywhere
-	buf = appendHeader(buf, frameFront, 24)
+	buf = AppendHeader(buf, frameFront, 24)
 	buf = binary.BigEndian.AppendUint64(buf, l.settled(nextRead))
 	buf = binary.BigEndian.AppendUint64(buf, frontier)
 	return binary.BigEndian.AppendUint64(buf, everywhere)
@@ -121,7 +119,7 @@ func (l *link) front(buf []byte, nextRead uint64) []byte {
 
 // settled returns the time up to which the peer has been sent everything that this node wrote,
 // or 0 if that has not advanced.
-func (l *link) settled(nextRead uint64) (t uint64) {
+func (l *Link) settled(nextRead uint64) (t uint64) {
 	s := &l.told.fronts
 	if l.m.c.Clock == nil || nextRead == 0 {
 		return 0
@@ -141,7 +139,7 @@ func (l *link) settled(nextRead uint64) (t uint64) {
 }
 
 // lending reports whether data read from a region has not been written to the connection yet.
-func (l *link) lending() bool {
+func (l *Link) lending() bool {
 	if l.lent.Load() != 0 || len(l.bulk) > 0 {
 		return true
 	}
@@ -159,13 +157,13 @@ func appendMemberSet(buf []byte, set []converge.Member) []byte {
 			p[len(p)-1] = 1
 		}
 	}
-	return appendFrame(buf, frameReckon, p)
+	return AppendFrame(buf, frameReckon, p)
 }
 
 // takeFront handles the peer's frontier.
-func (l *link) takeFront(s *scan) error {
+func (l *Link) takeFront(s *Payload) error {
 	t, f, everywhere := s.Uint64(), s.Uint64(), s.Uint64()
-	if err := s.err(frameFront); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	now := l.m.c.Now().UnixMilli()
@@ -188,12 +186,10 @@ func (l *link) takeFront(s *scan) error {
 func (m *Mesh) neverLinked() bool {
 	set, _, _, _ := m.frontier.Set()
 	for _, o := range set {
-		if o.ID == m.me() || o.Standing != converge.Counting {
+		if o.ID == m.ID() || o.Standing != converge.Counting {
 			continue
 		}
-		m.mu.Lock()
-		p := m.peers[o.ID]
-		m.mu.Unlock()
+		p := m.roster.Find(o.ID)
 		if p == nil || !p.wasLinked() {
 			return true
 		}
@@ -224,7 +220,7 @@ func (m *Mesh) awaitUnmet() {
 }
 
 // wantRound requests a round of syncs if the frontier waits for one.
-func (l *link) wantRound() {
+func (l *Link) wantRound() {
 	l.m.awaitUnmet()
 	if mutant.Off(mutant.SyncAtFirstMeeting) || mutant.Off(mutant.SyncAfterGap) {
 		return // this round would make up for the missing sync
@@ -232,6 +228,6 @@ func (l *link) wantRound() {
 	t := &l.told.fronts
 	if l.m.frontier.Wants(l.peer.id, t.asked) {
 		t.asked = l.m.frontier.Round()
-		l.syncShared()
+		l.RequestRound()
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -33,7 +34,7 @@ func (void) Close() error                       { return nil }
 
 // loneLink returns a link without loops: the test passes frames to it, and the frames of its
 // syncs are discarded.
-func loneLink() (*link, *syncer, func()) {
+func loneLink() (*Link, *syncer, func()) {
 	regions := []Region{newShelf("User", false), newShelf("State", true)}
 	b := newBook(1)
 	b.closed = true
@@ -75,7 +76,7 @@ func loneLink() (*link, *syncer, func()) {
 
 // feed passes a stream of frames to a link as its read loop would, and sync frames to its
 // syncer.
-func feed(l *link, s *syncer, stream []byte) error {
+func feed(l *Link, s *syncer, stream []byte) error {
 	in := bytes.NewReader(stream)
 	var buf []byte
 	for {
@@ -95,7 +96,7 @@ func feed(l *link, s *syncer, stream []byte) error {
 	}
 }
 
-func fr(t frameType, parts ...any) []byte {
+func fr(t FrameType, parts ...any) []byte {
 	var p []byte
 	for _, x := range parts {
 		switch x := x.(type) {
@@ -109,7 +110,7 @@ func fr(t frameType, parts ...any) []byte {
 			p = append(p, x...)
 		}
 	}
-	return appendFrame(nil, t, p)
+	return AppendFrame(nil, t, p)
 }
 
 const most = ^uint64(0)
@@ -195,12 +196,12 @@ func FuzzFrames(f *testing.F) {
 // Each frame type alone, so that the fuzzer need not discover headers.
 func FuzzPayload(f *testing.F) {
 	for _, s := range extremes() {
-		if len(s) >= headerSize {
-			f.Add(s[0], s[headerSize:])
+		if len(s) >= HeaderSize {
+			f.Add(s[0], s[HeaderSize:])
 		}
 	}
 	f.Fuzz(func(t *testing.T, ft byte, p []byte) {
-		if len(p) > 1<<20 || ft == 0 || int(ft) >= len(frameTexts) {
+		if len(p) > 1<<20 || knownFrames[ft] == nil {
 			return
 		}
 		l, s, stop := loneLink()
@@ -213,7 +214,7 @@ func FuzzPayload(f *testing.F) {
 			s.ours.mine, s.ours.room = map[string]cache.Stamp{"a": {}}, 2
 		}
 		s.ours.filling = len(p)%3 == 0
-		feed(l, s, appendFrame(nil, frameType(ft), p))
+		feed(l, s, AppendFrame(nil, FrameType(ft), p))
 	})
 }
 
@@ -244,12 +245,16 @@ func TestReadFrameAllocatesWhatArrives(t *testing.T) {
 		t.Errorf("%d bytes for 3 that came, %v", cap(buf), err)
 	}
 	big := bytes.Repeat([]byte("x"), 5<<20)
-	ft, buf, err := readFrame(bytes.NewReader(appendFrame(nil, frameElements, big)), nil)
+	ft, buf, err := readFrame(bytes.NewReader(AppendFrame(nil, frameElements, big)), nil)
 	if ft != frameElements || !bytes.Equal(buf, big) || err != nil {
 		t.Errorf("%s of %d bytes, %v", ft, len(buf), err)
 	}
-	for ft := frameHello; int(ft) < len(frameTexts); ft++ {
-		head := appendHeader(nil, ft, ft.limit()+1)
+	for _, f := range knownFrames {
+		if f == nil {
+			continue
+		}
+		ft := f.Type
+		head := AppendHeader(nil, ft, f.Limit+1)
 		if _, _, err := readFrame(bytes.NewReader(head), nil); err == nil || !strings.Contains(err.Error(), "at most") {
 			t.Errorf("%s: one byte too many: %v", ft, err)
 		}
@@ -271,3 +276,9 @@ func TestPayloadRoundTrips(t *testing.T) {
 		t.Error("more words than are allowed")
 	}
 }
+
+var knownFrames = &New(Config{}).frames
+
+func readFrame(r io.Reader, buf []byte) (FrameType, []byte, error) { return knownFrames.read(r, buf) }
+
+func (t FrameType) String() string { return fmt.Sprintf("frame %d", byte(t)) }

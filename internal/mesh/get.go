@@ -30,7 +30,7 @@ type Common interface {
 // or a tombstone. It waits for every answer, at most GetTimeout; silent is the number of
 // missing answers.
 func (m *Mesh) Newest(ctx context.Context, region, key string) (e cache.Element, known bool, silent int) {
-	return m.newest(ctx, m.linked(), region, key)
+	return m.newest(ctx, m.roster.Linked(), region, key)
 }
 
 // NewestOfHealthy is Newest for a miss, which must not wait for a sick peer. With Acks=linked
@@ -38,18 +38,18 @@ func (m *Mesh) Newest(ctx context.Context, region, key string) (e cache.Element,
 func (m *Mesh) NewestOfHealthy(ctx context.Context, region, key string) (e cache.Element, known bool) {
 	peers := m.keepingUp()
 	if m.hasLinked.Load() {
-		peers = slices.DeleteFunc(peers, func(p *peer) bool { return !p.hasCopy(region) })
+		peers = slices.DeleteFunc(peers, func(p *Member) bool { return !p.hasCopy(region) })
 	}
 	e, known, _ = m.newest(ctx, peers, region, key)
 	return e, known
 }
 
 // keepingUp returns the linked peers that are not excluded.
-func (m *Mesh) keepingUp() []*peer {
-	return slices.DeleteFunc(m.linked(), (*peer).skips)
+func (m *Mesh) keepingUp() []*Member {
+	return slices.DeleteFunc(m.roster.Linked(), (*Member).skips)
 }
 
-func (m *Mesh) newest(ctx context.Context, peers []*peer, region, key string) (e cache.Element, known bool, silent int) {
+func (m *Mesh) newest(ctx context.Context, peers []*Member, region, key string) (e cache.Element, known bool, silent int) {
 	silent = m.inquire(ctx, peers, region, key, true, func(a got) bool {
 		if s := a.element.Stamp; !s.IsZero() && s.Compare(e.Stamp) > 0 {
 			e, known = a.element, true
@@ -77,7 +77,7 @@ type gets struct {
 	mu      sync.Mutex // guards what follows
 	next    uint64
 	waiting map[uint64]chan<- got
-	asked   map[*link]map[uint64]bool // so that the end of a link ends its pending requests
+	asked   map[*Link]map[uint64]bool // so that the end of a link ends its pending requests
 }
 
 // got is one peer's answer: a live element, or possibly a tombstone.
@@ -86,7 +86,7 @@ type got struct {
 	element cache.Element
 	vote    Vote // answer to a take
 	saw     *inspectResponse
-	lost    *link // set instead of an answer: the link of the request has ended
+	lost    *Link // set instead of an answer: the link of the request has ended
 }
 
 // Fetch asks all linked peers at once for an element and returns the first one found. It waits
@@ -108,7 +108,7 @@ func (m *Mesh) Fetch(ctx context.Context, region, key string) (cache.Element, bo
 // answers. With again, a peer whose link ended without a goodbye is asked once more on its
 // next link, if that is up in time: when two links are dialled at once one of them ends, and
 // requests on it get no answer.
-func (m *Mesh) inquire(caller context.Context, peers []*peer, region, key string, again bool, enough func(got) bool) (silent int) {
+func (m *Mesh) inquire(caller context.Context, peers []*Member, region, key string, again bool, enough func(got) bool) (silent int) {
 	ctx, cancel := context.WithTimeout(caller, m.c.GetTimeout)
 	defer cancel()
 	answers := make(chan got, len(peers))
@@ -116,14 +116,14 @@ func (m *Mesh) inquire(caller context.Context, peers []*peer, region, key string
 	defer m.gets.forget(number)
 	open := 0
 	frame := binary.BigEndian.AppendUint64(nil, number)
-	frame = appendFrame(nil, frameGet, valuecodec.AppendText(valuecodec.AppendText(frame, region), key))
+	frame = AppendFrame(nil, frameGet, valuecodec.AppendText(valuecodec.AppendText(frame, region), key))
 	for _, p := range peers {
 		// a peer that applies no changes might answer with stale elements
-		switch l := p.link(); {
+		switch l := p.Link(); {
 		case l == nil || !l.peerHello.Receive:
 			continue
 		case m.gets.on(l, number):
-			l.queueFrame(frame)
+			l.Queue(frame)
 		default:
 			answers <- got{lost: l} // the link has just ended, and another is about to replace it
 		}
@@ -158,7 +158,7 @@ func (m *Mesh) excludeSilent(number uint64, asked int) {
 	if !m.hasLinked.Load() || m.pausedWithin(m.c.GetTimeout) {
 		return
 	}
-	var silent []*peer
+	var silent []*Member
 	for _, l := range m.gets.unanswered(number) {
 		if time.Since(time.Unix(0, l.fragmentHeard.Load())) >= m.c.GetTimeout {
 			silent = append(silent, l.peer)
@@ -172,7 +172,7 @@ func (m *Mesh) excludeSilent(number uint64, asked int) {
 	}
 }
 
-func (g *gets) unanswered(number uint64) (links []*link) {
+func (g *gets) unanswered(number uint64) (links []*Link) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for l, numbers := range g.asked {
@@ -185,7 +185,7 @@ func (g *gets) unanswered(number uint64) (links []*link) {
 
 // askNext repeats a request on the link that follows an ended one. It returns false if none
 // follows, or if the peer sent a goodbye.
-func (m *Mesh) askNext(ctx context.Context, l *link, number uint64, frame []byte) bool {
+func (m *Mesh) askNext(ctx context.Context, l *Link, number uint64, frame []byte) bool {
 	if bye := (errGoodbye{}); errors.As(l.why(), &bye) && !bye.Duplicate {
 		return false
 	}
@@ -193,7 +193,7 @@ func (m *Mesh) askNext(ctx context.Context, l *link, number uint64, frame []byte
 	if next == nil || !next.peerHello.Receive || !m.gets.on(next, number) {
 		return false
 	}
-	next.queueFrame(frame)
+	next.Queue(frame)
 	return true
 }
 
@@ -205,7 +205,7 @@ func (g *gets) ask(answers chan<- got) uint64 {
 	return g.next
 }
 
-func (g *gets) on(l *link, number uint64) bool {
+func (g *gets) on(l *Link, number uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	select {
@@ -214,7 +214,7 @@ func (g *gets) on(l *link, number uint64) bool {
 	default:
 	}
 	if g.asked == nil {
-		g.asked = map[*link]map[uint64]bool{}
+		g.asked = map[*Link]map[uint64]bool{}
 	}
 	if g.asked[l] == nil {
 		g.asked[l] = map[uint64]bool{}
@@ -236,7 +236,7 @@ func (g *gets) forget(number uint64) {
 }
 
 // deliver passes an answer on; the channel has capacity for one answer of each peer.
-func (g *gets) deliver(l *link, number uint64, a got) {
+func (g *gets) deliver(l *Link, number uint64, a got) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.asked[l][number] {
@@ -249,7 +249,7 @@ func (g *gets) deliver(l *link, number uint64, a got) {
 }
 
 // lost answers the pending requests of a link that has ended.
-func (g *gets) lost(l *link) {
+func (g *gets) lost(l *Link) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for number := range g.asked[l] {
@@ -261,20 +261,20 @@ func (g *gets) lost(l *link) {
 }
 
 // answer handles a peer's get from memory only, as in JCS.
-func (l *link) answer(s *scan) error {
+func (l *Link) answer(s *Payload) error {
 	number, name, key := s.Uint64(), s.TextUpTo(cache.MaxRegion), s.TextUpTo(cache.MaxKey)
-	if err := s.err(frameGet); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	l.lent.Add(1)
 	defer l.lent.Add(-1)
 	reply := binary.BigEndian.AppendUint64(nil, number)
-	if r := l.m.held(name); r != nil && l.m.mayAnswer(r) { // a get creates no region
+	if r := l.m.Held(name); r != nil && l.m.mayAnswer(r) { // a get creates no region
 		if c, ok := replyOf(r, l.m.c.Now().UnixMilli(), key); ok && !l.hidesFromGet(r, &c.Element.Value) {
 			reply = l.record(reply, &c)
 		}
 	}
-	l.queueFrame(appendFrame(nil, frameReply, reply))
+	l.Queue(AppendFrame(nil, frameReply, reply))
 	return nil
 }
 
@@ -284,8 +284,8 @@ func (l *link) answer(s *scan) error {
 // back.
 func (m *Mesh) mayAnswer(r Region) bool { return r.Digest() != nil || !m.apart.Load() }
 
-// held returns an existing region, or nil.
-func (m *Mesh) held(name string) Region {
+// Held returns an existing region, or nil.
+func (m *Mesh) Held(name string) Region {
 	for _, r := range m.c.Regions() {
 		if r.Name() == name {
 			return r
@@ -294,9 +294,9 @@ func (m *Mesh) held(name string) Region {
 	return nil
 }
 
-func (g *gets) answered(l *link, s *scan) error {
+func (g *gets) answered(l *Link, s *Payload) error {
 	number := s.Uint64()
-	if err := s.err(frameReply); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	var a got
@@ -310,3 +310,5 @@ func (g *gets) answered(l *link, s *scan) error {
 	g.deliver(l, number, a)
 	return nil
 }
+
+func (l *Link) takeReply(s *Payload) error { return l.m.gets.answered(l, s) }

@@ -28,7 +28,7 @@ func TestAskedDuringSwap(t *testing.T) {
 		b.run()
 		time.Sleep(5 * delay / 2) // b's hello is on its way
 		a.knows(b)                // and the smaller id's link is the one that stays
-		until(t, 8*delay, "a link", func() bool { return len(a.linked()) > 0 })
+		until(t, 8*delay, "a link", func() bool { return len(a.roster.Linked()) > 0 })
 		var all sync.WaitGroup
 		for range 8 * delay / time.Millisecond {
 			all.Go(func() {

@@ -20,7 +20,7 @@ import (
 func TestGoodbyeSaysWhatIsUnread(t *testing.T) {
 	log := changelog.New(1, 0)
 	m := New(Config{ID: 1, Node: 1, Log: log})
-	p, hears := m.peer(2), &hello{Receive: true}
+	p, hears := m.roster.ensure(2), &hello{Receive: true}
 	if g := m.goodbye(p, hears); !g.Leaving || g.Unread {
 		t.Errorf("%+v, and nothing was ever changed", g)
 	}
@@ -77,7 +77,7 @@ func TestCrashHasOneCause(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a, b := two(t, memnet.New())
-				l := a.peer(b.id).link()
+				l := a.roster.ensure(b.id).Link()
 				b.dead.Store(true)
 				end(b.host)
 				<-l.done

@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"time"
 
 	"lateral/cache"
@@ -18,31 +17,31 @@ import (
 // asked is a peer's request for a lease.
 type asked struct{ sent, lease uint64 }
 
-func (l *link) takeAsk(s *scan) error {
+func (l *Link) takeAsk(s *Payload) error {
 	a := &asked{sent: s.Uint64(), lease: s.Uint64()}
-	if err := s.err(frameAsk); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	if a.lease > uint64(MaxLease) || a.lease == 0 {
-		return protocolErrorf("a lease of %d ns is asked for, at most %d are granted", a.lease, MaxLease)
+		return ProtocolErrorf("a lease of %d ns is asked for, at most %d are granted", a.lease, MaxLease)
 	}
 	if l.peerHello.Receive {
 		l.wanted.Store(a)
-		l.wake()
+		l.Wake()
 	}
 	return nil
 }
 
 // asks appends a request for a lease. The lease counts from the time in the frame.
-func (l *link) asks(buf []byte) []byte {
-	buf = appendHeader(buf, frameAsk, 16)
+func (l *Link) asks(buf []byte) []byte {
+	buf = AppendHeader(buf, frameAsk, 16)
 	buf = binary.BigEndian.AppendUint64(buf, uint64(l.m.Age()))
 	return binary.BigEndian.AppendUint64(buf, uint64(l.m.leases.want.Load()))
 }
 
 // grant appends the lease that the peer has asked for, once the peer has been sent every
 // change and every hold that a caller on this node waits for.
-func (l *link) grant(buf []byte, cur *changelog.Cursor) []byte {
+func (l *Link) grant(buf []byte, cur *changelog.Cursor) []byte {
 	a := l.wanted.Load()
 	if a == nil || cur == nil {
 		return buf
@@ -62,13 +61,13 @@ func (l *link) grant(buf []byte, cur *changelog.Cursor) []byte {
 	for n := range s.holds {
 		if !l.toldHolds[n] {
 			l.holdDue.Store(true)
-			l.wake()
+			l.Wake()
 			return buf
 		}
 	}
 	e.granted = max(e.granted, int64(l.m.Age())+int64(a.lease+a.lease/rateMargin))
 	l.wanted.CompareAndSwap(a, nil)
-	buf = appendHeader(buf, frameLease, 16)
+	buf = AppendHeader(buf, frameLease, 16)
 	buf = binary.BigEndian.AppendUint64(buf, a.sent)
 	return binary.BigEndian.AppendUint64(buf, a.lease)
 }
@@ -92,7 +91,7 @@ func (m *Mesh) Settle(ctx context.Context) error {
 	m.fenceLocked()
 	last, granted := s.floor, s.grantedLocked()
 	s.mu.Unlock()
-	if err := m.settle(ctx, granted, func(_ cache.NodeID, p *peer) bool { return p.acked.Load() >= last }); err != nil {
+	if err := m.settle(ctx, granted, func(_ cache.NodeID, p *Member) bool { return p.acked.Load() >= last }); err != nil {
 		return fmt.Errorf("%w: done here and on its way, but %w", cache.ErrUnsettled, err)
 	}
 	return nil
@@ -114,7 +113,7 @@ func (m *Mesh) patience() time.Duration {
 	return time.Duration(m.leases.want.Load()) + m.c.LinkTimeout
 }
 
-func (m *Mesh) settle(ctx context.Context, granted map[cache.NodeID]int64, done func(id cache.NodeID, p *peer) bool) error {
+func (m *Mesh) settle(ctx context.Context, granted map[cache.NodeID]int64, done func(id cache.NodeID, p *Member) bool) error {
 	m.ackers.waiting.Add(1)
 	defer m.ackers.waiting.Add(-1)
 	giveUp := m.Age() + m.patience()
@@ -145,10 +144,11 @@ func (m *Mesh) settle(ctx context.Context, granted map[cache.NodeID]int64, done 
 
 // unsettled describes one of the members being waited for, or returns "" if there is none, and
 // returns when the wait may end by time alone.
-func (m *Mesh) unsettled(granted map[cache.NodeID]int64, done func(cache.NodeID, *peer) bool) (next time.Duration, reason string) {
-	m.mu.Lock()
-	peers := maps.Clone(m.peers)
-	m.mu.Unlock()
+func (m *Mesh) unsettled(granted map[cache.NodeID]int64, done func(cache.NodeID, *Member) bool) (next time.Duration, reason string) {
+	peers := map[cache.NodeID]*Member{}
+	for _, p := range m.roster.All() {
+		peers[p.id] = p
+	}
 	s := &m.leases
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -32,7 +32,7 @@ type handover struct {
 	began  time.Time // when the node first said that it stops
 	ask    uint64    // the Ask with which it said so
 	last   uint64    // the last change to hand over
-	rounds map[*link]uint64
+	rounds map[*Link]uint64
 
 	stalled    bool // only members without a link are waited for, so what arrives is no progress
 	progress   uint64
@@ -49,7 +49,7 @@ func (m *Mesh) beginHandover() *handover {
 		m.ask(s.stopping, s.stopping)
 		s.stopAsk = s.asked
 	}
-	return &handover{m: m, began: s.stopping, ask: s.stopAsk, last: m.Logged(), rounds: map[*link]uint64{}, progressAt: time.Now()}
+	return &handover{m: m, began: s.stopping, ask: s.stopAsk, last: m.Logged(), rounds: map[*Link]uint64{}, progressAt: time.Now()}
 }
 
 // AwaitSuccessors returns when each region is loaded at a peer that stays, or is being loaded by
@@ -58,7 +58,7 @@ func (m *Mesh) AwaitSuccessors(ctx context.Context, shares []Share, patience tim
 	h := m.beginHandover()
 	loading := func(s Share) bool {
 		links := h.successors(s.Region)
-		hasCopy := func(l *link) bool { return l.peer.hasCopy(s.Region) && h.stays(l) }
+		hasCopy := func(l *Link) bool { return l.peer.hasCopy(s.Region) && h.stays(l) }
 		return m.isFilled(s.Region) && len(links) > 0 && !slices.ContainsFunc(links, hasCopy)
 	}
 	for slices.ContainsFunc(shares, loading) && h.wait(ctx, patience) {
@@ -90,7 +90,7 @@ func (m *Mesh) Handover(ctx context.Context, shares []Share, patience time.Durat
 // wait pauses for a tick, and reports whether to go on.
 func (h *handover) wait(ctx context.Context, patience time.Duration) bool {
 	progress := h.m.SyncProgress()
-	for _, p := range h.m.allPeers() {
+	for _, p := range h.m.roster.All() {
 		progress += min(p.acked.Load(), h.last)
 	}
 	advanced := progress != h.progress && !h.stalled
@@ -121,7 +121,7 @@ func (h *handover) check(s *Share) (done, hope bool) {
 		if h.holds(l, s) && h.stays(l) {
 			s.Held++
 		} else {
-			s.Lacking = l.peer.name()
+			s.Lacking = l.peer.Name()
 		}
 	}
 	members := len(links) + len(unlinked)
@@ -139,9 +139,9 @@ func (h *handover) check(s *Share) (done, hope bool) {
 }
 
 // successors returns the links to the peers that replicate a region and do not stop.
-func (h *handover) successors(region string) []*link {
-	links, _ := h.m.holders(region)
-	return slices.DeleteFunc(links, func(l *link) bool {
+func (h *handover) successors(region string) []*Link {
+	links, _ := h.m.roster.ReplicaLinks(region)
+	return slices.DeleteFunc(links, func(l *Link) bool {
 		l.peer.mu.Lock()
 		defer l.peer.mu.Unlock()
 		return l.peer.health.in.Stopping
@@ -150,7 +150,7 @@ func (h *handover) successors(region string) []*link {
 
 // stays reports whether a peer has learned that this node stops while it did not stop itself. Of
 // two nodes that stop at the same moment, each would otherwise count on the other.
-func (h *handover) stays(l *link) bool {
+func (h *handover) stays(l *Link) bool {
 	l.peer.mu.Lock()
 	defer l.peer.mu.Unlock()
 	in := &l.peer.health.in
@@ -158,7 +158,7 @@ func (h *handover) stays(l *link) bool {
 }
 
 // holds reports whether a peer has all of a share.
-func (h *handover) holds(l *link, s *Share) bool {
+func (h *handover) holds(l *Link, s *Share) bool {
 	p := l.peer
 	p.mu.Lock()
 	hasCopy, hasLog := p.hasCopyLocked(s.Region), p.hasLocked(h.last)
@@ -171,7 +171,7 @@ func (h *handover) holds(l *link, s *Share) bool {
 	}
 	// A comparison also covers what only this node has received from a writer that has ended.
 	if h.rounds[l] == 0 {
-		h.rounds[l] = l.syncShared()
+		h.rounds[l] = l.RequestRound()
 	}
 	return hasCopy && p.syncedRegion(s.Region) >= h.rounds[l]
 }
@@ -179,10 +179,10 @@ func (h *handover) holds(l *link, s *Share) bool {
 // unlinked names the members without a link that may still take a share over.
 func (h *handover) unlinked(s *Share) (names []string) {
 	for _, member := range h.m.c.Directory.Peers() {
-		if member.ID == 0 || member.ID == h.m.me() || !member.Receive {
+		if member.ID == 0 || member.ID == h.m.ID() || !member.Receive {
 			continue
 		}
-		if !h.m.refusesDials(member) && h.awaits(h.m.peer(member.ID), s, member.Stale) {
+		if !h.m.refusesDials(member) && h.awaits(h.m.roster.ensure(member.ID), s, member.Stale) {
 			names = append(names, member.Host+"/"+member.Service+"."+member.Endpoint)
 		}
 	}
@@ -190,7 +190,7 @@ func (h *handover) unlinked(s *Share) (names []string) {
 }
 
 // awaits reports whether a member that has not ended is worth waiting for.
-func (h *handover) awaits(p *peer, s *Share, stale bool) bool {
+func (h *handover) awaits(p *Member, s *Share, stale bool) bool {
 	heir := h.isHeir(p) && !mutant.Off(mutant.StopHandsOverReceived)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -207,11 +207,11 @@ func (h *handover) awaits(p *peer, s *Share, stale bool) bool {
 
 // isHeir reports whether this node may hold changes of a third one that a peer lacks: the third
 // has still been linked when the peer may have been cut off already.
-func (h *handover) isHeir(p *peer) bool {
+func (h *handover) isHeir(p *Member) bool {
 	p.mu.Lock()
 	cutOff := p.lostAt.Add(-h.m.c.LinkTimeout)
 	p.mu.Unlock()
-	return slices.ContainsFunc(h.m.allPeers(), func(third *peer) bool {
+	return slices.ContainsFunc(h.m.roster.All(), func(third *Member) bool {
 		third.mu.Lock()
 		defer third.mu.Unlock()
 		return third != p && (third.active != nil || third.lostAt.After(cutOff))
@@ -220,19 +220,19 @@ func (h *handover) isHeir(p *peer) bool {
 
 // crashed names a successor that has ended without a goodbye during the handover, or returns "".
 func (h *handover) crashed(region string) string {
-	for _, p := range h.m.allPeers() {
+	for _, p := range h.m.roster.All() {
 		p.mu.Lock()
 		gone := p.active == nil && p.lostAt.After(h.began) && !p.health.in.Stopping
 		needed := p.shares[region].Replicated() && p.known.Receive && !p.hasCopyLocked(region)
 		p.mu.Unlock()
 		if gone && needed {
-			return p.name()
+			return p.Name()
 		}
 	}
 	return ""
 }
 
-func (p *peer) hasCopy(region string) bool {
+func (p *Member) hasCopy(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.hasCopyLocked(region)
@@ -243,7 +243,7 @@ func (p *peer) hasCopy(region string) bool {
 // peer is too old to report.
 func (m *Mesh) SyncProgress() uint64 {
 	progress := m.copied()
-	for _, p := range m.allPeers() {
+	for _, p := range m.roster.All() {
 		p.mu.Lock()
 		progress += p.health.in.Copied
 		if p.active != nil && p.known.Version < healthVersion {
@@ -256,7 +256,7 @@ func (m *Mesh) SyncProgress() uint64 {
 
 // unacked counts the changes of a region that fewer than need of the links' peers have
 // acknowledged.
-func (m *Mesh) unacked(region string, links []*link, need int) uint64 {
+func (m *Mesh) unacked(region string, links []*Link, need int) uint64 {
 	acked := make([]uint64, len(links))
 	for i, l := range links {
 		acked[i] = l.peer.acked.Load()

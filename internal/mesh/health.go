@@ -71,7 +71,7 @@ type peerHealth struct {
 
 // appendHealth appends the regions that are newly loaded and the report. The regions come first,
 // so that the peer waits for this node before it confirms an Ask.
-func (l *link) appendHealth(buf []byte) []byte {
+func (l *Link) appendHealth(buf []byte) []byte {
 	if l.peerHello.Version < healthVersion {
 		return buf
 	}
@@ -81,7 +81,7 @@ func (l *link) appendHealth(buf []byte) []byte {
 	return appendJSON(l.appendLoaded(buf), frameHealth, r)
 }
 
-func (l *link) appendLoaded(buf []byte) []byte {
+func (l *Link) appendLoaded(buf []byte) []byte {
 	first := l.toldLoaded == nil
 	if first {
 		l.toldLoaded = map[string]bool{}
@@ -106,9 +106,9 @@ func (l *link) appendLoaded(buf []byte) []byte {
 }
 
 // takeLoaded records the regions of which the peer has a full copy.
-func (l *link) takeLoaded(payload []byte) error {
+func (l *Link) takeLoaded(s *Payload) error {
 	var list []loadedRegion
-	if err := decodeJSON(frameLoaded, payload, &list); err != nil {
+	if err := s.JSON(&list); err != nil {
 		return err
 	}
 	l.peer.learnLoaded(list, l.heardLoaded)
@@ -117,7 +117,7 @@ func (l *link) takeLoaded(payload []byte) error {
 		compare = !r.Empty && l.m.noteDonor(r.Name, l.peer) || compare
 	}
 	if compare && l.heardLoaded {
-		l.syncShared()
+		l.RequestRound()
 	}
 	l.heardLoaded = true
 	l.m.supervisor.wake()
@@ -127,7 +127,7 @@ func (l *link) takeLoaded(payload []byte) error {
 
 // learnLoaded adds to the peer's loaded regions. With late they were not loaded when the link
 // came up, so a round that has begun may have met an incomplete copy.
-func (p *peer) learnLoaded(list []loadedRegion, late bool) {
+func (p *Member) learnLoaded(list []loadedRegion, late bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	h := &p.health
@@ -146,19 +146,19 @@ func (p *peer) learnLoaded(list []loadedRegion, late bool) {
 }
 
 // hasCopyLocked reports whether the peer has a full copy of a region.
-func (p *peer) hasCopyLocked(region string) bool {
+func (p *Member) hasCopyLocked(region string) bool {
 	if !p.shares[region].Replicated() || !p.known.Receive {
 		return false
 	}
 	return p.known.Version < healthVersion || p.health.loaded[region] != 0
 }
 
-func (l *link) takeHealth(payload []byte) error {
+func (l *Link) takeHealth(s *Payload) error {
 	var r report
-	if err := decodeJSON(frameHealth, payload, &r); err != nil {
+	if err := s.JSON(&r); err != nil {
 		return err
 	}
-	r.Excluded = clean(r.Excluded, maxCause)
+	r.Excluded = Clean(r.Excluded, maxCause)
 	logged := l.m.Logged()
 	p := l.peer
 	p.mu.Lock()
@@ -181,7 +181,7 @@ func (l *link) takeHealth(payload []byte) error {
 }
 
 // noteSilenceLocked records at each review whether anything has arrived from the peer.
-func (p *peer) noteSilenceLocked(now time.Time, watched bool) {
+func (p *Member) noteSilenceLocked(now time.Time, watched bool) {
 	h, l := &p.health, p.active
 	if l == nil {
 		return
@@ -196,7 +196,7 @@ func (p *peer) noteSilenceLocked(now time.Time, watched bool) {
 }
 
 // overdueLocked reports at each review whether a change has waited too long for the peer.
-func (p *peer) overdueLocked(now time.Time, logged uint64) bool {
+func (p *Member) overdueLocked(now time.Time, logged uint64) bool {
 	h := &p.health
 	if p.caughtUpLocked(h.pending) {
 		h.pending, h.pendingAt = logged, now
@@ -206,7 +206,7 @@ func (p *peer) overdueLocked(now time.Time, logged uint64) bool {
 
 // caughtUpLocked reports whether the peer has the changes up to a number that writers can wait
 // for, and whatever a gap has kept from it.
-func (p *peer) caughtUpLocked(change uint64) bool {
+func (p *Member) caughtUpLocked(change uint64) bool {
 	l := p.active
 	if l == nil || p.m.c.Receive && p.healed < p.lost.to {
 		return false
@@ -219,17 +219,17 @@ const flapsAfter = 2
 
 // isProven reports whether a link has carried a whole round of syncs, or has lasted longer than
 // one whose large packets are dropped.
-func (l *link) isProven() bool { return l.proven.Load() || time.Since(l.since) > 2*l.m.c.LinkTimeout }
+func (l *Link) isProven() bool { return l.proven.Load() || time.Since(l.since) > 2*l.m.c.LinkTimeout }
 
 // broke reports whether a link has ended without a goodbye of either side.
-func (l *link) broke() bool {
+func (l *Link) broke() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.farewell == "" && !errors.As(l.reason, &errGoodbye{})
 }
 
 // noteEndLocked counts a link that has ended.
-func (p *peer) noteEndLocked(l *link, broke bool) {
+func (p *Member) noteEndLocked(l *Link, broke bool) {
 	if l.isProven() {
 		p.health.failed = 0
 	}
@@ -240,6 +240,6 @@ func (p *peer) noteEndLocked(l *link, broke bool) {
 }
 
 // flappingLocked reports whether the peer's links keep breaking.
-func (p *peer) flappingLocked() bool { return p.active != nil && p.flapsLocked(p.active) }
+func (p *Member) flappingLocked() bool { return p.active != nil && p.flapsLocked(p.active) }
 
-func (p *peer) flapsLocked(l *link) bool { return p.health.failed >= flapsAfter && !l.isProven() }
+func (p *Member) flapsLocked(l *Link) bool { return p.health.failed >= flapsAfter && !l.isProven() }

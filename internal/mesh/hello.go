@@ -20,7 +20,7 @@ import (
 )
 
 // shares appends a frame with the regions that the peer has not been sent yet.
-func (l *link) shares(buf []byte) []byte {
+func (l *Link) shares(buf []byte) []byte {
 	if l.shown == nil {
 		l.shown = map[string]bool{}
 		for _, r := range l.own.Regions {
@@ -43,9 +43,9 @@ func (l *link) shares(buf []byte) []byte {
 }
 
 // takeShares records regions that the peer has created.
-func (l *link) takeShares(p []byte) error {
+func (l *Link) takeShares(s *Payload) error {
 	var more []regionInfo
-	if err := decodeJSON(frameShares, p, &more); err != nil {
+	if err := s.JSON(&more); err != nil {
 		return err
 	}
 	l.peer.mu.Lock()
@@ -55,7 +55,7 @@ func (l *link) takeShares(p []byte) error {
 	return nil
 }
 
-func (p *peer) learnSharesLocked(regions []regionInfo) {
+func (p *Member) learnSharesLocked(regions []regionInfo) {
 	for _, r := range regions {
 		if r.Mode.Consensus() {
 			p.learnInForceLocked(r.Name)
@@ -71,7 +71,7 @@ func (p *peer) learnSharesLocked(regions []regionInfo) {
 }
 
 // sharedRegions returns the peer's regions and their modes.
-func (p *peer) sharedRegions() map[string]coherence.Mode {
+func (p *Member) sharedRegions() map[string]coherence.Mode {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return maps.Clone(p.shares)
@@ -216,7 +216,7 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 // identityOn returns this node's identity as sent on a connection.
 func (m *Mesh) identityOn(conn net.Conn) identity {
 	i := m.self
-	i.ID = id(m.me())
+	i.ID = id(m.ID())
 	if a, ok := conn.LocalAddr().(*net.TCPAddr); ok && i.Port != 0 && i.Advertise == "" && a.IP.IsGlobalUnicast() {
 		i.Local = a.IP.String()
 	}
@@ -246,7 +246,7 @@ func (i *identity) dialable(at string) (addrs []string) {
 // member's row.
 func (i *identity) check() error {
 	for _, f := range [...]struct{ what, name string }{{"host", i.Host}, {"service", i.Service}, {"endpoint", i.Endpoint}, {"advertised host", i.Advertise}, {"listener", i.Seat}, {"address", i.Local}} {
-		if len(f.name) > maxName || clean(f.name, maxName) != f.name {
+		if len(f.name) > maxName || Clean(f.name, maxName) != f.name {
 			return fmt.Errorf("%w: a name of its %s with %d bytes, at most %d printable ones are allowed: %.64q",
 				ErrProtocol, f.what, len(f.name), maxName, f.name)
 		}
@@ -254,8 +254,8 @@ func (i *identity) check() error {
 	return nil
 }
 
-// clean makes text from a peer safe to display: printable and short.
-func clean(s string, most int) string {
+// Clean makes text from a peer safe to display: printable and short.
+func Clean(s string, most int) string {
 	s = strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return '?'
@@ -268,7 +268,7 @@ func clean(s string, most int) string {
 // check returns whether this node may be linked with the sender of a hello.
 func (m *Mesh) check(h *hello) error {
 	switch {
-	case h.ID == id(m.me()):
+	case h.ID == id(m.ID()):
 		return errSelf
 	case h.ID == 0:
 		return fmt.Errorf("%w: a hello without an id", ErrProtocol)
@@ -291,17 +291,17 @@ func (m *Mesh) check(h *hello) error {
 	return m.ahead("its clock", h.Now, now)
 }
 
-func appendJSON(b []byte, t frameType, v any) []byte {
+func appendJSON(b []byte, t FrameType, v any) []byte {
 	p, err := json.Marshal(v)
 	if err != nil { // none of our types can fail
 		panic(err)
 	}
-	return appendFrame(b, t, p)
+	return AppendFrame(b, t, p)
 }
 
-func decodeJSON(t frameType, p []byte, v any) error {
+func decodeJSON(frame string, p []byte, v any) error {
 	if err := json.Unmarshal(p, v); err != nil {
-		return fmt.Errorf("%w: a %s frame with invalid JSON: %.200v", ErrProtocol, t, err)
+		return fmt.Errorf("%w: a %s frame with invalid JSON: %.200v", ErrProtocol, frame, err)
 	}
 	return nil
 }

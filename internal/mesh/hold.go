@@ -55,7 +55,7 @@ func (m *Mesh) Hold(ctx context.Context, region, key string) (release func(), er
 	}
 	m.tellHolds()
 	// settle calls this with mu held.
-	if err = m.settle(ctx, granted, func(id cache.NodeID, _ *peer) bool { return h.held[id] }); err != nil {
+	if err = m.settle(ctx, granted, func(id cache.NodeID, _ *Member) bool { return h.held[id] }); err != nil {
 		release()
 		return nil, fmt.Errorf("%w: nothing was changed, since %w", cache.ErrUnsettled, err)
 	}
@@ -83,16 +83,16 @@ func (m *Mesh) endHolds(ctx context.Context) {
 }
 
 func (m *Mesh) tellHolds() {
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil {
+	for _, p := range m.roster.Linked() {
+		if l := p.Link(); l != nil {
 			l.holdDue.Store(true)
-			l.wake()
+			l.Wake()
 		}
 	}
 }
 
 // holds appends the locks and releases that the peer has not been sent yet.
-func (l *link) holds(buf []byte) []byte {
+func (l *Link) holds(buf []byte) []byte {
 	if l.peerHello.Version < leaseVersion || !l.peerHello.Receive {
 		return buf
 	}
@@ -102,26 +102,26 @@ func (l *link) holds(buf []byte) []byte {
 	for n, h := range s.holds {
 		if !l.toldHolds[n] {
 			p := binary.BigEndian.AppendUint64(nil, n)
-			buf = appendFrame(buf, frameHold, valuecodec.AppendText(valuecodec.AppendText(p, h.region), h.key))
+			buf = AppendFrame(buf, frameHold, valuecodec.AppendText(valuecodec.AppendText(p, h.region), h.key))
 			l.toldHolds[n] = true
 		}
 	}
 	for n := range l.toldHolds {
 		if s.holds[n] == nil {
-			buf = binary.BigEndian.AppendUint64(appendHeader(buf, frameRelease, 8), n)
+			buf = binary.BigEndian.AppendUint64(AppendHeader(buf, frameRelease, 8), n)
 			delete(l.toldHolds, n)
 		}
 	}
 	return buf
 }
 
-func (l *link) takeHold(s *scan) error {
+func (l *Link) takeHold(s *Payload) error {
 	n, region, key := s.Uint64(), s.TextUpTo(cache.MaxRegion), s.TextUpTo(cache.MaxKey)
-	if err := s.err(frameHold); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	if _, twice := l.held[n]; twice || len(l.held) >= maxHolds {
-		return protocolErrorf("hold %d, of %d", n, len(l.held))
+		return ProtocolErrorf("hold %d, of %d", n, len(l.held))
 	}
 	release := func() {}
 	if r, ok := l.m.c.Region(region); ok && l.m.c.Receive {
@@ -131,13 +131,13 @@ func (l *link) takeHold(s *scan) error {
 		}
 	}
 	l.held[n] = release
-	l.queueFrame(binary.BigEndian.AppendUint64(appendHeader(nil, frameHeld, 8), n))
+	l.Queue(binary.BigEndian.AppendUint64(AppendHeader(nil, frameHeld, 8), n))
 	return nil
 }
 
-func (l *link) takeHeld(s *scan) error {
+func (l *Link) takeHeld(s *Payload) error {
 	n := s.Uint64()
-	if err := s.err(frameHeld); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	m := &l.m.leases
@@ -150,9 +150,9 @@ func (l *link) takeHeld(s *scan) error {
 	return nil
 }
 
-func (l *link) takeRelease(s *scan) error {
+func (l *Link) takeRelease(s *Payload) error {
 	n := s.Uint64()
-	if err := s.err(frameRelease); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	if release := l.held[n]; release != nil {
@@ -164,7 +164,7 @@ func (l *link) takeRelease(s *scan) error {
 
 // releaseAll is called when the link is no longer the peer's and the peer's lease no longer
 // counts: the locked keys may be changing.
-func (l *link) releaseAll() {
+func (l *Link) releaseAll() {
 	for n, release := range l.held {
 		release()
 		delete(l.held, n)

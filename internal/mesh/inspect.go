@@ -82,7 +82,7 @@ var (
 )
 
 // inspect sends a request to one peer and waits for the response.
-func (l *link) inspect(ctx context.Context, q inspectRequest) (*inspectResponse, error) {
+func (l *Link) inspect(ctx context.Context, q inspectRequest) (*inspectResponse, error) {
 	if l.peerHello.Version < lookVersion {
 		return nil, errTooOld
 	}
@@ -95,14 +95,14 @@ func (l *link) inspect(ctx context.Context, q inspectRequest) (*inspectResponse,
 	if !g.on(l, number) {
 		return nil, errGone
 	}
-	l.queueFrame(appendJSONOf(frameLook, number, q))
+	l.Queue(appendJSONOf(frameLook, number, q))
 	select {
 	case a := <-answers:
 		switch {
 		case a.saw == nil:
 			return nil, errGone
 		case a.saw.Error != "":
-			return nil, errors.New(clean(a.saw.Error, maxReason))
+			return nil, errors.New(Clean(a.saw.Error, maxReason))
 		}
 		return a.saw, nil
 	case <-ctx.Done():
@@ -111,21 +111,21 @@ func (l *link) inspect(ctx context.Context, q inspectRequest) (*inspectResponse,
 }
 
 // appendJSONOf returns a frame with a number and JSON.
-func appendJSONOf(t frameType, number uint64, v any) []byte {
+func appendJSONOf(t FrameType, number uint64, v any) []byte {
 	p, err := json.Marshal(v)
 	if err != nil { // our own types always marshal
 		panic(err)
 	}
-	return appendFrame(nil, t, append(binary.BigEndian.AppendUint64(nil, number), p...))
+	return AppendFrame(nil, t, append(binary.BigEndian.AppendUint64(nil, number), p...))
 }
 
-func (l *link) takeSaw(s *scan, p []byte) error {
+func (l *Link) takeSaw(s *Payload) error {
 	number := s.Uint64()
-	if err := s.err(frameSaw); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	a := new(inspectResponse)
-	if err := decodeJSON(frameSaw, p[8:], a); err != nil {
+	if err := s.JSON(a); err != nil {
 		a = &inspectResponse{Error: err.Error()} // the user can ask again; the link stays up
 	}
 	l.m.gets.deliver(l, number, got{saw: a})

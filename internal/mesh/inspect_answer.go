@@ -29,7 +29,7 @@ func (m *Mesh) see(ctx context.Context, q *inspectRequest) (*inspectResponse, er
 		s, err := m.surveyed(ctx, cache.NodeID(q.Of))
 		return &inspectResponse{Survey: s}, err
 	}
-	r := m.held(q.Region) // a request creates no region
+	r := m.Held(q.Region) // a request creates no region
 	k, knows := r.(Knower)
 	switch {
 	case r == nil:
@@ -90,7 +90,7 @@ func (m *Mesh) delivered(ctx context.Context) error {
 		return err
 	}
 	last := m.Logged()
-	for _, p := range m.linked() {
+	for _, p := range m.roster.Linked() {
 		if err := p.waitHolds(ctx, last); err != nil {
 			return err
 		}
@@ -107,25 +107,25 @@ func (m *Mesh) logged(ctx context.Context) error {
 	after := cache.StampAt(m.c.Now().UnixMilli()+1, 0).Time
 	for m.c.Clock.Settled(m.c.Now().UnixMilli()) < after {
 		if sleep.For(ctx, time.Millisecond); ctx.Err() != nil {
-			return fmt.Errorf("writers on %s do not end: %w", m.name(), ctx.Err())
+			return fmt.Errorf("writers on %s do not end: %w", m.Name(), ctx.Err())
 		}
 	}
 	return nil
 }
 
 // takeLook handles a peer's inspection request in a goroutine of its own.
-func (l *link) takeLook(s *scan, p []byte) error {
+func (l *Link) takeLook(s *Payload) error {
 	number := s.Uint64()
-	if err := s.err(frameLook); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	var q inspectRequest
-	if err := decodeJSON(frameLook, p[8:], &q); err != nil {
+	if err := s.JSON(&q); err != nil {
 		return err
 	}
 	if l.looks.Add(1) > maxLooks {
 		l.looks.Add(-1)
-		l.queueFrame(appendJSONOf(frameSaw, number, inspectResponse{Error: "it is busy with other requests"}))
+		l.Queue(appendJSONOf(frameSaw, number, inspectResponse{Error: "it is busy with other requests"}))
 		return nil
 	}
 	l.m.group.Go(func() error {
@@ -134,7 +134,7 @@ func (l *link) takeLook(s *scan, p []byte) error {
 		if err != nil {
 			a = &inspectResponse{Error: err.Error()}
 		}
-		l.queueFrame(appendJSONOf(frameSaw, number, a))
+		l.Queue(appendJSONOf(frameSaw, number, a))
 		return nil
 	})
 	return nil
@@ -142,14 +142,12 @@ func (l *link) takeLook(s *scan, p []byte) error {
 
 // surveyed answers a survey, from this endpoint or from a linked member.
 func (m *Mesh) surveyed(ctx context.Context, of cache.NodeID) (*cache.Surveyed, error) {
-	if of != 0 && of != m.me() {
-		m.mu.Lock()
-		p := m.peers[of]
-		m.mu.Unlock()
+	if of != 0 && of != m.ID() {
+		p := m.roster.Find(of)
 		if p == nil {
 			return nil, errGone
 		}
-		if l := p.link(); l != nil {
+		if l := p.Link(); l != nil {
 			return l.survey(ctx, 0)
 		}
 		return nil, errGone
@@ -165,7 +163,7 @@ func (m *Mesh) surveyed(ctx context.Context, of cache.NodeID) (*cache.Surveyed, 
 	for _, name := range m.c.Exact {
 		s.Regions[name] = coherence.Exact.String()
 	}
-	for _, p := range m.linked() {
+	for _, p := range m.roster.Linked() {
 		s.Linked = append(s.Linked, p.id.String())
 		s.Skew[p.id.String()] = time.Duration(p.skew.Load())
 	}
@@ -178,22 +176,22 @@ func tidied(s *cache.Surveyed) *cache.Surveyed {
 	s.Interfaces = s.Interfaces[:min(len(s.Interfaces), maxSurveyed)]
 	for i := range s.Interfaces {
 		x := &s.Interfaces[i]
-		x.Name, x.Addr, x.Reason = clean(x.Name, maxReason), clean(x.Addr, maxReason), clean(x.Reason, maxReason)
+		x.Name, x.Addr, x.Reason = Clean(x.Name, maxReason), Clean(x.Addr, maxReason), Clean(x.Reason, maxReason)
 	}
 	s.Heard = s.Heard[:min(len(s.Heard), maxSurveyed)]
 	for i := range s.Heard {
 		x := &s.Heard[i]
-		x.ID, x.Interface, x.From = clean(x.ID, maxReason), clean(x.Interface, maxReason), clean(x.From, maxReason)
+		x.ID, x.Interface, x.From = Clean(x.ID, maxReason), Clean(x.Interface, maxReason), Clean(x.From, maxReason)
 	}
 	s.Reached = s.Reached[:min(len(s.Reached), maxSurveyed)]
 	for i := range s.Reached {
 		x := &s.Reached[i]
-		x.ID, x.Addr, x.Local, x.Why = clean(x.ID, maxReason), clean(x.Addr, maxReason), clean(x.Local, maxReason), clean(x.Why, maxReason)
+		x.ID, x.Addr, x.Local, x.Why = Clean(x.ID, maxReason), Clean(x.Addr, maxReason), Clean(x.Local, maxReason), Clean(x.Why, maxReason)
 	}
 	regions := map[string]string{}
 	for name, mode := range s.Regions {
 		if len(regions) < maxSurveyed {
-			regions[clean(name, maxReason)] = clean(mode, maxReason)
+			regions[Clean(name, maxReason)] = Clean(mode, maxReason)
 		}
 	}
 	s.Regions, s.Faults = regions, cleanFaults(s.Faults)
@@ -201,7 +199,7 @@ func tidied(s *cache.Surveyed) *cache.Surveyed {
 }
 
 // survey requests the survey of a peer, or of a member linked with it.
-func (l *link) survey(ctx context.Context, of cache.NodeID) (*cache.Surveyed, error) {
+func (l *Link) survey(ctx context.Context, of cache.NodeID) (*cache.Surveyed, error) {
 	a, err := l.inspect(ctx, inspectRequest{Kind: lookSurvey, Of: id(of)})
 	switch {
 	case err != nil:
@@ -219,7 +217,7 @@ const maxFaultText = 4 << 10
 func cleanFaults(list []cache.Fault) []cache.Fault {
 	list = list[:min(len(list), maxDifferences)]
 	for i, f := range list {
-		list[i] = cache.Fault{Kind: clean(f.Kind, maxName), Region: clean(f.Region, cache.MaxRegion), Key: clean(f.Key, maxName), Text: clean(f.Text, maxFaultText)}
+		list[i] = cache.Fault{Kind: Clean(f.Kind, maxName), Region: Clean(f.Region, cache.MaxRegion), Key: Clean(f.Key, maxName), Text: Clean(f.Text, maxFaultText)}
 	}
 	return list
 }

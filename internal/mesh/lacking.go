@@ -24,10 +24,10 @@ const (
 func (u *reunion) encodeLacking() string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	var list []Member
+	var list []StoredMember
 	for _, name := range slices.Sorted(maps.Keys(u.members)) {
 		if member := u.members[name]; member.Missing || u.awaited[name] {
-			list = append(list, Member{Name: name, Until: member.Until, Missing: member.Missing})
+			list = append(list, StoredMember{Name: name, Until: member.Until, Missing: member.Missing})
 		}
 	}
 	for n := min(len(list), maxLacking); n > 0; n-- {
@@ -38,13 +38,13 @@ func (u *reunion) encodeLacking() string {
 	return ""
 }
 
-func readLacking(s *scan) (list []Member) {
+func readLacking(s *Payload) (list []StoredMember) {
 	text := s.TextUpTo(maxLackingBytes)
 	if text == "" {
 		return nil
 	}
 	err := json.Unmarshal([]byte(text), &list)
-	unprintable := func(member Member) bool { return clean(member.Name, 2*maxName+1) != member.Name }
+	unprintable := func(member StoredMember) bool { return Clean(member.Name, 2*maxName+1) != member.Name }
 	if err != nil || len(list) > maxLacking || slices.ContainsFunc(list, unprintable) {
 		s.Fail("a bad list of members")
 	}
@@ -54,7 +54,7 @@ func readLacking(s *scan) (list []Member) {
 // learnMembers has a node wait for the members that a peer waits for, and miss those that it misses. A node that
 // serves does so only if the peer's data is new to it, or if it lacks members itself.
 func (m *Mesh) learnMembers(region string, theirs *peerCoverage) {
-	r, u := m.held(region), &m.reunion
+	r, u := m.Held(region), &m.reunion
 	if r == nil || len(theirs.lacking) == 0 || mutant.Off(mutant.PeersNameLackingMembers) {
 		return
 	}
@@ -70,7 +70,7 @@ func (m *Mesh) learnMembers(region string, theirs *peerCoverage) {
 			continue
 		}
 		if u.members[member.Name] == nil {
-			u.add(Member{Name: member.Name, Until: cmp.Or(member.Until, m.c.Now().UnixMilli())})
+			u.add(StoredMember{Name: member.Name, Until: cmp.Or(member.Until, m.c.Now().UnixMilli())})
 		}
 		switch {
 		case member.Missing, !theirs.loading:

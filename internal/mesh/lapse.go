@@ -58,7 +58,7 @@ func (m *Mesh) reviewSilences() map[id]int64 {
 	}
 	set, _, _, _ := m.frontier.Set()
 	for _, member := range set {
-		if member.ID == m.me() || m.hasLink(member.ID) {
+		if member.ID == m.ID() || m.roster.HasLink(member.ID) {
 			continue
 		}
 		began := s.since[id(member.ID)]
@@ -78,10 +78,10 @@ func (m *Mesh) reviewSilences() map[id]int64 {
 // restart in turn would wait for it for ever.
 func (m *Mesh) silentSince(member cache.NodeID, now int64) int64 {
 	since := now
-	if m.metName(member) != "" {
+	if m.roster.metName(member) != "" {
 		return since
 	}
-	for _, p := range m.allPeers() {
+	for _, p := range m.roster.All() {
 		p.mu.Lock()
 		since = min(since, cmp.Or(p.known.Silent[id(member)], now))
 		p.mu.Unlock()
@@ -97,8 +97,8 @@ func (m *Mesh) lapseLocked(member cache.NodeID) {
 	}
 	m.frontier.Lapse(member)
 	m.silences.lapsed[id(member)] = true
-	m.peer(member).lapsed.Store(true)
-	m.c.Logger.Warn("removals are no longer kept for a member that has been unreachable for 90 days", "member", m.memberName(member))
+	m.roster.ensure(member).lapsed.Store(true)
+	m.c.Logger.Warn("removals are no longer kept for a member that has been unreachable for 90 days", "member", m.roster.NameOf(member))
 }
 
 // boundSilencesLocked returns the latest maxSilent silences. The lapsed members before them count as ended.
@@ -134,11 +134,11 @@ func (m *Mesh) expectsOldData(region string) bool {
 
 // endSilence is called before a link is used. If either side has missed the other for longer than MaxAbsence,
 // their earlier comparisons become void. It returns what the peer has forgotten.
-func (m *Mesh) endSilence(p *peer, h *hello) map[string]Forgotten {
+func (m *Mesh) endSilence(p *Member, h *hello) map[string]Forgotten {
 	s, now, forgot := &m.silences, m.c.Now().UnixMilli(), h.forgot()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	since := min(cmp.Or(s.since[h.ID], now), cmp.Or(h.Silent[id(m.me())], now))
+	since := min(cmp.Or(s.since[h.ID], now), cmp.Or(h.Silent[id(m.ID())], now))
 	delete(s.since, h.ID)
 	delete(s.lapsed, h.ID)
 	lapsed := p.lapsed.Swap(false)

@@ -105,7 +105,7 @@ type leases struct {
 type leaseMember struct {
 	identity
 	receive  bool  // applies our removals, so it may serve from memory
-	link     *link // nil if it has none now
+	link     *Link // nil if it has none now
 	met      bool  // it has had a link
 	believed bool  // see leases
 	left     bool  // it said goodbye
@@ -131,8 +131,8 @@ func (m *Mesh) renew(done <-chan struct{}) error {
 	case <-m.leases.begin:
 	}
 	for {
-		for _, p := range m.linked() {
-			if l := p.link(); l != nil {
+		for _, p := range m.roster.Linked() {
+			if l := p.Link(); l != nil {
 				l.ask()
 			}
 		}
@@ -150,23 +150,23 @@ func (m *Mesh) renew(done <-chan struct{}) error {
 }
 
 // ask makes the write loop request a lease.
-func (l *link) ask() {
+func (l *Link) ask() {
 	if l.m.leases.want.Load() != 0 && l.m.c.Receive && l.peerHello.Version >= leaseVersion {
 		l.askDue.Store(true)
-		l.wake()
+		l.Wake()
 	}
 }
 
 // takeLease handles a granted lease. It counts from the time of the request, which the frame
 // echoes. Because frames arrive in order, everything that the peer had removed before the
 // grant has arrived.
-func (l *link) takeLease(s *scan) error {
+func (l *Link) takeLease(s *Payload) error {
 	sent, lease := s.Uint64(), s.Uint64()
-	if err := s.err(frameLease); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	if sent > uint64(l.m.Age()) || lease > uint64(MaxLease) {
-		return protocolErrorf("a lease of %d ns that was asked for at %d, which is to come", lease, sent)
+		return ProtocolErrorf("a lease of %d ns that was asked for at %d, which is to come", lease, sent)
 	}
 	m := &l.m.leases
 	m.mu.Lock()
@@ -197,7 +197,7 @@ func (m *Mesh) recountLocked() {
 // linkLease records l as the peer's link; nil if it has none. Leases and key locks belong to
 // one link, so both start over. left means that the peer said goodbye and all its changes have
 // arrived; it must be recorded in the same step, see dropDeadMembers.
-func (m *Mesh) linkLease(p *peer, l *link, left bool) {
+func (m *Mesh) linkLease(p *Member, l *Link, left bool) {
 	s := &m.leases
 	s.mu.Lock()
 	e := s.fellowLocked(p.id)

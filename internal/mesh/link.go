@@ -20,7 +20,8 @@ import (
 	"lateral/internal/valuecodec"
 )
 
-func (l *link) name() string {
+// Name returns the peer's name and address, for the log.
+func (l *Link) Name() string {
 	h := &l.peerHello
 	return fmt.Sprintf("%.64s/%.64s.%.64s@%s", h.Host, h.Service, h.Endpoint, l.conn.RemoteAddr())
 }
@@ -31,7 +32,7 @@ func party(i identity, addr string) cache.Party {
 
 // dialable returns the address at which others may dial the peer of a link: the host that it
 // advertises, otherwise the observed one, with the port it listens on.
-func (l *link) dialable() string {
+func (l *Link) dialable() string {
 	h := &l.peerHello
 	if h.Port <= 0 || h.Port > 65535 {
 		return ""
@@ -53,9 +54,9 @@ func isLoopback(addr string) bool {
 
 // undo makes the peer remove an element that it still holds and that was removed here
 // (region.resurrects). If the queue is full, the next sync repeats it.
-func (l *link) undo(region, key string, s cache.Stamp) {
+func (l *Link) undo(region, key string, s cache.Stamp) {
 	c := cache.Change{Op: cache.Remove, Element: cache.Element{Key: key, Stamp: s, State: cache.Tombstone}}
-	l.queueFrame(appendFrame(nil, frameElements, changelog.Append(valuecodec.AppendText(nil, region), &c, 0, 0)))
+	l.Queue(AppendFrame(nil, frameElements, changelog.Append(valuecodec.AppendText(nil, region), &c, 0, 0)))
 }
 
 // cause strips the addresses from a network error: the local port differs each time, and would
@@ -68,7 +69,7 @@ func cause(err error) error {
 	return err
 }
 
-func (l *link) direction() string {
+func (l *Link) direction() string {
 	if l.out {
 		return "out"
 	}
@@ -77,32 +78,35 @@ func (l *link) direction() string {
 
 // sentMemberSet reports whether the peer has been sent the current set of members that this
 // node counts. If not, it schedules that.
-func (l *link) sentMemberSet() bool {
+func (l *Link) sentMemberSet() bool {
 	if _, version := l.m.frontier.F(); l.peerHello.Version < frontVersion || l.told.fronts.version == version {
 		return true
 	}
 	l.frontDue.Store(true)
-	l.wake()
+	l.Wake()
 	return false
 }
 
-// A link is one connection to a peer, after the exchange of hellos. Two loops serve it: read
+// A Link is one connection to a peer, after the exchange of hellos. Two loops serve it: read
 // applies what arrives, and write sends what is due from the log, the row and the queues.
 // Neither waits for the other.
-type link struct {
+type Link struct {
 	m         *Mesh
 	conn      net.Conn
 	out       bool // dialled by this node
 	own       hello
 	peerHello hello
-	peer      *peer // set by adopt
-	replaces  bool  // set by adopt: it takes the place of a link that was up
+	peer      *Member // set by adopt
+	replaces  bool    // set by adopt: it takes the place of a link that was up
 	since     time.Time
 	in        *input
 	done      chan struct{} // closed when both loops have ended
 	stop      context.CancelFunc
 
+	states []any // see PerLink
+
 	// Used by the read loop.
+	payload  Payload           // of the frame being handled
 	regions  []boundRegion     // by their numbers in the peer's log
 	batch    batch             // the changes being applied
 	lastAttr *cache.Attributes // of the region changed last: most records repeat them
@@ -141,7 +145,7 @@ type link struct {
 	shownInForce []string    // likewise: exact regions that it knows to be in force
 	resumeAt     chan resume // the peer's resume; received once
 	bulk         chan []byte // frames of a sync, one at a time
-	syncIn       chan syncFrame
+	syncIn       chan Payload
 	syncPoke     chan struct{}
 	askDue       atomic.Bool
 	wanted       atomic.Pointer[asked] // the lease requested by the peer
@@ -190,17 +194,17 @@ const (
 	maxQueueBytes = 4 << 20
 )
 
-func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *input) *link {
-	return &link{m: m, conn: conn, out: out, own: *own, peerHello: *peer, since: time.Now(), in: in,
+func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *input) *Link {
+	return &Link{m: m, conn: conn, out: out, own: *own, peerHello: *peer, since: time.Now(), in: in,
 		held: map[uint64]func(){}, toldHolds: map[uint64]bool{}, exactTurn: make(chan struct{}, 1),
 		done: make(chan struct{}), poke: make(chan struct{}, 1), resumeAt: make(chan resume, 1),
-		bulk: make(chan []byte, 1), syncIn: make(chan syncFrame, maxSyncWaiting), syncPoke: make(chan struct{}, 1), stop: func() {}}
+		bulk: make(chan []byte, 1), syncIn: make(chan Payload, maxSyncWaiting), syncPoke: make(chan struct{}, 1), stop: func() {}}
 }
 
 // bySmaller reports whether the side with the smaller id dialled.
-func (l *link) bySmaller() bool { return l.out == (l.own.ID < l.peerHello.ID) }
+func (l *Link) bySmaller() bool { return l.out == (l.own.ID < l.peerHello.ID) }
 
-func (l *link) dialNumber() uint64 {
+func (l *Link) dialNumber() uint64 {
 	if l.out {
 		return l.own.Dial
 	}
@@ -208,7 +212,7 @@ func (l *link) dialNumber() uint64 {
 }
 
 // end closes the link. The first reason given is kept.
-func (l *link) end(err error) {
+func (l *Link) end(err error) {
 	l.mu.Lock()
 	if l.reason == nil {
 		l.reason = err
@@ -218,7 +222,7 @@ func (l *link) end(err error) {
 }
 
 // abandon is end for any goroutine. It drops what the socket has not sent yet.
-func (l *link) abandon(err error) {
+func (l *Link) abandon(err error) {
 	l.mu.Lock()
 	if l.reason == nil {
 		l.reason = err
@@ -232,7 +236,7 @@ func (l *link) abandon(err error) {
 }
 
 // ended reports whether both loops have ended.
-func (l *link) ended() bool {
+func (l *Link) ended() bool {
 	select {
 	case <-l.done:
 		return true
@@ -243,21 +247,21 @@ func (l *link) ended() bool {
 
 // cannotWrite ends a link after a write error, but first gives the read loop time to read the
 // peer's last frames: they may contain a goodbye with the reason.
-func (l *link) cannotWrite(ctx context.Context, err error) {
+func (l *Link) cannotWrite(ctx context.Context, err error) {
 	l.in.timeout.Store(0)
 	l.conn.SetReadDeadline(time.Now().Add(farewellTime))
 	sleep.For(ctx, farewellTime)
 	l.end(err)
 }
 
-func (l *link) why() error {
+func (l *Link) why() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.reason
 }
 
 // goaway ends the link after the queued frames and a goodbye have been sent.
-func (l *link) goaway(g goaway) {
+func (l *Link) goaway(g goaway) {
 	b, _ := json.Marshal(g)
 	l.mu.Lock()
 	if l.farewell == "" {
@@ -269,7 +273,7 @@ func (l *link) goaway(g goaway) {
 	l.mu.Unlock()
 	// a peer that does not read must not delay the goodbye for long
 	l.conn.SetWriteDeadline(time.Now().Add(farewellTime))
-	l.wake()
+	l.Wake()
 }
 
 const farewellTime = 500 * time.Millisecond
@@ -283,15 +287,16 @@ type goaway struct {
 	Ended     []byte `json:"ended,omitempty"`     // ids, 8 bytes each, of other members that are known to have ended
 }
 
-func (l *link) wake() {
+// Wake makes the write loop look for something to send.
+func (l *Link) Wake() {
 	select {
 	case l.poke <- struct{}{}:
 	default:
 	}
 }
 
-// queueFrame queues a frame in its lane, and reports whether there was room.
-func (l *link) queueFrame(f []byte) bool {
+// Queue queues a frame in its lane, and reports whether there was room.
+func (l *Link) Queue(f []byte) bool {
 	q := &l.queue
 	if isOrdered(f) {
 		q = &l.ordered
@@ -299,7 +304,7 @@ func (l *link) queueFrame(f []byte) bool {
 	l.mu.Lock()
 	room := q.push(f)
 	l.mu.Unlock()
-	l.wake()
+	l.Wake()
 	return room
 }
 
@@ -333,4 +338,22 @@ func (q *frameQueue) drain(buf []byte) []byte {
 	return buf
 }
 
-func (l *link) party() cache.Party { return party(l.peerHello.identity, l.conn.RemoteAddr().String()) }
+func (l *Link) party() cache.Party { return party(l.peerHello.identity, l.conn.RemoteAddr().String()) }
+
+// Send queues a frame of a registered type. It returns false if the queue is full, or if the peer's
+// version does not have the frame.
+func (l *Link) Send(t FrameType, payload []byte) bool {
+	if l.Version() < l.m.frames[t].Since {
+		return false
+	}
+	return l.Queue(AppendFrame(nil, t, payload))
+}
+
+// Member returns the record of the peer.
+func (l *Link) Member() *Member { return l.peer }
+
+// Version returns the peer's protocol version.
+func (l *Link) Version() int { return l.peerHello.Version }
+
+// Receives reports whether the peer wants changes.
+func (l *Link) Receives() bool { return l.peerHello.Receive }

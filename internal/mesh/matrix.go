@@ -5,7 +5,6 @@ package mesh
 import (
 	"context"
 	"encoding/binary"
-	"maps"
 	"slices"
 	"time"
 
@@ -17,7 +16,7 @@ import (
 // directory.
 func (m *Mesh) learn(up []seen) {
 	for _, s := range up {
-		if s.ID == id(m.me()) || s.ID == 0 || s.check() != nil {
+		if s.ID == id(m.ID()) || s.ID == 0 || s.check() != nil {
 			continue
 		}
 		m.names.mu.Lock()
@@ -49,7 +48,7 @@ func (m *Mesh) recommend(s *seen) {
 // discovery and peers.
 func (m *Mesh) unknown(ids []cache.NodeID) (out []cache.NodeID) {
 	for _, n := range ids {
-		if n == m.me() || m.hasLink(n) {
+		if n == m.ID() || m.roster.HasLink(n) {
 			continue
 		}
 		if p, ok := m.c.Directory.Peer(n); ok && (len(p.Addrs) > 0 || !p.Receive) {
@@ -67,11 +66,11 @@ func (m *Mesh) unknown(ids []cache.NodeID) (out []cache.NodeID) {
 // no peer is linked with. Members that appear in no row at all any more came from a row older
 // than their goodbye, and are retracted.
 func (m *Mesh) relearn() {
-	linked, rows := map[cache.NodeID]bool{m.me(): true}, m.linked()
+	linked, rows := map[cache.NodeID]bool{m.ID(): true}, m.roster.Linked()
 	for _, p := range rows {
 		linked[p.id] = true
 	}
-	missed := map[cache.NodeID]*peer{}
+	missed := map[cache.NodeID]*Member{}
 	for _, p := range rows {
 		p.mu.Lock()
 		for n := range p.row.up {
@@ -93,9 +92,9 @@ func (m *Mesh) relearn() {
 		if s, ok := m.names.get(n); ok {
 			m.recommend(&s)
 		}
-		if l := p.link(); l != nil && l.peerHello.Version >= rowVersion && l.wantsToKnow([]cache.NodeID{n}, nil) {
+		if l := p.Link(); l != nil && l.peerHello.Version >= rowVersion && l.wantsToKnow([]cache.NodeID{n}, nil) {
 			l.rowDue.Store(true)
-			l.wake()
+			l.Wake()
 		}
 	}
 }
@@ -105,25 +104,23 @@ func (m *Mesh) relearn() {
 func (m *Mesh) retract() {
 	var doubted []cache.NodeID
 	for _, p := range m.c.Directory.Peers() {
-		if p.ID != 0 && !m.hasLink(p.ID) {
+		if p.ID != 0 && !m.roster.HasLink(p.ID) {
 			doubted = append(doubted, p.ID)
 		}
 	}
 	if len(doubted) == 0 {
 		return
 	}
-	m.mu.Lock()
-	peers := slices.Collect(maps.Values(m.peers))
-	m.mu.Unlock()
+	peers := m.roster.All()
 	for _, n := range doubted {
-		if !slices.ContainsFunc(peers, func(p *peer) bool { return p.speaksOf(n) }) {
+		if !slices.ContainsFunc(peers, func(p *Member) bool { return p.speaksOf(n) }) {
 			m.c.Directory.Retract(n)
 		}
 	}
 }
 
 // speaksOf reports whether the row of a peer that has not said goodbye contains a member.
-func (p *peer) speaksOf(n cache.NodeID) bool {
+func (p *Member) speaksOf(n cache.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	_, up := p.row.up[n]
@@ -171,13 +168,13 @@ func (m *Mesh) publishRows(ctx context.Context) error {
 			continue
 		case <-m.rowPoke:
 		}
-		links := m.linked()
+		links := m.roster.Linked()
 		sleep.For(ctx, rowPause+time.Duration(len(links))*rowPausePerLink)
 		m.lookAtLinks()
-		for _, p := range m.linked() {
-			if l := p.link(); l != nil {
+		for _, p := range m.roster.Linked() {
+			if l := p.Link(); l != nil {
 				l.rowDue.Store(true)
-				l.wake()
+				l.Wake()
 			}
 		}
 	}
@@ -203,20 +200,20 @@ func (r *row) take(f *rowFrame) (named []cache.NodeID) {
 		delete(r.up, cache.NodeID(n))
 	}
 	for k, why := range f.Down {
-		k = clean(k, maxName)
+		k = Clean(k, maxName)
 		if why == "" {
 			delete(r.down, k)
 		} else if len(r.down) < maxMembers {
-			r.down[k] = clean(why, maxCause)
+			r.down[k] = Clean(why, maxCause)
 		}
 	}
 	return named
 }
 
 // takeRow stores the peer's row and learns of members from it.
-func (l *link) takeRow(p []byte) error {
+func (l *Link) takeRow(s *Payload) error {
 	var f rowFrame
-	if err := decodeJSON(frameRow, p, &f); err != nil {
+	if err := s.JSON(&f); err != nil {
 		return err
 	}
 	l.peer.mu.Lock()
@@ -230,14 +227,14 @@ func (l *link) takeRow(p []byte) error {
 	l.m.refreshLeaseMembers() // before a lease that follows the row
 	if l.wantsToKnow(l.m.unknown(named), nodesOf(f.Who)) {
 		l.rowDue.Store(true)
-		l.wake()
+		l.Wake()
 	}
 	return nil
 }
 
 // wantsToKnow queues members to ask the peer about, and those that the peer asked about. It
 // reports whether there are any.
-func (l *link) wantsToKnow(of, asked []cache.NodeID) bool {
+func (l *Link) wantsToKnow(of, asked []cache.NodeID) bool {
 	if len(of)+len(asked) == 0 {
 		return false
 	}

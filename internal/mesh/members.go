@@ -34,7 +34,7 @@ func (m *Mesh) silent() map[cache.NodeID]cache.SilentMember {
 	set, _, _, _ := m.frontier.Set()
 	for _, s := range set {
 		if s.Standing == converge.Counting {
-			note(s.ID, m.metName(s.ID), false)
+			note(s.ID, m.roster.metName(s.ID), false)
 		}
 	}
 	s := &m.leases
@@ -47,8 +47,8 @@ func (m *Mesh) silent() map[cache.NodeID]cache.SilentMember {
 		}
 	}
 	s.mu.Unlock()
-	delete(silent, m.me())
-	for _, p := range m.linked() {
+	delete(silent, m.ID())
+	for _, p := range m.roster.Linked() {
 		delete(silent, p.id)
 	}
 	return silent
@@ -166,7 +166,7 @@ func (m *Mesh) believed() (by map[cache.NodeID]heardOf, nameless []string) {
 			nameless = append(nameless, p.Addrs[0])
 		}
 	}
-	for _, p := range m.linked() {
+	for _, p := range m.roster.Linked() {
 		p.mu.Lock()
 		for id := range p.row.up {
 			if s, ok := m.names.get(id); ok {
@@ -177,7 +177,7 @@ func (m *Mesh) believed() (by map[cache.NodeID]heardOf, nameless []string) {
 		}
 		p.mu.Unlock()
 	}
-	delete(by, m.me())
+	delete(by, m.ID())
 	maps.DeleteFunc(by, func(id cache.NodeID, _ heardOf) bool { return m.frontier.Ended(id) })
 	return by, nameless
 }

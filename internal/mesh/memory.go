@@ -38,8 +38,8 @@ func (m *Mesh) SetMemory(own Memory) {
 }
 
 // PeerMemories returns the reports, other than zero, of the peers that hold copies of this node's data.
-func (m *Mesh) PeerMemories() (reports []PeerMemory) {
-	for _, p := range m.allPeers() {
+func (r *Roster) PeerMemories() (reports []PeerMemory) {
+	for _, p := range r.All() {
 		p.mu.Lock()
 		current := p.active != nil || (!p.left && time.Since(p.health.reported) < memoryReportLife)
 		if current && p.health.in.Memory != (Memory{}) && p.holdsCopiesLocked() {
@@ -50,7 +50,7 @@ func (m *Mesh) PeerMemories() (reports []PeerMemory) {
 	return reports
 }
 
-func (p *peer) holdsCopiesLocked() bool {
+func (p *Member) holdsCopiesLocked() bool {
 	for _, mode := range p.shares {
 		if mode.Replicated() || mode.Consensus() {
 			return p.known.Receive
@@ -63,8 +63,8 @@ func (p *peer) holdsCopiesLocked() bool {
 func (m *Mesh) TakesNotices() bool { return m.supervisor.takesNotices.Load() }
 
 // noteVersions is called at each review, so that TakesNotices needs no lock.
-func (s *supervisor) noteVersions(peers []*peer) {
-	s.takesNotices.Store(!slices.ContainsFunc(peers, func(p *peer) bool {
+func (s *supervisor) noteVersions(peers []*Member) {
+	s.takesNotices.Store(!slices.ContainsFunc(peers, func(p *Member) bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		return p.known.ID != 0 && p.known.Version < healthVersion

@@ -31,26 +31,10 @@ func (m *Mesh) holding() bool {
 	return len(m.leases.holds) > 0
 }
 
-// me returns the current id of this endpoint.
-func (m *Mesh) me() cache.NodeID { return cache.NodeID(m.id.Load()) }
-
 func (m *Mesh) isClosing() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.closing
-}
-
-// peer returns the record of an id, which it creates if needed.
-func (m *Mesh) peer(id cache.NodeID) *peer {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	p := m.peers[id]
-	if p == nil {
-		p = &peer{m: m, id: id, adopting: make(chan struct{}, 1), news: make(chan struct{})}
-		m.peers[id] = p
-	}
-	p.touched = time.Now()
-	return p
 }
 
 func (n *names) get(id cache.NodeID) (seen, bool) {
@@ -276,12 +260,17 @@ type Guard interface {
 // A Mesh is one endpoint's links to all others of its group, and the lateral
 // auxiliary of the regions bound to it. Run must be running.
 type Mesh struct {
-	c    Config
-	self identity // without ID, see me
-	id   atomic.Uint64
+	c      Config
+	self   identity // without ID
+	roster Roster
+
+	// On has the events that protocols subscribe to before Run.
+	On         Events
+	frames     frameTable
+	linkStates []func(*Link) any // see PerLink
+	tasks      []func(context.Context) error
 
 	mu       sync.Mutex // guards what follows; not held while waiting for a link
-	peers    map[cache.NodeID]*peer
 	pursuits map[string]context.CancelFunc
 	failures map[string]string   // pursuit → reason why the last dial failed
 	answers  map[string]answer   // address → result of the last dial
@@ -345,3 +334,12 @@ type counters struct {
 	skewed, elementBytesIn, fragmentBytesIn                            atomic.Int64
 	messagesOut, messagesIn, messagesDropped                           atomic.Int64
 }
+
+// ID returns the current id of this endpoint.
+func (m *Mesh) ID() cache.NodeID { return m.roster.self() }
+
+// Roster returns the records of the other members.
+func (m *Mesh) Roster() *Roster { return &m.roster }
+
+// Config returns the configuration with its defaults. It must not be changed.
+func (m *Mesh) Config() *Config { return &m.c }

@@ -15,13 +15,13 @@ func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]bool) {
 	if len(p) > maxMessage {
 		return
 	}
-	f := appendFrame(nil, frameMessage, p)
-	for _, p := range m.linked() {
-		l := p.link()
+	f := AppendFrame(nil, frameMessage, p)
+	for _, p := range m.roster.Linked() {
+		l := p.Link()
 		if l == nil || !l.peerHello.Messages || told[cache.NodeID(l.peerHello.Node)] {
 			continue
 		}
-		if l.queueFrame(f) {
+		if l.Queue(f) {
 			told[cache.NodeID(l.peerHello.Node)] = true
 			m.counters.messagesOut.Add(1)
 		} else {
@@ -30,9 +30,9 @@ func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]bool) {
 	}
 }
 
-func (l *link) takeMessage(s *scan) error {
+func (l *Link) takeMessage(s *Payload) error {
 	channel, message := s.TextUpTo(maxMessage), s.TextUpTo(maxMessage)
-	if err := s.err(frameMessage); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	l.m.counters.messagesIn.Add(1)

@@ -3,7 +3,6 @@
 package mesh
 
 import (
-	"maps"
 	"slices"
 
 	"lateral/cache"
@@ -32,9 +31,7 @@ type Holders struct {
 
 // Holders returns what the other members do with a region.
 func (m *Mesh) Holders(region string) (h Holders) {
-	m.mu.Lock()
-	peers := slices.Collect(maps.Values(m.peers))
-	m.mu.Unlock()
+	peers := m.roster.All()
 	for _, p := range peers {
 		one, present := p.holding(region)
 		if !present && (len(one.Inexact)+len(one.InForce) == 0 || !m.mayRun(p)) {
@@ -50,7 +47,7 @@ func (m *Mesh) Holders(region string) (h Holders) {
 }
 
 // holding returns Holders of one peer, and whether it is linked.
-func (p *peer) holding(region string) (h Holders, linked bool) {
+func (p *Member) holding(region string) (h Holders, linked bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.left {
@@ -73,7 +70,7 @@ func (p *peer) holding(region string) (h Holders, linked bool) {
 }
 
 // mayRun reports whether a peer without a link is still a member, and its process may be alive.
-func (m *Mesh) mayRun(p *peer) bool {
+func (m *Mesh) mayRun(p *Member) bool {
 	known, ok := m.c.Directory.Peer(p.id)
 	if !ok || m.frontier.Ended(p.id) {
 		return false
@@ -90,7 +87,7 @@ func (m *Mesh) inForce() []string {
 
 // newlyInForce returns the entries of a shares frame for the exact regions that were put in force
 // since the peer was last told. They also withdraw the replica of the same name.
-func (l *link) newlyInForce() (list []regionInfo) {
+func (l *Link) newlyInForce() (list []regionInfo) {
 	if l.peerHello.Version < modesVersion {
 		return nil
 	}
@@ -107,7 +104,7 @@ func (l *link) newlyInForce() (list []regionInfo) {
 	return list
 }
 
-func (p *peer) learnInForceLocked(region string) {
+func (p *Member) learnInForceLocked(region string) {
 	if slices.Contains(p.known.Exact, region) && !slices.Contains(p.known.InForce, region) && len(region) <= cache.MaxRegion {
 		p.known.InForce = append(slices.Clip(p.known.InForce), region)
 		delete(p.shares, region)

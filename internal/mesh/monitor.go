@@ -51,9 +51,9 @@ func (m *Mesh) Vitals() Vitals {
 	m.supervisor.mu.Lock()
 	v.Holding = m.supervisor.holding
 	m.supervisor.mu.Unlock()
-	up := map[cache.NodeID]bool{m.me(): true}
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil {
+	up := map[cache.NodeID]bool{m.ID(): true}
+	for _, p := range m.roster.Linked() {
+		if l := p.Link(); l != nil {
 			up[p.id] = true
 			v.Links = append(v.Links, l.vitals())
 		}
@@ -77,7 +77,7 @@ func (m *Mesh) Vitals() Vitals {
 	return v
 }
 
-func (l *link) vitals() LinkVitals {
+func (l *Link) vitals() LinkVitals {
 	h := &l.peerHello
 	v := LinkVitals{Peer: h.Host + "/" + h.Service, Node: cache.NodeID(h.Node), Silence: time.Since(l.since), Ask: l.askHistory}
 	l.mu.Lock()
@@ -109,7 +109,7 @@ func (l *link) vitals() LinkVitals {
 	return v
 }
 
-func (l *link) askHistory(ctx context.Context, request []byte) ([]byte, error) {
+func (l *Link) askHistory(ctx context.Context, request []byte) ([]byte, error) {
 	a, err := l.inspect(ctx, inspectRequest{Kind: lookHistory, History: request})
 	switch {
 	case err == nil:

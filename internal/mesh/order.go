@@ -23,9 +23,9 @@ func (m *Mesh) primarySilence() time.Duration { return m.c.LinkTimeout * 2 / 5 }
 
 func (m *Mesh) newOrder() *order.Order {
 	return order.New(order.Config{
-		ID:          m.me,
+		ID:          m.ID,
 		Node:        m.c.Node,
-		Name:        m.name(),
+		Name:        m.Name(),
 		Silence:     m.primarySilence(),
 		LinkTimeout: m.c.LinkTimeout,
 		Now:         m.c.Now,
@@ -92,9 +92,9 @@ const manyChanges = 4096
 // overdue applies the rules of Acks=linked (exclude.go) to a write of an ordered region.
 func (m *Mesh) overdue(change uint64, waited time.Duration, late []order.Peer) {
 	timeout := time.Duration(m.ackTimeout.Load())
-	var stuck []*peer
+	var stuck []*Member
 	for _, l := range late {
-		p := l.(orderPeer).peer
+		p := l.(orderPeer).Member
 		busy := p.worksOff(timeout)
 		if !busy || waited >= syncPatience {
 			stuck = append(stuck, p)
@@ -104,11 +104,11 @@ func (m *Mesh) overdue(change uint64, waited time.Duration, late []order.Peer) {
 	if waited < timeout || (patient && m.pausedWithin(timeout)) {
 		return
 	}
-	hasIt := func(p *peer) bool {
+	hasIt := func(p *Member) bool {
 		progress := orderPeer{p}.Progress()
 		return progress.Awaited && progress.Acked >= change
 	}
-	if patient && unpausedHosts(stuck).several() && !slices.ContainsFunc(m.linked(), hasIt) {
+	if patient && unpausedHosts(stuck).several() && !slices.ContainsFunc(m.roster.Linked(), hasIt) {
 		m.isolate(change)
 		return
 	}
@@ -124,7 +124,7 @@ type backlog struct {
 }
 
 // worksOff reports whether the peer is late because it has much to read, and gets on with that.
-func (p *peer) worksOff(timeout time.Duration) bool {
+func (p *Member) worksOff(timeout time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.active == nil {
@@ -139,10 +139,7 @@ func (p *peer) worksOff(timeout time.Duration) bool {
 }
 
 // An orderPeer is an order.Peer.
-type orderPeer struct{ *peer }
-
-func (p orderPeer) ID() cache.NodeID { return p.id }
-func (p orderPeer) Name() string     { return p.name() }
+type orderPeer struct{ *Member }
 
 func (p orderPeer) Node() cache.NodeID {
 	p.mu.Lock()
@@ -170,7 +167,7 @@ func (p orderPeer) Progress() order.Progress {
 
 // holdsClientsLocked reports whether writes may go on without a peer. Unlike with Acks=linked, they wait
 // until it has confirmed its exclusion, or for as long as for a peer that is silent.
-func (p *peer) holdsClientsLocked() bool {
+func (p *Member) holdsClientsLocked() bool {
 	if p.known.Version < healthVersion { // it cannot be excluded, and has no single order anyway
 		return true
 	}
@@ -184,7 +181,7 @@ func (p *peer) holdsClientsLocked() bool {
 
 // noteRulingLocked has this node catch up when it rejects an exclusion that it has obeyed: a primary has
 // answered writes without it meanwhile. It is called with supervisor.mu.
-func (p *peer) noteRulingLocked() {
+func (p *Member) noteRulingLocked() {
 	h, s := &p.health, &p.m.supervisor
 	excluded := h.in.Excluded != ""
 	rejects := h.obeyed && excluded && h.ruling != obey
@@ -200,7 +197,7 @@ func (p orderPeer) Ended() bool {
 		return true
 	}
 	member, known := p.m.c.Directory.Peer(p.id)
-	return known && p.link() == nil && p.m.refusesDials(member)
+	return known && p.Link() == nil && p.m.refusesDials(member)
 }
 
 // noteConnected records the progress of a dial. member is 0 if that is not known.
@@ -208,7 +205,7 @@ func (m *Mesh) noteConnected(member cache.NodeID, at time.Time) {
 	if m.order == nil || member == 0 {
 		return
 	}
-	p := m.peer(member)
+	p := m.roster.ensure(member)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.reached = at
@@ -235,23 +232,23 @@ func (p orderPeer) Compare() (done func() bool) {
 }
 
 // An orderLink is an order.Link.
-type orderLink struct{ *link }
+type orderLink struct{ *Link }
 
 func (l orderLink) Send(message []byte, now bool) {
 	l.mu.Lock()
 	if len(message) > fragmentSize {
-		l.ordered.force(appendFrame(nil, frameOrder, message))
+		l.ordered.force(AppendFrame(nil, frameOrder, message))
 	} else {
-		l.orderOut = appendFrame(l.orderOut, frameOrder, message)
+		l.orderOut = AppendFrame(l.orderOut, frameOrder, message)
 	}
 	l.mu.Unlock()
 	if !now || len(message) > fragmentSize || !l.tryOrderOut() {
-		l.wake()
+		l.Wake()
 	}
 }
 
 // tryOrderOut writes the messages of the order if the write loop is idle.
-func (l *link) tryOrderOut() bool {
+func (l *Link) tryOrderOut() bool {
 	b := &l.bypass
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -285,12 +282,12 @@ func (l orderLink) Silence() time.Duration {
 
 func (l orderLink) Abandon(why error) { l.abandon(why) }
 
-func (l *link) takeOrder(s *scan) error {
+func (l *Link) takeOrder(s *Payload) error {
 	if l.m.order == nil {
-		return protocolErrorf("an order frame, though no region is ordered here")
+		return ProtocolErrorf("an order frame, though no region is ordered here")
 	}
 	if err := l.m.order.Receive(l.peer.id, s.Rest); err != nil {
-		return protocolErrorf("order: %v", err)
+		return ProtocolErrorf("order: %v", err)
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ type staged struct {
 	region Region
 	change cache.Change
 	caller uint64
-	link   *link     // that has brought an early element
+	link   *Link     // that has brought an early element
 	at     time.Time // likewise
 }
 
@@ -65,12 +65,12 @@ type gapRecord struct {
 }
 
 // isIntactLocked reports whether a comparison has brought all that was skipped.
-func (p *peer) isIntactLocked() bool {
+func (p *Member) isIntactLocked() bool {
 	return p.gap.count == 0 || p.rounds.done >= p.gap.round || p.rounds.through >= p.gap.to
 }
 
 // noteGap is called before the changes up to next count as received.
-func (l *link) noteGap(next uint64) {
+func (l *Link) noteGap(next uint64) {
 	p := l.peer
 	l.m.follow(p)
 	p.stream.mu.Lock()
@@ -102,7 +102,7 @@ func (m *Mesh) appendMark(mark string) {
 }
 
 // applyLogged applies or stages a change of the peer's log. The caller holds the lock of the stream.
-func (l *link) applyLogged(now int64, r Region, c *cache.Change) error {
+func (l *Link) applyLogged(now int64, r Region, c *cache.Change) error {
 	s := &l.peer.stream
 	switch {
 	case changelog.IsMark(c):
@@ -126,7 +126,7 @@ func (l *link) applyLogged(now int64, r Region, c *cache.Change) error {
 func isEviction(c *cache.Change) bool { return c.Op == cache.Remove && c.Hash != 0 }
 
 // applyInOrder applies a change in its place in the peer's log. The caller holds the lock of the stream.
-func (l *link) applyInOrder(caller uint64, now int64, r Region, c *cache.Change) error {
+func (l *Link) applyInOrder(caller uint64, now int64, r Region, c *cache.Change) error {
 	err := l.applyFor(caller, now, r, c, cache.FromLateral)
 	if err == nil {
 		l.peer.noteWritten(timeOf(&c.Element))
@@ -134,7 +134,7 @@ func (l *link) applyInOrder(caller uint64, now int64, r Region, c *cache.Change)
 	return err
 }
 
-func (p *peer) noteWritten(time uint64) { p.written.Store(max(p.written.Load(), time)) }
+func (p *Member) noteWritten(time uint64) { p.written.Store(max(p.written.Load(), time)) }
 
 // maxCallers bounds the notes of writes that have changed nothing.
 const maxCallers = 256
@@ -157,7 +157,7 @@ func (s *stream) takeCaller(c *cache.Change) uint64 {
 	return caller
 }
 
-func (l *link) takeMark(now int64, mark string) error {
+func (l *Link) takeMark(now int64, mark string) error {
 	s := &l.peer.stream
 	if l.m.order == nil {
 		return nil
@@ -201,12 +201,12 @@ func timeOf(e *cache.Element) uint64 {
 
 // holdsBack keeps an element of a comparison that is ahead of the primary's log, and reports whether it
 // has. Clients would otherwise see a part of a group.
-func (l *link) holdsBack(r Region, c *cache.Change) bool {
+func (l *Link) holdsBack(r Region, c *cache.Change) bool {
 	leader := l.m.order.Leader(c.Element.Stamp.Node)
 	if leader == nil || mutant.Off(mutant.SyncDoesNotPassTheLog) {
 		return false
 	}
-	p := leader.(orderPeer).peer
+	p := leader.(orderPeer).Member
 	s := &p.stream
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -310,20 +310,21 @@ func (w *writer) appendStable(buf []byte) []byte {
 		return buf
 	}
 	w.stable = stable
-	return binary.BigEndian.AppendUint64(appendHeader(buf, frameStable, 8), stable)
+	return binary.BigEndian.AppendUint64(AppendHeader(buf, frameStable, 8), stable)
 }
 
-func (l *link) takeStable(in *scan) {
+func (l *Link) takeStable(in *Payload) error {
 	stable := in.Uint64()
 	s := &l.peer.stream
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.keeps = stable != order.KeepNothing
 	s.trim(stable)
+	return nil
 }
 
 func (p orderPeer) Relay(to order.Link, from uint64) {
-	l := to.(orderLink).link
+	l := to.(orderLink).Link
 	p.m.group.Go(func() error {
 		frames := p.relayFrames(from)
 		l.mu.Lock()
@@ -331,13 +332,13 @@ func (p orderPeer) Relay(to order.Link, from uint64) {
 			l.ordered.force(f)
 		}
 		l.mu.Unlock()
-		l.wake()
+		l.Wake()
 		return nil
 	})
 }
 
 // relayFrames returns the tail from a change on. Only the first frame has the names.
-func (p *peer) relayFrames(from uint64) (frames [][]byte) {
+func (p *Member) relayFrames(from uint64) (frames [][]byte) {
 	s := &p.stream
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -352,31 +353,29 @@ func (p *peer) relayFrames(from uint64) (frames [][]byte) {
 			payload = valuecodec.AppendText(payload, name)
 		}
 		payload = append(binary.BigEndian.AppendUint64(payload, piece.first), piece.records...)
-		frames = append(frames, appendFrame(nil, frameRelay, payload))
+		frames = append(frames, AppendFrame(nil, frameRelay, payload))
 		names = nil
 	}
 	return frames
 }
 
 // takeRelay applies changes of a lost primary as if they had come by its own link.
-func (l *link) takeRelay(in *scan) error {
+func (l *Link) takeRelay(in *Payload) error {
 	id := cache.NodeID(in.Uint64())
 	var names []string
 	for n := in.Uvarint64(); n > 0 && in.Bad == "" && len(names) < maxNames; n-- {
 		names = append(names, in.TextUpTo(cache.MaxRegion))
 	}
 	first := in.Uint64()
-	if err := in.err(frameRelay); err != nil {
+	if err := in.Err(); err != nil {
 		return err
 	}
-	l.m.mu.Lock()
-	p := l.m.peers[id]
-	l.m.mu.Unlock()
-	if p == nil || p.link() != nil || first == 0 || first > p.received.Load()+1 {
+	p := l.m.roster.Find(id)
+	if p == nil || p.Link() != nil || first == 0 || first > p.received.Load()+1 {
 		return nil
 	}
 	p.mu.Lock()
-	substitute := &link{m: l.m, conn: l.conn, peer: p, peerHello: p.known}
+	substitute := &Link{m: l.m, conn: l.conn, peer: p, peerHello: p.known}
 	p.rounds.ask() // should it come back: a placeholder stands for a change that only this link's peer has
 	p.mu.Unlock()
 	for _, name := range p.stream.learnNames(names) {

@@ -11,9 +11,9 @@ import (
 
 // The primary has answered writes without this node for as long as that obeyed.
 func TestOverrulingNodeCatchesUp(t *testing.T) {
-	p := &peer{m: &Mesh{order: order.New(order.Config{})}, lostAt: time.Now()}
+	p := &Member{m: &Mesh{order: order.New(order.Config{})}, lostAt: time.Now()}
 	p.m.c.LinkTimeout = time.Hour
-	p.active = &link{m: p.m, peer: p}
+	p.active = &Link{m: p.m, peer: p}
 	holds := func(keepingUp int) bool {
 		p.reportLocked(report{}, keepingUp)
 		return p.holdsUsLocked(time.Now()) != ""

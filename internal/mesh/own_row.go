@@ -60,22 +60,22 @@ const maxGone = 1024
 // lookAtLinks updates this node's row.
 func (m *Mesh) lookAtLinks() {
 	up := map[cache.NodeID]seen{}
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil && len(up) < maxMembers {
+	for _, p := range m.roster.Linked() {
+		if l := p.Link(); l != nil && len(up) < maxMembers {
 			up[p.id] = l.seen()
 		}
 	}
 	down := map[string]string{}
 	for k, why := range m.reasons() {
 		if len(down) < maxMembers {
-			down[clean(k, maxName)] = clean(why, maxCause)
+			down[Clean(k, maxName)] = Clean(why, maxCause)
 		}
 	}
 	m.row.update(up, down)
 }
 
 // seen returns the row entry for the peer of a link.
-func (l *link) seen() seen { return seen{identity: l.peerHello.identity, Addr: l.dialable()} }
+func (l *Link) seen() seen { return seen{identity: l.peerHello.identity, Addr: l.dialable()} }
 
 // linked adds a new link at once, because the first row on it is sent immediately and must
 // contain it.
@@ -194,7 +194,7 @@ func (r *ownRow) forget() {
 // tell returns a frame with everything that a link has not sent yet, or nil if there is
 // nothing, and the number of the last change in it. more is true if not everything fitted; the
 // rest follows in the next frame.
-func (r *ownRow) tell(told uint64, to *link) (f *rowFrame, now uint64, more bool) {
+func (r *ownRow) tell(told uint64, to *Link) (f *rowFrame, now uint64, more bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f = &rowFrame{Down: map[string]string{}}
@@ -229,7 +229,7 @@ func (r *ownRow) tell(told uint64, to *link) (f *rowFrame, now uint64, more bool
 }
 
 // questions takes the queued questions to the peer, and those that the peer has asked.
-func (l *link) questions() (who, asked []cache.NodeID) {
+func (l *Link) questions() (who, asked []cache.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	who, asked = l.who, l.asked

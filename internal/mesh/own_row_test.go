@@ -84,8 +84,8 @@ func TestAskedWho(t *testing.T) {
 		}
 		c.Write(appendJSON(nil, frameRow, rowFrame{Up: []seen{{identity: identity{ID: 8, Host: "h8", Port: 5}, Addr: "10.0.0.8:5"}}}))
 		synctest.Wait()
-		if p, ok := a.book.Peer(8); !ok || p.Host != "h8" || fmt.Sprint(a.peer(103).matrixRow().Up) != "[0000000000000001 0000000000000002 0000000000000007 0000000000000008]" {
-			t.Errorf("%+v, %+v", p, a.peer(103).matrixRow())
+		if p, ok := a.book.Peer(8); !ok || p.Host != "h8" || fmt.Sprint(a.roster.ensure(103).matrixRow().Up) != "[0000000000000001 0000000000000002 0000000000000007 0000000000000008]" {
+			t.Errorf("%+v, %+v", p, a.roster.ensure(103).matrixRow())
 		}
 		c.Close()
 		a.close()
@@ -96,7 +96,7 @@ func TestAskedWho(t *testing.T) {
 // A link is sent the changes of the row since its last frame, in whatever order they were
 // made.
 func TestOwnRow(t *testing.T) {
-	to := &link{conn: void{}, peerHello: hello{Version: rowVersion}}
+	to := &Link{conn: void{}, peerHello: hello{Version: rowVersion}}
 	at := func(n int) (s seen) { s.ID = id(n); return s }
 	up := map[cache.NodeID]seen{1: at(1), 2: at(2)}
 	var r ownRow

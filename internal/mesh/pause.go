@@ -63,7 +63,7 @@ type probe struct {
 // time. It is called with supervisor.mu.
 func (m *Mesh) ask(now, lostAfter time.Time) {
 	m.supervisor.asked++
-	for _, p := range m.allPeers() {
+	for _, p := range m.roster.All() {
 		p.mu.Lock()
 		able := p.known.Version >= healthVersion && p.known.Receive
 		if able && (p.active != nil || p.lostAt.After(lostAfter)) {
@@ -77,7 +77,7 @@ func (m *Mesh) ask(now, lostAfter time.Time) {
 // unconfirmed names a peer whose confirmation is still awaited, or returns "". It is called with
 // supervisor.mu.
 func (m *Mesh) unconfirmed(now time.Time) (name string) {
-	for _, p := range m.allPeers() {
+	for _, p := range m.roster.All() {
 		p.mu.Lock()
 		if p.probingLocked(now, m.supervisor.asked) {
 			name = p.known.name()
@@ -91,7 +91,7 @@ func (m *Mesh) unconfirmed(now time.Time) (name string) {
 
 // probingLocked reports whether the peer's confirmation may still come. A peer that is silent
 // stands still itself or is cut off, and must not hold this node's clients back.
-func (p *peer) probingLocked(now time.Time, asked uint64) bool {
+func (p *Member) probingLocked(now time.Time, asked uint64) bool {
 	q, l := &p.health.probe, p.active
 	switch {
 	case q.began.IsZero(), p.left, p.health.in.Confirmed >= asked, now.Sub(q.began) >= p.m.c.LinkTimeout:

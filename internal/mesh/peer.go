@@ -3,10 +3,8 @@
 package mesh
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,34 +14,22 @@ import (
 	"lateral/internal/mutant"
 )
 
-// linked returns the peers with a link.
-func (m *Mesh) linked() []*peer {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	out := make([]*peer, 0, len(m.peers))
-	for _, p := range m.peers {
-		if p.link() != nil {
-			out = append(out, p)
-		}
-	}
-	return out
-}
-
-func (p *peer) name() string {
+// Name returns host/service.endpoint.
+func (p *Member) Name() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return fmt.Sprintf("%.64s/%.64s.%.64s", p.known.Host, p.known.Service, p.known.Endpoint)
 }
 
 // wasLinked reports whether there ever was a link with a peer.
-func (p *peer) wasLinked() bool {
+func (p *Member) wasLinked() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.known.ID != 0
 }
 
 // leftSilently reports, once per peer, that it had a link and did not say goodbye.
-func (p *peer) leftSilently() bool {
+func (p *Member) leftSilently() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.left || p.known.ID == 0 {
@@ -55,95 +41,46 @@ func (p *peer) leftSilently() bool {
 
 // waitHolds waits until a peer has all changes up to last, from the log, or, for changes that
 // fell off it, from a later round of syncs.
-func (p *peer) waitHolds(ctx context.Context, last uint64) error {
+func (p *Member) waitHolds(ctx context.Context, last uint64) error {
 	for {
 		p.mu.Lock()
 		news, l, healed := p.news, p.active, p.lost.to <= p.healed
 		p.mu.Unlock()
 		switch {
 		case l == nil:
-			return fmt.Errorf("%s is no longer linked with %s", p.name(), p.m.name())
+			return fmt.Errorf("%s is no longer linked with %s", p.Name(), p.m.Name())
 		case !l.peerHello.Receive, p.acked.Load() >= last && healed:
 			return nil
 		}
 		select {
 		case <-news:
 		case <-ctx.Done():
-			return fmt.Errorf("%s has acknowledged %d of %d changes of %s in time", p.name(), p.acked.Load(), last, p.m.name())
+			return fmt.Errorf("%s has acknowledged %d of %d changes of %s in time", p.Name(), p.acked.Load(), last, p.m.Name())
 		}
 	}
-}
-
-// metName returns the name of a member that this node has been linked with, otherwise "".
-func (m *Mesh) metName(id cache.NodeID) string {
-	m.mu.Lock()
-	p := m.peers[id]
-	m.mu.Unlock()
-	if p == nil {
-		return ""
-	}
-	return p.knownName()
-}
-
-// memberName returns the name of a member, or its id if the name is unknown.
-func (m *Mesh) memberName(id cache.NodeID) string {
-	return cmp.Or(m.metName(id), "member "+id.String())
-}
-
-func (m *Mesh) hasLink(id cache.NodeID) bool {
-	m.mu.Lock()
-	p := m.peers[id]
-	m.mu.Unlock()
-	return p != nil && p.link() != nil
 }
 
 // arrivedLocked returns the last change of this node that some peer has acknowledged.
 func (m *Mesh) arrivedLocked() uint64 {
 	most := m.arrived
-	for _, p := range m.peers {
+	for _, p := range m.roster.All() {
 		most = max(most, p.acked.Load())
 	}
 	return most
 }
 
-// holders returns the links to the peers that replicate a region, smallest id first, and the
-// number of members that do: this node, these peers, and those reported by discovery that are
-// not known to do otherwise.
-func (m *Mesh) holders(region string) (links []*link, of int) {
-	known := map[cache.NodeID]bool{m.me(): true}
-	m.mu.Lock()
-	for id, p := range m.peers {
-		p.mu.Lock()
-		l, holds, told := p.active, p.shares[region].Replicated(), p.shares != nil
-		p.mu.Unlock()
-		if l != nil && l.peerHello.Receive && holds {
-			links = append(links, l)
-		}
-		known[id] = l != nil || told && !holds
-	}
-	m.mu.Unlock()
-	of = 1 + len(links)
-	for _, p := range m.c.Directory.Peers() {
-		if p.ID != 0 && !known[p.ID] && p.Receive {
-			of++
-		}
-	}
-	slices.SortFunc(links, func(a, b *link) int { return cmp.Compare(a.peer.id, b.peer.id) })
-	return links, of
-}
-
-// name returns the name of this endpoint as shown to people.
-func (m *Mesh) name() string { return m.c.Host + "/" + m.c.Service + "." + m.c.Endpoint }
+// Name returns the name of this endpoint as shown to people.
+func (m *Mesh) Name() string { return m.c.Host + "/" + m.c.Service + "." + m.c.Endpoint }
 
 // knownName returns name, or "" if the peer has never been linked.
-func (p *peer) knownName() string {
+func (p *Member) knownName() string {
 	p.mu.Lock()
 	known := p.known.ID != 0
 	p.mu.Unlock()
 	if !known {
 		return ""
 	}
-	return p.name()
+	return p.Name()
 }
 
 // closeAll says goodbye on every link and waits until all have ended, at most twice
@@ -151,10 +88,10 @@ func (p *peer) knownName() string {
 // key's source may still change, and peers that take this node for dead do not serve strict
 // regions until its successor is there.
 func (m *Mesh) closeAll() {
-	var links []*link
+	var links []*Link
 	ended := m.endedIDs()
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil {
+	for _, p := range m.roster.Linked() {
+		if l := p.Link(); l != nil {
 			g := m.goodbye(p, &l.peerHello)
 			if l.peerHello.Version >= endedVersion {
 				g.Ended = ended
@@ -170,15 +107,15 @@ func (m *Mesh) closeAll() {
 
 // goodbye returns the goodbye for a peer; it also says whether there are changes that the peer
 // has not acknowledged.
-func (m *Mesh) goodbye(p *peer, h *hello) goaway {
+func (m *Mesh) goodbye(p *Member, h *hello) goaway {
 	return goaway{Reason: leaving, Leaving: !m.holding(), Unread: h.Receive && p.acked.Load() < m.Logged()}
 }
 
-// A peer is the record of another endpoint, independent of any one link.
-type peer struct {
+// A Member is the record of another endpoint, independent of any one link.
+type Member struct {
 	m       *Mesh
 	id      cache.NodeID
-	touched time.Time   // last looked up; guarded by Mesh.mu
+	touched time.Time   // last looked up; guarded by Roster.mu
 	lapsed  atomic.Bool // see lapse.go
 
 	// adopting is held while one link replaces another. It is a channel because its holder
@@ -187,7 +124,7 @@ type peer struct {
 	adopting chan struct{}
 
 	mu        sync.Mutex // guards what follows
-	active    *link
+	active    *Link
 	known     hello                     // its last hello
 	row       row                       // its latest row
 	heard     time.Time                 // when the row arrived
@@ -220,14 +157,18 @@ type peer struct {
 	skew         atomic.Int64  // its clock minus ours, ns, to within half a round trip
 }
 
-func (p *peer) link() *link {
+// ID returns the id of the member's endpoint.
+func (p *Member) ID() cache.NodeID { return p.id }
+
+// Link returns the member's link, or nil.
+func (p *Member) Link() *Link {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.active
 }
 
 // plain returns 1 for a link whose peer is older than collectionVersion, otherwise 0.
-func (l *link) plain() int64 {
+func (l *Link) plain() int64 {
 	if l != nil && l.peerHello.Version < collectionVersion {
 		return 1
 	}
@@ -239,7 +180,7 @@ type span struct{ from, to uint64 }
 
 // skipped records a gap in what the peer is sent. Its cumulative acknowledgements also cover
 // these changes, which it never received.
-func (p *peer) skipped(from, to uint64) {
+func (p *Member) skipped(from, to uint64) {
 	p.mu.Lock()
 	if p.lost.to == 0 {
 		p.lost.from = from
@@ -249,7 +190,7 @@ func (p *peer) skipped(from, to uint64) {
 }
 
 // lostTo returns the first change after the last gap, or 0.
-func (p *peer) lostTo() uint64 {
+func (p *Member) lostTo() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.lost.to
@@ -257,7 +198,7 @@ func (p *peer) lostTo() uint64 {
 
 // hasLocked reports whether the peer has applied a change. For changes between two gaps it
 // returns false until a sync has followed, which is safe.
-func (p *peer) hasLocked(change uint64) bool {
+func (p *Member) hasLocked(change uint64) bool {
 	if mutant.Off(mutant.AckExcludesGap) {
 		return p.acked.Load() >= change
 	}
@@ -266,13 +207,13 @@ func (p *peer) hasLocked(change uint64) bool {
 	return p.acked.Load() >= change && (!skipped || synced)
 }
 
-func (p *peer) announceLocked() {
+func (p *Member) announceLocked() {
 	close(p.news)
 	p.news = make(chan struct{})
 }
 
 // ack records the last change that the peer has applied.
-func (p *peer) ack(seq uint64) {
+func (p *Member) ack(seq uint64) {
 	for {
 		old := p.acked.Load()
 		if seq <= old {
@@ -290,7 +231,7 @@ func (p *peer) ack(seq uint64) {
 }
 
 // advanced wakes the goroutines that wait for the peer to have more.
-func (p *peer) advanced() {
+func (p *Member) advanced() {
 	p.m.ackers.wake()
 	p.m.orderAdvanced()
 	if p.watched.Load() {
@@ -300,7 +241,7 @@ func (p *peer) advanced() {
 
 // waitAcked waits until the peer has acknowledged a change, its link is gone or
 // ctx ends.
-func (p *peer) waitAcked(ctx context.Context, seq uint64) bool {
+func (p *Member) waitAcked(ctx context.Context, seq uint64) bool {
 	for {
 		p.mu.Lock()
 		news, active := p.news, p.active
@@ -320,14 +261,14 @@ func (p *peer) waitAcked(ctx context.Context, seq uint64) bool {
 }
 
 // waitGone waits until the peer has no link.
-func (p *peer) waitGone(ctx context.Context) {
-	for l := p.link(); l != nil && ctx.Err() == nil; l = p.link() {
+func (p *Member) waitGone(ctx context.Context) {
+	for l := p.Link(); l != nil && ctx.Err() == nil; l = p.Link() {
 		p.waitNext(ctx, l)
 	}
 }
 
 // waitNext waits until the peer has another link than l, or none.
-func (p *peer) waitNext(ctx context.Context, l *link) {
+func (p *Member) waitNext(ctx context.Context, l *Link) {
 	for {
 		p.mu.Lock()
 		news, active := p.news, p.active
@@ -344,7 +285,7 @@ func (p *peer) waitNext(ctx context.Context, l *link) {
 }
 
 // after waits for the link that follows l, and returns nil if ctx ends first.
-func (p *peer) after(ctx context.Context, l *link) *link {
+func (p *Member) after(ctx context.Context, l *Link) *Link {
 	for {
 		p.mu.Lock()
 		news, active := p.news, p.active

@@ -81,7 +81,7 @@ func TestSlowReader(t *testing.T) {
 		beats.Stop()
 		beats.Reset(time.Second)
 		<-ended
-		until(t, time.Second, "noticed", func() bool { return a.peer(103).link() == nil })
+		until(t, time.Second, "noticed", func() bool { return a.roster.ensure(103).Link() == nil })
 		a.close()
 		b.close()
 	})
@@ -280,11 +280,11 @@ func TestRowsFit(t *testing.T) {
 		n := memnet.New()
 		a := newStation(t, n, 1, 1)
 		defer a.c.Listener.Close()
-		to := &link{conn: void{}}            // of version 0, which is sent all details
+		to := &Link{conn: void{}}            // of version 0, which is sent all details
 		name := strings.Repeat("<", maxName) // six bytes each in JSON
 		for i := range 300 {
 			l := a.newLink(void{}, false, a.hello(void{}, 0), &hello{identity: identity{ID: id(1000 + i), Host: name, Service: name, Endpoint: name, Advertise: name, Port: 5}}, nil)
-			a.peer(cache.NodeID(1000 + i)).active = l
+			a.roster.ensure(cache.NodeID(1000 + i)).active = l
 		}
 		var told uint64
 		frame := func() *rowFrame {
@@ -300,7 +300,7 @@ func TestRowsFit(t *testing.T) {
 			t.Errorf("%d of 300 members", len(f.Up))
 		}
 		a.Mesh.mu.Lock()
-		a.peers = map[cache.NodeID]*peer{}
+		a.roster.clear()
 		for i := range 5000 {
 			a.failures[fmt.Sprint(i, name)] = strings.Repeat("\x1b", 1000)
 		}
@@ -331,8 +331,8 @@ func TestRowIsCleaned(t *testing.T) {
 			t.Errorf("%q: %q", k, why)
 		}
 	}
-	if clean("a\x00b\xffé", 100) == "a\x00b\xffé" || clean("né", 100) != "né" || len(clean(strings.Repeat("é", 100), 11)) > 11 {
-		t.Error(clean("a\x00b\xffé", 100))
+	if Clean("a\x00b\xffé", 100) == "a\x00b\xffé" || Clean("né", 100) != "né" || len(Clean(strings.Repeat("é", 100), 11)) > 11 {
+		t.Error(Clean("a\x00b\xffé", 100))
 	}
 }
 
@@ -340,15 +340,15 @@ func TestRowIsCleaned(t *testing.T) {
 func TestQueueIsBounded(t *testing.T) {
 	l, _, stop := loneLink()
 	defer stop()
-	l.queueFrame(make([]byte, 10<<20)) // the first frame is always accepted
+	l.Queue(make([]byte, 10<<20)) // the first frame is always accepted
 	for range 2 * maxQueue {
-		l.queueFrame(make([]byte, 1<<20))
+		l.Queue(make([]byte, 1<<20))
 	}
 	if l.ordered.bytes > 10<<20+maxQueueBytes {
 		t.Errorf("%d bytes wait", l.ordered.bytes)
 	}
 	for range 2 * maxQueue {
-		l.queueFrame(make([]byte, 8))
+		l.Queue(make([]byte, 8))
 	}
 	if len(l.queue.frames) != maxQueue { // large frames take no room from small ones
 		t.Errorf("%d frames wait", len(l.queue.frames))
@@ -360,10 +360,10 @@ func TestEndedLinkOfAFlappingPeerHasTrouble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
-		p := a.peer(2)
-		ended := &link{m: a.Mesh, peer: p, since: time.Now()}
+		p := a.roster.ensure(2)
+		ended := &Link{m: a.Mesh, peer: p, since: time.Now()}
 		b.close()
-		until(t, time.Second, "unlinked", func() bool { return p.link() == nil })
+		until(t, time.Second, "unlinked", func() bool { return p.Link() == nil })
 		p.mu.Lock()
 		p.health.failed = flapsAfter
 		p.mu.Unlock()

@@ -41,7 +41,7 @@ const placeholder = 0
 
 // priorityLane is the state of the second cursor. It belongs to the write loop.
 type priorityLane struct {
-	l *link
+	l *Link
 	// The small session changes from number from up to, not including, next were sent in priority
 	// frames. next is 0 until the ordered lane has a position.
 	from, next uint64
@@ -68,7 +68,7 @@ func (q *priorityLane) takes(record []byte) (region string, ok bool) {
 	number := changelog.RegionOf(record)
 	if number >= uint64(len(q.names)) {
 		for _, name := range q.l.m.c.Log.Names(len(q.names)) {
-			r := q.l.m.held(name)
+			r := q.l.m.Held(name)
 			q.names = append(q.names, name)
 			q.sessions = append(q.sessions, r != nil && sessionAcks(r) != cache.NoAcks)
 		}
@@ -122,7 +122,7 @@ func (q *priorityLane) appendRecords(buf, records []byte, first uint64) []byte {
 }
 
 func appendPriority(buf []byte, through uint64, payload []byte) []byte {
-	buf = appendHeader(buf, framePriority, 8+len(payload))
+	buf = AppendHeader(buf, framePriority, 8+len(payload))
 	return append(binary.BigEndian.AppendUint64(buf, through), payload...)
 }
 
@@ -154,7 +154,7 @@ func (q *priorityLane) withPlaceholders(records []byte, first uint64) []byte {
 }
 
 // takePriority applies changes ahead of their place in the peer's log.
-func (l *link) takePriority(s *scan) error {
+func (l *Link) takePriority(s *Payload) error {
 	through := s.Uint64()
 	now := l.m.c.Now().UnixMilli()
 	var bound boundRegion
@@ -178,24 +178,25 @@ func (l *link) takePriority(s *scan) error {
 			}
 		}
 	}
-	if err := s.err(framePriority); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	l.priorityApplied.Store(through)
 	l.priorityAckDue.Store(true)
-	l.wake()
+	l.Wake()
 	return nil
 }
 
 // takePriorityAck records how far the peer has applied the priority frames.
-func (l *link) takePriorityAck(s *scan) {
+func (l *Link) takePriorityAck(s *Payload) error {
 	l.priorityAcked.Store(min(s.Uint64(), l.m.Logged()))
 	l.peer.advanced()
+	return nil
 }
 
 // hasAhead reports whether the peer has applied a change of a session region and the earlier
 // ones, as far as they are small.
-func (l *link) hasAhead(change uint64) bool {
+func (l *Link) hasAhead(change uint64) bool {
 	return l.priorityAcked.Load() >= change && change >= l.priorityFrom.Load()
 }
 

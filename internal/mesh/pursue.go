@@ -34,7 +34,7 @@ func (m *Mesh) pursueAll(ctx context.Context) error {
 		m.refreshLeaseMembers() // before any dial
 		wanted := map[string]Peer{}
 		for _, p := range known {
-			if p.ID != m.me() && len(p.Addrs) > 0 && (p.Receive || p.ID == 0) {
+			if p.ID != m.ID() && len(p.Addrs) > 0 && (p.Receive || p.ID == 0) {
 				wanted[key(p)] = p
 			}
 		}
@@ -122,18 +122,21 @@ func (m *Mesh) supersede(known []Peer) {
 	for _, p := range known {
 		believed[p.ID] = true
 	}
-	var lost []*peer
+	var lost []*Member
 	m.mu.Lock()
-	for id, p := range m.peers {
-		if believed[id] || p.link() != nil {
+	for _, p := range m.roster.All() {
+		if believed[p.id] || p.Link() != nil {
 			continue
 		}
 		if p.leftSilently() {
 			lost = append(lost, p)
 		}
-		if time.Since(p.touched) > keepForgotten && m.frontier.Ended(id) { // until then other members may wait for it, and its name is needed
+		if !m.frontier.Ended(p.id) {
+			continue // other members may wait for it, and its name is needed
+		}
+		dropped := m.roster.dropUnused(p)
+		if dropped {
 			m.arrived = max(m.arrived, p.acked.Load())
-			delete(m.peers, id)
 		}
 	}
 	m.mu.Unlock()
@@ -142,7 +145,7 @@ func (m *Mesh) supersede(known []Peer) {
 	}
 	for _, p := range lost {
 		m.c.Logger.Info("a peer did not shut down cleanly; emptying invalidated regions",
-			"peer", p.name(), "dropped", m.dropStale())
+			"peer", p.Name(), "dropped", m.dropStale())
 	}
 }
 
@@ -160,7 +163,7 @@ func (m *Mesh) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 	m.firstMove(ctx, id)
 	for ctx.Err() == nil {
 		if id != 0 {
-			m.peer(id).waitGone(ctx)
+			m.roster.ensure(id).waitGone(ctx)
 			if ctx.Err() != nil {
 				return
 			}
@@ -178,7 +181,7 @@ func (m *Mesh) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 		if t == nil {
 			return
 		}
-		if id != 0 && m.peer(id).link() != nil {
+		if id != 0 && m.roster.ensure(id).Link() != nil {
 			t.over()
 			continue
 		}
@@ -208,7 +211,7 @@ func (m *Mesh) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 			backoff = minBackoff
 		}
 		most := maxBackoff
-		if id != 0 && m.peer(id).wasLinked() {
+		if id != 0 && m.roster.ensure(id).wasLinked() {
 			most = m.missedAtMost()
 		}
 		backoff = min(backoff, most)
@@ -221,8 +224,8 @@ func (m *Mesh) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 func (m *Mesh) waitLinked(ctx context.Context, id cache.NodeID, d time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
-	p := m.peer(id)
-	for p.link() == nil && ctx.Err() == nil {
+	p := m.roster.ensure(id)
+	for p.Link() == nil && ctx.Err() == nil {
 		p.mu.Lock()
 		news, active := p.news, p.active
 		p.mu.Unlock()
@@ -272,7 +275,7 @@ func (m *Mesh) dialAgain(ctx context.Context) error {
 	last := time.Now()
 	for ctx.Err() == nil {
 		sleep.For(ctx, time.Duration((0.8+0.4*rand.Float64())*float64(aloneEvery)))
-		if len(m.linked()) > 0 && time.Since(last) < againEvery || ctx.Err() != nil {
+		if len(m.roster.Linked()) > 0 && time.Since(last) < againEvery || ctx.Err() != nil {
 			continue
 		}
 		last = time.Now()
@@ -298,14 +301,14 @@ func (m *Mesh) firstMove(ctx context.Context, id cache.NodeID) {
 	if id == 0 {
 		return
 	}
-	if m.me() < id {
+	if m.ID() < id {
 		if most := m.spread(); most > 0 {
 			m.waitLinked(ctx, id, rand.N(most))
 		}
 		return
 	}
 	began := time.Now()
-	for m.c.DialGrace > 0 && ctx.Err() == nil && m.peer(id).link() == nil {
+	for m.c.DialGrace > 0 && ctx.Err() == nil && m.roster.ensure(id).Link() == nil {
 		d := m.c.DialGrace + 2*m.spread() - time.Since(began) // there may be more peers in the meantime
 		if d <= 0 {
 			return

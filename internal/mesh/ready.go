@@ -12,37 +12,17 @@ import (
 	"lateral/internal/mutant"
 )
 
-// Lonely reports whether there is no link.
-func (m *Mesh) Lonely() bool { return len(m.linked()) == 0 }
-
-// Alone reports whether none of the peers that this node was linked with is left: each has
-// said goodbye, or was silent for so long that the directory dropped it. After Run has
-// returned, it tells whether this node was the last to leave.
-func (m *Mesh) Alone() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, p := range m.peers {
-		p.mu.Lock()
-		left := p.left || p.known.ID == 0
-		p.mu.Unlock()
-		if p.link() != nil || !left {
-			return false
-		}
-	}
-	return true
-}
-
 // RegionsChanged makes every link announce the regions created since its hello (a region may
 // be created from jcs.default when it is first used), and compare the replicated ones, whose
 // elements peers may have already.
 func (m *Mesh) RegionsChanged() {
 	m.noteRegions()
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil {
+	for _, p := range m.roster.Linked() {
+		if l := p.Link(); l != nil {
 			l.moreDue.Store(true)
-			l.wake()
+			l.Wake()
 			if m.uncompared(p) {
-				l.syncShared()
+				l.RequestRound()
 			}
 		}
 	}
@@ -50,7 +30,7 @@ func (m *Mesh) RegionsChanged() {
 
 // uncompared reports whether there is a replicated region that the last
 // complete round with a peer did not compare.
-func (m *Mesh) uncompared(p *peer) bool {
+func (m *Mesh) uncompared(p *Member) bool {
 	for _, r := range m.c.Regions() {
 		if r.Digest() != nil && p.syncedRegion(r.Name()) == 0 {
 			return true
@@ -81,7 +61,7 @@ type load struct {
 	stage int
 	since time.Time
 
-	donor      *peer     // the last one that was known to have a full copy with elements
+	donor      *Member   // the last one that was known to have a full copy with elements
 	donorLost  time.Time // since when no such peer is left
 	copied     time.Time // when a comparison with a full copy was complete; zero before
 	incomplete string    // why the region serves without one
@@ -189,8 +169,8 @@ func (m *Mesh) restartLoads() {
 }
 
 // noteDonor records a peer with elements of a region, and reports whether they are still needed.
-func (m *Mesh) noteDonor(region string, p *peer) (needed bool) {
-	if r := m.held(region); r == nil || r.Digest() == nil {
+func (m *Mesh) noteDonor(region string, p *Member) (needed bool) {
+	if r := m.Held(region); r == nil || r.Digest() == nil {
 		return false
 	}
 	m.supervisor.mu.Lock()
@@ -251,13 +231,13 @@ func (m *Mesh) lacks(region string, d *load, now time.Time) string {
 	if percent, donors, ok := m.bootstraps.percent(region); ok {
 		return fmt.Sprintf("filling %d %%, by %d peers", percent, donors)
 	}
-	donated := func(p *peer) bool { return p.donated(region) }
-	if d.copied.IsZero() && slices.ContainsFunc(m.allPeers(), donated) {
+	donated := func(p *Member) bool { return p.donated(region) }
+	if d.copied.IsZero() && slices.ContainsFunc(m.roster.All(), donated) {
 		d.copied = now
 	}
-	for _, p := range m.linked() {
+	for _, p := range m.roster.Linked() {
 		if p.owes(region, d, now) {
-			return "comparing with " + p.name()
+			return "comparing with " + p.Name()
 		}
 	}
 	if why := m.awaitsFiles(region, now); why != "" {
@@ -285,7 +265,7 @@ func (m *Mesh) lacks(region string, d *load, now time.Time) string {
 // with another broke off: that peer may have newer changes, and its link is likely to be back.
 func (m *Mesh) lastHope(region string, d *load) time.Time {
 	last := d.copied
-	for _, p := range m.allPeers() {
+	for _, p := range m.roster.All() {
 		p.mu.Lock()
 		owes := !p.left && p.hasCopyLocked(region) && p.rounds.regions[region] == 0
 		if owes && p.lostAt.After(last) && p.lostAt.Sub(d.copied) < m.c.LinkTimeout {
@@ -304,7 +284,7 @@ func (m *Mesh) expected(region string, age time.Duration) string {
 	}
 	for _, p := range m.c.Directory.Peers() {
 		switch {
-		case p.ID == m.me(), p.Stale, p.ID != 0 && !p.Receive, p.ID == 0 && len(p.Addrs) == 0, m.hasLink(p.ID):
+		case p.ID == m.ID(), p.Stale, p.ID != 0 && !p.Receive, p.ID == 0 && len(p.Addrs) == 0, m.roster.HasLink(p.ID):
 		case m.knownWithout(p.ID, region):
 		case age >= settleTime && m.refusesDials(p):
 		default:
@@ -317,9 +297,7 @@ func (m *Mesh) expected(region string, age time.Duration) string {
 // knownWithout reports whether a member did not have a region when its link ended. So a region
 // that is first used during a partition serves on both sides, as the others do.
 func (m *Mesh) knownWithout(member cache.NodeID, region string) bool {
-	m.mu.Lock()
-	p := m.peers[member]
-	m.mu.Unlock()
+	p := m.roster.Find(member)
 	if p == nil {
 		return false
 	}
@@ -338,7 +316,7 @@ func (m *Mesh) refusesDials(p Peer) bool {
 func (m *Mesh) dialledSinceLink(member Peer) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	p := m.peers[member.ID]
+	p := m.roster.Find(member.ID)
 	if p == nil || mutant.Off(mutant.RefusalIsNewerThanLink) {
 		return true
 	}
@@ -356,7 +334,7 @@ func (m *Mesh) awaitDonor(region string, d *load, now time.Time) string {
 	if member, known := m.c.Directory.Peer(d.donor.id); known && !m.refusesDials(member) {
 		patience = readyPatience
 	}
-	why := "the copy from " + d.donor.name() + " broke off, and no other peer has a full one"
+	why := "the copy from " + d.donor.Name() + " broke off, and no other peer has a full one"
 	if now.Sub(d.donorLost) < patience {
 		return why
 	}
@@ -366,7 +344,7 @@ func (m *Mesh) awaitDonor(region string, d *load, now time.Time) string {
 }
 
 // donated reports whether a region has been compared with a full copy at the peer.
-func (p *peer) donated(region string) bool {
+func (p *Member) donated(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.hasCopyLocked(region) && p.rounds.regions[region] >= max(1, p.health.loaded[region])
@@ -374,7 +352,7 @@ func (p *peer) donated(region string) bool {
 
 // owes reports whether a peer that has a region is still to be compared with, and is making
 // progress.
-func (p *peer) owes(region string, d *load, now time.Time) bool {
+func (p *Member) owes(region string, d *load, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.active

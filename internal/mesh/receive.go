@@ -87,18 +87,18 @@ func (in *input) readConn(p []byte) (int, error) {
 }
 
 // read is the loop that applies what arrives. It returns the reason why the link ended.
-func (l *link) read() error {
+func (l *Link) read() error {
 	l.in.timeout.Store(int64(l.m.c.LinkTimeout))
 	l.in.raw, _ = rawsock.Raw(l.conn) // the hello has been read, so a rawsock.Wrapper can be left out
 	var buf []byte
 	for {
-		t, p, err := readFrame(l.in, buf)
+		t, p, err := l.m.frames.read(l.in, buf)
 		if err != nil {
 			return l.readError(err)
 		}
 		l.m.counters.framesIn.Add(1)
 		l.framesIn.Add(1)
-		l.m.counters.bytesIn.Add(int64(headerSize + len(p)))
+		l.m.counters.bytesIn.Add(int64(HeaderSize + len(p)))
 		if err := l.handle(t, p); errors.As(err, &errAhead{}) || errors.Is(err, cache.ErrMemory) {
 			l.goaway(goaway{Reason: "refused: " + err.Error()})
 			l.in.timeout.Store(0)
@@ -122,7 +122,7 @@ func (l *link) read() error {
 // maxKept is the largest read buffer that a link keeps between frames.
 const maxKept = 1 << 20
 
-func (l *link) readError(err error) error {
+func (l *Link) readError(err error) error {
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET): // a process that dies with unread bytes sends a reset
 		return errors.New("the peer closed the connection without a clean shutdown: its process has ended, or a firewall cut it")
@@ -138,97 +138,29 @@ const said = "the peer said: "
 // errGoodbye ends a link whose peer said goodbye.
 type errGoodbye struct{ goaway }
 
-func (e errGoodbye) Error() string { return said + clean(e.Reason, maxReason) }
+func (e errGoodbye) Error() string { return said + Clean(e.Reason, maxReason) }
 
-func (l *link) handle(t frameType, p []byte) error {
+// handle passes a frame of a registered type to its receiver.
+func (l *Link) handle(t FrameType, p []byte) error {
 	if t == frameFragment {
-		return l.takeFragment(p)
+		return l.takeFragment(p) // without a copy
 	}
-	s := newScan(string(p))
-	switch t {
-	case framePriority:
-		return l.takePriority(s)
-	case framePriorityAck:
-		l.takePriorityAck(s)
-	case frameLoaded:
-		return l.takeLoaded(p)
-	case frameHealth:
-		return l.takeHealth(p)
-	case frameOrder:
-		return l.takeOrder(s)
-	case frameStable:
-		l.takeStable(s)
-	case frameCoverage:
-		return l.takeCoverage(s)
-	case frameRelay:
-		return l.takeRelay(s)
-	case frameChanges:
-		return l.applyChanges(s)
-	case frameAck:
-		l.takeAck(s)
-	case frameBeat:
-		return l.heartbeat(s)
-	case frameResume:
-		return l.takeResume(s)
-	case frameNames:
-		return l.takeNames(s)
-	case frameGap:
-		return l.gap(s)
-	case frameRow:
-		return l.takeRow(p)
-	case frameShares:
-		return l.takeShares(p)
-	case frameReckon:
-		return l.takeMemberSet(s)
-	case frameFront:
-		return l.takeFront(s)
-	case frameReplay:
-		return l.takeReplay(s)
-	case frameGet:
-		return l.answer(s)
-	case frameReply:
-		return l.m.gets.answered(l, s)
-	case frameTake:
-		return l.takeBallot(s)
-	case frameVote:
-		return l.takeVote(s)
-	case frameLook:
-		return l.takeLook(s, p)
-	case frameSaw:
-		return l.takeSaw(s, p)
-	case frameMessage:
-		return l.takeMessage(s)
-	case frameExact:
-		return l.takeExact(s)
-	case frameTouches:
-		return l.takeTouches(s)
-	case frameElements:
-		return l.applyElements(s)
-	case frameRoot, frameSame, frameCells, frameOn, frameKeys, frameWant, frameNext, frameWhich,
-		frameRound, frameEnd, frameEnded, frameFill, frameShare, frameLater:
-		return l.queueSync(t, s.Rest)
-	case frameAsk:
-		return l.takeAsk(s)
-	case frameLease:
-		return l.takeLease(s)
-	case frameHold:
-		return l.takeHold(s)
-	case frameHeld:
-		return l.takeHeld(s)
-	case frameRelease:
-		return l.takeRelease(s)
-	case frameGoaway:
-		return l.takeGoaway(p)
-	default:
-		return fmt.Errorf("%w: a second %s", ErrProtocol, t)
+	s := &l.payload
+	s.Rest, s.Bad, s.Frame = string(p), "", l.m.frames[t]
+	err := s.Frame.Receive(l, s)
+	s.Rest = "" // so that an idle link does not keep a frame in memory
+	if err != nil {
+		return err
 	}
-	return s.err(t)
+	return s.Err()
 }
 
+func (l *Link) takeSecondHello(*Payload) error { return ProtocolErrorf("a second hello") }
+
 // takeGoaway returns the error that ends the link.
-func (l *link) takeGoaway(p []byte) error {
+func (l *Link) takeGoaway(s *Payload) error {
 	var g goaway
-	if err := decodeJSON(frameGoaway, p, &g); err != nil {
+	if err := s.JSON(&g); err != nil {
 		return err
 	}
 	for _, id := range nodesOf(g.Ended) {
@@ -244,27 +176,28 @@ func (l *link) takeGoaway(p []byte) error {
 	missed := g.Leaving && g.Unread
 	if missed && !mutant.Off(mutant.UnsentChangesEmptyInvalidated) {
 		l.m.c.Logger.Info("a peer shut down with unsent changes; emptying invalidated regions",
-			"peer", l.name(), "dropped", l.m.dropStale())
+			"peer", l.Name(), "dropped", l.m.dropStale())
 	}
 	if g.saysDead() {
-		l.m.rejoin(l.peer.name())
+		l.m.rejoin(l.peer.Name())
 	}
 	return errGoodbye{g}
 }
 
 // takeAck records how far the peer has applied this node's log.
-func (l *link) takeAck(s *scan) {
+func (l *Link) takeAck(s *Payload) error {
 	applied, last := s.Uint64(), l.m.c.Log.Next()-1
 	if mutant.Off(mutant.AckCoversOnlyApplied) {
 		l.peer.ack(max(applied, last))
-		return
+		return nil
 	}
 	l.peer.ack(min(applied, last))
+	return nil
 }
 
-func (l *link) heartbeat(s *scan) error {
+func (l *Link) heartbeat(s *Payload) error {
 	theirs, echoed, held := int64(s.Uint64()), int64(s.Uint64()), int64(s.Uint64())
-	if err := s.err(frameBeat); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	now := l.m.c.Now()

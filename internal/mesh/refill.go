@@ -26,8 +26,8 @@ func (f *refills) has(region string) bool {
 }
 
 // refillIfOutdated is called with the first coverage of a peer, and reports whether the region's files are given up.
-func (m *Mesh) refillIfOutdated(l *link, region string, theirs *peerCoverage) bool {
-	r, ok := m.held(region).(PersistentRegion)
+func (m *Mesh) refillIfOutdated(l *Link, region string, theirs *peerCoverage) bool {
+	r, ok := m.Held(region).(PersistentRegion)
 	if !ok || !isLongAbsence(m.reunion.stored.End.UnixMilli(), m.began.UnixMilli()) {
 		return false
 	}
@@ -49,7 +49,7 @@ func (m *Mesh) refillIfOutdated(l *link, region string, theirs *peerCoverage) bo
 }
 
 // supersedesFiles reports whether a peer serves a later state of what this node has restored.
-func (m *Mesh) supersedesFiles(l *link, region string, theirs *peerCoverage) bool {
+func (m *Mesh) supersedesFiles(l *Link, region string, theirs *peerCoverage) bool {
 	s := &m.reunion.stored
 	own := s.Coverages[region]
 	if !theirs.serving || l.peerHello.Version < agelessVersion || theirs.lacks(m.storedName()) {
@@ -66,6 +66,6 @@ func (m *Mesh) awaitsFirstCopy(region string) bool {
 	m.mu.Lock()
 	rejoined := !m.joined.IsZero()
 	m.mu.Unlock()
-	copied := slices.ContainsFunc(m.allPeers(), func(p *peer) bool { return p.donated(region) })
+	copied := slices.ContainsFunc(m.roster.All(), func(p *Member) bool { return p.donated(region) })
 	return !rejoined && !copied && !m.isFilled(region)
 }

@@ -14,10 +14,10 @@ import (
 )
 
 // takeMemberSet handles the set of members that the peer counts.
-func (l *link) takeMemberSet(s *scan) error {
+func (l *Link) takeMemberSet(s *Payload) error {
 	if len(s.Rest)%10 != 0 || len(s.Rest)/10 > converge.MaxMembers {
 		s.Fail("a list of the wrong length")
-		return s.err(frameReckon)
+		return s.Err()
 	}
 	set := make([]converge.Member, 0, len(s.Rest)/10)
 	for s.Rest != "" {
@@ -25,12 +25,12 @@ func (l *link) takeMemberSet(s *scan) error {
 		flags := s.Take(2)
 		m.Standing, m.Receives = converge.Standing(flags[0]), flags[1] == 1
 		if m.Standing > converge.Gone {
-			return protocolErrorf("a member of standing %d", m.Standing)
+			return ProtocolErrorf("a member of standing %d", m.Standing)
 		}
 		set = append(set, m)
 	}
 	if l.m.countsUsNot(set) {
-		l.m.rejoin(l.peer.name())
+		l.m.rejoin(l.peer.Name())
 	}
 	l.m.frontier.Reckons(l.peer.id, set)
 	l.m.refreshLeaseMembers() // before a lease that follows this frame
@@ -99,7 +99,7 @@ func (m *Mesh) rejoinAs(reason, msg string) {
 		if sleep.For(m.work, wait); m.work.Err() != nil || m.isClosing() {
 			return nil
 		}
-		m.c.Logger.Warn(msg, "reason", reason, "id", m.me())
+		m.c.Logger.Warn(msg, "reason", reason, "id", m.ID())
 		m.become()
 		return nil
 	})
@@ -132,10 +132,10 @@ func (m *Mesh) become() {
 	m.frontier.Restart(next)
 	m.bootstraps.restart()
 	m.c.Rejoined(next, was)
-	m.id.Store(uint64(next))
+	m.roster.id.Store(uint64(next))
 	m.mu.Lock()
 	m.arrived = m.arrivedLocked()
-	clear(m.peers) // their logs are read from the beginning again
+	m.roster.clear() // their logs are read from the beginning again
 	clear(m.answers)
 	m.between, m.joined = false, time.Now()
 	m.mu.Unlock()
@@ -151,10 +151,10 @@ func (m *Mesh) become() {
 
 // flush waits until linked peers have acknowledged what was written here, for at most
 // flushTime, and returns them.
-func (m *Mesh) flush(ctx context.Context) []*peer {
+func (m *Mesh) flush(ctx context.Context) []*Member {
 	ctx, cancel := context.WithTimeout(ctx, flushTime)
 	defer cancel()
-	last, peers := m.c.Log.Next()-1, m.linked()
+	last, peers := m.c.Log.Next()-1, m.roster.Linked()
 	for _, p := range peers {
 		p.waitAcked(ctx, last)
 	}
@@ -204,5 +204,5 @@ func (s *leases) restart(age time.Duration) {
 
 // countsUsNot reports whether the set lists this node's id as ended.
 func (m *Mesh) countsUsNot(set []converge.Member) bool {
-	return slices.ContainsFunc(set, func(s converge.Member) bool { return s.ID == m.me() && s.Standing != converge.Counting })
+	return slices.ContainsFunc(set, func(s converge.Member) bool { return s.ID == m.ID() && s.Standing != converge.Counting })
 }

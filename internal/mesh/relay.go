@@ -43,12 +43,12 @@ func (m *Mesh) pokeRelay() {
 
 // relayOnce reports whether two linked peers miss each other.
 func (m *Mesh) relayOnce() (apart bool) {
-	peers := m.linked()
-	byID := make(map[string]*peer, len(peers))
+	peers := m.roster.Linked()
+	byID := make(map[string]*Member, len(peers))
 	for _, p := range peers {
 		byID[p.id.String()] = p
 	}
-	compare := map[*peer]bool{}
+	compare := map[*Member]bool{}
 	for _, a := range peers {
 		for _, b := range a.misses(byID) {
 			apart = true
@@ -58,15 +58,15 @@ func (m *Mesh) relayOnce() (apart bool) {
 		}
 	}
 	for p := range compare {
-		if l := p.link(); l != nil {
-			l.syncShared()
+		if l := p.Link(); l != nil {
+			l.RequestRound()
 		}
 	}
 	return apart
 }
 
 // misses returns those of the peers with which p has reported that it has no link.
-func (p *peer) misses(byID map[string]*peer) (missed []*peer) {
+func (p *Member) misses(byID map[string]*Member) (missed []*Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id := range p.row.down {
@@ -83,7 +83,7 @@ func (p *peer) misses(byID map[string]*peer) (missed []*peer) {
 
 // relaysFor reports whether this node is among the few with the smallest ids that reach both
 // members. There are several, because they may not have all the regions of the two.
-func (m *Mesh) relaysFor(a, b cache.NodeID, peers []*peer) bool {
+func (m *Mesh) relaysFor(a, b cache.NodeID, peers []*Member) bool {
 	before := 0
 	for _, p := range peers {
 		p.mu.Lock()
@@ -91,7 +91,7 @@ func (m *Mesh) relaysFor(a, b cache.NodeID, peers []*peer) bool {
 		_, upB := p.row.up[b]
 		able := p.known.Receive && p.known.Version >= healthVersion
 		p.mu.Unlock()
-		if able && upA && upB && p.id < m.me() {
+		if able && upA && upB && p.id < m.ID() {
 			before++
 		}
 	}

@@ -35,7 +35,7 @@ func TestExactResume(t *testing.T) {
 			func() { n.Block(at(1), at(2)); write(50); time.Sleep(12 * time.Second); n.HealAll() },
 			func() { n.Block(at(2), at(1)); write(50); time.Sleep(12 * time.Second); n.HealAll() },
 			func() { write(500); n.Cut(at(1), at(2)); write(50) }, // in the middle of it
-			func() { a.knows(b); l := a.peer(2).link(); l.goaway(goaway{Reason: "test"}); write(50) },
+			func() { a.knows(b); l := a.roster.ensure(2).Link(); l.goaway(goaway{Reason: "test"}); write(50) },
 		}
 		for k, brk := range breaks {
 			write(50)
@@ -148,7 +148,7 @@ func TestGap(t *testing.T) {
 		b.put(b.state, "theirs", "2")
 		time.Sleep(20 * time.Second)
 		n.HealAll()
-		until(t, 5*time.Second, "linked", func() bool { return len(a.linked()) == 1 })
+		until(t, 5*time.Second, "linked", func() bool { return len(a.roster.Linked()) == 1 })
 		if err := a.Barrier(t.Context()); err != nil { // waits for the sync
 			t.Error(err)
 		}
@@ -183,18 +183,18 @@ func TestGapIsNoAcknowledgement(t *testing.T) {
 		sent := a.Logged()
 		synctest.Wait()
 		n.Partition(at(1), at(2))
-		until(t, 10*time.Second, "noticed", func() bool { return a.peer(2).link() == nil && b.peer(1).link() == nil })
+		until(t, 10*time.Second, "noticed", func() bool { return a.roster.ensure(2).Link() == nil && b.roster.ensure(1).Link() == nil })
 		for i := range 1000 {
 			a.put(a.state, fmt.Sprint("k", i), strings.Repeat("v", 1000))
 		}
 		lost := a.Logged() - 400
 		n.HealAll()
 		settled(t, 5*time.Second, a, b)
-		until(t, time.Second, "told of the gap", func() bool { return a.peer(2).acked.Load() == a.Logged() })
+		until(t, time.Second, "told of the gap", func() bool { return a.roster.ensure(2).acked.Load() == a.Logged() })
 		if err := a.WaitAcks(t.Context(), "State", lost, 1); err != nil {
 			t.Errorf("one that a sync has brought: %v", err)
 		}
-		p := a.peer(2)
+		p := a.roster.ensure(2)
 		p.mu.Lock()
 		p.healed = 0 // as before that sync
 		p.mu.Unlock()

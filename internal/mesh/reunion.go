@@ -20,8 +20,8 @@ import (
 // client until they have been compared with a cluster that is running, or with all of those members, or until
 // a time is over. The members that it has not met by then are missing, and are not waited for again.
 
-// A Member is a node that keeps files, under a name that outlasts its process.
-type Member struct {
+// A StoredMember is a node that keeps files, under a name that outlasts its process.
+type StoredMember struct {
 	Name    string `json:"name"`
 	Node    string `json:"node"`              // its last process; "" if only a peer has met it
 	Until   int64  `json:"until,omitempty"`   // when the last link ended (ms); 0 while there is one
@@ -34,7 +34,7 @@ type Stored struct {
 	End       time.Time    // of the files
 	Clean     bool         // the node has written all that it had
 	Wait      time.Duration
-	Members   []Member
+	Members   []StoredMember
 	Coverages map[string]converge.Coverage // of each region that is restored
 }
 
@@ -50,7 +50,7 @@ type reunion struct {
 	stored Stored // does not change after Restore
 
 	mu       sync.Mutex // guards what follows
-	members  map[string]*Member
+	members  map[string]*StoredMember
 	together map[string]int64  // by name: until when (ms) a member was linked before its present process
 	awaited  map[string]bool   // names; empty once the wait is over
 	met      map[string]string // by name: the last process that this one has been compared with
@@ -58,9 +58,9 @@ type reunion struct {
 	deadline time.Time
 }
 
-// memberName is the name of the peer as a Member. A peer with this node's own name, as on a cloned machine, is named
+// memberName is the name of the peer as a StoredMember. A peer with this node's own name, as on a cloned machine, is named
 // with its address: else neither would wait for the other's files.
-func (l *link) memberName() string {
+func (l *Link) memberName() string {
 	name := l.peerHello.Host + "/" + l.peerHello.Service
 	if name != l.m.storedName() {
 		return name
@@ -68,14 +68,14 @@ func (l *link) memberName() string {
 	return TwinName(l.peerHello.Host, l.peerHello.Service, l.conn.RemoteAddr().String())
 }
 
-// TwinName is the name of a Member at host:port that has the host name and service of this node.
+// TwinName is the name of a StoredMember at host:port that has the host name and service of this node.
 func TwinName(host, service, address string) string {
 	at, _ := netip.ParseAddrPort(address)
 	return host + "@" + at.Addr().Unmap().String() + "/" + service
 }
 
 // recognizeSelf gives this node its own name in a list of the peer.
-func (l *link) recognizeSelf(list []Member) []Member {
+func (l *Link) recognizeSelf(list []StoredMember) []StoredMember {
 	for i := range list {
 		if list[i].Name == TwinName(l.m.c.Host, l.m.c.Service, l.conn.LocalAddr().String()) {
 			list[i].Name = l.m.storedName()
@@ -84,7 +84,7 @@ func (l *link) recognizeSelf(list []Member) []Member {
 	return list
 }
 
-// storedName is the name of this node as a Member.
+// storedName is the name of this node as a StoredMember.
 func (m *Mesh) storedName() string { return m.c.Host + "/" + m.c.Service }
 
 // Restore is called before Run by a node that has read its files.
@@ -110,9 +110,9 @@ func (m *Mesh) Restore(s Stored) {
 	}
 }
 
-func (u *reunion) add(member Member) {
+func (u *reunion) add(member StoredMember) {
 	if u.members == nil {
-		u.members, u.together, u.awaited = map[string]*Member{}, map[string]int64{}, map[string]bool{}
+		u.members, u.together, u.awaited = map[string]*StoredMember{}, map[string]int64{}, map[string]bool{}
 		u.met = map[string]string{}
 	}
 	if len(u.members) < converge.MaxMembers {
@@ -121,11 +121,11 @@ func (u *reunion) add(member Member) {
 }
 
 // linked records a peer that keeps files.
-func (u *reunion) linked(l *link) {
+func (u *reunion) linked(l *Link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	h := &l.peerHello
-	next := Member{Name: l.memberName(), Node: cache.NodeID(h.Node).String()}
+	next := StoredMember{Name: l.memberName(), Node: cache.NodeID(h.Node).String()}
 	if was := u.members[next.Name]; was != nil {
 		next.Missing = was.Missing
 		_, seen := u.together[next.Name]
@@ -142,7 +142,7 @@ func (u *reunion) linked(l *link) {
 	}
 }
 
-func (u *reunion) unlinked(l *link) {
+func (u *reunion) unlinked(l *Link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	member := u.members[l.memberName()]
@@ -152,7 +152,7 @@ func (u *reunion) unlinked(l *link) {
 }
 
 // merged is called when a round of this node is complete.
-func (u *reunion) merged(l *link) {
+func (u *reunion) merged(l *Link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	name := l.memberName()
@@ -169,14 +169,14 @@ func (u *reunion) merged(l *link) {
 }
 
 // lastTogether returns until when (ms) this node was linked with an earlier process of a peer, or 0.
-func (u *reunion) lastTogether(l *link) int64 {
+func (u *reunion) lastTogether(l *Link) int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.together[l.memberName()]
 }
 
 // Members returns the other nodes that keep files, by name.
-func (m *Mesh) Members() (list []Member) {
+func (m *Mesh) Members() (list []StoredMember) {
 	u, oldest := &m.reunion, m.c.Now().Add(-memberMemory).UnixMilli()
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -245,7 +245,7 @@ func (m *Mesh) continuesFiles(region string, theirs *converge.Coverage) bool {
 
 // isRunning reports whether a region has been compared with the copy of a peer that has not stopped with this node,
 // or has merged the files of the others already.
-func (p *peer) isRunning(region string) bool {
+func (p *Member) isRunning(region string) bool {
 	if !p.donated(region) {
 		return false
 	}
@@ -262,13 +262,13 @@ func (p *peer) isRunning(region string) bool {
 }
 
 // isRunningWhole is isRunning for a peer that lacks no member.
-func (p *peer) isRunningWhole(region string) bool {
+func (p *Member) isRunningWhole(region string) bool {
 	theirs := p.knownCoverages()[region]
 	return p.isRunning(region) && (theirs == nil || len(theirs.lacking) == 0)
 }
 
 // isReuniting reports whether a peer's region is restored, and does not answer clients yet.
-func (p *peer) isReuniting(region string) bool {
+func (p *Member) isReuniting(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	theirs := p.coverages.regions[region]
@@ -277,17 +277,17 @@ func (p *peer) isReuniting(region string) bool {
 
 // awaitsFiles says which members a region waits for, or returns "". It is called with supervisor.mu.
 func (m *Mesh) awaitsFiles(region string, now time.Time) string {
-	u, peers := &m.reunion, m.linked()
-	running := slices.ContainsFunc(peers, func(p *peer) bool { return p.isRunning(region) })
+	u, peers := &m.reunion, m.roster.Linked()
+	running := slices.ContainsFunc(peers, func(p *Member) bool { return p.isRunning(region) })
 	_, restored := u.stored.Coverages[region]
-	reuniting := slices.IndexFunc(peers, func(p *peer) bool { return p.isReuniting(region) })
+	reuniting := slices.IndexFunc(peers, func(p *Member) bool { return p.isReuniting(region) })
 	if !restored && !running && reuniting >= 0 {
-		return "waiting with " + peers[reuniting].name() + " for the files of other nodes"
+		return "waiting with " + peers[reuniting].Name() + " for the files of other nodes"
 	}
 	if !m.persists(region) {
 		return ""
 	}
-	whole := slices.ContainsFunc(peers, func(p *peer) bool { return p.isRunningWhole(region) })
+	whole := slices.ContainsFunc(peers, func(p *Member) bool { return p.isRunningWhole(region) })
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	names := slices.Sorted(maps.Keys(u.awaited))
@@ -322,7 +322,7 @@ func (m *Mesh) goOnWithoutLocked(names []string) {
 }
 
 // Effect says what it means that a member is missing.
-func (member *Member) Effect() string {
+func (member *StoredMember) Effect() string {
 	since := "its last start"
 	if member.Until != 0 {
 		since = time.UnixMilli(member.Until).UTC().Format(time.DateTime + " MST")
@@ -332,7 +332,7 @@ func (member *Member) Effect() string {
 
 // isComparedLocked reports whether a region that is being loaded needs no further round with the peer. A restored one
 // needs that of either side: the first may only join two versions of a hash, of which the second removes a field.
-func (p *peer) isComparedLocked(region string) bool {
+func (p *Member) isComparedLocked(region string) bool {
 	_, restored := p.m.reunion.stored.Coverages[region]
 	needsTheirs := restored && p.known.Version >= coverageVersion
 	return p.rounds.regions[region] > 0 && (p.rounds.through > 0 || !needsTheirs)

@@ -14,22 +14,22 @@ import (
 // over everything: some of them may have its last changes and others not. Each node does so
 // when it notices, after it has read all that arrived on the link; so of any two nodes, the
 // later one compares what both have.
-func (m *Mesh) syncSurvivors(lost *link) {
+func (m *Mesh) syncSurvivors(lost *Link) {
 	if !m.c.Receive || m.isClosing() {
 		return
 	}
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil && p != lost.peer {
-			l.syncShared()
+	for _, p := range m.roster.Linked() {
+		if l := p.Link(); l != nil && p != lost.peer {
+			l.RequestRound()
 		}
 	}
 }
 
 // Compare requests a sync with every peer, now or as soon as it is linked again.
 func (m *Mesh) Compare() {
-	for _, p := range m.allPeers() {
-		if l := p.link(); l != nil {
-			l.syncShared()
+	for _, p := range m.roster.All() {
+		if l := p.Link(); l != nil {
+			l.RequestRound()
 			continue
 		}
 		p.mu.Lock()
@@ -40,7 +40,7 @@ func (m *Mesh) Compare() {
 
 // syncedRegion returns the number of the last complete round if it compared this region,
 // otherwise 0.
-func (p *peer) syncedRegion(name string) uint64 {
+func (p *Member) syncedRegion(name string) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.rounds.regions[name]
@@ -50,7 +50,7 @@ func (p *peer) syncedRegion(name string) uint64 {
 func (r *rounds) wants() (uint64, bool) { return r.begun + 1, r.asked > r.begun }
 
 // complete records a complete round and wakes the goroutines that wait for it.
-func (p *peer) complete(n, lost uint64, regions []Region) {
+func (p *Member) complete(n, lost uint64, regions []Region) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.healed = max(p.healed, lost)
@@ -128,12 +128,12 @@ func (s *syncer) yields() bool {
 }
 
 // handleRound handles the frames that start and end a round.
-func (s *syncer) handleRound(t frameType, sc *scan) error {
+func (s *syncer) handleRound(t FrameType, sc *Payload) error {
 	n := sc.Uvarint64()
 	switch t {
 	case frameRound:
 		next := sc.Uint64()
-		if err := sc.err(t); err != nil {
+		if err := sc.Err(); err != nil {
 			return err
 		}
 		s.crossed = s.round != nil && s.l.own.ID < s.l.peerHello.ID
@@ -147,7 +147,7 @@ func (s *syncer) handleRound(t frameType, sc *scan) error {
 		s.their = &theirRound{n: n, next: next, lost: lost, front: s.l.m.frontier.Round(), heard: time.Now(), coverages: s.l.peer.knownCoverages()}
 		s.l.queueCoverage()
 	case frameEnd:
-		if err := sc.err(t); err != nil || s.crossed {
+		if err := sc.Err(); err != nil || s.crossed {
 			return err
 		}
 		if s.their == nil || s.their.n != n {
@@ -167,7 +167,7 @@ func (s *syncer) handleRound(t frameType, sc *scan) error {
 		s.l.compared()
 		return s.send(frameEnded, binary.AppendUvarint(nil, n))
 	case frameEnded:
-		if err := sc.err(t); err != nil {
+		if err := sc.Err(); err != nil {
 			return err
 		}
 		if o := s.round; o != nil && o.ended && o.n == n {
@@ -184,7 +184,7 @@ func (s *syncer) handleRound(t frameType, sc *scan) error {
 }
 
 // compared is called when a round of either side is complete.
-func (l *link) compared() {
+func (l *Link) compared() {
 	l.proven.Store(true)
 	l.m.ackers.wake()
 	l.m.supervisor.wake()

@@ -36,18 +36,18 @@ func TestRound(t *testing.T) {
 			n.SetDelay(at(1), at(2), 20*time.Millisecond)
 			n.SetDelay(at(2), at(1), 20*time.Millisecond)
 			time.Sleep(time.Second)
-			pa, pb := a.peer(2), b.peer(1)
-			pa.link().syncShared()
+			pa, pb := a.roster.ensure(2), b.roster.ensure(1)
+			pa.Link().RequestRound()
 			time.Sleep(30 * time.Millisecond) // under way
 			a.keep(a.state, "a")
 			b.keep(b.state, "b")
-			began, done := pa.syncBegun(), b.peer(1).syncBegun()
+			began, done := pa.syncBegun(), b.roster.ensure(1).syncBegun()
 			if pa.syncedSince(began) {
 				t.Error("complete before it began")
 			}
-			pa.link().syncShared()
+			pa.Link().RequestRound()
 			if both {
-				pb.link().syncShared()
+				pb.Link().RequestRound()
 			}
 			until(t, time.Second, "synced", func() bool { return pa.syncedSince(began) && (!both || pb.syncedSince(done)) })
 			if !a.holds(a.state, "b") || !b.holds(b.state, "a") {
@@ -71,16 +71,16 @@ func TestRoundSurvivesItsLink(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
 		time.Sleep(time.Second)
-		began := b.peer(1).syncBegun()
+		began := b.roster.ensure(1).syncBegun()
 		n.Partition(at(1), at(2))
 		a.keep(a.state, "k")
-		b.peer(1).link().syncShared()
-		until(t, 10*time.Second, "noticed", func() bool { return b.peer(1).link() == nil && a.peer(2).link() == nil })
-		if b.peer(1).syncedSince(began) || b.peer(1).syncBegun() != began+1 {
+		b.roster.ensure(1).Link().RequestRound()
+		until(t, 10*time.Second, "noticed", func() bool { return b.roster.ensure(1).Link() == nil && a.roster.ensure(2).Link() == nil })
+		if b.roster.ensure(1).syncedSince(began) || b.roster.ensure(1).syncBegun() != began+1 {
 			t.Error("complete without the peer")
 		}
 		n.HealAll()
-		took := until(t, 5*time.Second, "synced", func() bool { return b.peer(1).syncedSince(began + 1) })
+		took := until(t, 5*time.Second, "synced", func() bool { return b.roster.ensure(1).syncedSince(began + 1) })
 		if !b.holds(b.state, "k") {
 			t.Errorf("synced after %v, and nothing is here", took)
 		}
@@ -109,7 +109,7 @@ func TestRoundIsTriedAgain(t *testing.T) {
 				sleep.For(alive, time.Second)
 			}
 		}()
-		p := a.peer(102)
+		p := a.roster.ensure(102)
 		for !ended {
 			ft, f, err := readFrame(in, nil)
 			if err != nil {
@@ -179,11 +179,11 @@ func TestRoundOfNothingAndOfLater(t *testing.T) {
 		settled(t, time.Second, a, c)
 		time.Sleep(time.Second)
 		syncs := a.counters.syncs.Load()
-		began := a.peer(2).syncBegun()
-		a.peer(2).link().syncShared()
+		began := a.roster.ensure(2).syncBegun()
+		a.roster.ensure(2).Link().RequestRound()
 		synctest.Wait()
-		if !a.peer(2).syncedSince(began) || a.counters.syncs.Load() != syncs || b.countersOf()["syncs"] != 0 {
-			t.Errorf("%+v, %d syncs", a.peer(2).rounds, a.counters.syncs.Load()-syncs)
+		if !a.roster.ensure(2).syncedSince(began) || a.counters.syncs.Load() != syncs || b.countersOf()["syncs"] != 0 {
+			t.Errorf("%+v, %d syncs", a.roster.ensure(2).rounds, a.counters.syncs.Load()-syncs)
 		}
 		for i := range 5 {
 			c.keep(late[c], fmt.Sprint("k", i))
@@ -191,7 +191,7 @@ func TestRoundOfNothingAndOfLater(t *testing.T) {
 		made[a] = true
 		a.RegionsChanged()
 		synctest.Wait()
-		if !a.holds(late[a], "k0") || a.peer(3).syncedRegion("Late") == 0 {
+		if !a.holds(late[a], "k0") || a.roster.ensure(3).syncedRegion("Late") == 0 {
 			t.Error("a region made later is not compared")
 		}
 		for _, s := range []*station{a, b, c} {
@@ -206,7 +206,7 @@ func TestCompareLater(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
 		n.Partition(at(1), at(2))
-		until(t, time.Minute, "cut off", func() bool { return a.peer(2).link() == nil })
+		until(t, time.Minute, "cut off", func() bool { return a.roster.ensure(2).Link() == nil })
 		b.keep(b.state, "b")
 		a.Compare()
 		n.HealAll()
@@ -218,14 +218,14 @@ func TestCompareLater(t *testing.T) {
 
 // syncBegun returns the number of the last round that began. A caller passes it to syncedSince
 // to wait for a later one.
-func (p *peer) syncBegun() uint64 {
+func (p *Member) syncBegun() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.rounds.begun
 }
 
 // syncedSince reports whether a round that began after syncBegun returned n is complete.
-func (p *peer) syncedSince(n uint64) bool {
+func (p *Member) syncedSince(n uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.rounds.done > n
@@ -233,7 +233,7 @@ func (p *peer) syncedSince(n uint64) bool {
 
 // heldThrough returns the number in the peer's log before which this node holds everything,
 // according to the peer's own rounds.
-func (p *peer) heldThrough() uint64 {
+func (p *Member) heldThrough() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.rounds.through

@@ -38,9 +38,14 @@ func New(c Config) *Mesh {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	m := &Mesh{c: c, frontier: converge.NewFrontier(c.ID), answers: map[string]answer{}, peers: map[cache.NodeID]*peer{}, pursuits: map[string]context.CancelFunc{},
+	m := &Mesh{c: c, frontier: converge.NewFrontier(c.ID), answers: map[string]answer{}, pursuits: map[string]context.CancelFunc{},
 		failures: map[string]string{}, rowPoke: make(chan struct{}, 1), dialling: make(chan struct{}, maxDialling), synced: map[string]*Traffic{}, restartPursuits: make(chan struct{}, 1)}
-	m.id.Store(uint64(c.ID))
+	m.roster.c, m.roster.peers = &m.c, map[cache.NodeID]*Member{}
+	m.roster.newMember = func(id cache.NodeID) *Member {
+		return &Member{m: m, id: id, adopting: make(chan struct{}, 1), news: make(chan struct{})}
+	}
+	m.roster.id.Store(uint64(c.ID))
+	m.Handle(linkFrames()...)
 	m.self = identity{Node: id(c.Node), Host: c.Host, Service: c.Service, Endpoint: c.Endpoint, PID: c.PID, Advertise: c.Advertise}
 	if c.Listener != nil {
 		if a, ok := c.Listener.Addr().(*net.TCPAddr); ok {
@@ -78,6 +83,9 @@ func (m *Mesh) Run(ctx context.Context) error {
 	g.Go(func() error { return m.supervise(work) })
 	if m.order != nil {
 		g.Go(func() error { return m.order.Run(work) })
+	}
+	for _, task := range m.tasks {
+		g.Go(func() error { return task(work) })
 	}
 	g.Go(func() error { return m.relay(work) })
 	g.Go(func() error { return m.c.Log.Run(work) })

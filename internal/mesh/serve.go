@@ -80,9 +80,9 @@ func (m *Mesh) prove(ctx context.Context, conn net.Conn, head [len(Magic)]byte) 
 func Overloaded(why error) bool { return errors.Is(why, errEager) || errors.Is(why, errFlood) }
 
 // PlainLinks names the linked peers that have not authenticated.
-func (m *Mesh) PlainLinks() (names []string) {
-	for _, p := range m.linked() {
-		l := p.link()
+func (r *Roster) PlainLinks() (names []string) {
+	for _, p := range r.Linked() {
+		l := p.Link()
 		if l == nil {
 			continue
 		}
@@ -113,7 +113,7 @@ func (b *begun) Read(p []byte) (int, error) {
 
 // readHello reads the peer's first frame: its hello, or the reason for a refusal.
 func (m *Mesh) readHello(in *input) (*hello, error) {
-	t, p, err := readFrame(in, nil)
+	t, p, err := m.frames.read(in, nil)
 	switch {
 	case errors.Is(err, io.EOF):
 		return nil, errors.New("the peer closed the connection instead of saying hello")
@@ -121,7 +121,7 @@ func (m *Mesh) readHello(in *input) (*hello, error) {
 		return nil, fmt.Errorf("hello: %w", err)
 	case t == frameGoaway:
 		var g goaway
-		if err := decodeJSON(t, p, &g); err != nil {
+		if err := decodeJSON(m.frames[t].Name, p, &g); err != nil {
 			return nil, err
 		}
 		if g.Duplicate {
@@ -129,10 +129,10 @@ func (m *Mesh) readHello(in *input) (*hello, error) {
 		}
 		return nil, errGoodbye{g}
 	case t != frameHello:
-		return nil, fmt.Errorf("%w: a %s frame instead of a hello", ErrProtocol, t)
+		return nil, fmt.Errorf("%w: a %s frame instead of a hello", ErrProtocol, m.frames[t].Name)
 	}
 	var h hello
-	if err := decodeJSON(t, p, &h); err != nil {
+	if err := decodeJSON(m.frames[t].Name, p, &h); err != nil {
 		return nil, err
 	}
 	return &h, nil
@@ -228,7 +228,7 @@ func isHTTP(head [4]byte) bool {
 
 // welcome reads the dialler's hello, answers it and adopts the link. It returns nil, nil when
 // another protocol has handled the connection.
-func (m *Mesh) welcome(ctx context.Context, conn net.Conn) (_ *link, e error) {
+func (m *Mesh) welcome(ctx context.Context, conn net.Conn) (_ *Link, e error) {
 	conn.SetDeadline(time.Now().Add(m.c.OpenTimeout))
 	var head [len(Magic)]byte
 	n, err := io.ReadFull(conn, head[:])
@@ -283,9 +283,9 @@ func (m *Mesh) welcome(ctx context.Context, conn net.Conn) (_ *link, e error) {
 	}
 	conn.SetDeadline(time.Time{})
 	l := m.newLink(conn, false, own, h, in)
-	l.queueFrame(appendJSON(nil, frameHello, own)) // the first frame on the link
+	l.Queue(appendJSON(nil, frameHello, own)) // the first frame on the link
 	if err := m.adopt(l); err != nil {
-		m.turnAway(conn, goaway{Reason: err.Error(), Duplicate: errors.Is(err, errDuplicate), ID: id(m.me())})
+		m.turnAway(conn, goaway{Reason: err.Error(), Duplicate: errors.Is(err, errDuplicate), ID: id(m.ID())})
 		return nil, err
 	}
 	return l, nil

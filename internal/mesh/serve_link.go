@@ -13,7 +13,7 @@ import (
 )
 
 // up announces a new link to the directory, the log and all members.
-func (m *Mesh) up(l *link) {
+func (m *Mesh) up(l *Link) {
 	p := m.seenPeer(l)
 	m.c.Directory.Learn(p)
 	m.c.Directory.Linked(p.ID, true)
@@ -24,7 +24,7 @@ func (m *Mesh) up(l *link) {
 	if l.replaces { // both ends have dialled, which changes no state
 		level = slog.LevelDebug
 	}
-	m.c.Logger.Log(m.work, level, "link up", "peer", l.name(), "direction", l.direction(), "local", l.conn.LocalAddr().String())
+	m.c.Logger.Log(m.work, level, "link up", "peer", l.Name(), "direction", l.direction(), "local", l.conn.LocalAddr().String())
 	m.row.linked(l.seen())
 	l.rowDue.Store(true) // the first row on a link is sent at once
 	l.holdDue.Store(true)
@@ -33,30 +33,32 @@ func (m *Mesh) up(l *link) {
 	if m.order != nil {
 		m.order.Linked(orderPeer{l.peer}, orderLink{l}, l.peerHello.Order)
 	}
+	m.On.LinkUp.emit(l)
 	m.refreshLeaseMembers()
 	m.dropDeadMembers()
-	l.wake()
+	l.Wake()
 	m.rowChanged()
 	m.supervisor.wake()
 	m.pokeRelay()
 }
 
 // down announces the end of a link.
-func (m *Mesh) down(l *link) {
+func (m *Mesh) down(l *Link) {
 	if m.order != nil {
 		m.order.Unlinked(l.peer.id, orderLink{l})
 	}
+	m.On.LinkDown.emit(l)
 	m.gets.lost(l)
 	m.awaitSwap(l)
 	current := m.release(l)
 	l.releaseAll()
 	m.dropDeadMembers()
 	if !current {
-		m.c.Logger.Debug("link replaced", "peer", l.name())
+		m.c.Logger.Debug("link replaced", "peer", l.Name())
 		return
 	}
 	why := l.why()
-	m.c.Logger.Info("link down", "peer", l.name(), "error", why, "lasted", time.Since(l.since).Round(time.Millisecond))
+	m.c.Logger.Info("link down", "peer", l.Name(), "error", why, "lasted", time.Since(l.since).Round(time.Millisecond))
 	m.rowChanged()
 	if bye := (errGoodbye{}); !errors.As(why, &bye) || bye.Unread {
 		m.syncSurvivors(l)
@@ -66,7 +68,7 @@ func (m *Mesh) down(l *link) {
 // awaitSwap is called when the peer has ended l as a duplicate and has adopted another link
 // already. It waits up to OpenTimeout for that link to be adopted here as well, so that the
 // swap does not count as an outage.
-func (m *Mesh) awaitSwap(l *link) {
+func (m *Mesh) awaitSwap(l *Link) {
 	var g errGoodbye
 	if !errors.As(l.why(), &g) || !g.Duplicate {
 		return
@@ -80,7 +82,7 @@ func (m *Mesh) awaitSwap(l *link) {
 // release removes a link from its peer, unless another has replaced it. No link is adopted
 // meanwhile, because the directory must be notified, and the reason stored, before the next
 // link is up.
-func (m *Mesh) release(l *link) bool {
+func (m *Mesh) release(l *Link) bool {
 	p, broke := l.peer, l.broke()
 	p.adopting <- struct{}{}
 	defer func() { <-p.adopting }()
@@ -113,7 +115,7 @@ func (m *Mesh) release(l *link) bool {
 }
 
 // seenPeer describes a linked peer for the directory.
-func (m *Mesh) seenPeer(l *link) Peer {
+func (m *Mesh) seenPeer(l *Link) Peer {
 	h := &l.peerHello
 	p := Peer{ID: cache.NodeID(h.ID), Node: cache.NodeID(h.Node), Host: h.Host, Service: h.Service, Endpoint: h.Endpoint,
 		PID: h.PID, Receive: h.Port != 0, Heard: time.Now(), Source: "link"}
@@ -129,12 +131,12 @@ const (
 )
 
 // run serves an adopted link. It returns after the link and all its goroutines have ended.
-func (l *link) run(ctx context.Context) {
+func (l *Link) run(ctx context.Context) {
 	ctx, l.stop = context.WithCancel(ctx)
 	defer l.stop()
-	l.m.up(l)
 	l.frontDue.Store(true)
-	l.queueFrame(appendFrame(nil, frameResume, l.resume())) // queued first, so that it precedes the first change
+	l.Queue(AppendFrame(nil, frameResume, l.resume())) // queued first, so that it precedes the first change
+	l.m.up(l)
 	l.m.reunion.linked(l)
 	l.queueCoverage()
 	var loops sync.WaitGroup
@@ -159,10 +161,10 @@ func (l *link) run(ctx context.Context) {
 }
 
 // serveLink runs an adopted link for as long as the mesh runs.
-func (m *Mesh) serveLink(l *link) { m.group.Go(func() error { l.run(m.work); return nil }) }
+func (m *Mesh) serveLink(l *Link) { m.group.Go(func() error { l.run(m.work); return nil }) }
 
 // closeConn does not let TLS wait for seconds to send its last record to a peer that does not read.
-func (l *link) closeConn() {
+func (l *Link) closeConn() {
 	l.bypass.close()
 	defer time.AfterFunc(100*time.Millisecond, func() { rawConn(l.conn).Close() }).Stop()
 	l.conn.Close()

@@ -13,8 +13,8 @@ import (
 )
 
 // serveSync is the loop of a link that answers the peer's syncs and runs this side's rounds:
-// on request (syncShared), and every SyncEvery by the smaller id.
-func (l *link) serveSync(ctx context.Context) {
+// on request (RequestRound), and every SyncEvery by the smaller id.
+func (l *Link) serveSync(ctx context.Context) {
 	every := l.m.c.SyncEvery
 	next := time.NewTimer(every/2 + rand.N(every))
 	defer next.Stop()
@@ -41,11 +41,11 @@ func (l *link) serveSync(ctx context.Context) {
 			s.outOfPatience()
 		case <-next.C:
 			if l.own.ID < l.peerHello.ID && !mutant.Off(mutant.PeriodicSync) {
-				l.syncShared()
+				l.RequestRound()
 			}
 			next.Reset(every/2 + rand.N(every))
 		case f := <-l.syncIn:
-			l.syncWaiting.Add(-int64(len(f.s)))
+			l.syncWaiting.Add(-int64(len(f.Rest)))
 			l.lent.Add(1)
 			err := s.handle(f)
 			l.lent.Add(-1)
@@ -66,20 +66,20 @@ func (l *link) serveSync(ctx context.Context) {
 	}
 }
 
-func (s *syncer) handle(f syncFrame) error {
-	s.received(f.t, len(f.s))
-	sc := newScan(f.s)
-	switch f.t {
+func (s *syncer) handle(f Payload) error {
+	s.received(f.Frame.Type, len(f.Rest))
+	sc := &f
+	switch f.Frame.Type {
 	case frameRound, frameEnd, frameEnded:
-		return s.handleRound(f.t, sc)
+		return s.handleRound(f.Frame.Type, sc)
 	}
 	n := sc.Uvarint64()
-	if err := sc.err(f.t); err != nil {
+	if err := sc.Err(); err != nil {
 		return err
 	}
-	switch f.t {
+	switch f.Frame.Type {
 	case frameRoot, frameWhich, frameOn, frameWant, frameFill:
-		return s.answer(f.t, n, sc)
+		return s.answer(f.Frame.Type, n, sc)
 	}
 	o := s.ours
 	if o == nil || o.n != n {
@@ -89,7 +89,7 @@ func (s *syncer) handle(f syncFrame) error {
 	if s.round != nil && s.round.coverages == nil {
 		s.round.coverages = s.l.peer.knownCoverages()
 	}
-	switch f.t {
+	switch f.Frame.Type {
 	case frameCells:
 		return s.takeCells(o, sc)
 	case frameKeys:
@@ -156,7 +156,7 @@ func (s *syncer) outOfPatience() {
 	case s.round == nil || s.ours == nil && !s.round.ended:
 		s.their.late = true
 	default:
-		s.l.m.c.Logger.Warn("a peer does not answer in a sync; starting over", "peer", s.l.name(), "silent", syncPatience)
+		s.l.m.c.Logger.Warn("a peer does not answer in a sync; starting over", "peer", s.l.Name(), "silent", syncPatience)
 		s.dropRound()
 	}
 }

@@ -97,7 +97,7 @@ func (s *side) region(name string) (r RegionSettings, whole bool) {
 }
 
 // differences compares this node's settings with those of a link's peer.
-func (m *Mesh) differences(l *link) []cache.SettingDifference {
+func (m *Mesh) differences(l *Link) []cache.SettingDifference {
 	modes := map[string]coherence.Mode{}
 	for _, r := range m.c.Regions() {
 		modes[r.Name()] = r.Mode()
@@ -118,7 +118,7 @@ func compareSides(here, there *side) []cache.SettingDifference {
 	list = list[:min(len(list), maxDifferences)]
 	for i := range list {
 		d := &list[i]
-		d.Key, d.There.Value, d.There.Where = clean(d.Key, maxName), clean(d.There.Value, maxName), clean(d.There.Where, maxName)
+		d.Key, d.There.Value, d.There.Where = Clean(d.Key, maxName), Clean(d.There.Value, maxName), Clean(d.There.Where, maxName)
 	}
 	return list
 }
@@ -227,16 +227,4 @@ func limitEffect(mode coherence.Mode, tiered bool) string {
 		return "the node with the smaller limit evicts elements that others still serve"
 	}
 	return ""
-}
-
-// Replicas counts the linked peers that replicate a region, and so can acknowledge its writes.
-func (m *Mesh) Replicas(region string) (n int) {
-	for _, p := range m.linked() {
-		p.mu.Lock()
-		if p.active != nil && p.active.peerHello.Receive && p.shares[region].Replicated() {
-			n++
-		}
-		p.mu.Unlock()
-	}
-	return n
 }

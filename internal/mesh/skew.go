@@ -50,7 +50,7 @@ func (m *Mesh) Refused() (why string) {
 		}
 	}
 	m.mu.Unlock()
-	if n <= len(m.linked()) {
+	if n <= len(m.roster.Linked()) {
 		return ""
 	}
 	return why

@@ -13,7 +13,7 @@ import (
 
 // Status returns the state of the endpoint and of its peers, as seen from here.
 func (m *Mesh) Status() cache.EndpointStatus {
-	st := cache.EndpointStatus{Endpoint: m.c.Endpoint, ID: m.me().String(), Cluster: m.c.Cluster, Group: m.c.Group,
+	st := cache.EndpointStatus{Endpoint: m.c.Endpoint, ID: m.ID().String(), Cluster: m.c.Cluster, Group: m.c.Group,
 		Log: m.c.Log.Status(), Counters: m.counters.export(), Links: []cache.LinkStatus{}}
 	if m.c.Listener != nil {
 		st.Listen = m.c.Listener.Addr().String()
@@ -21,15 +21,15 @@ func (m *Mesh) Status() cache.EndpointStatus {
 	st.Members = append(st.Members, cache.Member{ID: st.ID, Node: m.c.Node.String(), Host: m.c.Host, Service: m.c.Service,
 		Endpoint: m.c.Endpoint, Addr: st.Listen, PID: m.c.PID, Source: "self", Heard: time.Now(), Receive: m.c.Receive})
 	for _, p := range m.c.Directory.Peers() {
-		if p.ID == m.me() {
+		if p.ID == m.ID() {
 			continue
 		}
 		st.Members = append(st.Members, member(p))
 	}
 	st.Members = append(st.Members, m.knownToPeers(st.Members)...)
 	own := cache.Row{ID: st.ID, Heard: time.Now(), Up: []string{}, Down: m.reasons()}
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil {
+	for _, p := range m.roster.Linked() {
+		if l := p.Link(); l != nil {
 			st.Links = append(st.Links, m.linkStatus(l))
 			own.Up = append(own.Up, p.id.String())
 			st.Matrix = append(st.Matrix, p.matrixRow())
@@ -51,7 +51,7 @@ func (m *Mesh) knownToPeers(listed []cache.Member) (out []cache.Member) {
 	for i := range listed {
 		known[listed[i].ID] = true
 	}
-	for _, p := range m.linked() {
+	for _, p := range m.roster.Linked() {
 		p.mu.Lock()
 		up, heard := slices.Collect(maps.Keys(p.row.up)), p.heard
 		p.mu.Unlock()
@@ -81,7 +81,7 @@ func member(p Peer) cache.Member {
 }
 
 // matrixRow returns the peer's latest row.
-func (p *peer) matrixRow() cache.Row {
+func (p *Member) matrixRow() cache.Row {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := cache.Row{ID: p.id.String(), Heard: p.heard, Up: []string{}, Down: maps.Clone(p.row.down)}
@@ -92,7 +92,7 @@ func (p *peer) matrixRow() cache.Row {
 	return r
 }
 
-func (m *Mesh) linkStatus(l *link) cache.LinkStatus {
+func (m *Mesh) linkStatus(l *Link) cache.LinkStatus {
 	st := cache.LinkStatus{From: party(m.self, l.conn.LocalAddr().String()), To: l.party(), PeerID: l.peer.id.String(),
 		Local: l.conn.LocalAddr().String(), Remote: l.conn.RemoteAddr().String(), Direction: l.direction(),
 		Protocol: "mesh", Since: l.since, Skew: time.Duration(l.peer.skew.Load()), Regions: []string{}}

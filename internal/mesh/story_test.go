@@ -121,8 +121,8 @@ func TestLossIsNoticed(t *testing.T) {
 		} {
 			cut()
 			// the side that still receives notices when the other closes the link
-			took := until(t, 11*time.Second, "noticed", func() bool { return a.peer(2).link() == nil && b.peer(1).link() == nil })
-			first := a.peer(2).link() == nil || b.peer(1).link() == nil
+			took := until(t, 11*time.Second, "noticed", func() bool { return a.roster.ensure(2).Link() == nil && b.roster.ensure(1).Link() == nil })
+			first := a.roster.ensure(2).Link() == nil || b.roster.ensure(1).Link() == nil
 			if took > 5*time.Second && name == "both" || !first {
 				t.Errorf("%s: noticed after %v", name, took)
 			}
@@ -132,7 +132,7 @@ func TestLossIsNoticed(t *testing.T) {
 			oneEach(t, n, a, b)
 		}
 		b.kill()
-		if took := until(t, time.Second, "noticed", func() bool { return a.peer(2).link() == nil }); took > 0 {
+		if took := until(t, time.Second, "noticed", func() bool { return a.roster.ensure(2).Link() == nil }); took > 0 {
 			t.Errorf("a killed process is missed after %v", took)
 		}
 		b.close()
@@ -193,7 +193,7 @@ func TestGoodbyeFlushes(t *testing.T) {
 		if got := b.state.opsFromLog(); !slices.Equal(got, puts(0, 3000)) {
 			t.Errorf("%d of 3000 changes arrived", len(got))
 		}
-		if len(n.Established()) != 0 || b.peer(1).link() != nil {
+		if len(n.Established()) != 0 || b.roster.ensure(1).Link() != nil {
 			t.Errorf("%v", n.Established())
 		}
 		if b.user.gaps != 0 {
@@ -267,8 +267,8 @@ func TestForgottenWithoutGoodbye(t *testing.T) {
 			synctest.Wait()
 			a.Mesh.mu.Lock()
 			defer a.Mesh.mu.Unlock()
-			if len(a.peers) != peers || len(a.pursuits) != 0 || len(a.failures) != 0 {
-				t.Errorf("%d peers, %d pursuits, %v are kept", len(a.peers), len(a.pursuits), a.failures)
+			if len(a.roster.All()) != peers || len(a.pursuits) != 0 || len(a.failures) != 0 {
+				t.Errorf("%d peers, %d pursuits, %v are kept", len(a.roster.All()), len(a.pursuits), a.failures)
 			}
 		}
 		kept(1) // the frontier still waits for it, and has its name
@@ -297,7 +297,7 @@ func TestHearsayIsRepeated(t *testing.T) {
 		}
 		settled(t, time.Second, all...)
 		n.Partition(at(1), at(3))
-		until(t, 10*time.Second, "noticed", func() bool { return a.peer(3).link() == nil && c.peer(1).link() == nil })
+		until(t, 10*time.Second, "noticed", func() bool { return a.roster.ensure(3).Link() == nil && c.roster.ensure(1).Link() == nil })
 		a.book.forget(3)
 		c.book.forget(1)
 		time.Sleep(time.Second)

@@ -43,7 +43,7 @@ func (m *Mesh) Led(addr string) Lead {
 		return ToNoName
 	case a.behind:
 		return ToSelfOnly
-	case a.id == m.me():
+	case a.id == m.ID():
 		return ToSelf
 	case a.id != 0:
 		return ToMember
@@ -87,9 +87,7 @@ func (m *Mesh) traceOf(p Peer) trace {
 	if s, ok := m.names.get(p.ID); ok {
 		t.identity = s.identity
 	}
-	m.mu.Lock()
-	known := m.peers[p.ID]
-	m.mu.Unlock()
+	known := m.roster.Find(p.ID)
 	if known != nil {
 		known.mu.Lock()
 		if known.known.ID != 0 {
@@ -124,10 +122,10 @@ func (m *Mesh) successors() (bySeat map[string]successor, byName map[string][]su
 		byName[s.name()] = append(byName[s.name()], s)
 	}
 	own := m.self
-	own.ID = id(m.me())
+	own.ID = id(m.ID())
 	note(successor{identity: own, began: m.c.Started})
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil {
+	for _, p := range m.roster.Linked() {
+		if l := p.Link(); l != nil {
 			s := successor{identity: l.peerHello.identity, at: l.dialable()}
 			if l.peerHello.Age > 0 {
 				s.began = l.since.Add(-time.Duration(l.peerHello.Age) * time.Millisecond)
@@ -141,10 +139,9 @@ func (m *Mesh) successors() (bySeat map[string]successor, byName map[string][]su
 // silentPeers returns the peers that had a link and still count, whether or not discovery has
 // dropped them.
 func (m *Mesh) silentPeers() (out []Peer) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for id, p := range m.peers {
-		if p.link() == nil && p.wasLinked() && m.frontier.Counts(id) && !m.frontier.Ended(id) {
+	for _, p := range m.roster.All() {
+		id := p.id
+		if p.Link() == nil && p.wasLinked() && m.frontier.Counts(id) && !m.frontier.Ended(id) {
 			out = append(out, Peer{ID: id})
 		}
 	}
@@ -158,7 +155,7 @@ func (m *Mesh) dropReplaced(known []Peer) {
 	var byName map[string][]successor
 	dropped := false
 	for _, p := range known {
-		if p.ID == 0 || p.ID == m.me() || m.hasLink(p.ID) {
+		if p.ID == 0 || p.ID == m.ID() || m.roster.HasLink(p.ID) {
 			continue
 		}
 		if byName == nil {
@@ -168,7 +165,7 @@ func (m *Mesh) dropReplaced(known []Peer) {
 		by, seated := bySeat[t.Seat]
 		seated = seated && t.Seat != "" && by.ID != t.ID
 		if m.frontier.Ended(p.ID) { // already known, here or from a peer's member set
-			if m.peer(p.ID).ended.CompareAndSwap(false, true) || seated { // a member that keeps announcing itself is shown as missing
+			if m.roster.ensure(p.ID).ended.CompareAndSwap(false, true) || seated { // a member that keeps announcing itself is shown as missing
 				m.c.Directory.Ended(p.ID)
 			}
 			continue
@@ -181,7 +178,7 @@ func (m *Mesh) dropReplaced(known []Peer) {
 			by, ok = m.replaced(&t, byName[t.name()])
 		}
 		if ok {
-			logged := m.peer(p.ID).replaced.Swap(true) // its pursuit and pursueAll may both get here
+			logged := m.roster.ensure(p.ID).replaced.Swap(true) // its pursuit and pursueAll may both get here
 			if !logged {
 				m.c.Logger.Info("member replaced", "member", t.name(), "id", p.ID, "by", cache.NodeID(by.ID))
 			}
@@ -204,7 +201,7 @@ func (m *Mesh) dropReplaced(known []Peer) {
 // started after this one had gone silent, so the two are not machines cloned from one image;
 // and at every address of this one, another endpoint answers now, or none.
 func (m *Mesh) replaced(t *trace, named []successor) (by successor, ok bool) {
-	if t.Host == "" || len(t.addrs) == 0 && !t.self || m.upElsewhere(cache.NodeID(t.ID)) {
+	if t.Host == "" || len(t.addrs) == 0 && !t.self || m.roster.upElsewhere(cache.NodeID(t.ID)) {
 		return by, false
 	}
 	for _, s := range named {
@@ -233,8 +230,8 @@ func (m *Mesh) absent(t *trace, taken string) bool {
 func (m *Mesh) noticed() time.Duration { return m.c.LinkTimeout + relearnEvery + time.Second }
 
 // upElsewhere reports whether a linked peer has a link with a member.
-func (m *Mesh) upElsewhere(id cache.NodeID) bool {
-	for _, p := range m.linked() {
+func (r *Roster) upElsewhere(id cache.NodeID) bool {
+	for _, p := range r.Linked() {
 		p.mu.Lock()
 		_, up := p.row.up[id]
 		p.mu.Unlock()

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -101,13 +100,6 @@ func (s *supervisor) setGates(until int64) {
 	}
 }
 
-// allPeers returns the records of peers, with or without a link.
-func (m *Mesh) allPeers() []*peer {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return slices.Collect(maps.Values(m.peers))
-}
-
 // supervise reviews the node's state whenever something has changed, and periodically where time
 // alone can change it.
 func (m *Mesh) supervise(ctx context.Context) error {
@@ -120,7 +112,7 @@ func (m *Mesh) supervise(ctx context.Context) error {
 		case <-m.supervisor.poke:
 		case <-timer.C:
 		}
-		peers := m.allPeers()
+		peers := m.roster.All()
 		if next := m.review(peers); next > 0 {
 			timer.Reset(next)
 		}
@@ -131,12 +123,12 @@ func (m *Mesh) supervise(ctx context.Context) error {
 }
 
 // review returns the time until the next review is due, or 0 if only an event makes it so.
-func (m *Mesh) review(peers []*peer) (next time.Duration) {
+func (m *Mesh) review(peers []*Member) (next time.Duration) {
 	s := &m.supervisor
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, wall := time.Now(), m.c.Now()
-	linked := slices.ContainsFunc(peers, func(p *peer) bool { return p.link() != nil })
+	linked := slices.ContainsFunc(peers, func(p *Member) bool { return p.Link() != nil })
 	leased := linked && m.hasLinked.Load()
 	periodic := leased || linked && s.monitored.Load()
 	paused := s.pauses.note(wall, periodic)
@@ -194,10 +186,10 @@ func (m *Mesh) isHolding() bool {
 
 // reviewPeers updates exclusions and reports. It returns why a peer makes this node hold its
 // clients back, and whether a linked peer is excluded.
-func (m *Mesh) reviewPeers(peers []*peer, now time.Time) (holding string, excluding bool) {
+func (m *Mesh) reviewPeers(peers []*Member, now time.Time) (holding string, excluding bool) {
 	logged, keepingUp := m.Logged(), 0
 	paused := m.pausedWithin(reviewEvery)
-	disputed := slices.ContainsFunc(peers, (*peer).disputed)
+	disputed := slices.ContainsFunc(peers, (*Member).disputed)
 	for _, p := range peers {
 		p.mu.Lock()
 		p.noteSilenceLocked(now, !paused)
@@ -213,7 +205,7 @@ func (m *Mesh) reviewPeers(peers []*peer, now time.Time) (holding string, exclud
 			unreached.abandon(fmt.Errorf("it does not keep up, and has not answered for %v", m.c.LinkTimeout))
 		}
 		if admitted {
-			m.c.Logger.Info("a peer keeps up again", "peer", p.name())
+			m.c.Logger.Info("a peer keeps up again", "peer", p.Name())
 		}
 	}
 	common := report{Ask: m.supervisor.asked, Stopping: !m.supervisor.stopping.IsZero(),
@@ -233,7 +225,7 @@ func (m *Mesh) reviewPeers(peers []*peer, now time.Time) (holding string, exclud
 }
 
 // reportLocked completes the report for the peer, and has it sent if it has changed.
-func (p *peer) reportLocked(r report, keepingUp int) {
+func (p *Member) reportLocked(r report, keepingUp int) {
 	h := &p.health
 	r.Excluded, r.Ping, r.Pong = h.exclusion.cause, h.exclusion.ping, h.in.Ping
 	if r.Excluded != "" || h.in.Excluded != "" {
@@ -259,7 +251,7 @@ func (p *peer) reportLocked(r report, keepingUp int) {
 	h.out, h.unsent = r, false
 	if l := p.active; l != nil {
 		l.healthDue.Store(true)
-		l.wake()
+		l.Wake()
 	}
 }
 
@@ -278,7 +270,7 @@ func (m *Mesh) isolate(change uint64) {
 }
 
 // reviewIsolation returns why this node takes itself for the sick one, or "".
-func (m *Mesh) reviewIsolation(peers []*peer) string {
+func (m *Mesh) reviewIsolation(peers []*Member) string {
 	s := &m.supervisor
 	if s.isolated == 0 {
 		return ""

@@ -23,12 +23,12 @@ var errNoSurvey = errors.New("it takes part in no survey")
 // as unreached.
 func (m *Mesh) Survey(ctx context.Context) cache.Survey {
 	out := cache.Survey{Cluster: m.c.Cluster, Group: m.c.Group, At: m.c.Now().UTC()}
-	out.Members = append(out.Members, cache.Surveyed{Party: party(m.self, ""), ID: m.me().String(), Receive: m.c.Receive, Asked: "self"})
+	out.Members = append(out.Members, cache.Surveyed{Party: party(m.self, ""), ID: m.ID().String(), Receive: m.c.Receive, Asked: "self"})
 	var ask []func() (*cache.Surveyed, error)
 	ask = append(ask, func() (*cache.Surveyed, error) { return m.surveyed(ctx, 0) })
-	known := map[cache.NodeID]bool{m.me(): true, 0: true}
-	for _, p := range m.linked() {
-		l := p.link()
+	known := map[cache.NodeID]bool{m.ID(): true, 0: true}
+	for _, p := range m.roster.Linked() {
+		l := p.Link()
 		if l == nil {
 			continue
 		}
@@ -50,7 +50,7 @@ func (m *Mesh) Survey(ctx context.Context) cache.Survey {
 		}
 		relay := m.relayTo(p.ID)
 		if relay != nil {
-			s.Asked = relay.peer.name()
+			s.Asked = relay.peer.Name()
 		}
 		out.Members = append(out.Members, s)
 		ask = append(ask, func() (*cache.Surveyed, error) {
@@ -73,12 +73,12 @@ func (m *Mesh) Survey(ctx context.Context) cache.Survey {
 }
 
 // relayTo returns a link to a peer whose row contains a member.
-func (m *Mesh) relayTo(of cache.NodeID) *link {
+func (m *Mesh) relayTo(of cache.NodeID) *Link {
 	if of == 0 {
 		return nil
 	}
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil && slices.Contains(p.matrixRow().Up, of.String()) {
+	for _, p := range m.roster.Linked() {
+		if l := p.Link(); l != nil && slices.Contains(p.matrixRow().Up, of.String()) {
 			return l
 		}
 	}

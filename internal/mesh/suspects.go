@@ -160,7 +160,7 @@ func (v *verifying) difference(key string, t []known, without []int) cache.Diffe
 	d := cache.Difference{KeyName: cache.NameKey(key), Raw: key}
 	for i, k := range t {
 		h := cache.Holding{Member: v.Members[i].Name, Own: i == 0, Known: k.of[key]}
-		h.Writer = v.m.WriterName(h.Stamp.Node)
+		h.Writer = v.m.roster.WriterName(h.Stamp.Node)
 		d.Held = append(d.Held, h)
 	}
 	for _, i := range without {
@@ -173,9 +173,9 @@ func (v *verifying) difference(key string, t []known, without []int) cache.Diffe
 // sends what the first has brought here to the peers that were synced earlier.
 func (m *Mesh) Repair(ctx context.Context, region string) error {
 	for range 2 {
-		links, _ := m.holders(region)
+		links, _ := m.roster.ReplicaLinks(region)
 		for _, l := range links {
-			n := l.syncShared()
+			n := l.RequestRound()
 			for l.peer.syncedRegion(region) < n {
 				l.peer.mu.Lock()
 				news, active := l.peer.news, l.peer.active
@@ -184,7 +184,7 @@ func (m *Mesh) Repair(ctx context.Context, region string) error {
 					break
 				}
 				if active != l {
-					return protocolErrorf("the link with %s ended in a sync", l.peer.name())
+					return ProtocolErrorf("the link with %s ended in a sync", l.peer.Name())
 				}
 				select {
 				case <-news:

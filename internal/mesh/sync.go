@@ -55,22 +55,22 @@ func (m *Mesh) moved(region string, t Traffic) {
 
 // sent and received count a frame of a sync. The frame type tells which side of the sync sent
 // it, and so whether it belongs to the sync started here or to the peer's.
-func (s *syncer) sent(t frameType, n int) {
-	s.l.m.counters.syncBytesOut.Add(int64(headerSize + n))
+func (s *syncer) sent(t FrameType, n int) {
+	s.l.m.counters.syncBytesOut.Add(int64(HeaderSize + n))
 	if r := s.subject(t, false); r != nil {
-		s.l.m.moved(r.Name(), Traffic{BytesOut: uint64(headerSize + n)})
+		s.l.m.moved(r.Name(), Traffic{BytesOut: uint64(HeaderSize + n)})
 	}
 }
 
-func (s *syncer) received(t frameType, n int) {
-	s.l.m.counters.syncBytesIn.Add(int64(headerSize + n))
+func (s *syncer) received(t FrameType, n int) {
+	s.l.m.counters.syncBytesIn.Add(int64(HeaderSize + n))
 	if r := s.subject(t, true); r != nil {
-		s.l.m.moved(r.Name(), Traffic{BytesIn: uint64(headerSize + n)})
+		s.l.m.moved(r.Name(), Traffic{BytesIn: uint64(HeaderSize + n)})
 	}
 }
 
 // subject returns the region that a sync frame is about, or nil.
-func (s *syncer) subject(t frameType, heard bool) Region {
+func (s *syncer) subject(t FrameType, heard bool) Region {
 	switch t {
 	case frameSame, frameCells, frameKeys, frameNext, frameShare, frameLater:
 		heard = !heard // sent by the answerer
@@ -97,7 +97,7 @@ func (s *syncer) over() {
 	now := s.l.m.Synced(o.r.Name())
 	bytes := now.BytesIn + now.BytesOut - o.before.BytesIn - o.before.BytesOut
 	s.l.m.moved(o.r.Name(), Traffic{Last: bytes})
-	s.l.m.c.Logger.Debug("synced", "region", o.r.Name(), "peer", s.l.name(), "bytes", bytes, "received", now.ElementsIn-o.before.ElementsIn, "sent", now.ElementsOut-o.before.ElementsOut)
+	s.l.m.c.Logger.Debug("synced", "region", o.r.Name(), "peer", s.l.Name(), "bytes", bytes, "received", now.ElementsIn-o.before.ElementsIn, "sent", now.ElementsOut-o.before.ElementsOut)
 }
 
 // active records progress of this side's round, the peer's, or both.
@@ -111,9 +111,9 @@ func (s *syncer) active(ours, theirs bool) {
 	}
 }
 
-// syncShared schedules a round that begins after this call, even if another is under way, and
+// RequestRound schedules a round that begins after this call, even if another is under way, and
 // returns the lowest number that it may have.
-func (l *link) syncShared() uint64 {
+func (l *Link) RequestRound() uint64 {
 	l.peer.mu.Lock()
 	n := l.peer.rounds.ask()
 	l.peer.mu.Unlock()
@@ -121,7 +121,7 @@ func (l *link) syncShared() uint64 {
 	return n
 }
 
-func (l *link) pokeSync() {
+func (l *Link) pokeSync() {
 	select {
 	case l.syncPoke <- struct{}{}:
 	default:
@@ -189,17 +189,12 @@ const (
 	syncPatience = 30 * time.Second
 )
 
-type syncFrame struct {
-	t frameType
-	s string
-}
-
-func (l *link) queueSync(t frameType, s string) error {
-	if n := l.syncWaiting.Add(int64(len(s))); n > maxSyncBytes {
+func (l *Link) queueSync(s *Payload) error {
+	if n := l.syncWaiting.Add(int64(len(s.Rest))); n > maxSyncBytes {
 		return fmt.Errorf("%w: %d bytes of unanswered frames of a sync", ErrProtocol, n)
 	}
 	select {
-	case l.syncIn <- syncFrame{t, s}:
+	case l.syncIn <- *s:
 		return nil
 	default:
 		return fmt.Errorf("%w: more than %d unanswered frames of a sync", ErrProtocol, maxSyncWaiting)
@@ -209,7 +204,7 @@ func (l *link) queueSync(t frameType, s string) error {
 // A syncer is the state of a link's syncs: at most one started by each side at a time. It
 // belongs to the serveSync loop.
 type syncer struct {
-	l      *link
+	l      *Link
 	ctx    context.Context
 	round  *round      // started by this side
 	their  *theirRound // started by the peer
@@ -222,12 +217,12 @@ type syncer struct {
 }
 
 // send passes a frame to the write loop and waits until that has taken the previous one.
-func (s *syncer) send(t frameType, p []byte) error {
+func (s *syncer) send(t FrameType, p []byte) error {
 	s.sent(t, len(p))
 	select {
-	case s.l.bulk <- appendFrame(nil, t, p):
+	case s.l.bulk <- AppendFrame(nil, t, p):
 		s.active(t == frameElements, true)
-		s.l.wake()
+		s.l.Wake()
 		return nil
 	case <-s.ctx.Done():
 		return s.ctx.Err()
@@ -249,7 +244,7 @@ func appendWords(b []byte, words []uint64) []byte {
 }
 
 // readWords reads the rest of a frame as words, of which most are allowed.
-func readWords(sc *scan, most int) []uint64 {
+func readWords(sc *Payload, most int) []uint64 {
 	if len(sc.Rest)%8 != 0 || len(sc.Rest)/8 > most {
 		sc.Fail("a list of the wrong length")
 		return nil
@@ -266,6 +261,8 @@ func appendEntry(b []byte, e converge.Entry) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, e.Stamp.Time), uint64(e.Stamp.Node))
 }
 
-func readEntry(sc *scan) converge.Entry {
+func readEntry(sc *Payload) converge.Entry {
 	return converge.Entry{Key: sc.TextUpTo(cache.MaxKey), Stamp: sc.Stamp()}
 }
+
+func newScan(payload string) *Payload { return &Payload{Reader: valuecodec.Reader{Rest: payload}} }

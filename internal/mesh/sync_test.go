@@ -47,7 +47,7 @@ func compared(t *testing.T, a, b *station) {
 	a.knows(b)
 	a.run()
 	b.run()
-	until(t, time.Minute, "compared", func() bool { return a.peer(b.id).syncedSince(0) || b.peer(a.id).syncedSince(0) })
+	until(t, time.Minute, "compared", func() bool { return a.roster.ensure(b.id).syncedSince(0) || b.roster.ensure(a.id).syncedSince(0) })
 }
 
 func moved(s *station) (elements, bytes int64) {
@@ -133,8 +133,8 @@ func TestSyncAmongWriters(t *testing.T) {
 			a.put(a.state, fmt.Sprint("key", i), "a")
 			b.put(b.state, fmt.Sprint("key", i+100), "b")
 			a.remove(a.state, fmt.Sprint("key", i+700))
-			a.peer(2).link().syncShared()
-			b.peer(1).link().syncShared()
+			a.roster.ensure(2).Link().RequestRound()
+			b.roster.ensure(1).Link().RequestRound()
 			time.Sleep(300 * time.Microsecond)
 		}
 		until(t, time.Minute, "equal", func() bool { return equal(a, b) })
@@ -149,7 +149,7 @@ func TestSyncAmongWriters(t *testing.T) {
 }
 
 // speak answers a station's sync frames until the round has ended, and returns the requests.
-func speak(t *testing.T, n *memnet.Net, s *station, answer func(write func([]byte), ft frameType, sc *scan)) {
+func speak(t *testing.T, n *memnet.Net, s *station, answer func(write func([]byte), ft FrameType, sc *Payload)) {
 	c, in := greet(t, n, 2, s)
 	for {
 		ft, p, err := readFrame(in, nil)
@@ -176,7 +176,7 @@ func TestSyncInVain(t *testing.T) {
 		s.keep(s.state, "k")
 		s.run()
 		var salts []uint64
-		speak(t, n, s, func(write func([]byte), ft frameType, sc *scan) {
+		speak(t, n, s, func(write func([]byte), ft FrameType, sc *Payload) {
 			id := int(sc.Uvarint64())
 			sc.TextUpTo(100)
 			sc.Uvarint64()
@@ -196,8 +196,8 @@ func TestSyncInVain(t *testing.T) {
 // A peer can make this node hold no more than it asked for, and no more frames than may be
 // unanswered.
 func TestSyncIsBounded(t *testing.T) {
-	for name, lie := range map[string]func(write func([]byte), ft frameType, sc *scan){
-		"keys without end": func(write func([]byte), ft frameType, sc *scan) {
+	for name, lie := range map[string]func(write func([]byte), ft FrameType, sc *Payload){
+		"keys without end": func(write func([]byte), ft FrameType, sc *Payload) {
 			id := int(sc.Uvarint64())
 			switch ft {
 			case frameRoot:
@@ -213,14 +213,14 @@ func TestSyncIsBounded(t *testing.T) {
 				write(fr(frameKeys, append([]any{id}, keys...)...))
 			}
 		},
-		"keys that were not requested": func(write func([]byte), ft frameType, sc *scan) {
+		"keys that were not requested": func(write func([]byte), ft FrameType, sc *Payload) {
 			write(fr(frameKeys, int(sc.Uvarint64()), "k", most, most))
 		},
-		"an end that was not requested": func(write func([]byte), ft frameType, sc *scan) { write(fr(frameNext, int(sc.Uvarint64()))) },
-		"another sketch": func(write func([]byte), ft frameType, sc *scan) {
+		"an end that was not requested": func(write func([]byte), ft FrameType, sc *Payload) { write(fr(frameNext, int(sc.Uvarint64()))) },
+		"another sketch": func(write func([]byte), ft FrameType, sc *Payload) {
 			write(fr(frameCells, int(sc.Uvarint64()), []byte{9}, make([]byte, 8*converge.CellsOf(9))))
 		},
-		"a sketch too short": func(write func([]byte), ft frameType, sc *scan) {
+		"a sketch too short": func(write func([]byte), ft FrameType, sc *Payload) {
 			write(fr(frameCells, int(sc.Uvarint64()), []byte{firstLevel}, make([]byte, 8)))
 		},
 	} {
@@ -243,11 +243,11 @@ func TestSyncIsBounded(t *testing.T) {
 	defer stop()
 	big := strings.Repeat("x", maxSketch)
 	for range 2 {
-		if err := l.queueSync(frameWhich, big); err != nil {
+		if err := l.queueSync(newScan(big)); err != nil {
 			t.Error(err)
 		}
 	}
-	if l.queueSync(frameWhich, "x") == nil {
+	if l.queueSync(newScan("x")) == nil {
 		t.Error("bytes that wait are not bounded")
 	}
 }

@@ -77,7 +77,7 @@ func (t *Tally) add(v Vote) {
 // ballots all but one end there. Elect returns when b has a majority, when it can no longer
 // get one, or when ctx ends.
 func (m *Mesh) Elect(ctx context.Context, b Ballot, own func() Vote) (t Tally) {
-	links, of := m.holders(b.Region)
+	links, of := m.roster.ReplicaLinks(b.Region)
 	t.Of = of
 	if len(links)+1 < t.Need() {
 		return t
@@ -85,7 +85,7 @@ func (m *Mesh) Elect(ctx context.Context, b Ballot, own func() Vote) (t Tally) {
 	if len(links) > 1 && links[0].peer.skips() { // all others would wait for it
 		links = append(links[1:], links[0])
 	}
-	if len(links) > 0 && links[0].peer.id < m.me() {
+	if len(links) > 0 && links[0].peer.id < m.ID() {
 		if m.poll(ctx, b, links[:1], &t); t.Granted == 0 {
 			return t
 		}
@@ -99,7 +99,7 @@ func (m *Mesh) Elect(ctx context.Context, b Ballot, own func() Vote) (t Tally) {
 }
 
 // poll asks the given peers for their votes, all at once.
-func (m *Mesh) poll(ctx context.Context, b Ballot, links []*link, t *Tally) {
+func (m *Mesh) poll(ctx context.Context, b Ballot, links []*Link, t *Tally) {
 	answers := make(chan got, len(links))
 	number := m.gets.ask(answers)
 	defer m.gets.forget(number)
@@ -107,7 +107,7 @@ func (m *Mesh) poll(ctx context.Context, b Ballot, links []*link, t *Tally) {
 	open := 0
 	for _, l := range links {
 		if m.gets.on(l, number) {
-			l.queueFrame(frame)
+			l.Queue(frame)
 			open++
 		}
 	}
@@ -124,10 +124,10 @@ func (m *Mesh) poll(ctx context.Context, b Ballot, links []*link, t *Tally) {
 // GiveBack releases the votes for a ballot that has removed nothing; or, if its Version is now
 // that of its removal, reports that it has won.
 func (m *Mesh) GiveBack(b Ballot) {
-	links, _ := m.holders(b.Region)
+	links, _ := m.roster.ReplicaLinks(b.Region)
 	frame := appendBallot(0, b)
 	for _, l := range links {
-		l.queueFrame(frame)
+		l.Queue(frame)
 	}
 }
 
@@ -138,21 +138,21 @@ func appendBallot(number uint64, b Ballot) []byte {
 		p = binary.BigEndian.AppendUint64(p, s.Time)
 		p = binary.BigEndian.AppendUint64(p, uint64(s.Node))
 	}
-	return appendFrame(nil, frameTake, binary.AppendUvarint(p, uint64(b.Keep.Milliseconds())))
+	return AppendFrame(nil, frameTake, binary.AppendUvarint(p, uint64(b.Keep.Milliseconds())))
 }
 
 // takeBallot answers a peer's ballot, or releases the vote for it.
-func (l *link) takeBallot(s *scan) error {
+func (l *Link) takeBallot(s *Payload) error {
 	number := s.Uint64()
 	b := Ballot{Region: s.TextUpTo(cache.MaxRegion), Key: s.TextUpTo(cache.MaxKey)}
 	b.Version = s.Stamp()
 	b.ID = s.Stamp()
 	keep := s.Uvarint64()
-	if err := s.err(frameTake); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	b.Keep = time.Duration(min(keep, uint64(MaxKeep.Milliseconds())+1)) * time.Millisecond
-	r, votes := l.m.held(b.Region).(Elector)
+	r, votes := l.m.Held(b.Region).(Elector)
 	switch {
 	case number == 0 && votes:
 		r.Unvote(b)
@@ -161,15 +161,15 @@ func (l *link) takeBallot(s *scan) error {
 		if votes && l.m.c.Receive && b.Keep <= MaxKeep {
 			v = r.Vote(b)
 		}
-		l.queueFrame(appendFrame(nil, frameVote, append(binary.BigEndian.AppendUint64(nil, number), byte(v))))
+		l.Queue(AppendFrame(nil, frameVote, append(binary.BigEndian.AppendUint64(nil, number), byte(v))))
 	}
 	return nil
 }
 
 // takeVote passes a peer's vote to the ballot.
-func (l *link) takeVote(s *scan) error {
+func (l *Link) takeVote(s *Payload) error {
 	number, v := s.Uint64(), s.Take(1)
-	if err := s.err(frameVote); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
 	l.m.gets.deliver(l, number, got{vote: Vote(v[0])})

@@ -25,7 +25,7 @@ func oneEach(t *testing.T, n *memnet.Net, stations ...*station) {
 			if a == b {
 				continue
 			}
-			la, lb := a.peer(b.id).link(), b.peer(a.id).link()
+			la, lb := a.roster.ensure(b.id).Link(), b.roster.ensure(a.id).Link()
 			if la == nil || lb == nil || la.conn.LocalAddr().String() != lb.conn.RemoteAddr().String() || la.out == lb.out {
 				t.Errorf("%d and %d do not speak of the same link", a.id, b.id)
 			}
@@ -119,11 +119,11 @@ func TestStaticAddressIsOneLink(t *testing.T) {
 			a.run()
 			b.run()
 			settled(t, 100*time.Millisecond, a, b)
-			since := a.peer(b.id).link().since
+			since := a.roster.ensure(b.id).Link().since
 			time.Sleep(3 * time.Second)
 			settled(t, 0, a, b)
 			oneEach(t, n, a, b)
-			if l := a.peer(b.id).link(); !l.since.Equal(since) || a.counters.dialled.Load() != 2 {
+			if l := a.roster.ensure(b.id).Link(); !l.since.Equal(since) || a.counters.dialled.Load() != 2 {
 				t.Errorf("the link is from %v, not %v; %d dials", l.since, since, a.counters.dialled.Load())
 			}
 			a.close()
@@ -134,8 +134,8 @@ func TestStaticAddressIsOneLink(t *testing.T) {
 
 // prefer is a strict order that both ends compute alike.
 func TestPreferIsSymmetric(t *testing.T) {
-	mk := func(own, peer, dial uint64, out bool) *link {
-		l := &link{out: out, own: hello{identity: identity{ID: id(own)}}, peerHello: hello{identity: identity{ID: id(peer)}}}
+	mk := func(own, peer, dial uint64, out bool) *Link {
+		l := &Link{out: out, own: hello{identity: identity{ID: id(own)}}, peerHello: hello{identity: identity{ID: id(peer)}}}
 		if out {
 			l.own.Dial = dial
 		} else {

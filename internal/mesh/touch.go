@@ -89,8 +89,8 @@ func (m *Mesh) publishTouches(ctx context.Context) error {
 }
 
 func (m *Mesh) sendTouches(region string, list []touched) {
-	var to []*link
-	for _, p := range m.linked() {
+	var to []*Link
+	for _, p := range m.roster.Linked() {
 		p.mu.Lock()
 		if l := p.active; l != nil && l.peerHello.Receive && p.shares[region].Replicated() {
 			to = append(to, l)
@@ -106,7 +106,7 @@ func (m *Mesh) sendTouches(region string, list []touched) {
 			n++
 		}
 		list = list[n:]
-		f := appendFrame(nil, frameTouches, p)
+		f := AppendFrame(nil, frameTouches, p)
 		for _, l := range to {
 			if l.offer(f) {
 				m.counters.touchesOut.Add(int64(n))
@@ -118,27 +118,27 @@ func (m *Mesh) sendTouches(region string, list []touched) {
 }
 
 // offer queues a frame that may be lost, unless many are queued already.
-func (l *link) offer(f []byte) bool {
+func (l *Link) offer(f []byte) bool {
 	l.mu.Lock()
 	few := len(l.queue.frames) < maxTouchWait && l.queue.push(f)
 	l.mu.Unlock()
 	if few {
-		l.wake()
+		l.Wake()
 	}
 	return few
 }
 
 // takeTouches merges the touches of a peer.
-func (l *link) takeTouches(s *scan) error {
+func (l *Link) takeTouches(s *Payload) error {
 	name := s.TextUpTo(cache.MaxRegion)
-	if err := s.err(frameTouches); err != nil {
+	if err := s.Err(); err != nil {
 		return err
 	}
-	r, wants := l.m.held(name).(Toucher) // a touch creates no region
+	r, wants := l.m.Held(name).(Toucher) // a touch creates no region
 	now := l.m.c.Now().UnixMilli()
 	for s.Rest != "" {
 		key, age := s.TextUpTo(cache.MaxKey), s.Uvarint64()
-		if err := s.err(frameTouches); err != nil {
+		if err := s.Err(); err != nil {
 			return err
 		}
 		l.m.counters.touchesIn.Add(1)

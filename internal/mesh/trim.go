@@ -38,7 +38,7 @@ func (m *Mesh) trimOnce() (long bool) {
 	defer m.mu.Unlock()
 	st := m.c.Log.Status()
 	read := st.Next - 1
-	for _, p := range m.peers {
+	for _, p := range m.roster.All() {
 		if p.reads() && !m.frontier.Ended(p.id) {
 			read = min(read, p.acked.Load())
 		}
@@ -50,7 +50,7 @@ func (m *Mesh) trimOnce() (long bool) {
 }
 
 // reads reports whether the peer has had a link and follows the log.
-func (p *peer) reads() bool {
+func (p *Member) reads() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.known.ID != 0 && p.known.Receive && !p.lapsed.Load()

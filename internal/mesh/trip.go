@@ -12,9 +12,9 @@ import (
 // RoundTrip returns the smallest packet round trip on the link with a writer, or 0 if unknown.
 // Heartbeat round trips are not precise enough: on a busy host each may take many times as
 // long.
-func (m *Mesh) RoundTrip(writer cache.NodeID) time.Duration {
-	for _, p := range m.linked() {
-		if l := p.link(); l != nil && cache.NodeID(l.peerHello.Node) == writer {
+func (r *Roster) RoundTrip(writer cache.NodeID) time.Duration {
+	for _, p := range r.Linked() {
+		if l := p.Link(); l != nil && cache.NodeID(l.peerHello.Node) == writer {
 			return leastTrip(rawConn(l.conn))
 		}
 	}

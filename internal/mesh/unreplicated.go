@@ -11,10 +11,10 @@ import (
 
 // dropUnreplicated is called with the first coverage of a peer. If that has gone on after this node's crash, the
 // last changes in the files that it lacks are dropped: its clients have seen the data without them.
-func (m *Mesh) dropUnreplicated(l *link, region string, theirs *peerCoverage) {
+func (m *Mesh) dropUnreplicated(l *Link, region string, theirs *peerCoverage) {
 	s := &m.reunion.stored
 	own, restored := s.Coverages[region]
-	r, ok := m.held(region).(PersistentRegion)
+	r, ok := m.Held(region).(PersistentRegion)
 	if !ok || !restored || s.Clean || !theirs.serving {
 		return
 	}
@@ -40,7 +40,7 @@ func (m *Mesh) dropUnreplicated(l *link, region string, theirs *peerCoverage) {
 
 // wasOutlivedBy reports whether a process that was linked at the end of the files is the peer's, or has
 // written well after that.
-func (s *Stored) wasOutlivedBy(l *link, theirs *peerCoverage) bool {
+func (s *Stored) wasOutlivedBy(l *Link, theirs *peerCoverage) bool {
 	later := cache.StampAt(s.End.Add(staleBy).UnixMilli(), 0).Time
 	for _, member := range s.Members {
 		var node id
@@ -56,14 +56,14 @@ func (s *Stored) wasOutlivedBy(l *link, theirs *peerCoverage) bool {
 
 // dropBesideRelease drops what is restored if a peer of an earlier release has forgotten newer removals,
 // since that cannot refuse it.
-func (m *Mesh) dropBesideRelease(l *link) {
+func (m *Mesh) dropBesideRelease(l *Link) {
 	if l.peerHello.Version >= coverageVersion {
 		return
 	}
 	end := cache.StampAt(m.reunion.stored.End.UnixMilli(), 0).Time
 	for region, forgotten := range l.peerHello.forgot() {
 		_, restored := m.reunion.stored.Coverages[region]
-		r, ok := m.held(region).(PersistentRegion)
+		r, ok := m.Held(region).(PersistentRegion)
 		if !ok || !restored || guarded(end) >= forgotten.Removed || m.isFilled(region) {
 			continue
 		}

@@ -58,13 +58,13 @@ type verifying struct {
 	cache.RegionVerdict
 	m        *Mesh
 	r        Region
-	links    []*link
+	links    []*Link
 	suspects map[string]bool
 	again    bool
 }
 
 func (v *verifying) run(ctx context.Context) {
-	v.r = v.m.held(v.Region)
+	v.r = v.m.Held(v.Region)
 	own, knows := v.r.(Knower)
 	switch {
 	case v.r == nil:
@@ -74,7 +74,7 @@ func (v *verifying) run(ctx context.Context) {
 		v.because("this region is not replicated: each node holds what it loaded itself, so there is nothing to compare")
 		return
 	}
-	v.Members = []cache.VerifyMember{{Name: v.m.name(), ID: v.m.me().String(), Digest: v.r.Digest().Root().String(), Elements: own.Size()}}
+	v.Members = []cache.VerifyMember{{Name: v.m.Name(), ID: v.m.ID().String(), Digest: v.r.Digest().Root().String(), Elements: own.Size()}}
 	v.gather()
 	var all sync.WaitGroup
 	found := make([]unlike, len(v.links))
@@ -105,11 +105,11 @@ func (v *verifying) run(ctx context.Context) {
 func (v *verifying) gather() {
 	m := v.m
 	var missing []cache.VerifyMember
-	v.links, _ = m.holders(v.Region)
-	known := map[cache.NodeID]bool{m.me(): true}
+	v.links, _ = m.roster.ReplicaLinks(v.Region)
+	known := map[cache.NodeID]bool{m.ID(): true}
 	for _, l := range v.links {
 		known[l.peer.id] = true
-		v.Members = append(v.Members, cache.VerifyMember{Name: l.peer.name(), ID: l.peer.id.String()})
+		v.Members = append(v.Members, cache.VerifyMember{Name: l.peer.Name(), ID: l.peer.id.String()})
 	}
 	for _, p := range m.c.Directory.Peers() {
 		if known[p.ID] || !p.Receive || p.ID != 0 && m.elsewhere(p.ID, v.Region) {
@@ -137,7 +137,7 @@ func (v *verifying) silent(known map[cache.NodeID]bool) (out []cache.VerifyMembe
 		if known[s.ID] || s.Standing != converge.Counting || !s.Receives || v.m.elsewhere(s.ID, v.Region) {
 			continue
 		}
-		x := cache.VerifyMember{Name: v.m.memberName(s.ID), ID: s.ID.String(), Why: "it is unreachable, and not known to have ended"}
+		x := cache.VerifyMember{Name: v.m.roster.NameOf(s.ID), ID: s.ID.String(), Why: "it is unreachable, and not known to have ended"}
 		v.because("%s is unreachable, and not known to have ended", x.Name)
 		out = append(out, x)
 	}
@@ -146,9 +146,7 @@ func (v *verifying) silent(known map[cache.NodeID]bool) (out []cache.VerifyMembe
 
 // elsewhere reports whether a member is known not to replicate a region.
 func (m *Mesh) elsewhere(id cache.NodeID, region string) bool {
-	m.mu.Lock()
-	p := m.peers[id]
-	m.mu.Unlock()
+	p := m.roster.Find(id)
 	if p == nil {
 		return false
 	}
@@ -167,13 +165,13 @@ type unlike struct {
 }
 
 // compare finds the keys for which a peer holds something else.
-func (v *verifying) compare(ctx context.Context, l *link) (c unlike) {
+func (v *verifying) compare(ctx context.Context, l *Link) (c unlike) {
 	c.more, c.err = v.piece(ctx, l, converge.All, &c)
 	return c
 }
 
 // piece compares a range of buckets; more reports that there are too many differences to list.
-func (v *verifying) piece(ctx context.Context, l *link, g converge.Range, c *unlike) (more bool, err error) {
+func (v *verifying) piece(ctx context.Context, l *Link, g converge.Range, c *unlike) (more bool, err error) {
 	d := v.r.Digest()
 	p := part{v.r, g}
 	for level := firstLevel; level != 0 && level <= maxLookLevel; level = nextLevel[level] {

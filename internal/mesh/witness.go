@@ -23,14 +23,14 @@ type witness struct {
 }
 
 // disputed reports whether this node excludes a linked peer, or is excluded by it.
-func (p *peer) disputed() bool {
+func (p *Member) disputed() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.active != nil && (p.health.exclusion.cause != "" || p.health.in.Excluded != "")
 }
 
 // testLocked pings a peer during a dispute, and notes late answers.
-func (p *peer) testLocked(now time.Time, disputed bool) {
+func (p *Member) testLocked(now time.Time, disputed bool) {
 	w, x := &p.health.witness, &p.health.exclusion
 	if !disputed || p.active == nil || x.cause != "" || p.known.Version < healthVersion {
 		w.waiting = false
@@ -47,7 +47,7 @@ func (p *peer) testLocked(now time.Time, disputed bool) {
 }
 
 // vouchesLocked reports whether the link with a peer shows that this node's host is healthy.
-func (p *peer) vouchesLocked(now time.Time) bool {
+func (p *Member) vouchesLocked(now time.Time) bool {
 	w := &p.health.witness
 	sound := now.Sub(w.failed) >= probation && now.Sub(w.broken) >= repeatWindow
 	return p.keepsUpLocked() && (sound || mutant.Off(mutant.OnlySoundLinksVouch))
@@ -55,7 +55,7 @@ func (p *peer) vouchesLocked(now time.Time) bool {
 
 // objectLocked excludes a peer in return if both ends are equally well with others, and the peer
 // lags too. A node that holds its clients back has no write that could find that out.
-func (p *peer) objectLocked(now time.Time, vouching int, logged uint64) {
+func (p *Member) objectLocked(now time.Time, vouching int, logged uint64) {
 	h, w := &p.health, &p.health.witness
 	if p.acked.Load() >= w.sent { // not caughtUpLocked: priority frames pass what clogs the link
 		w.sent, w.sentAt = logged, now

@@ -17,7 +17,7 @@ import (
 
 // A writer is the state of a link's write loop.
 type writer struct {
-	l    *link
+	l    *Link
 	beat *time.Timer
 
 	cur      *changelog.Cursor // nil until the peer's resume has arrived
@@ -35,9 +35,9 @@ type writer struct {
 // write is the loop that sends. Each pass writes the urgent frames and then a batch of the
 // ordered lane, or one fragment of it. A batch has the next changes and one frame of a sync, so
 // that neither delays the other.
-func (l *link) write(ctx context.Context) error {
+func (l *Link) write(ctx context.Context) error {
 	w := &writer{l: l, priority: priorityLane{l: l}, stable: order.KeepNothing}
-	w.beat = time.AfterFunc(l.m.c.Heartbeat, func() { l.beatDue.Store(true); l.wake() })
+	w.beat = time.AfterFunc(l.m.c.Heartbeat, func() { l.beatDue.Store(true); l.Wake() })
 	defer w.beat.Stop()
 	l.beaten = time.Now()
 	limitUnsent(rawConn(l.conn))
@@ -94,7 +94,7 @@ func (w *writer) next() (net.Buffers, error) {
 	}
 	if fragmented {
 		size = min(size, fragmentSize)
-		w.urgent = appendHeader(w.urgent, frameFragment, size)
+		w.urgent = AppendHeader(w.urgent, frameFragment, size)
 		l.fragmentsOut.Add(1)
 	}
 	var pieces net.Buffers
@@ -140,7 +140,7 @@ func reuse(buf []byte) []byte {
 }
 
 // takeOrdered appends the queued frames of the ordered lane.
-func (l *link) takeOrdered(buf []byte) []byte {
+func (l *Link) takeOrdered(buf []byte) []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.ordered.drain(buf)
@@ -162,7 +162,7 @@ func (b *bypass) open(out rawsock.BuffersWriter) {
 func (b *bypass) close() { b.open(nil) }
 
 // tryFrame sends a frame if the write loop is idle. It does not keep f.
-func (l *link) tryFrame(f []byte) bool {
+func (l *Link) tryFrame(f []byte) bool {
 	b := &l.bypass
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -174,26 +174,26 @@ func (l *link) tryFrame(f []byte) bool {
 	}
 	if l.m.counters.bytesOut.Add(int64(len(f))); !b.out.TryWrite(f) {
 		b.out = nil
-		l.wake()
+		l.Wake()
 	}
 	return true
 }
 
 // acknowledge is called by the read loop. While more has arrived, the write loop sends one
 // acknowledgement for several frames.
-func (l *link) acknowledge() {
-	if l.in.Buffered() > 0 || !l.tryFrame(appendAck(make([]byte, 0, headerSize+8), l.peer.received.Load())) {
+func (l *Link) acknowledge() {
+	if l.in.Buffered() > 0 || !l.tryFrame(appendAck(make([]byte, 0, HeaderSize+8), l.peer.received.Load())) {
 		l.ackDue.Store(true)
-		l.wake()
+		l.Wake()
 	}
 }
 
 func appendAck(buf []byte, received uint64) []byte {
-	return binary.BigEndian.AppendUint64(appendHeader(buf, frameAck, 8), received)
+	return binary.BigEndian.AppendUint64(AppendHeader(buf, frameAck, 8), received)
 }
 
 // small collects the frames of the urgent lane from the queue and the flags.
-func (l *link) small(buf []byte, beat *time.Timer) []byte {
+func (l *Link) small(buf []byte, beat *time.Timer) []byte {
 	acknowledges := l.ackDue.Swap(false)
 	var received uint64
 	if acknowledges {
@@ -204,7 +204,7 @@ func (l *link) small(buf []byte, beat *time.Timer) []byte {
 	buf = append(buf, l.orderOut...)
 	l.orderOut = reuse(l.orderOut)
 	if l.farewell != "" && l.farewell != sent {
-		buf = appendFrame(buf, frameGoaway, []byte(l.farewell))
+		buf = AppendFrame(buf, frameGoaway, []byte(l.farewell))
 		l.farewell = sent
 	}
 	l.mu.Unlock()
@@ -227,7 +227,7 @@ func (l *link) small(buf []byte, beat *time.Timer) []byte {
 		buf = appendAck(buf, received)
 	}
 	if l.priorityAckDue.Swap(false) {
-		buf = binary.BigEndian.AppendUint64(appendHeader(buf, framePriorityAck, 8), l.priorityApplied.Load())
+		buf = binary.BigEndian.AppendUint64(AppendHeader(buf, framePriorityAck, 8), l.priorityApplied.Load())
 	}
 	if l.beatDue.Swap(false) {
 		buf = l.beat(buf, beat)
@@ -236,12 +236,12 @@ func (l *link) small(buf []byte, beat *time.Timer) []byte {
 }
 
 // rows appends the changes of this node's row that the peer has not been sent yet.
-func (l *link) rows(buf []byte) []byte {
+func (l *Link) rows(buf []byte) []byte {
 	f, told, more := l.m.row.tell(l.told.row, l)
 	l.told.row = told
 	if more {
 		l.rowDue.Store(true)
-		l.wake()
+		l.Wake()
 	}
 	if f == nil {
 		return buf
@@ -260,7 +260,7 @@ func next(cur *changelog.Cursor) uint64 {
 // sent marks a goodbye that has been put into the buffer.
 const sent = "sent"
 
-func (l *link) farewellSent() bool {
+func (l *Link) farewellSent() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.farewell == sent
@@ -268,7 +268,7 @@ func (l *link) farewellSent() bool {
 
 // hangUp closes the sending half, so that the goodbye is not lost in a reset. The read loop
 // ends when the peer has closed its half.
-func (l *link) hangUp() error {
+func (l *Link) hangUp() error {
 	half, ok := l.conn.(interface{ CloseWrite() error })
 	if !ok {
 		return errors.New("goodbye")
@@ -279,7 +279,7 @@ func (l *link) hangUp() error {
 	return nil
 }
 
-func (l *link) takeBulk() []byte {
+func (l *Link) takeBulk() []byte {
 	select {
 	case f := <-l.bulk:
 		return f
@@ -289,7 +289,7 @@ func (l *link) takeBulk() []byte {
 }
 
 // idle waits until there is something to write.
-func (l *link) idle(ctx context.Context, cur *changelog.Cursor) {
+func (l *Link) idle(ctx context.Context, cur *changelog.Cursor) {
 	if cur == nil {
 		select {
 		case <-l.poke:
@@ -302,7 +302,7 @@ func (l *link) idle(ctx context.Context, cur *changelog.Cursor) {
 
 // beat appends a heartbeat: the local clock, and the time since the peer's last one arrived.
 // The next is due after Heartbeat.
-func (l *link) beat(buf []byte, due *time.Timer) []byte {
+func (l *Link) beat(buf []byte, due *time.Timer) []byte {
 	l.beaten = time.Now()
 	due.Reset(l.m.c.Heartbeat)
 	l.frontDue.Store(true)
@@ -315,7 +315,7 @@ func (l *link) beat(buf []byte, due *time.Timer) []byte {
 	if e.theirs != 0 {
 		held = int64(now.Sub(e.received))
 	}
-	buf = appendHeader(buf, frameBeat, 24)
+	buf = AppendHeader(buf, frameBeat, 24)
 	buf = binary.BigEndian.AppendUint64(buf, uint64(now.UnixNano()))
 	buf = binary.BigEndian.AppendUint64(buf, uint64(e.theirs))
 	return binary.BigEndian.AppendUint64(buf, uint64(held))

@@ -9,10 +9,10 @@ import "lateral/cache"
 func (m *memoryEngine) renews(writer cache.NodeID) bool {
 	peers := m.endpoints[0].mesh
 	switch {
-	case !peers.DropsByAge():
+	case !peers.Roster().DropsByAge():
 		return false
 	case m.order != nil: // a rewrite on another member could undo a write
 		return m.order.Acts()
 	}
-	return peers.Owns(writer)
+	return peers.Roster().Owns(writer)
 }

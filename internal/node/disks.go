@@ -162,7 +162,7 @@ func (n *Node) linkings() (sum uint64) {
 // accompanied reports whether there is another node, in either protocol: linked, or lost not
 // long ago without an orderly shutdown.
 func (e *endpoint) accompanied() bool {
-	if !e.mesh.Alone() {
+	if !e.mesh.Roster().Alone() {
 		return true
 	}
 	if e.java == nil {

@@ -37,7 +37,7 @@ func (e *endpoint) receiveExact(name string, from cache.NodeID, message []byte) 
 }
 
 func (x *exactEngine) peers() (linked []consensus.Addr, unlinked string) {
-	links := x.e.mesh.ExactLinks(x.name)
+	links := x.e.mesh.Roster().ExactLinks(x.name)
 	x.links.Store(&links)
 	for _, l := range links {
 		linked = append(linked, consensus.AddrOf(l.Node))

@@ -64,7 +64,7 @@ func (m *memoryEngine) logFlush() {
 	}
 	writer := ""
 	for _, e := range m.endpoints {
-		writer = cmp.Or(writer, e.mesh.WriterName(flush.Writer))
+		writer = cmp.Or(writer, e.mesh.Roster().WriterName(flush.Writer))
 	}
 	m.n.log.Info("region flushed", "region", m.Name(), "keys", flush.Keys, "written_by", cmp.Or(writer, flush.Writer.String()))
 }

@@ -183,7 +183,7 @@ func (n *Node) exchangeReports() store.Pressure {
 	var overflowed []string
 	for _, e := range n.endpoints {
 		e.mesh.SetMemory(report)
-		for _, peer := range e.mesh.PeerMemories() {
+		for _, peer := range e.mesh.Roster().PeerMemories() {
 			highest = max(highest, store.Pressure(peer.Pressure))
 			overflowed = slices.AppendSeq(overflowed, strings.Lines(peer.Overflowed))
 			if stopsWrites(peer.Memory, limit) && (full == nil || peer.Name < *full) {

@@ -135,7 +135,7 @@ func (m *memoryEngine) askMembers(s *region.Settings, acks cache.Acks) {
 	if acks == cache.AllAcks || acks == cache.LinkedAcks {
 		s.Unanswered = func(writer cache.NodeID) (d time.Duration) {
 			for _, peers := range meshes {
-				d = max(d, peers.RoundTrip(writer))
+				d = max(d, peers.Roster().RoundTrip(writer))
 			}
 			return d
 		}

@@ -66,10 +66,10 @@ func (e *endpoint) apart() (why string, served bool) {
 	if why := e.mesh.Refused(); why != "" {
 		return "other members refuse this node: " + why, false
 	}
-	if why, served := e.rejected(); why != "" && e.mesh.Lonely() {
+	if why, served := e.rejected(); why != "" && e.mesh.Roster().Lonely() {
 		return why, served
 	}
-	if !e.mesh.Lonely() || (len(e.disc.Members()) > 0 && !e.unnamed()) {
+	if !e.mesh.Roster().Lonely() || (len(e.disc.Members()) > 0 && !e.unnamed()) {
 		return "", false
 	}
 	addrs, unresolved := e.disc.Configured()

@@ -140,7 +140,7 @@ func (m *memoryEngine) unwritable() string {
 	}
 	need := max(int(m.acks), 1) // all: at least one
 	for _, e := range m.endpoints {
-		have := e.mesh.Replicas(m.Name())
+		have := e.mesh.Roster().Replicas(m.Name())
 		if have < need {
 			return fmt.Sprintf("too few replicas are linked: Acks=%s (%s) needs %d, and there are %d; start another node with the region, or set Acks=linked",
 				m.acks, m.n.ccf.Position(m.Name(), "Acks"), need, have)

@@ -1,0 +1,199 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+)
+
+// A Roster has the records of the other members, with or without a link.
+type Roster struct {
+	c         *Config
+	id        atomic.Uint64 // of this endpoint
+	newMember func(id cache.NodeID) *Member
+
+	mu    sync.Mutex // guards peers; taken after Mesh.mu and before Member.mu
+	peers map[cache.NodeID]*Member
+}
+
+func (r *Roster) self() cache.NodeID { return cache.NodeID(r.id.Load()) }
+
+// Find returns the record of an id, or nil.
+func (r *Roster) Find(id cache.NodeID) *Member {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.peers[id]
+}
+
+// ensure returns the record of an id, which it creates if needed.
+func (r *Roster) ensure(id cache.NodeID) *Member {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p := r.peers[id]
+	if p == nil {
+		p = r.newMember(id)
+		r.peers[id] = p
+	}
+	p.touched = time.Now()
+	return p
+}
+
+// keep puts back a record that may have been dropped since ensure returned it.
+func (r *Roster) keep(p *Member) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.peers[p.id], p.touched = p, time.Now()
+}
+
+// dropUnused drops a record that has not been asked for within keepForgotten, and reports whether it has.
+func (r *Roster) dropUnused(p *Member) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	unused := time.Since(p.touched) > keepForgotten
+	if unused {
+		delete(r.peers, p.id)
+	}
+	return unused
+}
+
+func (r *Roster) clear() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	clear(r.peers)
+}
+
+// All returns all records.
+func (r *Roster) All() []*Member {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Collect(maps.Values(r.peers))
+}
+
+// Linked returns the members with a link.
+func (r *Roster) Linked() []*Member {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	out := make([]*Member, 0, len(r.peers))
+	for _, p := range r.peers {
+		if p.Link() != nil {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// Links returns the links that are up.
+func (r *Roster) Links() []*Link {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	out := make([]*Link, 0, len(r.peers))
+	for _, p := range r.peers {
+		if l := p.Link(); l != nil {
+			out = append(out, l)
+		}
+	}
+	return out
+}
+
+// HasLink reports whether there is a link with a member.
+func (r *Roster) HasLink(id cache.NodeID) bool {
+	p := r.Find(id)
+	return p != nil && p.Link() != nil
+}
+
+// metName returns the name of a member that this node has been linked with, otherwise "".
+func (r *Roster) metName(id cache.NodeID) string {
+	p := r.Find(id)
+	if p == nil {
+		return ""
+	}
+	return p.knownName()
+}
+
+// NameOf returns the name of a member, or its id if the name is unknown.
+func (r *Roster) NameOf(id cache.NodeID) string {
+	return cmp.Or(r.metName(id), "member "+id.String())
+}
+
+// WriterName returns the name of the node whose versions have this node id, or "" if unknown.
+func (r *Roster) WriterName(node cache.NodeID) string {
+	if node == r.c.Node {
+		return r.c.Host + "/" + r.c.Service
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, p := range r.peers {
+		p.mu.Lock()
+		k := p.known
+		p.mu.Unlock()
+		if cache.NodeID(k.Node) == node && node != 0 {
+			return k.Host + "/" + k.Service
+		}
+	}
+	return ""
+}
+
+// ReplicaLinks returns the links to the peers that replicate a region, smallest id first, and the
+// number of members that do: this node, these peers, and those reported by discovery that are
+// not known to do otherwise.
+func (r *Roster) ReplicaLinks(region string) (links []*Link, of int) {
+	known := map[cache.NodeID]bool{r.self(): true}
+	r.mu.Lock()
+	for id, p := range r.peers {
+		p.mu.Lock()
+		l, holds, told := p.active, p.shares[region].Replicated(), p.shares != nil
+		p.mu.Unlock()
+		if l != nil && l.peerHello.Receive && holds {
+			links = append(links, l)
+		}
+		known[id] = l != nil || (told && !holds)
+	}
+	r.mu.Unlock()
+	of = 1 + len(links)
+	for _, p := range r.c.Directory.Peers() {
+		if p.ID != 0 && !known[p.ID] && p.Receive {
+			of++
+		}
+	}
+	slices.SortFunc(links, func(a, b *Link) int { return cmp.Compare(a.peer.id, b.peer.id) })
+	return links, of
+}
+
+// Replicas counts the linked peers that replicate a region, and so can acknowledge its writes.
+func (r *Roster) Replicas(region string) (n int) {
+	for _, p := range r.Linked() {
+		p.mu.Lock()
+		if p.active != nil && p.active.peerHello.Receive && p.shares[region].Replicated() {
+			n++
+		}
+		p.mu.Unlock()
+	}
+	return n
+}
+
+// Lonely reports whether there is no link.
+func (r *Roster) Lonely() bool { return len(r.Linked()) == 0 }
+
+// Alone reports whether none of the peers that this node was linked with is left: each has
+// said goodbye, or was silent for so long that the directory dropped it. After Run has
+// returned, it tells whether this node was the last to leave.
+func (r *Roster) Alone() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, p := range r.peers {
+		p.mu.Lock()
+		left := p.left || p.known.ID == 0
+		p.mu.Unlock()
+		if p.Link() != nil || !left {
+			return false
+		}
+	}
+	return true
+}
