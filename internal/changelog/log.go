@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/invariant"
 )
 
 // DefaultLimit is how many bytes of records a log holds: at 1,000 changes of 1 KiB per second
@@ -90,6 +91,9 @@ func (l *Log) SetLimit(limit int) {
 		drop++
 	}
 	l.chunks = slices.Clone(l.chunks[drop:])
+	if invariant.Enabled {
+		l.checkChunks()
+	}
 }
 
 // Memory returns the bytes that the log has allocated.
@@ -229,6 +233,9 @@ func (l *Log) chunk(n int) *chunk {
 	}
 	l.room += cap(k.buf)
 	l.chunks = append(append(make([]*chunk, 0, len(l.chunks)-drop+1), l.chunks[drop:]...), k)
+	if invariant.Enabled {
+		l.checkChunks()
+	}
 	return k
 }
 
@@ -237,6 +244,9 @@ func (l *Log) chunk(n int) *chunk {
 func (l *Log) Group(open bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if invariant.Enabled {
+		l.checkGroup(open)
+	}
 	l.grouping, l.group = open, 0
 }
 
@@ -325,6 +335,9 @@ func (l *Log) Trim(read uint64) (long bool) {
 	if drop > 0 {
 		l.chunks = slices.Clone(l.chunks[drop:])
 	}
+	if invariant.Enabled {
+		l.checkChunks()
+	}
 	return l.room > l.keep()
 }
 
@@ -379,6 +392,9 @@ func (c *Cursor) Read() (records []byte, first, count uint64, err error) {
 	c.off, c.nth, c.seq = len(c.at.buf), c.at.count, c.seq+count
 	c.borrowed = c.at
 	c.at.lent++
+	if invariant.Enabled {
+		c.checkRead(records, count)
+	}
 	return records, first, count, nil
 }
 

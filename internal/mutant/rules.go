@@ -378,14 +378,10 @@ const (
 
 // Ordered regions.
 const (
-	// A write is answered when every member that answers reads has it.
-	OrderedWriteAwaitsMembers Rule = "OrderedWriteAwaitsMembers"
 	// A write goes on without a slow member only when that has confirmed its exclusion.
 	ExclusionIsConfirmed Rule = "ExclusionIsConfirmed"
 	// A member that rejects an exclusion which it has obeyed catches up before it answers.
 	OverrulingNodeCatchesUp Rule = "OverrulingNodeCatchesUp"
-	// The origin of a request has its changes before it delivers the reply.
-	OriginAppliesBeforeReply Rule = "OriginAppliesBeforeReply"
 	// The changes of a transaction are applied together, or not at all.
 	GroupIsAppliedWhole Rule = "GroupIsAppliedWhole"
 	// A comparison does not bring a part of a transaction ahead of the log.
@@ -394,8 +390,6 @@ const (
 	RepairIncludesBusyCollections Rule = "RepairIncludesBusyCollections"
 	// A request is not sent again if its changes have survived the primary.
 	RequestRunsOnce Rule = "RequestRunsOnce"
-	// A member without a full copy does not become the primary.
-	PrimaryIsLoaded Rule = "PrimaryIsLoaded"
 	// Of two primaries that get a link, neither runs writes until one has resigned.
 	LinkedPrimariesStop Rule = "LinkedPrimariesStop"
 	// A primary that finds another in its place does not answer the writes under way.
@@ -422,10 +416,6 @@ const (
 const (
 	// A block of the log is synced.
 	LogIsSynced Rule = "LogIsSynced"
-	// A block of the log has all of a transaction, or nothing.
-	BlockEndsBetweenTransactions Rule = "BlockEndsBetweenTransactions"
-	// A snapshot counts once the log is synced beyond its end.
-	SnapshotAwaitsTheLog Rule = "SnapshotAwaitsTheLog"
 	// A key that has left memory does not come back from the log.
 	JournalHasEvictions Rule = "JournalHasEvictions"
 	// A restored node waits for the members that may have newer files.

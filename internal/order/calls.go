@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
+	"lateral/internal/invariant"
 	"lateral/internal/valuecodec"
 )
 
@@ -316,8 +316,11 @@ func (o *Order) deliverAnswered(then *callbacks) {
 		if c.to != of {
 			of, intact = c.to, c.to.peer.Progress().Intact
 		}
-		if intact < c.position && !mutant.Off(mutant.OriginAppliesBeforeReply) {
+		if intact < c.position {
 			return false
+		}
+		if invariant.Enabled {
+			c.checkApplied()
 		}
 		o.finish(c, bytesOf(c.reply), nil, then)
 		return true

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
+	"lateral/internal/invariant"
 )
 
 // A commit is a reply that waits until every member that answers reads has the log up to a position.
@@ -74,6 +74,9 @@ func (o *Order) addCommit(c commit, then *callbacks) {
 		then.add(func() { c.done(errClosedInDoubt) })
 		return
 	}
+	if invariant.Enabled {
+		o.checkPosition(c.position)
+	}
 	c.since = time.Now()
 	o.commits = append(o.commits, c)
 	if o.reviewed.IsZero() {
@@ -115,6 +118,9 @@ func (o *Order) quorum() quorum {
 			continue
 		}
 		progress := m.peer.Progress()
+		if invariant.Enabled {
+			m.counted = progress
+		}
 		if !progress.Awaited {
 			continue
 		}
@@ -132,7 +138,7 @@ func (q *quorum) has(c *commit) bool {
 	if c.origin != nil && c.origin == q.slowest {
 		return c.position <= q.second
 	}
-	return c.position <= q.least || mutant.Off(mutant.OrderedWriteAwaitsMembers)
+	return c.position <= q.least
 }
 
 // advanceLocked completes the commits that are ready.
@@ -152,6 +158,9 @@ func (o *Order) advanceLocked(then *callbacks) {
 			err = errDeposed
 		} else if !q.has(&c) {
 			return false
+		}
+		if invariant.Enabled && err == nil {
+			o.checkCommitted(&c)
 		}
 		done := c.done
 		then.add(func() { done(err) })

@@ -19,7 +19,7 @@ func (o *Order) elect(now time.Time) {
 		return
 	}
 	o.follow()
-	able := o.state.Fitness.serves() || mutant.Off(mutant.PrimaryIsLoaded)
+	able := o.state.Fitness.serves()
 	if o.primary != nil || !able {
 		o.deferring = time.Time{}
 		return
@@ -59,7 +59,7 @@ func (o *Order) reviewClaim(now time.Time) {
 		rival = nil
 	}
 	switch {
-	case o.state.Fitness == Unloaded && !mutant.Off(mutant.PrimaryIsLoaded):
+	case o.state.Fitness == Unloaded:
 		o.resign(nil)
 	case rival != nil && rival.candidate().outranks(o.candidate()):
 		o.resign(nil)

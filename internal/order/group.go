@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/gate"
+	"lateral/internal/invariant"
 	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
@@ -58,6 +59,9 @@ func (o *Order) Begin() {
 
 // Resume begins the group that follows Suspend.
 func (o *Order) Resume() {
+	if invariant.Enabled {
+		o.checkGroup(false)
+	}
 	o.group.open.Store(true)
 	o.atomic(true)
 }
@@ -100,6 +104,9 @@ func (o *Order) End() {
 
 // Suspend sends the group so far, and keeps its term. Earlier requests then need not wait for a long script.
 func (o *Order) Suspend() {
+	if invariant.Enabled {
+		o.checkGroup(true)
+	}
 	o.atomic(false)
 	g := &o.group
 	g.mu.Lock()
@@ -155,6 +162,9 @@ func (o *Order) commitAnswers() {
 // Apply calls f, which applies a group of another member, while no client reads. mark is its end mark.
 func (o *Order) Apply(mark string, f func() error) error {
 	o.gate.Lock()
+	if invariant.Enabled {
+		o.checkGroup(false)
+	}
 	o.group.partial.Store(true)
 	o.atomic(true)
 	err := f()

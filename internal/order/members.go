@@ -22,6 +22,8 @@ type member struct {
 	state   State // the last that it has sent
 	tick    Tick  // its earliest that has not been reached here; zero if there is none
 
+	counted Progress // as the last quorum saw it; see checkCommitted
+
 	lostAt  time.Time // when its last link ended
 	heardAt time.Time // when that link had last delivered something
 	gone    bool      // it has no link, and nothing waits for it any more

@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/gate"
+	"lateral/internal/invariant"
 	"lateral/internal/valuecodec"
 )
 
@@ -135,6 +136,9 @@ func (o *Order) review() (next time.Duration) {
 	o.advanceLocked(&then)
 	o.reviewCommits(now, &then)
 	o.reviewCalls(now, &then)
+	if invariant.Enabled {
+		o.checkRole()
+	}
 
 	o.reviewed = now
 	electing := !o.deferring.IsZero() || (!o.vacant.IsZero() && o.hasClaimant())

@@ -13,6 +13,7 @@ import (
 	"unsafe"
 
 	"lateral/cache"
+	"lateral/internal/invariant"
 	"lateral/internal/valuecodec"
 )
 
@@ -74,6 +75,9 @@ func (r *Request) Local() bool { return r.from == nil }
 
 // Answer has a reply sent when the group is committed. It keeps the reply.
 func (r *Request) Answer(reply []byte) {
+	if invariant.Enabled {
+		r.checkAnswer()
+	}
 	g := &r.order.group
 	g.answers = append(g.answers, answer{r, reply})
 	g.bytes += len(reply)

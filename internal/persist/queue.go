@@ -9,7 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
-	"lateral/internal/mutant"
+	"lateral/internal/invariant"
 )
 
 const (
@@ -38,6 +38,7 @@ type queue struct {
 
 	mu sync.Mutex // guards what follows
 	batch
+	taken     int64 // bytes that the writer has taken so far
 	spare     [][]byte
 	large     int       // bytes in records that have a chunk of their own
 	accepting bool      // false before the files are read, and from an overflow until the next log
@@ -117,7 +118,10 @@ func (q *queue) dropLocked(since time.Time) {
 func (q *queue) atomic(open bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.open, q.whole = open && !mutant.Off(mutant.BlockEndsBetweenTransactions), q.bytes
+	if invariant.Enabled {
+		q.checkAtomic(open)
+	}
+	q.open, q.whole = open, q.bytes
 	if !open && q.ended != nil {
 		q.atEnd = q.cut(q.bytes)
 		close(q.ended)
@@ -152,6 +156,10 @@ func (q *queue) take() (b batch, all bool) {
 
 // cut takes the first bytes out of the queue.
 func (q *queue) cut(bytes int) batch {
+	if invariant.Enabled {
+		q.checkCut(bytes)
+	}
+	q.taken += int64(bytes)
 	taken := batch{bytes: bytes}
 	if bytes > 0 {
 		taken.since = q.since

@@ -10,7 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
-	"lateral/internal/mutant"
+	"lateral/internal/invariant"
 )
 
 const (
@@ -35,6 +35,7 @@ type Snapshot struct {
 	region  string
 	records []byte
 	synced  int64
+	logEnd  int64 // the end of the queue when it was complete; see checkCommit
 }
 
 // Region begins the records of a region.
@@ -155,8 +156,8 @@ func (w *writer) endSnapshot(err error) {
 		return
 	}
 	w.complete = snapshot
-	if mutant.Off(mutant.SnapshotAwaitsTheLog) {
-		w.commit()
+	if invariant.Enabled {
+		_, snapshot.logEnd = w.queue.positions()
 	}
 }
 
@@ -182,6 +183,9 @@ func (w *writer) snapshotFailed(err error) {
 
 // commit gives the complete snapshot its name, and removes the files before it.
 func (w *writer) commit() {
+	if invariant.Enabled {
+		w.checkCommit()
+	}
 	f, fsys := w.complete.file, w.c.FS
 	w.complete = nil
 	err := fsys.Rename(f.path, w.path(w.number, snapshotSuffix))

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"time"
 
+	"lateral/internal/invariant"
 	"lateral/internal/mutant"
 )
 
@@ -106,6 +107,9 @@ func (w *writer) write(last bool) (all bool) {
 }
 
 func (w *writer) nextBlock(last bool) *block {
+	if invariant.Enabled {
+		w.checkSynced()
+	}
 	var notes map[string]string
 	queued, _ := w.queue.oldest()
 	if last || !queued.IsZero() || time.Since(w.notesAt) >= notesEvery {
@@ -164,6 +168,9 @@ func (w *writer) sync() (ok bool) {
 
 // rotate begins the next log. The present one has no pending block.
 func (w *writer) rotate() error {
+	if invariant.Enabled {
+		w.checkSynced()
+	}
 	follows := int64(followsNoData)
 	switch {
 	case w.orphaned:
