@@ -15,7 +15,7 @@
 //	reads.go        what a miss asks, and when memory may not be read (outage.go, strict.go)
 //
 // The ordered engine (ordered.go) is a memory engine that runs its writes on the primary, which package
-// order chooses. ordered_partitions.go records the keys that both sides of a partition have written.
+// order chooses. The protocol is in that package and those below it.
 //
 // The exact engine (exact.go) passes each command to package exact. exact_group.go runs its Raft
 // group, and exact_change.go and exact_move.go change a region to or from that mode.

@@ -94,7 +94,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	mc := e.meshConfig(id)
 	e.mesh = mesh.New(mc)
 	if mc.Ordered {
-		e.mesh.Order().Handle(order.Commands, n.serveCommand)
+		e.mesh.Order().Handle(order.Commands, e.serveCommand)
 	}
 	if e.java != nil {
 		e.java.links.Follow(mc.Log)

@@ -73,19 +73,7 @@ func (w importWriter) startGroup(ctx context.Context, ordered bool, write func()
 		outcome <- write()
 		return outcome
 	}
-	o := w.n.Order()
-	term, err := o.Acquire(ctx)
-	if err != nil {
-		outcome <- err
-		return outcome
-	}
-	o.Gate().Lock()
-	o.Begin()
-	err = write()
-	o.End()
-	o.Gate().Unlock()
-	o.Leave()
-	term.Commit(func(doubt error) { outcome <- errors.Join(err, doubt) })
+	w.n.Order().WriteGroup(ctx, write, func(err error) { outcome <- err })
 	return outcome
 }
 

@@ -20,6 +20,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/bulk"
 	"lateral/internal/mutant"
+	"lateral/internal/order/partition"
 	"lateral/internal/vfs"
 )
 
@@ -68,7 +69,7 @@ type Node struct {
 	remotes          remotes
 	recording        recording
 	limiter          limiter
-	partitions       partitions
+	partitions       partition.History
 	stateDir         string
 	fs               vfs.FS
 	persistence      persistence

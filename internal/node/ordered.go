@@ -4,18 +4,16 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/commandcodec"
 	"lateral/internal/mesh"
 	"lateral/internal/order"
+	"lateral/internal/order/commands"
 	"lateral/internal/sleep"
-	"lateral/internal/valuecodec"
 )
 
 // An orderedEngine is the engine of a region with Mode=ordered: a replicated region that runs its writes
@@ -73,7 +71,7 @@ func (x orderedEngine) do(ctx context.Context, c cache.Command, await bool) (cac
 	if err := x.admit(ctx, &c); err != nil {
 		return cache.Reply{}, err
 	}
-	rep, err := x.write(ctx, &c)
+	rep, err := commands.Write(ctx, m.order, x, &c)
 	if err != nil {
 		return rep, fmt.Errorf("%s in region %s: %w", c.Op, m.Name(), err)
 	}
@@ -110,95 +108,25 @@ func (x orderedEngine) check(c cache.Command) error {
 	return x.memoryEngine.check(c)
 }
 
-// write has the primary carry out a command, and returns when it is committed.
-func (x orderedEngine) write(ctx context.Context, c *cache.Command) (rep cache.Reply, err error) {
-	o := x.order
-	term := o.Enter()
-	bound := !commandcodec.CanEncode(c) || x.through() // only the node that writes can wait for its tier
-	if term == nil && bound {
-		term, err = o.Acquire(ctx)
-	}
-	switch {
-	case err != nil:
-		return rep, err
-	case term == nil:
-		return x.forward(ctx, c)
-	}
-	rep, err = x.runUnderGate(ctx, *c)
-	o.Leave()
-	if err != nil {
-		return rep, err
-	}
-	return rep, term.Await(ctx)
-}
+// WritesThrough and DoHere make the engine a commands.Region.
+func (x orderedEngine) WritesThrough() bool { return x.through() }
 
-func (x orderedEngine) runUnderGate(ctx context.Context, c cache.Command) (cache.Reply, error) {
-	gate := x.order.Gate()
-	single := c.Op != cache.Take && c.Value.Form != cache.FormCollection // a large collection is several changes
-	if single {
-		gate.RLock()
-		defer gate.RUnlock()
-		return x.run(ctx, c)
-	}
-	gate.Lock()
-	defer gate.Unlock()
-	x.order.Begin()
-	defer x.order.End()
-	return x.run(ctx, c)
+func (x orderedEngine) DoHere(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	return x.memoryEngine.do(ctx, c, false)
 }
-
-// run carries out a write on the primary, under the gate. A take needs no votes there.
-func (x orderedEngine) run(ctx context.Context, c cache.Command) (cache.Reply, error) {
-	m := x.memoryEngine
-	c.Acks = cache.NoAcks
-	if c.Op != cache.Take {
-		return m.do(ctx, c, false)
-	}
-	got, err := m.do(ctx, cache.Command{Op: cache.Get, Key: c.Key, Origin: cache.FromDisk}, false)
-	if err != nil || !got.Found {
-		return cache.Reply{}, err
-	}
-	_, err = m.do(ctx, cache.Command{Op: cache.Remove, Key: c.Key, Caller: c.Caller, Acks: cache.NoAcks}, false)
-	return cache.Reply{Found: err == nil, Element: got.Element, Stamp: got.Element.Stamp}, err
-}
-
-func (x orderedEngine) forward(ctx context.Context, c *cache.Command) (cache.Reply, error) {
-	request := commandcodec.AppendCommand(valuecodec.AppendText(nil, x.Name()), c)
-	reply, err := x.order.Do(ctx, order.Commands, request)
-	if errors.Is(err, order.ErrWithdrawn) {
-		return cache.Reply{}, context.Cause(ctx)
-	}
-	if err == nil {
-		reply, err = orderedErrors.Split(reply)
-	}
-	if err != nil {
-		return cache.Reply{}, err
-	}
-	return commandcodec.DecodeReply(string(reply))
-}
-
-// orderedErrors keep their identity on the way from the primary. Wire numbers: only append.
-var orderedErrors = commandcodec.Errors{cache.ErrMemory, cache.ErrFull, cache.ErrTooLarge, cache.ErrKey, cache.ErrClosed}
 
 // serveCommand is the order.Handler of forwarded commands.
-func (n *Node) serveCommand(r *order.Request) {
-	in := valuecodec.Reader{Rest: string(r.Payload)}
-	name := in.Text()
-	c, err := commandcodec.DecodeCommand(in.Rest)
-	if in.Bad != "" || err != nil || !writes(c.Op) {
-		r.Decline()
-		return
-	}
-	m := n.orderedEndpoint().replica(name)
-	switch {
-	case m == nil || m.order == nil:
-		r.Decline()
-	case !m.LoadedNow():
-		r.Defer()
-	default:
-		rep, err := orderedEngine{m}.run(n.life, c)
-		r.Answer(orderedErrors.Join(commandcodec.EncodeReply(&rep), err))
-	}
+func (e *endpoint) serveCommand(r *order.Request) {
+	commands.Serve(e.n.life, r, func(name string, op cache.Op) commands.Region {
+		if !writes(op) {
+			return nil
+		}
+		m := e.replica(name)
+		if m == nil || m.order == nil {
+			return nil
+		}
+		return orderedEngine{m}
+	})
 }
 
 // PutText declines, as a write waits for other nodes.
@@ -243,6 +171,6 @@ func (n *Node) orderStatus() *cache.OrderStatus {
 	}
 	e := n.orderedEndpoint()
 	st := e.mesh.Order().Status()
-	st.Endpoint, st.Partitions = e.name, n.partitions.list()
+	st.Endpoint, st.Partitions = e.name, n.partitions.List()
 	return &st
 }

@@ -3,7 +3,9 @@
 package order
 
 import (
+	"context"
 	"encoding/binary"
+	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -100,6 +102,23 @@ func (o *Order) End() {
 		o.group.term = nil
 		o.Leave()
 	}
+}
+
+// WriteGroup makes this member the primary, and calls write within one group. done is as in Term.Commit,
+// and gets the error of write too.
+func (o *Order) WriteGroup(ctx context.Context, write func() error, done func(error)) {
+	term, err := o.Acquire(ctx)
+	if err != nil {
+		done(err)
+		return
+	}
+	o.gate.Lock()
+	o.Begin()
+	err = write()
+	o.End()
+	o.gate.Unlock()
+	o.Leave()
+	term.Commit(func(doubt error) { done(errors.Join(err, doubt)) })
 }
 
 // Suspend sends the group so far, and keeps its term. Earlier requests then need not wait for a long script.
