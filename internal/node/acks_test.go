@@ -15,11 +15,11 @@ import (
 )
 
 // sessions opens the session cache of a service.
-func (c *cluster) sessions(name string) *lateral.Region[string] {
-	c.t.Helper()
+func (c *services) sessions(name string) *lateral.Region[string] {
+	c.T.Helper()
 	r, err := lateral.In(c.nodes[name], "SessionCache", lateral.Text)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	return r
 }
@@ -29,7 +29,7 @@ func (c *cluster) sessions(name string) *lateral.Region[string] {
 // error, at once or after AckTimeout, and never a pretence.
 func TestAcks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		c.edit = func(_, text string) string {
 			return text + "\njcs.region.SessionCache.cacheattributes.Acks=1\n"
 		}
@@ -75,7 +75,7 @@ func TestAcks(t *testing.T) {
 		if err := s.PutAcks(ctx, "three", "v", 3); !errors.Is(err, cache.ErrNotReplicated) {
 			t.Fatalf("3 acknowledgements of 2 peers: %v", err)
 		}
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		began = time.Now()
 		if err := s.PutAcks(ctx, "cut", "v", 2); !errors.Is(err, cache.ErrNotReplicated) || time.Since(began) != 250*time.Millisecond {
 			t.Fatalf("a peer that cannot be reached: %v after %v", err, time.Since(began))
@@ -87,12 +87,12 @@ func TestAcks(t *testing.T) {
 		if err := s.PutAcks(ctx, "last", "words", 1); err != nil {
 			t.Fatal(err)
 		}
-		c.procs["1/groupware"].Die()
+		c.procs["1/groupware"].Edge.Die()
 		synctest.Wait()
 		if c.get("3/groupware", "SessionCache", "last") != "words" {
 			t.Fatal("an acknowledged put did not survive its writer")
 		}
-		c.net.HealAll()
+		c.Net.HealAll()
 		c.close()
 	})
 }
@@ -101,7 +101,7 @@ func TestAcks(t *testing.T) {
 // the regions that they make.
 func TestAcksOfNewRegion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		c.edit = func(_, text string) string {
 			return text + "\njcs.auxiliary.LTCP.attributes.IssueRemoveOnPut=false\n"
 		}
@@ -131,7 +131,7 @@ func TestAcksThatCannotBeGiven(t *testing.T) {
 		"Mode=ordered":          {cache.RegionAcks, cache.NoAcks, cache.LinkedAcks},
 		"Mode=exact Founders=1": {cache.RegionAcks, cache.NoAcks, cache.LinkedAcks},
 	} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			c.run("1/web", regionLines(mode))
 			for _, op := range []cache.Op{cache.Put, cache.Remove} {
 				for _, acks := range []cache.Acks{cache.RegionAcks, cache.NoAcks, cache.LinkedAcks, cache.AllAcks, 1} {
@@ -139,7 +139,7 @@ func TestAcksThatCannotBeGiven(t *testing.T) {
 					if !slices.Contains(accepted, acks) {
 						want = cache.ErrNotReplicated
 					}
-					_, err := c.nodes["1/web"].Do(c.t.Context(), cache.Command{Op: op, Region: "R", Key: "k", Acks: acks})
+					_, err := c.nodes["1/web"].Do(c.T.Context(), cache.Command{Op: op, Region: "R", Key: "k", Acks: acks})
 					if !errors.Is(err, want) {
 						t.Errorf("%s, %s with acks %q: %v, want %v", mode, op, acks, err, want)
 					}

@@ -8,9 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral"
 	"lateral/internal/testutil/auxtest"
-	"lateral/internal/testutil/memnet"
 )
 
 // TestLateralSuite: peers do what every auxiliary must: what one node tells its
@@ -19,9 +17,7 @@ func TestLateralSuite(t *testing.T) {
 	t.Parallel()
 	auxtest.Run(t, func(t *testing.T) auxtest.Subject {
 		t.Parallel() // each case waits a second of real time for its nodes
-		c := &cluster{t: t, net: memnet.New(), cut: map[string]func(){}}
-		c.nodes, c.procs = map[string]*lateral.Node{}, map[string]*memnet.Edge{}
-		t.Cleanup(c.close)
+		c := newServices(t)
 		const r = "jcs.region." + auxtest.Region
 		lines := []string{r + "=LTCP", r + ".cacheattributes.MaxObjects=1000", "PutOnlyMode=false"}
 		first := c.inside(1, lines...)

@@ -16,8 +16,7 @@ import (
 func TestClockSetBack(t *testing.T) {
 	for _, back := range []time.Duration{time.Minute, 24 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t)
-			c.cut = map[string]func(){}
+			c := newServices(t)
 			var set atomic.Int64 // by how much the machine's clock is set back
 			c.now = func(string) func() time.Time {
 				return func() time.Time { return time.Now().Add(-time.Duration(set.Load())) }
@@ -61,8 +60,7 @@ func TestClockSetBack(t *testing.T) {
 // A clock that was ahead, in a node that was alone, is right by the first peer that tells of its own.
 func TestClockIsRightByPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
-		c.cut = map[string]func(){}
+		c := newServices(t)
 		var ahead atomic.Int64
 		ahead.Store(int64(time.Minute))
 		c.now = func(name string) func() time.Time {

@@ -5,10 +5,8 @@ package node_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net/netip"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,29 +15,42 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/ccf/stock"
-	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/cluster"
 )
 
-// cluster is some nodes on an in-memory network with virtual time. It lives in
-// a synctest bubble.
-type cluster struct {
-	t     *testing.T
-	net   *memnet.Net
-	nodes map[string]*lateral.Node
-	procs map[string]*memnet.Edge
-	cut   map[string]func() // of own: the end of its context
-	logs  logs
-	edit  func(service, text string) string
-	now   func(name string) func() time.Time // of own; nil: the right time
+// services are nodes of a cluster that tests call by names and use through the Go API. Each has a
+// cache.ccf of its own, and a host may have several.
+type services struct {
+	*cluster.Cluster
+	nodes       map[string]*lateral.Node // that run
+	procs       map[string]*cluster.Node // that were started last
+	edit        func(service, text string) string
+	now         func(name string) func() time.Time // of own; nil: the right time
+	earlierLogs map[string]string
 }
 
-func newCluster(t *testing.T) *cluster {
-	c := &cluster{t: t, net: memnet.New(), nodes: map[string]*lateral.Node{}, procs: map[string]*memnet.Edge{}}
-	t.Cleanup(c.close)
-	return c
+func newServices(t *testing.T) *services {
+	return &services{Cluster: cluster.New(t, cluster.Options{}), nodes: map[string]*lateral.Node{}, procs: map[string]*cluster.Node{},
+		earlierLogs: map[string]string{}}
 }
 
-func (c *cluster) close() {
+// open starts a node, and gives it a name.
+func (c *services) open(name string, m cluster.Machine, config lateral.Config) *lateral.Node {
+	c.T.Helper()
+	n, err := c.Open(m, config)
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	if old := c.procs[name]; old != nil {
+		c.earlierLogs[name] += old.Log()
+	}
+	c.nodes[name], c.procs[name] = n.Node, n
+	return n.Node
+}
+
+func onHost(n int) cluster.Machine { return cluster.Machine{Addr: hostAddr(n)} }
+
+func (c *services) close() {
 	for _, n := range c.nodes {
 		n.Close()
 	}
@@ -48,8 +59,8 @@ func (c *cluster) close() {
 func hostAddr(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}) }
 
 // start opens a service of the stock files on a host: "1/groupware".
-func (c *cluster) start(name string) *lateral.Node {
-	c.t.Helper()
+func (c *services) start(name string) *lateral.Node {
+	c.T.Helper()
 	var host int
 	var service string
 	fmt.Sscanf(strings.Replace(name, "/", " ", 1), "%d %s", &host, &service)
@@ -61,94 +72,52 @@ func (c *cluster) start(name string) *lateral.Node {
 	}
 	cfg, err := ccf.Parse(files...)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	proc := c.net.Host(hostAddr(host)).Edge()
-	n, err := lateral.Open(context.Background(), lateral.Config{Service: service, Host: fmt.Sprintf("oxgw%02d", host),
-		CCF: cfg, Network: proc, Logger: slog.New(slog.NewTextHandler(logTo{c.t, name}, nil))})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.nodes[name], c.procs[name] = n, proc
-	return n
+	return c.open(name, onHost(host), lateral.Config{Service: service, Host: fmt.Sprintf("oxgw%02d", host), CCF: cfg})
 }
 
-type logTo struct {
-	t    *testing.T
-	name string
+func (c *services) logged(name, text string) bool {
+	return strings.Contains(c.earlierLogs[name]+c.procs[name].Log(), text)
 }
 
-// logs has the lines of the nodes that a cluster has started.
-type logs struct {
-	mu    sync.Mutex
-	lines map[string]string // by node
-}
-
-type keptLog struct {
-	logTo
-	*logs
-}
-
-func (l keptLog) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	if l.lines == nil {
-		l.lines = map[string]string{}
-	}
-	l.lines[l.name] += string(p)
-	l.mu.Unlock()
-	return l.logTo.Write(p)
-}
-
-func (c *cluster) logged(name, text string) bool {
-	c.logs.mu.Lock()
-	defer c.logs.mu.Unlock()
-	return strings.Contains(c.logs.lines[name], text)
-}
-
-func (l logTo) Write(p []byte) (int, error) {
-	if !strings.Contains(string(p), "ccf:") {
-		l.t.Logf("%s %s", l.name, p)
-	}
-	return len(p), nil
-}
-
-func (c *cluster) wait(nodes int) {
-	c.t.Helper()
+func (c *services) wait(nodes int) {
+	c.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	began := time.Now()
 	for name, n := range c.nodes {
 		if err := n.WaitComplete(ctx, nodes); err != nil {
-			c.t.Fatalf("%s: %v", name, err)
+			c.T.Fatalf("%s: %v", name, err)
 		}
 	}
-	c.t.Logf("complete after %v", time.Since(began))
+	c.T.Logf("complete after %v", time.Since(began))
 }
 
 // ready waits until all nodes are ready.
-func (c *cluster) ready() {
-	c.t.Helper()
+func (c *services) ready() {
+	c.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	for name, n := range c.nodes {
 		if err := n.WaitReady(ctx); err != nil {
-			c.t.Fatalf("%s: %v", name, err)
+			c.T.Fatalf("%s: %v", name, err)
 		}
 	}
 }
 
-func (c *cluster) put(name, region, key, value string) {
-	c.t.Helper()
+func (c *services) put(name, region, key, value string) {
+	c.T.Helper()
 	if _, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Put, Region: region, Key: key, Value: cache.Value{Bytes: value}}); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
-func (c *cluster) get(name, region, key string) string {
-	c.t.Helper()
+func (c *services) get(name, region, key string) string {
+	c.T.Helper()
 	rep, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Get, Region: region, Key: key})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	if !rep.Found {
 		return ""
@@ -158,7 +127,7 @@ func (c *cluster) get(name, region, key string) string {
 
 func TestThePage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		for _, s := range []string{"1/groupware", "1/admindaemon", "2/groupware", "2/admindaemon"} {
 			c.start(s)
 		}

@@ -19,6 +19,7 @@ import (
 	health "lateral/internal/history"
 	"lateral/internal/node"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/resptest"
 )
@@ -60,19 +61,19 @@ func rivalAddr(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte
 
 // newRivals needs virtual time. more are further lines of the file.
 func newRivals(t *testing.T, nodes int, mode, more string, inPlace bool) *rivals {
-	r := &rivals{t: t, net: memnet.New()}
+	c := cluster.New(t, cluster.Options{})
+	r := &rivals{t: t, net: c.Net}
 	for i := range nodes {
 		file, err := ccf.Parse(ccf.Source{Name: "cache.ccf", Data: []byte(fmt.Sprintf(rivalsConfig, mode) + more)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		n, err := lateral.Open(t.Context(), lateral.Config{Service: "app", Host: fmt.Sprint("h", i), CCF: file,
-			Network: r.net.Host(rivalAddr(i)).Edge(), Logger: slog.New(slog.NewTextHandler(r, nil))})
+		n, err := c.Open(cluster.Machine{Addr: rivalAddr(i)}, lateral.Config{Service: "app", Host: fmt.Sprint("h", i), CCF: file,
+			Logger: slog.New(slog.NewTextHandler(r, nil))})
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { n.Close() })
-		r.nodes = append(r.nodes, n)
+		r.nodes = append(r.nodes, n.Node)
 	}
 	for _, n := range r.nodes {
 		if err := n.WaitComplete(t.Context(), nodes); err != nil {

@@ -34,8 +34,7 @@ func TestDiskAttributes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t)
-				c.cut = map[string]func(){}
+				c := newServices(t)
 				lines := onDisk(t.TempDir(), test.lines...)
 				check := func(want int) {
 					t.Helper()
@@ -61,8 +60,7 @@ func TestDiskAttributes(t *testing.T) {
 
 // A node that may not wait writes at most what can be queued at once, and ends.
 func TestShutdownSpoolTimeLimit(t *testing.T) {
-	c, dir := newCluster(t), t.TempDir()
-	c.cut = map[string]func(){}
+	c, dir := newServices(t), t.TempDir()
 	lines := onDisk(dir, "jcs.region.Big=DC", "jcs.auxiliary.DC.attributes.ShutdownSpoolTimeLimit=0")
 	c.own(1, lines...)
 	value := strings.Repeat("v", 1<<20)
@@ -79,8 +77,7 @@ func TestShutdownSpoolTimeLimit(t *testing.T) {
 // What is over its lifetime is cleared away on disk, though it is not asked for.
 func TestDiskExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
-		c.cut = map[string]func(){}
+		c := newServices(t)
 		const kept = "jcs.region.Kept.elementattributes."
 		c.own(1, onDisk(t.TempDir(), kept+"IsEternal=false", kept+"MaxLifeSeconds=60")...)
 		for i := range 40 {
@@ -104,8 +101,7 @@ func TestHarmedDiskIsRefilled(t *testing.T) {
 	for _, running := range []bool{false, true} {
 		t.Run(fmt.Sprint("running ", running), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, dir := newCluster(t), t.TempDir()
-				c.cut = map[string]func(){}
+				c, dir := newServices(t), t.TempDir()
 				for i := 1; i <= 2; i++ {
 					c.own(i, onDisk(dir, "jcs.auxiliary.DC.attributes.Restore=ALWAYS")...)
 				}

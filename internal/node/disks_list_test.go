@@ -15,12 +15,12 @@ import (
 )
 
 // keys lists a region of a node, in the three ways there are, which must agree.
-func (c *cluster) keys(name, region, pattern string) string {
-	c.t.Helper()
+func (c *services) keys(name, region, pattern string) string {
+	c.T.Helper()
 	do := func(op cache.Op) cache.Reply {
-		rep, err := c.nodes[name].Do(c.t.Context(), cache.Command{Op: op, Region: region, Pattern: pattern})
+		rep, err := c.nodes[name].Do(c.T.Context(), cache.Command{Op: op, Region: region, Pattern: pattern})
 		if err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 		return rep
 	}
@@ -30,22 +30,22 @@ func (c *cluster) keys(name, region, pattern string) string {
 		same = append(same, e.Key)
 	}
 	if !slices.Equal(rep.Keys, same) || rep.Count != len(rep.Keys) || matching.Count != len(same) {
-		c.t.Errorf("%s: %d keys %v, %d elements %v", region, rep.Count, rep.Keys, matching.Count, same)
+		c.T.Errorf("%s: %d keys %v, %d elements %v", region, rep.Count, rep.Keys, matching.Count, same)
 	}
 	if pattern == "" {
 		if got := c.scanned(name, region, func() {}); !slices.Equal(got, rep.Keys) {
-			c.t.Errorf("%s: scanned %v, listed %v", region, got, rep.Keys)
+			c.T.Errorf("%s: scanned %v, listed %v", region, got, rep.Keys)
 		}
 	}
 	return strings.Join(rep.Keys, " ")
 }
 
 // scanned goes through a region by pieces of a few keys, doing something between two of them.
-func (c *cluster) scanned(name, region string, between func()) []string {
-	c.t.Helper()
+func (c *services) scanned(name, region string, between func()) []string {
+	c.T.Helper()
 	r, err := c.nodes[name].Store(region)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	var all []string
 	for from, calls := uint64(0), 0; ; calls++ {
@@ -55,7 +55,7 @@ func (c *cluster) scanned(name, region string, between func()) []string {
 			return slices.Compact(all)
 		}
 		if next&(1<<19-1) != 0 || calls > 5000 {
-			c.t.Fatalf("place %x after %d calls", next, calls)
+			c.T.Fatalf("place %x after %d calls", next, calls)
 		}
 		from = next
 		between()
@@ -66,8 +66,7 @@ func (c *cluster) scanned(name, region string, between func()) []string {
 // is removed, over its lifetime, or not this node's.
 func TestListsWhatIsOnDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, dir := newCluster(t), t.TempDir()
-		c.cut = map[string]func(){}
+		c, dir := newServices(t), t.TempDir()
 		c.own(1, onDisk(dir)...)
 		for _, region := range []string{"Kept", "Both", "Told", "All"} { // memory holds ten; of All everything is in both
 			want := []string{}
@@ -114,8 +113,7 @@ func TestListsWhatIsOnDisk(t *testing.T) {
 // and back and is written meanwhile; and it ends.
 func TestScanOfWhatMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, dir := newCluster(t), t.TempDir()
-		c.cut = map[string]func(){}
+		c, dir := newServices(t), t.TempDir()
 		c.own(1, onDisk(dir)...)
 		const n = 200
 		key := func(i int) string { return fmt.Sprintf("k%03d", i) }

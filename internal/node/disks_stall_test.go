@@ -14,8 +14,7 @@ import (
 // The writer hangs when it reads the clock, at its first search for expired elements.
 func TestStalledDiskWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, dir := newCluster(t), t.TempDir()
-		c.cut = map[string]func(){}
+		c, dir := newServices(t), t.TempDir()
 		var hangs atomic.Bool
 		release := make(chan struct{})
 		c.now = func(string) func() time.Time {

@@ -30,18 +30,18 @@ func onDisk(dir string, more ...string) []string {
 	}, more...)
 }
 
-func (c *cluster) disk(name, region string) cache.DiskStatus {
-	c.t.Helper()
+func (c *services) disk(name, region string) cache.DiskStatus {
+	c.T.Helper()
 	st := c.region(name, region)
 	if len(st.Disks) != 1 || !st.Disks[0].Works {
-		c.t.Fatalf("%s, %s: %+v", name, region, st.Disks)
+		c.T.Fatalf("%s, %s: %+v", name, region, st.Disks)
 	}
 	return st.Disks[0]
 }
 
 // written waits until nothing waits to be written.
-func (c *cluster) written(name string, regions ...string) {
-	c.t.Helper()
+func (c *services) written(name string, regions ...string) {
+	c.T.Helper()
 	for _, r := range regions {
 		c.until(time.Minute, "everything is on disk", func() bool { return c.disk(name, r).Queued == 0 })
 	}
@@ -51,8 +51,7 @@ func (c *cluster) written(name string, regions ...string) {
 // everything is there, newest values only, and nothing that was removed.
 func TestDiskOfOneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, dir := newCluster(t), t.TempDir()
-		c.cut = map[string]func(){}
+		c, dir := newServices(t), t.TempDir()
 		c.own(1, onDisk(dir)...)
 		for i := range 40 {
 			c.put("1", "Kept", fmt.Sprint("k", i), fmt.Sprint("v", i))
@@ -95,8 +94,7 @@ func TestDiskOfOneNode(t *testing.T) {
 func TestAllIsLeftOnDisk(t *testing.T) {
 	lab.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
-		c, dir := newCluster(t), t.TempDir()
-		c.cut = map[string]func(){}
+		c, dir := newServices(t), t.TempDir()
 		lines := onDisk(dir, "jcs.region.Big=DC")
 		c.own(1, lines...)
 		value := strings.Repeat("v", 6<<20)
@@ -118,8 +116,7 @@ func TestDiskComesBack(t *testing.T) {
 	for _, how := range []string{"stopped", "killed", "stopped, and comes back alone"} {
 		t.Run(how, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, dir := newCluster(t), t.TempDir()
-				c.cut = map[string]func(){}
+				c, dir := newServices(t), t.TempDir()
 				for i := 1; i <= 3; i++ {
 					c.own(i, onDisk(dir)...)
 				}
@@ -179,8 +176,7 @@ func TestDiskComesBack(t *testing.T) {
 // The node that leaves last has everything, and the others get it from there.
 func TestLastOnDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, dir := newCluster(t), t.TempDir()
-		c.cut = map[string]func(){}
+		c, dir := newServices(t), t.TempDir()
 		c.own(1, onDisk(dir)...)
 		c.own(2, onDisk(dir)...)
 		c.wait(2)
@@ -209,8 +205,7 @@ func TestLastOnDisk(t *testing.T) {
 func TestLastIsDoubted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, removes := range []bool{false, true} {
-			c, dir := newCluster(t), t.TempDir()
-			c.cut = map[string]func(){}
+			c, dir := newServices(t), t.TempDir()
 			c.own(1, onDisk(dir)...)
 			c.own(2, onDisk(dir)...)
 			c.wait(2)
@@ -250,8 +245,7 @@ func TestLastIsDoubted(t *testing.T) {
 // With Restore=ALWAYS two that were killed at once have everything again, by stamp.
 func TestRestoreAlways(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, dir := newCluster(t), t.TempDir()
-		c.cut = map[string]func(){}
+		c, dir := newServices(t), t.TempDir()
 		lines := onDisk(dir, "jcs.auxiliary.DC.attributes.Restore=ALWAYS")
 		c.own(1, lines...)
 		c.own(2, lines...)
@@ -277,8 +271,7 @@ func TestRestoreAlways(t *testing.T) {
 // A disk that does not work is said, and costs the region nothing else.
 func TestDiskThatFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, dir := newCluster(t), t.TempDir()
-		c.cut = map[string]func(){}
+		c, dir := newServices(t), t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, "s1"), nil, 0o600); err != nil { // where a directory is to be
 			t.Fatal(err)
 		}
@@ -313,8 +306,7 @@ func TestDiskThatFails(t *testing.T) {
 // Why tells what the disk has of a key, and no access is counted by asking.
 func TestWhyTellsOfDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, dir := newCluster(t), t.TempDir()
-		c.cut = map[string]func(){}
+		c, dir := newServices(t), t.TempDir()
 		c.own(1, onDisk(dir)...)
 		for i := range 40 { // memory holds ten
 			c.put("1", "Both", fmt.Sprint("k", i), "value")

@@ -18,8 +18,7 @@ func TestDiskIsFilledAgain(t *testing.T) {
 	for region, soon := range map[string]bool{"All": true, "BothAll": true, "Both": false, "Kept": false} {
 		t.Run(region, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, dir := newCluster(t), t.TempDir()
-				c.cut = map[string]func(){}
+				c, dir := newServices(t), t.TempDir()
 				c.own(1, onDisk(dir)...)
 				for i := range 10 {
 					c.put("1", region, fmt.Sprint("k", i), "v")
@@ -60,8 +59,7 @@ func TestSessionsOfTheLastAreOnDisk(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t)
-				c.cut = map[string]func(){}
+				c := newServices(t)
 				lines := onDisk(t.TempDir(), append(test.lines, "jcs.region.BothAll.cacheattributes.Acks=1")...)
 				c.own(1, lines...)
 				c.own(2, lines...)
@@ -91,8 +89,7 @@ func TestClockBehindTheDisk(t *testing.T) {
 		for _, region := range []string{"All", "BothAll", "Both"} {
 			t.Run(fmt.Sprint(by, " ", region), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c, dir := newCluster(t), t.TempDir()
-					c.cut = map[string]func(){}
+					c, dir := newServices(t), t.TempDir()
 					var ahead atomic.Int64
 					ahead.Store(int64(by))
 					c.now = func(name string) func() time.Time {

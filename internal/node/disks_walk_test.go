@@ -16,7 +16,7 @@ import (
 // A walk is a cluster with disks on which anything happens, and what should be there: of
 // each region and key the value that was written last, "" if that was a removal.
 type walk struct {
-	*cluster
+	*services
 	rnd    *rand.Rand
 	dir    string
 	value  map[string]string    // by "region key"; of Told those that were put since the last removal
@@ -138,7 +138,7 @@ func (w *walk) check() {
 			got := w.get(n, region, key)
 			held[got] = true
 			if got != "" && got != want && got != w.lost[at] && !(region == "Told" && slices.Contains(strings.Fields(want), got)) {
-				w.t.Errorf("%s has %q as %s, which was %q last", n, got, at, want)
+				w.T.Errorf("%s has %q as %s, which was %q last", n, got, at, want)
 			}
 		}
 		if region == "BothAll" {
@@ -146,8 +146,8 @@ func (w *walk) check() {
 		}
 	}
 	w.alone = false
-	if w.t.Failed() {
-		w.t.Fatal("\n" + strings.Join(w.story, "\n"))
+	if w.T.Failed() {
+		w.T.Fatal("\n" + strings.Join(w.story, "\n"))
 	}
 }
 
@@ -155,12 +155,12 @@ func (w *walk) check() {
 func (w *walk) account(at, want string, held map[string]bool) {
 	switch {
 	case len(held) > 1:
-		w.t.Errorf("not all have the same %s: %v", at, held)
+		w.T.Errorf("not all have the same %s: %v", at, held)
 	case held[want]:
 	case w.lost[at] != "" && held[w.lost[at]]: // it came back with its holder
 		w.value[at] = w.lost[at]
 	case !w.alone:
-		w.t.Errorf("%s is lost, which was %q", at, want)
+		w.T.Errorf("%s is lost, which was %q", at, want)
 	default:
 		w.tell("%s is lost", at)
 		w.value[at], w.lost[at] = "", want
@@ -173,8 +173,8 @@ func (w *walk) account(at, want string, held map[string]bool) {
 func TestDiskWalk(t *testing.T) {
 	for seed := range lab.Count[uint64](1, 10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inBubble(t, func(c *cluster) {
-				w := &walk{cluster: c, rnd: rand.New(rand.NewPCG(seed, 5)), dir: t.TempDir(), value: map[string]string{}, lost: map[string]string{}, dies: map[string]time.Time{}, killed: map[string]bool{}, met: map[string]bool{}}
+			inBubble(t, func(c *services) {
+				w := &walk{services: c, rnd: rand.New(rand.NewPCG(seed, 5)), dir: t.TempDir(), value: map[string]string{}, lost: map[string]string{}, dies: map[string]time.Time{}, killed: map[string]bool{}, met: map[string]bool{}}
 				for i := range walkNodes {
 					w.begin(i + 1)
 				}
@@ -202,7 +202,7 @@ func (w *walk) part() {
 	fmt.Sscan(n, &host)
 	for i := 1; i <= walkNodes; i++ {
 		if i != host {
-			w.net.Partition(hostAddr(host), hostAddr(i))
+			w.Net.Partition(hostAddr(host), hostAddr(i))
 		}
 	}
 	for range w.rnd.IntN(60) {
@@ -219,7 +219,7 @@ func (w *walk) part() {
 	d := time.Duration(w.rnd.IntN(400)) * time.Second
 	w.tell("%v pass", d)
 	time.Sleep(d)
-	w.net.HealAll()
+	w.Net.HealAll()
 	w.tell("and back")
 	time.Sleep(20 * time.Second) // as long as an announcement of a node that was forgotten meanwhile takes, and a sync
 }

@@ -17,8 +17,8 @@ func attribute(region, line string) string {
 // pair is two nodes with a value of Inv in each, cut off from each other for
 // long enough for both to have noticed. With a log of a few bytes what happens
 // meanwhile is a gap, else it is replayed.
-func pair(c *cluster, more ...string) {
-	c.t.Helper()
+func pair(c *services, more ...string) {
+	c.T.Helper()
 	for i := 1; i <= 2; i++ {
 		c.own(i, more...)
 	}
@@ -27,13 +27,13 @@ func pair(c *cluster, more ...string) {
 	c.local("1", "Loc", "k", "old")
 	c.put("2", "Rep", "k", "old")
 	time.Sleep(10 * time.Millisecond)
-	c.net.Partition(hostAddr(1), hostAddr(2))
+	c.Net.Partition(hostAddr(1), hostAddr(2))
 	c.until(6*time.Second, "noticed", func() bool { return !c.nodes["1"].Mesh().Complete && !c.nodes["2"].Mesh().Complete })
 }
 
-func (c *cluster) heal() {
-	c.t.Helper()
-	c.net.HealAll()
+func (c *services) heal() {
+	c.T.Helper()
+	c.Net.HealAll()
 	c.within(5*time.Second, 2)
 }
 
@@ -45,7 +45,7 @@ const settle = 2 * time.Second
 // when the link is back and what was missed has arrived.
 func TestServe(t *testing.T) {
 	for _, set := range []string{"", "StaleMax=3s"} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			stale := 10 * time.Second
 			if set != "" {
 				stale = 3 * time.Second
@@ -59,7 +59,7 @@ func TestServe(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 			before := c.region("1", "Inv").Stats
 			c.expect("1", "Inv", "k", "")
-			if v, ok, err := c.in("1", "Inv").Get(c.t.Context(), "k"); ok || err != nil {
+			if v, ok, err := c.in("1", "Inv").Get(c.T.Context(), "k"); ok || err != nil {
 				t.Errorf("%q, %v", v, err)
 			}
 			d := &database{}
@@ -85,7 +85,7 @@ func TestServe(t *testing.T) {
 
 // Bypass: nothing is served from memory from the moment the link is missed.
 func TestBypass(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		pair(c, attribute("Inv", "WhenLinkDown=bypass"))
 		c.expect("1", "Inv", "k", "")
 		if st := c.region("1", "Inv").Stats; st.Bypassed != 1 || st.Misses != 0 {
@@ -100,7 +100,7 @@ func TestBypass(t *testing.T) {
 			t.Errorf("%d loads", n)
 		}
 		c.remove("2", "Inv", "k")
-		c.net.SetDelay(hostAddr(2), hostAddr(1), 50*time.Millisecond)
+		c.Net.SetDelay(hostAddr(2), hostAddr(1), 50*time.Millisecond)
 		c.heal()
 		c.expect("1", "Inv", "k", "") // not even now, when the removal is on its way
 		time.Sleep(settle)
@@ -116,7 +116,7 @@ func TestBypass(t *testing.T) {
 // A process that was stopped for longer than what it serves may be old serves nothing
 // from memory until it has noticed which links have gone meanwhile.
 func TestStoppedProcess(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		var stopped atomic.Int64
 		c.now = func(string) func() time.Time {
 			return func() time.Time { return time.Now().Add(time.Duration(stopped.Load())) }
@@ -141,7 +141,7 @@ func TestStoppedProcess(t *testing.T) {
 // Drop: the region is emptied when the link goes, and caches what is loaded
 // since, for StaleMax.
 func TestDrop(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 2; i++ {
 			c.own(i, attribute("Inv", "WhenLinkDown=drop"))
 		}
@@ -151,7 +151,7 @@ func TestDrop(t *testing.T) {
 		loaded := make(chan struct{})
 		go func() { defer close(loaded); c.load("1", "Inv", "from before", d, "0") }()
 		synctest.Wait()
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.until(6*time.Second, "noticed", func() bool { return !c.nodes["1"].Mesh().Complete })
 		c.until(time.Second, "emptied though nobody reads", func() bool { return c.region("1", "Inv").Elements == 0 })
 		<-loaded
@@ -183,7 +183,7 @@ func TestDrop(t *testing.T) {
 // until discovery has forgotten it.
 func TestGoodbyeIsNoOutage(t *testing.T) {
 	for _, when := range []string{"bypass", "drop"} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			for i := 1; i <= 3; i++ {
 				c.own(i, attribute("Inv", "WhenLinkDown="+when), "MemberTimeout=30s", "Receive=true")
 			}
@@ -208,7 +208,7 @@ func TestGoodbyeIsNoOutage(t *testing.T) {
 
 // A node that applies nothing of what peers send misses nothing.
 func TestNoOutageWithoutReceive(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1, "Receive=false", attribute("Inv", "WhenLinkDown=bypass"))
 		c.own(2)
 		c.within(3*time.Second, 2)
@@ -221,14 +221,14 @@ func TestNoOutageWithoutReceive(t *testing.T) {
 
 // What may be stale here is not told to peers that ask.
 func TestBypassAnswersNoPeer(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
 			c.own(i, "AllowGet=true", "PutOnlyMode=false", attribute("Inv", "WhenLinkDown=bypass"))
 		}
 		c.within(time.Second, 3)
 		c.local("1", "Inv", "k", "old")
 		c.local("3", "Inv", "k3", "v")
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.until(6*time.Second, "noticed", func() bool { return !c.nodes["1"].Mesh().Complete })
 		c.remove("2", "Inv", "k")
 		c.expect("3", "Inv", "k", "")

@@ -18,17 +18,17 @@ import (
 func inEachMode(t *testing.T, test func(t *testing.T, n *node.Node, r *node.Region)) {
 	for _, mode := range coherence.Names() {
 		t.Run(mode, func(t *testing.T) {
-			inBubble(t, func(c *cluster) {
+			inBubble(t, func(c *services) {
 				n := c.inside(1, "jcs.region.R.cacheattributes.Mode="+mode, "jcs.region.R.cacheattributes.Founders=1")
 				time.Sleep(5 * time.Second)
 				r, err := n.Region("R")
 				if err != nil {
-					c.t.Fatal(err)
+					c.T.Fatal(err)
 				}
 				if r.Mode() != coherence.Mode(mode) {
-					c.t.Fatalf("the region has Mode=%s", r.Mode())
+					c.T.Fatalf("the region has Mode=%s", r.Mode())
 				}
-				test(c.t, n, r)
+				test(c.T.(*testing.T), n, r)
 			})
 		})
 	}

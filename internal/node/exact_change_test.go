@@ -24,7 +24,7 @@ var (
 )
 
 // startAll starts some hosts with one file, and returns their names.
-func (c *cluster) startAll(hosts int, file string) (names []string) {
+func (c *services) startAll(hosts int, file string) (names []string) {
 	for i := range hosts {
 		names = append(names, fmt.Sprint(i+1, "/web"))
 		c.run(names[i], file)
@@ -35,36 +35,36 @@ func (c *cluster) startAll(hosts int, file string) (names []string) {
 }
 
 // restart is a step of the rolling loop, which waits for nothing but readiness.
-func (c *cluster) restart(name, file string) *lateral.Node {
-	c.t.Helper()
+func (c *services) restart(name, file string) *lateral.Node {
+	c.T.Helper()
 	n := c.run(name, file)
-	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(c.T.Context(), time.Minute)
 	defer cancel()
 	if err := n.WaitReady(ctx); err != nil {
-		c.t.Fatalf("%s: %v", name, err)
+		c.T.Fatalf("%s: %v", name, err)
 	}
 	return n
 }
 
-func (c *cluster) doR(name string, command cache.Command) (cache.Reply, error) {
+func (c *services) doR(name string, command cache.Command) (cache.Reply, error) {
 	command.Region = "R"
-	return c.nodes[name].Do(c.t.Context(), command)
+	return c.nodes[name].Do(c.T.Context(), command)
 }
 
 // refusesFor fails unless a node refuses a command because of another node's mode.
-func (c *cluster) refusesFor(name, other string) {
-	c.t.Helper()
+func (c *services) refusesFor(name, other string) {
+	c.T.Helper()
 	_, err := c.doR(name, cache.Command{Op: cache.PutIfAbsent, Key: "free", Value: cache.Value{Bytes: name}})
 	if !errors.Is(err, cache.ErrModeChange) || !strings.Contains(err.Error(), other) {
-		c.t.Errorf("%s: %v; want a refusal that names %s", name, err, other)
+		c.T.Errorf("%s: %v; want a refusal that names %s", name, err, other)
 	}
 	if n := c.nodes[name]; n.Ready() != nil || !strings.Contains(faultsOf(n, cache.FaultUnwritable), other) {
-		c.t.Errorf("%s: ready %v, faults %v", name, n.Ready(), n.Mesh().Faults)
+		c.T.Errorf("%s: ready %v, faults %v", name, n.Ready(), n.Mesh().Faults)
 	}
 }
 
 // fillR writes values of every form, and returns the check that a node has them.
-func (c *cluster) fillR(name string, plain int) (check func(name string)) {
+func (c *services) fillR(name string, plain int) (check func(name string)) {
 	var hash fields.Hash
 	hash.Set("user", "anna")
 	set := collection.Replace(collection.Set)
@@ -81,37 +81,37 @@ func (c *cluster) fillR(name string, plain int) (check func(name string)) {
 	for _, command := range commands {
 		command.Op = cache.Put
 		if _, err := c.doR(name, command); err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 	}
 	if _, err := c.doR(name, cache.Command{Op: cache.Remove, Key: "removed"}); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	time.Sleep(10 * time.Second) // a lifetime that began anew would show
 	return func(name string) {
-		c.t.Helper()
+		c.T.Helper()
 		get := func(key string) cache.Element {
 			rep, err := c.doR(name, cache.Command{Op: cache.Get, Key: key})
 			if err != nil || rep.Found == (key == "removed") {
-				c.t.Fatalf("%s: key %s: found %v, %v", name, key, rep.Found, err)
+				c.T.Fatalf("%s: key %s: found %v, %v", name, key, rep.Found, err)
 			}
 			return rep.Element
 		}
 		for i := range plain {
 			if get(fmt.Sprint(i)).Value.Bytes != value {
-				c.t.Fatalf("%s: key %d has another value", name, i)
+				c.T.Fatalf("%s: key %d has another value", name, i)
 			}
 		}
 		get("removed")
 		if user, _ := fields.Lookup(get("hash").Value.Bytes, "user"); user != "anna" {
-			c.t.Errorf("%s: the hash has user %q", name, user)
+			c.T.Errorf("%s: the hash has user %q", name, user)
 		}
 		if set, err := collection.Of(get("set").Value, cache.Stamp{}); err != nil || set.Kind() != collection.Set || set.Len() != 2 {
-			c.t.Errorf("%s: the set: %v, %v", name, set, err)
+			c.T.Errorf("%s: the set: %v, %v", name, set, err)
 		}
 		lock := get("lock")
 		if ends, _ := lock.Ends(); time.UnixMilli(ends).Sub(began.Add(time.Hour)).Abs() > 2*time.Second {
-			c.t.Errorf("%s: the lock ends after %v", name, time.UnixMilli(ends).Sub(began))
+			c.T.Errorf("%s: the lock ends after %v", name, time.UnixMilli(ends).Sub(began))
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestModeIsChangedHostByHost(t *testing.T) {
 		for _, hosts := range []int{2, 3} {
 			t.Run(fmt.Sprint(name, "/", hosts), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c := newCluster(t)
+					c := newServices(t)
 					names := c.startAll(hosts, files[0])
 					check, last := c.fillR(names[0], 600), names[hosts-1]
 					for _, name := range names[:hosts-1] {
@@ -153,7 +153,7 @@ func TestModeIsChangedHostByHost(t *testing.T) {
 // Clients of all hosts try for the same locks while the mode is changed there and back.
 func TestModeChangeGrantsNoLockTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		names := c.startAll(3, replicatedR)
 		var mu sync.Mutex
 		nodes, granted := map[string]*lateral.Node{}, map[string]string{}
@@ -208,7 +208,7 @@ func TestModeChangeGrantsNoLockTwice(t *testing.T) {
 
 func TestWrongModeHarmsOnlyItsNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		names := c.startAll(3, exactR)
 		check := c.fillR(names[0], 10)
 		c.restart("4/web", replicatedR)
@@ -223,7 +223,7 @@ func TestWrongModeHarmsOnlyItsNode(t *testing.T) {
 
 func TestModeChangeIsTakenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		check := c.fillR(c.startAll(2, replicatedR)[0], 10)
 		c.restart("1/web", exactR)
 		c.restart("2/web", replicatedR) // the carrier has the only copy meanwhile
@@ -235,17 +235,17 @@ func TestModeChangeIsTakenBack(t *testing.T) {
 
 func TestModeChangeWaitsForNodeThatIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		check := c.fillR(c.startAll(3, replicatedR)[0], 10)
 		c.restart("1/web", exactR)
 		c.restart("2/web", exactR)
 		time.Sleep(5 * time.Second)
-		c.net.Partition(hostAddr(1), hostAddr(3))
-		c.net.Partition(hostAddr(2), hostAddr(3))
+		c.Net.Partition(hostAddr(1), hostAddr(3))
+		c.Net.Partition(hostAddr(2), hostAddr(3))
 		time.Sleep(time.Minute)
 		c.refusesFor("1/web", "h3/web")
 		c.put("3/web", "R", "apart", "v")
-		c.net.HealAll()
+		c.Net.HealAll()
 		c.wait(3)
 		c.restart("3/web", exactR)
 		check("1/web")
@@ -257,7 +257,7 @@ func TestModeChangeWaitsForNodeThatIsCutOff(t *testing.T) {
 
 func TestContentsThatDoNotFitAreKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		names := c.startAll(2, replicatedR)
 		check := c.fillR(names[0], 600)
 		for _, name := range names {
@@ -283,7 +283,7 @@ func TestModeChangeWithInvalidate(t *testing.T) {
 	for name, files := range map[string][2]string{"to replicate": {invalidated, replicatedR}, "from replicate": {replicatedR, invalidated}, "to exact": {invalidated, exactR}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t)
+				c := newServices(t)
 				names := c.startAll(2, files[0])
 				for i, name := range names {
 					c.restart(name, files[1])

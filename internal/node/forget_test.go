@@ -14,11 +14,11 @@ import (
 
 // joinBehindPartition is a strict node that joins one of two that are cut off
 // from each other, and can itself reach that one only.
-func joinBehindPartition(c *cluster) {
-	c.t.Helper()
+func joinBehindPartition(c *services) {
+	c.T.Helper()
 	strictly(c, 2)
-	c.net.Partition(hostAddr(1), hostAddr(2))
-	c.net.Partition(hostAddr(3), hostAddr(2))
+	c.Net.Partition(hostAddr(1), hostAddr(2))
+	c.Net.Partition(hostAddr(3), hostAddr(2))
 	time.Sleep(10 * time.Minute) // the link is down and discovery has forgotten it
 	c.own(3, attribute("Inv", "Strict=true"))
 	time.Sleep(settle)
@@ -28,7 +28,7 @@ func joinBehindPartition(c *cluster) {
 // A joiner counts the members that its peers count, though none of them is linked with it and
 // discovery has forgotten it: it goes on removing.
 func TestStrictJoinerOfAPart(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		joinBehindPartition(c)
 		c.removal("2")
 		c.never("3", time.Minute)
@@ -41,7 +41,7 @@ func TestStrictJoinerOfAPart(t *testing.T) {
 		if want := c.nodes["2"].Status().Endpoints[0].ID + " it is known and was never linked, so it may be removing elements"; why != want {
 			t.Errorf("no lease because of %q, want %q", why, want)
 		}
-		c.net.HealAll()
+		c.Net.HealAll()
 		c.within(10*time.Second, 3)
 		time.Sleep(settle)
 		c.local("3", "Inv", "k", "new")
@@ -51,7 +51,7 @@ func TestStrictJoinerOfAPart(t *testing.T) {
 
 // A member that is forgotten counts no more, and joins as a new one if it lives.
 func TestForget(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		joinBehindPartition(c)
 		id := c.nodes["2"].Status().Endpoints[0].ID
 		want := map[string]string{"1": "h2/s2.LTCP " + id + " strict", "3": " " + id + " strict"}
@@ -82,7 +82,7 @@ func TestForget(t *testing.T) {
 		if took := c.removal("3"); took != 0 {
 			t.Errorf("a removal takes %v", took)
 		}
-		c.net.HealAll()
+		c.Net.HealAll()
 		c.within(10*time.Second, 3)
 		if now := c.nodes["2"].Status().Endpoints[0].ID; now == id {
 			t.Error("2 is linked as the incarnation that was forgotten")
@@ -99,7 +99,7 @@ func TestForget(t *testing.T) {
 }
 
 // silent returns the members that a node waits for.
-func silent(c *cluster, name string) string {
+func silent(c *services, name string) string {
 	var all []string
 	for _, s := range c.nodes[name].Silent() {
 		text := s.Name + " " + s.ID
@@ -113,7 +113,7 @@ func silent(c *cluster, name string) string {
 
 // What is removed after a silent member was forgotten is not remembered for it.
 func TestForgetFreesRemovals(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
 			c.own(i)
 		}

@@ -12,7 +12,7 @@ import (
 // a member is cut off they are kept, and what it holds does not come back; a
 // service that is restarted at its address does not hold them up for ever.
 func TestRemovalsAreForgotten(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
 			c.own(i, fmt.Sprint("TcpListenerPort=", 57460+i))
 		}
@@ -31,8 +31,8 @@ func TestRemovalsAreForgotten(t *testing.T) {
 		took := c.until(10*time.Second, "forgotten", all)
 		t.Logf("forgotten after %v", took)
 
-		c.net.Partition(hostAddr(3), hostAddr(1))
-		c.net.Partition(hostAddr(3), hostAddr(2))
+		c.Net.Partition(hostAddr(3), hostAddr(1))
+		c.Net.Partition(hostAddr(3), hostAddr(2))
 		for i := 100; i < 200; i++ {
 			c.remove("1", "Rep", fmt.Sprint("k", i))
 		}
@@ -40,7 +40,7 @@ func TestRemovalsAreForgotten(t *testing.T) {
 		if dead("1") != 100 || dead("2") != 100 {
 			t.Errorf("%d and %d are remembered", dead("1"), dead("2"))
 		}
-		c.net.HealAll()
+		c.Net.HealAll()
 		c.within(10*time.Second, 3)
 		c.until(10*time.Second, "forgotten after the heal", all)
 		for i := range 3 {

@@ -15,7 +15,7 @@ import (
 // real ones answer is in interop.
 func TestAskJava(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		a := c.startText("a", 1, observed("jcs.region.alpha=LTCP\njcs.region.here="))
 		o := c.startText("o", 2, observed("jcs.region.alpha=LTCP", "ListenOnly=true"))
 		for _, x := range []struct {

@@ -22,7 +22,7 @@ var (
 )
 
 // limited starts a node with the regions Pages, Carts and Logins, the last one of sessions.
-func (c *cluster) limited(n int, limit int64) {
+func (c *services) limited(n int, limit int64) {
 	var lines []string
 	for _, region := range []string{"Pages", "Carts", "Logins"} {
 		lines = append(lines, "jcs.region."+region+"=LTCP", attribute(region, "Mode=replicate"), attribute(region, "MaxObjects=100000"))
@@ -30,49 +30,49 @@ func (c *cluster) limited(n int, limit int64) {
 	c.own(n, append(lines, attribute("Logins", "Acks=linked"))...).SetMaxMemory(limit)
 }
 
-func (c *cluster) store(name, region, key string, attr *cache.Attributes) error {
+func (c *services) store(name, region, key string, attr *cache.Attributes) error {
 	put := cache.Command{Op: cache.Put, Region: region, Key: key, Value: cache.Value{Bytes: fourKB}, Attr: attr}
-	_, err := c.nodes[name].Do(c.t.Context(), put)
+	_, err := c.nodes[name].Do(c.T.Context(), put)
 	time.Sleep(2 * time.Millisecond) // links catch up
 	return err
 }
 
-func (c *cluster) storeMany(name, region, prefix string, n int, attr *cache.Attributes) {
-	c.t.Helper()
+func (c *services) storeMany(name, region, prefix string, n int, attr *cache.Attributes) {
+	c.T.Helper()
 	for i := range n {
 		if err := c.store(name, region, fmt.Sprint(prefix, i), attr); err != nil {
-			c.t.Fatalf("%s%d: %v", prefix, i, err)
+			c.T.Fatalf("%s%d: %v", prefix, i, err)
 		}
 	}
 }
 
 // storeUntilFull returns how many keys without a lifetime were taken, and the refusal.
-func (c *cluster) storeUntilFull(name string) (n int, err error) {
-	c.t.Helper()
+func (c *services) storeUntilFull(name string) (n int, err error) {
+	c.T.Helper()
 	for ; n < 1000 && err == nil; n++ {
 		err = c.store(name, "Pages", fmt.Sprint("job", n), forEver)
 	}
 	if !errors.Is(err, cache.ErrMemory) || !errors.Is(err, cache.ErrFull) {
-		c.t.Fatalf("after %d keys: %v", n, err)
+		c.T.Fatalf("after %d keys: %v", n, err)
 	}
 	return n - 1, err
 }
 
-func (c *cluster) count(name, region, prefix string) int {
+func (c *services) count(name, region, prefix string) int {
 	return do(c, name, cache.Command{Op: cache.Keys, Region: region, Pattern: prefix + ".*"}).Count
 }
 
-func (c *cluster) expectEverywhere(region, prefix string, want int) {
-	c.t.Helper()
+func (c *services) expectEverywhere(region, prefix string, want int) {
+	c.T.Helper()
 	for name := range c.nodes {
 		if got := c.count(name, region, prefix); got != want {
-			c.t.Errorf("node %s has %d keys %s*, want %d", name, got, prefix, want)
+			c.T.Errorf("node %s has %d keys %s*, want %d", name, got, prefix, want)
 		}
 	}
 }
 
 // equalAndWithin reports whether all nodes have the same keys, and no more than their limits allow.
-func (c *cluster) equalAndWithin() bool {
+func (c *services) equalAndWithin() bool {
 	for name, n := range c.nodes {
 		if m := n.Memory(); m.Limit > 0 && m.Used() > m.DataLimit {
 			return false
@@ -87,7 +87,7 @@ func (c *cluster) equalAndWithin() bool {
 }
 
 func TestFloodOfCacheEntries(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.limited(1, smallLimit)
 		c.limited(2, smallLimit)
 		c.within(2*time.Second, 2)
@@ -101,7 +101,7 @@ func TestFloodOfCacheEntries(t *testing.T) {
 				c.get("2", "Pages", fmt.Sprint("hot", i))
 			}
 			if got := c.count("1", "Pages", "hot"); got != 10 {
-				c.t.Fatalf("round %d: %d hot keys are left on the node that does not read them", round, got)
+				c.T.Fatalf("round %d: %d hot keys are left on the node that does not read them", round, got)
 			}
 		}
 		c.expectEverywhere("Pages", "job", 40)
@@ -110,10 +110,10 @@ func TestFloodOfCacheEntries(t *testing.T) {
 		m := c.nodes["1"].Memory()
 		c.until(time.Minute, "equal replicas", c.equalAndWithin)
 		if m.Refusing || m.Evictions+c.nodes["2"].Memory().Evictions < 1000 || m.Data < m.Limit/2 {
-			c.t.Errorf("%+v", m)
+			c.T.Errorf("%+v", m)
 		}
 		if m.Regions[0].Region != "Pages" || m.Log > 2*m.LogLimit+(1<<20) {
-			c.t.Errorf("%+v", m)
+			c.T.Errorf("%+v", m)
 		}
 	})
 }
@@ -121,7 +121,7 @@ func TestFloodOfCacheEntries(t *testing.T) {
 // The flood goes from an empty node to a full one between two reads of a key.
 func TestReadsBeforeAFloodCount(t *testing.T) {
 	for _, reader := range []string{"1", "2"} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			c.limited(1, smallLimit)
 			c.limited(2, smallLimit)
 			c.within(2*time.Second, 2)
@@ -133,7 +133,7 @@ func TestReadsBeforeAFloodCount(t *testing.T) {
 			c.storeMany("1", "Pages", "page", 600, forAnHour)
 			c.expectEverywhere("Pages", "used", 10)
 			if left := c.count("1", "Pages", "page"); left > 300 {
-				c.t.Errorf("%d of the flood's keys are left", left)
+				c.T.Errorf("%d of the flood's keys are left", left)
 			}
 		})
 	}
@@ -141,7 +141,7 @@ func TestReadsBeforeAFloodCount(t *testing.T) {
 
 // Neither a key that awaits its first read nor a stall or a partition may cost a session without Acks.
 func TestFloodSparesASmallRegion(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.limited(1, smallLimit)
 		c.limited(2, smallLimit)
 		c.within(2*time.Second, 2)
@@ -149,20 +149,20 @@ func TestFloodSparesASmallRegion(t *testing.T) {
 		c.storeMany("1", "Pages", "first", 400, forAnHour)
 		c.expectEverywhere("Carts", "cart", 20)
 
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		time.Sleep(2 * time.Minute)
 		c.storeMany("1", "Pages", "second", 400, forAnHour)
 		c.expectEverywhere("Carts", "cart", 20)
 
 		c.storeMany("1", "Carts", "more", 400, forAnHour)
 		if carts, pages := c.count("1", "Carts", "cart"), c.count("1", "Pages", ""); carts > 10 || pages > 40 {
-			c.t.Errorf("a large region has kept %d cold keys, and the other %d", carts, pages)
+			c.T.Errorf("a large region has kept %d cold keys, and the other %d", carts, pages)
 		}
 	})
 }
 
 func TestIdleSessionsGoWhenNoCacheIsLeft(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.limited(1, smallLimit)
 		c.ready()
 		c.storeMany("1", "Logins", "used", 1, forAnHour)
@@ -173,29 +173,29 @@ func TestIdleSessionsGoWhenNoCacheIsLeft(t *testing.T) {
 			c.expect("1", "Pages", "hot0", fourKB)
 		}
 		if m := c.nodes["1"].Memory(); m.SessionEvictions < 600 || m.SessionEvictions != m.Evictions {
-			c.t.Errorf("%+v", m)
+			c.T.Errorf("%+v", m)
 		}
 	})
 }
 
 // The peers follow at once, and so without a sync.
 func TestSmallestLimitHolds(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.limited(1, 0)
 		c.limited(2, smallLimit)
 		c.within(2*time.Second, 2)
 		c.storeMany("1", "Pages", "page", 600, forAnHour)
 		if big, small := c.count("1", "Pages", ""), c.count("2", "Pages", ""); big != small || small > 310 {
-			c.t.Errorf("%d and %d keys", big, small)
+			c.T.Errorf("%d and %d keys", big, small)
 		}
 		if !c.nodes["1"].Memory().Full {
-			c.t.Error("the node without a limit does not say that the cluster is full")
+			c.T.Error("the node without a limit does not say that the cluster is full")
 		}
 	})
 }
 
 func TestSmallerJoinerShrinksTheCluster(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.limited(1, 4*smallLimit)
 		c.ready()
 		c.storeMany("1", "Pages", "job", 50, forEver)
@@ -210,7 +210,7 @@ func TestSmallerJoinerShrinksTheCluster(t *testing.T) {
 }
 
 func TestEvictionInAPartition(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.limited(1, smallLimit)
 		c.limited(2, smallLimit)
 		c.within(2*time.Second, 2)
@@ -220,19 +220,19 @@ func TestEvictionInAPartition(t *testing.T) {
 		c.storeMany("1", "Pages", "page", 200, forAnHour)
 		time.Sleep(2 * time.Second)
 
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		time.Sleep(30 * time.Second)
 		c.storeMany("1", "Pages", "more", 150, forAnHour)
 		c.nodes["1"].SetMaxMemory(smallLimit / 2)
 		c.nodes["1"].SetMaxMemory(smallLimit)
 		if left := c.count("1", "Pages", "kept"); left > 0 {
-			c.t.Fatalf("%d are not evicted", left)
+			c.T.Fatalf("%d are not evicted", left)
 		}
 		c.expect("2", "Pages", "kept0", fourKB)
 		c.storeMany("2", "Pages", "unused", 1, forAnHour)
 		do(c, "2", cache.Command{Op: cache.Put, Region: "Pages", Key: "kept1", Value: cache.Value{Bytes: "new"}, Attr: forAnHour})
 		do(c, "2", cache.Command{Op: cache.Expire, Region: "Pages", Key: "kept2", Attr: forEver})
-		c.net.HealAll()
+		c.Net.HealAll()
 
 		c.until(2*time.Minute, "equal replicas", c.equalAndWithin)
 		c.expectEverywhere("Pages", "kept", 3)
@@ -241,16 +241,16 @@ func TestEvictionInAPartition(t *testing.T) {
 }
 
 func TestRefusalEndsWithARemoval(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.limited(1, smallLimit)
 		c.limited(2, smallLimit)
 		c.within(2*time.Second, 2)
 		jobs, _ := c.storeUntilFull("1")
 		if m := c.nodes["1"].Memory(); !m.Refusing || m.Refusals != 1 || m.Peer != "" {
-			c.t.Errorf("%+v", m)
+			c.T.Errorf("%+v", m)
 		}
-		if err := c.in("2", "Pages").Put(c.t.Context(), "typed", "v"); !errors.Is(err, cache.ErrMemory) {
-			c.t.Errorf("a typed put: %v", err)
+		if err := c.in("2", "Pages").Put(c.T.Context(), "typed", "v"); !errors.Is(err, cache.ErrMemory) {
+			c.T.Errorf("a typed put: %v", err)
 		}
 		c.expectEverywhere("Pages", "job", jobs)
 		for i := range 3 {
@@ -261,13 +261,13 @@ func TestRefusalEndsWithARemoval(t *testing.T) {
 }
 
 func TestFullPeerStopsWrites(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.limited(1, 0)
 		c.limited(2, smallLimit)
 		c.within(2*time.Second, 2)
 		jobs, err := c.storeUntilFull("1")
 		if m := c.nodes["1"].Memory(); !strings.Contains(err.Error(), "h2/s2") || m.Peer != "h2/s2" || !m.Refusing {
-			c.t.Errorf("%v; %+v", err, m)
+			c.T.Errorf("%v; %+v", err, m)
 		}
 		c.expectEverywhere("Pages", "job", jobs)
 		c.nodes["2"].SetMaxMemory(2 * smallLimit)
@@ -276,17 +276,17 @@ func TestFullPeerStopsWrites(t *testing.T) {
 }
 
 func TestJoinerTooSmallForPermanentKeys(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.limited(1, 0)
 		c.ready()
 		c.storeMany("1", "Pages", "job", 1200, forEver)
 		c.limited(2, smallLimit)
 		time.Sleep(time.Minute)
 		if m := c.nodes["2"].Memory(); m.Used() > m.DataLimit+(1<<20)+(64<<10) || c.nodes["2"].Ready() == nil {
-			c.t.Fatalf("ready: %v; %+v", c.nodes["2"].Ready(), m)
+			c.T.Fatalf("ready: %v; %+v", c.nodes["2"].Ready(), m)
 		}
 		if !c.logged("1", "too small for the cluster's keys") {
-			c.t.Error("the reason is not logged")
+			c.T.Error("the reason is not logged")
 		}
 		c.nodes["2"].SetMaxMemory(8 * smallLimit)
 		c.ready()
@@ -296,7 +296,7 @@ func TestJoinerTooSmallForPermanentKeys(t *testing.T) {
 
 // A node that joins later has seen no overflow, and must evict in the same order as the others.
 func TestOverflowReachesAJoiner(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		lines := []string{"jcs.region.Pages=LTCP", attribute("Pages", "Mode=replicate"), attribute("Pages", "MaxObjects=20")}
 		c.own(1, lines...)
 		c.ready()
@@ -310,29 +310,29 @@ func TestOverflowReachesAJoiner(t *testing.T) {
 }
 
 func TestLimitOfTheCCF(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		n := c.startText("1", 1, plain+"\nlateral.MaxMemory=100M\n")
 		if st := n.Status(); n.MaxMemory() != 100<<20 || st.Endpoints[0].Log.Limit != 4<<20 {
-			c.t.Errorf("limit %d, of the log %d", n.MaxMemory(), st.Endpoints[0].Log.Limit)
+			c.T.Errorf("limit %d, of the log %d", n.MaxMemory(), st.Endpoints[0].Log.Limit)
 		}
 	})
 }
 
 func TestOverheadTakesThePlaceOfData(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.limited(1, smallLimit)
 		c.ready()
 		c.storeMany("1", "Pages", "page", 400, forAnHour)
 		c.nodes["1"].SetMemoryOverhead(10 * smallLimit)
 		c.storeMany("1", "Pages", "more", 1, forAnHour)
 		if m := c.nodes["1"].Memory(); m.Overhead != m.DataLimit/2 || m.Data > m.DataLimit/2+(8<<10) || m.Data < m.DataLimit/3 {
-			c.t.Errorf("%+v", m)
+			c.T.Errorf("%+v", m)
 		}
 	})
 }
 
 func TestJoinerTooSmallForAnExactRegion(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		lines := []string{"jcs.region.X=LTCP", attribute("X", "Mode=exact"), attribute("X", "MaxObjects=100000")}
 		c.own(1, append(lines, attribute("X", "Founders=1"))...)
 		c.ready()
@@ -342,14 +342,14 @@ func TestJoinerTooSmallForAnExactRegion(t *testing.T) {
 		time.Sleep(time.Minute)
 		err := joiner.Ready()
 		if m := joiner.Memory(); err == nil || !strings.Contains(err.Error(), "too small") || m.Data > 0 {
-			c.t.Fatalf("%d bytes of data, unready: %v", m.Data, err)
+			c.T.Fatalf("%d bytes of data, unready: %v", m.Data, err)
 		}
 		c.storeMany("1", "X", "meanwhile", 1, forEver)
 
 		joiner.SetMaxMemory(8 * smallLimit)
 		c.until(2*time.Minute, "the copy", func() bool { return joiner.Ready() == nil })
 		if got := c.region("2", "X").Elements; got != 1001 {
-			c.t.Errorf("%d elements", got)
+			c.T.Errorf("%d elements", got)
 		}
 	})
 }

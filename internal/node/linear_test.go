@@ -59,13 +59,13 @@ type source [2]atomic.Int64
 // history has three nodes read and write the registers of a source, through an
 // invalidated region, while links are cut in either way and processes killed
 // and started anew. All chance is the seed's.
-func history(c *cluster, seed uint64, set string) (ops []porcupine.Operation, hits uint64) {
+func history(c *services, seed uint64, set string) (ops []porcupine.Operation, hits uint64) {
 	const nodes, clients, calls = 3, 2, 80
 	rnd := func(n uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, n)) }
 	for i := 1; i <= nodes; i++ {
 		c.own(i, set)
 		for j := 1; j <= nodes; j++ {
-			c.net.SetDelay(hostAddr(i), hostAddr(j), time.Duration(rnd(uint64(i*10+j)).IntN(20_000))*time.Microsecond)
+			c.Net.SetDelay(hostAddr(i), hostAddr(j), time.Duration(rnd(uint64(i*10+j)).IntN(20_000))*time.Microsecond)
 		}
 	}
 	c.within(3*time.Second, nodes)
@@ -97,7 +97,7 @@ func history(c *cluster, seed uint64, set string) (ops []porcupine.Operation, hi
 						committed := false
 						err := region.Update(context.Background(), in.key, func(context.Context) error {
 							time.Sleep(before)
-							if proc.Dead() { // as its process would be
+							if proc.Edge.Dead() { // as its process would be
 								return cache.ErrClosed
 							}
 							src[k].Store(int64(in.value))
@@ -107,7 +107,7 @@ func history(c *cluster, seed uint64, set string) (ops []porcupine.Operation, hi
 						})
 						known = committed
 						if err != nil && !errors.Is(err, cache.ErrClosed) && !errors.Is(err, cache.ErrUnsettled) {
-							c.t.Error(err)
+							c.T.Error(err)
 						}
 					} else {
 						v, err := region.GetOrLoad(context.Background(), in.key, func(context.Context) (string, error) {
@@ -134,12 +134,12 @@ func history(c *cluster, seed uint64, set string) (ops []porcupine.Operation, hi
 		st := c.region(name, "Inv").Stats
 		hits += max(st.Hits, st.Unleased) - st.Unleased
 	}
-	c.net.HealAll()
+	c.Net.HealAll()
 	return ops, hits
 }
 
 // disturb makes faults, each for a while, until done is closed.
-func (c *cluster) disturb(r *rand.Rand, nodes int, set string, mu chan struct{}, done <-chan struct{}) {
+func (c *services) disturb(r *rand.Rand, nodes int, set string, mu chan struct{}, done <-chan struct{}) {
 	pause := func(most time.Duration) bool {
 		select {
 		case <-done:
@@ -153,17 +153,17 @@ func (c *cluster) disturb(r *rand.Rand, nodes int, set string, mu chan struct{},
 		b := 1 + (a+r.IntN(nodes-1))%nodes
 		switch r.IntN(5) {
 		case 0:
-			c.net.Partition(hostAddr(a), hostAddr(b))
+			c.Net.Partition(hostAddr(a), hostAddr(b))
 		case 1:
-			c.net.Block(hostAddr(a), hostAddr(b))
+			c.Net.Block(hostAddr(a), hostAddr(b))
 		case 2: // stopped: for the others there is no difference
 			for i := 1; i <= nodes; i++ {
 				if i != a {
-					c.net.Partition(hostAddr(a), hostAddr(i))
+					c.Net.Partition(hostAddr(a), hostAddr(i))
 				}
 			}
 		case 3:
-			c.net.Cut(hostAddr(a), hostAddr(b))
+			c.Net.Cut(hostAddr(a), hostAddr(b))
 		case 4:
 			mu <- struct{}{}
 			c.kill(strconv.Itoa(a))
@@ -171,7 +171,7 @@ func (c *cluster) disturb(r *rand.Rand, nodes int, set string, mu chan struct{},
 			<-mu
 		}
 		pause(6 * time.Second)
-		c.net.HealAll()
+		c.Net.HealAll()
 	}
 }
 
@@ -180,7 +180,7 @@ func (c *cluster) disturb(r *rand.Rand, nodes int, set string, mu chan struct{},
 func TestLinearizable(t *testing.T) {
 	found := uint64(0)
 	for seed := range uint64(*histories) {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			ops, hits := history(c, seed, attribute("Inv", "Strict=true"))
 			res := porcupine.CheckOperationsTimeout(register, ops, 0)
 			if res != porcupine.Ok {
@@ -201,7 +201,7 @@ func TestLinearizable(t *testing.T) {
 // linearizable, and these seeds show it.
 func TestNotLinearizableWithoutLeases(t *testing.T) {
 	for _, seed := range []uint64{0, 1, 2} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			ops, _ := history(c, seed, attribute("Inv", "Strict=false"))
 			if res := porcupine.CheckOperationsTimeout(register, ops, 0); res != porcupine.Illegal {
 				t.Errorf("seed %d: %d operations: %v", seed, len(ops), res)

@@ -21,11 +21,11 @@ import (
 	"lateral/cache"
 )
 
-func (c *cluster) in(name, region string) *lateral.Region[string] {
-	c.t.Helper()
+func (c *services) in(name, region string) *lateral.Region[string] {
+	c.T.Helper()
 	r, err := lateral.In(c.nodes[name], region, lateral.Text)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	return r
 }
@@ -46,16 +46,16 @@ func (d *database) load(ctx context.Context) (string, error) {
 
 func (d *database) commit(context.Context) error { d.value.Add(1); return nil }
 
-func (c *cluster) load(name, region, key string, d *database, want string) {
-	c.t.Helper()
-	if got, err := c.in(name, region).GetOrLoad(c.t.Context(), key, d.load); got != want || err != nil {
-		c.t.Errorf("%s gets %q, %v, want %q", name, got, err, want)
+func (c *services) load(name, region, key string, d *database, want string) {
+	c.T.Helper()
+	if got, err := c.in(name, region).GetOrLoad(c.T.Context(), key, d.load); got != want || err != nil {
+		c.T.Errorf("%s gets %q, %v, want %q", name, got, err, want)
 	}
 }
 
 // One loader per key, for all callers and modes, and none for what is held.
 func TestOneLoader(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		c.ready()
 		for _, region := range []string{"Inv", "Rep", "Loc"} {
@@ -92,9 +92,9 @@ func (numbers) Append(b []byte, v int) ([]byte, error) {
 func (numbers) Decode(s string) (int, error) { return strconv.Atoi(s) }
 
 func TestLoadErrors(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
-		ctx := c.t.Context()
+		ctx := c.T.Context()
 		r, err := lateral.In[int](c.nodes["1"], "Loc", numbers{})
 		if err != nil {
 			t.Fatal(err)
@@ -126,7 +126,7 @@ func TestLoadErrors(t *testing.T) {
 // A caller whose time is over leaves; the load goes on for the others, and is cancelled when
 // none waits. It sees the values of the first one's context.
 func TestImpatient(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		r := c.in("1", "Inv")
 		type name struct{}
@@ -142,7 +142,7 @@ func TestImpatient(t *testing.T) {
 				return "", ctx.Err()
 			}
 		}
-		first, cancel := context.WithTimeout(context.WithValue(c.t.Context(), name{}, "the first"), time.Second)
+		first, cancel := context.WithTimeout(context.WithValue(c.T.Context(), name{}, "the first"), time.Second)
 		defer cancel()
 		var wg sync.WaitGroup
 		wg.Go(func() {
@@ -153,7 +153,7 @@ func TestImpatient(t *testing.T) {
 		synctest.Wait()
 		began := time.Now()
 		wg.Go(func() {
-			if v, err := r.GetOrLoad(c.t.Context(), "k", load); v != "for the first" || err != nil || time.Since(began) != 3*time.Second {
+			if v, err := r.GetOrLoad(c.T.Context(), "k", load); v != "for the first" || err != nil || time.Since(began) != 3*time.Second {
 				t.Errorf("%q, %v after %v", v, err, time.Since(began))
 			}
 		})
@@ -164,7 +164,7 @@ func TestImpatient(t *testing.T) {
 		if _, err := r.GetOrLoad(first, "other", load); !errors.Is(err, context.DeadlineExceeded) || loads != 1 {
 			t.Errorf("%v, %d loads", err, loads)
 		}
-		second, cancel := context.WithTimeout(c.t.Context(), time.Second)
+		second, cancel := context.WithTimeout(c.T.Context(), time.Second)
 		defer cancel()
 		for range 2 {
 			wg.Go(func() { r.GetOrLoad(second, "other", load) })
@@ -174,7 +174,7 @@ func TestImpatient(t *testing.T) {
 		if loads != 2 || ended != 1 {
 			t.Errorf("%d loads, %d cancelled", loads, ended)
 		}
-		if v, err := r.GetOrLoad(c.t.Context(), "other", load); v != "for " || err != nil {
+		if v, err := r.GetOrLoad(c.T.Context(), "other", load); v != "for " || err != nil {
 			t.Errorf("%q, %v", v, err)
 		}
 	})
@@ -182,12 +182,12 @@ func TestImpatient(t *testing.T) {
 
 // Close cancels loads and returns to all that wait for them.
 func TestCloseEndsLoads(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		r := c.in("1", "Inv")
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			_, err := r.GetOrLoad(c.t.Context(), "k", func(ctx context.Context) (string, error) { <-ctx.Done(); return "", ctx.Err() })
+			_, err := r.GetOrLoad(c.T.Context(), "k", func(ctx context.Context) (string, error) { <-ctx.Done(); return "", ctx.Err() })
 			if !errors.Is(err, cache.ErrClosed) {
 				t.Error(err)
 			}
@@ -200,7 +200,7 @@ func TestCloseEndsLoads(t *testing.T) {
 
 // A loader that panics, or ends its goroutine, leaves no caller waiting.
 func TestPanickingLoader(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		r := c.in("1", "Inv")
 		for _, how := range []func(){func() { panic("oops") }, runtime.Goexit} {
@@ -216,7 +216,7 @@ func TestPanickingLoader(t *testing.T) {
 							}
 						}
 					}()
-					_, err := r.GetOrLoad(c.t.Context(), "k", func(context.Context) (string, error) {
+					_, err := r.GetOrLoad(c.T.Context(), "k", func(context.Context) (string, error) {
 						time.Sleep(time.Second)
 						how()
 						return "v", nil
@@ -233,7 +233,7 @@ func TestPanickingLoader(t *testing.T) {
 				t.Errorf("%d panic, %d are told", p, e)
 			}
 		}
-		if v, err := r.GetOrLoad(c.t.Context(), "k", func(context.Context) (string, error) { return "v", nil }); v != "v" || err != nil {
+		if v, err := r.GetOrLoad(c.T.Context(), "k", func(context.Context) (string, error) { return "v", nil }); v != "v" || err != nil {
 			t.Errorf("%q, %v", v, err)
 		}
 	})
@@ -244,18 +244,18 @@ func TestPanickingLoader(t *testing.T) {
 // that ask after its arrival get what was read after it.
 func TestStaleFillAcrossNodes(t *testing.T) {
 	for _, region := range []string{"Inv", "Rep"} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			c.own(1)
 			c.own(2)
 			c.within(time.Second, 2)
 			c.ready()
 			const trip = 10 * time.Millisecond
-			c.net.SetDelay(hostAddr(2), hostAddr(1), trip)
+			c.Net.SetDelay(hostAddr(2), hostAddr(1), trip)
 			d := &database{slow: time.Second}
 			var wg sync.WaitGroup
 			wg.Go(func() { c.load("1", region, "k", d, "0") })
 			synctest.Wait()
-			if err := c.in("2", region).Update(c.t.Context(), "k", d.commit); err != nil {
+			if err := c.in("2", region).Update(c.T.Context(), "k", d.commit); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(trip / 2)
@@ -272,8 +272,8 @@ func TestStaleFillAcrossNodes(t *testing.T) {
 				t.Errorf("%d loads, %+v", d.loads.Load(), st)
 			}
 			// Without a ticket, put after the load as applications do, it stays.
-			v, _ := d.load(c.t.Context())
-			c.in("2", region).Update(c.t.Context(), "k", d.commit)
+			v, _ := d.load(c.T.Context())
+			c.in("2", region).Update(c.T.Context(), "k", d.commit)
 			time.Sleep(trip + time.Millisecond)
 			c.local("1", region, "k", v)
 			c.load("1", region, "k", d, "1")
@@ -287,7 +287,7 @@ func TestStaleFillAcrossNodes(t *testing.T) {
 // Update commits first and invalidates after. An error that says that nothing
 // was changed invalidates nothing; one that leaves it open does.
 func TestUpdate(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1, attribute("Rep", "Acks=1"))
 		c.own(2)
 		c.within(time.Second, 2)
@@ -309,7 +309,7 @@ func TestUpdate(t *testing.T) {
 			for _, name := range []string{"1", "2"} {
 				c.local(name, "Inv", "k", "old")
 			}
-			ctx, cancel := context.WithCancel(c.t.Context())
+			ctx, cancel := context.WithCancel(c.T.Context())
 			err := r.Update(ctx, "k", func(context.Context) error {
 				c.expect("1", "Inv", "k", "old") // not before
 				cancel()                         // which comes too late
@@ -324,12 +324,12 @@ func TestUpdate(t *testing.T) {
 			c.expect("2", "Inv", "k", want)
 		}
 		// The acknowledgements that a region wants are waited for all the same.
-		ctx, cancel := context.WithCancel(c.t.Context())
-		c.net.SetDelay(hostAddr(1), hostAddr(2), 20*time.Millisecond)
+		ctx, cancel := context.WithCancel(c.T.Context())
+		c.Net.SetDelay(hostAddr(1), hostAddr(2), 20*time.Millisecond)
 		if err := c.in("1", "Rep").Update(ctx, "k", func(context.Context) error { cancel(); return nil }); err != nil {
 			t.Error(err)
 		}
-		c.net.SetDelay(hostAddr(1), hostAddr(2), 0)
+		c.Net.SetDelay(hostAddr(1), hostAddr(2), 0)
 		// A panic passes through, and leaves nothing that may be old.
 		c.local("2", "Inv", "k", "old")
 		func() {
@@ -338,11 +338,11 @@ func TestUpdate(t *testing.T) {
 					t.Error("no panic")
 				}
 			}()
-			r.Update(c.t.Context(), "k", func(context.Context) error { panic("oops") })
+			r.Update(c.T.Context(), "k", func(context.Context) error { panic("oops") })
 		}()
 		// A prefix stands for all its keys.
 		c.local("2", "Inv", "p:1", "old")
-		if err := r.Update(c.t.Context(), "p:", func(context.Context) error { return nil }); err != nil {
+		if err := r.Update(c.T.Context(), "p:", func(context.Context) error { return nil }); err != nil {
 			t.Error(err)
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -350,17 +350,17 @@ func TestUpdate(t *testing.T) {
 		c.expect("2", "Inv", "p:1", "")
 		// What could not be invalidated is not committed.
 		for _, key := range []string{"", strings.Repeat("x", cache.MaxKey+1)} {
-			if err := r.Update(c.t.Context(), key, func(context.Context) error { t.Error("committed"); return nil }); err == nil {
+			if err := r.Update(c.T.Context(), key, func(context.Context) error { t.Error("committed"); return nil }); err == nil {
 				t.Errorf("%.10q: no error", key)
 			}
 		}
 		n := c.nodes["1"]
-		err := r.Update(c.t.Context(), "k", func(context.Context) error { return n.Close() })
+		err := r.Update(c.T.Context(), "k", func(context.Context) error { return n.Close() })
 		delete(c.nodes, "1")
 		if !errors.Is(err, cache.ErrClosed) || !strings.Contains(err.Error(), "was changed") {
 			t.Errorf("%v", err)
 		}
-		if err := r.Update(c.t.Context(), "k", func(context.Context) error { t.Error("committed"); return nil }); !errors.Is(err, cache.ErrClosed) {
+		if err := r.Update(c.T.Context(), "k", func(context.Context) error { t.Error("committed"); return nil }); !errors.Is(err, cache.ErrClosed) {
 			t.Error(err)
 		}
 	})
@@ -369,11 +369,11 @@ func TestUpdate(t *testing.T) {
 // A lagging replica of the source cannot bring back what a version has
 // invalidated, on any node, though it is asked afterwards.
 func TestVersionsAcrossNodes(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		c.own(2)
 		c.within(time.Second, 2)
-		ctx := c.t.Context()
+		ctx := c.T.Context()
 		load := func(name string, version uint64, want string) {
 			t.Helper()
 			v, err := c.in(name, "Inv").GetOrLoadVersion(ctx, "k", func(context.Context) (string, uint64, error) { return fmt.Sprint(version), version, nil })
@@ -409,12 +409,12 @@ func TestVersionsAcrossNodes(t *testing.T) {
 
 // What a peer answers is kept only where no removal can have overtaken it.
 func TestAnswerOfPeerThatIsBehind(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
 			c.own(i, "AllowGet=true", "PutOnlyMode=false")
 		}
 		c.within(time.Second, 3)
-		c.net.SetDelay(hostAddr(3), hostAddr(2), time.Second)
+		c.Net.SetDelay(hostAddr(3), hostAddr(2), time.Second)
 		c.local("2", "Inv", "k", "old")
 		c.remove("3", "Inv", "k")
 		time.Sleep(10 * time.Millisecond) // it is at 1 and not yet at 2

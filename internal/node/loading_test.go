@@ -19,41 +19,41 @@ const mbit = 1_000_000 / 8
 var linkedRegion = attribute("Rep", "Acks=linked")
 
 // rate limits all ways between a host and others.
-func (c *cluster) rate(bytesPerSecond, host int, others ...int) {
+func (c *services) rate(bytesPerSecond, host int, others ...int) {
 	for _, other := range others {
-		c.net.SetRate(hostAddr(host), hostAddr(other), bytesPerSecond)
-		c.net.SetRate(hostAddr(other), hostAddr(host), bytesPerSecond)
+		c.Net.SetRate(hostAddr(host), hostAddr(other), bytesPerSecond)
+		c.Net.SetRate(hostAddr(other), hostAddr(host), bytesPerSecond)
 	}
 }
 
 // fill writes elements of 1,000 bytes without waiting for peers.
-func (c *cluster) fill(name, region string, count int) {
-	c.t.Helper()
+func (c *services) fill(name, region string, count int) {
+	c.T.Helper()
 	r, value := c.in(name, region), strings.Repeat("v", 1000)
 	for i := range count {
-		if err := r.PutAcks(c.t.Context(), fmt.Sprint("k", i), value, cache.NoAcks); err != nil {
-			c.t.Fatal(err)
+		if err := r.PutAcks(c.T.Context(), fmt.Sprint("k", i), value, cache.NoAcks); err != nil {
+			c.T.Fatal(err)
 		}
 	}
 }
 
 // Every kind of call on a node that has just started waits for the cluster's data.
 func TestFirstCallsSeeTheCluster(t *testing.T) {
-	calls := map[string]func(c *cluster, region string) (bool, error){
-		"Do": func(c *cluster, region string) (bool, error) {
-			rep, err := c.nodes["2"].Do(c.t.Context(), cache.Command{Op: cache.PutIfAbsent, Region: region, Key: "k7", Value: cache.Value{Bytes: "mine"}})
+	calls := map[string]func(c *services, region string) (bool, error){
+		"Do": func(c *services, region string) (bool, error) {
+			rep, err := c.nodes["2"].Do(c.T.Context(), cache.Command{Op: cache.PutIfAbsent, Region: region, Key: "k7", Value: cache.Value{Bytes: "mine"}})
 			return rep.Found, err
 		},
-		"Get": func(c *cluster, region string) (bool, error) {
-			_, ok, err := c.in("2", region).Get(c.t.Context(), "k7")
+		"Get": func(c *services, region string) (bool, error) {
+			_, ok, err := c.in("2", region).Get(c.T.Context(), "k7")
 			return ok, err
 		},
-		"Touch": func(c *cluster, region string) (bool, error) { return c.in("2", region).Touch(c.t.Context(), "k7") },
-		"GetOrLoad": func(c *cluster, region string) (bool, error) {
-			v, err := c.in("2", region).GetOrLoad(c.t.Context(), "k7", func(context.Context) (string, error) { return "loaded", nil })
+		"Touch": func(c *services, region string) (bool, error) { return c.in("2", region).Touch(c.T.Context(), "k7") },
+		"GetOrLoad": func(c *services, region string) (bool, error) {
+			v, err := c.in("2", region).GetOrLoad(c.T.Context(), "k7", func(context.Context) (string, error) { return "loaded", nil })
 			return v != "loaded", err
 		},
-		"Keys": func(c *cluster, region string) (bool, error) {
+		"Keys": func(c *services, region string) (bool, error) {
 			n := 0
 			for range c.in("2", region).Keys() {
 				n++
@@ -63,7 +63,7 @@ func TestFirstCallsSeeTheCluster(t *testing.T) {
 	}
 	for name, call := range calls {
 		for _, region := range []string{"Rep", "Undeclared"} {
-			inBubble(t, func(c *cluster) {
+			inBubble(t, func(c *services) {
 				lines := []string{"AllowGet=false", "jcs.default.cacheattributes.MaxObjects=1000"}
 				c.own(1, lines...)
 				c.fill("1", region, 200)
@@ -82,7 +82,7 @@ func TestFirstCallsSeeTheCluster(t *testing.T) {
 }
 
 func TestAloneServesAfterASecond(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		began := time.Now()
 		c.put("1", "Inv", "k", "v")
@@ -99,17 +99,17 @@ func TestAloneServesAfterASecond(t *testing.T) {
 }
 
 func TestWaitForALoadIsBounded(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		c.fill("1", "Rep", 2000)
 		c.rate(mbit, 1, 2)
 		c.own(2)
 		r, began := c.in("2", "Rep"), time.Now()
-		err := r.Put(c.t.Context(), "early", "v")
+		err := r.Put(c.T.Context(), "early", "v")
 		if !errors.Is(err, cache.ErrLoading) || !strings.Contains(err.Error(), "filling") || time.Since(began) != node.LoadTimeout {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}
-		v, err := r.GetOrLoad(c.t.Context(), "source", func(context.Context) (string, error) { return "loaded", nil })
+		v, err := r.GetOrLoad(c.T.Context(), "source", func(context.Context) (string, error) { return "loaded", nil })
 		if v != "loaded" || err != nil {
 			t.Errorf("GetOrLoad: %q, %v", v, err)
 		}
@@ -121,7 +121,7 @@ func TestWaitForALoadIsBounded(t *testing.T) {
 
 // Writes do not wait for a peer that is being filled, and it misses none of them when it serves.
 func TestJoinerMissesNoWrite(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1, linkedRegion)
 		c.fill("1", "Rep", 2000)
 		c.rate(20*mbit, 1, 2)
@@ -144,7 +144,7 @@ func TestJoinerMissesNoWrite(t *testing.T) {
 }
 
 func TestLostDonorIsNoCompleteFill(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		c.fill("1", "Rep", 2000)
 		c.rate(4*mbit, 1, 2)
@@ -168,7 +168,7 @@ func TestLostDonorIsNoCompleteFill(t *testing.T) {
 func TestOnlyCopyWaitsForSuccessor(t *testing.T) {
 	for _, acks := range []string{"0", "1", "linked"} {
 		for _, after := range []time.Duration{10 * time.Millisecond, 2 * time.Second} {
-			inBubble(t, func(c *cluster) {
+			inBubble(t, func(c *services) {
 				line := attribute("Rep", "Acks="+acks)
 				c.own(1, line)
 				c.fill("1", "Rep", 3000)
@@ -186,7 +186,7 @@ func TestOnlyCopyWaitsForSuccessor(t *testing.T) {
 
 // Two full copies that stop together do not count on each other.
 func TestBothCopiesWaitForSuccessor(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.sessionNodes(2)
 		c.fill("1", "Rep", 3000)
 		time.Sleep(time.Second)
@@ -208,14 +208,14 @@ func TestBothCopiesWaitForSuccessor(t *testing.T) {
 }
 
 func TestClientsAreServedWhileSuccessorLoads(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		first := c.own(1, linkedRegion)
 		c.fill("1", "Rep", 2000)
 		c.rate(2*mbit, 1, 2)
 		c.own(2, linkedRegion)
 		time.Sleep(time.Second)
 		done := make(chan struct{})
-		go func() { first.AwaitSuccessors(c.t.Context()); close(done) }()
+		go func() { first.AwaitSuccessors(c.T.Context()); close(done) }()
 		time.Sleep(time.Second)
 		c.put("1", "Rep", "late", "v")
 		<-done
@@ -229,13 +229,13 @@ func TestClientsAreServedWhileSuccessorLoads(t *testing.T) {
 }
 
 func TestUnfinishedSuccessorFailsTheStop(t *testing.T) {
-	faults := map[string]func(c *cluster){
-		"cut off":    func(c *cluster) { c.net.Partition(hostAddr(1), hostAddr(2)) },
-		"crashed":    func(c *cluster) { c.die("2") },
-		"black hole": func(c *cluster) { c.net.DropLarge(hostAddr(1), hostAddr(2), 4000) },
+	faults := map[string]func(c *services){
+		"cut off":    func(c *services) { c.Net.Partition(hostAddr(1), hostAddr(2)) },
+		"crashed":    func(c *services) { c.die("2") },
+		"black hole": func(c *services) { c.Net.DropLarge(hostAddr(1), hostAddr(2), 4000) },
 	}
 	for name, fault := range faults {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			c.own(1)
 			c.fill("1", "Rep", 3000)
 			c.rate(mbit, 1, 2)
@@ -253,13 +253,13 @@ func TestUnfinishedSuccessorFailsTheStop(t *testing.T) {
 
 // The peer's port refused a dial before the peer started, and it has dialled the link itself.
 func TestCutOffPeerIsNotTakenForEnded(t *testing.T) {
-	inBubble(t, func(c *cluster) {
-		c.net.Host(hostAddr(2))
+	inBubble(t, func(c *services) {
+		c.Net.Host(hostAddr(2))
 		c.own(1, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(2).String()+":57462")
 		c.until(time.Second, "refused", func() bool { return c.logged("1", "refuses connections") })
 		c.own(2, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(1).String()+":57462")
 		c.ready()
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.put("1", "Rep", "k", "v")
 		time.Sleep(3 * time.Second)
 		if err := c.nodes["1"].Close(); !errors.Is(err, cache.ErrNotReplicated) {
@@ -271,12 +271,12 @@ func TestCutOffPeerIsNotTakenForEnded(t *testing.T) {
 // What a node has taken over from another is handed on, or its stop fails.
 func TestHeirHandsOn(t *testing.T) {
 	for _, cutOff := range []bool{false, true} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			c.sessionNodes(3)
 			c.ready()
-			c.net.Partition(hostAddr(1), hostAddr(3))
+			c.Net.Partition(hostAddr(1), hostAddr(3))
 			if cutOff {
-				c.net.Partition(hostAddr(2), hostAddr(3))
+				c.Net.Partition(hostAddr(2), hostAddr(3))
 				time.Sleep(6 * time.Second)
 			}
 			c.put("1", "Rep", "k", "v")
@@ -291,16 +291,16 @@ func TestHeirHandsOn(t *testing.T) {
 
 // What a third host passes on from a member that is cut off is no progress of that member.
 func TestStopBesideARelayEnds(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.sessionNodes(3, attribute("Rep", "Acks=2"))
 		c.ready()
-		c.net.Partition(hostAddr(1), hostAddr(3))
+		c.Net.Partition(hostAddr(1), hostAddr(3))
 		writer := c.in("3", "Rep")
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			for i := range 60 {
-				writer.PutAcks(c.t.Context(), fmt.Sprint("k", i), "v", cache.NoAcks)
+				writer.PutAcks(c.T.Context(), fmt.Sprint("k", i), "v", cache.NoAcks)
 				time.Sleep(500 * time.Millisecond)
 			}
 		}()
@@ -316,11 +316,11 @@ func TestStopBesideARelayEnds(t *testing.T) {
 
 // A joiner has one copy, and is receiving what only another peer has when that link breaks.
 func TestJoinerWaitsForABrokenLink(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.sessionNodes(2)
 		c.put("2", "Rep", "old", "v")
 		time.Sleep(time.Second)
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.fill("1", "Rep", 2000)
 		c.rate(400_000, 1, 3)
 		c.slow(20*time.Millisecond, 1, 3) // so that the other copy comes first
@@ -329,7 +329,7 @@ func TestJoinerWaitsForABrokenLink(t *testing.T) {
 		if c.nodes["3"].Ready() == nil {
 			t.Fatal("ready before the link breaks")
 		}
-		c.net.Cut(hostAddr(1), hostAddr(3))
+		c.Net.Cut(hostAddr(1), hostAddr(3))
 		c.rate(0, 1, 3)
 		c.until(5*time.Second, "ready", func() bool { return c.nodes["3"].Ready() == nil })
 		if r := c.region("3", "Rep"); r.Elements != 2001 {
@@ -339,10 +339,10 @@ func TestJoinerWaitsForABrokenLink(t *testing.T) {
 }
 
 func TestRegionFirstUsedDuringAPartition(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.sessionNodes(2)
 		c.ready()
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		time.Sleep(6 * time.Second)
 		began := time.Now()
 		c.put("1", "Undeclared", "k", "v")

@@ -29,8 +29,8 @@ func listed(addrs ...netip.Addr) []string {
 }
 
 // joined waits until all nodes are linked, and stay so.
-func (c *cluster) joined(most time.Duration, nodes int) {
-	c.t.Helper()
+func (c *services) joined(most time.Duration, nodes int) {
+	c.T.Helper()
 	c.within(most, nodes)
 	time.Sleep(time.Second)
 	c.within(0, nodes)
@@ -42,10 +42,10 @@ func (c *cluster) joined(most time.Duration, nodes int) {
 func TestFloatingAddress(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inBubble(t, func(c *cluster) {
+			inBubble(t, func(c *services) {
 				rnd := rand.New(rand.NewPCG(seed, 1))
 				owner := hostAddr(1)
-				lead := func(to netip.Addr) { c.net.Lead(floating, func(netip.Addr) netip.Addr { return to }) }
+				lead := func(to netip.Addr) { c.Net.Lead(floating, func(netip.Addr) netip.Addr { return to }) }
 				lead(owner)
 				for i := 1; i <= 3; i++ {
 					c.own(i, listed(floating)...)
@@ -53,7 +53,7 @@ func TestFloatingAddress(t *testing.T) {
 				}
 				for range 3 {
 					next := hostAddr(1 + rnd.IntN(3))
-					c.net.Cut(owner, next) // connections to the address end with its move
+					c.Net.Cut(owner, next) // connections to the address end with its move
 					lead(next)
 					owner = next
 					time.Sleep(time.Duration(rnd.IntN(4000)) * time.Millisecond)
@@ -69,9 +69,9 @@ func TestFloatingAddress(t *testing.T) {
 func TestSeedInTurn(t *testing.T) {
 	for seed := range lab.Count[uint64](2, 8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inBubble(t, func(c *cluster) {
+			inBubble(t, func(c *services) {
 				rnd := rand.New(rand.NewPCG(seed, 2))
-				c.net.Lead(floating, func(netip.Addr) netip.Addr { return hostAddr(1 + rnd.IntN(4)) })
+				c.Net.Lead(floating, func(netip.Addr) netip.Addr { return hostAddr(1 + rnd.IntN(4)) })
 				for i := 1; i <= 4; i++ {
 					c.own(i, listed(floating)...)
 				}
@@ -84,15 +84,15 @@ func TestSeedInTurn(t *testing.T) {
 // TestAddressChangesHands: a member gets another address while it runs, and a new one
 // gets the old address: both are members.
 func TestAddressChangesHands(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		old, moved := hostAddr(22), hostAddr(2)
-		c.net.Lead(old, func(netip.Addr) netip.Addr { return moved })
+		c.Net.Lead(old, func(netip.Addr) netip.Addr { return moved })
 		for i := 1; i <= 2; i++ {
 			c.own(i, append(listed(hostAddr(1), old), "AdvertiseHost="+map[int]string{1: hostAddr(1).String(), 2: old.String()}[i])...)
 		}
 		c.within(5*time.Second, 2)
-		c.net.Cut(hostAddr(1), moved)
-		c.net.Lead(old, func(netip.Addr) netip.Addr { return hostAddr(3) })
+		c.Net.Cut(hostAddr(1), moved)
+		c.Net.Lead(old, func(netip.Addr) netip.Addr { return hostAddr(3) })
 		c.own(3, append(listed(hostAddr(1), old), "AdvertiseHost="+old.String())...)
 		c.joined(30*time.Second, 3)
 	})
@@ -101,9 +101,9 @@ func TestAddressChangesHands(t *testing.T) {
 // TestContainerBehindMember: a container whose connections come from the address of a
 // member, with the same port, is a member beside it.
 func TestContainerBehindMember(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		container := netip.AddrFrom4([4]byte{172, 17, 0, 2})
-		c.net.Masquerade(container, hostAddr(2))
+		c.Net.Masquerade(container, hostAddr(2))
 		c.own(1)
 		c.own(2)
 		c.within(5*time.Second, 2)
@@ -116,13 +116,13 @@ func TestContainerBehindMember(t *testing.T) {
 // its own host, are two members: none is taken for another one, and no node calls the
 // mesh complete.
 func TestSameAddressBehindTwo(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 2; i++ {
 			c.own(i)
 		}
 		for i := 3; i <= 4; i++ {
 			container := netip.AddrFrom4([4]byte{172, 17, 0, byte(i)})
-			c.net.Masquerade(container, hostAddr(i-2))
+			c.Net.Masquerade(container, hostAddr(i-2))
 			c.ownAt(i, container, listed(hostAddr(i-2))...)
 		}
 		time.Sleep(20 * time.Second)
@@ -138,7 +138,7 @@ func TestSameAddressBehindTwo(t *testing.T) {
 // comes back by itself when the network does: with what it wrote, and without what was
 // removed.
 func TestWronglyForgotten(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
 			c.own(i)
 		}
@@ -147,8 +147,8 @@ func TestWronglyForgotten(t *testing.T) {
 			c.put("1", "Rep", key, "old")
 		}
 		time.Sleep(5 * time.Second)
-		c.net.Partition(hostAddr(1), hostAddr(3))
-		c.net.Partition(hostAddr(2), hostAddr(3))
+		c.Net.Partition(hostAddr(1), hostAddr(3))
+		c.Net.Partition(hostAddr(2), hostAddr(3))
 		time.Sleep(10 * time.Second)
 		c.remove("1", "Rep", "removed")
 		if _, err := c.nodes["1"].Forget("h3/s3"); err != nil {
@@ -158,7 +158,7 @@ func TestWronglyForgotten(t *testing.T) {
 			return c.region("1", "Rep").Tombstones+c.region("2", "Rep").Tombstones == 0
 		})
 		c.put("3", "Rep", "own", "new")
-		c.net.HealAll()
+		c.Net.HealAll()
 		c.joined(30*time.Second, 3)
 		for _, name := range []string{"1", "2", "3"} {
 			c.expect(name, "Rep", "kept", "old")
@@ -171,8 +171,8 @@ func TestWronglyForgotten(t *testing.T) {
 // TestOnlyPeerIsItself: where the only listed address leads each node to itself, by an
 // address of something in front of it, none says that all is well.
 func TestOnlyPeerIsItself(t *testing.T) {
-	inBubble(t, func(c *cluster) {
-		c.net.Lead(floating, func(from netip.Addr) netip.Addr { return from })
+	inBubble(t, func(c *services) {
+		c.Net.Lead(floating, func(from netip.Addr) netip.Addr { return from })
 		for i := 1; i <= 2; i++ {
 			c.own(i, listed(floating)...)
 		}
@@ -185,7 +185,7 @@ func TestOnlyPeerIsItself(t *testing.T) {
 				t.Errorf("%s calls its mesh complete: %+v", name, st)
 			}
 		}
-		c.net.Lead(floating, func(netip.Addr) netip.Addr { return hostAddr(1) })
+		c.Net.Lead(floating, func(netip.Addr) netip.Addr { return hostAddr(1) })
 		c.joined(15*time.Second, 2)
 		for name, n := range c.nodes {
 			if err := n.Ready(); err != nil {
@@ -198,7 +198,7 @@ func TestOnlyPeerIsItself(t *testing.T) {
 // TestFirstHost: the first host of a list that all share, which has its own address
 // only, is ready and complete.
 func TestFirstHost(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1, listed(hostAddr(1))...)
 		time.Sleep(2 * time.Second)
 		if err := c.nodes["1"].Ready(); err != nil || !c.nodes["1"].Mesh().Complete {
@@ -210,7 +210,7 @@ func TestFirstHost(t *testing.T) {
 // TestReadyBesideDead: a member that was killed holds up no start when its port refuses
 // connections.
 func TestReadyBesideDead(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
 			c.own(i, listed(hostAddr(1), hostAddr(2), hostAddr(3))...)
 		}
@@ -226,7 +226,7 @@ func TestReadyBesideDead(t *testing.T) {
 
 // TestUnreadableList: a node whose list of peers can't be read is not ready, and says why.
 func TestUnreadableList(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1, "UdpDiscoveryEnabled=false", "TcpServers=2001:db8::1:57462")
 		time.Sleep(time.Minute)
 		if err := c.nodes["1"].Ready(); err == nil || !strings.Contains(err.Error(), "TcpServers can't be read") || c.nodes["1"].Mesh().Complete {

@@ -4,36 +4,31 @@ package node_test
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"log/slog"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"lateral"
-	"lateral/beacon"
 	"lateral/internal/invitation"
+	"lateral/internal/testutil/cluster"
 	"lateral/secret"
 )
 
 // A site is hosts with disks, which are configured by the fields of Config, in a network without multicast.
 type site struct {
-	*cluster
+	*services
 	dir    string
 	secret secret.Secret
 	name   string // of all hosts; "": each has its own
 }
 
 func newSite(t *testing.T) *site {
-	dir := t.TempDir() // first, so that it is removed after the nodes have closed
-	return &site{cluster: newCluster(t), dir: dir, secret: secret.New()}
+	return &site{services: newServices(t), dir: t.TempDir(), secret: secret.New()}
 }
 
 func (s *site) invitedBy(host int) string {
@@ -47,20 +42,20 @@ func (s *site) founding() string {
 func (s *site) open(host int, join string) (*lateral.Node, error) {
 	name := fmt.Sprint(host)
 	s.stop(host)
-	s.procs[name] = s.net.Host(hostAddr(host)).Edge()
-	n, err := lateral.Open(context.Background(), lateral.Config{Host: cmp.Or(s.name, "h"+name), Join: join, Regions: []lateral.RegionConfig{{Name: "R"}},
-		StateDir: filepath.Join(s.dir, name), Network: noMulticast{s.procs[name]}, Logger: slog.New(slog.NewTextHandler(logTo{s.t, name}, nil))})
-	if err == nil {
-		s.nodes[name] = n
+	config := lateral.Config{Host: cmp.Or(s.name, "h"+name), Join: join, Regions: []lateral.RegionConfig{{Name: "R"}}, StateDir: filepath.Join(s.dir, name)}
+	n, err := s.Open(cluster.Machine{Addr: hostAddr(host), NoMulticast: true}, config)
+	if err != nil {
+		return nil, err
 	}
-	return n, err
+	s.nodes[name] = n.Node
+	return n.Node, nil
 }
 
 func (s *site) start(host int, join string) *lateral.Node {
-	s.t.Helper()
+	s.T.Helper()
 	n, err := s.open(host, join)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	return n
 }
@@ -75,32 +70,22 @@ func (s *site) stop(hosts ...int) {
 }
 
 func (s *site) expectKeys(host int, want ...string) {
-	s.t.Helper()
+	s.T.Helper()
 	n := s.nodes[fmt.Sprint(host)]
-	if err := n.WaitReady(s.t.Context()); err != nil {
-		s.t.Fatal(err)
+	if err := n.WaitReady(s.T.Context()); err != nil {
+		s.T.Fatal(err)
 	}
 	r, _ := lateral.In(n, "R", lateral.Text)
 	if got := slices.Sorted(r.Keys()); !slices.Equal(got, want) {
-		s.t.Errorf("host %d has %q, want %q", host, got, want)
+		s.T.Errorf("host %d has %q, want %q", host, got, want)
 	}
 }
-
-// noMulticast gives each node a group of its own.
-type noMulticast struct{ lateral.Network }
-
-func (n noMulticast) Multicast(c beacon.Config) (beacon.Conn, func(context.Context) error, error) {
-	c.Group = netip.AddrPortFrom(c.Group.Addr(), uint16(groups.Add(1)))
-	return n.Network.Multicast(c)
-}
-
-var groups atomic.Int32
 
 func TestJoinKeepsOnlyTheFoundersData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
 		if st := s.start(1, "").Status().Endpoints[0]; !st.Standalone || st.Listen+st.Group != "" {
-			t.Errorf("without a cluster: %+v", st)
+			t.Errorf("without a services: %+v", st)
 		}
 		s.put("1", "R", "session", "anna")
 		time.Sleep(time.Second)
@@ -146,7 +131,7 @@ func TestMemberDoesNotServeStandalone(t *testing.T) {
 func TestInvitedNodeMissesItsClusterUntilTheFirstLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
-		s.net.Host(hostAddr(1))
+		s.Net.Host(hostAddr(1))
 		for range 2 {
 			n := s.start(2, s.invitedBy(1))
 			time.Sleep(5 * time.Minute)

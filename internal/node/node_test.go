@@ -5,7 +5,6 @@ package node_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net/netip"
 	"strings"
 	"testing"
@@ -18,8 +17,8 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/node"
+	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
-	"lateral/internal/testutil/memnet"
 )
 
 func TestMain(m *testing.M) {
@@ -48,48 +47,34 @@ jcs.auxiliary.LTCP.attributes.IssueRemoveOnPut=false
 `
 
 // own opens a node with a ccf of the test on host n.
-func (c *cluster) own(n int, more ...string) *lateral.Node {
-	c.t.Helper()
+func (c *services) own(n int, more ...string) *lateral.Node {
+	c.T.Helper()
 	return c.ownAt(n, hostAddr(n), more...)
 }
 
 // ownAt is own at an address.
-func (c *cluster) ownAt(n int, addr netip.Addr, more ...string) *lateral.Node {
-	c.t.Helper()
+func (c *services) ownAt(n int, addr netip.Addr, more ...string) *lateral.Node {
+	c.T.Helper()
 	cfg := c.configuration(more...)
 	name := fmt.Sprint(n)
-	proc := c.net.Host(addr).Edge()
-	ctx, cut := context.WithCancel(context.Background())
 	var now func() time.Time
 	if c.now != nil {
 		now = c.now(name)
 	}
-	opened, err := lateral.Open(ctx, lateral.Config{Service: "s" + name, Host: "h" + name, CCF: cfg, Now: now,
-		Network: proc, Logger: slog.New(slog.NewTextHandler(keptLog{logTo{c.t, name}, &c.logs}, nil))})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.nodes[name], c.procs[name], c.cut[name] = opened, proc, cut
-	return opened
+	return c.open(name, cluster.Machine{Addr: addr}, lateral.Config{Service: "s" + name, Host: "h" + name, CCF: cfg, Now: now})
 }
 
 // inside opens one more node of the cluster, for tests that look at the node itself and
 // not at what programs see of it.
-func (c *cluster) inside(n int, more ...string) *node.Node {
-	c.t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
-	opened, err := node.Open(ctx, node.Config{Service: fmt.Sprint("s", n), Host: fmt.Sprint("h", n), CCF: c.configuration(more...), Network: c.net.Host(hostAddr(n)).Edge(),
-		Logger: slog.New(slog.NewTextHandler(logTo{c.t, fmt.Sprint(n)}, nil))})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { cancel(); <-opened.Done() })
-	return opened
+func (c *services) inside(n int, more ...string) *node.Node {
+	c.T.Helper()
+	defer delete(c.nodes, fmt.Sprint(n))
+	return node.OfNode(c.own(n, more...))
 }
 
 // configuration is the ccf of the test with other lines.
-func (c *cluster) configuration(more ...string) *ccf.Config {
-	c.t.Helper()
+func (c *services) configuration(more ...string) *ccf.Config {
+	c.T.Helper()
 	lines := plain
 	for _, l := range more {
 		k, v, _ := strings.Cut(l, "=")
@@ -103,69 +88,68 @@ func (c *cluster) configuration(more ...string) *ccf.Config {
 	}
 	cfg, err := ccf.Parse(ccf.Source{Name: "test.ccf", Data: []byte(lines)})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	return cfg
 }
 
 // die has nothing of a process reach the network any more.
-func (c *cluster) die(name string) { c.procs[name].Die() }
+func (c *services) die(name string) { c.procs[name].Edge.Die() }
 
 // kill ends a process the hard way and forgets it.
-func (c *cluster) kill(name string) {
-	c.die(name)
-	c.cut[name]()
+func (c *services) kill(name string) {
+	c.procs[name].Kill()
 	c.nodes[name].Close() // its goroutines end without the network hearing of it
 	delete(c.nodes, name)
 }
 
-func (c *cluster) stop(name string) {
-	c.t.Helper()
+func (c *services) stop(name string) {
+	c.T.Helper()
 	if err := c.nodes[name].Close(); err != nil {
-		c.t.Error(err)
+		c.T.Error(err)
 	}
 	delete(c.nodes, name)
 }
 
-func (c *cluster) remove(name, region, key string) {
-	c.t.Helper()
+func (c *services) remove(name, region, key string) {
+	c.T.Helper()
 	if _, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Remove, Region: region, Key: key}); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
 // local puts a value that no peer hears of.
-func (c *cluster) local(name, region, key, value string) {
-	c.t.Helper()
+func (c *services) local(name, region, key, value string) {
+	c.T.Helper()
 	if _, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Put, Origin: cache.LocalOnly, Region: region, Key: key, Value: cache.Value{Bytes: value}}); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
-func (c *cluster) expect(name, region, key, want string) {
-	c.t.Helper()
+func (c *services) expect(name, region, key, want string) {
+	c.T.Helper()
 	if got := c.get(name, region, key); got != want {
-		c.t.Errorf("%s holds %q as %s of %s, want %q", name, got, key, region, want)
+		c.T.Errorf("%s holds %q as %s of %s, want %q", name, got, key, region, want)
 	}
 }
 
-func (c *cluster) region(name, region string) cache.RegionStatus {
-	c.t.Helper()
+func (c *services) region(name, region string) cache.RegionStatus {
+	c.T.Helper()
 	for _, r := range c.nodes[name].Status().Regions {
 		if r.Region == region {
 			return r
 		}
 	}
-	c.t.Fatalf("%s has no region %s", name, region)
+	c.T.Fatalf("%s has no region %s", name, region)
 	return cache.RegionStatus{}
 }
 
-func (c *cluster) counters(name string) map[string]int64 {
+func (c *services) counters(name string) map[string]int64 {
 	return c.nodes[name].Status().Endpoints[0].Counters
 }
 
-func (c *cluster) until(most time.Duration, what string, ok func() bool) time.Duration {
-	c.t.Helper()
+func (c *services) until(most time.Duration, what string, ok func() bool) time.Duration {
+	c.T.Helper()
 	began := time.Now()
 	for {
 		synctest.Wait()
@@ -173,15 +157,15 @@ func (c *cluster) until(most time.Duration, what string, ok func() bool) time.Du
 			return time.Since(began)
 		}
 		if time.Since(began) > most {
-			c.t.Fatalf("after %v: not %s", most, what)
+			c.T.Fatalf("after %v: not %s", most, what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
 }
 
 // within waits until every node says that the mesh of so many is complete.
-func (c *cluster) within(most time.Duration, nodes int) time.Duration {
-	c.t.Helper()
+func (c *services) within(most time.Duration, nodes int) time.Duration {
+	c.T.Helper()
 	return c.until(most, fmt.Sprintf("complete with %d nodes", nodes), func() bool {
 		for _, n := range c.nodes {
 			if st := n.Mesh(); len(st.Missing) > 0 || st.Nodes != nodes {
@@ -193,34 +177,30 @@ func (c *cluster) within(most time.Duration, nodes int) time.Duration {
 }
 
 // onePerPair fails unless there is exactly one connection per expected link.
-func (c *cluster) onePerPair(want int) {
-	c.t.Helper()
-	got := c.net.Established()
-	for began := time.Now(); len(got) != want && time.Since(began) < time.Second; got = c.net.Established() {
+func (c *services) onePerPair(want int) {
+	c.T.Helper()
+	got := c.Net.Established()
+	for began := time.Now(); len(got) != want && time.Since(began) < time.Second; got = c.Net.Established() {
 		time.Sleep(10 * time.Millisecond) // a configured address is looked at again
 	}
 	if len(got) != want {
-		c.t.Errorf("%d connections, want %d: %v", len(got), want, got)
+		c.T.Errorf("%d connections, want %d: %v", len(got), want, got)
 	}
 	for name, n := range c.nodes {
 		for _, e := range n.Status().Endpoints {
 			for _, r := range e.Matrix {
 				if len(r.Down) != 0 {
-					c.t.Errorf("%s has reasons for links that are up: %v", name, r.Down)
+					c.T.Errorf("%s has reasons for links that are up: %v", name, r.Down)
 				}
 			}
 			if len(e.Members) != len(e.Links)+1 || len(e.Matrix) != len(e.Members) {
-				c.t.Errorf("%s.%s: %d members, %d links, %d rows", name, e.Endpoint, len(e.Members), len(e.Links), len(e.Matrix))
+				c.T.Errorf("%s.%s: %d members, %d links, %d rows", name, e.Endpoint, len(e.Members), len(e.Links), len(e.Matrix))
 			}
 		}
 	}
 }
 
-func inBubble(t *testing.T, f func(c *cluster)) {
+func inBubble(t *testing.T, f func(c *services)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{t: t, net: memnet.New(), nodes: map[string]*lateral.Node{}, procs: map[string]*memnet.Edge{}, cut: map[string]func(){}}
-		t.Cleanup(func() { c.net.HealAll(); c.close() })
-		f(c)
-	})
+	synctest.Test(t, func(t *testing.T) { f(newServices(t)) })
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -32,26 +31,20 @@ func observed(regions string, more ...string) string {
 	return text
 }
 
-func (c *cluster) startText(name string, host int, text string) *lateral.Node {
-	c.t.Helper()
+func (c *services) startText(name string, host int, text string) *lateral.Node {
+	c.T.Helper()
 	cfg, err := ccf.Parse(ccf.Source{Name: name + ".ccf", Data: []byte(text)})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	n, err := lateral.Open(context.Background(), lateral.Config{Service: name, Host: fmt.Sprintf("host%d", host), CCF: cfg,
-		Network: c.net.Host(hostAddr(host)).Edge(), Logger: slog.New(slog.NewTextHandler(logTo{c.t, name}, nil))})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.nodes[name] = n
-	return n
+	return c.open(name, onHost(host), lateral.Config{Service: name, Host: fmt.Sprintf("host%d", host), CCF: cfg})
 }
 
 // TestObserver: an observer in a cluster hears it, under the names of regions
 // that it learns, and is no member; nothing can be written through it.
 func TestObserver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		const regions = "jcs.region.alpha=LTCP\njcs.region.beta=LTCP"
 		a, b := c.startText("a", 1, observed(regions)), c.startText("b", 2, observed(regions))
 		c.wait(2)
@@ -114,23 +107,23 @@ func observerIsNoMember(t *testing.T, name string, n *lateral.Node) {
 
 // strange has a stranger open the mesh's protocol at the observer of a host, again and again:
 // it sends no hello.
-func (c *cluster) strange(host int) {
-	c.t.Helper()
+func (c *services) strange(host int) {
+	c.T.Helper()
 	for range 5 {
-		conn, err := c.net.Host(hostAddr(9)).Edge().Dial(context.Background(), hostAddr(host).String()+":57462")
+		conn, err := c.Net.Host(hostAddr(9)).Edge().Dial(context.Background(), hostAddr(host).String()+":57462")
 		if err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 		io.WriteString(conn, mesh.Magic)
 		conn.SetReadDeadline(time.Now().Add(time.Second))
 		if b, err := io.ReadAll(conn); err != nil || len(b) > 0 {
-			c.t.Errorf("%q, %v", b, err)
+			c.T.Errorf("%q, %v", b, err)
 		}
 		conn.Close()
 	}
 	synctest.Wait() // the last is counted once it is closed
 	if k := c.nodes["o"].Status().Endpoints[0].Counters; k["jcs_refused"] != 5 || k["accepted"] != 0 {
-		c.t.Errorf("%v", k)
+		c.T.Errorf("%v", k)
 	}
 }
 
@@ -223,7 +216,7 @@ func observerRefuses(t *testing.T, o *lateral.Node) {
 // it for a Java node, and writes to it.
 func TestObserverListed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		const regions = "jcs.region.alpha=LTCP"
 		o := c.startText("o", 2, observed(regions, "ListenOnly=true", "UdpDiscoveryEnabled=false"))
 		a := c.startText("a", 1, observed(regions, "TcpServers=10.0.0.2:57462", "UdpDiscoveryEnabled=false"))
@@ -253,7 +246,7 @@ func TestObserverIsNoSibling(t *testing.T) {
 			b + ".UdpDiscoveryAddr=224.0.0.1\n" + b + ".UdpDiscoveryPort=6781\n" + more
 	}
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		c.startText("a", 1, two(""))
 		o := c.startText("o", 2, two("jcs.auxiliary.OBS.attributes.ListenOnly=true\n"))
 		c.wait(2)

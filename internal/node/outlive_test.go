@@ -13,17 +13,17 @@ import (
 )
 
 // putFor is put with a lifetime.
-func (c *cluster) putFor(name, region, key, value string, life time.Duration) {
-	c.t.Helper()
+func (c *services) putFor(name, region, key, value string, life time.Duration) {
+	c.T.Helper()
 	a := cache.DefaultAttributes
 	a.Eternal, a.MaxLife = false, life
 	if _, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Put, Region: region, Key: key, Value: cache.Value{Bytes: value}, Attr: &a}); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
 // much writes more than a small log holds.
-func (c *cluster) much(name, region string) {
+func (c *services) much(name, region string) {
 	for i := range 2000 {
 		c.put(name, region, fmt.Sprint("x", i%500), "some value that is not so short, so that the log is full")
 		if i%100 == 0 {
@@ -37,7 +37,7 @@ func (c *cluster) much(name, region string) {
 func TestOutlived(t *testing.T) {
 	for _, over := range []string{"a value", "a removal", "one that was over one"} {
 		for _, read := range []bool{false, true} { // expired by a read, or by housekeeping
-			inBubble(t, func(c *cluster) {
+			inBubble(t, func(c *services) {
 				const attr = "jcs.region.Rep.elementattributes"
 				for i := 1; i <= 3; i++ {
 					c.own(i, "LogBytes=64K", attr+"=org.apache.jcs.engine.ElementAttributes", attr+".IsEternal=false", attr+".MaxLifeSeconds=5")
@@ -45,8 +45,8 @@ func TestOutlived(t *testing.T) {
 				c.within(time.Second, 3)
 				c.putFor("1", "Rep", "k", "old", 20*time.Hour)
 				time.Sleep(time.Second)
-				c.net.Partition(hostAddr(1), hostAddr(2))
-				c.net.Partition(hostAddr(1), hostAddr(3))
+				c.Net.Partition(hostAddr(1), hostAddr(2))
+				c.Net.Partition(hostAddr(1), hostAddr(3))
 				switch over {
 				case "a removal":
 					c.remove("2", "Rep", "k")
@@ -63,12 +63,12 @@ func TestOutlived(t *testing.T) {
 					}
 				}
 				time.Sleep(10 * time.Minute)
-				c.net.HealAll()
+				c.Net.HealAll()
 				time.Sleep(time.Minute)
 				for _, n := range []string{"1", "2", "3"} {
 					c.expect(n, "Rep", "k", "")
 					if st := c.region(n, "Rep"); st.Tombstones != 0 {
-						c.t.Errorf("%s: %d tombstones of %s are left, read: %v", n, st.Tombstones, over, read)
+						c.T.Errorf("%s: %d tombstones of %s are left, read: %v", n, st.Tombstones, over, read)
 					}
 				}
 			})
@@ -79,20 +79,20 @@ func TestOutlived(t *testing.T) {
 // Where all lives are alike, and where all nodes have everything, nothing is left of what is
 // over.
 func TestOutlivedByNothing(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		c.own(2)
 		c.within(time.Second, 2)
 		c.put("1", "Rep", "k", "old")
 		c.putFor("1", "Rep", "k", "new", 5*time.Second)
 		time.Sleep(6 * time.Second)
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		for i := range 3 {
 			c.putFor("1", "Rep", "alike", fmt.Sprint(i), 5*time.Second)
 		}
 		time.Sleep(10 * time.Minute)
 		if st := c.region("1", "Rep"); st.Tombstones != 0 || st.Elements != 0 {
-			c.t.Errorf("%d tombstones, %d elements", st.Tombstones, st.Elements)
+			c.T.Errorf("%d tombstones, %d elements", st.Tombstones, st.Elements)
 		}
 	})
 }
@@ -102,11 +102,11 @@ func TestOutlivedByNothing(t *testing.T) {
 func TestDiskBeyondWhatWasSeen(t *testing.T) {
 	lab.Heavy(t)
 	for _, on := range []string{"disk", "memory"} {
-		for want, change := range map[string]func(c *cluster){
-			"new": func(c *cluster) { c.put("1", "Both", "k", "new") },
-			"":    func(c *cluster) { c.remove("1", "Both", "k") },
+		for want, change := range map[string]func(c *services){
+			"new": func(c *services) { c.put("1", "Both", "k", "new") },
+			"":    func(c *services) { c.remove("1", "Both", "k") },
 		} {
-			inBubble(t, func(c *cluster) {
+			inBubble(t, func(c *services) {
 				dir := t.TempDir()
 				c.own(1, append(onDisk(dir), "LogBytes=64K")...)
 				c.own(2, append(onDisk(dir), "LogBytes=64K")...)
@@ -118,10 +118,10 @@ func TestDiskBeyondWhatWasSeen(t *testing.T) {
 					}
 				}
 				apart := func(change func()) {
-					c.net.Partition(hostAddr(1), hostAddr(2))
+					c.Net.Partition(hostAddr(1), hostAddr(2))
 					change()
 					time.Sleep(10 * time.Minute)
-					c.net.HealAll()
+					c.Net.HealAll()
 					c.within(10*time.Second, 2)
 					time.Sleep(time.Minute)
 				}
@@ -144,7 +144,7 @@ func TestDiskBeyondWhatWasSeen(t *testing.T) {
 
 // A newcomer's disk is not doubted, whatever others had no room for once.
 func TestDiskOfNewcomer(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		dir := t.TempDir()
 		c.own(1, onDisk(dir)...)
 		c.own(2, onDisk(dir)...)
@@ -164,7 +164,7 @@ func TestDiskOfNewcomer(t *testing.T) {
 		for _, n := range []string{"2", "3"} { // memory has room for ten
 			c.written(n, "Both")
 			if st := c.disk(n, "Both"); st.Elements < 20 {
-				c.t.Errorf("%s has %d elements on disk: what it was given, and what came later, had no room in memory", n, st.Elements)
+				c.T.Errorf("%s has %d elements on disk: what it was given, and what came later, had no room in memory", n, st.Elements)
 			}
 		}
 	})

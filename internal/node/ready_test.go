@@ -16,12 +16,12 @@ import (
 // A node that joins says that it is not ready, and why, until it holds what
 // the others held.
 func TestWaitReady(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 2; i++ {
 			c.own(i)
 		}
 		c.within(time.Second, 2)
-		if err := c.nodes["1"].WaitReady(c.t.Context()); err != nil {
+		if err := c.nodes["1"].WaitReady(c.T.Context()); err != nil {
 			t.Error(err)
 		}
 		for i := range 3000 {
@@ -34,12 +34,12 @@ func TestWaitReady(t *testing.T) {
 		if err := n.Ready(); !errors.Is(err, cache.ErrNotReady) || !strings.Contains(err.Error(), "region Rep: looking for peers") || len(st.Unready()) == 0 {
 			t.Errorf("%v, %v", err, st.Unready())
 		}
-		short, cancel := context.WithTimeout(c.t.Context(), time.Millisecond)
+		short, cancel := context.WithTimeout(c.T.Context(), time.Millisecond)
 		defer cancel()
 		if err := n.WaitReady(short); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, cache.ErrNotReady) {
 			t.Error(err)
 		}
-		if err := n.WaitReady(c.t.Context()); err != nil {
+		if err := n.WaitReady(c.T.Context()); err != nil {
 			t.Error(err)
 		}
 		if st := n.Status(); len(st.Unready()) != 0 {

@@ -26,8 +26,8 @@ var discoveries = map[string]string{
 	"listed":    endpointLines("UdpDiscoveryEnabled=false TcpServers=10.0.0.1:7462,10.0.0.2:7462,10.0.0.3:7462"),
 }
 
-func (c *cluster) secretLine() string {
-	return endpointLines("ClusterSecretFile=" + secretFile(c.t, secret.New()))
+func (c *services) secretLine() string {
+	return endpointLines("ClusterSecretFile=" + secretFile(c.T, secret.New()))
 }
 
 func TestStartBesideRejectedMembers(t *testing.T) {
@@ -35,8 +35,8 @@ func TestStartBesideRejectedMembers(t *testing.T) {
 		for _, secrets := range []string{"one,another", "one,none", "none,one"} {
 			t.Run(way+"/"+secrets, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c := newCluster(t)
-					c.net.Host(hostAddr(3))
+					c := newServices(t)
+					c.Net.Host(hostAddr(3))
 					lines := map[string]string{"one": c.secretLine(), "another": c.secretLine()}
 					running, starting, _ := strings.Cut(secrets, ",")
 					file := regionLines("Mode=replicate") + discovery
@@ -67,7 +67,7 @@ func TestStartBesideRejectedMembers(t *testing.T) {
 
 func TestStrangerLeavesRunningNodeReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		file := regionLines("Mode=replicate")
 		n := c.run("1/web", file+c.secretLine())
 		if err := n.WaitReady(t.Context()); err != nil {
@@ -94,7 +94,7 @@ func TestStrangerLeavesRunningNodeReady(t *testing.T) {
 
 func TestOtherClusterHoldsNoNodeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		for i, lines := range []string{c.secretLine(), "", c.secretLine()} {
 			c.run(fmt.Sprint(i+1, "/web"), regionLines("Mode=replicate")+endpointLines(fmt.Sprint("ClusterName=c", i))+lines)
 		}
@@ -113,7 +113,7 @@ func TestSecretIsAddedHostByHost(t *testing.T) {
 	for way, discovery := range discoveries {
 		t.Run(way, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t)
+				c := newServices(t)
 				hosts := []string{"1/web", "2/web", "3/web"}
 				plain := regionLines("Mode=replicate Acks=linked") + discovery
 				secured := plain + c.secretLine()
@@ -157,7 +157,7 @@ func TestSecretIsAddedHostByHost(t *testing.T) {
 
 func TestOptionalSecretRejectsAnotherSecret(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		file := regionLines("Mode=replicate") + discoveries["listed"] + endpointLines("AllowUnauthenticatedPeers=true")
 		n := c.run("1/web", file+c.secretLine())
 		c.run("2/web", file+c.secretLine())

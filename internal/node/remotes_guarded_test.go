@@ -54,7 +54,7 @@ func TestRemoteGuarded(t *testing.T) {
 					}
 				}
 			}
-			c := newRealCluster(t)
+			c := newServices(t)
 			c.own(1, onRemote(fmt.Sprint("127.0.0.1:", port), lines...)...)
 			if !test.works {
 				c.soon("it is said", func() bool {

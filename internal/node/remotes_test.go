@@ -47,33 +47,26 @@ func onPatientRemote(addr string, more ...string) []string {
 	return lines
 }
 
-// newRealCluster is one in real time: real servers know no other.
-func newRealCluster(t *testing.T) *cluster {
-	c := newCluster(t)
-	c.cut = map[string]func(){}
-	return c
-}
-
-func (c *cluster) soon(what string, ok func() bool) {
-	c.t.Helper()
+func (c *services) soon(what string, ok func() bool) {
+	c.T.Helper()
 	for end := time.Now().Add(60 * time.Second); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			c.t.Fatalf("not within a minute: %s", what)
+			c.T.Fatalf("not within a minute: %s", what)
 		}
 	}
 }
 
-func (c *cluster) remote(name, region string) cache.RemoteStatus {
-	c.t.Helper()
+func (c *services) remote(name, region string) cache.RemoteStatus {
+	c.T.Helper()
 	st := c.region(name, region)
 	if len(st.Remotes) != 1 {
-		c.t.Fatalf("%s, %s: %+v", name, region, st.Remotes)
+		c.T.Fatalf("%s, %s: %+v", name, region, st.Remotes)
 	}
 	return st.Remotes[0]
 }
 
-func (c *cluster) tracked(regions ...string) {
-	c.t.Helper()
+func (c *services) tracked(regions ...string) {
+	c.T.Helper()
 	for name := range c.nodes {
 		for _, r := range regions {
 			c.soon(name+" is tracked", func() bool { return c.remote(name, r).Works })
@@ -82,7 +75,7 @@ func (c *cluster) tracked(regions ...string) {
 }
 
 // ask is get where an error is no answer.
-func (c *cluster) ask(name, region, key string) string {
+func (c *services) ask(name, region, key string) string {
 	rep, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Get, Region: region, Key: key})
 	if err != nil || !rep.Found {
 		return ""
@@ -91,11 +84,11 @@ func (c *cluster) ask(name, region, key string) string {
 }
 
 // in memory alone.
-func (c *cluster) held(name, region, key string) string {
-	c.t.Helper()
+func (c *services) held(name, region, key string) string {
+	c.T.Helper()
 	rep, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Get, Origin: cache.LocalOnly, Region: region, Key: key})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	return rep.Element.Value.Bytes
 }
@@ -104,7 +97,7 @@ func (c *cluster) held(name, region, key string) string {
 func TestWhyTellsOfRemote(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	c := newRealCluster(t)
+	c := newServices(t)
 	c.own(1, onRemote(srv.Addr(), "jcs.region.Short=VC", "jcs.region.Short.elementattributes.IsEternal=false", "jcs.region.Short.elementattributes.MaxLifeSeconds=1000")...)
 	c.tracked("Near", "Both", "Short")
 	why := func(region, key string) (cache.TierHolding, string) {
@@ -154,9 +147,9 @@ func TestWhyTellsOfRemote(t *testing.T) {
 func TestTwoMeshesOneRemote(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	a, b := newRealCluster(t), newRealCluster(t)
-	b.net = memnet.New()
-	for _, m := range []*cluster{a, b} {
+	a, b := newServices(t), newServices(t)
+	b.Net = memnet.New()
+	for _, m := range []*services{a, b} {
 		m.own(1, onPatientRemote(srv.Addr())...)
 		m.own(2, onPatientRemote(srv.Addr())...)
 		m.wait(2)
@@ -164,7 +157,7 @@ func TestTwoMeshesOneRemote(t *testing.T) {
 	}
 	everywhere := func(region, key, want string) {
 		t.Helper()
-		for i, m := range []*cluster{a, b} {
+		for i, m := range []*services{a, b} {
 			for _, n := range []string{"1", "2"} {
 				m.soon(fmt.Sprintf("mesh %d, node %s: %s of %s is %q", i, n, key, region, want), func() bool { return m.ask(n, region, key) == want })
 			}
@@ -225,7 +218,7 @@ func TestRemoteLateLoad(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	way := newSilence(t, srv.Addr())
-	c := newRealCluster(t)
+	c := newServices(t)
 	c.own(1, onRemote(way.l.Addr().String(), "jcs.region.Near.cacheattributes.StaleMax=1h")...)
 	c.own(2, onPatientRemote(srv.Addr())...)
 	c.wait(2)
@@ -266,7 +259,7 @@ func TestRemoteLateLoad(t *testing.T) {
 func TestRemoteWriteThrough(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	c := newRealCluster(t)
+	c := newServices(t)
 	n := c.own(1, onPatientRemote(srv.Addr())...)
 	c.tracked("Thru")
 	put := func(v string) error {
@@ -295,7 +288,7 @@ func TestRemoteWriteThrough(t *testing.T) {
 func TestRemoteDrains(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	c := newRealCluster(t)
+	c := newServices(t)
 	n := c.own(1, onPatientRemote(srv.Addr())...)
 	c.tracked("Near")
 	srv.Stop()
@@ -399,7 +392,7 @@ func TestRemoteStaleBound(t *testing.T) {
 		t.Run(when, func(t *testing.T) {
 			t.Parallel()
 			way := newSilence(t, srv.Addr())
-			c := newRealCluster(t)
+			c := newServices(t)
 			lines := onRemote(way.l.Addr().String(), "jcs.region.Near.cacheattributes.WhenLinkDown="+when, "jcs.region.Near.cacheattributes.StaleMax=300ms",
 				"jcs.auxiliary.VC.attributes.KeyPrefix="+when)
 			c.own(1, lines...)
@@ -442,7 +435,7 @@ func TestRemoteStaleBound(t *testing.T) {
 func TestRemoteServesBypassed(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	c := newRealCluster(t)
+	c := newServices(t)
 	for i := range 2 {
 		c.own(i+1, onPatientRemote(srv.Addr(), "jcs.region.Told.cacheattributes.WhenLinkDown=bypass", "LinkTimeout=200ms", "HeartbeatInterval=20ms")...)
 	}
@@ -463,7 +456,7 @@ func TestRemoteServesBypassed(t *testing.T) {
 // A server that is gone: regions go on in memory as WhenLinkDown says, and a load goes to the source.
 func TestRemoteGone(t *testing.T) {
 	t.Parallel()
-	c := newRealCluster(t)
+	c := newServices(t)
 	c.own(1, onRemote("127.0.0.1:1", "jcs.region.Near.cacheattributes.WhenLinkDown=bypass", "jcs.region.Told.cacheattributes.StaleMax=1h")...)
 	near := c.in("1", "Near")
 	loads := 0

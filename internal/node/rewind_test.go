@@ -14,7 +14,7 @@ func TestClockAhead(t *testing.T) {
 	for what, ahead := range map[string]time.Duration{"ten seconds": 10 * time.Second, "an hour": time.Hour} {
 		for _, writes := range []bool{false, true} {
 			t.Run(what, func(t *testing.T) {
-				inBubble(t, func(c *cluster) {
+				inBubble(t, func(c *services) {
 					var off atomic.Int64
 					c.now = func(name string) func() time.Time {
 						if name != "1" {
@@ -68,7 +68,7 @@ func TestClockAhead(t *testing.T) {
 
 // TestClockBehind: a clock that is set back wrongly has nothing dated anew.
 func TestClockBehind(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		var off atomic.Int64
 		c.now = func(string) func() time.Time {
 			return func() time.Time { return time.Now().Add(time.Duration(off.Load())) }
@@ -88,7 +88,7 @@ func TestClockBehind(t *testing.T) {
 // TestAllClocksAhead: hosts with one time server jump together and stay linked, so their stable
 // time jumps too. After the correction no element is lost, and removals keep their tombstones.
 func TestAllClocksAhead(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		var off atomic.Int64
 		c.now = func(string) func() time.Time {
 			return func() time.Time { return time.Now().Add(time.Duration(off.Load())) }
@@ -103,12 +103,12 @@ func TestAllClocksAhead(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.put("1", "Rep", "added", "new")
 		time.Sleep(time.Second)
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.remove("1", "Rep", "removed")
 		off.Store(0)
 		id := c.own(3).Status().Endpoints[0].ID // its clock shows that the correction is right
 		time.Sleep(15 * time.Second)
-		c.net.HealAll()
+		c.Net.HealAll()
 		c.within(15*time.Second, 3)
 		time.Sleep(3 * time.Second)
 		if c.nodes["3"].Status().Endpoints[0].ID != id {

@@ -18,7 +18,7 @@ import (
 )
 
 // secretFile writes a file of secrets and returns its path.
-func secretFile(t *testing.T, list ...secret.Secret) string {
+func secretFile(t testing.TB, list ...secret.Secret) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "cluster.secret")
 	if err := os.WriteFile(file, []byte(secret.Text(list, time.Now())), 0o600); err != nil {
@@ -28,7 +28,7 @@ func secretFile(t *testing.T, list ...secret.Secret) string {
 }
 
 // secured has every auxiliary of the next services use a file.
-func secured(c *cluster, lines ...string) {
+func secured(c *services, lines ...string) {
 	c.edit = func(_, text string) string {
 		var b strings.Builder
 		for line := range strings.Lines(text) {
@@ -56,7 +56,7 @@ func strangers(n *lateral.Node) string {
 // TestSecured: the page's cluster under a secret, and a node with another one.
 func TestSecured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		ours, theirs := secret.New(), secret.New()
 		secured(c, "ClusterSecretFile="+secretFile(t, ours))
 		for _, s := range []string{"1/groupware", "1/admindaemon", "2/groupware", "2/admindaemon"} {
@@ -101,7 +101,7 @@ func TestSecured(t *testing.T) {
 // tell why they refuse on both sides.
 func TestSecuredStatic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		ours, theirs := secret.New(), secret.New()
 		list := []string{"UdpDiscoveryEnabled=false", "TcpServers=10.0.0.1:57462,10.0.0.2:57462,10.0.0.3:57462"}
 		secured(c, append(list, "ClusterSecretFile="+secretFile(t, ours))...)
@@ -182,9 +182,9 @@ func TestSecuredJava(t *testing.T) {
 		{"sidecar", []string{"AllowUnauthenticatedJCS=true", "AllowJCSFrom=127.0.0.1,::1"}, false, map[string]bool{"10.0.0.8": false, "10.0.0.9": false}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t)
+			c := newServices(t)
 			secured(c, append(v.lines, "ClusterSecretFile="+secretFile(t, secret.New()))...)
-			group, err := c.net.Host(hostAddr(7)).Multicast(netip.MustParseAddrPort("224.0.0.1:6780"))
+			group, err := c.Net.Host(hostAddr(7)).Multicast(netip.MustParseAddrPort("224.0.0.1:6780"))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -200,7 +200,7 @@ func TestSecuredJava(t *testing.T) {
 			n := c.start("1/groupware")
 			for from, want := range v.served {
 				addr := netip.MustParseAddr(from)
-				conn, err := c.net.Host(addr).Process().Dial(context.Background(), "10.0.0.1:57462")
+				conn, err := c.Net.Host(addr).Process().Dial(context.Background(), "10.0.0.1:57462")
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -12,7 +12,7 @@ import (
 // How far changes have come is seen in time, and what holds it back is named; how stale an
 // invalidated region may be follows from it.
 func TestSeeLag(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		three(c)
 		time.Sleep(5 * time.Second)
 		see := func(name string) cache.EndpointStatus { return c.nodes[name].Status().Endpoints[0] }
@@ -31,8 +31,8 @@ func TestSeeLag(t *testing.T) {
 		if r := c.region("1", "Rep"); r.StaleMost != 0 || r.StaleNow != 0 {
 			t.Errorf("%v, %v", r.StaleMost, r.StaleNow)
 		}
-		c.net.Partition(hostAddr(1), hostAddr(3))
-		c.net.Partition(hostAddr(2), hostAddr(3))
+		c.Net.Partition(hostAddr(1), hostAddr(3))
+		c.Net.Partition(hostAddr(2), hostAddr(3))
 		time.Sleep(4 * time.Second) // not noticed yet
 		if r := c.region("1", "Inv"); r.StaleNow < 3*time.Second || r.StaleNow > 5100*time.Millisecond {
 			t.Errorf("a peer is silent: %v", r.StaleNow)

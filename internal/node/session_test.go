@@ -14,17 +14,17 @@ import (
 var sessionRegion = attribute("Rep", "Acks=1")
 
 // slow delays what travels from one host to others.
-func (c *cluster) slow(d time.Duration, from int, to ...int) {
+func (c *services) slow(d time.Duration, from int, to ...int) {
 	for _, n := range to {
-		c.net.SetDelay(hostAddr(from), hostAddr(n), d)
+		c.Net.SetDelay(hostAddr(from), hostAddr(n), d)
 	}
 }
 
 // unseen has node 1 write k of Rep so that 3 holds "old", 4 what came second
 // and 2 nothing, and die. It returns when that is noticed; the survivors are
 // far from each other, so it takes them a while to compare what they have.
-func unseen(c *cluster, second cache.Command, lines ...string) {
-	c.t.Helper()
+func unseen(c *services, second cache.Command, lines ...string) {
+	c.T.Helper()
 	for i := 1; i <= 4; i++ {
 		c.own(i, lines...)
 	}
@@ -54,18 +54,18 @@ var newer = cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "ne
 // answer; elsewhere it asks no peer.
 func TestMissAsksPeers(t *testing.T) {
 	const trip = far + 60*time.Millisecond
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		unseen(c, newer, sessionRegion, "AllowGet=false")
 		c.slow(trip-far, 4, 2) // so that "old" comes first
 		began := time.Now()
 		c.expect("2", "Rep", "k", "new")
 		if took := time.Since(began); took != trip {
-			c.t.Errorf("found after %v", took)
+			c.T.Errorf("found after %v", took)
 		}
 		began = time.Now()
 		c.expect("2", "Rep", "k", "new")
 		if took := time.Since(began); took != 0 {
-			c.t.Errorf("found again after %v: it was not kept", took)
+			c.T.Errorf("found again after %v: it was not kept", took)
 		}
 		var all sync.WaitGroup
 		asked := c.region("3", "Rep").Stats.Misses
@@ -74,13 +74,13 @@ func TestMissAsksPeers(t *testing.T) {
 		}
 		all.Wait()
 		if took := time.Since(began); took != trip {
-			c.t.Errorf("a miss everywhere took %v", took)
+			c.T.Errorf("a miss everywhere took %v", took)
 		}
 		if n := c.region("3", "Rep").Stats.Misses - asked; n != 1 {
-			c.t.Errorf("100 misses of one key at once asked %d times", n)
+			c.T.Errorf("100 misses of one key at once asked %d times", n)
 		}
 	})
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		unseen(c, newer, "AllowGet=false")
 		c.expect("2", "Rep", "k", "")
 	})
@@ -90,7 +90,7 @@ func TestMissAsksPeers(t *testing.T) {
 // one that has it answered in time.
 func TestMissWaitsPastLifetime(t *testing.T) {
 	for _, life := range []time.Duration{4 * far, 2*far - 5*time.Millisecond} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			a := cache.DefaultAttributes
 			a.Eternal, a.MaxLife = false, life
 			second := newer
@@ -105,14 +105,14 @@ func TestMissWaitsPastLifetime(t *testing.T) {
 // here is final.
 func TestMissHearsOfRemovals(t *testing.T) {
 	for _, what := range []cache.Command{{Op: cache.Remove, Key: "k"}, {Op: cache.RemoveAll}} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			unseen(c, what, sessionRegion)
 			c.expect("3", "Rep", "k", "old") // which has not heard of it
 			c.expect("2", "Rep", "k", "")
 			c.expect("3", "Rep", "k", "old")
 		})
 	}
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1, sessionRegion)
 		c.own(2, sessionRegion)
 		c.within(time.Second, 2)
@@ -123,14 +123,14 @@ func TestMissHearsOfRemovals(t *testing.T) {
 		began := time.Now()
 		c.expect("2", "Rep", "k", "")
 		if took := time.Since(began); took != 0 {
-			c.t.Errorf("a known removal is asked about for %v", took)
+			c.T.Errorf("a known removal is asked about for %v", took)
 		}
 	})
 }
 
 // What a node put for itself alone is not told to peers that ask.
 func TestMissLeavesAsides(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		unseen(c, newer, sessionRegion)
 		c.local("4", "Rep", "k", "aside")
 		c.local("3", "Rep", "other", "aside")

@@ -3,9 +3,7 @@
 package node_test
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -25,27 +23,20 @@ func regionLines(words string) (text string) {
 }
 
 // run starts or restarts a service on a host with a file of its own, as "1/web".
-func (c *cluster) run(name, text string, databases ...ccf.Database) *lateral.Node {
-	c.t.Helper()
+func (c *services) run(name, text string, databases ...ccf.Database) *lateral.Node {
+	c.T.Helper()
 	if old := c.nodes[name]; old != nil {
 		if err := old.Close(); err != nil {
-			c.t.Fatalf("the stop of %s: %v", name, err)
+			c.T.Fatalf("the stop of %s: %v", name, err)
 		}
 	}
 	host, service, _ := strings.Cut(name, "/")
 	cfg, err := ccf.Parse(ccf.Source{Name: host + ".ccf", Data: []byte(text)})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	cfg.Databases = databases
-	c.procs[name] = c.net.Host(hostAddr(int(host[0] - '0'))).Edge()
-	n, err := lateral.Open(context.Background(), lateral.Config{Service: service, Host: "h" + host, CCF: cfg, StateDir: c.t.TempDir(),
-		Network: c.procs[name], Logger: slog.New(slog.NewTextHandler(logTo{c.t, name}, nil))})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.nodes[name] = n
-	return n
+	return c.open(name, onHost(int(host[0]-'0')), lateral.Config{Service: service, Host: "h" + host, CCF: cfg, StateDir: c.T.TempDir()})
 }
 
 func faultsOf(n *lateral.Node, kind string) (text string) {
@@ -99,7 +90,7 @@ func TestSettingsAreCompared(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t)
+				c := newServices(t)
 				c.run("1/web", tc.one, tc.mapOne...)
 				if tc.service == "" {
 					tc.service = "web"
@@ -124,7 +115,7 @@ func TestSettingsAreCompared(t *testing.T) {
 // A region that a file does not declare has the settings of jcs.default from when it is created.
 func TestSettingsOfUndeclaredRegion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		c.run("1/web", regionLines("Mode=replicate MaxObjects=500"))
 		c.run("2/web", "jcs.default.cacheattributes.Mode=replicate\njcs.default.cacheattributes.MaxObjects=5\n")
 		c.wait(2)
@@ -142,7 +133,7 @@ func TestUnwritableRegionIsAFault(t *testing.T) {
 	for acks, peers := range map[string]int{"linked": 0, "1": 1, "all": 1, "2": 2} {
 		t.Run(acks, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t)
+				c := newServices(t)
 				for i := range 3 {
 					c.run(fmt.Sprint(i+1, "/web"), regionLines("Mode=replicate Acks="+acks))
 					time.Sleep(3 * time.Second)
@@ -160,7 +151,7 @@ func TestUnwritableRegionIsAFault(t *testing.T) {
 
 func TestExactRegionWithoutMajorityIsAFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
+		c := newServices(t)
 		n := c.run("1/web", regionLines("Mode=exact"))
 		time.Sleep(5 * time.Second)
 		if got := faultsOf(n, cache.FaultUnwritable); n.Mesh().Complete || !strings.Contains(got, "exact region R refuses commands") {

@@ -16,8 +16,8 @@ import (
 
 // logins writes sessions of a size on a node for a while, and returns how long it has waited in
 // total. Each must succeed.
-func (c *cluster) logins(name string, size int, lasting time.Duration) (waited time.Duration) {
-	c.t.Helper()
+func (c *services) logins(name string, size int, lasting time.Duration) (waited time.Duration) {
+	c.T.Helper()
 	for i, end := 0, time.Now().Add(lasting); time.Now().Before(end); i++ {
 		began := time.Now()
 		c.put(name, "Rep", fmt.Sprint("login", i), strings.Repeat("v", size))
@@ -28,21 +28,21 @@ func (c *cluster) logins(name string, size int, lasting time.Duration) (waited t
 }
 
 // blamed returns the reasons for which a node's mesh is incomplete.
-func (c *cluster) blamed(name string) (reasons string) {
+func (c *services) blamed(name string) (reasons string) {
 	for _, m := range c.nodes[name].Mesh().Missing {
 		reasons += m.Reason + "\n"
 	}
 	return reasons
 }
 
-func (c *cluster) linkedNodes(n int, more ...string) {
-	c.t.Helper()
+func (c *services) linkedNodes(n int, more ...string) {
+	c.T.Helper()
 	c.sessionNodes(n, append(more, linkedRegion)...)
 	c.ready()
 }
 
 func TestSlowPeerIsLeftOut(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.linkedNodes(3)
 		c.put("1", "Rep", "s", "old")
 		c.slow(600*time.Millisecond, 1, 3)
@@ -51,7 +51,7 @@ func TestSlowPeerIsLeftOut(t *testing.T) {
 		}
 		c.put("1", "Rep", "s", "new")
 		c.expect("2", "Rep", "s", "new")
-		if v, _, err := c.in("3", "Rep").Get(c.t.Context(), "s"); !errors.Is(err, cache.ErrLoading) {
+		if v, _, err := c.in("3", "Rep").Get(c.T.Context(), "s"); !errors.Is(err, cache.ErrLoading) {
 			t.Errorf("the slow node answers %q, %v", v, err)
 		}
 		began := time.Now()
@@ -78,13 +78,13 @@ func TestSlowPeerIsLeftOut(t *testing.T) {
 
 // A host that runs for a moment each second does not delay a write each second.
 func TestStutteringPeerStaysOut(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.linkedNodes(2)
 		go func() {
 			for range 20 {
-				c.net.Partition(hostAddr(1), hostAddr(2))
+				c.Net.Partition(hostAddr(1), hostAddr(2))
 				time.Sleep(850 * time.Millisecond)
-				c.net.HealAll()
+				c.Net.HealAll()
 				time.Sleep(150 * time.Millisecond)
 			}
 		}()
@@ -98,12 +98,12 @@ func TestStutteringPeerStaysOut(t *testing.T) {
 // A host whose network is bad sees the healthy ones as late. It must not make them hold back.
 func TestSickWriterStopsNoOther(t *testing.T) {
 	lasting := lab.Count(17*time.Second, time.Minute) // three links in a row break
-	faults := map[string]func(c *cluster, healthy int){
-		"slow out": func(c *cluster, healthy int) { c.slow(2*time.Second, 1, healthy) },
-		"slow in":  func(c *cluster, healthy int) { c.slow(2*time.Second, healthy, 1) },
-		"hole out": func(c *cluster, healthy int) { c.net.DropLarge(hostAddr(1), hostAddr(healthy), 4000) },
-		"hole in":  func(c *cluster, healthy int) { c.net.DropLarge(hostAddr(healthy), hostAddr(1), 4000) },
-		"cut off":  func(c *cluster, healthy int) { c.net.Partition(hostAddr(healthy), hostAddr(1)) },
+	faults := map[string]func(c *services, healthy int){
+		"slow out": func(c *services, healthy int) { c.slow(2*time.Second, 1, healthy) },
+		"slow in":  func(c *services, healthy int) { c.slow(2*time.Second, healthy, 1) },
+		"hole out": func(c *services, healthy int) { c.Net.DropLarge(hostAddr(1), hostAddr(healthy), 4000) },
+		"hole in":  func(c *services, healthy int) { c.Net.DropLarge(hostAddr(healthy), hostAddr(1), 4000) },
+		"cut off":  func(c *services, healthy int) { c.Net.Partition(hostAddr(healthy), hostAddr(1)) },
 	}
 	for name, fault := range faults {
 		for _, region := range []string{"Rep", "Pages"} {
@@ -111,7 +111,7 @@ func TestSickWriterStopsNoOther(t *testing.T) {
 				continue // without a session write it has no reason to hold back
 			}
 			t.Run(name+" "+region, func(t *testing.T) {
-				inBubble(t, func(c *cluster) {
+				inBubble(t, func(c *services) {
 					c.linkedNodes(3, "jcs.region.Pages=LTCP")
 					fault(c, 2)
 					fault(c, 3)
@@ -120,7 +120,7 @@ func TestSickWriterStopsNoOther(t *testing.T) {
 					go func() {
 						defer close(done)
 						for i := 0; time.Now().Before(end); i++ {
-							sick.Put(c.t.Context(), fmt.Sprint("sick", i), strings.Repeat("v", 5000))
+							sick.Put(c.T.Context(), fmt.Sprint("sick", i), strings.Repeat("v", 5000))
 							time.Sleep(50 * time.Millisecond)
 						}
 					}()
@@ -144,12 +144,12 @@ func TestSickWriterStopsNoOther(t *testing.T) {
 
 // Of two hosts that cannot keep up with each other, exactly one goes on.
 func TestOneOfTwoGoesOn(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.linkedNodes(2)
 		c.slow(400*time.Millisecond, 1, 2)
 		c.slow(400*time.Millisecond, 2, 1)
 		second := c.in("2", "Rep")
-		go second.Put(c.t.Context(), "k", "v")
+		go second.Put(c.T.Context(), "k", "v")
 		c.put("1", "Rep", "k", "v")
 		time.Sleep(2 * time.Second)
 		if waited := c.logins("1", 100, 5*time.Second); waited != 0 {
@@ -167,12 +167,12 @@ func TestOneOfTwoGoesOn(t *testing.T) {
 
 func TestNewHostBehindBlackHole(t *testing.T) {
 	for _, line := range []string{linkedRegion, attribute("Rep", "Acks=0")} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			c.sessionNodes(2, line)
 			c.fill("1", "Rep", 500)
 			time.Sleep(time.Second)
 			for _, from := range []int{1, 2} {
-				c.net.DropLarge(hostAddr(from), hostAddr(3), 4000)
+				c.Net.DropLarge(hostAddr(from), hostAddr(3), 4000)
 			}
 			c.own(3, line)
 			// Sessions too large for the hole keep the link of node 1 breaking, also while node 2 is the donor.
@@ -193,7 +193,7 @@ func TestNewHostBehindBlackHole(t *testing.T) {
 				t.Errorf("a restarted node served after %v", took)
 			}
 			for _, from := range []int{1, 2} {
-				c.net.DropLarge(hostAddr(from), hostAddr(3), 0)
+				c.Net.DropLarge(hostAddr(from), hostAddr(3), 0)
 			}
 			c.within(10*time.Second, 3)
 			c.ready()
@@ -203,7 +203,7 @@ func TestNewHostBehindBlackHole(t *testing.T) {
 
 // A process that has stood still finds a request before it finds the changes of that time.
 func TestPausedNodeCatchesUpFirst(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		var jump atomic.Int64
 		c.own(1, linkedRegion)
 		c.now = func(string) func() time.Time {
@@ -212,10 +212,10 @@ func TestPausedNodeCatchesUpFirst(t *testing.T) {
 		c.own(2, linkedRegion)
 		c.ready()
 		c.put("1", "Rep", "s", "old")
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.put("1", "Rep", "s", "new")
 		jump.Store(int64(400 * time.Millisecond)) // all that a process can see of a pause
-		time.AfterFunc(150*time.Millisecond, c.net.HealAll)
+		time.AfterFunc(150*time.Millisecond, c.Net.HealAll)
 		c.expect("2", "Rep", "s", "new")
 	})
 }
@@ -223,15 +223,15 @@ func TestPausedNodeCatchesUpFirst(t *testing.T) {
 // Sessions wait neither for a large value nor for a burst, in another region or in their own.
 func TestSessionsOvertakeBulk(t *testing.T) {
 	large := strings.Repeat("x", 6<<20)
-	loads := map[string]func(c *cluster){
-		"a large value":   func(c *cluster) { c.put("1", "Pages", "k0", large) },
-		"a burst":         func(c *cluster) { c.fill("1", "Pages", 6000) },
-		"a large session": func(c *cluster) { c.put("1", "Rep", "k0", large) },
+	loads := map[string]func(c *services){
+		"a large value":   func(c *services) { c.put("1", "Pages", "k0", large) },
+		"a burst":         func(c *services) { c.fill("1", "Pages", 6000) },
+		"a large session": func(c *services) { c.put("1", "Rep", "k0", large) },
 	}
 	for name, load := range loads {
 		for _, acks := range []string{"1", "linked"} {
 			t.Run(name+" "+acks, func(t *testing.T) {
-				inBubble(t, func(c *cluster) {
+				inBubble(t, func(c *services) {
 					c.sessionNodes(2, attribute("Rep", "Acks="+acks), "jcs.region.Pages=LTCP", attribute("Pages", "MaxObjects=100000"))
 					c.ready()
 					c.rate(40*mbit, 1, 2)
@@ -247,7 +247,7 @@ func TestSessionsOvertakeBulk(t *testing.T) {
 						c.expect("2", "Rep", "s", fmt.Sprint(i))
 					}
 					<-done
-					if err := c.nodes["1"].Barrier(c.t.Context()); err != nil {
+					if err := c.nodes["1"].Barrier(c.T.Context()); err != nil {
 						t.Fatal(err)
 					}
 					for _, region := range []string{"Rep", "Pages"} {
@@ -266,24 +266,24 @@ func TestSessionsOvertakeBulk(t *testing.T) {
 }
 
 func TestThirdHostRelays(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.linkedNodes(3)
 		c.put("1", "Rep", "s", "anna")
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.remove("1", "Rep", "s")
 		c.until(8*time.Second, "the log-out of the first moment has arrived", func() bool { return !c.here("2", "s") })
 		c.put("2", "Rep", "s", "bob")
 		c.until(2*time.Second, "a later write has arrived", func() bool { return c.here("1", "s") })
-		c.net.HealAll()
+		c.Net.HealAll()
 	})
 }
 
 func TestErrorNamesTheLatePeer(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.sessionNodes(3, attribute("Rep", "Acks=all"))
 		c.ready()
 		c.slow(time.Second, 1, 3)
-		err := c.in("1", "Rep").Put(c.t.Context(), "k", "v")
+		err := c.in("1", "Rep").Put(c.T.Context(), "k", "v")
 		if !errors.Is(err, cache.ErrNotReplicated) || !strings.Contains(err.Error(), "h3/s3") || strings.Contains(err.Error(), "h2") {
 			t.Error(err)
 		}
@@ -293,12 +293,12 @@ func TestErrorNamesTheLatePeer(t *testing.T) {
 // A slow member, whichever id it has, does not keep the others from taking a session.
 func TestTakeBesideASlowPeer(t *testing.T) {
 	for slow := 1; slow <= 3; slow++ {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			c.linkedNodes(3)
 			taker, other := slow%3+1, (slow+1)%3+1
 			c.slow(time.Second, taker, slow)
 			c.put(fmt.Sprint(taker), "Rep", "s", "anna")
-			if v, ok, err := c.in(fmt.Sprint(taker), "Rep").Take(c.t.Context(), "s"); v != "anna" || !ok || err != nil {
+			if v, ok, err := c.in(fmt.Sprint(taker), "Rep").Take(c.T.Context(), "s"); v != "anna" || !ok || err != nil {
 				t.Errorf("%d is slow: %q, %v, %v", slow, v, ok, err)
 			}
 			c.expect(fmt.Sprint(other), "Rep", "s", "")
@@ -308,21 +308,21 @@ func TestTakeBesideASlowPeer(t *testing.T) {
 
 // A link that takes too long to tell a host that it is left out makes room for another.
 func TestOldCopyIsServedForABoundedTime(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.linkedNodes(2, "jcs.region.Pages=LTCP")
-		c.net.SetRate(hostAddr(1), hostAddr(2), 10_000)
+		c.Net.SetRate(hostAddr(1), hostAddr(2), 10_000)
 		c.fill("1", "Pages", 500)
 		time.Sleep(time.Millisecond) // the socket is full now
 		c.put("1", "Rep", "s", "new")
 		c.until(6*time.Second, "the link is given up", func() bool { return c.logged("1", "has not answered for 5s") })
-		c.net.SetRate(hostAddr(1), hostAddr(2), 0)
+		c.Net.SetRate(hostAddr(1), hostAddr(2), 0)
 		c.until(time.Minute, "it is told", func() bool { return c.logged("2", "holding clients back") })
 	})
 }
 
 // A host with a bad network leaves only one peer out, because the other has just made it in time.
 func TestIdlePeerDoesNotVouchForASickHost(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.linkedNodes(3)
 		c.slow(400*time.Millisecond, 2, 1)
 		c.put("1", "Rep", "s", "anna")
@@ -339,17 +339,17 @@ func TestIdlePeerDoesNotVouchForASickHost(t *testing.T) {
 // A host whose links flap finds that a peer has missed its changes, and the probation of that
 // peer would start anew with each link.
 func TestFlappingHostStopsNoOther(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.linkedNodes(3)
 		sick := c.in("1", "Rep")
 		for i := range 12 {
-			c.net.Partition(hostAddr(1), hostAddr(2))
-			c.net.Cut(hostAddr(1), hostAddr(2))
-			c.net.Cut(hostAddr(1), hostAddr(3))
+			c.Net.Partition(hostAddr(1), hostAddr(2))
+			c.Net.Cut(hostAddr(1), hostAddr(2))
+			c.Net.Cut(hostAddr(1), hostAddr(3))
 			time.Sleep(400 * time.Millisecond)
-			go sick.Put(c.t.Context(), "s", fmt.Sprint(i))
+			go sick.Put(c.T.Context(), "s", fmt.Sprint(i))
 			time.Sleep(10 * time.Millisecond)
-			c.net.HealAll()
+			c.Net.HealAll()
 			time.Sleep(time.Second)
 			if err := c.nodes["2"].Ready(); err != nil {
 				t.Fatalf("after %d breaks: %v", i+1, err)
@@ -360,7 +360,7 @@ func TestFlappingHostStopsNoOther(t *testing.T) {
 
 // The answers of a healthy host wait behind its large value, on the narrow link to a sick one.
 func TestNarrowPeerDoesNotStopTheSender(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.linkedNodes(3, "jcs.region.Pages=LTCP")
 		c.rate(50_000, 3, 1, 2)
 		c.put("1", "Pages", "k", strings.Repeat("v", 400_000))
@@ -375,15 +375,15 @@ func TestNarrowPeerDoesNotStopTheSender(t *testing.T) {
 
 // A host that knows that its copy is old does not answer from it while it reconnects.
 func TestSickHostHoldsBackBetweenLinks(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.linkedNodes(3)
 		c.slow(600*time.Millisecond, 1, 3)
 		c.slow(600*time.Millisecond, 2, 3)
 		c.put("1", "Rep", "s", "anna")
 		time.Sleep(2 * time.Second)
 		for _, healthy := range []int{1, 2} {
-			c.net.Cut(hostAddr(healthy), hostAddr(3))
-			c.net.Partition(hostAddr(healthy), hostAddr(3))
+			c.Net.Cut(hostAddr(healthy), hostAddr(3))
+			c.Net.Partition(hostAddr(healthy), hostAddr(3))
 		}
 		time.Sleep(4 * time.Second)
 		if c.nodes["3"].Ready() == nil {

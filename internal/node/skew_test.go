@@ -12,7 +12,7 @@ import (
 // A node whose clock is ahead by more than MaxClockSkew gets no link, by
 // whichever way it got ahead, until it is right again; its peers say why.
 func TestClockGuard(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		c.own(2)
 		c.within(time.Second, 2)

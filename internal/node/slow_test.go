@@ -13,9 +13,9 @@ import (
 // node at first. What it is told in Java's words meanwhile it does not apply:
 // it would be given new stamps, by which old removals beat newer writes.
 func TestSlowNodeIsNoJavaNode(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for _, way := range [][2]int{{1, 2}, {2, 1}} {
-			c.net.SetDelay(hostAddr(way[0]), hostAddr(way[1]), 250*time.Millisecond)
+			c.Net.SetDelay(hostAddr(way[0]), hostAddr(way[1]), 250*time.Millisecond)
 		}
 		c.own(1, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(2).String()+":57462")
 		c.own(2, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(1).String()+":57462")

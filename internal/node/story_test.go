@@ -19,15 +19,15 @@ import (
 func TestSameInstant(t *testing.T) {
 	names := []string{"1/groupware", "2/groupware", "1/admindaemon", "2/admindaemon"}
 	for seed := range lab.Count[uint64](6, 100) {
-		inBubble(t, func(c *cluster) {
-			c.net.Seed(seed)
+		inBubble(t, func(c *services) {
+			c.Net.Seed(seed)
 			rnd := rand.New(rand.NewPCG(seed, 2))
 			services, links := names[:2], 2 // groupware twice: the mesh and the session cache
 			if seed%2 == 1 {
 				services, links = names, 7
 			}
 			for _, way := range [][2]int{{1, 2}, {2, 1}} {
-				c.net.SetDelay(hostAddr(way[0]), hostAddr(way[1]), time.Duration(rnd.IntN(2000))*time.Microsecond)
+				c.Net.SetDelay(hostAddr(way[0]), hostAddr(way[1]), time.Duration(rnd.IntN(2000))*time.Microsecond)
 			}
 			for _, i := range rnd.Perm(len(services)) {
 				c.start(services[i])
@@ -36,7 +36,7 @@ func TestSameInstant(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			c.within(0, len(services))
 			c.onePerPair(links)
-			if c.t.Failed() {
+			if c.T.Failed() {
 				t.Fatalf("seed %d", seed)
 			}
 		})
@@ -47,10 +47,10 @@ func TestSameInstant(t *testing.T) {
 // within an announce period.
 func TestLateStarter(t *testing.T) {
 	for _, loss := range []float64{0, 0.5} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			for i := 1; i <= 3; i++ {
 				for j := 1; j <= 3; j++ {
-					c.net.SetLoss(hostAddr(i), hostAddr(j), loss)
+					c.Net.SetLoss(hostAddr(i), hostAddr(j), loss)
 				}
 			}
 			c.own(1)
@@ -62,7 +62,7 @@ func TestLateStarter(t *testing.T) {
 			c.within(most, 2)
 			time.Sleep(5 * time.Minute)
 			c.own(3)
-			c.t.Logf("loss %v: complete after %v", loss, c.within(most, 3))
+			c.T.Logf("loss %v: complete after %v", loss, c.within(most, 3))
 			c.onePerPair(3)
 		})
 	}
@@ -72,7 +72,7 @@ func TestLateStarter(t *testing.T) {
 // within a second, and no row of the old.
 func TestRestart(t *testing.T) {
 	for _, killed := range []bool{false, true} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			for i := 1; i <= 3; i++ {
 				c.own(i)
 			}
@@ -84,12 +84,12 @@ func TestRestart(t *testing.T) {
 			} else {
 				c.stop("2")
 				if took := c.within(time.Second, 2); took != 0 {
-					c.t.Errorf("who left is missed for %v", took)
+					c.T.Errorf("who left is missed for %v", took)
 				}
 			}
 			time.Sleep(10 * time.Millisecond)
 			c.own(2)
-			c.t.Logf("killed %v: complete after %v", killed, c.within(time.Second, 3))
+			c.T.Logf("killed %v: complete after %v", killed, c.within(time.Second, 3))
 			c.onePerPair(3)
 			time.Sleep(100 * time.Millisecond)
 			c.expect("2", "Rep", "k", "v")
@@ -100,15 +100,15 @@ func TestRestart(t *testing.T) {
 // A killed process is missed at once, a silent drop in either direction within
 // LinkTimeout; after it heals what was missed arrives.
 func TestLossAndReturn(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
 			c.own(i)
 		}
 		c.within(time.Second, 3)
 		for i, cut := range []func(){
-			func() { c.net.Block(hostAddr(1), hostAddr(2)) },
-			func() { c.net.Block(hostAddr(2), hostAddr(1)) },
-			func() { c.net.Partition(hostAddr(1), hostAddr(2)) },
+			func() { c.Net.Block(hostAddr(1), hostAddr(2)) },
+			func() { c.Net.Block(hostAddr(2), hostAddr(1)) },
+			func() { c.Net.Partition(hostAddr(1), hostAddr(2)) },
 		} {
 			c.local("2", "Inv", "stale", "old")
 			cut()
@@ -118,18 +118,18 @@ func TestLossAndReturn(t *testing.T) {
 			c.remove("1", "Inv", "stale")
 			began := time.Now()
 			c.until(6*time.Second, "noticed", func() bool { return !c.nodes["1"].Mesh().Complete || !c.nodes["2"].Mesh().Complete })
-			c.t.Logf("noticed after %v", time.Since(began))
+			c.T.Logf("noticed after %v", time.Since(began))
 			time.Sleep(10 * time.Second)
 			for name, n := range c.nodes {
 				st := n.Mesh()
 				if st.Complete || len(st.Missing) != 1 || st.Missing[0].Reason == "" {
-					c.t.Errorf("%s does not see what is missing: %+v", name, st)
+					c.T.Errorf("%s does not see what is missing: %+v", name, st)
 				} else if m := st.Missing[0]; m.From.Host+m.To.Host != "h1h2" {
-					c.t.Errorf("%s names %+v", name, m)
+					c.T.Errorf("%s names %+v", name, m)
 				}
 			}
-			c.net.HealAll()
-			c.t.Logf("linked after %v", c.within(5*time.Second, 3))
+			c.Net.HealAll()
+			c.T.Logf("linked after %v", c.within(5*time.Second, 3))
 			time.Sleep(50 * time.Millisecond)
 			c.expect("2", "Rep", key, "there")
 			c.expect("1", "Rep", key+"b", "back")
@@ -137,13 +137,13 @@ func TestLossAndReturn(t *testing.T) {
 		}
 		for name := range c.nodes {
 			if n := c.counters(name); n["gaps"] != 0 || c.region(name, "Inv").Stats.GapDrops != 0 {
-				c.t.Errorf("%s: the log closes this without a gap: %v", name, n)
+				c.T.Errorf("%s: the log closes this without a gap: %v", name, n)
 			}
 		}
 		c.die("3")
 		synctest.Wait()
 		if c.nodes["1"].Mesh().Complete {
-			c.t.Error("a killed process is not missed")
+			c.T.Error("a killed process is not missed")
 		}
 		c.local("2", "Inv", "k", "v")
 		c.remove("1", "Inv", "k")
@@ -155,7 +155,7 @@ func TestLossAndReturn(t *testing.T) {
 // What the log cannot close: replicated regions are equal again by a sync,
 // invalidated ones start empty where a removal may have been missed.
 func TestGapIsHealed(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1, "LogBytes=64K")
 		c.own(2, "LogBytes=64K")
 		c.within(time.Second, 2)
@@ -166,7 +166,7 @@ func TestGapIsHealed(t *testing.T) {
 		c.expect("2", "Rep", "g:2", "1")
 		c.local("2", "Inv", "kept?", "x")
 		c.local("1", "Inv", "kept", "x")
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.remove("1", "Rep", "gone")
 		c.remove("1", "Rep", "g:") // a floor
 		for i := range 500 {
@@ -174,7 +174,7 @@ func TestGapIsHealed(t *testing.T) {
 		}
 		c.put("2", "Rep", "other", "side")
 		time.Sleep(20 * time.Second)
-		c.net.HealAll()
+		c.Net.HealAll()
 		c.within(5*time.Second, 2)
 		c.until(2*time.Second, "equal", func() bool { return c.region("1", "Rep").Digest == c.region("2", "Rep").Digest })
 		c.expect("2", "Rep", "gone", "")
@@ -185,7 +185,7 @@ func TestGapIsHealed(t *testing.T) {
 		c.expect("2", "Inv", "kept?", "")
 		c.expect("1", "Inv", "kept", "x")
 		if a, b := c.region("1", "Rep"), c.region("2", "Rep"); a.Elements != b.Elements || a.Elements != 501 {
-			c.t.Errorf("%+v and %+v", a, b)
+			c.T.Errorf("%+v and %+v", a, b)
 		}
 	})
 }
@@ -193,7 +193,7 @@ func TestGapIsHealed(t *testing.T) {
 // A node with empty memory is filled by a sync from the nodes that are there, though the
 // writer of what it gets is gone.
 func TestJoinerIsFilled(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		c.own(2)
 		c.within(time.Second, 2)
@@ -208,9 +208,9 @@ func TestJoinerIsFilled(t *testing.T) {
 		c.own(3)
 		c.within(time.Second, 2)
 		took := c.until(time.Second, "equal", func() bool { return c.region("2", "Rep").Digest == c.region("3", "Rep").Digest })
-		c.t.Logf("filled after %v", took)
+		c.T.Logf("filled after %v", took)
 		if r := c.region("3", "Rep"); r.Elements != 2999 || r.Stats.SyncIn < 2999 {
-			c.t.Errorf("%+v", r)
+			c.T.Errorf("%+v", r)
 		}
 		c.expect("3", "Rep", "k7", "")
 		// A write that is older than the floor, from before it, stays dead.
@@ -220,7 +220,7 @@ func TestJoinerIsFilled(t *testing.T) {
 
 // One removal is one change to each peer, and no peer sends it on.
 func TestNoEcho(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 4; i++ {
 			c.own(i)
 		}
@@ -237,11 +237,11 @@ func TestNoEcho(t *testing.T) {
 				want = 2
 			}
 			if st := n.Status().Endpoints[0].Log; st.Next-1 != want {
-				c.t.Errorf("%s has written %d changes, want %d", name, st.Next-1, want)
+				c.T.Errorf("%s has written %d changes, want %d", name, st.Next-1, want)
 			}
 			for _, region := range []string{"Inv", "Rep"} {
 				if got := c.region(name, region).Stats.Received; name != "1" && got != 1 || name == "1" && got != 0 {
-					c.t.Errorf("%s received %d changes of %s", name, got, region)
+					c.T.Errorf("%s received %d changes of %s", name, got, region)
 				}
 			}
 			c.expect(name, "Inv", "k", "")
@@ -252,69 +252,69 @@ func TestNoEcho(t *testing.T) {
 // Where IsLateral=false, no byte of a value crosses the wire; a region without
 // auxiliary hears of nothing, though a peer shares one of its name.
 func TestNoValueOnTheWire(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		c.own(2)
 		c.within(time.Second, 2)
 		c.local("2", "Inv", "k", "old")
 		c.local("2", "Loc", "k", "mine")
-		before := c.net.Traffic(hostAddr(1), hostAddr(2)).Bytes
+		before := c.Net.Traffic(hostAddr(1), hostAddr(2)).Bytes
 		value := strings.Repeat("secret", 10_000)
 		c.put("1", "Inv", "k", value)
 		c.put("1", "Loc", "k", value)
 		do(c, "1", cache.Command{Op: cache.Update, Region: "Inv", Key: "k", Value: cache.Value{Bytes: value}})
 		time.Sleep(500 * time.Millisecond)
-		if sent := c.net.Traffic(hostAddr(1), hostAddr(2)).Bytes - before; sent > 1000 {
-			c.t.Errorf("%d bytes were sent", sent)
+		if sent := c.Net.Traffic(hostAddr(1), hostAddr(2)).Bytes - before; sent > 1000 {
+			c.T.Errorf("%d bytes were sent", sent)
 		}
 		c.expect("2", "Inv", "k", "") // update: the source changed
 		c.expect("2", "Loc", "k", "mine")
 		c.put("1", "Rep", "k", value)
 		time.Sleep(10 * time.Millisecond)
-		if sent := c.net.Traffic(hostAddr(1), hostAddr(2)).Bytes - before; sent < uint64(len(value)) {
-			c.t.Errorf("the test sees nothing: %d bytes", sent)
+		if sent := c.Net.Traffic(hostAddr(1), hostAddr(2)).Bytes - before; sent < uint64(len(value)) {
+			c.T.Errorf("the test sees nothing: %d bytes", sent)
 		}
 	})
 }
 
-func do(c *cluster, name string, cmd cache.Command) cache.Reply {
-	c.t.Helper()
+func do(c *services, name string, cmd cache.Command) cache.Reply {
+	c.T.Helper()
 	rep, err := c.nodes[name].Do(context.Background(), cmd)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	return rep
 }
 
 // With AllowGet and without PutOnlyMode a miss asks the peers, in one round trip.
 func TestGetFromPeers(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
 			c.own(i, "AllowGet=true", "PutOnlyMode=false")
 		}
 		c.within(time.Second, 3)
 		const trip = 30 * time.Millisecond
 		for _, i := range []int{2, 3} {
-			c.net.SetDelay(hostAddr(1), hostAddr(i), trip/2)
-			c.net.SetDelay(hostAddr(i), hostAddr(1), trip/2)
+			c.Net.SetDelay(hostAddr(1), hostAddr(i), trip/2)
+			c.Net.SetDelay(hostAddr(i), hostAddr(1), trip/2)
 		}
 		c.local("3", "Inv", "k", "v")
 		began := time.Now()
 		c.expect("1", "Inv", "k", "v")
 		if took := time.Since(began); took != trip {
-			c.t.Errorf("found after %v", took)
+			c.T.Errorf("found after %v", took)
 		}
 		began = time.Now()
 		c.expect("1", "Inv", "k", "v") // in memory by now
 		if took := time.Since(began); took != 0 {
-			c.t.Errorf("found again after %v", took)
+			c.T.Errorf("found again after %v", took)
 		}
 		c.expect("1", "Inv", "none", "")
 		if took := time.Since(began); took != trip {
-			c.t.Errorf("missed after %v", took)
+			c.T.Errorf("missed after %v", took)
 		}
 		if c.nodes["1"].Status().Endpoints[0].Log.Next != 1 {
-			c.t.Error("what was fetched was sent on")
+			c.T.Error("what was fetched was sent on")
 		}
 	})
 }
@@ -322,13 +322,13 @@ func TestGetFromPeers(t *testing.T) {
 // A node with Receive=false opens no listener and announces nothing; its
 // changes arrive, it applies none.
 func TestReceiveFalse(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		c.own(2)
 		c.own(3, "Receive=false")
 		c.within(2*time.Second, 3)
 		if st := c.nodes["3"].Status().Endpoints[0]; st.Listen != "" {
-			c.t.Error(st.Listen)
+			c.T.Error(st.Listen)
 		}
 		c.local("3", "Inv", "k", "mine")
 		c.local("1", "Inv", "x", "1")
@@ -344,7 +344,7 @@ func TestReceiveFalse(t *testing.T) {
 		c.expect("2", "Rep", "b", "3")
 		for _, l := range c.nodes["3"].Status().Endpoints[0].Links {
 			if l.Direction != "out" {
-				c.t.Errorf("%+v", l)
+				c.T.Errorf("%+v", l)
 			}
 		}
 		c.onePerPair(3)
@@ -353,7 +353,7 @@ func TestReceiveFalse(t *testing.T) {
 
 // What is written right before Close is there.
 func TestCloseFlushes(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
 			c.own(i)
 		}
@@ -365,7 +365,7 @@ func TestCloseFlushes(t *testing.T) {
 		synctest.Wait()
 		for _, name := range []string{"2", "3"} {
 			if r := c.region(name, "Rep"); r.Elements != 2000 {
-				c.t.Errorf("%s has %d of 2000", name, r.Elements)
+				c.T.Errorf("%s has %d of 2000", name, r.Elements)
 			}
 		}
 	})
@@ -374,7 +374,7 @@ func TestCloseFlushes(t *testing.T) {
 // A peer's region that is not declared here is made from jcs.default, if that has this
 // auxiliary, and only then.
 func TestUndeclaredRegion(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.start("1/groupware")
 		c.start("2/groupware")
 		c.within(time.Second, 2)
@@ -382,11 +382,11 @@ func TestUndeclaredRegion(t *testing.T) {
 		c.put("1/groupware", "SessionCache", "k", "v") // SessionLTCP
 		time.Sleep(100 * time.Millisecond)
 		if r := c.region("2/groupware", "New"); r.Mode == "local" || len(r.Auxiliaries) != 1 || r.Auxiliaries[0] != "LTCP" {
-			c.t.Errorf("%+v", r)
+			c.T.Errorf("%+v", r)
 		}
 		c.expect("2/groupware", "SessionCache", "k", "v")
 	})
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		c.edit = func(_, text string) string {
 			return strings.Replace(strings.Replace(text, "jcs.default=LTCP", "jcs.default=", 1), "IssueRemoveOnPut=true", "IssueRemoveOnPut=false", 1)
@@ -398,18 +398,18 @@ func TestUndeclaredRegion(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		for _, r := range c.nodes["2/admindaemon"].Status().Regions {
 			if r.Region == "New" {
-				c.t.Errorf("made %+v", r)
+				c.T.Errorf("made %+v", r)
 			}
 		}
 		if got := c.region("2/admindaemon", "User").Stats.Received; got != 1 {
-			c.t.Errorf("the declared one received %d", got)
+			c.T.Errorf("the declared one received %d", got)
 		}
 	})
 }
 
 // Two clusters in one network, and two groups, never meet.
 func TestStrangersApart(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		c.own(2)
 		c.own(3, "ClusterName=other")
@@ -422,11 +422,11 @@ func TestStrangersApart(t *testing.T) {
 				want = 1
 			}
 			if st := n.Mesh(); st.Nodes != want || !st.Complete {
-				c.t.Errorf("%s: %+v", name, st)
+				c.T.Errorf("%s: %+v", name, st)
 			}
 		}
-		if got := len(c.net.Established()); got != 2 {
-			c.t.Errorf("%v", c.net.Established())
+		if got := len(c.Net.Established()); got != 2 {
+			c.T.Errorf("%v", c.Net.Established())
 		}
 	})
 }
@@ -435,11 +435,11 @@ func TestStrangersApart(t *testing.T) {
 // two ways led to its link first.
 func TestServersByName(t *testing.T) {
 	for seed := range uint64(20) {
-		inBubble(t, func(c *cluster) {
-			c.net.Seed(seed)
+		inBubble(t, func(c *services) {
+			c.Net.Seed(seed)
 			list := "TcpServers="
 			for i := 1; i <= 3; i++ {
-				c.net.Name(fmt.Sprint("ox", i), c.net.Host(hostAddr(i)).Addr())
+				c.Net.Name(fmt.Sprint("ox", i), c.Net.Host(hostAddr(i)).Addr())
 				list += fmt.Sprintf("ox%d:57462,", i)
 			}
 			for i := 1; i <= 3; i++ {
@@ -456,26 +456,26 @@ func TestServersByName(t *testing.T) {
 // With TcpServers only, no datagram is sent, and one name is enough: the
 // members tell each other of the rest.
 func TestStaticOnly(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		for i := 1; i <= 4; i++ {
 			c.own(i, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(1).String()+":57462")
 		}
-		c.t.Logf("complete after %v", c.within(10*time.Second, 4))
+		c.T.Logf("complete after %v", c.within(10*time.Second, 4))
 		time.Sleep(3 * time.Second)
 		c.within(0, 4)
 		c.onePerPair(6)
 		for i := 1; i <= 4; i++ {
-			if n := c.net.Traffic(hostAddr(1), hostAddr(i)).Datagrams; n != 0 {
-				c.t.Errorf("%d datagrams", n)
+			if n := c.Net.Traffic(hostAddr(1), hostAddr(i)).Datagrams; n != 0 {
+				c.T.Errorf("%d datagrams", n)
 			}
 		}
 		// A long cut between two that know each other from the third only.
-		c.net.Partition(hostAddr(2), hostAddr(3))
+		c.Net.Partition(hostAddr(2), hostAddr(3))
 		time.Sleep(10 * time.Minute)
 		if c.nodes["2"].Mesh().Complete || c.nodes["4"].Mesh().Complete {
-			c.t.Error("after a long cut it is forgotten")
+			c.T.Error("after a long cut it is forgotten")
 		}
-		c.net.HealAll()
+		c.Net.HealAll()
 		c.within(15*time.Second, 4)
 		c.onePerPair(6)
 	})

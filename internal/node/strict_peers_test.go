@@ -16,7 +16,7 @@ import (
 // A process that is stopped between its look into memory and its answer does
 // not serve what it saw, even though it holds leases again by then.
 func TestStrictWakesUp(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		strictly(c, 2)
 		third := c.inside(3, attribute("Inv", "Strict=true"))
 		time.Sleep(lease + lease/4)
@@ -33,9 +33,9 @@ func TestStrictWakesUp(t *testing.T) {
 // A member that is stopped answers nothing and asks nothing; when it goes on,
 // what arrives meanwhile is dealt with first. Its removal waits, too.
 func TestStrictStopped(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		strictly(c, 2)
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		if took := c.removal("1"); took > waits || took < lease/2 {
 			t.Errorf("the removal took %v", took)
 		}
@@ -52,7 +52,7 @@ func TestStrictStopped(t *testing.T) {
 // there; then from an empty memory, since what the dead one removed last is unknown. One that
 // shuts down in order is not waited for.
 func TestStrictRestart(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		strictly(c, 3)
 		c.stop("3")
 		synctest.Wait()
@@ -89,14 +89,14 @@ func TestStrictRestart(t *testing.T) {
 // A node that joins while a removal waits holds nothing old when that returns, and a removal
 // of its own waits until it knows the others.
 func TestStrictJoin(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		strictly(c, 2)
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		removed := make(chan time.Duration)
 		d := &database{}
 		go func() {
 			began := time.Now()
-			if err := c.in("1", "Inv").Update(c.t.Context(), "k", d.commit); err != nil {
+			if err := c.in("1", "Inv").Update(c.T.Context(), "k", d.commit); err != nil {
 				t.Error(err)
 			}
 			removed <- time.Since(began)
@@ -104,7 +104,7 @@ func TestStrictJoin(t *testing.T) {
 		synctest.Wait()
 		c.own(3, attribute("Inv", "Strict=true"))
 		for over := false; !over; {
-			got, err := c.in("3", "Inv").GetOrLoad(c.t.Context(), "k", d.load)
+			got, err := c.in("3", "Inv").GetOrLoad(c.T.Context(), "k", d.load)
 			if err != nil || got != "0" && d.value.Load() == 0 {
 				t.Errorf("%q, %v", got, err)
 			}
@@ -122,13 +122,13 @@ func TestStrictJoin(t *testing.T) {
 			c.load("1", "Inv", "k", d, "1")
 			time.Sleep(time.Millisecond)
 		}
-		c.net.HealAll()
+		c.Net.HealAll()
 		c.within(5*time.Second, 3)
 		time.Sleep(settle)
 		c.expect("3", "Inv", "k", "1")
 		c.local("1", "Inv", "k", "old")
 		c.own(4, attribute("Inv", "Strict=true"))
-		if err := c.in("4", "Inv").Remove(c.t.Context(), "k"); err != nil {
+		if err := c.in("4", "Inv").Remove(c.T.Context(), "k"); err != nil {
 			t.Error(err)
 		}
 		c.expect("1", "Inv", "k", "")
@@ -138,8 +138,8 @@ func TestStrictJoin(t *testing.T) {
 // A member that is known and cannot be linked: neither serves, and a removal
 // does not pretend.
 func TestStrictStrangers(t *testing.T) {
-	inBubble(t, func(c *cluster) {
-		c.net.Partition(hostAddr(2), hostAddr(3))
+	inBubble(t, func(c *services) {
+		c.Net.Partition(hostAddr(2), hostAddr(3))
 		for i := 1; i <= 3; i++ {
 			c.own(i, attribute("Inv", "Strict=true"))
 		}
@@ -149,15 +149,15 @@ func TestStrictStrangers(t *testing.T) {
 			c.expect(name, "Inv", "k", want)
 		}
 		began := time.Now()
-		err := c.in("2", "Inv").Remove(c.t.Context(), "k")
+		err := c.in("2", "Inv").Remove(c.T.Context(), "k")
 		if !errors.Is(err, cache.ErrUnsettled) || !strings.Contains(err.Error(), "h3/s3.LTCP") || time.Since(began) != lease+5*time.Second {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}
-		err = c.in("2", "Inv").Update(c.t.Context(), "k", func(context.Context) error { t.Error("committed"); return nil })
+		err = c.in("2", "Inv").Update(c.T.Context(), "k", func(context.Context) error { t.Error("committed"); return nil })
 		if !errors.Is(err, cache.ErrUnsettled) {
 			t.Error(err)
 		}
-		ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
+		ctx, cancel := context.WithTimeout(c.T.Context(), time.Second)
 		defer cancel()
 		if err := c.in("2", "Inv").Remove(ctx, "k"); !errors.Is(err, cache.ErrUnsettled) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
@@ -166,12 +166,12 @@ func TestStrictStrangers(t *testing.T) {
 			t.Errorf("took %v", took)
 		}
 	})
-	inBubble(t, func(c *cluster) { // a configured address counts before it has led anywhere
+	inBubble(t, func(c *services) { // a configured address counts before it has led anywhere
 		c.own(1, attribute("Inv", "Strict=true"), "TcpServers="+hostAddr(7).String()+":57462", "UdpDiscoveryEnabled=false")
 		time.Sleep(time.Minute)
 		c.local("1", "Inv", "k", "v")
 		c.expect("1", "Inv", "k", "")
-		if err := c.in("1", "Inv").Remove(c.t.Context(), "k"); !errors.Is(err, cache.ErrUnsettled) || !strings.Contains(err.Error(), "10.0.0.7") {
+		if err := c.in("1", "Inv").Remove(c.T.Context(), "k"); !errors.Is(err, cache.ErrUnsettled) || !strings.Contains(err.Error(), "10.0.0.7") {
 			t.Error(err)
 		}
 	})
@@ -180,7 +180,7 @@ func TestStrictStrangers(t *testing.T) {
 // One that applies nothing of what peers send serves nothing, and no node waits for it; its
 // own removals wait for the others.
 func TestStrictWithoutReceive(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1, attribute("Inv", "Strict=true"))
 		c.own(2, attribute("Inv", "Strict=true"), "Receive=false")
 		c.within(3*time.Second, 2)
@@ -193,7 +193,7 @@ func TestStrictWithoutReceive(t *testing.T) {
 			t.Errorf("took %v", took)
 		}
 		c.local("1", "Inv", "k", "old")
-		c.net.SetDelay(hostAddr(1), hostAddr(2), 10*time.Millisecond)
+		c.Net.SetDelay(hostAddr(1), hostAddr(2), 10*time.Millisecond)
 		if took := c.removal("2"); took != 10*time.Millisecond {
 			t.Errorf("took %v", took)
 		}

@@ -24,8 +24,8 @@ const (
 )
 
 // strictly is some nodes whose Inv is strict, with k in each, settled.
-func strictly(c *cluster, nodes int, more ...string) {
-	c.t.Helper()
+func strictly(c *services, nodes int, more ...string) {
+	c.T.Helper()
 	for i := 1; i <= nodes; i++ {
 		c.own(i, append([]string{attribute("Inv", "Strict=true")}, more...)...)
 	}
@@ -41,8 +41,8 @@ func strictly(c *cluster, nodes int, more ...string) {
 }
 
 // removal removes k at a node and says how long that took.
-func (c *cluster) removal(name string) time.Duration {
-	c.t.Helper()
+func (c *services) removal(name string) time.Duration {
+	c.T.Helper()
 	began := time.Now()
 	c.remove(name, "Inv", "k")
 	return time.Since(began)
@@ -52,20 +52,20 @@ func (c *cluster) removal(name string) time.Duration {
 // the value is gone everywhere when it does.
 func TestStrictRemoval(t *testing.T) {
 	ctx := context.Background()
-	for what, remove := range map[string]func(c *cluster) error{
-		"remove": func(c *cluster) error { return c.in("1", "Inv").Remove(ctx, "p:k") },
-		"prefix": func(c *cluster) error { return c.in("1", "Inv").Remove(ctx, "p:") },
-		"clear":  func(c *cluster) error { return c.in("1", "Inv").Clear(ctx) },
-		"group": func(c *cluster) error {
+	for what, remove := range map[string]func(c *services) error{
+		"remove": func(c *services) error { return c.in("1", "Inv").Remove(ctx, "p:k") },
+		"prefix": func(c *services) error { return c.in("1", "Inv").Remove(ctx, "p:") },
+		"clear":  func(c *services) error { return c.in("1", "Inv").Clear(ctx) },
+		"group": func(c *services) error {
 			_, err := c.nodes["1"].Do(ctx, cache.Command{Op: cache.RemoveGroup, Region: "Inv", Key: "g"})
 			return err
 		},
-		"replace": func(c *cluster) error { return c.in("1", "Inv").Replace(ctx, "p:k", "new") },
-		"update": func(c *cluster) error {
+		"replace": func(c *services) error { return c.in("1", "Inv").Replace(ctx, "p:k", "new") },
+		"update": func(c *services) error {
 			return c.in("1", "Inv").Update(ctx, "p:k", func(context.Context) error { return nil })
 		},
 	} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			strictly(c, 3)
 			key := "p:k"
 			if what == "group" {
@@ -74,8 +74,8 @@ func TestStrictRemoval(t *testing.T) {
 			const trip = 30 * time.Millisecond
 			for _, i := range []int{2, 3} {
 				c.local(fmt.Sprint(i), "Inv", key, "old")
-				c.net.SetDelay(hostAddr(1), hostAddr(i), trip/3)
-				c.net.SetDelay(hostAddr(i), hostAddr(1), 2*trip/3)
+				c.Net.SetDelay(hostAddr(1), hostAddr(i), trip/3)
+				c.Net.SetDelay(hostAddr(i), hostAddr(1), 2*trip/3)
 			}
 			began := time.Now()
 			if err := remove(c); err != nil {
@@ -95,12 +95,12 @@ func TestStrictRemoval(t *testing.T) {
 // the node that is cut off serves nothing, not even once. It serves again, what is new, when
 // it is back.
 func TestStrictCut(t *testing.T) {
-	for how, cut := range map[string]func(c *cluster){
-		"both":  func(c *cluster) { c.net.Partition(hostAddr(1), hostAddr(2)) },
-		"there": func(c *cluster) { c.net.Block(hostAddr(1), hostAddr(2)) },
-		"back":  func(c *cluster) { c.net.Block(hostAddr(2), hostAddr(1)) },
+	for how, cut := range map[string]func(c *services){
+		"both":  func(c *services) { c.Net.Partition(hostAddr(1), hostAddr(2)) },
+		"there": func(c *services) { c.Net.Block(hostAddr(1), hostAddr(2)) },
+		"back":  func(c *services) { c.Net.Block(hostAddr(2), hostAddr(1)) },
 	} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			strictly(c, 3)
 			cut(c)
 			c.expect("2", "Inv", "k", "old")
@@ -141,7 +141,7 @@ func TestStrictCut(t *testing.T) {
 					t.Errorf("%+v", l)
 				}
 			}
-			c.net.HealAll()
+			c.Net.HealAll()
 			c.within(5*time.Second, 3)
 			time.Sleep(settle)
 			c.expect("2", "Inv", "k", "")
@@ -155,22 +155,22 @@ func TestStrictCut(t *testing.T) {
 }
 
 // never polls a node every millisecond for a while: it must not serve k.
-func (c *cluster) never(name string, most time.Duration) {
-	c.t.Helper()
+func (c *services) never(name string, most time.Duration) {
+	c.T.Helper()
 	for began := time.Now(); time.Since(began) < most; time.Sleep(time.Millisecond) {
 		if got := c.get(name, "Inv", "k"); got != "" {
-			c.t.Fatalf("%s serves %q %v after the removal has returned", name, got, time.Since(began))
+			c.T.Fatalf("%s serves %q %v after the removal has returned", name, got, time.Since(began))
 		}
 	}
 }
 
 // A lease is counted from when it was asked for, however late it arrives.
 func TestStrictSlowAnswer(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		strictly(c, 2)
-		c.net.SetDelay(hostAddr(1), hostAddr(2), lease-100*time.Millisecond)
+		c.Net.SetDelay(hostAddr(1), hostAddr(2), lease-100*time.Millisecond)
 		time.Sleep(2 * lease)
-		c.net.SetDelay(hostAddr(1), hostAddr(2), 2*lease)
+		c.Net.SetDelay(hostAddr(1), hostAddr(2), 2*lease)
 		if took := c.removal("1"); took > waits {
 			t.Errorf("the removal took %v", took)
 		}
@@ -182,23 +182,23 @@ func TestStrictSlowAnswer(t *testing.T) {
 // nothing of the removal at the end of that.
 func TestStrictBacklog(t *testing.T) {
 	for _, update := range []bool{false, true} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			strictly(c, 2)
-			c.net.SetDelay(hostAddr(1), hostAddr(2), 20*time.Millisecond)
-			c.net.Block(hostAddr(1), hostAddr(2))
+			c.Net.SetDelay(hostAddr(1), hostAddr(2), 20*time.Millisecond)
+			c.Net.Block(hostAddr(1), hostAddr(2))
 			for i := range 800 {
 				c.put("1", "Rep", fmt.Sprint("k", i), strings.Repeat("v", 10_000))
 			}
 			began, err := time.Now(), error(nil)
 			if update {
-				err = c.in("1", "Inv").Update(c.t.Context(), "k", func(context.Context) error { return nil })
+				err = c.in("1", "Inv").Update(c.T.Context(), "k", func(context.Context) error { return nil })
 			} else {
-				err = c.in("1", "Inv").Remove(c.t.Context(), "k")
+				err = c.in("1", "Inv").Remove(c.T.Context(), "k")
 			}
 			if took := time.Since(began); took > waits || err != nil {
 				t.Errorf("the removal took %v: %v", took, err)
 			}
-			c.net.HealAll()
+			c.Net.HealAll()
 			c.never("2", time.Second)
 			c.local("2", "Inv", "k", "new")
 			c.expect("2", "Inv", "k", "new")
@@ -209,7 +209,7 @@ func TestStrictBacklog(t *testing.T) {
 // While a source changes no node keeps, shares or serves the key; so once a reader has seen
 // the new value none sees the old.
 func TestStrictUpdateHolds(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		strictly(c, 2)
 		d, p := &database{}, &database{}
 		for _, key := range []string{"k", "p:1"} {
@@ -218,13 +218,13 @@ func TestStrictUpdateHolds(t *testing.T) {
 		}
 		for _, key := range []string{"k", "p:"} {
 			one := strings.Replace(key, "p:", "p:1", 1)
-			err := c.in("1", "Inv").Update(c.t.Context(), key, func(context.Context) error {
+			err := c.in("1", "Inv").Update(c.T.Context(), key, func(context.Context) error {
 				d.slow = time.Second
 				for _, name := range []string{"1", "2"} {
 					go c.load(name, "Inv", one, d, "0") // reads before
 				}
 				synctest.Wait()
-				d.commit(c.t.Context())
+				d.commit(c.T.Context())
 				synctest.Wait()
 				d.slow = 0
 				for _, name := range []string{"1", "2"} {
@@ -249,7 +249,7 @@ func TestStrictUpdateHolds(t *testing.T) {
 		}
 		// Nothing was changed: what is there may be kept again at once.
 		before := c.nodes["1"].Status().Endpoints[0].Log.Next
-		if err := c.in("1", "Inv").Update(c.t.Context(), "z", func(context.Context) error { return cache.ErrKey }); !errors.Is(err, cache.ErrKey) {
+		if err := c.in("1", "Inv").Update(c.T.Context(), "z", func(context.Context) error { return cache.ErrKey }); !errors.Is(err, cache.ErrKey) {
 			t.Error(err)
 		}
 		synctest.Wait()
@@ -265,26 +265,26 @@ func TestStrictUpdateHolds(t *testing.T) {
 // counts as killed, and no node serves what may have changed until its successor is there.
 func TestStrictCloseDuringUpdate(t *testing.T) {
 	for _, slow := range []time.Duration{500 * time.Millisecond, 5 * time.Second} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			strictly(c, 2)
 			d := &database{}
 			updated := make(chan error)
 			go func() {
 				updated <- c.in("1", "Inv").Update(context.Background(), "k", func(context.Context) error {
 					time.Sleep(slow)
-					return d.commit(c.t.Context())
+					return d.commit(c.T.Context())
 				})
 			}()
 			synctest.Wait()
 			stopped := make(chan struct{})
 			go func() { c.nodes["1"].Close(); close(stopped) }()
 			time.Sleep(100 * time.Millisecond)
-			if err := c.in("1", "Inv").Update(c.t.Context(), "other", d.commit); err == nil || d.value.Load() != 0 {
+			if err := c.in("1", "Inv").Update(c.T.Context(), "other", d.commit); err == nil || d.value.Load() != 0 {
 				t.Errorf("changed while it stops: %v", err)
 			}
 			for wait := true; wait; {
 				before := fmt.Sprint(d.value.Load())
-				got, err := c.in("2", "Inv").GetOrLoad(c.t.Context(), "k", d.load)
+				got, err := c.in("2", "Inv").GetOrLoad(c.T.Context(), "k", d.load)
 				if after := fmt.Sprint(d.value.Load()); err != nil || got != before && got != after {
 					t.Errorf("%q, %v, want %q or %q", got, err, before, after)
 				}
@@ -309,12 +309,12 @@ func TestStrictCloseDuringUpdate(t *testing.T) {
 
 // Peers are answered under a lease only; nor is one asked without.
 func TestStrictAnswersNoPeer(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		strictly(c, 3, "AllowGet=true", "PutOnlyMode=false")
 		c.local("2", "Inv", "at 2", "v")
 		c.expect("3", "Inv", "at 2", "v")
 		c.local("2", "Inv", "more", "v")
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		time.Sleep(waits)
 		c.expect("3", "Inv", "more", "")
 		c.local("3", "Inv", "at 3", "v")
@@ -338,19 +338,19 @@ func TestStrictAnswersNoPeer(t *testing.T) {
 // A front that waits by itself: its removals return at once, and Await when no node serves
 // what was removed.
 func TestStrictStore(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		strictly(c, 2)
 		s, err := c.nodes["1"].Store("Inv")
 		if err != nil || !s.Acks() {
 			t.Fatal(err)
 		}
 		const trip = 10 * time.Millisecond
-		c.net.SetDelay(hostAddr(1), hostAddr(2), trip)
+		c.Net.SetDelay(hostAddr(1), hostAddr(2), trip)
 		began := time.Now()
-		if _, err := s.Do(c.t.Context(), cache.Command{Op: cache.Remove, Key: "k"}); err != nil || time.Since(began) != 0 {
+		if _, err := s.Do(c.T.Context(), cache.Command{Op: cache.Remove, Key: "k"}); err != nil || time.Since(began) != 0 {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}
-		if err := s.Await(c.t.Context()); err != nil || time.Since(began) != trip {
+		if err := s.Await(c.T.Context()); err != nil || time.Since(began) != trip {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}
 		c.expect("2", "Inv", "k", "")
@@ -365,8 +365,8 @@ func TestStrictOfReplicated(t *testing.T) {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
-		n, err := lateral.Open(t.Context(), lateral.Config{CCF: cfg, Network: c.net.Host(hostAddr(1)).Edge()})
+		c := newServices(t)
+		n, err := lateral.Open(t.Context(), lateral.Config{CCF: cfg, Network: c.Net.Host(hostAddr(1)).Edge()})
 		if err == nil {
 			n.Close()
 			t.Fatal("opened")

@@ -40,8 +40,7 @@ func dialled(m *cache.Surveyed, id string) cache.DialFailure {
 // where there is no link; a member that is gone is said to be so.
 func TestSurvey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
-		c.cut = map[string]func(){}
+		c := newServices(t)
 		defer c.close()
 		key := secretFile(t, secret.New())
 		for n := 1; n <= 3; n++ {
@@ -69,7 +68,7 @@ func TestSurvey(t *testing.T) {
 		}
 		one, three := of(t, s, "h1").ID, of(t, s, "h3").ID
 
-		c.net.Block(hostAddr(1), hostAddr(3)) // all that h1 sends to h3
+		c.Net.Block(hostAddr(1), hostAddr(3)) // all that h1 sends to h3
 		time.Sleep(10 * time.Second)
 		s = survey()
 		if h3 := of(t, s, "h3"); h3.Asked != "h2/s2.LTCP" || heard(h3, one) || !heard(h3, of(t, s, "h2").ID) {
@@ -79,7 +78,7 @@ func TestSurvey(t *testing.T) {
 			t.Errorf("h1: %+v", h1)
 		}
 
-		c.net.HealAll()
+		c.Net.HealAll()
 		time.Sleep(10 * time.Second)
 		c.kill("3")
 		time.Sleep(time.Second)
@@ -92,8 +91,7 @@ func TestSurvey(t *testing.T) {
 // However many ask at once, members send and dial as for one.
 func TestSurveysAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
-		c.cut = map[string]func(){}
+		c := newServices(t)
 		defer c.close()
 		for n := 1; n <= 3; n++ {
 			c.own(n)
@@ -130,8 +128,7 @@ func TestSurveysAtOnce(t *testing.T) {
 // Another cluster in the group is told of, by name.
 func TestOtherClusters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
-		c.cut = map[string]func(){}
+		c := newServices(t)
 		defer c.close()
 		c.own(1)
 		c.own(2, "ClusterName=test")

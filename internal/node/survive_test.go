@@ -71,7 +71,7 @@ func TestAckedWritesSurvive(t *testing.T) {
 	for _, k := range []int{1, 2} {
 		acked := 0
 		for seed := range uint64(seeds) {
-			inBubble(t, func(c *cluster) {
+			inBubble(t, func(c *services) {
 				n := k + 2
 				c.sessionNodes(n, attribute("Rep", fmt.Sprint("Acks=", k)))
 				c.ready()
@@ -106,7 +106,7 @@ func TestAckedWritesSurvive(t *testing.T) {
 				for name := range c.nodes {
 					for key, last := range before {
 						if got := c.get(name, "Rep", key); !atLeast(got, last, l.begun[key]) {
-							c.t.Errorf("K=%d, seed %d, killed %v: %s has %q as %s, of which %d was acknowledged", k, seed, victims, name, got, key, last)
+							c.T.Errorf("K=%d, seed %d, killed %v: %s has %q as %s, of which %d was acknowledged", k, seed, victims, name, got, key, last)
 						}
 					}
 				}

@@ -12,24 +12,24 @@ import (
 )
 
 // tagged puts a value with tags.
-func (c *cluster) tagged(name, region, key, value string, tags ...string) {
-	c.t.Helper()
-	if err := c.in(name, region).PutTagged(c.t.Context(), key, value, tags...); err != nil {
-		c.t.Fatal(err)
+func (c *services) tagged(name, region, key, value string, tags ...string) {
+	c.T.Helper()
+	if err := c.in(name, region).PutTagged(c.T.Context(), key, value, tags...); err != nil {
+		c.T.Fatal(err)
 	}
 }
 
-func (c *cluster) removeTag(name, region, tag string, want int) {
-	c.t.Helper()
-	if n, err := c.in(name, region).RemoveTag(c.t.Context(), tag); n != want || err != nil {
-		c.t.Errorf("%s removed %d with tag %s, want %d, %v", name, n, tag, want, err)
+func (c *services) removeTag(name, region, tag string, want int) {
+	c.T.Helper()
+	if n, err := c.in(name, region).RemoveTag(c.T.Context(), tag); n != want || err != nil {
+		c.T.Errorf("%s removed %d with tag %s, want %d, %v", name, n, tag, want, err)
 	}
 }
 
 // The removal of a tag reaches every element that has it, on all nodes, and
 // those, too, that arrive later and are older.
 func TestTags(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.own(1)
 		c.own(2)
 		c.within(time.Second, 2)
@@ -57,7 +57,7 @@ func TestTags(t *testing.T) {
 		c.removeTag("2", "Rep", "x", 0) // once more
 
 		// While they are cut off: what is older than the removal dies, what is newer lives.
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		time.Sleep(20 * time.Second)
 		c.tagged("2", "Rep", "older", "v", "x")
 		c.tagged("2", "Rep", "again", "old", "x")
@@ -65,7 +65,7 @@ func TestTags(t *testing.T) {
 		c.removeTag("1", "Rep", "x", 0)
 		pause()
 		c.tagged("2", "Rep", "again", "new", "x")
-		c.net.HealAll()
+		c.Net.HealAll()
 		c.within(10*time.Second, 2)
 		pause()
 		for _, name := range []string{"1", "2"} {
@@ -82,13 +82,13 @@ func TestTags(t *testing.T) {
 		pause()
 		c.expect("1", "Rep", "again", "")
 		if a, b := c.region("1", "Rep").Digest, c.region("2", "Rep").Digest; a != b || a != c.region("3", "Rep").Digest {
-			c.t.Errorf("replicas differ: %s, %s, %s", a, b, c.region("3", "Rep").Digest)
+			c.T.Errorf("replicas differ: %s, %s, %s", a, b, c.region("3", "Rep").Digest)
 		}
-		if err := c.in("1", "Rep").PutTagged(c.t.Context(), "k", "v", strings.Repeat("x", cache.MaxTag+1)); !errors.Is(err, cache.ErrTag) {
-			c.t.Errorf("a long tag: %v", err)
+		if err := c.in("1", "Rep").PutTagged(c.T.Context(), "k", "v", strings.Repeat("x", cache.MaxTag+1)); !errors.Is(err, cache.ErrTag) {
+			c.T.Errorf("a long tag: %v", err)
 		}
-		if _, err := c.in("1", "Rep").RemoveTag(c.t.Context(), ""); !errors.Is(err, cache.ErrTag) {
-			c.t.Errorf("no tag: %v", err)
+		if _, err := c.in("1", "Rep").RemoveTag(c.T.Context(), ""); !errors.Is(err, cache.ErrTag) {
+			c.T.Errorf("no tag: %v", err)
 		}
 	})
 }

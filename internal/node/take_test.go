@@ -19,7 +19,7 @@ import (
 )
 
 // ways lets every way between n hosts take a time of its own, at most that.
-func (c *cluster) ways(rnd *rand.Rand, n int, most time.Duration) {
+func (c *services) ways(rnd *rand.Rand, n int, most time.Duration) {
 	for i := 1; i <= n; i++ {
 		for j := 1; j <= n; j++ {
 			if i != j {
@@ -31,7 +31,7 @@ func (c *cluster) ways(rnd *rand.Rand, n int, most time.Duration) {
 
 // takers has several callers of each of n nodes take a key within a moment,
 // and returns how many were handed the value. An error is one that is allowed.
-func (c *cluster) takers(rnd *rand.Rand, n int, key string) (winners int64, refused int64) {
+func (c *services) takers(rnd *rand.Rand, n int, key string) (winners int64, refused int64) {
 	var won, no atomic.Int64
 	var all sync.WaitGroup
 	for i := range 2 * n {
@@ -45,11 +45,11 @@ func (c *cluster) takers(rnd *rand.Rand, n int, key string) (winners int64, refu
 			case errors.Is(err, cache.ErrNotReplicated) || errors.Is(err, cache.ErrClosed):
 				no.Add(1)
 			case err != nil:
-				c.t.Error(err)
+				c.T.Error(err)
 			case rep.Found:
 				won.Add(1)
 				if rep.Element.Value.Bytes != "v" {
-					c.t.Errorf("took %q", rep.Element.Value.Bytes)
+					c.T.Errorf("took %q", rep.Element.Value.Bytes)
 				}
 			}
 		})
@@ -61,7 +61,7 @@ func (c *cluster) takers(rnd *rand.Rand, n int, key string) (winners int64, refu
 // Of all callers that take an element at once, exactly one gets it, whatever the delays.
 func TestTakeOnce(t *testing.T) {
 	for seed := range lab.Count[uint64](3, 20) {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			const n = 3
 			c.sessionNodes(n, sessionRegion)
 			rnd := rand.New(rand.NewPCG(seed, 3))
@@ -73,12 +73,12 @@ func TestTakeOnce(t *testing.T) {
 					time.Sleep(30 * time.Millisecond) // else some have not heard of it, and ask
 				}
 				if won, refused := c.takers(rnd, n, key); won != 1 || refused != 0 {
-					c.t.Errorf("seed %d, %s: %d winners, %d refused", seed, key, won, refused)
+					c.T.Errorf("seed %d, %s: %d winners, %d refused", seed, key, won, refused)
 				}
 				time.Sleep(30 * time.Millisecond) // more than half have heard of it, and now all
 				for j := 1; j <= n; j++ {
-					if won, err := c.in(fmt.Sprint(j), "Rep").Touch(c.t.Context(), key); won || err != nil {
-						c.t.Errorf("seed %d: it is there after it was taken: %v", seed, err)
+					if won, err := c.in(fmt.Sprint(j), "Rep").Touch(c.T.Context(), key); won || err != nil {
+						c.T.Errorf("seed %d: it is there after it was taken: %v", seed, err)
 					}
 				}
 			}
@@ -91,12 +91,12 @@ func TestTakeAmongFaults(t *testing.T) {
 	seeds := lab.Count[uint64](10, 60)
 	wins := int64(0)
 	for seed := range seeds {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			const n = 3
 			c.sessionNodes(n, sessionRegion)
 			rnd := rand.New(rand.NewPCG(seed, 4))
-			if err := c.in("1", "Rep").PutAcks(c.t.Context(), "k", "v", 2); err != nil {
-				c.t.Fatal(err)
+			if err := c.in("1", "Rep").PutAcks(c.T.Context(), "k", "v", 2); err != nil {
+				c.T.Fatal(err)
 			}
 			c.ways(rnd, n, 30*time.Millisecond)
 			when := time.Duration(rnd.Int64N(int64(150 * time.Millisecond)))
@@ -105,8 +105,8 @@ func TestTakeAmongFaults(t *testing.T) {
 				if seed%2 == 0 {
 					c.die(fmt.Sprint(i))
 				} else {
-					c.net.Partition(hostAddr(i), hostAddr(i%n+1))
-					c.net.Partition(hostAddr(i), hostAddr((i+1)%n+1))
+					c.Net.Partition(hostAddr(i), hostAddr(i%n+1))
+					c.Net.Partition(hostAddr(i), hostAddr((i+1)%n+1))
 				}
 			})
 			won, _ := c.takers(rnd, n, "k")
@@ -115,13 +115,13 @@ func TestTakeAmongFaults(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			last, _ := c.takers(rnd, n, "k")
 			if seed%2 == 1 {
-				c.net.HealAll()
+				c.Net.HealAll()
 				time.Sleep(10 * time.Second)
 				healed, _ := c.takers(rnd, n, "k")
 				last += healed
 			}
 			if wins += won + again + last; won+again+last > 1 {
-				c.t.Errorf("seed %d: %d+%d+%d winners", seed, won, again, last)
+				c.T.Errorf("seed %d: %d+%d+%d winners", seed, won, again, last)
 			}
 		})
 	}
@@ -133,49 +133,49 @@ func TestTakeAmongFaults(t *testing.T) {
 // A part that cannot reach more than half of the nodes that hold the region is refused; the
 // other part takes. Neither of two halves does.
 func TestTakePartitioned(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.sessionNodes(3, sessionRegion)
-		if err := c.in("1", "Rep").PutAcks(c.t.Context(), "k", "v", 2); err != nil {
-			c.t.Fatal(err)
+		if err := c.in("1", "Rep").PutAcks(c.T.Context(), "k", "v", 2); err != nil {
+			c.T.Fatal(err)
 		}
 		for _, i := range []int{2, 3} {
-			c.net.Partition(hostAddr(1), hostAddr(i))
+			c.Net.Partition(hostAddr(1), hostAddr(i))
 		}
 		for range 2 { // before and after the silence is noticed
 			began := time.Now()
-			if _, ok, err := c.in("1", "Rep").Take(c.t.Context(), "k"); ok || !errors.Is(err, cache.ErrNotReplicated) || time.Since(began) > 250*time.Millisecond {
-				c.t.Fatalf("the lesser part: %v, %v after %v", ok, err, time.Since(began))
+			if _, ok, err := c.in("1", "Rep").Take(c.T.Context(), "k"); ok || !errors.Is(err, cache.ErrNotReplicated) || time.Since(began) > 250*time.Millisecond {
+				c.T.Fatalf("the lesser part: %v, %v after %v", ok, err, time.Since(began))
 			}
 			c.expect("1", "Rep", "k", "v") // it has removed nothing
 			time.Sleep(7 * time.Second)
 		}
-		if v, ok, err := c.in("2", "Rep").Take(c.t.Context(), "k"); !ok || err != nil || v != "v" {
-			c.t.Fatalf("the greater part: %q, %v, %v", v, ok, err)
+		if v, ok, err := c.in("2", "Rep").Take(c.T.Context(), "k"); !ok || err != nil || v != "v" {
+			c.T.Fatalf("the greater part: %q, %v, %v", v, ok, err)
 		}
-		c.net.HealAll()
+		c.Net.HealAll()
 		c.within(5*time.Second, 3)
 		time.Sleep(time.Second)
-		if _, ok, err := c.in("1", "Rep").Take(c.t.Context(), "k"); ok || err != nil {
-			c.t.Errorf("after the heal: %v, %v", ok, err)
+		if _, ok, err := c.in("1", "Rep").Take(c.T.Context(), "k"); ok || err != nil {
+			c.T.Errorf("after the heal: %v, %v", ok, err)
 		}
 	})
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.sessionNodes(2, sessionRegion)
 		c.put("1", "Rep", "k", "v")
 		time.Sleep(10 * time.Millisecond)
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		time.Sleep(7 * time.Second)
 		for _, name := range []string{"1", "2"} {
-			if _, ok, err := c.in(name, "Rep").Take(c.t.Context(), "k"); ok || !errors.Is(err, cache.ErrNotReplicated) {
-				c.t.Errorf("half of two: %v, %v", ok, err)
+			if _, ok, err := c.in(name, "Rep").Take(c.T.Context(), "k"); ok || !errors.Is(err, cache.ErrNotReplicated) {
+				c.T.Errorf("half of two: %v, %v", ok, err)
 			}
 		}
 		c.nodes["2"].Close() // its goodbye arrives nowhere, nor does another node take its session
 		delete(c.nodes, "2")
-		c.net.HealAll()
+		c.Net.HealAll()
 		time.Sleep(4 * time.Minute) // MemberTimeout: it is forgotten
-		if _, ok, err := c.in("1", "Rep").Take(c.t.Context(), "k"); !ok || err != nil {
-			c.t.Errorf("alone: %v, %v", ok, err)
+		if _, ok, err := c.in("1", "Rep").Take(c.T.Context(), "k"); !ok || err != nil {
+			c.T.Errorf("alone: %v, %v", ok, err)
 		}
 	})
 }
@@ -183,40 +183,40 @@ func TestTakePartitioned(t *testing.T) {
 // A version that no other node holds is taken without asking; where values are not replicated
 // nothing is promised.
 func TestTakeAlone(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.sessionNodes(2, sessionRegion)
 		c.local("1", "Loc", "k", "v")
 		c.local("1", "Rep", "k", "aside")
 		c.local("1", "Inv", "k", "v")
 		for region, want := range map[string]string{"Loc": "v", "Rep": "aside"} {
-			if v, ok, err := c.in("1", region).Take(c.t.Context(), "k"); v != want || !ok || err != nil {
-				c.t.Errorf("%s: %q, %v, %v", region, v, ok, err)
+			if v, ok, err := c.in("1", region).Take(c.T.Context(), "k"); v != want || !ok || err != nil {
+				c.T.Errorf("%s: %q, %v, %v", region, v, ok, err)
 			}
-			if _, ok, err := c.in("1", region).Take(c.t.Context(), "k"); ok || err != nil {
-				c.t.Errorf("%s again: %v, %v", region, ok, err)
+			if _, ok, err := c.in("1", region).Take(c.T.Context(), "k"); ok || err != nil {
+				c.T.Errorf("%s again: %v, %v", region, ok, err)
 			}
 		}
-		if _, ok, err := c.in("1", "Inv").Take(c.t.Context(), "k"); ok || !errors.Is(err, cache.ErrNotReplicated) {
-			c.t.Errorf("Inv: %v, %v", ok, err)
+		if _, ok, err := c.in("1", "Inv").Take(c.T.Context(), "k"); ok || !errors.Is(err, cache.ErrNotReplicated) {
+			c.T.Errorf("Inv: %v, %v", ok, err)
 		}
-		if _, _, err := c.in("1", "Rep").Take(c.t.Context(), "p:"); !errors.Is(err, cache.ErrKey) {
-			c.t.Errorf("a prefix: %v", err)
+		if _, _, err := c.in("1", "Rep").Take(c.T.Context(), "p:"); !errors.Is(err, cache.ErrKey) {
+			c.T.Errorf("a prefix: %v", err)
 		}
 	})
 }
 
 // What was taken and is put again can be taken again, at once.
 func TestTakeAgain(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.sessionNodes(3, sessionRegion)
 		c.ways(rand.New(rand.NewPCG(1, 5)), 3, 10*time.Millisecond)
 		for i := range 30 {
 			from, to := c.in(fmt.Sprint(i%3+1), "Rep"), c.in(fmt.Sprint((i+1)%3+1), "Rep")
-			if err := from.PutAcks(c.t.Context(), "k", fmt.Sprint(i), 2); err != nil {
-				c.t.Fatal(err)
+			if err := from.PutAcks(c.T.Context(), "k", fmt.Sprint(i), 2); err != nil {
+				c.T.Fatal(err)
 			}
-			if v, ok, err := to.Take(c.t.Context(), "k"); !ok || err != nil || v != fmt.Sprint(i) {
-				c.t.Fatalf("round %d: %q, %v, %v", i, v, ok, err)
+			if v, ok, err := to.Take(c.T.Context(), "k"); !ok || err != nil || v != fmt.Sprint(i) {
+				c.T.Fatalf("round %d: %q, %v, %v", i, v, ok, err)
 			}
 		}
 	})
@@ -228,20 +228,20 @@ func TestTakeOnceWithoutVotes(t *testing.T) {
 	for name, region := range map[string]string{"local region": "Loc", "local value": "Rep", "only on disk": "Kept"} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			inBubble(t, func(c *cluster) {
+			inBubble(t, func(c *services) {
 				c.interleaveTakes(region, onDisk(dir, "jcs.region.Kept.cacheattributes.MaxObjects=0"))
 			})
 		})
 	}
 }
 
-func (c *cluster) interleaveTakes(region string, lines []string) {
+func (c *services) interleaveTakes(region string, lines []string) {
 	var winners, countdown atomic.Int64
 	var second sync.WaitGroup
 	take := func() {
-		_, found, err := c.in("1", region).Take(c.t.Context(), "k")
+		_, found, err := c.in("1", region).Take(c.T.Context(), "k")
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 		if found {
 			winners.Add(1)
@@ -268,7 +268,7 @@ func (c *cluster) interleaveTakes(region string, lines []string) {
 		interrupted := countdown.Swap(0) <= 0
 		second.Wait()
 		if won := winners.Swap(0); won != 1 {
-			c.t.Errorf("moment %d: %d winners", moment, won)
+			c.T.Errorf("moment %d: %d winners", moment, won)
 		}
 		if !interrupted {
 			return
@@ -279,18 +279,18 @@ func (c *cluster) interleaveTakes(region string, lines []string) {
 // A node holds elements before it is loaded. If it is killed then, its takers get ErrLoading, and
 // the element is left to the others.
 func TestTakeBeforeLoad(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		c.sessionNodes(2, sessionRegion)
 		c.put("1", "Rep", "k", "v")
 		c.slow(20*time.Millisecond, 3, 1, 2)
 		c.own(3, sessionRegion)
 		c.until(time.Second, "copied", func() bool { return c.region("3", "Rep").Elements == 1 })
 		c.die("3")
-		if _, ok, err := c.in("3", "Rep").Take(c.t.Context(), "k"); ok || !errors.Is(err, cache.ErrLoading) {
-			c.t.Errorf("the node that was not loaded: %v, %v", ok, err)
+		if _, ok, err := c.in("3", "Rep").Take(c.T.Context(), "k"); ok || !errors.Is(err, cache.ErrLoading) {
+			c.T.Errorf("the node that was not loaded: %v, %v", ok, err)
 		}
 		if won, refused := c.takers(rand.New(rand.NewPCG(1, 6)), 2, "k"); won != 1 || refused != 0 {
-			c.t.Errorf("the others: %d winners, %d refused", won, refused)
+			c.T.Errorf("the others: %d winners, %d refused", won, refused)
 		}
 	})
 }

@@ -26,8 +26,8 @@ func allTiers(dir, addr string, more ...string) []string {
 }
 
 // toDisk puts more keys than memory holds, so that what was there before is on disk alone.
-func (c *cluster) toDisk(name, region string) {
-	c.t.Helper()
+func (c *services) toDisk(name, region string) {
+	c.T.Helper()
 	for i := range 12 {
 		c.put(name, region, fmt.Sprint("other", i), "v")
 	}
@@ -38,7 +38,7 @@ func (c *cluster) toDisk(name, region string) {
 func TestTiersInOrder(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	c, dir := newRealCluster(t), t.TempDir()
+	c, dir := newServices(t), t.TempDir()
 	for i := range 2 {
 		c.own(i+1, allTiers(dir, srv.Addr())...)
 	}
@@ -83,9 +83,9 @@ func TestRemoteChangesWhatIsOnDisk(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	for _, region := range []string{"Kept", "Told", "Both"} {
-		for how, change := range map[string]func(c *cluster, key string, open func()){
-			"told": func(c *cluster, key string, _ func()) { srv.CLI("SET", key, "2") },
-			"lost": func(c *cluster, key string, _ func()) {
+		for how, change := range map[string]func(c *services, key string, open func()){
+			"told": func(c *services, key string, _ func()) { srv.CLI("SET", key, "2") },
+			"lost": func(c *services, key string, _ func()) {
 				gaps := c.remote("1", region).Gaps
 				var all []string
 				for line := range strings.Lines(srv.CLI("CLIENT", "LIST")) { // all at once: no peer can be told
@@ -96,14 +96,14 @@ func TestRemoteChangesWhatIsOnDisk(t *testing.T) {
 				srv.Pipe(append(append([]string{"MULTI"}, all...), "SET "+key+" 2", "EXEC")...)
 				c.soon("the loss is made up for", func() bool { return c.remote("1", region).Gaps > gaps })
 			},
-			"away": func(c *cluster, key string, open func()) {
+			"away": func(c *services, key string, open func()) {
 				c.stop("1")
 				srv.CLI("SET", key, "2")
 				open()
 			},
 		} {
 			t.Run(region+", "+how, func(t *testing.T) {
-				c, dir := newRealCluster(t), t.TempDir()
+				c, dir := newServices(t), t.TempDir()
 				prefix := region + how
 				open := func() {
 					c.own(1, allTiers(dir, srv.Addr(), "jcs.auxiliary.VC.attributes.KeyPrefix="+prefix, "jcs.auxiliary.DC.attributes.Restore=ALWAYS")...)
@@ -133,7 +133,7 @@ func TestRemoteChangesWhatIsOnDisk(t *testing.T) {
 func TestOwnWritesStayOnDisk(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	c := newRealCluster(t)
+	c := newServices(t)
 	c.own(1, allTiers(t.TempDir(), srv.Addr())...)
 	c.tracked("Kept")
 	for i := range 40 {

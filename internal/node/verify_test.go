@@ -16,29 +16,29 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-func (c *cluster) verify(name string, repair bool) cache.RegionVerdict {
-	c.t.Helper()
-	v, err := c.nodes[name].Verify(c.t.Context(), "Rep", repair)
+func (c *services) verify(name string, repair bool) cache.RegionVerdict {
+	c.T.Helper()
+	v, err := c.nodes[name].Verify(c.T.Context(), "Rep", repair)
 	if err != nil || len(v.Regions) != 1 {
-		c.t.Fatal(v, err)
+		c.T.Fatal(v, err)
 	}
 	if v.Verdict != v.Regions[0].Verdict {
-		c.t.Errorf("%s over all, %s of the one", v.Verdict, v.Regions[0].Verdict)
+		c.T.Errorf("%s over all, %s of the one", v.Verdict, v.Regions[0].Verdict)
 	}
 	return v.Regions[0]
 }
 
 // plant changes a replica behind the back of the log.
-func (c *cluster) plant(name string, op cache.Op, key, value string, s cache.Stamp) {
-	c.t.Helper()
-	_, err := c.nodes[name].Do(c.t.Context(), cache.Command{Op: op, Origin: cache.FromSync, Region: "Rep", Key: key, Value: cache.Value{Bytes: value}, Stamp: s})
+func (c *services) plant(name string, op cache.Op, key, value string, s cache.Stamp) {
+	c.T.Helper()
+	_, err := c.nodes[name].Do(c.T.Context(), cache.Command{Op: op, Origin: cache.FromSync, Region: "Rep", Key: key, Value: cache.Value{Bytes: value}, Stamp: s})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
-func three(c *cluster, more ...string) {
-	c.t.Helper()
+func three(c *services, more ...string) {
+	c.T.Helper()
 	for i := 1; i <= 3; i++ {
 		c.own(i, more...)
 		time.Sleep(310 * time.Millisecond) // so that they do not all forget removals at the same instants
@@ -52,7 +52,7 @@ func three(c *cluster, more ...string) {
 
 // What is equal is found equal, and what cannot be compared is not called so.
 func TestVerifyEqual(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		three(c)
 		for name := range c.nodes {
 			v := c.verify(name, false)
@@ -60,23 +60,23 @@ func TestVerifyEqual(t *testing.T) {
 				t.Errorf("%+v", v)
 			}
 		}
-		v, err := c.nodes["1"].Verify(c.t.Context(), "", false)
+		v, err := c.nodes["1"].Verify(c.T.Context(), "", false)
 		if err != nil || v.Verdict != cache.Equal || len(v.Regions) != 1 {
 			t.Errorf("%+v, %v", v, err)
 		}
 		for _, name := range []string{"Inv", "Loc"} {
-			if v, err := c.nodes["1"].Verify(c.t.Context(), name, false); err != nil || v.Verdict != cache.Unknown || len(v.Regions[0].Why) == 0 {
+			if v, err := c.nodes["1"].Verify(c.T.Context(), name, false); err != nil || v.Verdict != cache.Unknown || len(v.Regions[0].Why) == 0 {
 				t.Errorf("%+v, %v", v, err)
 			}
 		}
-		if _, err := c.nodes["1"].Verify(c.t.Context(), "Nothing", false); !errors.Is(err, cache.ErrNoRegion) {
+		if _, err := c.nodes["1"].Verify(c.T.Context(), "Nothing", false); !errors.Is(err, cache.ErrNoRegion) {
 			t.Error(err)
 		}
 	})
 }
 
 // storm writes on all nodes until the returned function is called.
-func storm(c *cluster, pause time.Duration) (stop func()) {
+func storm(c *services, pause time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var all sync.WaitGroup
 	for name, n := range c.nodes {
@@ -95,7 +95,7 @@ func storm(c *cluster, pause time.Duration) (stop func()) {
 					}
 				}
 				if _, err := n.Do(context.Background(), cmd); err != nil {
-					c.t.Error(err)
+					c.T.Error(err)
 				}
 				time.Sleep(time.Duration(r.Int64N(int64(pause))))
 			}
@@ -103,16 +103,16 @@ func storm(c *cluster, pause time.Duration) (stop func()) {
 	}
 	var once sync.Once
 	stop = func() { once.Do(func() { cancel(); all.Wait() }) }
-	c.t.Cleanup(stop)
+	c.T.Cleanup(stop)
 	return stop
 }
 
 // While all nodes write and remove, and forget removals that all have, nothing
 // is ever taken for a difference.
 func TestVerifyWhileWriting(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		three(c)
-		c.net.SetDelay(hostAddr(2), hostAddr(3), 400*time.Millisecond)
+		c.Net.SetDelay(hostAddr(2), hostAddr(3), 400*time.Millisecond)
 		stop := storm(c, 8*time.Millisecond)
 		unlike := 0
 		for i := range lab.Count(6, 40) {
@@ -137,7 +137,7 @@ func TestVerifyWhileWriting(t *testing.T) {
 // reported with the member that lacks it, and repaired.
 func TestVerifyDifferent(t *testing.T) {
 	for _, load := range []bool{false, true} {
-		inBubble(t, func(c *cluster) {
+		inBubble(t, func(c *services) {
 			three(c)
 			stop := func() {}
 			if load {
@@ -182,10 +182,10 @@ func TestVerifyDifferent(t *testing.T) {
 // A member that cannot be asked is named, and the verdict is not "equal" as long
 // as it may come back; a difference between the others is found all the same.
 func TestVerifyCutOff(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		three(c)
-		c.net.Partition(hostAddr(1), hostAddr(3))
-		c.net.Partition(hostAddr(2), hostAddr(3))
+		c.Net.Partition(hostAddr(1), hostAddr(3))
+		c.Net.Partition(hostAddr(2), hostAddr(3))
 		unsure := func(when string) {
 			t.Helper()
 			v := c.verify("1", false)
@@ -214,16 +214,16 @@ func TestVerifyCutOff(t *testing.T) {
 	})
 }
 
-func (c *cluster) heal3() {
-	c.t.Helper()
-	c.net.HealAll()
+func (c *services) heal3() {
+	c.T.Helper()
+	c.Net.HealAll()
 	c.within(10*time.Second, 3)
 	time.Sleep(2 * time.Second)
 }
 
 // More keys differ than a sketch holds: some are listed, and all are repaired.
 func TestVerifyMany(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		three(c)
 		now := time.Now().UnixMilli()
 		for i := range 6000 {
@@ -241,11 +241,11 @@ func TestVerifyMany(t *testing.T) {
 
 // An absent key is explained by eviction only once the region has evicted something.
 func TestExplainEviction(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		three(c, "jcs.region.Loc.cacheattributes.MaxObjects=2", "jcs.region.Loc.cacheattributes.MemoryCacheName=org.apache.jcs.engine.memory.lru.LRUMemoryCache")
 		for i, key := range []string{"a", "b", "c"} {
 			c.put("1", "Loc", key, "v")
-			x, err := c.nodes["1"].Explain(c.t.Context(), "Loc", "absent")
+			x, err := c.nodes["1"].Explain(c.T.Context(), "Loc", "absent")
 			if full := strings.Contains(strings.Join(x.Why, "; "), "(MaxObjects=2)"); err != nil || full != (i == 2) {
 				t.Errorf("after %d puts: %q, %v", i+1, x.Why, err)
 			}
@@ -255,11 +255,11 @@ func TestExplainEviction(t *testing.T) {
 
 // What each member knows of a key, and why, is told by each of them.
 func TestExplain(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		three(c, "jcs.region.Rep.elementattributes=org.apache.jcs.engine.ElementAttributes", "jcs.region.Rep.elementattributes.MaxLifeSeconds=600", "jcs.region.Rep.elementattributes.IsEternal=false")
 		explain := func(name, region, key, want string) cache.Explanation {
 			t.Helper()
-			x, err := c.nodes[name].Explain(c.t.Context(), region, key)
+			x, err := c.nodes[name].Explain(c.T.Context(), region, key)
 			if err != nil || len(x.Held) != 3 || !strings.Contains(strings.Join(x.Why, "; "), want) {
 				t.Errorf("%s of %s: %v, %v; want %q in %q", key, region, err, x.Held, want, x.Why)
 			}
@@ -291,13 +291,13 @@ func TestExplain(t *testing.T) {
 		c.put("1", "Inv", "k", "v")
 		time.Sleep(10 * time.Millisecond)
 		explain("1", "Inv", "k", "each node caches its own copy")
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		explain("1", "Rep", "k1", "h2/s2.LTCP could not be asked")
-		c.net.HealAll()
-		if _, err := c.nodes["1"].Explain(c.t.Context(), "Nothing", "k"); !errors.Is(err, cache.ErrNoRegion) {
+		c.Net.HealAll()
+		if _, err := c.nodes["1"].Explain(c.T.Context(), "Nothing", "k"); !errors.Is(err, cache.ErrNoRegion) {
 			t.Error(err)
 		}
-		if x, err := c.nodes["1"].Explain(c.t.Context(), "Loc", "k"); err != nil || len(x.Held) != 1 {
+		if x, err := c.nodes["1"].Explain(c.T.Context(), "Loc", "k"); err != nil || len(x.Held) != 1 {
 			t.Errorf("%+v, %v", x, err)
 		}
 	})
@@ -305,7 +305,7 @@ func TestExplain(t *testing.T) {
 
 // A read on one node leaves a tombstone, while the others still hold the expired element.
 func TestVerifyAfterExpiry(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		three(c)
 		short := cache.DefaultAttributes
 		short.Eternal, short.MaxLife = false, 100*time.Millisecond

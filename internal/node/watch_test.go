@@ -16,11 +16,11 @@ import (
 )
 
 // watch collects what a loop over Watch on one node is told.
-func (c *cluster) watch(ctx context.Context, name, region string) (told *[]string, ended chan struct{}) {
-	c.t.Helper()
+func (c *services) watch(ctx context.Context, name, region string) (told *[]string, ended chan struct{}) {
+	c.T.Helper()
 	r, err := lateral.In(c.nodes[name], region, lateral.Text)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	told, ended = new([]string), make(chan struct{})
 	go func() {
@@ -34,8 +34,8 @@ func (c *cluster) watch(ctx context.Context, name, region string) (told *[]strin
 }
 
 func TestWatch(t *testing.T) {
-	inBubble(t, func(c *cluster) {
-		t := c.t
+	inBubble(t, func(c *services) {
+		t := c.T
 		c.own(1)
 		c.own(2)
 		c.wait(2)
@@ -62,9 +62,9 @@ func TestWatch(t *testing.T) {
 // A watcher that keeps what it has read of an invalidated region is told when that is no
 // longer sure, as the region's own memory is bypassed then.
 func TestWatchersAreWarnedOfAnOutage(t *testing.T) {
-	inBubble(t, func(c *cluster) {
+	inBubble(t, func(c *services) {
 		pair(c, attribute("Inv", "StaleMax=3s"))
-		told, _ := c.watch(c.t.Context(), "1", "Inv")
+		told, _ := c.watch(c.T.Context(), "1", "Inv")
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		if len(*told) != 2 || (*told)[1] != (*told)[0] {
@@ -82,12 +82,12 @@ func TestWatchersAreWarnedOfAnOutage(t *testing.T) {
 
 // Two nodes that cannot reach each other write different fields of one hash.
 func TestHashFieldsOfBothSides(t *testing.T) {
-	inBubble(t, func(c *cluster) {
-		t := c.t
+	inBubble(t, func(c *services) {
+		t := c.T
 		c.own(1)
 		c.own(2)
 		c.wait(2)
-		c.net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(1), hostAddr(2))
 		for _, name := range []string{"1", "2"} {
 			var h fields.Hash
 			if _, err := h.Set("f"+name, name); err != nil {
@@ -97,7 +97,7 @@ func TestHashFieldsOfBothSides(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.net.HealAll()
+		c.Net.HealAll()
 		for _, name := range []string{"1", "2"} {
 			c.until(2*time.Minute, "node "+name+" has both fields", func() bool {
 				rep, err := c.nodes[name].Do(t.Context(), cache.Command{Op: cache.Get, Region: "Rep", Key: "h"})

@@ -17,7 +17,7 @@ import (
 
 // A way is how the nodes of a cluster are told of each other.
 type way struct {
-	*cluster
+	*services
 	rnd     *rand.Rand
 	lines   []string // of each node's file
 	slow    bool     // packets take up to 80 ms
@@ -29,9 +29,9 @@ type way struct {
 }
 
 // newWay draws one by which all nodes can be found.
-func newWay(c *cluster, seed uint64, nodes int) *way {
-	w := &way{cluster: c, rnd: rand.New(rand.NewPCG(seed, 7)), at: map[int]netip.Addr{}}
-	c.net.Seed(seed)
+func newWay(c *services, seed uint64, nodes int) *way {
+	w := &way{services: c, rnd: rand.New(rand.NewPCG(seed, 7)), at: map[int]netip.Addr{}}
+	c.Net.Seed(seed)
 	if w.rnd.IntN(3) == 0 {
 		w.sender = nodes
 	}
@@ -57,7 +57,7 @@ func newWay(c *cluster, seed uint64, nodes int) *way {
 		w.listed, w.lines = true, append(w.lines, "TcpServers="+strings.Join(list, ","), "UdpDiscoveryEnabled=false")
 	}
 	if w.rnd.IntN(3) == 0 {
-		w.lines = append(w.lines, "ClusterSecretFile="+secretFile(c.t, secret.New()))
+		w.lines = append(w.lines, "ClusterSecretFile="+secretFile(c.T, secret.New()))
 	}
 	w.adverts = []string{"", "", "name", "address"}[w.rnd.IntN(4)]
 	return w
@@ -65,15 +65,15 @@ func newWay(c *cluster, seed uint64, nodes int) *way {
 
 // move gives a node's name to an address.
 func (w *way) move(i int, to netip.Addr) {
-	w.at[i] = w.net.Host(to).Addr()
-	w.net.Name(fmt.Sprint("ox", i), to)
+	w.at[i] = w.Net.Host(to).Addr()
+	w.Net.Name(fmt.Sprint("ox", i), to)
 	if !w.slow {
 		return
 	}
 	for _, other := range w.at {
 		d := time.Duration(w.rnd.IntN(80)) * time.Millisecond
-		w.net.SetDelay(to, other, d)
-		w.net.SetDelay(other, to, d)
+		w.Net.SetDelay(to, other, d)
+		w.Net.SetDelay(other, to, d)
 	}
 }
 
@@ -116,7 +116,7 @@ func (w *way) restart(i int) string {
 func TestEveryWay(t *testing.T) {
 	for seed := range lab.Count[uint64](8, 40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inBubble(t, func(c *cluster) {
+			inBubble(t, func(c *services) {
 				nodes := 2 + int(seed%4)
 				w := newWay(c, seed, nodes)
 				t.Log(w.lines, w.adverts)
@@ -136,7 +136,7 @@ func TestEveryWay(t *testing.T) {
 }
 
 func (w *way) settle(nodes int) {
-	w.t.Helper()
+	w.T.Helper()
 	w.within(8*time.Second, nodes)
 	time.Sleep(time.Second)
 	w.within(0, nodes)

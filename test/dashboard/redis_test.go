@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"lateral/internal/testutil/lab"
-	"lateral/internal/testutil/resptest"
+	"lateral/internal/testutil/respconn"
 	"lateral/web"
 )
 
@@ -66,7 +66,7 @@ func (r *redisHost) do(requests ...string) {
 	r.t.Helper()
 	fmt.Fprint(r.conn, strings.Join(requests, "\r\n"), "\r\n")
 	for _, request := range requests {
-		if reply, err := resptest.ReadReply(r.in); err != nil || strings.HasPrefix(reply, "-") {
+		if reply, err := respconn.Read(r.in); err != nil || reply.Type == '-' {
 			r.t.Fatalf("%.100s: %s, %v", request, reply, err)
 		}
 	}

@@ -3,17 +3,14 @@
 package interop
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,6 +18,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
 )
 
 // A program is lateral run with a RESP front, and the command line beside it.
@@ -29,8 +27,7 @@ type program struct {
 	binary string
 	cmd    *exec.Cmd
 	dir    string
-	resp   net.Conn
-	in     *bufio.Reader
+	resp   *respconn.Conn
 }
 
 // runProgram starts it, and returns when it is linked with its Java node.
@@ -54,14 +51,14 @@ func runProgram(t *testing.T, n node, wrap ...string) *program {
 		cmd.Process.Signal(syscall.SIGTERM)
 		cmd.Wait()
 	})
+	var conn net.Conn
 	eventually(t, "the front answers", func() bool {
 		var err error
-		p.resp, err = net.Dial("unix", socket)
+		conn, err = net.Dial("unix", socket)
 		return err == nil
 	})
-	t.Cleanup(func() { p.resp.Close() })
+	p.resp = respconn.New(t, conn)
 	p.resp.SetDeadline(time.Now().Add(5 * time.Minute))
-	p.in = bufio.NewReader(p.resp)
 	return p
 }
 
@@ -120,27 +117,8 @@ func (p *program) http(key string) string {
 // redis sends one request and returns the answer, as redis-cli prints it.
 func (p *program) redis(args ...string) string {
 	p.t.Helper()
-	var b strings.Builder
-	fmt.Fprintf(&b, "*%d\r\n", len(args))
-	for _, a := range args {
-		fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(a), a)
-	}
-	if _, err := io.WriteString(p.resp, b.String()); err != nil {
-		p.t.Fatal(err)
-	}
-	line, err := p.in.ReadString('\n')
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	line = strings.TrimSuffix(line, "\r\n")
-	if n, err := strconv.Atoi(line[1:]); line[0] == '$' && err == nil && n >= 0 {
-		text := make([]byte, n+2)
-		if _, err := io.ReadFull(p.in, text); err != nil {
-			p.t.Fatal(err)
-		}
-		return string(text[:n])
-	}
-	return line[1:]
+	p.resp.Send(args...)
+	return p.resp.Reply().Text
 }
 
 // typed are values of each type: as the driver spells them, and as the fronts

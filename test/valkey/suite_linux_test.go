@@ -3,10 +3,8 @@
 package valkey
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -23,7 +21,7 @@ import (
 	"lateral/internal/sleep"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
-	"lateral/internal/testutil/resptest"
+	"lateral/internal/testutil/respconn"
 )
 
 func TestMain(m *testing.M) { program.Main(m, cli.Main) }
@@ -174,18 +172,9 @@ jcs.auxiliary.LTCP.attributes.TcpServers=%s,%s
 // keepPrimary makes a service the primary, again and again: a transaction that needs its connection takes
 // the role to its node, and the suite sends some too.
 func keepPrimary(t *testing.T, port string) {
-	conn, err := net.Dial("tcp", "127.0.0.1:"+port)
-	if err != nil {
-		t.Fatal(err)
-	}
-	replies := bufio.NewReader(conn)
-	takeRole := func() (reply string) {
-		io.WriteString(conn, "MULTI\r\nCLIENT ID\r\nRPOP none\r\nEXEC\r\n")
-		for range 4 {
-			reply, _ = resptest.ReadReply(replies)
-		}
-		return reply
-	}
+	conn := respconn.Dial(t, "127.0.0.1:"+port)
+	conn.SetDeadline(time.Time{})
+	takeRole := func() string { return conn.Try("MULTI", "CLIENT ID", "RPOP none", "EXEC") }
 	lab.Eventually(t, time.Minute, func() error {
 		if reply := takeRole(); !strings.HasSuffix(reply, " nil]") {
 			return errors.New(reply)

@@ -3,19 +3,16 @@
 package script
 
 import (
-	"bufio"
 	"flag"
 	"fmt"
-	"io"
-	"net"
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
+	"time"
 
-	"lateral/internal/resp/wire"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
 )
 
 var (
@@ -26,55 +23,15 @@ var (
 // argument is ARGV[1] of the programs.
 const argument = "0755"
 
-// A reference is a connection to redis-server.
-type reference struct {
-	t    *testing.T
-	conn net.Conn
-	in   *bufio.Reader
-}
-
-func startReference(t *testing.T) *reference {
+// startReference starts redis-server. The function returns the bytes of its reply to a request.
+func startReference(t *testing.T) (ask func(args ...string) string) {
 	t.Setenv("LC_ALL", "C") // Redis compares strings by its locale
-	conn, err := net.Dial("tcp", redistest.Start(t).Addr())
-	if err != nil {
-		t.Fatal(err)
+	conn := respconn.Dial(t, redistest.Start(t).Addr())
+	return func(args ...string) string {
+		conn.SetDeadline(time.Now().Add(time.Minute))
+		conn.Send(args...)
+		return conn.Reply().Wire()
 	}
-	t.Cleanup(func() { conn.Close() })
-	return &reference{t, conn, bufio.NewReader(conn)}
-}
-
-func (r *reference) ask(args ...string) string {
-	var w wire.Writer
-	w.Array(len(args))
-	for _, arg := range args {
-		w.Bulk(arg)
-	}
-	if _, err := r.conn.Write(w.B); err != nil {
-		r.t.Fatal(err)
-	}
-	return r.read()
-}
-
-// read returns the bytes of one reply.
-func (r *reference) read() string {
-	line, err := r.in.ReadString('\n')
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	n, _ := strconv.Atoi(strings.TrimSpace(line[1:]))
-	switch {
-	case line[0] == '*':
-		for range n {
-			line += r.read()
-		}
-	case line[0] == '$' && n >= 0:
-		body := make([]byte, n+2)
-		if _, err := io.ReadFull(r.in, body); err != nil {
-			r.t.Fatal(err)
-		}
-		line += string(body)
-	}
-	return line
 }
 
 var errorPosition = regexp.MustCompile(`on @user_script:\d+`)
@@ -100,11 +57,11 @@ func firstDifference(got, want string) string {
 
 // TestProgramsAsRedis: random programs give the same results as in redis-server.
 func TestProgramsAsRedis(t *testing.T) {
-	redis := startReference(t)
+	ask := startReference(t)
 	var completed, different uint64
 	for seed := *firstSeed; seed < *firstSeed+*rounds && different < 5; seed++ {
 		program := randomProgram(seed)
-		got, want := run(t, program, "", argument), redis.ask("EVAL", program, "0", argument)
+		got, want := run(t, program, "", argument), ask("EVAL", program, "0", argument)
 		if want[0] != '-' {
 			completed++
 		}
@@ -114,7 +71,7 @@ func TestProgramsAsRedis(t *testing.T) {
 			t.Errorf("-seed %d: %s\n%s", seed, firstDifference(got, want), shown)
 		}
 		if seed%1000 == 0 {
-			redis.ask("SCRIPT", "FLUSH")
+			ask("SCRIPT", "FLUSH")
 		}
 	}
 	t.Logf("%d of %d programs ran to their end", completed, *rounds)
@@ -125,6 +82,6 @@ func TestProgramsAsRedis(t *testing.T) {
 
 // TestCasesAsRedis: the results that TestLua51 expects are those of redis-server.
 func TestCasesAsRedis(t *testing.T) {
-	redis := startReference(t)
-	checkCases(t, func(script string) string { return redis.ask("EVAL", script, "0", argument) })
+	ask := startReference(t)
+	checkCases(t, func(script string) string { return ask("EVAL", script, "0", argument) })
 }

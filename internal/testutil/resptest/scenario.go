@@ -6,12 +6,13 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+
+	"lateral/internal/testutil/respconn"
 )
 
 // A Step is one line of a scenario file:
@@ -125,33 +126,25 @@ func Show(replies []byte) string {
 
 // ReadReply reads one reply, and returns it as Show does.
 func ReadReply(in *bufio.Reader) (string, error) {
-	line, err := in.ReadString('\n')
+	reply, err := respconn.Read(in)
 	if err != nil {
 		return "", err
 	}
-	kind, text := line[0], strings.TrimSuffix(line[1:], "\r\n")
-	switch kind {
-	case '+', ':':
-		return text, nil
-	case '-':
-		return "-" + text, nil
-	case '_':
-		return "nil", nil
-	}
-	n, err := strconv.Atoi(text)
+	return quoted(reply)
+}
+
+func quoted(r respconn.Reply) (text string, err error) {
 	switch {
-	case err != nil || (kind != '$' && kind != '*'):
-		return "", fmt.Errorf("no reply begins with %q", line)
-	case n < 0:
-		return "nil", nil
-	case kind == '$':
-		bulk := make([]byte, n+len("\r\n"))
-		_, err := io.ReadFull(in, bulk)
-		return strconv.Quote(string(bulk[:n])), err
+	case strings.IndexByte("+-:_$*", r.Type) < 0:
+		return "", fmt.Errorf("no reply of RESP2 begins with %q", r.Type)
+	case r.Type == '$' && !r.Null:
+		return strconv.Quote(r.Text), nil
+	case r.Items == nil:
+		return r.Plain(), nil
 	}
-	items := make([]string, n)
-	for i := range items {
-		items[i], err = ReadReply(in)
+	items := make([]string, len(r.Items))
+	for i, item := range r.Items {
+		items[i], err = quoted(item)
 		if err != nil {
 			return "", err
 		}

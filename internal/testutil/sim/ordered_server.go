@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"lateral/internal/order"
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/respconn"
 )
 
 const respPort = 6379
@@ -93,41 +93,11 @@ func (c *respConn) pipeline(requests ...string) (replies []string, err error) {
 		return nil, err
 	}
 	for range requests {
-		reply, err := c.readReply()
+		reply, err := respconn.Read(c.in)
 		if err != nil {
 			return nil, err
 		}
-		replies = append(replies, reply)
+		replies = append(replies, reply.Plain())
 	}
 	return replies, nil
-}
-
-// readReply returns an error with its minus, a null as "nil", and the items of an array with spaces between.
-func (c *respConn) readReply() (string, error) {
-	line, err := c.in.ReadString('\n')
-	if err != nil {
-		return "", err
-	}
-	line = strings.TrimSuffix(line, "\r\n")
-	size, _ := strconv.Atoi(line[1:])
-	switch {
-	case line[0] == '-':
-		return line, nil
-	case line[0] == '+', line[0] == ':':
-		return line[1:], nil
-	case size < 0:
-		return "nil", nil
-	case line[0] == '$':
-		text := make([]byte, size+2)
-		_, err := io.ReadFull(c.in, text)
-		return string(text[:size]), err
-	}
-	items := make([]string, size)
-	for i := range items {
-		items[i], err = c.readReply()
-		if err != nil {
-			return "", err
-		}
-	}
-	return strings.Join(items, " "), nil
 }
