@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,7 +13,7 @@ import (
 	"testing"
 )
 
-// TestWire: docs/wire.md lists every frame of internal/mesh/doc.go once.
+// TestWire: docs/wire.md lists every frame once that the sources of the mesh and its protocols describe.
 func TestWire(t *testing.T) {
 	t.Parallel()
 	read := func(path string) string {
@@ -22,17 +23,25 @@ func TestWire(t *testing.T) {
 		}
 		return string(data)
 	}
+	sources := ""
+	for _, pattern := range []string{"internal/mesh/*.go", "internal/mesh/*/*.go", "internal/order/*/*.go"} {
+		paths, _ := fs.Glob(os.DirFS(root), pattern)
+		for _, path := range paths {
+			sources += read(path)
+		}
+	}
 	var spec, told []string
-	for _, m := range regexp.MustCompile(`(?m)^//\t *(\d+) ([a-z-]+)  `).FindAllStringSubmatch(read("internal/mesh/doc.go"), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^//\t *(\d+) ([a-z-]+)  `).FindAllStringSubmatch(sources, -1) {
 		spec = append(spec, m[1]+" "+m[2])
 	}
 	_, table, _ := strings.Cut(read("docs/wire.md"), "| for | frames |")
 	table, _, _ = strings.Cut(table, "\n\n")
 	told = append(told, regexp.MustCompile(`\d+ [a-z-]+`).FindAllString(table, -1)...)
 	number := func(a string) int { n, _ := strconv.Atoi(strings.Fields(a)[0]); return n }
+	slices.SortFunc(spec, func(a, b string) int { return number(a) - number(b) })
 	slices.SortFunc(told, func(a, b string) int { return number(a) - number(b) })
 	if len(spec) < 40 || !slices.Equal(spec, told) {
-		t.Errorf("internal/mesh/doc.go: %q\ndocs/wire.md: %q", spec, told)
+		t.Errorf("the sources: %q\ndocs/wire.md: %q", spec, told)
 	}
 }
 

@@ -13,15 +13,6 @@ import (
 	"lateral/internal/mutant"
 )
 
-func (a *ackers) wait() <-chan struct{} {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.news == nil {
-		a.news = make(chan struct{})
-	}
-	return a.news
-}
-
 // A Write is a change of this endpoint's log that waits for acknowledgements. An acknowledgement
 // means that the peer has the change, the earlier ones of its region, or something newer.
 type Write struct {
@@ -45,8 +36,8 @@ func (m *Mesh) WaitAcks(ctx context.Context, region string, change uint64, want 
 // It fails with cache.ErrNotReplicated: at once if too few such peers are linked, otherwise after
 // the timeout or when ctx ends.
 func (m *Mesh) WaitWrite(ctx context.Context, write Write) error {
-	m.ackers.waiting.Add(1)
-	defer m.ackers.waiting.Add(-1)
+	m.ackers.Subscribe()
+	defer m.ackers.Unsubscribe()
 	w := m.newWaiter(write)
 	var timer *time.Timer
 	var timeout <-chan time.Time
@@ -56,7 +47,7 @@ func (m *Mesh) WaitWrite(ctx context.Context, write Write) error {
 		timeout = timer.C
 	}
 	for {
-		news := m.ackers.wait() // before counting, so that no acknowledgement is missed in between
+		news := m.ackers.Next() // before counting, so that no acknowledgement is missed in between
 		t := w.count()
 		switch {
 		case t.have >= t.need, mutant.Off(mutant.PutWaitsForAcks):
@@ -224,11 +215,11 @@ func needed(want cache.Acks, counted int) int {
 // Acked waits until want linked peers that replicate the region have acknowledged a change of
 // this endpoint's log, or until ctx ends, and returns how many have.
 func (m *Mesh) Acked(ctx context.Context, region string, change uint64, want int) int {
-	m.ackers.waiting.Add(1)
-	defer m.ackers.waiting.Add(-1)
+	m.ackers.Subscribe()
+	defer m.ackers.Unsubscribe()
 	w := m.newWaiter(Write{Region: region, Change: change, Want: 1})
 	for {
-		news := m.ackers.wait()
+		news := m.ackers.Next()
 		have := w.count().have
 		if have >= want {
 			return have
@@ -248,7 +239,7 @@ func (m *Mesh) Acked(ctx context.Context, region string, change uint64, want int
 func (m *Mesh) Barrier(ctx context.Context) error {
 	last := m.Logged()
 	for _, p := range m.roster.Linked() {
-		if err := p.waitHolds(ctx, last); err != nil && ctx.Err() != nil {
+		if err := p.WaitHolds(ctx, last); err != nil && ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", err, ctx.Err())
 		}
 	}

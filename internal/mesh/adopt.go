@@ -52,7 +52,7 @@ func (m *Mesh) adopt(l *Link) error {
 	for _, create := range m.linkStates {
 		l.states = append(l.states, create(l))
 	}
-	m.linkLease(p, l, false)
+	m.On.Adopted.emit(l)
 	p.set(l)
 	l.moreDue.Store(true) // a region may have been created, or put in force, since the hello
 	return nil
@@ -111,5 +111,5 @@ func (p *Member) set(l *Link) {
 	}
 	p.announceLocked()
 	p.mu.Unlock()
-	p.m.ackers.wake()
+	p.m.ackers.Wake()
 }

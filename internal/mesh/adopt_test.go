@@ -14,6 +14,7 @@ import (
 	"lateral/internal/changelog"
 	"lateral/internal/converge"
 	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/meshtest/fake"
 )
 
 func numbered(from, to int) []byte {
@@ -34,7 +35,7 @@ func TestOverlapIsSkipped(t *testing.T) {
 		feed(l, s, f)
 	}
 	state, _ := l.m.c.Region("State")
-	if got := fmt.Sprint(state.(*shelf).ops()); got != "[put 1 put 2 put 3 put 4 put 5 put 6]" || l.peer.received.Load() != 6 {
+	if got := fmt.Sprint(state.(*fake.Region).Ops()); got != "[put 1 put 2 put 3 put 4 put 5 put 6]" || l.peer.received.Load() != 6 {
 		t.Errorf("%s; %d are counted", got, l.peer.received.Load())
 	}
 }
@@ -89,7 +90,7 @@ func TestOneSyncPerMeeting(t *testing.T) {
 		n.Cut(at(1), at(2))
 		synctest.Wait()
 		settled(t, time.Second, a, b)
-		if x, y := a.reasons(), b.reasons(); len(x)+len(y) != 0 {
+		if x, y := a.Failures(), b.Failures(); len(x)+len(y) != 0 {
 			t.Errorf("reasons are kept for a link that is up: %v, %v", x, y)
 		}
 		time.Sleep(10 * time.Second)
@@ -142,7 +143,7 @@ func TestElementsFitFrames(t *testing.T) {
 		s := newStation(t, n, 1, 1000)      // the larger id: the test peer's round goes first
 		long := strings.Repeat("k", 60_000) // two of them exceed the size at which a frame is sent
 		for name, size := range map[string]int{"small": 10, "huge": cache.MaxValue, "other": 10} {
-			s.state.keepLocked(cache.Element{Key: long + name, Value: cache.Value{Bytes: strings.Repeat("v", size)}, Attr: &cache.DefaultAttributes, Stamp: s.clock.Next(1)})
+			s.state.KeepLocked(cache.Element{Key: long + name, Value: cache.Value{Bytes: strings.Repeat("v", size)}, Attr: &cache.DefaultAttributes, Stamp: s.clock.Next(1)})
 		}
 		s.run()
 		c, in := greet(t, n, 2, s)

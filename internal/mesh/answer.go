@@ -78,12 +78,12 @@ func (s *syncer) compareSums(n uint64, sc *Payload) error {
 		return s.send(frameLater, ofSync(n))
 	}
 	s.theirs = &answering{part: p, n: n, salt: salt}
-	return s.send(frameCells, appendWords(append(ofSync(n), byte(level)), p.sketch(level, salt)))
+	return s.send(frameCells, converge.AppendWords(append(ofSync(n), byte(level)), p.sketch(level, salt)))
 }
 
 // find looks up the elements that only this node has, by their digest words.
 func (s *syncer) find(a *answering, sc *Payload) error {
-	words := readWords(sc, converge.CellsOf(converge.MaxLevel))
+	words := converge.ReadWords(&sc.Reader, converge.CellsOf(converge.MaxLevel))
 	if err := sc.Err(); err != nil {
 		return err
 	}

@@ -43,11 +43,8 @@ type asking struct {
 	before Traffic // of the region when the sync began
 }
 
-// firstLevel is the level of the first sketch, 1.5 KiB. If the difference is too large to
-// decode, the next sketch is 4 to 8 times as large.
-const firstLevel = 6
-
-var nextLevel = map[int]int{6: 8, 8: 11, 11: 14, 14: 17}
+// nextLevel is replaced by tests.
+var nextLevel = converge.NextLevel
 
 // maxVain is how many sketches may be equal although the sums differ before salted ones are
 // compared. Usually a change was being applied at that moment.
@@ -56,7 +53,7 @@ const maxVain = 3
 // compare starts the sync of a part.
 func (s *syncer) compare(p part) error {
 	s.syncs++
-	o := &asking{part: p, n: s.syncs, level: firstLevel, began: s.l.m.c.Now(), before: s.l.m.Synced(p.r.Name())}
+	o := &asking{part: p, n: s.syncs, level: converge.FirstLevel, began: s.l.m.c.Now(), before: s.l.m.Synced(p.r.Name())}
 	s.l.m.moved(p.r.Name(), Traffic{Syncs: 1})
 	if p.g != converge.All {
 		o.deepen(converge.MaxLevel)
@@ -84,16 +81,13 @@ func (s *syncer) sendRoot(o *asking) error {
 
 // sketch returns a part's sketch of a level.
 func (p *part) sketch(level int, salt uint64) converge.Sketch {
-	if salt == 0 && level <= converge.KeptLevel && p.g == converge.All {
-		return p.r.Digest().Sketch(level)
-	}
-	return converge.SketchOf(p.r.Digest(), p.r, p.g, level, salt)
+	return converge.SketchFor(p.r.Digest(), p.r, p.g, level, salt)
 }
 
 // takeCells compares the peer's sketch with the local one.
 func (s *syncer) takeCells(o *asking, sc *Payload) error {
 	level := int(sc.Byte())
-	cells := converge.Sketch(readWords(sc, converge.CellsOf(converge.MaxLevel)))
+	cells := converge.Sketch(converge.ReadWords(&sc.Reader, converge.CellsOf(converge.MaxLevel)))
 	if err := sc.Err(); err != nil {
 		return err
 	}
@@ -116,7 +110,7 @@ func (s *syncer) takeCells(o *asking, sc *Payload) error {
 	if o.room = 2*len(theirs) + window; len(theirs) == 0 {
 		return s.takeNext(o)
 	}
-	return s.send(frameWhich, appendWords(ofSync(o.n), theirs))
+	return s.send(frameWhich, converge.AppendWords(ofSync(o.n), theirs))
 }
 
 // sendable selects the elements that a replica lists for its peers: all but those that it
@@ -124,18 +118,9 @@ func (s *syncer) takeCells(o *asking, sc *Payload) error {
 // longer TTL.
 func sendable(e *cache.Element) bool { return e.State != cache.Forgotten }
 
-// offered selects the elements that are live or removed, and leaves out evicted and expired
-// ones.
-func offered(at time.Time) func(e *cache.Element) bool {
-	now := at.UnixMilli()
-	return func(e *cache.Element) bool {
-		return e.State != cache.Forgotten && (e.State != cache.Live || !e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now))
-	}
-}
-
 // tooMuch continues with a larger sketch, or else with smaller parts of the region.
 func (s *syncer) tooMuch(o *asking) error {
-	if next := nextLevel[o.level]; next != 0 {
+	if next := nextLevel(o.level); next != 0 {
 		o.deepen(next)
 		return s.sendRoot(o)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
+	"lateral/internal/testutil/meshtest/fake"
 )
 
 // Changes of a frame are applied in order, whatever their regions, and those before an
@@ -40,18 +41,18 @@ func TestBatches(t *testing.T) {
 	}
 	for i, name := range []string{"State", "User"} {
 		r, _ := l.m.c.Region(name)
-		shelf := r.(*shelf)
-		if got := shelf.ops(); !slices.Equal(got, want[i]) {
+		shelf := r.(*fake.Region)
+		if got := shelf.Ops(); !slices.Equal(got, want[i]) {
 			t.Errorf("%s: %v, want %v", name, got, want[i])
 		}
-		for _, key := range shelf.warmed {
+		for _, key := range shelf.Warmed {
 			if !slices.Contains(want[i], "put "+key) {
 				t.Errorf("%s is asked to warm %s, which does not follow", name, key)
 			}
 		}
 	}
 	state, _ := l.m.c.Region("State")
-	if got := strings.Join(state.(*shelf).warmed, " "); !strings.HasPrefix(got, "1 2 3 4 5 6 7 8 9 10 11") {
+	if got := strings.Join(state.(*fake.Region).Warmed, " "); !strings.HasPrefix(got, "1 2 3 4 5 6 7 8 9 10 11") {
 		t.Errorf("warmed %s", got)
 	}
 	for i := range l.batch.changes {

@@ -17,8 +17,8 @@ import (
 //   - a hash is flat and whole, unless a field has a lifetime;
 //   - of any other collection it learns only that what the key held before is gone.
 
-// record appends an element for the peer.
-func (l *Link) record(b []byte, c *cache.Change) []byte {
+// AppendRecord appends an element for the peer.
+func (l *Link) AppendRecord(b []byte, c *cache.Change) []byte {
 	sent := *c
 	if l.peerHello.Version < collectionVersion {
 		if isExtended(&sent.Element.Value) {
@@ -92,7 +92,7 @@ func (l *Link) appendState(frames []byte, region, key string) []byte {
 	if !shared || collection.KindOf(&e.Value) == collection.None {
 		return frames // what replaced the collection has a record of its own
 	}
-	return AppendFrame(frames, frameElements, l.record(valuecodec.AppendText(nil, region), &c))
+	return AppendFrame(frames, frameElements, l.AppendRecord(valuecodec.AppendText(nil, region), &c))
 }
 
 // agelessVersion is the first version that drops no element for its age, and always sends its coverage.

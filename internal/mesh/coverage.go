@@ -257,7 +257,7 @@ func (p *Member) learnCoverage(region string, c *peerCoverage, related bool) (fi
 		cs.lapsed, cs.bases = map[string]bool{}, map[string]basis{}
 	}
 	first = cs.regions[region] == nil
-	if first && len(cs.regions) >= maxNames {
+	if first && len(cs.regions) >= MaxNames {
 		return false
 	}
 	if first {
@@ -340,14 +340,14 @@ func (s *syncer) repeatIfMerging(o *asking) {
 		return
 	}
 	whole := m.isFilled(name) && !m.reunion.lacksMembers()
-	if !whole && s.l.peer.isUnmerged() {
+	if !whole && s.l.peer.IsUnmerged() {
 		s.round.repeats++
 		s.round.wanted = append(s.round.wanted, o.part)
 	}
 }
 
-// isUnmerged is isUnmergedLocked for any region.
-func (p *Member) isUnmerged() bool {
+// IsUnmerged is isUnmergedLocked for any region.
+func (p *Member) IsUnmerged() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for region := range p.rounds.regions {

@@ -112,7 +112,7 @@ func (d *denier) filter(now int64, c *cache.Change) bool {
 	if d.payload == nil {
 		d.payload = valuecodec.AppendText(nil, d.region.Name())
 	}
-	d.payload = d.l.record(d.payload, &denial)
+	d.payload = d.l.AppendRecord(d.payload, &denial)
 	return !c.Element.Stamp.IsZero()
 }
 

@@ -43,8 +43,6 @@
 //	 6 beat      uint64 the sender's clock (ns); uint64 the clock in the last beat received, 0 if none; uint64 ns since that arrived
 //	 7 row       JSON, what changed: up (members that the sender is linked with, and where to dial them), ids (likewise, base64 of 8 bytes each), gone (ids), down (id or address → reason, "": no longer), whole (replaces everything sent before), who (as ids: requests the up entries of these members)
 //	 8 gap       uint64 number of the next change; changes before it that the receiver has not read are lost
-//	 9 get       uint64 number of the request; text region; text key
-//	10 reply     uint64 number of the request; a record: a put if the element is in memory, a removal if one is known
 //	11 root      uvarint number of the sync; text region; 2 × uvarint: buckets from, up to; byte level and uint64 salt of the requested sketch; 2 × uint64: sum of the sender's digest there
 //	12 same      uvarint sync
 //	13 cells     uvarint sync; byte level; 3 << level × uint64: the sender's sketch
@@ -60,14 +58,6 @@
 //	22 round     uvarint number of the round; uint64 number of the sender's next change: the sender starts comparing all regions
 //	23 end       uvarint round: all regions are compared, and all wanted elements were sent
 //	24 ended     uvarint round: they are merged
-//	25 touches   text region; (text key, uvarint ms ago) …: elements that were read recently
-//	26 take      uint64 number of the request, 0: gives the vote back; text region; text key; 2 × uint64 version of the element, or with 0 of its removal by the sender; 2 × uint64 version of the attempt; uvarint ms for which a vote binds
-//	27 vote      uint64 number of the request; byte (0: unknown, 1: yes, 2: the element is removed, 3: a newer version exists, 4: voted for another attempt)
-//	28 ask       uint64 age of the sender (ns) when it asks; uint64 length (ns) of the requested lease
-//	29 lease     the same two numbers: the lease is granted
-//	30 hold      uint64 number; text region; text key: keep it out of memory
-//	31 held      uint64 number: done
-//	32 release   uint64 number: ends the hold
 //	33 fill      uvarint number of a sync; text region; 2 × uvarint: buckets from, up to: requests all elements in them
 //	34 share     uvarint sync; uvarint number of elements that follow
 //	35 later     uvarint sync: the sender is itself being bootstrapped, or is empty
@@ -76,8 +66,6 @@
 //	38 front     uint64 time up to which all writes of the sender have been sent to the receiver, 0: unchanged; uint64 the sender's F;
 //	             uint64 time up to which everything is replicated to all members that the sender counts
 //	39 replay    uint64 next: the whole log follows; up to that change the receiver applies only removals, and only in invalidated regions
-//	40 look      uint64 number of the request; JSON: kind (sum, find, keys, settle), region, and the parameters
-//	41 saw       uint64 number; JSON: error; or sum, elements, sketch (sum), keys (find), known (keys), nothing (settle)
 //	42 exact     part of a message of an exact region, only to peers whose hello names it (exact.go)
 //	43 fragment  the next bytes of the ordered lane, which are frames again
 //	44 priority  uint64 number in the log up to which the sender has read ahead; (text region, record) …: the small changes of session regions among these
@@ -204,41 +192,12 @@
 // until it has a link with that member. While N nodes form a mesh, each of them so receives
 // N×N×11 bytes instead of N×N×250.
 //
-// # Get
-//
-// A get goes to all linked peers that receive, at once. Each answers from its memory, also
-// when it has nothing, so a miss everywhere costs one round trip. In a replicated region the
-// answer is the version shared with the other members, which may be a removal, not one that
-// exists only on the answering node.
-//
-// # Touches
-//
-// A read is not a change: it has no number, is not in the log and is not acknowledged. In a
-// replicated region, for an element with a maximum idle time (MaxIdle), the first read in each
-// eighth of that time, counted from the write, is reported to the peers that hold the region.
-// Reports are collected for 100 ms. They give the age of the read, so clocks need not agree. A
-// peer keeps the later of two access times, and ignores a touch of an element that it does not
-// have or has only as a tombstone. When there are many touches or the connection is slow, they
-// are dropped instead of queued: the next eighth brings another.
-//
-// While a member reports that half of its memory for data is used, the reads of all elements with
-// a lifetime are reported in the same way, once in ten seconds.
-//
 // # Memory
 //
 // A removal with an even hash is the notice of an eviction (package region). The health frame has
 // the sender's memory limit and its region.Pressure, by which peers refuse writes that it would
 // have no room for. A node that has no room for a change or an element ends the link, with the
 // reason, and does not acknowledge it.
-//
-// # Take
-//
-// To take an element out of a region exactly once, a node asks the members that hold the
-// region for their votes: first the one with the smallest id, then all others at once. More
-// than half of them, counting those without a link, must agree. The node then removes the
-// element and waits until more than half have applied the removal. A member votes for one
-// attempt per key until the time given in the take is over or the vote is given back.
-// The proof is at Region.contend in package node.
 //
 // # Sync
 //
@@ -294,34 +253,6 @@
 // read from memory before F was computed, and reads in progress for a sync or a get hold it
 // back. A member's process is known to have ended if it sent a goodbye, or if its successor
 // proves it (dropReplaced); its id is refused from then on.
-//
-// # Inspection
-//
-// Frames of version 4, for diagnosis by people: a look asks what a peer holds. A sum is
-// answered with a sketch if it differs. find takes words decoded from a sketch and returns
-// their keys. keys returns what is known of each key. settle is answered once everything
-// written before at the peer is acknowledged by all its linked peers, or with an error after
-// settlePatience. survey makes the peer send to its group, listen and dial for a moment, or
-// forward the request to the member that it names. At most maxLooks requests per link are
-// processed at once; others are refused. history carries a request and a response of package
-// history; a peer that does not know this kind answers with an error, and the link stays up.
-//
-// # Leases and holds
-//
-// Frames of version 2. Except for the answers, only nodes with a strict region send them. A
-// node asks each peer for a lease of at most a minute, four times per lease length. The lease
-// runs from the moment of the request by the clock of the holder; the granter counts it from
-// the moment of the grant, and 2 % longer, so that each clock may be 1 % off. Clock readings
-// of different nodes are never compared. A lease belongs to one link and ends with it.
-//
-// Leases have their own frames: waiting for the next heartbeat would use half of a 2 s lease.
-//
-// A lease is queued in the stream behind everything that a caller on the granter's side is
-// waiting for: removals in a strict region, and holds. So to wait for a member means to wait
-// until it has acknowledged the change or the hold, or until the last lease granted to it
-// before that has expired. Any later lease proves that it has received them.
-//
-// Type leases (lease.go) defines which nodes count as members, and until when.
 //
 // # Goodbye
 //

@@ -53,7 +53,7 @@ func (s *syncer) sendElements(r Region, keys []string) error {
 				}
 				p = valuecodec.AppendText(nil, r.Name())
 			}
-			p = s.l.record(p, &c)
+			p = s.l.AppendRecord(p, &c)
 			n++
 		}
 	}

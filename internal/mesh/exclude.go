@@ -52,7 +52,8 @@ func (p *Member) skipsLocked() bool {
 	return x.cause != "" && !x.awaited
 }
 
-func (p *Member) skips() bool {
+// Excluded reports whether writes and gets go on without the member.
+func (p *Member) Excluded() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.skipsLocked()
@@ -66,7 +67,7 @@ func (p *Member) exclude(cause string, timeout time.Duration) {
 	if fresh && !p.m.isHolding() { // a node that holds back is the sick one, and must not blame others
 		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.Name(), "because", cause)
 	}
-	p.m.ackers.wake()
+	p.m.ackers.Wake()
 	p.m.supervisor.wake()
 }
 
@@ -275,3 +276,26 @@ func (p *Member) trouble(l *Link) string {
 	}
 	return ""
 }
+
+// ExcludeSilent excludes the peers that have let a get time out, so that the next miss does not
+// wait for them. A peer that is sending a large answer is not silent.
+func (m *Mesh) ExcludeSilent(unanswered []*Link, asked int, timeout time.Duration) {
+	if !m.hasLinked.Load() || m.pausedWithin(timeout) {
+		return
+	}
+	var silent []*Member
+	for _, l := range unanswered {
+		if time.Since(time.Unix(0, l.fragmentHeard.Load())) >= timeout {
+			silent = append(silent, l.peer)
+		}
+	}
+	if len(silent) == asked && unpausedHosts(silent).several() {
+		return // this node is the sick one
+	}
+	for _, p := range silent {
+		p.exclude(fmt.Sprintf("it has not answered a request within %v", timeout), 0)
+	}
+}
+
+// AwaitsLinked reports whether a region has Acks=linked, or is ordered.
+func (m *Mesh) AwaitsLinked() bool { return m.hasLinked.Load() }

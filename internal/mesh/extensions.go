@@ -71,9 +71,9 @@ func (l *Link) warnWithheld() {
 	}
 }
 
-// hidesFromGet reports whether a get of the peer is answered as a miss. In a region that is not replicated
+// HidesFromGet reports whether a get of the peer is answered as a miss. In a region that is not replicated
 // it would keep what is left of a value as if that were all.
-func (l *Link) hidesFromGet(r Region, v *cache.Value) bool {
+func (l *Link) HidesFromGet(r Region, v *cache.Value) bool {
 	return l.peerHello.Version < extensionVersion && r.Digest() == nil && isExtended(v)
 }
 

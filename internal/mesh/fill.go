@@ -226,7 +226,7 @@ func (m *Mesh) hasBetterDonor(region string, than *Member) bool {
 	if !paused(than) || m.isFilled(region) || !m.bootstraps.fresh(region) {
 		return false
 	}
-	return slices.ContainsFunc(m.roster.Linked(), func(p *Member) bool { return !paused(p) && p.hasCopy(region) })
+	return slices.ContainsFunc(m.roster.Linked(), func(p *Member) bool { return !paused(p) && p.HasCopy(region) })
 }
 
 // filled ends the request for a chunk.

@@ -24,7 +24,7 @@ func donors(t *testing.T, n *memnet.Net, count, elements int) (joiner *station, 
 	for i := range elements {
 		e := cache.Element{Key: fmt.Sprint("key", i), Value: cache.Value{Bytes: value}, Attr: &cache.DefaultAttributes, Stamp: all[0].clock.Next(time.Now().UnixMilli())}
 		for _, s := range all {
-			s.state.keepLocked(e)
+			s.state.KeepLocked(e)
 		}
 	}
 	for _, s := range all {

@@ -242,8 +242,8 @@ func (l *Link) takeNames(s *Payload) error {
 		return fmt.Errorf("%w: names from number %d, expected %d", ErrProtocol, from, len(l.regions))
 	}
 	for s.Rest != "" {
-		if len(l.regions) >= maxNames {
-			return fmt.Errorf("%w: names of more than %d regions", ErrProtocol, maxNames)
+		if len(l.regions) >= MaxNames {
+			return fmt.Errorf("%w: names of more than %d regions", ErrProtocol, MaxNames)
 		}
 		l.regions = append(l.regions, boundRegion{name: s.TextUpTo(cache.MaxRegion)})
 	}
@@ -461,7 +461,7 @@ func (l *Link) gap(s *Payload) error {
 	}
 	dropped := 0
 	if !mutant.Off(mutant.GapEmptiesInvalidated) {
-		dropped = l.m.dropStale()
+		dropped = l.m.DropStale()
 	}
 	l.m.c.Logger.Info("changes of a peer were missed; resyncing and emptying invalidated regions",
 		"peer", l.Name(), "dropped", dropped)
@@ -471,8 +471,8 @@ func (l *Link) gap(s *Payload) error {
 	return nil
 }
 
-// dropStale empties the invalidated regions, in which a removal may have been missed.
-func (m *Mesh) dropStale() (n int) {
+// DropStale empties the invalidated regions, in which a removal may have been missed.
+func (m *Mesh) DropStale() (n int) {
 	for _, r := range m.c.Regions() {
 		if r.Digest() == nil {
 			n += r.Gap()

@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
+	"lateral/internal/testutil/meshtest/fake"
 )
 
 // Wherever the ordered lane is cut, its frames are handled whole and in order.
@@ -36,8 +37,8 @@ func TestFragmentsAreReassembled(t *testing.T) {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
 		}
-		state := l.m.Held("State").(*shelf)
-		if got := state.ops(); !slices.Equal(got, want) || len(l.fragments) > 0 {
+		state := l.m.Held("State").(*fake.Region)
+		if got := state.Ops(); !slices.Equal(got, want) || len(l.fragments) > 0 {
 			t.Errorf("seed %d: applied %v, want %v; %d bytes are left", seed, got, want, len(l.fragments))
 		}
 		for key, value := range values {

@@ -17,17 +17,17 @@ const Magic = netconn.Magic
 
 // Limits of the protocol, each checked before anything is allocated.
 const (
-	maxHello   = 256 << 10               // 4,000 regions with names of 50 bytes
-	maxRow     = 1 << 20                 // 4,096 members of 250 bytes
-	maxControl = 64 << 10                // acks, heartbeats, reasons
-	maxGet     = 72 << 10                // the longest key and region name
-	maxData    = changelog.MaxRecord + 8 // one record of the largest value
-	maxSketch  = 4 << 20                 // the largest sketch, or the hash of each element decoded of it
-	maxKeys    = 192 << 10               // the size at which a frame of keys is sent, plus the longest key
-	maxNames   = 4096                    // regions per log
-	maxReason  = 1 << 10                 // bytes of a peer's text that are logged or displayed
+	maxHello       = 256 << 10               // 4,000 regions with names of 50 bytes
+	maxRow         = 1 << 20                 // 4,096 members of 250 bytes
+	maxControl     = 64 << 10                // acks, heartbeats, reasons
+	MaxKeyFrame    = 72 << 10                // the longest key and region name
+	MaxDataFrame   = changelog.MaxRecord + 8 // one record of the largest value
+	MaxSketchFrame = 4 << 20                 // the largest sketch, or the hash of each element decoded of it
+	maxKeys        = 192 << 10               // the size at which a frame of keys is sent, plus the longest key
+	MaxNames       = 4096                    // regions per log
+	MaxReason      = 1 << 10                 // bytes of a peer's text that are logged or displayed
 
-	maxName       = 255          // bytes of a name that identifies a member: it appears in logs, tables and every row
+	MaxName       = 255          // bytes of a name that identifies a member: it appears in logs, tables and every row
 	maxSiblings   = 64           // siblings per hello that health.Mesh looks for
 	maxNamesFrame = maxHello / 2 // the size at which a frame of names is sent: half of the limit
 	maxMessage    = 1<<20 + 16   // a message with its channel: a slow link can queue at least a few of them
@@ -45,8 +45,6 @@ const (
 	frameBeat        FrameType = 6  // heartbeat with the sender's clock
 	frameRow         FrameType = 7  // the sender's links (JSON)
 	frameGap         FrameType = 8  // changes that the receiver has not read are lost
-	frameGet         FrameType = 9  // requests an element
-	frameReply       FrameType = 10 // the element, or a miss
 	frameRoot        FrameType = 11 // sync, asker: sum of the digest of a region
 	frameSame        FrameType = 12 // sync, answerer: the sum is the same
 	frameCells       FrameType = 13 // sync, answerer: sketch of the digest
@@ -61,14 +59,6 @@ const (
 	frameRound       FrameType = 22 // sync, asker: starts comparing all regions
 	frameEnd         FrameType = 23 // sync, asker: all are compared
 	frameEnded       FrameType = 24 // sync, answerer: what it lacked is merged
-	frameTouches     FrameType = 25 // elements that were read recently
-	frameTake        FrameType = 26 // requests a vote to take an element out exactly once
-	frameVote        FrameType = 27 // the vote, or the reason for a refusal
-	frameAsk         FrameType = 28 // requests a lease
-	frameLease       FrameType = 29 // grants it
-	frameHold        FrameType = 30 // keep this key out of memory
-	frameHeld        FrameType = 31 // the key is out of memory
-	frameRelease     FrameType = 32 // ends a hold
 	frameFill        FrameType = 33 // bootstrap, asker: requests all elements of some buckets
 	frameShare       FrameType = 34 // bootstrap, answerer: number of elements that follow
 	frameLater       FrameType = 35 // sync, answerer: it is itself being bootstrapped
@@ -76,8 +66,6 @@ const (
 	frameReckon      FrameType = 37 // members that the sender waits for before it purges a tombstone
 	frameFront       FrameType = 38 // the sender's frontier, and what it knows of the others'
 	frameReplay      FrameType = 39 // the whole log follows; values come by a sync
-	frameLook        FrameType = 40 // inspection request (JSON)
-	frameSaw         FrameType = 41 // inspection response (JSON)
 	frameExact       FrameType = 42 // a message of an exact region, or a part of one
 	frameFragment    FrameType = 43 // bytes of the ordered lane
 	framePriority    FrameType = 44 // changes of session regions, ahead of their place in the log
@@ -96,35 +84,25 @@ func linkFrames() []Frame {
 		{Type: frameHello, Name: "hello", Limit: maxHello, Receive: (*Link).takeSecondHello},
 		{Type: frameResume, Name: "resume", Receive: (*Link).takeResume},
 		{Type: frameNames, Name: "names", Limit: maxHello, Receive: (*Link).takeNames},
-		{Type: frameChanges, Name: "changes", Limit: maxData, Receive: (*Link).applyChanges},
+		{Type: frameChanges, Name: "changes", Limit: MaxDataFrame, Receive: (*Link).applyChanges},
 		{Type: frameAck, Name: "ack", Receive: (*Link).takeAck},
 		{Type: frameBeat, Name: "beat", Receive: (*Link).heartbeat},
 		{Type: frameRow, Name: "row", Limit: maxRow, Receive: (*Link).takeRow},
 		{Type: frameGap, Name: "gap", Receive: (*Link).gap},
-		{Type: frameGet, Name: "get", Limit: maxGet, Receive: (*Link).answer},
-		{Type: frameReply, Name: "reply", Limit: maxData, Receive: (*Link).takeReply},
 		{Type: frameRoot, Name: "root", Receive: (*Link).queueSync},
 		{Type: frameSame, Name: "same", Receive: (*Link).queueSync},
-		{Type: frameCells, Name: "cells", Limit: maxSketch, Receive: (*Link).queueSync},
+		{Type: frameCells, Name: "cells", Limit: MaxSketchFrame, Receive: (*Link).queueSync},
 		{Type: frameOn, Name: "on", Receive: (*Link).queueSync},
 		{Type: frameKeys, Name: "keys", Limit: maxKeys, Receive: (*Link).queueSync},
 		{Type: frameWant, Name: "want", Limit: maxKeys, Receive: (*Link).queueSync},
-		{Type: frameElements, Name: "elements", Limit: maxData, Receive: (*Link).applyElements},
+		{Type: frameElements, Name: "elements", Limit: MaxDataFrame, Receive: (*Link).applyElements},
 		{Type: frameNext, Name: "next", Receive: (*Link).queueSync},
-		{Type: frameWhich, Name: "which", Limit: maxSketch, Receive: (*Link).queueSync},
+		{Type: frameWhich, Name: "which", Limit: MaxSketchFrame, Receive: (*Link).queueSync},
 		{Type: frameGoaway, Name: "goaway", Receive: (*Link).takeGoaway},
 		{Type: frameShares, Name: "shares", Limit: maxHello, Receive: (*Link).takeShares},
 		{Type: frameRound, Name: "round", Receive: (*Link).queueSync},
 		{Type: frameEnd, Name: "end", Receive: (*Link).queueSync},
 		{Type: frameEnded, Name: "ended", Receive: (*Link).queueSync},
-		{Type: frameTouches, Name: "touches", Limit: maxGet, Receive: (*Link).takeTouches},
-		{Type: frameTake, Name: "take", Limit: maxGet, Receive: (*Link).takeBallot},
-		{Type: frameVote, Name: "vote", Receive: (*Link).takeVote},
-		{Type: frameAsk, Name: "ask", Receive: (*Link).takeAsk},
-		{Type: frameLease, Name: "lease", Receive: (*Link).takeLease},
-		{Type: frameHold, Name: "hold", Limit: maxGet, Receive: (*Link).takeHold},
-		{Type: frameHeld, Name: "held", Receive: (*Link).takeHeld},
-		{Type: frameRelease, Name: "release", Receive: (*Link).takeRelease},
 		{Type: frameFill, Name: "fill", Receive: (*Link).queueSync},
 		{Type: frameShare, Name: "share", Receive: (*Link).queueSync},
 		{Type: frameLater, Name: "later", Receive: (*Link).queueSync},
@@ -132,17 +110,15 @@ func linkFrames() []Frame {
 		{Type: frameReckon, Name: "reckon", Receive: (*Link).takeMemberSet},
 		{Type: frameFront, Name: "front", Receive: (*Link).takeFront},
 		{Type: frameReplay, Name: "replay", Receive: (*Link).takeReplay},
-		{Type: frameLook, Name: "look", Limit: maxSketch, Receive: (*Link).takeLook},
-		{Type: frameSaw, Name: "saw", Limit: maxSketch, Receive: (*Link).takeSaw},
 		{Type: frameExact, Name: "exact", Limit: maxMessage, Receive: (*Link).takeExact},
 		{Type: frameFragment, Name: "fragment", Limit: maxKeys},
 		{Type: framePriority, Name: "priority", Limit: maxMessage, Receive: (*Link).takePriority},
 		{Type: framePriorityAck, Name: "priority-ack", Receive: (*Link).takePriorityAck},
 		{Type: frameLoaded, Name: "loaded", Limit: maxHello, Receive: (*Link).takeLoaded},
 		{Type: frameHealth, Name: "health", Receive: (*Link).takeHealth},
-		{Type: frameOrder, Name: "order", Limit: maxData + maxMessage, Receive: (*Link).takeOrder},
+		{Type: frameOrder, Name: "order", Limit: MaxDataFrame + maxMessage, Receive: (*Link).takeOrder},
 		{Type: frameStable, Name: "stable", Receive: (*Link).takeStable},
-		{Type: frameRelay, Name: "relay", Limit: maxData + maxMessage, Receive: (*Link).takeRelay},
+		{Type: frameRelay, Name: "relay", Limit: MaxDataFrame + maxMessage, Receive: (*Link).takeRelay},
 		{Type: frameCoverage, Name: "coverage", Receive: (*Link).takeCoverage},
 	}
 }

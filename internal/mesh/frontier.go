@@ -231,3 +231,13 @@ func (l *Link) wantRound() {
 		l.RequestRound()
 	}
 }
+
+// Apart reports whether there is a member that this node was never linked with.
+func (m *Mesh) Apart() bool { return m.apart.Load() }
+
+// HoldFrontier is called before elements are read from memory for the peer. The peer is sent no newer
+// frontier until ReleaseFrontier, by which time they must be queued.
+func (l *Link) HoldFrontier() { l.lent.Add(1) }
+
+// ReleaseFrontier undoes HoldFrontier.
+func (l *Link) ReleaseFrontier() { l.lent.Add(-1) }

@@ -20,6 +20,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/converge"
+	"lateral/internal/testutil/meshtest/fake"
 	"lateral/internal/valuecodec"
 )
 
@@ -35,7 +36,7 @@ func (void) Close() error                       { return nil }
 // loneLink returns a link without loops: the test passes frames to it, and the frames of its
 // syncs are discarded.
 func loneLink() (*Link, *syncer, func()) {
-	regions := []Region{newShelf("User", false), newShelf("State", true)}
+	regions := []Region{fake.NewRegion("User", false), fake.NewRegion("State", true)}
 	b := newBook(1)
 	b.closed = true
 	m := New(Config{ID: 1, Node: 0x100, Receive: true, Log: changelog.New(0x100, 64<<10), Directory: b,
@@ -67,9 +68,9 @@ func loneLink() (*Link, *syncer, func()) {
 			}
 		}
 	}()
-	state := regions[1].(*shelf)
+	state := regions[1].(*fake.Region)
 	for _, k := range []string{"a", "b", "c"} {
-		state.keepLocked(cache.Element{Key: k, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: 1 << 60, Node: 1}})
+		state.KeepLocked(cache.Element{Key: k, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: 1 << 60, Node: 1}})
 	}
 	return l, s, func() { stop(); <-done; m.group.Wait() }
 }
@@ -123,32 +124,20 @@ func extremes() [][]byte {
 	round := fr(frameRound, 1, uint64(1))
 	root := fr(frameRoot, 1, "State", 0, converge.Buckets, []byte{6}, uint64(0), uint64(1), uint64(2))
 	agreed := slices.Concat(round, root)
-	look := func(text string) []byte { return fr(frameLook, uint64(1), []byte(text)) }
 	return [][]byte{
 		nil, {0}, {1}, {4, 0xff, 0xff, 0xff, 0xff}, {21, 0, 0, 0, 0}, {255, 0, 0, 0, 0}, {4, 0x7f, 0xff, 0xff, 0xff},
 		{4, 4, 0, 0, 0}, // declares 64 MiB and sends nothing
 		fr(frameHello, []byte("{}")), fr(frameResume), fr(frameResume, []byte{1}, most), fr(frameResume, []byte{7}, most), fr(frameResume, []byte{0}, uint64(0), most),
 		fr(frameNames), fr(frameNames, 0, "User", "State"), fr(frameNames, 1, "x"), fr(frameNames, 0, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1}),
-		fr(frameNames, 0, make([]byte, maxNames+1)), fr(frameNames, 0, strings.Repeat("n", cache.MaxRegion+1)),
+		fr(frameNames, 0, make([]byte, MaxNames+1)), fr(frameNames, 0, strings.Repeat("n", cache.MaxRegion+1)),
 		fr(frameChanges), fr(frameChanges, uint64(0)), fr(frameChanges, most), fr(frameChanges, uint64(1)), fr(frameChanges, uint64(2), put(cache.Put, "k")),
 		append(fr(frameNames, 0, "State"), fr(frameChanges, uint64(1), put(cache.Put, "k"), put(cache.Remove, "k"), put(cache.RemoveAll, ""))...),
 		fr(frameChanges, uint64(1), put(cache.Put, "k")), fr(frameChanges, uint64(1), []byte{0xff, 0xff, 0xff, 0xff, 0x7f}),
-		fr(frameTouches), fr(frameTouches, "State"), fr(frameTouches, "State", "k", 0, "k", int(maxTouchAge), "k"),
-		fr(frameTouches, "State", "k", []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1}), fr(frameTouches, "none", "k", 1), fr(frameTouches, "State", strings.Repeat("k", cache.MaxKey+1), 1),
-		fr(frameAsk), fr(frameAsk, most, most), fr(frameAsk, uint64(0), uint64(0)), fr(frameAsk, most, uint64(MaxLease)),
-		fr(frameLease), fr(frameLease, most, most), fr(frameLease, uint64(0), most), fr(frameLease, most, uint64(1)), fr(frameLease, uint64(0), uint64(MaxLease)),
-		fr(frameHold), fr(frameHold, most, "User", "k"), fr(frameHold, uint64(1), "none", ""), fr(frameHold, uint64(1), int(most>>1)),
-		append(fr(frameHold, uint64(1), "User", "p:"), fr(frameHold, uint64(1), "User", "p:")...), append(fr(frameHold, most, "User", "k"), fr(frameRelease, most)...),
-		fr(frameHeld), fr(frameHeld, most), fr(frameRelease), fr(frameRelease, most),
-		fr(frameTake), fr(frameTake, most, "State", "k"), fr(frameTake, uint64(0), "State", "k", most, most, most, most, 1), fr(frameTake, uint64(1), "none", "", most, most, most, most, int(^uint(0)>>1)),
 		fr(frameMessage), fr(frameMessage, "channel", "message"), fr(frameMessage, "channel", int(maxMessage)),
-		fr(frameVote), fr(frameVote, most), fr(frameVote, most, []byte{255}), fr(frameVote, uint64(1), []byte{1}),
 		fr(frameAck), fr(frameAck, most), fr(frameBeat), fr(frameBeat, most, most, most), fr(frameBeat, uint64(1)<<63, uint64(1)<<63, uint64(1)<<63),
 		fr(frameRow), fr(frameRow, []byte(`{"up":[{"id":"ffffffffffffffff","addr":"224.0.0.1:0","port":-1}],"down":{"":"\u001b[2J"}}`)), fr(frameRow, []byte(`null`)),
 		fr(frameRow, []byte(`{"up":[{"id":"0"},{"id":"1"},{"id":""}]}`)), fr(frameRow, bytes.Repeat([]byte("["), 20000)),
 		fr(frameGap), fr(frameGap, uint64(0)), fr(frameGap, uint64(1)), fr(frameGap, uint64(2)), fr(frameGap, most),
-		fr(frameGet), fr(frameGet, uint64(1), "State", "a"), fr(frameGet, most, "", ""), fr(frameGet, uint64(1), "State", []byte{0xff, 0xff, 0xff, 0xff, 0x0f}),
-		fr(frameReply), fr(frameReply, uint64(1)), fr(frameReply, most, put(cache.Remove, "k")), fr(frameReply, uint64(1), []byte{0xff}),
 		fr(frameRound), fr(frameRound, 1), round, append(round, fr(frameEnd, 1)...), append(round, fr(frameEnd, 2)...), fr(frameEnd), fr(frameEnd, 1), fr(frameEnded), fr(frameEnded, 1),
 		fr(frameRoot), root, agreed, append(round, fr(frameRoot, 1, "none", 0, 1, []byte{6}, most, most, most)...), append(round, fr(frameRoot, 1, "State", 1, 0, []byte{6}, most, most, most)...),
 		append(round, fr(frameRoot, 1, "State", 7, converge.Buckets+1, []byte{6}, most, most, most)...), append(round, fr(frameRoot, 1, "State", 0, 9, []byte{converge.MaxLevel + 1}, most, most, most)...),
@@ -160,10 +149,6 @@ func extremes() [][]byte {
 		append(round, fr(frameFill, 1, "State", 2, 1)...), fr(frameShare, 1), fr(frameShare, 1, most), fr(frameLater, 1), fr(frameLater),
 		fr(frameElements), fr(frameElements, "State", put(cache.Put, "k"), put(cache.RemoveAll, ""), put(cache.Remove, "p:")), fr(frameElements, "none", put(cache.Put, "k")),
 		fr(frameElements, "State", []byte{0x80}), fr(frameNext, 1), fr(frameShares), fr(frameShares, []byte(`[{"name":"\u0000","mode":"replicate"},{}]`)), fr(frameShares, []byte(`{}`)),
-		fr(frameLook), look(""), look("null"), look("{}"), look(`{"kind":"settle"}`), look(`{"kind":"survey"}`), look(`{"kind":"survey","of":"00000000000000ff"}`), look(`{"kind":"keys","region":"State","keys":["YQ==","",null]}`), look(`{"kind":"keys","region":"User","keys":["YQ=="]}`),
-		look(`{"kind":"sum","region":"State","to":4096,"level":6}`), look(`{"kind":"sum","region":"State","to":4097}`), look(`{"kind":"sum","region":"State","from":-1}`), look(`{"kind":"sum","region":"State","to":9,"level":-1}`),
-		look(`{"kind":"sum","region":"State","to":9,"level":15}`), look(`{"kind":"find","region":"State","to":4096,"words":"AAAAAAAAAAA="}`), look(`{"kind":"find","region":"State","to":4096,"words":"AAA="}`), look(`{"kind":"find","region":"User"}`),
-		look(`{"kind":"x","region":"none"}`), look(`{"kind":"x","region":"State"}`), fr(frameSaw), fr(frameSaw, most), fr(frameSaw, most, []byte(`{"known":[{"stamp":"x"}]}`)),
 		fr(frameFragment), fr(frameFragment, fr(frameFragment)), fr(frameFragment, []byte{4, 4, 0, 0, 0}), fr(frameFragment, []byte{255, 0, 0, 0, 0}),
 		append(fr(frameFragment, root[:3]), fr(frameFragment, root[3:], round)...), fr(frameChanges, uint64(1), []byte{placeholder, placeholder}),
 		fr(framePriority), fr(framePriority, most), fr(framePriority, uint64(1), "State", put(cache.Put, "k"), "none", put(cache.Remove, "k")), fr(framePriority, most, "State"),
@@ -232,7 +217,7 @@ func FuzzHello(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if err := l.m.check(h); err == nil && (len(h.Host) > maxName || h.ID == 0 || h.Cluster != l.m.c.Cluster) {
+		if err := l.m.check(h); err == nil && (len(h.Host) > MaxName || h.ID == 0 || h.Cluster != l.m.c.Cluster) {
 			t.Errorf("%+v is welcome", h)
 		}
 	})
@@ -268,11 +253,11 @@ func TestPayloadRoundTrips(t *testing.T) {
 		t.Errorf("%+v, %+v", a, b)
 	}
 	words := []uint64{0, 1, most}
-	if got := readWords(newScan(string(appendWords(nil, words))), 3); !slices.Equal(got, words) {
+	if got := converge.ReadWords(&valuecodec.Reader{Rest: string(converge.AppendWords(nil, words))}, 3); !slices.Equal(got, words) {
 		t.Error(got)
 	}
-	sc = newScan(string(appendWords(nil, words)))
-	if readWords(sc, 2); sc.Bad == "" {
+	sc = newScan(string(converge.AppendWords(nil, words)))
+	if converge.ReadWords(&sc.Reader, 2); sc.Bad == "" {
 		t.Error("more words than are allowed")
 	}
 }
@@ -282,3 +267,5 @@ var knownFrames = &New(Config{}).frames
 func readFrame(r io.Reader, buf []byte) (FrameType, []byte, error) { return knownFrames.read(r, buf) }
 
 func (t FrameType) String() string { return fmt.Sprintf("frame %d", byte(t)) }
+
+func newScan(payload string) *Payload { return &Payload{Reader: valuecodec.Reader{Rest: payload}} }

@@ -58,7 +58,7 @@ func (m *Mesh) AwaitSuccessors(ctx context.Context, shares []Share, patience tim
 	h := m.beginHandover()
 	loading := func(s Share) bool {
 		links := h.successors(s.Region)
-		hasCopy := func(l *Link) bool { return l.peer.hasCopy(s.Region) && h.stays(l) }
+		hasCopy := func(l *Link) bool { return l.peer.HasCopy(s.Region) && h.stays(l) }
 		return m.isFilled(s.Region) && len(links) > 0 && !slices.ContainsFunc(links, hasCopy)
 	}
 	for slices.ContainsFunc(shares, loading) && h.wait(ctx, patience) {
@@ -232,7 +232,8 @@ func (h *handover) crashed(region string) string {
 	return ""
 }
 
-func (p *Member) hasCopy(region string) bool {
+// HasCopy reports whether the member has a full copy of a region.
+func (p *Member) HasCopy(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.hasCopyLocked(region)

@@ -135,7 +135,7 @@ func (p *Member) learnLoaded(list []loadedRegion, late bool) {
 		h.loaded = map[string]uint64{}
 	}
 	for _, r := range list {
-		if h.loaded[r.Name] != 0 || len(h.loaded) >= maxNames || len(r.Name) > cache.MaxRegion {
+		if h.loaded[r.Name] != 0 || len(h.loaded) >= MaxNames || len(r.Name) > cache.MaxRegion {
 			continue
 		}
 		h.loaded[r.Name] = p.rounds.done + 1

@@ -31,7 +31,7 @@ func (l *Link) shares(buf []byte) []byte {
 	room := maxHello / 2
 	for _, r := range l.m.c.Regions() {
 		// JSON needs at most six bytes for one byte of a name.
-		if room -= infoRoom(r); room > 0 && !l.shown[r.Name()] && len(l.shown) < maxNames {
+		if room -= infoRoom(r); room > 0 && !l.shown[r.Name()] && len(l.shown) < MaxNames {
 			more = append(more, infoOf(r))
 			l.shown[r.Name()] = true
 		}
@@ -51,7 +51,7 @@ func (l *Link) takeShares(s *Payload) error {
 	l.peer.mu.Lock()
 	l.peer.learnSharesLocked(more)
 	l.peer.mu.Unlock()
-	l.m.ackers.wake()
+	l.m.ackers.Wake()
 	return nil
 }
 
@@ -64,7 +64,7 @@ func (p *Member) learnSharesLocked(regions []regionInfo) {
 		if r.Ordered {
 			r.Mode = coherence.Ordered
 		}
-		if len(p.shares) < maxNames && len(r.Name) <= cache.MaxRegion && len(r.Mode) <= maxName {
+		if len(p.shares) < MaxNames && len(r.Name) <= cache.MaxRegion && len(r.Mode) <= MaxName {
 			p.shares[r.Name] = r.Mode
 		}
 	}
@@ -80,9 +80,6 @@ func (p *Member) sharedRegions() map[string]coherence.Mode {
 // Version of the protocol. A node can talk to all versions up to its own; unknown fields of a
 // hello are ignored.
 const Version = 9
-
-// leaseVersion is the first version with leases and holds.
-const leaseVersion = 2
 
 // collectionVersion is the first version that is sent collections, lifetimes apart from values
 // (cache.Attributes.LifeFrom) and Attributes.Written; see compat.go.
@@ -206,7 +203,7 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 	for _, r := range m.c.Regions() {
 		// JSON needs at most six bytes for one byte of a name. A region that does not fit is
 		// only missing in the displayed list of shared regions.
-		if room -= infoRoom(r); room > 0 && len(h.Regions) < maxNames {
+		if room -= infoRoom(r); room > 0 && len(h.Regions) < MaxNames {
 			h.Regions = append(h.Regions, infoOf(r))
 		}
 	}
@@ -246,9 +243,9 @@ func (i *identity) dialable(at string) (addrs []string) {
 // member's row.
 func (i *identity) check() error {
 	for _, f := range [...]struct{ what, name string }{{"host", i.Host}, {"service", i.Service}, {"endpoint", i.Endpoint}, {"advertised host", i.Advertise}, {"listener", i.Seat}, {"address", i.Local}} {
-		if len(f.name) > maxName || Clean(f.name, maxName) != f.name {
+		if len(f.name) > MaxName || Clean(f.name, MaxName) != f.name {
 			return fmt.Errorf("%w: a name of its %s with %d bytes, at most %d printable ones are allowed: %.64q",
-				ErrProtocol, f.what, len(f.name), maxName, f.name)
+				ErrProtocol, f.what, len(f.name), MaxName, f.name)
 		}
 	}
 	return nil

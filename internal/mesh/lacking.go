@@ -44,7 +44,7 @@ func readLacking(s *Payload) (list []StoredMember) {
 		return nil
 	}
 	err := json.Unmarshal([]byte(text), &list)
-	unprintable := func(member StoredMember) bool { return Clean(member.Name, 2*maxName+1) != member.Name }
+	unprintable := func(member StoredMember) bool { return Clean(member.Name, 2*MaxName+1) != member.Name }
 	if err != nil || len(list) > maxLacking || slices.ContainsFunc(list, unprintable) {
 		s.Fail("a bad list of members")
 	}

@@ -92,7 +92,7 @@ func (m *Mesh) silentSince(member cache.NodeID, now int64) int64 {
 // lapseLocked is called with silences.mu.
 func (m *Mesh) lapseLocked(member cache.NodeID) {
 	m.expectOldData()
-	if m.leases.want.Load() != 0 {
+	if m.leases.Strict() {
 		return // it may still be removing elements of strict regions; see Forget
 	}
 	m.frontier.Lapse(member)

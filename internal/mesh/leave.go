@@ -21,9 +21,9 @@ func (m *Mesh) farewell(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, flushTime)
 	defer cancel()
-	m.endHolds(ctx)
+	m.On.Closing.emit(ctx)
 	m.flush(ctx)
-	m.stopServing()
+	m.On.Leaving.emit()
 	m.dropReplaced(m.silentPeers()) // a pursuit would only find out at its next dial
 	m.closeAll()
 }

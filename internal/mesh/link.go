@@ -76,9 +76,9 @@ func (l *Link) direction() string {
 	return "in"
 }
 
-// sentMemberSet reports whether the peer has been sent the current set of members that this
+// SentMemberSet reports whether the peer has been sent the current set of members that this
 // node counts. If not, it schedules that.
-func (l *Link) sentMemberSet() bool {
+func (l *Link) SentMemberSet() bool {
 	if _, version := l.m.frontier.F(); l.peerHello.Version < frontVersion || l.told.fronts.version == version {
 		return true
 	}
@@ -112,7 +112,6 @@ type Link struct {
 	lastAttr *cache.Attributes // of the region changed last: most records repeat them
 	resumed  bool              // the peer's resume has arrived
 	replayed uint64            // changes before this one count only for their removals
-	held     map[uint64]func() // number of a lock by the peer → its release
 
 	heardLoaded bool   // owned by the read loop: a loaded frame has arrived
 	fragments   []byte // owned by the read loop: the incomplete frame of the ordered lane
@@ -137,7 +136,6 @@ type Link struct {
 	frontDue atomic.Bool
 	lent     atomic.Int64 // answers being read from memory
 	withheld atomic.Bool  // extensions, which has been logged
-	looks    atomic.Int64 // inspection requests of the peer being processed
 	beatDue  atomic.Bool
 	moreDue  atomic.Bool     // regions were created since the hello
 	shown    map[string]bool // owned by the write loop: regions that the peer has been sent
@@ -147,10 +145,6 @@ type Link struct {
 	bulk         chan []byte // frames of a sync, one at a time
 	syncIn       chan Payload
 	syncPoke     chan struct{}
-	askDue       atomic.Bool
-	wanted       atomic.Pointer[asked] // the lease requested by the peer
-	holdDue      atomic.Bool
-	toldHolds    map[uint64]bool // owned by the write loop: this node's locks that the peer has been sent
 
 	bypass     bypass
 	exactParts []byte        // owned by the read loop: the message that is arriving in parts
@@ -174,6 +168,7 @@ type Link struct {
 type told struct {
 	row    uint64 // number of the last change
 	fronts fronts
+	next   uint64 // see NextChange
 }
 
 type echo struct {
@@ -196,8 +191,8 @@ const (
 
 func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *input) *Link {
 	return &Link{m: m, conn: conn, out: out, own: *own, peerHello: *peer, since: time.Now(), in: in,
-		held: map[uint64]func(){}, toldHolds: map[uint64]bool{}, exactTurn: make(chan struct{}, 1),
-		done: make(chan struct{}), poke: make(chan struct{}, 1), resumeAt: make(chan resume, 1),
+		exactTurn: make(chan struct{}, 1),
+		done:      make(chan struct{}), poke: make(chan struct{}, 1), resumeAt: make(chan resume, 1),
 		bulk: make(chan []byte, 1), syncIn: make(chan Payload, maxSyncWaiting), syncPoke: make(chan struct{}, 1), stop: func() {}}
 }
 
@@ -338,7 +333,8 @@ func (q *frameQueue) drain(buf []byte) []byte {
 	return buf
 }
 
-func (l *Link) party() cache.Party { return party(l.peerHello.identity, l.conn.RemoteAddr().String()) }
+// Party describes the peer.
+func (l *Link) Party() cache.Party { return party(l.peerHello.identity, l.conn.RemoteAddr().String()) }
 
 // Send queues a frame of a registered type. It returns false if the queue is full, or if the peer's
 // version does not have the frame.
@@ -357,3 +353,23 @@ func (l *Link) Version() int { return l.peerHello.Version }
 
 // Receives reports whether the peer wants changes.
 func (l *Link) Receives() bool { return l.peerHello.Receive }
+
+// Offer queues a frame that may be lost, unless many are queued already.
+func (l *Link) Offer(f []byte, many int) bool {
+	l.mu.Lock()
+	few := len(l.queue.frames) < many && l.queue.push(f)
+	l.mu.Unlock()
+	if few {
+		l.Wake()
+	}
+	return few
+}
+
+// Successor waits for the link that follows an ended one. It returns nil if the peer has said goodbye, or if
+// ctx ends first.
+func (l *Link) Successor(ctx context.Context) *Link {
+	if bye := (errGoodbye{}); errors.As(l.why(), &bye) && !bye.Duplicate {
+		return nil
+	}
+	return l.peer.after(ctx, l)
+}

@@ -200,7 +200,7 @@ func (r *row) take(f *rowFrame) (named []cache.NodeID) {
 		delete(r.up, cache.NodeID(n))
 	}
 	for k, why := range f.Down {
-		k = Clean(k, maxName)
+		k = Clean(k, MaxName)
 		if why == "" {
 			delete(r.down, k)
 		} else if len(r.down) < maxMembers {
@@ -224,7 +224,7 @@ func (l *Link) takeRow(s *Payload) error {
 		l.m.pokeRelay()
 	}
 	l.m.learn(f.Up[:min(len(f.Up), maxMembers)])
-	l.m.refreshLeaseMembers() // before a lease that follows the row
+	l.m.On.MembersReported.emit() // before a lease that follows the row
 	if l.wantsToKnow(l.m.unknown(named), nodesOf(f.Who)) {
 		l.rowDue.Store(true)
 		l.Wake()

@@ -25,12 +25,6 @@ import (
 // Logged returns the number of the last change in this endpoint's log.
 func (m *Mesh) Logged() uint64 { return m.c.Log.Next() - 1 }
 
-func (m *Mesh) holding() bool {
-	m.leases.mu.Lock()
-	defer m.leases.mu.Unlock()
-	return len(m.leases.holds) > 0
-}
-
 func (m *Mesh) isClosing() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -78,26 +72,6 @@ func (m *Mesh) Reserve(bytes int) { m.c.Log.Reserve(bytes) }
 
 // Tell sends changes that were noted with more to follow (cache.Change.More).
 func (m *Mesh) Tell() { m.c.Log.Tell() }
-
-// ackers wakes the goroutines that wait for acknowledgements. While there are none, a wake-up
-// costs one atomic load.
-type ackers struct {
-	waiting atomic.Int64
-	mu      sync.Mutex    // guards news
-	news    chan struct{} // closed and replaced when a peer has acknowledged more, or a link came or went
-}
-
-func (a *ackers) wake() {
-	if a.waiting.Load() == 0 {
-		return
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.news != nil {
-		close(a.news)
-		a.news = nil
-	}
-}
 
 // A Region is what the mesh uses of a region of this endpoint.
 type Region interface {
@@ -176,7 +150,6 @@ type Config struct {
 	Heartbeat   time.Duration // 1 s
 	LinkTimeout time.Duration // 5 s: silence after which a link is dead
 	OpenTimeout time.Duration // 2 s: connect and hello (JCS: OpenTimeOut)
-	GetTimeout  time.Duration // 1 s: answer to a get (JCS: SocketTimeOut)
 	SyncEvery   time.Duration // 60 s: comparison of digests with each peer
 	DialGrace   time.Duration // 300 ms: how long the larger id waits for the smaller to dial; < 0: not at all
 	MaxSkew     time.Duration // 0: not checked. A peer whose clock is further ahead is refused
@@ -205,11 +178,6 @@ type Config struct {
 
 	Logger *slog.Logger
 
-	// Survey sends, listens and dials for a while, and returns which members this endpoint
-	// receives from and reaches; see Mesh.Survey. nil: surveys are refused.
-	Survey func(ctx context.Context) cache.Surveyed
-	// History answers LinkVitals.Ask of a peer; both are JSON. nil: such requests are refused.
-	History func(request []byte) ([]byte, error)
 	// Linking is called after the handshake and before the link is used, with what the peer
 	// has no trace of any more in each region, and with the kind of meeting; it may write to a
 	// disk. It may be nil.
@@ -309,15 +277,13 @@ type Mesh struct {
 	hasSessions atomic.Bool  // one of the regions has Acks
 	hasLinked   atomic.Bool  // one of them has Acks=linked, or is ordered
 	ackTimeout  atomic.Int64 // ns: the longest of the regions with Acks=linked, and at least usualTimeout
-	gets        gets
-	ackers      ackers
+	ackers      Notifier
 	bootstraps  bootstraps
-	touches     touches
 	large       largeChanges
 	supervisor  supervisor
 	relayPoke   chan struct{} // a peer's row names a missing link
 	samples     samples
-	leases      leases
+	leases      Leases
 	counters    counters
 	halfOpen    netconn.Set[net.Conn] // connections that are not links yet; kept after their hello
 	eager       handshakes            // limits TLS handshakes per address
@@ -330,7 +296,7 @@ type Mesh struct {
 type counters struct {
 	dialled, accepted, refused, bad, duplicates, gaps, resumes, fallen atomic.Int64
 	syncs, syncBytesIn, syncBytesOut, framesIn, bytesIn, bytesOut      atomic.Int64
-	unapplied, touchesOut, touchesIn, touchesDropped                   atomic.Int64
+	unapplied                                                          atomic.Int64
 	skewed, elementBytesIn, fragmentBytesIn                            atomic.Int64
 	messagesOut, messagesIn, messagesDropped                           atomic.Int64
 }
@@ -343,3 +309,22 @@ func (m *Mesh) Roster() *Roster { return &m.roster }
 
 // Config returns the configuration with its defaults. It must not be changed.
 func (m *Mesh) Config() *Config { return &m.c }
+
+// Age is the time since Config.Started by the monotonic clock.
+func (m *Mesh) Age() time.Duration { return time.Since(m.c.Started) }
+
+// Held returns an existing region, or nil.
+func (m *Mesh) Held(name string) Region {
+	for _, r := range m.c.Regions() {
+		if r.Name() == name {
+			return r
+		}
+	}
+	return nil
+}
+
+// Frontier returns the set of members, and how far each has come.
+func (m *Mesh) Frontier() *converge.Frontier { return m.frontier }
+
+// Acknowledgements returns the notifier for acknowledgements, and for links that come or go.
+func (m *Mesh) Acknowledgements() *Notifier { return &m.ackers }

@@ -20,9 +20,8 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
-	"lateral/internal/coherence"
-	"lateral/internal/converge"
 	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/meshtest/fake"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -138,143 +137,6 @@ func (b *book) linked(id cache.NodeID) bool {
 	return b.up[id] > 0
 }
 
-// shelf is a minimal region. With a digest it keeps the newer version.
-type shelf struct {
-	name   string
-	digest *converge.Digest
-	attr   cache.Attributes
-
-	mu      sync.Mutex // guards what follows
-	held    map[string]cache.Element
-	applied []string
-	fromLog []string // the part of applied that no sync delivered
-	gaps    int
-	warmed  []string
-}
-
-func newShelf(name string, replicated bool) *shelf {
-	s := &shelf{name: name, held: map[string]cache.Element{}, attr: cache.DefaultAttributes}
-	if replicated {
-		s.digest = converge.New(1)
-	}
-	return s
-}
-
-func (s *shelf) Name() string                  { return s.name }
-func (s *shelf) Attributes() *cache.Attributes { return &s.attr }
-func (s *shelf) Digest() *converge.Digest      { return s.digest }
-func (s *shelf) Mode() coherence.Mode {
-	if s.digest == nil {
-		return coherence.Invalidate
-	}
-	return coherence.Replicate
-}
-
-func (s *shelf) Known(_ int64, key string) cache.Known {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e, ok := s.held[key]
-	k := cache.Known{State: cache.KnownLive, Stamp: e.Stamp}
-	if !ok {
-		k.State = cache.KnownAbsent
-	}
-	return k
-}
-
-func (s *shelf) Size() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.held)
-}
-
-func (s *shelf) Gap() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.gaps++
-	n := len(s.held)
-	s.held = map[string]cache.Element{}
-	return n
-}
-
-func (s *shelf) Apply(_ int64, c cache.Command) (cache.Reply, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	op := c.Op.String() + " " + c.Key
-	s.applied = append(s.applied, op)
-	if c.Origin == cache.FromLateral {
-		s.fromLog = append(s.fromLog, op)
-	}
-	e := cache.Element{Key: c.Key, Value: c.Value, Attr: c.Attr, Stamp: c.Stamp, Accessed: c.Accessed}
-	if c.Op == cache.Remove {
-		e.State = cache.Tombstone
-	}
-	s.keepLocked(e)
-	return cache.Reply{}, nil
-}
-
-func (s *shelf) keepLocked(e cache.Element) {
-	old, ok := s.held[e.Key]
-	switch {
-	case s.digest == nil && e.State == cache.Tombstone:
-		delete(s.held, e.Key)
-		return
-	case s.digest != nil && ok && e.Stamp.Compare(old.Stamp) <= 0:
-		return
-	case s.digest != nil && ok:
-		s.digest.Remove(e.Key, old.Stamp)
-	}
-	if s.digest != nil {
-		s.digest.Add(e.Key, e.Stamp)
-	}
-	s.held[e.Key] = e
-}
-
-func (s *shelf) Get(_ int64, key string) (cache.Element, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e, ok := s.held[key]
-	return e, ok && e.State == cache.Live
-}
-
-func (s *shelf) Each(yield func(cache.Element) bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, e := range s.held {
-		if !yield(e) {
-			return
-		}
-	}
-}
-
-func (s *shelf) Lookup(key string) (cache.Element, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e, ok := s.held[key]
-	return e, ok
-}
-
-func (s *shelf) Shared(key string) (cache.Element, bool) { return s.Lookup(key) }
-
-func (s *shelf) Warm(keys []string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(keys) > 1 { // as region.Region does
-		s.warmed = append(s.warmed, keys...)
-	}
-}
-
-func (s *shelf) ops() []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Clone(s.applied)
-}
-
-func (s *shelf) opsFromLog() []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Clone(s.fromLog)
-}
-
 // station is one endpoint on the in-memory network.
 type station struct {
 	*Mesh
@@ -284,8 +146,8 @@ type station struct {
 	host  *memnet.Host
 	addr  string
 	clock cache.Clock
-	user  *shelf // invalidated
-	state *shelf // replicated
+	user  *fake.Region // invalidated
+	state *fake.Region // replicated
 	stop  context.CancelFunc
 	ended chan struct{}
 	dead  atomic.Bool
@@ -295,8 +157,8 @@ func at(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}) }
 
 func newStation(t *testing.T, n *memnet.Net, host int, id cache.NodeID, edit ...func(*Config)) *station {
 	t.Helper()
-	s := &station{t: t, id: id, book: newBook(id), host: n.Host(at(host)).Process(), user: newShelf("User", false),
-		state: newShelf("State", true), ended: make(chan struct{})}
+	s := &station{t: t, id: id, book: newBook(id), host: n.Host(at(host)).Process(), user: fake.NewRegion("User", false),
+		state: fake.NewRegion("State", true), ended: make(chan struct{})}
 	s.clock.Node = id << 8
 	l, err := s.host.Listen(0)
 	if err != nil {
@@ -382,22 +244,22 @@ func (s *station) knows(others ...*station) {
 	s.book.poke()
 }
 
-func (s *station) put(r *shelf, key, value string) cache.Stamp {
+func (s *station) put(r *fake.Region, key, value string) cache.Stamp {
 	st := s.clock.Next(time.Now().UnixMilli())
 	e := cache.Element{Key: key, Value: cache.Value{Bytes: value}, Attr: &cache.DefaultAttributes, Stamp: st, Accessed: st.UnixMilli()}
-	r.mu.Lock()
-	r.keepLocked(e)
-	r.mu.Unlock()
-	s.Note(cache.Change{Op: cache.Put, Region: r.name, Element: e})
+	r.Lock()
+	r.KeepLocked(e)
+	r.Unlock()
+	s.Note(cache.Change{Op: cache.Put, Region: r.Name(), Element: e})
 	return st
 }
 
-func (s *station) remove(r *shelf, key string) {
+func (s *station) remove(r *fake.Region, key string) {
 	e := cache.Element{Key: key, Stamp: s.clock.Next(time.Now().UnixMilli()), State: cache.Tombstone}
-	r.mu.Lock()
-	r.keepLocked(e)
-	r.mu.Unlock()
-	s.Note(cache.Change{Op: cache.Remove, Region: r.name, Element: e})
+	r.Lock()
+	r.KeepLocked(e)
+	r.Unlock()
+	s.Note(cache.Change{Op: cache.Remove, Region: r.Name(), Element: e})
 }
 
 // settled waits until both stations report their link, for at most d.

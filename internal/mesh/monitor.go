@@ -4,17 +4,12 @@ package mesh
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"math"
 	"strings"
 	"time"
 
 	"lateral/cache"
 )
-
-// lookHistory is the kind of inspection request that Config.History answers.
-const lookHistory = "history"
 
 // Vitals is the part of Status that is cheap enough to be read several times a second: its
 // cost is linear in the number of peers, and independent of the number of regions.
@@ -36,9 +31,7 @@ type LinkVitals struct {
 	Delay    time.Duration // the last round trip, or the age of the oldest unacknowledged change
 	Times    cache.Histogram
 	Excluded string // why writes go on without the peer; "" if they do not
-	// Ask calls Config.History at the peer. The error is errors.ErrUnsupported if the peer's
-	// version does not know the request.
-	Ask func(ctx context.Context, request []byte) ([]byte, error)
+	Link     *Link
 }
 
 // Vitals returns the state of this endpoint's own links.
@@ -58,7 +51,7 @@ func (m *Mesh) Vitals() Vitals {
 			v.Links = append(v.Links, l.vitals())
 		}
 	}
-	reasons := m.reasons()
+	reasons := m.Failures()
 	for _, p := range m.c.Directory.Peers() {
 		if up[p.ID] {
 			continue
@@ -79,7 +72,7 @@ func (m *Mesh) Vitals() Vitals {
 
 func (l *Link) vitals() LinkVitals {
 	h := &l.peerHello
-	v := LinkVitals{Peer: h.Host + "/" + h.Service, Node: cache.NodeID(h.Node), Silence: time.Since(l.since), Ask: l.askHistory}
+	v := LinkVitals{Peer: h.Host + "/" + h.Service, Node: cache.NodeID(h.Node), Silence: time.Since(l.since), Link: l}
 	l.mu.Lock()
 	received := l.echo.received
 	l.mu.Unlock()
@@ -107,16 +100,4 @@ func (l *Link) vitals() LinkVitals {
 	v.Delay, v.Silence = min(v.Delay, running), min(v.Silence, running)
 	v.Excluded = l.peer.excludedFor()
 	return v
-}
-
-func (l *Link) askHistory(ctx context.Context, request []byte) ([]byte, error) {
-	a, err := l.inspect(ctx, inspectRequest{Kind: lookHistory, History: request})
-	switch {
-	case err == nil:
-		return a.History, nil
-	// Earlier versions look up the region of a request before its kind, and refuse the empty name.
-	case errors.Is(err, errTooOld), strings.HasPrefix(err.Error(), "it has no region"):
-		return nil, errors.ErrUnsupported
-	}
-	return nil, err
 }

@@ -363,7 +363,7 @@ func (p *Member) relayFrames(from uint64) (frames [][]byte) {
 func (l *Link) takeRelay(in *Payload) error {
 	id := cache.NodeID(in.Uint64())
 	var names []string
-	for n := in.Uvarint64(); n > 0 && in.Bad == "" && len(names) < maxNames; n-- {
+	for n := in.Uvarint64(); n > 0 && in.Bad == "" && len(names) < MaxNames; n-- {
 		names = append(names, in.TextUpTo(cache.MaxRegion))
 	}
 	first := in.Uint64()

@@ -19,8 +19,8 @@ func bytesOf(ids []cache.NodeID) (out []byte) {
 	return out
 }
 
-// reasons returns for each peer without a link why there is none.
-func (m *Mesh) reasons() map[string]string {
+// Failures returns for each peer without a link why there is none.
+func (m *Mesh) Failures() map[string]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	out := map[string]string{}
@@ -66,9 +66,9 @@ func (m *Mesh) lookAtLinks() {
 		}
 	}
 	down := map[string]string{}
-	for k, why := range m.reasons() {
+	for k, why := range m.Failures() {
 		if len(down) < maxMembers {
-			down[Clean(k, maxName)] = Clean(why, maxCause)
+			down[Clean(k, MaxName)] = Clean(why, maxCause)
 		}
 	}
 	m.row.update(up, down)

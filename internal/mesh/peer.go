@@ -39,9 +39,9 @@ func (p *Member) leftSilently() bool {
 	return true
 }
 
-// waitHolds waits until a peer has all changes up to last, from the log, or, for changes that
+// WaitHolds waits until a peer has all changes up to last, from the log, or, for changes that
 // fell off it, from a later round of syncs.
-func (p *Member) waitHolds(ctx context.Context, last uint64) error {
+func (p *Member) WaitHolds(ctx context.Context, last uint64) error {
 	for {
 		p.mu.Lock()
 		news, l, healed := p.news, p.active, p.lost.to <= p.healed
@@ -108,7 +108,7 @@ func (m *Mesh) closeAll() {
 // goodbye returns the goodbye for a peer; it also says whether there are changes that the peer
 // has not acknowledged.
 func (m *Mesh) goodbye(p *Member, h *hello) goaway {
-	return goaway{Reason: leaving, Leaving: !m.holding(), Unread: h.Receive && p.acked.Load() < m.Logged()}
+	return goaway{Reason: leaving, Leaving: !m.leases.Holding(), Unread: h.Receive && p.acked.Load() < m.Logged()}
 }
 
 // A Member is the record of another endpoint, independent of any one link.
@@ -232,7 +232,7 @@ func (p *Member) ack(seq uint64) {
 
 // advanced wakes the goroutines that wait for the peer to have more.
 func (p *Member) advanced() {
-	p.m.ackers.wake()
+	p.m.ackers.Wake()
 	p.m.orderAdvanced()
 	if p.watched.Load() {
 		p.m.supervisor.wake()
@@ -299,4 +299,32 @@ func (p *Member) after(ctx context.Context, l *Link) *Link {
 			return nil
 		}
 	}
+}
+
+// Acked returns the last change of this node's log that the member has acknowledged.
+func (p *Member) Acked() uint64 { return p.acked.Load() }
+
+// Skew returns the member's clock minus this node's.
+func (p *Member) Skew() time.Duration { return time.Duration(p.skew.Load()) }
+
+// Mode returns the mode of a region at the member, or "" if it does not have it.
+func (p *Member) Mode(region string) coherence.Mode {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.shares[region]
+}
+
+// IsWithout reports whether the member is known not to replicate a region.
+func (p *Member) IsWithout(region string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.shares != nil && !p.shares[region].Replicated()
+}
+
+// Reaches reports whether the member's last row has a link with another.
+func (p *Member) Reaches(other cache.NodeID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	_, up := p.row.up[other]
+	return up
 }

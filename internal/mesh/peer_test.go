@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/changelog"
 	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/meshtest/fake"
 )
 
 // greet exchanges hellos with a station as a peer would.
@@ -71,8 +71,8 @@ func TestSlowReader(t *testing.T) {
 		if took := time.Since(began); took != 4*time.Second {
 			t.Errorf("writing took %v", took)
 		}
-		if len(b.state.opsFromLog()) != 4000 || last != 4000 {
-			t.Errorf("the other peer has %d of 4000, the lag is %d", len(b.state.opsFromLog()), last)
+		if len(b.state.OpsFromLog()) != 4000 || last != 4000 {
+			t.Errorf("the other peer has %d of 4000, the lag is %d", len(b.state.OpsFromLog()), last)
 		}
 		if st := a.c.Log.Status(); st.Bytes > st.Limit {
 			t.Errorf("%+v", st)
@@ -87,8 +87,8 @@ func TestSlowReader(t *testing.T) {
 	})
 }
 
-// A node that does not receive has no listener, is sent no changes and no gap, applies
-// nothing, and is sent no gets; its own changes still arrive.
+// A node that does not receive has no listener, is sent no changes and no gap, and applies
+// nothing; its own changes still arrive.
 func TestSendOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -97,7 +97,7 @@ func TestSendOnly(t *testing.T) {
 		for i := range 200 {
 			a.put(a.state, fmt.Sprint("k", i), strings.Repeat("v", 1000)) // more than the log holds
 		}
-		b.user.held["mine"] = cache.Element{Key: "mine", Value: cache.Value{Bytes: "v"}}
+		b.user.Held["mine"] = cache.Element{Key: "mine", Value: cache.Value{Bytes: "v"}}
 		b.knows(a)
 		a.run()
 		b.run()
@@ -106,141 +106,20 @@ func TestSendOnly(t *testing.T) {
 		b.put(b.state, "y", "2")
 		a.remove(a.user, "mine")
 		time.Sleep(2 * time.Minute) // a sync is due twice
-		if ops := b.state.ops(); len(ops) != 0 || len(b.user.ops()) != 0 || b.user.gaps != 0 || b.countersOf()["unapplied"] != 0 {
-			t.Errorf("applied %v %v, emptied %d times, %v", ops, b.user.ops(), b.user.gaps, b.countersOf())
+		if ops := b.state.Ops(); len(ops) != 0 || len(b.user.Ops()) != 0 || b.user.Gaps != 0 || b.countersOf()["unapplied"] != 0 {
+			t.Errorf("applied %v %v, emptied %d times, %v", ops, b.user.Ops(), b.user.Gaps, b.countersOf())
 		}
 		if e, ok := a.state.Get(0, "y"); !ok || e.Value.Bytes != "2" {
 			t.Errorf("%+v", e)
 		}
-		began := time.Now()
-		if _, ok, err := a.Fetch(t.Context(), "User", "mine"); ok || err != nil || time.Since(began) != 0 {
-			t.Errorf("it was asked: %v, %v", ok, err)
-		}
-		if e, ok, _ := b.Fetch(t.Context(), "State", "x"); !ok || e.Value.Bytes != "1" {
-			t.Errorf("it may ask: %v", ok)
-		}
 		if st := a.Mesh.Status(); st.Links[0].Lag.Changes != 0 {
 			t.Errorf("%+v", st.Links[0].Lag)
 		}
-		began = time.Now()
+		began := time.Now()
 		a.close()
 		if time.Since(began) > farewellTime {
 			t.Errorf("leaving waited %v for one that acknowledges nothing", time.Since(began))
 		}
-		b.close()
-	})
-}
-
-// A get asks all peers at once. A miss everywhere costs one round trip, a lost peer counts as
-// a miss, and a peer that does not answer costs GetTimeout.
-func TestFetch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := memnet.New()
-		a, b := two(t, n)
-		const trip = 20 * time.Millisecond
-		n.SetDelay(at(1), at(2), trip/2)
-		n.SetDelay(at(2), at(1), trip/2)
-		attr := cache.DefaultAttributes
-		attr.Eternal, attr.MaxLife = false, time.Minute
-		b.user.held["k"] = cache.Element{Key: "k", Value: cache.Value{Bytes: "v"}, Attr: &attr, Stamp: cache.Stamp{Time: 5 << 16, Node: 77}, Accessed: 9}
-		fetch := func(key string) (cache.Element, bool, time.Duration) {
-			began := time.Now()
-			e, ok, err := a.Fetch(t.Context(), "User", key)
-			if err != nil {
-				t.Error(err)
-			}
-			return e, ok, time.Since(began)
-		}
-		if e, ok, took := fetch("k"); !ok || e.Value.Bytes != "v" || *e.Attr != attr || e.Stamp != (cache.Stamp{Time: 5 << 16, Node: 77}) || e.Accessed != 9 || took != trip {
-			t.Errorf("%+v, %v, %v", e, ok, took)
-		}
-		if _, ok, took := fetch("none"); ok || took != trip {
-			t.Errorf("a miss: %v after %v", ok, took)
-		}
-		// a peer that answers with another key, twice, or without having been asked
-		c, in := greet(t, n, 3, a)
-		go func() {
-			for {
-				ft, p, err := readFrame(in, nil)
-				if err != nil {
-					return
-				}
-				if ft == frameGet {
-					e := changelog.Append(nil, &cache.Change{Op: cache.Put, Element: cache.Element{Key: "other", Attr: &attr, Stamp: cache.Stamp{Time: 1, Node: 1}}}, 0, 0)
-					for range 3 {
-						c.Write(fr(frameReply, p[:8], e))
-					}
-					c.Write(fr(frameReply, most, e))
-				}
-			}
-		}()
-		synctest.Wait()
-		if _, ok, took := fetch("none"); ok || took != trip {
-			t.Errorf("a lie: %v after %v", ok, took)
-		}
-		c.Close()
-		synctest.Wait()
-		mute, _ := greet(t, n, 4, a)
-		if _, ok, took := fetch("none"); ok || took != time.Second {
-			t.Errorf("a peer without an answer: %v after %v", ok, took)
-		}
-		time.AfterFunc(300*time.Millisecond, func() { mute.Close() })
-		if _, ok, took := fetch("none"); ok || took != 300*time.Millisecond {
-			t.Errorf("a lost peer: %v after %v", ok, took)
-		}
-		synctest.Wait() // the get returns before the peer has lost its link
-		// A read of sessions is repeated on the link that follows one that has ended, because
-		// the two ends do not decide at the same moment which of two links survives.
-		first, _ := greet(t, n, 5, a)
-		time.AfterFunc(100*time.Millisecond, func() { first.Close() })
-		second := make(chan net.Conn, 1)
-		time.AfterFunc(200*time.Millisecond, func() {
-			c, in := greet(t, n, 5, a)
-			second <- c
-			for {
-				ft, p, err := readFrame(in, nil)
-				if err != nil {
-					return
-				}
-				if ft == frameGet {
-					c.Write(fr(frameReply, p[:8], changelog.Append(nil, &cache.Change{Op: cache.Put, Element: cache.Element{Key: "s", Attr: &attr, Stamp: cache.Stamp{Time: 1, Node: 1}}}, 0, 0)))
-				}
-			}
-		})
-		if e, known, silent := a.Newest(t.Context(), "User", "s"); !known || e.Key != "s" || silent != 0 {
-			t.Errorf("asked on a link that ended: %+v, %v, %d missing answers", e, known, silent)
-		}
-		(<-second).Close()
-		a.gets.mu.Lock()
-		if len(a.gets.waiting) != 0 || len(a.gets.asked) != 0 {
-			t.Errorf("%v %v are kept", a.gets.waiting, a.gets.asked)
-		}
-		a.gets.mu.Unlock()
-		a.close()
-		b.close()
-	})
-}
-
-// A get is answered even if its link is replaced by another.
-func TestFetchDuringSwap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := memnet.New()
-		a, b := two(t, n)
-		c, _ := greet(t, n, 3, a) // never answers
-		took := make(chan time.Duration)
-		go func() {
-			began := time.Now()
-			a.Fetch(t.Context(), "User", "none")
-			took <- time.Since(began)
-		}()
-		time.Sleep(100 * time.Millisecond)
-		again, _ := greet(t, n, 3, a, func(h *hello) { h.Dial = 2 })
-		if d := <-took; d >= time.Second {
-			t.Errorf("waited %v for a link that was replaced", d)
-		}
-		c.Close()
-		again.Close()
-		a.close()
 		b.close()
 	})
 }
@@ -251,8 +130,8 @@ func TestManyLongNames(t *testing.T) {
 		n := memnet.New()
 		long := func(c *Config) {
 			var regions []Region
-			for i := range maxNames - 1 {
-				regions = append(regions, newShelf(fmt.Sprintf("%0*d", cache.MaxRegion, i), false))
+			for i := range MaxNames - 1 {
+				regions = append(regions, fake.NewRegion(fmt.Sprintf("%0*d", cache.MaxRegion, i), false))
 			}
 			c.Regions = func() []Region { return regions }
 		}
@@ -265,8 +144,8 @@ func TestManyLongNames(t *testing.T) {
 		a.run()
 		b.run()
 		settled(t, time.Second, a, b)
-		until(t, time.Second, "there", func() bool { return len(b.user.ops()) == 1 })
-		if c := b.countersOf(); c["protocol_errors"] != 0 || c["unapplied"] != maxNames-1 {
+		until(t, time.Second, "there", func() bool { return len(b.user.Ops()) == 1 })
+		if c := b.countersOf(); c["protocol_errors"] != 0 || c["unapplied"] != MaxNames-1 {
 			t.Errorf("%v", c)
 		}
 		a.close()
@@ -281,7 +160,7 @@ func TestRowsFit(t *testing.T) {
 		a := newStation(t, n, 1, 1)
 		defer a.c.Listener.Close()
 		to := &Link{conn: void{}}            // of version 0, which is sent all details
-		name := strings.Repeat("<", maxName) // six bytes each in JSON
+		name := strings.Repeat("<", MaxName) // six bytes each in JSON
 		for i := range 300 {
 			l := a.newLink(void{}, false, a.hello(void{}, 0), &hello{identity: identity{ID: id(1000 + i), Host: name, Service: name, Endpoint: name, Advertise: name, Port: 5}}, nil)
 			a.roster.ensure(cache.NodeID(1000 + i)).active = l

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 
+	"lateral/cache"
 	"lateral/internal/valuecodec"
 )
 
@@ -35,6 +36,9 @@ func (m *Mesh) Handle(frames ...Frame) {
 		m.frames[f.Type] = &f
 	}
 }
+
+// Frame returns the declaration of a type, or nil.
+func (m *Mesh) Frame(t FrameType) *Frame { return m.frames[t] }
 
 // AddTask has Run run a function in a goroutine, until all links have ended. It is called before Run.
 func (m *Mesh) AddTask(task func(context.Context) error) { m.tasks = append(m.tasks, task) }
@@ -71,12 +75,62 @@ func (e Event[T]) emit(v T) {
 	}
 }
 
-// Events are what protocols learn of links and members. No lock is held, except where stated.
+// A Signal is an Event without a value.
+type Signal []func()
+
+// Add subscribes to the signal.
+func (s *Signal) Add(f func()) { *s = append(*s, f) }
+
+func (s Signal) emit() {
+	for _, f := range s {
+		f()
+	}
+}
+
+// Appenders are called by the write loop at each pass, and append the frames that are due.
+type Appenders []func(l *Link, buf []byte) []byte
+
+// Add adds an appender. Link.Wake causes a pass.
+func (a *Appenders) Add(f func(l *Link, buf []byte) []byte) { *a = append(*a, f) }
+
+func (a Appenders) appendTo(l *Link, buf []byte) []byte {
+	for _, f := range a {
+		buf = f(l, buf)
+	}
+	return buf
+}
+
+// Events are what protocols learn of links and members. No mutex is held, except where stated.
+// Those of one link come in the order in which they are listed.
 type Events struct {
+	// Adopted comes under Mesh.mu, just before the link becomes that of its member.
+	Adopted Event[*Link]
 	// LinkUp comes before the first frame of a link is read or written. Its resume is queued.
 	LinkUp Event[*Link]
 	// LinkDown comes after the last. The member's next link may be up already.
 	LinkDown Event[*Link]
+	// Unlinked comes if no other link has replaced it, and before the member's next is adopted.
+	Unlinked Event[Unlinking]
+	// LinkReleased comes when the link is no longer that of its member.
+	LinkReleased Event[*Link]
+
+	Urgent       Appenders // for the urgent lane
+	AfterChanges Appenders // for the ordered lane, behind the changes before Link.NextChange
+
+	MembersReported Signal // the result of Mesh.Reported may have changed
+	MembersEnded    Signal // the process of a member without a link may have been found to have ended
+
+	Closing  Event[context.Context] // the node shuts down; a subscriber may wait until the context ends
+	Leaving  Signal                 // the goodbyes are about to be sent, at a shutdown or a rejoin
+	Rejoined Signal                 // the endpoint has its new id
+
+	Status Event[*cache.EndpointStatus] // a subscriber adds its part
+}
+
+// An Unlinking is the loss of a member's link.
+type Unlinking struct {
+	Member *Member
+	Left   bool // it has said goodbye, and all its changes have arrived
 }
 
 // PerLink gives each link a state of a protocol, and returns the function that finds it. It is
@@ -85,4 +139,9 @@ func PerLink[T any](m *Mesh, create func(*Link) *T) (of func(*Link) *T) {
 	i := len(m.linkStates)
 	m.linkStates = append(m.linkStates, func(l *Link) any { return create(l) })
 	return func(l *Link) *T { return l.states[i].(*T) }
+}
+
+// With makes a method of a PerLink state a Frame.Receive.
+func With[T any](of func(*Link) *T, receive func(*T, *Payload) error) func(*Link, *Payload) error {
+	return func(l *Link, p *Payload) error { return receive(of(l), p) }
 }

@@ -31,7 +31,7 @@ func (m *Mesh) pursueAll(ctx context.Context) error {
 		known := m.c.Directory.Peers()
 		m.dropReplaced(slices.Concat(known, m.silentPeers()))
 		m.supersede(known)
-		m.refreshLeaseMembers() // before any dial
+		m.On.MembersReported.emit() // before any dial
 		wanted := map[string]Peer{}
 		for _, p := range known {
 			if p.ID != m.ID() && len(p.Addrs) > 0 && (p.Receive || p.ID == 0) {
@@ -145,7 +145,7 @@ func (m *Mesh) supersede(known []Peer) {
 	}
 	for _, p := range lost {
 		m.c.Logger.Info("a peer did not shut down cleanly; emptying invalidated regions",
-			"peer", p.Name(), "dropped", m.dropStale())
+			"peer", p.Name(), "dropped", m.DropStale())
 	}
 }
 

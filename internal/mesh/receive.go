@@ -138,7 +138,7 @@ const said = "the peer said: "
 // errGoodbye ends a link whose peer said goodbye.
 type errGoodbye struct{ goaway }
 
-func (e errGoodbye) Error() string { return said + Clean(e.Reason, maxReason) }
+func (e errGoodbye) Error() string { return said + Clean(e.Reason, MaxReason) }
 
 // handle passes a frame of a registered type to its receiver.
 func (l *Link) handle(t FrameType, p []byte) error {
@@ -176,7 +176,7 @@ func (l *Link) takeGoaway(s *Payload) error {
 	missed := g.Leaving && g.Unread
 	if missed && !mutant.Off(mutant.UnsentChangesEmptyInvalidated) {
 		l.m.c.Logger.Info("a peer shut down with unsent changes; emptying invalidated regions",
-			"peer", l.Name(), "dropped", l.m.dropStale())
+			"peer", l.Name(), "dropped", l.m.DropStale())
 	}
 	if g.saysDead() {
 		l.m.rejoin(l.peer.Name())

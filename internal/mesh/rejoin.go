@@ -33,8 +33,8 @@ func (l *Link) takeMemberSet(s *Payload) error {
 		l.m.rejoin(l.peer.Name())
 	}
 	l.m.frontier.Reckons(l.peer.id, set)
-	l.m.refreshLeaseMembers() // before a lease that follows this frame
-	l.m.dropDeadMembers()
+	l.m.On.MembersReported.emit() // before a lease that follows this frame
+	l.m.On.MembersEnded.emit()
 	return nil
 }
 
@@ -116,7 +116,7 @@ func (m *Mesh) become() {
 	clear(m.failures)
 	m.mu.Unlock()
 	peers := m.flush(m.work)
-	m.stopServing()
+	m.On.Leaving.emit()
 	m.closeAll()
 	for _, p := range peers {
 		p.waitGone(m.work)
@@ -127,7 +127,7 @@ func (m *Mesh) become() {
 		m.WithdrawCoverage(r.Name())
 	}
 	was := m.absence()
-	dropped := m.dropStale() // removals by the members that refuse this node were missed
+	dropped := m.DropStale() // removals by the members that refuse this node were missed
 	next := m.c.NewID()
 	m.frontier.Restart(next)
 	m.bootstraps.restart()
@@ -140,7 +140,7 @@ func (m *Mesh) become() {
 	m.between, m.joined = false, time.Now()
 	m.mu.Unlock()
 	m.restartLoads() // again, now that the old peers and their comparisons are gone
-	m.leases.restart(m.Age())
+	m.On.Rejoined.emit()
 	m.c.Logger.Info("rejoined", "id", next, "dropped", dropped)
 	m.rowChanged()
 	select {
@@ -192,14 +192,6 @@ func (f *bootstraps) restart() {
 	defer f.mu.Unlock()
 	clear(f.active)
 	clear(f.filled)
-}
-
-// restart puts the leases in the state after a process start: during the first lease length
-// the node has to find the other members.
-func (s *leases) restart(age time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.leaving, s.joined = false, int64(age)
 }
 
 // countsUsNot reports whether the set lists this node's id as ended.

@@ -41,18 +41,18 @@ func TestExactResume(t *testing.T) {
 			write(50)
 			brk()
 			write(50)
-			took := until(t, 10*time.Second, fmt.Sprintf("everything there after break %d", k), func() bool { return len(b.state.opsFromLog()) >= i })
+			took := until(t, 10*time.Second, fmt.Sprintf("everything there after break %d", k), func() bool { return len(b.state.OpsFromLog()) >= i })
 			t.Logf("break %d: whole again after %v", k, took)
 			settled(t, time.Second, a, b)
 		}
-		if got, want := b.state.opsFromLog(), puts(0, i); !slices.Equal(got, want) {
+		if got, want := b.state.OpsFromLog(), puts(0, i); !slices.Equal(got, want) {
 			t.Errorf("%d changes were applied, want %d; the first that differs is number %d", len(got), len(want), firstDiff(got, want))
 		}
-		if c := a.countersOf(); c["gaps"] != 0 || b.user.gaps != 0 {
-			t.Errorf("gaps: %d, emptied %d times", c["gaps"], b.user.gaps)
+		if c := a.countersOf(); c["gaps"] != 0 || b.user.Gaps != 0 {
+			t.Errorf("gaps: %d, emptied %d times", c["gaps"], b.user.Gaps)
 		}
-		if len(a.state.ops()) != 0 {
-			t.Errorf("it came back: %v", a.state.ops())
+		if len(a.state.Ops()) != 0 {
+			t.Errorf("it came back: %v", a.state.Ops())
 		}
 		a.close()
 		b.close()
@@ -89,9 +89,9 @@ func TestResumeAfterSwap(t *testing.T) {
 			}
 			a.serveLink(l)
 		}
-		until(t, 5*time.Second, "all there", func() bool { return len(a.state.opsFromLog()) >= total && len(b.state.opsFromLog()) >= total })
+		until(t, 5*time.Second, "all there", func() bool { return len(a.state.OpsFromLog()) >= total && len(b.state.OpsFromLog()) >= total })
 		for _, s := range []*station{a, b} {
-			if got := s.state.opsFromLog(); !slices.Equal(got, puts(0, total)) {
+			if got := s.state.OpsFromLog(); !slices.Equal(got, puts(0, total)) {
 				t.Errorf("%d: %d changes applied, want %d; differs at %d", s.id, len(got), total, firstDiff(got, puts(0, total)))
 			}
 		}
@@ -112,16 +112,16 @@ func TestResumeOfAnEmptyLog(t *testing.T) {
 		a.run()
 		b.run()
 		settled(t, time.Second, a, b)
-		b.user.held["mine"] = cache.Element{Key: "mine"}
+		b.user.Held["mine"] = cache.Element{Key: "mine"}
 		n.Partition(at(1), at(2))
 		for i := range 2000 {
 			a.put(a.state, fmt.Sprint("k", i), strings.Repeat("v", 1000))
 		}
 		time.Sleep(10 * time.Second)
 		n.HealAll()
-		until(t, 5*time.Second, "all there", func() bool { return len(b.state.opsFromLog()) == 2000 })
-		if c := a.countersOf(); c["gaps"] != 0 || b.user.gaps != 0 || len(b.user.held) != 1 {
-			t.Errorf("gaps %d, emptied %d times", c["gaps"], b.user.gaps)
+		until(t, 5*time.Second, "all there", func() bool { return len(b.state.OpsFromLog()) == 2000 })
+		if c := a.countersOf(); c["gaps"] != 0 || b.user.Gaps != 0 || len(b.user.Held) != 1 {
+			t.Errorf("gaps %d, emptied %d times", c["gaps"], b.user.Gaps)
 		}
 		a.close()
 		b.close()
@@ -137,9 +137,9 @@ func TestGap(t *testing.T) {
 		a.put(a.state, "before", "1")
 		a.put(a.state, "doomed", "1")
 		b.put(b.state, "theirs", "1")
-		until(t, time.Second, "there", func() bool { return len(b.state.opsFromLog()) == 2 && len(a.state.opsFromLog()) == 1 })
-		b.user.held["stale?"] = cache.Element{Key: "stale?"}
-		a.user.held["fresh"] = cache.Element{Key: "fresh"}
+		until(t, time.Second, "there", func() bool { return len(b.state.OpsFromLog()) == 2 && len(a.state.OpsFromLog()) == 1 })
+		b.user.Held["stale?"] = cache.Element{Key: "stale?"}
+		a.user.Held["fresh"] = cache.Element{Key: "fresh"}
 		n.Partition(at(1), at(2))
 		a.remove(a.state, "doomed")
 		for i := range 300 {
@@ -152,22 +152,22 @@ func TestGap(t *testing.T) {
 		if err := a.Barrier(t.Context()); err != nil { // waits for the sync
 			t.Error(err)
 		}
-		until(t, 5*time.Second, "equal", func() bool { return a.state.digest.Root() == b.state.digest.Root() })
+		until(t, 5*time.Second, "equal", func() bool { return a.state.Digest().Root() == b.state.Digest().Root() })
 		if e, ok := b.state.Lookup("doomed"); !ok || e.State != cache.Tombstone {
 			t.Errorf("the tombstone did not travel: %+v", e)
 		}
 		if e, _ := a.state.Get(0, "theirs"); e.Value.Bytes != "2" {
 			t.Errorf("%+v", e)
 		}
-		if b.user.gaps != 1 || len(b.user.held) != 0 {
-			t.Errorf("the peer that missed removals keeps %v, emptied %d times", b.user.held, b.user.gaps)
+		if b.user.Gaps != 1 || len(b.user.Held) != 0 {
+			t.Errorf("the peer that missed removals keeps %v, emptied %d times", b.user.Held, b.user.Gaps)
 		}
-		if a.user.gaps != 0 || len(a.user.held) != 1 {
+		if a.user.Gaps != 0 || len(a.user.Held) != 1 {
 			t.Error("the one that missed nothing was emptied")
 		}
-		applied := len(b.state.opsFromLog())
+		applied := len(b.state.OpsFromLog())
 		a.put(a.state, "k0", "after")
-		until(t, time.Second, "there", func() bool { return len(b.state.opsFromLog()) == applied+1 })
+		until(t, time.Second, "there", func() bool { return len(b.state.OpsFromLog()) == applied+1 })
 		a.close()
 		b.close()
 	})

@@ -3,6 +3,7 @@
 package mesh
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"time"
@@ -186,7 +187,7 @@ func (s *syncer) handleRound(t FrameType, sc *Payload) error {
 // compared is called when a round of either side is complete.
 func (l *Link) compared() {
 	l.proven.Store(true)
-	l.m.ackers.wake()
+	l.m.ackers.Wake()
 	l.m.supervisor.wake()
 	l.m.orderAdvanced()
 }
@@ -196,4 +197,32 @@ func namesOf(regions []Region) (names []string) {
 		names = append(names, r.Name())
 	}
 	return names
+}
+
+// Repair syncs this node with all others that replicate the region, twice: the second pass
+// sends what the first has brought here to the peers that were synced earlier.
+func (m *Mesh) Repair(ctx context.Context, region string) error {
+	for range 2 {
+		links, _ := m.roster.ReplicaLinks(region)
+		for _, l := range links {
+			n := l.RequestRound()
+			for l.peer.syncedRegion(region) < n {
+				l.peer.mu.Lock()
+				news, active := l.peer.news, l.peer.active
+				l.peer.mu.Unlock()
+				if l.peer.syncedRegion(region) >= n {
+					break
+				}
+				if active != l {
+					return ProtocolErrorf("the link with %s ended in a sync", l.peer.Name())
+				}
+				select {
+				case <-news:
+				case <-ctx.Done():
+					return ctx.Err()
+				}
+			}
+		}
+	}
+	return nil
 }

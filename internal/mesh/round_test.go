@@ -12,16 +12,17 @@ import (
 	"lateral/cache"
 	"lateral/internal/sleep"
 	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/meshtest/fake"
 )
 
 // keep puts an element into a station's region without logging it.
-func (s *station) keep(r *shelf, key string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.keepLocked(cache.Element{Key: key, Attr: &cache.DefaultAttributes, Stamp: s.clock.Next(time.Now().UnixMilli())})
+func (s *station) keep(r *fake.Region, key string) {
+	r.Lock()
+	defer r.Unlock()
+	r.KeepLocked(cache.Element{Key: key, Attr: &cache.DefaultAttributes, Stamp: s.clock.Next(time.Now().UnixMilli())})
 }
 
-func (s *station) holds(r *shelf, key string) bool {
+func (s *station) holds(r *fake.Region, key string) bool {
 	_, ok := r.Lookup(key)
 	return ok
 }
@@ -152,7 +153,7 @@ func TestRoundOfNothingAndOfLater(t *testing.T) {
 		n := memnet.New()
 		a, b := newStation(t, n, 1, 1), newStation(t, n, 2, 2, func(c *Config) { c.Receive = false })
 		c := newStation(t, n, 3, 3)
-		late := map[*station]*shelf{a: newShelf("Late", true), c: newShelf("Late", true)}
+		late := map[*station]*fake.Region{a: fake.NewRegion("Late", true), c: fake.NewRegion("Late", true)}
 		made := map[*station]bool{}
 		for _, s := range []*station{a, c} {
 			regions := s.c.Regions

@@ -25,7 +25,6 @@ func New(c Config) *Mesh {
 	def(&c.Heartbeat, time.Second)
 	def(&c.LinkTimeout, 5*time.Second)
 	def(&c.OpenTimeout, 2*time.Second)
-	def(&c.GetTimeout, time.Second)
 	def(&c.SyncEvery, time.Minute)
 	def(&c.DialGrace, 300*time.Millisecond)
 	def(&c.Settle, settleTime)
@@ -58,12 +57,10 @@ func New(c Config) *Mesh {
 	m.began, m.silences.lapsed = c.Now().Round(0), map[id]bool{}
 	m.often = rate.NewLimiter(1, 5)
 	m.samples.due.Store(true)
-	m.touches.poke = make(chan struct{}, 1)
 	m.bootstraps.active, m.bootstraps.filled = map[string]*regionBootstrap{}, map[string]bool{}
 	m.supervisor.poke, m.supervisor.loads, m.supervisor.since = make(chan struct{}, 1), map[string]*load{}, time.Now()
 	m.relayPoke = make(chan struct{}, 1)
-	m.gets.waiting = map[uint64]chan<- got{}
-	m.leases.members, m.leases.holds, m.leases.begin = map[cache.NodeID]*leaseMember{}, map[uint64]*keyLock{}, make(chan struct{})
+	m.leases = noLeases{}
 	if c.Ordered {
 		m.order = m.newOrder()
 	}
@@ -93,8 +90,6 @@ func (m *Mesh) Run(ctx context.Context) error {
 	g.Go(func() error { return m.pursueAll(work) })
 	g.Go(func() error { return m.dialAgain(work) })
 	g.Go(func() error { return m.publishRows(work) })
-	g.Go(func() error { return m.publishTouches(work) })
-	g.Go(func() error { return m.renew(work.Done()) })
 	if m.c.Listener != nil {
 		g.Go(func() error { return m.accept(work) })
 	}

@@ -27,15 +27,13 @@ func (m *Mesh) up(l *Link) {
 	m.c.Logger.Log(m.work, level, "link up", "peer", l.Name(), "direction", l.direction(), "local", l.conn.LocalAddr().String())
 	m.row.linked(l.seen())
 	l.rowDue.Store(true) // the first row on a link is sent at once
-	l.holdDue.Store(true)
 	l.healthDue.Store(true)
-	l.ask()
 	if m.order != nil {
 		m.order.Linked(orderPeer{l.peer}, orderLink{l}, l.peerHello.Order)
 	}
 	m.On.LinkUp.emit(l)
-	m.refreshLeaseMembers()
-	m.dropDeadMembers()
+	m.On.MembersReported.emit()
+	m.On.MembersEnded.emit()
 	l.Wake()
 	m.rowChanged()
 	m.supervisor.wake()
@@ -48,11 +46,10 @@ func (m *Mesh) down(l *Link) {
 		m.order.Unlinked(l.peer.id, orderLink{l})
 	}
 	m.On.LinkDown.emit(l)
-	m.gets.lost(l)
 	m.awaitSwap(l)
 	current := m.release(l)
-	l.releaseAll()
-	m.dropDeadMembers()
+	m.On.LinkReleased.emit(l)
+	m.On.MembersEnded.emit()
 	if !current {
 		m.c.Logger.Debug("link replaced", "peer", l.Name())
 		return
@@ -76,7 +73,6 @@ func (m *Mesh) awaitSwap(l *Link) {
 	ctx, cancel := context.WithTimeout(m.work, m.c.OpenTimeout)
 	defer cancel()
 	l.peer.waitNext(ctx, l)
-	m.gets.lost(l)
 }
 
 // release removes a link from its peer, unless another has replaced it. No link is adopted
@@ -95,7 +91,7 @@ func (m *Mesh) release(l *Link) bool {
 		p.announceLocked()
 	}
 	p.mu.Unlock()
-	m.ackers.wake()
+	m.ackers.Wake()
 	m.supervisor.wake()
 	if current {
 		m.row.unlinked(p.id)
@@ -104,7 +100,7 @@ func (m *Mesh) release(l *Link) bool {
 			m.failures[p.id.String()] = why.Error()
 		}
 		m.mu.Unlock()
-		m.linkLease(p, nil, left)
+		m.On.Unlinked.emit(Unlinking{p, left})
 		m.frontier.Unlinked(p.id)
 		m.c.Directory.Linked(p.id, false)
 		if left {

@@ -46,9 +46,9 @@ func (l *Link) serveSync(ctx context.Context) {
 			next.Reset(every/2 + rand.N(every))
 		case f := <-l.syncIn:
 			l.syncWaiting.Add(-int64(len(f.Rest)))
-			l.lent.Add(1)
+			l.HoldFrontier()
 			err := s.handle(f)
-			l.lent.Add(-1)
+			l.ReleaseFrontier()
 			if err != nil {
 				l.end(err)
 				return

@@ -118,7 +118,7 @@ func compareSides(here, there *side) []cache.SettingDifference {
 	list = list[:min(len(list), maxDifferences)]
 	for i := range list {
 		d := &list[i]
-		d.Key, d.There.Value, d.There.Where = Clean(d.Key, maxName), Clean(d.There.Value, maxName), Clean(d.There.Where, maxName)
+		d.Key, d.There.Value, d.There.Where = Clean(d.Key, MaxName), Clean(d.There.Value, MaxName), Clean(d.There.Where, MaxName)
 	}
 	return list
 }

@@ -27,7 +27,7 @@ func (m *Mesh) Status() cache.EndpointStatus {
 		st.Members = append(st.Members, member(p))
 	}
 	st.Members = append(st.Members, m.knownToPeers(st.Members)...)
-	own := cache.Row{ID: st.ID, Heard: time.Now(), Up: []string{}, Down: m.reasons()}
+	own := cache.Row{ID: st.ID, Heard: time.Now(), Up: []string{}, Down: m.Failures()}
 	for _, p := range m.roster.Linked() {
 		if l := p.Link(); l != nil {
 			st.Links = append(st.Links, m.linkStatus(l))
@@ -36,7 +36,8 @@ func (m *Mesh) Status() cache.EndpointStatus {
 		}
 	}
 	st.Matrix = append(st.Matrix, own)
-	st.Leases, st.Stable = m.leaseStatus(), m.stableStatus()
+	st.Stable = m.stableStatus()
+	m.On.Status.emit(&st)
 	slices.SortFunc(st.Links, func(a, b cache.LinkStatus) int {
 		return cmp.Or(cmp.Compare(a.To.Host, b.To.Host), cmp.Compare(a.To.Service, b.To.Service), cmp.Compare(a.To.Endpoint, b.To.Endpoint))
 	})
@@ -93,7 +94,7 @@ func (p *Member) matrixRow() cache.Row {
 }
 
 func (m *Mesh) linkStatus(l *Link) cache.LinkStatus {
-	st := cache.LinkStatus{From: party(m.self, l.conn.LocalAddr().String()), To: l.party(), PeerID: l.peer.id.String(),
+	st := cache.LinkStatus{From: party(m.self, l.conn.LocalAddr().String()), To: l.Party(), PeerID: l.peer.id.String(),
 		Local: l.conn.LocalAddr().String(), Remote: l.conn.RemoteAddr().String(), Direction: l.direction(),
 		Protocol: "mesh", Since: l.since, Skew: time.Duration(l.peer.skew.Load()), Regions: []string{}}
 	if l.peerHello.Receive {
@@ -126,7 +127,6 @@ func (c *counters) export() map[string]int64 {
 		"duplicate_links": c.duplicates.Load(), "gaps": c.gaps.Load(), "resumes": c.resumes.Load(), "fallen_cursors": c.fallen.Load(),
 		"syncs": c.syncs.Load(), "sync_bytes_in": c.syncBytesIn.Load(), "sync_bytes_out": c.syncBytesOut.Load(),
 		"frames_in": c.framesIn.Load(), "bytes_in": c.bytesIn.Load(), "bytes_out": c.bytesOut.Load(), "unapplied": c.unapplied.Load(), "refused_clock": c.skewed.Load(),
-		"touches_in": c.touchesIn.Load(), "touches_out": c.touchesOut.Load(), "touches_dropped": c.touchesDropped.Load(),
 		"messages_in": c.messagesIn.Load(), "messages_out": c.messagesOut.Load(), "messages_dropped": c.messagesDropped.Load(),
 	}
 }

@@ -72,9 +72,9 @@ func TestJoin(t *testing.T) {
 			}
 			b.knows(a)
 			b.run()
-			took := until(t, 5*time.Second, "equal", func() bool { return a.state.digest.Root() == b.state.digest.Root() })
-			if e, ok := b.state.Lookup("k3"); !ok || e.State != cache.Tombstone || len(b.state.held) != 2300 || len(a.state.held) != 2300 {
-				t.Errorf("%d and %d elements, %+v", len(a.state.held), len(b.state.held), e)
+			took := until(t, 5*time.Second, "equal", func() bool { return a.state.Digest().Root() == b.state.Digest().Root() })
+			if e, ok := b.state.Lookup("k3"); !ok || e.State != cache.Tombstone || len(b.state.Held) != 2300 || len(a.state.Held) != 2300 {
+				t.Errorf("%d and %d elements, %+v", len(a.state.Held), len(b.state.Held), e)
 			}
 			t.Logf("joined in %v, %v", took, b.countersOf())
 			if sum := a.counters.syncs.Load() + b.counters.syncs.Load(); sum > 5 { // each after the link and after the gap, one of them deferred
@@ -94,12 +94,12 @@ func TestSyncOfLargeElements(t *testing.T) {
 		for i, size := range []int{60 << 10, 63 << 10, 3 << 20, 10, 64 << 10} {
 			e := cache.Element{Key: strings.Repeat("k", 60_000) + fmt.Sprint(i), Value: cache.Value{Bytes: strings.Repeat("v", size)}, Attr: &cache.DefaultAttributes,
 				Stamp: a.clock.Next(time.Now().UnixMilli())}
-			a.state.keepLocked(e)
+			a.state.KeepLocked(e)
 		}
 		a.run()
 		b.knows(a)
 		b.run()
-		until(t, 5*time.Second, "equal", func() bool { return a.state.digest.Root() == b.state.digest.Root() })
+		until(t, 5*time.Second, "equal", func() bool { return a.state.Digest().Root() == b.state.Digest().Root() })
 		if c := a.countersOf(); c["protocol_errors"] != 0 {
 			t.Error(c)
 		}
@@ -164,7 +164,7 @@ func TestNoEcho(t *testing.T) {
 			if i == 0 {
 				want = 0
 			}
-			if got := len(s.user.ops()); got != want || s.c.Log.Next() != 1+uint64(3-want) {
+			if got := len(s.user.Ops()); got != want || s.c.Log.Next() != 1+uint64(3-want) {
 				t.Errorf("%d: %d changes applied, want %d; %d in its log", s.id, got, want, s.c.Log.Next()-1)
 			}
 		}
@@ -180,7 +180,7 @@ func TestGoodbyeFlushes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
-		b.user.held["kept"] = cache.Element{Key: "kept"}
+		b.user.Held["kept"] = cache.Element{Key: "kept"}
 		for i := range 3000 {
 			a.put(a.state, fmt.Sprint("k", i), strings.Repeat("v", 200))
 		}
@@ -190,13 +190,13 @@ func TestGoodbyeFlushes(t *testing.T) {
 			t.Errorf("leaving took %v", took)
 		}
 		synctest.Wait()
-		if got := b.state.opsFromLog(); !slices.Equal(got, puts(0, 3000)) {
+		if got := b.state.OpsFromLog(); !slices.Equal(got, puts(0, 3000)) {
 			t.Errorf("%d of 3000 changes arrived", len(got))
 		}
 		if len(n.Established()) != 0 || b.roster.ensure(1).Link() != nil {
 			t.Errorf("%v", n.Established())
 		}
-		if b.user.gaps != 0 {
+		if b.user.Gaps != 0 {
 			t.Error("a goodbye counts as a loss")
 		}
 		for _, p := range b.book.Peers() {
@@ -243,21 +243,21 @@ func TestForgottenWithoutGoodbye(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
-		a.user.held["stale?"] = cache.Element{Key: "stale?"}
+		a.user.Held["stale?"] = cache.Element{Key: "stale?"}
 		b.kill()
 		b.close()
 		time.Sleep(2 * time.Second)
-		if a.user.gaps != 0 {
+		if a.user.Gaps != 0 {
 			t.Error("given up on too early")
 		}
 		a.book.forget(2)
 		synctest.Wait()
-		if a.user.gaps != 1 || len(a.user.held) != 0 {
-			t.Errorf("emptied %d times", a.user.gaps)
+		if a.user.Gaps != 1 || len(a.user.Held) != 0 {
+			t.Errorf("emptied %d times", a.user.Gaps)
 		}
 		a.book.poke()
 		synctest.Wait()
-		if a.user.gaps != 1 {
+		if a.user.Gaps != 1 {
 			t.Error("mourned twice")
 		}
 		kept := func(peers int) {

@@ -40,7 +40,7 @@ func TestStrangers(t *testing.T) {
 		"cluster":     named(func(h *hello) { h.Cluster = "other" }),
 		"group":       named(func(h *hello) { h.Group = "224.0.0.1:6789" }),
 		"version":     named(func(h *hello) { h.Version = 0 }),
-		"long name":   named(func(h *hello) { h.Host = strings.Repeat("h", maxName+1) }),
+		"long name":   named(func(h *hello) { h.Host = strings.Repeat("h", MaxName+1) }),
 		"escape":      named(func(h *hello) { h.Service = "\x1b[2Jx" }),
 		"advertise":   named(func(h *hello) { h.Advertise = "a\nb" }),
 		"goodbye":     append([]byte(Magic), fr(frameGoaway, []byte(`{"reason":"\u001b[2J"}`))...),
@@ -210,7 +210,7 @@ func TestBadFramesEndTheLink(t *testing.T) {
 		fr(frameNames, 1, "x"), fr(frameChanges, uint64(2)), fr(frameChanges, uint64(0)), fr(frameChanges, uint64(1), []byte{0xff}),
 		fr(frameChanges, uint64(1), changelog.Append(nil, &cache.Change{Op: cache.Remove, Element: cache.Element{Key: "k"}}, 9, 0)),
 		fr(frameGap), fr(frameGap, uint64(0)), fr(frameGap, uint64(1)), fr(frameAck, []byte{1}), fr(frameBeat), fr(frameRow, []byte("[")),
-		fr(frameGet), fr(frameReply, uint64(1), []byte{3, 1, 1}), fr(frameWhich, 1, uint64(0)), fr(frameWant, 1), fr(frameRoot, 1, "State", 0, 1, []byte{6}, uint64(0), uint64(1), uint64(1)), fr(frameEnd, 1),
+		fr(frameWhich, 1, uint64(0)), fr(frameWant, 1), fr(frameRoot, 1, "State", 0, 1, []byte{6}, uint64(0), uint64(1), uint64(1)), fr(frameEnd, 1),
 		fr(frameElements, "State", []byte{0xff}),
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -230,7 +230,7 @@ func TestBadFramesEndTheLink(t *testing.T) {
 			if a.countersOf()["protocol_errors"] != 1 {
 				t.Errorf("number %d, % .40x: %v; sent%s", i, bad, a.countersOf(), last)
 			}
-			if b.user.gaps+a.user.gaps != 0 {
+			if b.user.Gaps+a.user.Gaps != 0 {
 				t.Errorf("number %d: a region was emptied", i)
 			}
 			settled(t, 0, a, b)

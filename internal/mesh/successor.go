@@ -188,8 +188,8 @@ func (m *Mesh) dropReplaced(known []Peer) {
 		}
 	}
 	if dropped {
-		m.dropDeadMembers()
-		m.refreshLeaseMembers()
+		m.On.MembersEnded.emit()
+		m.On.MembersReported.emit()
 	}
 }
 

@@ -37,7 +37,7 @@ func (m *Mesh) moved(region string, t Traffic) {
 	defer m.mu.Unlock()
 	c := m.synced[region]
 	if c == nil {
-		if len(m.synced) >= maxNames {
+		if len(m.synced) >= MaxNames {
 			return
 		}
 		c = new(Traffic)
@@ -182,7 +182,7 @@ const (
 	// asker a root or hashes and the window of wants, as answerer a sketch and the window of
 	// keys with their ends.
 	maxSyncWaiting = 4 * window
-	maxSyncBytes   = 2 * maxSketch
+	maxSyncBytes   = 2 * MaxSketchFrame
 	// syncFrameSize is the size at which a frame of keys, wants or elements is sent.
 	syncFrameSize = 64 << 10
 	// syncPatience is how long a peer may take to answer a step.
@@ -236,26 +236,6 @@ func appendSum(b []byte, s converge.Sum) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, s[0]), s[1])
 }
 
-func appendWords(b []byte, words []uint64) []byte {
-	for _, w := range words {
-		b = binary.BigEndian.AppendUint64(b, w)
-	}
-	return b
-}
-
-// readWords reads the rest of a frame as words, of which most are allowed.
-func readWords(sc *Payload, most int) []uint64 {
-	if len(sc.Rest)%8 != 0 || len(sc.Rest)/8 > most {
-		sc.Fail("a list of the wrong length")
-		return nil
-	}
-	out := make([]uint64, len(sc.Rest)/8)
-	for i := range out {
-		out[i] = sc.Uint64()
-	}
-	return out
-}
-
 func appendEntry(b []byte, e converge.Entry) []byte {
 	b = valuecodec.AppendText(b, e.Key)
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, e.Stamp.Time), uint64(e.Stamp.Node))
@@ -264,5 +244,3 @@ func appendEntry(b []byte, e converge.Entry) []byte {
 func readEntry(sc *Payload) converge.Entry {
 	return converge.Entry{Key: sc.TextUpTo(cache.MaxKey), Stamp: sc.Stamp()}
 }
-
-func newScan(payload string) *Payload { return &Payload{Reader: valuecodec.Reader{Rest: payload}} }

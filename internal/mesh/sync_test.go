@@ -24,22 +24,22 @@ func differ(a, b *station, common, d, size int) {
 	}
 	for i := range common {
 		both := e(i)
-		a.state.keepLocked(both)
-		b.state.keepLocked(both)
+		a.state.KeepLocked(both)
+		b.state.KeepLocked(both)
 	}
 	for i := range d {
 		switch i % 3 {
 		case 0:
-			a.state.keepLocked(e(i))
+			a.state.KeepLocked(e(i))
 		case 1:
-			b.state.keepLocked(e(i))
+			b.state.KeepLocked(e(i))
 		default:
-			a.state.keepLocked(e(common + i))
+			a.state.KeepLocked(e(common + i))
 		}
 	}
 }
 
-func equal(a, b *station) bool { return a.state.digest.Root() == b.state.digest.Root() }
+func equal(a, b *station) bool { return a.state.Digest().Root() == b.state.Digest().Root() }
 
 // compared links a and b and waits until a's first round is complete.
 func compared(t *testing.T, a, b *station) {
@@ -74,7 +74,7 @@ func TestSyncCostsTheDifference(t *testing.T) {
 				compared(t, a, b)
 				ea, ba := moved(a)
 				eb, bb := moved(b)
-				if !equal(a, b) || !maps.EqualFunc(a.state.held, b.state.held, func(x, y cache.Element) bool { return x.Stamp == y.Stamp }) {
+				if !equal(a, b) || !maps.EqualFunc(a.state.Held, b.state.Held, func(x, y cache.Element) bool { return x.Stamp == y.Stamp }) {
 					t.Error("not equal")
 				}
 				if ea+eb != int64(x.d) {
@@ -99,7 +99,7 @@ func TestSyncCostsTheDifference(t *testing.T) {
 func TestSyncInParts(t *testing.T) {
 	old := nextLevel
 	defer func() { nextLevel = old }()
-	nextLevel = map[int]int{}
+	nextLevel = func(int) int { return 0 }
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := newStation(t, n, 1, 1), newStation(t, n, 2, 2)
@@ -183,8 +183,8 @@ func TestSyncInVain(t *testing.T) {
 			sc.Uvarint64()
 			level := sc.Byte()
 			salts = append(salts, sc.Uint64())
-			same := converge.SketchOf(s.state.digest, s.state, converge.All, int(level), salts[len(salts)-1])
-			write(fr(frameCells, id, []byte{level}, appendWords(nil, same)))
+			same := converge.SketchOf(s.state.Digest(), s.state, converge.All, int(level), salts[len(salts)-1])
+			write(fr(frameCells, id, []byte{level}, converge.AppendWords(nil, same)))
 		})
 		if len(salts) != maxVain+1 || salts[maxVain-1] != 0 || salts[maxVain] == 0 {
 			t.Errorf("%x", salts)
@@ -203,7 +203,7 @@ func TestSyncIsBounded(t *testing.T) {
 			case frameRoot:
 				d := converge.New(1)
 				d.Add("k", cache.Stamp{Time: 1 << 60})
-				cells := fr(frameCells, id, []byte{firstLevel}, appendWords(nil, d.Sketch(firstLevel)))
+				cells := fr(frameCells, id, []byte{converge.FirstLevel}, converge.AppendWords(nil, d.Sketch(converge.FirstLevel)))
 				write(cells)
 			case frameWhich, frameOn:
 				var keys []any
@@ -221,7 +221,7 @@ func TestSyncIsBounded(t *testing.T) {
 			write(fr(frameCells, int(sc.Uvarint64()), []byte{9}, make([]byte, 8*converge.CellsOf(9))))
 		},
 		"a sketch too short": func(write func([]byte), ft FrameType, sc *Payload) {
-			write(fr(frameCells, int(sc.Uvarint64()), []byte{firstLevel}, make([]byte, 8)))
+			write(fr(frameCells, int(sc.Uvarint64()), []byte{converge.FirstLevel}, make([]byte, 8)))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -241,7 +241,7 @@ func TestSyncIsBounded(t *testing.T) {
 	}
 	l, _, stop := loneLink()
 	defer stop()
-	big := strings.Repeat("x", maxSketch)
+	big := strings.Repeat("x", MaxSketchFrame)
 	for range 2 {
 		if err := l.queueSync(newScan(big)); err != nil {
 			t.Error(err)
@@ -261,9 +261,9 @@ func TestPeriodicSyncFindsADifference(t *testing.T) {
 		compared(t, a, b)
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
-		a.state.mu.Lock()
-		a.state.keepLocked(cache.Element{Key: "stray", Attr: &cache.DefaultAttributes, Stamp: a.clock.Next(time.Now().UnixMilli())})
-		a.state.mu.Unlock()
+		a.state.Lock()
+		a.state.KeepLocked(cache.Element{Key: "stray", Attr: &cache.DefaultAttributes, Stamp: a.clock.Next(time.Now().UnixMilli())})
+		a.state.Unlock()
 		until(t, 90*time.Second, "equal", func() bool { return equal(a, b) })
 		a.close()
 		b.close()

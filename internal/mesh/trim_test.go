@@ -33,7 +33,7 @@ func TestTrim(t *testing.T) {
 			}
 		}
 		arrived := func() {
-			until(t, 5*time.Second, "all there", func() bool { return len(b.state.opsFromLog()) == total })
+			until(t, 5*time.Second, "all there", func() bool { return len(b.state.OpsFromLog()) == total })
 		}
 		write(3)
 		arrived()
@@ -49,8 +49,8 @@ func TestTrim(t *testing.T) {
 		}
 		n.HealAll()
 		arrived()
-		if c := a.countersOf(); c["gaps"] != 0 || b.user.gaps != 0 {
-			t.Errorf("gaps: %d, emptied %d times", c["gaps"], b.user.gaps)
+		if c := a.countersOf(); c["gaps"] != 0 || b.user.Gaps != 0 {
+			t.Errorf("gaps: %d, emptied %d times", c["gaps"], b.user.Gaps)
 		}
 		time.Sleep(2 * trimEvery)
 		if st := a.c.Log.Status(); st.Bytes > 1<<20 {

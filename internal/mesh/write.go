@@ -121,7 +121,8 @@ func (w *writer) nextBatch() error {
 		return err
 	}
 	frame := l.takeBulk()
-	w.tail = l.grant(w.tail[:0], w.cur) // after the changes that it confirms
+	l.told.next = next(w.cur)
+	w.tail = l.m.On.AfterChanges.appendTo(l, w.tail[:0])
 	busy := len(w.urgent)+len(w.head)+len(frame)+len(w.tail) > 0
 	if busy && time.Since(l.beaten) >= l.m.c.Heartbeat/2 {
 		w.urgent = l.beat(w.urgent, w.beat) // sent together with other frames
@@ -217,12 +218,7 @@ func (l *Link) small(buf []byte, beat *time.Timer) []byte {
 	if l.rowDue.Swap(false) {
 		buf = l.rows(buf)
 	}
-	if l.holdDue.Swap(false) {
-		buf = l.holds(buf)
-	}
-	if l.askDue.Swap(false) {
-		buf = l.asks(buf)
-	}
+	buf = l.m.On.Urgent.appendTo(l, buf)
 	if acknowledges {
 		buf = appendAck(buf, received)
 	}
@@ -320,3 +316,7 @@ func (l *Link) beat(buf []byte, due *time.Timer) []byte {
 	buf = binary.BigEndian.AppendUint64(buf, uint64(e.theirs))
 	return binary.BigEndian.AppendUint64(buf, uint64(held))
 }
+
+// NextChange returns the first change that the peer has not been sent, or 0 if it does not follow the log.
+// Only Events.AfterChanges may call it.
+func (l *Link) NextChange() uint64 { return l.told.next }

@@ -8,6 +8,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/jcs/link"
 	"lateral/internal/mesh"
+	"lateral/internal/mesh/fetch"
 )
 
 // auxiliary is the endpoint as a region writes to it and asks it.
@@ -19,12 +20,20 @@ func (e *endpoint) auxiliary(session bool) cache.Auxiliary {
 	case e.c.ListenOnly:
 		return unconnected{}
 	case session:
-		return newest{e.mesh}
+		return newest{e.peers()}
 	case e.java != nil:
-		return withJava{e.mesh, e.java.links}
+		return withJava{e.peers(), e.java.links}
 	}
-	return e.mesh
+	return e.peers()
 }
+
+// meshPeers is the auxiliary of a mesh: changes go to its log, and misses and accesses to its fetcher.
+type meshPeers struct {
+	*mesh.Mesh
+	*fetch.Fetcher
+}
+
+func (e *endpoint) peers() meshPeers { return meshPeers{e.mesh, e.fetcher} }
 
 // unconnected is the auxiliary of an observed region, which neither sends nor asks.
 type unconnected struct{}
@@ -40,7 +49,7 @@ func (unconnected) Fetch(context.Context, string, string) (cache.Element, bool, 
 // newest is the mesh for regions of sessions: it waits for the answers of all peers
 // and takes the newest, in which a removal counts. Java nodes have no versions to
 // compare, and are not asked.
-type newest struct{ *mesh.Mesh }
+type newest struct{ meshPeers }
 
 // Fetch returns the newest version that any linked peer has, unless that is a
 // removal. A peer that is sick, or does not answer in time, is left out.
@@ -51,13 +60,13 @@ func (n newest) Fetch(ctx context.Context, region, key string) (cache.Element, b
 
 // withJava is the mesh with Java nodes, which are asked for what no member has.
 type withJava struct {
-	*mesh.Mesh
+	meshPeers
 	java *link.Links
 }
 
 // Fetch asks all mesh peers at once, and then all Java nodes.
 func (a withJava) Fetch(ctx context.Context, region, key string) (cache.Element, bool, error) {
-	el, ok, err := a.Mesh.Fetch(ctx, region, key)
+	el, ok, err := a.Fetcher.Fetch(ctx, region, key)
 	if ok || err != nil {
 		return el, ok, err
 	}

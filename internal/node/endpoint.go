@@ -22,6 +22,9 @@ import (
 	"lateral/internal/jcs"
 	"lateral/internal/jcs/link"
 	"lateral/internal/mesh"
+	"lateral/internal/mesh/fetch"
+	"lateral/internal/mesh/lease"
+	"lateral/internal/mesh/survey"
 	"lateral/internal/order"
 )
 
@@ -32,18 +35,22 @@ type endpoint struct {
 	name string
 	c    *ccf.Lateral
 
-	group    netip.AddrPort // invalid without discovery
-	listener net.Listener   // nil with Receive=false or Standalone=true
-	conn     beacon.Conn    // nil without discovery
-	runConn  func(context.Context) error
-	disc     *discovery.Discoverer
-	doubt    *mesh.OutageTracker // since when something may have been missed
-	mesh     *mesh.Mesh
-	log      *changelog.Log
-	java     *javaSide // nil: Java nodes are not spoken to
-	prober   link.Prober
-	auth     *authenticator
-	survey   survey
+	group     netip.AddrPort // invalid without discovery
+	listener  net.Listener   // nil with Receive=false or Standalone=true
+	conn      beacon.Conn    // nil without discovery
+	runConn   func(context.Context) error
+	disc      *discovery.Discoverer
+	doubt     *mesh.OutageTracker // since when something may have been missed
+	mesh      *mesh.Mesh
+	fetcher   *fetch.Fetcher
+	leases    *lease.Leases
+	voters    *lease.Voters
+	inspector *survey.Inspector
+	log       *changelog.Log
+	java      *javaSide // nil: Java nodes are not spoken to
+	prober    link.Prober
+	auth      *authenticator
+	survey    surveying
 
 	rejections rejections
 
@@ -99,10 +106,16 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	if e.java != nil {
 		e.java.links.Follow(mc.Log)
 	}
-	if d := leaseOf(n.ccf, e.name); d > 0 {
-		e.mesh.Strict(d)
-	}
+	e.registerProtocols()
 	return e, nil
+}
+
+// registerProtocols adds to the mesh what runs on its links.
+func (e *endpoint) registerProtocols() {
+	e.leases = lease.New(e.mesh, leaseOf(e.n.ccf, e.name))
+	e.voters = lease.NewVoters(e.mesh)
+	e.fetcher = fetch.New(e.mesh, fetch.Config{Timeout: e.c.SocketTimeOut, Unmerged: (*mesh.Member).IsUnmerged})
+	e.inspector = survey.New(e.mesh, survey.Config{Probe: e.surveyed, History: e.n.answerPeer})
 }
 
 // newID returns the id by which others know the endpoint.
@@ -150,7 +163,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	mc := mesh.Config{Message: n.channels.deliver, ID: id, Node: n.clock.Node, Cluster: e.cluster(), Host: n.host, Service: n.service, Endpoint: e.name,
 		PID: n.pid, Advertise: e.advertise(), Receive: c.Receive, Siblings: n.siblings(e.name), Listener: e.listener, Dial: e.dial,
 		Log: e.log, Directory: e.doubt, Regions: e.regions, Region: e.region, Offered: e.offered,
-		Started: n.started, Heartbeat: c.HeartbeatInterval, LinkTimeout: c.LinkTimeout, OpenTimeout: c.OpenTimeOut, GetTimeout: c.SocketTimeOut,
+		Started: n.started, Heartbeat: c.HeartbeatInterval, LinkTimeout: c.LinkTimeout, OpenTimeout: c.OpenTimeOut,
 		Clock: &n.clock, MaxSkew: c.MaxClockSkew, Now: n.wall, HeardClock: n.steady.heard, Logger: n.log.With("endpoint", e.name)}
 	if e.java != nil {
 		mc.Other, mc.Followed = e.serveJava, func() bool { return e.java.links.Any() }
@@ -163,14 +176,14 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		mc.Guard, mc.AllowPlain = e.auth.guard, e.auth.optional()
 	}
 	mc.Rejected, mc.MemoryChanged = e.reject, n.limiter.wake
-	mc.Refuse, mc.Linking, mc.Survey, mc.Question = e.auth.refuseLink, e.linking, e.surveyed, link.Question
+	mc.Refuse, mc.Linking, mc.Question = e.auth.refuseLink, e.linking, link.Question
 	if network, ok := n.network.(promptNetwork); ok {
 		mc.Settle = network.DiscoveryTime()
 	}
 	if c.Standalone {
 		mc.Settle = time.Nanosecond // there are no peers to look for; 0 would be the default
 	}
-	mc.History, mc.Settings = n.answerPeer, e.settings().Bounded()
+	mc.Settings = e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
 	mc.Persists, mc.Atomic = n.persistence.store != nil, n.Atomic()
 	mc.Ordered, mc.Merging = e.isOrdered(), n.merging

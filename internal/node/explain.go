@@ -11,7 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
-	"lateral/internal/mesh"
+	"lateral/internal/mesh/survey"
 	"lateral/internal/region"
 )
 
@@ -29,7 +29,7 @@ func (m *memoryEngine) Known(now int64, key string) cache.Known {
 	return k
 }
 
-var _ mesh.Knower = (*memoryEngine)(nil)
+var _ survey.Knower = (*memoryEngine)(nil)
 
 // Explain tells what this node and every linked peer, its disks and remote tiers know of a
 // key, and which rules decide what a get is answered with. See package lateral.
@@ -47,7 +47,7 @@ func (m *memoryEngine) explain(ctx context.Context, key string, out *cache.Expla
 	out.Mode = m.Mode().String()
 	tiers := m.lookTiers(ctx, key)
 	for _, e := range m.endpoints {
-		held := e.mesh.Explain(ctx, m.Name(), key)
+		held := e.inspector.Explain(ctx, m.Name(), key)
 		if len(out.Held) > 0 {
 			held = held[1:] // the first is this node, which is listed already
 		}

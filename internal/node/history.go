@@ -3,6 +3,7 @@
 package node
 
 import (
+	"context"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/history"
+	"lateral/internal/mesh"
 )
 
 // recording is the node's history, once it was asked for.
@@ -60,7 +62,7 @@ func (n monitored) Endpoints() (out []history.Endpoint) {
 		h := history.Endpoint{Name: e.name, Heartbeat: v.Heartbeat, Stable: v.Stable, Holding: v.Holding, Refused: v.Refused, ProtocolErrors: v.ProtocolErrors, BytesOut: v.BytesOut}
 		h.Apart, _ = e.apart()
 		for _, l := range v.Links {
-			h.Links = append(h.Links, history.Link(l))
+			h.Links = append(h.Links, e.historyLink(l))
 		}
 		out = append(out, h)
 	}
@@ -111,4 +113,14 @@ func (m *memoryEngine) Checksum() string {
 		return ""
 	}
 	return strconv.FormatUint(m.digest.Root()[0], 36)
+}
+
+func (e *endpoint) historyLink(v mesh.LinkVitals) history.Link {
+	l := history.Link{Peer: v.Peer, Node: v.Node, Down: v.Down, Silence: v.Silence, Delay: v.Delay, Times: v.Times, Excluded: v.Excluded}
+	if v.Link != nil {
+		l.Ask = func(ctx context.Context, request []byte) ([]byte, error) {
+			return e.inspector.History(ctx, v.Link, request)
+		}
+	}
+	return l
 }

@@ -10,7 +10,6 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/mesh"
 	"lateral/internal/order"
 	"lateral/internal/order/commands"
 	"lateral/internal/sleep"
@@ -46,7 +45,7 @@ func (e *endpoint) isOrdered() bool {
 
 // orderedLog is the auxiliary of an ordered region. It asks no peer, as every answered write is here.
 type orderedLog struct {
-	*mesh.Mesh
+	meshPeers
 	order *order.Order
 }
 

@@ -42,7 +42,7 @@ func (n *Node) watchPartition(lasted time.Duration, collided func(region, key st
 func (e *endpoint) linkedPeers() (peers []partition.Peer) {
 	for _, l := range e.mesh.Vitals().Links {
 		if l.Down == "" {
-			peers = append(peers, l.Ask)
+			peers = append(peers, e.historyLink(l).Ask)
 		}
 	}
 	return peers

@@ -243,7 +243,7 @@ func (m *memoryEngine) current(ctx context.Context, key string, t cache.Token) (
 	silent := 0
 	if newest.Stamp.Compare(t.Stamp) < 0 {
 		for _, e := range m.endpoints {
-			theirs, ok, quiet := e.mesh.Newest(ctx, m.Name(), key)
+			theirs, ok, quiet := e.fetcher.Newest(ctx, m.Name(), key)
 			silent += quiet
 			if ok && theirs.Stamp.Compare(newest.Stamp) > 0 {
 				newest, known = theirs, true

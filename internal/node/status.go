@@ -12,7 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/health"
-	"lateral/internal/mesh"
+	"lateral/internal/mesh/lease"
 )
 
 // Status returns the node as it sees itself and its cluster.
@@ -118,7 +118,7 @@ func (m *memoryEngine) Status() cache.RegionStatus {
 	}
 	if s := m.strict; s != nil {
 		if l := s.take(); s.good(l) {
-			st.Lease = time.Duration(min(l, lease(mesh.MaxLease)+lease(time.Since(s.started)))) - time.Since(s.started)
+			st.Lease = time.Duration(min(l, leaseEnd(lease.MaxLease)+leaseEnd(time.Since(s.started)))) - time.Since(s.started)
 		}
 	}
 	return st

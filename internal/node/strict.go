@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/coherence"
-	"lateral/internal/mesh"
+	"lateral/internal/mesh/lease"
 	"lateral/internal/mutant"
 )
 
@@ -21,7 +21,7 @@ import (
 // removed any more.
 type strict struct {
 	started time.Time // of the node; leases are counted from it
-	meshes  []*mesh.Mesh
+	leases  []*lease.Leases
 
 	unleased atomic.Uint64 // gets that found no lease
 	alone    atomic.Uint64 // numbers the loads that no other caller may join
@@ -39,7 +39,7 @@ func (n *Node) strictOf(c *ccf.Region, mode coherence.Mode, endpoints []*endpoin
 	}
 	s := &strict{started: n.started}
 	for _, e := range endpoints {
-		s.meshes = append(s.meshes, e.mesh)
+		s.leases = append(s.leases, e.leases)
 		if !e.c.Receive {
 			n.log.Warn("a strict region is never served from memory here: with Receive=false no removal would arrive", "region", c.Name, "endpoint", e.name)
 		}
@@ -47,14 +47,14 @@ func (n *Node) strictOf(c *ccf.Region, mode coherence.Mode, endpoints []*endpoin
 	return s, nil
 }
 
-// A lease says till when memory may be served: ns since the node's start.
-type lease int64
+// A leaseEnd says till when memory may be served: ns since the node's start.
+type leaseEnd int64
 
 // take is to be called before memory is read.
-func (s *strict) take() lease {
-	l := lease(math.MaxInt64)
-	for _, m := range s.meshes {
-		l = min(l, lease(m.Lease()))
+func (s *strict) take() leaseEnd {
+	l := leaseEnd(math.MaxInt64)
+	for _, m := range s.leases {
+		l = min(l, leaseEnd(m.Until()))
 	}
 	return l
 }
@@ -62,11 +62,11 @@ func (s *strict) take() lease {
 // good is to be called after memory was read: the process may have been
 // stopped in between for any time, and a lease that came since says nothing of
 // what was read before.
-func (s *strict) good(l lease) bool {
+func (s *strict) good(l leaseEnd) bool {
 	if mutant.Off(mutant.StrictReadNeedsLease) {
 		return true
 	}
-	return lease(time.Since(s.started)) < l
+	return leaseEnd(time.Since(s.started)) < l
 }
 
 // strictGet is Get of a strict region.
@@ -115,7 +115,7 @@ func (m *memoryEngine) flightKey(key string, load bool) flightKey {
 
 // settle waits until no member serves what was removed.
 func (s *strict) settle(ctx context.Context) error {
-	for _, m := range s.meshes {
+	for _, m := range s.leases {
 		if mutant.Off(mutant.StrictRemovalWaitsForPeers) {
 			return ctx.Err()
 		}
@@ -134,7 +134,7 @@ func (m *memoryEngine) hold(ctx context.Context, key string) (release func(), er
 	m.Hold(m.n.now(), key)
 	undo := []func(){func() { m.Release(m.n.now(), key) }}
 	release = func() {
-		for _, peers := range m.strict.meshes { // a member that gets a lease from now on has applied the removal before
+		for _, peers := range m.strict.leases { // a member that gets a lease from now on has applied the removal before
 			peers.Fence()
 		}
 		for _, f := range undo {
@@ -144,7 +144,7 @@ func (m *memoryEngine) hold(ctx context.Context, key string) (release func(), er
 	if mutant.Off(mutant.StrictKeyIsHeldEverywhere) {
 		return release, nil
 	}
-	for _, peers := range m.strict.meshes {
+	for _, peers := range m.strict.leases {
 		r, err := peers.Hold(ctx, m.Name(), key)
 		if err != nil {
 			release()

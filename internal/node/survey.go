@@ -30,9 +30,9 @@ const (
 	dialAtOnce = 32
 )
 
-// A survey is one endpoint's part of a survey. Callers that ask while one is made share it:
+// A surveying is one endpoint's part of a survey. Callers that ask while one is made share it:
 // however many ask, what is sent and dialled is that of one.
-type survey struct {
+type surveying struct {
 	mu   sync.Mutex // guards now
 	now  chan struct{}
 	last cache.Surveyed // of the one whose now is closed
@@ -45,7 +45,7 @@ func (n *Node) Survey(ctx context.Context) []cache.Survey {
 	out := make([]cache.Survey, len(members))
 	var all sync.WaitGroup
 	for i, e := range members {
-		all.Go(func() { out[i] = e.mesh.Survey(ctx) })
+		all.Go(func() { out[i] = e.inspector.Survey(ctx) })
 	}
 	all.Wait()
 	return out

@@ -11,7 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
-	"lateral/internal/mesh"
+	"lateral/internal/mesh/lease"
 	"lateral/internal/mutant"
 )
 
@@ -34,18 +34,18 @@ type vote struct {
 const maxVotes = 1 << 16
 
 // Vote decides on a ballot, of this node or of a peer.
-func (m *memoryEngine) Vote(t mesh.Ballot) mesh.Vote {
+func (m *memoryEngine) Vote(t lease.Ballot) lease.Vote {
 	if m.digest == nil {
-		return mesh.NoVote
+		return lease.NoVote
 	}
 	v := &m.votes
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if e, ok := m.Common(m.n.now(), t.Key); ok && e.Stamp.Compare(t.Version) > 0 {
 		if e.State == cache.Tombstone {
-			return mesh.Gone
+			return lease.Gone
 		}
-		return mesh.Newer
+		return lease.Newer
 	}
 	now := time.Now()
 	old, ok := v.of[t.Key]
@@ -55,12 +55,12 @@ func (m *memoryEngine) Vote(t mesh.Ballot) mesh.Vote {
 	}
 	switch {
 	case binds && old.done && t.Version.Compare(old.version) <= 0:
-		return mesh.Gone
+		return lease.Gone
 	case binds && !old.done, !ok && !v.roomLocked(now):
-		return mesh.Taken
+		return lease.Taken
 	}
 	v.of[t.Key] = vote{id: t.ID, version: t.Version, until: now.Add(t.Keep)}
-	return mesh.Granted
+	return lease.Granted
 }
 
 // roomLocked makes room for one more, if it can.
@@ -81,7 +81,7 @@ func (v *votes) roomLocked(now time.Time) bool {
 // Unvote takes back a vote for a ballot whose taker needs it no longer: it has
 // removed nothing; or it has won, and the version is that of its removal, of
 // which this node knows from now on, be it by that vote alone.
-func (m *memoryEngine) Unvote(t mesh.Ballot) {
+func (m *memoryEngine) Unvote(t lease.Ballot) {
 	m.votes.mu.Lock()
 	defer m.votes.mu.Unlock()
 	switch old := m.votes.of[t.Key]; {
@@ -96,7 +96,7 @@ func (m *memoryEngine) Unvote(t mesh.Ballot) {
 
 // maxTake bounds how long a take may last, whatever AckTimeout says: votes bind
 // for twice that.
-const maxTake = mesh.MaxKeep / 2
+const maxTake = lease.MaxKeep / 2
 
 // takeTries is how often a take begins anew because it found a newer version.
 const takeTries = 4
@@ -169,7 +169,7 @@ func (m *memoryEngine) takeOut(c *cache.Command, remove cache.Command) (removal 
 // more than T after a, when a had already won and a majority had applied its removal. One of
 // those voted for b; but a member that has applied a removal does not vote for what it removed.
 func (m *memoryEngine) contend(caller context.Context, c *cache.Command, e cache.Element) (won bool, err error) {
-	voters, err := m.electorate()
+	group, err := m.electorate()
 	if err != nil {
 		return false, err
 	}
@@ -177,10 +177,10 @@ func (m *memoryEngine) contend(caller context.Context, c *cache.Command, e cache
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(caller, most)
 	defer cancel()
-	ballot := mesh.Ballot{Region: m.Name(), Key: c.Key, Version: e.Stamp, ID: m.n.clock.Next(m.n.now()), Keep: 2 * most}
-	t := voters.Elect(ctx, ballot, func() mesh.Vote { return m.Vote(ballot) })
+	ballot := lease.Ballot{Region: m.Name(), Key: c.Key, Version: e.Stamp, ID: m.n.clock.Next(m.n.now()), Keep: 2 * most}
+	t := group.voters.Elect(ctx, ballot, func() lease.Vote { return m.Vote(ballot) })
 	if t.Granted < t.Need() || t.Gone || t.Newer || time.Since(began) >= most {
-		m.giveBack(voters, ballot)
+		m.giveBack(group.voters, ballot)
 		return false, refusal(m, c.Key, &t)
 	}
 	seen := e.Stamp
@@ -189,10 +189,10 @@ func (m *memoryEngine) contend(caller context.Context, c *cache.Command, e cache
 	}
 	removal, err := m.takeOut(c, cache.Command{Origin: cache.Application, Seen: &seen})
 	if err != nil {
-		m.giveBack(voters, ballot)
+		m.giveBack(group.voters, ballot)
 		return false, err
 	}
-	err = voters.WaitAcks(ctx, m.Name(), voters.Logged(), max(m.wanted(c.Acks, t.Of-1), cache.Acks(t.Need()-1)))
+	err = group.mesh.WaitAcks(ctx, m.Name(), group.mesh.Logged(), max(m.wanted(c.Acks, t.Of-1), cache.Acks(t.Need()-1)))
 	if err == nil && time.Since(began) >= most {
 		err = fmt.Errorf("%w: too late: the votes may have expired", cache.ErrNotReplicated)
 	}
@@ -203,7 +203,7 @@ func (m *memoryEngine) contend(caller context.Context, c *cache.Command, e cache
 		return false, fmt.Errorf("region %s, key %q is removed, and this node does not have it: %w", m.Name(), c.Key, err)
 	}
 	ballot.Version = removal
-	m.giveBack(voters, ballot)
+	m.giveBack(group.voters, ballot)
 	return true, nil
 }
 
@@ -227,14 +227,14 @@ func (m *memoryEngine) wanted(a cache.Acks, others int) cache.Acks {
 	return a
 }
 
-func (m *memoryEngine) giveBack(voters *mesh.Mesh, t mesh.Ballot) {
+func (m *memoryEngine) giveBack(voters *lease.Voters, t lease.Ballot) {
 	m.Unvote(t)
 	voters.GiveBack(t)
 }
 
 // refusal says why a take has not got the votes: nil is that another has, or
 // that there is nothing to take.
-func refusal(m *memoryEngine, key string, t *mesh.Tally) error {
+func refusal(m *memoryEngine, key string, t *lease.Tally) error {
 	switch {
 	case t.Gone:
 		return nil
@@ -247,13 +247,13 @@ func refusal(m *memoryEngine, key string, t *mesh.Tally) error {
 		cache.ErrNotReplicated, m.Name(), key, t.Of, t.Need(), t.Granted)
 }
 
-// electorate returns the mesh whose members decide on the region's elements.
-func (m *memoryEngine) electorate() (*mesh.Mesh, error) {
+// electorate returns the endpoint whose members decide on the region's elements.
+func (m *memoryEngine) electorate() (*endpoint, error) {
 	switch of := m.endpoints; {
 	case len(of) > 1:
 		return nil, fmt.Errorf("%w: region %s is bound to %s and %s: their members cannot vote together", cache.ErrNotReplicated, m.Name(), of[0].name, of[1].name)
 	case len(of) == 0 || !of[0].c.Receive:
 		return nil, fmt.Errorf("%w: region %s: a node with Receive=false does not know what others have taken", cache.ErrNotReplicated, m.Name())
 	}
-	return m.endpoints[0].mesh, nil
+	return m.endpoints[0], nil
 }

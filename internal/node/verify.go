@@ -58,10 +58,10 @@ func (e *endpoint) verify(ctx context.Context, m *memoryEngine, repair bool) cac
 	if m.observed == e.name {
 		return e.verifyObserved(m)
 	}
-	v := e.mesh.Verify(ctx, m.Name())
+	v := e.inspector.Verify(ctx, m.Name())
 	if repair && v.Verdict == cache.Different {
 		err := e.mesh.Repair(ctx, m.Name())
-		v = e.mesh.Verify(ctx, m.Name())
+		v = e.inspector.Verify(ctx, m.Name())
 		v.Repaired = v.Verdict == cache.Equal
 		if err != nil {
 			v.Why = append(v.Why, "it could not be repaired: "+err.Error())

@@ -61,7 +61,7 @@ var Proofs = []Test{
 	{mutant.SessionMissAsksPeers, "internal/node", "TestMissAsksPeers"},
 	{mutant.RejectedNodeIsNotReady, "internal/node", "TestStartBesideRejectedMembers"},
 	{mutant.StrictCountsMembersOfPeers, "internal/node", "TestStrictJoinerOfAPart"},
-	{mutant.LeaseFollowsMemberSet, "internal/mesh", "TestLeaseBehindReckon"},
+	{mutant.LeaseFollowsMemberSet, "internal/mesh/lease", "TestLeaseBehindReckon"},
 	{mutant.EndedMemberEmptiesMemory, "internal/node", "TestForget"},
 	{mutant.EvictedTombstoneHolds, "internal/region", "TestForgottenRemovalHolds"},
 	{mutant.UnseenElementIsAdmitted, "internal/region", "TestForgottenRemovalHolds"},

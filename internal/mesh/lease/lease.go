@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package lease
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"slices"
 	"sync"
@@ -11,17 +12,18 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/converge"
+	"lateral/internal/mesh"
 )
 
-// leaseStatus returns the lease state of each member, or nil if there are no strict regions.
-func (m *Mesh) leaseStatus() (out []cache.LeaseStatus) {
-	s := &m.leases
-	if s.want.Load() == 0 {
+// status returns the lease state of each member, or nil if there are no strict regions.
+func (s *Leases) status() (out []cache.LeaseStatus) {
+	if s.want == 0 {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := int64(m.Age())
+	now := int64(s.mesh.Age())
 	for id, e := range s.members {
 		if !e.counts() {
 			continue
@@ -39,7 +41,7 @@ func (m *Mesh) leaseStatus() (out []cache.LeaseStatus) {
 }
 
 // why returns the reason why this node holds no lease from the member, or "" if it does.
-func (f *leaseMember) why(now int64) string {
+func (f *member) why(now int64) string {
 	switch {
 	case f.until > now:
 		return ""
@@ -47,7 +49,7 @@ func (f *leaseMember) why(now int64) string {
 		return "its link is down and it did not shut down cleanly, so it may be removing elements"
 	case f.link == nil:
 		return "it is known and was never linked, so it may be removing elements"
-	case f.link.peerHello.Version < leaseVersion:
+	case f.link.Version() < leaseVersion:
 		return "its version does not support leases"
 	}
 	return "it has not answered for the length of a lease"
@@ -73,27 +75,32 @@ const (
 	asksPerLease = 4
 )
 
-// leases are the members of the group as strict regions count them, the leases that they have
+// Leases are the members of the group as strict regions count them, the leases that they have
 // granted to this node, and those that it has granted to them.
 //
 // A member is every node that this one has had a link with and that has not said goodbye,
 // without a time limit: a node that is cut off may be removing elements. It stops being one
 // when its process is known to have ended: this node or a peer has seen its successor
-// (dropReplaced), or an operator confirms it (Forget). Members are also the nodes that a
+// at work, or an operator confirms it (mesh.Mesh.Forget). Members are also the nodes that a
 // linked peer counts, linked or not (see converge.Frontier), and those that discovery reports,
 // by id or by a configured address.
-type leases struct {
-	want  atomic.Int64 // ns of the lease that this node asks for; 0 if no region is strict
-	until atomic.Int64 // ns since Config.Started until which this node holds a lease from every member
-	begin chan struct{}
-	once  sync.Once
+type Leases struct {
+	mesh     endpoint
+	c        *mesh.Config
+	roster   *mesh.Roster
+	frontier *converge.Frontier
+	ackers   *mesh.Notifier
+	linkOf   func(*mesh.Link) *link
 
-	taking sync.Mutex // one refreshLeaseMembers at a time; taken before all other locks
+	want  int64        // ns of the lease that this node asks for; 0 if no region is strict
+	until atomic.Int64 // ns since Config.Started until which this node holds a lease from every member
+
+	refreshing sync.Mutex // one refreshMembers at a time; taken before all other locks
 
 	mu       sync.Mutex // guards what follows; taken last
-	members  map[cache.NodeID]*leaseMember
+	members  map[cache.NodeID]*member
 	nameless []string // configured addresses at which no member was found yet
-	floor    uint64   // leases are granted only to peers that were sent our changes up to this one
+	fence    uint64   // leases are granted only to peers that were sent our changes up to this one
 	holds    map[uint64]*keyLock
 	lastHold uint64
 	leaving  bool  // nothing is served any more
@@ -101,47 +108,37 @@ type leases struct {
 	ending   bool  // no new key locks
 }
 
-// A leaseMember is one member of leases.
-type leaseMember struct {
-	identity
+// A member is one member of Leases.
+type member struct {
+	cache.Party
 	receive  bool  // applies our removals, so it may serve from memory
-	link     *Link // nil if it has none now
+	link     *link // nil if it has none now
 	met      bool  // it has had a link
-	believed bool  // see leases
+	reported bool  // see Leases
 	left     bool  // it said goodbye
 	until    int64 // end of the lease that this node holds from it
 	granted  int64 // end of the last lease that it holds from this node
 }
 
-func (f *leaseMember) counts() bool { return !f.left && (f.met || f.believed) }
+func (f *member) counts() bool { return !f.left && (f.met || f.reported) }
 
-// Lease returns the Age until which this node holds leases from all members. A caller that
-// reads Lease first, then memory, and then finds that Age is still smaller serves no element
+// Until returns the Age until which this node holds leases from all members. A caller that
+// reads Until first, then memory, and then finds that Age is still smaller serves no element
 // whose removal has already returned on any node.
-func (m *Mesh) Lease() time.Duration { return time.Duration(m.leases.until.Load()) }
-
-// Age is the time since Config.Started by the monotonic clock.
-func (m *Mesh) Age() time.Duration { return time.Since(m.c.Started) }
+func (s *Leases) Until() time.Duration { return time.Duration(s.until.Load()) }
 
 // renew requests leases for as long as there are strict regions.
-func (m *Mesh) renew(done <-chan struct{}) error {
-	select {
-	case <-done:
-		return nil
-	case <-m.leases.begin:
-	}
+func (s *Leases) renew(ctx context.Context) error {
 	for {
-		for _, p := range m.roster.Linked() {
-			if l := p.Link(); l != nil {
-				l.ask()
-			}
+		for _, l := range s.roster.Links() {
+			s.linkOf(l).ask()
 		}
-		m.leases.mu.Lock()
-		m.recountLocked() // the start phase, in which other members are found, may be over
-		m.leases.mu.Unlock()
-		t := time.NewTimer(time.Duration(m.leases.want.Load()) / asksPerLease)
+		s.mu.Lock()
+		s.recountLocked() // the start phase, in which other members are found, may be over
+		s.mu.Unlock()
+		t := time.NewTimer(time.Duration(s.want) / asksPerLease)
 		select {
-		case <-done:
+		case <-ctx.Done():
 			t.Stop()
 			return nil
 		case <-t.C:
@@ -150,86 +147,95 @@ func (m *Mesh) renew(done <-chan struct{}) error {
 }
 
 // ask makes the write loop request a lease.
-func (l *Link) ask() {
-	if l.m.leases.want.Load() != 0 && l.m.c.Receive && l.peerHello.Version >= leaseVersion {
+func (l *link) ask() {
+	if l.leases.want != 0 && l.leases.c.Receive && l.Version() >= leaseVersion {
 		l.askDue.Store(true)
 		l.Wake()
 	}
 }
 
-// takeLease handles a granted lease. It counts from the time of the request, which the frame
+// receiveLease handles a granted lease. It counts from the time of the request, which the frame
 // echoes. Because frames arrive in order, everything that the peer had removed before the
 // grant has arrived.
-func (l *Link) takeLease(s *Payload) error {
+func (l *link) receiveLease(s *mesh.Payload) error {
 	sent, lease := s.Uint64(), s.Uint64()
 	if err := s.Err(); err != nil {
 		return err
 	}
-	if sent > uint64(l.m.Age()) || lease > uint64(MaxLease) {
-		return ProtocolErrorf("a lease of %d ns that was asked for at %d, which is to come", lease, sent)
+	if sent > uint64(l.leases.mesh.Age()) || lease > uint64(MaxLease) {
+		return mesh.ProtocolErrorf("a lease of %d ns that was asked for at %d, which is to come", lease, sent)
 	}
-	m := &l.m.leases
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if p := m.members[l.peer.id]; p != nil && p.link == l {
+	leases := l.leases
+	leases.mu.Lock()
+	defer leases.mu.Unlock()
+	if p := leases.members[l.Member().ID()]; p != nil && p.link == l {
 		p.until = max(p.until, int64(sent+lease))
-		l.m.recountLocked()
+		leases.recountLocked()
 	}
 	return nil
 }
 
 // recountLocked updates the time until which memory may be served. During the first lease
 // length after its start a node may not have found all members yet, so it serves nothing.
-func (m *Mesh) recountLocked() {
-	s := &m.leases
+func (s *Leases) recountLocked() {
 	until := int64(math.MaxInt64)
 	for _, p := range s.members {
 		if p.counts() {
 			until = min(until, p.until)
 		}
 	}
-	if want := s.want.Load(); want == 0 || s.leaving || !m.c.Receive || len(s.nameless) > 0 || int64(m.Age())-s.joined < want {
+	if want := s.want; want == 0 || s.leaving || !s.c.Receive || len(s.nameless) > 0 || int64(s.mesh.Age())-s.joined < want {
 		until = 0
 	}
 	s.until.Store(until)
 }
 
-// linkLease records l as the peer's link; nil if it has none. Leases and key locks belong to
+// setLink records the link of a member; nil if it has none. Leases and key locks belong to
 // one link, so both start over. left means that the peer said goodbye and all its changes have
 // arrived; it must be recorded in the same step, see dropDeadMembers.
-func (m *Mesh) linkLease(p *Member, l *Link, left bool) {
-	s := &m.leases
+func (s *Leases) setLink(id cache.NodeID, l *link, left bool) {
 	s.mu.Lock()
-	e := s.fellowLocked(p.id)
+	e := s.memberLocked(id)
 	e.link, e.until = l, 0
 	if l != nil {
-		e.identity, e.receive, e.met, e.left = l.peerHello.identity, l.peerHello.Receive, true, false
+		e.Party, e.receive, e.met, e.left = l.Party(), l.Receives(), true, false
 	}
 	if left {
 		e.left = true
 	}
-	if l == nil && s.want.Load() == 0 {
-		delete(s.members, p.id) // no lease is requested any more
+	if l == nil && !s.Strict() {
+		delete(s.members, id) // no lease is requested any more
 	}
-	m.recountLocked()
+	s.recountLocked()
 	s.mu.Unlock()
-	m.ackers.wake()
+	s.ackers.Wake()
 }
 
 // stopServing is called before the goodbye: peers that have read the goodbye do not wait for
 // this node any more.
-func (m *Mesh) stopServing() {
-	m.leases.mu.Lock()
-	m.leases.leaving = true
-	m.recountLocked()
-	m.leases.mu.Unlock()
+func (s *Leases) stopServing() {
+	s.mu.Lock()
+	s.leaving = true
+	s.recountLocked()
+	s.mu.Unlock()
 }
 
-func (s *leases) fellowLocked(id cache.NodeID) *leaseMember {
+func (s *Leases) memberLocked(id cache.NodeID) *member {
 	e := s.members[id]
 	if e == nil {
-		e = &leaseMember{receive: true}
+		e = &member{receive: true}
 		s.members[id] = e
 	}
 	return e
 }
+
+// restart puts the leases in the state after a process start: during the first lease length
+// the node has to find the other members.
+func (s *Leases) restart() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.leaving, s.joined = false, int64(s.mesh.Age())
+}
+
+// leaseVersion is the first version with leases and holds.
+const leaseVersion = 2

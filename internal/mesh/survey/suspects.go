@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package survey
 
 import (
 	"context"
@@ -13,9 +13,9 @@ import (
 	"lateral/cache"
 )
 
-func (v *verifying) lacking(m *cache.VerifyMember, err error) {
-	m.Why = err.Error()
-	v.because("%s could not be asked: %s", m.Name, m.Why)
+func (v *verifying) lacking(member *cache.VerifyMember, err error) {
+	member.Why = err.Error()
+	v.because("%s could not be asked: %s", member.Name, member.Why)
 }
 
 func (v *verifying) because(format string, args ...any) {
@@ -68,13 +68,13 @@ func (v *verifying) table(ctx context.Context, keys []string) []known {
 	var all sync.WaitGroup
 	all.Go(func() {
 		out[0].of = map[string]cache.Known{}
-		own, now := v.r.(Knower), v.m.c.Now().UnixMilli()
+		own, now := v.r.(Knower), v.in.c.Now().UnixMilli()
 		for _, k := range keys {
 			out[0].of[k] = own.Known(now, k)
 		}
 	})
 	for i, l := range v.links {
-		all.Go(func() { out[1+i].of, out[1+i].err = l.askKnown(ctx, v.Region, keys) })
+		all.Go(func() { out[1+i].of, out[1+i].err = v.in.askKnown(ctx, l, v.Region, keys) })
 	}
 	all.Wait()
 	return out
@@ -87,9 +87,9 @@ func (v *verifying) settled(ctx context.Context) (why []string) {
 	defer cancel()
 	errs := make([]error, 1+len(v.links))
 	var all sync.WaitGroup
-	all.Go(func() { _, errs[0] = v.m.see(ctx, &inspectRequest{Kind: lookSettle}) })
+	all.Go(func() { _, errs[0] = v.in.answer(ctx, &request{Kind: kindSettle}) })
 	for i, l := range v.links {
-		all.Go(func() { _, errs[1+i] = l.inspect(ctx, inspectRequest{Kind: lookSettle}) })
+		all.Go(func() { _, errs[1+i] = v.in.inspect(ctx, l, request{Kind: kindSettle}) })
 	}
 	all.Wait()
 	for i, err := range errs {
@@ -160,39 +160,11 @@ func (v *verifying) difference(key string, t []known, without []int) cache.Diffe
 	d := cache.Difference{KeyName: cache.NameKey(key), Raw: key}
 	for i, k := range t {
 		h := cache.Holding{Member: v.Members[i].Name, Own: i == 0, Known: k.of[key]}
-		h.Writer = v.m.roster.WriterName(h.Stamp.Node)
+		h.Writer = v.in.roster.WriterName(h.Stamp.Node)
 		d.Held = append(d.Held, h)
 	}
 	for _, i := range without {
 		d.Lacked = append(d.Lacked, v.Members[i].Name)
 	}
 	return d
-}
-
-// Repair syncs this node with all others that replicate the region, twice: the second pass
-// sends what the first has brought here to the peers that were synced earlier.
-func (m *Mesh) Repair(ctx context.Context, region string) error {
-	for range 2 {
-		links, _ := m.roster.ReplicaLinks(region)
-		for _, l := range links {
-			n := l.RequestRound()
-			for l.peer.syncedRegion(region) < n {
-				l.peer.mu.Lock()
-				news, active := l.peer.news, l.peer.active
-				l.peer.mu.Unlock()
-				if l.peer.syncedRegion(region) >= n {
-					break
-				}
-				if active != l {
-					return ProtocolErrorf("the link with %s ended in a sync", l.peer.Name())
-				}
-				select {
-				case <-news:
-				case <-ctx.Done():
-					return ctx.Err()
-				}
-			}
-		}
-	}
-	return nil
 }

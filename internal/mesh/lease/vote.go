@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package lease
 
 import (
 	"context"
@@ -8,9 +8,40 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/mesh"
 	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
+
+// The frames, in the notation of package mesh:
+//
+//	26 take      uint64 number of the request, 0: gives the vote back; text region; text key; 2 × uint64 version of the element, or with 0 of its removal by the sender; 2 × uint64 version of the attempt; uvarint ms for which a vote binds
+//	27 vote      uint64 number of the request; byte (0: unknown, 1: yes, 2: the element is removed, 3: a newer version exists, 4: voted for another attempt)
+const (
+	frameTake mesh.FrameType = 26 // requests a vote to take an element out exactly once
+	frameVote mesh.FrameType = 27 // the vote, or the reason for a refusal
+)
+
+// Voters are the members that decide which node takes an element.
+type Voters struct {
+	mesh interface {
+		ID() cache.NodeID
+		Held(region string) mesh.Region
+	}
+	roster   *mesh.Roster
+	receives bool
+	requests *mesh.Requests[Vote]
+}
+
+// NewVoters registers the frames of votes with a mesh that is not running yet.
+func NewVoters(m *mesh.Mesh) *Voters {
+	v := &Voters{mesh: m, roster: m.Roster(), receives: m.Config().Receive, requests: mesh.NewRequests[Vote](m)}
+	m.Handle(
+		mesh.Frame{Type: frameTake, Name: "take", Limit: mesh.MaxKeyFrame, Receive: v.receiveBallot},
+		mesh.Frame{Type: frameVote, Name: "vote", Receive: v.receiveVote},
+	)
+	return v
+}
 
 // A Ballot requests the right to take a key out of a replicated region exactly once.
 type Ballot struct {
@@ -76,37 +107,41 @@ func (t *Tally) add(v Vote) {
 // member with the smallest id is asked first and alone, so that of several simultaneous
 // ballots all but one end there. Elect returns when b has a majority, when it can no longer
 // get one, or when ctx ends.
-func (m *Mesh) Elect(ctx context.Context, b Ballot, own func() Vote) (t Tally) {
-	links, of := m.roster.ReplicaLinks(b.Region)
+func (v *Voters) Elect(ctx context.Context, b Ballot, own func() Vote) (t Tally) {
+	links, of := v.roster.ReplicaLinks(b.Region)
 	t.Of = of
 	if len(links)+1 < t.Need() {
 		return t
 	}
-	if len(links) > 1 && links[0].peer.skips() { // all others would wait for it
+	if len(links) > 1 && links[0].Member().Excluded() { // all others would wait for it
 		links = append(links[1:], links[0])
 	}
-	if len(links) > 0 && links[0].peer.id < m.ID() {
-		if m.poll(ctx, b, links[:1], &t); t.Granted == 0 {
+	if len(links) > 0 && links[0].Member().ID() < v.mesh.ID() {
+		v.poll(ctx, b, links[:1], &t)
+		if t.Granted == 0 {
 			return t
 		}
 		t.add(own())
 		links = links[1:]
-	} else if t.add(own()); t.Granted == 0 {
+	} else {
+		t.add(own())
+	}
+	if t.Granted == 0 {
 		return t
 	}
-	m.poll(ctx, b, links, &t)
+	v.poll(ctx, b, links, &t)
 	return t
 }
 
 // poll asks the given peers for their votes, all at once.
-func (m *Mesh) poll(ctx context.Context, b Ballot, links []*Link, t *Tally) {
-	answers := make(chan got, len(links))
-	number := m.gets.ask(answers)
-	defer m.gets.forget(number)
+func (v *Voters) poll(ctx context.Context, b Ballot, links []*mesh.Link, t *Tally) {
+	answers := make(chan mesh.Response[Vote], len(links))
+	number := v.requests.Open(answers)
+	defer v.requests.Close(number)
 	frame := appendBallot(number, b)
 	open := 0
 	for _, l := range links {
-		if m.gets.on(l, number) {
+		if v.requests.Expect(l, number) {
 			l.Queue(frame)
 			open++
 		}
@@ -114,7 +149,7 @@ func (m *Mesh) poll(ctx context.Context, b Ballot, links []*Link, t *Tally) {
 	for ; open > 0 && t.Granted < t.Need() && !t.Gone && !t.Newer; open-- {
 		select {
 		case a := <-answers:
-			t.add(a.vote)
+			t.add(a.Value)
 		case <-ctx.Done():
 			return
 		}
@@ -123,8 +158,8 @@ func (m *Mesh) poll(ctx context.Context, b Ballot, links []*Link, t *Tally) {
 
 // GiveBack releases the votes for a ballot that has removed nothing; or, if its Version is now
 // that of its removal, reports that it has won.
-func (m *Mesh) GiveBack(b Ballot) {
-	links, _ := m.roster.ReplicaLinks(b.Region)
+func (v *Voters) GiveBack(b Ballot) {
+	links, _ := v.roster.ReplicaLinks(b.Region)
 	frame := appendBallot(0, b)
 	for _, l := range links {
 		l.Queue(frame)
@@ -138,11 +173,11 @@ func appendBallot(number uint64, b Ballot) []byte {
 		p = binary.BigEndian.AppendUint64(p, s.Time)
 		p = binary.BigEndian.AppendUint64(p, uint64(s.Node))
 	}
-	return AppendFrame(nil, frameTake, binary.AppendUvarint(p, uint64(b.Keep.Milliseconds())))
+	return mesh.AppendFrame(nil, frameTake, binary.AppendUvarint(p, uint64(b.Keep.Milliseconds())))
 }
 
-// takeBallot answers a peer's ballot, or releases the vote for it.
-func (l *Link) takeBallot(s *Payload) error {
+// receiveBallot answers a peer's ballot, or releases the vote for it.
+func (v *Voters) receiveBallot(l *mesh.Link, s *mesh.Payload) error {
 	number := s.Uint64()
 	b := Ballot{Region: s.TextUpTo(cache.MaxRegion), Key: s.TextUpTo(cache.MaxKey)}
 	b.Version = s.Stamp()
@@ -152,26 +187,26 @@ func (l *Link) takeBallot(s *Payload) error {
 		return err
 	}
 	b.Keep = time.Duration(min(keep, uint64(MaxKeep.Milliseconds())+1)) * time.Millisecond
-	r, votes := l.m.Held(b.Region).(Elector)
+	r, votes := v.mesh.Held(b.Region).(Elector)
 	switch {
 	case number == 0 && votes:
 		r.Unvote(b)
 	case number != 0:
-		v := NoVote
-		if votes && l.m.c.Receive && b.Keep <= MaxKeep {
-			v = r.Vote(b)
+		vote := NoVote
+		if votes && v.receives && b.Keep <= MaxKeep {
+			vote = r.Vote(b)
 		}
-		l.Queue(AppendFrame(nil, frameVote, append(binary.BigEndian.AppendUint64(nil, number), byte(v))))
+		l.Queue(mesh.AppendFrame(nil, frameVote, append(binary.BigEndian.AppendUint64(nil, number), byte(vote))))
 	}
 	return nil
 }
 
-// takeVote passes a peer's vote to the ballot.
-func (l *Link) takeVote(s *Payload) error {
-	number, v := s.Uint64(), s.Take(1)
+// receiveVote passes a peer's vote to the ballot.
+func (v *Voters) receiveVote(l *mesh.Link, s *mesh.Payload) error {
+	number, vote := s.Uint64(), Vote(s.Byte())
 	if err := s.Err(); err != nil {
 		return err
 	}
-	l.m.gets.deliver(l, number, got{vote: Vote(v[0])})
+	v.requests.Deliver(l, number, vote)
 	return nil
 }

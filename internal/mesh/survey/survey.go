@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package survey
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"lateral/cache"
+	"lateral/internal/mesh"
 )
 
 // maxSurveyed bounds each list in a peer's survey.
@@ -19,24 +20,24 @@ var errNoSurvey = errors.New("it takes part in no survey")
 
 // Survey makes every member send, listen and dial at the same time, and returns their results.
 // Members without a link to this node are asked through a peer that has one. It takes as long
-// as Config.Survey plus some round trips; members that have not answered by then are reported
+// as Config.Probe plus some round trips; members that have not answered by then are reported
 // as unreached.
-func (m *Mesh) Survey(ctx context.Context) cache.Survey {
-	out := cache.Survey{Cluster: m.c.Cluster, Group: m.c.Group, At: m.c.Now().UTC()}
-	out.Members = append(out.Members, cache.Surveyed{Party: party(m.self, ""), ID: m.ID().String(), Receive: m.c.Receive, Asked: "self"})
+func (in *Inspector) Survey(ctx context.Context) cache.Survey {
+	out := cache.Survey{Cluster: in.c.Cluster, Group: in.c.Group, At: in.c.Now().UTC()}
+	out.Members = append(out.Members, cache.Surveyed{Party: cache.Party{Host: in.c.Host, Service: in.c.Service, Endpoint: in.c.Endpoint, PID: in.c.PID}, ID: in.mesh.ID().String(), Receive: in.c.Receive, Asked: "self"})
 	var ask []func() (*cache.Surveyed, error)
-	ask = append(ask, func() (*cache.Surveyed, error) { return m.surveyed(ctx, 0) })
-	known := map[cache.NodeID]bool{m.ID(): true, 0: true}
-	for _, p := range m.roster.Linked() {
+	ask = append(ask, func() (*cache.Surveyed, error) { return in.surveyed(ctx, 0) })
+	known := map[cache.NodeID]bool{in.mesh.ID(): true, 0: true}
+	for _, p := range in.roster.Linked() {
 		l := p.Link()
 		if l == nil {
 			continue
 		}
-		known[p.id] = true
-		out.Members = append(out.Members, cache.Surveyed{Party: l.party(), ID: p.id.String(), Receive: l.peerHello.Receive, Asked: "link"})
-		ask = append(ask, func() (*cache.Surveyed, error) { return l.survey(ctx, 0) })
+		known[p.ID()] = true
+		out.Members = append(out.Members, cache.Surveyed{Party: l.Party(), ID: p.ID().String(), Receive: l.Receives(), Asked: "link"})
+		ask = append(ask, func() (*cache.Surveyed, error) { return in.survey(ctx, l, 0) })
 	}
-	for _, p := range m.c.Directory.Peers() {
+	for _, p := range in.c.Directory.Peers() {
 		if known[p.ID] && p.ID != 0 {
 			continue
 		}
@@ -48,16 +49,16 @@ func (m *Mesh) Survey(ctx context.Context) cache.Survey {
 		if p.ID != 0 {
 			s.ID = p.ID.String()
 		}
-		relay := m.relayTo(p.ID)
+		relay := in.relayTo(p.ID)
 		if relay != nil {
-			s.Asked = relay.peer.Name()
+			s.Asked = relay.Member().Name()
 		}
 		out.Members = append(out.Members, s)
 		ask = append(ask, func() (*cache.Surveyed, error) {
 			if relay == nil {
-				return nil, m.whyNot(p)
+				return nil, in.whyNot(p)
 			}
-			return relay.survey(ctx, p.ID)
+			return in.survey(ctx, relay, p.ID)
 		})
 	}
 	var all sync.WaitGroup
@@ -73,12 +74,12 @@ func (m *Mesh) Survey(ctx context.Context) cache.Survey {
 }
 
 // relayTo returns a link to a peer whose row contains a member.
-func (m *Mesh) relayTo(of cache.NodeID) *Link {
+func (in *Inspector) relayTo(of cache.NodeID) *mesh.Link {
 	if of == 0 {
 		return nil
 	}
-	for _, p := range m.roster.Linked() {
-		if l := p.Link(); l != nil && slices.Contains(p.matrixRow().Up, of.String()) {
+	for _, p := range in.roster.Linked() {
+		if l := p.Link(); l != nil && p.Reaches(of) {
 			return l
 		}
 	}
@@ -86,8 +87,8 @@ func (m *Mesh) relayTo(of cache.NodeID) *Link {
 }
 
 // whyNot returns the reason why a member can't be asked.
-func (m *Mesh) whyNot(p Peer) error {
-	reasons := m.reasons()
+func (in *Inspector) whyNot(p mesh.Peer) error {
+	reasons := in.mesh.Failures()
 	why := reasons[p.ID.String()]
 	for _, a := range p.Addrs {
 		why = cmp.Or(why, reasons[a])

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package survey
 
 import (
 	"cmp"
@@ -11,6 +11,8 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/mesh"
+	"lateral/internal/valuecodec"
 )
 
 // Writes continue while replicas are compared, so two digests are hardly ever read at the same
@@ -42,10 +44,10 @@ const (
 
 // Verify checks whether a replicated region is equal on all its members. It waits for peers as
 // long as ctx allows, at most settlePatience per step.
-func (m *Mesh) Verify(ctx context.Context, region string) cache.RegionVerdict {
+func (in *Inspector) Verify(ctx context.Context, region string) cache.RegionVerdict {
 	for n := 1; ; n++ {
-		v := &verifying{m: m, suspects: map[string]bool{}}
-		v.RegionVerdict = cache.RegionVerdict{Region: region, Endpoint: m.c.Endpoint, Verdict: cache.Unknown, At: m.c.Now().UTC()}
+		v := &verifying{in: in, suspects: map[string]bool{}}
+		v.RegionVerdict = cache.RegionVerdict{Region: region, Endpoint: in.c.Endpoint, Verdict: cache.Unknown, At: in.c.Now().UTC()}
 		v.run(ctx)
 		if !v.again || n == maxVerifies || ctx.Err() != nil {
 			return v.RegionVerdict
@@ -56,15 +58,15 @@ func (m *Mesh) Verify(ctx context.Context, region string) cache.RegionVerdict {
 // verifying is one comparison.
 type verifying struct {
 	cache.RegionVerdict
-	m        *Mesh
-	r        Region
-	links    []*Link
+	in       *Inspector
+	r        mesh.Region
+	links    []*mesh.Link
 	suspects map[string]bool
 	again    bool
 }
 
 func (v *verifying) run(ctx context.Context) {
-	v.r = v.m.Held(v.Region)
+	v.r = v.in.mesh.Held(v.Region)
 	own, knows := v.r.(Knower)
 	switch {
 	case v.r == nil:
@@ -74,7 +76,7 @@ func (v *verifying) run(ctx context.Context) {
 		v.because("this region is not replicated: each node holds what it loaded itself, so there is nothing to compare")
 		return
 	}
-	v.Members = []cache.VerifyMember{{Name: v.m.Name(), ID: v.m.ID().String(), Digest: v.r.Digest().Root().String(), Elements: own.Size()}}
+	v.Members = []cache.VerifyMember{{Name: v.in.mesh.Name(), ID: v.in.mesh.ID().String(), Digest: v.r.Digest().Root().String(), Elements: own.Size()}}
 	v.gather()
 	var all sync.WaitGroup
 	found := make([]unlike, len(v.links))
@@ -89,7 +91,8 @@ func (v *verifying) run(ctx context.Context) {
 		}
 		v.More = v.More || f.more
 		for _, k := range f.keys {
-			if v.suspects[k] = true; len(v.suspects) >= maxSuspects {
+			v.suspects[k] = true
+			if len(v.suspects) >= maxSuspects {
 				v.More = true
 				break
 			}
@@ -103,16 +106,16 @@ func (v *verifying) run(ctx context.Context) {
 
 // gather collects the members that hold the region, linked or not.
 func (v *verifying) gather() {
-	m := v.m
+	in := v.in
 	var missing []cache.VerifyMember
-	v.links, _ = m.roster.ReplicaLinks(v.Region)
-	known := map[cache.NodeID]bool{m.ID(): true}
+	v.links, _ = in.roster.ReplicaLinks(v.Region)
+	known := map[cache.NodeID]bool{in.mesh.ID(): true}
 	for _, l := range v.links {
-		known[l.peer.id] = true
-		v.Members = append(v.Members, cache.VerifyMember{Name: l.peer.Name(), ID: l.peer.id.String()})
+		known[l.Member().ID()] = true
+		v.Members = append(v.Members, cache.VerifyMember{Name: l.Member().Name(), ID: l.Member().ID().String()})
 	}
-	for _, p := range m.c.Directory.Peers() {
-		if known[p.ID] || !p.Receive || p.ID != 0 && m.elsewhere(p.ID, v.Region) {
+	for _, p := range in.c.Directory.Peers() {
+		if known[p.ID] || !p.Receive || (p.ID != 0 && in.elsewhere(p.ID, v.Region)) {
 			continue
 		}
 		name := p.Host + "/" + p.Service + "." + p.Endpoint
@@ -132,12 +135,12 @@ func (v *verifying) gather() {
 // silent returns the members that discovery has dropped and that are not known to have ended:
 // they may return with their elements.
 func (v *verifying) silent(known map[cache.NodeID]bool) (out []cache.VerifyMember) {
-	set, _, _, _ := v.m.frontier.Set()
+	set, _, _, _ := v.in.frontier.Set()
 	for _, s := range set {
-		if known[s.ID] || s.Standing != converge.Counting || !s.Receives || v.m.elsewhere(s.ID, v.Region) {
+		if known[s.ID] || s.Standing != converge.Counting || !s.Receives || v.in.elsewhere(s.ID, v.Region) {
 			continue
 		}
-		x := cache.VerifyMember{Name: v.m.roster.NameOf(s.ID), ID: s.ID.String(), Why: "it is unreachable, and not known to have ended"}
+		x := cache.VerifyMember{Name: v.in.roster.NameOf(s.ID), ID: s.ID.String(), Why: "it is unreachable, and not known to have ended"}
 		v.because("%s is unreachable, and not known to have ended", x.Name)
 		out = append(out, x)
 	}
@@ -145,14 +148,13 @@ func (v *verifying) silent(known map[cache.NodeID]bool) (out []cache.VerifyMembe
 }
 
 // elsewhere reports whether a member is known not to replicate a region.
-func (m *Mesh) elsewhere(id cache.NodeID, region string) bool {
-	p := m.roster.Find(id)
+func (in *Inspector) elsewhere(member cache.NodeID, region string) bool {
+	p := in.roster.Find(member)
 	if p == nil {
 		return false
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.shares != nil && !p.shares[region].Replicated() || p.active != nil && !p.active.peerHello.Receive
+	l := p.Link()
+	return p.IsWithout(region) || (l != nil && !l.Receives())
 }
 
 // unlike is the result of the first comparison with a peer.
@@ -165,22 +167,21 @@ type unlike struct {
 }
 
 // compare finds the keys for which a peer holds something else.
-func (v *verifying) compare(ctx context.Context, l *Link) (c unlike) {
+func (v *verifying) compare(ctx context.Context, l *mesh.Link) (c unlike) {
 	c.more, c.err = v.piece(ctx, l, converge.All, &c)
 	return c
 }
 
 // piece compares a range of buckets; more reports that there are too many differences to list.
-func (v *verifying) piece(ctx context.Context, l *Link, g converge.Range, c *unlike) (more bool, err error) {
+func (v *verifying) piece(ctx context.Context, l *mesh.Link, g converge.Range, c *unlike) (more bool, err error) {
 	d := v.r.Digest()
-	p := part{v.r, g}
-	for level := firstLevel; level != 0 && level <= maxLookLevel; level = nextLevel[level] {
+	for level := converge.FirstLevel; level != 0 && level <= maxRequestLevel; level = converge.NextLevel(level) {
 		salt := uint64(0)
 		if level > converge.KeptLevel || g != converge.All {
 			salt = uint64(level) // so that words that collide do so only once
 		}
 		ours := d.Sum(g)
-		a, err := l.inspect(ctx, inspectRequest{Kind: lookSum, Region: v.Region, From: g.From, To: g.To, Sum: [2]id{id(ours[0]), id(ours[1])}, Level: level, Salt: id(salt)})
+		a, err := v.in.inspect(ctx, l, request{Kind: kindSum, Region: v.Region, From: g.From, To: g.To, Sum: [2]word{word(ours[0]), word(ours[1])}, Level: level, Salt: word(salt)})
 		if err != nil {
 			return false, err
 		}
@@ -190,11 +191,11 @@ func (v *verifying) piece(ctx context.Context, l *Link, g converge.Range, c *unl
 		if len(a.Sketch) == 0 {
 			return false, nil
 		}
-		cells := converge.Sketch(readWords(newScan(string(a.Sketch)), converge.CellsOf(level)))
+		cells := converge.Sketch(converge.ReadWords(&valuecodec.Reader{Rest: string(a.Sketch)}, converge.CellsOf(level)))
 		if len(cells) != converge.CellsOf(level) {
-			return false, fmt.Errorf("%w: a sketch of %d bytes", ErrProtocol, len(a.Sketch))
+			return false, fmt.Errorf("%w: a sketch of %d bytes", mesh.ErrProtocol, len(a.Sketch))
 		}
-		cells.Minus(p.sketch(level, salt))
+		cells.Minus(converge.SketchFor(d, v.r, g, level, salt))
 		theirs, mine, ok := cells.Decode()
 		if !ok {
 			continue
@@ -202,13 +203,13 @@ func (v *verifying) piece(ctx context.Context, l *Link, g converge.Range, c *unl
 		if len(theirs)+len(mine) == 0 && salt == 0 {
 			continue // a change was being applied, or two words collide
 		}
-		for _, e := range converge.Find(d, v.r, g, salt, mine, offered(v.m.c.Now())) {
+		for _, e := range converge.Find(d, v.r, g, salt, mine, offered(v.in.c.Now())) {
 			c.keys = append(c.keys, e.Key)
 		}
 		if len(theirs) == 0 {
 			return false, nil
 		}
-		a, err = l.inspect(ctx, inspectRequest{Kind: lookFind, Region: v.Region, From: g.From, To: g.To, Salt: id(salt), Words: appendWords(nil, theirs)})
+		a, err = v.in.inspect(ctx, l, request{Kind: kindFind, Region: v.Region, From: g.From, To: g.To, Salt: word(salt), Words: converge.AppendWords(nil, theirs)})
 		if err != nil {
 			return false, err
 		}
@@ -224,8 +225,9 @@ func (v *verifying) piece(ctx context.Context, l *Link, g converge.Range, c *unl
 		if len(c.keys) >= maxSuspects {
 			return true, nil
 		}
-		m, err := v.piece(ctx, l, g, c)
-		if more = more || m; err != nil {
+		truncated, err := v.piece(ctx, l, g, c)
+		more = more || truncated
+		if err != nil {
 			return more, err
 		}
 	}

@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package fetch
 
 import (
 	"context"
 	"encoding/binary"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/mesh"
 	"lateral/internal/valuecodec"
 )
 
@@ -16,14 +18,15 @@ import (
 const (
 	touchDelay   = 100 * time.Millisecond // how long touches are collected
 	maxTouches   = 1 << 16                // touches queued for sending; further ones are dropped
-	touchFrame   = 4 << 10                // size at which a frame is sent: the longest key still fits maxGet
+	touchFrame   = 4 << 10                // size at which a frame is sent: the longest key still fits its limit
 	maxTouchWait = 64                     // frames queued on a link up to which touches are added
 	maxTouchAge  = 1 << 40                // ms, 35 years: prevents an overflow by a peer's number
 )
 
 // touches are reads on this node to report to peers.
 type touches struct {
-	poke chan struct{} // signals new touches
+	poke             chan struct{} // signals new touches
+	in, out, dropped atomic.Int64
 
 	mu sync.Mutex // guards what follows
 	of map[string][]touched
@@ -42,13 +45,13 @@ type Toucher interface {
 
 // Touch reports a read to the peers that replicate the region. If the queue is full it is
 // dropped: the next eighth of the idle time brings another.
-func (m *Mesh) Touch(region, key string, at int64) {
-	t := &m.touches
+func (f *Fetcher) Touch(region, key string, at int64) {
+	t := &f.touches
 	t.mu.Lock()
 	first := t.n == 0
 	if t.n >= maxTouches {
 		t.mu.Unlock()
-		m.counters.touchesDropped.Add(1)
+		f.touches.dropped.Add(1)
 		return
 	}
 	if t.of == nil {
@@ -66,21 +69,21 @@ func (m *Mesh) Touch(region, key string, at int64) {
 }
 
 // publishTouches sends the collected touches until ctx ends.
-func (m *Mesh) publishTouches(ctx context.Context) error {
+func (f *Fetcher) publishTouches(ctx context.Context) error {
 	wait := time.NewTimer(touchDelay)
 	wait.Stop()
 	defer wait.Stop()
 	for {
 		select {
-		case <-m.touches.poke:
+		case <-f.touches.poke:
 			wait.Reset(touchDelay)
 		case <-wait.C:
-			m.touches.mu.Lock()
-			of := m.touches.of
-			m.touches.of, m.touches.n = nil, 0
-			m.touches.mu.Unlock()
+			f.touches.mu.Lock()
+			of := f.touches.of
+			f.touches.of, f.touches.n = nil, 0
+			f.touches.mu.Unlock()
 			for region, list := range of {
-				m.sendTouches(region, list)
+				f.sendTouches(region, list)
 			}
 		case <-ctx.Done():
 			return nil
@@ -88,16 +91,14 @@ func (m *Mesh) publishTouches(ctx context.Context) error {
 	}
 }
 
-func (m *Mesh) sendTouches(region string, list []touched) {
-	var to []*Link
-	for _, p := range m.roster.Linked() {
-		p.mu.Lock()
-		if l := p.active; l != nil && l.peerHello.Receive && p.shares[region].Replicated() {
+func (f *Fetcher) sendTouches(region string, list []touched) {
+	var to []*mesh.Link
+	for _, l := range f.roster.Links() {
+		if l.Receives() && l.Member().Mode(region).Replicated() {
 			to = append(to, l)
 		}
-		p.mu.Unlock()
 	}
-	now := m.c.Now().UnixMilli()
+	now := f.c.Now().UnixMilli()
 	for len(list) > 0 && len(to) > 0 {
 		p := valuecodec.AppendText(nil, region)
 		n := 0
@@ -106,45 +107,40 @@ func (m *Mesh) sendTouches(region string, list []touched) {
 			n++
 		}
 		list = list[n:]
-		f := AppendFrame(nil, frameTouches, p)
+		frame := mesh.AppendFrame(nil, frameTouches, p)
 		for _, l := range to {
-			if l.offer(f) {
-				m.counters.touchesOut.Add(int64(n))
+			if l.Offer(frame, maxTouchWait) {
+				f.touches.out.Add(int64(n))
 			} else {
-				m.counters.touchesDropped.Add(int64(n))
+				f.touches.dropped.Add(int64(n))
 			}
 		}
 	}
 }
 
-// offer queues a frame that may be lost, unless many are queued already.
-func (l *Link) offer(f []byte) bool {
-	l.mu.Lock()
-	few := len(l.queue.frames) < maxTouchWait && l.queue.push(f)
-	l.mu.Unlock()
-	if few {
-		l.Wake()
-	}
-	return few
-}
-
-// takeTouches merges the touches of a peer.
-func (l *Link) takeTouches(s *Payload) error {
+// receiveTouches merges the touches of a peer.
+func (f *Fetcher) receiveTouches(l *mesh.Link, s *mesh.Payload) error {
 	name := s.TextUpTo(cache.MaxRegion)
 	if err := s.Err(); err != nil {
 		return err
 	}
-	r, wants := l.m.Held(name).(Toucher) // a touch creates no region
-	now := l.m.c.Now().UnixMilli()
+	r, wants := f.mesh.Held(name).(Toucher) // a touch creates no region
+	now := f.c.Now().UnixMilli()
 	for s.Rest != "" {
 		key, age := s.TextUpTo(cache.MaxKey), s.Uvarint64()
 		if err := s.Err(); err != nil {
 			return err
 		}
-		l.m.counters.touchesIn.Add(1)
-		if wants && l.m.c.Receive && age < maxTouchAge {
+		f.touches.in.Add(1)
+		if wants && f.c.Receive && age < maxTouchAge {
 			r.Touched(now, key, now-int64(age))
 		}
 	}
 	return nil
+}
+
+func (t *touches) export(st *cache.EndpointStatus) {
+	st.Counters["touches_in"] = t.in.Load()
+	st.Counters["touches_out"] = t.out.Load()
+	st.Counters["touches_dropped"] = t.dropped.Load()
 }

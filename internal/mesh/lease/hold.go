@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package lease
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/mesh"
 	"lateral/internal/valuecodec"
 )
 
@@ -30,8 +31,7 @@ type Holder interface {
 // Hold returns when no other member has the key in memory, or will have it until release is
 // called: each has confirmed that, or its lease has expired. On an error, which wraps
 // cache.ErrUnsettled, the key is not locked.
-func (m *Mesh) Hold(ctx context.Context, region, key string) (release func(), err error) {
-	s := &m.leases
+func (s *Leases) Hold(ctx context.Context, region, key string) (release func(), err error) {
 	s.mu.Lock()
 	if s.ending {
 		s.mu.Unlock()
@@ -50,12 +50,13 @@ func (m *Mesh) Hold(ctx context.Context, region, key string) (release func(), er
 		s.mu.Lock()
 		delete(s.holds, n)
 		s.mu.Unlock()
-		m.ackers.wake()
-		m.tellHolds()
+		s.ackers.Wake()
+		s.sendHolds()
 	}
-	m.tellHolds()
+	s.sendHolds()
 	// settle calls this with mu held.
-	if err = m.settle(ctx, granted, func(id cache.NodeID, _ *Member) bool { return h.held[id] }); err != nil {
+	err = s.settle(ctx, granted, func(id cache.NodeID, _ *mesh.Member) bool { return h.held[id] })
+	if err != nil {
 		release()
 		return nil, fmt.Errorf("%w: nothing was changed, since %w", cache.ErrUnsettled, err)
 	}
@@ -63,15 +64,15 @@ func (m *Mesh) Hold(ctx context.Context, region, key string) (release func(), er
 }
 
 // endHolds refuses new key locks and waits until all are released, or ctx ends.
-func (m *Mesh) endHolds(ctx context.Context) {
-	m.leases.mu.Lock()
-	m.leases.ending = true
-	m.leases.mu.Unlock()
-	m.ackers.waiting.Add(1)
-	defer m.ackers.waiting.Add(-1)
+func (s *Leases) endHolds(ctx context.Context) {
+	s.mu.Lock()
+	s.ending = true
+	s.mu.Unlock()
+	s.ackers.Subscribe()
+	defer s.ackers.Unsubscribe()
 	for {
-		news := m.ackers.wait()
-		if !m.holding() {
+		news := s.ackers.Next()
+		if !s.Holding() {
 			return
 		}
 		select {
@@ -82,75 +83,72 @@ func (m *Mesh) endHolds(ctx context.Context) {
 	}
 }
 
-func (m *Mesh) tellHolds() {
-	for _, p := range m.roster.Linked() {
-		if l := p.Link(); l != nil {
-			l.holdDue.Store(true)
-			l.Wake()
-		}
+func (s *Leases) sendHolds() {
+	for _, l := range s.roster.Links() {
+		s.linkOf(l).holdDue.Store(true)
+		l.Wake()
 	}
 }
 
-// holds appends the locks and releases that the peer has not been sent yet.
-func (l *Link) holds(buf []byte) []byte {
-	if l.peerHello.Version < leaseVersion || !l.peerHello.Receive {
+// appendHolds appends the locks and releases that the peer has not been sent yet.
+func (l *link) appendHolds(buf []byte) []byte {
+	if l.Version() < leaseVersion || !l.Receives() {
 		return buf
 	}
-	s := &l.m.leases
+	s := l.leases
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for n, h := range s.holds {
-		if !l.toldHolds[n] {
+		if !l.sentHolds[n] {
 			p := binary.BigEndian.AppendUint64(nil, n)
-			buf = AppendFrame(buf, frameHold, valuecodec.AppendText(valuecodec.AppendText(p, h.region), h.key))
-			l.toldHolds[n] = true
+			buf = mesh.AppendFrame(buf, frameHold, valuecodec.AppendText(valuecodec.AppendText(p, h.region), h.key))
+			l.sentHolds[n] = true
 		}
 	}
-	for n := range l.toldHolds {
+	for n := range l.sentHolds {
 		if s.holds[n] == nil {
-			buf = binary.BigEndian.AppendUint64(AppendHeader(buf, frameRelease, 8), n)
-			delete(l.toldHolds, n)
+			buf = binary.BigEndian.AppendUint64(mesh.AppendHeader(buf, frameRelease, 8), n)
+			delete(l.sentHolds, n)
 		}
 	}
 	return buf
 }
 
-func (l *Link) takeHold(s *Payload) error {
+func (l *link) receiveHold(s *mesh.Payload) error {
 	n, region, key := s.Uint64(), s.TextUpTo(cache.MaxRegion), s.TextUpTo(cache.MaxKey)
 	if err := s.Err(); err != nil {
 		return err
 	}
 	if _, twice := l.held[n]; twice || len(l.held) >= maxHolds {
-		return ProtocolErrorf("hold %d, of %d", n, len(l.held))
+		return mesh.ProtocolErrorf("hold %d, of %d", n, len(l.held))
 	}
 	release := func() {}
-	if r, ok := l.m.c.Region(region); ok && l.m.c.Receive {
+	if r, ok := l.leases.c.Region(region); ok && l.leases.c.Receive {
 		if h, ok := r.(Holder); ok {
-			h.Hold(l.m.c.Now().UnixMilli(), key)
-			release = func() { h.Release(l.m.c.Now().UnixMilli(), key) }
+			h.Hold(l.leases.c.Now().UnixMilli(), key)
+			release = func() { h.Release(l.leases.c.Now().UnixMilli(), key) }
 		}
 	}
 	l.held[n] = release
-	l.Queue(binary.BigEndian.AppendUint64(AppendHeader(nil, frameHeld, 8), n))
+	l.Queue(binary.BigEndian.AppendUint64(mesh.AppendHeader(nil, frameHeld, 8), n))
 	return nil
 }
 
-func (l *Link) takeHeld(s *Payload) error {
+func (l *link) receiveHeld(s *mesh.Payload) error {
 	n := s.Uint64()
 	if err := s.Err(); err != nil {
 		return err
 	}
-	m := &l.m.leases
-	m.mu.Lock()
-	if h := m.holds[n]; h != nil {
-		h.held[l.peer.id] = true
+	l.leases.mu.Lock()
+	if h := l.leases.holds[n]; h != nil {
+		h.held[l.Member().ID()] = true
 	}
-	m.mu.Unlock()
-	l.m.ackers.wake()
+	l.leases.mu.Unlock()
+	l.leases.ackers.Wake()
 	return nil
 }
 
-func (l *Link) takeRelease(s *Payload) error {
+func (l *link) receiveRelease(s *mesh.Payload) error {
 	n := s.Uint64()
 	if err := s.Err(); err != nil {
 		return err
@@ -164,9 +162,16 @@ func (l *Link) takeRelease(s *Payload) error {
 
 // releaseAll is called when the link is no longer the peer's and the peer's lease no longer
 // counts: the locked keys may be changing.
-func (l *Link) releaseAll() {
+func (l *link) releaseAll() {
 	for n, release := range l.held {
 		release()
 		delete(l.held, n)
 	}
+}
+
+// Holding reports whether this node has locked a key.
+func (s *Leases) Holding() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.holds) > 0
 }

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"lateral/cache"
+	"lateral/internal/mutant"
+)
+
+// refreshMembers updates which nodes count as members without ever having had a link:
+// those that the directory reports, and those that linked peers count (see Leases).
+func (s *Leases) refreshMembers() {
+	if s.want == 0 {
+		return
+	}
+	s.refreshing.Lock()
+	defer s.refreshing.Unlock()
+	reported, nameless := s.mesh.Reported()
+	s.mu.Lock()
+	for id, b := range reported {
+		if e := s.memberLocked(id); !e.met {
+			e.receive = b.Receive
+			if b.Host != "" {
+				e.Party = cache.Party{Host: b.Host, Service: b.Service, Endpoint: b.Endpoint}
+			}
+		}
+	}
+	for id, e := range s.members {
+		if e.link == nil && e.counts() && s.frontier.Ended(id) {
+			continue // dropDeadMembers empties memory first
+		}
+		_, e.reported = reported[id]
+		if !e.reported && (e.left || !e.met) && e.link == nil {
+			delete(s.members, id)
+		}
+	}
+	s.nameless = nameless
+	s.recountLocked()
+	s.mu.Unlock()
+	s.ackers.Wake()
+}
+
+// dropDeadMembers removes the members of strict regions whose process is known to have ended,
+// from this node or its peers, and empties invalidated regions, because the last removals of
+// these members are unknown.
+func (s *Leases) dropDeadMembers() {
+	if s.want == 0 {
+		return
+	}
+	dead := s.ended()
+	if len(dead) == 0 {
+		return
+	}
+	dropped := s.mesh.DropStale() // before leases allow serving from memory again
+	s.mu.Lock()
+	for _, id := range dead {
+		if e := s.members[id]; e != nil && e.link == nil {
+			e.left = true
+		}
+	}
+	s.recountLocked()
+	s.mu.Unlock()
+	s.ackers.Wake()
+	s.c.Logger.Info("a peer did not shut down cleanly; emptying invalidated regions", "dropped", dropped)
+}
+
+func (s *Leases) ended() (dead []cache.NodeID) {
+	if mutant.Off(mutant.EndedMemberEmptiesMemory) {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, e := range s.members {
+		if e.link == nil && e.counts() && s.frontier.Ended(id) {
+			dead = append(dead, id)
+		}
+	}
+	return dead
+}
+
+func (f *member) name() string {
+	if f.Host == "" {
+		return ""
+	}
+	return f.Host + "/" + f.Service + "." + f.Endpoint
+}
+
+// Counted returns the members from which a lease is needed, with their names as far as known.
+func (s *Leases) Counted() map[cache.NodeID]string {
+	if !s.Strict() {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	names := map[cache.NodeID]string{}
+	for id, e := range s.members {
+		if e.counts() {
+			names[id] = e.name()
+		}
+	}
+	return names
+}

@@ -1,0 +1,176 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package meshtest
+
+import (
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/changelog"
+	"lateral/internal/coherence"
+	"lateral/internal/mesh"
+	"lateral/internal/testutil/memnet"
+	"lateral/internal/valuecodec"
+)
+
+// Frames of package mesh that a Peer may need.
+const (
+	frameHello  mesh.FrameType = 1
+	frameResume mesh.FrameType = 2
+	Changes     mesh.FrameType = 4
+	Beat        mesh.FrameType = 6
+	Reckon      mesh.FrameType = 37
+)
+
+// Most is the largest number of a frame.
+const Most = ^uint64(0)
+
+// Frame encodes a string as text, a uint64 in 8 bytes, an int as uvarint, and bytes as they are.
+func Frame(t mesh.FrameType, parts ...any) []byte {
+	var p []byte
+	for _, x := range parts {
+		switch x := x.(type) {
+		case string:
+			p = valuecodec.AppendText(p, x)
+		case uint64:
+			p = binary.BigEndian.AppendUint64(p, x)
+		case int:
+			p = binary.AppendUvarint(p, uint64(x))
+		case []byte:
+			p = append(p, x...)
+		}
+	}
+	return mesh.AppendFrame(nil, t, p)
+}
+
+// Record returns a record of the log with the latest possible version.
+func Record(op cache.Op, key string) []byte {
+	e := cache.Element{Key: key, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: Most, Node: 7}}
+	return changelog.Append(nil, &cache.Change{Op: op, Element: e}, 0, 0)
+}
+
+// Hello is what a test may change of a Peer's hello.
+type Hello struct {
+	Version int // 1 unless changed
+	Dial    int
+	State   coherence.Mode // of that region; "" if it has none
+}
+
+// Current gives a Peer the protocol version of this build.
+func Current(h *Hello) { h.Version = mesh.Version }
+
+// A Peer is the other end of a station's link. Its id is 100 more than the number of its host.
+type Peer struct {
+	net.Conn
+	to *Station
+}
+
+// Greet exchanges hellos with a running station, and sends the resume.
+func Greet(t *testing.T, n *memnet.Net, host int, to Endpoint, edit ...func(*Hello)) *Peer {
+	t.Helper()
+	conn, err := n.Host(At(host)).Process().Dial(t.Context(), to.station().addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := Hello{Version: 1, Dial: 1}
+	for _, e := range edit {
+		e(&h)
+	}
+	regions := ""
+	if h.State != "" {
+		regions = fmt.Sprintf(`{"name":"State","mode":%q}`, h.State)
+	}
+	hello := fmt.Appendf(nil, `{"version":%d,"cluster":"default","id":"%x","node":"%x","host":"h%d","service":"raw","endpoint":"LTCP",`+
+		`"receive":true,"dial":%d,"regions":[%s]}`, h.Version, 100+host, host<<8, host, h.Dial, regions)
+	p := &Peer{conn, to.station()}
+	p.Write(append([]byte(mesh.Magic), Frame(frameHello, hello)...))
+	p.Await(t, frameHello)
+	p.Write(Frame(frameResume, []byte{0}, uint64(0)))
+	return p
+}
+
+// Next reads a frame. One that the station itself would refuse for its type or size is an error.
+func (p *Peer) Next() (mesh.FrameType, []byte, error) {
+	var head [mesh.HeaderSize]byte
+	if _, err := io.ReadFull(p, head[:]); err != nil {
+		return 0, nil, err
+	}
+	t, size := mesh.FrameType(head[0]), int(binary.BigEndian.Uint32(head[1:]))
+	if f := p.to.Frame(t); f == nil || size > f.Limit {
+		return 0, nil, fmt.Errorf("a frame of type %d with %d bytes", t, size)
+	}
+	payload := make([]byte, size)
+	_, err := io.ReadFull(p, payload)
+	return t, payload, err
+}
+
+// Await returns the payload of the next frame of a type.
+func (p *Peer) Await(t *testing.T, want mesh.FrameType) []byte {
+	t.Helper()
+	for {
+		got, payload, err := p.Next()
+		if err != nil {
+			t.Fatalf("no frame of type %d: %v", want, err)
+		}
+		if got == want {
+			return payload
+		}
+	}
+}
+
+// Refuses checks that each stream ends its link as a protocol error, and harms no other link and no region.
+func Refuses(t *testing.T, register func(*Station), streams ...[]byte) {
+	for i, stream := range streams {
+		synctest.Test(t, func(t *testing.T) {
+			n := memnet.New()
+			a, b := New(t, n, 1, 1), New(t, n, 2, 2)
+			register(a)
+			register(b)
+			Join(t, a, b)
+			p := Greet(t, n, 3, a)
+			defer p.Close()
+			p.Write(stream)
+			io.Copy(io.Discard, p)
+			synctest.Wait()
+			if a.Counters()["protocol_errors"] != 1 || a.User.Gaps+b.User.Gaps != 0 {
+				t.Errorf("number %d, % .40x: %v; regions emptied: %d", i, stream, a.Counters(), a.User.Gaps+b.User.Gaps)
+			}
+			Linked(t, 0, a, b)
+		})
+	}
+}
+
+// Fuzz sends streams of frames to a station, which must neither panic nor hang. An empty and a
+// long frame of each type are seeds as well.
+func Fuzz(f *testing.F, register func(*Station), seeds ...[]byte) {
+	for _, seed := range seeds {
+		f.Add(seed)
+	}
+	for t := range mesh.FrameType(64) {
+		f.Add(Frame(t))
+		f.Add(Frame(t, Most, Most, Most))
+	}
+	f.Fuzz(func(t *testing.T, stream []byte) {
+		synctest.Test(t, func(t *testing.T) {
+			n := memnet.New()
+			s := New(t, n, 1, 1000) // the larger id, so that the peer's frames win a tie
+			for _, key := range []string{"a", "b", "c"} {
+				s.Keep(s.State, key)
+			}
+			register(s)
+			s.Start()
+			p := Greet(t, n, 2, s, Current)
+			go io.Copy(io.Discard, p)
+			p.Write(stream)
+			synctest.Wait()
+			p.Close()
+			Until(t, time.Minute, "unlinked", s.Roster().Lonely)
+		})
+	})
+}
