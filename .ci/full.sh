@@ -73,7 +73,7 @@ step_gosec() {
     go_tool gosec)
   # Without GOSECGOVERSION it runs "go list" for each statement.
   GOSECGOVERSION=$toolchain GOGC=400 "$tools/bin/gosec" -quiet -severity medium -confidence medium -exclude=G115,G204,G304,G401,G402,G404,G407,G505 \
-    ./secret ./web ./internal/resp/... ./internal/node ./internal/mesh/... ./internal/history ./internal/netconn ./internal/rawsock ./internal/discovery ./beacon ./internal/jcs/... ./javaser ./internal/remote ./internal/changelog ./internal/converge ./internal/store/collection ./internal/consensus ./internal/exact ./internal/textenc ./ccf ./cmd/lateral ./internal/cli/... ./internal/service ./internal/inspect ./internal/ccffiles .
+    ./secret ./web ./internal/resp/... ./internal/node ./internal/mesh/... ./internal/order/... ./internal/history ./internal/netconn ./internal/rawsock ./internal/discovery ./beacon ./internal/jcs/... ./javaser ./internal/remote ./internal/changelog ./internal/converge ./internal/store/collection ./internal/consensus ./internal/exact ./internal/textenc ./ccf ./cmd/lateral ./internal/cli/... ./internal/service ./internal/inspect ./internal/ccffiles .
 }
 
 # Known vulnerabilities, and retracted versions, of what the packages are built from.

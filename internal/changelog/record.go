@@ -349,3 +349,11 @@ func (d *decoder) millis() time.Duration {
 // IsMark reports whether a change is a mark of package order: a removal without a version, which
 // changes no region.
 func IsMark(c *cache.Change) bool { return c.Op == cache.Remove && c.Element.Stamp.IsZero() }
+
+// TimeOf returns when an element was last written, or got its lifetime.
+func TimeOf(e *cache.Element) uint64 {
+	if e.Attr == nil {
+		return e.Stamp.Time
+	}
+	return max(e.Stamp.Time, e.Attr.LifeFrom)
+}

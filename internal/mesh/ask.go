@@ -221,7 +221,7 @@ func (s *syncer) repairs() bool {
 	p := s.l.peer
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.isIntactLocked() || p.healed < p.lost.to || s.l.m.orderLacking() != ""
+	return !p.isIntactLocked() || p.healed < p.lost.to || s.l.m.layer.Lacking() != ""
 }
 
 // addBusyCollections has those sent both ways that were written since a time. A write between the sketch

@@ -278,7 +278,7 @@ func (p *Member) knownCoverages() map[string]*peerCoverage {
 
 // inheritCoverage ends a round of either side that has compared some regions. theirs is from before it did.
 func (m *Mesh) inheritCoverage(compared []string, theirs map[string]*peerCoverage) {
-	holdsBack := func(p *Member) bool { return p.stream.holding.Load() }
+	holdsBack := func(p *Member) bool { return p.stream.Defers() }
 	applied := !slices.ContainsFunc(m.roster.All(), holdsBack) // else some elements of the round still wait
 	for _, region := range compared {
 		if theirs[region] != nil {

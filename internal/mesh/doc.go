@@ -161,10 +161,9 @@
 //
 // # Ordered regions
 //
-// Frames of version 8. Package order chooses a primary, and order.go lends it the links. A removal
-// without a version is a mark, not a change. Changes of ordered regions between two marks are applied
-// together, and never travel in priority frames. An element of a sync that is ahead of the primary's
-// log waits for that (order_stream.go).
+// Frames of version 8, which package order/transport registers. It is the Layer of the mesh, and gets the
+// log of each member as a Stream. A removal without a version is a mark, not a change. Changes of ordered
+// regions never travel in priority frames.
 //
 // # Restored regions
 //

@@ -12,7 +12,6 @@ import (
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/mutant"
-	"lateral/internal/order"
 	"lateral/internal/valuecodec"
 )
 
@@ -57,11 +56,11 @@ func (l *Link) applyElements(s *Payload) error {
 		if !kept {
 			continue
 		}
-		early := ordered && l.holdsBack(r, &c)
+		early := ordered && l.m.layer.Defer(l, r, c)
 		if early {
 			continue
 		}
-		if err := l.apply(now, r, &c, cache.FromSync); err != nil {
+		if err := l.ApplySynced(now, r, &c); err != nil {
 			return err
 		}
 	}
@@ -251,7 +250,7 @@ func (l *Link) takeNames(s *Payload) error {
 	for i := range names {
 		names[i] = l.regions[i].name
 	}
-	l.peer.stream.learnNames(names)
+	l.peer.stream.LearnNames(names)
 	return s.Err()
 }
 
@@ -306,27 +305,27 @@ func (l *Link) applyChanges(s *Payload) error {
 		return err
 	}
 	p.met.Store(true)
-	l.m.orderAdvanced() // first: a client may wait for these changes, and the primary does not wait for its origin
+	l.m.layer.Advanced() // first: a client may wait for these changes
 	l.acknowledge()
 	return nil
 }
 
 // applyRecords applies records of the peer's log, of which the first has number seq.
 func (l *Link) applyRecords(seq uint64, records string) error {
-	stream := &l.peer.stream
-	stream.mu.Lock()
-	defer stream.mu.Unlock()
+	stream := l.peer.stream
+	stream.Lock()
+	defer stream.Unlock()
 	first := seq
 	for rest := records; rest != ""; {
 		from, err := seq, error(nil)
 		rest, seq, err = l.decode(rest, seq)
 		err = cmp.Or(l.applyBatch(from), err)
 		if err != nil {
-			stream.trim(order.KeepNothing) // the tail would have a hole
+			stream.FailFrame()
 			return err
 		}
 	}
-	stream.applied(l.m.c.Now().UnixMilli(), piece{first, seq - 1, records})
+	stream.EndFrame(l.m.c.Now().UnixMilli(), first, seq-1, records)
 	return nil
 }
 
@@ -376,7 +375,7 @@ func (l *Link) applyBatch(seq uint64) error {
 		// link.
 		counts := r == nil || seq >= p.replayed.Load() || r.Digest() == nil
 		if counts && !b.ahead[i] {
-			if err := l.applyLogged(now, r, c); err != nil {
+			if err := p.stream.Receive(l, now, r, c); err != nil {
 				return err
 			}
 		}
@@ -414,7 +413,7 @@ func (l *Link) applyFor(caller uint64, now int64, r Region, c *cache.Change, o c
 		l.m.counters.unapplied.Add(1)
 		return nil
 	}
-	if o == cache.FromLateral { // an element of a sync may be applied outside the read loop, see stream.release
+	if o == cache.FromLateral { // an element of a sync may be applied outside the read loop, see Layer.Defer
 		l.lastAttr = r.Attributes()
 	}
 	e := &c.Element

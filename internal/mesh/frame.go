@@ -72,9 +72,6 @@ const (
 	framePriorityAck FrameType = 45 // how far these are applied
 	frameLoaded      FrameType = 46 // regions of which the sender has a full copy (JSON)
 	frameHealth      FrameType = 47 // whether the sender waits for the receiver, and more (JSON)
-	frameOrder       FrameType = 48 // a message of package order
-	frameStable      FrameType = 49 // how much of the sender's log all members have
-	frameRelay       FrameType = 50 // records of a lost primary's log
 	frameCoverage    FrameType = 51 // which writes a region of the sender has had
 )
 
@@ -116,9 +113,6 @@ func linkFrames() []Frame {
 		{Type: framePriorityAck, Name: "priority-ack", Receive: (*Link).takePriorityAck},
 		{Type: frameLoaded, Name: "loaded", Limit: maxHello, Receive: (*Link).takeLoaded},
 		{Type: frameHealth, Name: "health", Receive: (*Link).takeHealth},
-		{Type: frameOrder, Name: "order", Limit: MaxDataFrame + maxMessage, Receive: (*Link).takeOrder},
-		{Type: frameStable, Name: "stable", Receive: (*Link).takeStable},
-		{Type: frameRelay, Name: "relay", Limit: MaxDataFrame + maxMessage, Receive: (*Link).takeRelay},
 		{Type: frameCoverage, Name: "coverage", Receive: (*Link).takeCoverage},
 	}
 }

@@ -121,7 +121,7 @@ func (l *Link) takeLoaded(s *Payload) error {
 	}
 	l.heardLoaded = true
 	l.m.supervisor.wake()
-	l.m.orderAdvanced()
+	l.m.layer.Advanced()
 	return nil
 }
 
@@ -170,7 +170,7 @@ func (l *Link) takeHealth(s *Payload) error {
 	}
 	p.mu.Unlock()
 	l.m.supervisor.wake()
-	l.m.orderAdvanced()
+	l.m.layer.Advanced()
 	if memoryChanged && l.m.c.MemoryChanged != nil {
 		l.m.c.MemoryChanged()
 	}

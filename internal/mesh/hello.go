@@ -16,7 +16,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
-	"lateral/internal/order"
 )
 
 // shares appends a frame with the regions that the peer has not been sent yet.
@@ -130,7 +129,7 @@ type hello struct {
 	// The other endpoints of its process that are found by discovery.
 	Siblings []cache.Sibling `json:"siblings,omitempty"`
 	Settings *Settings       `json:"settings,omitempty"` // nil before version 8
-	Order    *order.State    `json:"order,omitempty"`    // nil if it has no ordered regions
+	Layer    json.RawMessage `json:"order,omitempty"`    // nil if it has no ordered regions
 	Silent   map[id]int64    `json:"silent,omitempty"`   // since when (ms) members have had no link with it
 }
 
@@ -196,9 +195,7 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact, Settings: m.c.Settings}
 	h.InForce, h.Persists = m.inForce(), m.c.Persists
 	h.Silent = m.reviewSilences()
-	if m.order != nil {
-		h.Order = m.order.Hello()
-	}
+	h.Layer = m.layer.Hello()
 	room := maxHello / 2
 	for _, r := range m.c.Regions() {
 		// JSON needs at most six bytes for one byte of a name. A region that does not fit is

@@ -156,7 +156,7 @@ type Link struct {
 	mu       sync.Mutex     // guards what follows
 	queue    frameQueue     // of the urgent lane
 	ordered  frameQueue     // of the ordered lane, see isOrdered
-	orderOut []byte         // frames of package order, for the urgent lane
+	express  []byte         // frames of SendExpress, for the urgent lane
 	who      []cache.NodeID // members to ask the peer about
 	asked    []cache.NodeID // members that the peer has asked about
 	farewell string         // the goodbye to send, if any
@@ -216,8 +216,8 @@ func (l *Link) end(err error) {
 	l.stop()
 }
 
-// abandon is end for any goroutine. It drops what the socket has not sent yet.
-func (l *Link) abandon(err error) {
+// Abandon is end for any goroutine. It drops what the socket has not sent yet.
+func (l *Link) Abandon(err error) {
 	l.mu.Lock()
 	if l.reason == nil {
 		l.reason = err

@@ -19,7 +19,6 @@ import (
 	"lateral/internal/coherence"
 	"lateral/internal/converge"
 	"lateral/internal/netconn"
-	"lateral/internal/order"
 )
 
 // Logged returns the number of the last change in this endpoint's log.
@@ -167,14 +166,8 @@ type Config struct {
 	InForce      func() []string // those of Exact whose groups are in force (modes.go); may be nil
 	ExactMessage func(region string, from cache.NodeID, message []byte) error
 
-	// Ordered says that the endpoint has ordered regions, or may create some. Merging is then required;
-	// see order.Config.
-	Ordered bool
-	Merging func(with string, began time.Time)
-
-	// Persists says that the node keeps regions in files. Atomic is that of order.Config.
+	// Persists says that the node keeps regions in files.
 	Persists bool
-	Atomic   func(open bool)
 
 	Logger *slog.Logger
 
@@ -261,8 +254,9 @@ type Mesh struct {
 	silences  silences
 	began     time.Time // by Config.Now
 
-	order        *order.Order             // nil without Config.Ordered
-	orderedNames atomic.Pointer[[]string] // see orderedRegions
+	layer        Layer
+	confirmTime  time.Duration            // see SetLayer
+	orderedNames atomic.Pointer[[]string] // see OrderedRegions
 
 	dials       atomic.Uint64
 	dialling    chan struct{} // see turn

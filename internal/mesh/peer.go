@@ -142,7 +142,7 @@ type Member struct {
 	coverages peerCoverages
 	reached   time.Time // when a dial last connected; zero if its hellos have failed
 
-	stream stream
+	stream Stream
 	canary canary // how long changes take to reach it
 
 	watched      atomic.Bool   // the supervisor waits for its acknowledgements
@@ -233,7 +233,7 @@ func (p *Member) ack(seq uint64) {
 // advanced wakes the goroutines that wait for the peer to have more.
 func (p *Member) advanced() {
 	p.m.ackers.Wake()
-	p.m.orderAdvanced()
+	p.m.layer.Advanced()
 	if p.watched.Load() {
 		p.m.supervisor.wake()
 	}

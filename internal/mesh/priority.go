@@ -171,7 +171,7 @@ func (l *Link) takePriority(s *Payload) error {
 		if !bound.known || bound.name != name {
 			bound = l.m.bind(name)
 		}
-		l.peer.writtenAhead.Store(timeOf(&c.Element))
+		l.peer.writtenAhead.Store(changelog.TimeOf(&c.Element))
 		if !mutant.Off(mutant.PriorityChangesAreApplied) {
 			if err := l.apply(now, bound.Region, &c, cache.FromLateral); err != nil {
 				return err

@@ -189,7 +189,7 @@ func (l *Link) compared() {
 	l.proven.Store(true)
 	l.m.ackers.Wake()
 	l.m.supervisor.wake()
-	l.m.orderAdvanced()
+	l.m.layer.Advanced()
 }
 
 func namesOf(regions []Region) (names []string) {

@@ -41,7 +41,9 @@ func New(c Config) *Mesh {
 		failures: map[string]string{}, rowPoke: make(chan struct{}, 1), dialling: make(chan struct{}, maxDialling), synced: map[string]*Traffic{}, restartPursuits: make(chan struct{}, 1)}
 	m.roster.c, m.roster.peers = &m.c, map[cache.NodeID]*Member{}
 	m.roster.newMember = func(id cache.NodeID) *Member {
-		return &Member{m: m, id: id, adopting: make(chan struct{}, 1), news: make(chan struct{})}
+		p := &Member{m: m, id: id, adopting: make(chan struct{}, 1), news: make(chan struct{})}
+		p.stream = m.layer.NewStream(p)
+		return p
 	}
 	m.roster.id.Store(uint64(c.ID))
 	m.Handle(linkFrames()...)
@@ -60,10 +62,7 @@ func New(c Config) *Mesh {
 	m.bootstraps.active, m.bootstraps.filled = map[string]*regionBootstrap{}, map[string]bool{}
 	m.supervisor.poke, m.supervisor.loads, m.supervisor.since = make(chan struct{}, 1), map[string]*load{}, time.Now()
 	m.relayPoke = make(chan struct{}, 1)
-	m.leases = noLeases{}
-	if c.Ordered {
-		m.order = m.newOrder()
-	}
+	m.leases, m.layer = noLeases{}, noLayer{}
 	return m
 }
 
@@ -78,9 +77,6 @@ func (m *Mesh) Run(ctx context.Context) error {
 	m.restartLoads()
 	m.noteRegions()
 	g.Go(func() error { return m.supervise(work) })
-	if m.order != nil {
-		g.Go(func() error { return m.order.Run(work) })
-	}
 	for _, task := range m.tasks {
 		g.Go(func() error { return task(work) })
 	}

@@ -28,9 +28,6 @@ func (m *Mesh) up(l *Link) {
 	m.row.linked(l.seen())
 	l.rowDue.Store(true) // the first row on a link is sent at once
 	l.healthDue.Store(true)
-	if m.order != nil {
-		m.order.Linked(orderPeer{l.peer}, orderLink{l}, l.peerHello.Order)
-	}
 	m.On.LinkUp.emit(l)
 	m.On.MembersReported.emit()
 	m.On.MembersEnded.emit()
@@ -42,9 +39,6 @@ func (m *Mesh) up(l *Link) {
 
 // down announces the end of a link.
 func (m *Mesh) down(l *Link) {
-	if m.order != nil {
-		m.order.Unlinked(l.peer.id, orderLink{l})
-	}
 	m.On.LinkDown.emit(l)
 	m.awaitSwap(l)
 	current := m.release(l)

@@ -49,7 +49,7 @@ type supervisor struct {
 	memory   Memory    // of this node
 	changed  chan struct{}
 
-	orderLoaded bool // the ordered regions have been loaded; see reviewFitness
+	orderLoaded bool // the ordered regions have been loaded; see Readiness
 }
 
 func (s *supervisor) wake() {
@@ -143,8 +143,8 @@ func (m *Mesh) review(peers []*Member) (next time.Duration) {
 		s.resuming = time.Time{}
 	}
 	holding, excluding := m.reviewPeers(peers, now)
-	m.hold(cmp.Or(holding, m.reviewIsolation(peers), m.orderLacking()))
-	m.reviewFitness()
+	m.hold(cmp.Or(holding, m.reviewIsolation(peers), m.layer.Lacking()))
+	m.layer.Reviewed(m.readiness())
 	switch {
 	case s.holding != "" || !s.resuming.IsZero():
 		s.setGates(0)
@@ -202,7 +202,7 @@ func (m *Mesh) reviewPeers(peers []*Member, now time.Time) (holding string, excl
 		unreached := p.unreachedLocked(now)
 		p.mu.Unlock()
 		if unreached != nil {
-			unreached.abandon(fmt.Errorf("it does not keep up, and has not answered for %v", m.c.LinkTimeout))
+			unreached.Abandon(fmt.Errorf("it does not keep up, and has not answered for %v", m.c.LinkTimeout))
 		}
 		if admitted {
 			m.c.Logger.Info("a peer keeps up again", "peer", p.Name())

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"lateral/internal/changelog"
-	"lateral/internal/order"
 	"lateral/internal/rawsock"
 )
 
@@ -23,7 +22,6 @@ type writer struct {
 	cur      *changelog.Cursor // nil until the peer's resume has arrived
 	names    int               // of regions that the peer has been sent
 	priority priorityLane
-	stable   uint64 // in the last stable frame
 
 	urgent, head, tail []byte      // reused buffers
 	batch              net.Buffers // what the ordered lane has still to write of its current batch
@@ -36,7 +34,7 @@ type writer struct {
 // ordered lane, or one fragment of it. A batch has the next changes and one frame of a sync, so
 // that neither delays the other.
 func (l *Link) write(ctx context.Context) error {
-	w := &writer{l: l, priority: priorityLane{l: l}, stable: order.KeepNothing}
+	w := &writer{l: l, priority: priorityLane{l: l}}
 	w.beat = time.AfterFunc(l.m.c.Heartbeat, func() { l.beatDue.Store(true); l.Wake() })
 	defer w.beat.Stop()
 	l.beaten = time.Now()
@@ -115,7 +113,7 @@ func (w *writer) readsAhead(fragmented bool) bool {
 func (w *writer) nextBatch() error {
 	l := w.l
 	w.priority.passed(w.first, w.end)
-	w.head = w.appendStable(l.takeOrdered(reuse(w.head)))
+	w.head = l.m.layer.AppendFrames(l, l.takeOrdered(reuse(w.head)))
 	records, err := w.changes()
 	if err != nil {
 		return err
@@ -168,7 +166,7 @@ func (l *Link) tryFrame(f []byte) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	l.mu.Lock()
-	first := len(l.queue.frames) == 0 && len(l.orderOut) == 0
+	first := len(l.queue.frames) == 0 && len(l.express) == 0
 	l.mu.Unlock()
 	if b.out == nil || !first || isOrdered(f) {
 		return false
@@ -198,12 +196,12 @@ func (l *Link) small(buf []byte, beat *time.Timer) []byte {
 	acknowledges := l.ackDue.Swap(false)
 	var received uint64
 	if acknowledges {
-		received = l.peer.received.Load() // first, so that it passes no message of the order
+		received = l.peer.received.Load() // first, so that it passes no express frame
 	}
 	l.mu.Lock()
 	buf = l.queue.drain(buf)
-	buf = append(buf, l.orderOut...)
-	l.orderOut = reuse(l.orderOut)
+	buf = append(buf, l.express...)
+	l.express = reuse(l.express)
 	if l.farewell != "" && l.farewell != sent {
 		buf = AppendFrame(buf, frameGoaway, []byte(l.farewell))
 		l.farewell = sent

@@ -26,6 +26,7 @@ import (
 	"lateral/internal/mesh/lease"
 	"lateral/internal/mesh/survey"
 	"lateral/internal/order"
+	"lateral/internal/order/transport"
 )
 
 // An endpoint is one lateral auxiliary of the node: a listener, a discovery
@@ -42,6 +43,7 @@ type endpoint struct {
 	disc      *discovery.Discoverer
 	doubt     *mesh.OutageTracker // since when something may have been missed
 	mesh      *mesh.Mesh
+	order     *order.Order // nil unless isOrdered
 	fetcher   *fetch.Fetcher
 	leases    *lease.Leases
 	voters    *lease.Voters
@@ -100,8 +102,9 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	e.log = changelog.New(n.clock.Node, int(e.c.LogBytes))
 	mc := e.meshConfig(id)
 	e.mesh = mesh.New(mc)
-	if mc.Ordered {
-		e.mesh.Order().Handle(order.Commands, e.serveCommand)
+	if e.isOrdered() {
+		e.order = transport.Attach(e.mesh, transport.Config{Merging: n.merging, Atomic: n.Atomic()})
+		e.order.Handle(order.Commands, e.serveCommand)
 	}
 	if e.java != nil {
 		e.java.links.Follow(mc.Log)
@@ -185,8 +188,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	}
 	mc.Settings = e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
-	mc.Persists, mc.Atomic = n.persistence.store != nil, n.Atomic()
-	mc.Ordered, mc.Merging = e.isOrdered(), n.merging
+	mc.Persists = n.persistence.store != nil
 	mc.Exact, mc.ExactMessage, mc.InForce = e.exactNames(), e.receiveExact, e.inForce
 	if e.group.IsValid() {
 		mc.Group = e.group.String()

@@ -56,7 +56,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 
 	mode := m.chooseEndpoints(c)
 	if c.Mode == ccf.ModeOrdered && mode.Replicated() {
-		m.order = m.endpoints[0].mesh.Order()
+		m.order = m.endpoints[0].order
 		s.LogTime = m.order.LogTime
 	}
 	var digest merge.Digest // stays a nil interface where there is none

@@ -22,7 +22,7 @@ type orderedEngine struct{ *memoryEngine }
 // Order returns the order of the node's ordered regions, or nil if it can have none.
 func (n *Node) Order() *order.Order {
 	if e := n.orderedEndpoint(); e != nil {
-		return e.mesh.Order()
+		return e.order
 	}
 	return nil
 }
@@ -169,7 +169,7 @@ func (n *Node) orderStatus() *cache.OrderStatus {
 		return nil
 	}
 	e := n.orderedEndpoint()
-	st := e.mesh.Order().Status()
+	st := e.order.Status()
 	st.Endpoint, st.Partitions = e.name, n.partitions.List()
 	return &st
 }

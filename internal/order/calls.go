@@ -87,7 +87,7 @@ func (o *Order) Submit(s Service, payload []byte, done func(reply []byte, err er
 
 // Flush sends the requests that have been submitted, and the changes that commits wait for.
 func (o *Order) Flush() {
-	o.config.Tell()
+	o.config.Flush()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.sendWaiting(time.Now())

@@ -60,7 +60,7 @@ func (t *Term) Await(ctx context.Context) error {
 	}
 	result := make(chan error, 1)
 	t.Commit(func(err error) { result <- err })
-	t.order.config.Tell()
+	t.order.config.Flush()
 	select {
 	case err := <-result:
 		return err

@@ -22,7 +22,7 @@ type Config struct {
 	Now    func() time.Time  // the clock of lifetimes
 	Logged func() uint64     // the end of this member's log
 	Mark   func(mark string) // appends a mark to the log, without waking its readers
-	Tell   func()            // wakes them
+	Flush  func()            // wakes them
 	// Overdue is called again and again while a change waits for some peers. They are to be excluded
 	// when their time is over.
 	Overdue func(change uint64, waited time.Duration, late []Peer)

@@ -14,6 +14,14 @@
 // The origin delivers a reply when it has applied the log up to the reply's position. So with two
 // members a write takes one round trip on either.
 //
+// The packages below this one connect it:
+//
+//	transport  the mesh: frames, members and links
+//	stream     a primary's log, as another member applies it
+//	redis      the commands of Redis clients
+//	commands   the writes of Go programs and of the HTTP API
+//	partition  the report of keys that two primaries have written
+//
 // # Election
 //
 // Each member sends its State to all others when it changes (election.go). A member without a
@@ -85,6 +93,6 @@
 //
 // # Locks
 //
-// The gate comes first, then group.mu, then Order.mu, then the locks of the mesh. Callbacks run under
-// neither mutex, but may run under the gate.
+// The lock of a stream comes first, then the gate, group.mu, Order.mu, and the locks of the mesh. Callbacks run
+// under neither group.mu nor Order.mu, but may run under the gate.
 package order

@@ -98,7 +98,7 @@ func (o *Order) resign(heir *member) {
 	}
 	if s.Served {
 		s.Wrote = o.config.Logged()
-		o.config.Tell()
+		o.config.Flush()
 	}
 	s.Claim, s.Served, s.Followers = 0, false, 0
 }

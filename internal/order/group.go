@@ -143,7 +143,7 @@ func (o *Order) Suspend() {
 		o.commitAnswers()
 	}
 	if marked || answered {
-		o.config.Tell()
+		o.config.Flush()
 	}
 }
 

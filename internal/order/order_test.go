@@ -39,7 +39,7 @@ func (l *fakeLink) Abandon(error)               {}
 func newMember(id cache.NodeID) *Order {
 	o := New(Config{
 		ID: func() cache.NodeID { return id }, Node: id, Name: id.String(), Silence: time.Hour, LinkTimeout: 2 * time.Hour,
-		Now: time.Now, Logged: func() uint64 { return 9 }, Mark: func(string) {}, Tell: func() {}, Lacking: func() {},
+		Now: time.Now, Logged: func() uint64 { return 9 }, Mark: func(string) {}, Flush: func() {}, Lacking: func() {},
 		Overdue: func(uint64, time.Duration, []Peer) {}, Merging: func(string, time.Time) {}, Logger: slog.New(slog.DiscardHandler),
 	})
 	o.SetFitness(Fit)

@@ -44,7 +44,7 @@ func withOrder(t *testing.T, f func(t *testing.T, o *order.Order, r *mapRegion))
 	synctest.Test(t, func(t *testing.T) {
 		r := &mapRegion{values: map[string]cache.Value{"k": {Bytes: "old"}}}
 		o := order.New(order.Config{ID: func() cache.NodeID { return 1 }, Name: "h1", Silence: time.Second, LinkTimeout: time.Minute,
-			Logged: func() uint64 { return 0 }, Tell: func() {}, Logger: slog.New(slog.DiscardHandler)})
+			Logged: func() uint64 { return 0 }, Flush: func() {}, Logger: slog.New(slog.DiscardHandler)})
 		o.Handle(order.Commands, func(request *order.Request) {
 			r.served++
 			Serve(t.Context(), request, func(string, cache.Op) Region { return r })

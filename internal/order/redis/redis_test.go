@@ -104,7 +104,7 @@ func withOrigin(t *testing.T, f func(o *origin)) {
 		log := slog.New(slog.DiscardHandler)
 		o := &origin{t: t, store: &mapStore{mode: "ordered", elements: map[string]cache.Element{}}}
 		o.order = order.New(order.Config{ID: func() cache.NodeID { return 1 }, Name: "h1", Silence: time.Second,
-			Logged: func() uint64 { return 0 }, Tell: func() {}, Logger: log})
+			Logged: func() uint64 { return 0 }, Flush: func() {}, Logger: log})
 		space := o.newKeyspace("0=ordered,1=local,local:*=local")
 		o.runner = command.Runner{Session: space.NewSession(t.Context(), 1, o), Table: command.NewTable(nil), Host: quietHost{}}
 		o.sender, o.target = forward.NewRouter(space, nil).NewSender(o, &o.runner, &o.out), NewTarget(o.order)

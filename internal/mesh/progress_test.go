@@ -5,13 +5,11 @@ package mesh
 import (
 	"testing"
 	"time"
-
-	"lateral/internal/order"
 )
 
-// The primary has answered writes without this node for as long as that obeyed.
+// The peer has answered writes without this node for as long as that obeyed.
 func TestOverrulingNodeCatchesUp(t *testing.T) {
-	p := &Member{m: &Mesh{order: order.New(order.Config{})}, lostAt: time.Now()}
+	p := &Member{m: &Mesh{layer: struct{ noLayer }{}}, lostAt: time.Now()}
 	p.m.c.LinkTimeout = time.Hour
 	p.active = &Link{m: p.m, peer: p}
 	holds := func(keepingUp int) bool {

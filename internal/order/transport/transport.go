@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package transport runs an order over a mesh. It alone knows both: it registers the frames of the order,
+// presents members and links as order.Peer and order.Link, and passes each member's log to a stream.Stream.
+// The comment of package mesh has the format of the frames.
+package transport
+
+import (
+	"encoding/json"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/changelog"
+	"lateral/internal/mesh"
+	"lateral/internal/order"
+)
+
+// The frames. These are wire numbers.
+const (
+	frameOrder  mesh.FrameType = 48 // a message of package order
+	frameStable mesh.FrameType = 49 // how much of the sender's log all members have
+	frameRelay  mesh.FrameType = 50 // records of a lost primary's log
+)
+
+// maxPayload has room for the largest record, and a megabyte beside it.
+const maxPayload = changelog.MaxRecord + 1<<20 + 24
+
+// Config has the fields of order.Config that a mesh does not supply.
+type Config struct {
+	Merging func(with string, began time.Time)
+	Atomic  func(open bool)
+}
+
+// A layer is a mesh.Layer.
+type layer struct {
+	mesh    *mesh.Mesh
+	order   *order.Order
+	stateOf func(*mesh.Link) *linkState
+}
+
+// A linkState belongs to the link's write loop, once the link is up.
+type linkState struct {
+	ordered bool   // the peer has an order
+	stable  uint64 // in the last stable frame
+}
+
+// Attach returns the Order of a mesh that is not running yet. It runs with that mesh.
+func Attach(m *mesh.Mesh, c Config) *order.Order {
+	t, mc := &layer{mesh: m}, m.Config()
+	silence := mc.LinkTimeout * 2 / 5 // after which a primary and a follower go on without each other: 2 s by default
+	t.order = order.New(order.Config{
+		ID:          m.ID,
+		Node:        mc.Node,
+		Name:        m.Name(),
+		Silence:     silence,
+		LinkTimeout: mc.LinkTimeout,
+		Now:         mc.Now,
+		Logged:      m.Logged,
+		Mark:        t.appendMark,
+		Flush:       mc.Log.Tell,
+		Overdue:     t.overdue,
+		Lacking:     m.Review,
+		Merging:     c.Merging,
+		Atomic:      c.Atomic,
+		Logger:      mc.Logger,
+	})
+	t.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return &linkState{stable: order.KeepNothing} })
+	m.SetLayer(t, silence*5/4) // as long as writes wait for a member that is silent
+	m.Handle(
+		mesh.Frame{Type: frameOrder, Name: "order", Limit: maxPayload, Receive: t.receiveMessage},
+		mesh.Frame{Type: frameStable, Name: "stable", Receive: receiveStable},
+		mesh.Frame{Type: frameRelay, Name: "relay", Limit: maxPayload, Receive: receiveRelay},
+	)
+	m.On.LinkUp.Add(t.linkUp)
+	m.On.LinkDown.Add(func(l *mesh.Link) { t.order.Unlinked(l.Member().ID(), link{l}) })
+	m.AddTask(t.order.Run)
+	return t.order
+}
+
+// appendMark appends a mark to the log: a removal without a version, which no node applies.
+func (t *layer) appendMark(mark string) {
+	c := cache.Change{Op: cache.Remove, Region: t.mesh.OrderedRegions()[0], More: true}
+	c.Element.Value.Bytes = mark
+	if mark == order.BeginMark {
+		t.mesh.Config().Log.Group(true)
+	}
+	t.mesh.Append(&c)
+	if order.IsEndMark(mark) {
+		t.mesh.Config().Log.Group(false)
+	}
+}
+
+func (t *layer) overdue(change uint64, waited time.Duration, late []order.Peer) {
+	var members []*mesh.Member
+	for _, p := range late {
+		members = append(members, p.(*peer).member)
+	}
+	t.mesh.Overdue(change, waited, members)
+}
+
+func (t *layer) Hello() json.RawMessage {
+	text, _ := json.Marshal(t.order.Hello()) // numbers cannot fail
+	return text
+}
+
+func (t *layer) CheckHello(text json.RawMessage) error {
+	_, err := decodeHello(text)
+	return err
+}
+
+// decodeHello returns nil for a peer without an order.
+func decodeHello(text json.RawMessage) (state *order.State, err error) {
+	if text != nil {
+		err = json.Unmarshal(text, &state)
+	}
+	return state, err
+}
+
+func (t *layer) linkUp(l *mesh.Link) {
+	state, _ := decodeHello(l.LayerHello()) // it has passed CheckHello
+	t.stateOf(l).ordered = state != nil
+	t.order.Linked(peerOf(l), link{l}, state)
+}
+
+func (t *layer) Advanced()       { t.order.Advanced() }
+func (t *layer) Lacking() string { return t.order.Lacking() }
+
+func (t *layer) Reviewed(r mesh.Readiness) {
+	switch {
+	case !r.Loaded:
+		t.order.SetFitness(order.Unloaded)
+	case r.Holding:
+		t.order.SetFitness(order.Behind)
+	case r.Stopping:
+		t.order.SetFitness(order.Stopping)
+	default:
+		t.order.SetFitness(order.Fit)
+	}
+}
+
+func (t *layer) receiveMessage(l *mesh.Link, p *mesh.Payload) error {
+	if err := t.order.Receive(l.Member().ID(), p.Rest); err != nil {
+		return mesh.ProtocolErrorf("order: %v", err)
+	}
+	return nil
+}
