@@ -31,12 +31,19 @@ type ExactStatus struct {
 	SurvivesHosts  int `json:"survives_hosts"`
 
 	Problem  string   `json:"problem,omitempty"` // why commands are refused here
+	Advice   string   `json:"advice,omitempty"`  // AdviceRecover or AdviceOther for a Problem; "" if that is unknown
 	Joining  bool     `json:"joining,omitempty"` // Problem is expected to end by itself
 	Pending  string   `json:"pending,omitempty"` // the members that lag, or whose votes are wanted and missing
 	Warnings []string `json:"warnings,omitempty"`
 
 	Disk *ExactDisk `json:"disk,omitempty"` // nil without Persist
 }
+
+// What the Problem of an exact region advises.
+const (
+	AdviceRecover = "recover" // a recovery, if the members that it names have ended
+	AdviceOther   = "other"
+)
 
 // An ExactDisk is the files of one member of an exact region.
 type ExactDisk struct {

@@ -5,7 +5,7 @@ package cache
 // A Fault is a reason why clients get wrong answers or errors although all links may be up.
 // A mesh with a fault is not complete.
 type Fault struct {
-	Kind   string `json:"kind"`             // FaultSettings, FaultUnwritable or FaultDisk
+	Kind   string `json:"kind"`             // the code of its condition, such as FaultSettings
 	Region string `json:"region,omitempty"` // "" for the map of Redis databases
 	Key    string `json:"key,omitempty"`    // the setting that differs
 	Text   string `json:"text"`

@@ -25,4 +25,12 @@ type PersistenceStatus struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Missing are the nodes that stayed off, as HOST/SERVICE. Each also has a warning.
 	Missing []string `json:"missing,omitempty"`
+	// Causes classifies the Warnings, by their text.
+	Causes map[string]Cause `json:"causes,omitempty"`
+}
+
+// A Cause is what a message means, for programs.
+type Cause struct {
+	Code    string `json:"code"`              // see docs/metrics.md
+	Subject string `json:"subject,omitempty"` // the node or directory that it is about
 }

@@ -43,7 +43,14 @@ type Finding struct {
 	Saw      string   `json:"saw"`
 	Why      string   `json:"why"`
 	Do       string   `json:"do"`
+	Code     string   `json:"-"` // set for the findings on which programs act
 }
+
+// The codes of findings.
+const (
+	CodeUnreadablePeer = "unreadable-peer" // an address in TcpServers is never dialled
+	CodeLateralDiffers = "lateral-differs" // two services of a host differ in IsLateral
+)
 
 // String prints the finding as file:line: key: saw; why; do.
 func (f Finding) String() string {
@@ -107,7 +114,7 @@ func (fs *findings) add(s Severity, p Pos, key, saw, why, do string) int {
 		fs.list[i].Severity = min(fs.list[i].Severity, s)
 		return i
 	}
-	f := Finding{p.File, p.Line, key, s, saw, why, do}
+	f := Finding{p.File, p.Line, key, s, saw, why, do, ""}
 	if s == Note {
 		if fs.notes++; fs.notes > maxFindings/2 { // leave room for warnings
 			return -1
@@ -123,6 +130,16 @@ func (fs *findings) add(s Severity, p Pos, key, saw, why, do string) int {
 	}
 	fs.list = append(fs.list, f)
 	return len(fs.list) - 1
+}
+
+// addCoded is add for a finding with a code. The explanation of a line keeps its own.
+func (fs *findings) addCoded(code string, s Severity, p Pos, key, saw, why, do string) int {
+	next := len(fs.list)
+	i := fs.add(s, p, key, saw, why, do)
+	if i == next {
+		fs.list[i].Code = code
+	}
+	return i
 }
 
 // warnOnce adds a warning for the first line of a file with a given cause, and
@@ -146,7 +163,7 @@ func (fs *findings) warnOnce(cause string, e entry, saw, why, do string) int {
 
 // refuse makes an error of a line, in the place of its warnings and notes, which may quote a secret.
 func (fs *findings) refuse(e entry, saw, why, do string) {
-	refusal := Finding{e.pos.File, e.pos.Line, e.key, Error, saw, why, do}
+	refusal := Finding{e.pos.File, e.pos.Line, e.key, Error, saw, why, do, ""}
 	found := false
 	for i, f := range fs.list {
 		if f.File != e.pos.File || f.Line != e.pos.Line || (f.Line == 0 && f.Key != e.key) {

@@ -102,9 +102,10 @@ func checkWiring(fs *findings, x, y Service) {
 			continue
 		}
 		key := "jcs.region." + r.Name
-		differs := func(saw, why string) {
-			fs.add(Warning, r.Where, key, saw+" (service "+x.Name+", at "+q.Where.String()+")", why, "wire the region alike in both files")
+		differsIn := func(code, saw, why string) {
+			fs.addCoded(code, Warning, r.Where, key, saw+" (service "+x.Name+", at "+q.Where.String()+")", why, "wire the region alike in both files")
 		}
+		differs := func(saw, why string) { differsIn("", saw, why) }
 		a, mine := y.Config.lateralOf(r)
 		b, theirs := x.Config.lateralOf(q)
 		switch {
@@ -118,7 +119,7 @@ func checkWiring(fs *findings, x, y Service) {
 			continue
 		}
 		if r.Attr.Lateral != q.Attr.Lateral {
-			differs(fmt.Sprintf("IsLateral is %t here and %t there", r.Attr.Lateral, q.Attr.Lateral), "one sends values, the other does not")
+			differsIn(CodeLateralDiffers, fmt.Sprintf("IsLateral is %t here and %t there", r.Attr.Lateral, q.Attr.Lateral), "one sends values, the other does not")
 		}
 		here := a.Lateral.IssueRemoveOnPut && !coherence.Mode(r.Mode).Replicated()
 		there := b.Lateral.IssueRemoveOnPut && !coherence.Mode(q.Mode).Replicated()

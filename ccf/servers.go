@@ -30,11 +30,10 @@ func (r *reader) servers(b *block, k *key, e entry) []string {
 			t.why += "; its regions run without this auxiliary, as in JCS " + g.String()
 			t.severity, b.dropped = Warning, true
 		}
-		// The node recognises an unreadable list by the word "peer" at the start.
 		if saw, do := typingError(e.value); saw != "" {
-			r.fs.explain(e.pos, r.fs.add(t.severity, e.pos, e.key, "peer list: "+saw, t.why, do))
+			r.fs.explain(e.pos, r.fs.addCoded(CodeUnreadablePeer, t.severity, e.pos, e.key, "peer list: "+saw, t.why, do))
 		} else {
-			r.say(t.severity, e, t.saw, t.why, t.do)
+			r.fs.addCoded(t.code, t.severity, e.pos, e.key, t.saw, t.why, t.do)
 		}
 	}
 	return peers
@@ -70,6 +69,12 @@ func withPort(peers []string, port string) []string {
 	return peers
 }
 
+// A listProblem is a problem of a list of peers, with the code of its finding.
+type listProblem struct {
+	problem
+	code string
+}
+
 // readServers takes a TcpServers list apart as generation g does and returns
 // the peers that it would reach, as host:port (IPv6 in brackets), and the
 // problems of the others.
@@ -77,7 +82,7 @@ func withPort(peers []string, port string) []string {
 // JCS 1.3 and 2 split at commas only, so a blank becomes part of the host or
 // port, and take the host up to the first colon. JCS 3 and 4 drop blanks
 // around commas, but not at the end of the line, and take it up to the last.
-func readServers(g gen, raw string) (peers []string, said []problem) {
+func readServers(g gen, raw string) (peers []string, said []listProblem) {
 	if javaTrim(raw) == "" {
 		return nil, nil
 	}
@@ -87,11 +92,11 @@ func readServers(g gen, raw string) (peers []string, said []problem) {
 			t.why = "the last port cannot be read"
 			t.severity = Error
 		}
-		said = append(said, t)
+		said = append(said, listProblem{problem: t})
 	}
 	list := strings.Split(raw, ",")
 	if len(list) > maxServers {
-		said = append(said, problem{fmt.Sprintf("%d peers", len(list)), "the limit is 1000", "list a few: the rest are found through them", Error})
+		said = append(said, listProblem{problem: problem{fmt.Sprintf("%d peers", len(list)), "the limit is 1000", "list a few: the rest are found through them", Error}})
 		list = list[:maxServers]
 	}
 	for i, item := range list {
@@ -106,7 +111,7 @@ func readServers(g gen, raw string) (peers []string, said []problem) {
 		}
 		peer, bad := readServer(g, item)
 		if bad != nil {
-			said = append(said, *bad)
+			said = append(said, listProblem{*bad, CodeUnreadablePeer})
 			continue
 		}
 		peers = append(peers, peer)

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"lateral/cache"
+	"lateral/internal/health"
 )
 
 // Config configures a Collector.
@@ -17,11 +18,15 @@ type Config struct {
 	Mesh func(cache.Status) cache.MeshStatus
 	// Reasons returns why a node is not ready; nil: the reasons follow from its Status.
 	Reasons func(*cache.Status) []cache.Reason
+	// Sampled returns the codes of the problems that show only over time, as lateral.History.Sampled
+	// does; nil: those conditions have no series.
+	Sampled func() []string
 }
 
 var levels = struct {
 	node     *level[view]
 	reasons  *level[why]
+	health   *level[condition]
 	endpoint *level[endpoint]
 	region   *level[region]
 	disk     *level[disk]
@@ -35,6 +40,7 @@ var levels = struct {
 }{
 	newLevel(nil, nodeInfos, nodeFamilies),
 	newLevel([]string{"reason"}, nil, reasonFamilies),
+	newLevel([]string{"code"}, nil, conditionFamilies),
 	newLevel([]string{"endpoint"}, endpointInfos, endpointFamilies, javaFamilies),
 	newLevel([]string{"region"}, regionInfos, regionFamilies),
 	newLevel([]string{"region", "auxiliary"}, diskInfos, diskFamilies),
@@ -51,6 +57,7 @@ var levels = struct {
 func Families() (out []Family) {
 	out = append(out, levels.node.list()...)
 	out = append(out, levels.reasons.list()...)
+	out = append(out, levels.health.list()...)
 	out = append(out, levels.memory.list()...)
 	out = append(out, levels.shares.list()...)
 	out = append(out, levels.persist.list()...)
@@ -78,7 +85,7 @@ type Collector struct {
 // New returns a collector.
 func New(c Config) *Collector {
 	if c.Reasons == nil {
-		c.Reasons = (*cache.Status).Reasons
+		c.Reasons = health.Reasons
 	}
 	return &Collector{c: c, endpoints: labelLimiter{limit: maxEndpoints}, regions: labelLimiter{limit: maxRegions}, peers: labelLimiter{limit: maxPeers}}
 }
@@ -87,6 +94,7 @@ func New(c Config) *Collector {
 func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	levels.node.describe(out)
 	levels.reasons.describe(out)
+	levels.health.describe(out)
 	levels.endpoint.describe(out)
 	levels.region.describe(out)
 	levels.disk.describe(out)
@@ -113,6 +121,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	endpoints, regions, peers := c.group(&st, links)
 	levels.node.collect(out, rows(nodes, func(*view) []string { return nil }))
 	levels.reasons.collect(out, rows(whys(nodes[0].reasons), func(w *why) []string { return []string{w.name} }))
+	levels.health.collect(out, rows(conditionsOf(&st, c.c.Sampled), func(x *condition) []string { return []string{x.code} }))
 	levels.endpoint.collect(out, endpoints)
 	levels.region.collect(out, regions)
 	levels.disk.collect(out, rows(disksOf(&st), func(d *disk) []string { return []string{c.regionName(d.region), d.Name} }))

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"lateral/internal/health"
 	"lateral/internal/testutil/lab"
 )
 
@@ -71,10 +72,12 @@ func TestNamesExist(t *testing.T) {
 	}
 }
 
-// alarmNames are those of the rules.
+// alarmNames are those of the rules with an expression of their own. Package health tests the derived ones.
 func alarmNames(t *testing.T) (names []string) {
-	for _, m := range regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(read(t, alarms), -1) {
-		names = append(names, m[1])
+	for _, c := range health.Conditions {
+		if c.Alert.Name != "" {
+			names = append(names, c.Alert.Name)
+		}
 	}
 	if len(names) < 10 {
 		t.Fatalf("only %d alarms", len(names))

@@ -12,7 +12,7 @@ interface View {
 }
 interface OrderStatus { primary?: string, is_primary?: boolean, problem?: string, partitions?: Partition[] }
 interface Partition { with: string, began: string, ended: string, collisions: number, keys?: string[] }
-interface Warning { kind: 'secret' | 'loopback' | 'note' | 'remark' | 'fault' | 'memory', text: string }
+interface Warning { kind: 'secret' | 'loopback' | 'note' | 'remark' | 'fault' | 'memory', text: string, id?: string }
 interface Grid { cluster: string, group: string, expected: number, present: number, members: GridMember[], rows?: Cell[][] }
 interface GridMember { name: string, addr?: string, pid?: number, stale?: boolean, up: number, want: number }
 interface Cell { state: 'self' | 'up' | 'missing' | 'none', protocol?: string, lag_ms?: number, most?: boolean, changes?: number }
@@ -36,7 +36,8 @@ interface SlowCommand { id: number, at: string, took_ns: number, words: string[]
 interface RegionView {
   region: string, service: string, here?: boolean, mode: string, elements: number, max_objects: number, bytes: number, hits: number, gets: number
   evictions: number, expired: number, disks?: number, on_disk?: number, disk_bytes?: number, lag_ms: number, changes: number
-  stale_most_ns?: number, stale_now_ns?: number, unready?: string, trouble?: string, exact?: ExactStatus, databases?: string[]
+  stale_most_ns?: number, stale_now_ns?: number, unready?: string, trouble?: string, remarkable?: boolean
+  exact?: ExactStatus, recovery?: string, databases?: string[]
 }
 interface ExactStatus {
   members: { name: string, role: string, witness?: boolean, reachable: boolean, lag: number }[]

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/health"
 	"lateral/internal/history"
 )
 
@@ -151,9 +152,10 @@ func (f *Front) known(region string) error {
 
 // A frame is an encoded View, shared by all readers.
 type frame struct {
-	number int
-	at     time.Time
-	data   []byte
+	number  int
+	at      time.Time
+	data    []byte
+	summary health.Summary
 }
 
 // Limits of calls of Look.
@@ -211,6 +213,7 @@ func (d *Dashboard) make(ctx context.Context, last *frame) {
 	defer cancel()
 	view := d.Look(ctx)
 	view.addLoads(loads)
+	f.summary = health.Summary{Complete: view.Complete, SettingsDiffer: view.SettingsDiffer, Standalone: view.Standalone}
 	data, _ := json.Marshal(view)   // a View has only plain fields
 	f.data, f.at = data, time.Now() // after Look: a slow one is not followed by the next at once
 }

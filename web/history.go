@@ -13,8 +13,19 @@ import (
 	"lateral/internal/history"
 )
 
+// health answers with the overview. With the parameter view, its tiles agree with the last View, which the
+// page shows beside them. It waits for no new one, as a service that hangs would delay the news about itself.
 func (b *board) health(w http.ResponseWriter, r *http.Request) {
-	answer(w, http.StatusOK, b.History.Health(r.Context()))
+	h := b.History.Health(r.Context())
+	b.mu.Lock()
+	last := b.frame
+	b.mu.Unlock()
+	if last != nil && r.URL.Query().Has("view") {
+		for i, t := range h.Tiles {
+			h.Tiles[i] = t.With(last.summary)
+		}
+	}
+	answer(w, http.StatusOK, h)
 }
 
 func (b *board) timeline(w http.ResponseWriter, r *http.Request) {

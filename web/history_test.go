@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"lateral/internal/history"
@@ -42,4 +43,22 @@ func TestHistoryRequests(t *testing.T) {
 			t.Errorf("diagnose, read-only %q: %d", readOnly, w.Code)
 		}
 	}
+}
+
+// TestTilesAgreeWithTheView: the fault may be that of another service of the host.
+func TestTilesAgreeWithTheView(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newNode().board(true)
+		f.Dashboard.Look = func(context.Context) View { return View{SettingsDiffer: true} }
+		if _, err := f.Dashboard.see(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		f.Dashboard.History = history.New("a", "1", unlinked{})
+		body := ask(f.Handler(), "GET", "/dashboard/health?view", "").Body.String()
+		for _, want := range []string{`"level":2,"headline":"Incomplete"`, `"level":2,"headline":"Settings differ"`, `"level":0,"headline":"Nothing lost"`} {
+			if !strings.Contains(body, want) {
+				t.Errorf("no %s in %s", want, body)
+			}
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/health"
 )
 
 // NodeView is what one node can show of the cluster, for programs that embed one: the members
@@ -19,11 +20,11 @@ import (
 func NodeView(st cache.Status, m cache.MeshStatus) View {
 	v := View{Now: st.Now.UTC(), Host: st.Host, Service: st.Service, Version: st.Version, Complete: m.Complete, Expected: m.Expected, Present: m.Present, Nodes: m.Nodes,
 		Warnings: FaultWarnings(m.Faults), Grids: []Grid{}, Missing: []MissingView{}, Java: []JavaView{}, Losses: []LossView{}, Disputes: []DisputeView{}, Hosts: []HostView{}, Regions: []RegionView{}, Stable: []string{}}
-	v.SettingsDiffer = slices.ContainsFunc(m.Faults, func(f cache.Fault) bool { return f.Kind == cache.FaultSettings })
+	v.SettingsDiffer = health.SettingsDiffer(m.Faults)
 	v.AddJava(&st)
 	v.AddOrder(&st)
 	for _, l := range m.Missing {
-		v.Missing = append(v.Missing, MissingView{From: partyText(l.From), To: partyText(l.To), Reason: l.Reason, Remedy: "lateral doctor, on both hosts"})
+		v.Missing = append(v.Missing, MissingView{From: health.PartyName(l.From), To: health.PartyName(l.To), Reason: l.Reason, Remedy: "lateral doctor, on both hosts"})
 	}
 	for i := range st.Endpoints {
 		e := &st.Endpoints[i]
@@ -44,7 +45,7 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 		}
 	}
 	own := v.service(st.Host, st.Service, st.PID)
-	own.Asked, own.Version, own.Started, own.Unready = true, st.Version, st.Started.UTC(), st.Unready()
+	own.Asked, own.Version, own.Started, own.Unready = true, st.Version, st.Started.UTC(), health.Unready(&st)
 	for i := range st.Regions {
 		v.Regions = append(v.Regions, NodeRegion(&st, &st.Regions[i]))
 	}
@@ -81,7 +82,7 @@ func NodeRegion(st *cache.Status, r *cache.RegionStatus) RegionView {
 	x := r.Stats
 	v := RegionView{Region: r.Region, Service: st.Host + "/" + st.Service, Here: true, Mode: r.Mode, Elements: r.Elements, MaxObjects: r.MaxObjects, Bytes: r.Bytes,
 		Hits: x.Hits + x.AuxHits, Gets: x.Hits + x.AuxHits + x.Misses + x.Expired, Evictions: x.Evictions, Expired: x.Expired + x.Shrunk,
-		StaleMost: r.StaleMost, StaleNow: r.StaleNow, Unready: r.Unready, Exact: r.Exact}
+		StaleMost: r.StaleMost, StaleNow: r.StaleNow, Unready: r.Unready, Exact: r.Exact, Recovery: health.RecoveryHint(r)}
 	for _, d := range r.Disks {
 		v.Disks++
 		v.OnDisk += d.Elements
@@ -128,7 +129,7 @@ func gridOf(e *cache.EndpointStatus) Grid {
 	}
 	g := Grid{Cluster: e.Cluster, Group: e.Group, Members: []GridMember{}}
 	for i, m := range e.Members {
-		gm := GridMember{Name: partyText(cache.Party{Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, Addr: m.Addr}), Addr: m.Addr, PID: m.PID, Stale: m.Stale, Asked: m.ID == e.ID}
+		gm := GridMember{Name: health.PartyName(cache.Party{Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, Addr: m.Addr}), Addr: m.Addr, PID: m.PID, Stale: m.Stale, Asked: m.ID == e.ID}
 		row := make([]Cell, len(e.Members))
 		for j, o := range e.Members {
 			c := Cell{State: CellMissing}
@@ -158,12 +159,4 @@ func gridOf(e *cache.EndpointStatus) Grid {
 	}
 	g.Present, g.Expected = g.Present/2, g.Expected/2 // each link was counted from both ends
 	return g
-}
-
-// partyText names an endpoint, by its address if nothing else is known.
-func partyText(p cache.Party) string {
-	if p.Service == "" {
-		return p.Addr
-	}
-	return p.Host + "/" + p.Service + " " + p.Endpoint
 }

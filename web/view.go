@@ -54,6 +54,7 @@ const (
 type Warning struct {
 	Kind string `json:"kind"`
 	Text string `json:"text"`
+	ID   string `json:"id,omitempty"` // identifies a warning whose text keeps changing
 }
 
 // A Grid is one discovery group as a matrix: Rows[i][j] is the link from member i to member j.
@@ -159,9 +160,11 @@ type RegionView struct {
 	StaleMost  time.Duration `json:"stale_most_ns,omitempty"`
 	StaleNow   time.Duration `json:"stale_now_ns,omitempty"`
 	Unready    string        `json:"unready,omitempty"`
-	Trouble    string        `json:"trouble,omitempty"` // counters of events that should be rare
+	Trouble    string        `json:"trouble,omitempty"`    // counters of events that should be rare
+	Remarkable bool          `json:"remarkable,omitempty"` // Trouble has more than syncs and gaps
 
-	Exact *cache.ExactStatus `json:"exact,omitempty"`
+	Exact    *cache.ExactStatus `json:"exact,omitempty"`
+	Recovery string             `json:"recovery,omitempty"` // continues its Problem with the command, if it advises a recovery
 
 	// Databases are the numbers of the Redis databases, and prefixes with a star, that are mapped to it. The
 	// pointer keeps the type comparable.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/health"
 )
 
 // watched adds the requests of monitoring systems and load balancers.
@@ -96,7 +97,7 @@ type Ready struct {
 // ready is for load balancers.
 func (f *Front) ready(w http.ResponseWriter, r *http.Request) {
 	st := f.Status()
-	reasons := st.Reasons()
+	reasons := health.Reasons(&st)
 	if f.Reasons != nil {
 		reasons = f.Reasons(&st)
 	}

@@ -1,12 +1,60 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Alerts for Lateral. What each means and what to do: docs/metrics.md.
+# Generated from internal/health by make generate.
 # Tried with: promtool test rules contrib/prometheus/alerts_test.yml
 # The job is called lateral; severity: critical pages, warning is for
 # the day, info is for a dashboard.
 groups:
   - name: lateral
     rules:
+      - alert: LateralBypassed
+        expr: rate(lateral_region_bypassed_gets_total[5m]) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.region }} of {{ $labels.instance }} is not served from memory"
+          description: "A link has been down for longer than StaleMax: every get goes to the source."
+
+      - alert: LateralClockRefused
+        expr: increase(lateral_links_refused_clock_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses a peer whose clock is wrong"
+          description: "It gets no link until its clock is corrected. lateral mesh names it."
+
+      - alert: LateralClockSkew
+        expr: abs(lateral_link_clock_skew_seconds) > 0.25
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.peer }} differs by {{ $value }} s from that of {{ $labels.instance }}"
+          description: "Beyond MaxClockSkew (0.5 s) it gets no link. Look at NTP on both."
+
+      - alert: LateralDataMissing
+        expr: lateral_persist_missing_nodes > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} serves without the data of {{ $value }} nodes"
+          description: "They stayed off after all nodes had stopped; lateral mesh names them. Start them, or remove them with lateral forget."
+
+      - alert: LateralDiskBehind
+        expr: rate(lateral_disk_lost_total[15m]) > 0 and lateral_disk_works == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.region }} of {{ $labels.instance }} evicts faster than its disk writes"
+          description: "Evicted elements are lost. Raise MaxObjects or MaxPurgatorySize, or use a faster disk."
+
+      - alert: LateralDiskFails
+        expr: lateral_disk_works == 0 or increase(lateral_disk_harmed_total[1h]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk tier of {{ $labels.region }} of {{ $labels.instance }} does not work, or its file was corrupt"
+          description: "The region goes on in memory. lateral stats says why: full, read-only, in use by another process."
+
       - alert: LateralDown
         expr: up{job="lateral"} == 0
         for: 1m
@@ -14,30 +62,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: "The service does not run, or cannot be reached by Prometheus."
-
-      - alert: LateralNotReady
-        expr: lateral_ready == 0
-        for: 5m
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} has not been ready for five minutes"
-          description: "GET /readyz names the reasons; lateral_unready_reasons counts them."
-
-      - alert: LateralMeshIncomplete
-        expr: lateral_mesh_complete == 0
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} sees an incomplete mesh"
-          description: "A link is down, a setting differs, a region takes no writes, or a disk fails. lateral mesh on a host says which and why."
-
-      - alert: LateralRegionUnwritable
-        expr: lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.region }} of {{ $labels.instance }} takes no writes"
-          description: "Fewer replicas are linked than Acks demands, or a change of its mode is not finished. lateral mesh says which."
 
       - alert: LateralExactUnavailable
         expr: lateral_exact_available == 0 unless on (instance, region) lateral_region_ready == 0
@@ -55,61 +79,6 @@ groups:
           summary: "The exact region {{ $labels.region }} of {{ $labels.instance }} lacks {{ $value }} voters"
           description: "It works, but another failure may stop it. Start the host again, or remove it with lateral forget."
 
-      - alert: LateralSettingsDiffer
-        expr: lateral_mesh_settings_differing > 0
-        for: 15m
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} and its peers differ in {{ $value }} settings"
-          description: "Clients get different answers from them. lateral mesh names the lines."
-
-      - alert: LateralPeerLags
-        expr: lateral_link_lag_seconds > 10
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}"
-          description: "It is linked, but does not acknowledge changes: it is overloaded, or the network drops packets."
-
-      - alert: LateralPropagationSlow
-        expr: >-
-          histogram_quantile(0.99, sum by (instance, endpoint, peer, le) (rate(lateral_link_propagation_seconds_bucket[5m]))) > 1
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "One change in a hundred takes {{ $value | humanizeDuration }} from {{ $labels.instance }} to {{ $labels.peer }}"
-          description: "Changes arrive, but late."
-
-      - alert: LateralPeerSynced
-        expr: increase(lateral_log_fallen_cursors_total[15m]) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: "A peer of {{ $labels.instance }} fell behind the start of the change log"
-          description: "It was resynced, and its invalidated regions were cleared. A larger LogBytes covers longer outages."
-
-      - alert: LateralRegionEmptied
-        expr: increase(lateral_region_gaps_total[15m]) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.region }} of {{ $labels.instance }} was emptied"
-          description: "A link may have missed removals, so all cached copies were dropped."
-
-      - alert: LateralStale
-        expr: lateral_region_staleness_seconds > 0.8 * lateral_region_staleness_bound_seconds
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.region }} of {{ $labels.instance }} may be {{ $value | humanizeDuration }} stale"
-          description: "A link is down, and the region is served meanwhile (WhenLinkDown, StaleMax)."
-
-      - alert: LateralBypassed
-        expr: rate(lateral_region_bypassed_gets_total[5m]) > 0
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.region }} of {{ $labels.instance }} is not served from memory"
-          description: "A link has been down for longer than StaleMax: every get goes to the source."
-
       - alert: LateralFrontierStuck
         expr: lateral_frontier_age_seconds > 300 or lateral_frontier_known == 0
         for: 10m
@@ -118,28 +87,28 @@ groups:
           summary: "{{ $labels.endpoint }} of {{ $labels.instance }} waits for a member"
           description: "Tombstones are kept until it is back or removed (lateral forget). lateral stats names it."
 
-      - alert: LateralClockSkew
-        expr: abs(lateral_link_clock_skew_seconds) > 0.25
+      - alert: LateralJavaDisagree
+        expr: lateral_jcs_observed_crossed_keys > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.peer }} differs by {{ $value }} s from that of {{ $labels.instance }}"
-          description: "Beyond MaxClockSkew (0.5 s) it gets no link. Look at NTP on both."
+          summary: "Java nodes that {{ $labels.instance }} observes hold different values of {{ $value }} keys"
+          description: "They wrote concurrently, and JCS keeps the last write to arrive. lateral verify names keys and nodes; writing a key again repairs it."
 
-      - alert: LateralClockRefused
-        expr: increase(lateral_links_refused_clock_total[10m]) > 0
-        labels: {severity: critical}
+      - alert: LateralJavaNodeDown
+        expr: lateral_java_nodes_down > 0
+        for: 5m
+        labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses a peer whose clock is wrong"
-          description: "It gets no link until its clock is corrected. lateral mesh names it."
+          summary: "{{ $labels.instance }} has no connection to {{ $value }} Java nodes"
+          description: "They receive no changes from this node. lateral mesh says why."
 
-      - alert: LateralStrictUnserved
-        expr: lateral_endpoint_leases_missing > 0
-        for: 1m
-        labels: {severity: critical}
+      - alert: LateralJavaUntold
+        expr: increase(lateral_jcs_messages_untold_total[15m]) > 0
+        labels: {severity: warning}
         annotations:
-          summary: "Strict regions of {{ $labels.instance }} are not served from memory"
-          description: "{{ $value }} members grant no lease. lateral mesh names them and the cause."
+          summary: "{{ $labels.instance }} has changes that cannot be sent to Java nodes"
+          description: "They keep their old values of these keys. lateral stats says why, and names region, class and the last key."
 
       - alert: LateralMemoryFull
         expr: lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0
@@ -147,10 +116,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is at its memory limit"
-          description: >-
-            Keys with a lifetime are evicted, caches before sessions. The largest region is
-            {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }}
-            with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.
+          description: "Keys with a lifetime are evicted, caches before sessions. The largest region is {{ with printf \"topk(1, lateral_region_memory_bytes{instance='%s'})\" $labels.instance | query }}{{ . | first | label \"region\" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}."
 
       - alert: LateralMemoryRefusing
         expr: lateral_memory_refusing == 1 or rate(lateral_memory_refusals_total[5m]) > 0
@@ -160,20 +126,13 @@ groups:
           summary: "{{ $labels.instance }} refuses writes for lack of memory"
           description: "Nothing is left to evict; lateral stats names what fills it. Remove keys, or raise maxmemory on all nodes."
 
-      - alert: LateralReplicaFull
-        expr: rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered"}
-        for: 15m
+      - alert: LateralMeshIncomplete
+        expr: lateral_mesh_complete == 0
+        for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.region }} of {{ $labels.instance }} is over capacity"
-          description: "Replicated elements, such as sessions, are evicted. Raise MaxObjects or maxmemory, or shorten lifetimes."
-
-      - alert: LateralWritesCollide
-        expr: increase(lateral_region_collisions_total[1h]) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: "Two nodes increment, pop, append to or lock one key of {{ $labels.region }} concurrently"
-          description: "Counters, locks and queues go wrong. lateral doctor names the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."
+          summary: "{{ $labels.instance }} sees an incomplete mesh"
+          description: "A link is down, a setting differs, a region takes no writes, or a disk fails. lateral mesh on a host says which and why."
 
       - alert: LateralNotPersisting
         expr: lateral_persist_problem == 1
@@ -183,29 +142,66 @@ groups:
           summary: "{{ $labels.instance }} cannot keep its data on disk"
           description: "The disk of its state directory is full, failing or slow; lateral stats says which. Do not stop the service: it catches up by itself."
 
-      - alert: LateralDataMissing
-        expr: lateral_persist_missing_nodes > 0
+      - alert: LateralNotReady
+        expr: lateral_ready == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has not been ready for five minutes"
+          description: "GET /readyz names the reasons; lateral_unready_reasons counts them."
+
+      - alert: LateralOpen
+        expr: lateral_endpoint_open == 1
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.endpoint }} of {{ $labels.instance }} accepts unauthenticated peers"
+          description: "There is no cluster secret; lateral keygen makes one (docs/security.md)."
+
+      - alert: LateralPeerLags
+        expr: lateral_link_lag_seconds > 10
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}"
+          description: "It is linked, but does not acknowledge changes: it is overloaded, or the network drops packets."
+
+      - alert: LateralPeerSynced
+        expr: increase(lateral_log_fallen_cursors_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A peer of {{ $labels.instance }} fell behind the start of the change log"
+          description: "It was resynced, and its invalidated regions were cleared. A larger LogBytes covers longer outages."
+
+      - alert: LateralPropagationSlow
+        expr: histogram_quantile(0.99, sum by (instance, endpoint, peer, le) (rate(lateral_link_propagation_seconds_bucket[5m]))) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} serves without the data of {{ $value }} nodes"
-          description: "They stayed off after all nodes had stopped; lateral mesh names them. Start them, or remove them with lateral forget."
+          summary: "One change in a hundred takes {{ $value | humanizeDuration }} from {{ $labels.instance }} to {{ $labels.peer }}"
+          description: "Changes arrive, but late."
 
-      - alert: LateralDiskFails
-        expr: lateral_disk_works == 0 or increase(lateral_disk_harmed_total[1h]) > 0
-        for: 5m
+      - alert: LateralProtocolErrors
+        expr: increase(lateral_protocol_errors_total[10m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "The disk tier of {{ $labels.region }} of {{ $labels.instance }} does not work, or its file was corrupt"
-          description: "The region goes on in memory. lateral stats says why: full, read-only, in use by another process."
+          summary: "{{ $labels.instance }} closes connections because of invalid input"
+          description: "Another program connects to its port, or a peer is faulty. The log has the address."
 
-      - alert: LateralDiskBehind
-        expr: rate(lateral_disk_lost_total[15m]) > 0 and lateral_disk_works == 1
-        for: 15m
+      - alert: LateralRegionEmptied
+        expr: increase(lateral_region_gaps_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.region }} of {{ $labels.instance }} evicts faster than its disk writes"
-          description: "Evicted elements are lost. Raise MaxObjects or MaxPurgatorySize, or use a faster disk."
+          summary: "{{ $labels.region }} of {{ $labels.instance }} was emptied"
+          description: "A link may have missed removals, so all cached copies were dropped."
+
+      - alert: LateralRegionUnwritable
+        expr: lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.region }} of {{ $labels.instance }} takes no writes"
+          description: "Fewer replicas are linked than Acks demands, or a change of its mode is not finished. lateral mesh says which."
 
       - alert: LateralRemoteAway
         expr: lateral_remote_works == 0
@@ -223,6 +219,30 @@ groups:
           summary: "{{ $labels.region }} of {{ $labels.instance }} writes faster than its remote tier accepts"
           description: "Writes are dropped or late, so other nodes read older values. Check the server's load, memory and ACL."
 
+      - alert: LateralReplicaFull
+        expr: rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.region }} of {{ $labels.instance }} is over capacity"
+          description: "Replicated elements, such as sessions, are evicted. Raise MaxObjects or maxmemory, or shorten lifetimes."
+
+      - alert: LateralSettingsDiffer
+        expr: lateral_mesh_settings_differing > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} and its peers differ in {{ $value }} settings"
+          description: "Clients get different answers from them. lateral mesh names the lines."
+
+      - alert: LateralStale
+        expr: lateral_region_staleness_seconds > 0.8 * lateral_region_staleness_bound_seconds
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.region }} of {{ $labels.instance }} may be {{ $value | humanizeDuration }} stale"
+          description: "A link is down, and the region is served meanwhile (WhenLinkDown, StaleMax)."
+
       - alert: LateralStrangers
         expr: lateral_endpoint_strangers > 0
         for: 10m
@@ -231,40 +251,17 @@ groups:
           summary: "{{ $labels.instance }} refuses {{ $value }} neighbours"
           description: "They have a different secret, or do not belong to this cluster. lateral doctor names them."
 
-      - alert: LateralProtocolErrors
-        expr: increase(lateral_protocol_errors_total[10m]) > 3
+      - alert: LateralStrictUnserved
+        expr: lateral_endpoint_leases_missing > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Strict regions of {{ $labels.instance }} are not served from memory"
+          description: "{{ $value }} members grant no lease. lateral mesh names them and the cause."
+
+      - alert: LateralWritesCollide
+        expr: increase(lateral_region_collisions_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} closes connections because of invalid input"
-          description: "Another program connects to its port, or a peer is faulty. The log has the address."
-
-      - alert: LateralJavaNodeDown
-        expr: lateral_java_nodes_down > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} has no connection to {{ $value }} Java nodes"
-          description: "They receive no changes from this node. lateral mesh says why."
-
-      - alert: LateralJavaDisagree
-        expr: lateral_jcs_observed_crossed_keys > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "Java nodes that {{ $labels.instance }} observes hold different values of {{ $value }} keys"
-          description: "They wrote concurrently, and JCS keeps the last write to arrive. lateral verify names keys and nodes; writing a key again repairs it."
-
-      - alert: LateralJavaUntold
-        expr: increase(lateral_jcs_messages_untold_total[15m]) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} has changes that cannot be sent to Java nodes"
-          description: "They keep their old values of these keys. lateral stats says why, and names region, class and the last key."
-
-      - alert: LateralOpen
-        expr: lateral_endpoint_open == 1
-        for: 1h
-        labels: {severity: info}
-        annotations:
-          summary: "{{ $labels.endpoint }} of {{ $labels.instance }} accepts unauthenticated peers"
-          description: "There is no cluster secret; lateral keygen makes one (docs/security.md)."
+          summary: "Two nodes increment, pop, append to or lock one key of {{ $labels.region }} concurrently"
+          description: "Counters, locks and queues go wrong. lateral doctor names the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."

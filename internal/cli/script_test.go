@@ -34,6 +34,7 @@ var update = flag.Bool("update", false, "write what commands print into the scri
 
 func TestMain(m *testing.M) {
 	lab.OverlapWaits()
+	addStrayKeyCondition()
 	program.Main(m, Main)
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/console"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
 )
 
@@ -133,7 +134,7 @@ func printEndpoint(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	s.Printf("\n  %s, cluster %s, listens on %s, %s\n", s.Paint(console.Bold, "Peers of endpoint "+e.Endpoint), e.Cluster, console.OrDash(e.Listen), e.Discovery)
 	t := &console.Table{Head: []string{"peer", "protocol", "dir", "lag", "behind", "shared regions", "clock skew", "up"}, Right: map[int]bool{5: true}}
 	for _, l := range e.Links {
-		t.Add(inspect.PartyName(l.To), l.Protocol, l.Direction, inspect.LagText(l.Lag), inspect.BehindText(l, e.Stable),
+		t.Add(health.PartyName(l.To), l.Protocol, l.Direction, inspect.LagText(l.Lag), inspect.BehindText(l, e.Stable),
 			len(l.Regions), l.Skew.Round(time.Millisecond), now.Sub(l.Since).Round(time.Second))
 	}
 	if len(t.Rows) > 0 {
@@ -143,7 +144,7 @@ func printEndpoint(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	s.Printf("    recent changes, kept for peers that reconnect: %s of %s\n", console.Bytes(int64(e.Log.Bytes)), console.Bytes(int64(e.Log.Limit)))
 	for _, l := range e.Leases {
 		if l.Why != "" {
-			s.Printf("    %s: no lease from %s: %s\n", s.Paint(console.Yellow, "strict regions bypass memory"), inspect.LeaseName(l), l.Why)
+			s.Printf("    %s: no lease from %s: %s\n", s.Paint(console.Yellow, "strict regions bypass memory"), health.LeaseName(l), l.Why)
 		}
 	}
 	printObserved(s, e, now)
@@ -155,12 +156,12 @@ func printMemory(s *console.Screen, m *cache.MemoryStatus) {
 	if m.Policy == "" {
 		return
 	}
-	s.Printf("  memory: %s\n", inspect.MemoryUse(m))
-	if trouble := inspect.MemoryTrouble(m); trouble != "" {
+	s.Printf("  memory: %s\n", health.MemoryUse(m))
+	if trouble := health.MemoryTrouble(m); trouble != "" {
 		s.Printf("    %s\n", s.Paint(console.Yellow, trouble))
 	}
 	if m.Full || m.Refusing || m.Evictions+m.Refusals > 0 {
-		s.Printf("    largest: %s\n", inspect.MemoryFillers(m))
+		s.Printf("    largest: %s\n", health.MemoryFillers(m))
 		s.Printf("    since the start: %d evicted, %d writes refused\n", m.Evictions, m.Refusals)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/console"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
 )
 
@@ -89,7 +90,7 @@ func (f *frame) summary(s *console.Screen, now *look) {
 	var unready []string
 	for _, n := range now.nodes {
 		at = n.Now
-		if len(n.Unready()) > 0 {
+		if len(health.Reasons(&n)) > 0 {
 			unready = append(unready, n.Service)
 		}
 	}
@@ -176,7 +177,7 @@ func (f *frame) links(now *look) *console.Table {
 				if l.Lag.Millis > 1000 && l.Lag.Changes > 0 {
 					lag.Color = console.Yellow
 				}
-				t.Add(n.Service, console.Printable(inspect.PartyName(l.To)), lag, inspect.BehindText(l, e.Stable), inspect.TravelText(l.Travel.Minute), skewText(l))
+				t.Add(n.Service, console.Printable(health.PartyName(l.To)), lag, inspect.BehindText(l, e.Stable), inspect.TravelText(l.Travel.Minute), skewText(l))
 			}
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/console"
+	"lateral/internal/health"
 	"lateral/internal/history"
 	"lateral/internal/inspect"
 	"lateral/web"
@@ -51,10 +52,10 @@ func (h *hour) refreshed(ctx context.Context, c *web.Client) *hour {
 	return next
 }
 
-var levelCells = map[history.Level]console.Cell{
-	history.OK:      {Text: "✓ ", Color: console.Green},
-	history.Warning: {Text: "! ", Color: console.Yellow},
-	history.Failure: {Text: "✗ ", Color: console.Red},
+var levelCells = map[health.Level]console.Cell{
+	health.OK:      {Text: "✓ ", Color: console.Green},
+	health.Warning: {Text: "! ", Color: console.Yellow},
+	health.Failure: {Text: "✗ ", Color: console.Red},
 }
 
 // hour prints the four answers with their plots, then the worst finding and the latest events.
@@ -78,7 +79,7 @@ func (f *frame) hour(s *console.Screen, now *look) {
 		if i < 0 {
 			continue
 		}
-		tile = now.corrected(tile)
+		tile = tile.With(now.summary())
 		chart, state := &h.timeline.Charts[i], levelCells[tile.Level]
 		state.Text += tile.Headline
 		plot, peak := sparkline(chart, cells)
@@ -86,7 +87,7 @@ func (f *frame) hour(s *console.Screen, now *look) {
 	}
 	s.Printf("\n")
 	s.Table("", f.fit(t, []int{0, 0, 1, 2, 3}))
-	if all := h.health.Findings; len(all) > 0 && all[0].Level > history.OK {
+	if all := h.health.Findings; len(all) > 0 && all[0].Level > health.OK {
 		line(levelCells[all[0].Level].Color, all[0].Saw+": "+all[0].Do)
 	}
 	for _, note := range h.health.Notes {
@@ -97,21 +98,8 @@ func (f *frame) hour(s *console.Screen, now *look) {
 	}
 }
 
-// corrected adds to a green tile what only the status of nodes shows: faults, and that they are standalone.
-// The dashboard's overview.js does the same.
-func (l *look) corrected(t history.Tile) history.Tile {
-	if t.Level != history.OK {
-		return t
-	}
-	switch {
-	case t.Topic == history.TopicMesh && !l.mesh.Complete:
-		t.Level, t.Headline, t.Detail = history.Failure, "Incomplete", "lateral mesh says why"
-	case t.Topic == history.TopicMesh && inspect.AllStandalone(l.nodes):
-		t.Headline, t.Detail = "Standalone", "to add a host: lateral invite"
-	case t.Topic == history.TopicAgreement && inspect.SettingsDiffer(l.mesh.Faults):
-		t.Level, t.Headline, t.Detail = history.Failure, "Settings differ", "nodes may answer differently; lateral mesh names the settings"
-	}
-	return t
+func (l *look) summary() health.Summary {
+	return health.Summary{Complete: l.mesh.Complete, SettingsDiffer: health.SettingsDiffer(l.mesh.Faults), Standalone: inspect.AllStandalone(l.nodes)}
 }
 
 // sparkline draws the maximum of a chart's lines. A dot is a time without data.

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"lateral/cache"
+	"lateral/internal/health"
 	"lateral/internal/history"
 )
 
@@ -20,7 +21,7 @@ func TestTopHour(t *testing.T) {
 	values[41] = 0.4
 	now := looks(0, 0)
 	now.hour = &hour{
-		health: history.Health{Tiles: []history.Tile{{Topic: "speed", Title: "Speed", Level: history.Warning, Headline: "Slow peer", Detail: strings.Repeat("x", 99)}}},
+		health: history.Health{Tiles: []health.Tile{{Topic: "speed", Title: "Speed", Level: health.Warning, Headline: "Slow peer", Detail: strings.Repeat("x", 99)}}},
 		timeline: history.Timeline{Events: []history.Finding{{Saw: "b\x1b left"}},
 			Charts: []history.Chart{{ID: "speed", Unit: history.Seconds, Lines: []history.Line{{Values: values}}}}},
 	}
@@ -41,8 +42,8 @@ func TestTopHour(t *testing.T) {
 // TestTilesBesideFaults: nodes with different database maps have all links, and equal regions.
 func TestTilesBesideFaults(t *testing.T) {
 	l := &look{mesh: cache.MeshStatus{Faults: []cache.Fault{{Kind: cache.FaultSettings}}}}
-	for topic, want := range map[string]string{history.TopicMesh: "Incomplete", history.TopicAgreement: "Settings differ", history.TopicLoss: ""} {
-		if got := l.corrected(history.Tile{Topic: topic}); got.Headline != want || (got.Level == history.OK) != (want == "") {
+	for topic, want := range map[string]string{health.TopicMesh: "Incomplete", health.TopicAgreement: "Settings differ", health.TopicLoss: ""} {
+		if got := (health.Tile{Topic: topic}).With(l.summary()); got.Headline != want || (got.Level == health.OK) != (want == "") {
 			t.Errorf("%+v, want %q", got, want)
 		}
 	}

@@ -134,7 +134,7 @@ func (g *Group) stopLocked(err error) {
 	events := slices.Concat(g.events, g.inbox)
 	g.err, g.inbox = err, nil
 	g.mu.Unlock()
-	g.status.Store(&cache.ExactStatus{Problem: err.Error(), Members: []cache.ExactMember{}})
+	g.status.Store(&cache.ExactStatus{Problem: err.Error(), Advice: cache.AdviceOther, Members: []cache.ExactMember{}})
 	g.unready.Store(new(err.Error()))
 	g.m.failSent("this member has stopped")
 	for _, c := range g.m.requests.unsent {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"lateral/cache"
 	"lateral/internal/mutant"
 )
 
@@ -52,7 +53,7 @@ func (m *member) founders() (ids []uint64) {
 	if len(all) <= len(m.linked) && !mutant.Off(mutant.NoFoundingBesideMember) {
 		return nil
 	}
-	if m.obstacle(all) != "" || m.failure != nil || m.leaving {
+	if why, _ := m.obstacle(all); why != "" || m.failure != nil || m.leaving {
 		return nil
 	}
 	for _, p := range all {
@@ -62,7 +63,7 @@ func (m *member) founders() (ids []uint64) {
 }
 
 // obstacle says why some candidates may not found a group, "" if they may.
-func (m *member) obstacle(all []*peer) string {
+func (m *member) obstacle(all []*peer) (why, advice string) {
 	need := m.Founders
 	for _, p := range all {
 		need = max(need, p.Founders)
@@ -90,17 +91,17 @@ func (m *member) obstacle(all []*peer) string {
 	}
 	switch {
 	case tooFew:
-		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(all), need)
+		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(all), need), cache.AdviceOther
 	case m.Founders == 0 && len(absent) > 0:
-		return fmt.Sprintf("waiting for %s, where the group from before the restart may still work; if they have ended for good, recover the region", strings.Join(absent, ", "))
+		return fmt.Sprintf("waiting for %s, where the group from before the restart may still work; if they have ended for good, recover the region", strings.Join(absent, ", ")), cache.AdviceRecover
 	case m.unlinked != "" && !mutant.Off(mutant.NoFoundingBesideUnlinked):
-		return fmt.Sprintf("waiting for a link to %s, where a group may exist; if it is no member, remove it from the list of peers or set Founders, and if it has ended, recover the region", m.unlinked)
+		return fmt.Sprintf("waiting for a link to %s, where a group may exist; if it is no member, remove it from the list of peers or set Founders, and if it has ended, recover the region", m.unlinked), cache.AdviceRecover
 	case needsCompany && len(all) < minVoters && !twoHosts:
-		return "no other host with the region is linked; start one, or set Founders to the number of processes if this host is the only one"
+		return "no other host with the region is linked; start one, or set Founders to the number of processes if this host is the only one", cache.AdviceOther
 	case !slices.ContainsFunc(all, func(p *peer) bool { return !p.Witness }):
-		return "all linked processes are witnesses; set Witness=true on one only"
+		return "all linked processes are witnesses; set Witness=true on one only", cache.AdviceOther
 	}
-	return ""
+	return "", ""
 }
 
 // remember keeps Former up to date: the names of the group's other members, and of those that are

@@ -133,7 +133,7 @@ func (m *member) announce() {
 		b.Lags = m.lags()
 	}
 	if m.raft == nil {
-		b.Obstacle = m.obstacle(m.candidates())
+		b.Obstacle, _ = m.obstacle(m.candidates())
 	}
 	m.announced = *b
 	m.hear(m.process(), m.group, b)

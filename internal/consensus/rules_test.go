@@ -38,6 +38,10 @@ func (w *world) refuses(t *testing.T, slot int, reason string) {
 	if _, err := w.do(slot, opIncr); !errors.Is(err, cache.ErrNoMajority) || !strings.Contains(err.Error(), reason) || w.now-began > tickInterval {
 		t.Fatalf("slot %d: %v after %v; want %q at once", slot, err, w.now-began, reason)
 	}
+	st := w.procs[slot].status()
+	if st.Advice != "" && (st.Advice == cache.AdviceRecover) != strings.Contains(st.Problem, "recover the region") {
+		t.Fatalf("slot %d advises %q for %q", slot, st.Advice, st.Problem)
+	}
 }
 
 func TestMajorityRestartsAndRecovery(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"lateral/cache"
 	"lateral/internal/mutant"
 	"lateral/internal/raftlog"
 )
@@ -207,6 +208,11 @@ func (m *member) pressClaim() {
 
 // claimObstacle says why the claim cannot succeed yet, "" if it can.
 func (m *member) claimObstacle() string {
+	why, _ := m.diagnoseClaim()
+	return why
+}
+
+func (m *member) diagnoseClaim() (why, advice string) {
 	accepts := func(p *peer) bool { return p.group == m.group && slices.Contains(p.Accepts, m.Addr) }
 	voters, unsure := m.conf.GetVoters(), 0
 	for _, id := range voters {
@@ -218,21 +224,21 @@ func (m *member) claimObstacle() string {
 	undecided := m.find(func(p *peer) bool { return p.group == m.group && m.speaks(p, versionSeats) && !accepts(p) })
 	switch {
 	case undecided != nil:
-		return "this member has restarted, and waits for " + undecided.name() + " to accept it"
+		return "this member has restarted, and waits for " + undecided.name() + " to accept it", cache.AdviceOther
 	case unsure == 0 && !alone:
-		return ""
+		return "", ""
 	case m.ticks <= settleTicks, m.ticks <= replaceTicks && (m.unknownLinks() > 0 || m.unlinked != ""):
-		return "this member has restarted, and looks for the others"
+		return "this member has restarted, and looks for the others", cache.AdviceOther
 	case alone:
-		return ""
+		return "", ""
 	case m.find(accepts) == nil:
 		return fmt.Sprintf("this member has restarted, and waits for %s, where later writes may be; "+
-			"if they stay off, recover the region", m.missingVoters())
+			"if they stay off, recover the region", m.missingVoters()), cache.AdviceRecover
 	case unsure >= len(voters)/2 && !m.samePlace() && !mutant.Off(mutant.MovedMemberExcludesHolder):
 		return fmt.Sprintf("this member's files were written under another name, path or address, so it waits for %s, "+
-			"with which their first owner may still work; if they stay off, recover the region", m.missingVoters())
+			"with which their first owner may still work; if they stay off, recover the region", m.missingVoters()), cache.AdviceRecover
 	}
-	return ""
+	return "", ""
 }
 
 // oldPeer returns a process that takes a seat for an address, and so cannot reach a resumed member.

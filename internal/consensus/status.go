@@ -14,17 +14,23 @@ import (
 
 // problem says why requests cannot be sent, "" if they can.
 func (m *member) problem() string {
+	why, _ := m.diagnose()
+	return why
+}
+
+// diagnose returns the Problem and the Advice of cache.ExactStatus.
+func (m *member) diagnose() (why, advice string) {
 	if m.serves() {
-		return ""
+		return "", ""
 	}
 	if m.failure != nil {
-		return fmt.Sprintf("%v; this member waits for a copy from another; if no member works, recover the region", m.failure.err)
+		return fmt.Sprintf("%v; this member waits for a copy from another; if no member works, recover the region", m.failure.err), cache.AdviceRecover
 	}
 	if p := m.newerLeader(); p != nil {
-		return fmt.Sprintf("the leader %s writes version %d of the log, and this program reads version %d; upgrade it", p.name(), p.Needs, m.version)
+		return fmt.Sprintf("the leader %s writes version %d of the log, and this program reads version %d; upgrade it", p.name(), p.Needs, m.version), cache.AdviceOther
 	}
 	if m.blocked != "" {
-		return m.blocked
+		return m.blocked, cache.AdviceOther
 	}
 	if p := m.rival(); p != nil && m.leader == 0 {
 		how := "restart this process"
@@ -32,49 +38,50 @@ func (m *member) problem() string {
 			how += " without " + m.Disk.Dir
 		}
 		return fmt.Sprintf("two groups were founded apart, and only that of %s has a leader; %s to join it, "+
-			"or recover the region here to replace it", p.name(), how)
+			"or recover the region here to replace it", p.name(), how), cache.AdviceRecover
 	} else if p != nil {
-		return fmt.Sprintf("two groups were founded apart, and %s is in the other; recover the region on the side that is to stay", p.name())
+		return fmt.Sprintf("two groups were founded apart, and %s is in the other; recover the region on the side that is to stay", p.name()), cache.AdviceRecover
 	}
 	if m.claim != nil {
-		return cmp.Or(m.claimObstacle(), "this member has restarted, and is taking its place in the group")
+		why, advice = m.diagnoseClaim()
+		return cmp.Or(why, "this member has restarted, and is taking its place in the group"), cmp.Or(advice, cache.AdviceOther)
 	}
 	if m.isWitness(m.leader) {
-		return fmt.Sprintf("the witness %s leads, and no member with a copy has caught up with it; if that lasts and %s ended, recover the region", m.nameOf(m.leader), m.missingVoters())
+		return fmt.Sprintf("the witness %s leads, and no member with a copy has caught up with it; if that lasts and %s ended, recover the region", m.nameOf(m.leader), m.missingVoters()), cache.AdviceRecover
 	}
 	if m.arrival.loader != nil && m.catchingUp() {
-		return "this member is receiving a copy of the region"
+		return "this member is receiving a copy of the region", cache.AdviceOther
 	}
 	if m.leader != 0 && !m.caughtUp() {
-		return "this member is catching up with the leader " + m.nameOf(m.leader)
+		return "this member is catching up with the leader " + m.nameOf(m.leader), cache.AdviceOther
 	}
 	if p := m.find(func(p *peer) bool { return p.Leader != 0 }); p != nil || m.leader != 0 {
-		return "this member has not reached the leader or not caught up with it"
+		return "this member has not reached the leader or not caught up with it", cache.AdviceOther
 	}
 	if p := m.find(func(p *peer) bool { return p.Claiming && m.votes(p.id) }); p != nil && !m.electing() {
-		return fmt.Sprintf("%s has restarted and does not vote yet; its own status says why", p.name())
+		return fmt.Sprintf("%s has restarted and does not vote yet; its own status says why", p.name()), cache.AdviceOther
 	}
 	if voters := m.conf.GetVoters(); len(voters) > 0 {
 		if up, _ := m.reachableVoters(); up <= len(voters)/2 {
-			return fmt.Sprintf("%d of %d voters are reachable, %d are needed; missing: %s; %s", up, len(voters), len(voters)/2+1, m.missingVoters(), m.remedy())
+			return fmt.Sprintf("%d of %d voters are reachable, %d are needed; missing: %s; %s", up, len(voters), len(voters)/2+1, m.missingVoters(), m.remedy()), cache.AdviceRecover
 		}
-		return "a leader is being elected"
+		return "a leader is being elected", cache.AdviceOther
 	}
 	switch p := m.find(func(p *peer) bool { return p.HasData }); {
 	case m.catchingUp():
-		return "this member is joining a group and waits for its leader"
+		return "this member is joining a group and waits for its leader", cache.AdviceOther
 	case p != nil:
-		return fmt.Sprintf("the group of %s has no leader; if most of its voters have ended, recover the region there", p.name())
+		return fmt.Sprintf("the group of %s has no leader; if most of its voters have ended, recover the region there", p.name()), cache.AdviceRecover
 	case m.raft == nil && m.find(func(p *peer) bool { return p.Witness && p.group != 0 }) != nil:
-		return "a witness knows of a group whose copies are unreachable; if their processes have ended, start them or recover the region"
+		return "a witness knows of a group whose copies are unreachable; if their processes have ended, start them or recover the region", cache.AdviceRecover
 	}
-	if why := m.obstacle(m.candidates()); why != "" {
-		return why
+	if why, advice := m.obstacle(m.candidates()); why != "" {
+		return why, advice
 	}
 	if p := m.find(func(p *peer) bool { return p.Obstacle != "" }); p != nil {
-		return fmt.Sprintf("%s cannot found the group: %.500s", p.name(), p.Obstacle)
+		return fmt.Sprintf("%s cannot found the group: %.500s", p.name(), p.Obstacle), "" // the protocol carries no advice
 	}
-	return "the group is founded when all its processes are linked with each other"
+	return "the group is founded when all its processes are linked with each other", cache.AdviceOther
 }
 
 func (m *member) nameOf(id uint64) string {
@@ -123,7 +130,8 @@ func (m *member) reachableVoters() (n int, byHost map[string]int) {
 }
 
 func (m *member) status() cache.ExactStatus {
-	st := cache.ExactStatus{Term: m.term, Applied: m.applied, Problem: m.problem(), Joining: m.joining(), Pending: m.pending(), Members: m.memberStatus()}
+	st := cache.ExactStatus{Term: m.term, Applied: m.applied, Joining: m.joining(), Pending: m.pending(), Members: m.memberStatus()}
+	st.Problem, st.Advice = m.diagnose()
 	if m.group != 0 {
 		st.Group = cache.NodeID(m.group).String()
 	}

@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/term"
+
+	"lateral/internal/textfmt"
 )
 
 // A Screen is an output. Only a terminal gets colours and lines that are
@@ -87,7 +89,7 @@ func (s *Screen) JSON(v any) error {
 func escapeJSON(text string) string {
 	var b strings.Builder
 	for _, r := range text {
-		if r != '\n' && controlsTerminal(r) {
+		if r != '\n' && textfmt.ControlsTerminal(r) {
 			fmt.Fprintf(&b, `\u%04x`, r)
 		} else {
 			b.WriteRune(r)

@@ -194,7 +194,7 @@ func (g *groupView) members() (all []Finding) {
 			for _, x := range m.Interfaces {
 				if x.Reason != "" {
 					all = append(all, Finding{Check: checkMembers, Severity: Warning, Saw: fmt.Sprintf("%s on %s: %s", label(m), x.Name, x.Reason),
-						Why: whyNoAnnouncements, Do: "on " + m.Host + ": lateral doctor"})
+						Code: codeNoMulticast, Why: "it cannot send or receive announcements there", Do: "on " + m.Host + ": lateral doctor"})
 				}
 			}
 			continue
@@ -215,7 +215,8 @@ func (g *groupView) members() (all []Finding) {
 	return append([]Finding{first}, all...)
 }
 
-const whyNoAnnouncements = "it cannot send or receive announcements there"
+// codeNoMulticast marks an interface of a member that cannot take part in discovery.
+const codeNoMulticast = "no-multicast"
 
 // regions compares what members think of their common regions.
 func (g *groupView) regions() (all []Finding) {

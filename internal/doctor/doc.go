@@ -46,7 +46,7 @@
 //
 //	links             all links of the mesh are up
 //	exact             exact regions have a majority, and survive a failure
-//	health            no loss or slowness has lasted for ten seconds
+//	health            no loss or slowness has lasted for ten seconds, and no other condition of package health holds
 //	memory            no service is at its memory limit
 //
 // Cluster judges what all members say that they could hear and reach at one

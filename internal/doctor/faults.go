@@ -3,23 +3,24 @@
 package doctor
 
 import (
+	"cmp"
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/health"
 )
 
-// OfFault returns the finding for a fault of the mesh.
-func OfFault(f cache.Fault) Finding {
-	if f.Kind == cache.FaultSettings {
-		return Finding{Severity: Warning, Saw: f.Text, Why: "clients get different answers from these nodes",
-			Do: "give all nodes the same value, and restart those that changed one at a time; a reload does not apply it"}
-	}
-	if f.Kind == cache.FaultDisk {
-		return Finding{Severity: Failure, Saw: f.Text, Why: "the files of that node fall behind its memory, or fill their disk",
-			Do: "make room in its state directory, or repair the disk; the service catches up by itself, so do not stop it"}
-	}
-	return Finding{Severity: Warning, Saw: f.Text, Why: "every write to the region fails there",
-		Do: "follow the message; lateral mesh lists missing nodes and links"}
+// OfProblem returns the finding for a problem of running services.
+func OfProblem(p health.Problem) Finding {
+	return Finding{Code: p.Code, Severity: Severity(p.Condition().LevelIn(health.InDoctor)),
+		Saw: p.LocalText, Why: p.Why, Do: p.Remedy, Details: p.Details, About: p.About}
+}
+
+// ofFault returns the finding for a fault that a member reports.
+func ofFault(fault cache.Fault, member string) Finding {
+	f := OfProblem(health.Lookup(fault.Kind).Describe(health.Problem{Text: fault.Text, Subject: cmp.Or(fault.Region, member)}))
+	f.Severity = max(f.Severity, Warning) // a newer member may know more conditions
+	return f
 }
 
 // addFaults adds what the members report of themselves to the findings on modes. All members see
@@ -29,7 +30,7 @@ func (g *groupView) addFaults(all []Finding) []Finding {
 	for i := range g.Members {
 		m := &g.Members[i]
 		for _, fault := range m.Faults {
-			f := OfFault(fault)
+			f := ofFault(fault, m.Host+"/"+m.Service)
 			f.Check = checkRegions
 			if fault.Kind == cache.FaultSettings {
 				fault.Text = ""
@@ -37,7 +38,7 @@ func (g *groupView) addFaults(all []Finding) []Finding {
 				f.Saw = m.Host + ": " + f.Saw
 				fault.Text = f.Saw
 			}
-			mode := slices.IndexFunc(all, func(o Finding) bool { return fault.Key == "Mode" && slices.Contains(o.About, fault.Region) })
+			mode := slices.IndexFunc(all, func(o Finding) bool { return fault.Key == health.ModeKey && slices.Contains(o.About, fault.Region) })
 			switch {
 			case listed[fault]:
 			case mode >= 0:

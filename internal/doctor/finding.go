@@ -46,6 +46,7 @@ func (s *Severity) UnmarshalText(text []byte) error {
 // A Finding is one thing that a check saw.
 type Finding struct {
 	Check    string   `json:"check"`
+	Code     string   `json:"code,omitempty"` // of the condition, where it has one
 	Severity Severity `json:"severity"`
 	Saw      string   `json:"saw"`
 	Why      string   `json:"why,omitempty"` // why it matters; "" where Severity is Ok
@@ -147,7 +148,7 @@ func causes(checks []Check) map[string]map[string]bool {
 func (r Report) WithoutMulticast() Report {
 	findings := slices.Clone(r.Findings)
 	for i, f := range findings {
-		ofMulticast := f.Check == checkMulticast || f.Why == whyNoAnnouncements
+		ofMulticast := f.Check == checkMulticast || f.Code == codeNoMulticast
 		if ofMulticast && f.Severity != Ok {
 			findings[i] = Finding{Check: f.Check, Saw: f.Saw + "; these hosts link by address, and do not need it"}
 		}

@@ -1,312 +1,152 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package health decides from the status of nodes whether their mesh is complete, and names what is
-// missing or wrong. It reads only cache.Status, so a node and a command that asks several agree.
 package health
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
+	"time"
 
 	"lateral/cache"
+	"lateral/internal/textfmt"
 )
 
-// Mesh decides whether the mesh is complete, from the status of one or more nodes. Every
-// two members of a group must have a link, and both ends must report it; a pair of which
-// neither end has reported counts as missing. A link between two nodes that were both asked is
-// listed once, as seen by the one that dialled. A complete mesh has no fault either (faults.go).
-//
-// Members that share no region are linked too: deleting tombstones and strict leases both rely
-// on every member knowing all others, and to a third member a link that is missing on purpose
-// would look broken.
-func Mesh(nodes ...cache.Status) cache.MeshStatus {
-	v := &verdict{members: map[string]cache.Member{}, rows: map[string]cache.Row{}, groups: map[string][]string{},
-		links: map[pair]cache.LinkStatus{}, processes: map[string]bool{}, judged: map[pair]bool{},
-		siblings: map[string][]cache.Sibling{}, asked: map[string]bool{}, troubles: map[pair]string{}}
-	for _, static := range []bool{false, true} { // endpoints without a group join the group of their members
-		for _, n := range nodes {
-			for _, e := range n.Endpoints {
-				if (e.Group == "") == static {
-					v.take(e)
+// Codes of conditions of links.
+const (
+	Incomplete = "incomplete"
+	Down       = "down"
+	Stalled    = "stalled"
+	Apart      = "apart"
+	Behind     = "behind"
+	Slow       = "slow"
+	Excluded   = "excluded"
+)
+
+const linkWhy = "changes are not delivered between the ends of a missing link"
+
+// LinkRemedy is the first step if a link is missing.
+const LinkRemedy = "lateral doctor --cluster tests each pair of nodes in both directions"
+
+var linkConditions = []*Condition{
+	{
+		Code: Incomplete, Level: Failure, Topic: TopicMesh, Headline: "Incomplete", Only: InOverview | InAlerts, Lenient: InAlerts,
+		Delay: time.Minute, Alert: Alert{"LateralMeshIncomplete", "lateral_mesh_complete == 0",
+			"{{ $labels.instance }} sees an incomplete mesh",
+			"A link is down, a setting differs, a region takes no writes, or a disk fails. lateral mesh on a host says which and why."},
+	},
+	{
+		Code: Down, Level: Failure, Topic: TopicMesh, Headline: "Links missing", Check: "links", Only: InOverview | InDoctor, Lenient: InDoctor,
+		Sentence: "no link to {subject}",
+		Why:      linkWhy,
+		Remedy:   "check that {subject} is running; it reconnects by itself. " + LinkRemedy,
+		Find:     findMissingLinks, Sampled: true,
+	},
+	{
+		Code: Stalled, Level: Warning, Topic: TopicMesh, Headline: "Link stalled", Sampled: true, Only: InOverview,
+		Sentence: "no heartbeat from {subject}",
+		Why:      "the node is paused or overloaded, or the network drops its packets; the link is closed after LinkTimeout",
+		Remedy:   LinkRemedy,
+	},
+	{
+		Code: Apart, Level: Failure, Topic: TopicMesh, Headline: "Isolated", Sampled: true, Only: InOverview,
+		Sentence: "{subject} cannot join the cluster",
+		Why:      linkWhy,
+		Remedy:   "run lateral doctor on {subject}",
+	},
+	{
+		Code: Behind, Level: Warning, Topic: TopicAgreement, Headline: "Not confirmed", Sampled: true, Only: InOverview | InAlerts,
+		Sentence: "{subject} has not confirmed changes for {value}",
+		Why:      "that node may serve stale values, and tombstones are kept until it has caught up",
+		Remedy:   "restore its links. If it is gone for good: lateral forget {subject}",
+		Delay:    10 * time.Minute, Alert: Alert{"LateralFrontierStuck", "lateral_frontier_age_seconds > 300 or lateral_frontier_known == 0",
+			"{{ $labels.endpoint }} of {{ $labels.instance }} waits for a member",
+			"Tombstones are kept until it is back or removed (lateral forget). lateral stats names it."},
+	},
+	{
+		Code: Slow, Level: Warning, Topic: TopicSpeed, Headline: "Slow peer", Sampled: true,
+		Sentence: "{subject} lags by {value}",
+		Why:      "reads there are stale for that long, and writes that wait for acknowledgements are delayed",
+		Remedy:   "check CPU, swap and network of {subject}; of two nodes that report each other, begin with the one that more peers report",
+		Delay:    time.Minute, Alert: Alert{"LateralPeerLags", "lateral_link_lag_seconds > 10",
+			"{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}",
+			"It is linked, but does not acknowledge changes: it is overloaded, or the network drops packets."},
+	},
+	{
+		Code: Excluded, Level: Warning, Topic: TopicSpeed, Headline: "Left out", Sampled: true, Only: InOverview | InDoctor,
+		Sentence: "{subject} does not keep up",
+		Why:      "writes with Acks=linked go on without that node; it is unready and holds its own clients back until it has caught up",
+		Remedy:   "check CPU, swap and network of {subject}; lateral doctor --cluster tests whether large packets pass",
+	},
+	{
+		Code: "propagation-slow", Level: Warning, Only: InAlerts,
+		Delay: 5 * time.Minute, Alert: Alert{"LateralPropagationSlow", "histogram_quantile(0.99, sum by (instance, endpoint, peer, le) (rate(lateral_link_propagation_seconds_bucket[5m]))) > 1",
+			"One change in a hundred takes {{ $value | humanizeDuration }} from {{ $labels.instance }} to {{ $labels.peer }}",
+			"Changes arrive, but late."},
+	},
+	{
+		Code: "resynced", Level: Warning, Only: InAlerts,
+		Alert: Alert{"LateralPeerSynced", "increase(lateral_log_fallen_cursors_total[15m]) > 0",
+			"A peer of {{ $labels.instance }} fell behind the start of the change log",
+			"It was resynced, and its invalidated regions were cleared. A larger LogBytes covers longer outages."},
+	},
+}
+
+// maxMissing bounds the missing links that are listed.
+const maxMissing = 8
+
+// findMissingLinks reports all as one problem, since one dead host takes a link from every other.
+func findMissingLinks(c *Cluster, report func(Problem)) {
+	links := c.Links()
+	if links.Complete {
+		return
+	}
+	p := Problem{Text: LinksUp(links), Remedy: LinkRemedy}
+	for _, name := range silent(c.Nodes, links) {
+		p.Remedy += fmt.Sprintf("\nif %s is gone for good, remove it:\n    lateral forget %s", name, textfmt.Quoted(name))
+	}
+	for i, m := range links.Missing {
+		if i == maxMissing {
+			p.Details = append(p.Details, fmt.Sprintf("and %d more: lateral mesh", len(links.Missing)-i))
+			break
+		}
+		p.Details = append(p.Details, fmt.Sprintf("%s – %s: %s", PartyName(m.From), PartyName(m.To), m.Reason))
+		p.About = append(p.About, m.From.Addr, m.To.Addr)
+	}
+	report(p)
+}
+
+// LinksUp says how many of the expected links exist.
+func LinksUp(m cache.MeshStatus) string {
+	return fmt.Sprintf("%d of %d links are up", m.Present, m.Expected)
+}
+
+// silent names the unreachable services: no service that was asked has a link
+// with them.
+func silent(running []cache.Status, v cache.MeshStatus) (names []string) {
+	name := func(p cache.Party) string { return p.Host + "/" + p.Service }
+	for _, st := range running {
+		for _, e := range st.Endpoints {
+			for _, m := range e.Members {
+				if !m.Stale || m.Service == "" {
+					continue
+				}
+				n := m.Host + "/" + m.Service
+				linked := slices.ContainsFunc(v.Links, func(l cache.LinkStatus) bool { return name(l.From) == n || name(l.To) == n })
+				if !linked && !slices.Contains(names, n) && len(names) < maxMissing {
+					names = append(names, n)
 				}
 			}
 		}
 	}
-	v.expectSiblings()
-	v.st.Faults = faults(nodes)
-	v.st.Notes = append(v.st.Notes, FewRemarks(nodes)...)
-	v.st.Notes = append(v.st.Notes, incompleteRegions(nodes)...)
-	v.st.Notes = append(v.st.Notes, unrestored(nodes)...)
-	return v.judge()
+	slices.Sort(names)
+	return names
 }
 
-// unrestored lists what the start of some nodes could not restore from disk.
-func unrestored(nodes []cache.Status) (notes []string) {
-	for _, n := range nodes {
-		if n.Persistence == nil {
-			continue
-		}
-		for _, warning := range n.Persistence.Warnings {
-			notes = append(notes, n.Host+"/"+n.Service+": "+warning)
-		}
+// PartyName names an endpoint as HOST/SERVICE ENDPOINT, or by its address if no
+// more is known.
+func PartyName(p cache.Party) string {
+	if p.Service == "" {
+		return p.Addr
 	}
-	return notes
-}
-
-func incompleteRegions(nodes []cache.Status) (notes []string) {
-	for _, n := range nodes {
-		for i := range n.Regions {
-			if r := &n.Regions[i]; r.Incomplete != "" {
-				notes = append(notes, fmt.Sprintf("region %s in %s is incomplete: %s", r.Region, n.Service, r.Incomplete))
-			}
-		}
-	}
-	return notes
-}
-
-// A pair of endpoint ids, the smaller first.
-type pair struct{ a, b string }
-
-func pairOf(a, b string) pair {
-	if a > b {
-		a, b = b, a
-	}
-	return pair{a, b}
-}
-
-type verdict struct {
-	members   map[string]cache.Member    // by id, or by address while no id is known
-	groups    map[string][]string        // cluster and group → members, in order of id
-	rows      map[string]cache.Row       // the latest row of each member
-	ups       map[string]map[string]bool // member → ids in its row's up
-	links     map[pair]cache.LinkStatus
-	troubles  map[pair]string // of links, as either end reports
-	processes map[string]bool
-	judged    map[pair]bool
-	siblings  map[string][]cache.Sibling // of linked members
-	java      []cache.LinkStatus         // with Java nodes
-	asked     map[string]bool            // members whose row comes from themselves
-	open      bool                       // the note on the missing secret has been added
-	apart     []cache.MissingLink        // see cache.EndpointStatus.Apart
-	st        cache.MeshStatus
-}
-
-func memberKey(m cache.Member) string { return cmp.Or(m.ID, m.Addr, m.Node+"/"+m.Endpoint) }
-
-// expectSiblings adds the endpoints of linked processes that belong to the groups of the nodes
-// asked but are missing there. Without them the mesh would only look complete.
-func (v *verdict) expectSiblings() {
-	for id, siblings := range v.siblings {
-		of := v.members[id]
-		for _, s := range siblings {
-			group := s.Cluster + "|" + s.Group
-			ids, ours := v.groups[group]
-			if !ours || s.Group == "" || slices.ContainsFunc(ids, func(k string) bool {
-				return v.members[k].Node == of.Node && v.members[k].Endpoint == s.Endpoint
-			}) {
-				continue
-			}
-			m := cache.Member{Node: of.Node, Host: of.Host, Service: of.Service, PID: of.PID, Endpoint: s.Endpoint, Source: "sibling", Receive: s.Receive}
-			v.members[memberKey(m)] = m
-			v.groups[group] = append(ids, memberKey(m))
-		}
-	}
-}
-
-func (v *verdict) take(e cache.EndpointStatus) {
-	group := e.Cluster + "|" + e.Group
-	if e.Group == "" {
-		group = v.staticGroup(e)
-	}
-	if e.ListenOnly {
-		group = "observer|" + e.ID // it is not a member of the group that it listens to
-	}
-	for _, m := range e.Members {
-		k := memberKey(m)
-		old, known := v.members[k]
-		newer := old.Source != "self" && old.Heard.Before(m.Heard)
-		if !known || m.Source == "self" || newer {
-			v.members[k] = m
-		}
-		if !slices.Contains(v.groups[group], k) {
-			v.groups[group] = append(v.groups[group], k)
-		}
-		if m.Node != "" {
-			v.processes[m.Node] = true
-		}
-	}
-	for _, r := range e.Matrix {
-		// A node's own row counts, not a later copy from another node: its links and siblings
-		// belong to the same status.
-		own := r.ID == e.ID
-		old, known := v.rows[r.ID]
-		newer := !known || old.Heard.Before(r.Heard)
-		if own || (newer && !v.asked[r.ID]) {
-			v.rows[r.ID] = r
-		}
-		v.asked[r.ID] = v.asked[r.ID] || own
-	}
-	if e.Apart != "" {
-		v.apart = append(v.apart, cache.MissingLink{From: memberParty(v.members[e.ID]), To: cache.Party{Addr: "others"}, Reason: e.Apart})
-	}
-	switch {
-	case e.Security.Open == "":
-	case e.Security.Optional:
-		v.st.Notes = append(v.st.Notes, "endpoint "+e.Endpoint+": "+e.Security.Open)
-	case v.open:
-		v.st.Notes = append(v.st.Notes, "endpoint "+e.Endpoint+": no cluster secret either, so the same holds of TCP "+e.Listen)
-	default:
-		v.open = true
-		v.st.Notes = append(v.st.Notes, "endpoint "+e.Endpoint+": "+e.Security.Open)
-	}
-	if e.Security.Ends != "" {
-		v.st.Notes = append(v.st.Notes, "endpoint "+e.Endpoint+": "+e.Security.Ends)
-	}
-	for _, s := range e.Security.Strangers {
-		v.st.Notes = append(v.st.Notes, fmt.Sprintf("refused: %s (%d times)", s, s.Count))
-	}
-	for _, addr := range slices.Sorted(maps.Keys(e.JavaDown)) {
-		v.st.Notes = append(v.st.Notes, "Java node at "+addr+": "+e.JavaDown[addr])
-	}
-	for _, l := range e.Links {
-		if l.Protocol != "mesh" {
-			v.java = append(v.java, l)
-			continue
-		}
-		v.siblings[l.PeerID] = l.Siblings
-		p := pairOf(e.ID, l.PeerID)
-		v.troubles[p] = cmp.Or(v.troubles[p], l.Trouble)
-		if _, ok := v.links[p]; !ok || l.Direction == "out" {
-			v.links[p] = l
-		}
-	}
-}
-
-// staticGroup returns the group of an endpoint that has only static lists: the members that it
-// knows, together with every group that contains one of them.
-func (v *verdict) staticGroup(e cache.EndpointStatus) string {
-	const static = "static|"
-	var met []string
-	for g, ids := range v.groups {
-		if slices.ContainsFunc(e.Members, func(m cache.Member) bool { return slices.Contains(ids, memberKey(m)) }) {
-			met = append(met, g)
-		}
-	}
-	if len(met) == 0 {
-		return static + e.ID
-	}
-	// groups with a discovery group first, so that the result is one of them if possible
-	slices.SortFunc(met, func(a, b string) int {
-		x, y := strings.HasPrefix(a, static), strings.HasPrefix(b, static)
-		if x != y && y {
-			return -1
-		} else if x != y {
-			return 1
-		}
-		return cmp.Compare(a, b)
-	})
-	for _, g := range met[1:] {
-		if !strings.HasPrefix(g, static) {
-			continue
-		}
-		for _, id := range v.groups[g] {
-			if !slices.Contains(v.groups[met[0]], id) {
-				v.groups[met[0]] = append(v.groups[met[0]], id)
-			}
-		}
-		delete(v.groups, g)
-	}
-	return met[0]
-}
-
-func (v *verdict) judge() cache.MeshStatus {
-	v.st.Links, v.st.Missing, v.st.Nodes = []cache.LinkStatus{}, []cache.MissingLink{}, len(v.processes)
-	groups := make([]string, 0, len(v.groups))
-	for g := range v.groups {
-		groups = append(groups, g)
-	}
-	slices.Sort(groups)
-	v.ups = make(map[string]map[string]bool, len(v.rows))
-	for k, r := range v.rows {
-		v.ups[k] = make(map[string]bool, len(r.Up))
-		for _, id := range r.Up {
-			v.ups[k][id] = true
-		}
-	}
-	for _, g := range groups {
-		ids := v.groups[g]
-		slices.SortFunc(ids, func(a, b string) int {
-			x, y := v.members[a], v.members[b]
-			return cmp.Or(cmp.Compare(x.Host, y.Host), cmp.Compare(x.Service, y.Service), cmp.Compare(a, b))
-		})
-		for i, a := range ids {
-			for _, b := range ids[i+1:] {
-				if p := pairOf(a, b); !v.judged[p] {
-					v.judged[p] = true
-					v.judgePair(v.members[a], v.members[b])
-				}
-			}
-		}
-	}
-	v.st.Missing = append(v.st.Missing, v.apart...)
-	v.st.Complete = len(v.st.Missing) == 0 && len(v.st.Faults) == 0
-	v.st.Links = append(v.st.Links, v.java...) // it is unknown which links JCS nodes should have
-	return v.st
-}
-
-func (v *verdict) judgePair(a, b cache.Member) {
-	if !a.Receive && !b.Receive && a.ID != "" && b.ID != "" {
-		return // two nodes that only send need no link
-	}
-	v.st.Expected++
-	ra, aKnown := v.rows[a.ID]
-	rb, bKnown := v.rows[b.ID]
-	aSays := aKnown && v.ups[a.ID][b.ID]
-	bSays := bKnown && v.ups[b.ID][a.ID]
-	if trouble := v.troubles[pairOf(a.ID, b.ID)]; trouble != "" {
-		v.st.Missing = append(v.st.Missing, cache.MissingLink{From: memberParty(a), To: memberParty(b), Reason: trouble})
-		return
-	}
-	denied := (aKnown && !aSays) || (bKnown && !bSays)
-	if !denied && (aSays || bSays) {
-		v.st.Present++
-		l, ok := v.links[pairOf(a.ID, b.ID)]
-		if !ok { // between two other hosts: known only from their rows
-			l = cache.LinkStatus{From: memberParty(a), To: memberParty(b), PeerID: b.ID, Protocol: "mesh", Regions: []string{}}
-		}
-		v.st.Links = append(v.st.Links, l)
-		return
-	}
-	v.st.Missing = append(v.st.Missing, cache.MissingLink{From: memberParty(a), To: memberParty(b),
-		Reason: v.reason(a, b, ra, rb, aSays, bSays, aKnown, bKnown)})
-}
-
-func (v *verdict) reason(a, b cache.Member, ra, rb cache.Row, aSays, bSays, aKnown, bKnown bool) string {
-	why := cmp.Or(ra.Down[memberKey(b)], rb.Down[memberKey(a)])
-	switch {
-	case why != "":
-	case a.Source == "sibling" || b.Source == "sibling":
-		why = "its process is linked, but this endpoint of it is missing in its own discovery group"
-	case a.ID == "" || b.ID == "":
-		why = "configured, but never reached"
-	case aSays != bSays && aKnown && bKnown:
-		why = "only one end reports the link: it is being set up, or one direction is cut"
-	case !aKnown && !bKnown:
-		why = "neither end has reported: both are cut off from the hosts asked"
-	default:
-		why = "not linked yet"
-	}
-	for _, m := range []cache.Member{a, b} {
-		if m.Stale {
-			why += fmt.Sprintf("; %s was last heard %s", cmp.Or(m.Service, m.Addr), m.Heard.Format("15:04:05"))
-		}
-	}
-	return why
-}
-
-func memberParty(m cache.Member) cache.Party {
-	return cache.Party{Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, Addr: m.Addr, PID: m.PID}
+	return p.Host + "/" + p.Service + " " + p.Endpoint
 }

@@ -3,23 +3,51 @@
 package health
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"lateral/cache"
 )
+
+// Remark is the code of a difference in settings that changes no answer.
+const Remark = "remark"
+
+var settingConditions = []*Condition{
+	{
+		Code: cache.FaultSettings, Level: Failure, Topic: TopicAgreement, Headline: "Settings differ", Fault: true,
+		Check: "regions", Only: InMesh | InDoctor | InAlerts, Lenient: InDoctor,
+		Sentence: "{value}",
+		Why:      "clients get different answers from these nodes",
+		Remedy:   "give all nodes the same value, and restart those that changed one at a time; a reload does not apply it",
+		Find:     findSettings,
+		Delay:    15 * time.Minute, Alert: Alert{"LateralSettingsDiffer", "lateral_mesh_settings_differing > 0",
+			"{{ $labels.instance }} and its peers differ in {{ $value }} settings",
+			"Clients get different answers from them. lateral mesh names the lines."},
+	},
+	{
+		Code: Remark, Level: OK, Topic: TopicAgreement, Headline: "Harmless difference", Only: InMesh,
+		Sentence: "{value}",
+		Why:      "the difference changes no answer",
+		Remedy:   "give all nodes the same value, unless the difference is intended",
+		Find:     findRemarks,
+	},
+	{
+		Code: "persist-differs", Level: Warning, Topic: TopicAgreement, Headline: "Persist differs", Check: "persistence", Only: InDoctor,
+		Sentence: "{value}",
+		Why:      "after a stop of all nodes, the one without it serves empty regions if it starts first, and what only it has received is lost",
+		Remedy:   "give all nodes the same value, in the ccf or with --persist, and restart those that changed one at a time",
+		Find:     EachNode(findUnequalPersist),
+	},
+}
 
 // ModeKey is the Key of a difference in the mode of a region.
 const ModeKey = "Mode"
 
 // PersistKey is the Key of a difference in whether a region is kept on disk.
 const PersistKey = "Persist"
-
-// NoOrderedMode stands in place of the line of a peer's Mode, if no line could make that ordered.
-const NoOrderedMode = "an earlier release, which has no Mode=ordered"
 
 // maxPlaces bounds the nodes that are named for one value of a setting.
 const maxPlaces = 3
@@ -28,6 +56,7 @@ const maxPlaces = 3
 type dispute struct {
 	region, key, effect string
 	places              map[string][]string // value → nodes, each with its line
+	needsUpgrade        bool                // a node cannot have the value of the others
 }
 
 // disputes joins the differences of all links, so that each setting is reported once.
@@ -39,7 +68,7 @@ func disputes(nodes []cache.Status) (list []*dispute) {
 				for _, d := range l.Differences {
 					setting := [3]string{d.Region, d.Key, d.Effect}
 					if bySetting[setting] == nil {
-						bySetting[setting] = &dispute{d.Region, d.Key, d.Effect, map[string][]string{}}
+						bySetting[setting] = &dispute{region: d.Region, key: d.Key, effect: d.Effect, places: map[string][]string{}}
 						list = append(list, bySetting[setting])
 					}
 					bySetting[setting].add(l.From, d.Here)
@@ -52,6 +81,7 @@ func disputes(nodes []cache.Status) (list []*dispute) {
 }
 
 func (d *dispute) add(at cache.Party, s cache.Setting) {
+	d.needsUpgrade = d.needsUpgrade || lacksOrderedMode(s)
 	place := at.Host + "/" + at.Service
 	if s.Where != "" {
 		place += " (" + s.Where + ")"
@@ -89,54 +119,52 @@ func Remarks(nodes ...cache.Status) (list []string) {
 	return list
 }
 
-// maxRemarks is how many remarks a verdict lists. Services of different kinds have dozens.
+// maxRemarks is how many remarks are listed. Services of different kinds have dozens.
 const maxRemarks = 3
 
-// FewRemarks returns the Remarks as a verdict has them among its notes.
-func FewRemarks(nodes []cache.Status) []string {
-	list := Remarks(nodes...)
-	if len(list) <= maxRemarks {
-		return list
+func findRemarks(c *Cluster, report func(Problem)) {
+	list := Remarks(c.Nodes...)
+	if len(list) > maxRemarks {
+		list = []string{fmt.Sprintf("%d settings differ in ways that change no answer; lateral doctor lists them", len(list))}
 	}
-	return []string{fmt.Sprintf("%d settings differ in ways that change no answer; lateral doctor lists them", len(list))}
+	for _, text := range list {
+		report(Problem{Value: text})
+	}
 }
 
-// faults returns why clients of some nodes get wrong answers or errors.
-func faults(nodes []cache.Status) (list []cache.Fault) {
-	for _, d := range disputes(nodes) {
-		if d.effect != "" {
-			list = append(list, cache.Fault{Kind: cache.FaultSettings, Region: d.region, Key: d.key, Text: d.String() + ": " + d.effect})
+func findSettings(c *Cluster, report func(Problem)) {
+	for _, d := range disputes(c.Nodes) {
+		if d.effect == "" {
+			continue
 		}
+		p := Problem{Region: d.region, Key: d.key, Value: d.String() + ": " + d.effect}
+		if d.needsUpgrade {
+			p.Remedy, p.Elsewhere = "upgrade those nodes, one at a time", true
+		}
+		report(p)
 	}
-	for _, n := range nodes {
-		if p := n.Persistence; p != nil && len(p.Problems) > 0 {
-			list = append(list, cache.Fault{Kind: cache.FaultDisk, Text: fmt.Sprintf("%s/%s: %s", n.Host, n.Service, strings.Join(p.Problems, "; "))})
-		}
-		for i := range n.Regions {
-			if text := unwritable(&n, &n.Regions[i]); text != "" {
-				list = append(list, cache.Fault{Kind: cache.FaultUnwritable, Region: n.Regions[i].Region, Text: text})
+}
+
+// findUnequalPersist finds the peers that keep a shared region on disk while the service does not, or the reverse.
+func findUnequalPersist(st *cache.Status, report func(Problem)) {
+	regions := map[string][]string{} // by the description of the two nodes
+	for _, e := range st.Endpoints {
+		for _, l := range e.Links {
+			for _, d := range l.Differences {
+				if d.Key != PersistKey {
+					continue
+				}
+				text := fmt.Sprintf("Persist is %s in %s, and %s in %s/%s", d.Here.Value, st.Service, d.There.Value, l.To.Host, l.To.Service)
+				regions[text] = append(regions[text], d.Region)
 			}
 		}
 	}
-	return list
+	for _, text := range slices.Sorted(maps.Keys(regions)) {
+		report(Problem{Value: text, Details: []string{"regions: " + strings.Join(regions[text], ", ")}})
+	}
 }
 
-func unwritable(n *cache.Status, r *cache.RegionStatus) string {
-	why := r.Unwritable
-	if r.Exact != nil && r.Exact.Joining { // it is unready, and its group works
-		return ""
-	}
-	if r.Exact != nil {
-		why = cmp.Or(why, r.Exact.Problem) // released services report only that
-	}
-	if r.Exact != nil && strings.Contains(why, "recover the region") {
-		why += " (lateral recover " + r.Region + ")"
-	}
-	switch {
-	case why == "":
-		return ""
-	case r.Exact != nil:
-		return fmt.Sprintf("exact region %s refuses commands in %s: %s", r.Region, n.Service, why)
-	}
-	return fmt.Sprintf("region %s takes no writes in %s: %s", r.Region, n.Service, why)
+// SettingsDiffer reports whether nodes differ in a setting that changes answers.
+func SettingsDiffer(faults []cache.Fault) bool {
+	return slices.ContainsFunc(faults, func(f cache.Fault) bool { return f.Kind == cache.FaultSettings })
 }

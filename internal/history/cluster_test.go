@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/health"
 	"lateral/internal/history"
 	"lateral/lateraltest"
 )
@@ -88,19 +89,19 @@ func TestFaults(t *testing.T) {
 		least                    float32
 		cause                    func(cluster)
 	}{
-		{"Links missing", history.TopicMesh, "host2/node2", 2, func(c cluster) { c.Kill(2) }},
-		{"Link stalled", history.TopicMesh, "host1/node1", 1, func(c cluster) { c.Block(1, 2) }},
-		{"Evicting", history.TopicLoss, "Sessions", 1, cluster.overfill},
-		{"Slow peer", history.TopicSpeed, "host2/node2", 0.25, func(c cluster) { c.Delay(1, 2, 300*time.Millisecond) }},
+		{"Links missing", health.TopicMesh, "host2/node2", 2, func(c cluster) { c.Kill(2) }},
+		{"Link stalled", health.TopicMesh, "host1/node1", 1, func(c cluster) { c.Block(1, 2) }},
+		{"Evicting", health.TopicLoss, "Sessions", 1, cluster.overfill},
+		{"Slow peer", health.TopicSpeed, "host2/node2", 0.25, func(c cluster) { c.Delay(1, 2, 300*time.Millisecond) }},
 	} {
 		t.Run(f.headline, func(t *testing.T) {
 			run(t, 3, func(t *testing.T, c cluster) {
-				if h := c.health(); len(h.Notes) > 0 || slices.ContainsFunc(h.Tiles, func(x history.Tile) bool { return x.Level != history.OK }) {
+				if h := c.health(); len(h.Notes) > 0 || slices.ContainsFunc(h.Tiles, func(x health.Tile) bool { return x.Level != health.OK }) {
 					t.Fatalf("before the fault: %+v", h)
 				}
 				began := time.Now()
 				f.cause(c)
-				for !slices.ContainsFunc(c.health().Tiles, func(x history.Tile) bool { return x.Headline == f.headline && x.Level > history.OK }) {
+				for !slices.ContainsFunc(c.health().Tiles, func(x health.Tile) bool { return x.Headline == f.headline && x.Level > health.OK }) {
 					if time.Sleep(250 * time.Millisecond); time.Since(began) > 2*time.Second {
 						t.Fatalf("not visible: %+v", c.health())
 					}
@@ -224,7 +225,7 @@ func TestFiguresOfAHealthyCluster(t *testing.T) {
 		c.do(1, cache.Put, "k", strings.Repeat("v", 999))
 		time.Sleep(10 * time.Second)
 		tl := c.timeline(0, history.Selection{Span: 10})
-		if age := slices.Max(values(t, tl, history.TopicAgreement, "at most")); age > 0.1 {
+		if age := slices.Max(values(t, tl, health.TopicAgreement, "at most")); age > 0.1 {
 			t.Errorf("changes are unconfirmed for %v s", age)
 		}
 		c.Kill(2)
@@ -233,7 +234,7 @@ func TestFiguresOfAHealthyCluster(t *testing.T) {
 		if sizes := values(t, tl, "size", "Sessions"); slices.Min(sizes) != 1000 || slices.Max(sizes) != 1000 {
 			t.Errorf("the sizes are %v", sizes)
 		}
-		if age := slices.Max(values(t, tl, history.TopicAgreement, "at most")); age < 2 {
+		if age := slices.Max(values(t, tl, health.TopicAgreement, "at most")); age < 2 {
 			t.Errorf("after the failure changes are unconfirmed for %v s", age)
 		}
 	})

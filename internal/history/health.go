@@ -13,23 +13,15 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/health"
 )
 
 // Health is the present state of the cluster.
 type Health struct {
-	Now      int64     `json:"now"` // Unix time
-	Tiles    []Tile    `json:"tiles"`
-	Findings []Finding `json:"findings"` // the worst first
-	Notes    []string  `json:"notes"`    // members that are not included, and why
-}
-
-// A Tile answers the question of one topic.
-type Tile struct {
-	Topic    string `json:"topic"`
-	Title    string `json:"title"`
-	Level    Level  `json:"level"`
-	Headline string `json:"headline"`
-	Detail   string `json:"detail"`
+	Now      int64         `json:"now"` // Unix time
+	Tiles    []health.Tile `json:"tiles"`
+	Findings []Finding     `json:"findings"` // the worst first
+	Notes    []string      `json:"notes"`    // members that are not included, and why
 }
 
 // A pulse is the present state of one member.
@@ -77,22 +69,32 @@ func (m *Monitor) pulse(endpoints []Endpoint) (p pulse) {
 		p.Findings = append(p.Findings, m.journal.observe(now, f))
 	}
 	for _, f := range m.recorder.findings {
-		if f.Kind == kindRefusing || f.Kind == kindFragile { // states, which end with the sample that finds them gone
+		if f.Kind != kindLeft && health.Lookup(f.Kind).Linger == 0 { // states, which end with the sample that finds them gone
 			p.Findings = append(p.Findings, m.journal.observe(now, f))
 		}
 	}
 	for _, f := range m.journal {
-		if f.Kind == kindColliding && m.recorder.regions[f.Subject].collisions == 0 {
+		if f.Kind == health.Colliding && m.recorder.regions[f.Subject].collisions == 0 {
 			continue // it is from before a restart, which may have changed the mode
 		}
-		if f.ongoing(now) && (advice[f.Kind].topic == TopicLoss || f.Kind == kindRequests) {
-			if f.Kind == kindEvicting && f.Level == Warning && f.Until-f.Since > routineAfter {
-				f.Level = OK
+		if f.ongoing(now) && health.Lookup(f.Kind).Linger > 0 {
+			if f.Kind == health.Evicting && f.Level == health.Warning && f.Until-f.Since > routineAfter {
+				f.Level = health.OK
 			}
 			p.Findings = append(p.Findings, f)
 		}
 	}
 	return p
+}
+
+// Sampled returns a code for each problem that this node has at present. It asks no peer.
+func (m *Monitor) Sampled() (codes []string) {
+	for _, f := range m.pulse(m.source.Endpoints()).Findings {
+		if f.Level > health.OK {
+			codes = append(codes, f.Kind)
+		}
+	}
+	return codes
 }
 
 // pollPulses asks the peers whenever Health wants it, with one open request to each at most.
@@ -186,28 +188,28 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	return Health{Now: m.source.Now().Unix(), Tiles: tiles(&sum, 1+len(m.pulses), m.replicas), Findings: sum.Findings, Notes: absent.notes()}
 }
 
-func tiles(sum *pulse, members int, replicas comparison) []Tile {
-	mesh := Tile{TopicMesh, "Mesh", OK, "All links up", count(members, "node")}
-	agreement := Tile{TopicAgreement, "Agreement", OK, "In sync", "all peers confirm changes within " + Seconds.Format(sum.Delay.Seconds())}
-	loss := Tile{TopicLoss, "Loss", OK, "Nothing lost", "no evictions, no dropped changes"}
-	speed := Tile{TopicSpeed, "Speed", OK, "Nothing slow", "slowest link: " + Seconds.Format(sum.Delay.Seconds())}
+func tiles(sum *pulse, members int, replicas comparison) []health.Tile {
+	mesh := health.Tile{Topic: health.TopicMesh, Title: "Mesh", Headline: "All links up", Detail: count(members, "node")}
+	agreement := health.Tile{Topic: health.TopicAgreement, Title: "Agreement", Headline: "In sync", Detail: "all peers confirm changes within " + Seconds.Format(sum.Delay.Seconds())}
+	loss := health.Tile{Topic: health.TopicLoss, Title: "Loss", Headline: "Nothing lost", Detail: "no evictions, no dropped changes"}
+	speed := health.Tile{Topic: health.TopicSpeed, Title: "Speed", Headline: "Nothing slow", Detail: "slowest link: " + Seconds.Format(sum.Delay.Seconds())}
 	if members == 1 {
 		mesh.Headline, mesh.Detail = "Single node", "no Lateral peer is linked"
 		agreement.Headline, agreement.Detail, speed.Detail = "No replicas", "nothing to compare", "no links to measure"
 	}
 	if sum.Unconfirmed {
-		agreement.Level, agreement.Headline, agreement.Detail = Warning, advice[kindBehind].headline, "waiting for all peers to confirm the latest changes"
+		agreement.Level, agreement.Headline, agreement.Detail = health.Warning, health.Lookup(health.Behind).Headline, "waiting for all peers to confirm the latest changes"
 	} else {
 		agreement.Detail += replicas.summary()
 	}
-	out := []Tile{mesh, agreement, loss, speed}
+	out := []health.Tile{mesh, agreement, loss, speed}
 	for i := range out {
 		t := &out[i]
 		of := slices.DeleteFunc(slices.Clone(sum.Findings), func(f Finding) bool { return f.Topic != t.Topic })
 		if len(of) > 0 {
-			t.Level, t.Headline, t.Detail = of[0].Level, advice[of[0].Kind].headline, of[0].Saw
+			t.Level, t.Headline, t.Detail = of[0].Level, health.Lookup(of[0].Kind).Headline, of[0].Saw
 		}
-		if len(of) > 0 && of[0].Kind == kindColliding {
+		if len(of) > 0 && of[0].Kind == health.Colliding {
 			t.Detail += "; set " + cache.OrderedLine(of[0].Subject)
 		}
 		if len(of) > 1 {

@@ -5,16 +5,14 @@ package history
 import (
 	"slices"
 	"time"
+
+	"lateral/internal/health"
 )
 
 const (
 	maxEvents = 256
-	// linger is the longest pause, in seconds, within one episode of a condition.
+	// linger is the longest pause, in seconds, within one episode of a condition without a longer Linger.
 	linger = 5
-	// evictionLinger is longer, since a full region evicts only when it is written to.
-	evictionLinger = 60
-	// collisionLinger keeps a rare collision on the screen until an operator is likely to have seen it.
-	collisionLinger = 3600
 )
 
 // A journal holds events, oldest first. A lasting condition is one event that grows.
@@ -46,13 +44,7 @@ func (j *journal) append(f Finding) {
 
 // ongoing reports whether a new observation would continue an event.
 func (f *Finding) ongoing(now time.Time) bool {
-	switch f.Kind {
-	case kindEvicting:
-		return now.Unix()-f.Until <= evictionLinger
-	case kindColliding, kindPartition:
-		return now.Unix()-f.Until <= collisionLinger
-	}
-	return now.Unix()-f.Until <= linger
+	return now.Unix()-f.Until <= max(linger, int64(health.Lookup(f.Kind).Linger.Seconds()))
 }
 
 // observe starts or continues the event of a condition, and returns it.

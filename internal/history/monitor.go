@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/health"
 )
 
 // A Source is the node that a Monitor observes.
@@ -167,7 +168,7 @@ func (m *Monitor) Partition(p cache.Partition) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	f := Finding{Kind: kindPartition, Subject: "ordered regions", Level: Warning, Saw: p.Summary(), Cause: strings.Join(p.Keys, ", ")}
+	f := sampled(health.Partition, "ordered regions", p.Summary(), strings.Join(p.Keys, ", "))
 	m.journal.observe(m.source.Now(), f)
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/health"
 )
 
 const epoch = 1_800_000_000 // a multiple of all steps
@@ -95,7 +96,7 @@ func TestStoreBounded(t *testing.T) {
 func TestJournalKeepsRareEvents(t *testing.T) {
 	m := New("a", "1", &fake{})
 	for i := range int64(2 * maxEvents) {
-		m.journal.observe(time.Unix(epoch+10*i, 0), Finding{Kind: kindSlow})
+		m.journal.observe(time.Unix(epoch+10*i, 0), Finding{Kind: health.Slow})
 	}
 	if len(m.journal) != maxEvents || m.journal[0].Saw != "a started, version 1" {
 		t.Errorf("%d events, the first %+v", len(m.journal), m.journal[0])
@@ -138,7 +139,7 @@ func TestOlderMember(t *testing.T) {
 func FuzzExchange(f *testing.F) {
 	f.Add([]byte(`{"query":{"from":1799999990,"step":1,"points":10}}`))
 	f.Add([]byte(`{"query":{"from":-1,"step":0,"points":1000000000}}`))
-	seed, _ := json.Marshal(response{Reports: []report{newReport("b", table{{metric: up}: slices.Repeat([]float32{1}, MinSpan)}, []Finding{{Kind: kindDown, Level: 9}})}})
+	seed, _ := json.Marshal(response{Reports: []report{newReport("b", table{{metric: up}: slices.Repeat([]float32{1}, MinSpan)}, []Finding{{Kind: health.Down, Level: 9}})}})
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		m := New("a", "1", linkedWith(func([]byte) ([]byte, error) { return data, nil }))
@@ -162,7 +163,7 @@ func TestExactRegionWithoutMajority(t *testing.T) {
 		r.region(&cache.RegionStatus{Region: "Locks", Exact: &cache.ExactStatus{Problem: "1 of 3 voters"}})
 	}
 	got := mergeFindings(observedBy("a", r.findings))
-	if len(got) != 1 || got[0].Topic != TopicMesh || got[0].Level != Failure || !strings.HasSuffix(got[0].Do, "recover Locks") {
+	if len(got) != 1 || got[0].Topic != health.TopicMesh || got[0].Level != health.Failure || !strings.HasSuffix(got[0].Do, "recover Locks") {
 		t.Errorf("%+v", got)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
+	"lateral/internal/health"
 )
 
 // A recorder turns counters into the values of one interval.
@@ -27,7 +28,7 @@ type recorder struct {
 
 	seconds  float32 // length of the interval
 	values   map[key]float32
-	findings []Finding
+	findings []Finding // without those of links, which pulse reads anew
 }
 
 type linkID struct {
@@ -53,6 +54,7 @@ const maxLate = 5
 // record takes one sample.
 func (m *Monitor) record() {
 	now, endpoints, regions := m.source.Now(), m.source.Endpoints(), m.source.Regions()
+	inStatus := m.statusFindings()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := &m.recorder
@@ -61,7 +63,7 @@ func (m *Monitor) record() {
 		return
 	}
 	clear(r.values)
-	r.at, r.seconds, r.findings = now, float32(now.Sub(previous).Seconds()), linkFindings(m.name, endpoints)
+	r.at, r.seconds, r.findings = now, float32(now.Sub(previous).Seconds()), inStatus
 	r.values[key{metric: up}], r.values[key{metric: process}] = 1, processBytes()
 	for _, region := range regions {
 		st := region.Counters()
@@ -76,7 +78,7 @@ func (m *Monitor) record() {
 		counts[i] = r.counter(bucketKey(latency, i), m.latency[i].Load())
 	}
 	if p99 := quantile(&counts, 0.99); p99 >= slowAfter.Seconds() {
-		r.findings = append(r.findings, Finding{Kind: kindRequests, Subject: m.name, Level: Warning, Saw: "requests to " + m.name + " take " + Seconds.Format(p99) + " (p99)"})
+		r.findings = append(r.findings, sampled(health.SlowRequests, m.name, Seconds.Format(p99), ""))
 	}
 	if previous.IsZero() { // the first sample is only the baseline of the counters
 		return
@@ -84,7 +86,8 @@ func (m *Monitor) record() {
 	for at := max(previous.Unix(), now.Unix()-maxLate); at < now.Unix(); at++ {
 		m.store.add(at, 1, r.values)
 	}
-	for _, f := range r.findings[:min(len(r.findings), maxEvents/2)] { // more would displace each other every second
+	all := append(linkFindings(m.name, endpoints), r.findings...)
+	for _, f := range all[:min(len(all), maxEvents/2)] { // more would displace each other every second
 		m.journal.observe(now, f)
 	}
 }
@@ -109,7 +112,7 @@ func totalsOf(st *cache.RegionStatus) regionTotals {
 	s := &st.Stats
 	t := regionTotals{gets: s.Hits + s.Misses + s.Expired + s.Bypassed + s.Unleased, hits: s.Hits, writes: s.Puts + s.Removes,
 		dropped: s.GapDrops, skewed: s.Skewed, conflicts: s.Overwrites, collisions: s.Collisions}
-	t.refusing = st.Exact != nil && st.Exact.Problem != "" && !st.Exact.Joining
+	t.refusing = health.Refuses(st.Exact)
 	if len(st.Disks)+len(st.Remotes) == 0 { // otherwise the next tier has what memory evicts
 		t.evicted = s.Evictions
 	}
@@ -136,41 +139,39 @@ func (r *recorder) region(st *cache.RegionStatus) {
 	r.rate(key{writes, name}, is.writes, was.writes)
 	r.rate(key{faults, "conflicting writes"}, is.conflicts, was.conflicts)
 	r.rate(key{faults, "disk or remote errors"}, is.tierErrors, was.tierErrors)
-	found := func(kind string, level Level, saw, cause string) {
-		r.findings = append(r.findings, Finding{Kind: kind, Subject: name, Level: level, Saw: "region " + name + " " + saw, Cause: cause})
-	}
+	found := func(code, value, cause string) { r.findings = append(r.findings, sampled(code, name, value, cause)) }
 	if is.refusing && was.refusing { // an election is over before the second sample
-		found(kindRefusing, Failure, "refuses commands", st.Exact.Problem)
+		found(health.Refusing, "", st.Exact.Problem)
 	}
 	if is.fragile && was.fragile {
-		found(kindFragile, Warning, "has no spare host", "")
+		found(health.Fragile, "", "")
 	}
 	if r.rate(key{lost, name}, is.evicted, was.evicted) > 0 {
-		level := Warning
-		if coherence.Mode(st.Mode).Replicated() { // there may be no source to load the element from again
-			level = Failure
-		}
 		holds := fmt.Sprintf("it holds %d elements", st.Elements)
 		if st.MaxObjects >= 0 {
 			holds += fmt.Sprintf(" (MaxObjects=%d)", st.MaxObjects)
 		}
-		found(kindEvicting, level, "is evicting", holds+" in "+Bytes.Format(float64(st.Bytes)))
+		f := sampled(health.Evicting, name, "", holds+" in "+Bytes.Format(float64(st.Bytes)))
+		if !coherence.Mode(st.Mode).Replicated() { // there is a source to load the element from again
+			f.Level = health.Warning
+		}
+		r.findings = append(r.findings, f)
 	}
 	if r.rate(key{lost, name}, is.dropped, was.dropped) > 0 {
-		found(kindDropped, Warning, "was cleared", "")
+		found(health.Dropped, "", "")
 	}
 	if r.rate(key{lost, name}, is.skewed, was.skewed) > 0 {
-		found(kindSkewed, Failure, "rejects changes of a peer", "")
+		found(health.Skewed, "", "")
 	}
 	if r.rate(key{lost, name}, is.unstored, was.unstored) > 0 {
-		found(kindTier, Failure, "cannot write to its disk or remote tier", "")
+		found(health.Unstored, "", "")
 	}
 	if r.rate(key{lost, name}, is.collisions, was.collisions) > 0 && len(st.Collisions) > 0 {
 		cause := st.Collisions[0].Effect()
 		if st.ModeAt != "" {
 			cause += "; the present Mode is set at " + st.ModeAt
 		}
-		found(kindColliding, Failure, "has keys that two nodes "+collisionsText(st.Collisions)+" concurrently", cause)
+		found(health.Colliding, collisionsText(st.Collisions), cause)
 	}
 }
 
@@ -179,7 +180,7 @@ func collisionsText(recent []cache.Collision) string {
 	const named = 3
 	var parts []string
 	for _, c := range recent[:min(len(recent), named)] {
-		if recent[0].Last.Sub(c.Last) <= collisionLinger*time.Second {
+		if recent[0].Last.Sub(c.Last) <= health.Lookup(health.Colliding).Linger {
 			parts = append(parts, c.Action()+" ("+c.Prefix+")")
 		}
 	}

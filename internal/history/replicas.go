@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/health"
 )
 
 const compareEvery = 5 * time.Second
@@ -88,7 +89,7 @@ func (m *Monitor) verify(ctx context.Context, region string, c *compared) {
 func (c comparison) findings() (out []Finding) {
 	for region, r := range c {
 		if r.verdict == cache.Different {
-			out = append(out, Finding{Kind: kindDiffer, Subject: region, Level: Failure, Saw: fmt.Sprintf("region %s differs in %s", region, count(r.keys, "key"))})
+			out = append(out, sampled(health.Differ, region, count(r.keys, "key"), ""))
 		}
 	}
 	return out

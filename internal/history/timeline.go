@@ -9,6 +9,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"lateral/internal/health"
 )
 
 // A Selection chooses the period and the scope of a Timeline.
@@ -146,10 +148,10 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 
 func charts(p plotter, overview bool) []Chart {
 	out := []Chart{
-		{TopicMesh, "Nodes that cannot reach a peer", Count, 2, p.byLabel(down)},
-		{TopicAgreement, "Age of unconfirmed changes", Seconds, 1, []Line{p.line("at most", p.sum(behind))}},
-		{TopicLoss, "Evicted or dropped elements, and collisions", Rate, 1, p.byLabel(lost)},
-		{TopicSpeed, "Replication lag by peer", Seconds, 0.1, p.byLabel(delay)},
+		{health.TopicMesh, "Nodes that cannot reach a peer", Count, 2, p.byLabel(down)},
+		{health.TopicAgreement, "Age of unconfirmed changes", Seconds, 1, []Line{p.line("at most", p.sum(behind))}},
+		{health.TopicLoss, "Evicted or dropped elements, and collisions", Rate, 1, p.byLabel(lost)},
+		{health.TopicSpeed, "Replication lag by peer", Seconds, 0.1, p.byLabel(delay)},
 		{"operations", "Operations", Rate, 1, []Line{p.line("reads", p.sum(gets)), p.line("writes", p.sum(writes))}},
 		{"hits", "Hit ratio", Ratio, 1, p.hitRatio()},
 		{"size", "Keys and values by region, on the fullest node", Bytes, 1024, p.byLabel(size)},

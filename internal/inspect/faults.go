@@ -24,10 +24,7 @@ func justStarted(nodes []cache.Status) bool {
 // with it between the first restart and the last: settings that differ, and a region that is
 // served in another mode by other nodes. The faults stay in the report.
 func (r *Report) AllowChange() {
-	if len(r.Faults) == 0 || !r.linked || !r.restarted {
-		return
-	}
-	if slices.ContainsFunc(r.Exact, func(x Exact) bool { return x.Joining || x.Pending != "" }) {
+	if len(r.Faults) == 0 || !r.linked || r.unsettled || !r.restarted {
 		return
 	}
 	for _, f := range r.Faults {
@@ -45,15 +42,17 @@ func (r *Report) modesDiffer(region string) bool {
 
 // faultsText continues the summary of a report with faults.
 func (r *Report) faultsText() (text string) {
-	settings, disks, regions := 0, 0, map[string]bool{}
+	settings, disks, others, regions := 0, 0, 0, map[string]bool{}
 	for _, f := range r.Faults {
 		switch f.Kind {
 		case cache.FaultSettings:
 			settings++
 		case cache.FaultDisk:
 			disks++
-		default:
+		case cache.FaultUnwritable:
 			regions[f.Region] = true
+		default:
+			others++
 		}
 	}
 	if settings > 0 {
@@ -65,10 +64,8 @@ func (r *Report) faultsText() (text string) {
 	if disks > 0 {
 		text += ", " + console.Count(disks, "disk problem")
 	}
+	if others > 0 {
+		text += ", " + console.Count(others, "fault")
+	}
 	return text
-}
-
-// SettingsDiffer reports whether nodes differ in a setting that changes answers.
-func SettingsDiffer(faults []cache.Fault) bool {
-	return slices.ContainsFunc(faults, func(f cache.Fault) bool { return f.Kind == cache.FaultSettings })
 }

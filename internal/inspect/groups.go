@@ -59,7 +59,7 @@ func groups(nodes []cache.Status) []Group {
 				mg.Standalone = e.Standalone
 			}
 		}
-		v := health.Mesh(part...)
+		v := health.Of(part...).Links()
 		mg.Expected, mg.Present = v.Expected, v.Present
 		for _, m := range v.Missing {
 			a, b := PartyKey(m.From), PartyKey(m.To)

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/console"
+	"lateral/internal/health"
 )
 
 // printReplicated prints for each endpoint of this host up to which time all peers have all
@@ -30,7 +31,7 @@ func printReplicated(s *console.Screen, r *Report) {
 func printNotes(s *console.Screen, r *Report) {
 	notes := slices.Clone(r.Notes)
 	for _, x := range r.Exact {
-		summary, roles := slices.Index(notes, x.Summary()), slices.Index(notes, x.rolesNote())
+		summary, roles := slices.Index(notes, x.Summary()), slices.Index(notes, rolesNote(&x))
 		if x.Problem == "" && summary >= 0 && roles >= 0 {
 			notes[summary] += ": " + x.Roles()
 			notes = slices.Delete(notes, roles, roles+1)
@@ -57,7 +58,7 @@ func Print(s *console.Screen, r *Report) {
 		s.Printf("\n%s\n", s.Paint(console.Red, "missing"))
 		t := &console.Table{Head: []string{"from", "to", "reason"}}
 		for _, m := range r.Missing {
-			t.Add(PartyName(m.From), PartyName(m.To), m.Reason)
+			t.Add(health.PartyName(m.From), health.PartyName(m.To), m.Reason)
 		}
 		s.Table("  ", t)
 	}
@@ -87,7 +88,7 @@ func Print(s *console.Screen, r *Report) {
 func printLinks(s *console.Screen, links []cache.LinkStatus) {
 	t := &console.Table{Head: []string{"from", "to", "dir", "local", "remote", "pid", "protocol", "lag", "latency (p50, p99, max)"}}
 	for _, l := range links {
-		t.Add(PartyName(l.From), PartyName(l.To), l.Direction, l.Local, l.Remote, pidText(l.To.PID), l.Protocol, LagText(l.Lag), TravelText(l.Travel.Minute))
+		t.Add(health.PartyName(l.From), health.PartyName(l.To), l.Direction, l.Local, l.Remote, pidText(l.To.PID), l.Protocol, LagText(l.Lag), TravelText(l.Travel.Minute))
 	}
 	s.Table("", t)
 }

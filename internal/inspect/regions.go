@@ -4,7 +4,6 @@ package inspect
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -36,11 +35,12 @@ func DiskEvents(d cache.DiskStatus) (parts []string) {
 // elements, which are no trouble.
 func DiskTrouble(r *cache.RegionStatus) (parts []string) {
 	for _, d := range r.Disks {
+		d.Restored = 0
 		for _, p := range DiskEvents(d) {
 			parts = append(parts, d.Name+": "+p)
 		}
 	}
-	return slices.DeleteFunc(parts, func(p string) bool { return strings.HasSuffix(p, "elements restored") })
+	return parts
 }
 
 // ServerText names the servers of a remote tier in a few words.
@@ -132,4 +132,17 @@ func RegionEvents(x cache.Stats) (parts []string) {
 		parts = append(parts, console.Bytes(int64(n))+" by syncs")
 	}
 	return parts
+}
+
+// Remarkable reports whether a region has had other events than syncs and gaps, which happen to all regions of a link.
+func Remarkable(r *cache.RegionStatus) bool {
+	for _, d := range r.Remotes {
+		d.Gaps = 0
+		if len(RemoteEvents(d)) > 0 {
+			return true
+		}
+	}
+	x := r.Stats
+	x.Gaps, x.SyncRounds, x.SyncBytesIn, x.SyncBytesOut = 0, 0, 0, 0
+	return len(RegionEvents(x))+len(DiskTrouble(r)) > 0
 }

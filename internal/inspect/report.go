@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/coherence"
 	"lateral/internal/console"
 	"lateral/internal/health"
 	"lateral/web"
@@ -19,13 +18,16 @@ import (
 // the JSON of lateral mesh.
 type Report struct {
 	cache.MeshStatus
-	Wanted     int          `json:"nodes_wanted,omitempty"` // --nodes
-	Services   []Service    `json:"services"`               // that were asked
-	Groups     []Group      `json:"groups"`
-	Replicated []Replicated `json:"seen"` // of each endpoint of this host
-	Exact      []Exact      `json:"exact,omitempty"`
-	Order      []Order      `json:"order,omitempty"` // of each service with ordered regions
+	Wanted     int            `json:"nodes_wanted,omitempty"` // --nodes
+	Services   []Service      `json:"services"`               // that were asked
+	Groups     []Group        `json:"groups"`
+	Replicated []Replicated   `json:"seen"` // of each endpoint of this host
+	Exact      []health.Exact `json:"exact,omitempty"`
+	Order      []Order        `json:"order,omitempty"` // of each service with ordered regions
 
+	Problems []health.Problem `json:"problems,omitempty"` // all that the status of the services shows
+
+	unsettled bool // see health.Condition
 	linked    bool // it would be complete without its faults
 	restarted bool // see justStarted
 	unready   bool // one of the services is
@@ -61,15 +63,17 @@ func Survey(ctx context.Context, cs []*web.Client, wanted int) *Report {
 // of each service that answered, and closes the clients.
 func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r = &Report{Wanted: wanted, Services: []Service{}}
+	unanswered := map[string]error{}
 	for _, h := range answers {
 		h.Client.Close()
 		if h.Err != nil {
 			r.Services = append(r.Services, Service{Service: h.Client.Service, Error: h.Err.Error()})
+			unanswered[h.Client.Service] = h.Err
 			continue
 		}
 		r.Services = append(r.Services, Service{Host: h.Status.Host, Service: h.Status.Service, PID: h.Status.PID})
 		nodes = append(nodes, h.Status)
-		r.Notes = slices.Concat(r.Notes, unserved(h.Status), remoteTiers(h.Status), fullNotes(h.Status))
+		r.Notes = append(r.Notes, remoteTiers(h.Status)...)
 		for _, e := range h.Status.Endpoints {
 			if !e.Standalone {
 				r.Replicated = append(r.Replicated, replicated(h.Status, e))
@@ -78,7 +82,8 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	}
 	notes := append(r.Notes, javaLimits(nodes)...)
 	expected := expectIsolated(nodes)
-	r.MeshStatus = health.Mesh(expected...)
+	cluster := health.Cluster{Nodes: expected, Unanswered: unanswered, Wanted: wanted, Isolated: countIsolated(nodes)}
+	r.MeshStatus = cluster.Mesh()
 	r.Notes = append(r.Notes, notes...)
 	r.Groups = groups(expected)
 	r.addExact(nodes)
@@ -86,55 +91,29 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r.alone = AllStandalone(nodes)
 	r.oneHost, r.refusing = onOneHost(nodes), refusesNeighbours(nodes)
 	r.linked, r.restarted = len(r.Missing) == 0, justStarted(nodes)
-	if r.Nodes < wanted {
-		r.linked = false
-		r.Notes = append(r.Notes, fmt.Sprintf("%d of %d nodes are known", r.Nodes, wanted))
-	} else if n := countIsolated(nodes); r.linked && max(r.Nodes-n, 1) < wanted {
-		r.linked = false
-		r.Notes = append(r.Notes, fmt.Sprintf("%d of %d nodes have no peer: compare ClusterName, the discovery group and TcpServers", n, r.Nodes))
+	for _, p := range cluster.Problems() {
+		r.addProblem(p)
 	}
-	for _, n := range nodes {
-		for _, why := range n.Unready() {
-			r.unready = true
-			r.Notes = append(r.Notes, "service "+n.Service+" is not ready: "+why)
-		}
-	}
-	for _, s := range r.Services {
-		if s.Error != "" {
-			r.linked = false
-			r.Notes = append(r.Notes, "service "+s.Service+" does not answer: "+s.Error)
-		}
-	}
-	r.Complete = r.Complete && r.linked
 	return r, nodes
 }
 
-// fullNotes lists the replicated regions that evict elements because they are
-// full.
-func fullNotes(st cache.Status) (notes []string) {
-	for _, r := range st.Regions {
-		if coherence.Mode(r.Mode).Replicated() && r.Stats.Evictions > 0 {
-			note := fmt.Sprintf("%s/%s: region %s is full: %d elements were evicted since the start", st.Host, st.Service, r.Region, r.Stats.Evictions)
-			if r.MaxObjects >= 0 {
-				note += fmt.Sprintf(" (MaxObjects=%d)", r.MaxObjects)
-			}
-			notes = append(notes, note)
-		}
+// addProblem lists a problem, and adds the effects that a MeshStatus lacks.
+func (r *Report) addProblem(p health.Problem) {
+	r.Problems = append(r.Problems, p)
+	c := p.Condition()
+	if c.Unready != "" {
+		r.unready = true
+		r.Notes = append(r.Notes, "service "+p.Service+" is not ready: "+p.Reason().String())
 	}
-	return notes
-}
-
-// unserved lists the leases whose absence keeps a node from serving strict
-// regions.
-func unserved(st cache.Status) (notes []string) {
-	for _, e := range st.Endpoints {
-		for _, l := range e.Leases {
-			if l.Why != "" {
-				notes = append(notes, fmt.Sprintf("%s/%s %s: strict regions bypass memory: no lease from %s: %s", st.Host, st.Service, e.Endpoint, LeaseName(l), l.Why))
-			}
-		}
+	if c.Unsettled {
+		r.Complete, r.unsettled = false, true
 	}
-	return notes
+	if c.Unsettled && c.ShownIn(health.InMesh) {
+		r.Notes = append(r.Notes, p.Text)
+	}
+	if p.Code == health.TooFewNodes || p.Code == health.NoAnswer {
+		r.linked = false
+	}
 }
 
 // Summary is the report in one line.

@@ -10,15 +10,6 @@ import (
 	"lateral/internal/console"
 )
 
-// PartyName names an endpoint as HOST/SERVICE ENDPOINT, or by its address if no
-// more is known.
-func PartyName(p cache.Party) string {
-	if p.Service == "" {
-		return p.Addr
-	}
-	return p.Host + "/" + p.Service + " " + p.Endpoint
-}
-
 func pidText(pid int) string {
 	if pid == 0 {
 		return ""
@@ -81,11 +72,6 @@ func BehindText(l cache.LinkStatus, s cache.StableStatus) string {
 		return "no"
 	}
 	return "≤ " + msText(l.Behind.Millis)
-}
-
-// LeaseName names the member that grants a lease.
-func LeaseName(l cache.LeaseStatus) string {
-	return PartyName(cache.Party{Host: l.Host, Service: l.Service, Endpoint: l.Endpoint, Addr: l.Addr})
 }
 
 // StartAdvice says how to start a service, by hand or from a package.

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"strings"
 	"time"
 
 	"lateral/cache"
@@ -122,7 +121,7 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 // wantsSecret reports whether a peer has refused a dial because it did not use TLS.
 func wantsSecret(err error) bool {
 	var bye errGoodbye
-	return errors.As(err, &bye) && strings.HasSuffix(bye.Reason, errNoTLS.Error())
+	return errors.As(err, &bye) && refusesTLS(bye.Reason)
 }
 
 // turnedAway handles a refusal because the peer at this address is already linked. The peer

@@ -5,7 +5,6 @@ package mesh
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"lateral/cache"
@@ -54,9 +53,6 @@ type Absence struct {
 	// All says that every member rejoins. None may drop its elements to fetch them from the others.
 	All bool
 }
-
-// saysDead reports whether a peer refuses this node's id because it has stopped counting it.
-func (g *goaway) saysDead() bool { return strings.Contains(g.Reason, deadReason) }
 
 // WithdrawStable makes a stable time that is later than now unknown until Rejoin has taken
 // effect. It is later only if the clocks of all members were ahead.

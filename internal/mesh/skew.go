@@ -4,7 +4,6 @@ package mesh
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"lateral/cache"
@@ -45,7 +44,7 @@ func (m *Mesh) Refused() (why string) {
 	n := 0
 	m.mu.Lock()
 	for _, reason := range m.failures {
-		if strings.Contains(reason, said) && strings.Contains(reason, aheadOf) {
+		if refusesClock(reason) {
 			n, why = n+1, reason
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/ccf"
-	health "lateral/internal/history"
+	"lateral/internal/health"
 	"lateral/internal/node"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/cluster"

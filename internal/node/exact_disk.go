@@ -41,7 +41,7 @@ func (n *Node) describeExactDisks(st *cache.PersistenceStatus) {
 			st.Problems = append(st.Problems, "exact region "+x.name+": "+disk.Problem)
 		}
 		if disk.Damage != "" {
-			st.Warnings = append(st.Warnings, disk.Damage)
+			unrestored(disk.Damage).addTo(st)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	health "lateral/internal/history"
+	"lateral/internal/health"
 )
 
 // newSides returns nodes with an ordered region and a primary.

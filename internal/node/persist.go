@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/health"
 	"lateral/internal/persist"
 )
 
@@ -19,7 +20,7 @@ import (
 type persistence struct {
 	store    *persist.Store // nil unless a region has Persist
 	found    bool           // there were files at the start
-	warnings []string       // of the start
+	warnings []diskWarning  // of the start
 
 	outdated atomic.Pointer[string] // the warning of SetFilesAside
 }
@@ -166,12 +167,15 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 	}
 	files := p.store.Status()
 	st := &cache.PersistenceStatus{Dir: n.dataDir(), Regions: []string{}, Bytes: files.Bytes, Behind: files.Behind,
-		Snapshots: files.Snapshots, LastSnapshot: files.LastSnapshot, Warnings: slices.Clone(p.warnings)}
+		Snapshots: files.Snapshots, LastSnapshot: files.LastSnapshot}
+	for _, w := range p.warnings {
+		w.addTo(st)
+	}
 	for _, m := range n.persistent() {
 		st.Regions = append(st.Regions, m.Name())
 	}
 	if warning := p.outdated.Load(); warning != nil {
-		st.Warnings = append(st.Warnings, *warning)
+		unrestored(*warning).addTo(st)
 	}
 	if files.Problem != "" {
 		st.Problems = append(st.Problems, files.Problem)
@@ -180,7 +184,8 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 		for _, member := range e.mesh.Members() {
 			if member.Missing && !slices.Contains(st.Missing, member.Name) {
 				st.Missing = append(st.Missing, member.Name)
-				st.Warnings = append(st.Warnings, member.Effect()+"; start it, or if it is gone for good, on each host: lateral forget "+member.Name)
+				text := member.Effect() + "; start it, or if it is gone for good, on each host: lateral forget " + member.Name
+				diskWarning{text, cache.Cause{Code: health.DataMissing, Subject: member.Name}}.addTo(st)
 			}
 		}
 	}

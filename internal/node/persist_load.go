@@ -13,6 +13,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/converge"
+	"lateral/internal/health"
 	"lateral/internal/host"
 	"lateral/internal/mesh"
 	"lateral/internal/persist"
@@ -100,18 +101,19 @@ func (n *Node) openPersistent(name string) *memoryEngine {
 func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 	p := &n.persistence
 	if len(loaded.Damage) > 0 {
-		p.warnings = append(p.warnings, fmt.Sprintf("damaged files are kept in %s (%s); what they lack comes from peers, or is lost without any",
-			loaded.AsideDir, strings.Join(loaded.Damage, "; ")))
+		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("damaged files are kept in %s (%s); what they lack comes from peers, or is lost without any",
+			loaded.AsideDir, strings.Join(loaded.Damage, "; "))))
 	}
 	if len(loaded.Unused) > 0 {
-		p.warnings = append(p.warnings, fmt.Sprintf("the data of %s is not restored, because this node does not keep such a region; its files are kept in %s",
-			strings.Join(loaded.Unused, ", "), loaded.AsideDir))
+		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("the data of %s is not restored, because this node does not keep such a region; its files are kept in %s",
+			strings.Join(loaded.Unused, ", "), loaded.AsideDir)))
 	}
 	if _, real := n.fs.(vfs.OS); real && host.InMemory(n.dataDir()) {
-		p.warnings = append(p.warnings, n.dataDir()+" is in memory, and does not outlast a reboot; choose a state directory on a disk")
+		text := n.dataDir() + " is in memory, and does not outlast a reboot; choose a state directory on a disk"
+		p.warnings = append(p.warnings, diskWarning{text, cache.Cause{Code: health.Volatile, Subject: n.dataDir()}})
 	}
 	for _, warning := range p.warnings {
-		n.log.Warn(warning)
+		n.log.Warn(warning.text)
 	}
 }
 
@@ -160,4 +162,22 @@ func (n *Node) setFilesAside() {
 		return
 	}
 	n.log.Warn("Persist is off, so the data on disk is not restored; to get it back, move its files up one directory and switch Persist on", "kept_in", dir)
+}
+
+// A diskWarning is one of the Warnings of cache.PersistenceStatus.
+type diskWarning struct {
+	text  string
+	cause cache.Cause
+}
+
+func unrestored(text string) diskWarning {
+	return diskWarning{text, cache.Cause{Code: health.Unrestored}}
+}
+
+func (w diskWarning) addTo(st *cache.PersistenceStatus) {
+	if st.Causes == nil {
+		st.Causes = map[string]cache.Cause{}
+	}
+	st.Warnings = append(st.Warnings, w.text)
+	st.Causes[w.text] = w.cause
 }

@@ -12,26 +12,47 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/health"
 	"lateral/internal/mesh"
 )
 
 // Ready returns nil once the node may be given work. See package lateral.
 func (n *Node) Ready() error {
-	why := n.separated()
-	for _, r := range n.regions.all() {
-		if n.regions.wasReady.Load() && n.onDemand(r.Name()) {
-			continue // a client's first SELECT must not take the node out of a load balancer
-		}
-		if w := r.unready(); w != "" {
-			why = append(why, "region "+r.Name()+": "+w)
-		}
-	}
+	st := n.readinessStatus()
+	why := health.Unready(&st)
 	if len(why) == 0 {
 		n.regions.wasReady.Store(true)
 		return nil
 	}
 	return fmt.Errorf("%w: %s", cache.ErrNotReady, strings.Join(why, "; "))
 }
+
+// readinessStatus returns the part of the status that decides about Ready.
+func (n *Node) readinessStatus() (st cache.Status) {
+	if !health.BriefStatusSuffices() {
+		st = n.Status()
+		st.Stopping = false // the program that stops the node knows that
+		st.Regions = slices.DeleteFunc(st.Regions, func(r cache.RegionStatus) bool { return !r.Ready && n.loadsAside(r.Region) })
+		return st
+	}
+	for _, why := range n.separated() {
+		st.Endpoints = append(st.Endpoints, cache.EndpointStatus{Apart: why})
+	}
+	for _, r := range n.regions.all() {
+		if n.loadsAside(r.Name()) {
+			continue
+		}
+		if why := r.unready(); why != "" {
+			st.Regions = append(st.Regions, cache.RegionStatus{Region: r.Name(), Unready: why})
+		}
+	}
+	return st
+}
+
+// loadsAside reports whether the node stays ready while a region loads. A client's first SELECT must
+// not take the node out of a load balancer.
+func (n *Node) loadsAside(region string) bool { return n.regions.wasReady.Load() && n.onDemand(region) }
 
 // WaitReady returns when the node is ready, or when ctx ends. See package lateral.
 func (n *Node) WaitReady(ctx context.Context) error {
@@ -87,7 +108,7 @@ func (e *endpoint) apart() (why string, served bool) {
 		return fmt.Sprintf("no peer is known, as no name in TcpServers has an address: %s", strings.Join(addrs, ", ")), waited
 	case len(addrs) == 0 && len(e.c.DnsPeers) == 0 && !e.group.IsValid():
 		for _, f := range e.n.ccf.Findings {
-			if strings.HasSuffix(f.Key, "."+e.name+".attributes.TcpServers") && strings.HasPrefix(f.Saw, "peer ") {
+			if strings.HasSuffix(f.Key, "."+e.name+".attributes.TcpServers") && f.Code == ccf.CodeUnreadablePeer {
 				return "no peer is known, as TcpServers can't be read: " + f.String(), false
 			}
 		}

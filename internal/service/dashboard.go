@@ -54,7 +54,7 @@ func newView(answers []inspect.Answer) web.View {
 	r, nodes := inspect.Merge(answers, 0)
 	v := web.View{Now: own.Now.UTC(), Host: own.Host, Service: own.Service, Version: own.Version, Complete: r.Complete, Expected: r.Expected, Present: r.Present, Nodes: r.Nodes,
 		Warnings: warnings(r, nodes), Grids: []web.Grid{}, Missing: []web.MissingView{}, Java: []web.JavaView{}, Losses: []web.LossView{}, Disputes: []web.DisputeView{}, Hosts: []web.HostView{}, Regions: []web.RegionView{}, Stable: []string{}}
-	v.SettingsDiffer = inspect.SettingsDiffer(r.Faults)
+	v.SettingsDiffer = health.SettingsDiffer(r.Faults)
 	v.Standalone = inspect.AllStandalone(nodes)
 	v.AddOrder(&own)
 	d := newLinkReports(nodes)
@@ -68,7 +68,7 @@ func newView(answers []inspect.Answer) web.View {
 	}
 	for _, l := range r.Links {
 		if l.Protocol != "mesh" {
-			v.Java = append(v.Java, web.JavaView{From: inspect.PartyName(l.From), To: inspect.PartyName(l.To), Protocol: l.Protocol, Direction: l.Direction, Changes: l.Lag.Changes, Lag: l.Lag.Millis})
+			v.Java = append(v.Java, web.JavaView{From: health.PartyName(l.From), To: health.PartyName(l.To), Protocol: l.Protocol, Direction: l.Direction, Changes: l.Lag.Changes, Lag: l.Lag.Millis})
 		}
 	}
 	for _, a := range answers {
@@ -92,9 +92,8 @@ func newView(answers []inspect.Answer) web.View {
 func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 	out := web.FaultWarnings(r.Faults)
 	for _, n := range nodes {
-		if trouble := inspect.MemoryTrouble(&n.Memory); trouble != "" {
-			text := n.Host + "/" + n.Service + ": " + trouble + ". Largest: " + inspect.MemoryFillers(&n.Memory)
-			out = append(out, web.Warning{Kind: web.WarnMemory, Text: text})
+		for _, p := range health.Of(n).Select(isOfMemory) {
+			out = append(out, web.Warning{Kind: web.WarnMemory, ID: p.ID(), Text: p.Text + ". Largest: " + health.MemoryFillers(&n.Memory)})
 		}
 	}
 	seen := map[string]bool{}
@@ -113,9 +112,15 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 			}
 		}
 	}
-	for _, n := range health.FewRemarks(nodes) {
-		seen[n] = true
-		out = append(out, web.Warning{Kind: web.WarnRemark, Text: n})
+	ids := map[string]string{} // of the notes with a counter
+	for _, p := range r.Problems {
+		switch p.Code {
+		case health.Remark:
+			seen[p.Text] = true
+			out = append(out, web.Warning{Kind: web.WarnRemark, Text: p.Text})
+		case health.Strangers:
+			ids[p.Text] = p.ID()
+		}
 	}
 	for _, n := range r.GoodNews() {
 		seen[n] = true
@@ -123,10 +128,14 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 	for _, n := range r.Notes {
 		if !seen[n] {
 			seen[n] = true
-			out = append(out, web.Warning{Kind: web.WarnNote, Text: n})
+			out = append(out, web.Warning{Kind: web.WarnNote, ID: ids[n], Text: n})
 		}
 	}
 	return out
+}
+
+func isOfMemory(c *health.Condition) bool {
+	return c.Code == health.MemoryFull || c.Code == health.MemoryRefusing
 }
 
 // addHosts adds the members of a group to their hosts.
@@ -157,7 +166,7 @@ func addAnswer(hosts []web.HostView, here string, a inspect.Answer) []web.HostVi
 		return hosts
 	}
 	hosts, s := hostService(hosts, st.Host, st.Service, st.PID)
-	s.Asked, s.Version, s.Started, s.Unready = true, st.Version, st.Started.UTC(), st.Unready()
+	s.Asked, s.Version, s.Started, s.Unready = true, st.Version, st.Started.UTC(), health.Unready(&st)
 	return hosts
 }
 
@@ -183,6 +192,8 @@ func hostService(hosts []web.HostView, host, name string, pid int) ([]web.HostVi
 // regionView is a region of a service with its rare events.
 func regionView(st *cache.Status, r *cache.RegionStatus) web.RegionView {
 	v := web.NodeRegion(st, r)
-	v.Here, v.Trouble = false, strings.Join(append(inspect.RegionEvents(r.Stats), append(inspect.DiskTrouble(r), inspect.RemoteTrouble(r)...)...), ", ")
+	tiers := append(inspect.DiskTrouble(r), inspect.RemoteTrouble(r)...)
+	v.Here, v.Trouble = false, strings.Join(append(inspect.RegionEvents(r.Stats), tiers...), ", ")
+	v.Remarkable = inspect.Remarkable(r)
 	return v
 }

@@ -27,7 +27,7 @@ func (d linkReports) missing(g inspect.Group, up []int, nodes []cache.Status) []
 		links[inspect.MemberKey(m)] = up[i]
 	}
 	var out []web.MissingView
-	for _, m := range health.Mesh(part...).Missing {
+	for _, m := range health.Of(part...).Links().Missing {
 		end := func(p cache.Party) linkEnd {
 			i := slices.IndexFunc(g.Members, func(o cache.Member) bool { return inspect.MemberKey(o) == inspect.PartyKey(p) })
 			if i < 0 {
@@ -35,7 +35,7 @@ func (d linkReports) missing(g inspect.Group, up []int, nodes []cache.Status) []
 			}
 			return linkEnd{Party: p, known: g.Members[i].ID != "", alive: d.answered[g.Members[i].ID], links: links[inspect.PartyKey(p)]}
 		}
-		out = append(out, web.MissingView{From: inspect.PartyName(m.From), To: inspect.PartyName(m.To), Reason: m.Reason, Remedy: remedy(end(m.From), end(m.To), refusedPeers(part))})
+		out = append(out, web.MissingView{From: health.PartyName(m.From), To: health.PartyName(m.To), Reason: m.Reason, Remedy: remedy(end(m.From), end(m.To), refusedPeers(part))})
 	}
 	return out
 }
@@ -75,16 +75,16 @@ func remedy(a, b linkEnd, refused []cache.Stranger) string {
 	}
 	for _, e := range []linkEnd{a, b} {
 		if e.processLinked {
-			return fmt.Sprintf("%s runs, but does not hear this group's multicast, or is not heard: lateral doctor on %s and here", inspect.PartyName(e.Party), e.host())
+			return fmt.Sprintf("%s runs, but does not hear this group's multicast, or is not heard: lateral doctor on %s and here", health.PartyName(e.Party), e.host())
 		}
 		if !e.known && !e.alive {
-			return fmt.Sprintf("check that a service listens at %s (there: lateral mesh, lateral ports); if the address is obsolete, remove it from TcpServers", cmp.Or(e.Addr, inspect.PartyName(e.Party)))
+			return fmt.Sprintf("check that a service listens at %s (there: lateral mesh, lateral ports); if the address is obsolete, remove it from TcpServers", cmp.Or(e.Addr, health.PartyName(e.Party)))
 		}
 	}
 	lonely := func(e linkEnd) bool { return e.links == 0 && !e.alive }
 	switch {
 	case lonely(a) && lonely(b):
-		return fmt.Sprintf("no peer is linked with either: check that %s and %s are running and have a network (on each: lateral mesh, lateral doctor)", inspect.PartyName(a.Party), inspect.PartyName(b.Party))
+		return fmt.Sprintf("no peer is linked with either: check that %s and %s are running and have a network (on each: lateral mesh, lateral doctor)", health.PartyName(a.Party), health.PartyName(b.Party))
 	case lonely(a):
 		return restartRemedy(a)
 	case lonely(b):
@@ -171,7 +171,7 @@ func (d linkReports) cell(g inspect.Group, from, to cache.Member, self bool) web
 
 // memberName names a member where its address and process are shown beside the
 // name.
-func memberName(m cache.Member) string { return inspect.PartyName(memberParty(m)) }
+func memberName(m cache.Member) string { return health.PartyName(memberParty(m)) }
 
 func memberParty(m cache.Member) cache.Party {
 	return cache.Party{Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, Addr: m.Addr, PID: m.PID}

@@ -50,9 +50,12 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 		case fault.Kind == cache.FaultDisk && now.Sub(o.since) >= diskReminder:
 			log.Error("the data is still not safe on disk", "because", text) // the node has logged the beginning, unless its disk hangs
 			o.since = now
-		case fault.Kind != cache.FaultDisk && now.Sub(o.since) >= faultGrace:
+		case fault.Kind == cache.FaultUnwritable && now.Sub(o.since) >= faultGrace:
 			log.Error("region takes no writes", "region", fault.Region, "because", text)
 			o.since, o.logged = now, text
+		case fault.Kind != cache.FaultDisk && o.logged == "" && now.Sub(o.since) >= faultGrace:
+			log.Error("fault", "code", fault.Kind, "because", text)
+			o.logged = text
 		}
 	}
 	for fault, o := range before {
@@ -60,8 +63,10 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 		case o.logged == "":
 		case fault.Kind == cache.FaultSettings:
 			log.Info("no linked peer differs in the setting any more", "region", fault.Region, "key", fault.Key)
-		default:
+		case fault.Kind == cache.FaultUnwritable:
 			log.Info("region takes writes again", "region", fault.Region)
+		default:
+			log.Info("fault has ended", "code", fault.Kind)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 func TestFaultsAreLoggedOnce(t *testing.T) {
 	limit := cache.Fault{Kind: cache.FaultSettings, Region: "R", Key: "MaxObjects", Text: "1 or 2"}
 	replicas := cache.Fault{Kind: cache.FaultUnwritable, Region: "R", Text: "too few replicas"}
+	other := cache.Fault{Kind: "fever", Text: "hot"}
 	var f faultLog
 	for _, step := range []struct {
 		second int64
@@ -28,6 +29,10 @@ func TestFaultsAreLoggedOnce(t *testing.T) {
 		{60, []cache.Fault{limit, replicas}, ""},
 		{61, []cache.Fault{limit}, "region takes writes again"},
 		{62, nil, "key=MaxObjects"},
+		{70, []cache.Fault{other}, ""},
+		{73, []cache.Fault{other}, "ERROR msg=fault code=fever because=hot"},
+		{80, []cache.Fault{other}, ""},
+		{81, nil, `"fault has ended" code=fever`},
 	} {
 		var out strings.Builder
 		f.update(slog.New(slog.NewTextHandler(&out, nil)), time.Unix(step.second, 0), step.faults)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/inspect"
+	"lateral/internal/health"
 )
 
 // memoryCalm is for how long memory must be less full before that is logged. At the limit the state
@@ -55,7 +55,7 @@ func (l *memoryLog) update(log *slog.Logger, now time.Time, m *cache.MemoryStatu
 		return
 	}
 	l.logged = is
-	attrs := []any{"use", inspect.MemoryUse(m), "largest", inspect.MemoryFillers(m)}
+	attrs := []any{"use", health.MemoryUse(m), "largest", health.MemoryFillers(m)}
 	if m.Peer != "" {
 		attrs = append(attrs, "peer", m.Peer)
 	}

@@ -18,7 +18,8 @@ import (
 // metrics serves scrapes of Prometheus.
 func (v *service) metrics() http.Handler {
 	return metrics.Handler(v.log, v.calls, metrics.Resp{Status: v.respStatus}, metrics.Log{Dropped: v.logQueue.dropped.Load}, metrics.New(metrics.Config{Status: v.node.Status,
-		Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }, Reasons: v.reasons}))
+		Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }, Reasons: v.reasons,
+		Sampled: func() []string { return v.node.History().Sampled() }}))
 }
 
 // respStatus is the status of the RESP API, nil if there is none.

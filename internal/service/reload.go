@@ -13,7 +13,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/console"
-	"lateral/internal/inspect"
+	"lateral/internal/health"
 )
 
 // setLevel applies --log-level, and reads its file if it names one.
@@ -119,7 +119,7 @@ func newFindings(old, now []ccf.Finding) []ccf.Finding {
 func (v *service) logLeases() {
 	for _, e := range v.node.Status().Endpoints {
 		for _, l := range e.Leases {
-			v.log.Info("lease of strict regions", "endpoint", e.Endpoint, "member", inspect.LeaseName(l), "held", l.Held, "granted", l.Granted, "missing_because", l.Why)
+			v.log.Info("lease of strict regions", "endpoint", e.Endpoint, "member", health.LeaseName(l), "held", l.Held, "granted", l.Granted, "missing_because", l.Why)
 		}
 	}
 }

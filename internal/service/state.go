@@ -13,7 +13,6 @@ import (
 	"lateral/cache"
 	"lateral/internal/coherence"
 	"lateral/internal/health"
-	"lateral/internal/inspect"
 )
 
 // reasons lists why this service should not get requests yet. With
@@ -21,12 +20,11 @@ import (
 // complete, the loss of one node would make all others unready.
 func (v *service) reasons(st *cache.Status) []cache.Reason {
 	st.Stopping = st.Stopping || v.stopping.Load()
-	why := st.Reasons()
+	why := health.Reasons(st)
 	if v.options.ReadyNodes <= 0 || v.wasComplete.Load() {
 		return why
 	}
-	links := health.Mesh(*st)
-	links.Faults = nil // a setting could never be changed host by host
+	links := health.Of(*st).Links() // with faults, a setting could never be changed host by host
 	err := lateral.Incomplete(links, v.options.ReadyNodes)
 	if err == nil {
 		v.wasComplete.Store(true)
@@ -142,7 +140,7 @@ func (c *stateLog) updateMesh(now time.Time, m cache.MeshStatus) {
 func missingText(list []cache.MissingLink) string {
 	var parts []string
 	for _, l := range list[:min(len(list), maxMissingNamed)] {
-		parts = append(parts, inspect.PartyName(l.From)+" – "+inspect.PartyName(l.To)+": "+l.Reason)
+		parts = append(parts, health.PartyName(l.From)+" – "+health.PartyName(l.To)+": "+l.Reason)
 	}
 	if len(list) > maxMissingNamed {
 		parts = append(parts, "…")

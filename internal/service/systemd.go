@@ -15,6 +15,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"lateral/ccf"
+	"lateral/internal/health"
 )
 
 const (
@@ -83,7 +84,7 @@ func (v *service) condition() condition {
 	if err := v.node.Ready(); err != nil {
 		c.unready = cmp.Or(c.unready, err.Error())
 	} else {
-		c.patient = c.unready != "" && len(st.Reasons()) == 0
+		c.patient = c.unready != "" && len(health.Reasons(&st)) == 0
 	}
 	if time.Since(v.opened) < persistWait(v.config) {
 		c.patient = true

@@ -115,7 +115,7 @@ function banners(warnings) {
   const shown = warnings.filter(w => w.kind !== 'loopback')
   if (local.length) shown.push({ kind: 'loopback', text: 'any process on this machine can join; other hosts cannot connect' })
   /** @param {Warning} w */
-  const key = w => w.kind + w.text.replace(w.kind === 'memory' ? /(, among them|\. Largest).*/ : /\(\d+ times\)/, '') // without what keeps changing
+  const key = w => w.id ?? w.kind + w.text
   fill($('#banners'), shown, key, w => el('p', { class: 'banner ' + w.kind }, el('strong', {}, kinds[w.kind] + ': '), el('span')),
     (p, w) => put($('span', p), line(w.text)))
   $('#notes').hidden = shown.length === 0

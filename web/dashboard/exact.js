@@ -4,7 +4,7 @@ import { $, el, put, mark, fill, cells, number, line } from './dom.js'
 
 /** Shows the group of each exact region, once where this host's services agree. @param {RegionView[]} regions */
 export function show(regions) {
-  const groups = new Map(regions.flatMap(({ region, exact }) => exact ? [[`${region}|${exact.group}|${exact.problem}`, { region, ...exact }]] : []))
+  const groups = new Map(regions.flatMap(({ region, exact, recovery }) => exact ? [[`${region}|${exact.group}|${exact.problem}`, { region, recovery, ...exact }]] : []))
   fill($('#exact'), [...groups], ([key]) => key, ([, g]) => section(g.region), (box, [, g]) => update(box, g))
 }
 
@@ -19,14 +19,14 @@ function section(region) {
 /** @param {number} n @param {string} noun */
 const count = (n, noun) => `${n} ${noun}${n === 1 ? '' : 's'}`
 
-/** @param {ExactStatus & {region: string}} g */
+/** @param {ExactStatus & {region: string, recovery?: string}} g */
 function summary(g) {
-  if (g.problem) return 'Refuses commands: ' + line(g.problem + (g.problem.includes('recover the region') ? ` (lateral recover ${g.region})` : ''))
+  if (g.problem) return 'Refuses commands: ' + line(g.problem + (g.recovery ?? ''))
   if (g.survives_voters === 0) return '! Works, but the loss of one more voter stops it'
   return `${g.survives_hosts === 0 ? '! ' : ''}Survives the loss of ${count(g.survives_voters, 'voter')} or ${count(g.survives_hosts, 'host')}`
 }
 
-/** @param {HTMLElement} box @param {ExactStatus & {region: string}} g */
+/** @param {HTMLElement} box @param {ExactStatus & {region: string, recovery?: string}} g */
 function update(box, g) {
   put($('p', box), summary(g))
   mark($('p', box), 'class', g.problem ? 'bad' : g.survives_hosts === 0 ? 'warn' : 'up')

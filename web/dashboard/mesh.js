@@ -44,7 +44,7 @@ export function show(v) {
   exact.show(v.regions)
   java(v)
   hosts(v)
-  fill($('#stable'), v.stable.map(text => ({ name: text.split(': ')[0], text })), s => s.name, () => el('li'), (li, s) => put(li, line(s.text)))
+  fill($('#stable'), v.stable.map((text, i) => ({ name: String(i), text })), s => s.name, () => el('li'), (li, s) => put(li, line(s.text)))
   if (history.length) fill($('#mesh-log'), history, h => h, h => el('li', {}, el('time', { datetime: h.at }, clock(h.at)), ' ' + line(h.text)))
 }
 

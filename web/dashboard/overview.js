@@ -12,13 +12,12 @@ const healthPause = 250 // ms: a fault is to be visible within two seconds
 const maxFindings = 12 // of a topic
 const maxEvents = 8
 
-/** @type {View | undefined} */
-let view
+let viewed = false // before the first view arrives, the service's last one may be old
 let span = hour // shorter while there is less history
 let headlines = ''
 
 const plots = new Plots(chart => document.getElementById('tile-' + chart.id) ?? $('#load'), (span, end) => { location.hash = `#history?span=${span}&end=${end}` })
-const health = new Poll(() => get('health', {}), showHealth, error => { if (error) unknown(error) })
+const health = new Poll(() => get('health', viewed ? { view: '' } : {}), showHealth, error => { if (error) unknown(error) })
 const timeline = new Poll(() => get('timeline', { span: String(span), overview: '' }), showTimeline, error => put($('#overview-said'), error))
 
 export function start() {
@@ -35,7 +34,7 @@ export function stop() {
 
 /** @param {View} v */
 export function learn(v) {
-  view = v
+  viewed = true
   offer(field('#why-form', 'region'), v.regions.filter(r => r.here).map(r => r.region))
 }
 
@@ -80,26 +79,9 @@ function unknown(reason) {
   }
 }
 
-/**
- * Keeps a tile from being green beside what only the view has: faults, and links between nodes that report no health.
- * lateral top does the same.
- * @param {Tile} t
- * @returns {Tile}
- */
-function corrected(t) {
-  if (t.level !== 0 || !view) return t
-  if (t.topic === 'mesh' && !view.complete) {
-    const detail = view.warnings.some(w => w.kind === 'fault') ? 'a fault; see the notes' : `${view.present} of ${view.expected} links`
-    return { ...t, level: 2, headline: 'Incomplete', detail }
-  }
-  if (t.topic === 'mesh' && view.standalone) return { ...t, headline: 'Standalone', detail: 'to add a host: lateral invite' }
-  if (t.topic === 'agreement' && view.settings_differ) return { ...t, level: 2, headline: 'Settings differ', detail: 'nodes may answer differently; see the notes' }
-  return t
-}
-
 /** @param {Health} h */
 function showHealth(h) {
-  const tiles = h.tiles.map(corrected)
+  const tiles = h.tiles
   for (const t of tiles) {
     const box = $('#tile-' + t.topic)
     mark(box, 'class', 'tile level' + t.level)

@@ -34,10 +34,8 @@ function stale(r) {
 }
 
 const manyIdle = 12
-/** Syncs and gaps happen to all regions of a link. @param {RegionView} r */
-const remarkable = r => r.trouble?.split(', ').some(event => !/ (gaps?|syncs?)$/.test(event))
 /** @param {RegionView} r */
-const inUse = r => Boolean(r.elements || r.gets || r.evictions || r.unready || remarkable(r))
+const inUse = r => Boolean(r.elements || r.gets || r.evictions || r.unready || r.remarkable)
 
 /** @type {RegionView[]} */
 let all = []

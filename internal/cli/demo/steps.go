@@ -11,6 +11,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/cli/loopback"
 	"lateral/internal/console"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
 )
 
@@ -172,7 +173,7 @@ func (d *demo) kill(ctx context.Context) step {
 	})
 	for _, m := range r.Missing {
 		if d.details {
-			d.say("  missing: %s – %s: %s\n", inspect.PartyName(m.From), inspect.PartyName(m.To), m.Reason)
+			d.say("  missing: %s – %s: %s\n", health.PartyName(m.From), health.PartyName(m.To), m.Reason)
 		}
 		ok = ok && m.Reason != ""
 	}

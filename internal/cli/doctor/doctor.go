@@ -116,7 +116,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	if len(running) > 0 {
 		o.Checks = append(o.Checks, memory(running, host.RAM()))
 		o.Checks = append(o.Checks, clocks(running), regionsAlike(running, services), peersMoved(running, services, host.SystemLookup))
-		o.Last = append(o.Last, links(running), exactRegions(running), c.health())
+		o.Last = append(o.Last, links(running), exactRegions(running), c.health(running))
 	}
 	if len(o.Groups) > 0 {
 		o.Checks = append(o.Checks, javaNodes(running, services).Checks()...)
@@ -197,7 +197,7 @@ func fileFinding(f ccf.Finding, services []ccf.Service) doctor.Finding {
 	}
 	for _, v := range services {
 		for _, r := range v.Config.Regions {
-			if f.Key == "jcs.region."+r.Name && r.Where == (ccf.Pos{File: f.File, Line: f.Line}) && strings.HasPrefix(f.Saw, "IsLateral is ") {
+			if f.Key == "jcs.region."+r.Name && r.Where == (ccf.Pos{File: f.File, Line: f.Line}) && f.Code == ccf.CodeLateralDiffers {
 				if c := setBelow(f.Key, r.Where, "elementattributes.IsLateral", fmt.Sprint(!r.Attr.Lateral)); c != "" {
 					d.Run = []string{c}
 				}

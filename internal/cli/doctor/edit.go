@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"lateral/ccf"
+	"lateral/internal/textfmt"
 )
 
 // Remedies in ccf files are commands, too. There is none for a line that continues
@@ -88,19 +89,10 @@ func setValue(a ccf.Auxiliary, attribute, value string) string {
 // plainText reports whether a text has no special meaning for a shell and for
 // sed.
 func plainText(text string) bool {
-	return text != "" && !strings.ContainsFunc(text, func(r rune) bool { return !strings.ContainsRune(plainRunes, r) })
+	return text != "" && !strings.ContainsFunc(text, func(r rune) bool { return !strings.ContainsRune(textfmt.PlainRunes, r) })
 }
 
-// plainRunes have no special meaning for a shell and for sed.
-const plainRunes = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-:"
-
-// quoted quotes the name of a file for a shell.
-func quoted(name string) string {
-	if name != "" && !strings.ContainsFunc(name, func(r rune) bool { return !strings.ContainsRune(plainRunes+"/", r) }) {
-		return name
-	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-}
+func quoted(name string) string { return textfmt.Quoted(name) }
 
 // joining is the command that moves the endpoints of a group to another
 // cluster.

@@ -3,20 +3,37 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
+	"lateral/cache"
 	"lateral/internal/console"
 	"lateral/internal/doctor"
+	"lateral/internal/health"
 	"lateral/internal/history"
 )
 
-// minLasting is for how many seconds a condition must have lasted to be reported.
+// problems returns those that a check lists.
+func problems(check string, running ...cache.Status) []health.Problem {
+	return health.Of(running...).Select(func(c *health.Condition) bool {
+		return c.ShownIn(health.InDoctor) && cmp.Or(c.Check, "health") == check
+	})
+}
+
+// findingsOf returns the problems of a check as findings.
+func findingsOf(check string, running ...cache.Status) (out []doctor.Finding) {
+	for _, p := range problems(check, running...) {
+		out = append(out, doctor.OfProblem(p))
+	}
+	return out
+}
+
+// minLasting is for how many seconds a sampled condition must have lasted to be reported.
 const minLasting = 10
 
-// health reports collisions, and lasting loss and slowness, with the texts of the dashboard's overview.
-// Missing links, and the delay of replication that follows from them, have their own check.
-func (c *Cmd) health() doctor.Check {
+// health reports the conditions that have no check of their own, among them the sampled ones of the whole cluster.
+func (c *Cmd) health(running []cache.Status) doctor.Check {
 	return doctor.Check{Name: "health", Run: func(ctx context.Context) []doctor.Finding {
 		cs, _ := c.Services("") // other checks report services that do not answer
 		answers := make(chan []history.Finding, len(cs))
@@ -32,19 +49,21 @@ func (c *Cmd) health() doctor.Check {
 		for range cs {
 			all = append(all, <-answers...)
 		}
-		return lasting(all)
+		return append(findingsOf("health", running...), lasting(all)...)
 	}}
 }
 
 func lasting(all []history.Finding) (out []doctor.Finding) {
 	for _, f := range all {
-		repeated := slices.ContainsFunc(out, func(o doctor.Finding) bool { return o.Why == f.Why && o.About[0] == f.Subject })
+		repeated := slices.ContainsFunc(out, func(o doctor.Finding) bool { return o.Code == f.Kind && o.About[0] == f.Subject })
 		if repeated || !relevant(&f) {
 			continue
 		}
-		found := doctor.Finding{Severity: doctor.Warning, Saw: console.Printable(f.Saw), Why: f.Why, Do: console.Printable(f.Do),
+		c := health.Lookup(f.Kind)
+		level := max(c.LevelIn(health.InDoctor), health.Warning) // a newer service may know more conditions
+		found := doctor.Finding{Code: f.Kind, Severity: doctor.Severity(level), Saw: console.Printable(f.Saw), Why: f.Why, Do: console.Printable(f.Do),
 			About: []string{f.Subject}}
-		if f.Harmful() {
+		if c.Harmful {
 			found.Details = []string{console.Printable(f.Cause)}
 		}
 		out = append(out, found)
@@ -53,8 +72,9 @@ func lasting(all []history.Finding) (out []doctor.Finding) {
 }
 
 func relevant(f *history.Finding) bool {
-	if f.Topic != history.TopicLoss && f.Topic != history.TopicSpeed {
+	c := health.Lookup(f.Kind)
+	if c.Find != nil || !c.ShownIn(health.InDoctor) { // what a status shows is listed already
 		return false
 	}
-	return f.Level > history.OK && (f.Harmful() || f.Until-f.Since >= minLasting)
+	return f.Level > health.OK && (c.Harmful || f.Until-f.Since >= minLasting)
 }

@@ -9,7 +9,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/console"
 	"lateral/internal/doctor"
-	"lateral/internal/inspect"
+	"lateral/internal/health"
 )
 
 // memory reports how full the running services are, and whether their limits fit into the RAM, of
@@ -23,7 +23,11 @@ func memory(running []cache.Status, ram int64) doctor.Check {
 				continue
 			}
 			limits += m.Limit
-			out = append(out, memoryFinding(running[i].Service, m))
+			found := findingsOf("memory", running[i])
+			if len(found) == 0 {
+				found = []doctor.Finding{{Saw: running[i].Service + ": " + health.MemoryUse(m)}}
+			}
+			out = append(out, found...)
 		}
 		if ram > 0 && limits > ram {
 			// Several services with the default limit are usual, and most stay far below it.
@@ -32,17 +36,4 @@ func memory(running []cache.Status, ram int64) doctor.Check {
 		}
 		return out
 	}}
-}
-
-func memoryFinding(service string, m *cache.MemoryStatus) doctor.Finding {
-	trouble := inspect.MemoryTrouble(m)
-	if trouble == "" {
-		return doctor.Finding{Saw: service + ": " + inspect.MemoryUse(m)}
-	}
-	f := doctor.Finding{Severity: doctor.Warning, Saw: service + ": " + trouble,
-		Why: inspect.MemoryUse(m) + "; most of it is in " + inspect.MemoryFillers(m), Do: inspect.MemoryRemedy}
-	if m.Refusing {
-		f.Severity = doctor.Failure
-	}
-	return f
 }

@@ -3,7 +3,6 @@
 package doctor
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -22,18 +21,14 @@ import (
 func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
 	return doctor.Check{Name: "regions", Run: func(context.Context) []doctor.Finding {
 		out := otherModes(running, services)
-		for _, fault := range health.Mesh(running...).Faults {
-			i := slices.IndexFunc(out, func(f doctor.Finding) bool { return slices.Contains(f.About, fault.Region) })
+		for _, p := range problems("regions", running...) {
+			i := slices.IndexFunc(out, func(f doctor.Finding) bool { return slices.Contains(f.About, p.Region) })
 			switch {
-			case fault.Kind == cache.FaultDisk: // check persistence has it
-			case strings.Contains(fault.Text, health.NoOrderedMode):
-				f := doctor.OfFault(fault)
-				f.Do = "upgrade those nodes, one at a time"
-				out = append(out, f)
-			case fault.Key == health.ModeKey && i >= 0:
-				out[i].Details = append(out[i].Details, fault.Text)
-			case fault.Kind == cache.FaultSettings || !lacksMajority(running, fault.Region):
-				out = append(out, doctor.OfFault(fault))
+			case p.Because != "":
+			case p.Key == health.ModeKey && i >= 0 && !p.Elsewhere:
+				out[i].Details = append(out[i].Details, p.Text)
+			default:
+				out = append(out, doctor.OfProblem(p))
 			}
 		}
 		shared, remarks := sharedRegions(running)
@@ -46,14 +41,6 @@ func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
 		}
 		return out
 	}}
-}
-
-func lacksMajority(running []cache.Status, region string) bool {
-	return slices.ContainsFunc(running, func(st cache.Status) bool {
-		return slices.ContainsFunc(st.Regions, func(r cache.RegionStatus) bool {
-			return r.Region == region && r.Exact != nil && r.Exact.Problem != "" && cmp.Or(r.Unwritable, r.Exact.Problem) == r.Exact.Problem
-		})
-	})
 }
 
 // sharedRegions counts the regions that linked peers have too, and lists the differences that

@@ -48,12 +48,9 @@ func security(running []cache.Status, list []preflight.Service) doctor.Check {
 					out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s %s runs with AllowUnauthenticatedPeers=true, which its files do not have", st.Service, e.Endpoint),
 						Why: "anyone can join it without the secret", Do: "restart the service"})
 				}
-				for _, s := range e.Security.Strangers {
-					out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s was refused by %s %s, %d times", s, st.Service, e.Endpoint, s.Count),
-						Why: "either a misconfigured member or an unauthorized host", Do: "if it is a member: give it the same ClusterSecretFile (lateral keygen --show prints fingerprints) or a valid certificate of the same CA, and check its clock"})
-				}
 			}
 		}
+		out = append(out, findingsOf("security", running...)...)
 		if len(out) == 0 && proven > 0 {
 			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d endpoints authenticate their peers; none was refused", proven)})
 		}

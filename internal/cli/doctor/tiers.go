@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"lateral"
 	"lateral/cache"
@@ -22,16 +21,7 @@ import (
 // running ones.
 func diskTier(running []cache.Status, services []preflight.Service) doctor.Check {
 	return doctor.Check{Name: "disk-tier", Run: func(context.Context) (out []doctor.Finding) {
-		for _, st := range running {
-			for _, r := range st.Regions {
-				for _, d := range r.Disks {
-					if !d.Works {
-						out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("region %s of %s has no disk: %s", r.Region, st.Service, d.Why),
-							Why: "it continues in memory: evicted elements are lost, and nothing survives a restart", Do: "check " + d.Path + "; it is tried again every 5 s"})
-					}
-				}
-			}
-		}
+		out = findingsOf("disk-tier", running...)
 		for _, v := range services {
 			if found := startFindings(v.Disks); len(found) > 0 {
 				out = append(out, found...)
@@ -93,16 +83,7 @@ func nearest(dir string) string {
 // tiers.
 func remoteTier(running []cache.Status, services []ccf.Service) doctor.Check {
 	return doctor.Check{Name: "remote-tier", Run: func(ctx context.Context) (out []doctor.Finding) {
-		for _, st := range running {
-			for _, r := range st.Regions {
-				for _, d := range r.Remotes {
-					if !d.Works {
-						out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("region %s of %s has had no invalidations from %s for %s: %s", r.Region, st.Service, d.Name, d.Missing.Round(time.Second), d.Why),
-							Why: "memory may be stale: WhenLinkDown applies", Do: "check " + d.Servers + "; it is tried again every second"})
-					}
-				}
-			}
-		}
+		out = findingsOf("remote-tier", running...)
 		for _, v := range services {
 			for _, a := range v.Config.Auxiliaries {
 				if a.Remote != nil && len(a.Remote.Servers) > 0 {

@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"lateral/cache"
+)
+
+// Skewed is the code of changes that were rejected for their time.
+const Skewed = "skewed"
+
+// clockOff is the difference of two clocks from which a warning is due: half of
+// the default of MaxClockSkew.
+const clockOff = 250 * time.Millisecond
+
+const whyClocks = "timestamps decide between writes; a peer that is ahead by more than MaxClockSkew (500 ms) gets no link"
+
+const doClocks = "check that all hosts use the same NTP servers: timedatectl timesync-status, or chronyc tracking"
+
+var clockConditions = []*Condition{
+	{
+		Code: "clock-refused", Level: Failure, Topic: TopicMesh, Headline: "Clock is wrong", Check: "clock", Only: InDoctor | InAlerts,
+		Sentence: "no link of {subject}: {value}",
+		Why:      whyClocks,
+		Remedy:   doClocks + "\nand restart services that wrote while their clock was ahead",
+		Find:     findRefusedClocks,
+		Alert: Alert{"LateralClockRefused", "increase(lateral_links_refused_clock_total[10m]) > 0",
+			"{{ $labels.instance }} refuses a peer whose clock is wrong",
+			"It gets no link until its clock is corrected. lateral mesh names it."},
+	},
+	{
+		Code: "clock-skew", Level: Warning, Topic: TopicAgreement, Headline: "Clocks differ", Check: "clock", Only: InDoctor | InAlerts,
+		Sentence: "the clock of {subject} is {value}",
+		Why:      whyClocks,
+		Remedy:   doClocks,
+		Find:     findSkews,
+		Delay:    5 * time.Minute, Alert: Alert{"LateralClockSkew", "abs(lateral_link_clock_skew_seconds) > 0.25",
+			"The clock of {{ $labels.peer }} differs by {{ $value }} s from that of {{ $labels.instance }}",
+			"Beyond MaxClockSkew (0.5 s) it gets no link. Look at NTP on both."},
+	},
+	{
+		Code: Skewed, Level: Failure, Topic: TopicLoss, Headline: "Changes rejected", Only: InOverview | InDoctor, Lenient: InDoctor,
+		Sentence: "region {subject} rejects changes of a peer",
+		Why:      "the writer's clock is more than MaxClockSkew ahead",
+		Remedy:   "synchronise the clocks; lateral doctor --cluster shows their offsets",
+		Sampled:  true, Linger: 5 * time.Second,
+	},
+}
+
+func findRefusedClocks(c *Cluster, report func(Problem)) {
+	for _, m := range c.Links().Missing {
+		if finding, ok := refusedForClock(m.Reason); ok {
+			report(Problem{Subject: PartyName(m.From) + " with " + PartyName(m.To), Value: finding, About: []string{m.From.Addr, m.To.Addr}})
+		}
+	}
+}
+
+// findSkews compares the clock of this host with those of linked peers. If it differs from all of
+// several others, it is the wrong one; if it agrees with some, the others are.
+func findSkews(c *Cluster, report func(Problem)) {
+	skews := Skews(c.Nodes)
+	off := slices.DeleteFunc(slices.Sorted(maps.Keys(skews)), func(host string) bool { return skews[host].Abs() <= clockOff })
+	agreeing := len(skews) - len(off)
+	if len(off) > 1 && agreeing == 0 {
+		report(Problem{About: off,
+			Text: fmt.Sprintf("this host's clock differs from those of all %d other hosts: that of %s is %s it", len(off), off[0], aheadOf(skews[off[0]]))})
+		return
+	}
+	for _, host := range off {
+		p := Problem{Subject: host, About: []string{host}, Value: aheadOf(skews[host]) + " this host's"}
+		if agreeing > 0 {
+			p.Value += fmt.Sprintf(", with which %d of %d other hosts agree", agreeing, len(skews))
+			p.Remedy = "on " + host + ", set the clock: chronyc makestep, or timedatectl set-ntp true\n" + doClocks
+			p.Elsewhere = true
+		}
+		report(p)
+	}
+}
+
+// Skews returns how far the clock of each other host is ahead. Of several
+// links with a host the largest difference counts.
+func Skews(running []cache.Status) map[string]time.Duration {
+	skews := map[string]time.Duration{}
+	for _, st := range running {
+		for _, e := range st.Endpoints {
+			for _, l := range e.Links {
+				if l.To.Host == st.Host || l.Protocol != "mesh" {
+					continue
+				}
+				if old, ok := skews[l.To.Host]; !ok || l.Skew.Abs() > old.Abs() {
+					skews[l.To.Host] = l.Skew
+				}
+			}
+		}
+	}
+	return skews
+}
+
+func aheadOf(d time.Duration) string {
+	if d < 0 {
+		return (-d).Round(time.Millisecond).String() + " behind"
+	}
+	return d.Round(time.Millisecond).String() + " ahead of"
+}

@@ -1,0 +1,180 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+)
+
+func ofRegion(r cache.RegionStatus) cache.Status {
+	r.Region, r.Ready = "R", r.Unready == ""
+	return cache.Status{Regions: []cache.RegionStatus{r}}
+}
+
+func ofGroup(x cache.ExactStatus) cache.Status { return ofRegion(cache.RegionStatus{Exact: &x}) }
+
+func ofEndpoint(e cache.EndpointStatus) cache.Status {
+	e.Endpoint, e.ID = "E", "1"
+	return cache.Status{Endpoints: []cache.EndpointStatus{e}}
+}
+
+func ofLink(l cache.LinkStatus) cache.Status {
+	l.Protocol, l.From, l.To = "mesh", cache.Party{Host: "a", Service: "s"}, cache.Party{Host: "b", Service: "s"}
+	return ofEndpoint(cache.EndpointStatus{Links: []cache.LinkStatus{l}})
+}
+
+func differing(key, effect string) cache.Status {
+	return ofLink(cache.LinkStatus{Differences: []cache.SettingDifference{{Region: "R", Key: key, Effect: effect,
+		Here: cache.Setting{Value: "1"}, There: cache.Setting{Value: "2"}}}})
+}
+
+func unlinked(reason string) cache.Status {
+	return ofEndpoint(cache.EndpointStatus{Members: []cache.Member{{ID: "1", Addr: "a", Receive: true}, {ID: "2", Addr: "b", Receive: true}},
+		Matrix: []cache.Row{{ID: "1", Down: map[string]string{"2": reason}}}})
+}
+
+func warned(code string) cache.Status {
+	return cache.Status{Persistence: &cache.PersistenceStatus{Warnings: []string{"x"}, Causes: map[string]cache.Cause{"x": {Code: code}}}}
+}
+
+// examples has for each code a status of the node a/s, and the sentence that is found in it.
+var examples = map[string]struct {
+	status cache.Status
+	text   string
+}{
+	"open":            {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Open: "x"}}), "endpoint E: x"},
+	"certificate":     {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Ends: "x"}}), "endpoint E: x"},
+	"strangers":       {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Strangers: []cache.Stranger{{Addr: "b", Why: "x", Count: 2}}}}), "refused: neighbour b: x (2 times)"},
+	"java-down":       {ofEndpoint(cache.EndpointStatus{JavaDown: map[string]string{"b": "x"}}), "Java node at b: x"},
+	"java-disagree":   {ofEndpoint(cache.EndpointStatus{Observed: &cache.Observed{Crossed: 2}}), "the Java nodes that a/s observes disagree on 2 keys"},
+	"settings":        {differing("K", "x"), "region R: K is 1 on a/s, but 2 on b/s: x"},
+	"remark":          {differing("K", ""), "region R: K is 1 on a/s, but 2 on b/s"},
+	"persist-differs": {differing(PersistKey, ""), "Persist is 1 in s, and 2 in b/s"},
+	"disk":            {cache.Status{Persistence: &cache.PersistenceStatus{Problems: []string{"x", "y"}}}, "a/s: x; y"},
+	"unrestored":      {warned("of a newer service"), "a/s: x"},
+	"volatile":        {warned(Volatile), "a/s: x"},
+	"data-missing":    {warned(DataMissing), "a/s: x"},
+	"unwritable":      {ofRegion(cache.RegionStatus{Unwritable: "{node}"}), "region R takes no writes in s: {node}"},
+	"partly-loaded":   {ofRegion(cache.RegionStatus{Incomplete: "x"}), "region R in s is incomplete: x"},
+	"unleased":        {ofEndpoint(cache.EndpointStatus{Leases: []cache.LeaseStatus{{Addr: "b", Why: "x"}}}), "a/s E: strict regions bypass memory: no lease from b: x"},
+	"evicted":         {ofRegion(cache.RegionStatus{Mode: "ordered", MaxObjects: 5, Stats: cache.Stats{Evictions: 2}}), "a/s: region R is full: 2 elements were evicted since the start (MaxObjects=5)"},
+	"exact-disk":      {ofGroup(cache.ExactStatus{Disk: &cache.ExactDisk{Problem: "x"}}), "exact region R: x"},
+	"catching-up":     {ofGroup(cache.ExactStatus{Joining: true, Problem: "x"}), "exact region R: x"},
+	"refusing":        {ofGroup(cache.ExactStatus{Problem: "x"}), "region R refuses commands"},
+	"exact-damaged":   {ofGroup(cache.ExactStatus{Disk: &cache.ExactDisk{Damage: "x"}}), "exact region R: x"},
+	"exact-at-risk":   {ofGroup(cache.ExactStatus{Warnings: []string{"x"}}), "exact region R: x"},
+	"memory-full":     {cache.Status{Memory: cache.MemoryStatus{Full: true}}, "a/s: memory is full, and keys with a lifetime are evicted"},
+	"memory-refusing": {cache.Status{Memory: cache.MemoryStatus{Refusing: true, Peer: "b/s"}}, "a/s: memory is full at b/s, so writes are refused"},
+	"disk-tier":       {ofRegion(cache.RegionStatus{Disks: []cache.DiskStatus{{Why: "x"}}}), "region R of s has no disk: x"},
+	"remote-tier":     {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Name: "V", Why: "x"}}}), "region R of s has had no invalidations from V for 0s: x"},
+	"clock-refused":   {unlinked("x (MaxClockSkew): y"), "no link of a with b: x"},
+	"clock-skew":      {ofLink(cache.LinkStatus{Skew: -time.Second}), "the clock of b is 1s behind this host's"},
+	"down":            {unlinked("x"), "0 of 1 links are up"},
+	"stopping":        {cache.Status{Stopping: true}, "a/s: it stops and hands its sessions over"},
+	"separated":       {ofEndpoint(cache.EndpointStatus{Apart: "x"}), "a/s: x"},
+	"loading":         {ofRegion(cache.RegionStatus{Unready: "x"}), "a/s: region R: x"},
+	"too-few-nodes":   {text: "0 of 2 nodes are known"},
+	"no-answer":       {text: "service t does not answer: x"},
+}
+
+func TestExamples(t *testing.T) {
+	for _, c := range Conditions {
+		if c.Find == nil {
+			continue
+		}
+		e, ok := examples[c.Code]
+		if !ok {
+			t.Errorf("%s has no example", c.Code)
+			continue
+		}
+		e.status.Host, e.status.Service = "a", "s"
+		cluster := Cluster{Nodes: []cache.Status{e.status}, Wanted: 2, Unanswered: map[string]error{"t": errors.New("x")}}
+		if got := cluster.Select(func(o *Condition) bool { return o == c }); len(got) != 1 || got[0].Text != e.text {
+			t.Errorf("%s: %+v, want %q", c.Code, got, e.text)
+		}
+		if c.brief && !slices.Equal(Reasons(&e.status), e.status.Reasons()) {
+			t.Errorf("%s: the reasons %+v are not those of the public API", c.Code, Reasons(&e.status))
+		}
+	}
+}
+
+func TestHealthyNodesHaveNoProblems(t *testing.T) {
+	cluster := Of(ofLink(cache.LinkStatus{Skew: clockOff}), ofGroup(cache.ExactStatus{Disk: &cache.ExactDisk{}}),
+		cache.Status{Persistence: &cache.PersistenceStatus{}},
+		ofRegion(cache.RegionStatus{Mode: "invalidate", Stats: cache.Stats{Evictions: 1},
+			Disks: []cache.DiskStatus{{Works: true}}, Remotes: []cache.RemoteStatus{{Works: true}}}))
+	if got := cluster.Problems(); len(got) > 0 || !cluster.Mesh().Complete {
+		t.Errorf("%+v", got)
+	}
+}
+
+// TestRows finds the mistakes for which an output would drop or garble a condition.
+func TestRows(t *testing.T) {
+	alerts := map[string]bool{}
+	checks := []string{"", "clock", "disk-tier", "exact", "links", "memory", "persistence", "regions", "remote-tier", "security"}
+	for _, c := range Conditions {
+		demand := func(ok bool, what string) {
+			if !ok {
+				t.Errorf("%s needs %s", c.Code, what)
+			}
+		}
+		if !regexp.MustCompile(`^[a-z]+(-[a-z]+)*$`).MatchString(c.Code) {
+			t.Fatalf("%q is not lowercase words with hyphens", c.Code)
+		}
+		demand(Lookup(c.Code) == c, "a code of its own")
+		if c.ShownIn(InAlerts) {
+			demand(!alerts[c.Rule().Name], "an alert name of its own")
+			alerts[c.Rule().Name] = true
+		}
+		demand(c.ShownIn(InAlerts) || c.Alert.Name == "", "InAlerts")
+		demand(c.Find != nil || (c.Unready == "" && !c.Fault && !c.Unsettled), "Find for its effects")
+		if c.Find == nil && !c.Sampled {
+			demand(c.Alert.Name != "", "Find, Sampled or Alert")
+			continue
+		}
+		demand(!slices.Contains([]string{c.Headline, c.Sentence, c.Why, c.Remedy}, ""), "Headline, Sentence, Why and Remedy")
+		demand(slices.Contains([]string{TopicMesh, TopicAgreement, TopicLoss, TopicSpeed}, c.Topic), "a Topic")
+		demand(c.Unready == "" || slices.Contains(cache.ReasonNames, c.Unready), "one of cache.ReasonNames")
+		demand(slices.Contains(checks, c.Check), "a Check that lists problems")
+		demand(!strings.Contains(c.Describe(Problem{}).Text, "{"), "known placeholders")
+		advice := strings.NewReplacer("{subject}", "", "{arg}", "").Replace(c.Why + c.Remedy)
+		demand(!strings.Contains(advice, "{"), "Why and Remedy that depend on the subject alone, which is what peers send")
+	}
+}
+
+func TestAdviceOutranksWords(t *testing.T) {
+	const words = "if they stay off, recover the region"
+	for _, c := range []struct {
+		problem, advice string
+		named           bool
+	}{{"x", cache.AdviceRecover, true}, {words, cache.AdviceOther, false}, {words, "", true}, {"x", "", false}} {
+		faults := Mesh(ofGroup(cache.ExactStatus{Problem: c.problem, Advice: c.advice})).Faults
+		if len(faults) != 1 || strings.HasSuffix(faults[0].Text, "(lateral recover R)") != c.named {
+			t.Errorf("%+v: %+v", c, faults)
+		}
+	}
+}
+
+func TestWarningsOfReleasedService(t *testing.T) {
+	got := Of(cache.Status{Persistence: &cache.PersistenceStatus{Dir: "/my data", Missing: []string{"b/s"},
+		Warnings: []string{"damaged files are kept in /my data/aside", "/my data is in memory, and …", "… lateral forget b/s"}}}).Problems()
+	want := []string{"set aside", "move '/my data' into", "host: lateral forget b/s"}
+	if !slices.EqualFunc(got, want, func(p Problem, remedy string) bool { return strings.Contains(p.RemedyLine(), remedy) }) {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestPeerWithoutOrderedMode(t *testing.T) {
+	st := differing(ModeKey, "x")
+	st.Endpoints[0].Links[0].Differences[0].There.Where = NoOrderedMode
+	if got := Of(st).Problems(); len(got) != 1 || !strings.HasPrefix(got[0].Remedy, "upgrade") {
+		t.Errorf("%+v", got)
+	}
+}

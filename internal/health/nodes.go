@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"lateral/cache"
+)
+
+// Codes of conditions of whole nodes.
+const (
+	TooFewNodes  = "too-few-nodes"
+	NoAnswer     = "no-answer"
+	SlowRequests = "requests"
+)
+
+const unreadyWhy = "the node is not ready, so a load balancer sends it no clients"
+
+var nodeConditions = []*Condition{
+	{
+		Code: TooFewNodes, Level: Failure, Topic: TopicMesh, Headline: "Too few nodes", Unsettled: true, Only: InMesh,
+		Sentence: "{value} nodes are known",
+		Why:      "the cluster is smaller than --nodes demands",
+		Remedy:   "run lateral doctor here and on the missing host",
+		Find:     findTooFew,
+	},
+	{
+		Code: "stopping", Level: Warning, Topic: TopicMesh, Headline: "Stopping", Unready: cache.ReasonStopping, Only: InMesh,
+		Sentence: "{node}: {value}",
+		Why:      unreadyWhy,
+		Remedy:   "use another node",
+		Find:     reasonsNamed(cache.ReasonStopping), brief: true,
+	},
+	{
+		Code: "separated", Level: Failure, Topic: TopicMesh, Headline: "Cut off", Unready: cache.ReasonMesh, Only: InMesh,
+		Sentence: "{node}: {value}",
+		Why:      unreadyWhy,
+		Remedy:   "run lateral doctor on {subject}",
+		Find:     reasonsNamed(cache.ReasonMesh), brief: true,
+	},
+	{
+		Code: "loading", Level: Warning, Topic: TopicAgreement, Headline: "Loading", Unready: cache.ReasonRegion, Only: InMesh,
+		Sentence: "{node}: region {subject}: {value}",
+		Why:      unreadyWhy,
+		Remedy:   "wait; if it lasts, lateral mesh lists missing nodes and links",
+		Find:     reasonsNamed(cache.ReasonRegion), brief: true,
+	},
+	{
+		Code: "unready", Level: Failure, Only: InAlerts,
+		Delay: 5 * time.Minute, Alert: Alert{"LateralNotReady", "lateral_ready == 0",
+			"{{ $labels.instance }} has not been ready for five minutes",
+			"GET /readyz names the reasons; lateral_unready_reasons counts them."},
+	},
+	{
+		Code: NoAnswer, Level: Failure, Topic: TopicMesh, Headline: "No answer", Unsettled: true, Only: InMesh | InAlerts,
+		Sentence: "service {subject} does not answer: {value}",
+		Why:      "it hangs or has ended, and its state is unknown",
+		Remedy:   "read its log, and restart it",
+		Find: func(c *Cluster, report func(Problem)) {
+			for _, service := range slices.Sorted(maps.Keys(c.Unanswered)) {
+				report(Problem{Subject: service, Value: c.Unanswered[service].Error()})
+			}
+		},
+		Delay: time.Minute, Alert: Alert{"LateralDown", `up{job="lateral"} == 0`,
+			"{{ $labels.instance }} does not answer",
+			"The service does not run, or cannot be reached by Prometheus."},
+	},
+	{
+		Code: SlowRequests, Level: Warning, Topic: TopicSpeed, Headline: "Slow requests", Only: InOverview | InDoctor,
+		Sentence: "requests to {subject} take {value} (p99)",
+		Why:      "requests wait for acknowledgements, a disk, a remote tier or the CPU",
+		Remedy:   "look for a slow peer first, then at the load of {subject}",
+		Sampled:  true, Linger: 5 * time.Second,
+	},
+}
+
+// reasonsNamed finds reasons that the public API derives from a status.
+func reasonsNamed(name string) Finder {
+	return EachNode(func(n *cache.Status, report func(Problem)) {
+		for _, r := range n.Reasons() {
+			if r.Name == name {
+				report(Problem{Region: r.Region, Value: r.Why})
+			}
+		}
+	})
+}
+
+func findTooFew(c *Cluster, report func(Problem)) {
+	links := c.Links()
+	switch {
+	case links.Nodes < c.Wanted:
+		report(Problem{Value: fmt.Sprintf("%d of %d", links.Nodes, c.Wanted)})
+	case links.Complete && max(links.Nodes-c.Isolated, 1) < c.Wanted:
+		report(Problem{Text: fmt.Sprintf("%d of %d nodes have no peer: compare ClusterName, the discovery group and TcpServers", c.Isolated, links.Nodes)})
+	}
+}

@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"strings"
+	"time"
+
+	"lateral/cache"
+)
+
+// Codes of the warnings in cache.PersistenceStatus.
+const (
+	Unrestored  = "unrestored"
+	Volatile    = "volatile"
+	DataMissing = "data-missing"
+)
+
+var persistenceConditions = []*Condition{
+	{
+		Code: cache.FaultDisk, Level: Failure, Topic: TopicLoss, Headline: "Not on disk", Fault: true, Check: "persistence", Only: InMesh | InDoctor | InAlerts,
+		Sentence: "{node}: {value}",
+		Why:      "the files of that node fall behind its memory, or fill their disk",
+		Remedy:   "make room in its state directory, or repair the disk; the service catches up by itself, so do not stop it",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if p := n.Persistence; p != nil && len(p.Problems) > 0 {
+				report(Problem{Value: strings.Join(p.Problems, "; ")})
+			}
+		}),
+		Delay: time.Minute, Alert: Alert{"LateralNotPersisting", "lateral_persist_problem == 1",
+			"{{ $labels.instance }} cannot keep its data on disk",
+			"The disk of its state directory is full, failing or slow; lateral stats says which. Do not stop the service: it catches up by itself."},
+	},
+	{
+		Code: Unrestored, Level: Warning, Topic: TopicLoss, Headline: "Files set aside", Check: "persistence", Only: InMesh | InDoctor,
+		Sentence: "{node}: {value}",
+		Why:      "the service has started without a part of its files",
+		Remedy:   "check the disk and the configuration, and remove the files that were set aside; this warning ends with the next restart",
+		Find:     warningsCoded(Unrestored),
+	},
+	{
+		Code: Volatile, Level: Warning, Topic: TopicLoss, Headline: "Files in memory", Check: "persistence", Only: InMesh | InDoctor,
+		Sentence: "{node}: {value}",
+		Why:      "the data outlasts a restart of the service, but not one of the host",
+		Remedy:   "stop the service, move {arg} into a directory on a disk, and start it with that as --state-dir",
+		Find:     warningsCoded(Volatile),
+	},
+	{
+		Code: DataMissing, Level: Warning, Topic: TopicLoss, Headline: "Node stayed off", Check: "persistence", Only: InMesh | InDoctor | InAlerts,
+		Sentence: "{node}: {value}",
+		Why:      "it did not start in time after all nodes had stopped, and its files may have newer data",
+		Remedy:   "start it, and its data is merged; if it is gone for good, on each host:\n    lateral forget {arg}",
+		Find:     warningsCoded(DataMissing),
+		Delay:    5 * time.Minute, Alert: Alert{"LateralDataMissing", "lateral_persist_missing_nodes > 0",
+			"{{ $labels.instance }} serves without the data of {{ $value }} nodes",
+			"They stayed off after all nodes had stopped; lateral mesh names them. Start them, or remove them with lateral forget."},
+	},
+}
+
+func warningsCoded(code string) Finder {
+	return EachNode(func(n *cache.Status, report func(Problem)) {
+		if n.Persistence == nil {
+			return
+		}
+		for _, warning := range n.Persistence.Warnings {
+			if cause := warningCause(n.Persistence, warning); cause.Code == code {
+				report(Problem{Subject: cause.Subject, Value: warning})
+			}
+		}
+	})
+}
+
+// warningCause takes a code of a newer service for Unrestored, so that no warning is dropped.
+func warningCause(p *cache.PersistenceStatus, warning string) cache.Cause {
+	cause, coded := p.Causes[warning]
+	if !coded {
+		return releasedWarningCause(p, warning)
+	}
+	if cause.Code != Volatile && cause.Code != DataMissing {
+		cause.Code = Unrestored
+	}
+	return cause
+}

@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"lateral/cache"
+)
+
+// Strangers is the code of peers that were refused.
+const Strangers = "strangers"
+
+var securityConditions = []*Condition{
+	{
+		Code: "open", Level: OK, Topic: TopicMesh, Headline: "No cluster secret", Only: InMesh | InAlerts,
+		Sentence: "endpoint {subject}: {value}",
+		Why:      "any host that reaches the endpoint may join",
+		Remedy:   "make a secret with lateral keygen, and remove AllowUnauthenticatedPeers once all nodes have it",
+		Find:     findOpen,
+		Delay:    time.Hour, Alert: Alert{"LateralOpen", "lateral_endpoint_open == 1",
+			"{{ $labels.endpoint }} of {{ $labels.instance }} accepts unauthenticated peers",
+			"There is no cluster secret; lateral keygen makes one (docs/security.md)."},
+	},
+	{
+		Code: "certificate", Level: Warning, Topic: TopicMesh, Headline: "Certificate expires", Only: InMesh,
+		Sentence: "endpoint {subject}: {value}",
+		Why:      "peers refuse new links with an expired certificate",
+		Remedy:   "renew the certificate in CertFile",
+		Find: EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
+			if e.Security.Ends != "" {
+				report(Problem{Subject: e.Endpoint, Value: e.Security.Ends})
+			}
+		}),
+	},
+	{
+		Code: Strangers, Level: Warning, Topic: TopicMesh, Headline: "Peers refused", Check: "security", Only: InMesh | InDoctor | InAlerts,
+		Sentence: "refused: {subject} ({value} times)",
+		Why:      "either a misconfigured member or an unauthorized host",
+		Remedy:   "if it is a member: give it the same ClusterSecretFile (lateral keygen --show prints fingerprints) or a valid certificate of the same CA, and check its clock",
+		Find:     EachNode(findStrangers),
+		Delay:    10 * time.Minute, Alert: Alert{"LateralStrangers", "lateral_endpoint_strangers > 0",
+			"{{ $labels.instance }} refuses {{ $value }} neighbours",
+			"They have a different secret, or do not belong to this cluster. lateral doctor names them."},
+	},
+	{
+		Code: "protocol-errors", Level: Warning, Only: InAlerts,
+		Alert: Alert{"LateralProtocolErrors", "increase(lateral_protocol_errors_total[10m]) > 3",
+			"{{ $labels.instance }} closes connections because of invalid input",
+			"Another program connects to its port, or a peer is faulty. The log has the address."},
+	},
+}
+
+// findOpen explains the consequences once; further endpoints refer to that.
+func findOpen(c *Cluster, report func(Problem)) {
+	explained := false
+	EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
+		p := Problem{Subject: e.Endpoint, Value: e.Security.Open}
+		switch {
+		case e.Security.Open == "":
+			return
+		case e.Security.Optional:
+		case explained:
+			p.Value = "no cluster secret either, so the same holds of TCP " + e.Listen
+		default:
+			explained = true
+		}
+		report(p)
+	})(c, report)
+}
+
+func findStrangers(n *cache.Status, report func(Problem)) {
+	for _, e := range n.Endpoints {
+		for _, s := range e.Security.Strangers {
+			report(Problem{Subject: s.String(), Value: fmt.Sprint(s.Count),
+				LocalText: fmt.Sprintf("%s was refused by %s %s, %d times", s, n.Service, e.Endpoint, s.Count)})
+		}
+	}
+}

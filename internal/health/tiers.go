@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"lateral/cache"
+)
+
+// Unstored is the code of writes that a tier has dropped.
+const Unstored = "tier"
+
+var tierConditions = []*Condition{
+	{
+		Code: "disk-tier", Level: Warning, Topic: TopicLoss, Headline: "Disk tier fails", Check: "disk-tier", Only: InDoctor | InAlerts,
+		Sentence: "region {region} of {service} has no disk: {value}",
+		Why:      "it continues in memory: evicted elements are lost, and nothing survives a restart",
+		Remedy:   "check {subject}; it is tried again every 5 s",
+		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
+			for _, d := range r.Disks {
+				if !d.Works {
+					report(Problem{Subject: d.Path, Value: d.Why})
+				}
+			}
+		}),
+		Delay: 5 * time.Minute, Alert: Alert{"LateralDiskFails", "lateral_disk_works == 0 or increase(lateral_disk_harmed_total[1h]) > 0",
+			"The disk tier of {{ $labels.region }} of {{ $labels.instance }} does not work, or its file was corrupt",
+			"The region goes on in memory. lateral stats says why: full, read-only, in use by another process."},
+	},
+	{
+		Code: "remote-tier", Level: Failure, Topic: TopicAgreement, Headline: "Remote tier away", Check: "remote-tier", Only: InDoctor | InAlerts, Lenient: InDoctor,
+		Sentence: "region {region} of {service} has had no invalidations from {value}",
+		Why:      "memory may be stale: WhenLinkDown applies",
+		Remedy:   "check {subject}; it is tried again every second",
+		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
+			for _, d := range r.Remotes {
+				if !d.Works {
+					report(Problem{Subject: d.Servers, Value: fmt.Sprintf("%s for %s: %s", d.Name, d.Missing.Round(time.Second), d.Why)})
+				}
+			}
+		}),
+		Delay: time.Minute, Alert: Alert{"LateralRemoteAway", "lateral_remote_works == 0",
+			"{{ $labels.region }} of {{ $labels.instance }} gets no invalidations from its remote tier",
+			"WhenLinkDown applies, and writes are queued. lateral stats says why."},
+	},
+	{
+		Code: Unstored, Level: Failure, Topic: TopicLoss, Headline: "Writes dropped", Sampled: true, Linger: 5 * time.Second, Lenient: InDoctor | InAlerts,
+		Sentence: "region {subject} cannot write to its disk or remote tier",
+		Why:      "the disk or remote tier is failing or cannot keep up",
+		Remedy:   "lateral doctor checks the tiers; lateral stats shows their queues",
+		Delay:    15 * time.Minute, Alert: Alert{"LateralDiskBehind", "rate(lateral_disk_lost_total[15m]) > 0 and lateral_disk_works == 1",
+			"{{ $labels.region }} of {{ $labels.instance }} evicts faster than its disk writes",
+			"Evicted elements are lost. Raise MaxObjects or MaxPurgatorySize, or use a faster disk."},
+	},
+	{
+		Code: "remote-behind", Level: Warning, Only: InAlerts,
+		Delay: 5 * time.Minute, Alert: Alert{"LateralRemoteBehind", "rate(lateral_remote_lost_total[15m]) > 0 or lateral_remote_lag_seconds > 10 and lateral_remote_works == 1",
+			"{{ $labels.region }} of {{ $labels.instance }} writes faster than its remote tier accepts",
+			"Writes are dropped or late, so other nodes read older values. Check the server's load, memory and ACL."},
+	},
+}

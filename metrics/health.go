@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package metrics
+
+import (
+	"lateral/cache"
+	"lateral/internal/health"
+)
+
+// A condition is the number of problems with one code.
+type condition struct {
+	code string
+	n    int
+}
+
+var conditionFamilies = []family[condition]{
+	gauge("health_problems", "Problems that the node has or sees at present, by the code of their condition.", sum,
+		func(c *condition) float64 { return float64(c.n) }),
+}
+
+// conditionsOf counts the problems of each condition that can be detected here.
+func conditionsOf(st *cache.Status, sampled func() []string) (out []condition) {
+	inStatus, inSamples := map[string]int{}, map[string]int{}
+	for _, p := range health.Of(*st).Problems() {
+		inStatus[p.Code]++
+	}
+	if sampled != nil {
+		for _, code := range sampled() {
+			inSamples[code]++
+		}
+	}
+	for _, c := range health.Conditions {
+		switch {
+		case c.Find != nil:
+			out = append(out, condition{c.Code, inStatus[c.Code]})
+		case c.Sampled && sampled != nil:
+			out = append(out, condition{c.Code, inSamples[c.Code]})
+		}
+	}
+	return out
+}
