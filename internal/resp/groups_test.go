@@ -128,7 +128,13 @@ func TestIdleConsumersHardlyWrite(t *testing.T) {
 		testIdleConsumers(t, func() *respconn.Conn { return c.Client(2) }, puts(c.Nodes[1].Node))
 	})
 	inMinority(t, func(m *cluster.Cluster) {
-		testIdleConsumers(t, func() *respconn.Conn { return m.Client(minority) }, puts(m.Nodes[minority].Node))
+		writes := func() (sum uint64) { // only the leader counts them, and any host may lead
+			for _, n := range m.Nodes {
+				sum += puts(n.Node)()
+			}
+			return sum
+		}
+		testIdleConsumers(t, func() *respconn.Conn { return m.Client(minority) }, writes)
 	})
 }
 
