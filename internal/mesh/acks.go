@@ -28,17 +28,17 @@ type Write struct {
 }
 
 // WaitAcks is WaitWrite for all earlier changes of a region, until ctx ends.
-func (m *Mesh) WaitAcks(ctx context.Context, region string, change uint64, want cache.Acks) error {
-	return m.WaitWrite(ctx, Write{Region: region, Change: change, Want: want})
+func (s *Supervisor) WaitAcks(ctx context.Context, region string, change uint64, want cache.Acks) error {
+	return s.WaitWrite(ctx, Write{Region: region, Change: change, Want: want})
 }
 
 // WaitWrite waits until enough linked peers that replicate the region have acknowledged a write.
 // It fails with cache.ErrNotReplicated: at once if too few such peers are linked, otherwise after
 // the timeout or when ctx ends.
-func (m *Mesh) WaitWrite(ctx context.Context, write Write) error {
-	m.ackers.Subscribe()
-	defer m.ackers.Unsubscribe()
-	w := m.newWaiter(write)
+func (s *Supervisor) WaitWrite(ctx context.Context, write Write) error {
+	s.ackers.Subscribe()
+	defer s.ackers.Unsubscribe()
+	w := s.newWaiter(write)
 	var timer *time.Timer
 	var timeout <-chan time.Time
 	if w.Timeout > 0 {
@@ -47,7 +47,7 @@ func (m *Mesh) WaitWrite(ctx context.Context, write Write) error {
 		timeout = timer.C
 	}
 	for {
-		news := m.ackers.Next() // before counting, so that no acknowledgement is missed in between
+		news := s.ackers.Next() // before counting, so that no acknowledgement is missed in between
 		t := w.count()
 		switch {
 		case t.have >= t.need, mutant.Off(mutant.PutWaitsForAcks):
@@ -71,7 +71,7 @@ func (m *Mesh) WaitWrite(ctx context.Context, write Write) error {
 // A waiter is the state of one WaitWrite.
 type waiter struct {
 	Write
-	m         *Mesh
+	s         *Supervisor
 	large     uint64 // a change of the caller that may travel only in the ordered lane; 0 if none
 	timeouts  int
 	fragments uint64 // sent to the late peers at the last timeout
@@ -79,8 +79,8 @@ type waiter struct {
 	givenUp   bool
 }
 
-func (m *Mesh) newWaiter(w Write) waiter {
-	return waiter{Write: w, m: m, large: min(m.large.since(w.Region, w.Began), w.Change)}
+func (s *Supervisor) newWaiter(w Write) waiter {
+	return waiter{Write: w, s: s, large: min(s.large.since(w.Region, w.Began), w.Change)}
 }
 
 // A tally is the state of a write at the peers that count for it.
@@ -90,7 +90,7 @@ type tally struct {
 }
 
 func (w *waiter) count() (t tally) {
-	peers := w.m.roster.Linked()
+	peers := w.s.roster.Linked()
 	t.late = peers[:0]
 	for _, p := range peers {
 		p.mu.Lock()
@@ -125,7 +125,7 @@ func (w *waiter) hasLocked(p *Member) bool {
 	if p.hasLocked(w.Change) {
 		return true
 	}
-	return p.active.hasAhead(w.Change) && (w.large == 0 || p.hasLocked(w.large)) && sessionAcks(w.m.Held(w.Region)) != cache.NoAcks
+	return p.active.hasAhead(w.Change) && (w.large == 0 || p.hasLocked(w.large)) && sessionAcks(w.s.c.held(w.Region)) != cache.NoAcks
 }
 
 // timedOut excludes the late peers or gives up, unless the delay is not their fault.
@@ -134,9 +134,9 @@ func (w *waiter) timedOut() {
 	waited := time.Duration(w.timeouts) * w.Timeout
 	t := w.count()
 	switch {
-	case waited < w.m.c.LinkTimeout && w.m.pausedWithin(w.Timeout):
+	case waited < w.s.c.LinkTimeout && w.s.pausedWithin(w.Timeout):
 		return // their answers may be waiting in the socket
-	case waited < syncPatience && w.largeAdvances(t.late):
+	case waited < SyncPatience && w.largeAdvances(t.late):
 		return
 	case w.Want != cache.LinkedAcks:
 		w.givenUp = true
@@ -148,8 +148,8 @@ func (w *waiter) timedOut() {
 		return // the first answer was late too, and the others get the same time after it
 	}
 	if w.isolated {
-		w.m.isolate(w.Change)
-		w.givenUp = waited > w.m.c.LinkTimeout+settleTime // silent links have ended by then
+		w.s.isolate(w.Change)
+		w.givenUp = waited > w.s.c.LinkTimeout+SettleTime // silent links have ended by then
 		return
 	}
 	for _, p := range t.late {
@@ -190,7 +190,7 @@ func unpausedHosts(peers []*Member) hostSet {
 
 func (w *waiter) failure(t tally, cause error) error {
 	if w.isolated {
-		return fmt.Errorf("%w: stored here and on its way, but no peer acknowledges the changes of %s: %w", cache.ErrNotReplicated, w.m.Name(), cause)
+		return fmt.Errorf("%w: stored here and on its way, but no peer acknowledges the changes of %s: %w", cache.ErrNotReplicated, w.s.c.name(), cause)
 	}
 	var names []string
 	for _, p := range t.late {
@@ -214,12 +214,12 @@ func needed(want cache.Acks, counted int) int {
 
 // Acked waits until want linked peers that replicate the region have acknowledged a change of
 // this endpoint's log, or until ctx ends, and returns how many have.
-func (m *Mesh) Acked(ctx context.Context, region string, change uint64, want int) int {
-	m.ackers.Subscribe()
-	defer m.ackers.Unsubscribe()
-	w := m.newWaiter(Write{Region: region, Change: change, Want: 1})
+func (s *Supervisor) Acked(ctx context.Context, region string, change uint64, want int) int {
+	s.ackers.Subscribe()
+	defer s.ackers.Unsubscribe()
+	w := s.newWaiter(Write{Region: region, Change: change, Want: 1})
 	for {
-		news := m.ackers.Next()
+		news := s.ackers.Next()
 		have := w.count().have
 		if have >= want {
 			return have
@@ -237,7 +237,7 @@ func (m *Mesh) Acked(ctx context.Context, region string, change uint64, want int
 // peer read them, it waits for the sync that brings their values. It does not wait for peers
 // without a link; Status reports whether the mesh is complete.
 func (m *Mesh) Barrier(ctx context.Context) error {
-	last := m.Logged()
+	last := m.c.logged()
 	for _, p := range m.roster.Linked() {
 		if err := p.WaitHolds(ctx, last); err != nil && ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", err, ctx.Err())

@@ -37,7 +37,7 @@ func (m *Mesh) adopt(l *Link) error {
 		m.c.Linking(forgot, meeting)
 	}
 	if meeting == First {
-		m.dropBesideRelease(l)
+		m.On.FirstMeeting.emit(l)
 	}
 	if meeting == AfterGap {
 		p.excludeIfBehind()

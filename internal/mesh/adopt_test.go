@@ -5,14 +5,12 @@ package mesh
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/changelog"
-	"lateral/internal/converge"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/meshtest/fake"
 )
@@ -28,11 +26,11 @@ func numbered(from, to int) []byte {
 
 // Changes that arrive twice are applied once, however they are cut into frames.
 func TestOverlapIsSkipped(t *testing.T) {
-	l, s, stop := loneLink()
+	l, stop := loneLink()
 	defer stop()
-	feed(l, s, fr(frameNames, 0, "State"))
+	feed(l, fr(frameNames, 0, "State"))
 	for _, f := range [][]byte{numbered(1, 3), numbered(2, 3), numbered(1, 5), numbered(6, 6)} {
-		feed(l, s, f)
+		feed(l, f)
 	}
 	state, _ := l.m.c.Region("State")
 	if got := fmt.Sprint(state.(*fake.Region).Ops()); got != "[put 1 put 2 put 3 put 4 put 5 put 6]" || l.peer.received.Load() != 6 {
@@ -44,7 +42,7 @@ func TestOverlapIsSkipped(t *testing.T) {
 // old link's last change.
 func TestAdoptionWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old, _, stop := loneLink()
+		old, stop := loneLink()
 		defer stop()
 		m := old.m
 		next := func(dial uint64) *Link {
@@ -77,36 +75,13 @@ func TestAdoptionWaits(t *testing.T) {
 	})
 }
 
-// Two nodes that meet for the first time compare their regions once each, one after the other,
-// and not again after a reconnect for which the log suffices.
-func TestOneSyncPerMeeting(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := memnet.New()
-		a, b := two(t, n)
-		time.Sleep(10 * time.Second)
-		if k := a.counters.syncs.Load() + b.counters.syncs.Load(); k != 2 {
-			t.Errorf("%d syncs", k)
-		}
-		n.Cut(at(1), at(2))
-		synctest.Wait()
-		settled(t, time.Second, a, b)
-		if x, y := a.Failures(), b.Failures(); len(x)+len(y) != 0 {
-			t.Errorf("reasons are kept for a link that is up: %v, %v", x, y)
-		}
-		time.Sleep(10 * time.Second)
-		if k := a.counters.syncs.Load() + b.counters.syncs.Load(); k != 2 {
-			t.Errorf("%d syncs after a break that the log closes", k)
-		}
-	})
-}
-
 // An adopted link is kept and served however long the previous one takes to end.
 func TestSlowAdoptionIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		s := newStation(t, n, 2, 2)
 		s.run()
-		old, _, stop := loneLink()
+		old, stop := loneLink()
 		defer stop()
 		old.m.c.Dial = n.Host(at(1)).Dial
 		type result struct {
@@ -117,7 +92,7 @@ func TestSlowAdoptionIsKept(t *testing.T) {
 		old.own.Dial = 0
 		old.m.c.Cluster = s.c.Cluster
 		go func() {
-			l, err := old.m.dial(t.Context(), s.addr, s.id, old.m.turn(t.Context()))
+			l, err := old.m.dial(t.Context(), s.addr, s.id, old.m.dialer.turn(t.Context()))
 			done <- result{l, err}
 		}()
 		time.Sleep(2 * old.m.c.OpenTimeout)
@@ -133,37 +108,6 @@ func TestSlowAdoptionIsKept(t *testing.T) {
 			t.Error(err)
 		}
 		r.l.conn.Close()
-	})
-}
-
-// Elements that do not fit one frame together are sent in two.
-func TestElementsFitFrames(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := memnet.New()
-		s := newStation(t, n, 1, 1000)      // the larger id: the test peer's round goes first
-		long := strings.Repeat("k", 60_000) // two of them exceed the size at which a frame is sent
-		for name, size := range map[string]int{"small": 10, "huge": cache.MaxValue, "other": 10} {
-			s.state.KeepLocked(cache.Element{Key: long + name, Value: cache.Value{Bytes: strings.Repeat("v", size)}, Attr: &cache.DefaultAttributes, Stamp: s.clock.Next(1)})
-		}
-		s.run()
-		c, in := greet(t, n, 2, s)
-		c.Write(fr(frameRound, 1, uint64(1)))
-		c.Write(fr(frameRoot, 1, "State", 0, converge.Buckets, []byte{6}, uint64(0), uint64(0), uint64(0)))
-		c.Write(fr(frameWant, 1, long+"small", long+"huge", long+"other"))
-		for got := 0; got < 3; {
-			ft, p, err := readFrame(in, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if ft == frameElements {
-				for rest := string(p[len("State")+1:]); rest != ""; got++ {
-					if _, _, rest, err = changelog.Decode(rest, 0, nil); err != nil {
-						t.Fatal(err)
-					}
-				}
-			}
-		}
-		c.Close()
 	})
 }
 
@@ -200,7 +144,7 @@ func TestGoodbyeToATalker(t *testing.T) {
 // synctest.
 func TestAdoptionsQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old, _, stop := loneLink()
+		old, stop := loneLink()
 		defer stop()
 		done := make(chan error, 3)
 		for i := range uint64(3) {

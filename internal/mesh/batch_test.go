@@ -18,9 +18,9 @@ import (
 // unreadable one are applied as well. Each region is asked to warm only its own keys, and an
 // idle link keeps no reference to the frame.
 func TestBatches(t *testing.T) {
-	l, s, stop := loneLink()
+	l, stop := loneLink()
 	defer stop()
-	feed(l, s, fr(frameNames, 0, "State", "User"))
+	feed(l, fr(frameNames, 0, "State", "User"))
 	var records []byte
 	want := map[int][]string{}
 	const total = 40
@@ -33,7 +33,7 @@ func TestBatches(t *testing.T) {
 			Stamp: cache.Stamp{Time: uint64(i), Node: 0x200}}}, uint64(region), 0x200)
 		want[region] = append(want[region], fmt.Sprint("put ", i))
 	}
-	if err := feed(l, s, fr(frameChanges, uint64(1), append(records, 0xff))); !errors.Is(err, ErrProtocol) {
+	if err := feed(l, fr(frameChanges, uint64(1), append(records, 0xff))); !errors.Is(err, ErrProtocol) {
 		t.Errorf("a record that cannot be read: %v", err)
 	}
 	if got := l.peer.received.Load(); got != total {

@@ -197,7 +197,7 @@ func (p *Member) timed(after, upTo uint64) {
 
 // noteTrip records a measurement, unless a pause of this process is part of it.
 func (p *Member) noteTrip(d time.Duration, change bool) {
-	if !p.m.pausedWithin(d) {
+	if !p.m.supervisor.pausedWithin(d) {
 		p.canary.note(d, change)
 	}
 }

@@ -15,7 +15,7 @@ import (
 func TestSilentMemberLapses(t *testing.T) {
 	for _, strict := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			l, _, stop := loneLink()
+			l, stop := loneLink()
 			defer stop()
 			if strict {
 				l.m.SetLeases(strictLeases{})

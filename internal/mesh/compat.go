@@ -92,17 +92,17 @@ func (l *Link) appendState(frames []byte, region, key string) []byte {
 	if !shared || collection.KindOf(&e.Value) == collection.None {
 		return frames // what replaced the collection has a record of its own
 	}
-	return AppendFrame(frames, frameElements, l.AppendRecord(valuecodec.AppendText(nil, region), &c))
+	return AppendFrame(frames, FrameElements, l.AppendRecord(valuecodec.AppendText(nil, region), &c))
 }
 
-// agelessVersion is the first version that drops no element for its age, and always sends its coverage.
+// AgelessVersion is the first version that drops no element for its age, and always sends its coverage.
 // The builds up to c582e3b need old elements rewritten (package region).
-const agelessVersion = 9
+const AgelessVersion = 9
 
-// DropsByAge reports whether a peer before agelessVersion is linked.
+// DropsByAge reports whether a peer before AgelessVersion is linked.
 func (r *Roster) DropsByAge() bool {
 	for _, p := range r.Linked() {
-		if l := p.Link(); l != nil && l.peerHello.Version < agelessVersion {
+		if l := p.Link(); l != nil && l.peerHello.Version < AgelessVersion {
 			return true
 		}
 	}
@@ -110,14 +110,14 @@ func (r *Roster) DropsByAge() bool {
 }
 
 // Owns reports whether this node rewrites a writer's elements for such peers: it is the writer, or no
-// linked peer from agelessVersion on is the writer or has a smaller id.
+// linked peer from AgelessVersion on is the writer or has a smaller id.
 func (r *Roster) Owns(writer cache.NodeID) bool {
 	if writer == r.c.Node {
 		return true
 	}
 	for _, p := range r.Linked() {
 		l := p.Link()
-		if l == nil || l.peerHello.Version < agelessVersion {
+		if l == nil || l.peerHello.Version < AgelessVersion {
 			continue
 		}
 		if n := cache.NodeID(l.peerHello.Node); n == writer || n < r.c.Node {

@@ -17,27 +17,27 @@ import (
 
 // dialAny tries addresses in turn until one leads to an adopted link with member id, or with
 // any member if id is 0. A link with another member that is found on the way is kept as well.
-func (m *Mesh) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t *leave) (*Link, error) {
+func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t *leave) (*Link, error) {
 	var why error // the last error that concerns the member itself
 	for _, a := range addrs {
-		l, err := m.dial(ctx, a, id, t)
+		l, err := d.links.dial(ctx, a, id, t)
 		var linked linkedAlready
 		switch {
 		case err == nil && (id == 0 || l.peer.id == id):
 			return l, nil
 		case err == nil:
-			m.serveLink(l)
+			d.links.serveLink(l)
 			err = errElsewhere{a, l.peer.Name()}
 		case errors.Is(err, cache.ErrClosed), id == 0 && errors.Is(err, errSelf):
 			return nil, err
 		case errors.Is(err, errSelf):
 			err = errElsewhere{a, "this node itself"}
 		case errors.As(err, &linked) && id != 0 && linked.id != 0 && linked.id != id:
-			err = errElsewhere{a, m.roster.ensure(linked.id).Name()}
+			err = errElsewhere{a, d.roster.ensure(linked.id).Name()}
 		case errors.Is(err, errDuplicate):
 			return nil, err
 		}
-		m.c.Directory.Unreachable(a, err)
+		d.c.Directory.Unreachable(a, err)
 		if why == nil || errors.As(why, &errElsewhere{}) {
 			why = err
 		}
@@ -66,7 +66,7 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 	cancel()
 	if err != nil {
 		var name *net.DNSError
-		m.answered(addr, answer{refused: isRefused(err), unnamed: errors.As(err, &name)})
+		m.dialer.answered(addr, answer{refused: isRefused(err), unnamed: errors.As(err, &name)})
 		return nil, dialError(addr, err)
 	}
 	t.connected(m.c.OpenTimeout / 2)
@@ -77,7 +77,7 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 	defer cancel()
 	stop := context.AfterFunc(dctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
 	number := uint64(0)
-	if id != anyone && !m.ledElsewhere(addr, id) {
+	if id != anyone && !m.dialer.ledElsewhere(addr, id) {
 		number = m.dials.Add(1)
 	}
 	l, err := m.introduce(conn, number)
@@ -92,10 +92,10 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 	}
 	switch {
 	case errors.Is(err, errSelf):
-		m.answered(addr, answer{id: m.ID(), behind: errors.Is(err, errBehind)})
+		m.dialer.answered(addr, answer{id: m.ID(), behind: errors.Is(err, errBehind)})
 		m.c.Directory.Bind(addr, m.ID())
 	case errors.Is(err, errDuplicate):
-		m.turnedAway(addr, err)
+		m.dialer.turnedAway(addr, err)
 	case err == nil:
 		conn.SetDeadline(time.Time{})
 		switch err = m.adopt(l); {
@@ -106,7 +106,7 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 		case errors.Is(err, cache.ErrClosed): // otherwise the peer would take this for a crash
 			m.turnAway(conn, m.goodbye(m.roster.ensure(cache.NodeID(l.peerHello.ID)), &l.peerHello))
 		}
-		m.leads(addr, cache.NodeID(l.peerHello.ID))
+		m.dialer.leads(addr, cache.NodeID(l.peerHello.ID))
 	}
 	if err != nil && !errors.Is(err, errDuplicate) {
 		m.noteConnected(id, time.Time{})
@@ -128,17 +128,17 @@ func wantsSecret(err error) bool {
 // sends no hello then, only its id. Without that id, an address that is configured by name or
 // that was used by an earlier process of the peer would be dialled, and reported as missing,
 // for ever.
-func (m *Mesh) turnedAway(addr string, err error) {
+func (d *Dialer) turnedAway(addr string, err error) {
 	var dup linkedAlready
-	if errors.As(err, &dup) && m.roster.HasLink(dup.id) {
-		m.leads(addr, dup.id)
+	if errors.As(err, &dup) && d.roster.HasLink(dup.id) {
+		d.leads(addr, dup.id)
 	}
 }
 
 // leads records which member answered at an address.
-func (m *Mesh) leads(addr string, to cache.NodeID) {
-	m.answered(addr, answer{id: to})
-	m.c.Directory.Bind(addr, to)
+func (d *Dialer) leads(addr string, to cache.NodeID) {
+	d.answered(addr, answer{id: to})
+	d.c.Directory.Bind(addr, to)
 }
 
 // linkedAlready is errDuplicate as received from a peer; id is 0 if the peer's version does

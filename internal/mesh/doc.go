@@ -1,7 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package mesh is the protocol between the endpoints of a cluster: links that carry changes,
-// heartbeats, link states (rows), gets and syncs.
+// heartbeats and link states (rows), and the members at their ends.
+//
+// Other protocols run on these links. Each registers its frames and subscribes to events (protocol.go), keeps its
+// own state, and describes its frames itself: the packages repair, lease, survey and fetch, and order/transport.
+// Within this package the Roster has the members, the Dialer decides when to dial them, and the Supervisor
+// when regions answer clients. Locks are taken in this order: Supervisor, Mesh, Dialer, Roster, Member, Link.
 //
 // Two endpoints are joined by exactly one connection, whichever side dialled it. Each side
 // writes its own stream of frames and does not wait for the other, except where a frame below
@@ -43,24 +48,9 @@
 //	 6 beat      uint64 the sender's clock (ns); uint64 the clock in the last beat received, 0 if none; uint64 ns since that arrived
 //	 7 row       JSON, what changed: up (members that the sender is linked with, and where to dial them), ids (likewise, base64 of 8 bytes each), gone (ids), down (id or address → reason, "": no longer), whole (replaces everything sent before), who (as ids: requests the up entries of these members)
 //	 8 gap       uint64 number of the next change; changes before it that the receiver has not read are lost
-//	11 root      uvarint number of the sync; text region; 2 × uvarint: buckets from, up to; byte level and uint64 salt of the requested sketch; 2 × uint64: sum of the sender's digest there
-//	12 same      uvarint sync
-//	13 cells     uvarint sync; byte level; 3 << level × uint64: the sender's sketch
-//	14 on        uvarint sync: requests one more frame of keys
-//	15 keys      uvarint sync; (text key, uint64 time and uint64 node of the version) …
-//	16 want      uvarint sync; texts: keys
-//	17 elements  text region; records, whose region number is ignored
-//	18 next      uvarint sync: end of the keys, or of the elements for one want
-//	19 which     uvarint sync; uint64 …: words of the receiver's sketch that the sender's lacks
 //	20 goaway    JSON: reason, leaving (the node shuts down), unread (… with changes that the receiver has not acknowledged: a gap), duplicate (another link is kept),
 //	             ended (from version 8: ids of members that have ended, 8 bytes each)
 //	21 shares    JSON: regions created since the hello, each with name and mode; mode exact: that region's group is in force now (modes.go)
-//	22 round     uvarint number of the round; uint64 number of the sender's next change: the sender starts comparing all regions
-//	23 end       uvarint round: all regions are compared, and all wanted elements were sent
-//	24 ended     uvarint round: they are merged
-//	33 fill      uvarint number of a sync; text region; 2 × uvarint: buckets from, up to: requests all elements in them
-//	34 share     uvarint sync; uvarint number of elements that follow
-//	35 later     uvarint sync: the sender is itself being bootstrapped, or is empty
 //	36 message   text channel; text message: for subscribed clients of the receiver; only to peers with messages in their hello
 //	37 reckon    (uint64 id, byte standing, byte 1: it receives) of each member that the sender counts, itself included
 //	38 front     uint64 time up to which all writes of the sender have been sent to the receiver, 0: unchanged; uint64 the sender's F;
@@ -75,14 +65,8 @@
 //	48 order     a message of package order; only to peers with order in their hello
 //	49 stable    uint64 number of the last change that all members have which answer reads; all bits set: keep nothing for a relay
 //	50 relay     uint64 id of a lost primary; uvarint n; n texts: the regions of its log, if not sent before; uint64 number of the first; its records
-//	51 coverage  text region; byte (1: it answers clients, and is complete; 2: it has evicted, and keeps no files); uint64 time of the newest write in the sender's files while it lacks those of others, else 0;
-//	             text: JSON of the members that it waits for or misses (name, until, missing), or empty;
-//	             byte (1: some of its data was restored); uint64 time of the newest evicted version; (uint64 time, uint64 writer) …: it has had all writes up to these
 //
-// Limits are checked before anything is allocated: a record of the largest value (changes,
-// reply, elements; 1 MiB more for order and relay), 256 KiB (hello, names, loaded), 1 MiB (row, message, priority), 4 MiB
-// (cells, which, look, saw), 192 KiB (keys, want, fragment),
-// 72 KiB (get, touches, take, hold), 64 KiB (all others). A host,
+// Limits (Frame.Limit) are checked before anything is allocated. A host,
 // service or endpoint has at most 255 printable bytes, and a log refers to at most 4,096
 // regions. A frame of an unknown type, over its limit, or truncated within a field ends the
 // link.
@@ -165,16 +149,6 @@
 // log of each member as a Stream. A removal without a version is a mark, not a change. Changes of ordered
 // regions never travel in priority frames.
 //
-// # Restored regions
-//
-// Frames of version 8. A node that has read a region from its files may hold what others have removed and
-// forgotten since. So each side sends its coverage, a version vector, when a link comes up and when a round
-// begins. Until their first rounds are complete, an element or member that the receiver has had, and has no trace
-// of, is answered with a tombstone in an elements frame (denial.go). reunion.go has the wait for other members.
-//
-// From version 9 on, nodes without files send their coverage too. Two processes that have had no link for MaxAbsence
-// merge in the same way (lapse.go), and files of that age give way to a cluster that has gone on (refill.go).
-//
 // # Heartbeat, skew, rows
 //
 // Each side sends a beat every Heartbeat, or already after half of that if it sends another
@@ -197,50 +171,6 @@
 // the sender's memory limit and its region.Pressure, by which peers refuse writes that it would
 // have no room for. A node that has no room for a change or an element ends the link, with the
 // reason, and does not acknowledge it.
-//
-// # Sync
-//
-// When a peer is lost, or leaves with changes unread, the remaining members compare their
-// regions. A member that is linked with two that miss each other compares with both every second.
-//
-// At the first link of two nodes, after a gap, when a replicated region is created, and about
-// once every SyncEvery (by the smaller id), one side, the asker, starts a round: it compares
-// all its replicated regions with the other side, one at a time, each by a sync with its own
-// number:
-//
-//	asker     round
-//	asker     root
-//	answerer  same, and this sync is over; or cells
-//	asker     root again with a larger level, until the difference of the two sketches can be decoded; then which
-//	answerer  keys of these that it still has, up to 4 frames ahead of on; then next
-//	asker     on, for each frame of keys; then want, up to 4 frames ahead; elements that only it has, or has newer
-//	answerer  for each want: elements, next
-//	asker     the root of the next region; or end
-//	answerer  ended
-//
-// Levels go from 6 (1.5 KiB, 130 elements) by 8, 11 and 14 to 17 (3 MiB, 300,000 elements). A
-// region with a larger difference is compared in parts. So the traffic is in proportion to the
-// difference: 100 differing elements of a million cost 10 KB in addition to their keys and
-// values. The answerer keeps only the region and the keys that it has still to list.
-//
-// Afterwards both sides hold everything that either held when the round began: what the
-// answerer lacked arrived before end. If nothing arrives for 30 s, the asker abandons the
-// round and starts another; answers to an abandoned sync are recognised by their number and
-// ignored.
-//
-// A region that is empty at the asker is bootstrapped before it is compared. Its buckets are
-// cut into 8 chunks, and up to 4 peers at once are asked for one chunk after another:
-//
-//	asker     fill
-//	answerer  share, elements, next; or later, if it has nothing or is being bootstrapped
-//
-// If a link ends, its chunk is requested from another peer. A node that is being bootstrapped
-// answers a root with later; the asker then repeats the round after one of that node's own.
-//
-// Elements are merged by version like any change; tombstones and range tombstones are sent as
-// removals. The two roles use different frames, but a side starts no round while one of the
-// other side is making progress, as that would send the same elements twice. If two rounds
-// cross, the larger id abandons its own and starts it again after the other.
 //
 // # Frontier
 //

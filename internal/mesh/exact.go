@@ -49,23 +49,6 @@ func (r *Roster) ExactLinks(region string) (links []ExactLink) {
 	return links
 }
 
-// Unlinked names a live member that discovery knows and that has no link, or returns "". With
-// listed that includes configured addresses that are silent, rather than refuse connections.
-func (m *Mesh) Unlinked(listed bool) string {
-	linked := m.roster.Linked()
-	for _, p := range m.c.Directory.Peers() {
-		switch {
-		case p.ID == m.ID(), slices.ContainsFunc(linked, func(o *Member) bool { return o.id == p.ID }):
-		case m.absent(&trace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, ""):
-		case p.ID != 0 && !p.Stale && p.Receive:
-			return p.Host + "/" + p.Service
-		case listed && (p.ID == 0 || p.Listed):
-			return p.Addrs[0]
-		}
-	}
-	return ""
-}
-
 // frame overwrites b.
 func (x ExactLink) frame(b []byte, kind byte, data []byte) []byte {
 	b = slices.Grow(b[:0], HeaderSize+3+len(x.region)+len(data))[:HeaderSize]

@@ -64,7 +64,7 @@ func (p *Member) exclude(cause string, timeout time.Duration) {
 	p.mu.Lock()
 	fresh := p.excludeLocked(cause, timeout)
 	p.mu.Unlock()
-	if fresh && !p.m.isHolding() { // a node that holds back is the sick one, and must not blame others
+	if fresh && !p.m.supervisor.isHolding() { // a node that holds back is the sick one, and must not blame others
 		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.Name(), "because", cause)
 	}
 	p.m.ackers.Wake()
@@ -73,7 +73,7 @@ func (p *Member) exclude(cause string, timeout time.Duration) {
 
 func (p *Member) excludeLocked(cause string, timeout time.Duration) (fresh bool) {
 	x := &p.health.exclusion
-	able := p.known.Version >= healthVersion
+	able := p.known.Version >= HealthVersion
 	fresh = able && x.cause == ""
 	if fresh {
 		x.cause, x.probation = cause, 0
@@ -100,7 +100,7 @@ func (p *Member) excludeIfBehind() {
 	p.mu.Lock()
 	behind := len(p.health.loaded) > 0 && p.acked.Load() < logged
 	p.mu.Unlock()
-	if behind && p.m.hasLinked.Load() {
+	if behind && p.m.supervisor.hasLinked.Load() {
 		p.exclude("it has missed changes while its link was down", 0)
 	}
 }
@@ -154,7 +154,7 @@ func (p *Member) unreachedLocked(now time.Time) *Link {
 	if l == nil || x.cause == "" || x.answered || p.health.in.Pong >= x.ping {
 		return nil
 	}
-	if min(now.Sub(x.sampled), now.Sub(l.since), p.m.running()) <= p.m.c.LinkTimeout {
+	if min(now.Sub(x.sampled), now.Sub(l.since), p.m.supervisor.running()) <= p.m.c.LinkTimeout {
 		return nil
 	}
 	return l
@@ -168,7 +168,7 @@ func (x *exclusion) sample(now time.Time, logged uint64) {
 // keepsUpLocked reports whether the peer speaks for this node's health.
 func (p *Member) keepsUpLocked() bool {
 	h := &p.health
-	loaded := len(h.loaded) > 0 || p.known.Version < healthVersion
+	loaded := len(h.loaded) > 0 || p.known.Version < HealthVersion
 	return p.active != nil && loaded && h.exclusion.cause == "" && h.in.Excluded == ""
 }
 
@@ -228,7 +228,7 @@ func (p *Member) goesFirstLocked() bool {
 // A node that is plainly the sick one allows for a next link that is slow to come up.
 func (p *Member) holdsUsLocked(now time.Time) string {
 	h := &p.health
-	outlasts := settleTime
+	outlasts := SettleTime
 	if h.in.Others > h.out.Others {
 		outlasts = p.m.c.LinkTimeout
 	}
@@ -279,8 +279,8 @@ func (p *Member) trouble(l *Link) string {
 
 // ExcludeSilent excludes the peers that have let a get time out, so that the next miss does not
 // wait for them. A peer that is sending a large answer is not silent.
-func (m *Mesh) ExcludeSilent(unanswered []*Link, asked int, timeout time.Duration) {
-	if !m.hasLinked.Load() || m.pausedWithin(timeout) {
+func (s *Supervisor) ExcludeSilent(unanswered []*Link, asked int, timeout time.Duration) {
+	if !s.hasLinked.Load() || s.pausedWithin(timeout) {
 		return
 	}
 	var silent []*Member
@@ -298,4 +298,4 @@ func (m *Mesh) ExcludeSilent(unanswered []*Link, asked int, timeout time.Duratio
 }
 
 // AwaitsLinked reports whether a region has Acks=linked, or is ordered.
-func (m *Mesh) AwaitsLinked() bool { return m.hasLinked.Load() }
+func (s *Supervisor) AwaitsLinked() bool { return s.hasLinked.Load() }

@@ -2,7 +2,10 @@
 
 package mesh
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // Frames that no full queue drops. Their protocol bounds how many are under way.
 
@@ -65,4 +68,25 @@ func (l *Link) Silence() time.Duration {
 		return 0
 	}
 	return time.Since(l.in.opened) - time.Duration(since)
+}
+
+// SendUrgent is SendOrdered for the urgent lane.
+func (l *Link) SendUrgent(frames [][]byte) {
+	l.mu.Lock()
+	for _, f := range frames {
+		l.queue.force(f)
+	}
+	l.mu.Unlock()
+	l.Wake()
+}
+
+// SendBulk passes a frame to the ordered lane, and waits until that has taken the previous one.
+func (l *Link) SendBulk(ctx context.Context, frame []byte) error {
+	select {
+	case l.bulk <- frame:
+		l.Wake()
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

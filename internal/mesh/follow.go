@@ -7,65 +7,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"time"
 
 	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
-
-// applyElements merges the elements of a sync. It runs in the read loop, so a sync can never
-// fill a queue.
-func (l *Link) applyElements(s *Payload) error {
-	size := HeaderSize + len(s.Rest)
-	name := s.TextUpTo(cache.MaxRegion)
-	if err := s.Err(); err != nil {
-		return err
-	}
-	l.m.counters.syncBytesIn.Add(int64(size))
-	l.m.counters.elementBytesIn.Add(int64(size))
-	l.syncHeard.Store(time.Now().UnixNano())
-	r, ok := l.m.c.Region(name)
-	if !ok {
-		return nil
-	}
-	now, n := l.m.c.Now().UnixMilli(), uint64(0)
-	ordered := l.m.servesOrdered(r)
-	denier := l.denierFor(r)
-	defer denier.send()
-	defer func() {
-		l.m.moved(name, Traffic{ElementsIn: n, BytesIn: uint64(size)})
-		l.m.bootstraps.progress(l, name, 0, n)
-	}()
-	for rest := s.Rest; rest != ""; {
-		c, _, more, err := changelog.Decode(rest, 0, r.Attributes())
-		if err != nil {
-			return errors.Join(ErrProtocol, err)
-		}
-		// A version up to DefaultMaxAhead in the future would advance this node's clock, so it ends
-		// the link. The region rejects a later one, which must not keep the link down until then.
-		if e := &c.Element; max(e.Stamp.UnixMilli(), e.LifeBegan())-now <= cache.DefaultMaxAhead.Milliseconds() {
-			if err := l.m.versionAhead(e, now); err != nil {
-				return err
-			}
-		}
-		rest = more
-		n++
-		kept := denier.filter(now, &c)
-		if !kept {
-			continue
-		}
-		early := ordered && l.m.layer.Defer(l, r, c)
-		if early {
-			continue
-		}
-		if err := l.ApplySynced(now, r, &c); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // A resume says how far a node has read its peer's log.
 type resume struct {
@@ -368,7 +315,7 @@ func (l *Link) applyBatch(seq uint64) error {
 			continue // received on the previous link
 		}
 		// A change from the future is not counted as read, so it is sent again later.
-		if err := l.m.versionAhead(&c.Element, now); err != nil {
+		if err := l.m.VersionAhead(&c.Element, now); err != nil {
 			return err
 		}
 		// replayed is kept per peer, not per link: the rest of a replay may arrive on another

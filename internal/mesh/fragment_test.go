@@ -20,14 +20,14 @@ import (
 func TestFragmentsAreReassembled(t *testing.T) {
 	for seed := range uint64(50) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		l, _, stop := loneLink()
-		var batch net.Buffers
+		l, stop := loneLink()
+		batch := net.Buffers{fr(frameNames, 0, "State")}
 		var want []string
 		values := map[string]string{}
 		for i := range 1 + rnd.IntN(8) {
 			key, value := fmt.Sprint("k", i), strings.Repeat(fmt.Sprint(i), rnd.IntN(1<<rnd.IntN(20)))
 			e := cache.Element{Key: key, Value: cache.Value{Bytes: value}, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: 1, Node: 7}}
-			batch = append(batch, fr(frameElements, "State", changelog.Append(nil, &cache.Change{Op: cache.Put, Element: e}, 0, 0)), nil)
+			batch = append(batch, fr(frameChanges, uint64(i+1), changelog.Append(nil, &cache.Change{Op: cache.Put, Element: e}, 0, 0)), nil)
 			want, values[key] = append(want, "put "+key), value
 		}
 		for len(batch) > 0 {

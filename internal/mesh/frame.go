@@ -23,7 +23,7 @@ const (
 	MaxKeyFrame    = 72 << 10                // the longest key and region name
 	MaxDataFrame   = changelog.MaxRecord + 8 // one record of the largest value
 	MaxSketchFrame = 4 << 20                 // the largest sketch, or the hash of each element decoded of it
-	maxKeys        = 192 << 10               // the size at which a frame of keys is sent, plus the longest key
+	MaxListFrame   = 192 << 10               // the size at which a frame of keys is sent, plus the longest key
 	MaxNames       = 4096                    // regions per log
 	MaxReason      = 1 << 10                 // bytes of a peer's text that are logged or displayed
 
@@ -45,23 +45,8 @@ const (
 	frameBeat        FrameType = 6  // heartbeat with the sender's clock
 	frameRow         FrameType = 7  // the sender's links (JSON)
 	frameGap         FrameType = 8  // changes that the receiver has not read are lost
-	frameRoot        FrameType = 11 // sync, asker: sum of the digest of a region
-	frameSame        FrameType = 12 // sync, answerer: the sum is the same
-	frameCells       FrameType = 13 // sync, answerer: sketch of the digest
-	frameOn          FrameType = 14 // sync, asker: requests one more frame of keys
-	frameKeys        FrameType = 15 // sync, answerer: keys and versions for the requested hashes
-	frameWant        FrameType = 16 // sync, asker: keys whose elements it lacks
-	frameElements    FrameType = 17 // sync, both: elements
-	frameNext        FrameType = 18 // sync, answerer: the step is complete
-	frameWhich       FrameType = 19 // sync, asker: hashes that only the answerer has
 	frameGoaway      FrameType = 20 // the sender closes this link, with the reason
 	frameShares      FrameType = 21 // regions created since the hello (JSON)
-	frameRound       FrameType = 22 // sync, asker: starts comparing all regions
-	frameEnd         FrameType = 23 // sync, asker: all are compared
-	frameEnded       FrameType = 24 // sync, answerer: what it lacked is merged
-	frameFill        FrameType = 33 // bootstrap, asker: requests all elements of some buckets
-	frameShare       FrameType = 34 // bootstrap, answerer: number of elements that follow
-	frameLater       FrameType = 35 // sync, answerer: it is itself being bootstrapped
 	frameMessage     FrameType = 36 // for clients that subscribe to a channel
 	frameReckon      FrameType = 37 // members that the sender waits for before it purges a tombstone
 	frameFront       FrameType = 38 // the sender's frontier, and what it knows of the others'
@@ -72,8 +57,13 @@ const (
 	framePriorityAck FrameType = 45 // how far these are applied
 	frameLoaded      FrameType = 46 // regions of which the sender has a full copy (JSON)
 	frameHealth      FrameType = 47 // whether the sender waits for the receiver, and more (JSON)
-	frameCoverage    FrameType = 51 // which writes a region of the sender has had
 )
+
+// FrameElements is received by package repair. This package sends single elements in it too.
+const FrameElements FrameType = 17
+
+// BatchFrameSize is the size at which a frame of keys or elements is sent.
+const BatchFrameSize = 64 << 10
 
 // linkFrames returns the frames that this package receives itself.
 func linkFrames() []Frame {
@@ -86,34 +76,18 @@ func linkFrames() []Frame {
 		{Type: frameBeat, Name: "beat", Receive: (*Link).heartbeat},
 		{Type: frameRow, Name: "row", Limit: maxRow, Receive: (*Link).takeRow},
 		{Type: frameGap, Name: "gap", Receive: (*Link).gap},
-		{Type: frameRoot, Name: "root", Receive: (*Link).queueSync},
-		{Type: frameSame, Name: "same", Receive: (*Link).queueSync},
-		{Type: frameCells, Name: "cells", Limit: MaxSketchFrame, Receive: (*Link).queueSync},
-		{Type: frameOn, Name: "on", Receive: (*Link).queueSync},
-		{Type: frameKeys, Name: "keys", Limit: maxKeys, Receive: (*Link).queueSync},
-		{Type: frameWant, Name: "want", Limit: maxKeys, Receive: (*Link).queueSync},
-		{Type: frameElements, Name: "elements", Limit: MaxDataFrame, Receive: (*Link).applyElements},
-		{Type: frameNext, Name: "next", Receive: (*Link).queueSync},
-		{Type: frameWhich, Name: "which", Limit: MaxSketchFrame, Receive: (*Link).queueSync},
 		{Type: frameGoaway, Name: "goaway", Receive: (*Link).takeGoaway},
 		{Type: frameShares, Name: "shares", Limit: maxHello, Receive: (*Link).takeShares},
-		{Type: frameRound, Name: "round", Receive: (*Link).queueSync},
-		{Type: frameEnd, Name: "end", Receive: (*Link).queueSync},
-		{Type: frameEnded, Name: "ended", Receive: (*Link).queueSync},
-		{Type: frameFill, Name: "fill", Receive: (*Link).queueSync},
-		{Type: frameShare, Name: "share", Receive: (*Link).queueSync},
-		{Type: frameLater, Name: "later", Receive: (*Link).queueSync},
 		{Type: frameMessage, Name: "message", Limit: maxMessage, Receive: (*Link).takeMessage},
 		{Type: frameReckon, Name: "reckon", Receive: (*Link).takeMemberSet},
 		{Type: frameFront, Name: "front", Receive: (*Link).takeFront},
 		{Type: frameReplay, Name: "replay", Receive: (*Link).takeReplay},
 		{Type: frameExact, Name: "exact", Limit: maxMessage, Receive: (*Link).takeExact},
-		{Type: frameFragment, Name: "fragment", Limit: maxKeys},
+		{Type: frameFragment, Name: "fragment", Limit: MaxListFrame},
 		{Type: framePriority, Name: "priority", Limit: maxMessage, Receive: (*Link).takePriority},
 		{Type: framePriorityAck, Name: "priority-ack", Receive: (*Link).takePriorityAck},
 		{Type: frameLoaded, Name: "loaded", Limit: maxHello, Receive: (*Link).takeLoaded},
 		{Type: frameHealth, Name: "health", Receive: (*Link).takeHealth},
-		{Type: frameCoverage, Name: "coverage", Receive: (*Link).takeCoverage},
 	}
 }
 

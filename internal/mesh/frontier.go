@@ -45,7 +45,7 @@ type fronts struct {
 // Stable returns the version time up to which every change is replicated to all members, or 0
 // if unknown.
 func (m *Mesh) Stable() uint64 {
-	return guarded(m.frontier.Stable())
+	return Guarded(m.frontier.Stable())
 }
 
 // Had reports whether a change with this version has been on this node: if its element is
@@ -53,7 +53,7 @@ func (m *Mesh) Stable() uint64 {
 // is known only up to the frontier.
 func (m *Mesh) Had(s cache.Stamp) bool {
 	f, _ := m.frontier.F()
-	if s.Node == m.c.Node || s.Time <= guarded(f) {
+	if s.Node == m.c.Node || s.Time <= Guarded(f) {
 		return true
 	}
 	var ids []cache.NodeID
@@ -73,13 +73,14 @@ func (m *Mesh) Had(s cache.Stamp) bool {
 }
 
 // Single reports whether this node is the only member and no other is expected.
-func (m *Mesh) Single() bool { return m.frontier.Alone() && !m.expectsFiles() }
+func (m *Mesh) Single() bool { return m.frontier.Alone() && !m.repairs.ExpectsFiles() }
 
 // Plain reports whether a linked peer supports neither collections nor lifetimes apart from
 // the value.
 func (m *Mesh) Plain() bool { return m.plain.Load() > 0 }
 
-func guarded(t uint64) uint64 {
+// Guarded returns a version time less ClockGuard.
+func Guarded(t uint64) uint64 {
 	if lag := cache.StampAt(ClockGuard.Milliseconds(), 0).Time; t > lag {
 		return t - lag
 	}
@@ -215,7 +216,7 @@ func (m *Mesh) awaitUnmet() {
 	if last != 0 && now-last < int64(m.c.Heartbeat/2) || !m.looked.CompareAndSwap(last, max(now, 1)) {
 		return
 	}
-	m.frontier.Await(m.unmet() != nil || m.expectsFiles())
+	m.frontier.Await(m.unmet() != nil || m.repairs.ExpectsFiles())
 	m.apart.Store(m.neverLinked())
 }
 

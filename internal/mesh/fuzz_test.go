@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +18,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
-	"lateral/internal/converge"
 	"lateral/internal/testutil/meshtest/fake"
 	"lateral/internal/valuecodec"
 )
@@ -33,9 +31,8 @@ func (void) SetReadDeadline(time.Time) error    { return nil }
 func (void) SetWriteDeadline(t time.Time) error { return nil }
 func (void) Close() error                       { return nil }
 
-// loneLink returns a link without loops: the test passes frames to it, and the frames of its
-// syncs are discarded.
-func loneLink() (*Link, *syncer, func()) {
+// loneLink returns a link without loops: the test passes frames to it.
+func loneLink() (*Link, func()) {
 	regions := []Region{fake.NewRegion("User", false), fake.NewRegion("State", true)}
 	b := newBook(1)
 	b.closed = true
@@ -56,28 +53,15 @@ func loneLink() (*Link, *syncer, func()) {
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	m.group, m.work = new(errgroup.Group), ctx
-	s := &syncer{l: l, ctx: ctx}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for {
-			select {
-			case <-l.bulk:
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
 	state := regions[1].(*fake.Region)
 	for _, k := range []string{"a", "b", "c"} {
 		state.KeepLocked(cache.Element{Key: k, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: 1 << 60, Node: 1}})
 	}
-	return l, s, func() { stop(); <-done; m.group.Wait() }
+	return l, func() { stop(); m.group.Wait() }
 }
 
-// feed passes a stream of frames to a link as its read loop would, and sync frames to its
-// syncer.
-func feed(l *Link, s *syncer, stream []byte) error {
+// feed passes a stream of frames to a link as its read loop would.
+func feed(l *Link, stream []byte) error {
 	in := bytes.NewReader(stream)
 	var buf []byte
 	for {
@@ -87,11 +71,6 @@ func feed(l *Link, s *syncer, stream []byte) error {
 		}
 		if err := l.handle(t, p); err != nil {
 			return err
-		}
-		for len(l.syncIn) > 0 {
-			if err := s.handle(<-l.syncIn); err != nil {
-				return err
-			}
 		}
 		buf = p
 	}
@@ -121,9 +100,7 @@ func extremes() [][]byte {
 	put := func(op cache.Op, key string) []byte {
 		return changelog.Append(nil, &cache.Change{Op: op, Element: cache.Element{Key: key, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: most, Node: 7}}}, 0, 0)
 	}
-	round := fr(frameRound, 1, uint64(1))
-	root := fr(frameRoot, 1, "State", 0, converge.Buckets, []byte{6}, uint64(0), uint64(1), uint64(2))
-	agreed := slices.Concat(round, root)
+	beat := fr(frameBeat, most, most, most)
 	return [][]byte{
 		nil, {0}, {1}, {4, 0xff, 0xff, 0xff, 0xff}, {21, 0, 0, 0, 0}, {255, 0, 0, 0, 0}, {4, 0x7f, 0xff, 0xff, 0xff},
 		{4, 4, 0, 0, 0}, // declares 64 MiB and sends nothing
@@ -138,24 +115,12 @@ func extremes() [][]byte {
 		fr(frameRow), fr(frameRow, []byte(`{"up":[{"id":"ffffffffffffffff","addr":"224.0.0.1:0","port":-1}],"down":{"":"\u001b[2J"}}`)), fr(frameRow, []byte(`null`)),
 		fr(frameRow, []byte(`{"up":[{"id":"0"},{"id":"1"},{"id":""}]}`)), fr(frameRow, bytes.Repeat([]byte("["), 20000)),
 		fr(frameGap), fr(frameGap, uint64(0)), fr(frameGap, uint64(1)), fr(frameGap, uint64(2)), fr(frameGap, most),
-		fr(frameRound), fr(frameRound, 1), round, append(round, fr(frameEnd, 1)...), append(round, fr(frameEnd, 2)...), fr(frameEnd), fr(frameEnd, 1), fr(frameEnded), fr(frameEnded, 1),
-		fr(frameRoot), root, agreed, append(round, fr(frameRoot, 1, "none", 0, 1, []byte{6}, most, most, most)...), append(round, fr(frameRoot, 1, "State", 1, 0, []byte{6}, most, most, most)...),
-		append(round, fr(frameRoot, 1, "State", 7, converge.Buckets+1, []byte{6}, most, most, most)...), append(round, fr(frameRoot, 1, "State", 0, 9, []byte{converge.MaxLevel + 1}, most, most, most)...),
-		append(round, fr(frameRoot, 1, "State", 0, 4096, []byte{14}, most, most, most)...), fr(frameSame, 1), fr(frameCells, 1), fr(frameCells, 1, []byte{6}, make([]byte, 8*converge.CellsOf(6))),
-		fr(frameCells, 1, []byte{6}, bytes.Repeat([]byte{1, 2, 3, 4, 5, 6, 7, 8}, converge.CellsOf(6))), fr(frameCells, 1, []byte{7}, make([]byte, 8*converge.CellsOf(6))), fr(frameOn, 1), append(agreed, fr(frameOn, 1)...),
-		fr(frameKeys, 1), fr(frameKeys, 1, "k", most, most), fr(frameKeys, 1, "k", most), append(agreed, fr(frameWhich, 1, most, uint64(0))...), append(agreed, fr(frameWhich, 1, []byte{1})...),
-		fr(frameWant), append(agreed, fr(frameWant, 1, "a", "a", "none", "")...), append(agreed, fr(frameWant, 2, "a")...),
-		fr(frameFill), fr(frameFill, 1, "State", 0, 1), append(round, fr(frameFill, 1, "State", 0, 4096)...), append(round, fr(frameFill, 1, "User", 0, 4096)...), append(round, fr(frameFill, 1, "State", 9, 4097)...),
-		append(round, fr(frameFill, 1, "State", 2, 1)...), fr(frameShare, 1), fr(frameShare, 1, most), fr(frameLater, 1), fr(frameLater),
-		fr(frameElements), fr(frameElements, "State", put(cache.Put, "k"), put(cache.RemoveAll, ""), put(cache.Remove, "p:")), fr(frameElements, "none", put(cache.Put, "k")),
-		fr(frameElements, "State", []byte{0x80}), fr(frameNext, 1), fr(frameShares), fr(frameShares, []byte(`[{"name":"\u0000","mode":"replicate"},{}]`)), fr(frameShares, []byte(`{}`)),
+		fr(frameShares), fr(frameShares, []byte(`[{"name":"\u0000","mode":"replicate"},{}]`)), fr(frameShares, []byte(`{}`)),
 		fr(frameFragment), fr(frameFragment, fr(frameFragment)), fr(frameFragment, []byte{4, 4, 0, 0, 0}), fr(frameFragment, []byte{255, 0, 0, 0, 0}),
-		append(fr(frameFragment, root[:3]), fr(frameFragment, root[3:], round)...), fr(frameChanges, uint64(1), []byte{placeholder, placeholder}),
+		append(fr(frameFragment, beat[:3]), fr(frameFragment, beat[3:], beat)...), fr(frameChanges, uint64(1), []byte{placeholder, placeholder}),
 		fr(framePriority), fr(framePriority, most), fr(framePriority, uint64(1), "State", put(cache.Put, "k"), "none", put(cache.Remove, "k")), fr(framePriority, most, "State"),
 		fr(framePriorityAck), fr(framePriorityAck, most), fr(frameLoaded), fr(frameLoaded, []byte(`[{"name":"State"},{"name":"User","empty":true},{}]`)), fr(frameLoaded, []byte(`{}`)),
 		fr(frameHealth), fr(frameHealth, []byte(`{"excluded":"\u001b[2J","others":-1,"ask":18446744073709551615,"ping":1,"overruled":true}`)),
-		fr(frameCoverage), fr(frameCoverage, "State", []byte{3}, most, `[{"name":"h/s","missing":true},{}]`, []byte{1}, most, most, most),
-		fr(frameCoverage, "none", []byte{0}, uint64(0), `[{"name":"\u001b"}]`, []byte{0}, uint64(0)),
 		fr(frameGoaway), fr(frameGoaway, []byte(`{"reason":"\u001b]0;x\u0007","leaving":true}`)),
 	}
 }
@@ -167,9 +132,9 @@ func FuzzFrames(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, stream []byte) {
-		l, s, stop := loneLink()
+		l, stop := loneLink()
 		defer stop()
-		if err := feed(l, s, stream); err == nil {
+		if err := feed(l, stream); err == nil {
 			t.Fatal("a stream without an end")
 		}
 		if n := l.peer.received.Load(); n == most {
@@ -189,17 +154,10 @@ func FuzzPayload(f *testing.F) {
 		if len(p) > 1<<20 || knownFrames[ft] == nil {
 			return
 		}
-		l, s, stop := loneLink()
+		l, stop := loneLink()
 		defer stop()
 		l.regions = []boundRegion{{name: "User"}, {name: "State"}}
-		r := l.m.c.Regions()[1]
-		s.their, s.theirs = &theirRound{n: 1}, &answering{part: part{r, converge.All}, n: 1}
-		s.round, s.ours = &round{n: 1, refused: map[string]bool{}}, &asking{part: part{r, converge.All}, n: 1, level: 6}
-		if len(p)%2 == 0 { // its sketch has come
-			s.ours.mine, s.ours.room = map[string]cache.Stamp{"a": {}}, 2
-		}
-		s.ours.filling = len(p)%3 == 0
-		feed(l, s, AppendFrame(nil, FrameType(ft), p))
+		feed(l, AppendFrame(nil, FrameType(ft), p))
 	})
 }
 
@@ -211,7 +169,7 @@ func FuzzHello(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		l, _, stop := loneLink()
+		l, stop := loneLink()
 		defer stop()
 		h, err := l.m.readHello(&input{Reader: bufio.NewReader(bytes.NewReader(b))})
 		if err != nil {
@@ -230,8 +188,8 @@ func TestReadFrameAllocatesWhatArrives(t *testing.T) {
 		t.Errorf("%d bytes for 3 that came, %v", cap(buf), err)
 	}
 	big := bytes.Repeat([]byte("x"), 5<<20)
-	ft, buf, err := readFrame(bytes.NewReader(AppendFrame(nil, frameElements, big)), nil)
-	if ft != frameElements || !bytes.Equal(buf, big) || err != nil {
+	ft, buf, err := readFrame(bytes.NewReader(AppendFrame(nil, frameChanges, big)), nil)
+	if ft != frameChanges || !bytes.Equal(buf, big) || err != nil {
 		t.Errorf("%s of %d bytes, %v", ft, len(buf), err)
 	}
 	for _, f := range knownFrames {
@@ -243,22 +201,6 @@ func TestReadFrameAllocatesWhatArrives(t *testing.T) {
 		if _, _, err := readFrame(bytes.NewReader(head), nil); err == nil || !strings.Contains(err.Error(), "at most") {
 			t.Errorf("%s: one byte too many: %v", ft, err)
 		}
-	}
-}
-
-func TestPayloadRoundTrips(t *testing.T) {
-	e := converge.Entry{Key: "k", Stamp: cache.Stamp{Time: 5, Node: cache.NodeID(most)}}
-	sc := newScan(string(appendEntry(appendEntry(nil, e), converge.Entry{})))
-	if a, b := readEntry(sc), readEntry(sc); a != e || b != (converge.Entry{}) || sc.Bad != "" || sc.Rest != "" {
-		t.Errorf("%+v, %+v", a, b)
-	}
-	words := []uint64{0, 1, most}
-	if got := converge.ReadWords(&valuecodec.Reader{Rest: string(converge.AppendWords(nil, words))}, 3); !slices.Equal(got, words) {
-		t.Error(got)
-	}
-	sc = newScan(string(converge.AppendWords(nil, words)))
-	if converge.ReadWords(&sc.Reader, 2); sc.Bad == "" {
-		t.Error("more words than are allowed")
 	}
 }
 

@@ -28,7 +28,7 @@ const handoverTick = 5 * time.Millisecond
 
 // A handover is the state of one call of Handover or AwaitSuccessors.
 type handover struct {
-	m      *Mesh
+	s      *Supervisor
 	began  time.Time // when the node first said that it stops
 	ask    uint64    // the Ask with which it said so
 	last   uint64    // the last change to hand over
@@ -40,26 +40,25 @@ type handover struct {
 }
 
 // beginHandover tells the peers that this node stops, so that they do not count on its copy.
-func (m *Mesh) beginHandover() *handover {
-	s := &m.supervisor
+func (s *Supervisor) beginHandover() *handover {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopping.IsZero() {
 		s.stopping = time.Now()
-		m.ask(s.stopping, s.stopping)
+		s.ask(s.stopping, s.stopping)
 		s.stopAsk = s.asked
 	}
-	return &handover{m: m, began: s.stopping, ask: s.stopAsk, last: m.Logged(), rounds: map[*Link]uint64{}, progressAt: time.Now()}
+	return &handover{s: s, began: s.stopping, ask: s.stopAsk, last: s.c.logged(), rounds: map[*Link]uint64{}, progressAt: time.Now()}
 }
 
 // AwaitSuccessors returns when each region is loaded at a peer that stays, or is being loaded by
 // none. Clients may go on writing meanwhile. It gives up after patience without progress.
-func (m *Mesh) AwaitSuccessors(ctx context.Context, shares []Share, patience time.Duration) {
-	h := m.beginHandover()
-	loading := func(s Share) bool {
-		links := h.successors(s.Region)
-		hasCopy := func(l *Link) bool { return l.peer.HasCopy(s.Region) && h.stays(l) }
-		return m.isFilled(s.Region) && len(links) > 0 && !slices.ContainsFunc(links, hasCopy)
+func (s *Supervisor) AwaitSuccessors(ctx context.Context, shares []Share, patience time.Duration) {
+	h := s.beginHandover()
+	loading := func(share Share) bool {
+		links := h.successors(share.Region)
+		hasCopy := func(l *Link) bool { return l.peer.HasCopy(share.Region) && h.stays(l) }
+		return s.IsFilled(share.Region) && len(links) > 0 && !slices.ContainsFunc(links, hasCopy)
 	}
 	for slices.ContainsFunc(shares, loading) && h.wait(ctx, patience) {
 	}
@@ -68,16 +67,16 @@ func (m *Mesh) AwaitSuccessors(ctx context.Context, shares []Share, patience tim
 // Handover returns when a peer that stays holds everything that this node had of the regions
 // when it was called. It returns the regions for which that is not so: at once if no such member
 // is known, otherwise after patience without progress, or when ctx ends.
-func (m *Mesh) Handover(ctx context.Context, shares []Share, patience time.Duration) (left []Share) {
-	h := m.beginHandover()
+func (s *Supervisor) Handover(ctx context.Context, shares []Share, patience time.Duration) (left []Share) {
+	h := s.beginHandover()
 	for {
 		hope := false
 		left, h.stalled = left[:0], true
-		for _, s := range shares {
-			done, more := h.check(&s)
+		for _, share := range shares {
+			done, more := h.check(&share)
 			if !done {
-				left = append(left, s)
-				h.stalled = h.stalled && s.Held >= len(h.successors(s.Region))
+				left = append(left, share)
+				h.stalled = h.stalled && share.Held >= len(h.successors(share.Region))
 			}
 			hope = hope || more
 		}
@@ -89,12 +88,12 @@ func (m *Mesh) Handover(ctx context.Context, shares []Share, patience time.Durat
 
 // wait pauses for a tick, and reports whether to go on.
 func (h *handover) wait(ctx context.Context, patience time.Duration) bool {
-	progress := h.m.SyncProgress()
-	for _, p := range h.m.roster.All() {
+	progress := h.s.SyncProgress()
+	for _, p := range h.s.roster.All() {
 		progress += min(p.acked.Load(), h.last)
 	}
 	advanced := progress != h.progress && !h.stalled
-	if advanced || h.m.pausedWithin(handoverTick) {
+	if advanced || h.s.pausedWithin(handoverTick) {
 		h.progress, h.progressAt = progress, time.Now()
 	}
 	if time.Since(h.progressAt) >= patience {
@@ -112,7 +111,7 @@ func (h *handover) wait(ctx context.Context, patience time.Duration) bool {
 
 // check fills in the state of a share. hope reports whether waiting can help.
 func (h *handover) check(s *Share) (done, hope bool) {
-	if h.last == 0 && h.m.c.Receive && !h.m.isFilled(s.Region) {
+	if h.last == 0 && h.s.c.Receive && !h.s.IsFilled(s.Region) {
 		return true, false // it has only a part of what others have
 	}
 	links := h.successors(s.Region)
@@ -129,7 +128,7 @@ func (h *handover) check(s *Share) (done, hope bool) {
 	if s.Held >= need {
 		return true, false
 	}
-	s.Changes = h.m.unacked(s.Region, links, need)
+	s.Changes = h.s.unacked(s.Region, links, need)
 	if len(unlinked) > 0 {
 		s.Lacking = cmp.Or(s.Lacking, unlinked[0])
 	}
@@ -140,7 +139,7 @@ func (h *handover) check(s *Share) (done, hope bool) {
 
 // successors returns the links to the peers that replicate a region and do not stop.
 func (h *handover) successors(region string) []*Link {
-	links, _ := h.m.roster.ReplicaLinks(region)
+	links, _ := h.s.roster.ReplicaLinks(region)
 	return slices.DeleteFunc(links, func(l *Link) bool {
 		l.peer.mu.Lock()
 		defer l.peer.mu.Unlock()
@@ -154,7 +153,7 @@ func (h *handover) stays(l *Link) bool {
 	l.peer.mu.Lock()
 	defer l.peer.mu.Unlock()
 	in := &l.peer.health.in
-	return l.peerHello.Version < healthVersion || in.Confirmed >= h.ask && !in.Stopping
+	return l.peerHello.Version < HealthVersion || in.Confirmed >= h.ask && !in.Stopping
 }
 
 // holds reports whether a peer has all of a share.
@@ -163,7 +162,7 @@ func (h *handover) holds(l *Link, s *Share) bool {
 	p.mu.Lock()
 	hasCopy, hasLog := p.hasCopyLocked(s.Region), p.hasLocked(h.last)
 	p.mu.Unlock()
-	if !h.m.c.Receive { // it holds only its own changes, and syncs with no peer
+	if !h.s.c.Receive { // it holds only its own changes, and syncs with no peer
 		return hasLog
 	}
 	if mutant.Off(mutant.StopHandsOverReceived) {
@@ -173,16 +172,16 @@ func (h *handover) holds(l *Link, s *Share) bool {
 	if h.rounds[l] == 0 {
 		h.rounds[l] = l.RequestRound()
 	}
-	return hasCopy && p.syncedRegion(s.Region) >= h.rounds[l]
+	return hasCopy && p.SyncedRegion(s.Region) >= h.rounds[l]
 }
 
 // unlinked names the members without a link that may still take a share over.
 func (h *handover) unlinked(s *Share) (names []string) {
-	for _, member := range h.m.c.Directory.Peers() {
-		if member.ID == 0 || member.ID == h.m.ID() || !member.Receive {
+	for _, member := range h.s.c.Directory.Peers() {
+		if member.ID == 0 || member.ID == h.s.roster.self() || !member.Receive {
 			continue
 		}
-		if !h.m.refusesDials(member) && h.awaits(h.m.roster.ensure(member.ID), s, member.Stale) {
+		if !h.s.dialer.RefusesDials(member) && h.awaits(h.s.roster.ensure(member.ID), s, member.Stale) {
 			names = append(names, member.Host+"/"+member.Service+"."+member.Endpoint)
 		}
 	}
@@ -209,9 +208,9 @@ func (h *handover) awaits(p *Member, s *Share, stale bool) bool {
 // has still been linked when the peer may have been cut off already.
 func (h *handover) isHeir(p *Member) bool {
 	p.mu.Lock()
-	cutOff := p.lostAt.Add(-h.m.c.LinkTimeout)
+	cutOff := p.lostAt.Add(-h.s.c.LinkTimeout)
 	p.mu.Unlock()
-	return slices.ContainsFunc(h.m.roster.All(), func(third *Member) bool {
+	return slices.ContainsFunc(h.s.roster.All(), func(third *Member) bool {
 		third.mu.Lock()
 		defer third.mu.Unlock()
 		return third != p && (third.active != nil || third.lostAt.After(cutOff))
@@ -220,7 +219,7 @@ func (h *handover) isHeir(p *Member) bool {
 
 // crashed names a successor that has ended without a goodbye during the handover, or returns "".
 func (h *handover) crashed(region string) string {
-	for _, p := range h.m.roster.All() {
+	for _, p := range h.s.roster.All() {
 		p.mu.Lock()
 		gone := p.active == nil && p.lostAt.After(h.began) && !p.health.in.Stopping
 		needed := p.shares[region].Replicated() && p.known.Receive && !p.hasCopyLocked(region)
@@ -242,13 +241,14 @@ func (p *Member) HasCopy(region string) bool {
 // SyncProgress returns a number that changes while this node or, as it stops, a peer receives
 // elements. What is merely sent does not count, because it may never arrive; except where the
 // peer is too old to report.
-func (m *Mesh) SyncProgress() uint64 {
-	progress := m.copied()
-	for _, p := range m.roster.All() {
+func (s *Supervisor) SyncProgress() uint64 {
+	progress := s.copied()
+	_, sent := s.repairs.Transferred()
+	for _, p := range s.roster.All() {
 		p.mu.Lock()
 		progress += p.health.in.Copied
-		if p.active != nil && p.known.Version < healthVersion {
-			progress += uint64(m.counters.syncBytesOut.Load())
+		if p.active != nil && p.known.Version < HealthVersion {
+			progress += sent
 		}
 		p.mu.Unlock()
 	}
@@ -257,7 +257,7 @@ func (m *Mesh) SyncProgress() uint64 {
 
 // unacked counts the changes of a region that fewer than need of the links' peers have
 // acknowledged.
-func (m *Mesh) unacked(region string, links []*Link, need int) uint64 {
+func (s *Supervisor) unacked(region string, links []*Link, need int) uint64 {
 	acked := make([]uint64, len(links))
 	for i, l := range links {
 		acked[i] = l.peer.acked.Load()
@@ -267,5 +267,5 @@ func (m *Mesh) unacked(region string, links []*Link, need int) uint64 {
 	if need <= len(acked) {
 		from = acked[len(acked)-need]
 	}
-	return m.c.Log.Lag(from, m.c.Now().UnixMilli()).Regions[region].Changes
+	return s.c.Log.Lag(from, s.c.Now().UnixMilli()).Regions[region].Changes
 }

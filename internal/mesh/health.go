@@ -9,9 +9,9 @@ import (
 	"lateral/cache"
 )
 
-// healthVersion is the first protocol version with loaded and health frames. An older peer
+// HealthVersion is the first protocol version with loaded and health frames. An older peer
 // counts as loaded, and is never excluded, because it would not hold its clients back.
-const healthVersion = 8
+const HealthVersion = 8
 
 // A report is the payload of a health frame. It replaces the previous one.
 type report struct {
@@ -72,7 +72,7 @@ type peerHealth struct {
 // appendHealth appends the regions that are newly loaded and the report. The regions come first,
 // so that the peer waits for this node before it confirms an Ask.
 func (l *Link) appendHealth(buf []byte) []byte {
-	if l.peerHello.Version < healthVersion {
+	if l.peerHello.Version < HealthVersion {
 		return buf
 	}
 	l.peer.mu.Lock()
@@ -114,7 +114,7 @@ func (l *Link) takeLoaded(s *Payload) error {
 	l.peer.learnLoaded(list, l.heardLoaded)
 	compare := false
 	for _, r := range list {
-		compare = !r.Empty && l.m.noteDonor(r.Name, l.peer) || compare
+		compare = !r.Empty && l.m.repairs.NoteDonor(r.Name, l.peer) || compare
 	}
 	if compare && l.heardLoaded {
 		l.RequestRound()
@@ -150,7 +150,7 @@ func (p *Member) hasCopyLocked(region string) bool {
 	if !p.shares[region].Replicated() || !p.known.Receive {
 		return false
 	}
-	return p.known.Version < healthVersion || p.health.loaded[region] != 0
+	return p.known.Version < HealthVersion || p.health.loaded[region] != 0
 }
 
 func (l *Link) takeHealth(s *Payload) error {
@@ -175,7 +175,7 @@ func (l *Link) takeHealth(s *Payload) error {
 		l.m.c.MemoryChanged()
 	}
 	if donorChanged {
-		l.m.pokeSyncs() // see hasBetterDonor
+		l.m.roster.WakeSyncs() // see hasBetterDonor
 	}
 	return nil
 }

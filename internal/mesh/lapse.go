@@ -16,7 +16,7 @@ import (
 
 // A member without a link lapses after MaxAbsence: tombstones and the log are no longer kept for it. If its
 // process does come back, as after a partition or a suspension, neither side can tell which has the better
-// data. So they merge as restored regions do, by their coverages, which need no tombstones (denial.go).
+// data. So they merge as restored regions do, by their coverages, which need no tombstones (package repair).
 
 // MaxAbsence is how long removals are remembered for a member without a link.
 const MaxAbsence = 90 * 24 * time.Hour
@@ -31,7 +31,8 @@ type silences struct {
 	lapsed map[id]bool
 }
 
-func isLongAbsence(since, now int64) bool { return since != 0 && now-since > MaxAbsence.Milliseconds() }
+// IsLongAbsence reports whether two times (ms) are more than MaxAbsence apart.
+func IsLongAbsence(since, now int64) bool { return since != 0 && now-since > MaxAbsence.Milliseconds() }
 
 func (m *Mesh) watchSilences(ctx context.Context) error {
 	tick := time.NewTicker(m.c.LinkTimeout)
@@ -66,7 +67,7 @@ func (m *Mesh) reviewSilences() map[id]int64 {
 			began = m.silentSince(member.ID, now)
 		}
 		since[id(member.ID)] = began
-		if isLongAbsence(began, now) {
+		if IsLongAbsence(began, now) {
 			m.lapseLocked(member.ID)
 		}
 	}
@@ -91,7 +92,7 @@ func (m *Mesh) silentSince(member cache.NodeID, now int64) int64 {
 
 // lapseLocked is called with silences.mu.
 func (m *Mesh) lapseLocked(member cache.NodeID) {
-	m.expectOldData()
+	m.repairs.ExpectOldData()
 	if m.leases.Strict() {
 		return // it may still be removing elements of strict regions; see Forget
 	}
@@ -115,23 +116,6 @@ func (m *Mesh) boundSilencesLocked() map[id]int64 {
 	return latest
 }
 
-// expectOldData makes this node, and all that inherit its coverage, deny removed elements at each first meeting.
-func (m *Mesh) expectOldData() {
-	regions := m.c.Regions()
-	m.coverages.mu.Lock()
-	defer m.coverages.mu.Unlock()
-	m.coverages.inUse = true
-	for _, r := range regions {
-		m.coverages.ofLocked(r.Name()).Restored = true
-	}
-}
-
-func (m *Mesh) expectsOldData(region string) bool {
-	m.coverages.mu.Lock()
-	defer m.coverages.mu.Unlock()
-	return m.coverages.ofLocked(region).Restored
-}
-
 // endSilence is called before a link is used. If either side has missed the other for longer than MaxAbsence,
 // their earlier comparisons become void. It returns what the peer has forgotten.
 func (m *Mesh) endSilence(p *Member, h *hello) map[string]Forgotten {
@@ -142,15 +126,12 @@ func (m *Mesh) endSilence(p *Member, h *hello) map[string]Forgotten {
 	delete(s.since, h.ID)
 	delete(s.lapsed, h.ID)
 	lapsed := p.lapsed.Swap(false)
-	if !lapsed && !isLongAbsence(since, now) {
+	if !lapsed && !IsLongAbsence(since, now) {
 		return forgot
 	}
-	m.expectOldData()
+	m.repairs.ExpectOldData()
 	m.frontier.Gap(p.id)
-	p.mu.Lock()
-	p.coverages, p.rounds.regions, p.rounds.through = peerCoverages{}, nil, 0
-	p.rounds.ask()
-	p.mu.Unlock()
+	m.repairs.StartOver(p)
 	for region, f := range forgot {
 		if f.Removed > cache.StampAt(since, 0).Time { // no comparison covers what is only on a disk tier
 			forgot[region] = Forgotten{Removed: f.Removed, Unseen: math.MaxUint64}

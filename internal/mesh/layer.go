@@ -27,7 +27,7 @@ type Layer interface {
 
 	// Advanced is called when the Progress of a member may have changed.
 	Advanced()
-	// Lacking says why this node has to hold its clients back, or returns "". Mesh.Review follows a change.
+	// Lacking says why this node has to hold its clients back, or returns "". Supervisor.Review follows a change.
 	Lacking() string
 	// Reviewed is called under the supervisor's lock after each of its reviews.
 	Reviewed(Readiness)
@@ -43,11 +43,12 @@ type Readiness struct {
 // SetLayer is called before Run. confirmTime is how long Progress.Awaited lasts for a member that
 // does not confirm its exclusion.
 func (m *Mesh) SetLayer(layer Layer, confirmTime time.Duration) {
-	m.layer, m.confirmTime = layer, confirmTime
+	m.layer = layer
+	m.supervisor.layer, m.supervisor.confirmTime = layer, confirmTime
 }
 
 // Review has the supervisor decide again whether regions may answer clients.
-func (m *Mesh) Review() { m.supervisor.wake() }
+func (s *Supervisor) Review() { s.wake() }
 
 // LayerHello returns what the peer's Layer has sent, or nil if it has none.
 func (l *Link) LayerHello() json.RawMessage { return l.peerHello.Layer }
@@ -69,22 +70,20 @@ func isLayer(l Layer) bool { return l != noLayer{} }
 func isOrderedRegion(r Region) bool { return r != nil && r.Mode() == coherence.Ordered }
 
 // OrderedRegions returns the names of those that have been created.
-func (m *Mesh) OrderedRegions() []string {
-	if names := m.orderedNames.Load(); names != nil {
+func (s *Supervisor) OrderedRegions() []string {
+	if names := s.orderedNames.Load(); names != nil {
 		return *names
 	}
 	return nil
 }
 
-// servesOrdered reports whether a region is ordered, and answers clients or may do so at any moment.
-func (m *Mesh) servesOrdered(r Region) bool {
-	return isOrderedRegion(r) && m.isFilled(r.Name())
-}
-
 // readiness is called with supervisor.mu.
-func (m *Mesh) readiness() Readiness {
-	s, names := &m.supervisor, m.OrderedRegions()
-	loading := func(name string) bool { return m.loadOf(name).stage != loaded }
+func (s *Supervisor) readiness() Readiness {
+	names := s.OrderedRegions()
+	loading := func(name string) bool { return s.loadOf(name).stage != loaded }
 	s.orderLoaded = s.orderLoaded || (len(names) > 0 && !slices.ContainsFunc(names, loading))
 	return Readiness{Loaded: s.orderLoaded, Holding: s.holding != "", Stopping: !s.stopping.IsZero()}
 }
+
+// Layer returns that of SetLayer, or one that does nothing.
+func (m *Mesh) Layer() Layer { return m.layer }

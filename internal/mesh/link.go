@@ -56,7 +56,7 @@ func isLoopback(addr string) bool {
 // (region.resurrects). If the queue is full, the next sync repeats it.
 func (l *Link) undo(region, key string, s cache.Stamp) {
 	c := cache.Change{Op: cache.Remove, Element: cache.Element{Key: key, Stamp: s, State: cache.Tombstone}}
-	l.Queue(AppendFrame(nil, frameElements, changelog.Append(valuecodec.AppendText(nil, region), &c, 0, 0)))
+	l.Queue(AppendFrame(nil, FrameElements, changelog.Append(valuecodec.AppendText(nil, region), &c, 0, 0)))
 }
 
 // cause strips the addresses from a network error: the local port differs each time, and would
@@ -103,7 +103,8 @@ type Link struct {
 	done      chan struct{} // closed when both loops have ended
 	stop      context.CancelFunc
 
-	states []any // see PerLink
+	states []any                   // see PerLink
+	loops  []func(context.Context) // see AddLoop
 
 	// Used by the read loop.
 	payload  Payload           // of the frame being handled
@@ -143,15 +144,11 @@ type Link struct {
 	shownInForce []string    // likewise: exact regions that it knows to be in force
 	resumeAt     chan resume // the peer's resume; received once
 	bulk         chan []byte // frames of a sync, one at a time
-	syncIn       chan Payload
 	syncPoke     chan struct{}
 
 	bypass     bypass
 	exactParts []byte        // owned by the read loop: the message that is arriving in parts
 	exactTurn  chan struct{} // held while one is sent
-
-	syncWaiting atomic.Int64 // bytes in syncIn
-	syncHeard   atomic.Int64 // ns since 1970 when elements last arrived in a sync
 
 	mu       sync.Mutex     // guards what follows
 	queue    frameQueue     // of the urgent lane
@@ -193,7 +190,7 @@ func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *input) *Li
 	return &Link{m: m, conn: conn, out: out, own: *own, peerHello: *peer, since: time.Now(), in: in,
 		exactTurn: make(chan struct{}, 1),
 		done:      make(chan struct{}), poke: make(chan struct{}, 1), resumeAt: make(chan resume, 1),
-		bulk: make(chan []byte, 1), syncIn: make(chan Payload, maxSyncWaiting), syncPoke: make(chan struct{}, 1), stop: func() {}}
+		bulk: make(chan []byte, 1), syncPoke: make(chan struct{}, 1), stop: func() {}}
 }
 
 // bySmaller reports whether the side with the smaller id dialled.
@@ -206,8 +203,8 @@ func (l *Link) dialNumber() uint64 {
 	return l.peerHello.Dial
 }
 
-// end closes the link. The first reason given is kept.
-func (l *Link) end(err error) {
+// End closes the link. The first reason given is kept.
+func (l *Link) End(err error) {
 	l.mu.Lock()
 	if l.reason == nil {
 		l.reason = err
@@ -246,7 +243,7 @@ func (l *Link) cannotWrite(ctx context.Context, err error) {
 	l.in.timeout.Store(0)
 	l.conn.SetReadDeadline(time.Now().Add(farewellTime))
 	sleep.For(ctx, farewellTime)
-	l.end(err)
+	l.End(err)
 }
 
 func (l *Link) why() error {
@@ -373,3 +370,15 @@ func (l *Link) Successor(ctx context.Context) *Link {
 	}
 	return l.peer.after(ctx, l)
 }
+
+// Since returns when the link came up.
+func (l *Link) Since() time.Time { return l.since }
+
+// LocalAddr returns the address of this node's end.
+func (l *Link) LocalAddr() net.Addr { return l.conn.LocalAddr() }
+
+// HasSmallerID reports whether this end has the smaller id, which breaks ties.
+func (l *Link) HasSmallerID() bool { return l.own.ID < l.peerHello.ID }
+
+// AddLoop is called at Events.LinkUp. The function runs until its context ends with the link.
+func (l *Link) AddLoop(loop func(context.Context)) { l.loops = append(l.loops, loop) }

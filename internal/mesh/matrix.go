@@ -221,7 +221,7 @@ func (l *Link) takeRow(s *Payload) error {
 	l.peer.heard = time.Now()
 	l.peer.mu.Unlock()
 	if len(f.Down)+len(f.Gone) > 0 {
-		l.m.pokeRelay()
+		l.m.On.LinkMissed.emit()
 	}
 	l.m.learn(f.Up[:min(len(f.Up), maxMembers)])
 	l.m.On.MembersReported.emit() // before a lease that follows the row
@@ -255,4 +255,20 @@ func nodesOf(b []byte) (out []cache.NodeID) {
 		out = append(out, cache.NodeID(binary.BigEndian.Uint64(b)))
 	}
 	return out
+}
+
+// Misses returns those of the peers with which p has reported that it has no link.
+func (p *Member) Misses(byID map[string]*Member) (missed []*Member) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id := range p.row.down {
+		other := byID[id]
+		if other == nil {
+			continue
+		}
+		if _, up := p.row.up[other.id]; !up {
+			missed = append(missed, other)
+		}
+	}
+	return missed
 }

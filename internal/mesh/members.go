@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/converge"
@@ -137,3 +138,48 @@ func portOf(p Peer) int {
 	n, _ := strconv.Atoi(port)
 	return n
 }
+
+// reviewMembers is called whenever the directory has changed.
+func (m *Mesh) reviewMembers(known []Peer) {
+	m.dropReplaced(slices.Concat(known, m.silentPeers()))
+	m.supersede(known)
+	m.On.MembersReported.emit()
+}
+
+// supersede handles peers that the directory has dropped. One that had a link and never said
+// goodbye may have removed elements without notice to this node.
+func (m *Mesh) supersede(known []Peer) {
+	believed := make(map[cache.NodeID]bool, len(known))
+	for _, p := range known {
+		believed[p.ID] = true
+	}
+	var lost []*Member
+	m.mu.Lock()
+	for _, p := range m.roster.All() {
+		if believed[p.id] || p.Link() != nil {
+			continue
+		}
+		if p.leftSilently() {
+			lost = append(lost, p)
+		}
+		if !m.frontier.Ended(p.id) {
+			continue // other members may wait for it, and its name is needed
+		}
+		dropped := m.roster.dropUnused(p)
+		if dropped {
+			m.arrived = max(m.arrived, p.acked.Load())
+		}
+	}
+	m.mu.Unlock()
+	if mutant.Off(mutant.SilentExitEmptiesInvalidated) {
+		return
+	}
+	for _, p := range lost {
+		m.c.Logger.Info("a peer did not shut down cleanly; emptying invalidated regions",
+			"peer", p.Name(), "dropped", m.DropStale())
+	}
+}
+
+// keepForgotten is how long the record of a peer is kept that has no link and is not in the
+// directory any more: it may be about to send a hello.
+const keepForgotten = time.Minute

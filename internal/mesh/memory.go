@@ -26,8 +26,7 @@ type PeerMemory struct {
 const memoryReportLife = 15 * time.Second
 
 // SetMemory has the peers sent this node's report.
-func (m *Mesh) SetMemory(own Memory) {
-	s := &m.supervisor
+func (s *Supervisor) SetMemory(own Memory) {
 	s.mu.Lock()
 	changed := s.memory != own
 	s.memory = own
@@ -60,13 +59,13 @@ func (p *Member) holdsCopiesLocked() bool {
 }
 
 // TakesNotices reports whether every known peer distinguishes the notice of an eviction from a removal.
-func (m *Mesh) TakesNotices() bool { return m.supervisor.takesNotices.Load() }
+func (s *Supervisor) TakesNotices() bool { return s.takesNotices.Load() }
 
 // noteVersions is called at each review, so that TakesNotices needs no lock.
-func (s *supervisor) noteVersions(peers []*Member) {
+func (s *Supervisor) noteVersions(peers []*Member) {
 	s.takesNotices.Store(!slices.ContainsFunc(peers, func(p *Member) bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return p.known.ID != 0 && p.known.Version < healthVersion
+		return p.known.ID != 0 && p.known.Version < HealthVersion
 	}))
 }

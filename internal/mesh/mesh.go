@@ -22,7 +22,9 @@ import (
 )
 
 // Logged returns the number of the last change in this endpoint's log.
-func (m *Mesh) Logged() uint64 { return m.c.Log.Next() - 1 }
+func (m *Mesh) Logged() uint64 { return m.c.logged() }
+
+func (c *Config) logged() uint64 { return c.Log.Next() - 1 }
 
 func (m *Mesh) isClosing() bool {
 	m.mu.Lock()
@@ -62,7 +64,7 @@ func (m *Mesh) Append(c *cache.Change) {
 	m.samples.take(m.c.Log.Next)
 	number := m.c.Log.Append(c)
 	if mayBeLarge(c) {
-		m.large.note(c.Region, largeChange{number, m.c.Now().UnixMilli()})
+		m.supervisor.large.note(c.Region, largeChange{number, m.c.Now().UnixMilli()})
 	}
 }
 
@@ -140,19 +142,13 @@ type Config struct {
 	// whether it has created the region. It may be nil.
 	Offered func(region string) bool
 
-	// Unidentified returns a configured address for which regions wait whatever the directory says, as a
-	// member there may be slow to answer or about to start; or "". It may be nil.
-	Unidentified func() string
-
 	Started time.Time // the time from which leases are counted, the same for all endpoints of a process; zero: now
 
 	Heartbeat   time.Duration // 1 s
 	LinkTimeout time.Duration // 5 s: silence after which a link is dead
 	OpenTimeout time.Duration // 2 s: connect and hello (JCS: OpenTimeOut)
-	SyncEvery   time.Duration // 60 s: comparison of digests with each peer
 	DialGrace   time.Duration // 300 ms: how long the larger id waits for the smaller to dial; < 0: not at all
 	MaxSkew     time.Duration // 0: not checked. A peer whose clock is further ahead is refused
-	Settle      time.Duration // 1 s: how long a node without a full copy looks for peers
 
 	Now func() time.Time // the wall clock, for versions, lifetimes and heartbeats; nil is time.Now
 	// HeardClock is called with the time on a peer's clock (ms since 1970), even if the peer
@@ -226,72 +222,57 @@ type Mesh struct {
 	roster Roster
 
 	// On has the events that protocols subscribe to before Run.
-	On         Events
-	frames     frameTable
-	linkStates []func(*Link) any // see PerLink
-	tasks      []func(context.Context) error
+	On           Events
+	frames       frameTable
+	linkStates   []func(*Link) any   // see PerLink
+	memberStates []func(*Member) any // see PerMember
+	tasks        []func(context.Context) error
 
-	mu       sync.Mutex // guards what follows; not held while waiting for a link
-	pursuits map[string]context.CancelFunc
-	failures map[string]string   // pursuit → reason why the last dial failed
-	answers  map[string]answer   // address → result of the last dial
-	synced   map[string]*Traffic // region → traffic of its syncs
-	closing  bool
-	between  bool      // see become
-	kept     uint64    // see Rejoin
-	arrived  uint64    // last change of ours acknowledged by a peer that has been dropped from peers
-	unheard  uint64    // version time of the first change that no peer had when it left the log; see trim
-	joined   time.Time // when this id replaced an earlier one; zero: it is the first
+	mu      sync.Mutex // guards what follows; not held while waiting for a link
+	closing bool
+	between bool      // see become
+	kept    uint64    // see Rejoin
+	arrived uint64    // last change of ours acknowledged by a peer that has been dropped from peers
+	unheard uint64    // version time of the first change that no peer had when it left the log; see trim
+	joined  time.Time // when this id replaced an earlier one; zero: it is the first
 
-	agreed          atomic.Int64 // see ClockAgreed
-	allAhead        atomic.Bool  // see WithdrawStable
-	rejoining       atomic.Bool
-	restartPursuits chan struct{} // pursuits are to start over
+	agreed    atomic.Int64 // see ClockAgreed
+	allAhead  atomic.Bool  // see WithdrawStable
+	rejoining atomic.Bool
 
-	coverages coverages
-	reunion   reunion
-	refills   refills
-	silences  silences
-	began     time.Time // by Config.Now
+	silences silences
 
-	layer        Layer
-	confirmTime  time.Duration            // see SetLayer
-	orderedNames atomic.Pointer[[]string] // see OrderedRegions
+	layer Layer
 
-	dials       atomic.Uint64
-	dialling    chan struct{} // see turn
-	rowPoke     chan struct{} // our row has changed
-	row         ownRow
-	names       names
-	frontier    *converge.Frontier
-	looked      atomic.Int64 // Age at the last check for expected peers
-	outdated    outdatedLinks
-	plain       atomic.Int64 // linked peers without support for lifetimes apart from the value
-	apart       atomic.Bool  // there is a member that this node was never linked with
-	hasSessions atomic.Bool  // one of the regions has Acks
-	hasLinked   atomic.Bool  // one of them has Acks=linked, or is ordered
-	ackTimeout  atomic.Int64 // ns: the longest of the regions with Acks=linked, and at least usualTimeout
-	ackers      Notifier
-	bootstraps  bootstraps
-	large       largeChanges
-	supervisor  supervisor
-	relayPoke   chan struct{} // a peer's row names a missing link
-	samples     samples
-	leases      Leases
-	counters    counters
-	halfOpen    netconn.Set[net.Conn] // connections that are not links yet; kept after their hello
-	eager       handshakes            // limits TLS handshakes per address
-	often       *rate.Limiter         // of log lines that unauthenticated peers can cause
-	group       *errgroup.Group
-	work        context.Context // of group; set by Run
+	dials      atomic.Uint64
+	rowPoke    chan struct{} // our row has changed
+	row        ownRow
+	names      names
+	frontier   *converge.Frontier
+	looked     atomic.Int64 // Age at the last check for expected peers
+	outdated   outdatedLinks
+	plain      atomic.Int64 // linked peers without support for lifetimes apart from the value
+	apart      atomic.Bool  // there is a member that this node was never linked with
+	ackers     Notifier
+	supervisor Supervisor
+	dialer     Dialer
+	samples    samples
+	leases     Leases
+	repairs    Repairs
+	counters   counters
+	halfOpen   netconn.Set[net.Conn] // connections that are not links yet; kept after their hello
+	eager      handshakes            // limits TLS handshakes per address
+	often      *rate.Limiter         // of log lines that unauthenticated peers can cause
+	group      *errgroup.Group
+	work       context.Context // of group; set by Run
 }
 
 // counters of what links did; exported by Status.
 type counters struct {
 	dialled, accepted, refused, bad, duplicates, gaps, resumes, fallen atomic.Int64
-	syncs, syncBytesIn, syncBytesOut, framesIn, bytesIn, bytesOut      atomic.Int64
+	framesIn, bytesIn, bytesOut                                        atomic.Int64
 	unapplied                                                          atomic.Int64
-	skewed, elementBytesIn, fragmentBytesIn                            atomic.Int64
+	skewed, fragmentBytesIn                                            atomic.Int64
 	messagesOut, messagesIn, messagesDropped                           atomic.Int64
 }
 
@@ -308,8 +289,10 @@ func (m *Mesh) Config() *Config { return &m.c }
 func (m *Mesh) Age() time.Duration { return time.Since(m.c.Started) }
 
 // Held returns an existing region, or nil.
-func (m *Mesh) Held(name string) Region {
-	for _, r := range m.c.Regions() {
+func (m *Mesh) Held(name string) Region { return m.c.held(name) }
+
+func (c *Config) held(name string) Region {
+	for _, r := range c.Regions() {
 		if r.Name() == name {
 			return r
 		}
@@ -322,3 +305,9 @@ func (m *Mesh) Frontier() *converge.Frontier { return m.frontier }
 
 // Acknowledgements returns the notifier for acknowledgements, and for links that come or go.
 func (m *Mesh) Acknowledgements() *Notifier { return &m.ackers }
+
+// Dialer returns that of this endpoint.
+func (m *Mesh) Dialer() *Dialer { return &m.dialer }
+
+// Supervisor returns that of this endpoint.
+func (m *Mesh) Supervisor() *Supervisor { return &m.supervisor }

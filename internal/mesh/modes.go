@@ -75,7 +75,7 @@ func (m *Mesh) mayRun(p *Member) bool {
 	if !ok || m.frontier.Ended(p.id) {
 		return false
 	}
-	return !m.absent(&trace{identity: identity{ID: id(p.id)}, addrs: known.Addrs}, "")
+	return !m.dialer.absent(&trace{identity: identity{ID: id(p.id)}, addrs: known.Addrs}, "")
 }
 
 func (m *Mesh) inForce() []string {

@@ -51,7 +51,7 @@ func (m *Mesh) Vitals() Vitals {
 			v.Links = append(v.Links, l.vitals())
 		}
 	}
-	reasons := m.Failures()
+	reasons := m.dialer.Failures()
 	for _, p := range m.c.Directory.Peers() {
 		if up[p.ID] {
 			continue
@@ -96,7 +96,7 @@ func (l *Link) vitals() LinkVitals {
 	if v.Delay > time.Since(l.since) { // catching up after an outage is not slowness
 		v.Delay = 0
 	}
-	running := l.m.running() // nor is a pause of this process the peer's
+	running := l.m.supervisor.running() // nor is a pause of this process the peer's
 	v.Delay, v.Silence = min(v.Delay, running), min(v.Silence, running)
 	v.Excluded = l.peer.excludedFor()
 	return v

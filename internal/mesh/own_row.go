@@ -19,19 +19,6 @@ func bytesOf(ids []cache.NodeID) (out []byte) {
 	return out
 }
 
-// Failures returns for each peer without a link why there is none.
-func (m *Mesh) Failures() map[string]string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	out := map[string]string{}
-	for k, why := range m.failures {
-		if why != "" {
-			out[k] = why
-		}
-	}
-	return out
-}
-
 // An ownRow is this node's row, with its entries in the order of their last change. What a
 // link has still to send is the end of that list, so the link stores only a number. The row is
 // updated once for all links.
@@ -66,7 +53,7 @@ func (m *Mesh) lookAtLinks() {
 		}
 	}
 	down := map[string]string{}
-	for k, why := range m.Failures() {
+	for k, why := range m.dialer.Failures() {
 		if len(down) < maxMembers {
 			down[Clean(k, MaxName)] = Clean(why, maxCause)
 		}

@@ -29,18 +29,18 @@ const (
 )
 
 // spread returns the time over which a node makes its first dials.
-func (m *Mesh) spread() time.Duration {
-	m.mu.Lock()
-	n := len(m.pursuits)
-	m.mu.Unlock()
+func (d *Dialer) spread() time.Duration {
+	d.mu.Lock()
+	n := len(d.pursuits)
+	d.mu.Unlock()
 	return min(dialSpread*time.Duration(max(n-handful, 0)), maxDialSpread)
 }
 
 // missedAtMost returns the longest back-off for a peer that had a link before.
-func (m *Mesh) missedAtMost() time.Duration {
-	m.mu.Lock()
-	n := len(m.failures)
-	m.mu.Unlock()
+func (d *Dialer) missedAtMost() time.Duration {
+	d.mu.Lock()
+	n := len(d.failures)
+	d.mu.Unlock()
 	return min(max(maxMissed, time.Duration(n)*missedPause), maxBackoff)
 }
 
@@ -51,13 +51,13 @@ type leave struct {
 }
 
 // turn waits until a dial may begin; it returns nil if ctx ends first.
-func (m *Mesh) turn(ctx context.Context) *leave {
+func (d *Dialer) turn(ctx context.Context) *leave {
 	select {
-	case m.dialling <- struct{}{}:
+	case d.dialling <- struct{}{}:
 	case <-ctx.Done():
 		return nil
 	}
-	end := sync.OnceFunc(func() { <-m.dialling })
+	end := sync.OnceFunc(func() { <-d.dialling })
 	return &leave{time.AfterFunc(dialTurn, end), end}
 }
 

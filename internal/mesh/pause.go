@@ -38,19 +38,19 @@ func (s *pauses) note(now time.Time, periodic bool) (paused bool) {
 }
 
 // running returns for how long this process has run without a known pause.
-func (m *Mesh) running() time.Duration {
-	s, now := &m.supervisor.pauses, m.c.Now().UnixNano()
-	if last := s.reviewed.Load(); last != 0 && now-last > int64(maxPause) {
+func (s *Supervisor) running() time.Duration {
+	pauses, now := &s.pauses, s.c.Now().UnixNano()
+	if last := pauses.reviewed.Load(); last != 0 && now-last > int64(maxPause) {
 		return 0 // the supervisor has not run yet since
 	}
-	if ended := s.ended.Load(); ended <= now {
+	if ended := pauses.ended.Load(); ended <= now {
 		return time.Duration(now - ended)
 	}
 	return time.Duration(now) // the clock was set back
 }
 
 // pausedWithin reports whether this process has stood still in the last d.
-func (m *Mesh) pausedWithin(d time.Duration) bool { return m.running() <= d }
+func (s *Supervisor) pausedWithin(d time.Duration) bool { return s.running() <= d }
 
 // A probe is the wait for a peer to confirm this node's last Ask.
 type probe struct {
@@ -61,25 +61,25 @@ type probe struct {
 
 // ask requests confirmations from the linked peers, and from those whose link has ended after a
 // time. It is called with supervisor.mu.
-func (m *Mesh) ask(now, lostAfter time.Time) {
-	m.supervisor.asked++
-	for _, p := range m.roster.All() {
+func (s *Supervisor) ask(now, lostAfter time.Time) {
+	s.asked++
+	for _, p := range s.roster.All() {
 		p.mu.Lock()
-		able := p.known.Version >= healthVersion && p.known.Receive
+		able := p.known.Version >= HealthVersion && p.known.Receive
 		if able && (p.active != nil || p.lostAt.After(lostAfter)) {
 			p.health.probe = probe{began: now, heard: now}
 		}
 		p.mu.Unlock()
 	}
-	m.supervisor.wake()
+	s.wake()
 }
 
 // unconfirmed names a peer whose confirmation is still awaited, or returns "". It is called with
 // supervisor.mu.
-func (m *Mesh) unconfirmed(now time.Time) (name string) {
-	for _, p := range m.roster.All() {
+func (s *Supervisor) unconfirmed(now time.Time) (name string) {
+	for _, p := range s.roster.All() {
 		p.mu.Lock()
-		if p.probingLocked(now, m.supervisor.asked) {
+		if p.probingLocked(now, s.asked) {
 			name = p.known.name()
 		} else {
 			p.health.probe = probe{}
@@ -98,7 +98,7 @@ func (p *Member) probingLocked(now time.Time, asked uint64) bool {
 		return false
 	case l == nil:
 		q.heard = now
-		return now.Sub(q.began) < settleTime
+		return now.Sub(q.began) < SettleTime
 	}
 	if frames := l.framesIn.Load(); frames != q.frames {
 		q.frames, q.heard = frames, now

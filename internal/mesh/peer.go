@@ -70,7 +70,9 @@ func (m *Mesh) arrivedLocked() uint64 {
 }
 
 // Name returns the name of this endpoint as shown to people.
-func (m *Mesh) Name() string { return m.c.Host + "/" + m.c.Service + "." + m.c.Endpoint }
+func (m *Mesh) Name() string { return m.c.name() }
+
+func (c *Config) name() string { return c.Host + "/" + c.Service + "." + c.Endpoint }
 
 // knownName returns name, or "" if the peer has never been linked.
 func (p *Member) knownName() string {
@@ -123,25 +125,25 @@ type Member struct {
 	// mutex as idle.
 	adopting chan struct{}
 
-	mu        sync.Mutex // guards what follows
-	active    *Link
-	known     hello                     // its last hello
-	row       row                       // its latest row
-	heard     time.Time                 // when the row arrived
-	news      chan struct{}             // closed and replaced when active or acked changes
-	left      bool                      // its last link ended with a goodbye
-	lostAt    time.Time                 // when its last link ended
-	at        string                    // address at which it could be dialled by its last link
-	shares    map[string]coherence.Mode // regions that it has → mode
-	lost      span                      // changes of our log that were replaced by a gap
-	healed    uint64                    // the end of lost up to which a complete round of syncs has recovered the changes
-	rounds    rounds                    // of syncs
-	health    peerHealth
-	gap       gapRecord
-	backlog   backlog
-	coverages peerCoverages
-	reached   time.Time // when a dial last connected; zero if its hellos have failed
+	mu      sync.Mutex // guards what follows
+	active  *Link
+	known   hello                     // its last hello
+	row     row                       // its latest row
+	heard   time.Time                 // when the row arrived
+	news    chan struct{}             // closed and replaced when active or acked changes
+	left    bool                      // its last link ended with a goodbye
+	lostAt  time.Time                 // when its last link ended
+	at      string                    // address at which it could be dialled by its last link
+	shares  map[string]coherence.Mode // regions that it has → mode
+	lost    span                      // changes of our log that were replaced by a gap
+	healed  uint64                    // the end of lost up to which a complete round of syncs has recovered the changes
+	rounds  rounds                    // of syncs
+	health  peerHealth
+	gap     gapRecord
+	backlog backlog
+	reached time.Time // when a dial last connected; zero if its hellos have failed
 
+	states []any // see PerMember
 	stream Stream
 	canary canary // how long changes take to reach it
 

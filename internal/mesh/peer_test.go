@@ -178,21 +178,21 @@ func TestRowsFit(t *testing.T) {
 		if f := frame(); len(f.Up) < 50 || !f.Whole {
 			t.Errorf("%d of 300 members", len(f.Up))
 		}
-		a.Mesh.mu.Lock()
+		a.dialer.mu.Lock()
 		a.roster.clear()
 		for i := range 5000 {
-			a.failures[fmt.Sprint(i, name)] = strings.Repeat("\x1b", 1000)
+			a.dialer.failures[fmt.Sprint(i, name)] = strings.Repeat("\x1b", 1000)
 		}
-		a.Mesh.mu.Unlock()
+		a.dialer.mu.Unlock()
 		if f := frame(); len(f.Down) < 100 || len(f.Gone) < 50 || f.Whole {
 			t.Errorf("%d reasons, %d gone", len(f.Down), len(f.Gone))
 		}
 		for range 5 {
 			frame() // what did not fit
 		}
-		a.Mesh.mu.Lock()
-		clear(a.failures)
-		a.Mesh.mu.Unlock()
+		a.dialer.mu.Lock()
+		clear(a.dialer.failures)
+		a.dialer.mu.Unlock()
 		if f := frame(); !f.Whole || len(f.Down) != 0 {
 			t.Errorf("%d reasons after more were taken back than are listed", len(f.Down))
 		}
@@ -201,10 +201,10 @@ func TestRowsFit(t *testing.T) {
 
 // A peer's row is cleaned before it is displayed.
 func TestRowIsCleaned(t *testing.T) {
-	l, s, stop := loneLink()
+	l, stop := loneLink()
 	defer stop()
 	b, _ := json.Marshal(rowFrame{Down: map[string]string{"x\x1b[2J": strings.Repeat("\x1b]", 10_000)}, Up: []seen{{identity: identity{ID: 7, Host: "\x1b"}, Addr: "10.0.0.7:1"}}})
-	feed(l, s, fr(frameRow, b))
+	feed(l, fr(frameRow, b))
 	for k, why := range l.peer.matrixRow().Down {
 		if strings.Contains(k+why, "\x1b") || len(why) > maxCause {
 			t.Errorf("%q: %q", k, why)
@@ -217,7 +217,7 @@ func TestRowIsCleaned(t *testing.T) {
 
 // The replies to a peer that does not read are limited by size.
 func TestQueueIsBounded(t *testing.T) {
-	l, _, stop := loneLink()
+	l, stop := loneLink()
 	defer stop()
 	l.Queue(make([]byte, 10<<20)) // the first frame is always accepted
 	for range 2 * maxQueue {

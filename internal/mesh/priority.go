@@ -109,7 +109,7 @@ func (q *priorityLane) appendRecords(buf, records []byte, first uint64) []byte {
 	var payload []byte
 	q.next = first
 	for record := range changelog.Records(records) {
-		if len(payload) >= syncFrameSize {
+		if len(payload) >= BatchFrameSize {
 			buf = appendPriority(buf, q.next-1, payload)
 			payload = payload[:0]
 		}
@@ -165,7 +165,7 @@ func (l *Link) takePriority(s *Payload) error {
 			return errors.Join(ErrProtocol, err)
 		}
 		s.Rest = rest
-		if err := l.m.versionAhead(&c.Element, now); err != nil {
+		if err := l.m.VersionAhead(&c.Element, now); err != nil {
 			return err
 		}
 		if !bound.known || bound.name != name {

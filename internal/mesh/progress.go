@@ -27,25 +27,25 @@ type Progress struct {
 const manyChanges = 4096
 
 // Overdue applies the rules of Acks=linked (exclude.go) to a write of an ordered region.
-func (m *Mesh) Overdue(change uint64, waited time.Duration, late []*Member) {
-	timeout := time.Duration(m.ackTimeout.Load())
+func (s *Supervisor) Overdue(change uint64, waited time.Duration, late []*Member) {
+	timeout := time.Duration(s.ackTimeout.Load())
 	var stuck []*Member
 	for _, p := range late {
 		busy := p.worksOff(timeout)
-		if !busy || waited >= syncPatience {
+		if !busy || waited >= SyncPatience {
 			stuck = append(stuck, p)
 		}
 	}
-	patient := waited < m.c.LinkTimeout
-	if waited < timeout || (patient && m.pausedWithin(timeout)) {
+	patient := waited < s.c.LinkTimeout
+	if waited < timeout || (patient && s.pausedWithin(timeout)) {
 		return
 	}
 	hasIt := func(p *Member) bool {
 		progress := p.Progress()
 		return progress.Awaited && progress.Acked >= change
 	}
-	if patient && unpausedHosts(stuck).several() && !slices.ContainsFunc(m.roster.Linked(), hasIt) {
-		m.isolate(change)
+	if patient && unpausedHosts(stuck).several() && !slices.ContainsFunc(s.roster.Linked(), hasIt) {
+		s.isolate(change)
 		return
 	}
 	for _, p := range stuck {
@@ -93,14 +93,14 @@ func (p *Member) Progress() Progress {
 	if p.healed < p.lost.to {
 		progress.Acked = min(progress.Acked, max(p.lost.from, p.healed, 1)-1)
 	}
-	progress.Awaited = slices.ContainsFunc(p.m.OrderedRegions(), p.hasCopyLocked) && !p.holdsClientsLocked()
+	progress.Awaited = slices.ContainsFunc(p.m.supervisor.OrderedRegions(), p.hasCopyLocked) && !p.holdsClientsLocked()
 	return progress
 }
 
 // holdsClientsLocked reports whether writes may go on without a peer. Unlike with Acks=linked, they wait
 // until it has confirmed its exclusion, or for the time that SetLayer was given.
 func (p *Member) holdsClientsLocked() bool {
-	if p.known.Version < healthVersion { // it cannot be excluded, and has no single order anyway
+	if p.known.Version < HealthVersion { // it cannot be excluded, and has no single order anyway
 		return true
 	}
 	if !p.skipsLocked() {
@@ -108,7 +108,7 @@ func (p *Member) holdsClientsLocked() bool {
 	}
 	x, theirs := &p.health.exclusion, &p.health.in
 	confirmed := theirs.Pong >= x.news && !theirs.Overruled
-	return confirmed || time.Since(x.began) >= p.m.confirmTime || mutant.Off(mutant.ExclusionIsConfirmed)
+	return confirmed || time.Since(x.began) >= p.m.supervisor.confirmTime || mutant.Off(mutant.ExclusionIsConfirmed)
 }
 
 // noteRulingLocked has this node catch up when it rejects an exclusion that it has obeyed: the peer has
@@ -130,7 +130,7 @@ func (p *Member) Ended() bool {
 		return true
 	}
 	member, known := p.m.c.Directory.Peer(p.id)
-	return known && p.Link() == nil && p.m.refusesDials(member)
+	return known && p.Link() == nil && p.m.dialer.RefusesDials(member)
 }
 
 // noteConnected records the progress of a dial. member is 0 if that is not known.

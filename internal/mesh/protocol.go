@@ -103,11 +103,15 @@ func (a Appenders) appendTo(l *Link, buf []byte) []byte {
 // Events are what protocols learn of links and members. No mutex is held, except where stated.
 // Those of one link come in the order in which they are listed.
 type Events struct {
+	// FirstMeeting comes before a member's first link is adopted. That has no Member and no PerLink state yet.
+	FirstMeeting Event[*Link]
 	// Adopted comes under Mesh.mu, just before the link becomes that of its member.
 	Adopted Event[*Link]
 	// LinkUp comes before the first frame of a link is read or written. Its resume is queued.
 	LinkUp Event[*Link]
-	// LinkDown comes after the last. The member's next link may be up already.
+	// LinkEnding comes after the last, and before the member's next link is adopted.
+	LinkEnding Event[*Link]
+	// LinkDown follows at once. The member's next link may be up already.
 	LinkDown Event[*Link]
 	// Unlinked comes if no other link has replaced it, and before the member's next is adopted.
 	Unlinked Event[Unlinking]
@@ -117,12 +121,14 @@ type Events struct {
 	Urgent       Appenders // for the urgent lane
 	AfterChanges Appenders // for the ordered lane, behind the changes before Link.NextChange
 
+	LinkMissed      Signal // a peer's row says that one of its links is down
 	MembersReported Signal // the result of Mesh.Reported may have changed
 	MembersEnded    Signal // the process of a member without a link may have been found to have ended
 
-	Closing  Event[context.Context] // the node shuts down; a subscriber may wait until the context ends
-	Leaving  Signal                 // the goodbyes are about to be sent, at a shutdown or a rejoin
-	Rejoined Signal                 // the endpoint has its new id
+	Closing   Event[context.Context] // the node shuts down; a subscriber may wait until the context ends
+	Leaving   Signal                 // the goodbyes are about to be sent, at a shutdown or a rejoin
+	Rejoining Signal                 // all links have ended for a rejoin, and elements are about to be dropped
+	Rejoined  Signal                 // the endpoint has its new id
 
 	Status Event[*cache.EndpointStatus] // a subscriber adds its part
 }
@@ -139,6 +145,13 @@ func PerLink[T any](m *Mesh, create func(*Link) *T) (of func(*Link) *T) {
 	i := len(m.linkStates)
 	m.linkStates = append(m.linkStates, func(l *Link) any { return create(l) })
 	return func(l *Link) *T { return l.states[i].(*T) }
+}
+
+// PerMember is PerLink for a state that outlasts links. create runs under Roster.mu.
+func PerMember[T any](m *Mesh, create func(*Member) *T) (of func(*Member) *T) {
+	i := len(m.memberStates)
+	m.memberStates = append(m.memberStates, func(p *Member) any { return create(p) })
+	return func(p *Member) *T { return p.states[i].(*T) }
 }
 
 // With makes a method of a PerLink state a Frame.Receive.

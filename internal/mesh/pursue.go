@@ -7,11 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/sleep"
 )
 
@@ -26,57 +24,56 @@ const (
 )
 
 // pursueAll keeps one pursuit running for every peer that the directory names.
-func (m *Mesh) pursueAll(ctx context.Context) error {
+func (d *Dialer) pursueAll(ctx context.Context) error {
 	for {
-		known := m.c.Directory.Peers()
-		m.dropReplaced(slices.Concat(known, m.silentPeers()))
-		m.supersede(known)
-		m.On.MembersReported.emit() // before any dial
+		known := d.c.Directory.Peers()
+		d.links.reviewMembers(known) // before any dial
 		wanted := map[string]Peer{}
 		for _, p := range known {
-			if p.ID != m.ID() && len(p.Addrs) > 0 && (p.Receive || p.ID == 0) {
-				wanted[key(p)] = p
+			if p.ID != d.roster.self() && len(p.Addrs) > 0 && (p.Receive || p.ID == 0) {
+				wanted[p.Key()] = p
 			}
 		}
-		m.letGo(wanted)
-		m.mu.Lock()
+		d.letGo(wanted)
+		closing := d.links.isClosing()
+		d.mu.Lock()
 		for k, p := range wanted {
-			if m.pursuits[k] == nil && !m.closing {
+			if d.pursuits[k] == nil && !closing {
 				one, cancel := context.WithCancel(ctx)
-				m.pursuits[k] = cancel
-				m.group.Go(func() error { m.pursue(ctx, one, k, p.ID); return nil })
+				d.pursuits[k] = cancel
+				d.links.Go(func(context.Context) { d.pursue(ctx, one, k, p.ID) })
 			}
 		}
-		m.mu.Unlock()
+		d.mu.Unlock()
 		rest := time.Now().Add(time.Duration(len(wanted)) * pursuePausePerPeer)
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-m.c.Directory.Changed():
-		case <-m.restartPursuits:
+		case <-d.c.Directory.Changed():
+		case <-d.restartPursuits:
 		}
-		if d := time.Until(rest); d > 0 {
-			sleep.For(ctx, d)
+		if wait := time.Until(rest); wait > 0 {
+			sleep.For(ctx, wait)
 		}
 	}
 }
 
 // letGo ends the pursuits of peers that are not wanted any more, and drops their failure
 // reasons.
-func (m *Mesh) letGo(wanted map[string]Peer) {
+func (d *Dialer) letGo(wanted map[string]Peer) {
 	explained := false
-	m.mu.Lock()
-	for k, cancel := range m.pursuits {
+	d.mu.Lock()
+	for k, cancel := range d.pursuits {
 		if _, ok := wanted[k]; !ok {
 			cancel()
-			explained = explained || m.failures[k] != ""
-			delete(m.pursuits, k)
-			delete(m.failures, k)
+			explained = explained || d.failures[k] != ""
+			delete(d.pursuits, k)
+			delete(d.failures, k)
 		}
 	}
-	m.mu.Unlock()
+	d.mu.Unlock()
 	if explained {
-		m.rowChanged()
+		d.links.rowChanged()
 	}
 }
 
@@ -84,7 +81,8 @@ func (m *Mesh) letGo(wanted map[string]Peer) {
 // cluster of N starts there are N of them, and each makes this node go through all peers.
 const pursuePausePerPeer = 20 * time.Microsecond
 
-func key(p Peer) string {
+// Key identifies the peer: by its id, or by its address while that is unknown.
+func (p Peer) Key() string {
 	if p.ID != 0 {
 		return p.ID.String()
 	}
@@ -92,107 +90,69 @@ func key(p Peer) string {
 }
 
 // addrs returns the current addresses of a pursued peer.
-func (m *Mesh) addrs(k string, id cache.NodeID) []string {
+func (d *Dialer) addrs(k string, id cache.NodeID) []string {
 	if id != 0 {
-		p, _ := m.c.Directory.Peer(id)
+		p, _ := d.c.Directory.Peer(id)
 		return p.Addrs
 	}
-	for _, p := range m.c.Directory.Peers() {
-		if len(p.Addrs) > 0 && key(p) == k {
+	for _, p := range d.c.Directory.Peers() {
+		if len(p.Addrs) > 0 && p.Key() == k {
 			return p.Addrs
 		}
 	}
 	return nil
 }
 
-// called returns the name of a pursued peer as shown to people, as far as it is known.
-func (m *Mesh) called(k string) string {
-	for _, p := range m.c.Directory.Peers() {
-		if len(p.Addrs) > 0 && key(p) == k && p.Host != "" {
+// Called returns the name of a pursued peer as shown to people, as far as it is known.
+func (d *Dialer) Called(k string) string {
+	for _, p := range d.c.Directory.Peers() {
+		if len(p.Addrs) > 0 && p.Key() == k && p.Host != "" {
 			return fmt.Sprintf("%.64s/%.64s.%.64s@%s", p.Host, p.Service, p.Endpoint, p.Addrs[0])
 		}
 	}
 	return k
 }
 
-// supersede handles peers that the directory has dropped. One that had a link and never said
-// goodbye may have removed elements without notice to this node.
-func (m *Mesh) supersede(known []Peer) {
-	believed := make(map[cache.NodeID]bool, len(known))
-	for _, p := range known {
-		believed[p.ID] = true
-	}
-	var lost []*Member
-	m.mu.Lock()
-	for _, p := range m.roster.All() {
-		if believed[p.id] || p.Link() != nil {
-			continue
-		}
-		if p.leftSilently() {
-			lost = append(lost, p)
-		}
-		if !m.frontier.Ended(p.id) {
-			continue // other members may wait for it, and its name is needed
-		}
-		dropped := m.roster.dropUnused(p)
-		if dropped {
-			m.arrived = max(m.arrived, p.acked.Load())
-		}
-	}
-	m.mu.Unlock()
-	if mutant.Off(mutant.SilentExitEmptiesInvalidated) {
-		return
-	}
-	for _, p := range lost {
-		m.c.Logger.Info("a peer did not shut down cleanly; emptying invalidated regions",
-			"peer", p.Name(), "dropped", m.DropStale())
-	}
-}
-
-// keepForgotten is how long the record of a peer is kept that has no link and is not in the
-// directory any more: it may be about to send a hello.
-const keepForgotten = time.Minute
-
 // pursue keeps a link to one peer. It dials when there is none, with a jittered back-off, so
 // that the nodes of a restarted cluster do not dial in step.
 //
 // A dial that has begun goes on when the pursuit ends (ctx), until all pursuits end (all): the
 // peer's id may have become known in the meantime, and the peer is then pursued under that id.
-func (m *Mesh) pursue(all, ctx context.Context, k string, id cache.NodeID) {
+func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 	backoff := minBackoff
-	m.firstMove(ctx, id)
+	d.firstMove(ctx, id)
 	for ctx.Err() == nil {
 		if id != 0 {
-			m.roster.ensure(id).waitGone(ctx)
+			d.roster.ensure(id).waitGone(ctx)
 			if ctx.Err() != nil {
 				return
 			}
 		}
-		if m.isClosing() {
+		if d.links.isClosing() {
 			return
 		}
 		began := time.Now()
-		addrs := m.addrs(k, id)
+		addrs := d.addrs(k, id)
 		if len(addrs) == 0 { // the directory has dropped it, and pursueAll is about to end this pursuit
 			sleep.For(ctx, maxBackoff)
 			continue
 		}
-		t := m.turn(ctx)
+		t := d.turn(ctx)
 		if t == nil {
 			return
 		}
-		if id != 0 && m.roster.ensure(id).Link() != nil {
+		if id != 0 && d.roster.ensure(id).Link() != nil {
 			t.over()
 			continue
 		}
-		l, err := m.dialAny(all, addrs, id, t)
+		l, err := d.dialAny(all, addrs, id, t)
 		t.over()
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return
 		case err == nil:
-			m.note(k, "")
-			m.serveLink(l)
+			d.note(k, "")
+			d.links.serveLink(l)
 			select {
 			case <-l.done:
 			case <-ctx.Done():
@@ -200,19 +160,19 @@ func (m *Mesh) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 		case errors.Is(err, errSelf) && id == 0, errors.Is(err, cache.ErrClosed):
 			return
 		case errors.Is(err, errDuplicate):
-			m.note(k, "")
+			d.note(k, "")
 		default:
-			m.note(k, err.Error())
-			if p, ok := m.c.Directory.Peer(id); ok {
-				m.dropReplaced([]Peer{p})
+			d.note(k, err.Error())
+			if p, ok := d.c.Directory.Peer(id); ok {
+				d.links.dropReplaced([]Peer{p})
 			}
 		}
-		if time.Since(began) > m.c.LinkTimeout {
+		if time.Since(began) > d.c.LinkTimeout {
 			backoff = minBackoff
 		}
 		most := maxBackoff
-		if id != 0 && m.roster.ensure(id).wasLinked() {
-			most = m.missedAtMost()
+		if id != 0 && d.roster.ensure(id).wasLinked() {
+			most = d.missedAtMost()
 		}
 		backoff = min(backoff, most)
 		sleep.For(ctx, backoff/2+rand.N(backoff))
@@ -221,10 +181,10 @@ func (m *Mesh) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 }
 
 // waitLinked gives a peer some time to dial this node.
-func (m *Mesh) waitLinked(ctx context.Context, id cache.NodeID, d time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, d)
+func (d *Dialer) waitLinked(ctx context.Context, id cache.NodeID, wait time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	p := m.roster.ensure(id)
+	p := d.roster.ensure(id)
 	for p.Link() == nil && ctx.Err() == nil {
 		p.mu.Lock()
 		news, active := p.news, p.active
@@ -240,20 +200,20 @@ func (m *Mesh) waitLinked(ctx context.Context, id cache.NodeID, d time.Duration)
 }
 
 // note stores why a pursuit has no link, for the status, and logs a changed reason.
-func (m *Mesh) note(k, reason string) {
-	m.mu.Lock()
-	old := m.failures[k]
-	if m.pursuits[k] == nil {
-		m.mu.Unlock()
+func (d *Dialer) note(k, reason string) {
+	d.mu.Lock()
+	old := d.failures[k]
+	if d.pursuits[k] == nil {
+		d.mu.Unlock()
 		return
 	}
-	m.failures[k] = reason
-	m.mu.Unlock()
+	d.failures[k] = reason
+	d.mu.Unlock()
 	if reason != "" && reason != old {
-		m.c.Logger.Warn("no link", "peer", m.called(k), "error", reason)
+		d.c.Logger.Warn("no link", "peer", d.Called(k), "error", reason)
 	}
 	if reason != old {
-		m.rowChanged()
+		d.links.rowChanged()
 	}
 }
 
@@ -271,24 +231,24 @@ const (
 const anyone = ^cache.NodeID(0)
 
 // dialAgain dials the configured addresses, one at a time.
-func (m *Mesh) dialAgain(ctx context.Context) error {
+func (d *Dialer) dialAgain(ctx context.Context) error {
 	last := time.Now()
 	for ctx.Err() == nil {
 		sleep.For(ctx, time.Duration((0.8+0.4*rand.Float64())*float64(aloneEvery)))
-		if len(m.roster.Linked()) > 0 && time.Since(last) < againEvery || ctx.Err() != nil {
+		if len(d.roster.Linked()) > 0 && time.Since(last) < againEvery || ctx.Err() != nil {
 			continue
 		}
 		last = time.Now()
-		addr := m.c.Directory.Again()
+		addr := d.c.Directory.Again()
 		if addr == "" {
 			continue
 		}
-		t := m.turn(ctx)
+		t := d.turn(ctx)
 		if t == nil {
 			return nil
 		}
-		if l, err := m.dial(ctx, addr, anyone, t); err == nil {
-			m.serveLink(l)
+		if l, err := d.links.dial(ctx, addr, anyone, t); err == nil {
+			d.links.serveLink(l)
 		}
 		t.over()
 	}
@@ -297,22 +257,22 @@ func (m *Mesh) dialAgain(ctx context.Context) error {
 
 // firstMove waits until this node may dial a peer that it has just learned of. The larger id
 // leaves the first dial to the smaller, so that most pairs need only one dial.
-func (m *Mesh) firstMove(ctx context.Context, id cache.NodeID) {
+func (d *Dialer) firstMove(ctx context.Context, id cache.NodeID) {
 	if id == 0 {
 		return
 	}
-	if m.ID() < id {
-		if most := m.spread(); most > 0 {
-			m.waitLinked(ctx, id, rand.N(most))
+	if d.roster.self() < id {
+		if most := d.spread(); most > 0 {
+			d.waitLinked(ctx, id, rand.N(most))
 		}
 		return
 	}
 	began := time.Now()
-	for m.c.DialGrace > 0 && ctx.Err() == nil && m.roster.ensure(id).Link() == nil {
-		d := m.c.DialGrace + 2*m.spread() - time.Since(began) // there may be more peers in the meantime
-		if d <= 0 {
+	for d.c.DialGrace > 0 && ctx.Err() == nil && d.roster.ensure(id).Link() == nil {
+		wait := d.c.DialGrace + 2*d.spread() - time.Since(began) // there may be more peers in the meantime
+		if wait <= 0 {
 			return
 		}
-		m.waitLinked(ctx, id, d)
+		d.waitLinked(ctx, id, wait)
 	}
 }

@@ -105,11 +105,7 @@ func (m *Mesh) rejoinAs(reason, msg string) {
 func (m *Mesh) become() {
 	m.mu.Lock()
 	m.between = true // no link is adopted from now on
-	for k, cancel := range m.pursuits {
-		cancel()
-		delete(m.pursuits, k)
-	}
-	clear(m.failures)
+	m.dialer.endPursuits()
 	m.mu.Unlock()
 	peers := m.flush(m.work)
 	m.On.Leaving.emit()
@@ -118,29 +114,26 @@ func (m *Mesh) become() {
 		p.waitGone(m.work)
 	}
 
-	m.restartLoads() // before Rejoined drops elements
-	for _, r := range m.c.Regions() {
-		m.WithdrawCoverage(r.Name())
-	}
+	m.supervisor.restartLoads() // before Rejoined drops elements
+	m.On.Rejoining.emit()
 	was := m.absence()
 	dropped := m.DropStale() // removals by the members that refuse this node were missed
 	next := m.c.NewID()
 	m.frontier.Restart(next)
-	m.bootstraps.restart()
 	m.c.Rejoined(next, was)
 	m.roster.id.Store(uint64(next))
 	m.mu.Lock()
 	m.arrived = m.arrivedLocked()
 	m.roster.clear() // their logs are read from the beginning again
-	clear(m.answers)
+	m.dialer.forgetAnswers()
 	m.between, m.joined = false, time.Now()
 	m.mu.Unlock()
-	m.restartLoads() // again, now that the old peers and their comparisons are gone
+	m.supervisor.restartLoads() // again, now that the old peers and their comparisons are gone
 	m.On.Rejoined.emit()
 	m.c.Logger.Info("rejoined", "id", next, "dropped", dropped)
 	m.rowChanged()
 	select {
-	case m.restartPursuits <- struct{}{}:
+	case m.dialer.restartPursuits <- struct{}{}:
 	default:
 	}
 }
@@ -182,15 +175,14 @@ func (m *Mesh) ackedLocked() uint64 {
 	return cache.StampAt(now, 0).Time
 }
 
-// restart makes the node compare or bootstrap all regions before it is ready again.
-func (f *bootstraps) restart() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	clear(f.active)
-	clear(f.filled)
-}
-
 // countsUsNot reports whether the set lists this node's id as ended.
 func (m *Mesh) countsUsNot(set []converge.Member) bool {
 	return slices.ContainsFunc(set, func(s converge.Member) bool { return s.ID == m.ID() && s.Standing != converge.Counting })
+}
+
+// HasRejoined reports whether the endpoint has had another id before.
+func (m *Mesh) HasRejoined() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !m.joined.IsZero()
 }

@@ -73,7 +73,7 @@ func TestResumeAfterSwap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
-		until(t, time.Minute, "loaded, so that no sync follows", func() bool { return a.Unready(a.state)+b.Unready(b.state) == "" })
+		until(t, time.Minute, "loaded, so that no sync follows", func() bool { return a.supervisor.Unready(a.state)+b.supervisor.Unready(b.state) == "" })
 		n.SetDelay(at(1), at(2), 3*time.Millisecond)
 		total := 0
 		for range 20 {
@@ -83,7 +83,7 @@ func TestResumeAfterSwap(t *testing.T) {
 				total++
 				time.Sleep(100 * time.Microsecond)
 			}
-			l, err := a.dial(t.Context(), b.addr, b.id, a.turn(t.Context())) // the later dial of the smaller id is preferred
+			l, err := a.dial(t.Context(), b.addr, b.id, a.dialer.turn(t.Context())) // the later dial of the smaller id is preferred
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -128,51 +128,6 @@ func TestResumeOfAnEmptyLog(t *testing.T) {
 	})
 }
 
-// When the log is too small for the missed changes, a sync brings back values, invalidated
-// regions are emptied, and the changes after the gap follow in order.
-func TestGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := memnet.New()
-		a, b := two(t, n, smallLog)
-		a.put(a.state, "before", "1")
-		a.put(a.state, "doomed", "1")
-		b.put(b.state, "theirs", "1")
-		until(t, time.Second, "there", func() bool { return len(b.state.OpsFromLog()) == 2 && len(a.state.OpsFromLog()) == 1 })
-		b.user.Held["stale?"] = cache.Element{Key: "stale?"}
-		a.user.Held["fresh"] = cache.Element{Key: "fresh"}
-		n.Partition(at(1), at(2))
-		a.remove(a.state, "doomed")
-		for i := range 300 {
-			a.put(a.state, fmt.Sprint("k", i), strings.Repeat("v", 1000))
-		}
-		b.put(b.state, "theirs", "2")
-		time.Sleep(20 * time.Second)
-		n.HealAll()
-		until(t, 5*time.Second, "linked", func() bool { return len(a.roster.Linked()) == 1 })
-		if err := a.Barrier(t.Context()); err != nil { // waits for the sync
-			t.Error(err)
-		}
-		until(t, 5*time.Second, "equal", func() bool { return a.state.Digest().Root() == b.state.Digest().Root() })
-		if e, ok := b.state.Lookup("doomed"); !ok || e.State != cache.Tombstone {
-			t.Errorf("the tombstone did not travel: %+v", e)
-		}
-		if e, _ := a.state.Get(0, "theirs"); e.Value.Bytes != "2" {
-			t.Errorf("%+v", e)
-		}
-		if b.user.Gaps != 1 || len(b.user.Held) != 0 {
-			t.Errorf("the peer that missed removals keeps %v, emptied %d times", b.user.Held, b.user.Gaps)
-		}
-		if a.user.Gaps != 0 || len(a.user.Held) != 1 {
-			t.Error("the one that missed nothing was emptied")
-		}
-		applied := len(b.state.OpsFromLog())
-		a.put(a.state, "k0", "after")
-		until(t, time.Second, "there", func() bool { return len(b.state.OpsFromLog()) == applied+1 })
-		a.close()
-		b.close()
-	})
-}
-
 // Changes that fell off the log before a peer read them do not count as applied there,
 // whatever the peer acknowledges afterwards, until a sync has followed.
 func TestGapIsNoAcknowledgement(t *testing.T) {
@@ -191,24 +146,22 @@ func TestGapIsNoAcknowledgement(t *testing.T) {
 		n.HealAll()
 		settled(t, 5*time.Second, a, b)
 		until(t, time.Second, "told of the gap", func() bool { return a.roster.ensure(2).acked.Load() == a.Logged() })
-		if err := a.WaitAcks(t.Context(), "State", lost, 1); err != nil {
-			t.Errorf("one that a sync has brought: %v", err)
-		}
-		p := a.roster.ensure(2)
-		p.mu.Lock()
-		p.healed = 0 // as before that sync
-		p.mu.Unlock()
 		ctx, cancel := context.WithTimeout(t.Context(), 250*time.Millisecond)
 		defer cancel()
-		if err := a.WaitAcks(ctx, "State", lost, 1); !errors.Is(err, cache.ErrNotReplicated) {
+		if err := a.supervisor.WaitAcks(ctx, "State", lost, 1); !errors.Is(err, cache.ErrNotReplicated) {
 			t.Errorf("a change that was never sent is acknowledged: %v", err)
 		}
-		if err := a.WaitAcks(t.Context(), "State", sent, 1); err != nil {
+		if err := a.supervisor.WaitAcks(t.Context(), "State", sent, 1); err != nil {
 			t.Errorf("one from before the gap: %v", err)
 		}
 		a.put(a.state, "after", "v")
-		if err := a.WaitAcks(t.Context(), "State", a.Logged(), 1); err != nil {
+		if err := a.supervisor.WaitAcks(t.Context(), "State", a.Logged(), 1); err != nil {
 			t.Errorf("one from after it: %v", err)
+		}
+		p := a.roster.Find(2)
+		p.CompletePeerRound(1, p.State().Lost)
+		if err := a.supervisor.WaitAcks(t.Context(), "State", lost, 1); err != nil {
+			t.Errorf("one that a sync has brought: %v", err)
 		}
 	})
 }

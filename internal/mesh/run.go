@@ -25,9 +25,7 @@ func New(c Config) *Mesh {
 	def(&c.Heartbeat, time.Second)
 	def(&c.LinkTimeout, 5*time.Second)
 	def(&c.OpenTimeout, 2*time.Second)
-	def(&c.SyncEvery, time.Minute)
 	def(&c.DialGrace, 300*time.Millisecond)
-	def(&c.Settle, settleTime)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -37,12 +35,14 @@ func New(c Config) *Mesh {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	m := &Mesh{c: c, frontier: converge.NewFrontier(c.ID), answers: map[string]answer{}, pursuits: map[string]context.CancelFunc{},
-		failures: map[string]string{}, rowPoke: make(chan struct{}, 1), dialling: make(chan struct{}, maxDialling), synced: map[string]*Traffic{}, restartPursuits: make(chan struct{}, 1)}
+	m := &Mesh{c: c, frontier: converge.NewFrontier(c.ID), rowPoke: make(chan struct{}, 1)}
 	m.roster.c, m.roster.peers = &m.c, map[cache.NodeID]*Member{}
 	m.roster.newMember = func(id cache.NodeID) *Member {
 		p := &Member{m: m, id: id, adopting: make(chan struct{}, 1), news: make(chan struct{})}
 		p.stream = m.layer.NewStream(p)
+		for _, create := range m.memberStates {
+			p.states = append(p.states, create(p))
+		}
 		return p
 	}
 	m.roster.id.Store(uint64(c.ID))
@@ -56,13 +56,17 @@ func New(c Config) *Mesh {
 			m.self.Seat = s.Seat()
 		}
 	}
-	m.began, m.silences.lapsed = c.Now().Round(0), map[id]bool{}
+	m.silences.lapsed = map[id]bool{}
 	m.often = rate.NewLimiter(1, 5)
 	m.samples.due.Store(true)
-	m.bootstraps.active, m.bootstraps.filled = map[string]*regionBootstrap{}, map[string]bool{}
-	m.supervisor.poke, m.supervisor.loads, m.supervisor.since = make(chan struct{}, 1), map[string]*load{}, time.Now()
-	m.relayPoke = make(chan struct{}, 1)
-	m.leases, m.layer = noLeases{}, noLayer{}
+	m.dialer = Dialer{c: &m.c, roster: &m.roster, links: m,
+		dialling: make(chan struct{}, maxDialling), restartPursuits: make(chan struct{}, 1),
+		pursuits: map[string]context.CancelFunc{}, failures: map[string]string{}, answers: map[string]answer{}}
+	m.supervisor = Supervisor{c: &m.c, roster: &m.roster, dialer: &m.dialer, ackers: &m.ackers, counters: &m.counters,
+		poke: make(chan struct{}, 1), loads: map[string]*load{}}
+	m.SetLeases(noLeases{})
+	m.SetLayer(noLayer{}, 0)
+	m.SetRepairs(noRepairs{})
 	return m
 }
 
@@ -74,17 +78,16 @@ func (m *Mesh) Run(ctx context.Context) error {
 	defer stop()
 	g, work := errgroup.WithContext(work)
 	m.group, m.work = g, work
-	m.restartLoads()
-	m.noteRegions()
-	g.Go(func() error { return m.supervise(work) })
+	m.supervisor.restartLoads()
+	m.supervisor.noteRegions()
+	g.Go(func() error { return m.supervisor.supervise(work) })
 	for _, task := range m.tasks {
 		g.Go(func() error { return task(work) })
 	}
-	g.Go(func() error { return m.relay(work) })
 	g.Go(func() error { return m.c.Log.Run(work) })
 	g.Go(func() error { return m.trim(work) })
-	g.Go(func() error { return m.pursueAll(work) })
-	g.Go(func() error { return m.dialAgain(work) })
+	g.Go(func() error { return m.dialer.pursueAll(work) })
+	g.Go(func() error { return m.dialer.dialAgain(work) })
 	g.Go(func() error { return m.publishRows(work) })
 	if m.c.Listener != nil {
 		g.Go(func() error { return m.accept(work) })

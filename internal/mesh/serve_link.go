@@ -17,9 +17,7 @@ func (m *Mesh) up(l *Link) {
 	p := m.seenPeer(l)
 	m.c.Directory.Learn(p)
 	m.c.Directory.Linked(p.ID, true)
-	m.mu.Lock()
-	delete(m.failures, p.ID.String())
-	m.mu.Unlock()
+	m.dialer.linkUp(p.ID)
 	level := slog.LevelInfo
 	if l.replaces { // both ends have dialled, which changes no state
 		level = slog.LevelDebug
@@ -34,7 +32,6 @@ func (m *Mesh) up(l *Link) {
 	l.Wake()
 	m.rowChanged()
 	m.supervisor.wake()
-	m.pokeRelay()
 }
 
 // down announces the end of a link.
@@ -89,11 +86,7 @@ func (m *Mesh) release(l *Link) bool {
 	m.supervisor.wake()
 	if current {
 		m.row.unlinked(p.id)
-		m.mu.Lock()
-		if why := l.why(); m.pursuits[p.id.String()] != nil && why != nil {
-			m.failures[p.id.String()] = why.Error()
-		}
-		m.mu.Unlock()
+		m.dialer.linkDown(p.id, l.why())
 		m.On.Unlinked.emit(Unlinking{p, left})
 		m.frontier.Unlinked(p.id)
 		m.c.Directory.Linked(p.id, false)
@@ -127,25 +120,25 @@ func (l *Link) run(ctx context.Context) {
 	l.frontDue.Store(true)
 	l.Queue(AppendFrame(nil, frameResume, l.resume())) // queued first, so that it precedes the first change
 	l.m.up(l)
-	l.m.reunion.linked(l)
-	l.queueCoverage()
 	var loops sync.WaitGroup
 	loops.Go(func() {
 		if err := l.write(ctx); err != nil {
 			l.cannotWrite(ctx, err)
 		}
 	})
-	loops.Go(func() { l.serveSync(ctx) })
+	for _, loop := range l.loops {
+		loops.Go(func() { loop(ctx) })
+	}
 	closed := make(chan struct{})
 	context.AfterFunc(ctx, func() { l.closeConn(); close(closed) })
-	l.end(l.read())
+	l.End(l.read())
 	loops.Wait()
 	<-closed
 	if errors.Is(l.why(), ErrProtocol) {
 		l.m.counters.bad.Add(1)
 	}
-	l.m.follow(l.peer)
-	l.m.reunion.unlinked(l)
+	l.m.repairs.Follow(l.peer)
+	l.m.On.LinkEnding.emit(l)
 	close(l.done)
 	l.m.down(l)
 }

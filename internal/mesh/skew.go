@@ -27,7 +27,8 @@ func (m *Mesh) ahead(what string, ms, now int64) error {
 		what, (time.Duration(by) * time.Millisecond).Round(time.Millisecond), m.c.MaxSkew)}
 }
 
-func (m *Mesh) versionAhead(e *cache.Element, now int64) error {
+// VersionAhead returns an error that ends a link if an element's version is beyond MaxSkew.
+func (m *Mesh) VersionAhead(e *cache.Element, now int64) error {
 	return m.ahead("the stamp of a change", max(e.Stamp.UnixMilli(), e.LifeBegan()), now)
 }
 
@@ -40,16 +41,16 @@ const aheadOf = "ahead of this node's clock"
 
 // Refused returns why this node is refused, if more members refuse it because of its clock
 // than are linked with it, otherwise "".
-func (m *Mesh) Refused() (why string) {
+func (d *Dialer) Refused() (why string) {
 	n := 0
-	m.mu.Lock()
-	for _, reason := range m.failures {
+	d.mu.Lock()
+	for _, reason := range d.failures {
 		if refusesClock(reason) {
 			n, why = n+1, reason
 		}
 	}
-	m.mu.Unlock()
-	if n <= len(m.roster.Linked()) {
+	d.mu.Unlock()
+	if n <= len(d.roster.Linked()) {
 		return ""
 	}
 	return why

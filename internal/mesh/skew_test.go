@@ -13,7 +13,7 @@ import (
 // A clock may jump between a heartbeat and the frontier that follows it.
 func TestFrontierAheadIsIgnored(t *testing.T) {
 	for ahead, followed := range map[time.Duration]bool{400 * time.Millisecond: true, 10 * time.Second: false} {
-		l, _, stop := loneLink()
+		l, stop := loneLink()
 		defer stop()
 		clock, now := new(cache.Clock), time.Now()
 		l.m.c.Clock, l.m.c.MaxSkew, l.m.c.Now = clock, 500*time.Millisecond, func() time.Time { return now }

@@ -27,7 +27,7 @@ func (m *Mesh) Status() cache.EndpointStatus {
 		st.Members = append(st.Members, member(p))
 	}
 	st.Members = append(st.Members, m.knownToPeers(st.Members)...)
-	own := cache.Row{ID: st.ID, Heard: time.Now(), Up: []string{}, Down: m.Failures()}
+	own := cache.Row{ID: st.ID, Heard: time.Now(), Up: []string{}, Down: m.dialer.Failures()}
 	for _, p := range m.roster.Linked() {
 		if l := p.Link(); l != nil {
 			st.Links = append(st.Links, m.linkStatus(l))
@@ -125,7 +125,6 @@ func (c *counters) export() map[string]int64 {
 	return map[string]int64{
 		"dialled": c.dialled.Load(), "accepted": c.accepted.Load(), "refused": c.refused.Load(), "protocol_errors": c.bad.Load(),
 		"duplicate_links": c.duplicates.Load(), "gaps": c.gaps.Load(), "resumes": c.resumes.Load(), "fallen_cursors": c.fallen.Load(),
-		"syncs": c.syncs.Load(), "sync_bytes_in": c.syncBytesIn.Load(), "sync_bytes_out": c.syncBytesOut.Load(),
 		"frames_in": c.framesIn.Load(), "bytes_in": c.bytesIn.Load(), "bytes_out": c.bytesOut.Load(), "unapplied": c.unapplied.Load(), "refused_clock": c.skewed.Load(),
 		"messages_in": c.messagesIn.Load(), "messages_out": c.messagesOut.Load(), "messages_dropped": c.messagesDropped.Load(),
 	}

@@ -52,62 +52,6 @@ func puts(from, to int) (want []string) {
 func smallLog(c *Config) { setLog(c, 64<<10) }
 func bigLog(c *Config)   { setLog(c, 4<<20) }
 
-// A node that joins with empty memory gets all elements and tombstones by a sync, and
-// contributes its own.
-func TestJoin(t *testing.T) {
-	for _, joiner := range []cache.NodeID{1, 9} { // before and after the other in the order of ids
-		synctest.Test(t, func(t *testing.T) {
-			n := memnet.New()
-			a := newStation(t, n, 1, 5, smallLog)
-			a.run()
-			for i := range 2000 {
-				a.put(a.state, fmt.Sprint("k", i), strings.Repeat("v", 100))
-			}
-			for i := range 10 {
-				a.remove(a.state, fmt.Sprint("k", i))
-			}
-			b := newStation(t, n, 2, joiner, smallLog)
-			for i := range 300 {
-				b.put(b.state, fmt.Sprint("b", i), strings.Repeat("w", 1000))
-			}
-			b.knows(a)
-			b.run()
-			took := until(t, 5*time.Second, "equal", func() bool { return a.state.Digest().Root() == b.state.Digest().Root() })
-			if e, ok := b.state.Lookup("k3"); !ok || e.State != cache.Tombstone || len(b.state.Held) != 2300 || len(a.state.Held) != 2300 {
-				t.Errorf("%d and %d elements, %+v", len(a.state.Held), len(b.state.Held), e)
-			}
-			t.Logf("joined in %v, %v", took, b.countersOf())
-			if sum := a.counters.syncs.Load() + b.counters.syncs.Load(); sum > 5 { // each after the link and after the gap, one of them deferred
-				t.Errorf("%d syncs for one join", sum)
-			}
-			a.close()
-			b.close()
-		})
-	}
-}
-
-// Elements larger than a sync frame are sent whole.
-func TestSyncOfLargeElements(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := memnet.New()
-		a, b := newStation(t, n, 1, 1), newStation(t, n, 2, 2)
-		for i, size := range []int{60 << 10, 63 << 10, 3 << 20, 10, 64 << 10} {
-			e := cache.Element{Key: strings.Repeat("k", 60_000) + fmt.Sprint(i), Value: cache.Value{Bytes: strings.Repeat("v", size)}, Attr: &cache.DefaultAttributes,
-				Stamp: a.clock.Next(time.Now().UnixMilli())}
-			a.state.KeepLocked(e)
-		}
-		a.run()
-		b.knows(a)
-		b.run()
-		until(t, 5*time.Second, "equal", func() bool { return a.state.Digest().Root() == b.state.Digest().Root() })
-		if c := a.countersOf(); c["protocol_errors"] != 0 {
-			t.Error(c)
-		}
-		a.close()
-		b.close()
-	})
-}
-
 // A killed peer is noticed at once, and one that is cut off within LinkTimeout, whichever
 // direction is cut.
 func TestLossIsNoticed(t *testing.T) {
@@ -265,10 +209,10 @@ func TestForgottenWithoutGoodbye(t *testing.T) {
 			time.Sleep(2 * keepForgotten)
 			a.book.poke()
 			synctest.Wait()
-			a.Mesh.mu.Lock()
-			defer a.Mesh.mu.Unlock()
-			if len(a.roster.All()) != peers || len(a.pursuits) != 0 || len(a.failures) != 0 {
-				t.Errorf("%d peers, %d pursuits, %v are kept", len(a.roster.All()), len(a.pursuits), a.failures)
+			a.dialer.mu.Lock()
+			defer a.dialer.mu.Unlock()
+			if len(a.roster.All()) != peers || len(a.dialer.pursuits) != 0 || len(a.dialer.failures) != 0 {
+				t.Errorf("%d peers, %d pursuits, %v are kept", len(a.roster.All()), len(a.dialer.pursuits), a.dialer.failures)
 			}
 		}
 		kept(1) // the frontier still waits for it, and has its name

@@ -78,7 +78,7 @@ func (l *Link) ApplyRelayed(id cache.NodeID, names []string, first uint64, recor
 		substitute.regions = append(substitute.regions, boundRegion{name: name})
 	}
 	defer l.m.layer.Advanced()
-	defer l.m.follow(p)
+	defer l.m.repairs.Follow(p)
 	return substitute.applyRecords(first, records)
 }
 
@@ -104,7 +104,7 @@ func (p *Member) isIntactLocked() bool {
 // noteGap is called before the changes up to next count as received.
 func (l *Link) noteGap(next uint64) {
 	p := l.peer
-	l.m.follow(p)
+	l.m.repairs.Follow(p)
 	p.stream.Lock()
 	defer p.stream.Unlock()
 	p.mu.Lock()

@@ -23,7 +23,7 @@ type answer struct {
 	at      time.Time
 }
 
-// A Lead says where the last dial to an address led, see Mesh.Led.
+// A Lead says where the last dial to an address led, see Dialer.Led.
 type Lead uint8
 
 const (
@@ -35,15 +35,15 @@ const (
 )
 
 // Led returns where an address led when it was last dialled.
-func (m *Mesh) Led(addr string) Lead {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	switch a := m.answers[addr]; {
+func (d *Dialer) Led(addr string) Lead {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch a := d.answers[addr]; {
 	case a.unnamed:
 		return ToNoName
 	case a.behind:
 		return ToSelfOnly
-	case a.id == m.ID():
+	case a.id == d.roster.self():
 		return ToSelf
 	case a.id != 0:
 		return ToMember
@@ -55,21 +55,21 @@ func (m *Mesh) Led(addr string) Lead {
 const maxAnswers = 4 * maxMembers
 
 // answered stores the result of a dial.
-func (m *Mesh) answered(addr string, a answer) {
+func (d *Dialer) answered(addr string, a answer) {
 	a.at = time.Now()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if len(m.answers) >= maxAnswers {
-		clear(m.answers)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.answers) >= maxAnswers {
+		clear(d.answers)
 	}
-	m.answers[addr] = a
+	d.answers[addr] = a
 }
 
 // ledElsewhere reports whether the last dial to an address reached another endpoint than id.
-func (m *Mesh) ledElsewhere(addr string, id cache.NodeID) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	a := m.answers[addr]
+func (d *Dialer) ledElsewhere(addr string, id cache.NodeID) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	a := d.answers[addr]
 	return id != 0 && a.id != 0 && a.id != id
 }
 
@@ -172,7 +172,7 @@ func (m *Mesh) dropReplaced(known []Peer) {
 		}
 		ok := seated
 		if mutant.Off(mutant.AddressIsNoIdentity) && len(t.addrs) > 0 {
-			ok = seated || m.ledElsewhere(t.addrs[0], p.ID)
+			ok = seated || m.dialer.ledElsewhere(t.addrs[0], p.ID)
 		}
 		if !ok {
 			by, ok = m.replaced(&t, byName[t.name()])
@@ -205,7 +205,7 @@ func (m *Mesh) replaced(t *trace, named []successor) (by successor, ok bool) {
 		return by, false
 	}
 	for _, s := range named {
-		if s.ID != t.ID && (s.began.IsZero() || s.began.After(t.heard.Add(-m.noticed()))) && m.absent(t, s.at) {
+		if s.ID != t.ID && (s.began.IsZero() || s.began.After(t.heard.Add(-m.noticed()))) && m.dialer.absent(t, s.at) {
 			return s, true
 		}
 	}
@@ -214,11 +214,11 @@ func (m *Mesh) replaced(t *trace, named []successor) (by successor, ok bool) {
 
 // absent reports whether a member no longer answers at any of its addresses, one of which
 // (taken) its successor may have.
-func (m *Mesh) absent(t *trace, taken string) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (d *Dialer) absent(t *trace, taken string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	for _, a := range t.addrs {
-		if x := m.answers[a]; a != taken && !x.refused && (x.id == 0 || x.id == cache.NodeID(t.ID)) {
+		if x := d.answers[a]; a != taken && !x.refused && (x.id == 0 || x.id == cache.NodeID(t.ID)) {
 			return false
 		}
 	}

@@ -23,21 +23,35 @@ const (
 	reviewSoon = 20 * time.Millisecond
 )
 
-// The supervisor decides when regions may answer clients, and keeps the reports to the peers
-// current. Its lock is taken before Mesh.mu and peer.mu.
-type supervisor struct {
+// A Supervisor decides when regions may answer clients, and which peers a write or a stop waits for.
+// It keeps the reports to the peers current. Its lock is taken before all others of the mesh.
+type Supervisor struct {
+	c        *Config
+	roster   *Roster
+	dialer   *Dialer
+	ackers   *Notifier
+	counters *counters
+	layer    Layer
+	repairs  Repairs
+
+	hasSessions  atomic.Bool              // one of the regions has Acks
+	hasLinked    atomic.Bool              // one of them has Acks=linked, or is ordered
+	ackTimeout   atomic.Int64             // ns: the longest of the regions with Acks=linked, and at least usualTimeout
+	orderedNames atomic.Pointer[[]string] // see OrderedRegions
+	confirmTime  time.Duration            // see SetLayer
+	large        largeChanges
+
 	poke      chan struct{}
 	pauses    pauses
 	monitored atomic.Bool              // Vitals are read, so pauses matter even without Acks=linked
 	unloaded  atomic.Bool              // a region may not be loaded yet
 	filled    atomic.Pointer[[]Region] // of which this node has a full copy
 
-	takesNotices atomic.Bool // see Mesh.TakesNotices
+	takesNotices atomic.Bool // see Supervisor.TakesNotices
 	noting       sync.Mutex  // held by noteRegions, so that an older list does not replace a newer one
 
 	mu       sync.Mutex       // guards what follows
 	loads    map[string]*load // by region
-	since    time.Time        // of the start, or of the last rejoin
 	reviewed time.Time
 	asked    uint64    // the last Ask
 	resuming time.Time // when a pause ended that peers have yet to confirm; zero if none
@@ -52,14 +66,14 @@ type supervisor struct {
 	orderLoaded bool // the ordered regions have been loaded; see Readiness
 }
 
-func (s *supervisor) wake() {
+func (s *Supervisor) wake() {
 	select {
 	case s.poke <- struct{}{}:
 	default:
 	}
 }
 
-func (s *supervisor) filledRegions() []Region {
+func (s *Supervisor) filledRegions() []Region {
 	if list := s.filled.Load(); list != nil {
 		return *list
 	}
@@ -76,8 +90,7 @@ const Always = math.MaxInt64
 func (g *Gate) Until() int64 { return g.until.Load() }
 
 // GateOpened returns a channel that is closed when a gate may have opened.
-func (m *Mesh) GateOpened() <-chan struct{} {
-	s := &m.supervisor
+func (s *Supervisor) GateOpened() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.changed == nil {
@@ -87,7 +100,7 @@ func (m *Mesh) GateOpened() <-chan struct{} {
 }
 
 // setGates opens or closes the gates of the loaded regions.
-func (s *supervisor) setGates(until int64) {
+func (s *Supervisor) setGates(until int64) {
 	s.until = until
 	for _, d := range s.loads {
 		if d.stage == loaded {
@@ -102,18 +115,18 @@ func (s *supervisor) setGates(until int64) {
 
 // supervise reviews the node's state whenever something has changed, and periodically where time
 // alone can change it.
-func (m *Mesh) supervise(ctx context.Context) error {
+func (s *Supervisor) supervise(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-m.supervisor.poke:
+		case <-s.poke:
 		case <-timer.C:
 		}
-		peers := m.roster.All()
-		if next := m.review(peers); next > 0 {
+		peers := s.roster.All()
+		if next := s.review(peers); next > 0 {
 			timer.Reset(next)
 		}
 		if len(peers) > handful { // each of N peers causes reviews, and each review visits N peers
@@ -123,28 +136,27 @@ func (m *Mesh) supervise(ctx context.Context) error {
 }
 
 // review returns the time until the next review is due, or 0 if only an event makes it so.
-func (m *Mesh) review(peers []*Member) (next time.Duration) {
-	s := &m.supervisor
+func (s *Supervisor) review(peers []*Member) (next time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, wall := time.Now(), m.c.Now()
+	now, wall := time.Now(), s.c.Now()
 	linked := slices.ContainsFunc(peers, func(p *Member) bool { return p.Link() != nil })
-	leased := linked && m.hasLinked.Load()
+	leased := linked && s.hasLinked.Load()
 	periodic := leased || linked && s.monitored.Load()
 	paused := s.pauses.note(wall, periodic)
-	if paused && m.hasLinked.Load() && !mutant.Off(mutant.PausedNodeAsksPeers) {
+	if paused && s.hasLinked.Load() && !mutant.Off(mutant.PausedNodeAsksPeers) {
 		s.resuming = now
-		m.ask(now, s.reviewed)
+		s.ask(now, s.reviewed)
 	}
 	s.reviewed = now
 	s.noteVersions(peers)
-	loading := m.advanceLoads(now)
-	if !s.resuming.IsZero() && m.unconfirmed(now) == "" {
+	loading := s.advanceLoads(now)
+	if !s.resuming.IsZero() && s.unconfirmed(now) == "" {
 		s.resuming = time.Time{}
 	}
-	holding, excluding := m.reviewPeers(peers, now)
-	m.hold(cmp.Or(holding, m.reviewIsolation(peers), m.layer.Lacking()))
-	m.layer.Reviewed(m.readiness())
+	holding, excluding := s.reviewPeers(peers, now)
+	s.hold(cmp.Or(holding, s.reviewIsolation(peers), s.layer.Lacking()))
+	s.layer.Reviewed(s.readiness())
 	switch {
 	case s.holding != "" || !s.resuming.IsZero():
 		s.setGates(0)
@@ -164,31 +176,30 @@ func (m *Mesh) review(peers []*Member) (next time.Duration) {
 }
 
 // hold records why clients are held back, and logs the beginning and the end.
-func (m *Mesh) hold(why string) {
-	s := &m.supervisor
+func (s *Supervisor) hold(why string) {
 	if mutant.Off(mutant.ExcludedNodeHoldsClients) {
 		return
 	}
 	switch {
 	case why != "" && s.holding == "":
-		m.c.Logger.Warn("holding clients back until this node has caught up", "because", why)
+		s.c.Logger.Warn("holding clients back until this node has caught up", "because", why)
 	case why == "" && s.holding != "":
-		m.c.Logger.Info("serving clients again")
+		s.c.Logger.Info("serving clients again")
 	}
 	s.holding = why
 }
 
-func (m *Mesh) isHolding() bool {
-	m.supervisor.mu.Lock()
-	defer m.supervisor.mu.Unlock()
-	return m.supervisor.holding != ""
+func (s *Supervisor) isHolding() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.holding != ""
 }
 
 // reviewPeers updates exclusions and reports. It returns why a peer makes this node hold its
 // clients back, and whether a linked peer is excluded.
-func (m *Mesh) reviewPeers(peers []*Member, now time.Time) (holding string, excluding bool) {
-	logged, keepingUp := m.Logged(), 0
-	paused := m.pausedWithin(reviewEvery)
+func (s *Supervisor) reviewPeers(peers []*Member, now time.Time) (holding string, excluding bool) {
+	logged, keepingUp := s.c.logged(), 0
+	paused := s.pausedWithin(reviewEvery)
 	disputed := slices.ContainsFunc(peers, (*Member).disputed)
 	for _, p := range peers {
 		p.mu.Lock()
@@ -202,14 +213,14 @@ func (m *Mesh) reviewPeers(peers []*Member, now time.Time) (holding string, excl
 		unreached := p.unreachedLocked(now)
 		p.mu.Unlock()
 		if unreached != nil {
-			unreached.Abandon(fmt.Errorf("it does not keep up, and has not answered for %v", m.c.LinkTimeout))
+			unreached.Abandon(fmt.Errorf("it does not keep up, and has not answered for %v", s.c.LinkTimeout))
 		}
 		if admitted {
-			m.c.Logger.Info("a peer keeps up again", "peer", p.Name())
+			s.c.Logger.Info("a peer keeps up again", "peer", p.Name())
 		}
 	}
-	common := report{Ask: m.supervisor.asked, Stopping: !m.supervisor.stopping.IsZero(),
-		Paused: m.hasLinked.Load() && m.pausedWithin(repeatWindow), Memory: m.supervisor.memory}
+	common := report{Ask: s.asked, Stopping: !s.stopping.IsZero(),
+		Paused: s.hasLinked.Load() && s.pausedWithin(repeatWindow), Memory: s.memory}
 	for _, p := range peers {
 		p.mu.Lock()
 		p.objectLocked(now, keepingUp, logged)
@@ -217,7 +228,7 @@ func (m *Mesh) reviewPeers(peers []*Member, now time.Time) (holding string, excl
 		excluding = excluding || p.active != nil && p.health.exclusion.cause != ""
 		holding = cmp.Or(holding, p.holdsUsLocked(now))
 		if holding != "" && !mutant.Off(mutant.ExcludedNodeHoldsClients) {
-			m.supervisor.setGates(0) // before the report leaves, which confirms the exclusion
+			s.setGates(0) // before the report leaves, which confirms the exclusion
 		}
 		p.mu.Unlock()
 	}
@@ -243,7 +254,7 @@ func (p *Member) reportLocked(r report, keepingUp int) {
 	}
 	if h.in.Stopping {
 		const step = 64 << 10 // not a frame for each byte
-		r.Copied = p.m.copied() / step
+		r.Copied = p.m.supervisor.copied() / step
 	}
 	if r == h.out && !h.unsent {
 		return
@@ -256,13 +267,13 @@ func (p *Member) reportLocked(r report, keepingUp int) {
 }
 
 // copied counts the bytes of elements and of large batches that have arrived.
-func (m *Mesh) copied() uint64 {
-	return uint64(m.counters.elementBytesIn.Load() + m.counters.fragmentBytesIn.Load())
+func (s *Supervisor) copied() uint64 {
+	elements, _ := s.repairs.Transferred()
+	return elements + uint64(s.counters.fragmentBytesIn.Load())
 }
 
 // isolate makes this node hold its clients back until a peer has a change.
-func (m *Mesh) isolate(change uint64) {
-	s := &m.supervisor
+func (s *Supervisor) isolate(change uint64) {
 	s.mu.Lock()
 	s.isolated = cmp.Or(s.isolated, change)
 	s.mu.Unlock()
@@ -270,8 +281,7 @@ func (m *Mesh) isolate(change uint64) {
 }
 
 // reviewIsolation returns why this node takes itself for the sick one, or "".
-func (m *Mesh) reviewIsolation(peers []*Member) string {
-	s := &m.supervisor
+func (s *Supervisor) reviewIsolation(peers []*Member) string {
 	if s.isolated == 0 {
 		return ""
 	}

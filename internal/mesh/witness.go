@@ -32,11 +32,11 @@ func (p *Member) disputed() bool {
 // testLocked pings a peer during a dispute, and notes late answers.
 func (p *Member) testLocked(now time.Time, disputed bool) {
 	w, x := &p.health.witness, &p.health.exclusion
-	if !disputed || p.active == nil || x.cause != "" || p.known.Version < healthVersion {
+	if !disputed || p.active == nil || x.cause != "" || p.known.Version < HealthVersion {
 		w.waiting = false
 		return
 	}
-	if w.waiting && now.Sub(w.pinged) > time.Duration(p.m.ackTimeout.Load()) {
+	if w.waiting && now.Sub(w.pinged) > time.Duration(p.m.supervisor.ackTimeout.Load()) {
 		w.failed = now
 	}
 	w.waiting = w.waiting && p.health.in.Pong < x.ping
@@ -61,7 +61,7 @@ func (p *Member) objectLocked(now time.Time, vouching int, logged uint64) {
 		w.sent, w.sentAt = logged, now
 	}
 	tied := p.active != nil && h.in.Excluded != "" && vouching > 0 && vouching == h.in.Others
-	if tied && h.exclusion.cause == "" && now.Sub(w.sentAt) > settleTime {
+	if tied && h.exclusion.cause == "" && now.Sub(w.sentAt) > SettleTime {
 		p.excludeLocked("changes take long in both directions", 0)
 	}
 }

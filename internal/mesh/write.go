@@ -103,7 +103,7 @@ func (w *writer) next() (net.Buffers, error) {
 // readsAhead reports whether the priority lane is in use: beside fragments, and for what a gap
 // has taken from the ordered lane.
 func (w *writer) readsAhead(fragmented bool) bool {
-	if w.cur == nil || w.l.peerHello.Version < laneVersion || !w.l.m.hasSessions.Load() {
+	if w.cur == nil || w.l.peerHello.Version < laneVersion || !w.l.m.supervisor.hasSessions.Load() {
 		return false
 	}
 	return fragmented || w.priority.next < w.first

@@ -33,7 +33,7 @@ func (m *memoryEngine) await(ctx context.Context, op cache.Op, want cache.Acks, 
 		// The change is in the log by now, perhaps with others behind it:
 		// waiting for these too costs next to nothing, as acks are cumulative.
 		w := mesh.Write{Region: m.Name(), Change: e.mesh.Logged(), Want: want, Began: began, Timeout: m.ackTimeout}
-		if err := e.mesh.WaitWrite(ctx, w); err != nil {
+		if err := e.mesh.Supervisor().WaitWrite(ctx, w); err != nil {
 			return err
 		}
 	}
@@ -74,7 +74,7 @@ func (m *memoryEngine) Acked(ctx context.Context, want int) (have int) {
 		return 0
 	}
 	for _, e := range m.endpoints {
-		have = max(have, e.mesh.Acked(ctx, m.Name(), e.mesh.Logged(), want))
+		have = max(have, e.mesh.Supervisor().Acked(ctx, m.Name(), e.mesh.Logged(), want))
 	}
 	return have
 }

@@ -189,7 +189,7 @@ func (m *memoryEngine) doubt(d *regionDisk, forgot uint64) {
 		return
 	}
 	for _, e := range m.endpoints {
-		e.mesh.WithdrawCoverage(m.Name())
+		e.repairer.WithdrawCoverage(m.Name())
 	}
 	m.n.log.Warn("elements restored from disk dropped: they may have been removed while this node was down",
 		"region", m.Name(), "auxiliary", d.name, "dropped", m.DropOlder(max(life.Until, life.Latest)))

@@ -29,7 +29,7 @@ func (n *Node) AwaitSuccessors(ctx context.Context) {
 	defer context.AfterFunc(n.life, cancel)()
 	var all sync.WaitGroup
 	for _, e := range n.endpoints {
-		all.Go(func() { e.mesh.AwaitSuccessors(ctx, e.shares(), e.c.DrainTimeout) })
+		all.Go(func() { e.mesh.Supervisor().AwaitSuccessors(ctx, e.shares(), e.c.DrainTimeout) })
 	}
 	all.Wait()
 }
@@ -88,7 +88,7 @@ func (e *endpoint) shares() (out []mesh.Share) {
 func (e *endpoint) handOver() (left []leftover) {
 	shares := e.shares()
 	replicas := e.bound() // after shares, so that it has a region that was created meanwhile
-	for _, s := range e.mesh.Handover(e.n.life, shares, e.c.DrainTimeout) {
+	for _, s := range e.mesh.Supervisor().Handover(e.n.life, shares, e.c.DrainTimeout) {
 		i := slices.IndexFunc(replicas, func(m *memoryEngine) bool { return m.Name() == s.Region })
 		if i >= 0 {
 			left = append(left, leftover{replicas[i], e.name, replicas[i].Len(), s})

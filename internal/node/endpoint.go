@@ -24,6 +24,7 @@ import (
 	"lateral/internal/mesh"
 	"lateral/internal/mesh/fetch"
 	"lateral/internal/mesh/lease"
+	"lateral/internal/mesh/repair"
 	"lateral/internal/mesh/survey"
 	"lateral/internal/order"
 	"lateral/internal/order/transport"
@@ -44,6 +45,7 @@ type endpoint struct {
 	doubt     *mesh.OutageTracker // since when something may have been missed
 	mesh      *mesh.Mesh
 	order     *order.Order // nil unless isOrdered
+	repairer  *repair.Repairer
 	fetcher   *fetch.Fetcher
 	leases    *lease.Leases
 	voters    *lease.Voters
@@ -117,7 +119,8 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 func (e *endpoint) registerProtocols() {
 	e.leases = lease.New(e.mesh, leaseOf(e.n.ccf, e.name))
 	e.voters = lease.NewVoters(e.mesh)
-	e.fetcher = fetch.New(e.mesh, fetch.Config{Timeout: e.c.SocketTimeOut, Unmerged: (*mesh.Member).IsUnmerged})
+	e.repairer = repair.New(e.mesh, e.repairConfig())
+	e.fetcher = fetch.New(e.mesh, fetch.Config{Timeout: e.c.SocketTimeOut, Unmerged: e.repairer.Unmerged})
 	e.inspector = survey.New(e.mesh, survey.Config{Probe: e.surveyed, History: e.n.answerPeer})
 }
 
@@ -171,7 +174,6 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	if e.java != nil {
 		mc.Other, mc.Followed = e.serveJava, func() bool { return e.java.links.Any() }
 	}
-	mc.Unidentified = e.unidentified
 	if c.ListenOnly {
 		mc.Listener, mc.Receive = nil, false // javaSide.run accepts
 	}
@@ -180,12 +182,6 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	}
 	mc.Rejected, mc.MemoryChanged = e.reject, n.limiter.wake
 	mc.Refuse, mc.Linking, mc.Question = e.auth.refuseLink, e.linking, link.Question
-	if network, ok := n.network.(promptNetwork); ok {
-		mc.Settle = network.DiscoveryTime()
-	}
-	if c.Standalone {
-		mc.Settle = time.Nanosecond // there are no peers to look for; 0 would be the default
-	}
 	mc.Settings = e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
 	mc.Persists = n.persistence.store != nil
@@ -194,6 +190,17 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		mc.Group = e.group.String()
 	}
 	return mc
+}
+
+func (e *endpoint) repairConfig() repair.Config {
+	c := repair.Config{Unidentified: e.unidentified}
+	if network, ok := e.n.network.(promptNetwork); ok {
+		c.Settle = network.DiscoveryTime()
+	}
+	if e.c.Standalone {
+		c.Settle = time.Nanosecond // there are no peers to look for; 0 would be the default
+	}
+	return c
 }
 
 // siblings are the node's other endpoints that are found by discovery.

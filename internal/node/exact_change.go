@@ -190,7 +190,7 @@ func (x *exactEngine) carriesAll(h mesh.Holders, carrier *memoryEngine) bool {
 	if len(h.Inexact) > 0 || x.n.stopping.Load() {
 		return false
 	}
-	return x.e.mesh.Unready(carrier) == "" && x.e.mesh.Unlinked(false) == ""
+	return x.e.mesh.Supervisor().Unready(carrier) == "" && x.e.mesh.Dialer().Unlinked(false) == ""
 }
 
 // A quietTime measures for how long a carrier has been ready for its import, and unchanged.
@@ -231,5 +231,5 @@ func (x *exactEngine) carrierUnready() string {
 	if carrier == nil || x.change.leaving.Load() {
 		return ""
 	}
-	return x.e.mesh.Unready(carrier)
+	return x.e.mesh.Supervisor().Unready(carrier)
 }

@@ -43,7 +43,7 @@ func (x *exactEngine) peers() (linked []consensus.Addr, unlinked string) {
 		linked = append(linked, consensus.AddrOf(l.Node))
 	}
 	if x.leaving.Load() {
-		return linked, x.e.mesh.Unlinked(false)
+		return linked, x.e.mesh.Dialer().Unlinked(false)
 	}
 	if x.group.Status().Group != "" { // only founders and leavers need to know
 		return linked, ""
@@ -51,7 +51,7 @@ func (x *exactEngine) peers() (linked []consensus.Addr, unlinked string) {
 	if x.automatic {
 		unlinked = x.e.disc.Unanswered()
 	}
-	return linked, cmp.Or(unlinked, x.e.mesh.Unlinked(x.automatic))
+	return linked, cmp.Or(unlinked, x.e.mesh.Dialer().Unlinked(x.automatic))
 }
 
 func (x *exactEngine) link(to consensus.Addr) (mesh.ExactLink, bool) {

@@ -129,7 +129,7 @@ func (m *memoryEngine) compare() {
 		return
 	}
 	for _, e := range m.endpoints {
-		e.mesh.Compare()
+		e.repairer.Compare()
 	}
 }
 

@@ -182,7 +182,7 @@ func (n *Node) exchangeReports() store.Pressure {
 	var full *string
 	var overflowed []string
 	for _, e := range n.endpoints {
-		e.mesh.SetMemory(report)
+		e.mesh.Supervisor().SetMemory(report)
 		for _, peer := range e.mesh.Roster().PeerMemories() {
 			highest = max(highest, store.Pressure(peer.Pressure))
 			overflowed = slices.AppendSeq(overflowed, strings.Lines(peer.Overflowed))

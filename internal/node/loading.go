@@ -106,7 +106,7 @@ func (m *memoryEngine) whyStarting() string {
 func (m *memoryEngine) loadSignal() <-chan struct{} {
 	for i, g := range m.gates {
 		if g.Until() <= m.n.now() {
-			return m.endpoints[i].mesh.GateOpened()
+			return m.endpoints[i].mesh.Supervisor().GateOpened()
 		}
 	}
 	return nil
@@ -122,7 +122,7 @@ func (m *memoryEngine) whyLoading() string {
 
 func (m *memoryEngine) unready() string {
 	for _, e := range m.endpoints {
-		if why := e.mesh.Unready(m); why != "" {
+		if why := e.mesh.Supervisor().Unready(m); why != "" {
 			return why
 		}
 	}
@@ -153,7 +153,7 @@ func (m *memoryEngine) checkMode() {
 // Progress returns a number that changes while regions are being loaded or handed over.
 func (n *Node) Progress() (sum uint64) {
 	for _, e := range n.endpoints {
-		sum += e.mesh.SyncProgress()
+		sum += e.mesh.Supervisor().SyncProgress()
 	}
 	if store := n.persistence.store; store != nil && n.closed.Load() { // earlier, its writes would hide a sync that is stuck
 		sum += store.Progress()

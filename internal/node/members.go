@@ -17,7 +17,7 @@ func (n *Node) Silent() []cache.SilentMember {
 	out := []cache.SilentMember{}
 	for _, e := range n.endpoints {
 		out = append(out, e.mesh.Silent()...)
-		for _, member := range e.mesh.Members() {
+		for _, member := range e.repairer.Members() {
 			name := member.Name + "." + e.name
 			listed := slices.ContainsFunc(out, func(s cache.SilentMember) bool { return s.Name == name })
 			if member.Missing && member.Until != 0 && !listed {
@@ -40,7 +40,7 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 	}
 	gone = n.forgetExact(member, gone)
 	for _, e := range n.endpoints {
-		for _, name := range e.mesh.ForgetStored(member) {
+		for _, name := range e.repairer.ForgetStored(member) {
 			name += "." + e.name
 			if !slices.ContainsFunc(gone, func(s cache.SilentMember) bool { return s.Name == name }) {
 				gone = append(gone, cache.SilentMember{Endpoint: e.name, Name: name})
@@ -97,7 +97,7 @@ func (m *memoryEngine) dropForgotten(forgot uint64) {
 	}
 	own := m.n.clock.Node
 	for _, e := range m.endpoints {
-		e.mesh.WithdrawCoverage(m.Name())
+		e.repairer.WithdrawCoverage(m.Name())
 	}
 	n := m.DropIf(func(s cache.Stamp) bool { return s.Node != own || s.Time <= was.Acked })
 	m.wipeDisks()

@@ -20,6 +20,7 @@ import (
 
 	"lateral/ccf"
 	"lateral/internal/mesh"
+	"lateral/internal/mesh/repair"
 	"lateral/internal/sleep"
 	"lateral/internal/vfs"
 )
@@ -142,7 +143,7 @@ func (e *endpoint) required(m membership) []string {
 // connections: it may be restarting, while hosts that this node cannot know of go on with the data.
 func (e *endpoint) unidentified() string {
 	for _, address := range e.required(e.startMembership()) {
-		if e.linkings.Load() == 0 && e.mesh.Led(address) == mesh.NotYet {
+		if e.linkings.Load() == 0 && e.mesh.Dialer().Led(address) == mesh.NotYet {
 			return address
 		}
 	}
@@ -194,10 +195,10 @@ func (e *endpoint) renew(was membership) membership {
 	for _, peer := range e.disc.Members() {
 		if peer.ID != 0 && !peer.Stale && len(peer.Addrs) > 0 {
 			known[peer.Host+"/"+peer.Service] = peer.Addrs
-			known[mesh.TwinName(peer.Host, peer.Service, peer.Addrs[0])] = peer.Addrs
+			known[repair.TwinName(peer.Host, peer.Service, peer.Addrs[0])] = peer.Addrs
 		}
 	}
-	for _, peer := range e.mesh.Members() {
+	for _, peer := range e.repairer.Members() {
 		m.Peers[peer.Name] = known[peer.Name]
 	}
 	if len(m.Peers) == 0 {

@@ -65,7 +65,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		m.digest = converge.New(xxh3.HashString("lateral digest " + m.endpoints[len(m.endpoints)-1].cluster()))
 		digest = m.digest
 		for _, e := range m.endpoints {
-			m.gates = append(m.gates, e.mesh.Gate(c.Name))
+			m.gates = append(m.gates, e.mesh.Supervisor().Gate(c.Name))
 		}
 	}
 	var err error
@@ -144,7 +144,7 @@ func (m *memoryEngine) askMembers(s *region.Settings, acks cache.Acks) {
 		return slices.ContainsFunc(meshes, (*mesh.Mesh).Plain)
 	}
 	s.TakesNotices = func() bool {
-		return !slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return !peers.TakesNotices() })
+		return !slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return !peers.Supervisor().TakesNotices() })
 	}
 	s.MaxAbsence, s.Renews = mesh.MaxAbsence, m.renews
 }

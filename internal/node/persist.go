@@ -52,13 +52,13 @@ func (n *Node) Atomic() func(open bool) {
 	return n.persistence.store.Atomic
 }
 
-// Persists is that of mesh.PersistentRegion.
+// Persists is that of repair.PersistentRegion.
 func (m *memoryEngine) Persists() bool { return m.persists }
 
-// Refillable is that of mesh.PersistentRegion.
+// Refillable is that of repair.PersistentRegion.
 func (m *memoryEngine) Refillable() bool { return m.persists && len(m.endpoints) == 1 }
 
-// SetFilesAside is that of mesh.PersistentRegion.
+// SetFilesAside is that of repair.PersistentRegion.
 func (m *memoryEngine) SetFilesAside(end time.Time) {
 	p := &m.n.persistence
 	dir := p.store.Supersede()
@@ -76,7 +76,7 @@ func (n *Node) persistent() []*memoryEngine {
 
 // keepsTombstones reports whether any other node may hold what a region has removed.
 func (m *memoryEngine) keepsTombstones() bool {
-	return slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.mesh.Members()) > 0 })
+	return slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.repairer.Members()) > 0 })
 }
 
 func (n *Node) persistBytes() (sum int64) {
@@ -123,9 +123,9 @@ func (n *Node) persistNotes() map[string]string {
 	notes := map[string]string{dayNote: n.wall().UTC().Format(time.DateOnly)}
 	boundary := cache.StampAt(n.wall().Truncate(time.Hour).UnixMilli(), 0).Time
 	for _, e := range n.endpoints {
-		members, _ := json.Marshal(e.mesh.Members())
+		members, _ := json.Marshal(e.repairer.Members())
 		notes[membersNote+e.name] = string(members)
-		for region, recent := range e.mesh.Coverages() {
+		for region, recent := range e.repairer.Coverages() {
 			if settings, _ := n.ccf.Region(region); !settings.Persist {
 				continue
 			}
@@ -181,7 +181,7 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 		st.Problems = append(st.Problems, files.Problem)
 	}
 	for _, e := range n.endpoints {
-		for _, member := range e.mesh.Members() {
+		for _, member := range e.repairer.Members() {
 			if member.Missing && !slices.Contains(st.Missing, member.Name) {
 				st.Missing = append(st.Missing, member.Name)
 				text := member.Effect() + "; start it, or if it is gone for good, on each host: lateral forget " + member.Name

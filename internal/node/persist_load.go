@@ -15,7 +15,7 @@ import (
 	"lateral/internal/converge"
 	"lateral/internal/health"
 	"lateral/internal/host"
-	"lateral/internal/mesh"
+	"lateral/internal/mesh/repair"
 	"lateral/internal/persist"
 	"lateral/internal/valuecodec"
 	"lateral/internal/vfs"
@@ -62,7 +62,7 @@ func (n *Node) loadFiles() error {
 		return nil
 	}
 	for _, e := range n.endpoints {
-		e.mesh.Restore(e.stored(&loaded))
+		e.repairer.Restore(e.stored(&loaded))
 	}
 	p.store.Start()
 	keys := 0
@@ -118,8 +118,8 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 }
 
 // stored returns what the notes say of the endpoint.
-func (e *endpoint) stored(loaded *persist.Loaded) mesh.Stored {
-	s := mesh.Stored{Node: loaded.Owner, End: loaded.End, Clean: loaded.Clean, Coverages: map[string]converge.Coverage{}}
+func (e *endpoint) stored(loaded *persist.Loaded) repair.Stored {
+	s := repair.Stored{Node: loaded.Owner, End: loaded.End, Clean: loaded.Clean, Coverages: map[string]converge.Coverage{}}
 	json.Unmarshal([]byte(loaded.Notes[membersNote+e.name]), &s.Members) // it is empty if the endpoint is new
 	for name := range loaded.Notes {
 		// A region that has become empty has no records, but must refuse what it has removed.

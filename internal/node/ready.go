@@ -84,7 +84,7 @@ func (e *endpoint) apart() (why string, served bool) {
 	if e.c.ListenOnly {
 		return "", false
 	}
-	if why := e.mesh.Refused(); why != "" {
+	if why := e.mesh.Dialer().Refused(); why != "" {
 		return "other members refuse this node: " + why, false
 	}
 	if why, served := e.rejected(); why != "" && e.mesh.Roster().Lonely() {
@@ -101,7 +101,7 @@ func (e *endpoint) apart() (why string, served bool) {
 		}
 	}
 	switch {
-	case len(addrs) > 0 && all(addrs, func(a string) bool { return e.mesh.Led(a) == mesh.ToSelfOnly }):
+	case len(addrs) > 0 && all(addrs, func(a string) bool { return e.mesh.Dialer().Led(a) == mesh.ToSelfOnly }):
 		return fmt.Sprintf("the only listed peer, %s, leads to this service itself, by an address that is not its own: that of a load balancer, or of a Service of Kubernetes "+
 			"which is not headless (set clusterIP: None); list addresses of the members themselves", strings.Join(addrs, ", ")), false
 	case len(addrs) > 0 && e.unnamed():
@@ -118,7 +118,7 @@ func (e *endpoint) apart() (why string, served bool) {
 
 // unnamed reports whether no configured address could be resolved.
 func (e *endpoint) unnamed() bool {
-	return len(e.c.TcpServers) > 0 && all(e.c.TcpServers, func(a string) bool { return e.mesh.Led(a) == mesh.ToNoName })
+	return len(e.c.TcpServers) > 0 && all(e.c.TcpServers, func(a string) bool { return e.mesh.Dialer().Led(a) == mesh.ToNoName })
 }
 
 func all(addrs []string, ok func(string) bool) bool {

@@ -37,7 +37,7 @@ func (n *Node) Status() cache.Status {
 func (n *Node) regionStatus(r *Region) cache.RegionStatus {
 	st := r.Status()
 	for _, e := range n.endpoints {
-		t := e.mesh.Synced(r.Name())
+		t := e.repairer.Synced(r.Name())
 		st.Stats.SyncIn += t.ElementsIn
 		st.Stats.SyncOut += t.ElementsOut
 		st.Stats.SyncRounds += t.Syncs
@@ -57,7 +57,7 @@ func (m *memoryEngine) describeReplica(st *cache.RegionStatus) {
 		st.Digest = m.digest.Root().String()
 	}
 	for _, e := range m.endpoints {
-		st.Incomplete = cmp.Or(st.Incomplete, e.mesh.Incomplete(m.Name()))
+		st.Incomplete = cmp.Or(st.Incomplete, e.repairer.Incomplete(m.Name()))
 	}
 }
 

@@ -192,7 +192,7 @@ func (m *memoryEngine) contend(caller context.Context, c *cache.Command, e cache
 		m.giveBack(group.voters, ballot)
 		return false, err
 	}
-	err = group.mesh.WaitAcks(ctx, m.Name(), group.mesh.Logged(), max(m.wanted(c.Acks, t.Of-1), cache.Acks(t.Need()-1)))
+	err = group.mesh.Supervisor().WaitAcks(ctx, m.Name(), group.mesh.Logged(), max(m.wanted(c.Acks, t.Of-1), cache.Acks(t.Need()-1)))
 	if err == nil && time.Since(began) >= most {
 		err = fmt.Errorf("%w: too late: the votes may have expired", cache.ErrNotReplicated)
 	}

@@ -60,7 +60,7 @@ func (e *endpoint) verify(ctx context.Context, m *memoryEngine, repair bool) cac
 	}
 	v := e.inspector.Verify(ctx, m.Name())
 	if repair && v.Verdict == cache.Different {
-		err := e.mesh.Repair(ctx, m.Name())
+		err := e.repairer.Repair(ctx, m.Name())
 		v = e.inspector.Verify(ctx, m.Name())
 		v.Repaired = v.Verdict == cache.Equal
 		if err != nil {

@@ -56,7 +56,7 @@ type Fetcher struct {
 
 // New registers gets and touches with a mesh that is not running yet.
 func New(m *mesh.Mesh, c Config) *Fetcher {
-	f := &Fetcher{mesh: m, supervisor: m, c: m.Config(), roster: m.Roster(),
+	f := &Fetcher{mesh: m, supervisor: m.Supervisor(), c: m.Config(), roster: m.Roster(),
 		timeout: cmp.Or(c.Timeout, time.Second), unmerged: c.Unmerged, requests: mesh.NewRequests[answer](m)}
 	f.touches.poke = make(chan struct{}, 1)
 	m.Handle(

@@ -42,7 +42,6 @@ type endpoint interface {
 	Name() string
 	Held(region string) mesh.Region
 	Logged() uint64
-	Failures() map[string]string
 	Go(func(context.Context))
 }
 
@@ -52,6 +51,7 @@ type Inspector struct {
 	c        *mesh.Config
 	roster   *mesh.Roster
 	frontier *converge.Frontier
+	dialer   *mesh.Dialer
 
 	probe    func(context.Context) cache.Surveyed
 	history  func([]byte) ([]byte, error)
@@ -61,7 +61,8 @@ type Inspector struct {
 
 // New registers inspection with a mesh that is not running yet.
 func New(m *mesh.Mesh, c Config) *Inspector {
-	in := &Inspector{mesh: m, c: m.Config(), roster: m.Roster(), frontier: m.Frontier(), probe: c.Probe, history: c.History}
+	in := &Inspector{mesh: m, c: m.Config(), roster: m.Roster(), frontier: m.Frontier(), dialer: m.Dialer(),
+		probe: c.Probe, history: c.History}
 	in.requests = mesh.NewRequests[*response](m)
 	in.pending = mesh.PerLink(m, func(*mesh.Link) *atomic.Int64 { return new(atomic.Int64) })
 	m.Handle(

@@ -88,7 +88,7 @@ func (in *Inspector) relayTo(of cache.NodeID) *mesh.Link {
 
 // whyNot returns the reason why a member can't be asked.
 func (in *Inspector) whyNot(p mesh.Peer) error {
-	reasons := in.mesh.Failures()
+	reasons := in.dialer.Failures()
 	why := reasons[p.ID.String()]
 	for _, a := range p.Addrs {
 		why = cmp.Or(why, reasons[a])

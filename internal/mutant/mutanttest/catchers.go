@@ -54,7 +54,7 @@ var Proofs = []Test{
 	{mutant.OneModeIsServed, "internal/node", "TestModeChangeGrantsNoLockTwice"},
 	{mutant.ModeChangeCarriesContents, "internal/node", "TestModeIsChangedHostByHost"},
 	{mutant.ImportSparesRegionInUse, "internal/exact", "TestImportAttempts"},
-	{mutant.PeriodicSync, "internal/mesh", "TestPeriodicSyncFindsADifference"},
+	{mutant.PeriodicSync, "internal/mesh/repair", "TestPeriodicSyncFindsADifference"},
 	{mutant.PeerFillNeedsQuietTime, "internal/region", "TestQuiet"},
 	{mutant.OutageBypassesMemory, "internal/node", "TestBypass"},
 	{mutant.TakeNeedsMajority, "internal/node", "TestTakePartitioned"},

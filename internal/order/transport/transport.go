@@ -59,7 +59,7 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 		Mark:        t.appendMark,
 		Flush:       mc.Log.Tell,
 		Overdue:     t.overdue,
-		Lacking:     m.Review,
+		Lacking:     m.Supervisor().Review,
 		Merging:     c.Merging,
 		Atomic:      c.Atomic,
 		Logger:      mc.Logger,
@@ -79,7 +79,7 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 
 // appendMark appends a mark to the log: a removal without a version, which no node applies.
 func (t *layer) appendMark(mark string) {
-	c := cache.Change{Op: cache.Remove, Region: t.mesh.OrderedRegions()[0], More: true}
+	c := cache.Change{Op: cache.Remove, Region: t.mesh.Supervisor().OrderedRegions()[0], More: true}
 	c.Element.Value.Bytes = mark
 	if mark == order.BeginMark {
 		t.mesh.Config().Log.Group(true)
@@ -95,7 +95,7 @@ func (t *layer) overdue(change uint64, waited time.Duration, late []order.Peer) 
 	for _, p := range late {
 		members = append(members, p.(*peer).member)
 	}
-	t.mesh.Overdue(change, waited, members)
+	t.mesh.Supervisor().Overdue(change, waited, members)
 }
 
 func (t *layer) Hello() json.RawMessage {

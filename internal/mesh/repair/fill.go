@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package repair
 
 import (
 	"encoding/binary"
@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/mesh"
 	"lateral/internal/valuecodec"
 )
 
@@ -20,8 +21,8 @@ func (s *syncer) dropRound() {
 		return
 	}
 	s.round, s.ours = nil, nil
-	s.l.m.bootstraps.lost(s.l)
-	s.l.m.pokeSyncs()
+	s.rp.bootstraps.lost(s.l)
+	s.rp.roster.WakeSyncs()
 	s.l.RequestRound()
 }
 
@@ -50,7 +51,7 @@ type bootstraps struct {
 // A regionBootstrap is the bootstrap of one region.
 type regionBootstrap struct {
 	todo  []converge.Range  // chunks not assigned to a peer
-	given map[*Link]*giving // chunks being sent
+	given map[*link]*giving // chunks being sent
 	done  int
 }
 
@@ -71,12 +72,12 @@ const (
 
 // next returns the chunk that a link is to request for a region, if any. With begin it starts
 // a bootstrap if none is under way.
-func (f *bootstraps) next(l *Link, region string, begin bool) (converge.Range, turn) {
+func (f *bootstraps) next(l *link, region string, begin bool) (converge.Range, turn) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	a := f.active[region]
 	if a == nil && begin {
-		a = &regionBootstrap{todo: converge.All.Split(chunks), given: map[*Link]*giving{}}
+		a = &regionBootstrap{todo: converge.All.Split(chunks), given: map[*link]*giving{}}
 		f.active[region] = a
 	}
 	switch {
@@ -100,7 +101,7 @@ func (f *bootstraps) next(l *Link, region string, begin bool) (converge.Range, t
 }
 
 // gave records that a link's chunk has arrived, or, if not whole, that it will not.
-func (f *bootstraps) gave(l *Link, region string, whole bool) {
+func (f *bootstraps) gave(l *link, region string, whole bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	a := f.active[region]
@@ -129,7 +130,7 @@ func (f *bootstraps) gave(l *Link, region string, whole bool) {
 }
 
 // progress adds to the size of a link's chunk and to the number of elements received.
-func (f *bootstraps) progress(l *Link, region string, of, came uint64) {
+func (f *bootstraps) progress(l *link, region string, of, came uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if a := f.active[region]; a != nil && a.given[l] != nil {
@@ -161,7 +162,7 @@ func (f *bootstraps) fresh(region string) bool {
 	return !f.filled[region]
 }
 
-func (f *bootstraps) compared(regions []Region) {
+func (f *bootstraps) compared(regions []mesh.Region) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, r := range regions {
@@ -170,7 +171,7 @@ func (f *bootstraps) compared(regions []Region) {
 }
 
 // lost takes back the chunks of a link that has ended.
-func (f *bootstraps) lost(l *Link) {
+func (f *bootstraps) lost(l *link) {
 	f.mu.Lock()
 	var regions []string
 	for name, a := range f.active {
@@ -186,47 +187,43 @@ func (f *bootstraps) lost(l *Link) {
 
 // bootstrap requests a chunk of a region from this link's peer, if one is left. Otherwise it
 // returns whether to compare the region now or later.
-func (s *syncer) bootstrap(r Region) (turn, error) {
+func (s *syncer) bootstrap(r mesh.Region) (turn, error) {
 	if s.round.refused[r.Name()] {
-		if _, _, ok := s.l.m.bootstraps.percent(r.Name()); ok {
+		if _, _, ok := s.rp.bootstraps.percent(r.Name()); ok {
 			return waits, nil
 		}
 		return compares, nil
 	}
-	if s.l.m.hasBetterDonor(r.Name(), s.l.peer) {
-		s.l.m.bootstraps.gave(s.l, r.Name(), false) // it may have been about to request another chunk
+	if s.rp.hasBetterDonor(r.Name(), s.l.peer) {
+		s.rp.bootstraps.gave(s.l, r.Name(), false) // it may have been about to request another chunk
 		return waits, nil
 	}
-	_, _, before := s.l.m.bootstraps.percent(r.Name())
+	_, _, before := s.rp.bootstraps.percent(r.Name())
 	// A region that has become empty again is compared instead: two empty replicas would each
 	// wait for the other's bootstrap.
-	begin := s.l.m.bootstraps.fresh(r.Name()) && (r.Digest().Root().IsZero() || s.round.bootstrap == r)
-	g, t := s.l.m.bootstraps.next(s.l, r.Name(), begin)
+	begin := s.rp.bootstraps.fresh(r.Name()) && (r.Digest().Root().IsZero() || s.round.bootstrap == r)
+	g, t := s.rp.bootstraps.next(s.l, r.Name(), begin)
 	if t != asks {
 		if before && t == compares {
-			s.l.m.pokeSyncs() // it is complete: other links may be waiting for that
+			s.rp.roster.WakeSyncs() // it is complete: other links may be waiting for that
 		}
 		return t, nil
 	}
 	s.syncs++
-	s.round.heard = time.Now()
-	s.ours = &asking{part: part{r, g}, n: s.syncs, filling: true, before: s.l.m.Synced(r.Name())}
+	s.round.progressed = time.Now()
+	s.ours = &asking{part: part{r, g}, n: s.syncs, filling: true, before: s.rp.Synced(r.Name())}
 	p := valuecodec.AppendText(ofSync(s.syncs), r.Name())
 	return asks, s.send(frameFill, binary.AppendUvarint(binary.AppendUvarint(p, uint64(g.From)), uint64(g.To)))
 }
 
 // hasBetterDonor reports whether a region that is still to be filled should not be requested from
 // a peer, because that has stood still lately and another with a full copy has not.
-func (m *Mesh) hasBetterDonor(region string, than *Member) bool {
-	paused := func(p *Member) bool {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return p.health.in.Paused
-	}
-	if !paused(than) || m.isFilled(region) || !m.bootstraps.fresh(region) {
+func (rp *Repairer) hasBetterDonor(region string, than *peer) bool {
+	paused := func(p *peer) bool { return p.State().Paused }
+	if !paused(than) || rp.supervisor.IsFilled(region) || !rp.bootstraps.fresh(region) {
 		return false
 	}
-	return slices.ContainsFunc(m.roster.Linked(), func(p *Member) bool { return !paused(p) && p.HasCopy(region) })
+	return slices.ContainsFunc(rp.peers(rp.roster.Linked()), func(p *peer) bool { return !paused(p) && p.HasCopy(region) })
 }
 
 // filled ends the request for a chunk.
@@ -237,32 +234,23 @@ func (s *syncer) filled(whole bool) {
 		s.round.refused[name] = true
 	}
 	s.round.bootstrap = nil
-	s.l.m.bootstraps.gave(s.l, name, whole)
-	s.l.m.pokeSyncs()
+	s.rp.bootstraps.gave(s.l, name, whole)
+	s.rp.roster.WakeSyncs()
 }
 
-// pokeSyncs makes every link check whether its sync can continue.
-func (m *Mesh) pokeSyncs() {
-	for _, p := range m.roster.Linked() {
-		if l := p.Link(); l != nil {
-			l.pokeSync()
-		}
-	}
-}
-
-// takeShare records the size of a chunk.
-func (s *syncer) takeShare(o *asking, sc *Payload) error {
+// receiveShare records the size of a chunk.
+func (s *syncer) receiveShare(o *asking, sc *mesh.Payload) error {
 	of := sc.Uvarint64()
-	s.l.m.bootstraps.progress(s.l, o.r.Name(), of, 0)
-	if s.l.peerHello.Version < healthVersion { // others say so in a loaded frame
-		s.l.m.noteDonor(o.r.Name(), s.l.peer)
+	s.rp.bootstraps.progress(s.l, o.r.Name(), of, 0)
+	if s.l.process.Version < mesh.HealthVersion { // others say so in a loaded frame
+		s.rp.NoteDonor(o.r.Name(), s.l.Member())
 	}
 	return sc.Err()
 }
 
-// takeLater handles a peer that is itself being bootstrapped. If this side wanted to compare
+// receiveLater handles a peer that is itself being bootstrapped. If this side wanted to compare
 // the region, its round waits until the peer has completed one of its own.
-func (s *syncer) takeLater(o *asking) error {
+func (s *syncer) receiveLater(o *asking) error {
 	if o.filling {
 		s.filled(false)
 		return nil
@@ -273,18 +261,18 @@ func (s *syncer) takeLater(o *asking) error {
 }
 
 // giveShare streams a chunk to a peer that is being bootstrapped.
-func (s *syncer) giveShare(n uint64, sc *Payload) error {
+func (s *syncer) giveShare(n uint64, sc *mesh.Payload) error {
 	name := sc.TextUpTo(cache.MaxRegion)
 	from, to := sc.Uvarint64(), sc.Uvarint64()
 	if err := sc.Err(); err != nil {
 		return err
 	}
 	if from > to || to > converge.Buckets {
-		return fmt.Errorf("%w: a fill of buckets %d to %d, of %d", ErrProtocol, from, to, converge.Buckets)
+		return fmt.Errorf("%w: a fill of buckets %d to %d, of %d", mesh.ErrProtocol, from, to, converge.Buckets)
 	}
 	s.theirs = nil
-	r, ok := s.l.m.c.Region(name)
-	if !ok || r.Digest() == nil || s.l.m.empty(r) {
+	r, ok := s.rp.c.Region(name)
+	if !ok || r.Digest() == nil || s.rp.empty(r) {
 		return s.send(frameLater, ofSync(n))
 	}
 	g := converge.Range{From: int(from), To: int(to)}
@@ -300,7 +288,15 @@ func (s *syncer) giveShare(n uint64, sc *Payload) error {
 }
 
 // empty reports whether a region has nothing to send yet.
-func (m *Mesh) empty(r Region) bool {
-	_, _, filling := m.bootstraps.percent(r.Name())
+func (rp *Repairer) empty(r mesh.Region) bool {
+	_, _, filling := rp.bootstraps.percent(r.Name())
 	return filling || r.Digest().Root().IsZero()
+}
+
+// restart makes the node compare or bootstrap all regions before it is ready again.
+func (f *bootstraps) restart() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	clear(f.active)
+	clear(f.filled)
 }

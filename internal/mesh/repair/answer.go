@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package repair
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/mesh"
 )
 
 // answering is the state of a sync that the peer started. It is small because the peer drives
@@ -21,12 +22,12 @@ type answering struct {
 }
 
 // answer handles a frame of a sync that the peer started.
-func (s *syncer) answer(t FrameType, n uint64, sc *Payload) error {
+func (s *syncer) answer(t mesh.FrameType, n uint64, sc *mesh.Payload) error {
 	if s.crossed {
 		return nil // of a round that the peer has given up in the meantime
 	}
 	if s.their == nil {
-		return fmt.Errorf("%w: a %s outside of a round", ErrProtocol, sc.Frame.Name)
+		return fmt.Errorf("%w: a %s outside of a round", mesh.ErrProtocol, sc.Frame.Name)
 	}
 	s.active(false, true)
 	switch t {
@@ -37,7 +38,7 @@ func (s *syncer) answer(t FrameType, n uint64, sc *Payload) error {
 	}
 	a := s.theirs
 	if a == nil || a.n != n {
-		return fmt.Errorf("%w: a %s of sync %d, which was not agreed on", ErrProtocol, sc.Frame.Name, n)
+		return fmt.Errorf("%w: a %s of sync %d, which was not agreed on", mesh.ErrProtocol, sc.Frame.Name, n)
 	}
 	switch t {
 	case frameWhich:
@@ -50,7 +51,7 @@ func (s *syncer) answer(t FrameType, n uint64, sc *Payload) error {
 
 // compareSums answers the first step of a sync: same if the sums are equal, otherwise our
 // sketch.
-func (s *syncer) compareSums(n uint64, sc *Payload) error {
+func (s *syncer) compareSums(n uint64, sc *mesh.Payload) error {
 	name := sc.TextUpTo(cache.MaxRegion)
 	from, to := sc.Uvarint64(), sc.Uvarint64()
 	level, salt := int(sc.Byte()), sc.Uint64()
@@ -59,19 +60,19 @@ func (s *syncer) compareSums(n uint64, sc *Payload) error {
 		return err
 	}
 	if from > to || to > converge.Buckets || level > converge.MaxLevel {
-		return fmt.Errorf("%w: a sync of buckets %d to %d, of %d, by a sketch of level %d", ErrProtocol, from, to, converge.Buckets, level)
+		return fmt.Errorf("%w: a sync of buckets %d to %d, of %d, by a sketch of level %d", mesh.ErrProtocol, from, to, converge.Buckets, level)
 	}
 	s.theirs = nil
 	p := part{g: converge.Range{From: int(from), To: int(to)}}
 	var ok bool
-	p.r, ok = s.l.m.c.Region(name)
+	p.r, ok = s.rp.c.Region(name)
 	if ok && !slices.Contains(s.their.regions, name) {
 		s.their.regions = append(s.their.regions, name)
 	}
 	if !ok || p.r.Digest() == nil || p.r.Digest().Sum(p.g) == sum {
 		return s.send(frameSame, ofSync(n))
 	}
-	if s.l.m.bootstraps.fresh(name) && s.l.m.empty(p.r) {
+	if s.rp.bootstraps.fresh(name) && s.rp.empty(p.r) {
 		// This node's own round comes first, even if the peer has answered later to it:
 		// otherwise both would wait.
 		s.their, s.deferred = nil, false
@@ -82,7 +83,7 @@ func (s *syncer) compareSums(n uint64, sc *Payload) error {
 }
 
 // find looks up the elements that only this node has, by their digest words.
-func (s *syncer) find(a *answering, sc *Payload) error {
+func (s *syncer) find(a *answering, sc *mesh.Payload) error {
 	words := converge.ReadWords(&sc.Reader, converge.CellsOf(converge.MaxLevel))
 	if err := sc.Err(); err != nil {
 		return err
@@ -106,7 +107,7 @@ func (s *syncer) list(a *answering) error {
 		return s.send(frameNext, ofSync(a.n))
 	}
 	p := ofSync(a.n)
-	for len(a.found) > 0 && len(p) < syncFrameSize {
+	for len(a.found) > 0 && len(p) < mesh.BatchFrameSize {
 		p = appendEntry(p, a.found[0])
 		a.found = a.found[1:]
 	}
@@ -114,7 +115,7 @@ func (s *syncer) list(a *answering) error {
 }
 
 // give sends the elements that the peer asked for.
-func (s *syncer) give(a *answering, sc *Payload) error {
+func (s *syncer) give(a *answering, sc *mesh.Payload) error {
 	var keys []string
 	for sc.Rest != "" {
 		keys = append(keys, sc.TextUpTo(cache.MaxKey))

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package repair
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/converge"
 	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/meshtest"
 )
 
 // donors returns linked stations with equal elements, and a joiner that knows them.
@@ -22,22 +23,18 @@ func donors(t *testing.T, n *memnet.Net, count, elements int) (joiner *station, 
 	}
 	value := strings.Repeat("v", 100)
 	for i := range elements {
-		e := cache.Element{Key: fmt.Sprint("key", i), Value: cache.Value{Bytes: value}, Attr: &cache.DefaultAttributes, Stamp: all[0].clock.Next(time.Now().UnixMilli())}
+		e := cache.Element{Key: fmt.Sprint("key", i), Value: cache.Value{Bytes: value}, Attr: &cache.DefaultAttributes, Stamp: all[0].Clock.Next(time.Now().UnixMilli())}
 		for _, s := range all {
-			s.state.KeepLocked(e)
+			s.State.KeepLocked(e)
 		}
 	}
-	for _, s := range all {
-		s.knows(all...)
-		s.run()
-	}
-	settled(t, time.Second, all...)
+	meshtest.Join(t, all...)
 	time.Sleep(time.Second)
 	joiner = newStation(t, n, count+1, cache.NodeID(count+1))
-	joiner.knows(all...)
 	for i := range count {
-		n.SetDelay(at(i+1), at(count+1), 5*time.Millisecond)
-		n.SetDelay(at(count+1), at(i+1), 5*time.Millisecond)
+		joiner.Knows(all[i])
+		n.SetDelay(meshtest.At(i+1), meshtest.At(count+1), 5*time.Millisecond)
+		n.SetDelay(meshtest.At(count+1), meshtest.At(i+1), 5*time.Millisecond)
 	}
 	return joiner, all
 }
@@ -49,18 +46,19 @@ func TestFillInShares(t *testing.T) {
 		n := memnet.New()
 		const elements = 20_000
 		j, all := donors(t, n, 3, elements)
-		j.run()
-		until(t, time.Minute, "synced with all", func() bool {
-			return j.roster.ensure(1).syncedSince(0) && j.roster.ensure(2).syncedSince(0) && j.roster.ensure(3).syncedSince(0)
+		j.Start()
+		meshtest.Until(t, time.Minute, "synced with all", func() bool {
+			return syncedSince(j.Member(1), 0) && syncedSince(j.Member(2), 0) && syncedSince(j.Member(3), 0)
 		})
 		sum := uint64(0)
 		for _, s := range all {
 			out := s.Synced("State").ElementsOut
-			if sum += out; out < elements/chunks {
-				t.Errorf("%d gave %d of %d", s.id, out, elements)
+			sum += out
+			if out < elements/chunks {
+				t.Errorf("%d gave %d of %d", s.ID(), out, elements)
 			}
 			if !equal(s, j) {
-				t.Errorf("%d is not equal", s.id)
+				t.Errorf("%d is not equal", s.ID())
 			}
 		}
 		if tr := j.Synced("State"); sum != elements || tr.ElementsIn != elements || tr.ElementsOut != 0 || tr.BytesOut > 2000 {
@@ -70,7 +68,7 @@ func TestFillInShares(t *testing.T) {
 			t.Error("the fill is not over")
 		}
 		for _, s := range append(all, j) {
-			s.close()
+			s.Stop()
 		}
 	})
 }
@@ -81,18 +79,18 @@ func TestFillSurvivesDonors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		j, all := donors(t, n, 3, 30_000)
-		j.run()
-		until(t, time.Second, "giving", func() bool { _, k, ok := j.bootstraps.percent("State"); return ok && k == 3 })
-		all[2].kill()
-		all[1].kill()
-		all[0].put(all[0].state, "key7", "new")
-		j.put(j.state, "key8", "own")
-		until(t, time.Minute, "filled", func() bool { return equal(j, all[0]) && j.roster.ensure(1).syncedSince(0) })
-		if e, _ := j.state.Get(0, "key7"); e.Value.Bytes != "new" {
+		j.Start()
+		meshtest.Until(t, time.Second, "giving", func() bool { _, k, ok := j.bootstraps.percent("State"); return ok && k == 3 })
+		all[2].Kill()
+		all[1].Kill()
+		all[0].Put(all[0].State, "key7", "new")
+		j.Put(j.State, "key8", "own")
+		meshtest.Until(t, time.Minute, "filled", func() bool { return equal(j, all[0]) && syncedSince(j.Member(1), 0) })
+		if e, _ := j.State.Get(0, "key7"); e.Value.Bytes != "new" {
 			t.Errorf("%+v", e)
 		}
 		for _, s := range append(all, j) {
-			s.close()
+			s.Stop()
 		}
 	})
 }
@@ -103,16 +101,17 @@ func TestFillOfNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
-		until(t, time.Second, "synced", func() bool { return a.roster.ensure(2).syncedSince(0) && b.roster.ensure(1).syncedSince(0) })
+		meshtest.Until(t, time.Second, "synced", func() bool { return syncedSince(a.Member(2), 0) && syncedSince(b.Member(1), 0) })
 		full := newStation(t, n, 3, 3)
 		for i := range 500 {
-			full.keep(full.state, fmt.Sprint("k", i))
+			full.Keep(full.State, fmt.Sprint("k", i))
 		}
-		full.knows(a, b)
-		full.run()
-		until(t, time.Second, "all equal", func() bool { return equal(a, full) && equal(b, full) })
+		full.Knows(a)
+		full.Knows(b)
+		full.Start()
+		meshtest.Until(t, time.Second, "all equal", func() bool { return equal(a, full) && equal(b, full) })
 		for _, s := range []*station{a, b, full} {
-			s.close()
+			s.Stop()
 		}
 	})
 }
@@ -120,12 +119,12 @@ func TestFillOfNothing(t *testing.T) {
 // Chunks are neither lost nor sent twice when links end.
 func TestShares(t *testing.T) {
 	f := bootstraps{active: map[string]*regionBootstrap{}, filled: map[string]bool{}}
-	a, b, c := &Link{}, &Link{}, &Link{}
+	a, b, c := &link{}, &link{}, &link{}
 	if _, turn := f.next(a, "r", false); turn != compares {
 		t.Error("nothing is to be filled")
 	}
 	seen := map[converge.Range]int{}
-	take := func(l *Link) turn {
+	take := func(l *link) turn {
 		g, turn := f.next(l, "r", true)
 		if turn == asks {
 			seen[g]++

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package repair
 
 import (
 	"encoding/binary"
@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/mesh"
 	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
@@ -24,7 +25,7 @@ const coverageVersion = 8
 
 // A PersistentRegion is a replicated Region that can be merged with one that was restored from files.
 type PersistentRegion interface {
-	Region
+	mesh.Region
 	// Persists reports whether this node keeps the region in files.
 	Persists() bool
 	// Evicted, Deny and DropIf are those of region.Region.
@@ -57,7 +58,7 @@ type peerCoverage struct {
 	lacking []StoredMember // that it waits for, or has gone on without
 
 	// The state of this node when the frame arrived.
-	from    *Member
+	from    *peer
 	basis   basis
 	loading bool // the region was not filled
 }
@@ -92,44 +93,45 @@ func (cs *coverages) ofLocked(region string) *converge.Coverage {
 	return cs.regions[region]
 }
 
-// follow adds what has been applied of a peer's log. It is called before that stops being contiguous.
-func (m *Mesh) follow(p *Member) {
+// Follow adds what has been applied of a peer's log. It is called before that stops being contiguous.
+func (rp *Repairer) Follow(member *mesh.Member) {
+	p := rp.peerOf(member)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.isIntactLocked() && !mutant.Off(mutant.CoverageEndsAtGap) {
+	state := p.State()
+	if !state.Intact && !mutant.Off(mutant.CoverageEndsAtGap) {
 		return
 	}
-	written := p.written.Load()
-	cs := &m.coverages
+	cs := &rp.coverages
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	for region := range p.rounds.regions {
-		if p.isFollowedLocked(region, cs.drops[region]) {
-			cs.ofLocked(region).Raise(cache.NodeID(p.known.Node), written)
+	for region := range state.Compared {
+		if p.isFollowedLocked(region, basis{gaps: state.Gaps, drops: cs.drops[region]}) {
+			cs.ofLocked(region).Raise(state.Node, state.Written)
 		}
 	}
 }
 
 // isFollowedLocked reports whether the comparisons of a region have brought what the peer's log has not.
-func (p *Member) isFollowedLocked(region string, drops uint64) bool {
+func (p *peer) isFollowedLocked(region string, now basis) bool {
 	theirs, compared := p.coverages.regions[region], p.coverages.bases[region]
 	if theirs == nil {
 		return true
 	}
-	return compared.drops == drops && (!theirs.lossy || compared.gaps == p.gap.count)
+	return compared.drops == now.drops && (!theirs.lossy || compared.gaps == now.gaps)
 }
 
 // Coverages returns which writes each replicated region has had.
-func (m *Mesh) Coverages() map[string]converge.Coverage {
-	return m.coveragesOf(m.c.Regions()...)
+func (rp *Repairer) Coverages() map[string]converge.Coverage {
+	return rp.coveragesOf(rp.c.Regions()...)
 }
 
-func (m *Mesh) coveragesOf(regions ...Region) map[string]converge.Coverage {
-	for _, p := range m.roster.All() {
-		m.follow(p)
+func (rp *Repairer) coveragesOf(regions ...mesh.Region) map[string]converge.Coverage {
+	for _, p := range rp.peers(rp.roster.All()) {
+		rp.Follow(p.Member)
 	}
-	own := m.c.Log.Newest()
-	cs := &m.coverages
+	own := rp.c.Log.Newest()
+	cs := &rp.coverages
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	all := map[string]converge.Coverage{}
@@ -139,7 +141,7 @@ func (m *Mesh) coveragesOf(regions ...Region) map[string]converge.Coverage {
 			continue
 		}
 		c := cs.ofLocked(r.Name())
-		c.Raise(m.c.Node, own)
+		c.Raise(rp.c.Node, own)
 		c.Evicted = max(c.Evicted, persistent.Evicted())
 		all[r.Name()] = c.Clone()
 		if cs.withdrawn[r.Name()] {
@@ -150,8 +152,8 @@ func (m *Mesh) coveragesOf(regions ...Region) map[string]converge.Coverage {
 }
 
 // WithdrawCoverage is called before a region drops elements that have not been removed.
-func (m *Mesh) WithdrawCoverage(region string) {
-	cs := &m.coverages
+func (rp *Repairer) WithdrawCoverage(region string) {
+	cs := &rp.coverages
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	c := cs.ofLocked(region)
@@ -161,22 +163,22 @@ func (m *Mesh) WithdrawCoverage(region string) {
 }
 
 // coverageFrames returns a frame for each replicated region. An older peer gets none unless some node keeps files.
-func (l *Link) coverageFrames() (frames [][]byte) {
-	m := l.m
-	m.coverages.mu.Lock()
-	inUse := m.coverages.inUse || m.c.Persists
-	m.coverages.mu.Unlock()
-	if l.peerHello.Version < coverageVersion || !m.c.Receive || !l.peerHello.Receive {
+func (l *link) coverageFrames() (frames [][]byte) {
+	rp := l.rp
+	rp.coverages.mu.Lock()
+	inUse := rp.coverages.inUse || rp.c.Persists
+	rp.coverages.mu.Unlock()
+	if l.process.Version < coverageVersion || !rp.c.Receive || !l.process.Receive {
 		return nil
 	}
-	if !inUse && !l.peerHello.Persists && l.peerHello.Version < agelessVersion {
+	if !inUse && !l.process.Persists && l.process.Version < mesh.AgelessVersion {
 		return nil
 	}
-	all, lacking := m.Coverages(), m.reunion.encodeLacking()
+	all, lacking := rp.Coverages(), rp.reunion.encodeLacking()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		c := all[name]
-		payload := append(valuecodec.AppendText(nil, name), m.coverageFlags(name, &c))
-		payload = binary.BigEndian.AppendUint64(payload, m.stoppedAt(name))
+		payload := append(valuecodec.AppendText(nil, name), rp.coverageFlags(name, &c))
+		payload = binary.BigEndian.AppendUint64(payload, rp.stoppedAt(name))
 		frames = append(frames, c.Append(valuecodec.AppendText(payload, lacking)))
 	}
 	return frames
@@ -188,34 +190,32 @@ const (
 	coverageLossy
 )
 
-func (m *Mesh) coverageFlags(region string, c *converge.Coverage) byte {
+func (rp *Repairer) coverageFlags(region string, c *converge.Coverage) byte {
 	switch {
-	case !m.persists(region) && c.Evicted != 0:
+	case !rp.persists(region) && c.Evicted != 0:
 		return coverageLossy
-	case m.isFilled(region) && m.Incomplete(region) == "":
+	case rp.supervisor.IsFilled(region) && rp.Incomplete(region) == "":
 		return coverageServing
 	}
 	return 0
 }
 
 // persists reports whether this node keeps a region in files.
-func (m *Mesh) persists(region string) bool {
-	r, ok := m.Held(region).(PersistentRegion)
+func (rp *Repairer) persists(region string) bool {
+	r, ok := rp.mesh.Held(region).(PersistentRegion)
 	return ok && r.Persists()
 }
 
 // queueCoverage precedes the frames of a sync that are sent next, and the answers to gets.
-func (l *Link) queueCoverage() {
-	frames := l.coverageFrames()
-	l.mu.Lock()
-	for _, payload := range frames {
-		l.queue.force(AppendFrame(nil, frameCoverage, payload))
+func (l *link) queueCoverage() {
+	var frames [][]byte
+	for _, payload := range l.coverageFrames() {
+		frames = append(frames, mesh.AppendFrame(nil, frameCoverage, payload))
 	}
-	l.mu.Unlock()
-	l.Wake()
+	l.SendUrgent(frames)
 }
 
-func (l *Link) takeCoverage(s *Payload) error {
+func (l *link) receiveCoverage(s *mesh.Payload) error {
 	name := s.TextUpTo(cache.MaxRegion)
 	flags := s.Byte()
 	theirs := &peerCoverage{serving: flags&coverageServing != 0, lossy: flags&coverageLossy != 0, stopped: s.Uint64(), from: l.peer}
@@ -224,31 +224,31 @@ func (l *Link) takeCoverage(s *Payload) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	m, now := l.m, l.m.c.Now().UnixMilli()
+	rp, now := l.rp, l.rp.c.Now().UnixMilli()
 	// The regions refuse such versions, so no round brings them.
 	ahead := func(_ cache.NodeID, time uint64) bool {
 		return cache.Stamp{Time: time}.UnixMilli()-now > cache.DefaultMaxAhead.Milliseconds()
 	}
 	maps.DeleteFunc(theirs.Writers, ahead)
-	m.coverages.mu.Lock()
-	m.coverages.inUse = true
-	theirs.basis.drops = m.coverages.drops[name]
-	m.coverages.mu.Unlock()
-	theirs.loading = m.Held(name) == nil || !m.isFilled(name)
-	m.learnMembers(name, theirs)
-	related := m.continuesFiles(name, &theirs.Coverage)
+	rp.coverages.mu.Lock()
+	rp.coverages.inUse = true
+	theirs.basis.drops = rp.coverages.drops[name]
+	rp.coverages.mu.Unlock()
+	theirs.loading = rp.mesh.Held(name) == nil || !rp.supervisor.IsFilled(name)
+	rp.learnMembers(name, theirs)
+	related := rp.continuesFiles(name, &theirs.Coverage)
 	first := l.peer.learnCoverage(name, theirs, related)
 	if !first || !related {
 		return nil
 	}
-	refilled := m.refillIfOutdated(l, name, theirs)
+	refilled := rp.refillIfOutdated(l, name, theirs)
 	if !refilled {
-		m.dropUnreplicated(l, name, theirs)
+		rp.dropUnreplicated(l, name, theirs)
 	}
 	return nil
 }
 
-func (p *Member) learnCoverage(region string, c *peerCoverage, related bool) (first bool) {
+func (p *peer) learnCoverage(region string, c *peerCoverage, related bool) (first bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	cs := &p.coverages
@@ -257,42 +257,43 @@ func (p *Member) learnCoverage(region string, c *peerCoverage, related bool) (fi
 		cs.lapsed, cs.bases = map[string]bool{}, map[string]basis{}
 	}
 	first = cs.regions[region] == nil
-	if first && len(cs.regions) >= MaxNames {
+	if first && len(cs.regions) >= mesh.MaxNames {
 		return false
 	}
 	if first {
 		cs.first[region], cs.related[region] = c, related
 	}
-	c.basis.gaps = p.gap.count
+	c.basis.gaps = p.State().Gaps
 	cs.regions[region] = c
 	cs.lapsed[region] = cs.lapsed[region] || cs.first[region].Exceeds(&c.Coverage)
 	return first
 }
 
 // knownCoverages returns the last that the peer has sent. They never change.
-func (p *Member) knownCoverages() map[string]*peerCoverage {
+func (p *peer) knownCoverages() map[string]*peerCoverage {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return maps.Clone(p.coverages.regions)
 }
 
 // inheritCoverage ends a round of either side that has compared some regions. theirs is from before it did.
-func (m *Mesh) inheritCoverage(compared []string, theirs map[string]*peerCoverage) {
-	holdsBack := func(p *Member) bool { return p.stream.Defers() }
-	applied := !slices.ContainsFunc(m.roster.All(), holdsBack) // else some elements of the round still wait
+func (rp *Repairer) inheritCoverage(compared []string, theirs map[string]*peerCoverage) {
+	holdsBack := func(p *peer) bool { return p.Stream().Defers() }
+	applied := !slices.ContainsFunc(rp.peers(rp.roster.All()), holdsBack) // else some elements of the round still wait
 	for _, region := range compared {
 		if theirs[region] != nil {
-			m.inherit(region, theirs[region], applied)
+			rp.inherit(region, theirs[region], applied)
 		} else if applied {
-			m.coverages.mu.Lock()
-			delete(m.coverages.withdrawn, region)
-			m.coverages.mu.Unlock()
+			rp.coverages.mu.Lock()
+			delete(rp.coverages.withdrawn, region)
+			rp.coverages.mu.Unlock()
 		}
 	}
 }
 
-func (m *Mesh) inherit(region string, theirs *peerCoverage, applied bool) {
-	p, cs, persists := theirs.from, &m.coverages, m.persists(region)
+func (rp *Repairer) inherit(region string, theirs *peerCoverage, applied bool) {
+	p, cs, persists := theirs.from, &rp.coverages, rp.persists(region)
+	node := p.Node()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	cs.mu.Lock()
@@ -306,7 +307,7 @@ func (m *Mesh) inherit(region string, theirs *peerCoverage, applied bool) {
 		maps.DeleteFunc(gained.Writers, func(writer cache.NodeID, time uint64) bool { return own.Writers[writer] < min(time, theirs.Evicted) })
 		gained.Evicted = 0
 	}
-	if writer := cache.NodeID(p.known.Node); gained.Writers[writer] == theirs.Writers[writer] {
+	if gained.Writers[node] == theirs.Writers[node] {
 		p.coverages.bases[region] = theirs.basis
 	}
 	if !applied {
@@ -318,14 +319,8 @@ func (m *Mesh) inherit(region string, theirs *peerCoverage, applied bool) {
 	delete(cs.withdrawn, region)
 }
 
-// isUnmergedLocked reports whether the peer may hold restored elements of a region that have been removed here.
-func (p *Member) isUnmergedLocked(region string) bool {
-	theirs := p.coverages.regions[region]
-	return theirs != nil && theirs.Restored && !p.hasBothRoundsLocked(region)
-}
-
-func (p *Member) hasBothRoundsLocked(region string) bool {
-	return p.rounds.regions[region] > 0 && p.rounds.through > 0
+func hasBothRounds(state mesh.MemberState, region string) bool {
+	return state.Compared[region] > 0 && state.Through > 0
 }
 
 // maxRepeats bounds the syncs that one round repeats.
@@ -334,31 +329,60 @@ const maxRepeats = 4
 // repeatIfMerging compares a part again in which elements have changed between the sketch and the search, as by the
 // merge with a third node. One side would else inherit the coverage of members that it lacks, and deny them.
 func (s *syncer) repeatIfMerging(o *asking) {
-	m, name := s.l.m, o.r.Name()
+	rp, name := s.rp, o.r.Name()
 	theirs := s.l.peer.knownCoverages()[name]
 	if theirs == nil || theirs.isWhole() || s.round.repeats == maxRepeats {
 		return
 	}
-	whole := m.isFilled(name) && !m.reunion.lacksMembers()
-	if !whole && s.l.peer.IsUnmerged() {
+	whole := rp.supervisor.IsFilled(name) && !rp.reunion.lacksMembers()
+	if !whole && s.l.peer.isUnmerged() {
 		s.round.repeats++
 		s.round.wanted = append(s.round.wanted, o.part)
 	}
 }
 
-// IsUnmerged is isUnmergedLocked for any region.
-func (p *Member) IsUnmerged() bool {
+// Unmerged reports whether a member may hold restored elements that have been removed here.
+func (rp *Repairer) Unmerged(member *mesh.Member) bool { return rp.peerOf(member).isUnmerged() }
+
+func (p *peer) isUnmerged() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for region := range p.rounds.regions {
-		if p.isUnmergedLocked(region) {
+	state := p.State()
+	for region := range state.Compared {
+		if theirs := p.coverages.regions[region]; theirs != nil && theirs.Restored && !hasBothRounds(state, region) {
 			return true
 		}
 	}
 	for _, theirs := range p.coverages.regions {
-		if p.rounds.regions == nil && (theirs.Restored || p.known.Persists || p.m.c.Persists) {
+		if state.Compared == nil && (theirs.Restored || state.Persists || p.rp.c.Persists) {
 			return true
 		}
 	}
 	return false
+}
+
+// ExpectOldData makes this node, and all that inherit its coverage, deny removed elements at each first meeting.
+func (rp *Repairer) ExpectOldData() {
+	regions := rp.c.Regions()
+	rp.coverages.mu.Lock()
+	defer rp.coverages.mu.Unlock()
+	rp.coverages.inUse = true
+	for _, r := range regions {
+		rp.coverages.ofLocked(r.Name()).Restored = true
+	}
+}
+
+func (rp *Repairer) expectsOldData(region string) bool {
+	rp.coverages.mu.Lock()
+	defer rp.coverages.mu.Unlock()
+	return rp.coverages.ofLocked(region).Restored
+}
+
+// StartOver voids all comparisons with a member.
+func (rp *Repairer) StartOver(member *mesh.Member) {
+	p := rp.peerOf(member)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.coverages = peerCoverages{}
+	p.VoidRounds()
 }

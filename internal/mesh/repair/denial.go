@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package repair
 
 import (
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/mesh"
 	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
@@ -19,7 +20,7 @@ const staleBy = 2 * time.Second
 
 // A denier refuses the elements of one frame that have been removed here. A nil denier refuses none.
 type denier struct {
-	l       *Link
+	l       *link
 	region  PersistentRegion
 	own     converge.Coverage
 	known   int64  // ms up to which this node knows what has happened at the peer
@@ -28,26 +29,26 @@ type denier struct {
 }
 
 // denierFor returns nil unless the peer may hold what has been removed here.
-func (l *Link) denierFor(r Region) *denier {
+func (l *link) denierFor(r mesh.Region) *denier {
 	p, name := l.peer, r.Name()
 	p.mu.Lock()
 	theirs, latest, lapsed := p.coverages.first[name], p.coverages.regions[name], p.coverages.lapsed[name]
-	merged := p.hasBothRoundsLocked(name)
+	merged := hasBothRounds(p.State(), name)
 	p.mu.Unlock()
 	persistent, ok := r.(PersistentRegion)
 	if merged || theirs == nil || !ok || mutant.Off(mutant.RestoredRemovalIsDenied) {
 		return nil
 	}
-	if !latest.Restored && !persistent.Persists() && !l.m.expectsOldData(name) { // a peer without files may pass on what a third has restored
+	if !latest.Restored && !persistent.Persists() && !l.rp.expectsOldData(name) { // a peer without files may pass on what a third has restored
 		return nil
 	}
-	d := &denier{l: l, region: persistent, own: l.m.coveragesOf(r)[name]}
+	d := &denier{l: l, region: persistent, own: l.rp.coveragesOf(r)[name]}
 	d.current = !latest.Exceeds(&d.own)
 	d.narrow(theirs)
 	if !d.own.Exceeds(&theirs.Coverage) && !lapsed {
 		return nil
 	}
-	d.known = max(d.completeUntil(theirs, latest), l.m.reunion.lastTogether(l))
+	d.known = max(d.completeUntil(theirs, latest), l.rp.reunion.lastTogether(l))
 	// An evicted key may have been deleted afterwards. But a small replica must not empty a larger one.
 	stale := theirs.stopped != 0 && d.own.Newest() > theirs.stopped+cache.StampAt(staleBy.Milliseconds(), 0).Time
 	if stale && persistent.Persists() {
@@ -58,11 +59,11 @@ func (l *Link) denierFor(r Region) *denier {
 
 // completeUntil returns a time (ms) up to which this node has had all the writes that the peer has.
 func (d *denier) completeUntil(first, latest *peerCoverage) int64 {
-	h := &d.l.peerHello
+	h := &d.l.process
 	until := cache.Stamp{Time: min(d.own.Common(&first.Coverage), d.own.CompleteUntil(&latest.Coverage))}.UnixMilli()
-	peer := cache.NodeID(h.Node)
+	peer := h.Node
 	if d.own.Writers[peer] == 0 && latest.Writers[peer] != 0 { // its process has written since it began
-		until = min(until, h.Now-h.Age)
+		until = min(until, h.Began)
 	}
 	return until
 }
@@ -73,14 +74,14 @@ func (d *denier) narrow(theirs *peerCoverage) {
 	if !theirs.loading || !theirs.isWhole() {
 		return
 	}
-	stored := d.l.m.reunion.stored.Coverages[d.region.Name()]
-	if d.l.m.refills.has(d.region.Name()) {
+	stored := d.l.rp.reunion.stored.Coverages[d.region.Name()]
+	if d.l.rp.refills.has(d.region.Name()) {
 		stored = converge.Coverage{}
 	}
 	for writer, time := range d.own.Writers {
 		d.own.Writers[writer] = min(time, stored.Writers[writer])
 	}
-	peer := cache.NodeID(d.l.peerHello.Node)
+	peer := d.l.process.Node
 	if d.own.Writers[peer] > theirs.Writers[peer] { // its clock has been set back
 		d.own.Writers[peer] = 0
 	}
@@ -106,7 +107,7 @@ func (d *denier) filter(now int64, c *cache.Change) bool {
 	if !denied {
 		return true
 	}
-	if len(d.payload)+denial.Element.Value.Size() > syncFrameSize {
+	if len(d.payload)+denial.Element.Value.Size() > mesh.BatchFrameSize {
 		d.send()
 	}
 	if d.payload == nil {
@@ -121,9 +122,6 @@ func (d *denier) send() {
 	if d == nil || d.payload == nil {
 		return
 	}
-	d.l.mu.Lock()
-	d.l.ordered.force(AppendFrame(nil, frameElements, d.payload))
-	d.l.mu.Unlock()
-	d.l.Wake()
+	d.l.SendOrdered([][]byte{mesh.AppendFrame(nil, frameElements, d.payload)})
 	d.payload = nil
 }

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package repair
 
 import (
 	"slices"
 	"sync"
 
 	"lateral/cache"
+	"lateral/internal/mesh"
 )
 
 // A node that has been off for longer than MaxAbsence, while its cluster went on, takes the cluster's data in place
@@ -26,33 +27,33 @@ func (f *refills) has(region string) bool {
 }
 
 // refillIfOutdated is called with the first coverage of a peer, and reports whether the region's files are given up.
-func (m *Mesh) refillIfOutdated(l *Link, region string, theirs *peerCoverage) bool {
-	r, ok := m.Held(region).(PersistentRegion)
-	if !ok || !isLongAbsence(m.reunion.stored.End.UnixMilli(), m.began.UnixMilli()) {
+func (rp *Repairer) refillIfOutdated(l *link, region string, theirs *peerCoverage) bool {
+	r, ok := rp.mesh.Held(region).(PersistentRegion)
+	if !ok || !mesh.IsLongAbsence(rp.reunion.stored.End.UnixMilli(), rp.began.UnixMilli()) {
 		return false
 	}
-	m.refills.mu.Lock()
-	defer m.refills.mu.Unlock()
-	if m.refills.has(region) {
+	rp.refills.mu.Lock()
+	defer rp.refills.mu.Unlock()
+	if rp.refills.has(region) {
 		return true
 	}
-	if !m.supersedesFiles(l, region, theirs) || !r.Refillable() || !m.awaitsFirstCopy(region) {
+	if !rp.supersedesFiles(l, region, theirs) || !r.Refillable() || !rp.awaitsFirstCopy(region) {
 		return false
 	}
-	m.refills.regions.Store(region, true)
-	m.WithdrawCoverage(region)
-	r.SetFilesAside(m.reunion.stored.End)
+	rp.refills.regions.Store(region, true)
+	rp.WithdrawCoverage(region)
+	r.SetFilesAside(rp.reunion.stored.End)
 	r.DropChanges(func(cache.Stamp) bool { return true })
-	m.WithdrawCoverage(region) // again, for the rounds with other peers that have begun meanwhile
-	m.Compare()
+	rp.WithdrawCoverage(region) // again, for the rounds with other peers that have begun meanwhile
+	rp.Compare()
 	return true
 }
 
 // supersedesFiles reports whether a peer serves a later state of what this node has restored.
-func (m *Mesh) supersedesFiles(l *Link, region string, theirs *peerCoverage) bool {
-	s := &m.reunion.stored
+func (rp *Repairer) supersedesFiles(l *link, region string, theirs *peerCoverage) bool {
+	s := &rp.reunion.stored
 	own := s.Coverages[region]
-	if !theirs.serving || l.peerHello.Version < agelessVersion || theirs.lacks(m.storedName()) {
+	if !theirs.serving || l.process.Version < mesh.AgelessVersion || theirs.lacks(rp.storedName()) {
 		return false
 	}
 	if own.Common(&theirs.Coverage) == 0 || !theirs.Exceeds(&own) {
@@ -62,10 +63,8 @@ func (m *Mesh) supersedesFiles(l *Link, region string, theirs *peerCoverage) boo
 }
 
 // awaitsFirstCopy reports whether a region has neither answered clients nor been compared with a full copy.
-func (m *Mesh) awaitsFirstCopy(region string) bool {
-	m.mu.Lock()
-	rejoined := !m.joined.IsZero()
-	m.mu.Unlock()
-	copied := slices.ContainsFunc(m.roster.All(), func(p *Member) bool { return p.donated(region) })
-	return !rejoined && !copied && !m.isFilled(region)
+func (rp *Repairer) awaitsFirstCopy(region string) bool {
+	rejoined := rp.mesh.HasRejoined()
+	copied := slices.ContainsFunc(rp.peers(rp.roster.All()), func(p *peer) bool { return p.Donated(region) })
+	return !rejoined && !copied && !rp.supervisor.IsFilled(region)
 }

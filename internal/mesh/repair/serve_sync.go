@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package repair
 
 import (
 	"context"
@@ -9,38 +9,31 @@ import (
 	"time"
 
 	"lateral/internal/converge"
+	"lateral/internal/mesh"
 	"lateral/internal/mutant"
 )
 
 // serveSync is the loop of a link that answers the peer's syncs and runs this side's rounds:
 // on request (RequestRound), and every SyncEvery by the smaller id.
-func (l *Link) serveSync(ctx context.Context) {
-	every := l.m.c.SyncEvery
+func (l *link) serveSync(ctx context.Context) {
+	every := l.rp.own.SyncEvery
 	next := time.NewTimer(every/2 + rand.N(every))
 	defer next.Stop()
-	patience := time.NewTimer(syncPatience)
+	patience := time.NewTimer(mesh.SyncPatience)
 	defer patience.Stop()
-	l.peer.mu.Lock()
-	// Repeat what the previous link left incomplete. With a peer that was never met, a round
-	// must begin after its replay or gap, so these request it.
-	l.peer.rounds.again(!l.peer.met.Load() && l.peerHello.Version >= frontVersion && l.m.c.Receive && l.peerHello.Receive)
-	if l.peer.flappingLocked() {
-		l.peer.rounds.ask() // to prove the link
-	}
-	l.peer.mu.Unlock()
-	defer l.m.pokeSyncs()
-	defer l.m.bootstraps.lost(l)
-	l.pokeSync()
-	s := &syncer{l: l, ctx: ctx}
+	l.ResumeRounds()
+	defer l.rp.roster.WakeSyncs()
+	defer l.rp.bootstraps.lost(l)
+	s := &syncer{rp: l.rp, l: l, ctx: ctx}
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.syncPoke:
+		case <-l.SyncWakeups():
 		case <-patience.C:
 			s.outOfPatience()
 		case <-next.C:
-			if l.own.ID < l.peerHello.ID && !mutant.Off(mutant.PeriodicSync) {
+			if l.HasSmallerID() && !mutant.Off(mutant.PeriodicSync) {
 				l.RequestRound()
 			}
 			next.Reset(every/2 + rand.N(every))
@@ -50,12 +43,12 @@ func (l *Link) serveSync(ctx context.Context) {
 			err := s.handle(f)
 			l.ReleaseFrontier()
 			if err != nil {
-				l.end(err)
+				l.End(err)
 				return
 			}
 		}
 		if err := s.progress(); err != nil {
-			l.end(err)
+			l.End(err)
 			return
 		}
 		if d, ok := s.patience(); ok {
@@ -66,7 +59,7 @@ func (l *Link) serveSync(ctx context.Context) {
 	}
 }
 
-func (s *syncer) handle(f Payload) error {
+func (s *syncer) handle(f mesh.Payload) error {
 	s.received(f.Frame.Type, len(f.Rest))
 	sc := &f
 	switch f.Frame.Type {
@@ -91,15 +84,15 @@ func (s *syncer) handle(f Payload) error {
 	}
 	switch f.Frame.Type {
 	case frameCells:
-		return s.takeCells(o, sc)
+		return s.receiveCells(o, sc)
 	case frameKeys:
-		return s.takeKeys(o, sc)
+		return s.receiveKeys(o, sc)
 	case frameNext:
-		return s.takeNext(o)
+		return s.receiveNext(o)
 	case frameShare:
-		return s.takeShare(o, sc)
+		return s.receiveShare(o, sc)
 	case frameLater:
-		return s.takeLater(o)
+		return s.receiveLater(o)
 	}
 	s.over() // frameSame
 	return nil
@@ -136,12 +129,12 @@ func (s *syncer) patience() (d time.Duration, ok bool) {
 	switch {
 	case s.round != nil && (s.ours != nil || s.round.ended):
 		// a single want may be answered with gigabytes of elements
-		heard := max(s.round.heard.UnixNano(), s.l.syncHeard.Load())
-		return syncPatience - time.Since(time.Unix(0, heard)), true
+		progressed := max(s.round.progressed.UnixNano(), s.l.elementsArrived.Load())
+		return mesh.SyncPatience - time.Since(time.Unix(0, progressed)), true
 	case s.their != nil && !s.their.late:
-		return syncPatience - time.Since(s.their.heard), true
+		return mesh.SyncPatience - time.Since(s.their.progressed), true
 	case s.deferred:
-		return syncPatience, true
+		return mesh.SyncPatience, true
 	}
 	return 0, false
 }
@@ -153,10 +146,10 @@ func (s *syncer) outOfPatience() {
 	case s.deferred && s.round == nil && s.their == nil:
 		s.deferred = false
 	case !ok || d > 0:
-	case s.round == nil || s.ours == nil && !s.round.ended:
+	case s.round == nil, s.ours == nil && !s.round.ended:
 		s.their.late = true
 	default:
-		s.l.m.c.Logger.Warn("a peer does not answer in a sync; starting over", "peer", s.l.Name(), "silent", syncPatience)
+		s.rp.c.Logger.Warn("a peer does not answer in a sync; starting over", "peer", s.l.Name(), "silent", mesh.SyncPatience)
 		s.dropRound()
 	}
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package repair
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"lateral/internal/mesh"
 	"lateral/internal/mutant"
 )
 
@@ -38,13 +39,13 @@ func (u *reunion) encodeLacking() string {
 	return ""
 }
 
-func readLacking(s *Payload) (list []StoredMember) {
+func readLacking(s *mesh.Payload) (list []StoredMember) {
 	text := s.TextUpTo(maxLackingBytes)
 	if text == "" {
 		return nil
 	}
 	err := json.Unmarshal([]byte(text), &list)
-	unprintable := func(member StoredMember) bool { return Clean(member.Name, 2*MaxName+1) != member.Name }
+	unprintable := func(member StoredMember) bool { return mesh.Clean(member.Name, 2*mesh.MaxName+1) != member.Name }
 	if err != nil || len(list) > maxLacking || slices.ContainsFunc(list, unprintable) {
 		s.Fail("a bad list of members")
 	}
@@ -53,12 +54,12 @@ func readLacking(s *Payload) (list []StoredMember) {
 
 // learnMembers has a node wait for the members that a peer waits for, and miss those that it misses. A node that
 // serves does so only if the peer's data is new to it, or if it lacks members itself.
-func (m *Mesh) learnMembers(region string, theirs *peerCoverage) {
-	r, u := m.Held(region), &m.reunion
+func (rp *Repairer) learnMembers(region string, theirs *peerCoverage) {
+	r, u := rp.mesh.Held(region), &rp.reunion
 	if r == nil || len(theirs.lacking) == 0 || mutant.Off(mutant.PeersNameLackingMembers) {
 		return
 	}
-	own := m.coveragesOf(r)[region]
+	own := rp.coveragesOf(r)[region]
 	if !theirs.loading && own.Common(&theirs.Coverage) != 0 && !u.lacksMembers() {
 		return
 	}
@@ -66,15 +67,15 @@ func (m *Mesh) learnMembers(region string, theirs *peerCoverage) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, member := range theirs.lacking {
-		if member.Name == m.storedName() || u.met[member.Name] != "" {
+		if member.Name == rp.storedName() || u.met[member.Name] != "" {
 			continue
 		}
 		if u.members[member.Name] == nil {
-			u.add(StoredMember{Name: member.Name, Until: cmp.Or(member.Until, m.c.Now().UnixMilli())})
+			u.add(StoredMember{Name: member.Name, Until: cmp.Or(member.Until, rp.c.Now().UnixMilli())})
 		}
 		switch {
 		case member.Missing, !theirs.loading:
-			m.goOnWithoutLocked([]string{member.Name})
+			rp.goOnWithoutLocked([]string{member.Name})
 		case restored && u.members[member.Name] != nil:
 			u.awaited[member.Name] = true
 		}

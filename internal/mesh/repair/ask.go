@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package repair
 
 import (
 	"encoding/binary"
@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
+	"lateral/internal/mesh"
 	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
@@ -18,7 +19,7 @@ import (
 // A part is the range of a region that one sync compares: all of it, unless the difference is
 // too large for one sketch.
 type part struct {
-	r Region
+	r mesh.Region
 	g converge.Range
 }
 
@@ -53,13 +54,13 @@ const maxVain = 3
 // compare starts the sync of a part.
 func (s *syncer) compare(p part) error {
 	s.syncs++
-	o := &asking{part: p, n: s.syncs, level: converge.FirstLevel, began: s.l.m.c.Now(), before: s.l.m.Synced(p.r.Name())}
-	s.l.m.moved(p.r.Name(), Traffic{Syncs: 1})
+	o := &asking{part: p, n: s.syncs, level: converge.FirstLevel, began: s.rp.c.Now(), before: s.rp.Synced(p.r.Name())}
+	s.rp.moved(p.r.Name(), Traffic{Syncs: 1})
 	if p.g != converge.All {
 		o.deepen(converge.MaxLevel)
 	}
-	s.ours, s.round.heard = o, time.Now()
-	s.l.m.counters.syncs.Add(1)
+	s.ours, s.round.progressed = o, time.Now()
+	s.rp.traffic.syncs.Add(1)
 	return s.sendRoot(o)
 }
 
@@ -84,15 +85,15 @@ func (p *part) sketch(level int, salt uint64) converge.Sketch {
 	return converge.SketchFor(p.r.Digest(), p.r, p.g, level, salt)
 }
 
-// takeCells compares the peer's sketch with the local one.
-func (s *syncer) takeCells(o *asking, sc *Payload) error {
+// receiveCells compares the peer's sketch with the local one.
+func (s *syncer) receiveCells(o *asking, sc *mesh.Payload) error {
 	level := int(sc.Byte())
 	cells := converge.Sketch(converge.ReadWords(&sc.Reader, converge.CellsOf(converge.MaxLevel)))
 	if err := sc.Err(); err != nil {
 		return err
 	}
 	if level != o.level || len(cells) != converge.CellsOf(level) || o.mine != nil || o.filling {
-		return fmt.Errorf("%w: a sketch of level %d with %d cells, asked for was level %d", ErrProtocol, level, len(cells), o.level)
+		return fmt.Errorf("%w: a sketch of level %d with %d cells, asked for was level %d", mesh.ErrProtocol, level, len(cells), o.level)
 	}
 	cells.Minus(o.sketch(level, o.salt))
 	theirs, mine, ok := cells.Decode()
@@ -107,8 +108,9 @@ func (s *syncer) takeCells(o *asking, sc *Payload) error {
 		o.mine[e.Key] = e.Stamp
 	}
 	o.unfound = len(theirs) + len(mine) - len(o.mine)
-	if o.room = 2*len(theirs) + window; len(theirs) == 0 {
-		return s.takeNext(o)
+	o.room = 2*len(theirs) + window
+	if len(theirs) == 0 {
+		return s.receiveNext(o)
 	}
 	return s.send(frameWhich, converge.AppendWords(ofSync(o.n), theirs))
 }
@@ -124,14 +126,14 @@ func (s *syncer) tooMuch(o *asking) error {
 		o.deepen(next)
 		return s.sendRoot(o)
 	}
-	if o.g == converge.All && s.l.m.bootstraps.fresh(o.r.Name()) && !s.round.refused[o.r.Name()] {
+	if o.g == converge.All && s.rp.bootstraps.fresh(o.r.Name()) && !s.round.refused[o.r.Name()] {
 		s.round.bootstrap, s.ours = o.r, nil
 		s.round.wanted = append([]part{o.part}, s.round.wanted...)
 		return nil
 	}
 	s.ours = nil
 	if o.g.To-o.g.From < 2 {
-		return fmt.Errorf("%w: more than %d elements differ in one of %d buckets", ErrProtocol, converge.CellsOf(o.level), converge.Buckets)
+		return fmt.Errorf("%w: more than %d elements differ in one of %d buckets", mesh.ErrProtocol, converge.CellsOf(o.level), converge.Buckets)
 	}
 	var parts []part
 	for _, g := range o.g.Split(4) {
@@ -145,7 +147,8 @@ func (s *syncer) tooMuch(o *asking) error {
 
 // inVain repeats the comparison when the sums differ but the sketches do not.
 func (s *syncer) inVain(o *asking) error {
-	if o.vain++; o.vain > maxVain {
+	o.vain++
+	if o.vain > maxVain {
 		s.over()
 		return nil
 	}
@@ -155,15 +158,16 @@ func (s *syncer) inVain(o *asking) error {
 	return s.sendRoot(o)
 }
 
-// takeKeys compares the peer's list of keys with the region and collects those to request.
-func (s *syncer) takeKeys(o *asking, sc *Payload) error {
+// receiveKeys compares the peer's list of keys with the region and collects those to request.
+func (s *syncer) receiveKeys(o *asking, sc *mesh.Payload) error {
 	if o.mine == nil || o.listed {
-		return fmt.Errorf("%w: keys that were not asked for", ErrProtocol)
+		return fmt.Errorf("%w: keys that were not asked for", mesh.ErrProtocol)
 	}
 	for sc.Rest != "" {
 		e := readEntry(sc)
-		if o.room--; o.room < 0 {
-			return fmt.Errorf("%w: more keys than were asked for", ErrProtocol)
+		o.room--
+		if o.room < 0 {
+			return fmt.Errorf("%w: more keys than were asked for", mesh.ErrProtocol)
 		}
 		o.unfound--
 		if sc.Bad == "" && converge.Settle(o.r, o.mine, e) {
@@ -176,22 +180,23 @@ func (s *syncer) takeKeys(o *asking, sc *Payload) error {
 	return s.send(frameOn, ofSync(o.n))
 }
 
-// takeNext continues after a completed step: the peer has listed all keys, or has answered one
+// receiveNext continues after a completed step: the peer has listed all keys, or has answered one
 // want.
-func (s *syncer) takeNext(o *asking) error {
+func (s *syncer) receiveNext(o *asking) error {
 	if o.filling {
 		s.filled(true)
 		return nil
 	}
 	if o.mine == nil {
-		return fmt.Errorf("%w: the end of what was not asked for", ErrProtocol)
+		return fmt.Errorf("%w: the end of what was not asked for", mesh.ErrProtocol)
 	}
 	first := !o.listed
-	if o.listed = true; !first {
+	o.listed = true
+	if !first {
 		o.open--
 	}
 	if first && o.unfound > 0 && s.repairs() && !mutant.Off(mutant.RepairIncludesBusyCollections) {
-		o.addBusyCollections(o.began.Add(-s.l.m.c.LinkTimeout))
+		o.addBusyCollections(o.began.Add(-s.rp.c.LinkTimeout))
 	}
 	if first && o.unfound > 0 {
 		s.repeatIfMerging(o)
@@ -218,10 +223,8 @@ func (s *syncer) takeNext(o *asking) error {
 
 // repairs reports whether one side is known to have missed changes.
 func (s *syncer) repairs() bool {
-	p := s.l.peer
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return !p.isIntactLocked() || p.healed < p.lost.to || s.l.m.layer.Lacking() != ""
+	state := s.l.peer.State()
+	return !state.Intact || !state.Healed || s.rp.mesh.Layer().Lacking() != ""
 }
 
 // addBusyCollections has those sent both ways that were written since a time. A write between the sketch
@@ -247,7 +250,7 @@ func (o *asking) addBusyCollections(since time.Time) {
 // want requests one frame of elements.
 func (s *syncer) want(o *asking) error {
 	p := ofSync(o.n)
-	for len(o.wants) > 0 && len(p) < syncFrameSize {
+	for len(o.wants) > 0 && len(p) < mesh.BatchFrameSize {
 		p = valuecodec.AppendText(p, o.wants[0])
 		o.wants = o.wants[1:]
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package mesh
+package repair
 
 import (
 	"fmt"
@@ -60,12 +60,12 @@ type reunion struct {
 
 // memberName is the name of the peer as a StoredMember. A peer with this node's own name, as on a cloned machine, is named
 // with its address: else neither would wait for the other's files.
-func (l *Link) memberName() string {
-	name := l.peerHello.Host + "/" + l.peerHello.Service
-	if name != l.m.storedName() {
+func (l *link) memberName() string {
+	name := l.process.Host + "/" + l.process.Service
+	if name != l.rp.storedName() {
 		return name
 	}
-	return TwinName(l.peerHello.Host, l.peerHello.Service, l.conn.RemoteAddr().String())
+	return TwinName(l.process.Host, l.process.Service, l.Party().Addr)
 }
 
 // TwinName is the name of a StoredMember at host:port that has the host name and service of this node.
@@ -75,24 +75,24 @@ func TwinName(host, service, address string) string {
 }
 
 // recognizeSelf gives this node its own name in a list of the peer.
-func (l *Link) recognizeSelf(list []StoredMember) []StoredMember {
+func (l *link) recognizeSelf(list []StoredMember) []StoredMember {
 	for i := range list {
-		if list[i].Name == TwinName(l.m.c.Host, l.m.c.Service, l.conn.LocalAddr().String()) {
-			list[i].Name = l.m.storedName()
+		if list[i].Name == TwinName(l.rp.c.Host, l.rp.c.Service, l.LocalAddr().String()) {
+			list[i].Name = l.rp.storedName()
 		}
 	}
 	return list
 }
 
 // storedName is the name of this node as a StoredMember.
-func (m *Mesh) storedName() string { return m.c.Host + "/" + m.c.Service }
+func (rp *Repairer) storedName() string { return rp.c.Host + "/" + rp.c.Service }
 
 // Restore is called before Run by a node that has read its files.
-func (m *Mesh) Restore(s Stored) {
-	u := &m.reunion
+func (rp *Repairer) Restore(s Stored) {
+	u := &rp.reunion
 	u.stored, u.deadline, u.running = s, time.Now().Add(s.Wait), map[string]bool{}
 	for _, member := range s.Members {
-		if member.Name == m.storedName() { // the files are a copy of a peer's
+		if member.Name == rp.storedName() { // the files are a copy of a peer's
 			continue
 		}
 		if member.Until == 0 {
@@ -104,7 +104,7 @@ func (m *Mesh) Restore(s Stored) {
 		}
 	}
 	for region, c := range s.Coverages {
-		own := m.coverages.ofLocked(region)
+		own := rp.coverages.ofLocked(region)
 		own.Merge(&c)
 		own.Restored = true
 	}
@@ -121,11 +121,11 @@ func (u *reunion) add(member StoredMember) {
 }
 
 // linked records a peer that keeps files.
-func (u *reunion) linked(l *Link) {
+func (u *reunion) linked(l *link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	h := &l.peerHello
-	next := StoredMember{Name: l.memberName(), Node: cache.NodeID(h.Node).String()}
+	h := &l.process
+	next := StoredMember{Name: l.memberName(), Node: h.Node.String()}
 	if was := u.members[next.Name]; was != nil {
 		next.Missing = was.Missing
 		_, seen := u.together[next.Name]
@@ -142,17 +142,17 @@ func (u *reunion) linked(l *Link) {
 	}
 }
 
-func (u *reunion) unlinked(l *Link) {
+func (u *reunion) unlinked(l *link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	member := u.members[l.memberName()]
-	if member != nil && member.Node == cache.NodeID(l.peerHello.Node).String() {
-		member.Until = l.m.c.Now().UnixMilli()
+	if member != nil && member.Node == l.process.Node.String() {
+		member.Until = l.rp.c.Now().UnixMilli()
 	}
 }
 
 // merged is called when a round of this node is complete.
-func (u *reunion) merged(l *Link) {
+func (u *reunion) merged(l *link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	name := l.memberName()
@@ -164,25 +164,25 @@ func (u *reunion) merged(l *Link) {
 	u.met[name] = member.Node
 	if member.Missing {
 		member.Missing = false
-		l.m.c.Logger.Info("a node that was missing is back, and its data is merged", "node", name)
+		l.rp.c.Logger.Info("a node that was missing is back, and its data is merged", "node", name)
 	}
 }
 
 // lastTogether returns until when (ms) this node was linked with an earlier process of a peer, or 0.
-func (u *reunion) lastTogether(l *Link) int64 {
+func (u *reunion) lastTogether(l *link) int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.together[l.memberName()]
 }
 
 // Members returns the other nodes that keep files, by name.
-func (m *Mesh) Members() (list []StoredMember) {
-	u, oldest := &m.reunion, m.c.Now().Add(-memberMemory).UnixMilli()
+func (rp *Repairer) Members() (list []StoredMember) {
+	u, oldest := &rp.reunion, rp.c.Now().Add(-memberMemory).UnixMilli()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(u.members)) {
 		member := u.members[name]
-		ranWithout := member.Until != 0 && member.Until < oldest && m.c.Now().Sub(m.began) > time.Hour
+		ranWithout := member.Until != 0 && member.Until < oldest && rp.c.Now().Sub(rp.began) > time.Hour
 		if ranWithout {
 			delete(u.members, name)
 			delete(u.awaited, name)
@@ -194,8 +194,8 @@ func (m *Mesh) Members() (list []StoredMember) {
 }
 
 // ForgetStored ends the wait for members without a link that have a name or are on a host, and returns them.
-func (m *Mesh) ForgetStored(nameOrHost string) (names []string) {
-	u := &m.reunion
+func (rp *Repairer) ForgetStored(nameOrHost string) (names []string) {
+	u := &rp.reunion
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(u.members)) {
@@ -206,7 +206,7 @@ func (m *Mesh) ForgetStored(nameOrHost string) (names []string) {
 			names = append(names, name)
 		}
 	}
-	m.supervisor.wake()
+	rp.supervisor.Review()
 	return names
 }
 
@@ -222,15 +222,15 @@ func (u *reunion) lacksMembers() bool {
 	return len(u.awaited) > 0
 }
 
-// expectsFiles reports whether tombstones are kept for a member that may come back with its files.
-func (m *Mesh) expectsFiles() bool {
-	return m.c.Now().Sub(m.began) < missingPatience && m.reunion.lacksMembers()
+// ExpectsFiles reports whether tombstones are kept for a member that may come back with its files.
+func (rp *Repairer) ExpectsFiles() bool {
+	return rp.c.Now().Sub(rp.began) < missingPatience && rp.reunion.lacksMembers()
 }
 
 // stoppedAt is peerCoverage.stopped.
-func (m *Mesh) stoppedAt(region string) uint64 {
-	stored, restored := m.reunion.stored.Coverages[region]
-	if !restored || (m.isFilled(region) && !m.reunion.lacksMembers()) {
+func (rp *Repairer) stoppedAt(region string) uint64 {
+	stored, restored := rp.reunion.stored.Coverages[region]
+	if !restored || (rp.supervisor.IsFilled(region) && !rp.reunion.lacksMembers()) {
 		return 0
 	}
 	return max(stored.Newest(), 1)
@@ -238,63 +238,63 @@ func (m *Mesh) stoppedAt(region string) uint64 {
 
 // continuesFiles reports whether a peer's region goes back to the same writes as this node's files. One that
 // has begun empty, as after the loss of a disk, says nothing about what the other members have.
-func (m *Mesh) continuesFiles(region string, theirs *converge.Coverage) bool {
-	stored := m.reunion.stored.Coverages[region]
+func (rp *Repairer) continuesFiles(region string, theirs *converge.Coverage) bool {
+	stored := rp.reunion.stored.Coverages[region]
 	return len(stored.Writers) == 0 || stored.Common(theirs) != 0
 }
 
 // isRunning reports whether a region has been compared with the copy of a peer that has not stopped with this node,
 // or has merged the files of the others already.
-func (p *Member) isRunning(region string) bool {
-	if !p.donated(region) {
+func (p *peer) isRunning(region string) bool {
+	if !p.Donated(region) {
 		return false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.known.Version < coverageVersion {
-		return p.known.Now-p.known.Age < p.m.reunion.stored.End.UnixMilli()
+	if state := p.State(); state.Version < coverageVersion {
+		return state.Began < p.rp.reunion.stored.End.UnixMilli()
 	}
 	if theirs := p.coverages.regions[region]; theirs != nil && theirs.lossy && !mutant.Off(mutant.SmallPeerEndsNoWait) {
 		return false
 	}
-	_, restored := p.m.reunion.stored.Coverages[region]
+	_, restored := p.rp.reunion.stored.Coverages[region]
 	return p.coverages.related[region] || !restored
 }
 
 // isRunningWhole is isRunning for a peer that lacks no member.
-func (p *Member) isRunningWhole(region string) bool {
+func (p *peer) isRunningWhole(region string) bool {
 	theirs := p.knownCoverages()[region]
 	return p.isRunning(region) && (theirs == nil || len(theirs.lacking) == 0)
 }
 
 // isReuniting reports whether a peer's region is restored, and does not answer clients yet.
-func (p *Member) isReuniting(region string) bool {
+func (p *peer) isReuniting(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	theirs := p.coverages.regions[region]
-	return theirs != nil && theirs.stopped != 0 && !p.hasCopyLocked(region)
+	return theirs != nil && theirs.stopped != 0 && !p.HasCopy(region)
 }
 
-// awaitsFiles says which members a region waits for, or returns "". It is called with supervisor.mu.
-func (m *Mesh) awaitsFiles(region string, now time.Time) string {
-	u, peers := &m.reunion, m.roster.Linked()
-	running := slices.ContainsFunc(peers, func(p *Member) bool { return p.isRunning(region) })
+// awaitsFiles says which members a region waits for, or returns "". It is called with loads.mu.
+func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
+	u, peers := &rp.reunion, rp.peers(rp.roster.Linked())
+	running := slices.ContainsFunc(peers, func(p *peer) bool { return p.isRunning(region) })
 	_, restored := u.stored.Coverages[region]
-	reuniting := slices.IndexFunc(peers, func(p *Member) bool { return p.isReuniting(region) })
+	reuniting := slices.IndexFunc(peers, func(p *peer) bool { return p.isReuniting(region) })
 	if !restored && !running && reuniting >= 0 {
 		return "waiting with " + peers[reuniting].Name() + " for the files of other nodes"
 	}
-	if !m.persists(region) {
+	if !rp.persists(region) {
 		return ""
 	}
-	whole := slices.ContainsFunc(peers, func(p *Member) bool { return p.isRunningWhole(region) })
+	whole := slices.ContainsFunc(peers, func(p *peer) bool { return p.isRunningWhole(region) })
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	names := slices.Sorted(maps.Keys(u.awaited))
 	if running && restored {
 		u.running[region] = true
 		if !whole { // that cluster may know nothing of them
-			m.goOnWithoutLocked(names)
+			rp.goOnWithoutLocked(names)
 		}
 		if len(u.running) == len(u.stored.Coverages) { // the peer may have only some of the regions
 			clear(u.awaited)
@@ -306,17 +306,17 @@ func (m *Mesh) awaitsFiles(region string, now time.Time) string {
 	if left := u.deadline.Sub(now); left > 0 {
 		return fmt.Sprintf("waiting up to %v for %s, which may have newer data on disk", left.Round(time.Second), strings.Join(names, ", "))
 	}
-	m.goOnWithoutLocked(names)
+	rp.goOnWithoutLocked(names)
 	clear(u.awaited)
 	return ""
 }
 
 // goOnWithoutLocked marks members as missing. It is called with reunion.mu.
-func (m *Mesh) goOnWithoutLocked(names []string) {
+func (rp *Repairer) goOnWithoutLocked(names []string) {
 	for _, name := range names {
-		if member := m.reunion.members[name]; member != nil && !member.Missing {
+		if member := rp.reunion.members[name]; member != nil && !member.Missing {
 			member.Missing = true
-			m.c.Logger.Warn("going on without a node that has not started", "node", name, "effect", member.Effect())
+			rp.c.Logger.Warn("going on without a node that has not started", "node", name, "effect", member.Effect())
 		}
 	}
 }
@@ -330,10 +330,11 @@ func (member *StoredMember) Effect() string {
 	return fmt.Sprintf("writes and deletions that %s has received since %s are missing until it is back", member.Name, since)
 }
 
-// isComparedLocked reports whether a region that is being loaded needs no further round with the peer. A restored one
+// isCompared reports whether a region that is being loaded needs no further round with the peer. A restored one
 // needs that of either side: the first may only join two versions of a hash, of which the second removes a field.
-func (p *Member) isComparedLocked(region string) bool {
-	_, restored := p.m.reunion.stored.Coverages[region]
-	needsTheirs := restored && p.known.Version >= coverageVersion
-	return p.rounds.regions[region] > 0 && (p.rounds.through > 0 || !needsTheirs)
+func (p *peer) isCompared(region string) bool {
+	_, restored := p.rp.reunion.stored.Coverages[region]
+	state := p.State()
+	needsTheirs := restored && state.Version >= coverageVersion
+	return state.Compared[region] > 0 && (state.Through > 0 || !needsTheirs)
 }
