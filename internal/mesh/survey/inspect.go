@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -210,8 +209,7 @@ func (in *Inspector) History(ctx context.Context, l *mesh.Link, query []byte) ([
 	switch {
 	case err == nil:
 		return a.History, nil
-	// Earlier versions look up the region of a request before its kind, and refuse the empty name.
-	case errors.Is(err, errTooOld), strings.HasPrefix(err.Error(), "it has no region"):
+	case errors.Is(err, errTooOld), lacksHistory(err):
 		return nil, errors.ErrUnsupported
 	}
 	return nil, err
