@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 )
 
@@ -22,10 +23,10 @@ import (
 // request see no error through its restarts.
 func TestSocketActivation(t *testing.T) {
 	t.Parallel()
-	u := newUnit(t, lab.New(t, lab.Options{Hosts: 1}).Hosts[0])
+	u := newUnit(process.New(t, process.Options{Program: binary, Hosts: 1}).Hosts[0])
 	const set, put = "SET k v\r\n", "PUT /v1/regions/Plain/elements/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv"
 	sockets := []struct{ name, network, addr, request, answer string }{
-		{"unix", "unix", u.path("resp"), set, "+OK\r\n"},
+		{"unix", "unix", u.Path("resp"), set, "+OK\r\n"},
 		{"tcp", "tcp", "127.0.0.1:0", set, "+OK\r\n"},
 		{"http", "tcp", "127.0.0.1:0", put, "HTTP/1.1 200 OK\r\n"},
 	}
@@ -33,7 +34,7 @@ func TestSocketActivation(t *testing.T) {
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	defer stop()
-	u.sockets = map[string]*os.File{}
+	u.Sockets = map[string]*os.File{}
 	for _, s := range sockets {
 		ln, err := net.Listen(s.network, s.addr)
 		if err != nil {
@@ -45,7 +46,7 @@ func TestSocketActivation(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { file.Close() })
-		u.sockets[s.name] = file
+		u.Sockets[s.name] = file
 		clients.Go(func() {
 			for pace := time.Tick(time.Millisecond); ctx.Err() == nil; <-pace {
 				if err := askOnce(ln.Addr(), s.request, s.answer); err != nil {
@@ -55,7 +56,7 @@ func TestSocketActivation(t *testing.T) {
 			}
 		})
 	}
-	u.start()
+	u.Launch()
 	u.awaitReady()
 	for range 5 {
 		u.restart()

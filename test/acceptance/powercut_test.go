@@ -123,10 +123,10 @@ func (c *powerCuts) writeAndKill(round int) {
 	awaitDisks(c.t, c.nodes...)
 	c.awaitWrites(c.random.IntN(100)) // the kill meets the log in any phase
 	for _, i := range c.random.Perm(len(c.nodes)) {
-		c.nodes[i].proc.Signal(syscall.SIGKILL)
+		c.nodes[i].Proc.Signal(syscall.SIGKILL)
 	}
 	for _, n := range c.nodes {
-		n.awaitEnd()
+		n.AwaitExit()
 	}
 }
 
@@ -160,14 +160,14 @@ func (c *powerCuts) startAll() {
 		}
 	}
 	for _, i := range order {
-		c.nodes[i].awaitReady()
+		c.nodes[i].AwaitReady()
 		for db := range c.settled {
 			if err := c.judge(db, c.read(c.nodes[i], db)); err != nil {
 				c.t.Fatalf("%s, database %d, started in the order %v: %v", c.nodes[i].Name, db, order, err)
 			}
 		}
 	}
-	c.nodes[0].mustRun("mesh", "--wait", "1m", "--nodes", strconv.Itoa(len(c.nodes)))
+	c.nodes[0].Lateral("mesh", "--wait", "1m", "--nodes", strconv.Itoa(len(c.nodes)))
 	for db := range c.settled {
 		c.settle(db)
 	}
@@ -272,7 +272,7 @@ func awaitDisks(t *testing.T, nodes ...*keeper) {
 	for _, n := range nodes {
 		lab.Eventually(t, lab.Patience, func() error {
 			asked := time.Now()
-			st, err := n.http.Status(t.Context())
+			st, err := n.HTTP.Status(t.Context())
 			if err == nil && asked.Add(-st.Persistence.Behind).Before(mark) {
 				return fmt.Errorf("the disk of %s is %v behind", n.Name, st.Persistence.Behind)
 			}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 )
 
@@ -120,7 +121,7 @@ func jobQueues(t *testing.T) []jobQueue {
 	}
 }
 
-// TestJobQueues runs a producer and a worker on each of two hosts, in database 0 of services that map nothing.
+// TestJobQueues runs a producer and a worker on each of two hosts, in database 0 of the default cluster.
 func TestJobQueues(t *testing.T) {
 	lab.Long(t)
 	for _, q := range jobQueues(t) {
@@ -165,7 +166,7 @@ func (q jobQueue) testKill(t *testing.T) {
 	killed.producer.WaitLine("accepted "+killed.job(quarter+quarter/10), lab.Patience)
 	killed.worker.Signal(syscall.SIGSTOP) // else they may exit by themselves when their connections end
 	killed.producer.Signal(syscall.SIGSTOP)
-	killed.proc.Kill()
+	killed.Kill()
 	killed.worker.Kill()
 	killed.producer.Kill()
 	ranBefore := len(ran(killed, survivor))
@@ -175,7 +176,7 @@ func (q jobQueue) testKill(t *testing.T) {
 		workers = workers[1:]
 	}
 	missing := func() jobCounts { return without(accepted(killed, survivor), ran(workers...)) }
-	conn := survivor.client()
+	conn := goRedis(survivor.Host, 0)
 	defer conn.Close()
 	awaitJobs(t, func() int { return 2*quarter - len(accepted(survivor)) })
 	awaitJobs(t, func() int { return len(without(missing(), q.reservedJobs(t, conn))) - q.unreserved })
@@ -196,9 +197,9 @@ func (q jobQueue) testClaim(t *testing.T) {
 	held := survivor.job(0)
 	killed.worker.WaitLine("took "+held, lab.Patience)
 	killed.worker.Kill()
-	killed.proc.Kill()
+	killed.Kill()
 
-	conn := survivor.client()
+	conn := goRedis(survivor.Host, 0)
 	defer conn.Close()
 	lab.Eventually(t, lab.Patience, func() error {
 		wanted := redis.XPendingExtArgs{Stream: q.stream, Group: q.group, Idle: time.Second, Start: "-", End: "+", Count: 2}
@@ -232,16 +233,16 @@ func (q jobQueue) reservedJobs(t *testing.T, conn *redis.Client) jobCounts {
 
 // A queueHost has a service, a producer and a worker.
 type queueHost struct {
-	*unit
+	*process.Host
 	producer, worker *lab.Proc
 	input            io.Writer // of the producer
 	enqueued         int
 }
 
 func startQueueHosts(t *testing.T) (primary, follower *queueHost) {
-	c := newOrderedCluster(t, 2, 2)
-	first := c.awaitPrimary()
-	return &queueHost{unit: first}, &queueHost{unit: c.after(first)}
+	c := process.Start(t, process.Options{Program: binary})
+	first := c.AwaitPrimary()
+	return &queueHost{Host: first}, &queueHost{Host: c.After(first)}
 }
 
 func (q jobQueue) start(t *testing.T) (primary, follower *queueHost) {
@@ -260,11 +261,11 @@ func (h *queueHost) startRole(q jobQueue, role string) (*lab.Proc, io.Writer) {
 	cmd := exec.Command("env", append(slices.Clone(q.command), role)...)
 	input, err := cmd.StdinPipe()
 	if err != nil {
-		h.t.Fatal(err)
+		h.T.Fatal(err)
 	}
 	p, err := h.StartCmd(cmd)
 	if err != nil {
-		h.t.Fatal(err)
+		h.T.Fatal(err)
 	}
 	return p, input
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
 
+	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 )
 
@@ -28,6 +29,7 @@ type race struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 	racers  []*racer
+	epochs  map[*process.Host]*atomic.Int64
 	history *writeHistory
 	values  atomic.Int64 // makes each written value unique
 	pushing sync.RWMutex // shared during each push; see betweenPushes
@@ -39,8 +41,9 @@ type race struct {
 // A racer is one connection, with one request at a time.
 type racer struct {
 	*race
-	unit *unit
-	conn *redis.Client
+	host  *process.Host
+	epoch *atomic.Int64 // of the host
+	conn  *redis.Client
 
 	rounds    atomic.Int64 // without an error
 	rushUntil atomic.Int64 // the round from which it rests between rounds
@@ -48,9 +51,17 @@ type racer struct {
 
 func newRace(t *testing.T) *race {
 	logging.Disable() // go-redis would log each failed attempt to reach a host that is down
-	r := &race{t: t, history: newWriteHistory()}
+	r := &race{t: t, history: newWriteHistory(), epochs: map[*process.Host]*atomic.Int64{}}
 	r.ctx, r.cancel = context.WithCancel(t.Context())
 	return r
+}
+
+// epochOf returns a counter that is odd while a host has a fault.
+func (r *race) epochOf(h *process.Host) *atomic.Int64 {
+	if r.epochs[h] == nil {
+		r.epochs[h] = new(atomic.Int64)
+	}
+	return r.epochs[h]
 }
 
 func (r *race) stop() {
@@ -58,9 +69,9 @@ func (r *race) stop() {
 	r.running.Wait()
 }
 
-func (r *race) addClients(u *unit) {
+func (r *race) addClients(h *process.Host) {
 	for range 2 {
-		c := &racer{race: r, unit: u, conn: u.client()}
+		c := &racer{race: r, host: h, epoch: r.epochOf(h), conn: goRedis(h, 0)}
 		rnd := rand.New(rand.NewPCG(1, uint64(len(r.racers))))
 		r.racers = append(r.racers, c)
 		r.running.Go(func() { c.run(rnd) })
@@ -68,11 +79,11 @@ func (r *race) addClients(u *unit) {
 }
 
 // awaitProgress waits until every client, except those of one host, has done more work.
-func (r *race) awaitProgress(except *unit) {
+func (r *race) awaitProgress(except *process.Host) {
 	r.t.Helper()
 	goals := map[*racer]int64{}
 	for _, c := range r.racers {
-		if c.unit != except {
+		if c.host != except {
 			goals[c] = c.rounds.Load() + 30
 		}
 	}
@@ -82,7 +93,7 @@ func (r *race) awaitProgress(except *unit) {
 		}
 		for c, goal := range goals {
 			if c.rounds.Load() < goal {
-				return fmt.Errorf("a client on %s makes no progress", c.unit.Name)
+				return fmt.Errorf("a client on %s makes no progress", c.host.Name)
 			}
 		}
 		return nil
@@ -122,7 +133,7 @@ func (c *racer) run(rnd *rand.Rand) {
 			c.rounds.Add(1)
 		} else {
 			c.conn.Close() // a new client dials at once
-			c.conn = c.unit.client()
+			c.conn = goRedis(c.host, 0)
 			time.Sleep(10 * time.Millisecond)
 		}
 		if c.rounds.Load() >= c.rushUntil.Load() {
@@ -133,17 +144,17 @@ func (c *racer) run(rnd *rand.Rand) {
 
 // attempt makes a request. It fails the test for an error that no fault of the client's host explains.
 func (c *racer) attempt(slowest *time.Duration, request func(context.Context) error) bool {
-	epoch, began := c.unit.epoch.Load(), time.Now()
+	epoch, began := c.epoch.Load(), time.Now()
 	err := request(context.WithoutCancel(c.ctx))
 	took := time.Since(began)
-	healthy := epoch%2 == 0 && c.unit.epoch.Load() == epoch
+	healthy := epoch%2 == 0 && c.epoch.Load() == epoch
 	if healthy {
 		c.mu.Lock()
 		*slowest = max(*slowest, took)
 		c.mu.Unlock()
 	}
 	if err != nil && (healthy || !excusable(err)) {
-		c.t.Errorf("%s, a client on %s: %v", time.Now().UTC().Format("15:04:05.000"), c.unit.Name, err)
+		c.t.Errorf("%s, a client on %s: %v", time.Now().UTC().Format("15:04:05.000"), c.host.Name, err)
 		c.cancel()
 	}
 	return err == nil
@@ -155,7 +166,7 @@ func (c *racer) write(kind writeKind) bool {
 		defer c.pushing.RUnlock()
 	}
 	return c.attempt(&c.slowestWrite, func(ctx context.Context) error {
-		w := writeRequest{kind: kind, value: fmt.Sprint(c.values.Add(1)), host: c.unit.Name}
+		w := writeRequest{kind: kind, value: fmt.Sprint(c.values.Add(1)), host: c.host.Name}
 		began := time.Now()
 		reply, err := w.send(ctx, c.conn)
 		if err == nil {
@@ -197,10 +208,10 @@ func (c *racer) read() bool {
 // lateRequests are for a paused service, which finds them in its sockets when it continues.
 type lateRequests struct{ writer, reader *racer }
 
-func (r *race) connectLate(u *unit) lateRequests {
+func (r *race) connectLate(h *process.Host) lateRequests {
 	r.t.Helper()
 	connect := func() *racer {
-		c := &racer{race: r, unit: u, conn: u.client()}
+		c := &racer{race: r, host: h, epoch: r.epochOf(h), conn: goRedis(h, 0)}
 		r.t.Cleanup(func() { c.conn.Close() })
 		if err := c.conn.Ping(r.ctx).Err(); err != nil {
 			r.t.Fatal(err)

@@ -10,20 +10,16 @@ import (
 	"flag"
 	"fmt"
 	"net"
-	"net/netip"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 )
 
@@ -92,47 +88,41 @@ func TestRestartsInTurn(t *testing.T) {
 
 // A unit is the service of a host, with the socket on which it notifies systemd.
 type unit struct {
-	*lab.Host
-	t       *testing.T
-	proc    *lab.Proc
-	sockets map[string]*os.File // that systemd holds for it, by name
-	flags   []string            // of lateral run, beyond those that all have
-	ready   chan struct{}
-	epoch   atomic.Int64 // odd from SIGTERM to the next READY=1
+	*process.Host
+	ready chan struct{}
+	epoch atomic.Int64 // odd from SIGTERM to the next READY=1
 }
 
-func newUnit(t *testing.T, h *lab.Host) *unit {
-	u := &unit{Host: h, t: t, ready: make(chan struct{}, 1)}
-	if err := os.WriteFile(u.path("cache.ccf"), []byte(restartsCCF), 0o644); err != nil {
-		t.Fatal(err)
-	}
+func newUnit(h *process.Host) *unit {
+	h.Write("cache.ccf", restartsCCF)
+	h.UseFile("web", "cache.ccf")
+	h.Env = append(h.Env, "NOTIFY_SOCKET="+h.Path("notify"))
+	u := &unit{Host: h, ready: make(chan struct{}, 1)}
 	u.listen()
 	return u
 }
 
 func startUnits(t *testing.T, hosts int) (units []*unit) {
-	for _, h := range lab.New(t, lab.Options{Hosts: hosts, Route: netip.MustParsePrefix("224.0.0.0/4")}).Hosts {
+	for _, h := range process.New(t, process.Options{Program: binary, Hosts: hosts}).Hosts {
 		h.Run("tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", "100mbit", "burst", "256k", "latency", "20ms")
-		units = append(units, newUnit(t, h))
+		units = append(units, newUnit(h))
 	}
 	for _, u := range units {
-		u.start()
+		u.Launch()
 	}
 	for _, u := range units {
 		u.awaitReady()
-		u.Run(binary, "mesh", "--wait", "1m", "--nodes", fmt.Sprint(hosts), "--runtime-dir", u.path("run"))
+		u.Lateral("mesh", "--wait", "1m", "--nodes", fmt.Sprint(hosts))
 	}
 	return units
 }
 
-func (u *unit) path(name string) string { return filepath.Join(u.Dir, name) }
-
 func (u *unit) listen() {
-	conn, err := net.ListenPacket("unixgram", u.path("notify"))
+	conn, err := net.ListenPacket("unixgram", u.Path("notify"))
 	if err != nil {
-		u.t.Fatal(err)
+		u.T.Fatal(err)
 	}
-	u.t.Cleanup(func() { conn.Close() })
+	u.T.Cleanup(func() { conn.Close() })
 	go func() {
 		buf := make([]byte, 4096)
 		for {
@@ -147,41 +137,23 @@ func (u *unit) listen() {
 	}()
 }
 
-func (u *unit) start() {
-	cmd := exec.Command("sh", "-c", `LISTEN_PID=$$ exec "$@"`, "sh", binary, "run", "--service", "web", "--config", u.path("cache.ccf"),
-		"--runtime-dir", u.path("run"), "--state-dir", u.path("state"), "--resp", u.path("resp"))
-	cmd.Args = append(cmd.Args, u.flags...)
-	var names []string
-	for name, socket := range u.sockets {
-		names, cmd.ExtraFiles = append(names, name), append(cmd.ExtraFiles, socket)
-	}
-	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+u.path("notify"), fmt.Sprint("LISTEN_FDS=", len(names)), "LISTEN_FDNAMES="+strings.Join(names, ":"))
-	var err error
-	if u.proc, err = u.StartCmd(cmd); err != nil {
-		u.t.Fatal(err)
-	}
-}
-
 func (u *unit) awaitReady() {
 	select {
 	case <-u.ready:
 	case <-time.After(lab.Patience):
-		u.t.Fatalf("%s has not told systemd READY=1", u.Name)
+		u.T.Fatalf("%s has not told systemd READY=1", u.Name)
 	}
 }
 
 func (u *unit) restart() {
 	began := time.Now()
 	u.epoch.Add(1)
-	u.proc.Signal(syscall.SIGTERM)
-	if err := u.proc.Wait(lab.Patience); err != nil {
-		u.t.Fatalf("%s ends with %v", u.Name, err)
-	}
+	u.Stop()
 	stopped := time.Now()
-	u.start()
+	u.Launch()
 	u.awaitReady()
 	u.epoch.Add(1)
-	u.t.Logf("%s: stopped in %v, ready after %v more", u.Name, stopped.Sub(began).Round(time.Millisecond), time.Since(stopped).Round(time.Millisecond))
+	u.T.Logf("%s: stopped in %v, ready after %v more", u.Name, stopped.Sub(began).Round(time.Millisecond), time.Since(stopped).Round(time.Millisecond))
 }
 
 // databases has a client for each database of a service. They repeat nothing.
@@ -189,7 +161,7 @@ type databases [3]*redis.Client
 
 func (u *unit) connect() (dbs databases) {
 	for i := range dbs {
-		dbs[i] = redis.NewClient(&redis.Options{Network: "unix", Addr: u.path("resp"), DB: i, MaxRetries: -1, DialerRetries: 1, ReadTimeout: lab.Patience})
+		dbs[i] = goRedis(u.Host, i)
 	}
 	return dbs
 }
@@ -222,5 +194,5 @@ func fillSessions(t *testing.T, u *unit) {
 	for _, db := range dbs {
 		lab.Eventually(t, lab.Patience, func() error { return db.Set(t.Context(), "lock", "held", 0).Err() })
 	}
-	u.Run(binary, "verify", "--runtime-dir", u.path("run"))
+	u.Lateral("verify")
 }

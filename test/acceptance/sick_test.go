@@ -22,26 +22,26 @@ func TestStoppedHostAnswersNothingOld(t *testing.T) {
 	units := startUnits(t, 3)
 	healthy, sick := units[0].connect(), units[2]
 	defer healthy.close()
-	conn, err := net.Dial("unix", sick.path("resp"))
+	conn, err := net.Dial("unix", sick.Path("resp"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
 	answers := bufio.NewReader(conn)
 	for round := range 3 {
-		sick.proc.Stop()
+		sick.Proc.Stop()
 		for range 20 { // the first one waits for AckTimeout
 			if err := healthy[ackedDB].Incr(t.Context(), "n").Err(); err != nil {
 				t.Fatal(err)
 			}
 		}
 		io.WriteString(conn, "INCRBY n 0\r\n")
-		sick.proc.Cont()
+		sick.Proc.Cont()
 		answer, err := answers.ReadString('\n')
 		if want := fmt.Sprintf(":%d\r\n", 20*(round+1)); answer != want && !strings.HasPrefix(answer, "-LOADING") {
 			t.Fatalf("round %d: %q, %v, want %q", round, answer, err, want)
 		}
-		units[0].Run(binary, "mesh", "--wait", "1m", "--nodes", "3", "--runtime-dir", units[0].path("run"))
+		units[0].Lateral("mesh", "--wait", "1m", "--nodes", "3")
 	}
 }
 
@@ -56,14 +56,14 @@ func TestHostBehindBlackHoleTurnsUnready(t *testing.T) {
 		t.Fatal(err)
 	}
 	lab.Eventually(t, lab.Patience, func() error {
-		out, err := sick.Command(binary, "ready", "--runtime-dir", sick.path("run")).CombinedOutput()
+		out, err := sick.Command(binary, "ready", "--runtime-dir", sick.Path("run")).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "does not keep up") {
 			return errors.New(string(out))
 		}
 		return nil
 	})
 	sick.Run("nft", "delete table inet hole")
-	sick.Run(binary, "ready", "--wait", "1m", "--runtime-dir", sick.path("run"))
+	sick.Lateral("ready", "--wait", "1m")
 	healed := sick.connect()
 	defer healed.close()
 	if n, err := healed[ackedDB].StrLen(t.Context(), "s").Result(); n != 3000 {

@@ -16,44 +16,44 @@ import (
 // TestFullStateDirectory has the state directory on a small file system that only its host sees.
 func TestFullStateDirectory(t *testing.T) {
 	n := newKeepers(t, 1, "")[0]
-	must(t, os.Mkdir(n.path("state"), 0o700))
-	n.Run("mount", "-t", "tmpfs", "-o", "size=4m,ro", "none", n.path("state"))
-	n.launch()
-	n.proc.WaitLine("read-only file system", lab.Patience)
-	n.proc.WaitLine("give --state-dir", lab.Patience)
-	if status := n.awaitEnd(); status != 2 {
+	must(t, os.Mkdir(n.Path("state"), 0o700))
+	n.Run("mount", "-t", "tmpfs", "-o", "size=4m,ro", "none", n.Path("state"))
+	n.Launch()
+	n.Proc.WaitLine("read-only file system", lab.Patience)
+	n.Proc.WaitLine("give --state-dir", lab.Patience)
+	if status := n.AwaitExit(); status != 2 {
 		t.Errorf("with a read-only directory the exit status is %d", status)
 	}
 
-	n.Run("mount", "-o", "remount,rw", n.path("state"))
+	n.Run("mount", "-o", "remount,rw", n.Path("state"))
 	fill := func() { n.Run("sh", "-c", "! head -c 8M /dev/zero > state/ballast") }
 	n.start()
-	n.awaitReady()
+	n.AwaitReady()
 	n.writeSessions(orderedDB, 0, 100)
 	fill()
 	n.writeSessions(orderedDB, 100, 200)
-	n.awaitOutput("mesh", 1, "1 disk problem")
-	n.awaitOutput("ready", 0, "no space left on device")
-	n.awaitOutput("stats", 0, "in memory only")
+	n.AwaitOutput("mesh", 1, "1 disk problem")
+	n.AwaitOutput("ready", 0, "no space left on device")
+	n.AwaitOutput("stats", 0, "in memory only")
 	n.expectSessions(orderedDB, 0, 200)
 
 	n.Run("rm", "state/ballast")
-	n.awaitOutput("mesh", 0, "mesh complete")
+	n.AwaitOutput("mesh", 0, "mesh complete")
 	awaitDisks(t, n)
-	n.proc.Kill()
+	n.Proc.Kill()
 	n.start()
-	n.awaitReady()
+	n.AwaitReady()
 	n.expectSessions(orderedDB, 0, 200)
 
 	fill()
 	n.writeSessions(orderedDB, 200, 300)
-	n.proc.Signal(syscall.SIGTERM)
-	n.proc.WaitLine("the last changes are not on disk", lab.Patience)
-	if status := n.awaitEnd(); status != 1 {
+	n.Proc.Signal(syscall.SIGTERM)
+	n.Proc.WaitLine("the last changes are not on disk", lab.Patience)
+	if status := n.AwaitExit(); status != 1 {
 		t.Errorf("after a stop on a full disk the exit status is %d", status)
 	}
 	n.start() // the disk is still full
-	n.awaitReady()
+	n.AwaitReady()
 	n.expectSessions(orderedDB, 0, 200)
 }
 
@@ -63,27 +63,27 @@ func TestMissingHost(t *testing.T) {
 	a, b := nodes[0], nodes[1]
 	a.start()
 	b.start()
-	a.mustRun("mesh", "--wait", "1m", "--nodes", "2")
-	a.awaitReady()
-	b.awaitReady()
+	a.Lateral("mesh", "--wait", "1m", "--nodes", "2")
+	a.AwaitReady()
+	b.AwaitReady()
 	b.writeSessions(orderedDB, 0, 10)
 	for _, n := range nodes {
-		n.proc.Signal(syscall.SIGTERM)
-		if status := n.awaitEnd(); status != 0 {
+		n.Proc.Signal(syscall.SIGTERM)
+		if status := n.AwaitExit(); status != 0 {
 			t.Fatalf("%s ends with status %d", n.Name, status)
 		}
 	}
 	a.Run("sed", "-i", "s/PersistWait=10m/PersistWait=1s/", "cache.ccf")
 	a.start()
-	a.awaitReady()
+	a.AwaitReady()
 	a.expectSessions(orderedDB, 0, 10)
 	name := b.Name + "/web"
-	a.awaitOutput("mesh", 0, "lateral forget "+name)
-	a.awaitOutput("ready", 0, "lateral forget "+name)
-	a.awaitOutput("doctor", 1, "its files may have newer data")
-	a.awaitOutput("forget", 1, name)
-	a.mustRun("forget", name)
-	if out := a.mustRun("mesh"); strings.Contains(out, name) {
+	a.AwaitOutput("mesh", 0, "lateral forget "+name)
+	a.AwaitOutput("ready", 0, "lateral forget "+name)
+	a.AwaitOutput("doctor", 1, "its files may have newer data")
+	a.AwaitOutput("forget", 1, name)
+	a.Lateral("forget", name)
+	if out := a.Lateral("mesh"); strings.Contains(out, name) {
 		t.Error(out)
 	}
 }
@@ -97,16 +97,16 @@ jcs.auxiliary.DC.attributes=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCac
 jcs.auxiliary.DC.attributes.DiskPath=tier
 `)[0]
 	n.start()
-	n.awaitReady()
+	n.AwaitReady()
 	n.writeSessions(replicatedDB, 0, 200)
 	deleted := []string{sessionKey(0), sessionKey(199)}
 	must(t, n.dbs[replicatedDB].Del(t.Context(), deleted...).Err())
-	n.proc.Signal(syscall.SIGTERM)
-	if status := n.awaitEnd(); status != 0 {
+	n.Proc.Signal(syscall.SIGTERM)
+	if status := n.AwaitExit(); status != 0 {
 		t.Fatalf("exit status %d", status)
 	}
 	n.start()
-	n.awaitReady()
+	n.AwaitReady()
 	n.expectSessions(replicatedDB, 1, 199)
 	if found, err := n.dbs[replicatedDB].Exists(t.Context(), deleted...).Result(); found != 0 || err != nil {
 		t.Errorf("%d deleted keys are back: %v", found, err)
@@ -114,17 +114,17 @@ jcs.auxiliary.DC.attributes.DiskPath=tier
 }
 
 func (n *keeper) writeSessions(db, from, to int) {
-	n.t.Helper()
+	n.T.Helper()
 	for i := from; i < to; i++ {
-		must(n.t, n.dbs[db].Set(n.t.Context(), sessionKey(i), sessionValue(sessionKey(i)), 0).Err())
+		must(n.T, n.dbs[db].Set(n.T.Context(), sessionKey(i), sessionValue(sessionKey(i)), 0).Err())
 	}
 }
 
 func (n *keeper) expectSessions(db, from, to int) {
-	n.t.Helper()
+	n.T.Helper()
 	for i := from; i < to; i++ {
-		if got, err := n.dbs[db].Get(n.t.Context(), sessionKey(i)).Result(); got != sessionValue(sessionKey(i)) {
-			n.t.Fatalf("%s has %q in %s: %v", n.Name, got, sessionKey(i), err)
+		if got, err := n.dbs[db].Get(n.T.Context(), sessionKey(i)).Result(); got != sessionValue(sessionKey(i)) {
+			n.T.Fatalf("%s has %q in %s: %v", n.Name, got, sessionKey(i), err)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/testutil/cluster/process"
 	"lateral/secret"
 )
 
@@ -30,43 +31,36 @@ func manualLines(t *testing.T, page, heading string) string {
 	return string(block[1])
 }
 
-func replicatedCluster(t *testing.T, hosts int) *cluster {
+func replicatedCluster(t *testing.T, hosts int) *process.Cluster {
 	c := emptyCluster(t, hosts)
 	for i := range hosts {
-		c.write(i, "x.ccf", replicatedX)
-		c.start(i)
+		c.Hosts[i].Write("x.ccf", replicatedX)
+		c.Hosts[i].Launch()
 	}
 	for i := range hosts {
-		c.gate(i)
+		gate(c, i)
 	}
 	return c
 }
 
 // gate is what the rolling loop waits for. It does not try again.
-func (c *cluster) gate(i int) {
-	c.t.Helper()
-	for _, line := range []string{"ready --wait 60s", fmt.Sprint("mesh --wait 60s --nodes ", len(c.Hosts))} {
-		out, err := c.Hosts[i].Command("lateral", append(strings.Fields(line), "--runtime-dir", c.path(i, "run"))...).CombinedOutput()
-		if err != nil {
-			c.t.Fatalf("lateral %s on host %d: %v\n%s", line, i, err, out)
-		}
-	}
+func gate(c *process.Cluster, i int) {
+	c.T.Helper()
+	c.Hosts[i].Lateral("ready", "--wait", "60s")
+	c.Hosts[i].Lateral("mesh", "--wait", "60s", "--nodes", fmt.Sprint(len(c.Hosts)))
 }
 
-func (c *cluster) restartWith(i int, file string) {
-	c.t.Helper()
-	c.procs[i].Signal(syscall.SIGTERM)
-	if err := c.procs[i].Wait(time.Minute); err != nil {
-		c.t.Fatalf("the stop of host %d: %v\n%s", i, err, strings.Join(c.procs[i].Lines(), "\n"))
-	}
-	c.write(i, "x.ccf", file)
-	c.start(i)
+func restartWith(c *process.Cluster, i int, file string) {
+	c.T.Helper()
+	c.Hosts[i].Stop()
+	c.Hosts[i].Write("x.ccf", file)
+	c.Hosts[i].Launch()
 }
 
 // answers sends Redis commands to a host. Each is followed by " -> " and the start of its reply.
-func (c *cluster) answers(i int, exchanges ...string) {
-	c.t.Helper()
-	conn := c.connect(i)
+func answers(c *process.Cluster, i int, exchanges ...string) {
+	c.T.Helper()
+	conn := connect(c, i)
 	defer conn.Close()
 	for _, exchange := range exchanges {
 		line, want, _ := strings.Cut(exchange, " -> ")
@@ -74,12 +68,12 @@ func (c *cluster) answers(i int, exchanges ...string) {
 		for word := range strings.FieldsSeq(line) {
 			args = append(args, word)
 		}
-		reply, err := conn.Do(c.t.Context(), args...).Result()
+		reply, err := conn.Do(c.T.Context(), args...).Result()
 		if err != nil {
 			reply = err
 		}
 		if got := fmt.Sprint(reply); !strings.HasPrefix(got, want) {
-			c.t.Errorf("host %d: %s answers %q, want %q", i, line, got, want)
+			c.T.Errorf("host %d: %s answers %q, want %q", i, line, got, want)
 		}
 	}
 }
@@ -89,26 +83,26 @@ func TestChangeOfModeByTheManual(t *testing.T) {
 	for _, hosts := range []int{2, 3} {
 		t.Run(fmt.Sprint(hosts, " hosts"), func(t *testing.T) {
 			c := replicatedCluster(t, hosts)
-			c.answers(0, "SET lock first NX EX 1000 -> OK", "RPUSH list b c -> 2", "LPUSH list a -> 3", "ZADD ranks 2 two 1 one -> 2", "SADD set m -> 1",
+			answers(c, 0, "SET lock first NX EX 1000 -> OK", "RPUSH list b c -> 2", "LPUSH list a -> 3", "ZADD ranks 2 two 1 one -> 2", "SADD set m -> 1",
 				"HSET hash f v -> 1", "XADD stream 5-1 f v -> 5-1", "SET ends: v -> OK")
 			count := 0
 			for round, file := range []string{exactX, replicatedX} {
 				last := hosts - 1
 				for i := range hosts {
 					count++
-					c.answers(last, fmt.Sprint("INCR counter -> ", count))
-					c.restartWith(i, file)
-					c.gate(i)
+					answers(c, last, fmt.Sprint("INCR counter -> ", count))
+					restartWith(c, i, file)
+					gate(c, i)
 					if i == 0 {
-						c.answers(i, "SET lock second NX -> LOADING not ready: the region is loading, as its mode is being changed: X: it has Mode=",
+						answers(c, i, "SET lock second NX -> LOADING not ready: the region is loading, as its mode is being changed: X: it has Mode=",
 							"INFO persistence -> # Persistence\r\nloading:0")
-						c.says(i, "mesh", 1, "region X: Mode is exact on")
-						c.says(last, "mesh", 1, "region X: Mode is exact on")
+						c.Hosts[i].AwaitOutput("mesh", 1, "region X: Mode is exact on")
+						c.Hosts[last].AwaitOutput("mesh", 1, "region X: Mode is exact on")
 					}
 				}
 				for i := range hosts {
-					c.says(i, "mesh", 0, "mesh complete")
-					c.answers(i, "SET lock second NX -> redis: nil", "TTL lock -> 9", "LRANGE list 0 -1 -> [a b c]", "ZRANGE ranks 0 -1 -> [one two]", "SMEMBERS set -> [m]",
+					c.Hosts[i].AwaitOutput("mesh", 0, "mesh complete")
+					answers(c, i, "SET lock second NX -> redis: nil", "TTL lock -> 9", "LRANGE list 0 -1 -> [a b c]", "ZRANGE ranks 0 -1 -> [one two]", "SMEMBERS set -> [m]",
 						"XRANGE stream - + -> [[5-1 [f v]]]", "XADD stream 5-1 f v -> ERR", "GET ends: -> v", "TTL set -> -1", "DBSIZE -> 8",
 						fmt.Sprintf("HSET hash f %d-%d -> 0", round, i), fmt.Sprintf("HGET hash f -> %d-%d", round, i), "RPUSH list d -> 4", "RPOP list -> d")
 				}
@@ -119,61 +113,61 @@ func TestChangeOfModeByTheManual(t *testing.T) {
 
 func TestAddingASecretByTheManual(t *testing.T) {
 	c := replicatedCluster(t, 2)
-	c.answers(0, "SET session anna -> OK")
+	answers(c, 0, "SET session anna -> OK")
 	lines, key := manualLines(t, "security.md", "Adding a secret to a running cluster"), secret.New().Text()
 	optional := func(i int) string {
-		return replicatedX + strings.ReplaceAll(lines, "/etc/lateral/cluster.secret", c.path(i, "secret"))
+		return replicatedX + strings.ReplaceAll(lines, "/etc/lateral/cluster.secret", c.Hosts[i].Path("secret"))
 	}
 	required := func(i int) string {
 		return regexp.MustCompile(".*AllowUnauthenticatedPeers.*").ReplaceAllString(optional(i), "")
 	}
 	for i, note := range []string{"these peers do not use it yet: oxgw02/s", "all linked peers use it"} {
-		c.write(i, "secret", key)
-		c.restartWith(i, optional(i))
-		c.gate(i)
-		c.says(i, "mesh", 0, note)
-		c.procs[i].WaitLine("anyone can still join", time.Minute)
+		c.Hosts[i].Write("secret", key)
+		restartWith(c, i, optional(i))
+		gate(c, i)
+		c.Hosts[i].AwaitOutput("mesh", 0, note)
+		c.Hosts[i].Proc.WaitLine("anyone can still join", time.Minute)
 	}
-	c.says(0, "doctor", 1, "still accepts peers without the secret")
+	c.Hosts[0].AwaitOutput("doctor", 1, "still accepts peers without the secret")
 	for i := range c.Hosts {
-		c.restartWith(i, required(i))
-		c.gate(i)
-		c.answers(i, "GET session -> anna")
+		restartWith(c, i, required(i))
+		gate(c, i)
+		answers(c, i, "GET session -> anna")
 	}
 
 	// A host comes back with a secret that the others have dropped.
-	c.write(1, "other", secret.New().Text())
-	c.restartWith(1, replicatedX+"jcs.auxiliary.LTCP.attributes.ClusterSecretFile="+c.path(1, "other"))
-	c.says(1, "ready", 1, "uses another secret")
-	c.says(1, "mesh", 1, "alone beside members")
-	c.answers(1, "GET session -> LOADING")
-	c.says(0, "ready", 0, "")
-	c.answers(0, "GET session -> anna")
+	c.Hosts[1].Write("other", secret.New().Text())
+	restartWith(c, 1, replicatedX+"jcs.auxiliary.LTCP.attributes.ClusterSecretFile="+c.Hosts[1].Path("other"))
+	c.Hosts[1].AwaitOutput("ready", 1, "uses another secret")
+	c.Hosts[1].AwaitOutput("mesh", 1, "alone beside members")
+	answers(c, 1, "GET session -> LOADING")
+	c.Hosts[0].AwaitOutput("ready", 0, "")
+	answers(c, 0, "GET session -> anna")
 }
 
 func TestChangeOfALimitByTheManual(t *testing.T) {
 	c := replicatedCluster(t, 2)
 	for key := range 20 {
-		c.answers(0, fmt.Sprintf("SET %d v -> OK", key))
+		answers(c, 0, fmt.Sprintf("SET %d v -> OK", key))
 	}
 	small := replicatedX + "jcs.region.X.cacheattributes.MaxObjects=10\n"
-	c.restartWith(0, small)
-	c.gate(0)
-	named := "region X: MaxObjects is 10 on oxgw01/s (" + c.path(0, "x.ccf") + ":3), but 100000 on oxgw02/s (default)"
+	restartWith(c, 0, small)
+	gate(c, 0)
+	named := "region X: MaxObjects is 10 on oxgw01/s (" + c.Hosts[0].Path("x.ccf") + ":3), but 100000 on oxgw02/s (default)"
 	for i := range c.Hosts {
 		for _, command := range []string{"mesh", "verify", "doctor", "doctor --cluster"} {
-			c.says(i, command, 1, named)
+			c.Hosts[i].AwaitOutput(command, 1, named)
 		}
-		c.procs[i].WaitLine("settings differ", time.Minute)
+		c.Hosts[i].Proc.WaitLine("settings differ", time.Minute)
 	}
 
 	// A reload does not apply the limit, so the nodes still differ.
-	c.write(1, "x.ccf", small)
-	c.procs[1].Signal(syscall.SIGHUP)
-	c.procs[1].WaitLine("reload: needs a restart", time.Minute)
-	c.says(1, "mesh", 1, named)
+	c.Hosts[1].Write("x.ccf", small)
+	c.Hosts[1].Proc.Signal(syscall.SIGHUP)
+	c.Hosts[1].Proc.WaitLine("reload: needs a restart", time.Minute)
+	c.Hosts[1].AwaitOutput("mesh", 1, named)
 
-	c.restartWith(1, small)
-	c.gate(1)
-	c.says(0, "mesh", 0, "mesh complete")
+	restartWith(c, 1, small)
+	gate(c, 1)
+	c.Hosts[0].AwaitOutput("mesh", 0, "mesh complete")
 }

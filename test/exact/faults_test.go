@@ -23,6 +23,7 @@ import (
 	"github.com/anishathalye/porcupine"
 	"github.com/redis/go-redis/v9"
 
+	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 )
 
@@ -155,8 +156,8 @@ type round struct {
 	doubts  []error // of the writes without an answer
 }
 
-func (c *cluster) connect(i int) *redis.Client {
-	return redis.NewClient(&redis.Options{Network: "unix", Addr: c.path(i, "resp"), MaxRetries: -1, ReadTimeout: 20 * time.Second})
+func connect(c *process.Cluster, i int) *redis.Client {
+	return redis.NewClient(&redis.Options{Network: "unix", Addr: c.Hosts[i].Path("resp"), MaxRetries: -1, ReadTimeout: 20 * time.Second})
 }
 
 func (r *round) client(ctx context.Context, conn *redis.Client, id int) {
@@ -186,7 +187,7 @@ func (r *round) client(ctx context.Context, conn *redis.Client, id int) {
 	}
 }
 
-func (r *round) await(t *testing.T, answers int64) {
+func (r *round) await(t testing.TB, answers int64) {
 	want := r.answered.Load() + answers
 	lab.Eventually(t, time.Minute, func() error {
 		if r.answered.Load() < want {
@@ -207,35 +208,35 @@ func (r *round) longestGap() (gap time.Duration) {
 
 var duration = flag.Duration("duration", 0, "how long faults go on after each kind has been tried")
 
-func TestFaults(t *testing.T) { newCluster(t, 4).endure(4) }
+func TestFaults(t *testing.T) { endure(newCluster(t, 4), 4) }
 
 func TestFaultsWithAWitness(t *testing.T) {
-	newCluster(t, 3, 2).endure(2)
+	endure(newCluster(t, 3, 2), 2)
 }
 
 // endure hits the leader with each fault, and in the remaining time any host with any. Clients use
 // the first hosts.
-func (c *cluster) endure(serving int) {
-	t, ctx, hosts := c.t, c.t.Context(), len(c.Hosts)
+func endure(c *process.Cluster, serving int) {
+	t, ctx, hosts := c.T, c.T.Context(), len(c.Hosts)
 	heal := func(int) { c.Heal() }
 	faults := []struct {
 		name       string
 		begin, end func(host int)
 	}{
-		{"kill -9", func(i int) { c.procs[i].Kill() }, c.start},
-		{"pause", func(i int) { c.procs[i].Stop() }, func(i int) { c.procs[i].Cont() }},
+		{"kill -9", func(i int) { c.Hosts[i].Kill() }, func(i int) { c.Hosts[i].Launch() }},
+		{"pause", func(i int) { c.Hosts[i].Pause() }, func(i int) { c.Hosts[i].Resume() }},
 		{"cable out", func(i int) { c.Hosts[i].CableOut() }, heal},
-		{"stop", func(i int) { c.procs[i].Signal(syscall.SIGTERM); c.procs[i].Wait(time.Minute) }, c.start},
-		{"clock step", func(i int) { c.write(i, "clock", []string{"1h", "-1h"}[rand.IntN(2)]) }, func(i int) { c.write(i, "clock", "0s") }},
+		{"stop", func(i int) { c.Hosts[i].Proc.Signal(syscall.SIGTERM); c.Hosts[i].Proc.Wait(time.Minute) }, func(i int) { c.Hosts[i].Launch() }},
+		{"clock step", func(i int) { c.Hosts[i].Write("clock", []string{"1h", "-1h"}[rand.IntN(2)]) }, func(i int) { c.Hosts[i].Write("clock", "0s") }},
 		{"one-way partition", func(i int) { c.Block(c.Hosts[i], c.Hosts[(i+1)%hosts]); c.Block(c.Hosts[(i+2)%hosts], c.Hosts[i]) }, heal},
 	}
 	for n, began := 0, time.Now(); n < len(faults) || time.Since(began) < *duration; n++ {
-		r, host, fault, answers := &round{prefix: fmt.Sprint(n, "/"), began: time.Now()}, c.whole(), faults[n%len(faults)], int64(200)
+		r, host, fault, answers := &round{prefix: fmt.Sprint(n, "/"), began: time.Now()}, awaitWhole(c), faults[n%len(faults)], int64(200)
 		if n >= len(faults) {
 			fault, answers = faults[rand.IntN(len(faults))], 20<<rand.IntN(8)
 			host = []int{host, rand.IntN(hosts)}[rand.IntN(2)]
 		}
-		conn := c.connect(host % serving)
+		conn := connect(c, host%serving)
 		lab.Eventually(t, time.Minute, func() error { // idempotent, since a stall can cause an election
 			err := errors.Join(conn.SAdd(ctx, "rounds", n).Err(), conn.MSetNX(ctx, r.prefix+"0", 0, r.prefix+"3", 0, r.prefix+"3b", 0).Err())
 			got, countErr := conn.SCard(ctx, "rounds").Result()
@@ -248,13 +249,13 @@ func (c *cluster) endure(serving int) {
 		var clients sync.WaitGroup
 		t.Cleanup(func() { r.stop.Store(true) })
 		for id := range 8 {
-			clients.Go(func() { r.client(ctx, c.connect(id%serving), id) })
+			clients.Go(func() { r.client(ctx, connect(c, id%serving), id) })
 		}
 		r.await(t, 50)
 		fault.begin(host)
 		r.await(t, answers)
 		fault.end(host)
-		c.whole()
+		awaitWhole(c)
 		r.await(t, 100)
 		r.stop.Store(true)
 		clients.Wait()

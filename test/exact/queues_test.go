@@ -26,7 +26,7 @@ func TestQueues(t *testing.T) {
 	for _, hosts := range []int{2, 3} {
 		t.Run(fmt.Sprint(hosts, " hosts"), func(t *testing.T) {
 			c := newCluster(t, hosts)
-			conn := c.connect(0)
+			conn := connect(c, 0)
 			defer conn.Close()
 			for name, command := range map[string][]string{
 				"celery":  {"PYTHONPATH=" + packages + "/py", "python3", "-B", source + ".py", "celery"},

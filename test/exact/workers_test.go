@@ -39,7 +39,7 @@ func TestWorkersOutlastAnOutage(t *testing.T) {
 				commands["rq"] = []string{"PYTHONPATH=" + packages + "/py", "python3", "-B", source + ".py", "rq"}
 			}
 			c := newCluster(t, 3)
-			healthy, cut := c.connect(0), c.Hosts[2]
+			healthy, cut := connect(c, 0), c.Hosts[2]
 			defer healthy.Close()
 			workers := map[string]*lab.Proc{}
 			for name, command := range commands {
@@ -73,7 +73,7 @@ func TestWorkersOutlastAnOutage(t *testing.T) {
 
 			cut.CableOut()
 			// Celery's timers run every ten seconds.
-			blocked := redis.NewClient(&redis.Options{Network: "unix", Addr: c.path(2, "resp"), MaxRetries: -1})
+			blocked := redis.NewClient(&redis.Options{Network: "unix", Addr: c.Hosts[2].Path("resp"), MaxRetries: -1})
 			defer blocked.Close()
 			if err := blocked.BLPop(t.Context(), 12*time.Second, "none").Err(); err != redis.Nil {
 				t.Errorf("BLPOP without a majority: %v", err)

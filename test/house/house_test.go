@@ -145,6 +145,8 @@ var importRules = map[string]struct {
 	"internal/host/hosttest":          {[]string{"internal/testutil/lab"}, "it only makes namespaces"},
 	"test/released":                   {nil, "it has only tests"},
 	"internal/plot":                   {nil, "a picture is numbers and words"},
+
+	"internal/testutil/cluster/process": {[]string{"cache", "internal/testutil/lab", "internal/testutil/respconn", "web"}, "it sees the program from outside"},
 }
 
 // universal lists the packages that every package may import.

@@ -37,12 +37,12 @@ func (at target) perform(actions ...action) (string, error) {
 }
 
 func (at target) redis(name string, args ...any) (any, error) {
-	return at.node.resp[at.region].Do(at.node.t.Context(), append([]any{name, at.key}, args...)...).Result()
+	return at.node.resp[at.region].Do(at.node.T.Context(), append([]any{name, at.key}, args...)...).Result()
 }
 
 func (at target) http(cmd cache.Command) (cache.Reply, error) {
 	cmd.Region = at.region
-	return at.node.http.Do(at.node.t.Context(), cmd)
+	return at.node.HTTP.Do(at.node.T.Context(), cmd)
 }
 
 // command is a Redis command whose first argument is the key.
@@ -55,14 +55,14 @@ func command(name string, args ...any) action {
 
 // members reads a set, whose order is not defined.
 func members(at target) (string, error) {
-	all, err := at.node.resp[at.region].SMembers(at.node.t.Context(), at.key).Result()
+	all, err := at.node.resp[at.region].SMembers(at.node.T.Context(), at.key).Result()
 	slices.Sort(all)
 	return fmt.Sprint(all), err
 }
 
 // fields reads a hash as sorted names and values.
 func fields(at target) (string, error) {
-	all, err := at.node.resp[at.region].HGetAll(at.node.t.Context(), at.key).Result()
+	all, err := at.node.resp[at.region].HGetAll(at.node.T.Context(), at.key).Result()
 	return fmt.Sprint(all), err
 }
 
@@ -72,7 +72,7 @@ const day = 24 * time.Hour
 func days(n int) int { return int((time.Duration(n)*day + day/2).Seconds()) }
 
 func daysLeft(at target) (string, error) {
-	ttl, err := at.node.resp[at.region].TTL(at.node.t.Context(), at.key).Result()
+	ttl, err := at.node.resp[at.region].TTL(at.node.T.Context(), at.key).Result()
 	if ttl < 0 {
 		return "no TTL", err
 	}

@@ -18,7 +18,7 @@ func TestOldKeysReachRelease(t *testing.T) {
 		r := region{"Replicated", "LTCP", []string{persist, "cacheattributes.UseMemoryShrinker=true", "cacheattributes.ShrinkerIntervalSeconds=1"}}
 		c := newCluster(t, layout{hosts: 2, regions: []region{r}})
 		current, old := c.nodes[0], c.nodes[1]
-		if err := os.CopyFS(current.path("state/s.data"), os.DirFS(formatDir)); err != nil {
+		if err := os.CopyFS(current.Path("state/s.data"), os.DirFS(formatDir)); err != nil {
 			t.Fatal(err)
 		}
 		current.start(p.current)

@@ -34,7 +34,7 @@ func TestCommandLine(t *testing.T) {
 			}
 			prints("ready", "")
 			prints("mesh --nodes 2", "")
-			prints("mesh --json", peer.host.Name)
+			prints("mesh --json", peer.Name)
 
 			written := target{peer, sessions.name, "written"}
 			prints("put Sessions written by-cli --tag t --max-life 96h --max-idle 48h", "")
@@ -45,7 +45,7 @@ func TestCommandLine(t *testing.T) {
 			prints("get Sessions stored", "by-resp")
 			prints("keys Sessions", "stored\nwritten\n")
 			prints("touch Sessions stored", "")
-			prints("why Sessions stored", peer.host.Name)
+			prints("why Sessions stored", peer.Name)
 			prints("verify Sessions", "")
 			prints("stats", sessions.name)
 			prints("loglevel warn", "")

@@ -6,22 +6,18 @@ package released
 
 import (
 	"fmt"
-	"net/netip"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
-	"syscall"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
 
 	"lateral/internal/cli"
+	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
 	"lateral/internal/testutil/release"
 	"lateral/secret"
-	"lateral/web"
 )
 
 func TestMain(m *testing.M) { program.Main(m, cli.Main) }
@@ -97,12 +93,13 @@ type cluster struct {
 
 // newCluster configures the nodes, but starts none.
 func newCluster(t *testing.T, l layout) *cluster {
-	network := lab.New(t, lab.Options{Hosts: l.hosts, Route: netip.MustParsePrefix("224.0.0.0/4")})
+	network := process.New(t, process.Options{Hosts: l.hosts}) // each start names its program
 	key := secret.New().Text()
 	c := &cluster{t: t}
 	for _, h := range network.Hosts {
-		n := &node{t: t, host: h, layout: l}
-		n.writeFile("secret", key)
+		h.UseFile("s", "cache.ccf", "--host", h.Name)
+		n := &node{Host: h, layout: l}
+		n.Write("secret", key)
 		c.nodes = append(c.nodes, n)
 	}
 	return c
@@ -126,88 +123,47 @@ func (c *cluster) awaitMesh() {
 		})
 	}
 	for _, n := range c.nodes {
-		n.awaitReady()
+		n.AwaitReady()
 	}
 }
 
-// A node is the service of a host. Its files outlast its processes.
+// A node is a host whose service may be another build at each start.
 type node struct {
-	t      *testing.T
-	host   *lab.Host
+	*process.Host
 	layout layout
 
 	// Of the process that was started last.
 	build build
-	proc  *lab.Proc
-	http  *web.Client
 	resp  map[string]*redis.Client // by region
 }
 
-func (n *node) String() string { return n.host.Name + " (" + n.build.name + ")" }
+func (n *node) String() string { return n.Name + " (" + n.build.name + ")" }
 
 // member is the node's name in an exact region.
-func (n *node) member() string { return n.host.Name + "/s" }
-
-func (n *node) path(name string) string { return filepath.Join(n.host.Dir, name) }
-
-func (n *node) writeFile(name, text string) {
-	n.t.Helper()
-	if err := os.WriteFile(n.path(name), []byte(text), 0o600); err != nil {
-		n.t.Fatal(err)
-	}
-}
+func (n *node) member() string { return n.Name + "/s" }
 
 // start runs a build, and returns when its sockets are open.
 func (n *node) start(b build) {
-	n.t.Helper()
+	n.T.Helper()
 	if !n.layout.invited {
-		n.writeFile("cache.ccf", configuration(n.layout, b, n.host.Dir))
+		n.Write("cache.ccf", configuration(n.layout, b, n.Dir))
 	}
-	cmd := exec.Command(b.path, "run", "--service", "s", "--host", n.host.Name, "--config", n.path("cache.ccf"),
-		"--runtime-dir", n.path("run"), "--resp", n.path("resp"))
-	// As under systemd. The flag --state-dir is not in every release.
-	cmd.Env = append(os.Environ(), "STATE_DIRECTORY="+n.path("state"))
-	proc, err := n.host.StartCmd(cmd)
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	n.build, n.proc = b, proc
-	n.http = web.NewClient("s", n.path("run/s.sock"))
-	n.t.Cleanup(n.http.Close)
+	n.build, n.Program = b, b.path
+	n.Launch()
 	n.resp = map[string]*redis.Client{}
 	for db, r := range n.layout.regions {
 		// A command that the client repeated could take effect twice.
-		client := redis.NewClient(&redis.Options{Network: "unix", Addr: n.path("resp"), DB: db, Protocol: 2, DisableIdentity: true,
+		client := redis.NewClient(&redis.Options{Network: "unix", Addr: n.Path("resp"), DB: db, Protocol: 2, DisableIdentity: true,
 			MaxRetries: -1, DialerRetries: 1, DialTimeout: lab.Patience, ReadTimeout: lab.Patience, WriteTimeout: lab.Patience})
-		n.t.Cleanup(func() { client.Close() })
+		n.T.Cleanup(func() { client.Close() })
 		n.resp[r.name] = client
 	}
-	proc.WaitLine("msg=started", lab.Patience)
-}
-
-// stop ends the service as systemd does.
-func (n *node) stop() {
-	n.t.Helper()
-	n.proc.Signal(syscall.SIGTERM)
-	if err := n.proc.Wait(lab.Patience); err != nil {
-		n.t.Fatalf("%s did not stop cleanly: %v", n, err)
-	}
-}
-
-func (n *node) awaitReady() {
-	n.t.Helper()
-	lab.Eventually(n.t, lab.Patience, func() error {
-		r, err := n.http.Ready(n.t.Context())
-		if err == nil && !r.Ready {
-			return fmt.Errorf("%s is not ready: %v", n, r.Reasons)
-		}
-		return err
-	})
+	n.AwaitStarted()
 }
 
 // run runs a command of a build against the node, and returns its standard output.
 func (n *node) run(b build, args ...string) (string, error) {
-	out, err := n.host.Command(b.path, append(args, "--runtime-dir", n.path("run"))...).Output()
+	out, err := n.Command(b.path, append(args, "--runtime-dir", n.Path("run"))...).Output()
 	if exit, ok := err.(*exec.ExitError); ok {
 		err = fmt.Errorf("lateral %q of %s at %s: %w\n%s%s", args, b.name, n, err, out, exit.Stderr)
 	}

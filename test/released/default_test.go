@@ -35,7 +35,7 @@ func newDefaultCluster(t *testing.T, builds ...build) *cluster {
 			n.enter(builds[i], "join", line)
 		}
 		n.start(builds[i])
-		n.awaitReady()
+		n.AwaitReady()
 	}
 	c.awaitMesh()
 	return c
@@ -43,23 +43,23 @@ func newDefaultCluster(t *testing.T, builds ...build) *cluster {
 
 // enter runs invite or join, and returns what it prints.
 func (n *node) enter(b build, args ...string) string {
-	n.t.Helper()
-	out, err := n.run(b, append(args, "--config", n.path("cache.ccf"))...)
+	n.T.Helper()
+	out, err := n.run(b, append(args, "--config", n.Path("cache.ccf"))...)
 	if err != nil {
-		n.t.Fatal(err)
+		n.T.Fatal(err)
 	}
-	written, err := os.ReadFile(n.path("cache.ccf"))
+	written, err := os.ReadFile(n.Path("cache.ccf"))
 	if err != nil {
-		n.t.Fatal(err)
+		n.T.Fatal(err)
 	}
-	n.writeFile("cache.ccf", string(written)+patient)
+	n.Write("cache.ccf", string(written)+patient)
 	return out
 }
 
 func (n *node) awaitPrimary() {
-	n.t.Helper()
-	lab.Eventually(n.t, lab.Patience, func() error {
-		st, err := n.http.Status(n.t.Context())
+	n.T.Helper()
+	lab.Eventually(n.T, lab.Patience, func() error {
+		st, err := n.HTTP.Status(n.T.Context())
 		if err == nil && !st.Order.IsPrimary {
 			return fmt.Errorf("%s is not the primary: %+v", n, *st.Order)
 		}
@@ -69,7 +69,7 @@ func (n *node) awaitPrimary() {
 
 func script(source string, args ...any) action {
 	return func(at target) (string, error) {
-		reply, err := at.node.resp[at.region].Eval(at.node.t.Context(), source, []string{at.key}, args...).Result()
+		reply, err := at.node.resp[at.region].Eval(at.node.T.Context(), source, []string{at.key}, args...).Result()
 		return fmt.Sprint(reply), err
 	}
 }
@@ -77,7 +77,7 @@ func script(source string, args ...any) action {
 // transaction runs commands, in which @ stands for the key, between MULTI and EXEC.
 func transaction(commands ...string) action {
 	return func(at target) (string, error) {
-		ctx := at.node.t.Context()
+		ctx := at.node.T.Context()
 		_, err := at.node.resp[at.region].TxPipelined(ctx, func(tx redis.Pipeliner) error {
 			for _, text := range commands {
 				var args []any
@@ -151,7 +151,7 @@ func TestDefaultCluster(t *testing.T) {
 			}
 
 			c.awaitMesh()
-			primary.proc.Kill()
+			primary.Proc.Kill()
 			follower.awaitPrimary()
 			for _, l := range ledgers {
 				l.check(follower)
@@ -169,8 +169,8 @@ func TestDefaultCluster(t *testing.T) {
 // expireAndReuse lets keys expire on all hosts, and writes them again. Nothing of the old values may return.
 func expireAndReuse(t *testing.T, n *node, all []*node) {
 	t.Helper()
-	counter := func(on *node) target { return target{on, database0.name, "brief-counter-" + n.host.Name} }
-	hash := func(on *node) target { return target{on, database0.name, "brief-hash-" + n.host.Name} }
+	counter := func(on *node) target { return target{on, database0.name, "brief-counter-" + n.Name} }
+	hash := func(on *node) target { return target{on, database0.name, "brief-hash-" + n.Name} }
 	must(t, counter(n), transaction("INCR @", "PEXPIRE @ 50"))
 	must(t, hash(n), transaction("HSET @ old 1", "PEXPIRE @ 50"))
 	for _, reader := range all {
@@ -188,7 +188,7 @@ func expireAndReuse(t *testing.T, n *node, all []*node) {
 // TestDefaultFiles ends both hosts before the other build starts, so that the data comes from the files alone.
 func TestDefaultFiles(t *testing.T) {
 	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
-		for name, end := range map[string]func(*node){"stop": (*node).stop, "crash": func(n *node) { n.proc.Kill() }} {
+		for name, end := range map[string]func(*node){"stop": (*node).Stop, "crash": func(n *node) { n.Proc.Kill() }} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				c := newDefaultCluster(t, p.old, p.old)
@@ -233,13 +233,13 @@ func (c *cluster) fillFiles(ledgers []*ledger) {
 }
 
 func (n *node) checkFiles(ledgers []*ledger) {
-	n.t.Helper()
+	n.T.Helper()
 	for _, l := range ledgers {
 		l.check(n)
 	}
 	for _, pattern := range []string{"state/s.data?*", "state/s.data/*-*"} {
-		if aside, _ := filepath.Glob(n.path(pattern)); len(aside) > 0 {
-			n.t.Errorf("%s has set files aside: %v", n, aside)
+		if aside, _ := filepath.Glob(n.Path(pattern)); len(aside) > 0 {
+			n.T.Errorf("%s has set files aside: %v", n, aside)
 		}
 	}
 }

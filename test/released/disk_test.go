@@ -36,14 +36,14 @@ func handDown(t *testing.T, samples []sample, builds ...build) {
 	}
 	for _, b := range builds {
 		n.start(b)
-		n.awaitReady()
+		n.AwaitReady()
 		for _, l := range ledgers {
 			l.check(n)
 			l.write(n)
 			l.check(n)
 		}
-		n.stop()
-		rejected, err := filepath.Glob(n.path("disk/*/*/elements.db.*"))
+		n.Stop()
+		rejected, err := filepath.Glob(n.Path("disk/*/*/elements.db.*"))
 		if err != nil || len(rejected) > 0 {
 			t.Fatalf("%s has set files aside: %v, %v", n, rejected, err)
 		}

@@ -58,7 +58,7 @@ func TestExactPersist(t *testing.T) {
 		fence := takeLock(t, c.nodes[0], "lock")
 		roll := func(b build) {
 			for _, n := range c.nodes {
-				n.stop()
+				n.Stop()
 				n.start(b)
 				c.awaitVoters()
 				awaitAnswer(t, target{n, exact.name, "lock"}, fmt.Sprint("0 | ", fence), command("SETNX", "rival"), command("LATERAL.FENCE", "owner"))
@@ -66,7 +66,7 @@ func TestExactPersist(t *testing.T) {
 		}
 		roll(p.current)
 		for _, n := range c.nodes {
-			n.proc.Kill()
+			n.Proc.Kill()
 		}
 		c.startAll(p.current)
 		c.awaitVoters()
@@ -86,7 +86,7 @@ func TestExactFiles(t *testing.T) {
 			l.await(c.nodes...)
 			l.write(c.nodes[0])
 			for _, n := range c.nodes {
-				n.proc.Kill()
+				n.Proc.Kill()
 			}
 		}
 	})
@@ -122,7 +122,7 @@ func TestStateDirectory(t *testing.T) {
 			}
 			// The recorded member ends last, so that no survivor can drop it from its record.
 			for _, n := range c.nodes {
-				n.proc.Kill()
+				n.Proc.Kill()
 			}
 			for _, n := range early {
 				n.start(second)
@@ -141,9 +141,9 @@ func TestStateDirectory(t *testing.T) {
 
 // awaitRecord waits until a file of the state directory names another node.
 func (n *node) awaitRecord(other *node) {
-	n.t.Helper()
-	lab.Eventually(n.t, lab.Patience, func() error {
-		text, err := os.ReadFile(n.path("state/s.members"))
+	n.T.Helper()
+	lab.Eventually(n.T, lab.Patience, func() error {
+		text, err := os.ReadFile(n.Path("state/s.members"))
 		if err == nil && !strings.Contains(string(text), other.member()) {
 			return fmt.Errorf("%s has recorded %s", n, text)
 		}
@@ -154,11 +154,11 @@ func (n *node) awaitRecord(other *node) {
 // awaitRefusal waits until the node refuses writes and names an absent member as the reason. It
 // must not accept a write meanwhile.
 func (n *node) awaitRefusal(absent *node) {
-	n.t.Helper()
-	lab.Eventually(n.t, lab.Patience, func() error {
+	n.T.Helper()
+	lab.Eventually(n.T, lab.Patience, func() error {
 		_, err := target{n, exact.name, "refused"}.perform(command("SET", "v"))
 		if err == nil {
-			n.t.Fatalf("%s accepts writes, but should wait for %s", n, absent.member())
+			n.T.Fatalf("%s accepts writes, but should wait for %s", n, absent.member())
 		}
 		if !strings.Contains(err.Error(), absent.member()) {
 			return err
@@ -168,7 +168,7 @@ func (n *node) awaitRefusal(absent *node) {
 }
 
 func (n *node) exactStatus() (*cache.ExactStatus, error) {
-	st, err := n.http.Status(n.t.Context())
+	st, err := n.HTTP.Status(n.T.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -181,10 +181,10 @@ func (n *node) exactStatus() (*cache.ExactStatus, error) {
 }
 
 func (n *node) mustExactStatus() *cache.ExactStatus {
-	n.t.Helper()
+	n.T.Helper()
 	st, err := n.exactStatus()
 	if err != nil {
-		n.t.Fatal(err)
+		n.T.Fatal(err)
 	}
 	return st
 }

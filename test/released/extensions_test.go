@@ -50,12 +50,12 @@ func TestExtensionsInMesh(t *testing.T) {
 		c := newCluster(t, layout{hosts: 2, regions: []region{plain, ordered}})
 		current, old := c.nodes[0], c.nodes[1]
 		current.start(p.current)
-		current.awaitReady()
+		current.AwaitReady()
 		here, there := target{current, plain.name, "h"}, target{old, plain.name, "h"}
 		must(t, here, command("HSET", "plain", "1"), setTimed)
 		old.start(p.old)
 		c.awaitMesh()
-		current.proc.WaitLine("is not sent hash fields with a lifetime", lab.Patience)
+		current.Proc.WaitLine("is not sent hash fields with a lifetime", lab.Patience)
 		for _, r := range current.layout.regions {
 			awaitRefused(t, target{current, r.name, "h"}, old, setTimed, expireField)
 		}
@@ -74,12 +74,12 @@ func TestExtensionsInMesh(t *testing.T) {
 		must(t, here, command("HPERSIST", "FIELDS", 1, "timed"))
 		awaitAnswer(t, there, "map[later:1 plain:1 theirs:1 timed:1]", fields)
 		for _, n := range c.nodes {
-			if log := strings.Join(n.proc.Lines(), "\n"); strings.Contains(log, "change was refused") || strings.Contains(log, "protocol error") {
+			if log := strings.Join(n.Proc.Lines(), "\n"); strings.Contains(log, "change was refused") || strings.Contains(log, "protocol error") {
 				t.Errorf("%s has logged:\n%s", n, log)
 			}
 		}
 
-		old.stop()
+		old.Stop()
 		old.start(p.current)
 		c.awaitMesh()
 		awaitAnswer(t, there, "1", setTimed)
@@ -96,7 +96,7 @@ func TestExtensionsInExactRegion(t *testing.T) {
 		c.awaitVoters()
 		must(t, at, command("HSET", "plain", "1"), setTimed)
 
-		last.stop()
+		last.Stop()
 		last.start(p.old)
 		lab.Eventually(t, lab.Patience, func() error { // until the leader knows of it
 			if _, err := at.perform(setTimed); err == nil {
@@ -115,7 +115,7 @@ func TestExtensionsInExactRegion(t *testing.T) {
 		awaitAnswer(t, target{last, exact.name, "h"}, "map[plain:1 timed:2]", fields)
 		awaitRefused(t, at, last, setTimed, expireField)
 
-		last.stop()
+		last.Stop()
 		last.start(p.current)
 		c.awaitVoters()
 		awaitAnswer(t, at, "1 | "+withTimed, setTimed, fields, deadlines)
@@ -128,20 +128,20 @@ func TestExtensionsInExactRegion(t *testing.T) {
 func TestExtensionsInTiers(t *testing.T) {
 	eachReleaseWithout(t, 0, release.Extensions, func(t *testing.T, p pair) {
 		n := newCluster(t, layout{hosts: 1, regions: []region{swapped, spilled, logged, remote}}).nodes[0]
-		n.host.Start("redis-server", "--bind", "127.0.0.1", "--save", "", "--dir", n.host.Dir).WaitLine("Ready to accept", lab.Patience)
+		n.Start("redis-server", "--bind", "127.0.0.1", "--save", "", "--dir", n.Dir).WaitLine("Ready to accept", lab.Patience)
 		each := func(key string, f func(target)) {
 			for _, r := range n.layout.regions {
 				f(target{n, r.name, key})
 			}
 		}
 		n.start(p.current)
-		n.awaitReady()
+		n.AwaitReady()
 		each("h", func(at target) { must(t, at, command("HSET", "plain", "1"), setTimed) })
 		each("other", func(at target) { must(t, at, command("HSET", "plain", "1")) })
-		n.stop()
+		n.Stop()
 		n.start(p.current)
 		each("h", func(at target) { awaitAnswer(t, at, withTimed, fields, deadlines) })
-		n.stop()
+		n.Stop()
 
 		n.start(p.old)
 		if p.Has(release.Collections) {
@@ -154,8 +154,8 @@ func TestExtensionsInTiers(t *testing.T) {
 				t.Errorf("%s: got %q, %v; want %q", at.region, got, err, want)
 			}
 		})
-		n.stop()
-		if rejected, _ := filepath.Glob(n.path("disk/*/*/elements.db.*")); len(rejected) > 0 && p.Has(release.Collections) {
+		n.Stop()
+		if rejected, _ := filepath.Glob(n.Path("disk/*/*/elements.db.*")); len(rejected) > 0 && p.Has(release.Collections) {
 			t.Errorf("%s has set files aside: %v", n, rejected)
 		}
 	})

@@ -15,7 +15,7 @@ import (
 func xgroup(subcommand string, args ...any) action {
 	return func(at target) (string, error) {
 		request := append([]any{"XGROUP", subcommand, at.key}, args...)
-		return at.node.resp[at.region].Do(at.node.t.Context(), request...).Text()
+		return at.node.resp[at.region].Do(at.node.T.Context(), request...).Text()
 	}
 }
 
@@ -28,14 +28,14 @@ func TestGroupsInMesh(t *testing.T) {
 		c := newCluster(t, layout{hosts: 2, regions: []region{ordered}})
 		current, old := c.nodes[0], c.nodes[1]
 		current.start(p.current)
-		current.awaitReady()
+		current.AwaitReady()
 		here, there := target{current, ordered.name, "jobs"}, target{old, ordered.name, "jobs"}
 		must(t, here, command("XADD", "1", "f", "a"), command("XADD", "2", "f", "b"), command("XDEL", "2"))
 		must(t, here, xgroup("CREATE", "g", 0), claim("1"))
 
 		old.start(p.old)
 		c.awaitMesh()
-		current.proc.WaitLine("or consumer groups", lab.Patience)
+		current.Proc.WaitLine("or consumer groups", lab.Patience)
 		awaitRefused(t, here, old, xgroup("CREATE", "second", 0), command("XSETID", "9"))
 		awaitAnswer(t, there, "[[1-0 [f a]]]", command("XRANGE", "-", "+"))
 		awaitAnswer(t, there, "2-1", command("XADD", "2-*", "f", "c")) // it knows the last ID
@@ -46,7 +46,7 @@ func TestGroupsInMesh(t *testing.T) {
 			n.checkNothingRefused()
 		}
 
-		old.stop()
+		old.Stop()
 		old.start(p.current)
 		c.awaitMesh()
 		awaitAnswer(t, there, "[1 2-1 2-1 [[worker 1]]]", command("XPENDING", "g"))
@@ -61,13 +61,13 @@ func TestGroupsInExactRegion(t *testing.T) {
 		last, at := c.nodes[2], target{c.nodes[0], exact.name, "jobs"}
 		c.startAll(p.current)
 		c.awaitVoters()
-		last.stop()
+		last.Stop()
 		last.start(p.old)
 		c.awaitVoters()
 		must(t, at, command("XADD", "1", "f", "a"))
 		awaitRefused(t, at, last, xgroup("CREATE", "g", 0))
 
-		last.stop()
+		last.Stop()
 		last.start(p.current)
 		c.awaitVoters()
 		awaitAnswer(t, at, "OK", xgroup("CREATE", "g", 0))

@@ -28,11 +28,11 @@ func TestImport(t *testing.T) {
 		}
 		first := c.nodes[0]
 		do(first, "RPUSH", "queue", "a", "b")
-		must(first.run(p.old, "backup", first.path("dump.rdb")))
+		must(first.run(p.old, "backup", first.Path("dump.rdb")))
 		for _, n := range c.nodes {
 			for _, b := range []build{p.old, p.current} {
 				do(n, "RENAME", "queue", "other")
-				must(n.run(b, "import", first.path("dump.rdb"), "--flush"))
+				must(n.run(b, "import", first.Path("dump.rdb"), "--flush"))
 				for _, reader := range c.nodes {
 					if got := do(reader, "DBSIZE") + do(reader, "LRANGE", "queue", 0, -1); got != "1[a b]" {
 						t.Errorf("after the import of %s at %s, %s has %s", b.name, n, reader, got)

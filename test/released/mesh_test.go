@@ -101,7 +101,7 @@ func invalidate(t *testing.T, r region, from, to *node) {
 // fetch reads a session that only the peer holds.
 func fetch(t *testing.T, from, to *node) {
 	t.Helper()
-	there := target{to, sessions.name, "fetched-from-" + from.host.Name}
+	there := target{to, sessions.name, "fetched-from-" + from.Name}
 	must(t, target{from, there.region, there.key}, put("v", nil))
 	if _, err := there.http(cache.Command{Op: cache.Remove, Key: there.key, Origin: cache.LocalOnly}); err != nil {
 		t.Fatal(err)
@@ -116,7 +116,7 @@ func take(t *testing.T, from, to *node) {
 	attempts := 0
 	lab.Eventually(t, lab.Patience, func() error {
 		attempts++
-		here := target{from, sessions.name, fmt.Sprint("taken-from-", from.host.Name, ".", attempts)}
+		here := target{from, sessions.name, fmt.Sprint("taken-from-", from.Name, ".", attempts)}
 		must(t, here, put("v", nil))
 		rep, err := target{to, here.region, here.key}.http(cache.Command{Op: cache.Take, Key: here.key})
 		if err != nil {
@@ -167,7 +167,7 @@ func TestFill(t *testing.T) {
 			donor, joiner := c.nodes[0], c.nodes[1]
 			l := newLedger(t, plain, samplesOf(p.Release))
 			donor.start(first)
-			donor.awaitReady()
+			donor.AwaitReady()
 			l.write(donor)
 			joiner.start(second)
 			c.awaitMesh()
@@ -183,18 +183,18 @@ func TestSync(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 2, regions: []region{plain}})
 		l := newLedger(t, plain, samplesOf(p.Release))
-		c.nodes[0].host.CableOut()
+		c.nodes[0].CableOut()
 		for i, b := range []build{p.old, p.current} {
 			n := c.nodes[i]
 			n.start(b)
-			n.awaitReady()
+			n.AwaitReady()
 			l.create(n)
 			l.change(n)
 		}
 		for _, n := range c.nodes {
 			l.create(n)
 		}
-		c.nodes[0].host.CableIn()
+		c.nodes[0].CableIn()
 		c.awaitMesh()
 		l.await(c.nodes...)
 		awaitEqual(t, c.nodes[0], plain)

@@ -62,7 +62,7 @@ func TestOrderedMesh(t *testing.T) {
 // transact runs a transaction with a script, and waits until all nodes have its writes.
 func transact(t *testing.T, r region, n *node, all []*node) {
 	t.Helper()
-	first, second := "first-of-"+n.host.Name, "second-of-"+n.host.Name
+	first, second := "first-of-"+n.Name, "second-of-"+n.Name
 	_, err := n.resp[r.name].TxPipelined(t.Context(), func(tx redis.Pipeliner) error {
 		tx.Set(t.Context(), first, "1", 0)
 		tx.Eval(t.Context(), "return redis.call('INCRBY', KEYS[1], 2)", []string{second})
@@ -107,8 +107,8 @@ func count(t *testing.T, r region, nodes []*node) {
 
 // awaitOutput repeats a command of the node's own build until it succeeds and prints a text.
 func (n *node) awaitOutput(want string, args ...string) {
-	n.t.Helper()
-	lab.Eventually(n.t, lab.Patience, func() error {
+	n.T.Helper()
+	lab.Eventually(n.T, lab.Patience, func() error {
 		out, err := n.run(n.build, args...)
 		if err == nil && !strings.Contains(out, want) {
 			return fmt.Errorf("lateral %q at %s does not print %q:\n%s", args, n, want, out)
@@ -119,27 +119,27 @@ func (n *node) awaitOutput(want string, args ...string) {
 
 // checkNothingRefused fails if the node could not read a peer's log. A sync would make up for that.
 func (n *node) checkNothingRefused() {
-	n.t.Helper()
-	st, err := n.http.Status(n.t.Context())
+	n.T.Helper()
+	st, err := n.HTTP.Status(n.T.Context())
 	if err != nil {
-		n.t.Fatal(err)
+		n.T.Fatal(err)
 	}
 	if bad := st.Endpoints[0].Counters["protocol_errors"]; bad > 0 {
-		n.t.Errorf("%s has had %d protocol errors", n, bad)
+		n.T.Errorf("%s has had %d protocol errors", n, bad)
 	}
-	for _, line := range n.proc.Lines() {
+	for _, line := range n.Proc.Lines() {
 		if strings.Contains(line, "change was refused") {
-			n.t.Errorf("%s has logged %s", n, line)
+			n.T.Errorf("%s has logged %s", n, line)
 		}
 	}
 }
 
 // awaitNoOrder waits until mesh and doctor fail, and name the old node for each ordered region.
 func (n *node) awaitNoOrder(old *node) {
-	n.t.Helper()
+	n.T.Helper()
 	cause := "replicate on " + old.member() + " (an earlier release, which has no Mode=ordered): " + noOrder
 	for _, name := range []string{"mesh", "doctor"} {
-		lab.Eventually(n.t, lab.Patience, func() error {
+		lab.Eventually(n.T, lab.Patience, func() error {
 			out, err := n.run(n.build, name)
 			words := strings.Join(strings.Fields(out), " ") // doctor wraps its lines
 			if err == nil || strings.Count(words, cause) != len(orderedRegions) {

@@ -28,7 +28,7 @@ func TestPersistBesideRelease(t *testing.T) {
 		old.start(p.old)
 		c.awaitMesh()
 		l := newLedger(t, kept, samplesOf(p.Release))
-		for _, end := range []func(){current.stop, func() { current.proc.Kill() }} {
+		for _, end := range []func(){current.Stop, func() { current.Proc.Kill() }} {
 			l.create(current)
 			l.create(old)
 			l.await(c.nodes...)
@@ -36,7 +36,7 @@ func TestPersistBesideRelease(t *testing.T) {
 			end()
 			l.change(old) // it removes some of the samples
 			current.start(p.current)
-			current.proc.WaitLine("data restored", lab.Patience)
+			current.Proc.WaitLine("data restored", lab.Patience)
 			c.awaitMesh()
 			l.await(c.nodes...)
 			l.check(old)
@@ -44,10 +44,10 @@ func TestPersistBesideRelease(t *testing.T) {
 
 		// The files alone fill a release.
 		current.awaitDisk()
-		old.proc.Kill()
-		current.proc.Kill()
+		old.Proc.Kill()
+		current.Proc.Kill()
 		current.start(p.current)
-		current.awaitReady()
+		current.AwaitReady()
 		l.check(current)
 		old.start(p.old)
 		c.awaitMesh()
@@ -57,9 +57,9 @@ func TestPersistBesideRelease(t *testing.T) {
 
 // awaitDisk waits until the node reports all its changes as on disk, and returns that report.
 func (n *node) awaitDisk() (p *cache.PersistenceStatus) {
-	n.t.Helper()
-	lab.Eventually(n.t, lab.Patience, func() error {
-		st, err := n.http.Status(n.t.Context())
+	n.T.Helper()
+	lab.Eventually(n.T, lab.Patience, func() error {
+		st, err := n.HTTP.Status(n.T.Context())
 		if err != nil {
 			return err
 		}
@@ -120,11 +120,11 @@ func TestPersistFormat(t *testing.T) {
 		writeFormatFiles(t)
 	}
 	n := newCluster(t, layout{hosts: 1, regions: formatRegions}).nodes[0]
-	if err := os.CopyFS(n.path("state/s.data"), os.DirFS(formatDir)); err != nil {
+	if err := os.CopyFS(n.Path("state/s.data"), os.DirFS(formatDir)); err != nil {
 		t.Fatal(err)
 	}
 	n.start(currentBuild(t))
-	n.awaitReady()
+	n.AwaitReady()
 	for _, r := range formatRegions {
 		for _, k := range formatKeys {
 			if got, err := (target{n, r.name, k.key}).perform(k.read); got != k.want {
@@ -139,11 +139,11 @@ func TestPersistFormat(t *testing.T) {
 
 func writeFormatFiles(t *testing.T) {
 	n := newCluster(t, layout{hosts: 1, regions: formatRegions}).nodes[0]
-	n.writeFile("clock", "-87600h") // a node refuses files from the future
-	t.Setenv(program.ClockFile, n.path("clock"))
-	defer os.Remove(n.path("clock"))
+	n.Write("clock", "-87600h") // a node refuses files from the future
+	t.Setenv(program.ClockFile, n.Path("clock"))
+	defer os.Remove(n.Path("clock"))
 	n.start(currentBuild(t))
-	n.awaitReady()
+	n.AwaitReady()
 	do := func(region, key string, act action) {
 		if act == nil {
 			return
@@ -170,8 +170,8 @@ func writeFormatFiles(t *testing.T) {
 			do(r.name, k.key, k.log)
 		}
 	}
-	n.stop()
-	if err := os.CopyFS(formatDir, os.DirFS(n.path("state/s.data"))); err != nil {
+	n.Stop()
+	if err := os.CopyFS(formatDir, os.DirFS(n.Path("state/s.data"))); err != nil {
 		t.Fatal(err)
 	}
 	os.Remove(filepath.Join(formatDir, "lock"))

@@ -41,7 +41,7 @@ func TestRollingUpgrade(t *testing.T) {
 func (c *cluster) restart(n *node, b build, l *ledger, settle func()) {
 	c.t.Helper()
 	others := slices.DeleteFunc(slices.Clone(c.nodes), func(other *node) bool { return other == n })
-	l.during(c.nodes, n.stop)
+	l.during(c.nodes, n.Stop)
 	l.create(others[0])
 	n.start(b)
 	l.during(others, settle)

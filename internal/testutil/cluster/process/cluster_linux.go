@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package process
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+)
+
+// Options say how a cluster differs from that of the README.
+type Options struct {
+	Program     string // the path of lateral; required
+	Hosts       int    // 0 is 2
+	NoMulticast bool
+
+	// Setup prepares a host for its first start, in place of lateral invite and lateral join.
+	Setup func(h *Host)
+}
+
+// A Cluster is hosts on one network. Its methods belong to the goroutine of the test.
+type Cluster struct {
+	*lab.Lab
+	T     testing.TB
+	Hosts []*Host
+
+	options    Options
+	invitation string
+}
+
+// New returns hosts that are not set up, and on which nothing runs.
+func New(t testing.TB, o Options) *Cluster {
+	t.Helper()
+	network := lab.New(t, lab.Options{Hosts: o.Hosts, Route: netip.MustParsePrefix("224.0.0.0/4"), NoRoute: o.NoMulticast})
+	c := &Cluster{Lab: network, T: t, options: o}
+	for _, machine := range network.Hosts {
+		c.adopt(machine)
+	}
+	return c
+}
+
+// Start returns a cluster whose hosts are ready and agree on the primary.
+func Start(t testing.TB, o Options) *Cluster {
+	t.Helper()
+	c := New(t, o)
+	for _, h := range c.Hosts {
+		c.setUp(h)
+		h.Boot()
+	}
+	c.AwaitPrimary()
+	return c
+}
+
+// AddHost connects and sets up one more host, but does not start its service.
+func (c *Cluster) AddHost() *Host {
+	c.T.Helper()
+	h := c.adopt(c.Lab.AddHost())
+	c.setUp(h)
+	return h
+}
+
+func (c *Cluster) adopt(machine *lab.Host) *Host {
+	h := &Host{Host: machine, T: c.T, Program: c.options.Program, service: "lateral"}
+	c.Hosts = append(c.Hosts, h)
+	return h
+}
+
+func (c *Cluster) setUp(h *Host) {
+	c.T.Helper()
+	switch {
+	case c.options.Setup != nil:
+		c.options.Setup(h)
+	case c.invitation == "":
+		c.invitation = h.Invite()
+	default:
+		h.Type(c.invitation)
+	}
+}
+
+// AwaitMesh waits until all hosts are linked and ready.
+func (c *Cluster) AwaitMesh() {
+	c.T.Helper()
+	for _, h := range c.Hosts {
+		h.Lateral("mesh", "--wait", "1m", "--nodes", strconv.Itoa(len(c.Hosts)))
+		h.Lateral("ready", "--wait", "1m")
+	}
+}
+
+// AwaitPrimary waits until all hosts are linked and ready and name the same primary, and returns it.
+func (c *Cluster) AwaitPrimary() *Host {
+	c.T.Helper()
+	c.AwaitMesh()
+	return c.AwaitPrimaryOf(c.Hosts...)
+}
+
+// AwaitPrimaryOf waits until some hosts name the same one of them as the primary, and returns it.
+func (c *Cluster) AwaitPrimaryOf(hosts ...*Host) (primary *Host) {
+	c.T.Helper()
+	lab.Eventually(c.T, lab.Patience, func() error {
+		var names []string
+		for _, h := range hosts {
+			name, _, _ := strings.Cut(h.Order().Primary, "/")
+			names = append(names, name)
+		}
+		i := slices.IndexFunc(hosts, func(h *Host) bool { return h.Name == names[0] })
+		if i < 0 || slices.Min(names) != slices.Max(names) {
+			return fmt.Errorf("the hosts name the primaries %q", names)
+		}
+		primary = hosts[i]
+		return nil
+	})
+	return primary
+}
+
+// After returns the next host in a ring. That after the primary is a follower.
+func (c *Cluster) After(h *Host) *Host {
+	return c.Hosts[(slices.Index(c.Hosts, h)+1)%len(c.Hosts)]
+}
+
+// Partition drops all packets between two hosts, until Heal.
+func (c *Cluster) Partition(a, b *Host) { c.Lab.Partition(a.Host, b.Host) }
+
+// Block drops the packets of one direction, until Heal.
+func (c *Cluster) Block(from, to *Host) { c.Lab.Block(from.Host, to.Host) }

@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package process
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+
+	"encoding/json"
+
+	"lateral/cache"
+	"lateral/internal/testutil/lab"
+)
+
+// Try runs a command of the program, and returns both its outputs and its exit status.
+func (h *Host) Try(args ...string) (output string, status int) {
+	h.T.Helper()
+	return h.try(h.Command(h.Program, args...))
+}
+
+// Lateral is Try for a command that must succeed.
+func (h *Host) Lateral(args ...string) string {
+	h.T.Helper()
+	return h.succeed(h.Command(h.Program, args...))
+}
+
+// Type is Lateral for a line that a user types into a shell.
+func (h *Host) Type(line string) string {
+	h.T.Helper()
+	return h.succeed(h.Command("sh", "-c", `lateral() { command "$0" "$@"; }; `+line, h.Program))
+}
+
+func (h *Host) try(cmd *exec.Cmd) (output string, status int) {
+	h.T.Helper()
+	cmd.Env = h.environment()
+	out, err := cmd.CombinedOutput()
+	return string(out), h.exitStatus(err)
+}
+
+func (h *Host) succeed(cmd *exec.Cmd) string {
+	h.T.Helper()
+	output, status := h.try(cmd)
+	if status != 0 {
+		h.T.Fatalf("%s: %s: exit status %d\n%s", h.Name, cmd, status, output)
+	}
+	return output
+}
+
+// Invite runs lateral invite, and returns the line to type on another host.
+func (h *Host) Invite() string {
+	h.T.Helper()
+	output := h.Lateral("invite")
+	for line := range strings.Lines(output) {
+		if strings.HasPrefix(line, "lateral join ") {
+			return line
+		}
+	}
+	h.T.Fatalf("%s: no invitation in\n%s", h.Name, output)
+	return ""
+}
+
+// AwaitOutput repeats a command until it has an exit status and prints a text, however that is wrapped.
+func (h *Host) AwaitOutput(command string, status int, text string) {
+	h.T.Helper()
+	lab.Eventually(h.T, lab.Patience, func() error {
+		output, got := h.Try(strings.Fields(command)...)
+		if got != status || !strings.Contains(strings.Join(strings.Fields(output), " "), text) {
+			return fmt.Errorf("%s: lateral %s: exit status %d, want %d and %q\n%s", h.Name, command, got, status, text, output)
+		}
+		return nil
+	})
+}
+
+// AwaitReady waits until the service says that it is ready.
+func (h *Host) AwaitReady() {
+	h.T.Helper()
+	lab.Eventually(h.T, transferPatience, func() error {
+		r, err := h.HTTP.Ready(h.T.Context())
+		if err == nil && !r.Ready {
+			return fmt.Errorf("%s is not ready: %v", h.Name, r.Reasons)
+		}
+		return err
+	})
+}
+
+// Order returns the service's view of the primary, as lateral stats prints it.
+func (h *Host) Order() cache.OrderStatus {
+	h.T.Helper()
+	var all []cache.Status
+	h.check(json.Unmarshal([]byte(h.Lateral("stats", "--json")), &all))
+	if all[0].Order == nil {
+		h.T.Fatalf("%s has no ordered region", h.Name)
+	}
+	return *all[0].Order
+}

@@ -1,0 +1,15 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package process runs a cluster of real processes, each host in a network namespace of its own. By
+// default it has two hosts, which it sets up as the README does: by lateral invite, lateral join and
+// lateral run without flags.
+//
+//	c := process.Start(t, process.Options{Program: binary})
+//	primary := c.AwaitPrimary()
+//	primary.Client().Expect("#1", "INCR", "n")
+//	primary.Pause()
+//	c.After(primary).Client().Expect("#2", "INCR", "n")
+//
+// The faults of the network are those of package lab, like which it needs Linux, root and
+// LATERAL_FULL. It is apart from package cluster so that its users need not link a node.
+package process
