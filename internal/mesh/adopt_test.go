@@ -54,7 +54,7 @@ func TestAdoptionWaits(t *testing.T) {
 		l, done := next(2), make(chan error, 1)
 		go func() { done <- m.adopt(l) }()
 		synctest.Wait()
-		if len(done) != 0 || old.peer.Link() != old || old.farewell == "" {
+		if len(done) != 0 || old.peer.Link() != old || old.Out.farewell == "" {
 			t.Fatal("the old one has not ended")
 		}
 		old.peer.received.Store(5)

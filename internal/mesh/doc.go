@@ -6,7 +6,7 @@
 // Other protocols run on these links. Each registers its frames and subscribes to events (protocol.go), keeps its
 // own state, and describes its frames itself: the packages repair, lease, survey and fetch, and order/transport.
 // Within this package the Roster has the members, the Dialer decides when to dial them, and the Supervisor
-// when regions answer clients. Locks are taken in this order: Supervisor, Mesh, Dialer, Roster, Member, Link.
+// when regions answer clients. Locks are taken in this order: Supervisor, Mesh, Dialer, Roster, Member, Link, Outbox.
 //
 // Two endpoints are joined by exactly one connection, whichever side dialled it. Each side
 // writes its own stream of frames and does not wait for the other, except where a frame below

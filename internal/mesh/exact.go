@@ -65,7 +65,7 @@ func (x ExactLink) Send(message []byte) bool {
 	f := exactFrames.Get().(*[]byte)
 	defer exactFrames.Put(f)
 	*f = x.frame(*f, exactWhole, message)
-	return x.l.tryFrame(*f) || x.l.Queue(slices.Clone(*f))
+	return x.l.Out.tryFrame(*f) || x.l.Out.Queue(slices.Clone(*f))
 }
 
 var exactFrames = sync.Pool{New: func() any { return new([]byte) }}
@@ -91,8 +91,8 @@ func (x ExactLink) Stream(ctx context.Context, message []byte) bool {
 
 func (x ExactLink) sendPart(ctx context.Context, kind byte, part []byte) bool {
 	select {
-	case x.l.bulk <- x.frame(nil, kind, part):
-		x.l.Wake()
+	case x.l.Out.bulk <- x.frame(nil, kind, part):
+		x.l.Out.Wake()
 		return true
 	case <-x.l.done:
 	case <-ctx.Done():

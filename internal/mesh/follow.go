@@ -31,11 +31,12 @@ func (l *Link) resume() []byte {
 
 // position turns the peer's resume, once received, into a cursor. A peer that wants no changes
 // gets no cursor, and so no gap either.
-func (l *Link) position(buf []byte) (*changelog.Cursor, []byte) {
+func (w *Writer) position(buf []byte) (*changelog.Cursor, []byte) {
+	l := w.l
 	select {
 	case r := <-l.resumeAt:
 		if l.peerHello.Receive {
-			return l.follow(r, buf)
+			return w.follow(r, buf)
 		}
 	default:
 	}
@@ -46,13 +47,14 @@ func (l *Link) position(buf []byte) (*changelog.Cursor, []byte) {
 // that has never read it, which spares that peer a gap.
 const replayLimit = 1 << 20
 
-func (l *Link) follow(r resume, buf []byte) (*changelog.Cursor, []byte) {
+func (w *Writer) follow(r resume, buf []byte) (*changelog.Cursor, []byte) {
+	l := w.l
 	log := l.m.c.Log
 	st := log.Status()
 	if !r.met {
 		r.read = 0
 		if l.peerHello.Version >= frontVersion && st.First == 1 && st.Bytes <= replayLimit {
-			return l.replay(buf)
+			return w.replay(buf)
 		}
 	}
 	if r.met || st.First == 1 && st.Bytes <= replayLimit {
@@ -71,17 +73,18 @@ func (l *Link) follow(r resume, buf []byte) (*changelog.Cursor, []byte) {
 			return cur, binary.BigEndian.AppendUint64(AppendHeader(buf, frameChanges, 8), r.read+1)
 		}
 	}
-	return l.skip(r.read+1, buf)
+	return w.skip(r.read+1, buf)
 }
 
 // replay sends the whole log to a peer that has never met this node, for the removals in it.
 // The peer must not take values from it: another member may have removed them since, and that
 // tombstone may be purged already. A sync brings the current elements.
-func (l *Link) replay(buf []byte) (*changelog.Cursor, []byte) {
+func (w *Writer) replay(buf []byte) (*changelog.Cursor, []byte) {
+	l := w.l
 	next := l.m.c.Log.Next()
 	cur, err := l.m.c.Log.Cursor(1)
 	if err != nil {
-		return l.skip(1, buf)
+		return w.skip(1, buf)
 	}
 	l.m.counters.resumes.Add(1)
 	if next > 1 {
@@ -115,7 +118,8 @@ func (l *Link) takeReplay(s *Payload) error {
 
 // skip gives up on changes that the peer has not read: it sends a gap, and a sync recovers the
 // values.
-func (l *Link) skip(from uint64, buf []byte) (*changelog.Cursor, []byte) {
+func (w *Writer) skip(from uint64, buf []byte) (*changelog.Cursor, []byte) {
+	l := w.l
 	next := l.m.c.Log.Next()
 	cur, err := l.m.c.Log.Cursor(next)
 	for err != nil { // meanwhile the log has moved on by more than it holds
@@ -129,10 +133,10 @@ func (l *Link) skip(from uint64, buf []byte) (*changelog.Cursor, []byte) {
 
 // changes returns the next records. It appends their header and the region names that they need
 // to the head of the batch.
-func (w *writer) changes() ([]byte, error) {
+func (w *Writer) changes() ([]byte, error) {
 	l := w.l
 	if w.cur == nil {
-		w.cur, w.head = l.position(w.head)
+		w.cur, w.head = w.position(w.head)
 		if w.cur == nil {
 			return nil, nil
 		}
@@ -141,7 +145,7 @@ func (w *writer) changes() ([]byte, error) {
 	records, first, count, err := w.cur.Read()
 	if errors.Is(err, changelog.ErrGap) {
 		l.m.counters.fallen.Add(1)
-		w.cur, w.head = l.skip(w.cur.Seq(), w.head)
+		w.cur, w.head = w.skip(w.cur.Seq(), w.head)
 		first, err = w.cur.Seq(), nil
 	}
 	w.first, w.end = first, first+count
@@ -179,7 +183,7 @@ func (l *Link) takeResume(s *Payload) error {
 	}
 	l.resumed = true
 	l.resumeAt <- r // never blocks: the capacity is 1
-	l.Wake()
+	l.Out.Wake()
 	return nil
 }
 
@@ -401,7 +405,7 @@ func (l *Link) gap(s *Payload) error {
 	l.peer.met.Store(true)
 	l.m.frontier.Gap(l.peer.id)
 	l.ackDue.Store(true)
-	l.Wake()
+	l.Out.Wake()
 	if !l.m.c.Receive {
 		return nil
 	}

@@ -98,13 +98,14 @@ func (m *Mesh) counts(l *Link) error {
 // front appends the frontier for the peer. It is queued behind the changes and everything else
 // that was read from memory before, so a peer that receives F has received all data older than
 // F.
-func (l *Link) front(buf []byte, nextRead uint64) []byte {
+func (w *Writer) front(buf []byte, nextRead uint64) []byte {
+	l := w.l
 	if !l.frontDue.Swap(false) || l.peerHello.Version < frontVersion {
 		return buf
 	}
-	t, f := &l.told.fronts, l.m.frontier
+	t, f := &w.fronts, l.m.frontier
 	set, frontier, everywhere, version := f.Set()
-	if l.lending() {
+	if l.Out.lending() {
 		frontier, everywhere = t.f, t.everywhere
 	}
 	if t.version != version {
@@ -113,15 +114,16 @@ func (l *Link) front(buf []byte, nextRead uint64) []byte {
 	}
 	t.f, t.everywhere = frontier, everywhere
 	buf = AppendHeader(buf, frameFront, 24)
-	buf = binary.BigEndian.AppendUint64(buf, l.settled(nextRead))
+	buf = binary.BigEndian.AppendUint64(buf, w.settled(nextRead))
 	buf = binary.BigEndian.AppendUint64(buf, frontier)
 	return binary.BigEndian.AppendUint64(buf, everywhere)
 }
 
 // settled returns the time up to which the peer has been sent everything that this node wrote,
 // or 0 if that has not advanced.
-func (l *Link) settled(nextRead uint64) (t uint64) {
-	s := &l.told.fronts
+func (w *Writer) settled(nextRead uint64) (t uint64) {
+	l := w.l
+	s := &w.fronts
 	if l.m.c.Clock == nil || nextRead == 0 {
 		return 0
 	}
@@ -137,16 +139,6 @@ func (l *Link) settled(nextRead uint64) (t uint64) {
 		t = s.t
 	}
 	return t
-}
-
-// lending reports whether data read from a region has not been written to the connection yet.
-func (l *Link) lending() bool {
-	if l.lent.Load() != 0 || len(l.bulk) > 0 {
-		return true
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.queue.frames)+len(l.ordered.frames) > 0
 }
 
 func appendMemberSet(buf []byte, set []converge.Member) []byte {
@@ -221,12 +213,13 @@ func (m *Mesh) awaitUnmet() {
 }
 
 // wantRound requests a round of syncs if the frontier waits for one.
-func (l *Link) wantRound() {
+func (w *Writer) wantRound() {
+	l := w.l
 	l.m.awaitUnmet()
 	if mutant.Off(mutant.SyncAtFirstMeeting) || mutant.Off(mutant.SyncAfterGap) {
 		return // this round would make up for the missing sync
 	}
-	t := &l.told.fronts
+	t := &w.fronts
 	if l.m.frontier.Wants(l.peer.id, t.asked) {
 		t.asked = l.m.frontier.Round()
 		l.RequestRound()
@@ -236,9 +229,14 @@ func (l *Link) wantRound() {
 // Apart reports whether there is a member that this node was never linked with.
 func (m *Mesh) Apart() bool { return m.apart.Load() }
 
-// HoldFrontier is called before elements are read from memory for the peer. The peer is sent no newer
-// frontier until ReleaseFrontier, by which time they must be queued.
-func (l *Link) HoldFrontier() { l.lent.Add(1) }
-
-// ReleaseFrontier undoes HoldFrontier.
-func (l *Link) ReleaseFrontier() { l.lent.Add(-1) }
+// SentMemberSet reports whether the peer has been sent the current set of members that this
+// node counts. If not, it schedules that.
+func (w *Writer) SentMemberSet() bool {
+	l := w.l
+	if _, version := l.m.frontier.F(); l.peerHello.Version < frontVersion || w.fronts.version == version {
+		return true
+	}
+	l.frontDue.Store(true)
+	l.Out.Wake()
+	return false
+}

@@ -71,24 +71,26 @@ type peerHealth struct {
 
 // appendHealth appends the regions that are newly loaded and the report. The regions come first,
 // so that the peer waits for this node before it confirms an Ask.
-func (l *Link) appendHealth(buf []byte) []byte {
+func (w *Writer) appendHealth(buf []byte) []byte {
+	l := w.l
 	if l.peerHello.Version < HealthVersion {
 		return buf
 	}
 	l.peer.mu.Lock()
 	r := l.peer.health.out
 	l.peer.mu.Unlock()
-	return appendJSON(l.appendLoaded(buf), frameHealth, r)
+	return appendJSON(w.appendLoaded(buf), frameHealth, r)
 }
 
-func (l *Link) appendLoaded(buf []byte) []byte {
-	first := l.toldLoaded == nil
+func (w *Writer) appendLoaded(buf []byte) []byte {
+	l := w.l
+	first := w.loaded == nil
 	if first {
-		l.toldLoaded = map[string]bool{}
+		w.loaded = map[string]bool{}
 	}
 	list, room := []loadedRegion{}, maxHello/2
 	for _, r := range l.m.supervisor.filledRegions() {
-		if l.toldLoaded[r.Name()] {
+		if w.loaded[r.Name()] {
 			continue
 		}
 		if room < infoRoom(r) {
@@ -96,7 +98,7 @@ func (l *Link) appendLoaded(buf []byte) []byte {
 			list, room = list[:0], maxHello/2
 		}
 		room -= infoRoom(r)
-		l.toldLoaded[r.Name()] = true
+		w.loaded[r.Name()] = true
 		list = append(list, loadedRegion{Name: r.Name(), Empty: r.Digest().Root().IsZero()})
 	}
 	if len(list) == 0 && !first {
@@ -175,7 +177,7 @@ func (l *Link) takeHealth(s *Payload) error {
 		l.m.c.MemoryChanged()
 	}
 	if donorChanged {
-		l.m.roster.WakeSyncs() // see hasBetterDonor
+		l.m.roster.WakeSyncs() // a fill prefers a peer that has not stood still
 	}
 	return nil
 }
@@ -223,9 +225,7 @@ func (l *Link) isProven() bool { return l.proven.Load() || time.Since(l.since) >
 
 // broke reports whether a link has ended without a goodbye of either side.
 func (l *Link) broke() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.farewell == "" && !errors.As(l.reason, &errGoodbye{})
+	return !l.Out.hasFarewell() && !errors.As(l.why(), &errGoodbye{})
 }
 
 // noteEndLocked counts a link that has ended.

@@ -19,20 +19,21 @@ import (
 )
 
 // shares appends a frame with the regions that the peer has not been sent yet.
-func (l *Link) shares(buf []byte) []byte {
-	if l.shown == nil {
-		l.shown = map[string]bool{}
+func (w *Writer) shares(buf []byte) []byte {
+	l := w.l
+	if w.shown == nil {
+		w.shown = map[string]bool{}
 		for _, r := range l.own.Regions {
-			l.shown[r.Name] = true
+			w.shown[r.Name] = true
 		}
 	}
-	more := l.newlyInForce()
+	more := w.newlyInForce()
 	room := maxHello / 2
 	for _, r := range l.m.c.Regions() {
 		// JSON needs at most six bytes for one byte of a name.
-		if room -= infoRoom(r); room > 0 && !l.shown[r.Name()] && len(l.shown) < MaxNames {
+		if room -= infoRoom(r); room > 0 && !w.shown[r.Name()] && len(w.shown) < MaxNames {
 			more = append(more, infoOf(r))
-			l.shown[r.Name()] = true
+			w.shown[r.Name()] = true
 		}
 	}
 	if len(more) == 0 {

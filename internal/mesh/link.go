@@ -56,7 +56,7 @@ func isLoopback(addr string) bool {
 // (region.resurrects). If the queue is full, the next sync repeats it.
 func (l *Link) undo(region, key string, s cache.Stamp) {
 	c := cache.Change{Op: cache.Remove, Element: cache.Element{Key: key, Stamp: s, State: cache.Tombstone}}
-	l.Queue(AppendFrame(nil, FrameElements, changelog.Append(valuecodec.AppendText(nil, region), &c, 0, 0)))
+	l.Out.Queue(AppendFrame(nil, FrameElements, changelog.Append(valuecodec.AppendText(nil, region), &c, 0, 0)))
 }
 
 // cause strips the addresses from a network error: the local port differs each time, and would
@@ -76,21 +76,12 @@ func (l *Link) direction() string {
 	return "in"
 }
 
-// SentMemberSet reports whether the peer has been sent the current set of members that this
-// node counts. If not, it schedules that.
-func (l *Link) SentMemberSet() bool {
-	if _, version := l.m.frontier.F(); l.peerHello.Version < frontVersion || l.told.fronts.version == version {
-		return true
-	}
-	l.frontDue.Store(true)
-	l.Wake()
-	return false
-}
-
 // A Link is one connection to a peer, after the exchange of hellos. Two loops serve it: read
 // applies what arrives, and write sends what is due from the log, the row and the queues.
 // Neither waits for the other.
 type Link struct {
+	Out Outbox
+
 	m         *Mesh
 	conn      net.Conn
 	out       bool // dialled by this node
@@ -125,47 +116,27 @@ type Link struct {
 	priorityApplied atomic.Uint64 // the same for the peer's log
 	priorityAckDue  atomic.Bool
 	healthDue       atomic.Bool
-	toldLoaded      map[string]bool // owned by the write loop: regions announced as loaded; nil before the first frame
-	proven          atomic.Bool     // a round of syncs was completed on this link, see flapping
+	proven          atomic.Bool // a round of syncs was completed on this link, see flapping
 
-	// Set by any goroutine for the write loop, which poke wakes.
-	poke     chan struct{}
+	// Set by any goroutine for the write loop, which Out.Wake wakes.
 	ackDue   atomic.Bool
 	rowDue   atomic.Bool
-	told     told      // owned by the write loop
-	beaten   time.Time // owned by the write loop: time of the last heartbeat
 	frontDue atomic.Bool
-	lent     atomic.Int64 // answers being read from memory
-	withheld atomic.Bool  // extensions, which has been logged
+	withheld atomic.Bool // extensions, which has been logged
 	beatDue  atomic.Bool
-	moreDue  atomic.Bool     // regions were created since the hello
-	shown    map[string]bool // owned by the write loop: regions that the peer has been sent
+	moreDue  atomic.Bool // regions were created since the hello
 
-	shownInForce []string    // likewise: exact regions that it knows to be in force
-	resumeAt     chan resume // the peer's resume; received once
-	bulk         chan []byte // frames of a sync, one at a time
-	syncPoke     chan struct{}
+	resumeAt chan resume // the peer's resume; received once
+	syncPoke chan struct{}
 
-	bypass     bypass
 	exactParts []byte        // owned by the read loop: the message that is arriving in parts
 	exactTurn  chan struct{} // held while one is sent
 
-	mu       sync.Mutex     // guards what follows
-	queue    frameQueue     // of the urgent lane
-	ordered  frameQueue     // of the ordered lane, see isOrdered
-	express  []byte         // frames of SendExpress, for the urgent lane
-	who      []cache.NodeID // members to ask the peer about
-	asked    []cache.NodeID // members that the peer has asked about
-	farewell string         // the goodbye to send, if any
-	reason   error          // why the link ended: the first reason given
-	echo     echo           // of the peer's last heartbeat
-}
-
-// told is the state that the peer has been sent.
-type told struct {
-	row    uint64 // number of the last change
-	fronts fronts
-	next   uint64 // see NextChange
+	mu     sync.Mutex     // guards what follows
+	who    []cache.NodeID // members to ask the peer about
+	asked  []cache.NodeID // members that the peer has asked about
+	reason error          // why the link ended: the first reason given
+	echo   echo           // of the peer's last heartbeat
 }
 
 type echo struct {
@@ -179,18 +150,12 @@ type boundRegion struct {
 	known bool // looked up
 }
 
-// The small frames queued for a slow connection are limited by number and, except for the
-// first, by size. Replies beyond that are dropped, and the requests time out at the peer.
-const (
-	maxQueue      = 1024
-	maxQueueBytes = 4 << 20
-)
-
 func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *input) *Link {
 	return &Link{m: m, conn: conn, out: out, own: *own, peerHello: *peer, since: time.Now(), in: in,
 		exactTurn: make(chan struct{}, 1),
-		done:      make(chan struct{}), poke: make(chan struct{}, 1), resumeAt: make(chan resume, 1),
-		bulk: make(chan []byte, 1), syncPoke: make(chan struct{}, 1), stop: func() {}}
+		done:      make(chan struct{}), resumeAt: make(chan resume, 1),
+		Out:      Outbox{bytesOut: &m.counters.bytesOut, poke: make(chan struct{}, 1), bulk: make(chan []byte, 1)},
+		syncPoke: make(chan struct{}, 1), stop: func() {}}
 }
 
 // bySmaller reports whether the side with the smaller id dialled.
@@ -256,16 +221,13 @@ func (l *Link) why() error {
 func (l *Link) goaway(g goaway) {
 	b, _ := json.Marshal(g)
 	l.mu.Lock()
-	if l.farewell == "" {
-		l.farewell = string(b)
-	}
 	if l.reason == nil {
 		l.reason = errors.New(g.Reason)
 	}
 	l.mu.Unlock()
 	// a peer that does not read must not delay the goodbye for long
 	l.conn.SetWriteDeadline(time.Now().Add(farewellTime))
-	l.Wake()
+	l.Out.sendFarewell(b)
 }
 
 const farewellTime = 500 * time.Millisecond
@@ -279,57 +241,6 @@ type goaway struct {
 	Ended     []byte `json:"ended,omitempty"`     // ids, 8 bytes each, of other members that are known to have ended
 }
 
-// Wake makes the write loop look for something to send.
-func (l *Link) Wake() {
-	select {
-	case l.poke <- struct{}{}:
-	default:
-	}
-}
-
-// Queue queues a frame in its lane, and reports whether there was room.
-func (l *Link) Queue(f []byte) bool {
-	q := &l.queue
-	if isOrdered(f) {
-		q = &l.ordered
-	}
-	l.mu.Lock()
-	room := q.push(f)
-	l.mu.Unlock()
-	l.Wake()
-	return room
-}
-
-// A frameQueue holds frames until the write loop takes them.
-type frameQueue struct {
-	frames [][]byte
-	bytes  int
-}
-
-func (q *frameQueue) push(f []byte) (room bool) {
-	room = len(q.frames) == 0 || len(q.frames) < maxQueue && q.bytes+len(f) <= maxQueueBytes
-	if room {
-		q.force(f)
-	}
-	return room
-}
-
-// force is push for a frame that must not be dropped, and of which the callers bound the number.
-func (q *frameQueue) force(f []byte) {
-	q.frames = append(q.frames, f)
-	q.bytes += len(f)
-}
-
-// drain appends all frames to buf.
-func (q *frameQueue) drain(buf []byte) []byte {
-	for _, f := range q.frames {
-		buf = append(buf, f...)
-	}
-	clear(q.frames)
-	q.frames, q.bytes = q.frames[:0], 0
-	return buf
-}
-
 // Party describes the peer.
 func (l *Link) Party() cache.Party { return party(l.peerHello.identity, l.conn.RemoteAddr().String()) }
 
@@ -339,7 +250,7 @@ func (l *Link) Send(t FrameType, payload []byte) bool {
 	if l.Version() < l.m.frames[t].Since {
 		return false
 	}
-	return l.Queue(AppendFrame(nil, t, payload))
+	return l.Out.Queue(AppendFrame(nil, t, payload))
 }
 
 // Member returns the record of the peer.
@@ -350,17 +261,6 @@ func (l *Link) Version() int { return l.peerHello.Version }
 
 // Receives reports whether the peer wants changes.
 func (l *Link) Receives() bool { return l.peerHello.Receive }
-
-// Offer queues a frame that may be lost, unless many are queued already.
-func (l *Link) Offer(f []byte, many int) bool {
-	l.mu.Lock()
-	few := len(l.queue.frames) < many && l.queue.push(f)
-	l.mu.Unlock()
-	if few {
-		l.Wake()
-	}
-	return few
-}
 
 // Successor waits for the link that follows an ended one. It returns nil if the peer has said goodbye, or if
 // ctx ends first.

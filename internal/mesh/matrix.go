@@ -94,7 +94,7 @@ func (m *Mesh) relearn() {
 		}
 		if l := p.Link(); l != nil && l.peerHello.Version >= rowVersion && l.wantsToKnow([]cache.NodeID{n}, nil) {
 			l.rowDue.Store(true)
-			l.Wake()
+			l.Out.Wake()
 		}
 	}
 }
@@ -174,7 +174,7 @@ func (m *Mesh) publishRows(ctx context.Context) error {
 		for _, p := range m.roster.Linked() {
 			if l := p.Link(); l != nil {
 				l.rowDue.Store(true)
-				l.Wake()
+				l.Out.Wake()
 			}
 		}
 	}
@@ -227,7 +227,7 @@ func (l *Link) takeRow(s *Payload) error {
 	l.m.On.MembersReported.emit() // before a lease that follows the row
 	if l.wantsToKnow(l.m.unknown(named), nodesOf(f.Who)) {
 		l.rowDue.Store(true)
-		l.Wake()
+		l.Out.Wake()
 	}
 	return nil
 }

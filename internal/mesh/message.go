@@ -21,7 +21,7 @@ func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]bool) {
 		if l == nil || !l.peerHello.Messages || told[cache.NodeID(l.peerHello.Node)] {
 			continue
 		}
-		if l.Queue(f) {
+		if l.Out.Queue(f) {
 			told[cache.NodeID(l.peerHello.Node)] = true
 			m.counters.messagesOut.Add(1)
 		} else {

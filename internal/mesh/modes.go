@@ -87,18 +87,19 @@ func (m *Mesh) inForce() []string {
 
 // newlyInForce returns the entries of a shares frame for the exact regions that were put in force
 // since the peer was last told. They also withdraw the replica of the same name.
-func (l *Link) newlyInForce() (list []regionInfo) {
+func (w *Writer) newlyInForce() (list []regionInfo) {
+	l := w.l
 	if l.peerHello.Version < modesVersion {
 		return nil
 	}
-	if l.shownInForce == nil {
-		l.shownInForce = slices.Clone(l.own.InForce)
+	if w.shownInForce == nil {
+		w.shownInForce = slices.Clone(l.own.InForce)
 	}
 	for _, name := range l.m.inForce() {
-		if !slices.Contains(l.shownInForce, name) {
-			l.shownInForce = append(l.shownInForce, name)
+		if !slices.Contains(w.shownInForce, name) {
+			w.shownInForce = append(w.shownInForce, name)
 			list = append(list, regionInfo{Name: name, Mode: coherence.Exact})
-			delete(l.shown, name)
+			delete(w.shown, name)
 		}
 	}
 	return list

@@ -105,7 +105,8 @@ func TestSendOnly(t *testing.T) {
 		a.put(a.state, "x", "1")
 		b.put(b.state, "y", "2")
 		a.remove(a.user, "mine")
-		time.Sleep(2 * time.Minute) // a sync is due twice
+		time.Sleep(2 * time.Minute)
+
 		if ops := b.state.Ops(); len(ops) != 0 || len(b.user.Ops()) != 0 || b.user.Gaps != 0 || b.countersOf()["unapplied"] != 0 {
 			t.Errorf("applied %v %v, emptied %d times, %v", ops, b.user.Ops(), b.user.Gaps, b.countersOf())
 		}
@@ -219,18 +220,18 @@ func TestRowIsCleaned(t *testing.T) {
 func TestQueueIsBounded(t *testing.T) {
 	l, stop := loneLink()
 	defer stop()
-	l.Queue(make([]byte, 10<<20)) // the first frame is always accepted
+	l.Out.Queue(make([]byte, 10<<20)) // the first frame is always accepted
 	for range 2 * maxQueue {
-		l.Queue(make([]byte, 1<<20))
+		l.Out.Queue(make([]byte, 1<<20))
 	}
-	if l.ordered.bytes > 10<<20+maxQueueBytes {
-		t.Errorf("%d bytes wait", l.ordered.bytes)
+	if l.Out.ordered.bytes > 10<<20+maxQueueBytes {
+		t.Errorf("%d bytes wait", l.Out.ordered.bytes)
 	}
 	for range 2 * maxQueue {
-		l.Queue(make([]byte, 8))
+		l.Out.Queue(make([]byte, 8))
 	}
-	if len(l.queue.frames) != maxQueue { // large frames take no room from small ones
-		t.Errorf("%d frames wait", len(l.queue.frames))
+	if len(l.Out.queue.frames) != maxQueue { // large frames take no room from small ones
+		t.Errorf("%d frames wait", len(l.Out.queue.frames))
 	}
 }
 

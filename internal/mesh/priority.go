@@ -183,7 +183,7 @@ func (l *Link) takePriority(s *Payload) error {
 	}
 	l.priorityApplied.Store(through)
 	l.priorityAckDue.Store(true)
-	l.Wake()
+	l.Out.Wake()
 	return nil
 }
 

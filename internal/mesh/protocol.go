@@ -88,14 +88,14 @@ func (s Signal) emit() {
 }
 
 // Appenders are called by the write loop at each pass, and append the frames that are due.
-type Appenders []func(l *Link, buf []byte) []byte
+type Appenders []func(w *Writer, buf []byte) []byte
 
-// Add adds an appender. Link.Wake causes a pass.
-func (a *Appenders) Add(f func(l *Link, buf []byte) []byte) { *a = append(*a, f) }
+// Add adds an appender. Outbox.Wake causes a pass.
+func (a *Appenders) Add(f func(w *Writer, buf []byte) []byte) { *a = append(*a, f) }
 
-func (a Appenders) appendTo(l *Link, buf []byte) []byte {
+func (a Appenders) appendTo(w *Writer, buf []byte) []byte {
 	for _, f := range a {
-		buf = f(l, buf)
+		buf = f(w, buf)
 	}
 	return buf
 }
@@ -119,7 +119,7 @@ type Events struct {
 	LinkReleased Event[*Link]
 
 	Urgent       Appenders // for the urgent lane
-	AfterChanges Appenders // for the ordered lane, behind the changes before Link.NextChange
+	AfterChanges Appenders // for the ordered lane, behind the changes before Writer.NextChange
 
 	LinkMissed      Signal // a peer's row says that one of its links is down
 	MembersReported Signal // the result of Mesh.Reported may have changed

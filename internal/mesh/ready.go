@@ -19,7 +19,7 @@ func (m *Mesh) RegionsChanged() {
 	for _, p := range m.roster.Linked() {
 		if l := p.Link(); l != nil {
 			l.moreDue.Store(true)
-			l.Wake()
+			l.Out.Wake()
 			if m.uncompared(p) {
 				l.RequestRound()
 			}

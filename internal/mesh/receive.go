@@ -215,3 +215,12 @@ func (l *Link) heartbeat(s *Payload) error {
 	// is ahead by at least this much. The trip may include the delay of a busy host.
 	return l.m.ahead("its clock", time.Unix(0, theirs).UnixMilli(), now.UnixMilli())
 }
+
+// Silence returns for how long a read of the connection has been waiting.
+func (l *Link) Silence() time.Duration {
+	since := l.in.waiting.Load()
+	if since == 0 {
+		return 0
+	}
+	return time.Since(l.in.opened) - time.Duration(since)
+}

@@ -16,8 +16,7 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// The log delivers each change once and in order, however links break. A link that breaks often is
-// also proved by a sync, which may deliver the same elements beside it.
+// The log delivers each change once and in order, however links break.
 func TestExactResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -73,7 +72,6 @@ func TestResumeAfterSwap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
-		until(t, time.Minute, "loaded, so that no sync follows", func() bool { return a.supervisor.Unready(a.state)+b.supervisor.Unready(b.state) == "" })
 		n.SetDelay(at(1), at(2), 3*time.Millisecond)
 		total := 0
 		for range 20 {

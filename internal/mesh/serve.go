@@ -286,7 +286,7 @@ func (m *Mesh) welcome(ctx context.Context, conn net.Conn) (_ *Link, e error) {
 	}
 	conn.SetDeadline(time.Time{})
 	l := m.newLink(conn, false, own, h, in)
-	l.Queue(appendJSON(nil, frameHello, own)) // the first frame on the link
+	l.Out.Queue(appendJSON(nil, frameHello, own)) // the first frame on the link
 	if err := m.adopt(l); err != nil {
 		m.turnAway(conn, goaway{Reason: err.Error(), Duplicate: errors.Is(err, errDuplicate), ID: id(m.ID())})
 		return nil, err

@@ -29,7 +29,7 @@ func (m *Mesh) up(l *Link) {
 	m.On.LinkUp.emit(l)
 	m.On.MembersReported.emit()
 	m.On.MembersEnded.emit()
-	l.Wake()
+	l.Out.Wake()
 	m.rowChanged()
 	m.supervisor.wake()
 }
@@ -118,7 +118,7 @@ func (l *Link) run(ctx context.Context) {
 	ctx, l.stop = context.WithCancel(ctx)
 	defer l.stop()
 	l.frontDue.Store(true)
-	l.Queue(AppendFrame(nil, frameResume, l.resume())) // queued first, so that it precedes the first change
+	l.Out.Queue(AppendFrame(nil, frameResume, l.resume())) // queued first, so that it precedes the first change
 	l.m.up(l)
 	var loops sync.WaitGroup
 	loops.Go(func() {
@@ -148,7 +148,7 @@ func (m *Mesh) serveLink(l *Link) { m.group.Go(func() error { l.run(m.work); ret
 
 // closeConn does not let TLS wait for seconds to send its last record to a peer that does not read.
 func (l *Link) closeConn() {
-	l.bypass.close()
+	l.Out.bypass.close()
 	defer time.AfterFunc(100*time.Millisecond, func() { rawConn(l.conn).Close() }).Stop()
 	l.conn.Close()
 }

@@ -262,7 +262,7 @@ func (p *Member) reportLocked(r report, keepingUp int) {
 	h.out, h.unsent = r, false
 	if l := p.active; l != nil {
 		l.healthDue.Store(true)
-		l.Wake()
+		l.Out.Wake()
 	}
 }
 

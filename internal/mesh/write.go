@@ -7,21 +7,28 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
-	"sync"
 	"time"
 
 	"lateral/internal/changelog"
 	"lateral/internal/rawsock"
 )
 
-// A writer is the state of a link's write loop.
-type writer struct {
+// A Writer is the state of a link's write loop.
+type Writer struct {
 	l    *Link
 	beat *time.Timer
 
 	cur      *changelog.Cursor // nil until the peer's resume has arrived
 	names    int               // of regions that the peer has been sent
 	priority priorityLane
+
+	// What the peer has been sent:
+	beaten       time.Time // the last heartbeat
+	row          uint64    // the number of the last change of this node's row
+	fronts       fronts
+	loaded       map[string]bool // regions announced as loaded; nil before the first frame
+	shown        map[string]bool // regions
+	shownInForce []string        // exact regions that are in force
 
 	urgent, head, tail []byte      // reused buffers
 	batch              net.Buffers // what the ordered lane has still to write of its current batch
@@ -34,14 +41,14 @@ type writer struct {
 // ordered lane, or one fragment of it. A batch has the next changes and one frame of a sync, so
 // that neither delays the other.
 func (l *Link) write(ctx context.Context) error {
-	w := &writer{l: l, priority: priorityLane{l: l}}
-	w.beat = time.AfterFunc(l.m.c.Heartbeat, func() { l.beatDue.Store(true); l.Wake() })
+	w := &Writer{l: l, priority: priorityLane{l: l}}
+	w.beat = time.AfterFunc(l.m.c.Heartbeat, func() { l.beatDue.Store(true); l.Out.Wake() })
 	defer w.beat.Stop()
-	l.beaten = time.Now()
+	w.beaten = time.Now()
 	limitUnsent(rawConn(l.conn))
 	_, out := rawsock.Raw(l.conn)
 	// A peer behind an MTU black hole must still learn that it is behind, which the first frames say.
-	first := l.small(nil, w.beat)
+	first := w.small(nil)
 	l.m.counters.bytesOut.Add(int64(len(first)))
 	if err := rawsock.WriteSmall(l.conn, first); err != nil {
 		return cause(err)
@@ -51,13 +58,13 @@ func (l *Link) write(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if len(pieces) == 0 && l.farewellSent() {
+		if len(pieces) == 0 && l.Out.farewellSent() {
 			return l.hangUp()
 		}
 		if len(pieces) == 0 {
-			l.bypass.open(out)
-			l.idle(ctx, w.cur)
-			l.bypass.close()
+			l.Out.bypass.open(out)
+			l.Out.idle(ctx, w.cur)
+			l.Out.bypass.close()
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -71,10 +78,10 @@ func (l *Link) write(ctx context.Context) error {
 }
 
 // next returns what to write in one call; nothing if the link is idle.
-func (w *writer) next() (net.Buffers, error) {
+func (w *Writer) next() (net.Buffers, error) {
 	l := w.l
 	clear(w.space[:])
-	w.urgent = l.small(reuse(w.urgent), w.beat)
+	w.urgent = w.small(reuse(w.urgent))
 	fragmented := len(w.batch) > 0
 	if !fragmented {
 		if err := w.nextBatch(); err != nil {
@@ -102,7 +109,7 @@ func (w *writer) next() (net.Buffers, error) {
 
 // readsAhead reports whether the priority lane is in use: beside fragments, and for what a gap
 // has taken from the ordered lane.
-func (w *writer) readsAhead(fragmented bool) bool {
+func (w *Writer) readsAhead(fragmented bool) bool {
 	if w.cur == nil || w.l.peerHello.Version < laneVersion || !w.l.m.supervisor.hasSessions.Load() {
 		return false
 	}
@@ -110,22 +117,21 @@ func (w *writer) readsAhead(fragmented bool) bool {
 }
 
 // nextBatch collects what the ordered lane has to send.
-func (w *writer) nextBatch() error {
+func (w *Writer) nextBatch() error {
 	l := w.l
 	w.priority.passed(w.first, w.end)
-	w.head = l.m.layer.AppendFrames(l, l.takeOrdered(reuse(w.head)))
+	w.head = l.m.layer.AppendFrames(l, l.Out.takeOrdered(reuse(w.head)))
 	records, err := w.changes()
 	if err != nil {
 		return err
 	}
-	frame := l.takeBulk()
-	l.told.next = next(w.cur)
-	w.tail = l.m.On.AfterChanges.appendTo(l, w.tail[:0])
+	frame := l.Out.takeBulk()
+	w.tail = l.m.On.AfterChanges.appendTo(w, w.tail[:0])
 	busy := len(w.urgent)+len(w.head)+len(frame)+len(w.tail) > 0
-	if busy && time.Since(l.beaten) >= l.m.c.Heartbeat/2 {
-		w.urgent = l.beat(w.urgent, w.beat) // sent together with other frames
+	if busy && time.Since(w.beaten) >= l.m.c.Heartbeat/2 {
+		w.urgent = w.appendBeat(w.urgent) // sent together with other frames
 	}
-	w.tail = l.front(w.tail, next(w.cur))
+	w.tail = w.front(w.tail, next(w.cur))
 	w.batch = append(w.batchSpace[:0], w.head, records, frame, w.tail)
 	return nil
 }
@@ -138,52 +144,12 @@ func reuse(buf []byte) []byte {
 	return buf[:0]
 }
 
-// takeOrdered appends the queued frames of the ordered lane.
-func (l *Link) takeOrdered(buf []byte) []byte {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.ordered.drain(buf)
-}
-
-// A bypass lets other goroutines write to the socket while the write loop is idle, which
-// spares waking it.
-type bypass struct {
-	mu  sync.Mutex        // guards out
-	out rawsock.TryWriter // nil while the write loop has work
-}
-
-func (b *bypass) open(out rawsock.BuffersWriter) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.out, _ = out.(rawsock.TryWriter)
-}
-
-func (b *bypass) close() { b.open(nil) }
-
-// tryFrame sends a frame if the write loop is idle. It does not keep f.
-func (l *Link) tryFrame(f []byte) bool {
-	b := &l.bypass
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	l.mu.Lock()
-	first := len(l.queue.frames) == 0 && len(l.express) == 0
-	l.mu.Unlock()
-	if b.out == nil || !first || isOrdered(f) {
-		return false
-	}
-	if l.m.counters.bytesOut.Add(int64(len(f))); !b.out.TryWrite(f) {
-		b.out = nil
-		l.Wake()
-	}
-	return true
-}
-
 // acknowledge is called by the read loop. While more has arrived, the write loop sends one
 // acknowledgement for several frames.
 func (l *Link) acknowledge() {
-	if l.in.Buffered() > 0 || !l.tryFrame(appendAck(make([]byte, 0, HeaderSize+8), l.peer.received.Load())) {
+	if l.in.Buffered() > 0 || !l.Out.tryFrame(appendAck(make([]byte, 0, HeaderSize+8), l.peer.received.Load())) {
 		l.ackDue.Store(true)
-		l.Wake()
+		l.Out.Wake()
 	}
 }
 
@@ -192,31 +158,24 @@ func appendAck(buf []byte, received uint64) []byte {
 }
 
 // small collects the frames of the urgent lane from the queue and the flags.
-func (l *Link) small(buf []byte, beat *time.Timer) []byte {
+func (w *Writer) small(buf []byte) []byte {
+	l := w.l
 	acknowledges := l.ackDue.Swap(false)
 	var received uint64
 	if acknowledges {
 		received = l.peer.received.Load() // first, so that it passes no express frame
 	}
-	l.mu.Lock()
-	buf = l.queue.drain(buf)
-	buf = append(buf, l.express...)
-	l.express = reuse(l.express)
-	if l.farewell != "" && l.farewell != sent {
-		buf = AppendFrame(buf, frameGoaway, []byte(l.farewell))
-		l.farewell = sent
-	}
-	l.mu.Unlock()
+	buf = l.Out.takeUrgent(buf)
 	if l.moreDue.Swap(false) {
-		buf = l.shares(buf)
+		buf = w.shares(buf)
 	}
 	if l.healthDue.Swap(false) {
-		buf = l.appendHealth(buf)
+		buf = w.appendHealth(buf)
 	}
 	if l.rowDue.Swap(false) {
-		buf = l.rows(buf)
+		buf = w.rows(buf)
 	}
-	buf = l.m.On.Urgent.appendTo(l, buf)
+	buf = l.m.On.Urgent.appendTo(w, buf)
 	if acknowledges {
 		buf = appendAck(buf, received)
 	}
@@ -224,18 +183,19 @@ func (l *Link) small(buf []byte, beat *time.Timer) []byte {
 		buf = binary.BigEndian.AppendUint64(AppendHeader(buf, framePriorityAck, 8), l.priorityApplied.Load())
 	}
 	if l.beatDue.Swap(false) {
-		buf = l.beat(buf, beat)
+		buf = w.appendBeat(buf)
 	}
 	return buf
 }
 
 // rows appends the changes of this node's row that the peer has not been sent yet.
-func (l *Link) rows(buf []byte) []byte {
-	f, told, more := l.m.row.tell(l.told.row, l)
-	l.told.row = told
+func (w *Writer) rows(buf []byte) []byte {
+	l := w.l
+	f, told, more := l.m.row.tell(w.row, l)
+	w.row = told
 	if more {
 		l.rowDue.Store(true)
-		l.Wake()
+		l.Out.Wake()
 	}
 	if f == nil {
 		return buf
@@ -251,15 +211,6 @@ func next(cur *changelog.Cursor) uint64 {
 	return cur.Seq()
 }
 
-// sent marks a goodbye that has been put into the buffer.
-const sent = "sent"
-
-func (l *Link) farewellSent() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.farewell == sent
-}
-
 // hangUp closes the sending half, so that the goodbye is not lost in a reset. The read loop
 // ends when the peer has closed its half.
 func (l *Link) hangUp() error {
@@ -273,34 +224,14 @@ func (l *Link) hangUp() error {
 	return nil
 }
 
-func (l *Link) takeBulk() []byte {
-	select {
-	case f := <-l.bulk:
-		return f
-	default:
-		return nil
-	}
-}
-
-// idle waits until there is something to write.
-func (l *Link) idle(ctx context.Context, cur *changelog.Cursor) {
-	if cur == nil {
-		select {
-		case <-l.poke:
-		case <-ctx.Done():
-		}
-		return
-	}
-	cur.Wait(ctx, l.poke)
-}
-
-// beat appends a heartbeat: the local clock, and the time since the peer's last one arrived.
+// appendBeat appends a heartbeat: the local clock, and the time since the peer's last one arrived.
 // The next is due after Heartbeat.
-func (l *Link) beat(buf []byte, due *time.Timer) []byte {
-	l.beaten = time.Now()
-	due.Reset(l.m.c.Heartbeat)
+func (w *Writer) appendBeat(buf []byte) []byte {
+	l := w.l
+	w.beaten = time.Now()
+	w.beat.Reset(l.m.c.Heartbeat)
 	l.frontDue.Store(true)
-	l.wantRound()
+	w.wantRound()
 	l.mu.Lock()
 	e := l.echo
 	l.mu.Unlock()
@@ -316,5 +247,7 @@ func (l *Link) beat(buf []byte, due *time.Timer) []byte {
 }
 
 // NextChange returns the first change that the peer has not been sent, or 0 if it does not follow the log.
-// Only Events.AfterChanges may call it.
-func (l *Link) NextChange() uint64 { return l.told.next }
+func (w *Writer) NextChange() uint64 { return next(w.cur) }
+
+// Link returns the link that it writes to.
+func (w *Writer) Link() *Link { return w.l }

@@ -165,7 +165,7 @@ func (f *Fetcher) inquire(caller context.Context, peers []*mesh.Member, region, 
 		case l == nil || !l.Receives():
 			continue
 		case f.requests.Expect(l, number):
-			l.Queue(frame)
+			l.Out.Queue(frame)
 		default:
 			answers <- mesh.Response[answer]{Lost: l} // the link has just ended, and another is about to replace it
 		}
@@ -202,7 +202,7 @@ func (f *Fetcher) askNext(ctx context.Context, l *mesh.Link, number uint64, fram
 	if next == nil || !next.Receives() || !f.requests.Expect(next, number) {
 		return false
 	}
-	next.Queue(frame)
+	next.Out.Queue(frame)
 	return true
 }
 
@@ -212,15 +212,15 @@ func (f *Fetcher) receiveGet(l *mesh.Link, s *mesh.Payload) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	l.HoldFrontier()
-	defer l.ReleaseFrontier()
+	l.Out.HoldFrontier()
+	defer l.Out.ReleaseFrontier()
 	reply := binary.BigEndian.AppendUint64(nil, number)
 	if r := f.mesh.Held(name); r != nil && f.mayAnswer(r) { // a get creates no region
 		if c, ok := replyOf(r, f.c.Now().UnixMilli(), key); ok && !l.HidesFromGet(r, &c.Element.Value) {
 			reply = l.AppendRecord(reply, &c)
 		}
 	}
-	l.Queue(mesh.AppendFrame(nil, frameReply, reply))
+	l.Out.Queue(mesh.AppendFrame(nil, frameReply, reply))
 	return nil
 }
 

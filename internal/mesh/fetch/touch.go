@@ -109,7 +109,7 @@ func (f *Fetcher) sendTouches(region string, list []touched) {
 		list = list[n:]
 		frame := mesh.AppendFrame(nil, frameTouches, p)
 		for _, l := range to {
-			if l.Offer(frame, maxTouchWait) {
+			if l.Out.Offer(frame, maxTouchWait) {
 				f.touches.out.Add(int64(n))
 			} else {
 				f.touches.dropped.Add(int64(n))

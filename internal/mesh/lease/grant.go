@@ -27,7 +27,7 @@ func (l *link) receiveAsk(s *mesh.Payload) error {
 	}
 	if l.Receives() {
 		l.wanted.Store(a)
-		l.Wake()
+		l.Out.Wake()
 	}
 	return nil
 }
@@ -41,9 +41,9 @@ func (l *link) appendAsk(buf []byte) []byte {
 
 // appendGrant appends the lease that the peer has asked for, once the peer has been sent every
 // change and every hold that a caller on this node waits for.
-func (l *link) appendGrant(buf []byte) []byte {
+func (l *link) appendGrant(w *mesh.Writer, buf []byte) []byte {
 	a := l.wanted.Load()
-	if a == nil || l.NextChange() == 0 {
+	if a == nil || w.NextChange() == 0 {
 		return buf
 	}
 	s := l.leases
@@ -53,15 +53,15 @@ func (l *link) appendGrant(buf []byte) []byte {
 	switch {
 	case e == nil || e.link != l:
 		return buf
-	case l.NextChange() <= s.fence:
+	case w.NextChange() <= s.fence:
 		return buf // there are more changes to send; the write loop comes back at once
-	case !mutant.Off(mutant.LeaseFollowsMemberSet) && !l.SentMemberSet():
+	case !mutant.Off(mutant.LeaseFollowsMemberSet) && !w.SentMemberSet():
 		return buf // the peer must first know the members that this node counts
 	}
 	for n := range s.holds {
 		if !l.sentHolds[n] {
 			l.holdDue.Store(true)
-			l.Wake()
+			l.Out.Wake()
 			return buf
 		}
 	}

@@ -86,7 +86,7 @@ func (s *Leases) endHolds(ctx context.Context) {
 func (s *Leases) sendHolds() {
 	for _, l := range s.roster.Links() {
 		s.linkOf(l).holdDue.Store(true)
-		l.Wake()
+		l.Out.Wake()
 	}
 }
 
@@ -130,7 +130,7 @@ func (l *link) receiveHold(s *mesh.Payload) error {
 		}
 	}
 	l.held[n] = release
-	l.Queue(binary.BigEndian.AppendUint64(mesh.AppendHeader(nil, frameHeld, 8), n))
+	l.Out.Queue(binary.BigEndian.AppendUint64(mesh.AppendHeader(nil, frameHeld, 8), n))
 	return nil
 }
 

@@ -80,8 +80,8 @@ const (
 //
 // A member is every node that this one has had a link with and that has not said goodbye,
 // without a time limit: a node that is cut off may be removing elements. It stops being one
-// when its process is known to have ended: this node or a peer has seen its successor
-// at work, or an operator confirms it (mesh.Mesh.Forget). Members are also the nodes that a
+// when its process is known to have ended: this node or a peer has seen its successor,
+// or an operator confirms it (mesh.Mesh.Forget). Members are also the nodes that a
 // linked peer counts, linked or not (see converge.Frontier), and those that discovery reports,
 // by id or by a configured address.
 type Leases struct {
@@ -93,7 +93,7 @@ type Leases struct {
 	linkOf   func(*mesh.Link) *link
 
 	want  int64        // ns of the lease that this node asks for; 0 if no region is strict
-	until atomic.Int64 // ns since Config.Started until which this node holds a lease from every member
+	until atomic.Int64 // ns since mesh.Config.Started until which this node holds a lease from every member
 
 	refreshing sync.Mutex // one refreshMembers at a time; taken before all other locks
 
@@ -150,7 +150,7 @@ func (s *Leases) renew(ctx context.Context) error {
 func (l *link) ask() {
 	if l.leases.want != 0 && l.leases.c.Receive && l.Version() >= leaseVersion {
 		l.askDue.Store(true)
-		l.Wake()
+		l.Out.Wake()
 	}
 }
 

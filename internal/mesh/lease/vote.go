@@ -142,7 +142,7 @@ func (v *Voters) poll(ctx context.Context, b Ballot, links []*mesh.Link, t *Tall
 	open := 0
 	for _, l := range links {
 		if v.requests.Expect(l, number) {
-			l.Queue(frame)
+			l.Out.Queue(frame)
 			open++
 		}
 	}
@@ -162,7 +162,7 @@ func (v *Voters) GiveBack(b Ballot) {
 	links, _ := v.roster.ReplicaLinks(b.Region)
 	frame := appendBallot(0, b)
 	for _, l := range links {
-		l.Queue(frame)
+		l.Out.Queue(frame)
 	}
 }
 
@@ -196,7 +196,7 @@ func (v *Voters) receiveBallot(l *mesh.Link, s *mesh.Payload) error {
 		if votes && v.receives && b.Keep <= MaxKeep {
 			vote = r.Vote(b)
 		}
-		l.Queue(mesh.AppendFrame(nil, frameVote, append(binary.BigEndian.AppendUint64(nil, number), byte(vote))))
+		l.Out.Queue(mesh.AppendFrame(nil, frameVote, append(binary.BigEndian.AppendUint64(nil, number), byte(vote))))
 	}
 	return nil
 }

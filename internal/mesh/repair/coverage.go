@@ -212,7 +212,7 @@ func (l *link) queueCoverage() {
 	for _, payload := range l.coverageFrames() {
 		frames = append(frames, mesh.AppendFrame(nil, frameCoverage, payload))
 	}
-	l.SendUrgent(frames)
+	l.Out.SendUrgent(frames)
 }
 
 func (l *link) receiveCoverage(s *mesh.Payload) error {

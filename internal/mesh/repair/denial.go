@@ -122,6 +122,6 @@ func (d *denier) send() {
 	if d == nil || d.payload == nil {
 		return
 	}
-	d.l.SendOrdered([][]byte{mesh.AppendFrame(nil, frameElements, d.payload)})
+	d.l.Out.SendOrdered([][]byte{mesh.AppendFrame(nil, frameElements, d.payload)})
 	d.payload = nil
 }

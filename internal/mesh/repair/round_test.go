@@ -318,3 +318,17 @@ func TestGap(t *testing.T) {
 		b.Stop()
 	})
 }
+
+// No sync brings anything to a node that does not receive.
+func TestSendOnlyIsNotFilled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		a, b := newStation(t, n, 1, 1), newStation(t, n, 2, 2, func(c *mesh.Config) { c.Receive = false })
+		a.Keep(a.State, "k")
+		meshtest.Join(t, a, b)
+		time.Sleep(2 * time.Minute) // a sync is due twice
+		if ops := b.State.Ops(); len(ops) != 0 || b.Counters()["unapplied"] != 0 {
+			t.Errorf("applied %v, %v", ops, b.Counters())
+		}
+	})
+}

@@ -39,9 +39,9 @@ func (l *link) serveSync(ctx context.Context) {
 			next.Reset(every/2 + rand.N(every))
 		case f := <-l.syncIn:
 			l.syncWaiting.Add(-int64(len(f.Rest)))
-			l.HoldFrontier()
+			l.Out.HoldFrontier()
 			err := s.handle(f)
-			l.ReleaseFrontier()
+			l.Out.ReleaseFrontier()
 			if err != nil {
 				l.End(err)
 				return

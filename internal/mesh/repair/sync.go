@@ -175,7 +175,7 @@ type syncer struct {
 // send passes a frame to the write loop and waits until that has taken the previous one.
 func (s *syncer) send(t mesh.FrameType, p []byte) error {
 	s.sent(t, len(p))
-	if err := s.l.SendBulk(s.ctx, mesh.AppendFrame(nil, t, p)); err != nil {
+	if err := s.l.Out.SendBulk(s.ctx, mesh.AppendFrame(nil, t, p)); err != nil {
 		return err
 	}
 	s.active(t == frameElements, true)

@@ -131,7 +131,7 @@ func (in *Inspector) receiveRequest(l *mesh.Link, s *mesh.Payload) error {
 	count := pending.Add(1)
 	if count > maxPending {
 		pending.Add(-1)
-		l.Queue(appendJSONOf(frameSaw, number, response{Error: "it is busy with other requests"}))
+		l.Out.Queue(appendJSONOf(frameSaw, number, response{Error: "it is busy with other requests"}))
 		return nil
 	}
 	in.mesh.Go(func(ctx context.Context) {
@@ -140,7 +140,7 @@ func (in *Inspector) receiveRequest(l *mesh.Link, s *mesh.Payload) error {
 		if err != nil {
 			a = &response{Error: err.Error()}
 		}
-		l.Queue(appendJSONOf(frameSaw, number, a))
+		l.Out.Queue(appendJSONOf(frameSaw, number, a))
 	})
 	return nil
 }

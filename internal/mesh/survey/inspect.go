@@ -165,7 +165,7 @@ func (in *Inspector) inspect(ctx context.Context, l *mesh.Link, q request) (*res
 	if !g.Expect(l, number) {
 		return nil, errGone
 	}
-	l.Queue(appendJSONOf(frameLook, number, q))
+	l.Out.Queue(appendJSONOf(frameLook, number, q))
 	select {
 	case a := <-answers:
 		switch {

@@ -52,6 +52,6 @@ func (p *peer) Receive(l *mesh.Link, now int64, r mesh.Region, c *cache.Change) 
 // A link is an order.Link and a stream.Link.
 type link struct{ *mesh.Link }
 
-func (l link) Send(message []byte, now bool) { l.SendExpress(frameOrder, message, now) }
-func (l link) Idle() bool                    { return l.ExpressIdle() }
+func (l link) Send(message []byte, now bool) { l.Out.SendExpress(frameOrder, message, now) }
+func (l link) Idle() bool                    { return l.Out.ExpressIdle() }
 func (l link) CompareIfUnlinked() bool       { return l.Member().CompareIfUnlinked() }

@@ -37,7 +37,7 @@ func (p *peer) Relay(to order.Link, from uint64) {
 		for _, r := range p.Relays(p.ID(), from) {
 			frames = append(frames, mesh.AppendFrame(nil, frameRelay, r.Encode()))
 		}
-		to.(link).SendOrdered(frames)
+		to.(link).Out.SendOrdered(frames)
 	})
 }
 

@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"lateral/internal/testutil/memnet"
+)
+
+const frameProbe FrameType = 200
+
+// A registered frame reaches its receiver, is not sent to an older peer, and ends the link if it is too short or too long.
+func TestRegisteredFrame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		a := newStation(t, n, 1, 1)
+		got := make(chan uint64, 3)
+		a.Handle(Frame{Type: frameProbe, Name: "probe", Since: 2, Limit: 8, Receive: func(_ *Link, p *Payload) error {
+			got <- p.Uint64()
+			return nil
+		}})
+		a.run()
+		for i, bad := range [][]byte{fr(frameProbe, 1), fr(frameProbe, most, most)} {
+			version := i + 1
+			c, _ := greet(t, n, 2+i, a, func(h *hello) { h.Version = version })
+			c.Write(fr(frameProbe, uint64(7)))
+			synctest.Wait()
+			sent := a.roster.Links()[0].Send(frameProbe, nil)
+			if number := <-got; number != 7 || sent != (version == 2) {
+				t.Errorf("version %d: received %d, sent %v", version, number, sent)
+			}
+			c.Write(bad)
+			synctest.Wait()
+			if !a.roster.Lonely() || a.counters.bad.Load() != int64(version) {
+				t.Errorf("after % x: %v", bad, a.countersOf())
+			}
+			for len(got) > 0 {
+				<-got
+			}
+		}
+	})
+}
+
+func TestTypeIsRegisteredOnce(t *testing.T) {
+	defer func() {
+		if why := fmt.Sprint(recover()); !strings.Contains(why, "ack and probe") {
+			t.Error(why)
+		}
+	}()
+	New(Config{}).Handle(Frame{Type: frameAck, Name: "probe"})
+}
+
+// Each link has its events in the documented order, and has ended before the next is adopted.
+func TestEventsOfLinks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		a := newStation(t, n, 1, 1)
+		events := make(chan string, 32)
+		for name, event := range map[string]*Event[*Link]{"first": &a.On.FirstMeeting, "adopted": &a.On.Adopted, "up": &a.On.LinkUp,
+			"ending": &a.On.LinkEnding, "down": &a.On.LinkDown, "released": &a.On.LinkReleased} {
+			event.Add(func(l *Link) { events <- fmt.Sprint(name, l.dialNumber()) })
+		}
+		a.On.Unlinked.Add(func(Unlinking) { events <- "unlinked" })
+		a.run()
+		greet(t, n, 2, a)
+		second, _ := greet(t, n, 2, a, func(h *hello) { h.Dial = 2 })
+		synctest.Wait()
+		second.Close()
+		synctest.Wait()
+		var got []string
+		for len(events) > 0 {
+			got = append(got, <-events)
+		}
+		for _, chain := range []string{"first1 adopted1 up1 ending1 adopted2 up2 ending2 down2 unlinked released2", "ending1 down1 released1"} {
+			want := strings.Fields(chain)
+			part := slices.DeleteFunc(slices.Clone(got), func(e string) bool { return !slices.Contains(want, e) })
+			if !slices.Equal(part, want) || len(got) != 12 {
+				t.Errorf("%v, want %v among 12", got, want)
+			}
+		}
+	})
+}
