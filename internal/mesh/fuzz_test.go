@@ -209,5 +209,3 @@ var knownFrames = &New(Config{}).frames
 func readFrame(r io.Reader, buf []byte) (FrameType, []byte, error) { return knownFrames.read(r, buf) }
 
 func (t FrameType) String() string { return fmt.Sprintf("frame %d", byte(t)) }
-
-func newScan(payload string) *Payload { return &Payload{Reader: valuecodec.Reader{Rest: payload}} }
