@@ -208,4 +208,6 @@ type withoutFiles struct{ *testing.T }
 
 func (w withoutFiles) TempDir() string { w.Fatal("TempDir was called"); return "" }
 
-func TestClusterNeedsNoFileSystem(t *testing.T) { lateraltest.New(withoutFiles{t}, 1) }
+func TestClusterNeedsNoFileSystem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { lateraltest.New(withoutFiles{t}, 1) })
+}

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/alecthomas/kong"
+
+	"lateral/internal/testutil/lab"
 )
 
 // An outcome is all that parsing a command line does.
@@ -71,7 +73,7 @@ func TestParseAgreesWithKong(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	unseen := []string{"must be one of", `expected "<`, "expected one of", "used together", "unknown flag"}
 	for _, node := range allCommands(ours.parser.Model.Node) {
-		for i := range 100 {
+		for i := range lab.Count(24, 100) {
 			args := randomLine(random, node, i%6)
 			got, want := ours.run(args), theirs.run(args)
 			if !reflect.DeepEqual(got, want) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"lateral/cache"
 	"lateral/internal/testutil/lab"
@@ -62,31 +63,33 @@ func TestFullDisk(t *testing.T) {
 // served: their removal could not be recorded.
 func TestReadOnlyDisk(t *testing.T) {
 	t.Parallel()
-	c := config(t)
-	c.Dir = mount(t, "4m")
-	d, stop := start(t, c)
-	d.Note(putOf("k", "v", 1))
-	flush(t, d)
-	stop()
-	if err := syscall.Mount("", c.Dir, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""); err != nil {
-		t.Fatal(err)
-	}
-	d, stop = start(t, c)
-	holds(t, d, "k", "")
-	d.Note(putOf("k2", "v", 2))
-	if st := d.Status(); st.Works || !strings.Contains(st.Why, "read-only") || st.Lost != 1 {
-		t.Errorf("%+v", st)
-	}
-	if err := d.Flush(t.Context()); err == nil {
-		t.Error("it is flushed")
-	}
-	if err := syscall.Mount("", c.Dir, "", syscall.MS_REMOUNT, ""); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, func() bool { return d.Status().Works })
-	holds(t, d, "k", "") // it may have been removed meanwhile
-	stop()
-	if _, err := os.Stat(d.file("")); err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := config(t)
+		c.Dir = mount(t, "4m")
+		d, stop := start(t, c)
+		d.Note(putOf("k", "v", 1))
+		flush(t, d)
+		stop()
+		if err := syscall.Mount("", c.Dir, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""); err != nil {
+			t.Fatal(err)
+		}
+		d, stop = start(t, c)
+		holds(t, d, "k", "")
+		d.Note(putOf("k2", "v", 2))
+		if st := d.Status(); st.Works || !strings.Contains(st.Why, "read-only") || st.Lost != 1 {
+			t.Errorf("%+v", st)
+		}
+		if err := d.Flush(t.Context()); err == nil {
+			t.Error("it is flushed")
+		}
+		if err := syscall.Mount("", c.Dir, "", syscall.MS_REMOUNT, ""); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, func() bool { return d.Status().Works })
+		holds(t, d, "k", "") // it may have been removed meanwhile
+		stop()
+		if _, err := os.Stat(d.file("")); err != nil {
+			t.Error(err)
+		}
+	})
 }

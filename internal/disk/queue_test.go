@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"lateral/cache"
@@ -146,46 +147,48 @@ func TestLifetimes(t *testing.T) {
 // TestTrust: the contents of a previous run are used under the right conditions.
 func TestTrust(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		trust Trust
-		alone bool
-		keeps bool
-	}{{TrustAll, false, true}, {TrustAll, true, true}, {TrustAlone, true, true}, {TrustAlone, false, false}, {TrustNone, true, false}} {
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			trust Trust
+			alone bool
+			keeps bool
+		}{{TrustAll, false, true}, {TrustAll, true, true}, {TrustAlone, true, true}, {TrustAlone, false, false}, {TrustNone, true, false}} {
+			cfg := config(t)
+			cfg.Trust = c.trust
+			d, stop := start(t, cfg)
+			d.Note(putOf("k", "v", 1))
+			d.Alone(false)
+			d.Alone(c.alone)
+			flush(t, d)
+			stop()
+			d, stop = start(t, cfg)
+			holds(t, d, "k", map[bool]string{true: "v"}[c.keeps])
+			restored := 0
+			l := d.Restore(-1, func(cache.Element) { restored++ })
+			if (l.Latest != 0) != c.keeps || (l.Until != 0) != c.keeps || (restored == 1) != c.keeps {
+				t.Errorf("%+v: restored %d, %+v", c, restored, l)
+			}
+			stop()
+		}
 		cfg := config(t)
-		cfg.Trust = c.trust
-		d, stop := start(t, cfg)
-		d.Note(putOf("k", "v", 1))
-		d.Alone(false)
-		d.Alone(c.alone)
-		flush(t, d)
-		stop()
-		d, stop = start(t, cfg)
-		holds(t, d, "k", map[bool]string{true: "v"}[c.keeps])
-		restored := 0
-		l := d.Restore(-1, func(cache.Element) { restored++ })
-		if (l.Latest != 0) != c.keeps || (l.Until != 0) != c.keeps || (restored == 1) != c.keeps {
-			t.Errorf("%+v: restored %d, %+v", c, restored, l)
+		a, stop := start(t, cfg)
+		b, _ := start(t, cfg) // another process would get the same result
+		if a, b := a.Status(), b.Status(); !a.Works || b.Works || !strings.Contains(b.Why, "another process has the file open") || b.Cause != "locked" {
+			t.Errorf("%+v\n%+v", a, b)
+		}
+		for _, c := range []Config{cfg, {Trust: TrustNone}, {Clear: true}, {Trust: TrustAlone}} { // nor is anything taken from the owner
+			c.Dir, c.Region, c.Now, c.Log, c.MaxElements, c.MaxQueued = cfg.Dir, cfg.Region, cfg.Now, cfg.Log, -1, 10
+			a.Note(putOf("k", "mine", 5))
+			flush(t, a)
+			other := Open(c)
+			other.retry()
+			other.Close()
+			a.Note(putOf("k2", "mine", 6))
+			flush(t, a)
 		}
 		stop()
-	}
-	cfg := config(t)
-	a, stop := start(t, cfg)
-	b, _ := start(t, cfg) // another process would get the same result
-	if a, b := a.Status(), b.Status(); !a.Works || b.Works || !strings.Contains(b.Why, "another process has the file open") || b.Cause != "locked" {
-		t.Errorf("%+v\n%+v", a, b)
-	}
-	for _, c := range []Config{cfg, {Trust: TrustNone}, {Clear: true}, {Trust: TrustAlone}} { // nor is anything taken from the owner
-		c.Dir, c.Region, c.Now, c.Log, c.MaxElements, c.MaxQueued = cfg.Dir, cfg.Region, cfg.Now, cfg.Log, -1, 10
-		a.Note(putOf("k", "mine", 5))
-		flush(t, a)
-		other := Open(c)
-		other.retry()
-		other.Close()
-		a.Note(putOf("k2", "mine", 6))
-		flush(t, a)
-	}
-	stop()
-	a, _ = start(t, cfg)
-	holds(t, a, "k", "mine")
-	holds(t, a, "k2", "mine")
+		a, _ = start(t, cfg)
+		holds(t, a, "k", "mine")
+		holds(t, a, "k2", "mine")
+	})
 }

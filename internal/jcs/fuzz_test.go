@@ -28,7 +28,10 @@ func FuzzConnection(f *testing.F) {
 		s := c.Stream[:min(len(c.Stream), 1<<13)]
 		f.Add(s)
 		f.Add(append(binary.BigEndian.AppendUint32(nil, uint32(len(s))), s...))
-		if v, err := javaser.Decode(c.Stream, javaser.Limits{}); err == nil && len(c.Stream) < 1<<13 {
+		if len(c.Stream) >= 1<<13 {
+			continue
+		}
+		if v, err := javaser.Decode(c.Stream, javaser.Limits{}); err == nil {
 			m := put(JCS3, "k", "v")
 			m.Value = v
 			b, _ := NewWriter(JCS3, Serializer{}).Encode(m)

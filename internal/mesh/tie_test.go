@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -36,7 +37,7 @@ func oneEach(t *testing.T, n *memnet.Net, stations ...*station) {
 // Whichever sides dial, and at whatever times, one link per pair remains. Delays are random by
 // seed, so that hellos cross in every order, and DialGrace is off.
 func TestSimultaneousDials(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range lab.Count[uint64](30, 100) {
 		synctest.Test(t, func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 1))
 			n := memnet.New()

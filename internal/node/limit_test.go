@@ -276,6 +276,7 @@ func TestFullPeerStopsWrites(t *testing.T) {
 }
 
 func TestJoinerTooSmallForPermanentKeys(t *testing.T) {
+	t.Parallel()
 	inBubble(t, func(c *services) {
 		c.limited(1, 0)
 		c.ready()

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/redistest"
 )
@@ -457,7 +458,8 @@ func TestRemoteServesBypassed(t *testing.T) {
 func TestRemoteGone(t *testing.T) {
 	t.Parallel()
 	c := newServices(t)
-	c.own(1, onRemote("127.0.0.1:1", "jcs.region.Near.cacheattributes.WhenLinkDown=bypass", "jcs.region.Told.cacheattributes.StaleMax=1h")...)
+	c.own(1, onRemote(fmt.Sprint("127.0.0.1:", lab.Port(t)), "jcs.auxiliary.VC.attributes.DrainTimeout=100ms",
+		"jcs.region.Near.cacheattributes.WhenLinkDown=bypass", "jcs.region.Told.cacheattributes.StaleMax=1h")...)
 	near := c.in("1", "Near")
 	loads := 0
 	for range 3 {

@@ -114,7 +114,8 @@ func (w *way) restart(i int) string {
 // TestEveryWay: however nodes are told of each other, in whatever order they start and
 // come back, the mesh becomes complete and has no member too many.
 func TestEveryWay(t *testing.T) {
-	for seed := range lab.Count[uint64](8, 40) {
+	t.Parallel()
+	for seed := range lab.Count[uint64](4, 40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inBubble(t, func(c *services) {
 				nodes := 2 + int(seed%4)

@@ -56,6 +56,7 @@ func TestSketchesAsRedis(t *testing.T) {
 
 // In an ordered region no element is lost, while the sketch is sparse, becomes dense and is dense.
 func TestConcurrentAdditionsToASketch(t *testing.T) {
+	t.Parallel()
 	const clients, each, atOnce = 4, 800, 8
 	s := orderedSite(t)
 	var all sync.WaitGroup

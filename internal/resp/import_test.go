@@ -204,6 +204,7 @@ func TestBlockedPopWaitsForTheWholeImport(t *testing.T) {
 }
 
 func TestImportOutlastsItsCommand(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(*cluster.Cluster, *importRun){
 		"Ctrl-C":               func(_ *cluster.Cluster, r *importRun) { r.interrupt() },
 		"kill -9":              func(_ *cluster.Cluster, r *importRun) { r.conn.Close() },
@@ -229,11 +230,27 @@ func TestImportOutlastsItsCommand(t *testing.T) {
 	}
 }
 
+// awaitPartOfImport waits until a host has lost its old keys and got some new ones. A report of progress
+// says only that the importing host has stored them.
+func awaitPartOfImport(c *cluster.Cluster, host int) {
+	for range 1000 {
+		if keys := regionOn(c, host, "A").Len(); keys > 1 && keys < importedKeys { // one key marks the import
+			return
+		}
+		time.Sleep(time.Millisecond)
+	}
+	c.T.Errorf("h%d has no part of the import", host)
+}
+
 func TestCrashOfTheImportingHost(t *testing.T) {
 	for _, remedy := range []string{"repeat", "go back", "abandon"} {
 		t.Run(remedy, func(t *testing.T) {
 			withOldData(t, "", func(c *cluster.Cluster) {
-				r := &importRun{existing: importer.Flush, midway: func() { c.Kill(2) }}
+				r := &importRun{existing: importer.Flush}
+				r.midway = func() {
+					awaitPartOfImport(c, 1)
+					c.Kill(2)
+				}
 				if result, err := r.load(c, generation("new")); err == nil || !result.Changed {
 					c.T.Fatalf("%+v, %v", result, err)
 				}
@@ -347,6 +364,7 @@ func TestImportsTakeTurnsBesideWriters(t *testing.T) {
 
 // The check refuses data that takes a little more than the limit, and admits what takes a fifth less.
 func TestImportMeasuresAsTheRegionDoes(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []rdb.Kind{rdb.String, rdb.List, rdb.Set, rdb.SortedSet, rdb.Hash} {
 		inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 			random := rand.New(rand.NewPCG(1, uint64(kind)))

@@ -13,6 +13,7 @@ const oom = "-OOM command not allowed when used memory > 'maxmemory'."
 
 // A queue that fills the memory can be drained, in a replicated region (0) as in an exact one (2).
 func TestCommandsAtTheMemoryLimit(t *testing.T) {
+	t.Parallel()
 	s := exactSite(t, 1, "0=R,2=X")
 	for _, db := range []string{"0", "2"} {
 		t.Run("database "+db, func(t *testing.T) {
@@ -43,6 +44,7 @@ func TestCommandsAtTheMemoryLimit(t *testing.T) {
 }
 
 func TestMovesInAFullExactRegion(t *testing.T) {
+	t.Parallel()
 	c := exactSite(t, 1, "0=R,2=Small").client(0, "2")
 	dialogue(c,
 		"RPUSH q a b c -> #3",

@@ -45,7 +45,7 @@ func TestOrderedPrimariesCrashInTurn(t *testing.T) {
 // The primary's last changes reach the third host only.
 func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 	for _, behind := range []int{2, 3} {
-		withTwoDatabases(t, 3, func(c *cluster.Cluster) {
+		inOrderedCluster(t, 3, func(c *cluster.Cluster) {
 			r := newRace(c, 1, 2, 3)
 			time.Sleep(moment)
 			c.Block(1, behind)
@@ -63,7 +63,7 @@ func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 // The primary has gone on without a slow host, so the third one has kept nothing to relay. The comparison
 // takes longer than the slow host obeys an exclusion by a node that has ended.
 func TestOrderedLaggardComparesFirst(t *testing.T) {
-	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		const keys = 20
 		writer, reader := c.Client(1), c.Client(2)
 		c.Delay(1, 2, 600*time.Millisecond)
@@ -87,7 +87,7 @@ func TestOrderedLaggardComparesFirst(t *testing.T) {
 // The end of a fourth host makes the others compare their regions, one after the other, while the log is on
 // its way to the third.
 func TestOrderedSyncDoesNotPassTheLog(t *testing.T) {
-	withTwoDatabases(t, 4, func(c *cluster.Cluster) {
+	inOrderedCluster(t, 4, func(c *cluster.Cluster) {
 		c.Delay(1, 3, 100*time.Millisecond)
 		r := newRace(c, 1, 2, 3)
 		time.Sleep(moment)
@@ -99,7 +99,7 @@ func TestOrderedSyncDoesNotPassTheLog(t *testing.T) {
 
 // The transaction fills several frames, between which time passes on a narrow link.
 func TestOrderedTransactionArrivesInParts(t *testing.T) {
-	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		const keys = 20
 		c.Net.SetRate(cluster.Addr(1), cluster.Addr(2), 10<<20)
 		requests := []string{"MULTI"}
@@ -166,20 +166,22 @@ func TestOrderedHostFallsSilent(t *testing.T) {
 }
 
 func TestOrderedLinksBreak(t *testing.T) {
-	forClusterSizes(t, func(c *cluster.Cluster, n int) {
-		r := newRace(c, cluster.UpTo(n)...)
-		r.excuse(1) // either end may hold its clients back until the other has caught up
-		for host := 2; host <= n; host++ {
-			time.Sleep(moment + time.Duration(host)*cluster.Hop/2)
-			r.excuse(host)
-			c.Net.Cut(cluster.Addr(1), cluster.Addr(host))
-			r.awaitProgress()
-		}
-		r.end(time.Second)
-		if r.unknown > 0 {
-			c.T.Errorf("%d writes have failed", r.unknown)
-		}
-	})
+	for _, n := range []int{2, 3, 5} {
+		inOrderedCluster(t, n, func(c *cluster.Cluster) {
+			r := newRace(c, cluster.UpTo(n)...)
+			r.excuse(1) // either end may hold its clients back until the other has caught up
+			for host := 2; host <= n; host++ {
+				time.Sleep(moment + time.Duration(host)*cluster.Hop/2)
+				r.excuse(host)
+				c.Net.Cut(cluster.Addr(1), cluster.Addr(host))
+				r.awaitProgress()
+			}
+			r.end(time.Second)
+			if r.unknown > 0 {
+				c.T.Errorf("%d writes have failed", r.unknown)
+			}
+		})
+	}
 }
 
 // The next link takes two round trips, which is longer than a host may take to answer a dial.
@@ -199,7 +201,7 @@ func TestOrderedSlowLinkBreaks(t *testing.T) {
 
 func TestOrderedSlowMemberReadsNothingOld(t *testing.T) {
 	for _, n := range []int{2, 3} {
-		withTwoDatabases(t, n, func(c *cluster.Cluster) {
+		inOrderedCluster(t, n, func(c *cluster.Cluster) {
 			r := newRace(c, cluster.UpTo(n)...)
 			time.Sleep(moment)
 			r.excuse(2)

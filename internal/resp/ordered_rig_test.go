@@ -14,6 +14,7 @@ import (
 
 	"lateral/internal/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -217,9 +218,9 @@ func withTwoDatabases(t *testing.T, hosts int, test func(c *cluster.Cluster)) {
 	})
 }
 
-// forClusterSizes runs a test on two, three and five hosts.
+// forClusterSizes runs a test on two and three hosts, and in an exhaustive run on five.
 func forClusterSizes(t *testing.T, test func(c *cluster.Cluster, n int)) {
-	for _, n := range []int{2, 3, 5} {
+	for _, n := range lab.Count([]int{2, 3}, []int{2, 3, 5}) {
 		t.Run(fmt.Sprint(n, " hosts"), func(t *testing.T) {
 			t.Parallel()
 			withTwoDatabases(t, n, func(c *cluster.Cluster) { test(c, n) })

@@ -34,6 +34,7 @@ jcs.region.X.cacheattributes.Founders=2
 var takeRole = []string{"MULTI", "CLIENT ID", "DEL none", "EXEC"}
 
 func TestOrderedCommitBeforeForwardedCommand(t *testing.T) {
+	t.Parallel()
 	s := orderedSite(t)
 	s.client(0, "0").Try(takeRole...)
 	if got := s.client(0, "0").Try("SET a 1", "INCR x:n"); got != "#1" {
@@ -42,6 +43,7 @@ func TestOrderedCommitBeforeForwardedCommand(t *testing.T) {
 }
 
 func TestOrderedPipelinesThroughHandovers(t *testing.T) {
+	t.Parallel()
 	const clients, rounds, depth = 4, 15, 100
 	s := orderedSite(t)
 	var racing sync.WaitGroup

@@ -249,6 +249,7 @@ func TestInvalidationBeforeAnswer(t *testing.T) {
 
 // The invalidation for the write that ends a blocked read comes before its reply, so another must follow.
 func TestBlockedReadIsNotLeftInACache(t *testing.T) {
+	t.Parallel()
 	for name, s := range map[string]*site{"local": newSite(t, 1), "exact": exactSite(t, 1, "0=X,2=Near")} {
 		reader, writer := s.client(0, "0"), s.client(0, "0")
 		reader.Do("HELLO", "3")

@@ -13,17 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	// go test runs the test again when one of them has changed.
-	_ "lateral"
-	_ "lateral/cache"
-	_ "lateral/ccf"
-	_ "lateral/fields"
-	_ "lateral/httpsession"
-	_ "lateral/lateraltest"
-	_ "lateral/metrics"
-	_ "lateral/scsstore"
-	_ "lateral/secret"
-	_ "lateral/web"
+	"lateral/internal/testutil/lab"
 )
 
 var update = flag.Bool("update", false, "write what the packages export now")
@@ -36,6 +26,7 @@ var public = []string{"lateral", "lateral/cache", "lateral/ccf", "lateral/fields
 // package at the last release, and all of them are still there. What was added since
 // is frozen when the files are written anew (-update).
 func TestExported(t *testing.T) {
+	lab.DependOnSource(t)
 	for _, pkg := range public {
 		doc, err := exec.Command("go", "doc", "-all", pkg).Output()
 		if err != nil {

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/cli"
 	"lateral/internal/inspect"
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
@@ -23,11 +22,9 @@ import (
 	"lateral/secret"
 )
 
-func TestMain(m *testing.M) { program.Main(m, cli.Main) }
-
 // emptyCluster has hosts with the region X of x.ccf as database 0. Their services do not run yet.
 func emptyCluster(t *testing.T, hosts int) *process.Cluster {
-	c := process.New(t, process.Options{Program: "lateral", Hosts: hosts}) // this test binary: see TestMain
+	c := process.New(t, process.Options{Hosts: hosts})
 	for _, h := range c.Hosts {
 		h.UseFile("s", "x.ccf", "--resp", "127.0.0.1:6379", "--resp-map", "0=X")
 		h.Write("clock", "0s")
@@ -58,7 +55,7 @@ func awaitWhole(c *process.Cluster) (leader int) {
 	c.T.Helper()
 	for i := range c.Hosts {
 		lab.Eventually(c.T, time.Minute, func() error {
-			out, _ := exec.Command("lateral", "mesh", "--json", "--wait", "1s", "--runtime-dir", c.Hosts[i].Path("run")).Output()
+			out, _ := exec.Command(c.Hosts[i].Program, "mesh", "--json", "--wait", "1s", "--runtime-dir", c.Hosts[i].Path("run")).Output()
 			var r inspect.Report
 			if err := json.Unmarshal(out, &r); err != nil || len(r.Exact) == 0 {
 				return fmt.Errorf("%s: %v", out, err)

@@ -146,7 +146,8 @@ var importRules = map[string]struct {
 	"test/released":                   {nil, "it has only tests"},
 	"internal/plot":                   {nil, "a picture is numbers and words"},
 
-	"internal/testutil/cluster/process": {[]string{"cache", "internal/testutil/lab", "internal/testutil/respconn", "web"}, "it sees the program from outside"},
+	"internal/testutil/cluster/process": {[]string{"internal/testutil/program", "cache", "internal/testutil/lab", "internal/testutil/respconn", "web"}, "it sees the program from outside"},
+	"internal/testutil/program/lateral": {[]string{"internal/cli", "internal/testutil/program"}, "it is the program with another clock"},
 }
 
 // universal lists the packages that every package may import.
@@ -183,8 +184,12 @@ type pkg struct {
 	Imports    []string
 }
 
+var listing = sync.OnceValues(func() ([]byte, error) {
+	return exec.Command("go", "list", "-json=ImportPath,Dir,Imports", "./...").Output()
+})
+
 func packages(t *testing.T) []pkg {
-	out, err := exec.Command("go", "list", "-json=ImportPath,Dir,Imports", "./...").Output()
+	out, err := listing()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
 	}

@@ -11,18 +11,6 @@ import (
 
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/release"
-
-	// go test runs the test again when one of them has changed.
-	_ "lateral"
-	_ "lateral/cache"
-	_ "lateral/ccf"
-	_ "lateral/fields"
-	_ "lateral/httpsession"
-	_ "lateral/lateraltest"
-	_ "lateral/metrics"
-	_ "lateral/scsstore"
-	_ "lateral/secret"
-	_ "lateral/web"
 )
 
 // public are the packages that programs import.
@@ -31,6 +19,7 @@ var public = []string{"lateral", "lateral/cache", "lateral/ccf", "lateral/fields
 
 func TestPublicAPI(t *testing.T) {
 	lab.Long(t)
+	lab.DependOnSource(t)
 	t.Parallel()
 	tool := lab.Tool(t, "bin/apidiff")
 	if _, err := os.Stat(tool); err != nil {

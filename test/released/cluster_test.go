@@ -12,15 +12,12 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"lateral/internal/cli"
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
 	"lateral/internal/testutil/release"
 	"lateral/secret"
 )
-
-func TestMain(m *testing.M) { program.Main(m, cli.Main) }
 
 // A build is a lateral program.
 type build struct {
@@ -36,13 +33,7 @@ type pair struct {
 	old, current build
 }
 
-func currentBuild(t *testing.T) build {
-	path, err := exec.LookPath("lateral") // this test binary: see TestMain
-	if err != nil {
-		t.Fatal(err)
-	}
-	return build{"current", path, 0}
-}
+func currentBuild(t *testing.T) build { return build{"current", program.Build(t), 0} }
 
 // eachRelease runs a subtest for every release that has the features.
 func eachRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair)) {

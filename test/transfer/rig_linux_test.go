@@ -17,14 +17,11 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/cli"
 	"lateral/internal/respclient"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
 	"lateral/internal/testutil/redistest"
 )
-
-func TestMain(m *testing.M) { program.Main(m, cli.Main) }
 
 const patience = time.Minute
 
@@ -78,7 +75,7 @@ func (p *process) String() string {
 }
 
 func start(t *testing.T, args ...string) *process {
-	p := &process{t: t, cmd: exec.Command("lateral", args...), ended: make(chan struct{})}
+	p := &process{t: t, cmd: exec.Command(program.Build(t), args...), ended: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = p, p
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := p.cmd.Start(); err != nil {

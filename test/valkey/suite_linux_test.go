@@ -17,14 +17,11 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/cli"
 	"lateral/internal/sleep"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
 	"lateral/internal/testutil/respconn"
 )
-
-func TestMain(m *testing.M) { program.Main(m, cli.Main) }
 
 var units = strings.Fields(`type/string type/incr type/hash type/set type/zset type/list type/list-2 type/list-3
 	type/stream type/stream-cgroups
@@ -193,7 +190,7 @@ func keepPrimary(t *testing.T, port string) {
 func startService(t *testing.T, config string) (port string) {
 	addr := freeAddr(t)
 	var log strings.Builder
-	cmd := exec.CommandContext(t.Context(), "lateral", "run", "--service", "suite", "--config", config, "--runtime-dir", t.TempDir()+"/run", "--resp", addr.String())
+	cmd := exec.CommandContext(t.Context(), program.Build(t), "run", "--service", "suite", "--config", config, "--runtime-dir", t.TempDir()+"/run", "--resp", addr.String())
 	cmd.Stderr, cmd.SysProcAttr = &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -82,6 +82,7 @@ func ended(c net.Conn) bool {
 // connection without an answer is not reused, so a late answer cannot be taken for that of
 // another request; and JCS 2 closes each connection on which it has answered.
 func TestAsk(t *testing.T) {
+	t.Parallel()
 	for _, g := range jcs.Generations {
 		t.Run(g.Name, func(t *testing.T) {
 			t.Parallel()

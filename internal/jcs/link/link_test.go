@@ -337,6 +337,7 @@ func TestSettle(t *testing.T) {
 // TestConfigured: a configured node also gets what was written before it was recognised as a
 // Java node.
 func TestConfigured(t *testing.T) {
+	t.Parallel()
 	r, l := newRig(t, nil), newListener(t)
 	r.put("early", "v")
 	r.Configure(l.addr())
@@ -351,6 +352,7 @@ func TestConfigured(t *testing.T) {
 
 // TestGap: changes that the log can't hold are counted.
 func TestGap(t *testing.T) {
+	t.Parallel()
 	r, l := newRig(t, nil), newListener(t)
 	r.Announced(l.addr(), &jcs.Packet{Gen: jcs.JCS3, Requester: 5, Regions: []string{"alpha"}})
 	c, in := l.accept()
@@ -406,6 +408,7 @@ func TestSlow(t *testing.T) {
 
 // TestProbe distinguishes Lateral from Java without a byte that could harm Java.
 func TestProbe(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	for _, g := range []*jcs.Generation{jcs.JCS133, jcs.JCS3} {
 		r, other := newRig(t, func(c *Config) { c.Gen = g }), newRig(t, nil)

@@ -146,6 +146,7 @@ func TestLedgerIsBounded(t *testing.T) {
 
 // TestBridgeFromTheStart: changes during a node's settling time are relayed to it afterwards.
 func TestBridgeFromTheStart(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Bridge, c.Settle = true, 200*time.Millisecond })
 	l := newListener(t)
 	r.Announced(l.addr(), &jcs.Packet{Gen: jcs.JCS133, Requester: 5, Regions: []string{"alpha"}})

@@ -17,10 +17,14 @@ import (
 	"lateral/internal/converge"
 	"lateral/internal/jcs"
 	"lateral/internal/region"
+	"lateral/internal/testutil/lab"
 	"lateral/javaser"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	lab.OverlapWaits()
+	goleak.VerifyTestMain(m)
+}
 
 const ourID = 0x5eed
 

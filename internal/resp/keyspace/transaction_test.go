@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/resptest"
 )
 
@@ -60,7 +61,7 @@ func TestTransactionEqualsItsCommands(t *testing.T) {
 					t.Errorf("%s the commit in %s:\ngot  %q\nwant %q", when, region, got, want)
 				}
 			}
-			for round := 0; round < 300 && !t.Failed(); round++ {
+			for round := 0; round < lab.Count(60, 300) && !t.Failed(); round++ {
 				time.Sleep(time.Second)
 				err := together.Session.Transaction().Run(false, func() {
 					for range random.IntN(120) {

@@ -6,8 +6,6 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
-	"runtime/debug"
-	"slices"
 	"testing"
 )
 
@@ -58,7 +56,7 @@ func Missing(t testing.TB, reason string) {
 // find nothing there and takes ten times as long.
 func Sequential(t testing.TB) {
 	t.Helper()
-	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+	if Race() {
 		t.Skip("has one goroutine: run it without -race")
 	}
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package program makes a test binary run as lateral, so that tests start the
-// program whose code they were built with.
+// Package program gives tests a lateral to start: the test binary itself (Main), or one that is
+// built when a test first needs it (Build).
 package program
 
 import (
@@ -29,17 +29,21 @@ const ClockFile = lab.Child
 // test binary is the program, whose main function is run; under the name hold it
 // occupies a port: hold tcp4 :57462.
 func Main(m *testing.M, run func(now func() time.Time) int) {
-	if os.Getenv("GORACE") == "" {
-		os.Setenv("GORACE", "atexit_sleep_ms=0") // else programs take a second to end under the race detector
-	}
+	endWithoutDelay()
 	testscript.Main(m, map[string]func(){
-		"lateral": func() { os.Exit(run(clock())) },
+		"lateral": func() { os.Exit(run(Clock())) },
 		"hold":    hold,
 	})
 }
 
-// clock is the clock that ClockFile asks for; nil is that of the machine.
-func clock() func() time.Time {
+func endWithoutDelay() {
+	if os.Getenv("GORACE") == "" {
+		os.Setenv("GORACE", "atexit_sleep_ms=0") // else programs take a second to end under the race detector
+	}
+}
+
+// Clock is the clock that ClockFile asks for; nil is that of the machine.
+func Clock() func() time.Time {
 	name := os.Getenv(ClockFile)
 	if _, err := os.Stat(name); name == "" || err != nil {
 		return nil

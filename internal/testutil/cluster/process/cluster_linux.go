@@ -11,11 +11,12 @@ import (
 	"testing"
 
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/program"
 )
 
 // Options say how a cluster differs from that of the README.
 type Options struct {
-	Program     string // the path of lateral; required
+	Program     string // the path of lateral; "" is that of program.Build
 	Hosts       int    // 0 is 2
 	NoMulticast bool
 
@@ -37,6 +38,9 @@ type Cluster struct {
 func New(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	network := lab.New(t, lab.Options{Hosts: o.Hosts, Route: netip.MustParsePrefix("224.0.0.0/4"), NoRoute: o.NoMulticast})
+	if o.Program == "" {
+		o.Program = program.Build(t)
+	}
 	c := &Cluster{Lab: network, T: t, options: o}
 	for _, machine := range network.Hosts {
 		c.adopt(machine)

@@ -4,7 +4,7 @@
 // default it has two hosts, which it sets up as the README does: by lateral invite, lateral join and
 // lateral run without flags.
 //
-//	c := process.Start(t, process.Options{Program: binary})
+//	c := process.Start(t, process.Options{})
 //	primary := c.AwaitPrimary()
 //	primary.Client().Expect("#1", "INCR", "n")
 //	primary.Pause()

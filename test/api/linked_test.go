@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+package api
 
 import (
 	"bufio"
@@ -17,7 +17,8 @@ import (
 // program grows by half.
 func TestUnusedMethodsAreNotLinked(t *testing.T) {
 	lab.Sequential(t)
-	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w -dumpdep", "-o", filepath.Join(t.TempDir(), "lateral"), ".")
+	lab.DependOnSource(t)
+	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w -dumpdep", "-o", filepath.Join(t.TempDir(), "lateral"), "lateral/cmd/lateral")
 	out, err := build.StderrPipe()
 	if err != nil {
 		t.Fatal(err)

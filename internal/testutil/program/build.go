@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package program
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+)
+
+var built struct {
+	sync.Once
+	path string
+	err  error
+}
+
+// Build returns the path of a lateral that obeys ClockFile, and has the race detector if the test
+// has. It skips the test unless the run is full. So a package that has only such tests does not link
+// the product in order to skip them, as it would with Main.
+func Build(t testing.TB) string {
+	t.Helper()
+	lab.Long(t)
+	root, dir := lab.Root(t), lab.Tool(t, "program")
+	built.Do(func() {
+		lab.DependOnSource(t)
+		endWithoutDelay()
+		// Each test program has its own, because packages are tested side by side.
+		built.path = filepath.Join(dir, filepath.Base(os.Args[0]), "race-"+strconv.FormatBool(lab.Race()), "lateral")
+		built.err = build(root, built.path)
+	})
+	if built.err != nil {
+		t.Fatal(built.err)
+	}
+	return built.path
+}
+
+func build(root, path string) error {
+	cmd := exec.Command("go", "build", "-race="+strconv.FormatBool(lab.Race()), "-tags="+lab.BuildSetting("-tags"),
+		"-ldflags=-s -w", "-o", path, "./internal/testutil/program/lateral")
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED="+lab.BuildSetting("CGO_ENABLED"))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", cmd, err, out)
+	}
+	return nil
+}
