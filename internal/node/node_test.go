@@ -23,6 +23,7 @@ import (
 
 func TestMain(m *testing.M) {
 	lab.OverlapWaits()
+	lab.CollectRarely()
 	// valkey-go sleeps for a second at most after a connection that was refused, and ends.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/valkey-io/valkey-go.(*call).DelayDo.func1"))
 }

@@ -3,6 +3,7 @@
 package resp_test
 
 import (
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -12,21 +13,23 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// minority is the host that a test of inMinority cuts off.
-const minority = 3
-
-// inMinority runs a test on three hosts, whose database 0 is the exact region R.
-func inMinority(t *testing.T, test func(m *cluster.Cluster)) {
+// inMinority runs a test on three hosts, whose database 0 is the exact region R. The host to cut off
+// is the leader, since a follower holds requests back while one is unanswered.
+func inMinority(t *testing.T, test func(m *cluster.Cluster, minority int)) {
 	const lines = "jcs.region.R.cacheattributes.Mode=exact\njcs.region.R.cacheattributes.Founders=3\n"
 	o := cluster.Options{Hosts: 3, Together: true, File: cluster.Same(lines), Map: cluster.Same("0=R")}
 	cluster.Run(t, o, func(m *cluster.Cluster) {
 		time.Sleep(20 * time.Second)
-		test(m)
+		var leader int
+		if _, err := fmt.Sscanf(regionOn(m, 1, "R").Status().Exact.Leader, "h%d/", &leader); err != nil {
+			m.T.Fatal(err)
+		}
+		test(m, leader)
 	})
 }
 
 func TestBlockingReadsWaitOutAMissingMajority(t *testing.T) {
-	inMinority(t, func(m *cluster.Cluster) {
+	inMinority(t, func(m *cluster.Cluster, minority int) {
 		c := m.Client(minority)
 		c.Expect("#1", "RPUSH", "full", "job")
 		m.Isolate(minority)
@@ -39,7 +42,7 @@ func TestBlockingReadsWaitOutAMissingMajority(t *testing.T) {
 }
 
 func TestErrorsWithoutMajority(t *testing.T) {
-	inMinority(t, func(m *cluster.Cluster) {
+	inMinority(t, func(m *cluster.Cluster, minority int) {
 		c := m.Client(minority)
 		c.Expect("OK", "SET", "k", "v")
 		m.Isolate(minority)
@@ -49,7 +52,7 @@ func TestErrorsWithoutMajority(t *testing.T) {
 }
 
 func TestErrorsWithoutMajorityInAQueue(t *testing.T) {
-	inMinority(t, func(m *cluster.Cluster) {
+	inMinority(t, func(m *cluster.Cluster, minority int) {
 		c, counting, acking, popping, unlocking := m.Client(minority), m.Client(minority), m.Client(minority), m.Client(minority), m.Client(minority)
 		dialogue(c, "RPUSH q a b -> #2", "BRPOP q 1 -> [q b]")
 		m.Isolate(minority)

@@ -84,7 +84,7 @@ func TestBlockedConsumerFailsWithItsGroup(t *testing.T) {
 		testEndsOfAGroup(t, c.Client(1), c.Client(2))
 		testEndsOfAGroup(t, c.Client(2), c.Client(1))
 	})
-	inMinority(t, func(m *cluster.Cluster) { testEndsOfAGroup(t, m.Client(minority), m.Client(minority)) })
+	inMinority(t, func(m *cluster.Cluster, minority int) { testEndsOfAGroup(t, m.Client(minority), m.Client(minority)) })
 }
 
 // testIdleConsumers has a worker poll for three seconds while others are blocked.
@@ -127,19 +127,13 @@ func TestIdleConsumersHardlyWrite(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		testIdleConsumers(t, func() *respconn.Conn { return c.Client(2) }, puts(c.Nodes[1].Node))
 	})
-	inMinority(t, func(m *cluster.Cluster) {
-		writes := func() (sum uint64) { // only the leader counts them, and any host may lead
-			for _, n := range m.Nodes {
-				sum += puts(n.Node)()
-			}
-			return sum
-		}
-		testIdleConsumers(t, func() *respconn.Conn { return m.Client(minority) }, writes)
+	inMinority(t, func(m *cluster.Cluster, minority int) {
+		testIdleConsumers(t, func() *respconn.Conn { return m.Client(minority) }, puts(m.Nodes[minority].Node))
 	})
 }
 
 func TestBlockedConsumerWaitsOutAMissingMajority(t *testing.T) {
-	inMinority(t, func(m *cluster.Cluster) {
+	inMinority(t, func(m *cluster.Cluster, minority int) {
 		c, worker := m.Client(minority), m.Client(minority)
 		dialogue(worker, readJob+" -> -NOGROUP")
 		dialogue(c, "XGROUP CREATE jobs g 0 MKSTREAM -> OK")
@@ -176,7 +170,7 @@ func TestEventsOfGroups(t *testing.T) {
 				xgroup-setid xgroup-delconsumer xsetid xgroup-destroy del`)
 		}
 	})
-	inMinority(t, func(m *cluster.Cluster) { // its events have no names, but a delivery is no xadd
+	inMinority(t, func(m *cluster.Cluster, minority int) { // its events have no names, but a delivery is no xadd
 		expect(m.Client(minority), m.Client(minority), append(groupRequests[:7:7], "DEL k"), "xadd xadd del")
 	})
 }

@@ -26,6 +26,7 @@ import (
 
 func TestMain(m *testing.M) {
 	lab.OverlapWaits()
+	lab.CollectRarely()
 	// After a failed connection valkey-go sleeps for a second at most, and ends.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/valkey-io/valkey-go.(*call).DelayDo.func1"))
 }
