@@ -52,13 +52,6 @@ func throttle(c *process.Cluster, rate string) {
 	}
 }
 
-// stopStatus returns the exit status of a clean stop.
-func stopStatus(c *process.Cluster, i int) int {
-	c.T.Helper()
-	c.Hosts[i].Proc.Signal(syscall.SIGTERM)
-	return c.Hosts[i].AwaitExit()
-}
-
 // keepCounting increments a counter and writes 1 MB/s until stop is called, which returns the last value.
 // Any error fails the test.
 func keepCounting(c *process.Cluster, i int, from int64) (stop func() int64) {
