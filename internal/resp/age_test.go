@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/vfs"
 )
@@ -274,7 +273,7 @@ func TestRunningHostReturnsAfterMonths(t *testing.T) {
 	}
 	for mode, file := range map[string]string{"ordered on disk": agingFile("ordered", withFiles), "replicated in memory": agingFile("replicate")} {
 		for name, story := range stories {
-			for hosts := 2; hosts <= lab.Count(2, 3); hosts++ {
+			for hosts := 2; hosts <= 3; hosts++ {
 				t.Run(fmt.Sprint(mode, "/", name, "/", hosts), func(t *testing.T) {
 					inAgingCluster(t, hosts, file, func(c *agingCluster) {
 						c.writeLasting(1)

@@ -58,9 +58,10 @@ type peerCoverage struct {
 	lacking []StoredMember // that it waits for, or has gone on without
 
 	// The state of this node when the frame arrived.
-	from    *peer
-	basis   basis
-	loading bool // the region was not filled
+	from       *peer
+	basis      basis
+	loading    bool // the region was not filled
+	afterLapse bool // see peerCoverages
 }
 
 // isWhole reports whether the peer serves all that the cluster has.
@@ -81,6 +82,8 @@ type peerCoverages struct {
 	related map[string]bool          // regions of which its first frame had writes in common with ours
 	lapsed  map[string]bool          // regions of which it has withdrawn some of its first coverage
 	bases   map[string]basis         // of the last round that has brought all of its writes
+
+	afterLapse bool // the two have been apart for longer than removals are remembered
 }
 
 func (cs *coverages) ofLocked(region string) *converge.Coverage {
@@ -264,6 +267,7 @@ func (p *peer) learnCoverage(region string, c *peerCoverage, related bool) (firs
 		cs.first[region], cs.related[region] = c, related
 	}
 	c.basis.gaps = p.State().Gaps
+	c.afterLapse = cs.afterLapse
 	cs.regions[region] = c
 	cs.lapsed[region] = cs.lapsed[region] || cs.first[region].Exceeds(&c.Coverage)
 	return first
@@ -331,14 +335,26 @@ const maxRepeats = 4
 func (s *syncer) repeatIfMerging(o *asking) {
 	rp, name := s.rp, o.r.Name()
 	theirs := s.l.peer.knownCoverages()[name]
-	if theirs == nil || theirs.isWhole() || s.round.repeats == maxRepeats {
+	if theirs == nil || s.round.repeats == maxRepeats {
 		return
 	}
-	whole := rp.supervisor.IsFilled(name) && !rp.reunion.lacksMembers()
-	if !whole && s.l.peer.isUnmerged() {
+	if rp.bothHaveOwnWrites(name, theirs) && s.l.peer.isUnmerged() {
 		s.round.repeats++
 		s.round.wanted = append(s.round.wanted, o.part)
 	}
+}
+
+// bothHaveOwnWrites reports whether each side may have writes that no log brings to the other.
+func (rp *Repairer) bothHaveOwnWrites(region string, theirs *peerCoverage) bool {
+	serving := rp.supervisor.IsFilled(region)
+	whole := serving && !rp.reunion.lacksMembers()
+	switch {
+	case whole && theirs.isWhole():
+		return theirs.afterLapse
+	case whole || theirs.isWhole():
+		return serving && theirs.serving // else one side is being filled by the other
+	}
+	return true
 }
 
 // Unmerged reports whether a member may hold restored elements that have been removed here.
@@ -383,6 +399,6 @@ func (rp *Repairer) StartOver(member *mesh.Member) {
 	p := rp.peerOf(member)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.coverages = peerCoverages{}
+	p.coverages = peerCoverages{afterLapse: true}
 	p.VoidRounds()
 }
