@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -71,7 +72,16 @@ func TestSeedInTurn(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inBubble(t, func(c *services) {
 				rnd := rand.New(rand.NewPCG(seed, 2))
-				c.Net.Lead(floating, func(netip.Addr) netip.Addr { return hostAddr(1 + rnd.IntN(4)) })
+				// Only the first member is random: random dials may stay within two pairs for any time.
+				turns := map[netip.Addr]*atomic.Int64{}
+				for i := 1; i <= 4; i++ {
+					turns[hostAddr(i)] = new(atomic.Int64)
+					turns[hostAddr(i)].Store(2 * rnd.Int64N(4))
+				}
+				c.Net.Lead(floating, func(from netip.Addr) netip.Addr {
+					dial := turns[from].Add(1) / 2 // the network asks twice for each
+					return hostAddr(1 + int(dial%4))
+				})
 				for i := 1; i <= 4; i++ {
 					c.own(i, listed(floating)...)
 				}
