@@ -61,5 +61,5 @@ step_lint() {
   return $status
 }
 
-# Clusters in the fault simulator, from fixed seeds.
-step_schedules() { named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 4000; }
+# Clusters in the fault simulator, from fixed seeds, in a checking build.
+step_schedules() { named internal/testutil/sim TestSchedules TestSeedRepeats -tags invariants -rounds 4000; }
