@@ -14,8 +14,8 @@
 //
 //	LATERAL_MUTANT=VoteBinds go test -tags mutants ./internal/node
 //
-// To add a rule, declare it in rules.go, put its switch into the code, and assign it a test in
-// mutanttest/catchers.go. A switch counts towards the compiler's inlining budget even in a normal
+// Each rule of rules.go has a test in mutanttest/catchers.go. A new rule gets no switch, but a check
+// of package invariant. A switch counts towards the compiler's inlining budget even in a normal
 // build, so check a small function on a hot path with -gcflags=-m. Keep it out of the closures of
 // a function that other packages inline: there the compiler leaves the call of Off in the program.
 //

@@ -24,7 +24,7 @@ import (
 	"lateral/internal/sleep"
 )
 
-// A Server serves RESP clients while Run is running. docs/source.md has the order of its locks.
+// A Server serves RESP clients while Run is running. ARCHITECTURE.md has the order of its locks.
 type Server struct {
 	config  Config
 	log     *slog.Logger
