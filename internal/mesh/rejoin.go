@@ -124,8 +124,8 @@ func (m *Mesh) become() {
 	m.roster.id.Store(uint64(next))
 	m.mu.Lock()
 	m.arrived = m.arrivedLocked()
-	m.roster.clear() // their logs are read from the beginning again
-	m.dialer.forgetAnswers()
+	m.dialer.forgetAnswers() // first: without its member, an old refusal would count as the end of a process
+	m.roster.clear()         // their logs are read from the beginning again
 	m.between, m.joined = false, time.Now()
 	m.mu.Unlock()
 	m.supervisor.restartLoads() // again, now that the old peers and their comparisons are gone
