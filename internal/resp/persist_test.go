@@ -220,7 +220,7 @@ func TestHostGoesOnWithoutAnother(t *testing.T) {
 		if said := fmt.Sprint(persistenceOf(c, 2).Warnings); !strings.Contains(said, "h1/lateral") {
 			t.Errorf("it says %s", said)
 		}
-		if p := persistenceOf(c, 2); p.Causes[p.Warnings[0]] != (cache.Cause{Code: "data-missing", Subject: "h1/lateral"}) {
+		if p := persistenceOf(c, 2); len(p.Warnings) == 0 || p.Causes[p.Warnings[0]] != (cache.Cause{Code: "data-missing", Subject: "h1/lateral"}) {
 			t.Errorf("the causes are %v", p.Causes)
 		}
 		on(2).Run("DEL kept", "RPUSH jobs c", "SET later 1")
