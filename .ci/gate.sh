@@ -62,4 +62,4 @@ step_lint() {
 }
 
 # Clusters in the fault simulator, from fixed seeds, in a checking build.
-step_schedules() { named internal/testutil/sim TestSchedules TestSeedRepeats -tags invariants -rounds 4000; }
+step_schedules() { named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 4000; }

@@ -174,8 +174,8 @@ func overlay(t testing.TB, dir string, edits []edit) string {
 }
 
 // build makes the test binary of this package with the runtime that draws from
-// the seed.
-func build(t testing.TB) (binary string) { return buildIn(t, t.TempDir()) }
+// the seed, and with the invariants.
+func build(t testing.TB) (binary string) { return buildIn(t, t.TempDir(), "invariants") }
 
 // buildIn is build into a given directory, with more build tags.
 func buildIn(t testing.TB, dir string, tags ...string) (binary string) {
