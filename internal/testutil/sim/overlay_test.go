@@ -25,8 +25,10 @@ type edit struct{ file, old, new string }
 // draws as it starts, goes by the order in which they were made, or one key. And nobody
 // is preempted for having run long, or for a system call that takes long (files of
 // disks), or given a mutex for having waited long, which a busy machine decides.
-// The scavenger stays asleep, because it paces itself by the real clock.
+// The scavenger stays asleep, because it paces itself by the real clock. The process id is
+// fixed, because a hello carries it, and its length decides how long that takes on a link.
 var seeding = []edit{
+	{"os/exec.go", "return syscall.Getpid()", "return 12345"},
 	{"math/rand/v2/rand.go", "//go:linkname runtime_rand runtime.rand\n", "//go:linkname runtime_rand runtime.simRand64\n"},
 	{"runtime/rand.go", "func rand() uint64 {\n", "func rand() uint64 {\n\tif simBubbled() {\n\t\treturn simMaps\n\t}\n"},
 	{"runtime/rand.go", "func rand32() uint32 {\n", "func rand32() uint32 {\n\tif simBubbled() {\n\t\treturn uint32(simMaps)\n\t}\n"},
