@@ -157,8 +157,6 @@ func (c *cluster) judgeItem(it *item, views []*view) {
 	if it.removed != nil && c.isFilledBySmallPeer(it.removed) {
 		removed = never
 	}
-	// A snapshot holds each key by itself, so damage to the only copy can take any part of a transaction.
-	destroyed := c.p.Nodes == 1 && it.written.life.power.damaged
 	for _, v := range views {
 		found := 0
 		for _, part := range it.parts {
@@ -169,7 +167,7 @@ func (c *cluster) judgeItem(it *item, views []*view) {
 		mayBeOver, isOver := it.isOver(v, prolonged)
 		var why string
 		switch {
-		case found > 0 && found < len(it.parts) && c.isAtomic() && !destroyed:
+		case found > 0 && found < len(it.parts) && c.isAtomic():
 			why = "has a part of the transaction"
 		case found < len(it.parts) && isDue(written, v) && !it.removed.mayPrecede(v) && !mayBeOver:
 			why = "has lost"
