@@ -98,6 +98,8 @@ func format(t typ, v any) string {
 func formatDuration(t typ, d time.Duration) string {
 	seconds := strconv.FormatFloat(d.Seconds(), 'f', -1, 64)
 	switch {
+	case d < 0 && t == tTime:
+		return never
 	case d < 0:
 		return "-1"
 	case t == tSeconds:

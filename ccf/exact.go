@@ -80,3 +80,21 @@ func (r *reader) checkExactEndpoints() {
 		}
 	}
 }
+
+// inheritWitness makes the witness of an endpoint a witness of its exact regions too.
+func (r *reader) inheritWitness() {
+	for i, g := range r.c.Regions {
+		if g.Mode != ModeExact || len(g.Auxiliaries) != 1 || g.Witness {
+			continue
+		}
+		a, _ := r.c.Auxiliary(g.Auxiliaries[0])
+		if a.Lateral == nil || !a.Lateral.Witness {
+			continue
+		}
+		r.c.Regions[i].Witness = true
+		if g.Founders == 1 || g.Founders == 2 {
+			r.fs.add(Error, g.Where, "jcs.region."+g.Name, fmt.Sprint("Witness=true with Founders=", g.Founders),
+				"a witness is a third process, and counts among the founders", "remove Founders, or set it to the number of all processes in each of them")
+		}
+	}
+}

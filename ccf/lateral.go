@@ -45,6 +45,9 @@ func (r *reader) lateral(b *block) *Lateral {
 		AnnounceInterval:       b.time(s, "AnnounceInterval"),
 		MemberTimeout:          b.time(s, "MemberTimeout"),
 		DrainTimeout:           b.time(s, "DrainTimeout"),
+		TakeoverAfter:          b.time(s, "TakeoverAfter"),
+		Witness:                b.bool(s, "Witness"),
+		Ephemeral:              b.bool(s, "Ephemeral"),
 		Where:                  map[string]Pos{},
 	}
 	for k, st := range b.set {
@@ -157,6 +160,9 @@ func (r *reader) checkStandalone(b *block, l *Lateral) {
 	discovers := l.UdpDiscoveryEnabled && b.written(scopeLateral, "UdpDiscoveryEnabled")
 	if l.listsPeers() || discovers || l.ListenOnly {
 		r.tell(b, Error, "Standalone", "Standalone=true beside peers or discovery", "a standalone node links with no other", "remove one of the lines")
+	}
+	if l.Witness {
+		r.tell(b, Error, "Witness", "Witness=true on a standalone node", "a witness votes in a cluster of other hosts", "give it the cluster's invitation: lateral join --witness")
 	}
 	l.UdpDiscoveryEnabled = false
 	b.imply(must(scopeLateral, "UdpDiscoveryEnabled"), false, l.Where["Standalone"])

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -92,7 +93,13 @@ func splitList(raw string) []string {
 // milliseconds. A smaller one more likely means seconds.
 const leastBareMillis = 100
 
+// never is a negative duration, for the keys that allow it.
+const never = "never"
+
 func readDuration(k *key, sp *spelling, text string) (any, *problem) {
+	if slices.Contains(k.words, never) && strings.EqualFold(text, never) {
+		return time.Duration(-1), nil
+	}
 	var remark *problem
 	d, ok := parseDuration(text)
 	n, err := strconv.ParseInt(text, 10, 64)

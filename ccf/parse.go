@@ -49,6 +49,7 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	r.readRegions()
 	r.readAuxiliaries()
 	r.checkExactEndpoints()
+	r.inheritWitness()
 	r.noteFounding()
 	r.checkOrderedEndpoints()
 	r.checkSharing()

@@ -28,6 +28,9 @@ func lookUpShort(text string) (k *key, full string) {
 	if k == nil || k.idle != "" || k.name() == "Size" || k.name() == "RespMap" { // of no use in jcs.default
 		return nil, ""
 	}
+	if k.name() == "Witness" { // the region's key is for exact regions, and jcs.default is none
+		k = must(scopeLateral, "Witness")
+	}
 	return k, scopeTexts[k.scope].prefix + sp.name
 }
 

@@ -162,7 +162,7 @@ type key struct {
 	aliases []spelling // further setters of JCS for the same attribute
 	doc     string
 	idle    string   // why the key is accepted and not needed; "" if it is honoured
-	words   []string // of tWord
+	words   []string // of tWord; of tTime, never
 	secret  bool     // never shown
 	like    string   // what the reference shows in place of an empty default
 	low     int64    // tTime (ms) and tSize (bytes): the minimum

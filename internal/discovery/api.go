@@ -150,6 +150,17 @@ func (d *Discoverer) Configured() (addrs []string, unresolved map[string]error) 
 	return addrs, maps.Clone(d.unresolved)
 }
 
+// AmongLinked reports whether some names of Config.DNS lead to this endpoint, and otherwise only to linked members.
+// IPv4 or IPv6 suffices, since a network may carry only one of them.
+func (d *Discoverer) AmongLinked(names []string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if slices.ContainsFunc(names, func(name string) bool { return slices.Contains(d.unanswered, name) }) {
+		return false
+	}
+	return d.table.amongLinked(names, false) || d.table.amongLinked(names, true)
+}
+
 // Unanswered returns a DNS name about which no server has answered yet, or "".
 func (d *Discoverer) Unanswered() string {
 	d.mu.Lock()

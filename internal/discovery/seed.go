@@ -4,6 +4,7 @@ package discovery
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -66,6 +67,19 @@ func (t *table) answered(name string, addrs []string) (changed bool) {
 		changed = true
 	}
 	return changed
+}
+
+func (t *table) amongLinked(names []string, ipv6 bool) (among bool) {
+	for _, s := range t.seeds {
+		if !slices.Contains(names, s.name) || strings.HasPrefix(s.addr, "[") != ipv6 {
+			continue
+		}
+		if !s.own && !t.links[s.id] {
+			return false
+		}
+		among = among || s.own
+	}
+	return among
 }
 
 func (t *table) planted(addr string) bool {

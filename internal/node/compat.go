@@ -16,3 +16,6 @@ func (m *memoryEngine) renews(writer cache.NodeID) bool {
 	}
 	return peers.Roster().Owns(writer)
 }
+
+// predatesViews reports whether the files were those of a member of the cluster under c582e3b.
+func (m membership) predatesViews() bool { return m.Met && !m.Views }

@@ -31,6 +31,7 @@ type membership struct {
 	Cluster string              `json:"cluster"`         // "" is that of a standalone node
 	Peers   map[string][]string `json:"peers,omitempty"` // host/service → addresses, of those that keep files too
 	Met     bool                `json:"met,omitempty"`   // there has been a link
+	Views   bool                `json:"views,omitempty"` // the directory entered the cluster under a build that has views
 }
 
 const (
@@ -84,6 +85,7 @@ func (n *Node) claimDataDir() error {
 			return err
 		}
 	}
+	n.membership.Views = true
 	n.saveMembership(n.membership)
 	return nil
 }
@@ -122,6 +124,28 @@ func isOwnAddress(c *ccf.Lateral) func(string) bool {
 			return err == nil && p.Addr() == a.Addr()
 		})
 	}
+}
+
+// mayFound reports whether the node, if it has no view, may found the first one. An invitation says that the
+// cluster exists elsewhere, unless it leads to this node. The answer changes as names are resolved and dialled.
+func (e *endpoint) mayFound() bool {
+	switch {
+	case e.c.Witness:
+		return false
+	case len(e.c.InvitedBy) == 0, e.startMembership().predatesViews():
+		return true
+	}
+	return e.isInviter()
+}
+
+// isInviter reports whether the invitation leads to this node. A name may stand for all containers of a
+// cluster. Each of the others may have the data, so all must be linked.
+func (e *endpoint) isInviter() bool {
+	if literal := e.invitedBy(); len(literal) > 0 {
+		led := e.mesh.Dialer().Led(literal[0])
+		return led == mesh.ToSelf || led == mesh.ToSelfOnly
+	}
+	return e.disc.AmongLinked(e.c.InvitedBy)
 }
 
 // invitedBy returns the addresses of the invitation. Its names are in DnsPeers.
@@ -189,7 +213,7 @@ func (e *endpoint) keepMembership(ctx context.Context) {
 
 // renew returns the record with today's addresses, and without peers that have been forgotten.
 func (e *endpoint) renew(was membership) membership {
-	m := membership{Cluster: was.Cluster, Met: was.Met || e.linkings.Load() > 0, Peers: map[string][]string{}}
+	m := membership{Cluster: was.Cluster, Views: was.Views, Met: was.Met || e.linkings.Load() > 0, Peers: map[string][]string{}}
 	known := map[string][]string{}
 	maps.Copy(known, was.Peers)
 	for _, peer := range e.disc.Members() {
