@@ -79,7 +79,10 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	}
 	s.Budget, s.Session = n.limiter.budget, m.session
 	m.persists = c.Persist && !mode.Invalidated() && m.observed == "" && n.persistence.store != nil
-	if m.persists {
+	switch {
+	case m.persists && m.order != nil:
+		s.Journal = n.persistence.store.OrderedJournal(c.Name, region.ChangesContent)
+	case m.persists:
 		s.Journal = n.persistence.store.Journal(c.Name)
 	}
 	m.askMembers(&s, cache.Acks(c.Acks))

@@ -14,6 +14,17 @@
 // state of one moment. If the disk falls too far behind, the queue is dropped; the next log then continues no
 // other, and counts only once its snapshot is complete. Until then the files keep the earlier moment.
 //
+// # Ordered regions
+//
+// Each block of a log names the point at which it ends, with the last Mark (mark.go).
+//
+// WriteOut copies what the log has not synced yet to 0.tail or 1.tail (tail.go). These are never synced, so a write
+// to them does not queue behind a sync, and what a power failure does to them is no damage. A start appends to the
+// log those of their blocks that continue it without a gap.
+//
+// During a refill the log gets only the records of the other regions. The next log then has provisional records
+// and marks of the ordered ones, which count once the snapshot of that log has its name (refill.go).
+//
 // # Damage
 //
 // A block is synced before the next is written, and the last changes are followed by an empty block. So a bad
@@ -61,4 +72,12 @@
 //	uvarint  n, and n texts: the names of the regions, by their numbers
 //	uvarint  n, and n pairs of texts: the notes that have changed
 //	records up to the end, each a byte for its kind and a record of package changelog
+//
+// The kind of a provisional record has bit 7 set. The note with the name "\x00" is the point:
+//
+//	uint64   the stream, random for each start and after each gap
+//	uvarint  records and marks so far
+//	uvarint  bytes of those records
+//	byte     1: an ordered region has changed after the mark; 2: the mark is provisional
+//	text     the mark
 package persist

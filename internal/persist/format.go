@@ -47,7 +47,8 @@ type file struct {
 	path    string
 	salt    uint32
 	follows int64
-	size    int64 // the end of its last block, once it is written to
+	size    int64  // the end of its last block, once it is written to
+	scratch []byte // of writeBlock
 }
 
 func createFile(fsys vfs.FS, path string, follows int64) (*file, error) {
@@ -95,10 +96,13 @@ func (f *file) writeBlock(head []byte, records [][]byte) (end int64, err error) 
 		length += len(chunk)
 		sum = crc32.Update(sum, castagnoli, chunk)
 	}
-	b := append(make([]byte, 0, blockHeaderSize+len(head)), blockMagic...)
+	b := append(f.scratch[:0], blockMagic...)
 	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, uint64(length)), sum)
 	b = append(binary.BigEndian.AppendUint32(b, f.headerChecksum(f.size, b)), head...)
-	end = f.size
+	if len(records) > 0 && len(records[0]) <= chunkSize { // a small block takes one system call
+		b, records = append(b, records[0]...), records[1:]
+	}
+	f.scratch, end = b, f.size
 	for _, piece := range append([][]byte{b}, records...) {
 		if _, err := f.WriteAt(piece, end); err != nil {
 			return 0, err
@@ -159,10 +163,11 @@ type head struct {
 	stable  uint64
 	regions []string
 	notes   map[string]string
+	end     point // zero in a snapshot
 }
 
 func (h *head) encode() []byte {
-	b := []byte{0}
+	b := make([]byte, 1, 160)
 	if h.last {
 		b[0] = 1
 	}
@@ -173,7 +178,15 @@ func (h *head) encode() []byte {
 	for _, name := range h.regions {
 		b = valuecodec.AppendText(b, name)
 	}
-	b = binary.AppendUvarint(b, uint64(len(h.notes)))
+	if h.end.stream == 0 {
+		b = binary.AppendUvarint(b, uint64(len(h.notes)))
+	} else {
+		b = binary.AppendUvarint(b, uint64(len(h.notes)+1))
+		b = valuecodec.AppendText(valuecodec.AppendText(b, pointNote), h.end.encode())
+	}
+	if len(h.notes) == 0 {
+		return b
+	}
 	for _, name := range slices.Sorted(maps.Keys(h.notes)) {
 		b = valuecodec.AppendText(valuecodec.AppendText(b, name), h.notes[name])
 	}
@@ -190,5 +203,7 @@ func readHead(r *valuecodec.Reader) head {
 		name := strings.Clone(r.Text())
 		h.notes[name] = strings.Clone(r.Text())
 	}
+	h.end = decodePoint(h.notes[pointNote])
+	delete(h.notes, pointNote)
 	return h
 }

@@ -12,14 +12,14 @@ func (q *queue) checkAtomic(open bool) {
 	invariant.Check(open != q.open, "transactions nest, or one ends that has not begun")
 }
 
-// checkCut verifies that the first bytes of the queue may become a block.
-func (q *queue) checkCut(bytes int) {
+// checkCut verifies that the records before a point may become a block.
+func (q *queue) checkCut(at point) {
 	queued := 0
 	for _, chunk := range q.chunks {
 		queued += len(chunk)
 	}
 	invariant.Check(queued == q.bytes, "the queue counts %d bytes, and has %d", q.bytes, queued)
-	invariant.Check(!q.open || bytes <= q.whole, "a block ends within a transaction")
+	invariant.Check(at.offset <= q.whole().offset, "a block ends within a transaction")
 }
 
 // checkSynced precedes a new block or file. Only so is a bad block before the last one sure to be damage.
@@ -38,5 +38,5 @@ func (w *writer) checkCommit() {
 func (q *queue) positions() (taken, end int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.taken, q.taken + int64(q.bytes)
+	return q.end.offset - int64(q.bytes), q.end.offset
 }

@@ -19,13 +19,13 @@ func TestInvariants(t *testing.T) {
 		},
 		"the queue counts": {
 			fault: func(x *writer) { x.queue.bytes++ },
-			check: func(x *writer) { x.queue.checkCut(0) },
+			check: func(x *writer) { x.queue.checkCut(point{}) },
 			call:  func(x *writer) { x.queue.take() },
 		},
 		"within a transaction": {
 			fault: func(x *writer) { x.queue.open = true },
-			check: func(x *writer) { x.queue.checkCut(x.queue.bytes) },
-			call:  func(x *writer) { x.queue.cut(x.queue.bytes) },
+			check: func(x *writer) { x.queue.checkCut(x.queue.end) },
+			call:  func(x *writer) { x.queue.cut(x.queue.end) },
 		},
 		"not synced": {
 			fault: func(x *writer) { x.pending = new(block) },

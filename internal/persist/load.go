@@ -37,6 +37,9 @@ type Loaded struct {
 	End   time.Time    // when it did
 	Clean bool         // it has stopped with everything written
 
+	Mark      string // the last that the records include; "" if there is none
+	AfterMark bool   // an ordered region has changed after it
+
 	Torn     int64    // bytes that were cut off the end
 	Damage   []string // what is wrong with which file
 	Holes    bool     // records are missing from the middle, so the notes claim too much
@@ -79,6 +82,8 @@ type loader struct {
 	open    func(region string) Target
 	targets map[string]Target // nil for a region that open has refused
 	last    uint64            // the number of the present log
+	base    uint64            // that of the snapshot, or 0
+	end     point             // of the last block
 	buf     []byte
 	change  cache.Change
 }
@@ -98,6 +103,12 @@ func (s *Store) Load(open func(region string) Target) (Loaded, error) {
 	}
 	s.status.Bytes = l.older
 	l.notes = maps.Clone(l.Notes)
+	if len(l.Damage) == 0 { // else the next start, which finds no damage, would trust the mark
+		s.queue.latest = marking{l.Mark, l.AfterMark}
+	} else {
+		s.queue.latest = marking{after: true}
+	}
+	s.queue.end.marking = s.queue.latest
 	switch {
 	case len(l.Damage)+len(l.Unused) > 0:
 		l.setAside()
@@ -122,6 +133,7 @@ func (l *loader) load(files []listed) error {
 			base = f.number
 		}
 	}
+	l.base = base
 	var logs, leftovers []listed
 	for _, f := range files {
 		switch {
@@ -137,6 +149,9 @@ func (l *loader) load(files []listed) error {
 		}
 	}
 	unused, err := l.loadLogs(base, logs)
+	if err == nil && len(l.Damage) == 0 {
+		err = l.loadTail()
+	}
 	if err != nil {
 		return err
 	}
@@ -210,7 +225,8 @@ func (l *loader) loadLogs(base uint64, logs []listed) (unused []listed, err erro
 			return nil, err
 		}
 		first := entry.number == base
-		unborn := damage != nil && f.size <= fileHeaderSize && i == len(logs)-1
+		overtaken := l.log != nil && f.follows < l.log.size // its creation failed, and a power failure undid its removal
+		unborn := (damage != nil || overtaken) && f.size <= fileHeaderSize && i == len(logs)-1
 		if !first && (unborn || (damage == nil && f.follows == followsBreak)) {
 			f.Close()
 			unused = logs[i:]
@@ -293,8 +309,12 @@ func (l *loader) loadBlock(f *file, offset int64) (end int64, err error) {
 	if r.Bad != "" {
 		return 0, errors.New("a block has " + r.Bad)
 	}
-	if err := l.applyRecords(&h, r.Rest); err != nil {
-		return 0, err
+	return offset + blockHeaderSize + int64(len(l.buf)), l.applyBlock(&h, r.Rest)
+}
+
+func (l *loader) applyBlock(h *head, records string) error {
+	if err := l.applyRecords(h, records); err != nil {
+		return err
 	}
 	for _, target := range l.targets {
 		if target != nil {
@@ -303,7 +323,14 @@ func (l *loader) loadBlock(f *file, offset int64) (end int64, err error) {
 	}
 	maps.Copy(l.Notes, h.notes)
 	l.Owner, l.End, l.Clean = h.owner, time.UnixMilli(h.time), h.last
-	return offset + blockHeaderSize + int64(len(l.buf)), nil
+	l.end = h.end
+	switch {
+	case h.end.stream == 0:
+		l.AfterMark = l.AfterMark || records != ""
+	case !h.end.provisional || l.last == l.base:
+		l.Mark, l.AfterMark = h.end.mark, h.end.after
+	}
+	return nil
 }
 
 func (l *loader) applyRecords(h *head, records string) (err error) {
@@ -318,6 +345,9 @@ func (l *loader) applyRecords(h *head, records string) (err error) {
 		if region >= uint64(len(h.regions)) {
 			return errors.New("a record is of no region")
 		}
+		if kind&provisionalKind != 0 && l.last != l.base {
+			continue
+		}
 		if region != last {
 			target, last = l.target(h.regions[region]), region
 		}
@@ -327,7 +357,7 @@ func (l *loader) applyRecords(h *head, records string) (err error) {
 		if target == nil {
 			continue
 		}
-		if err := target.Restore(kind, &l.change); err != nil {
+		if err := target.Restore(kind&^provisionalKind, &l.change); err != nil {
 			return err
 		}
 	}
@@ -361,7 +391,7 @@ func (l *loader) setAside() {
 		l.aside, l.number = append(l.aside, f.path), f.number
 	}
 	l.Abandon()
-	l.log, l.orphaned = nil, true
+	l.log, l.pending, l.orphaned = nil, nil, true
 	l.unsynced = time.Now()
 }
 

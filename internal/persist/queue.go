@@ -3,6 +3,7 @@
 package persist
 
 import (
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -28,6 +29,7 @@ type batch struct {
 	chunks [][]byte
 	bytes  int
 	since  time.Time // of the oldest; zero without any
+	end    point     // set when it is cut
 }
 
 // A queue has the records that the writer has not taken yet. Its methods may be called concurrently.
@@ -36,26 +38,46 @@ type queue struct {
 	limit int           // bytes
 	wake  chan struct{} // has room for one
 
-	mu sync.Mutex // guards what follows
-	batch
-	taken     int64 // bytes that the writer has taken so far
+	mu        sync.Mutex // guards what follows
+	chunks    [][]byte
+	bytes     int
+	since     time.Time // of the oldest record; zero without any
+	held      [][]byte  // taken by the writer, and not synced yet
+	synced    point     // where held begins
+	end       point     // where chunks ends
+	anchored  bool      // the files that count have a block of this stream, so the tail can continue them
 	spare     [][]byte
 	large     int       // bytes in records that have a chunk of their own
 	accepting bool      // false before the files are read, and from an overflow until the next log
 	dropped   time.Time // of the oldest record that an overflow has dropped; zero while accepting
 	open      bool      // a transaction is under way
-	whole     int       // bytes before it
+	opened    point     // where it began
 	ended     chan struct{}
-	atEnd     batch // what was queued when a transaction ended that take waits for
+	atEnd     batch // what was queued at the boundary that take waits for
+
+	latest  marking // of the regions; that of end stays behind during a refill
+	refill  refillStage
+	saved   chan struct{} // closed when the refill is on disk; nil without one
+	barrier uint64        // events that must be synced before the next log begins
 }
 
-func (q *queue) append(region uint64, kind byte, c *cache.Change) {
+func (q *queue) append(j *Journal, kind byte, c *cache.Change) {
 	need := recordRoom + len(c.Element.Key) + len(c.Element.Value.Bytes)
 	if a := c.Element.Attr; a != nil {
 		need += len(a.Tags)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if j.changes != nil && q.end.stream != 0 {
+		q.latest.after = q.latest.after || j.changes(kind)
+		if q.refill.mutes() {
+			return
+		}
+		q.end.after = q.latest.after
+		if q.refill == saving {
+			kind |= provisionalKind
+		}
+	}
 	if !q.accepting {
 		return
 	}
@@ -68,17 +90,24 @@ func (q *queue) append(region uint64, kind byte, c *cache.Change) {
 		last++
 	}
 	before := len(q.chunks[last])
-	q.chunks[last] = changelog.Append(append(q.chunks[last], kind), c, region, q.owner)
-	q.bytes += len(q.chunks[last]) - before
+	q.chunks[last] = changelog.Append(append(q.chunks[last], kind), c, j.region, q.owner)
+	size := len(q.chunks[last]) - before
+	q.bytes += size
+	q.end.offset += int64(size)
+	q.end.events++
+}
+
+func (q *queue) wakeWriter() {
+	select {
+	case q.wake <- struct{}{}:
+	default:
+	}
 }
 
 // grow adds a chunk, or drops the queue if the disk is too far behind.
 func (q *queue) grow(need int) bool {
 	if q.bytes >= min(earlyWrite, q.limit/2) {
-		select {
-		case q.wake <- struct{}{}:
-		default:
-		}
+		q.wakeWriter()
 	}
 	late := q.bytes > q.limit && time.Since(q.since) > MaxBehind
 	if late || q.bytes-min(q.large, 2*cache.MaxValue) > 2*q.limit {
@@ -111,7 +140,8 @@ func (q *queue) drop() {
 
 func (q *queue) dropLocked(since time.Time) {
 	q.accepting, q.dropped = false, since
-	q.batch, q.large, q.whole = batch{}, 0, 0
+	q.chunks, q.bytes, q.since, q.large = nil, 0, time.Time{}, 0
+	q.held, q.anchored = nil, false
 }
 
 // atomic marks the beginning or the end of a transaction.
@@ -121,9 +151,28 @@ func (q *queue) atomic(open bool) {
 	if invariant.Enabled {
 		q.checkAtomic(open)
 	}
-	q.open, q.whole = open, q.bytes
-	if !open && q.ended != nil {
-		q.atEnd = q.cut(q.bytes)
+	q.open, q.opened = open, q.end
+	q.offerCut()
+}
+
+// whole returns the last point that is outside of a transaction.
+func (q *queue) whole() point {
+	if q.open {
+		return q.opened
+	}
+	return q.end
+}
+
+// atBoundary reports whether neither the end of a transaction nor a mark is to be expected.
+func (q *queue) atBoundary() bool {
+	awaitsMark := q.end.after && q.end.mark != "" && q.bytes > 0
+	return !q.open && !awaitsMark
+}
+
+// offerCut ends the wait of take, if a block may end here.
+func (q *queue) offerCut() {
+	if q.ended != nil && q.atBoundary() {
+		q.atEnd = q.cut(q.end)
 		close(q.ended)
 		q.ended = nil
 	}
@@ -133,8 +182,8 @@ func (q *queue) atomic(open bool) {
 func (q *queue) take() (b batch, all bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if !q.open {
-		return q.cut(q.bytes), q.accepting
+	if q.atBoundary() {
+		return q.cut(q.end), q.accepting
 	}
 	ended := make(chan struct{})
 	q.ended = ended
@@ -151,16 +200,19 @@ func (q *queue) take() (b batch, all bool) {
 		return b, q.accepting
 	}
 	q.ended = nil
-	return q.cut(q.whole), false
+	return q.cut(q.whole()), q.accepting && !q.open
 }
 
-// cut takes the first bytes out of the queue.
-func (q *queue) cut(bytes int) batch {
-	if invariant.Enabled {
-		q.checkCut(bytes)
+// cut takes the records before a point out of the queue.
+func (q *queue) cut(at point) batch {
+	if !q.accepting {
+		return batch{end: q.synced} // later marks describe records that were dropped
 	}
-	q.taken += int64(bytes)
-	taken := batch{bytes: bytes}
+	bytes := q.bytes - int(q.end.offset-at.offset)
+	if invariant.Enabled {
+		q.checkCut(at)
+	}
+	taken := batch{bytes: bytes, end: at}
 	if bytes > 0 {
 		taken.since = q.since
 	}
@@ -173,18 +225,19 @@ func (q *queue) cut(bytes int) batch {
 		taken.chunks = append(taken.chunks, q.chunks[0][:left])
 		q.chunks[0] = slices.Clone(q.chunks[0][left:])
 	}
-	q.bytes, q.whole = q.bytes-bytes, 0
+	q.bytes, q.held = q.bytes-bytes, taken.chunks
 	q.since = time.Now() // the rest is a transaction, which has not been answered
 	if q.bytes == 0 {
-		q.batch, q.large = batch{}, 0
+		q.chunks, q.since, q.large = nil, time.Time{}, 0
 	}
 	return taken
 }
 
-// recycle takes back the chunks of a batch that has been written, and frees those that it did not need.
+// recycle takes back the chunks of a batch that has been synced, and frees those that it did not need.
 func (q *queue) recycle(b batch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.synced, q.held = b.end, nil
 	clear(q.spare)
 	q.spare = q.spare[:0]
 	for _, chunk := range b.chunks {
@@ -194,11 +247,30 @@ func (q *queue) recycle(b batch) {
 	}
 }
 
-// accept begins to take records.
+// accept begins a stream, unless one is under way.
 func (q *queue) accept() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if q.accepting {
+		return
+	}
 	q.accepting, q.dropped = true, time.Time{}
+	q.end.stream = rand.Uint64() | 1
+	q.synced, q.opened = q.end, q.end
+}
+
+// start returns the point up to which the log is synced, which at first is the beginning of the stream.
+func (q *queue) start() point {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.synced
+}
+
+// anchor says that the files that count have a block of this stream.
+func (q *queue) anchor() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.anchored = q.accepting
 }
 
 // oldest returns the time of the oldest record that is queued or was dropped, and whether it was dropped.

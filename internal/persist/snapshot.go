@@ -104,6 +104,10 @@ type compaction struct {
 	asideDir string
 }
 
+func (w *writer) needsSnapshot() bool {
+	return w.orphaned || w.compact.Load() || w.queue.stage() > refilling
+}
+
 func (w *writer) isSnapshotDue() bool {
 	if w.running != nil || w.complete != nil || w.pending != nil {
 		return false
@@ -111,7 +115,7 @@ func (w *writer) isSnapshotDue() bool {
 	if time.Since(w.failedAt) < snapshotRetry {
 		return false
 	}
-	if w.log == nil || w.orphaned || w.compact.Load() {
+	if w.log == nil || w.needsSnapshot() {
 		return true
 	}
 	expected := float64(w.c.Bytes() + estimateMargin)
@@ -123,18 +127,25 @@ func (w *writer) isSnapshotDue() bool {
 }
 
 func (w *writer) beginSnapshot() {
-	if w.pending != nil {
+	stage, ok := w.queue.maySnapshot()
+	if w.log == nil && stage == refilled {
+		w.queue.drop() // it may have records of the old copy, and there is no log for them
+	} else if !ok || w.pending != nil {
 		return
 	}
-	if w.log == nil || !w.rotated {
+	fresh := w.log == nil
+	if fresh || !w.rotated || stage == refilled {
 		if err := w.rotate(); err != nil {
 			w.snapshotFailed(err)
 			return
 		}
 		w.rotated = true
 	}
-	if w.orphaned {
+	if fresh {
 		w.queue.accept()
+	}
+	if stage == refilled {
+		w.queue.beginSaving()
 	}
 	f, err := createFile(w.c.FS, w.path(w.number, temporarySuffix), 0)
 	if err != nil {
@@ -200,6 +211,8 @@ func (w *writer) commit() {
 	w.rotated, w.orphaned = false, false
 	w.older, w.lastAt = f.size, time.Now()
 	w.scale = float64(f.size+estimateMargin) / float64(w.estimate+estimateMargin)
+	w.queue.anchor()
+	w.queue.endSaving()
 	err = w.removeBefore(w.number)
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -47,16 +47,18 @@ type Store struct {
 	compact  atomic.Bool   // a snapshot is wanted
 	progress atomic.Uint64 // counts the writes of both goroutines
 	writer   writer
+	tail     tail
 	stop     chan struct{}
 	done     chan struct{} // closed when the writer has ended
 
-	mu       sync.Mutex // guards what follows
-	regions  []string   // by their numbers
-	status   Status     // without Behind and Problem
-	unsynced time.Time  // of the oldest change that has left the queue and is not durable; zero if there is none
-	failure  error      // of the last write to the log
-	bloated  error      // of the last snapshot
-	keptIn   string     // where the files go that Load has read; "" unless they are set aside
+	mu          sync.Mutex // guards what follows
+	regions     []string   // by their numbers
+	status      Status     // without Behind and Problem
+	unsynced    time.Time  // of the oldest change that has left the queue and is not durable; zero if there is none
+	failure     error      // of the last write to the log
+	tailFailure error      // of the last write to the tail, until the log is idle
+	bloated     error      // of the last snapshot
+	keptIn      string     // where the files go that Load has read; "" unless they are set aside
 }
 
 // Status is the state of a Store.
@@ -73,13 +75,16 @@ func New(c Config) *Store {
 	s := &Store{c: c, stop: make(chan struct{}), done: make(chan struct{})}
 	s.queue.owner, s.queue.limit, s.queue.wake = c.Owner, c.MaxQueue, make(chan struct{}, 1)
 	s.writer.Store = s
+	s.tail.store, s.tail.changed.L = s, &s.tail.mu
+	s.tail.wake, s.tail.done = make(chan struct{}, 1), make(chan struct{})
 	return s
 }
 
 // A Journal is the log as one region appends to it.
 type Journal struct {
-	queue  *queue
-	region uint64
+	queue   *queue
+	region  uint64
+	changes func(kind byte) bool // nil unless the region is ordered
 }
 
 // Journal returns that of a region.
@@ -87,11 +92,19 @@ func (s *Store) Journal(region string) *Journal {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.regions = append(s.regions, region)
-	return &Journal{&s.queue, uint64(len(s.regions) - 1)}
+	return &Journal{queue: &s.queue, region: uint64(len(s.regions) - 1)}
 }
 
-// Append copies a record into memory. It never waits for the disk.
-func (j *Journal) Append(kind byte, c cache.Change) { j.queue.append(j.region, kind, &c) }
+// OrderedJournal returns that of a region to which marks and refills apply. changes reports whether a kind of
+// record changes what a mark stands for.
+func (s *Store) OrderedJournal(region string, changes func(kind byte) bool) *Journal {
+	j := s.Journal(region)
+	j.changes = changes
+	return j
+}
+
+// Append copies a record, whose kind is below 128, into memory. It never waits for the disk.
+func (j *Journal) Append(kind byte, c cache.Change) { j.queue.append(j, kind, &c) }
 
 // Atomic marks the beginning or the end of a transaction: its records reach the disk together. Only one is open at a time.
 func (s *Store) Atomic(open bool) { s.queue.atomic(open) }
@@ -113,6 +126,8 @@ func (s *Store) Supersede() (dir string) {
 // Start begins to write.
 func (s *Store) Start() {
 	s.queue.accept()
+	s.writer.beginStream()
+	go s.tail.run()
 	go s.writer.run()
 }
 
@@ -158,6 +173,8 @@ func (s *Store) Status() Status {
 		st.Problem = fmt.Sprintf("the disk of %s does not keep up"+effect, s.c.Dir, behind)
 	case failure != nil:
 		st.Problem = fmt.Sprintf("the log keeps growing, because no snapshot can be written: %v", failure)
+	case s.tailFailure != nil:
+		st.Problem = fmt.Sprintf("changes are answered before they are in a file: %v", s.tailFailure)
 	}
 	return st
 }

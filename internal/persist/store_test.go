@@ -3,6 +3,7 @@
 package persist
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,6 +29,8 @@ import (
 const (
 	dir  = "/data"
 	keys = 8
+
+	accessKind = 2
 )
 
 // A rig is a Store of one region. Write number n sets the keys n and n+1, modulo keys, to n in one transaction.
@@ -37,6 +41,8 @@ type rig struct {
 	journal *Journal
 	loaded  Loaded
 	padding int
+
+	tailDelay atomic.Int64
 
 	mu   sync.Mutex
 	data map[string]string
@@ -54,11 +60,11 @@ func open(t *testing.T, disk *memfs.Disk) *rig {
 
 func tryOpen(t *testing.T, disk *memfs.Disk) (g *rig, err error) {
 	g = &rig{t: t, disk: disk, data: map[string]string{}}
-	fsys := disk.Mount()
+	fsys := slowTail{disk.Mount(), &g.tailDelay}
 	fsys.MkdirAll(dir)
 	g.Store = New(Config{FS: fsys, Dir: dir, Owner: 1, MaxQueue: 256 << 10, Now: time.Now, Log: slog.New(slog.DiscardHandler),
 		Notes: g.notes, Stable: func() uint64 { return 0 }, Bytes: g.bytes, Snapshot: g.snapshot})
-	g.journal = g.Journal("region")
+	g.journal = g.OrderedJournal("region", func(kind byte) bool { return kind != accessKind })
 	g.loaded, err = g.Load(func(region string) Target {
 		if region != "region" {
 			return nil
@@ -87,6 +93,9 @@ func numberOf(value string) int {
 func (g *rig) notes() map[string]string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if g.queue.stage() != notRefilling {
+		return nil
+	}
 	return map[string]string{"last": strconv.Itoa(g.last)}
 }
 
@@ -133,6 +142,7 @@ func (g *rig) write(lasting time.Duration) {
 	g.set(n, n)
 	time.Sleep(lasting)
 	g.set(n+1, n)
+	g.Mark([]byte(strconv.Itoa(n)))
 	g.Atomic(false)
 }
 
@@ -155,6 +165,9 @@ func (g *rig) expectMoment() {
 	}
 	if !maps.Equal(got, want) {
 		g.t.Fatalf("after write %d the data is %v, and should be %v; %+v", g.last, got, want, g.loaded)
+	}
+	if numberOf(g.loaded.Mark) != g.last || g.loaded.AfterMark {
+		g.t.Fatalf("the data is of write %d; %+v", g.last, g.loaded)
 	}
 	if noted := numberOf(g.loaded.Notes["last"]); noted > g.last {
 		g.t.Fatalf("the notes are of write %d, the data of %d", noted, g.last)
@@ -232,13 +245,23 @@ func (g *rig) play(random *rand.Rand) (promised int) {
 			g.disk.SetCapacity(g.disk.Used() + random.Int64N(200<<10))
 		case 5:
 			g.disk.SetFailure(errors.New("broken"))
+		case 10, 11, 12, 13, 14, 15, 16, 17:
+			g.WriteOut()
+		case 18, 19:
+			g.refill()
+			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(random.IntN(500))*time.Millisecond)
+			err := g.EndRefill(ctx)
+			cancel()
+			if err == nil {
+				promised = g.last
+			}
 		case 6, 7, 8, 9:
 			g.disk.SetFailure(nil)
 			g.disk.SetCapacity(0)
 			g.disk.SetDelay(0)
 		}
 	}
-	healthy := g.Status().Problem == ""
+	healthy := g.Status().Problem == "" && g.queue.stage() == notRefilling
 	for n, at := range answered {
 		if healthy && time.Since(at) > MaxBehind {
 			promised = max(promised, n)

@@ -31,7 +31,8 @@ type writer struct {
 	sealed   bool   // the log ends with a block without records
 	notes    map[string]string
 	notesAt  time.Time
-	reported bool // the present problem has been logged
+	logEnd   point // of the log's last block; zero without one
+	reported bool  // the present problem has been logged
 
 	compaction
 	result error // of Close
@@ -58,6 +59,7 @@ func (w *writer) run() {
 			w.endSnapshot(err)
 		case <-w.stop:
 			w.result = w.finish()
+			w.tail.close(w.result == nil)
 			return
 		}
 	}
@@ -66,6 +68,7 @@ func (w *writer) run() {
 func (w *writer) step() {
 	w.noticeOverflow()
 	all := w.write(false)
+	w.noticeRefill()
 	if all && w.complete != nil {
 		w.commit()
 	}
@@ -99,7 +102,7 @@ func (w *writer) write(last bool) (all bool) {
 		}
 	}
 	b := w.nextBlock(last)
-	if b.records.bytes == 0 && len(b.head.notes) == 0 && w.sealed && !last {
+	if b.records.bytes == 0 && len(b.head.notes) == 0 && b.head.end == w.logEnd && w.sealed && !last {
 		return b.all
 	}
 	w.pending = b
@@ -121,7 +124,7 @@ func (w *writer) nextBlock(last bool) *block {
 	b := new(block)
 	b.records, b.all = w.queue.take()
 	b.head = w.newHead()
-	b.head.last, b.head.stable = last && b.all, stable
+	b.head.last, b.head.stable, b.head.end = last && b.all, stable, b.records.end
 	if b.all {
 		maps.DeleteFunc(notes, func(name, value string) bool { return w.notes[name] == value })
 		b.head.notes = notes
@@ -152,13 +155,22 @@ func (w *writer) sync() (ok bool) {
 	w.progress.Add(1)
 	if err == nil {
 		w.log.size, w.pending = end, nil
-		w.sealed = b.records.bytes == 0
+		w.sealed, w.logEnd = b.records.bytes == 0, b.head.end
 		maps.Copy(w.notes, b.head.notes)
 		w.queue.recycle(b.records)
+	}
+	if err == nil && !w.orphaned {
+		w.queue.anchor()
+	}
+	if w.sealed {
+		w.tail.signal() // to free its space
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.failure = err
+	if err == nil && w.sealed {
+		w.tailFailure = nil
+	}
 	w.status.Bytes = w.older + w.log.size
 	if err == nil && !w.orphaned {
 		w.unsynced = time.Time{}
@@ -193,7 +205,7 @@ func (w *writer) rotate() error {
 		w.older += w.log.size
 	}
 	w.log, w.number, w.sealed = next, w.number+1, true
-	w.notes, w.notesAt = map[string]string{}, time.Time{}
+	w.notes, w.notesAt, w.logEnd = map[string]string{}, time.Time{}, point{}
 	return nil
 }
 
@@ -212,10 +224,11 @@ func (w *writer) report() {
 // finish writes what is left when the regions have stopped changing.
 func (w *writer) finish() error {
 	w.noticeOverflow()
-	if !w.orphaned && !w.compact.Load() {
+	w.noticeRefill()
+	if !w.needsSnapshot() {
 		w.abortSnapshot()
 	}
-	if w.finished == nil && w.complete == nil && (w.orphaned || w.compact.Load()) {
+	if w.finished == nil && w.complete == nil && w.needsSnapshot() {
 		w.write(false)
 		w.beginSnapshot()
 	}
@@ -223,6 +236,7 @@ func (w *writer) finish() error {
 		w.endSnapshot(<-w.finished)
 	}
 	all := w.write(true)
+	w.noticeRefill()
 	if all && w.complete != nil {
 		w.commit()
 	}
@@ -230,7 +244,7 @@ func (w *writer) finish() error {
 	if w.log != nil {
 		w.log.Close()
 	}
-	if all && !w.orphaned {
+	if all && !w.orphaned && w.queue.stage() <= refilling {
 		return nil
 	}
 	w.mu.Lock()

@@ -33,6 +33,9 @@ const (
 	recordTouched             // an access, at the time of the stamp
 )
 
+// ChangesContent reports whether a kind of record is more than an access.
+func ChangesContent(kind byte) bool { return kind != recordTouched }
+
 // A journal makes the records of a region. A nil one is that of a region without files.
 type journal struct {
 	to     Journal

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package persist
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+)
+
+// A refillStage says where the records of ordered regions go. Those of other regions always go to the log.
+type refillStage uint8
+
+const (
+	notRefilling refillStage = iota // to the log
+	refilling                       // nowhere, and no snapshot can be taken
+	refilled                        // nowhere, until the writer has begun the next log
+	saving                          // to that log as provisional ones, while its snapshot is written
+)
+
+func (r refillStage) mutes() bool { return r == refilling || r == refilled }
+
+// provisionalKind is set in the kind of a record that counts only if its log has a snapshot of the same number.
+const provisionalKind = 0x80
+
+// refillPatience is how long EndRefill waits for a disk that finishes nothing.
+const refillPatience = 2 * MaxBehind
+
+// BeginRefill precedes the clearing of the ordered regions. The files keep their present content and mark until
+// EndRefill has replaced both. It may be repeated, is not called within their transactions, and does not wait.
+func (s *Store) BeginRefill() {
+	q := &s.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.refill == notRefilling {
+		q.saved = make(chan struct{})
+	}
+	q.refill, q.latest, q.barrier = refilling, marking{}, q.end.events
+}
+
+// EndRefill returns when the files have what the ordered regions hold now; these may change meanwhile. After an
+// error, which a failing or stalled disk causes early, the Store keeps trying.
+func (s *Store) EndRefill(ctx context.Context) error {
+	saved := s.queue.endRefill()
+	if saved == nil {
+		return nil
+	}
+	s.queue.wakeWriter()
+	tick := time.NewTicker(writeEvery)
+	defer tick.Stop()
+	progress, progressAt := s.progress.Load(), time.Now()
+	for time.Since(progressAt) < refillPatience {
+		if err := s.lastFailure(); err != nil {
+			return err
+		}
+		select {
+		case <-saved:
+			return nil
+		case <-s.done:
+			return s.writer.result
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-tick.C:
+		}
+		if now := s.progress.Load(); now != progress {
+			progress, progressAt = now, time.Now()
+		}
+	}
+	return fmt.Errorf("the disk of %s has finished no write for %v", s.c.Dir, refillPatience)
+}
+
+func (s *Store) lastFailure() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cmp.Or(s.failure, s.bloated)
+}
+
+func (q *queue) endRefill() (saved <-chan struct{}) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.refill == refilling {
+		q.refill = refilled
+	}
+	return q.saved
+}
+
+func (q *queue) stage() refillStage {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.refill
+}
+
+// maySnapshot reports whether the regions are whole, and the log has all records that must stay out of the next one.
+func (q *queue) maySnapshot() (stage refillStage, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.refill, q.refill != refilling && (q.synced.events >= q.barrier || !q.accepting)
+}
+
+// beginSaving follows the creation of the log for a refill's snapshot.
+func (q *queue) beginSaving() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.refill != refilled {
+		return
+	}
+	q.refill, q.end.marking, q.end.provisional = saving, q.latest, true
+	q.end.events++
+}
+
+// endSaving follows the commit of a snapshot.
+func (q *queue) endSaving() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.refill != saving {
+		return
+	}
+	q.end.events++
+	q.refill, q.end.provisional, q.barrier = notRefilling, false, q.end.events
+	close(q.saved)
+	q.saved = nil
+}
+
+// noticeRefill gives up a snapshot that may have read regions while they were refilled.
+func (w *writer) noticeRefill() {
+	if w.queue.stage().mutes() {
+		w.abortSnapshot()
+	}
+}

@@ -1,0 +1,254 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package persist
+
+import (
+	"math"
+	"path/filepath"
+	"sync"
+	"time"
+)
+
+const (
+	// tailPatience is how long WriteOut waits for one write.
+	tailPatience = 250 * time.Millisecond
+	// tailProbation is how long WriteOut does not wait for a disk that has stalled twice within that time.
+	tailProbation = 10 * time.Second
+	// tailSwitch is the size from which the other file is used, as soon as the log has all that it holds.
+	tailSwitch = 64 << 10
+	// tailKept is the size up to which a file or buffer is kept while it is not needed.
+	tailKept = 1 << 20
+)
+
+var tailNames = [2]string{"0.tail", "1.tail"}
+
+// A tail copies the records that the log has not synced yet to two files, which are overwritten in turn and never
+// synced. It has a goroutine of its own, because nothing interrupts a write to a stalled disk.
+type tail struct {
+	store *Store
+	wake  chan struct{} // has room for one
+	done  chan struct{}
+
+	mu        sync.Mutex // guards this group
+	changed   sync.Cond
+	stopped   bool
+	wanted    uint64    // events that WriteOut has been called for
+	handled   uint64    // events that have been written, or given up
+	stalled   bool      // WriteOut does not wait
+	stalledAt time.Time // of the end of the last slow write
+	resumeAt  time.Time // stalled holds at least until then
+
+	// The rest belongs to the goroutine.
+	files    [2]tailFile
+	current  int
+	written  point
+	failedAt time.Time
+	buf      []byte
+}
+
+type tailFile struct {
+	*file         // nil until it is needed
+	events uint64 // at the end of its last block
+	length int64  // on disk
+}
+
+// WriteOut returns when all whole transactions so far outlast the process, though not yet a power failure. It
+// waits for neither a sync nor an open transaction, and gives up on a disk that stalls or fails.
+func (s *Store) WriteOut() {
+	events := s.queue.unsyncedEvents()
+	t := &s.tail
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.handled >= events {
+		return
+	}
+	t.wanted = max(t.wanted, events)
+	t.signal()
+	for t.handled < events && !t.stalled {
+		t.changed.Wait()
+	}
+}
+
+func (t *tail) signal() {
+	select {
+	case t.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (t *tail) run() {
+	defer close(t.done)
+	watchdog := time.AfterFunc(tailPatience, t.stall)
+	watchdog.Stop()
+	for range t.wake {
+		t.mu.Lock()
+		due, stopped := t.wanted > t.handled, t.stopped
+		t.mu.Unlock()
+		if stopped {
+			return
+		}
+		watchdog.Reset(tailPatience)
+		var events uint64
+		if due {
+			events = t.write()
+		} else {
+			t.shrink()
+		}
+		inTime := watchdog.Stop()
+		t.finishRound(events, inTime)
+	}
+}
+
+func (t *tail) stall() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.stalled = true
+	t.changed.Broadcast()
+}
+
+func (t *tail) finishRound(events uint64, inTime bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.handled = max(t.handled, events)
+	switch {
+	case !inTime:
+		if time.Since(t.stalledAt) < tailProbation {
+			t.resumeAt = time.Now().Add(tailProbation)
+		}
+		t.stalledAt = time.Now()
+	case t.stalled && events != 0:
+		t.stalled = time.Now().Before(t.resumeAt)
+	}
+	t.changed.Broadcast()
+}
+
+// write appends a block, and returns the events that need not be waited for any longer.
+func (t *tail) write() (events uint64) {
+	q := &t.store.queue
+	if time.Since(t.failedAt) < writeEvery { // each attempt copies all that is not synced
+		return q.wholeEvents()
+	}
+	x, due := q.excerpt(t.written, t.buf[:0])
+	if !due {
+		return x.end.events
+	}
+	t.buf = x.buf
+	err := t.append(&x)
+	if err != nil {
+		t.failedAt = time.Now()
+	} else {
+		t.written = x.end
+	}
+	t.store.mu.Lock()
+	defer t.store.mu.Unlock()
+	t.store.tailFailure = err
+	return x.end.events
+}
+
+func (t *tail) append(x *excerpt) (err error) {
+	f, other := &t.files[t.current], &t.files[1-t.current]
+	if f.file != nil && f.size >= tailSwitch && other.events <= x.synced {
+		f, t.current = other, 1-t.current
+	}
+	if f.file == nil {
+		f.file, err = createFile(t.store.c.FS, filepath.Join(t.store.c.Dir, tailNames[t.current]), followsBreak)
+		if err != nil {
+			return err
+		}
+	}
+	if f.events <= x.synced {
+		f.size = fileHeaderSize
+	}
+	h := t.store.newHead()
+	h.end = x.end
+	end, err := f.writeBlock(h.encode(), x.pieces)
+	if err != nil {
+		return err
+	}
+	f.size, f.length, f.events = end, max(f.length, end), x.end.events
+	return nil
+}
+
+// shrink frees the space that a burst has taken, once the log has caught up.
+func (t *tail) shrink() {
+	if t.store.queue.start().events < t.written.events {
+		return
+	}
+	if cap(t.buf) > tailKept {
+		t.buf = nil
+	}
+	for i := range t.files {
+		if f := &t.files[i]; f.length > tailKept {
+			f.Truncate(fileHeaderSize) // a failure costs only space
+			f.size, f.length = fileHeaderSize, fileHeaderSize
+		}
+	}
+}
+
+// close ends the goroutine, and removes the files if the log is complete.
+func (t *tail) close(logComplete bool) {
+	t.mu.Lock()
+	t.stopped, t.handled = true, math.MaxUint64
+	t.changed.Broadcast()
+	t.mu.Unlock()
+	t.signal()
+	<-t.done
+	for i, f := range t.files {
+		if f.file != nil {
+			f.Close()
+		}
+		if logComplete {
+			t.store.c.FS.Remove(filepath.Join(t.store.c.Dir, tailNames[i])) // one that stays is ignored
+		}
+	}
+}
+
+// An excerpt is the last whole transactions of the queue.
+type excerpt struct {
+	pieces [][]byte
+	buf    []byte // backs the pieces that were copied
+	end    point
+	synced uint64 // events
+}
+
+// excerpt returns what follows both a point and the synced part of the log, if the files can use it.
+func (q *queue) excerpt(after point, buf []byte) (x excerpt, due bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	x = excerpt{end: q.whole(), synced: q.synced.events}
+	if !q.anchored || x.end.events <= max(after.events, x.synced) {
+		return x, false
+	}
+	from, offset, run := max(after.offset, q.synced.offset), q.synced.offset, 0
+	for _, chunks := range [][][]byte{q.held, q.chunks} {
+		for _, chunk := range chunks {
+			low, high := max(from-offset, 0), min(x.end.offset-offset, int64(len(chunk)))
+			offset += int64(len(chunk))
+			switch {
+			case low >= high:
+			case cap(chunk) > chunkSize: // it is never recycled
+				x.pieces, run = append(x.pieces, buf[run:], chunk[low:high]), len(buf)
+			default:
+				buf = append(buf, chunk[low:high]...)
+			}
+		}
+	}
+	x.pieces, x.buf = append(x.pieces, buf[run:]), buf
+	return x, true
+}
+
+// unsyncedEvents returns the events up to the last whole transaction, or 0 if the tail has nothing to do for them.
+func (q *queue) unsyncedEvents() uint64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if events := q.whole().events; q.anchored && events > q.synced.events {
+		return events
+	}
+	return 0
+}
+
+func (q *queue) wholeEvents() uint64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.whole().events
+}
