@@ -49,7 +49,7 @@
 //	 7 row       JSON, what changed: up (members that the sender is linked with, and where to dial them), ids (likewise, base64 of 8 bytes each), gone (ids), down (id or address → reason, "": no longer), whole (replaces everything sent before), who (as ids: requests the up entries of these members)
 //	 8 gap       uint64 number of the next change; changes before it that the receiver has not read are lost
 //	20 goaway    JSON: reason, leaving (the node shuts down), unread (… with changes that the receiver has not acknowledged: a gap), duplicate (another link is kept),
-//	             ended (from version 8: ids of members that have ended, 8 bytes each)
+//	             ended (from version 8: ids of members that have ended, 8 bytes each), exits (from version 9: a shutdown, not a rejoin)
 //	21 shares    JSON: regions created since the hello, each with name and mode; mode exact: that region's group is in force now (modes.go)
 //	36 message   text channel; text message: for subscribed clients of the receiver; only to peers with messages in their hello
 //	37 reckon    (uint64 id, byte standing, byte 1: it receives) of each member that the sender counts, itself included
@@ -65,6 +65,7 @@
 //	48 order     a message of package order; only to peers with order in their hello
 //	49 stable    uint64 number of the last change that all members have which answer reads; all bits set: keep nothing for a relay
 //	50 relay     uint64 id of a lost primary; uvarint n; n texts: the regions of its log, if not sent before; uint64 number of the first; its records
+//	56 lifeline  JSON: from, to (ids), dial (of their link), port; in place of the hello on a second, idle connection (lifeline.go)
 //
 // Limits (Frame.Limit) are checked before anything is allocated. A host,
 // service or endpoint has at most 255 printable bytes, and a log refers to at most 4,096

@@ -100,7 +100,7 @@ func (p *Member) excludeIfBehind() {
 	p.mu.Lock()
 	behind := len(p.health.loaded) > 0 && p.acked.Load() < logged
 	p.mu.Unlock()
-	if behind && p.m.supervisor.hasLinked.Load() {
+	if behind && p.m.supervisor.AwaitsLinked() {
 		p.exclude("it has missed changes while its link was down", 0)
 	}
 }
@@ -280,7 +280,7 @@ func (p *Member) trouble(l *Link) string {
 // ExcludeSilent excludes the peers that have let a get time out, so that the next miss does not
 // wait for them. A peer that is sending a large answer is not silent.
 func (s *Supervisor) ExcludeSilent(unanswered []*Link, asked int, timeout time.Duration) {
-	if !s.hasLinked.Load() || s.pausedWithin(timeout) {
+	if !s.AwaitsLinked() || s.pausedWithin(timeout) {
 		return
 	}
 	var silent []*Member
@@ -297,5 +297,7 @@ func (s *Supervisor) ExcludeSilent(unanswered []*Link, asked int, timeout time.D
 	}
 }
 
-// AwaitsLinked reports whether a region has Acks=linked, or is ordered.
-func (s *Supervisor) AwaitsLinked() bool { return s.hasLinked.Load() }
+// AwaitsLinked reports whether a region has Acks=linked, or is ordered and not released.
+func (s *Supervisor) AwaitsLinked() bool {
+	return s.hasLinked.Load() || !s.released.Load() && len(s.OrderedRegions()) > 0
+}

@@ -364,6 +364,9 @@ func (l *Link) applyFor(caller uint64, now int64, r Region, c *cache.Change, o c
 		l.m.counters.unapplied.Add(1)
 		return nil
 	}
+	if !l.peer.Merges(r) {
+		return nil
+	}
 	if o == cache.FromLateral { // an element of a sync may be applied outside the read loop, see Layer.Defer
 		l.lastAttr = r.Attributes()
 	}

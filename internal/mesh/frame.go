@@ -57,6 +57,7 @@ const (
 	framePriorityAck FrameType = 45 // how far these are applied
 	frameLoaded      FrameType = 46 // regions of which the sender has a full copy (JSON)
 	frameHealth      FrameType = 47 // whether the sender waits for the receiver, and more (JSON)
+	frameLifeline    FrameType = 56 // opens a lifeline, in place of a hello (JSON)
 )
 
 // FrameElements is received by package repair. This package sends single elements in it too.
@@ -88,6 +89,7 @@ func linkFrames() []Frame {
 		{Type: framePriorityAck, Name: "priority-ack", Receive: (*Link).takePriorityAck},
 		{Type: frameLoaded, Name: "loaded", Limit: maxHello, Receive: (*Link).takeLoaded},
 		{Type: frameHealth, Name: "health", Receive: (*Link).takeHealth},
+		{Type: frameLifeline, Name: "lifeline", Receive: (*Link).takeLifeline},
 	}
 }
 

@@ -73,13 +73,16 @@ func TestGoodbyeListsEndedMembers(t *testing.T) {
 
 // The kernel ends the connections of a killed process with FIN, or with RST if bytes were unread.
 func TestCrashHasOneCause(t *testing.T) {
-	for name, end := range map[string]func(*memnet.Host){"FIN": (*memnet.Host).Exit, "RST": (*memnet.Host).Kill} {
+	for name, end := range map[string]func(*station){
+		"FIN": func(s *station) { s.host.Exit() },
+		"RST": func(s *station) { reset(s.roster.Links()[0].conn) },
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a, b := two(t, memnet.New())
 				l := a.roster.ensure(b.id).Link()
 				b.dead.Store(true)
-				end(b.host)
+				end(b)
 				<-l.done
 				if why := l.why().Error(); !strings.Contains(why, "without a clean shutdown") {
 					t.Errorf("the link ended with %q", why)

@@ -114,6 +114,9 @@ func (h *handover) check(s *Share) (done, hope bool) {
 	if h.last == 0 && h.s.c.Receive && !h.s.IsFilled(s.Region) {
 		return true, false // it has only a part of what others have
 	}
+	if h.s.IsLeftToOrder(s.Region) && h.s.roster.Replicas(s.Region) > 0 {
+		return true, false
+	}
 	links := h.successors(s.Region)
 	unlinked := h.unlinked(s)
 	for _, l := range links {
@@ -143,7 +146,7 @@ func (h *handover) successors(region string) []*Link {
 	return slices.DeleteFunc(links, func(l *Link) bool {
 		l.peer.mu.Lock()
 		defer l.peer.mu.Unlock()
-		return l.peer.health.in.Stopping
+		return l.peer.health.in.Stopping || !l.peer.replicatesLocked(region)
 	})
 }
 
@@ -197,8 +200,8 @@ func (h *handover) awaits(p *Member, s *Share, stale bool) bool {
 	case p.active != nil, p.left, p.health.in.Stopping:
 		return false
 	case p.known.ID == 0: // it may be starting
-		return !stale || s.Want != cache.NoAcks
-	case !p.shares[s.Region].Replicated():
+		return !h.s.IsReleased(s.Region) && (!stale || s.Want != cache.NoAcks)
+	case !p.replicatesLocked(s.Region):
 		return false
 	}
 	return s.Want != cache.NoAcks || heir || !p.hasCopyLocked(s.Region) || !p.hasLocked(h.last)
@@ -222,7 +225,7 @@ func (h *handover) crashed(region string) string {
 	for _, p := range h.s.roster.All() {
 		p.mu.Lock()
 		gone := p.active == nil && p.lostAt.After(h.began) && !p.health.in.Stopping
-		needed := p.shares[region].Replicated() && p.known.Receive && !p.hasCopyLocked(region)
+		needed := p.replicatesLocked(region) && p.known.Receive && !p.hasCopyLocked(region)
 		p.mu.Unlock()
 		if gone && needed {
 			return p.Name()

@@ -116,7 +116,10 @@ func (l *Link) takeLoaded(s *Payload) error {
 	l.peer.learnLoaded(list, l.heardLoaded)
 	compare := false
 	for _, r := range list {
-		compare = !r.Empty && l.m.repairs.NoteDonor(r.Name, l.peer) || compare
+		if r.Empty || l.m.supervisor.IsReleased(r.Name) && !l.peer.Replicates(r.Name) {
+			continue
+		}
+		compare = l.m.repairs.NoteDonor(r.Name, l.peer) || compare
 	}
 	if compare && l.heardLoaded {
 		l.RequestRound()
@@ -149,7 +152,7 @@ func (p *Member) learnLoaded(list []loadedRegion, late bool) {
 
 // hasCopyLocked reports whether the peer has a full copy of a region.
 func (p *Member) hasCopyLocked(region string) bool {
-	if !p.shares[region].Replicated() || !p.known.Receive {
+	if !p.replicatesLocked(region) || !p.known.Receive {
 		return false
 	}
 	return p.known.Version < HealthVersion || p.health.loaded[region] != 0

@@ -43,7 +43,7 @@ type Readiness struct {
 // SetLayer is called before Run. confirmTime is how long Progress.Awaited lasts for a member that
 // does not confirm its exclusion.
 func (m *Mesh) SetLayer(layer Layer, confirmTime time.Duration) {
-	m.layer = layer
+	m.layer, m.dialer.prompt = layer, isLayer(layer)
 	m.supervisor.layer, m.supervisor.confirmTime = layer, confirmTime
 }
 

@@ -93,6 +93,7 @@ type Link struct {
 	in        *input
 	done      chan struct{} // closed when both loops have ended
 	stop      context.CancelFunc
+	lifeline  atomic.Pointer[lifeline] // the last that was accepted for it
 
 	states []any                   // see PerLink
 	loops  []func(context.Context) // see AddLoop
@@ -185,7 +186,12 @@ func (l *Link) Abandon(err error) {
 		l.reason = err
 	}
 	l.mu.Unlock()
-	conn := rawConn(l.conn)
+	reset(l.conn)
+}
+
+// reset closes a connection without a FIN.
+func reset(conn net.Conn) {
+	conn = rawConn(conn)
 	if tcp, ok := conn.(interface{ SetLinger(int) error }); ok {
 		tcp.SetLinger(0)
 	}
@@ -236,6 +242,7 @@ type goaway struct {
 	Reason    string `json:"reason"`
 	Leaving   bool   `json:"leaving,omitempty"`   // the node shuts down
 	Unread    bool   `json:"unread,omitempty"`    // … with changes that the peer has not acknowledged
+	Exits     bool   `json:"exits,omitempty"`     // it will never serve again; Leaving is also set at a rejoin
 	Duplicate bool   `json:"duplicate,omitempty"` // another link to the same peer is kept
 	ID        id     `json:"id,omitempty"`        // of the sender, if this is sent instead of a hello
 	Ended     []byte `json:"ended,omitempty"`     // ids, 8 bytes each, of other members that are known to have ended
@@ -273,6 +280,9 @@ func (l *Link) Successor(ctx context.Context) *Link {
 
 // Since returns when the link came up.
 func (l *Link) Since() time.Time { return l.since }
+
+// Addrs returns the addresses at which others may dial the peer, or nil if it has no listener.
+func (l *Link) Addrs() []string { return l.peerHello.dialable(l.dialable()) }
 
 // LocalAddr returns the address of this node's end.
 func (l *Link) LocalAddr() net.Addr { return l.conn.LocalAddr() }

@@ -110,7 +110,7 @@ func (m *Mesh) closeAll() {
 // goodbye returns the goodbye for a peer; it also says whether there are changes that the peer
 // has not acknowledged.
 func (m *Mesh) goodbye(p *Member, h *hello) goaway {
-	return goaway{Reason: leaving, Leaving: !m.leases.Holding(), Unread: h.Receive && p.acked.Load() < m.Logged()}
+	return goaway{Reason: leaving, Leaving: !m.leases.Holding(), Exits: h.provesEnd() && m.isClosing(), Unread: h.Receive && p.acked.Load() < m.Logged()}
 }
 
 // A Member is the record of another endpoint, independent of any one link.
@@ -132,6 +132,7 @@ type Member struct {
 	heard   time.Time                 // when the row arrived
 	news    chan struct{}             // closed and replaced when active or acked changes
 	left    bool                      // its last link ended with a goodbye
+	exited  bool                      // see processEnded
 	lostAt  time.Time                 // when its last link ended
 	at      string                    // address at which it could be dialled by its last link
 	shares  map[string]coherence.Mode // regions that it has → mode
@@ -320,7 +321,7 @@ func (p *Member) Mode(region string) coherence.Mode {
 func (p *Member) IsWithout(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.shares != nil && !p.shares[region].Replicated()
+	return p.shares != nil && !p.replicatesLocked(region)
 }
 
 // Reaches reports whether the member's last row has a link with another.

@@ -118,6 +118,10 @@ type Events struct {
 	// LinkReleased comes when the link is no longer that of its member.
 	LinkReleased Event[*Link]
 
+	// ProcessEnded has the Node of a peer whose process has provably ended (ended.go), if both have a Layer. It may
+	// come before or after the LinkDown of the last link, and precedes the LinkUp of a successor.
+	ProcessEnded Event[cache.NodeID]
+
 	Urgent       Appenders // for the urgent lane
 	AfterChanges Appenders // for the ordered lane, behind the changes before Writer.NextChange
 

@@ -171,11 +171,15 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 			backoff = minBackoff
 		}
 		most := maxBackoff
-		if id != 0 && d.roster.ensure(id).wasLinked() {
+		if d.prompt || id != 0 && d.roster.ensure(id).wasLinked() {
 			most = d.missedAtMost()
 		}
 		backoff = min(backoff, most)
-		sleep.For(ctx, backoff/2+rand.N(backoff))
+		pause := backoff/2 + rand.N(backoff)
+		if d.prompt && err != nil {
+			pause -= time.Since(began) // a dial that has timed out was pause enough
+		}
+		sleep.For(ctx, pause)
 		backoff = min(2*backoff, most)
 	}
 }
@@ -243,16 +247,29 @@ func (d *Dialer) dialAgain(ctx context.Context) error {
 		if addr == "" {
 			continue
 		}
-		t := d.turn(ctx)
-		if t == nil {
-			return nil
-		}
-		if l, err := d.links.dial(ctx, addr, anyone, t); err == nil {
-			d.links.serveLink(l)
-		}
-		t.over()
+		d.identify(ctx, addr)
 	}
 	return nil
+}
+
+// identify dials an address to find out which member answers. A link that comes of it is kept.
+func (d *Dialer) identify(ctx context.Context, addr string) answer {
+	t := d.turn(ctx)
+	if t == nil {
+		return answer{}
+	}
+	defer t.over()
+	began := time.Now()
+	l, err := d.links.dial(ctx, addr, anyone, t)
+	if err == nil {
+		d.links.serveLink(l)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if a := d.answers[addr]; !a.at.Before(began) {
+		return a
+	}
+	return answer{}
 }
 
 // firstMove waits until this node may dial a peer that it has just learned of. The larger id

@@ -16,6 +16,7 @@ import (
 // elements peers may have already.
 func (m *Mesh) RegionsChanged() {
 	m.supervisor.noteRegions()
+	m.supervisor.noteMirrors()
 	for _, p := range m.roster.Linked() {
 		if l := p.Link(); l != nil {
 			l.moreDue.Store(true)
@@ -31,7 +32,7 @@ func (m *Mesh) RegionsChanged() {
 // complete round with a peer did not compare.
 func (m *Mesh) uncompared(p *Member) bool {
 	for _, r := range m.c.Regions() {
-		if r.Digest() != nil && p.SyncedRegion(r.Name()) == 0 {
+		if r.Digest() != nil && p.Merges(r) && p.SyncedRegion(r.Name()) == 0 {
 			return true
 		}
 	}
@@ -86,6 +87,9 @@ func (s *Supervisor) Unready(r Region) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
+	if s.IsReleased(r.Name()) {
+		return s.advanceLoad(r, now)
+	}
 	why := cmp.Or(s.advanceLoad(r, now), s.holding)
 	// The confirmation after a pause takes one round trip, which is no news for a load balancer.
 	if why == "" && !s.resuming.IsZero() && now.Sub(s.resuming) > maxPause {
@@ -115,8 +119,10 @@ func (s *Supervisor) noteRegions() {
 		if isOrderedRegion(r) {
 			ordered = append(ordered, r.Name())
 		}
-		if acks == cache.LinkedAcks || isOrderedRegion(r) {
+		if acks == cache.LinkedAcks && !isOrderedRegion(r) {
 			s.hasLinked.Store(true)
+		}
+		if acks == cache.LinkedAcks || isOrderedRegion(r) {
 			timeout = max(timeout, r.(SessionRegion).AckTimeout())
 		}
 	}
@@ -134,8 +140,10 @@ func (s *Supervisor) restartLoads() {
 	s.repairs.RestartLoads(now)
 	s.filled.Store(nil)
 	s.orderLoaded = false
-	for _, d := range s.loads {
-		d.gate.until.Store(0)
+	for region, d := range s.loads {
+		if !s.IsReleased(region) {
+			d.gate.until.Store(0)
+		}
 		d.stage, d.since = filling, now
 	}
 	s.unloaded.Store(true)
@@ -173,11 +181,11 @@ func (s *Supervisor) advanceLoad(r Region, now time.Time) string {
 	}
 	if d.stage == filled {
 		name := s.unconfirmed(now)
-		if name != "" && !mutant.Off(mutant.LoadedNodeAsksPeers) {
+		if name != "" && !s.IsLeftToOrder(r.Name()) && !mutant.Off(mutant.LoadedNodeAsksPeers) {
 			return "catching up with " + name
 		}
 		d.stage = loaded
-		d.gate.until.Store(s.until)
+		d.gate.until.Store(s.openUntil(r.Name()))
 		s.wake() // the review wakes the callers that wait for the gate
 	}
 	return ""

@@ -268,6 +268,9 @@ func (m *Mesh) welcome(ctx context.Context, conn net.Conn) (_ *Link, e error) {
 		return nil, m.other(ctx, conn, opening)
 	}
 	in := newInput(conn)
+	if in.opensLifeline() {
+		return nil, m.acceptLifeline(ctx, raw, conn, in)
+	}
 	h, err := m.readHello(in)
 	if err != nil {
 		return nil, err

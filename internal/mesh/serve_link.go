@@ -26,6 +26,9 @@ func (m *Mesh) up(l *Link) {
 	m.row.linked(l.seen())
 	l.rowDue.Store(true) // the first row on a link is sent at once
 	l.healthDue.Store(true)
+	m.supervisor.noteMirrors()
+	m.endPredecessors(l)
+	l.startLifeline()
 	m.On.LinkUp.emit(l)
 	m.On.MembersReported.emit()
 	m.On.MembersEnded.emit()
@@ -37,6 +40,9 @@ func (m *Mesh) up(l *Link) {
 // down announces the end of a link.
 func (m *Mesh) down(l *Link) {
 	m.On.LinkDown.emit(l)
+	if bye := (errGoodbye{}); errors.As(l.why(), &bye) && bye.Exits {
+		l.peer.processEnded("it has said goodbye")
+	}
 	m.awaitSwap(l)
 	current := m.release(l)
 	m.On.LinkReleased.emit(l)

@@ -35,11 +35,15 @@ type Supervisor struct {
 	repairs  Repairs
 
 	hasSessions  atomic.Bool              // one of the regions has Acks
-	hasLinked    atomic.Bool              // one of them has Acks=linked, or is ordered
+	hasLinked    atomic.Bool              // one of them has Acks=linked, and is not ordered
 	ackTimeout   atomic.Int64             // ns: the longest of the regions with Acks=linked, and at least usualTimeout
 	orderedNames atomic.Pointer[[]string] // see OrderedRegions
 	confirmTime  time.Duration            // see SetLayer
 	large        largeChanges
+
+	released  atomic.Bool // see Mesh.ReleaseOrdered
+	mirrors   atomic.Bool // see Mesh.MirrorsOrdered
+	mirroring sync.Mutex  // held while that is computed; taken after mu
 
 	poke      chan struct{}
 	pauses    pauses
@@ -102,15 +106,23 @@ func (s *Supervisor) GateOpened() <-chan struct{} {
 // setGates opens or closes the gates of the loaded regions.
 func (s *Supervisor) setGates(until int64) {
 	s.until = until
-	for _, d := range s.loads {
+	for region, d := range s.loads {
 		if d.stage == loaded {
-			d.gate.until.Store(until)
+			d.gate.until.Store(s.openUntil(region))
 		}
 	}
 	if until != 0 && s.changed != nil {
 		close(s.changed)
 		s.changed = nil
 	}
+}
+
+// openUntil is Gate.Until of a loaded region. It is called with supervisor.mu.
+func (s *Supervisor) openUntil(region string) int64 {
+	if s.IsReleased(region) {
+		return Always
+	}
+	return s.until
 }
 
 // supervise reviews the node's state whenever something has changed, and periodically where time
@@ -141,15 +153,16 @@ func (s *Supervisor) review(peers []*Member) (next time.Duration) {
 	defer s.mu.Unlock()
 	now, wall := time.Now(), s.c.Now()
 	linked := slices.ContainsFunc(peers, func(p *Member) bool { return p.Link() != nil })
-	leased := linked && s.hasLinked.Load()
+	leased := linked && s.AwaitsLinked()
 	periodic := leased || linked && s.monitored.Load()
 	paused := s.pauses.note(wall, periodic)
-	if paused && s.hasLinked.Load() && !mutant.Off(mutant.PausedNodeAsksPeers) {
+	if paused && s.AwaitsLinked() && !mutant.Off(mutant.PausedNodeAsksPeers) {
 		s.resuming = now
 		s.ask(now, s.reviewed)
 	}
 	s.reviewed = now
 	s.noteVersions(peers)
+	s.noteMirrors()
 	loading := s.advanceLoads(now)
 	if !s.resuming.IsZero() && s.unconfirmed(now) == "" {
 		s.resuming = time.Time{}
@@ -220,7 +233,7 @@ func (s *Supervisor) reviewPeers(peers []*Member, now time.Time) (holding string
 		}
 	}
 	common := report{Ask: s.asked, Stopping: !s.stopping.IsZero(),
-		Paused: s.hasLinked.Load() && s.pausedWithin(repeatWindow), Memory: s.memory}
+		Paused: s.AwaitsLinked() && s.pausedWithin(repeatWindow), Memory: s.memory}
 	for _, p := range peers {
 		p.mu.Lock()
 		p.objectLocked(now, keepingUp, logged)

@@ -9,7 +9,7 @@ import "lateral/cache"
 func (m *memoryEngine) renews(writer cache.NodeID) bool {
 	peers := m.endpoints[0].mesh
 	switch {
-	case !peers.Roster().DropsByAge():
+	case !peers.Roster().DropsByAge(), peers.Supervisor().IsLeftToOrder(m.Name()):
 		return false
 	case m.order != nil: // a rewrite on another member could undo a write
 		return m.order.Acts()

@@ -62,6 +62,12 @@ func (e *endpoint) linking(forgot map[string]mesh.Forgotten, meeting mesh.Meetin
 	e.linkings.Add(1)
 	e.rejections.linked()
 	for _, m := range e.bound() {
+		if m.released() {
+			for _, d := range m.disks {
+				d.Alone(false)
+			}
+			continue
+		}
 		f := forgot[m.Name()]
 		if meeting == mesh.First {
 			m.dropForgotten(f.Removed)
@@ -124,3 +130,6 @@ func (e *endpoint) rejoined(id cache.NodeID, was mesh.Absence) {
 	}
 	directory{e.disc, e}.Rename(id)
 }
+
+// released reports whether the region follows the log of a view, and so must not change its copy by itself.
+func (m *memoryEngine) released() bool { return m.order != nil && m.endpoints[0].mesh.Released(m) }

@@ -49,6 +49,9 @@ func (n *Node) rewind() {
 	taken := map[*memoryEngine][]cache.Element{}
 	take := func() {
 		for _, m := range n.regions.memories() {
+			if m.released() {
+				continue
+			}
 			els := m.TakeAfter(limit)
 			taken[m] = append(taken[m], els...)
 			count += len(els)

@@ -62,6 +62,7 @@ func (l *Links) turned(p *peer) {
 	l.mu.Lock()
 	if l.peers[p.addr] == p {
 		delete(l.peers, p.addr)
+		l.hasPeers.Store(len(l.peers) > 0)
 		l.late[p.addr] = time.Now()
 	}
 	maps.DeleteFunc(l.late, func(_ string, at time.Time) bool { return time.Since(at) >= freshTime })

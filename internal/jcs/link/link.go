@@ -65,6 +65,8 @@ type Config struct {
 
 // Links are one endpoint's connections with Java nodes. Run must be running.
 type Links struct {
+	hasPeers atomic.Bool // peers is not empty; written under mu
+
 	c Config
 
 	mu      sync.Mutex                // guards what follows

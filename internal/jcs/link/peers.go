@@ -132,6 +132,7 @@ func (l *Links) newPeer(addr string, g *jcs.Generation) *peer {
 // addLocked starts dialling a peer whose fields are all set.
 func (l *Links) addLocked(p *peer) {
 	l.peers[p.addr] = p
+	l.hasPeers.Store(len(l.peers) > 0)
 	if l.group != nil {
 		l.startLocked(p)
 	}
@@ -186,6 +187,7 @@ func (l *Links) dropped(addr string) bool {
 		return false
 	}
 	delete(l.peers, addr)
+	l.hasPeers.Store(len(l.peers) > 0)
 	if p.stop != nil {
 		p.stop()
 	}
@@ -205,11 +207,7 @@ func (l *Links) list() []*peer {
 
 // Any reports whether any Java node is known, connected or not: each follows the log, and
 // continues where it was after a break.
-func (l *Links) Any() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.peers) > 0
-}
+func (l *Links) Any() bool { return l.hasPeers.Load() }
 
 // Java reports whether the address is known to be a Java node's.
 func (l *Links) Java(addr string) bool {

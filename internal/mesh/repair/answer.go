@@ -65,7 +65,7 @@ func (s *syncer) compareSums(n uint64, sc *mesh.Payload) error {
 	s.theirs = nil
 	p := part{g: converge.Range{From: int(from), To: int(to)}}
 	var ok bool
-	p.r, ok = s.rp.c.Region(name)
+	p.r, ok = s.l.region(name)
 	if ok && !slices.Contains(s.their.regions, name) {
 		s.their.regions = append(s.their.regions, name)
 	}

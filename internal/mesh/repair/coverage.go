@@ -179,6 +179,9 @@ func (l *link) coverageFrames() (frames [][]byte) {
 	}
 	all, lacking := rp.Coverages(), rp.reunion.encodeLacking()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if r := rp.mesh.Held(name); !l.peer.Merges(r) {
+			continue
+		}
 		c := all[name]
 		payload := append(valuecodec.AppendText(nil, name), rp.coverageFlags(name, &c))
 		payload = binary.BigEndian.AppendUint64(payload, rp.stoppedAt(name))
@@ -228,6 +231,9 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 		return err
 	}
 	rp, now := l.rp, l.rp.c.Now().UnixMilli()
+	if !l.peer.Merges(rp.mesh.Held(name)) {
+		return nil
+	}
 	// The regions refuse such versions, so no round brings them.
 	ahead := func(_ cache.NodeID, time uint64) bool {
 		return cache.Stamp{Time: time}.UnixMilli()-now > cache.DefaultMaxAhead.Milliseconds()
@@ -241,7 +247,7 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 	rp.learnMembers(name, theirs)
 	related := rp.continuesFiles(name, &theirs.Coverage)
 	first := l.peer.learnCoverage(name, theirs, related)
-	if !first || !related {
+	if !first || !related || rp.supervisor.IsReleased(name) {
 		return nil
 	}
 	refilled := rp.refillIfOutdated(l, name, theirs)

@@ -95,7 +95,7 @@ func (l *link) receiveElements(s *mesh.Payload) error {
 	l.rp.traffic.syncBytesIn.Add(int64(size))
 	l.rp.traffic.elementBytesIn.Add(int64(size))
 	l.elementsArrived.Store(time.Now().UnixNano())
-	r, ok := l.rp.c.Region(name)
+	r, ok := l.region(name)
 	if !ok {
 		return nil
 	}

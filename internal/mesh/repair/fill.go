@@ -271,7 +271,7 @@ func (s *syncer) giveShare(n uint64, sc *mesh.Payload) error {
 		return fmt.Errorf("%w: a fill of buckets %d to %d, of %d", mesh.ErrProtocol, from, to, converge.Buckets)
 	}
 	s.theirs = nil
-	r, ok := s.rp.c.Region(name)
+	r, ok := s.l.region(name)
 	if !ok || r.Digest() == nil || s.rp.empty(r) {
 		return s.send(frameLater, ofSync(n))
 	}

@@ -62,6 +62,10 @@ func (rp *Repairer) Lacks(region string, since, now time.Time) string {
 // copy, other peers get only SettleTime, so that a sick one does not hold it back. A member whose
 // port refuses connections has ended or does not listen yet, and has nothing to send.
 func (rp *Repairer) lacks(region string, d *load, since, now time.Time) string {
+	if rp.supervisor.IsLeftToOrder(region) {
+		rp.reunion.release(region)
+		return ""
+	}
 	if percent, donors, ok := rp.bootstraps.percent(region); ok {
 		return fmt.Sprintf("filling %d %%, by %d peers", percent, donors)
 	}
@@ -148,7 +152,7 @@ func (rp *Repairer) awaitDonor(region string, d *load, now time.Time) string {
 // progress.
 func (p *peer) owes(region string, d *load, since, now time.Time) bool {
 	l := p.Link()
-	if l == nil || !l.Receives() || !p.Mode(region).Replicated() || p.isCompared(region) {
+	if l == nil || !l.Receives() || !p.Replicates(region) || p.isCompared(region) {
 		return false
 	}
 	progressed := p.rp.linkOf(l).elementsArrived.Load()

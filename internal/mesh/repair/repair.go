@@ -34,6 +34,8 @@ type endpoint interface {
 // supervisor is what it uses of a mesh.Supervisor.
 type supervisor interface {
 	IsFilled(region string) bool
+	IsReleased(region string) bool
+	IsLeftToOrder(region string) bool
 	Review()
 }
 
@@ -112,6 +114,12 @@ func (l *link) start() {
 	l.rp.reunion.linked(l)
 	l.queueCoverage()
 	l.AddLoop(l.serveSync)
+}
+
+// region returns a region that is merged with the peer, which it creates if necessary.
+func (l *link) region(name string) (mesh.Region, bool) {
+	r, ok := l.rp.c.Region(name)
+	return r, ok && l.peer.Merges(r)
 }
 
 // restart is called before a node that rejoins drops elements.

@@ -311,6 +311,18 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 	return ""
 }
 
+// release ends a region's wait for the files of other members.
+func (u *reunion) release(region string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if _, restored := u.stored.Coverages[region]; restored {
+		u.running[region] = true
+	}
+	if len(u.running) == len(u.stored.Coverages) {
+		clear(u.awaited)
+	}
+}
+
 // goOnWithoutLocked marks members as missing. It is called with reunion.mu.
 func (rp *Repairer) goOnWithoutLocked(names []string) {
 	for _, name := range names {

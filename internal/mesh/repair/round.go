@@ -25,6 +25,9 @@ func (rp *Repairer) Repair(ctx context.Context, region string) error {
 	for range 2 {
 		links, _ := rp.roster.ReplicaLinks(region)
 		for _, l := range links {
+			if !l.Member().Replicates(region) {
+				continue
+			}
 			if err := l.AwaitRound(ctx, region); err != nil {
 				return err
 			}
@@ -78,7 +81,7 @@ func (s *syncer) beginRound() error {
 	s.deferred = false
 	s.round = &round{n: n, front: front, lost: lost, progressed: time.Now(), refused: map[string]bool{}}
 	for _, r := range s.rp.c.Regions() {
-		if r.Digest() != nil {
+		if r.Digest() != nil && p.Merges(r) {
 			s.round.all = append(s.round.all, r)
 			s.round.wanted = append(s.round.wanted, part{r, converge.All})
 		}

@@ -65,8 +65,8 @@ func (h *Host) Process() *Host {
 // Addr returns the address of the host.
 func (h *Host) Addr() netip.Addr { return h.m.addr }
 
-// Kill ends the process the hard way: listeners close, connections are reset
-// and what is in flight from here is lost. A machine that is alive does a
+// Kill ends the process the hard way: listeners close, idle connections on an open way get a FIN, the others
+// are reset, and what is in flight from here is lost. A machine that is alive does a
 // little more for a process that dies of kill -9, see Exit. The host may
 // listen and dial again at once: that is the restarted service.
 func (h *Host) Kill() { h.end(true) }
@@ -87,7 +87,8 @@ func (h *Host) end(abrupt bool) {
 		return cmp.Or(a.local.Compare(b.local), a.remote.Compare(b.remote))
 	})
 	for _, c := range cs {
-		c.closeLocked(abrupt)
+		idle := len(c.out.flight) == 0 && !c.out.way.blocked
+		c.closeLocked(abrupt && !idle)
 	}
 	for _, g := range slices.Clone(h.n.groups) {
 		if g.h == h {
