@@ -38,6 +38,11 @@ type Config struct {
 	Peers   []string // host or host:port; one leads to the others. Without any, multicast finds them
 	Listen  string   // the address for peers; "" is ":7462", or the port of the invitation
 
+	Witness   bool // the node only votes, and has no copy of the ordered and exact regions
+	Ephemeral bool // it leaves the cluster by Close, as one that keeps nothing on disk does
+	// TakeoverAfter is how long one of two hosts waits for a silent primary; 0 is 30 s, and negative is never.
+	TakeoverAfter time.Duration
+
 	Files   []string     // cache.ccf files, the one with jcs.default first
 	CCF     *ccf.Config  // in place of all from Regions to Files: what was read already
 	Network Network      // "" is the machine's own

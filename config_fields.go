@@ -23,13 +23,24 @@ func (c *Config) hasCluster() bool {
 	return c.Join+c.Cluster+c.Secret+c.Listen != "" || len(c.Peers) > 0
 }
 
+func (c *Config) hostSettings() []invitation.Setting {
+	after := ""
+	switch {
+	case c.TakeoverAfter < 0:
+		after = "never"
+	case c.TakeoverAfter > 0:
+		after = c.TakeoverAfter.String()
+	}
+	return invitation.HostSettings(c.Witness, c.Ephemeral, after)
+}
+
 // settings returns nil if the node is to read Files by itself.
 func (c *Config) settings() (*ccf.Config, error) {
-	if !c.hasCluster() && len(c.Regions) == 0 {
+	if !c.hasCluster() && len(c.Regions) == 0 && len(c.hostSettings()) == 0 {
 		return c.CCF, nil
 	}
 	if c.CCF != nil {
-		return nil, errors.New("lateral: Config.CCF cannot be combined with Regions, Join, Cluster, Secret, Peers or Listen")
+		return nil, errors.New("lateral: Config.CCF cannot be combined with Regions, Join, Cluster, Secret, Peers, Listen, Witness, Ephemeral or TakeoverAfter")
 	}
 	keys, err := c.clusterKeys()
 	if err != nil {
@@ -78,6 +89,9 @@ func (c *Config) clusterKeys() (map[string]string, error) {
 		if value != "" {
 			keys[invitation.Endpoint+name] = value
 		}
+	}
+	for _, s := range c.hostSettings() {
+		set(s.Key, s.Value)
 	}
 	set("ClusterName", c.Cluster)
 	set("ClusterSecret", c.Secret)

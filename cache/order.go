@@ -14,6 +14,14 @@ type OrderStatus struct {
 	IsPrimary bool   `json:"is_primary,omitempty"`
 	Problem   string `json:"problem,omitempty"` // why writes wait here
 
+	// View numbers the agreements on the hosts. It is 0 before the first, and beside a host of a build without them.
+	View  uint64       `json:"view,omitempty"`
+	Hosts []HostStatus `json:"hosts,omitempty"` // by name
+	// Obstacle classifies why this node does not serve, such as ObstacleRemoved. It is "" if that passes by itself.
+	Obstacle  string `json:"obstacle,omitempty"`
+	Unsaved   string `json:"unsaved,omitempty"`   // why the list of hosts cannot be written to disk
+	Resetting bool   `json:"resetting,omitempty"` // its next start is that of a new host
+
 	Partitions []Partition `json:"partitions,omitempty"` // the latest, in order
 }
 

@@ -119,6 +119,7 @@ type SilentMember struct {
 	Endpoint string `json:"endpoint"`          // of this node, in whose mesh the member is
 	Name     string `json:"name,omitempty"`    // host/service.endpoint, "" if this node only knows it from peers
 	ID       string `json:"id"`                // of that incarnation
+	Listed   bool   `json:"listed,omitempty"`  // it is in the list of hosts
 	Strict   bool   `json:"strict,omitempty"`  // strict regions are not served because of it
 	Dropped  int    `json:"dropped,omitempty"` // after it was forgotten: elements of invalidated regions that this node dropped
 }

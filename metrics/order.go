@@ -24,9 +24,26 @@ func ofLastPartition(value func(p *cache.Partition) float64) func(*order) float6
 	}
 }
 
+func countHosts(counts func(h cache.HostStatus) bool) func(*order) float64 {
+	return func(o *order) (n float64) {
+		for _, h := range o.Hosts {
+			if counts(h) {
+				n++
+			}
+		}
+		return n
+	}
+}
+
 var orderFamilies = []family[order]{
 	yes("order_primary", "1 if this node runs the writes of the ordered regions.", func(o *order) bool { return o.IsPrimary }),
 	yes("order_available", "1 if this node knows a primary.", func(o *order) bool { return o.Primary != "" }),
+	gauge("order_view", "The number of the last agreement on hosts and primary.", largest, func(o *order) float64 { return float64(o.View) }),
+	gauge("order_hosts", "Hosts in the list, witnesses too.", largest, countHosts(func(cache.HostStatus) bool { return true })),
+	gauge("order_missing_hosts", "Of these, those without a link to this node.", largest,
+		countHosts(func(h cache.HostStatus) bool { return h.State == cache.HostMissing })),
+	gauge("order_current_copies", "Reachable hosts that have every acknowledged write, the primary too.", largest,
+		countHosts(func(h cache.HostStatus) bool { return h.State == cache.HostCurrent && !h.Witness })),
 	gauge("order_last_partition_timestamp_seconds", "When the last partition with two primaries ended.", largest,
 		ofLastPartition(func(p *cache.Partition) float64 { return float64(p.Ended.Unix()) })),
 	gauge("order_last_partition_duration_seconds", "For how long it lasted.", largest,

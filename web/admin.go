@@ -13,7 +13,7 @@ import (
 )
 
 // Admin returns Handler with what only those who run the service may use: profiles, which show
-// what is in memory, the log level, and forgetting members.
+// what is in memory, the log level, and changes of members and hosts.
 func (f *Front) Admin() http.Handler {
 	m := http.NewServeMux()
 	m.HandleFunc("GET /debug/pprof/", pprof.Index)
@@ -28,6 +28,9 @@ func (f *Front) Admin() http.Handler {
 	if f.Recover != nil {
 		m.HandleFunc("GET /v1/recover", f.recoverRegion)
 		m.HandleFunc("POST /v1/recover", f.recoverRegion)
+	}
+	if f.Hosts != nil {
+		f.hostRoutes(m)
 	}
 	if f.Members != nil {
 		m.HandleFunc("GET /v1/silent", f.silent)

@@ -10,7 +10,8 @@ interface View {
   hosts: { name: string, services: ServiceView[] }[], regions: RegionView[], stable: string[], order?: OrderStatus
   settings_differ?: boolean, standalone?: boolean
 }
-interface OrderStatus { primary?: string, is_primary?: boolean, problem?: string, partitions?: Partition[] }
+interface ListedHost { id: string, name: string, addrs?: string[], state: string, primary?: boolean, witness?: boolean, ephemeral?: boolean, votes?: boolean }
+interface OrderStatus { hosts?: ListedHost[], primary?: string, is_primary?: boolean, problem?: string, partitions?: Partition[] }
 interface Partition { with: string, began: string, ended: string, collisions: number, keys?: string[] }
 interface Warning { kind: 'secret' | 'loopback' | 'note' | 'remark' | 'fault' | 'memory', text: string, id?: string }
 interface Grid { cluster: string, group: string, expected: number, present: number, members: GridMember[], rows?: Cell[][] }

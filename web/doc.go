@@ -56,6 +56,10 @@
 //	GET    /v1/silent                              []cache.SilentMember
 //	GET    /v1/recover?region=R                    Recovery: what recovering an exact region may lose; POST recovers it
 //	POST   /v1/forget                              []cache.SilentMember: body is an id, host/service or host/service.endpoint
+//	POST   /v1/remove?host=H                       cache.HostStatus: takes a host off the list of hosts
+//	POST   /v1/leave                               takes this host off it
+//	POST   /v1/reset                               its next start is that of a new host; rejoin
+//	GET    /v1/takeover                            Takeover: what going on without the missing hosts may lose; POST does it
 //	GET    /v1/loglevel                            LogLevel
 //	PUT    /v1/loglevel                            LogLevel: body is debug, info, warn or error
 //	GET    /debug/pprof/                           profiles of the process, as package net/http/pprof has them

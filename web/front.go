@@ -39,6 +39,7 @@ type Front struct {
 	Probe   func()
 	Metrics http.Handler // answers scrapes; nil: no metrics
 	Members Members      // nil: members cannot be forgotten here
+	Hosts   Hosts        // nil: the list of hosts cannot be changed here
 	Level   Level        // the log level; nil: it cannot be changed here
 	// Dashboard is the web page for people; nil: none.
 	Dashboard *Dashboard

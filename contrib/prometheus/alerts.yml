@@ -87,6 +87,62 @@ groups:
           summary: "{{ $labels.endpoint }} of {{ $labels.instance }} waits for a member"
           description: "Tombstones are kept until it is back or removed (lateral forget). lateral stats names it."
 
+      - alert: LateralHostBehind
+        expr: lateral_health_problems{code="host-behind"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Host behind"
+          description: "lateral doctor has the details. Why it matters: writes go on without it, so it cannot take over until it has caught up. What to do: wait; if it lasts, run lateral doctor on NAME, and check its CPU, memory and network."
+
+      - alert: LateralHostMissing
+        expr: lateral_health_problems{code="host-missing"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Host missing"
+          description: "lateral doctor has the details. Why it matters: the cluster has one copy or vote less, and may not survive another failure. What to do: start it, or restore its network. If it is gone for good: lateral remove NAME."
+
+      - alert: LateralHostOutdated
+        expr: lateral_health_problems{code="host-outdated"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Host outdated"
+          description: "lateral doctor has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good: lateral takeover."
+
+      - alert: LateralHostRefused
+        expr: lateral_health_problems{code="host-refused"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Host refused"
+          description: "lateral doctor has the details. Why it matters: it is not ready, and serves no data. What to do: give it the maxmemory of the other hosts, and restart it."
+
+      - alert: LateralHostRemoved
+        expr: lateral_health_problems{code="host-removed"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Host removed"
+          description: "lateral doctor has the details. Why it matters: it is not ready, and serves no data. What to do: on that host, run lateral join --again, or lateral leave to use it for something else."
+
+      - alert: LateralHostUnadmitted
+        expr: lateral_health_problems{code="host-unadmitted"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Not admitted"
+          description: "lateral doctor has the details. Why it matters: it is not ready, and serves no data. What to do: start the other hosts, and open the firewall between them. If their addresses have changed, paste a new line of lateral invite."
+
+      - alert: LateralHostsUnsaved
+        expr: lateral_health_problems{code="hosts-unsaved"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Hosts not saved"
+          description: "lateral doctor has the details. Why it matters: a change of the primary or of the hosts depends on that file. What to do: make room in its state directory, or repair the disk."
+
       - alert: LateralJavaDisagree
         expr: lateral_jcs_observed_crossed_keys > 0
         for: 5m
@@ -133,6 +189,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} sees an incomplete mesh"
           description: "A link is down, a setting differs, a region takes no writes, or a disk fails. lateral mesh on a host says which and why."
+
+      - alert: LateralNoMajority
+        expr: lateral_health_problems{code="no-majority"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: No majority"
+          description: "lateral doctor has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts, or restore the network. If they have ended for good: lateral takeover."
 
       - alert: LateralNotPersisting
         expr: lateral_persist_problem == 1

@@ -22,9 +22,9 @@ type meshCmd struct {
 
 func (*meshCmd) Help() string {
 	return `Queries the nodes on this host, which know the links of all their peers.
-Exit status: 0 every expected link is up (and --nodes is met); 1 something is
-missing, nodes differ in a setting that changes answers, a region takes no writes,
-or a node cannot keep its data on disk; 2 no node answered.
+Exit status: 0 every expected link is up (and --nodes is met); 1 a link or a host
+is missing, a host is behind, nodes differ in a setting that changes answers, writes
+are refused, or a node cannot keep its data on disk; 2 no node answered.
 
 So that a setting can be changed host by host, --wait prints different settings
 but does not fail for them in the first ten minutes of a node on this host.

@@ -25,6 +25,12 @@ func ofEndpoint(e cache.EndpointStatus) cache.Status {
 	return cache.Status{Endpoints: []cache.EndpointStatus{e}}
 }
 
+func ofOrder(o cache.OrderStatus) cache.Status { return cache.Status{Order: &o} }
+
+func ofHost(state string) cache.Status {
+	return ofOrder(cache.OrderStatus{Hosts: []cache.HostStatus{{ID: "1", State: cache.HostCurrent}, {ID: "2", Name: "b/s", State: state}}})
+}
+
 func ofLink(l cache.LinkStatus) cache.Status {
 	l.Protocol, l.From, l.To = "mesh", cache.Party{Host: "a", Service: "s"}, cache.Party{Host: "b", Service: "s"}
 	return ofEndpoint(cache.EndpointStatus{Links: []cache.LinkStatus{l}})
@@ -61,6 +67,14 @@ var examples = map[string]struct {
 	"unrestored":      {warned("of a newer service"), "a/s: x"},
 	"volatile":        {warned(Volatile), "a/s: x"},
 	"data-missing":    {warned(DataMissing), "a/s: x"},
+	"host-missing":    {ofHost(cache.HostMissing), "host b/s is missing"},
+	"host-behind":     {ofHost(cache.HostBehind), "host b/s is behind"},
+	"host-unadmitted": {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleUnadmitted}), "a/s has not reached the cluster that invited it"},
+	"host-refused":    {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleRefused, Problem: "x"}), "a/s is refused: x"},
+	"host-removed":    {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleRemoved}), "a/s was removed from its cluster; lateral join --again brings it back"},
+	"host-outdated":   {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleOutdated}), "a/s is outdated, and waits for the hosts that went on without it"},
+	"no-majority":     {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleNoMajority}), "a/s reaches neither a primary nor enough votes to choose one"},
+	"hosts-unsaved":   {ofOrder(cache.OrderStatus{Unsaved: "x"}), "a/s cannot write the list of hosts: x"},
 	"unwritable":      {ofRegion(cache.RegionStatus{Unwritable: "{node}"}), "region R takes no writes in s: {node}"},
 	"partly-loaded":   {ofRegion(cache.RegionStatus{Incomplete: "x"}), "region R in s is incomplete: x"},
 	"unleased":        {ofEndpoint(cache.EndpointStatus{Leases: []cache.LeaseStatus{{Addr: "b", Why: "x"}}}), "a/s E: strict regions bypass memory: no lease from b: x"},

@@ -42,11 +42,13 @@ func (r *Report) modesDiffer(region string) bool {
 
 // faultsText continues the summary of a report with faults.
 func (r *Report) faultsText() (text string) {
-	settings, disks, others, regions := 0, 0, 0, map[string]bool{}
+	hosts, settings, disks, others, regions := 0, 0, 0, 0, map[string]bool{}
 	for _, f := range r.Faults {
 		switch f.Kind {
 		case cache.FaultSettings:
 			settings++
+		case health.HostMissing:
+			hosts++
 		case cache.FaultDisk:
 			disks++
 		case cache.FaultUnwritable:
@@ -54,6 +56,9 @@ func (r *Report) faultsText() (text string) {
 		default:
 			others++
 		}
+	}
+	if hosts > 0 {
+		text += ", " + console.Count(hosts, "missing host")
 	}
 	if settings > 0 {
 		text += ", " + console.Count(settings, "different setting")

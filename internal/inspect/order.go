@@ -4,6 +4,7 @@ package inspect
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -33,6 +34,7 @@ func printOrders(s *console.Screen, all []Order) {
 		if !slices.Contains(primaries, o.Primary) {
 			primaries = append(primaries, o.Primary)
 			s.Printf("ordered regions of %s: %s\n", o.Service, console.Printable(o.PrimaryText()))
+			printHosts(s, o.Hosts)
 		}
 		others := partitions
 		for _, p := range o.Partitions {
@@ -50,6 +52,24 @@ func printOrders(s *console.Screen, all []Order) {
 			s.Printf("    and others\n")
 		}
 	}
+}
+
+func printHosts(s *console.Screen, hosts []cache.HostStatus) {
+	if len(hosts) < 2 {
+		return
+	}
+	t := &console.Table{Head: []string{"host", "role", "state", "votes", "address", "id"}}
+	for _, h := range hosts {
+		role, votes := h.Role(), "no"
+		if h.Ephemeral {
+			role += ", ephemeral"
+		}
+		if h.Votes {
+			votes = "yes"
+		}
+		t.Add(h.Name, role, h.State, votes, console.OrDash(strings.Join(h.Addrs, " ")), h.ID)
+	}
+	s.Table("  ", t)
 }
 
 // samePartition reports whether two services report the same, although they linked at different moments.

@@ -136,6 +136,8 @@ func (r *Report) hint() string {
 		return "only this node is known. If there should be others: lateral doctor"
 	case r.Complete && r.oneHost:
 		return "this host only: no peer on another host is known. If there should be one: lateral doctor"
+	case slices.ContainsFunc(r.Faults, func(f cache.Fault) bool { return f.Kind == health.HostMissing }):
+		return "start the missing host, or run lateral doctor here and there. If it is gone for good: lateral remove HOST"
 	case r.Complete, r.linked:
 		return ""
 	}

@@ -197,6 +197,20 @@ func (v Invitation) Peers() (list []Setting) {
 	return list
 }
 
+// HostSettings returns those of a host's role, where they are not the default.
+func HostSettings(witness, ephemeral bool, takeoverAfter string) (list []Setting) {
+	if witness {
+		list = append(list, Setting{"Witness", "true"})
+	}
+	if ephemeral {
+		list = append(list, Setting{"Ephemeral", "true"})
+	}
+	if takeoverAfter != "" {
+		list = append(list, Setting{"TakeoverAfter", takeoverAfter})
+	}
+	return list
+}
+
 // Port returns that of the first address, which a joining node takes for itself too: then one
 // firewall rule fits all hosts.
 func (v Invitation) Port() int {

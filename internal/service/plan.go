@@ -110,15 +110,37 @@ func (o *Options) load(files []string) (*ccf.Config, error) {
 	}
 	maps.Copy(overrides, o.Define)
 	if len(files) > 0 {
-		return ccf.Options{Overrides: overrides}.Load(files...)
+		return o.withHostKeys(overrides, func(with ccf.Options) (*ccf.Config, error) { return with.Load(files...) })
 	}
 	ofEndpoint := func(key string) bool { return strings.HasPrefix(key, invitation.Endpoint) }
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(overrides)), ofEndpoint) {
 		overrides[invitation.Endpoint+"Standalone"] = "true"
 	}
-	c, err := ccf.Options{Overrides: overrides}.Parse(builtIn)
+	c, err := o.withHostKeys(overrides, func(with ccf.Options) (*ccf.Config, error) { return with.Parse(builtIn) })
 	c.Files = []string{}
 	return c, err
+}
+
+// withHostKeys reads a configuration, and again with the flags, once the names of its endpoints are known.
+func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Options) (*ccf.Config, error)) (*ccf.Config, error) {
+	c, err := read(ccf.Options{Overrides: overrides})
+	settings := invitation.HostSettings(o.Witness, o.Ephemeral, o.TakeoverAfter)
+	if err != nil || len(settings) == 0 {
+		return c, err
+	}
+	for _, a := range c.Auxiliaries {
+		if a.Lateral == nil {
+			continue
+		}
+		prefix := "jcs.auxiliary." + a.Name + ".attributes."
+		if a.Lateral.Standalone { // short keys imply that only without a key of the endpoint
+			overrides[prefix+"Standalone"] = "true"
+		}
+		for _, s := range settings {
+			overrides[prefix+s.Key] = s.Value
+		}
+	}
+	return read(ccf.Options{Overrides: overrides})
 }
 
 func (o *Options) joinKeys() (map[string]string, error) {

@@ -35,6 +35,7 @@ type Options struct {
 
 	ccffiles.Properties
 	readyOptions
+	hostOptions  `group:"Among the hosts:"`
 	habitOptions `group:"As in redis-server:"`
 	respOptions  `group:"Redis clients:"`
 	httpOptions  `group:"HTTP API and dashboard:"`
@@ -49,6 +50,13 @@ type Options struct {
 	RuntimeDir    string           `kong:"-"` // directory of the sockets
 	OwnRuntimeDir bool             `kong:"-"` // it is not the default
 	Now           func() time.Time `kong:"-"` // the wall clock; nil is that of this machine
+}
+
+// hostOptions stand for keys of the endpoints.
+type hostOptions struct {
+	Witness       bool   `help:"Only vote, and hold no data."`
+	Ephemeral     bool   `help:"Leave the cluster by stopping, as under autoscaling."`
+	TakeoverAfter string `placeholder:"DUR" help:"Of two hosts, how long the other waits for a silent primary; or never. Default 30s."`
 }
 
 // readyOptions say when a service is ready.

@@ -2,7 +2,7 @@
 
 import { $, el, put, mark, fill, cells, millis, number, date, line } from './dom.js'
 
-/** Shows the primary of the ordered regions, and the partitions that they have had. @param {OrderStatus | undefined} order */
+/** Shows the primary and the hosts of the ordered regions, and the partitions that they have had. @param {OrderStatus | undefined} order */
 export function show(order) {
   $('#order').hidden = !order
   if (!order) return
@@ -11,6 +11,7 @@ export function show(order) {
   else if (order.primary) put(state, `The primary is ${line(order.primary)}${order.is_primary ? ', this node' : ''}`)
   else put(state, 'A primary is being chosen')
   mark(state, 'class', order.problem || !order.primary ? 'bad' : 'up')
+  showHosts(order.hosts ?? [])
   const partitions = [...order.partitions ?? []].reverse()
   $('#partitions').hidden = partitions.length === 0
   fill($('#partitions tbody'), partitions, p => p.ended, row, (tr, p) => {
@@ -21,6 +22,20 @@ export function show(order) {
     const keys = (p.keys ?? []).map(line)
     if (p.collisions > keys.length) keys.push('and others')
     fill($('ul', tr), keys, key => key, key => el('li', {}, el('bdi', {}, key)))
+  })
+}
+
+/** @param {ListedHost[]} hosts */
+function showHosts(hosts) {
+  $('#listed-hosts').hidden = hosts.length < 2
+  fill($('#listed-hosts tbody'), hosts, h => h.id, () => cells(5, []), (tr, h) => {
+    const role = h.primary ? 'primary' : h.witness ? 'witness' : 'copy'
+    put(tr.children[0], line(h.name))
+    put(tr.children[1], h.ephemeral ? `${role}, ephemeral` : role)
+    put(tr.children[2], h.state)
+    mark(tr.children[2], 'class', h.state === 'current' ? 'up' : 'bad')
+    put(tr.children[3], h.votes ? 'yes' : 'no')
+    put(tr.children[4], line((h.addrs ?? []).join(' ')))
   })
 }
 

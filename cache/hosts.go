@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cache
+
+import "errors"
+
+// A HostStatus is an entry in the list of hosts of the ordered regions, as one node sees it.
+type HostStatus struct {
+	ID    string   `json:"id"`   // it outlasts restarts, unless the host keeps nothing on disk
+	Name  string   `json:"name"` // host/service
+	Addrs []string `json:"addrs,omitempty"`
+	State string   `json:"state"` // HostCurrent, HostBehind or HostMissing
+
+	Self      bool `json:"self,omitempty"`
+	Primary   bool `json:"primary,omitempty"`
+	Witness   bool `json:"witness,omitempty"`   // it has no data
+	Ephemeral bool `json:"ephemeral,omitempty"` // it leaves by stopping
+	Votes     bool `json:"votes,omitempty"`
+}
+
+// The states of a host: a stable interface.
+const (
+	HostCurrent = "current" // it has every acknowledged write, or is a witness
+	HostBehind  = "behind"  // it is linked, and catches up
+	HostMissing = "missing" // there is no link with it
+)
+
+// The values of OrderStatus.Obstacle: a stable interface.
+const (
+	ObstacleUnadmitted = "unadmitted"  // it was invited, and has not reached its cluster
+	ObstacleRefused    = "refused"     // it cannot hold the data
+	ObstacleRemoved    = "removed"     // it has left, or an operator has removed it
+	ObstacleOutdated   = "outdated"    // missing hosts have gone on without it
+	ObstacleNoMajority = "no-majority" // it reaches too few votes
+)
+
+var (
+	// ErrNoHost is the error for a name that is not in the list of hosts.
+	ErrNoHost = errors.New("no such host")
+	// ErrHostsUnchanged is wrapped by the error of a removal or takeover that is refused.
+	ErrHostsUnchanged = errors.New("the hosts stay as they are")
+	// ErrWitness is the error of a command for an ordered region on a witness.
+	ErrWitness = errors.New("this host is a witness and holds no data; connect to another host of the cluster")
+)
+
+// Role returns primary, witness or copy.
+func (h *HostStatus) Role() string {
+	switch {
+	case h.Primary:
+		return "primary"
+	case h.Witness:
+		return "witness"
+	}
+	return "copy"
+}

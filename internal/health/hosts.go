@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"time"
+
+	"lateral/cache"
+)
+
+// Codes of conditions of the list of hosts.
+const (
+	HostMissing = "host-missing"
+	HostBehind  = "host-behind"
+)
+
+const obstacleWhy = "it is not ready, and serves no data"
+
+var hostConditions = []*Condition{
+	{
+		Code: HostMissing, Level: Failure, Topic: TopicMesh, Headline: "Host missing", Fault: true, Delay: 2 * time.Minute,
+		Sentence: "host {subject} is missing",
+		Why:      "the cluster has one copy or vote less, and may not survive another failure",
+		Remedy:   "start it, or restore its network. If it is gone for good:\n    lateral remove {arg}",
+		Find:     hostsThatAre(cache.HostMissing),
+	},
+	{
+		Code: HostBehind, Level: Warning, Topic: TopicAgreement, Headline: "Host behind", Unsettled: true, Delay: 10 * time.Minute,
+		Sentence: "host {subject} is behind",
+		Why:      "writes go on without it, so it cannot take over until it has caught up",
+		Remedy:   "wait; if it lasts, run lateral doctor on {subject}, and check its CPU, memory and network",
+		Find:     hostsThatAre(cache.HostBehind),
+	},
+	{
+		Code: "host-unadmitted", Level: Failure, Topic: TopicMesh, Headline: "Not admitted", Fault: true, Delay: 2 * time.Minute,
+		Sentence: "{node} has not reached the cluster that invited it",
+		Why:      obstacleWhy,
+		Remedy:   "start the other hosts, and open the firewall between them. If their addresses have changed, paste a new line of lateral invite",
+		Find:     obstacleIs(cache.ObstacleUnadmitted),
+	},
+	{
+		Code: "host-refused", Level: Failure, Topic: TopicMesh, Headline: "Host refused", Fault: true, Delay: time.Minute,
+		Sentence: "{node} is refused: {value}",
+		Why:      obstacleWhy,
+		Remedy:   "give it the maxmemory of the other hosts, and restart it",
+		Find:     obstacleIs(cache.ObstacleRefused),
+	},
+	{
+		Code: "host-removed", Level: Failure, Topic: TopicMesh, Headline: "Host removed", Fault: true, Delay: time.Minute,
+		Sentence: "{node} was removed from its cluster; lateral join --again brings it back",
+		Why:      obstacleWhy,
+		Remedy:   "on that host, run lateral join --again, or lateral leave to use it for something else",
+		Find:     obstacleIs(cache.ObstacleRemoved),
+	},
+	{
+		Code: "host-outdated", Level: Failure, Topic: TopicMesh, Headline: "Host outdated", Fault: true, Delay: time.Minute,
+		Sentence: "{node} is outdated, and waits for the hosts that went on without it",
+		Why:      obstacleWhy,
+		Remedy:   "start the missing hosts. If their data is gone for good:\n    lateral takeover",
+		Find:     obstacleIs(cache.ObstacleOutdated),
+	},
+	{
+		Code: "no-majority", Level: Failure, Topic: TopicMesh, Headline: "No majority", Fault: true, Delay: time.Minute,
+		Sentence: "{node} reaches neither a primary nor enough votes to choose one",
+		Why:      obstacleWhy,
+		Remedy:   "start the missing hosts, or restore the network. If they have ended for good:\n    lateral takeover",
+		Find:     obstacleIs(cache.ObstacleNoMajority),
+	},
+	{
+		Code: "hosts-unsaved", Level: Failure, Topic: TopicLoss, Headline: "Hosts not saved", Fault: true, Delay: time.Minute,
+		Sentence: "{node} cannot write the list of hosts: {value}",
+		Why:      "a change of the primary or of the hosts depends on that file",
+		Remedy:   "make room in its state directory, or repair the disk",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if n.Order != nil && n.Order.Unsaved != "" {
+				report(Problem{Value: n.Order.Unsaved})
+			}
+		}),
+	},
+}
+
+// hostsThatAre reports each host once, however many nodes list it.
+func hostsThatAre(state string) Finder {
+	return func(c *Cluster, report func(Problem)) {
+		seen := map[string]bool{}
+		for _, n := range c.Nodes {
+			if n.Order == nil {
+				continue
+			}
+			for _, h := range n.Order.Hosts {
+				explained := h.Self && n.Order.Obstacle != ""
+				if h.State == state && !seen[h.ID] && !explained {
+					seen[h.ID] = true
+					report(Problem{Subject: h.Name, About: h.Addrs})
+				}
+			}
+		}
+	}
+}
+
+func obstacleIs(obstacle string) Finder {
+	return EachNode(func(n *cache.Status, report func(Problem)) {
+		if n.Order != nil && n.Order.Obstacle == obstacle {
+			report(Problem{Value: n.Order.Problem})
+		}
+	})
+}
