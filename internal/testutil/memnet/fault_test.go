@@ -38,6 +38,31 @@ func reader(c net.Conn) (got func() string, end <-chan error) {
 	}, done
 }
 
+func TestRejectResetsTheSender(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New()
+		c, d := pair(t, n.Host(addrA), n.Host(addrB))
+		defer d.Close()
+		_, sender := reader(c)
+		got, receiver := reader(d)
+		n.Reject(addrA, addrB)
+		if got() != "" || len(sender) > 0 {
+			t.Error("an idle connection has ended")
+		}
+		write(t, c, "rejected")
+		if err := <-sender; !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("the sender reads %v", err)
+		}
+		if _, err := n.Host(addrA).Dial(t.Context(), d.LocalAddr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("a dial: %v", err)
+		}
+		n.HealAll()
+		if got() != "" || len(receiver) > 0 {
+			t.Errorf("the receiver has noticed it, and read %q", got())
+		}
+	})
+}
+
 func TestBlockHoldsBytesUntilHeal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New()

@@ -238,6 +238,9 @@ func (h *Host) connect(to netip.AddrPort) (*conn, <-chan struct{}, error) {
 		return nil, nil, os.NewSyscallError("connect", syscall.EHOSTUNREACH)
 	}
 	there, back := n.wayLocked(h.m.addr, end), n.wayLocked(end, h.m.addr)
+	if there.blocked && there.rejects {
+		return nil, nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
+	}
 	if there.blocked || back.blocked {
 		return nil, n.changed, nil
 	}

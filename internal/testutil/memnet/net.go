@@ -40,6 +40,7 @@ type Net struct {
 // A way is one direction between two hosts.
 type way struct {
 	blocked bool
+	rejects bool // while blocked: the sender gets RST
 	delay   time.Duration
 	rate    int       // bytes per second of all connections together; 0: no limit
 	free    time.Time // when the bytes sent so far have passed at that rate
@@ -84,7 +85,18 @@ func (n *Net) Seed(seed uint64) {
 func (n *Net) Block(from, to netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.wayLocked(from, to).blocked = true
+	w := n.wayLocked(from, to)
+	w.blocked, w.rejects = true, false
+}
+
+// Reject is Block by a firewall that answers with RST: a dial is refused, and a connection is reset at the
+// sender's end when that sends. An idle connection notices nothing.
+func (n *Net) Reject(from, to netip.Addr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	w := n.wayLocked(from, to)
+	w.blocked, w.rejects = true, true
+	n.flowLocked()
 }
 
 // Partition blocks both ways between a and b.

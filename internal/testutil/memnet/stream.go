@@ -74,6 +74,10 @@ func (s *stream) pumpLocked() {
 			s.wakeIn(wait)
 			break
 		}
+		if s.way.blocked && s.way.rejects && !g.rst {
+			s.to.peer.abortLocked()
+			break
+		}
 		if s.way.drops(g) && !g.rst {
 			break // TCP would repeat it until it arrives
 		}
