@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 	"sync"
@@ -376,6 +377,11 @@ func (c *Cursor) Seq() uint64 { return c.seq }
 // many there are: none if all are read. The bytes must not be changed, and are valid until the
 // next Read. ErrGap: the cursor was too slow.
 func (c *Cursor) Read() (records []byte, first, count uint64, err error) {
+	return c.ReadAtMost(math.MaxUint64)
+}
+
+// ReadAtMost is Read for a limited number of records.
+func (c *Cursor) ReadAtMost(limit uint64) (records []byte, first, count uint64, err error) {
 	c.log.mu.Lock()
 	defer c.log.mu.Unlock()
 	if c.borrowed != nil {
@@ -389,7 +395,10 @@ func (c *Cursor) Read() (records []byte, first, count uint64, err error) {
 		return nil, 0, 0, err
 	}
 	records, first, count = c.at.buf[c.off:], c.seq, c.at.count-c.nth
-	c.off, c.nth, c.seq = len(c.at.buf), c.at.count, c.seq+count
+	if count > limit {
+		records, count = records[:lengthOf(records, limit)], limit
+	}
+	c.off, c.nth, c.seq = c.off+len(records), c.nth+count, c.seq+count
 	c.borrowed = c.at
 	c.at.lent++
 	if invariant.Enabled {
@@ -442,4 +451,13 @@ func (c *Cursor) Wait(ctx context.Context, other <-chan struct{}) bool {
 		c.log.mu.Unlock()
 		return false
 	}
+}
+
+// lengthOf returns the bytes of the first records.
+func lengthOf(records []byte, count uint64) (length int) {
+	for range count {
+		n, w := binary.Uvarint(records[length:])
+		length += w + int(n)
+	}
+	return length
 }

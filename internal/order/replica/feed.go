@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"sync"
+
+	"lateral/cache"
+	"lateral/internal/changelog"
+	"lateral/internal/order/view"
+	"lateral/internal/valuecodec"
+)
+
+// The kinds of frames. These are wire numbers.
+const (
+	startFrame = iota + 1
+	namesFrame
+	changesFrame
+	keysFrame
+	filledFrame
+)
+
+// A start is the first frame of a feed.
+type start struct {
+	Position view.Position `json:"position"`
+	Owner    cache.NodeID  `json:"owner"`
+	Refill   bool          `json:"refill,omitempty"`
+}
+
+// An Emit takes a frame in two parts, and keeps neither.
+type Emit func(head, body []byte)
+
+// A Feed is the primary's side of one subscription. One goroutine at a time uses it.
+type Feed struct {
+	log    *Log
+	id     uint64
+	start  *start // nil once it is sent
+	cursor *changelog.Cursor
+	sent   uint64 // the index of the last record
+	names  int
+	head   []byte
+}
+
+// Resume returns a feed of the records after a position. It fails if the log no longer has them.
+func (l *Log) Resume(subscription uint64, from view.Position) (*Feed, error) {
+	cursor, err := l.cursor(from.Index)
+	if err != nil {
+		return nil, err
+	}
+	return &Feed{log: l, id: subscription, start: &start{Position: from, Owner: l.records.Owner()}, cursor: cursor, sent: from.Index}, nil
+}
+
+func (f *Feed) begin(kind byte) []byte {
+	f.head = binary.AppendUvarint(append(f.head[:0], kind), f.id)
+	return f.head
+}
+
+// Next emits the next records up to an index, and reports whether more are left. The other copies have the log up to committed.
+func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
+	if f.start != nil {
+		text, _ := json.Marshal(f.start) // numbers cannot fail
+		emit(f.begin(startFrame), text)
+		f.start = nil
+	}
+	if f.sent >= upTo {
+		return false, nil
+	}
+	records, _, count, err := f.cursor.ReadAtMost(upTo - f.sent)
+	if err != nil || count == 0 {
+		return false, err
+	}
+	for _, name := range f.log.records.Names(f.names) {
+		emit(valuecodec.AppendText(f.begin(namesFrame), name), nil)
+		f.names++
+	}
+	f.sent += count
+	f.head = binary.AppendUvarint(f.begin(changesFrame), committed)
+	emit(f.head, records)
+	return f.sent < upTo, nil
+}
+
+// A Refill is a feed while it sends the keys. Its caller reads them in steps: Begin, any number of Append, End,
+// and then Append and Flush for values that cannot change.
+type Refill struct {
+	*Feed
+	gate  sync.Locker
+	emit  Emit
+	flush func() error
+
+	at      uint64 // the end of the log at the last step
+	region  string
+	records []byte
+}
+
+// Refill begins one. gate keeps all writers out. flush may wait until emitted frames have been sent.
+func (l *Log) Refill(subscription uint64, gate sync.Locker, emit Emit, flush func() error) (*Refill, error) {
+	gate.Lock()
+	defer gate.Unlock()
+	from, _ := l.Position()
+	f, err := l.Resume(subscription, from)
+	if err != nil {
+		return nil, err
+	}
+	f.start.Refill = true
+	return &Refill{Feed: f, gate: gate, emit: emit, flush: flush}, nil
+}
+
+// Begin keeps writers out until End. The records of the last step have been flushed.
+func (r *Refill) Begin(region string) {
+	r.gate.Lock()
+	r.region, r.at = region, r.log.Index()
+}
+
+// End lets the writers go on.
+func (r *Refill) End() { r.gate.Unlock() }
+
+// Append copies a record of a snapshot.
+func (r *Refill) Append(kind byte, c cache.Change) {
+	r.records = changelog.Append(append(r.records, kind), &c, 0, r.log.records.Owner())
+}
+
+// Flush sends the log up to the last step, and then the records.
+func (r *Refill) Flush() (err error) {
+	for more := true; more && err == nil; {
+		more, err = r.Next(r.at, 0, r.emit)
+		err = cmp.Or(err, r.flush())
+	}
+	for rest := r.records; len(rest) > 0 && err == nil; {
+		size := leadingRecords(rest)
+		r.emit(valuecodec.AppendText(r.begin(keysFrame), r.region), rest[:size])
+		rest, err = rest[size:], r.flush()
+	}
+	r.records = r.records[:0]
+	return err
+}
+
+// keysFrameSize is exceeded by one record at most.
+const keysFrameSize = 256 << 10
+
+func leadingRecords(records []byte) (size int) {
+	for size < min(len(records), keysFrameSize) {
+		length, width := binary.Uvarint(records[size+1:])
+		size += 1 + width + int(length)
+	}
+	return size
+}
+
+// Finish follows the last step.
+func (r *Refill) Finish() error {
+	if err := r.Flush(); err != nil {
+		return err
+	}
+	r.emit(r.begin(filledFrame), nil)
+	return nil
+}

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
+// A Fork describes a branch that has given way to another.
+type Fork struct {
+	With   string `json:"with"`             // the primary of the other
+	Time   uint64 `json:"time,omitempty"`   // of the last version that they share; 0 if they are unrelated
+	Revoke bool   `json:"revoke,omitempty"` // its deletions were made by the cluster's own clients
+}
+
+// meetPeers takes the views of others. It reports whether the primary of another branch is there.
+func (m *Machine) meetPeers() (rival bool) {
+	for i := range m.peers {
+		p := &m.peers[i]
+		switch {
+		case !m.hears(p) || p.View == nil || m.View.HasRemoved(p.ID) || m.View.HasRemoved(m.Host):
+		case m.View == nil:
+			m.join(p)
+		case p.View.ID() != m.View.ID():
+			rival = m.meet(p) || rival
+		case p.Clone:
+			m.Host = HostID(m.self.Process) & MaxHostID
+			m.self.ID, m.over = m.Host, m.leads()
+		}
+	}
+	return rival
+}
+
+// join takes the first view. Data from files without one counts as a branch.
+func (m *Machine) join(p *peer) {
+	switch {
+	case !m.in.Unshared || m.in.Position.Writes == 0:
+		m.install(p.View)
+	case m.in.Founder:
+		m.install(m.firstView())
+	default:
+		m.giveWay(p)
+	}
+}
+
+// meet decides between the view of this host and another.
+func (m *Machine) meet(p *peer) (rival bool) {
+	behind, contested := m.View.descendsFrom(p.View)
+	if behind && !contested {
+		return false
+	}
+	ahead, contested := p.View.descendsFrom(m.View)
+	primary := m.peer(m.View.Epoch().Process)
+	loyal := m.hears(primary) && primary.View.Epoch() == m.View.Epoch() && !m.over
+	hasMore := m.leads() || m.Fork != nil || (m.hasData() && !p.View.Contains(m.position()))
+	switch {
+	case p.View.HasRemoved(m.Host), ahead && !contested:
+		m.install(p.View)
+	case loyal: // the primary decides
+	case ahead && !hasMore:
+		m.install(p.View)
+	case p == primary, m.losesTo(p):
+		m.giveWay(p)
+	default: // the counts stand still until one side has given way
+		return m.leads() && p.View.Epoch().Process == p.Process && !p.Over
+	}
+	return false
+}
+
+// losesTo compares with a count that the other branch has announced. Counts only grow, so at most one gives way.
+func (m *Machine) losesTo(p *peer) bool {
+	if !p.View.Host(p.ID).Current || p.Position.Epoch == (EpochID{}) {
+		return false
+	}
+	return cmp.Or(cmp.Compare(p.Position.Writes, m.in.Position.Writes), p.View.Epoch().compare(m.View.Epoch())) > 0
+}
+
+func (m *Machine) giveWay(p *peer) {
+	if m.position().Writes > 0 || m.leads() {
+		m.Fork = forkOf(m.View, p.View)
+	}
+	m.install(p.View)
+}
+
+func forkOf(loser, winner *View) *Fork {
+	f := &Fork{With: winner.Host(winner.Primary).Name}
+	for i, common := range slices.Backward(winner.Epochs) {
+		own := loser.find(common.EpochID)
+		if own < 0 {
+			continue
+		}
+		lost := loser.Epochs[own+1:]
+		f.Time = math.MaxUint64
+		for _, e := range slices.Concat(lost, winner.Epochs[i+1:]) {
+			f.Time = min(f.Time, e.Start.Time)
+		}
+		f.Revoke = !slices.ContainsFunc(lost, func(e Epoch) bool { return e.Moved })
+		break
+	}
+	return f
+}

@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
+// An EpochID names the time in which one process is the primary.
+type EpochID struct {
+	First   uint64  `json:"first"` // the number of its first view
+	Process Process `json:"process"`
+	Forced  bool    `json:"forced,omitempty"` // no ballot has decided that view
+}
+
+func (a EpochID) compare(b EpochID) int {
+	return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Process, b.Process), prefer(a.Forced, b.Forced))
+}
+
+// An Epoch is a part of the history.
+type Epoch struct {
+	EpochID
+	Start Position `json:"start"`           // of its primary when it began
+	Lossy bool     `json:"lossy,omitempty"` // forced by a process that may have lacked answered writes
+	Moved bool     `json:"moved,omitempty"` // forced by a process that may be a clone
+}
+
+// maxEpochs bounds those of a view. A host that has missed more counts as one of an unrelated history.
+const maxEpochs = 64
+
+// A Position identifies the content of a copy: the first records of an epoch's log. The zero value is no copy.
+type Position struct {
+	Epoch  EpochID `json:"epoch,omitzero"`
+	Index  uint64  `json:"index,omitempty"`  // records since the first view
+	Writes uint64  `json:"writes,omitempty"` // those of them that are changes, and the keys of the first view
+	Time   uint64  `json:"time,omitempty"`   // of the newest version
+	// Inexact says that the copy is only near this position, so that no log continues it.
+	Inexact bool `json:"inexact,omitempty"`
+}
+
+// find returns the index of an epoch, or -1.
+func (v *View) find(id EpochID) int {
+	if v == nil {
+		return -1
+	}
+	return slices.IndexFunc(v.Epochs, func(e Epoch) bool { return e.EpochID == id })
+}
+
+// parent returns the index of the epoch whose log another continues, or -1.
+func (v *View) parent(epoch int) int {
+	start := v.Epochs[epoch].Start
+	parent := v.find(start.Epoch)
+	if start.Inexact || parent >= epoch {
+		return -1
+	}
+	return parent
+}
+
+// Contains reports whether the primary's log continues a position.
+func (v *View) Contains(p Position) bool {
+	p = v.Earliest(p)
+	end := uint64(math.MaxUint64)
+	for i := v.find(v.Epoch()); i >= 0; i = v.parent(i) {
+		if v.Epochs[i].EpochID == p.Epoch {
+			return p.Index <= end && !p.Inexact
+		}
+		end = min(end, v.Epochs[i].Start.Index)
+	}
+	return false
+}
+
+// Earliest names a position by the epoch that wrote its last record.
+func (v *View) Earliest(p Position) Position {
+	for i := v.find(p.Epoch); i >= 0; i = v.parent(i) {
+		p.Epoch = v.Epochs[i].EpochID
+		if p.Inexact || p.Index > v.Epochs[i].Start.Index {
+			break
+		}
+	}
+	return p
+}
+
+// comparePositions orders copies by how much of the history they have.
+func (v *View) comparePositions(a, b Position) int {
+	a, b = v.Earliest(a), v.Earliest(b)
+	return cmp.Or(a.Epoch.compare(b.Epoch), cmp.Compare(a.Index, b.Index), prefer(a.Inexact, b.Inexact))
+}
+
+// descendsFrom reports whether a view comes after another on the same branch. With contested, the step from
+// that one was a takeover, which may have left answered writes behind.
+func (v *View) descendsFrom(earlier *View) (descends, contested bool) {
+	i := v.find(earlier.Epoch())
+	switch i {
+	case -1:
+		return false, false
+	case len(v.Epochs) - 1:
+		return earlier.Number < v.Number, false
+	}
+	next := &v.Epochs[i+1]
+	return earlier.Number < next.First, next.Lossy && earlier.Number+1 == next.First
+}
+
+// withEpoch makes a host the primary of a view that is being built.
+func (v *View) withEpoch(primary HostID, e Epoch) *View {
+	v.Primary = primary
+	v.Epochs = append(v.Epochs[max(0, len(v.Epochs)+1-maxEpochs):], e)
+	v.limitVotes()
+	return v
+}

@@ -1,0 +1,248 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// lead is the step of a primary.
+func (m *Machine) lead(out *Output) {
+	sealed := slices.ContainsFunc(m.peers, func(p peer) bool { return p.Sealed && m.agrees(&p) })
+	blocked := sealed && m.attempts > 2 // the ballot may be one that only its rival can complete
+	if blocked || (m.handsOver() && m.in.Drained && m.proposal == nil) {
+		m.over = true
+		return
+	}
+	next := m.nextView()
+	due := sealed || m.proposal != nil || !slices.EqualFunc(next.Hosts, m.View.Hosts, sameHost)
+	switch {
+	case !due:
+	case m.decidesAlone(next):
+		m.install(next)
+	case len(m.View.Voters()) > 1 && m.View.hasMajority(m.isPresent):
+		m.proposal = cmp.Or(m.proposal, next)
+		m.campaign(out)
+	}
+}
+
+func sameHost(a, b Host) bool {
+	return a.Identity == b.Identity && a.Current == b.Current && a.Votes == b.Votes && slices.Equal(a.Addrs, b.Addrs)
+}
+
+// handsOver reports whether the primary is to resign once its writes have ended.
+func (m *Machine) handsOver() bool {
+	heir := func(h Host) bool {
+		return h.ID != m.Host && h.Votes && m.keeps(h) && m.agrees(m.peer(h.Process)) && !m.peer(h.Process).Stopping
+	}
+	return m.isLeaving() && slices.ContainsFunc(m.View.Hosts, heir) && m.View.hasMajority(m.isPresent)
+}
+
+// partner returns the other of two voters.
+func (m *Machine) partner() (h Host, found bool) {
+	voters := m.View.Voters()
+	own := slices.Index(voters, m.Host)
+	if len(voters) != 2 || own < 0 {
+		return h, false
+	}
+	return m.View.Host(voters[1-own]), true
+}
+
+// decidesAlone reports whether the primary's vote suffices for a view.
+func (m *Machine) decidesAlone(next *View) bool {
+	if other, found := m.partner(); found {
+		return !next.IsCurrent(other.Process) && (m.now < m.primaryLease() || m.silence(other.ID) >= m.View.TakeoverAfter)
+	}
+	return len(m.View.Voters()) == 1 && !m.isAsking()
+}
+
+// primaryLease returns until when no other host can be the primary, but for the operator's word.
+func (m *Machine) primaryLease() Time {
+	voters := m.View.Voters()
+	switch {
+	case len(m.View.Hosts) == 1:
+		return Never
+	case len(voters) > 2:
+		return m.majorityLease(voters)
+	case m.isAsking():
+		return 0
+	}
+	until := m.now + m.config.Lease // so that a pause ends it
+	other, found := m.partner()
+	if !found || len(m.View.Hosts) > 2 || m.View.TakeoverAfter == Never {
+		return until
+	}
+	var echoed Time
+	for i := range m.peers {
+		if p := &m.peers[i]; p.ID == other.ID && p.Echo >= m.voidBefore {
+			echoed = max(echoed, p.Echo+m.View.TakeoverAfter)
+		}
+	}
+	return min(until, echoed)
+}
+
+func (m *Machine) majorityLease(voters []HostID) Time {
+	var ends []Time
+	for _, id := range voters {
+		p := m.occupant(id)
+		if p != nil && p.Grants && p.View.Epoch() == m.View.Epoch() && p.Echo > m.voidBefore && m.counts(p.Identity, p.Moved) {
+			ends = append(ends, p.Echo+m.config.Lease)
+		}
+	}
+	others := len(voters) / 2
+	if len(ends) < others {
+		return 0
+	}
+	slices.Sort(ends)
+	return ends[len(ends)-others]
+}
+
+// grant returns the lease of a follower.
+func (m *Machine) grant(p *peer) time.Duration {
+	h := m.View.Host(p.ID)
+	dropping := m.proposal != nil && !m.proposal.IsCurrent(p.Process)
+	if h.Process != p.Process || !m.keeps(h) || dropping || m.lease <= m.now {
+		return 0
+	}
+	lease := min(m.config.Lease, m.lease-m.now)
+	p.grantedAt, p.leasedUntil = m.now, max(p.leasedUntil, p.heard+padded(lease))
+	return lease
+}
+
+// hasFailed reports whether the listed process of another host has ended, or is silent.
+func (m *Machine) hasFailed(h Host) bool {
+	return m.hasEnded(h) || (!m.hears(m.peer(h.Process)) && m.now-m.awake >= m.config.Lease)
+}
+
+// isStopping reports whether a peer is to be left out because it stops. Hosts that stop together all stay
+// current, so that none of them is indispensable at the next start.
+func (m *Machine) isStopping(p *peer) bool {
+	return p != nil && p.Stopping && (!m.in.Stopping || p.Ephemeral)
+}
+
+// keeps reports whether another host is current, and is to stay so.
+func (m *Machine) keeps(h Host) bool {
+	leaves := m.isRemoving(h.ID) || m.isStopping(m.peer(h.Process))
+	return h.Current && !leaves && !m.hasFailed(h) && !slices.Contains(m.in.Late, h.Process)
+}
+
+// mayRead reports whether a follower may still have a lease.
+func (m *Machine) mayRead(h Host) bool {
+	p := m.peer(h.Process)
+	return p != nil && !p.ended && m.now < p.leasedUntil && p.Ack <= p.grantedAt
+}
+
+// awaited includes the copies of a proposal, which others may complete at any time.
+func (m *Machine) awaited() (list []Process) {
+	for _, v := range []*View{m.View, m.proposal} {
+		for _, h := range v.hosts() {
+			if h.Current && h.ID != m.Host && !slices.Contains(list, h.Process) {
+				list = append(list, h.Process)
+			}
+		}
+	}
+	return list
+}
+
+// maxRemoved bounds the hosts that are remembered as removed.
+const maxRemoved = 1024
+
+// nextView returns the view that the primary would have now.
+func (m *Machine) nextView() *View {
+	next := m.View.next()
+	next.Hosts = next.Hosts[:0]
+	for _, h := range m.View.Hosts {
+		switch {
+		case h.ID == m.Host:
+			h.Addrs = m.ownAddrs(h.Addrs)
+		case m.keeps(h), h.Current && m.mayRead(h):
+			h.Votes = true
+		case m.in.Stopping && m.in.Drained && h.Current && !h.Ephemeral && m.hasStopped(h):
+		case m.isRemoving(h.ID):
+			next.Removed = append(next.Removed[max(0, len(next.Removed)+1-maxRemoved):], h.ID)
+			continue
+		case m.hasLeft(h):
+			continue
+		default:
+			h = m.follower(h)
+		}
+		next.Hosts = append(next.Hosts, h)
+	}
+	m.admit(next)
+	next.limitVotes()
+	return next
+}
+
+func (m *Machine) hasStopped(h Host) bool {
+	p := m.peer(h.Process)
+	return p != nil && p.Stopping
+}
+
+// ownAddrs returns where the others reach this host.
+func (m *Machine) ownAddrs(known []string) []string {
+	var reported []string
+	for i := range m.peers {
+		if p := &m.peers[i]; m.hears(p) && p.Addr != "" {
+			reported = append(reported, p.Addr)
+		}
+	}
+	news := slices.ContainsFunc(reported, func(a string) bool { return !slices.Contains(known, a) })
+	if !news {
+		return known
+	}
+	slices.Sort(reported)
+	return slices.Compact(reported)
+}
+
+// ephemeralLeases is for how many leases a silent ephemeral host stays in the list.
+const ephemeralLeases = 15
+
+// hasLeft reports whether an ephemeral host is to be taken off the list.
+func (m *Machine) hasLeft(h Host) bool {
+	if !h.Ephemeral {
+		return false
+	}
+	if p := m.occupant(h.ID); p != nil {
+		return p.Stopping
+	}
+	return m.hasEnded(h) || m.silence(h.ID) >= ephemeralLeases*m.config.Lease
+}
+
+// follower returns the entry of a host that has no lease.
+func (m *Machine) follower(h Host) Host {
+	p := m.occupant(h.ID)
+	if p == nil || p.View.Epoch() != m.View.Epoch() {
+		h.Current, h.Votes = false, h.Votes && !m.hasFailed(h)
+		return h
+	}
+	h = Host{Identity: p.Identity, Addrs: p.addrs, Votes: !p.Stopping}
+	h.Current = h.Votes && !p.Witness && slices.Contains(m.in.InSync, p.Process)
+	return h
+}
+
+// admit lists the newcomers that have their copy. Until then the others do not depend on them.
+func (m *Machine) admit(next *View) {
+	for i := range m.peers {
+		p := &m.peers[i]
+		if next.Host(p.ID).ID != 0 || next.HasRemoved(p.ID) || m.occupant(p.ID) != p {
+			continue
+		}
+		h := m.follower(Host{Identity: p.Identity})
+		if h.Current || (h.Witness && h.Votes) {
+			next.Hosts = slices.DeleteFunc(next.Hosts, func(old Host) bool { return m.replaces(h, old) })
+			next.Hosts = append(next.Hosts, h)
+		}
+	}
+}
+
+// replaces reports whether a newcomer is a missing host that has lost its files.
+func (m *Machine) replaces(h, old Host) bool {
+	if h.Name != old.Name || old.Current || m.isPresent(old) {
+		return false
+	}
+	sameAddr := slices.ContainsFunc(h.Addrs, func(a string) bool { return slices.Contains(old.Addrs, a) })
+	ambiguous := slices.ContainsFunc(m.View.Hosts, func(o Host) bool { return o.Name == h.Name && o.ID != old.ID })
+	return sameAddr || !ambiguous
+}

@@ -1,0 +1,223 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+)
+
+// Time is that of a monotonic clock of one process. It is positive, and grows from call to call.
+type Time = time.Duration
+
+// Never is a time that does not come, and a wait that does not end. Sums of a few do not overflow.
+const Never Time = math.MaxInt64 / 8
+
+// Config has the settings of a host.
+type Config struct {
+	Lease         time.Duration
+	TakeoverAfter time.Duration // at least two leases; may be Never
+	Patience      time.Duration // for the hosts that are missing after a restart
+	Discovery     time.Duration // in which the others find a host that starts
+}
+
+// A Record is what a host keeps on disk. It is stored before an Output or a Heartbeat takes effect.
+type Record struct {
+	Host  HostID `json:"host"`
+	View  *View  `json:"view,omitempty"`
+	Voted bool   `json:"voted,omitempty"` // in the ballot for the next view
+	Fork  *Fork  `json:"fork,omitempty"`  // its copy is that of a branch that has given way
+}
+
+// An Input is the state of a host apart from its Machine.
+type Input struct {
+	Position Position
+	Idle     bool // the position cannot change before an Output allows that
+	Partial  bool // a refill is under way
+	Moved    bool // its files were written under another name or address
+	Stopping bool
+
+	// Of a primary.
+	InSync  []Process // the writes wait for them, and they have all earlier ones
+	Late    []Process // they hold writes up
+	Drained bool      // no write is under way
+
+	// Before the first view.
+	Founder  bool // it may found one
+	Loaded   bool // it has looked for the others, and has what they hold
+	Unshared bool // its data is from files, and has been merged with no other host's
+
+	// The operator's requests.
+	Remove   []HostID
+	Takeover bool
+}
+
+// An Output is what a host may do until the next.
+type Output struct {
+	Leads   bool      // it is the primary, and sends its log
+	Writes  bool      // it also runs writes
+	Follows bool      // it takes the log of the view's primary
+	Lease   Time      // until when it may answer reads
+	Awaited []Process // the other copies that a write must reach
+
+	// Campaign starts or repeats the ballot. Without a Proposal it completes that of another host.
+	Campaign bool
+	Proposal *View
+}
+
+// A Machine is the part of one process in the rules.
+type Machine struct {
+	Record
+	config Config
+	self   Identity
+	peers  []peer
+
+	now        Time
+	in         Input   // of the last step
+	awake      Time    // since when the process has run without a pause
+	voidBefore Time    // see Suspended
+	abandoned  EpochID // the last that it has led; a host of that branch may bring it back
+
+	epochState
+	viewState
+}
+
+// epochState is dropped when the primary changes.
+type epochState struct {
+	over  bool // the primary has ended or resigned; this host takes no lease and gives none
+	heir  bool // and the primary has decided no view alone that this host lacks
+	lease Time
+}
+
+// viewState is dropped with each new view.
+type viewState struct {
+	installed Time
+	promised  Time  // until when this host elects no other primary
+	sealed    bool  // it has voted for another, and takes no further log
+	free      bool  // as of the last step: it may do so
+	ableSince Time  // since when it could win a ballot; 0 if it cannot
+	proposal  *View // of this process; it may be decided at any later time
+	attempts  int
+	retryAt   Time
+}
+
+// New returns the Machine of a process that starts. self.ID counts only if the record has none.
+func New(now Time, c Config, self Identity, r Record) *Machine {
+	r.Host = cmp.Or(r.Host, self.ID)
+	self.ID = r.Host
+	m := &Machine{Record: r, config: c, self: self, now: now, awake: now}
+	m.viewState = viewState{installed: now, promised: now + padded(c.Lease), sealed: r.Voted}
+	return m
+}
+
+// padded allows for a clock that runs faster than that of a lease's holder.
+func padded(d time.Duration) time.Duration { return d + d/64 }
+
+// advance notices a pause, after which the silence of the others says nothing about them.
+func (m *Machine) advance(now Time) {
+	if now-m.now >= m.config.Lease {
+		m.awake = now
+	}
+	m.now = now
+}
+
+// Suspended is called when the clock may have stood still. All that this host was granted is void.
+func (m *Machine) Suspended(now Time) {
+	m.now, m.awake, m.voidBefore, m.lease = now, now, now, 0
+}
+
+// Step applies the rules. It is called after each event, and several times in a lease.
+func (m *Machine) Step(now Time, in Input) (out Output) {
+	m.advance(now)
+	m.in = in
+	m.forgetPeers()
+	rival := m.meetPeers()
+	if m.View == nil {
+		m.found()
+	}
+	if m.View == nil || m.View.HasRemoved(m.Host) {
+		return out
+	}
+	m.noticeEnd()
+	if m.leads() {
+		m.lead(&out)
+	}
+	m.elect(&out)
+	out.Leads = m.leads()
+	if out.Leads {
+		m.lease = m.primaryLease()
+		out.Writes = !rival && !m.handsOver() && !in.Takeover
+		out.Awaited = m.awaited()
+	}
+	out.Follows = m.grants() && now < m.promised && !in.Takeover
+	if m.View.IsCurrent(m.self.Process) && !m.over && !rival {
+		out.Lease = m.lease
+	}
+	return out
+}
+
+func (m *Machine) leads() bool { return m.View.Epoch().Process == m.self.Process && !m.over }
+
+// grants reports whether this host supports another as the primary.
+func (m *Machine) grants() bool { return m.View != nil && !m.leads() && !m.over && !m.sealed }
+
+// position is zero for a copy that must not become the cluster's.
+func (m *Machine) position() Position {
+	if m.Fork != nil || m.self.Witness {
+		return Position{}
+	}
+	return m.in.Position
+}
+
+// Decided is given the result of the ballot of the present view.
+func (m *Machine) Decided(now Time, v *View) {
+	m.advance(now)
+	m.install(v)
+}
+
+// install counts as a promise, since the primary may still have a lease from the earlier voters.
+func (m *Machine) install(v *View) {
+	if v.Epoch() != m.View.Epoch() {
+		m.epochState = epochState{over: v.Epoch() == m.abandoned}
+		if m.View.Epoch().Process == m.self.Process {
+			m.abandoned = m.View.Epoch()
+		}
+	}
+	m.View, m.Voted = v, false
+	m.viewState = viewState{installed: m.now, promised: m.now + padded(m.config.Lease)}
+}
+
+// Vote reports whether a message of the ballot may be passed to it. request says that the sender campaigns.
+func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed bool) {
+	m.advance(now)
+	p := m.peer(from)
+	if p == nil || of != m.View.ID() || !m.counts(p.Identity, p.Moved) || !m.counts(m.self, m.in.Moved) {
+		return false
+	}
+	renewal := from == of.Epoch.Process && !p.Over && !m.over
+	switch {
+	case !request:
+		return m.Voted
+	case renewal:
+	case m.free && m.isReleased():
+		m.sealed = true
+	default:
+		return false
+	}
+	m.Voted = true
+	return true
+}
+
+// campaign repeats a ballot ever more slowly, and at another pace on each host, so that one gets through.
+func (m *Machine) campaign(out *Output) {
+	if m.now < m.retryAt {
+		return
+	}
+	m.attempts++
+	place := slices.Index(m.View.Voters(), m.Host)
+	m.retryAt = m.now + m.config.Lease/8*time.Duration(min(m.attempts, 8)+place)
+	m.Voted = true
+	out.Campaign, out.Proposal = true, m.proposal
+}

@@ -1,0 +1,187 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"lateral/cache"
+)
+
+// A HostID identifies a host for as long as it keeps its files.
+type HostID uint64
+
+// A Process identifies one run of a host.
+type Process = cache.NodeID
+
+// An Identity is what a process says about itself.
+type Identity struct {
+	ID        HostID  `json:"id"`
+	Process   Process `json:"process"`
+	Name      string  `json:"name"`
+	Witness   bool    `json:"witness,omitempty"`   // it holds no data
+	Ephemeral bool    `json:"ephemeral,omitempty"` // it leaves the list by stopping
+}
+
+// A Host is an entry in the list of hosts.
+type Host struct {
+	Identity
+	Addrs   []string `json:"addrs,omitempty"`
+	Current bool     `json:"current,omitempty"` // its process has every answered write
+	Votes   bool     `json:"votes,omitempty"`
+}
+
+// A View never changes once it is proposed. Its methods take nil for a view without hosts.
+type View struct {
+	Number  uint64   `json:"number"`
+	Primary HostID   `json:"primary"` // current, and a voter
+	Hosts   []Host   `json:"hosts"`
+	Removed []HostID `json:"removed,omitempty"`
+	Epochs  []Epoch  `json:"epochs"` // the latest, in order; the last is that of Primary
+	// TakeoverAfter is the primary's setting. No host takes over sooner.
+	TakeoverAfter time.Duration `json:"takeover_after"`
+}
+
+// An ID distinguishes views, also those of different branches.
+type ID struct {
+	Epoch  EpochID `json:"epoch"`
+	Number uint64  `json:"number"`
+}
+
+// ID returns that of the view.
+func (v *View) ID() ID {
+	if v == nil {
+		return ID{}
+	}
+	return ID{v.Epoch(), v.Number}
+}
+
+// Epoch returns that of the primary.
+func (v *View) Epoch() EpochID {
+	if v == nil {
+		return EpochID{}
+	}
+	return v.Epochs[len(v.Epochs)-1].EpochID
+}
+
+func (v *View) hosts() []Host {
+	if v == nil {
+		return nil
+	}
+	return v.Hosts
+}
+
+// Host returns an entry, which is zero if the host is not listed.
+func (v *View) Host(id HostID) Host {
+	for i := range v.hosts() {
+		if v.Hosts[i].ID == id {
+			return v.Hosts[i]
+		}
+	}
+	return Host{}
+}
+
+// IsCurrent reports whether a process is a current copy.
+func (v *View) IsCurrent(p Process) bool {
+	return slices.ContainsFunc(v.hosts(), func(h Host) bool { return h.Current && h.Process == p })
+}
+
+// HasRemoved reports whether an operator has removed a host.
+func (v *View) HasRemoved(id HostID) bool { return v != nil && slices.Contains(v.Removed, id) }
+
+// Voters returns the hosts that decide the next view.
+func (v *View) Voters() (ids []HostID) {
+	for _, h := range v.hosts() {
+		if h.Votes {
+			ids = append(ids, h.ID)
+		}
+	}
+	return ids
+}
+
+// hasMajority reports whether more than half of the voters pass a test.
+func (v *View) hasMajority(test func(Host) bool) bool {
+	balance := 0
+	for _, h := range v.Hosts {
+		switch {
+		case !h.Votes:
+		case test(h):
+			balance++
+		default:
+			balance--
+		}
+	}
+	return balance > 0
+}
+
+// Check returns an error if a view from a file or a peer lacks what the rules rely on.
+func (v *View) Check() error {
+	if v == nil {
+		return nil
+	}
+	seen := map[HostID]bool{}
+	for _, h := range v.Hosts {
+		if h.ID == 0 || h.ID > MaxHostID || seen[h.ID] {
+			return errors.New("a view with an invalid or repeated host")
+		}
+		seen[h.ID] = true
+	}
+	primary := v.Host(v.Primary)
+	if len(v.Epochs) == 0 || !primary.Current || !primary.Votes || primary.Process != v.Epoch().Process {
+		return errors.New("a view without a primary")
+	}
+	return nil
+}
+
+// MaxHostID is the largest. It is exact as a JSON number, and below the ids that Raft reserves.
+const MaxHostID = 1<<53 - 1
+
+// next returns a copy to be changed, with the next number.
+func (v *View) next() *View {
+	next := *v
+	next.Number++
+	next.Hosts, next.Removed, next.Epochs = slices.Clone(v.Hosts), slices.Clip(v.Removed), slices.Clip(v.Epochs)
+	return &next
+}
+
+// maxVoters bounds the heartbeats, which all voters send to each other.
+const maxVoters = 7
+
+// limitVotes takes the vote from hosts with which the cluster would survive less.
+func (v *View) limitVotes() {
+	var voters []*Host
+	durable := 0
+	for i := range v.Hosts {
+		h := &v.Hosts[i]
+		if h.Votes {
+			voters = append(voters, h)
+			durable += count(!h.Ephemeral)
+		}
+	}
+	slices.SortStableFunc(voters, func(a, b *Host) int {
+		return cmp.Or(prefer(b.ID == v.Primary, a.ID == v.Primary), prefer(a.Ephemeral, b.Ephemeral), prefer(b.Current, a.Current))
+	})
+	limit := maxVoters
+	switch {
+	case len(voters) == 2 && !voters[1].Current: // it could not take over, and a restart would wait for it
+		limit = 1
+	case durable > 0: // ephemeral hosts often end together
+		limit = min(max(durable, 3), maxVoters)
+	}
+	for _, h := range voters[min(limit, len(voters)):] {
+		h.Votes = false
+	}
+}
+
+func count(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// prefer compares two conditions, of which a true one is the larger.
+func prefer(a, b bool) int { return count(a) - count(b) }
