@@ -31,6 +31,9 @@ func (n *Node) AwaitSuccessors(ctx context.Context) {
 	for _, e := range n.endpoints {
 		all.Go(func() { e.mesh.Supervisor().AwaitSuccessors(ctx, e.shares(), e.c.DrainTimeout) })
 	}
+	if e := n.orderedEndpoint(); e != nil {
+		e.order.AwaitSuccessor(ctx, e.c.DrainTimeout)
+	}
 	all.Wait()
 }
 

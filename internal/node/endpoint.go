@@ -51,7 +51,8 @@ type endpoint struct {
 	voters    *lease.Voters
 	inspector *survey.Inspector
 	log       *changelog.Log
-	java      *javaSide // nil: Java nodes are not spoken to
+	orderLog  *changelog.Log // nil without an order
+	java      *javaSide      // nil: Java nodes are not spoken to
 	prober    link.Prober
 	auth      *authenticator
 	survey    surveying
@@ -105,6 +106,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	mc := e.meshConfig(id)
 	e.mesh = mesh.New(mc)
 	if e.isOrdered() {
+		e.orderLog = changelog.New(n.clock.Node, int(e.c.LogBytes))
 		e.order = transport.Attach(e.mesh, transport.Config{Merging: n.merging, Atomic: n.Atomic()})
 		e.order.Handle(order.Commands, e.serveCommand)
 	}

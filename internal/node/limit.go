@@ -126,6 +126,9 @@ func (n *Node) SetMaxMemory(limit int64) {
 			size = min(size, max(share(limit, logShare)/int64(len(n.endpoints)), minLog))
 		}
 		e.log.SetLimit(int(size))
+		if e.orderLog != nil {
+			e.orderLog.SetLimit(int(size))
+		}
 	}
 	l.budget.SetLimit(share(limit, dataShare))
 	l.wake()
@@ -249,6 +252,9 @@ func (n *Node) Memory() cache.MemoryStatus {
 	})
 	for _, e := range n.endpoints {
 		st.Log += int64(e.log.Memory())
+		if e.orderLog != nil {
+			st.Log += int64(e.orderLog.Memory())
+		}
 	}
 	return st
 }

@@ -75,7 +75,7 @@ func (m *memoryEngine) LoadedNow() bool {
 }
 
 func (m *memoryEngine) loadedUntil() int64 {
-	if m.starting.Load() || m.held.Load() || m.Table().Marked() {
+	if m.starting.Load() || m.held.Load() || m.Table().Marked() || (m.order != nil && !m.order.Current()) {
 		return 0
 	}
 	until := int64(mesh.Always)
@@ -109,6 +109,9 @@ func (m *memoryEngine) loadSignal() <-chan struct{} {
 			return m.endpoints[i].mesh.Supervisor().GateOpened()
 		}
 	}
+	if m.order != nil {
+		return m.order.Changed()
+	}
 	return nil
 }
 
@@ -125,6 +128,9 @@ func (m *memoryEngine) unready() string {
 		if why := e.mesh.Supervisor().Unready(m); why != "" {
 			return why
 		}
+	}
+	if m.order != nil {
+		return cmp.Or(m.order.Unready(), m.stalledDisk())
 	}
 	return m.stalledDisk()
 }
@@ -154,6 +160,9 @@ func (m *memoryEngine) checkMode() {
 func (n *Node) Progress() (sum uint64) {
 	for _, e := range n.endpoints {
 		sum += e.mesh.Supervisor().SyncProgress()
+		if e.order != nil {
+			sum += e.order.Transferred()
+		}
 	}
 	if store := n.persistence.store; store != nil && n.closed.Load() { // earlier, its writes would hide a sync that is stuck
 		sum += store.Progress()

@@ -129,6 +129,9 @@ func (m *memoryEngine) askMembers(s *region.Settings, acks cache.Acks) {
 	if len(meshes) == 1 {
 		s.Stable = meshes[0].Stable
 	}
+	if m.order != nil {
+		s.Stable = m.endpoints[0].orderedStable
+	}
 	s.Had = func(at cache.Stamp) bool {
 		return slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return peers.Had(at) })
 	}
@@ -174,7 +177,7 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 			to.Kind, to.Aux = cache.Lateral, e.auxiliary(m.session)
 			to.Gates = e.gates(c)
 			if m.order != nil {
-				to.Aux, to.AllowGet = orderedLog{e.peers(), m.order}, false
+				to.Aux, to.AllowGet = orderedLog{e.peers(), m.order, e.orderLog}, false
 			}
 			if m.session && !e.c.ListenOnly {
 				if !mutant.Off(mutant.SessionMissAsksPeers) {

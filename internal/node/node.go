@@ -144,6 +144,9 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err == nil {
 		err = n.loadFiles()
 	}
+	if err == nil {
+		err = n.openOrder()
+	}
 	if err != nil {
 		n.endRemotes()
 		n.disks.end()
@@ -227,16 +230,16 @@ func (n *Node) start(ctx context.Context) {
 // Close leaves the cluster. See package lateral.
 func (n *Node) Close() error {
 	var left []leftover
-	var exactErr error
+	var leaveErr error
 	if !n.stopping.Swap(true) {
-		exactErr = n.leaveExact()
+		leaveErr = errors.Join(n.leaveExact(), n.leaveOrder())
 		if !mutant.Off(mutant.StopHandsOverSessions) {
 			left = n.drain()
 		}
 		n.stop()
 	}
 	<-n.done
-	return errors.Join(n.err, exactErr, n.lost(left))
+	return errors.Join(n.err, leaveErr, n.lost(left))
 }
 
 // Closed reports whether the node has ended, or is about to.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/changelog"
 	"lateral/internal/order"
 	"lateral/internal/order/commands"
 	"lateral/internal/sleep"
@@ -28,7 +28,7 @@ func (n *Node) Order() *order.Order {
 }
 
 func (n *Node) orderedEndpoint() *endpoint {
-	i := slices.IndexFunc(n.endpoints, (*endpoint).isOrdered)
+	i := slices.IndexFunc(n.endpoints, func(e *endpoint) bool { return e.order != nil })
 	if i < 0 {
 		return nil
 	}
@@ -36,24 +36,25 @@ func (n *Node) orderedEndpoint() *endpoint {
 }
 
 // isOrdered reports whether the endpoint has an ordered region, or may create one.
-func (e *endpoint) isOrdered() bool {
-	c := e.n.ccf
-	return slices.ContainsFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), func(r ccf.Region) bool {
-		return r.Mode == ccf.ModeOrdered && slices.Contains(r.Auxiliaries, e.name)
-	})
-}
+func (e *endpoint) isOrdered() bool { return len(e.orderedConfigs()) > 0 }
 
 // orderedLog is the auxiliary of an ordered region. It asks no peer, as every answered write is here.
 type orderedLog struct {
 	meshPeers
-	order *order.Order
+	order   *order.Order
+	records *changelog.Log
 }
 
-// Append is that of the mesh, within the marks of a group.
+// Append also serves the peers that share the region outside the order.
 func (l orderedLog) Append(c *cache.Change) {
-	l.order.Changing()
-	l.Mesh.Append(c)
+	taken := l.order.Append(c)
+	if !taken || l.MirrorsOrdered() {
+		l.Mesh.Append(c)
+	}
 }
+
+// Reserve prepares the log for a large change.
+func (l orderedLog) Reserve(bytes int) { l.records.Reserve(bytes) }
 
 // Note is Append.
 func (l orderedLog) Note(c cache.Change) { l.Append(&c) }

@@ -21,6 +21,8 @@ type persistence struct {
 	store    *persist.Store // nil unless a region has Persist
 	found    bool           // there were files at the start
 	warnings []diskWarning  // of the start
+	mark     string         // see order.Host
+	inexact  bool
 
 	outdated atomic.Pointer[string] // the warning of SetFilesAside
 }

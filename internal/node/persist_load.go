@@ -57,6 +57,10 @@ func (n *Node) loadFiles() error {
 			n.wall().UTC().Format(time.DateTime), n.dataDir(), loaded.End.UTC().Format(time.DateTime))
 	}
 	n.warnOfFiles(&loaded)
+	p.inexact = loaded.AfterMark || len(loaded.Damage) > 0 || len(loaded.Unused) > 0
+	if !loaded.Holes {
+		p.mark = loaded.Mark
+	}
 	if loaded.End.IsZero() {
 		p.store.Start()
 		return nil

@@ -61,6 +61,12 @@ func (rs *regions) get(name string) (*Region, error) {
 	if r := rs.lookup(name); r != nil {
 		return r, nil
 	}
+	settings, _ := rs.n.ccf.Region(name)
+	return rs.getWith(name, settings)
+}
+
+// getWith is get with the settings of a region that is new.
+func (rs *regions) getWith(name string, settings ccf.Region) (*Region, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if r := rs.lookup(name); r != nil {
@@ -69,7 +75,6 @@ func (rs *regions) get(name string) (*Region, error) {
 	if count := len(rs.all()); count >= maxRegions {
 		return nil, fmt.Errorf("%w: %q would be number %d; is a key used as a region's name?", cache.ErrNoRegion, name, count+1)
 	}
-	settings, _ := rs.n.ccf.Region(name)
 	return rs.create(&settings)
 }
 

@@ -72,7 +72,7 @@ var (
 // Flush, or when there is a primary. Any goroutine may call done, which must neither block nor change
 // the reply. After an error other than cache.ErrInDoubt the request has had no effect.
 func (o *Order) Submit(s Service, payload []byte, done func(reply []byte, err error)) *Call {
-	c := &Call{service: s, payload: payload, done: done, since: time.Now(), here: len(payload) > MaxRequest}
+	c := &Call{service: s, payload: payload, done: done, since: time.Now(), here: len(payload) > MaxRequest && !o.HasViews()}
 	o.mu.Lock()
 	closed := o.closed
 	if !closed {
@@ -87,7 +87,7 @@ func (o *Order) Submit(s Service, payload []byte, done func(reply []byte, err er
 
 // Flush sends the requests that have been submitted, and the changes that commits wait for.
 func (o *Order) Flush() {
-	o.config.Flush()
+	o.flushLog()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.sendWaiting(time.Now())
@@ -217,6 +217,9 @@ func (o *Order) sendWaiting(now time.Time) {
 // maySend reports whether a call may go to another member now. The answer to a barrier says that this
 // member has the marks of all earlier primaries.
 func (o *Order) maySend(c *Call) bool {
+	if o.HasViews() {
+		return true
+	}
 	if c.service == barrier {
 		return o.state.Consents == o.primary.state.Claim && o.hasEarlierLogs() && !o.lacksChanges()
 	}
@@ -236,7 +239,7 @@ func (o *Order) send(c *Call, a attempt, single bool) {
 		o.queue.push(job{request: r})
 		return
 	}
-	c.link, c.gaps = a.to.link, a.to.peer.Progress().Gaps
+	c.link, c.gaps = a.to.link, o.gaps(a.to)
 	message := binary.AppendUvarint(append(o.calls.buffer[:0], requestMessage), c.id)
 	message = append(binary.AppendUvarint(message, a.claim), byte(c.service))
 	message = append(message, c.payload...)
@@ -284,6 +287,10 @@ func (o *Order) takeRefusal(c *Call, s status, then *callbacks) {
 		o.finish(c, nil, errDeposed, then)
 		return
 	}
+	if s == statusUnsuited && o.HasViews() {
+		o.finish(c, nil, errUnsuited, then)
+		return
+	}
 	c.here = c.here || s == statusUnsuited
 	o.resend(c, then)
 }
@@ -312,14 +319,16 @@ func (o *Order) finish(c *Call, reply []byte, err error, then *callbacks) {
 func (o *Order) deliverAnswered(then *callbacks) {
 	var of *member
 	var intact uint64
+	var valid bool
 	o.calls.answered = slices.DeleteFunc(o.calls.answered, func(c *Call) bool {
 		if c.to != of {
-			of, intact = c.to, c.to.peer.Progress().Intact
+			of = c.to
+			intact, valid = o.applied(of)
 		}
-		if intact < c.position {
+		if (c.position > 0 || c.service == barrier) && (!valid || intact < c.position) {
 			return false
 		}
-		if invariant.Enabled {
+		if invariant.Enabled && !o.HasViews() {
 			c.checkApplied()
 		}
 		o.finish(c, bytesOf(c.reply), nil, then)
@@ -327,7 +336,23 @@ func (o *Order) deliverAnswered(then *callbacks) {
 	})
 }
 
-// orphanCalls is called when the link with a member ends.
+// deliverAll delivers the replies whose changes will not come by the log.
+func (o *Order) deliverAll(then *callbacks) {
+	for _, c := range o.calls.answered {
+		o.finish(c, bytesOf(c.reply), nil, then)
+	}
+	o.calls.answered = nil
+}
+
+// gaps returns a number that changes when this member skips a part of a primary's log.
+func (o *Order) gaps(primary *member) uint64 {
+	if o.HasViews() {
+		return ^o.following.gaps
+	} // unlike any count of the mesh
+	return primary.peer.Progress().Gaps
+}
+
+// orphanCalls is called when the link with a member ends, or another has become the primary.
 func (o *Order) orphanCalls(m *member) {
 	o.calls.answered = slices.DeleteFunc(o.calls.answered, func(c *Call) bool { return c.to == m })
 	var orphans []*Call
@@ -349,7 +374,7 @@ func (o *Order) orphanCalls(m *member) {
 
 // awaitsLog reports whether the mark of an orphan may be on its way, by a new link with its former primary.
 func (c *Call) awaitsLog() bool {
-	return c.to.link != nil && c.to.peer.Progress().Received < c.to.state.Wrote
+	return c.to.link != nil && !c.to.state.InView && c.to.peer.Progress().Received < c.to.state.Wrote
 }
 
 func (o *Order) reviewCalls(now time.Time, then *callbacks) {
@@ -390,6 +415,10 @@ func (o *Order) resolve(orphans []*Call, barrierErr error) {
 		progress := c.to.peer.Progress()
 		missed := progress.Gaps != c.gaps || c.to.recovery.reached > progress.Received
 		applied := c.ran || (c.answered && c.position <= max(progress.Intact, c.to.recovery.reached))
+		if o.HasViews() {
+			missed = c.gaps != o.gaps(c.to)
+			applied = c.ran && !missed
+		}
 		switch {
 		case barrierErr == nil && applied && c.hasReply:
 			o.finish(c, bytesOf(c.reply), nil, &then)

@@ -16,6 +16,7 @@ import (
 // A commit is a reply that waits until every member that answers reads has the log up to a position.
 // A command that has changed nothing waits too, since what it has read may not be committed yet.
 type commit struct {
+	number   uint64
 	position uint64
 	origin   *member // which is not waited for, as it applies the log before it replies; may be nil
 	term     *Term
@@ -25,11 +26,17 @@ type commit struct {
 
 var (
 	errDeposed       = fmt.Errorf("%w: another node has become the primary meanwhile", cache.ErrInDoubt)
+	errNoCopies      = fmt.Errorf("%w: the other hosts have not confirmed it within %v", cache.ErrInDoubt, maxVacancy)
 	errClosedInDoubt = fmt.Errorf("%w: %w", cache.ErrInDoubt, cache.ErrClosed)
 )
 
-// Alone reports whether the writes of a term may be answered at once, as there is no other member.
-func (t *Term) Alone() bool { return !t.order.company.Load() && !t.doubted() }
+// Alone reports whether the writes of a term may be answered at once, as they go to no other member and no file.
+func (t *Term) Alone() bool {
+	if t.order.HasViews() {
+		return t.order.alone.Load() && !t.doubted()
+	}
+	return !t.order.company.Load() && !t.doubted()
+}
 
 // Err returns an error if another member is known to have acted as the primary since the term began.
 func (t *Term) Err() error {
@@ -49,7 +56,7 @@ func (t *Term) Commit(done func(error)) {
 	defer then.run()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.addCommit(commit{position: o.config.Logged(), term: t, done: done}, &then)
+	o.addCommit(commit{position: o.logEnd(), term: t, done: done}, &then)
 	o.advanceLocked(&then)
 }
 
@@ -60,7 +67,7 @@ func (t *Term) Await(ctx context.Context) error {
 	}
 	result := make(chan error, 1)
 	t.Commit(func(err error) { result <- err })
-	t.order.config.Flush()
+	t.order.flushLog()
 	select {
 	case err := <-result:
 		return err
@@ -74,18 +81,21 @@ func (o *Order) addCommit(c commit, then *callbacks) {
 		then.add(func() { c.done(errClosedInDoubt) })
 		return
 	}
-	if invariant.Enabled {
+	if invariant.Enabled && !o.HasViews() {
 		o.checkPosition(c.position)
 	}
-	c.since = time.Now()
+	c.number, c.since = o.lastCommit.Add(1), time.Now()
 	o.commits = append(o.commits, c)
-	if o.reviewed.IsZero() {
+	if o.reviewed.IsZero() && !o.HasViews() {
 		o.wake()
 	}
 }
 
 // Advanced is called when the Progress of a peer may have changed.
 func (o *Order) Advanced() {
+	if o.HasViews() {
+		return
+	}
 	var then callbacks
 	defer then.run()
 	o.mu.Lock()
@@ -113,6 +123,14 @@ type quorum struct {
 
 func (o *Order) quorum() quorum {
 	q := quorum{least: math.MaxUint64, second: math.MaxUint64}
+	if o.HasViews() {
+		for _, f := range o.followers {
+			if f.awaited() {
+				q.add(f.member, f.acked)
+			}
+		}
+		return q
+	}
 	for _, m := range o.members {
 		if m.gone {
 			continue
@@ -121,28 +139,70 @@ func (o *Order) quorum() quorum {
 		if invariant.Enabled {
 			m.counted = progress
 		}
-		if !progress.Awaited {
-			continue
-		}
-		q.members++
-		if progress.Acked < q.least {
-			q.slowest, q.least, q.second = m, progress.Acked, q.least
-		} else {
-			q.second = min(q.second, progress.Acked)
+		if progress.Awaited {
+			q.add(m, progress.Acked)
 		}
 	}
 	return q
 }
 
-func (q *quorum) has(c *commit) bool {
-	if c.origin != nil && c.origin == q.slowest {
-		return c.position <= q.second
+func (q *quorum) add(m *member, acked uint64) {
+	q.members++
+	if acked < q.least {
+		q.slowest, q.least, q.second = m, acked, q.least
+	} else {
+		q.second = min(q.second, acked)
 	}
-	return c.position <= q.least
 }
 
-// advanceLocked completes the commits that are ready.
+// without returns how far all but one member have acknowledged. That may be nil.
+func (q *quorum) without(m *member) uint64 {
+	if m != nil && m == q.slowest {
+		return q.second
+	}
+	return q.least
+}
+
+// advanceLocked completes the commits and reads that are ready. Those of a deposed primary succeed if the
+// next one has their changes.
 func (o *Order) advanceLocked(then *callbacks) {
+	if !o.HasViews() {
+		o.advanceCompat(then)
+		return
+	}
+	q, leads := o.quorum(), o.leading.Load()
+	if leads {
+		o.log.Commit(min(q.least, o.flushed))
+	}
+	o.commits = slices.DeleteFunc(o.commits, func(c commit) bool {
+		var err error
+		switch {
+		case c.term.doubted():
+			err = errDeposed
+		case leads && c.number <= o.writtenCommit && c.position <= q.without(c.origin):
+		case !leads && c.position <= o.log.Committed():
+		case o.reviewed.Sub(c.since) > maxVacancy:
+			err = errNoCopies
+		default:
+			return false
+		}
+		done := c.done
+		then.add(func() { done(err) })
+		return true
+	})
+	o.advanceReads(then)
+	for _, f := range o.followers {
+		if f.feed != nil && f.notified < min(q.without(f.member), o.flushed) {
+			then.add(f.member.link.Wake)
+		}
+	}
+	if leads && !o.Acts() && len(o.commits) == 0 && q.least >= o.log.Index() && !o.views.drained {
+		o.views.drained = true
+		o.wake()
+	}
+}
+
+func (o *Order) advanceCompat(then *callbacks) {
 	if o.state.Claim == 0 && len(o.commits) == 0 && o.stable.Load() == KeepNothing {
 		return
 	}
@@ -156,7 +216,7 @@ func (o *Order) advanceLocked(then *callbacks) {
 		var err error
 		if c.term.doubted() {
 			err = errDeposed
-		} else if !q.has(&c) {
+		} else if c.position > q.without(c.origin) {
 			return false
 		}
 		if invariant.Enabled && err == nil {
@@ -170,7 +230,7 @@ func (o *Order) advanceLocked(then *callbacks) {
 
 // reviewCommits reports the members for which the oldest commit waits.
 func (o *Order) reviewCommits(now time.Time, then *callbacks) {
-	if len(o.commits) == 0 {
+	if len(o.commits) == 0 || o.HasViews() {
 		return
 	}
 	oldest := o.commits[0]

@@ -3,10 +3,14 @@
 package order
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/changelog"
+	"lateral/internal/order/replica"
+	"lateral/internal/order/view"
 )
 
 // Config is the mesh as an Order uses it. All fields but Atomic are required. The functions must not block, and
@@ -32,6 +36,9 @@ type Config struct {
 	Merging func(with string, began time.Time)
 	// Atomic is called at the beginning and the end of each group, of this member or another. It may be nil.
 	Atomic func(open bool)
+
+	// ViewsBegin is called when this member has its first view.
+	ViewsBegin func()
 
 	Logger *slog.Logger
 }
@@ -76,4 +83,65 @@ type Link interface {
 	// Silence returns for how long a read of the connection has been waiting.
 	Silence() time.Duration
 	Abandon(why error)
+
+	// Addrs returns where the peer may be dialled, and LocalIP the address of this end.
+	Addrs() []string
+	LocalIP() string
+	// Wake has Order.SendLog called.
+	Wake()
+	// Bulk returns a writer of frames of the log. flush may wait for the link, and without all it may keep a few.
+	Bulk(ctx context.Context) (emit replica.Emit, flush func(all bool) error)
+}
+
+// A Host is the node as an Order uses it.
+type Host struct {
+	Name               string
+	Witness, Ephemeral bool
+	TakeoverAfter      time.Duration // negative: never
+	Patience           time.Duration // see view.Config
+	Discovery          time.Duration // likewise
+	AckTimeout         time.Duration // a copy may take that long for a write, and half a lease in any case
+
+	Copy    Copy
+	Records *changelog.Log // empty, and for the order alone
+	Files   Files          // nil unless the copy is kept in files
+	Mark    string         // the last that the files have
+	Inexact bool           // the copy differs from what that mark says
+
+	Record []byte                    // what Save has stored last; nil at the first start
+	Save   func(record []byte) error // nil without a state directory
+
+	// These must not block.
+	HasIP        func(ip string) bool
+	MayFound     func() bool
+	AwaitsFiles  func() bool // of a host that may run c582e3b
+	MemoryLimit  func() int64
+	PrimaryClock func(ms int64) // is given the time of the primary that this host follows
+}
+
+// A Fork describes a history that has given way to another.
+type Fork = view.Fork
+
+// A Copy is the ordered regions of this host.
+type Copy interface {
+	// Apply and Restore are those of replica.Target. Apply and Clear are called under the gate.
+	Apply(changes []replica.Change) error
+	Restore(kind byte, c *cache.Change) error
+	Clear()
+
+	// Keys and Size must not block. Size is what a follower passes to Fits.
+	Keys() int
+	Size() int64
+	Export(to *replica.Refill) error
+
+	// A refill has the steps Fits, SetAside after a fork, Clear, Restore and Apply, and Filled.
+	Fits(size int64) error
+	SetAside(Fork) error
+	Filled(context.Context)
+}
+
+// Files is a persist.Store.
+type Files interface {
+	Mark(mark []byte)
+	WriteOut()
 }

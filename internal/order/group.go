@@ -13,6 +13,7 @@ import (
 	"lateral/internal/gate"
 	"lateral/internal/invariant"
 	"lateral/internal/mutant"
+	"lateral/internal/order/replica"
 	"lateral/internal/valuecodec"
 )
 
@@ -38,8 +39,8 @@ type answer struct {
 
 // The first byte of a mark.
 const (
-	BeginMark = "\x01"
-	endMark   = 2
+	BeginMark = string(rune(replica.BeginMark))
+	endMark   = replica.EndMark
 )
 
 // IsEndMark reports whether a mark of this member ends a group.
@@ -89,9 +90,9 @@ func (o *Order) Changing() {
 		return
 	}
 	g.partial.Store(true)
-	g.marked = o.company.Load() && !mutant.Off(mutant.GroupIsAppliedWhole)
+	g.marked = (o.HasViews() && g.term != nil || !o.HasViews() && o.company.Load()) && !mutant.Off(mutant.GroupIsAppliedWhole)
 	if g.marked {
-		o.config.Mark(BeginMark)
+		o.mark(BeginMark)
 	}
 }
 
@@ -126,24 +127,27 @@ func (o *Order) Suspend() {
 	if invariant.Enabled {
 		o.checkGroup(true)
 	}
-	o.atomic(false)
 	g := &o.group
 	g.mu.Lock()
 	marked := g.marked
 	if marked {
-		o.config.Mark(g.endMark())
+		o.mark(g.endMark())
 	}
 	g.marked = false
 	g.open.Store(false)
 	g.partial.Store(false)
 	g.mu.Unlock()
+	if marked && o.HasViews() {
+		o.marker.mark(o.log, true)
+	}
+	o.atomic(false)
 
 	answered := len(g.answers) > 0
 	if answered {
 		o.commitAnswers()
 	}
-	if marked || answered {
-		o.config.Flush()
+	if answered || (marked && !o.HasViews()) {
+		o.flushLog()
 	}
 }
 
@@ -168,10 +172,14 @@ func (o *Order) commitAnswers() {
 	defer then.run()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	g, position := &o.group, o.config.Logged()
+	g, position := &o.group, o.logEnd()
 	for _, a := range g.answers {
-		done := func(err error) { o.reply(a.request, statusOf(err), position, a.reply) }
-		o.addCommit(commit{position: position, origin: a.request.from, term: g.term, done: done}, &then)
+		origin, awaits := a.request.from, position
+		if o.repliesAtOnce(a.request) {
+			origin, awaits = nil, 0
+		}
+		done := func(err error) { o.reply(a.request, statusOf(err), awaits, a.reply) }
+		o.addCommit(commit{position: position, origin: origin, term: g.term, done: done}, &then)
 	}
 	clear(g.answers)
 	g.answers, g.bytes = g.answers[:0], 0
@@ -222,4 +230,9 @@ func (o *Order) AwaitWhole() {
 		o.gate.RLock()
 		defer o.gate.RUnlock()
 	}
+}
+
+// repliesAtOnce reports whether the origin of a request need not wait for the log, as it reads no copy of its own.
+func (o *Order) repliesAtOnce(r *Request) bool {
+	return o.HasViews() && !r.Local() && r.service != barrier && !o.View().IsCurrent(r.node)
 }

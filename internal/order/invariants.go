@@ -59,6 +59,6 @@ func (c *Call) checkApplied() {
 // checkRole follows a review.
 func (o *Order) checkRole() {
 	invariant.Check(o.Acts() == o.state.Acting, "the announced role differs from the term")
-	invariant.Check(!o.Acts() || o.state.Fitness != Unloaded, "the primary has no full copy")
+	invariant.Check(!o.Acts() || o.HasViews() || o.state.Fitness != Unloaded, "the primary has no full copy")
 	invariant.Check(o.writers.Load() >= 0, "a term was left more often than it was entered")
 }

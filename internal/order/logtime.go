@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/gate"
 )
 
@@ -14,12 +15,6 @@ import (
 type Tick struct {
 	Time   int64  `json:"time,omitempty"` // ms since 1970
 	Logged uint64 `json:"logged,omitempty"`
-}
-
-// A heartbeat is the text of a state message.
-type heartbeat struct {
-	State
-	Tick // only of a primary that acts
 }
 
 // ticks is the time of the log, as primary and as follower. Order.mu guards all but reached.
@@ -54,7 +49,11 @@ func (o *Order) renewTick(now time.Time) {
 
 // takeTick needs the gate, exclusively: every writer reads the clock after it has taken that.
 func (o *Order) takeTick() {
-	o.ticks.own = Tick{Time: o.config.Now().UnixMilli(), Logged: o.config.Logged()}
+	o.ticks.own = Tick{Time: o.config.Now().UnixMilli(), Logged: o.logEnd()}
+	if o.leading.Load() {
+		o.ticks.reached.Store(o.ticks.own.Time)
+		o.marker.mark(o.log, true)
+	}
 	o.ticks.takenAt = time.Now()
 }
 
@@ -79,11 +78,17 @@ func (o *Order) receiveTick(from *member, t Tick) {
 
 func (o *Order) reviewTick() {
 	m := o.primary
-	if m == nil || m.tick == (Tick{}) || !o.state.Fitness.serves() {
+	if m == nil || m.tick == (Tick{}) || (!o.HasViews() && !o.state.Fitness.serves()) {
 		return
 	}
-	if m.peer.Progress().Intact >= m.tick.Logged {
+	if applied, valid := o.applied(m); valid && applied >= m.tick.Logged {
 		o.ticks.reached.Store(m.tick.Time)
 		m.tick = Tick{}
 	}
+}
+
+// Settled returns a version time up to which the log has no further change, or 0. Earlier tombstones are of no use.
+func (o *Order) Settled() uint64 {
+	const margin = 1000 // ms by which the next primary's clock may be behind
+	return cache.StampAt(max(o.ticks.reached.Load()-margin, 0), 0).Time
 }

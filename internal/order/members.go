@@ -3,14 +3,13 @@
 package order
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"reflect"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/mutant"
+	"lateral/internal/order/view"
 )
 
 // A member is another node, whether or not it has ordered regions.
@@ -21,6 +20,14 @@ type member struct {
 	ordered bool  // it takes part in elections
 	state   State // the last that it has sent
 	tick    Tick  // its earliest that has not been reached here; zero if there is none
+
+	process        cache.NodeID
+	addrs          []string
+	localIP        string
+	sent, received view.Heartbeat // the last on its link
+	unanswered     bool           // it is to get a heartbeat at once
+	clock          int64          // of its last heartbeat, until that has been passed on
+	clockAt        time.Time
 
 	counted Progress // as the last quorum saw it; see checkCommitted
 
@@ -71,9 +78,12 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 	}
 	m.link, m.ordered = l, hello != nil
 	m.beaten = time.Time{}
+	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
+	m.sent, m.received = view.Heartbeat{}, view.Heartbeat{}
 	m.recovery = recovery{reached: m.recovery.reached}
 	o.company.Store(true)
-	if hello != nil {
+	if hello != nil && !o.HasViews() {
+		o.compat.linked(p.Name(), hello)
 		if began, apart := o.wasApart(m, hello); apart {
 			o.merged = now
 			then.add(func() { o.config.Merging(p.Name(), began) })
@@ -82,6 +92,8 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 			o.endTerm()
 			o.doubts.Add(1)
 		}
+	}
+	if hello != nil {
 		state := *hello
 		state.Merged = false // else the first heartbeat would count as a change
 		o.takeState(m, state)
@@ -149,6 +161,10 @@ func (o *Order) Unlinked(id cache.NodeID, l Link) {
 func (o *Order) unlink(m *member, now time.Time) {
 	o.queue.push(job{abandon: m.link})
 	o.orphanCalls(m)
+	o.endFeed(m)
+	if o.following.link == m.link {
+		o.unsubscribe()
+	}
 	m.heardAt = now.Add(-m.link.Silence())
 	m.link, m.lostAt, m.watched = nil, now, time.Time{}
 }
@@ -163,6 +179,10 @@ func (o *Order) takeState(m *member, s State) {
 	if s.Watches {
 		o.notes.wanted.Store(true)
 	}
+	o.wake()
+	if o.HasViews() {
+		return
+	}
 	m.led = m.led || s.Claim != 0
 	o.state.Epoch = max(o.state.Epoch, s.Epoch)
 	if s.Served && o.state.Served && !mutant.Off(mutant.LinkedPrimariesStop) {
@@ -171,7 +191,6 @@ func (o *Order) takeState(m *member, s State) {
 			o.doubts.Add(1)
 		}
 	}
-	o.wake()
 }
 
 // grace is how long a member without a link may take to come back.
@@ -231,38 +250,4 @@ func (o *Order) watch(m *member, now time.Time, then *callbacks) {
 		why := fmt.Errorf("nothing was received for %v: the process is stopped or the network drops packets", o.config.Silence)
 		then.add(func() { link.Abandon(why) })
 	}
-}
-
-// announce sends the state where it is news, or is due as a heartbeat.
-func (o *Order) announce(now time.Time) {
-	text, _ := json.Marshal(&o.state) // numbers cannot fail
-	changed := !bytes.Equal(text, o.announced)
-	o.announced = text
-	if changed {
-		o.config.Logger.Debug("state of the order", "id", uint64(o.config.ID()), "state", text)
-	}
-	var message []byte
-	for _, m := range o.members {
-		if !m.votes() {
-			continue
-		}
-		due := !m.watched.IsZero() && now.Sub(m.beaten) >= o.config.Silence/beatsPerSilence && m.link.Idle()
-		if changed || due || m.beaten.IsZero() {
-			if message == nil {
-				message = o.heartbeat(now)
-			}
-			m.link.Send(message, true)
-			m.beaten = now
-		}
-	}
-}
-
-func (o *Order) heartbeat(now time.Time) []byte {
-	h := heartbeat{State: o.state}
-	if h.Acting {
-		o.renewTick(now)
-		h.Tick = o.ticks.own
-	}
-	text, _ := json.Marshal(&h)
-	return append([]byte{stateMessage}, text...)
 }

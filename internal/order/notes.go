@@ -28,7 +28,7 @@ func (o *Order) ReadNotes(read NoteReader) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.state.Watches = true
-	o.announce(time.Now())
+	o.announce(time.Now(), false)
 }
 
 // NotesWanted reports whether changes are to have notes.
@@ -40,7 +40,7 @@ func (o *Order) reviewNotes() {
 
 // Note appends a note for the next change of a key.
 func (o *Order) Note(key string, note []byte) {
-	o.config.Mark(string(append(valuecodec.AppendText([]byte{noteMark}, key), note...)))
+	o.mark(string(append(valuecodec.AppendText([]byte{noteMark}, key), note...)))
 }
 
 // ReadNote decodes a mark if it is a note.

@@ -4,7 +4,6 @@ package order
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -13,6 +12,8 @@ import (
 	"lateral/cache"
 	"lateral/internal/gate"
 	"lateral/internal/invariant"
+	"lateral/internal/order/replica"
+	"lateral/internal/order/view"
 	"lateral/internal/valuecodec"
 )
 
@@ -21,6 +22,13 @@ import (
 type Order struct {
 	config Config
 	poke   chan struct{} // a review is due
+
+	host   Host
+	log    *replica.Log // nil before Open
+	marker marker
+	life   context.Context // of tasks; it ends with Run
+	end    context.CancelFunc
+	tasks  sync.WaitGroup
 
 	gate  gate.Gate
 	group group
@@ -37,6 +45,12 @@ type Order struct {
 	lacking atomic.Pointer[string]
 	busy    atomic.Bool // see PrimaryBusy
 
+	leading     atomic.Bool // it is the primary of the view
+	alone       atomic.Bool // and has neither followers nor files
+	copyLimit   atomic.Int64
+	lastCommit  atomic.Uint64 // the number of the last commit
+	transferred atomic.Uint64
+
 	mu      sync.Mutex // guards the fields below, and those of members and calls
 	closed  bool
 	state   State
@@ -47,10 +61,18 @@ type Order struct {
 	kills   []*kill
 	commits []commit // by position
 	calls   calls
+	reads   []read
+
+	views         views
+	compat        compat
+	following     following
+	followers     map[cache.NodeID]*follower // by process; nil unless it leads
+	flushed       uint64                     // the end of the log that is in the files, and may be sent
+	writtenCommit uint64                     // the last commit whose changes are in the files
 
 	servedClaim uint64 // that of this member's last term; 0 before the first
 
-	announced []byte    // the last state, as JSON
+	announced State
 	reviewed  time.Time // zero while reviews are not periodic
 	resumed   time.Time // the end of the last pause of this process
 	vacant    time.Time // since when no primary acts; zero while one does
@@ -67,6 +89,7 @@ func New(c Config) *Order {
 	o.queue.parked = map[requestKey]*Request{}
 	o.calls.sent = map[uint64]*Call{}
 	o.stable.Store(KeepNothing)
+	o.life, o.end = context.WithCancel(context.Background())
 	o.vacant = time.Now()
 	o.ticks.own.Time = 1 // see compatTick
 	return o
@@ -97,6 +120,8 @@ const (
 func (o *Order) Run(ctx context.Context) error {
 	var serving sync.WaitGroup
 	serving.Go(func() { o.serve(ctx) })
+	defer o.views.recorder.close(o.config.LinkTimeout)
+	defer o.tasks.Wait()
 	defer o.close()
 	defer serving.Wait()
 	timer := time.NewTimer(0)
@@ -108,13 +133,15 @@ func (o *Order) Run(ctx context.Context) error {
 		case <-o.poke:
 		case <-timer.C:
 		}
-		if next := o.review(); next > 0 {
-			timer.Reset(next)
+		timer.Reset(o.review())
+		if o.HasViews() {
+			o.flushLog() // evictions have no commit
+			o.views.recorder.store(o.views.recorder.latest, o.config.Silence/8)
 		}
 	}
 }
 
-// review returns the time until the next is due, or 0 if only an event makes it so.
+// review returns the time until the next is due.
 func (o *Order) review() (next time.Duration) {
 	var then callbacks
 	defer then.run()
@@ -128,11 +155,11 @@ func (o *Order) review() (next time.Duration) {
 	unsettled := o.reviewMembers(now, &then)
 	o.reviewNotes()
 	o.reviewScripts(&then)
-	o.reviewLost(now)
-	o.elect(now)
-	o.reviewVacancy(now)
+	o.reviewRole(&then)
+	now = time.Now() // the disk may have taken its time
 	o.reviewTick()
-	o.announce(now)
+	o.announce(now, o.views.machine != nil)
+	o.sendVotes()
 	o.advanceLocked(&then)
 	o.reviewCommits(now, &then)
 	o.reviewCalls(now, &then)
@@ -141,17 +168,41 @@ func (o *Order) review() (next time.Duration) {
 	}
 
 	o.reviewed = now
+	if changed := o.views.changed; changed != nil {
+		close(changed)
+		o.views.changed = nil
+	}
+	return o.nextReview(unsettled)
+}
+
+func (o *Order) reviewRole(then *callbacks) {
+	if o.views.machine == nil {
+		o.reviewCompat(time.Now())
+		return
+	}
+	out := o.stepViews()
+	if o.views.machine.View == nil {
+		o.reviewCompat(time.Now())
+		return
+	}
+	o.enforce(out, then)
+	o.state.Limit = o.host.MemoryLimit()
+	o.trimLog()
+	if o.Acts() && time.Since(o.ticks.takenAt) >= o.config.Silence/4 { // there is no heartbeat
+		o.renewTick(time.Now())
+	}
+}
+
+func (o *Order) nextReview(unsettled bool) time.Duration {
 	electing := !o.deferring.IsZero() || (!o.vacant.IsZero() && o.hasClaimant())
 	switch {
-	case unsettled, electing, len(o.calls.waiting) > 0, len(o.calls.orphans) > 0:
+	case unsettled, electing, o.primaryName() != "" && len(o.calls.waiting)+len(o.calls.orphans) > 0:
 		return reviewSoon
-	case len(o.commits) > 0:
-		return 2 * reviewSoon
-	case o.company.Load() && o.hasClaimant():
+	case o.company.Load(), len(o.commits) > 0, !o.Acts(), view.Time(o.views.lease.Load()) != view.Never:
 		return o.config.Silence / beatsPerSilence / 2
 	}
 	o.reviewed = time.Time{}
-	return 0
+	return o.config.Silence / 2
 }
 
 // callbacks are collected under Order.mu, and called after it is released.
@@ -172,7 +223,14 @@ func (o *Order) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.closed = true
+	o.end()
 	o.endTerm()
+	if o.HasViews() {
+		o.marker.mark(o.log, o.isIdle())
+		o.endLead()
+		o.unsubscribe()
+		o.advanceReads(&then)
+	}
 	close(o.acted)
 	for _, c := range o.commits {
 		then.add(func() { c.done(errClosedInDoubt) })
@@ -187,6 +245,10 @@ const (
 	requestMessage
 	replyMessage
 	withdrawMessage
+	voteMessage
+	subscribeMessage
+	offerMessage
+	ackMessage
 )
 
 var errMessage = errors.New("a malformed message")
@@ -202,15 +264,21 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 		return errMessage
 	}
 	r := valuecodec.Reader{Rest: message}
-	switch r.Byte() {
+	kind := r.Byte()
+	if kind >= voteMessage && o.views.machine == nil {
+		return errMessage
+	}
+	switch kind {
 	case stateMessage:
-		var h heartbeat
-		if err := json.Unmarshal([]byte(r.Rest), &h); err != nil {
-			return errMessage
-		}
-		o.takeState(m, h.State)
-		o.receiveTick(m, h.Tick)
-		o.reviewScripts(&then)
+		return o.receiveHeartbeat(m, r.Rest, &then)
+	case voteMessage:
+		return o.receiveVote(m, r.Rest)
+	case subscribeMessage:
+		return o.receiveSubscribe(m, r.Rest)
+	case offerMessage:
+		o.receiveOffer(m, &r, &then)
+	case ackMessage:
+		o.receiveAck(m, &r, &then)
 	case requestMessage:
 		o.takeRequest(m, &r)
 	case replyMessage:
@@ -252,5 +320,9 @@ func (o *Order) primaryName() string {
 }
 
 func (o *Order) primaryActs() bool {
-	return o.primary != nil && o.primary.link != nil && o.primary.state.Acting
+	p := o.primary
+	if p == nil || p.link == nil || !p.state.Acting {
+		return false
+	}
+	return !o.HasViews() || p.state.Claim == o.View().Epoch().First
 }

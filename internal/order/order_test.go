@@ -28,7 +28,14 @@ func (p fakePeer) Compare() func() bool { return func() bool { return true } }
 func (p fakePeer) Relay(Link, uint64)   {}
 func (p fakePeer) Release(bool)         {}
 
-type fakeLink struct{ sent []string }
+type fakeLink struct {
+	Link
+	sent []string
+}
+
+func (l *fakeLink) Addrs() []string { return nil }
+func (l *fakeLink) LocalIP() string { return "" }
+func (l *fakeLink) Wake()           {}
 
 func (l *fakeLink) Send(message []byte, _ bool) { l.sent = append(l.sent, string(message)) }
 func (l *fakeLink) Idle() bool                  { return true }

@@ -178,12 +178,15 @@ func (q *queue) takeRequests() (taken []*Request) {
 }
 
 func (o *Order) takeRequest(from *member, in *valuecodec.Reader) {
-	r := &Request{order: o, from: from, node: from.peer.Node()}
+	r := &Request{order: o, from: from, node: from.process}
 	r.link, r.id = from.link, in.Uvarint64()
 	r.claim = in.Uvarint64()
 	r.service = Service(in.Byte())
 	if o.state.Busy {
 		o.wake() // it is sent back
+	}
+	if o.HasViews() && from.received.View.Epoch() != o.View().Epoch() {
+		r.claim = 0 // it is sent back
 	}
 	if in.Bad == "" {
 		r.Payload = bytesOf(in.Rest)

@@ -34,7 +34,7 @@ func (o *Order) HoldChanged() {
 		o.state.Script = h.ID
 	}
 	o.reviewScripts(&then)
-	o.announce(time.Now())
+	o.announce(time.Now(), false)
 }
 
 // busyMember names the member whose script makes this one refuse commands, or returns "".

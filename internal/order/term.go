@@ -50,8 +50,8 @@ func (o *Order) Leave() {
 	}
 }
 
-// maxVacancy bounds the wait of a command for a primary.
-const maxVacancy = 30 * time.Second
+// maxVacancy bounds the wait of a command for a primary. It outlasts the default of TakeoverAfter.
+const maxVacancy = 40 * time.Second
 
 var errNoPrimary = fmt.Errorf("%w: no node has become the primary within %v", cache.ErrLoading, maxVacancy)
 
@@ -59,6 +59,9 @@ var errNoPrimary = fmt.Errorf("%w: no node has become the primary within %v", ca
 func (o *Order) Acquire(ctx context.Context) (*Term, error) {
 	if t := o.Enter(); t != nil {
 		return t, nil
+	}
+	if o.HasViews() {
+		return nil, errUnsuited
 	}
 	o.want(1)
 	defer o.want(-1)
@@ -95,7 +98,7 @@ func (o *Order) beginTerm() {
 	t := &Term{order: o, claim: o.state.Claim, doubts: o.doubts.Load()}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	o.state.Served, o.state.Acting = true, true
-	o.servedClaim = t.claim
+	o.servedClaim, o.views.drained = t.claim, false
 	o.term.Store(t)
 	close(o.acted)
 	o.acted = make(chan struct{})

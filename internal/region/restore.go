@@ -15,8 +15,12 @@ import (
 // Restore repeats a record of a Journal or a Snapshot, and sends nothing. It keeps no string of the change.
 // The journal must ignore what it is given meanwhile. EndRestore follows the last record.
 func (r *Region) Restore(now int64, kind byte, c *cache.Change) error {
-	e := &c.Element
 	r.mem.SetRestoring(true)
+	return r.restore(now, kind, c)
+}
+
+func (r *Region) restore(now int64, kind byte, c *cache.Change) error {
+	e := &c.Element
 	if kind == recordTouched {
 		r.mem.RecordAccess(now, e.Key, e.Stamp.UnixMilli())
 		return nil

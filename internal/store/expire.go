@@ -21,7 +21,7 @@ func (t *Table) Horizon(now int64) int64 {
 
 // LogTime is that of Hooks, or now for files that are being read: no log continues them.
 func (t *Table) LogTime(now int64) int64 {
-	if t.hooks.LogTime == nil || t.restoring {
+	if t.hooks.LogTime == nil {
 		return now
 	}
 	return t.hooks.LogTime(now)

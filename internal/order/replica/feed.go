@@ -35,13 +35,14 @@ type Emit func(head, body []byte)
 
 // A Feed is the primary's side of one subscription. One goroutine at a time uses it.
 type Feed struct {
-	log    *Log
-	id     uint64
-	start  *start // nil once it is sent
-	cursor *changelog.Cursor
-	sent   uint64 // the index of the last record
-	names  int
-	head   []byte
+	log       *Log
+	id        uint64
+	start     *start // nil once it is sent
+	cursor    *changelog.Cursor
+	sent      uint64 // the index of the last record
+	committed uint64 // as the follower knows it
+	names     int
+	head      []byte
 }
 
 // Resume returns a feed of the records after a position. It fails if the log no longer has them.
@@ -65,6 +66,9 @@ func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
 		emit(f.begin(startFrame), text)
 		f.start = nil
 	}
+	if f.sent >= upTo && committed > f.committed {
+		f.emitChanges(committed, nil, emit)
+	}
 	if f.sent >= upTo {
 		return false, nil
 	}
@@ -77,9 +81,14 @@ func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
 		f.names++
 	}
 	f.sent += count
+	f.emitChanges(committed, records, emit)
+	return f.sent < upTo, nil
+}
+
+func (f *Feed) emitChanges(committed uint64, records []byte, emit Emit) {
+	f.committed = committed
 	f.head = binary.AppendUvarint(f.begin(changesFrame), committed)
 	emit(f.head, records)
-	return f.sent < upTo, nil
 }
 
 // A Refill is a feed while it sends the keys. Its caller reads them in steps: Begin, any number of Append, End,

@@ -30,6 +30,9 @@ type Log struct {
 	open    bool
 	partial bool // a refill is under way
 
+	earliest   view.EpochID // see Rename
+	earliestAt view.Position
+
 	// These are tickets. One has the number of refills above the index, so it is valid for one history.
 	last      atomic.Uint64
 	committed atomic.Uint64           // all other copies have the log up to here
@@ -93,7 +96,11 @@ func (l *Log) Position() (p view.Position, partial bool) {
 	if l.partial {
 		return p, true
 	}
-	return l.whole, false
+	p = l.whole
+	if p == l.earliestAt { // else a writer of the old epoch has come after Rename
+		p.Epoch = l.earliest
+	}
+	return p, false
 }
 
 // Index returns that of the last record.
@@ -184,4 +191,13 @@ func (l *Log) ifUncommitted(ticket uint64) uint64 {
 // IndexOf returns what a ticket waits for. It is invalid if the copy has been dropped since.
 func (l *Log) IndexOf(ticket uint64) (index uint64, valid bool) {
 	return ticket & indexMask, ticket != voidTicket && ticket>>indexBits == l.last.Load()>>indexBits
+}
+
+// Rename names the position by the earliest epoch of a view, which another branch may have too.
+func (l *Log) Rename(v *view.View) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.earliestAt != l.whole {
+		l.earliest, l.earliestAt = v.Earliest(l.whole).Epoch, l.whole
+	}
 }

@@ -15,8 +15,8 @@ import (
 
 // What members need to level the log of a lost primary: relays, and comparisons beside the log.
 
-// AppendFrames appends a stable frame if there is news.
-func (t *layer) AppendFrames(l *mesh.Link, buf []byte) []byte {
+// appendStable appends a stable frame if there is news.
+func (t *layer) appendStable(l *mesh.Link, buf []byte) []byte {
 	state, stable := t.stateOf(l), t.order.Stable()
 	if !state.ordered || stable == state.stable {
 		return buf

@@ -20,6 +20,7 @@ const (
 	frameOrder  mesh.FrameType = 48 // a message of package order
 	frameStable mesh.FrameType = 49 // how much of the sender's log all members have
 	frameRelay  mesh.FrameType = 50 // records of a lost primary's log
+	frameLog    mesh.FrameType = 52 // a frame of package replica
 )
 
 // maxPayload has room for the largest record, and a megabyte beside it.
@@ -42,6 +43,7 @@ type layer struct {
 type linkState struct {
 	ordered bool   // the peer has an order
 	stable  uint64 // in the last stable frame
+
 }
 
 // Attach returns the Order of a mesh that is not running yet. It runs with that mesh.
@@ -61,18 +63,21 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 		Overdue:     t.overdue,
 		Lacking:     m.Supervisor().Review,
 		Merging:     c.Merging,
+		ViewsBegin:  m.ReleaseOrdered,
 		Atomic:      c.Atomic,
 		Logger:      mc.Logger,
 	})
 	t.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return &linkState{stable: order.KeepNothing} })
 	m.SetLayer(t, silence*5/4) // as long as writes wait for a member that is silent
 	m.Handle(
+		mesh.Frame{Type: frameLog, Name: "log", Limit: maxPayload, Receive: t.receiveLog},
 		mesh.Frame{Type: frameOrder, Name: "order", Limit: maxPayload, Receive: t.receiveMessage},
 		mesh.Frame{Type: frameStable, Name: "stable", Receive: receiveStable},
 		mesh.Frame{Type: frameRelay, Name: "relay", Limit: maxPayload, Receive: receiveRelay},
 	)
 	m.On.LinkUp.Add(t.linkUp)
 	m.On.LinkDown.Add(func(l *mesh.Link) { t.order.Unlinked(l.Member().ID(), link{l}) })
+	m.On.ProcessEnded.Add(t.order.Ended)
 	m.AddTask(t.order.Run)
 	return t.order
 }
@@ -119,6 +124,9 @@ func decodeHello(text json.RawMessage) (state *order.State, err error) {
 func (t *layer) linkUp(l *mesh.Link) {
 	state, _ := decodeHello(l.LayerHello()) // it has passed CheckHello
 	t.stateOf(l).ordered = state != nil
+	if state != nil && state.InView { // before a sync merges anything
+		t.mesh.ReleaseOrdered()
+	}
 	t.order.Linked(peerOf(l), link{l}, state)
 }
 

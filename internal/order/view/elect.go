@@ -12,7 +12,8 @@ func (m *Machine) found() {
 	better := func(p peer) bool {
 		return m.hears(&p) && p.Founder && cmp.Or(prefer(m.self.Ephemeral, p.Ephemeral), cmp.Compare(m.self.Process, p.Process)) > 0
 	}
-	if m.in.Founder && m.in.Loaded && m.in.Idle && !slices.ContainsFunc(m.peers, better) {
+	chosen := m.in.Founder && m.in.Loaded && !slices.ContainsFunc(m.peers, better)
+	if (chosen || m.in.Takeover) && m.in.Idle && !m.self.Witness {
 		m.install(m.firstView())
 	}
 }
@@ -27,10 +28,7 @@ func (m *Machine) noticeEnd() {
 	knows := func(p peer) bool {
 		return p.Over && p.View.Epoch() == m.View.Epoch() && m.View.Host(p.ID).Process == p.Process
 	}
-	if m.over || !(m.hasEnded(m.View.Host(m.View.Primary)) || slices.ContainsFunc(m.peers, knows)) {
-		return
-	}
-	m.over = true
+	m.over = m.over || m.hasEnded(m.View.Host(m.View.Primary)) || slices.ContainsFunc(m.peers, knows)
 }
 
 // isReleased reports whether no lease rests on a promise of this host.
@@ -119,6 +117,7 @@ func (m *Machine) outranks(p *peer) bool {
 		prefer(v.IsCurrent(p.Process), v.IsCurrent(m.self.Process)),
 		v.comparePositions(p.Position, m.position()),
 		prefer(m.isLeaving(), p.Stopping),
+		prefer(p.Preferred, m.in.Preferred),
 		prefer(m.self.Ephemeral, p.Ephemeral),
 		cmp.Compare(v.seniority(p.ID), v.seniority(m.Host)),
 		cmp.Compare(m.self.Process, p.Process),

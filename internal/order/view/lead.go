@@ -35,9 +35,11 @@ func sameHost(a, b Host) bool {
 // handsOver reports whether the primary is to resign once its writes have ended.
 func (m *Machine) handsOver() bool {
 	heir := func(h Host) bool {
-		return h.ID != m.Host && h.Votes && m.keeps(h) && m.agrees(m.peer(h.Process)) && !m.peer(h.Process).Stopping
+		p := m.peer(h.Process)
+		able := h.Votes && m.agrees(p) && !p.Stopping && m.keeps(h)
+		return able && (m.isLeaving() || (p.Preferred && !m.in.Preferred))
 	}
-	return m.isLeaving() && slices.ContainsFunc(m.View.Hosts, heir) && m.View.hasMajority(m.isPresent)
+	return slices.ContainsFunc(m.View.Hosts, heir) && m.View.hasMajority(m.isPresent)
 }
 
 // partner returns the other of two voters.

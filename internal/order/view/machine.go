@@ -33,11 +33,12 @@ type Record struct {
 
 // An Input is the state of a host apart from its Machine.
 type Input struct {
-	Position Position
-	Idle     bool // the position cannot change before an Output allows that
-	Partial  bool // a refill is under way
-	Moved    bool // its files were written under another name or address
-	Stopping bool
+	Position  Position
+	Idle      bool // the position cannot change before an Output allows that
+	Partial   bool // a refill is under way
+	Moved     bool // its files were written under another name or address
+	Stopping  bool
+	Preferred bool // it can run requests that some hosts cannot
 
 	// Of a primary.
 	InSync  []Process // the writes wait for them, and they have all earlier ones

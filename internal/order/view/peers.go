@@ -28,16 +28,17 @@ type Status struct {
 	View *View  `json:"view,omitempty"`
 	Addr string `json:"addr,omitempty"` // of the receiver, as the sender would dial it
 
-	Grants   bool `json:"grants,omitempty"` // the primary has a promise from Echo on
-	Leased   bool `json:"leased,omitempty"`
-	Over     bool `json:"over,omitempty"`
-	Sealed   bool `json:"sealed,omitempty"`
-	Free     bool `json:"free,omitempty"` // it would elect another primary, and its position stands still
-	Able     bool `json:"able,omitempty"` // it could win that ballot
-	Founder  bool `json:"founder,omitempty"`
-	Moved    bool `json:"moved,omitempty"`
-	Stopping bool `json:"stopping,omitempty"`
-	Clone    bool `json:"clone,omitempty"` // the receiver has the HostID of another running process
+	Grants    bool `json:"grants,omitempty"` // the primary has a promise from Echo on
+	Leased    bool `json:"leased,omitempty"`
+	Over      bool `json:"over,omitempty"`
+	Sealed    bool `json:"sealed,omitempty"`
+	Free      bool `json:"free,omitempty"` // it would elect another primary, and its position stands still
+	Able      bool `json:"able,omitempty"` // it could win that ballot
+	Founder   bool `json:"founder,omitempty"`
+	Moved     bool `json:"moved,omitempty"`
+	Stopping  bool `json:"stopping,omitempty"`
+	Preferred bool `json:"preferred,omitempty"`
+	Clone     bool `json:"clone,omitempty"` // the receiver has the HostID of another running process
 }
 
 // A peer is another process.
@@ -134,7 +135,7 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 	h := Heartbeat{Position: m.position(), Remove: m.in.Remove, Sent: m.now, Ack: p.Sent, Echo: p.echo}
 	h.Status = Status{
 		Identity: m.self, View: m.View, Grants: m.grants(), Leased: m.now < m.lease, Over: m.over, Sealed: m.sealed, Free: m.free,
-		Able: m.ableSince != 0, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Clone: m.isClone(p),
+		Able: m.ableSince != 0, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred, Clone: m.isClone(p),
 	}
 	if len(p.addrs) > 0 {
 		h.Addr = p.addrs[0]

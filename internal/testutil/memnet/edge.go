@@ -5,6 +5,7 @@ package memnet
 import (
 	"context"
 	"net"
+	"net/netip"
 	"sync/atomic"
 
 	"lateral/beacon"
@@ -51,3 +52,6 @@ func (e *Edge) Die() {
 
 // Dead reports whether Die was called.
 func (e *Edge) Dead() bool { return e.dead.Load() }
+
+// Addr returns that of its host.
+func (e *Edge) Addr() netip.Addr { return e.h.Addr() }

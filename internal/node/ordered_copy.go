@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/order"
+	"lateral/internal/order/replica"
+)
+
+// An orderedCopy is the order.Copy of an endpoint.
+type orderedCopy struct{ *endpoint }
+
+func (e *endpoint) orderedRegions() []*memoryEngine {
+	return slices.DeleteFunc(slices.Clone(e.n.regions.memories()), func(m *memoryEngine) bool { return m.order == nil })
+}
+
+// orderedRegion returns a region of the log, or nil if this node gives it another mode. Any current copy may
+// become the primary, so it also holds those that it does not use.
+func (e *endpoint) orderedRegion(name string) *memoryEngine {
+	r := e.n.regions.lookup(name)
+	if r == nil {
+		r, _ = e.n.regions.getWith(name, e.orderedSettings(name))
+	}
+	if r == nil {
+		return nil
+	}
+	x, _ := r.engine.(orderedEngine)
+	return x.memoryEngine
+}
+
+func (e *endpoint) orderedSettings(name string) ccf.Region {
+	settings, declared := e.n.ccf.Region(name)
+	if declared || (settings.Mode == ccf.ModeOrdered && !strings.HasPrefix(name, ccf.DatabasePrefix)) {
+		return settings
+	}
+	settings = (&ccf.Config{}).DatabaseRegion()
+	settings.Name, settings.Mode, settings.Auxiliaries = name, ccf.ModeOrdered, []string{e.name}
+	settings.Persist = e.orderedFiles() != nil // a restart finds it unused, and so has this host refilled
+	return settings
+}
+
+func (c orderedCopy) Apply(changes []replica.Change) error {
+	now := c.n.now()
+	var keys [16]string
+	for len(changes) > 0 {
+		name, count := changes[0].Region, 0
+		for ; count < min(len(changes), len(keys)) && changes[count].Region == name; count++ {
+			keys[count] = changes[count].Element.Key
+		}
+		if m := c.orderedRegion(name); m != nil {
+			m.Table().Warm(keys[:count])
+			if err := m.applyLogged(now, changes[:count]); err != nil {
+				return err
+			}
+		}
+		changes = changes[count:]
+	}
+	return nil
+}
+
+func (m *memoryEngine) applyLogged(now int64, changes []replica.Change) error {
+	for i := range changes {
+		c, e := &changes[i], &changes[i].Element
+		_, err := m.Apply(now, cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,
+			Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed, Caller: c.Caller})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c orderedCopy) Restore(kind byte, change *cache.Change) error {
+	m := c.orderedRegion(change.Region)
+	if m == nil {
+		return nil
+	}
+	return m.Region.Import(c.n.now(), kind, change)
+}
+
+func (c orderedCopy) Export(to *replica.Refill) error {
+	for _, m := range c.orderedRegions() {
+		if err := m.Region.Export(to); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c orderedCopy) Clear() {
+	if store := c.orderedFiles(); store != nil {
+		store.BeginRefill()
+	}
+	for _, m := range c.orderedRegions() {
+		m.Region.Reset()
+		m.wipeDisks()
+	}
+}
+
+func (c orderedCopy) Filled(ctx context.Context) {
+	if store := c.orderedFiles(); store != nil {
+		store.EndRefill(ctx) // the store reports its own trouble, and the host goes on from memory
+	}
+	if c.mesh.MirrorsOrdered() {
+		c.repairer.Compare()
+	}
+}
+
+func (c orderedCopy) Keys() (sum int) {
+	for _, m := range c.orderedRegions() {
+		sum += m.Len()
+	}
+	return sum
+}
+
+func (c orderedCopy) Size() (sum int64) {
+	for _, m := range c.orderedRegions() {
+		data, _ := m.Memory()
+		sum += data
+	}
+	return sum
+}
+
+func (c orderedCopy) Fits(size int64) error {
+	if limit := share(c.n.MaxMemory(), dataShare); limit > 0 && size > limit {
+		return fmt.Errorf("%w; raise the maxmemory of this host", cache.ErrMemory)
+	}
+	return nil
+}
+
+func (c orderedCopy) SetAside(order.Fork) error { return nil }

@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/mesh"
+	"lateral/internal/mesh/repair"
+	"lateral/internal/order"
+	"lateral/internal/persist"
+	"lateral/internal/vfs"
+)
+
+// viewFile has the identity of the host, and the list of hosts.
+const viewFile = "view.json"
+
+// orderedConfigs returns the settings of the ordered regions that the endpoint has, or may create.
+func (e *endpoint) orderedConfigs() []ccf.Region {
+	c := e.n.ccf
+	return slices.DeleteFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), func(r ccf.Region) bool {
+		return r.Mode != ccf.ModeOrdered || !slices.Contains(r.Auxiliaries, e.name)
+	})
+}
+
+// orderedFiles is nil unless an ordered region has Persist.
+func (e *endpoint) orderedFiles() *persist.Store {
+	if !slices.ContainsFunc(e.orderedConfigs(), func(r ccf.Region) bool { return r.Persist }) {
+		return nil
+	}
+	return e.n.persistence.store
+}
+
+// openOrder follows loadFiles.
+func (n *Node) openOrder() error {
+	e := n.orderedEndpoint()
+	if e == nil {
+		return nil
+	}
+	h := order.Host{
+		Name: n.host + "/" + n.service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
+		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: orderedCopy{e}, Records: e.orderLog,
+		HasIP: n.hasIP, MayFound: e.foundsViews, AwaitsFiles: e.awaitsFiles, MemoryLimit: n.MaxMemory, PrimaryClock: func(int64) {},
+	}
+	for _, r := range e.orderedConfigs() {
+		h.Patience, h.AckTimeout = max(h.Patience, r.PersistWait), max(h.AckTimeout, r.AckTimeout)
+	}
+	if store := e.orderedFiles(); store != nil {
+		path := filepath.Join(n.dataDir(), viewFile)
+		record, err := vfs.ReadFile(n.fs, path)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			store.Close()
+			return fmt.Errorf("%w: %w", ErrStateDir, err)
+		}
+		h.Record, h.Save = record, func(text []byte) error { return vfs.ReplaceFile(n.fs, path, text) }
+		h.Files, h.Ephemeral = store, e.c.Ephemeral
+		h.Mark, h.Inexact = n.persistence.mark, n.persistence.inexact || e.lostAtRestart()
+	}
+	e.order.Open(h)
+	return nil
+}
+
+// lostAtRestart reports whether the ordered regions may have had keys that the files have not brought back.
+func (e *endpoint) lostAtRestart() bool {
+	volatile := slices.ContainsFunc(e.orderedConfigs(), func(r ccf.Region) bool { return !r.Persist })
+	return volatile || slices.ContainsFunc(e.orderedRegions(), func(m *memoryEngine) bool { return m.Evicted() != 0 || len(m.disks) > 0 })
+}
+
+func (e *endpoint) foundsViews() bool {
+	return len(e.mesh.Supervisor().OrderedRegions()) > 0 && e.mayFound()
+}
+
+// awaitsFiles reports whether files without a view name a host that has no link.
+func (e *endpoint) awaitsFiles() bool {
+	return e.n.persistence.found && (orderedCopy{e}).Keys() > 0 &&
+		slices.ContainsFunc(e.repairer.Members(), func(m repair.StoredMember) bool { return m.Until != 0 })
+}
+
+// hasIP reports whether an address is one of this machine's.
+func (n *Node) hasIP(ip string) bool {
+	if host, ok := n.network.(interface{ Addr() netip.Addr }); ok {
+		return host.Addr().String() == ip
+	}
+	own, _ := net.InterfaceAddrs()
+	return slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip+"/") }) || net.ParseIP(ip).IsLoopback()
+}
+
+// orderedStable is region.Settings.Stable.
+func (e *endpoint) orderedStable() uint64 {
+	switch {
+	case !e.order.HasViews():
+		return e.mesh.Stable()
+	case e.mesh.MirrorsOrdered():
+		return min(e.mesh.Stable(), e.order.Settled())
+	}
+	return e.order.Settled()
+}
+
+// leaveOrder hands the ordered regions over. It fails if their data ends with this node although another wanted it.
+func (n *Node) leaveOrder() error {
+	e := n.orderedEndpoint()
+	if e == nil || !e.order.HasViews() {
+		return nil
+	}
+	lacking := e.order.AwaitSuccessor(n.life, e.c.DrainTimeout)
+	e.order.Stop(n.life)
+	keys := orderedCopy{e}.Keys()
+	switch {
+	case e.orderedFiles() != nil || keys == 0 || n.life.Err() != nil:
+	case lacking != "":
+		return fmt.Errorf("%w: %s has not got its copy of the ordered regions, with %d elements", cache.ErrNotReplicated, lacking, keys)
+	case e.order.Acts():
+		n.log.Warn("this is the last node with the ordered regions: their elements in memory end with it; Persist=true or --persist would keep them", "elements", keys)
+	}
+	return nil
+}

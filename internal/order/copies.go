@@ -1,0 +1,284 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/order/replica"
+	"lateral/internal/order/view"
+	"lateral/internal/valuecodec"
+)
+
+// A follower is another copy as the primary sees it. Order.mu guards it.
+type follower struct {
+	member       *member // nil while it has no subscription
+	subscription uint64
+	feed         *replica.Feed // nil during a refill, and while it needs one
+	filled       *replica.Feed // that of a refill, until the follower has all of it
+	endRefill    context.CancelFunc
+	needsRefill  bool // and has not been offered one yet
+
+	acked    uint64
+	whole    bool   // it has a whole copy, up to acked
+	notified uint64 // how far it knows the others to be
+
+	listed bool   // the view, or a proposal, has it as current
+	joined bool   // writes wait for it, so that it can be listed
+	joinAt uint64 // the end of the log when they began to
+
+	sample    uint64    // an index that it is to acknowledge in time
+	sampledAt time.Time // zero if none is under way
+	late      bool      // it has not, since the last that it has
+}
+
+func (f *follower) awaited() bool { return f.listed || f.joined }
+
+func (o *Order) beginLead() {
+	v := o.View()
+	if own, _ := o.log.Position(); v.Epoch().First == 1 && own != v.Epochs[0].Start {
+		o.log.Reset(v.Epochs[0].Start, false)
+	}
+	o.log.Continue(v.Epoch())
+	o.marker.mark(o.log, true)
+	o.state.Claim, o.state.Refused = v.Epoch().First, ""
+	o.followers, o.flushed = map[cache.NodeID]*follower{}, 0
+	o.leading.Store(true)
+}
+
+func (o *Order) endLead() {
+	o.endTerm()
+	for _, f := range o.followers {
+		f.unsubscribe()
+	}
+	o.followers, o.state.Claim, o.state.Served = nil, 0, false
+	o.leading.Store(false)
+	o.alone.Store(false)
+	o.copyLimit.Store(0)
+}
+
+func (o *Order) followerOf(process cache.NodeID) *follower {
+	if o.followers[process] == nil {
+		o.followers[process] = new(follower)
+		o.alone.Store(false)
+	}
+	return o.followers[process]
+}
+
+// awaitCopies is given the processes that every write must reach.
+func (o *Order) awaitCopies(listed []cache.NodeID) {
+	for _, process := range listed {
+		o.followerOf(process).joined = false
+	}
+	var limit int64
+	for process, f := range o.followers {
+		f.listed = slices.Contains(listed, process)
+		switch {
+		case f.member == nil && !f.listed:
+			delete(o.followers, process)
+		case f.member == nil:
+		case f.needsRefill && !f.listed: // no host drops a copy that counts
+			f.needsRefill = false
+			offer := binary.AppendUvarint([]byte{offerMessage}, f.subscription)
+			f.member.link.Send(binary.AppendUvarint(offer, uint64(o.host.Copy.Size())), true)
+		case f.listed && f.member.state.Limit > 0:
+			limit = min(cmp.Or(limit, f.member.state.Limit), f.member.state.Limit)
+		}
+	}
+	o.copyLimit.Store(limit)
+	o.alone.Store(len(o.followers) == 0 && o.host.Files == nil)
+}
+
+// ackTimeout leaves a copy in the view through short pauses, as the cluster survives less without it.
+func (o *Order) ackTimeout() time.Duration { return max(o.host.AckTimeout, o.config.Silence/2) }
+
+// reviewCopies returns view.Input.InSync and Late.
+func (o *Order) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
+	for process, f := range o.followers {
+		if f.sampledAt.IsZero() || f.sampledAt.Before(o.resumed) {
+			f.sample, f.sampledAt = o.flushed, now
+		}
+		o.judge(f, now)
+		if f.late || f.needsRefill {
+			late = append(late, process)
+		}
+		if f.joined && f.acked >= f.joinAt {
+			inSync = append(inSync, process)
+		}
+	}
+	return inSync, late
+}
+
+// judge ends a sample. A follower that has taken one in time is waited for from then on.
+func (o *Order) judge(f *follower, now time.Time) {
+	if f.sampledAt.IsZero() {
+		return
+	}
+	overdue := now.Sub(f.sampledAt) > o.ackTimeout()
+	if overdue {
+		f.late, f.joined = true, false
+	}
+	if !f.whole || f.acked < f.sample {
+		return
+	}
+	f.sampledAt, f.late = time.Time{}, overdue
+	if !overdue && !f.awaited() && f.member != nil && !f.member.received.Stopping {
+		f.joined, f.joinAt = true, o.log.Index()
+	}
+}
+
+// A subscribe message asks for the log, as JSON. With ID 0 it ends the subscription.
+type subscribe struct {
+	ID       uint64        `json:"id"`
+	Epoch    view.EpochID  `json:"epoch"`
+	Position view.Position `json:"position"`
+	Cleared  bool          `json:"cleared,omitempty"` // it is ready for a refill
+}
+
+func (o *Order) receiveSubscribe(m *member, text string) error {
+	var s subscribe
+	if err := json.Unmarshal([]byte(text), &s); err != nil {
+		return errMessage
+	}
+	o.endFeed(m)
+	v := o.View()
+	if s.ID == 0 || !o.leading.Load() || s.Epoch != v.Epoch() || v.HasRemoved(m.received.ID) {
+		return nil
+	}
+	f := o.followerOf(m.process)
+	f.member, f.subscription, f.whole, f.notified = m, s.ID, false, 0
+	if v.Contains(s.Position) {
+		f.feed, _ = o.log.Resume(s.ID, s.Position) // nil if the log is too short
+	}
+	switch {
+	case f.feed != nil:
+		m.link.Wake()
+	case s.Cleared:
+		o.beginRefill(f)
+	default:
+		f.needsRefill = true
+	}
+	o.wake()
+	return nil
+}
+
+func (o *Order) endFeed(m *member) {
+	if f := o.followers[m.process]; f != nil && f.member == m {
+		f.unsubscribe()
+	}
+}
+
+func (f *follower) unsubscribe() {
+	if f.endRefill != nil {
+		f.endRefill()
+	}
+	f.member, f.subscription, f.feed, f.filled, f.endRefill = nil, 0, nil, nil, nil
+	f.needsRefill, f.joined = false, false
+}
+
+func (o *Order) beginRefill(f *follower) {
+	ctx, cancel := context.WithCancel(o.life)
+	f.endRefill, f.acked = cancel, 0
+	link, id := f.member.link, f.subscription
+	o.tasks.Go(func() {
+		emit, flush := link.Bulk(ctx)
+		refill, err := o.log.Refill(id, &o.gate, emit, func() error {
+			o.transferred.Add(1)
+			return flush(false)
+		})
+		if err == nil {
+			err = o.host.Copy.Export(refill)
+		}
+		if err == nil {
+			err = refill.Finish()
+		}
+		o.endRefill(f, id, refill, err)
+		flush(true) // it fails only with the subscription
+	})
+}
+
+func (o *Order) endRefill(f *follower, id uint64, refill *replica.Refill, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	switch {
+	case f.subscription != id:
+	case err != nil:
+		o.loseFeed(f, err)
+	default:
+		f.filled = refill.Feed
+	}
+}
+
+func (o *Order) loseFeed(f *follower, why error) {
+	o.config.Logger.Warn("a host cannot be sent the rest of the log, and is refilled", "host", f.member.received.Name, "because", why)
+	f.feed, f.whole, f.joined, f.needsRefill = nil, false, false, true
+	o.wake()
+}
+
+func (o *Order) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
+	id, index, whole := in.Uvarint64(), in.Uvarint64(), in.Byte() == 1
+	f := o.followers[m.process]
+	if in.Bad != "" || f == nil || f.member != m || f.subscription != id {
+		return
+	}
+	if f.filled != nil {
+		f.feed, f.filled = f.filled, nil
+		m.link.Wake()
+	}
+	if f.feed == nil {
+		return
+	}
+	f.acked, f.whole = min(index, o.log.Index()), whole
+	if f.acked >= f.sample && !f.sampledAt.IsZero() {
+		o.judge(f, time.Now())
+		if f.whole && (f.late || !f.listed) {
+			o.wake()
+		}
+	}
+	o.advanceLocked(then)
+}
+
+// SendLog emits what is due for a member. The writer of its link calls it until it emits nothing.
+func (o *Order) SendLog(to cache.NodeID, l Link, emit replica.Emit) {
+	if !o.leading.Load() {
+		return
+	}
+	o.mu.Lock()
+	f := o.followers[to]
+	if f == nil || f.feed == nil || f.member.link != l {
+		o.mu.Unlock()
+		return
+	}
+	q := o.quorum()
+	feed, upTo := f.feed, o.flushed
+	committed := min(q.without(f.member), upTo)
+	f.notified = committed
+	o.mu.Unlock()
+	_, err := feed.Next(upTo, committed, emit)
+	if err == nil {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if f.feed == feed {
+		o.loseFeed(f, err)
+	}
+}
+
+// trimLog keeps the whole log for a host that is absent, which spares it a refill.
+func (o *Order) trimLog() {
+	needed := o.log.Committed()
+	for _, f := range o.followers {
+		needed = min(needed, f.acked)
+	}
+	absent := slices.ContainsFunc(o.View().Hosts, func(h view.Host) bool { return !h.Current && !h.Witness })
+	if !absent {
+		o.log.Trim(needed)
+	}
+}

@@ -1,0 +1,228 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/order/view"
+)
+
+// A HostState is a host as this member sees it.
+type HostState struct {
+	view.Host
+	Self     bool
+	Primary  bool
+	Listed   bool          // else it is joining, or is this host after its removal
+	Linked   bool          // true of Self
+	Refused  string        // why it takes no copy
+	Position view.Position // as it has last announced it
+}
+
+// Hosts returns those of the view, and then the newcomers.
+func (o *Order) Hosts() (list []HostState) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	v := o.View()
+	if v == nil {
+		return nil
+	}
+	for _, h := range v.Hosts {
+		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == v.Primary})
+	}
+	linked := func(who view.Identity, addrs []string, refused string, p view.Position) *HostState {
+		i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == who.ID })
+		if i < 0 {
+			i, list = len(list), append(list, HostState{Host: view.Host{Identity: who, Addrs: addrs}})
+		}
+		list[i].Linked, list[i].Refused, list[i].Position = true, refused, p
+		return &list[i]
+	}
+	for _, id := range slices.Sorted(maps.Keys(o.members)) {
+		m := o.members[id]
+		if m.link != nil && m.received.ID != 0 && !v.HasRemoved(m.received.ID) {
+			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position)
+		}
+	}
+	position, _ := o.log.Position()
+	self := view.Identity{ID: o.views.self, Process: o.config.Node, Name: o.host.Name, Witness: o.host.Witness, Ephemeral: o.host.Ephemeral}
+	linked(self, nil, o.state.Refused, position).Self = true
+	return list
+}
+
+// RecordProblem says why the view is not on disk, or returns "".
+func (o *Order) RecordProblem() string { return *cmp.Or(o.views.recorder.problem.Load(), new(string)) }
+
+// Replicas returns the number of current copies beside the primary.
+func (o *Order) Replicas() (n int) {
+	v := o.View()
+	if v == nil {
+		return 0
+	}
+	for i := range v.Hosts {
+		n += int(bit(v.Hosts[i].Current))
+	}
+	return n - 1
+}
+
+// CopyLimit returns, on the primary, the smallest memory limit of the other current copies. 0 is none.
+func (o *Order) CopyLimit() int64 { return o.copyLimit.Load() }
+
+// Transferred returns a number that changes while a refill gets on.
+func (o *Order) Transferred() uint64 { return o.transferred.Load() }
+
+// Unready says why this member has no lease, or returns "". A witness only has to be listed.
+func (o *Order) Unready() string {
+	if o.Current() {
+		return ""
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	v := o.View()
+	own := v.Host(o.views.self)
+	switch {
+	case v == nil:
+		return "this host has not reached its cluster yet"
+	case v.HasRemoved(o.views.self):
+		return "this host has been removed from its cluster"
+	case o.state.Refused != "":
+		return "this host cannot take a copy: " + o.state.Refused
+	case o.primaryActs() && o.host.Witness && own.Process == o.config.Node:
+		return ""
+	case o.primaryActs() && o.following.unfinished:
+		return "copying the data from " + o.primary.received.Name
+	case o.primaryActs():
+		return "catching up with " + o.primary.received.Name
+	case !own.Current && !own.Witness:
+		return "this host lacks the latest writes, and waits for " + v.Host(v.Primary).Name
+	}
+	var missing []string
+	for _, h := range v.Hosts {
+		linked := o.best(func(m *member) bool { return m.link != nil && m.received.ID == h.ID }) != nil
+		if h.ID != own.ID && !linked {
+			missing = append(missing, h.Name)
+		}
+	}
+	if len(missing) == 0 {
+		return "the hosts are choosing the primary"
+	}
+	return "waiting for " + strings.Join(missing, ", ") + ", which may have gone on without this host"
+}
+
+// update changes the input of the rules.
+func (o *Order) update(change func()) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	change()
+	o.wake()
+}
+
+// awaitView returns when a condition holds, which is tested under Order.mu after each review.
+func (o *Order) awaitView(ctx context.Context, limit time.Duration, holds func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for {
+		changed := o.Changed()
+		o.mu.Lock()
+		done := holds()
+		o.mu.Unlock()
+		if done {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-o.life.Done():
+			return cache.ErrClosed
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// Why a request of the operator is refused.
+var (
+	ErrLastCopy   = errors.New("no other host has the latest writes")
+	ErrNoPrimary  = errors.New("this host reaches no primary that has the votes")
+	ErrHasPrimary = errors.New("this host has a primary")
+	ErrNoCopy     = errors.New("this host has no whole copy in memory; if its refill has broken off, a restart brings back the earlier one")
+)
+
+// Remove takes a listed host off the list for good.
+func (o *Order) Remove(ctx context.Context, id view.HostID) error {
+	v := &o.views
+	if o.View().Host(id).Current && o.Replicas() == 0 {
+		return ErrLastCopy
+	}
+	o.update(func() { v.removals = append(slices.Clip(v.removals), id) })
+	defer o.update(func() {
+		v.removals = slices.DeleteFunc(slices.Clone(v.removals), func(r view.HostID) bool { return r == id })
+	})
+	err := o.awaitView(ctx, o.config.LinkTimeout, func() bool { return o.View().Host(id).ID == 0 })
+	if err != nil && ctx.Err() == nil {
+		return ErrNoPrimary
+	}
+	return err
+}
+
+// Takeover makes this host the primary, with the data that it has and without a vote.
+func (o *Order) Takeover(ctx context.Context) error {
+	_, partial := o.log.Position()
+	switch {
+	case o.Current() || o.Relays():
+		return ErrHasPrimary
+	case o.host.Witness || (partial && !o.host.Ephemeral):
+		return ErrNoCopy
+	}
+	o.update(func() { o.views.takeover = true })
+	defer o.update(func() { o.views.takeover = false })
+	return o.awaitView(ctx, o.config.LinkTimeout, func() bool { return !o.views.takeover && o.Current() })
+}
+
+// AwaitSuccessor waits while this is the only copy and another is on its way. It gives up after patience
+// without progress, and then returns the name of that host.
+func (o *Order) AwaitSuccessor(ctx context.Context, patience time.Duration) (lacking string) {
+	settled := func() bool {
+		m := o.best(func(m *member) bool {
+			return m.stays() && !m.received.Witness && m.state.Refused == "" && !o.View().HasRemoved(m.received.ID)
+		})
+		if m == nil || !o.leading.Load() || o.Replicas() > 0 {
+			return true
+		}
+		lacking = m.peer.Name()
+		return false
+	}
+	for range maxSuccessorRounds {
+		before := o.Transferred()
+		err := o.awaitView(ctx, patience, settled)
+		if err == nil {
+			return ""
+		}
+		if ctx.Err() != nil || o.Transferred() == before {
+			break
+		}
+	}
+	return lacking
+}
+
+// maxSuccessorRounds ends the wait for a refill that starts over again and again.
+const maxSuccessorRounds = 60
+
+func (m *member) stays() bool { return m.votes() && m.state.Views && !m.received.Stopping }
+
+// Stop has the others go on without this member, and waits briefly until they do.
+func (o *Order) Stop(ctx context.Context) {
+	o.update(func() { o.views.stopping = true })
+	o.awaitView(ctx, o.config.Silence*5/4, func() bool {
+		v := o.View()
+		own := v.Host(o.views.self)
+		heir := o.best(func(m *member) bool { return m.stays() && v.IsCurrent(m.process) })
+		return heir == nil || own.Process != o.config.Node || (!own.Current && !own.Votes)
+	})
+}

@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"lateral/cache"
+	"lateral/internal/gate"
+)
+
+// Append adds a change of an ordered region to the log, which sends it at the next Flush. Without a view
+// it reports false, and the mesh's log is to take the change.
+func (o *Order) Append(c *cache.Change) (taken bool) {
+	o.Changing()
+	if !o.HasViews() {
+		return false
+	}
+	if o.writers.Load() > 0 && c.Hash == 0 {
+		o.log.Append(c)
+		return true
+	}
+	term := o.Enter() // an eviction has none
+	if term != nil {
+		o.log.Append(c)
+		o.Leave()
+	}
+	return true
+}
+
+// mark appends a mark: a removal without a version, which changes no region.
+func (o *Order) mark(mark string) {
+	if !o.HasViews() {
+		o.config.Mark(mark)
+		return
+	}
+	c := cache.Change{Op: cache.Remove}
+	c.Element.Value.Bytes = mark
+	o.log.Append(&c)
+}
+
+// logEnd returns the position that the writes so far wait for.
+func (o *Order) logEnd() uint64 {
+	if !o.HasViews() {
+		return o.config.Logged()
+	}
+	p, _ := o.log.Position()
+	return p.Index
+}
+
+// flushLog writes the changes to the files, and only then sends them. So the primary's files have all that a
+// client has seen on any host.
+func (o *Order) flushLog() {
+	if !o.leading.Load() {
+		o.config.Flush()
+		return
+	}
+	epoch, commits, end := o.View().Epoch(), o.lastCommit.Load(), o.logEnd()
+	if o.host.Files != nil {
+		o.writeOut()
+	}
+	var then callbacks
+	defer then.run()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if epoch != o.View().Epoch() {
+		return
+	}
+	for _, f := range o.followers {
+		if f.feed != nil && end > o.flushed {
+			f.member.link.Wake()
+		}
+	}
+	o.flushed, o.writtenCommit = max(o.flushed, end), max(o.writtenCommit, commits)
+	o.advanceLocked(&then)
+}
+
+func (o *Order) writeOut() {
+	quiet := o.gate.Try(gate.Exclusive)
+	o.marker.mark(o.log, quiet)
+	if quiet {
+		o.gate.Unlock()
+	}
+	o.host.Files.WriteOut()
+}

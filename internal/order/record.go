@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/internal/order/ballot"
+	"lateral/internal/order/replica"
+	"lateral/internal/order/view"
+	"lateral/internal/valuecodec"
+)
+
+// A record is the content of a host's file, as JSON.
+type record struct {
+	Version int `json:"version"`
+	view.Record
+	Ballot *ballot.State `json:"ballot,omitempty"`
+	Place  place         `json:"place"`
+}
+
+const recordVersion = 1
+
+// A place is where a host was when the view last listed its process. A clone has another.
+type place struct {
+	Name string `json:"name"`
+	IP   string `json:"ip,omitempty"` // "" before its first link
+}
+
+func decodeRecord(text []byte) (r record, err error) {
+	if err := json.Unmarshal(text, &r); err != nil {
+		return record{}, err
+	}
+	if r.Version != recordVersion {
+		return record{}, fmt.Errorf("it has version %d, and this release reads %d", r.Version, recordVersion)
+	}
+	if err := r.View.Check(); err != nil || r.Host > view.MaxHostID {
+		return record{}, cmp.Or(err, errors.New("an invalid host"))
+	}
+	return r, nil
+}
+
+// ReadRecord decodes what Host.Save was given.
+func ReadRecord(text []byte) (view.Record, error) {
+	r, err := decodeRecord(text)
+	return r.Record, err
+}
+
+// A recorder stores records. A disk that is full or hangs delays a view only briefly: the host goes on from
+// memory, and after a crash it is one with an old disk. It belongs to the goroutine of the reviews.
+type recorder struct {
+	save    func([]byte) error
+	latest  record
+	stored  record
+	writing record
+	result  chan error // nil unless a write is under way
+	retryAt time.Time
+	problem atomic.Pointer[string]
+}
+
+// store waits for the disk, unless that has failed to keep up already.
+func (r *recorder) store(latest record, patience time.Duration) {
+	r.latest = latest
+	if r.result != nil && len(r.result) > 0 {
+		r.await(patience)
+	}
+	if r.save == nil || r.result != nil || r.stored == latest || time.Now().Before(r.retryAt) {
+		return
+	}
+	text, _ := json.Marshal(&latest) // none of its types can fail
+	result := make(chan error, 1)
+	r.writing, r.result = latest, result
+	go func() { result <- r.save(append(text, '\n')) }()
+	r.await(patience)
+}
+
+func (r *recorder) await(patience time.Duration) {
+	timeout := time.NewTimer(patience)
+	defer timeout.Stop()
+	select {
+	case <-timeout.C:
+		r.problem.Store(new("the disk does not keep up"))
+	case err := <-r.result:
+		r.result = nil
+		if err != nil {
+			r.problem.Store(new(err.Error()))
+			r.retryAt = time.Now().Add(time.Second)
+			return
+		}
+		r.stored = r.writing
+		r.problem.Store(nil)
+	}
+}
+
+// close makes a last attempt.
+func (r *recorder) close(patience time.Duration) {
+	if r.result != nil {
+		r.await(patience)
+	}
+	r.retryAt = time.Time{}
+	r.store(r.latest, patience)
+}
+
+// A marker tells the files which position their records amount to.
+type marker struct {
+	files Files // may be nil
+
+	mu   sync.Mutex // guards what follows
+	last view.Position
+	buf  []byte
+}
+
+// mark is exact if no write is between the log and the files.
+func (m *marker) mark(log *replica.Log, exact bool) {
+	if m.files == nil {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	p, partial := log.Position()
+	if partial || (!exact && p == m.last) {
+		return
+	}
+	p.Inexact = p.Inexact || !exact
+	m.last, m.buf = p, m.buf[:0]
+	for _, n := range [...]uint64{p.Epoch.First, uint64(p.Epoch.Process), bit(p.Epoch.Forced), p.Index, p.Writes, p.Time, bit(p.Inexact)} {
+		m.buf = binary.AppendUvarint(m.buf, n)
+	}
+	m.files.Mark(m.buf)
+}
+
+func bit(b bool) uint64 {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// decodeMark returns the zero position for files without a mark.
+func decodeMark(mark string) view.Position {
+	in := valuecodec.Reader{Rest: mark}
+	epoch := view.EpochID{First: in.Uvarint64(), Process: view.Process(in.Uvarint64()), Forced: in.Uvarint64() == 1}
+	p := view.Position{Epoch: epoch, Index: in.Uvarint64(), Writes: in.Uvarint64(), Time: in.Uvarint64(), Inexact: in.Uvarint64() == 1}
+	if in.Bad != "" {
+		return view.Position{}
+	}
+	return p
+}

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"fmt"
+
+	"lateral/cache"
+	"lateral/internal/store"
+)
+
+// A Refill takes the records of a region in steps. No write runs between Begin and End.
+type Refill interface {
+	Journal
+	Begin(region string)
+	End()
+	Flush() error
+}
+
+// Export passes all that the region holds to a refill.
+func (r *Region) Export(to Refill) error {
+	var others []cache.Element
+	to.Begin(r.settings.Name)
+	defer to.End()
+	for _, e := range r.merge.Ranges() {
+		op, name, _ := cache.SplitFloor(e.Key)
+		to.Append(recordRange, r.aux.removal(op, name, e.Stamp))
+	}
+	visit := func(e *store.Entry) { others = r.snapshotEntry(e, to, others) }
+	return r.mem.Walk(visit, func() error {
+		to.End()
+		defer to.Begin(r.settings.Name)
+		err := exportElements(to, others)
+		others = others[:0]
+		return err
+	})
+}
+
+func exportElements(to Refill, elements []cache.Element) error {
+	for _, e := range elements {
+		if e.State != cache.Forgotten {
+			appendElement(to, e)
+		}
+		if err := to.Flush(); err != nil {
+			return err
+		}
+	}
+	return to.Flush()
+}
+
+// Import stores a record of Export in a region that is in use. The journal gets nothing.
+func (r *Region) Import(now int64, kind byte, c *cache.Change) error {
+	if r.mem.Budget().OverCeiling(false) {
+		return fmt.Errorf("%w; raise the maxmemory of this host", cache.ErrMemory)
+	}
+	return r.restore(now, kind, c)
+}
+
+// Reset leaves no trace of any key or removal in memory. Peers and the journal get nothing.
+func (r *Region) Reset() {
+	r.mem.Clear(r.merge.RemoveFromDigest)
+	r.merge.Rewind(0)
+	r.watchers.Doubt()
+}
