@@ -79,17 +79,22 @@ func (l *loader) readTail(path string) (blocks []tailBlock, err error) {
 }
 
 // beginStream writes the block that the tail of this process continues. It has the records of the last process's
-// tail, whose files may be overwritten from then on. The writer syncs it, and reports a failure.
+// tail, whose files may be overwritten from then on. The writer repeats it after a failure.
 func (w *writer) beginStream() {
 	if w.log == nil {
 		return
 	}
-	if w.pending == nil {
+	recovered := w.pending != nil
+	if !recovered {
 		w.pending = &block{head: w.newHead()}
 	}
 	b := w.pending
 	b.records.end = w.queue.start()
 	b.head.end = b.records.end
+	if recovered {
+		w.sync() // what a start has found must outlast a power failure
+		return
+	}
 	_, err := w.log.writeBlock(b.head.encode(), b.records.chunks)
 	if err == nil {
 		w.queue.anchor()
