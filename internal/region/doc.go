@@ -77,6 +77,8 @@
 // node that cannot hold an exact region gives up its copy, stays unready and tries again; the group works
 // without its vote.
 //
+// In an ordered region only the primary evicts, and its followers obey (follow.go).
+//
 // # Lock order
 //
 //  1. Those of package store, of which the last is that of a shard.

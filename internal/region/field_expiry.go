@@ -26,7 +26,7 @@ func (r *Region) ExpireFields(now int64, hashes int) (timed bool) {
 func (r *Region) expireFieldsLocked(now int64, key string, hash uint64, limit int) {
 	u := update{region: r, hash: hash, now: now}
 	u.Seek(r.mem, key, hash)
-	if u.Entry.Expired(now) { // the key has ended as a whole
+	if r.hasEnded(u.Entry, now) {
 		r.expireLocked(&store.Write{Now: now, Hash: hash, Prev: u.Entry.Record(), Found: true})
 		return
 	}
@@ -38,6 +38,15 @@ func (r *Region) expireFieldsLocked(now int64, key string, hash uint64, limit in
 	} else {
 		r.removeLastFields(&store.Write{Now: now, Hash: hash, Prev: u.Entry.Record(), Found: true}, expiry)
 	}
+}
+
+// hasEnded reports whether this copy may remove a key as a whole.
+func (r *Region) hasEnded(e *store.Entry, now int64) bool {
+	if !e.Expired(now) {
+		return false
+	}
+	rec := e.Record()
+	return !r.idlesByLog(&rec, now)
 }
 
 // removeFields applies an expiry that leaves a field, in place.

@@ -98,7 +98,7 @@ func (r *Region) carryOut(c *cache.Command, w *store.Write, d *merge.Decision) {
 		r.storeCollection(c, w, rec, rec.Collection(), nil)
 	case merge.StoreLifetime:
 		r.storeLifetime(c, w, rec)
-		if !rec.Live(w.LogTime) {
+		if !rec.Live(w.LogTime) && !r.idlesByLog(rec, w.LogTime) {
 			r.expireLocked(&store.Write{Now: w.LogTime, Hash: w.Hash, Prev: *rec, Found: true})
 		}
 	case merge.StoreRemoval:

@@ -79,11 +79,15 @@ func (r *Region) tableConfig() store.Config {
 		p = store.ByMRU
 	}
 	s := &r.settings
+	order := s.Order
+	if r.aux.hasCopies() {
+		order = nil
+	}
 	return store.Config{
 		Policy: p, MaxObjects: s.MaxObjects, MaxBytes: s.MaxBytes, Seed: r.versions.seed, Attr: s.Attr,
-		Budget: s.Budget, Session: s.Session, HasCopies: r.aux.hasCopies(), Marker: ImportMarker,
+		Budget: s.Budget, Order: order, Session: s.Session, HasCopies: r.aux.hasCopies(), Marker: ImportMarker,
 		Hooks: store.Hooks{
-			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.aux.sendNotice, Touched: r.forwardTouches(), LogTime: s.LogTime,
+			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.onChosen, Touched: r.forwardTouches(), LogTime: s.LogTime,
 			Spared: func() { r.merge.NoteUnequalEviction() },
 		},
 	}

@@ -27,7 +27,13 @@ func isNotice(c *cache.Command) bool {
 	return c.Hash != 0 && c.Hash&1 == 0 && c.Origin == cache.FromLateral
 }
 
-// sendNotice is store.Hooks.Chosen.
+// onChosen is store.Hooks.Chosen.
+func (r *Region) onChosen(key string, stamp cache.Stamp, heat int64) {
+	if r.role() == store.Independent {
+		r.aux.sendNotice(key, stamp, heat)
+	}
+}
+
 func (x *auxiliaries) sendNotice(key string, stamp cache.Stamp, heat int64) {
 	if mutant.Off(mutant.EvictionReachesPeers) {
 		return
@@ -65,9 +71,16 @@ func (r *Region) onEvict(rec store.Record) (leavesMarker bool) {
 	if rec.State == cache.Live {
 		r.journal.dropped(rec.Key)
 	}
+	role := r.mem.Role()
+	if shared := rec.SharedStamp(); role == store.Primary && rec.State == cache.Live && !shared.IsZero() {
+		r.aux.sendNotice(rec.Key, shared, max(rec.Accessed, rec.LifeBegan()))
+	}
 	if rec.Stamp.Time > r.aux.doubted.Load() && !r.merge.MayBeOutdated(&rec) {
 		r.aux.spool(&rec)
 	}
 	r.watchers.notifyGone(cache.Evicted, &rec)
+	if role != store.Independent {
+		return false // no older version can follow in the log
+	}
 	return r.merge.NoteEvicted(&rec)
 }

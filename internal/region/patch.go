@@ -82,7 +82,8 @@ func (u *update) patch(p Patch) PatchResult {
 	replaced := e.Stamp()
 	u.restamp(u.nextStamp(), u.now, 0, 0)
 	u.noteDependent(collection.Dependency{Kind: cache.Appends}, replaced)
-	if e.IsShared() && p.MayHoldBack && (p.Frequent || length > MaxSentAtOnce) {
+	mayHoldBack := p.MayHoldBack && !r.settings.Ordered // a position in that log stands for all that a copy holds
+	if e.IsShared() && mayHoldBack && (p.Frequent || length > MaxSentAtOnce) {
 		return u.holdBack(replaced)
 	}
 	if held := s.unsent[e.Key()]; held != nil { // its bytes have just changed

@@ -55,6 +55,12 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 	if r.tiered && !w.Found {
 		r.recall(c, &w)
 	}
+	if r.lacksBase(c, &w) {
+		r.invalid.add(hash, now)
+		r.aux.dropFromDisks(cache.Remove, c.Key, c.Stamp)
+		r.watchers.notifyKey(c.Key)
+		return rep, false
+	}
 	prev := &w.Prev
 	if c.Op == cache.PutIfAbsent && w.Live {
 		return cache.Reply{Found: true, Element: prev.Element, Stamp: prev.Stamp}, false

@@ -46,6 +46,7 @@ type Settings struct {
 	// Ordered says that the callers of a replicated region give its writes one order, so that it need
 	// not look for collisions.
 	Ordered bool
+	Order   store.Order // of an ordered region; may be nil
 	// LogTime returns the time that the log of an ordered region has reached here: no change is still to
 	// come that its writer made earlier. On the primary that is now. nil is always now.
 	LogTime func(now int64) int64

@@ -28,6 +28,10 @@ func (r *Region) Shrink(now int64) int {
 			if rec.Hidden != nil {
 				return store.Keep // its place in the digest is not over yet
 			}
+			if r.idlesByLog(rec, expiry) {
+				over = append(over, rec.Key)
+				return store.Keep
+			}
 			if rec.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated() {
 				over = append(over, rec.Key) // its tombstone may have a stamp of its own
 				return store.Keep

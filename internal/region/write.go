@@ -19,6 +19,9 @@ func (r *Region) begin(w *store.Write, now int64, key string, hash uint64) {
 	w.Now, w.LogTime, w.Hash = now, now, hash
 	w.Found = r.mem.PeekInto(&w.Prev, key, hash)
 	w.Live = w.Found && w.Prev.Live(now)
+	if w.FoundDead() && r.idlesByLog(&w.Prev, now) {
+		r.settleIdle(w)
+	}
 	if c := w.Prev.Collection(); c != nil && w.Live && c.Due(now) {
 		r.expireFieldsLocked(now, key, hash, math.MaxInt)
 		*w = store.Write{}

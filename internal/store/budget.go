@@ -26,9 +26,13 @@ type Budget struct {
 	sendsReads atomic.Bool  // see SendReads
 	over       atomic.Bool  // used exceeds the limit; only a hint
 	stuck      atomic.Bool  // the last attempt to evict found no victim
+	copyStuck  atomic.Bool  // nor did that for copyRoom
 	lowered    atomic.Int64 // what remained above a limit when that was set; the ceilings count from it
+	copyRoom   atomic.Int64 // see SetCopyRoom
+	tolerance  atomic.Int64 // what is allowed above the limit; see reviewTolerance
 	_          [64]byte
 	used       atomic.Int64
+	ordered    atomic.Int64 // the part of used that is in tables with an Order
 	_          [64]byte
 
 	now     func() int64
@@ -76,11 +80,11 @@ func (b *Budget) SetLimit(limit int64) {
 	b.lowered.Store(0)
 	if limit <= 0 {
 		b.limit.Store(0)
-		b.grain.Store(unlimitedGrain)
+		b.setGrain(0)
 		b.Review()
 		return
 	}
-	b.grain.Store(limit >> 16)
+	b.setGrain(limit)
 	b.reweigh()
 	for step := b.used.Load() - limitStep; step > limit; step -= limitStep {
 		b.limit.Store(step)
@@ -100,7 +104,7 @@ func (b *Budget) Add(bytes int64) {
 	if limit == 0 {
 		return
 	}
-	if used > limit && !b.over.Load() {
+	if used > limit+b.tolerance.Load() && !b.over.Load() {
 		b.over.Store(true)
 	}
 	if used > limit/2 && !b.sendsReads.Load() {
@@ -119,7 +123,9 @@ func (b *Budget) signal() {
 }
 
 // recordsReads is true far below the limit, too: a flood fills memory sooner than the keys in use are read again.
-func (b *Budget) recordsReads() bool { return b.limit.Load() > 0 || b.sendsReads.Load() }
+func (b *Budget) recordsReads() bool {
+	return b.limit.Load() > 0 || b.copyRoom.Load() > 0 || b.sendsReads.Load()
+}
 
 // SendReads says whether the peers need this node's reads. They are then sent the recent ones at once.
 // That takes a pass over all elements, so sending goes on for a while after the need. One caller at a time.
@@ -145,6 +151,9 @@ func (b *Budget) SendReads(wanted bool) {
 // the limit it costs one load.
 func (b *Budget) Admit() bool { return !b.over.Load() || b.evict() }
 
+// AdmitCopy is Admit for the bound of SetCopyRoom, and follows it.
+func (b *Budget) AdmitCopy() bool { return !b.copyStuck.Load() || !b.ExceedsCopyRoom() }
+
 func slack(limit int64) int64 { return limit / 64 }
 
 // afterWrite evicts if a write has gone beyond the slack.
@@ -152,16 +161,17 @@ func (b *Budget) afterWrite() {
 	if !b.over.Load() {
 		return
 	}
-	if limit := b.limit.Load(); b.used.Load() > limit+slack(limit) {
+	if b.exceeded(-slack(b.limit.Load())) || b.exceedsCopyRoom(-slack(b.copyRoom.Load())) {
 		b.evict()
 	}
 }
 
 // Review corrects the sum, and evicts what exceeds the limit. It is for housekeeping.
 func (b *Budget) Review() {
-	if b.limit.Load() > 0 {
+	if b.limit.Load() > 0 || b.copyRoom.Load() > 0 {
 		b.reweigh()
 	}
+	b.reviewTolerance()
 	fits := b.evict()
 	if fits {
 		b.lowered.Store(0)
@@ -177,7 +187,7 @@ func (b *Budget) reweigh() {
 // exceeded reports whether more is used than the limit, less a margin.
 func (b *Budget) exceeded(margin int64) bool {
 	limit := b.limit.Load()
-	return limit > 0 && b.used.Load() > limit-margin
+	return limit > 0 && b.used.Load() > limit+b.tolerance.Load()-margin
 }
 
 // maxMargin bounds how far below the limit caches are evicted, so that not every write has to.
@@ -197,9 +207,11 @@ func (b *Budget) evict() (fits bool) {
 	b.over.Store(false) // first, so that no concurrent Add is missed
 	fits = true
 	if b.exceeded(0) {
+		b.reviewTolerance()
 		fits = b.evictLocked(b.now())
 	}
-	if b.exceeded(0) {
+	b.evictForCopy()
+	if b.exceeded(0) || b.ExceedsCopyRoom() {
 		b.over.Store(true)
 	}
 	if b.stuck.Load() == fits {

@@ -15,6 +15,7 @@ type Config struct {
 	Attr          cache.Attributes // of an element that is given none
 
 	Budget    *Budget // may be nil
+	Order     Order   // may be nil
 	Session   bool    // the Budget evicts from other tables first
 	HasCopies bool    // an eviction loses nothing, so it may take elements without a lifetime
 	Marker    string  // the key that Marked reports

@@ -27,10 +27,12 @@ func (t *Table) evictToBounds() {
 	defer t.budget.freeze.endEviction()
 	t.evicting.Lock()
 	defer t.evicting.Unlock()
-	for more := true; more && t.full(); {
-		more = t.evictFrom(cache.Live)
-		t.reorder()
-	}
+	t.Decide(func() {
+		for more := true; more && t.full(); {
+			more = t.evictFrom(cache.Live)
+			t.reorder()
+		}
+	})
 	for more := true; more && t.tooManyTombstones(); {
 		more = t.evictFrom(cache.Tombstone)
 	}
@@ -190,7 +192,7 @@ func (t *Table) EvictOlder(now int64, key string, stamp cache.Stamp, heat int64)
 	}
 	keeps := !e.Stamp().Before(stamp) || !t.evictable(e) || t.usedUnknown(e, now, heat)
 	if !keeps || mutant.Off(mutant.EvictionSparesNewerUse) {
-		t.evictForBudget(s, slot)
+		t.Decide(func() { t.evictForBudget(s, slot) })
 	} else if t.hooks.Spared != nil {
 		t.hooks.Spared()
 	}

@@ -34,6 +34,7 @@ type Table struct {
 	maxDead     int64 // tombstones
 	seed        uint64
 	hooks       Hooks
+	order       Order // may be nil
 	attrs       *Attributes
 	class       class
 	marker      string
@@ -72,7 +73,7 @@ type Table struct {
 func New(c Config) *Table {
 	t := &Table{
 		policy: c.Policy, maxObjects: c.MaxObjects, maxBytes: c.MaxBytes, maxDead: cmp.Or(c.MaxTombstones, maxTombstones),
-		seed: c.Seed, hooks: c.Hooks, budget: cmp.Or(c.Budget, noBudget), hasCopies: c.HasCopies, marker: c.Marker,
+		seed: c.Seed, hooks: c.Hooks, order: c.Order, budget: cmp.Or(c.Budget, noBudget), hasCopies: c.HasCopies, marker: c.Marker,
 		attrs: newAttributes(&c.Attr), shards: make([]shard, cmp.Or(c.Shards, shardsFor(c.MaxObjects))),
 	}
 	if c.Session {
@@ -226,7 +227,7 @@ func (t *Table) EvictedNewer(key string, hash uint64, s cache.Stamp) bool {
 func (t *Table) Store(rec Record, hash uint64, now int64) {
 	size := int64(len(rec.Key) + rec.Value.Size())
 	neverFits := t.maxObjects == 0 || (t.maxBytes > 0 && size > t.maxBytes)
-	if isLive(rec.State) && neverFits {
+	if isLive(rec.State) && neverFits && t.Role() != Follower {
 		t.Drop(rec.Key, hash) // rather than everything else first
 		t.hooks.Evicted(rec)
 		return

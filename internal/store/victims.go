@@ -21,12 +21,14 @@ type class uint8
 const (
 	caches class = iota
 	sessions
+	copiedCaches // those of the two that have an Order, for the bound of SetCopyRoom
+	copiedSessions
 	classes // their number
 )
 
 // hotReserve says for each class up to which part of the limit its hot elements are never evicted.
 // Beyond that they give way like others: a class that is all hot must not keep the node full.
-var hotReserve = [classes]int64{caches: 16, sessions: 2}
+var hotReserve = [classes]int64{caches: 16, sessions: 2, copiedCaches: 16, copiedSessions: 2}
 
 // sparedPart is the part of the limit up to which the smallest tables of a class, taken together, are
 // not sampled. Evicting from them gains little, and a flood into another table would empty them
@@ -114,11 +116,12 @@ func (b *Budget) evictOne(now int64, c class) bool {
 		}
 		victim := p.victims[len(p.victims)-1]
 		p.victims = p.victims[:len(p.victims)-1]
-		gone, evicted := victim.table.evictCandidate(now, victim)
+		var gone, evicted bool
+		victim.table.Decide(func() { gone, evicted = victim.table.evictCandidate(now, victim) })
 		if evicted {
 			b.evictions.Add(1)
 		}
-		if evicted && c == sessions {
+		if evicted && victim.table.class == sessions {
 			b.sessionEvictions.Add(1)
 		}
 		if gone {
@@ -140,7 +143,7 @@ func (b *Budget) refill(now int64, c class) {
 	if len(sources) == 0 {
 		return
 	}
-	spared := b.countSpared(sources)
+	spared := countSpared(sources, b.limitOf(c))
 	b.chooseVictims(now, c, sources[spared:])
 	if len(b.pools[c].victims) == 0 && spared > 0 {
 		b.chooseVictims(now, c, sources)
@@ -155,7 +158,7 @@ func (b *Budget) refill(now int64, c class) {
 func (b *Budget) sourcesOf(c class) []source {
 	b.sources = b.sources[:0]
 	for _, t := range *b.tables.Load() {
-		if t.class != c {
+		if !t.belongsTo(c) {
 			continue
 		}
 		if bytes := t.evictableBytes(); bytes > 0 {
@@ -167,11 +170,11 @@ func (b *Budget) sourcesOf(c class) []source {
 }
 
 // countSpared returns how many of the first sources fit into sparedPart. The largest is never among them.
-func (b *Budget) countSpared(sources []source) (n int) {
+func countSpared(sources []source, limit int64) (n int) {
 	if mutant.Off(mutant.SmallRegionsAreSpared) {
 		return 0
 	}
-	room := b.limit.Load() / sparedPart
+	room := limit / sparedPart
 	for ; n < len(sources)-1 && sources[n].bytes <= room; n++ {
 		room -= sources[n].bytes
 	}
@@ -194,7 +197,7 @@ func (b *Budget) chooseVictims(now int64, c class, sources []source) {
 	n := min(max(len(sample)/victimsPart, 1), len(sample))
 	// A hot element goes only if the sample has nothing colder, and the sources are large.
 	if cold := slices.IndexFunc(sample[:n], func(x candidate) bool { return isHot(x.order, now) }); cold >= 0 {
-		if cold > 0 || total <= b.limit.Load()/hotReserve[c] {
+		if cold > 0 || total <= b.limitOf(c)/hotReserve[c] {
 			n = cold
 		}
 	}

@@ -3,6 +3,7 @@
 package store
 
 import (
+	"cmp"
 	"math/bits"
 
 	"lateral/cache"
@@ -119,6 +120,9 @@ func (t *Table) addWeight(s *shard, e *Entry, delta int64) {
 
 func (t *Table) report(s *shard) {
 	t.budget.Add(s.tally.unreported)
+	if t.order != nil {
+		t.budget.addOrdered(s.tally.unreported)
+	}
 	s.tally.unreported = 0
 }
 
@@ -127,6 +131,9 @@ func (t *Table) reweigh() {
 	ownAttrs := t.attrs.exhausted()
 	limit := t.budget.limit.Load()
 	tight := t.budget.exceeded(limit / 2)
+	if room := t.budget.copyRoom.Load(); t.order != nil && t.budget.exceedsCopyRoom(room/2) {
+		limit, tight = min(room, cmp.Or(limit, room)), true
+	}
 	// Small shards are not compacted, so with more than this their free slots could fill a small limit for good.
 	mostUnused := limit / 4 / int64(len(t.shards))
 	for i := range t.shards {

@@ -1,0 +1,142 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import "lateral/cache"
+
+// A Role says who removes the elements of a table for room or for idleness. Copies of one log stay equal only
+// if one of them decides that.
+type Role uint8
+
+// The roles.
+const (
+	Independent Role = iota // each copy for itself
+	Primary                 // this copy, for all
+	Follower                // another copy
+)
+
+// An Order is the one log that a table may be a copy of. Its methods may run under the lock of a shard.
+type Order interface {
+	Role() Role
+	// Enter reports whether the Primary may append to the log, until Leave. It does not wait.
+	Enter() bool
+	Leave()
+}
+
+// Role returns the present one.
+func (t *Table) Role() Role {
+	if t.order == nil {
+		return Independent
+	}
+	return t.order.Role()
+}
+
+// Decide calls remove, unless this copy may not remove elements for room or idleness now.
+func (t *Table) Decide(remove func()) (allowed bool) {
+	switch t.Role() {
+	case Follower:
+		return false
+	case Primary:
+		entered := t.order.Enter()
+		if !entered {
+			return false
+		}
+		defer t.order.Leave()
+	}
+	remove()
+	return true
+}
+
+// RepeatEviction repeats an eviction of the Primary. The caller has locked the key.
+func (t *Table) RepeatEviction(key string, hash uint64) {
+	s := t.shard(hash)
+	e, slot := s.find(key, uint32(hash))
+	if e == nil || e.state != cache.Live {
+		return
+	}
+	if !t.full() {
+		t.forBudget.Add(1)
+	}
+	t.evictSlot(s, slot)
+}
+
+// SetCopyRoom bounds the tables with an Order to what the smallest other copy has room for; 0 is no bound.
+func (b *Budget) SetCopyRoom(bytes int64) {
+	b.copyRoom.Store(bytes)
+	b.setGrain(b.limit.Load())
+	if b.ExceedsCopyRoom() {
+		b.over.Store(true)
+	}
+}
+
+func (b *Budget) setGrain(limit int64) {
+	if room := b.copyRoom.Load(); room > 0 && (limit == 0 || room < limit) {
+		limit = room
+	}
+	if limit == 0 {
+		b.grain.Store(unlimitedGrain)
+		return
+	}
+	b.grain.Store(limit >> 16)
+}
+
+// ExceedsCopyRoom reports whether the bound of SetCopyRoom is exceeded.
+func (b *Budget) ExceedsCopyRoom() bool { return b.exceedsCopyRoom(0) }
+
+func (b *Budget) exceedsCopyRoom(margin int64) bool {
+	room := b.copyRoom.Load()
+	return room > 0 && b.ordered.Load() > room-margin
+}
+
+func (b *Budget) addOrdered(bytes int64) {
+	b.ordered.Add(bytes)
+	if b.ExceedsCopyRoom() && !b.over.Load() {
+		b.over.Store(true)
+	}
+}
+
+// Room returns what the limit leaves to the tables with an Order, or 0 without a limit. All else may take half.
+func (b *Budget) Room() int64 {
+	limit := b.limit.Load()
+	others := b.used.Load() - b.ordered.Load()
+	return limit - min(max(others, 0), limit/2)
+}
+
+// Tolerance returns by how much a Follower exceeds its limit while the Primary makes room.
+func Tolerance(limit int64) int64 { return limit / 8 }
+
+// reviewTolerance keeps a Follower of a full cache from emptying its other tables, and from refusing their writes.
+func (b *Budget) reviewTolerance() {
+	var evictable int64
+	for _, t := range *b.tables.Load() {
+		if t.Role() == Follower {
+			evictable += t.evictableBytes()
+		}
+	}
+	b.tolerance.Store(min(evictable, Tolerance(b.limit.Load())))
+}
+
+// evictForCopy evicts down to the bound of SetCopyRoom. The caller holds mu.
+func (b *Budget) evictForCopy() {
+	more := true
+	for more && b.ExceedsCopyRoom() {
+		more = b.evictOne(b.now(), copiedCaches) || b.evictOne(b.now(), copiedSessions)
+	}
+	b.copyStuck.Store(!more)
+}
+
+// belongsTo reports whether the table may be evicted from now, as one of a class.
+func (t *Table) belongsTo(c class) bool {
+	if c != t.class && (c != t.class+copiedCaches || t.order == nil) {
+		return false
+	}
+	return t.Decide(func() {})
+}
+
+// limitOf returns the bound for which a class is evicted from.
+func (b *Budget) limitOf(c class) int64 {
+	if c >= copiedCaches {
+		return b.copyRoom.Load()
+	}
+	return b.limit.Load()
+}
