@@ -56,7 +56,7 @@ type host struct {
 	skew atomic.Int64 // ns that its wall clock is ahead
 	now  *life        // who runs there; nil: nobody
 
-	frozen atomic.Pointer[time.Time] // its wall clock, while it stands still
+	idle atomic.Int64 // until when its clients send nothing
 
 	files string // where the node's disk is; "": it has none yet
 	kept  []kept // what that has to have at the next start
@@ -93,9 +93,6 @@ type life struct {
 }
 
 func (h *host) wallClock() time.Time {
-	if frozen := h.frozen.Load(); frozen != nil {
-		return *frozen
-	}
 	return time.Now().Add(time.Duration(h.skew.Load()))
 }
 
@@ -243,10 +240,10 @@ func (c *cluster) start(n int) error {
 			return errors.Join(err, l.node.Close())
 		}
 	}
-	if c.p.isOrdered() {
+	if c.p.isOrdered() && !c.p.isWitness(n) {
 		defer c.race(l)
 	}
-	if c.p.persists() {
+	if c.p.persists() && !c.p.isWitness(n) {
 		defer c.use(l)
 	}
 	c.mu.Lock()

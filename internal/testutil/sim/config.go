@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/invitation"
 )
 
 // ccfText has a region of each kind; what a plan sets is filled in afterwards,
@@ -68,11 +69,14 @@ var baseConfig = sync.OnceValues(func() (*ccf.Config, error) {
 // config is what node n is opened from. runs reports whether a host has a node.
 func (p *Plan) config(n int, runs func(host int) bool) (*ccf.Config, error) {
 	if p.isDefault() {
-		return DefaultConfig(n > 1)
+		return invitedConfig(n > 1, p.isWitness(n))
 	}
 	base, err := baseConfig()
 	if p.onDisk(n) {
 		base, err = diskConfig()
+	}
+	if p.Set.Takeover != "" {
+		base, err = ccf.Parse(ccf.Source{Name: "sim.ccf", Data: []byte(ccfText + invitation.Endpoint + "TakeoverAfter=" + p.Set.Takeover)})
 	}
 	if err != nil {
 		return nil, err
@@ -94,7 +98,10 @@ func (p *Plan) config(n int, runs func(host int) bool) (*ccf.Config, error) {
 	if s.Floating {
 		l.TcpServers = append(l.TcpServers, floating.String()+":57462")
 	}
-	l.MaxClockSkew = 0 // clocks are off, and replicas agree all the same
+	if !p.isOrdered() {
+		l.MaxClockSkew = 0 // clocks are off, and replicas agree all the same
+	}
+	l.Witness = p.isWitness(n)
 	l.HeartbeatInterval, l.LinkTimeout, l.AnnounceInterval, l.MemberTimeout = s.Heartbeat, s.LinkTimeout, s.Member/3, s.Member
 	l.LogBytes, l.AllowGet, l.PutOnlyMode = int64(s.Log)<<10, s.AllowGet, !s.AllowGet
 	c.Auxiliaries = slices.Clone(base.Auxiliaries)
@@ -119,6 +126,8 @@ func (p *Plan) config(n int, runs func(host int) bool) (*ccf.Config, error) {
 			if n == s.Bystander {
 				r.MaxObjects = s.Bound
 			}
+		case "OrdA", "OrdB":
+			r.Persist = !s.Stateless
 		case "Str":
 			r.Lease = s.Lease
 		case "Inv":

@@ -4,13 +4,11 @@ package sim
 
 import (
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
 	"lateral/ccf"
 	"lateral/internal/invitation"
-	"lateral/internal/persist"
 )
 
 // Plans for the cluster that lateral invite and lateral join make. Host 1 has invited the others.
@@ -28,7 +26,7 @@ const (
 
 func (p *Plan) isDefault() bool { return p.Flavour == defaultFlavour }
 
-func (p *Plan) hasStateDir() bool { return p.persists() || p.isDefault() }
+func (p *Plan) hasStateDir() bool { return p.persists() || (p.isOrdered() && !p.Set.Stateless) }
 
 // defaultAddr is reserved for documentation, because an invited node skips the addresses of the real machine.
 func defaultAddr(host int) netip.Addr { return netip.AddrFrom4([4]byte{198, 51, 100, byte(host)}) }
@@ -37,12 +35,18 @@ var defaultInvitation = invitation.New("sim", []string{netip.AddrPortFrom(defaul
 
 // DefaultConfig returns the settings of the host that has invited, or of one that has joined, with the
 // databases 0 and 1. A test of package cli compares them with what the commands and lateral run make.
-func DefaultConfig(joined bool) (*ccf.Config, error) {
+func DefaultConfig(joined bool) (*ccf.Config, error) { return invitedConfig(joined, false) }
+
+func invitedConfig(joined, witness bool) (*ccf.Config, error) {
 	v := defaultInvitation
 	if !joined {
 		v.Addresses = nil
 	}
-	c, err := ccf.Options{Overrides: v.Overrides()}.Parse(ccf.Source{Name: "cache.ccf", Data: []byte(invitation.Regions)})
+	keys := v.Overrides()
+	if witness {
+		keys[invitation.Endpoint+"Witness"] = "true"
+	}
+	c, err := ccf.Options{Overrides: keys}.Parse(ccf.Source{Name: "cache.ccf", Data: []byte(invitation.Regions)})
 	if err != nil {
 		return nil, err
 	}
@@ -73,13 +77,12 @@ func (p *Plan) clockError() time.Duration {
 	if p.Set.Tick > 0 {
 		most += maxLead
 	}
-	if slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Verb == "skew" }) {
+	if p.does("skew") {
 		most += maxSkew
 	}
 	return most
 }
 
-// defaultCluster has only the troubles through which clients cannot tell the cluster from one Redis server.
 func (m *maker) defaultCluster() {
 	m.startHosts(Settings{
 		Regions:   []string{ccf.DatabasePrefix + "0", ccf.DatabasePrefix + "1"},
@@ -87,68 +90,15 @@ func (m *maker) defaultCluster() {
 		Tick:      []time.Duration{0, 20 * time.Microsecond, 200 * time.Microsecond}[m.IntN(3)],
 		Multicast: m.chance(50),
 		Sweeps:    m.chance(10),
-	}, 2+m.pick(85, 15))
+	}, 76, 12, 11, 1)
 	if m.chance(25) {
 		m.add(0, "skew", m.node(), m.roughly(0, maxSkew))
 	}
-	m.span += m.between(0, time.Second)
-	breaks := m.chance(50)
-	for range m.pick(15, 45, 30, 10) {
-		m.advance(m.orderedTrouble(breaks, !breaks))
-	}
+	m.troubles(m.pick(15, 50, 27, 8), 25)
 	if m.chance(10) {
 		m.add(m.time(), "ballast")
 	}
-	if m.chance(30) {
-		m.span += 300 * time.Millisecond // the last trouble has found its host by then
-		gap := m.roughly(0, time.Second)
-		m.add(m.span, "outage", []string{"stop", "exit", "crash"}[m.IntN(3)], m.roughly(0, 100*time.Millisecond), gap)
-		m.span += persist.MaxBehind + gap + loadTime
+	if m.chance(35) {
+		m.finale()
 	}
-	m.span += 1500 * time.Millisecond
-}
-
-// outage ends all hosts, so that the data has to come from their files. A crash may take the writes of the last
-// second, so clients pause before one, and nothing may be lost. Flavour power-ordered crashes under load.
-func (c *cluster) outage(how string, apart, gap time.Duration) {
-	for !c.allServe() || c.isTroubled() {
-		if c.now() > c.p.End {
-			return
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-	lives := c.alive()
-	ending := time.Duration(len(lives)) * apart
-	if how != "stop" {
-		wait := usualWrite + persist.MaxBehind
-		c.ordered.quiet.Store(int64(c.now() + wait + ending + time.Millisecond))
-		time.Sleep(wait)
-	}
-	c.note("outage by " + how)
-	c.noteTrouble(ending+gap+loadTime+pauseForCrash, trouble{pause: pauseForCrash})
-	random := c.power.random
-	for _, i := range random.Perm(len(lives)) {
-		lives[i].leaving.Store(true)
-		c.endService(lives[i], how)
-		time.Sleep(apart)
-	}
-	time.Sleep(gap)
-	for _, i := range random.Perm(len(lives)) {
-		<-lives[i].gone
-		if err := c.start(lives[i].host); err != nil {
-			c.breaks("start %d: %v", lives[i].host, err)
-		}
-		time.Sleep(apart)
-	}
-}
-
-func (c *cluster) allServe() bool {
-	serving := slices.DeleteFunc(c.alive(), func(l *life) bool { return l.leaving.Load() || l.node.Ready() != nil })
-	return len(serving) == c.p.Nodes
-}
-
-func (c *cluster) isTroubled() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.ContainsFunc(c.ordered.troubles, func(t trouble) bool { return t.to > c.now() })
 }

@@ -43,9 +43,9 @@ func (a *application) work() {
 	id, amount := a.unique(), 1+a.IntN(1000)
 	switch a.IntN(7) {
 	case 0:
-		a.atomically(&call{object: "bank", kind: update}, fmt.Sprint("DECRBY cash ", amount), fmt.Sprint("ZINCRBY scores ", amount, " n"))
+		a.atomically(&call{object: "bank", kind: withdraw, arg: fmt.Sprint(amount)}, fmt.Sprint("DECRBY cash ", amount), fmt.Sprint("ZINCRBY scores ", amount, " n"))
 	case 1:
-		a.send(&call{object: "bank", kind: update}, fmt.Sprint(vaultScript, amount))
+		a.send(&call{object: "bank", kind: withdraw, arg: fmt.Sprint(amount)}, fmt.Sprint(vaultScript, amount))
 	case 2, 3:
 		a.send(&call{object: "jobs", kind: push, arg: id}, "LPUSH waiting "+id)
 	case 4, 5:

@@ -41,17 +41,17 @@ func (c *cluster) lasting(after *call, t tally, key string, count int) fact {
 
 func absent(after *call, key string) fact { return fact{after, []string{"EXISTS " + key}, "0"} }
 
-// establish checks a fact on all hosts that serve, before a comparison of the copies could repair one.
-// judgeDefault checks it again at the end.
+// establish checks a fact on all hosts that serve, before a refill could repair one.
+// judgeOrdered checks it again at the end.
 func (a *application) establish(f fact) {
 	c := a.c
 	c.mu.Lock()
 	c.ordered.facts = append(c.ordered.facts, f)
 	c.mu.Unlock()
-	for _, l := range c.alive() {
+	for _, l := range c.copies() {
 		if l == a.life {
 			a.verify(f)
-		} else if l.wasReady() && !l.leaving.Load() {
+		} else if l.node.Ready() == nil && !l.leaving.Load() {
 			other := &application{c: c, life: l}
 			other.verify(f)
 			other.hangUp()
@@ -85,7 +85,7 @@ func (a *application) rename(id string) {
 }
 
 func (a *application) useTTL() {
-	if a.IntN(3) > 0 {
+	if a.IntN(3) > 0 && !a.c.p.does("clock") { // to aim at the end of a TTL, it has to know the time
 		a.renew("brief" + a.unique())
 		return
 	}

@@ -294,10 +294,6 @@ func (c *cluster) fault(s Step) error {
 		c.acting.Go(func() { c.roll(s) })
 	case "client":
 		c.acting.Go(func() { c.client(s) })
-	case "end", "break", "lag", "cut", "pause":
-		c.acting.Go(func() { c.strike(s) })
-	case "outage":
-		c.outage(s.Args[0], s.time(1), s.time(2))
 	case "ballast":
 		c.acting.Go(c.writeBallast)
 	case "slow":

@@ -69,24 +69,24 @@
 //     reconnect, unless they have no link and no third host passes changes on. Beside two
 //     healthy hosts, a sick one misses no write at all once it has been left out for so long.
 //
-// Of ordered regions, for which RESP clients and the Go API race on 2, 3 or 5 hosts (ordered_clients.go).
-// Through stops, crashes (of the successor too), joins, silent hosts, broken links and delays (flavour ordered):
+// Of ordered regions, for which RESP clients and the Go API race (ordered_clients.go) on two hosts, two and a
+// witness, three or five, with disks or without state. Flavour ordered has mostly stops, kills (also of all, and of
+// one host after the other), joins, delays, clock steps, and old, empty and cloned disks. Flavour ordered-cuts has
+// mostly pauses and cuts: whole, one-way, of one link, rejecting and flapping.
 //
-//   - The writes of counters, a lock and a queue with blocked consumers are linearizable. None runs
-//     twice or is lost, and no two nodes act as the primary.
-//   - A read sees the writes that were answered before it, and no part of a transaction.
-//   - A healthy host answers: reads at once, and writes within a second of a crash and three seconds of
-//     a host's silence. While a primary is slow, or a slow or broken link meets a second trouble, no host
-//     counts as healthy. If a primary is lost while a node loads or is left out, reads may wait and the
-//     writes under way may end in doubt. The last node that serves is never ended.
-//
-// With partitions, one-way and partial cuts and pauses as well (flavour ordered-cuts): copies converge,
-// sessions and log-outs hold, no popped item returns, and all nodes agree on one primary afterwards.
+//   - All reads and writes of counters, a lock, sessions and a queue with blocked consumers are linearizable. No
+//     transaction is seen in part, a refused command has no effect, and no two nodes serve as the primary.
+//   - The majority, or the primary of two hosts, answers every command: within a second of a stop or kill -9, and
+//     within three of any other fault. Without a fault, a read of a key that is not being written takes no time.
+//   - The other hosts hold their commands. So may all while the primary's own links are slow or flap, or while
+//     faults overlap, unless these are the ends of a minority (ordered_episodes.go).
+//   - Four seconds after the last fault all copies are current, and no operator has helped.
+//   - If two hosts are cut for longer than TakeoverAfter, the history with more writes stays linearizable, and of
+//     the other only the log-outs remain (ordered_diverge.go).
 //
 // Of the cluster that lateral invite and lateral join make (flavour default, over half of all schedules): mostly two
 // hosts with the product's own settings, TLS and simulated disks, with and without multicast. Clocks differ a little,
-// and advance while a command runs. It has the judges and the troubles of flavour ordered, except that a host ends
-// only while all others serve. All hosts may also stop under load, or crash after a second without writes.
+// and advance while a command runs. It has the same judges, and all troubles that are shorter than TakeoverAfter.
 // Its clients do more (default_clients.go, default_keys.go):
 //
 //   - Transactions, scripts and renames move amounts between keys, whose sum stays the same in every read.
@@ -106,9 +106,13 @@
 //     is missing, or after a host without its own files has started with no cluster to fill it. It is asked again
 //     once all hosts have been back, except of the removals on a host that only a small peer without files has filled.
 //   - What had reached only the disk of a host that crashed does not appear in the cluster that has gone on.
-//   - No part of a transaction is seen in an ordered region, or on a single host.
+//   - No part of a transaction is seen on a single host.
 //   - Lifetimes count the time in which hosts were off.
 //   - At the end the copies agree, and the files are current and within three times the data, plus 512 KiB.
+//
+// An ordered region has stricter rules in place of the first four (judge_history.go). Every read shows all that was
+// answered or shown before it, in whole transactions, and nothing that the cluster has gone on without. A write may
+// be lost only if every current copy has lost power within a second of it, or has had a bad disk.
 //
 // The search for a linearization is bounded (maxSearch). A history that it cannot decide fails.
 //

@@ -189,7 +189,7 @@ func (p *Plan) Faults() map[string]int {
 	for _, s := range p.Steps {
 		kind := s.Verb
 		switch {
-		case s.isOp(), kind == "heal", kind == "look", kind == "delay" && s.At < time.Millisecond:
+		case s.isOp(), kind == "heal", kind == "look", kind == "await", kind == "delay" && s.At < time.Millisecond:
 			continue
 		case kind == "slow" && s.Args[1] == "0s", (kind == "rate" || kind == "hole") && s.Args[2] == "0":
 			continue
@@ -207,6 +207,9 @@ func (p *Plan) Faults() map[string]int {
 		}
 	}
 	out["nodes "+fmt.Sprint(p.Nodes)]++
+	if p.Set.Witness {
+		out["witness"]++
+	}
 	out["flavour "+p.Flavour]++
 	return out
 }

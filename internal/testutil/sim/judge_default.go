@@ -4,26 +4,46 @@ package sim
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
 
 // judgeDefault judges the objects of default_clients.go, by the history and by what each host answers in the end.
 func (c *cluster) judgeDefault() {
-	for _, l := range c.alive() {
+	for _, l := range c.copies() {
 		a := &application{c: c, life: l}
-		for _, f := range c.ordered.facts {
-			a.verify(f)
-		}
 		a.finalRead("bank", bankReads...)
-		a.verify(absent(&call{request: "the last TTL"}, "limiter"))
+		if !c.p.does("clock") {
+			a.verify(absent(&call{request: "the last TTL"}, "limiter"))
+		}
 		c.judgeJobs(l, "jobs", a.listStages())
 		c.judgeJobs(l, "events", a.streamStages())
 		a.hangUp()
 	}
+	c.judgeStreamOrder(push)
+	c.judgeStreamOrder(claim)
+}
+
+var streamID = regexp.MustCompile(`^(?:events )?(\d+)-(\d+)`)
+
+// judgeStreamOrder wants the entries of the stream to be added, or delivered, in the order of the calls.
+func (c *cluster) judgeStreamOrder(k kind) {
+	ids := map[*call][]int{}
+	var calls []*call
 	for _, o := range c.ordered.calls {
-		if why := o.wrongReply(); why != "" {
-			c.breaks("%s: %s", why, o)
+		if o.object != "events" || o.kind != k {
+			continue
+		}
+		if id := streamID.FindStringSubmatch(o.reply); id != nil {
+			ids[o], calls = []int{countOf(id[1]), countOf(id[2])}, append(calls, o)
+		}
+	}
+	for i, o := range calls {
+		for _, earlier := range calls[:i] {
+			if earlier.ended < o.began && slices.Compare(ids[earlier], ids[o]) >= 0 {
+				c.breaks("order: %s, after %s", o, earlier)
+			}
 		}
 	}
 }
@@ -49,6 +69,8 @@ func (o *call) wrongReply() string {
 		if sum != 0 {
 			return fmt.Sprint("atomicity: the sum is ", sum)
 		}
+	case o.object == "ledger" && slices.Min(o.counts()) != slices.Max(o.counts()):
+		return "atomicity: the counts differ"
 	case o.object == "limiter":
 		return o.wrongLimit()
 	case o.kind == finish && o.reply != "1":
@@ -90,7 +112,7 @@ func (s stage) String() string { return [...]string{"waiting", "active", "done"}
 func (a *application) listStages() map[string][]stage {
 	stages := map[string][]stage{}
 	for s := range done + 1 {
-		for _, job := range a.finalRead("jobs", fmt.Sprint("LRANGE ", s, " 0 -1")) {
+		for _, job := range a.finalRead("stages", fmt.Sprint("LRANGE ", s, " 0 -1")) {
 			stages[job] = append(stages[job], s)
 		}
 	}

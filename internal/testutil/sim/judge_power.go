@@ -24,6 +24,9 @@ const (
 // noteWarnings records whether a node says that data may be missing, and ends the times of doubt once
 // all hosts have served together.
 func (c *cluster) noteWarnings(l *life) {
+	if c.p.has("KeptOrd") {
+		return // no warning excuses anything there
+	}
 	st := l.node.Status()
 	warns := slices.ContainsFunc(st.Persistence.Warnings, func(w string) bool { return strings.Contains(w, "missing until") })
 	c.mu.Lock()
@@ -49,7 +52,7 @@ func (c *cluster) noteWarnings(l *life) {
 // judgePower is called when all hosts run, and agree.
 func (c *cluster) judgePower() {
 	time.Sleep(mergeTime)
-	for _, l := range c.alive() {
+	for _, l := range c.copies() {
 		u := &user{c: c, life: l}
 		seen := len(c.power.views)
 		if u.dial() {
@@ -67,6 +70,10 @@ func (c *cluster) judgePower() {
 	defer c.mu.Unlock()
 	for _, l := range c.lives {
 		c.judgeStop(l)
+	}
+	if c.p.has("KeptOrd") {
+		c.judgeHistory()
+		return
 	}
 	views := slices.DeleteFunc(slices.Clone(c.power.views), func(v *view) bool { return !c.isComplete(v) })
 	for _, it := range c.power.items {
@@ -158,16 +165,11 @@ func (c *cluster) judgeItem(it *item, views []*view) {
 		removed = never
 	}
 	for _, v := range views {
-		found := 0
-		for _, part := range it.parts {
-			if v.words[part] {
-				found++
-			}
-		}
-		mayBeOver, isOver := it.isOver(v, prolonged)
+		found := v.partsOf(it)
+		mayBeOver, isOver := it.isOver(v, isDue(prolonged, v))
 		var why string
 		switch {
-		case found > 0 && found < len(it.parts) && c.isAtomic():
+		case found > 0 && found < len(it.parts) && c.p.Nodes == 1: // peers apply it change by change
 			why = "has a part of the transaction"
 		case found < len(it.parts) && isDue(written, v) && !it.removed.mayPrecede(v) && !mayBeOver:
 			why = "has lost"
@@ -193,16 +195,32 @@ func (c *cluster) isFilledBySmallPeer(ch *change) bool {
 	return small && (blind || ch.life.power.warned != 0)
 }
 
-// isAtomic reports whether transactions are. Peers apply those of a replicated region change by change.
-func (c *cluster) isAtomic() bool { return c.p.has("KeptOrd") || c.p.Nodes == 1 }
+func (v *view) partsOf(it *item) (found int) {
+	for _, part := range it.parts {
+		if v.words[part] {
+			found++
+		}
+	}
+	return found
+}
+
+// counts reports whether the counter of a host is in a range, without its end.
+func (v *view) counts(host, from, to int) bool {
+	for number := from; number < to; number++ {
+		if v.words[counterWord(host, number)] {
+			return true
+		}
+	}
+	return false
+}
 
 // isOver reports whether the lifetime of an item may have ended, and whether it must have.
-func (it *item) isOver(v *view, prolonged time.Duration) (may, must bool) {
+func (it *item) isOver(v *view, prolonged bool) (may, must bool) {
 	lifetime := it.lifetime
 	if lifetime == 0 {
 		lifetime = longLife
 	}
-	may = v.ended >= it.written.began+lifetime-time.Millisecond && !isDue(prolonged, v)
+	may = v.ended >= it.written.began+lifetime-time.Millisecond && !prolonged
 	must = it.lifetime != 0 && it.written.ended < v.began-lifetime-2*time.Millisecond && !it.prolonged.mayPrecede(v)
 	return may, must
 }
@@ -232,11 +250,7 @@ func (c *cluster) judgeCounter(host int, changes []*change, views []*view) {
 	for number, ch := range changes {
 		since := c.keptSince(ch)
 		for _, v := range views {
-			current := false
-			for later := number; later < len(changes) && !current; later++ {
-				current = v.words[counterWord(host, later)]
-			}
-			if isDue(since, v) && !current {
+			if isDue(since, v) && !v.counts(host, number, len(changes)) {
 				c.breaksLocked("persistence: at %v %s has lost the overwrite [%s]", v.began, v.life, ch.call)
 				return
 			}
@@ -254,7 +268,7 @@ func (c *cluster) judgeStop(l *life) {
 
 // judgeFiles wants them to be current, and within bounds.
 func (c *cluster) judgeFiles() {
-	for _, l := range c.alive() {
+	for _, l := range c.copies() {
 		why := c.filesProblem(l)
 		if why != "" {
 			time.Sleep(compactTime)

@@ -27,8 +27,8 @@ var flavours = []struct {
 	make  func(*maker)
 }{
 	{defaultFlavour, 215, (*maker).defaultCluster},
-	{orderedFlavour, 3, (*maker).ordered},
-	{cutsFlavour, 2, (*maker).orderedCuts},
+	{orderedFlavour, 4, (*maker).ordered},
+	{cutsFlavour, 4, (*maker).orderedCuts},
 	{powerFlavour, 2, (*maker).power},
 	{orderedPowerFlavour, 2, (*maker).orderedPower},
 	{"replicated", 34, (*maker).replicated},

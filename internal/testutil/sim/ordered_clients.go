@@ -25,6 +25,7 @@ import (
 //	        script, or under WATCH
 //	lock    SET NX, a script that compares and deletes, and GETDEL
 //	queue   RPUSH, LPOP and BLPOP of c:queue
+//	idle    a key that is never written, so that its reads have nothing to wait for
 //	session keys that are written once and removed once, by RESP or the Go API
 
 // A kind is what a call does to its object.
@@ -45,7 +46,8 @@ const (
 	read
 	claim // of a job
 	finish
-	update // any other write
+	withdraw // the amount arg from the cash of the bank
+	update   // any other write
 )
 
 // A call is a request of an application to ordered regions, and its outcome.
@@ -59,7 +61,8 @@ type call struct {
 	began, ended time.Duration
 	waits        time.Duration // that it asks for
 	ready        bool          // its node had been ready before
-	opens        bool          // it may be the first use of a database on its node, which then asks its peers for it
+	apart        bool          // its node has answered it as one of two primaries
+	discarded    bool          // with the history of that node
 
 	reply string
 	err   error // with one, the call may or may not have had an effect
@@ -94,7 +97,6 @@ type application struct {
 	holds  string    // its last token for the lock
 
 	hasGroup bool // it knows that the consumer group exists
-	hasRead  bool // from database 1
 }
 
 // race starts the applications of a node. They end with it, or with the plan.
@@ -108,7 +110,7 @@ func (c *cluster) race(l *life) {
 		a := &application{Rand: draw, c: c, life: l, name: fmt.Sprint(l, "-", i)}
 		c.acting.Go(func() {
 			defer a.hangUp()
-			for a.rest(); c.now() < c.p.End && c.at(l.host) == l && l.closing.Load() == 0; a.rest() {
+			for a.rest(); !c.ordered.over.Load() && c.at(l.host) == l && l.closing.Load() == 0; a.rest() {
 				job(a)
 			}
 		})
@@ -128,9 +130,7 @@ func (a *application) rest() {
 		pause = 0
 	}
 	time.Sleep(max(pause, 0) + time.Duration(1+a.Int64N(int64(8*time.Millisecond))))
-	for c.hosts[a.life.host].frozen.Load() != nil {
-		time.Sleep(time.Millisecond)
-	}
+	time.Sleep(time.Duration(c.hosts[a.life.host].idle.Load()) - c.now())
 }
 
 func (a *application) hangUp() {
@@ -153,7 +153,7 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 	time.Sleep(time.Duration(c.ordered.quiet.Load()) - c.now())
 	o.life, o.began, o.ready = a.life, c.now(), a.life.wasReady()
 	o.reply, o.err = do()
-	o.ended = c.now()
+	o.ended, o.apart = c.now(), c.ordered.diverged.Load() && a.life.order().Acts()
 	if o.ended-o.began > o.waits+200*time.Millisecond { // the end of a pause is worth a closer look
 		c.excite()
 	}
@@ -261,7 +261,7 @@ func countOf(text string) int {
 }
 
 func (a *application) compareAndSet(id string) {
-	watched := a.send(&call{object: "watch", kind: read}, "WATCH n", "GET n")
+	watched := a.send(&call{object: "ledger", kind: read}, "WATCH n", "GET n")
 	if !watched.answered() {
 		a.hangUp()
 		return
@@ -295,6 +295,7 @@ func (a *application) useSession(id string) {
 	}
 	c.mu.Unlock()
 	o := &call{object: "session", kind: create, arg: cmp.Or(old, "s"+id)}
+	c.ordered.session.Store(&o.arg)
 	value := strings.Repeat("x", []int{1, 1, 1, 20_000}[a.IntN(4)])
 	switch inGo := a.IntN(2) == 0; {
 	case old != "" && inGo:
@@ -329,17 +330,36 @@ func (a *application) consume() {
 }
 
 func (a *application) read() {
-	switch a.IntN(6) {
+	switch a.IntN(9) {
 	case 0:
 		a.send(&call{object: "count", kind: read}, "GET count")
 	case 1:
-		a.embedded(&call{object: "go", kind: read, request: "Get go"}, func(r *lateral.Region[string]) (string, error) {
-			value, _, err := r.Get(a.c.ctx(), "go")
-			return value, err
-		})
+		a.readGo()
+	case 2:
+		a.send(&call{object: "lock", kind: read}, "GET lock")
+	case 3:
+		a.send(&call{object: "queue", kind: read}, "LRANGE c:queue 0 -1")
+	case 4:
+		a.send(&call{object: "idle", kind: read}, "GET idle")
+	case 5:
+		a.readSession()
 	default:
-		o := &call{object: "ledger", kind: read, opens: a.c.p.isDefault() && !a.hasRead}
-		a.send(o, "MULTI", "GET n", "LLEN c:log", "SELECT 1", "GET n", "SELECT 0", "EXEC")
-		a.hasRead = a.hasRead || o.answered()
+		a.send(&call{object: "ledger", kind: read}, ledgerReads...)
+	}
+}
+
+func (a *application) readGo() {
+	a.embedded(&call{object: "go", kind: read, request: "Get go"}, func(r *lateral.Region[string]) (string, error) {
+		value, _, err := r.Get(a.c.ctx(), "go")
+		return value, err
+	})
+}
+
+var ledgerReads = transaction("GET n", "LLEN c:log", "SELECT 1", "GET n", "SELECT 0")
+
+// readSession looks for the session whose log-in or log-out has begun last.
+func (a *application) readSession() {
+	if key := a.c.ordered.session.Load(); key != nil {
+		a.send(&call{object: "session", kind: read, arg: *key}, "EXISTS "+*key)
 	}
 }

@@ -27,7 +27,7 @@ func (l *life) order() *order.Order { return node.OfNode(l.node).Order() }
 // serveRESP gives a node the RESP listener that the service would.
 func (c *cluster) serveRESP(l *life) error {
 	mapping := "0=OrdA,1=OrdB"
-	if c.p.hasStateDir() {
+	if !c.p.has("OrdA") {
 		mapping = "0=" + c.p.Set.Regions[0]
 	}
 	var onDemand map[int]string

@@ -45,6 +45,11 @@ type Settings struct {
 	OneSeed     bool          // every node lists the first only
 	Floating    bool          // and an address that has an owner in turn
 
+	// With ordered regions.
+	Witness   bool   // the last host is one
+	Stateless bool   // no host has a disk, so all are ephemeral
+	Takeover  string // TakeoverAfter; "" is the default
+
 	// With persistent regions.
 	Discovered bool          // a node lists only those that run at its start, as if multicast had found them
 	Sync       time.Duration // that a good disk takes
@@ -78,14 +83,19 @@ func DefaultSettings() Settings {
 //	roll HOW GAP WAIT N...  each node in turn ends by stop, exit or crash and is started GAP later;
 //	                        WAIT is the time until the next, or "ready"
 //	client R K TIME         increments K at some node with such pauses, to the end of the plan
-//	end ROLE HOW GAP        the primary, a follower or the successor (the first to claim the role) of the ordered
-//	                        regions ends by stop, exit, crash or silence, and is started GAP later
+//	end ROLE HOW GAP        the primary or a follower of the ordered regions ends by stop, exit, crash or silence,
+//	                        and is started GAP later
+//	swap ROLE HOW DISK GAP  the same, with an old, empty or cloned disk
 //	break ROLE              its connection with one other node breaks
 //	lag ROLE WAYS TIME FOR  the ways in, out or both of its host have such a delay for a while
-//	cut ROLE WITH WAYS FOR  they drop all packets, with one other host or with all
+//	cut ROLE WITH WAYS HOW FOR  they drop, reject or flap: with one other host, with all, or (most) with all but
+//	                        one, which is cut off too
 //	pause ROLE FOR          it stands still
-//	outage HOW APART GAP    all hosts of a default cluster end by stop, exit or crash, APART after each other, and
-//	                        are started GAP later
+//	clock ROLE TIME         its wall clock is off by so much
+//	diverge ROLE FOR        two hosts are cut for longer than TakeoverAfter, and this one writes more
+//	outage HOW APART GAP    all hosts end by stop, exit or crash, APART after each other, and are started GAP later
+//	dwindle HOW             all hosts but one end in turn by stop, exit or silence, and then return
+//	await                   waits until the cluster has recovered from all of that
 //	slow N TIME             node N waits so long before each read; 0s ends it
 //	skew N TIME             the wall clock of node N is off by so much
 //	disk N                  node N, before its start, has a disk for Rep and Top
@@ -133,7 +143,8 @@ var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, 
 	"heal": {0, 2}, "reset": {2, 2}, "delay": {3, 3}, "slow": {2, 2}, "skew": {2, 2}, "put": {4, 6}, "touch": {4, 4}, "field": {5, 5}, "add": {5, 5}, "drop": {5, 5}, "lock": {6, 6}, "unlock": {5, 5}, "remove": {3, 3}, "clear": {2, 2},
 	"get": {3, 3}, "take": {3, 3}, "update": {5, 5}, "change": {5, 5}, "load": {5, 5}, "look": {0, 0}, "show": {1, 1}, "equal": {1, 1}, "wait": {1, 1}, "own": {1, 1}, "spread": {0, 0}, "disk": {1, 1}, "wipe": {1, 1}, "behind": {2, 2},
 	"rate": {3, 3}, "hole": {3, 3}, "roll": {4, 64}, "client": {3, 3},
-	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {4, 4}, "pause": {2, 2}, "outage": {3, 3},
+	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {5, 5}, "pause": {2, 2}, "outage": {3, 3},
+	"clock": {2, 2}, "swap": {4, 4}, "diverge": {2, 2}, "dwindle": {1, 1}, "await": {0, 0},
 	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "sicken": {2, 2}, "cure": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2}}
 
 func parseStep(words []string) (Step, error) {

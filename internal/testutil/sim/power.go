@@ -41,6 +41,7 @@ func (m *maker) powerPlan(region string) {
 	if region == "Kept" && m.p.Nodes > 2 && m.chance(25) {
 		m.p.Set.Bystander, m.p.Set.Bound = m.p.Nodes, []int{4, 100_000}[m.IntN(2)]
 	}
+	m.p.Set.Witness = region == "KeptOrd" && m.p.Nodes == 3 && m.chance(35)
 	m.eachWay(func(a, b int) {
 		m.add(0, "delay", a, b, m.roughly(100*time.Microsecond, 5*time.Millisecond))
 	})
@@ -215,7 +216,15 @@ func (p *powerMaker) badDisk() {
 	p.startAll()
 }
 
+// endVictim precedes harm to its disk. Of an ordered region it is not the only current copy, without which the
+// outdated ones would wait for an operator.
 func (p *powerMaker) endVictim() {
+	if p.p.has("KeptOrd") {
+		p.startAll()
+		p.span += recovered
+		p.end(p.victim, p.how())
+		p.pass(0, 4*time.Second)
+	}
 	if p.chance(50) {
 		p.endAll()
 	}

@@ -262,7 +262,7 @@ func (u *user) view() {
 
 // writeBallast makes the logs so long that they are replaced by snapshots.
 func (c *cluster) writeBallast() {
-	nodes := c.alive()
+	nodes := c.copies()
 	i := slices.IndexFunc(nodes, func(l *life) bool { return l.wasReady() && l.host != c.p.Set.Bystander })
 	if i < 0 {
 		return

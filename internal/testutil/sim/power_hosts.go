@@ -47,6 +47,8 @@ type powerLife struct {
 	stranded time.Duration // since when it has been cut off; 0 if it is not
 	kept     time.Duration // its files have all that it held before this time; set at its end
 	damaged  bool          // its files have been harmed since
+	sickDisk bool          // at its end
+	current  []*life       // the other current copies of an ordered region at its end
 	warned   time.Duration // when it last said that data may be missing
 }
 
@@ -179,11 +181,16 @@ func (c *cluster) kill(n int, how string) {
 
 // seal notes what the files of a life are sure to have if it ends now.
 func (c *cluster) seal(l *life) {
+	var current []*life
+	if c.p.has("KeptOrd") {
+		current = c.otherCurrent(l)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	l.power.current = current
 	l.power.kept = c.now() - persist.MaxBehind
 	if sick := c.power.sick[l.host]; sick.has(c.now()) {
-		l.power.kept = sick.from - persist.MaxBehind
+		l.power.kept, l.power.sickDisk = sick.from-persist.MaxBehind, true
 	}
 	if l.power.stranded != 0 {
 		l.power.kept = min(l.power.kept, l.power.stranded-spreadTime)

@@ -46,7 +46,7 @@ func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 		c := newCluster(p, log)
 		defer c.close()
 		if p.isOrdered() {
-			c.acting.Go(c.watchPrimaries)
+			c.acting.Go(c.supervise)
 		}
 		for _, s := range p.Steps {
 			time.Sleep(s.At - c.now())
@@ -56,6 +56,9 @@ func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 			}
 		}
 		time.Sleep(p.End - c.now())
+		if p.isOrdered() {
+			c.endOrdered()
+		}
 		c.calm()
 		c.acting.Wait()
 		c.working.Wait()
@@ -87,6 +90,8 @@ func (c *cluster) step(s Step) error {
 	switch {
 	case c.p.persists():
 		return c.powerStep(s)
+	case c.p.isOrdered():
+		return c.orderedStep(s)
 	case s.isOp():
 		c.acting.Go(func() { c.act(s) })
 		return nil
@@ -127,7 +132,7 @@ func (c *cluster) calm() {
 func (p *Plan) quiet() time.Duration {
 	q := p.Set.LinkTimeout + 15*time.Second
 	if slices.Contains(p.Set.Regions, "Top") || p.Flavour == powerFlavour || p.Set.Sweeps || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool {
-		return slices.Contains([]string{"crash", "exit", "stop", "roll", "end", "outage", "touch", "lock"}, s.Verb) || slices.Contains(s.Args, "hash") || slices.Contains(s.Args, "c:any")
+		return slices.Contains([]string{"crash", "exit", "stop", "roll", "touch", "lock"}, s.Verb) || slices.Contains(s.Args, "hash") || slices.Contains(s.Args, "c:any")
 	}) {
 		q += 2 * 90 * time.Second
 	}
@@ -157,6 +162,9 @@ func (c *cluster) differs() string {
 	for i, a := range nodes {
 		for _, b := range nodes[i+1:] {
 			want := 1
+			if c.p.isOrdered() || c.p.has("KeptOrd") {
+				want = 2 // the link and its lifeline
+			}
 			if !c.p.reach(a.host, b.host) {
 				want = 0
 			}
@@ -165,6 +173,7 @@ func (c *cluster) differs() string {
 			}
 		}
 	}
+	nodes = c.copies()
 	for _, r := range c.p.Set.Regions {
 		if !replicated(r) || len(nodes) < 2 {
 			continue

@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"fmt"
+	"slices"
+)
+
+// judgeHistory judges an ordered region with Persist, whose views all belong to one history. c.mu is held.
+func (c *cluster) judgeHistory() {
+	losses := c.losses()
+	for _, it := range c.power.items {
+		c.judgeItemOrder(it, losses)
+	}
+	for host, changes := range c.power.counters {
+		for number, ch := range changes {
+			for _, v := range c.power.views {
+				if ch.binds(v, losses) && !v.counts(host, number, len(changes)) {
+					c.breaksLocked("history: at %v %s has lost the overwrite [%s]", v.began, v.life, ch.call)
+					return
+				}
+			}
+		}
+	}
+}
+
+// losses returns the times whose writes may be gone: a current copy has ended without them in its files, and so
+// have all others. After kill -9 a good disk lacks nothing.
+func (c *cluster) losses() (all []period) {
+	for _, l := range c.lives {
+		stands := func(o *life) bool { return c.keeps(o, l.ended) }
+		switch {
+		case l.power.serves == 0, stands(l), slices.ContainsFunc(l.power.current, stands):
+		case l.power.damaged:
+			all = append(all, period{0, l.ended})
+		case l.how != "exit" || l.power.sickDisk:
+			all = append(all, period{l.power.kept, l.ended})
+		}
+	}
+	return all
+}
+
+// mayBeLost reports whether a loss before a view may have taken a change.
+func (ch *change) mayBeLost(v *view, losses []period) bool {
+	return slices.ContainsFunc(losses, func(p period) bool { return p.from <= ch.ended && ch.began <= p.to && p.to <= v.ended })
+}
+
+// binds reports whether a view has to show a change.
+func (ch *change) binds(v *view, losses []period) bool {
+	return ch != nil && ch.effective && ch.ended < v.began && !ch.mayBeLost(v, losses)
+}
+
+func (c *cluster) judgeItemOrder(it *item, losses []period) {
+	shown, missed := never, never // the ends of the first views with it, and without it for good
+	for _, v := range c.power.views {
+		found := v.partsOf(it)
+		mayBeOver, isOver := it.isOver(v, it.prolonged.binds(v, losses))
+		stays := !it.removed.mayPrecede(v) && !mayBeOver
+		wasShown := shown < v.began && !it.written.mayBeLost(v, losses)
+		var why string
+		switch {
+		case found > 0 && found < len(it.parts):
+			why = "has a part of the transaction"
+		case found == 0 && stays && (wasShown || it.written.binds(v, losses)):
+			why = "has lost"
+		case found > 0 && it.removed.binds(v, losses):
+			why = fmt.Sprintf("undoes the removal [%s] of", it.removed.call)
+		case found > 0 && isOver:
+			why = "has beyond its lifetime"
+		case found > 0 && (missed < v.began || it.written.refused()):
+			why = "has gone on without, and now has"
+		case found > 0:
+			shown = min(shown, v.ended)
+		case stays && it.written.ended < v.began-spreadTime:
+			missed = min(missed, v.ended)
+		}
+		if why != "" {
+			c.breaksLocked("history: at %v %s %s [%s]", v.began, v.life, why, it.written.call)
+			return
+		}
+	}
+}

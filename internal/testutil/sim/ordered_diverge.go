@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// diverge cuts two hosts for longer than TakeoverAfter, so that each has a history of its own. That of the busy
+// one has more writes, and has to stay whole. Of the other only the log-outs remain.
+func (c *cluster) diverge(busy, other *life, lasts time.Duration) {
+	winner, loser := &application{c: c, life: busy}, &application{c: c, life: other}
+	defer winner.hangUp()
+	defer loser.hangUp()
+	winner.require("SET logout 1 EX 3600", "SET renewed 1 EX 3600", "SET lasting 1")
+
+	began, takeover := c.now(), c.p.takeoverAfter()
+	end := c.begin(trouble{pause: pauseForSilence, sick: losers([]*life{busy}, []*life{other}), until: began + takeover})
+	c.ordered.diverged.Store(true)
+	c.blockHost(busy.host, true)
+	time.Sleep(takeover + pauseForExit)
+	if !busy.isPrimary() || !other.isPrimary() {
+		c.breaks("takeover: at %v, one of two hosts that were cut at %v does not serve", c.now(), began)
+	}
+	winner.require("SET renewed 2 EX 3600")
+	last := loser.require("DEL logout", "DEL renewed", "DEL lasting", "SET discarded 1")
+	winner.require(slices.Repeat([]string{"INCR busy"}, busyWrites)...)
+	time.Sleep(began + lasts - c.now())
+
+	c.mu.Lock()
+	c.ordered.open.to = c.now() // the reunion excuses other waits than the cut
+	c.ordered.open = nil
+	c.mu.Unlock()
+	end()
+	c.begin(trouble{pause: pauseForExit, sick: []*life{other}})()
+	c.blockHost(busy.host, false)
+	c.awaitRecovery()
+	c.ordered.diverged.Store(false)
+	c.discard(other, began)
+	winner.establish(fact{last, []string{"MGET logout renewed lasting discarded busy"}, fmt.Sprint("nil 2 1 nil ", busyWrites)})
+}
+
+// busyWrites is more than the applications of a host write during a cut.
+const busyWrites = 1000
+
+// require sends writes that have to be answered.
+func (a *application) require(requests ...string) *call {
+	o := a.send(ownWrite(), requests...)
+	if !o.answered() {
+		a.c.breaks("availability: %s", o)
+	}
+	return o
+}
+
+var errDiscarded = errors.New("it was under way at the cut, and answered in the history that has lost")
+
+// discard takes the calls out of the history that a node has answered as the primary since a cut.
+func (c *cluster) discard(l *life, cut time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, o := range c.ordered.calls {
+		if o.life == l && o.apart {
+			o.discarded = true
+			if o.began <= cut { // the other host may have it too
+				o.err = errDiscarded
+			}
+		}
+	}
+}

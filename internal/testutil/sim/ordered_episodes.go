@@ -1,0 +1,195 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/internal/testutil/memfs"
+)
+
+// The times that the product promises with the default LinkTimeout.
+const (
+	pauseForExit    = time.Second     // of the others' commands, when a process has provably ended
+	pauseForSilence = 3 * time.Second // of the majority's commands, after any other fault
+	defaultTakeover = 30 * time.Second
+)
+
+const (
+	// recovered is by when all hosts serve again after the last fault, without an operator.
+	recovered = 4 * time.Second
+	// aftermath is how long the effects of a fault may take to show.
+	aftermath = 300 * time.Millisecond
+)
+
+// A trouble is a fault, with the waits of clients that it excuses.
+type trouble struct {
+	pause time.Duration // that it may add to a command on any host
+	sick  []*life       // whose commands may wait, be refused or end in doubt
+	until time.Duration // from when on these have to serve although the fault lasts; 0 if they need not
+	ends  bool          // a process
+}
+
+// An episode lasts from a fault until all hosts serve again, and has all troubles that begin meanwhile.
+type episode struct {
+	period
+	hosts    int // at its beginning
+	troubles []trouble
+	active   int           // troubles whose fault has not ended
+	calm     time.Duration // since when there is none
+}
+
+// orderedRun is the state of a plan with ordered regions. cluster.mu guards what is not atomic.
+type orderedRun struct {
+	episodes []*episode
+	open     *episode // the last one, unless it is over
+	calls    []*call
+	sessions []string // keys that have been written, and that no client has tried to remove
+	facts    []fact
+	backups  [MaxNodes + 1]*memfs.Disk // from the end of the first episode of each host
+
+	striking sync.WaitGroup         // steps that name a role
+	session  atomic.Pointer[string] // the key whose write has begun last
+	excited  atomic.Int64           // until when clients hurry, as something has just happened
+	quiet    atomic.Int64           // until when clients send nothing
+	diverged atomic.Bool            // two hosts are cut for longer than TakeoverAfter, or have not yet recovered from that
+	over     atomic.Bool            // clients end
+}
+
+// begin enters a trouble. The caller reports the end of its fault by the returned function.
+func (c *cluster) begin(t trouble) (end func()) {
+	hosts := len(c.alive())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.ordered.open
+	if e == nil {
+		e = &episode{period: period{c.now(), never}, hosts: hosts}
+		c.ordered.open, c.ordered.episodes = e, append(c.ordered.episodes, e)
+	}
+	e.troubles = append(e.troubles, t)
+	e.active++
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		e.active--
+		e.calm = c.now()
+	}
+}
+
+// openEpisode returns a copy of the episode under way.
+func (c *cluster) openEpisode() (e episode, open bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ordered.open == nil {
+		return e, false
+	}
+	return *c.ordered.open, true
+}
+
+// excuses returns how long an episode may hold a call up, or that its host need not serve at all.
+func (e *episode) excuses(o *call) (pause time.Duration, sick bool) {
+	if len(e.troubles) > 1 && !e.leavesMajority() {
+		return 0, true
+	}
+	for _, t := range e.troubles {
+		pause += t.pause
+		if t.until == 0 || o.began < t.until {
+			sick = sick || slices.Contains(t.sick, o.life)
+		}
+	}
+	return pause, sick || !o.ready
+}
+
+// leavesMajority reports whether nothing has happened but the ends of a minority.
+func (e *episode) leavesMajority() bool {
+	return 2*len(e.troubles) < e.hosts && !slices.ContainsFunc(e.troubles, func(t trouble) bool { return !t.ends })
+}
+
+// supervise ends the episodes, and wants no two primaries.
+func (c *cluster) supervise() {
+	for !c.ordered.over.Load() {
+		time.Sleep(min(100*time.Millisecond, max(2*time.Millisecond, c.now()-time.Duration(c.ordered.excited.Load()))))
+		serving := slices.DeleteFunc(c.alive(), func(l *life) bool { return !l.isPrimary() })
+		if len(serving) > 1 && !c.ordered.diverged.Load() {
+			c.breaks("one primary: %v serve at %v", serving, c.now())
+		}
+		c.closeEpisode()
+	}
+}
+
+func (c *cluster) closeEpisode() {
+	e, open := c.openEpisode()
+	if !open || e.active > 0 || c.now() < e.calm+aftermath {
+		return
+	}
+	why := c.degraded()
+	if why != "" && c.now() < e.calm+recovered {
+		return
+	}
+	lives := c.alive()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.ordered.open.troubles) > len(e.troubles) {
+		return
+	}
+	if why != "" {
+		c.breaksLocked("recovery: the last fault ended at %v, and at %v %s", e.calm, c.now(), why)
+	}
+	c.ordered.open.to = c.now()
+	c.ordered.open = nil
+	for _, l := range lives {
+		if c.ordered.backups[l.host] == nil && c.p.does("swap") {
+			c.ordered.backups[l.host] = c.power.disks[l.host].Clone()
+		}
+	}
+}
+
+// degraded says why the hosts that run are not one cluster of current copies, or returns "".
+func (c *cluster) degraded() string {
+	lives := c.alive()
+	for _, l := range c.copies() {
+		if err := l.node.Ready(); err != nil {
+			return fmt.Sprint(l, " is ", err)
+		}
+		if !l.order().Current() {
+			return fmt.Sprint(l, " is not current")
+		}
+	}
+	for _, l := range lives {
+		if links := len(l.node.Status().Endpoints[0].Links); links != len(lives)-1 {
+			return fmt.Sprintf("%s has %d links", l, links)
+		}
+	}
+	return c.primariesDiffer(lives)
+}
+
+func (c *cluster) awaitRecovery() {
+	for open := true; open; _, open = c.openEpisode() {
+		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+// excite has the clients hurry for a while. All the time would cost too much.
+func (c *cluster) excite() { c.ordered.excited.Store(int64(c.now() + 40*time.Millisecond)) }
+
+// rush returns when many calls are under way.
+func (c *cluster) rush() {
+	c.ordered.excited.Store(int64(c.now() + 120*time.Millisecond))
+	time.Sleep(100 * time.Millisecond)
+}
+
+// copies returns the nodes that run, without a witness.
+func (c *cluster) copies() []*life {
+	return slices.DeleteFunc(c.alive(), func(l *life) bool { return c.p.isWitness(l.host) })
+}
+
+// isPrimary reports whether a node has that role and a lease.
+func (l *life) isPrimary() bool { return l.order().Acts() && l.order().Current() }
+
+func (p *Plan) does(verb string) bool {
+	return slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Verb == verb })
+}

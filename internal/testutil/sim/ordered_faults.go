@@ -1,0 +1,255 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// orderedStep carries out a step of a plan with ordered regions.
+func (c *cluster) orderedStep(s Step) error {
+	switch s.Verb {
+	case "start":
+		end := c.begin(trouble{})
+		c.acting.Go(func() {
+			defer end()
+			c.startAgain(s.node(0))
+		})
+	case "await":
+		c.ordered.striking.Wait()
+		c.awaitRecovery()
+		c.rush()
+	case "end", "swap", "break", "lag", "cut", "pause", "clock", "diverge":
+		c.ordered.striking.Go(func() { c.strike(s) })
+	case "outage":
+		c.outage(s.Args[0], s.time(1), s.time(2))
+	case "dwindle":
+		c.dwindle(s.Args[0])
+	default:
+		return c.fault(s)
+	}
+	return nil
+}
+
+// endOrdered ends the clients, once they have used the cluster that has recovered.
+func (c *cluster) endOrdered() {
+	c.ordered.striking.Wait()
+	c.awaitRecovery()
+	time.Sleep(aftermath)
+	c.ordered.over.Store(true)
+}
+
+// playing returns the node that has a role, and the others in an order drawn from the step. It waits
+// briefly for a primary, and returns nil if there is none. A witness counts as a follower.
+func (c *cluster) playing(s Step) (chosen *life, others []*life) {
+	plays := func(l *life) bool { return !l.leaving.Load() && l.order().Acts() == (s.Args[0] == "primary") }
+	for range 500 {
+		all := c.alive()
+		first := int(s.At) % max(1, len(all))
+		all = slices.Concat(all[first:], all[:first])
+		if i := slices.IndexFunc(all, plays); i >= 0 {
+			chosen = all[i]
+			return chosen, slices.Delete(all, i, i+1)
+		}
+		time.Sleep(500 * time.Microsecond)
+	}
+	return nil, nil
+}
+
+// strike carries out a step that names a role.
+func (c *cluster) strike(s Step) {
+	l, others := c.playing(s)
+	if l == nil || !c.canBear(s.Verb) {
+		return
+	}
+	if len(others) == 0 && s.Verb != "end" {
+		return
+	}
+	c.note(fmt.Sprint(s, ": ", l, " of ", others))
+	c.excite()
+	switch s.Verb {
+	case "end":
+		c.restart(l, others, s.Args[1], s.time(2))
+	case "swap":
+		c.swapDisk(l, others, s)
+	case "break":
+		defer c.begin(trouble{pause: pauseForExit})()
+		c.net.Cut(c.hosts[l.host].addr, c.hosts[others[0].host].addr)
+	case "lag":
+		c.lag(l, others, s)
+	case "cut":
+		c.cut(l, others, s)
+	case "pause":
+		c.pause(l, others, s.time(1))
+	case "clock":
+		c.stepClock(l, s.time(1))
+	case "diverge":
+		c.diverge(l, others[0], s.time(1))
+	}
+}
+
+// canBear reports whether the data and a majority of the votes outlast one more fault. Only nodes without
+// state can lose either.
+func (c *cluster) canBear(verb string) bool {
+	e, open := c.openEpisode()
+	switch {
+	case verb == "clock":
+		return !open // so that the role is certain
+	case !c.p.Set.Stateless:
+		return true
+	case !open:
+		return len(c.copies()) > 1
+	case verb == "end":
+		e.troubles = append(slices.Clone(e.troubles), trouble{ends: true})
+		return e.leavesMajority()
+	}
+	return true
+}
+
+// losers returns the nodes that need not serve while some are cut off from the others.
+func losers(side, others []*life) []*life {
+	if len(side) == len(others) && side[0].order().Acts() {
+		return others
+	}
+	return side
+}
+
+func (c *cluster) blockHost(n int, block bool) {
+	for other := 1; other <= c.p.Nodes; other++ {
+		switch {
+		case other == n:
+		case block:
+			c.net.Partition(c.hosts[n].addr, c.hosts[other].addr)
+		default:
+			c.net.Heal(c.hosts[n].addr, c.hosts[other].addr)
+		}
+	}
+}
+
+// along calls a function for the ways into a host, out of it, or both.
+func (c *cluster) along(l *life, others []*life, ways string, do func(from, to *host)) {
+	for _, o := range others {
+		if ways != "out" {
+			do(&c.hosts[o.host], &c.hosts[l.host])
+		}
+		if ways != "in" {
+			do(&c.hosts[l.host], &c.hosts[o.host])
+		}
+	}
+}
+
+func (c *cluster) lag(l *life, others []*life, s Step) {
+	sick := losers([]*life{l}, others)
+	if l.order().Acts() && len(others) > 1 { // it may keep the role or lose it
+		sick = append(sick, others...)
+	}
+	defer c.begin(trouble{pause: pauseForSilence, sick: sick})()
+	c.along(l, others, s.Args[1], func(from, to *host) { c.net.SetDelay(from.addr, to.addr, s.time(2)) })
+	time.Sleep(s.time(3))
+	c.along(l, others, s.Args[1], func(from, to *host) { c.net.SetDelay(from.addr, to.addr, time.Millisecond) })
+	time.Sleep(s.time(2)) // for what is under way
+}
+
+func (c *cluster) cut(l *life, others []*life, s Step) {
+	side, ways, kind := []*life{l}, s.Args[2], s.Args[3]
+	sick := losers(side, others)
+	switch {
+	case len(others) == 1:
+	case s.Args[1] == "one":
+		others = others[:1]
+		sick = cutFromPrimary(l, others[0])
+	case s.Args[1] == "most":
+		side, others = append(side, others[0]), others[1:]
+		sick = side
+	}
+	if kind == "flap" && len(others) > 1 && slices.ContainsFunc(side, (*life).isPrimary) { // as with a slow primary
+		sick = slices.Concat(side, others)
+	}
+	defer c.begin(trouble{pause: pauseForSilence, sick: sick})()
+	each := func(do func(from, to netip.Addr)) {
+		for _, l := range side {
+			c.along(l, others, ways, func(from, to *host) { do(from.addr, to.addr) })
+		}
+	}
+	switch kind {
+	case "flap":
+		c.flap(each, s)
+	case "reject":
+		each(c.net.Reject)
+		time.Sleep(s.time(4))
+	default:
+		each(c.net.Block)
+		time.Sleep(s.time(4))
+	}
+	each(c.net.Heal)
+	c.excite()
+}
+
+// cutFromPrimary returns the node that loses its primary with one link, if there is one.
+func cutFromPrimary(a, b *life) []*life {
+	switch {
+	case a.order().Acts():
+		return []*life{b}
+	case b.order().Acts():
+		return []*life{a}
+	}
+	return nil
+}
+
+// flap has ways drop or reject packets, and pass them in between.
+func (c *cluster) flap(each func(func(from, to netip.Addr)), s Step) {
+	random, end := rand.New(rand.NewPCG(c.p.Seed, uint64(s.At))), c.now()+s.time(4)
+	wait := func(most time.Duration) { time.Sleep(min(time.Duration(random.Int64N(int64(most))), end-c.now())) }
+	for c.now() < end {
+		each([]func(from, to netip.Addr){c.net.Block, c.net.Reject}[random.IntN(2)])
+		wait(2500 * time.Millisecond)
+		each(c.net.Heal)
+		wait(500 * time.Millisecond)
+	}
+}
+
+// pause imitates a machine that stands still: nothing passes, and its clients send nothing until just before
+// its network is back. Its timers go on, as the bubble has only one time.
+func (c *cluster) pause(l *life, others []*life, lasts time.Duration) {
+	defer c.begin(trouble{pause: pauseForSilence, sick: append(losers([]*life{l}, others), l)})()
+	h := &c.hosts[l.host]
+	h.idle.Store(int64(c.now() + lasts - 10*time.Millisecond))
+	c.blockHost(l.host, true)
+	time.Sleep(lasts)
+	c.blockHost(l.host, false)
+	c.excite()
+}
+
+// stepClock sets a clock wrong, which excuses no wait. A key has to outlast that and every later change of the
+// primary. Only a primary's own step counts against its TTL, as in Redis, or the clock of a host that starts first.
+func (c *cluster) stepClock(l *life, off time.Duration) {
+	a := &application{c: c, life: c.copies()[0]}
+	defer a.hangUp()
+	key, ttl := fmt.Sprint("clock", c.now()), maxStep/10
+	if !c.p.keepsTime() {
+		ttl = 10 * maxStep
+	}
+	o := a.send(ownWrite(), fmt.Sprint("SET ", key, " 1 PX ", ttl.Milliseconds()))
+	c.hosts[l.host].skew.Store(int64(off))
+	if o.answered() {
+		a.establish(fact{o, []string{"GET " + key}, "1"})
+	}
+}
+
+// keepsTime reports whether no primary's clock is stepped, and some host runs throughout.
+func (p *Plan) keepsTime() bool {
+	ends := 0
+	for _, s := range p.Steps {
+		switch {
+		case s.Verb == "outage", s.Verb == "clock" && s.Args[0] == "primary":
+			return false
+		case s.Verb == "end":
+			ends++
+		}
+	}
+	return ends < 2
+}

@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/anishathalye/porcupine"
+)
+
+// isModelled reports whether a call belongs in the history that redisObject judges.
+func (o *call) isModelled() bool {
+	switch {
+	case o.refused(), o.kind == finish, o.kind == read && o.err != nil, o.discarded && o.err == nil:
+		return false
+	}
+	return slices.Contains([]string{"count", "go", "ledger", "lock", "queue", "session", "bank", "jobs"}, o.object)
+}
+
+// operation lets a call without an answer take effect at any later time, which includes after all others.
+func (o *call) operation() porcupine.Operation {
+	op := porcupine.Operation{Input: o, Call: int64(o.began), Return: int64(o.ended)}
+	if o.err != nil {
+		op.Return = math.MaxInt64
+	}
+	return op
+}
+
+// redisObject is one key of one Redis server, as text; "" if it does not exist.
+var redisObject = porcupine.Model{
+	Init: func() any { return "" },
+	Step: func(state, input, _ any) (bool, any) {
+		o := input.(*call)
+		reply, next := o.applyTo(state.(string))
+		return o.err != nil || o.result() == reply, next
+	},
+}
+
+// result is the part of a reply that the model gives. For a read that is the state.
+func (o *call) result() string {
+	reply := strings.TrimPrefix(strings.TrimPrefix(o.reply, "c:queue "), "OK ")
+	if o.object != "queue" {
+		reply, _, _ = strings.Cut(reply, " ")
+	}
+	if o.kind == read && (reply == "nil" || reply == "0") {
+		return ""
+	}
+	return reply
+}
+
+// applyTo returns what a server would answer, and its next state.
+func (o *call) applyTo(state string) (reply, next string) {
+	gaveUp := o.reply == "nil" // WATCH may fail for a write that was lost, and a wait may end in a pause
+	switch o.kind {
+	case increment, incrementFrom:
+		if o.kind == incrementFrom && (gaveUp || countOf(state) != countOf(o.seen)) {
+			return "nil", state
+		}
+		next = strconv.Itoa(countOf(state) + 1)
+		return next, next
+	case withdraw:
+		next = strconv.Itoa(countOf(state) - countOf(o.arg))
+		return next, next
+	case create:
+		return "OK", "1"
+	case remove:
+		return cmp.Or(state, "0"), ""
+	case acquire:
+		if state != "" {
+			return "nil", state
+		}
+		return "OK", o.arg
+	case release:
+		if state != o.arg {
+			return "0", state
+		}
+		return "1", ""
+	case push:
+		next = strings.TrimSpace(state + " " + o.arg)
+		return strconv.Itoa(1 + strings.Count(next, " ")), next
+	case steal, pop, blockingPop, claim:
+		if state == "" || (o.waits > 0 && gaveUp) {
+			return "nil", state
+		}
+		reply, next, _ = strings.Cut(state, " ")
+		return reply, next
+	}
+	return state, state
+}

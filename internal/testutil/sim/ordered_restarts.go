@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"lateral/internal/persist"
+	"lateral/internal/testutil/memfs"
+)
+
+// takeoverAfter is that of the nodes.
+func (p *Plan) takeoverAfter() time.Duration {
+	d, err := time.ParseDuration(cmp.Or(p.Set.Takeover, defaultTakeover.String()))
+	if err != nil {
+		return longLife
+	}
+	return d
+}
+
+func pauseFor(how string) time.Duration {
+	if how == "stop" || how == "exit" {
+		return pauseForExit
+	}
+	return pauseForSilence
+}
+
+// ending returns the trouble of a node's end. Without proof of it, the follower of two hosts waits.
+func (c *cluster) ending(l *life, others []*life, how string) trouble {
+	t := trouble{pause: pauseFor(how), ends: true}
+	if t.pause == pauseForSilence && len(others) == 1 && l.order().Acts() {
+		t.sick, t.until = others, c.now()+c.p.takeoverAfter()
+	}
+	return t
+}
+
+// restart ends a node and starts the next. Its disk loses what was not synced only if another current copy has
+// run meanwhile, because all answered writes have to last. Flavour power-ordered has the other power failures.
+func (c *cluster) restart(l *life, others []*life, how string, gap time.Duration) {
+	defer c.begin(c.ending(l, others, how))()
+	current := c.otherCurrent(l)
+	c.endService(l, how)
+	time.Sleep(gap)
+	runs := func(o *life) bool { return !o.leaving.Load() }
+	if pauseFor(how) == pauseForSilence && slices.ContainsFunc(current, runs) {
+		c.failPower(l)
+	}
+	if how == "silence" {
+		c.blockHost(l.host, false)
+	}
+	c.startAgain(l.host)
+}
+
+// otherCurrent returns the other copies that have a lease, and therefore all answered writes.
+func (c *cluster) otherCurrent(l *life) []*life {
+	return slices.DeleteFunc(c.copies(), func(o *life) bool { return o == l || !o.order().Current() })
+}
+
+func (c *cluster) failPower(l *life) {
+	if disk := c.power.disks[l.host]; disk != nil {
+		disk.PowerFail(rand.New(rand.NewPCG(c.p.Seed, uint64(l.number))))
+	}
+}
+
+// startAgain starts a node as soon as the last one of its host has ended.
+func (c *cluster) startAgain(host int) {
+	c.livesOf(host)
+	if err := c.start(host); err != nil {
+		c.breaks("start %d: %v", host, err)
+	}
+}
+
+// endService ends a node with its RESP server. After silence, its host stays cut off.
+func (c *cluster) endService(l *life, how string) {
+	l.leaving.Store(true)
+	if how == "silence" {
+		c.blockHost(l.host, true)
+		how = "crash"
+	}
+	if how == "stop" {
+		l.node.AwaitSuccessors(c.ctx())
+		l.closing.Store(int64(c.now()))
+		l.stopRESP()
+	} else if disk := c.power.disks[l.host]; disk != nil {
+		disk.Kill()
+	}
+	c.end(l.host, how)
+}
+
+// swapDisk restarts a host with its own disk of an earlier time, an empty one, or a copy of another host's.
+func (c *cluster) swapDisk(l *life, others []*life, s Step) {
+	defer c.begin(c.ending(l, others, s.Args[1]))()
+	c.endService(l, s.Args[1])
+	disk := memfs.New()
+	switch s.Args[2] {
+	case "old":
+		disk = c.ordered.backups[l.host]
+	case "cloned":
+		disk = c.power.disks[c.copies()[0].host].Clone()
+	}
+	time.Sleep(s.time(3))
+	<-l.gone
+	c.setDisk(l.host, disk)
+	c.startAgain(l.host)
+}
+
+// shuffled returns the nodes that run in a random order.
+func (c *cluster) shuffled() []*life {
+	lives := c.alive()
+	rand.New(rand.NewPCG(c.p.Seed, uint64(c.now()))).Shuffle(len(lives), func(i, j int) { lives[i], lives[j] = lives[j], lives[i] })
+	return lives
+}
+
+// outage ends all hosts under load, so that the data has to come from their files. A power failure of all may take
+// the writes of the last second, so clients pause before that. Flavour power-ordered has it under load.
+func (c *cluster) outage(how string, apart, gap time.Duration) {
+	starts := c.shuffled()
+	if how == "crash" {
+		wait := usualWrite + persist.MaxBehind
+		c.ordered.quiet.Store(int64(c.now() + wait + time.Duration(len(starts))*apart + 2*time.Millisecond))
+		time.Sleep(wait)
+	}
+	time.Sleep(time.Millisecond)
+	defer c.begin(trouble{sick: starts})()
+	for _, l := range c.shuffled() {
+		c.note(fmt.Sprint(how, " of ", l))
+		c.endService(l, how)
+		if how == "crash" {
+			c.failPower(l)
+		}
+		time.Sleep(apart)
+	}
+	time.Sleep(gap)
+	for _, l := range starts {
+		c.startAgain(l.host)
+		time.Sleep(apart)
+	}
+}
+
+// dwindle ends one host after the other, and the rest has to serve, down to the last copy. Then all return.
+func (c *cluster) dwindle(how string) {
+	defer c.begin(trouble{pause: pauseFor(how)})()
+	var ended []int
+	for lives := c.shuffled(); len(lives) > 1; lives = c.shuffled() {
+		l := lives[0]
+		isLastCopy := slices.Equal(c.copies(), lives[:1])
+		hasDecidingVote := len(lives) == 2 && l.order().Acts()
+		if isLastCopy || (hasDecidingVote && how == "silence") {
+			l = lives[1]
+		}
+		c.note(fmt.Sprint(how, " of ", l))
+		c.endService(l, how)
+		ended = append(ended, l.host)
+		time.Sleep(pauseFor(how) + usualWrite)
+		c.rush()
+	}
+	c.net.HealAll()
+	for _, host := range ended {
+		c.startAgain(host)
+	}
+}
