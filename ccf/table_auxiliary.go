@@ -79,7 +79,7 @@ var lateralKeys = []*key{
 	mine(scopeLateral, "Ephemeral", tBool, "false", "This host leaves the cluster by stopping, as one without Persist does. For autoscaling."),
 	mine(scopeLateral, "LogBytes", tSize, "64M", "Buffer for unsent changes; a peer that falls behind it is resynced.").least(64 << 10),
 	mine(scopeLateral, "HeartbeatInterval", tTime, "1s", "Heartbeat period of a link.").least(10),
-	mine(scopeLateral, "MaxClockSkew", tTime, "500ms", "A peer whose clock is further ahead is refused, as its writes would always win; 0 is off.").least(0),
+	mine(scopeLateral, "MaxClockSkew", tTime, "500ms", "A peer whose clock is further ahead is refused, as its writes would always win, unless both have ordered regions; 0 is off.").least(0),
 	mine(scopeLateral, "LinkTimeout", tTime, "5s", "A link is closed after this silence.").least(20),
 	mine(scopeLateral, "AnnounceInterval", tTime, "10s", "Period of multicast announcements.").least(10),
 	mine(scopeLateral, "MemberTimeout", tTime, "180s", "An unreachable member is forgotten after this.").least(20),

@@ -16,11 +16,11 @@ import (
 	"time"
 )
 
-// How long a process's certificate is valid. It is renewed at half of that; the allowance is
-// for clock differences.
-const (
-	lifetime  = 24 * time.Hour
-	allowance = time.Hour
+// Certificates are valid at any time, so that the proof of the secret needs no clock. An expiry would protect
+// nothing: a process's key is only in its memory, beside the secret.
+var (
+	validFrom  = time.Unix(0, 0)
+	validUntil = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) // RFC 5280: no expiry
 )
 
 // authorityName is the issuer's name, before the fingerprint.
@@ -34,8 +34,7 @@ type authority struct {
 	cert   *x509.Certificate
 	roots  *x509.CertPool
 
-	mu   sync.Mutex // guards the fields below
-	leaf *tls.Certificate
+	certificate func() *tls.Certificate // of this process
 }
 
 func newAuthority(s Secret) *authority {
@@ -43,8 +42,8 @@ func newAuthority(s Secret) *authority {
 	t := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
 		Subject:               pkix.Name{CommonName: authorityName + s.Fingerprint()},
-		NotBefore:             time.Unix(0, 0),                                  // some hosts boot without a clock
-		NotAfter:              time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // RFC 5280: no expiry
+		NotBefore:             validFrom,
+		NotAfter:              validUntil,
 		IsCA:                  true,
 		BasicConstraintsValid: true,
 		MaxPathLenZero:        true,
@@ -52,6 +51,7 @@ func newAuthority(s Secret) *authority {
 	}
 	a := &authority{secret: s, key: key, cert: sign(t, t, key.Public(), key), roots: x509.NewCertPool()}
 	a.roots.AddCert(a.cert)
+	a.certificate = sync.OnceValue(a.issue)
 	return a
 }
 
@@ -67,17 +67,7 @@ func sign(t, parent *x509.Certificate, public any, key ed25519.PrivateKey) *x509
 	panic(fmt.Sprintf("secret: a certificate cannot be made: %v", err))
 }
 
-// certificate returns this process's certificate, renewed if necessary.
-func (a *authority) certificate(now time.Time) *tls.Certificate {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if l := a.leaf; l == nil || now.Before(l.Leaf.NotBefore) || now.Add(lifetime/2).After(l.Leaf.NotAfter) {
-		a.leaf = a.issue(now)
-	}
-	return a.leaf
-}
-
-func (a *authority) issue(now time.Time) *tls.Certificate {
+func (a *authority) issue() *tls.Certificate {
 	public, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil { // crypto/rand does not fail
 		panic(err)
@@ -87,21 +77,21 @@ func (a *authority) issue(now time.Time) *tls.Certificate {
 	c := sign(&x509.Certificate{
 		SerialNumber: new(big.Int).SetBytes(serial),
 		Subject:      pkix.Name{CommonName: "lateral node"}, // no names: any host that connects can read it
-		NotBefore:    now.Add(-allowance),
-		NotAfter:     now.Add(lifetime),
+		NotBefore:    validFrom,
+		NotAfter:     validUntil,
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
 	}, a.cert, public, a.key)
 	return &tls.Certificate{Certificate: [][]byte{c.Raw}, PrivateKey: key, Leaf: c}
 }
 
-// check returns the authority that signed the other side's certificate, after checking role
-// and time.
-func (k *keys) check(shown []*x509.Certificate, role x509.ExtKeyUsage, now time.Time) (*authority, error) {
+// check returns the authority that signed the other side's certificate, after checking its role.
+func (k *keys) check(shown []*x509.Certificate, role x509.ExtKeyUsage) (*authority, error) {
 	if len(shown) == 0 {
 		return nil, errors.New("it presents no certificate")
 	}
 	leaf := shown[0]
+	now := leaf.NotAfter // the builds up to c582e3b date theirs
 	for _, a := range k.authorities {
 		if leaf.Issuer.CommonName != a.cert.Subject.CommonName {
 			continue

@@ -43,7 +43,7 @@
 // # Links
 //
 // The authority signs a certificate for each process, for a key that never leaves the process,
-// with a validity of a day. It contains no names, as any host that connects can read it. Links
+// which needs no clock. It contains no names, as any host that connects can read it. Links
 // are TLS 1.3 only; both sides present such a certificate and check the other's. The dialler sends
 // the fingerprint of its secret in the clear (as server name), so that a listener with several
 // secrets answers with the same one, and one without it can report the reason. Sessions are not

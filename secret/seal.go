@@ -137,6 +137,20 @@ func (r *Ring) Open(b []byte, via string) ([]byte, error) {
 	return nil, &Other{hex.EncodeToString(b[:fingerprintSize])}
 }
 
+// OpenUndated is Open without the checks of time and repetition. A member has sealed the text, but anyone may have
+// recorded it, so it is no more than a hint. It returns nil for a packet that is not authentic.
+func (r *Ring) OpenUndated(b []byte) []byte {
+	if len(b) < Overhead || len(b) > MaxSealed {
+		return nil
+	}
+	for _, s := range r.keys.Load().seals {
+		if text, _, err := s.open(b); err == nil {
+			return text
+		}
+	}
+	return nil
+}
+
 // heard remembers packets in two generations: a packet is in one of them for at least twice
 // MaxAge, which is as long as its time is acceptable.
 type heard struct {

@@ -63,12 +63,12 @@ func (r *Ring) Client(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	k := r.keys.Load()
 	c := &conn{own: k.authorities[0], words: words}
 	cfg := base(func(cs tls.ConnectionState) (err error) {
-		c.theirs, err = k.check(cs.PeerCertificates, x509.ExtKeyUsageServerAuth, r.now())
+		c.theirs, err = k.check(cs.PeerCertificates, x509.ExtKeyUsageServerAuth)
 		return err
 	})
 	cfg.ServerName = c.own.secret.Fingerprint() + serverSuffix
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		return c.own.certificate(r.now()), nil
+		return c.own.certificate(), nil
 	}
 	c.Conn = tls.Client(raw, cfg)
 	if err := c.HandshakeContext(ctx); err != nil {
@@ -84,7 +84,7 @@ func (r *Ring) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	c := &conn{own: k.authorities[0], words: words}
 	var reason error // from the dialler's first message; it explains more than the error of the handshake
 	cfg := base(func(cs tls.ConnectionState) (err error) {
-		c.theirs, err = k.check(cs.PeerCertificates, x509.ExtKeyUsageClientAuth, r.now())
+		c.theirs, err = k.check(cs.PeerCertificates, x509.ExtKeyUsageClientAuth)
 		return err
 	})
 	cfg.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -94,7 +94,7 @@ func (r *Ring) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 		}
 		return nil, nil
 	}
-	cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.own.certificate(r.now()), nil }
+	cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.own.certificate(), nil }
 	c.Conn = tls.Server(raw, cfg)
 	if err := c.HandshakeContext(ctx); err != nil {
 		if reason != nil {

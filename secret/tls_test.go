@@ -115,7 +115,7 @@ func BenchmarkLink(b *testing.B) {
 // TestRefusals: both sides report what is wrong.
 func TestRefusals(t *testing.T) {
 	ours, theirs := New(), New()
-	late := func() time.Time { return time.Now().Add(3 * lifetime) }
+	late := func() time.Time { return time.Now().Add(72 * time.Hour) }
 	forged := newAuthority(theirs)
 	claimed := *forged.cert
 	claimed.RawSubject, claimed.Subject.CommonName = nil, authorityName+ours.Fingerprint()
@@ -131,10 +131,9 @@ func TestRefusals(t *testing.T) {
 	}{
 		{"another secret", NewRing(nil, theirs), NewRing(nil, ours), "it uses another secret, fingerprint " + ours.Fingerprint(), "it uses another secret, fingerprint " + theirs.Fingerprint()},
 		{"a secret that the listener does not know yet", NewRing(nil, theirs, ours), NewRing(nil, ours), "does not accept this node's certificate", "it uses another secret, fingerprint " + theirs.Fingerprint()},
-		{"an expired certificate", shows(newAuthority(ours).issue(time.Now().Add(-2 * lifetime))), NewRing(nil, ours), "bad certificate", "it has expired, or the clocks differ"},
-		{"clocks that differ", NewRing(nil, ours), NewRing(late, ours), "it has expired, or the clocks differ", "does not accept"},
-		{"a forged authority", shows(forged.issue(time.Now())), NewRing(nil, ours), "bad certificate", "forged"},
-		{"a good certificate shown so", shows(newAuthority(ours).issue(time.Now())), NewRing(nil, ours), "", ""},
+		{"clocks that differ", NewRing(nil, ours), NewRing(late, ours), "", ""},
+		{"a forged authority", shows(forged.issue()), NewRing(nil, ours), "bad certificate", "forged"},
+		{"a good certificate shown so", shows(newAuthority(ours).issue()), NewRing(nil, ours), "", ""},
 		{"no certificate", clientOf(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}}), NewRing(nil, ours), "", "didn't provide a certificate"},
 		{"TLS 1.2", clientOf(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}, MaxVersion: tls.VersionTLS12}), NewRing(nil, ours), "protocol version", "does not offer TLS 1.3"},
 		{"another protocol", clientOf(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}), NewRing(nil, ours), "application protocol", "application protocol"},
@@ -185,24 +184,8 @@ func TestNamesNobody(t *testing.T) {
 	if got := shown.Subject.String() + shown.Issuer.String(); got != "CN=lateral nodeCN=lateral secret "+s.Fingerprint() || len(shown.DNSNames)+len(shown.IPAddresses) > 0 || strings.Contains(got, host) {
 		t.Errorf("%s", got)
 	}
-	if life := shown.NotAfter.Sub(shown.NotBefore); life > lifetime+allowance {
-		t.Errorf("good for %v", life)
-	}
-}
-
-// TestRenewal: a process's certificate is always valid for at least half a day.
-func TestRenewal(t *testing.T) {
-	a := newAuthority(New())
-	first := a.certificate(day)
-	if a.certificate(day.Add(lifetime/2)) != first {
-		t.Error("renewed too early")
-	}
-	second := a.certificate(day.Add(lifetime/2 + time.Second))
-	if second == first || second.Leaf.NotAfter.Before(day.Add(lifetime)) {
-		t.Error("not renewed")
-	}
-	if a.certificate(day.Add(-lifetime)) == second {
-		t.Error("a certificate of the future is shown")
+	if shown.NotBefore.Unix() != 0 || shown.NotAfter.Year() != 9999 {
+		t.Errorf("good only from %v to %v", shown.NotBefore, shown.NotAfter)
 	}
 }
 

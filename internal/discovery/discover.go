@@ -92,6 +92,9 @@ type Config struct {
 	// AllowPlain makes an endpoint with a Ring send each packet plain as well, and accept plain
 	// ones.
 	AllowPlain bool
+	// Hint is called in place of Refuse with the listener of a sender whose packet is authentic, but has a wrong time.
+	// Only a link can tell a wrong clock from a replay. It must not block, and may be nil.
+	Hint func(addr string)
 
 	// Also returns the equivalent messages for other systems (JCS): those to put before the
 	// Lateral section, one datagram each, and those to send separately.

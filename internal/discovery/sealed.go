@@ -4,11 +4,14 @@ package discovery
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
+	"strconv"
 
 	"lateral/beacon"
 	"lateral/secret"
@@ -24,6 +27,7 @@ type unproven struct {
 	ours    bool // it is of this cluster's name, or does not say
 	kind    Kind // 0 if it does not say
 	receive bool
+	hint    string // see Config.Hint
 }
 
 func (u unproven) Is(target error) bool { return target == errUnproven }
@@ -93,7 +97,7 @@ func (d *Discoverer) decode(from beacon.Source, b []byte) (p Packet, err error) 
 	case !sealed && secured && !d.cfg.AllowPlain:
 		var claim Packet
 		err = claim.decode(section)
-		return p, unproven{errPlain, err == nil && claim.Cluster == d.cfg.Self.Cluster, claim.Kind, claim.Receive}
+		return p, unproven{error: errPlain, ours: err == nil && claim.Cluster == d.cfg.Self.Cluster, kind: claim.Kind, receive: claim.Receive}
 	case !sealed, !secured && len(section) < sealedHead+secret.Overhead:
 		return p, p.decode(section)
 	case !secured:
@@ -102,12 +106,29 @@ func (d *Discoverer) decode(from beacon.Source, b []byte) (p Packet, err error) 
 	}
 	plain, err := d.cfg.Ring.Open(section[sealedHead:], from.Interface)
 	switch {
-	case errors.As(err, new(*secret.Other)), errors.Is(err, secret.ErrAge):
+	case errors.Is(err, secret.ErrAge):
+		u := d.unopened(front, flags, err)
+		u.hint = d.hintOf(from, section[sealedHead:])
+		return p, u
+	case errors.As(err, new(*secret.Other)):
 		return p, d.unopened(front, flags, err)
 	case err != nil: // forged or repeated, which no member's packet is
 		return p, unproven{error: err}
 	}
 	return p, p.decode(plain)
+}
+
+// hintOf returns where the sender of a packet with a wrong time listens, or "".
+func (d *Discoverer) hintOf(from beacon.Source, sealed []byte) string {
+	if d.cfg.Hint == nil {
+		return ""
+	}
+	var p Packet
+	err := p.decode(d.cfg.Ring.OpenUndated(sealed))
+	if err != nil || p.Cluster != d.cfg.Self.Cluster || p.Kind == Withdraw || !p.Receive {
+		return ""
+	}
+	return net.JoinHostPort(cmp.Or(p.Advertise, from.Addr.Addr().Unmap().String()), strconv.Itoa(int(p.Port)))
 }
 
 // unopened is the error of a sealed packet that may be a member's. Earlier releases send neither
@@ -117,7 +138,7 @@ func (d *Discoverer) unopened(front []byte, flags byte, why error) unproven {
 	if kind == 0 {
 		return unproven{error: why, ours: true, receive: true}
 	}
-	return unproven{why, bytes.HasSuffix(front, clusterTag(d.cfg.Self.Cluster)), kind, flags&flagReceive != 0}
+	return unproven{error: why, ours: bytes.HasSuffix(front, clusterTag(d.cfg.Self.Cluster)), kind: kind, receive: flags&flagReceive != 0}
 }
 
 // refuse reports a packet that failed authentication.
@@ -125,7 +146,9 @@ func (d *Discoverer) refuse(from beacon.Source, u unproven) {
 	addr := from.Addr.Addr()
 	// Named installations may share a network for good. A node without a name may have missed its invitation.
 	neighbouring := u.kind != 0 && !u.ours && d.cfg.Self.Cluster != unnamedCluster
-	if d.cfg.Refuse != nil && !neighbouring {
+	if u.hint != "" {
+		d.cfg.Hint(u.hint)
+	} else if d.cfg.Refuse != nil && !neighbouring {
 		d.cfg.Refuse(addr, u)
 	}
 	switch {

@@ -18,11 +18,21 @@ const Skewed = "skewed"
 // the default of MaxClockSkew.
 const clockOff = 250 * time.Millisecond
 
+// clockWrong is a difference that no late heartbeat explains.
+const clockWrong = 2 * time.Second
+
 const whyClocks = "timestamps decide between writes; a peer that is ahead by more than MaxClockSkew (500 ms) gets no link"
 
 const doClocks = "check that all hosts use the same NTP servers: timedatectl timesync-status, or chronyc tracking"
 
 var clockConditions = []*Condition{
+	{
+		Code: "clock-wrong", Level: Warning, Topic: TopicAgreement, Headline: "A clock is wrong", Check: "clock", Only: InMesh | InOverview,
+		Sentence: "the clock of {subject} is {value}",
+		Why:      "TTLs are not affected, but programs on a host with a wrong clock send wrong absolute times",
+		Remedy:   doClocks,
+		Find:     findWrongClocks,
+	},
 	{
 		Code: "clock-refused", Level: Failure, Topic: TopicMesh, Headline: "Clock is wrong", Check: "clock", Only: InDoctor | InAlerts,
 		Sentence: "no link of {subject}: {value}",
@@ -50,6 +60,16 @@ var clockConditions = []*Condition{
 		Remedy:   "synchronise the clocks; lateral doctor --cluster shows their offsets",
 		Sampled:  true, Linger: 5 * time.Second,
 	},
+}
+
+// findWrongClocks reports the differences that only links between nodes with an order outlast.
+func findWrongClocks(c *Cluster, report func(Problem)) {
+	skews := Skews(slices.DeleteFunc(slices.Clone(c.Nodes), func(st cache.Status) bool { return st.Order == nil }))
+	for _, host := range slices.Sorted(maps.Keys(skews)) {
+		if skews[host].Abs() > clockWrong {
+			report(Problem{Subject: host, About: []string{host}, Value: aheadOf(skews[host].Round(time.Second)) + " this host's"})
+		}
+	}
 }
 
 func findRefusedClocks(c *Cluster, report func(Problem)) {

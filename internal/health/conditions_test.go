@@ -90,12 +90,14 @@ var examples = map[string]struct {
 	"remote-tier":     {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Name: "V", Why: "x"}}}), "region R of s has had no invalidations from V for 0s: x"},
 	"clock-refused":   {unlinked("x (MaxClockSkew): y"), "no link of a with b: x"},
 	"clock-skew":      {ofLink(cache.LinkStatus{Skew: -time.Second}), "the clock of b is 1s behind this host's"},
-	"down":            {unlinked("x"), "0 of 1 links are up"},
-	"stopping":        {cache.Status{Stopping: true}, "a/s: it stops and hands its sessions over"},
-	"separated":       {ofEndpoint(cache.EndpointStatus{Apart: "x"}), "a/s: x"},
-	"loading":         {ofRegion(cache.RegionStatus{Unready: "x"}), "a/s: region R: x"},
-	"too-few-nodes":   {text: "0 of 2 nodes are known"},
-	"no-answer":       {text: "service t does not answer: x"},
+	"clock-wrong": {cache.Status{Order: &cache.OrderStatus{}, Endpoints: ofLink(cache.LinkStatus{Skew: time.Hour}).Endpoints},
+		"the clock of b is 1h0m0s ahead of this host's"},
+	"down":          {unlinked("x"), "0 of 1 links are up"},
+	"stopping":      {cache.Status{Stopping: true}, "a/s: it stops and hands its sessions over"},
+	"separated":     {ofEndpoint(cache.EndpointStatus{Apart: "x"}), "a/s: x"},
+	"loading":       {ofRegion(cache.RegionStatus{Unready: "x"}), "a/s: region R: x"},
+	"too-few-nodes": {text: "0 of 2 nodes are known"},
+	"no-answer":     {text: "service t does not answer: x"},
 }
 
 func TestExamples(t *testing.T) {

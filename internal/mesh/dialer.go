@@ -16,6 +16,7 @@ type Dialer struct {
 	c               *Config
 	roster          *Roster
 	links           linker
+	hints           chan string   // see Hint
 	prompt          bool          // clients may wait for any peer, so all count as missed; set before Run
 	dialling        chan struct{} // see turn
 	restartPursuits chan struct{} // pursuits are to start over

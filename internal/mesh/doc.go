@@ -37,7 +37,7 @@
 // length (uvarint) and its bytes. Records are those of package changelog.
 //
 //	 1 hello     JSON: version, cluster, group, id, node, host, service, endpoint, pid, port, seat (of the listener: unique among open listeners), advertise,
-//	             local (the sender's address on this connection), receive (wants changes), messages (supports them), persists (keeps regions in files), dial (number of the dial, 0 from a listener), now (ms), age (ms since the process began), regions,
+//	             local (the sender's address on this connection), receive (wants changes), messages (supports them), persists (keeps regions in files), dial (number of the dial, 0 from a listener), now (ms), synced (that is a primary's time), age (ms since the process began), regions,
 //	             settings (database map, modes, limits and Acks with their lines, which the receiver compares with its own: settings.go), in_force (modes.go),
 //	             silent (from version 9: id → ms since which that member has had no link with the sender),
 //	             order (its order.State, if it may have ordered regions; such a region has the mode replicate, and ordered)
@@ -45,7 +45,8 @@
 //	 3 names     uvarint n; texts: the regions numbered n, n+1, … in the sender's log
 //	 4 changes   uint64 number of the first; records. Without a record: the receiver's position in the log
 //	 5 ack       uint64 number of the last change applied; cumulative
-//	 6 beat      uint64 the sender's clock (ns); uint64 the clock in the last beat received, 0 if none; uint64 ns since that arrived
+//	 6 beat      uint64 the sender's clock (ns); uint64 the clock in the last beat received, 0 if none; uint64 ns since that arrived;
+//	             from version 9, between nodes with an order: int64 ns by which that clock is ahead of its machine's
 //	 7 row       JSON, what changed: up (members that the sender is linked with, and where to dial them), ids (likewise, base64 of 8 bytes each), gone (ids), down (id or address → reason, "": no longer), whole (replaces everything sent before), who (as ids: requests the up entries of these members)
 //	 8 gap       uint64 number of the next change; changes before it that the receiver has not read are lost
 //	20 goaway    JSON: reason, leaving (the node shuts down), unread (… with changes that the receiver has not acknowledged: a gap), duplicate (another link is kept),

@@ -6,16 +6,16 @@ package mesh
 // network fault can give. There are three: the goodbye of a shutdown, a successor on the same seat, and the end
 // of a lifeline (lifeline.go).
 
-// proofVersion is the first version with lifelines, and with goaway.Exits.
-const proofVersion = 9
+// viewVersion is the first version with views, lifelines, goaway.Exits and a SharedClock.
+const viewVersion = 9
 
-// provesEnd reports whether the sender of a hello takes part in Events.ProcessEnded.
-func (h *hello) provesEnd() bool { return h.Version >= proofVersion && h.Layer != nil }
+// hasViews reports whether the sender of a hello has an order, and a build that knows views.
+func (h *hello) hasViews() bool { return h.Version >= viewVersion && h.Layer != nil }
 
 // processEnded emits Events.ProcessEnded, once for each member.
 func (p *Member) processEnded(proof string) {
 	p.mu.Lock()
-	report := p.known.provesEnd() && !p.exited
+	report := p.known.hasViews() && !p.exited
 	p.exited = true
 	p.mu.Unlock()
 	if report && isLayer(p.m.layer) {

@@ -319,7 +319,7 @@ func (l *Link) applyBatch(seq uint64) error {
 			continue // received on the previous link
 		}
 		// A change from the future is not counted as read, so it is sent again later.
-		if err := l.m.VersionAhead(&c.Element, now); err != nil {
+		if err := l.VersionAhead(&c.Element, now); err != nil {
 			return err
 		}
 		// replayed is kept per peer, not per link: the rest of a replay may arrive on another

@@ -124,6 +124,7 @@ type hello struct {
 	Persists bool         `json:"persists,omitempty"` // keeps regions in files
 	Dial     uint64       `json:"dial"`               // number of this dial among all of the dialler's
 	Now      int64        `json:"now"`                // its wall clock, ms
+	Synced   bool         `json:"synced,omitempty"`   // see SharedClock
 	Age      int64        `json:"age,omitempty"`      // ms since its process began; 0 if unknown
 	Regions  []regionInfo `json:"regions"`
 	Exact    []string     `json:"exact,omitempty"`    // its exact regions, which are among Regions only while their mode is changed
@@ -193,9 +194,10 @@ var (
 )
 
 func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
+	synced := m.c.Shared != nil && m.c.Shared.Synced() // before the clock is read
 	h := &hello{Version: Version, Cluster: m.c.Cluster, Group: m.c.Group, identity: m.identityOn(conn), Receive: m.c.Receive, Messages: m.c.Message != nil,
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact, Settings: m.c.Settings}
-	h.InForce, h.Persists = m.inForce(), m.c.Persists
+	h.InForce, h.Persists, h.Synced = m.inForce(), m.c.Persists, synced
 	h.Silent = m.reviewSilences()
 	h.Layer = m.layer.Hello()
 	room := maxHello / 2
@@ -277,14 +279,7 @@ func (m *Mesh) check(h *hello) error {
 	case h.Group != "" && m.c.Group != "" && h.Group != m.c.Group:
 		return fmt.Errorf("it belongs to discovery group %.64q, this endpoint to %s: check the listener ports and TcpServers on both", h.Group, m.c.Group)
 	}
-	if m.c.HeardClock != nil {
-		m.c.HeardClock(h.Now)
-	}
-	now := m.c.Now().UnixMilli()
-	if off := h.Now - now; max(off, -off) <= m.c.MaxSkew.Milliseconds() {
-		m.agreed.Store(now - m.Age().Milliseconds())
-	}
-	return m.ahead("its clock", h.Now, now)
+	return m.checkClock(h)
 }
 
 func appendJSON(b []byte, t FrameType, v any) []byte {

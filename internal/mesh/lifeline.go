@@ -42,7 +42,7 @@ func portOfAddr(a net.Addr) uint16 {
 	return parsed.Port()
 }
 
-func (l *Link) hasLifeline() bool { return l.own.provesEnd() && l.peerHello.provesEnd() }
+func (l *Link) hasLifeline() bool { return l.own.hasViews() && l.peerHello.hasViews() }
 
 // startLifeline makes the dialler of a link keep a lifeline open.
 func (l *Link) startLifeline() {

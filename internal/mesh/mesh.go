@@ -154,6 +154,7 @@ type Config struct {
 	// HeardClock is called with the time on a peer's clock (ms since 1970), even if the peer
 	// is refused; may be nil.
 	HeardClock func(ms int64)
+	Shared     SharedClock // nil without an order
 	// Message is called with messages that peers publish to the clients of this node; it must
 	// not block. nil: messages are dropped.
 	Message func(channel, message string)

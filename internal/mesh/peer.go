@@ -110,7 +110,7 @@ func (m *Mesh) closeAll() {
 // goodbye returns the goodbye for a peer; it also says whether there are changes that the peer
 // has not acknowledged.
 func (m *Mesh) goodbye(p *Member, h *hello) goaway {
-	return goaway{Reason: leaving, Leaving: !m.leases.Holding(), Exits: h.provesEnd() && m.isClosing(), Unread: h.Receive && p.acked.Load() < m.Logged()}
+	return goaway{Reason: leaving, Leaving: !m.leases.Holding(), Exits: h.hasViews() && m.isClosing(), Unread: h.Receive && p.acked.Load() < m.Logged()}
 }
 
 // A Member is the record of another endpoint, independent of any one link.

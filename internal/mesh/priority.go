@@ -165,7 +165,7 @@ func (l *Link) takePriority(s *Payload) error {
 			return errors.Join(ErrProtocol, err)
 		}
 		s.Rest = rest
-		if err := l.m.VersionAhead(&c.Element, now); err != nil {
+		if err := l.VersionAhead(&c.Element, now); err != nil {
 			return err
 		}
 		if !bound.known || bound.name != name {

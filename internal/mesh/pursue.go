@@ -252,6 +252,26 @@ func (d *Dialer) dialAgain(ctx context.Context) error {
 	return nil
 }
 
+// Hint has an address dialled once, unless too many are waiting. The address may be anyone's.
+func (d *Dialer) Hint(addr string) {
+	select {
+	case d.hints <- addr:
+	default:
+	}
+}
+
+func (d *Dialer) dialHints(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case addr := <-d.hints:
+			d.identify(ctx, addr)
+			sleep.For(ctx, maxMissed)
+		}
+	}
+}
+
 // identify dials an address to find out which member answers. A link that comes of it is kept.
 func (d *Dialer) identify(ctx context.Context, addr string) answer {
 	t := d.turn(ctx)

@@ -204,12 +204,21 @@ func (l *Link) heartbeat(s *Payload) error {
 	l.mu.Lock()
 	l.echo = echo{theirs: theirs, received: now}
 	l.mu.Unlock()
+	shared, offsets := l.m.sharesClock(&l.peerHello), time.Duration(0)
+	if shared && s.Rest != "" {
+		offset := time.Duration(s.Uint64())
+		offsets = l.m.c.Shared.Offset() - offset
+		l.confirmsClock.Store(offset.Abs() < ClockGuard && now.Sub(time.Unix(0, theirs)).Abs() < l.m.c.LinkTimeout)
+	}
 	if echoed == 0 {
 		return nil
 	}
 	if trip := now.UnixNano() - echoed - held; trip >= 0 {
 		l.peer.noteTrip(time.Duration(trip), false)
-		l.peer.skew.Store(theirs + trip/2 - now.UnixNano())
+		l.peer.skew.Store(theirs + trip/2 - now.UnixNano() + int64(offsets))
+	}
+	if shared {
+		return nil
 	}
 	// Without half of the trip: theirs was already past when it arrived, so the peer's clock
 	// is ahead by at least this much. The trip may include the delay of a busy host.

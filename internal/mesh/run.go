@@ -59,7 +59,7 @@ func New(c Config) *Mesh {
 	m.silences.lapsed = map[id]bool{}
 	m.often = rate.NewLimiter(1, 5)
 	m.samples.due.Store(true)
-	m.dialer = Dialer{c: &m.c, roster: &m.roster, links: m,
+	m.dialer = Dialer{c: &m.c, roster: &m.roster, links: m, hints: make(chan string, handful),
 		dialling: make(chan struct{}, maxDialling), restartPursuits: make(chan struct{}, 1),
 		pursuits: map[string]context.CancelFunc{}, failures: map[string]string{}, answers: map[string]answer{}}
 	m.supervisor = Supervisor{c: &m.c, roster: &m.roster, dialer: &m.dialer, ackers: &m.ackers, counters: &m.counters,
@@ -88,6 +88,7 @@ func (m *Mesh) Run(ctx context.Context) error {
 	g.Go(func() error { return m.trim(work) })
 	g.Go(func() error { return m.dialer.pursueAll(work) })
 	g.Go(func() error { return m.dialer.dialAgain(work) })
+	g.Go(func() error { return m.dialer.dialHints(work) })
 	g.Go(func() error { return m.publishRows(work) })
 	if m.c.Listener != nil {
 		g.Go(func() error { return m.accept(work) })

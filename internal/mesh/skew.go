@@ -4,6 +4,7 @@ package mesh
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"lateral/cache"
@@ -13,6 +14,49 @@ import (
 // conflict and advance the logical clocks of all members. Therefore a peer that is ahead by
 // more than MaxSkew is refused, because of its hello, a heartbeat or the version of a change.
 // A node whose clock is behind is not refused here, but sees its peers as ahead.
+//
+// Nodes that have an order share one clock, whatever their machines say (package node). So the links between them
+// are exempt, and the difference of their machines' clocks is only reported.
+
+// A SharedClock is the source of Config.Now on a node with an order.
+type SharedClock interface {
+	// Offset returns by how much it is ahead of the machine's clock.
+	Offset() time.Duration
+	// Synced reports whether it shows the time of a primary.
+	Synced() bool
+	// Meet is given the same clock of a peer, before their link is used.
+	Meet(ms int64, synced bool)
+	// Yield is given the clock of a node on another host that does not share it, even if that is refused.
+	Yield(ms int64)
+}
+
+func (m *Mesh) sharesClock(h *hello) bool { return m.c.Shared != nil && h.hasViews() }
+
+// checkClock takes in the clock of a hello, and may refuse it.
+func (m *Mesh) checkClock(h *hello) error {
+	shared := m.sharesClock(h)
+	if shared {
+		m.c.Shared.Meet(h.Now, h.Synced)
+	} else if m.c.Shared != nil && h.Host != m.c.Host && h.Layer == nil {
+		m.c.Shared.Yield(h.Now)
+	}
+	if m.c.HeardClock != nil {
+		m.c.HeardClock(h.Now)
+	}
+	now := m.c.Now().UnixMilli()
+	if off := h.Now - now; max(off, -off) <= m.c.MaxSkew.Milliseconds() {
+		m.agreed.Store(now - m.Age().Milliseconds())
+	}
+	if shared {
+		return nil
+	}
+	return m.ahead("its clock", h.Now, now)
+}
+
+// ConfirmsClock reports whether the machine of a linked peer shows the time of the SharedClock.
+func (r *Roster) ConfirmsClock() bool {
+	return slices.ContainsFunc(r.Links(), func(l *Link) bool { return l.confirmsClock.Load() })
+}
 
 func (m *Mesh) beyondSkew(ms int64) bool { return m.c.MaxSkew > 0 && ms > m.c.MaxSkew.Milliseconds() }
 
@@ -28,8 +72,11 @@ func (m *Mesh) ahead(what string, ms, now int64) error {
 }
 
 // VersionAhead returns an error that ends a link if an element's version is beyond MaxSkew.
-func (m *Mesh) VersionAhead(e *cache.Element, now int64) error {
-	return m.ahead("the stamp of a change", max(e.Stamp.UnixMilli(), e.LifeBegan()), now)
+func (l *Link) VersionAhead(e *cache.Element, now int64) error {
+	if l.m.sharesClock(&l.peerHello) {
+		return nil
+	}
+	return l.m.ahead("the stamp of a change", max(e.Stamp.UnixMilli(), e.LifeBegan()), now)
 }
 
 // errAhead refuses a peer because of its clock. The peer is sent the reason, as it cannot

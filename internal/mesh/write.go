@@ -240,10 +240,15 @@ func (w *Writer) appendBeat(buf []byte) []byte {
 	if e.theirs != 0 {
 		held = int64(now.Sub(e.received))
 	}
-	buf = AppendHeader(buf, frameBeat, 24)
-	buf = binary.BigEndian.AppendUint64(buf, uint64(now.UnixNano()))
-	buf = binary.BigEndian.AppendUint64(buf, uint64(e.theirs))
-	return binary.BigEndian.AppendUint64(buf, uint64(held))
+	fields := []int64{now.UnixNano(), e.theirs, held}
+	if l.m.sharesClock(&l.peerHello) {
+		fields = append(fields, int64(l.m.c.Shared.Offset()))
+	}
+	buf = AppendHeader(buf, frameBeat, 8*len(fields))
+	for _, field := range fields {
+		buf = binary.BigEndian.AppendUint64(buf, uint64(field))
+	}
+	return buf
 }
 
 // NextChange returns the first change that the peer has not been sent, or 0 if it does not follow the log.

@@ -28,13 +28,18 @@ type anchor struct {
 // anchorAge is how old an anchor may be: by that the clock may go back.
 const anchorAge = 100 * time.Millisecond
 
+// machine reads the monotonic clock and the wall clock.
+func (c *steadyClock) machine() (passed, wall time.Time) {
+	passed = time.Now()
+	if c.wall == nil {
+		return passed, passed
+	}
+	return passed, c.wall()
+}
+
 // read returns what the clock shows, and by how much that is ahead of the wall clock.
 func (c *steadyClock) read() (now time.Time, ahead time.Duration) {
-	passed := time.Now()
-	wall := passed
-	if c.wall != nil {
-		wall = c.wall()
-	}
+	passed, wall := c.machine()
 	a := c.anchor.Load()
 	if a == nil {
 		c.anchor.CompareAndSwap(nil, &anchor{passed, wall.Round(0), true})
@@ -81,7 +86,7 @@ func (c *steadyClock) heard(peer int64) {
 }
 
 // now is the wall clock in milliseconds.
-func (n *Node) now() int64 { return n.steady.millis() }
+func (n *Node) now() int64 { return n.time.millis() }
 
 // Now is the node's clock, ms since 1970.
 func (n *Node) Now() int64 { return n.now() }
@@ -94,12 +99,6 @@ func (n *Node) Thaw() { n.limiter.budget.Thaw() }
 
 // Instant is Now, but stands still between Freeze and Thaw.
 func (n *Node) Instant() int64 { return n.limiter.budget.Instant(n.now()) }
-
-// Ahead returns by how many ms that is ahead of the machine's clock, because that was set back.
-func (n *Node) Ahead() int64 {
-	_, ahead := n.steady.read()
-	return ahead.Milliseconds()
-}
 
 // clocks is by how much those of two members may differ.
 const clocks = time.Second

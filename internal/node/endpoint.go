@@ -95,6 +95,9 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	if e.java != nil {
 		dc.Also, dc.Alien = e.java.also, e.java.hear
 	}
+	if e.isOrdered() {
+		dc.Hint = func(addr string) { e.mesh.Dialer().Hint(addr) }
+	}
 	dc.Observe = e.c.ListenOnly
 	if dc.Observe {
 		dc.Static, dc.DNS = nil, nil // it does not dial
@@ -172,7 +175,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		PID: n.pid, Advertise: e.advertise(), Receive: c.Receive, Siblings: n.siblings(e.name), Listener: e.listener, Dial: e.dial,
 		Log: e.log, Directory: e.doubt, Regions: e.regions, Region: e.region, Offered: e.offered,
 		Started: n.started, Heartbeat: c.HeartbeatInterval, LinkTimeout: c.LinkTimeout, OpenTimeout: c.OpenTimeOut,
-		Clock: &n.clock, MaxSkew: c.MaxClockSkew, Now: n.wall, HeardClock: n.steady.heard, Logger: n.log.With("endpoint", e.name)}
+		Clock: &n.clock, MaxSkew: c.MaxClockSkew, Now: n.wall, HeardClock: n.receiveClock, Logger: n.log.With("endpoint", e.name)}
 	if e.java != nil {
 		mc.Other, mc.Followed = e.serveJava, func() bool { return e.java.links.Any() }
 	}
@@ -181,6 +184,9 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	}
 	if e.auth.guard != nil {
 		mc.Guard, mc.AllowPlain = e.auth.guard, e.auth.optional()
+	}
+	if e.isOrdered() {
+		mc.Shared = &n.time
 	}
 	mc.Rejected, mc.MemoryChanged = e.reject, n.limiter.wake
 	mc.Refuse, mc.Linking, mc.Question = e.auth.refuseLink, e.linking, link.Question

@@ -177,7 +177,7 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 			to.Kind, to.Aux = cache.Lateral, e.auxiliary(m.session)
 			to.Gates = e.gates(c)
 			if m.order != nil {
-				to.Aux, to.AllowGet = orderedLog{e.peers(), m.order, e.orderLog}, false
+				to.Aux, to.AllowGet = orderedLog{e.peers(), m.order, e.orderLog, n}, false
 			}
 			if m.session && !e.c.ListenOnly {
 				if !mutant.Off(mutant.SessionMissAsksPeers) {

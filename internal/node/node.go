@@ -58,8 +58,9 @@ type Node struct {
 	ccf              *ccf.Config
 	network          Network
 	log              *slog.Logger
-	wall             func() time.Time // of steady
-	steady           steadyClock
+	wall             func() time.Time // of time
+	time             sharedClock
+	timekeeping      timekeeping
 	clock            cache.Clock
 	regions          regions
 	channels         Channels
@@ -90,13 +91,14 @@ type Node struct {
 // lateral.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	n := &Node{service: cmp.Or(c.Service, "lateral"), host: c.Host, pid: os.Getpid(), files: c.Files, stateDir: c.StateDir, started: time.Now(),
-		version: c.Version, loaderFailed: c.LoaderFailed, ccf: c.CCF, network: c.Network, log: c.Logger, steady: steadyClock{wall: c.Now}, done: make(chan struct{})}
+		version: c.Version, loaderFailed: c.LoaderFailed, ccf: c.CCF, network: c.Network, log: c.Logger, done: make(chan struct{})}
 	n.clock.Node = cache.NodeID(rand.Uint64() | 1)
 	n.regions.n, n.channels.n = n, n
 	n.disks.life, n.disks.stop = context.WithCancel(context.WithoutCancel(ctx))
 	n.remotes.life, n.remotes.stop = context.WithCancel(context.WithoutCancel(ctx))
 	n.regions.table.Store(&regionTable{byName: map[string]*Region{}})
-	n.wall = n.steady.now
+	n.time.steady.wall, n.time.suspended = c.Now, suspensionOf(c.Network)
+	n.wall = n.time.now
 	n.limiter.open(n.now)
 	n.openHolds()
 	n.regions.awake.Store(n.now())

@@ -43,10 +43,12 @@ type orderedLog struct {
 	meshPeers
 	order   *order.Order
 	records *changelog.Log
+	n       *Node
 }
 
 // Append also serves the peers that share the region outside the order.
 func (l orderedLog) Append(c *cache.Change) {
+	l.n.noteOrdered(&c.Element)
 	taken := l.order.Append(c)
 	if !taken || l.MirrorsOrdered() {
 		l.Mesh.Append(c)

@@ -68,6 +68,7 @@ func (c orderedCopy) Apply(changes []replica.Change) error {
 func (m *memoryEngine) applyLogged(now int64, changes []replica.Change) error {
 	for i := range changes {
 		c, e := &changes[i], &changes[i].Element
+		m.n.noteOrdered(e)
 		_, err := m.Apply(now, cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,
 			Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed, Caller: c.Caller})
 		if err != nil {
@@ -82,6 +83,7 @@ func (c orderedCopy) Restore(kind byte, change *cache.Change) error {
 	if m == nil {
 		return nil
 	}
+	c.n.noteOrdered(&change.Element)
 	return m.Region.Import(c.n.now(), kind, change)
 }
 
@@ -99,9 +101,11 @@ func (c orderedCopy) Clear() {
 		store.BeginRefill()
 	}
 	for _, m := range c.orderedRegions() {
+		c.repairer.WithdrawCoverage(m.Name())
 		m.Region.Reset()
 		m.wipeDisks()
 	}
+	c.n.resetOrderedTime()
 }
 
 func (c orderedCopy) Filled(ctx context.Context) {

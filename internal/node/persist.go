@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -123,6 +124,9 @@ const dayNote = "day"
 
 func (n *Node) persistNotes() map[string]string {
 	notes := map[string]string{dayNote: n.wall().UTC().Format(time.DateOnly)}
+	if n.time.isDetached() {
+		notes[offsetNote] = strconv.FormatInt(n.time.Offset().Milliseconds(), 10)
+	}
 	boundary := cache.StampAt(n.wall().Truncate(time.Hour).UnixMilli(), 0).Time
 	for _, e := range n.endpoints {
 		members, _ := json.Marshal(e.repairer.Members())

@@ -31,8 +31,13 @@ type restoring struct {
 	now int64
 }
 
-func (r restoring) Restore(kind byte, c *cache.Change) error { return r.m.Restore(r.now, kind, c) }
-func (r restoring) EndBlock(stable uint64)                   { r.m.LimitRestore(stable) }
+func (r restoring) Restore(kind byte, c *cache.Change) error {
+	if r.m.order != nil {
+		r.m.n.noteOrdered(&c.Element)
+	}
+	return r.m.Restore(r.now, kind, c)
+}
+func (r restoring) EndBlock(stable uint64) { r.m.LimitRestore(stable) }
 
 // loadFiles restores the regions, which have been opened and are not used yet, and begins to write.
 func (n *Node) loadFiles() error {
@@ -50,8 +55,9 @@ func (n *Node) loadFiles() error {
 	if err != nil {
 		return fmt.Errorf("state directory: %w", err)
 	}
+	n.resumeClock(loaded.Notes)
 	stopped := n.wall().Sub(loaded.End)
-	if !loaded.End.IsZero() && stopped < -maxFilesAhead {
+	if !loaded.End.IsZero() && stopped < -maxFilesAhead && !n.time.isDetached() {
 		p.store.Abandon()
 		return fmt.Errorf("the clock says %s, but the data in %s is from %s: set the clock; or if it was wrong then, move that directory away",
 			n.wall().UTC().Format(time.DateTime), n.dataDir(), loaded.End.UTC().Format(time.DateTime))

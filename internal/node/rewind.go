@@ -31,12 +31,30 @@ func (n *Node) aheadTooFar() (d time.Duration) {
 	return d
 }
 
-// rewind does that if a member's clock agrees with this node's, so that it is not the one
-// that is wrong now.
+// mayRewind reports whether stamps are too far ahead of a clock that is known to be right. Those of the order's log
+// stay as they are, so the clock cannot go back behind them.
+func (n *Node) mayRewind(now, by int64) bool {
+	if o := n.Order(); o != nil && o.HasViews() && (o.Acts() || n.timekeeping.newest.Load()-now > clocks.Milliseconds()) {
+		return false
+	}
+	if n.time.isDetached() {
+		return by > max(n.aheadTooFar(), rewindMargin).Milliseconds()
+	}
+	far := n.aheadTooFar()
+	return far != 0 && by > far.Milliseconds() && slices.ContainsFunc(n.endpoints, func(e *endpoint) bool { return e.mesh.ClockAgreed() })
+}
+
+// rewind replaces the stamps that are ahead, if it may.
 func (n *Node) rewind() {
+	n.timekeeping.rewinding.Lock()
+	defer n.timekeeping.rewinding.Unlock()
 	now := n.now()
 	by := n.clock.Ahead(now)
-	if far := n.aheadTooFar(); far == 0 || by <= far.Milliseconds() || !slices.ContainsFunc(n.endpoints, func(e *endpoint) bool { return e.mesh.ClockAgreed() }) {
+	if !n.mayRewind(now, by) {
+		return
+	}
+	if n.time.isDetached() && n.isAllOrdered() { // the mesh has nothing to withdraw
+		n.restartStamps(now)
 		return
 	}
 	limit, count := cache.StampAt(now, 0).Time, 0
@@ -59,7 +77,7 @@ func (n *Node) rewind() {
 	}
 	take()
 	// Stamps from now on are those of what was taken out, and later ones of what is written next.
-	n.clock.Restart(now + int64(2+2*count>>16))
+	n.restartStamps(now + int64(2+2*count>>16))
 	take() // what was written until then
 	at := cache.StampAt(now, n.clock.Node)
 	for m, els := range taken {
@@ -68,6 +86,17 @@ func (n *Node) rewind() {
 	n.log.Warn("the clock was ahead and has been corrected: writes of that period get new versions", "ahead", time.Duration(by)*time.Millisecond, "elements", count)
 	for _, e := range n.endpoints {
 		e.mesh.Rejoin(limit)
+	}
+}
+
+func (n *Node) isAllOrdered() bool {
+	return !slices.ContainsFunc(n.regions.memories(), func(m *memoryEngine) bool { return m.order == nil })
+}
+
+func (n *Node) restartStamps(now int64) {
+	n.clock.Restart(now)
+	if o := n.Order(); o != nil && o.HasViews() {
+		n.clock.Reached(n.timekeeping.newest.Load() + 1)
 	}
 }
 

@@ -116,7 +116,8 @@ type Host struct {
 	MayFound     func() bool
 	AwaitsFiles  func() bool // of a host that may run c582e3b
 	MemoryLimit  func() int64
-	PrimaryClock func(ms int64) // is given the time of the primary that this host follows
+	PrimaryClock func(ms int64)     // is given the time of the primary that this host follows
+	Leads        func(company bool) // is called again and again on the primary; may be nil
 }
 
 // A Fork describes a history that has given way to another.

@@ -284,6 +284,9 @@ func (o *Order) enforce(out view.Output, then *callbacks) {
 	if out.Leads {
 		o.awaitCopies(out.Awaited)
 	}
+	if out.Leads && o.host.Leads != nil {
+		o.host.Leads(len(next.Hosts) > 1)
+	}
 	if !out.Writes {
 		o.endTerm()
 	} else if !o.Acts() {

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"lateral"
 	"lateral/internal/testutil/cluster"
 )
 
@@ -40,9 +39,7 @@ const invited = ""
 func inAgingCluster(t *testing.T, hosts int, file string, test func(c *agingCluster)) {
 	c := &agingCluster{want: map[string]wantedKey{}}
 	o := cluster.Options{Hosts: hosts, Together: strings.Contains(file, "Mode=exact")}
-	o.ConfigureNode = func(host int, config *lateral.Config) {
-		config.Now = func() time.Time { return c.now(host) }
-	}
+	o.Skipped = func(host int) time.Duration { return time.Until(c.now(host)) }
 	if file != invited {
 		o.Uninvited, o.Map = true, cluster.Same("0=Aging")
 		o.File = func(host int) string { return strings.ReplaceAll(file, "HOST", fmt.Sprint(host)) }

@@ -115,7 +115,7 @@ func (l *link) receiveElements(s *mesh.Payload) error {
 		// A version up to DefaultMaxAhead in the future would advance this node's clock, so it ends
 		// the link. The region rejects a later one, which must not keep the link down until then.
 		if e := &c.Element; max(e.Stamp.UnixMilli(), e.LifeBegan())-now <= cache.DefaultMaxAhead.Milliseconds() {
-			if err := l.rp.mesh.VersionAhead(e, now); err != nil {
+			if err := l.VersionAhead(e, now); err != nil {
 				return err
 			}
 		}

@@ -28,7 +28,6 @@ type endpoint interface {
 	Held(region string) mesh.Region
 	HasRejoined() bool
 	Layer() mesh.Layer
-	VersionAhead(e *cache.Element, now int64) error
 }
 
 // supervisor is what it uses of a mesh.Supervisor.

@@ -5,7 +5,6 @@ package command
 import (
 	"context"
 	"strconv"
-	"time"
 
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
@@ -76,8 +75,8 @@ func runSelect(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return ks.Select(n)
 }
 
-func runTime(_ *keyspace.Session, w *wire.Writer, _ [][]byte) error {
-	now := time.Now()
+func runTime(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
+	now := ks.ClientTime()
 	w.Array(2)
 	w.Bulk(strconv.FormatInt(now.Unix(), 10))
 	w.Bulk(strconv.Itoa(now.Nanosecond() / 1000))

@@ -181,7 +181,7 @@ func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if len(rest) == 0 {
 		return ErrArity
 	}
-	wanted, err := parseWantedID(text(rest[0]), ks.Now())
+	wanted, err := parseWantedID(text(rest[0]), ks.Now()-ks.Ahead())
 	switch {
 	case err != nil:
 		return err

@@ -2,6 +2,8 @@
 
 package keyspace
 
+import "time"
+
 // A command, transaction or script has one time, by which it reads, writes and counts lifetimes.
 
 // Now is NowIn for the region of the selected database.
@@ -13,6 +15,27 @@ func (s *Session) NowIn(r *Region) int64 {
 		return r.Now()
 	}
 	return s.now
+}
+
+// Ahead is Region.Ahead of the selected database, or 0 for an exact one.
+func (s *Session) Ahead() int64 {
+	if base := s.selected.db.Base; !base.Forwarded {
+		return base.Ahead()
+	}
+	return 0
+}
+
+// ClientTime returns the present on the clock by which clients state absolute times.
+func (s *Session) ClientTime() time.Time {
+	machine, base := time.Now(), s.selected.db.Base
+	if base.Forwarded {
+		return machine
+	}
+	now := time.UnixMilli(base.Now() - base.Ahead())
+	if now.Sub(machine).Abs() < 10*time.Millisecond { // the same clock, which has microseconds
+		return machine
+	}
+	return now
 }
 
 // ReadClock renews Now, unless the session holds the gate exclusively.

@@ -107,7 +107,7 @@ func (c *Cluster) Start(host int) {
 	}
 	settings, plan, err := c.Settings(host)
 	c.check(err)
-	n, err := c.Open(Machine{Addr: Addr(host), Disk: c.Disks[host]}, c.nodeConfig(host, settings))
+	n, err := c.Open(Machine{Addr: Addr(host), Disk: c.Disks[host], Suspended: c.suspensionOf(host)}, c.nodeConfig(host, settings))
 	c.check(err)
 	c.Nodes[host] = n
 	c.serve(host, plan)

@@ -34,6 +34,8 @@ type Machine struct {
 	// Discovery is how long a node looks for earlier ones; 0 is the usual second. In real time, the
 	// first nodes of a test can do without.
 	Discovery time.Duration
+	// Suspended is how much of the steps of its clock is time that has passed; nil is none.
+	Suspended func() time.Duration
 }
 
 // A Node is one run of a program that has a node.
@@ -156,6 +158,13 @@ type environment struct {
 
 func (e environment) FS() vfs.FS                   { return e.fs }
 func (e environment) DiscoveryTime() time.Duration { return e.machine.Discovery }
+
+func (e environment) Suspended() time.Duration {
+	if e.machine.Suspended == nil {
+		return 0
+	}
+	return e.machine.Suspended()
+}
 
 // privateGroups counts the groups that have only one node.
 var privateGroups atomic.Int32

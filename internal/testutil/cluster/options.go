@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
+	"time"
 
 	"lateral"
 	"lateral/ccf"
@@ -24,6 +25,9 @@ type Options struct {
 
 	File func(host int) string // a cache.ccf, in place of the regions of lateral join
 	Map  func(host int) string // --resp-map
+
+	// Skipped is time that has passed on a host beyond the virtual time. It sets the clock of its node.
+	Skipped func(host int) time.Duration
 
 	ConfigureNode   func(host int, config *lateral.Config)
 	ConfigureServer func(host int, config *resp.Config)
@@ -71,6 +75,9 @@ func hostName(host int) string { return fmt.Sprint("h", host) }
 
 func (o *Options) nodeConfig(host int, settings *ccf.Config) lateral.Config {
 	config := lateral.Config{Host: hostName(host), CCF: settings, StateDir: "/state", MaxMemory: memoryLimit}
+	if o.Skipped != nil {
+		config.Now = func() time.Time { return time.Now().Add(o.Skipped(host)) }
+	}
 	if o.ConfigureNode != nil {
 		o.ConfigureNode(host, &config)
 	}
@@ -89,4 +96,11 @@ func (c *Cluster) serve(host int, plan databases.Plan) {
 	trusted, err := n.Edge.Listen("", TrustedPort)
 	c.check(err)
 	n.Serve(config, public, resp.Trusted(trusted))
+}
+
+func (o *Options) suspensionOf(host int) func() time.Duration {
+	if o.Skipped == nil {
+		return nil
+	}
+	return func() time.Duration { return o.Skipped(host) }
 }
