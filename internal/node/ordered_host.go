@@ -62,7 +62,10 @@ func (n *Node) openOrder() error {
 			store.Close()
 			return fmt.Errorf("%w: %w", ErrStateDir, err)
 		}
-		h.Record, h.Save = record, func(text []byte) error { return vfs.ReplaceFile(n.fs, path, text) }
+		h.Record, h.Save = record, func(text []byte) error {
+			store.WriteOut() // the record may make this copy the only one that counts
+			return vfs.ReplaceFile(n.fs, path, text)
+		}
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
 		h.Mark, h.Inexact = n.persistence.mark, n.persistence.inexact || e.lostAtRestart()
 	}
