@@ -5,6 +5,7 @@ package sim
 import (
 	"context"
 	"net"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,9 @@ type outlet struct {
 
 	multicast bool // its datagrams reach other hosts
 }
+
+// Addr lets a node tell its own disk from a clone.
+func (o *outlet) Addr() netip.Addr { return o.host.Addr() }
 
 func (o *outlet) Listen(_ string, port int) (net.Listener, error) {
 	l, err := o.host.Listen(port)
