@@ -267,6 +267,8 @@ func (p *Member) trouble(l *Link) string {
 	defer p.mu.Unlock()
 	h := &p.health
 	switch {
+	case p.isLockedOutLocked():
+		return fmt.Sprintf("%s holds its clients back: %s", p.known.name(), lockedOut)
 	case p.excludedForLocked() != "":
 		return fmt.Sprintf("%s does not keep up, and holds its clients back: %s", p.known.name(), h.exclusion.cause)
 	case p.holdsUsLocked(time.Now()) != "":
@@ -299,5 +301,5 @@ func (s *Supervisor) ExcludeSilent(unanswered []*Link, asked int, timeout time.D
 
 // AwaitsLinked reports whether a region has Acks=linked, or is ordered and not released.
 func (s *Supervisor) AwaitsLinked() bool {
-	return s.hasLinked.Load() || !s.released.Load() && len(s.OrderedRegions()) > 0
+	return s.hasLinked.Load() || (!s.released.Load() && len(s.OrderedRegions()) > 0)
 }

@@ -116,7 +116,7 @@ func (l *Link) takeLoaded(s *Payload) error {
 	l.peer.learnLoaded(list, l.heardLoaded)
 	compare := false
 	for _, r := range list {
-		if r.Empty || l.m.supervisor.IsReleased(r.Name) && !l.peer.Replicates(r.Name) {
+		if r.Empty || (l.m.supervisor.IsReleased(r.Name) && !l.peer.Replicates(r.Name)) {
 			continue
 		}
 		compare = l.m.repairs.NoteDonor(r.Name, l.peer) || compare

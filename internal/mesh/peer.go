@@ -331,3 +331,10 @@ func (p *Member) Reaches(other cache.NodeID) bool {
 	_, up := p.row.up[other]
 	return up
 }
+
+// Node returns the writer of its versions.
+func (p *Member) Node() cache.NodeID {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return cache.NodeID(p.known.Node)
+}

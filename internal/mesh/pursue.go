@@ -171,7 +171,7 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 			backoff = minBackoff
 		}
 		most := maxBackoff
-		if d.prompt || id != 0 && d.roster.ensure(id).wasLinked() {
+		if d.prompt || (id != 0 && d.roster.ensure(id).wasLinked()) {
 			most = d.missedAtMost()
 		}
 		backoff = min(backoff, most)

@@ -29,7 +29,7 @@ func (s *Supervisor) IsReleased(region string) bool {
 // MirrorsOrdered reports whether the changes of released regions belong in the mesh's log too, because a Java
 // node or a peer with another mode reads them there. It takes no lock.
 func (m *Mesh) MirrorsOrdered() bool {
-	return m.supervisor.mirrors.Load() || m.c.Followed != nil && m.c.Followed()
+	return m.supervisor.mirrors.Load() || (m.c.Followed != nil && m.c.Followed())
 }
 
 // noteMirrors updates MirrorsOrdered. A member without a link counts, as it will resume the log.

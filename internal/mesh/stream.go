@@ -63,25 +63,6 @@ func (l *Link) ApplySynced(now int64, r Region, c *cache.Change) error {
 	return l.apply(now, r, c, cache.FromSync)
 }
 
-// ApplyRelayed passes records of a third member's log to its Stream, as if they had come by its own link.
-// It ignores them if that member has a link, or if they would leave a hole.
-func (l *Link) ApplyRelayed(id cache.NodeID, names []string, first uint64, records string) error {
-	p := l.m.roster.Find(id)
-	if p == nil || p.Link() != nil || first == 0 || first > p.received.Load()+1 {
-		return nil
-	}
-	p.mu.Lock()
-	substitute := &Link{m: l.m, conn: l.conn, peer: p, peerHello: p.known}
-	p.rounds.ask() // should it come back: a placeholder stands for a change that only this link's peer has
-	p.mu.Unlock()
-	for _, name := range p.stream.LearnNames(names) {
-		substitute.regions = append(substitute.regions, boundRegion{name: name})
-	}
-	defer l.m.layer.Advanced()
-	defer l.m.repairs.Follow(p)
-	return substitute.applyRecords(first, records)
-}
-
 // A gapRecord is what this node has skipped of a peer's log.
 type gapRecord struct {
 	count uint64

@@ -256,6 +256,7 @@ func (p *Member) reportLocked(r report, keepingUp int) {
 		r.Others = keepingUp // which does not include this peer
 		r.Deaf = time.Since(h.deaf) < repeatWindow
 	}
+	p.lockOutLocked(&r)
 	h.ruling = p.ruleLocked(&r)
 	r.Overruled = h.ruling == overrule
 	p.noteRulingLocked()

@@ -378,38 +378,12 @@ const (
 
 // Ordered regions.
 const (
-	// A write goes on without a slow member only when that has confirmed its exclusion.
-	ExclusionIsConfirmed Rule = "ExclusionIsConfirmed"
-	// A member that rejects an exclusion which it has obeyed catches up before it answers.
-	OverrulingNodeCatchesUp Rule = "OverrulingNodeCatchesUp"
 	// The changes of a transaction are applied together, or not at all.
 	GroupIsAppliedWhole Rule = "GroupIsAppliedWhole"
-	// A comparison does not bring a part of a transaction ahead of the log.
-	SyncDoesNotPassTheLog Rule = "SyncDoesNotPassTheLog"
 	// A comparison after a gap also exchanges the collections that are written meanwhile.
 	RepairIncludesBusyCollections Rule = "RepairIncludesBusyCollections"
 	// A request is not sent again if its changes have survived the primary.
 	RequestRunsOnce Rule = "RequestRunsOnce"
-	// Of two primaries that get a link, neither runs writes until one has resigned.
-	LinkedPrimariesStop Rule = "LinkedPrimariesStop"
-	// A primary that finds another in its place does not answer the writes under way.
-	DeposedPrimaryDoesNotAnswer Rule = "DeposedPrimaryDoesNotAnswer"
-	// It also learns that from the successor's followers, and after it has resigned.
-	HelloRevealsSuccessor Rule = "HelloRevealsSuccessor"
-	// A primary resigns when its writes have ended.
-	ResignationAwaitsWrites Rule = "ResignationAwaitsWrites"
-	// The next primary acts when it and its followers have the log of the one that has resigned.
-	HeirHasTheLog Rule = "HeirHasTheLog"
-	// The successor of a lost primary first gets what any survivor has of its log.
-	SuccessorCollectsWrites Rule = "SuccessorCollectsWrites"
-	// A survivor that is further behind than a relay reaches compares its regions before it answers.
-	LaggardComparesFirst Rule = "LaggardComparesFirst"
-	// A member claims the role when the better candidate does not.
-	VacancyIsClaimed Rule = "VacancyIsClaimed"
-	// A link that breaks gets time to come back before its ends go on apart.
-	BrokenLinkGetsGrace Rule = "BrokenLinkGetsGrace"
-	// That time is longer once a dial has connected.
-	GraceCoversTheHellos Rule = "GraceCoversTheHellos"
 )
 
 // Regions that are kept in files.

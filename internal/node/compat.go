@@ -2,7 +2,12 @@
 
 package node
 
-import "lateral/cache"
+import (
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/mesh/repair"
+)
 
 // renews is region.Settings.Renews, which the builds up to c582e3b need. It is asked only in a region with a stable
 // time, and so with one endpoint.
@@ -19,3 +24,8 @@ func (m *memoryEngine) renews(writer cache.NodeID) bool {
 
 // predatesViews reports whether the files were those of a member of the cluster under c582e3b.
 func (m membership) predatesViews() bool { return m.Met && !m.Views }
+
+// awaitsFiles reports whether a host that keeps files has no link. It may still run c582e3b.
+func (e *endpoint) awaitsFiles() bool {
+	return slices.ContainsFunc(e.repairer.Members(), func(m repair.StoredMember) bool { return m.Until != 0 })
+}

@@ -16,7 +16,6 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/mesh"
-	"lateral/internal/mesh/repair"
 	"lateral/internal/order"
 	"lateral/internal/persist"
 	"lateral/internal/vfs"
@@ -81,12 +80,6 @@ func (e *endpoint) lostAtRestart() bool {
 
 func (e *endpoint) foundsViews() bool {
 	return len(e.mesh.Supervisor().OrderedRegions()) > 0 && e.mayFound()
-}
-
-// awaitsFiles reports whether files without a view name a host that has no link.
-func (e *endpoint) awaitsFiles() bool {
-	return e.n.persistence.found && (orderedCopy{e}).Keys() > 0 &&
-		slices.ContainsFunc(e.repairer.Members(), func(m repair.StoredMember) bool { return m.Until != 0 })
 }
 
 // hasIP reports whether an address is one of this machine's.

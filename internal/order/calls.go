@@ -214,18 +214,6 @@ func (o *Order) sendWaiting(now time.Time) {
 	o.calls.waiting = kept
 }
 
-// maySend reports whether a call may go to another member now. The answer to a barrier says that this
-// member has the marks of all earlier primaries.
-func (o *Order) maySend(c *Call) bool {
-	if o.HasViews() {
-		return true
-	}
-	if c.service == barrier {
-		return o.state.Consents == o.primary.state.Claim && o.hasEarlierLogs() && !o.lacksChanges()
-	}
-	return !c.here
-}
-
 func (o *Order) send(c *Call, a attempt, single bool) {
 	o.calls.lastID++
 	a.id = o.calls.lastID
@@ -370,11 +358,6 @@ func (o *Order) orphanCalls(m *member) {
 			o.calls.orphans = append(o.calls.orphans, c)
 		}
 	}
-}
-
-// awaitsLog reports whether the mark of an orphan may be on its way, by a new link with its former primary.
-func (c *Call) awaitsLog() bool {
-	return c.to.link != nil && !c.to.state.InView && c.to.peer.Progress().Received < c.to.state.Wrote
 }
 
 func (o *Order) reviewCalls(now time.Time, then *callbacks) {

@@ -91,29 +91,6 @@ func (o *Order) addCommit(c commit, then *callbacks) {
 	}
 }
 
-// Advanced is called when the Progress of a peer may have changed.
-func (o *Order) Advanced() {
-	if o.HasViews() {
-		return
-	}
-	var then callbacks
-	defer then.run()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.advanceLocked(&then)
-	o.deliverAnswered(&then)
-	if !o.vacant.IsZero() && o.hasClaimant() {
-		o.wake()
-	}
-}
-
-// KeepNothing is the result of Stable when no member has a use for what another has received.
-const KeepNothing = math.MaxUint64
-
-// Stable returns up to which change all members that answer reads have this member's log. They keep
-// the later ones, to relay them to each other should this member be lost.
-func (o *Order) Stable() uint64 { return o.stable.Load() }
-
 // A quorum is how far the members that are waited for have acknowledged.
 type quorum struct {
 	slowest       *member
@@ -123,24 +100,9 @@ type quorum struct {
 
 func (o *Order) quorum() quorum {
 	q := quorum{least: math.MaxUint64, second: math.MaxUint64}
-	if o.HasViews() {
-		for _, f := range o.followers {
-			if f.awaited() {
-				q.add(f.member, f.acked)
-			}
-		}
-		return q
-	}
-	for _, m := range o.members {
-		if m.gone {
-			continue
-		}
-		progress := m.peer.Progress()
-		if invariant.Enabled {
-			m.counted = progress
-		}
-		if progress.Awaited {
-			q.add(m, progress.Acked)
+	for _, f := range o.followers {
+		if f.awaited() {
+			q.add(f.member, f.acked)
 		}
 	}
 	return q
@@ -200,46 +162,4 @@ func (o *Order) advanceLocked(then *callbacks) {
 		o.views.drained = true
 		o.wake()
 	}
-}
-
-func (o *Order) advanceCompat(then *callbacks) {
-	if o.state.Claim == 0 && len(o.commits) == 0 && o.stable.Load() == KeepNothing {
-		return
-	}
-	q := o.quorum()
-	if q.members < 2 || (o.state.Claim == 0 && q.least >= o.state.Wrote) {
-		o.stable.Store(KeepNothing)
-	} else {
-		o.stable.Store(q.least)
-	}
-	o.commits = slices.DeleteFunc(o.commits, func(c commit) bool {
-		var err error
-		if c.term.doubted() {
-			err = errDeposed
-		} else if c.position > q.without(c.origin) {
-			return false
-		}
-		if invariant.Enabled && err == nil {
-			o.checkCommitted(&c)
-		}
-		done := c.done
-		then.add(func() { done(err) })
-		return true
-	})
-}
-
-// reviewCommits reports the members for which the oldest commit waits.
-func (o *Order) reviewCommits(now time.Time, then *callbacks) {
-	if len(o.commits) == 0 || o.HasViews() {
-		return
-	}
-	oldest := o.commits[0]
-	var late []Peer
-	for _, m := range o.members {
-		progress := m.peer.Progress()
-		if m.link != nil && progress.Awaited && progress.Acked < oldest.position {
-			late = append(late, m.peer)
-		}
-	}
-	then.add(func() { o.config.Overdue(oldest.position, now.Sub(oldest.since), late) })
 }

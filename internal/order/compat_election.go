@@ -5,9 +5,11 @@ package order
 import (
 	"cmp"
 	"time"
-
-	"lateral/internal/mutant"
 )
+
+// The election of c582e3b, which runs until the first view. A member without a primary follows one that claims the
+// role, or claims it if it is the best candidate in sight. A claimant acts when every linked member follows it, and has
+// the logs of the earlier primaries. There is no quorum: members without a link each go on, and are merged by key.
 
 // elect takes the next step of this member in the election.
 func (o *Order) elect(now time.Time) {
@@ -26,7 +28,7 @@ func (o *Order) elect(now time.Time) {
 	}
 	o.deferring = cmp.Or(o.deferring, now)
 	// The better candidate may be silent, or see other members and defer in turn.
-	overdue := now.Sub(o.deferring) >= o.grace() && !mutant.Off(mutant.VacancyIsClaimed)
+	overdue := now.Sub(o.deferring) >= o.grace()
 	if overdue || o.isBestCandidate() {
 		o.state.Epoch++
 		o.state.Claim, o.claimed = o.state.Epoch, now
@@ -55,9 +57,6 @@ func (o *Order) reviewClaim(now time.Time) {
 		}
 	}
 	rival, heir := o.best((*member).claims), o.best(o.isHeir)
-	if mutant.Off(mutant.LinkedPrimariesStop) && o.state.Acting {
-		rival = nil
-	}
 	switch {
 	case o.state.Fitness == Unloaded:
 		o.resign(nil)
@@ -88,7 +87,7 @@ func (o *Order) isHeir(m *member) bool {
 // resign gives up the claim, once the writes under way have ended.
 func (o *Order) resign(heir *member) {
 	o.endTerm()
-	if o.writers.Load() > 0 && !mutant.Off(mutant.ResignationAwaitsWrites) {
+	if o.writers.Load() > 0 {
 		return // the last Leave causes a review
 	}
 	s := &o.state
@@ -129,7 +128,7 @@ func (o *Order) hasEarlierLogs() bool {
 		if m.link == nil && m.led && !m.gone {
 			return false
 		}
-		if !m.votes() || m.claims() || mutant.Off(mutant.HeirHasTheLog) {
+		if !m.votes() || m.claims() {
 			continue
 		}
 		progress := m.peer.Progress()
@@ -146,9 +145,6 @@ func (o *Order) hasEarlierLogs() bool {
 
 // isLevel reports whether a member follows this claimant, and has what it needs to answer reads.
 func (o *Order) isLevel(m *member) bool {
-	if mutant.Off(mutant.SuccessorCollectsWrites) {
-		return true
-	}
 	if m.state.Follows != o.config.ID() {
 		return false
 	}

@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
+
+// Under the election of c582e3b, survivors announce how far they have read a lost primary's log. One that is ahead
+// relays the rest. If it no longer has that, the other holds its clients back and compares its regions.
 
 // recovery is the progress of collecting the log of a primary that has been given up.
 type recovery struct {
@@ -50,7 +52,7 @@ func (o *Order) reviewLost(now time.Time) {
 // awaitsPositions reports whether this member is held back, and has yet to learn how much the others have of
 // a lost primary's log. That primary may have answered writes without it.
 func (o *Order) awaitsPositions(lost *member, now time.Time) bool {
-	if o.state.Fitness != Behind || mutant.Off(mutant.LaggardComparesFirst) {
+	if o.state.Fitness != Behind {
 		return false
 	}
 	if !lost.peer.Ended() && now.Sub(lost.lostAt) >= o.config.LinkTimeout { // they may well have a link with it
@@ -83,7 +85,7 @@ func (o *Order) recoverLog(lost *member) (own Position) {
 	}
 	for _, m := range o.members {
 		theirs, known := m.state.position(lost.id)
-		if !m.votes() || !known || mutant.Off(mutant.SuccessorCollectsWrites) {
+		if !m.votes() || !known {
 			continue
 		}
 		switch {
@@ -91,7 +93,7 @@ func (o *Order) recoverLog(lost *member) (own Position) {
 			r.with, r.compared, r.target = m.link, m.peer.Compare(), theirs.Seen
 		case theirs.lacks(own) && own.Kept <= theirs.Read+1:
 			r.relay(lost.peer, m.link, theirs.Read+1, own.Read)
-		case !own.lacks(theirs), r.compared != nil, mutant.Off(mutant.LaggardComparesFirst):
+		case !own.lacks(theirs), r.compared != nil:
 		case theirs.Kept > own.Read+1, own.Read != progress.Received:
 			r.with, r.compared, r.target = m.link, m.peer.Compare(), theirs.Read
 		}
@@ -112,9 +114,6 @@ func (r *recovery) relay(log Peer, to Link, from, through uint64) {
 
 // lacksChanges reports whether a member has more of a lost primary's log than this one.
 func (o *Order) lacksChanges() bool {
-	if mutant.Off(mutant.SuccessorCollectsWrites) {
-		return false
-	}
 	return slices.ContainsFunc(o.state.Lost, o.isBehindIn)
 }
 

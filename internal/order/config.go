@@ -48,29 +48,11 @@ type Peer interface {
 	ID() cache.NodeID
 	Node() cache.NodeID
 	Name() string
-	Progress() Progress
 	// Ended reports whether its process is known to have ended, or has said goodbye.
 	Ended() bool
 	// Reached returns when a dial to it last connected, or the zero time if no link has come of that.
 	Reached() time.Time
-	// Compare starts a comparison of all regions. done reports whether that is complete.
-	Compare() (done func() bool)
-	// Relay sends the peer's log, from a change on, over the link with another member.
-	Relay(to Link, from uint64)
-	// Release ends the holding back of synced elements that the peer has written: with all, of every
-	// one and for good, and otherwise of those that have waited for too long.
-	Release(all bool)
-}
-
-// Progress says how far this member and a peer have read each other's logs.
-type Progress struct {
-	Received uint64 // the last change of its log that has arrived or was skipped
-	Intact   uint64 // the same, but not beyond a gap that no comparison has repaired yet
-	Gaps     uint64 // how often changes were skipped
-	Kept     uint64 // the first change that Relay can send
-
-	Awaited bool   // it may answer reads, so writes wait for it
-	Acked   uint64 // the last change of this member's log up to which it has all
+	compatPeer
 }
 
 // A Link is one connection with a peer. No method blocks.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/order/view"
 )
 
@@ -29,25 +28,16 @@ type member struct {
 	clock          int64          // of its last heartbeat, until that has been passed on
 	clockAt        time.Time
 
-	counted Progress // as the last quorum saw it; see checkCommitted
-
 	lostAt  time.Time // when its last link ended
 	heardAt time.Time // when that link had last delivered something
 	gone    bool      // it has no link, and nothing waits for it any more
 	watched time.Time // since when it has to send heartbeats; zero if it has not
 	beaten  time.Time // when it was last sent the state
 
-	led      bool // it has been a claimant, and no later primary has acted yet
-	recovery recovery
+	compatMember
 }
 
-func (m *member) votes() bool  { return m.link != nil && m.ordered }
-func (m *member) claims() bool { return m.votes() && m.state.Claim != 0 }
-
-func (m *member) hasResigned() bool { return m.votes() && m.state.Claim == 0 && m.state.Wrote > 0 }
-
-func (m *member) candidate() candidate { return candidate{m.id, &m.state} }
-func (o *Order) candidate() candidate  { return candidate{o.config.ID(), &o.state} }
+func (m *member) votes() bool { return m.link != nil && m.ordered }
 
 // Hello returns the State for the first frame of a link.
 func (o *Order) Hello() *State {
@@ -83,15 +73,7 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 	m.recovery = recovery{reached: m.recovery.reached}
 	o.company.Store(true)
 	if hello != nil && !o.HasViews() {
-		o.compat.linked(p.Name(), hello)
-		if began, apart := o.wasApart(m, hello); apart {
-			o.merged = now
-			then.add(func() { o.config.Merging(p.Name(), began) })
-		}
-		if o.wasDeposed(m, hello) && !mutant.Off(mutant.HelloRevealsSuccessor) {
-			o.endTerm()
-			o.doubts.Add(1)
-		}
+		o.linkedBeforeViews(m, hello, &then)
 	}
 	if hello != nil {
 		state := *hello
@@ -100,52 +82,6 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 	}
 	m.gone = false
 	o.wake()
-}
-
-// wasApart reports whether a member that links has had another primary, and since when.
-func (o *Order) wasApart(m *member, theirs *State) (began time.Time, apart bool) {
-	bothAct := o.state.Served && theirs.Served
-	if m.lostAt.IsZero() { // nodes that start together may find each other late, and have written nothing
-		bothWrote := theirs.Wrote > 0 && o.config.Logged() > 0
-		return o.logged.since, bothAct && bothWrote
-	}
-	ours, other := o.state.Follows, theirs.Follows
-	if o.state.Served {
-		ours = o.config.ID()
-	}
-	if theirs.Served {
-		other = m.id
-	}
-	outdated := ours == m.id || other == o.config.ID() // one still follows the other, which has resigned
-	differ := ours != 0 && other != 0 && ours != other && !outdated
-	if m.gone {
-		return m.heardAt, differ || theirs.Merged // it may have changed sides on an earlier link
-	}
-	return m.heardAt, bothAct && !m.state.Served // else the link before this one has shown it
-}
-
-// wasDeposed reports whether a member that links has gone on under a later primary, without changes that
-// writes here still wait for it to have. Its acknowledgement would then say nothing of their order.
-//
-// This member may have resigned already, or may never link with its successor: a primary that wakes from
-// a pause meets the others one by one.
-func (o *Order) wasDeposed(m *member, theirs *State) bool {
-	if o.servedClaim == 0 || m.gone {
-		return false
-	}
-	term := theirs.term()
-	if term <= o.servedClaim || term == m.state.term() || theirs.Follows == o.config.ID() {
-		return false
-	}
-	successor := o.members[theirs.Follows]
-	if successor != nil && successor.claims() && successor.state.Claim == term { // it acts only with this member's log
-		return false
-	}
-	end := o.state.Wrote
-	if o.state.Served {
-		end = o.config.Logged()
-	}
-	return m.peer.Progress().Acked < end
 }
 
 // Unlinked is called when nothing more is read from a link.
@@ -169,28 +105,18 @@ func (o *Order) unlink(m *member, now time.Time) {
 	m.link, m.lostAt, m.watched = nil, now, time.Time{}
 }
 
-// takeState stops this member's writes at once if the other has run some too.
 func (o *Order) takeState(m *member, s State) {
 	if reflect.DeepEqual(s, m.state) && !m.beaten.IsZero() { // a heartbeat
 		return
 	}
-	expected := m.gone || m.state.Served // writes have knowingly gone on without it
+	if !o.HasViews() {
+		o.noteRival(m, &s)
+	}
 	m.state = s
 	if s.Watches {
 		o.notes.wanted.Store(true)
 	}
 	o.wake()
-	if o.HasViews() {
-		return
-	}
-	m.led = m.led || s.Claim != 0
-	o.state.Epoch = max(o.state.Epoch, s.Epoch)
-	if s.Served && o.state.Served && !mutant.Off(mutant.LinkedPrimariesStop) {
-		o.endTerm()
-		if !expected && !mutant.Off(mutant.DeposedPrimaryDoesNotAnswer) {
-			o.doubts.Add(1)
-		}
-	}
 }
 
 // grace is how long a member without a link may take to come back.
@@ -225,10 +151,10 @@ func (o *Order) reviewMembers(now time.Time, then *callbacks) (unsettled bool) {
 
 func (o *Order) givesUp(m *member, now time.Time) bool {
 	lost := now.Sub(m.lostAt)
-	if m.peer.Ended() || lost >= o.config.LinkTimeout || mutant.Off(mutant.BrokenLinkGetsGrace) {
+	if m.peer.Ended() || lost >= o.config.LinkTimeout {
 		return true
 	}
-	greeting := !m.peer.Reached().Before(m.lostAt) && !mutant.Off(mutant.GraceCoversTheHellos)
+	greeting := !m.peer.Reached().Before(m.lostAt)
 	if greeting && now.Sub(m.heardAt) < o.config.Silence+o.grace() { // no longer than for a silent one
 		return false
 	}

@@ -40,9 +40,7 @@ type Order struct {
 	writers atomic.Int64         // between Enter and Leave
 	doubts  atomic.Uint64        // how often a rival has turned up that writes had been waiting for
 	company atomic.Bool          // a member has a link, or has not been given up yet
-	stable  atomic.Uint64        // see Stable
 	fitness atomic.Uint32
-	lacking atomic.Pointer[string]
 	busy    atomic.Bool // see PrimaryBusy
 
 	leading     atomic.Bool // it is the primary of the view
@@ -56,7 +54,6 @@ type Order struct {
 	state   State
 	members map[cache.NodeID]*member
 	primary *member       // the one that this member follows; nil: none, or itself
-	wanting int           // callers and calls that wait until this member acts
 	acted   chan struct{} // closed and replaced when a term begins
 	kills   []*kill
 	commits []commit // by position
@@ -64,22 +61,18 @@ type Order struct {
 	reads   []read
 
 	views         views
-	compat        compat
+	upgrade       upgrade
 	following     following
 	followers     map[cache.NodeID]*follower // by process; nil unless it leads
 	flushed       uint64                     // the end of the log that is in the files, and may be sent
 	writtenCommit uint64                     // the last commit whose changes are in the files
 
-	servedClaim uint64 // that of this member's last term; 0 before the first
-
 	announced State
 	reviewed  time.Time // zero while reviews are not periodic
 	resumed   time.Time // the end of the last pause of this process
 	vacant    time.Time // since when no primary acts; zero while one does
-	merged    time.Time // when it last linked with a member that had been apart
-	deferring time.Time // since when it leaves an unclaimed role to another; zero if it does not
-	claimed   time.Time // when this member last claimed the role
-	logged    lastPrimary
+
+	election
 }
 
 // New returns an Order that is not running yet.

@@ -3,9 +3,6 @@
 package order
 
 import (
-	"cmp"
-	"slices"
-
 	"lateral/cache"
 )
 
@@ -61,64 +58,4 @@ type State struct {
 	Merged bool `json:"merged,omitempty"` // only in a hello: it has just ended a partition
 
 	Lost []Position `json:"lost,omitempty"` // until the next primary acts
-}
-
-// A Position says how much a member has of the log of a primary that it has given up, or that has resigned.
-type Position struct {
-	Primary cache.NodeID `json:"primary"`
-	Read    uint64       `json:"read"` // the last change
-	Kept    uint64       `json:"kept"` // the first change that it can relay
-	// Seen is the last change that has arrived behind a gap; 0 without one.
-	Seen uint64 `json:"seen,omitempty"`
-	// Linked says that the rest comes by the primary's own link. The position is then only an offer to
-	// members that have given that primary up.
-	Linked bool `json:"linked,omitempty"`
-}
-
-// lacks reports whether a member at this position needs changes from one at another.
-func (p Position) lacks(other Position) bool { return !p.Linked && p.Read < other.Read }
-
-// missesSeen reports whether a member at another position has later changes that only a comparison brings.
-func (p Position) missesSeen(other Position) bool {
-	return !p.Linked && !other.Linked && max(p.Read, p.Seen) < other.Seen
-}
-
-// term returns the claim under which the member's writes run, or 0.
-func (s *State) term() uint64 {
-	if s.Served {
-		return s.Claim
-	}
-	return s.Consents
-}
-
-func (s *State) position(primary cache.NodeID) (Position, bool) {
-	i := slices.IndexFunc(s.Lost, func(p Position) bool { return p.Primary == primary })
-	if i < 0 {
-		return Position{}, false
-	}
-	return s.Lost[i], true
-}
-
-// A candidate is this member or another, as they are ranked.
-type candidate struct {
-	id cache.NodeID
-	*State
-}
-
-// outranks decides between two claimants, or two members that are none. A primary that was paused or
-// cut off has no followers and the older claim.
-func (a candidate) outranks(b candidate) bool {
-	served := func(c candidate) int {
-		if c.Served {
-			return 1
-		}
-		return 0
-	}
-	return cmp.Or(
-		cmp.Compare(served(a), served(b)),
-		cmp.Compare(a.Fitness, b.Fitness),
-		cmp.Compare(a.Followers, b.Followers),
-		cmp.Compare(a.Claim, b.Claim),
-		cmp.Compare(b.id, a.id),
-	) > 0
 }

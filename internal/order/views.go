@@ -94,7 +94,7 @@ func (o *Order) Open(h Host) {
 	v.recorder.save, v.recorder.stored, v.recorder.latest = h.Save, stored, stored
 	v.self, v.place = v.machine.Host, stored.Place
 	v.moved = v.place != place{} && (v.place.Name != h.Name || (v.place.IP != "" && !h.HasIP(v.place.IP)))
-	o.state.Views = true
+	o.state.Views, o.upgrade.restored = true, h.Copy.Keys() > 0
 	if stored.View != nil {
 		v.openBallot(stored.Ballot)
 		o.adopt(stored.View, nil)

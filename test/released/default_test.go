@@ -200,6 +200,9 @@ func TestDefaultFiles(t *testing.T) {
 					}
 					c.startAll(next)
 					c.awaitMesh()
+					if next == p.current {
+						c.awaitView()
+					}
 					for _, n := range c.nodes {
 						n.checkFiles(ledgers)
 					}

@@ -9,6 +9,8 @@
 //	TestDefaultCluster  the two hosts of invite and join, with either build as the primary: transactions,
 //	                    scripts and TTLs from both hosts, and a crash of the primary
 //	TestDefaultFiles    either build opens the other's snapshot and log whole, after a stop and after a crash
+//	TestDefaultUpgrade  two and three hosts count while they are upgraded, rolled back before the last, and upgraded
+//	TestLateRelease     a host that is rolled back after the last serves nothing, and is reported
 //	TestMixedMesh       both builds in one mesh, with and without a secret: replication, removals,
 //	                    invalidation, leases, remote gets, takes and messages, in both directions
 //	TestFill            an empty node of either build is filled by the other

@@ -183,6 +183,9 @@ func TestOrderedUpgrade(t *testing.T) {
 		for _, r := range orderedRegions {
 			count(t, r, c.nodes)
 		}
+		if p.Has(release.Ordered) { // such a release cannot return beside views; see TestDefaultUpgrade
+			return
+		}
 		replaceAll(p.old)
 		for _, l := range ledgers {
 			l.await(c.nodes...)

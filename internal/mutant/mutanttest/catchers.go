@@ -101,21 +101,8 @@ var Proofs = []Test{
 	{mutant.RefusalIsNewerThanLink, "internal/node", "TestCutOffPeerIsNotTakenForEnded"},
 	{mutant.StopHandsOverReceived, "internal/node", "TestHeirHandsOn"},
 	{mutant.HashRemovalTakesConcurrentFields, "fields", "TestJoin"},
-	{mutant.ExclusionIsConfirmed, "internal/resp", "TestOrderedSlowMemberReadsNothingOld"},
 	{mutant.GroupIsAppliedWhole, "internal/resp", "TestOrderedTransactionArrivesInParts"},
-	{mutant.SyncDoesNotPassTheLog, "internal/resp", "TestOrderedSyncDoesNotPassTheLog"},
 	{mutant.RequestRunsOnce, "internal/resp", "TestOrderedSuccessorCollectsWrites"},
-	{mutant.LinkedPrimariesStop, "internal/order", "TestDeposedPrimaryDoesNotAnswer"},
-	{mutant.DeposedPrimaryDoesNotAnswer, "internal/order", "TestDeposedPrimaryDoesNotAnswer"},
-	{mutant.HelloRevealsSuccessor, "internal/order", "TestWritesUnderWayWhenAMemberReturns"},
-	{mutant.ResignationAwaitsWrites, "internal/order", "TestResignationAwaitsWrites"},
-	{mutant.HeirHasTheLog, "internal/order", "TestHeirWaitsForTheLog"},
-	{mutant.SuccessorCollectsWrites, "internal/resp", "TestOrderedSuccessorCollectsWrites"},
-	{mutant.LaggardComparesFirst, "internal/resp", "TestOrderedLaggardComparesFirst"},
-	{mutant.VacancyIsClaimed, "internal/order", "TestVacancyIsClaimed"},
-	{mutant.BrokenLinkGetsGrace, "internal/resp", "TestOrderedLinksBreak"},
-	{mutant.GraceCoversTheHellos, "internal/resp", "TestOrderedSlowLinkBreaks"},
-	{mutant.OverrulingNodeCatchesUp, "internal/mesh", "TestOverrulingNodeCatchesUp"},
 }
 
 // raftSchedules searches a fixed range of seeds, up to the first that fails.

@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/changelog"
 	"lateral/internal/mesh"
 	"lateral/internal/order"
@@ -37,13 +36,6 @@ type layer struct {
 	mesh    *mesh.Mesh
 	order   *order.Order
 	stateOf func(*mesh.Link) *linkState
-}
-
-// A linkState belongs to the link's write loop, once the link is up.
-type linkState struct {
-	ordered bool   // the peer has an order
-	stable  uint64 // in the last stable frame
-
 }
 
 // Attach returns the Order of a mesh that is not running yet. It runs with that mesh.
@@ -82,27 +74,6 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 	return t.order
 }
 
-// appendMark appends a mark to the log: a removal without a version, which no node applies.
-func (t *layer) appendMark(mark string) {
-	c := cache.Change{Op: cache.Remove, Region: t.mesh.Supervisor().OrderedRegions()[0], More: true}
-	c.Element.Value.Bytes = mark
-	if mark == order.BeginMark {
-		t.mesh.Config().Log.Group(true)
-	}
-	t.mesh.Append(&c)
-	if order.IsEndMark(mark) {
-		t.mesh.Config().Log.Group(false)
-	}
-}
-
-func (t *layer) overdue(change uint64, waited time.Duration, late []order.Peer) {
-	var members []*mesh.Member
-	for _, p := range late {
-		members = append(members, p.(*peer).member)
-	}
-	t.mesh.Supervisor().Overdue(change, waited, members)
-}
-
 func (t *layer) Hello() json.RawMessage {
 	text, _ := json.Marshal(t.order.Hello()) // numbers cannot fail
 	return text
@@ -124,14 +95,11 @@ func decodeHello(text json.RawMessage) (state *order.State, err error) {
 func (t *layer) linkUp(l *mesh.Link) {
 	state, _ := decodeHello(l.LayerHello()) // it has passed CheckHello
 	t.stateOf(l).ordered = state != nil
+	t.order.Linked(peerOf(l), link{l}, state)
 	if state != nil && state.InView { // before a sync merges anything
 		t.mesh.ReleaseOrdered()
 	}
-	t.order.Linked(peerOf(l), link{l}, state)
 }
-
-func (t *layer) Advanced()       { t.order.Advanced() }
-func (t *layer) Lacking() string { return t.order.Lacking() }
 
 func (t *layer) Reviewed(r mesh.Readiness) {
 	switch {

@@ -19,7 +19,7 @@ import (
 	"lateral/internal/coherence"
 	"lateral/internal/mesh"
 	"lateral/internal/order"
-	"lateral/internal/order/stream"
+	"lateral/internal/order/compat/stream"
 	"lateral/internal/testutil/memnet"
 )
 

@@ -8,10 +8,9 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
-// What a Layer learns of the members that its writes wait for.
+// Beside c582e3b the changes of ordered regions travel in the mesh's log. This is what the Layer then needs.
 
 // Progress says how far this node and a member have read each other's logs.
 type Progress struct {
@@ -74,13 +73,6 @@ func (p *Member) worksOff(timeout time.Duration) bool {
 	return time.Since(b.advanced) < 2*timeout // a large value is applied after its last fragment
 }
 
-// Node returns the writer of its versions.
-func (p *Member) Node() cache.NodeID {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return cache.NodeID(p.known.Node)
-}
-
 // Progress returns the present one.
 func (p *Member) Progress() Progress {
 	p.mu.Lock()
@@ -108,7 +100,7 @@ func (p *Member) holdsClientsLocked() bool {
 	}
 	x, theirs := &p.health.exclusion, &p.health.in
 	confirmed := theirs.Pong >= x.news && !theirs.Overruled
-	return confirmed || time.Since(x.began) >= p.m.supervisor.confirmTime || mutant.Off(mutant.ExclusionIsConfirmed)
+	return confirmed || time.Since(x.began) >= p.m.supervisor.confirmTime
 }
 
 // noteRulingLocked has this node catch up when it rejects an exclusion that it has obeyed: the peer has
@@ -118,7 +110,7 @@ func (p *Member) noteRulingLocked() {
 	excluded := h.in.Excluded != ""
 	rejects := h.obeyed && excluded && h.ruling != obey
 	h.obeyed = excluded && h.ruling == obey
-	if rejects && isLayer(p.m.layer) && !mutant.Off(mutant.OverrulingNodeCatchesUp) {
+	if rejects && isLayer(p.m.layer) {
 		s.asked++
 		h.catchUp = s.asked
 	}
@@ -174,4 +166,38 @@ func (p *Member) CompareIfUnlinked() (unlinked bool) {
 		p.rounds.ask()
 	}
 	return p.active == nil
+}
+
+// ApplyRelayed passes records of a third member's log to its Stream, as if they had come by its own link.
+// It ignores them if that member has a link, or if they would leave a hole.
+func (l *Link) ApplyRelayed(id cache.NodeID, names []string, first uint64, records string) error {
+	p := l.m.roster.Find(id)
+	if p == nil || p.Link() != nil || first == 0 || first > p.received.Load()+1 {
+		return nil
+	}
+	p.mu.Lock()
+	substitute := &Link{m: l.m, conn: l.conn, peer: p, peerHello: p.known}
+	p.rounds.ask() // should it come back: a placeholder stands for a change that only this link's peer has
+	p.mu.Unlock()
+	for _, name := range p.stream.LearnNames(names) {
+		substitute.regions = append(substitute.regions, boundRegion{name: name})
+	}
+	defer l.m.layer.Advanced()
+	defer l.m.repairs.Follow(p)
+	return substitute.applyRecords(first, records)
+}
+
+// lockedOut is why a host of c582e3b gets no data from hosts that have views.
+const lockedOut = "its release is too old for this cluster, which has a list of hosts; upgrade it"
+
+// isLockedOutLocked reports whether the peer has ordered regions that nothing keeps current.
+func (p *Member) isLockedOutLocked() bool {
+	return p.known.Layer != nil && !p.known.hasViews() && p.m.supervisor.released.Load()
+}
+
+// lockOutLocked makes such a peer hold its clients back, by an exclusion that it cannot overrule.
+func (p *Member) lockOutLocked(r *report) {
+	if p.isLockedOutLocked() {
+		r.Excluded, r.Others = lockedOut, maxMembers
+	}
 }

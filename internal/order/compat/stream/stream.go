@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package stream applies a primary's log on another member.
+// Package stream applies a primary's log on another member, for as long as that travels in the mesh's log: beside
+// hosts of c582e3b.
 //
 // Changes between two marks are staged, and applied together under the gate. They count as received, so an
 // acknowledgement covers them; a writer waits for one that covers the end mark.

@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/release"
+)
+
+// A tally has the numbers that INCR has given.
+type tally struct {
+	mu      sync.Mutex
+	numbers []int64
+}
+
+// during has some nodes count until a step is over. No command may fail.
+func (y *tally) during(nodes []*node, step func()) {
+	var over atomic.Bool
+	var counting sync.WaitGroup
+	defer counting.Wait()
+	defer over.Store(true)
+	for _, n := range nodes {
+		counting.Go(func() {
+			for last := false; !last; {
+				last = over.Load()
+				number, err := n.resp[database0.name].Incr(n.T.Context(), counterKey).Result()
+				if err != nil {
+					n.T.Errorf("%s, INCR: %v", n, err)
+					return
+				}
+				y.mu.Lock()
+				y.numbers = append(y.numbers, number)
+				y.mu.Unlock()
+			}
+		})
+	}
+	step()
+}
+
+// check fails unless each number was given once, and all nodes have the last.
+func (y *tally) check(c *cluster) {
+	c.t.Helper()
+	slices.Sort(y.numbers)
+	for i, number := range y.numbers {
+		if number != int64(i+1) {
+			c.t.Fatalf("increment %d has given %d", i+1, number)
+		}
+	}
+	for _, n := range c.nodes {
+		awaitAnswer(c.t, target{n, database0.name, counterKey}, fmt.Sprint(len(y.numbers)), command("GET"))
+	}
+}
+
+// awaitView waits until each node lists all hosts.
+func (c *cluster) awaitView() {
+	c.t.Helper()
+	for _, n := range c.nodes {
+		lab.Eventually(c.t, lab.Patience, func() error {
+			st, err := n.HTTP.Status(c.t.Context())
+			if err == nil && (st.Order.View == 0 || len(st.Order.Hosts) != len(c.nodes)) {
+				return fmt.Errorf("%s has %+v", n, *st.Order)
+			}
+			return err
+		})
+	}
+	c.awaitMesh()
+}
+
+func TestDefaultUpgrade(t *testing.T) {
+	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
+		for _, turns := range [][]int{{0, 1}, {1, 0}, {1, 0, 2}} {
+			t.Run(fmt.Sprint(turns), func(t *testing.T) { upgradeInTurn(t, p, turns) })
+		}
+	})
+}
+
+func upgradeInTurn(t *testing.T, p pair, turns []int) {
+	c := newDefaultCluster(t, slices.Repeat([]build{p.old}, len(turns))...)
+	ledgers := databaseLedgers(t, p)
+	for _, l := range ledgers {
+		l.write(c.nodes[1])
+	}
+	var counted tally
+	replace := func(i int, b build, settle func()) {
+		counted.during(slices.Delete(slices.Clone(c.nodes), i, i+1), func() {
+			c.nodes[i].Stop()
+			c.nodes[i].start(b)
+			settle()
+		})
+		counted.check(c)
+	}
+	last := len(turns) - 1
+	for _, i := range turns[:last] {
+		replace(i, p.current, c.awaitMesh)
+	}
+	replace(turns[last], p.old, c.awaitMesh) // its absence must not begin the views
+	replace(turns[0], p.old, c.awaitMesh)
+	replace(turns[0], p.current, c.awaitMesh)
+	replace(turns[last], p.current, c.awaitView)
+	for _, n := range c.nodes {
+		n.checkFiles(ledgers)
+		n.checkNothingRefused()
+	}
+}
+
+func TestLateRelease(t *testing.T) {
+	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
+		c := newDefaultCluster(t, p.current, p.current)
+		c.awaitView()
+		late, staying := c.nodes[0], c.nodes[1]
+		var counted tally
+		counted.during(c.nodes, func() {})
+		late.Stop()
+		late.start(p.old)
+		for n, name := range map[*node]string{late: "ready", staying: "mesh"} {
+			lab.Eventually(t, lab.Patience, func() error {
+				_, err := n.run(n.build, name)
+				if !strings.Contains(fmt.Sprint(err), "too old for this cluster") {
+					return fmt.Errorf("lateral %s at %s ends with: %v", name, n, err)
+				}
+				return nil
+			})
+		}
+		counted.during(c.nodes[1:], func() {})
+		for _, name := range []string{"GET", "INCR"} {
+			reply, err := late.resp[database0.name].Do(t.Context(), name, counterKey).Result()
+			if !strings.HasPrefix(fmt.Sprint(err), "LOADING") {
+				t.Errorf("%s answers %s with %v, %v", late, name, reply, err)
+			}
+		}
+		late.Stop()
+		late.start(p.current)
+		c.awaitView()
+		counted.check(c)
+	})
+}
