@@ -185,6 +185,10 @@ func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, 
 // their sake and strict regions are not served from memory.
 func (n *Node) Silent() []cache.SilentMember { return n.n.Silent() }
 
+// Acknowledge ends the alerts about writes that were given up after a partition, on all hosts, and returns those
+// partitions. It removes no file.
+func (n *Node) Acknowledge() ([]cache.Partition, error) { return n.n.Acknowledge() }
+
 // Forget tells all members that silent ones are gone for good: the one of an id, or the
 // endpoints of a host/service or host/service.endpoint. It is for machines that were
 // destroyed: a service that is started again on the same host and port is recognised by

@@ -4,6 +4,7 @@ package cache
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -26,18 +27,24 @@ type OrderStatus struct {
 }
 
 // A Partition is a time in which another node had another primary. Locks and counters were per side
-// meanwhile, and the sides have been merged since.
+// meanwhile. The data of one side has been kept whole, and that of the other given up.
 type Partition struct {
 	With  string    `json:"with"`
-	Began time.Time `json:"began"`
+	Began time.Time `json:"began"` // the last write that both sides had; Ended if they had none
 	Ended time.Time `json:"ended"`
 
-	// Collisions counts the keys that both sides wrote, up to MaxPartitionCollisions. It may grow for some
-	// minutes after the end, while the sides are merged.
+	// Collisions counts the keys that both sides wrote, up to MaxPartitionCollisions. It is known once the
+	// Loser has been refilled.
 	Collisions int `json:"collisions"`
 	// Keys are at most MaxPartitionKeys of them, sorted, each after its region and a space. A key ends with
 	// "…" where it goes on with what may be a session id.
 	Keys []string `json:"keys,omitempty"`
+
+	Loser        string   `json:"loser,omitempty"`   // the host whose data was given up; "" from a release that merges the sides
+	Changed      int      `json:"changed,omitempty"` // the keys that it had written
+	Files        []string `json:"files,omitempty"`   // the RDB files on that host that have them; none if it keeps no data on disk
+	Revoked      int      `json:"revoked,omitempty"` // the keys with a lifetime that were deleted because it had deleted them
+	Acknowledged bool     `json:"acknowledged,omitempty"`
 }
 
 // The limits of a Partition.
@@ -52,6 +59,21 @@ func (o *OrderStatus) PrimaryText() string {
 		return "a primary is being chosen"
 	}
 	return "the primary is " + o.Primary
+}
+
+// Outcome says in words what has become of the writes of the Loser, or is "" without one.
+func (p *Partition) Outcome() string {
+	if p.Loser == "" {
+		return ""
+	}
+	text := fmt.Sprintf("the writes of %s were given up (keys changed: %d, deletions repeated: %d)", p.Loser, p.Changed, p.Revoked)
+	switch {
+	case len(p.Files) > 0:
+		text += "; that host has them in " + strings.Join(p.Files, ", ")
+	case p.Changed > 0:
+		text += "; that host keeps no data on disk, so they are lost"
+	}
+	return text
 }
 
 // Summary says in words for how long the partition lasted, and how many keys collided.

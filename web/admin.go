@@ -32,6 +32,9 @@ func (f *Front) Admin() http.Handler {
 	if f.Hosts != nil {
 		f.hostRoutes(m)
 	}
+	if f.Acknowledge != nil {
+		m.HandleFunc("POST /v1/acknowledge", f.acknowledge)
+	}
 	if f.Members != nil {
 		m.HandleFunc("GET /v1/silent", f.silent)
 		m.HandleFunc("POST /v1/forget", f.forget)

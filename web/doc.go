@@ -55,6 +55,7 @@
 //
 //	GET    /v1/silent                              []cache.SilentMember
 //	GET    /v1/recover?region=R                    Recovery: what recovering an exact region may lose; POST recovers it
+//	POST   /v1/acknowledge                         []cache.Partition: those whose alerts it has ended
 //	POST   /v1/forget                              []cache.SilentMember: body is an id, host/service or host/service.endpoint
 //	POST   /v1/remove?host=H                       cache.HostStatus: takes a host off the list of hosts
 //	POST   /v1/leave                               takes this host off it

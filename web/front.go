@@ -27,6 +27,9 @@ type Front struct {
 	Survey func(ctx context.Context) []cache.Survey
 	// Recover is lateral.Node.Recover; nil: exact regions cannot be recovered here.
 	Recover func(ctx context.Context, region string, confirm bool) (risk string, err error)
+
+	// Acknowledge is lateral.Node.Acknowledge, for Admin. It may be nil.
+	Acknowledge func() ([]cache.Partition, error)
 	// Explain returns what all linked members have under a key.
 	Explain func(ctx context.Context, region, key string) (cache.Explanation, error)
 	// AskJava asks Java nodes what they hold; nil: there are none. See lateral.Node.

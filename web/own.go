@@ -56,14 +56,14 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 const partitionNoted = 24 * time.Hour
 
 // AddOrder adds the primary of a node's ordered regions and their partitions, with a warning about the
-// last one if that is recent.
+// last one if that is recent and not acknowledged.
 func (v *View) AddOrder(st *cache.Status) {
 	v.Order = st.Order
 	if st.Order == nil || len(st.Order.Partitions) == 0 {
 		return
 	}
 	last := &st.Order.Partitions[len(st.Order.Partitions)-1]
-	if st.Now.Sub(last.Ended) < partitionNoted {
+	if !last.Acknowledged && st.Now.Sub(last.Ended) < partitionNoted {
 		v.Warnings = append(v.Warnings, Warning{Kind: WarnNote, Text: last.Summary() + ". The Mesh view has the details"})
 	}
 }

@@ -102,11 +102,11 @@ var regionConditions = []*Condition{
 			"Counters, locks and queues go wrong. lateral doctor names the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."},
 	},
 	{
-		Code: Partition, Level: Warning, Topic: TopicLoss, Headline: "Partition merged", Only: InOverview | InDoctor,
+		Code: Partition, Level: Warning, Topic: TopicLoss, Headline: "Writes given up",
 		Sentence: "{value}",
-		Why:      "each side had its own primary, so a lock may have been granted twice, or a job run twice",
-		Remedy:   "lateral mesh lists the keys. Where that must not happen, use Mode=exact",
-		Sampled:  true, Harmful: true, Linger: time.Hour,
+		Why:      "each side of a partition had its own primary, so answered writes are missing, and a job may have run twice",
+		Remedy:   "lateral import reads the file, best into a spare service. To end this alert, on any host:\n    lateral acknowledge",
+		Find:     findPartitions,
 	},
 	{
 		Code: "stale", Level: Warning, Only: InAlerts,
@@ -162,4 +162,22 @@ func findEvicted(r *cache.RegionStatus, report func(Problem)) {
 // LeaseName names the member that grants a lease.
 func LeaseName(l cache.LeaseStatus) string {
 	return PartyName(cache.Party{Host: l.Host, Service: l.Service, Endpoint: l.Endpoint, Addr: l.Addr})
+}
+
+// findPartitions reports each once, although all nodes know of it.
+func findPartitions(c *Cluster, report func(Problem)) {
+	seen := map[string]bool{}
+	EachNode(func(n *cache.Status, report func(Problem)) {
+		if n.Order == nil {
+			return
+		}
+		for _, p := range n.Order.Partitions {
+			ended := p.Ended.UTC().Format(time.DateTime)
+			if p.Loser == "" || p.Acknowledged || seen[p.Loser+ended] {
+				continue
+			}
+			seen[p.Loser+ended] = true
+			report(Problem{Subject: p.Loser, Value: "a partition ended at " + ended + " UTC, and " + p.Outcome()})
+		}
+	})(c, report)
 }

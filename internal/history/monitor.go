@@ -3,16 +3,15 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"math/bits"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/health"
 )
 
 // A Source is the node that a Monitor observes.
@@ -160,16 +159,9 @@ func (m *Monitor) Mark(text string) {
 	m.journal.mark(m.source.Now(), Finding{Kind: kindMark, Subject: text, Saw: text})
 }
 
-// Partition records that the sides of a partition have been merged. It is a loss if keys have collided.
+// Partition marks the end of a partition on the timeline. Its alert follows from the node's status.
 func (m *Monitor) Partition(p cache.Partition) {
-	if p.Collisions == 0 {
-		m.Mark("reports: " + p.Summary())
-		return
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	f := sampled(health.Partition, "ordered regions", p.Summary(), strings.Join(p.Keys, ", "))
-	m.journal.observe(m.source.Now(), f)
+	m.Mark("reports the end of a partition between " + p.With + " and " + cmp.Or(p.Loser, "this node"))
 }
 
 // CountRequests registers the counter of an API's requests.

@@ -4,6 +4,7 @@ package node
 
 import (
 	"slices"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/mesh/repair"
@@ -28,4 +29,10 @@ func (m membership) predatesViews() bool { return m.Met && !m.Views }
 // awaitsFiles reports whether a host that keeps files has no link. It may still run c582e3b.
 func (e *endpoint) awaitsFiles() bool {
 	return slices.ContainsFunc(e.repairer.Members(), func(m repair.StoredMember) bool { return m.Until != 0 })
+}
+
+// merging is order.Config.Merging. Sides are merged only while a host runs c582e3b.
+func (n *Node) merging(with string, began time.Time) {
+	n.log.Warn("a partition has ended: each side had a primary of its own, so locks and counters were per side",
+		"with", with, "lasted", time.Since(began).Round(time.Millisecond))
 }

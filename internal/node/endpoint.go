@@ -112,6 +112,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 		e.orderLog = changelog.New(n.clock.Node, int(e.c.LogBytes))
 		e.order = transport.Attach(e.mesh, transport.Config{Merging: n.merging, Atomic: n.Atomic()})
 		e.order.Handle(order.Commands, e.serveCommand)
+		e.order.Handle(order.Revocations, e.serveRevocation)
 	}
 	if e.java != nil {
 		e.java.links.Follow(mc.Log)

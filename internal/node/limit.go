@@ -42,10 +42,11 @@ type limiter struct {
 	budget *store.Budget
 	poke   chan struct{} // has room for one: a report has changed
 
-	limit    atomic.Int64           // 0 is none
-	fullPeer atomic.Pointer[string] // the peer for which writes are refused, or nil
-	peerFull atomic.Bool            // a peer evicts or refuses
-	overhead atomic.Int64           // see SetMemoryOverhead; a part of the budget's sum
+	limit    atomic.Int64                 // 0 is none
+	fullPeer atomic.Pointer[string]       // the peer for which writes are refused, or nil
+	smallest atomic.Pointer[smallestCopy] // never nil
+	peerFull atomic.Bool                  // a peer evicts or refuses
+	overhead atomic.Int64                 // see SetMemoryOverhead; a part of the budget's sum
 	refusals atomic.Uint64
 
 	setting sync.Mutex // held to change the limit
@@ -53,6 +54,7 @@ type limiter struct {
 
 func (l *limiter) open(now func() int64) {
 	l.budget = store.NewBudget(now)
+	l.smallest.Store(new(smallestCopy))
 	l.poke = make(chan struct{}, 1)
 }
 
@@ -94,7 +96,12 @@ func stores(op cache.Op) bool {
 	return op == cache.Put || op == cache.PutIfAbsent || op == cache.Update
 }
 
-func (m *memoryEngine) CheckMemory() error { return m.n.limiter.check(m.digest != nil) }
+func (m *memoryEngine) CheckMemory() error {
+	if m.order != nil && m.order.HasViews() {
+		return m.n.limiter.checkOrdered(m.Table().Role())
+	}
+	return m.n.limiter.check(m.digest != nil)
+}
 
 var errOnlyPermanent = fmt.Errorf("%w of keys without a lifetime (MaxObjects, MaxBytes)", cache.ErrFull)
 
@@ -187,6 +194,9 @@ func (n *Node) exchangeReports() store.Pressure {
 	for _, e := range n.endpoints {
 		e.mesh.Supervisor().SetMemory(report)
 		for _, peer := range e.mesh.Roster().PeerMemories() {
+			if !e.sharesMemoryWith(peer.Name) {
+				continue
+			}
 			highest = max(highest, store.Pressure(peer.Pressure))
 			overflowed = slices.AppendSeq(overflowed, strings.Lines(peer.Overflowed))
 			if stopsWrites(peer.Memory, limit) && (full == nil || peer.Name < *full) {
@@ -238,6 +248,9 @@ func (n *Node) Memory() cache.MemoryStatus {
 	}
 	if peer := l.fullPeer.Load(); peer != nil && !st.Refusing {
 		st.Refusing, st.Peer = true, *peer
+	}
+	if !l.budget.AdmitCopy() && !st.Refusing {
+		st.Full, st.Refusing, st.Peer = true, true, l.smallest.Load().host
 	}
 	st.Evictions, st.SessionEvictions = l.budget.Evictions()
 	for _, r := range n.regions.all() {

@@ -57,7 +57,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	mode := m.chooseEndpoints(c)
 	if c.Mode == ccf.ModeOrdered && mode.Replicated() {
 		m.order = m.endpoints[0].order
-		s.LogTime = m.order.LogTime
+		s.LogTime, s.Order = m.order.LogTime, evictionOrder{m.order, &n.persistence}
 	}
 	var digest merge.Digest // stays a nil interface where there is none
 	if mode.Replicated() {
@@ -81,7 +81,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	m.persists = c.Persist && !mode.Invalidated() && m.observed == "" && n.persistence.store != nil
 	switch {
 	case m.persists && m.order != nil:
-		s.Journal = n.persistence.store.OrderedJournal(c.Name, region.ChangesContent)
+		s.Journal = n.persistence.store.OrderedJournal(n.storedName(c.Name, true), region.ChangesContent)
 	case m.persists:
 		s.Journal = n.persistence.store.Journal(c.Name)
 	}

@@ -31,8 +31,6 @@ type replicaView interface {
 	Forgot() uint64
 	Unseen() uint64
 	SetMerger(merge.Merger)
-	WatchPartition(*merge.PartitionWatch)
-	EndPartitionWatch(*merge.PartitionWatch)
 }
 
 func (m *memoryEngine) Watch(room int) *region.Watcher { return m.Watchers().Watch(room) }

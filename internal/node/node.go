@@ -20,7 +20,6 @@ import (
 	"lateral/ccf"
 	"lateral/internal/bulk"
 	"lateral/internal/mutant"
-	"lateral/internal/order/partition"
 	"lateral/internal/vfs"
 )
 
@@ -70,7 +69,7 @@ type Node struct {
 	remotes          remotes
 	recording        recording
 	limiter          limiter
-	partitions       partition.History
+	forks            forks
 	stateDir         string
 	fs               vfs.FS
 	persistence      persistence
@@ -124,6 +123,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		c.MaxMemory = *n.ccf.MaxMemory
 	}
 	n.openPersistence(c.MaxMemory)
+	n.openForks()
 	for _, a := range n.ccf.Auxiliaries {
 		if a.Lateral == nil {
 			continue
@@ -212,6 +212,7 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(func() error { return n.regions.housekeep(ctx) })
 	g.Go(func() error { return n.regions.expire(ctx) })
 	g.Go(func() error { n.watchMemory(ctx); return nil })
+	g.Go(func() error { n.spreadForks(ctx); return nil })
 	g.Go(func() error { n.runExact(ctx); return nil })
 	if n.roster != nil {
 		g.Go(func() error { n.roster.run(ctx); return nil })

@@ -114,6 +114,11 @@ func (x orderedEngine) check(c cache.Command) error {
 func (x orderedEngine) WritesThrough() bool { return x.through() }
 
 func (x orderedEngine) DoHere(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	if stores(c.Op) {
+		if err := x.CheckMemory(); err != nil {
+			return cache.Reply{}, err
+		}
+	}
 	return x.memoryEngine.do(ctx, c, false)
 }
 
@@ -173,6 +178,6 @@ func (n *Node) orderStatus() *cache.OrderStatus {
 	}
 	e := n.orderedEndpoint()
 	st := e.order.Status()
-	st.Endpoint, st.Partitions = e.name, n.partitions.List()
+	st.Endpoint, st.Partitions = e.name, n.forks.records.List(n.host+"/"+n.service)
 	return &st
 }

@@ -4,7 +4,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -42,7 +41,7 @@ func (e *endpoint) orderedSettings(name string) ccf.Region {
 	}
 	settings = (&ccf.Config{}).DatabaseRegion()
 	settings.Name, settings.Mode, settings.Auxiliaries = name, ccf.ModeOrdered, []string{e.name}
-	settings.Persist = e.orderedFiles() != nil // a restart finds it unused, and so has this host refilled
+	settings.Persist = e.orderedFiles() != nil
 	return settings
 }
 
@@ -69,7 +68,7 @@ func (m *memoryEngine) applyLogged(now int64, changes []replica.Change) error {
 	for i := range changes {
 		c, e := &changes[i], &changes[i].Element
 		m.n.noteOrdered(e)
-		_, err := m.Apply(now, cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,
+		err := m.Follow(now, &cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,
 			Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed, Caller: c.Caller})
 		if err != nil {
 			return err
@@ -109,6 +108,7 @@ func (c orderedCopy) Clear() {
 }
 
 func (c orderedCopy) Filled(ctx context.Context) {
+	c.n.settleFork(ctx) // first, since a restart finds the fork again only in the old files
 	if store := c.orderedFiles(); store != nil {
 		store.EndRefill(ctx) // the store reports its own trouble, and the host goes on from memory
 	}
@@ -124,19 +124,4 @@ func (c orderedCopy) Keys() (sum int) {
 	return sum
 }
 
-func (c orderedCopy) Size() (sum int64) {
-	for _, m := range c.orderedRegions() {
-		data, _ := m.Memory()
-		sum += data
-	}
-	return sum
-}
-
-func (c orderedCopy) Fits(size int64) error {
-	if limit := share(c.n.MaxMemory(), dataShare); limit > 0 && size > limit {
-		return fmt.Errorf("%w; raise the maxmemory of this host", cache.ErrMemory)
-	}
-	return nil
-}
-
-func (c orderedCopy) SetAside(order.Fork) error { return nil }
+func (c orderedCopy) SetAside(f order.Fork) error { return c.n.setAside(f) }

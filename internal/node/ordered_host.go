@@ -49,7 +49,7 @@ func (n *Node) openOrder() error {
 	h := order.Host{
 		Name: n.host + "/" + n.service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
 		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: orderedCopy{e}, Records: e.orderLog,
-		HasIP: n.hasIP, MayFound: e.foundsViews, AwaitsFiles: e.awaitsFiles, MemoryLimit: n.MaxMemory, PrimaryClock: e.followClock, Leads: n.time.setPrimary,
+		HasIP: n.hasIP, MayFound: e.foundsViews, AwaitsFiles: e.awaitsFiles, MemoryLimit: n.limiter.budget.Room, PrimaryClock: e.followClock, Leads: n.time.setPrimary,
 	}
 	for _, r := range e.orderedConfigs() {
 		h.Patience, h.AckTimeout = max(h.Patience, r.PersistWait), max(h.AckTimeout, r.AckTimeout)

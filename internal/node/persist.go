@@ -24,8 +24,10 @@ type persistence struct {
 	warnings []diskWarning  // of the start
 	mark     string         // see order.Host
 	inexact  bool
+	damaged  bool
 
-	outdated atomic.Pointer[string] // the warning of SetFilesAside
+	restoresCopy atomic.Bool            // the ordered regions have a position in the log, and the view is not read yet
+	outdated     atomic.Pointer[string] // the warning of SetFilesAside
 }
 
 // The bounds of the queue for the disk, which is a sixteenth of the memory limit.
@@ -91,7 +93,7 @@ func (n *Node) persistBytes() (sum int64) {
 
 func (n *Node) snapshot(s *persist.Snapshot) error {
 	for _, m := range n.persistent() {
-		if err := s.Region(m.Name()); err != nil {
+		if err := s.Region(n.storedName(m.Name(), m.order != nil)); err != nil {
 			return err
 		}
 		if err := m.Snapshot(s, m.keepsTombstones(), s.Flush); err != nil {

@@ -63,7 +63,8 @@ func (n *Node) loadFiles() error {
 			n.wall().UTC().Format(time.DateTime), n.dataDir(), loaded.End.UTC().Format(time.DateTime))
 	}
 	n.warnOfFiles(&loaded)
-	p.inexact = loaded.AfterMark || len(loaded.Damage) > 0 || len(loaded.Unused) > 0
+	p.damaged = len(loaded.Damage) > 0
+	p.inexact = loaded.AfterMark || p.damaged || len(loaded.Unused) > 0
 	if !loaded.Holes {
 		p.mark = loaded.Mark
 	}
@@ -75,6 +76,8 @@ func (n *Node) loadFiles() error {
 		e.repairer.Restore(e.stored(&loaded))
 	}
 	p.store.Start()
+	p.restoresCopy.Store(p.mark != "")
+	defer p.restoresCopy.Store(false)
 	keys := 0
 	for _, m := range n.persistent() {
 		m.EndRestore(n.now())
@@ -91,11 +94,29 @@ func (n *Node) loadFiles() error {
 	return nil
 }
 
+// loggedPrefix begins the stored name of a region that this host holds only because the log of its primary names it.
+const loggedPrefix = "\x00"
+
+func (n *Node) storedName(region string, ordered bool) string {
+	if settings, _ := n.ccf.Region(region); ordered && (settings.Mode != ccf.ModeOrdered || !n.keeps(region)) {
+		return loggedPrefix + region
+	}
+	return region
+}
+
+// keeps reports whether the configuration has a region kept in files.
+func (n *Node) keeps(region string) bool {
+	settings, declared := n.ccf.Region(region)
+	unservedDatabase := !declared && strings.HasPrefix(region, ccf.DatabasePrefix)
+	return settings.Persist && !unservedDatabase
+}
+
 // openPersistent returns a region that the files name, or nil if it is not kept in them any more.
 func (n *Node) openPersistent(name string) *memoryEngine {
-	settings, declared := n.ccf.Region(name)
-	unservedDatabase := !declared && strings.HasPrefix(name, ccf.DatabasePrefix)
-	if !settings.Persist || unservedDatabase {
+	name, logged := strings.CutPrefix(name, loggedPrefix)
+	if e := n.orderedEndpoint(); logged && e != nil {
+		e.orderedRegion(name)
+	} else if !n.keeps(name) {
 		return nil
 	}
 	if _, err := n.regions.get(name); err != nil {
@@ -116,7 +137,7 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 	}
 	if len(loaded.Unused) > 0 {
 		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("the data of %s is not restored, because this node does not keep such a region; its files are kept in %s",
-			strings.Join(loaded.Unused, ", "), loaded.AsideDir)))
+			strings.ReplaceAll(strings.Join(loaded.Unused, ", "), loggedPrefix, ""), loaded.AsideDir)))
 	}
 	if _, real := n.fs.(vfs.OS); real && host.InMemory(n.dataDir()) {
 		text := n.dataDir() + " is in memory, and does not outlast a reboot; choose a state directory on a disk"

@@ -96,8 +96,8 @@ type Host struct {
 	// These must not block.
 	HasIP        func(ip string) bool
 	MayFound     func() bool
-	AwaitsFiles  func() bool // of a host that may run c582e3b
-	MemoryLimit  func() int64
+	AwaitsFiles  func() bool        // of a host that may run c582e3b
+	MemoryLimit  func() int64       // for the copy, as its Size counts; 0 is none
 	PrimaryClock func(ms int64)     // is given the time of the primary that this host follows
 	Leads        func(company bool) // is called again and again on the primary; may be nil
 }
@@ -115,6 +115,8 @@ type Copy interface {
 	// Keys and Size must not block. Size is what a follower passes to Fits.
 	Keys() int
 	Size() int64
+	// Limit gives the primary the smallest MemoryLimit of the other current copies, or 0. It must not block.
+	Limit(bytes int64, host string)
 	Export(to *replica.Refill) error
 
 	// A refill has the steps Fits, SetAside after a fork, Clear, Restore and Apply, and Filled.

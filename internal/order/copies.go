@@ -3,7 +3,6 @@
 package order
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -60,7 +59,7 @@ func (o *Order) endLead() {
 	o.followers, o.state.Claim, o.state.Served = nil, 0, false
 	o.leading.Store(false)
 	o.alone.Store(false)
-	o.copyLimit.Store(0)
+	o.host.Copy.Limit(0, "")
 }
 
 func (o *Order) followerOf(process cache.NodeID) *follower {
@@ -77,6 +76,7 @@ func (o *Order) awaitCopies(listed []cache.NodeID) {
 		o.followerOf(process).joined = false
 	}
 	var limit int64
+	var smallest string
 	for process, f := range o.followers {
 		f.listed = slices.Contains(listed, process)
 		switch {
@@ -87,11 +87,11 @@ func (o *Order) awaitCopies(listed []cache.NodeID) {
 			f.needsRefill = false
 			offer := binary.AppendUvarint([]byte{offerMessage}, f.subscription)
 			f.member.link.Send(binary.AppendUvarint(offer, uint64(o.host.Copy.Size())), true)
-		case f.listed && f.member.state.Limit > 0:
-			limit = min(cmp.Or(limit, f.member.state.Limit), f.member.state.Limit)
+		case f.listed && f.member.state.Limit > 0 && (limit == 0 || f.member.state.Limit < limit):
+			limit, smallest = f.member.state.Limit, f.member.received.Name
 		}
 	}
-	o.copyLimit.Store(limit)
+	o.host.Copy.Limit(limit, smallest)
 	o.alone.Store(len(o.followers) == 0 && o.host.Files == nil)
 }
 
@@ -153,7 +153,8 @@ func (o *Order) receiveSubscribe(m *member, text string) error {
 	}
 	f := o.followerOf(m.process)
 	f.member, f.subscription, f.whole, f.notified = m, s.ID, false, 0
-	if v.Contains(s.Position) {
+	fits := f.listed || m.state.Limit == 0 || o.host.Copy.Size() <= m.state.Limit // else it refuses the offer
+	if fits && v.Contains(s.Position) {
 		f.feed, _ = o.log.Resume(s.ID, s.Position) // nil if the log is too short
 	}
 	switch {

@@ -72,9 +72,6 @@ func (o *Order) Replicas() (n int) {
 	return n - 1
 }
 
-// CopyLimit returns, on the primary, the smallest memory limit of the other current copies. 0 is none.
-func (o *Order) CopyLimit() int64 { return o.copyLimit.Load() }
-
 // Transferred returns a number that changes while a refill gets on.
 func (o *Order) Transferred() uint64 { return o.transferred.Load() }
 

@@ -14,11 +14,11 @@ func (o *Order) Append(c *cache.Change) (taken bool) {
 	if !o.HasViews() {
 		return false
 	}
-	if o.writers.Load() > 0 && c.Hash == 0 {
+	if o.writers.Load() > 0 {
 		o.log.Append(c)
 		return true
 	}
-	term := o.Enter() // an eviction has none
+	term := o.Enter() // a renewal for an old peer has none
 	if term != nil {
 		o.log.Append(c)
 		o.Leave()

@@ -43,9 +43,8 @@ type Order struct {
 	fitness atomic.Uint32
 	busy    atomic.Bool // see PrimaryBusy
 
-	leading     atomic.Bool // it is the primary of the view
-	alone       atomic.Bool // and has neither followers nor files
-	copyLimit   atomic.Int64
+	leading     atomic.Bool   // it is the primary of the view
+	alone       atomic.Bool   // and has neither followers nor files
 	lastCommit  atomic.Uint64 // the number of the last commit
 	transferred atomic.Uint64
 

@@ -22,9 +22,10 @@ type Service byte
 
 // The services.
 const (
-	barrier  Service = iota // it does nothing, and is committed like a write
-	Commands                // a cache.Command
-	RESP                    // commands of a Redis client
+	barrier     Service = iota // it does nothing, and is committed like a write
+	Commands                   // a cache.Command
+	RESP                       // commands of a Redis client
+	Revocations                // the deletions of a history that was given up; see package fork
 	services
 )
 

@@ -39,6 +39,21 @@ func (o *Order) Enter() *Term {
 	return t
 }
 
+// Join is Enter for a change that the primary makes by itself. It also succeeds while the last writers of a term
+// finish, since they may need room.
+func (o *Order) Join() (entered bool) {
+	for writers := o.writers.Load(); writers > 0; writers = o.writers.Load() {
+		joined := o.writers.CompareAndSwap(writers, writers+1)
+		if joined {
+			return true
+		}
+	}
+	return o.Enter() != nil
+}
+
+// Writing reports whether this member acts, or still has writers.
+func (o *Order) Writing() bool { return o.Acts() || o.writers.Load() > 0 }
+
 // Acts reports whether this member is the primary.
 func (o *Order) Acts() bool { return o.term.Load() != nil }
 

@@ -206,6 +206,7 @@ func (o *Order) stepViews() view.Output {
 			o.config.Logger.Error("all hosts with the data have ended before this one had its copy; the ordered regions start empty")
 			o.clearCopy()
 			o.log.Reset(view.Position{}, false)
+			o.tasks.Go(func() { o.host.Copy.Filled(o.life) })
 		}
 		o.mu.Lock()
 	}

@@ -197,7 +197,7 @@ func (h *head) encode() []byte {
 func readHead(r *valuecodec.Reader) head {
 	h := head{last: r.Byte() == 1, time: int64(r.Uint64()), owner: cache.NodeID(r.Uint64()), stable: r.Uint64(), notes: map[string]string{}}
 	for n := r.Uvarint(); n > 0 && r.Bad == ""; n-- {
-		h.regions = append(h.regions, strings.Clone(r.TextUpTo(cache.MaxRegion)))
+		h.regions = append(h.regions, strings.Clone(r.Text()))
 	}
 	for n := r.Uvarint(); n > 0 && r.Bad == ""; n-- {
 		name := strings.Clone(r.Text())

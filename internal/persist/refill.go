@@ -40,11 +40,11 @@ func (s *Store) BeginRefill() {
 }
 
 // EndRefill returns when the files have what the ordered regions hold now; these may change meanwhile. After an
-// error, which a failing or stalled disk causes early, the Store keeps trying.
+// error, which a failing or stalled disk causes early, the Store keeps trying. It does nothing if ctx has ended before.
 func (s *Store) EndRefill(ctx context.Context) error {
-	saved := s.queue.endRefill()
+	saved := s.queue.endRefill(ctx)
 	if saved == nil {
-		return nil
+		return ctx.Err()
 	}
 	s.queue.wakeWriter()
 	tick := time.NewTicker(writeEvery)
@@ -76,9 +76,12 @@ func (s *Store) lastFailure() error {
 	return cmp.Or(s.failure, s.bloated)
 }
 
-func (q *queue) endRefill() (saved <-chan struct{}) {
+func (q *queue) endRefill(ctx context.Context) (saved <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if ctx.Err() != nil { // the next refill may have begun
+		return nil
+	}
 	if q.refill == refilling {
 		q.refill = refilled
 	}

@@ -208,6 +208,7 @@ func (b *Budget) evict() (fits bool) {
 	fits = true
 	if b.exceeded(0) {
 		b.reviewTolerance()
+		b.expireFollowers(b.now())
 		fits = b.evictLocked(b.now())
 	}
 	b.evictForCopy()

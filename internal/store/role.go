@@ -99,6 +99,7 @@ func (b *Budget) addOrdered(bytes int64) {
 func (b *Budget) Room() int64 {
 	limit := b.limit.Load()
 	others := b.used.Load() - b.ordered.Load()
+	others -= others % max(slack(limit), 1) // so that the result seldom changes
 	return limit - min(max(others, 0), limit/2)
 }
 
@@ -114,6 +115,21 @@ func (b *Budget) reviewTolerance() {
 		}
 	}
 	b.tolerance.Store(min(evictable, Tolerance(b.limit.Load())))
+}
+
+// expireFollowers makes room by what the log has ended. The primary may have freed that long ago, and logs no expiry.
+func (b *Budget) expireFollowers(now int64) {
+	for _, t := range *b.tables.Load() {
+		for freed := t.Role() == Follower; freed && b.exceeded(0); {
+			before := t.Len()
+			for _, x := range t.candidates(nil, now, sampleSize) {
+				if x.order == 0 {
+					t.evictCandidate(now, x)
+				}
+			}
+			freed = t.Len() < before
+		}
+	}
 }
 
 // evictForCopy evicts down to the bound of SetCopyRoom. The caller holds mu.

@@ -286,6 +286,9 @@ func (t *Table) evictCandidate(now int64, x candidate) (gone, evicted bool) {
 		t.hooks.Expire(now, e.Key(), t.Hash(e.Key()))
 		return true, false
 	}
+	if t.Role() == Follower {
+		return false, false
+	}
 	if t.hooks.Chosen != nil && e.shared && e.Hidden() == nil {
 		t.hooks.Chosen(e.Key(), e.Stamp(), x.heat)
 	}

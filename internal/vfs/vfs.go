@@ -120,12 +120,20 @@ func ReadFile(fsys FS, path string) ([]byte, error) {
 
 // ReplaceFile leaves the old or the new content after a power failure.
 func ReplaceFile(fsys FS, path string, content []byte) error {
+	return WriteFile(fsys, path, func(to io.Writer) error {
+		_, err := to.Write(content)
+		return err
+	})
+}
+
+// WriteFile is ReplaceFile for content that a function writes.
+func WriteFile(fsys FS, path string, write func(io.Writer) error) error {
 	temporary := path + "~"
 	f, err := fsys.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_TRUNC)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(content, 0)
+	err = write(io.NewOffsetWriter(f, 0))
 	err = errors.Join(err, f.Sync(), f.Close())
 	if err == nil {
 		err = fsys.Rename(temporary, path)

@@ -19,6 +19,7 @@ export function show(order) {
     put(tr.children[1], millis(Date.parse(p.ended) - Date.parse(p.began)))
     put(tr.children[2], line(p.with))
     put(tr.children[3], number(p.collisions))
+    put(tr.children[5], p.loser ? `${number(p.changed ?? 0)} changed on ${line([p.loser, ...p.files ?? []].join(', '))}` : '')
     const keys = (p.keys ?? []).map(line)
     if (p.collisions > keys.length) keys.push('and others')
     fill($('ul', tr), keys, key => key, key => el('li', {}, el('bdi', {}, key)))
@@ -40,7 +41,7 @@ function showHosts(hosts) {
 }
 
 function row() {
-  const tr = cells(5, [3])
+  const tr = cells(6, [3])
   tr.children[4].append(el('ul', { class: 'plain' }))
   return tr
 }

@@ -46,7 +46,6 @@ func (d *Decision) set(action Action, stamp cache.Stamp) {
 // decides, or leaves in c the version that the next one decides on.
 func (l *Layer) DecidePut(c *cache.Command, w *store.Write, d *Decision) {
 	l.collisions.find(c, w)
-	l.findPartitionCollision(c, w)
 	if store.IsCollection(&c.Value) || store.IsCollection(&w.Prev.Value) {
 		done := l.mergeCollection(c, w, d)
 		if done {
@@ -114,7 +113,6 @@ func (l *Layer) decideAdmitted(c *cache.Command, w *store.Write, d *Decision) {
 
 // DecideRemoval is DecidePut for the removal of a key by a peer or a tier.
 func (l *Layer) DecideRemoval(c *cache.Command, w *store.Write, d *Decision) {
-	l.findPartitionCollision(c, w)
 	prev := &w.Prev
 	if store.IsCollection(&prev.Value) && FromPeer(c.Origin) {
 		done := l.mergeCollection(c, w, d)

@@ -62,8 +62,7 @@ type Layer struct {
 	evictedShared atomic.Bool   // an element that peers may keep was evicted; Lacks clears it
 	resyncDue     atomic.Bool   // replicas may differ; ResyncDue clears it
 
-	merger    atomic.Pointer[Merger]         // nil if there is none
-	partition atomic.Pointer[PartitionWatch] // nil unless sides are being merged
+	merger atomic.Pointer[Merger] // nil if there is none
 }
 
 // New makes the layer over an empty table.

@@ -140,8 +140,6 @@ func TestNilLayerKeepsNothing(t *testing.T) {
 	l.Forget(1)
 	l.RecordStable()
 	l.SetMerger(nil)
-	l.WatchPartition(nil)
-	l.EndPartitionWatch(nil)
 	l.Each(func(cache.Element) bool { panic("an element") })
 	_, leaves := l.Tombstone(new(store.Write), "k", cache.Application, at(0, 1), nil)
 	_, shared := l.Shared("k")

@@ -7,6 +7,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/rdb"
+	"lateral/internal/rdb/export"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/store/collection"
 )
@@ -25,25 +26,8 @@ func ClockOf[R interface {
 	return Clock{r.Now(), r.Ahead()}
 }
 
-var exportedKinds = [...]rdb.Kind{
-	collection.None:      rdb.String,
-	collection.Hash:      rdb.Hash,
-	collection.Set:       rdb.Set,
-	collection.SortedSet: rdb.SortedSet,
-	collection.List:      rdb.List,
-	collection.Stream:    rdb.Stream,
-}
-
-// onHost converts a time of the region, and onRegion one of the host. Zero and less stand for none, and stay.
-func (c Clock) onHost(t int64) int64   { return shifted(t, -c.Ahead) }
-func (c Clock) onRegion(t int64) int64 { return shifted(t, c.Ahead) }
-
-func shifted(t, by int64) int64 {
-	if t <= 0 || t > math.MaxInt64/2 {
-		return t
-	}
-	return max(t+by, 1)
-}
+// onRegion converts a time of the host.
+func (c Clock) onRegion(t int64) int64 { return export.Shifted(t, c.Ahead) }
 
 // Export returns a value without its lifetime. The result shares its strings.
 func Export(v *keyspace.Value, at Clock) (out rdb.Value, found bool, err error) {
@@ -51,8 +35,8 @@ func Export(v *keyspace.Value, at Clock) (out rdb.Value, found bool, err error) 
 		return out, false, nil
 	}
 	kind := v.Kind()
-	out.Kind = exportedKinds[kind]
 	if kind == collection.None {
+		out.Kind = rdb.String
 		out.Text, err = v.Text()
 		return out, true, err
 	}
@@ -60,55 +44,7 @@ func Export(v *keyspace.Value, at Clock) (out rdb.Value, found bool, err error) 
 	if err != nil || all.Len() == 0 {
 		return out, false, err
 	}
-	if kind == collection.Stream {
-		out.Stream = exportStream(all, at)
-		return out, true, nil
-	}
-	out.Members = make([]rdb.Member, 0, all.Len())
-	for _, m := range keyspace.Listed(all) {
-		out.Members = append(out.Members, exportMember(kind, m, at))
-	}
-	return out, true, nil
-}
-
-func exportMember(kind collection.Kind, m *collection.Member, at Clock) rdb.Member {
-	switch kind {
-	case collection.List:
-		return rdb.Member{Name: m.Value}
-	case collection.SortedSet:
-		return rdb.Member{Name: m.Name, Score: collection.ParseScore(m.Value)}
-	}
-	return rdb.Member{Name: m.Name, Value: m.Value, Expires: at.onHost(m.Deadline())}
-}
-
-func exportStream(all *collection.Collection, at Clock) *rdb.StreamValue {
-	state := all.StreamState()
-	s := &rdb.StreamValue{LastID: rdb.ID(state.LastID), MaxDeleted: rdb.ID(state.MaxDeleted), Added: uint64(state.Added)}
-	var previous collection.ID
-	for m := range all.Range(all.Seek(collection.ID{}, false), all.Len(), false) {
-		id, words := m.Entry()
-		if id.Compare(previous) <= 0 { // two nodes of a replicated region gave out one ID, which no file may have
-			id = collection.ID{Time: previous.Time, Seq: previous.Seq + 1}
-		}
-		s.Entries = append(s.Entries, rdb.StreamEntry{ID: rdb.ID(id), Words: words})
-		previous = id
-	}
-	if previous.Compare(state.LastID) > 0 {
-		s.LastID = rdb.ID(previous)
-	}
-	for _, g := range all.Groups() {
-		group := rdb.Group{Name: g.Name, LastID: rdb.ID(g.LastDelivered), Read: g.EntriesRead}
-		for _, c := range all.Consumers(g.Name) {
-			group.Consumers = append(group.Consumers, rdb.Consumer{Name: c.Name, Seen: at.onHost(c.Seen), Active: at.onHost(c.Active)})
-		}
-		for p := range all.Pending(g.Name).All() {
-			group.Pending = append(group.Pending, rdb.Pending{
-				ID: rdb.ID(p.ID), Consumer: p.Consumer, Delivered: at.onHost(p.Delivered), Deliveries: uint64(p.Deliveries),
-			})
-		}
-		s.Groups = append(s.Groups, group)
-	}
-	return s
+	return export.Collection(all, keyspace.Listed, at.Ahead), true, nil
 }
 
 // Import returns the value of a Put that replaces a key of a region. It does not exist if all its fields

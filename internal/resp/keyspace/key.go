@@ -30,10 +30,7 @@ func (s *Session) Key(arg []byte) Key {
 	return Key{r, nameOf(key)}
 }
 
-// escape is the prefix of keys that would otherwise have a special meaning in JCS, or are not
-// valid there: those that are empty, begin with NUL, or end with the separator that makes a
-// removal one by prefix.
-const escape = "\x00s"
+const escape = jcs.KeyEscape
 
 // nameOf returns the name in the cache for a client's key. A Java object that is not a String
 // has a text by which clients name it (jcs.KeyName).
@@ -49,11 +46,5 @@ func nameOf(key string) string {
 
 // ClientKey returns the key by which clients name an element. Members of groups have none.
 func ClientKey(name string) (key string, ok bool) {
-	if key, escaped := strings.CutPrefix(name, escape); escaped {
-		return key, true
-	}
-	if name[0] == 0 || strings.HasPrefix(name, jcs.KeyMark) {
-		return jcs.KeyName(name)
-	}
-	return name, true
+	return jcs.ClientKey(name)
 }

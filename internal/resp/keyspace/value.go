@@ -67,12 +67,7 @@ func (v *Value) Text() (string, error) {
 }
 
 func textOf(v cache.Value) string {
-	if v.Form == cache.FormJava {
-		if text, ok := jcs.Text(v); ok {
-			return text
-		}
-	}
-	return v.Bytes
+	return jcs.ClientText(v)
 }
 
 // Members returns a collection of one of some kinds; an absent key is an empty one of the first.

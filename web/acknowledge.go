@@ -1,0 +1,21 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"context"
+	"net/http"
+
+	"lateral/cache"
+)
+
+func (f *Front) acknowledge(w http.ResponseWriter, r *http.Request) {
+	ended, err := f.Acknowledge()
+	answerOrFail(w, append([]cache.Partition{}, ended...), err)
+}
+
+// Acknowledge is lateral.Node.Acknowledge at the service.
+func (c *Client) Acknowledge(ctx context.Context) (ended []cache.Partition, err error) {
+	err = c.ask(ctx, http.MethodPost, "/v1/acknowledge", nil, &ended)
+	return ended, err
+}
