@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ballot
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+var voters = []uint64{1, 2, 3}
+
+// Voters campaign, restart and lose messages at random. At the end one gets through.
+func TestVotersAgree(t *testing.T) {
+	for seed := range uint64(300) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		ballots := []*Ballot{New(1, voters, nil), New(2, voters, nil), New(3, voters, nil)}
+		var queue []Message
+		decided := map[string]bool{}
+		collect := func(b *Ballot) {
+			queue = append(queue, b.TakeMessages()...)
+			if len(b.Decided()) > 0 {
+				decided[string(b.Decided())] = true
+			}
+		}
+		deliver := func(i int) {
+			m, err := Decode(queue[i].Encode())
+			queue = slices.Delete(queue, i, i+1)
+			if err = cmp.Or(err, ballots[m.To()-1].Receive(m)); err != nil {
+				t.Fatal(seed, err)
+			}
+			collect(ballots[m.To()-1])
+		}
+		for step := range 80 {
+			switch i, choice := r.IntN(3), r.IntN(12); {
+			case choice == 0 || len(queue) == 0:
+				ballots[i].Campaign(fmt.Append(nil, step))
+				collect(ballots[i])
+			case choice == 1:
+				ballots[i] = New(voters[i], voters, ballots[i].State())
+			case choice == 2:
+				queue = queue[1:]
+			default:
+				deliver(r.IntN(len(queue)))
+			}
+		}
+		for i := range 6 {
+			ballots[i%3].Campaign([]byte("last"))
+			for collect(ballots[i%3]); len(queue) > 0; {
+				deliver(0)
+			}
+		}
+		if len(decided) != 1 {
+			t.Fatalf("seed %d: decided %v", seed, decided)
+		}
+	}
+}
+
+func FuzzMessage(f *testing.F) {
+	candidate := New(2, voters, nil)
+	candidate.Campaign([]byte("x"))
+	f.Add(candidate.TakeMessages()[0].Encode())
+	f.Fuzz(func(t *testing.T, text []byte) {
+		m, err := Decode(text)
+		if err != nil {
+			return
+		}
+		b := New(1, voters, &State{Term: 5, Vote: 3})
+		b.Receive(m)
+		if s := b.State(); s.Term < 5 || (s.Term == 5 && s.Vote != 3) {
+			t.Errorf("the vote is taken back: %+v", s)
+		}
+	})
+}

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestScenarios plays testdata/scenarios.txt, whose head has the format.
+func TestScenarios(t *testing.T) {
+	text, err := os.ReadFile("testdata/scenarios.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, scenario := range strings.Split(strings.ReplaceAll(string(text), "\r", ""), "\n\n")[1:] {
+		name, steps, _ := strings.Cut(scenario, "\n")
+		kinds, steps, _ := strings.Cut(steps, ":")
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(kinds)
+			for step := range strings.SplitSeq(steps, ";") {
+				w.play(strings.TrimSpace(step))
+			}
+			if w.failure != "" {
+				t.Error(w.failure)
+			}
+		})
+	}
+}
+
+func (w *world) play(step string) {
+	what, want, _ := strings.Cut(step, " ")
+	d, err := time.ParseDuration(step)
+	switch {
+	case err == nil:
+		w.run(d)
+	case what == "is":
+		if got := w.roles(); got != want {
+			w.fail("the roles are %s, and not %s", got, want)
+		}
+	case what == "listed":
+		if got := len(w.hosts[max(w.primary(), 0)].record.View.hosts()); fmt.Sprint(got) != want {
+			w.fail("%d hosts are listed, and not %s", got, want)
+		}
+	default:
+		var e event
+		fmt.Sscan(step, &e.what, &e.host, &e.other)
+		w.apply(e)
+	}
+}
+
+func (w *world) roles() (roles string) {
+	for _, h := range w.hosts {
+		switch {
+		case !w.reads(&h):
+			roles += "-"
+		case h.out.Writes:
+			roles += "P"
+		default:
+			roles += "f"
+		}
+	}
+	return roles
+}
+
+func TestSuspendedHostHasNoLease(t *testing.T) {
+	for _, kinds := range []string{"dd", "ddd"} {
+		for i := range 2 {
+			w := newWorld(kinds) // with heartbeats under way
+			w.hosts[i].machine.Suspended(w.time())
+			for other := range w.hosts {
+				w.ways[i][other] = cut
+			}
+			w.run(beat)
+			if w.reads(&w.hosts[i]) {
+				t.Errorf("host %d of %s reads", i, kinds)
+			}
+		}
+	}
+}
+
+func TestContains(t *testing.T) {
+	a, b, c, d := EpochID{First: 1}, EpochID{First: 3}, EpochID{First: 5}, EpochID{First: 7}
+	v := &View{Epochs: []Epoch{
+		{EpochID: a},
+		{EpochID: b, Start: Position{Epoch: a, Index: 10}},
+		{EpochID: c, Start: Position{Epoch: b, Index: 20}}, // no later primary had its writes
+		{EpochID: d, Start: Position{Epoch: b, Index: 15}},
+	}}
+	for p, want := range map[Position]bool{
+		{}: false, {Epoch: a, Index: 10}: true, {Epoch: a, Index: 11}: false, {Epoch: a, Index: 5, Inexact: true}: false,
+		{Epoch: b, Index: 15}: true, {Epoch: b, Index: 16}: false, {Epoch: c, Index: 15}: true, {Epoch: c, Index: 21}: false,
+		{Epoch: d, Index: 99}: true, {Epoch: EpochID{First: 7, Process: 9}}: false,
+	} {
+		if v.Contains(p) != want {
+			t.Errorf("%+v: want %v", p, want)
+		}
+	}
+}

@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"flag"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// search tries every event after every step of a world that is more than a heartbeat, up to a number of events.
+// The events slow and stall let any message be overtaken. It returns the number of runs.
+func search(t *testing.T, w *world, events int) (runs int) {
+	horizon := lease + 2*beat
+	if len(w.hosts) == 2 {
+		horizon = settings.TakeoverAfter + 2*beat
+	}
+	if len(w.story) == 0 {
+		horizon = beat
+	}
+	for end, eventful := w.now+horizon, true; w.now < end && w.failure == ""; eventful = w.next() {
+		if events == 0 || !eventful {
+			continue
+		}
+		for _, e := range w.events() {
+			branch := w.clone()
+			branch.apply(e)
+			runs += search(t, branch, events-1)
+		}
+	}
+	w.recover()
+	if w.failure != "" {
+		t.Fatal(w.failure)
+	}
+	return runs + 1
+}
+
+func TestSearch(t *testing.T) {
+	for _, kinds := range []string{"dd", "ddw", "ddd"} {
+		t.Run(kinds, func(t *testing.T) {
+			t.Parallel()
+			t.Log(search(t, newWorld(kinds), *depth), "runs")
+		})
+	}
+}
+
+var (
+	depth = flag.Int("events", 2, "the number of faults that TestSearch combines")
+	walks = flag.Int("walks", 100, "the number of seeds of TestRandomWalks")
+)
+
+// Long runs, with more faults and hosts than the search can afford.
+func TestRandomWalks(t *testing.T) {
+	for _, kinds := range []string{"dd", "ddw", "ddd", "dddd", "ddddd"} {
+		t.Run(kinds, func(t *testing.T) {
+			t.Parallel()
+			first := newWorld(kinds)
+			for seed := range uint64(*walks) {
+				w, r := first.clone(), rand.New(rand.NewPCG(seed, 1))
+				for range 2 + r.IntN(20) {
+					events := w.events()
+					e := events[r.IntN(len(events))]
+					mends := func(e event) bool { return e.what == "start" || e.what == "heal" }
+					if i := slices.IndexFunc(events, mends); i >= 0 && r.IntN(2) == 0 {
+						e = events[i]
+					}
+					w.apply(e)
+					for range r.IntN(1 << r.IntN(8)) {
+						w.next()
+					}
+				}
+				w.recover()
+				if w.failure != "" {
+					t.Fatal("seed ", seed, " ", w.failure)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,499 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/internal/order/ballot"
+)
+
+const (
+	lease = 2 * time.Second
+	beat  = lease / 4
+)
+
+var settings = Config{Lease: lease, TakeoverAfter: 3 * lease, Patience: 3 * lease}
+
+// A world is hosts with real machines and ballots, a model of their logs, and the messages between them.
+// A log is a string with a letter for each write.
+type world struct {
+	now     Time
+	hosts   []host
+	queue   []message
+	ways    [5][5]way
+	started Process
+	written rune
+
+	answered string
+	forked   bool // a takeover that the rules allow may have made two histories
+	story    []event
+	failure  string
+}
+
+type way uint8
+
+const (
+	open    way = iota
+	slow        // its messages wait for all others
+	stalled     // they wait until it heals
+	cut
+)
+
+type host struct {
+	machine                                               *Machine // nil while it is down
+	witness, ephemeral, paused, stopping, moved, takeover bool
+	remove                                                []HostID
+	out                                                   Output
+	sent                                                  [5]Heartbeat
+	heard                                                 Time // from any other host
+
+	record Record
+	log    string
+	epoch  EpochID
+	acked  map[Process]int // never changed, only replaced
+
+	// A ballot cannot be copied, so a copy of the world repeats its steps.
+	ballot   *ballot.Ballot
+	ballotOf ID
+	stored   *ballot.State
+	steps    []func(*ballot.Ballot)
+}
+
+type message struct {
+	from, to      int
+	sender        Process
+	ended         bool
+	beat          *Heartbeat
+	log           string
+	leads, awaits bool
+	follows       EpochID
+	vote          *ballot.Message
+	of            ID
+}
+
+// newWorld has a host for each letter: d with data, w a witness, e ephemeral.
+func newWorld(kinds string) *world {
+	w := &world{now: time.Second, hosts: make([]host, len(kinds))}
+	for i, kind := range kinds {
+		w.hosts[i].witness, w.hosts[i].ephemeral = kind == 'w', kind == 'e'
+		w.start(i)
+		w.run(lease)
+	}
+	return w
+}
+
+func (w *world) clone() *world {
+	c := *w
+	c.hosts, c.queue, c.story = slices.Clone(w.hosts), slices.Clone(w.queue), slices.Clip(w.story)
+	for i := range c.hosts {
+		h := &c.hosts[i]
+		h.ballot, h.steps = nil, slices.Clip(h.steps)
+		if h.machine != nil {
+			h.machine = new(*h.machine)
+			h.machine.peers = slices.Clone(h.machine.peers)
+		}
+	}
+	return &c
+}
+
+func (w *world) fail(format string, args ...any) {
+	if w.failure == "" {
+		w.failure = fmt.Sprintf("at %v: ", w.now) + fmt.Sprintf(format, args...) + "\n" + w.String()
+	}
+}
+
+func (w *world) String() string {
+	text := fmt.Sprintln(w.story)
+	for i, h := range w.hosts {
+		if m := h.machine; m != nil {
+			text += fmt.Sprintf("%d: process %d, log %d, %+v %+v %+v\n   %+v\n", i, m.self.Process, len(h.log), h.out, m.epochState, m.viewState, m.View)
+		}
+	}
+	return text
+}
+
+func (w *world) time() Time {
+	w.now++
+	return w.now
+}
+
+func (w *world) start(i int) {
+	h := &w.hosts[i]
+	w.started++
+	self := Identity{ID: HostID(w.started), Process: w.started, Name: fmt.Sprint("h", i), Witness: h.witness, Ephemeral: h.ephemeral}
+	h.machine = New(w.time(), settings, self, h.record)
+	w.step(i, true)
+}
+
+func (w *world) end(i int, proof bool) {
+	h := &w.hosts[i]
+	w.queue = slices.DeleteFunc(w.queue, func(m message) bool { return m.to == i || m.from == i })
+	for to := range w.hosts {
+		if proof {
+			w.send(message{from: i, to: to, ended: true})
+		}
+	}
+	if h.record.Voted {
+		h.stored = h.openBallot().State()
+	}
+	h.machine, h.ballot, h.steps, h.out, h.paused, h.stopping = nil, nil, nil, Output{}, false, false
+	if h.ephemeral {
+		*h = host{ephemeral: true}
+	}
+}
+
+func (h *host) openBallot() *ballot.Ballot {
+	if id := h.machine.View.ID(); id != h.ballotOf {
+		h.ballot, h.ballotOf, h.stored, h.steps = nil, id, nil, nil
+	}
+	if h.ballot == nil {
+		var voters []uint64
+		for _, id := range h.machine.View.Voters() {
+			voters = append(voters, uint64(id))
+		}
+		h.ballot = ballot.New(uint64(h.machine.Host), voters, h.stored)
+		for _, step := range h.steps {
+			step(h.ballot)
+		}
+		h.ballot.TakeMessages()
+	}
+	return h.ballot
+}
+
+func (w *world) stepBallot(i int, step func(*ballot.Ballot)) {
+	h := &w.hosts[i]
+	b := h.openBallot()
+	step(b)
+	h.steps = append(h.steps, step)
+	for _, m := range b.TakeMessages() {
+		for to := range w.hosts {
+			if uint64(w.hosts[to].record.Host) == m.To() {
+				w.send(message{from: i, to: to, vote: &m, of: h.ballotOf})
+			}
+		}
+	}
+	if value := b.Decided(); len(value) > 0 {
+		next := new(View)
+		json.Unmarshal(value, next)
+		h.machine.Decided(w.time(), next)
+	}
+}
+
+func (w *world) send(m message) {
+	m.sender = w.hosts[m.from].machine.self.Process
+	retransmitted := m.ended // the kernel's FIN outlasts a cut
+	if m.from != m.to && w.hosts[m.to].machine != nil && (retransmitted || w.ways[m.from][m.to] != cut) {
+		w.queue = append(w.queue, m)
+	}
+}
+
+func (h *host) position() Position {
+	return Position{Epoch: h.epoch, Index: uint64(len(h.log)), Writes: uint64(len(h.log)), Time: uint64(len(h.log))}
+}
+
+func (h *host) input(first bool) Input {
+	in := Input{Position: h.position(), Idle: !h.out.Follows && !h.out.Writes, Stopping: h.stopping, Moved: h.moved,
+		Founder: first, Loaded: true, Remove: h.remove, Takeover: h.takeover}
+	in.Drained = in.Idle && h.committed() == len(h.log)
+	for p, acked := range h.acked {
+		if acked == len(h.log) {
+			in.InSync = append(in.InSync, p)
+		}
+		if acked < 0 {
+			in.Late = append(in.Late, p)
+		}
+	}
+	return in
+}
+
+func (h *host) committed() int {
+	least := len(h.log)
+	for _, p := range h.out.Awaited {
+		least = min(least, max(h.acked[p], 0))
+	}
+	return least
+}
+
+// step runs a host's rules, and sends what is news. It reports whether there was any.
+func (w *world) step(i int, periodic bool) (news bool) {
+	h := &w.hosts[i]
+	m := h.machine
+	for again := true; again; {
+		was := h.out
+		h.out = m.Step(w.time(), h.input(w.started == 1))
+		again = h.record.View != m.View || was.Follows != h.out.Follows || was.Writes != h.out.Writes
+		if h.record.View.Epoch() != m.View.Epoch() {
+			w.beginEpoch(h)
+		}
+		if h.out.Campaign {
+			w.campaign(i)
+		}
+		h.record = m.Record
+	}
+	if periodic && h.out.Writes && w.reads(h) && h.committed() == len(h.log) {
+		w.written++
+		h.log += string('!' + w.written%90)
+	}
+	w.check(h)
+	for to := range w.hosts {
+		if to != i && w.hosts[to].machine != nil {
+			news = w.announce(i, to, periodic) || news
+		}
+	}
+	return news
+}
+
+func (w *world) campaign(i int) {
+	var value []byte
+	if p := w.hosts[i].out.Proposal; p != nil {
+		value, _ = json.Marshal(p)
+	}
+	w.stepBallot(i, func(b *ballot.Ballot) { b.Campaign(value) })
+}
+
+func (w *world) beginEpoch(h *host) {
+	h.acked, h.epoch = nil, h.record.View.Earliest(h.position()).Epoch
+	if h.out.Leads {
+		h.epoch = h.machine.View.Epoch()
+		longSilence := len(w.hosts) == 2 && w.now-h.heard >= settings.TakeoverAfter-beat
+		w.forked, h.takeover = w.forked || longSilence || h.takeover, false
+	}
+}
+
+func (w *world) announce(from, to int, due bool) (news bool) {
+	h, receiver := &w.hosts[from], w.hosts[to].machine.self.Process
+	b, last := h.machine.Heartbeat(receiver), &h.sent[to]
+	news = b.Status != last.Status || (b.Lease == 0) != (last.Lease == 0)
+	if news || due || last.Sent == 0 || (b.Position != last.Position && receiver == b.View.Epoch().Process) {
+		*last = b
+		m := message{from: from, to: to, beat: new(b), log: h.log, leads: h.out.Leads, awaits: slices.Contains(h.out.Awaited, receiver)}
+		if h.out.Follows && !h.witness {
+			m.follows = b.View.Epoch()
+		}
+		w.send(m)
+	}
+	return news
+}
+
+func (w *world) reads(h *host) bool {
+	return w.now < h.out.Lease && h.record.View.Contains(h.position())
+}
+
+// check has the safety properties. A paused host counts, as it may answer a client before its next step.
+func (w *world) check(stepped *host) {
+	if err := stepped.record.View.Check(); err != nil {
+		w.fail("%v", err)
+	}
+	if w.forked {
+		return
+	}
+	if done := stepped.log[:stepped.committed()]; stepped.out.Leads && !strings.HasPrefix(w.answered, done) {
+		if !strings.HasPrefix(done, w.answered) {
+			w.fail("an answered write is lost")
+		}
+		w.answered = done
+	}
+	primaries := 0
+	for i := range w.hosts {
+		h := &w.hosts[i]
+		if !w.reads(h) {
+			continue
+		}
+		primaries += count(h.out.Leads)
+		if !strings.HasPrefix(h.log, w.answered) {
+			w.fail("%d reads without an answered write", i)
+		}
+	}
+	if primaries > 1 {
+		w.fail("two primaries")
+	}
+}
+
+func (w *world) deliver(index int) (news bool) {
+	m := w.queue[index]
+	w.queue = slices.Delete(w.queue, index, index+1)
+	h := &w.hosts[m.to]
+	switch {
+	case m.ended:
+		h.machine.Ended(w.time(), m.sender)
+	case m.vote != nil:
+		if h.machine.Vote(w.time(), m.sender, m.of, m.vote.IsRequest()) {
+			w.stepBallot(m.to, func(b *ballot.Ballot) { b.Receive(*m.vote) })
+		}
+	default:
+		w.receiveLog(h, &m)
+		if h.machine.Receive(w.time(), *m.beat, nil) {
+			h.sent[m.from].Sent = 0
+		}
+		if w.now-m.beat.Ack < lease/2 {
+			h.heard = min(m.beat.Ack, w.now)
+		}
+	}
+	return w.step(m.to, false) || m.beat == nil
+}
+
+func (w *world) receiveLog(h *host, m *message) {
+	v := h.record.View
+	switch {
+	case h.out.Leads && m.follows == v.Epoch():
+		acked := map[Process]int{}
+		maps.Copy(acked, h.acked)
+		acked[m.sender], h.acked = len(m.log), acked
+		if !v.Contains(m.beat.Position) {
+			acked[m.sender] = -1
+		}
+	case !m.leads || !h.out.Follows || h.witness || m.beat.View.Epoch() != v.Epoch():
+	case v.Contains(h.position()) && !strings.HasPrefix(m.log, h.log):
+		w.fail("a log resumes that has diverged")
+	case v.Contains(h.position()) || !m.awaits:
+		h.log, h.epoch, h.machine.Fork = m.log, v.Epoch(), nil
+	}
+}
+
+// next delivers a message or, if there is none, lets time pass. It reports whether more has happened than a heartbeat.
+func (w *world) next() (eventful bool) {
+	for _, kind := range []way{open, slow} {
+		for i := range w.queue {
+			if m := &w.queue[i]; w.ways[m.from][m.to] == kind && !w.hosts[m.to].paused {
+				return w.deliver(i)
+			}
+		}
+	}
+	w.now += beat
+	for i := range w.hosts {
+		if h := &w.hosts[i]; h.machine != nil && !h.paused {
+			w.step(i, true)
+		}
+	}
+	return true
+}
+
+func (w *world) run(d time.Duration) {
+	steps := 0
+	for end := w.now + d; w.now < end && w.failure == ""; steps++ {
+		w.next()
+		if steps > 100_000 {
+			w.fail("the messages do not end")
+		}
+	}
+}
+
+// primary returns the host that runs writes, or -1.
+func (w *world) primary() int {
+	return slices.IndexFunc(w.hosts, func(h host) bool { return h.out.Writes && w.reads(&h) })
+}
+
+func (w *world) isWhole() bool {
+	primary := w.primary()
+	return primary >= 0 && !slices.ContainsFunc(w.hosts, func(h host) bool {
+		return h.record.View.ID() != w.hosts[primary].record.View.ID() || (!h.witness && !w.reads(&h))
+	})
+}
+
+// recover ends all faults, after which the hosts must come together without a command.
+func (w *world) recover() {
+	w.apply(event{what: "heal"})
+	for i := range w.hosts {
+		if w.hosts[i].stopping {
+			w.end(i, true)
+		}
+		if w.hosts[i].machine == nil {
+			w.start(i)
+		}
+	}
+	for range 10 * lease / beat {
+		w.run(beat)
+		if w.isWhole() {
+			return
+		}
+	}
+	w.fail("the cluster does not recover")
+}
+
+// An event is a fault or its end.
+type event struct {
+	what        string
+	host, other int
+	at          Time
+}
+
+// events returns all that are possible now.
+func (w *world) events() (list []event) {
+	troubled := w.ways != [5][5]way{}
+	for i, h := range w.hosts {
+		troubled = troubled || h.paused
+		kinds := []string{"kill", "crash", "isolate", "pause", "stop"}
+		if h.machine == nil {
+			kinds = []string{"start"}
+		}
+		for _, what := range kinds {
+			list = append(list, event{what: what, host: i})
+		}
+		for j := range w.hosts {
+			if j == i || h.machine == nil || w.hosts[j].machine == nil || w.ways[i][j] != open {
+				continue
+			}
+			list = append(list, event{"slow", i, j, 0}, event{"stall", i, j, 0})
+			if i < j && len(w.hosts) > 2 {
+				list = append(list, event{"cut", i, j, 0})
+			}
+		}
+	}
+	if troubled {
+		list = append(list, event{what: "heal"})
+	}
+	return list
+}
+
+func (w *world) cut(a, b int) {
+	w.ways[a][b], w.ways[b][a] = cut, cut
+	w.queue = slices.DeleteFunc(w.queue, func(m message) bool { return w.ways[m.from][m.to] == cut && !m.ended })
+}
+
+func (w *world) apply(e event) {
+	e.at = w.now
+	w.story = append(w.story, e)
+	switch h := &w.hosts[e.host]; e.what {
+	case "kill", "crash":
+		w.end(e.host, e.what == "kill")
+	case "start":
+		w.start(e.host)
+	case "pause":
+		h.paused = true
+	case "stop":
+		h.stopping = true
+	case "slow":
+		w.ways[e.host][e.other] = slow
+	case "stall":
+		w.ways[e.host][e.other] = stalled
+	case "cut":
+		w.cut(e.host, e.other)
+	case "isolate":
+		for other := range w.hosts {
+			w.cut(e.host, other)
+		}
+	case "heal":
+		w.ways = [5][5]way{}
+		for i := range w.hosts {
+			w.hosts[i].paused = false
+		}
+	case "wipe":
+		*h = host{witness: h.witness}
+	case "move":
+		h.moved = true
+	case "clone":
+		w.hosts = append(w.hosts, host{record: h.record, log: h.log, epoch: h.epoch, moved: true})
+	case "takeover":
+		h.takeover = true
+	case "remove":
+		h.remove = []HostID{w.hosts[e.other].record.Host}
+	default:
+		w.fail("unknown event %q", e.what)
+	}
+}
