@@ -62,4 +62,7 @@ step_lint() {
 }
 
 # Clusters in the fault simulator, from fixed seeds, in a checking build.
-step_schedules() { named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 4000; }
+step_schedules() {
+  named internal/order/view TestSearch -events 2
+  named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 4000
+}

@@ -82,7 +82,7 @@ type Host struct {
 	TakeoverAfter      time.Duration // negative: never
 	Patience           time.Duration // see view.Config
 	Discovery          time.Duration // likewise
-	AckTimeout         time.Duration // a copy may take that long for a write, and half a lease in any case
+	AckTimeout         time.Duration // a copy may take that long for every write, and half a lease for some
 
 	Copy    Copy
 	Records *changelog.Log // empty, and for the order alone

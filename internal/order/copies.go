@@ -35,6 +35,7 @@ type follower struct {
 	sample    uint64    // an index that it is to acknowledge in time
 	sampledAt time.Time // zero if none is under way
 	late      bool      // it has not, since the last that it has
+	slowSince time.Time // from when on its heartbeats have been slow; zero if the last was not
 }
 
 func (f *follower) awaited() bool { return f.listed || f.joined }
@@ -95,8 +96,19 @@ func (o *Order) awaitCopies(listed []cache.NodeID) {
 	o.alone.Store(len(o.followers) == 0 && o.host.Files == nil)
 }
 
-// ackTimeout leaves a copy in the view through short pauses, as the cluster survives less without it.
-func (o *Order) ackTimeout() time.Duration { return max(o.host.AckTimeout, o.config.Silence/2) }
+// maxDelay leaves a copy in the view through short pauses, as the cluster survives less without it.
+func (o *Order) maxDelay() time.Duration { return max(o.host.AckTimeout, o.config.Silence/2) }
+
+// noteRoundTrip is given that of a heartbeat, which includes the wait for the next.
+func (o *Order) noteRoundTrip(m *member, took time.Duration) {
+	switch f := o.followers[m.process]; {
+	case f == nil:
+	case took <= o.host.AckTimeout+o.config.Silence/beatsPerSilence:
+		f.slowSince = time.Time{}
+	case f.slowSince.IsZero():
+		f.slowSince = time.Now()
+	}
+}
 
 // reviewCopies returns view.Input.InSync and Late.
 func (o *Order) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
@@ -120,7 +132,9 @@ func (o *Order) judge(f *follower, now time.Time) {
 	if f.sampledAt.IsZero() {
 		return
 	}
-	overdue := now.Sub(f.sampledAt) > o.ackTimeout()
+	waited := now.Sub(f.sampledAt)
+	slow := !f.slowSince.IsZero() && (f.late || (waited > o.host.AckTimeout && now.Sub(f.slowSince) > o.maxDelay()))
+	overdue := slow || waited > o.maxDelay()
 	if overdue {
 		f.late, f.joined = true, false
 	}

@@ -116,5 +116,6 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 		o.wake()
 	}
 	m.received = *rules
+	o.noteRoundTrip(m, v.clock.last-rules.Ack)
 	return nil
 }

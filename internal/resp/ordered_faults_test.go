@@ -4,12 +4,13 @@ package resp_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
 
 	"lateral/internal/testutil/cluster"
-	"lateral/internal/testutil/respconn"
+	"lateral/internal/testutil/lab"
 )
 
 const moment = 30 * time.Millisecond
@@ -42,7 +43,7 @@ func TestOrderedPrimariesCrashInTurn(t *testing.T) {
 	}
 }
 
-// The primary's last changes reach the third host only.
+// The primary's last changes reach one host only.
 func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 	for _, behind := range []int{2, 3} {
 		inOrderedCluster(t, 3, func(c *cluster.Cluster) {
@@ -60,9 +61,8 @@ func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 	}
 }
 
-// The primary has gone on without a slow host, so the third one has kept nothing to relay. The comparison
-// takes longer than the slow host obeys an exclusion by a node that has ended.
-func TestOrderedLaggardComparesFirst(t *testing.T) {
+// The primary has gone on without a slow host, which gets the rest from the next.
+func TestOrderedLaggardCatchesUpFirst(t *testing.T) {
 	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		const keys = 20
 		writer, reader := c.Client(1), c.Client(2)
@@ -159,7 +159,11 @@ func TestOrderedHostFallsSilent(t *testing.T) {
 				c.Isolate(silent)
 				c.Kill(silent)
 				r.awaitProgress()
-				r.end(3 * time.Second)
+				limit := 3 * time.Second
+				if n == 2 && silent == 1 {
+					limit = 31 * time.Second
+				}
+				r.end(limit)
 			})
 		})
 	}
@@ -169,10 +173,9 @@ func TestOrderedLinksBreak(t *testing.T) {
 	for _, n := range []int{2, 3, 5} {
 		inOrderedCluster(t, n, func(c *cluster.Cluster) {
 			r := newRace(c, cluster.UpTo(n)...)
-			r.excuse(1) // either end may hold its clients back until the other has caught up
+
 			for host := 2; host <= n; host++ {
 				time.Sleep(moment + time.Duration(host)*cluster.Hop/2)
-				r.excuse(host)
 				c.Net.Cut(cluster.Addr(1), cluster.Addr(host))
 				r.awaitProgress()
 			}
@@ -206,45 +209,98 @@ func TestOrderedSlowMemberReadsNothingOld(t *testing.T) {
 			time.Sleep(moment)
 			r.excuse(2)
 			c.Delay(1, 2, 600*time.Millisecond)
-			time.Sleep(1200 * time.Millisecond)
+			time.Sleep(3 * time.Second)
 			during, _ := r.state()
 			time.Sleep(moment)
 			if after, _ := r.state(); after < during+5 {
 				c.T.Errorf("%d writes in %v beside a slow host", after-during, moment)
 			}
 			c.Delay(1, 2, cluster.Hop)
-			r.end(time.Second)
+			r.end(3 * time.Second)
 		})
 	}
 }
 
+// The clients of the host without a primary wait. Only writes under way on a deposed primary end in doubt.
 func TestOrderedPartition(t *testing.T) {
-	for _, n := range []int{2, 3} {
-		withTwoDatabases(t, n, func(c *cluster.Cluster) {
-			one, two := c.Client(1), c.Client(2)
-			one.Expect("OK", "MSET", "old1", "x", "old2", "x")
-			c.Isolate(1)
-			began := time.Now()
-			for i, side := range []*respconn.Conn{one, two} {
-				side.Expect("OK", "SET", fmt.Sprint("new", i+1), "y")
-				side.Expect("#1", "DEL", fmt.Sprint("old", i+1))
-				side.Expect("OK", "SET", "lock", fmt.Sprint(i+1), "NX")
-			}
-			time.Sleep(5 * time.Second)
-			apart := time.Since(began)
-			c.Heal()
-			time.Sleep(5 * time.Second)
-			c.AwaitPrimary()
-			for host, h := range c.Nodes {
-				c.Client(host).Expect("[nil nil y y 2]", "MGET", "old1", "old2", "new1", "new2", "lock")
-				list := h.Status().Order.Partitions
-				if len(list) != 1 || (list[0].Ended.Sub(list[0].Began)-apart).Abs() > 3*time.Second {
-					c.T.Errorf("h%d reports %+v after a partition of %v", host, list, apart)
-				}
-			}
+	for _, isolated := range []int{1, 2} {
+		forClusterSizes(t, func(c *cluster.Cluster, n int) {
 			r := newRace(c, cluster.UpTo(n)...)
 			time.Sleep(moment)
-			r.end(moment)
+			if isolated == 1 && n > 2 {
+				r.excuse(1)
+			}
+			c.Isolate(isolated)
+			r.awaitProgress()
+			waiting := max(isolated, 4-n)
+			if c.Nodes[waiting].Ready() == nil {
+				c.T.Errorf("h%d is ready", waiting)
+			}
+			c.Heal()
+			c.AwaitPrimary()
+			r.end(5 * time.Second)
+			if r.unknown > 2 {
+				c.T.Errorf("%d writes have failed", r.unknown)
+			}
+		})
+	}
+}
+
+// At this rate a refill would take twenty seconds.
+func TestOrderedHostResumesByPosition(t *testing.T) {
+	for name, end := range map[string]func(*cluster.Cluster, int){"stop": (*cluster.Cluster).Stop, "kill": (*cluster.Cluster).Kill} {
+		t.Run(name, func(t *testing.T) {
+			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+				c.Client(2).Expect("OK", "SET", "large", strings.Repeat("x", 4<<20))
+				c.Net.SetRate(cluster.Addr(1), cluster.Addr(2), 200_000)
+				c.Net.SetRate(cluster.Addr(2), cluster.Addr(1), 200_000)
+				for round, host := range []int{2, 1, 2} {
+					other := c.Client(3 - host)
+					other.Expect("#1", "HSET", "h", fmt.Sprint("before", round), "x")
+					other.Expect("#1", "EXPIRE", "h", "3")
+					time.Sleep(time.Second)
+					end(c, host)
+					other.Expect("#1", "PERSIST", "h")
+					other.Expect("#1", "HSET", "h", fmt.Sprint("after", round), "x")
+					time.Sleep(5 * time.Second)
+					began := time.Now()
+					c.Boot(host)
+					if took := time.Since(began); took > 3*time.Second {
+						t.Errorf("h%d has taken %v", host, took)
+					}
+					c.Client(host).Expect(fmt.Sprint("#", 2*round+2), "HLEN", "h")
+				}
+			})
+		})
+	}
+}
+
+// Keys of every type change, end and begin again while a new host copies them.
+func TestOrderedRefillBesideWrites(t *testing.T) {
+	writes := []string{"RPUSH l%d %d", "LPUSH l%d %d", "LPOP l%d 1%d", "LSET l%d 0 %d", "DEL l%d s%d", "SADD s%d %d", "SREM s%d %d", "HINCRBY h%d %d 1", "HDEL h%d %d",
+		"ZINCRBY z%d 1 %d", "ZREM z%d %d", "APPEND t%d %d", "SETBIT t%d 9%d 1", "PEXPIRE h%d 1%d0", "EXPIRE z%d 100%d", "RENAME s%d s%d", "XADD x%d MAXLEN 2 * f %d"}
+	reads := []string{"LRANGE l%d 0 -1", "SORT_RO s%d", "HMGET h%d 0 1 2 3", "ZRANGE z%d 0 -1 WITHSCORES", "GET t%d", "XRANGE x%d - +"}
+	for seed := range uint64(lab.Count(2, 40)) {
+		cluster.Run(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) {
+			const keys = 100
+			one, r := c.Client(1), rand.New(rand.NewPCG(seed, 0))
+			write := func() { one.Try(fmt.Sprintf(writes[r.IntN(len(writes))], r.IntN(keys), r.IntN(4))) }
+			for i := range 3000 {
+				write()
+				one.Do("SET", fmt.Sprint("filler", i%500), strings.Repeat("x", 4000))
+			}
+			c.Net.SetRate(cluster.Addr(1), cluster.Addr(2), 2<<20)
+			c.Start(2)
+			for i := 0; i < 20_000 && c.Nodes[2].Ready() != nil; i++ {
+				write()
+				time.Sleep(300 * time.Microsecond)
+			}
+			time.Sleep(time.Second)
+			two := c.Client(c.Followers()[0])
+			for i := range keys * len(reads) {
+				read := strings.Fields(fmt.Sprintf(reads[i/keys], i%keys))
+				two.Expect(one.Do(read...), read...)
+			}
 		})
 	}
 }

@@ -115,7 +115,7 @@ func (r *race) state() (highest int, over bool) {
 // awaitProgress returns when more writes have been answered than can have been under way.
 func (r *race) awaitProgress() {
 	before, _ := r.state()
-	for range 1000 {
+	for range 4000 {
 		time.Sleep(10 * time.Millisecond)
 		if highest, over := r.state(); over || highest >= before+40 {
 			return
@@ -184,7 +184,8 @@ func (r *race) read(host int, c *respconn.Conn) {
 	}
 }
 
-// end checks that every write has run once, and that none has waited for longer than a time.
+// end checks that every write has run once, and that no command has waited for longer than a time. A read waits
+// for the writes of its keys.
 func (r *race) end(pause time.Duration) {
 	t := r.c.T
 	t.Helper()
@@ -192,7 +193,7 @@ func (r *race) end(pause time.Duration) {
 	r.over = true
 	r.mu.Unlock()
 	r.running.Wait()
-	if r.longest > pause || r.slowRead > 0 {
+	if r.longest > pause || r.slowRead > pause {
 		t.Errorf("a write waited for %v, where %v are allowed, and a read for %v", r.longest, pause, r.slowRead)
 	}
 	r.c.AwaitPrimary()

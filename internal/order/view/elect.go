@@ -39,7 +39,7 @@ func (m *Machine) isReleased() bool {
 	mayRead := func(h Host) bool {
 		p := m.peer(h.Process)
 		gaveUp := h.Process == m.self.Process || (p != nil && p.Over && p.View.Epoch() == m.View.Epoch())
-		return h.Current && !gaveUp && !m.hasEnded(h)
+		return h.Current && h.ID != m.View.Primary && !gaveUp && !m.hasEnded(h)
 	}
 	return m.now >= max(m.promised, m.grantedUntil()) || (m.over && !slices.ContainsFunc(m.View.Hosts, mayRead))
 }

@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // search tries every event after every step of a world that is more than a heartbeat, up to a number of events.
@@ -40,14 +42,18 @@ func TestSearch(t *testing.T) {
 	for _, kinds := range []string{"dd", "ddw", "ddd"} {
 		t.Run(kinds, func(t *testing.T) {
 			t.Parallel()
-			t.Log(search(t, newWorld(kinds), *depth), "runs")
+			events := *depth
+			if len(kinds) == 2 {
+				events = max(events, lab.Count(2, 3))
+			}
+			t.Log(search(t, newWorld(kinds), events), "runs")
 		})
 	}
 }
 
 var (
-	depth = flag.Int("events", 2, "the number of faults that TestSearch combines")
-	walks = flag.Int("walks", 100, "the number of seeds of TestRandomWalks")
+	depth = flag.Int("events", lab.Count(1, 2), "the number of faults that TestSearch combines")
+	walks = flag.Int("walks", lab.Count(100, 3000), "the number of seeds of TestRandomWalks")
 )
 
 // Long runs, with more faults and hosts than the search can afford.
