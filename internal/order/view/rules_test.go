@@ -5,6 +5,7 @@ package view
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -98,5 +99,19 @@ func TestContains(t *testing.T) {
 		if v.Contains(p) != want {
 			t.Errorf("%+v: want %v", p, want)
 		}
+	}
+}
+
+func TestWritesReachAProposedCopy(t *testing.T) {
+	w := newWorld("ddd")
+	for _, step := range []string{"crash 2", "3s", "start 2"} {
+		w.play(step)
+	}
+	primary := &w.hosts[0]
+	for i := 0; i < 1000 && !primary.machine.proposal.IsCurrent(w.started); i++ {
+		w.next()
+	}
+	if primary.record.View.IsCurrent(w.started) || !slices.Contains(primary.out.Awaited, w.started) {
+		t.Error(w)
 	}
 }

@@ -84,3 +84,18 @@ func TestRandomWalks(t *testing.T) {
 		})
 	}
 }
+
+// The votes grow from two to three while the primary is killed. The third host may be the only one to know of it.
+func TestSearchWhileAHostReturns(t *testing.T) {
+	w := newWorld("ddd")
+	for _, step := range []string{"crash 2", "3s", "slow 0 1", "start 2"} {
+		w.play(step)
+	}
+	for end := w.now + 2*beat; w.now < end; w.next() {
+		branch := w.clone()
+		for _, step := range []string{"kill 0", "cut 1 2", "0.5s", "isolate 1", "start 0", "10s"} {
+			branch.play(step)
+		}
+		search(t, branch, 0)
+	}
+}
