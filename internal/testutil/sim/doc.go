@@ -108,7 +108,8 @@
 //   - What had reached only the disk of a host that crashed does not appear in the cluster that has gone on.
 //   - No part of a transaction is seen on a single host.
 //   - Lifetimes count the time in which hosts were off.
-//   - At the end the copies agree, and the files are current and within three times the data, plus 512 KiB.
+//   - At the end the copies agree, and the files are current and within three times the data, plus 512 KiB
+//     and two tail files of 1 MiB.
 //
 // An ordered region has stricter rules in place of the first four (judge_history.go). Every read shows all that was
 // answered or shown before it, in whole transactions, and nothing that the cluster has gone on without. A write may

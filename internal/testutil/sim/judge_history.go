@@ -34,7 +34,7 @@ func (c *cluster) losses() (all []period) {
 		case l.power.serves == 0, stands(l), slices.ContainsFunc(l.power.current, stands):
 		case l.power.damaged:
 			all = append(all, period{0, l.ended})
-		case l.how != "exit" || l.power.sickDisk:
+		case l.how != "exit" || l.power.unsynced:
 			all = append(all, period{l.power.kept, l.ended})
 		}
 	}

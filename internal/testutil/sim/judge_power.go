@@ -19,6 +19,8 @@ const (
 	mergeTime = 3 * time.Second
 	// filesAllowance is what the files may have beyond three times the data.
 	filesAllowance = 512 << 10
+	// tailAllowance is what each of the two files may keep that hold writes until the log is synced.
+	tailAllowance = 1 << 20
 )
 
 // noteWarnings records whether a node says that data may be missing, and ends the times of doubt once
@@ -285,7 +287,10 @@ func (c *cluster) filesProblem(l *life) string {
 	for _, e := range c.listed(l, c.p.Set.Regions[0]) {
 		data += int64(len(e.Key) + e.Value.Size())
 	}
-	for _, size := range dataFiles(c.power.disks[l.host]) {
+	for path, size := range dataFiles(c.power.disks[l.host]) {
+		if strings.HasSuffix(path, ".tail") && size <= tailAllowance {
+			continue
+		}
 		files += size
 	}
 	st := l.node.Status().Persistence

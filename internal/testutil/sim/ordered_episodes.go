@@ -190,6 +190,13 @@ func (c *cluster) copies() []*life {
 // isPrimary reports whether a node has that role and a lease.
 func (l *life) isPrimary() bool { return l.order().Acts() && l.order().Current() }
 
-func (p *Plan) does(verb string) bool {
-	return slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Verb == verb })
+func (p *Plan) does(verb string) bool { return p.count(verb) > 0 }
+
+func (p *Plan) count(verb string) (steps int) {
+	for _, s := range p.Steps {
+		if s.Verb == verb {
+			steps++
+		}
+	}
+	return steps
 }

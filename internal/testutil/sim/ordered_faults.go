@@ -97,8 +97,8 @@ func (c *cluster) strike(s Step) {
 func (c *cluster) canBear(verb string) bool {
 	e, open := c.openEpisode()
 	switch {
-	case verb == "clock":
-		return !open // so that the role is certain
+	case verb == "clock": // the clock of the only host is the cluster's
+		return !open
 	case !c.p.Set.Stateless:
 		return true
 	case !open:
@@ -224,13 +224,13 @@ func (c *cluster) pause(l *life, others []*life, lasts time.Duration) {
 	c.excite()
 }
 
-// stepClock sets a clock wrong, which excuses no wait. A key has to outlast that and every later change of the
-// primary. Only a primary's own step counts against its TTL, as in Redis, or the clock of a host that starts first.
+// stepClock sets a clock wrong, which excuses no wait. A key with a shorter TTL has to outlast that, and every
+// later change of the primary, unless all hosts end and only their clocks know for how long.
 func (c *cluster) stepClock(l *life, off time.Duration) {
 	a := &application{c: c, life: c.copies()[0]}
 	defer a.hangUp()
 	key, ttl := fmt.Sprint("clock", c.now()), maxStep/10
-	if !c.p.keepsTime() {
+	if c.p.does("outage") || c.p.count("end") > 1 {
 		ttl = 10 * maxStep
 	}
 	o := a.send(ownWrite(), fmt.Sprint("SET ", key, " 1 PX ", ttl.Milliseconds()))
@@ -238,18 +238,4 @@ func (c *cluster) stepClock(l *life, off time.Duration) {
 	if o.answered() {
 		a.establish(fact{o, []string{"GET " + key}, "1"})
 	}
-}
-
-// keepsTime reports whether no primary's clock is stepped, and some host runs throughout.
-func (p *Plan) keepsTime() bool {
-	ends := 0
-	for _, s := range p.Steps {
-		switch {
-		case s.Verb == "outage", s.Verb == "clock" && s.Args[0] == "primary":
-			return false
-		case s.Verb == "end":
-			ends++
-		}
-	}
-	return ends < 2
 }

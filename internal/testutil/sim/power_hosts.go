@@ -47,7 +47,7 @@ type powerLife struct {
 	stranded time.Duration // since when it has been cut off; 0 if it is not
 	kept     time.Duration // its files have all that it held before this time; set at its end
 	damaged  bool          // its files have been harmed since
-	sickDisk bool          // at its end
+	unsynced bool          // what it had only written may be gone: by a bad disk, or a later power failure
 	current  []*life       // the other current copies of an ordered region at its end
 	warned   time.Duration // when it last said that data may be missing
 }
@@ -140,7 +140,11 @@ func (c *cluster) boot(n int) error {
 
 // misfire has the power fail during a start, or else right after it.
 func (c *cluster) misfire(n int, after time.Duration) {
-	c.livesOf(n)
+	if lives := c.livesOf(n); len(lives) > 0 {
+		c.mu.Lock()
+		lives[len(lives)-1].power.unsynced = true
+		c.mu.Unlock()
+	}
 	random, disk := rand.New(rand.NewPCG(c.power.random.Uint64(), 0)), c.power.disks[n]
 	failure := time.AfterFunc(after+time.Microsecond, func() { disk.PowerFail(random) })
 	err := c.start(n)
@@ -190,7 +194,7 @@ func (c *cluster) seal(l *life) {
 	l.power.current = current
 	l.power.kept = c.now() - persist.MaxBehind
 	if sick := c.power.sick[l.host]; sick.has(c.now()) {
-		l.power.kept, l.power.sickDisk = sick.from-persist.MaxBehind, true
+		l.power.kept, l.power.unsynced = sick.from-persist.MaxBehind, true
 	}
 	if l.power.stranded != 0 {
 		l.power.kept = min(l.power.kept, l.power.stranded-spreadTime)
