@@ -20,8 +20,9 @@
 //
 // In a region with Mode=ordered one node, the primary, runs every write, and a
 // write returns when every ready node has it. Reads use this node's copy. So
-// Lock, Modify and Take are right for all nodes that are linked. In a partition
-// each side goes on, and the sides merge afterwards. docs/coherence.md compares
+// Lock, Modify and Take are right for all nodes. In a partition one side goes
+// on; docs/hosts.md says which, and what two hosts need a witness for.
+// docs/coherence.md compares
 // the modes.
 //
 // # Exact regions

@@ -195,6 +195,8 @@ func (n *Node) Acknowledge() ([]cache.Partition, error) { return n.n.Acknowledge
 // itself, and one that stops says goodbye. The caller vouches that the process has ended. One
 // that lives joins again as a new member when it reaches the others.
 //
+// A missing host of the ordered regions is also removed, as by RemoveHost.
+//
 // It returns the members that were forgotten; its error is cache.ErrNoMember if no silent one
 // is called that.
 func (n *Node) Forget(member string) ([]cache.SilentMember, error) { return n.n.Forget(member) }

@@ -9,7 +9,7 @@ type HostStatus struct {
 	ID    string   `json:"id"`   // it outlasts restarts, unless the host keeps nothing on disk
 	Name  string   `json:"name"` // host/service
 	Addrs []string `json:"addrs,omitempty"`
-	State string   `json:"state"` // HostCurrent, HostBehind or HostMissing
+	State string   `json:"state"` // such as HostCurrent
 
 	Self      bool `json:"self,omitempty"`
 	Primary   bool `json:"primary,omitempty"`
@@ -23,6 +23,7 @@ const (
 	HostCurrent = "current" // it has every acknowledged write, or is a witness
 	HostBehind  = "behind"  // it is linked, and catches up
 	HostMissing = "missing" // there is no link with it
+	HostRefused = "refused" // it is not admitted, because it cannot hold the data
 )
 
 // The values of OrderStatus.Obstacle: a stable interface.

@@ -34,6 +34,7 @@ type commands struct {
 	Run    runCmd    `cmd:"" group:"start" help:"Run a Redis server, or the service of a cache.ccf, in the foreground."`
 	Invite inviteCmd `cmd:"" group:"start" help:"Print the line that adds a host; the first time, make the cluster and its secret."`
 	Join   joinCmd   `cmd:"" group:"start" help:"Make this host a part of the cluster of an invitation."`
+	Leave  leaveCmd  `cmd:"" group:"start" help:"Take this host out of its cluster, and stop its node."`
 	Stop   stopCmd   `cmd:"" group:"start" help:"Stop a service of this host, and wait until it has ended."`
 	Init   initCmd   `cmd:"" group:"start" help:"Write a cache.ccf to start with."`
 	Demo   demo.Cmd  `cmd:"" group:"start" help:"Run a cluster of two hosts on loopback, to watch and to try."`
@@ -60,7 +61,9 @@ type commands struct {
 	Config   configCmd   `cmd:"" group:"operate" help:"Check, show and explain cache.ccf files."`
 	Ports    portsCmd    `cmd:"" group:"operate" help:"List the configured ports, for firewalls."`
 	Keygen   keygenCmd   `cmd:"" group:"operate" help:"Create or rotate a cluster secret."`
-	Forget   forgetCmd   `cmd:"" group:"operate" help:"List unreachable peers, or remove one from the cluster."`
+	Remove   removeCmd   `cmd:"" group:"operate" help:"Take a host out of the cluster, for good."`
+	Takeover takeoverCmd `cmd:"" group:"operate" help:"Let this host go on without the missing ones."`
+	Forget   forgetCmd   `cmd:"" group:"operate" help:"List missing hosts and peers, or remove one from the cluster."`
 	Recover  recoverCmd  `cmd:"" group:"operate" help:"Let an exact region go on after the loss of its majority."`
 	Loglevel loglevelCmd `cmd:"" group:"operate" help:"Show or change the log level of running services."`
 	Bench    bench.Cmd   `cmd:"" group:"operate" help:"Measure a cluster: throughput, propagation, recovery, what a failure loses."`

@@ -13,7 +13,7 @@ import (
 )
 
 type forgetCmd struct {
-	Member  string `arg:"" optional:"" name:"peer" help:"HOST/SERVICE, HOST/SERVICE.ENDPOINT or an id from the list."`
+	Member  string `arg:"" optional:"" name:"peer" help:"HOST, HOST/SERVICE, HOST/SERVICE.ENDPOINT or an id from the list."`
 	Service string `placeholder:"NAME" help:"This service only; default all on this host."`
 	JSON    bool   `name:"json" help:"Print JSON."`
 	inspect.Locator
@@ -25,7 +25,9 @@ are kept for it and strict regions bypass memory. Without PEER, lists the
 unreachable peers. With PEER, declares to the whole cluster that this node
 has ended. If it is in fact alive, it rejoins as a new node.
 
-Not needed after a clean shutdown, or a restart on the same host and port.
+A host of ordered regions, such as Redis databases, is listed also after a clean
+shutdown. It is forgotten as by lateral remove, and so stays out.
+
 Exit status: 0 done or none is unreachable, 1 some are unreachable, 2 error.
 
 Examples:
@@ -64,7 +66,7 @@ func (c *forgetCmd) ask(ctx context.Context) ([]silence, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
 	defer cancel()
 	list := []silence{}
 	var unknown error
@@ -104,6 +106,10 @@ func (c *forgetCmd) show(out *console.Screen, list []silence) {
 	for _, x := range list {
 		text := "tombstones are kept"
 		switch {
+		case x.Listed && c.Member != "":
+			text = "removed from the list of hosts"
+		case x.Listed:
+			text = "the host is missing"
 		case c.Member != "":
 			text = fmt.Sprintf("%d elements dropped", x.Dropped)
 		case x.ID == "":

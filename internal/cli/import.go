@@ -18,14 +18,16 @@ import (
 	"syscall"
 	"time"
 
+	"lateral/ccf"
 	"lateral/internal/console"
 	"lateral/internal/importer"
 	"lateral/internal/inspect"
 	"lateral/internal/rdb"
+	"lateral/internal/service"
 )
 
 type importCmd struct {
-	Source       string `arg:"" help:"An RDB file, - for standard input, or redis://[USER@]HOST[:PORT]; rediss:// for TLS."`
+	Source       string `arg:"" help:"An RDB file, - for standard input, a data directory that was set aside, or redis://[USER@]HOST[:PORT]; rediss:// for TLS."`
 	Once         bool   `help:"Copy a snapshot of the server, and do not follow it."`
 	Merge        bool   `xor:"existing" help:"Keep the keys that the service has, unless the source has them too."`
 	Flush        bool   `xor:"existing" help:"Clear all databases of the cluster first."`
@@ -91,9 +93,12 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 	}
 	var file *os.File
 	var server *importer.Source
-	if strings.Contains(c.Source, "://") {
+	switch {
+	case strings.Contains(c.Source, "://"):
 		server, err = c.server()
-	} else {
+	case len(service.DataFiles(c.Source)) > 0:
+		file, err = c.export(ctx, config.Note)
+	default:
 		file, err = c.open(s.In)
 	}
 	if file != nil {
@@ -142,6 +147,35 @@ func (c *importCmd) open(in io.Reader) (*os.File, error) {
 		return f, &importer.Error{Err: err, Do: "name a directory with room for the data with --temp-dir"}
 	}
 	return f, nil
+}
+
+// export returns the databases of a data directory as an RDB file.
+func (c *importCmd) export(ctx context.Context, note func(string)) (*os.File, error) {
+	running, err := c.Services(c.Service)
+	if err != nil {
+		return nil, err
+	}
+	x := service.Export{Dir: c.Source, TempDir: c.TempDir}
+	for _, a := range inspect.Ask(ctx, running) {
+		a.Client.Close()
+		if p := a.Status.Persistence; p != nil && sameFile(p.Dir, c.Source) {
+			return nil, &console.Problem{Saw: c.Source + " is in use by service " + a.Status.Service, Do: "import a file of lateral backup"}
+		}
+		files, _ := filesOf(a)
+		if config, _ := ccf.Load(files...); config != nil {
+			x.Regions = append(x.Regions, config.Regions...)
+		}
+	}
+	f, err := os.CreateTemp(c.TempDir, "lateral-import")
+	if err != nil {
+		return nil, err
+	}
+	os.Remove(f.Name())
+	summary, err := x.WriteRDB(ctx, f)
+	for _, text := range summary.Notes {
+		note(text)
+	}
+	return f, err
 }
 
 func (c *importCmd) server() (*importer.Source, error) {

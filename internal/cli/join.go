@@ -18,11 +18,16 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/console"
+	"lateral/internal/inspect"
 	"lateral/internal/invitation"
 )
 
 type joinCmd struct {
 	Invitation string `arg:"" optional:"" help:"What lateral invite has printed; @FILE; or - for standard input. Default: $$LATERAL_JOIN, else standard input."`
+	Witness    bool   `xor:"role" help:"Only vote, and hold no data. With it, two hosts never have two primaries."`
+	Ephemeral  bool   `xor:"role" help:"Leave the cluster by stopping, as under autoscaling."`
+	Force      bool   `help:"Set this host's keys aside even if the cluster has none."`
+	Again      bool   `help:"Without an invitation: bring a removed host back into its cluster, as a new one."`
 	memberFlags
 }
 
@@ -32,6 +37,9 @@ and cluster.secret, where lateral invite does, and restarts the local node. That
 the cluster's data, and sets aside what it has held. The hosts connect by the
 invitation's address or by multicast, whichever works, and encrypt their links.
 
+On a host of that cluster it updates the address, and brings a removed host back.
+lateral import loads a directory that was set aside.
+
 The exit status is 1 if the files are written but the running node reaches no peer.
 Other users of a host can see arguments, but not a file or standard input.
 
@@ -39,10 +47,15 @@ Examples:
 
   lateral join lateral://shop:SECRET@10.0.0.1:7462
   lateral join @invitation.txt
-  lateral join - < invitation.txt`
+  lateral join - < invitation.txt
+  lateral join --witness @invitation.txt
+  lateral join --again`
 }
 
 func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
+	if c.Again && c.Invitation == "" {
+		return c.rejoin(ctx, s)
+	}
 	v, err := c.read(s)
 	if err != nil {
 		return &console.Problem{Saw: err.Error(), Do: "run lateral invite on a host of the cluster, and paste the line that it prints", Err: err}
@@ -55,16 +68,20 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
+	restart := true
 	if already {
-		s.Err.Printf("This host is a part of cluster %s already, by %s.\n", v.Cluster, m.path)
-	} else if err := c.join(ctx, s, m, v); err != nil {
+		restart, err = c.update(ctx, s, m, v)
+	} else {
+		err = c.join(ctx, s, m, v)
+	}
+	if err != nil {
 		return err
 	}
-	runs, err := m.activate(ctx, s, !already)
+	runs, err := m.activate(ctx, s, restart)
 	if err != nil || !runs {
 		return err
 	}
-	return awaitPeers(ctx, s, m, v)
+	return awaitPeers(ctx, s, m)
 }
 
 func (c *joinCmd) read(s *console.Streams) (invitation.Invitation, error) {
@@ -93,8 +110,11 @@ func (c *joinCmd) join(ctx context.Context, s *console.Streams, m *member, v inv
 	if address != "" {
 		v.Addresses = []string{address}
 	}
+	if err := c.checkDirection(ctx, m, v, address); err != nil {
+		return err
+	}
 	m.meshPort = cmp.Or(m.meshPort, v.Port())
-	if _, err := m.enter(v, v.Peers()); err != nil {
+	if _, err := m.enter(v, append(v.Peers(), invitation.HostSettings(c.Witness, c.Ephemeral, "")...)); err != nil {
 		return err
 	}
 	s.Err.Printf("Joined the cluster %s: wrote %s and %s.\n", v.Cluster, m.path, m.secretPath())
@@ -103,19 +123,114 @@ func (c *joinCmd) join(ctx context.Context, s *console.Streams, m *member, v inv
 			strings.ReplaceAll(unreached.Error(), "\n", "; "), v.Port())
 	}
 	if keys := m.keys(); keys > 0 {
-		s.Err.Printf("The node sets aside what it has held (%s), beside its data directory.\n", console.Count(keys, "key"))
+		s.Err.Printf("The node sets aside what it has held (%s), beside its data directory; lateral import loads it from there.\n", console.Count(keys, "key"))
 	}
 	return nil
+}
+
+// checkDirection refuses a host with keys that joins an empty cluster, which was most likely meant the other way round.
+func (c *joinCmd) checkDirection(ctx context.Context, m *member, v invitation.Invitation, address string) error {
+	if c.Force {
+		return nil
+	}
+	keys, state := m.storedKeys(ctx), "does not answer, and may be empty"
+	if keys == 0 {
+		return nil
+	}
+	if address != "" {
+		if v.Keys(ctx, address) != 0 {
+			return nil
+		}
+		state = "is empty"
+	}
+	return &console.Problem{Saw: fmt.Sprintf("this host has %s, and cluster %s %s", console.Count(keys, "key"), v.Cluster, state),
+		Why: "a host that joins takes the cluster's data in place of its own; nothing was changed",
+		Do:  "to keep the keys, run lateral leave on the other host, lateral invite here, and paste that line there; to set them aside, add --force"}
+}
+
+// update is join for a host whose files name the cluster already.
+func (c *joinCmd) update(ctx context.Context, s *console.Streams, m *member, v invitation.Invitation) (restart bool, err error) {
+	l, removed := m.endpoint.Lateral, isRemoved(&m.status)
+	settings := invitation.HostSettings(c.Witness && !l.Witness, c.Ephemeral && !l.Ephemeral, "")
+	if len(settings) > 0 && m.node != nil && !removed {
+		return false, &console.Problem{Saw: "this host is a part of cluster " + v.Cluster + " in another role", Why: "nothing was changed",
+			Do: "run lateral leave, and then this command again"}
+	}
+	// A node that has a link learns all addresses by it.
+	if len(peersOf(&m.status)) == 0 {
+		address, _ := v.Reach(ctx)
+		if address != "" && !slices.Contains(l.InvitedBy, address) && !m.listensAt(address) {
+			settings = append(settings, invitation.Setting{Key: "InvitedBy", Value: address})
+		}
+	}
+	s.Err.Printf("This host has the files of cluster %s already: %s.\n", v.Cluster, m.path)
+	if len(settings) > 0 {
+		if err := m.replace(settings); err != nil {
+			return false, err
+		}
+		if err := writeConfig(m.path, m.sources[0].Data); err != nil {
+			return false, err
+		}
+	}
+	for _, setting := range settings {
+		s.Err.Printf("Wrote %s=%s.\n", setting.Key, setting.Value)
+	}
+	if removed {
+		return true, reset(ctx, s, m)
+	}
+	return len(settings) > 0, nil
+}
+
+// listensAt reports whether an address is that of this host's own invitation.
+func (m *member) listensAt(address string) bool {
+	own, _ := new(inviteCmd).invitationOf(m)
+	return slices.Contains(own.Addresses, address)
+}
+
+func isRemoved(st *cache.Status) bool {
+	return st.Order != nil && st.Order.Obstacle == cache.ObstacleRemoved
+}
+
+func reset(ctx context.Context, s *console.Streams, m *member) error {
+	s.Err.Printf("This host was removed. It joins as a new one, and sets its old data aside.\n")
+	return m.node.Reset(ctx, true)
+}
+
+// rejoin needs no file, so it also serves a container.
+func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
+	if c.Witness || c.Ephemeral {
+		return &console.Problem{Saw: "--again keeps the role of the host", Do: "for another role, give the invitation in its place"}
+	}
+	running, err := c.Services("")
+	if err != nil {
+		return err
+	}
+	removed := slices.DeleteFunc(inspect.Ask(ctx, running), func(a inspect.Answer) bool { return !isRemoved(&a.Status) })
+	if len(removed) == 0 {
+		return &console.Problem{Saw: "this host has not been removed, as far as it knows", Do: "lateral mesh shows its state"}
+	}
+	m := &member{Locator: c.Locator, node: removed[0].Client, status: removed[0].Status}
+	if err := reset(ctx, s, m); err != nil {
+		return err
+	}
+	if files := m.status.Files; len(files) > 0 {
+		m.path, m.named, m.packaged = files[0], true, isPackaged(files[0])
+	}
+	runs, err := m.activate(ctx, s, true)
+	if err != nil || !runs {
+		return err
+	}
+	return awaitPeers(ctx, s, m)
 }
 
 // linkPatience is how long join waits for the first link.
 const linkPatience = 10 * time.Second
 
-func awaitPeers(ctx context.Context, s *console.Streams, m *member, v invitation.Invitation) error {
+func awaitPeers(ctx context.Context, s *console.Streams, m *member) error {
 	st, linked := m.await(ctx, linkPatience, func(st *cache.Status) bool { return len(peersOf(st)) > 0 })
 	if !linked {
-		s.Err.Problem(&console.Problem{Saw: "the node has not reached cluster " + v.Cluster, Why: "it keeps trying, and after 30 s serves alone meanwhile",
-			Do: fmt.Sprintf("start the node on the other host, and allow TCP port %d between the hosts; lateral doctor finds other causes", v.Port())})
+		s.Err.Problem(&console.Problem{Saw: "the node has not reached its cluster", Why: "it keeps trying, and serves nothing meanwhile",
+			Do: "start the node on the other host, and allow its TCP port (by default 7462) between the hosts; lateral doctor finds other causes"})
 		return console.No
 	}
 	s.Out.Printf("%s is linked with %s\n", st.Host, strings.Join(peersOf(st), ", "))

@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -23,7 +22,6 @@ import (
 	"lateral/internal/console"
 	"lateral/internal/inspect"
 	"lateral/internal/invitation"
-	"lateral/internal/textenc"
 	"lateral/internal/vfs"
 	"lateral/secret"
 	"lateral/web"
@@ -64,13 +62,26 @@ func (f *memberFlags) openMember(ctx context.Context) (*member, error) {
 	if f.MeshPort < 0 || f.MeshPort > 65535 {
 		return nil, &console.Problem{Saw: fmt.Sprint("--mesh-port ", f.MeshPort), Do: "choose a port from 1 to 65535"}
 	}
-	m := &member{Locator: f.Locator, named: f.Config != "", meshPort: f.MeshPort}
 	files, err := f.files()
 	if err != nil {
 		return nil, err
 	}
+	m, err := f.readMember(files)
+	if err != nil {
+		return nil, err
+	}
+	m.findNode(ctx)
+	if packageInstalled() && !m.packaged && !m.named && m.node == nil {
+		return nil, &console.Problem{Saw: "the node of this host is lateral.service, and only root can change its files",
+			Do: "run the command with sudo; for a node of your own, add --config " + shellWord(m.path)}
+	}
+	return m, nil
+}
+
+func (f *memberFlags) readMember(files []string) (*member, error) {
+	m := &member{Locator: f.Locator, named: f.Config != "", meshPort: f.MeshPort}
 	m.path = files[0]
-	m.packaged = packageInstalled() && filepath.Dir(m.path) == ccffiles.SystemDir()
+	m.packaged = isPackaged(m.path)
 	for _, name := range files {
 		text, err := os.ReadFile(name)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -85,12 +96,7 @@ func (f *memberFlags) openMember(ctx context.Context) (*member, error) {
 	if err := m.parse(); err != nil {
 		return nil, err
 	}
-	m.findNode(ctx)
-	if packageInstalled() && !m.packaged && !m.named && m.node == nil {
-		return nil, &console.Problem{Saw: "the node of this host is lateral.service, and only root can change its files",
-			Do: "run the command with sudo; for a node of your own, add --config " + shellWord(m.path)}
-	}
-	return m, nil
+	return m, m.undoLeave()
 }
 
 // files returns those that the node reads, or the one that it will read.
@@ -200,7 +206,7 @@ func (m *member) accepts(v invitation.Invitation) (already bool, err error) {
 	if (name != "" && name != v.Cluster) || (len(secrets) > 0 && !shared) {
 		return false, &console.Problem{Saw: fmt.Sprintf("this host has the name or secret of another cluster, %s", cmp.Or(name, "in "+m.secretPath())),
 			Why: "nothing was changed, since the hosts of that one would lose this one",
-			Do:  fmt.Sprintf("to move it, stop its node, remove %s and %s, and paste the line again", m.path, m.secretPath())}
+			Do:  "to move it, run lateral leave while its node runs, and paste the line again"}
 	}
 	return shared && m.endpoint.Lateral.Secured(), nil
 }
@@ -221,7 +227,7 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 	lines := ""
 	for _, s := range peers {
 		if !m.states(s.Key) {
-			lines += "jcs.auxiliary." + m.endpoint.Name + ".attributes." + s.Key + "=" + s.Value + "\n"
+			lines += m.line(s.Key, s.Value)
 		}
 	}
 	secrets, err := m.secrets()
@@ -229,13 +235,7 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 		return false, err
 	}
 	if lines != "" {
-		text, _ := textenc.Decode(m.sources[0].Data)
-		lines = "\n\n" + clusterComment + lines
-		if m.impliesMode {
-			lines = "\n\nMode=ordered" + lines
-		}
-		m.sources[0].Data = slices.Concat(bytes.TrimRight(text, "\r\n"), []byte(lines))
-		if err := m.parse(); err != nil {
+		if err := m.setText(m.text(), "\n"+clusterComment+lines); err != nil {
 			return false, err
 		}
 	}

@@ -5,6 +5,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,7 +22,10 @@ import (
 	"lateral/web"
 )
 
-const packagedUnit = "lateral.service"
+const (
+	packagedUnit     = "lateral.service"
+	packagedStateDir = "/var/lib/lateral/lateral"
+)
 
 func exists(path string) bool {
 	_, err := os.Stat(path)
@@ -34,6 +38,10 @@ func packageInstalled() bool {
 	return ccffiles.SystemDir() == "/etc/lateral" && slices.ContainsFunc([]string{"/usr/lib/systemd/system", "/lib/systemd/system"}, hasUnit)
 }
 
+func isPackaged(file string) bool {
+	return packageInstalled() && filepath.Dir(file) == ccffiles.SystemDir()
+}
+
 // findNode looks for the running node that has the files, or that has none and would take them.
 func (m *member) findNode(ctx context.Context) {
 	running, _ := web.Discover(m.Dir())
@@ -44,6 +52,25 @@ func (m *member) findNode(ctx context.Context) {
 			m.node, m.status = a.Client, a.Status
 		}
 	}
+}
+
+// filesOf returns the files of a node by paths that do not depend on its working directory.
+func filesOf(node inspect.Answer) (files []string, err error) {
+	pid, err := processOf(node)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range node.Status.Files {
+		if !filepath.IsAbs(name) {
+			dir, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
+			if err != nil {
+				return nil, fmt.Errorf("the directory of its file %s is unknown: %w", name, err)
+			}
+			name = filepath.Join(dir, name)
+		}
+		files = append(files, name)
+	}
+	return files, nil
 }
 
 func sameFile(a, b string) bool {
@@ -60,12 +87,29 @@ func (m *member) keys() (n int) {
 	return n
 }
 
+// storedKeys is keys, or without a node the number in the files that lateral run would read by default.
+func (m *member) storedKeys(ctx context.Context) int {
+	if m.node != nil || m.named {
+		return m.keys()
+	}
+	options := service.Options{RuntimeDir: m.Dir(), OwnRuntimeDir: m.Chosen()}
+	if m.packaged {
+		options.StateDir = packagedStateDir
+	}
+	dir, err := options.FilesDir()
+	if err != nil || len(service.DataFiles(dir)) == 0 {
+		return 0
+	}
+	summary, _ := service.Export{Dir: dir}.WriteRDB(ctx, io.Discard) // unreadable files are set aside like others
+	return summary.Keys
+}
+
 // activate has the local node run with the files, if it can, and says what is left to do otherwise.
 func (m *member) activate(ctx context.Context, s *console.Streams, changed bool) (runs bool, err error) {
 	switch {
 	case m.node != nil && !changed && hasSecret(&m.status):
 		return true, nil
-	case m.packaged && exists("/run/systemd/system"):
+	case m.underSystemd():
 		return true, m.restartUnit(ctx, s)
 	case m.node == nil:
 		s.Err.Printf("Start the node of this host with: %s\n", m.runCommand())
@@ -80,6 +124,8 @@ func (m *member) activate(ctx context.Context, s *console.Streams, changed bool)
 	return restarted, err
 }
 
+func (m *member) underSystemd() bool { return m.packaged && exists("/run/systemd/system") }
+
 func (m *member) runCommand() string {
 	if m.named {
 		return "lateral run --config " + shellWord(m.path)
@@ -93,14 +139,19 @@ func hasSecret(st *cache.Status) bool {
 
 func (m *member) restartUnit(ctx context.Context, s *console.Streams) error {
 	s.Err.Printf("Restarting %s; it also starts after a reboot.\n", packagedUnit)
-	for _, verb := range []string{"enable", "restart"} {
+	err := systemctl(ctx, "enable", "restart")
+	m.findNode(ctx)
+	return err
+}
+
+func systemctl(ctx context.Context, verbs ...string) error {
+	for _, verb := range verbs {
 		out, err := exec.CommandContext(ctx, "systemctl", verb, packagedUnit).CombinedOutput()
 		if err != nil {
 			return &console.Problem{Saw: fmt.Sprintf("systemctl %s %s: %v", verb, packagedUnit, err), Why: strings.TrimSpace(string(out)), Err: err,
 				Do: "journalctl -u lateral -p warning says why; then run this command again"}
 		}
 	}
-	m.findNode(ctx)
 	return nil
 }
 
@@ -111,7 +162,7 @@ const (
 	restartPatience = 5 * time.Minute
 )
 
-// restartInPlace sends SIGHUP, at which a server that has been alone takes up a new cluster.
+// restartInPlace sends SIGHUP, at which a node takes up a new cluster, or a new place in its own.
 func (m *member) restartInPlace(ctx context.Context) (restarted bool, err error) {
 	pid, err := processOf(inspect.Answer{Client: m.node, Status: m.status})
 	if err != nil {
@@ -130,8 +181,9 @@ func (m *member) restartInPlace(ctx context.Context) (restarted bool, err error)
 		return false, nil
 	}
 	ended := func() bool { return process.Signal(syscall.Signal(0)) != nil || isZombie(pid) }
-	st, _ := m.await(ctx, restartPatience, func(st *cache.Status) bool { return hasSecret(st) || ended() })
-	if !hasSecret(st) {
+	runs := func(st *cache.Status) bool { return st.Node != "" && st.Node != m.status.Node }
+	st, _ := m.await(ctx, restartPatience, func(st *cache.Status) bool { return runs(st) || ended() })
+	if !runs(st) {
 		return false, &console.Problem{Saw: "the node has stopped, and has not started with the new files", Why: "its output says why",
 			Do: "mend that, start it with " + m.runCommand() + ", and run this command again"}
 	}

@@ -46,7 +46,11 @@ func (c *stopCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	client := running[0]
 	defer client.Close()
-	answer := inspect.Ask(ctx, running)[0]
+	return stop(ctx, s, inspect.Ask(ctx, running)[0])
+}
+
+func stop(ctx context.Context, s *console.Streams, answer inspect.Answer) error {
+	client := answer.Client
 	pid, err := processOf(answer)
 	if err != nil {
 		return err

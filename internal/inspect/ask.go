@@ -166,6 +166,23 @@ func (o *Selector) Pick(ctx context.Context, region string) (*web.Client, error)
 		Why: "each holds elements of its own", Do: "choose one with --service"}
 }
 
+// PickHost returns the service that --service names, or else the only one with ordered regions.
+func (o *Selector) PickHost(ctx context.Context) (Answer, error) {
+	running, err := o.Services(o.Service)
+	if err != nil {
+		return Answer{}, err
+	}
+	hosts := slices.DeleteFunc(Ask(ctx, running), func(a Answer) bool { return a.Err == nil && a.Status.Order == nil })
+	switch len(hosts) {
+	case 0:
+		return Answer{}, &console.Problem{Saw: "there is no list of hosts in " + Names(running), Why: "only ordered regions have one",
+			Do: "a node of other regions leaves by stopping, and lateral forget removes a dead one"}
+	case 1:
+		return hosts[0], hosts[0].Err
+	}
+	return Answer{}, &console.Problem{Saw: "several services run: " + Names(running), Do: "choose one with --service"}
+}
+
 // Do runs a command in the service that has its region.
 func (o *Selector) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	client, err := o.Pick(ctx, c.Region)

@@ -5,8 +5,10 @@ package invitation
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"regexp"
@@ -15,6 +17,7 @@ import (
 	"time"
 
 	"lateral/internal/host"
+	"lateral/internal/netconn"
 	"lateral/secret"
 )
 
@@ -60,7 +63,7 @@ func (v Invitation) Reach(ctx context.Context) (string, error) {
 	errs := make([]error, len(v.Addresses))
 	var dials sync.WaitGroup
 	for i, address := range v.Addresses {
-		dials.Go(func() { errs[i] = handshake(ctx, ring, address) })
+		dials.Go(func() { errs[i] = handshake(ctx, ring, address, func(net.Conn) {}) })
 	}
 	dials.Wait()
 	if i := slices.Index(errs, nil); i >= 0 {
@@ -69,7 +72,20 @@ func (v Invitation) Reach(ctx context.Context) (string, error) {
 	return "", errors.Join(errs...)
 }
 
-func handshake(ctx context.Context, ring *secret.Ring, address string) error {
+// Keys asks the node at an address for its number of keys. It returns -1 if that node has no copy, or gives no answer.
+func (v Invitation) Keys(ctx context.Context, address string) int64 {
+	ctx, cancel := context.WithTimeout(ctx, reachTime)
+	defer cancel()
+	keys := int64(-1)
+	handshake(ctx, secret.NewRing(nil, v.Secret), address, func(conn net.Conn) {
+		conn.SetDeadline(time.Now().Add(reachTime))
+		io.WriteString(conn, netconn.KeysQuestion)
+		binary.Read(conn, binary.BigEndian, &keys)
+	})
+	return keys
+}
+
+func handshake(ctx context.Context, ring *secret.Ring, address string, use func(net.Conn)) error {
 	raw, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return err
@@ -78,6 +94,7 @@ func handshake(ctx context.Context, ring *secret.Ring, address string) error {
 	conn, err := ring.Client(ctx, raw)
 	switch {
 	case err == nil:
+		use(conn)
 		conn.Close()
 		return nil
 	case ctx.Err() != nil:

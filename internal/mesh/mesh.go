@@ -195,6 +195,9 @@ type Config struct {
 	// the answer is Magic. It is longer than Magic.
 	Question string
 
+	// Keys answers netconn.KeysQuestion; nil refuses it.
+	Keys func() int64
+
 	// Other handles connections that open with something else than Magic, or that send nothing
 	// for OpenTimeout; head is what was read already. It returns when it has finished with the
 	// connection. nil refuses them.

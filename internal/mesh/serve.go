@@ -5,6 +5,7 @@ package mesh
 import (
 	"context"
 	"crypto/tls"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -63,6 +64,10 @@ func (m *Mesh) prove(ctx context.Context, conn net.Conn, head [len(Magic)]byte) 
 	proven()
 	_, err = io.ReadFull(safe, head[:])
 	if errors.Is(err, io.EOF) { // lateral join has tried the secret
+		err = errKnock
+	}
+	if err == nil && string(head[:]) == netconn.KeysQuestion && m.c.Keys != nil {
+		binary.Write(safe, binary.BigEndian, m.c.Keys())
 		err = errKnock
 	}
 	if err == nil && string(head[:]) != Magic {

@@ -19,6 +19,10 @@ import (
 // length, TLS with 16 03: four bytes tell them apart on one port.
 const Magic = "LTR1"
 
+// KeysQuestion takes the place of Magic under TLS when lateral join asks whether a cluster is empty. The answer is
+// the node's number of keys in 8 bytes, big-endian, or -1 from a witness.
+const KeysQuestion = "LTR#"
+
 // IP returns the address in "host:port" in one form per host: IPv4 is not mapped
 // and IPv6 has no zone. It returns the zero Addr for names and unix sockets.
 func IP(addr string) netip.Addr {

@@ -59,6 +59,8 @@ type endpoint struct {
 
 	rejections rejections
 
+	recordedPeers atomic.Pointer[map[string][]string] // membership.Peers; nil before it is renewed
+
 	linkings atomic.Uint64 // links that began to come up
 }
 
@@ -103,7 +105,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 		dc.Static, dc.DNS = nil, nil // it does not dial
 	}
 	e.disc = discovery.New(dc)
-	e.disc.Suggest(e.required(e.startMembership()))
+	e.disc.Suggest(e.required())
 	e.doubt = &mesh.OutageTracker{Directory: directory{e.disc, e}, Settle: e.c.HeartbeatInterval}
 	e.log = changelog.New(n.clock.Node, int(e.c.LogBytes))
 	mc := e.meshConfig(id)
@@ -191,6 +193,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	}
 	mc.Rejected, mc.MemoryChanged = e.reject, n.limiter.wake
 	mc.Refuse, mc.Linking, mc.Question = e.auth.refuseLink, e.linking, link.Question
+	mc.Keys = e.keys
 	mc.Settings = e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
 	mc.Persists = n.persistence.store != nil
@@ -243,6 +246,8 @@ func (e *endpoint) run(ctx context.Context) error {
 	})
 	g.Go(func() error { return e.auth.run(ctx) })
 	g.Go(func() error { e.keepMembership(ctx); return nil })
+	g.Go(func() error { e.seekHosts(ctx); return nil })
+	g.Go(func() error { e.forgetDeparted(ctx); return nil })
 	e.auth.logStart()
 	if e.java != nil {
 		g.Go(func() error { return e.java.run(ctx) })

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 	"lateral/internal/mesh"
 	"lateral/internal/mutant"
 )
@@ -25,6 +26,9 @@ const loadPoll = 10 * time.Millisecond
 func (n *Node) awaitLoaded(ctx context.Context, e engine) error {
 	if e.LoadedNow() || mutant.Off(mutant.CallsWaitForLoad) {
 		return nil
+	}
+	if n.isWitnessed(e) {
+		return cache.ErrWitness
 	}
 	timeout := time.NewTimer(LoadTimeout)
 	defer timeout.Stop()
@@ -46,6 +50,11 @@ func (n *Node) awaitLoaded(ctx context.Context, e engine) error {
 			return fmt.Errorf("%w: %w", loadingError(e), ctx.Err())
 		}
 	}
+}
+
+// isWitnessed reports whether a region is an ordered one on a witness, which is never loaded.
+func (n *Node) isWitnessed(e engine) bool {
+	return e.Mode() == coherence.Ordered && n.orderedEndpoint().c.Witness
 }
 
 func loadingError(e engine) error {

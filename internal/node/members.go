@@ -17,12 +17,15 @@ func (n *Node) Silent() []cache.SilentMember {
 	out := []cache.SilentMember{}
 	for _, e := range n.endpoints {
 		out = append(out, e.mesh.Silent()...)
-		for _, member := range e.repairer.Members() {
+		for _, member := range e.storedMembers() {
 			name := member.Name + "." + e.name
 			listed := slices.ContainsFunc(out, func(s cache.SilentMember) bool { return s.Name == name })
 			if member.Missing && member.Until != 0 && !listed {
 				out = append(out, cache.SilentMember{Endpoint: e.name, Name: name})
 			}
+		}
+		for _, h := range e.missingHosts() {
+			out = e.withHost(out, h)
 		}
 	}
 	return out
@@ -30,7 +33,27 @@ func (n *Node) Silent() []cache.SilentMember {
 
 // Forget tells all members that silent ones are gone for good. See package lateral.
 func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
-	var gone []cache.SilentMember
+	gone := n.forgetMember(member)
+	for _, e := range n.endpoints {
+		for _, h := range e.missingHosts() {
+			byMemberID := slices.ContainsFunc(gone, func(s cache.SilentMember) bool { return s.ID == member && s.Name == h.Name+"."+e.name })
+			if !byMemberID && !e.isCalled(h, member) {
+				continue
+			}
+			if err := e.remove(n.life, h); err != nil {
+				return gone, err
+			}
+			gone = e.withHost(gone, h)
+		}
+	}
+	if len(gone) == 0 {
+		return nil, fmt.Errorf("%w %.200q", cache.ErrNoMember, member)
+	}
+	return gone, nil
+}
+
+// forgetMember is the part of Forget for the regions that are not ordered.
+func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 	for _, e := range n.endpoints {
 		for _, s := range e.mesh.Forget(member) {
 			n.log.Warn("member removed by operator",
@@ -47,10 +70,7 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 			}
 		}
 	}
-	if len(gone) == 0 {
-		return nil, fmt.Errorf("%w %.200q", cache.ErrNoMember, member)
-	}
-	return gone, nil
+	return gone
 }
 
 // linking is called after the handshake and before the link is used. From now on the disk

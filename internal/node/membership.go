@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"lateral/ccf"
@@ -32,13 +33,22 @@ type membership struct {
 	Peers   map[string][]string `json:"peers,omitempty"` // host/service → addresses, of those that keep files too
 	Met     bool                `json:"met,omitempty"`   // there has been a link
 	Views   bool                `json:"views,omitempty"` // the directory entered the cluster under a build that has views
+
+	Removed bool `json:"removed,omitempty"` // the host is off the list of hosts
+	Reset   bool `json:"reset,omitempty"`   // the next start sets the directory aside
+	Rejoins bool `json:"rejoins,omitempty"` // the host has been in the cluster under another identity
 }
 
-const (
-	membershipFile = "cluster.json"
-	// membershipInterval is how often the record is renewed, and addresses without a known peer are tried.
-	membershipInterval = time.Second
-)
+// A membershipRecorder writes the file.
+type membershipRecorder struct {
+	resetting atomic.Bool
+
+	mu     sync.Mutex // guards what follows, and is held during a write
+	latest membership
+	failed bool // the last write
+}
+
+const membershipFile = "cluster.json"
 
 func (n *Node) firstEndpoint() *ccf.Lateral {
 	for _, a := range n.ccf.Auxiliaries {
@@ -73,20 +83,27 @@ func (n *Node) claimDataDir() error {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		n.log.Warn("it is unknown which cluster the data belongs to; it is used", "file", path, "error", err)
+	case was.Reset, was.Removed && was.Cluster != n.membership.Cluster:
+		if was.Rejoins && was.Cluster == n.membership.Cluster {
+			n.membership.Peers, n.membership.Rejoins = was.Peers, true
+		}
+		if err := n.setDataDirAside(); err != nil {
+			return err
+		}
 	case was.Cluster == n.membership.Cluster:
-		n.membership = was
+		n.membership, n.recorder.latest = was, was
 		return nil
 	case c.Standalone && len(was.Peers) > 0:
 		return fmt.Errorf("the data in %s belongs to cluster %s, but this node is standalone and would serve it apart from %s: "+
-			"name the cluster's cache.ccf or invitation; or choose another state directory; or, to leave the cluster with the data, remove %s",
-			n.dataDir(), was.Cluster, strings.Join(slices.Sorted(maps.Keys(was.Peers)), ", "), path)
+			"name the cluster's cache.ccf or invitation, with which lateral leave takes it out; or choose another state directory",
+			n.dataDir(), was.Cluster, strings.Join(slices.Sorted(maps.Keys(was.Peers)), ", "))
 	case len(c.InvitedBy) > 0 && !all(c.InvitedBy, isOwnAddress(c)):
 		if err := n.setDataDirAside(); err != nil {
 			return err
 		}
 	}
 	n.membership.Views = true
-	n.saveMembership(n.membership)
+	n.updateMembership(func(m *membership) { *m = n.membership })
 	return nil
 }
 
@@ -99,19 +116,38 @@ func (n *Node) setDataDirAside() error {
 	if err := n.fs.Rename(n.dataDir(), aside); err != nil {
 		return fmt.Errorf("%w: %w", ErrStateDir, err)
 	}
-	n.log.Warn("this node joins a cluster and takes its data; what it has held before is set aside, and can be removed", "kept_in", aside)
+	n.log.Warn("this node starts as a new host; what it has held before is set aside, and can be removed or loaded with lateral import", "kept_in", aside)
 	return n.lockDataDir()
 }
 
-// saveMembership only logs a failure, since a node goes on from memory when its disk is full.
-func (n *Node) saveMembership(m membership) (saved bool) {
-	text, _ := json.Marshal(m)
+// updateMembership changes the record, and writes it if it differs from the file. A failure is logged, since a
+// node goes on from memory when its disk is full.
+func (n *Node) updateMembership(change func(*membership)) error {
+	r := &n.recorder
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	was := r.latest
+	change(&r.latest)
+	if !n.recordsMembership() || (reflect.DeepEqual(was, r.latest) && !r.failed) {
+		return nil
+	}
+	text, _ := json.Marshal(r.latest)
 	err := vfs.ReplaceFile(n.fs, filepath.Join(n.dataDir(), membershipFile), append(text, '\n'))
-	if err != nil && !n.membershipFailed {
+	if err != nil && !r.failed {
 		n.log.Warn("the cluster and its addresses cannot be recorded; it is tried again", "dir", n.dataDir(), "error", err)
 	}
-	n.membershipFailed = err != nil
-	return err == nil
+	r.failed = err != nil
+	return err
+}
+
+// Reset makes the next start that of a new host. See package lateral.
+func (n *Node) Reset(rejoin bool) error {
+	err := n.updateMembership(func(m *membership) { m.Reset, m.Rejoins = true, rejoin })
+	if err != nil {
+		n.updateMembership(func(m *membership) { m.Reset, m.Rejoins = false, n.membership.Rejoins })
+	}
+	n.recorder.resetting.Store(err == nil)
+	return err
 }
 
 // isOwnAddress returns a test for the addresses of the endpoint itself: the first node may be given its own invitation.
@@ -130,7 +166,7 @@ func isOwnAddress(c *ccf.Lateral) func(string) bool {
 // cluster exists elsewhere, unless it leads to this node. The answer changes as names are resolved and dialled.
 func (e *endpoint) mayFound() bool {
 	switch {
-	case e.c.Witness:
+	case e.c.Witness, e.startMembership().Rejoins:
 		return false
 	case len(e.c.InvitedBy) == 0, e.startMembership().predatesViews():
 		return true
@@ -155,9 +191,9 @@ func (e *endpoint) invitedBy() []string {
 
 // required returns the address that counts as a missing peer until there has been a link. So a node that
 // cannot reach its cluster does not pass for a whole one.
-func (e *endpoint) required(m membership) []string {
+func (e *endpoint) required() []string {
 	invited := e.invitedBy()
-	if m.Met {
+	if e.startMembership().Met || e.linkings.Load() > 0 {
 		return nil
 	}
 	return invited[:min(len(invited), 1)]
@@ -166,8 +202,8 @@ func (e *endpoint) required(m membership) []string {
 // unidentified is mesh.Config.Unidentified. The inviting host counts until the first link even if it refuses
 // connections: it may be restarting, while hosts that this node cannot know of go on with the data.
 func (e *endpoint) unidentified() string {
-	for _, address := range e.required(e.startMembership()) {
-		if e.linkings.Load() == 0 && e.mesh.Dialer().Led(address) == mesh.NotYet {
+	for _, address := range e.required() {
+		if e.mesh.Dialer().Led(address) == mesh.NotYet {
 			return address
 		}
 	}
@@ -187,79 +223,59 @@ func (e *endpoint) startMembership() membership {
 	return membership{}
 }
 
-// keepMembership records the peers, and looks for those of an invited node, until ctx ends.
+// membershipInterval is how often the record is renewed.
+const membershipInterval = time.Second
+
+// keepMembership records the peers until ctx ends.
 func (e *endpoint) keepMembership(ctx context.Context) {
-	records := e.isFirst() && e.n.recordsMembership()
-	if e.c.Standalone || (!records && len(e.c.InvitedBy) == 0) {
+	if e.c.Standalone || !e.isFirst() || !e.n.recordsMembership() {
 		return
 	}
-	m := e.startMembership()
-	saved := m
-	record := func() {
-		m = e.renew(m)
-		if records && (!reflect.DeepEqual(m, saved) || e.n.membershipFailed) && e.n.saveMembership(m) {
-			saved = m
-		}
-	}
 	for ctx.Err() == nil {
-		record()
-		if len(e.c.InvitedBy) > 0 {
-			e.disc.Suggest(append(e.required(m), e.listening(ctx, e.unclaimed(m))...))
-		}
+		e.n.updateMembership(e.renew)
 		sleep.For(ctx, membershipInterval)
 	}
-	record()
+	e.n.updateMembership(e.renew)
 }
 
-// renew returns the record with today's addresses, and without peers that have been forgotten.
-func (e *endpoint) renew(was membership) membership {
-	m := membership{Cluster: was.Cluster, Views: was.Views, Met: was.Met || e.linkings.Load() > 0, Peers: map[string][]string{}}
+// renew gives the record today's addresses, and drops the peers that have been forgotten.
+func (e *endpoint) renew(m *membership) {
+	m.Met = m.Met || e.linkings.Load() > 0
+	if m.Rejoins && !m.Met { // it has no other source of addresses yet
+		return
+	}
+	m.Removed = e.isRemoved()
 	known := map[string][]string{}
-	maps.Copy(known, was.Peers)
+	maps.Copy(known, m.Peers)
 	for _, peer := range e.disc.Members() {
 		if peer.ID != 0 && !peer.Stale && len(peer.Addrs) > 0 {
 			known[peer.Host+"/"+peer.Service] = peer.Addrs
 			known[repair.TwinName(peer.Host, peer.Service, peer.Addrs[0])] = peer.Addrs
 		}
 	}
-	for _, peer := range e.repairer.Members() {
+	m.Peers = map[string][]string{}
+	for _, peer := range e.storedMembers() {
 		m.Peers[peer.Name] = known[peer.Name]
+	}
+	for _, h := range e.hosts() {
+		if h.Listed && !h.Self && !h.Ephemeral {
+			m.Peers[h.Name] = h.Addrs
+		}
 	}
 	if len(m.Peers) == 0 {
 		m.Peers = nil
 	}
-	return m
+	peers := m.Peers
+	e.recordedPeers.Store(&peers)
 }
 
-// unclaimed returns the recorded and invited addresses at which no peer is known.
-func (e *endpoint) unclaimed(m membership) []string {
-	list := e.invitedBy()
-	for _, addresses := range m.Peers {
-		list = append(list, addresses...)
+// keys is mesh.Config.Keys.
+func (e *endpoint) keys() (sum int64) {
+	if e.c.Witness {
+		return -1
 	}
-	slices.Sort(list)
-	list = slices.Compact(list)
-	for _, peer := range e.disc.Members() {
-		list = slices.DeleteFunc(list, func(a string) bool { return peer.ID != 0 && slices.Contains(peer.Addrs, a) })
+	for _, r := range e.n.regions.all() {
+		sum += int64(r.Status().Elements)
 	}
-	return slices.DeleteFunc(list, isOwnAddress(e.c))
-}
-
-// listening returns the addresses that accept a connection. The others are not given to the mesh, which would report
-// them as missing for good.
-func (e *endpoint) listening(ctx context.Context, addresses []string) []string {
-	ctx, cancel := context.WithTimeout(ctx, membershipInterval/2)
-	defer cancel()
-	open := make([]string, len(addresses))
-	var dials sync.WaitGroup
-	for i, address := range addresses {
-		dials.Go(func() {
-			if conn, err := e.n.network.Dial(ctx, address); err == nil {
-				conn.Close()
-				open[i] = address
-			}
-		})
-	}
-	dials.Wait()
-	return slices.DeleteFunc(open, func(a string) bool { return a == "" })
+	return sum
 }

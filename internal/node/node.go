@@ -48,35 +48,35 @@ type Config struct {
 // A Node is one service's member of the cluster. Its methods may be called by
 // many goroutines at once.
 type Node struct {
-	version          string
-	loaderFailed     func(value any, stack []byte) error
-	service, host    string
-	pid              int
-	files            []string
-	started          time.Time
-	ccf              *ccf.Config
-	network          Network
-	log              *slog.Logger
-	wall             func() time.Time // of time
-	time             sharedClock
-	timekeeping      timekeeping
-	clock            cache.Clock
-	regions          regions
-	channels         Channels
-	holds            *bulk.Holds
-	endpoints        []*endpoint
-	disks            disks
-	remotes          remotes
-	recording        recording
-	limiter          limiter
-	forks            forks
-	stateDir         string
-	fs               vfs.FS
-	persistence      persistence
-	dataLock         io.Closer  // nil unless a region has Persist
-	membership       membership // as it was at the start
-	membershipFailed bool       // the last attempt to record it; only the first endpoint makes them
-	roster           *roster    // nil without stateDir or exact regions
+	version       string
+	loaderFailed  func(value any, stack []byte) error
+	service, host string
+	pid           int
+	files         []string
+	started       time.Time
+	ccf           *ccf.Config
+	network       Network
+	log           *slog.Logger
+	wall          func() time.Time // of time
+	time          sharedClock
+	timekeeping   timekeeping
+	clock         cache.Clock
+	regions       regions
+	channels      Channels
+	holds         *bulk.Holds
+	endpoints     []*endpoint
+	disks         disks
+	remotes       remotes
+	recording     recording
+	limiter       limiter
+	forks         forks
+	stateDir      string
+	fs            vfs.FS
+	persistence   persistence
+	dataLock      io.Closer  // nil unless a region has Persist
+	membership    membership // as it was at the start
+	recorder      membershipRecorder
+	roster        *roster // nil without stateDir or exact regions
 
 	stopping atomic.Bool // sessions are being handed over
 	closed   atomic.Bool

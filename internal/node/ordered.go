@@ -169,7 +169,14 @@ func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func()
 	return free, stop, nil
 }
 
-func (x orderedEngine) unwritable() string { return x.order.Status().Problem }
+// unwritable leaves an obstacle to the condition that reports it once for all regions.
+func (x orderedEngine) unwritable() string {
+	st := x.order.Status()
+	if st.Obstacle != "" || x.n.orderedEndpoint().isUnadmitted() {
+		return ""
+	}
+	return st.Problem
+}
 
 // orderStatus is nil until the node has an ordered region.
 func (n *Node) orderStatus() *cache.OrderStatus {
@@ -179,5 +186,9 @@ func (n *Node) orderStatus() *cache.OrderStatus {
 	e := n.orderedEndpoint()
 	st := e.order.Status()
 	st.Endpoint, st.Partitions = e.name, n.forks.records.List(n.host+"/"+n.service)
+	st.Resetting = n.recorder.resetting.Load()
+	if e.isUnadmitted() {
+		st.Obstacle = cache.ObstacleUnadmitted
+	}
 	return &st
 }

@@ -189,7 +189,7 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 		st.Problems = append(st.Problems, files.Problem)
 	}
 	for _, e := range n.endpoints {
-		for _, member := range e.repairer.Members() {
+		for _, member := range e.storedMembers() {
 			if member.Missing && !slices.Contains(st.Missing, member.Name) {
 				st.Missing = append(st.Missing, member.Name)
 				text := member.Effect() + "; start it, or if it is gone for good, on each host: lateral forget " + member.Name

@@ -18,12 +18,13 @@ import (
 // A HostState is a host as this member sees it.
 type HostState struct {
 	view.Host
-	Self     bool
-	Primary  bool
-	Listed   bool          // else it is joining, or is this host after its removal
-	Linked   bool          // true of Self
-	Refused  string        // why it takes no copy
-	Position view.Position // as it has last announced it
+	Self      bool
+	Primary   bool
+	Listed    bool          // else it is joining, or is this host after its removal
+	Linked    bool          // true of Self
+	Restarted bool          // the view lists an earlier process of it
+	Refused   string        // why it takes no copy
+	Position  view.Position // as it has last announced it
 }
 
 // Hosts returns those of the view, and then the newcomers.
@@ -43,6 +44,7 @@ func (o *Order) Hosts() (list []HostState) {
 			i, list = len(list), append(list, HostState{Host: view.Host{Identity: who, Addrs: addrs}})
 		}
 		list[i].Linked, list[i].Refused, list[i].Position = true, refused, p
+		list[i].Restarted = list[i].Process != who.Process
 		return &list[i]
 	}
 	for _, id := range slices.Sorted(maps.Keys(o.members)) {
@@ -88,7 +90,7 @@ func (o *Order) Unready() string {
 	case v == nil:
 		return "this host has not reached its cluster yet"
 	case v.HasRemoved(o.views.self):
-		return "this host has been removed from its cluster"
+		return "this host has been removed from its cluster; lateral join --again brings it back"
 	case o.state.Refused != "":
 		return "this host cannot take a copy: " + o.state.Refused
 	case o.primaryActs() && o.host.Witness && own.Process == o.config.Node:

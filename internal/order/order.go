@@ -288,6 +288,12 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 
 // Status returns this member's view of the order, without partitions.
 func (o *Order) Status() cache.OrderStatus {
+	st := o.primaryStatus()
+	o.describeHosts(&st)
+	return st
+}
+
+func (o *Order) primaryStatus() cache.OrderStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	st := cache.OrderStatus{Primary: o.primaryName(), IsPrimary: o.state.Acting}

@@ -41,7 +41,7 @@ func (r *refusals) note(pipelined bool) {
 // mode does not count: it can last, and clients that see loading:1 in INFO send no command at all.
 func (s *Server) whyLoading() error {
 	for _, r := range s.space.Regions() {
-		if err := r.WhyUnloaded(); err != nil && !errors.Is(err, cache.ErrModeChange) {
+		if err := r.WhyUnloaded(); err != nil && !errors.Is(err, cache.ErrModeChange) && !errors.Is(err, cache.ErrWitness) {
 			return err
 		}
 	}
@@ -71,13 +71,15 @@ func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte) bool {
 	return false
 }
 
+func (s *Server) isWitness() bool { return s.config.Order != nil && s.config.Order.IsWitness() }
+
 // needsData reports whether a command has to wait for regions.
 func (c *client) needsData(cmd *command.Command) bool {
 	switch {
 	case cmd.Has(command.Executes):
 		return c.tx.runnable()
 	case cmd.Has(command.Probe):
-		return c.subscriptions.count == 0 // subscribers are served while regions load
+		return c.subscriptions.count == 0 && !c.server.isWitness() // subscribers are served while regions load
 	case c.tx.open:
 		return false // WATCH within MULTI is an error
 	}
@@ -118,6 +120,10 @@ func (c *client) awaitLoaded(regions keyspace.Regions) bool {
 	err := c.waitForRegions(regions)
 	if err == nil {
 		return true
+	}
+	if errors.Is(err, cache.ErrWitness) {
+		c.out.Error("ERR " + err.Error())
+		return false
 	}
 	c.server.logLoading(err)
 	c.refusals.note(c.morePipelined())

@@ -107,6 +107,11 @@ func (v *saver) save() error {
 	return v.write(snapshot)
 }
 
+// Snapshot returns the databases as they are now. The server need not run.
+func (s *Server) Snapshot(ctx context.Context) (*backup.Snapshot, error) {
+	return backup.Take(ctx, s.space, s.config.Image)
+}
+
 // take is the first half of save.
 func (v *saver) take() (*backup.Snapshot, error) {
 	s := v.server

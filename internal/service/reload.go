@@ -56,7 +56,7 @@ func (v *service) reload() {
 		return
 	}
 	now := plan.Config
-	if v.plan.Server && !isAuthenticated(v.config) && isAuthenticated(now) {
+	if v.joins(now) {
 		why := v.whyNoRestart(plan)
 		v.restarts = why == ""
 		if v.restarts {
@@ -84,6 +84,25 @@ func (v *service) reload() {
 	v.log.Info("reload: done", "files", len(plan.Files), "applied", 0, "need_restart", len(diff)+len(directives))
 }
 
+// joins reports whether lateral invite or lateral join has given the node a cluster, an address of it, or a new identity.
+func (v *service) joins(now *ccf.Config) bool {
+	if st := v.node.Status(); isResetting(&st) {
+		return true
+	}
+	return v.plan.Server && isAuthenticated(now) && (!isAuthenticated(v.config) || !slices.Equal(inviters(v.config), inviters(now)))
+}
+
+func isResetting(st *cache.Status) bool { return st.Order != nil && st.Order.Resetting }
+
+func inviters(c *ccf.Config) (addresses []string) {
+	for _, a := range c.Auxiliaries {
+		if a.Lateral != nil {
+			addresses = append(addresses, a.Lateral.InvitedBy...)
+		}
+	}
+	return addresses
+}
+
 func isAuthenticated(c *ccf.Config) bool {
 	return slices.ContainsFunc(c.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Lateral.Secured() })
 }
@@ -99,6 +118,7 @@ func (v *service) whyNoRestart(next *Plan) string {
 	switch {
 	case len(v.inherited) > 0 || os.Getenv("NOTIFY_SOCKET") != "":
 		return "systemd runs it: use systemctl restart"
+	case isResetting(&st): // it is to lose its data
 	case slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Links) > 0 }):
 		return "it would lose its present peers"
 	case slices.ContainsFunc(st.Regions, inMemory):

@@ -31,7 +31,7 @@ var importRules = map[string]struct {
 	"cache":                           {nil, "the shared types depend on nothing"},
 	"internal/host":                   {nil, "a machine has interfaces and sockets whether or not there is a cache on it"},
 	"ccf":                             {[]string{"cache", "internal/textenc", "secret"}, "configuration is read before anything else exists"},
-	"internal/invitation":             {[]string{"internal/host", "internal/textenc", "secret"}, "it is a text, and joins nothing by itself"},
+	"internal/invitation":             {[]string{"internal/host", "internal/netconn", "internal/textenc", "secret"}, "it is a text, and joins nothing by itself"},
 	"internal/textfmt":                {nil, "a number reads the same in every message"},
 	"internal/textenc":                {nil, "an encoding is independent of the file format"},
 	"ccf/stock":                       {[]string{"ccf", "cache"}, "it only holds files"},

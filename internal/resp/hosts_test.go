@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/internal/invitation"
+	"lateral/internal/testutil/cluster"
+)
+
+// withSettings gives hosts lines for their endpoint. They have no multicast, as in a cloud.
+func withSettings(hosts int, lines map[int]string) cluster.Options {
+	return cluster.Options{Hosts: hosts, File: func(host int) string { return invitation.Regions + "UdpDiscoveryEnabled=false\n" + lines[host] }}
+}
+
+func expectProblems(t *testing.T, n *lateral.Node, want ...string) {
+	t.Helper()
+	var got []string
+	for _, f := range n.Mesh().Faults {
+		got = append(got, f.Kind)
+	}
+	if !slices.Equal(got, want) || n.Mesh().Complete != (len(want) == 0) {
+		t.Errorf("want %v, got %+v", want, n.Mesh())
+	}
+}
+
+func TestWitnessHoldsNothing(t *testing.T) {
+	cluster.Run(t, withSettings(2, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+		c.Client(2).Expect("OK", "SET", "k", "v")
+		c.Boot(3)
+		c.Client(2).Expect("OK", "SET", "k", "w")
+		const refusal = " -> -ERR this host is a witness"
+		dialogue(c.Client(3), "PING -> PONG", "GET k"+refusal, "SET k x"+refusal, "FLUSHALL"+refusal, "SELECT 1 -> OK", "DBSIZE"+refusal)
+		if st := c.Nodes[3].Status(); st.Regions[0].Elements != 0 || strings.Contains(c.Client(3).Words("INFO persistence"), "loading:1") {
+			t.Errorf("%+v", st.Regions)
+		}
+		time.Sleep(time.Minute)
+		expectProblems(t, c.Nodes[3].Node)
+	})
+}
+
+func TestHostIsMissingUntilRemoved(t *testing.T) {
+	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+		c.Client(2).Expect("OK", "SET", "k", "v")
+		c.Isolate(3)
+		time.Sleep(5 * time.Minute)
+		expectProblems(t, c.Nodes[2].Node, "host-missing")
+		expectProblems(t, c.Nodes[3].Node, "host-missing", "host-missing", "no-majority")
+		if _, err := c.Nodes[3].RemoveHost(c.T.Context(), "h1"); !errors.Is(err, cache.ErrHostsUnchanged) {
+			t.Errorf("a minority removes a host: %v", err)
+		}
+		if _, err := c.Nodes[2].Forget("h3"); err != nil {
+			t.Fatal(err)
+		}
+		dialogue(c.Client(3), "FLUSHALL -> -LOADING")
+		c.Stop(3)
+		c.Heal()
+		c.Start(3)
+		time.Sleep(time.Minute)
+		expectProblems(t, c.Nodes[1].Node)
+		expectProblems(t, c.Nodes[3].Node, "host-removed")
+		dialogue(c.Client(3), "FLUSHALL -> -LOADING")
+		c.Client(2).Expect("v", "GET", "k")
+	})
+}
+
+func TestDeadEphemeralHostNeedsNoOperator(t *testing.T) {
+	cluster.Run(t, withSettings(3, map[int]string{3: "Ephemeral=true"}), func(c *cluster.Cluster) {
+		c.Isolate(3)
+		time.Sleep(time.Minute)
+		for _, host := range []int{1, 2} {
+			expectProblems(t, c.Nodes[host].Node)
+			if silent := c.Nodes[host].Silent(); len(silent) > 0 {
+				t.Errorf("%+v", silent)
+			}
+		}
+	})
+}
+
+// A host that was only cut off is dropped likewise, and must come back with all keys.
+func TestDroppedEphemeralHostReturns(t *testing.T) {
+	cluster.Run(t, withSettings(3, map[int]string{3: "Ephemeral=true"}), func(c *cluster.Cluster) {
+		c.Client(2).Expect("OK", "MSET", "stays", "v", "goes", "v")
+		c.Isolate(3)
+		time.Sleep(time.Minute)
+		c.Client(2).Expect("#1", "DEL", "goes")
+		time.Sleep(time.Minute)
+		c.Heal()
+		time.Sleep(10 * time.Second)
+		c.Client(3).Expect("[v nil]", "MGET", "stays", "goes")
+	})
+}
+
+func TestInviterWithoutItsDiskIsFound(t *testing.T) {
+	options, dir := withSettings(2, nil), "/state"
+	options.ConfigureNode = func(_ int, config *lateral.Config) { config.StateDir = dir }
+	cluster.Run(t, options, func(c *cluster.Cluster) {
+		for round := range 5 {
+			c.Client(2).Expect("OK", "SET", "k", "v")
+			c.Stop(1)
+			time.Sleep(10*time.Second + time.Duration(round)*230*time.Millisecond)
+			dir += "-new"
+			c.Start(1)
+			time.Sleep(300 * time.Millisecond)
+			if c.Nodes[1].Mesh().Present == 0 {
+				t.Errorf("round %d: no link", round)
+			}
+			c.Client(1).Expect("v", "GET", "k")
+		}
+	})
+}
+
+func TestInvitedHostFoundsNothing(t *testing.T) {
+	cluster.Run(t, withSettings(1, nil), func(c *cluster.Cluster) {
+		c.Stop(1)
+		c.Start(2)
+		time.Sleep(2 * time.Minute)
+		dialogue(c.Client(2), "SET k v -> -LOADING")
+		expectProblems(t, c.Nodes[2].Node, "host-unadmitted")
+		if _, err := c.Nodes[2].Takeover(c.T.Context(), true); err != nil {
+			t.Fatal(err)
+		}
+		dialogue(c.Client(2), "SET k v -> OK")
+	})
+}
