@@ -48,7 +48,7 @@ func (r *Region[V]) GetOrLoadVersion(ctx context.Context, key string, load func(
 	if ok {
 		e, ok = r.b.Get(r.now(), key)
 	}
-	if !ok {
+	if !ok || !r.b.Committed(key) {
 		e, err = r.b.Load(ctx, key, func(ctx context.Context) (val cache.Value, version uint64, err error) {
 			v, version, err := load(ctx)
 			if err == nil {

@@ -25,7 +25,8 @@ import (
 //
 //   - ErrKey, ErrTooLarge, ErrTag: beyond the limits
 //   - ErrClosed: the node was closed; ErrStopping: it hands its sessions over
-//   - ErrLoading: the region did not have the cluster's data within four seconds
+//   - ErrLoading: the region did not have the cluster's data within four seconds, or
+//     within 35 if it is ordered and has lost its primary
 //   - ErrObserved: the region belongs to a cluster that is only listened to
 //   - ErrNotCurrent: no node that can be asked has what WithToken asks for
 //
@@ -95,24 +96,7 @@ func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err erro
 	if result == store.Hit {
 		return r.value(cache.Element{Key: key, Value: cache.Value{Bytes: bytes}})
 	}
-	if !direct {
-		if err := r.b.AwaitLoaded(ctx); err != nil {
-			return v, false, err
-		}
-		if e, asked, ok, err := r.b.Current(ctx, key); asked {
-			if !ok || err != nil {
-				return v, false, err
-			}
-			return r.value(e)
-		}
-	}
-	var e cache.Element
-	if result == store.UseGet {
-		e, ok = r.b.Get(r.now(), key)
-	}
-	if !ok {
-		e, ok, err = r.b.Find(ctx, key)
-	}
+	e, ok, err := r.b.Lookup(ctx, r.now, key, result, direct)
 	if !ok || err != nil {
 		return v, false, err
 	}
@@ -123,12 +107,7 @@ func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err erro
 // session with a longest idle time alive. A Get does so, too; neither is a
 // write. Peers hear of it within an eighth of the idle time.
 func (r *Region[V]) Touch(ctx context.Context, key string) (ok bool, err error) {
-	if err := r.b.AwaitLoaded(ctx); err != nil {
-		return false, err
-	}
-	if _, ok = r.b.Get(r.now(), key); !ok {
-		_, ok, err = r.b.Find(ctx, key)
-	}
+	_, ok, err = r.b.Lookup(ctx, r.now, key, store.UseGet, r.b.LoadedNow())
 	return ok, err
 }
 
@@ -296,6 +275,7 @@ func (r *Region[V]) Keys() iter.Seq[string] {
 		r.b.AwaitLoaded(context.Background())
 		for at := uint64(0); ; {
 			keys, next := r.b.ScanAll(r.n.Now(), at, scanStep)
+			r.b.AwaitCommitted(context.Background())
 			for _, k := range keys {
 				if !yield(k) {
 					return

@@ -182,11 +182,24 @@ func (ses *Session) commit(ctx context.Context) (changed bool, err error) {
 	return true, err
 }
 
+// current returns the version of a session that a write builds on. The memory of an ordered region may be behind.
+func (s *Store) current(ctx context.Context, key string) (cache.Element, bool, error) {
+	if s.store.Mode() != "ordered" {
+		e, found := s.store.Get(s.store.Now(), key)
+		return e, found, nil
+	}
+	rep, err := s.store.Do(ctx, cache.Command{Op: cache.Get, Key: key})
+	return rep.Element, rep.Found, err
+}
+
 // put merges the changes into the current session.
 func (ses *Session) put(ctx context.Context, now int64) (token string, err error) {
 	key, fresh := keyOf(ses.id), ses.since == now
 	for range maxTries {
-		e, found := ses.s.store.Get(ses.s.store.Now(), key)
+		e, found, err := ses.s.current(ctx, key)
+		if err != nil {
+			return "", err
+		}
 		var h fields.Hash
 		cmd := cache.Command{Op: cache.Put, Key: key, Attr: ses.s.lasting(ses.since, now), Seen: &cache.Stamp{}}
 		if found {

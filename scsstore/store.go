@@ -121,9 +121,6 @@ var errBusy = errors.New("scsstore: too many concurrent writes to the session")
 
 // current returns the current state of a session; a miss asks the peers.
 func (s *Store) current(ctx context.Context, key string) (cache.Element, bool, error) {
-	if e, found := s.store.Get(s.store.Now(), key); found {
-		return e, true, nil
-	}
 	rep, err := s.node.Do(ctx, cache.Command{Op: cache.Get, Region: s.store.Name(), Key: key})
 	return rep.Element, rep.Found, err
 }

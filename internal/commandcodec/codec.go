@@ -55,19 +55,19 @@ func ReadError(r *valuecodec.Reader) error {
 	return nil
 }
 
-// CanEncode reports whether AppendCommand keeps all that a write depends on.
-func CanEncode(c *cache.Command) bool {
-	return c.SeenAttr == nil && c.SeenGeneration == 0 && c.Stamp.IsZero()
-}
-
-// AppendCommand appends a command, without its region.
+// AppendCommand appends a command, without its region. Builds up to c582e3b ignore its end, which has SeenAttr,
+// Stamp and Accessed.
 func AppendCommand(b []byte, c *cache.Command) []byte {
 	b = slices.Grow(b, 96+len(c.Key)+len(c.Value.Bytes))
 	b = append(b, byte(c.Op), Flag(c.Seen != nil))
 	if c.Seen != nil {
 		b = valuecodec.AppendStamp(b, *c.Seen)
 	}
-	return AppendElement(valuecodec.AppendText(b, c.Pattern), cache.Element{Key: c.Key, Value: c.Value, Attr: c.Attr})
+	b = AppendElement(valuecodec.AppendText(b, c.Pattern), cache.Element{Key: c.Key, Value: c.Value, Attr: c.Attr})
+	if c.SeenAttr == nil && c.Stamp.IsZero() {
+		return b
+	}
+	return AppendElement(binary.AppendVarint(b, c.Accessed), cache.Element{Attr: c.SeenAttr, Stamp: c.Stamp})
 }
 
 // DecodeCommand is the inverse of AppendCommand. The command has parts of s.
@@ -81,6 +81,11 @@ func DecodeCommand(s string) (c cache.Command, err error) {
 	c.Pattern = r.Text()
 	e := ReadElement(&r)
 	c.Key, c.Value, c.Attr = e.Key, e.Value, e.Attr
+	if r.Rest != "" {
+		c.Accessed = r.Varint()
+		seen := ReadElement(&r)
+		c.SeenAttr, c.Stamp = seen.Attr, seen.Stamp
+	}
 	return c, ReadError(&r)
 }
 

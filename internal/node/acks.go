@@ -29,6 +29,9 @@ func (m *memoryEngine) await(ctx context.Context, op cache.Op, want cache.Acks, 
 	if want == cache.NoAcks || !writes(op) {
 		return nil
 	}
+	if least := leastReplicas(want); m.ackedByOrder(least) {
+		return m.awaitReplicas(ctx, least)
+	}
 	for _, e := range m.endpoints {
 		// The change is in the log by now, perhaps with others behind it:
 		// waiting for these too costs next to nothing, as acks are cumulative.
@@ -36,6 +39,32 @@ func (m *memoryEngine) await(ctx context.Context, op cache.Op, want cache.Acks, 
 		if err := e.mesh.Supervisor().WaitWrite(ctx, w); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// ackedByOrder reports whether the copies of the order decide on so many acknowledgements. Only the mesh counts the
+// peers that share the region outside it.
+func (m *memoryEngine) ackedByOrder(want int) bool {
+	return m.order != nil && m.order.HasViews() && (want <= m.order.Replicas() || !m.endpoints[0].mesh.MirrorsOrdered())
+}
+
+// leastReplicas is what remains to be asked of a write that every current copy has.
+func leastReplicas(want cache.Acks) int {
+	if want == cache.AllAcks {
+		return 1
+	}
+	return max(int(want), 0)
+}
+
+func (m *memoryEngine) awaitReplicas(ctx context.Context, want int) error {
+	if want <= m.order.Replicas() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, m.ackTimeout)
+	defer cancel()
+	if have := m.order.AwaitReplicas(ctx, want); have < want {
+		return fmt.Errorf("%w: region %s: %d of %d other hosts hold the write", cache.ErrNotReplicated, m.Name(), have, want)
 	}
 	return nil
 }
@@ -72,6 +101,9 @@ func (m *memoryEngine) AwaitSince(ctx context.Context, began int64) error {
 func (m *memoryEngine) Acked(ctx context.Context, want int) (have int) {
 	if m.digest == nil {
 		return 0
+	}
+	if m.ackedByOrder(want) {
+		return m.order.AwaitReplicas(ctx, want)
 	}
 	for _, e := range m.endpoints {
 		have = max(have, e.mesh.Supervisor().Acked(ctx, m.Name(), e.mesh.Logged(), want))

@@ -113,7 +113,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	if e.isOrdered() {
 		e.orderLog = changelog.New(n.clock.Node, int(e.c.LogBytes))
 		e.order = transport.Attach(e.mesh, transport.Config{Merging: n.merging, Atomic: n.Atomic()})
-		e.order.Handle(order.Commands, e.serveCommand)
+		e.serveRequests()
 		e.order.Handle(order.Revocations, e.serveRevocation)
 	}
 	if e.java != nil {

@@ -10,6 +10,7 @@ import (
 	"lateral/internal/bulk"
 	"lateral/internal/coherence"
 	"lateral/internal/exact"
+	"lateral/internal/order"
 	"lateral/internal/region"
 	"lateral/internal/region/merge"
 )
@@ -123,6 +124,8 @@ type loader interface {
 	// loadSignal returns a channel that is closed when LoadedNow may have become true. It may be
 	// nil, and not every change is signalled, so the caller also polls.
 	loadSignal() <-chan struct{}
+	// ordering returns the order of an ordered region, and else nil.
+	ordering() *order.Order
 	// whyLoading says why LoadedNow is false, or returns "" if there is no particular reason.
 	whyLoading() string
 	// modeRefusal says why clients are refused because other nodes serve the region in another

@@ -17,6 +17,7 @@ import (
 	"lateral/internal/consensus"
 	"lateral/internal/exact"
 	"lateral/internal/mesh"
+	"lateral/internal/order"
 	"lateral/internal/rawsock"
 	"lateral/internal/region"
 	"lateral/internal/region/merge"
@@ -376,3 +377,5 @@ func (x *exactEngine) housekeep(now time.Time) {
 		carrier.shrinkIfDue(now)
 	}
 }
+
+func (x *exactEngine) ordering() *order.Order { return nil }

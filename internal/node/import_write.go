@@ -4,7 +4,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"lateral/internal/bulk"
 	"lateral/internal/coherence"
 	"lateral/internal/order"
+	"lateral/internal/order/commands"
 	"lateral/internal/region"
 	"lateral/internal/store"
 )
@@ -34,6 +34,9 @@ func (w importWriter) CheckWritable(name string) error {
 	r := w.n.regions.lookup(name)
 	if why := r.unwritable(); why != "" {
 		return fmt.Errorf("region %s takes no writes: %s", name, why)
+	}
+	if w.isOrdered(name) && w.n.Order().LacksReplicas() {
+		return fmt.Errorf("region %s takes no writes: %w", name, order.ErrNoReplicas)
 	}
 	if settings, _ := w.n.ccf.Region(name); settings.Witness {
 		return fmt.Errorf("this node is a witness of region %s; import on another", name)
@@ -59,86 +62,110 @@ func (w importWriter) isOrdered(name string) bool {
 	return w.n.regions.lookup(name).Mode() == coherence.Ordered
 }
 
-func (w importWriter) do(ctx context.Context, name string, c cache.Command) (cache.Reply, error) {
-	r := w.n.regions.lookup(name)
-	c.Region, c.Acks = name, cache.NoAcks
-	return r.DoLoaded(order.WithEntered(ctx), &c)
-}
-
-// startGroup calls write. If that is for ordered regions, this node becomes their primary, and the writes are one
-// group. The channel receives the outcome when they are committed.
-func (w importWriter) startGroup(ctx context.Context, ordered bool, write func() error) <-chan error {
+// start writes a batch, of ordered regions alone or of none. The channel receives the outcome when it is committed.
+func (w importWriter) start(ctx context.Context, b commands.Batch) <-chan error {
 	outcome := make(chan error, 1)
-	if !ordered {
-		outcome <- write()
+	if len(b) == 0 || !w.isOrdered(b[0].Region) {
+		outcome <- w.writeHere(ctx, b)
 		return outcome
 	}
-	w.n.Order().WriteGroup(ctx, write, func(err error) { outcome <- err })
+	b.Start(ctx, w.n.Order(), w.writeAsPrimary, func(r commands.Receipt) { outcome <- r.Err })
 	return outcome
 }
 
-// doEach carries out a command in those of some regions that are ordered, or in the others.
-func (w importWriter) doEach(ctx context.Context, names []string, ordered bool, c cache.Command) error {
-	for _, name := range names {
-		if w.isOrdered(name) != ordered {
+// writeAsPrimary is the commands.BatchWriter.
+func (w importWriter) writeAsPrimary(b commands.Batch) (_ commands.Receipt, pace func()) {
+	ctx := w.n.life
+	for i := range b {
+		if i > 0 && b[i].Region == b[i-1].Region {
 			continue
 		}
-		if _, err := w.do(ctx, name, c); err != nil {
-			return fmt.Errorf("region %s: %w", name, err)
+		m := w.n.orderedEndpoint().copyForRequest(b[i].Region)
+		if m == nil {
+			return commands.Receipt{Err: fmt.Errorf("region %s has another mode on the primary", b[i].Region)}, nil
+		}
+		if m.order == nil || m.Asks() {
+			pace = func() { m.pace(ctx) }
+		}
+	}
+	err := w.writeHere(ctx, b)
+	return commands.Receipt{Time: w.n.clock.Next(w.n.now()).Time, Err: err}, pace
+}
+
+func (w importWriter) writeHere(ctx context.Context, b commands.Batch) error {
+	ctx = order.WithEntered(ctx)
+	for i := range b {
+		r := w.n.regions.lookup(b[i].Region)
+		c := w.commandOf(r, &b[i])
+		c.More = i+1 < len(b) && b[i+1].Region == c.Region
+		w.n.limiter.budget.Admit() // it evicts; a lack of room shows in the reports
+		if _, err := r.DoLoaded(ctx, &c); err != nil {
+			r.Tell()
+			return fmt.Errorf("region %s, key %.100q: %w", c.Region, c.Key, err)
 		}
 	}
 	return nil
 }
 
+func (w importWriter) commandOf(r *Region, write *commands.BatchWrite) cache.Command {
+	const longest = math.MaxInt64 / int64(time.Millisecond)
+	c := write.Command
+	c.Acks = cache.NoAcks
+	if write.Expires != 0 {
+		c.Now = w.n.now()
+		c.Attr = new(*r.Attributes())
+		c.Attr.Eternal, c.Attr.MaxIdle = false, -1
+		c.Attr.MaxLife = time.Duration(min(max(write.Expires-c.Now, 1), longest)) * time.Millisecond
+	}
+	return c
+}
+
+// forEach returns a command for those of some regions that are ordered, or for the others.
+func (w importWriter) forEach(names []string, ordered bool, c cache.Command) (b commands.Batch) {
+	for _, c.Region = range names {
+		if w.isOrdered(c.Region) == ordered {
+			b = append(b, commands.BatchWrite{Command: c})
+		}
+	}
+	return b
+}
+
 func (w importWriter) Begin(ctx context.Context, cleared, marked []string) error {
 	removeAll := cache.Command{Op: cache.RemoveAll}
 	mark := cache.Command{Op: cache.Put, Key: region.ImportMarker, Attr: &cache.DefaultAttributes}
-	err := <-w.startGroup(ctx, slices.ContainsFunc(slices.Concat(cleared, marked), w.isOrdered), func() error {
-		return errors.Join(w.doEach(ctx, cleared, true, removeAll), w.doEach(ctx, marked, true, mark))
-	})
+	err := <-w.start(ctx, append(w.forEach(cleared, true, removeAll), w.forEach(marked, true, mark)...))
 	if err != nil {
 		return err
 	}
-	return w.doEach(ctx, cleared, false, removeAll)
+	return <-w.start(ctx, w.forEach(cleared, false, removeAll))
 }
 
 func (w importWriter) Unmark(ctx context.Context, names []string) error {
-	marked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !w.Marked(name) })
-	return <-w.startGroup(ctx, len(marked) > 0, func() error {
-		return w.doEach(ctx, marked, true, cache.Command{Op: cache.Remove, Key: region.ImportMarker})
-	})
+	behind := w.n.Order() != nil && w.n.Order().Follows() && !w.n.Order().Current() // its copy may lack the markers
+	marked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !behind && !w.Marked(name) })
+	return <-w.start(ctx, w.forEach(marked, true, cache.Command{Op: cache.Remove, Key: region.ImportMarker}))
 }
 
 // How long an import waits for a slow peer or disk: after some writes, and after all.
 const importPace, importSettle = time.Second, time.Minute
 
 func (w importWriter) Write(ctx context.Context, puts []bulk.Put) <-chan error {
-	r := w.n.regions.lookup(puts[0].Region)
-	ordered := w.isOrdered(r.Name())
-	outcome := w.startGroup(ctx, ordered, func() error {
-		defer r.Tell()
-		for i := range puts {
-			w.n.limiter.budget.Admit() // it evicts; a lack of room shows in the reports
-			if _, err := w.do(ctx, r.Name(), w.commandOf(r, &puts[i])); err != nil {
-				return fmt.Errorf("region %s, key %.100q: %w", r.Name(), puts[i].Key, err)
-			}
-		}
-		return nil
-	})
-	r.pace(ctx)
+	b := make(commands.Batch, len(puts))
+	for i, p := range puts {
+		b[i] = commands.BatchWrite{Command: cache.Command{Op: cache.Put, Region: p.Region, Key: p.Key, Value: p.Value}, Expires: p.Expires}
+	}
+	outcome := w.start(ctx, b)
+	w.n.regions.lookup(puts[0].Region).pace(ctx)
 	return outcome
 }
 
-func (w importWriter) commandOf(r *Region, p *bulk.Put) cache.Command {
-	const longest = math.MaxInt64 / int64(time.Millisecond)
-	c := cache.Command{Op: cache.Put, Key: p.Key, Value: p.Value, More: true}
-	if p.Expires != 0 {
-		c.Now = w.n.now()
-		c.Attr = new(*r.Attributes())
-		c.Attr.Eternal, c.Attr.MaxIdle = false, -1
-		c.Attr.MaxLife = time.Duration(min(max(p.Expires-c.Now, 1), longest)) * time.Millisecond
-	}
-	return c
+// settleImport asks the primary, whose clock gives the versions.
+func (x orderedEngine) settleImport(ctx context.Context) (version uint64, err error) {
+	x.awaitPeers(ctx, importSettle) // those that only replicate the region
+	receipts := make(chan commands.Receipt, 1)
+	commands.Batch{}.Start(ctx, x.order, importWriter{x.n}.writeAsPrimary, func(r commands.Receipt) { receipts <- r })
+	receipt := <-receipts
+	return receipt.Time, receipt.Err
 }
 
 func (w importWriter) Settle(ctx context.Context, names []string) (map[string]uint64, error) {

@@ -14,10 +14,15 @@ import (
 	"lateral/internal/coherence"
 	"lateral/internal/mesh"
 	"lateral/internal/mutant"
+	"lateral/internal/order"
 )
 
 // LoadTimeout bounds how long a command waits for its region to be loaded.
 const LoadTimeout = 4 * time.Second
+
+// vacancyTimeout takes its place on a host that has lost its lease. It outlasts the default of TakeoverAfter, so
+// that clients see a failover as a delay.
+const vacancyTimeout = 35 * time.Second
 
 // loadPoll is how often a waiting command checks for what no gate announces.
 const loadPoll = 10 * time.Millisecond
@@ -30,13 +35,13 @@ func (n *Node) awaitLoaded(ctx context.Context, e engine) error {
 	if n.isWitnessed(e) {
 		return cache.ErrWitness
 	}
-	timeout := time.NewTimer(LoadTimeout)
+	timeout := time.NewTimer(loadTimeout(e))
 	defer timeout.Stop()
 	tick := time.NewTicker(loadPoll)
 	defer tick.Stop()
 	for {
 		signal := e.loadSignal() // before the check, so that no signal is missed
-		if loadedFor(ctx, e) {
+		if loadedFor(ctx, e) || (order.MayRelay(ctx) && relays(e)) {
 			return nil
 		}
 		select {
@@ -55,6 +60,18 @@ func (n *Node) awaitLoaded(ctx context.Context, e engine) error {
 // isWitnessed reports whether a region is an ordered one on a witness, which is never loaded.
 func (n *Node) isWitnessed(e engine) bool {
 	return e.Mode() == coherence.Ordered && n.orderedEndpoint().c.Witness
+}
+
+func loadTimeout(e engine) time.Duration {
+	if o := e.ordering(); o != nil && o.Interrupted() {
+		return vacancyTimeout
+	}
+	return LoadTimeout
+}
+
+func relays(e engine) bool {
+	o := e.ordering()
+	return o != nil && o.Relays()
 }
 
 func loadingError(e engine) error {
@@ -178,3 +195,5 @@ func (n *Node) Progress() (sum uint64) {
 	}
 	return sum + n.exactProgress()
 }
+
+func (m *memoryEngine) ordering() *order.Order { return m.order }

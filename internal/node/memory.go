@@ -16,6 +16,7 @@ import (
 	"lateral/internal/exact"
 	"lateral/internal/mesh"
 	"lateral/internal/order"
+	"lateral/internal/order/commands"
 	"lateral/internal/region"
 )
 
@@ -66,9 +67,7 @@ type memoryEngine struct {
 }
 
 // writes reports whether an operation changes a region.
-func writes(op cache.Op) bool {
-	return op != cache.Get && op != cache.Touch && op != cache.Keys && op != cache.GetMatching
-}
+func writes(op cache.Op) bool { return commands.Writes(op) }
 
 // removes reports whether an operation of the application promises that what
 // was there is served no more.

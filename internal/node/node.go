@@ -255,6 +255,11 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 // Barrier returns when every linked peer has applied what was written on this
 // node before the call, or when ctx ends.
 func (n *Node) Barrier(ctx context.Context) error {
+	if o := n.Order(); o != nil {
+		if err := o.AwaitWrites(ctx); err != nil {
+			return err
+		}
+	}
 	for _, e := range n.endpoints {
 		if err := e.mesh.Barrier(ctx); err != nil {
 			return err

@@ -67,13 +67,12 @@ func (x orderedEngine) do(ctx context.Context, c cache.Command, await bool) (cac
 		return m.do(ctx, c, await)
 	}
 	if !writes(c.Op) || c.Origin != cache.Application {
-		m.order.AwaitWhole()
-		return m.do(ctx, c, await)
+		return x.read(ctx, c, await)
 	}
 	if err := x.admit(ctx, &c); err != nil {
 		return cache.Reply{}, err
 	}
-	rep, err := commands.Write(ctx, m.order, x, &c)
+	rep, err := commands.Write(ctx, m.order, requestCopy{m}, &c)
 	if err != nil {
 		return rep, fmt.Errorf("%s in region %s: %w", c.Op, m.Name(), err)
 	}
@@ -85,7 +84,7 @@ func (x orderedEngine) admit(ctx context.Context, c *cache.Command) error {
 	if x.n.closed.Load() {
 		return cache.ErrClosed
 	}
-	if err := x.n.awaitLoaded(ctx, x); err != nil {
+	if err := x.n.awaitLoaded(order.WithRelay(ctx), x); err != nil {
 		return err
 	}
 	if err := x.check(*c); err != nil {
@@ -108,32 +107,6 @@ func (x orderedEngine) check(c cache.Command) error {
 		c.Op = cache.Put // it takes one key, never a prefix
 	}
 	return x.memoryEngine.check(c)
-}
-
-// WritesThrough and DoHere make the engine a commands.Region.
-func (x orderedEngine) WritesThrough() bool { return x.through() }
-
-func (x orderedEngine) DoHere(ctx context.Context, c cache.Command) (cache.Reply, error) {
-	if stores(c.Op) {
-		if err := x.CheckMemory(); err != nil {
-			return cache.Reply{}, err
-		}
-	}
-	return x.memoryEngine.do(ctx, c, false)
-}
-
-// serveCommand is the order.Handler of forwarded commands.
-func (e *endpoint) serveCommand(r *order.Request) {
-	commands.Serve(e.n.life, r, func(name string, op cache.Op) commands.Region {
-		if !writes(op) {
-			return nil
-		}
-		m := e.replica(name)
-		if m == nil || m.order == nil {
-			return nil
-		}
-		return orderedEngine{m}
-	})
 }
 
 // PutText declines, as a write waits for other nodes.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/order"
 	"lateral/internal/region"
 	"lateral/internal/store"
 )
@@ -18,14 +19,14 @@ type Region struct {
 	engine
 	n *Node
 
-	// hits is the engine's memory, for the four lookups below. They are direct calls, because an
+	// hits is the engine's memory, for the lookups below. They are direct calls, because an
 	// interface would cost time on every hit and move the caller's key to the heap. If the engine
 	// has no such memory, hits is nil and every lookup is a miss, which Find answers.
 	hits *memoryEngine
 }
 
 // Read is the fast path of a get: region.Region.Read with all of the engine's checks. If ok is
-// false it has done nothing, and the caller continues with AwaitLoaded, Current and Get.
+// false it has done nothing, and the caller continues with Lookup.
 func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string, held any, result store.Lookup, ok bool) {
 	m := r.hits
 	if m == nil || !m.LoadedNow() {
@@ -44,7 +45,36 @@ func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string,
 		m.order.AwaitWhole()
 	}
 	bytes, held, result = m.Region.Read(now, key)
+	if m.order != nil && m.order.Uncommitted(key) != 0 {
+		return "", nil, store.UseGet, false
+	}
 	return bytes, held, result, true
+}
+
+// Lookup is the rest of a get after Read, given its last two results.
+func (r *Region) Lookup(ctx context.Context, now func() int64, key string, result store.Lookup,
+	checked bool) (e cache.Element, found bool, err error) {
+	if !checked && r.ordering() != nil {
+		return r.lookupOrdered(ctx, key)
+	}
+	if !checked {
+		if err := r.AwaitLoaded(ctx); err != nil {
+			return e, false, err
+		}
+		if e, asked, found, err := r.Current(ctx, key); asked {
+			return e, found, err
+		}
+	}
+	if result == store.UseGet {
+		e, found = r.Get(now(), key)
+	}
+	if !found {
+		e, found, err = r.Find(ctx, key)
+	}
+	if err == nil && !r.Committed(key) {
+		return r.lookupOrdered(ctx, key)
+	}
+	return e, found, err
 }
 
 // Get returns a live element from memory, if memory may be read at now.
@@ -53,6 +83,11 @@ func (r *Region) Get(now int64, key string) (cache.Element, bool) {
 		return cache.Element{}, false
 	}
 	return r.hits.Get(now, key)
+}
+
+// Committed reports whether what Get has just returned for a key may be shown.
+func (r *Region) Committed(key string) bool {
+	return r.hits == nil || r.hits.order == nil || r.hits.order.Uncommitted(key) == 0
 }
 
 // Warm prefetches what Get and Do need for some keys.
@@ -103,7 +138,7 @@ func (r *Region) Change(ctx context.Context, key string, fn func(context.Context
 	if err := r.check(removal); err != nil { // after fn it would be too late
 		return err
 	}
-	if err := r.AwaitLoaded(ctx); err != nil {
+	if err := r.AwaitLoaded(order.WithRelay(ctx)); err != nil {
 		return err
 	}
 	release, err := r.hold(ctx, key)

@@ -16,10 +16,6 @@ import (
 	"lateral/internal/valuecodec"
 )
 
-// MaxRequest is the largest payload that is sent to another member. For a larger one this member
-// becomes the primary, which spares the network a second copy.
-const MaxRequest = 16 << 20
-
 // A Call is a request as its origin sees it. It is in calls.waiting, or else in calls.sent.
 type Call struct {
 	service Service
@@ -65,14 +61,14 @@ var (
 	ErrWithdrawn = errors.New("the request was withdrawn")
 
 	errOutcomeLost = fmt.Errorf("%w: the link with the primary ended before it had answered", cache.ErrInDoubt)
-	errUnsuited    = errors.New("no node can run this request")
+	errUnsuited    = errors.New("the primary cannot run this request; give its region the same mode on all hosts")
 )
 
 // Submit has the primary run a request once, and keeps the payload. The request leaves with the next
 // Flush, or when there is a primary. Any goroutine may call done, which must neither block nor change
 // the reply. After an error other than cache.ErrInDoubt the request has had no effect.
 func (o *Order) Submit(s Service, payload []byte, done func(reply []byte, err error)) *Call {
-	c := &Call{service: s, payload: payload, done: done, since: time.Now(), here: len(payload) > MaxRequest && !o.HasViews()}
+	c := &Call{service: s, payload: payload, done: done, since: time.Now(), here: len(payload) > compatMaxRequest && !o.HasViews()}
 	o.mu.Lock()
 	closed := o.closed
 	if !closed {

@@ -14,3 +14,11 @@ func WithEntered(ctx context.Context) context.Context {
 
 // Entered reports whether a context comes from WithEntered.
 func Entered(ctx context.Context) bool { return ctx.Value(enteredKey{}) != nil }
+
+type relayKey struct{}
+
+// WithRelay returns the context of a caller that waits for this member's copy only until Order.Relays.
+func WithRelay(ctx context.Context) context.Context { return context.WithValue(ctx, relayKey{}, true) }
+
+// MayRelay reports whether a context comes from WithRelay.
+func MayRelay(ctx context.Context) bool { return ctx.Value(relayKey{}) != nil }

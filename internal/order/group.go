@@ -3,9 +3,7 @@
 package order
 
 import (
-	"context"
 	"encoding/binary"
-	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -105,23 +103,6 @@ func (o *Order) End() {
 	}
 }
 
-// WriteGroup makes this member the primary, and calls write within one group. done is as in Term.Commit,
-// and gets the error of write too.
-func (o *Order) WriteGroup(ctx context.Context, write func() error, done func(error)) {
-	term, err := o.Acquire(ctx)
-	if err != nil {
-		done(err)
-		return
-	}
-	o.gate.Lock()
-	o.Begin()
-	err = write()
-	o.End()
-	o.gate.Unlock()
-	o.Leave()
-	term.Commit(func(doubt error) { done(errors.Join(err, doubt)) })
-}
-
 // Suspend sends the group so far, and keeps its term. Earlier requests then need not wait for a long script.
 func (o *Order) Suspend() {
 	if invariant.Enabled {
@@ -157,7 +138,7 @@ func (g *group) endMark() string {
 	for _, a := range g.answers {
 		mark = binary.BigEndian.AppendUint64(mark, uint64(a.request.node))
 		mark = binary.AppendUvarint(mark, a.request.id)
-		if len(a.reply) > maxRecorded || a.request.Local() {
+		if len(a.reply) > maxRecorded || !a.request.recordsReply() {
 			mark = append(mark, 0, 0)
 			continue
 		}
@@ -178,7 +159,7 @@ func (o *Order) commitAnswers() {
 		if o.repliesAtOnce(a.request) {
 			origin, awaits = nil, 0
 		}
-		done := func(err error) { o.reply(a.request, statusOf(err), awaits, a.reply) }
+		done := func(err error) { a.request.committed(err, awaits, a.reply) }
 		o.addCommit(commit{position: position, origin: origin, term: g.term, done: done}, &then)
 	}
 	clear(g.answers)

@@ -47,13 +47,13 @@ type Order struct {
 	alone       atomic.Bool   // and has neither followers nor files
 	lastCommit  atomic.Uint64 // the number of the last commit
 	transferred atomic.Uint64
+	minReplicas atomic.Int64
 
 	mu      sync.Mutex // guards the fields below, and those of members and calls
 	closed  bool
 	state   State
 	members map[cache.NodeID]*member
-	primary *member       // the one that this member follows; nil: none, or itself
-	acted   chan struct{} // closed and replaced when a term begins
+	primary *member // the one that this member follows; nil: none, or itself
 	kills   []*kill
 	commits []commit // by position
 	calls   calls
@@ -76,7 +76,7 @@ type Order struct {
 
 // New returns an Order that is not running yet.
 func New(c Config) *Order {
-	o := &Order{config: c, poke: make(chan struct{}, 1), members: map[cache.NodeID]*member{}, acted: make(chan struct{})}
+	o := &Order{config: c, poke: make(chan struct{}, 1), members: map[cache.NodeID]*member{}}
 	o.queue.poke = make(chan struct{}, 1)
 	o.queue.parked = map[requestKey]*Request{}
 	o.calls.sent = map[uint64]*Call{}
@@ -223,7 +223,6 @@ func (o *Order) close() {
 		o.unsubscribe()
 		o.advanceReads(&then)
 	}
-	close(o.acted)
 	for _, c := range o.commits {
 		then.add(func() { c.done(errClosedInDoubt) })
 	}

@@ -28,6 +28,9 @@ func (o *Order) Current() bool {
 // Relays reports whether a member without a lease can have the primary run its commands.
 func (o *Order) Relays() bool { return o.views.relays.Load() && !o.Current() }
 
+// Interrupted reports whether this member has had a lease or relayed commands, and now waits for a lease.
+func (o *Order) Interrupted() bool { return o.views.served.Load() && !o.Current() }
+
 // Follows reports whether only the primary's log may change this member's copy.
 func (o *Order) Follows() bool { return !o.Acts() && o.HasViews() }
 

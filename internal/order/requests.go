@@ -26,10 +26,11 @@ const (
 	Commands                   // a cache.Command
 	RESP                       // commands of a Redis client
 	Revocations                // the deletions of a history that was given up; see package fork
+	Batches                    // writes of an import
 	services
 )
 
-// A Handler runs a request within a group, and calls one of Answer, Park, Defer and Decline.
+// A Handler runs a request within a group, and calls one of Answer, AnswerAfter, Park, Defer and Decline.
 type Handler func(r *Request)
 
 // Handle sets the handler of a service. A primary without one declines its requests.
@@ -39,6 +40,8 @@ func (o *Order) Handle(s Service, h Handler) { o.queue.handlers[s].Store(&h) }
 type Request struct {
 	// Payload never changes, and must not be changed.
 	Payload []byte
+	// NeedsReplicas makes the answer depend on Order.ConfirmReplicas.
+	NeedsReplicas bool
 
 	order *Order
 	requestKey
@@ -46,7 +49,8 @@ type Request struct {
 	node     cache.NodeID
 	claim    uint64
 	service  Service
-	withdraw func() // of a request that is parked
+	withdraw func()        // of a request that is parked
+	after    func() []byte // see AnswerAfter
 }
 
 type requestKey struct {
@@ -87,6 +91,31 @@ func (r *Request) Answer(reply []byte) {
 	}
 }
 
+// AnswerAfter is Answer with a reply that a goroutine of its own makes after the commit. If the link ends
+// meanwhile, a request that has written is in doubt.
+func (r *Request) AnswerAfter(reply func() []byte) {
+	r.after = reply
+	r.Answer(nil)
+}
+
+// recordsReply reports whether an origin that finds the request in the log may answer its client. It is then one
+// replica that has it.
+func (r *Request) recordsReply() bool {
+	return !r.Local() && r.after == nil && (!r.NeedsReplicas || r.order.MinReplicas() <= 1)
+}
+
+func (r *Request) committed(err error, position uint64, reply []byte) {
+	o := r.order
+	if err == nil && r.NeedsReplicas {
+		err = o.ConfirmReplicas()
+	}
+	if err != nil || r.after == nil {
+		o.reply(r, statusOf(err), position, reply)
+		return
+	}
+	go func() { o.reply(r, statusDone, position, r.after()) }()
+}
+
 // Park leaves the Answer to a later group. Otherwise withdraw is called, under the gate.
 func (r *Request) Park(withdraw func()) {
 	r.withdraw = withdraw
@@ -99,7 +128,7 @@ func (r *Request) Park(withdraw func()) {
 // Defer has the origin send the request again soon. It has had no effect.
 func (r *Request) Defer() { r.order.reply(r, statusNotRun, 0, nil) }
 
-// Decline has the origin become the primary, and run the request itself. It has had no effect.
+// Decline fails a request that has had no effect. Without views its origin becomes the primary instead, and runs it.
 func (r *Request) Decline() { r.order.reply(r, statusUnsuited, 0, nil) }
 
 func (o *Order) reply(r *Request, s status, position uint64, reply []byte) {
@@ -270,6 +299,10 @@ func (o *Order) runRequest(r *Request) {
 	}
 	if r.service == barrier {
 		r.Answer(nil)
+		return
+	}
+	if r.service == RESP && o.HasViews() && o.queue.handlers[RESP].Load() == nil { // the role goes to a host with a listener
+		r.Defer()
 		return
 	}
 	if r.service >= services || o.queue.handlers[r.service].Load() == nil {

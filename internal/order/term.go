@@ -70,53 +70,12 @@ const maxVacancy = 40 * time.Second
 
 var errNoPrimary = fmt.Errorf("%w: no node has become the primary within %v", cache.ErrLoading, maxVacancy)
 
-// Acquire is Enter for a write that can only run here. It has the primary hand over its role.
-func (o *Order) Acquire(ctx context.Context) (*Term, error) {
-	if t := o.Enter(); t != nil {
-		return t, nil
-	}
-	if o.HasViews() {
-		return nil, errUnsuited
-	}
-	o.want(1)
-	defer o.want(-1)
-	timeout := time.NewTimer(maxVacancy)
-	defer timeout.Stop()
-	for {
-		o.mu.Lock()
-		acted, closed := o.acted, o.closed
-		o.mu.Unlock()
-		if closed {
-			return nil, cache.ErrClosed
-		}
-		if t := o.Enter(); t != nil {
-			return t, nil
-		}
-		select {
-		case <-acted:
-		case <-timeout.C:
-			return nil, errNoPrimary
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
-	}
-}
-
-func (o *Order) want(more int) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.wanting += more
-	o.wake()
-}
-
 func (o *Order) beginTerm() {
 	t := &Term{order: o, claim: o.state.Claim, doubts: o.doubts.Load()}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	o.state.Served, o.state.Acting = true, true
 	o.servedClaim, o.views.drained = t.claim, false
 	o.term.Store(t)
-	close(o.acted)
-	o.acted = make(chan struct{})
 }
 
 func (o *Order) endTerm() {

@@ -30,6 +30,7 @@ type views struct {
 	out     view.Output
 	lease   atomic.Int64 // a view.Time
 	relays  atomic.Bool
+	served  atomic.Bool   // since the start, and it has not been removed
 	changed chan struct{} // closed at the next review; may be nil
 
 	drained  bool // the end of the last term's writes has caused a review
@@ -302,6 +303,8 @@ func (o *Order) enforce(out view.Output, then *callbacks) {
 	}
 	v.lease.Store(int64(out.Lease))
 	v.relays.Store(o.primaryActs() && next.Host(v.self).ID != 0 && !o.host.Witness)
+	serves := v.relays.Load() || o.Current()
+	v.served.Store((serves || v.served.Load()) && !next.HasRemoved(v.self))
 	if !wasIdle && !out.Writes && !out.Follows {
 		o.wake()
 	}

@@ -21,13 +21,14 @@ import (
 var (
 	// Applied are the directives with an equivalent and one value.
 	Applied = strings.Fields(`aclfile appendonly busy-reply-threshold dir latency-monitor-threshold log-format loglevel maxclients
-		maxmemory maxmemory-policy notify-keyspace-events port protected-mode requirepass slowlog-log-slower-than slowlog-max-len timeout
+		maxmemory maxmemory-policy min-replicas-max-lag min-replicas-to-write
+		notify-keyspace-events port protected-mode requirepass slowlog-log-slower-than slowlog-max-len timeout
 		tls-auth-clients tls-ca-cert-dir tls-ca-cert-file tls-cert-file tls-key-file tls-port tls-protocols tracking-table-max-keys
 		unixsocket unixsocketgroup unixsocketperm`)
 
 	// examined have one value, which decides whether they are refused or reported.
 	examined = strings.Fields(`acl-pubsub-default appendfsync cluster-enabled daemonize databases enable-debug-command
-		enable-module-command enable-protected-configs hide-user-data-from-log include min-replicas-to-write sanitize-dump-payload
+		enable-module-command enable-protected-configs hide-user-data-from-log include sanitize-dump-payload
 		tls-auth-clients-user tls-auto-reload-interval tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file
 		tls-client-key-file-pass tls-cluster tls-dh-params-file tls-key-file-pass tls-prefer-server-ciphers tls-replication
 		tls-session-cache-size tls-session-cache-timeout tls-session-caching`)
@@ -46,7 +47,7 @@ var (
 		gopher-enabled hash-seed hll-sparse-max-bytes hz ignore-warnings import-mode io-threads io-threads-do-reads jemalloc-bg-thread
 		key-load-delay key-memory-histograms latency-tracking locale-collate log-timestamp-format lookahead lua-replicate-commands
 		masterauth masteruser max-new-connections-per-cycle max-new-tls-connections-per-cycle maxmemory-clients
-		maxmemory-eviction-tenacity maxmemory-samples min-replicas-max-lag min-slaves-max-lag mptcp no-appendfsync-on-rewrite
+		maxmemory-eviction-tenacity maxmemory-samples mptcp no-appendfsync-on-rewrite
 		oom-score-adj prefetch-batch-max-size primaryauth primaryuser proc-title-template propagation-error-behavior proto-max-bulk-len
 		rdbchecksum rdbcompression server-cpulist server_cpulist set-proc-title shutdown-timeout slot-migration-max-failover-repl-bytes
 		socket-mark-id stop-writes-on-bgsave-error tcp-backlog tcp-keepalive use-exit-on-panic vset-force-single-threaded-execution
@@ -54,7 +55,8 @@ var (
 	families = strings.Fields(`active-defrag- aof- array- auto-aof- cluster- commandlog- crash- hash-max- lazyfree- lfu- list-
 		oom-score- rdb- rdma- repl- replica- set-max- slave- slowlog-entry- stream- syslog- zset-max-`)
 
-	aliases = map[string]string{"slaveof": "replicaof", "lua-time-limit": "busy-reply-threshold", "min-slaves-to-write": "min-replicas-to-write"}
+	aliases = map[string]string{"slaveof": "replicaof", "lua-time-limit": "busy-reply-threshold",
+		"min-slaves-to-write": "min-replicas-to-write", "min-slaves-max-lag": "min-replicas-max-lag"}
 
 	names = slices.Concat(Applied, examined, several, ofProcess, tuning, slices.Sorted(maps.Keys(aliases)))
 )
@@ -172,8 +174,8 @@ func (r *reader) setClientOption(l Line, value string) (err error) {
 		r.Options[l.Name] = value
 	case "databases":
 		_, err = number(value, 1, maxInt)
-	case "min-replicas-to-write":
-		_, err = number(value, 0, maxInt)
+	case "min-replicas-to-write", "min-replicas-max-lag":
+		return r.setOption(l, 0, maxInt)
 	case "enable-debug-command", "enable-module-command", "enable-protected-configs", "daemonize":
 		if value != "no" {
 			return errUnused

@@ -61,6 +61,7 @@ func TestValues(t *testing.T) {
 		{"timeout 30", func(s *Settings) any { return s.IdleTimeout }, 30 * time.Second},
 		{"lua-time-limit 200", func(s *Settings) any { return s.Options["busy-reply-threshold"] }, "200"},
 		{"loglevel WARNING", func(s *Settings) any { return s.LogLevel }, "warn"},
+		{"min-slaves-to-write 1", func(s *Settings) any { return s.Options }, map[string]string{"min-replicas-to-write": "1"}},
 		{"slowlog-max-len 7", func(s *Settings) any { return s.Options }, map[string]string{"slowlog-max-len": "7"}},
 		{"maxmemory 1g", memory, int64(1e9)},
 		{"maxmemory 1GB", memory, int64(1 << 30)},
@@ -192,7 +193,7 @@ func TestUsualFileIsQuiet(t *testing.T) {
 
 func TestDifferencesAreWarnings(t *testing.T) {
 	for _, text := range []string{"maxmemory-policy allkeys-lru", "maxmemory-policy noeviction", "appendonly yes\nappendfsync always",
-		"min-replicas-to-write 1", "databases 17", "tls-cert-file c", "maxmemory 1mb"} {
+		"databases 17", "tls-cert-file c", "maxmemory 1mb"} {
 		if found := mustLoad(t, text).Findings; len(found) != 1 || found[0].Severity != ccf.Warning {
 			t.Errorf("%q: %v", text, found)
 		}

@@ -212,9 +212,6 @@ func (r *reader) reportDifferences() {
 	if r.is("appendfsync", "always") && r.is("appendonly", "yes") {
 		warn("appendfsync", "the disk is synced every second", "add a host with lateral invite: a write is then answered once both have it")
 	}
-	if r.Has("min-replicas-to-write") && !r.is("min-replicas-to-write", "0") {
-		warn("min-replicas-to-write", "writes are taken without peers too", "count the peers that hold a write with WAIT, or set Acks in a cache.ccf")
-	}
 	if n, _ := number(r.word("databases"), 1, maxInt); n > 16 {
 		warn("databases", "there are 16 databases", "map further ones to regions, with --resp-map or RespMap in a cache.ccf")
 	}

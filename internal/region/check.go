@@ -12,6 +12,9 @@ import (
 	"lateral/internal/store/collection"
 )
 
+// CheckLimits fails for a command that every region refuses.
+func CheckLimits(c cache.Command) error { return check(&c) }
+
 // check tests a command against the limits, and decodes its collection. It needs no lock.
 func check(c *cache.Command) error {
 	switch {

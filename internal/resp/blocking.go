@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -181,6 +182,7 @@ func (c *client) watchConnection(cancel context.CancelCauseFunc) (stop func()) {
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		if err := c.readEarly(); err != nil {
+			c.hungUp = !errors.Is(err, os.ErrDeadlineExceeded)
 			cancel(errHungUp)
 		}
 	})

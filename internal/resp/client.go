@@ -35,6 +35,9 @@ type client struct {
 	born    int64              // in Server.second
 	cancel  context.CancelFunc // of the session's context
 	trusted bool               // it needs no password, and is never closed as idle; see Trusted
+	bound   boundPath
+	relay   relayPath
+	commit  commitWait
 
 	// Other goroutines read these while the client works.
 	name, libName, libVersion label
@@ -55,10 +58,11 @@ type client struct {
 
 	mu sync.Mutex // held from the first request read to the last reply written; guards the fields below
 
-	in    wire.Reader
-	early bytes.Buffer // requests that arrived while it was blocked; they come before those of conn
-	batch batch
-	out   wire.Writer // replies that have not been handed to output
+	in     wire.Reader
+	early  bytes.Buffer // requests that arrived while it was blocked; they come before those of conn
+	hungUp bool         // the connection has ended while it was blocked; valid after the wait
+	batch  batch
+	out    wire.Writer // replies that have not been handed to output
 
 	reading     readState
 	mayOverdraw bool // it has reserved so much that it may have overdrawn the budget
@@ -109,6 +113,7 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	c.lastActive.Store(c.born)
 	c.markAuthenticated(s.config.Authenticator == nil)
 	c.watch.c = c
+	c.bound, c.relay, c.commit = boundPath{c}, relayPath{c}, commitWait{c}
 	c.pushes.init(c)
 	c.output.init(c)
 	return c
@@ -153,7 +158,7 @@ func (c *client) write(b []byte, own bool) bool {
 func (c *client) flush() {
 	c.session.Release()
 	c.watch.answered()
-	c.awaitCommit()
+	c.commit.await()
 	c.tally.flush(&c.server.counts, c.session, c.in.Arrived)
 	c.session.SettleEvents()
 	if len(c.out.B) == 0 {

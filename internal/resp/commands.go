@@ -7,6 +7,7 @@ import (
 	"errors"
 
 	"lateral/cache"
+	"lateral/internal/order/redis"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/forward"
 	"lateral/internal/resp/keyspace"
@@ -62,7 +63,10 @@ func (h commandHost) AdmitFromScript(cmd *command.Command, args [][]byte) error 
 			return err
 		}
 	}
-	c.trackReads(cmd, args)
+	if err := redis.CheckReplicas(c.session, cmd, args); err != nil {
+		return err
+	}
+	c.beforeNested(cmd, args)
 	c.server.monitors.showFromScript(c, cmd, args)
 	return nil
 }

@@ -48,6 +48,10 @@ type Config struct {
 	Exact func(region string) *exact.Region
 	// Order is that of the node's ordered regions; nil if it can have none.
 	Order *order.Order
+	// CreateOrdered is that of keyspace.Config, and Barrier that of redis.Config. A primary needs them for a region
+	// that only another node has as ordered.
+	CreateOrdered func(region string)
+	Barrier       func(context.Context) error
 	// Atomic is called before and after writes that must reach the disk together. It may be nil.
 	Atomic func(open bool)
 	// Memory returns the memory of a result of Open. Both it and its result may be nil.

@@ -26,6 +26,8 @@ type options struct {
 	maxClients  atomic.Int64
 	idleSeconds atomic.Int64 // 0: no timeout
 	trackedKeys atomic.Int64
+	minReplicas atomic.Int64
+	maxLag      atomic.Int64           // in seconds
 	classes     atomic.Pointer[string] // of notifications, as parseClasses returns them; set by New
 }
 
@@ -33,6 +35,7 @@ func (o *options) init(c *Config) {
 	o.maxClients.Store(int64(c.MaxClients))
 	o.idleSeconds.Store(int64(c.IdleTimeout / time.Second))
 	o.trackedKeys.Store(int64(c.TrackedKeys))
+	o.maxLag.Store(defaultMaxLag)
 }
 
 func (o *options) notifyClasses() string { return *o.classes.Load() }
@@ -55,6 +58,10 @@ var setters = map[string]setter{
 	}),
 	"busy-reply-threshold":      busySetter,
 	"lua-time-limit":            busySetter,
+	"min-replicas-to-write":     minReplicasSetter,
+	"min-slaves-to-write":       minReplicasSetter,
+	"min-replicas-max-lag":      maxLagSetter,
+	"min-slaves-max-lag":        maxLagSetter,
 	"notify-keyspace-events":    classesSetter,
 	"slowlog-log-slower-than":   numberSetter(-1, math.MaxInt64, func(s *Server, n int64) { s.slowLog.micros.Store(n) }),
 	"slowlog-max-len":           numberSetter(0, math.MaxInt64, func(s *Server, n int64) { s.slowLog.setLength(n) }),
@@ -67,6 +74,23 @@ const defaultBusyThreshold = 5 * time.Second
 var busySetter = numberSetter(0, math.MaxInt64, func(s *Server, ms int64) {
 	s.space.SetBusyThreshold(time.Duration(min(ms, keyspace.MaxLifetime)) * time.Millisecond)
 })
+
+// defaultMaxLag is that of Redis.
+const defaultMaxLag = 10
+
+var (
+	minReplicasSetter = numberSetter(0, math.MaxInt32, func(s *Server, n int64) { s.options.minReplicas.Store(n) })
+	maxLagSetter      = numberSetter(0, math.MaxInt32, func(s *Server, n int64) { s.options.maxLag.Store(n) })
+)
+
+// replicasToWrite is 0 if either option is, as in Redis. Beyond that the lag does not matter, because a current copy
+// has every answered write.
+func (o *options) replicasToWrite() int {
+	if o.maxLag.Load() == 0 {
+		return 0
+	}
+	return int(o.minReplicas.Load())
+}
 
 func numberSetter(least, most int64, set func(s *Server, n int64)) setter {
 	return func(s *Server, value string) (func(), error) {
@@ -169,6 +193,7 @@ func (s *Server) reportedOptions() map[string]string {
 	}
 	memory := s.memoryStatus()
 	busyThreshold := strconv.FormatInt(s.space.BusyThreshold().Milliseconds(), 10)
+	minReplicas, maxLag := strconv.FormatInt(s.options.minReplicas.Load(), 10), strconv.FormatInt(s.options.maxLag.Load(), 10)
 	appendOnly := "no"
 	if s.nodeStatus().OnDisk() != nil {
 		appendOnly = "yes"
@@ -189,6 +214,10 @@ func (s *Server) reportedOptions() map[string]string {
 		"maxmemory":                  strconv.FormatInt(memory.Limit, 10),
 		"maxmemory-clients":          strconv.FormatInt(memory.ClientLimit, 10),
 		"maxmemory-policy":           evictionPolicy(&memory),
+		"min-replicas-max-lag":       maxLag,
+		"min-replicas-to-write":      minReplicas,
+		"min-slaves-max-lag":         maxLag,
+		"min-slaves-to-write":        minReplicas,
 		"notify-keyspace-events":     formatClasses(s.options.notifyClasses()),
 		"proto-max-bulk-len":         strconv.Itoa(wire.MaxBulk),
 		"save":                       "",
@@ -260,6 +289,9 @@ func (s *Server) setOptions(pairs [][]byte) error {
 	defer s.options.changing.Unlock()
 	for _, apply := range changes {
 		apply()
+	}
+	if s.config.Order != nil {
+		s.config.Order.SetMinReplicas(s.options.replicasToWrite())
 	}
 	return nil
 }

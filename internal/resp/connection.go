@@ -14,7 +14,7 @@ func connectionCommands() []command.Command {
 	const anyTime = ofConnection | command.NoAuth | command.Subscriber | command.NoQueue
 	const container = ofConnection | command.Container
 	return []command.Command{
-		{Name: "HELLO", Arity: -1, Flags: ofConnection | command.NoAuth, Control: onClient(runHello),
+		{Name: "HELLO", Arity: -1, Flags: ofConnection | command.Negotiates | command.NoAuth, Control: onClient(runHello),
 			Usage: "[2|3 [AUTH user password] [SETNAME name]]", Summary: "chooses the protocol"},
 		{Name: "AUTH", Arity: -2, Flags: ofConnection | command.NoAuth, Control: onClient(runAuth),
 			Usage: "[user] password", Summary: "authenticates a client, as default or as the read-only user reader"},

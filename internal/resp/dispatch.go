@@ -123,7 +123,8 @@ func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 		c.closeForeign()
 		return
 	}
-	if (why == command.ErrArity || why == keyspace.ErrScriptBusy || errors.Is(why, cache.ErrMemory)) && cmd.Has(command.Executes) {
+	aborts := why == command.ErrArity || why == keyspace.ErrScriptBusy || why == keyspace.ErrNoReplicas || errors.Is(why, cache.ErrMemory)
+	if aborts && cmd.Has(command.Executes) {
 		c.tx = transaction{}
 		c.out.Error(string(command.Aborted(cmd.Named(why))))
 		return
@@ -168,6 +169,9 @@ func (c *client) carryOut(cmd *command.Command, args [][]byte) {
 		c.awaitItem(waiter, cmd, args)
 		c.invalidateBlockedRead(cmd, args)
 	}
+	if c.session.Turn.ReadsMayWait() {
+		c.commit.noteReads(cmd, args)
+	}
 	if err := c.session.Finish(); err != nil {
 		c.out.Truncate(from)
 		c.fail(err)
@@ -177,6 +181,10 @@ func (c *client) carryOut(cmd *command.Command, args [][]byte) {
 
 // admit waits until a request may run. After false it has been answered, or the connection is closing.
 func (c *client) admit(cmd *command.Command, args [][]byte) bool {
+	return c.admitFor(cmd, args, ownCopy)
+}
+
+func (c *client) admitFor(cmd *command.Command, args [][]byte, n need) bool {
 	if c.server.paused.Load() != nil {
 		c.awaitUnpaused(cmd)
 		if c.closing {
@@ -186,7 +194,7 @@ func (c *client) admit(cmd *command.Command, args [][]byte) bool {
 	if c.session.KnownLoaded() && !cmd.Has(command.OtherDatabases|command.Executes) {
 		return true
 	}
-	return c.awaitRegionsOf(cmd, args)
+	return c.awaitRegionsOf(cmd, args, n)
 }
 
 // fetch brings the keys of a request from tiers and peers, if memory lacks them.

@@ -26,7 +26,7 @@
 //  4. It runs under the gate of package keyspace.
 //  5. Blocked reads of the keys that it wrote are served. If it blocks itself, it waits (blocking.go).
 //  6. Acknowledgements that the region's settings demand are awaited, outside the gate. On the
-//     primary, the replies of a pipeline wait for one commit.
+//     primary, the replies of a pipeline wait for one commit. So does a read that has seen a write under way.
 //
 // A client that has to wait leaves its event loop for good, and so does one with a slow command. Only
 // at the gate the loop itself waits, unless a slow script holds that.
@@ -63,7 +63,7 @@
 // EXEC waits for all regions of its transaction, and -LOADING discards it; after a WATCH that got
 // -LOADING, the next EXEC fails. The rest of a pipeline is refused without a further wait. A script that
 // selects a database which is not loaded starts again when it is, with its transaction.
-// Blocked pops take nothing.
+// Blocked pops take nothing. A node that is linked with the primary relays most commands instead (ordered_relay.go).
 //
 // # Finer differences from Redis
 //

@@ -97,6 +97,7 @@ func (f forwardClient) Track(cmd *command.Command, args [][]byte) { f.c.trackRea
 func (f forwardClient) SendReplies()                              { f.c.flushBeforeWait() }
 func (f forwardClient) Closing() bool                             { return f.c.closing }
 func (f forwardClient) GiveUp(cause error)                        { f.c.giveUp(cause) }
+func (f forwardClient) Returned(u forward.Unit)                   { f.c.bound.sendReturned(u) }
 func (f forwardClient) Unlocked(wait func())                      { f.c.unlocked(wait) }
 
 func (f forwardClient) Failed(name []byte) {
@@ -110,6 +111,11 @@ func (f forwardClient) Resumed(cmd *command.Command, args [][]byte) {
 
 func (f forwardClient) Suspend(timeout time.Duration) (context.Context, func()) {
 	return f.c.suspend(timeout)
+}
+
+func (f forwardClient) Abandoned() bool {
+	f.c.closing = f.c.closing || f.c.hungUp
+	return f.c.hungUp
 }
 
 func (f forwardClient) CloseInDoubt(why error) {

@@ -34,7 +34,7 @@ const readJob = "XREADGROUP GROUP g worker COUNT 1 BLOCK 60000 STREAMS jobs >"
 func job(id int) string { return fmt.Sprintf("[[jobs [[%d-0 [f v]]]]]", id) }
 
 func TestBlockedConsumersFollowThePrimary(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+	inPersistentCluster(t, 3, func(c *cluster.Cluster) {
 		three := c.Client(3)
 		dialogue(three, "XGROUP CREATE jobs g 0 MKSTREAM -> OK")
 		workers := []*respconn.Conn{c.Client(2), c.Client(1), c.Client(3)}
@@ -45,8 +45,7 @@ func TestBlockedConsumersFollowThePrimary(t *testing.T) {
 		dialogue(three, "XADD jobs 1 f v -> 1-0")
 		expectReplies(workers[0], job(1))
 
-		c.Client(2).Try(takeRole...)
-		expectPrimary(c, 2)
+		heir := handOver(c)
 		dialogue(three, "XADD jobs 2 f v -> 2-0", "XADD jobs 3 f v -> 3-0")
 		if got := sorted(workers[1].Receive() + " " + workers[2].Receive()); got != sorted(job(2)+" "+job(3)) {
 			t.Errorf("after the handover: %s", got)
@@ -54,7 +53,8 @@ func TestBlockedConsumersFollowThePrimary(t *testing.T) {
 
 		workers[1].Send(strings.Fields(readJob)...)
 		settle()
-		c.Kill(2)
+		c.Kill(heir)
+		three = c.Client(5 - heir)
 		dialogue(three, "XADD jobs 4 f v -> 4-0")
 		expectReplies(workers[1], job(4))
 		dialogue(three, "XAUTOCLAIM jobs g heir 0 0 JUSTID -> [0-0 [1-0 2-0 3-0 4-0] []]")
@@ -175,24 +175,18 @@ func TestEventsOfGroups(t *testing.T) {
 	})
 }
 
-// The rules of docs/coherence.md.
-func TestGroupsAfterAPartition(t *testing.T) {
+// A consumer on the host that is cut off waits, so no entry is delivered twice or skipped.
+func TestGroupsThroughAPartition(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		one, two := c.Client(1), c.Client(2)
 		one.Try("XGROUP CREATE jobs g 0 MKSTREAM", "XADD jobs 1 f v", "XADD jobs 2 f v", "XREADGROUP GROUP g ann COUNT 1 STREAMS jobs >")
 		c.Isolate(1)
-		dialogue(one, "XACK jobs g 1 -> #1", "XREADGROUP GROUP g ann STREAMS jobs > -> "+job(2), "XADD jobs 3 f v -> 3-0", "XADD jobs 5 f v -> 5-0")
-		time.Sleep(5 * time.Second)
-		dialogue(two, "XREADGROUP GROUP g bob STREAMS jobs > -> "+job(2), "XADD jobs 4 f v -> 4-0",
-			"XREADGROUP GROUP g bob STREAMS jobs > -> "+job(4), "XADD jobs 5 f v -> 5-0")
-		c.Heal()
-		time.Sleep(5 * time.Second)
-		c.AwaitPrimary()
+		time.AfterFunc(10*time.Second, c.Heal)
+		dialogue(one, "XACK jobs g 1 -> #1", "XREADGROUP GROUP g ann STREAMS jobs > -> "+job(2), "XADD jobs 3 f v -> 3-0")
+		dialogue(two, "XREADGROUP GROUP g bob STREAMS jobs > -> "+job(3))
 		for _, side := range []*respconn.Conn{one, two} {
-			dialogue(side, "XLEN jobs -> #6", "XPENDING jobs g -> [#2 2-0 4-0 [[bob 2]]]")
+			dialogue(side, "XLEN jobs -> #3", "XPENDING jobs g -> [#2 2-0 3-0 [[ann 1] [bob 1]]]")
 		}
-		dialogue(one, "XREADGROUP GROUP g ann COUNT 1 STREAMS jobs > -> [[jobs [[5-0 [f v]] [5-0 [f v]]]]]")
-		dialogue(two, "XGROUP SETID jobs g 2 -> OK", "XREADGROUP GROUP g bob COUNT 1 STREAMS jobs > -> "+job(3))
 	})
 }
 

@@ -188,6 +188,9 @@ func writeReplication(s *Server, line func(string, any)) {
 	}
 	line("role", "master")
 	line("connected_slaves", len(peers))
+	if o := s.config.Order; o != nil && o.MinReplicas() > 0 {
+		line("min_slaves_good_slaves", o.Replicas())
+	}
 	if st.Order != nil {
 		line("lateral_primary", st.Order.Primary)
 	}

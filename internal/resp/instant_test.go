@@ -188,6 +188,7 @@ func TestRandomProgramsWhileKeysExpire(t *testing.T) {
 					last = []string{"EXEC"}
 				}
 				reply := client.Do(last...)
+				clients[0].Do("DBSIZE") // it waits for the commit, so that no time passes between the reads below
 				one, two := withDeadlines(clients[0]), withDeadlines(clients[1])
 				if one != two || strings.Contains(one, "#-1") || strings.Contains(reply, "ERR") {
 					t.Fatalf("seed %d, round %d: %.200q answers %s, and leaves\n%s\n%s", seed, round, parts, reply, one, two)

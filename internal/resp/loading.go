@@ -8,6 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/mutant"
+	"lateral/internal/order"
 	"lateral/internal/order/redis"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
@@ -41,6 +42,9 @@ func (r *refusals) note(pipelined bool) {
 // mode does not count: it can last, and clients that see loading:1 in INFO send no command at all.
 func (s *Server) whyLoading() error {
 	for _, r := range s.space.Regions() {
+		if r.Ordered && s.relays() {
+			continue
+		}
 		if err := r.WhyUnloaded(); err != nil && !errors.Is(err, cache.ErrModeChange) && !errors.Is(err, cache.ErrWitness) {
 			return err
 		}
@@ -49,15 +53,15 @@ func (s *Server) whyLoading() error {
 }
 
 // awaitRegionsOf waits until the regions of a request are loaded. After false it has been answered.
-func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte) bool {
+func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, n need) bool {
 	if !c.needsData(cmd) || mutant.Off(mutant.CommandWaitsForLoad) {
 		return true
 	}
-	databaseLoaded := c.session.CheckLoaded()
+	databaseLoaded := !c.sender.Refuses(c.server.primary) && !c.server.relays() && c.session.CheckLoaded()
 	if databaseLoaded && !cmd.Has(command.OtherDatabases|command.Executes) {
 		return true
 	}
-	loaded := c.awaitLoaded(c.regionsOf(cmd, args))
+	loaded := c.awaitLoaded(c.regionsOf(cmd, args), n)
 	if loaded {
 		return true
 	}
@@ -104,20 +108,22 @@ func (c *client) regionsOf(cmd *command.Command, args [][]byte) (used keyspace.R
 
 // awaitLoaded waits until some regions are loaded. If they are not in time, it answers LOADING and
 // returns false.
-func (c *client) awaitLoaded(regions keyspace.Regions) bool {
-	if regions.Loaded() {
+func (c *client) awaitLoaded(regions keyspace.Regions, n need) bool {
+	ordered := regions.AnyOrdered()
+	refused := func() bool { return ordered && c.sender.Refuses(c.server.primary) }
+	if !refused() && c.server.available(regions, n) {
 		return true
 	}
 	c.sender.Flush() // their replies come first
 	if c.closing {
 		return false
 	}
-	if c.refusals.inPipeline() {
-		c.refusals.note(true)
+	if refused() || c.refusals.inPipeline() {
+		c.noteRefusal(true, ordered)
 		c.fail(keyspace.ErrLoading)
 		return false
 	}
-	err := c.waitForRegions(regions)
+	err := c.waitForRegions(regions, n)
 	if err == nil {
 		return true
 	}
@@ -126,7 +132,7 @@ func (c *client) awaitLoaded(regions keyspace.Regions) bool {
 		return false
 	}
 	c.server.logLoading(err)
-	c.refusals.note(c.morePipelined())
+	c.noteRefusal(c.morePipelined(), ordered)
 	if errors.Is(err, cache.ErrModeChange) {
 		c.out.Error("LOADING " + err.Error())
 	} else {
@@ -135,14 +141,24 @@ func (c *client) awaitLoaded(regions keyspace.Regions) bool {
 	return false
 }
 
+func (c *client) noteRefusal(pipelined, ordered bool) {
+	c.refusals.note(pipelined)
+	if ordered {
+		c.sender.RefuseRest(c.server.primary)
+	}
+}
+
 // waitForRegions gives up when the client hangs up: a pop that ran afterwards would lose its item.
-func (c *client) waitForRegions(regions keyspace.Regions) (err error) {
+func (c *client) waitForRegions(regions keyspace.Regions, n need) (err error) {
 	c.beginWait()
 	defer c.endWait()
 	c.flushBeforeWait()
 	ctx, cancel := c.server.untilStop(c.session.Context())
 	defer cancel(nil)
 	defer c.watchConnection(cancel)()
+	if n == anyCopy {
+		ctx = order.WithRelay(ctx)
+	}
 	c.unlocked(func() { err = regions.AwaitLoaded(ctx) })
 	for c.upload.job != nil && errors.Is(err, cache.ErrLoading) && ctx.Err() == nil { // an import that follows its source outwaits another
 		c.unlocked(func() { err = regions.AwaitLoaded(ctx) })
@@ -152,7 +168,7 @@ func (c *client) waitForRegions(regions keyspace.Regions) (err error) {
 
 // runRestartable carries out a script or a transaction, and returns where its reply begins. A script
 // that has met a region that is not loaded starts again when that is, and one that has met an
-// ordered region when this member is the primary.
+// ordered region, or is slow, on the primary.
 func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) {
 	c.session.Release() // the script is compiled before it takes the gate
 	for range keyspace.MaxTries {
@@ -165,12 +181,7 @@ func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) 
 			return from
 		}
 		c.out.Truncate(from)
-		if why == keyspace.ErrPreempted && !c.track.on && redis.MayMove(c.session, cmd, args) {
-			c.sender.Add(c.server.primary, cmd, args)
-			c.sender.Flush()
-			return len(c.out.B)
-		}
-		ready := c.prepareRestart(why, c.regionsOf(cmd, args))
+		ready := c.prepareRestart(why, cmd, args)
 		if !ready {
 			c.endTransaction()
 			return len(c.out.B)
@@ -181,17 +192,22 @@ func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) 
 	return len(c.out.B)
 }
 
-// prepareRestart waits for what a cancelled script has lacked: a region beside some others, or the turn. After false
-// the request has been answered.
-func (c *client) prepareRestart(why error, regions keyspace.Regions) (ready bool) {
+// prepareRestart provides what a cancelled script has lacked: a region, or the primary. After false the request
+// has been answered.
+func (c *client) prepareRestart(why error, cmd *command.Command, args [][]byte) (ready bool) {
 	if missing, ok := why.(keyspace.Unloaded); ok {
-		return c.awaitLoaded(regions.With(missing.Region))
+		return c.awaitLoaded(c.regionsOf(cmd, args).With(missing.Region), ownCopy)
 	}
-	err := c.session.AcquireTurn()
-	if err != nil {
-		c.fail(err)
+	if why == keyspace.ErrPreempted && !c.track.on && redis.Relayable(c.session, cmd, args) {
+		c.sender.Add(c.server.primary, cmd, args)
+		c.sender.Flush()
+		return false
 	}
-	return err == nil
+	ready = c.session.Turn.Take() || c.bound.compatAcquire()
+	if !ready {
+		c.bound.send(cmd, args)
+	}
+	return ready
 }
 
 func (s *Server) logLoading(why error) {

@@ -5,11 +5,12 @@ package resp
 import (
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"lateral/internal/order"
 	"lateral/internal/rawsock"
 	"lateral/internal/resp/eventloop"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
 	"lateral/internal/sleep"
 )
@@ -17,17 +18,20 @@ import (
 // polled is a client as its event loop sees it.
 //
 // The client stays in the loop while another member carries out its forwarded commands, and while its
-// writes as the primary are committed. The goroutine that learns of their outcome writes the replies, and leaves to the loop whatever may block. Meanwhile
+// writes as the primary, or those that it has read, are committed.
+// The goroutine that learns of their outcome writes the replies, and leaves to the loop whatever may block. Meanwhile
 // the socket is not read, since the commands are views of the input buffer.
 type polled struct {
 	c    *client
 	conn eventloop.Conn
 
 	// Used by the loop's goroutine alone.
-	called bool                // the next turn has to inspect state
-	done   func([]byte, error) // p.complete, bound once
-	ended  func(error)         // the same for a commit
-	term   *order.Term         // whose commit the replies of this turn wait for; see client.deferCommit
+	called  bool                // the next turn has to inspect state
+	done    func([]byte, error) // p.complete, bound once
+	ended   func(error)         // the same for a commit
+	awaited keyspace.Commit     // by the replies of this turn; see commitWait.leaveToLoop
+
+	doubt error // the outcome of that commit; set before complete is called
 
 	mu     sync.Mutex // guards the fields below; the client's lock is only tried under it
 	state  callState
@@ -104,7 +108,7 @@ func (p *polled) serve(answer func(*polled) (open bool)) {
 		p.leave()
 	case c.sender.Pending():
 		p.submit()
-	case p.term != nil:
+	case p.awaited.Pending():
 		p.commit()
 	}
 }
@@ -138,20 +142,55 @@ func (p *polled) submit() {
 	p.called = true
 	p.state = callSent // no call is under way, so no other goroutine uses it
 	p.conn.FlushAfterPoll(p.c.sender.Target())
-	p.c.sender.Submit(p.done)
+	commit := p.takeCommit()
+	if !commit.Pending() {
+		p.c.sender.Submit(p.done)
+		return
+	}
+	p.conn.FlushAfterPoll(p.c.server.primary)
+	p.c.sender.Submit(p.afterBoth(commit))
+}
+
+func (p *polled) takeCommit() keyspace.Commit {
+	commit := p.awaited
+	p.awaited = keyspace.Commit{}
+	return commit
+}
+
+// afterBoth returns done for forwarded commands that follow replies which wait for a commit.
+func (p *polled) afterBoth(commit keyspace.Commit) func([]byte, error) {
+	var raw []byte
+	var err error
+	var ended atomic.Int32
+	end := func() {
+		both := ended.Add(1) == 2
+		if both {
+			p.complete(raw, err)
+		}
+	}
+	commit.Notify(func(doubt error) {
+		p.doubt = doubt
+		end()
+	})
+	return func(reply []byte, failure error) {
+		raw, err = reply, failure
+		end()
+	}
 }
 
 // commit has the replies sent when the other members have the client's writes.
 func (p *polled) commit() {
 	if p.ended == nil {
-		p.ended = func(err error) { p.complete(nil, err) }
+		p.ended = func(err error) {
+			p.doubt = err
+			p.complete(nil, nil)
+		}
 	}
-	term := p.term
-	p.term = nil
+	commit := p.takeCommit()
 	p.called = true
 	p.state = callSent
 	p.conn.FlushAfterPoll(p.c.server.primary)
-	term.Commit(p.ended)
+	commit.Notify(p.ended)
 }
 
 // complete is called by any goroutine, and does not block.
@@ -165,7 +204,7 @@ func (p *polled) complete(raw []byte, err error) {
 	if target := p.c.sender.Target(); target != nil { // else it was a commit
 		reply, err = target.Result(raw, err)
 	}
-	answered := err == nil && p.answerAtOnce(reply)
+	answered := err == nil && p.doubt == nil && p.answerAtOnce(reply)
 	wasPaused := p.paused
 	p.paused = false
 	if !answered {
@@ -223,13 +262,13 @@ func (p *polled) resume() callState {
 // answerReplied is the turn of a client in the state callReplied.
 func (p *polled) answerReplied() (open bool) {
 	c := p.c
+	c.commit.ended(p.doubt)
 	if c.sender.Pending() {
 		c.sender.Answer(p.reply, p.err)
-	} else {
-		c.committed(p.err)
 	}
 	p.reply = nil
 	c.flush()
+	c.endPipeline()
 	return !c.closing
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"lateral/internal/order/redis"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
@@ -63,6 +64,10 @@ func runMulti(c *client, _ [][]byte) error {
 
 // queue keeps a command until EXEC.
 func (c *client) queue(cmd *command.Command, args [][]byte) {
+	if err := redis.CheckReplicas(c.session, cmd, args); err != nil {
+		c.refuse(cmd, args, err)
+		return
+	}
 	size, most := c.tx.bytes+requestBytes+wire.Size(args)+sliceHeader*len(args), c.server.limits.Load().transaction
 	if size > most {
 		c.refuse(cmd, args, wire.OverLimit("the transaction is too large: maxmemory leaves %d MiB for its commands", most>>20))
@@ -128,13 +133,16 @@ func runExec(c *client, _ [][]byte) error {
 func (tx *transaction) run(c *client) error {
 	return c.runner.Exec(&c.out, tx.queued, func() error {
 		if tx.watched.Changed() {
+			for key := range tx.watched.All() {
+				c.session.Turn.NoteRead(key)
+			}
 			c.out.NullArray()
 			return nil
 		}
 		watch := queuedWatch{c: c}
 		err := c.runner.RunQueued(&c.out, tx.queued, func(q command.Request) {
 			watch.next(q)
-			c.trackReads(q.Command, q.Args)
+			c.beforeNested(q.Command, q.Args)
 		})
 		watch.next(command.Request{})
 		if tx.onlyStores() && tx.watched.Size() > 0 {

@@ -19,7 +19,7 @@ import (
 
 // servePrimary lets this member run the commands of others while it is the primary.
 func (s *Server) servePrimary() {
-	config := redis.Config{Keyspace: s.space, Receivers: s.subscribers.receivers}
+	config := redis.Config{Keyspace: s.space, Receivers: s.subscribers.receivers, Barrier: s.config.Barrier}
 	s.config.Order.Handle(order.RESP, redis.NewHandler(s.executorConfig(), config))
 }
 
@@ -43,29 +43,44 @@ func (c *client) placeOf(cmd *command.Command, args [][]byte) redis.Place {
 func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	place := c.placeOf(cmd, args)
 	if place == redis.Anywhere {
-		return false
+		return !c.session.KnownLoaded() && c.relay.try(cmd, args)
 	}
 	if c.track.on && c.cachesScript(cmd) {
-		place = redis.AsPrimary
+		place = redis.Bound
 	}
-	if place == redis.AsPrimary || !c.pendingForPrimary() {
+	if place == redis.Bound || !c.pendingForPrimary() {
 		c.sender.Flush()
 	}
-	admitted := !c.closing && c.admit(cmd, args)
+	admitted := !c.closing && c.admitFor(cmd, args, c.relay.needOf(cmd))
 	if !admitted {
 		return true
 	}
-	if place == redis.AsPrimary {
-		c.runAsPrimary(cmd, args)
-		return true
-	}
 	isPrimary := !c.sender.Pending() && c.session.Turn.Take() // pending commands come first
-	if isPrimary {
+	if !isPrimary && place == redis.Bound {
+		isPrimary = c.bound.compatAcquire()
+	}
+	refusal := c.checkReplicas(cmd, args)
+	switch {
+	case refusal != nil:
+		c.route(cmd, args, refusal)
+	case isPrimary:
 		c.carryOut(cmd, args)
-	} else {
+	case place == redis.Bound:
+		c.bound.send(cmd, args)
+		if !cmd.Has(command.Executes) {
+			c.track.afterCommand()
+		}
+	default:
 		c.forwardToPrimary(cmd, args)
 	}
 	return true
+}
+
+func (c *client) checkReplicas(cmd *command.Command, args [][]byte) error {
+	if cmd.Has(command.Executes) {
+		return redis.CheckReplicasOfAll(c.session, c.tx.queued)
+	}
+	return redis.CheckReplicas(c.session, cmd, args)
 }
 
 // cachesScript reports whether the client may cache the result of a script in a request. Which keys that
@@ -73,18 +88,6 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 func (c *client) cachesScript(cmd *command.Command) bool {
 	isScript := func(q command.Request) bool { return q.Command.Has(command.Script) }
 	return c.track.cachesNextRead() && (cmd.Has(command.Script) || slices.ContainsFunc(c.tx.queued, isScript))
-}
-
-func (c *client) runAsPrimary(cmd *command.Command, args [][]byte) {
-	err := c.session.AcquireTurn()
-	if err == nil {
-		c.carryOut(cmd, args)
-		return
-	}
-	if cmd.Has(command.Executes) {
-		c.tx = transaction{}
-	}
-	c.fail(err)
 }
 
 func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
@@ -114,7 +117,7 @@ func (c *client) admitToOrder(cmd *command.Command, args [][]byte) error {
 	if taken {
 		return nil
 	}
-	c.session.Transaction().Cancel(errNotPrimary) // see prepareRestart
+	c.session.Transaction().Cancel(errNotPrimary) // see runRestartable
 	return errNotPrimary
 }
 
@@ -125,7 +128,7 @@ func (c *client) preemption() time.Duration {
 	if o == nil || o.Acts() || c.session.Turn.Held() {
 		return 0
 	}
-	if !slices.ContainsFunc(c.session.Database().Regions, func(r *keyspace.Region) bool { return r.Ordered }) {
+	if !c.session.Database().Regions.AnyOrdered() {
 		return 0
 	}
 	return 100 * time.Millisecond
@@ -159,74 +162,4 @@ func withTermOf(ctx context.Context, w *keyspace.Waiter) (_ context.Context, rel
 		stop()
 		cancel(nil)
 	}
-}
-
-// awaitCommit returns when the replies may be sent.
-func (c *client) awaitCommit() {
-	term := c.session.Turn.Finish()
-	if term == nil {
-		c.committed(nil)
-		return
-	}
-	c.session.MayWait()
-	c.committed(term.Await(c.session.Context()))
-}
-
-// deferCommit reports whether the event loop is to wait for the commit, and keep the client.
-func (c *client) deferCommit() bool {
-	if !c.session.Turn.Uncommitted() || !c.session.InLoop() || c.sender.Pending() {
-		return false
-	}
-	if !c.mayLeavePending() || !c.output.empty() {
-		return false
-	}
-	c.session.Release()
-	c.polled.term = c.session.Turn.Finish()
-	return c.polled.term != nil
-}
-
-// committed follows a commit. After an error the replies are dropped, as they may be wrong.
-func (c *client) committed(err error) {
-	if err != nil {
-		c.out.Truncate(0)
-		forwardClient{c}.CloseInDoubt(err)
-	}
-	if len(c.messages.list) > 0 {
-		c.messages.send(c.server.config.Mesh)
-	}
-}
-
-// heldMessages are what a client has published after writes that are not committed yet. A subscriber on
-// another member must find these writes when it receives the message.
-type heldMessages struct {
-	list  []heldMessage
-	bytes int
-}
-
-type heldMessage struct{ channel, text string }
-
-// Beyond these limits the messages leave early, since a link drops a larger burst.
-const (
-	maxHeldMessages = 256
-	maxHeldBytes    = 1 << 20
-)
-
-// publish sends a message to the other members, or holds it back.
-func (h *heldMessages) publish(mesh Mesh, channel, text string, hold bool) {
-	if !hold && len(h.list) == 0 {
-		mesh.Publish(channel, text)
-		return
-	}
-	h.list = append(h.list, heldMessage{channel, text})
-	h.bytes += len(channel) + len(text)
-	if len(h.list) >= maxHeldMessages || h.bytes >= maxHeldBytes {
-		h.send(mesh)
-	}
-}
-
-func (h *heldMessages) send(mesh Mesh) {
-	for _, m := range h.list {
-		mesh.Publish(m.channel, m.text)
-	}
-	*h = heldMessages{}
 }

@@ -3,23 +3,30 @@
 package resp_test
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 )
 
 // These tests have real sockets, so that event loops serve the clients.
 
-// orderedSite has two nodes. Database 0 is ordered, but for the exact keys x:*.
+// orderedSite has two nodes, of which the first is the primary. Database 0 is ordered, but for the exact keys x:*.
 func orderedSite(t *testing.T) *site {
 	s := emptySite(t, `jcs.region.O.cacheattributes.Mode=ordered
+jcs.region.O.cacheattributes.Persist=true
 jcs.region.X.cacheattributes.Mode=exact
 jcs.region.X.cacheattributes.Founders=2
 `)
+	s.persists = true
 	for i := range 2 {
 		s.add(i+1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=O,x:*=X") })
 	}
@@ -28,31 +35,45 @@ jcs.region.X.cacheattributes.Founders=2
 			s.client(i, "0").Until("#0", "DEL", key)
 		}
 	}
+	lab.Eventually(t, time.Minute, func() error {
+		if orderOf(s.nodes[0]).Replicas() != 1 {
+			return errors.New("a node is not current")
+		}
+		return errors.Join(s.nodes[0].Ready(), s.nodes[1].Ready())
+	})
+	if !orderOf(s.nodes[0]).Acts() {
+		s.swap()
+	}
 	return s
 }
 
-var takeRole = []string{"MULTI", "CLIENT ID", "DEL none", "EXEC"}
+func (s *site) swap() {
+	slices.Reverse(s.nodes)
+	slices.Reverse(s.socks)
+	slices.Reverse(s.ports)
+}
 
 func TestOrderedCommitBeforeForwardedCommand(t *testing.T) {
 	t.Parallel()
 	s := orderedSite(t)
-	s.client(0, "0").Try(takeRole...)
 	if got := s.client(0, "0").Try("SET a 1", "INCR x:n"); got != "#1" {
 		t.Errorf("the command after a write as the primary: %q", got)
 	}
 }
 
-func TestOrderedPipelinesThroughHandovers(t *testing.T) {
+func TestOrderedPipelinesThroughAHandover(t *testing.T) {
 	t.Parallel()
 	const clients, rounds, depth = 4, 15, 100
 	s := orderedSite(t)
 	var racing sync.WaitGroup
 	for i := range clients {
-		c, mover := s.client(i%2, "0"), s.client(1-i%2, "0")
+		c := s.client(i%2, "0")
 		racing.Go(func() {
-			for range rounds {
+			for round := range rounds {
 				var both sync.WaitGroup
-				both.Go(func() { mover.Try(takeRole...) })
+				if i == 0 && round == 2 {
+					both.Go(func() { leaveOrder(t, s.nodes[0]) })
+				}
 				if _, ok := number(c.Try(slices.Repeat([]string{"INCR n"}, depth)...)); !ok {
 					t.Error("a pipeline was not answered")
 				}
@@ -63,5 +84,25 @@ func TestOrderedPipelinesThroughHandovers(t *testing.T) {
 	racing.Wait()
 	for i := range 2 {
 		s.client(i, "0").Expect(fmt.Sprint(clients*rounds*depth), "GET", "n")
+	}
+}
+
+// The readers stay in event loops, also with a forwarded command behind the read.
+func TestOrderedReadsNeverGoBack(t *testing.T) {
+	t.Parallel()
+	s := orderedSite(t)
+	s.Net.SetDelay(cluster.Addr(1), cluster.Addr(2), time.Millisecond)
+	s.Net.SetDelay(cluster.Addr(2), cluster.Addr(1), time.Millisecond)
+	writer, first, second := s.client(0, "0"), s.client(0, "0"), s.client(1, "0")
+	for round := range 100 {
+		writer.Send("INCR", "n")
+		io.WriteString(first, "GET n\r\n"+[]string{"PING", "INCR x:n"}[round%2]+"\r\n")
+		earlier, _ := number(first.Receive())
+		later, _ := number(second.Do("GET", "n"))
+		if later < earlier {
+			t.Fatalf("%d on the primary, and then %d", earlier, later)
+		}
+		first.Receive()
+		writer.Receive()
 	}
 }

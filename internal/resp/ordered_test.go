@@ -15,6 +15,8 @@ import (
 
 	"lateral"
 	"lateral/cache"
+	"lateral/internal/node"
+	"lateral/internal/order"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/testutil/resptest"
@@ -25,6 +27,24 @@ func expectPrimary(c *cluster.Cluster, want int) {
 	if got := c.AwaitPrimary(); got != want {
 		c.T.Errorf("the primary is h%d, and not h%d", got, want)
 	}
+}
+
+func orderOf(n *cluster.Node) *order.Order { return node.OfNode(n.Node).Order() }
+
+// leaveOrder takes the first step of a stop: the node gives up its role and its copy, but keeps its clients.
+func leaveOrder(t testing.TB, n *cluster.Node) { orderOf(n).Stop(t.Context()) }
+
+// handOver has the primary of three hosts do that, and returns the next.
+func handOver(c *cluster.Cluster) (heir int) {
+	leaveOrder(c.T, c.Nodes[1])
+	time.Sleep(time.Second)
+	for _, host := range []int{2, 3} {
+		if orderOf(c.Nodes[host]).Acts() {
+			return host
+		}
+	}
+	c.T.Fatal("no other host has become the primary")
+	return 0
 }
 
 // settle lets everything arrive that is under way.
@@ -87,9 +107,9 @@ func TestOrderedBlockedClientsFollowThePrimary(t *testing.T) {
 			w.Send("BRPOP", "jobs", "60")
 		}
 		settle()
-		c.Client(2).Try(takeRole...)
-		expectPrimary(c, 2)
-		c.Client(3).Expect("#3", "RPUSH", "jobs", "x", "x", "x")
+		heir := handOver(c)
+		other := c.Client(5 - heir)
+		other.Expect("#3", "RPUSH", "jobs", "x", "x", "x")
 		for _, w := range workers {
 			if got := w.Receive(); got != "[jobs x]" {
 				t.Errorf("after the handover: %s", got)
@@ -97,8 +117,8 @@ func TestOrderedBlockedClientsFollowThePrimary(t *testing.T) {
 		}
 		workers[0].Send("BRPOP", "jobs", "60")
 		settle()
-		c.Kill(2)
-		c.Client(3).Expect("#1", "RPUSH", "jobs", "y")
+		c.Kill(heir)
+		other.Expect("#1", "RPUSH", "jobs", "y")
 		if got := workers[0].Receive(); got != "[jobs y]" {
 			t.Errorf("after the crash: %s", got)
 		}
@@ -153,7 +173,7 @@ func TestOrderedRequestsThatNeedTheirNode(t *testing.T) {
 						t.Errorf("the local region of h%d has %s", host, got)
 					}
 				}
-				expectPrimary(c, 2)
+				expectPrimary(c, 1)
 			})
 		})
 	}
@@ -177,6 +197,7 @@ func TestOrderedNodesWithDifferentMaps(t *testing.T) {
 		racing.Wait()
 		c.Client(1).Expect("40", "GET", "n")
 		c.Client(2).Expect("nil", "GET", "n")
+		expectPrimary(c, 1)
 	}, swapped)
 }
 
@@ -316,7 +337,6 @@ func TestOrderedScenarios(t *testing.T) {
 			theirs, ours := alone.Client(1), c.Client(2)
 			theirs.Try("FLUSHALL")
 			ours.Try("FLUSHALL")
-			c.Client(1).Try(takeRole...)
 			for _, step := range scenario {
 				if step.Reply == "blocked" || strings.HasPrefix(step.Request, "WAIT ") {
 					continue
@@ -361,6 +381,7 @@ func TestOrderedScanStaysOnItsNode(t *testing.T) {
 
 func TestOrderedBlockedClientsOutlastHandovers(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		leaveOrder(c.T, c.Nodes[3])
 		var workers []*respconn.Conn
 		for range 8 {
 			w := c.Client(3)
@@ -368,8 +389,12 @@ func TestOrderedBlockedClientsOutlastHandovers(t *testing.T) {
 			workers = append(workers, w)
 			settle()
 		}
-		for i := range 12 {
-			c.Client(1 + i%2).Try(takeRole...)
+		for range 12 {
+			primary := 1
+			if !orderOf(c.Nodes[1]).Acts() {
+				primary = 2
+			}
+			c.Restart(primary)
 			time.Sleep(3 * time.Second)
 		}
 		c.Client(1).Words("RPUSH jobs 0 1 2 3 4 5 6 7")

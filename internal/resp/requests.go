@@ -88,7 +88,7 @@ func (c *client) turn() (open bool) {
 	for more := true; more && !c.closing; {
 		more = c.runBatch()
 	}
-	deferred := c.deferCommit()
+	deferred := c.commit.leaveToLoop()
 	if !deferred {
 		c.flush()
 	}
@@ -96,6 +96,7 @@ func (c *client) turn() (open bool) {
 		c.sender.Flush()
 		c.flush()
 	}
+	c.endPipeline()
 	c.settleMemory()
 	if c.closing && !c.output.empty() && !c.server.stopping() { // at the stop, end delivers it
 		c.session.MayWait()

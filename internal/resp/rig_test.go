@@ -21,6 +21,7 @@ import (
 	"lateral/internal/service/databases"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -62,11 +63,12 @@ const regions = "0=Loc,1=Inv,2=Rep,3=Ses,ses:*=Ses"
 // libraries need. Its lists count the nodes from 0.
 type site struct {
 	*cluster.Cluster
-	started bool   // the first nodes are up
-	more    string // lines of the ccf
-	nodes   []*cluster.Node
-	socks   []string
-	ports   []string // the same by TCP
+	started  bool   // the first nodes are up
+	more     string // lines of the ccf
+	persists bool   // the nodes have state directories
+	nodes    []*cluster.Node
+	socks    []string
+	ports    []string // the same by TCP
 }
 
 // emptySite has no nodes yet, and more lines for their ccf.
@@ -104,7 +106,11 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 	if !s.started {
 		machine.Discovery = time.Millisecond
 	}
-	n, err := s.Open(machine, lateral.Config{Service: "web", Host: fmt.Sprint("h", i), CCF: cfg, Logger: slog.New(slog.DiscardHandler)})
+	config := lateral.Config{Service: "web", Host: fmt.Sprint("h", i), CCF: cfg, Logger: slog.New(slog.DiscardHandler)}
+	if s.persists {
+		machine.Disk, config.StateDir = memfs.New(), "/state"
+	}
+	n, err := s.Open(machine, config)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -96,6 +96,7 @@ func New(c Config) (*Server, error) {
 		OnDemand:         c.OnDemand,
 		Exists:           c.Exists,
 		Order:            c.Order,
+		CreateOrdered:    c.CreateOrdered,
 		Atomic:           c.Atomic,
 		FetchLimit:       s.replyLimit,
 		TransactionLimit: s.transactionLimit,

@@ -77,6 +77,21 @@ func (t *tracking) noteReads(c *client, cmd *command.Command, args [][]byte) {
 	}
 }
 
+// trackPastRead records a key that the primary has read for the client. A change since then has found no reader.
+func (c boundPath) trackPastRead(key keyspace.Key, changed func() bool) {
+	if !c.track.on || !c.track.cachesNextRead() {
+		return
+	}
+	t := &c.server.tracking
+	c.server.space.Settle(key.Region)
+	t.addReader(key, c.id)
+	if changed() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.invalidateKeyLocked(key, 0)
+	}
+}
+
 // invalidateBlockedRead follows the reply to a read that has waited. Invalidations were pushed meanwhile,
 // ahead of that reply, so the client must not go on caching it.
 func (c *client) invalidateBlockedRead(cmd *command.Command, args [][]byte) {

@@ -79,7 +79,7 @@ func TestOrderedTypesAsRedis(t *testing.T) {
 
 func siteBesidePrimary(t *testing.T) *site {
 	s := orderedSite(t)
-	s.client(1, "0").Try(takeRole...)
+	s.swap()
 	return s
 }
 

@@ -24,9 +24,15 @@ type mapRegion struct {
 	served   int // requests
 }
 
-func (r *mapRegion) Name() string        { return "R" }
-func (r *mapRegion) LoadedNow() bool     { return !time.Now().Before(r.loadedAt) }
-func (r *mapRegion) WritesThrough() bool { return r.through }
+func (r *mapRegion) Name() string                      { return "R" }
+func (r *mapRegion) LoadedNow() bool                   { return !time.Now().Before(r.loadedAt) }
+func (r *mapRegion) Awaits() bool                      { return r.through }
+func (r *mapRegion) AwaitWrites(context.Context) error { return nil }
+func (r *mapRegion) Generation(string) uint64          { return 0 }
+
+func (r *mapRegion) Read(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	return r.DoHere(ctx, c)
+}
 
 func (r *mapRegion) DoHere(_ context.Context, c cache.Command) (cache.Reply, error) {
 	old, found := r.values[c.Key]
@@ -47,7 +53,7 @@ func withOrder(t *testing.T, f func(t *testing.T, o *order.Order, r *mapRegion))
 			Logged: func() uint64 { return 0 }, Flush: func() {}, Logger: slog.New(slog.DiscardHandler)})
 		o.Handle(order.Commands, func(request *order.Request) {
 			r.served++
-			Serve(t.Context(), request, func(string, cache.Op) Region { return r })
+			Serve(t.Context(), o, request, func(string) Region { return r })
 		})
 		go o.Run(t.Context())
 		time.AfterFunc(time.Second, func() { o.SetFitness(order.Fit) })
@@ -68,7 +74,7 @@ func TestTakeIsForwardedUnlessThisMemberIsThePrimary(t *testing.T) {
 	})
 }
 
-func TestWriteThroughWaitsForTheRole(t *testing.T) {
+func TestWriteThroughWaitsForTheRoleWithoutViews(t *testing.T) {
 	withOrder(t, func(t *testing.T, o *order.Order, r *mapRegion) {
 		r.through = true
 		rep, err := Write(t.Context(), o, r, take())

@@ -14,13 +14,13 @@ type Place uint8
 const (
 	Anywhere  Place = iota // it writes to no ordered region
 	OnPrimary              // it is forwarded unless this member is the primary
-	AsPrimary              // it needs this member too, which has to become the primary
+	Bound                  // the same, but it needs this member too; see BoundRequest
 )
 
 // A footprint is what decides the Place of a request.
 type footprint struct {
 	writes bool // to an ordered region
-	bound  bool // to this member, by a region of another mode, a wait for its tier, or its connection
+	bound  bool // to this member, by a region of another mode or its connection
 }
 
 func (f *footprint) place() Place {
@@ -28,7 +28,7 @@ func (f *footprint) place() Place {
 	case !f.writes:
 		return Anywhere
 	case f.bound:
-		return AsPrimary
+		return Bound
 	}
 	return OnPrimary
 }
@@ -40,7 +40,7 @@ func (f *footprint) add(ks *keyspace.Session, cmd *command.Command, args [][]byt
 	}
 	note := func(r *keyspace.Region) {
 		f.writes = f.writes || (r.Ordered && cmd.Has(command.Write))
-		f.bound = f.bound || !r.Ordered || r.WritesThrough()
+		f.bound = f.bound || !r.Ordered || compatBound(ks, r)
 	}
 	db := ks.Database()
 	if len(db.Regions) == 1 && !cmd.Has(command.OtherDatabases) {
@@ -85,7 +85,7 @@ func PlaceOfTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, queue
 	command.Preview(ks, queued, func(q command.Request) error {
 		f.add(ks, q.Command, q.Args)
 		if !repeatable && q.Command.Has(command.Script) && ks.Database().Base.Ordered {
-			f.writes = true // should it be slow, it could not start again as the primary
+			f.writes = true // should it be slow, it could not start again on the primary
 		}
 		return nil
 	})
@@ -99,9 +99,32 @@ func ordersOnly(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool 
 	return !f.bound
 }
 
-// MayMove reports whether a request is a script that could be sent to the primary.
-func MayMove(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
-	return cmd.Has(command.Script) && ordersOnly(ks, cmd, args)
+// Relayable reports whether the primary can answer a request in place of a copy that is behind. The versions
+// of WATCH and the cursor of SCAN belong to one copy, and a read that blocks could miss entries between two primaries.
+func Relayable(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
+	if cmd.Has(command.Watches | command.OwnCursor) {
+		return false
+	}
+	if cmd.Has(command.Blocking) && !cmd.Has(command.Write) {
+		read, err := cmd.ParseWait(ks.Now(), args)
+		if err == nil && read.Blocks {
+			return false
+		}
+	}
+	return ordersOnly(ks, cmd, args)
+}
+
+// RelayableTransaction is Relayable for a transaction.
+func RelayableTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, queued []command.Request) bool {
+	relayable := true
+	for key := range watched.All() {
+		relayable = relayable && key.Region.HasCommonVersions()
+	}
+	command.Preview(ks, queued, func(q command.Request) error {
+		relayable = relayable && Relayable(ks, q.Command, q.Args)
+		return nil
+	})
+	return relayable
 }
 
 // JoinsPending reports whether a read is to travel with the pending commands, which spares a pipeline of
@@ -111,4 +134,21 @@ func JoinsPending(ks *keyspace.Session, cmd *command.Command, args [][]byte) boo
 		return false
 	}
 	return cmd.Keys.Any() && ordersOnly(ks, cmd, args) // the cursor of a SCAN is valid on one member
+}
+
+// CheckReplicas refuses a write to an ordered region while there are fewer replicas than min-replicas-to-write.
+// As in Redis, a script fails only when it calls one.
+func CheckReplicas(ks *keyspace.Session, cmd *command.Command, args [][]byte) error {
+	if !ks.Turn.NeedsReplicas() || cmd.Has(command.Script) || PlaceOf(ks, cmd, args) == Anywhere {
+		return nil
+	}
+	return ks.Turn.CheckReplicas()
+}
+
+// CheckReplicasOfAll is CheckReplicas for the commands of a transaction.
+func CheckReplicasOfAll(ks *keyspace.Session, queued []command.Request) error {
+	if !ks.Turn.NeedsReplicas() {
+		return nil
+	}
+	return command.Preview(ks, queued, func(q command.Request) error { return CheckReplicas(ks, q.Command, q.Args) })
 }

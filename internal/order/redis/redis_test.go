@@ -153,8 +153,8 @@ func TestPlaces(t *testing.T) {
 			"SET k v":              OnPrimary,
 			"EVAL script 0":        OnPrimary,
 			"GET k; SET k v":       OnPrimary,
-			"MSET k v local:k v":   AsPrimary,
-			"GET local:k; SET k v": AsPrimary,
+			"MSET k v local:k v":   Bound,
+			"GET local:k; SET k v": Bound,
 		} {
 			ks, queued := o.runner.Session, o.parse(requests)
 			if got := PlaceOfTransaction(ks, &o.watched, queued); got != want {
@@ -199,11 +199,11 @@ func TestRequestIsRepeatedUntilItsRegionIsLoaded(t *testing.T) {
 	})
 }
 
-func TestAnotherMapOfDatabasesIsDeclined(t *testing.T) {
+func TestAnotherMapOfDatabasesIsDeclinedWithoutViews(t *testing.T) {
 	withOrigin(t, func(o *origin) {
 		o.runner.Session = o.newKeyspace("0=ordered").NewSession(o.t.Context(), 2, o)
 		o.add("INCR n")
-		o.expect("-ERR no node can run this request")
+		o.expect("-ERR the primary cannot run this request; give its region the same mode on all hosts")
 	})
 }
 

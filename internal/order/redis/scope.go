@@ -3,6 +3,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -23,6 +24,8 @@ type Config struct {
 	// Receivers counts the subscribers of this member that a message will reach. A script needs a number
 	// before the origin has published anything.
 	Receivers func(channel string, shard bool) int
+	// Barrier waits until the peers have what this member has written to replicated regions.
+	Barrier func(context.Context) error
 }
 
 // sessionID is that of forwarded commands. Those of clients count up from 1.
@@ -31,12 +34,12 @@ const sessionID = math.MaxUint32
 // NewHandler returns the handler of order.RESP. It runs the commands of other members in a session of
 // this member's Keyspace.
 func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
-	s := &scope{config: c}
+	s := &scope{config: c, guests: map[uint64]*keyspace.Keyspace{}}
 	s.session = c.Keyspace.NewSession(context.Background(), sessionID, s)
 	x := forward.NewExecutor(e, s, s.session)
 	return func(r *order.Request) {
 		s.request = r
-		defer func() { s.request = nil }()
+		defer s.release()
 		s.session.InGroup(func() { s.finish(x.Handle(borrow.String(r.Payload))) })
 	}
 }
@@ -46,10 +49,21 @@ type scope struct {
 	forward.Caller
 	config  Config
 	session *keyspace.Session
+	guests  map[uint64]*keyspace.Keyspace // the maps of other members, by their sums
 
 	// Of the current request.
-	request  *order.Request
-	database int64
+	request             *order.Request
+	database            int64
+	originLacksReplicas bool         // by its own minimum, which it cannot apply to a script
+	bound               *boundRun    // nil unless it is a BoundRequest
+	await               func() error // what its last unit waits for after the commit, or nil
+}
+
+func (s *scope) release() {
+	if s.bound != nil && s.bound.guest != nil {
+		s.bound.guest.EndRequest()
+	}
+	s.request, s.bound, s.await = nil, nil, nil
 }
 
 // maxMessages bounds what one forwarded command or transaction may publish.
@@ -65,18 +79,47 @@ var (
 
 // finish ends a request with the results of the executor.
 func (s *scope) finish(reply []byte, err error) {
+	s.request.NeedsReplicas = s.session.Turn.TakeQuorate()
+	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted
 	switch {
-	case err == nil:
-		s.request.Answer(reply)
 	case err == errParked: // an origin sends a command that may block alone
-	case len(reply) > 0: // the origin sends the rest again
-		s.session.ServeWaiters()
-		s.request.Answer(reply)
-	case err == errUnloaded:
-		s.request.Defer()
+	case needsOrigin && s.session.Turn.MovesRole():
+		s.compatDecline(reply)
+	case needsOrigin:
+		s.answer(forward.AppendReturned(reply))
+	case len(reply) > 0: // after an error the origin sends the rest again
+		s.answer(reply)
 	default:
-		s.request.Decline()
+		s.request.Defer()
 	}
+}
+
+func (s *scope) answer(reply []byte) { answerAfter(s.request, reply, s.await, s.bound != nil) }
+
+// answerAfter answers a request when await has returned, if that is not nil. Its error is the reply of the last unit.
+func answerAfter(r *order.Request, reply []byte, await func() error, bound bool) {
+	if await == nil {
+		r.Answer(reply)
+		return
+	}
+	r.AnswerAfter(func() []byte {
+		err := await()
+		if err == nil {
+			return reply
+		}
+		return forward.ReplaceLast(reply, func(result string) string {
+			if bound { // the origin has to make its writes all the same
+				return result + errorReply(err)
+			}
+			return errorReply(err)
+		})
+	})
+}
+
+func errorReply(err error) string {
+	var w wire.Writer
+	w.Error(command.ReplyOf(err))
+	return string(w.B)
 }
 
 // Configure is the inverse of primary.AppendSettings.
@@ -86,13 +129,28 @@ func (s *scope) Configure(settings string) error {
 	s.session.Origin = r.Uint64()
 	s.session.Preempt = 0
 	s.database = int64(r.Uvarint())
-	if r.Bad != "" || sum != s.config.Keyspace.MapSum() {
+	s.originLacksReplicas = r.Rest != "" && r.Byte() != 0 // c582e3b ends before it
+	space := s.config.Keyspace
+	switch {
+	case r.Bad != "":
+		return forward.ErrBadUnit
+	case r.Rest != "":
+		s.configureBound(r.Rest)
+		return nil
+	case sum != space.MapSum():
+		space = s.guests[sum]
+	}
+	if space == nil {
 		return errOtherMap
 	}
+	space.Visit(s.session)
 	return nil
 }
 
 func (s *scope) Run(u forward.Unit, wellFormed bool) error {
+	if s.bound != nil {
+		return s.runBound(&u, wellFormed)
+	}
 	selected := s.session.TrySelect(s.database)
 	if !wellFormed || !selected {
 		return forward.ErrBadUnit
@@ -108,19 +166,24 @@ func (s *scope) Run(u forward.Unit, wellFormed bool) error {
 func (s *scope) EndUnit() (written int) {
 	s.session.ServeWaiters()
 	s.session.Preempt = 1 // a slow script sends the group so far, which must have the answer for these writes
+	s.await = keyspace.TakeAcks(s.session)
+	if s.bound != nil {
+		s.await = s.bound.withBarrier(s.await, s.config.Barrier)
+	}
+	if s.await != nil { // it ends the request, so that a failure is that of the last unit
+		return cache.MaxValue
+	}
 	return 0
 }
 
 // park leaves a blocked pop to the session that writes one of its keys.
 func (s *scope) park(w *keyspace.Waiter) {
-	r, resp3 := s.request, s.Out.RESP3
+	r := s.request
 	r.Park(w.Delegate(func(reply []byte, err error) {
 		if err != nil {
-			failure := wire.Writer{RESP3: resp3}
-			failure.Error(command.ReplyOf(err))
-			reply = failure.B
+			reply = []byte(errorReply(err))
 		}
-		r.Answer(forward.ReplyOf(reply))
+		answerAfter(r, forward.ReplyOf(reply), w.TakeAcks(), false)
 	}))
 }
 
@@ -144,11 +207,18 @@ func (s *scope) runUnit(u *forward.Unit) error {
 	}
 	ks.Hits, ks.Misses = 0, 0
 	ks.ReadClock()
+	refusal := CheckReplicasOfAll(ks, requests)
 	switch {
+	case refusal != nil && u.Multi:
+		s.Runner.Fail(&s.Out, command.Aborted(refusal))
+	case refusal != nil:
+		s.Runner.Fail(&s.Out, refusal)
 	case changed:
 		s.Out.NullArray()
 	case u.Multi:
 		s.runTransaction(requests)
+	case len(requests) == 1 && s.bound != nil:
+		s.runInDraft(requests[0])
 	case len(requests) == 1:
 		s.runCommand(requests[0])
 	default:
@@ -176,11 +246,25 @@ func (s *scope) cancellation() error {
 	return why
 }
 
-// admit fails unless all regions of a request are ordered here too, and loaded.
+// checkReach fails for a request that uses a region which this member cannot use for its origin.
+func (s *scope) checkReach(cmd *command.Command, args [][]byte) (err error) {
+	switch {
+	case ordersOnly(s.session, cmd, args), s.compatAtOrigin():
+		return nil
+	case s.bound == nil:
+		return errBound
+	}
+	for _, r := range cmd.Regions(nil, s.session, args) {
+		err = cmp.Or(err, r.Conflict())
+	}
+	return err
+}
+
+// admit fails unless all regions of a request are within reach, and loaded.
 func (s *scope) admit(q command.Request) error {
 	ks := s.session
-	if !s.request.Local() && !ordersOnly(ks, q.Command, q.Args) {
-		return errBound
+	if err := s.checkReach(q.Command, q.Args); err != nil {
+		return err
 	}
 	if !q.Command.TouchesData() {
 		return nil
@@ -192,26 +276,29 @@ func (s *scope) admit(q command.Request) error {
 	return nil
 }
 
-func (s *scope) watchedChanged(keys []forward.WatchedKey) (bool, error) {
-	var list keyspace.Watchlist
+func (s *scope) watchedChanged(keys []forward.WatchedKey) (changed bool, err error) {
+	if s.bound != nil {
+		return s.bound.watchedChanged()
+	}
 	for _, w := range keys {
 		name := valuecodec.Reader{Rest: w.Name}
-		r := s.config.Keyspace.RegionNamed(name.Text())
+		r := s.session.Keyspace().RegionNamed(name.Text())
 		switch {
 		case r == nil || !r.HasCommonVersions():
 			return false, errBound
 		case r.WhyUnloaded() != nil:
 			return false, errUnloaded
 		}
-		list.Set(keyspace.Key{Region: r, Name: name.Rest}, w.Version)
+		changed = changed || keyspace.Key{Region: r, Name: name.Rest}.Version() != w.Version
 	}
-	return list.Changed(), nil
+	return changed, nil
 }
 
 func (s *scope) runTransaction(requests []command.Request) {
 	err := s.Runner.Exec(&s.Out, requests, func() error {
 		s.Published = 0
-		return s.Runner.RunQueued(&s.Out, requests, func(command.Request) {})
+		s.bound.restart()
+		return s.Runner.RunQueued(&s.Out, requests, s.beginCommand)
 	})
 	if err != nil {
 		s.Out.Truncate(0)
@@ -224,7 +311,7 @@ func (*scope) String() string { return "forwarded" }
 // Watch is never forwarded: the origin has the same versions.
 func (*scope) Watch(*wire.Writer, [][]byte) error { return forward.ErrBadUnit }
 
-// AdmitFromScript keeps a script from what only its origin has. It starts again there.
+// AdmitFromScript keeps a script from what only its origin has. It starts again as a BoundRequest.
 func (s *scope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 	ks := s.session
 	if s.ReadOnly {
@@ -232,17 +319,24 @@ func (s *scope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 			return err
 		}
 	}
+	if s.originLacksReplicas && PlaceOf(ks, cmd, args) != Anywhere {
+		return keyspace.ErrNoReplicas
+	}
+	if err := CheckReplicas(ks, cmd, args); err != nil {
+		return err
+	}
+	s.bound.noteReads(ks, cmd, args)
 	if !cmd.TouchesData() || ordersOnly(ks, cmd, args) {
 		return nil
 	}
 	if forward.ReachOf(ks, cmd, args).Forwarded() {
 		return keyspace.ErrCrossRegion
 	}
-	if s.request.Local() {
-		return nil
+	err := s.checkReach(cmd, args)
+	if err != nil {
+		ks.Transaction().Cancel(err)
 	}
-	ks.Transaction().Cancel(errBound)
-	return errBound
+	return err
 }
 
 func (s *scope) Publish(args [][]byte, shard bool) (receivers int, err error) {

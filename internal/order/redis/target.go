@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/commandcodec"
 	"lateral/internal/order"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/forward"
@@ -39,10 +40,11 @@ func (primary) Count(hits, misses uint64) {}
 // IsSlow reports false, since the order runs all requests in a goroutine of its own.
 func (primary) IsSlow(*command.Table, [][]byte) bool { return false }
 
-func (primary) AppendSettings(b []byte, ks *keyspace.Session) []byte {
+func (p primary) AppendSettings(b []byte, ks *keyspace.Session) []byte {
 	b = binary.BigEndian.AppendUint64(b, ks.Keyspace().MapSum())
 	b = binary.BigEndian.AppendUint64(b, ks.Caller())
-	return binary.AppendUvarint(b, uint64(ks.Database().Index))
+	b = binary.AppendUvarint(b, uint64(ks.Database().Index))
+	return append(b, commandcodec.Flag(p.order.LacksReplicas()))
 }
 
 func (primary) WatchedName(key keyspace.Key) string {
@@ -52,7 +54,7 @@ func (primary) WatchedName(key keyspace.Key) string {
 func (primary) NoteWrite(ks *keyspace.Session) {
 	for _, r := range ks.Database().Regions {
 		if r.Ordered {
-			ks.NoteWrite(r)
+			ks.NoteForwarded(r)
 		}
 	}
 }
@@ -75,12 +77,15 @@ func (p primary) Block(s *forward.Sender, cmd *command.Command, args [][]byte, t
 
 // Fail closes the connection if the outcome is unknown. Client libraries take that for what it is after a
 // failover of Redis: the command may have run.
-func (primary) Fail(s *forward.Sender, u forward.Unit, err error) (waited bool) {
+func (p primary) Fail(s *forward.Sender, u forward.Unit, err error) (waited bool) {
 	if err == order.ErrBusy {
 		err = keyspace.ErrScriptBusy
 	}
 	if err == keyspace.ErrScriptBusy && u.Multi {
 		err = command.Aborted(err)
+	}
+	if errors.Is(err, cache.ErrLoading) {
+		s.RefuseRest(p)
 	}
 	if errors.Is(err, cache.ErrInDoubt) {
 		s.CloseInDoubt(err)

@@ -29,5 +29,12 @@ func (p *peer) Ended() bool        { return p.member.Ended() }
 // A link is an order.Link and a stream.Link.
 type link struct{ *mesh.Link }
 
-func (l link) Send(message []byte, now bool) { l.Out.SendExpress(frameOrder, message, now) }
-func (l link) Idle() bool                    { return l.Out.ExpressIdle() }
+func (l link) Send(message []byte, now bool) {
+	if len(message) <= maxPayload {
+		l.Out.SendExpress(frameOrder, message, now)
+		return
+	}
+	splitMessage(message, partSize, func(part []byte) { l.Out.SendExpress(framePart, part, false) })
+}
+
+func (l link) Idle() bool { return l.Out.ExpressIdle() }

@@ -36,6 +36,7 @@ type layer struct {
 	mesh    *mesh.Mesh
 	order   *order.Order
 	stateOf func(*mesh.Link) *linkState
+	partsOf func(*mesh.Link) *parts
 }
 
 // Attach returns the Order of a mesh that is not running yet. It runs with that mesh.
@@ -60,10 +61,12 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 		Logger:      mc.Logger,
 	})
 	t.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return &linkState{stable: order.KeepNothing} })
+	t.partsOf = mesh.PerLink(m, func(*mesh.Link) *parts { return new(parts) })
 	m.SetLayer(t, silence*5/4) // as long as writes wait for a member that is silent
 	m.Handle(
 		mesh.Frame{Type: frameLog, Name: "log", Limit: maxPayload, Receive: t.receiveLog},
 		mesh.Frame{Type: frameOrder, Name: "order", Limit: maxPayload, Receive: t.receiveMessage},
+		mesh.Frame{Type: framePart, Name: "part", Since: 9, Limit: maxPayload, Receive: t.receivePart},
 		mesh.Frame{Type: frameStable, Name: "stable", Receive: receiveStable},
 		mesh.Frame{Type: frameRelay, Name: "relay", Limit: maxPayload, Receive: receiveRelay},
 	)

@@ -78,6 +78,7 @@ const (
 	Stores                          // only stores strings, as a transaction that fills a cache does
 	Flushes                         // empties databases, so the log names its client
 	Linearizable                    // is never answered from the local copy of a forwarded region
+	OwnCursor                       // continues from a cursor that is valid on one member
 	DenyOOM                         // may need more memory, so it is refused at the limit; unlike in Redis, a move is not
 
 	// Where a command is allowed, and what it does to a connection.
@@ -90,6 +91,7 @@ const (
 	IgnoresReplyMode // its replies are sent despite CLIENT REPLY, as in Redis
 	Executes         // runs the queued commands
 	Selects          // selects the database that its first argument names
+	Negotiates       // chooses the protocol that its first argument names
 	Probe            // shows clients whether data is served, so it waits for the database
 	Container        // has subcommands; their names begin Usage
 	Connection       // needs the client's connection, so it cannot be forwarded

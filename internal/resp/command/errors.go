@@ -76,7 +76,7 @@ func helpOrRefuse(cmd *Command, w *wire.Writer, args [][]byte) {
 // isRefusal reports whether Redis might have carried out a command that has failed with an error.
 func isRefusal(err error) bool {
 	if _, ofRedis := err.(wire.Error); ofRedis {
-		return err == errTooLong || err == keyspace.ErrLoading
+		return err == errTooLong || err == keyspace.ErrLoading || err == keyspace.ErrNoReplicas
 	}
 	return !errors.Is(err, cache.ErrMemory) // as in Redis, that comes before the first write
 }

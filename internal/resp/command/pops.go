@@ -211,7 +211,7 @@ func (p pop) parseBlocking(now int64, args [][]byte) (keyspace.Read, error) {
 	if err != nil {
 		return keyspace.Read{}, err
 	}
-	return keyspace.Read{Keys: args[1 : len(args)-1], Kind: p.kind, Blocks: true, Timeout: timeout, Try: p.tryOne}, nil
+	return keyspace.Read{Keys: args[1 : len(args)-1], Kind: p.kind, End: p.end, Blocks: true, Timeout: timeout, Try: p.tryOne}, nil
 }
 
 func (p pop) tryOne(ks *keyspace.Session, w *wire.Writer, key []byte) (answered bool, err error) {
@@ -271,7 +271,7 @@ func (e ends) parseMany(_ int64, args [][]byte) (r keyspace.Read, err error) {
 		p.writeAll(w, popped)
 		return true, nil
 	}
-	return keyspace.Read{Keys: keys, Kind: p.kind, Try: try}, nil
+	return keyspace.Read{Keys: keys, Kind: p.kind, End: p.end, Try: try}, nil
 }
 
 // parsePopCount reads [COUNT n].

@@ -28,12 +28,21 @@ var scriptCommands = []Command{
 		Control: eval{readOnly: true}.runStored, ForForwarding: withScriptText("EVAL_RO"),
 		Usage: "sha1 numkeys [key …] [arg …]", Summary: "the same, where it writes nothing"},
 	{Name: "SCRIPT", Arity: -2, Flags: Container | NoScript | Connection, Category: "scripting", Control: runScript, Admin: Always,
-		Usage: "LOAD|EXISTS|FLUSH|KILL …", Summary: "remembers scripts, and ends the one that runs"},
+		ForForwarding: rememberLoaded,
+		Usage:         "LOAD|EXISTS|FLUSH|KILL …", Summary: "remembers scripts, and ends the one that runs"},
 }
 
 // rememberScript keeps a forwarded script for a later EVALSHA.
 func rememberScript(r *Runner, args [][]byte) [][]byte {
 	r.Scripts.load(r.Session, args[1], false) // the member that runs it reports any error
+	return args
+}
+
+// rememberLoaded lets EVALSHA follow SCRIPT LOAD in a forwarded transaction.
+func rememberLoaded(r *Runner, args [][]byte) [][]byte {
+	if len(args) == 3 && isWord(args[1], "load") {
+		rememberScript(r, args[1:])
+	}
 	return args
 }
 

@@ -23,7 +23,11 @@ func (s *Sender) WaitOf(cmd *command.Command, args [][]byte) (read keyspace.Read
 // Block answers the pending commands, and then a blocking one.
 func (s *Sender) Block(target Target, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	s.Flush()
-	if !s.client.Closing() {
+	switch {
+	case s.client.Closing():
+	case s.Refuses(target):
+		s.Refuse(keyspace.ErrLoading)
+	default:
 		target.Block(s, cmd, args, timeout)
 	}
 }
@@ -50,6 +54,7 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	units := []Unit{{Commands: [][][]byte{s.prepare(cmd, args)}}}
 	request, _ := s.encode(target, units)
 	s.client.SendReplies() // to earlier requests
+	began := time.Now()
 	wait, resume := s.client.Suspend(timeout)
 	var result struct { // one allocation for the closure's two results
 		reply []byte
@@ -61,6 +66,12 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	target.NoteWrite(ks) // SendReplies has ended the first
 	if result.err == ErrNotRun {
 		s.client.GiveUp(cause)
+		return
+	}
+	abandoned := result.err == nil && time.Since(began) > promptReply && s.client.Abandoned()
+	if abandoned {
+		pop, _ := s.WaitOf(cmd, args)
+		s.putBack(target, undoPop(&pop, firstOutcome(result.reply).reply))
 		return
 	}
 	s.answer(target, units, result.reply, result.err)

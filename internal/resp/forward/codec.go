@@ -8,6 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/valuecodec"
 )
 
@@ -23,6 +24,9 @@ type Unit struct {
 	Multi    bool
 	Watched  []WatchedKey
 	Commands [][][]byte // exactly one unless Multi
+
+	// Watchlist is the source of Watched, or nil. It stays at the origin.
+	Watchlist *keyspace.Watchlist
 }
 
 // A WatchedKey must still have its version when a transaction runs.
@@ -41,6 +45,9 @@ type outcome struct {
 }
 
 func (o *outcome) blocks() bool { return len(o.retry) > 0 }
+
+// returned reports whether the unit has not run, because it needs more of its origin.
+func (o *outcome) returned() bool { return o.reply == "" && !o.blocks() }
 
 func appendFlag(b []byte, set bool) []byte {
 	if set {
@@ -138,4 +145,19 @@ func firstOutcome(reply []byte) outcome {
 func ReplyOf(text []byte) []byte {
 	o := outcome{reply: borrow.String(text)}
 	return o.append(nil)
+}
+
+// AppendReturned adds the outcome of a unit that goes to Client.Returned.
+func AppendReturned(reply []byte) []byte { return new(outcome).append(reply) }
+
+// ReplaceLast returns a reply in which the last unit has another answer.
+func ReplaceLast(reply []byte, replace func(old string) string) (b []byte) {
+	for in := (valuecodec.Reader{Rest: borrow.String(reply)}); in.Rest != ""; {
+		o := readOutcome(&in)
+		if in.Rest == "" {
+			o.reply = replace(o.reply)
+		}
+		b = o.append(b)
+	}
+	return b
 }

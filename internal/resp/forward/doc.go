@@ -32,4 +32,7 @@
 //	command   list of texts
 //	reply     outcomes of the first units, at least one
 //	outcome   reply (a text), hits, misses, list of commands to publish, command to repeat, its timeout in ns
+//
+// An outcome with neither a reply nor a command to repeat returns its unit to the origin. Only a primary with views
+// sends one.
 package forward

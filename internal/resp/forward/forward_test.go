@@ -81,6 +81,8 @@ func (o *origin) Track(*command.Command, [][]byte)   {}
 func (o *origin) Failed([]byte)                      {}
 func (o *origin) Resumed(*command.Command, [][]byte) {}
 func (o *origin) SendReplies()                       {}
+func (o *origin) Abandoned() bool                    { return false }
+func (o *origin) Returned(forward.Unit)              {}
 func (o *origin) Closing() bool                      { return o.closing }
 func (o *origin) CloseInDoubt(error)                 { o.closing = true }
 func (o *origin) DelayRefusal(bool)                  { o.delayed++ }

@@ -27,6 +27,8 @@ type Client interface {
 	Resumed(cmd *command.Command, args [][]byte)
 	// Failed is called with the name of a command that the other member has answered with an error.
 	Failed(name []byte)
+	// Returned answers a unit that the other member cannot run without more of this one.
+	Returned(u Unit)
 	// SendReplies sends what has been written so far.
 	SendReplies()
 
@@ -42,6 +44,8 @@ type Client interface {
 	// client is to stop waiting, and GiveUp then answers it.
 	Suspend(timeout time.Duration) (_ context.Context, resume func())
 	GiveUp(cause error)
+	// Abandoned ends the connection if the client has hung up during that wait, and reports whether it has.
+	Abandoned() bool
 	// Unlocked calls wait, and lets the client be sent messages and invalidations meanwhile.
 	Unlocked(wait func())
 }
@@ -59,6 +63,7 @@ type Sender struct {
 	units  []Unit
 	bytes  int // of their arguments
 
+	refused  Target // see RefuseRest
 	settings []byte // a buffer for encode
 	executed bool   // the last reply that was delivered is an array, as that of a transaction that has run
 }
@@ -109,6 +114,9 @@ func (s *Sender) Add(target Target, cmd *command.Command, args [][]byte) {
 // AddTransaction adds a transaction to the pending commands. It keeps the arguments of the queued ones.
 func (s *Sender) AddTransaction(target Target, watched *keyspace.Watchlist, queued []command.Request) {
 	u, size := Unit{Multi: true, Watched: watchedKeys(target, watched)}, 0
+	if len(u.Watched) > 0 {
+		u.Watchlist = new(*watched)
+	}
 	selects := false
 	for _, q := range queued {
 		u.Commands = append(u.Commands, s.prepare(q.Command, q.Args))
@@ -153,6 +161,11 @@ func (s *Sender) makeRoom(target Target, size int) {
 func (s *Sender) addUnit(target Target, u Unit, size int) {
 	s.makeRoom(target, size)
 	if s.client.Closing() {
+		return
+	}
+	if s.Refuses(target) {
+		s.executed = false
+		s.Refuse(keyspace.ErrLoading)
 		return
 	}
 	s.units = append(s.units, u)
@@ -207,6 +220,10 @@ func (s *Sender) callOne(target Target, args [][]byte) (reply []byte, err error)
 // send has units carried out, and answers them.
 func (s *Sender) send(target Target, units []Unit) {
 	for len(units) > 0 && !s.client.Closing() {
+		if s.Refuses(target) {
+			s.answerFailure(target, units, cache.ErrLoading)
+			return
+		}
 		reply, err := s.call(target, units)
 		units = s.answer(target, units, reply, err)
 	}
@@ -220,9 +237,13 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 	outcomes := valuecodec.Reader{Rest: borrow.String(reply)}
 	for ; outcomes.Rest != "" && len(units) > 0 && !s.client.Closing(); units = units[1:] {
 		o := readOutcome(&outcomes)
-		if o.blocks() {
+		switch {
+		case o.blocks():
 			s.answerBlocked(target, &o)
-		} else {
+		case o.returned():
+			s.client.Returned(units[0])
+			s.executed = false // the client has repeated its SELECTs
+		default:
 			s.deliver(target, &units[0], &o)
 		}
 	}
@@ -247,8 +268,15 @@ func (s *Sender) answerFailure(target Target, units []Unit, err error) (rest []U
 	return nil
 }
 
-// deliver writes the reply of a unit that has been committed, and publishes its messages.
+// deliver writes the reply of a unit that has been committed.
 func (s *Sender) deliver(target Target, u *Unit, o *outcome) {
+	s.conclude(target, o)
+	s.WriteReply(u, o.reply)
+	s.executed = strings.HasPrefix(o.reply, "*") && !strings.HasPrefix(o.reply, "*-")
+}
+
+// conclude publishes the messages of such a unit, and counts its reads.
+func (s *Sender) conclude(target Target, o *outcome) {
 	from := len(s.out.B)
 	for _, args := range o.publish {
 		if cmd := s.runner.Table.LookupValid(args); cmd != nil && cmd.Has(command.MayReplicate) {
@@ -256,18 +284,42 @@ func (s *Sender) deliver(target Target, u *Unit, o *outcome) {
 		}
 	}
 	s.out.Truncate(from) // the outcome has their replies
-	if text, failed := strings.CutPrefix(o.reply, "-"); failed {
-		s.out.Error(strings.TrimSuffix(text, "\r\n")) // so that it is counted
-		if !u.Multi {
-			s.client.Failed(u.Commands[0][0])
-		}
-	} else {
-		s.out.B = append(s.out.B, o.reply...)
-	}
-	s.executed = strings.HasPrefix(o.reply, "*") && !strings.HasPrefix(o.reply, "*-")
 	target.Count(o.hits, o.misses)
 	s.runner.Session.Hits += int64(o.hits)
 	s.runner.Session.Misses += int64(o.misses)
+}
+
+// WriteReply writes what another member has answered, and counts an error.
+func (s *Sender) WriteReply(u *Unit, reply string) {
+	text, failed := strings.CutPrefix(reply, "-")
+	if !failed {
+		s.out.B = append(s.out.B, reply...)
+		return
+	}
+	s.out.Error(strings.TrimSuffix(text, "\r\n"))
+	if !u.Multi {
+		s.client.Failed(u.Commands[0][0])
+	}
+}
+
+// Exchange sends one unit apart from the pending ones, and leaves the reply to use.
+func (s *Sender) Exchange(target Target, u Unit, use func(reply string) error) error {
+	reply, err := s.call(target, []Unit{u})
+	if err != nil {
+		return err
+	}
+	o := firstOutcome(reply)
+	defer s.conclude(target, &o)
+	return use(o.reply)
+}
+
+// RefuseRest answers the further commands for a target with LOADING, until it is called with nil. Otherwise
+// the end of a pipeline could run without its beginning.
+func (s *Sender) RefuseRest(target Target) { s.refused = target }
+
+// Refuses reports whether RefuseRest is in force for a target. The Sender may be nil.
+func (s *Sender) Refuses(target Target) bool {
+	return s != nil && s.refused != nil && s.refused == target
 }
 
 // Refuse writes an error as the next reply.

@@ -36,7 +36,7 @@ func (s *Sender) TryAnswer(reply []byte) (answered bool) {
 	outcomes := make([]outcome, 0, 2)
 	for r := (valuecodec.Reader{Rest: borrow.String(reply)}); r.Rest != ""; {
 		o := readOutcome(&r)
-		if o.blocks() || len(o.publish) > 0 {
+		if o.blocks() || o.returned() || len(o.publish) > 0 {
 			return false
 		}
 		outcomes = append(outcomes, o)

@@ -26,6 +26,12 @@ func (s *Session) NoteWrite(r *Region) {
 		}
 		w.unacked = w.unacked.With(r)
 	}
+	s.NoteForwarded(r)
+}
+
+// NoteForwarded is NoteWrite for a write whose acknowledgements the primary waits for.
+func (s *Session) NoteForwarded(r *Region) {
+	w := &s.writes
 	if s.space.WatchingEvents() {
 		w.unsettled = w.unsettled.With(r)
 	}
@@ -54,7 +60,7 @@ func (s *Session) Finish() error {
 	if len(s.writes.unacked) == 0 {
 		return nil
 	}
-	return s.awaitAcks()
+	return awaitAcks(s)
 }
 
 // EndRequest is Finish for a session that cannot wait.
@@ -64,13 +70,27 @@ func (s *Session) EndRequest() {
 	}
 }
 
-func (s *Session) awaitAcks() error {
+func awaitAcks(s *Session) error {
 	s.MayWait()
 	s.Turn.Leave()
 	unacked := s.writes.unacked
 	s.writes.unacked = unacked[:0]
-	for _, r := range unacked {
-		if err := r.AwaitSince(s.ctx, s.writes.unackedSince); err != nil {
+	return unacked.awaitAcks(s.ctx, s.writes.unackedSince)
+}
+
+// TakeAcks returns the wait of Session.Finish for another goroutine, or nil if there is nothing to wait for.
+func TakeAcks(s *Session) (await func() error) {
+	if len(s.writes.unacked) == 0 {
+		return nil
+	}
+	unacked, since := s.writes.unacked, s.writes.unackedSince
+	s.writes.unacked = nil
+	return func() error { return unacked.awaitAcks(s.ctx, since) }
+}
+
+func (rs Regions) awaitAcks(ctx context.Context, since int64) error {
+	for _, r := range rs {
+		if err := r.AwaitSince(ctx, since); err != nil {
 			return wire.Error("NOREPLICAS " + err.Error())
 		}
 	}

@@ -22,8 +22,9 @@ type Read struct {
 	Keys        [][]byte
 	Destination []byte // the key to which it moves the item, or nil
 	Kind        collection.Kind
-	Blocks      bool          // it waits if no key has anything
-	Timeout     time.Duration // 0: for ever
+	End         collection.End // from which a pop takes
+	Blocks      bool           // it waits if no key has anything
+	Timeout     time.Duration  // 0: for ever
 	// Try carries out the read on one key. It writes nothing unless it has answered.
 	Try func(ks *Session, w *wire.Writer, key []byte) (answered bool, err error)
 	// Ready is set for a read of a consumer group, which takes entries from a stream that stays. It reports
@@ -99,7 +100,7 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	waiter.session = &Session{space: s.space, ctx: s.ctx, client: s.client, caller: s.caller, selected: s.selected}
 	waiter.session.Origin = s.Origin
 	waiter.session.writes.ever = s.writes.ever
-	if r.takes() && slices.ContainsFunc(waiter.regions, func(r *Region) bool { return r.Ordered }) {
+	if r.takes() && waiter.regions.AnyOrdered() {
 		waiter.Term = s.Turn.held
 		waiter.session.Turn = Turn{order: s.Turn.order, held: waiter.Term}
 	}
@@ -171,7 +172,8 @@ func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 		if absent && w.Ready == nil {
 			continue
 		}
-		if !w.regions.Loaded() { // the item may have been taken elsewhere
+		exported := k.export.Load() != nil && !w.regions.Ordered()
+		if exported || !w.regions.Loaded() { // the item may have been taken elsewhere
 			k.waiters.postponed.Store(true)
 			continue
 		}
@@ -212,6 +214,9 @@ func (w *Waiter) Delegate(deliver func(reply []byte, err error)) (withdraw func(
 	w.session.writes.ever = nil // the slice is that of a session which goes on
 	return func() { w.session.space.waiters.remove(w) }
 }
+
+// TakeAcks is the function of that name for a read that has been served.
+func (w *Waiter) TakeAcks() (await func() error) { return TakeAcks(w.session) }
 
 func (k *Keyspace) serveWaiters() {
 	k.lock()
@@ -259,6 +264,7 @@ func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 	s.writes.unsettled = unsettled
 	if w.Term != nil {
 		s.Turn.uncommitted = w.Term
+		s.Turn.quorate = s.Turn.NeedsReplicas()
 	}
 	return w.reply.B, w.err
 }

@@ -100,6 +100,10 @@ func (d *draft) applyFirst(s *Session) error {
 
 func (st *step) apply(s *Session) error {
 	k, v := st.key, st.value
+	if _, ofOrigin := k.Region.Store.(*excerpt); ofOrigin {
+		s.space.guest.writes = st.append(s.space.guest.writes, s.space)
+		return nil
+	}
 	caller := uint64(st.event)<<eventShift | s.caller
 	if v == nil {
 		_, err := s.do(k, cache.Command{Op: st.op, Caller: caller})

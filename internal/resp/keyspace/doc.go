@@ -29,6 +29,9 @@
 //   - A Tx (tx.go). A command that was forwarded to the leader of an exact region runs in a
 //     Tx, by the general path. One that was forwarded to the primary takes the paths above.
 //
+// A request that needs both the primary and this member's own regions travels with an Export (export.go). The
+// primary runs it in a draft over a Guest (guest.go).
+//
 // # The gate
 //
 // Every command that touches data holds the gate: shared, or exclusively if it is atomic over several

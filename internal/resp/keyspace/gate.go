@@ -62,6 +62,13 @@ func (s *Session) acquire(access gate.Access, unlessBusy bool) error {
 	}
 	s.Release()
 	acquired := s.space.gate.Try(access) || awaitGate(s, access, unlessBusy)
+	for acquired && s.space.export.Load() != nil {
+		yielded := yieldToExport(s, access)
+		if !yielded {
+			break
+		}
+		acquired = awaitGate(s, access, unlessBusy)
+	}
 	switch {
 	case !acquired:
 		return ErrScriptBusy

@@ -32,6 +32,8 @@ type Config struct {
 
 	// Order is required if a region is ordered. Its gate is then that of the Keyspace.
 	Order *order.Order
+	// CreateOrdered makes a region that another member has as ordered, unless the node has it. It may be nil.
+	CreateOrdered func(region string)
 	// Atomic is order.Config.Atomic for a node without an Order. It may be nil.
 	Atomic func(open bool)
 
@@ -47,14 +49,22 @@ type Config struct {
 // A Keyspace is the databases of a node, and what their sessions share. Its methods may be called
 // concurrently.
 type Keyspace struct {
+	*common
 	config   Config
 	prefixes []Prefix  // longest first
 	fallback *Database // stands for every database that is not open; nil except in a TxSession
 	mapSum   uint64    // see MapSum
-	nonce    uint64    // in the Caller of each write, to distinguish it from those of other APIs
+	guest    *Guest    // nil unless the map is that of another member
 
 	opening sync.Mutex // held to replace open, and to start watching regions
 	open    atomic.Pointer[catalog]
+}
+
+// common is what the Keyspace of a node shares with its guests.
+type common struct {
+	home   *Keyspace              // the one with the node's own map
+	nonce  uint64                 // in the Caller of each write, to distinguish it from those of other APIs
+	export atomic.Pointer[Export] // the one that has reserved the regions outside the order, or nil
 
 	gate   *gate.Gate             // see the package comment
 	script atomic.Pointer[Script] // the one that holds the gate, or nil
@@ -74,8 +84,13 @@ type Keyspace struct {
 // A catalog is the databases and regions that are open. It is immutable once published: opening a
 // database publishes a copy.
 type catalog struct {
-	regions   Regions // by Region.Number
+	all       Regions // by Region.Number
+	regions   Regions // those of all that the map names; the others are open for guests
 	databases map[int]*Database
+}
+
+func (c *catalog) clone() *catalog {
+	return &catalog{slices.Clone(c.all), slices.Clone(c.regions), maps.Clone(c.databases)}
 }
 
 // A Database is what a client selects. It is immutable.
@@ -114,12 +129,19 @@ type Prefix struct {
 // New opens the regions of the map. An error says which mapping is wrong.
 func New(c Config) (*Keyspace, error) {
 	k := newKeyspace(c)
+	if err := k.openMap(); err != nil {
+		return nil, err
+	}
+	return k, nil
+}
+
+func (k *Keyspace) openMap() error {
 	open := &catalog{databases: map[int]*Database{}}
 	bases := map[int]*Region{}
-	for _, m := range c.Map {
+	for _, m := range k.config.Map {
 		r, err := k.openRegion(open, m.Region)
 		if err != nil {
-			return nil, fmt.Errorf("database %s: %w", m.from(), err)
+			return fmt.Errorf("database %s: %w", m.from(), err)
 		}
 		if m.Prefix != "" {
 			k.prefixes = append(k.prefixes, Prefix{m.Prefix, r})
@@ -128,7 +150,7 @@ func New(c Config) (*Keyspace, error) {
 		}
 	}
 	if bases[0] == nil {
-		return nil, errors.New("database 0, which every client starts with, is mapped to no region; add 0=REGION")
+		return errors.New("database 0, which every client starts with, is mapped to no region; add 0=REGION")
 	}
 	slices.SortFunc(k.prefixes, func(a, b Prefix) int {
 		return cmp.Or(cmp.Compare(len(b.Text), len(a.Text)), strings.Compare(a.Text, b.Text))
@@ -137,14 +159,15 @@ func New(c Config) (*Keyspace, error) {
 		open.databases[index] = k.newDatabase(index, base)
 	}
 	k.open.Store(open)
-	return k, nil
+	return nil
 }
 
 func newKeyspace(c Config) *Keyspace {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	k := &Keyspace{config: c, nonce: (rand.Uint64() & callerMask) >> nonceShift}
+	k := &Keyspace{config: c}
+	k.common = &common{home: k, nonce: (rand.Uint64() & callerMask) >> nonceShift}
 	k.gate = new(gate.Gate)
 	k.draft.reset()
 	if c.Order != nil {
@@ -153,26 +176,36 @@ func newKeyspace(c Config) *Keyspace {
 	k.mapSum = sumOfMap(c.Map, c.OnDemand)
 	k.waiters.wake = make(chan struct{}, 1)
 	k.waiters.byKey = map[Key][]*Waiter{}
-	k.watchers.unstarted = make(chan *regionWatcher, len(c.Map)+len(c.OnDemand))
+	k.watchers.unstarted = make(chan *regionWatcher, len(c.Map)+len(c.OnDemand)+maxGuestRegions)
 	return k
 }
 
-// openRegion returns a region of an unpublished catalog, adding it if necessary.
-func (k *Keyspace) openRegion(open *catalog, name string) (*Region, error) {
-	for _, r := range open.regions {
-		if r.Name() == name {
-			return r, nil
-		}
+// openRegion returns a region that the map names, and adds it to an unpublished catalog.
+func (k *Keyspace) openRegion(open *catalog, name string) (r *Region, err error) {
+	if k.guest != nil {
+		r, err = k.guest.region(name)
+	} else {
+		r, err = k.openStore(open, name)
+	}
+	if err == nil {
+		open.regions = open.regions.With(r)
+	}
+	return r, err
+}
+
+func (k *Keyspace) openStore(open *catalog, name string) (*Region, error) {
+	if r := open.all.named(name); r != nil {
+		return r, nil
 	}
 	backend, err := k.config.Open(name)
 	if err != nil {
 		return nil, err
 	}
-	r := newRegion(backend, len(open.regions))
+	r := newRegion(backend, len(open.all))
 	if r.Ordered && k.config.Order == nil {
 		return nil, fmt.Errorf("region %s is ordered, and the listener has no access to its primary", name)
 	}
-	open.regions = append(open.regions, r)
+	open.all = append(open.all, r)
 	return r, nil
 }
 
@@ -218,7 +251,7 @@ func (k *Keyspace) openOnDemand(index int) (*Database, error) {
 	if d := k.Databases()[index]; d != nil { // another client was first
 		return d, nil
 	}
-	open := &catalog{regions: slices.Clone(k.Regions()), databases: maps.Clone(k.Databases())}
+	open := k.open.Load().clone()
 	r, err := k.openRegion(open, k.config.OnDemand[index])
 	if err != nil {
 		return nil, err
@@ -226,14 +259,21 @@ func (k *Keyspace) openOnDemand(index int) (*Database, error) {
 	if r.Forwarded { // routes are made once, for the mapped regions
 		return nil, fmt.Errorf("region %s runs its commands on another node, and has to be mapped", r.Name())
 	}
-	if k.WatchingEvents() {
-		if err := k.watchLocked(open.regions); err != nil {
-			return nil, err
+	open.databases[index] = k.newDatabase(index, r)
+	if err := k.publish(open); err != nil {
+		return nil, err
+	}
+	return open.databases[index], nil
+}
+
+func (k *Keyspace) publish(open *catalog) error {
+	if k == k.home && k.WatchingEvents() {
+		if err := k.watchLocked(open.all); err != nil {
+			return err
 		}
 	}
-	open.databases[index] = k.newDatabase(index, r)
 	k.open.Store(open)
-	return open.databases[index], nil
+	return nil
 }
 
 // OpenUsed opens the databases that only clients of other nodes have selected so far, so that
@@ -263,11 +303,7 @@ func (k *Keyspace) RegionNamed(name string) *Region {
 			k.Database(int64(index))
 		}
 	}
-	i := slices.IndexFunc(k.Regions(), func(r *Region) bool { return r.Name() == name })
-	if i < 0 {
-		return nil
-	}
-	return k.Regions()[i]
+	return k.Regions().named(name)
 }
 
 // MapSum is equal on nodes that map databases and prefixes to the same regions.

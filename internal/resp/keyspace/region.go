@@ -16,7 +16,7 @@ import (
 // A Region is a Store with the state that a Keyspace keeps for it.
 type Region struct {
 	Store
-	// Number is the index in Keyspace.Regions.
+	// Number counts the regions that the node has opened before it.
 	Number int
 	// Forwarded is that of the Backend.
 	Forwarded bool
@@ -90,7 +90,7 @@ func (r *Region) Replicated() bool { return r.replicated }
 // WritesThrough reports whether a write to an ordered region waits for a remote tier.
 func (r *Region) WritesThrough() bool { return r.Ordered && r.acks }
 
-// HasCommonVersions reports whether the primary can check a version that this member has watched.
+// HasCommonVersions reports whether the stamp of a watched key is the same on every member without tiers.
 func (r *Region) HasCommonVersions() bool { return r.Ordered && r.tiers == nil }
 
 // CheckExtension precedes the creation of an extension (package collection), which what names in the plural.
@@ -160,6 +160,22 @@ func (rs Regions) With(more ...*Region) Regions {
 		}
 	}
 	return rs
+}
+
+func (rs Regions) named(name string) *Region {
+	i := slices.IndexFunc(rs, func(r *Region) bool { return r.Name() == name })
+	if i < 0 {
+		return nil
+	}
+	return rs[i]
+}
+
+// Ordered reports whether all are ordered.
+func (rs Regions) Ordered() bool { return rs.All(func(r *Region) bool { return r.Ordered }) }
+
+// AnyOrdered reports whether one is.
+func (rs Regions) AnyOrdered() bool {
+	return slices.ContainsFunc(rs, func(r *Region) bool { return r.Ordered })
 }
 
 // All reports whether all have a property.

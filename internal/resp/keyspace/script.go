@@ -89,6 +89,10 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 	if s.draft == nil { // an exact region has a time limit
 		return 0
 	}
+	if k.guest.Incomplete() { // it may loop for want of a key
+		sc.interpreter.Cancel(errIncomplete)
+		return s.draft.bytes
+	}
 	if s.Preempt > 0 && took >= s.Preempt && s.repeatable {
 		s.Transaction().Cancel(ErrPreempted)
 		return s.draft.bytes

@@ -141,8 +141,7 @@ func readTiered(s *Session, k Key) (r reading) {
 	return search(s.ctx, k.Clone(), withoutPeers)
 }
 
-// tieredVersionOf is versionOf in a region with tiers. It is the same wherever the element is found,
-// though tiers encode collections and lifetimes differently.
+// tieredVersionOf is versionOf in a region with tiers.
 func tieredVersionOf(k Key) (v version) {
 	if k.Region.invalidated {
 		v.removals = k.Region.Removals(k.Name)
@@ -151,15 +150,20 @@ func tieredVersionOf(k Key) (v version) {
 	if !r.found {
 		return v
 	}
-	e := &r.element
-	v = version{stamp: e.Stamp}
+	return version{stamp: r.element.Stamp, portable: portableVersion(&r.element)}
+}
+
+// portableVersion is the same wherever an element is found, though tiers encode collections and lifetimes
+// differently.
+func portableVersion(e *cache.Element) cache.Stamp {
+	v := e.Stamp
 	if e.Value.Form == cache.FormCollection {
 		if members, err := collection.Of(e.Value, e.Stamp); err == nil {
-			v.stamp.Node ^= cache.NodeID(members.Checksum())
+			v.Node ^= cache.NodeID(members.Checksum())
 		}
 	}
 	if e.Attr != nil && !e.Attr.Eternal && e.Attr.MaxLife > 0 {
-		v.lifetime = uint64(e.LifeBegan() + e.Attr.MaxLife.Milliseconds())
+		v.Node ^= cache.NodeID(e.LifeBegan() + e.Attr.MaxLife.Milliseconds())
 	}
 	return v
 }

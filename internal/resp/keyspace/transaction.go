@@ -77,6 +77,9 @@ func (t Transaction) attempt(f func(), mayRestart bool) error {
 	}
 	doomed := t.Doomed()
 	s.draft = nil
+	if s.space.guest.Incomplete() {
+		return Discarded{errIncomplete}
+	}
 	if doomed != nil {
 		return Discarded{doomed}
 	}

@@ -16,6 +16,8 @@ type Turn struct {
 	order       *order.Order // nil: no region is ordered
 	held        *order.Term
 	uncommitted *order.Term // the first in which the session has run a command since its last commit
+	ticket      uint64      // the largest of what it has read without the turn, and may not show yet; see NoteRead
+	quorate     bool        // it has written under a minimum of replicas
 }
 
 // errNoTurn refuses a write that no caller has expected to reach an ordered region.
@@ -38,18 +40,6 @@ func (t *Turn) hold(term *order.Term) {
 	}
 }
 
-// AcquireTurn takes the turn, and makes this member the primary if it is not.
-func (s *Session) AcquireTurn() error {
-	taken := s.Turn.Take()
-	if taken {
-		return nil
-	}
-	s.MayWait()
-	term, err := s.Turn.order.Acquire(s.ctx)
-	s.Turn.hold(term)
-	return err
-}
-
 // Held reports whether the session has the turn.
 func (t *Turn) Held() bool { return t.held != nil }
 
@@ -59,23 +49,6 @@ func (t *Turn) Leave() {
 		t.held = nil
 		t.order.Leave()
 	}
-}
-
-// Uncommitted reports whether replies have to wait for other members.
-func (t *Turn) Uncommitted() bool { return t.uncommitted != nil && !t.uncommitted.Alone() }
-
-// Finish leaves the turn. It returns the term if the replies have to wait for its commit, and else nil.
-func (t *Turn) Finish() *order.Term {
-	term := t.uncommitted
-	if term == nil {
-		return nil
-	}
-	t.Leave()
-	t.uncommitted = nil
-	if term.Alone() {
-		return nil
-	}
-	return term
 }
 
 // mayWrite reports whether the session may write to a region now.

@@ -46,9 +46,10 @@ func (k *Keyspace) WatchEvents() error {
 	if k.WatchingEvents() {
 		return nil
 	}
-	k.opening.Lock()
-	defer k.opening.Unlock()
-	return k.watchLocked(k.Regions())
+	home := k.home
+	home.opening.Lock()
+	defer home.opening.Unlock()
+	return home.watchLocked(home.open.Load().all)
 }
 
 // watchLocked watches those of the regions that are not watched yet: all of them, or none.

@@ -7,6 +7,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/resp/wire"
+	"lateral/internal/valuecodec"
 )
 
 // The limits of a Watchlist. One name may be as long as an argument.
@@ -26,6 +27,7 @@ type Watchlist struct {
 // it finds nothing here.
 type version struct {
 	stamp    cache.Stamp // zero: the key was absent
+	portable cache.Stamp // see portableVersion
 	lifetime uint64      // of its lifetime, which EXPIRE changes apart from the value
 	removals uint64      // of a key that was absent, in an invalidated region
 }
@@ -39,8 +41,10 @@ func versionOf(k Key) (v version) {
 		removals = k.Region.Removals(k.Name) // before the element: a removal between the two counts
 	}
 	e, _ := k.Region.probe(k.Region.Now(), k.Name)
+	v.portable = portableVersion(&e)
 	if k.Region.Ordered { // the primary compares it, and is sent the stamp alone
-		return version{stamp: e.Version()}
+		v.stamp = e.Version()
+		return v
 	}
 	v.stamp = e.Stamp
 	if e.Value.Form == cache.FormCollection {
@@ -94,7 +98,10 @@ func (l *Watchlist) Has(k Key) bool {
 func (l *Watchlist) Set(k Key, stamp cache.Stamp) { l.set(k, version{stamp: stamp}) }
 
 // Fail watches a key after its version could not be read, so that it counts as changed.
-func (l *Watchlist) Fail(k Key) { l.Set(k, cache.Stamp{Time: 1}) } // no key has this version
+func (l *Watchlist) Fail(k Key) {
+	none := cache.Stamp{Time: 1} // no key has this version
+	l.set(k, version{stamp: none, portable: none})
+}
 
 // All yields the keys and their stamps, in no order.
 func (l *Watchlist) All() iter.Seq2[Key, cache.Stamp] {
@@ -129,4 +136,43 @@ func (l *Watchlist) DropInvalidated(s *Session) {
 			k.Region.Do(s.ctx, cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: k.Name})
 		}
 	}
+}
+
+// Version returns what Watchlist.All would yield for the key.
+func (k Key) Version() cache.Stamp { return versionOf(k).stamp }
+
+// AppendVersion appends a key with its present version, for Keyspace.ReadVersion on another member.
+func (k Key) AppendVersion(b []byte) []byte { return versionOf(k).append(b, k) }
+
+func (v version) append(b []byte, k Key) []byte {
+	if !k.Region.HasCommonVersions() {
+		v.stamp = cache.Stamp{}
+	}
+	return valuecodec.AppendStamp(valuecodec.AppendStamp(k.append(b), v.stamp), v.portable)
+}
+
+// AppendOrdered appends the versions of the keys of ordered regions, and reports whether another key has changed.
+func (l *Watchlist) AppendOrdered(b []byte) (_ []byte, changed bool) {
+	for k, v := range l.keys {
+		if k.Region.Ordered {
+			b = v.append(b, k)
+		} else if versionOf(k) != v {
+			changed = true
+		}
+	}
+	return b, changed
+}
+
+// ReadVersion reads a key, and reports whether it has another version here. Both are zero if the reader fails.
+func (k *Keyspace) ReadVersion(in *valuecodec.Reader) (key Key, changed bool) {
+	key = k.readKey(in)
+	stamp, portable := in.Stamp(), in.Stamp()
+	if in.Bad != "" {
+		return Key{}, false
+	}
+	here := versionOf(key)
+	if !stamp.IsZero() && key.Region.HasCommonVersions() {
+		return key, here.stamp != stamp
+	}
+	return key, here.portable != portable
 }

@@ -32,7 +32,7 @@ func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
 		s.space.waiters.noteWrite(k) // they are served when this session has finished its command
 	}
 	if len(s.fetched) > 0 {
-		s.forgetFetched(k, cmd.Op)
+		forgetFetched(s, k, cmd.Op)
 	}
 	if s.guard == nil {
 		return k.Region.Do(s.ctx, cmd)
@@ -46,7 +46,7 @@ func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
 }
 
 // forgetFetched keeps later commands of a transaction from finding what a write has replaced.
-func (s *Session) forgetFetched(k Key, op cache.Op) {
+func forgetFetched(s *Session, k Key, op cache.Op) {
 	switch op {
 	case cache.Expire:
 	case cache.RemoveAll:

@@ -169,6 +169,7 @@ func (j *Job) load(ctx context.Context, file io.ReaderAt, plan *bulk.Plan, verif
 		return err
 	}
 	w := writer{job: j, verify: verify, batches: map[*keyspace.Region]*batch{}}
+	defer w.drain()
 	err := j.each(ctx, file, func(r *record) error {
 		if _, planned := plan.Growth[r.put.Region]; !planned {
 			return nil
@@ -268,6 +269,13 @@ func (w *writer) await(most int) (err error) {
 		w.underWay = w.underWay[1:]
 	}
 	return err
+}
+
+// drain keeps a batch that is on its way to the primary from arriving after the load has been undone.
+func (w *writer) drain() {
+	for _, outcome := range w.underWay {
+		<-outcome
+	}
 }
 
 func (w *writer) check() error {

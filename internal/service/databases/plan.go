@@ -123,6 +123,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		Map: d.Mapped, OnDemand: d.OnDemand, Exists: n.HasRegion,
 		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
 		Mesh: n.Channels(), Order: inner.Order(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
+		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier,
 
 		Exact:        func(name string) *exact.Region { return region(name).Exact() },
 		MeanLifetime: func(name string) time.Duration { return region(name).MeanLifetime() },

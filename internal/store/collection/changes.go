@@ -2,7 +2,12 @@
 
 package collection
 
-import "lateral/cache"
+import (
+	"encoding/binary"
+
+	"lateral/cache"
+	"lateral/internal/valuecodec"
+)
 
 // Changes are those of an edit without its base and its stamps, to be made again on another collection.
 type Changes struct {
@@ -62,4 +67,63 @@ func (e *Edit) Repeat(c *Changes) {
 		}
 	}
 	e.depends = c.depends
+}
+
+// The ways in which a member is changed. These are wire numbers.
+const (
+	memberSet = iota
+	memberRemoved
+	memberRetimed
+)
+
+// Append appends the changes for another node: the kind, and a list of a way, a name, a value and a deadline.
+func (c *Changes) Append(b []byte) []byte {
+	b = binary.AppendUvarint(append(b, byte(c.kind)), uint64(len(c.list)))
+	for _, ch := range c.list {
+		way := byte(memberSet)
+		if ch.removed {
+			way = memberRemoved
+		} else if ch.keepsStamp {
+			way = memberRetimed
+		}
+		b = valuecodec.AppendText(valuecodec.AppendText(append(b, way), ch.Name), ch.Value)
+		b = binary.AppendVarint(b, ch.Deadline())
+	}
+	return b
+}
+
+// ReadChanges is the inverse of Changes.Append.
+func ReadChanges(r *valuecodec.Reader) Changes {
+	kind := Kind(r.Byte())
+	n := r.Uvarint()
+	if kind > Stream {
+		r.Fail("unknown kind")
+	}
+	if kind == None || r.Bad != "" {
+		return Changes{}
+	}
+	e := Replace(kind)
+	for ; n > 0 && r.Bad == ""; n-- {
+		way, name, value, deadline := r.Byte(), r.Text(), r.Text(), r.Varint()
+		if (way != memberRemoved && !kind.allows(value)) || (deadline != 0 && kind != Hash) {
+			r.Fail("an invalid member")
+		}
+		if deadline != 0 {
+			e.AddUntil(name, value, deadline)
+		} else {
+			e.Add(name, value)
+		}
+		last := &e.changes[len(e.changes)-1]
+		last.removed, last.keepsStamp = way == memberRemoved, way == memberRetimed
+	}
+	return Changes{list: e.changes, kind: kind}
+}
+
+// Portable returns the value of a put in a form that another node can put. It uses up a replacement.
+func Portable(v cache.Value) cache.Value {
+	e, isEdit := v.Held.(*Edit)
+	if !isEdit {
+		return v.Encoded()
+	}
+	return cache.Value{Bytes: e.Commit(e.Base(), cache.StampAt(1, 1), 0).Encode(), Form: cache.FormCollection}
 }

@@ -1,0 +1,24 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redis
+
+import (
+	"strings"
+	"testing"
+)
+
+func FuzzBound(f *testing.F) {
+	f.Add(string((&result{writes: "w", reply: "*2\r\n:1\r\n:2\r\n", parts: []part{{4, nil}, {8, []byte("r")}}}).encode()))
+	f.Add(string((&annex{true, "\x02", "watched", "export"}).append(nil)))
+	f.Fuzz(func(t *testing.T, encoded string) {
+		if a, err := decodeAnnex(encoded); err == nil {
+			if again, _ := decodeAnnex(string(a.append(nil))); again != a {
+				t.Errorf("%+v has become %+v", a, again)
+			}
+		}
+		r, err := decodeResult(encoded, 2)
+		if err == nil && len(r.parts) > 0 && !strings.HasSuffix(r.reply, r.replyOf(0)+r.replyOf(1)) {
+			t.Errorf("the parts of %+v are not its reply", r)
+		}
+	})
+}

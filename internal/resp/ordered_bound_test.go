@@ -1,0 +1,211 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"lateral"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
+	"lateral/internal/testutil/resptest"
+)
+
+// withPrefixes makes the keys loc:* local, and rep:* replicated.
+func withPrefixes(o *cluster.Options) { o.Map = cluster.Same(orderedMap + ",loc:*=Loc,rep:*=Rep") }
+
+// expectLast sends a pipeline, and compares its last reply.
+func expectLast(conn *respconn.Conn, want string, requests ...string) {
+	conn.T.Helper()
+	if got := conn.Try(requests...); got != want {
+		conn.T.Errorf("%.200q: got %.200s, want %s", requests, got, want)
+	}
+}
+
+func TestBoundCommandsOfTheConnection(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		two := c.Client(2)
+		expectLast(two, "[nil #1 OK #2 me]", "MULTI", "CLIENT GETNAME", "INCR n", "CLIENT SETNAME me", "INCR n", "CLIENT GETNAME", "EXEC")
+		expectLast(two, "me", "WATCH n", "INCR n", "MULTI", "CLIENT SETNAME other", "INCR n", "EXEC", "CLIENT GETNAME")
+		sum := c.Client(1).Do("SCRIPT", "LOAD", "return 7")
+		expectLast(two, "["+sum+" #7]", "MULTI", `SCRIPT LOAD "return 7"`, "EVALSHA "+sum+" 0", "EXEC")
+
+		var hashes [2]string
+		for i := range hashes {
+			reply := c.Client(i+1).Try("MULTI", "HSET h f v", "HELLO 3", "ECHO cut", "HGETALL h", "EXEC")
+			_, hashes[i], _ = strings.Cut(reply, "cut")
+		}
+		if hashes[0] != hashes[1] || hashes[0] == "" {
+			t.Errorf("after HELLO 3: %q", hashes)
+		}
+		expectPrimary(c, 1)
+	})
+}
+
+func TestBoundCommandsSpanRegions(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		one, two := c.Client(1), c.Client(2)
+		one.Run("SET loc:a theirs")
+		dialogue(two, "MSET a 1 loc:a 2 rep:a 3 -> OK", "MGET a loc:a rep:a -> [1 2 3]", "EXPIRE loc:a 100 -> #1", "RENAME loc:a b -> OK",
+			"TTL b -> #100", "RPUSH l x y -> #2", "LMOVE l loc:l LEFT LEFT -> x", "MOVE l 2 -> #1", "MSET loc:1 loc:2 loc:2 end -> OK")
+		two.Expect("end", "EVAL", "redis.call('INCR', 'a') return redis.call('GET', redis.call('GET', 'loc:1'))", "0")
+		dialogue(one, "MGET a b loc:a rep:a -> [2 2 theirs 3]", "EXISTS l loc:l -> #0")
+		expectLast(two, "nil", "WATCH loc:1", "DEL loc:1", "MULTI", "INCR a", "EXEC")
+
+		two.Send("BLMOVE", "jobs", "loc:jobs", "LEFT", "LEFT", "0")
+		time.Sleep(time.Second)
+		one.Run("RPUSH jobs j")
+		expectReplies(two, "j")
+		dialogue(two, "BLPOP jobs loc:jobs 1 -> [loc:jobs j]", "BLPOP jobs loc:jobs 1 -> nil", "FLUSHALL -> OK", "DBSIZE -> #0")
+		settle()
+		dialogue(one, "KEYS * -> [loc:a]")
+		expectPrimary(c, 1)
+	}, withPrefixes)
+}
+
+func TestBoundRequestIsWholeOrNothing(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		two := c.Client(2)
+		for _, script := range []string{
+			"redis.call('SET', 'loc:' .. string.rep('k', 70000), 1)",
+			"local k = 1 while redis.call('EXISTS', 'loc:' .. k) == 1 do k = k + 1 end",
+		} {
+			two.Do("EVAL", "for k = 1, 150 do redis.call('SET', 'loc:' .. k, 1) end", "1", "loc:1")
+			reply := two.Do("EVAL", "redis.call('MSET', 'n', 1, 'loc:n', 1) "+script, "0")
+			if !strings.HasSuffix(reply, "(nothing was written)") {
+				t.Errorf("%s: %.200s", script, reply)
+			}
+			two.Expect("#0", "EXISTS", "n", "loc:n")
+		}
+	}, withPrefixes)
+}
+
+func TestBoundTransactionsAreIsolated(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		var racing sync.WaitGroup
+		for range 3 {
+			mixed, local := c.Client(2), c.Client(2)
+			racing.Go(func() {
+				for range 10 {
+					mixed.Try("MULTI", "INCR n", "INCR loc:n", "EXEC")
+				}
+			})
+			racing.Go(func() {
+				for range 10 {
+					local.Do("INCR", "loc:n")
+					time.Sleep(cluster.Hop)
+				}
+			})
+		}
+		racing.Wait()
+		c.Client(2).Expect("[30 60]", "MGET", "n", "loc:n")
+	}, withPrefixes)
+}
+
+// Each command of the scenarios uses a local region, in a transaction that also writes to an ordered one.
+func TestBoundScenarios(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		c.Delay(1, 2, 0)
+		c.Delay(2, 1, 0)
+		run := func(conn *respconn.Conn, args []string) string {
+			conn.Run("MULTI", "SELECT 9", "SET n 1", "SELECT 0")
+			conn.Do(args...)
+			return strings.TrimSuffix(strings.TrimPrefix(conn.Do("EXEC"), "[OK OK OK "), "]")
+		}
+		for _, scenario := range resptest.ReadScenarios(t, "command/testdata/*.txt") {
+			one, two := c.Client(1), c.Client(2)
+			one.Run("FLUSHALL")
+			two.Run("FLUSHALL")
+			for _, step := range scenario {
+				var args []string
+				for _, word := range resptest.Words(step.Request) {
+					args = append(args, string(word))
+				}
+				if a, b := run(one, args), run(two, args); !alike(args, a, b) && !varies(args) && args[0] != "WAIT" {
+					t.Errorf("%s: %s\nprimary:  %s\nfollower: %s", step.Where, step.Request, a, b)
+				}
+			}
+		}
+		expectPrimary(c, 1)
+	}, func(o *cluster.Options) {
+		o.File = cluster.Same(orderedFile + "jcs.region.Loc2.cacheattributes.Mode=local\n")
+		o.Map = cluster.Same("0=Loc,1=Loc2,7=Loc2,9=A")
+	})
+}
+
+func TestBoundScriptIsInvalidatedByItsOwnWrite(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		two := c.Client(2)
+		expectLast(two, "#1", "HELLO 3", "CLIENT TRACKING on", `EVAL "redis.call('GET', 'n') return redis.call('INCR', 'n')" 0`)
+		expectReplies(two, ">invalidate [n]<")
+		expectPrimary(c, 1)
+	})
+}
+
+func TestSlowTransactionStartsAgainOnThePrimary(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		two := c.Client(2)
+		two.Run("SET k v", "SET loc:k mine", "MULTI", "GET loc:k")
+		two.Do("EVAL_RO", withNap+"nap(300) return redis.call('GET', 'k')", "0")
+		two.Expect("[mine v]", "EXEC")
+		expectPrimary(c, 1)
+	}, withPrefixes)
+}
+
+func TestRegionThatThePrimaryHasInAnotherMode(t *testing.T) {
+	for _, mode := range []string{"replicate", "unknown", "local"} {
+		t.Run(mode, func(t *testing.T) {
+			inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+				two := c.Client(2)
+				reply := two.Try("SELECT 1", "INCR n")
+				if mode == "local" {
+					if !strings.Contains(reply, "Mode=local on the primary") {
+						t.Error(reply)
+					}
+					return
+				}
+				dialogue(two, "INCR n -> #2", "GET n -> 2")
+				expectLast(two, "[#3]", "WATCH n", "MULTI", "INCR n", "EXEC")
+				if err := textRegion(c, 2, "C").Put(c.T.Context(), "n", "4"); err != nil {
+					t.Error(err)
+				}
+				two.Expect("4", "GET", "n")
+				expectPrimary(c, 1)
+			}, func(o *cluster.Options) {
+				const key = "jcs.region.C.cacheattributes.Mode="
+				files := map[int]string{1: orderedFile + key + mode, 2: orderedFile + key + "ordered"}
+				if mode == "unknown" {
+					files[1] = orderedFile
+				}
+				o.File = func(host int) string { return files[host] }
+				o.Map = func(host int) string { return map[int]string{1: "0=A", 2: "0=A,1=C"}[host] }
+			})
+		})
+	}
+}
+
+func textRegion(c *cluster.Cluster, host int, name string) *lateral.Region[string] {
+	r, err := lateral.In(c.Nodes[host].Node, name, lateral.Text)
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	return r
+}
+
+func TestRequestLargerThanAFrame(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		two, padding := c.Client(2), strings.Repeat("x", 9<<20)
+		two.Run("MULTI")
+		for range lab.Count(2, 8) {
+			two.Do("EVAL", "return redis.call('INCRBY', 'n', #ARGV[1])", "0", padding)
+		}
+		two.Run("EXEC")
+		c.Client(1).Expect(fmt.Sprint(lab.Count(2, 8)*len(padding)), "GET", "n")
+		expectPrimary(c, 1)
+	})
+}

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import "lateral/internal/resp/command"
+
+// A commitWait holds the replies of a client back until what it has written or read is committed.
+type commitWait struct{ *client }
+
+// noteReads follows a command that has run on this member while writes were under way. Under the exclusive gate it
+// may also precede it.
+func (c commitWait) noteReads(cmd *command.Command, args [][]byte) {
+	ks := c.session
+	switch {
+	case !cmd.TouchesData(), cmd.Has(command.Script): // the commands of a script count
+	case cmd.Keys.Any() && !cmd.Has(command.Indirect):
+		for key := range cmd.Keys.In(args) {
+			ks.Turn.NoteRead(ks.Key(key))
+		}
+	case ks.Database().Regions.AnyOrdered():
+		ks.Turn.NoteReadOfAll()
+	}
+}
+
+// beforeNested is called before each command of a transaction or script.
+func (c *client) beforeNested(cmd *command.Command, args [][]byte) {
+	c.trackReads(cmd, args)
+	if c.session.Turn.ReadsMayWait() {
+		c.commit.noteReads(cmd, args)
+	}
+}
+
+// await returns when the replies may be sent.
+func (c commitWait) await() {
+	commit := c.session.Turn.Finish()
+	if !commit.Pending() {
+		c.ended(nil)
+		return
+	}
+	c.session.MayWait()
+	c.ended(commit.Await(c.session.Context()))
+}
+
+// leaveToLoop reports whether the event loop is to wait for the commit, and keep the client.
+func (c commitWait) leaveToLoop() bool {
+	if !c.session.Turn.Uncommitted() || !c.session.InLoop() {
+		return false
+	}
+	if !c.mayLeavePending() || !c.output.empty() {
+		return false
+	}
+	c.session.Release()
+	c.polled.awaited = c.session.Turn.Finish()
+	return c.polled.awaited.Pending()
+}
+
+// ended follows a commit. After an error the replies are dropped, as they may be wrong.
+func (c commitWait) ended(err error) {
+	if err != nil {
+		c.out.Truncate(0)
+		forwardClient{c.client}.CloseInDoubt(err)
+	}
+	if len(c.messages.list) > 0 {
+		c.messages.send(c.server.config.Mesh)
+	}
+}
+
+// heldMessages are what a client has published after writes that are not committed yet. A subscriber on
+// another member must find these writes when it receives the message.
+type heldMessages struct {
+	list  []heldMessage
+	bytes int
+}
+
+type heldMessage struct{ channel, text string }
+
+// Beyond these limits the messages leave early, since a link drops a larger burst.
+const (
+	maxHeldMessages = 256
+	maxHeldBytes    = 1 << 20
+)
+
+// publish sends a message to the other members, or holds it back.
+func (h *heldMessages) publish(mesh Mesh, channel, text string, hold bool) {
+	if !hold && len(h.list) == 0 {
+		mesh.Publish(channel, text)
+		return
+	}
+	h.list = append(h.list, heldMessage{channel, text})
+	h.bytes += len(channel) + len(text)
+	if len(h.list) >= maxHeldMessages || h.bytes >= maxHeldBytes {
+		h.send(mesh)
+	}
+}
+
+func (h *heldMessages) send(mesh Mesh) {
+	for _, m := range h.list {
+		mesh.Publish(m.channel, m.text)
+	}
+	*h = heldMessages{}
+}
