@@ -222,6 +222,13 @@ groups:
           summary: "{{ $labels.endpoint }} of {{ $labels.instance }} accepts unauthenticated peers"
           description: "There is no cluster secret; lateral keygen makes one (docs/security.md)."
 
+      - alert: LateralPartition
+        expr: lateral_health_problems{code="partition"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Writes given up"
+          description: "lateral doctor has the details. Why it matters: each side of a partition had its own primary, so answered writes are missing, and a job may have run twice. What to do: lateral import reads the file, best into a spare service. To end this alert, on any host: lateral acknowledge."
+
       - alert: LateralPeerLags
         expr: lateral_link_lag_seconds > 10
         for: 1m

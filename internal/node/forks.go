@@ -24,8 +24,9 @@ import (
 
 // forks is the wiring of package fork.
 type forks struct {
-	records fork.Records
-	pending atomic.Pointer[lostHistory] // from setAside until settleFork has ended
+	records    fork.Records
+	incomplete atomic.Bool                 // the copy has lost keys at the start, and has not been refilled since
+	pending    atomic.Pointer[lostHistory] // from setAside until settleFork has ended
 }
 
 type lostHistory struct {
@@ -122,7 +123,7 @@ func (n *Node) setAside(f order.Fork) error {
 		return fmt.Errorf("what this host has written apart from %s cannot be saved: %w", f.With, err)
 	}
 	record := fork.Record{ID: id, Partition: p}
-	n.forks.pending.Store(&lostHistory{loss, record, f.Revoke})
+	n.forks.pending.Store(&lostHistory{loss, record, f.Revoke && !n.forks.incomplete.Load()})
 	n.recordFork(record)
 	return nil
 }
@@ -142,6 +143,7 @@ func (n *Node) recordFork(r fork.Record) {
 
 // settleFork follows a refill. It compares the history that was given up with the copy, and repeats its log-outs.
 func (n *Node) settleFork(ctx context.Context) {
+	n.forks.incomplete.Store(false)
 	lost := n.forks.pending.Load()
 	if lost == nil {
 		return

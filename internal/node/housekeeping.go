@@ -70,6 +70,10 @@ func (m *memoryEngine) logFlush() {
 }
 
 func (m *memoryEngine) shrinkIfDue(now time.Time) {
+	if m.expiryDue && m.order.LogTime(now.UnixMilli()) > 0 {
+		m.expiryDue = false
+		m.nextShrink.Store(0)
+	}
 	if m.nextShrink.Load() <= now.UnixMilli() {
 		m.Shrink(now.UnixMilli())
 		m.nextShrink.Store(now.Add(m.shrinkEvery).UnixMilli())

@@ -60,6 +60,7 @@ type memoryEngine struct {
 
 	// Only housekeep uses these fields.
 	warned       bool      // watchers know that memory is bypassed, see warn
+	expiryDue    bool      // the files may have had expired keys, which wait for the time of the log
 	loggedFull   bool      // the first eviction has been logged
 	compared     time.Time // when replicas were last compared because there was room again
 	compareAgain bool      // the second of the two comparisons is due, see compare

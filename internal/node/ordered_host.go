@@ -65,6 +65,7 @@ func (n *Node) openOrder() error {
 			store.WriteOut() // the record may make this copy the only one that counts
 			return vfs.ReplaceFile(n.fs, path, text)
 		}
+		n.forks.incomplete.Store(n.persistence.damaged || (n.persistence.found && e.lostAtRestart()))
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
 		h.Mark, h.Inexact = n.persistence.mark, n.persistence.inexact || e.lostAtRestart()
 	}

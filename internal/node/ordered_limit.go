@@ -45,6 +45,7 @@ func (c orderedCopy) Size() (sum int64) {
 			sum += data - store.Tolerance(m.Evictable())
 		}
 	}
+	sum -= sum / 64 // the last write that was admitted may have exceeded the room
 	return min(sum, cmp.Or(c.n.limiter.budget.Room(), sum))
 }
 
@@ -56,7 +57,7 @@ func (c orderedCopy) Fits(size int64) error {
 	limit := c.n.MaxMemory()
 	const mib = 1 << 20
 	return fmt.Errorf("%w: the data needs a maxmemory of at least %d MiB, and this host has %d MiB", cache.ErrMemory,
-		(limit+(size-room)*100/dataShare)/mib+1, limit/mib)
+		(limit+(size+size/32-room)*100/dataShare)/mib+1, limit/mib)
 }
 
 func (c orderedCopy) Limit(bytes int64, host string) {
@@ -75,8 +76,8 @@ type smallestCopy struct {
 
 // checkOrdered is check for a write to an ordered region.
 func (l *limiter) checkOrdered(role store.Role) error {
-	if role == store.Follower {
-		return nil // the primary checks it
+	if role == store.Follower && !l.budget.OverCeiling(true) {
+		return nil // the primary checks it, and keeps this copy below that ceiling
 	}
 	if err := l.check(false); err != nil {
 		return err

@@ -37,7 +37,8 @@ func (r restoring) Restore(kind byte, c *cache.Change) error {
 	}
 	return r.m.Restore(r.now, kind, c)
 }
-func (r restoring) EndBlock(stable uint64) { r.m.LimitRestore(stable) }
+func (r restoring) Salvage(kind byte, c *cache.Change) error { return r.m.Salvage(r.now, kind, c) }
+func (r restoring) EndBlock(stable uint64)                   { r.m.LimitRestore(stable) }
 
 // loadFiles restores the regions, which have been opened and are not used yet, and begins to write.
 func (n *Node) loadFiles() error {
@@ -81,6 +82,7 @@ func (n *Node) loadFiles() error {
 	keys := 0
 	for _, m := range n.persistent() {
 		m.EndRestore(n.now())
+		m.expiryDue = m.order != nil
 		keys += m.Len()
 		if m.Evicted() != 0 { // a lower limit; the log would bring those keys back, even if they are deleted
 			p.store.Compact()

@@ -286,14 +286,20 @@ func (o *Order) SendLog(to cache.NodeID, l Link, emit replica.Emit) {
 	}
 }
 
-// trimLog keeps the whole log for a host that is absent, which spares it a refill.
+// keptForAbsent is how long the whole log is kept for a host that is absent, which spares it a refill.
+const keptForAbsent = 24 * time.Hour
+
 func (o *Order) trimLog() {
 	needed := o.log.Committed()
 	for _, f := range o.followers {
 		needed = min(needed, f.acked)
 	}
 	absent := slices.ContainsFunc(o.View().Hosts, func(h view.Host) bool { return !h.Current && !h.Witness })
-	if !absent {
+	now := o.config.Now()
+	if !absent || o.allPresent.IsZero() {
+		o.allPresent = now
+	}
+	if !absent || now.Sub(o.allPresent) > keptForAbsent {
 		o.log.Trim(needed)
 	}
 }

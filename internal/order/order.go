@@ -63,6 +63,7 @@ type Order struct {
 	upgrade       upgrade
 	following     following
 	followers     map[cache.NodeID]*follower // by process; nil unless it leads
+	allPresent    time.Time                  // when no host was absent last
 	flushed       uint64                     // the end of the log that is in the files, and may be sent
 	writtenCommit uint64                     // the last commit whose changes are in the files
 

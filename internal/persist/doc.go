@@ -35,8 +35,7 @@
 // # Corner cases
 //
 //   - A transaction reaches a node's files whole or not at all. The other nodes of a replicated region
-//     get it change by change, so a part of it can be left while its own node is missing; in an ordered
-//     region that takes a failure during a merge.
+//     get it change by change, so a part of it can be left while its own node is missing.
 //   - A node cannot know whether a key that it has evicted was deleted afterwards, so a host that returns
 //     may lose such keys. If only a small node without Persist has filled a host, a returning host can
 //     undo its deletions.

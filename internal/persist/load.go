@@ -25,6 +25,8 @@ import (
 type Target interface {
 	// Restore applies a record, and keeps none of its strings.
 	Restore(kind byte, c *cache.Change) error
+	// Salvage is Restore for a record of the log after a snapshot with holes.
+	Salvage(kind byte, c *cache.Change) error
 	// EndBlock follows the records of a block; stable is what Config.Stable said when it was written.
 	EndBlock(stable uint64)
 }
@@ -357,7 +359,11 @@ func (l *loader) applyRecords(h *head, records string) (err error) {
 		if target == nil {
 			continue
 		}
-		if err := target.Restore(kind&^provisionalKind, &l.change); err != nil {
+		restore := Target.Restore
+		if l.Holes {
+			restore = Target.Salvage
+		}
+		if err := restore(target, kind&^provisionalKind, &l.change); err != nil {
 			return err
 		}
 	}

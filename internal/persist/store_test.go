@@ -83,6 +83,8 @@ func (g *rig) Restore(_ byte, c *cache.Change) error {
 	return nil
 }
 
+func (g *rig) Salvage(kind byte, c *cache.Change) error { return g.Restore(kind, c) }
+
 func (g *rig) EndBlock(uint64) {}
 
 func numberOf(value string) int {

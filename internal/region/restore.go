@@ -19,6 +19,15 @@ func (r *Region) Restore(now int64, kind byte, c *cache.Change) error {
 	return r.restore(now, kind, c)
 }
 
+// Salvage is Restore after records have been lost. It keeps the change of a collection whose earlier members are
+// missing, because the other keys of that transaction are kept too.
+func (r *Region) Salvage(now int64, kind byte, c *cache.Change) error {
+	if kind == recordMerged {
+		kind = recordRefilled
+	}
+	return r.Restore(now, kind, c)
+}
+
 func (r *Region) restore(now int64, kind byte, c *cache.Change) error {
 	e := &c.Element
 	if kind == recordTouched {
@@ -47,6 +56,9 @@ func (r *Region) restore(now int64, kind byte, c *cache.Change) error {
 			return err
 		}
 		rec.Value = members.Value()
+		if kind == recordRefilled && members.Len() == 0 {
+			rec.State = cache.Tombstone
+		}
 	}
 	if kind == recordDropped || (rec.State != cache.Live && !rec.Shared) {
 		r.merge.RemoveFromDigest(&prev)

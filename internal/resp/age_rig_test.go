@@ -138,7 +138,7 @@ func (c *agingCluster) lose(host int) {
 		}
 	}
 	c.Kill(host)
-	time.Sleep(12 * time.Second)
+	time.Sleep(takeoverTime)
 }
 
 func (c *agingCluster) restartInTurn() {

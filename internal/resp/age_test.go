@@ -103,6 +103,8 @@ func agingFile(mode string, more ...string) string {
 		"jcs.region.Aging.cacheattributes.Mode=" + mode + "\n" + strings.Join(more, "\n") + "\n"
 }
 
+var mergingOnDisk = strings.ReplaceAll(agingFile("replicate", withFiles), "Mode=ordered", "Mode=replicate")
+
 const (
 	withFiles    = "jcs.default.cacheattributes.Persist=true"
 	twoEndpoints = `jcs.region.Aging=LTCP,Second
@@ -163,17 +165,31 @@ func TestOutdatedHostIsRefilled(t *testing.T) {
 		"to a successor": {2, func(c *agingCluster) { c.Stop(1) }, func(c *agingCluster) { c.Boot(3); c.Stop(2) }, []int{1}},
 		"two of three":   {3, func(c *agingCluster) { c.Stop(2); c.Stop(3) }, func(*agingCluster) {}, []int{2, 3}},
 	} {
-		t.Run(name, func(t *testing.T) {
+		comeBack := func(c *agingCluster) {
+			c.writeLasting(2)
+			story.leave(c)
+			c.removeSome(c.lastHost())
+			c.skip(10)
+			story.meanwhile(c)
+			c.skip(190)
+			c.Heal()
+			c.Boot(story.away...)
+			c.check()
+		}
+		t.Run("ordered/"+name, func(t *testing.T) {
 			inAgingCluster(t, story.hosts, invited, func(c *agingCluster) {
-				c.writeLasting(2)
-				story.leave(c)
-				c.removeSome(c.lastHost())
-				c.skip(10)
-				story.meanwhile(c)
-				c.skip(190)
-				c.Heal()
-				c.Boot(story.away...)
+				comeBack(c)
+				c.expectAside()
+				time.Sleep(time.Second)
+				all := c.Running()
+				c.PowerFail(all...)
+				c.Boot(all...)
 				c.check()
+			})
+		})
+		t.Run("replicated/"+name, func(t *testing.T) {
+			inAgingCluster(t, story.hosts, mergingOnDisk, func(c *agingCluster) {
+				comeBack(c)
 				c.expectAside(story.away...)
 
 				// The new files have the cluster's data, and the old ones are as they were.
@@ -243,7 +259,7 @@ func TestOldFilesThatAreKept(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inAgingCluster(t, 2, invited, func(c *agingCluster) {
+			inAgingCluster(t, 2, mergingOnDisk, func(c *agingCluster) {
 				c.writeLasting(2)
 				story(c)
 				time.Sleep(30 * time.Second)
@@ -257,6 +273,12 @@ func TestOldFilesThatAreKept(t *testing.T) {
 func TestRunningHostReturnsAfterMonths(t *testing.T) {
 	stories := map[string]func(c *agingCluster, away int){
 		"cut off": func(c *agingCluster, away int) {
+			if strings.Contains(c.File(away), "Aging.cacheattributes.Mode=ordered") {
+				if got := c.Client(away).Words("DEL plain"); !strings.HasPrefix(got, "-LOADING") {
+					c.T.Errorf("a host that is cut off answers %s", got)
+				}
+				return
+			}
 			c.run(away, "DEL plain", "SET apart 1", "SADD set c")
 			delete(c.want, "plain")
 			c.want["apart"], c.want["set"] = wantedKey{value: "1"}, wantedKey{value: "b c"}

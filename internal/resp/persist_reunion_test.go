@@ -86,7 +86,7 @@ func TestStaleHostWaitsForALaterMember(t *testing.T) {
 }
 
 func TestEmptyHostSaysWhatItsSourceLacks(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+	inMergingCluster(t, 2, func(c *cluster.Cluster) {
 		c.Client(1).Run("SET session 1")
 		c.Stop(2)
 		c.Client(1).Run("DEL session")
@@ -115,7 +115,7 @@ func TestMemberRemovedJustBeforeAReturn(t *testing.T) {
 
 func TestBriefLinkDeniesNoProlongedKey(t *testing.T) {
 	for _, lasts := range []time.Duration{120, 170, 220} {
-		inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+		inMergingCluster(t, 2, func(c *cluster.Cluster) {
 			inDatabase(c, 1, "3").Run("SET session 1 EX 10")
 			c.Stop(1)
 			inDatabase(c, 2, "3").Run("EXPIRE session 9000")
@@ -140,7 +140,7 @@ func TestBriefLinkDeniesNoProlongedKey(t *testing.T) {
 func TestWritesFromAThirdHostDenyNoProlongedKey(t *testing.T) {
 	for name, restarts := range map[string]bool{"in its files": true, "by the running process": false} {
 		t.Run(name, func(t *testing.T) {
-			inPersistentCluster(t, 3, func(c *cluster.Cluster) {
+			inMergingCluster(t, 3, func(c *cluster.Cluster) {
 				inDatabase(c, 1, "3").Run("SET session 1 EX 100")
 				time.Sleep(time.Second)
 				c.Stop(1)

@@ -24,6 +24,13 @@ func inPersistentCluster(t *testing.T, hosts int, test func(c *cluster.Cluster))
 	inOrderedCluster(t, hosts, test, func(c *cluster.Options) { c.File = cluster.Same(persistentFile) })
 }
 
+// mergingFile has no ordered region, for which a host that is outdated would wait.
+var mergingFile = strings.ReplaceAll(persistentFile, "Mode=ordered", "Mode=replicate")
+
+func inMergingCluster(t *testing.T, hosts int, test func(c *cluster.Cluster)) {
+	inOrderedCluster(t, hosts, test, func(c *cluster.Options) { c.File = cluster.Same(mergingFile) })
+}
+
 // inBothModes runs a test on the ordered and on the replicated database.
 func inBothModes(t *testing.T, hosts int, test func(c *cluster.Cluster, on func(host int) *respconn.Conn)) {
 	for mode, database := range map[string]string{"ordered": "0", "replicated": "3"} {
@@ -144,6 +151,7 @@ func TestLifetimesCountTheTimeOff(t *testing.T) {
 		time.Sleep(400 * time.Second)
 		c.Boot(1)
 		client := on(1)
+		time.Sleep(housekeepingPass)
 		client.Expect("#4", "DBSIZE")
 		expectContents(client, "eternal=1; h=2 long; long=1; prolonged=a")
 		if left, _ := number(client.Words("TTL long")); left < 595 || left > 600 {
@@ -189,7 +197,8 @@ func TestStaleHostUndoesNoRemoval(t *testing.T) {
 		"to a successor": func(c *cluster.Cluster) { c.Boot(3); c.Stop(1); c.Boot(2) },
 		"behind a partition": func(c *cluster.Cluster) {
 			c.Partition(1, 2)
-			c.Boot(2)
+			c.Start(2)
+			time.Sleep(time.Minute)
 			c.Heal()
 			time.Sleep(30 * time.Second)
 		},
@@ -209,7 +218,8 @@ func TestStaleHostUndoesNoRemoval(t *testing.T) {
 }
 
 func TestHostGoesOnWithoutAnother(t *testing.T) {
-	inBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
+	inMergingCluster(t, 2, func(c *cluster.Cluster) {
+		on := c.Client
 		weekWithout(c, on, 2)
 		c.Stop(1)
 		began := time.Now()
@@ -236,6 +246,64 @@ func TestHostGoesOnWithoutAnother(t *testing.T) {
 	})
 }
 
+func TestOutdatedHostWaitsForTheOther(t *testing.T) {
+	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+		want := weekWithout(c, c.Client, 2)
+		c.Stop(1)
+		c.Start(2)
+		time.Sleep(2 * time.Minute)
+		if said := fmt.Sprint(c.Nodes[2].Ready()); !strings.Contains(said, "h1/lateral") {
+			t.Errorf("it says %s", said)
+		}
+		c.Boot(1)
+		c.AwaitReady(2)
+		expectContents(c.Client(2), want)
+	})
+}
+
+func TestAnsweredWriteOutlastsKillOfAll(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		for n := 1; n <= 5; n++ {
+			c.Client(1+n%2).Expect(fmt.Sprint("#", n), "INCR", "n")
+			c.Kill(1)
+			c.Kill(2)
+			c.Boot(1, 2)
+		}
+	})
+}
+
+func TestLogAfterADamagedSnapshotIsKeptWhole(t *testing.T) {
+	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+		c.Client(1).Run("RPUSH jobs a", "SADD set a b")
+		purge(c)
+		c.Client(1).Run("MULTI", "RPUSH jobs b", "SET job:b 1", "SREM set a", "EXEC")
+		c.Stop(1)
+		for path := range c.Disks[1].Files() {
+			if strings.HasSuffix(path, ".snapshot") {
+				c.Disks[1].Corrupt(path, 90)
+			}
+		}
+		c.Boot(1)
+		expectContents(c.Client(1), "job:b=1; jobs=[b]")
+	})
+}
+
+func TestHostKeepsARegionThatOnlyOthersUse(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		inDatabase(c, 1, "4").Run("SET kept 1")
+		c.Stop(1)
+		c.Restart(2)
+		delete(c.Disks, 1)
+		c.Boot(1)
+		expectContents(inDatabase(c, 1, "4"), "kept=1")
+	}, func(o *cluster.Options) {
+		o.File = func(host int) string {
+			return persistentFile + map[int]string{1: "jcs.region.Own.cacheattributes.Mode=ordered\n"}[host]
+		}
+		o.Map = func(host int) string { return orderedMap + map[int]string{1: ",4=Own"}[host] }
+	})
+}
+
 func TestUnansweredWriteDoesNotReturn(t *testing.T) {
 	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
 		c.Client(1).Run("RPUSH jobs a b", "SET owner first")
@@ -245,6 +313,7 @@ func TestUnansweredWriteDoesNotReturn(t *testing.T) {
 		time.Sleep(time.Second)
 		c.Kill(1)
 		c.Heal()
+		time.Sleep(takeoverTime)
 		c.AwaitPrimary()
 		c.Boot(1)
 		for host := range c.Nodes {

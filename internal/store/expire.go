@@ -19,7 +19,7 @@ func (t *Table) Horizon(now int64) int64 {
 	return t.LogTime(now)
 }
 
-// LogTime is that of Hooks, or now for files that are being read: no log continues them.
+// LogTime is that of Hooks.
 func (t *Table) LogTime(now int64) int64 {
 	if t.hooks.LogTime == nil {
 		return now

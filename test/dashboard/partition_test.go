@@ -22,6 +22,7 @@ jcs.region.App=LTCP
 jcs.region.App.cacheattributes.Mode=ordered
 jcs.region.Jobs=LTCP
 jcs.region.Jobs.cacheattributes.Mode=replicate
+jcs.auxiliary.LTCP.attributes.TakeoverAfter=5s
 `
 
 // TestDashboardPartition takes the same locks on both sides of a partition, and finds them afterwards on
@@ -71,11 +72,15 @@ func TestDashboardPartition(t *testing.T) {
 	}
 	lab.Eventually(t, patience, func() error {
 		doctor, _ := net.Hosts[0].Command("lateral", "doctor", "--runtime-dir", filepath.Dir(sockets[0])).Output() // warnings fail it
-		for _, want := range []string{"Jobs.cacheattributes.Mode=ordered", "cache.ccf:12", "2 keys were written on both sides"} {
+		for _, want := range []string{"Jobs.cacheattributes.Mode=ordered", "cache.ccf:12", "were given up (keys changed: 2"} {
 			if !strings.Contains(string(doctor), want) {
 				return fmt.Errorf("lateral doctor lacks %q:\n%s", want, doctor)
 			}
 		}
 		return nil
 	})
+	if said := net.Hosts[1].Run("lateral", "acknowledge", "--runtime-dir", filepath.Dir(sockets[1])); !strings.Contains(said, "acknowledged: ") {
+		t.Errorf("lateral acknowledge says %s", said)
+	}
+	p.wait(`!/given up|both sides/.test(document.querySelector("#banners").textContent)`)
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 
 	"lateral/cache"
 	"lateral/internal/borrow"
@@ -208,6 +209,9 @@ func (s *scope) runUnit(u *forward.Unit) error {
 	ks.Hits, ks.Misses = 0, 0
 	ks.ReadClock()
 	refusal := CheckReplicasOfAll(ks, requests)
+	if refusal == nil && slices.ContainsFunc(requests, needsMemory) {
+		refusal = ks.CheckMemory()
+	}
 	switch {
 	case refusal != nil && u.Multi:
 		s.Runner.Fail(&s.Out, command.Aborted(refusal))
@@ -227,6 +231,8 @@ func (s *scope) runUnit(u *forward.Unit) error {
 	ks.EndRequest()
 	return s.cancellation()
 }
+
+func needsMemory(q command.Request) bool { return q.Command.Has(command.DenyOOM) }
 
 func (s *scope) runCommand(q command.Request) {
 	several := q.Command.Has(command.Atomic) || q.Command.ReadsSeveral(q.Args)

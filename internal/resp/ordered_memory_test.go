@@ -1,0 +1,142 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral"
+	"lateral/internal/testutil/cluster"
+)
+
+// withMemory gives the hosts limits, in KiB.
+func withMemory(limits map[int]int64) cluster.Options {
+	return cluster.Options{ConfigureNode: func(host int, c *lateral.Config) { c.MaxMemory = limits[host] << 10 }}
+}
+
+var largeValue = strings.Repeat("v", 8000)
+
+func writeLarge(c *cluster.Cluster, host int, prefix string, count int, options string) {
+	c.T.Helper()
+	client := c.Client(host)
+	for i := range count {
+		client.Run(fmt.Sprint("SET ", prefix, i, " ", largeValue, options))
+	}
+}
+
+func expectEqualCopies(c *cluster.Cluster, least, most int) {
+	c.T.Helper()
+	time.Sleep(2 * time.Second)
+	want := contentsOf(c.Client(1))
+	for host := range c.Nodes {
+		keys, _ := number(c.Client(host).Words("DBSIZE"))
+		if equal := contentsOf(c.Client(host)) == want; keys < least || keys > most || !equal {
+			c.T.Errorf("h%d has %d keys, want %d to %d; those of h1: %v", host, keys, least, most, equal)
+		}
+	}
+}
+
+func TestPrimaryEvictsForTheSmallestCopy(t *testing.T) {
+	for _, first := range []int64{0, 4000, 40000} {
+		cluster.Run(t, withMemory(map[int]int64{1: first, 2: 4000, 3: 3800}), func(c *cluster.Cluster) {
+			writeLarge(c, 2, "early", 200, " EX 9000")
+			time.Sleep(time.Second)
+			c.Client(2).Run("GET early0")
+			time.Sleep(time.Second)
+			writeLarge(c, 2, "flood", 600, " EX 9000")
+			c.Client(1).Expect("#1", "EXISTS", "early0")
+			expectEqualCopies(c, 260, 285)
+			c.Boot(3)
+			expectEqualCopies(c, 245, 271)
+			c.Restart(2)
+			c.Restart(1)
+			writeLarge(c, 3, "later", 100, " EX 9000")
+			expectEqualCopies(c, 245, 271)
+		})
+	}
+}
+
+func TestOnlyCurrentCopiesCauseOOM(t *testing.T) {
+	cluster.Run(t, withMemory(map[int]int64{1: 40000, 2: 4000, 3: 4000}), func(c *cluster.Cluster) {
+		client, reply, keys := c.Client(2), "OK", -1
+		for ; reply == "OK" && keys < 400; keys++ {
+			reply = client.Do("SET", fmt.Sprint("job", keys), largeValue)
+		}
+		if !strings.HasPrefix(reply, "-OOM") || c.Nodes[1].Memory().Peer != "h2/lateral" {
+			t.Fatalf("after %d keys: %s; %+v", keys, reply, c.Nodes[1].Memory())
+		}
+		expectEqualCopies(c, keys, keys)
+		c.Stop(2)
+		writeLarge(c, 1, "session", 20, " EX 9000")
+		c.Start(2)
+		c.Start(3)
+		time.Sleep(10 * time.Second)
+		writeLarge(c, 1, "more", 20, "")
+		c.Client(1).Expect(fmt.Sprint("#", keys+40), "DBSIZE")
+		if m := c.Nodes[1].Memory(); m.Full || m.Refusing {
+			t.Errorf("%+v", m)
+		}
+		for host := 2; host <= 3; host++ {
+			if said := fmt.Sprint(c.Nodes[host].Ready()); !strings.Contains(said, "maxmemory of at least 5 MiB") {
+				t.Errorf("h%d says %s", host, said)
+			}
+		}
+		c.Stop(3)
+		c.Nodes[2].SetMaxMemory(5 << 20)
+		c.AwaitReady(2)
+		expectEqualCopies(c, keys+40, keys+40)
+	})
+}
+
+// A host that was current when the data filled it must be able to return.
+func TestFullCopyReturns(t *testing.T) {
+	cluster.Run(t, withMemory(map[int]int64{1: 40000, 2: 4000}), func(c *cluster.Cluster) {
+		client := c.Client(2)
+		for i := range 300 {
+			client.Do("SET", fmt.Sprint("job", i), largeValue)
+		}
+		c.Restart(2)
+		expectEqualCopies(c, 270, 290)
+	})
+}
+
+func TestFollowerFreesWhatHasExpired(t *testing.T) {
+	cluster.Run(t, withMemory(map[int]int64{1: 4000, 2: 4000}), func(c *cluster.Cluster) {
+		for round := range 5 {
+			writeLarge(c, 1, fmt.Sprint(round, ":"), 200, " EX 1")
+			time.Sleep(2 * time.Second)
+			if m := c.Nodes[2].Memory(); m.Data > m.DataLimit*6/5 || m.Refusing {
+				t.Fatalf("%+v", m)
+			}
+		}
+	})
+}
+
+func TestBoundsOfThePrimaryDecide(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		writeLarge(c, 2, "key", 30, " EX 9000")
+		expectEqualCopies(c, 10, 10)
+	}, func(o *cluster.Options) {
+		o.File = func(host int) string {
+			return fmt.Sprintln(orderedFile+"jcs.region.A.cacheattributes.MaxObjects=", 10/host)
+		}
+	})
+}
+
+func TestPrimaryDecidesWhatIsIdle(t *testing.T) {
+	const idle = "jcs.region.A.elementattributes.IsEternal=false\njcs.region.A.elementattributes.IdleTime=20\n"
+	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+		c.Client(2).Run("RPUSH used a", "RPUSH idle a", "RPUSH again a")
+		c.Partition(2, 3) // so that h3 knows of no read
+		for range 7 {
+			time.Sleep(10 * time.Second)
+			c.Client(2).Expect("#1", "LLEN", "used")
+		}
+		c.Client(2).Run("RPUSH used b", "RPUSH again b")
+		expectContents(c.Client(3), "again=[b]; used=[a b]")
+		expectEqualCopies(c, 2, 2)
+	}, func(o *cluster.Options) { o.File = cluster.Same(orderedFile + idle) })
+}
