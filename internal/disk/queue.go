@@ -133,6 +133,13 @@ func (d *Disk) Last() int {
 	return d.room / 2
 }
 
+// Crowded reports whether half of the room for queued elements is taken.
+func (d *Disk) Crowded() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.queue.size() >= d.room/2 || d.queued >= LastBytes
+}
+
 // storable reports whether the store accepts a key. A single invalid one would make the whole
 // batch fail.
 func storable(key string) bool { return key != "" && len(key) <= bbolt.MaxKeySize }

@@ -39,6 +39,8 @@ type engine interface {
 type reader interface {
 	// Asks reports whether Find can find a key that memory does not have.
 	Asks() bool
+	// TiersMayLack reports whether Find asks the primary, in place of this node's tiers.
+	TiersMayLack() bool
 	// Find is the second half of a get, after a miss in memory.
 	Find(ctx context.Context, key string) (cache.Element, bool, error)
 	// Current is a get that sees the write of the token in ctx. If asked is false, it has done

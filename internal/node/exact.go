@@ -379,3 +379,5 @@ func (x *exactEngine) housekeep(now time.Time) {
 }
 
 func (x *exactEngine) ordering() *order.Order { return nil }
+
+func (x *exactEngine) TiersMayLack() bool { return false }

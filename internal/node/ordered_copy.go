@@ -83,12 +83,16 @@ func (c orderedCopy) Restore(kind byte, change *cache.Change) error {
 		return nil
 	}
 	c.n.noteOrdered(&change.Element)
+	m.awaitDisks()
 	return m.Region.Import(c.n.now(), kind, change)
 }
 
 func (c orderedCopy) Export(to *replica.Refill) error {
 	for _, m := range c.orderedRegions() {
 		if err := m.Region.Export(to); err != nil {
+			return err
+		}
+		if err := m.exportDisks(to); err != nil {
 			return err
 		}
 	}
@@ -108,6 +112,9 @@ func (c orderedCopy) Clear() {
 }
 
 func (c orderedCopy) Filled(ctx context.Context) {
+	for _, m := range c.orderedRegions() {
+		m.EndImport()
+	}
 	c.n.settleFork(ctx) // first, since a restart finds the fork again only in the old files
 	if store := c.orderedFiles(); store != nil {
 		store.EndRefill(ctx) // the store reports its own trouble, and the host goes on from memory

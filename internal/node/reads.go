@@ -67,6 +67,9 @@ func (m *memoryEngine) find(ctx context.Context, key string, peers bool) (e cach
 	if !m.Asks() || m.removed(key) {
 		return e, false, nil
 	}
+	if peers && m.TiersMayLack() {
+		return m.findAtPrimary(ctx, key)
+	}
 	for range maxFinds {
 		generation := m.Generation(key)
 		e, found, err = m.findOnce(ctx, key, peers)

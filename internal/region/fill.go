@@ -8,6 +8,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/mutant"
 	"lateral/internal/region/merge"
+	"lateral/internal/store"
 )
 
 // Fill keeps a value that was loaded after t was taken, unless the key has
@@ -42,6 +43,9 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 	if r.mode.Replicated() && foreign(&c) {
 		if c.Origin == cache.FromDisk {
 			return false, nil
+		}
+		if c.Origin == cache.FromRemote && r.role() == store.Follower {
+			return false, nil // the tier may be behind the log, whose next change would build on it
 		}
 		if c.Stamp.Time <= r.merge.Stable() {
 			return false, nil // since it was asked for, its removal may have come and been forgotten

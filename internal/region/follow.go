@@ -3,6 +3,9 @@
 package region
 
 import (
+	"strings"
+	"sync/atomic"
+
 	"lateral/cache"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
@@ -121,9 +124,31 @@ func (r *Region) dropIdle(rec *store.Record, hash uint64) {
 	r.watchers.notifyGone(cache.Expired, rec)
 }
 
-// lacksBase reports whether a change of the log continues a collection that this copy has left to a tier. It must
-// not pass for all of it.
-func (r *Region) lacksBase(c *cache.Command, w *store.Write) bool {
-	continues := c.Origin == cache.FromLateral && store.IsCollection(&c.Value) && !c.Replaced.IsZero()
-	return continues && !w.Found && r.tiered && r.role() == store.Follower
+// partials keeps a part of a collection from passing for all of it, on a follower that has left the rest to a tier.
+type partials struct {
+	last      atomic.Uint64 // identifies the last change of a collection; a large one arrives in parts that have one stamp
+	dropped   atomic.Bool
+	refilling atomic.Bool // a key that is missing is still to come
 }
+
+// lacksBase reports whether a change of the log continues a collection that neither memory nor a disk has.
+func (r *Region) lacksBase(c *cache.Command, w *store.Write) bool {
+	if c.Origin != cache.FromLateral || !store.IsCollection(&c.Value) || r.role() != store.Follower {
+		return false
+	}
+	id := w.Hash ^ c.Stamp.Time
+	laterPart := r.partials.last.Swap(id) == id
+	return !w.Found && (laterPart || !c.Replaced.IsZero())
+}
+
+// dropPartial leaves this copy without the key. The caller has locked its shard.
+func (r *Region) dropPartial(now int64, key string, stamp cache.Stamp, hash uint64) {
+	r.partials.dropped.Store(true)
+	r.invalid.add(hash, now)
+	r.aux.dropFromDisks(cache.Remove, key, stamp)
+	r.watchers.notifyKey(key)
+	r.watchers.notifyGone(cache.Evicted, &store.Record{Element: cache.Element{Key: strings.Clone(key), Stamp: stamp, Attr: r.attrs.Default}})
+}
+
+// DroppedPartial reports whether that has happened since the last Reset.
+func (r *Region) DroppedPartial() bool { return r.partials.dropped.Load() }

@@ -55,10 +55,10 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 	if r.tiered && !w.Found {
 		r.recall(c, &w)
 	}
-	if r.lacksBase(c, &w) {
-		r.invalid.add(hash, now)
-		r.aux.dropFromDisks(cache.Remove, c.Key, c.Stamp)
-		r.watchers.notifyKey(c.Key)
+	if r.tiered && r.lacksBase(c, &w) {
+		if !r.partials.refilling.Load() {
+			r.dropPartial(now, c.Key, c.Stamp, hash)
+		}
 		return rep, false
 	}
 	prev := &w.Prev

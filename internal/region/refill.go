@@ -36,6 +36,31 @@ func (r *Region) Export(to Refill) error {
 	})
 }
 
+// ExportSpooled passes on the first of some keys that a disk has listed after Export, and returns the rest. A key
+// that has left the disk meanwhile was written, and the log has all of it.
+func (r *Region) ExportSpooled(to Refill, keys []string) (rest []string, err error) {
+	const stepKeys, stepBytes = 32, 256 << 10 // writers wait meanwhile
+	var elements []cache.Element
+	to.Begin(r.settings.Name)
+	for size := 0; len(keys) > 0 && len(elements) < stepKeys && size < stepBytes; keys = keys[1:] {
+		rec, found := r.mem.Lookup(keys[0])
+		e := rec.SharedElement()
+		if !found {
+			e, found = r.diskCopy(keys[0])
+		}
+		if found && !e.Stamp.IsZero() {
+			elements, size = append(elements, e), size+e.Value.Size()
+		}
+	}
+	to.End()
+	for _, e := range elements {
+		if e.State != cache.Forgotten {
+			appendElement(to, e)
+		}
+	}
+	return keys, to.Flush()
+}
+
 func exportElements(to Refill, elements []cache.Element) error {
 	for _, e := range elements {
 		if e.State != cache.Forgotten {
@@ -50,15 +75,28 @@ func exportElements(to Refill, elements []cache.Element) error {
 
 // Import stores a record of Export in a region that is in use. The journal gets nothing.
 func (r *Region) Import(now int64, kind byte, c *cache.Change) error {
+	if r.tiered && kind == recordStored { // not between the parts of a collection
+		r.mem.Evict()
+	}
 	if r.mem.Budget().OverCeiling(false) {
 		return fmt.Errorf("%w; raise the maxmemory of this host", cache.ErrMemory)
 	}
-	return r.restore(now, kind, c)
+	return r.restore(now, kind, c, true)
+}
+
+// EndImport follows the last record.
+func (r *Region) EndImport() {
+	r.partials.refilling.Store(false)
+	if r.tiered {
+		r.mem.Evict()
+	}
 }
 
 // Reset leaves no trace of any key or removal in memory. Peers and the journal get nothing.
 func (r *Region) Reset() {
 	r.mem.Clear(r.merge.RemoveFromDigest)
 	r.merge.Rewind(0)
+	r.partials.dropped.Store(false)
+	r.partials.refilling.Store(true)
 	r.watchers.Doubt()
 }

@@ -121,8 +121,9 @@ type Region struct {
 	holds    heldKeys
 	refusals merge.Refusals
 
-	unsent atomic.Int64          // versions that patches hold back, in all shards
-	flush  atomic.Pointer[Flush] // the last one, until TakeFlush
+	unsent   atomic.Int64          // versions that patches hold back, in all shards
+	flush    atomic.Pointer[Flush] // the last one, until TakeFlush
+	partials partials
 }
 
 // counts are the part of cache.Stats that the region keeps itself.

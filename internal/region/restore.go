@@ -16,7 +16,7 @@ import (
 // The journal must ignore what it is given meanwhile. EndRestore follows the last record.
 func (r *Region) Restore(now int64, kind byte, c *cache.Change) error {
 	r.mem.SetRestoring(true)
-	return r.restore(now, kind, c)
+	return r.restore(now, kind, c, false)
 }
 
 // Salvage is Restore after records have been lost. It keeps the change of a collection whose earlier members are
@@ -28,7 +28,7 @@ func (r *Region) Salvage(now int64, kind byte, c *cache.Change) error {
 	return r.Restore(now, kind, c)
 }
 
-func (r *Region) restore(now int64, kind byte, c *cache.Change) error {
+func (r *Region) restore(now int64, kind byte, c *cache.Change, refill bool) error {
 	e := &c.Element
 	if kind == recordTouched {
 		r.mem.RecordAccess(now, e.Key, e.Stamp.UnixMilli())
@@ -49,6 +49,10 @@ func (r *Region) restore(now int64, kind byte, c *cache.Change) error {
 	defer r.mem.Unlock(hash)
 	var prev store.Record
 	r.mem.PeekInto(&prev, e.Key, hash)
+	if kind == recordRefilled && refill && r.tiered && prev.Collection() == nil { // its first part has been evicted
+		r.dropPartial(now, strings.Clone(e.Key), e.Stamp, hash)
+		return nil
+	}
 	rec := store.Record{Element: *e, Shared: r.mode.Replicated()}
 	if store.IsCollection(&e.Value) {
 		members, err := r.restoredCollection(kind, &prev, e)

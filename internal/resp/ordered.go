@@ -42,6 +42,9 @@ func (c *client) placeOf(cmd *command.Command, args [][]byte) redis.Place {
 // tryOrdered takes a request that has passed the checks, if it needs the primary.
 func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	place := c.placeOf(cmd, args)
+	if place == redis.Anywhere && c.session.MayFetch() && c.relay.missesMemory(cmd, args) {
+		place = redis.OnPrimary
+	}
 	if place == redis.Anywhere {
 		return !c.session.KnownLoaded() && c.relay.try(cmd, args)
 	}

@@ -3,6 +3,8 @@
 package resp
 
 import (
+	"slices"
+
 	"lateral/internal/order/redis"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
@@ -72,6 +74,27 @@ func (c relayPath) suits(cmd *command.Command, args [][]byte) bool {
 		return redis.RelayableTransaction(c.session, &c.tx.watched, c.tx.queued)
 	}
 	return redis.Relayable(c.session, cmd, args)
+}
+
+// missesMemory reports whether a read may need a key that this member's tiers lack, or have in an older version. All of
+// it goes to the primary then, so that it sees one instant.
+func (c relayPath) missesMemory(cmd *command.Command, args [][]byte) bool {
+	mayLack := func(r *keyspace.Region) bool {
+		ask := c.server.config.TiersMayLack
+		return r.Ordered && r.Asks() && ask != nil && ask(r.Name())
+	}
+	switch {
+	case !c.needsData(cmd):
+		return false
+	case cmd.Has(command.Executes | command.Script | command.Indirect):
+		return slices.ContainsFunc(c.regionsOf(cmd, args), mayLack) && c.suits(cmd, args)
+	}
+	for arg := range cmd.Keys.In(args) {
+		if k := c.session.Key(arg); k.Evicted() && mayLack(k.Region) {
+			return c.suits(cmd, args)
+		}
+	}
+	return false
 }
 
 // endPipeline is called when the requests that have been read are answered. As in Redis, later ones have a new chance.

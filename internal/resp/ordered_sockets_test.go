@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -20,12 +21,12 @@ import (
 // These tests have real sockets, so that event loops serve the clients.
 
 // orderedSite has two nodes, of which the first is the primary. Database 0 is ordered, but for the exact keys x:*.
-func orderedSite(t *testing.T) *site {
+func orderedSite(t *testing.T, more ...string) *site {
 	s := emptySite(t, `jcs.region.O.cacheattributes.Mode=ordered
 jcs.region.O.cacheattributes.Persist=true
 jcs.region.X.cacheattributes.Mode=exact
 jcs.region.X.cacheattributes.Founders=2
-`)
+`+strings.Join(more, "\n"))
 	s.persists = true
 	for i := range 2 {
 		s.add(i+1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=O,x:*=X") })

@@ -34,7 +34,11 @@ func expectEverywhere(c *cluster.Cluster, want string) {
 		c.Kill(host)
 	}
 	for _, host := range hosts {
-		c.Boot(host)
+		c.Start(host)
+		if err := orderOf(c.Nodes[host]).Takeover(c.T.Context()); err != nil {
+			c.T.Fatal(err)
+		}
+		c.AwaitReady(host)
 		expectContents(c.Client(host), want)
 		c.Kill(host)
 	}

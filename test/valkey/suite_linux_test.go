@@ -12,12 +12,10 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
-	"lateral/internal/sleep"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
 	"lateral/internal/testutil/respconn"
@@ -143,7 +141,7 @@ func freeAddr(t *testing.T) *net.TCPAddr {
 	return free.Addr().(*net.TCPAddr)
 }
 
-// startFollower returns the port of one of two services. The other is the primary.
+// startFollower returns the port of one of two services. The other has started first, and so is the primary.
 func startFollower(t *testing.T) (port string) {
 	mesh := []*net.TCPAddr{freeAddr(t), freeAddr(t)}
 	var ports []string
@@ -154,8 +152,8 @@ func startFollower(t *testing.T) (port string) {
 			t.Fatal(err)
 		}
 		ports = append(ports, startService(t, config))
+		awaitWrites(t, ports[len(ports)-1])
 	}
-	keepPrimary(t, ports[0])
 	return ports[1]
 }
 
@@ -166,24 +164,10 @@ jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d
 jcs.auxiliary.LTCP.attributes.TcpServers=%s,%s
 `
 
-// keepPrimary makes a service the primary, again and again: a transaction that needs its connection takes
-// the role to its node, and the suite sends some too.
-func keepPrimary(t *testing.T, port string) {
+func awaitWrites(t *testing.T, port string) {
 	conn := respconn.Dial(t, "127.0.0.1:"+port)
-	conn.SetDeadline(time.Time{})
-	takeRole := func() string { return conn.Try("MULTI", "CLIENT ID", "RPOP none", "EXEC") }
-	lab.Eventually(t, time.Minute, func() error {
-		if reply := takeRole(); !strings.HasSuffix(reply, " nil]") {
-			return errors.New(reply)
-		}
-		return nil
-	})
-	var keeping sync.WaitGroup
-	keeping.Go(func() { sleep.Every(t.Context(), 50*time.Millisecond, func() { takeRole() }) })
-	t.Cleanup(func() {
-		conn.Close()
-		keeping.Wait()
-	})
+	defer conn.Close()
+	conn.Until("nil", "RPOP", "none")
 }
 
 // startService returns the port of a new service.

@@ -166,6 +166,7 @@ func (x *excerpt) Name() string                  { return x.name }
 func (x *excerpt) Mode() string                  { return x.mode }
 func (x *excerpt) Attributes() *cache.Attributes { return x.defaults }
 func (x *excerpt) Outdated() string              { return x.outdated }
+func (x *excerpt) Ahead() int64                  { return x.guest.home.Database(0).Base.Ahead() }
 func (x *excerpt) Acks() bool                    { return false }
 func (x *excerpt) Asks() bool                    { return false }
 func (x *excerpt) Waits() bool                   { return false }

@@ -63,7 +63,11 @@ func (s *Session) Fetch(key []byte) error {
 	}
 	s.MayWait()
 	k = k.Clone()
-	fetched := search(s.ctx, k, cache.Application)
+	origin := cache.Application
+	if k.Region.Ordered && s.Turn.Held() { // a next primary would wait for the end of the turn
+		origin = withoutPeers
+	}
+	fetched := search(s.ctx, k, origin)
 	if !fetched.found && k.Region.tiers == nil {
 		return nil
 	}
@@ -142,11 +146,11 @@ func readTiered(s *Session, k Key) (r reading) {
 }
 
 // tieredVersionOf is versionOf in a region with tiers.
-func tieredVersionOf(k Key) (v version) {
+func tieredVersionOf(ctx context.Context, k Key, origin cache.Origin) (v version) {
 	if k.Region.invalidated {
 		v.removals = k.Region.Removals(k.Name)
 	}
-	r := search(context.Background(), k.Clone(), withoutPeers) // a tier has its own time limit
+	r := search(ctx, k.Clone(), origin)
 	if !r.found {
 		return v
 	}
@@ -167,3 +171,6 @@ func portableVersion(e *cache.Element) cache.Stamp {
 	}
 	return v
 }
+
+// Evicted reports whether the key is of a region with tiers, and not in memory.
+func (k Key) Evicted() bool { return k.Region.tiers != nil && !k.inMemory(k.Region.Now()) }

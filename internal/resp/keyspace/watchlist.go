@@ -3,6 +3,7 @@
 package keyspace
 
 import (
+	"context"
 	"iter"
 
 	"lateral/cache"
@@ -34,7 +35,7 @@ type version struct {
 
 func versionOf(k Key) (v version) {
 	if k.Region.tiers != nil {
-		return tieredVersionOf(k)
+		return tieredVersionOf(context.Background(), k, withoutPeers) // a tier has its own time limit
 	}
 	var removals uint64
 	if k.Region.invalidated {
@@ -65,7 +66,13 @@ func (l *Watchlist) Add(s *Session, keys [][]byte) error {
 		return wire.OverLimit("a client may watch %d keys of %d MiB together", maxWatched, maxWatchedBytes>>20)
 	}
 	for _, key := range keys {
-		if k := s.Key(key); !l.Has(k) {
+		k := s.Key(key)
+		switch {
+		case l.Has(k):
+		case k.Region.Ordered && k.Evicted() && s.Turn.order.Follows() && s.mayLeaveGate(): // the primary may have to be asked
+			s.Turn.Leave()
+			s.outsideGate(func() { l.set(k, tieredVersionOf(s.ctx, k, cache.Application)) })
+		default:
 			l.set(k, versionOf(k))
 		}
 	}

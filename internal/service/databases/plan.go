@@ -126,6 +126,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier,
 
 		Exact:        func(name string) *exact.Region { return region(name).Exact() },
+		TiersMayLack: func(name string) bool { return region(name).TiersMayLack() },
 		MeanLifetime: func(name string) time.Duration { return region(name).MeanLifetime() },
 		RegionStatus: func(name string) cache.RegionStatus { return region(name).Status() },
 		Image: func(ctx context.Context, name string) (backup.Image, string, error) {

@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
+)
+
+// onDisks lets region A of each host keep so many keys in memory, and the rest on a disk with further attributes.
+func onDisks(t *testing.T, inMemory map[int]int, attributes map[int]string) func(*cluster.Options) {
+	dir := t.TempDir()
+	return func(o *cluster.Options) {
+		o.File = func(host int) string {
+			return fmt.Sprintf("%sjcs.region.A.cacheattributes.MaxObjects=%d\njcs.auxiliary.DC.attributes.DiskPath=%s/%d\n%s",
+				orderedFile, inMemory[host], dir, host, attributes[host])
+		}
+	}
+}
+
+func writeLists(conn *respconn.Conn, count int, item string) {
+	var requests []string
+	for i := range count {
+		requests = append(requests, fmt.Sprintf("RPUSH l%d %s", i, item))
+	}
+	conn.Try(requests...)
+}
+
+func expectLists(conn *respconn.Conn, from, to int, want string) {
+	conn.T.Helper()
+	for i := from; i < to && !conn.T.Failed(); i++ {
+		conn.Expect(want, "LRANGE", fmt.Sprint("l", i), "0", "-1")
+	}
+}
+
+func TestRefillBringsTheKeysOnDisk(t *testing.T) {
+	const keys = 300
+	settings := map[int]string{2: "jcs.auxiliary.DC.attributes.Restore=ALWAYS\njcs.auxiliary.DC.attributes.MaxPurgatorySize=50"}
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		one := c.Client(1)
+		writeLists(one, 20, "old")
+		c.Stop(2)
+		one.Run("FLUSHDB")
+		writeLists(one, keys, "a")
+		one.Run("DEL l0")
+		c.Boot(2)
+		c.Stop(1)
+		two := c.Client(2)
+		two.Expect("#0", "EXISTS", "l0")
+		expectLists(two, 1, keys, "[a]")
+	}, onDisks(t, map[int]int{1: 4, 2: 4}, settings))
+}
+
+// The primary has the lists in memory, and so sends only their changes.
+func TestFollowerHasNoPartOfAnEvictedCollection(t *testing.T) {
+	for _, setting := range []string{"", "jcs.auxiliary.DC.attributes.MaxKeySize=3"} {
+		inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+			two := c.Client(2)
+			for _, item := range []string{"a", "b"} {
+				writeLists(two, 20, item)
+				time.Sleep(5 * time.Second)
+			}
+			expectLists(two, 0, 20, "[a b]")
+			expectLast(two, "[#3]", "WATCH l0", "MULTI", "RPUSH l0 c", "EXEC")
+			expectLast(two, "nil", "WATCH l1", "RPUSH l1 c", "MULTI", "RPUSH l1 d", "EXEC")
+			expectLast(two, "[#3 #3 #2]", "MULTI", "LLEN l0", "LLEN l1", "LLEN l2", "EXEC")
+			expectPrimary(c, 1)
+		}, onDisks(t, map[int]int{1: 100, 2: 2}, map[int]string{2: setting}))
+	}
+}
+
+func TestConditionalWriteOfAKeyOnThePrimarysDisk(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		ctx, two := c.T.Context(), c.Client(2)
+		two.Run("SET k a", "SET other 1", "SET another 1")
+		got, err := textRegion(c, 2, "A").Modify(ctx, "k", func(old string, _ bool) (string, error) { return old + "b", nil })
+		if got != "ab" {
+			t.Errorf("Modify: %q, %v", got, err)
+		}
+		seen, _ := c.Nodes[2].Do(ctx, cache.Command{Op: cache.Get, Region: "A", Key: "other"})
+		e, life := seen.Element, *seen.Element.Attr
+		life.Eternal, life.MaxLife = false, time.Minute
+
+		expire := cache.Command{Op: cache.Expire, Region: "A", Key: "other", Attr: &life, SeenAttr: e.Attr, Value: e.Value, Stamp: e.Stamp}
+		if rep, err := c.Nodes[2].Do(ctx, expire); err != nil || rep.Conflict {
+			t.Errorf("Expire: %+v, %v", rep, err)
+		}
+		two.Expect("#60", "TTL", "other")
+		expectPrimary(c, 1)
+	}, onDisks(t, map[int]int{1: 1, 2: 100}, nil))
+}
+
+func TestFollowerWritesThroughThePrimary(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	s := orderedSite(t, "jcs.region.O=LTCP,VC", "jcs.region.O.cacheattributes.MaxObjects=2", "jcs.auxiliary.VC=lateral.remote.ValkeyCacheFactory",
+		"jcs.auxiliary.VC.attributes.FailoverServers="+server.Addr(), "jcs.auxiliary.VC.attributes.WriteThrough=true",
+		"jcs.auxiliary.VC.attributes.GetTimeoutMillis=3000", "jcs.auxiliary.VC.attributes.DrainTimeout=1ms")
+	follower := s.client(1, "0")
+	writeLists(follower, 10, "a")
+	if stored := server.CLI("KEYS", "*l9"); !strings.Contains(stored, "l9") {
+		t.Errorf("an answered write is not on the server: %q", stored)
+	}
+	writeLists(follower, 10, "b")
+	expectLists(follower, 0, 10, "[a b]")
+	expectLast(follower, "[#3]", "WATCH l0", "MULTI", "RPUSH l0 c", "EXEC")
+	server.Kill()
+	expectPrefix(t, follower.Words("SET k v"), "-NOREPLICAS")
+	if !orderOf(s.nodes[0]).Acts() {
+		t.Error("the role has moved")
+	}
+}
