@@ -58,9 +58,10 @@ type Log struct {
 	waiting  int           // cursors that wait on wake
 	quiet    bool          // changes were appended without waking them
 
-	poked atomic.Bool
-	poke  chan struct{}
-	long  chan struct{} // has room for one: see Long
+	pinned atomic.Uint64 // see Pin; 0 before its first call
+	poked  atomic.Bool
+	poke   chan struct{}
+	long   chan struct{} // has room for one: see Long
 }
 
 // A chunk is only appended to; its bytes do not change while a reader has them.
@@ -87,7 +88,7 @@ func (l *Log) SetLimit(limit int) {
 	defer l.mu.Unlock()
 	l.limit = limit
 	drop := 0
-	for l.room > limit+l.excess && drop < len(l.chunks)-1 {
+	for l.room > limit+l.excess && drop < len(l.chunks)-1 && !l.isPinned(l.chunks[drop]) {
 		l.release(l.chunks[drop])
 		drop++
 	}
@@ -214,7 +215,7 @@ func (l *Log) chunk(n int) *chunk {
 	}
 	l.allowFor(size)
 	drop := 0
-	for l.room+size > l.limit+l.excess && drop < len(l.chunks) {
+	for l.room+size > l.limit+l.excess && drop < len(l.chunks) && !l.isPinned(l.chunks[drop]) {
 		l.release(l.chunks[drop])
 		drop++
 	}
@@ -251,12 +252,24 @@ func (l *Log) Group(open bool) {
 	l.grouping, l.group = open, 0
 }
 
+// Pin is for a log whose gaps are costly. It keeps the changes from a number on beyond the limit, and treats a
+// large change as a group.
+func (l *Log) Pin(from uint64) { l.pinned.Store(from) }
+
+func (l *Log) isPinned(k *chunk) bool {
+	from := l.pinned.Load()
+	return from != 0 && k.first+k.count > from
+}
+
 // allowFor adjusts the excess before a chunk is added.
 func (l *Log) allowFor(size int) {
 	if l.grouping {
 		l.group += size
 	}
 	l.excess = max(l.excess-size, l.group-l.piece, 0)
+	if l.pinned.Load() != 0 && size > l.limit/2 {
+		l.excess = max(l.excess, size)
+	}
 }
 
 // release accounts for a chunk that is dropped.

@@ -67,7 +67,8 @@ func (n *Node) openOrder() error {
 		}
 		n.forks.incomplete.Store(n.persistence.damaged || (n.persistence.found && e.lostAtRestart()))
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
-		h.Mark, h.Inexact = n.persistence.mark, n.persistence.inexact || e.lostAtRestart()
+		h.Mark, h.Inexact = n.persistence.mark, n.persistence.afterMark
+		h.Lacking, h.Damaged = n.persistence.unused || e.lostAtRestart(), n.persistence.damaged
 	}
 	e.order.Open(h)
 	return nil

@@ -65,7 +65,7 @@ func (n *Node) loadFiles() error {
 	}
 	n.warnOfFiles(&loaded)
 	p.damaged = len(loaded.Damage) > 0
-	p.inexact = loaded.AfterMark || p.damaged || len(loaded.Unused) > 0
+	p.afterMark, p.unused = loaded.AfterMark, len(loaded.Unused) > 0
 	if !loaded.Holes {
 		p.mark = loaded.Mark
 	}

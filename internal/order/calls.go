@@ -362,6 +362,7 @@ func (o *Order) reviewCalls(now time.Time, then *callbacks) {
 		done := func(_ []byte, err error) { o.resolve(orphans, err) }
 		o.calls.waiting = append(o.calls.waiting, &Call{service: barrier, since: now, done: done})
 	}
+	o.abandonBarriers(then)
 	o.deliverAnswered(then)
 	o.sendWaiting(now)
 	o.calls.waiting = slices.DeleteFunc(o.calls.waiting, func(c *Call) bool {
@@ -380,6 +381,19 @@ func (o *Order) reviewCalls(now time.Time, then *callbacks) {
 
 // maxOvertaken is the size up to which a message is sure to count as small.
 const maxOvertaken = 64 << 10
+
+// abandonBarriers spares orphans the wait for a refill, which brings no marks.
+func (o *Order) abandonBarriers(then *callbacks) {
+	if o.following.whole || (!o.following.unfinished && o.state.Refused == "") {
+		return
+	}
+	o.calls.answered = slices.DeleteFunc(o.calls.answered, func(c *Call) bool {
+		if c.service == barrier {
+			o.finish(c, nil, errOutcomeLost, then)
+		}
+		return c.service == barrier
+	})
+}
 
 // resolve decides on calls that have lost their link, when a later barrier has been answered.
 func (o *Order) resolve(orphans []*Call, barrierErr error) {

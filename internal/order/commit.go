@@ -133,6 +133,7 @@ func (o *Order) advanceLocked(then *callbacks) {
 		return
 	}
 	q, leads := o.quorum(), o.leading.Load()
+	o.log.Pin(q.least)
 	if leads {
 		o.log.Commit(min(q.least, o.flushed))
 	}

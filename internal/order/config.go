@@ -88,7 +88,9 @@ type Host struct {
 	Records *changelog.Log // empty, and for the order alone
 	Files   Files          // nil unless the copy is kept in files
 	Mark    string         // the last that the files have
-	Inexact bool           // the copy differs from what that mark says
+	Inexact bool           // changes follow it
+	Lacking bool           // keys of the files have not been restored
+	Damaged bool
 
 	Record []byte                    // what Save has stored last; nil at the first start
 	Save   func(record []byte) error // nil without a state directory

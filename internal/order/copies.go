@@ -167,6 +167,7 @@ func (o *Order) receiveSubscribe(m *member, text string) error {
 	}
 	f := o.followerOf(m.process)
 	f.member, f.subscription, f.whole, f.notified = m, s.ID, false, 0
+	f.acked = min(f.acked, s.Position.Index)
 	fits := f.listed || m.state.Limit == 0 || o.host.Copy.Size() <= m.state.Limit // else it refuses the offer
 	if fits && v.Contains(s.Position) {
 		f.feed, _ = o.log.Resume(s.ID, s.Position) // nil if the log is too short
@@ -249,7 +250,7 @@ func (o *Order) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	if f.feed == nil {
 		return
 	}
-	f.acked, f.whole = min(index, o.log.Index()), whole
+	f.acked, f.whole = max(f.acked, min(index, o.log.Index())), f.whole || whole
 	if f.acked >= f.sample && !f.sampledAt.IsZero() {
 		o.judge(f, time.Now())
 		if f.whole && (f.late || !f.listed) {

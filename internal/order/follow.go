@@ -3,6 +3,7 @@
 package order
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -83,13 +84,20 @@ func (o *Order) ReceiveLog(l Link, frame string) error {
 	}
 	f.busy++
 	o.mu.Unlock()
+	began, index := time.Now(), o.log.Index()
 	err := s.Receive(frame)
+	if o.host.Files != nil && s.Whole() && o.log.Index() != index {
+		o.host.Files.WriteOut()
+	}
 
 	var then callbacks
 	defer then.run()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	f.busy--
+	if time.Since(began) >= o.config.Silence { // no heartbeat was read meanwhile
+		o.views.machine.Suspended(o.views.now())
+	}
 	switch {
 	case errors.Is(err, replica.ErrFrame):
 		return err
@@ -182,7 +190,7 @@ func (o *Order) receiveOffer(m *member, in *valuecodec.Reader, then *callbacks) 
 	o.deliverAll(then)
 	o.views.lease.Store(0)
 	position, partial := o.log.Position()
-	fork := o.views.machine.Fork
+	fork := cmp.Or(o.views.machine.Fork, o.View().Loss(position))
 	diverged := fork != nil && !partial && !f.unfinished && !o.View().Contains(position)
 	o.changeCopy(func() error {
 		err := o.host.Copy.Fits(size)

@@ -88,7 +88,11 @@ func (o *Order) Changing() {
 		return
 	}
 	g.partial.Store(true)
-	g.marked = (o.HasViews() && g.term != nil || !o.HasViews() && o.company.Load()) && !mutant.Off(mutant.GroupIsAppliedWhole)
+	needed := o.company.Load()
+	if o.HasViews() {
+		needed = o.writers.Load() > 0
+	} // a writer may outlast its term, and the group then has none
+	g.marked = needed && !mutant.Off(mutant.GroupIsAppliedWhole)
 	if g.marked {
 		o.mark(BeginMark)
 	}

@@ -3,11 +3,13 @@
 package order
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,12 +20,13 @@ import (
 	"lateral/internal/valuecodec"
 )
 
-// A record is the content of a host's file, as JSON.
+// A record is the content of a host's file. That has it twice, as lines of JSON, since a host without it loses its place.
 type record struct {
 	Version int `json:"version"`
 	view.Record
-	Ballot *ballot.State `json:"ballot,omitempty"`
-	Place  place         `json:"place"`
+	Ballot   *ballot.State `json:"ballot,omitempty"`
+	Place    place         `json:"place"`
+	Checksum uint32        `json:"checksum,omitempty"` // CRC-32 of the line without this field
 }
 
 const recordVersion = 1
@@ -34,13 +37,37 @@ type place struct {
 	IP   string `json:"ip,omitempty"` // "" before its first link
 }
 
+func (r record) checksum() uint32 {
+	r.Checksum = 0
+	text, _ := json.Marshal(&r) // none of its types can fail
+	return crc32.ChecksumIEEE(text)
+}
+
+func (r record) encode() []byte {
+	r.Checksum = r.checksum()
+	text, _ := json.Marshal(&r)
+	return bytes.Repeat(append(text, '\n'), 2)
+}
+
 func decodeRecord(text []byte) (r record, err error) {
+	r, err = decodeLine(text[:len(text)/2])
+	if err != nil {
+		return decodeLine(text[len(text)/2:])
+	}
+	return r, nil
+}
+
+func decodeLine(text []byte) (r record, err error) {
 	if err := json.Unmarshal(text, &r); err != nil {
 		return record{}, err
 	}
 	if r.Version != recordVersion {
 		return record{}, fmt.Errorf("it has version %d, and this release reads %d", r.Version, recordVersion)
 	}
+	if r.Checksum != r.checksum() {
+		return record{}, errors.New("its checksum is wrong")
+	}
+	r.Checksum = 0
 	if err := r.View.Check(); err != nil || r.Host > view.MaxHostID {
 		return record{}, cmp.Or(err, errors.New("an invalid host"))
 	}
@@ -74,10 +101,10 @@ func (r *recorder) store(latest record, patience time.Duration) {
 	if r.save == nil || r.result != nil || r.stored == latest || time.Now().Before(r.retryAt) {
 		return
 	}
-	text, _ := json.Marshal(&latest) // none of its types can fail
+	text := latest.encode()
 	result := make(chan error, 1)
 	r.writing, r.result = latest, result
-	go func() { result <- r.save(append(text, '\n')) }()
+	go func() { result <- r.save(text) }()
 	r.await(patience)
 }
 

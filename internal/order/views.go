@@ -81,7 +81,8 @@ func (o *Order) Open(h Host) {
 	}
 	o.host, o.log, o.marker.files = h, replica.NewLog(h.Records), h.Files
 	position := decodeMark(h.Mark)
-	position.Inexact = position.Inexact || h.Inexact
+	position.Lacking = h.Lacking || h.Damaged
+	position.Inexact = position.Inexact || h.Inexact || position.Lacking
 	position.Writes = cmp.Or(position.Writes, uint64(h.Copy.Keys()))
 	o.log.Reset(position, false)
 
@@ -201,6 +202,11 @@ func (o *Order) stepViews() view.Output {
 		if r == v.recorder.latest && !startsEmpty {
 			return out
 		}
+		if o.leading.Load() { // the step relies on it, and a follower may unsubscribe meanwhile
+			for _, process := range out.Awaited {
+				o.followerOf(process).listed = true
+			}
+		}
 		o.mu.Unlock()
 		v.recorder.store(r, o.config.Silence/8)
 		if startsEmpty {
@@ -223,7 +229,7 @@ func (v *views) campaign(proposal *view.View) {
 
 func (o *Order) input() view.Input {
 	v := &o.views
-	in := view.Input{Moved: v.moved, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
+	in := view.Input{Moved: v.moved, Damaged: o.host.Damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
 	in.Preferred = o.queue.handlers[RESP].Load() != nil
 	in.Idle = o.isIdle() && !v.out.Follows
 	in.Position, in.Partial = o.log.Position() // after Idle, so that it is final then

@@ -5,6 +5,7 @@ package order
 import (
 	"context"
 	"errors"
+	"reflect"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -96,4 +97,31 @@ func TestRecorderOutlastsItsDisk(t *testing.T) {
 			t.Errorf("the file has %s", last)
 		}
 	})
+}
+
+func TestRecordOutlastsABadByte(t *testing.T) {
+	want := newHost(nil, nil).views.recorder.latest
+	for i := range want.encode() {
+		text := want.encode()
+		text[i] ^= 1
+		if got, err := decodeRecord(text); !reflect.DeepEqual(got, want) {
+			t.Fatalf("byte %d: %+v, %v", i, got, err)
+		}
+	}
+}
+
+func TestGroupOfAWriterThatOutlastsItsTerm(t *testing.T) {
+	o := newHost(nil, nil)
+	o.Enter()
+	o.endTerm()
+	o.gate.Lock()
+	o.Begin()
+	o.Append(&cache.Change{Op: cache.RemoveAll})
+	if end := o.logEnd(); end != 0 {
+		t.Errorf("an open group may be sent up to %d", end)
+	}
+	o.End()
+	if end := o.logEnd(); end != 3 {
+		t.Errorf("the log ends at %d", end)
+	}
 }

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"lateral"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 )
@@ -303,4 +305,23 @@ func TestOrderedRefillBesideWrites(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The values are several times what the log of such a host holds.
+func TestOrderedBurstCostsNoCopy(t *testing.T) {
+	small := func(_ int, config *lateral.Config) { config.MaxMemory = 128 << 20 }
+	cluster.Run(t, cluster.Options{ConfigureNode: small}, func(c *cluster.Cluster) {
+		before := c.Nodes[1].Status().Order.View
+		c.Net.SetRate(cluster.Addr(1), cluster.Addr(2), 100<<20)
+		var writers sync.WaitGroup
+		for i := range 20 {
+			client := c.Client(1)
+			writers.Go(func() { client.Expect("OK", "SET", fmt.Sprint(i), strings.Repeat("x", 1<<20)) })
+			time.Sleep(time.Millisecond)
+		}
+		writers.Wait()
+		if c.Nodes[1].Status().Order.View != before {
+			t.Error("the other host was left out")
+		}
+	})
 }

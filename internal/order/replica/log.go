@@ -23,6 +23,7 @@ const (
 // A Log is the position of this host's copy, and the latest records before it. Its methods may be called concurrently.
 type Log struct {
 	records *changelog.Log
+	offset  atomic.Uint64 // from an index to the number of its record
 
 	mu      sync.Mutex // guards what follows, and the end of records
 	end     view.Position
@@ -59,6 +60,7 @@ func (l *Log) Reset(p view.Position, partial bool) {
 		l.records.Group(false)
 	}
 	l.records.Drop()
+	l.offset.Store(l.records.Next() - 1 - p.Index)
 	l.end, l.whole, l.open, l.partial = p, p, false, partial
 	base := l.last.Load() | indexMask + 1
 	l.anyKey.Store(voidTicket)
@@ -84,8 +86,8 @@ func (l *Log) complete() {
 func (l *Log) Continue(e view.EpochID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.end.Epoch, l.end.Inexact = e, false
-	l.whole.Epoch, l.whole.Inexact = e, false
+	l.end.Epoch, l.end.Inexact, l.end.Lacking = e, false, false
+	l.whole.Epoch, l.whole.Inexact, l.whole.Lacking = e, false, false
 	l.committed.Store(min(l.committed.Load(), l.last.Load()))
 }
 
@@ -156,6 +158,15 @@ func (l *Log) Trim(index uint64) {
 	defer l.mu.Unlock()
 	last := l.records.Next() - 1
 	l.records.Trim(last - min(last, l.end.Index-min(index, l.end.Index)))
+}
+
+// Pin keeps the records after an index whatever their size, or none with the largest uint64. Their writers
+// wait meanwhile, which bounds them.
+func (l *Log) Pin(index uint64) {
+	if index != math.MaxUint64 {
+		index = uint64(max(int64(index+l.offset.Load()), 0)) + 1
+	}
+	l.records.Pin(index)
 }
 
 // Commit records that all other copies have the log up to an index.

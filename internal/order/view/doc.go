@@ -25,7 +25,7 @@
 //
 // A host decides a view without the other voters in these cases, each of which can fork the history:
 //
-//   - The list has two hosts, and the other has been silent for TakeoverAfter.
+//   - The list has two hosts, beside any ephemeral ones, and the other has been silent for TakeoverAfter.
 //   - The missing hosts are ephemeral, and have ended, or have not turned up since this one restarted.
 //   - The operator says so.
 //

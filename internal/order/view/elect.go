@@ -28,7 +28,17 @@ func (m *Machine) noticeEnd() {
 	knows := func(p peer) bool {
 		return p.Over && p.View.Epoch() == m.View.Epoch() && m.View.Host(p.ID).Process == p.Process
 	}
-	m.over = m.over || m.hasEnded(m.View.Host(m.View.Primary)) || slices.ContainsFunc(m.peers, knows)
+	if m.hasEnded(m.View.Host(m.View.Primary)) || slices.ContainsFunc(m.peers, knows) {
+		m.endEpoch()
+	}
+}
+
+// endEpoch allows for a primary that needed no promise, and so has given leases up to its end.
+func (m *Machine) endEpoch() {
+	if !m.over && len(m.View.Voters()) <= 2 {
+		m.promised = m.now + padded(m.config.Lease)
+	}
+	m.over = true
 }
 
 // isReleased reports whether no lease rests on a promise of this host.
@@ -56,7 +66,7 @@ func (m *Machine) grantedUntil() (end Time) {
 func (m *Machine) elect(out *Output) {
 	m.free = m.in.Idle && m.isReleased()
 	quorum := m.free && m.counts(m.self, m.in.Moved) && m.View.hasMajority(m.isFree)
-	if quorum && m.isEligible() {
+	if quorum && m.isEligible() && !m.awaitsFullerCopy() {
 		m.ableSince = cmp.Or(m.ableSince, m.now)
 	} else {
 		m.ableSince = 0
@@ -152,7 +162,7 @@ func (m *Machine) takesOver() bool {
 		return false
 	case m.in.Takeover:
 		return true
-	case !m.free:
+	case !m.free, m.awaitsFullerCopy():
 		return false
 	case m.isStranded():
 		return true
@@ -167,7 +177,7 @@ func (m *Machine) takesOver() bool {
 		return true
 	}
 	wait := padded(max(m.View.TakeoverAfter, m.config.TakeoverAfter))
-	return len(m.View.Hosts) == 2 && !m.in.Moved && min(m.silence(other.ID), m.now-m.installed) >= wait
+	return m.View.IsPair() && !m.in.Moved && min(m.silence(other.ID), m.now-m.installed) >= wait
 }
 
 // isStranded reports whether a ballot needs ephemeral hosts that will not come back, and no host here has more.
@@ -187,7 +197,7 @@ func (m *Machine) isStranded() bool {
 	return !slices.ContainsFunc(v.Hosts, mayReturn) && !slices.ContainsFunc(m.peers, better)
 }
 
-// ownView returns the next view with this host as the primary. No lease of the present one is left.
+// ownView returns the next view with this host, or a fuller copy, as the primary. No lease of the present one is left.
 func (m *Machine) ownView(forced bool) *View {
 	next := m.View.next()
 	next.TakeoverAfter = m.config.TakeoverAfter
@@ -206,8 +216,16 @@ func (m *Machine) ownView(forced bool) *View {
 		}
 	}
 	e := Epoch{EpochID: EpochID{First: next.Number, Process: m.self.Process, Forced: forced}, Start: m.in.Position}
-	e.Lossy, e.Moved = forced && !m.View.IsCurrent(m.self.Process), forced && m.in.Moved
-	return next.withEpoch(m.Host, e)
+	e.Lossy, e.Moved = !m.View.IsCurrent(m.self.Process), forced && m.in.Moved
+	fuller := m.fullerCopy()
+	if !m.agrees(fuller) || !fuller.Free {
+		return next.withEpoch(m.Host, e)
+	}
+	for i := range next.Hosts {
+		next.Hosts[i].Current = next.Hosts[i].ID == fuller.ID
+	}
+	e.Process, e.Start = fuller.Process, fuller.Position
+	return next.withEpoch(fuller.ID, e)
 }
 
 // continues reports whether a current copy stays one under this host.
@@ -217,4 +235,30 @@ func (m *Machine) continues(p *peer) bool {
 		return false
 	}
 	return order == 0 || (order < 0 && m.View.IsCurrent(p.Process))
+}
+
+// fullerCopy returns a host that has more of the history than this one has kept through its restart, or nil.
+// After a damaged or full disk that may be one which is not current.
+func (m *Machine) fullerCopy() (best *peer) {
+	if m.View.IsCurrent(m.self.Process) {
+		return nil
+	}
+	most := m.position()
+	for _, h := range m.View.Hosts {
+		p := m.occupant(h.ID)
+		if p != nil && !p.Stopping && m.View.Contains(p.Position) && m.View.comparePositions(p.Position, most) > 0 {
+			best, most = p, p.Position
+		}
+	}
+	return best
+}
+
+func (m *Machine) awaitsFullerCopy() bool {
+	if p := m.fullerCopy(); p != nil {
+		return !m.agrees(p) || !p.Free
+	}
+	expected := func(h Host) bool {
+		return !h.Witness && !h.Ephemeral && !m.isPresent(h) && m.silence(h.ID) < m.config.Patience
+	}
+	return m.in.Damaged && !m.View.IsCurrent(m.self.Process) && slices.ContainsFunc(m.View.Hosts, expected)
 }

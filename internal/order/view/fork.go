@@ -101,3 +101,14 @@ func forkOf(loser, winner *View) *Fork {
 	}
 	return f
 }
+
+// Loss returns a Fork if a copy may have answered writes with which a later primary did not begin, and else nil.
+func (v *View) Loss(p Position) *Fork {
+	for _, e := range v.Epochs {
+		later := p.Epoch != EpochID{} && e.First > p.Epoch.First
+		if later && e.Lossy && v.comparePositions(p, e.Start) > 0 && p.Index != e.Start.Index {
+			return &Fork{With: v.Host(v.Primary).Name, Time: e.Start.Time}
+		}
+	}
+	return nil
+}

@@ -23,7 +23,7 @@ func (a EpochID) compare(b EpochID) int {
 type Epoch struct {
 	EpochID
 	Start Position `json:"start"`           // of its primary when it began
-	Lossy bool     `json:"lossy,omitempty"` // forced by a process that may have lacked answered writes
+	Lossy bool     `json:"lossy,omitempty"` // its primary may have lacked answered writes
 	Moved bool     `json:"moved,omitempty"` // forced by a process that may be a clone
 }
 
@@ -38,6 +38,8 @@ type Position struct {
 	Time   uint64  `json:"time,omitempty"`   // of the newest version
 	// Inexact says that the copy is only near this position, so that no log continues it.
 	Inexact bool `json:"inexact,omitempty"`
+	// Lacking says that it is inexact because a restart has left keys out.
+	Lacking bool `json:"lacking,omitempty"`
 }
 
 // find returns the index of an epoch, or -1.
@@ -85,7 +87,7 @@ func (v *View) Earliest(p Position) Position {
 // comparePositions orders copies by how much of the history they have.
 func (v *View) comparePositions(a, b Position) int {
 	a, b = v.Earliest(a), v.Earliest(b)
-	return cmp.Or(a.Epoch.compare(b.Epoch), cmp.Compare(a.Index, b.Index), prefer(a.Inexact, b.Inexact))
+	return cmp.Or(a.Epoch.compare(b.Epoch), cmp.Compare(a.Index, b.Index), prefer(b.Lacking, a.Lacking), prefer(a.Inexact, b.Inexact))
 }
 
 // descendsFrom reports whether a view comes after another on the same branch. With contested, the step from
@@ -99,7 +101,7 @@ func (v *View) descendsFrom(earlier *View) (descends, contested bool) {
 		return earlier.Number < v.Number, false
 	}
 	next := &v.Epochs[i+1]
-	return earlier.Number < next.First, next.Lossy && earlier.Number+1 == next.First
+	return earlier.Number < next.First, next.Forced && next.Lossy && earlier.Number+1 == next.First
 }
 
 // withEpoch makes a host the primary of a view that is being built.

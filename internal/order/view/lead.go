@@ -73,7 +73,7 @@ func (m *Machine) primaryLease() Time {
 	}
 	until := m.now + m.config.Lease // so that a pause ends it
 	other, found := m.partner()
-	if !found || len(m.View.Hosts) > 2 || m.View.TakeoverAfter == Never {
+	if !found || !m.View.IsPair() || m.View.TakeoverAfter == Never {
 		return until
 	}
 	var echoed Time

@@ -37,6 +37,7 @@ type Input struct {
 	Idle      bool // the position cannot change before an Output allows that
 	Partial   bool // a refill is under way
 	Moved     bool // its files were written under another name or address
+	Damaged   bool // its files were
 	Stopping  bool
 	Preferred bool // it can run requests that some hosts cannot
 
@@ -200,6 +201,7 @@ func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed boo
 	renewal := from == of.Epoch.Process && !p.Over && !m.over
 	switch {
 	case !request:
+		m.retryAt = max(m.retryAt, now+m.config.Lease/4) // a ballot that gets on is not interrupted
 		return m.Voted
 	case renewal:
 	case m.free && m.isReleased():
@@ -218,7 +220,7 @@ func (m *Machine) campaign(out *Output) {
 	}
 	m.attempts++
 	place := slices.Index(m.View.Voters(), m.Host)
-	m.retryAt = m.now + m.config.Lease/8*time.Duration(min(m.attempts, 8)+place)
+	m.retryAt = m.now + m.config.Lease/8*time.Duration(min(m.attempts+1, 8)+place)
 	m.Voted = true
 	out.Campaign, out.Proposal = true, m.proposal
 }

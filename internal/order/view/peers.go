@@ -116,7 +116,8 @@ func (m *Machine) receivePrimary(p *peer) {
 		m.lease = max(m.lease, p.Echo+p.Lease)
 	}
 	if p.Over {
-		m.over, m.heir = true, true
+		m.heir = true
+		m.endEpoch()
 	}
 }
 
@@ -125,7 +126,8 @@ func (m *Machine) Ended(now Time, process Process) {
 	m.advance(now)
 	m.ensurePeer(process).ended = true
 	if process == m.View.Epoch().Process && !m.over {
-		m.over, m.heir = true, now < m.lease
+		m.heir = now < m.lease
+		m.endEpoch()
 	}
 }
 

@@ -42,6 +42,8 @@ func (w *world) play(step string) {
 		if got := w.roles(); got != want {
 			w.fail("the roles are %s, and not %s", got, want)
 		}
+	case what == "accept-loss":
+		w.forked = true
 	case what == "listed":
 		if got := len(w.hosts[max(w.primary(), 0)].record.View.hosts()); fmt.Sprint(got) != want {
 			w.fail("%d hosts are listed, and not %s", got, want)
@@ -113,5 +115,17 @@ func TestWritesReachAProposedCopy(t *testing.T) {
 	}
 	if primary.record.View.IsCurrent(w.started) || !slices.Contains(primary.out.Awaited, w.started) {
 		t.Error(w)
+	}
+}
+
+func TestLoss(t *testing.T) {
+	a, b := EpochID{First: 1}, EpochID{First: 3}
+	for _, lossy := range []bool{false, true} {
+		v := &View{Epochs: []Epoch{{EpochID: a}, {EpochID: b, Start: Position{Epoch: a, Index: 10}, Lossy: lossy}}}
+		for p, want := range map[Position]bool{{Epoch: a, Index: 11}: lossy, {Epoch: a, Index: 10, Inexact: true}: false, {Epoch: b, Index: 12}: false} {
+			if got := v.Loss(p); (got != nil) != want {
+				t.Errorf("%+v, lossy %v: %+v", p, lossy, got)
+			}
+		}
 	}
 }

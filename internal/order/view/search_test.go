@@ -58,7 +58,7 @@ var (
 
 // Long runs, with more faults and hosts than the search can afford.
 func TestRandomWalks(t *testing.T) {
-	for _, kinds := range []string{"dd", "ddw", "ddd", "dddd", "ddddd"} {
+	for _, kinds := range []string{"dd", "ddw", "ddd", "dde", "dddd", "ddddd"} {
 		t.Run(kinds, func(t *testing.T) {
 			t.Parallel()
 			first := newWorld(kinds)

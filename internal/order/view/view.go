@@ -147,6 +147,16 @@ func (v *View) next() *View {
 	return &next
 }
 
+func (v *View) durableHosts() (n int) {
+	for i := range v.Hosts {
+		n += count(!v.Hosts[i].Ephemeral)
+	}
+	return n
+}
+
+// IsPair reports whether only two hosts can have a vote, so that TakeoverAfter applies.
+func (v *View) IsPair() bool { return len(v.Hosts) == 2 || v.durableHosts() == 2 }
+
 // maxVoters bounds the heartbeats, which all voters send to each other.
 const maxVoters = 7
 
@@ -165,11 +175,14 @@ func (v *View) limitVotes() {
 		return cmp.Or(prefer(b.ID == v.Primary, a.ID == v.Primary), prefer(a.Ephemeral, b.Ephemeral), prefer(b.Current, a.Current))
 	})
 	limit := maxVoters
-	switch {
-	case len(voters) == 2 && !voters[1].Current: // it could not take over, and a restart would wait for it
+	switch { // ephemeral hosts often end together, or share the machine of another host
+	case v.durableHosts() > 1:
+		limit = min(durable+count(voters[0].Ephemeral), maxVoters)
+	case durable > 0:
+		limit = 3
+	}
+	if min(limit, len(voters)) == 2 && !voters[1].Current { // it could not take over, and a restart would wait for it
 		limit = 1
-	case durable > 0: // ephemeral hosts often end together
-		limit = min(max(durable, 3), maxVoters)
 	}
 	for _, h := range voters[min(limit, len(voters)):] {
 		h.Votes = false

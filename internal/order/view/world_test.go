@@ -261,7 +261,7 @@ func (w *world) beginEpoch(h *host) {
 	h.acked, h.epoch = nil, h.record.View.Earliest(h.position()).Epoch
 	if h.out.Leads {
 		h.epoch = h.machine.View.Epoch()
-		longSilence := len(w.hosts) == 2 && w.now-h.heard >= settings.TakeoverAfter-beat
+		longSilence := (len(w.hosts) == 2 || w.hosts[2].ephemeral) && w.now-h.heard >= settings.TakeoverAfter-beat
 		w.forked, h.takeover = w.forked || longSilence || h.takeover, false
 	}
 }
@@ -331,7 +331,7 @@ func (w *world) deliver(index int) (news bool) {
 		if h.machine.Receive(w.time(), *m.beat, nil) {
 			h.sent[m.from].Sent = 0
 		}
-		if w.now-m.beat.Ack < lease/2 {
+		if w.now-m.beat.Ack < lease/2 && !m.beat.Ephemeral {
 			h.heard = min(m.beat.Ack, w.now)
 		}
 	}
@@ -485,6 +485,8 @@ func (w *world) apply(e event) {
 		}
 	case "wipe":
 		*h = host{witness: h.witness}
+	case "truncate":
+		h.log = h.log[:1]
 	case "move":
 		h.moved = true
 	case "clone":
