@@ -39,7 +39,7 @@ func (c *Cursor) checkRead(records []byte, count uint64) {
 	if found != count {
 		invariant.Fail("a read counts %d changes, and has %d", count, found)
 	}
-	if end := c.at.first + c.at.count; c.seq != end {
-		invariant.Fail("a cursor is at change %d after a chunk that ends before %d", c.seq, end)
+	if at := c.at.first + c.nth; c.seq != at || c.nth > c.at.count {
+		invariant.Fail("a cursor is at change %d, and in its chunk at %d", c.seq, at)
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 type emptyCopy struct{ Copy }
 
+func (emptyCopy) Limit(int64, string)          {}
 func (emptyCopy) Keys() int                    { return 0 }
 func (emptyCopy) Size() int64                  { return 0 }
 func (emptyCopy) Fits(int64) error             { return cache.ErrMemory }

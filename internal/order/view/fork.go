@@ -61,7 +61,7 @@ func (m *Machine) meet(p *peer) (rival bool) {
 	case loyal: // the primary decides
 	case ahead && !hasMore:
 		m.install(p.View)
-	case p == primary, m.losesTo(p):
+	case p == primary && !behind, m.losesTo(p):
 		m.giveWay(p)
 	default: // the counts stand still until one side has given way
 		return m.leads() && p.View.Epoch().Process == p.Process && !p.Over
