@@ -92,6 +92,8 @@ var examples = map[string]struct {
 	"clock-skew":      {ofLink(cache.LinkStatus{Skew: -time.Second}), "the clock of b is 1s behind this host's"},
 	"clock-wrong": {cache.Status{Order: &cache.OrderStatus{}, Endpoints: ofLink(cache.LinkStatus{Skew: time.Hour}).Endpoints},
 		"the clock of b is 1h0m0s ahead of this host's"},
+	"partition": {ofOrder(cache.OrderStatus{Partitions: []cache.Partition{{Loser: "b/s", Changed: 2, Files: []string{"x"}}}}),
+		"a partition ended at 0001-01-01 00:00:00 UTC, and the writes of b/s were given up (keys changed: 2, deletions repeated: 0); that host has them in x"},
 	"down":          {unlinked("x"), "0 of 1 links are up"},
 	"stopping":      {cache.Status{Stopping: true}, "a/s: it stops and hands its sessions over"},
 	"separated":     {ofEndpoint(cache.EndpointStatus{Apart: "x"}), "a/s: x"},

@@ -30,8 +30,10 @@ func (e *endpoint) orderedRegion(name string) *memoryEngine {
 	if r == nil {
 		return nil
 	}
-	x, _ := r.engine.(orderedEngine)
-	return x.memoryEngine
+	if m := r.replica(e); m != nil && m.order != nil {
+		return m
+	}
+	return nil
 }
 
 func (e *endpoint) orderedSettings(name string) ccf.Region {

@@ -9,7 +9,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/order"
-	"lateral/internal/order/view"
 	"lateral/internal/store"
 )
 
@@ -92,15 +91,20 @@ func (l *limiter) checkOrdered(role store.Role) error {
 // sharesMemoryWith reports whether the memory of a peer may concern this node's writes. It does not if they
 // share only ordered regions, of which the peer is no current copy.
 func (e *endpoint) sharesMemoryWith(peer string) bool {
-	return e.countsAsCopy(peer) || slices.ContainsFunc(e.n.regions.all(), func(r *Region) bool {
-		_, ordered := r.engine.(orderedEngine)
-		return !ordered && (r.Mode().Replicated() || r.Mode().Consensus())
-	})
+	regions := &e.n.regions
+	hasExact := len(regions.all()) > len(regions.memories())
+	merges := slices.ContainsFunc(regions.memories(), func(m *memoryEngine) bool { return m.order == nil && m.digest != nil })
+	return hasExact || merges || e.countsAsCopy(peer)
 }
 
 func (e *endpoint) countsAsCopy(peer string) bool {
 	if e.order == nil || !e.order.HasViews() {
 		return true
 	}
-	return slices.ContainsFunc(e.order.View().Hosts, func(h view.Host) bool { return h.Current && h.Name == peer })
+	for _, h := range e.order.View().Hosts {
+		if h.Current && h.Name == peer {
+			return true
+		}
+	}
+	return false
 }

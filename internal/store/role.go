@@ -4,7 +4,7 @@ package store
 
 import "lateral/cache"
 
-// A Role says who removes the elements of a table for room or for idleness. Copies of one log stay equal only
+// A Role says which copy removes the elements of a table for room or for idleness. Copies of one log stay equal only
 // if one of them decides that.
 type Role uint8
 
