@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/coherence"
 	"lateral/internal/order"
 	"lateral/internal/order/replica"
 )
@@ -27,13 +28,10 @@ func (e *endpoint) orderedRegion(name string) *memoryEngine {
 	if r == nil {
 		r, _ = e.n.regions.getWith(name, e.orderedSettings(name))
 	}
-	if r == nil {
+	if r == nil || r.Mode() != coherence.Ordered {
 		return nil
 	}
-	if m := r.replica(e); m != nil && m.order != nil {
-		return m
-	}
-	return nil
+	return r.replica(e)
 }
 
 func (e *endpoint) orderedSettings(name string) ccf.Region {
