@@ -58,12 +58,21 @@ func (o *Order) hasOldPrimary() bool {
 	return o.state.Claim != 0 || o.best(func(m *member) bool { return m.claims() && !m.state.InView }) != nil
 }
 
+// mayBringView reports whether a member's first heartbeat is still due. If its hello has named a view, that also holds
+// between two links: when both hosts dial at once, the first link ends before the second begins.
+func (o *Order) mayBringView(m *member) bool {
+	if m.link != nil {
+		return m.ordered && m.received.Sent == 0
+	}
+	return m.state.InView && time.Since(m.lostAt) < max(o.host.Patience, o.config.LinkTimeout)
+}
+
 // beforeViews completes the input of a member without a view.
 func (o *Order) beforeViews(in *view.Input) {
 	u := &o.upgrade
 	o.state.Compat = o.best((*member).isOld) != nil || ((u.restored || u.begun) && o.host.AwaitsFiles())
 	u.begun = u.begun || o.state.Compat
-	unheard := o.best(func(m *member) bool { return m.votes() && m.received.Sent == 0 }) != nil
+	unheard := o.best(o.mayBringView) != nil
 	unmerged := u.begun && o.best((*member).isUnmerged) != nil
 	in.Position = view.Position{Writes: uint64(o.host.Copy.Keys())}
 	in.Unshared = (u.restored || o.servedClaim != 0) && (u.late || !u.merged)
