@@ -213,6 +213,7 @@ func (c *cluster) start(n int) error {
 		return err
 	}
 	withDisk(cfg, h.files)
+	c.invite(cfg, n)
 	kept := h.kept
 	c.mu.Lock()
 	number := c.started

@@ -36,6 +36,9 @@ func (c *cluster) expireAt(key string, at time.Duration) string {
 
 // lasting returns the fact that a key has a count, and ends at longLife.
 func (c *cluster) lasting(after *call, t tally, key string, count int) fact {
+	if c.p.does("clock") { // a date then depends on whose clock names it
+		return fact{after, []string{fmt.Sprintf(t.get, key)}, fmt.Sprint(count)}
+	}
 	return fact{after, []string{fmt.Sprintf(t.get, key), "PEXPIRETIME " + key}, fmt.Sprint(count, " ", c.began.Add(longLife).UnixMilli())}
 }
 

@@ -113,7 +113,8 @@
 //
 // An ordered region has stricter rules in place of the first four (judge_history.go). Every read shows all that was
 // answered or shown before it, in whole transactions, and nothing that the cluster has gone on without. A write may
-// be lost only if every current copy has lost power within a second of it, or has had a bad disk.
+// be lost only if every current copy has lost power within a second of it, has had a bad disk, or stays away
+// for longer than PersistWait.
 //
 // The search for a linearization is bounded (maxSearch). A history that it cannot decide fails.
 //

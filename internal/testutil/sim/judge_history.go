@@ -5,6 +5,7 @@ package sim
 import (
 	"fmt"
 	"slices"
+	"time"
 )
 
 // judgeHistory judges an ordered region with Persist, whose views all belong to one history. c.mu is held.
@@ -29,9 +30,9 @@ func (c *cluster) judgeHistory() {
 // have all others. After kill -9 a good disk lacks nothing.
 func (c *cluster) losses() (all []period) {
 	for _, l := range c.lives {
-		stands := func(o *life) bool { return c.keeps(o, l.ended) }
+		stands := func(o *life) bool { return c.keeps(o, l.ended) && !c.staysAway(o, l.ended) }
 		switch {
-		case l.power.serves == 0, stands(l), slices.ContainsFunc(l.power.current, stands):
+		case l.power.serves == 0, c.keeps(l, l.ended), slices.ContainsFunc(l.power.current, stands):
 		case l.power.damaged:
 			all = append(all, period{0, l.ended})
 		case l.how != "exit" || l.power.unsynced:
@@ -39,6 +40,25 @@ func (c *cluster) losses() (all []period) {
 		}
 	}
 	return all
+}
+
+// staysAway reports whether the cluster may have gone on without the files of a life, which has ended with all others
+// soon after a time: its host has returned later than PersistWait after the first.
+func (c *cluster) staysAway(l *life, at time.Duration) bool {
+	if l.ended == 0 || l.ended > at+pauseForSilence {
+		return false
+	}
+	first := never
+	for _, next := range c.lives {
+		if next.began < at {
+			continue
+		}
+		first = min(first, next.began)
+		if next.host == l.host && (next.ended == 0 || next.power.serves != 0) {
+			return next.began+spreadTime > first+persistWait
+		}
+	}
+	return false
 }
 
 // mayBeLost reports whether a loss before a view may have taken a change.

@@ -103,7 +103,7 @@ func (c *cluster) poorService(o *call) string {
 		return "an error that clients do not retry"
 	case o.refused() && o.ended-o.began < pauseForSilence:
 		return "refused without a wait"
-	case o.object == "idle" && pause == 0 && took > 0:
+	case o.object == "idle" && !sick && pause == 0 && took > 0:
 		return "a read was not local"
 	case took > limit:
 		return fmt.Sprint("it has waited for longer than ", limit)

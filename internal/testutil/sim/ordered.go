@@ -96,8 +96,7 @@ func (m *maker) orderedCuts() {
 	}
 	m.p.Set.Takeover = "6s"
 	lasts := m.roughly(9*time.Second, 14*time.Second)
-	m.add(m.span+2*time.Second, "await")
-	m.span += 2100 * time.Millisecond
+	m.await()
 	switch {
 	case m.chance(20):
 		m.add(m.span, "end", "primary", "silence", lasts)
@@ -157,9 +156,17 @@ func (m *maker) cutTrouble() (lasts time.Duration) {
 	return lasts
 }
 
+// await has the next step begin in a whole cluster.
+func (m *maker) await() {
+	for _, s := range m.p.Steps {
+		m.span = max(m.span, s.At)
+	}
+	m.add(m.span, "await")
+}
+
 // finale draws a last trouble, which begins in a cluster that has recovered from the others.
 func (m *maker) finale() {
-	m.add(m.span, "await")
+	m.await()
 	gap := m.roughly(0, time.Second)
 	shares := []int{20, 4, 46, 30}
 	if m.p.Set.Stateless {

@@ -162,7 +162,7 @@ func (c *cluster) cut(l *life, others []*life, s Step) {
 	case s.Args[1] == "one":
 		others = others[:1]
 		sick = cutFromPrimary(l, others[0])
-	case s.Args[1] == "most":
+	case s.Args[1] == "most" && len(others) > 3:
 		side, others = append(side, others[0]), others[1:]
 		sick = side
 	}

@@ -41,7 +41,11 @@ func (c *cluster) ending(l *life, others []*life, how string) trouble {
 // restart ends a node and starts the next. Its disk loses what was not synced only if another current copy has
 // run meanwhile, because all answered writes have to last. Flavour power-ordered has the other power failures.
 func (c *cluster) restart(l *life, others []*life, how string, gap time.Duration) {
-	defer c.begin(c.ending(l, others, how))()
+	t := c.ending(l, others, how)
+	defer c.begin(t)()
+	if how == "silence" && t.until != 0 && c.p.Set.Stateless { // the next process is another host, and proves nothing
+		gap = max(gap, c.p.takeoverAfter())
+	}
 	current := c.otherCurrent(l)
 	c.endService(l, how)
 	time.Sleep(gap)

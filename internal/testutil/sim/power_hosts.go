@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"lateral/ccf"
 	"lateral/internal/persist"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/vfs"
@@ -136,6 +137,20 @@ func (c *cluster) boot(n int) error {
 	c.power.lacking[n] = false
 	c.mu.Unlock()
 	return c.start(n)
+}
+
+// invite gives a host of an ordered region that starts after the founders an invitation. Without one, and with an
+// empty disk, it could not know of a cluster that is off.
+func (c *cluster) invite(config *ccf.Config, n int) {
+	if !c.p.has("KeptOrd") || c.now() < 3*time.Second {
+		return
+	}
+	endpoint := config.Auxiliaries[0].Lateral
+	for other := 1; other <= c.p.Nodes; other++ {
+		if other != n {
+			endpoint.InvitedBy = append(endpoint.InvitedBy, fmt.Sprint(c.hosts[other].addr, ":", endpoint.TcpListenerPort))
+		}
+	}
 }
 
 // misfire has the power fail during a start, or else right after it.

@@ -131,7 +131,7 @@ func (c *cluster) calm() {
 // And a key that has expired stays in a digest until its node sweeps, which each does at a time of its own.
 func (p *Plan) quiet() time.Duration {
 	q := p.Set.LinkTimeout + 15*time.Second
-	if slices.Contains(p.Set.Regions, "Top") || p.Flavour == powerFlavour || p.Set.Sweeps || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool {
+	if slices.Contains(p.Set.Regions, "Top") || p.persists() || p.Set.Sweeps || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool {
 		return slices.Contains([]string{"crash", "exit", "stop", "roll", "touch", "lock"}, s.Verb) || slices.Contains(s.Args, "hash") || slices.Contains(s.Args, "c:any")
 	}) {
 		q += 2 * 90 * time.Second
