@@ -183,7 +183,7 @@ func (ses *Session) commit(ctx context.Context) (changed bool, err error) {
 }
 
 // current returns the version of a session that a write builds on. The memory of an ordered region may be behind.
-func (s *Store) current(ctx context.Context, key string) (cache.Element, bool, error) {
+func (s *Sessions) current(ctx context.Context, key string) (cache.Element, bool, error) {
 	if s.store.Mode() != "ordered" {
 		e, found := s.store.Get(s.store.Now(), key)
 		return e, found, nil

@@ -7,9 +7,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"lateral"
+	"lateral/cache"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
@@ -207,5 +209,21 @@ func TestRequestLargerThanAFrame(t *testing.T) {
 		two.Run("EXEC")
 		c.Client(1).Expect(fmt.Sprint(lab.Count(2, 8)*len(padding)), "GET", "n")
 		expectPrimary(c, 1)
+	})
+}
+
+func TestCommandsBesideAProgramWithoutAListener(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := cluster.New(t, cluster.Options{Uninvited: true, File: cluster.Same(orderedFile), Map: cluster.Same(orderedMap)})
+		settings, _, _ := c.Settings(1)
+		program, err := c.Open(cluster.Machine{Addr: cluster.Addr(1)}, lateral.Config{Host: "h1", CCF: settings})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := program.Do(t.Context(), cache.Command{Op: cache.Put, Region: "A", Key: "n", Value: cache.Value{Bytes: "1"}}); err != nil {
+			t.Fatal(err)
+		}
+		c.Start(2)
+		c.Client(2).Expect("#2", "INCR", "n")
 	})
 }

@@ -172,3 +172,25 @@ func TestMinReplicasToWrite(t *testing.T) {
 		}
 	}, withPrefixes)
 }
+
+func TestBlockedReadSeesWhatARefillBrings(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		one, reader := c.Client(1), c.Client(2)
+		reader.Send("XREAD", "BLOCK", "60000", "STREAMS", "jobs", "$")
+		settle()
+		c.Partition(1, 2)
+		one.Run("SET k v")
+		one.Run("XADD jobs 1 f v")
+		for range 40 {
+			one.Expect("OK", "SET", "ballast", strings.Repeat("x", 128<<10))
+		}
+		before := orderOf(c.Nodes[2]).Transferred()
+		c.Heal()
+		expectReplies(reader, job(1))
+		if orderOf(c.Nodes[2]).Transferred() == before {
+			t.Error("the host was not refilled")
+		}
+	}, func(o *cluster.Options) {
+		o.File = cluster.Same(orderedFile + "jcs.auxiliary.LTCP.attributes.LogBytes=1048576\n")
+	})
+}

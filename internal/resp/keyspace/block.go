@@ -283,6 +283,11 @@ func (w *Waiter) Repeat(s *Session, out *wire.Writer) (answered bool, err error)
 // loaded.
 func (k *Keyspace) RetryPostponed() {
 	postponed := k.waiters.postponed.Swap(false)
+	if o := k.config.Order; o != nil { // a refill reports no writes
+		transferred := o.Transferred()
+		refilled := k.waiters.transferred.Swap(transferred) != transferred
+		postponed = postponed || refilled
+	}
 	if postponed {
 		k.waiters.markAllReady()
 		k.waiters.wakeIfDue()

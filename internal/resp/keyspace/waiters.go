@@ -13,10 +13,11 @@ import (
 
 // waiters are the blocked reads of all sessions.
 type waiters struct {
-	count     atomic.Int64  // so that writers pay one load while there are none
-	due       atomic.Bool   // ready is not empty
-	wake      chan struct{} // has any blocked client serve the ready keys; room for one
-	postponed atomic.Bool   // a read was not tried, as one of its regions was not loaded
+	count       atomic.Int64  // so that writers pay one load while there are none
+	due         atomic.Bool   // ready is not empty
+	wake        chan struct{} // has any blocked client serve the ready keys; room for one
+	postponed   atomic.Bool   // a read was not tried, as one of its regions was not loaded
+	transferred atomic.Uint64 // Order.Transferred at the last RetryPostponed
 
 	mu    sync.Mutex        // guards the fields below; no other lock is taken under it
 	byKey map[Key][]*Waiter // in the order of arrival; no queue is empty
