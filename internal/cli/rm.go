@@ -63,7 +63,8 @@ Examples:
 func (c *rmCmd) Run(ctx context.Context, s *console.Streams) error {
 	cmd := cache.Command{Op: cache.Remove, Region: c.Region, Key: keyOf(c.Key, c.Group), Origin: origin(c.Local)}
 	var err error
-	if cmd.Acks, err = acks(c.Acks); err != nil {
+	cmd.Acks, err = acks(c.Acks)
+	if err != nil {
 		return err
 	}
 	switch {

@@ -149,3 +149,25 @@ func TestPartOfAnAnswer(t *testing.T) {
 		end(l)
 	})
 }
+
+func TestAmongLinked(t *testing.T) {
+	inBubble(t, func(b *bubble) {
+		n, name := &names{}, []string{"cache.example:7"}
+		n.set(nil, host(1), host(2), netip.MustParseAddr("2001:db8::2"))
+		l := b.start(1, anna, func(c *Config) { c.Resolver, c.DNS = n, name })
+		expect := func(want bool, when string) {
+			if l.AmongLinked(name) != want {
+				t.Errorf("%s: want %v", when, want)
+			}
+		}
+		passes(0)
+		l.Bind("10.0.0.2:7", anna+2)
+		l.Linked(anna+2, true)
+		expect(false, "the name leads only to another")
+		l.Bind("10.0.0.1:7", anna)
+		expect(true, "all of IPv4 has answered")
+		l.Linked(anna+2, false)
+		expect(false, "the other has no link")
+		l.stop()
+	})
+}

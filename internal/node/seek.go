@@ -33,6 +33,9 @@ func (e *endpoint) seekHosts(ctx context.Context) {
 	defer tick.Stop()
 	answers, answered := make(chan string), map[string]time.Time{}
 	seek := func() {
+		if e.order != nil && e.isUnadmitted() { // DNS may list a container only some time after its start
+			e.disc.Refresh()
+		}
 		sought := e.sought()
 		maps.DeleteFunc(answered, func(address string, at time.Time) bool {
 			return time.Since(at) > seekTimeout || !slices.Contains(sought, address)
