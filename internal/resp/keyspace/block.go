@@ -149,11 +149,15 @@ func (k *Keyspace) followRemovals(r *Region) {
 
 // ServeWaiters carries out the blocked reads of keys that were written, if there are any.
 func (s *Session) ServeWaiters() {
-	if s.space.waiters.due.Load() {
-		s.Lock()
-		defer s.Unlock()
-		s.space.serveWaitersLocked(s.now)
+	if !s.space.waiters.due.Load() {
+		return
 	}
+	if err := s.LockUnlessBusy(); err != nil {
+		s.space.waiters.wakeIfDue() // a BUSY reply must not wait for the script
+		return
+	}
+	defer s.Unlock()
+	s.space.serveWaitersLocked(s.now)
 }
 
 func (k *Keyspace) serveWaitersLocked(now int64) {

@@ -109,7 +109,7 @@ func (ws *waiters) markAllReady() {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.ready = slices.AppendSeq(ws.ready[:0], maps.Keys(ws.byKey))
-	ws.due.Store(true)
+	ws.due.Store(len(ws.ready) > 0)
 }
 
 func (ws *waiters) wakeIfDue() {
