@@ -74,5 +74,5 @@ func logOfChunks() *Log {
 
 func checkFirstRead(l *Log) {
 	k := l.chunks[0]
-	(&Cursor{log: l, seq: 2, at: k}).checkRead(k.buf, k.count)
+	(&Cursor{log: l, seq: 2, at: k, nth: k.count}).checkRead(k.buf, k.count)
 }
