@@ -188,6 +188,7 @@ func TestRefillReplacesTheFilesAtOnce(t *testing.T) {
 			if g.last != want || g.data["unordered"] != "kept" {
 				t.Fatalf("after %v the files have %v, want write %d", wait, g.data, want)
 			}
+			g.close()
 			delete(g.data, "unordered")
 			g.expectMoment()
 		})

@@ -95,17 +95,18 @@ type compaction struct {
 	finished chan error // of running; nil if there is none
 	complete *Snapshot  // waits for the log to be synced beyond its end, or is nil
 
-	rotated  bool    // the log has been begun for a snapshot that is not committed yet
-	estimate int64   // Config.Bytes when the last snapshot began
-	scale    float64 // from Config.Bytes to the size of the last snapshot; 0 before the first
-	lastAt   time.Time
-	failedAt time.Time
-	aside    []string // files to be kept in asideDir rather than removed
-	asideDir string
+	requested bool    // Compact has asked for the snapshot that is not committed yet
+	rotated   bool    // the log has been begun for a snapshot that is not committed yet
+	estimate  int64   // Config.Bytes when the last snapshot began
+	scale     float64 // from Config.Bytes to the size of the last snapshot; 0 before the first
+	lastAt    time.Time
+	failedAt  time.Time
+	aside     []string // files to be kept in asideDir rather than removed
+	asideDir  string
 }
 
 func (w *writer) needsSnapshot() bool {
-	return w.orphaned || w.compact.Load() || w.queue.stage() > refilling
+	return w.orphaned || w.requested || w.compact.Load() || w.queue.stage() > refilling
 }
 
 func (w *writer) isSnapshotDue() bool {
@@ -152,7 +153,8 @@ func (w *writer) beginSnapshot() {
 		w.snapshotFailed(err)
 		return
 	}
-	w.compact.Store(false)
+	asked := w.compact.Swap(false)
+	w.requested = w.requested || asked
 	snapshot, finished := &Snapshot{store: w.Store, file: f}, make(chan error, 1)
 	w.running, w.finished, w.estimate = snapshot, finished, w.c.Bytes()
 	go func() { finished <- snapshot.write() }()
@@ -208,7 +210,7 @@ func (w *writer) commit() {
 		w.snapshotFailed(err)
 		return
 	}
-	w.rotated, w.orphaned = false, false
+	w.rotated, w.orphaned, w.requested = false, false, false
 	w.older, w.lastAt = f.size, time.Now()
 	w.scale = float64(f.size+estimateMargin) / float64(w.estimate+estimateMargin)
 	w.queue.anchor()

@@ -251,7 +251,7 @@ func (g *rig) play(random *rand.Rand) (promised int) {
 			g.WriteOut()
 		case 18, 19:
 			g.refill()
-			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(random.IntN(500))*time.Millisecond)
+			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(1+random.IntN(500))*time.Millisecond)
 			err := g.EndRefill(ctx)
 			cancel()
 			if err == nil {

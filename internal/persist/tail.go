@@ -89,13 +89,14 @@ func (t *tail) run() {
 		}
 		watchdog.Reset(tailPatience)
 		var events uint64
+		before := t.written.events
 		if due {
 			events = t.write()
 		} else {
 			t.shrink()
 		}
 		inTime := watchdog.Stop()
-		t.finishRound(events, inTime)
+		t.finishRound(events, t.written.events != before, inTime)
 	}
 }
 
@@ -106,7 +107,7 @@ func (t *tail) stall() {
 	t.changed.Broadcast()
 }
 
-func (t *tail) finishRound(events uint64, inTime bool) {
+func (t *tail) finishRound(events uint64, wrote, inTime bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.handled = max(t.handled, events)
@@ -116,7 +117,7 @@ func (t *tail) finishRound(events uint64, inTime bool) {
 			t.resumeAt = time.Now().Add(tailProbation)
 		}
 		t.stalledAt = time.Now()
-	case t.stalled && events != 0:
+	case t.stalled && wrote:
 		t.stalled = time.Now().Before(t.resumeAt)
 	}
 	t.changed.Broadcast()

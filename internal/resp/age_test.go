@@ -274,7 +274,9 @@ func TestRunningHostReturnsAfterMonths(t *testing.T) {
 	stories := map[string]func(c *agingCluster, away int){
 		"cut off": func(c *agingCluster, away int) {
 			if strings.Contains(c.File(away), "Aging.cacheattributes.Mode=ordered") {
-				if got := c.Client(away).Words("DEL plain"); !strings.HasPrefix(got, "-LOADING") {
+				time.Sleep(takeoverTime)
+				want := map[int]string{2: "#1", 3: "-LOADING"}[away] // one of two goes on, in a history that is given up
+				if got := c.Client(away).Words("DEL plain"); !strings.HasPrefix(got, want) {
 					c.T.Errorf("a host that is cut off answers %s", got)
 				}
 				return

@@ -15,7 +15,7 @@ import (
 // withBystander gives host 3 a file of its own, without Persist.
 func withBystander(file, mapping string) func(*cluster.Options) {
 	return func(c *cluster.Options) {
-		c.File = func(host int) string { return map[bool]string{true: file, false: persistentFile}[host == 3] }
+		c.File = func(host int) string { return map[bool]string{true: file, false: mergingFile}[host == 3] }
 		c.Map = func(host int) string { return map[bool]string{true: mapping, false: orderedMap}[host == 3] }
 	}
 }
@@ -52,7 +52,7 @@ func TestSmallPeerWithoutFiles(t *testing.T) {
 		for host := range c.Nodes {
 			inDatabase(c, host, "3").Expect("#22", "DBSIZE")
 		}
-	}, withBystander(orderedFile+"jcs.region.Rep.cacheattributes.MaxObjects=4\n", orderedMap))
+	}, withBystander(strings.ReplaceAll(mergingFile, "Persist=true", "Persist=false")+"jcs.region.Rep.cacheattributes.MaxObjects=4\n", orderedMap))
 }
 
 func TestStaleHostWaitsForALaterMember(t *testing.T) {
