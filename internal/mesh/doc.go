@@ -149,7 +149,8 @@
 //
 // Frames of version 8, which package order/transport registers. It is the Layer of the mesh, and gets the
 // log of each member as a Stream. A removal without a version is a mark, not a change. Changes of ordered
-// regions never travel in priority frames.
+// regions never travel in priority frames. All that ends with a node's first view, when these regions get a log
+// of their own (release.go). ended.go has the proofs that the process of such a node has ended.
 //
 // # Heartbeat, skew, rows
 //

@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/invitation"
 	"lateral/internal/testutil/cluster"
+	"lateral/secret"
 )
 
 // A skewedCluster has a key that lives for ten minutes, and machines whose clocks can be set.
@@ -118,5 +120,14 @@ func TestWrongClockAfterAllHaveStopped(t *testing.T) {
 		c.checkLifetimes(slack)
 		c.Kill(1)
 		c.checkLifetimes(slack)
+	})
+}
+
+// Hosts that know no address find each other although their sealed announcements are misdated.
+func TestWrongClockInDiscovery(t *testing.T) {
+	file := invitation.Regions + "jcs.auxiliary.LTCP.attributes.ClusterSecret=" + secret.New().Text() + "\n"
+	eachWrongClock(t, cluster.Options{Uninvited: true, File: cluster.Same(file)}, true, func(c *skewedCluster, _ int, _ time.Duration) {
+		c.checkLifetimes(0)
+		c.checkLinkLasted()
 	})
 }

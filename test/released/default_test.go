@@ -131,7 +131,12 @@ func databaseLedgers(t *testing.T, p pair) (ledgers []*ledger) {
 func TestDefaultCluster(t *testing.T) {
 	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
 		p.bothWays(t, func(t *testing.T, first, second build) {
-			c := newDefaultCluster(t, first, second)
+			c := newDefaultCluster(t, p.old, p.old)
+			for i, b := range []build{first, second} { // each stop passes the role on
+				c.nodes[i].Stop()
+				c.nodes[i].start(b)
+				c.awaitMesh()
+			}
 			primary, follower := c.nodes[0], c.nodes[1]
 			ledgers := databaseLedgers(t, p)
 			for _, n := range []*node{follower, primary} {

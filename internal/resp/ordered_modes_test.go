@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/cluster"
+)
+
+// The mode goes from ordered to replicate and back, host by host, with writes and deletions on all hosts in between.
+func TestOrderedModeChangesInTurn(t *testing.T) {
+	for _, persist := range []bool{false, true} {
+		for _, turns := range [][]int{{1, 2}, {2, 1}, {1, 2, 3}} {
+			t.Run(fmt.Sprint(persist, turns), func(t *testing.T) { changeModeInTurn(t, persist, turns) })
+		}
+	}
+}
+
+func changeModeInTurn(t *testing.T, persist bool, turns []int) {
+	file := func(mode string) func(int) string {
+		return cluster.Same(fmt.Sprintf("jcs.region.R.cacheattributes.Mode=%s\njcs.region.R.cacheattributes.Persist=%v\n", mode, persist))
+	}
+	cluster.Run(t, cluster.Options{Hosts: len(turns), File: file("ordered"), Map: cluster.Same("0=R")}, func(c *cluster.Cluster) {
+		writes := 0
+		for _, mode := range []string{"replicate", "ordered"} {
+			c.File = file(mode)
+			for _, host := range turns {
+				c.Restart(host)
+				for _, writer := range turns {
+					writes++
+					c.Client(writer).Run(fmt.Sprintf("MSET kept%d 1 last%d 1", writes, writes), fmt.Sprint("DEL last", writes-1))
+					time.Sleep(time.Second)
+					for _, reader := range turns {
+						c.Client(reader).Expect(fmt.Sprint("#", writes+1), "DBSIZE")
+					}
+				}
+			}
+		}
+		c.AwaitPrimary()
+		for host, n := range c.Nodes {
+			if aside := n.Status().Order.Partitions; len(aside) > 0 {
+				t.Errorf("h%d reports %+v", host, aside)
+			}
+		}
+	})
+}
