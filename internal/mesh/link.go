@@ -117,8 +117,9 @@ type Link struct {
 	priorityApplied atomic.Uint64 // the same for the peer's log
 	priorityAckDue  atomic.Bool
 	healthDue       atomic.Bool
-	confirmsClock   atomic.Bool // see Roster.ConfirmsClock
-	proven          atomic.Bool // a round of syncs was completed on this link, see flapping
+	trip            atomic.Int64 // ns, by the last heartbeat
+	confirmsClock   atomic.Bool  // see Roster.ConfirmsClock
+	proven          atomic.Bool  // a round of syncs was completed on this link, see flapping
 
 	// Set by any goroutine for the write loop, which Out.Wake wakes.
 	ackDue   atomic.Bool

@@ -214,6 +214,7 @@ func (l *Link) heartbeat(s *Payload) error {
 		return nil
 	}
 	if trip := now.UnixNano() - echoed - held; trip >= 0 {
+		l.trip.Store(trip)
 		l.peer.noteTrip(time.Duration(trip), false)
 		l.peer.skew.Store(theirs + trip/2 - now.UnixNano() + int64(offsets))
 	}

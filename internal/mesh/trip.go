@@ -31,3 +31,13 @@ func rawConn(conn net.Conn) net.Conn {
 		conn = w.NetConn()
 	}
 }
+
+// LastTrip returns the last round trip that was measured with a node, queues included, or 0.
+func (r *Roster) LastTrip(node cache.NodeID) time.Duration {
+	for _, l := range r.Links() {
+		if cache.NodeID(l.peerHello.Node) == node {
+			return time.Duration(l.trip.Load())
+		}
+	}
+	return 0
+}

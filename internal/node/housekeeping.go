@@ -27,7 +27,7 @@ func (rs *regions) housekeep(ctx context.Context) error {
 			rs.awake.Store(now)
 		}
 		last = now
-		rs.n.reviewClock()
+		rs.n.rewind()
 		rs.n.holds.Expire()
 		for _, r := range rs.all() {
 			r.housekeep(rs.n.wall())

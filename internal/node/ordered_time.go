@@ -10,11 +10,11 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/host"
+	"lateral/internal/mesh"
 )
 
 // timekeeping connects the sharedClock with the order, the files and the stamps.
 type timekeeping struct {
-	confirmed atomic.Bool  // the machine of another host shows the shared time
 	newest    atomic.Int64 // ms of the newest stamp in the ordered regions
 	rewinding sync.Mutex   // held by rewind
 }
@@ -33,18 +33,14 @@ func suspensionOf(network Network) func() time.Duration {
 // Ahead returns by how many ms Now is ahead of the clock by which clients state absolute times. That is the
 // machine's, unless another machine shows that this one is wrong.
 func (n *Node) Ahead() int64 {
-	if n.timekeeping.confirmed.Load() {
+	offset := n.time.Offset()
+	if offset.Abs() < mesh.ClockGuard {
 		return 0
 	}
-	return n.time.Offset().Milliseconds()
-}
-
-// reviewClock runs every second.
-func (n *Node) reviewClock() {
-	if e := n.orderedEndpoint(); e != nil {
-		n.timekeeping.confirmed.Store(e.mesh.Roster().ConfirmsClock())
+	if n.time.isDetached() && n.orderedEndpoint().mesh.Roster().ConfirmsClock() {
+		return 0
 	}
-	n.rewind()
+	return offset.Milliseconds()
 }
 
 // receiveClock is mesh.Config.HeardClock. Stamps are rewound before the link lets this node become the primary.
@@ -57,8 +53,8 @@ func (n *Node) receiveClock(ms int64) {
 
 // followClock is order.Host.PrimaryClock.
 func (e *endpoint) followClock(ms int64) {
-	trip := e.mesh.Roster().RoundTrip(e.order.View().Epoch().Process)
-	e.n.time.follow(time.UnixMilli(ms).Add(trip / 2))
+	trip := e.mesh.Roster().LastTrip(e.order.View().Epoch().Process)
+	e.n.time.follow(time.UnixMilli(ms), trip)
 }
 
 // noteOrdered is given each element that enters an ordered region. Later stamps follow it, however far ahead it is.

@@ -38,7 +38,7 @@ const (
 	// helloTolerance is the same for the time in a hello, which may have waited for a busy host.
 	helloTolerance = 500 * time.Millisecond
 	// leadPatience is for how long heartbeats must be behind to set the clock back, as they may just be late.
-	leadPatience = 2 * time.Second
+	leadPatience = 3 * time.Second
 )
 
 // read returns what the clock shows, and by how much that is ahead of the machine's.
@@ -163,8 +163,8 @@ func (c *sharedClock) setPrimary(company bool) {
 	}
 }
 
-// follow takes in the time of a heartbeat of the primary.
-func (c *sharedClock) follow(primary time.Time) {
+// follow takes in the time of a heartbeat of the primary, which has been under way for up to a round trip.
+func (c *sharedClock) follow(primary time.Time, trip time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.synced = true
@@ -173,19 +173,20 @@ func (c *sharedClock) follow(primary time.Time) {
 	}
 	now, offset := c.read()
 	lead := now.Sub(primary)
+	fits := func(lead time.Duration) bool { return -clockTolerance < lead && lead < trip+clockTolerance }
 	switch {
 	case lead <= -clockTolerance:
 		c.shiftLocked(-lead)
-	case lead < clockTolerance && offset != 0 && (offset-lead).Abs() < clockTolerance:
+	case fits(lead) && offset != 0 && fits(lead-offset) && trip < helloTolerance: // the machine's clock is as good
 		c.shiftLocked(-offset)
-	case lead < clockTolerance:
+	case fits(lead):
 		c.leading = time.Time{}
 	case c.leading.IsZero():
 		c.lead, c.leading = lead, time.Now()
 	case time.Since(c.leading) < leadPatience:
 		c.lead = min(c.lead, lead)
 	default:
-		c.shiftLocked(-min(c.lead, lead))
+		c.shiftLocked(min(0, trip/2-min(c.lead, lead)))
 	}
 }
 
