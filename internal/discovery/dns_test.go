@@ -168,6 +168,6 @@ func TestAmongLinked(t *testing.T) {
 		expect(true, "all of IPv4 has answered")
 		l.Linked(anna+2, false)
 		expect(false, "the other has no link")
-		l.stop()
+		end(l)
 	})
 }
