@@ -38,7 +38,7 @@ var Schedules = []Schedule{
 	{mutant.ExcludedNodeHoldsClients, "sick"},
 	{mutant.ThirdMemberRelays, "sick"},
 	{mutant.OnlySoundLinksVouch, "sick"},
-	{mutant.RepairIncludesBusyCollections, "ordered-cuts"},
+	{mutant.RepairIncludesBusyCollections, "members"},
 }
 
 // Proofs are the rules that TestMutantsProven of package sim checks. What goes wrong without them

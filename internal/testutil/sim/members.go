@@ -22,6 +22,10 @@ func isCollection(key string) bool { return strings.HasPrefix(key, "c:") }
 
 func (m *maker) members() {
 	m.p.Set.Regions = []string{"Rep"}
+	if m.chance(10) {
+		m.busyRepair()
+		return
+	}
 	types := slices.Sorted(maps.Keys(kinds))
 	for range 1 + m.IntN(3) {
 		kind, mixed, removals := types[m.IntN(len(types))], m.chance(15), 2*m.IntN(2)
@@ -58,6 +62,24 @@ func (m *maker) members() {
 		m.overflow(m.time(), m.node())
 	}
 	m.faults(m.IntN(6), true)
+}
+
+// busyRepair has a peer miss a member and fall out of the log. The set is written all through the repair.
+func (m *maker) busyRepair() {
+	m.p.Nodes, m.p.Steps, m.p.Set.Floating, m.warm = 2, nil, false, loadTime
+	m.eachWay(func(a, b int) {
+		m.add(0, "delay", a, b, m.roughly(20*time.Millisecond, 50*time.Millisecond))
+		m.add(setupTime, "start", a)
+	})
+	m.add(time.Second, "add", 1, "Rep", "c:set", "set", "first")
+	m.add(1200*time.Millisecond, "part", 1, 2)
+	m.add(1200*time.Millisecond, "reset", 1, 2)
+	m.add(1300*time.Millisecond, "add", 1, "Rep", "c:set", "set", "missed")
+	m.overflow(1400*time.Millisecond, 1)
+	m.add(1500*time.Millisecond, "heal")
+	for at := 1500 * time.Millisecond; at < 3*time.Second; at += m.between(5*time.Millisecond, 40*time.Millisecond) {
+		m.add(at, "add", 1, "Rep", "c:set", "set", at.Milliseconds())
+	}
 }
 
 // editMember does what SADD, ZADD, RPUSH and HSET do, or SREM, ZREM, LPOP and HDEL.

@@ -65,7 +65,7 @@ func (c *cluster) discard(l *life, cut time.Duration) {
 		if o.life == l && o.apart {
 			o.discarded = true
 			if o.began <= cut { // the other host may have it too
-				o.err = errDiscarded
+				o.reply, o.err = "", errDiscarded
 			}
 		}
 	}

@@ -106,6 +106,8 @@ func (c *cluster) canBear(verb string) bool {
 	case verb == "end":
 		e.troubles = append(slices.Clone(e.troubles), trouble{ends: true})
 		return e.leavesMajority()
+	case verb == "cut", verb == "pause": // a node without state or invitation would found a cluster behind it
+		return !slices.ContainsFunc(e.troubles, func(t trouble) bool { return t.ends })
 	}
 	return true
 }

@@ -140,9 +140,11 @@ func (c *cluster) boot(n int) error {
 }
 
 // invite gives a host of an ordered region that starts after the founders an invitation. Without one, and with an
-// empty disk, it could not know of a cluster that is off.
+// empty disk, it could not know of a cluster that is off or behind a cut.
 func (c *cluster) invite(config *ccf.Config, n int) {
-	if !c.p.has("KeptOrd") || c.now() < 3*time.Second {
+	returns := c.p.has("KeptOrd") && c.now() > 3*time.Second
+	joins := c.p.has("OrdA") && c.now() > loadTime && len(c.livesOf(n)) == 0
+	if !returns && !joins {
 		return
 	}
 	endpoint := config.Auxiliaries[0].Lateral
