@@ -9,7 +9,7 @@ step_processes() {
   local packages
   real_processes
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/compare|packaging)$')
-  with_race -skip '^(TestMutants.*|TestQueues|TestJobQueues|TestMemoryOfAJoin)$' "${packages[@]}"
+  with_race -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin)$' "${packages[@]}"
   none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/doctor|internal/host) ')"
 }
 
@@ -31,7 +31,7 @@ step_queues() {
   local status=0
   real_processes
   named test/exact TestQueues TestMemoryOfAJoin || status=1
-  named test/acceptance TestJobQueues || status=1
+  named test/acceptance TestJobQueues TestQueuesThroughBlips || status=1
   return $status
 }
 

@@ -12,9 +12,12 @@
 //
 //	LATERAL_FULL=1 go test -v -run TestFaults -timeout 3h -duration 2h -seed 4
 //
-// TestOneOrder lets clients race on 2, 3 and 5 hosts with default databases, through a join, clean
-// stops, kills, pauses and a slow link. It checks that the writes are linearizable and that no read is
-// stale, and logs how long each fault has held the clients of other hosts up.
+// TestOneOrder lets clients race on two hosts, two and a witness, three and five: through a join, stops, kills,
+// pauses, cuts of every kind, clock steps, and old, empty and cloned disks (trial_test.go). All reads and writes have
+// to be linearizable, and the hosts that go on have to answer within one or three seconds, plus the time for which
+// the machine has stalled. Of more than two hosts only the primary has faults, unless LATERAL_EXHAUSTIVE is set.
+//
+// TestQueuesThroughBlips runs BullMQ and Sidekiq on two hosts, through cuts of 1 to 20 seconds.
 //
 // TestJobQueues runs the programs in directory queues on two such hosts. It needs the libraries that
 // ".ci/run full install" provides. For 10,000 jobs each:

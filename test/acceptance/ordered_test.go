@@ -7,12 +7,13 @@ package acceptance
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
 
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
@@ -33,106 +34,39 @@ func goRedis(h *process.Host, db int) *redis.Client {
 	return redis.NewClient(&redis.Options{Addr: "127.0.0.1:6379", Dialer: dial, DB: db, MaxRetries: -1, DialerRetries: 1, ReadTimeout: lab.Patience})
 }
 
-// A fault happens to one host. Until it has ended, only the clients of that host may see errors.
-type fault struct {
-	name       string
-	ofPrimary  bool
-	begin, end func(*process.Host)
-}
-
-// pauseTime is long enough for the others to go on without a host.
-const pauseTime = 5 * time.Second
-
-func hostFaults(c *process.Cluster, r *race) (all []fault) {
-	var paused time.Time
-	pause := func(h *process.Host) {
-		late := r.connectLate(h)
-		r.betweenPushes(h.Pause)
-		paused = time.Now()
-		r.awaitProgress(h)
-		late.send()
-	}
-	resume := func(h *process.Host) {
-		time.Sleep(pauseTime - time.Since(paused))
-		h.Resume()
-	}
-	slowDown := func(h *process.Host) { h.Wire(lab.Wire{Delay: 20 * time.Millisecond}) }
-	// The survivors then have different parts of a primary's log.
-	killBesideSlowHost := func(h *process.Host) {
-		slowDown(c.After(h))
-		r.awaitProgress(nil)
-		h.Kill()
-	}
-	healAndStart := func(h *process.Host) {
-		c.Heal()
-		h.Boot()
-	}
-	for _, f := range []fault{
-		{name: "clean stop", begin: (*process.Host).Stop, end: (*process.Host).Boot},
-		{name: "kill", begin: (*process.Host).Kill, end: (*process.Host).Boot},
-		{name: "slow link", begin: slowDown, end: func(*process.Host) { c.Heal() }},
-		{name: "kill beside a slow host", begin: killBesideSlowHost, end: healAndStart},
-		{name: "power failure", begin: (*process.Host).PowerOff, end: healAndStart},
-		{name: "pause", begin: pause, end: resume},
-	} {
-		all = append(all,
-			fault{name: "primary: " + f.name, ofPrimary: true, begin: f.begin, end: f.end},
-			fault{name: "follower: " + f.name, begin: f.begin, end: f.end})
-	}
-	return all
-}
-
-// TestOneOrder has clients on every host race for the same keys, while one host after the other fails.
+// TestOneOrder has clients on every host race for the same keys, through one fault after the other.
 func TestOneOrder(t *testing.T) {
-	for name, o := range map[string]process.Options{ // one more host joins
-		"2 hosts":           {Program: binary, Hosts: 1},
-		"3 hosts in memory": {Program: binary, Hosts: 2, Setup: inMemory},
-		"5 hosts in memory": {Program: binary, Hosts: 4, Setup: inMemory},
+	logging.Disable() // go-redis would log each failed attempt to reach a host that is down
+	for name, x := range map[string]struct {
+		options process.Options
+		add     func(*process.Cluster) *process.Host // the last host, which joins under load
+	}{
+		"2 hosts":               {process.Options{Hosts: 1}, (*process.Cluster).AddHost},
+		"2 hosts and a witness": {process.Options{Hosts: 2}, (*process.Cluster).AddWitness},
+		"3 hosts":               {process.Options{Hosts: 2}, (*process.Cluster).AddHost},
+		"5 hosts in memory":     {process.Options{Hosts: 4, Setup: inMemory}, (*process.Cluster).AddHost},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := process.Start(t, o)
-			r := newRace(t)
+			t.Parallel()
+			x.options.Clocks = true
+			r := &trial{Cluster: process.Start(t, x.options), race: newRace(t)}
 			defer r.stop()
-			for _, h := range c.Hosts {
+			for _, h := range r.Hosts {
 				r.addClients(h)
 			}
-			r.awaitProgress(nil)
-			join := func(h *process.Host) {
-				r.addClients(h)
-				h.Launch()
-			}
-			primary := undergo(c, r, c.AddHost(), fault{name: "join", begin: join, end: (*process.Host).AwaitReady})
-			for _, f := range slices.Repeat(hostFaults(c, r), cmp.Or(*restartRounds, 1)) {
-				if f.ofPrimary {
-					primary = undergo(c, r, primary, f)
-				} else {
-					primary = undergo(c, r, c.After(primary), f)
-				}
+			r.awaitProgress()
+			r.undergo(x.add(r.Cluster), fault{"join", afterExit, itself, r.join})
+			for range cmp.Or(*restartRounds, 1) {
+				r.undergoAll(x.options.Setup == nil)
 			}
 			r.stop()
 			r.history.check(t)
-			for _, h := range c.Hosts {
+			for _, h := range r.Copies() {
 				h.Lateral("verify")
 			}
+			must(t, errors.Join(r.late...))
 		})
 	}
-}
-
-// undergo lets a fault begin and end while the clients work, and returns the primary afterwards.
-func undergo(c *process.Cluster, r *race, h *process.Host, f fault) *process.Host {
-	c.T.Helper()
-	c.T.Logf("%s: %s, %s", time.Now().UTC().Format("15:04:05.000"), f.name, h.Name)
-	r.epochOf(h).Add(1)
-	r.rush()
-	f.begin(h)
-	r.awaitProgress(h)
-	f.end(h)
-	primary := c.AwaitPrimary()
-	r.epochOf(h).Add(1)
-	r.awaitProgress(nil)
-	write, read := r.takeSlowest()
-	c.T.Logf("%s: on other hosts the slowest write took %v, the slowest read %v", f.name, write, read)
-	return primary
 }
 
 // TestPausedPrimaryDoesNotAnswer pauses the primary with a write that it has run and could not send. When it
@@ -143,9 +77,9 @@ func TestPausedPrimaryDoesNotAnswer(t *testing.T) {
 	client := goRedis(old, 0)
 	defer client.Close()
 	old.CableOut()
-	result := make(chan error, 1)
-	go func() { result <- client.Incr(t.Context(), "tickets").Err() }()
-	lab.Eventually(t, lab.Patience, func() error { return client.Get(t.Context(), "tickets").Err() })
+	result := make(chan *redis.IntCmd, 1)
+	go func() { result <- client.Incr(t.Context(), "tickets") }()
+	time.Sleep(100 * time.Millisecond) // no read shows that the write has run
 	old.Pause()
 
 	successor := c.After(old)
@@ -160,7 +94,12 @@ func TestPausedPrimaryDoesNotAnswer(t *testing.T) {
 	c.Partition(old, successor)
 	old.CableIn()
 	old.Resume()
-	if err := <-result; err == nil || !mayHaveRun(err) {
-		t.Fatalf("the paused primary has given out ticket 1 too: %v", err)
+	time.Sleep(cutTime)
+	c.Heal()
+	ticket, err := (<-result).Result()
+	if err == nil && ticket != 2 {
+		t.Fatalf("the paused primary has given out ticket %d", ticket)
 	}
+	c.AwaitPrimary()
+	old.Client().Expect(other.Get(t.Context(), "tickets").Val(), "GET", "tickets")
 }

@@ -26,7 +26,8 @@ import (
 )
 
 // TestKillOfAll ends all hosts with kill -9 while each writes to an ordered and a replicated database, and starts
-// them in a random order. As soon as a host is ready, it must have all that the nodes had reported as on disk.
+// them in a random order. As soon as a host is ready, it must have all answered writes of the first, and all
+// of the second that the nodes had reported as on disk.
 // The page cache outlasts a process, so writes that were not synced are left to the simulated disk.
 func TestKillOfAll(t *testing.T) {
 	for _, hosts := range []int{2, 3} {
@@ -213,6 +214,9 @@ func (c *powerCuts) judge(db int, got contents) error {
 		count := got.transactions[w.name]
 		if count < w.durable || count > len(w.sent) {
 			return fmt.Errorf("it has %d transactions of %s; %d were on disk, and %d were sent", count, w.name, w.durable, len(w.sent))
+		}
+		if acked := int(w.acked.Load()); db == orderedDB && count < acked {
+			return fmt.Errorf("it has %d transactions of %s, and %d were answered", count, w.name, acked)
 		}
 		certain, possible := w.sent[:w.durable], w.sent
 		if db == orderedDB {

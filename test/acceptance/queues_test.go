@@ -78,12 +78,17 @@ func withGroup(name string, command []string, stream, group string) jobQueue {
 	return jobQueue{name: name, command: command, reserved: reserved, stream: stream, group: group}
 }
 
-func jobQueues(t *testing.T) []jobQueue {
-	packages := lab.Tool(t, "queues")
+// queuePaths returns the directories of the libraries and of the programs.
+func queuePaths(t *testing.T) (packages, source string) {
+	packages = lab.Tool(t, "queues")
 	if _, err := os.Stat(packages + "/py/taskiq"); err != nil {
 		lab.Missing(t, "needs the job queues that .ci/run full install provides")
 	}
-	source := filepath.Join(lab.Root(t), "test/acceptance/queues")
+	return packages, filepath.Join(lab.Root(t), "test/acceptance/queues")
+}
+
+func jobQueues(t *testing.T) []jobQueue {
+	packages, source := queuePaths(t)
 	asynq := filepath.Join(t.TempDir(), "asynq")
 	if out, err := exec.Command("go", "build", "-C", source+"/asynq", "-o", asynq, ".").CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
@@ -234,6 +239,7 @@ func (q jobQueue) reservedJobs(t *testing.T, conn *redis.Client) jobCounts {
 // A queueHost has a service, a producer and a worker.
 type queueHost struct {
 	*process.Host
+	cluster          *process.Cluster
 	producer, worker *lab.Proc
 	input            io.Writer // of the producer
 	enqueued         int
@@ -242,7 +248,7 @@ type queueHost struct {
 func startQueueHosts(t *testing.T) (primary, follower *queueHost) {
 	c := process.Start(t, process.Options{Program: binary})
 	first := c.AwaitPrimary()
-	return &queueHost{Host: first}, &queueHost{Host: c.After(first)}
+	return &queueHost{Host: first, cluster: c}, &queueHost{Host: c.After(first), cluster: c}
 }
 
 func (q jobQueue) start(t *testing.T) (primary, follower *queueHost) {

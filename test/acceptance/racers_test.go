@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/logging"
 
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
@@ -30,12 +29,12 @@ type race struct {
 	running sync.WaitGroup
 	racers  []*racer
 	epochs  map[*process.Host]*atomic.Int64
-	history *writeHistory
+	history *callHistory
 	values  atomic.Int64 // makes each written value unique
-	pushing sync.RWMutex // shared during each push; see betweenPushes
 
-	mu                        sync.Mutex
-	slowestWrite, slowestRead time.Duration // on hosts without a fault
+	mu      sync.Mutex
+	slowest time.Duration // of the calls on hosts that have to serve
+	stalled time.Duration
 }
 
 // A racer is one connection, with one request at a time.
@@ -50,13 +49,13 @@ type racer struct {
 }
 
 func newRace(t *testing.T) *race {
-	logging.Disable() // go-redis would log each failed attempt to reach a host that is down
-	r := &race{t: t, history: newWriteHistory(), epochs: map[*process.Host]*atomic.Int64{}}
+	r := &race{t: t, history: newCallHistory(), epochs: map[*process.Host]*atomic.Int64{}}
 	r.ctx, r.cancel = context.WithCancel(t.Context())
+	r.running.Go(r.measureStalls)
 	return r
 }
 
-// epochOf returns a counter that is odd while a host has a fault.
+// epochOf returns a counter that is odd while a host need not serve.
 func (r *race) epochOf(h *process.Host) *atomic.Int64 {
 	if r.epochs[h] == nil {
 		r.epochs[h] = new(atomic.Int64)
@@ -78,13 +77,13 @@ func (r *race) addClients(h *process.Host) {
 	}
 }
 
-// awaitProgress waits until every client, except those of one host, has done more work.
-func (r *race) awaitProgress(except *process.Host) {
+// awaitProgress waits until every client on a host that has to serve has done more work.
+func (r *race) awaitProgress() {
 	r.t.Helper()
 	goals := map[*racer]int64{}
 	for _, c := range r.racers {
-		if c.host != except {
-			goals[c] = c.rounds.Load() + 30
+		if c.epoch.Load()%2 == 0 {
+			goals[c] = c.rounds.Load() + 10
 		}
 	}
 	lab.Eventually(r.t, lab.Patience, func() error {
@@ -108,27 +107,31 @@ func (r *race) rush() {
 	time.Sleep(5 * time.Millisecond)
 }
 
-// betweenPushes calls f while no push is under way. A push that a primary has run and not sent when it is
-// paused merges as after a partition. Other writes have no effect then, as later ones replace them.
-func (r *race) betweenPushes(f func()) {
-	r.pushing.Lock()
-	defer r.pushing.Unlock()
-	f()
-}
-
-// takeSlowest returns the longest waits since its last call.
-func (r *race) takeSlowest() (write, read time.Duration) {
+// takeSlowest returns the longest wait since its last call, and for how long the machine has stalled the test.
+func (r *race) takeSlowest() (wait, stalled time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	write, read = r.slowestWrite, r.slowestRead
-	r.slowestWrite, r.slowestRead = 0, 0
-	return write.Round(time.Millisecond), read.Round(time.Millisecond)
+	wait, stalled = r.slowest, r.stalled
+	r.slowest, r.stalled = 0, 0
+	return wait.Round(time.Millisecond), stalled.Round(time.Millisecond)
+}
+
+// measureStalls adds up by how much sleeps overrun, so that a busy machine does not count against the product.
+func (r *race) measureStalls() {
+	const step = 10 * time.Millisecond
+	for r.ctx.Err() == nil {
+		began := time.Now()
+		time.Sleep(step)
+		r.mu.Lock()
+		r.stalled += max(time.Since(began)-2*step, 0)
+		r.mu.Unlock()
+	}
 }
 
 func (c *racer) run(rnd *rand.Rand) {
 	defer func() { c.conn.Close() }()
 	for c.ctx.Err() == nil {
-		ok := c.write(writeKind(rnd.IntN(int(writeKinds)))) && c.read()
+		ok := c.call(callKind(rnd.IntN(int(readCounter)))) && c.call(readCounter+callKind(rnd.IntN(int(callKinds-readCounter))))
 		if ok {
 			c.rounds.Add(1)
 		} else {
@@ -137,20 +140,20 @@ func (c *racer) run(rnd *rand.Rand) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if c.rounds.Load() >= c.rushUntil.Load() {
-			time.Sleep(time.Duration(rnd.IntN(8000)) * time.Microsecond) // keeps the history small enough to check
+			time.Sleep(time.Duration(rnd.IntN(30_000)) * time.Microsecond) // keeps the history small enough to check
 		}
 	}
 }
 
 // attempt makes a request. It fails the test for an error that no fault of the client's host explains.
-func (c *racer) attempt(slowest *time.Duration, request func(context.Context) error) bool {
+func (c *racer) attempt(request func(context.Context) error) bool {
 	epoch, began := c.epoch.Load(), time.Now()
 	err := request(context.WithoutCancel(c.ctx))
 	took := time.Since(began)
 	healthy := epoch%2 == 0 && c.epoch.Load() == epoch
 	if healthy {
 		c.mu.Lock()
-		*slowest = max(*slowest, took)
+		c.slowest = max(c.slowest, took)
 		c.mu.Unlock()
 	}
 	if err != nil && (healthy || !excusable(err)) {
@@ -160,18 +163,14 @@ func (c *racer) attempt(slowest *time.Duration, request func(context.Context) er
 	return err == nil
 }
 
-func (c *racer) write(kind writeKind) bool {
-	if kind == push {
-		c.pushing.RLock()
-		defer c.pushing.RUnlock()
-	}
-	return c.attempt(&c.slowestWrite, func(ctx context.Context) error {
-		w := writeRequest{kind: kind, value: fmt.Sprint(c.values.Add(1)), host: c.host.Name}
+func (c *racer) call(kind callKind) bool {
+	return c.attempt(func(ctx context.Context) error {
+		w := callRequest{kind: kind, value: fmt.Sprint(c.values.Add(1)), host: c.host.Name}
 		began := time.Now()
 		reply, err := w.send(ctx, c.conn)
 		if err == nil {
 			c.history.add(w, began, reply)
-		} else if mayHaveRun(err) {
+		} else if kind < readCounter && mayHaveRun(err) {
 			c.history.addInDoubt(w, began)
 		}
 		return err
@@ -184,25 +183,6 @@ func mayHaveRun(err error) bool {
 		return failed.Op == "read"
 	}
 	return !redis.IsLoadingError(err)
-}
-
-// read wants all increments that were acknowledged before it, and no half of a transaction.
-func (c *racer) read() bool {
-	return c.attempt(&c.slowestRead, func(ctx context.Context) error {
-		counter, pair := c.history.acknowledged()
-		var got struct {
-			Counter int64 `redis:"counter"`
-			Left    int64 `redis:"left"`
-			Right   int64 `redis:"right"`
-		}
-		if err := c.conn.MGet(ctx, "counter", "left", "right").Scan(&got); err != nil {
-			return err
-		}
-		if got.Counter < counter || got.Left < pair || got.Left != got.Right {
-			return wrong("it reads %+v after counter %d and pair %d were acknowledged", got, counter, pair)
-		}
-		return nil
-	})
 }
 
 // lateRequests are for a paused service, which finds them in its sockets when it continues.
@@ -222,6 +202,6 @@ func (r *race) connectLate(h *process.Host) lateRequests {
 }
 
 func (l lateRequests) send() {
-	l.writer.running.Go(func() { l.writer.write(increment) })
-	l.reader.running.Go(func() { l.reader.read() })
+	l.writer.running.Go(func() { l.writer.call(increment) })
+	l.reader.running.Go(func() { l.reader.call(readCounter) })
 }

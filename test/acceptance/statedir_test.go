@@ -57,7 +57,7 @@ func TestFullStateDirectory(t *testing.T) {
 	n.expectSessions(orderedDB, 0, 200)
 }
 
-// TestMissingHost: one of two hosts stays off, and the operator removes it as the message says.
+// TestMissingHost: of two hosts, the one that stopped last stays off. The other is outdated, and waits for an operator.
 func TestMissingHost(t *testing.T) {
 	nodes := newKeepers(t, 2, "")
 	a, b := nodes[0], nodes[1]
@@ -73,14 +73,17 @@ func TestMissingHost(t *testing.T) {
 			t.Fatalf("%s ends with status %d", n.Name, status)
 		}
 	}
-	a.Run("sed", "-i", "s/PersistWait=10m/PersistWait=1s/", "cache.ccf")
+	a.Run("sed", "-i", "s/PersistWait=10m/PersistWait=1s/; /LinkTimeout=2m/d", "cache.ccf")
 	a.start()
+	name := b.Name + "/web"
+	a.AwaitOutput("ready", 1, "lacks the latest writes, and waits for "+name)
+	a.AwaitOutput("takeover", 1, "--force")
+	a.Lateral("takeover", "--force")
 	a.AwaitReady()
 	a.expectSessions(orderedDB, 0, 10)
-	name := b.Name + "/web"
-	a.AwaitOutput("mesh", 0, "lateral forget "+name)
+	a.AwaitOutput("mesh", 1, "lateral forget "+name)
 	a.AwaitOutput("ready", 0, "lateral forget "+name)
-	a.AwaitOutput("doctor", 1, "its files may have newer data")
+	a.AwaitOutput("doctor", 2, "its files may have newer data")
 	a.AwaitOutput("forget", 1, name)
 	a.Lateral("forget", name)
 	if out := a.Lateral("mesh"); strings.Contains(out, name) {

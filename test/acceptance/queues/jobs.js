@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// jobs.js bull|bee-queue|socket.io produce|work: see ../queues_test.go.
+// jobs.js bull|bullmq|bee-queue|socket.io produce|work: see ../queues_test.go.
 
 const { once } = require('node:events')
 const { createServer } = require('node:http')
@@ -22,6 +22,16 @@ const libraries = {
     return {
       enqueue: (job) => queue.add({ job }),
       work: async () => { queue.process((/** @type {any} */ { data }) => record(data.job)) },
+    }
+  },
+  bullmq() {
+    const { Queue, Worker } = require('bullmq')
+    const options = { connection: { host: '127.0.0.1' } }
+    const queue = new Queue('jobs', options).on('error', console.error)
+    let count = 0
+    return {
+      enqueue: (job) => queue.add('record', { job }, { delay: count++ % 4 ? 0 : 500 }),
+      work: async () => new Worker('jobs', (/** @type {any} */ { data }) => record(data.job), options).on('error', console.error),
     }
   },
   'bee-queue'() {
@@ -57,8 +67,7 @@ async function main() {
   if (process.argv[3] === 'work') await work()
   console.log('ready')
   for await (const job of createInterface({ input: process.stdin })) {
-    await enqueue(job)
-    console.log(`accepted ${job}`)
+    await enqueue(job).then(() => console.log(`accepted ${job}`), console.error)
   }
 }
 

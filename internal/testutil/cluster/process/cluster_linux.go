@@ -19,6 +19,7 @@ type Options struct {
 	Program     string // the path of lateral; "" is that of program.Build
 	Hosts       int    // 0 is 2
 	NoMulticast bool
+	Clocks      bool // SetClock works, which needs the default Program and makes it slower
 
 	// Setup prepares a host for its first start, in place of lateral invite and lateral join.
 	Setup func(h *Host)
@@ -68,8 +69,31 @@ func (c *Cluster) AddHost() *Host {
 	return h
 }
 
+// AddWitness is AddHost with lateral join --witness.
+func (c *Cluster) AddWitness() *Host {
+	c.T.Helper()
+	h := c.adopt(c.Lab.AddHost())
+	h.Witness = true
+	h.Type(strings.TrimSpace(c.invitation) + " --witness")
+	return h
+}
+
+// Copies returns the hosts that are no witnesses.
+func (c *Cluster) Copies() []*Host {
+	return slices.DeleteFunc(slices.Clone(c.Hosts), func(h *Host) bool { return h.Witness })
+}
+
+// Others returns all hosts but one.
+func (c *Cluster) Others(h *Host) []*Host {
+	return slices.DeleteFunc(slices.Clone(c.Hosts), func(other *Host) bool { return other == h })
+}
+
 func (c *Cluster) adopt(machine *lab.Host) *Host {
 	h := &Host{Host: machine, T: c.T, Program: c.options.Program, service: "lateral"}
+	if c.options.Clocks {
+		h.SetClock(0)
+		h.Env = append(h.Env, program.ClockFile+"="+h.Path("clock"))
+	}
 	c.Hosts = append(c.Hosts, h)
 	return h
 }
@@ -121,13 +145,28 @@ func (c *Cluster) AwaitPrimaryOf(hosts ...*Host) (primary *Host) {
 	return primary
 }
 
-// After returns the next host in a ring. That after the primary is a follower.
+// After returns the next copy in a ring. That after the primary is a follower.
 func (c *Cluster) After(h *Host) *Host {
-	return c.Hosts[(slices.Index(c.Hosts, h)+1)%len(c.Hosts)]
+	copies := c.Copies()
+	return copies[(slices.Index(copies, h)+1)%len(copies)]
 }
 
 // Partition drops all packets between two hosts, until Heal.
 func (c *Cluster) Partition(a, b *Host) { c.Lab.Partition(a.Host, b.Host) }
+
+// Isolate drops all packets between a host and the others, until Heal.
+func (c *Cluster) Isolate(h *Host) {
+	for _, other := range c.Others(h) {
+		c.Partition(h, other)
+	}
+}
+
+// Reject has the firewall of a host answer the others with RST, until Heal.
+func (c *Cluster) Reject(h *Host) {
+	for _, other := range c.Others(h) {
+		c.Reset(other.Host, h.Host)
+	}
+}
 
 // Block drops the packets of one direction, until Heal.
 func (c *Cluster) Block(from, to *Host) { c.Lab.Block(from.Host, to.Host) }

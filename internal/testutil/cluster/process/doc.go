@@ -7,7 +7,7 @@
 //	c := process.Start(t, process.Options{})
 //	primary := c.AwaitPrimary()
 //	primary.Client().Expect("#1", "INCR", "n")
-//	primary.Pause()
+//	primary.Kill()
 //	c.After(primary).Client().Expect("#2", "INCR", "n")
 //
 // The faults of the network are those of package lab, like which it needs Linux, root and

@@ -31,6 +31,8 @@ type Host struct {
 	Proc *lab.Proc   // that was started last
 	HTTP *web.Client // of its socket
 
+	Witness bool
+
 	// A change applies from the next start on.
 	Program string
 	Flags   []string            // of lateral run
@@ -131,6 +133,13 @@ func (h *Host) PowerOff() {
 	h.Pause()
 	h.CableOut()
 	h.Kill()
+}
+
+// SetClock sets by how much the service's wall clock is ahead. It needs Options.Clocks.
+func (h *Host) SetClock(ahead time.Duration) {
+	h.T.Helper()
+	h.Write("clock.new", ahead.String())
+	h.check(os.Rename(h.Path("clock.new"), h.Path("clock")))
 }
 
 // Dial connects a program on the host to the service's Redis listener. Any goroutine may call it.
