@@ -158,3 +158,22 @@ func TestProxyProvesNothing(t *testing.T) {
 		w.expectEnded(t, 20*time.Second)
 	})
 }
+
+// Whatever a third host sends as a lifeline before it hangs up, the link stays, and no process counts as ended.
+func FuzzLifeline(f *testing.F) {
+	f.Add([]byte(`{"from":"1","to":"2","dial":1,"port":32768}`))
+	f.Add([]byte(`{"from":"7","port":-1}`))
+	f.Fuzz(func(t *testing.T, opening []byte) {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWatchedPair(t)
+			l, conn := w.listener.roster.Links()[0], stranger(t, w.net, 3, w.listener)
+			conn.Write(AppendFrame([]byte(Magic), frameLifeline, opening))
+			conn.Read(make([]byte, maxControl))
+			conn.Close()
+			w.expectEnded(t, 3*time.Second)
+			if l.ended() {
+				t.Errorf("the link has ended: %v", l.why())
+			}
+		})
+	})
+}

@@ -4,8 +4,8 @@ package node_test
 
 import (
 	"cmp"
+	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -72,7 +72,9 @@ func (s *site) stop(hosts ...int) {
 func (s *site) expectKeys(host int, want ...string) {
 	s.T.Helper()
 	n := s.nodes[fmt.Sprint(host)]
-	if err := n.WaitReady(s.T.Context()); err != nil {
+	ctx, cancel := context.WithTimeout(s.T.Context(), 5*time.Minute)
+	defer cancel()
+	if err := n.WaitReady(ctx); err != nil {
 		s.T.Fatal(err)
 	}
 	r, _ := lateral.In(n, "R", lateral.Text)
@@ -120,10 +122,7 @@ func TestMemberDoesNotServeStandalone(t *testing.T) {
 		if _, err := s.open(1, ""); err == nil || !strings.Contains(err.Error(), "belongs to cluster shop") || !strings.Contains(err.Error(), "h2/lateral") {
 			t.Fatalf("standalone: %v", err)
 		}
-		if err := os.Remove(filepath.Join(s.dir, "1", "lateral.data", "cluster.json")); err != nil { // as the error says
-			t.Fatal(err)
-		}
-		s.start(1, "")
+		s.start(1, s.founding()) // as the error says
 		s.expectKeys(1, "session")
 	})
 }
@@ -193,7 +192,7 @@ func TestHostsWithOneNameWaitForEachOther(t *testing.T) {
 
 		n := s.start(1, s.founding())
 		time.Sleep(10 * time.Second)
-		if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "ubuntu@10.0.0.2/lateral") {
+		if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "ubuntu/lateral at 10.0.0.2:") {
 			t.Errorf("without the newer files: %v", err)
 		}
 		began := time.Now()

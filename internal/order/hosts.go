@@ -100,19 +100,27 @@ func (o *Order) Unready() string {
 	case o.primaryActs():
 		return "catching up with " + o.primary.received.Name
 	case !own.Current && !own.Witness:
-		return "this host lacks the latest writes, and waits for " + v.Host(v.Primary).Name
+		return "this host lacks the latest writes, and waits for " + o.nameOf(v.Host(v.Primary))
 	}
 	var missing []string
 	for _, h := range v.Hosts {
 		linked := o.best(func(m *member) bool { return m.link != nil && m.received.ID == h.ID }) != nil
 		if h.ID != own.ID && !linked {
-			missing = append(missing, h.Name)
+			missing = append(missing, o.nameOf(h))
 		}
 	}
 	if len(missing) == 0 {
 		return "the hosts are choosing the primary"
 	}
 	return "waiting for " + strings.Join(missing, ", ") + ", which may have gone on without this host"
+}
+
+// nameOf adds the address to the name of a host that has this one's, as a cloned machine does.
+func (o *Order) nameOf(h view.Host) string {
+	if h.Name != o.host.Name || len(h.Addrs) == 0 {
+		return h.Name
+	}
+	return h.Name + " at " + h.Addrs[0]
 }
 
 // update changes the input of the rules.
