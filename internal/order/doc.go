@@ -16,7 +16,7 @@
 //
 // The packages below this one are its parts:
 //
-//	view       who is the primary, which copies are current, and their leases
+//	view       the primary, the current copies, and their leases
 //	ballot     the agreement on one view
 //	replica    the log, and its way to another copy
 //	fork       what is kept of a history that has given way

@@ -333,7 +333,7 @@ func (o *Order) adopt(next *view.View, then *callbacks) {
 
 func (o *Order) logView(was, next *view.View) {
 	log := o.config.Logger.With("view", next.Number)
-	if was != nil && was.Epoch() != next.Epoch() || next.Epoch().Process == o.config.Node && was == nil {
+	if was.Epoch() != next.Epoch() && (was != nil || next.Epoch().Process == o.config.Node) {
 		log.Info("primary of the ordered regions", "node", next.Host(next.Primary).Name)
 	}
 	if was == nil {

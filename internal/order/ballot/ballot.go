@@ -10,8 +10,7 @@ package ballot
 import (
 	"cmp"
 	"fmt"
-	"io"
-	"log"
+	"log/slog"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -76,7 +75,7 @@ type Ballot struct {
 // firstIndex follows the snapshot that has the voters.
 const firstIndex = 2
 
-var quiet = &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)}
+var quiet = &raft.DefaultLogger{Logger: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)}
 
 // New returns the part of a voter. stored is nil if that has not voted yet.
 func New(self uint64, voters []uint64, stored *State) *Ballot {

@@ -28,7 +28,8 @@ func TestVotersAgree(t *testing.T) {
 		deliver := func(i int) {
 			m, err := Decode(queue[i].Encode())
 			queue = slices.Delete(queue, i, i+1)
-			if err = cmp.Or(err, ballots[m.To()-1].Receive(m)); err != nil {
+			err = cmp.Or(err, ballots[m.To()-1].Receive(m))
+			if err != nil {
 				t.Fatal(seed, err)
 			}
 			collect(ballots[m.To()-1])

@@ -125,8 +125,8 @@ func (m *Machine) receivePrimary(p *peer) {
 func (m *Machine) Ended(now Time, process Process) {
 	m.advance(now)
 	m.ensurePeer(process).ended = true
-	if process == m.View.Epoch().Process && !m.over {
-		m.heir = now < m.lease
+	if process == m.View.Epoch().Process {
+		m.heir = m.heir || now < m.lease
 		m.endEpoch()
 	}
 }
