@@ -16,7 +16,7 @@ type sharedClock struct {
 	suspended func() time.Duration   // for how long the machine has slept, which the monotonic clock leaves out
 	origin    atomic.Pointer[origin] // nil until it is detached
 
-	mu      sync.Mutex    // guards what follows, and is held to replace origin
+	mu      sync.Mutex    // guards what follows, and is held to shift the clock
 	synced  bool          // it is that of a primary, or has followed one
 	floor   time.Time     // of the newest restored write; zero without any
 	yielded time.Time     // when Yield last slowed it
