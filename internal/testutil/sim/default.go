@@ -83,6 +83,15 @@ func (p *Plan) clockError() time.Duration {
 	return most
 }
 
+// clockLag is by how much it may be behind. A follower whose clock differs takes the primary's time, which it can
+// know only within a round trip.
+func (p *Plan) clockLag() time.Duration {
+	if p.does("skew") {
+		return time.Millisecond + 2*maxDelay
+	}
+	return time.Millisecond
+}
+
 func (m *maker) defaultCluster() {
 	m.startHosts(Settings{
 		Regions:   []string{ccf.DatabasePrefix + "0", ccf.DatabasePrefix + "1"},

@@ -104,12 +104,13 @@ func (a *application) renew(key string) {
 	c, t := a.c, tallies[a.IntN(len(tallies))]
 	add, prolong := fmt.Sprintf(t.add, key), c.expireAt(key, longLife)
 	end := c.now().Truncate(time.Millisecond) + time.Duration(50+a.IntN(50))*time.Millisecond
+	over := end + c.p.clockLag()
 	created := a.atomically(ownWrite(), add, c.expireAt(key, end))
 	if !created.answered() || created.ended+c.p.clockError() >= end { // too late to aim at its end
 		return
 	}
 	if a.IntN(6) == 0 {
-		time.Sleep(end + 2*time.Millisecond - c.now())
+		time.Sleep(over + time.Millisecond - c.now())
 		a.establish(absent(created, key))
 		return
 	}
@@ -123,13 +124,13 @@ func (a *application) renew(key string) {
 	if !o.answered() {
 		return
 	}
-	mayLive, mayHaveEnded := o.began <= end+time.Millisecond, o.ended >= end-c.p.clockError()
+	mayLive, mayHaveEnded := o.began <= over, o.ended >= end-c.p.clockError()
 	possible := map[string]bool{"2 1": mayLive, "1 1": mayHaveEnded, "2 0": mayLive && mayHaveEnded && !whole}
 	switch {
 	case !possible[o.reply]:
 		c.breaks("TTL: the key ends at %v: %s", end, o)
 	case strings.HasSuffix(o.reply, "0"):
-		time.Sleep(end + 2*time.Millisecond - c.now())
+		time.Sleep(over + time.Millisecond - c.now())
 		a.establish(absent(o, key))
 	default:
 		a.establish(c.lasting(o, t, key, o.counts()[0]))

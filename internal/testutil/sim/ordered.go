@@ -14,6 +14,9 @@ const (
 	cutsFlavour    = "ordered-cuts"
 )
 
+// maxDelay bounds that of a way without a fault.
+const maxDelay = 5 * time.Millisecond
+
 // maxStep bounds by how much a clock is set forth or back.
 const maxStep = 2 * time.Hour
 
@@ -35,7 +38,7 @@ func (m *maker) startHosts(s Settings, shares ...int) {
 	m.p.Set, m.p.Steps, m.p.Nodes = s, nil, []int{2, 3, 3, 5}[shape]
 	m.warm, m.span = loadTime, m.between(200*time.Millisecond, 1200*time.Millisecond)
 	m.eachWay(func(a, b int) {
-		m.add(0, "delay", a, b, m.between(100*time.Microsecond, 5*time.Millisecond).Round(10*time.Microsecond))
+		m.add(0, "delay", a, b, m.between(100*time.Microsecond, maxDelay).Round(10*time.Microsecond))
 	})
 	late := m.chance(30)
 	for n := 1; n <= m.p.Nodes; n++ {
