@@ -147,7 +147,8 @@ func testDefaultService(t *testing.T, packages []string) {
 		"invited: lateral 600, active", "alone: doctor 0", "the other host has before", "first host: doctor 0, check 0, cluster 0",
 		"ports: tcp * 7462", "rebooted: active, before, after", "the other host is back with after",
 		"upgrade advises 1, runs 1.0.0", "removed: inactive, kept cache.ccf cluster.secret\n", "purged again: 0 left",
-		"joined: active, enabled, has after", "joined host: doctor 0, check 0", "end")
+		"joined: active, enabled, has after", "joined host: doctor 0, check 0",
+		"left: inactive, disabled, the other misses 0", "back: active, has after", "end")
 }
 
 func testInstances(t *testing.T, packages []string) {

@@ -26,7 +26,7 @@ var memoryConditions = []*Condition{
 		Sentence: "{node}: {value}",
 		Why:      "keys with a lifetime are evicted",
 		Remedy:   memoryRemedy,
-		Find:     memoryIs(func(m *cache.MemoryStatus) bool { return m.Full && !m.Refusing }),
+		Find:     memoryIs(func(m *cache.MemoryStatus) bool { return m.Full && !refuses(m) }),
 		Delay:    5 * time.Minute, Alert: Alert{"LateralMemoryFull", "lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0",
 			"{{ $labels.instance }} is at its memory limit",
 			`Keys with a lifetime are evicted, caches before sessions. The largest region is {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.`},
@@ -36,12 +36,14 @@ var memoryConditions = []*Condition{
 		Sentence: "{node}: {value}",
 		Why:      "writes that need memory are refused",
 		Remedy:   memoryRemedy,
-		Find:     memoryIs(func(m *cache.MemoryStatus) bool { return m.Refusing }),
+		Find:     memoryIs(refuses),
 		Delay:    time.Minute, Alert: Alert{"LateralMemoryRefusing", "lateral_memory_refusing == 1 or rate(lateral_memory_refusals_total[5m]) > 0",
 			"{{ $labels.instance }} refuses writes for lack of memory",
 			"Nothing is left to evict; lateral stats names what fills it. Remove keys, or raise maxmemory on all nodes."},
 	},
 }
+
+func refuses(m *cache.MemoryStatus) bool { return m.Refusing || m.RefusedLately }
 
 func memoryIs(troubled func(*cache.MemoryStatus) bool) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
@@ -83,7 +85,7 @@ func MemoryTrouble(m *cache.MemoryStatus) string {
 	switch {
 	case m.Refusing && m.Peer != "":
 		return "memory is full at " + textfmt.Escape(m.Peer) + ", so writes are refused"
-	case m.Refusing:
+	case refuses(m):
 		return "memory is full and nothing can be evicted, so writes are refused"
 	case m.Full && m.SessionEvictions > 0:
 		return "memory is full, and keys with a lifetime are evicted, among them " + textfmt.Count(int(m.SessionEvictions), "session")

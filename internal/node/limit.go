@@ -42,12 +42,13 @@ type limiter struct {
 	budget *store.Budget
 	poke   chan struct{} // has room for one: a report has changed
 
-	limit    atomic.Int64                 // 0 is none
-	fullPeer atomic.Pointer[string]       // the peer for which writes are refused, or nil
-	smallest atomic.Pointer[smallestCopy] // never nil
-	peerFull atomic.Bool                  // a peer evicts or refuses
-	overhead atomic.Int64                 // see SetMemoryOverhead; a part of the budget's sum
-	refusals atomic.Uint64
+	limit     atomic.Int64                 // 0 is none
+	fullPeer  atomic.Pointer[string]       // the peer for which writes are refused, or nil
+	smallest  atomic.Pointer[smallestCopy] // never nil
+	peerFull  atomic.Bool                  // a peer evicts or refuses
+	overhead  atomic.Int64                 // see SetMemoryOverhead; a part of the budget's sum
+	refusals  atomic.Uint64
+	refusedAt atomic.Int64 // when (ms) this node or a peer last had nothing to evict
 
 	setting sync.Mutex // held to change the limit
 }
@@ -207,6 +208,9 @@ func (n *Node) exchangeReports() store.Pressure {
 	for _, m := range n.regions.memories() {
 		m.Table().ReviewOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Name()+"\n"))
 	}
+	if max(own, highest) >= store.Refusing {
+		l.refusedAt.Store(n.now())
+	}
 	l.fullPeer.Store(full)
 	l.peerFull.Store(highest >= store.Full)
 	l.budget.SendReads(max(own, highest) >= store.HalfFull)
@@ -237,6 +241,9 @@ func stopsWrites(peer mesh.Memory, limit int64) bool {
 	return pressure >= store.Overfull || (pressure == store.Refusing && smaller)
 }
 
+// refusalMemory bridges the moments in which a garbage collection has made room for a few writes.
+const refusalMemory = 10 * time.Second
+
 // Memory returns the memory limit and what counts against it.
 func (n *Node) Memory() cache.MemoryStatus {
 	l := &n.limiter
@@ -252,6 +259,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	if !l.budget.AdmitCopy() && !st.Refusing {
 		st.Full, st.Refusing, st.Peer = true, true, l.smallest.Load().host
 	}
+	st.RefusedLately = st.Full && n.now()-l.refusedAt.Load() < refusalMemory.Milliseconds()
 	st.Evictions, st.SessionEvictions = l.budget.Evictions()
 	for _, r := range n.regions.all() {
 		used := cache.RegionMemory{Region: r.Name()}

@@ -5,6 +5,7 @@ package resp_test
 import (
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -128,5 +129,28 @@ func TestInvitedHostFoundsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		dialogue(c.Client(2), "SET k v -> OK")
+	})
+}
+
+func TestRefusedWritesShowOnEveryHost(t *testing.T) {
+	limit := func(host int, config *lateral.Config) { config.MaxMemory = int64(host) * 16 << 20 }
+	cluster.Run(t, cluster.Options{ConfigureNode: limit}, func(c *cluster.Cluster) {
+		expect := func(want bool) {
+			time.Sleep(2 * time.Second)
+			for host, n := range c.Nodes {
+				if m := n.Memory(); m.RefusedLately != want {
+					t.Errorf("host %d, want %v: %+v", host, want, m)
+				}
+			}
+		}
+		client := c.Client(2)
+		for i := range 200 {
+			client.Do("SET", strconv.Itoa(i), strings.Repeat("x", 60_000))
+		}
+		expect(true)
+		client.Expect("#2", "DEL", "0", "1")
+		expect(true)
+		client.Expect("OK", "FLUSHALL")
+		expect(false)
 	})
 }

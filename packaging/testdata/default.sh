@@ -144,6 +144,10 @@ second_boot() {
 	wait_for lateral mesh --nodes 2
 	say "joined: $(active), $(enabled), has $(redis-cli get after)"
 	say "joined host: doctor $(status lateral doctor), check $(status lateral config check)"
+	lateral leave
+	say "left: $(active), $(enabled), the other misses $(status far lateral forget)"
+	lateral join - </root/invitation
+	say "back: $(active), has $(redis-cli get after)"
 	kill $far_pid
 	wait $far_pid
 	say end
