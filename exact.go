@@ -19,7 +19,7 @@ var ErrLockLost = errors.New("lock is no longer held")
 
 // A Lock is a key of a region with Mode=ordered or Mode=exact that one caller in the cluster holds for
 // a limited time. It excludes, and is excluded by, SET key value NX of Redis clients. In an ordered
-// region each side of a partition can have a holder.
+// region of two hosts, each can have a holder once a partition has outlasted TakeoverAfter.
 type Lock struct {
 	b     *node.Region
 	key   string

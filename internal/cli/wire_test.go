@@ -24,7 +24,7 @@ func TestWire(t *testing.T) {
 		return string(data)
 	}
 	sources := ""
-	for _, pattern := range []string{"internal/mesh/*.go", "internal/mesh/*/*.go", "internal/order/*/*.go"} {
+	for _, pattern := range []string{"internal/mesh/*.go", "internal/mesh/*/*.go", "internal/order/transport/*.go"} {
 		paths, _ := fs.Glob(os.DirFS(root), pattern)
 		for _, path := range paths {
 			sources += read(path)
