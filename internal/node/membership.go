@@ -18,6 +18,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"unicode/utf8"
 
 	"lateral/ccf"
 	"lateral/internal/mesh"
@@ -78,6 +79,9 @@ func (n *Node) claimDataDir() error {
 	text, err := vfs.ReadFile(n.fs, path)
 	if err == nil {
 		err = json.Unmarshal(text, &was)
+	}
+	if !utf8.Valid(text) { // which the decoder lets pass, as another key or another cluster's name
+		err = errors.New("the file is damaged")
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
