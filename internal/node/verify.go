@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 )
 
 // Verify compares the replicas of a region, or with "" of every replicated or observed region, on
@@ -82,6 +83,28 @@ func (e *endpoint) verify(ctx context.Context, m *memoryEngine, repair bool) cac
 		}
 	}
 	return v
+}
+
+// isWitnessOf is survey.Config.Witness.
+func (e *endpoint) isWitnessOf(process cache.NodeID, region string) bool {
+	r := e.n.regions.lookup(region)
+	if e.order == nil || !e.order.HasViews() || r == nil || r.Mode() != coherence.Ordered {
+		return false
+	}
+	for _, h := range e.order.View().Hosts {
+		if h.Process == process {
+			return h.Witness
+		}
+	}
+	return false
+}
+
+// awaitCommitted is survey.Config.Committed.
+func (e *endpoint) awaitCommitted(ctx context.Context) error {
+	if e.order == nil {
+		return nil
+	}
+	return e.order.AwaitRead(ctx, e.order.UncommittedAny())
 }
 
 // verifyObserved says what Java nodes disagree on, as far as can be heard.

@@ -44,6 +44,9 @@ func TestWitnessHoldsNothing(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		expectProblems(t, c.Nodes[3].Node)
+		if v, err := c.Nodes[2].Verify(c.T.Context(), "", false); err != nil || v.Verdict != cache.Equal {
+			t.Errorf("the copies beside a witness: %+v, %v", v, err)
+		}
 	})
 }
 

@@ -98,7 +98,10 @@ func (in *Inspector) delivered(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	if in.committed == nil {
+		return nil
+	}
+	return in.committed(ctx)
 }
 
 // logged returns when every change that has a version by now is in the log. A range removal is

@@ -72,6 +72,9 @@ func (v *verifying) run(ctx context.Context) {
 	case v.r == nil:
 		v.because("this node has no region %s", v.Region)
 		return
+	case v.in.isWitness(v.in.c.Node, v.Region):
+		v.because("this host is a witness, and has no copy to compare")
+		return
 	case v.r.Digest() == nil || !knows:
 		v.because("this region is not replicated: each node holds what it loaded itself, so there is nothing to compare")
 		return
@@ -109,6 +112,7 @@ func (v *verifying) gather() {
 	in := v.in
 	var missing []cache.VerifyMember
 	v.links, _ = in.roster.ReplicaLinks(v.Region)
+	v.links = slices.DeleteFunc(v.links, func(l *mesh.Link) bool { return in.isWitness(l.Member().Node(), v.Region) })
 	known := map[cache.NodeID]bool{in.mesh.ID(): true}
 	for _, l := range v.links {
 		known[l.Member().ID()] = true
@@ -154,7 +158,11 @@ func (in *Inspector) elsewhere(member cache.NodeID, region string) bool {
 		return false
 	}
 	l := p.Link()
-	return p.IsWithout(region) || (l != nil && !l.Receives())
+	return p.IsWithout(region) || in.isWitness(p.Node(), region) || (l != nil && !l.Receives())
+}
+
+func (in *Inspector) isWitness(process cache.NodeID, region string) bool {
+	return in.witness != nil && in.witness(process, region)
 }
 
 // unlike is the result of the first comparison with a peer.
