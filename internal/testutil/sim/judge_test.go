@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"testing"
+	"time"
 
 	"github.com/anishathalye/porcupine"
 )
@@ -22,6 +23,45 @@ func TestUndecidedHistoryFails(t *testing.T) {
 		}
 		if err := checkLinearizable(redisObject, history, c.limit); !errors.Is(err, c.want) {
 			t.Errorf("8 open increments that end in %s, within %d steps: %v, want %v", c.final, c.limit, err, c.want)
+		}
+	}
+}
+
+func TestReadsDoNotGoBackwards(t *testing.T) {
+	for second, right := range map[string]bool{"1": true, "nil": false} {
+		c := &cluster{ordered: orderedRun{calls: []*call{
+			{object: "count", kind: increment, reply: "1", began: 0, ended: 9},
+			{object: "count", kind: read, reply: "1", began: 1, ended: 2},
+			{object: "count", kind: read, reply: second, began: 3, ended: 4},
+		}}}
+		c.judgeLinearizable(nil)
+		if (len(c.broken) == 0) != right {
+			t.Errorf("1 and then %s: the verdict is %q", second, c.broken)
+		}
+	}
+}
+
+func TestServiceIsJudged(t *testing.T) {
+	const s = time.Second
+	healthy, cutOff := &life{}, &life{}
+	cut := &episode{period: period{0, 10 * s}, troubles: []trouble{{pause: pauseForSilence, sick: []*life{cutOff}}}}
+	c := &cluster{ordered: orderedRun{episodes: []*episode{cut}}}
+	for name, x := range map[string]struct {
+		call
+		right bool
+	}{
+		"the majority goes on":         {call{life: healthy, ended: 3 * s}, true},
+		"the majority is late":         {call{life: healthy, ended: 4 * s}, false},
+		"the majority hangs up":        {call{life: healthy, err: errKilled}, false},
+		"the minority waits":           {call{life: cutOff, ended: 10 * s}, true},
+		"the minority goes on waiting": {call{life: cutOff, ended: 14 * s}, false},
+		"the minority gives up":        {call{life: cutOff, ended: 4 * s, reply: "-LOADING"}, true},
+		"the minority refuses at once": {call{life: cutOff, reply: "-LOADING"}, false},
+		"a read takes a round trip":    {call{life: healthy, object: "idle", began: 11 * s, ended: 11*s + maxDelay}, false},
+	} {
+		x.kind, x.ready = read, true
+		if why := c.poorService(&x.call); (why == "") != x.right {
+			t.Errorf("%s: the verdict is %q", name, why)
 		}
 	}
 }
