@@ -95,7 +95,7 @@ type recorder struct {
 // store waits for the disk, unless that has failed to keep up already.
 func (r *recorder) store(latest record, patience time.Duration) {
 	r.latest = latest
-	if r.result != nil && len(r.result) > 0 {
+	if len(r.result) > 0 {
 		r.await(patience)
 	}
 	if r.save == nil || r.result != nil || r.stored == latest || time.Now().Before(r.retryAt) {
