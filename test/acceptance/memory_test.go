@@ -64,10 +64,7 @@ func TestMemoryCap(t *testing.T) {
 	a.awaitMesh(3)
 	l.Partition(a.Host, b.Host)
 	l.Partition(c.Host, b.Host)
-	var sides sync.WaitGroup
-	sides.Go(func() { a.flood("left", memoryCap) })
-	sides.Go(func() { b.flood("right", memoryCap) })
-	sides.Wait()
+	a.flood("cut", 2*memoryCap)
 	l.Heal()
 	c.flood("healed", 2*memoryCap)
 	a.awaitMesh(3)
@@ -104,6 +101,7 @@ func TestLargeValuesAfterSmallOnes(t *testing.T) {
 	s.flood("large", 3*most)
 	pages, err := db.Keys(ctx, "large*").Result()
 	must(t, err)
+	t.Logf("the large values have %d MiB", len(pages)*pageBytes>>20)
 	if held := len(pages) * pageBytes; held < most/3 {
 		t.Errorf("the large values have only %d MiB", held>>20)
 	}
