@@ -129,7 +129,7 @@ func (e *endpoint) registerProtocols() {
 	e.voters = lease.NewVoters(e.mesh)
 	e.repairer = repair.New(e.mesh, e.repairConfig())
 	e.fetcher = fetch.New(e.mesh, fetch.Config{Timeout: e.c.SocketTimeOut, Unmerged: e.repairer.Unmerged})
-	e.inspector = survey.New(e.mesh, survey.Config{Probe: e.surveyed, History: e.n.answerPeer, Witness: e.isWitnessOf, Committed: e.awaitCommitted})
+	e.inspector = survey.New(e.mesh, survey.Config{Probe: e.surveyed, History: e.n.answerPeer, Hosts: e.hostsToVerify, Committed: e.awaitCommitted})
 }
 
 // newID returns the id by which others know the endpoint.

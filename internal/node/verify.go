@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
+	"lateral/internal/mesh/survey"
 )
 
 // Verify compares the replicas of a region, or with "" of every replicated or observed region, on
@@ -85,18 +86,16 @@ func (e *endpoint) verify(ctx context.Context, m *memoryEngine, repair bool) cac
 	return v
 }
 
-// isWitnessOf is survey.Config.Witness.
-func (e *endpoint) isWitnessOf(process cache.NodeID, region string) bool {
+// hostsToVerify is survey.Config.Hosts.
+func (e *endpoint) hostsToVerify(region string) (hosts []survey.Host) {
 	r := e.n.regions.lookup(region)
 	if e.order == nil || !e.order.HasViews() || r == nil || r.Mode() != coherence.Ordered {
-		return false
+		return nil
 	}
 	for _, h := range e.order.View().Hosts {
-		if h.Process == process {
-			return h.Witness
-		}
+		hosts = append(hosts, survey.Host{Name: h.Name, Process: h.Process, Witness: h.Witness})
 	}
-	return false
+	return hosts
 }
 
 // awaitCommitted is survey.Config.Committed.

@@ -56,6 +56,9 @@ func TestHostIsMissingUntilRemoved(t *testing.T) {
 		c.Isolate(3)
 		time.Sleep(5 * time.Minute)
 		expectProblems(t, c.Nodes[2].Node, "host-missing")
+		if v, err := c.Nodes[2].Verify(c.T.Context(), "", false); err != nil || v.Verdict != cache.Unknown {
+			t.Errorf("the copies without one: %+v, %v", v, err)
+		}
 		expectProblems(t, c.Nodes[3].Node, "host-missing", "host-missing", "no-majority")
 		if _, err := c.Nodes[3].RemoveHost(c.T.Context(), "h1"); !errors.Is(err, cache.ErrHostsUnchanged) {
 			t.Errorf("a minority removes a host: %v", err)

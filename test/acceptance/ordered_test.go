@@ -62,7 +62,7 @@ func TestOneOrder(t *testing.T) {
 			r.stop()
 			r.history.check(t)
 			for _, h := range r.Copies() {
-				h.Lateral("verify")
+				h.Lateral("verify", "RespDB0")
 			}
 			must(t, errors.Join(r.late...))
 		})

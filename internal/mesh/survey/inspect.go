@@ -33,10 +33,17 @@ type Config struct {
 	Probe func(ctx context.Context) cache.Surveyed
 	// History answers Inspector.History of a peer; both are JSON.
 	History func(request []byte) ([]byte, error)
-	// Witness reports whether a process has a region only to vote on it. It may be nil.
-	Witness func(process cache.NodeID, region string) bool
+	// Hosts returns the agreed list of hosts of a region, or nil if it has none. It may be nil.
+	Hosts func(region string) []Host
 	// Committed waits until the changes that do not travel by the mesh's log are on all copies. It may be nil.
 	Committed func(ctx context.Context) error
+}
+
+// A Host is an entry in a list of hosts.
+type Host struct {
+	Name    string
+	Process cache.NodeID
+	Witness bool
 }
 
 // endpoint is what an Inspector uses of a mesh.Mesh.
@@ -58,7 +65,7 @@ type Inspector struct {
 
 	probe     func(context.Context) cache.Surveyed
 	history   func([]byte) ([]byte, error)
-	witness   func(cache.NodeID, string) bool
+	hosts     func(string) []Host
 	committed func(context.Context) error
 	requests  *mesh.Requests[*response]
 	pending   func(*mesh.Link) *atomic.Int64 // requests of the peer being processed
@@ -67,7 +74,7 @@ type Inspector struct {
 // New registers inspection with a mesh that is not running yet.
 func New(m *mesh.Mesh, c Config) *Inspector {
 	in := &Inspector{mesh: m, c: m.Config(), roster: m.Roster(), frontier: m.Frontier(), dialer: m.Dialer(),
-		probe: c.Probe, history: c.History, witness: c.Witness, committed: c.Committed}
+		probe: c.Probe, history: c.History, hosts: c.Hosts, committed: c.Committed}
 	in.requests = mesh.NewRequests[*response](m)
 	in.pending = mesh.PerLink(m, func(*mesh.Link) *atomic.Int64 { return new(atomic.Int64) })
 	m.Handle(

@@ -60,6 +60,7 @@ type verifying struct {
 	cache.RegionVerdict
 	in       *Inspector
 	r        mesh.Region
+	hosts    []Host
 	links    []*mesh.Link
 	suspects map[string]bool
 	again    bool
@@ -67,12 +68,15 @@ type verifying struct {
 
 func (v *verifying) run(ctx context.Context) {
 	v.r = v.in.mesh.Held(v.Region)
+	if v.in.hosts != nil {
+		v.hosts = v.in.hosts(v.Region)
+	}
 	own, knows := v.r.(Knower)
 	switch {
 	case v.r == nil:
 		v.because("this node has no region %s", v.Region)
 		return
-	case v.in.isWitness(v.in.c.Node, v.Region):
+	case v.isWitness(v.in.c.Node):
 		v.because("this host is a witness, and has no copy to compare")
 		return
 	case v.r.Digest() == nil || !knows:
@@ -112,11 +116,15 @@ func (v *verifying) gather() {
 	in := v.in
 	var missing []cache.VerifyMember
 	v.links, _ = in.roster.ReplicaLinks(v.Region)
-	v.links = slices.DeleteFunc(v.links, func(l *mesh.Link) bool { return in.isWitness(l.Member().Node(), v.Region) })
+	v.links = slices.DeleteFunc(v.links, func(l *mesh.Link) bool { return v.isWitness(l.Member().Node()) })
 	known := map[cache.NodeID]bool{in.mesh.ID(): true}
 	for _, l := range v.links {
 		known[l.Member().ID()] = true
 		v.Members = append(v.Members, cache.VerifyMember{Name: l.Member().Name(), ID: l.Member().ID().String()})
+	}
+	if v.hosts != nil {
+		v.gatherMissing()
+		return
 	}
 	for _, p := range in.c.Directory.Peers() {
 		if known[p.ID] || !p.Receive || (p.ID != 0 && in.elsewhere(p.ID, v.Region)) {
@@ -158,11 +166,22 @@ func (in *Inspector) elsewhere(member cache.NodeID, region string) bool {
 		return false
 	}
 	l := p.Link()
-	return p.IsWithout(region) || in.isWitness(p.Node(), region) || (l != nil && !l.Receives())
+	return p.IsWithout(region) || (l != nil && !l.Receives())
 }
 
-func (in *Inspector) isWitness(process cache.NodeID, region string) bool {
-	return in.witness != nil && in.witness(process, region)
+func (v *verifying) isWitness(process cache.NodeID) bool {
+	return slices.ContainsFunc(v.hosts, func(h Host) bool { return h.Witness && h.Process == process })
+}
+
+// gatherMissing adds the listed copies that have no link. No other process can return with elements.
+func (v *verifying) gatherMissing() {
+	for _, h := range v.hosts {
+		linked := slices.ContainsFunc(v.in.roster.Linked(), func(p *mesh.Member) bool { return p.Node() == h.Process })
+		if !linked && !h.Witness && h.Process != v.in.c.Node {
+			v.because("%s is not linked: what it holds is unknown", h.Name)
+			v.Members = append(v.Members, cache.VerifyMember{Name: h.Name, ID: h.Process.String(), Why: "it is not linked"})
+		}
+	}
 }
 
 // unlike is the result of the first comparison with a peer.
