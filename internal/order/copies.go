@@ -290,6 +290,15 @@ func (o *Order) SendLog(to cache.NodeID, l Link, emit replica.Emit) {
 // keptForAbsent is how long the whole log is kept for a host that is absent, which spares it a refill.
 const keptForAbsent = 24 * time.Hour
 
+// trimLongLog does not wait for the next review, until which a burst of writes would fill the log's share of memory.
+func (o *Order) trimLongLog() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.HasViews() {
+		o.trimLog()
+	}
+}
+
 func (o *Order) trimLog() {
 	needed := o.log.Committed()
 	for _, f := range o.followers {

@@ -119,10 +119,17 @@ func (o *Order) Run(ctx context.Context) error {
 	defer serving.Wait()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	var long <-chan struct{}
+	if o.host.Records != nil {
+		long = o.host.Records.Long()
+	}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
+		case <-long:
+			o.trimLongLog()
+			continue
 		case <-o.poke:
 		case <-timer.C:
 		}
