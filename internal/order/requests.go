@@ -78,6 +78,9 @@ func statusOf(err error) status {
 // Local reports whether the request is of this member.
 func (r *Request) Local() bool { return r.from == nil }
 
+// Relayed reports whether the origin is not a current copy, and so sends its reads too.
+func (r *Request) Relayed() bool { return r.order.HasViews() && !r.order.View().IsCurrent(r.node) }
+
 // Answer has a reply sent when the group is committed. It keeps the reply.
 func (r *Request) Answer(reply []byte) {
 	if invariant.Enabled {

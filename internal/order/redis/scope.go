@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 
@@ -206,6 +207,10 @@ func (s *scope) runUnit(u *forward.Unit) error {
 	if err != nil {
 		return err
 	}
+	if s.request.Relayed() && !slices.ContainsFunc(requests, mayWrite) {
+		defer s.limitReply(s.Out.Limit, nil)
+		s.limitReply(s.Out.Limit/relayedPart, errRelayedTooLong)
+	}
 	ks.Hits, ks.Misses = 0, 0
 	ks.ReadClock()
 	refusal := CheckReplicasOfAll(ks, requests)
@@ -231,6 +236,16 @@ func (s *scope) runUnit(u *forward.Unit) error {
 	ks.EndRequest()
 	return s.cancellation()
 }
+
+// relayedPart is the part of the limit that the reply to a relayed read may have. A reply is copied several times on
+// its way to the link, outside the clients' budget, so a host that returns could else exhaust the primary's memory.
+const relayedPart = 8
+
+var errRelayedTooLong = fmt.Errorf("%w: the reply is too long to be fetched from the primary", cache.ErrLoading)
+
+func (s *scope) limitReply(limit int, tooLong error) { s.Out.Limit, s.Out.TooLong = limit, tooLong }
+
+func mayWrite(q command.Request) bool { return q.Command.Has(command.Write) }
 
 func needsMemory(q command.Request) bool { return q.Command.Has(command.DenyOOM) }
 

@@ -19,6 +19,8 @@ type Writer struct {
 	Failed func(text string)
 	// Limit bounds the bytes of a reply that is made of many values; 0: no limit. See CheckSize.
 	Limit int
+	// TooLong, if it is not nil, is the error for a reply that exceeds Limit.
+	TooLong error
 	// Room, if it is not nil, is asked before a string makes the buffer grow.
 	Room Room
 
@@ -74,6 +76,9 @@ func (w *Writer) Allows(size int) error {
 }
 
 func (w *Writer) tooLong() error {
+	if w.TooLong != nil {
+		return w.TooLong
+	}
 	return OverLimit("the answer would have more than %d MiB: ask for less at once", w.Limit>>20)
 }
 
