@@ -138,10 +138,14 @@ func (c *joinCmd) checkDirection(ctx context.Context, m *member, v invitation.In
 		return nil
 	}
 	if address != "" {
-		if v.Keys(ctx, address) != 0 {
+		switch theirs := v.Keys(ctx, address); {
+		case theirs > 0:
 			return nil
+		case theirs == 0:
+			state = "is empty"
+		default:
+			state = "does not say how many it has"
 		}
-		state = "is empty"
 	}
 	return &console.Problem{Saw: fmt.Sprintf("this host has %s, and cluster %s %s", console.Count(keys, "key"), v.Cluster, state),
 		Why: "a host that joins takes the cluster's data in place of its own; nothing was changed",
@@ -152,7 +156,8 @@ func (c *joinCmd) checkDirection(ctx context.Context, m *member, v invitation.In
 func (c *joinCmd) update(ctx context.Context, s *console.Streams, m *member, v invitation.Invitation) (restart bool, err error) {
 	l, removed := m.endpoint.Lateral, isRemoved(&m.status)
 	settings := invitation.HostSettings(c.Witness && !l.Witness, c.Ephemeral && !l.Ephemeral, "")
-	if len(settings) > 0 && m.node != nil && !removed {
+	dropsKeys := c.Witness && !l.Witness && m.storedKeys(ctx) > 0
+	if len(settings) > 0 && (m.node != nil || dropsKeys) && !removed {
 		return false, &console.Problem{Saw: "this host is a part of cluster " + v.Cluster + " in another role", Why: "nothing was changed",
 			Do: "run lateral leave, and then this command again"}
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 
 	"lateral/cache"
 	"lateral/internal/console"
@@ -50,6 +51,10 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 		return &console.Problem{Saw: "this host is in no cluster", Do: "lateral stop ends its node"}
 	}
 	last := len(node.Status.Order.Hosts) == 1 && node.Status.Order.IsPrimary
+	if !last && hasOnlyCopy(node.Status.Order) {
+		return &console.Problem{Saw: "no other host in reach has the latest writes", Why: "they would leave with this one; nothing was changed",
+			Do: "start another host and wait until it is ready; or run lateral remove for all others, and this one keeps the data"}
+	}
 	files, unfit := c.standaloneFiles(node)
 	if last && unfit != nil {
 		return &console.Problem{Saw: "this is the last host, and " + unfit.Error(), Do: "start it without the cluster's settings; it keeps the data"}
@@ -65,6 +70,10 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 		return nil
 	}
 	return release(ctx, s, files, last)
+}
+
+func hasOnlyCopy(st *cache.OrderStatus) bool {
+	return st.IsPrimary && !slices.ContainsFunc(st.Hosts, func(h cache.HostStatus) bool { return h.State == cache.HostCurrent && !h.Primary && !h.Witness })
 }
 
 func (c *leaveCmd) leave(ctx context.Context, s *console.Streams, node inspect.Answer) error {

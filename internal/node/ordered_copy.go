@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -58,10 +59,22 @@ func (c orderedCopy) Apply(changes []replica.Change) error {
 			if err := m.applyLogged(now, changes[:count]); err != nil {
 				return err
 			}
+		} else if err := c.checkShared(name); err != nil {
+			return err
 		}
 		changes = changes[count:]
 	}
 	return nil
+}
+
+// checkShared fails unless a region of the log that is not ordered here gets its keys in another way. A host
+// without them must not count as a copy: as the primary it would refill the others with nothing.
+func (c orderedCopy) checkShared(name string) error {
+	r := c.n.regions.lookup(name)
+	if r != nil && (r.Mode().Replicated() || r.Mode().Consensus()) {
+		return nil
+	}
+	return fmt.Errorf("region %.200s is ordered in the cluster, and not here; give it Mode=ordered", name)
 }
 
 func (m *memoryEngine) applyLogged(now int64, changes []replica.Change) error {
@@ -80,7 +93,7 @@ func (m *memoryEngine) applyLogged(now int64, changes []replica.Change) error {
 func (c orderedCopy) Restore(kind byte, change *cache.Change) error {
 	m := c.orderedRegion(change.Region)
 	if m == nil {
-		return nil
+		return c.checkShared(change.Region)
 	}
 	c.n.noteOrdered(&change.Element)
 	m.awaitDisks()

@@ -325,3 +325,15 @@ func TestOrderedBurstCostsNoCopy(t *testing.T) {
 		}
 	})
 }
+
+func TestHostWithoutARegionIsNoCopy(t *testing.T) {
+	inOrderedCluster(t, 1, func(c *cluster.Cluster) {
+		inDatabase(c, 1, "1").Expect("OK", "SET", "k", "v")
+		c.File = cluster.Same(strings.Replace(orderedFile, "B.cacheattributes.Mode=ordered", "B.cacheattributes.Mode=local", 1))
+		c.Start(2)
+		time.Sleep(5 * time.Second)
+		if why := fmt.Sprint(c.Nodes[2].Ready()); !strings.Contains(why, "region B is ordered in the cluster") {
+			t.Errorf("its readiness is %s", why)
+		}
+	})
+}

@@ -39,7 +39,7 @@ func DataFiles(dir string) (names []string) {
 	return names
 }
 
-var dataFile = regexp.MustCompile(`^\d{8,}\.(log|snapshot)$`)
+var dataFile = regexp.MustCompile(`^(\d{8,}\.(log|snapshot)|[01]\.tail)$`)
 
 // FilesDir returns where a service with these options keeps its data.
 func (o *Options) FilesDir() (string, error) {
