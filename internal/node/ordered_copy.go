@@ -71,7 +71,7 @@ func (c orderedCopy) Apply(changes []replica.Change) error {
 // without them must not count as a copy: as the primary it would refill the others with nothing.
 func (c orderedCopy) checkShared(name string) error {
 	r := c.n.regions.lookup(name)
-	if r != nil && (r.Mode().Replicated() || r.Mode().Consensus()) {
+	if r != nil && r.Mode() != coherence.Local && !r.Mode().Invalidated() {
 		return nil
 	}
 	return fmt.Errorf("region %.200s is ordered in the cluster, and not here; give it Mode=ordered", name)
