@@ -47,7 +47,7 @@ step_race() {
   local packages
   seeded
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/((test|benchmarks|packaging)(/.*)?|ccf|javaser|internal/(jcs|plot))$')
-  with_race "${packages[@]}"
+  with_race lateral/internal/resp "${packages[@]}" # the longest first, so that it does not run alone at the end
 }
 
 step_lint() {

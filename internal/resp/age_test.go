@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/vfs"
 )
@@ -63,6 +64,9 @@ func TestFourHundredDays(t *testing.T) {
 	}
 	for name, story := range stories {
 		t.Run(name, func(t *testing.T) {
+			if lab.Race() && len(story.on) < 3 {
+				t.Skip("the story with restarts has the same goroutines")
+			}
 			t.Parallel()
 			inAgingCluster(t, story.hosts, invited, func(c *agingCluster) {
 				c.writeLasting(c.lastHost())

@@ -39,6 +39,7 @@ func search(t *testing.T, w *world, events int) (runs int) {
 }
 
 func TestSearch(t *testing.T) {
+	lab.Sequential(t)
 	for _, kinds := range []string{"dd", "ddw", "ddd"} {
 		t.Run(kinds, func(t *testing.T) {
 			t.Parallel()
@@ -58,6 +59,7 @@ var (
 
 // Long runs, with more faults and hosts than the search can afford.
 func TestRandomWalks(t *testing.T) {
+	lab.Sequential(t)
 	for _, kinds := range []string{"dd", "ddw", "ddd", "dde", "dddd", "ddddd"} {
 		t.Run(kinds, func(t *testing.T) {
 			t.Parallel()
