@@ -44,6 +44,7 @@ type client struct {
 	lastActive                atomic.Int64 // Server.second of the last request
 	unauthenticatedSince      atomic.Int64 // Server.second plus one; 0: it is authenticated
 	readOnly                  atomic.Bool  // its user may only read
+	killed                    atomic.Bool  // by CLIENT KILL; it is no longer listed, though its goroutine may not have ended
 	subscribed                atomic.Bool  // it is never closed as idle
 	monitoring                atomic.Bool  // it is one of Server.monitors
 	waiting                   atomic.Bool  // it is blocked, paused or waits for a load, and so not idle

@@ -141,7 +141,7 @@ func runClientList(c *client, args [][]byte) (err error) {
 	if err != nil {
 		return err
 	}
-	all := c.server.allClients()
+	all := c.server.listedClients()
 	slices.SortFunc(all, func(a, b *client) int { return cmp.Compare(a.id, b.id) })
 	var b strings.Builder
 	for _, other := range all {
@@ -163,7 +163,7 @@ func runClientKill(c *client, args [][]byte) error {
 		return err
 	}
 	var killed int64
-	for _, other := range c.server.allClients() {
+	for _, other := range c.server.listedClients() {
 		spared := slices.ContainsFunc(filters, func(selected clientFilter) bool { return !selected(other) })
 		if spared || (skipMe && other == c) {
 			continue
@@ -176,7 +176,7 @@ func runClientKill(c *client, args [][]byte) error {
 }
 
 func killByAddress(c *client, addr string) error {
-	for _, other := range c.server.allClients() {
+	for _, other := range c.server.listedClients() {
 		if other.String() == addr {
 			kill(c, other)
 			c.out.OK()
@@ -191,6 +191,7 @@ func kill(caller, other *client) {
 	if other == caller {
 		caller.closing = true
 	} else {
+		other.killed.Store(true)
 		other.conn.Close()
 	}
 }
@@ -243,4 +244,8 @@ func parseKillFilter(word, value []byte) (clientFilter, error) {
 		return func(c *client) bool { return c.localAddr() == text }, nil
 	}
 	return nil, command.ErrSyntax
+}
+
+func (s *Server) listedClients() []*client {
+	return slices.DeleteFunc(s.allClients(), func(c *client) bool { return c.killed.Load() })
 }
