@@ -51,6 +51,8 @@ type Log struct {
 	grouping bool     // see Group
 	group    int      // of room, the bytes that the open group has allocated
 	excess   int      // by which room may exceed the limit, for a large group
+	retained uint64   // see Retain
+	loan     int
 	numbers  map[string]uint64
 	names    []string
 	last     uint64        // the region of the last change, which mostly is that of the next
@@ -87,12 +89,52 @@ func (l *Log) SetLimit(limit int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.limit = limit
+	l.fitLocked()
+}
+
+// Retain lets the log exceed its limit by some bytes for the changes from a number on. These bytes also bound
+// what is kept of a large group.
+func (l *Log) Retain(from uint64, bytes int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.retained, l.loan = from, bytes
+	if !l.grouping {
+		l.excess = min(l.excess, l.limit+bytes)
+	}
+	l.fitLocked()
+}
+
+// BytesFrom returns the size of the chunks that have the changes from a number on.
+func (l *Log) BytesFrom(from uint64) (bytes int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, k := range slices.Backward(l.chunks) {
+		if k.first+k.count <= from {
+			break
+		}
+		bytes += len(k.buf)
+	}
+	return bytes
+}
+
+// mustDrop reports whether the oldest chunk has to make room for some bytes.
+func (l *Log) mustDrop(oldest *chunk, bytes int) bool {
+	beyond := l.excess
+	if oldest.first+oldest.count > l.retained {
+		beyond = max(beyond, l.loan)
+	}
+	return l.room+bytes > l.limit+beyond && !l.isPinned(oldest)
+}
+
+func (l *Log) fitLocked() {
 	drop := 0
-	for l.room > limit+l.excess && drop < len(l.chunks)-1 && !l.isPinned(l.chunks[drop]) {
+	for drop < len(l.chunks)-1 && l.mustDrop(l.chunks[drop], 0) {
 		l.release(l.chunks[drop])
 		drop++
 	}
-	l.chunks = slices.Clone(l.chunks[drop:])
+	if drop > 0 {
+		l.chunks = slices.Clone(l.chunks[drop:])
+	}
 	if invariant.Enabled {
 		l.checkChunks()
 	}
@@ -215,7 +257,7 @@ func (l *Log) chunk(n int) *chunk {
 	}
 	l.allowFor(size)
 	drop := 0
-	for l.room+size > l.limit+l.excess && drop < len(l.chunks) && !l.isPinned(l.chunks[drop]) {
+	for drop < len(l.chunks) && l.mustDrop(l.chunks[drop], size) {
 		l.release(l.chunks[drop])
 		drop++
 	}

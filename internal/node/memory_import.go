@@ -43,6 +43,9 @@ func (m *memoryEngine) pace(ctx context.Context) {
 		m.awaitPeers(ctx, importPace)
 	}
 	m.awaitQueues(ctx)
+	if m.persists {
+		m.n.persistence.store.Pace(ctx)
+	}
 }
 
 func (m *memoryEngine) settleImport(ctx context.Context) (version uint64, err error) {

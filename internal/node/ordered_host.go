@@ -49,6 +49,7 @@ func (n *Node) openOrder() error {
 	h := order.Host{
 		Name: n.host + "/" + n.service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
 		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: orderedCopy{e}, Records: e.orderLog,
+		Spare: n.limiter.spare,
 		HasIP: n.hasIP, MayFound: e.foundsViews, AwaitsFiles: e.awaitsFiles, MemoryLimit: n.limiter.budget.Room, PrimaryClock: e.followClock, Leads: n.time.setPrimary,
 	}
 	for _, r := range e.orderedConfigs() {
@@ -66,6 +67,7 @@ func (n *Node) openOrder() error {
 			return vfs.ReplaceFile(n.fs, path, text)
 		}
 		n.forks.incomplete.Store(n.persistence.damaged || (n.persistence.found && e.lostAtRestart()))
+		h.Backlog = n.takeBacklog()
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
 		h.Mark, h.Inexact = n.persistence.mark, n.persistence.afterMark
 		h.Lacking, h.Damaged = n.persistence.unused || e.lostAtRestart(), n.persistence.damaged

@@ -45,7 +45,7 @@ func (n *Node) openPersistence(maxMemory int64) {
 		queue = min(max(maxMemory/16, minPersistQueue), maxPersistQueue)
 	}
 	store := persist.New(persist.Config{FS: n.fs, Dir: n.dataDir(), Owner: n.clock.Node, MaxQueue: int(queue), Now: n.wall, Log: n.log,
-		Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot})
+		Spare: n.limiter.spare, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot})
 	n.persistence = persistence{store: store, found: store.HasFiles()}
 }
 
@@ -166,6 +166,7 @@ func (n *Node) closePersistence() error {
 	for _, m := range n.persistent() {
 		m.kept.Store(true)
 	}
+	n.saveBacklog()
 	return nil
 }
 

@@ -210,6 +210,9 @@ func (o *Order) sendWaiting(now time.Time) {
 	o.calls.waiting = kept
 }
 
+// maxCopied is the size up to which a request or reply is copied into its message.
+const maxCopied = 4 << 20
+
 func (o *Order) send(c *Call, a attempt, single bool) {
 	o.calls.lastID++
 	a.id = o.calls.lastID
@@ -226,6 +229,10 @@ func (o *Order) send(c *Call, a attempt, single bool) {
 	c.link, c.gaps = a.to.link, o.gaps(a.to)
 	message := binary.AppendUvarint(append(o.calls.buffer[:0], requestMessage), c.id)
 	message = append(binary.AppendUvarint(message, a.claim), byte(c.service))
+	if len(c.payload) > maxCopied {
+		c.link.SendLong(slices.Clone(message), c.payload)
+		return
+	}
 	message = append(message, c.payload...)
 	c.link.Send(message, single)
 	if cap(message) <= maxRecorded {

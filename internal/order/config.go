@@ -60,6 +60,8 @@ type Link interface {
 	// Send queues a message, which it does not keep. Small ones stay in order, and are sent before
 	// any later acknowledgement. With now the caller may write it to the socket.
 	Send(message []byte, now bool)
+	// SendLong queues a message that others may overtake, and keeps both its parts.
+	SendLong(head, body []byte)
 	// Idle reports whether all messages have been written.
 	Idle() bool
 	// Silence returns for how long a read of the connection has been waiting.
@@ -91,6 +93,7 @@ type Host struct {
 	Inexact bool           // changes follow it
 	Lacking bool           // keys of the files have not been restored
 	Damaged bool
+	Backlog string // what Order.WriteBacklog has written at the last stop
 
 	Record []byte                    // what Save has stored last; nil at the first start
 	Save   func(record []byte) error // nil without a state directory
@@ -100,6 +103,7 @@ type Host struct {
 	MayFound     func() bool
 	AwaitsFiles  func() bool        // of a host that may run c582e3b
 	MemoryLimit  func() int64       // for the copy, as its Size counts; 0 is none
+	Spare        func() int64       // bytes that the log may take beyond its limit; may be nil
 	PrimaryClock func(ms int64)     // is given the time of the primary that this host follows
 	Leads        func(company bool) // is called again and again on the primary; may be nil
 }

@@ -3,9 +3,12 @@
 package order
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"io"
+	"math"
 	"slices"
 	"time"
 
@@ -21,6 +24,7 @@ type follower struct {
 	subscription uint64
 	feed         *replica.Feed // nil during a refill, and while it needs one
 	filled       *replica.Feed // that of a refill, until the follower has all of it
+	filling      *replica.Feed // that of a refill under way
 	endRefill    context.CancelFunc
 	needsRefill  bool // and has not been offered one yet
 
@@ -32,10 +36,11 @@ type follower struct {
 	joined bool   // writes wait for it, so that it can be listed
 	joinAt uint64 // the end of the log when they began to
 
-	sample    uint64    // an index that it is to acknowledge in time
-	sampledAt time.Time // zero if none is under way
-	late      bool      // it has not, since the last that it has
-	slowSince time.Time // from when on its heartbeats have been slow; zero if the last was not
+	sample    uint64        // an index that it is to acknowledge in time
+	sampledAt time.Time     // zero if none is under way
+	transfer  time.Duration // which it is given on top, for the bytes up to sample
+	late      bool          // it has not, since the last that it has
+	slowSince time.Time     // from when on its heartbeats have been slow; zero if the last was not
 }
 
 func (f *follower) awaited() bool { return f.listed || f.joined }
@@ -99,6 +104,15 @@ func (o *Order) awaitCopies(listed []cache.NodeID) {
 // maxDelay leaves a copy in the view through short pauses, as the cluster survives less without it.
 func (o *Order) maxDelay() time.Duration { return max(o.host.AckTimeout, o.config.Silence/2) }
 
+// transferTime keeps a current copy in the view through a long write, unless the writes behind it would fail.
+func (o *Order) transferTime(f *follower) time.Duration {
+	const bytesPerSecond = 16 << 20
+	if !f.listed || f.feed == nil {
+		return 0
+	}
+	return min(time.Duration(o.log.BytesAfter(f.acked)/bytesPerSecond)*time.Second, maxVacancy/2)
+}
+
 // noteRoundTrip is given that of a heartbeat, which includes the wait for the next.
 func (o *Order) noteRoundTrip(m *member, took time.Duration) {
 	switch f := o.followers[m.process]; {
@@ -114,7 +128,7 @@ func (o *Order) noteRoundTrip(m *member, took time.Duration) {
 func (o *Order) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
 	for process, f := range o.followers {
 		if f.sampledAt.IsZero() || f.sampledAt.Before(o.resumed) {
-			f.sample, f.sampledAt = o.flushed, now
+			f.sample, f.sampledAt, f.transfer = o.flushed, now, o.transferTime(f)
 		}
 		o.judge(f, now)
 		if f.late || f.needsRefill {
@@ -132,7 +146,7 @@ func (o *Order) judge(f *follower, now time.Time) {
 	if f.sampledAt.IsZero() {
 		return
 	}
-	waited := now.Sub(f.sampledAt)
+	waited := now.Sub(f.sampledAt) - f.transfer
 	slow := !f.slowSince.IsZero() && (f.late || (waited > o.host.AckTimeout && now.Sub(f.slowSince) > o.maxDelay()))
 	overdue := slow || waited > o.maxDelay()
 	if overdue {
@@ -195,7 +209,7 @@ func (f *follower) unsubscribe() {
 		f.endRefill()
 	}
 	f.member, f.subscription, f.feed, f.filled, f.endRefill = nil, 0, nil, nil, nil
-	f.needsRefill, f.joined = false, false
+	f.filling, f.needsRefill, f.joined = nil, false, false
 }
 
 func (o *Order) beginRefill(f *follower) {
@@ -209,6 +223,7 @@ func (o *Order) beginRefill(f *follower) {
 			return flush(false)
 		})
 		if err == nil {
+			o.noteFilling(f, id, refill.Feed)
 			err = o.host.Copy.Export(refill)
 		}
 		if err == nil {
@@ -219,6 +234,15 @@ func (o *Order) beginRefill(f *follower) {
 	})
 }
 
+func (o *Order) noteFilling(f *follower, id uint64, feed *replica.Feed) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if f.subscription == id {
+		f.filling = feed
+		o.retainLog()
+	}
+}
+
 func (o *Order) endRefill(f *follower, id uint64, refill *replica.Refill, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -227,13 +251,14 @@ func (o *Order) endRefill(f *follower, id uint64, refill *replica.Refill, err er
 	case err != nil:
 		o.loseFeed(f, err)
 	default:
-		f.filled = refill.Feed
+		f.filled, f.filling = refill.Feed, nil
 	}
 }
 
 func (o *Order) loseFeed(f *follower, why error) {
 	o.config.Logger.Warn("a host cannot be sent the rest of the log, and is refilled", "host", f.member.received.Name, "because", why)
-	f.feed, f.whole, f.joined, f.needsRefill = nil, false, false, true
+	f.feed, f.filling = nil, nil
+	f.whole, f.joined, f.needsRefill = false, false, true
 	o.wake()
 }
 
@@ -299,12 +324,37 @@ func (o *Order) trimLongLog() {
 	}
 }
 
+// retainLog lends the log spare memory for the followers that writes do not wait for. The log of a refill
+// stands still while a large key is sent.
+func (o *Order) retainLog() {
+	if o.host.Spare == nil {
+		return
+	}
+	sent := uint64(math.MaxUint64)
+	for _, f := range o.followers {
+		if feed := cmp.Or(f.feed, f.filled, f.filling); feed != nil {
+			sent = min(sent, feed.Sent())
+		}
+	}
+	o.log.Retain(sent, int(min(o.host.Spare(), math.MaxInt/2)))
+}
+
+// WriteBacklog follows Run. It writes the end of the log, by which a host that is absent can resume after the
+// restart of this one.
+func (o *Order) WriteBacklog(to io.Writer) error { return o.log.WriteBacklog(to) }
+
+// HasAbsent reports whether a host of the view may lack a part of the log.
+func (o *Order) HasAbsent() bool {
+	return o.HasViews() && slices.ContainsFunc(o.View().Hosts, func(h view.Host) bool { return !h.Current && !h.Witness })
+}
+
 func (o *Order) trimLog() {
+	o.retainLog()
 	needed := o.log.Committed()
 	for _, f := range o.followers {
 		needed = min(needed, f.acked)
 	}
-	absent := slices.ContainsFunc(o.View().Hosts, func(h view.Host) bool { return !h.Current && !h.Witness })
+	absent := o.HasAbsent()
 	now := o.config.Now()
 	if !absent || o.allPresent.IsZero() {
 		o.allPresent = now

@@ -37,6 +37,7 @@ func (l *fakeLink) Addrs() []string { return nil }
 func (l *fakeLink) LocalIP() string { return "" }
 func (l *fakeLink) Wake()           {}
 
+func (l *fakeLink) SendLong(head, body []byte)  { l.Send(append(head, body...), false) }
 func (l *fakeLink) Send(message []byte, _ bool) { l.sent = append(l.sent, string(message)) }
 func (l *fakeLink) Idle() bool                  { return true }
 func (l *fakeLink) Silence() time.Duration      { return 0 }

@@ -78,6 +78,9 @@ func statusOf(err error) status {
 // Local reports whether the request is of this member.
 func (r *Request) Local() bool { return r.from == nil }
 
+// TakesLongReply reports whether the reply may exceed a frame, which a build without views cannot receive.
+func (r *Request) TakesLongReply() bool { return r.order.HasViews() }
+
 // Relayed reports whether the origin is not a current copy, and so sends its reads too.
 func (r *Request) Relayed() bool { return r.order.HasViews() && !r.order.View().IsCurrent(r.node) }
 
@@ -139,9 +142,13 @@ func (o *Order) reply(r *Request, s status, position uint64, reply []byte) {
 		o.takeOwnReply(r.id, s, reply)
 		return
 	}
-	message := make([]byte, 0, 2+2*binary.MaxVarintLen64+len(reply))
+	message := make([]byte, 0, 2+2*binary.MaxVarintLen64+min(len(reply), maxRecorded))
 	message = binary.AppendUvarint(append(message, replyMessage), r.id)
 	message = binary.AppendUvarint(append(message, byte(s)), position)
+	if len(reply) > maxCopied {
+		r.link.SendLong(message, reply)
+		return
+	}
 	r.link.Send(append(message, reply...), false)
 }
 

@@ -85,6 +85,8 @@ func (o *Order) Open(h Host) {
 	position.Inexact = position.Inexact || h.Inexact || position.Lacking
 	position.Writes = cmp.Or(position.Writes, uint64(h.Copy.Keys()))
 	o.log.Reset(position, false)
+	o.log.ReadBacklog(h.Backlog)
+	o.host.Backlog = ""
 
 	c := view.Config{Lease: o.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*o.config.Silence), Patience: h.Patience, Discovery: h.Discovery}
 	if h.TakeoverAfter < 0 {

@@ -49,6 +49,8 @@ type file struct {
 	follows int64
 	size    int64  // the end of its last block, once it is written to
 	scratch []byte // of writeBlock
+
+	advanced func() // is called after each stride of a long block; may be nil
 }
 
 func createFile(fsys vfs.FS, path string, follows int64) (*file, error) {
@@ -93,6 +95,7 @@ func (f *file) headerChecksum(offset int64, header []byte) uint32 {
 func (f *file) writeBlock(head []byte, records [][]byte) (end int64, err error) {
 	length, sum := len(head), crc32.Checksum(head, castagnoli)
 	for _, chunk := range records {
+		f.advance(int64(length), len(chunk))
 		length += len(chunk)
 		sum = crc32.Update(sum, castagnoli, chunk)
 	}
@@ -107,9 +110,17 @@ func (f *file) writeBlock(head []byte, records [][]byte) (end int64, err error) 
 		if _, err := f.WriteAt(piece, end); err != nil {
 			return 0, err
 		}
+		f.advance(end-f.size, len(piece))
 		end += int64(len(piece))
 	}
 	return end, nil
+}
+
+func (f *file) advance(from int64, bytes int) {
+	const stride = 1 << 20
+	if f.advanced != nil && from/stride != (from+int64(bytes))/stride {
+		f.advanced()
+	}
 }
 
 // readBlock returns the content of the block at an offset, in buf if that has room.

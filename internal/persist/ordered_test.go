@@ -241,3 +241,30 @@ func BenchmarkWriteOut(b *testing.B) {
 		s.WriteOut()
 	}
 }
+
+func TestLargeTransactionsAreWrittenOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		g.writeMany(4)
+		g.padding = 30 << 10
+		g.tailDelay.Store(int64(10 * time.Millisecond))
+		g.queue.loan = func() int64 { return 8 << 20 }
+		for range 2 {
+			g.Atomic(true)
+			for range 30 {
+				g.set(0, g.last+1)
+			}
+			g.Atomic(false)
+			g.padding *= 3 // records with chunks of their own
+		}
+		began := time.Now()
+		g.WriteOut()
+		if _, dropped := g.queue.oldest(); dropped {
+			t.Error("the queue has overflowed")
+		}
+		if waited := time.Since(began); waited == tailPatience {
+			t.Error("WriteOut has given up on a disk that works")
+		}
+		g.abandon()
+	})
+}

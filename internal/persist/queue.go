@@ -3,6 +3,7 @@
 package persist
 
 import (
+	"context"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -36,6 +37,7 @@ type batch struct {
 type queue struct {
 	owner cache.NodeID
 	limit int           // bytes
+	loan  func() int64  // Config.Spare
 	wake  chan struct{} // has room for one
 
 	mu        sync.Mutex // guards what follows
@@ -47,7 +49,7 @@ type queue struct {
 	end       point     // where chunks ends
 	anchored  bool      // the files that count have a block of this stream, so the tail can continue them
 	spare     [][]byte
-	large     int       // bytes in records that have a chunk of their own
+	large     int       // bytes in long records and long transactions, and behind a block of those
 	accepting bool      // false before the files are read, and from an overflow until the next log
 	dropped   time.Time // of the oldest record that an overflow has dropped; zero while accepting
 	open      bool      // a transaction is under way
@@ -109,19 +111,22 @@ func (q *queue) grow(need int) bool {
 	if q.bytes >= min(earlyWrite, q.limit/2) {
 		q.wakeWriter()
 	}
-	late := q.bytes > q.limit && time.Since(q.since) > MaxBehind
-	if late || q.bytes-min(q.large, 2*cache.MaxValue) > 2*q.limit {
+	if q.overflows() {
 		q.dropLocked(q.since)
 		return false
 	}
 	if q.bytes == 0 {
 		q.since = time.Now()
 	}
+	behindLarge := q.end.offset-int64(q.bytes)-q.synced.offset > 2*int64(q.limit)
+	if need > chunkSize || q.openBytes() > chunkSize || behindLarge {
+		q.large += max(need, chunkSize)
+	}
 	var chunk []byte
 	switch spare := len(q.spare) - 1; {
 	case need > chunkSize:
 		chunk = make([]byte, 0, need)
-		q.large += need
+
 	case spare >= 0:
 		chunk, q.spare = q.spare[spare], q.spare[:spare]
 	default:
@@ -129,6 +134,38 @@ func (q *queue) grow(need int) bool {
 	}
 	q.chunks = append(q.chunks, chunk)
 	return true
+}
+
+// openBytes returns those of the transaction that is under way.
+func (q *queue) openBytes() int { return int(q.end.offset - q.whole().offset) }
+
+// overflows reports whether the disk is too far behind. One large write comes faster than any disk takes it, and
+// says nothing about that.
+func (q *queue) overflows() bool {
+	if q.bytes <= q.limit {
+		return false
+	}
+	var loan int64
+	if q.loan != nil {
+		loan = q.loan()
+	}
+	beyond := func(allowed int64) int { return q.bytes - max(int(min(int64(q.large), allowed)), q.openBytes()) }
+	late := beyond(loan) > q.limit && time.Since(q.since) > MaxBehind
+	return late || beyond(max(loan, 2*cache.MaxValue)) > 2*q.limit
+}
+
+// Pace waits while the queue is half full, unless the disk stalls. It is for a writer that is faster than the disk.
+func (s *Store) Pace(ctx context.Context) {
+	const pause = 2 * time.Millisecond
+	for ctx.Err() == nil && s.queue.isDraining() {
+		time.Sleep(pause)
+	}
+}
+
+func (q *queue) isDraining() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.bytes > q.limit/2 && time.Since(q.since) < 2*MaxBehind
 }
 
 // drop ends the log as an overflow does.
@@ -226,6 +263,7 @@ func (q *queue) cut(at point) batch {
 		q.chunks[0] = slices.Clone(q.chunks[0][left:])
 	}
 	q.bytes, q.held = q.bytes-bytes, taken.chunks
+	q.large = min(q.large, q.bytes)
 	q.since = time.Now() // the rest is a transaction, which has not been answered
 	if q.bytes == 0 {
 		q.chunks, q.since, q.large = nil, time.Time{}, 0

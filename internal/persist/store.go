@@ -26,6 +26,7 @@ type Config struct {
 	Dir      string       // exists, and is used by no other Store
 	Owner    cache.NodeID // the writer of most records
 	MaxQueue int          // bytes that may wait for the disk; twice as many for a moment
+	Spare    func() int64 // further bytes for large writes; must not block, and may be nil
 	Now      func() time.Time
 	Log      *slog.Logger
 
@@ -73,6 +74,7 @@ type Status struct {
 // New returns a Store that ignores records until Start.
 func New(c Config) *Store {
 	s := &Store{c: c, stop: make(chan struct{}), done: make(chan struct{})}
+	s.queue.loan = c.Spare
 	s.queue.owner, s.queue.limit, s.queue.wake = c.Owner, c.MaxQueue, make(chan struct{}, 1)
 	s.writer.Store = s
 	s.tail.store, s.tail.changed.L = s, &s.tail.mu

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// tailPatience is how long WriteOut waits for one write.
+	// tailPatience is how long WriteOut waits for one write, or for each megabyte of a long one.
 	tailPatience = 250 * time.Millisecond
 	// tailProbation is how long WriteOut does not wait for a disk that has stalled twice within that time.
 	tailProbation = 10 * time.Second
@@ -43,6 +43,7 @@ type tail struct {
 	current  int
 	written  point
 	failedAt time.Time
+	watchdog *time.Timer
 	buf      []byte
 }
 
@@ -80,6 +81,7 @@ func (t *tail) run() {
 	defer close(t.done)
 	watchdog := time.AfterFunc(tailPatience, t.stall)
 	watchdog.Stop()
+	t.watchdog = watchdog
 	for range t.wake {
 		t.mu.Lock()
 		due, stopped := t.wanted > t.handled, t.stopped
@@ -97,6 +99,13 @@ func (t *tail) run() {
 		}
 		inTime := watchdog.Stop()
 		t.finishRound(events, t.written.events != before, inTime)
+	}
+}
+
+func (t *tail) extendPatience() {
+	inTime := t.watchdog.Stop()
+	if inTime {
+		t.watchdog.Reset(tailPatience)
 	}
 }
 
@@ -156,7 +165,9 @@ func (t *tail) append(x *excerpt) (err error) {
 		if err != nil {
 			return err
 		}
+		f.advanced = t.extendPatience
 	}
+
 	if f.events <= x.synced {
 		f.size = fileHeaderSize
 	}

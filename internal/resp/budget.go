@@ -15,10 +15,12 @@ import (
 // Half of the share is a pool for all. When that is used up, one client at a time may overdraw it, so
 // that clients with half a request each cannot wait for each other for ever. The others wait before a
 // large request, transaction or reply grows. Messages and the replies of writes cannot wait: if they
-// take the total a quarter beyond the share, the clients that hold most are closed.
+// take the total a quarter beyond the share, the clients that hold most are closed. A loan (loan.go) raises that
+// ceiling for requests and replies.
 type budget struct {
 	share atomic.Int64 // 0: no limit
 	used  atomic.Int64 // the sum of held in holders; written under mu
+	loan  func() int   // takes no lock
 
 	mu        sync.Mutex        // guards the fields below, and the accounts; no other lock is taken under it
 	holders   map[*account]bool // the open accounts that hold anything
@@ -79,6 +81,23 @@ func (b *budget) setShare(share int64) {
 	defer b.mu.Unlock()
 	b.share.Store(share)
 	b.wakeLocked()
+}
+
+// reviewLoan closes the clients whose memory the data needs.
+func (b *budget) reviewLoan() {
+	b.mu.Lock()
+	victims := b.shedLocked()
+	b.mu.Unlock()
+	closeAll(victims)
+}
+
+// borrowed returns the bytes of the buffers that are too large for the share. The caller has the budget's lock.
+func (a *account) borrowed() int64 {
+	size := a.sizes[requestBuffer] + a.sizes[replyBuffer] + a.sizes[outputBuffer] + a.sizes[queuedCommands]
+	if size <= a.budget.share.Load()/3 {
+		return 0
+	}
+	return size
 }
 
 func (b *budget) wakeLocked() {
@@ -255,10 +274,15 @@ type victim struct {
 func (b *budget) shedLocked() (victims []victim) {
 	for b.exceeds(0, b.ceiling()) {
 		var largest *account
+		var borrowed int64
 		for a := range b.holders {
+			borrowed += a.borrowed()
 			if largest == nil || a.held > largest.held {
 				largest = a
 			}
+		}
+		if !b.exceeds(-min(borrowed, int64(b.loan())), b.ceiling()) {
+			break
 		}
 		victims = append(victims, victim{largest, largest.held})
 		largest.removeLocked()

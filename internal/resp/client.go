@@ -64,6 +64,7 @@ type client struct {
 	hungUp bool         // the connection has ended while it was blocked; valid after the wait
 	batch  batch
 	out    wire.Writer // replies that have not been handed to output
+	splice splice
 
 	reading     readState
 	mayOverdraw bool // it has reserved so much that it may have overdrawn the budget
@@ -99,7 +100,8 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	c.session = s.space.NewSession(ctx, id, c)
 	c.memory.budget, c.memory.close = &s.budget, c.closeForMemory
 	c.in.Room = (*requestRoom)(c)
-	c.out = wire.Writer{Failed: s.countError, Room: (*replyRoom)(c)}
+	c.out = wire.Writer{Failed: s.countError, Room: (*replyRoom)(c), Loan: s.replyLoan}
+	c.in.Loan = s.requestLoan
 	c.adoptLimits()
 	c.runner = command.Runner{
 		Session: c.session,
@@ -162,10 +164,15 @@ func (c *client) flush() {
 	c.commit.await()
 	c.tally.flush(&c.server.counts, c.session, c.in.Arrived)
 	c.session.SettleEvents()
+	long := c.splice
+	c.splice = splice{}
 	if len(c.out.B) == 0 {
 		return
 	}
 	c.awaitOutputRoom()
+	if long.at > 0 && long.at < len(c.out.B) {
+		long.write(c)
+	}
 	replies, large := c.out.B, cap(c.out.B) > wire.MaxKeptBuffer
 	if large {
 		c.out.B = nil

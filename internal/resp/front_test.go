@@ -383,7 +383,8 @@ func TestLargeValues(t *testing.T) {
 	if got := c.Do("GET", "big"); got != big {
 		t.Errorf("%d bytes come back of %d", len(got), len(big))
 	}
-	c.Expect("-ERR string exceeds maximum allowed size (proto-max-bulk-len)", "SETRANGE", "big", "67108863", "xx")
+	c.Expect("-ERR string exceeds maximum allowed size (proto-max-bulk-len)", "SETRANGE", "big", "536870911", "xx")
+	expectError(c, "too large", "SETRANGE", "big", "67108863", "xx") // of a replicated region
 }
 
 func TestRunEndsWithItsContext(t *testing.T) {

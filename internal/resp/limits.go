@@ -243,6 +243,10 @@ func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
 			return from
 		}
 		c.session.Hits, c.session.Misses = hits, misses
+		if !c.server.hasRoomFor(size) {
+			replyWithoutRoom(c, cmd, args, size)
+			return from
+		}
 		c.session.Release()
 		buffer := c.awaitReplyBuffer(size, &deadline)
 		if buffer == nil {

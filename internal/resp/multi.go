@@ -70,6 +70,9 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 	}
 	size, most := c.tx.bytes+requestBytes+wire.Size(args)+sliceHeader*len(args), c.server.limits.Load().transaction
 	if size > most {
+		most = max(most, min(most+c.server.requestLoan(), maxQueuedBytes))
+	}
+	if size > most {
 		c.refuse(cmd, args, wire.OverLimit("the transaction is too large: maxmemory leaves %d MiB for its commands", most>>20))
 		return
 	}

@@ -19,7 +19,7 @@ import (
 
 // servePrimary lets this member run the commands of others while it is the primary.
 func (s *Server) servePrimary() {
-	config := redis.Config{Keyspace: s.space, Receivers: s.subscribers.receivers, Barrier: s.config.Barrier}
+	config := redis.Config{Keyspace: s.space, Receivers: s.subscribers.receivers, Barrier: s.config.Barrier, ReplyLoan: s.forwardedLoan}
 	s.config.Order.Handle(order.RESP, redis.NewHandler(s.executorConfig(), config))
 }
 

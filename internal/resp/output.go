@@ -5,6 +5,7 @@ package resp
 import (
 	"sync"
 	"sync/atomic"
+	"unsafe"
 
 	"lateral/internal/rawsock"
 )
@@ -81,12 +82,26 @@ func (o *output) add(b []byte, own bool) error {
 		b = b[n:]
 	}
 	o.keepLocked(chunk{b, buffer}, own)
+	o.startLocked()
+	return nil
+}
+
+// addShared queues a string that takes no memory of the client's.
+func (o *output) addShared(text string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.size += len(text)
+	o.c.server.unread.Add(int64(len(text)))
+	o.queue = append(o.queue, chunk{b: unsafe.Slice(unsafe.StringData(text), len(text))})
+	o.startLocked()
+}
+
+func (o *output) startLocked() {
 	if !o.running {
 		o.running = true
 		o.noteProgress()
 		go o.run()
 	}
-	return nil
 }
 
 func (o *output) noteProgress() { o.progressed.Store(max(o.c.server.second.Load(), 1)) }

@@ -159,7 +159,7 @@ func (c *client) runRequest(args [][]byte) {
 			borrow.Release(arg)
 		}
 	}
-	if len(c.out.B) >= wire.FlushSize {
+	if len(c.out.B) >= wire.FlushSize || c.splice.at > 0 {
 		c.watch.pause()
 		c.flush()
 		c.watch.resume()

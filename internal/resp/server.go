@@ -89,6 +89,7 @@ func New(c Config) (*Server, error) {
 	}
 	s.saver.server, s.sending = s, make(chan struct{}, 1)
 	s.budget.holders = map[*account]bool{}
+	s.budget.loan = s.replyLoan
 	s.fitLimits()
 	s.space, err = keyspace.New(keyspace.Config{
 		Map:              c.Map,

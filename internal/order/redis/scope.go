@@ -28,6 +28,8 @@ type Config struct {
 	Receivers func(channel string, shard bool) int
 	// Barrier waits until the peers have what this member has written to replicated regions.
 	Barrier func(context.Context) error
+	// ReplyLoan is the wire.Writer.Loan of replies.
+	ReplyLoan func() int
 }
 
 // sessionID is that of forwarded commands. Those of clients count up from 1.
@@ -40,7 +42,10 @@ func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
 	s.session = c.Keyspace.NewSession(context.Background(), sessionID, s)
 	x := forward.NewExecutor(e, s, s.session)
 	return func(r *order.Request) {
-		s.request = r
+		s.request, s.Out.Loan = r, nil
+		if r.TakesLongReply() && !r.Relayed() {
+			s.Out.Loan = c.ReplyLoan
+		}
 		defer s.release()
 		s.session.InGroup(func() { s.finish(x.Handle(borrow.String(r.Payload))) })
 	}

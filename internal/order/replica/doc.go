@@ -7,7 +7,8 @@
 // (feed.go). Otherwise the follower drops its data, and is refilled; there is no third case.
 //
 // A refill reads a few hundred keys at a time while no write runs, and sends them at that place in the log.
-// They replace what the log has made of them so far. So writes go on meanwhile, and no log piles up.
+// They replace what the log has made of them so far. So writes go on meanwhile, and the log piles up only while
+// one large key is sent. A host that stops keeps the end of its log for those that are absent (backlog.go).
 //
 // # Frames
 //

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"sync"
+	"sync/atomic"
 
 	"lateral/cache"
 	"lateral/internal/changelog"
@@ -39,8 +40,8 @@ type Feed struct {
 	id        uint64
 	start     *start // nil once it is sent
 	cursor    *changelog.Cursor
-	sent      uint64 // the index of the last record
-	committed uint64 // as the follower knows it
+	sent      atomic.Uint64 // the index of the last record
+	committed uint64        // as the follower knows it
 	names     int
 	head      []byte
 }
@@ -51,8 +52,13 @@ func (l *Log) Resume(subscription uint64, from view.Position) (*Feed, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Feed{log: l, id: subscription, start: &start{Position: from, Owner: l.records.Owner()}, cursor: cursor, sent: from.Index}, nil
+	f := &Feed{log: l, id: subscription, start: &start{Position: from, Owner: l.records.Owner()}, cursor: cursor}
+	f.sent.Store(from.Index)
+	return f, nil
 }
+
+// Sent returns the index of the last record that has been emitted. Any goroutine may call it.
+func (f *Feed) Sent() uint64 { return f.sent.Load() }
 
 func (f *Feed) begin(kind byte) []byte {
 	f.head = binary.AppendUvarint(append(f.head[:0], kind), f.id)
@@ -66,13 +72,13 @@ func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
 		emit(f.begin(startFrame), text)
 		f.start = nil
 	}
-	if f.sent >= upTo && committed > f.committed {
+	if f.Sent() >= upTo && committed > f.committed {
 		f.emitChanges(committed, nil, emit)
 	}
-	if f.sent >= upTo {
+	if f.Sent() >= upTo {
 		return false, nil
 	}
-	records, _, count, err := f.cursor.ReadAtMost(upTo - f.sent)
+	records, _, count, err := f.cursor.ReadAtMost(upTo - f.Sent())
 	if err != nil || count == 0 {
 		return false, err
 	}
@@ -80,9 +86,9 @@ func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
 		emit(valuecodec.AppendText(f.begin(namesFrame), name), nil)
 		f.names++
 	}
-	f.sent += count
+	f.sent.Add(count)
 	f.emitChanges(committed, records, emit)
-	return f.sent < upTo, nil
+	return f.Sent() < upTo, nil
 }
 
 func (f *Feed) emitChanges(committed uint64, records []byte, emit Emit) {

@@ -162,11 +162,19 @@ func (l *Log) Trim(index uint64) {
 
 // Pin keeps the records after an index whatever their size, or none with the largest uint64. Their writers
 // wait meanwhile, which bounds them.
-func (l *Log) Pin(index uint64) {
-	if index != math.MaxUint64 {
-		index = uint64(max(int64(index+l.offset.Load()), 0)) + 1
+func (l *Log) Pin(index uint64) { l.records.Pin(l.numberAfter(index)) }
+
+// Retain is Pin for records whose writers go on. They may take so many bytes beyond the limit.
+func (l *Log) Retain(index uint64, bytes int) { l.records.Retain(l.numberAfter(index), bytes) }
+
+// BytesAfter returns about the size of the records after an index.
+func (l *Log) BytesAfter(index uint64) int { return l.records.BytesFrom(l.numberAfter(index)) }
+
+func (l *Log) numberAfter(index uint64) uint64 {
+	if index == math.MaxUint64 {
+		return index
 	}
-	l.records.Pin(index)
+	return uint64(max(int64(index+l.offset.Load()), 0)) + 1
 }
 
 // Commit records that all other copies have the log up to an index.

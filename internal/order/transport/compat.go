@@ -41,7 +41,7 @@ func (p *peer) Relay(to order.Link, from uint64) {
 		for _, r := range p.Relays(p.ID(), from) {
 			frames = append(frames, mesh.AppendFrame(nil, frameRelay, r.Encode()))
 		}
-		to.(link).Out.SendOrdered(frames)
+		to.(*link).Out.SendOrdered(frames)
 	})
 }
 
@@ -60,7 +60,7 @@ func (t *layer) Defer(l *mesh.Link, r mesh.Region, c cache.Change) bool {
 	if !leads {
 		return false
 	}
-	return writer.Defer(link{l}, r, &c, writer.member.Intact)
+	return writer.Defer(streamLink{l}, r, &c, writer.member.Intact)
 }
 
 // Release starts a goroutine for the same reason as Relay.
@@ -113,13 +113,16 @@ func (p *peer) Progress() order.Progress {
 func (p *peer) Receive(l *mesh.Link, now int64, r mesh.Region, c *cache.Change) error {
 	switch {
 	case changelog.IsMark(c):
-		return p.ReceiveMark(link{l}, now, c.Element.Value.Bytes)
+		return p.ReceiveMark(streamLink{l}, now, c.Element.Value.Bytes)
 	case r != nil && r.Mode() == coherence.Ordered:
-		return p.ReceiveChange(link{l}, now, r, c)
+		return p.ReceiveChange(streamLink{l}, now, r, c)
 	}
 	return l.ApplyLogged(0, now, r, c)
 }
 
 func (p *peer) Reached() time.Time { return p.member.Reached() }
 
-func (l link) CompareIfUnlinked() bool { return l.Member().CompareIfUnlinked() }
+// A streamLink is a stream.Link. That of a relay has no connection, and no state of this package.
+type streamLink struct{ *mesh.Link }
+
+func (l streamLink) CompareIfUnlinked() bool { return l.Member().CompareIfUnlinked() }

@@ -20,21 +20,14 @@ func (f *frames) emit(head, body []byte) {
 // AppendFrames appends the next records of the log.
 func (t *layer) AppendFrames(l *mesh.Link, buf []byte) []byte {
 	f := frames{t.appendStable(l, buf)}
-	t.order.SendLog(l.Process().Node, link{l}, f.emit)
+	t.order.SendLog(l.Process().Node, t.linkOf(l), f.emit)
 	return f.buf
-}
-
-func (t *layer) receiveLog(l *mesh.Link, p *mesh.Payload) error {
-	if err := t.order.ReceiveLog(link{l}, p.Rest); err != nil {
-		return mesh.ProtocolErrorf("%v", err)
-	}
-	return nil
 }
 
 // bulkSize is how much of a refill is collected for one write.
 const bulkSize = 64 << 10
 
-func (l link) Bulk(ctx context.Context) (emit replica.Emit, flush func(all bool) error) {
+func (l *link) Bulk(ctx context.Context) (emit replica.Emit, flush func(all bool) error) {
 	var f frames
 	return f.emit, func(all bool) error {
 		if len(f.buf) < bulkSize && !all {
@@ -46,9 +39,9 @@ func (l link) Bulk(ctx context.Context) (emit replica.Emit, flush func(all bool)
 	}
 }
 
-func (l link) Wake() { l.Out.Wake() }
+func (l *link) Wake() { l.Out.Wake() }
 
-func (l link) LocalIP() string {
+func (l *link) LocalIP() string {
 	ip, _, _ := net.SplitHostPort(l.LocalAddr().String())
 	return ip
 }

@@ -3,18 +3,19 @@
 package transport
 
 import (
+	"context"
 	"encoding/binary"
+	"iter"
 	"math"
 	"slices"
-	"sync/atomic"
+	"sync"
 
 	"lateral/internal/borrow"
 	"lateral/internal/mesh"
 	"lateral/internal/valuecodec"
 )
 
-// A message that exceeds a frame, such as a large transaction, travels in parts. They have about the same size, so that
-// none is small enough to overtake another. No build sends c582e3b such a message.
+// A long message travels in parts, between which the log goes on.
 //
 //	57 part   number of the message, its size, and its next bytes up to the end
 const framePart mesh.FrameType = 57
@@ -22,18 +23,83 @@ const framePart mesh.FrameType = 57
 // maxParted bounds the bytes of the unfinished messages of a link: two of the largest transactions.
 const maxParted = math.MaxInt32
 
-const partSize = 16 << 20
+const (
+	partSize = 256 << 10
+	// partsSince is the first protocol that has parts. An earlier one is sent no message that exceeds a frame.
+	partsSince = 9
+	// trustedPart is how much of a message must have arrived before all of it is allocated.
+	trustedPart = 16
+)
 
-// lastParted numbers the messages, because several goroutines may send parts over one link.
-var lastParted atomic.Uint64
+// A longMessage is a head and a body.
+type longMessage [2][]byte
 
-func splitMessage(message []byte, partSize int, send func(part []byte)) {
-	head := binary.AppendUvarint(binary.AppendUvarint(nil, lastParted.Add(1)), uint64(len(message)))
-	count := len(message)/partSize + 1
-	var part []byte
-	for piece := range slices.Chunk(message, len(message)/count+1) {
-		part = append(append(part[:0], head...), piece...)
-		send(part)
+// split yields the frames of a message.
+func (m longMessage) split(number uint64, partSize int) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		head := binary.AppendUvarint(binary.AppendUvarint(nil, number), uint64(len(m[0])+len(m[1])))
+		for _, half := range m {
+			for piece := range slices.Chunk(half, partSize) {
+				frame := mesh.AppendHeader(nil, framePart, len(head)+len(piece))
+				if !yield(slices.Concat(frame, head, piece)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// A partSender has the long messages that wait for a link.
+type partSender struct {
+	wake chan struct{} // has room for one
+
+	mu    sync.Mutex // guards queue
+	queue []longMessage
+}
+
+func (s *partSender) push(m longMessage) {
+	s.mu.Lock()
+	s.queue = append(s.queue, m)
+	s.mu.Unlock()
+	signal(s.wake)
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// next waits for a message until ctx ends.
+func (s *partSender) next(ctx context.Context) (m longMessage) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(s.queue) == 0 && ctx.Err() == nil {
+		s.mu.Unlock()
+		select {
+		case <-s.wake:
+		case <-ctx.Done():
+		}
+		s.mu.Lock()
+	}
+	if ctx.Err() != nil {
+		s.queue = nil
+		return m
+	}
+	m = s.queue[0]
+	s.queue = slices.Delete(s.queue, 0, 1)
+	return m
+}
+
+// run sends one message after the other, no faster than the link takes them.
+func (s *partSender) run(ctx context.Context, out *mesh.Outbox) {
+	for number := uint64(1); ctx.Err() == nil; number++ {
+		for frame := range s.next(ctx).split(number, partSize) {
+			if err := out.SendBulk(ctx, frame); err != nil {
+				return
+			}
+		}
 	}
 }
 
@@ -49,8 +115,11 @@ func (p *parts) add(part string) (message string, err error) {
 	number, size := in.Uvarint64(), in.Uvarint64()
 	p.bytes += int64(len(in.Rest))
 	sofar := p.byNumber[number]
-	if in.Rest == "" || p.bytes > maxParted || uint64(len(sofar)+len(in.Rest)) > size {
+	if in.Rest == "" || size > maxParted || p.bytes > maxParted || uint64(len(sofar)+len(in.Rest)) > size {
 		return "", mesh.ProtocolErrorf("order: a part that fits no message")
+	}
+	if uint64(len(sofar)) >= size/trustedPart && uint64(cap(sofar)) < size {
+		sofar = append(make([]byte, 0, size), sofar...)
 	}
 	sofar = append(sofar, in.Rest...)
 	if uint64(len(sofar)) == size {

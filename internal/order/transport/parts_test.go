@@ -5,6 +5,8 @@ package transport
 import (
 	"strings"
 	"testing"
+
+	"lateral/internal/mesh"
 )
 
 func FuzzParts(f *testing.F) {
@@ -14,18 +16,21 @@ func FuzzParts(f *testing.F) {
 		var p parts
 		var got []string
 		receive := func(part []byte) {
-			message, err := p.add(string(part))
+			message, err := p.add(string(part[mesh.HeaderSize:]))
 			if err != nil {
 				t.Fatal(err)
 			}
 			got = append(got, message)
 		}
-		splitMessage([]byte("outer:"+outer), 4, func(part []byte) {
+		for part := range (longMessage{[]byte("outer:"), []byte(outer)}).split(1, 4) {
 			receive(part)
-			if len(got) == 1 {
-				splitMessage([]byte(inner), 4, receive)
+			if len(got) > 1 {
+				continue
 			}
-		})
+			for part := range (longMessage{nil, []byte(inner)}).split(2, 4) {
+				receive(part)
+			}
+		}
 		if strings.Join(got, "") != inner+"outer:"+outer || p.bytes != 0 {
 			t.Errorf("got %q, with %d bytes left", got, p.bytes)
 		}

@@ -3,6 +3,8 @@
 package transport
 
 import (
+	"slices"
+
 	"lateral/cache"
 	"lateral/internal/mesh"
 	"lateral/internal/order/compat/stream"
@@ -26,15 +28,25 @@ func (p *peer) Node() cache.NodeID { return p.member.Node() }
 func (p *peer) Name() string       { return p.member.Name() }
 func (p *peer) Ended() bool        { return p.member.Ended() }
 
-// A link is an order.Link and a stream.Link.
-type link struct{ *mesh.Link }
-
-func (l link) Send(message []byte, now bool) {
-	if len(message) <= maxPayload {
-		l.Out.SendExpress(frameOrder, message, now)
-		return
-	}
-	splitMessage(message, partSize, func(part []byte) { l.Out.SendExpress(framePart, part, false) })
+// A link is an order.Link .
+type link struct {
+	*mesh.Link
+	sender  partSender
+	applier applier
 }
 
-func (l link) Idle() bool { return l.Out.ExpressIdle() }
+func newLink(l *mesh.Link) *link {
+	return &link{Link: l, sender: partSender{wake: make(chan struct{}, 1)}, applier: newApplier()}
+}
+
+func (l *link) Send(message []byte, now bool) { l.Out.SendExpress(frameOrder, message, now) }
+
+func (l *link) SendLong(head, body []byte) {
+	if l.Version() < partsSince {
+		l.Send(slices.Concat(head, body), false)
+		return
+	}
+	l.sender.push(longMessage{head, body})
+}
+
+func (l *link) Idle() bool { return l.Out.ExpressIdle() }

@@ -6,6 +6,7 @@
 package transport
 
 import (
+	"context"
 	"encoding/json"
 	"time"
 
@@ -37,6 +38,7 @@ type layer struct {
 	order   *order.Order
 	stateOf func(*mesh.Link) *linkState
 	partsOf func(*mesh.Link) *parts
+	linkOf  func(*mesh.Link) *link
 }
 
 // Attach returns the Order of a mesh that is not running yet. It runs with that mesh.
@@ -62,16 +64,17 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 	})
 	t.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return &linkState{stable: order.KeepNothing} })
 	t.partsOf = mesh.PerLink(m, func(*mesh.Link) *parts { return new(parts) })
+	t.linkOf = mesh.PerLink(m, newLink)
 	m.SetLayer(t, silence*5/4) // as long as writes wait for a member that is silent
 	m.Handle(
 		mesh.Frame{Type: frameLog, Name: "log", Limit: maxPayload, Receive: t.receiveLog},
 		mesh.Frame{Type: frameOrder, Name: "order", Limit: maxPayload, Receive: t.receiveMessage},
-		mesh.Frame{Type: framePart, Name: "part", Since: 9, Limit: maxPayload, Receive: t.receivePart},
+		mesh.Frame{Type: framePart, Name: "part", Since: partsSince, Limit: maxPayload, Receive: t.receivePart},
 		mesh.Frame{Type: frameStable, Name: "stable", Receive: receiveStable},
 		mesh.Frame{Type: frameRelay, Name: "relay", Limit: maxPayload, Receive: receiveRelay},
 	)
 	m.On.LinkUp.Add(t.linkUp)
-	m.On.LinkDown.Add(func(l *mesh.Link) { t.order.Unlinked(l.Member().ID(), link{l}) })
+	m.On.LinkDown.Add(func(l *mesh.Link) { t.order.Unlinked(l.Member().ID(), t.linkOf(l)) })
 	m.On.ProcessEnded.Add(t.order.Ended)
 	m.AddTask(t.order.Run)
 	return t.order
@@ -98,7 +101,10 @@ func decodeHello(text json.RawMessage) (state *order.State, err error) {
 func (t *layer) linkUp(l *mesh.Link) {
 	state, _ := decodeHello(l.LayerHello()) // it has passed CheckHello
 	t.stateOf(l).ordered = state != nil
-	t.order.Linked(peerOf(l), link{l}, state)
+	own := t.linkOf(l)
+	l.AddLoop(func(ctx context.Context) { own.sender.run(ctx, &l.Out) })
+	l.AddLoop(func(ctx context.Context) { t.applyQueued(ctx, own) })
+	t.order.Linked(peerOf(l), own, state)
 	if state != nil && state.InView { // before a sync merges anything
 		t.mesh.ReleaseOrdered()
 	}

@@ -34,6 +34,8 @@ type Command struct {
 	// Overwrites reports whether a request does not depend on what its keys hold. They are then not
 	// fetched from tiers or peers first, so creating a session waits for neither.
 	Overwrites func(args [][]byte) bool
+	// RepliesWithString says that the reply is the string of the one key, which can be sent without a copy.
+	RepliesWithString bool
 	// SlowIf reports whether a request is Slow though its command is not.
 	SlowIf func(args [][]byte) bool
 	// Member returns the member that a request looks up, for the prefetch of a Series.

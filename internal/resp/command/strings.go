@@ -13,7 +13,7 @@ import (
 var keyValuePairs = Keys{First: 1, Last: -1, Step: 2}
 
 var stringCommands = []Command{
-	{Name: "GET", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runGet,
+	{Name: "GET", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runGet, RepliesWithString: true,
 		Usage: "key", Summary: "the text of a key"},
 	{Name: "SET", Arity: -3, Flags: Write | DenyOOM | Stores, Keys: oneKey, Run: runSet, Overwrites: setIgnoresOldValue,
 		Usage: "key value " + setUsage, Summary: "stores a text"},

@@ -92,8 +92,8 @@ func (r *Run) call(l *lua.LState, fails bool) int {
 		default:
 			return refuseCall(l, fails, "ERR Lua redis lib command arguments must be strings or integers")
 		}
-		if size += len(args[i]); size > wire.MaxRequest {
-			l.RaiseError("the arguments have more than %d MiB", wire.MaxRequest>>20)
+		if size += len(args[i]); size > maxArguments {
+			l.RaiseError("the arguments have more than %d MiB", maxArguments>>20)
 		}
 	}
 	v, err := r.ask(l, args)
@@ -228,3 +228,6 @@ func (r *Run) write(w *wire.Writer, v lua.LValue, depth int, left *int) bool {
 	}
 	return true
 }
+
+// maxArguments bounds the bytes of a command that a script calls: its longest string, and a key.
+const maxArguments = MaxString + 1<<20

@@ -15,10 +15,10 @@ import (
 // processMultibulkBuffer): a password is short, and any host that can connect may make us
 // allocate this much.
 const (
-	MaxInline  = 64 << 10        // bytes of a line: inline requests, lengths (Redis: PROTO_INLINE_MAX_SIZE)
-	MaxBulk    = 64 << 20        // bytes of an argument: the largest value (cache.MaxValue)
-	MaxArgs    = 1 << 20         // arguments (Redis: 1024*1024 for the multibulk length)
-	MaxRequest = MaxBulk + 1<<20 // bytes of a request: the largest value, its key, and their framing
+	MaxInline  = 64 << 10  // bytes of a line: inline requests, lengths (Redis: PROTO_INLINE_MAX_SIZE)
+	MaxBulk    = 512 << 20 // bytes of an argument (Redis: proto-max-bulk-len)
+	MaxArgs    = 1 << 20   // arguments (Redis: 1024*1024 for the multibulk length)
+	MaxRequest = 1 << 30   // bytes of a request (Redis: client-query-buffer-limit)
 
 	UnauthenticatedArgs    = 10       // as Redis
 	UnauthenticatedBulk    = 16 << 10 // as Redis
@@ -44,6 +44,8 @@ type Reader struct {
 	Arrived int64
 	// Limit bounds the memory of a request below MaxRequest, unless it is 0. Next skips a larger one.
 	Limit int
+	// Loan, if it is not nil, returns by how much a request may exceed Limit at present.
+	Loan func() int
 	// Room, if it is not nil, is asked before the buffer grows.
 	Room Room
 
@@ -54,6 +56,7 @@ type Reader struct {
 	left int   // arguments still missing; < 0 before the header is read
 	pos  int   // of the next byte to read
 	bulk int   // length of the next argument; < 0: not known yet
+	loan int   // the result of Loan, once it has been needed
 	ends []int // pairs: start and end of the arguments read
 
 	skipping bool // the request exceeds Limit; pos is 0, and left does not count the current argument
@@ -146,7 +149,7 @@ func (p *Reader) nextSize() int {
 		}
 	}
 	if p.Limit > 0 {
-		size = min(size, max(have, p.Limit)+firstRoom)
+		size = min(size, max(have, p.Limit+p.loan)+firstRoom)
 	}
 	return size
 }
@@ -247,7 +250,7 @@ func (p *Reader) head() (ok bool, err error) {
 		}
 		return false, fmt.Errorf("%w: invalid multibulk length", ErrProtocol)
 	}
-	p.left, p.pos = int(max(n, 0)), used
+	p.left, p.pos, p.loan = int(max(n, 0)), used, 0
 	return true, nil
 }
 
@@ -258,7 +261,8 @@ func (p *Reader) argument() (ok bool, err error) {
 		if used == 0 || err != nil {
 			return false, err
 		}
-		if p.Limit > 0 && used+n+len(p.ends)/2*argumentCost > p.Limit {
+		fits := p.admit(used + n + len(p.ends)/2*argumentCost)
+		if !fits {
 			p.skipping, p.ends = true, nil
 			p.toSkip = used + n + 2
 			p.left--
@@ -275,6 +279,17 @@ func (p *Reader) argument() (ok bool, err error) {
 	p.bulk = -1
 	p.left--
 	return true, nil
+}
+
+// admit reports whether the request may grow to a size.
+func (p *Reader) admit(size int) bool {
+	if p.Limit == 0 {
+		return true
+	}
+	if size > p.Limit+p.loan && p.Loan != nil {
+		p.loan = p.Loan()
+	}
+	return size <= p.Limit+p.loan
 }
 
 // bulkHead reads "$n\r\n". used is the offset after it, 0 if it has not arrived completely.
@@ -310,7 +325,7 @@ func (p *Reader) skip() error {
 		}
 		if p.left == 0 {
 			p.skipping = false
-			return OverLimit("the request has more than the %d KiB that maxmemory allows for one", p.Limit>>10)
+			return OverLimit("the request has more than the %d KiB that maxmemory allows for one", (p.Limit+p.loan)>>10)
 		}
 		size, used, err := p.bulkHead()
 		if used == 0 || err != nil {

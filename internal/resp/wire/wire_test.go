@@ -52,7 +52,7 @@ func TestReader(t *testing.T) {
 		{"*x\r\n", "protocol error: invalid multibulk length"},
 		{"*99999999999999999999999\r\n", "protocol error: invalid multibulk length"},
 		{"*1\r\n$-1\r\n", "protocol error: invalid bulk length"},
-		{"*1\r\n$67108865\r\n", "protocol error: invalid bulk length"},
+		{"*1\r\n$536870913\r\n", "protocol error: invalid bulk length"},
 		{"*1\r\n$9223372036854775807\r\n", "protocol error: invalid bulk length"},
 		{"*2\r\n$67108864\r\n", "cut off"},
 		{"*1\r\n:1\r\n", "protocol error: expected '$', got ':'"},

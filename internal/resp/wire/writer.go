@@ -19,6 +19,8 @@ type Writer struct {
 	Failed func(text string)
 	// Limit bounds the bytes of a reply that is made of many values; 0: no limit. See CheckSize.
 	Limit int
+	// Loan, if it is not nil, returns by how much a reply may exceed Limit at present. It takes no lock.
+	Loan func() int
 	// TooLong, if it is not nil, is the error for a reply that exceeds Limit.
 	TooLong error
 	// Room, if it is not nil, is asked before a string makes the buffer grow.
@@ -69,21 +71,32 @@ func (w *Writer) CheckSize(from int) error {
 
 // Allows returns an error if a reply of some bytes exceeds Limit.
 func (w *Writer) Allows(size int) error {
-	if w.Limit == 0 || size <= w.Limit {
+	if w.Limit == 0 || size <= w.LimitFor(size) {
 		return nil
 	}
 	return w.tooLong()
+}
+
+// LimitFor returns Limit, with the loan if a size needs it.
+func (w *Writer) LimitFor(size int) int {
+	if size <= w.Limit || w.Loan == nil {
+		return w.Limit
+	}
+	return w.Limit + w.Loan()
 }
 
 func (w *Writer) tooLong() error {
 	if w.TooLong != nil {
 		return w.TooLong
 	}
-	return OverLimit("the answer would have more than %d MiB: ask for less at once", w.Limit>>20)
+	return OverLimit("the answer would have more than %d MiB: ask for less at once", w.LimitFor(math.MaxInt)>>20)
 }
 
 // bulkFraming is at least what a string takes besides its bytes.
 const bulkFraming = 32
+
+// maxWithoutRoom bounds a single value beyond Limit, if no Room is asked for it.
+const maxWithoutRoom = 64 << 20
 
 // full reports whether a string of n bytes needs a larger buffer.
 func (w *Writer) full(n int) bool { return n+bulkFraming > cap(w.B)-len(w.B) }
@@ -96,13 +109,14 @@ func (w *Writer) grow(n int) (ok bool) {
 	if need <= firstRoom && w.refusal == nil {
 		return true
 	}
-	// Less than FlushSize of earlier replies precedes this one. Its first value may have any size.
-	size, most := max(need, 2*cap(w.B)), w.Limit+FlushSize
+	// Less than FlushSize of earlier replies precedes this one. Its first value may exceed Limit.
+	size, most := max(need, 2*cap(w.B)), w.LimitFor(need-FlushSize)+FlushSize
 	switch {
 	case w.Limit == 0:
 	case need <= most:
 		size = min(size, most)
-	case w.refusable && before > FlushSize+bulkFraming && (w.refusal == nil || w.refusal == ErrNoRoom):
+	case before <= FlushSize+bulkFraming && (w.Room != nil || n <= maxWithoutRoom):
+	case w.refusable && (w.refusal == nil || w.refusal == ErrNoRoom):
 		w.refusal = w.tooLong()
 	}
 	if w.Room != nil && w.refusal == nil {
