@@ -68,6 +68,9 @@
 //	50 relay     uint64 id of a lost primary; uvarint n; n texts: the regions of its log, if not sent before; uint64 number of the first; its records
 //	52 log       a frame of package order/replica
 //	56 lifeline  JSON: from, to (ids), dial (of their link), port; in place of the hello on a second, idle connection (lifeline.go)
+//	70 settings  byte 1 if the receiver may have missed them; entries of package shared; only to peers with order in their hello
+//	71 confirm   uvarint number of a request to store the settings
+//	72 stored    that number; what has failed, up to the end
 //
 // Limits (Frame.Limit) are checked before anything is allocated. A host,
 // service or endpoint has at most 255 printable bytes, and a log refers to at most 4,096

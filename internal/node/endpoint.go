@@ -23,6 +23,7 @@ import (
 	"lateral/internal/jcs/link"
 	"lateral/internal/mesh"
 	"lateral/internal/mesh/fetch"
+	"lateral/internal/mesh/gossip"
 	"lateral/internal/mesh/lease"
 	"lateral/internal/mesh/repair"
 	"lateral/internal/mesh/survey"
@@ -44,7 +45,8 @@ type endpoint struct {
 	disc      *discovery.Discoverer
 	doubt     *mesh.OutageTracker // since when something may have been missed
 	mesh      *mesh.Mesh
-	order     *order.Order // nil unless isOrdered
+	order     *order.Order   // nil unless isOrdered
+	gossip    *gossip.Gossip // likewise
 	repairer  *repair.Repairer
 	fetcher   *fetch.Fetcher
 	leases    *lease.Leases
@@ -113,6 +115,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	if e.isOrdered() {
 		e.orderLog = changelog.New(n.clock.Node, int(e.c.LogBytes))
 		e.order = transport.Attach(e.mesh, transport.Config{Merging: n.merging, Atomic: n.Atomic()})
+		e.gossip = gossip.New(e.mesh, n.shared)
 		e.serveRequests()
 		e.order.Handle(order.Revocations, e.serveRevocation)
 	}

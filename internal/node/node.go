@@ -20,6 +20,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/bulk"
 	"lateral/internal/mutant"
+	"lateral/internal/shared"
 	"lateral/internal/vfs"
 )
 
@@ -64,6 +65,7 @@ type Node struct {
 	regions       regions
 	channels      Channels
 	holds         *bulk.Holds
+	shared        *shared.Store
 	endpoints     []*endpoint
 	disks         disks
 	remotes       remotes
@@ -116,6 +118,10 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		return nil, err
 	}
 	if err := n.claimDataDir(); err != nil {
+		n.unlockDataDir()
+		return nil, err
+	}
+	if err := n.openShared(); err != nil {
 		n.unlockDataDir()
 		return nil, err
 	}
@@ -213,6 +219,7 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(func() error { return n.regions.expire(ctx) })
 	g.Go(func() error { n.watchMemory(ctx); return nil })
 	g.Go(func() error { n.spreadForks(ctx); return nil })
+	g.Go(func() error { n.keepShared(ctx); return nil })
 	g.Go(func() error { n.runExact(ctx); return nil })
 	if n.roster != nil {
 		g.Go(func() error { n.roster.run(ctx); return nil })

@@ -441,3 +441,9 @@ func (o *Order) failCalls(then *callbacks) {
 	}
 	o.calls = calls{}
 }
+
+// Barrier returns when a write that changes nothing has reached all current copies.
+func (o *Order) Barrier(ctx context.Context) error {
+	_, err := o.Do(ctx, emptyWrites, nil)
+	return err
+}

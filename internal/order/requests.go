@@ -27,6 +27,7 @@ const (
 	RESP                       // commands of a Redis client
 	Revocations                // the deletions of a history that was given up; see package fork
 	Batches                    // writes of an import
+	emptyWrites                // a group without changes; see Order.Barrier
 	services
 )
 
@@ -305,6 +306,11 @@ func (o *Order) unpark(r *Request) {
 func (o *Order) runRequest(r *Request) {
 	if t := o.group.term; t == nil || !t.Lasts() || t.claim != r.claim {
 		r.Defer()
+		return
+	}
+	if r.service == emptyWrites {
+		o.Changing()
+		r.Answer(nil)
 		return
 	}
 	if r.service == barrier {

@@ -14,6 +14,7 @@ import (
 	"lateral/internal/order"
 	"lateral/internal/resp/backup"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/shared"
 	"lateral/secret"
 )
 
@@ -88,6 +89,8 @@ type Config struct {
 	Notify   string
 	Notified func(classes string)
 
+	// Shared has the settings of the cluster; nil keeps them to this server.
+	Shared *shared.Store
 	// Options are set at the start, by the names of CONFIG SET.
 	Options map[string]string
 
@@ -129,6 +132,9 @@ func (c Config) withDefaults() Config {
 	c.AnswerLimit = cmp.Or(c.AnswerLimit, 256<<20)
 	c.ExactScriptTime = cmp.Or(c.ExactScriptTime, 2*time.Second)
 	c.TrackedKeys = cmp.Or(c.TrackedKeys, 1_000_000)
+	if c.Shared == nil {
+		c.Shared = shared.New(shared.Config{})
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -123,7 +123,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		Map: d.Mapped, OnDemand: d.OnDemand, Exists: n.HasRegion,
 		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
 		Mesh: n.Channels(), Order: inner.Order(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
-		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier,
+		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Shared: inner.Shared(),
 
 		Exact:        func(name string) *exact.Region { return region(name).Exact() },
 		TiersMayLack: func(name string) bool { return region(name).TiersMayLack() },

@@ -1,0 +1,11 @@
+// Package shared holds the settings that all hosts of a cluster have in common: texts by name.
+//
+// They are kept apart from the data, so a password is in force while the files are read, during a refill, and
+// on a witness. Each value has a version, which is above all that its host has seen, and the highest one counts.
+// So a fork of the data undoes no change of a password. Package mesh/gossip carries the values to the other hosts.
+//
+// # Format
+//
+// An entry is a uvarint version, a text with the name, a text with the value, and the byte 1 if it was unset, or
+// else 0. The file is the line "lateral settings 1", the entries, and the big-endian CRC-32 of both.
+package shared

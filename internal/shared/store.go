@@ -1,0 +1,191 @@
+package shared
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// MaxBytes bounds all entries together, because each change writes them all.
+const MaxBytes = 4 << 20
+
+// ErrFull refuses a change that would pass MaxBytes.
+var ErrFull = errors.New("the shared settings would exceed 4 MiB")
+
+// Config connects a Store with its node. The zero Config is that of a single node without files.
+type Config struct {
+	Entries []Entry // of the file
+	Save    func(file []byte) error
+	// Admit fails if this host may not change a setting now.
+	Admit func(context.Context) error
+	// Confirm returns when the other hosts have all entries of this one.
+	Confirm func(context.Context) error
+}
+
+// A Store may be used concurrently.
+type Store struct {
+	config  Config
+	entries atomic.Pointer[map[string]Entry] // a map never changes
+
+	mu       sync.Mutex // held while entries are replaced and watchers are called
+	watchers []*func(Change)
+
+	saving sync.Mutex // guards saved, and is held during a write
+	saved  *map[string]Entry
+}
+
+// A Change has the entries that were applied together.
+type Change struct {
+	Entries []Entry
+	// Missed says that other hosts have had them for an unknown time.
+	Missed bool
+}
+
+// New returns a store with the entries of c.
+func New(c Config) *Store {
+	s := &Store{config: c}
+	s.entries.Store(&map[string]Entry{})
+	s.Merge(Change{Entries: c.Entries})
+	s.saved = s.entries.Load()
+	return s
+}
+
+// Get returns a setting. It takes no lock.
+func (s *Store) Get(name string) (value string, ok bool) {
+	e, ok := (*s.entries.Load())[name]
+	return e.Value, ok && !e.Unset
+}
+
+// All returns the settings whose names begin with a prefix, by the rest of the name.
+func (s *Store) All(prefix string) map[string]string {
+	values := map[string]string{}
+	for name, e := range *s.entries.Load() {
+		if rest, ok := strings.CutPrefix(name, prefix); ok && !e.Unset {
+			values[rest] = e.Value
+		}
+	}
+	return values
+}
+
+// Entries returns all, sorted by name.
+func (s *Store) Entries() []Entry {
+	return slices.SortedFunc(maps.Values(*s.entries.Load()), func(a, b Entry) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+// Watch calls f with all entries, and then with each change, one call at a time. It may run in the read loop of a
+// link or under the gate of commands, so it must not wait, take that gate, or change the store.
+func (s *Store) Watch(f func(Change)) (stop func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.watchers = append(s.watchers, &f)
+	f(Change{Entries: s.Entries(), Missed: true})
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.watchers = slices.DeleteFunc(s.watchers, func(w *func(Change)) bool { return w == &f })
+	}
+}
+
+// Set applies entries together, and returns when all current hosts have applied them. It chooses their versions.
+// The caller must not hold the gate of commands.
+func (s *Store) Set(ctx context.Context, entries ...Entry) error {
+	if s.config.Admit != nil {
+		if err := s.config.Admit(ctx); err != nil {
+			return fmt.Errorf("nothing was changed: %w", err)
+		}
+	}
+	if err := s.Put(entries...); err != nil {
+		return err
+	}
+	return s.Confirm(ctx)
+}
+
+// Put is Set for a caller that cannot wait. The file and the other hosts follow in the background.
+func (s *Store) Put(entries ...Entry) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next := maps.Clone(*s.entries.Load())
+	before := sizeOf(next)
+	version := uint64(max(time.Now().UnixMicro(), 1))
+	for _, e := range next {
+		version = max(version, e.Version+1)
+	}
+	entries = slices.Clone(entries)
+	for i := range entries {
+		entries[i].Version = min(version+uint64(i), maxVersion)
+		next[entries[i].Name] = entries[i]
+	}
+	if sizeOf(next) > max(MaxBytes, before) {
+		return ErrFull
+	}
+	s.publish(next, Change{Entries: entries})
+	return nil
+}
+
+func sizeOf(entries map[string]Entry) (bytes int) {
+	const framing = 16
+	for _, e := range entries {
+		bytes += framing + len(e.Name) + len(e.Value)
+	}
+	return bytes
+}
+
+// Confirm is the wait of Set, for all earlier calls of Put.
+func (s *Store) Confirm(ctx context.Context) error {
+	if err := s.Save(); err != nil {
+		return fmt.Errorf("the change is in force, but is not on disk yet: %w", err)
+	}
+	if s.config.Confirm == nil {
+		return nil
+	}
+	if err := s.config.Confirm(ctx); err != nil {
+		return fmt.Errorf("the change is in force on this host, but not all others have confirmed it: %w", err)
+	}
+	return nil
+}
+
+// Merge applies those entries of another host that are news.
+func (s *Store) Merge(c Change) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next := maps.Clone(*s.entries.Load())
+	news := Change{Missed: c.Missed}
+	for _, e := range c.Entries {
+		if e.replaces(next[e.Name]) {
+			next[e.Name] = e
+			news.Entries = append(news.Entries, e)
+		}
+	}
+	if len(news.Entries) > 0 {
+		s.publish(next, news)
+	}
+}
+
+func (s *Store) publish(next map[string]Entry, c Change) {
+	s.entries.Store(&next)
+	for _, f := range s.watchers {
+		(*f)(c)
+	}
+}
+
+// Save writes the file, unless it has all entries.
+func (s *Store) Save() error {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	latest := s.entries.Load()
+	if latest == s.saved || s.config.Save == nil {
+		return nil
+	}
+	if err := s.config.Save(encodeFile(s.Entries())); err != nil {
+		return err
+	}
+	s.saved = latest
+	return nil
+}
