@@ -20,6 +20,9 @@ const Poison = 0xDB
 // String returns b as a string without copying it. The string is valid until b changes.
 func String(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
+// Bytes returns s as bytes without copying it. They must not be changed.
+func Bytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
+
 // Lend returns the string that a callback gets in place of s, which its owner goes on using. The
 // caller passes it to Revoke when the callback has returned. A checking build lends a copy.
 func Lend(s string) string {

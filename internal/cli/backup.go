@@ -136,7 +136,7 @@ func (r *backupResult) copyChecked(to io.Writer, from io.Reader, meter *meter) e
 	copied := &checkedWriter{Writer: to}
 	file := rdb.NewReader(io.TeeReader(from, copied))
 	for keys := 0; ; keys++ {
-		_, err := file.Next()
+		err := file.Skip()
 		r.Bytes = file.Offset()
 		switch {
 		case copied.err != nil:

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"lateral/internal/borrow"
 	"lateral/internal/rdb"
 )
 
@@ -36,13 +37,17 @@ func (d *deadlines) learn(e *rdb.Entry) {
 		return
 	}
 	p := place{e.Database, e.Key}
-	d.forget(p)
+	if !e.Later {
+		d.forget(p)
+	}
 	if e.Expires != 0 {
 		d.keys[p.hash()] = e.Expires
 	}
-	for i := range e.Members {
-		if m := &e.Members[i]; m.Expires != 0 {
-			d.setField(p, m.Name, m.Expires)
+	for part := range e.Each {
+		for _, m := range part.Members {
+			if m.Expires != 0 {
+				d.setField(p, m.Name, m.Expires)
+			}
 		}
 	}
 }
@@ -221,7 +226,7 @@ func (d *deadlines) copy(from, to place) {
 
 func (d *deadlines) restore(p place, words []string, now int64) {
 	e := rdb.Entry{Database: p.database, Key: p.key}
-	e.Value, _ = rdb.DecodePayload([]byte(words[3])) // the target has decoded it
+	e.Value, _ = rdb.OpenPayload(borrow.Bytes(words[3]), rdb.MaxPiece) // the target has decoded it
 	if words[2] != "0" {
 		e.Expires = timeForm{1, indexOfWord(words[4:], "ABSTTL") >= 0}.deadline(words[2], now)
 	}

@@ -49,10 +49,18 @@ func (j *job) load(ctx context.Context, f *os.File, existing Policy) error {
 
 func expired(e *rdb.Entry) bool { return e.Expires != 0 && e.Expires <= time.Now().UnixMilli() }
 
+// eachEntry passes a large key to f in parts, if the target can load such a key.
 func (j *job) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb.Entry, offset int64) error) error {
 	r := rdb.NewReader(file)
+	whole := func(*rdb.Entry) bool { return !j.target.layout.LoadsFiles }
+	part := func(e *rdb.Entry) error {
+		if ctx.Err() != nil {
+			return errInterrupted
+		}
+		return f(e, r.Offset())
+	}
 	for ctx.Err() == nil {
-		e, err := r.Next()
+		e, err := r.NextInParts(whole, part)
 		if err == io.EOF {
 			for _, text := range r.Notes() {
 				j.note("%s", text)
@@ -75,6 +83,10 @@ type census struct {
 	total  int
 	keys   map[string]int       // by region, without those that have expired
 	shared map[uint64]sharedKey // by the hash of region and key, for keys that several databases see
+
+	// Of the parts of the current key.
+	size int
+	sum  maphash.Hash
 }
 
 type sharedKey struct {
@@ -86,7 +98,11 @@ var seed = maphash.MakeSeed()
 
 func (c *census) add(e *rdb.Entry) error {
 	t := c.job.target
-	c.total++
+	if !e.Later {
+		c.total++
+		c.size = 0
+		c.sum.Reset()
+	}
 	if err := t.open(e.Database); err != nil {
 		return err
 	}
@@ -107,7 +123,9 @@ func (c *census) add(e *rdb.Entry) error {
 			return err
 		}
 	}
-	c.keys[region]++
+	if !e.More {
+		c.keys[region]++
+	}
 	return nil
 }
 
@@ -125,8 +143,12 @@ func (t *target) isShared(region string) bool {
 // addShared refuses a key that would replace another database's. A backup has equal ones.
 func (c *census) addShared(e *rdb.Entry, region string) (repeated bool, err error) {
 	payload, err := rdb.Payload(&e.Value, rdb.Redis74)
+	c.sum.Write(payload)
+	if e.More {
+		return false, err
+	}
 	id := maphash.Comparable(seed, [2]string{region, e.Key})
-	key := sharedKey{e.Database, maphash.Bytes(seed, payload)}
+	key := sharedKey{e.Database, c.sum.Sum64()}
 	other, repeated := c.shared[id]
 	c.shared[id] = key
 	if repeated && other.value != key.value {
@@ -145,7 +167,8 @@ func (c *census) checkFits(e *rdb.Entry, region string) error {
 	if len(e.Key) > cache.MaxKey-escape {
 		return fmt.Errorf("%v is longer than %d KiB", p, cache.MaxKey>>10)
 	}
-	if mode.Consensus() && e.Size(memberCost) > exact.MaxWrite {
+	c.size += e.Size(memberCost)
+	if mode.Consensus() && c.size > exact.MaxWrite {
 		return advise("map it to an ordered region", "%v has more than the %d MiB that one write to the exact region %s may have",
 			p, exact.MaxWrite>>20, region)
 	}

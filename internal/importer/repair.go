@@ -3,8 +3,10 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strconv"
@@ -132,7 +134,7 @@ func (f *follower) storeRepairs() error {
 			err = f.target.remove(p)
 		} else {
 			f.deadlines.learn(e)
-			err = f.target.store(e)
+			err = f.storeAgain(e)
 		}
 		if err != nil {
 			return err
@@ -144,4 +146,29 @@ func (f *follower) storeRepairs() error {
 		return err
 	}
 	return f.noteStored(keys)
+}
+
+// storeAgain sends a key that is too large for a request as a file. The service loads that in parts, while its
+// clients wait.
+func (f *follower) storeAgain(e *rdb.Entry) error {
+	const memberCost = 32
+	t := f.target
+	if !t.layout.LoadsFiles || e.Size(memberCost) < t.layout.MaxRequest/2 {
+		return t.store(e)
+	}
+	file, err := f.newTempFile()
+	if err != nil {
+		return err
+	}
+	defer file.discard()
+	w := rdb.NewWriter(file, rdb.Redis74, 0)
+	if err := cmp.Or(t.settle(), w.Write(e), w.Close()); err != nil {
+		return err
+	}
+	size, err := file.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return err
+	}
+	_, err = f.sendFile(context.Background(), io.NewSectionReader(file, 0, size), Merge, 1)
+	return err
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"lateral/internal/borrow"
 	"lateral/internal/rdb"
 	"lateral/internal/respclient"
 )
@@ -125,7 +126,7 @@ func entryOf(p place, payload, lifetime respclient.Reply, now int64) (*rdb.Entry
 	if payload.Null() || lifetime.Int() == gone {
 		return nil, nil
 	}
-	value, err := rdb.DecodePayload([]byte(payload.Text))
+	value, err := rdb.OpenPayload(borrow.Bytes(payload.Text), rdb.MaxPiece)
 	if err != nil {
 		return nil, fmt.Errorf("%v: %w", p, err)
 	}

@@ -16,30 +16,9 @@ const partSize = 64 << 10
 
 // upload sends a file to the service, and has it loaded there.
 func (j *job) upload(ctx context.Context, file *io.SectionReader, existing Policy, keys int) error {
-	part := make([]byte, partSize)
-	for sent := int64(0); sent < file.Size(); {
-		if ctx.Err() != nil {
-			return errInterrupted
-		}
-		j.report(Sending, sent, file.Size())
-		n, err := file.ReadAt(part[:min(partSize, file.Size()-sent)], sent)
-		if err != nil {
-			return err
-		}
-		if _, err := j.target.do("LATERAL.IMPORT", "PART", string(part[:n])); err != nil {
-			return err
-		}
-		sent += int64(n)
-	}
-	options, _ := json.Marshal(restore.Options{Merge: existing == Merge, Flush: existing == Flush, Evict: j.config.Evict})
-	status, err := j.awaitLoad(ctx, string(options), keys)
+	status, err := j.sendFile(ctx, file, existing, keys)
 	if err != nil {
-		j.target.changed = true
-		return &Error{err, "the service's log says whether it has loaded the keys; if not, import again with --flush or --merge"}
-	}
-	j.target.changed = j.target.changed || status.Changed
-	if status.Error != "" {
-		return &Error{errors.New(status.Error), status.Remedy}
+		return err
 	}
 	j.result.Keys, j.result.Expired = status.Keys, status.Expired
 	j.versions = newVersions(status.Versions)
@@ -48,6 +27,35 @@ func (j *job) upload(ctx context.Context, file *io.SectionReader, existing Polic
 	}
 	clear(j.target.lost) // the service has judged the evictions so far
 	return j.target.readLayout()
+}
+
+func (j *job) sendFile(ctx context.Context, file *io.SectionReader, existing Policy, keys int) (status restore.Status, err error) {
+	part := make([]byte, partSize)
+	for sent := int64(0); sent < file.Size(); {
+		if ctx.Err() != nil {
+			return status, errInterrupted
+		}
+		j.report(Sending, sent, file.Size())
+		n, err := file.ReadAt(part[:min(partSize, file.Size()-sent)], sent)
+		if err != nil {
+			return status, err
+		}
+		if _, err := j.target.do("LATERAL.IMPORT", "PART", string(part[:n])); err != nil {
+			return status, err
+		}
+		sent += int64(n)
+	}
+	options, _ := json.Marshal(restore.Options{Merge: existing == Merge, Flush: existing == Flush, Evict: j.config.Evict})
+	status, err = j.awaitLoad(ctx, string(options), keys)
+	if err != nil {
+		j.target.changed = true
+		return status, &Error{err, "the service's log says whether it has loaded the keys; if not, import again with --flush or --merge"}
+	}
+	j.target.changed = j.target.changed || status.Changed
+	if status.Error != "" {
+		return status, &Error{errors.New(status.Error), status.Remedy}
+	}
+	return status, nil
 }
 
 var phasesOfLoad = map[restore.Phase]Phase{

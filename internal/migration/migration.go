@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"lateral/internal/borrow"
 	"lateral/internal/rdb"
 	"lateral/internal/respclient"
 )
@@ -184,13 +185,13 @@ func (m *mover) convert(payload string) (string, error) {
 	if m.version == 0 {
 		return payload, nil
 	}
-	value, err := rdb.DecodePayload([]byte(payload))
+	value, err := rdb.OpenPayload(borrow.Bytes(payload), rdb.MaxPiece)
 	if err != nil {
 		return "", err
 	}
-	converted, err := rdb.Payload(&value, m.version)
+	converted, err := rdb.AppendPayload(make([]byte, 0, len(payload)+len(payload)/16), &value, m.version)
 	if err != nil {
 		return "", targetError{errors.New("the target's hash fields have no lifetimes")}
 	}
-	return string(converted), nil
+	return borrow.String(converted), nil
 }

@@ -9,16 +9,14 @@ import (
 
 // value reads a value of a type.
 func (in *input) value(encoding byte) (v Value) {
-	in.room = MaxValue
+	in.room, in.announced = in.most, 0
 	b := builder{in: in}
 	if in.version.ofValkey() && encoding > typeStreamActive {
 		b.readValkey(encoding)
 	} else {
 		b.read(encoding)
 	}
-	if b.Kind != List && in.err == nil {
-		b.checkDistinct()
-	}
+	b.checkDistinct()
 	return b.Value
 }
 
@@ -32,7 +30,7 @@ func (b *builder) read(encoding byte) {
 	in := b.in
 	switch encoding {
 	case typeString:
-		b.Text = in.text()
+		b.Text = in.longText()
 		in.charge(len(b.Text) - memberCost)
 	case typeList:
 		b.plain(List, func() Member { return Member{Name: in.text()} })
@@ -104,6 +102,11 @@ func (b *builder) readValkey(encoding byte) {
 const noValkeyTime = -1
 
 func (b *builder) add(m Member) {
+	if b.in.partIsFull() {
+		b.checkDistinct()
+		b.in.emit(b.Value)
+		b.Members = nil
+	}
 	b.in.charge(len(m.Name) + len(m.Value))
 	if math.IsNaN(m.Score) || m.Expires < 0 {
 		b.in.damaged("member %.64q has no valid score or lifetime", m.Name)
@@ -201,6 +204,9 @@ func (b *builder) textScore() float64 {
 }
 
 func (b *builder) checkDistinct() {
+	if b.Kind == List || b.in.err != nil {
+		return
+	}
 	name, found := repeated(b.Members, func(m *Member) string { return m.Name })
 	if found {
 		b.in.damaged("member %.64q occurs twice", name)

@@ -21,6 +21,6 @@
 //
 // # Damaged input
 //
-// No count is trusted: memory grows as members arrive, and ends at MaxValue for one value. A Reader
+// No count is trusted: memory grows as members arrive, up to the size of a part (parts.go). A Reader
 // learns of a wrong checksum only at the end, so a caller that must change nothing reads twice.
 package rdb

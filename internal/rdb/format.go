@@ -119,11 +119,12 @@ const (
 )
 
 const (
-	// MaxValue bounds one decoded value, in which a member counts with memberCost. It is the most that a
-	// region holds under one key.
-	MaxValue = 64 << 20
-	// maxPacked bounds a compact encoding, which adds some bytes to each member.
-	maxPacked = MaxValue + 1<<20
+	// PartSize is that of the parts of a large value, in which a member counts with memberCost.
+	PartSize = 256 << 10
+	// MaxWhole bounds a value that is decoded in one piece. A region that is not sequential holds no larger one.
+	MaxWhole = 64 << 20
+	// MaxPiece bounds what cannot be cut into parts: a member, a compact encoding, or the groups of a stream.
+	MaxPiece = 1 << 30
 	// maxDatabase is the largest number that a server's setting allows.
 	maxDatabase = 1<<31 - 1
 	// maxNotes bounds what a Reader keeps about the things that it skips.
@@ -136,7 +137,7 @@ const memberCost = 25
 var (
 	ErrDamaged     = errors.New("damaged")
 	ErrUnsupported = errors.New("not supported")
-	ErrTooLarge    = fmt.Errorf("a value of more than %d MiB", MaxValue>>20)
+	ErrTooLarge    = errors.New("the value is too large")
 )
 
 // ErrFieldLifetimes refuses to write a value in a version that would lose a part of it.

@@ -19,9 +19,13 @@ type input struct {
 	before  int64  // bytes that precede buf
 	sum     uint64 // of those
 	version Version
-	room    int // what the current value may still take; see MaxValue
-	notes   []string
-	err     error
+	most    int // bytes of a value, or of one of its parts
+	room    int // what the current one may still take
+	// part takes all parts of a value but the last. If it is nil the value is decoded in one piece.
+	part      func(*Value) error
+	announced int // the length of the current string, if that is cut
+	notes     []string
+	err       error
 }
 
 const bufferSize = 256 << 10
@@ -42,11 +46,18 @@ func (in *input) unsupported(format string, args ...any) {
 	in.fail(fmt.Errorf("%s is %w", fmt.Sprintf(format, args...), ErrUnsupported))
 }
 
+func (in *input) tooLarge() {
+	in.fail(fmt.Errorf("%w: more than %d MiB in one piece", ErrTooLarge, in.most>>20))
+}
+
+// maxPacked bounds a compact encoding, which adds some bytes to each member.
+func (in *input) maxPacked() uint64 { return uint64(in.most) + 1<<20 }
+
 // charge counts a member of the current value.
 func (in *input) charge(bytes int) {
 	in.room -= bytes + memberCost
 	if in.room < 0 {
-		in.fail(ErrTooLarge)
+		in.tooLarge()
 	}
 }
 
@@ -142,15 +153,16 @@ func (in *input) repeat(f func()) {
 	}
 }
 
-func (in *input) text() string {
-	n, special := in.lengthOrSpecial()
+func (in *input) text() string { return in.textOf(in.lengthOrSpecial()) }
+
+func (in *input) textOf(n uint64, special bool) string {
 	switch {
 	case !special:
 		return in.raw(n)
 	case n < specialLZF:
 		return strconv.FormatInt(signed(in.little(1<<n), 1<<n), 10)
 	case n == specialLZF:
-		return in.compressed()
+		return in.compressed(in.length(), in.length())
 	}
 	in.damaged("a string has the unknown encoding %d", n)
 	return ""
@@ -161,8 +173,8 @@ func (in *input) raw(n uint64) string {
 	if n <= bufferSize {
 		return string(in.take(int(n)))
 	}
-	if n > maxPacked {
-		in.fail(ErrTooLarge)
+	if n > in.maxPacked() {
+		in.tooLarge()
 	}
 	var b strings.Builder
 	for n > 0 && in.err == nil {
@@ -173,12 +185,10 @@ func (in *input) raw(n uint64) string {
 	return b.String()
 }
 
-func (in *input) compressed() string {
-	packedSize := in.length()
-	size := in.length()
+func (in *input) compressed(packedSize, size uint64) string {
 	packed := in.raw(packedSize)
-	if size > maxPacked {
-		in.fail(ErrTooLarge)
+	if size > in.maxPacked() {
+		in.tooLarge()
 	}
 	if in.err != nil {
 		return ""
@@ -193,31 +203,42 @@ func (in *input) compressed() string {
 // decompress reads LZF. A control byte below 32 precedes a run of literal bytes. Any other has the length
 // of a repetition in its upper three bits, and the upper bits of the distance in the lower five.
 func decompress(packed string, size int) (plain string, ok bool) {
-	const bestRatio = 88 // three bytes stand for 264 at most
 	if size > bestRatio*len(packed) {
 		return "", false
 	}
 	out := make([]byte, 0, size)
 	for c := (cursor{rest: packed}); c.rest != ""; {
-		control := int(c.little(1))
-		if control < 32 {
-			out = append(out, c.take(uint64(control)+1)...)
-		} else {
-			n := control >> 5
-			if n == 7 {
-				n += int(c.little(1))
-			}
-			from := len(out) - (control&31)<<8 - int(c.little(1)) - 1
-			if from < 0 {
-				return "", false
-			}
-			for i := range n + 2 { // the source may overlap what is appended
-				out = append(out, out[from+i])
-			}
-		}
+		out = c.expand(out)
 		if c.short || len(out) > size {
 			return "", false
 		}
 	}
 	return string(out), len(out) == size
+}
+
+const (
+	bestRatio  = 88      // three bytes of LZF stand for 264 at most
+	longestRun = 33      // with its control byte
+	window     = 8 << 10 // the largest distance
+)
+
+// expand appends the next run or repetition.
+func (c *cursor) expand(out []byte) []byte {
+	control := int(c.little(1))
+	if control < 32 {
+		return append(out, c.take(uint64(control)+1)...)
+	}
+	n := control >> 5
+	if n == 7 {
+		n += int(c.little(1))
+	}
+	from := len(out) - (control&31)<<8 - int(c.little(1)) - 1
+	if from < 0 {
+		c.fail()
+		return out
+	}
+	for i := range n + 2 { // the source may overlap what is appended
+		out = append(out, out[from+i])
+	}
+	return out
 }

@@ -164,7 +164,7 @@ var payloads = []struct {
 	{"\x03\x01\x01a\xfd", Redis6, `damaged: member "a" has no valid score or lifetime`},
 	{"\x01\x81\xff\xff\xff\xff\xff\xff\xff\xff\x01a", Redis6, "damaged: it ends early"},
 	{"\x00\x80\x03\xff\xff\xffa", Redis6, "damaged: it ends early"},
-	{"\x00\x80\xff\xff\xff\xffa", Redis6, ErrTooLarge.Error()},
+	{"\x00\x80\xff\xff\xff\xffa", Redis6, "the value is too large: more than 64 MiB in one piece"},
 	{"\x00\xc3\x02\x80\x03\xff\xff\xff\x00a", Redis6, "damaged: a compressed string is not valid"},
 	{"\x00\xc3\x02\x03\x20\x05", Redis6, "damaged: a compressed string is not valid"},
 }
@@ -173,7 +173,7 @@ func TestPayloads(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	for _, p := range payloads {
-		v, err := DecodePayload(sealed(p.body, p.version))
+		v, err := DecodePayload(sealed(p.body, p.version), MaxWhole)
 		got := show(v)
 		if err != nil {
 			got = err.Error()
@@ -198,7 +198,7 @@ func TestSmallStreamCannotGrowWithoutBound(t *testing.T) {
 	o := output{b: []byte{typeStream, 1, idSize}}
 	o.rawID(s.Entries[0].ID)
 	o.text(string(packNode(new(listpackWriter), s.Entries)))
-	if _, err := DecodePayload(sealed(string(o.b), Redis6)); err != ErrTooLarge {
+	if _, err := DecodePayload(sealed(string(o.b), Redis6), MaxWhole); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("a payload of %d bytes: %v", len(o.b), err)
 	}
 }
@@ -272,8 +272,8 @@ func checkRewritten(t *testing.T, v *Value) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := DecodePayload(payload)
-	if err != ErrTooLarge && (err != nil || !reflect.DeepEqual(&again, v)) {
+	again, err := DecodePayload(payload, MaxWhole)
+	if !errors.Is(err, ErrTooLarge) && (err != nil || !reflect.DeepEqual(&again, v)) {
 		t.Fatalf("%+v became %+v: %v", v, again, err)
 	}
 }
@@ -303,7 +303,8 @@ func FuzzPayload(f *testing.F) {
 		f.Add(string(payload[:min(len(payload)-trailerSize, 1000)]), byte(Redis74))
 	}
 	f.Fuzz(func(t *testing.T, body string, version byte) {
-		if v, err := DecodePayload(sealed(body, Version(version))); err == nil {
+		OpenPayload(sealed(body, Version(version)), MaxWhole)
+		if v, err := DecodePayload(sealed(body, Version(version)), MaxWhole); err == nil {
 			checkRewritten(t, &v)
 		}
 	})

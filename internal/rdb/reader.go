@@ -21,7 +21,7 @@ type Reader struct {
 
 // NewReader returns a Reader of a file from its first byte on.
 func NewReader(from io.Reader) *Reader {
-	return &Reader{in: input{from: from, buf: make([]byte, 0, bufferSize)}}
+	return &Reader{in: input{from: from, most: MaxWhole, buf: make([]byte, 0, bufferSize)}}
 }
 
 // Offset returns how many bytes have been decoded.
@@ -41,7 +41,11 @@ func (in *input) note(text string) {
 
 // Next returns the next key, also if it has expired. After the last it checks the file's checksum, and
 // returns io.EOF. Any other error says where in the file it was found.
-func (r *Reader) Next() (Entry, error) {
+func (r *Reader) Next() (Entry, error) { return r.NextInParts(nil, nil) }
+
+// NextInParts is Next with memory that does not depend on the size of the key. It passes all parts but the last to
+// part, and returns the last. whole may be nil; it is given a key without its value, and says that this is not to be cut.
+func (r *Reader) NextInParts(whole func(*Entry) bool, part func(*Entry) error) (Entry, error) {
 	in := &r.in
 	if in.version == 0 {
 		r.header()
@@ -58,7 +62,7 @@ func (r *Reader) Next() (Entry, error) {
 			r.opcode(op)
 		default:
 			e := Entry{Database: r.database, Key: in.text(), Expires: expires}
-			e.Value = in.value(op)
+			r.readValue(op, &e, whole, part)
 			if in.err != nil {
 				return Entry{}, fmt.Errorf("key %.100q of database %d, at byte %d: %w", e.Key, e.Database, in.offset(), in.err)
 			}
@@ -72,6 +76,31 @@ func (r *Reader) Next() (Entry, error) {
 		return Entry{}, io.EOF
 	}
 	return Entry{}, fmt.Errorf("at byte %d: %w", in.offset(), in.err)
+}
+
+func (r *Reader) readValue(encoding byte, e *Entry, whole func(*Entry) bool, part func(*Entry) error) {
+	in := &r.in
+	defer func() { in.most, in.part = MaxWhole, nil }()
+	if part != nil && (whole == nil || !whole(e)) {
+		in.most = MaxPiece
+		in.part = func(v *Value) error {
+			leading := *e
+			leading.Value, leading.More, leading.Length = *v, true, in.announced
+			e.Later = true
+			return part(&leading)
+		}
+	}
+	e.Value = in.value(encoding)
+	if e.Kind == Stream && in.part != nil {
+		in.emitPending(e.Stream)
+	}
+	e.Length = in.announced
+}
+
+// Skip checks the next key, and keeps nothing of it.
+func (r *Reader) Skip() error {
+	_, err := r.NextInParts(nil, func(*Entry) error { return nil })
+	return err
 }
 
 const headerSize = 9
@@ -207,24 +236,39 @@ var ErrPayload = errors.New("the version or the checksum of the payload is wrong
 
 const trailerSize = 2 + 8
 
-// DecodePayload reads a result of DUMP. The value shares no memory with it.
-func DecodePayload(payload []byte) (Value, error) {
+// openPayload checks the trailer of a result of DUMP.
+func openPayload(payload []byte, most int) (input, error) {
 	size := len(payload) - trailerSize
 	if size < 0 {
-		return Value{}, ErrPayload
+		return input{}, ErrPayload
 	}
-	in := input{buf: payload[:size], version: Version(binary.LittleEndian.Uint16(payload[size:]))}
+	in := input{buf: payload[:size], most: most, version: Version(binary.LittleEndian.Uint16(payload[size:]))}
 	if !in.version.known() || binary.LittleEndian.Uint64(payload[size+2:]) != updateSum(0, payload[:size+2]) {
-		return Value{}, ErrPayload
+		return input{}, ErrPayload
 	}
+	return in, nil
+}
+
+// onlyValue reads a copy of the input of a payload.
+func (in input) onlyValue(part func(*Value) error) (Value, error) {
+	in.part = part
 	v := in.value(in.byte())
-	if v.Empty() || in.at != size {
+	if v.Empty() || in.at != len(in.buf) {
 		in.damaged("the payload is not one value")
 	}
 	if in.err != nil {
 		return Value{}, in.err
 	}
 	return v, nil
+}
+
+// DecodePayload reads a result of DUMP in one piece of at most so many bytes. The value shares no memory with it.
+func DecodePayload(payload []byte, most int) (Value, error) {
+	in, err := openPayload(payload, most)
+	if err != nil {
+		return Value{}, err
+	}
+	return in.onlyValue(nil)
 }
 
 // PayloadVersion returns the version of a valid payload.

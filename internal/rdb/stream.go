@@ -26,8 +26,28 @@ const ReleasedOwner = "released"
 func (in *input) id() ID    { return ID{in.length(), in.length()} }
 func (in *input) rawID() ID { return ID{in.big(8), in.big(8)} }
 
+// An outline describes all entries of a stream, whatever part they are in.
+type outline struct {
+	entries     uint64
+	first, last ID
+}
+
+func (o *outline) add(id ID) {
+	if o.entries == 0 {
+		o.first = id
+	}
+	o.entries++
+	o.last = id
+}
+
+// A streamBuilder collects a stream.
+type streamBuilder struct {
+	StreamValue
+	outline
+}
+
 func (in *input) stream(encoding byte) *StreamValue {
-	s := &StreamValue{}
+	s := &streamBuilder{}
 	in.repeat(func() { in.streamNode(s) })
 	length := in.length()
 	s.LastID, s.Added = in.id(), length
@@ -36,9 +56,9 @@ func (in *input) stream(encoding byte) *StreamValue {
 		s.MaxDeleted = in.id()
 		s.Added = in.length()
 	}
-	if length != uint64(len(s.Entries)) {
-		in.damaged("a stream of %d entries has %d", length, len(s.Entries))
-	} else if length > 0 && s.Entries[length-1].ID.Compare(s.LastID) > 0 {
+	if length != s.entries {
+		in.damaged("a stream of %d entries has %d", length, s.entries)
+	} else if s.last.Compare(s.LastID) > 0 {
 		in.damaged("an entry of a stream is beyond its last ID")
 	}
 	in.repeat(func() { s.Groups = append(s.Groups, in.group(encoding, s)) })
@@ -48,10 +68,10 @@ func (in *input) stream(encoding byte) *StreamValue {
 	if encoding >= typeStreamProducers {
 		in.skipProducers()
 	}
-	return s
+	return &s.StreamValue
 }
 
-func (in *input) streamNode(s *StreamValue) {
+func (in *input) streamNode(s *streamBuilder) {
 	key := []byte(in.text())
 	r := newListpackReader(in.text())
 	if len(key) != idSize {
@@ -64,6 +84,10 @@ func (in *input) streamNode(s *StreamValue) {
 	names := in.words(r, r.number())
 	r.number()
 	for r.more() && in.err == nil {
+		if in.partIsFull() && len(s.Entries) > 0 {
+			in.emit(Value{Kind: Stream, Stream: &StreamValue{Entries: s.Entries, LastID: s.last, Added: s.entries}})
+			s.Entries = nil
+		}
 		room := in.room
 		flags := r.number()
 		e := StreamEntry{ID: ID{base.Time + uint64(r.number()), base.Seq + uint64(r.number())}}
@@ -110,33 +134,30 @@ func (in *input) valuesFor(r *listpackReader, names []string) []string {
 	return words
 }
 
-func (in *input) addEntry(s *StreamValue, e StreamEntry) {
-	var previous ID
-	if n := len(s.Entries); n > 0 {
-		previous = s.Entries[n-1].ID
-	}
-	if len(e.Words) == 0 || e.ID.Compare(previous) <= 0 {
+func (in *input) addEntry(s *streamBuilder, e StreamEntry) {
+	if len(e.Words) == 0 || e.ID.Compare(s.last) <= 0 {
 		in.damaged("an entry of a stream is empty or out of order")
 	}
 	in.charge(idSize)
 	s.Entries = append(s.Entries, e)
+	s.add(e.ID)
 }
 
 // readUpTo returns the Group.Read that Redis assumes in an encoding without counters, where the present
 // entries count as all that were added.
-func (s *StreamValue) readUpTo(id ID) int64 {
+func (s *streamBuilder) readUpTo(id ID) int64 {
 	switch {
-	case len(s.Entries) == 0, id.Compare(s.Entries[0].ID) < 0:
+	case s.entries == 0, id.Compare(s.first) < 0:
 		return 0
 	case id == s.LastID:
-		return int64(len(s.Entries))
-	case id == s.Entries[0].ID:
+		return int64(s.entries)
+	case id == s.first:
 		return 1
 	}
 	return UnknownRead
 }
 
-func (in *input) group(encoding byte, s *StreamValue) Group {
+func (in *input) group(encoding byte, s *streamBuilder) Group {
 	g := Group{Name: in.text(), LastID: in.id()}
 	in.charge(len(g.Name) + idSize)
 	if encoding >= typeStreamCounted {
@@ -228,26 +249,35 @@ func (o *output) rawID(id ID) {
 	o.b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(o.b, id.Time), id.Seq)
 }
 
-func (o *output) stream(s *StreamValue) {
-	nodes := splitIntoNodes(s.Entries)
-	o.count(len(nodes))
-	var w listpackWriter
-	for _, entries := range nodes {
-		o.count(idSize)
-		o.rawID(entries[0].ID)
-		packed := packNode(&w, entries)
-		o.count(len(packed))
-		o.b = append(o.b, packed...)
-		o.spill()
-	}
-	o.count(len(s.Entries))
-	o.id(s.LastID)
-	if o.version >= Redis7 {
-		var first ID
-		if len(s.Entries) > 0 {
-			first = s.Entries[0].ID
+func (o *output) stream(v *Value) {
+	var all outline
+	nodes := 0
+	for part := range v.Each {
+		nodes += len(splitIntoNodes(part.Stream.Entries))
+		for _, e := range part.Stream.Entries {
+			all.add(e.ID)
 		}
-		o.id(first)
+	}
+	o.count(nodes)
+	var w listpackWriter
+	for part := range v.Each {
+		for _, entries := range splitIntoNodes(part.Stream.Entries) {
+			o.count(idSize)
+			o.rawID(entries[0].ID)
+			packed := packNode(&w, entries)
+			o.count(len(packed))
+			o.b = append(o.b, packed...)
+			o.spill()
+		}
+		if o.err != nil {
+			break
+		}
+	}
+	s := v.Stream
+	o.length(all.entries)
+	o.id(slices.MaxFunc([]ID{s.LastID, all.last}, ID.Compare))
+	if o.version >= Redis7 {
+		o.id(all.first)
 		o.id(s.MaxDeleted)
 		o.length(s.Added)
 	}
@@ -328,6 +358,7 @@ func (o *output) group(g *Group) {
 		o.rawID(p.ID)
 		o.little(uint64(p.Delivered))
 		o.length(p.Deliveries)
+		o.spill()
 		owned[p.Consumer] = append(owned[p.Consumer], p.ID)
 	}
 	o.count(len(g.Consumers))
@@ -340,6 +371,7 @@ func (o *output) group(g *Group) {
 		o.count(len(owned[c.Name]))
 		for _, id := range owned[c.Name] {
 			o.rawID(id)
+			o.spill()
 		}
 	}
 }

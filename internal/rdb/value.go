@@ -4,6 +4,7 @@ package rdb
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 )
 
@@ -26,6 +27,10 @@ type Entry struct {
 	Key      string
 	Expires  int64 // ms since 1970; 0: never
 	Value
+
+	// Of a key that is read in parts; see Reader.NextInParts.
+	Later, More bool // other parts precede this one, and follow it
+	Length      int  // of the whole string
 }
 
 // A Value is independent of its encoding. Only the field of its kind is set.
@@ -34,6 +39,46 @@ type Value struct {
 	Text    string
 	Members []Member // of a list, a set, a sorted set or a hash; those of a list may repeat
 	Stream  *StreamValue
+
+	// Parts, unless it is nil, yields Text, Members or Stream.Entries in pieces, as often as it is called. Each is
+	// valid until the next.
+	Parts iter.Seq[*Value]
+}
+
+// Each yields the parts of the value, or the value itself.
+func (v *Value) Each(yield func(*Value) bool) {
+	if v.Parts != nil {
+		v.Parts(yield)
+		return
+	}
+	yield(v)
+}
+
+// Len counts the bytes of a string, or the members of anything but a stream.
+func (v *Value) Len() (n int) {
+	for part := range v.Each {
+		n += len(part.Text) + len(part.Members)
+	}
+	return n
+}
+
+// DropFieldLifetimes makes all fields of a hash permanent.
+func (v *Value) DropFieldLifetimes() {
+	for i := range v.Members {
+		v.Members[i].Expires = 0
+	}
+	parts := v.Parts
+	if parts == nil {
+		return
+	}
+	v.Parts = func(yield func(*Value) bool) {
+		for part := range parts {
+			part.DropFieldLifetimes()
+			if !yield(part) {
+				return
+			}
+		}
+	}
 }
 
 // A Member is an item of a list, a member of a set or a sorted set, or a field of a hash.
@@ -46,12 +91,25 @@ type Member struct {
 
 // HasFieldLifetimes reports whether the value is a hash with a field that expires.
 func (v *Value) HasFieldLifetimes() bool {
-	return slices.ContainsFunc(v.Members, func(m Member) bool { return m.Expires != 0 })
+	if v.Kind != Hash {
+		return false
+	}
+	if v.Parts == nil {
+		return slices.ContainsFunc(v.Members, func(m Member) bool { return m.Expires != 0 })
+	}
+	for part := range v.Parts {
+		if part.HasFieldLifetimes() {
+			return true
+		}
+	}
+	return false
 }
 
 // Empty reports whether the value is a collection without members, which no server keeps. A stream
 // exists without entries.
-func (v *Value) Empty() bool { return v.Kind != String && v.Kind != Stream && len(v.Members) == 0 }
+func (v *Value) Empty() bool {
+	return v.Kind != String && v.Kind != Stream && len(v.Members) == 0 && v.Parts == nil
+}
 
 // An ID identifies an entry of a stream.
 type ID struct{ Time, Seq uint64 }
@@ -103,7 +161,14 @@ type Consumer struct {
 }
 
 // Size returns the bytes of the value, with so many for each member.
-func (v *Value) Size(overhead int) int {
+func (v *Value) Size(overhead int) (size int) {
+	for part := range v.Each {
+		size += part.sizeOfPart(overhead)
+	}
+	return size
+}
+
+func (v *Value) sizeOfPart(overhead int) int {
 	size := len(v.Text)
 	for i := range v.Members {
 		size += len(v.Members[i].Name) + len(v.Members[i].Value) + overhead

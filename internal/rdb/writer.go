@@ -15,6 +15,7 @@ type output struct {
 	to      io.Writer // nil: b keeps all
 	b       []byte
 	sum     uint64 // of what has left b
+	flushed int    // its length
 	version Version
 	err     error // the first of to
 }
@@ -27,7 +28,10 @@ func (o *output) spill() {
 }
 
 func (o *output) flush() {
-	o.sum = updateSum(o.sum, o.b)
+	o.flushed += len(o.b)
+	if o.to != io.Discard {
+		o.sum = updateSum(o.sum, o.b)
+	}
 	if o.err == nil {
 		_, o.err = o.to.Write(o.b)
 	}
@@ -52,6 +56,10 @@ func (o *output) length(n uint64) {
 
 func (o *output) text(s string) {
 	o.count(len(s))
+	o.bytes(s)
+}
+
+func (o *output) bytes(s string) {
 	for o.to != nil && len(s) > bufferSize {
 		o.b = append(o.b, s[:bufferSize]...)
 		s = s[bufferSize:]
@@ -81,35 +89,53 @@ func typeOf(v *Value, version Version) (byte, error) {
 var plainTypes = [...]byte{String: typeString, List: typeList, Set: typeSet, SortedSet: typeSorted, Hash: typeHash, Stream: typeStream}
 
 func (o *output) value(v *Value, encoding byte) {
-	switch v.Kind {
-	case String:
-		o.text(v.Text)
-	case Stream:
-		o.stream(v.Stream)
-	case Hash:
-		o.hash(v.Members, encoding)
-	default:
-		o.count(len(v.Members))
-		for i := range v.Members {
-			o.text(v.Members[i].Name)
-			if v.Kind == SortedSet {
-				o.little(math.Float64bits(v.Members[i].Score))
-			}
+	if v.Kind == Stream {
+		o.stream(v)
+		return
+	}
+	var earliest int64
+	if encoding == typeHashTimes {
+		earliest = earliestOf(v)
+		o.little(uint64(earliest))
+	}
+	o.count(v.Len())
+	for part := range v.Each {
+		switch v.Kind {
+		case String:
+			o.bytes(part.Text)
+		case Hash:
+			o.fields(part.Members, encoding, earliest)
+		default:
+			o.members(part)
+		}
+		if o.err != nil {
+			break
 		}
 	}
 }
 
-func (o *output) hash(fields []Member, encoding byte) {
+func (o *output) members(v *Value) {
+	for i := range v.Members {
+		o.text(v.Members[i].Name)
+		if v.Kind == SortedSet {
+			o.little(math.Float64bits(v.Members[i].Score))
+		}
+	}
+}
+
+func earliestOf(hash *Value) int64 {
 	earliest := int64(math.MaxInt64)
-	if encoding == typeHashTimes {
-		for i := range fields {
-			if at := fields[i].Expires; at != 0 {
+	for part := range hash.Each {
+		for i := range part.Members {
+			if at := part.Members[i].Expires; at != 0 {
 				earliest = min(earliest, at)
 			}
 		}
-		o.little(uint64(earliest))
 	}
-	o.count(len(fields))
+	return earliest
+}
+
+func (o *output) fields(fields []Member, encoding byte, earliest int64) {
 	for _, f := range fields {
 		afterEarliest, at := int64(0), int64(noValkeyTime)
 		if f.Expires != 0 {
@@ -128,15 +154,28 @@ func (o *output) hash(fields []Member, encoding byte) {
 
 // Payload returns a value as DUMP does. The error is ErrFieldLifetimes.
 func Payload(v *Value, version Version) ([]byte, error) {
+	return AppendPayload(make([]byte, 0, 64+len(v.Text)), v, version)
+}
+
+// AppendPayload is Payload into a buffer.
+func AppendPayload(b []byte, v *Value, version Version) ([]byte, error) {
 	encoding, err := typeOf(v, version)
 	if err != nil {
 		return nil, err
 	}
-	o := output{b: append(make([]byte, 0, 64+len(v.Text)), encoding), version: version}
+	o := output{b: append(b, encoding), version: version}
 	o.value(v, encoding)
 	o.b = binary.LittleEndian.AppendUint16(o.b, uint16(version))
-	o.little(updateSum(0, o.b))
+	o.little(updateSum(0, o.b[len(b):]))
 	return o.b, nil
+}
+
+// PayloadSize returns the length of a Payload that does not fail, without holding it.
+func PayloadSize(v *Value, version Version) int {
+	encoding, _ := typeOf(v, version)
+	o := output{to: io.Discard, version: version}
+	o.value(v, encoding)
+	return 1 + o.flushed + len(o.b) + trailerSize
 }
 
 // A Writer writes a file. The same entries give the same bytes.

@@ -5,8 +5,8 @@ package resp
 import (
 	"sync"
 	"sync/atomic"
-	"unsafe"
 
+	"lateral/internal/borrow"
 	"lateral/internal/rawsock"
 )
 
@@ -92,7 +92,7 @@ func (o *output) addShared(text string) {
 	defer o.mu.Unlock()
 	o.size += len(text)
 	o.c.server.unread.Add(int64(len(text)))
-	o.queue = append(o.queue, chunk{b: unsafe.Slice(unsafe.StringData(text), len(text))})
+	o.queue = append(o.queue, chunk{b: borrow.Bytes(text)})
 	o.startLocked()
 }
 

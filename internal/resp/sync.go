@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -149,6 +150,7 @@ func runLayout(c *client, _ [][]byte) error {
 	}
 	layout := backup.LayoutOf(c.server.space, c.server.config.RegionStatus)
 	layout.LoadsFiles = c.server.config.Bulk != nil
+	layout.MaxRequest = min(cmp.Or(c.in.Limit, wire.MaxBulk)+c.server.requestLoan(), wire.MaxBulk)
 	text, err := json.Marshal(layout)
 	c.out.Bytes(text)
 	return err

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"strconv"
 	"strings"
@@ -18,8 +19,8 @@ import (
 const (
 	// maxLine bounds a status, an error or a length; the longest, an error of a script, has some hundred bytes.
 	maxLine = 64 << 10
-	// maxReply bounds a reply, or a command of a replication stream. It has room for two of the largest values.
-	maxReply = 132 << 20
+	// maxReply bounds a reply, or a command of a replication stream. A DUMP has all of a key.
+	maxReply = min(16<<30, math.MaxInt-2)
 	// maxDepth bounds arrays within arrays; a transaction of stream commands has five levels.
 	maxDepth = 8
 )
@@ -169,6 +170,9 @@ func (r *Reader) bulk(n int) (string, error) {
 		piece, err := r.Peek(min(left, r.Size()))
 		if err != nil {
 			return "", err
+		}
+		if b.Len() >= n/16 { // growing in steps would leave several times the size as garbage
+			b.Grow(left)
 		}
 		b.Write(piece)
 		r.Discard(len(piece))

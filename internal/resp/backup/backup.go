@@ -175,9 +175,7 @@ func (s *Snapshot) export(p *part, e *cache.Element, o *Options, t *tally, f fun
 	}
 	t.count(e, &value)
 	if o.DropFieldLifetimes {
-		for i := range value.Members {
-			value.Members[i].Expires = 0
-		}
+		value.DropFieldLifetimes()
 	}
 	entry := rdb.Entry{Key: key, Value: value}
 	if at, expires := v.Deadline(); expires {

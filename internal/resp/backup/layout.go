@@ -14,6 +14,7 @@ type Layout struct {
 	Regions   map[string]Region `json:"regions"`
 
 	LoadsFiles bool `json:"loads_files"` // the node has LATERAL.IMPORT and LATERAL.CHANGED
+	MaxRequest int  `json:"max_request"` // bytes that a request may have at present; 0: not known
 }
 
 // A Prefix sends keys to a region, in every database.

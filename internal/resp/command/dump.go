@@ -102,7 +102,7 @@ func parseRestoration(r keyspace.RegionAt, args [][]byte, absolute bool) (it res
 	if lifetime < 0 {
 		return it, wire.Error("ERR Invalid TTL value, must be >= 0")
 	}
-	it.value, err = rdb.DecodePayload(args[3])
+	it.value, err = rdb.DecodePayload(args[3], rdb.MaxWhole)
 	switch {
 	case err == rdb.ErrPayload:
 		return it, errPayload
