@@ -129,3 +129,21 @@ func TestLoss(t *testing.T) {
 		}
 	}
 }
+
+// The primary still reaches one follower, while the other three elect its successor.
+func TestFollowerLeaseEndsWithThePrimarys(t *testing.T) {
+	w := newWorld("ddddd")
+	for other := 2; other < 5; other++ {
+		w.cut(0, other)
+		w.cut(1, other)
+	}
+	for range 3 * lease / beat {
+		w.run(beat)
+		if w.reads(&w.hosts[1]) && !w.reads(&w.hosts[0]) {
+			w.fail("the follower's lease outlasts that of its primary")
+		}
+	}
+	if w.failure != "" || w.primary() < 2 {
+		t.Error(w.failure, w.roles())
+	}
+}
