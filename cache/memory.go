@@ -31,7 +31,7 @@ type MemoryStatus struct {
 	Full bool `json:"full"`
 	// Refusing says that nothing can be evicted, so writes that need memory fail with ErrMemory.
 	Refusing bool `json:"refusing"`
-	// RefusedLately says that this held within the last seconds, here or at a peer, and that the memory is still full.
+	// RefusedLately says that this held within the last seconds, here or at a peer, and that the memory is still over half full.
 	RefusedLately bool `json:"refused_lately,omitempty"`
 	// Peer is the host/service of the peer that is full, if that and not this node is the reason for Refusing.
 	Peer string `json:"peer,omitempty"`

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"slices"
@@ -20,6 +19,7 @@ import (
 	"lateral/internal/console"
 	"lateral/internal/inspect"
 	"lateral/internal/invitation"
+	"lateral/internal/service"
 )
 
 type joinCmd struct {
@@ -128,28 +128,11 @@ func (c *joinCmd) join(ctx context.Context, s *console.Streams, m *member, v inv
 	return nil
 }
 
-// checkDirection refuses a host with keys that joins an empty cluster, which was most likely meant the other way round.
 func (c *joinCmd) checkDirection(ctx context.Context, m *member, v invitation.Invitation, address string) error {
 	if c.Force {
 		return nil
 	}
-	keys, state := m.storedKeys(ctx), "does not answer, and may be empty"
-	if keys == 0 {
-		return nil
-	}
-	if address != "" {
-		switch theirs := v.Keys(ctx, address); {
-		case theirs > 0:
-			return nil
-		case theirs == 0:
-			state = "is empty"
-		default:
-			state = "does not say how many it has"
-		}
-	}
-	return &console.Problem{Saw: fmt.Sprintf("this host has %s, and cluster %s %s", console.Count(keys, "key"), v.Cluster, state),
-		Why: "a host that joins takes the cluster's data in place of its own; nothing was changed",
-		Do:  "to keep the keys, run lateral leave on the other host, lateral invite here, and paste that line there; to set them aside, add --force"}
+	return service.CheckJoin(ctx, v, address, func() int { return m.storedKeys(ctx) }, "--force")
 }
 
 // update is join for a host whose files name the cluster already.

@@ -55,6 +55,11 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 		return &console.Problem{Saw: "no other host in reach has the latest writes", Why: "they would leave with this one; nothing was changed",
 			Do: "start another host and wait until it is ready; or run lateral remove for all others, and this one keeps the data"}
 	}
+	if region := exactRegionNeeding(&node.Status); region != "" && !last && !c.Force {
+		return &console.Problem{Saw: "exact region " + console.Escape(region) + " cannot be handed over to the other hosts",
+			Why: "it lacks a majority or another copy, and its data would leave with this host; nothing was changed",
+			Do:  "start its other members, and wait until lateral mesh shows them; to leave all the same, add --force"}
+	}
 	files, unfit := c.standaloneFiles(node)
 	if last && unfit != nil {
 		return &console.Problem{Saw: "this is the last host, and " + unfit.Error(), Do: "start it without the cluster's settings; it keeps the data"}
@@ -74,6 +79,20 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 
 func hasOnlyCopy(st *cache.OrderStatus) bool {
 	return st.IsPrimary && !slices.ContainsFunc(st.Hosts, func(h cache.HostStatus) bool { return h.State == cache.HostCurrent && !h.Primary && !h.Witness })
+}
+
+// exactRegionNeeding returns an exact region that would not go on after the node has stopped, or "".
+func exactRegionNeeding(st *cache.Status) string {
+	inherits := func(m cache.ExactMember) bool {
+		return m.Name != st.Host+"/"+st.Service && m.Reachable && !m.Witness && m.Role != "outside"
+	}
+	for _, r := range st.Regions {
+		x := r.Exact
+		if x != nil && x.Group != "" && (x.Problem != "" || !slices.ContainsFunc(x.Members, inherits)) {
+			return r.Region
+		}
+	}
+	return ""
 }
 
 func (c *leaveCmd) leave(ctx context.Context, s *console.Streams, node inspect.Answer) error {

@@ -5,7 +5,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -97,11 +96,10 @@ func (m *member) storedKeys(ctx context.Context) int {
 		options.StateDir = packagedStateDir
 	}
 	dir, err := options.FilesDir()
-	if err != nil || len(service.DataFiles(dir)) == 0 {
+	if err != nil {
 		return 0
 	}
-	summary, _ := service.Export{Dir: dir}.WriteRDB(ctx, io.Discard) // unreadable files are set aside like others
-	return summary.Keys
+	return service.StoredKeys(ctx, dir)
 }
 
 // activate has the local node run with the files, if it can, and says what is left to do otherwise.

@@ -100,7 +100,7 @@ func (x *exactEngine) groupConfig(founders int) (consensus.Config, error) {
 		Founders:   founders,
 		Witness:    x.witness,
 		Standalone: x.e.c.Standalone,
-		Wall:       func() int64 { return n.now() - n.Ahead() },
+		Wall:       func() int64 { return n.now() - n.commonAhead() },
 		Peers:      x.peers,
 		Expect:     rawsock.ExpectAnswer,
 	}

@@ -45,10 +45,12 @@ type limiter struct {
 	limit     atomic.Int64                 // 0 is none
 	fullPeer  atomic.Pointer[string]       // the peer for which writes are refused, or nil
 	smallest  atomic.Pointer[smallestCopy] // never nil
-	peerFull  atomic.Bool                  // a peer evicts or refuses
+	peers     atomic.Uint32                // the highest store.Pressure of a peer
+	shortfall atomic.Pointer[shortfall]    // nil unless the limit is too low for this follower's copy
 	overhead  atomic.Int64                 // see SetMemoryOverhead; a part of the budget's sum
 	refusals  atomic.Uint64
-	refusedAt atomic.Int64 // when (ms) this node or a peer last had nothing to evict
+	reviewed  atomic.Uint64 // refusals, at the last exchange of reports
+	refusedAt atomic.Int64  // when (ms) this node or a peer last had nothing to evict
 
 	setting sync.Mutex // held to change the limit
 }
@@ -138,7 +140,7 @@ func (n *Node) SetMaxMemory(limit int64) {
 			e.orderLog.SetLimit(int(size))
 		}
 	}
-	l.budget.SetLimit(share(limit, dataShare))
+	n.setDataLimit(share(limit, dataShare))
 	l.wake()
 }
 
@@ -208,11 +210,13 @@ func (n *Node) exchangeReports() store.Pressure {
 	for _, m := range n.regions.memories() {
 		m.Table().ReviewOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Name()+"\n"))
 	}
-	if max(own, highest) >= store.Refusing {
+	refusals := l.refusals.Load()
+	refused := l.reviewed.Swap(refusals) != refusals // a burst may be over before the pressure is read
+	if refused || max(own, highest) >= store.Refusing {
 		l.refusedAt.Store(n.now())
 	}
 	l.fullPeer.Store(full)
-	l.peerFull.Store(highest >= store.Full)
+	l.peers.Store(uint32(highest))
 	l.budget.SendReads(max(own, highest) >= store.HalfFull)
 	return own
 }
@@ -241,17 +245,18 @@ func stopsWrites(peer mesh.Memory, limit int64) bool {
 	return pressure >= store.Overfull || (pressure == store.Refusing && smaller)
 }
 
-// refusalMemory bridges the moments in which a garbage collection has made room for a few writes.
+// refusalMemory bridges the moments in which a garbage collection has made room for some writes.
 const refusalMemory = 10 * time.Second
 
 // Memory returns the memory limit and what counts against it.
 func (n *Node) Memory() cache.MemoryStatus {
 	l := &n.limiter
 	limit, pressure := l.limit.Load(), l.budget.Pressure()
+	highest := max(pressure, store.Pressure(l.peers.Load()))
 	st := cache.MemoryStatus{
 		Limit: limit, DataLimit: share(limit, dataShare), LogLimit: share(limit, logShare), ClientLimit: ClientLimit(limit),
 		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.refusals.Load(), Overhead: l.overhead.Load(),
-		Full: pressure >= store.Full || l.peerFull.Load(), Refusing: pressure >= store.Refusing,
+		Full: highest >= store.Full, Refusing: pressure >= store.Refusing,
 	}
 	if peer := l.fullPeer.Load(); peer != nil && !st.Refusing {
 		st.Refusing, st.Peer = true, *peer
@@ -259,7 +264,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	if !l.budget.AdmitCopy() && !st.Refusing {
 		st.Full, st.Refusing, st.Peer = true, true, l.smallest.Load().host
 	}
-	st.RefusedLately = st.Full && n.now()-l.refusedAt.Load() < refusalMemory.Milliseconds()
+	st.RefusedLately = (st.Full || highest >= store.HalfFull) && n.now()-l.refusedAt.Load() < refusalMemory.Milliseconds()
 	st.Evictions, st.SessionEvictions = l.budget.Evictions()
 	for _, r := range n.regions.all() {
 		used := cache.RegionMemory{Region: r.Name()}

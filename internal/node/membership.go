@@ -51,8 +51,36 @@ type membershipRecorder struct {
 
 const membershipFile = "cluster.json"
 
-func (n *Node) firstEndpoint() *ccf.Lateral {
-	for _, a := range n.ccf.Auxiliaries {
+func readMembership(fsys vfs.FS, path string) (m membership, err error) {
+	text, err := vfs.ReadFile(fsys, path)
+	if err != nil {
+		return m, err
+	}
+	if !utf8.Valid(text) { // which the decoder lets pass, as another key or another cluster's name
+		return m, errors.New("the file is damaged")
+	}
+	err = json.Unmarshal(text, &m)
+	return m, err
+}
+
+func isInvited(c *ccf.Lateral) bool {
+	return len(c.InvitedBy) > 0 && !all(c.InvitedBy, isOwnAddress(c))
+}
+
+// JoinsAnew reports whether a node with a configuration would set a data directory aside only because it is invited.
+func JoinsAnew(config *ccf.Config, dataDir string) bool {
+	c := firstEndpointOf(config)
+	if c == nil || !isInvited(c) || !Persists(config) {
+		return false
+	}
+	was, err := readMembership(vfs.OS{}, filepath.Join(dataDir, membershipFile))
+	return err == nil && !was.Reset && !was.Removed && was.Cluster != clusterOf(c)
+}
+
+func (n *Node) firstEndpoint() *ccf.Lateral { return firstEndpointOf(n.ccf) }
+
+func firstEndpointOf(config *ccf.Config) *ccf.Lateral {
+	for _, a := range config.Auxiliaries {
 		if a.Lateral != nil {
 			return a.Lateral
 		}
@@ -75,14 +103,7 @@ func (n *Node) claimDataDir() error {
 		n.membership.Cluster = ""
 	}
 	path := filepath.Join(n.dataDir(), membershipFile)
-	var was membership
-	text, err := vfs.ReadFile(n.fs, path)
-	if err == nil {
-		err = json.Unmarshal(text, &was)
-	}
-	if !utf8.Valid(text) { // which the decoder lets pass, as another key or another cluster's name
-		err = errors.New("the file is damaged")
-	}
+	was, err := readMembership(n.fs, path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -101,7 +122,7 @@ func (n *Node) claimDataDir() error {
 		return fmt.Errorf("the data in %s belongs to cluster %s, but this node is standalone and would serve it apart from %s: "+
 			"name the cluster's cache.ccf or invitation, with which lateral leave takes it out; or choose another state directory",
 			n.dataDir(), was.Cluster, strings.Join(slices.Sorted(maps.Keys(was.Peers)), ", "))
-	case len(c.InvitedBy) > 0 && !all(c.InvitedBy, isOwnAddress(c)):
+	case isInvited(c):
 		if err := n.setDataDirAside(); err != nil {
 			return err
 		}
@@ -170,7 +191,7 @@ func isOwnAddress(c *ccf.Lateral) func(string) bool {
 // cluster exists elsewhere, unless it leads to this node. The answer changes as names are resolved and dialled.
 func (e *endpoint) mayFound() bool {
 	switch {
-	case e.c.Witness, e.startMembership().Rejoins:
+	case e.c.Witness, e.startMembership().Rejoins, e.lostView:
 		return false
 	case len(e.c.InvitedBy) == 0, e.startMembership().predatesViews():
 		return true
@@ -245,7 +266,7 @@ func (e *endpoint) keepMembership(ctx context.Context) {
 // renew gives the record today's addresses, and drops the peers that have been forgotten.
 func (e *endpoint) renew(m *membership) {
 	m.Met = m.Met || e.linkings.Load() > 0
-	if m.Rejoins && !m.Met { // it has no other source of addresses yet
+	if (m.Rejoins && !m.Met) || (e.lostView && !e.order.HasViews()) { // it has no other source of addresses yet
 		return
 	}
 	m.Removed = e.isRemoved()

@@ -50,7 +50,8 @@ func (n *Node) openOrder() error {
 		Name: n.host + "/" + n.service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
 		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: orderedCopy{e}, Records: e.orderLog,
 		Spare: n.limiter.spare,
-		HasIP: n.hasIP, MayFound: e.foundsViews, AwaitsFiles: e.awaitsFiles, MemoryLimit: n.limiter.budget.Room, PrimaryClock: e.followClock, Leads: n.time.setPrimary,
+		HasIP: n.hasIP, MayFound: e.foundsViews, AwaitsFiles: e.awaitsFiles, Room: orderedCopy{e}.room, LacksRoom: n.limiter.lacksRoom,
+		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.time.setPrimary,
 	}
 	for _, r := range e.orderedConfigs() {
 		h.Patience, h.AckTimeout = max(h.Patience, r.PersistWait), max(h.AckTimeout, r.AckTimeout)
@@ -62,6 +63,9 @@ func (n *Node) openOrder() error {
 			store.Close()
 			return fmt.Errorf("%w: %w", ErrStateDir, err)
 		}
+		_, unreadable := order.ReadRecord(record)
+		hadView := record != nil || n.persistence.mark != ""
+		e.lostView = unreadable != nil && hadView && len(e.startMembership().Peers) > 0
 		h.Record, h.Save = record, func(text []byte) error {
 			store.WriteOut() // the record may make this copy the only one that counts
 			return vfs.ReplaceFile(n.fs, path, text)

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/order"
@@ -37,15 +38,67 @@ func (o evictionOrder) Role() store.Role {
 
 // Size is the least room that another copy must have. A host of about the same size may join a full cache, at the
 // cost of a few evictions.
-func (c orderedCopy) Size() (sum int64) {
+func (c orderedCopy) Size() int64 {
+	needed := c.neededRoom()
+	return min(needed, cmp.Or(c.n.limiter.budget.Room(), needed))
+}
+
+func (c orderedCopy) neededRoom() (sum int64) {
 	for _, m := range c.orderedRegions() {
 		if m.Table().Role() != store.Independent { // else a tier takes what has no room
 			data, _ := m.Memory()
 			sum += data - store.Tolerance(m.Evictable())
 		}
 	}
-	sum -= sum / 64 // the last write that was admitted may have exceeded the room
-	return min(sum, cmp.Or(c.n.limiter.budget.Room(), sum))
+	return sum - sum/64 // the last write that was admitted may have exceeded the room
+}
+
+// A shortfall is the state of a follower whose limit was set below what its copy needs. The primary goes on with the
+// former room, because it would else evict on all hosts.
+type shortfall struct {
+	formerRoom int64
+	since      time.Time // zero while the limit is being set, and may suffice
+}
+
+// shortfallPatience leaves the time to lower the primary's limit too, before the follower is refused.
+const shortfallPatience = 10 * time.Second
+
+// setDataLimit needs limiter.setting.
+func (n *Node) setDataLimit(limit int64) {
+	l := &n.limiter
+	if e := n.orderedEndpoint(); e != nil && e.order.Follows() {
+		l.shortfall.CompareAndSwap(nil, &shortfall{formerRoom: l.budget.Room()})
+		defer orderedCopy{e}.reviewShortfall()
+	}
+	l.budget.SetLimit(limit)
+}
+
+// reviewShortfall needs limiter.setting.
+func (c orderedCopy) reviewShortfall() {
+	recorded := &c.n.limiter.shortfall
+	switch s := recorded.Load(); {
+	case s == nil:
+	case c.order.Acts(), c.Fits(c.neededRoom()) == nil:
+		recorded.Store(nil)
+	case s.since.IsZero():
+		recorded.Store(&shortfall{s.formerRoom, time.Now()})
+	}
+}
+
+// room is order.Host.Room.
+func (c orderedCopy) room() order.Room {
+	l := &c.n.limiter
+	room := l.budget.Room() // first, since a shortfall is recorded before the limit falls
+	s := l.shortfall.Load()
+	if s == nil {
+		return order.Room{Bytes: room}
+	}
+	settled := l.setting.TryLock()
+	if settled {
+		defer l.setting.Unlock()
+		c.reviewShortfall()
+	}
+	return order.Room{Bytes: s.formerRoom, TooSmall: !s.since.IsZero() && time.Since(s.since) > shortfallPatience}
 }
 
 func (c orderedCopy) Fits(size int64) error {
@@ -73,8 +126,17 @@ type smallestCopy struct {
 	room int64
 }
 
+func (l *limiter) lacksRoom() bool {
+	s := l.shortfall.Load()
+	return s != nil && !s.since.IsZero()
+}
+
 // checkOrdered is check for a write to an ordered region.
 func (l *limiter) checkOrdered(role store.Role) error {
+	if role == store.Follower && l.lacksRoom() {
+		l.refusals.Add(1)
+		return cache.ErrMemory
+	}
 	if role == store.Follower && !l.budget.OverCeiling(true) {
 		return nil // the primary checks it, and keeps this copy below that ceiling
 	}

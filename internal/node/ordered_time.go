@@ -30,17 +30,22 @@ func suspensionOf(network Network) func() time.Duration {
 	return host.Suspended
 }
 
-// Ahead returns by how many ms Now is ahead of the clock by which clients state absolute times. That is the
-// machine's, unless another machine shows that this one is wrong.
+// Ahead returns by how many ms Now is ahead of the machine's clock, by which its clients state absolute times.
 func (n *Node) Ahead() int64 {
 	offset := n.time.Offset()
 	if offset.Abs() < mesh.ClockGuard {
 		return 0
 	}
-	if n.time.isDetached() && n.orderedEndpoint().mesh.Roster().ConfirmsClock() {
+	return offset.Milliseconds()
+}
+
+// commonAhead is Ahead for times that clients of all hosts compare. It is 0 if another machine shows the shared clock.
+func (n *Node) commonAhead() int64 {
+	ahead := n.Ahead()
+	if ahead != 0 && n.time.isDetached() && n.orderedEndpoint().mesh.Roster().ConfirmsClock() {
 		return 0
 	}
-	return offset.Milliseconds()
+	return ahead
 }
 
 // receiveClock is mesh.Config.HeardClock. Stamps are rewound before the link lets this node become the primary.

@@ -98,6 +98,15 @@ func (o *Order) Do(ctx context.Context, s Service, payload []byte) ([]byte, erro
 	return o.await(ctx, ctx, s, payload)
 }
 
+// Reach waits until a primary has answered an empty request.
+func (o *Order) Reach(ctx context.Context) error {
+	err := o.Barrier(ctx)
+	if errors.Is(err, cache.ErrInDoubt) { // it has answered, or has a successor
+		return ctx.Err()
+	}
+	return err
+}
+
 // Block is Do for a request that may be parked. When wait ends, the request is withdrawn, and the result
 // is ErrWithdrawn unless it has been answered meanwhile.
 func (o *Order) Block(ctx, wait context.Context, s Service, payload []byte) ([]byte, error) {

@@ -101,11 +101,19 @@ type Host struct {
 	// These must not block.
 	HasIP        func(ip string) bool
 	MayFound     func() bool
-	AwaitsFiles  func() bool        // of a host that may run c582e3b
-	MemoryLimit  func() int64       // for the copy, as its Size counts; 0 is none
-	Spare        func() int64       // bytes that the log may take beyond its limit; may be nil
+	Spare        func() int64 // bytes that the log may take beyond its limit; may be nil
+	AwaitsFiles  func() bool  // of a host that may run c582e3b
+	Room         func() Room
+	LacksRoom    func() bool        // see Order.LacksRoom; may be nil
+	CommonAhead  func() int64       // see Order.CommonAhead; may be nil
 	PrimaryClock func(ms int64)     // is given the time of the primary that this host follows
 	Leads        func(company bool) // is called again and again on the primary; may be nil
+}
+
+// Room is the memory that a host has for its copy.
+type Room struct {
+	Bytes    int64 // as Copy.Size counts; 0 is no limit
+	TooSmall bool  // the host has lost a part of it, and is not to count as a copy any more
 }
 
 // A Fork describes a history that has given way to another.
@@ -121,7 +129,7 @@ type Copy interface {
 	// Keys and Size must not block. Size is what a follower passes to Fits.
 	Keys() int
 	Size() int64
-	// Limit gives the primary the smallest MemoryLimit of the other current copies, or 0. It must not block.
+	// Limit gives the primary the smallest Room of the other current copies, or 0. It must not block.
 	Limit(bytes int64, host string)
 	Export(to *replica.Refill) error
 

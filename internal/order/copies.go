@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"io"
 	"math"
 	"slices"
@@ -76,6 +77,8 @@ func (o *Order) followerOf(process cache.NodeID) *follower {
 	return o.followers[process]
 }
 
+var errTooSmall = errors.New("its maxmemory was set below the size of the data")
+
 // awaitCopies is given the processes that every write must reach.
 func (o *Order) awaitCopies(listed []cache.NodeID) {
 	for _, process := range listed {
@@ -89,6 +92,8 @@ func (o *Order) awaitCopies(listed []cache.NodeID) {
 		case f.member == nil && !f.listed:
 			delete(o.followers, process)
 		case f.member == nil:
+		case f.member.state.TooSmall && f.feed != nil:
+			o.loseFeed(f, errTooSmall)
 		case f.needsRefill && !f.listed: // no host drops a copy that counts
 			f.needsRefill = false
 			offer := binary.AppendUvarint([]byte{offerMessage}, f.subscription)
@@ -183,7 +188,7 @@ func (o *Order) receiveSubscribe(m *member, text string) error {
 	f.member, f.subscription, f.whole, f.notified = m, s.ID, false, 0
 	f.acked = min(f.acked, s.Position.Index)
 	fits := f.listed || m.state.Limit == 0 || o.host.Copy.Size() <= m.state.Limit // else it refuses the offer
-	if fits && v.Contains(s.Position) {
+	if fits && !m.state.TooSmall && v.Contains(s.Position) {
 		f.feed, _ = o.log.Resume(s.ID, s.Position) // nil if the log is too short
 	}
 	switch {

@@ -173,6 +173,10 @@ const (
 	failedRefillPause = 30 * time.Second
 )
 
+// LacksRoom reports whether this follower's memory is too small for its copy. The primary does not evict for
+// that, so the follower's own clients may add nothing.
+func (o *Order) LacksRoom() bool { return o.host.LacksRoom != nil && o.host.LacksRoom() }
+
 func (o *Order) refuse(why error, pause time.Duration) {
 	if o.state.Refused == "" {
 		o.config.Logger.Error("this host cannot take a copy of the data", "because", why)

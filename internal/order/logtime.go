@@ -35,6 +35,14 @@ func (o *Order) LogTime(now int64) int64 {
 	return min(now, o.ticks.reached.Load())
 }
 
+// CommonAhead returns by how many ms the shared clock is ahead of the time of day that all hosts use alike.
+func (o *Order) CommonAhead() int64 {
+	if o.host.CommonAhead == nil {
+		return 0
+	}
+	return o.host.CommonAhead()
+}
+
 // renewTick takes a tick while the gate is free. It holds up clients for one only if that is long overdue.
 func (o *Order) renewTick(now time.Time) {
 	free := o.gate.Try(gate.Exclusive)

@@ -186,7 +186,8 @@ func (o *Order) reviewRole(then *callbacks) {
 		return
 	}
 	o.enforce(out, then)
-	o.state.Limit = o.host.MemoryLimit()
+	room := o.host.Room()
+	o.state.Limit, o.state.TooSmall = room.Bytes, room.TooSmall
 	o.trimLog()
 	if o.Acts() && time.Since(o.ticks.takenAt) >= o.config.Silence/4 { // there is no heartbeat
 		o.renewTick(time.Now())

@@ -22,11 +22,12 @@ func (f Fitness) serves() bool { return f >= Stopping }
 
 // A State is what a member announces.
 type State struct {
-	Views   bool   `json:"views,omitempty"`   // its release has the rules of package view
-	InView  bool   `json:"in_view,omitempty"` // they are in force there; Claim is then the first view of its epoch
-	Compat  bool   `json:"compat,omitempty"`  // it knows of a host that may lack them
-	Limit   int64  `json:"limit,omitempty"`   // of its memory
-	Refused string `json:"refused,omitempty"` // why it takes no copy
+	Views    bool   `json:"views,omitempty"`     // its release has the rules of package view
+	InView   bool   `json:"in_view,omitempty"`   // they are in force there; Claim is then the first view of its epoch
+	Compat   bool   `json:"compat,omitempty"`    // it knows of a host that may lack them
+	Limit    int64  `json:"limit,omitempty"`     // of its memory
+	TooSmall bool   `json:"too_small,omitempty"` // see Room
+	Refused  string `json:"refused,omitempty"`   // why it takes no copy
 
 	Fitness Fitness `json:"fitness,omitempty"`
 	Wants   bool    `json:"wants,omitempty"`   // it has requests that only it can run

@@ -36,7 +36,7 @@ func newHost(stored []byte, save func([]byte) error) *Order {
 	o.config.ViewsBegin = func() {}
 	o.Open(Host{Name: "h1", Copy: emptyCopy{}, Records: changelog.New(1, 0), Record: stored, Save: save,
 		HasIP: func(string) bool { return true }, MayFound: func() bool { return true }, AwaitsFiles: func() bool { return false },
-		MemoryLimit: func() int64 { return 0 }, PrimaryClock: func(int64) {}})
+		Room: func() Room { return Room{} }, PrimaryClock: func(int64) {}})
 	o.review()
 	return o
 }

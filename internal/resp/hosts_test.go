@@ -14,6 +14,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/invitation"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/vfs"
 )
 
 // withSettings gives hosts lines for their endpoint. They have no multicast, as in a cloud.
@@ -156,7 +157,32 @@ func TestRefusedWritesShowOnEveryHost(t *testing.T) {
 		expect(true)
 		client.Expect("#2", "DEL", "0", "1")
 		expect(true)
+		for i := range 30 { // as much as a garbage collection may free after a burst
+			client.Do("DEL", strconv.Itoa(i))
+		}
+		expect(true)
 		client.Expect("OK", "FLUSHALL")
 		expect(false)
+	})
+}
+
+func TestHostWithoutItsListFoundsNothing(t *testing.T) {
+	cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
+		time.Sleep(2 * time.Second)
+		c.Stop(1)
+		c.Client(2).Run("SET k later")
+		if err := vfs.ReplaceFile(c.Disks[1].Mount(), "/state/lateral.data/view.json", []byte("damaged")); err != nil {
+			t.Fatal(err)
+		}
+		c.Partition(1, 2)
+		for range 2 {
+			c.Start(1)
+			time.Sleep(2 * time.Minute)
+			dialogue(c.Client(1), "SET k v -> -LOADING")
+			c.Stop(1)
+		}
+		c.Heal()
+		c.Boot(1)
+		c.Client(1).Expect("later", "GET", "k")
 	})
 }

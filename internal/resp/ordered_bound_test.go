@@ -227,3 +227,23 @@ func TestCommandsBesideAProgramWithoutAListener(t *testing.T) {
 		c.Client(2).Expect("#2", "INCR", "n")
 	})
 }
+
+func TestBoundRequestWaitsForAPrimaryAlone(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		bound, other := c.Client(2), c.Client(2)
+		other.Run("SELECT 2", "SET k 0")
+		c.Partition(1, 2)
+		bound.Send("MSET", "a", "1", "loc:a", "2")
+		for range 5 {
+			time.Sleep(time.Second)
+			began := time.Now()
+			other.Run("INCR k")
+			if took := time.Since(began); took > time.Second {
+				t.Fatalf("a database outside the order has waited for %v", took)
+			}
+		}
+		c.Heal()
+		expectReplies(bound, "OK")
+		dialogue(bound, "MGET a loc:a -> [1 2]")
+	}, withPrefixes)
+}

@@ -131,3 +131,21 @@ func TestWrongClockInDiscovery(t *testing.T) {
 		c.checkLinkLasted()
 	})
 }
+
+func TestAbsoluteTimesCountByTheClientsHost(t *testing.T) {
+	eachWrongClock(t, cluster.Options{}, true, func(c *skewedCluster, wrong int, skew time.Duration) {
+		for host, skew := range map[int]time.Duration{wrong: skew, 3 - wrong: 0} {
+			client, end := c.Client(host), fmt.Sprint(time.Now().Add(skew+time.Hour).UnixMilli())
+			client.Run("MSET a 1 b 1 c 1", "PEXPIREAT a "+end, "SET d 1 PXAT "+end)
+			client.Expect("#1", "EVAL", "return redis.call('PEXPIREAT', 'b', ARGV[1])", "0", end)
+			client.Expect("#1", "EVAL", "local t = redis.call('TIME') return redis.call('PEXPIREAT', 'c', (t[1] + 3600) * 1000 + math.floor(t[2] / 1000))", "0")
+			dialogue(client, "TTL a -> #3600", "TTL b -> #3600", "TTL c -> #3600", "TTL d -> #3600", "PEXPIRETIME a -> #"+end)
+		}
+		const seconds = "redis.call('SET', 'a', 1) return tonumber(redis.call('TIME')[1])"
+		first, _ := number(c.Client(1).Do("EVAL", seconds, "0"))
+		second, _ := number(c.Client(2).Do("EVAL", seconds, "0"))
+		if first == 0 || second < first || second > first+1 {
+			c.T.Errorf("scripts see the times %d and %d", first, second)
+		}
+	})
+}

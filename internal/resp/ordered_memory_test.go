@@ -140,3 +140,36 @@ func TestPrimaryDecidesWhatIsIdle(t *testing.T) {
 		expectEqualCopies(c, 2, 2)
 	}, func(o *cluster.Options) { o.File = cluster.Same(orderedFile + idle) })
 }
+
+func TestLoweredLimitHarmsOnlyItsFollower(t *testing.T) {
+	cluster.Run(t, withMemory(map[int]int64{1: 8000, 2: 8000}), func(c *cluster.Cluster) {
+		writeLarge(c, 2, "session", 200, " EX 9000")
+		c.Nodes[2].SetMaxMemory(500 << 10)
+		for round, pause := range []time.Duration{time.Second, time.Minute} {
+			time.Sleep(pause)
+			dialogue(c.Client(2), "SET k v -> -OOM", "EXISTS session0 -> #1")
+			if reply := c.Client(2).Do("EVAL", "return redis.call('SET', 'k', 'v')", "0"); !strings.HasPrefix(reply, "-OOM") {
+				t.Errorf("a script: %s", reply)
+			}
+			writeLarge(c, 1, fmt.Sprint("job", round), 1, "")
+			c.Client(1).Expect(fmt.Sprint("#", 201+round), "DBSIZE")
+		}
+		if said := fmt.Sprint(c.Nodes[2].Ready()); !strings.Contains(said, "maxmemory of at least") {
+			t.Errorf("h2 says %s", said)
+		}
+		c.Nodes[2].SetMaxMemory(8000 << 10)
+		c.AwaitReady(2)
+		expectEqualCopies(c, 202, 202)
+
+		for _, pause := range []time.Duration{time.Second, time.Minute} { // the primary's limit follows soon, or late
+			limit := c.Nodes[1].Memory().Data
+			c.Nodes[2].SetMaxMemory(limit)
+			time.Sleep(pause)
+			c.Nodes[1].SetMaxMemory(limit)
+			time.Sleep(time.Minute)
+			c.AwaitReady(2)
+			c.Client(2).Run("SET k v")
+			expectEqualCopies(c, 20, 180)
+		}
+	})
+}

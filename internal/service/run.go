@@ -194,6 +194,9 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 		_, end := v.notifySystemd(func() condition { return condition{unready: "reading the data in " + dir, patient: true} })
 		defer end()
 	}
+	if err := v.checkJoin(context.Background(), dir); err != nil {
+		return nil, err
+	}
 	// Background: after SIGTERM the node still hands over its changes.
 	n, err := lateral.Open(context.Background(), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})

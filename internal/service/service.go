@@ -20,16 +20,17 @@ import (
 // Options are the settings of a service. Their tags are the flags of lateral
 // run.
 type Options struct {
-	File     string         `arg:"" optional:"" help:"A cache.ccf or a redis.conf; the same as --config."`
-	Service  string         `placeholder:"NAME" help:"Name of this node on its host, and of its sockets and data; default lateral."`
-	Config   []string       `placeholder:"FILE" sep:"none" help:"A cache.ccf, a redis.conf, or a directory: all *.ccf in it, cache.ccf first. May be repeated. Default: ./cache.ccf, else ~/.config/lateral, else /etc/lateral, else none."`
-	Join     string         `placeholder:"INVITATION" help:"Be a node of the cluster of this invitation, without a file (lateral invite --print); @FILE reads it from a file."`
-	Host     string         `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
-	Log      string         `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
-	LogLevel string         `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
-	Persist  bool           `group:"Memory and disk:" help:"Keep the data in the state directory, so that it outlasts a stop or power failure of all hosts; as jcs.default.cacheattributes.Persist=true."`
-	StateDir string         `group:"Memory and disk:" placeholder:"DIR" help:"Where the data and the voters of exact regions are kept; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
-	BusyPoll *time.Duration `placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms; default 200us, or 0 under a quota of less than 2 CPUs."`
+	File      string         `arg:"" optional:"" help:"A cache.ccf or a redis.conf; the same as --config."`
+	Service   string         `placeholder:"NAME" help:"Name of this node on its host, and of its sockets and data; default lateral."`
+	Config    []string       `placeholder:"FILE" sep:"none" help:"A cache.ccf, a redis.conf, or a directory: all *.ccf in it, cache.ccf first. May be repeated. Default: ./cache.ccf, else ~/.config/lateral, else /etc/lateral, else none."`
+	Join      string         `placeholder:"INVITATION" help:"Be a node of the cluster of this invitation, without a file (lateral invite --print); @FILE reads it from a file."`
+	JoinForce bool           `help:"With --join: set this host's keys aside even if the cluster has none."`
+	Host      string         `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
+	Log       string         `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
+	LogLevel  string         `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
+	Persist   bool           `group:"Memory and disk:" help:"Keep the data in the state directory, so that it outlasts a stop or power failure of all hosts; as jcs.default.cacheattributes.Persist=true."`
+	StateDir  string         `group:"Memory and disk:" placeholder:"DIR" help:"Where the data and the voters of exact regions are kept; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
+	BusyPoll  *time.Duration `placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms; default 200us, or 0 under a quota of less than 2 CPUs."`
 
 	MaxMemory string `group:"Memory and disk:" name:"maxmemory" placeholder:"SIZE" help:"Memory limit of the process, such as 512M, 2gb or 25%; 0 is none. Default: lateral.MaxMemory in the ccf, else the limit of the cgroup or ulimit, else half of the RAM."`
 

@@ -48,8 +48,12 @@ func (t *annexed) AppendSettings(b []byte, ks *keyspace.Session) []byte {
 
 // Run answers the request. A command that would block answers null, as in a transaction.
 func (b *BoundRequest) Run() {
-	export := keyspace.BeginExport(b.Runner.Session)
+	export, err := keyspace.BeginExport(b.Runner.Session)
 	defer export.End()
+	if err != nil {
+		b.Target.Fail(b.Sender, forward.Unit{Multi: b.Multi}, err)
+		return
+	}
 	watched, changed := b.Watched.AppendOrdered(nil)
 	if changed {
 		b.Out.NullArray()

@@ -59,11 +59,11 @@ type scope struct {
 	guests  map[uint64]*keyspace.Keyspace // the maps of other members, by their sums
 
 	// Of the current request.
-	request             *order.Request
-	database            int64
-	originLacksReplicas bool         // by its own minimum, which it cannot apply to a script
-	bound               *boundRun    // nil unless it is a BoundRequest
-	await               func() error // what its last unit waits for after the commit, or nil
+	request  *order.Request
+	database int64
+	origin   keyspace.OriginHost
+	bound    *boundRun    // nil unless it is a BoundRequest
+	await    func() error // what its last unit waits for after the commit, or nil
 }
 
 func (s *scope) release() {
@@ -136,7 +136,11 @@ func (s *scope) Configure(settings string) error {
 	s.session.Origin = r.Uint64()
 	s.session.Preempt = 0
 	s.database = int64(r.Uvarint())
-	s.originLacksReplicas = r.Rest != "" && r.Byte() != 0 // c582e3b ends before it
+	s.origin, s.session.OriginHost = keyspace.OriginHost{}, nil
+	if r.Rest != "" { // c582e3b ends before it
+		s.origin = keyspace.OriginHost{LacksReplicas: r.Byte() != 0, LacksRoom: r.Byte() != 0, Ahead: int64(r.Uvarint64())}
+		s.session.OriginHost = &s.origin
+	}
 	space := s.config.Keyspace
 	switch {
 	case r.Bad != "":
@@ -345,7 +349,7 @@ func (s *scope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 			return err
 		}
 	}
-	if s.originLacksReplicas && PlaceOf(ks, cmd, args) != Anywhere {
+	if s.origin.LacksReplicas && PlaceOf(ks, cmd, args) != Anywhere {
 		return keyspace.ErrNoReplicas
 	}
 	if err := CheckReplicas(ks, cmd, args); err != nil {

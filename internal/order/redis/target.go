@@ -44,7 +44,18 @@ func (p primary) AppendSettings(b []byte, ks *keyspace.Session) []byte {
 	b = binary.BigEndian.AppendUint64(b, ks.Keyspace().MapSum())
 	b = binary.BigEndian.AppendUint64(b, ks.Caller())
 	b = binary.AppendUvarint(b, uint64(ks.Database().Index))
-	return append(b, commandcodec.Flag(p.order.LacksReplicas()))
+	b = append(b, commandcodec.Flag(p.order.LacksReplicas()), commandcodec.Flag(p.order.LacksRoom()))
+	return binary.AppendUvarint(b, uint64(hostAhead(ks)))
+}
+
+// hostAhead is keyspace.OriginHost.Ahead. All regions but exact ones have the same clock.
+func hostAhead(ks *keyspace.Session) int64 {
+	for _, r := range ks.Keyspace().Regions() {
+		if r.Ordered {
+			return r.Ahead()
+		}
+	}
+	return 0
 }
 
 func (primary) WatchedName(key keyspace.Key) string {

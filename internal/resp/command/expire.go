@@ -99,7 +99,7 @@ func (e expire) report(ks *keyspace.Session, w *wire.Writer, args [][]byte) erro
 	case !expires:
 		w.Int(-1)
 	case e.absolute:
-		w.Int(rounded(deadline - key.Region.Ahead()))
+		w.Int(rounded(deadline - ks.AheadIn(key.Region)))
 	default:
 		w.Int(rounded(v.TimeLeft(deadline)))
 	}

@@ -133,7 +133,7 @@ func runXClaim(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return err
 	}
 	var x xclaim
-	malformed := x.parse(args[4:], ks.Now(), region.Ahead())
+	malformed := x.parse(args[4:], ks.Now(), ks.AheadIn(region))
 	missing := func() error { return errNoKeyOrGroup(args[1], args[2]) }
 	err := deliver(ks, args[1], args[2], args[3], missing, func(d *delivery) error {
 		if malformed != nil { // Redis reports a missing group first

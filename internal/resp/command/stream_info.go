@@ -153,7 +153,7 @@ func runXInfo(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if stream.Len() == 0 {
 		return errNoKey
 	}
-	info := streamInfo{w: w, streamCounters: countersOf(stream), stream: stream, now: ks.Now(), ahead: region.Ahead()}
+	info := streamInfo{w: w, streamCounters: countersOf(stream), stream: stream, now: ks.Now(), ahead: ks.AheadIn(region)}
 	switch {
 	case ofGroups:
 		info.writeGroups()

@@ -17,12 +17,30 @@ func (s *Session) NowIn(r *Region) int64 {
 	return s.now
 }
 
-// Ahead is Region.Ahead of the selected database, or 0 for an exact one.
-func (s *Session) Ahead() int64 {
-	if base := s.selected.db.Base; !base.Forwarded {
-		return base.Ahead()
+// AheadIn returns by how many ms the clock of a region is ahead of that by which the client states absolute times.
+// That is the clock of the client's host, so a wrong one concerns no other. A script that has called TIME counts by that.
+func (s *Session) AheadIn(r *Region) int64 {
+	switch {
+	case r.Forwarded || s.tx != nil:
+	case s.script != nil && s.script.readTime:
+		return s.CommonAhead()
+	case s.OriginHost != nil:
+		return s.OriginHost.Ahead
 	}
-	return 0
+	return r.Ahead()
+}
+
+// CommonAhead is AheadIn for times that the clients of all hosts compare, such as the ids of streams. It is 0 for
+// an exact database.
+func (s *Session) CommonAhead() int64 {
+	base := s.selected.db.Base
+	switch {
+	case base.Forwarded:
+		return 0
+	case s.Turn.order != nil && s.tx == nil:
+		return s.Turn.order.CommonAhead()
+	}
+	return base.Ahead()
 }
 
 // ClientTime returns the present on the clock by which clients state absolute times.
@@ -31,7 +49,10 @@ func (s *Session) ClientTime() time.Time {
 	if base.Forwarded {
 		return machine
 	}
-	now := time.UnixMilli(base.Now() - base.Ahead())
+	if s.script != nil {
+		s.script.readTime = true
+	}
+	now := time.UnixMilli(base.Now() - s.AheadIn(base))
 	if now.Sub(machine).Abs() < 10*time.Millisecond { // the same clock, which has microseconds
 		return machine
 	}
@@ -78,14 +99,23 @@ func (s *Session) Overtaken() bool {
 // A RegionAt is a region at the time of a command.
 type RegionAt struct {
 	*Region
-	now int64
+	now     int64
+	session *Session // nil outside a command
 }
 
 // Now returns that time.
 func (r RegionAt) Now() int64 { return r.now }
 
+// Ahead is Session.AheadIn.
+func (r RegionAt) Ahead() int64 {
+	if r.session == nil {
+		return r.Region.Ahead()
+	}
+	return r.session.AheadIn(r.Region)
+}
+
 // RegionOf returns the region of a key of the selected database.
 func (s *Session) RegionOf(key []byte) RegionAt {
 	r := s.Key(key).Region
-	return RegionAt{r, s.NowIn(r)}
+	return RegionAt{r, s.NowIn(r), s}
 }

@@ -5,6 +5,7 @@ package keyspace
 import (
 	"encoding/binary"
 	"math"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/commandcodec"
@@ -25,27 +26,39 @@ type Export struct {
 	ended   chan struct{}
 }
 
-// BeginExport waits for the end of another Export. End must follow.
-func BeginExport(s *Session) *Export {
+// BeginExport waits for a primary, and for the end of another Export. End must follow, also after an error.
+func BeginExport(s *Session) (*Export, error) {
 	s.MayWait()
 	s.Turn.Leave()
 	s.space.OpenUsed()
 	x := &Export{session: s, keys: map[Key]bool{}, ended: make(chan struct{})}
-	x.reserve()
-	return x
+	return x, x.reserve()
 }
 
-func (x *Export) reserve() {
-	k := x.session.space
+// reachedFor is how long an answer of the primary counts as a sign that the next will come.
+const reachedFor = 100 * time.Millisecond
+
+// reserve asks the primary first: the other sessions do not need one, and must not wait out its absence.
+func (x *Export) reserve() error {
+	k, primary := x.session.space, x.session.Turn.order
 	if k.Regions().Ordered() || k.export.Load() == x {
-		return
+		return nil
 	}
-	for !k.export.CompareAndSwap(nil, x) {
+	var reached time.Time
+	for reserved := false; !reserved; reserved = k.export.CompareAndSwap(nil, x) {
 		if other := k.export.Load(); other != nil {
 			<-other.ended
 		}
+		if primary == nil || time.Since(reached) < reachedFor {
+			continue
+		}
+		if err := primary.Reach(x.session.ctx); err != nil {
+			return err
+		}
+		reached = time.Now()
 	}
 	k.Still(func() {}) // waits for the commands that began without seeing it
+	return nil
 }
 
 // End lets the other sessions go on.
@@ -90,8 +103,10 @@ func (x *Export) AddMissing(missing string) error {
 			x.Add(k)
 		}
 	}
-	x.reserve() // a region may have been opened
-	return commandcodec.ReadError(&in)
+	if err := commandcodec.ReadError(&in); err != nil {
+		return err
+	}
+	return x.reserve() // a region may have been opened
 }
 
 // Encode returns the argument of Keyspace.Guest.

@@ -30,7 +30,7 @@ func FuzzExport(f *testing.F) {
 	}
 	missing := ""
 	for round := range 2 {
-		x := keyspace.BeginExport(origin.Session)
+		x, _ := keyspace.BeginExport(origin.Session)
 		x.AddMissing(missing)
 		encoded, _ := x.Encode()
 		x.End()
@@ -49,7 +49,7 @@ func FuzzExport(f *testing.F) {
 		if g, err := k.Guest(export); err == nil {
 			run(g)
 		}
-		x := keyspace.BeginExport(origin.Session)
+		x, _ := keyspace.BeginExport(origin.Session)
 		defer x.End()
 		x.AddMissing(missing)
 		x.Commit(writes, func() {})

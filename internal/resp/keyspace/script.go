@@ -19,6 +19,7 @@ type Script struct {
 	session     *Session
 	interpreter Interpreter
 	began       Selection // the session's; the regions of its database were loaded then
+	readTime    bool      // it has called TIME
 
 	state atomic.Int32 // other goroutines kill it
 	hold  *gate.Hold   // nil until it is slow

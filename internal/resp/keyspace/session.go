@@ -28,6 +28,8 @@ type Session struct {
 	Turn   Turn
 	// Origin is the Caller of the session on another member whose commands this one runs, or 0.
 	Origin uint64
+	// OriginHost describes that member. It is nil for a client of this one, and for one of c582e3b.
+	OriginHost *OriginHost
 	// Preempt is after how long a script is cancelled with ErrPreempted; 0 is never.
 	Preempt time.Duration
 
@@ -67,6 +69,13 @@ type Session struct {
 	sampler      sampler
 	lastLifetime lifetime
 	warm         []string
+}
+
+// OriginHost is what forwarded commands need to know of the host of their client.
+type OriginHost struct {
+	Ahead         int64 // see Region.Ahead
+	LacksRoom     bool  // see order.Order.LacksRoom
+	LacksReplicas bool  // by its own minimum, which it cannot apply to a script
 }
 
 // NewSession returns a session that has database 0 selected. ctx cancels its waits. id must be

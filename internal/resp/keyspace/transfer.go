@@ -45,4 +45,4 @@ func (k *Keyspace) Resolve(database int, key string) (Key, error) {
 func (v *Value) Changed() uint64 { return max(v.element.Stamp.Time, v.element.Attr.LifeFrom) }
 
 // Present returns the region at the time of its clock.
-func (r *Region) Present() RegionAt { return RegionAt{r, r.Now()} }
+func (r *Region) Present() RegionAt { return RegionAt{r, r.Now(), nil} }

@@ -92,7 +92,12 @@ func (t *TxSession) Refusal() error { return t.refusal }
 func (t *TxSession) End() { t.tx = nil }
 
 // CheckMemory returns the error for a command that needs memory, if the node has none left.
-func (s *Session) CheckMemory() error { return s.selected.db.Base.CheckMemory() }
+func (s *Session) CheckMemory() error {
+	if s.OriginHost != nil && s.OriginHost.LacksRoom {
+		return cache.ErrMemory
+	}
+	return s.selected.db.Base.CheckMemory()
+}
 
 // AllowMoves says whether the following writes belong to a command that shrinks or moves data, which
 // a full Tx still has to take.
