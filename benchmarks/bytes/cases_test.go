@@ -26,7 +26,8 @@ type writeCase struct {
 func cases() (all []writeCase) {
 	var c writeCase
 	for line := range strings.Lines(casesText) {
-		switch line = strings.TrimSpace(line); {
+		line = strings.TrimSpace(line)
+		switch {
 		case line == "" || line[0] == '#':
 		case line[0] == '[':
 			c.data = strings.Trim(line, "[]")

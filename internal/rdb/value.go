@@ -57,7 +57,11 @@ func (v *Value) Each(yield func(*Value) bool) {
 // Len counts the bytes of a string, or the members of anything but a stream.
 func (v *Value) Len() (n int) {
 	for part := range v.Each {
-		n += len(part.Text) + len(part.Members)
+		if v.Kind == String {
+			n += len(part.Text)
+		} else {
+			n += len(part.Members)
+		}
 	}
 	return n
 }
