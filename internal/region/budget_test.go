@@ -133,7 +133,7 @@ func TestWeightFollowsHeap(t *testing.T) {
 		"a large set":  members(collection.Set, 1, 30_000),
 		"a sorted set": members(collection.SortedSet, 1, 30_000),
 		"own lifetimes": func(g *rig) {
-			for i := range 20_000 {
+			for i := range 40_000 {
 				g.putMany(fmt.Sprint(i), 1, 8, &cache.Attributes{MaxLife: time.Hour + time.Duration(i)*time.Second})
 			}
 		},

@@ -5,6 +5,7 @@ package store
 import (
 	"math"
 	"sync"
+	"sync/atomic"
 
 	"lateral/cache"
 	"lateral/internal/store/collection"
@@ -16,8 +17,9 @@ const maxInterned = 1024
 
 // Attributes makes the attributes that the elements of one table are stored with.
 type Attributes struct {
-	Default *cache.Attributes // the region's own; elements with equal ones have this pointer
-	Kept    *cache.Attributes // Default with cache.OwnLife, for a write that keeps the lifetime
+	Default *cache.Attributes         // the region's own; elements with equal ones have this pointer
+	Kept    *cache.Attributes         // Default with cache.OwnLife, for a write that keeps the lifetime
+	lives   [16]atomic.Pointer[lives] // filled from the front
 
 	mu       sync.RWMutex
 	interned map[cache.Attributes]*cache.Attributes // guarded by mu, at most maxInterned
@@ -30,13 +32,6 @@ func newAttributes(defaults *cache.Attributes) *Attributes {
 	return as
 }
 
-// exhausted reports whether further attributes are held by each element for itself.
-func (as *Attributes) exhausted() bool {
-	as.mu.RLock()
-	defer as.mu.RUnlock()
-	return len(as.interned) >= maxInterned
-}
-
 // Of returns the attributes to store for those of a command, where nil means the region's.
 // Equal attributes mostly get one pointer, which saves memory and comparisons.
 func (as *Attributes) Of(a *cache.Attributes) *cache.Attributes {
@@ -45,6 +40,9 @@ func (as *Attributes) Of(a *cache.Attributes) *cache.Attributes {
 		return as.Default
 	case a.LifeFrom > cache.OwnLife || !a.Written.IsZero(): // no two elements have the same
 		return a
+	}
+	if ls := as.livesOf(a); ls != nil && a.LifeFrom == 0 {
+		return ls.attributes(lifeOf(a))
 	}
 	return as.intern(a)
 }

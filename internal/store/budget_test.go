@@ -32,7 +32,7 @@ func TestManySmallElementsDoNotFillTheSample(t *testing.T) {
 	pages.putMany("page", 200, 20_000, forAnHour)
 	small.pass(time.Minute)
 	now = small.now
-	small.putMany("k", 10_000, 10, forAnHour)
+	small.putMany("k", 10_000, 20, forAnHour)
 	b.SetLimit(4 << 20)
 	if small.Len() != 10_000 || pages.Len() > 170 {
 		t.Errorf("%d small elements and %d older large ones are left", small.Len(), pages.Len())

@@ -50,56 +50,35 @@ func (c *Cursor) CountEdits(n uint64) { c.shard.edits += n }
 // CountPuts counts writes.
 func (c *Cursor) CountPuts(n uint64) { c.shard.puts += n }
 
-// Insert stores an element of cache.FormBytes under an absent key. It copies key and value into rec, unless
-// rec.Whole has them.
+// Insert stores an element of cache.FormBytes under an absent key. It gives rec the entry's copy of
+// key and value.
 func (c *Cursor) Insert(rec *Record, key, value string, hash uint64) {
-	private := rec.Whole == "" && value != "" && len(key)+len(value) <= MaxPrivate
-	if private {
-		rec.Whole = privateCopy(key, value)
-	} else {
-		rec.Whole = joined(key, value, rec.Whole)
-	}
-	rec.Key = rec.Whole[:len(key)]
-	rec.Value.Bytes = rec.Whole[len(key):]
+	rec.Key, rec.Value.Bytes = key, value
 	c.Entry = c.table.storeAt(c.shard, c.Entry, c.slot, rec, hash, rec.Accessed)
-	if private {
-		c.Entry.length |= privateBit
-	}
+	rec.Key, rec.Value.Bytes = c.Entry.Key(), c.Entry.Bytes()
 }
 
 // SetBytes replaces a value that is no collection. whole is that of cache.Command, object the Go value.
 func (c *Cursor) SetBytes(value, whole string, object any) {
 	e := c.Entry
-	before := e.dataLen()
-	e.setValue(value, whole)
-	if e.extra != nil {
-		e.extra.object = object
-	} else if object != nil {
-		e.traits = c.table.traits.get(e.attr, e.writer, extra{object: object})
-	}
-	if e.dataLen() != before {
-		c.bytesResized(before)
-	}
+	size, weight := e.dataLen(), e.payloadWeight()
+	e.setValue(value, whole, object, &c.table.traits)
+	c.resized(e.dataLen()-size, e.payloadWeight()-weight)
 }
 
 // PatchBytes pads the value with zeros to a length, and has write change it. It reports whether either has.
 func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (changed bool) {
 	e := c.Entry
-	before := e.dataLen()
+	before, weight := e.dataLen(), e.payloadWeight()
 	changed = write(e.mutableBytes(length))
 	if e.dataLen() != before {
-		c.bytesResized(before)
+		c.resized(e.dataLen()-before, e.payloadWeight()-weight)
 		changed = true
 	}
 	if changed && e.extra != nil {
 		e.extra.object = nil // the Go value was made from the old bytes
 	}
 	return changed
-}
-
-func (c *Cursor) bytesResized(before int) {
-	after := c.Entry.dataLen()
-	c.resized(after-before, allocated(after)-allocated(before))
 }
 
 func (c *Cursor) resized(bytes int, weight int64) {
@@ -114,7 +93,9 @@ func (c *Cursor) resized(bytes int, weight int64) {
 // KeepLife replaces Attributes.Default by Attributes.Kept, in an entry whose bytes are rewritten.
 func (c *Cursor) KeepLife() {
 	if t, e := c.table, c.Entry; e.attr == t.attrs.Default {
-		e.traits = t.traits.get(t.attrs.Kept, e.writer, extra{})
+		kept := *e.traits
+		kept.attr = t.attrs.Kept
+		t.traits.change(e, kept)
 	}
 }
 
@@ -128,7 +109,7 @@ func (c *Cursor) Collection() *collection.Collection {
 func (c *Cursor) OwnCollection() *collection.Collection {
 	if !c.Entry.Private() {
 		c.Entry.extra.object = c.Collection().Fork()
-		c.Entry.length |= privateBit
+		c.Entry.head.Or(privateBit)
 	}
 	own := c.Collection()
 	c.size = own.Size()
@@ -154,7 +135,9 @@ func (c *Cursor) Restamp(stamp cache.Stamp, accessed, now int64) {
 	e.time = stamp.Time
 	t.recordWrite(c.shard, e, accessed, now)
 	if stamp.Node != e.writer { // the writer decides ties in the heap
-		e.traits = t.traits.withWriter(e.traits, stamp.Node)
+		next := *e.traits
+		next.writer = stamp.Node
+		t.traits.change(e, next)
 		c.shard.rerank(t.policy, e, c.slot, cache.Live)
 	}
 }

@@ -69,15 +69,16 @@ func (m *Image) add(e *Entry) {
 	if !e.hasVersion() {
 		return
 	}
+	data, keyLen := e.data()
 	if e.state != cache.Live {
 		if m.tombstones {
-			m.entries = append(m.entries, imageEntry{data: e.data, length: e.keyLen, keyLen: e.keyLen})
+			m.entries = append(m.entries, imageEntry{data: unsafe.StringData(data), length: keyLen, keyLen: keyLen})
 		}
 		return
 	}
 	members, _ := e.share().(*collection.Collection)
-	m.entries = append(m.entries, imageEntry{data: e.data, attr: e.attr, members: members, time: e.time, accessed: e.LastAccess(),
-		length: uint32(e.dataLen()), keyLen: e.keyLen | uint32(e.form)<<imageFormShift})
+	m.entries = append(m.entries, imageEntry{data: unsafe.StringData(data), attr: e.Attr(), members: members, time: e.time, accessed: e.LastAccess(),
+		length: uint32(e.dataLen()), keyLen: keyLen | uint32(e.form)<<imageFormShift})
 }
 
 // Each yields the elements, also those that have expired, until yield returns false. Their stamps have no

@@ -42,7 +42,7 @@ func (t *Table) checkShard(s *shard) {
 		if e.free() {
 			continue
 		}
-		if found, _ := s.find(e.Key(), e.hash); found != e {
+		if found, _ := s.find(e.Key(), s.hashOf(e)); found != e {
 			invariant.Fail("the index does not lead to %q", e.Key())
 		}
 		if t.inHeap(s, slot) {

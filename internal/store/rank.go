@@ -44,8 +44,8 @@ func (p Policy) order(e *Entry) uint64 {
 		}
 		return 1<<63 | a
 	}
-	if isLive(e.state) && e.attr.LifeFrom > cache.OwnLife && e.Hidden() == nil { // what is prolonged is in use
-		return max(e.time, e.attr.LifeFrom)
+	if from := e.life().from; isLive(e.state) && from > cache.OwnLife && e.Hidden() == nil { // what is prolonged is in use
+		return max(e.time, from)
 	}
 	return e.OrderStamp().Time
 }

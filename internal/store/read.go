@@ -158,7 +158,7 @@ func (t *Table) Head(now int64, key string) (head cache.Element, ok bool) {
 	}
 	s.hits.Add(1)
 	t.touch(s, e, now)
-	return cache.Element{Key: e.Key(), Attr: e.attr, Stamp: e.Stamp(), Accessed: e.LastAccess(), State: cache.Live}, true
+	return cache.Element{Key: e.Key(), Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess(), State: cache.Live}, true
 }
 
 // View is Get for a short read of a collection, after which writes can still change it in place.

@@ -75,9 +75,9 @@ func (s *shard) scanBucket(sc *scan, from uint32) {
 	bucket := bits.Reverse32(from) & mask
 	for i := bucket; s.index[i] != 0; i = (i + 1) & mask {
 		e := s.at(s.slotIn(s.index[i]))
-		switch {
-		case e.hash&mask != bucket: // probing has put it here
-		case bits.Reverse32(e.hash) < from: // it was returned while the index was longer
+		switch hash := s.hashOf(e); {
+		case hash&mask != bucket: // probing has put it here
+		case bits.Reverse32(hash) < from: // it was returned while the index was longer
 		case e.liveAt(sc.now):
 			sc.keys = append(sc.keys, e.Key())
 		default:

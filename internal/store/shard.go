@@ -5,18 +5,20 @@ package store
 import (
 	"sync"
 	"sync/atomic"
+	"unsafe"
 
 	"github.com/tidwall/btree"
+	"github.com/zeebo/xxh3"
 )
 
 // A chunk is the entries that are allocated at once, so that growth never copies. With the
 // runtime's header of 8 bytes it fills the size class of 8 KiB.
 type chunk struct {
-	_       [8]byte // aligns the entries, so that fewer span two cache lines
+	_       [24]byte // aligns the entries, so that none spans two cache lines
 	entries [chunkSize]Entry
 }
 
-const chunkSize = 170
+const chunkSize = 255
 
 // A shard is a part of a table under one lock: an open-addressing index over entries in chunks, and
 // two heaps of them in the order of eviction. mu guards the entries and all fields that are not
@@ -30,7 +32,8 @@ type shard struct {
 	edits        uint64   // writes in place that have read the value; they are accesses, but no hits
 	_            [64]byte // every read writes the fields above, and only reads those below
 
-	index      []uint32               // a cell for each entry; linear probing; a power of two long, 1/16 to 5/8 full
+	seed       uint64                 // the table's
+	index      []uint32               // a cell for each entry; linear probing; a power of two long, 1/16 to 11/16 full
 	slotMask   uint32                 // the bits of a cell that hold the slot; the longest index so far, less one
 	chunks     []*chunk               // an entry keeps its slot, and so its address, until it is removed or compact runs
 	layout     atomic.Pointer[layout] // index and chunks for Warm, which takes no lock
@@ -60,6 +63,16 @@ type shard struct {
 
 func (s *shard) at(slot uint32) *Entry { return &s.chunks[slot/chunkSize].entries[slot%chunkSize] }
 
+// hashOf returns the lower half of the hash of an entry's key. Lookups do not need it, so it is not stored.
+func (s *shard) hashOf(e *Entry) uint32 { return uint32(xxh3.HashStringSeed(e.Key(), s.seed)) }
+
+// prefetchAhead overlaps the cache misses of a pass that reads the key or the life of each entry.
+func (s *shard) prefetchAhead(slot uint32) {
+	if ahead := slot + 16; ahead < s.used {
+		prefetch(uintptr(unsafe.Pointer(s.at(ahead).head)))
+	}
+}
+
 // cell is what the index holds: slot+1 in the bits of slotMask, and above them what is left of the
 // hash, so that probing hardly ever loads a wrong entry. An empty cell is 0.
 func (s *shard) cell(hash, slot uint32) uint32 { return hash&^s.slotMask | (slot + 1) }
@@ -88,7 +101,7 @@ func (s *shard) find(key string, hash uint32) (*Entry, uint32) {
 
 // insert takes a slot for a key that is not there yet. The caller fills it.
 func (s *shard) insert(hash uint32) (*Entry, uint32) {
-	if s.count()+1 > len(s.index)/8*5 {
+	if s.count()+1 > len(s.index)*11/16 {
 		s.resize(max(8, 2*len(s.index)))
 	}
 	var slot uint32
@@ -105,7 +118,6 @@ func (s *shard) insert(hash uint32) (*Entry, uint32) {
 		}
 	}
 	e := s.at(slot)
-	e.hash = hash
 	s.place(slot, hash)
 	return e, slot
 }
@@ -113,7 +125,7 @@ func (s *shard) insert(hash uint32) (*Entry, uint32) {
 // addChunks gives a large shard several chunks at once. Chunks outlive the values that are allocated
 // between them, so single ones would cut that part of the heap into pieces too short for a large value.
 func (s *shard) addChunks() {
-	const part, most = 8, 16
+	const part, most = 32, 16
 	for range min(1+len(s.chunks)/part, most) {
 		s.chunks = append(s.chunks, new(chunk))
 	}
@@ -141,14 +153,15 @@ func (s *shard) resize(cells int) {
 	if int(s.used) <= len(old) { // the order of memory is the faster one, unless most slots are free
 		for slot := range s.used {
 			if e := s.at(slot); !e.free() {
-				s.place(slot, e.hash)
+				s.prefetchAhead(slot)
+				s.place(slot, s.hashOf(e))
 			}
 		}
 	} else {
 		for _, c := range old {
 			if c != 0 {
 				slot := c&oldMask - 1
-				s.place(slot, s.at(slot).hash)
+				s.place(slot, s.hashOf(s.at(slot)))
 			}
 		}
 	}
@@ -176,13 +189,14 @@ func (s *shard) access(now int64) uint64 {
 func (s *shard) remove(slot uint32) {
 	e := s.at(slot)
 	mask := uint32(len(s.index) - 1)
-	i := e.hash & mask
-	for s.index[i] != s.cell(e.hash, slot) {
+	hash := s.hashOf(e)
+	i := hash & mask
+	for s.index[i] != s.cell(hash, slot) {
 		i = (i + 1) & mask
 	}
 	// Backward shift: move up whatever probing would no longer reach.
 	for j := (i + 1) & mask; s.index[j] != 0; j = (j + 1) & mask {
-		home := s.at(s.slotIn(s.index[j])).hash & mask
+		home := s.hashOf(s.at(s.slotIn(s.index[j]))) & mask
 		if (j-home)&mask >= (j-i)&mask {
 			s.index[i] = s.index[j]
 			i = j

@@ -4,7 +4,6 @@ package store
 
 import (
 	"iter"
-	"strings"
 	"sync"
 
 	"lateral/cache"
@@ -110,20 +109,16 @@ func (t *Table) sweepShard(s *shard, judge func(rec *Record) Verdict) (n int) {
 func (t *Table) strip(s *shard, e *Entry, slot uint32, state cache.State) {
 	was := e.state
 	s.byTime.remove(e)
-	t.recount(e, false, state, int64(e.keyLen))
+	t.recount(e, false, state, int64(len(e.Key())))
 	t.weigh(s, e, -1)
-	stamp, attr := e.OrderStamp(), e.attr
+	stamp, attr := e.OrderStamp(), e.Attr()
 	if state == evictedMarker {
 		attr = &cache.DefaultAttributes
 	} else if hidden := e.Hidden(); hidden != nil {
 		attr = hidden.Attr
 	}
-	e.time, e.traits = stamp.Time, t.traits.get(attr, stamp.Node, extra{})
-	e.form = cache.FormBytes
-	e.setData(strings.Clone(e.Key()))
-	e.state = state
-	e.shared = state != evictedMarker
-	e.mark = false
+	rest := cache.Element{Key: e.Key(), Attr: attr, Stamp: stamp, State: state}
+	e.fill(&Record{Element: rest, Shared: state != evictedMarker}, &t.traits)
 	t.weigh(s, e, 1)
 	s.rerank(t.policy, e, slot, was)
 }

@@ -76,10 +76,12 @@ func New(c Config) *Table {
 		seed: c.Seed, hooks: c.Hooks, order: c.Order, budget: cmp.Or(c.Budget, noBudget), hasCopies: c.HasCopies, marker: c.Marker,
 		attrs: newAttributes(&c.Attr), shards: make([]shard, cmp.Or(c.Shards, shardsFor(c.MaxObjects))),
 	}
+	t.traits.attrs = t.attrs
 	if c.Session {
 		t.class = sessions
 	}
 	for i := range t.shards {
+		t.shards[i].seed = c.Seed
 		t.shards[i].sparesPermanent = t.sparesPermanent()
 	}
 	if c.Budget != nil {
@@ -166,8 +168,11 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 	case t.policy == ByFrequency:
 		e.use(now)
 	case t.policy == ByMRU:
-		_, slot := s.find(e.Key(), e.hash)
-		e.mark, e.accessed = true, s.access(now)
+		_, slot := s.find(e.Key(), s.hashOf(e))
+		read := *e.traits
+		read.mark = true
+		t.traits.change(e, read)
+		e.accessed = s.access(now)
 		s.rerank(t.policy, e, slot, e.state)
 	case t.policy == ByAccess:
 		atomic.StoreUint64(&e.accessed, s.access(now))
@@ -252,12 +257,10 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 		}
 		e, slot = s.insert(uint32(hash))
 	}
-	was, writer := e.state, cache.NodeID(0)
+	was, writer := cache.Live, cache.NodeID(0)
 	if !fresh {
-		writer = e.OrderStamp().Node
+		was, writer = e.state, e.OrderStamp().Node
 		s.byTime.remove(e)
-	}
-	if !fresh {
 		t.weigh(s, e, -1)
 	}
 	t.recount(e, fresh, rec.State, size)

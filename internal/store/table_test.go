@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -83,6 +84,7 @@ func (m *model) evictOf(live bool, most int) {
 // Index with backward-shift deletion, heap, slots and counters against a plain
 // map, with one shard and many, with hashes that collide.
 func TestTableAgainstMap(t *testing.T) {
+	keySets := [][]string{collidingKeys(0x1f<<32 | 0x7f), collidingKeys(0x1c<<32 | 0x7c), collidingKeys(0)}
 	rapid.Check(t, func(t *rapid.T) {
 		var evicted []string
 		m := &model{
@@ -93,16 +95,7 @@ func TestTableAgainstMap(t *testing.T) {
 		shards := rapid.SampledFrom([]int{1, MaxShards}).Draw(t, "shards")
 		tab := newTable(m.policy, shards, m.max, func(rec Record) bool { evicted = append(evicted, rec.Key); return false })
 		tab.maxDead = modelDead
-		bits := rapid.SampledFrom([]int{0, 2, 64}).Draw(t, "bits of the hash")
-		hash := func(key string) uint64 {
-			h := tab.Hash(key)
-			if bits < 64 {
-				h &= 1<<bits - 1
-				h |= h << 32
-			}
-			return h
-		}
-		key := rapid.Custom(func(t *rapid.T) string { return fmt.Sprint("k", rapid.IntRange(0, 40).Draw(t, "key")) })
+		hash, key := tab.Hash, rapid.SampledFrom(keySets[rapid.IntRange(0, len(keySets)-1).Draw(t, "keys")])
 		attr, now := &cache.DefaultAttributes, base
 		t.Repeat(map[string]func(*rapid.T){
 			"": func(t *rapid.T) {
@@ -344,4 +337,23 @@ func TestCursorChangesNoValueThatAReaderHas(t *testing.T) {
 	if want := []string{"first", "other", "ether" + strings.Repeat("\x00", 95)}; !slices.Equal(got, want) {
 		t.Errorf("the readers have %q", got)
 	}
+}
+
+// collidingKeys returns keys whose hashes agree in some bits. The first two agree in all that an index uses.
+func collidingKeys(bits uint64) (keys []string) {
+	tab := newTable(ByStamp, 1, -1, nil)
+	seen := map[uint32]string{}
+	for i := 0; keys == nil; i++ {
+		key := "twin" + strconv.Itoa(i)
+		if twin, found := seen[uint32(tab.Hash(key))]; found {
+			keys = []string{twin, key}
+		}
+		seen[uint32(tab.Hash(key))] = key
+	}
+	for i := 0; len(keys) <= 40; i++ {
+		if key := "k" + strconv.Itoa(i); tab.Hash(key)&bits == 0 {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }

@@ -74,7 +74,8 @@ func (s *shard) windowSize() int { return 1 + s.count()/100 + s.lfu.window }
 func (s *shard) admit(e *Entry, slot uint32) {
 	f, uses := &s.lfu, uint8(0)
 	if f.ghosts != nil {
-		if g := f.ghost(e.hash); g.check == uint16(e.hash) && g.uses != 0 {
+		hash := s.hashOf(e)
+		if g := f.ghost(hash); g.check == uint16(hash) && g.uses != 0 {
 			if side := g.uses & 1; f.epoch(side)-g.epoch <= 1 {
 				f.window = min(max(f.window+2*int(side)-1, 0), s.count()*9/10)
 			}
@@ -120,7 +121,8 @@ func (s *shard) victim() uint32 {
 	}
 	e := s.at(slot)
 	f.evicted[side]++
-	*f.ghost(e.hash) = ghost{uint16(e.hash), uint8(e.uses())<<1 | side, f.epoch(side)}
+	hash := s.hashOf(e)
+	*f.ghost(hash) = ghost{uint16(hash), uint8(e.uses())<<1 | side, f.epoch(side)}
 	return slot
 }
 

@@ -12,41 +12,48 @@ import (
 // traits are the parts of an entry that most entries have in common, so they are stored once.
 // They are immutable, unless they have an extra: then they belong to one entry.
 type traits struct {
-	attr   *cache.Attributes
-	writer cache.NodeID // of the entry's stamp
-	extra  *extra
+	attr   *cache.Attributes // with lives, their template: see Entry.life
+	lives  *lives            // set if the entry holds its life
+	writer cache.NodeID      // of the entry's stamp
+	extra  *extra            // set if the entry is boxed
+	flags
 }
 
-// extra has what an entry of plain bytes does not need.
-type extra struct {
-	object any            // cache.Value.Held: a Go value, or a collection
-	hidden *HiddenVersion // see Record.Hidden
+type flags struct {
+	state  cache.State // or evictedMarker; Table.recount precedes a change
+	form   cache.Form
+	shared bool // see Record.Shared
+	mark   bool // ByMRU: read since it was put; else Record.ShortensLife
 }
 
-// A traitCache has the traits that were used lately, in sets of four. A miss costs 24 bytes.
-type traitCache [64][4]atomic.Pointer[traits]
+// plainTraits returns the traits without what depends on the layout.
+func (e *Entry) plainTraits() traits { return traits{attr: e.Attr(), writer: e.writer, flags: e.flags} }
 
-// get returns traits with these parts.
-func (c *traitCache) get(attr *cache.Attributes, writer cache.NodeID, x extra) *traits {
-	switch {
-	case x.object != nil || x.hidden != nil:
-		both := &struct {
-			traits
-			x extra
-		}{x: x}
-		both.traits = traits{attr, writer, &both.x}
-		return &both.traits
-	case attr.LifeFrom > cache.OwnLife: // no two elements have the same
-		return &traits{attr: attr, writer: writer}
+// goldenRatio is 2^64 divided by it, a multiplier that spreads values over the upper bits.
+const goldenRatio = 0x9e3779b97f4a7c15
+
+// A traitCache has the traits that were used lately, in sets of four. A miss costs 48 bytes.
+type traitCache struct {
+	attrs *Attributes
+	sets  [64][4]atomic.Pointer[traits]
+}
+
+// get returns traits for a packed entry.
+func (c *traitCache) get(want traits) *traits {
+	if ls := c.attrs.livesOf(want.attr); ls != nil {
+		want.attr, want.lives = &ls.template, ls
 	}
-	hash := (uint64(uintptr(unsafe.Pointer(attr))) ^ uint64(writer)) * 0x9e3779b97f4a7c15
-	set := &c[hash>>58]
+	if want.attr.LifeFrom > cache.OwnLife { // no two elements have the same
+		return new(want)
+	}
+	hash := uint64(uintptr(unsafe.Pointer(want.attr))) ^ uint64(want.writer) ^ uint64(want.state)<<8 ^ uint64(want.form)
+	set := &c.sets[hash*goldenRatio>>58]
 	for i := range set {
-		if t := set[i].Load(); t != nil && t.attr == attr && t.writer == writer {
+		if t := set[i].Load(); t != nil && t.attr == want.attr && t.writer == want.writer && t.flags == want.flags {
 			return t
 		}
 	}
-	t := &traits{attr: attr, writer: writer}
+	t := new(want)
 	// First in, first out. Misses depend on addresses, so a random choice would change what a
 	// seeded simulation draws next.
 	for i, older := 0, t; i < len(set) && older != nil; i++ {
@@ -55,11 +62,11 @@ func (c *traitCache) get(attr *cache.Attributes, writer cache.NodeID, x extra) *
 	return t
 }
 
-// withWriter returns the traits for an entry that has t and gets another writer.
-func (c *traitCache) withWriter(t *traits, writer cache.NodeID) *traits {
-	if t.extra == nil {
-		return c.get(t.attr, writer, extra{})
+// change gives an entry a changed copy of its traits, which must need no other layout.
+func (c *traitCache) change(e *Entry, to traits) {
+	if e.extra == nil {
+		e.traits = c.get(to)
+	} else {
+		*e.traits = to
 	}
-	t.writer = writer
-	return t
 }

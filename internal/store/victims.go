@@ -49,7 +49,7 @@ const (
 
 // lastUse returns when an element was last written, prolonged or read (ms).
 func (e *Entry) lastUse() int64 {
-	return max(e.LastAccess(), e.Stamp().UnixMilli(), cache.Stamp{Time: e.attr.LifeFrom}.UnixMilli())
+	return max(e.LastAccess(), e.Stamp().UnixMilli(), cache.Stamp{Time: e.life().from}.UnixMilli())
 }
 
 // heat is the order of eviction. An element is hot while its heat is later than the present.

@@ -12,6 +12,9 @@ import (
 // WarmAtOnce is how many keys Warm prefetches, at most.
 const WarmAtOnce = 32
 
+// warmBytes is how much of key and value is prefetched. Their length is not known before they are loaded.
+const warmBytes = 128
+
 // A layout is the arrays of a shard, published whenever one of them is replaced.
 type layout struct {
 	index    []uint32
@@ -46,17 +49,16 @@ func (t *Table) Warm(keys []string) {
 		all[i].e = all[i].l.likely(all[i].hash)
 		if all[i].e != nil {
 			prefetch(uintptr(unsafe.Pointer(all[i].e)))
-			prefetch(uintptr(unsafe.Pointer(&all[i].e.mark)))
 		}
 	}
 	var trees [WarmAtOnce]*traits
 	found := 0
 	for i := range n {
 		if e := all[i].e; e != nil {
-			for at, end := uintptr(0), uintptr(min(e.length&^privateBit, 256)); at < end; at += 64 {
-				prefetch(uintptr(unsafe.Pointer(e.data)) + at)
+			for at := uintptr(0); at < warmBytes; at += 64 {
+				prefetch(uintptr(unsafe.Pointer(e.head)) + at)
 			}
-			if t := e.traits; t != nil && e.form == cache.FormCollection {
+			if t := e.traits; t != nil && t.extra != nil && t.form == cache.FormCollection {
 				prefetch(uintptr(unsafe.Pointer(t)))
 				trees[found] = t
 				found++

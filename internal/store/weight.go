@@ -4,7 +4,6 @@ package store
 
 import (
 	"cmp"
-	"math/bits"
 
 	"lateral/cache"
 	"lateral/internal/invariant"
@@ -14,23 +13,15 @@ import (
 // The weight of an entry is an estimate of the heap that it takes. TestWeightFollowsHeap compares
 // these constants with the runtime's figures.
 const (
-	slotWeight       = 48 + 10 + 6 // the entry, its cells in the index, and its place in the free list
-	rankWeight       = 20          // of a slot, once the heaps are built
-	ownAttrWeight    = 80 + 24     // attributes and traits that no other entry shares
-	collectionWeight = 320         // a collection without members, with its traits
-	memberWeight     = 64          // beyond Collection.Size
-	scoreWeight      = 28          // the second tree of a sorted set, or of a hash with lifetimes
+	slotWeight       = 32 + 8 // the entry, and its cells in the index
+	rankWeight       = 20     // of a slot, once the heaps are built
+	ownAttrWeight    = 80     // attributes that no other entry shares
+	ownTraitsWeight  = 48
+	boxWeight        = 96  // traits and extra
+	collectionWeight = 272 // a collection without members
+	memberWeight     = 64  // beyond Collection.Size
+	scoreWeight      = 28  // the second tree of a sorted set, or of a hash with lifetimes
 )
-
-// allocated returns about how many bytes the runtime takes for an object of a size.
-func allocated(size int) int64 {
-	const page, largestClass = 8 << 10, 32 << 10
-	step := page
-	if size <= largestClass {
-		step = max(16, 1<<bits.Len(uint(size))>>4) // there are about eight size classes to a doubling
-	}
-	return int64((size + step - 1) &^ (step - 1))
-}
 
 // Weight estimates the heap that a key and a value take, without the structure that indexes them.
 // A Go value counts by its bytes, if it has been encoded.
@@ -51,11 +42,27 @@ func membersWeight(c *collection.Collection) int64 {
 	return int64(c.Len()*each + (c.Lifetimes()+c.AllPending())*scoreWeight + c.RemovedBytes())
 }
 
-func (e *Entry) weight() int64 {
-	weight := slotWeight + allocated(e.dataLen())
-	if e.attr.LifeFrom > cache.OwnLife {
-		weight += ownAttrWeight
+// payloadWeight is that of key, bytes and attributes.
+func (e *Entry) payloadWeight() int64 {
+	if e.extra != nil {
+		return boxedWeight(len(e.extra.data), IsVolatile(e.attr))
 	}
+	weight := allocated(packedSize(e.head.Load()))
+	if e.attr.LifeFrom > cache.OwnLife || isIndividual(e.attr) {
+		weight += ownAttrWeight + ownTraitsWeight
+	}
+	return weight
+}
+
+func boxedWeight(size int, ownLife bool) int64 {
+	if ownLife {
+		return boxWeight + allocated(size) + ownAttrWeight
+	}
+	return boxWeight + allocated(size)
+}
+
+func (e *Entry) weight() int64 {
+	weight := slotWeight + e.payloadWeight()
 	if e.form != cache.FormCollection || e.extra == nil {
 		return weight
 	}
@@ -128,7 +135,6 @@ func (t *Table) report(s *shard) {
 
 // reweigh brings the Budget up to date, and adds what belongs to no entry.
 func (t *Table) reweigh() {
-	ownAttrs := t.attrs.exhausted()
 	limit := t.budget.limit.Load()
 	tight := t.budget.exceeded(limit / 2)
 	if room := t.budget.copyRoom.Load(); t.order != nil && t.budget.exceedsCopyRoom(room/2) {
@@ -151,9 +157,6 @@ func (t *Table) reweigh() {
 			spare += int64(s.count()) * rankWeight
 		}
 		spare += min(int64(len(s.free))*perSlot, mostUnused)
-		if ownAttrs {
-			spare += int64(s.tally.volatile) * ownAttrWeight
-		}
 		s.tally.unreported += spare - s.tally.spare
 		s.tally.spare = spare
 		t.report(s)
@@ -196,7 +199,7 @@ func (t *Table) Evictable() (bytes int64) {
 		if all {
 			bytes += s.tally.live + s.tally.spare
 		} else {
-			bytes += s.tally.volatileBytes + min(s.tally.spare, int64(s.tally.volatile)*ownAttrWeight)
+			bytes += s.tally.volatileBytes
 		}
 		s.mu.RUnlock()
 	}
@@ -219,12 +222,14 @@ func Stored(v cache.Value, now int64) cache.Value {
 // EntryWeight returns what a stored value counts against the Budget. ownLife says that the element shares
 // its lifetime with no other.
 func EntryWeight(key string, v *cache.Value, ownLife bool) int64 {
-	weight := slotWeight + Weight(key, v)
-	if ownLife {
-		weight += ownAttrWeight // by reweigh
+	size := len(key) + len(v.Bytes)
+	switch {
+	case v.Held != nil || size > MaxPrivate:
+		return slotWeight + Weight(key, v) + boxedWeight(0, ownLife)
+	case ownLife && v.Form == cache.FormBytes:
+		size += 8
+	case ownLife: // it has a LifeFrom
+		size += 16
 	}
-	if ownLife && v.Form != cache.FormBytes {
-		weight += ownAttrWeight // by the entry, which has a LifeFrom
-	}
-	return weight
+	return slotWeight + allocated(headerSize+size)
 }

@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"encoding/binary"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+)
+
+// Most keys of a Redis client differ from the region's attributes by their TTL alone, and few have the
+// same. A packed entry therefore holds its TTL in one or two words, and shares a template of the rest.
+
+// A life is MaxLife and LifeFrom of some attributes.
+type life struct {
+	length time.Duration
+	from   uint64
+}
+
+func lifeOf(a *cache.Attributes) life { return life{a.MaxLife, a.LifeFrom} }
+
+func (l life) words() int {
+	if l.from == 0 {
+		return 1
+	}
+	return 2
+}
+
+func (l life) encode(to []byte) {
+	binary.NativeEndian.PutUint64(to, uint64(l.length))
+	if l.from != 0 {
+		binary.NativeEndian.PutUint64(to[8:], l.from)
+	}
+}
+
+// end returns the last ms of the life of an element with a stamp of that time.
+func (l life) end(written uint64) int64 {
+	if l.from > cache.OwnLife {
+		written = l.from
+	}
+	return cache.Stamp{Time: written}.UnixMilli() + l.length.Milliseconds()
+}
+
+// life returns what must not be read from e.attr, which may be the template.
+func (e *Entry) life() (l life) {
+	if e.lives == nil {
+		return lifeOf(e.attr)
+	}
+	words := e.packed()[headerSize:keyOffset(e.head.Load())]
+	l.length = time.Duration(binary.NativeEndian.Uint64(words))
+	if len(words) > 8 {
+		l.from = binary.NativeEndian.Uint64(words[8:])
+	}
+	return l
+}
+
+// Attr returns the attributes. It allocates them for a TTL that has not been asked for lately.
+func (e *Entry) Attr() *cache.Attributes {
+	if e.lives == nil {
+		return e.attr
+	}
+	return e.lives.attributes(e.life())
+}
+
+// AttrIn is Attr for a pass over many entries. It fills in a buffer where Attr may allocate.
+func (e *Entry) AttrIn(buffer *cache.Attributes) *cache.Attributes {
+	if e.lives == nil {
+		return e.attr
+	}
+	*buffer = e.lives.with(e.life())
+	return buffer
+}
+
+// lives makes the attributes that differ from a template by their life.
+type lives struct {
+	template cache.Attributes
+	recent   [256]atomic.Pointer[cache.Attributes]
+}
+
+// livesOf returns the maker of some attributes. It is nil for those of the region, those without a TTL,
+// and those that few elements would share a template with.
+func (as *Attributes) livesOf(a *cache.Attributes) *lives {
+	if a == as.Default || a == as.Kept || a.Eternal || a.MaxLife <= 0 || isIndividual(a) {
+		return nil
+	}
+	template := *a
+	template.MaxLife, template.LifeFrom = 1, 0 // IsVolatile stays true
+	for i := range as.lives {
+		if as.lives[i].Load() == nil {
+			as.lives[i].CompareAndSwap(nil, &lives{template: template})
+		}
+		if ls := as.lives[i].Load(); ls.template == template {
+			return ls
+		}
+	}
+	return nil
+}
+
+func isIndividual(a *cache.Attributes) bool {
+	return a.Tags != "" || a.Size != 0 || !a.Written.IsZero()
+}
+
+func (ls *lives) with(l life) cache.Attributes {
+	a := ls.template
+	a.MaxLife, a.LifeFrom = l.length, l.from
+	return a
+}
+
+func (ls *lives) attributes(l life) *cache.Attributes {
+	recent := &ls.recent[(uint64(l.length)^l.from)*goldenRatio>>56]
+	if a := recent.Load(); a != nil && lifeOf(a) == l {
+		return a
+	}
+	a := ls.with(l)
+	recent.Store(&a)
+	return &a
+}

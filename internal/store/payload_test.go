@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+	"unsafe"
+
+	"lateral/cache"
+)
+
+func TestEntrySize(t *testing.T) {
+	if size := unsafe.Sizeof(Entry{}); size > 32 || unsafe.Sizeof(chunk{})+8 > pageSize {
+		t.Errorf("an entry takes %d bytes, a chunk %d", size, unsafe.Sizeof(chunk{}))
+	}
+}
+
+func TestSizeClassesAreTheRuntimes(t *testing.T) {
+	for size := 100; size < 100_000; size += size / 20 {
+		if got, want := allocated(size), cap(append([]byte(nil), make([]byte, size)...)); got != int64(want) {
+			t.Errorf("%d bytes take %d, not %d", size, want, got)
+		}
+	}
+}
+
+// Writes move a key between the layouts. It keeps value and attributes, and what a reader has got never changes.
+func TestLayoutsHoldWhatWasWritten(t *testing.T) {
+	g, r := open(t, Config{Policy: ByStamp, MaxObjects: -1}), rand.New(rand.NewPCG(1, 2))
+	attrs := []cache.Attributes{cache.DefaultAttributes, {MaxLife: time.Hour}, {MaxLife: time.Minute, LifeFrom: cache.StampAt(base, 1).Time},
+		{MaxLife: time.Hour, MaxIdle: time.Second}, {MaxLife: time.Hour, Tags: "t"}}
+	g.put("key", "")
+	want, attr, hash := "", attrs[0], g.Hash("key")
+	var read Record
+	var asRead string
+	for step := range 5000 {
+		value := strings.Repeat(string(rune('a'+step%26)), []int{0, 20, MaxPrivate - 6}[r.IntN(3)]+r.IntN(6))
+		var c Cursor
+		g.Lock(hash)
+		c.Seek(g.Table, "key", hash)
+		switch op := r.IntN(5); op {
+		case 0:
+			read = c.Entry.Record()
+			asRead = read.Key + "=" + read.Value.Bytes
+		case 1, 2:
+			if op == 2 {
+				value = c.Entry.Record().Value.Bytes
+			}
+			want, attr = strings.Clone(value), attrs[r.IntN(len(attrs))]
+			g.Store(Record{Element: cache.Element{Key: "key", Value: text(value), Attr: g.attrs.Of(new(attr))}}, hash, base)
+		case 3:
+			want = value
+			c.SetBytes(value, "", []any{nil, nil, 1}[r.IntN(3)])
+		case 4:
+			want = "!" + (want + "\x00\x00")[1:]
+			c.PatchBytes(len(want), func(b []byte) bool { return copy(b, "!") > 0 })
+		}
+		g.Unlock(hash)
+		if e := c.Entry; e.Key() != "key" || e.Bytes() != want || *e.Attr() != attr {
+			t.Fatalf("step %d: %q holds %.30q with %+v, want %.30q with %+v", step, e.Key(), e.Bytes(), e.Attr(), want, attr)
+		}
+		if asRead != "" && asRead != read.Key+"="+read.Value.Bytes {
+			t.Fatalf("step %d has changed what was read", step)
+		}
+	}
+}
